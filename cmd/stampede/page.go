@@ -226,7 +226,7 @@ var flagGroups = map[string][]flagGroup{
 	"sim": {
 		{"Random worlds", "seeds seed hosts long calm lies attacks replicas workers all shrink dir print"},
 		{"Scripts", "rewrite verbose watch"},
-		{"Figures", "figures throughput senders size link shared-cores no-trains mtu costs calibrate json"},
+		{"Figures", "figures throughput senders size rate crash acquainted link shared-cores no-trains mtu costs slowdown jitter timed calibrate json"},
 	},
 	"lab": {
 		{"Faults", "duration faults rest overlap seed settle"},

@@ -50,15 +50,17 @@ shorter script that fails in the same way, and its trace for stampede verify
 
 With files, run the scripts in them.
 
-With --throughput, compute how many messages a cluster delivers, without faults.
+With --throughput, compute how many messages a cluster delivers.
 Each simulated host is busy for the time that each step took when it was measured,
-its link has a limited rate, and senders always have messages to send.
+its link has a limited rate, and senders always have messages to send unless they
+have a --rate.
 
 The exit status is 1 if a world failed.`,
 		Example: `  stampede sim --seeds 10000
   stampede sim --seeds 1 --seed 4711 --verbose
   stampede sim internal/proof/sim/scenarios/*.sim
-  stampede sim --throughput --hosts 3,10`,
+  stampede sim --throughput --hosts 3,10
+  stampede sim --throughput --hosts 64 --rate 0 --crash`,
 		RunE: f.run,
 	}
 	flags := c.Flags()

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"text/tabwriter"
 	"time"
@@ -24,23 +25,33 @@ type throughputFlags struct {
 	senders                       []string
 	link, costs                   string
 	sharedCores, mtu              int
+
+	base   throughput.Run // fields that flags set directly
+	jitter time.Duration
 }
 
 // These flags are valid only with --throughput, or only without it.
 var (
-	throughputOnly = []string{"senders", "size", "link", "shared-cores", "no-trains", "mtu", "costs", "calibrate", "json"}
-	worldsOnly     = []string{"seeds", "long", "calm", "lies", "attacks", "replicas", "workers", "all", "shrink", "dir", "rewrite", "print", "verbose", "watch", "figures"}
+	throughputOnly = []string{"senders", "size", "link", "shared-cores", "no-trains", "mtu", "costs", "calibrate", "json",
+		"rate", "crash", "acquainted", "slowdown", "jitter", "timed"}
+	worldsOnly = []string{"seeds", "long", "calm", "lies", "attacks", "replicas", "workers", "all", "shrink", "dir", "rewrite", "print", "verbose", "watch", "figures"}
 )
 
 func (f *throughputFlags) define(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.on, "throughput", false, "compute the throughput for each number of --hosts (default 1,2,4,8,16,32,64)")
 	flags.StringSliceVar(&f.senders, "senders", []string{"3", "all"}, "number of hosts that send, or all")
 	flags.IntSliceVar(&f.sizes, "size", []int{64, 1350, 8000}, "bytes of a message")
+	flags.Float64Var(&f.base.Rate, "rate", 0, "messages/s of each sender, 0 for an idle cluster (default as many as possible)")
+	flags.BoolVar(&f.base.Crash, "crash", false, "crash the sequencer at the end, and print how long the start and the crash took")
+	flags.BoolVar(&f.base.Acquainted, "acquainted", false, "the hosts know each other when they start")
 	flags.StringVar(&f.link, "link", "10G", "rate of each host's link in bits/s, such as 10G, or none for no limit")
 	flags.IntVar(&f.sharedCores, "shared-cores", 0, "all hosts share this number of cores and a bridge, as in a lab (default one core and one link for each host)")
 	flags.BoolVar(&f.noTrains, "no-trains", false, "hosts send and receive each datagram alone, as without UDP_SEGMENT and UDP_GRO")
 	flags.IntVar(&f.mtu, "mtu", 1500, "bytes of an IP packet")
 	flags.StringVar(&f.costs, "costs", "", "file with the time that each step takes (default the one of docs/performance.md)")
+	flags.Float64Var(&f.base.Slowdown, "slowdown", 0, "each step takes this many times as long (default 1)")
+	flags.DurationVar(&f.jitter, "jitter", 0, "timers fire up to this much late")
+	flags.BoolVar(&f.base.Timed, "timed", false, "the protocol takes the processor time that it takes here, so results vary")
 	flags.BoolVar(&f.calibrate, "calibrate", false, "measure the time that each step takes on this machine, and print such a file (needs root)")
 	flags.BoolVar(&f.json, "json", false, "print the results as JSON")
 }
@@ -65,11 +76,11 @@ func (f *throughputFlags) check(flags *pflag.FlagSet, files int) error {
 	case f.sharedCores > 0 && flags.Changed("link") && f.link != "none":
 		return errors.New("--link cannot be used with --shared-cores: the bridge of a lab has no rate")
 	}
-	if err := changed(worldsOnly, "cannot be used with --throughput, which has no faults"); err != nil || !f.calibrate {
+	if err := changed(worldsOnly, "cannot be used with --throughput"); err != nil || !f.calibrate {
 		return err
 	}
-	return changed([]string{"hosts", "seed", "senders", "size", "link", "shared-cores", "no-trains", "mtu", "costs", "json"},
-		"cannot be used with --calibrate, which only measures")
+	others := slices.DeleteFunc(append([]string{"hosts", "seed"}, throughputOnly...), func(name string) bool { return name == "calibrate" })
+	return changed(others, "cannot be used with --calibrate, which only measures")
 }
 
 func (f *throughputFlags) run(c *cobra.Command, hosts []int, seed uint64) error {
@@ -78,6 +89,12 @@ func (f *throughputFlags) run(c *cobra.Command, hosts []int, seed uint64) error 
 	}
 	if len(hosts) == 0 {
 		hosts = []int{1, 2, 4, 8, 16, 32, 64}
+		if f.base.Crash {
+			hosts = hosts[1:]
+		}
+	}
+	if f.base.Idle = f.base.Rate == 0 && c.Flags().Changed("rate"); f.base.Idle {
+		f.sizes, f.senders = f.sizes[:1], []string{"all"} // they make no difference
 	}
 	runs, err := f.runs(hosts, seed)
 	if err != nil {
@@ -112,7 +129,8 @@ func (f *throughputFlags) run(c *cobra.Command, hosts []int, seed uint64) error 
 
 // runs returns all combinations of sizes, senders and hosts.
 func (f *throughputFlags) runs(hosts []int, seed uint64) (runs []throughput.Run, err error) {
-	base := throughput.Run{Shared: f.sharedCores, Lone: f.noTrains, MTU: f.mtu, Seed: seed}
+	base := f.base
+	base.Shared, base.Lone, base.MTU, base.Seed, base.Jitter = f.sharedCores, f.noTrains, f.mtu, seed, int64(f.jitter)
 	if f.sharedCores == 0 && f.link != "none" {
 		if base.Link, err = parseRate(f.link); err != nil {
 			return nil, err
@@ -172,11 +190,21 @@ func parseRate(text string) (float64, error) {
 func printThroughput(out io.Writer, c *throughput.Costs, results []throughput.Result) error {
 	fmt.Fprintf(out, "computed from costs of %s, %s\n", c.Date, c.Machine)
 	t := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(t, "size\tsenders\thosts\tmessages/s\tMB/s\tsent/s\treceived/s\ttrain\tacks %\tCPU %\tmost\tlink %\toverruns\trepairs\tlimit\t")
+	fmt.Fprint(t, "size\tsenders\thosts\tmessages/s\tMB/s\tsent/s\treceived/s\ttrain\tacks %\tCPU %\tmost\tlink %\toverruns\trepairs\tlimit\treceived MB/s\t")
+	if results[0].Crash {
+		fmt.Fprint(t, "start ms\tfailed\tcrash ms\tfailed\t")
+	}
+	fmt.Fprintln(t)
 	for i := range results {
 		r := &results[i]
-		fmt.Fprintf(t, "%d\t%d\t%d\t%.0f\t%.1f\t%.0f\t%.0f\t%.1f\t%.2f\t%.0f\t%.0f\t%.0f\t%d\t%d\t%s\t\n", r.Size, r.Senders, r.Hosts,
-			r.Delivered, r.Megabytes, r.Sent, r.Received, r.Train, 100*r.AckShare, 100*r.CPU, 100*r.CPUMost, 100*r.LinkMost, r.Overruns, r.Repairs, r.Limit)
+		fmt.Fprintf(t, "%d\t%d\t%d\t%.0f\t%.1f\t%.0f\t%.0f\t%.1f\t%.2f\t%.0f\t%.0f\t%.0f\t%d\t%d\t%s\t%.2f\t", r.Size, r.Senders, r.Hosts,
+			r.Delivered, r.Megabytes, r.Sent, r.Received, r.Train, 100*r.AckShare, 100*r.CPU, 100*r.CPUMost, 100*r.LinkMost, r.Overruns, r.Repairs, r.Limit, r.ReceivedBytes/1e6)
+		if r.Crash {
+			for _, c := range []*throughput.Change{&r.Start, r.AfterCrash} {
+				fmt.Fprintf(t, "%.0f\t%d\t", float64(c.Nanos)/1e6, c.FailedAttempts)
+			}
+		}
+		fmt.Fprintln(t)
 	}
 	return t.Flush()
 }

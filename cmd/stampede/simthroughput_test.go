@@ -51,6 +51,18 @@ func TestThroughputWithCostsOfAFile(t *testing.T) {
 	}
 }
 
+func TestThroughputOfAnIdleClusterWithACrash(t *testing.T) {
+	t.Parallel()
+	o := run(t, "sim", "--throughput", "--hosts=3", "--rate=0", "--crash", "--json")
+	var got struct{ Runs []throughput.Result }
+	if err := json.Unmarshal([]byte(o.stdout), &got); err != nil || len(got.Runs) != 1 {
+		t.Fatalf("%v: %+v", err, o)
+	}
+	if r := got.Runs[0]; r.Delivered != 0 || r.ReceivedBytes == 0 || r.AfterCrash == nil {
+		t.Errorf("%+v", r)
+	}
+}
+
 func TestThroughputRefuses(t *testing.T) {
 	wantRefused(t, "sim", wrongUsage, map[string]string{
 		"--size=64":                                "--size needs --throughput",
@@ -68,7 +80,10 @@ func TestThroughputRefuses(t *testing.T) {
 		"--throughput --senders=0":                 "neither a positive number",
 		"--throughput --hosts=2 --senders=3":       "senders 3 of 2 hosts",
 		"--throughput --hosts=0":                   "hosts 0",
-		"--throughput --hosts=300":                 "hosts 300",
+		"--throughput --hosts=513":                 "hosts 513",
+		"--throughput --rate=-1":                   "rate of -1",
+		"--throughput --hosts=1 --crash":           "needs at least 2 hosts",
+		"--crash":                                  "--crash needs --throughput",
 		"--throughput --shared-cores=-1":           "is negative",
 		"--throughput --mtu=100":                   "mtu 100",
 	})

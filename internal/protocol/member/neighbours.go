@@ -148,6 +148,14 @@ func (n *neighbours) SetExpected(ids []wire.ProcessorID, count int) {
 	}
 }
 
+// Introduce confirms an expected processor without a Challenge. It is for simulations of large clusters
+// that leave out the first start.
+func (n *neighbours) Introduce(m wire.Member, address netip.AddrPort) {
+	if p := n.find(m.ID); p != nil {
+		p.incarnation, p.address, p.confirmed = m.Incarnation, address, true
+	}
+}
+
 // SetSeeds replaces Config.Seeds. The caller must not change the slice any more.
 func (n *neighbours) SetSeeds(seeds []netip.AddrPort) { n.cfg.Seeds = seeds }
 

@@ -97,15 +97,15 @@ func timeRun(ctx context.Context, r Run) (fastest tally, err error) {
 	tick := (clock() - began) / readings
 	recorded, least := RecordedCosts(), int64(math.MaxInt64)
 	for range 2 {
-		tallies, err := r.do(ctx, &recorded, clock, tick)
+		o, err := r.do(ctx, &recorded, clock, tick)
 		if err != nil {
 			return tally{}, err
 		}
 		var sum tally
 		total := int64(0)
-		for i := range tallies {
-			sum.work.addAll(&tallies[i].work)
-			for s, ns := range tallies[i].nanos {
+		for i := range o.tallies {
+			sum.work.addAll(&o.tallies[i].work)
+			for s, ns := range o.tallies[i].nanos {
 				sum.nanos[s] += ns
 				total += ns
 			}

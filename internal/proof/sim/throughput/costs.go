@@ -106,6 +106,14 @@ func (s *Steps) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
+// times returns the costs of a processor that takes factor times as long.
+func (c Costs) times(factor float64) *Costs {
+	for s, p := range c.Steps {
+		c.Steps[s] = Cost{Each: p.Each * factor, Byte: p.Byte * factor, Member: p.Member * factor}
+	}
+	return &c
+}
+
 // work counts what was done, by step.
 type work [NumSteps]struct{ count, bytes, members int64 }
 

@@ -1,7 +1,9 @@
 package throughput
 
 import (
+	"cmp"
 	"net/netip"
+	"slices"
 
 	"stampede/batch"
 	"stampede/internal/protocol/engine"
@@ -18,7 +20,13 @@ type host struct {
 	queue   *engine.Queue
 	out     *batch.SendBatch
 	body    []byte // of each of its messages
-	sends   bool   // it keeps its queue full
+	crashed bool
+
+	sends       bool
+	nextMessage int64   // at a rate: when it is due
+	filledAt    int64   // when it last sent what was due; more is due only if its queue was full
+	underWay    []int64 // at a rate: when the messages were due that it has not delivered yet
+	member      int     // its index in the configuration of its deliveries
 
 	cores  *cores
 	state  state
@@ -29,69 +37,92 @@ type host struct {
 	inbox           []*train
 	buffered        int // bytes in the socket's buffer, as the kernel counts
 
-	accepted, delivered int64  // messages
+	accepted, delivered int64 // messages
+	deliveredOwn        int64
 	hash                uint64 // of what was delivered, in its order
 	released            uint64 // deliveries, all given back at once
 	overruns            uint64
 
-	todo  work  // since the last pass ended, not paid for yet
-	tally tally // since the measured time began
+	todo       work    // since the last pass ended, not paid for yet
+	correction float64 // if Timed: ns by which the protocol has exceeded its costs in this pass
+	tally      tally   // since beginTally
 }
 
-// tally is what a host did in the measured time.
+// tally is what a host did in some time.
 type tally struct {
-	work                                work
-	busy                                int64 // ns in passes
-	sent, received, acks                int64 // datagrams; acks are among those received
-	delivered, overruns, retransmits    int64
-	deliveredAt, overrunsAt, repairedAt int64 // the values at the beginning
-	nanos                               [NumSteps]int64
+	totals
+	work                 work
+	busy                 int64   // ns in passes
+	sent, received, acks int64   // datagrams; acks are among those received
+	latencies            []int64 // ns, of its messages at a rate
+	nanos                [NumSteps]int64
 }
 
-func (h *host) beginTally() {
-	h.tally = tally{deliveredAt: h.delivered, overrunsAt: int64(h.overruns), repairedAt: int64(h.engine.Session().Counters.Retransmits)}
-}
+// totals are counted from the start of a host on; retransmits from that of its configuration.
+type totals struct{ delivered, overruns, retransmits, failedAttempts int64 }
 
-func (h *host) endTally() tally {
-	t := h.tally
-	t.delivered = h.delivered - t.deliveredAt
-	t.overruns = int64(h.overruns) - t.overrunsAt
-	t.retransmits = int64(h.engine.Session().Counters.Retransmits) - t.repairedAt
+func (h *host) totals() totals {
+	t := totals{delivered: h.delivered, overruns: int64(h.overruns), failedAttempts: int64(h.engine.Counters.Failures)}
+	if s := h.engine.Session(); s != nil {
+		t.retransmits = int64(s.Counters.Retransmits)
+	}
 	return t
 }
 
-// start gives a host its memory and its protocol, as package evs does by default.
-func (w *world) start(h *host) error {
+func (h *host) beginTally() { h.tally = tally{totals: h.totals()} }
+
+func (h *host) endTally() tally {
+	t, now := h.tally, h.totals()
+	t.totals = totals{now.delivered - t.delivered, now.overruns - t.overruns, now.retransmits - t.retransmits, now.failedAttempts - t.failedAttempts}
+	return t
+}
+
+// start gives a host its memory and its protocol, as package evs does if it expects all hosts.
+func (w *world) start(h *host) {
 	datagram, longest := w.MTU-headers, max(w.Size, 64<<10)
 	packing := batch.PackerConfig{DatagramBytes: datagram, MaxMessage: longest, QueueBytes: queueBytes}
 	c := member.Config{
 		Self: wire.Member{ID: h.id, Incarnation: 1}, Cluster: 3,
-		Addresses: []netip.AddrPort{h.address}, NoCheck: w.stopwatch == nil,
-		FailureTimeout: 3_000 * ms, JoinInterval: 20 * ms, BeaconInterval: 150 * ms,
+		Addresses: []netip.AddrPort{h.address}, NoCheck: w.stopwatch == nil && !w.Timed,
+		FailureTimeout: w.failureTimeout(), JoinInterval: 20 * ms, BeaconInterval: 150 * ms,
 		Timers: order.Timers{Heartbeat: 20 * ms},
 	}
 	for id := range w.Hosts {
 		c.Expect, c.StartTogether = append(c.Expect, wire.ProcessorID(id+1)), true
 	}
+	history := max(historyBytes, historyOfHost*w.Hosts)
 	engine.Limits{
-		Datagram: datagram, MaxMessage: longest, Window: w.Window, History: historyBytes,
+		Datagram: datagram, MaxMessage: longest, Window: w.Window, History: history,
 		ReceiveBuffer: w.Buffer, Charge: charge(datagram, 1),
 	}.Apply(&c)
-	arena := func(n int) *batch.Arena { return batch.NewArena(make([]byte, n)) }
+	arena := func(n int) *batch.Arena { return batch.NewArena(w.memory(n)) }
 	block := engine.BlockBytes(int(c.MaxMessage), true)
 	h.engine = engine.New(engine.Config{Member: c}, &order.Memory{
-		Arrivals: batch.NewSlab(arena(historyBytes)), Control: batch.NewSlab(arena(historyBytes)),
-		Pool: batch.NewPool(make([]byte, max(64<<20, 4*w.Hosts*block)), block), Decoder: new(wire.Decoder),
+		Arrivals: batch.NewSlab(arena(history)), Control: batch.NewSlab(arena(historyBytes)),
+		Pool: batch.NewPool(w.memory(max(64<<20, 4*w.Hosts*block)), block), Decoder: new(wire.Decoder),
 	}, w.Now)
 	var err error
-	h.queue, err = engine.NewQueue(packing, arena(batch.QueueMemory(packing)+historyBytes))
-	return err
+	if h.queue, err = engine.NewQueue(packing, arena(batch.QueueMemory(packing)+historyBytes)); err != nil {
+		w.failf("host %d: %w", h.id, err)
+	}
+}
+
+// deadline returns when the host has something to do if nothing arrives.
+func (w *world) deadline(h *host) int64 {
+	if w.Rate > 0 && h.sends && !w.draining && h.nextMessage > h.filledAt {
+		return min(h.engine.Deadline(), h.nextMessage)
+	}
+	return h.engine.Deadline()
 }
 
 // pass does what package engine describes, with the application on the loop's goroutine
 // as under evs.Handle.Serve. It returns the time that this takes.
 func (w *world) pass(h *host) int64 {
 	w.lap(h, NumSteps)
+	var began int64
+	if w.Timed {
+		began = threadTime()
+	}
 	w.receive(h)
 	h.out = h.engine.Step(w.Now, engine.Input{Overruns: h.overruns, ReleasedDeliveries: h.released}, h.queue)
 	h.todo.add(Pass, 1, 0)
@@ -99,12 +130,18 @@ func (w *world) pass(h *host) int64 {
 	for i := range h.out.Trains {
 		h.todo.add(Own, h.out.Trains[i].Count, h.out.Trains[i].Bytes)
 	}
+	if w.Timed {
+		h.correction = float64(threadTime()-began) * cmp.Or(w.Slowdown, 1)
+		for _, s := range []Step{Judge, Ack, Pass, Own} {
+			h.correction -= w.costs.price(s, &h.todo)
+		}
+	}
 	w.lap(h, Pass)
 	w.send(h)
 	w.lap(h, Send)
 	w.deliver(h)
 	w.fillQueue(h)
-	took := max(1, int64(w.costs.total(&h.todo)))
+	took := max(1, int64(w.costs.total(&h.todo)+h.correction))
 	h.tally.work.addAll(&h.todo)
 	h.tally.busy += took
 	h.todo = work{}
@@ -173,13 +210,16 @@ func (w *world) deliver(h *host) {
 		if change == nil && len(deliveries) == 0 {
 			break
 		}
+		if change != nil && !change.Transitional {
+			h.member = slices.Index(change.Members, h.engine.Self())
+		}
 		h.released += uint64(len(deliveries))
 		for i := range deliveries {
 			h.todo.add(Deliver, 1, len(deliveries[i].Message))
 		}
 		w.lap(h, Deliver)
 		for i := range deliveries {
-			h.read(&deliveries[i])
+			h.read(w.Now, &deliveries[i])
 		}
 		w.lap(h, Take)
 	}
@@ -188,11 +228,13 @@ func (w *world) deliver(h *host) {
 }
 
 // read takes the messages of a delivery.
-func (h *host) read(d *order.Delivery) {
+func (h *host) read(now int64, d *order.Delivery) {
 	for f := range d.Messages {
 		h.delivered++
 		h.todo.add(Take, 1, len(f.Body))
-		if wire.ProcessorID(d.Member+1) != h.id {
+		if d.Member == h.member {
+			h.noteOwn(now)
+		} else {
 			h.todo.add(Frame, 1, 0) // its validation, which is easier to count here
 		}
 		h.hash = (h.hash ^ f.Number*64 ^ uint64(d.Member)) * 0x9e3779b97f4a7c15
@@ -200,14 +242,26 @@ func (h *host) read(d *order.Delivery) {
 	}
 }
 
-// fillQueue lets a sender send until its queue is full.
+// noteOwn notes that the host has delivered one of its own messages.
+func (h *host) noteOwn(now int64) {
+	h.deliveredOwn++
+	if len(h.underWay) > 0 {
+		h.tally.latencies = append(h.tally.latencies, now-h.underWay[0])
+		h.underWay = h.underWay[1:]
+	}
+}
+
+// fillQueue lets a sender send what is due, until its queue is full.
 func (w *world) fillQueue(h *host) {
 	if !h.sends || w.draining {
 		return
 	}
 	m := batch.Message{Guarantee: wire.Agreed, Origin: 1, Keys: []wire.Group{{1}}}
+	if w.Safe {
+		m.Guarantee = wire.Safe
+	}
 	body := [][]byte{h.body}
-	for {
+	for h.filledAt = w.Now; h.nextMessage <= w.Now; {
 		_, err := h.queue.Append(&m, body)
 		if err == batch.ErrFull {
 			break
@@ -217,6 +271,10 @@ func (w *world) fillQueue(h *host) {
 			break
 		}
 		h.accepted++
+		if w.Rate > 0 {
+			h.underWay = append(h.underWay, h.nextMessage)
+			h.nextMessage += int64(1e9 / w.Rate)
+		}
 		h.more = h.queue.NoteAppended() || h.more
 		h.todo.add(Pack, 1, len(h.body))
 	}

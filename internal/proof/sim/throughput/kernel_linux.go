@@ -25,6 +25,15 @@ func processorTime() (int64, error) {
 	return u.Utime.Nano() + u.Stime.Nano(), nil
 }
 
+// threadTime returns the processor time of this thread so far, in ns.
+func threadTime() int64 {
+	var t unix.Timespec
+	if unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &t) != nil {
+		return clock()
+	}
+	return t.Nano()
+}
+
 const maxReceivers = 3
 
 // testbed is a lab with a socket on each host. The first host sends.

@@ -13,3 +13,5 @@ func measureKernel(context.Context, *Costs, func(string, ...any)) error {
 }
 
 func processorTime() (int64, error) { return 0, errors.ErrUnsupported }
+
+func threadTime() int64 { return clock() }

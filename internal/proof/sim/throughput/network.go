@@ -9,6 +9,7 @@ import (
 
 	"stampede/batch"
 	"stampede/internal/proof/sim/agenda"
+	"stampede/sock"
 	"stampede/wire"
 )
 
@@ -18,7 +19,8 @@ type world struct {
 
 	Run
 	costs    *Costs
-	hosts    []*host
+	hosts    []*host // without one that has crashed
+	mapped   [][]byte
 	wires    *batch.Arena // memory of trains, until all receivers have released them
 	rng      *rand.Rand
 	draining bool // no host sends new messages
@@ -32,9 +34,10 @@ type world struct {
 
 func newWorld(r Run, c *Costs, stopwatch func() int64, tick int64) *world {
 	w := &world{
-		Run: r, costs: c, Agenda: agenda.Agenda{Now: 1000 * ms}, wires: batch.NewArena(make([]byte, wireBytes)),
+		Run: r, costs: c, Agenda: agenda.Agenda{Now: 1000 * ms},
 		rng: rand.New(rand.NewPCG(r.Seed, 17)), stopwatch: stopwatch, tick: tick,
 	}
+	w.wires = batch.NewArena(w.memory(wireBytes))
 	shared := &cores{free: r.Shared}
 	for i := range r.Hosts {
 		h := &host{
@@ -45,13 +48,38 @@ func newWorld(r Run, c *Costs, stopwatch func() int64, tick int64) *world {
 		if r.Shared > 0 {
 			h.cores = shared
 		}
-		if err := w.start(h); err != nil {
-			w.failf("host %d: %w", h.id, err)
+		if w.start(h); w.failure != nil {
+			return w
 		}
 		w.hosts = append(w.hosts, h)
 		w.sleep(h, w.Now+w.rng.Int64N(ms))
 	}
+	if r.Acquainted {
+		for _, h := range w.hosts {
+			for _, other := range w.hosts {
+				h.engine.Introduce(other.engine.Self(), other.address)
+			}
+		}
+	}
 	return w
+}
+
+// memory returns memory that costs nothing until it is used. If there is none, the run fails.
+func (w *world) memory(bytes int) []byte {
+	b, err := sock.Map(bytes)
+	if err != nil {
+		w.failf("memory for %d hosts: %w", w.Hosts, err)
+		return nil
+	}
+	w.mapped = append(w.mapped, b)
+	return b
+}
+
+// unmap ends the world, and frees its memory.
+func (w *world) unmap() {
+	for _, b := range w.mapped {
+		sock.Unmap(b)
+	}
 }
 
 func (w *world) failf(format string, args ...any) {
@@ -95,7 +123,7 @@ type cores struct {
 
 // wake lets a host's loop run as soon as a core is free.
 func (w *world) wake(h *host) {
-	if h.state != asleep {
+	if h.state != asleep || h.crashed {
 		return
 	}
 	h.state = ready
@@ -111,6 +139,10 @@ func (w *world) runNext(c *cores) {
 	}
 	h := c.waiting[0]
 	c.waiting = c.waiting[1:]
+	if h.crashed {
+		w.runNext(c)
+		return
+	}
 	c.free--
 	h.state = running
 	end := w.Now + w.pass(h)
@@ -121,7 +153,7 @@ func (w *world) runNext(c *cores) {
 		c.free++
 		w.runNext(c)
 		h.state = asleep
-		if at := h.engine.Deadline(); len(h.inbox) > 0 || h.more || at <= w.Now {
+		if at := w.deadline(h); len(h.inbox) > 0 || h.more || at <= w.Now {
 			w.wake(h)
 		} else {
 			h.todo.add(Wake, 1, 0)
@@ -134,7 +166,11 @@ func (w *world) runNext(c *cores) {
 func (w *world) sleep(h *host, deadline int64) {
 	h.wakeAt = deadline
 	if deadline < math.MaxInt64 {
-		w.At(deadline, func() {
+		at := deadline
+		if w.Jitter > 0 {
+			at += w.rng.Int64N(w.Jitter)
+		}
+		w.At(at, func() {
 			if h.state == asleep && h.wakeAt == deadline {
 				w.wake(h)
 			}
@@ -160,7 +196,7 @@ func (t *train) release() {
 // send puts the trains of a pass on the sender's link, each when the kernel has done
 // its work for it.
 func (w *world) send(h *host) {
-	at := float64(w.Now) + w.costs.total(&h.todo)
+	at := float64(w.Now) + w.costs.total(&h.todo) + h.correction
 	for i := range h.out.Trains {
 		t := &h.out.Trains[i]
 		each := t.Count
@@ -208,7 +244,7 @@ func (w *world) paySend(h *host, t *train) float64 {
 	var kernel work
 	kernel.add(Send, 1, len(t.arrival.Bytes))
 	if w.Shared > 0 {
-		receivers := w.Hosts - 1
+		receivers := len(w.hosts) - 1
 		if t.to.IsValid() {
 			receivers = 1
 		}
@@ -245,6 +281,10 @@ func (w *world) forward(from *host, t *train) {
 
 // arrive puts a train into a receiver's socket buffer, if it has room.
 func (w *world) arrive(h *host, t *train) {
+	if h.crashed {
+		t.release()
+		return
+	}
 	if w.Shared == 0 {
 		h.todo.add(Forward, 1, len(t.arrival.Bytes))
 	}

@@ -1,10 +1,12 @@
 // Package throughput computes how many messages a second a cluster delivers, from what
 // each step costs a processor: for more hosts, and faster networks, than there are to
-// measure.
+// measure. It also computes the traffic of an idle cluster, and how long the first start and a
+// crash take.
 //
 // The processors are real ones (internal/protocol/engine); time is computed. Every host has a
 // core, which a pass of its loop keeps busy for the cost of what was done in it, the
-// kernel's work included. Datagrams travel meanwhile. Senders keep their queues full.
+// kernel's work included. Datagrams travel meanwhile. Senders keep their queues full, or
+// send at a rate.
 //
 //	host                     link                 switch         link, receiver
 //	┌───────────────┐        ┌───────────────┐    ┌─────────┐    ┌───────────┐
@@ -18,7 +20,8 @@
 //
 // The model leaves out how long a loop takes to wake up (it counts the processor time,
 // not the delay), the moderation of interrupts, caches that are colder with more hosts,
-// and other load. The same Run with the same Costs has the same Result, to the last bit.
+// and other load. The same Run with the same Costs has the same Result, to the last bit,
+// unless it is Timed.
 //
 // Calibrate measures the costs.
 package throughput
@@ -26,9 +29,12 @@ package throughput
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"math"
+	"runtime"
 	"time"
+
+	"stampede/evs"
 )
 
 // Run describes what to compute. The zero value of a field that has a default means the
@@ -44,35 +50,67 @@ type Run struct {
 	Window  int     `json:"window_bytes"`    // as in evs.Limits
 	Buffer  int     `json:"receive_buffer"`  // bytes of a socket, as the kernel counts; default 16 MiB
 	Seed    uint64  `json:"seed"`            // of the times at which hosts start, and begin to send
-	Warmup  int64   `json:"warmup_ns"`       // default 50 ms
-	Measure int64   `json:"measured_ns"`     // default 100 ms
+	Warmup  int64   `json:"warmup_ns"`       // default 50 ms; if idle 300 ms
+	Measure int64   `json:"measured_ns"`     // default 100 ms; if idle 600 ms
+
+	// The load is a flood of AGREED messages, unless:
+	Idle bool    `json:"idle,omitempty"`       // nobody sends
+	Rate float64 `json:"rate_per_s,omitempty"` // each sender sends so many messages
+	Safe bool    `json:"safe,omitempty"`       // the messages are SAFE
+
+	Crash      bool    `json:"crash,omitempty"`      // the sequencer crashes after the measured time
+	Acquainted bool    `json:"acquainted,omitempty"` // the hosts have confirmed each other before they start
+	Slowdown   float64 `json:"slowdown,omitempty"`   // all costs are multiplied by it; 0 = 1
+	Jitter     int64   `json:"jitter_ns,omitempty"`  // a timer fires up to so much late
+
+	// Timed makes the protocol take the processor time that it takes on this machine. The costs
+	// were measured in floods, and leave out what a change of the configuration computes.
+	Timed bool `json:"timed,omitempty"`
 }
 
 const (
 	ms            = 1_000_000 // ns
-	maxHosts      = 256
+	maxHosts      = 512
 	maxSize       = 1 << 20
 	defaultMTU    = 1500
-	defaultWindow = 1536 << 10 // evs.DefaultWindow
-	defaultBuffer = 16 << 20   // what the kernel makes of the 8 MiB that package sock asks for
-	sendBuffer    = 8 << 20    // bytes that may wait for a link
-	queueBytes    = 512 << 10  // evs's default
-	historyBytes  = 16 << 20   // evs's default
-	wireBytes     = 1 << 30    // of which only what is used is touched
-	headers       = 20 + 8     // IPv4 (RFC 791) and UDP (RFC 768)
-	frame         = 38         // Ethernet: preamble 8, header 14, check 4, gap 12 (IEEE 802.3)
-	linkDelay     = 5_000      // ns from one host to another: cable, switch, cards
+	defaultBuffer = 16 << 20  // what the kernel makes of the 8 MiB that package sock asks for
+	sendBuffer    = 8 << 20   // bytes that may wait for a link
+	queueBytes    = 512 << 10 // evs's default
+	historyBytes  = 16 << 20  // evs's default for few hosts
+	historyOfHost = 2 << 20   // and for each of many
+	wireBytes     = 1 << 30   // of which only what is used is touched
+	headers       = 20 + 8    // IPv4 (RFC 791) and UDP (RFC 768)
+	frame         = 38        // Ethernet: preamble 8, header 14, check 4, gap 12 (IEEE 802.3)
+	linkDelay     = 5_000     // ns from one host to another: cable, switch, cards
 	patience      = 20_000 * ms
 )
 
 func (r Run) withDefaults() Run {
 	r.Senders = cmp.Or(r.Senders, r.Hosts)
 	r.MTU = cmp.Or(r.MTU, defaultMTU)
-	r.Window = cmp.Or(r.Window, defaultWindow)
+	r.Window = cmp.Or(r.Window, defaultWindow(r.Hosts))
 	r.Buffer = cmp.Or(r.Buffer, defaultBuffer)
+	if r.Idle {
+		r.Size = cmp.Or(r.Size, 1)
+		r.Warmup, r.Measure = cmp.Or(r.Warmup, 300*ms), cmp.Or(r.Measure, 600*ms) // several Beacons of each host
+	}
 	r.Warmup = cmp.Or(r.Warmup, 50*ms)
 	r.Measure = cmp.Or(r.Measure, 100*ms)
 	return r
+}
+
+// defaultWindow returns the window of a processor of package evs that expects so many hosts.
+func defaultWindow(hosts int) int {
+	c, _ := evs.Config{Expect: evs.Expected{Count: hosts}}.Resolve() // the error is about other fields
+	return c.Limits.WindowBytes
+}
+
+// failureTimeout is evs's default. A plain flood has more, since it may fill a slow link.
+func (r Run) failureTimeout() int64 {
+	if r.Idle || r.Rate > 0 || r.Crash {
+		return int64(evs.DefaultFailureTimeout)
+	}
+	return 3_000 * ms
 }
 
 // Check returns an error for the first field that is not valid.
@@ -100,54 +138,56 @@ func (r Run) Check() error {
 		return fmt.Errorf("link of %g bits/s: not within 1 Mbit/s to 10 Tbit/s", r.Link)
 	case r.Link != 0 && r.Shared > 0:
 		return fmt.Errorf("a link of %g bits/s between hosts that share cores: a lab's bridge has no rate", r.Link)
+	case !(r.Rate == 0 || r.Rate >= 0.1 && r.Rate <= 1e7):
+		return fmt.Errorf("rate of %g messages/s: not within 0.1 to 10 million", r.Rate)
+	case !(r.Slowdown == 0 || r.Slowdown >= 0.01 && r.Slowdown <= 1000):
+		return fmt.Errorf("slowdown %g: not within 0.01 to 1000", r.Slowdown)
+	case r.Jitter < 0 || r.Jitter > int64(time.Second):
+		return fmt.Errorf("jitter %v: not within 0 to 1s", time.Duration(r.Jitter))
+	case r.Crash && r.Hosts < 2:
+		return errors.New("crash needs at least 2 hosts")
 	case r.Warmup < 0 || r.Measure < 1 || r.Warmup+r.Measure > int64(time.Minute):
 		return fmt.Errorf("warm-up of %v and measured time of %v: not within 1 ns to a minute", time.Duration(r.Warmup), time.Duration(r.Measure))
 	}
 	return nil
 }
 
-// Result is what a run has delivered in the measured time, and what limits it.
-type Result struct {
-	Run
-	Delivered float64 `json:"delivered_per_s"`          // messages, at the host with the fewest
-	Megabytes float64 `json:"mb_per_s"`                 // 10⁶ bytes of payload
-	Sent      float64 `json:"datagrams_sent_per_s"`     // by a host, on average
-	Received  float64 `json:"datagrams_received_per_s"` // by a host, on average
-	AckShare  float64 `json:"ack_share"`                // of all datagrams received
-	Train     float64 `json:"datagrams_per_train"`      // received
-	CPU       float64 `json:"cpu_share"`                // of a core, of a host on average
-	CPUMost   float64 `json:"cpu_share_most"`           // of the busiest host
-	LinkMost  float64 `json:"link_share_most"`          // of the busiest link
-	Nanos     float64 `json:"cpu_ns_per_delivery"`      // of all hosts, by the deliveries of all
-	Overruns  int64   `json:"overruns"`                 // trains that a socket buffer had no room for
-	Repairs   int64   `json:"repairs"`                  // datagrams sent again
-	Limit     string  `json:"limit"`                    // what is used up: processor, link, or neither: window
-
-	Shares map[string]float64 `json:"cpu_by_step"` // parts of the processor time, of all hosts
-}
-
 // Compute does a run. It returns an error if a message was lost or delivered twice, if
 // hosts delivered in different orders, or if the run did not end.
 func Compute(ctx context.Context, r Run, c *Costs) (Result, error) {
-	tallies, err := r.do(ctx, c, nil, 0)
+	c = c.times(cmp.Or(r.Slowdown, 1))
+	o, err := r.do(ctx, c, nil, 0)
 	if err != nil {
 		return Result{}, err
 	}
-	return r.withDefaults().result(tallies, c), nil
+	return r.withDefaults().result(o, c), nil
 }
 
-// do returns the tally of each host. stopwatch and tick are those of world.
-func (r Run) do(ctx context.Context, c *Costs, stopwatch func() int64, tick int64) (tallies []tally, err error) {
+// outcome is what was counted in a run.
+type outcome struct {
+	tallies []tally // of each host, in the measured time
+	start   Change
+	crash   *Change
+}
+
+// do does a run. stopwatch and tick are those of world.
+func (r Run) do(ctx context.Context, c *Costs, stopwatch func() int64, tick int64) (o outcome, err error) {
 	if err := r.Check(); err != nil {
-		return nil, err
+		return o, err
+	}
+	if r.Timed {
+		runtime.LockOSThread() // for threadTime
+		defer runtime.UnlockOSThread()
 	}
 	w := newWorld(r.withDefaults(), c, stopwatch, tick)
-	if !w.advance(ctx, patience, w.formed) {
-		w.failf("%d hosts form no configuration", w.Hosts)
-		return nil, w.failure
+	defer w.unmap()
+	if o.start = w.form(ctx); w.failure != nil {
+		return o, w.failure
 	}
-	for _, h := range w.hosts[:w.Senders] {
-		w.At(w.Now+w.rng.Int64N(ms), func() { h.sends = true; w.wake(h) })
+	if !w.Idle {
+		for _, h := range w.hosts[:w.Senders] {
+			w.At(w.Now+w.rng.Int64N(ms), func() { h.sends, h.nextMessage = true, w.Now; w.wake(h) })
+		}
 	}
 	w.advance(ctx, w.Warmup, nil)
 	for _, h := range w.hosts {
@@ -155,21 +195,73 @@ func (r Run) do(ctx context.Context, c *Costs, stopwatch func() int64, tick int6
 	}
 	w.advance(ctx, w.Measure, nil)
 	for _, h := range w.hosts {
-		tallies = append(tallies, h.endTally())
+		o.tallies = append(o.tallies, h.endTally())
 	}
+	if w.Crash {
+		w.checkTogether()
+		w.crashSequencer()
+		o.crash = new(w.form(ctx))
+	}
+	w.drain(ctx)
+	return o, w.failure
+}
+
+// form lets time pass until all hosts are in one configuration.
+func (w *world) form(ctx context.Context) (c Change) {
+	if w.failure != nil {
+		return c
+	}
+	began := w.Now
+	for _, h := range w.hosts {
+		h.beginTally()
+	}
+	if !w.advance(ctx, patience, w.formed) {
+		w.failf("%d hosts form no configuration in %v", len(w.hosts), time.Duration(patience))
+	}
+	c.Nanos = w.Now - began
+	n := float64(len(w.hosts))
+	for _, h := range w.hosts {
+		t := h.endTally()
+		c.FailedAttempts = max(c.FailedAttempts, t.failedAttempts)
+		c.Received += float64(t.received) / n
+		c.ReceivedBytes += float64(t.work[Receive].bytes) / n
+		c.Busy += float64(t.busy) / n
+	}
+	return c
+}
+
+// crashSequencer stops the sequencer for ever. What it has sent still arrives.
+func (w *world) crashSequencer() {
+	i := w.hosts[0].engine.Session().Sequencer() - 1
+	w.hosts[i].crashed = true
+	w.hosts = append(w.hosts[:i], w.hosts[i+1:]...)
+}
+
+// drain stops the senders, and checks that all hosts deliver all messages, in one order.
+func (w *world) drain(ctx context.Context) {
 	w.draining = true
 	if !w.advance(ctx, patience, w.drained) {
 		w.failf("some messages were not delivered")
 	}
+	first := w.hosts[0]
 	for _, h := range w.hosts {
-		if h.delivered != w.hosts[0].delivered || h.hash != w.hosts[0].hash {
-			w.failf("hosts 1 and %d delivered in different orders", h.id)
+		if h.hash != first.hash {
+			w.failf("hosts %d and %d delivered in different orders", first.id, h.id)
 		}
-		if !h.inOne(w.Hosts) {
+		if h.deliveredOwn > h.accepted {
+			w.failf("host %d delivered a message twice", h.id)
+		}
+	}
+	w.checkTogether()
+}
+
+// checkTogether fails the run unless all hosts are in one configuration.
+func (w *world) checkTogether() {
+	for _, h := range w.hosts {
+		if !h.inOne(len(w.hosts)) {
 			w.failf("host %d has left the configuration", h.id)
 		}
 	}
-	return tallies, w.failure
 }
 
 // inOne reports whether the host is in a configuration of n members.
@@ -181,68 +273,19 @@ func (h *host) inOne(n int) bool {
 // formed reports whether all hosts are in one configuration.
 func (w *world) formed() bool {
 	for _, h := range w.hosts {
-		if !h.inOne(w.Hosts) {
+		if !h.inOne(len(w.hosts)) {
 			return false
 		}
 	}
 	return true
 }
 
-// drained reports whether all hosts have delivered all messages.
+// drained reports whether each host has delivered its messages, and as many in all as the others.
 func (w *world) drained() bool {
-	accepted, least := int64(0), int64(math.MaxInt64)
 	for _, h := range w.hosts {
-		accepted += h.accepted
-		least = min(least, h.delivered)
-	}
-	return least >= accepted
-}
-
-func (r Run) result(tallies []tally, c *Costs) Result {
-	out := Result{Run: r}
-	seconds, n := float64(r.Measure)/1e9, float64(r.Hosts)
-	least := int64(math.MaxInt64)
-	var all tally
-	for i := range tallies {
-		t := &tallies[i]
-		least = min(least, t.delivered)
-		all.work.addAll(&t.work)
-		all.busy += t.busy
-		all.sent += t.sent
-		all.received += t.received
-		all.acks += t.acks
-		all.delivered += t.delivered
-		out.Overruns += t.overruns
-		out.Repairs += t.retransmits
-		out.CPUMost = max(out.CPUMost, float64(t.busy)/float64(r.Measure))
-		if r.Link > 0 {
-			in := t.work[Receive].bytes + t.received*(headers+frame)
-			sent := t.work[Send].bytes + t.sent*(headers+frame)
-			out.LinkMost = max(out.LinkMost, 8*float64(max(in, sent))/(r.Link*seconds))
+		if h.deliveredOwn < h.accepted || h.delivered != w.hosts[0].delivered {
+			return false
 		}
 	}
-	ratio := func(a, b int64) float64 { return float64(a) / float64(max(b, 1)) }
-	out.Delivered = float64(least) / seconds
-	out.Megabytes = out.Delivered * float64(r.Size) / 1e6
-	out.Sent, out.Received = float64(all.sent)/n/seconds, float64(all.received)/n/seconds
-	out.CPU = float64(all.busy) / n / float64(r.Measure)
-	out.AckShare = ratio(all.acks, all.received)
-	out.Train = ratio(all.received, all.work[Receive].count)
-	out.Nanos = ratio(all.busy, all.delivered)
-	out.Shares = c.shares(&all.work)
-
-	const full = 0.97
-	busiest := out.CPUMost
-	if r.Shared > 0 {
-		busiest = out.CPU * n / float64(r.Shared)
-	}
-	switch {
-	case out.LinkMost >= full:
-		out.Limit = "link"
-	case busiest >= full:
-		out.Limit = "processor"
-	default:
-		out.Limit = "window"
-	}
-	return out
+	return true
 }

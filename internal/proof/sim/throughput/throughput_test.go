@@ -70,14 +70,11 @@ func TestASlowLinkIsTheLimit(t *testing.T) {
 }
 
 func TestASlowProcessorIsTheLimit(t *testing.T) {
-	slow := RecordedCosts()
-	for s := range slow.Steps {
-		slow.Steps[s].Each *= 10
-		slow.Steps[s].Byte *= 10
-	}
 	r := short(3, 3, 1350)
 	r.Measure = 50 * ms
-	fast, res := do(t, r, RecordedCosts()), do(t, r, slow)
+	fast := do(t, r, RecordedCosts())
+	r.Slowdown = 10
+	res := do(t, r, RecordedCosts())
 	if res.Limit != "processor" || res.Delivered > fast.Delivered/3 {
 		t.Errorf("ten times the costs: %+v", res)
 	}
@@ -111,18 +108,63 @@ func TestWithoutTrainsEveryDatagramIsOne(t *testing.T) {
 	}
 }
 
+func TestARateIsKept(t *testing.T) {
+	r := Run{Hosts: 3, Senders: 2, Size: 200, Rate: 1000, Link: 10e9}
+	agreed := do(t, r, RecordedCosts())
+	r.Safe = true
+	safe := do(t, r, RecordedCosts())
+	if agreed.Delivered != 2000 || agreed.Limit != "rate" || agreed.Latency <= 0 || safe.Latency <= agreed.Latency {
+		t.Errorf("AGREED %+v\nSAFE %+v", agreed, safe)
+	}
+}
+
+func TestTheOthersGoOnAfterACrash(t *testing.T) {
+	flood := short(4, 4, 1350)
+	for _, r := range []Run{flood, {Hosts: 4, Idle: true, Jitter: ms}, {Hosts: 4, Size: 64, Rate: 100, Shared: 1}} {
+		r.Crash = true
+		c := do(t, r, RecordedCosts()).AfterCrash
+		if timeout := r.failureTimeout(); c.Nanos < timeout-20*ms || c.Nanos > timeout+100*ms || c.FailedAttempts != 0 || c.Received == 0 {
+			t.Errorf("%+v: %+v", r, c)
+		}
+	}
+}
+
+func TestAcquaintedHostsStartWithFewerDatagrams(t *testing.T) {
+	r := Run{Hosts: 12, Idle: true, Warmup: 1, Measure: 1}
+	strangers := do(t, r, RecordedCosts()).Start
+	r.Acquainted = true
+	if known := do(t, r, RecordedCosts()).Start; known.Received >= strangers.Received {
+		t.Errorf("strangers %+v, acquainted %+v", strangers, known)
+	}
+}
+
+// A timed protocol takes time, even if its steps cost nothing.
+func TestTimed(t *testing.T) {
+	free := Costs{}
+	r := Run{Hosts: 3, Idle: true}
+	priced := do(t, r, free)
+	r.Timed = true
+	if timed := do(t, r, free); timed.CPU < 10*priced.CPU {
+		t.Errorf("share of a core: %v, timed %v", priced.CPU, timed.CPU)
+	}
+}
+
 func TestImpossibleRuns(t *testing.T) {
 	c := RecordedCosts()
 	for want, r := range map[string]Run{
-		"hosts 0":       {Size: 64},
-		"hosts 257":     {Hosts: 257, Size: 64},
-		"size 0":        {Hosts: 1},
-		"senders 4 of":  {Hosts: 3, Senders: 4, Size: 64},
-		"senders -1 of": {Hosts: 3, Senders: -1, Size: 64},
-		"mtu 575":       {Hosts: 3, Size: 64, MTU: 575},
-		"link of 5":     {Hosts: 3, Size: 64, Link: 5},
-		"share cores":   {Hosts: 3, Size: 64, Link: 1e9, Shared: 2},
-		"warm-up of":    {Hosts: 3, Size: 64, Measure: -1},
+		"hosts 0":          {Size: 64},
+		"hosts 513":        {Hosts: 513, Size: 64},
+		"rate of NaN":      {Hosts: 3, Size: 64, Rate: math.NaN()},
+		"slowdown -1":      {Hosts: 3, Size: 64, Slowdown: -1},
+		"jitter -1ns":      {Hosts: 3, Size: 64, Jitter: -1},
+		"at least 2 hosts": {Hosts: 1, Size: 64, Crash: true},
+		"size 0":           {Hosts: 1},
+		"senders 4 of":     {Hosts: 3, Senders: 4, Size: 64},
+		"senders -1 of":    {Hosts: 3, Senders: -1, Size: 64},
+		"mtu 575":          {Hosts: 3, Size: 64, MTU: 575},
+		"link of 5":        {Hosts: 3, Size: 64, Link: 5},
+		"share cores":      {Hosts: 3, Size: 64, Link: 1e9, Shared: 2},
+		"warm-up of":       {Hosts: 3, Size: 64, Measure: -1},
 	} {
 		if _, err := Compute(t.Context(), r, &c); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: error %v, want %q", r, err, want)

@@ -1,0 +1,101 @@
+package throughput
+
+import (
+	"math"
+	"slices"
+)
+
+// Result is what a run has delivered in the measured time, and what limits it.
+type Result struct {
+	Run
+	Delivered float64 `json:"delivered_per_s"`          // messages, at the host with the fewest
+	Megabytes float64 `json:"mb_per_s"`                 // 10⁶ bytes of payload
+	Sent      float64 `json:"datagrams_sent_per_s"`     // by a host, on average
+	Received  float64 `json:"datagrams_received_per_s"` // by a host, on average
+	AckShare  float64 `json:"ack_share"`                // of all datagrams received
+	Train     float64 `json:"datagrams_per_train"`      // received
+	CPU       float64 `json:"cpu_share"`                // of a core, of a host on average
+	CPUMost   float64 `json:"cpu_share_most"`           // of the busiest host
+	LinkMost  float64 `json:"link_share_most"`          // of the busiest link
+	Nanos     float64 `json:"cpu_ns_per_delivery"`      // of all hosts, by the deliveries of all
+	Overruns  int64   `json:"overruns"`                 // trains that a socket buffer had no room for
+	Repairs   int64   `json:"repairs"`                  // datagrams sent again
+	Limit     string  `json:"limit"`                    // what is used up: processor, link, or neither: window or rate
+
+	ReceivedBytes float64 `json:"bytes_received_per_s"`     // of UDP payload, by a host, on average
+	AcksMost      float64 `json:"acks_received_per_s_most"` // by the host that gets most
+	Latency       int64   `json:"latency_ns,omitempty"`     // at a rate: the median time until a sender delivers its message
+
+	Shares map[string]float64 `json:"cpu_by_step"` // parts of the processor time, of all hosts
+
+	Start      Change  `json:"start"`
+	AfterCrash *Change `json:"after_crash,omitempty"`
+}
+
+// Change is what it took from the start, or from a crash, until all hosts were in one
+// configuration.
+type Change struct {
+	Nanos          int64   `json:"ns"`
+	FailedAttempts int64   `json:"failed_attempts"`    // at the host with the most
+	Received       float64 `json:"datagrams_received"` // by a host, on average
+	ReceivedBytes  float64 `json:"bytes_received"`     // likewise
+	Busy           float64 `json:"cpu_ns"`             // likewise
+}
+
+func (r Run) result(o outcome, c *Costs) Result {
+	out := Result{Run: r, Start: o.start, AfterCrash: o.crash}
+	seconds, n := float64(r.Measure)/1e9, float64(r.Hosts)
+	least := int64(math.MaxInt64)
+	var all tally
+	for i := range o.tallies {
+		t := &o.tallies[i]
+		all.latencies = append(all.latencies, t.latencies...)
+		out.AcksMost = max(out.AcksMost, float64(t.acks)/seconds)
+		least = min(least, t.delivered)
+		all.work.addAll(&t.work)
+		all.busy += t.busy
+		all.sent += t.sent
+		all.received += t.received
+		all.acks += t.acks
+		all.delivered += t.delivered
+		out.Overruns += t.overruns
+		out.Repairs += t.retransmits
+		out.CPUMost = max(out.CPUMost, float64(t.busy)/float64(r.Measure))
+		if r.Link > 0 {
+			in := t.work[Receive].bytes + t.received*(headers+frame)
+			sent := t.work[Send].bytes + t.sent*(headers+frame)
+			out.LinkMost = max(out.LinkMost, 8*float64(max(in, sent))/(r.Link*seconds))
+		}
+	}
+	ratio := func(a, b int64) float64 { return float64(a) / float64(max(b, 1)) }
+	out.Delivered = float64(least) / seconds
+	out.Megabytes = out.Delivered * float64(r.Size) / 1e6
+	out.Sent, out.Received = float64(all.sent)/n/seconds, float64(all.received)/n/seconds
+	out.CPU = float64(all.busy) / n / float64(r.Measure)
+	out.AckShare = ratio(all.acks, all.received)
+	out.Train = ratio(all.received, all.work[Receive].count)
+	out.Nanos = ratio(all.busy, all.delivered)
+	out.ReceivedBytes = float64(all.work[Receive].bytes) / n / seconds
+	if l := all.latencies; len(l) > 0 {
+		slices.Sort(l)
+		out.Latency = l[len(l)/2]
+	}
+	out.Shares = c.shares(&all.work)
+
+	const full = 0.97
+	busiest := out.CPUMost
+	if r.Shared > 0 {
+		busiest = out.CPU * n / float64(r.Shared)
+	}
+	switch {
+	case out.LinkMost >= full:
+		out.Limit = "link"
+	case busiest >= full:
+		out.Limit = "processor"
+	case r.Idle || r.Rate > 0:
+		out.Limit = "rate"
+	default:
+		out.Limit = "window"
+	}
+	return out
+}
