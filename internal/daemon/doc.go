@@ -10,7 +10,7 @@
 // Each client has a socket for requests and one for events, and a goroutine for each. So its
 // requests are executed whether it reads its events or not:
 //
-//	request socket ── client.serve ──> Handle.Mcast, Join, …
+//	request socket ── client.serve ──> Handle.McastGroups, Join, …
 //	event socket  <── client.deliver ── Handle.Receive
 //
 // What happens to an event depends on how the program reads:

@@ -2,10 +2,10 @@ package layout
 
 import (
 	"bytes"
-	"os"
 	"strings"
 	"testing"
 
+	"stampede/internal/proof/doctest"
 	"stampede/wire"
 )
 
@@ -59,8 +59,6 @@ func TestErrorsNameThePlace(t *testing.T) {
 
 // docs/protocol.md contains the format as it is.
 func TestFormatIsDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../docs/protocol.md")
-	if err != nil || !bytes.Contains(page, []byte("```\n"+Format+"```\n")) {
-		t.Errorf("section 18 of docs/protocol.md differs from format.txt: copy it there (%v)", err)
-	}
+	const command = "go test ./wire/layout -run TestFormatIsDocumented -update"
+	doctest.Generated(t, "../../docs/protocol.md", command, "```\n"+Format+"```\n", *update)
 }

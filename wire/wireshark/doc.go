@@ -1,3 +1,3 @@
-// Package wireshark has no code in Go. It tests stampede.lua, which shows datagrams in Wireshark and
-// tshark, and makes sample.pcap, a capture with datagrams of each kind.
+// Package wireshark has stampede.lua, which shows datagrams in Wireshark and tshark. Its Go code
+// only tests that script, and makes sample.pcap, a capture with datagrams of each kind.
 package wireshark

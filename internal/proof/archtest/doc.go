@@ -7,5 +7,7 @@
 //   - a program that imports stampede/evs would need more modules than before;
 //   - the examples in the documents do not work.
 //
-// Add a new package to the plan and to docs/architecture.md in the same commit.
+// Add a new package to the plan. Then -update adds it to docs/architecture.md:
+//
+//	go test ./internal/proof/archtest -run TestPackageList -update
 package archtest
