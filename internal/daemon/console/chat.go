@@ -141,7 +141,7 @@ type Prompt struct {
 
 // NewPrompt takes over a terminal until Close. It returns nil if in or out is not one.
 func NewPrompt(in, out *os.File) (*Prompt, error) {
-	if !term.IsTerminal(int(in.Fd())) || !term.IsTerminal(int(out.Fd())) {
+	if !printable.IsTerminal(in) || !printable.IsTerminal(out) {
 		return nil, nil
 	}
 	before, err := term.MakeRaw(int(in.Fd()))

@@ -3,6 +3,7 @@ package printable
 import (
 	"bytes"
 	"encoding/json"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -86,5 +87,19 @@ func BenchmarkWriter(b *testing.B) {
 func TestWrap(t *testing.T) {
 	if got := slices.Collect(Wrap("a bc  def incomprehensible g", 6)); !slices.Equal(got, []string{"a bc", "def", "incomprehensible", "g"}) {
 		t.Errorf("%q", got)
+	}
+}
+
+// The tests of cmd/stampede show that a terminal is taken for one.
+func TestDevicesAreNoTerminals(t *testing.T) {
+	for _, path := range []string{os.DevNull, "/dev/zero", "printable.go"} {
+		f, err := os.Open(path)
+		if err != nil {
+			continue // not every system has /dev/zero
+		}
+		defer f.Close()
+		if IsTerminal(f) {
+			t.Errorf("%s is taken for a terminal", path)
+		}
 	}
 }

@@ -4,16 +4,19 @@ import (
 	"io"
 	"os"
 	"strings"
+
+	"golang.org/x/term"
 )
 
 // Columns is the width that every terminal has.
 const Columns = 80
 
 // IsTerminal reports whether f is a terminal.
-func IsTerminal(f *os.File) bool {
-	info, err := f.Stat()
-	null, nullErr := os.Stat(os.DevNull) // a character device, too
-	return err == nil && info.Mode()&os.ModeCharDevice != 0 && (nullErr != nil || !os.SameFile(info, null))
+func IsTerminal(f *os.File) (is bool) {
+	if raw, err := f.SyscallConn(); err == nil { // Fd would put f into blocking mode
+		raw.Control(func(fd uintptr) { is = term.IsTerminal(int(fd)) })
+	}
+	return is
 }
 
 // terminal returns the terminal that w leads to, or nil. A writer that passes text on has a method Unwrap.
