@@ -99,7 +99,7 @@ func (r *row) ratios() string {
 }
 
 // beginBrief says what is run, and how long that takes.
-func (t *table) beginBrief(s *Scenario, runs []Scenario, e Environment) {
+func (t *runTable) beginBrief(s *Scenario, runs []Scenario, e Environment) {
 	hosts, senders := "processes on this machine", "all"
 	switch {
 	case s.Machines > 0:

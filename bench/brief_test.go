@@ -15,7 +15,7 @@ func TestBriefTable(t *testing.T) {
 			q.Engines = []string{"stampede", "raw"}
 		})
 		var b bytes.Buffer
-		table := newTable(&b, plan.Runs, false)
+		table := newRunTable(&b, plan.Runs, false)
 		table.begin(&plan.Base, plan.Runs, Environment{Version: "0123456789ab+dirty"})
 		var results []Result
 		for _, s := range plan.Runs {

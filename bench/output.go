@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"compress/gzip"
 	"context"
-	"encoding/csv"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -26,6 +25,7 @@ import (
 
 	"stampede/internal/lab"
 	"stampede/internal/text/printable"
+	"stampede/internal/text/table"
 )
 
 // WriteJSON writes results as one array.
@@ -81,22 +81,22 @@ func WriteBenchstat(w io.Writer, results []Result) error {
 // WriteCSV writes a line for every run, under a line with the names of the columns, which are those in the JSON. A run that was
 // not right has no figures, and a reason.
 func WriteCSV(w io.Writer, results []Result) error {
-	out := csv.NewWriter(w)
-	out.Write(strings.Fields("suite scenario engine repetition hosts senders size guarantee rate delivered_per_s mb_per_s p50_us p99_us max_us gap_ms cpu_ns_per_delivery error"))
+	var t table.Table
+	t.Row("suite", "scenario", "engine", "repetition", "hosts", "senders", "size", "guarantee", "rate",
+		"delivered_per_s", "mb_per_s", "p50_us", "p99_us", "max_us", "gap_ms", "cpu_ns_per_delivery", "error")
 	for i := range results {
 		r := &results[i]
 		l, reason := cmp.Or(r.LatencyUS, &Latency{}), ""
 		if err := r.Wrong(); err != nil {
 			reason = err.Error()
 		}
-		line := []string{r.Suite, r.Name, r.Engine, strconv.Itoa(r.Repetition), strconv.Itoa(r.Hosts), strconv.Itoa(r.Senders), strconv.Itoa(r.Size), r.Guarantee}
+		line := []any{r.Suite, r.Name, r.Engine, r.Repetition, r.Hosts, r.Senders, r.Size, r.Guarantee}
 		for _, v := range []float64{r.Rate, r.DeliveredPerS, r.MBPerS, l.P50, l.P99, l.Max, r.GapMS, r.CPUNsPerDelivery} {
 			line = append(line, strconv.FormatFloat(v, 'g', 6, 64))
 		}
-		out.Write(append(line, reason))
+		t.Row(append(line, reason)...)
 	}
-	out.Flush()
-	return out.Error()
+	return t.WriteCSV(w)
 }
 
 // path names a run, whatever its repetition, with all settings that do not have

@@ -156,7 +156,7 @@ func TestTableLinesUp(t *testing.T) {
 		t.Errorf("a wrong run has the figures %+v", bad)
 	}
 	var b bytes.Buffer
-	table := newTable(&b, []Scenario{s, long}, true)
+	table := newRunTable(&b, []Scenario{s, long}, true)
 	table.begin(&s, []Scenario{s}, r.Environment)
 	for _, r := range []*Result{&r, &retried, &bad} {
 		table.row(r)

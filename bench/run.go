@@ -241,7 +241,7 @@ func (b *bench) runAll(ctx context.Context, runs []Scenario) (results []Result, 
 			writeChecked(b.Table, results)
 		}
 	}()
-	rows := newTable(b.Table, runs, b.Wide)
+	rows := newRunTable(b.Table, runs, b.Wide)
 	for i, s := range runs {
 		if i == 0 {
 			rows.begin(&b.Base, runs, b.env)

@@ -6,11 +6,11 @@ import (
 	"math"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 	"unicode/utf8"
 
 	"stampede/internal/text/printable"
+	"stampede/internal/text/table"
 )
 
 // row is a row of a table: one result, or the medians of all repetitions of a run.
@@ -28,20 +28,16 @@ type column struct {
 	cell  func(*row) string
 }
 
-// formatRow returns a line of a table. A first cell that is too long has a line of its own.
-func formatRow(columns []column, cell func(column) string) string {
-	var cells []string
+// formatRow returns the line of r, or the head if r is nil.
+func formatRow(columns []column, r *row) string {
+	widths, cells := make(table.Widths, len(columns)), make([]any, len(columns))
 	for i, c := range columns {
-		text := cell(c)
-		if i == 0 && utf8.RuneCountInString(text) > -c.width {
-			text += fmt.Sprintf("\n%*s", c.width, "")
+		if widths[i], cells[i] = c.width, c.head; r != nil {
+			cells[i] = c.cell(r)
 		}
-		cells = append(cells, fmt.Sprintf("%*s", c.width, text))
 	}
-	return strings.TrimRight(strings.Join(cells, "  "), " ") + "\n"
+	return widths.Line(cells...)
 }
-
-func head(c column) string { return c.head }
 
 // figure returns a column for a figure. A dash stands for 0, and for figures of runs
 // that were not right.
@@ -106,17 +102,17 @@ var (
 	}}
 )
 
-// table has a row for every run. It is written while the runs are made.
-type table struct {
+// runTable has a row for every run. It is written while the runs are made.
+type runTable struct {
 	w       io.Writer
 	wide    bool // has all columns
 	columns []column
 	current string // suite
 }
 
-func newTable(w io.Writer, runs []Scenario, wide bool) *table {
+func newRunTable(w io.Writer, runs []Scenario, wide bool) *runTable {
 	if !wide {
-		return &table{w: w, columns: briefColumns(runs)}
+		return &runTable{w: w, columns: briefColumns(runs)}
 	}
 	var names []string
 	cpu, withGap, withJoin := "CPU ns, own", false, false
@@ -136,7 +132,7 @@ func newTable(w io.Writer, runs []Scenario, wide bool) *table {
 	if withJoin {
 		columns = append(columns, join)
 	}
-	return &table{w: w, wide: true, columns: append(columns,
+	return &runTable{w: w, wide: true, columns: append(columns,
 		figure(cpu, len(cpu), grouped, func(r *row) float64 { return r.CPUNsPerDelivery }),
 		column{"repairs", 8, func(r *row) string { return strconv.FormatUint(r.Retransmits, 10) }},
 		column{"train", 5, func(r *row) string { return decimal(r.DatagramsPerTrain) }},
@@ -144,10 +140,10 @@ func newTable(w io.Writer, runs []Scenario, wide bool) *table {
 }
 
 // begin writes what the runs have in common.
-func (t *table) begin(s *Scenario, runs []Scenario, e Environment) {
+func (t *runTable) begin(s *Scenario, runs []Scenario, e Environment) {
 	if !t.wide {
 		t.beginBrief(s, runs, e)
-		io.WriteString(t.w, formatRow(t.columns, head))
+		io.WriteString(t.w, formatRow(t.columns, nil))
 		return
 	}
 	r := newResult(s, e)
@@ -165,7 +161,7 @@ func (t *table) begin(s *Scenario, runs []Scenario, e Environment) {
 		fmt.Fprintf(t.w, "%d runs of %v and more\n", len(runs), s.Warmup+s.Duration)
 	}
 	fmt.Fprintf(t.w, "figures are of the slowest host; a train is datagrams received as one;\nCPU is the processor time of one delivery at one host, %s\n\n", cpu)
-	io.WriteString(t.w, formatRow(t.columns, head))
+	io.WriteString(t.w, formatRow(t.columns, nil))
 }
 
 func writeConditions(w io.Writer, s *Scenario) {
@@ -178,7 +174,7 @@ func writeConditions(w io.Writer, s *Scenario) {
 }
 
 // suite writes the name of a suite that begins.
-func (t *table) suite(name string) {
+func (t *runTable) suite(name string) {
 	if name == t.current {
 		return
 	}
@@ -188,8 +184,8 @@ func (t *table) suite(name string) {
 	}
 }
 
-func (t *table) row(r *Result) {
-	line := formatRow(t.columns, func(c column) string { return c.cell(&row{Result: r}) })
+func (t *runTable) row(r *Result) {
+	line := formatRow(t.columns, &row{Result: r})
 	if err := r.Wrong(); err != nil {
 		printable.Alarm(t.w, line+printable.Fold(t.w, fmt.Sprintf("  %v\n", err), ""))
 		return
@@ -316,14 +312,14 @@ func writeSummary(w io.Writer, results []Result, wide bool) {
 		columns = summaryColumns(rows)
 	}
 	io.WriteString(w, "\n"+printable.Fold(w, "medians of the runs that were right; ÷ is by that run's throughput or, with a rate, by its p50\n", ""))
-	io.WriteString(w, formatRow(columns, head))
+	io.WriteString(w, formatRow(columns, nil))
 	suite := ""
 	for _, r := range rows {
 		if r.Suite != suite {
 			suite = r.Suite
 			fmt.Fprintf(w, "suite %s\n", suite)
 		}
-		io.WriteString(w, formatRow(columns, func(c column) string { return c.cell(&r) }))
+		io.WriteString(w, formatRow(columns, &r))
 		if ratios := r.ratios(); ratios != "" && !wide {
 			fmt.Fprintln(w, ratios)
 		}

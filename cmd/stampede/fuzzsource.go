@@ -17,9 +17,9 @@ import (
 	"strings"
 	"time"
 
-	"stampede/wire/layout"
-
 	"stampede/internal/text/printable"
+	"stampede/internal/text/table"
+	"stampede/wire/layout"
 )
 
 // fuzzTarget is a function that "go test -fuzz" runs.
@@ -107,7 +107,7 @@ func fuzzSource(ctx context.Context, out io.Writer, duration time.Duration, what
 	}
 	defer os.RemoveAll(f.scratch)
 	each := max(duration/time.Duration(len(targets)), time.Second).Round(time.Second)
-	fmt.Fprintf(out, "targets: %d, %v each\n\n%-36s %12s %10s %10s %9s\n", len(targets), each, "target", "inputs", "inputs/s", "coverage", "findings")
+	fmt.Fprintf(out, "targets: %d, %v each\n\n%s", len(targets), each, fuzzWidths.Line("target", "inputs", "inputs/s", "coverage", "findings"))
 	for i := range targets {
 		if err := f.fuzz(ctx, &targets[i], each); ctx.Err() != nil {
 			return errInterrupted
@@ -120,6 +120,8 @@ func fuzzSource(ctx context.Context, out io.Writer, duration time.Duration, what
 	}
 	return nil
 }
+
+var fuzzWidths = table.Widths{-36, 11, 9, 8, 8}
 
 func (f *sourceFuzzer) binary() string { return filepath.Join(f.scratch, "test") }
 
@@ -159,7 +161,7 @@ func (f *sourceFuzzer) fuzz(ctx context.Context, t *fuzzTarget, duration time.Du
 	if log.inputs > 0 {
 		inputs, rate = strconv.Itoa(log.inputs), fmt.Sprintf("%.0f", float64(log.inputs)/seconds)
 	}
-	fmt.Fprintf(f.out, "%-36v %12s %10s %10d %9d\n%s", t, inputs, rate, log.coverage, failed, report)
+	fmt.Fprint(f.out, fuzzWidths.Line(t, inputs, rate, log.coverage, failed), report)
 	return nil
 }
 

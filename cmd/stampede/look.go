@@ -12,7 +12,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -21,6 +20,7 @@ import (
 	"stampede/internal/daemon"
 	"stampede/internal/daemon/console"
 	"stampede/internal/text/printable"
+	"stampede/internal/text/table"
 )
 
 func statusVerb() *cobra.Command {
@@ -68,11 +68,9 @@ func incomplete(s *daemon.Status) error {
 }
 
 func (r *remote) printStatus(s *daemon.Status) error {
-	const width = len("configuration") + 2 // of the first column
-	var state strings.Builder
-	t := tabwriter.NewWriter(&state, width, 0, 2, ' ', 0)
+	var text strings.Builder
 	line := func(what, format string, args ...any) {
-		fmt.Fprintf(t, "%s\t%s\n", what, printable.Line(fmt.Sprintf(format, args...)))
+		text.WriteString(table.Widths{-len("configuration"), 0}.Line(what, fmt.Sprintf(format, args...)))
 	}
 	sentence := func(what, text string) {
 		for part := range printable.Wrap(text, 64) {
@@ -83,15 +81,14 @@ func (r *remote) printStatus(s *daemon.Status) error {
 	c := &s.Configuration
 	sentence("state", s.Summary)
 	sentence("advice", s.Advice)
-	t.Flush()
 	write := io.WriteString
 	if incomplete(s) != nil {
 		write = printable.Alarm
 	}
-	if _, err := write(r.out, state.String()); err != nil {
+	if _, err := write(r.out, text.String()); err != nil {
 		return err
 	}
-	t.Init(r.out, width, 0, 2, ' ', 0)
+	text.Reset()
 	line("daemon", "%s, process %d, up %s", s.Version, s.PID, console.Age(s.Now.Sub(s.Started)))
 	line("socket", "%s", r.address)
 	line("cluster", "%s", s.Cluster)
@@ -114,8 +111,7 @@ func (r *remote) printStatus(s *daemon.Status) error {
 	if s.LogLevel != "" {
 		line("log level", "%s", s.LogLevel)
 	}
-	t.Flush()
-	fmt.Fprintln(r.out)
+	fmt.Fprintln(r.out, &text)
 	members := console.MembersOf(s)
 	return members.Write(r.out)
 }

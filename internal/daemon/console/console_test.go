@@ -153,7 +153,7 @@ func TestFrame(t *testing.T) {
 	if err := f.Write(&b); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"self, sequencer, representative", "messages 50 ", "gaps 2 ", "client_bytes 5 B ", "daemon_slow", `c\x1b`, `p\x1b`} {
+	for _, want := range []string{"self, sequencer, representative", "messages 50 ", "gaps 2\n", "client_bytes 5 B\n", "daemon_slow", `c\x1b`, `p\x1b`} {
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("no %q in\n%s", want, b.String())
 		}

@@ -1,12 +1,14 @@
 package console
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"reflect"
-	"stampede/internal/text/printable"
 	"strings"
-	"text/tabwriter"
+
+	"stampede/internal/text/printable"
+	"stampede/internal/text/table"
 )
 
 // WriteTable writes a table with a line for each struct of a list. Each column is a
@@ -14,23 +16,24 @@ import (
 // unit. So text and JSON use the same words. Put the longest column last: it is cut if the
 // table is wider than printable.Columns.
 func WriteTable[T any](w io.Writer, list []T, columns ...string) error {
-	var text strings.Builder
-	t := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(t, strings.ReplaceAll(strings.ToUpper(strings.Join(columns, "\t")), "_BYTES", ""))
+	var t table.Table
+	cells := make([]any, len(columns))
+	for c, name := range columns {
+		cells[c] = strings.ReplaceAll(strings.ToUpper(name), "_BYTES", "")
+	}
+	t.Row(cells...)
 	fields := map[string][]int{}
 	for _, f := range reflect.VisibleFields(reflect.TypeFor[T]()) {
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 		fields[name] = f.Index
 	}
 	for i := range list {
-		cells := make([]string, len(columns))
 		for c, name := range columns {
 			cells[c] = cell(name, reflect.ValueOf(&list[i]).Elem().FieldByIndex(fields[name]).Interface())
 		}
-		fmt.Fprintln(t, strings.Join(cells, "\t"))
+		t.Row(cells...)
 	}
-	t.Flush()
-	for line := range strings.Lines(text.String()) {
+	for line := range strings.Lines(t.String()) {
 		if r := []rune(line); len(r) > printable.Columns+1 {
 			line = string(r[:printable.Columns-1]) + "…\n"
 		}
@@ -72,8 +75,5 @@ func cell(name string, value any) string {
 	default:
 		text = strings.Trim(fmt.Sprint(v), "[]")
 	}
-	if text == "" {
-		return "-"
-	}
-	return printable.Line(text)
+	return cmp.Or(text, "-")
 }

@@ -9,7 +9,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"golang.org/x/term"
@@ -17,6 +16,7 @@ import (
 	"stampede/evs"
 	"stampede/internal/daemon"
 	"stampede/internal/text/printable"
+	"stampede/internal/text/table"
 )
 
 // Members are the processors of a configuration, and those that are missing.
@@ -319,15 +319,14 @@ func (f *Frame) Write(w io.Writer) error {
 	fmt.Fprintf(w, "cluster %s, processor %d, configuration %s, members: %d, up %s\n\n", printable.Line(f.Cluster), f.Self.ID,
 		ConfigID(f.Members.Epoch, f.Members.Representative.ID), len(f.Members.Members), Age(f.Time.Sub(f.Started)))
 	f.Members.Write(w)
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	block := func(title string, cells []string) {
+	var t table.Table
+	block := func(title string, cells []any) {
 		for line := range slices.Chunk(cells, 3) {
-			fmt.Fprintf(t, "%s\t%s\t\n", title, strings.Join(line, "\t"))
+			t.Row(append([]any{title}, line...)...)
 			title = ""
 		}
 	}
-	fmt.Fprintln(t)
-	var cells []string
+	var cells []any
 	for _, r := range rates {
 		cells = append(cells, r.name+" "+cell(r.name, f.Rates[r.name]))
 	}
@@ -344,10 +343,9 @@ func (f *Frame) Write(w io.Writer) error {
 			}
 			return Latency(took)
 		}
-		block("latency", []string{"agreed " + latency(f.Latency.Agreed), "safe " + latency(f.Latency.Safe)})
+		block("latency", []any{"agreed " + latency(f.Latency.Agreed), "safe " + latency(f.Latency.Safe)})
 	}
-	t.Flush()
-	fmt.Fprintln(w)
+	fmt.Fprintf(w, "\n%v\n", &t)
 	err := WriteTable(w, f.Clients, "id", "pid", "groups", "messages", "events", "queued_bytes", "behind", "name")
 	if len(f.Drops) > 0 {
 		fmt.Fprintln(w, "\ndropped or refused")
@@ -365,7 +363,7 @@ type Screen struct {
 
 // NewScreen returns a screen on out. file is the file behind it, or nil.
 func NewScreen(out io.Writer, file *os.File) *Screen {
-	if file != nil && !term.IsTerminal(int(file.Fd())) {
+	if file != nil && !printable.IsTerminal(file) {
 		file = nil
 	}
 	return &Screen{out: out, terminal: file}

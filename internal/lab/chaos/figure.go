@@ -10,8 +10,9 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"text/tabwriter"
 	"time"
+
+	"stampede/internal/text/table"
 )
 
 // Figure is a run that measures what a change of the configuration costs.
@@ -64,7 +65,7 @@ type measurement struct {
 	o     Options
 	dir   string
 	runs  int
-	table *tabwriter.Writer
+	table table.Table
 }
 
 // Measure measures a figure and writes a table for each of its Runs, which Validate must
@@ -72,10 +73,12 @@ type measurement struct {
 // Run are.
 func Measure(ctx context.Context, f Figure, runs []Options, w io.Writer) error {
 	return inDirectory(&runs[0], func(dir string) error {
-		m := &measurement{dir: dir, table: tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)}
+		m := &measurement{dir: dir}
 		for _, m.o = range runs {
-			if err := errors.Join(f.measure(m, ctx), m.table.Flush()); err != nil {
-				return err
+			m.table = table.Table{}
+			wrong := f.measure(m, ctx)
+			if _, err := fmt.Fprint(w, &m.table); wrong != nil || err != nil {
+				return errors.Join(wrong, err)
 			}
 		}
 		return nil
@@ -133,7 +136,7 @@ func (m *measurement) failover(ctx context.Context) error {
 	if m.o.Detect == 0 {
 		detects = append(detects, 50*time.Millisecond) // for a network that loses next to nothing
 	}
-	fmt.Fprintf(m.table, "detect\tkilled\ttimes\tlongest silence\n")
+	m.table.Row("detect", "killed", "times", "longest silence")
 	// The order stays with the lowest id, so that it is known who is killed.
 	config := filepath.Join(m.dir, "stampede.toml")
 	if err := os.WriteFile(config, []byte("fixed-sequencer = true\n"), 0o666); err != nil {
@@ -179,7 +182,7 @@ func (m *measurement) failover(ctx context.Context) error {
 			for _, w := range kills[i] {
 				s.add(silences(all, w))
 			}
-			fmt.Fprintf(m.table, "%s\t%s\t%d\t%v\n", text, who, len(s), s)
+			m.table.Row(text, who, len(s), s)
 		}
 	}
 	return wrong
@@ -210,8 +213,8 @@ func (m *measurement) coldStart(ctx context.Context) error {
 		took = append(took, time.Duration(formed-began[n]))
 		configurations = max(configurations, most)
 	}
-	fmt.Fprintf(m.table, "processors\ttimes\tfrom the start of the first process\tconfigurations on the way\n")
-	fmt.Fprintf(m.table, "%d\t%d\t%v\tat most %d\n", m.o.Hosts, m.o.Times, took, configurations)
+	m.table.Row("processors", "times", "from the start of the first process", "configurations on the way")
+	m.table.Row(m.o.Hosts, m.o.Times, took, fmt.Sprint("at most ", configurations))
 	return err
 }
 
@@ -268,7 +271,7 @@ func (m *measurement) change(ctx context.Context) error {
 	if all == nil {
 		return err
 	}
-	fmt.Fprintf(m.table, "change\tothers\tmessages/s of each\ttimes\tno delivery at all\toutstanding when that began\n")
+	m.table.Row("change", "others", "messages/s of each", "times", "no delivery at all", "outstanding when that began")
 	for i, windows := range [][]window{kills, joins} {
 		var silent durations
 		var waiting []int
@@ -277,8 +280,8 @@ func (m *measurement) change(ctx context.Context) error {
 			silent, waiting = append(silent, s), append(waiting, n)
 		}
 		slices.Sort(waiting)
-		fmt.Fprintf(m.table, "%s\t%d\t%g\t%d\t%v\tp50 %d, max %d\n", []string{"a member is killed", "a processor joins"}[i],
-			m.o.Hosts-1, m.o.Rate, m.o.Times, silent, waiting[(len(waiting)-1)/2], waiting[len(waiting)-1])
+		m.table.Row([]string{"a member is killed", "a processor joins"}[i],
+			m.o.Hosts-1, m.o.Rate, m.o.Times, silent, fmt.Sprintf("p50 %d, max %d", waiting[(len(waiting)-1)/2], waiting[len(waiting)-1]))
 	}
 	return err
 }

@@ -54,13 +54,13 @@ func (m *measurement) keys(ctx context.Context) error {
 	if all == nil {
 		return err
 	}
-	fmt.Fprintf(m.table, "step\tprocessors\tmessages/s of each\ttimes\tlongest silence\n")
+	m.table.Row("step", "processors", "messages/s of each", "times", "longest silence")
 	for i, step := range steps {
 		var s durations
 		for _, w := range windows[i] {
 			s.add(silences(all, w))
 		}
-		fmt.Fprintf(m.table, "%s\t%d\t%g\t%d\t%v\n", step, m.o.Hosts, m.o.Rate, len(s), s)
+		m.table.Row(step, m.o.Hosts, m.o.Rate, len(s), s)
 	}
 	return errors.Join(err, sameConfiguration(all, slices.Concat(windows...)))
 }

@@ -4,16 +4,16 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"text/tabwriter"
 	"time"
+
+	"stampede/internal/text/table"
 )
 
-// Print writes what happened, a line for each fault and for each kind, and what came of
-// it.
+// Print writes a line for each fault and for each kind of fault, and the outcome.
 func (r *Result) Print(w io.Writer) error {
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	var faults, byKind table.Table
 	if len(r.Done) > 0 {
-		fmt.Fprintf(t, "at\tfor\twhat\tlongest silence\tafter its end\n")
+		faults.Row("at", "for", "what", "longest silence", "after its end")
 	}
 	for i := range r.Done {
 		d := &r.Done[i]
@@ -21,9 +21,8 @@ func (r *Result) Print(w io.Writer) error {
 		for _, s := range d.Silences[min(1, len(d.Silences)):] {
 			text += fmt.Sprintf(", %.1f at %d", float64(s.Last)/1e6, s.Host)
 		}
-		fmt.Fprintf(t, "%.3f s\t%v\t%v\t%s\t%s\n", d.At.Seconds(), d.Last, &d.Fault, text, longestOf(d.Later))
+		faults.Row(fmt.Sprintf("%.3f s", d.At.Seconds()), d.Last, &d.Fault, text, longestOf(d.Later))
 	}
-	t.Flush()
 	for k, kind := range kinds {
 		n, during, later, unanswered := 0, durations{}, durations{}, durations{}
 		for i := range r.Done {
@@ -37,13 +36,13 @@ func (r *Result) Print(w io.Writer) error {
 		if n == 0 {
 			continue
 		}
-		fmt.Fprintf(t, "%s\t%d times\tlongest silence %v\tafter %s %v", kind.word, n, during, kind.end, later)
+		service := ""
 		if r.Calls != nil {
-			fmt.Fprintf(t, "\tservice without an answer %v", unanswered)
+			service = fmt.Sprint("service without an answer ", unanswered)
 		}
-		fmt.Fprintln(t)
+		byKind.Row(kind.word, fmt.Sprint(n, " times"), fmt.Sprint("longest silence ", during), fmt.Sprintf("after %s %v", kind.end, later), service)
 	}
-	t.Flush()
+	io.WriteString(w, faults.String()+byKind.String())
 	if r.Calls != nil {
 		fmt.Fprintf(w, "service: %v\n", r.Calls)
 	}

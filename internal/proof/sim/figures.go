@@ -5,6 +5,8 @@ import (
 	"io"
 	"strings"
 	"time"
+
+	"stampede/internal/text/table"
 )
 
 // changes are what Figures measures. In the scripts, ALL are the ids of all
@@ -20,7 +22,8 @@ var changes = []struct{ name, before, change string }{
 // configuration, and how many datagrams they send meanwhile: for 3, 10, 32 and 100
 // processors with default intervals, on a network with a delay of 100 µs.
 func Figures(out io.Writer) error {
-	fmt.Fprintf(out, "%-24s %10s %12s %10s %14s\n", "change", "processors", "time", "datagrams", "of each")
+	widths := table.Widths{-23, 10, 11, 9, 13}
+	io.WriteString(out, widths.Line("change", "processors", "time", "datagrams", "of each"))
 	var r Runner
 	for _, n := range []int{3, 10, 32, 100} {
 		for _, c := range changes {
@@ -33,7 +36,8 @@ func Figures(out io.Writer) error {
 				return fmt.Errorf("%s of %d: %w", c.name, n, err)
 			}
 			took, datagrams := after.Virtual-before.Virtual, after.Datagrams-before.Datagrams
-			fmt.Fprintf(out, "%-24s %10d %12v %10d %14.1f\n", c.name, n, took.Round(10*time.Microsecond), datagrams, float64(datagrams)/float64(n))
+			each := fmt.Sprintf("%.1f", float64(datagrams)/float64(n))
+			io.WriteString(out, widths.Line(c.name, n, took.Round(10*time.Microsecond), datagrams, each))
 		}
 	}
 	return nil
