@@ -74,7 +74,8 @@ type Options struct {
 
 // Run runs a plan, writes the outputs, and returns a result for each run that was finished.
 // Runs that need what is not installed are left out, with a line in the table. The result of a
-// failed run has the reason. Run returns an error if it did not run all others.
+// failed run has the reason. Run returns an error if it did not run all others, or if all runs are
+// left out and some are not of Corosync.
 func Run(ctx context.Context, o Options) (results []Result, err error) {
 	var machines []*machine
 	if o.Base.Machines > 0 {
@@ -98,6 +99,12 @@ func Run(ctx context.Context, o Options) (results []Result, err error) {
 		o.note(line)
 	}
 	runs, err := b.build(ctx, b.withAddresses(o.Runs))
+	// Scripts measure Corosync where it is installed, and rely on success where it is not.
+	needed := func(s Scenario) bool { l, _ := s.library(); return l != cclient.CPG }
+	if err == nil && len(runs) == 0 && slices.ContainsFunc(o.Runs, needed) {
+		o.Outputs.abandon()
+		return nil, errors.New("nothing was measured, because all runs are left out: see above")
+	}
 	if err == nil && slices.ContainsFunc(runs, func(s Scenario) bool { return s.sealed() }) {
 		var remove func()
 		b.keys, remove, err = newKeyFiles(o.KeyFile)

@@ -578,6 +578,22 @@ func TestBenchWithoutAPeerIsNoFailure(t *testing.T) {
 	}
 }
 
+// Older results stay, too.
+func TestBenchThatMeasuresNothingFails(t *testing.T) {
+	testenv.NeedRoot(t) // else a lab is refused first
+	file := filepath.Join(t.TempDir(), "results.csv")
+	if err := os.WriteFile(file, []byte("older"), 0o666); err != nil {
+		t.Fatal(err)
+	}
+	o := run(t, brief("--lab", "--engine", "raft", "--senders", "1", "--csv", file)...) // not at the top of a clone
+	if o.status != 1 || !strings.Contains(o.stderr, "engine raft is left out") || !strings.Contains(o.stderr, "nothing was measured") {
+		t.Errorf("status %d: %s%s", o.status, o.stdout, o.stderr)
+	}
+	if text, err := os.ReadFile(file); string(text) != "older" {
+		t.Errorf("%v: %q", err, text)
+	}
+}
+
 // A flag that describes one run makes bench do one, and not the suite quick.
 func TestBenchOfOneRun(t *testing.T) {
 	for _, line := range []string{"--size 64", "--rate 100", "--kill sequencer", "--join 10 --engine replica --senders 1"} {
