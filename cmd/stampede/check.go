@@ -223,6 +223,7 @@ func (f *checkFlags) tryReach(ctx context.Context, r *checked, c evs.Config, dae
 	name, _ := os.Hostname()
 	r.Reach, err = reach.Run(ctx, reach.Config{
 		Network: s, Cluster: reach.ClusterNumber(c.Cluster), Name: cmp.Or(name, "host"), Peers: c.Peers, For: f.length, Expect: f.others,
+		Old: f.shift != 0, // version 0.1.0 tests shifted ports, and no daemon listens there
 	})
 	if err == nil {
 		r.Findings = append(r.Findings, r.Reach.Judge(f.others)...)

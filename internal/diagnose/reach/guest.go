@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"stampede/batch"
+	"stampede/internal/diagnose/probe"
 	"stampede/sock"
 )
 
@@ -42,7 +43,7 @@ func (g *Guest) Receive(dst []batch.Received) (int, error) {
 	n, err := g.Socket.Receive(dst)
 	kept := 0
 	for i := range dst[:n] {
-		if b := dst[i].Bytes; len(b) < headerBytes || [4]byte(b) != magic {
+		if b := dst[i].Bytes; !probe.Is(b) {
 			if kept < i {
 				dst[kept] = dst[i]
 			}

@@ -1,5 +1,5 @@
 // Package reach finds out which hosts hear which others, and how. It runs on several hosts
-// at the same time, on the ports of the cluster, with a small protocol of its own. Where a
+// at the same time, on the ports of the cluster, with the datagrams of package probe. Where a
 // processor uses these ports, its socket takes part as a Guest.
 //
 // A few times a second every host sends probes: to the multicast address, and to each host
@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"stampede/batch"
+	"stampede/internal/diagnose/probe"
 	"stampede/perf"
 	"stampede/sock"
 	"stampede/wire"
@@ -66,6 +67,8 @@ type Config struct {
 	// Expect ends the test early, when so many other hosts are known and probes arrive
 	// between any two of them. 0 means never.
 	Expect int
+	// Old uses the datagrams of version 0.1.0, which a Guest does not take.
+	Old bool
 }
 
 // Counters count datagrams.
@@ -113,6 +116,7 @@ type peer struct {
 	proof   int64            // a random number in a probe: whoever echoes it receives what is sent to address
 	guest   bool
 	numbers [ladder + 1]uint32 // of the last unicast probes
+	tallies [numWays]probe.Tally
 	trip    [numWays]perf.Histogram
 }
 
@@ -202,12 +206,12 @@ func (r *run) sendProbes(to netip.AddrPort, id uint64, first Way, numbers []uint
 	for range min(trainCount, r.info.MaxSegments, r.info.MaxTrainBytes/full) - 1 {
 		train = append(train, r.newProbe(first+2, id, &numbers[2], full))
 	}
-	return r.send(to, append(train, r.newProbe(first+2, id, &numbers[2], headerBytes))...) // trains usually end with a shorter one
+	return r.send(to, append(train, r.newProbe(first+2, id, &numbers[2], probe.HeaderBytes))...) // trains usually end with a shorter one
 }
 
 func (r *run) newProbe(w Way, to uint64, number *uint32, length int) []byte {
 	*number++
-	m := message{header: header{Kind: probe, Way: w, Cluster: r.Cluster, Sender: r.id, Guest: r.guest, To: to, Sent: r.now, Number: *number}, name: r.Name}
+	m := message{Header: probe.Header{Kind: probe.Probe, Way: uint8(w), Old: r.Old, Cluster: r.Cluster, Sender: r.id, Guest: r.guest, To: to, Sent: r.now, Number: *number}, name: r.Name}
 	return m.encode(length)
 }
 
@@ -253,9 +257,9 @@ func (r *run) sendReports() error {
 			to = append(to, a)
 		}
 	}
-	room := max((r.info.DatagramBytes-headerBytes-maxName)/entryBytes, 1) // entries in a datagram
+	room := max((r.info.DatagramBytes-probe.HeaderBytes-maxName)/entryBytes, 1) // entries in a datagram
 	for from := 0; from == 0 || from < len(r.order); from += room {
-		m := message{header: header{Kind: report, Cluster: r.Cluster, Sender: r.id, Guest: r.guest}, name: r.Name}
+		m := message{Header: probe.Header{Kind: probe.Report, Old: r.Old, Cluster: r.Cluster, Sender: r.id, Guest: r.guest}, name: r.Name}
 		for _, h := range r.order[from:min(from+room, len(r.order))] {
 			h.heard.ID = h.id
 			m.entries = append(m.entries, h.heard)
@@ -308,17 +312,19 @@ func (r *run) takeOne(b []byte, a *batch.Received) (*peer, error) {
 	m, c := &r.message, &r.counters
 	dropped := (*uint64)(nil)
 	switch m.decode(b) {
-	case foreign:
+	case probe.Foreign:
 		if dropped = &c.Foreign; r.isProcessor(b) {
 			dropped = &c.Processors
 			r.noteMute(a.From)
 		}
-	case damaged:
+	case probe.Damaged:
 		dropped = &c.Damaged
-	case absurd:
+	case probe.Absurd:
 		dropped = &c.Absurd
-	case valid:
+	case probe.Valid:
 		switch {
+		case m.Old != r.Old:
+			dropped = &c.Foreign
 		case m.Cluster != r.Cluster:
 			dropped = &c.Clusters
 		case m.Sender == r.id:
@@ -335,22 +341,22 @@ func (r *run) takeOne(b []byte, a *batch.Received) (*peer, error) {
 	if h == nil {
 		return nil, nil
 	}
-	if m.Kind == echo && m.Sent == h.proof {
+	if m.Kind == probe.Echo && m.Sent == h.proof {
 		h.answers = true
 	}
 	if m.To == r.id && (h.answers || !r.guest) {
 		c.Answered++
 	}
 	switch m.Kind {
-	case probe:
+	case probe.Probe:
 		c.Probes++
 		return h, r.takeProbe(h, m, len(b))
-	case echo:
+	case probe.Echo:
 		c.Echoes++
-		if trip := r.now - m.Sent; m.Sent > 0 && trip >= 0 && m.Way < ladder {
+		if trip := r.now - m.Sent; m.Sent > 0 && trip >= 0 && Way(m.Way) < ladder {
 			h.trip[m.Way].Record(trip)
 		}
-	case report:
+	case probe.Report:
 		if r.guest && !h.answers && r.mayAnswer() { // else only probes show that this host is here
 			if err := r.ask(h); err != nil {
 				return nil, err
@@ -410,13 +416,15 @@ func (r *run) peer(m *message, a *batch.Received) *peer {
 
 // takeProbe counts a probe and answers a short one.
 func (r *run) takeProbe(h *peer, m *message, length int) error {
-	if m.Way >= Unicast && m.Way != UnicastTrain { // a train may arrive where its datagrams alone would not
+	way := Way(m.Way)
+	if way >= Unicast && way != UnicastTrain { // a train may arrive where its datagrams alone would not
 		h.heard.Largest = max(h.heard.Largest, uint16(length))
 	}
-	if m.Way < ladder {
-		h.heard.Ways[m.Way].count(m.Number)
+	if way < ladder {
+		h.tallies[way].Add(m.Number)
+		h.heard.Ways[way] = h.tallies[way].Count
 	}
-	if m.Way != Multicast && m.Way != Unicast {
+	if way != Multicast && way != Unicast {
 		return nil
 	}
 	if !r.mayAnswer() {
@@ -425,14 +433,14 @@ func (r *run) takeProbe(h *peer, m *message, length int) error {
 	if r.guest && !h.answers && m.To == 0 {
 		return r.ask(h)
 	}
-	answer := message{header: header{Kind: echo, Way: m.Way, Cluster: r.Cluster, Sender: r.id, Guest: r.guest, To: h.id, Sent: m.Sent, Number: m.Number}}
+	answer := message{Header: probe.Header{Kind: probe.Echo, Way: m.Way, Old: r.Old, Cluster: r.Cluster, Sender: r.id, Guest: r.guest, To: h.id, Sent: m.Sent, Number: m.Number}}
 	return r.send(h.address, answer.encode(0))
 }
 
 // ask sends a probe whose echo proves that a host receives what is sent to its address.
 func (r *run) ask(h *peer) error {
 	h.numbers[Unicast]++
-	m := message{header: header{Kind: probe, Way: Unicast, Cluster: r.Cluster, Sender: r.id, Guest: r.guest, To: h.id, Sent: h.proof, Number: h.numbers[Unicast]}}
+	m := message{Header: probe.Header{Kind: probe.Probe, Way: uint8(Unicast), Old: r.Old, Cluster: r.Cluster, Sender: r.id, Guest: r.guest, To: h.id, Sent: h.proof, Number: h.numbers[Unicast]}}
 	return r.send(h.address, m.encode(0))
 }
 

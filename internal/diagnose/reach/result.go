@@ -8,11 +8,11 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 	"unicode"
 
 	"stampede/internal/diagnose/doctor"
+	"stampede/internal/text/table"
 	"stampede/perf"
 )
 
@@ -159,7 +159,7 @@ func (r *run) result() *Result {
 func (e *entry) link(from, to int) Link {
 	l := Link{From: from, To: to, Largest: int(e.Largest), Whole: int(e.Whole)}
 	for w := range e.Ways {
-		l.Heard[w] = Heard{uint64(e.Ways[w].Received), e.Ways[w].expected()}
+		l.Heard[w] = Heard{uint64(e.Ways[w].Received), e.Ways[w].Expected()}
 	}
 	return l
 }
@@ -180,30 +180,29 @@ func (r *Result) Print(w io.Writer) error {
 	for i := range r.Hosts {
 		fmt.Fprintf(w, "host %d: %s\n", i+1, r.Hosts[i].String())
 	}
-	var table strings.Builder
-	t := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
-	fmt.Fprintf(t, "link\tshort\t%d B\ttrain\tshort\t%d B\ttrain\tlargest\ttrip p50/max\n", r.Datagram, r.Datagram)
+	var t table.Table
+	full := fmt.Sprintf("%d B", r.Datagram)
+	t.Row("link", "short", full, "train", "short", full, "train", "largest", "trip p50/max")
 	for i := range r.Links {
 		l := &r.Links[i]
-		fmt.Fprintf(t, "%d→%d", l.From+1, l.To+1)
+		row := []any{fmt.Sprintf("%d→%d", l.From+1, l.To+1)}
 		for way, h := range l.Heard {
 			switch {
 			case h.Received > 0:
-				fmt.Fprintf(t, "\t%.3g%%", 100*h.Share())
+				row = append(row, fmt.Sprintf("%.3g%%", 100*h.Share()))
 			case Way(way) < Unicast && !r.Multicast:
-				fmt.Fprint(t, "\t-")
+				row = append(row, "-")
 			default:
-				fmt.Fprint(t, "\tnone")
+				row = append(row, "none")
 			}
 		}
-		fmt.Fprintf(t, "\t%d B\t", l.Largest)
+		row = append(row, fmt.Sprintf("%d B", l.Largest))
 		if trip := cmp.Or(l.UnicastTrip, l.MulticastTrip); trip != (Trip{}) {
-			fmt.Fprintf(t, "%v/%v", trip.P50.Round(time.Microsecond), trip.Max.Round(time.Microsecond))
+			row = append(row, fmt.Sprintf("%v/%v", trip.P50.Round(time.Microsecond), trip.Max.Round(time.Microsecond)))
 		}
-		fmt.Fprintln(t)
+		t.Row(row...)
 	}
-	t.Flush()
-	head := table.String()
+	head := t.String()
 	first, second := strings.Index(head, "short"), strings.LastIndex(head, "short")
 	_, err := fmt.Fprintf(w, "\n%*s%-*s%s\n%s", first, "", second-first, "multicast", "unicast", head)
 	c := &r.Counters

@@ -1,0 +1,142 @@
+// Package probe has the datagrams that test a network, and counts which of them arrive.
+//
+// Package reach uses them on the ports of a cluster, and package fabric on ports of its own.
+// Hosts with different versions test each other, so no field may move or change its meaning.
+//
+//	0       4         5      6        8       12    13      14     16
+//	│ magic │ version │ kind │ length │ check │ way │ flags │ flow │
+//	16        24       32   40     48       52        54     55      56
+//	│ cluster │ sender │ to │ sent │ number │ entries │ name │ guest │ body and padding
+//
+// Numbers are little-endian. The check is the CRC-32C of the datagram with 0 in this field.
+package probe
+
+import (
+	"encoding/binary"
+	"hash/crc32"
+
+	"stampede/wire"
+)
+
+// HeaderBytes is the length of the header, and of the shortest datagram.
+const HeaderBytes = 56
+
+const version = 1
+
+// magic begins like a datagram of package wire, and the kind is where that has its length. So a
+// processor that does not know probes drops them for their length, and does not take their sender
+// for a processor of another version.
+var magic = [4]byte{wire.Version, 'r', 'c', 'h'}
+
+// Version 0.1.0 has another magic, and its kinds begin at 1. It ignores the flags and the flow.
+var oldMagic = [4]byte{'S', 'r', 'c', 'h'}
+
+const oldKinds = Probe - 1
+
+// Kind is the kind of a datagram.
+type Kind uint8
+
+const (
+	Probe  Kind = 0xf1 + iota // is counted by its receiver
+	Echo                      // answers a probe, and repeats its Sent and Number
+	Report                    // lists what its sender has heard of others
+)
+
+// Flags qualify a datagram of a flow.
+type Flags uint8
+
+const (
+	Asks    Flags = 1 << iota // this probe wants an echo
+	Drained                   // the sender of this echo had nothing more to receive
+)
+
+// Header begins each datagram.
+type Header struct {
+	Kind    Kind
+	Way     uint8 // how the probe was sent; see reach.Way
+	Flags   Flags
+	Flow    uint16 // tells the flows of one sender apart
+	Cluster uint64 // datagrams with another number belong to another test
+	Sender  uint64 // not 0
+	To      uint64 // the Sender of the addressee; 0 = all
+	Sent    int64  // ns by the clock of the probe's sender
+	Number  uint32 // of the probe in its way or flow, from 1
+	Entries uint16 // in the body of a report
+	Name    uint8  // bytes of the sender's name, which begins the body
+	Guest   bool   // the sender is a running processor
+	Old     bool   // with the magic and the kinds of version 0.1.0
+}
+
+var (
+	le         = binary.LittleEndian
+	castagnoli = crc32.MakeTable(crc32.Castagnoli)
+	noCheck    [4]byte
+)
+
+// Put writes h to the beginning of the datagram b, whose body must be complete.
+func (h *Header) Put(b []byte) {
+	copy(b, magic[:])
+	b[4], b[5] = version, byte(h.Kind)
+	if h.Old {
+		copy(b, oldMagic[:])
+		b[5] -= byte(oldKinds)
+	}
+	le.PutUint16(b[6:], uint16(len(b)))
+	le.PutUint32(b[8:], 0)
+	b[12], b[13] = h.Way, byte(h.Flags)
+	le.PutUint16(b[14:], h.Flow)
+	le.PutUint64(b[16:], h.Cluster)
+	le.PutUint64(b[24:], h.Sender)
+	le.PutUint64(b[32:], h.To)
+	le.PutUint64(b[40:], uint64(h.Sent))
+	le.PutUint32(b[48:], h.Number)
+	le.PutUint16(b[52:], h.Entries)
+	b[54], b[55] = h.Name, 0
+	if h.Guest {
+		b[55] = 1
+	}
+	le.PutUint32(b[8:], crc32.Checksum(b, castagnoli))
+}
+
+// Status is the result of Read.
+type Status uint8
+
+const (
+	Valid   Status = iota
+	Foreign        // not of this protocol
+	Damaged        // the check is wrong
+	Absurd         // the fields contradict each other
+)
+
+// Is reports whether b begins like a datagram of this package that is not Old.
+func Is(b []byte) bool { return len(b) >= HeaderBytes && [4]byte(b) == magic }
+
+// Read sets h to the header of the datagram b.
+func (h *Header) Read(b []byte) Status {
+	old := len(b) >= HeaderBytes && [4]byte(b) == oldMagic
+	if !Is(b) && !old || b[4] != version {
+		return Foreign
+	}
+	if Check(b) != le.Uint32(b[8:]) {
+		return Damaged
+	}
+	*h = Header{
+		Kind: Kind(b[5]), Way: b[12], Flags: Flags(b[13]), Flow: le.Uint16(b[14:]),
+		Cluster: le.Uint64(b[16:]), Sender: le.Uint64(b[24:]), To: le.Uint64(b[32:]),
+		Sent: int64(le.Uint64(b[40:])), Number: le.Uint32(b[48:]),
+		Entries: le.Uint16(b[52:]), Name: b[54], Guest: b[55] != 0, Old: old,
+	}
+	if old {
+		h.Kind += oldKinds
+	}
+	if h.Kind < Probe || h.Kind > Report || h.Sender == 0 || int(le.Uint16(b[6:])) != len(b) {
+		return Absurd
+	}
+	return Valid
+}
+
+// Check returns the check that the datagram b must have.
+func Check(b []byte) uint32 {
+	sum := crc32.Update(crc32.Checksum(b[:8], castagnoli), castagnoli, noCheck[:])
+	return crc32.Update(sum, castagnoli, b[12:])
+}
