@@ -17,7 +17,7 @@ import (
 	"stampede/batch"
 	"stampede/evs"
 	"stampede/internal/crc32c"
-	"stampede/internal/protocol/engine"
+	"stampede/internal/protocol/core"
 	"stampede/sock"
 )
 
@@ -145,7 +145,7 @@ func (h *rawHost) run(ctx context.Context, t *schedule) error {
 	defer runtime.UnlockOSThread()
 	defer context.AfterFunc(ctx, h.net.Wake)()
 	h.t, h.over = t, !h.sends()
-	arrivals := make([]batch.Received, engine.ArrivalsPerPass)
+	arrivals := make([]batch.Received, core.ArrivalsPerPass)
 	for ctx.Err() == nil {
 		busy, err := h.pass(arrivals)
 		if err == nil && !busy {

@@ -10,7 +10,7 @@ import (
 
 	"stampede/batch"
 	"stampede/evs"
-	"stampede/internal/protocol/engine"
+	"stampede/internal/protocol/core"
 )
 
 // Strangers are two hosts outside of the cluster. They show what it costs a member to refuse forged
@@ -95,7 +95,7 @@ func (x *stranger) run(ctx context.Context, t *schedule) error {
 // receive calls f for each datagram until f returns true.
 func (x *stranger) receive(ctx context.Context, n evs.Network, f func(b []byte) bool) error {
 	defer context.AfterFunc(ctx, n.Wake)()
-	arrivals := make([]batch.Received, engine.ArrivalsPerPass)
+	arrivals := make([]batch.Received, core.ArrivalsPerPass)
 	for ctx.Err() == nil {
 		count, err := n.Receive(arrivals)
 		if err == nil && count == 0 {

@@ -7,7 +7,7 @@ import (
 	"time"
 	"unsafe"
 
-	"stampede/internal/protocol/engine"
+	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/member"
 	"stampede/sock"
 )
@@ -19,7 +19,7 @@ func TestAdvice(t *testing.T) {
 	others := func(link member.Link) Stats {
 		return Stats{Expected: 2, Present: 1, Others: []OtherProcessor{{ID: 2, Expected: true, link: link}}}
 	}
-	foreign := hints{refusal: engine.Refusal{Text: "10.0.0.2: it is foreign"}}
+	foreign := hints{refusal: core.Refusal{Text: "10.0.0.2: it is foreign"}}
 	for name, c := range map[string]struct {
 		s     Stats
 		f     sock.Info
@@ -37,7 +37,7 @@ func TestAdvice(t *testing.T) {
 		"one of two waits":          {Stats{Expected: 3, Present: 1, Others: []OtherProcessor{{ID: 2, Expected: true, link: member.Sound}, {ID: 3, Expected: true}}}, eth, hints{}, "start processor 3;"},
 		"other settings":            {Stats{Others: []OtherProcessor{{ID: 2, refused: "is strange"}}}, eth, hints{}, "processor 2 at invalid AddrPort is strange"},
 		"refused":                   {others(member.Silent), eth, foreign, "10.0.0.2: it is foreign"},
-		"a member with another key": {Stats{Expected: 2, Present: 1, Others: []OtherProcessor{{ID: 2, Expected: true, LastHeard: time.Unix(1, 0), left: true}}}, eth, hints{refusal: engine.Refusal{Text: "it has another key", Ours: true}}, "it has another key"},
+		"a member with another key": {Stats{Expected: 2, Present: 1, Others: []OtherProcessor{{ID: 2, Expected: true, LastHeard: time.Unix(1, 0), left: true}}}, eth, hints{refusal: core.Refusal{Text: "it has another key", Ours: true}}, "it has another key"},
 		"all are lost":              {Stats{Expected: 3, Present: 1, Others: []OtherProcessor{{ID: 2, Expected: true, LastHeard: time.Unix(1, 0)}, {ID: 3, Expected: true, LastHeard: time.Unix(1, 0)}}}, eth, hints{}, "look at the network of this host"},
 		"multicast fails":           {Stats{Expected: 2, Present: 2, Others: []OtherProcessor{{ID: 2, Expected: true, Present: true, Trouble: "its multicast does not arrive"}}}, eth, hints{}, "repair the multicast: that of processor 2 does not arrive"},
 		"own id is used twice":      {others(member.Silent), eth, hints{duplicate: "id 1 is used at"}, "id 1 is used at"},

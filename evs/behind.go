@@ -68,7 +68,7 @@ func (k *look) sendersWait() (waits, here bool) {
 
 // lookAfterHandles does what is described above. The loop calls it in each pass.
 func (p *Processor) lookAfterHandles(now int64) {
-	l, e := &p.loop, p.loop.engine
+	l, e := &p.loop, p.loop.core
 	passed := time.Duration(now - l.looked)
 	if passed < lagInterval {
 		return

@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 	"sync"
 
-	"stampede/internal/protocol/engine"
+	"stampede/internal/protocol/core"
 	"stampede/order"
 )
 
@@ -28,7 +28,7 @@ type controlKind byte
 // Kinds of control messages. Receivers ignore those that they do not know.
 const (
 	controlKeys   controlKind = 1 // see keyChange
-	controlGroups             = controlKind(engine.ControlGroups)
+	controlGroups             = controlKind(core.ControlGroups)
 )
 
 const controlOverhead = 5 // bytes before the body

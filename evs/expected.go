@@ -65,7 +65,7 @@ func (p *Processor) SetExpected(e Expected) error {
 		p.stats.mu.Lock()
 		defer p.stats.mu.Unlock()
 		latest := &p.stats.expect // of several calls at the same time, one wins
-		p.loop.engine.SetExpected(latest.wireIDs(), latest.Count)
+		p.loop.core.SetExpected(latest.wireIDs(), latest.Count)
 		p.copyOthers(p.now())
 	})
 	return nil

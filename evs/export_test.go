@@ -5,7 +5,7 @@ package evs
 import (
 	"context"
 
-	"stampede/internal/protocol/engine"
+	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/groups"
 	"stampede/internal/protocol/member"
 	"stampede/wire"
@@ -35,7 +35,7 @@ func init() { minZeroCopy = 1 } // so that short messages are sent without a cop
 
 func (id ConfigID) Wire() wire.ConfigID { return id.wire() }
 
-func (p *Processor) Engine() *engine.Engine      { return p.loop.engine }
+func (p *Processor) Core() *core.Core            { return p.loop.core }
 func (p *Processor) MemberConfig() member.Config { return p.memberConfig() }
 func (p *Processor) GroupSets() int              { return p.out.queue.Sets() }
 func (p *Processor) Log(what string)             { p.log(what) }

@@ -165,7 +165,7 @@ func (f *forger) newSealer() *seal.Sealer {
 // learn learns the salts of the present configuration, which every member knows.
 func (f *forger) learn() {
 	synctest.Wait() // so that no loop is running
-	e := f.ds[0].p.Engine()
+	e := f.ds[0].p.Core()
 	f.config, f.salts = e.Salts(e.Session().Tag())
 	f.hub.mu.Lock()
 	defer f.hub.mu.Unlock()
@@ -183,7 +183,7 @@ func (f *forger) send(h wire.Header, body []byte, to ...evs.ProcessorID) {
 // join returns a Join that processor 2 could send.
 func (f *forger) join() wire.Join {
 	p := f.ds[1].p
-	self, config := p.Engine().Self(), p.Configuration().ID.Wire()
+	self, config := p.Core().Self(), p.Configuration().ID.Wire()
 	mc := p.MemberConfig()
 	return wire.Join{
 		Incarnation: self.Incarnation, Config: config, Seen: config, Version: 1 << 20, MinVersion: wire.Version, MaxVersion: wire.Version,
@@ -311,7 +311,7 @@ func testForgedDatagram(t *testing.T, sealed bool) {
 			shares := []wire.Share{{Member: 1, Share: 1}, {Member: 2, Share: 1}, {Member: 3, Share: 1}}
 			f.skip = 1 << 20 // this Ack seems newer than all that the sequencer sends afterwards
 			f.ack(1, f.last(1).Aru, wire.Ack{Sent: 1 << 60, Shares: shares}, 2, 3)
-			if id := f.ds[0].p.Engine().Session().Sequencer(); id != 1 {
+			if id := f.ds[0].p.Core().Session().Sequencer(); id != 1 {
 				f.t.Fatalf("the shares of processor 1 do not count, because %d is the sequencer", id)
 			}
 			time.Sleep(3 * time.Second)

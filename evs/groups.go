@@ -132,7 +132,7 @@ var errRoomForGroups = fmt.Errorf("%w: the programs of this processor have joine
 
 // announce tells all members what the program h of this processor does, or that this processor
 // leaves. If the send queue is full, a program that joins groups waits. sent is false if no message
-// was needed; see engine.Queue.Announce.
+// was needed; see core.Queue.Announce.
 func (p *Processor) announce(ctx context.Context, h *local, a *groups.Announcement) (sent bool, err error) {
 	o := p.out
 	for {
@@ -196,7 +196,7 @@ func (p *Processor) tellGroups(changes []groups.Change, cause order.Delivery) {
 	if len(changes) == 0 || !slices.ContainsFunc(p.handles, func(h *local) bool { return h.changes }) {
 		return
 	}
-	self := p.loop.engine.Self()
+	self := p.loop.core.Self()
 	ofGroup := map[Group][]int{}                                   // changes of a group
 	joining, leaving := map[uint16][]Group{}, map[uint16][]Group{} // by handle
 	for i := range changes {

@@ -226,7 +226,7 @@ func (p *Processor) memberKeys(ctx context.Context) ([]memberKeys, wire.KeyState
 	var own wire.KeyState
 	err := p.callInLoop(ctx, func() {
 		list = p.memberKeysNow()
-		own = p.loop.engine.KeysOf(wire.ProcessorID(p.cfg.ID))
+		own = p.loop.core.KeysOf(wire.ProcessorID(p.cfg.ID))
 	})
 	if err != nil {
 		return nil, wire.KeyState{}, err
@@ -244,7 +244,7 @@ func (p *Processor) memberKeysNow() (list []memberKeys) {
 		members = p.current.Members
 	}
 	for _, m := range members {
-		list = append(list, memberKeys{m, p.loop.engine.KeysOf(wire.ProcessorID(m.ID))})
+		list = append(list, memberKeys{m, p.loop.core.KeysOf(wire.ProcessorID(m.ID))})
 	}
 	return list
 }
@@ -378,5 +378,5 @@ func (p *Processor) announceKeys() {
 	for i, id := range p.loop.sealer.Keys() {
 		keys.IDs[i] = uint32(id)
 	}
-	p.loop.engine.SetKeys(p.now(), keys)
+	p.loop.core.SetKeys(p.now(), keys)
 }

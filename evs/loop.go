@@ -9,7 +9,8 @@ import (
 	"time"
 
 	"stampede/batch"
-	"stampede/internal/protocol/engine"
+	"stampede/evs/engine"
+	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/member"
 	"stampede/internal/protocol/seal"
 	"stampede/order"
@@ -18,7 +19,8 @@ import (
 
 // loop is what the loop's goroutine owns, beside the sockets.
 type loop struct {
-	engine   *engine.Engine
+	engine   *engine.Processor
+	core     *core.Core    // of engine
 	sealer   *seal.Sealer  // nil = datagrams are in the clear
 	overruns func() uint64 // of the network
 	arrivals []batch.Received
@@ -46,10 +48,11 @@ type loop struct {
 }
 
 func (l *loop) init(p *Processor, mc member.Config) (err error) {
-	l.engine = engine.New(engine.Config{
+	l.core = core.New(core.Config{
 		Member: mc, Sealer: l.sealer, MaxSegments: p.facts.MaxSegments, MaxTrainBytes: p.facts.MaxTrainBytes,
 	}, &p.mem.Memory, p.now())
-	l.arrivals = make([]batch.Received, engine.ArrivalsPerPass)
+	l.engine = core.Engine(l.core).(*engine.Processor)
+	l.arrivals = make([]batch.Received, core.ArrivalsPerPass)
 	l.message.set = map[Group]struct{}{}
 	l.overruns = func() uint64 { return 0 }
 	if n, ok := p.net.(interface{ Overruns() uint64 }); ok {
@@ -118,7 +121,7 @@ func (l *loop) measure(now int64) {
 
 // sleep waits for an arrival, a sender or the next deadline.
 func (p *Processor) sleep(now int64) error {
-	d := p.loop.engine.Deadline()
+	d := int64(p.loop.engine.Deadline())
 	if p.loop.waiting > 0 {
 		d = min(d, now+patience)
 	}
@@ -150,25 +153,26 @@ func (p *Processor) fail(err error) {
 
 // pass takes in what has arrived, lets the protocol act, sends, and only then
 // hands to the applications what can be delivered. It returns the number of
-// arrivals. Package engine has the order of these steps, and its reasons.
+// arrivals. Package core has the order of these steps, and its reasons.
 func (p *Processor) pass(now int64) (int, error) {
 	l := &p.loop
-	e := l.engine
+	c := l.core
 	l.counters.Passes++
 	p.short.Store(false) // nobody need wake the loop before collect
 	n, err := p.net.Receive(l.arrivals)
 	if err != nil {
 		return 0, err
 	}
-	e.Receive(now, l.arrivals[:n])
+	l.engine.ReceiveBatch(time.Duration(now), l.arrivals[:n])
 	p.beginLeaving(now)
 	l.released = p.givenBack()
-	out := e.Step(now, engine.Input{Overruns: l.overruns(), ReleasedDeliveries: l.released}, p.out)
-	if e.Begun() {
-		p.growReassembly(len(e.Session().Members()))
+	c.Input = core.Input{Queue: p.out, Overruns: l.overruns(), ReleasedDeliveries: l.released}
+	out := l.engine.StepBatch(time.Duration(now))
+	if c.Begun {
+		p.growReassembly(len(c.Session().Members()))
 		p.publishOthers(now) // before anybody learns of the configuration
 		if !p.cfg.Multicast.IsValid() {
-			p.net.SetPeers(e.MemberAddresses())
+			p.net.SetPeers(c.MemberAddresses())
 		}
 	}
 	if len(out.Trains) > 0 {
@@ -195,14 +199,14 @@ func (p *Processor) distribute() {
 	l := &p.loop
 	p.mu.Lock()
 	p.runCalls()
-	if keys, ok := l.engine.NewerKeys(); ok {
+	if keys, ok := l.core.NewerKeys(); ok {
 		p.followKeys(keys)
 	}
 	l.more = true
 	for offers := 0; offers < offersPerPass; offers += 1 + len(p.handles) {
 		if len(l.rest) == 0 {
 			var change *member.Change
-			change, l.rest = l.engine.Next()
+			change, l.rest = l.core.Next()
 			if change != nil {
 				p.enter(change)
 				continue
@@ -228,7 +232,7 @@ func (p *Processor) distribute() {
 		h.handOver()
 	}
 	p.mu.Unlock()
-	for _, pr := range l.engine.Problems() {
+	for _, pr := range l.core.Problems() {
 		if !pr.Fatal {
 			p.warn("problem", "processor", pr.ID, "address", pr.Address, "what", pr.What)
 		} else if l.fatal == nil {
@@ -283,7 +287,7 @@ func (p *Processor) begin(e *ConfigChange, peers []netip.AddrPort) {
 	select {
 	case <-p.formed:
 	default:
-		p.self = memberOf(p.loop.engine.Self())
+		p.self = memberOf(p.loop.core.Self())
 		close(p.formed)
 	}
 }
@@ -313,7 +317,7 @@ func (p *Processor) serve() {
 // collect releases the memory of own datagrams that all members have, and wakes
 // goroutines that wait for it.
 func (p *Processor) collect(now int64) {
-	l, e := &p.loop, p.loop.engine
+	l, e := &p.loop, p.loop.core
 	r := p.out.afterPass(now, e.Returned(), e.Ordered(), p.blockedByApp(), l.loans)
 	l.loans, l.waiting = r.ended, r.waiting
 	if r.sendDelay >= 0 {
@@ -336,7 +340,7 @@ func (p *Processor) collect(now int64) {
 // applications: their events fill the history, or they have not yet received the event
 // of the present configuration.
 func (p *Processor) blockedByApp() bool {
-	s := p.loop.engine.Session()
+	s := p.loop.core.Session()
 	return s != nil && (s.BlockedByApp() || p.current == nil || p.current.ID.wire().Tag() != s.Tag())
 }
 
@@ -344,14 +348,14 @@ func (p *Processor) blockedByApp() bool {
 func (p *Processor) beginLeaving(now int64) {
 	if l := &p.loop; !l.leaving && p.leaving.Load() {
 		l.leaving = true
-		l.engine.Leave(now)
+		l.core.Leave(now)
 	}
 }
 
 // endLeaving tells the application that the other members know that it leaves.
 func (p *Processor) endLeaving() {
 	l := &p.loop
-	if !l.leaving || !l.engine.Left() || l.more {
+	if !l.leaving || !l.core.Left() || l.more {
 		return
 	}
 	select {
@@ -360,7 +364,7 @@ func (p *Processor) endLeaving() {
 	default:
 	}
 	_, backlog := p.out.Take(nil)
-	if s := l.engine.Session(); s != nil && len(s.Members()) > 1 && (!s.AllStable() || backlog > 0) {
+	if s := l.core.Session(); s != nil && len(s.Members()) > 1 && (!s.AllStable() || backlog > 0) {
 		p.unsettled = true
 	}
 	close(p.left)

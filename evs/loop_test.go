@@ -36,7 +36,7 @@ func TestOverrunsInTheSamePass(t *testing.T) {
 	network := &droppy{Socket: s, dropped: 5}
 	c.Network = network
 	p, pass := aloneByHand(t, c)
-	session := p.loop.engine.Session()
+	session := p.loop.core.Session()
 	for _, n := range []uint64{0, 1, 4} {
 		network.dropped = 5 + n
 		if pass(); session.Overruns() != n {
@@ -58,7 +58,7 @@ func aloneByHand(t *testing.T, c Config) (p *Processor, pass func()) {
 		must(t, err)
 	}
 	for range 10_000 {
-		if pass(); p.loop.engine.Session() != nil {
+		if pass(); p.loop.core.Session() != nil {
 			return p, pass
 		}
 	}
@@ -105,7 +105,7 @@ func TestCrowdedGroup(t *testing.T) {
 	p, pass := aloneByHand(t, Config{ID: 1, Expect: Expected{Count: 1}, StartTogether: true})
 	for i := range uint16(crowd) { // as if another processor had these programs
 		join := groups.Announcement{Op: groups.Join, Handle: 1000 + i, Groups: []wire.Group{wire.Group(testGroup)}}
-		p.table.Apply(p.loop.engine.Self(), join.AppendTo(nil))
+		p.table.Apply(p.loop.core.Self(), join.AppendTo(nil))
 	}
 	watcher, err := p.Handle(HandleOptions{GroupChanges: true})
 	must(t, err)

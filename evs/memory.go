@@ -4,7 +4,7 @@ import (
 	"math"
 
 	"stampede/batch"
-	"stampede/internal/protocol/engine"
+	"stampede/internal/protocol/core"
 	"stampede/order"
 	"stampede/wire"
 )
@@ -42,12 +42,12 @@ func leastReassembly(members, maxMessage int) int {
 
 // blockBytes returns the size of a block of the reassembly pool.
 func blockBytes(maxMessage int) int {
-	return engine.BlockBytes(maxMessage+MaxGroups*wire.GroupBytes, true)
+	return core.BlockBytes(maxMessage+MaxGroups*wire.GroupBytes, true)
 }
 
 // newMemory maps the memory of a processor. Pages that are not used cost nothing.
 //
-//	Arrivals  copies of arrivals, see engine.Config.KeepAll
+//	Arrivals  copies of arrivals, see core.Config.KeepAll
 //	Control   datagrams of the protocol itself
 //	Pool      messages that arrived in pieces or compressed
 //	send      the send queue, and own datagrams until all members have released them

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"stampede/internal/protocol/engine"
+	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/member"
 	"stampede/sock"
 )
@@ -71,7 +71,7 @@ func troubleOf(s *member.Status) string {
 type hints struct {
 	host        string // why no other host can reach this processor
 	duplicate   string // where else the ID of this processor is used
-	refusal     engine.Refusal
+	refusal     core.Refusal
 	unknownPeer string // one of Config.PeerNames that cannot be looked up
 	noKey       bool   // this processor has no key, and may not have an address that other hosts reach
 	isNew       bool   // this processor may not have found the others yet, although they run

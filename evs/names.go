@@ -38,7 +38,7 @@ func (p *Processor) followNames() {
 	for i, name := range p.cfg.PeerNames {
 		go p.followName(name, func(now []netip.AddrPort) {
 			found[i] = now
-			p.loop.engine.SetSeeds(slices.Concat(append(found, p.cfg.Peers)...))
+			p.loop.core.SetSeeds(slices.Concat(append(found, p.cfg.Peers)...))
 		})
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"stampede/batch"
-	"stampede/internal/protocol/engine"
+	"stampede/internal/protocol/core"
 	"stampede/sock"
 )
 
@@ -67,7 +67,7 @@ func Listen(c Config) (*sock.Socket, error) {
 		peers, _ = c.LookUpPeers(context.Background()) // the route to them decides on the interface
 	}
 	// Arrivals stay in the memory that they were received into.
-	arena, err := mapped.take(c.Limits.HistoryBytes + spare*engine.SpareChunks*batch.ChunkBytes)
+	arena, err := mapped.take(c.Limits.HistoryBytes + spare*core.SpareChunks*batch.ChunkBytes)
 	if err != nil {
 		return nil, err
 	}

@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"stampede/batch"
-	"stampede/internal/protocol/engine"
+	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/member"
 )
 
@@ -15,7 +15,7 @@ import (
 // loop locks it twice in a pass: to take datagrams, and to give back their memory.
 type outbox struct {
 	mu      sync.Mutex
-	queue   *engine.Queue
+	queue   *core.Queue
 	limit   int
 	closed  bool
 	last    uint64 // number of the newest message accepted
@@ -44,7 +44,7 @@ type waiter struct {
 }
 
 func newOutbox(c batch.PackerConfig, memory []byte) (*outbox, error) {
-	q, err := engine.NewQueue(c, batch.NewArena(memory))
+	q, err := core.NewQueue(c, batch.NewArena(memory))
 	if err != nil {
 		return nil, fmt.Errorf("evs: %w", err)
 	}
@@ -62,7 +62,7 @@ func (o *outbox) Take(dst []batch.Datagram) (n, backlog int) {
 	return n, backlog
 }
 
-// noteAppended is engine.Queue.NoteAppended. The lock is held.
+// noteAppended is core.Queue.NoteAppended. The lock is held.
 func (o *outbox) noteAppended(p *Processor) (wake bool) {
 	wake = o.queue.NoteAppended()
 	if wake {

@@ -18,7 +18,7 @@ import (
 
 	"stampede/internal/keyfile"
 	"stampede/internal/logqueue"
-	"stampede/internal/protocol/engine"
+	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/groups"
 	"stampede/internal/protocol/member"
 	"stampede/internal/protocol/seal"
@@ -185,7 +185,7 @@ func (p *Processor) memberConfig() member.Config {
 		NoCheck: c.Protocol.Checksum == SwitchOff, FixedSequencer: c.Protocol.MoveSequencer == SwitchOff,
 		FailureTimeout: int64(c.FailureTimeout), JoinInterval: int64(c.Protocol.JoinInterval), BeaconInterval: int64(c.Protocol.BeaconInterval), Timers: c.timers(),
 	}
-	engine.Limits{
+	core.Limits{
 		Datagram: datagram, MaxMessage: c.Limits.MaxMessageBytes, Window: c.Limits.WindowBytes, History: c.Limits.HistoryBytes,
 		ReceiveBuffer: f.ReceiveBufferBytes, Charge: f.Charge.Datagram,
 	}.Apply(&mc)

@@ -226,7 +226,7 @@ func (p *Processor) publishOthers(now int64) {
 
 // copyOthers does it while p.stats.mu is held.
 func (p *Processor) copyOthers(now int64) {
-	s, e := &p.stats, p.loop.engine
+	s, e := &p.stats, p.loop.core
 	s.at, s.others, s.refusal, s.duplicate = now, e.Others(now, s.others), e.Refusal(now), e.Duplicate()
 }
 
@@ -250,11 +250,11 @@ func (p *Processor) publish(now int64) {
 	}
 	s.Queues, s.key = queues, l.key()
 	s.Loop = l.counters
-	e := &l.engine.Stats
+	e := &l.core.Stats
 	s.Loop.Verdicts, s.Loop.NotRetained = e.Verdicts, e.NotRetained
 	s.Loop.DatagramsPerArrival, s.Loop.DatagramsPerReceive, s.Loop.DatagramsPerTrain = e.DatagramsPerArrival, e.DatagramsPerReceive, e.DatagramsPerTrain
-	s.Member = l.engine.Counters
-	if session := l.engine.Session(); session != nil {
+	s.Member = l.core.Counters
+	if session := l.core.Session(); session != nil {
 		s.Order, s.Sequencer = session.Counters, ProcessorID(session.Sequencer())
 	}
 	if n, ok := p.net.(interface{ Stats() sock.Stats }); ok {

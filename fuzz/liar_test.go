@@ -6,9 +6,11 @@ import (
 	"net/netip"
 	"runtime"
 	"testing"
+	"time"
 
 	"stampede/batch"
-	"stampede/internal/protocol/engine"
+	"stampede/evs/engine"
+	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/member"
 	"stampede/order"
 	"stampede/wire"
@@ -23,9 +25,10 @@ type group struct {
 }
 
 type node struct {
-	*engine.Engine
+	*core.Core
+	engine   *engine.Processor
 	id       wire.ProcessorID
-	queue    *engine.Queue
+	queue    *core.Queue
 	released uint64
 	marks    [members]byte // by sender: the last mark that was delivered
 }
@@ -38,18 +41,18 @@ func newGroup(t testing.TB) *group {
 	for i := range g.nodes {
 		id := wire.ProcessorID(i + 1)
 		packing := batch.PackerConfig{DatagramBytes: datagram, MaxMessage: maxMessage, QueueBytes: arena}
-		q, err := engine.NewQueue(packing, batch.NewArena(make([]byte, batch.QueueMemory(packing)+arena)))
+		q, err := core.NewQueue(packing, batch.NewArena(make([]byte, batch.QueueMemory(packing)+arena)))
 		if err != nil {
 			t.Fatal(err)
 		}
-		e := engine.New(engine.Config{Member: member.Config{
+		c := core.New(core.Config{Member: member.Config{
 			NoCheck: true, Self: wire.Member{ID: id, Incarnation: uint64(id) * 100},
 			Cluster: cluster, Expect: []wire.ProcessorID{1, 2, 3}, StartTogether: true, Datagram: datagram, MaxMessage: maxMessage,
 			Window: 64, History: 192, Addresses: []netip.AddrPort{address(id)},
 		}}, &order.Memory{
 			Arrivals: slab(), Control: slab(), Pool: batch.NewPool(make([]byte, arena), 2*maxMessage), Decoder: new(wire.Decoder),
 		}, g.now)
-		g.nodes[i] = &node{Engine: e, id: id, queue: q}
+		g.nodes[i] = &node{Core: c, engine: core.Engine(c).(*engine.Processor), id: id, queue: q}
 	}
 	return g
 }
@@ -58,7 +61,8 @@ func newGroup(t testing.TB) *group {
 func (g *group) round() {
 	g.now += tick
 	for _, n := range g.nodes {
-		out := n.Step(g.now, engine.Input{ReleasedDeliveries: n.released}, n.queue)
+		n.Input = core.Input{Queue: n.queue, ReleasedDeliveries: n.released}
+		out := n.engine.StepBatch(time.Duration(g.now))
 		for i := range out.Trains {
 			t := &out.Trains[i]
 			for k := range t.Count {
@@ -73,7 +77,7 @@ func (g *group) round() {
 func (g *group) send(from wire.ProcessorID, to netip.AddrPort, b []byte) {
 	for _, n := range g.nodes {
 		if n.id != from && (!to.IsValid() || to == address(n.id)) {
-			n.Receive(g.now, []batch.Received{{Bytes: bytes.Clone(b), From: address(from)}})
+			n.engine.ReceiveBatch(time.Duration(g.now), []batch.Received{{Bytes: bytes.Clone(b), From: address(from)}})
 		}
 	}
 }

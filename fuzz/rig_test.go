@@ -5,9 +5,11 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"testing"
+	"time"
 
 	"stampede/batch"
-	"stampede/internal/protocol/engine"
+	"stampede/evs/engine"
+	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/member"
 	"stampede/order"
 	"stampede/wire"
@@ -28,7 +30,8 @@ const (
 // rig is one of three processors. It is driven like a processor of the product.
 type rig struct {
 	t       testing.TB
-	m       *engine.Engine
+	engine  *engine.Processor
+	m       *core.Core // of engine
 	id      wire.ProcessorID
 	now     int64
 	config  uint64 // if it is not 0: the configuration that datagrams of a script name
@@ -73,19 +76,20 @@ func newRig(t testing.TB, id wire.ProcessorID) *rig {
 		Pool:     batch.NewPool(make([]byte, arena), 2*maxMessage),
 		Decoder:  new(wire.Decoder),
 	}
-	r.m = engine.New(engine.Config{Member: member.Config{
+	r.m = core.New(core.Config{Member: member.Config{
 		NoCheck: true, // the fuzzer need not find a CRC
 		Self:    wire.Member{ID: id, Incarnation: uint64(id) * 100},
 		Cluster: cluster, Expect: []wire.ProcessorID{1, 2, 3}, StartTogether: true,
 		Datagram: datagram, MaxMessage: maxMessage, Window: 64, History: 192,
 		Addresses: []netip.AddrPort{address(id)}, JoinInterval: 4_000_000,
 	}}, mem, r.now)
+	r.engine = core.Engine(r.m).(*engine.Processor)
 	return r
 }
 
 // arrive gives one datagram to the processor.
 func (r *rig) arrive(b []byte, from wire.ProcessorID) {
-	r.m.Receive(r.now, []batch.Received{{Bytes: b, From: address(from)}})
+	r.engine.ReceiveBatch(time.Duration(r.now), []batch.Received{{Bytes: b, From: address(from)}})
 }
 
 // refused returns the number of datagrams that the processor found invalid.
@@ -108,7 +112,8 @@ func (r *rig) submit(g wire.Guarantee, n int, keys []wire.Group) {
 
 // step runs one pass.
 func (r *rig) step() {
-	r.out = r.m.Step(r.now, engine.Input{ReleasedDeliveries: r.given}, queue{r.packer})
+	r.m.Input = core.Input{Queue: queue{r.packer}, ReleasedDeliveries: r.given}
+	r.out = r.engine.StepBatch(time.Duration(r.now))
 	sent := 0
 	for i := range r.out.Trains {
 		sent += r.out.Trains[i].Count

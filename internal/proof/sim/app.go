@@ -6,7 +6,7 @@ import (
 
 	"stampede/batch"
 	"stampede/internal/proof/trace"
-	"stampede/internal/protocol/engine"
+	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/member"
 	"stampede/order"
 	"stampede/wire"
@@ -158,7 +158,7 @@ func (w *world) fillQueue(n *node) {
 
 // queue is the send queue of a node. It checks lent memory.
 type queue struct {
-	*engine.Queue
+	*core.Queue
 	arena *batch.Arena
 	lent  map[*batch.Loan]loan // never iterated, so that a run depends on its seed only
 	bad   bool                 // lent memory changed, or came back twice
@@ -170,7 +170,7 @@ type loan struct{ b, was []byte }
 func newQueue(c batch.PackerConfig, memory []byte) (*queue, error) {
 	q := &queue{arena: batch.NewArena(memory), lent: map[*batch.Loan]loan{}}
 	var err error
-	q.Queue, err = engine.NewQueue(c, q.arena)
+	q.Queue, err = core.NewQueue(c, q.arena)
 	return q, err
 }
 

@@ -166,7 +166,7 @@ func (w *world) missing() *Failure {
 		}
 		if n.set.Probe > 0 && w.usesShort(n) {
 			return &Failure{Class: "length", Text: fmt.Sprintf("%v uses datagrams of %d bytes, and %d are possible",
-				n, n.engine.Session().DatagramBytes(), w.possibleDatagram())}
+				n, n.core.Session().DatagramBytes(), w.possibleDatagram())}
 		}
 	}
 	for _, n := range w.nodes {
@@ -179,7 +179,7 @@ func (w *world) missing() *Failure {
 
 // usesShort reports whether the configuration of a processor has shorter datagrams than possible.
 func (w *world) usesShort(n *node) bool {
-	return n.engine.Session().DatagramBytes() < w.possibleDatagram()
+	return n.core.Session().DatagramBytes() < w.possibleDatagram()
 }
 
 // possibleDatagram returns the size of the datagrams that all running processors can use.
@@ -236,7 +236,7 @@ func (w *world) checkMachine(n *node) {
 	if n.queue.bad {
 		w.failf("loan", "%v: lent memory changed, or came back twice", n)
 	}
-	s := n.engine.Session()
+	s := n.core.Session()
 	if s == nil {
 		return
 	}
@@ -248,7 +248,7 @@ func (w *world) checkMachine(n *node) {
 	if w.lied {
 		return
 	}
-	if c := &n.engine.Counters; c.Aparts > c.Unfetched {
+	if c := &n.core.Counters; c.Aparts > c.Unfetched {
 		w.failf("apart", "%v leaves its configuration alone although all members are honest", n)
 	}
 	if c := &s.Counters; c.Invalid+c.Undecodable > 0 {

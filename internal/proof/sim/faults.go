@@ -202,7 +202,7 @@ func (w *world) beginLeave(n *node) {
 		w.announce(n, &groups.Announcement{Op: groups.EndAll})
 		n.leaving, n.leavingSince = true, w.Now
 		w.log("%v begins to leave", n)
-		n.engine.Leave(n.clock.at(w.Now))
+		n.core.Leave(n.clock.at(w.Now))
 		w.wake(n, w.Now+n.cost)
 	}
 }
@@ -300,8 +300,8 @@ type handOff struct {
 }
 
 func (c handOff) run(w *world) {
-	if n := w.node(c.From); n.up && n.engine.Session() != nil {
-		n.engine.Session().HandOff(c.To)
+	if n := w.node(c.From); n.up && n.core.Session() != nil {
+		n.core.Session().HandOff(c.To)
 		w.wake(n, w.Now+n.cost)
 	}
 }

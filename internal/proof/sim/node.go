@@ -7,8 +7,9 @@ import (
 	"time"
 
 	"stampede/batch"
+	"stampede/evs/engine"
 	"stampede/internal/proof/trace"
-	"stampede/internal/protocol/engine"
+	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/groups"
 	"stampede/internal/protocol/member"
 	"stampede/internal/protocol/seal"
@@ -44,7 +45,8 @@ type node struct {
 type running struct {
 	up      bool
 	paused  bool
-	engine  *engine.Engine
+	engine  *engine.Processor
+	core    *core.Core   // of engine
 	counter uint64       // of its last sealed Ack or Nack
 	opener  *seal.Sealer // opens what the node sends, for the simulator; nil = it sends in the clear
 	arenas  arenas
@@ -124,7 +126,7 @@ func addressOf(id wire.ProcessorID) netip.AddrPort {
 // blockBytes returns the size of a block of the pool. Where no batches are sent, blocks are
 // smaller than in the product, so that a world takes little memory.
 func (s *settings) blockBytes() int {
-	return engine.BlockBytes(int(s.Message)+inlineKeys, s.Compress != wire.CodecNone)
+	return core.BlockBytes(int(s.Message)+inlineKeys, s.Compress != wire.CodecNone)
 }
 
 func (n *node) packing() batch.PackerConfig {
@@ -176,12 +178,13 @@ func (w *world) start(n *node) {
 		w.failf("queue", "%v", err)
 		return
 	}
-	n.engine = engine.New(engine.Config{Member: w.protocolOf(n), KeepAll: true, Sealer: w.newSealer(n, w.secrets(n))}, &order.Memory{
+	n.core = core.New(core.Config{Member: w.protocolOf(n), KeepAll: true, Sealer: w.newSealer(n, w.secrets(n))}, &order.Memory{
 		Arrivals: batch.NewSlab(a.arrivals), Control: batch.NewSlab(a.control), Pool: a.pool, Decoder: new(wire.Decoder),
 	}, n.clock.at(w.Now))
+	n.engine = core.Engine(n.core).(*engine.Processor)
 	if n.set.Seal {
 		n.opener = w.newSealer(n, nil)
-		n.opener.Salts, n.opener.Recorded = n.engine.Salts, true // copies for several receivers are no replays
+		n.opener.Salts, n.opener.Recorded = n.core.Salts, true // copies for several receivers are no replays
 	}
 	w.coverage.Lives++
 	w.log("%v starts, life %d", n, n.life)
@@ -210,7 +213,7 @@ func (w *world) protocolOf(n *node) member.Config {
 		},
 	}
 	window := int(s.Window) * s.clearDatagram() // a script counts datagrams
-	engine.Limits{
+	core.Limits{
 		Datagram: s.clearDatagram(), MaxMessage: int(s.Message), Window: window, ReceiveBuffer: window, History: 2 * int(s.History) * s.clearDatagram(),
 	}.Apply(&c)
 	for _, o := range w.nodes {
@@ -233,7 +236,7 @@ func (w *world) end(n *node) {
 	w.coverage.end(n)
 	w.endReplica(n)
 	n.up, n.paused, n.passAt = false, false, never
-	n.engine, n.queue = nil, nil
+	n.engine, n.core, n.queue = nil, nil, nil
 	clear(n.inbox)
 	n.inbox = n.inbox[:0]
 	n.app.items, n.app.head = nil, 0
@@ -245,7 +248,7 @@ func (w *world) crash(n *node) {
 	}
 	w.coverage.crash(n)
 	w.log("%v crashes", n)
-	s := n.engine.Session()
+	s := n.core.Session()
 	partial := s != nil && (n.config == nil || s.Tag() != n.config.ID.Tag())
 	w.end(n)
 	if partial {
@@ -281,7 +284,7 @@ func (w *world) arrived(n *node, p parcel) {
 	}
 }
 
-// pass does what package engine describes, and checks the engine.
+// pass does what package core describes, and checks the engine.
 func (w *world) pass(n *node) {
 	n.passAt = never
 	now := n.clock.at(w.Now)
@@ -291,7 +294,8 @@ func (w *world) pass(n *node) {
 		return
 	}
 	released := n.app.released
-	out := n.engine.Step(now, engine.Input{Overruns: n.overruns, ReleasedDeliveries: released}, n.queue)
+	n.core.Input = core.Input{Queue: n.queue, Overruns: n.overruns, ReleasedDeliveries: released}
+	out := n.engine.StepBatch(time.Duration(now))
 	sending := 0 // datagrams
 	for i := range out.Trains {
 		sending += out.Trains[i].Count
@@ -310,8 +314,8 @@ func (w *world) pass(n *node) {
 	for i := range n.scratch {
 		n.scratch[i] = 0xdb // nobody may still use it
 	}
-	soon := n.queue.release(n.engine.Returned())
-	for _, p := range n.engine.Problems() {
+	soon := n.queue.release(n.core.Returned())
+	for _, p := range n.core.Problems() {
 		w.log("%v tells: processor %d at %v: %s", n, p.ID, p.Address, p.What)
 		if p.Fatal {
 			w.failf("problem", "%v has a problem with processor %d at %v: %s", n, p.ID, p.Address, p.What)
@@ -319,11 +323,11 @@ func (w *world) pass(n *node) {
 	}
 	w.checkMachine(n)
 	w.fillQueue(n)
-	if n.leaving && n.engine.Left() {
+	if n.leaving && n.core.Left() {
 		w.leave(n)
 		return
 	}
-	n.app.wakesLoop = n.engine.NeedsReleases() || len(n.queue.lent) > 0
+	n.app.wakesLoop = n.core.NeedsReleases() || len(n.queue.lent) > 0
 	if busy {
 		n.idle = 0
 	}
@@ -333,7 +337,7 @@ func (w *world) pass(n *node) {
 // schedule plans the next pass: soon, or at the engine's deadline.
 func (w *world) schedule(n *node, now int64, soon bool) {
 	soonest := w.Now + n.cost
-	due := n.engine.Deadline()
+	due := int64(n.engine.Deadline())
 	if soon || due <= now {
 		w.wake(n, soonest)
 	}
@@ -349,7 +353,7 @@ func (w *world) schedule(n *node, now int64, soon bool) {
 // receive gives the engine what is in the socket buffer. The engine must refuse damaged
 // datagrams, and no others.
 func (w *world) receive(n *node, now int64) {
-	count := min(len(n.inbox), engine.ArrivalsPerPass)
+	count := min(len(n.inbox), core.ArrivalsPerPass)
 	n.scratch = n.scratch[:0]
 	for i := range n.inbox[:count] {
 		p := &n.inbox[i]
@@ -360,9 +364,9 @@ func (w *world) receive(n *node, now int64) {
 				w.log("%v <- %v: %s", n, p.from, dump(p.clear))
 			}
 		}
-		before, kept := n.engine.Stats.Verdicts, n.kept()
-		n.engine.Receive(now, []batch.Received{{Bytes: b, From: p.from.address, Chunk: chunk, Cast: p.cast}})
-		v := newVerdict(&before, &n.engine.Stats.Verdicts)
+		before, kept := n.core.Stats.Verdicts, n.kept()
+		n.engine.ReceiveBatch(time.Duration(now), []batch.Received{{Bytes: b, From: p.from.address, Chunk: chunk, Cast: p.cast}})
+		v := newVerdict(&before, &n.core.Stats.Verdicts)
 		w.checkReplay(n, p, v)
 		if n.kept() != kept {
 			w.noteVersion(n, p)
@@ -389,7 +393,7 @@ func (w *world) receive(n *node, now int64) {
 
 // kept returns how many datagrams of others the present session has stored.
 func (n *node) kept() uint64 {
-	if s := n.engine.Session(); s != nil {
+	if s := n.core.Session(); s != nil {
 		return s.Counters.Kept
 	}
 	return 0
@@ -435,7 +439,7 @@ func (w *world) leave(n *node) {
 	for more := late; more && w.failure == nil; more = w.takeEvents(n) {
 		n.app.released += n.app.deliveries()
 		n.app.items, n.app.head = n.app.items[:0], 0
-		n.engine.Release(n.app.released)
+		n.core.Release(n.app.released)
 	}
 	w.trace(n, trace.Event{Kind: trace.Leave})
 	w.log("%v has left", n)

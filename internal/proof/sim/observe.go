@@ -111,7 +111,7 @@ func (w *world) identify(n *node) {
 		return
 	}
 	n.identified = true
-	n.who = n.engine.Self()
+	n.who = n.core.Self()
 	n.record.who = n.who
 	w.lives[n.who] = n.record
 	w.trace(n, trace.Event{Kind: trace.Start})
@@ -124,7 +124,7 @@ func (w *world) identify(n *node) {
 // whether there was anything.
 func (w *world) takeEvents(n *node) (some bool) {
 	for w.failure == nil {
-		c, ds := n.engine.Next()
+		c, ds := n.core.Next()
 		if c == nil && len(ds) == 0 {
 			return some
 		}
@@ -329,7 +329,7 @@ func (c *Coverage) enter(n *node, ch *member.Change) {
 
 // end adds what the protocol of a life has counted.
 func (c *Coverage) end(n *node) {
-	m := &n.engine.Counters
+	m := &n.core.Counters
 	c.Attempts += m.Attempts
 	c.FailedAttempts += m.Failures
 	c.HandOffs += n.handOffs

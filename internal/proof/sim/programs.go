@@ -7,7 +7,7 @@ import (
 
 	"stampede/batch"
 	"stampede/internal/proof/trace"
-	"stampede/internal/protocol/engine"
+	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/groups"
 	"stampede/internal/protocol/member"
 	"stampede/order"
@@ -93,7 +93,7 @@ func (w *world) announce(n *node, a *groups.Announcement) {
 	if !sent {
 		return
 	}
-	n.record.sent = append(n.record.sent, message{guarantee: wire.Agreed, control: a.AppendTo([]byte{engine.ControlGroups})})
+	n.record.sent = append(n.record.sent, message{guarantee: wire.Agreed, control: a.AppendTo([]byte{core.ControlGroups})})
 	if n.queue.NoteAppended() {
 		w.wake(n, w.Now+n.cost)
 	}
@@ -101,7 +101,7 @@ func (w *world) announce(n *node, a *groups.Announcement) {
 
 // applyControl changes the groups of a node if a control message is an announcement.
 func (w *world) applyControl(n *node, d *order.Delivery) {
-	if len(d.Message) > 0 && d.Message[0] == engine.ControlGroups {
+	if len(d.Message) > 0 && d.Message[0] == core.ControlGroups {
 		w.traceGroups(n, n.table.Apply(n.config.Members[d.Member], d.Message[1:]))
 	}
 }

@@ -80,7 +80,7 @@ func (w *world) sealAs(liar, as *node, b []byte) []byte {
 	var seed [32]byte
 	binary.LittleEndian.PutUint64(seed[:], w.rng.Uint64())
 	s := w.newSealer(as, rand.NewChaCha8(seed))
-	s.Salts = member.engine.Salts
+	s.Salts = member.core.Salts
 	// The next counters of as are free, and so are those far ahead.
 	s.Skip(as.counter + []uint64{0, 0, 1000, 1 << 20}[w.rng.IntN(4)])
 	var in, out batch.SendBatch

@@ -9,9 +9,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"stampede/batch"
-	"stampede/internal/protocol/engine"
+	"stampede/evs/engine"
+	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/member"
 	"stampede/internal/protocol/seal"
 	"stampede/order"
@@ -58,7 +60,8 @@ type flying struct {
 
 // node is a processor that runs.
 type node struct {
-	*engine.Engine
+	*core.Core
+	engine  *engine.Processor
 	config  member.Config
 	profile []byte
 	events  []*member.Change
@@ -97,11 +100,18 @@ func (w *world) startWith(i int, c member.Config) {
 		Pool:     batch.NewPool(make([]byte, 1<<18), 1<<16),
 		Decoder:  new(wire.Decoder),
 	}
-	e := engine.Config{Member: c}
+	e := core.Config{Member: c}
 	if w.sealed {
 		e.Sealer, _ = seal.New(c.Cluster, rand.NewChaCha8([32]byte{byte(c.Self.Incarnation)}), seal.Key{1})
 	}
-	w.nodes[i] = &node{Engine: engine.New(e, mem, w.now), config: c}
+	n := &node{Core: core.New(e, mem, w.now), config: c}
+	n.engine = core.Engine(n.Core).(*engine.Processor)
+	w.nodes[i] = n
+}
+
+// Receive gives arrivals to the processor.
+func (n *node) Receive(now int64, arrivals []batch.Received) {
+	n.engine.ReceiveBatch(time.Duration(now), arrivals)
 }
 
 // queue is the queue of an application that sends nothing.
@@ -114,7 +124,8 @@ func (q queue) Profile() []byte                      { return q.profile }
 // pass runs a pass of a processor, which has already received what arrived.
 func (w *world) pass(i int) {
 	n := w.nodes[i]
-	out := n.Step(w.now, engine.Input{}, queue{n.profile})
+	n.Input.Queue = queue{n.profile}
+	out := n.engine.StepBatch(time.Duration(w.now))
 	for k := range out.Trains {
 		t := &out.Trains[k]
 		for j := range t.Count {

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"net/netip"
 	"slices"
+	"time"
 
 	"stampede/batch"
-	"stampede/internal/protocol/engine"
+	"stampede/evs/engine"
+	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/member"
 	"stampede/order"
 	"stampede/wire"
@@ -16,8 +18,9 @@ import (
 type host struct {
 	id      wire.ProcessorID
 	address netip.AddrPort
-	engine  *engine.Engine
-	queue   *engine.Queue
+	engine  *engine.Processor
+	core    *core.Core // of engine
+	queue   *core.Queue
 	out     *batch.SendBatch
 	body    []byte // of each of its messages
 	crashed bool
@@ -62,8 +65,8 @@ type tally struct {
 type totals struct{ delivered, overruns, retransmits, failedAttempts int64 }
 
 func (h *host) totals() totals {
-	t := totals{delivered: h.delivered, overruns: int64(h.overruns), failedAttempts: int64(h.engine.Counters.Failures)}
-	if s := h.engine.Session(); s != nil {
+	t := totals{delivered: h.delivered, overruns: int64(h.overruns), failedAttempts: int64(h.core.Counters.Failures)}
+	if s := h.core.Session(); s != nil {
 		t.retransmits = int64(s.Counters.Retransmits)
 	}
 	return t
@@ -91,18 +94,19 @@ func (w *world) start(h *host) {
 		c.Expect, c.StartTogether = append(c.Expect, wire.ProcessorID(id+1)), true
 	}
 	history := max(historyBytes, historyOfHost*w.Hosts)
-	engine.Limits{
+	core.Limits{
 		Datagram: datagram, MaxMessage: longest, Window: w.Window, History: history,
 		ReceiveBuffer: w.Buffer, Charge: charge(datagram, 1),
 	}.Apply(&c)
 	arena := func(n int) *batch.Arena { return batch.NewArena(w.memory(n)) }
-	block := engine.BlockBytes(int(c.MaxMessage), true)
-	h.engine = engine.New(engine.Config{Member: c}, &order.Memory{
+	block := core.BlockBytes(int(c.MaxMessage), true)
+	h.core = core.New(core.Config{Member: c}, &order.Memory{
 		Arrivals: batch.NewSlab(arena(history)), Control: batch.NewSlab(arena(historyBytes)),
 		Pool: batch.NewPool(w.memory(max(64<<20, 4*w.Hosts*block)), block), Decoder: new(wire.Decoder),
 	}, w.Now)
+	h.engine = core.Engine(h.core).(*engine.Processor)
 	var err error
-	if h.queue, err = engine.NewQueue(packing, arena(batch.QueueMemory(packing)+historyBytes)); err != nil {
+	if h.queue, err = core.NewQueue(packing, arena(batch.QueueMemory(packing)+historyBytes)); err != nil {
 		w.failf("host %d: %w", h.id, err)
 	}
 }
@@ -110,12 +114,12 @@ func (w *world) start(h *host) {
 // deadline returns when the host has something to do if nothing arrives.
 func (w *world) deadline(h *host) int64 {
 	if w.Rate > 0 && h.sends && !w.draining && h.nextMessage > h.filledAt {
-		return min(h.engine.Deadline(), h.nextMessage)
+		return min(int64(h.engine.Deadline()), h.nextMessage)
 	}
-	return h.engine.Deadline()
+	return int64(h.engine.Deadline())
 }
 
-// pass does what package engine describes, with the application on the loop's goroutine
+// pass does what package core describes, with the application on the loop's goroutine
 // as under evs.Handle.Serve. It returns the time that this takes.
 func (w *world) pass(h *host) int64 {
 	w.lap(h, NumSteps)
@@ -124,7 +128,8 @@ func (w *world) pass(h *host) int64 {
 		began = threadTime()
 	}
 	w.receive(h)
-	h.out = h.engine.Step(w.Now, engine.Input{Overruns: h.overruns, ReleasedDeliveries: h.released}, h.queue)
+	h.core.Input = core.Input{Queue: h.queue, Overruns: h.overruns, ReleasedDeliveries: h.released}
+	h.out = h.engine.StepBatch(time.Duration(w.Now))
 	h.todo.add(Pass, 1, 0)
 	h.todo[Pass].members += int64(w.Hosts)
 	for i := range h.out.Trains {
@@ -163,7 +168,7 @@ func (w *world) lap(h *host, s Step) {
 
 // receive gives the protocol what has arrived.
 func (w *world) receive(h *host) {
-	n := min(len(h.inbox), engine.ArrivalsPerPass)
+	n := min(len(h.inbox), core.ArrivalsPerPass)
 	if n > 0 {
 		h.todo.add(Call, 1, 0)
 	}
@@ -178,7 +183,7 @@ func (w *world) receive(h *host) {
 			step = w.countDatagram(h, b)
 		}
 		w.lap(h, NumSteps)
-		h.engine.Receive(w.Now, []batch.Received{*a})
+		h.engine.ReceiveBatch(time.Duration(w.Now), []batch.Received{*a})
 		w.lap(h, step)
 		t.release()
 	}
@@ -206,12 +211,12 @@ func (w *world) countDatagram(h *host, b []byte) Step {
 // deliver hands deliveries to the application, which gives them back at once.
 func (w *world) deliver(h *host) {
 	for {
-		change, deliveries := h.engine.Next()
+		change, deliveries := h.core.Next()
 		if change == nil && len(deliveries) == 0 {
 			break
 		}
 		if change != nil && !change.Transitional {
-			h.member = slices.Index(change.Members, h.engine.Self())
+			h.member = slices.Index(change.Members, h.core.Self())
 		}
 		h.released += uint64(len(deliveries))
 		for i := range deliveries {
@@ -223,7 +228,7 @@ func (w *world) deliver(h *host) {
 		}
 		w.lap(h, Take)
 	}
-	_, h.more = h.queue.Release(h.engine.Returned(), nil)
+	_, h.more = h.queue.Release(h.core.Returned(), nil)
 	w.lap(h, Deliver)
 }
 

@@ -57,7 +57,7 @@ func newWorld(r Run, c *Costs, stopwatch func() int64, tick int64) *world {
 	if r.Acquainted {
 		for _, h := range w.hosts {
 			for _, other := range w.hosts {
-				h.engine.Introduce(other.engine.Self(), other.address)
+				h.core.Introduce(other.core.Self(), other.address)
 			}
 		}
 	}

@@ -3,7 +3,7 @@
 // measure. It also computes the traffic of an idle cluster, and how long the first start and a
 // crash take.
 //
-// The processors are real ones (internal/protocol/engine); time is computed. Every host has a
+// The processors are real ones (evs/engine); time is computed. Every host has a
 // core, which a pass of its loop keeps busy for the cost of what was done in it, the
 // kernel's work included. Datagrams travel meanwhile. Senders keep their queues full, or
 // send at a rate.
@@ -232,7 +232,7 @@ func (w *world) form(ctx context.Context) (c Change) {
 
 // crashSequencer stops the sequencer for ever. What it has sent still arrives.
 func (w *world) crashSequencer() {
-	i := w.hosts[0].engine.Session().Sequencer() - 1
+	i := w.hosts[0].core.Session().Sequencer() - 1
 	w.hosts[i].crashed = true
 	w.hosts = append(w.hosts[:i], w.hosts[i+1:]...)
 }
@@ -266,7 +266,7 @@ func (w *world) checkTogether() {
 
 // inOne reports whether the host is in a configuration of n members.
 func (h *host) inOne(n int) bool {
-	s := h.engine.Session()
+	s := h.core.Session()
 	return s != nil && len(s.Members()) == n
 }
 

@@ -53,10 +53,11 @@ func TestSealed(t *testing.T) {
 	}
 	h := hosts[1]
 	h.Problems()
-	for range 3 * replaysInProblem {
-		h.Receive(22e9, []batch.Received{{Bytes: bytes.Clone(recorded)}})
+	const replays = 300
+	for range replays {
+		h.engine.ReceiveBatch(22e9, []batch.Received{{Bytes: bytes.Clone(recorded)}})
 	}
-	if p := h.Problems(); h.Stats.Verdicts[wire.Replayed] != 3*replaysInProblem-1 || len(p) != 1 || !strings.Contains(p[0].What, "arrived twice") {
+	if p := h.Problems(); h.Stats.Verdicts[wire.Replayed] != replays-1 || len(p) != 1 || !strings.Contains(p[0].What, "arrived twice") {
 		t.Errorf("%v %v", h.Stats.Verdicts, p)
 	}
 	h.Stats.Verdicts[wire.Replayed] = 0

@@ -3,16 +3,19 @@ package engine
 import (
 	"math/rand/v2"
 	"testing"
+	"time"
 
 	"stampede/batch"
+	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/seal"
 	"stampede/wire"
 )
 
 // benchHost is a processor with its send queue.
 type benchHost struct {
-	*Engine
-	queue    *Queue
+	*core.Core
+	engine   *Processor
+	queue    *core.Queue
 	out      *batch.SendBatch
 	released uint64
 	parts    [][]byte
@@ -34,11 +37,12 @@ func newHosts(t testing.TB, sealed bool) (hosts []*benchHost) {
 			datagram -= wire.TagBytes
 		}
 		packing := batch.PackerConfig{DatagramBytes: datagram, MaxMessage: 1 << 10, QueueBytes: 1 << 20}
-		q, err := NewQueue(packing, batch.NewArena(make([]byte, batch.QueueMemory(packing)+8<<20)))
+		q, err := core.NewQueue(packing, batch.NewArena(make([]byte, batch.QueueMemory(packing)+8<<20)))
 		if err != nil {
 			t.Fatal(err)
 		}
-		hosts = append(hosts, &benchHost{Engine: newEngine(id, members, datagram, false, s), queue: q})
+		p := newEngine(id, members, datagram, false, s)
+		hosts = append(hosts, &benchHost{Core: p.core, engine: p, queue: q})
 	}
 	return hosts
 }
@@ -90,7 +94,8 @@ func benchmarkPass(b *testing.B, sealed bool) {
 
 // pass does a pass. What arrived was received before.
 func (h *benchHost) pass(now int64) {
-	h.out = h.Step(now, Input{ReleasedDeliveries: h.released}, h.queue)
+	h.Input = core.Input{Queue: h.queue, ReleasedDeliveries: h.released}
+	h.out = h.engine.StepBatch(time.Duration(now))
 	for {
 		change, deliveries := h.Next()
 		if change == nil && len(deliveries) == 0 {
@@ -110,7 +115,7 @@ func (h *benchHost) receive(now int64, out *batch.SendBatch) {
 			h.parts = out.Datagram(t, k, h.parts[:0])
 			h.arrived = append(h.arrived[:0], h.parts[0]...) // it is opened in its own memory
 			arrival[0].Bytes = h.arrived
-			h.Receive(now, arrival[:])
+			h.engine.ReceiveBatch(time.Duration(now), arrival[:])
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package engine
+package core_test
 
 import (
 	"bytes"
@@ -7,11 +7,31 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"stampede/batch"
+	"stampede/evs/engine"
+	"stampede/internal/protocol/core"
+	"stampede/internal/protocol/member"
 	"stampede/internal/protocol/seal"
+	"stampede/order"
 	"stampede/wire"
 )
+
+const cluster = 5
+
+// newAlone returns a processor that forms a configuration by itself.
+func newAlone(t *testing.T, s *seal.Sealer) *refusing {
+	c := member.Config{
+		Self: wire.Member{ID: 1, Incarnation: 1}, Cluster: cluster, ExpectCount: 1, StartTogether: true,
+		Datagram: 1400, MaxMessage: 33 << 10, Window: 9, History: 9,
+	}
+	slab := func() *batch.Slab { return batch.NewSlab(batch.NewArena(make([]byte, 1<<20))) }
+	memory := &order.Memory{Arrivals: slab(), Control: slab(), Pool: batch.NewPool(make([]byte, 1<<18), 1<<16)}
+	r := &refusing{Core: core.New(core.Config{Member: c, Sealer: s}, memory, 1), now: 1}
+	r.engine, r.Input.Queue = core.Engine(r.Core).(*engine.Processor), core.NewTestQueue(t)
+	return r
+}
 
 // joinOf returns a datagram of a processor, sealed if there is a key.
 func joinOf(t *testing.T, id wire.ProcessorID, cluster uint64, keys ...seal.Key) []byte {
@@ -70,11 +90,11 @@ func TestRefusedDatagramsMakeProblems(t *testing.T) {
 		if c.key != nil {
 			s = newSealer(t, 1, *c.key)
 		}
-		e := newEngine(1, []wire.ProcessorID{1}, 1400, false, s)
+		e := newAlone(t, s)
 		answers := 0
 		for now := int64(1); now < 35*second; now += second {
-			e.Receive(now, []batch.Received{{Bytes: bytes.Clone(c.b), From: from}})
-			for _, train := range e.Step(now, Input{}, silent{}).Trains {
+			e.engine.ReceiveBatch(time.Duration(now), []batch.Received{{Bytes: bytes.Clone(c.b), From: from}})
+			for _, train := range e.engine.StepBatch(time.Duration(now)).Trains {
 				if train.To == from {
 					answers++
 				}
@@ -94,7 +114,7 @@ func TestRefusedDatagramsMakeProblems(t *testing.T) {
 				}
 			}
 		}
-		if now := int64(35 * second); e.Refusal(now) == (Refusal{}) != slices.Contains([]string{"foreign traffic", "what the processor uses"}, name) || e.Refusal(now+20*second) != (Refusal{}) {
+		if now := int64(35 * second); e.Refusal(now) == (core.Refusal{}) != slices.Contains([]string{"foreign traffic", "what the processor uses"}, name) || e.Refusal(now+20*second) != (core.Refusal{}) {
 			t.Errorf("%s: refused: %+v", name, e.Refusal(now))
 		}
 		if len(e.Problems()) > 0 {
@@ -103,24 +123,25 @@ func TestRefusedDatagramsMakeProblems(t *testing.T) {
 	}
 }
 
-// refusing is a processor that seals with a key, and refuses datagrams.
+// refusing is a processor that refuses datagrams.
 type refusing struct {
-	*Engine
-	now int64
+	*core.Core
+	engine *engine.Processor
+	now    int64
 }
 
 const second = int64(1_000_000_000)
 
 // newRefusing returns a processor whose settings name peers.
 func newRefusing(t *testing.T, peers ...netip.AddrPort) *refusing {
-	e := newEngine(1, []wire.ProcessorID{1}, 1400, false, newSealer(t, 1, seal.Key{1}))
+	e := newAlone(t, newSealer(t, 1, seal.Key{1}))
 	e.SetSeeds(peers)
-	return &refusing{e, 1}
+	return e
 }
 
 // get receives a datagram, and returns the addresses of the problems that it makes.
 func (r *refusing) get(b []byte, from netip.AddrPort) (found []netip.AddrPort) {
-	r.Receive(r.now, []batch.Received{{Bytes: bytes.Clone(b), From: from}})
+	r.engine.ReceiveBatch(time.Duration(r.now), []batch.Received{{Bytes: bytes.Clone(b), From: from}})
 	for _, p := range r.Problems() {
 		found = append(found, p.Address)
 	}
@@ -182,7 +203,7 @@ func TestRefusalsOfFalseAddresses(t *testing.T) {
 			}
 		}
 	}
-	if reports < 3*60 || reports > 3*120 || len(r.refusals.sources) > 3*maxStrangers+1 {
-		t.Errorf("%d reports in an hour, %d sources remembered", reports, len(r.refusals.sources))
+	if reports < 3*60 || reports > 3*120 || r.Sources() > 3*core.MaxStrangers+1 {
+		t.Errorf("%d reports in an hour, %d sources remembered", reports, r.Sources())
 	}
 }

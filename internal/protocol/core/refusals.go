@@ -1,4 +1,4 @@
-package engine
+package core
 
 import (
 	"fmt"
@@ -62,11 +62,11 @@ type source struct {
 	backoff   member.Backoff
 }
 
-// noteRefused notes that the datagram b was refused. Its header is unchanged.
-func (e *Engine) noteRefused(now int64, v wire.Verdict, b []byte, from netip.AddrPort) {
-	r := &e.refusals
+// NoteRefused notes that the datagram b was refused. Its header is unchanged.
+func (c *Core) NoteRefused(now int64, v wire.Verdict, b []byte, from netip.AddrPort) {
+	r := &c.refusals
 	if v == wire.Replayed {
-		if e.GetsCopies(now) {
+		if c.GetsCopies(now) {
 			return
 		}
 		if r.replayed++; r.replayed < replaysInProblem {
@@ -82,11 +82,11 @@ func (e *Engine) noteRefused(now int64, v wire.Verdict, b []byte, from netip.Add
 			return
 		}
 	}
-	known := s == nil && e.KnowsAddress(from.Addr())
+	known := s == nil && c.KnowsAddress(from.Addr())
 	if s == nil && !known && now < r.nextStranger[v] {
 		return
 	}
-	what, isProblem := e.explain(v, b)
+	what, isProblem := c.explain(v, b)
 	if what == "" {
 		return
 	}
@@ -137,10 +137,10 @@ func (r *refusals) add(now int64, s source) *source {
 
 // Refusal returns why datagrams are refused at present. If there are several reasons, it returns
 // one that is probably about a member of this cluster.
-func (e *Engine) Refusal(now int64) (best Refusal) {
+func (c *Core) Refusal(now int64) (best Refusal) {
 	most := 0
-	for i := range e.refusals.sources {
-		s, weight := &e.refusals.sources[i], 1
+	for i := range c.refusals.sources {
+		s, weight := &c.refusals.sources[i], 1
 		if s.Ours {
 			weight += 2
 		}
@@ -157,11 +157,11 @@ func (e *Engine) Refusal(now int64) (best Refusal) {
 // explain returns what the verdict on the datagram b means, and what to do. It returns "" if
 // that says nothing about this cluster. isProblem is false if it only matters to an operator who
 // misses a processor: other clusters may use the same network.
-func (e *Engine) explain(v wire.Verdict, b []byte) (what string, isProblem bool) {
+func (c *Core) explain(v wire.Verdict, b []byte) (what string, isProblem bool) {
 	switch v {
 	case wire.BadVersion:
 		var h wire.Header
-		if wire.ReadHeader(b, &h) == wire.OK && h.Cluster == e.validator.Cluster {
+		if wire.ReadHeader(b, &h) == wire.OK && h.Cluster == c.Config.Member.Cluster {
 			return fmt.Sprintf("it runs another version of Stampede, which sends version %d of the datagrams, and this processor version %d: "+
 				"run the same version on all hosts; stampede version prints it", b[0], wire.Version), true
 		}
@@ -169,7 +169,7 @@ func (e *Engine) explain(v wire.Verdict, b []byte) (what string, isProblem bool)
 	case wire.BadChecksum:
 		return "its datagrams have wrong checksums: give all processors the same no-check, or find out what damages them", false
 	}
-	if e.sealer == nil {
+	if c.Config.Sealer == nil {
 		switch v {
 		case wire.NoKey:
 			return fmt.Sprintf("it seals its datagrams with key %v, and this processor has no key: "+
@@ -179,7 +179,7 @@ func (e *Engine) explain(v wire.Verdict, b []byte) (what string, isProblem bool)
 		}
 		return "", false
 	}
-	own := e.sealer.Keys()
+	own := c.Config.Sealer.Keys()
 	switch v {
 	case wire.NotSealed:
 		return fmt.Sprintf("it sends datagrams of this cluster in the clear, and this processor seals with key %v: "+
@@ -196,7 +196,7 @@ func (e *Engine) explain(v wire.Verdict, b []byte) (what string, isProblem bool)
 			"if this goes on, compare what stampede version prints there and here, and find out who sends from this address", seal.KeyOf(b)), true
 	case wire.Replayed:
 		return fmt.Sprintf("%d of its datagrams have arrived twice: "+
-			"the network repeats them, or somebody has recorded them", e.refusals.replayed), true
+			"the network repeats them, or somebody has recorded them", c.refusals.replayed), true
 	case wire.BadCluster:
 		if slices.Contains(own, seal.KeyOf(b)) {
 			return fmt.Sprintf("it has the same key %v, but another cluster name: "+
@@ -210,8 +210,8 @@ func (e *Engine) explain(v wire.Verdict, b []byte) (what string, isProblem bool)
 const anotherCluster = "it belongs to a cluster with another name: give it the same name if it belongs to this one"
 
 // Problems returns the problems since the last call.
-func (e *Engine) Problems() []member.Problem {
-	p := append(e.Machine.Problems(), e.refusals.problems...)
-	e.refusals.problems = nil
+func (c *Core) Problems() []member.Problem {
+	p := append(c.Machine.Problems(), c.refusals.problems...)
+	c.refusals.problems = nil
 	return p
 }

@@ -2,8 +2,10 @@ package engine
 
 import (
 	"testing"
+	"time"
 
 	"stampede/batch"
+	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/member"
 	"stampede/internal/protocol/seal"
 	"stampede/order"
@@ -21,52 +23,58 @@ const cluster = 5
 
 // newEngine returns the engine of processor id, which forms a configuration with the others of
 // members at once.
-func newEngine(id wire.ProcessorID, members []wire.ProcessorID, datagram int, keepAll bool, s *seal.Sealer) *Engine {
-	c := Config{KeepAll: keepAll, Sealer: s, MaxSegments: 64, Member: member.Config{
+func newEngine(id wire.ProcessorID, members []wire.ProcessorID, datagram int, keepAll bool, s *seal.Sealer) *Processor {
+	c := core.Config{KeepAll: keepAll, Sealer: s, MaxSegments: 64, Member: member.Config{
 		Self: wire.Member{ID: id, Incarnation: 1}, Cluster: cluster, Expect: members, StartTogether: true,
 	}}
-	Limits{Datagram: datagram, MaxMessage: 1 << 10, Window: 2 << 20, History: 4 << 20, ReceiveBuffer: 2 << 20}.Apply(&c.Member)
+	core.Limits{Datagram: datagram, MaxMessage: 1 << 10, Window: 2 << 20, History: 4 << 20, ReceiveBuffer: 2 << 20}.Apply(&c.Member)
 	slab := func() *batch.Slab { return batch.NewSlab(batch.NewArena(make([]byte, 8<<20))) }
-	return New(c, &order.Memory{
+	p := newProcessor(core.New(c, &order.Memory{
 		Arrivals: slab(), Control: slab(), Pool: batch.NewPool(make([]byte, 1<<18), 1<<16), Decoder: new(wire.Decoder),
-	}, 1)
+	}, 1))
+	p.core.Input.Queue = silent{}
+	return p
 }
 
-func newAlone(keepAll bool) *Engine { return newEngine(1, []wire.ProcessorID{1}, 1472, keepAll, nil) }
+func newAlone(keepAll bool) *Processor {
+	return newEngine(1, []wire.ProcessorID{1}, 1472, keepAll, nil)
+}
 
 // A configuration answers for overruns since it began, and hears of them in the pass
 // in which they are known.
 func TestOverrunsCountFromTheConfigurationOn(t *testing.T) {
 	e := newAlone(false)
-	now, begun := int64(1), false
+	now, begun := time.Duration(1), false
+	e.core.Input.Overruns = 7
 	for ; !begun && now < 10e9; now += 1e6 {
-		e.Step(now, Input{Overruns: 7}, silent{})
-		begun = e.Begun()
+		e.StepBatch(now)
+		begun = e.core.Begun
 	}
-	if !begun || e.Session() == nil {
+	if !begun || e.core.Session() == nil {
 		t.Fatal("no configuration")
 	}
 	for _, c := range []struct{ total, own uint64 }{{7, 0}, {9, 2}, {9, 2}, {12, 5}} {
 		now += 1e6
-		e.Step(now, Input{Overruns: c.total}, silent{})
-		if got := e.Session().Overruns(); got != c.own || e.Begun() {
-			t.Errorf("%d overruns in all: the session knows of %d, want %d; a configuration has begun: %v", c.total, got, c.own, e.Begun())
+		e.core.Input.Overruns = c.total
+		e.StepBatch(now)
+		if got := e.core.Session().Overruns(); got != c.own || e.core.Begun {
+			t.Errorf("%d overruns in all: the session knows of %d, want %d; a configuration has begun: %v", c.total, got, c.own, e.core.Begun)
 		}
 	}
 }
 
 // Small arrivals, and all when chunks run short, must not hold their chunk.
 func TestSmallArrivalsAreNotRetained(t *testing.T) {
-	arena := batch.NewArena(make([]byte, (SpareChunks+3)*batch.ChunkBytes))
+	arena := batch.NewArena(make([]byte, (core.SpareChunks+3)*batch.ChunkBytes))
 	chunk := arena.Take()
 	arrival := func(n int) []batch.Received {
 		return []batch.Received{{Bytes: chunk.Bytes[:n], SegmentBytes: 1400, Chunk: chunk}}
 	}
 	e := newAlone(false)
 	copied := func(a []batch.Received) bool {
-		before := e.Stats.NotRetained
-		e.Receive(1, a)
-		return e.Stats.NotRetained > before
+		before := e.core.Stats.NotRetained
+		e.ReceiveBatch(1, a)
+		return e.core.Stats.NotRetained > before
 	}
 	if copied(arrival(batch.ChunkBytes / 2)) {
 		t.Error("half a chunk is copied")
@@ -85,28 +93,11 @@ func TestSmallArrivalsAreNotRetained(t *testing.T) {
 	}
 }
 
-func TestLimits(t *testing.T) {
-	var c member.Config
-	Limits{Datagram: 1000, MaxMessage: 5000, Window: 64_000, History: 1_000_000, ReceiveBuffer: 100_000, Charge: 2000}.Apply(&c)
-	if c.Datagram != 1000 || c.Window != 50 || c.History != 500 || c.MaxMessage != 5000+32*1024 {
-		t.Errorf("%+v", c)
-	}
-	for _, b := range []struct {
-		maxMessage int
-		batches    bool
-		want       int
-	}{{1000, false, 1024}, {1025, false, 2048}, {1000, true, 64 << 10}, {1<<20 + 1, true, 2 << 20}} {
-		if got := BlockBytes(b.maxMessage, b.batches); got != b.want {
-			t.Errorf("BlockBytes(%d, %v) = %d, want %d", b.maxMessage, b.batches, got, b.want)
-		}
-	}
-}
-
 // A datagram of zeros that ends a train is no refused one.
 func TestRunts(t *testing.T) {
 	e := newAlone(false)
-	e.Receive(1, []batch.Received{{Bytes: make([]byte, batch.RuntBytes)}, {Bytes: []byte{0}}, {Bytes: []byte("GET /")}})
-	if n := e.Stats.Verdicts[wire.Short]; n != 1 {
+	e.ReceiveBatch(1, []batch.Received{{Bytes: make([]byte, batch.RuntBytes)}, {Bytes: []byte{0}}, {Bytes: []byte("GET /")}})
+	if n := e.core.Stats.Verdicts[wire.Short]; n != 1 {
 		t.Errorf("%d short datagrams, want 1", n)
 	}
 }

@@ -1,4 +1,4 @@
-package engine
+package core
 
 import "stampede/batch"
 
@@ -49,7 +49,7 @@ func (q *Queue) NoteAppended() bool {
 // HoldsBack reports whether datagrams wait for memory, which Release brings.
 func (q *Queue) HoldsBack() bool { return q.held }
 
-// Release gives back datagrams that Engine.Returned has returned. It appends the loans that
+// Release gives back datagrams that Core.Returned has returned. It appends the loans that
 // have ended to ended, and reports whether the next pass is due at once.
 func (q *Queue) Release(returned []batch.Datagram, ended []*batch.Loan) (_ []*batch.Loan, wake bool) {
 	for i := range returned {
