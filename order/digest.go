@@ -47,12 +47,8 @@ type toldDigests struct {
 // digests do not replace the one that waits: the member can have freed more in every
 // acknowledgement, and then none would ever be compared.
 func (a *audit) checkDigest(i int, told toldDigest) {
-	d := &a.digests[i]
-	if d.pending.position <= a.freed {
-		a.compareDigest(i, d.pending)
-		d.pending = toldDigest{}
-	}
-	switch {
+	a.comparePendingOf(i)
+	switch d := &a.digests[i]; {
 	case told.position <= a.freed:
 		a.compareDigest(i, told)
 	case d.pending.position == 0 || told.position < d.pending.position: // a lower one shows that the first was false
@@ -60,11 +56,25 @@ func (a *audit) checkDigest(i int, told toldDigest) {
 	}
 }
 
+// comparePending compares the digests that no longer need to wait.
+func (a *audit) comparePending() {
+	for i := range a.digests {
+		a.comparePendingOf(i)
+	}
+}
+
+func (a *audit) comparePendingOf(i int) {
+	if d := &a.digests[i]; d.pending.position <= a.freed {
+		a.compareDigest(i, d.pending)
+		d.pending = toldDigest{}
+	}
+}
+
 // compareDigest compares the digest that a member has told with that of this processor at the same
 // position. One acknowledgement may be false, so two in a row must differ. If at least half of all
 // members differ from this processor, it isolates itself, and the others can stay together.
 func (a *audit) compareDigest(i int, told toldDigest) {
-	if told.position == 0 || a.aru-told.position >= uint64(len(a.positions.entries)) {
+	if !a.positions.has(told.position, a.aru) {
 		return // there is none, or the digest of this processor there is not known any more
 	}
 	d := &a.digests[i]

@@ -93,7 +93,10 @@ func (s *Session) receiveComplete(now int64, d *partial) {
 	}
 	i, kept := s.index(d.stream), s.Counters.Kept
 	expected := s.expectsPieces(&s.streams[i], d.seq)
-	s.requests.noteExisting(now, &s.streams[i], d.seq) // so that Receive takes it for a repair
+	// Receive must take it for a repair. But only the sender adds to the stream of this processor.
+	if i != s.cfg.Self {
+		s.requests.noteExisting(now, &s.streams[i], d.seq)
+	}
 	s.Receive(now, &h, d.bytes, netip.AddrPort{}, nil)
 	if s.Counters.Kept > kept {
 		s.Counters.InPieces++

@@ -61,7 +61,7 @@ func (s *Session) Plausible(a *wire.Answer) bool {
 		return false
 	}
 	for i := range a.Streams {
-		most := s.streams[i].maxSeq() + 3*uint64(len(s.streams[i].slots))
+		most := s.streams[i].maxSeq() + 3*s.streams[i].limit
 		as := &a.Streams[i]
 		if as.Prefix > most {
 			return false

@@ -40,32 +40,37 @@ type ownMark struct {
 	data uint64 // data datagrams up to it
 }
 
-func (sn *sender) init(slots int) {
+func (sn *sender) init() {
 	sn.next, sn.stepFirst = 1, 1
-	sn.dataThrough = make([]uint64, slots)
-	sn.messageThrough = make([]uint64, slots)
-	sn.packed = make([]batch.Datagram, slots)
+	sn.makeRings()
 	sn.scratch = make([]byte, 0, sn.cfg.Datagram)
+}
+
+// makeRings makes what the sender keeps for each slot.
+func (sn *sender) makeRings() {
+	n := len(sn.self.slots)
+	sn.dataThrough, sn.messageThrough, sn.packed = make([]uint64, n), make([]uint64, n), make([]batch.Datagram, n)
 }
 
 // reach is stream.reach for the next n datagrams. Those that some member has not released still
 // count.
 func (sn *sender) reach(n int) {
-	st := sn.self
-	for int(sn.next-1-sn.releasedMark.seq)+n > int(st.mask) {
-		before := st.mask + 1
-		if !st.double() {
-			return
+	st, oldMask := sn.self, sn.self.mask
+	for int(sn.next-1-sn.releasedMark.seq)+n > int(st.mask) && st.double() {
+	}
+	if st.mask == oldMask {
+		return
+	}
+	data, messages := sn.dataThrough, sn.messageThrough
+	sn.makeRings()
+	for i := range st.slots {
+		sl := &st.slots[i]
+		if sl.seq == 0 {
+			continue
 		}
-		for i := range before {
-			to := i + before
-			if sl := &st.slots[to]; sl.seq == 0 {
-				continue // it has not moved
-			} else if sl.own != nil {
-				sl.own = &sn.packed[to]
-			}
-			sn.dataThrough[to], sn.messageThrough[to] = sn.dataThrough[i], sn.messageThrough[i]
-			sn.packed[to], sn.packed[i] = sn.packed[i], batch.Datagram{}
+		sn.dataThrough[i], sn.messageThrough[i] = data[sl.seq&oldMask], messages[sl.seq&oldMask]
+		if sl.own != nil {
+			sn.packed[i], sl.own = *sl.own, &sn.packed[i]
 		}
 	}
 }
@@ -167,7 +172,7 @@ func (sn *sender) free(sl *slot) {
 // freeSlots returns for how many more own datagrams every member has a slot. A
 // stream has more slots than data can fill, so that stamps find one.
 func (sn *sender) freeSlots() int {
-	return len(sn.self.slots) - int(sn.next-1-sn.releasedMark.seq)
+	return int(sn.self.limit) - int(sn.next-1-sn.releasedMark.seq)
 }
 
 // slotFree reports whether every member has a slot for one more own datagram.

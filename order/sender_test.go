@@ -16,7 +16,7 @@ func newSender(w *walk) *sender {
 		w.cfg.Addresses = append(w.cfg.Addresses, netip.AddrPortFrom(netip.IPv6Loopback(), uint16(i+1)))
 	}
 	sn := &sender{setup: w.setup, progress: w.progress, self: &w.streams[0], counters: w.counters}
-	sn.init(8)
+	sn.init()
 	return sn
 }
 
@@ -72,7 +72,7 @@ func TestCredit(t *testing.T) {
 		sn := sender{setup: new(setup), progress: new(progress), self: new(stream), counters: new(Counters)}
 		sn.cfg.History = c.history
 		sn.self.init(0, 16)
-		sn.init(16)
+		sn.init()
 		for i := range uint64(4) {
 			sn.data++
 			sn.append(new(wire.Header), new(batch.Datagram), nil).position = i + 1

@@ -42,7 +42,7 @@ func New(c Config, m *Memory, now int64) *Session {
 	s.ids = make([]wire.ProcessorID, n)
 	s.members = make([]member, n)
 	s.streams = make([]stream, n)
-	// With n members, a stream has slots for n+1 histories: one for data and, if
+	// With n members, a stream may need slots for n+1 histories: one for data and, if
 	// its sender is the sequencer, n-1 for stamps, because each datagram of the
 	// others may need a datagram of stamps. The last one is a reserve: another
 	// member may learn before the sequencer that its data was released, and send
@@ -56,7 +56,7 @@ func New(c Config, m *Memory, now int64) *Session {
 	}
 	s.connect()
 	s.walk.positions.init(n, slots)
-	s.sender.init(slots)
+	s.sender.init()
 	s.acks.init(now)
 	s.audit.conflictReported = now - reportInterval
 	s.repairs.fillBudgets(now)

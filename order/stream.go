@@ -9,14 +9,15 @@ import (
 
 // stream is what this processor holds of one member's datagrams.
 //
-// Datagram d is stored in slot d modulo the number of slots that are in use. For example, with
+// Datagram d is stored in slot d modulo the number of slots. For example, with
 // datagrams 1 to 4 and 6 received, and 1 and 2 freed:
 //
 //	freedSeq = 2, prefix = 4, high = 6; the slot of 5 is missing
 type stream struct {
 	member int
-	slots  []slot // a power of two of them
-	mask   uint64 // number of slots that are in use - 1; see reach
+	slots  []slot // a power of two of them; see reach
+	mask   uint64 // len(slots) - 1
+	limit  uint64 // of len(slots); the same at all members
 
 	// freedSeq <= prefix <= high. Everything up to prefix was received, everything
 	// up to freedSeq was freed again. high is the newest datagram known to exist.
@@ -68,35 +69,33 @@ const (
 	allMembers = -2
 )
 
-func (st *stream) init(member, slots int) {
-	st.member = member
-	st.slots = make([]slot, slots)
-	st.mask = uint64(min(slots, firstSlots) - 1)
+func (st *stream) init(member, limit int) {
+	st.member, st.limit = member, uint64(limit)
+	st.slots = make([]slot, min(limit, firstSlots))
+	st.mask = uint64(len(st.slots) - 1)
 	st.cursor.seq = 1
 }
 
-// firstSlots is how many slots are in use at the beginning.
+// firstSlots is the number of slots at the beginning. Few members ever need slots for their whole
+// history, which take 0.8 MB each with default settings.
 const firstSlots = 64
 
-// reach uses more slots if datagram seq would take that of datagram from or of a later one. There
-// are slots for the whole history, but all of it is seldom needed. If fewer slots are in use, more
-// of them are in the CPU's cache.
+// reach adds slots if datagram seq would take that of datagram from or of a later one. Pointers to
+// slots are invalid afterwards.
 func (st *stream) reach(from, seq uint64) {
 	for seq-from > st.mask && st.double() {
 	}
 }
 
-// double doubles the number of slots in use. It returns false if all are.
+// double doubles the number of slots. It returns false if that is at its limit.
 func (st *stream) double() bool {
-	n := st.mask + 1
-	if n == uint64(len(st.slots)) {
+	old, n := st.slots, st.mask+1
+	if n == st.limit {
 		return false
 	}
-	st.mask += n
+	st.slots, st.mask = make([]slot, 2*n), 2*n-1
 	for i := range n {
-		if sl := &st.slots[i]; sl.seq&n != 0 {
-			st.slots[i+n], *sl = *sl, slot{}
-		}
+		st.slots[i+old[i].seq&n] = old[i]
 	}
 	return true
 }
@@ -114,8 +113,8 @@ func (st *stream) held(seq uint64) *slot {
 // received reports whether a datagram has arrived.
 func (st *stream) received(seq uint64) bool { return seq <= st.prefix || st.slot(seq).holds(seq) }
 
-// maxSeq returns the highest datagram that there is a slot for.
-func (st *stream) maxSeq() uint64 { return st.freedSeq + uint64(len(st.slots)) }
+// maxSeq returns the highest datagram that there can be a slot for.
+func (st *stream) maxSeq() uint64 { return st.freedSeq + st.limit }
 
 // store puts a datagram into its slot, which must be free.
 func (st *stream) store(seq uint64, h *wire.Header, bytes []byte, chunk *batch.Chunk, own *batch.Datagram) *slot {

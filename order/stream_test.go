@@ -7,7 +7,7 @@ import (
 	"stampede/wire"
 )
 
-// TestSlotsAreUsedWhenNeeded fills the whole history, so that all slots come into use while
+// TestSlotsAreUsedWhenNeeded fills the whole history, so that slots are added while
 // datagrams are held.
 func TestSlotsAreUsedWhenNeeded(t *testing.T) {
 	w := newWorld(t, 1, shape{window: 600, history: 512})
@@ -25,11 +25,11 @@ func TestSlotsAreUsedWhenNeeded(t *testing.T) {
 	slow.asleep, slow.due = false, true
 	w.within(10_000_000_000)
 	if after := w.nodes[0].s.sender.self.mask; after <= before {
-		t.Errorf("%d slots are in use after a full history, and %d were before", after+1, before+1)
+		t.Errorf("%d slots after a full history, and %d before", after+1, before+1)
 	}
 }
 
-// TestStreamHoldsWhatComes stores datagrams with gaps, and more than the slots in use at first.
+// TestStreamHoldsWhatComes stores datagrams with gaps, and more than it has slots for at first.
 func TestStreamHoldsWhatComes(t *testing.T) {
 	var st stream
 	st.init(0, 256)

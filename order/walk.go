@@ -44,31 +44,10 @@ type walk struct {
 	searched       uint64 // the new sequencer's datagrams up to this one have no such ACCEPT
 }
 
-// positionLog maps positions to datagrams, from freed+1 to aru.
-type positionLog struct {
-	entries []entry
-	mask    uint64
-}
-
-type entry struct {
-	member     int16
-	data       bool   // see slot.isData
-	digest     uint32 // of the datagrams up to here; see digest.go
-	seq        uint64
-	deliveries uint64 // deliveries emitted when the delivered mark reached the position
-}
-
-func (l *positionLog) init(members, slots int) {
-	l.entries = make([]entry, ceilPowerOfTwo(members*slots))
-	l.mask = uint64(len(l.entries) - 1)
-}
-
-func (l *positionLog) at(position uint64) *entry { return &l.entries[position&l.mask] }
-
 // advance walks as far as the datagrams are held. If it stops in a run, it returns the stream and
 // the end of the run: stamps name only what exists, so everything up to there does.
 func (w *walk) advance() (st *stream, exists uint64) {
-	for w.aru-w.freed < uint64(len(w.positions.entries)) {
+	for w.aru-w.freed < w.positions.limit {
 		if w.runLeft > 0 {
 			if !w.stepRun() {
 				return &w.streams[w.runMember], w.runNext + uint64(w.runLeft) - 1
@@ -150,8 +129,13 @@ func (w *walk) beginRun(f *wire.Frame) {
 
 // place gives a datagram the next position.
 func (w *walk) place(st *stream, sl *slot) {
+	l := &w.positions
+	l.reach(min(w.freed, w.leastReleased), w.aru) // marks.awaited reads back to leastReleased
+	if w.aru&(l.mask/2) == 0 && l.canGrow() && w.phase == running {
+		w.audit.comparePending() // before the log overwrites their positions
+	}
 	w.aru++
-	*w.positions.at(w.aru) = entry{member: int16(st.member), data: sl.isData(), seq: sl.seq}
+	*l.at(w.aru) = entry{member: int16(st.member), data: sl.isData(), seq: sl.seq}
 	sl.position = w.aru
 	st.placed = sl.seq
 	if sl.carries(wire.Safe) {

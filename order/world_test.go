@@ -242,7 +242,7 @@ func (n *node) invariants() {
 	if s.released > 0 && s.walk.positions.at(s.released).deliveries > n.told {
 		n.w.t.Fatalf("member %d: position %d counts as released, but delivery %d of %d is not", n.i, s.released, s.walk.positions.at(s.released).deliveries, n.told)
 	}
-	if s.sender.data-s.sender.releasedMark.data > uint64(max(s.cfg.History, 1)) || s.sender.next-1-s.sender.releasedMark.seq > uint64(len(s.sender.self.slots)) {
+	if s.sender.data-s.sender.releasedMark.data > uint64(max(s.cfg.History, 1)) || s.sender.next-1-s.sender.releasedMark.seq > s.sender.self.limit {
 		n.w.t.Fatalf("member %d has %d datagrams of data out, history %d", n.i, s.sender.data-s.sender.releasedMark.data, s.cfg.History)
 	}
 	if ahead := n.ahead(); s.phase == running && ahead != s.Counters.Kept+s.Counters.Sent-s.Counters.Positions {
