@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"stampede/internal/backoff"
 )
 
 // Host names in Config are looked up again and again, because the addresses behind them change:
@@ -61,7 +63,7 @@ func (p *Processor) followName(name string, found func([]netip.AddrPort)) {
 		failed = err != nil
 
 		now := p.Configuration()
-		if pause = min(2*pause, maxLookupPause); len(now.Members) < 2 || now.ID != last {
+		if pause = backoff.Grow(pause, 2, minLookupPause, maxLookupPause); len(now.Members) < 2 || now.ID != last {
 			pause = minLookupPause
 		}
 		last = now.ID

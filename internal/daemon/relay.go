@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"stampede/evs"
+	"stampede/internal/backoff"
 	"stampede/internal/daemon/ipc"
 	"stampede/internal/daemon/redirect"
 	"stampede/wire"
@@ -128,7 +129,7 @@ func (r *relay) run() {
 			continue // clients wait for the end of their redirection, or there are more events
 		}
 		// Let events gather, but not so many that they fill the history of the processor.
-		if pause = min(max(2*pause, minRelayPause), maxRelayPause); r.added-before >= flushBytes {
+		if pause = backoff.Grow(pause, 2, minRelayPause, maxRelayPause); r.added-before >= flushBytes {
 			pause = 0
 		}
 		select {

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
+
+	"stampede/internal/backoff"
 )
 
 // Core is the protocol of one replica. It is a pure machine: events, finished writes and the time
@@ -397,7 +399,7 @@ func (c *Core) Tick(now int64) {
 		return
 	}
 	c.since = now
-	c.wait = min(2*c.wait, 64*c.Patience)
+	c.wait = backoff.Grow(c.wait, 2, c.Patience, 64*c.Patience)
 	c.call()
 }
 
