@@ -350,7 +350,7 @@ func (s *Scenario) validateEngine(refuse func(bool, string, ...any)) {
 		without(s.changesKey(), "new-key", s.NewKey, "only Stampede is told to")
 		without(forgeries.of(s.Forged) != noForgeries, "forged", s.Forged, "the datagrams are Stampede's")
 	}
-	refuse(s.sealed() && !checks.of(s.Check), "check off with seal on: sealed datagrams have no CRC")
+	refuse(s.sealed() && !checks.of(s.Check), "check off with seal on: encrypted datagrams have no CRC")
 	refuse(s.BusyPoll < 0 || s.BusyPoll > time.Second || s.BusyPoll > 0 && s.BusyPoll < time.Microsecond, "busy-poll %v is not within 1µs to 1s", s.BusyPoll)
 	refuse(s.BusyPoll > 0 && !s.networked(), "busy-poll %v without lab or on: the loopback interface has no network card", s.BusyPoll)
 	if e.raw() {

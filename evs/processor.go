@@ -167,7 +167,7 @@ func newSealer(c *Config) (*seal.Sealer, error) {
 	}
 	s, err := seal.New(clusterKey(c.Cluster), rand.Reader, keys...)
 	if err != nil {
-		return nil, invalid("Config.KeyFile", "%w: GODEBUG=fips140=only forbids the ciphers that seal datagrams; fips140=on allows them", err)
+		return nil, invalid("Config.KeyFile", "%w: GODEBUG=fips140=only forbids the ciphers that encrypt datagrams; fips140=on allows them", err)
 	}
 	return s, nil
 }

@@ -17,7 +17,7 @@ import (
 //	| op    | wait u16, 10 µs | length u16      | bytes ...
 //
 // op modulo 8 is 0 for time that passes, 1 to 3 for a datagram from that
-// processor, and 4 to 7 for an own message with the guarantee op-4. An own
+// processor, and 4 to 7 for a message of this one with the guarantee op-4. Such a
 // message has length bytes, but the script does not contain them. The upper bits
 // of op say how a datagram is bent.
 const recordBytes = 5

@@ -40,7 +40,7 @@ with one datagram in hexadecimal digits on each line, or an input that go test
 what a network interface carries, and needs root. Packets of other protocols are
 left out, and counted at the end.
 
-With --key, sealed datagrams are opened. To open those with messages, the capture
+With --key, datagrams are decrypted. To decrypt those with messages, the capture
 must also contain the datagrams that formed their configuration.
 
 --corpus writes small datagrams that together have every feature of the capture,
@@ -74,7 +74,7 @@ The exit status is 1 if a part of the input could not be read.`,
 	}
 	c.Flags().BoolVar(&d.fields, "fields", false, "print every field with its offset, size and meaning")
 	c.Flags().BoolVar(&d.json, "json", false, "print each datagram as a JSON object on one line")
-	c.Flags().StringVar(&key, "key", "", "key `file` of the cluster, to open sealed datagrams")
+	c.Flags().StringVar(&key, "key", "", "key `file` of the cluster, to decrypt datagrams")
 	c.Flags().StringVar(&live, "live", "", "print what this network `interface` carries, until a signal comes")
 	c.Flags().StringVar(&d.corpus, "corpus", "", "write seeds for fuzz targets to this `directory`, and print no datagrams")
 	c.MarkFlagFilename("key")
@@ -197,7 +197,7 @@ func (d *dumper) finish() error {
 		fmt.Fprintf(d.notes, "%d seeds of %d datagrams are in %s\n", len(seeds), d.seeds.Seen, d.corpus)
 	}
 	if d.sealed > 0 {
-		fmt.Fprintf(d.notes, "%d datagrams are sealed: --key opens them\n", d.sealed)
+		fmt.Fprintf(d.notes, "%d datagrams are encrypted: --key decrypts them\n", d.sealed)
 	}
 	for _, what := range slices.Sorted(maps.Keys(d.foreign)) {
 		fmt.Fprintf(d.notes, "left out: %d %s\n", d.foreign[what], what)

@@ -23,8 +23,8 @@ func TestDump(t *testing.T) {
 		stderr []string
 	}{
 		{nil, 38, []string{"10.77.0.2:5501 > 239.192.7.1:5500  ack from 2, 160 bytes", " no_key: stream from 2"},
-			[]string{"7 datagrams are sealed: --key opens them\n", "left out: 1 UDP datagrams of other protocols\n"}},
-		{[]string{"--key", key}, 38, []string{"(not opened: it was sealed with key c8508d71, and this is key ["}, nil},
+			[]string{"7 datagrams are encrypted: --key decrypts them\n", "left out: 1 UDP datagrams of other protocols\n"}},
+		{[]string{"--key", key}, 38, []string{"(not opened: it was encrypted with key c8508d71, and this is key ["}, nil},
 		{[]string{"--fields"}, 0, []string{" 24      shares\n", "   least_released       45 "}, nil},
 	} {
 		o := run(t, append([]string{"dump", sampleCapture}, c.arg...)...)

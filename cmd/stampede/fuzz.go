@@ -243,9 +243,9 @@ func (x *attack) observe(d *capture.Datagram) bool {
 		var err error
 		switch {
 		case !sealed:
-			err = errors.New("its datagrams are not sealed: leave out --key")
+			err = errors.New("its datagrams are not encrypted: leave out --key")
 		case x.opener == nil:
-			err = errors.New("its datagrams are sealed: name the key file with --key")
+			err = errors.New("its datagrams are encrypted: name the key file with --key")
 		default:
 			if d.Bytes, err = x.opener.Open(d.Bytes); err != nil {
 				err = fmt.Errorf("%w: if --key is right, restart one of the processors while this command runs", err)

@@ -155,7 +155,7 @@ for try in 1 2 3 4 5 6 7 8 9 10; do # a configuration that begins meanwhile can 
 	"$0" fuzz --target [::1]:5502 --time 1s --patience 5s --key "$key" 2>&1 | tee /dev/stderr | grep -q "the capture begins after" && break
 done
 `, key)
-	for _, want := range []string{" changed datagrams were sent\nthe group delivers messages\n", "its datagrams are sealed: name the key file with --key\n",
+	for _, want := range []string{" changed datagrams were sent\nthe group delivers messages\n", "its datagrams are encrypted: name the key file with --key\n",
 		"the capture begins after this configuration was formed"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q is missing in\n%s", want, text)

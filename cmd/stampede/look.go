@@ -104,9 +104,9 @@ func (r *remote) printStatus(s *daemon.Status) error {
 		line("multicast", "%s", s.Network.Group)
 	}
 	if s.Network.Key != "" {
-		line("sealed", "with key %s", s.Network.Key)
+		line("encrypted", "with key %s", s.Network.Key)
 	} else {
-		line("sealed", "no, datagrams are in the clear")
+		line("encrypted", "no, datagrams are in the clear")
 	}
 	if s.LogLevel != "" {
 		line("log level", "%s", s.LogLevel)

@@ -49,7 +49,7 @@ var processorFlags = []settingFlag{
 	{"transport", conf.TransportWords},
 	{"multicast", "IP multicast address and port, the same at all processors"},
 	{"peers", "addresses or host names, and ports, of other processors, for unicast"},
-	{"key", "file with the key that seals all datagrams (stampede keygen); needed unless bind is a loopback address"},
+	{"key", "file with the key that encrypts all datagrams (stampede keygen); needed unless bind is a loopback address"},
 	{"insecure", "send and accept datagrams in the clear: everybody on the network can read and forge messages"},
 	{"interface", "network interface for multicast (default the one with the address in bind)"},
 	{"socket", conf.SocketWords},

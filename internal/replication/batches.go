@@ -101,7 +101,7 @@ func (l *batches) find(c *Core, h batchHead) *submitted {
 	return &l.list[h.serial-l.first]
 }
 
-// own returns the memory of an own batch that was delivered, so that it need not be copied.
+// own returns the memory of a delivered batch of this replica, so that it need not be copied.
 func (l *batches) own(c *Core, h batchHead) []byte {
 	if s := l.find(c, h); s != nil {
 		return s.body
@@ -109,7 +109,7 @@ func (l *batches) own(c *Core, h batchHead) []byte {
 	return nil
 }
 
-// committed forgets an own batch: the application is about to apply it.
+// committed forgets a batch of this replica: the application is about to apply it.
 func (l *batches) committed(c *Core, e *Entry) {
 	if e.Kind != Commands && e.Kind != NewClient || len(e.Body) < BatchOverhead {
 		return

@@ -25,7 +25,7 @@ type epoch struct {
 	next    uint64 // index of the next entry that is delivered
 	adopted bool   // the log is that of the epoch, at least up to Open
 	follows bool   // it takes new entries at once
-	told    uint64 // the last index in an own Durable
+	told    uint64 // the last index in a Durable of this replica
 	results uint64 // that of the Digest there
 
 	verified uint64

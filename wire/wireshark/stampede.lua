@@ -5,7 +5,7 @@
 --
 -- The datagrams are found by their contents, on all ports. Filters are, for example,
 -- stampede.header.kind == 2, stampede.stamp.member == 3, and stampede.invalid.
--- Sealed datagrams show their header only: stampede dump --key opens them.
+-- Encrypted datagrams show their header only: stampede dump --key decrypts them.
 
 -- The format, as in section 18 of docs/protocol.md. go test ./wire/wireshark -update writes it.
 local format = [==[

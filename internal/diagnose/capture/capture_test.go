@@ -243,5 +243,5 @@ func TestOpener(t *testing.T) {
 		}
 	}
 	o = NewOpener([]seal.Key{{1}})
-	open(func(_, _ string) string { return "it was sealed with key c8508d71, and this is key [" })
+	open(func(_, _ string) string { return "it was encrypted with key c8508d71, and this is key [" })
 }

@@ -84,7 +84,7 @@ func (o *Opener) open(c *cluster, h *wire.Header, b []byte) ([]byte, error) {
 		for _, id := range c.sealer.Keys() {
 			ids = append(ids, id.String())
 		}
-		return nil, fmt.Errorf("it was sealed with key %v, and this is key %v", seal.KeyOf(b), ids)
+		return nil, fmt.Errorf("it was encrypted with key %v, and this is key %v", seal.KeyOf(b), ids)
 	case wire.BadConfig:
 		return nil, errors.New("the salt of its sender is unknown: the capture begins after this configuration was formed, or the sender was alone in it")
 	case wire.BadSeal:

@@ -172,7 +172,7 @@ func (c *Core) explain(v wire.Verdict, b []byte) (what string, isProblem bool) {
 	if c.Config.Sealer == nil {
 		switch v {
 		case wire.NoKey:
-			return fmt.Sprintf("it seals its datagrams with key %v, and this processor has no key: "+
+			return fmt.Sprintf("it encrypts its datagrams with key %v, and this processor has no key: "+
 				"give this processor the same key file", seal.KeyOf(b)), true
 		case wire.BadCluster:
 			return anotherCluster, false
@@ -182,13 +182,14 @@ func (c *Core) explain(v wire.Verdict, b []byte) (what string, isProblem bool) {
 	own := c.Config.Sealer.Keys()
 	switch v {
 	case wire.NotSealed:
-		return fmt.Sprintf("it sends datagrams of this cluster in the clear, and this processor seals with key %v: "+
+		return fmt.Sprintf("it sends datagrams of this cluster in the clear, and this processor encrypts with key %v: "+
 			"give it the same key file", own[0]), true
 	case wire.NoKey:
 		ids := make([]string, len(own))
 		for i := range own {
 			ids[i] = own[i].String()
 		}
+		// The released tests match this text, so it keeps the word "seals".
 		return fmt.Sprintf("it seals datagrams of this cluster with key %v, and this processor has %s: "+
 			"give all processors the same key file", seal.KeyOf(b), strings.Join(ids, " and ")), true
 	case wire.BadSeal:

@@ -119,7 +119,7 @@ func (s *Sealer) Drop(id ID) error {
 	case -1:
 		return fmt.Errorf("there is no key %v", id)
 	case s.active:
-		return fmt.Errorf("key %v seals: use another one first", id)
+		return fmt.Errorf("key %v is in use: use another one first", id)
 	}
 	s.keys[i] = clusterKey{}
 	for _, c := range s.configurations {

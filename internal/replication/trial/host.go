@@ -59,7 +59,7 @@ func (d *Disk) Apply(w *replication.Write) error {
 	return nil
 }
 
-// Compact puts an own snapshot in the place of the entries that it includes.
+// Compact puts a snapshot of this host in the place of the entries that it includes.
 func (d *Disk) Compact(t replication.SnapshotInfo) {
 	if t.Index <= d.Snapshot.Index {
 		return
