@@ -120,7 +120,7 @@ type ConfigChange struct {
 type ProcessorID uint32
 
 // Member is a processor between its start and its end. When the processor is started
-// again it has the same ID and a higher Incarnation, and is another member.
+// again it has the same ID and another Incarnation, and is another member.
 type Member struct {
 	ID          ProcessorID `json:"id"`
 	Incarnation uint64      `json:"incarnation"`

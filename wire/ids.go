@@ -10,7 +10,7 @@ import (
 type ProcessorID uint32
 
 // Member is one life of a processor. After a restart a processor has the same
-// ID and a higher Incarnation, and counts as another member.
+// ID and another Incarnation, and counts as another member.
 type Member struct {
 	ID          ProcessorID
 	Incarnation uint64

@@ -142,7 +142,7 @@ func (c *Core) adopt() {
 }
 
 // tellDurable reports the last entry on disk, once the disk has an entry of this epoch. Before that, a later
-// exchange could still replace the older entries: see scenario 3 in docs/replication.md. The others also hear of new results.
+// exchange could still replace the older entries: see TestOldEntryOnAMajority. The others also hear of new results.
 func (c *Core) tellDurable() {
 	e, tail := &c.epoch, c.disk.tail
 	results := c.results.last()

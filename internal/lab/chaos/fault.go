@@ -16,27 +16,27 @@ import (
 	"stampede/internal/lab"
 )
 
-// Kind is a kind of fault.
+// Kind is a kind of fault. docs/lab.md shows the comments of the constants.
 type Kind uint8
 
 const (
-	Kill      Kind = iota // a processor, by SIGKILL; started again after a while
-	Sequencer             // kill the processor that is the sequencer then
-	Leave                 // a processor leaves, and is started again after a while
-	Restarts              // kill and start a processor several times in a row
-	Pause                 // stop a processor by SIGSTOP, and let it continue
-	Down                  // take a host's interface down, and up again
-	Loss                  // some hosts lose a part of what arrives
-	Partition             // groups of hosts do not reach each other
+	Kill      Kind = iota // SIGKILL to a processor, which then starts again
+	Sequencer             // the same, to the lowest id of the largest configuration
+	Leave                 // SIGTERM: a processor leaves, and then starts again
+	Restarts              // a processor is killed and started 2 to 5 times in a row
+	Pause                 // SIGSTOP to a processor, and then SIGCONT
+	Down                  // a host's interface goes down and loses its routes
+	Loss                  // some hosts lose 1, 5 or 20 % of what arrives
+	Partition             // two or three groups of hosts do not reach each other
 	OneWay                // some hosts do not hear some others, who hear them
 	Multicast             // the switch loses the multicast of some hosts
-	Power                 // kill all processors at once, and start them again
-	Link                  // one host does not hear one other
-	Clock                 // the wall clock of a host jumps, and back
-	Full                  // the disk of a replica is full; then there is room, and its processor is started again
-	Hang                  // a disk hangs
-	Slow                  // a disk is slow
-	Forget                // power failure at one host: a disk loses what was not synced
+	Power                 // SIGKILL to all processors, and their disks lose what was not synced
+	Link                  // one host does not hear one other, who hears it
+	Clock                 // a host's wall clock jumps either way, by 1 to 10 s or an hour
+	Full                  // a replica's disk is full; it and its processor end, and then start again
+	Hang                  // each change and sync of a disk waits
+	Slow                  // each sync of a disk takes 5 to 500 ms longer
+	Forget                // the same as power, at one host
 )
 
 // kinds has the word of each kind, the word for its end, and how long it lasts: from a

@@ -1,13 +1,43 @@
 package chaos
 
 import (
+	"flag"
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"stampede/internal/lab"
+	"stampede/internal/proof/doctest"
+	"stampede/internal/proof/testenv"
 )
+
+var update = flag.Bool("update", false, "write the faults into docs/lab.md")
+
+func TestFaultsAreDocumented(t *testing.T) {
+	f, err := parser.ParseFile(token.NewFileSet(), "fault.go", nil, parser.ParseComments)
+	testenv.Must(t, err)
+	comments := map[string]string{}
+	for n := range ast.Preorder(f) {
+		if v, ok := n.(*ast.ValueSpec); ok {
+			comments[strings.ToLower(v.Names[0].Name)] = strings.TrimSpace(v.Comment.Text())
+		}
+	}
+	table := "\n| `--faults` | what happens | for |\n|---|---|---|\n"
+	for _, k := range kinds {
+		if comments[k.word] == "" {
+			t.Errorf("the constant for %s has no comment", k.word)
+		}
+		table += fmt.Sprintf("| `%s` | %s | %v to %v |\n", k.word, comments[k.word], k.min, k.max)
+	}
+	const command = "go test ./internal/lab/chaos -run TestFaultsAreDocumented -update"
+	doctest.Generated(t, "../../../docs/lab.md", command, table+"\n", *update)
+}
 
 func TestNetworkFaultsAddUp(t *testing.T) {
 	faults := []*Fault{

@@ -4,16 +4,16 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
+	"stampede/internal/proof/doctest"
 	"stampede/internal/proof/trace"
 )
 
@@ -182,49 +182,20 @@ func FuzzChecker(f *testing.F) {
 	})
 }
 
+var update = flag.Bool("update", false, "write the rules into docs/promises.md")
+
 func TestRulesAreDocumented(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/promises.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	table := "\n| property | rule | promise |\n|---|---|---|\n"
 	names := map[string]bool{}
 	for _, r := range Rules() {
-		row := fmt.Sprintf("| %s | `%v` | %s |\n", r.Property(), r, r.Promise())
-		if !strings.Contains(string(text), row) {
-			t.Errorf("docs/promises.md has no row\n%s", row)
-		}
+		table += fmt.Sprintf("| %s | `%v` | %s |\n", r.Property(), r, r.Promise())
 		if names[r.String()] {
 			t.Errorf("two rules are called %v", r)
 		}
 		names[r.String()] = true
 	}
-}
-
-// The tests that docs/promises.md names must exist.
-func TestDocumentedTestsExist(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/promises.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var have []string
-	files, err := filepath.Glob("*_test.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, f := range files {
-		source, err := os.ReadFile(f)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, name := range regexp.MustCompile(`(?m)^func (Test\w+)\(`).FindAllStringSubmatch(string(source), -1) {
-			have = append(have, name[1])
-		}
-	}
-	for _, name := range regexp.MustCompile("`(Test\\w+)`").FindAllStringSubmatch(string(text), -1) {
-		if !slices.Contains(have, name[1]) {
-			t.Errorf("docs/promises.md names %s, which is no test here", name[1])
-		}
-	}
+	const command = "go test ./internal/proof/verify -run TestRulesAreDocumented -update"
+	doctest.Generated(t, "../../../docs/promises.md", command, table+"\n", *update)
 }
 
 // BenchmarkChecker checks a run in which five processors deliver messages of all of

@@ -15,8 +15,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"stampede/internal/proof/verify"
 )
 
 // A mutant is written in rules/*.mutants like this:
@@ -203,82 +201,6 @@ func TestMutantsApply(t *testing.T) {
 			t.Errorf("%s: %v", m.name, err)
 		}
 	}
-}
-
-// TestPromisesNameWhatExists checks that the mutants, scenarios, tests and files in
-// the last table of docs/promises.md exist, and that it has all rules.
-func TestPromisesNameWhatExists(t *testing.T) {
-	known := map[string]bool{}
-	for _, m := range mutants(t) {
-		known[m.name] = true
-	}
-	promises, err := os.ReadFile(root + "docs/promises.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, table, ok := strings.Cut(string(promises), "\n## 6. ")
-	if !ok {
-		t.Fatal("docs/promises.md has no section 6")
-	}
-	kept := map[string]bool{}
-	for _, row := range regexp.MustCompile("(?m)^\\| `([^`]+)` .*$").FindAllStringSubmatch(table, -1) {
-		kept[row[1]] = true
-		for _, word := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(row[0], -1)[1:] {
-			if !known[word[1]] && !exists(word[1]) {
-				t.Errorf("docs/promises.md, rule %s: %s does not exist", row[1], word[1])
-			}
-		}
-	}
-	for _, r := range verify.Rules() {
-		if !kept[r.String()] {
-			t.Errorf("docs/promises.md, section 6 has no row for %s", r)
-		}
-	}
-}
-
-// TestScenariosOfReplicationExist checks that the last column of the scenarios in docs/replication.md names mutants
-// and tests.
-func TestScenariosOfReplicationExist(t *testing.T) {
-	known := map[string]bool{}
-	for _, m := range mutants(t) {
-		known[m.name] = true
-	}
-	page, err := os.ReadFile(root + "docs/replication.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	rows := regexp.MustCompile(`(?m)^\| \d+ \|.*\|(.*)\|$`).FindAllStringSubmatch(string(page), -1)
-	if len(rows) < 20 {
-		t.Errorf("docs/replication.md has %d scenarios", len(rows))
-	}
-	for _, row := range rows {
-		names := regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(row[1], -1)
-		for _, name := range names {
-			if !known[name[1]] && !exists("internal/replication."+name[1]) && !exists("evs/replica."+name[1]) {
-				t.Errorf("%s does not exist: %s", name[1], row[0])
-			}
-		}
-		if len(names) == 0 {
-			t.Errorf("nothing notices this one: %s", row[0])
-		}
-	}
-}
-
-// exists reports whether there is a file, a scenario or a test with a name.
-func exists(name string) bool {
-	if pkg, test, ok := strings.Cut(name, ".Test"); ok {
-		files, _ := filepath.Glob(root + pkg + "/*_test.go")
-		return slices.ContainsFunc(files, func(path string) bool {
-			text, err := os.ReadFile(path)
-			return err == nil && strings.Contains(string(text), "\nfunc Test"+test+"(t *testing.T)")
-		})
-	}
-	for _, path := range []string{name, "internal/proof/sim/scenarios/" + name + ".sim"} {
-		if _, err := os.Stat(root + path); err == nil {
-			return true
-		}
-	}
-	return false
 }
 
 // protocol returns the sections of docs/protocol.md by number, as plain text.
