@@ -15,9 +15,12 @@
 //	            ◀───────────────────────  outcome: marks, order, latency
 //	end of input ──────────────────────▶  closes its system
 //
-// The parent: scenario.go describes a run, suite.go lists runs, run.go runs them,
-// result.go judges and compares them, table.go, output.go and report.go write the results. site.go knows where the hosts
-// are, and machines.go connects machines. fabric.go tests the network between them in place of a run.
+// The parent: scenario.go describes a run, suite.go lists runs, and run.go runs them, with the
+// programs of build.go and the workers of start.go. site.go knows where the hosts are, and
+// machines.go connects machines. fabric.go tests the network between them in place of a run.
+//
+// Results: result.go judges a run, relations.go compares runs, and summary.go takes medians.
+// table.go and brief.go show them. output.go replaces files, which formats.go and report.go fill.
 //
 // A worker: worker.go talks with the parent, system.go opens what is measured, load.go
 // sends and receives, check.go follows the order. raw.go has the engines that are sockets
@@ -27,23 +30,15 @@ package bench
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
-	"net"
-	"net/netip"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
-	"strconv"
 	"time"
 
 	"stampede/bench/cclient"
-	"stampede/evs"
 	"stampede/internal/keyfile"
 	"stampede/internal/lab"
 	"stampede/internal/lab/hosts"
@@ -166,77 +161,6 @@ func newBench(o Options) *bench {
 		Options: o, env: newEnvironment(o.Version), progress: newProgress(o.Progress, o.Live), programs: map[cclient.Library]string{},
 		start: startWorker, newLab: lab.New, lead: 100 * time.Millisecond, stalled: 10 * time.Second,
 	}
-}
-
-// startWorker gives the process its host's share of the cores. By default Go would
-// run goroutines of every host on all cores. With more hosts than cores, their
-// threads then spin and wake each other while the next host needs the core (3 hosts
-// on 2 cores: 64 B 6.1 instead of 6.9 M/s).
-//
-// The share is an environment variable: a call of runtime.GOMAXPROCS in the worker would stop
-// the world, which can wait for a read of standard input.
-func startWorker(name string, at hosts.Launcher, s *Scenario, command []string) (*hosts.Process, error) {
-	cmd := at.Command(command[0], command[1:]...)
-	if os.Getenv("GOMAXPROCS") == "" && (!s.engine().service() || s.Rate > 0) { // floods of a service come from many goroutines
-		cmd.Env = append(cmd.Environ(), fmt.Sprint("GOMAXPROCS=", max(1, runtime.NumCPU()/s.Hosts)))
-	}
-	return hosts.Start(name, cmd)
-}
-
-// library returns what the load client of a run is linked with, and the flag that
-// asks for it. Both are empty if the client is in Go.
-func (s *Scenario) library() (l cclient.Library, flag string) {
-	switch {
-	case s.engine().peer() && s.engine().service():
-		return consensus, "engine " + s.Engine
-	case s.engine().peer():
-		return cclient.CPG, "engine " + s.Engine
-	case s.engine() == stampede && vias.of(s.Via).inC():
-		return cclient.EVS, "via " + s.Via
-	}
-	return "", ""
-}
-
-// build compiles the clients in C that runs need, and leaves out the runs for which
-// something is not installed. It is an error if the user asks for all runs to be
-// like that.
-func (b *bench) build(ctx context.Context, runs []Scenario) (possible []Scenario, err error) {
-	missing := map[string]bool{}
-	for _, s := range runs {
-		l, flag := s.library()
-		if l != "" && !missing[flag] {
-			switch err := b.compile(ctx, l, &s); {
-			case errors.Is(err, cclient.ErrMissing) && !(l == cclient.EVS && vias.of(b.Base.Via).inC()):
-				missing[flag] = true
-				b.note(fmt.Sprintf("%s is left out: %v", flag, err))
-			case err != nil:
-				return nil, fmt.Errorf("%s: %w", flag, err)
-			}
-		}
-		if !missing[flag] {
-			possible = append(possible, s)
-		}
-	}
-	return possible, nil
-}
-
-// compile compiles the client of a run, unless another run has the same one.
-func (b *bench) compile(ctx context.Context, l cclient.Library, s *Scenario) (err error) {
-	if s.engine() == etcd && s.Machines == 0 { // its client is also that of raft
-		if _, err := exec.LookPath("etcd"); err != nil {
-			return fmt.Errorf("the program etcd is %w (Debian package etcd-server)", cclient.ErrMissing)
-		}
-	}
-	switch {
-	case b.programs[l] != "":
-	case l == consensus:
-		b.progress.say("building the program of raft and etcd: the first time, this takes a minute")
-		b.programs[l], err = buildConsensus(ctx)
-		b.progress.clear()
-	default:
-		b.programs[l], err = cclient.Build(ctx, l)
-	}
-	return err
 }
 
 // runAll also compares the runs, even if not all were finished.
@@ -402,174 +326,3 @@ func (b *bench) try(ctx context.Context, where *site, s *Scenario, r *Result) er
 // killTime returns when the sequencer is killed: at most a second into the measured
 // time, so that there is much to see after it.
 func killTime(t *schedule) int64 { return t.Warm + min((t.End-t.Warm)/2, int64(time.Second)) }
-
-// startAll starts the workers of all hosts and waits until they are ready: daemons
-// first, if there are any.
-func (b *bench) startAll(ctx context.Context, c *cluster, assignments []assignment, where *site) error {
-	daemon := vias.of(c.scenario.Via).daemon()
-	for _, isDaemon := range []bool{true, false} {
-		if isDaemon && !daemon {
-			continue
-		}
-		for _, a := range assignments {
-			if isDaemon && a.isStranger() {
-				continue
-			}
-			if a.Daemon = isDaemon; c.scenario.sealed() && !a.isStranger() {
-				if err := b.giveKeys(&a, where); err != nil {
-					return err
-				}
-			}
-			command, input, times, err := b.command(&a, assignments, where)
-			if err != nil {
-				return err
-			}
-			for range times {
-				name := where.name(a.Host)
-				if isDaemon {
-					name += ", daemon"
-				}
-				p, err := b.startOn(where, a.Host, name, c.scenario, command)
-				if err != nil {
-					return err
-				}
-				c.add(a.Host, isDaemon, p)
-				if _, err := p.Write(input); err != nil {
-					return err
-				}
-			}
-		}
-		if err := c.ready(ctx); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// startOn starts a worker on its host.
-func (b *bench) startOn(where *site, host int, name string, s *Scenario, command []string) (*hosts.Process, error) {
-	if where.machines != nil {
-		return where.machines[host-1].Start(name, command...)
-	}
-	return b.start(name, where.launcher(host), s, command)
-}
-
-// giveKeys tells a worker where its host has the keys.
-func (b *bench) giveKeys(a *assignment, where *site) (err error) {
-	a.KeyFile, err = where.file(a.Host, b.keys[0])
-	if err == nil && a.Scenario.changesKey() {
-		a.NewKey, err = where.file(a.Host, b.keys[1])
-	}
-	return err
-}
-
-// worker returns the command of this program's workers. On other machines, their agent has the program.
-func (b *bench) worker(where *site) []string {
-	command := slices.Clone(b.Worker)
-	if where.machines != nil {
-		command[0] = hosts.Self
-	}
-	return command
-}
-
-// command returns the command of a worker, what it reads first, and how many of its kind
-// a host has. Clients in C (client.c) have their assignment in the command, and read what
-// messages are filled with.
-func (b *bench) command(a *assignment, all []assignment, where *site) (command []string, input []byte, times int, err error) {
-	s := &a.Scenario
-	library, _ := s.library()
-	isOwn := a.Daemon || a.isStranger() || library == ""
-	if isOwn {
-		command = b.worker(where)
-	} else {
-		program, err := where.file(a.Host, b.programs[library])
-		if err != nil {
-			return nil, nil, 0, err
-		}
-		command = []string{program}
-	}
-	if isOwn || library == consensus {
-		input, err = json.Marshal(order{Assignment: a})
-		return command, input, 1, err
-	}
-	more := 1
-	if vias.of(s.Via) == viaLibevsEach {
-		more = 0
-	}
-	for _, n := range []int{a.Host, s.Hosts, s.Senders, s.clients(), s.Size, int(guarantees.of(s.Guarantee) - evs.Unordered), more} {
-		command = append(command, strconv.Itoa(n))
-	}
-	if library == cclient.EVS {
-		command = append([]string{"env", "STAMPEDE_SOCKET=" + a.Socket}, command...)
-	} else {
-		var addresses []netip.Addr
-		for _, other := range all {
-			addresses = append(addresses, other.Bind.Addr())
-		}
-		group := a.Multicast.Addr()
-		if s.engine() == corosyncKnet {
-			group = netip.Addr{}
-		}
-		command, err = cclient.WithCorosync(cclient.Conf(a.Cluster, addresses, group, s.sealed()), command...)
-	}
-	return command, newPayload(s.Size, fillers.of(s.Data)), s.clients(), err
-}
-
-// assign gives each host of a run its addresses. Strangers come last.
-func assign(s *Scenario, where *site) ([]assignment, error) {
-	// Two runs on one machine do not hear each other: their names differ, and as a
-	// rule their multicast groups. 239.255/16 is for use within a site (RFC 2365),
-	// ff12:: are transient groups of the link (RFC 4291).
-	chance := rand.Uint64()
-	group := netip.AddrFrom4([4]byte{239, 255, byte(chance >> 8), max(1, byte(chance))})
-	if s.IP == 6 {
-		group = netip.AddrFrom16([16]byte{0: 0xff, 1: 0x12, 13: byte(chance >> 16), 14: byte(chance >> 8), 15: max(1, byte(chance))})
-	}
-	common := assignment{Scenario: *s, Cluster: fmt.Sprintf("bench-%016x", chance)}
-	own, groupPort, devices, err := where.addresses(s)
-	if err != nil {
-		return nil, err
-	}
-	if s.multicast() {
-		common.Multicast = netip.AddrPortFrom(group, groupPort)
-	}
-	if !s.multicast() || s.engine().peer() {
-		common.Peers = own
-	}
-	all := make([]assignment, len(own))
-	for i := range all {
-		all[i] = common
-		all[i].Host, all[i].Bind = i+1, own[i]
-		if s.multicast() {
-			all[i].Interface = devices[i]
-		}
-		if vias.of(s.Via).daemon() { // an abstract socket leaves no file behind
-			all[i].Socket = fmt.Sprintf("@%s-%d", common.Cluster, i+1)
-		}
-	}
-	switch forgeries.of(s.Forged) {
-	case toMember:
-		all[s.Hosts].Target = own[0]
-	case toStranger:
-		all[s.Hosts].Target = own[s.Hosts+1]
-	}
-	return all, nil
-}
-
-// freePorts returns n UDP ports of the loopback interface that are free now. Another program
-// may take one of them before the worker does; then the run is tried again.
-func freePorts(ip, n int) (ports []netip.AddrPort, err error) {
-	address := "127.0.0.1:0"
-	if ip == 6 {
-		address = "[::1]:0"
-	}
-	for range n {
-		c, err := net.ListenPacket("udp", address)
-		if err != nil {
-			return nil, fmt.Errorf("bench: a free port: %w", err)
-		}
-		defer c.Close() // all stay taken until there are enough
-		ports = append(ports, c.LocalAddr().(*net.UDPAddr).AddrPort())
-	}
-	return ports, nil
-}

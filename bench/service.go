@@ -2,12 +2,9 @@ package bench
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"io"
-	"math/bits"
 	"net/netip"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -153,86 +150,6 @@ func (c *callers) report() client {
 	return r
 }
 
-// tally is the state of a service: what was given by whom, and a hash that depends on the order.
-type tally struct {
-	mu    sync.Mutex
-	state tallyState
-	kept  [][]byte // see fill
-	alive []int    // hosts that give commands and are not killed, from 1
-}
-
-// tallyState is what a snapshot has.
-type tallyState struct {
-	Chain   uint64
-	Damaged uint64
-	Hosts   [MaxHosts]struct {
-		Applied, Sum uint64 // commands, and a hash of their numbers that does not depend on the order
-		Last         bool   // the last command of the host has come
-		Count        uint64 // in that one
-	}
-}
-
-func newTally(s *Scenario) *tally {
-	t := &tally{}
-	for host := 1; host <= s.Senders; host++ {
-		if host != s.killed() {
-			t.alive = append(t.alive, host)
-		}
-	}
-	return t
-}
-
-// Apply implements replica.Machine.
-func (t *tally) Apply(command []byte) []byte {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	s, v := &t.state, beginning(command)
-	host, number := v>>hostShift, v<<(64-hostShift)>>(64-hostShift)
-	if host == 0 {
-		t.kept = append(t.kept, slices.Clone(command))
-		return nil
-	}
-	if len(command) < stampEnd || host > MaxHosts || len(command) >= trailerFrom && binary.LittleEndian.Uint64(command[len(command)-8:]) != v {
-		s.Damaged++
-		return nil
-	}
-	h := &s.Hosts[host-1]
-	if number == 0 {
-		h.Last, h.Count = true, uint64(slotOf(command))
-		return nil
-	}
-	h.Applied++
-	h.Sum += number * 0x6a09e667f3bcc909
-	s.Chain = (bits.RotateLeft64(s.Chain, 23) ^ v) * 0xa54ff53a5f1d36f1
-	return nil
-}
-
-// Snapshot implements replica.Machine.
-func (t *tally) Snapshot(w io.Writer) error {
-	err := binary.Write(w, binary.LittleEndian, &t.state)
-	if err == nil {
-		err = binary.Write(w, binary.LittleEndian, uint64(len(t.kept)))
-	}
-	for i := 0; i < len(t.kept) && err == nil; i++ {
-		_, err = w.Write(t.kept[i])
-	}
-	return err
-}
-
-// Restore implements replica.Machine.
-func (t *tally) Restore(r io.Reader) error {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	var n uint64
-	err := errors.Join(binary.Read(r, binary.LittleEndian, &t.state), binary.Read(r, binary.LittleEndian, &n))
-	for t.kept = nil; uint64(len(t.kept)) < n && err == nil; {
-		b := make([]byte, keptBytes)
-		_, err = io.ReadFull(r, b)
-		t.kept = append(t.kept, b)
-	}
-	return err
-}
-
 // keptBytes is the length of a command that the state keeps. Its first eight bytes are zero.
 const keptBytes = 250_000
 
@@ -255,26 +172,6 @@ func (c *callers) fill(ctx context.Context, mb int) error {
 		return *err
 	}
 	return nil
-}
-
-// complete reports whether everything that was given has taken effect here.
-func (t *tally) complete() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return !slices.ContainsFunc(t.alive, func(host int) bool {
-		h := &t.state.Hosts[host-1]
-		return !h.Last || h.Applied < h.Count
-	})
-}
-
-func (t *tally) digest(senders int) digest {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	d := digest{Chain: t.state.Chain, Damaged: t.state.Damaged}
-	for _, h := range t.state.Hosts[:senders] {
-		d.Senders = append(d.Senders, seen{Distinct: h.Applied, Chain: h.Sum, Last: h.Applied})
-	}
-	return d
 }
 
 // openReplica opens a replica of package evs/replica on a processor of its own.

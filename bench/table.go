@@ -3,10 +3,8 @@ package bench
 import (
 	"fmt"
 	"io"
-	"math"
 	"slices"
 	"strconv"
-	"time"
 	"unicode/utf8"
 
 	"stampede/internal/text/printable"
@@ -199,76 +197,6 @@ func (t *runTable) row(r *Result) {
 	}
 }
 
-// subject returns what the repetitions of a run have in common.
-func (r *Result) subject() Scenario {
-	s := r.asked
-	if s.Repetition = 0; s.Load > 0 {
-		s.Rate = 0 // each repetition has another
-	}
-	return s
-}
-
-// summarize returns a row of medians for all repetitions of each run.
-func summarize(results []Result) (rows []row) {
-	var subjects []Scenario
-	var right [][]*Result
-	for i := range results {
-		r := &results[i]
-		n := slices.Index(subjects, r.subject())
-		if n < 0 {
-			n = len(rows)
-			subjects, right, rows = append(subjects, r.subject()), append(right, nil), append(rows, row{Result: r})
-		}
-		if rows[n].runs++; r.Wrong() == nil {
-			right[n] = append(right[n], r)
-		}
-	}
-	for n := range rows {
-		if len(right[n]) == 0 {
-			continue
-		}
-		w, r := &rows[n], *right[n][0]
-		w.Result, w.right = &r, len(right[n])
-		median := func(of func(*Result) float64) (min, middle, max float64) { return spread(right[n], of) }
-		w.min, r.DeliveredPerS, w.max = median(func(r *Result) float64 { return r.DeliveredPerS })
-		_, r.MBPerS, _ = median(func(r *Result) float64 { return r.MBPerS })
-		_, r.GapMS, w.maxGap = median(func(r *Result) float64 { return r.GapMS })
-		_, r.JoinS, _ = median(func(r *Result) float64 { return r.JoinS })
-		_, middle, _ := median(func(r *Result) float64 {
-			if r.LatencyUS == nil {
-				return math.NaN()
-			}
-			return r.LatencyUS.P50
-		})
-		r.LatencyUS, r.Ratios = &Latency{P50: middle}, map[string]float64{}
-		for _, relation := range relations {
-			_, r.Ratios[relation.name], _ = median(func(r *Result) float64 {
-				if v, ok := r.Ratios[relation.name]; ok {
-					return v
-				}
-				return math.NaN()
-			})
-		}
-	}
-	return rows
-}
-
-// spread returns the smallest, middle and largest of a figure. NaN is ignored.
-func spread(results []*Result, of func(*Result) float64) (min, middle, max float64) {
-	var all []float64
-	for _, r := range results {
-		if v := of(r); !math.IsNaN(v) {
-			all = append(all, v)
-		}
-	}
-	n := len(all)
-	if n == 0 {
-		return 0, 0, 0
-	}
-	slices.Sort(all)
-	return all[0], (all[(n-1)/2] + all[n/2]) / 2, all[n-1]
-}
-
 // summaryColumns returns the columns of a table of medians. Some are left out if no row has a value for them.
 func summaryColumns(rows []row) []column {
 	var names []string
@@ -323,54 +251,5 @@ func writeSummary(w io.Writer, results []Result, wide bool) {
 		if ratios := r.ratios(); ratios != "" && !wide {
 			fmt.Fprintln(w, ratios)
 		}
-	}
-}
-
-// progress shows how a run is getting on: in one line of a terminal that is written
-// over, or in a line a second.
-type progress struct {
-	out  io.Writer
-	live bool
-	last time.Time
-	on   bool // a line is on the terminal
-}
-
-func newProgress(out io.Writer, live bool) *progress {
-	if out == nil {
-		out = io.Discard
-	}
-	return &progress{out: out, live: live}
-}
-
-// eraseLine goes to the beginning of the line and empties it (ECMA-48 EL).
-const eraseLine = "\r\x1b[K"
-
-// clear removes the line, so that something else can be written.
-func (p *progress) clear() {
-	if p.on {
-		io.WriteString(p.out, eraseLine)
-	}
-	p.on = false
-}
-
-func (p *progress) show(s *Scenario, seconds, rate float64) {
-	const brief = 0.4 // shorter runs show no progress
-	if !p.live && seconds < brief {
-		return
-	}
-	figures := fmt.Sprintf(" %d B %s: %.1f/%.1f s, %s messages/s, %.0f MB/s",
-		s.Size, s.Guarantee, seconds, (s.Warmup + s.Duration).Seconds(), grouped(rate), rate*float64(s.Size)/1e6)
-	p.say(fmt.Sprintf("%.*s", max(0, 79-len(figures)), s.Name) + figures)
-}
-
-// say shows a line, which is shorter than 80 columns: a wrapped one cannot be written over. Where lines stay, there is
-// one a second at most.
-func (p *progress) say(line string) {
-	if p.live {
-		p.on = true
-		io.WriteString(p.out, eraseLine+line)
-	} else if time.Since(p.last) >= time.Second {
-		p.last = time.Now()
-		fmt.Fprintln(p.out, line)
 	}
 }

@@ -395,34 +395,3 @@ func (h *Handle) Close() error {
 	}
 	return err
 }
-
-// filter is a set of joined groups. It is never changed, so that the processor can read
-// it without a lock.
-type filter struct {
-	all    bool          // every group
-	list   []Group       // sorted
-	groups map[Group]int // the same; how many handles have joined each
-}
-
-func newFilter(all bool, groups []Group) *filter {
-	slices.SortFunc(groups, func(a, b Group) int { return bytes.Compare(a[:], b[:]) })
-	f := &filter{all: all, list: slices.Compact(groups)}
-	f.groups = make(map[Group]int, len(f.list))
-	for _, g := range f.list {
-		f.groups[g] = 1
-	}
-	return f
-}
-
-// matches reports whether a message to these groups is for the handle.
-func (f *filter) matches(groups []Group) bool {
-	if f.all {
-		return len(groups) > 0
-	}
-	for i := range groups {
-		if _, ok := f.groups[groups[i]]; ok {
-			return true
-		}
-	}
-	return false
-}

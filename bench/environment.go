@@ -1,0 +1,110 @@
+package bench
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/cpu"
+
+	"stampede/internal/lab"
+)
+
+// Environment is what figures depend on besides the scenario.
+type Environment struct {
+	Kernel  string `json:"kernel"`
+	Cores   int    `json:"cores"`
+	RmemMax int    `json:"rmem_max"` // bytes; 0 = not known
+	AES     bool   `json:"aes"`      // the processor has instructions for it, which sealing needs to be fast
+	Version string `json:"version"`
+}
+
+func newEnvironment(version string) Environment {
+	e := Environment{Kernel: fileText("/proc/sys/kernel/osrelease"), Cores: runtime.NumCPU(), Version: version,
+		AES: cpu.X86.HasAES && cpu.X86.HasPCLMULQDQ || cpu.ARM64.HasAES && cpu.ARM64.HasPMULL}
+	if e.Kernel == "" {
+		e.Kernel = runtime.GOOS
+	}
+	e.RmemMax, _ = strconv.Atoi(fileText("/proc/sys/net/core/rmem_max"))
+	return e
+}
+
+// fileText returns the text of a file, or "" if there is none.
+func fileText(path string) string {
+	text, _ := os.ReadFile(path)
+	return strings.TrimSpace(string(text))
+}
+
+// Machine describes this machine in a line: processor, cores, kernel, Go.
+func Machine() string {
+	e := newEnvironment("")
+	return fmt.Sprintf("%s, %d cores, kernel %s, %s", procValue("/proc/cpuinfo", "model name"), e.Cores, e.Kernel, runtime.Version())
+}
+
+// procValue returns the value of the first line of a file that begins with a name.
+func procValue(path, name string) string {
+	for line := range strings.Lines(fileText(path)) {
+		if key, value, ok := strings.Cut(line, ":"); ok && strings.TrimSpace(key) == name {
+			return strings.TrimSpace(value)
+		}
+	}
+	return "not known"
+}
+
+// environment prints what figures depend on, for the network interface $1.
+const environment = `row() { printf '%-9s %s\n' "$1" "$2"; }
+row commit "$(git rev-parse HEAD) $(git status --porcelain --untracked-files=no | grep -q . && echo with changes)"
+row kernel "$(uname -srm)"
+row processor "$(sed -n '/^model name/ { s/.*: //p; q }' /proc/cpuinfo)"
+row cores "$(nproc)"
+row memory "$(sed -n 's/^MemTotal: *//p' /proc/meminfo)"
+for limit in rmem_max wmem_max; do row $limit "$(cat /proc/sys/net/core/$limit)"; done
+row mtu "$(cat /sys/class/net/$1/mtu) ($1)"
+printf '\noffloads of %s:\n' "$1"
+ethtool -k "$1" | grep -v ': off \[fixed\]'
+true`
+
+// describe writes what figures depend on, with the network interface of each machine, of a lab, or of
+// loopback.
+func describe(ctx context.Context, w io.Writer, version string, inLab bool, machines []*machine) error {
+	command := append([]string{"stampede"}, os.Args[1:]...) // wherever go run has put the program
+	fmt.Fprintf(w, "%-9s %s\n%-9s %s\n%-9s %s\n", "command", shell(command), "stampede", version, "go", runtime.Version())
+	for _, m := range machines {
+		text, err := m.Output("sh", "-c", environment, "sh", m.device)
+		if err != nil {
+			return err
+		}
+		fmt.Fprintf(w, "\n%s, %v\n%s", m.Name, m.address[4], text)
+	}
+	if machines != nil {
+		return nil
+	}
+	cmd := exec.CommandContext(ctx, "sh", "-c", environment, "sh", "lo")
+	if inLab {
+		l, err := lab.New(ctx, 1)
+		if err != nil {
+			return err
+		}
+		defer l.Close()
+		cmd = l.Hosts[0].Command(ctx, "sh", "-c", environment, "sh", lab.Interface)
+	}
+	cmd.Stdout, cmd.Stderr = w, w // what is missing is part of the environment too
+	return cmd.Run()
+}
+
+// shell writes a command as one would type it.
+func shell(words []string) string {
+	quoted := slices.Clone(words)
+	for i, w := range words {
+		if w == "" || strings.Trim(w, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_=./,:@%+") != "" {
+			quoted[i] = "'" + strings.ReplaceAll(w, "'", `'\''`) + "'"
+		}
+	}
+	return strings.Join(quoted, " ")
+}

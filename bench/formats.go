@@ -1,0 +1,166 @@
+package bench
+
+import (
+	"archive/tar"
+	"bytes"
+	"cmp"
+	"compress/gzip"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"stampede/internal/text/table"
+)
+
+// WriteJSON writes results as one array.
+func WriteJSON(w io.Writer, results []Result) error {
+	if results == nil {
+		results = []Result{} // never null
+	}
+	e := json.NewEncoder(w)
+	e.SetIndent("", "  ")
+	return e.Encode(results)
+}
+
+// WriteBenchstat writes a line for every run that was right, in the format of Go's
+// benchmarks (golang.org/design/14313-benchmark-format), which benchstat reads.
+// Repetitions of a run have the same name. An op is a delivery at one host.
+func WriteBenchstat(w io.Writer, results []Result) error {
+	var b strings.Builder
+	fmt.Fprintf(&b, "goos: %s\ngoarch: %s\npkg: stampede/bench\n", runtime.GOOS, runtime.GOARCH)
+	if len(results) > 0 {
+		fmt.Fprintf(&b, "kernel: %s\nversion: %s\n", results[0].Kernel, results[0].Version)
+	}
+	b.WriteString("Unit msg/s better=higher\nUnit MB/s better=higher\n")
+	for _, unit := range []string{"p50-ns", "p99-ns", "max-ns", "gap-ns", "cpu-ns/msg"} {
+		fmt.Fprintf(&b, "Unit %s better=lower\n", unit)
+	}
+	for i := range results {
+		r := &results[i]
+		if r.Wrong() != nil || r.DeliveredPerS == 0 {
+			continue
+		}
+		fmt.Fprintf(&b, "Benchmark%s-%d %d", r.path(), r.Cores, max(1, r.PerHost[0].Delivered))
+		add := func(unit string, v float64) {
+			if v > 0 {
+				fmt.Fprintf(&b, " %.6g %s", v, unit)
+			}
+		}
+		add("ns/op", 1e9/r.DeliveredPerS)
+		add("msg/s", r.DeliveredPerS)
+		add("MB/s", r.MBPerS)
+		if l := r.LatencyUS; l != nil {
+			add("p50-ns", l.P50*1e3)
+			add("p99-ns", l.P99*1e3)
+			add("max-ns", l.Max*1e3)
+		}
+		add("gap-ns", r.GapMS*1e6)
+		add("cpu-ns/msg", r.CPUNsPerDelivery)
+		b.WriteByte('\n')
+	}
+	_, err := io.WriteString(w, b.String())
+	return err
+}
+
+// WriteCSV writes a line for every run, under a line with the names of the columns, which are those in the JSON. A run that was
+// not right has no figures, and a reason.
+func WriteCSV(w io.Writer, results []Result) error {
+	var t table.Table
+	t.Row("suite", "scenario", "engine", "repetition", "hosts", "senders", "size", "guarantee", "rate",
+		"delivered_per_s", "mb_per_s", "p50_us", "p99_us", "max_us", "gap_ms", "cpu_ns_per_delivery", "error")
+	for i := range results {
+		r := &results[i]
+		l, reason := cmp.Or(r.LatencyUS, &Latency{}), ""
+		if err := r.Wrong(); err != nil {
+			reason = err.Error()
+		}
+		line := []any{r.Suite, r.Name, r.Engine, r.Repetition, r.Hosts, r.Senders, r.Size, r.Guarantee}
+		for _, v := range []float64{r.Rate, r.DeliveredPerS, r.MBPerS, l.P50, l.P99, l.Max, r.GapMS, r.CPUNsPerDelivery} {
+			line = append(line, strconv.FormatFloat(v, 'g', 6, 64))
+		}
+		t.Row(append(line, reason)...)
+	}
+	return t.WriteCSV(w)
+}
+
+// path names a run, whatever its repetition, with all settings that do not have
+// their defaults: Flood/engine=raw/hosts=3/….
+func (r *Result) path() string {
+	s, usual := r.subject(), Default()
+	kind := "Flood"
+	switch {
+	case s.killed() > 0:
+		kind = "Failover"
+	case s.Rate > 0 || s.Load > 0 || s.engine() == roundTrip:
+		kind = "Latency"
+	}
+	path := fmt.Sprintf("%s/engine=%s/hosts=%d/senders=%d/size=%d/guarantee=%s", kind, s.Engine, s.Hosts, s.Senders, s.Size, s.Guarantee)
+	if s.Load > 0 {
+		path += fmt.Sprintf("/load=%g", s.Load)
+	}
+	named := []string{"hosts", "senders", "size", "guarantee", "kill", "lab", "duration", "warmup", "seed"}
+	var asked, defaults pflag.FlagSet
+	s.Flags(&asked)
+	usual.Flags(&defaults)
+	asked.VisitAll(func(f *pflag.Flag) {
+		if v := f.Value.String(); v != defaults.Lookup(f.Name).Value.String() && !slices.Contains(named, f.Name) {
+			path += "/" + f.Name + "=" + v
+		}
+	})
+	if s.Lab {
+		path += "/place=lab"
+	}
+	return path
+}
+
+// eachHdr calls write with a file name and the percentiles of every run that has a
+// latency, in µs and in HdrHistogram's text form. The name begins with the number of the run,
+// from 1.
+func eachHdr(results []Result, write func(name string, text []byte) error) error {
+	for i := range results {
+		r := &results[i]
+		if r.latency == nil {
+			continue
+		}
+		name := strings.NewReplacer("/", "_", "=", "-").Replace(r.path())
+		if r.Repetition > 0 {
+			name += fmt.Sprintf("_run-%d", r.Repetition)
+		}
+		var text bytes.Buffer
+		const ticks = 5 // lines for each halving of the distance to 100 %
+		if _, err := r.latency.PercentilesPrint(&text, ticks, 1e3); err != nil {
+			return err
+		}
+		if err := write(fmt.Sprintf("%03d_%s.hgrm", i+1, name), text.Bytes()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// writeDetails writes an archive of result.json (see WriteJSON) and hdr/ (see eachHdr), which
+// are too large to be kept as files.
+func writeDetails(w io.Writer, results []Result) error {
+	compressed := gzip.NewWriter(w)
+	archive := tar.NewWriter(compressed)
+	add := func(name string, text []byte) error {
+		err := archive.WriteHeader(&tar.Header{Name: name, Mode: 0o644, Size: int64(len(text)), ModTime: time.Now()})
+		if err == nil {
+			_, err = archive.Write(text)
+		}
+		return err
+	}
+	var all bytes.Buffer
+	err := WriteJSON(&all, results)
+	return errors.Join(err, add("result.json", all.Bytes()),
+		eachHdr(results, func(name string, text []byte) error { return add("hdr/"+name, text) }),
+		archive.Close(), compressed.Close())
+}

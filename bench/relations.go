@@ -1,0 +1,108 @@
+package bench
+
+import "slices"
+
+// relations name the runs with which one of Stampede's is compared, by what they
+// differ in.
+var relations = []struct {
+	name   string
+	paced  bool // only for runs with a rate
+	differ func(*Scenario)
+}{
+	{"raft", false, func(s *Scenario) { ofService(s, "raft") }},
+	{"etcd", false, func(s *Scenario) { ofService(s, "etcd") }},
+	{"safe", true, func(s *Scenario) { // the same, held by all in place of a majority
+		if s.engine() == replicaInMemory {
+			s.Engine, s.Guarantee, s.Via = "stampede", "safe", "receive"
+		}
+	}},
+	{"raw", false, func(s *Scenario) { s.Engine = "raw" }},
+	{"corosync-udp", false, func(s *Scenario) { s.Engine = "corosync-udp" }},
+	{"corosync-knet", false, func(s *Scenario) { s.Engine = "corosync-knet" }},
+	{"clear", false, func(s *Scenario) { s.Seal = "off" }},
+	{"stranger", false, func(s *Scenario) { // the same forged datagrams, sent to a stranger
+		if s.Forged == "member" {
+			s.Forged = "stranger"
+		}
+	}},
+	{"lossless", false, func(s *Scenario) { s.Loss = 0 }},
+	{"roundtrip", true, func(s *Scenario) { s.Engine = "roundtrip" }}, // of as many hosts
+	{"roundtrip-2", true, func(s *Scenario) { s.Engine, s.Hosts, s.Senders = "roundtrip", 2, min(2, s.Senders) }},
+	{"daemon", false, func(s *Scenario) { // programs in C by those in Go
+		if vias.of(s.Via).inC() {
+			s.Via = "daemon"
+		}
+	}},
+}
+
+// ofService makes the run of a replicated service on disk that of another one.
+func ofService(s *Scenario, engine string) {
+	if s.engine() == replicaOnDisk {
+		s.Engine = engine
+	}
+}
+
+// same reports whether two scenarios mean the same run, whatever their names.
+func same(a, b Scenario) bool {
+	a.Name, b.Name = "", ""
+	return a.normal() == b.normal()
+}
+
+// relate sets the ratios.
+func relate(results []Result) {
+	for i := range results {
+		r := &results[i]
+		own, ok := r.figure()
+		if e := r.asked.engine(); !ok || e.peer() || e.raw() {
+			continue
+		}
+		for _, relation := range relations {
+			other := r.asked
+			relation.differ(&other)
+			if other == r.asked || relation.paced && r.Rate == 0 {
+				continue
+			}
+			n := slices.IndexFunc(results, func(o Result) bool { return same(o.asked, other) })
+			if n < 0 {
+				continue
+			}
+			if base, ok := results[n].figure(); ok {
+				if r.Ratios == nil {
+					r.Ratios = map[string]float64{}
+				}
+				r.Ratios[relation.name] = own / base
+			}
+		}
+	}
+}
+
+// figure returns what a run is compared by. ok is false if it has no such figure.
+func (r *Result) figure() (v float64, ok bool) {
+	switch {
+	case r.Wrong() != nil:
+	case r.asked.Rate == 0:
+		v = r.DeliveredPerS
+	case r.LatencyUS != nil:
+		v = r.LatencyUS.P50
+	}
+	return v, v > 0
+}
+
+// saturation returns the lowest throughput of the floods that differ from s only in
+// how deliveries are taken, or 0 if there is none.
+func saturation(results []Result, s *Scenario) (lowest float64) {
+	flood := func(s Scenario) Scenario {
+		s.Load, s.Rate, s.Via = 0, 0, "auto"
+		return s
+	}
+	for i := range results {
+		r := &results[i]
+		if r.asked.Load > 0 || r.asked.Rate > 0 || !same(flood(r.asked), flood(*s)) {
+			continue
+		}
+		if v, ok := r.figure(); ok && (lowest == 0 || v < lowest) {
+			lowest = v
+		}
+	}
+	return lowest
+}

@@ -1,0 +1,97 @@
+package evs
+
+import (
+	"bytes"
+	"slices"
+
+	"stampede/batch"
+	"stampede/order"
+)
+
+// filter is a set of joined groups. It is never changed, so that the processor can read
+// it without a lock.
+type filter struct {
+	all    bool          // every group
+	list   []Group       // sorted
+	groups map[Group]int // the same; how many handles have joined each
+}
+
+func newFilter(all bool, groups []Group) *filter {
+	slices.SortFunc(groups, func(a, b Group) int { return bytes.Compare(a[:], b[:]) })
+	f := &filter{all: all, list: slices.Compact(groups)}
+	f.groups = make(map[Group]int, len(f.list))
+	for _, g := range f.list {
+		f.groups[g] = 1
+	}
+	return f
+}
+
+// matches reports whether a message to these groups is for the handle.
+func (f *filter) matches(groups []Group) bool {
+	if f.all {
+		return len(groups) > 0
+	}
+	for i := range groups {
+		if _, ok := f.groups[groups[i]]; ok {
+			return true
+		}
+	}
+	return false
+}
+
+// matcher remembers which sets of groups match a filter. Messages refer to a set by its
+// number, so that most of them need no look at the groups.
+type matcher struct {
+	message *messageGroups // for the matcher of the loop
+	filter  *filter
+	set     *order.Set // the last one asked for
+	hit     bool
+	known   map[*order.Set]bool
+}
+
+func (m *matcher) matches(f *filter, s *order.Set) bool {
+	if m.filter == f && m.set == s {
+		return m.hit
+	}
+	if m.filter != f || len(m.known) > 4*batch.MaxSets {
+		m.filter, m.known = f, map[*order.Set]bool{}
+	}
+	hit, ok := m.known[s]
+	if !ok {
+		hit = m.message.match(f, fromWire(s.Keys))
+		m.known[s] = hit
+	}
+	m.set, m.hit = s, hit
+	return hit
+}
+
+// messageGroups compares the groups of a message with those of many handles. A message can be for 1,000 groups, and there can be
+// 1,000 handles, of which most have joined a few groups:
+//
+//	message: a b c … z      handle 7: x      handle 8: x y
+//
+// Then it is faster to look for x in the groups of the message than for a, b, c, … in those of each handle.
+type messageGroups struct {
+	groups []Group
+	set    map[Group]struct{} // of the same groups, when it is needed
+}
+
+// match reports whether a message to these groups is for a handle with filter f. m may be nil.
+func (m *messageGroups) match(f *filter, groups []Group) bool {
+	if m == nil || f.all || len(groups) <= 4*len(f.groups) {
+		return f.matches(groups)
+	}
+	if len(m.groups) != len(groups) || &m.groups[0] != &groups[0] {
+		m.groups = groups
+		clear(m.set)
+		for _, g := range groups {
+			m.set[g] = struct{}{}
+		}
+	}
+	for g := range f.groups {
+		if _, ok := m.set[g]; ok {
+			return true
+		}
+	}
+	return false
+}
