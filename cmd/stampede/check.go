@@ -79,7 +79,7 @@ type checked struct {
 	Interface string           `json:"interface"`
 	Kernel    string           `json:"kernel"`
 	Findings  []doctor.Finding `json:"findings"`
-	Reach     *reach.Result    `json:"reach,omitempty"`
+	Reach     *reach.Result    `json:"reach,omitempty"` // the result of --reach
 }
 
 func (f *checkFlags) run(c *cobra.Command, _ []string) error {

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/proof/doctest"
 	"stampede/internal/text/printable"
 )
 
@@ -152,14 +152,6 @@ var update = flag.Bool("update", false, "write the tables of docs/cli.md")
 
 // The tables in docs/cli.md have what stampede help prints.
 func TestVerbsInTheManual(t *testing.T) {
-	const path, begin, end = "../../docs/cli.md", "<!-- stampede help -->\n", "<!-- end -->\n"
-	text, err := os.ReadFile(path)
-	testenv.Must(t, err)
-	before, rest, _ := strings.Cut(string(text), begin)
-	present, after, found := strings.Cut(rest, end)
-	if !found {
-		t.Fatalf("%s has no %s", path, begin)
-	}
 	var tables strings.Builder
 	for _, part := range pageOf(root()).parts {
 		if part.title == "Flags" {
@@ -170,12 +162,8 @@ func TestVerbsInTheManual(t *testing.T) {
 			fmt.Fprintf(&tables, "| `%s` | %s |\n", e.name, strings.ReplaceAll(e.about, "|", `\|`))
 		}
 	}
-	tables.WriteString("\n")
-	if *update {
-		testenv.Must(t, os.WriteFile(path, []byte(before+begin+tables.String()+end+after), 0o644))
-	} else if present != tables.String() {
-		t.Errorf("the tables in %s differ from stampede help: go test ./cmd/stampede -run %s -update", path, t.Name())
-	}
+	const command = "go test ./cmd/stampede -run TestVerbsInTheManual -update"
+	doctest.Generated(t, "../../docs/cli.md", command, tables.String()+"\n", *update)
 }
 
 func TestEveryVerbHasAManualPage(t *testing.T) {

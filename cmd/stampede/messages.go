@@ -98,7 +98,7 @@ func (f *sendFlags) send(ctx context.Context, arg []string) error {
 		err = h.Flush(ctx)
 	}
 	if f.json {
-		err = errors.Join(err, f.object(map[string]uint64{"sent": sent.Load()}))
+		err = errors.Join(err, f.object(sentMessages{sent.Load()}))
 	}
 	return err
 }
@@ -603,8 +603,8 @@ func (f *pingFlags) print(x *flight, result string) error {
 
 // measuredTrips is the JSON of ping.
 type measuredTrips struct {
-	Bytes int                   `json:"bytes"`
-	Trips []console.TripSummary `json:"trips"`
+	Bytes int                   `json:"bytes"` // of a message
+	Trips []console.TripSummary `json:"trips"` // one for each guarantee
 }
 
 // summary prints the results. Lost messages are an error.

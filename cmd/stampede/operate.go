@@ -41,7 +41,7 @@ that it has sent are delivered. The daemon's settings say who may do this
 		if _, err := r.command(ctx, "disconnect "+arg[0]); err != nil || !r.json {
 			return err
 		}
-		return r.object(map[string]uint64{"disconnected": id})
+		return r.object(disconnectedClient{id})
 	})
 	r.withJSON(c.Flags(), "one JSON object")
 	return c
@@ -75,7 +75,7 @@ start the daemon again.`,
 		if err != nil || !r.json {
 			return err
 		}
-		return r.object(map[string]bool{"ended": true})
+		return r.object(endedDaemon{true})
 	})
 	r.withJSON(c.Flags(), "one JSON object, when the daemon has ended")
 	return c
@@ -100,7 +100,7 @@ set it (admin-users).`,
 				return err
 			}
 			if r.json {
-				return r.object(map[string]string{"log_level": s.LogLevel})
+				return r.object(presentLevel{s.LogLevel})
 			}
 			_, err := fmt.Fprintln(r.out, s.LogLevel)
 			return err
@@ -112,7 +112,7 @@ set it (admin-users).`,
 		if _, err := r.command(ctx, "log-level "+arg[0]); err != nil || !r.json {
 			return err
 		}
-		return r.object(map[string]string{"log_level": l.String()})
+		return r.object(presentLevel{l.String()})
 	})
 	r.withJSON(c.Flags(), "the level as a JSON object")
 	return c
@@ -139,7 +139,7 @@ this verb prints why. The daemon's settings say who may do this (admin-users).`,
 			return fmt.Errorf("the daemon's answer: %w", err)
 		}
 		if r.json {
-			return r.object(map[string][]string{"restart": append([]string{}, reloaded.Restart...)})
+			return r.object(reloadedSettings{append([]string{}, reloaded.Restart...)})
 		}
 		for _, key := range reloaded.Restart {
 			if _, err := fmt.Fprintf(r.out, "%s has changed: restart the daemon to use the new value\n", key); err != nil {

@@ -56,8 +56,8 @@ type serviceStatus struct {
 	Name     string            `json:"name"`
 	Ready    bool              `json:"ready"`             // commands are answered
 	Problem  string            `json:"problem,omitempty"` // why not
-	Epoch    uint64            `json:"epoch"`
-	Voters   []evs.ProcessorID `json:"voters"`
+	Epoch    uint64            `json:"epoch"`             // grows with each comparison of the logs, and is 0 during one
+	Voters   []evs.ProcessorID `json:"voters"`            // a majority of them must store each command
 	Replicas []replica.Status  `json:"replicas"`
 	Silent   []evs.ProcessorID `json:"silent"` // replicas that have not answered
 	// LastMajority is set if some voters have failed already, so that the service stops when one more fails.
@@ -136,7 +136,7 @@ func (r *remote) services(ctx context.Context) (map[string][]evs.ProcessorID, er
 
 func (r *remote) writeServices(list map[string][]evs.ProcessorID) error {
 	if r.json {
-		return r.object(map[string]any{"services": append([]string{}, slices.Sorted(maps.Keys(list))...)})
+		return r.object(serviceNames{append([]string{}, slices.Sorted(maps.Keys(list))...)})
 	}
 	for _, name := range slices.Sorted(maps.Keys(list)) {
 		if _, err := fmt.Fprintln(r.out, printable.Line(name)); err != nil {
@@ -344,7 +344,7 @@ If a replica is missing in the answer, start it with an empty directory.`,
 		}
 		slices.Sort(ids)
 		if r.json {
-			err = cmp.Or(err, r.object(map[string]any{"stopped": ids, "entry": ended[0].Snapshot}))
+			err = cmp.Or(err, r.object(stoppedService{ended[0].Snapshot, ids}))
 		} else if _, werr := fmt.Fprintf(r.out, "stopped after entry %d: %s\n", ended[0].Snapshot, words(ids)); err == nil {
 			err = werr
 		}
@@ -362,11 +362,11 @@ type directoryStatus struct {
 	Service   string   `json:"service"`
 	Processor string   `json:"processor"`
 	Epoch     uint64   `json:"epoch"` // of the last entry
-	Last      uint64   `json:"last"`  // entry
+	Last      uint64   `json:"last"`  // index of the last entry of the log
 	Committed uint64   `json:"committed"`
-	Snapshot  uint64   `json:"snapshot"` // the last entry in it
+	Snapshot  uint64   `json:"snapshot"` // index of the last entry in the snapshot
 	Voters    []uint32 `json:"voters"`
-	Votes     bool     `json:"votes"` // it has forgotten nothing
+	Votes     bool     `json:"votes"` // false if the replica has lost its disk
 }
 
 func newDirectoryStatus(name string, s *replication.Stored) *directoryStatus {

@@ -70,7 +70,7 @@ fewer. Without a terminal, it only prints a warning.`,
 			return err
 		}
 		if r.json {
-			return r.object(map[string]any{"voters": s.Voters})
+			return r.object(changedVoters{s.Voters})
 		}
 		_, err = fmt.Fprintln(r.out, "voters:", words(s.Voters))
 		return err

@@ -241,10 +241,7 @@ The exit status is 1 when something is wrong with the settings.`,
 				return exitError{err, failed}
 			}
 			if asJSON {
-				err = writeObject(c.OutOrStdout(), struct {
-					File string       `json:"file"`
-					Keys []conf.Value `json:"keys"`
-				}{s.path(c.Flags()), e.Values()})
+				err = writeObject(c.OutOrStdout(), shownSettings{s.path(c.Flags()), e.Values()})
 			} else {
 				err = conf.Write(c.OutOrStdout(), e.Values(), origin)
 			}
@@ -284,12 +281,7 @@ The exit status is 1 when something is wrong.`,
 				user = keyfile.Owner(e.Processor.KeyFile)
 			}
 			if asJSON {
-				if err := writeObject(c.OutOrStdout(), struct {
-					File  string   `json:"file"`
-					Good  bool     `json:"good"`
-					Wrong []string `json:"wrong"`
-					User  string   `json:"user,omitempty"`
-				}{file, len(wrong) == 0, wrong, user}); err != nil {
+				if err := writeObject(c.OutOrStdout(), checkedSettings{file, len(wrong) == 0, wrong, user}); err != nil {
 					return err
 				}
 			}

@@ -20,23 +20,22 @@ import (
 
 // Status is the answer to the query "status".
 type Status struct {
-	Version       string        `json:"version"`
-	PID           int           `json:"pid"`
-	Started       time.Time     `json:"started"`
-	Now           time.Time     `json:"now"`
-	Cluster       string        `json:"cluster"`
-	Self          evs.Member    `json:"self"`
-	Configuration Configuration `json:"configuration"`
-	Clients       int           `json:"clients"`
-	Network       Network       `json:"network"`
-	LogLevel      string        `json:"log_level,omitempty"`
-	// These are as in evs.Stats.
-	Summary  string               `json:"summary"`
-	Expected int                  `json:"expected"`
-	Present  int                  `json:"present"`
-	Missing  []evs.OtherProcessor `json:"missing,omitempty"`
-	Others   []evs.OtherProcessor `json:"others,omitempty"`
-	Advice   string               `json:"advice,omitempty"`
+	Version       string               `json:"version"` // of the daemon
+	PID           int                  `json:"pid"`
+	Started       time.Time            `json:"started"`
+	Now           time.Time            `json:"now"`
+	Cluster       string               `json:"cluster"`
+	Self          evs.Member           `json:"self"`          // the daemon's processor
+	Configuration Configuration        `json:"configuration"` // the present one
+	Clients       int                  `json:"clients"`       // programs with a handle
+	Network       Network              `json:"network"`
+	LogLevel      string               `json:"log_level,omitempty"` // "DEBUG", "INFO", "WARN" or "ERROR"
+	Summary       string               `json:"summary"`             // who is there, in words
+	Expected      int                  `json:"expected"`            // number of processors that the setting "expect" names
+	Present       int                  `json:"present"`             // how many of them are there, this one included
+	Missing       []evs.OtherProcessor `json:"missing,omitempty"`   // expected, and not there
+	Others        []evs.OtherProcessor `json:"others,omitempty"`    // all that are present, expected or were heard lately
+	Advice        string               `json:"advice,omitempty"`    // what to do if processors are missing or multicast fails
 }
 
 // Configuration is the latest regular configuration. It is the answer to the query
@@ -45,24 +44,24 @@ type Configuration struct {
 	Epoch          uint64          `json:"epoch"`
 	Representative evs.Member      `json:"representative"`
 	Sequencer      evs.ProcessorID `json:"sequencer,omitempty"` // processor that currently orders the messages
-	Members        []evs.Member    `json:"members"`
+	Members        []evs.Member    `json:"members"`             // empty before the first configuration
 	Addresses      []string        `json:"addresses,omitempty"` // of the members, in the same order; "" if unknown
 }
 
 // Network describes the network of the processor.
 type Network struct {
-	Local    string `json:"local"`           // address
+	Local    string `json:"local"`           // address of the processor
 	Group    string `json:"group,omitempty"` // multicast address
 	Datagram int    `json:"datagram_bytes"`  // largest datagram
-	Key      string `json:"key,omitempty"`   // ID of the key that seals datagrams; "" = they are in the clear
+	Key      string `json:"key,omitempty"`   // ID of the key that seals datagrams, if they are sealed
 }
 
 // Joined is a group that programs have joined. The answer to the query "groups" is a
 // list of them.
 type Joined struct {
-	Key     string    `json:"key"`            // hexadecimal
+	Key     string    `json:"key"`            // the 32 bytes that name the group, in hexadecimal digits
 	Name    string    `json:"name,omitempty"` // the key as text, if it is printable
-	Clients []uint64  `json:"clients"`        // ids of those at this daemon
+	Clients []uint64  `json:"clients"`        // ids of the clients of this daemon that have joined it
 	Members []Program `json:"members"`        // all programs in the configuration that have joined it
 }
 
@@ -70,7 +69,7 @@ type Joined struct {
 type Program struct {
 	Processor   evs.ProcessorID `json:"processor"`
 	Incarnation uint64          `json:"incarnation"`
-	Handle      uint16          `json:"handle"`
+	Handle      uint16          `json:"handle"` // identifies the program, together with Processor and Incarnation
 	PID         int             `json:"pid"`
 	Name        string          `json:"name"`
 }
@@ -82,23 +81,23 @@ func NewProgram(m evs.GroupMember) Program {
 
 // Client is a connected program. The answer to the query "clients" is a list of them.
 type Client struct {
-	ID          uint64    `json:"id"`
+	ID          uint64    `json:"id"` // for stampede disconnect
 	Name        string    `json:"name"`
 	PID         int       `json:"pid"`
 	UID         uint32    `json:"uid"`
 	GID         uint32    `json:"gid"`
-	Since       time.Time `json:"since"`
-	Control     bool      `json:"control,omitempty"` // it has no handle, only queries and commands
-	Origin      uint16    `json:"origin,omitempty"`  // number of its handle
-	Groups      int       `json:"groups"`
-	Holds       bool      `json:"holds,omitempty"`      // the cluster waits for it
+	Since       time.Time `json:"since"`                // when it connected
+	Control     bool      `json:"control,omitempty"`    // it has no handle, only queries and commands
+	Origin      uint16    `json:"origin,omitempty"`     // number of its handle
+	Groups      int       `json:"groups"`               // how many it has joined
+	Holds       bool      `json:"holds,omitempty"`      // the cluster waits for it when it is slow
 	Everything  bool      `json:"everything,omitempty"` // it receives the messages of all groups
 	Sent        uint64    `json:"sent"`                 // messages
 	SentBytes   uint64    `json:"sent_bytes"`
-	Events      uint64    `json:"events"`
-	QueuedBytes int       `json:"queued_bytes"` // events that wait for it
-	LimitBytes  int       `json:"limit_bytes,omitempty"`
-	Behind      uint64    `json:"behind"` // times that it had not read its events
+	Events      uint64    `json:"events"`                // that it was sent
+	QueuedBytes int       `json:"queued_bytes"`          // events that wait for it
+	LimitBytes  int       `json:"limit_bytes,omitempty"` // limit of QueuedBytes
+	Behind      uint64    `json:"behind"`                // times that it had not read its events
 }
 
 // Stats is the answer to the query "stats".

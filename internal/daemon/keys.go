@@ -26,7 +26,7 @@ type AddedKeys struct {
 
 // ChangedKey is the answer to the commands "keys use" and "keys drop".
 type ChangedKey struct {
-	Key string `json:"key"` // its ID
+	Key string `json:"key"` // ID of the key
 	// Problem says which expected processors are missing, and what they need to come back.
 	Problem string `json:"problem,omitempty"`
 }

@@ -374,7 +374,7 @@ func (s *Settings) wrong(name, format string, args ...any) error {
 type Value struct {
 	Key    string `json:"key"`
 	Value  any    `json:"value"`
-	Origin string `json:"origin"`
+	Origin string `json:"origin"` // where it was set
 }
 
 // Values returns all keys. Defaults that follow from other keys are worked out; a zero

@@ -24,7 +24,7 @@ import (
 
 // Record is an event as JSON. It has the fields of a Message, of a Change or of a GroupChange.
 type Record struct {
-	Event string    `json:"event"` // message, transitional, regular, group
+	Event string    `json:"event"` // "message", "transitional", "regular" or "group"
 	Time  time.Time `json:"time"`  // when this program received it
 	*Message
 	*Change
@@ -33,30 +33,30 @@ type Record struct {
 
 // Message is a delivered message. Sender, Incarnation and Number identify it.
 type Message struct {
-	Sender      evs.ProcessorID `json:"sender"`
+	Sender      evs.ProcessorID `json:"sender"` // of a message
 	Incarnation uint64          `json:"incarnation"`
-	Number      uint64          `json:"number"`
+	Number      uint64          `json:"number"` // identifies the message, together with Sender and Incarnation
 	Origin      uint16          `json:"origin"` // handle of the sender
 	Guarantee   string          `json:"guarantee"`
-	Groups      []string        `json:"groups"`
+	Groups      []string        `json:"groups"`           // to which it was sent
 	Text        *string         `json:"text,omitempty"`   // the payload if it is UTF-8
 	Base64      *string         `json:"base64,omitempty"` // the payload if it is not
 }
 
 // Change is a new configuration, and the difference to the one before.
 type Change struct {
-	Configuration daemon.Configuration `json:"configuration"`
-	Left          []evs.Member         `json:"left"`
-	Joined        []evs.Member         `json:"joined"`
+	Configuration daemon.Configuration `json:"configuration"` // the new one; if transitional, the members that go on together
+	Left          []evs.Member         `json:"left"`          // processors that have left it
+	Joined        []evs.Member         `json:"joined"`        // processors that are new in it
 }
 
 // GroupChange tells which programs have joined or left a group.
 type GroupChange struct {
-	Group    string           `json:"group"`
-	Reason   string           `json:"reason"`
+	Group    string           `json:"group"`    // whose members have changed
+	Reason   string           `json:"reason"`   // why they have changed
 	Programs []daemon.Program `json:"programs"` // all members after the change
-	Came     []daemon.Program `json:"came"`
-	Went     []daemon.Program `json:"went"`
+	Came     []daemon.Program `json:"came"`     // programs that have joined
+	Went     []daemon.Program `json:"went"`     // programs that have left
 }
 
 // RecordOf returns a record of e, with copies of its memory.

@@ -24,7 +24,7 @@ type Members struct {
 	Epoch          uint64               `json:"epoch"`
 	Representative evs.Member           `json:"representative"`
 	Members        []Member             `json:"members"`
-	Missing        []evs.OtherProcessor `json:"missing,omitempty"`
+	Missing        []evs.OtherProcessor `json:"missing,omitempty"` // expected, and not there
 
 	now   time.Time
 	found []Member // before the first configuration: this processor, and those that it has found
@@ -35,8 +35,8 @@ type Members struct {
 type Member struct {
 	evs.Member
 	Address   string    `json:"address,omitempty"`
-	Roles     []string  `json:"roles"`
-	LastHeard time.Time `json:"last_heard,omitzero"`
+	Roles     []string  `json:"roles"`               // "self", "sequencer", "representative"
+	LastHeard time.Time `json:"last_heard,omitzero"` // when something last arrived from it
 	evs.Measured
 }
 
@@ -180,8 +180,8 @@ type Sample struct {
 
 // Latencies are round trips; 0 was not measured, or took longer than longestLatency.
 type Latencies struct {
-	Agreed time.Duration `json:"agreed_ns,omitempty"`
-	Safe   time.Duration `json:"safe_ns,omitempty"`
+	Agreed time.Duration `json:"agreed_ns,omitempty"` // a round trip just now, if it was measured and took at most a second
+	Safe   time.Duration `json:"safe_ns,omitempty"`   // the same for a safe message
 
 	measured bool
 }
@@ -216,18 +216,24 @@ const longestLatency = time.Second
 // Frame is one screen of top: a daemon, and what has happened since the sample before.
 // Its JSON is one line of top --json.
 type Frame struct {
-	Time    time.Time          `json:"time"`
-	Seconds float64            `json:"seconds"` // since the sample before
-	Version string             `json:"version"`
-	Started time.Time          `json:"started"`
-	Cluster string             `json:"cluster"`
-	Self    evs.Member         `json:"self"`
-	Members Members            `json:"configuration"`
-	Rates   map[string]float64 `json:"rates"` // per second, see rates
+	Time    time.Time  `json:"time"`
+	Seconds float64    `json:"seconds"` // since the sample before; rates are averages over them
+	Version string     `json:"version"`
+	Started time.Time  `json:"started"` // when the daemon started
+	Cluster string     `json:"cluster"`
+	Self    evs.Member `json:"self"`
+	Members Members    `json:"configuration"`
+	// Rates are per second: "messages" and "message_bytes" from clients, "events" and
+	// "event_bytes" to clients, "datagrams_out", "bytes_out", "datagrams_in", "bytes_in", missing
+	// datagrams ("gaps"), "retransmits" and "configurations".
+	Rates   map[string]float64 `json:"rates"`
 	Latency Latencies          `json:"latency"`
-	Queues  map[string]uint64  `json:"queues"` // see queues
-	Drops   []Drop             `json:"drops"`  // counters that are not 0
-	Clients []ClientRates      `json:"clients"`
+	// Queues has what is not sent yet ("send_bytes", "send_datagrams"), the senders that are
+	// "waiting", what is not passed to clients yet ("events", "event_bytes"), and what these have
+	// not read yet ("client_bytes").
+	Queues  map[string]uint64 `json:"queues"`
+	Drops   []Drop            `json:"drops"`   // counters of what was dropped or refused, if not 0
+	Clients []ClientRates     `json:"clients"` // those with a handle
 }
 
 // figure is a number of a frame and the counter that it is from.
@@ -257,12 +263,12 @@ type ClientRates struct {
 	ID           uint64  `json:"id"`
 	PID          int     `json:"pid"`
 	Groups       int     `json:"groups"`
-	Messages     float64 `json:"messages"`
-	MessageBytes float64 `json:"message_bytes"`
-	Events       float64 `json:"events"`
+	Messages     float64 `json:"messages"`      // per second
+	MessageBytes float64 `json:"message_bytes"` // per second
+	Events       float64 `json:"events"`        // per second
 	QueuedBytes  int     `json:"queued_bytes"`
 	LimitBytes   int     `json:"limit_bytes"`
-	Behind       uint64  `json:"behind"` // since it connected
+	Behind       uint64  `json:"behind"` // times that it had not read its events, since it connected
 	Name         string  `json:"name"`
 }
 

@@ -40,7 +40,7 @@ func (g *Grade) UnmarshalText(text []byte) error {
 // Finding is the result for one topic.
 type Finding struct {
 	Topic  string   `json:"topic"` // does not change between versions
-	Grade  Grade    `json:"grade"`
+	Grade  Grade    `json:"grade"` // "good", "could be better", "will not work" or "unknown"
 	Found  string   `json:"found"`
 	Change []string `json:"change,omitempty"` // commands, or settings of stampede.toml; all are needed
 	Brings string   `json:"brings,omitempty"` // effect of the change
