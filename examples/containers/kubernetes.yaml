@@ -13,6 +13,11 @@
 #	kubectl exec stampede-1 -- stampede status
 #
 # The pods are stampede-1, stampede-2 and stampede-3. The number in the name is the id of the processor.
+# From another namespace, their name is stampede.NAMESPACE.svc.
+#
+# Before Kubernetes 1.28, leave out ordinals and STAMPEDE_ID, and use an image with a shell:
+#
+#	command: [sh, -c, "exec stampede daemon --id $((${HOSTNAME##*-} + 1))"]
 apiVersion: v1
 kind: Service
 metadata:

@@ -15,7 +15,7 @@ import (
 	"stampede/internal/proof/testenv"
 )
 
-var update = flag.Bool("update", false, "write the list of packages in docs/architecture.md")
+var update = flag.Bool("update", false, "write the generated parts of documents")
 
 // docs/architecture.md lists the packages of the plan and the other modules, each with the first
 // sentence of its comment.

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"stampede/internal/proof/doctest"
 	"stampede/internal/proof/testenv"
 )
 
@@ -59,6 +60,8 @@ func TestDocumentsShowTheExamples(t *testing.T) {
 				t.Fatal(err)
 			}
 			want = append(want, string(text))
+			command := "go test ./internal/proof/archtest -run TestDocumentsShowTheExamples -update # " + path
+			doctest.Generated(t, root+c.document, command, "```"+c.language+"\n"+string(text)+"```\n", *update)
 		}
 		if !slices.Equal(blocks(t, c.document, c.language), want) {
 			t.Errorf("the programs in %s are not those in %q", c.document, c.programs)
