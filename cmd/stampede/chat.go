@@ -1,0 +1,95 @@
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"os/user"
+
+	"github.com/spf13/cobra"
+
+	"stampede/evs"
+	"stampede/internal/daemon/conf"
+	"stampede/internal/daemon/console"
+)
+
+// chatFlags are the flags of the verb chat.
+type chatFlags struct {
+	remote
+	name      string
+	guarantee conf.Guarantee
+}
+
+func chatVerb() *cobra.Command {
+	f := &chatFlags{}
+	c := f.verb(&cobra.Command{
+		Use:   "chat [flags] GROUP",
+		Short: "Talk to everybody who has joined a group",
+		Long: `Join a group, send each line that you type with your name before it, and print
+all messages of the group with the sender's processor. Everybody sees the same
+lines in the same order. Processors that join and leave the cluster are shown
+too, and so is what stampede send sends.
+
+On a terminal the line that you type stays at the bottom; Ctrl-D or Ctrl-C ends
+the chat. With pipes it ends when all of standard input has been sent and has
+come back.`,
+		Example: `  stampede chat news
+  stampede chat --name alice news
+  echo good morning | stampede chat --name cron news`,
+		Args: arguments(1, 1),
+	}, 0, f.chat)
+	c.ValidArgsFunction = f.completeGroups()
+	flags := c.Flags()
+	flags.StringVar(&f.name, "name", "", "your name (default that of your account)")
+	flags.TextVar(&f.guarantee, "guarantee", conf.Guarantee{Guarantee: evs.Agreed}, conf.GuaranteeWords)
+	f.withJSON(flags, "events as JSON, one a line")
+	return c
+}
+
+// maxChatLine is the length of the longest line that can be typed, in bytes.
+const maxChatLine = 64 << 10
+
+func (f *chatFlags) chat(ctx context.Context, arg []string) error {
+	groups, err := parseGroups(arg)
+	if err != nil {
+		return err
+	}
+	if f.name == "" {
+		f.name = "somebody"
+		if u, err := user.Current(); err == nil {
+			f.name = u.Username
+		}
+	}
+	h, err := f.open(ctx, evs.HandleOptions{Name: f.name, GroupChanges: true}, groups...)
+	if err != nil {
+		return untilSignal(err)
+	}
+	defer h.Close()
+	lines, out := console.Lines(standardInput(f.in), maxChatLine), f.out
+	if f.in == os.Stdin && !f.json {
+		p, err := console.NewPrompt(os.Stdin, os.Stdout)
+		if err != nil {
+			return err
+		}
+		if p != nil {
+			defer p.Close()
+			lines, out = p.Line, p
+		}
+	}
+	c := console.Chat{
+		Handle: h, Name: f.name, Guarantee: f.guarantee.Guarantee, Lines: lines,
+		Show: func(e *evs.Event, lines []string) error {
+			w := bufio.NewWriter(out)
+			if f.json {
+				return cmp.Or(writeRecord(w, e), w.Flush())
+			}
+			for _, line := range lines {
+				fmt.Fprintln(w, line)
+			}
+			return w.Flush()
+		},
+	}
+	return untilSignal(c.Run(ctx))
+}

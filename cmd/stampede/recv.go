@@ -1,0 +1,202 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"stampede/evs"
+	"stampede/internal/daemon/console"
+)
+
+// recvFlags are the flags of the verb recv.
+type recvFlags struct {
+	remote
+	count     uint64
+	raw       bool
+	separator string
+	hold      bool
+}
+
+func recvVerb() *cobra.Command {
+	f := &recvFlags{}
+	c := f.verb(&cobra.Command{
+		Use:   "recv [flags] GROUP...",
+		Short: "Print the messages of groups",
+		Long: `Join groups and print their messages, in the order in which all members receive
+them: the sender, its message number, the groups and the text, one message a
+line. Characters that cannot be printed are escaped. --raw prints only the
+payloads, unchanged; --json prints everything about a message.
+
+It receives what is sent after it has joined; stampede wait GROUP waits for
+that. It runs until --count messages have come, a signal, or the end of the
+program that reads its output. If it is too slow, the daemon disconnects it,
+except with --hold.`,
+		Example: `  stampede recv news sport
+  stampede recv --count 1 --timeout 10s --raw --separator '' news > message
+  stampede recv --json news | jq -r 'select(.sender == 3) | .text'`,
+		Args: arguments(1, anyNumber),
+	}, 0, f.recv)
+	c.ValidArgsFunction = f.completeGroups()
+	flags := c.Flags()
+	flags.Uint64VarP(&f.count, "count", "n", 0, "exit after this number of messages; 0 means never")
+	flags.BoolVar(&f.raw, "raw", false, "print the payloads only")
+	flags.StringVar(&f.separator, "separator", `\n`, `what --raw prints after each payload; \n, \t, \0 and \xff as in Go or C`)
+	flags.BoolVar(&f.hold, "hold", false, "make the cluster wait for this program when it is slow")
+	f.withJSON(flags, "messages as JSON, one a line")
+	return c
+}
+
+func (f *recvFlags) recv(ctx context.Context, arg []string) error {
+	groups, err := parseGroups(arg)
+	if err != nil {
+		return err
+	}
+	separator, err := unescape(f.separator)
+	if err == nil && f.raw && f.json {
+		err = errors.New("--raw and --json contradict each other")
+	}
+	if err != nil {
+		return badUsage(err)
+	}
+	if f.raw {
+		f.out = f.unfiltered()
+	}
+	o := evs.HandleOptions{}
+	if f.hold {
+		o.WhenFull = evs.OverflowBlock
+	}
+	return f.stream(ctx, o, groups, f.count, func(w *bufio.Writer, e *evs.Event) (counts bool, err error) {
+		switch {
+		case e.Kind != evs.Deliver:
+			return false, nil
+		case f.raw:
+			w.Write(e.Payload)
+			_, err = w.WriteString(separator)
+		case f.json:
+			err = writeRecord(w, e)
+		default:
+			_, err = fmt.Fprintln(w, console.Short(e))
+		}
+		return true, err
+	})
+}
+
+func monitorVerb() *cobra.Command {
+	r, count, all := &remote{}, uint64(0), false
+	c := r.verb(&cobra.Command{
+		Use:   "monitor [flags] [GROUP...]",
+		Short: "Print configurations, and messages of groups",
+		Long: `Print events, one on each line. The first one is the present configuration. Then
+come all later configurations, with the processors that left and joined. For each
+GROUP, also print its messages, and the programs that join and leave it.
+
+--all prints the messages of all groups; the daemon's settings say who may do
+that (admin-users). --json prints everything about an event.
+
+It runs until --count events have come, a signal, or the end of the program that
+reads its output.`,
+		Example: `  stampede monitor
+  stampede monitor news
+  stampede monitor --all
+  stampede monitor --json | jq -c 'select(.event == "regular") | .left'`,
+	}, 0, func(ctx context.Context, arg []string) error {
+		groups, err := parseGroups(arg)
+		if err != nil {
+			return err
+		}
+		if all && len(groups) > 0 {
+			return badUsage(errors.New("--all and names of groups contradict each other"))
+		}
+		return r.stream(ctx, evs.HandleOptions{AllGroups: all, GroupChanges: !all}, groups, count, func(w *bufio.Writer, e *evs.Event) (counts bool, err error) {
+			if r.json {
+				return true, writeRecord(w, e)
+			}
+			_, err = fmt.Fprintln(w, console.Long(e, time.Now()))
+			return true, err
+		})
+	})
+	c.ValidArgsFunction = r.completeGroups()
+	c.Flags().BoolVar(&all, "all", false, "print the messages of all groups")
+	c.Flags().Uint64VarP(&count, "count", "n", 0, "exit after this number of events; 0 means never")
+	r.withJSON(c.Flags(), "events as JSON, one a line")
+	return c
+}
+
+// streamBatch is the number of events that are printed between two looks for a signal.
+const streamBatch = 128
+
+// stream joins groups and writes their events until count of them counted, or for ever if
+// count is 0. It flushes before it waits for more.
+func (r *remote) stream(ctx context.Context, o evs.HandleOptions, groups []evs.Group, count uint64,
+	write func(*bufio.Writer, *evs.Event) (counts bool, err error)) error {
+	done := uint64(0)
+	ended := func(err error) error { // a signal may come while open still waits for the daemon
+		if errors.Is(err, context.Canceled) && count > 0 {
+			return fmt.Errorf("interrupted: %d of %d came", done, count)
+		}
+		return untilSignal(err)
+	}
+	h, err := r.open(ctx, o, groups...)
+	if err != nil {
+		return ended(err)
+	}
+	defer h.Close()
+	w, events := bufio.NewWriterSize(r.out, 64<<10), make([]evs.Event, streamBatch)
+	for {
+		n, err := h.Receive(ctx, events)
+		if err != nil {
+			return ended(err)
+		}
+		for i := 0; i < n && (count == 0 || done < count); i++ {
+			counts, err := write(w, &events[i])
+			if err != nil {
+				return err
+			}
+			if counts {
+				done++
+			}
+		}
+		if err := w.Flush(); err != nil || count > 0 && done == count {
+			return err
+		}
+	}
+}
+
+// writeRecord writes an event as JSON.
+func writeRecord(w *bufio.Writer, e *evs.Event) error {
+	enc := json.NewEncoder(w)
+	enc.SetEscapeHTML(false)
+	return enc.Encode(console.RecordOf(e, time.Now()))
+}
+
+// unescape replaces the escapes of --separator: those of Go, and \0.
+func unescape(text string) (string, error) {
+	var b []byte
+	for rest := text; rest != ""; {
+		if len(rest) > 1 && rest[:2] == `\0` {
+			b, rest = append(b, 0), rest[2:]
+			continue
+		}
+		r, multibyte, tail, err := strconv.UnquoteChar(rest, 0)
+		if err != nil {
+			return "", fmt.Errorf(`--separator: %q has an unknown escape: use \n, \t, \0, \xff or \\`, text)
+		}
+		switch {
+		case rest[0] != '\\':
+			b = append(b, rest[:len(rest)-len(tail)]...) // as it is, even if it is not UTF-8
+		case r < 0x80 || !multibyte:
+			b = append(b, byte(r))
+		default:
+			b = append(b, string(r)...)
+		}
+		rest = tail
+	}
+	return string(b), nil
+}

@@ -1,0 +1,127 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"stampede/internal/replication"
+	"stampede/internal/replication/journal"
+	"stampede/internal/text/printable"
+)
+
+// directoryStatus is the JSON of replica status DIRECTORY.
+type directoryStatus struct {
+	Service   string   `json:"service"`
+	Processor string   `json:"processor"`
+	Epoch     uint64   `json:"epoch"` // of the last entry
+	Last      uint64   `json:"last"`  // index of the last entry of the log
+	Committed uint64   `json:"committed"`
+	Snapshot  uint64   `json:"snapshot"` // index of the last entry in the snapshot
+	Voters    []uint32 `json:"voters"`
+	Votes     bool     `json:"votes"` // false if the replica has lost its disk
+}
+
+func newDirectoryStatus(name string, s *replication.Stored) *directoryStatus {
+	service, processor, _ := strings.Cut(name, "#")
+	epoch, last, voters := s.End()
+	return &directoryStatus{
+		Service: service, Processor: processor, Epoch: epoch, Last: last, Committed: max(s.Committed, s.Snapshot.Index),
+		Snapshot: s.Snapshot.Index, Voters: voters, Votes: s.Counts,
+	}
+}
+
+func (r *remote) directoryStatus(path string) error {
+	name, stored, err := journal.Read(path)
+	if err != nil {
+		return exitError{err, failed} // it is not about a daemon
+	}
+	s := newDirectoryStatus(name, &stored)
+	if r.json {
+		return r.object(s)
+	}
+	return s.write(r.out)
+}
+
+func (s *directoryStatus) write(w io.Writer) error {
+	_, err := fmt.Fprintf(w, "service    %s\nprocessor  %s\nepoch      %d\nlast       %d\ncommitted  %d, or more\nsnapshot   %d\nvoters     %s\n",
+		printable.Line(s.Service), s.Processor, s.Epoch, s.Last, s.Committed, s.Snapshot, words(s.Voters))
+	if err == nil && !s.Votes {
+		_, err = fmt.Fprintln(w, "This replica was new or had lost its disk, and does not have the whole log yet.")
+	}
+	return err
+}
+
+// words returns a list of IDs as an operator writes it.
+func words[ID ~uint32](ids []ID) string { return strings.Trim(fmt.Sprint(ids), "[]") }
+
+func replicaOverrideVerb() *cobra.Command {
+	yes := false
+	c := &cobra.Command{
+		Use:   "override DIRECTORY",
+		Short: "Go on with one replica after a majority is lost for good",
+		Long: `Make the directory of a stopped replica the beginning of a new history of its
+service. Do this only if a majority of the voters is lost for good: their disks
+are destroyed. What only these had is lost, even if it was answered.
+
+ 1. Stop all replicas that are left. On each of their hosts, run
+    stampede replica status DIRECTORY.
+ 2. Choose the one with the greatest epoch, and among equal epochs the one with
+    the greatest last entry. On its host, run this verb with --yes, and start
+    it. It is the only voter now, and answers commands at once.
+ 3. On all other hosts, move the directory away, and start the replica with an
+    empty one. It gets the state from the first.
+ 4. Make them voters again: stampede replica voters NAME ID...
+
+Replicas with the old history end with an error when they meet the new one.
+Without --yes, print what the directory has, and change nothing.`,
+		Example: `  stampede replica override /var/lib/kv
+  stampede replica override /var/lib/kv --yes`,
+		Args: arguments(1, 1),
+		RunE: func(c *cobra.Command, arg []string) error { return override(c.OutOrStdout(), arg[0], yes) },
+	}
+	c.Flags().BoolVar(&yes, "yes", false, "change the directory")
+	return c
+}
+
+func override(out io.Writer, path string, yes bool) error {
+	name, stored, err := journal.Read(path)
+	if err != nil {
+		return fmt.Errorf("replica override: %w", err)
+	}
+	s := newDirectoryStatus(name, &stored)
+	self, err := strconv.ParseUint(s.Processor, 10, 32)
+	if err != nil {
+		return fmt.Errorf("replica override: %s is the directory of %q, which is no replica", path, name)
+	}
+	if err := s.write(out); err != nil {
+		return err
+	}
+	if !yes {
+		_, err := fmt.Fprintln(out, "\nNothing was changed. With --yes, this replica begins a new history with this log, as the only voter.")
+		return err
+	}
+	if err := beginHistory(path, name, uint32(self)); err != nil {
+		return fmt.Errorf("replica override: %w", err)
+	}
+	_, err = fmt.Fprintf(out, "\nA new history begins after entry %d. Start this replica, and the others with empty directories.\n", s.Last)
+	return err
+}
+
+// beginHistory makes the directory of a replica the beginning of a new history, with that replica as the only voter.
+func beginHistory(path, name string, self uint32) error {
+	j, stored, err := journal.Open(path, name)
+	if err != nil {
+		return err
+	}
+	w, err := replication.Override(&stored, []uint32{self}, rand.Uint64())
+	if err == nil {
+		err = j.Write([]replication.Write{w})
+	}
+	return cmp.Or(err, j.Close())
+}

@@ -1,0 +1,282 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"stampede/evs"
+	"stampede/evs/replica"
+	"stampede/internal/daemon"
+	"stampede/internal/daemon/console"
+	"stampede/internal/replication"
+	"stampede/internal/text/printable"
+)
+
+// serviceStatus is the JSON of replica status NAME.
+type serviceStatus struct {
+	Name     string            `json:"name"`
+	Ready    bool              `json:"ready"`             // commands are answered
+	Problem  string            `json:"problem,omitempty"` // why not
+	Epoch    uint64            `json:"epoch"`             // grows with each comparison of the logs, and is 0 during one
+	Voters   []evs.ProcessorID `json:"voters"`            // a majority of them must store each command
+	Replicas []replica.Status  `json:"replicas"`
+	Silent   []evs.ProcessorID `json:"silent"` // replicas that have not answered
+	// LastMajority is set if some voters have failed already, so that the service stops when one more fails.
+	LastMajority bool `json:"last_majority"`
+	history      string
+}
+
+func replicaStatusVerb() *cobra.Command {
+	r := &remote{start: inCluster}
+	c := r.verb(&cobra.Command{
+		Use:   "status [NAME|DIRECTORY]",
+		Short: "Show the state of the replicas of a service",
+		Long: `Show the state of a service: who votes, how much of the log each replica has,
+and, if no command can be answered, why. An entry of the log is a batch of
+commands, or a change. Without NAME, print the names of the services in the
+cluster. The exit status is 7 while the service answers no commands.
+
+An argument with a slash is the directory of a stopped replica: ./data.`,
+		Example: `  stampede replica status
+  stampede replica status kv
+  stampede replica status /var/lib/kv`,
+		Args: arguments(0, 1),
+		ValidArgsFunction: r.complete(func(ctx context.Context, c *daemon.Control) []cobra.Completion {
+			list, _ := services(ctx, c) // without an answer the list is empty
+			return slices.Sorted(maps.Keys(list))
+		}, 1),
+	}, connectTimeout, func(ctx context.Context, arg []string) error {
+		if len(arg) > 0 && strings.ContainsRune(arg[0], '/') {
+			return r.directoryStatus(arg[0])
+		}
+		list, err := r.services(ctx)
+		switch {
+		case err != nil:
+			return err
+		case len(arg) == 0:
+			return r.writeServices(list)
+		}
+		s, err := r.serviceStatus(ctx, list, arg[0])
+		if err != nil {
+			return err
+		}
+		if err := r.writeService(s); err != nil || s.Ready {
+			return err
+		}
+		return exitError{errors.New(s.Problem), membersMissing}
+	})
+	r.withJSON(c.Flags(), "one JSON object")
+	return c
+}
+
+// services returns the processors with a replica, by the name of the service.
+func services(ctx context.Context, c *daemon.Control) (map[string][]evs.ProcessorID, error) {
+	var groups []daemon.Joined
+	if err := c.Query(ctx, "groups", &groups); err != nil {
+		return nil, err
+	}
+	list := map[string][]evs.ProcessorID{}
+	for i := range groups {
+		if name, ok := strings.CutSuffix(groups[i].Name, replication.GroupOfAll("")); ok {
+			for _, m := range groups[i].Members {
+				list[name] = append(list[name], m.Processor)
+			}
+		}
+	}
+	return list, nil
+}
+
+func (r *remote) services(ctx context.Context) (map[string][]evs.ProcessorID, error) {
+	c, err := r.control(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	return services(ctx, c)
+}
+
+func (r *remote) writeServices(list map[string][]evs.ProcessorID) error {
+	if r.json {
+		return r.object(serviceNames{append([]string{}, slices.Sorted(maps.Keys(list))...)})
+	}
+	for _, name := range slices.Sorted(maps.Keys(list)) {
+		if _, err := fmt.Fprintln(r.out, printable.Line(name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// present returns the processors with a replica of a service, or an error that names the other services.
+func present(list map[string][]evs.ProcessorID, name string) ([]evs.ProcessorID, error) {
+	if ids := list[name]; len(ids) > 0 {
+		return ids, nil
+	}
+	others := "there is no service at all"
+	if len(list) > 0 {
+		others = "the services there are " + strings.Join(slices.Sorted(maps.Keys(list)), ", ")
+	}
+	return nil, fmt.Errorf("no replica of a service %q runs in the cluster of this daemon: %s", name, others)
+}
+
+// readyService returns the replicas of all services, and the status of one. It returns an error if that one does not answer
+// commands.
+func (r *remote) readyService(ctx context.Context, name string) (map[string][]evs.ProcessorID, *serviceStatus, error) {
+	list, err := r.services(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	s, err := r.serviceStatus(ctx, list, name)
+	if err == nil && !s.Ready {
+		err = exitError{errors.New(s.Problem), membersMissing}
+	}
+	return list, s, err
+}
+
+// serviceStatus asks the replicas of a service that are there.
+func (r *remote) serviceStatus(ctx context.Context, list map[string][]evs.ProcessorID, name string) (*serviceStatus, error) {
+	ids, err := present(list, name)
+	if err != nil {
+		return nil, err
+	}
+	h, err := r.open(ctx, evs.HandleOptions{})
+	if err != nil {
+		return nil, err
+	}
+	defer h.Close()
+	limited, cancel := context.WithTimeout(ctx, max(answerLimit, r.timeout/5))
+	defer cancel()
+	all, err := replica.StatusOf(limited, h, name, len(ids))
+	if err != nil && (ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded)) {
+		return nil, err
+	}
+	return newServiceStatus(name, ids, all), nil
+}
+
+// answerLimit is how long the replicas have to answer an operator, or a fifth of --timeout if that is longer.
+const answerLimit = 2 * time.Second
+
+// newServiceStatus sums up what the replicas of a service on some processors have answered.
+func newServiceStatus(name string, ids []evs.ProcessorID, all []replica.Status) *serviceStatus {
+	s := &serviceStatus{Name: name, Problem: "no replica answers", // its lists are never null in JSON
+		Voters: []evs.ProcessorID{}, Replicas: append([]replica.Status{}, all...), Silent: []evs.ProcessorID{}}
+	if len(all) > 0 {
+		b := mostAdvanced(all)
+		s.Epoch, s.Voters, s.Problem, s.history = b.Epoch, b.Voters, b.Problem, b.History
+	}
+	absent := slices.DeleteFunc(slices.Clone(s.Voters), func(id evs.ProcessorID) bool { return slices.Contains(ids, id) })
+	if s.Problem == "" && 2*len(absent) >= len(s.Voters) { // the replicas themselves notice it a little later
+		s.Problem = fmt.Sprintf("no majority of the %d voters: %s run no replica", len(s.Voters), words(absent))
+	}
+	s.Ready = s.Problem == ""
+	for _, id := range ids {
+		if !slices.ContainsFunc(all, func(r replica.Status) bool { return r.Processor == id }) {
+			s.Silent = append(s.Silent, id)
+		}
+	}
+	s.LastMajority = s.Ready && s.lastMajority()
+	return s
+}
+
+// mostAdvanced returns the status of the replica that knows most. If there are several histories, it is in that of most replicas.
+func mostAdvanced(all []replica.Status) replica.Status {
+	replicas := map[string]int{}
+	for i := range all {
+		if all[i].History != "" {
+			replicas[all[i].History]++
+		}
+	}
+	return slices.MaxFunc(all, func(a, b replica.Status) int {
+		return cmp.Or(cmp.Compare(replicas[a.History], replicas[b.History]), cmp.Compare(a.Epoch, b.Epoch), cmp.Compare(a.Committed, b.Committed))
+	})
+}
+
+// replicaRow is a line of replica status.
+type replicaRow struct {
+	Processor evs.ProcessorID `json:"processor"`
+	Votes     bool            `json:"votes"`
+	Last      uint64          `json:"last"`
+	Committed uint64          `json:"committed"`
+	Applied   uint64          `json:"applied"`
+	OnDisk    uint64          `json:"on disk"`
+	State     string          `json:"state"`
+}
+
+// onDisk returns how many entries a replica has on disk. Older versions do not tell that, but the others know it.
+func (s *serviceStatus) onDisk(x *replica.Status) uint64 {
+	n := x.OnDisk
+	for i := range s.Replicas {
+		for _, o := range s.Replicas[i].Others {
+			if o.Processor == x.Processor && x.OnDisk == 0 {
+				n = max(n, o.Durable)
+			}
+		}
+	}
+	return n
+}
+
+func (s *serviceStatus) rows() (rows []replicaRow) {
+	for i := range s.Replicas {
+		x := &s.Replicas[i]
+		row := replicaRow{x.Processor, slices.Contains(s.Voters, x.Processor), x.Last, x.Committed, x.Applied, s.onDisk(x), "ready"}
+		switch {
+		case x.History != "" && x.History != s.history:
+			row.State = "belongs to another history"
+		case x.SnapshotBytes > 0:
+			row.State = fmt.Sprintf("receives the state, %d %% of %s", 100*x.ReceivedBytes/x.SnapshotBytes, console.Bytes(float64(x.SnapshotBytes)))
+		case x.CatchingUp:
+			row.State = "catches up"
+		case x.DiskSeconds > 1:
+			row.State = fmt.Sprintf("waits for its disk: %d s", x.DiskSeconds)
+		case x.Problem != "":
+			row.State = "waits"
+		}
+		rows = append(rows, row)
+	}
+	for _, id := range s.Silent {
+		rows = append(rows, replicaRow{Processor: id, Votes: slices.Contains(s.Voters, id), State: "does not answer"})
+	}
+	for _, id := range s.Voters {
+		if !slices.ContainsFunc(rows, func(r replicaRow) bool { return r.Processor == id }) {
+			rows = append(rows, replicaRow{Processor: id, Votes: true, State: "missing"})
+		}
+	}
+	slices.SortFunc(rows, func(a, b replicaRow) int { return cmp.Compare(a.Processor, b.Processor) })
+	return rows
+}
+
+// lastMajority reports whether some voters have failed already, so that the others are just a majority.
+func (s *serviceStatus) lastMajority() bool {
+	ready := 0
+	for _, r := range s.rows() {
+		if r.Votes && r.State == "ready" {
+			ready++
+		}
+	}
+	return ready < len(s.Voters) && 2*(ready-1) <= len(s.Voters)
+}
+
+func (r *remote) writeService(s *serviceStatus) error {
+	if r.json {
+		return r.object(s)
+	}
+	state := "ready"
+	if s.LastMajority {
+		state = "ready, but one more failure stops the service"
+	}
+	if !s.Ready {
+		state = "answers no commands: " + s.Problem
+	}
+	if _, err := fmt.Fprintf(r.out, "service  %s\nstate    %s\nepoch    %d\n\n", printable.Line(s.Name), printable.Line(state), s.Epoch); err != nil {
+		return err
+	}
+	return console.WriteTable(r.out, s.rows(), "processor", "votes", "last", "committed", "applied", "on disk", "state")
+}
