@@ -34,7 +34,7 @@ type Fabric struct {
 func (f *Fabric) Flags(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.Fabric, "fabric", false, "test the network between the hosts of --on or --lab, and say which host to look at")
 	flags.DurationVar(&f.Long, "long", 0, "with --fabric: test multicast again after a pause of this length, because some switches forget who listens")
-	flags.StringVar(&f.Limits, "limits", "", "with --fabric: a file with the limits beyond which something is a fault, see docs/bench.md")
+	flags.StringVar(&f.Limits, "limits", "", "with --fabric: a file with the limits beyond which something is a fault, see docs/network.md")
 	flags.StringVar(&f.Against, "against", "", "with --fabric: compare with the --json of an earlier test")
 	flags.Lookup("long").NoOptDefVal = "10m"
 }
