@@ -16,13 +16,13 @@ import (
 // versions, too: package internal/proof/compat runs them.
 
 const (
-	DefaultMaxMessage = defaultMaxMessage
+	DefaultMaxMessage = core.DefaultMaxMessage
 	MaxReleased       = maxReleased
 )
 
 var (
-	ClusterKey      = clusterKey
-	LeastReassembly = leastReassembly
+	ClusterKey      = core.ClusterNumber
+	LeastReassembly = core.LeastReassembly
 
 	// Tests change these:
 	HostInterval = &hostInterval

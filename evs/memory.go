@@ -1,8 +1,6 @@
 package evs
 
 import (
-	"math"
-
 	"stampede/batch"
 	"stampede/internal/protocol/core"
 	"stampede/order"
@@ -21,7 +19,7 @@ type memory struct {
 // for one another for ever. What programs hold counts twice, because there can be gaps
 // between it that are too short.
 func (p *Processor) growReassembly(members int) {
-	need := leastReassembly(members, p.cfg.Limits.MaxMessageBytes) + 2*p.loop.held
+	need := core.LeastReassembly(members, p.cfg.Limits.MaxMessageBytes) + 2*p.loop.held
 	have := p.mem.Pool.Len()
 	if need <= have {
 		return
@@ -32,17 +30,6 @@ func (p *Processor) growReassembly(members int) {
 		return
 	}
 	p.mem.Pool.Grow(b)
-}
-
-// leastReassembly returns the memory for two longest messages from each member:
-// one whose pieces are joined, and one that is decoded or in use by the application.
-func leastReassembly(members, maxMessage int) int {
-	return int(min(2*int64(members)*int64(blockBytes(maxMessage)), math.MaxInt&^(batch.ChunkBytes-1)))
-}
-
-// blockBytes returns the size of a block of the reassembly pool.
-func blockBytes(maxMessage int) int {
-	return core.BlockBytes(maxMessage+MaxGroups*wire.GroupBytes, true)
 }
 
 // newMemory maps the memory of a processor. Pages that are not used cost nothing.
@@ -71,7 +58,7 @@ func newMemory(c Config, datagram int) (*memory, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.Pool = batch.NewPool(pool, blockBytes(c.Limits.MaxMessageBytes))
+	m.Pool = batch.NewPool(pool, core.MessageBlockBytes(c.Limits.MaxMessageBytes))
 	m.Decoder = new(wire.Decoder)
 	m.send, err = obtain(m, batch.QueueMemory(c.queue(datagram))+c.Limits.HistoryBytes/2)
 	return m, err

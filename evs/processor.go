@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"hash/fnv"
 	"log/slog"
 	"net/netip"
 	"runtime"
@@ -165,7 +164,7 @@ func newSealer(c *Config) (*seal.Sealer, error) {
 	if err != nil {
 		return nil, invalid("Config.KeyFile", "%w", err)
 	}
-	s, err := seal.New(clusterKey(c.Cluster), rand.Reader, keys...)
+	s, err := seal.New(core.ClusterNumber(c.Cluster), rand.Reader, keys...)
 	if err != nil {
 		return nil, invalid("Config.KeyFile", "%w: GODEBUG=fips140=only forbids the ciphers that encrypt datagrams; fips140=on allows them", err)
 	}
@@ -179,7 +178,7 @@ func (p *Processor) memberConfig() member.Config {
 		datagram = seal.ClearDatagramBytes(datagram)
 	}
 	mc := member.Config{
-		Self: wire.Member{ID: wire.ProcessorID(c.ID), Incarnation: p.self.Incarnation}, Cluster: clusterKey(c.Cluster),
+		Self: wire.Member{ID: wire.ProcessorID(c.ID), Incarnation: p.self.Incarnation}, Cluster: core.ClusterNumber(c.Cluster),
 		Unicast: !c.Multicast.IsValid(), Seeds: c.Peers, SeedsFollow: len(c.PeerNames) > 0, Random: rand.Reader,
 		Expect: c.Expect.wireIDs(), ExpectCount: c.Expect.Count, StartTogether: c.StartTogether,
 		NoCheck: c.Protocol.Checksum == SwitchOff, FixedSequencer: c.Protocol.MoveSequencer == SwitchOff,
@@ -193,13 +192,6 @@ func (p *Processor) memberConfig() member.Config {
 		mc.Addresses = []netip.AddrPort{f.Local}
 	}
 	return mc
-}
-
-// clusterKey is the number under which datagrams name their cluster: FNV-1a.
-func clusterKey(name string) uint64 {
-	h := fnv.New64a()
-	h.Write([]byte(name))
-	return max(h.Sum64(), 1)
 }
 
 // awaitFirst waits for the first configuration. If it does not come, awaitFirst closes the

@@ -42,7 +42,7 @@ func newHosts(t testing.TB, sealed bool) (hosts []*benchHost) {
 			t.Fatal(err)
 		}
 		p := newEngine(id, members, datagram, false, s)
-		hosts = append(hosts, &benchHost{Core: p.core, engine: p, queue: q})
+		hosts = append(hosts, &benchHost{Core: p.pass.core, engine: p, queue: q})
 	}
 	return hosts
 }

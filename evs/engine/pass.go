@@ -1,4 +1,3 @@
-// Package engine is a whole processor without clock, goroutine and sockets.
 package engine
 
 import (
@@ -10,9 +9,15 @@ import (
 	"stampede/wire"
 )
 
-// Processor is one participant of a cluster.
-type Processor struct {
+// firstTime is the earliest time of the protocol, in ns. For the protocol, 0 means never.
+const firstTime = 1
+
+// pass is the part of a processor that all drivers run: it opens and validates arrivals, lets the
+// protocol act, and seals what that sends.
+type pass struct {
 	core      *core.Core
+	time      time.Duration // the latest that the driver has told
+	arrived   bool          // since the last step
 	validator wire.Validator
 	header    wire.Header
 	out       batch.SendBatch
@@ -21,11 +26,9 @@ type Processor struct {
 	before    uint64         // overruns before it began
 }
 
-func init() { core.Engine = func(c *core.Core) any { return newProcessor(c) } }
-
-func newProcessor(c *core.Core) *Processor {
+func newPass(c *core.Core) pass {
 	cfg := &c.Config
-	return &Processor{
+	return pass{
 		core:      c,
 		validator: wire.Validator{Cluster: cfg.Member.Cluster, SkipChecksum: cfg.Member.NoCheck},
 		out:       batch.SendBatch{MaxBytes: cfg.MaxTrainBytes},
@@ -33,20 +36,30 @@ func newProcessor(c *core.Core) *Processor {
 	}
 }
 
-// ReceiveBatch validates the datagrams of arrivals and gives the valid ones to the protocol.
-func (p *Processor) ReceiveBatch(now time.Duration, arrivals []batch.Received) {
-	total, stats := int64(0), &p.core.Stats
+// now returns the time of the protocol.
+func (p *pass) now() int64 { return max(int64(p.time), firstTime) }
+
+// advance notes the driver's time, unless it has gone back, and returns that of the protocol.
+func (p *pass) advance(t time.Duration) int64 {
+	p.time = max(p.time, t)
+	return p.now()
+}
+
+// receive gives the valid datagrams of arrivals to the protocol.
+func (p *pass) receive(t time.Duration, arrivals []batch.Received) {
+	now, total, stats := p.advance(t), int64(0), &p.core.Stats
 	for i := range arrivals {
-		n := p.receive(int64(now), &arrivals[i])
+		n := p.receiveOne(now, &arrivals[i])
 		stats.DatagramsPerArrival.Record(n)
 		total += n
 	}
 	if len(arrivals) > 0 {
 		stats.DatagramsPerReceive.Record(total)
+		p.arrived = true
 	}
 }
 
-func (p *Processor) receive(now int64, a *batch.Received) (datagrams int64) {
+func (p *pass) receiveOne(now int64, a *batch.Received) (datagrams int64) {
 	c, chunk := p.core, a.Chunk
 	if !c.Config.KeepAll && (chunk == nil || len(a.Bytes) < batch.ChunkBytes/2 || chunk.ArenaFree() <= core.SpareChunks) {
 		chunk = nil
@@ -75,12 +88,10 @@ func (p *Processor) receive(now int64, a *batch.Received) (datagrams int64) {
 	return datagrams
 }
 
-// StepBatch lets the protocol act, and returns the datagrams to send.
-func (p *Processor) StepBatch(now time.Duration) *batch.SendBatch { return p.step(int64(now)) }
-
-func (p *Processor) step(now int64) *batch.SendBatch {
-	c := p.core
-	c.Begun = false
+// step lets the protocol act, and returns the datagrams to send.
+func (p *pass) step(t time.Duration) *batch.SendBatch {
+	c, now := p.core, p.advance(t)
+	c.Begun, p.arrived = false, false
 	p.noteConfiguration() // an arrival may have begun one
 	if p.session != nil {
 		p.session.ReportOverruns(now, c.Input.Overruns-p.before)
@@ -108,11 +119,16 @@ func (p *Processor) step(now int64) *batch.SendBatch {
 
 // noteConfiguration notes if a configuration has begun. Its flow control counts overruns from
 // then on: earlier ones do not mean that it sends too much.
-func (p *Processor) noteConfiguration() {
+func (p *pass) noteConfiguration() {
 	if s := p.core.Session(); s != p.session {
 		p.session, p.before, p.core.Begun = s, p.core.Input.Overruns, true
 	}
 }
 
-// Deadline returns when the next step is due.
-func (p *Processor) Deadline() time.Duration { return time.Duration(p.core.Deadline()) }
+// deadline returns when the next step is due, but no time that has passed.
+func (p *pass) deadline() time.Duration {
+	if d := p.core.Deadline(); !p.arrived && d > p.now() {
+		return time.Duration(d)
+	}
+	return p.time
+}

@@ -29,10 +29,10 @@ func newEngine(id wire.ProcessorID, members []wire.ProcessorID, datagram int, ke
 	}}
 	core.Limits{Datagram: datagram, MaxMessage: 1 << 10, Window: 2 << 20, History: 4 << 20, ReceiveBuffer: 2 << 20}.Apply(&c.Member)
 	slab := func() *batch.Slab { return batch.NewSlab(batch.NewArena(make([]byte, 8<<20))) }
-	p := newProcessor(core.New(c, &order.Memory{
+	p := core.Engine(core.New(c, &order.Memory{
 		Arrivals: slab(), Control: slab(), Pool: batch.NewPool(make([]byte, 1<<18), 1<<16), Decoder: new(wire.Decoder),
-	}, 1))
-	p.core.Input.Queue = silent{}
+	}, 1)).(*Processor)
+	p.pass.core.Input.Queue = silent{}
 	return p
 }
 
@@ -45,20 +45,20 @@ func newAlone(keepAll bool) *Processor {
 func TestOverrunsCountFromTheConfigurationOn(t *testing.T) {
 	e := newAlone(false)
 	now, begun := time.Duration(1), false
-	e.core.Input.Overruns = 7
+	e.pass.core.Input.Overruns = 7
 	for ; !begun && now < 10e9; now += 1e6 {
 		e.StepBatch(now)
-		begun = e.core.Begun
+		begun = e.pass.core.Begun
 	}
-	if !begun || e.core.Session() == nil {
+	if !begun || e.pass.core.Session() == nil {
 		t.Fatal("no configuration")
 	}
 	for _, c := range []struct{ total, own uint64 }{{7, 0}, {9, 2}, {9, 2}, {12, 5}} {
 		now += 1e6
-		e.core.Input.Overruns = c.total
+		e.pass.core.Input.Overruns = c.total
 		e.StepBatch(now)
-		if got := e.core.Session().Overruns(); got != c.own || e.core.Begun {
-			t.Errorf("%d overruns in all: the session knows of %d, want %d; a configuration has begun: %v", c.total, got, c.own, e.core.Begun)
+		if got := e.pass.core.Session().Overruns(); got != c.own || e.pass.core.Begun {
+			t.Errorf("%d overruns in all: the session knows of %d, want %d; a configuration has begun: %v", c.total, got, c.own, e.pass.core.Begun)
 		}
 	}
 }
@@ -72,9 +72,9 @@ func TestSmallArrivalsAreNotRetained(t *testing.T) {
 	}
 	e := newAlone(false)
 	copied := func(a []batch.Received) bool {
-		before := e.core.Stats.NotRetained
+		before := e.pass.core.Stats.NotRetained
 		e.ReceiveBatch(1, a)
-		return e.core.Stats.NotRetained > before
+		return e.pass.core.Stats.NotRetained > before
 	}
 	if copied(arrival(batch.ChunkBytes / 2)) {
 		t.Error("half a chunk is copied")
@@ -97,7 +97,7 @@ func TestSmallArrivalsAreNotRetained(t *testing.T) {
 func TestRunts(t *testing.T) {
 	e := newAlone(false)
 	e.ReceiveBatch(1, []batch.Received{{Bytes: make([]byte, batch.RuntBytes)}, {Bytes: []byte{0}}, {Bytes: []byte("GET /")}})
-	if n := e.core.Stats.Verdicts[wire.Short]; n != 1 {
+	if n := e.pass.core.Stats.Verdicts[wire.Short]; n != 1 {
 		t.Errorf("%d short datagrams, want 1", n)
 	}
 }

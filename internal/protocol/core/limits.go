@@ -1,8 +1,10 @@
 package core
 
 import (
+	"math"
 	"math/bits"
 
+	"stampede/batch"
 	"stampede/internal/protocol/member"
 	"stampede/wire"
 )
@@ -38,3 +40,18 @@ func BlockBytes(maxMessage int, batches bool) int {
 	}
 	return 1 << bits.Len(uint(maxMessage-1))
 }
+
+// MessageBlockBytes is BlockBytes for the longest message as users set it, with batches.
+func MessageBlockBytes(maxMessage int) int {
+	return BlockBytes(maxMessage+wire.MaxSetKeys*wire.GroupBytes, true)
+}
+
+// LeastReassembly returns the memory for two longest messages from each member: one whose pieces
+// are joined, and one that is decoded or in use by the application. With less, their pieces could
+// wait for one another for ever.
+func LeastReassembly(members, maxMessage int) int {
+	return int(min(2*int64(members)*int64(MessageBlockBytes(maxMessage)), math.MaxInt&^(batch.ChunkBytes-1)))
+}
+
+// LeastHistory returns the least Limits.History for so many members. With less, nothing moves.
+func LeastHistory(members int) int { return 16 * batch.ChunkBytes * members }

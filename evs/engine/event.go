@@ -1,0 +1,201 @@
+package engine
+
+import (
+	"bytes"
+	"fmt"
+	"iter"
+	"slices"
+	"strconv"
+
+	"stampede/internal/protocol/core"
+	"stampede/internal/protocol/member"
+	"stampede/order"
+	"stampede/wire"
+)
+
+// ID is the number of a processor, a uint32.
+type ID = wire.ProcessorID
+
+// Member is a processor from its start to its end: a struct with the fields ID and Incarnation.
+// After a restart, a processor is another member.
+type Member = wire.Member
+
+// ConfigID names a configuration. It can be compared with ==, and printed.
+type ConfigID = wire.ConfigID
+
+// Guarantee says when a message is delivered. Each promises more than the one before. With all of
+// them, a member delivers a message once, and whole.
+type Guarantee = wire.Guarantee
+
+// The guarantees. If in doubt, use Agreed.
+const (
+	Unordered Guarantee = wire.Unordered // as soon as it arrives
+	FIFO      Guarantee = wire.FIFO      // after its sender's earlier messages, except Unordered ones
+	Agreed    Guarantee = wire.Agreed    // in one order with all Agreed and Safe messages, at all members
+	Safe      Guarantee = wire.Safe      // like Agreed, but only when all members have received it
+)
+
+// Event is a message, a change of the configuration, or a warning. Kind says which fields are set.
+type Event struct {
+	Kind Kind
+
+	// In a Deliver event:
+	Guarantee Guarantee
+	Sender    Member
+	Number    uint64 // what Send has returned there
+	Payload   []byte
+
+	Config *ConfigChange // in a Transitional or Regular event
+	Text   string        // in a Warning event: what is wrong, and what to do
+}
+
+// Kind is the kind of an Event. Ignore kinds that you do not know: later versions may add some.
+type Kind uint8
+
+const (
+	// Deliver is a message.
+	Deliver Kind = iota + 1
+	// Transitional announces the end of a configuration. Until the Regular event that follows,
+	// messages belong to the old configuration, and their guarantees hold only among the members
+	// that go on together.
+	Transitional
+	// Regular begins a configuration.
+	Regular
+	// Warning is a problem that a person should solve, such as a processor with another key. Log
+	// it. Only this processor gets it.
+	Warning
+)
+
+// String returns the name of the kind in lower case.
+func (k Kind) String() string {
+	if k < Deliver || k > Warning {
+		return "kind(" + strconv.Itoa(int(k)) + ")"
+	}
+	return [...]string{"deliver", "transitional", "regular", "warning"}[k-Deliver]
+}
+
+// ConfigChange describes a configuration. Its lists are sorted by ID.
+type ConfigChange struct {
+	// ID is the new configuration. A Transitional event has the ID of the Regular one that follows.
+	ID ConfigID
+	// From is this processor's configuration before, or zero.
+	From ConfigID
+	// Members include this processor. In a Transitional event, they are those that go on together.
+	Members []Member
+	// Left are the members of From that are not among Members.
+	Left []Member
+	// Joined are the members that have not come from From with this processor, and may have
+	// delivered other messages. In a processor's first configuration, these are all members.
+	Joined []Member
+}
+
+// Events returns an iterator over the events that are ready, oldest first. Each event comes once;
+// after a break, the next call goes on with the next one. The body of the loop may call all methods
+// of p.
+//
+// Take the events after each Step. While one member does not, the messages of all wait.
+func (p *Processor) Events() iter.Seq[Event] {
+	return func(yield func(Event) bool) {
+		for {
+			e, ok := p.local.nextEvent()
+			if !ok || !yield(e) {
+				return
+			}
+		}
+	}
+}
+
+// maxWarnings bounds the warnings that wait for a program that takes no events.
+const maxWarnings = 64
+
+// events turns what the protocol delivers into events. It copies the messages, so it releases each
+// delivery at once.
+type events struct {
+	core     *core.Core
+	warnings []Event
+	ready    []Event          // made, and from next on not taken yet
+	next     int              // index in ready
+	rest     []order.Delivery // not yet turned into events
+	members  []Member         // of the last regular configuration, to which deliveries refer
+	released uint64           // deliveries
+	own      uint64           // messages of this processor in them
+}
+
+func (q *events) warn(text string) {
+	if len(q.warnings) < maxWarnings {
+		q.warnings = append(q.warnings, Event{Kind: Warning, Text: text})
+	}
+}
+
+func (q *events) warnOf(p member.Problem) {
+	if p.Address.IsValid() {
+		q.warn(fmt.Sprintf("processor %d at %v: %s", p.ID, p.Address, p.What))
+	} else {
+		q.warn(fmt.Sprintf("processor %d: %s", p.ID, p.What))
+	}
+}
+
+func (q *events) nextEvent() (e Event, ok bool) {
+	if len(q.warnings) > 0 {
+		e, q.warnings = q.warnings[0], q.warnings[1:]
+		return e, true
+	}
+	for q.next == len(q.ready) {
+		clear(q.ready)
+		q.ready, q.next = q.ready[:0], 0
+		if !q.fill() {
+			return Event{}, false
+		}
+	}
+	q.next++
+	return q.ready[q.next-1], true
+}
+
+// fill appends the events of the next change or delivery to ready. It returns false if there is
+// neither.
+func (q *events) fill() bool {
+	if len(q.rest) == 0 {
+		var change *member.Change
+		if change, q.rest = q.core.Next(); change != nil {
+			q.addChange(change)
+			return true
+		}
+		if len(q.rest) == 0 {
+			return false
+		}
+	}
+	q.addMessages(q.rest[0])
+	q.rest = q.rest[1:]
+	q.released++
+	return true
+}
+
+func (q *events) addChange(c *member.Change) {
+	kind := Transitional
+	if !c.Transitional {
+		kind, q.members = Regular, c.Members
+	}
+	q.ready = append(q.ready, Event{Kind: kind, Config: &ConfigChange{
+		ID: c.ID, From: c.From, Members: slices.Clone(c.Members), Left: slices.Clone(c.Left), Joined: slices.Clone(c.Joined),
+	}})
+}
+
+func (q *events) addMessages(d order.Delivery) {
+	if d.Control() { // of a processor of package evs
+		return
+	}
+	d.Frames, d.Message = bytes.Clone(d.Frames), bytes.Clone(d.Message) // once for all messages of d
+	sender, before := q.members[d.Member], len(q.ready)
+	for f := range d.Messages {
+		payload, ok := f.Body, true
+		if f.Inline {
+			_, payload, ok = wire.SplitInline(f.Set, f.Body)
+		}
+		if ok {
+			q.ready = append(q.ready, Event{Kind: Deliver, Guarantee: f.Guarantee, Sender: sender, Number: f.Number, Payload: slices.Clip(payload)})
+		}
+	}
+	if sender == q.core.Self() {
+		q.own += uint64(len(q.ready) - before)
+	}
+}

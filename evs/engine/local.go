@@ -1,0 +1,167 @@
+package engine
+
+import (
+	"fmt"
+	"math"
+	"net/netip"
+	"slices"
+	"time"
+
+	"stampede/batch"
+	"stampede/internal/protocol/core"
+	"stampede/wire"
+)
+
+// local is what New adds to a pass, and what other drivers bring themselves: the send queue, the
+// memory, the events, and the end.
+type local struct {
+	config Config
+	events
+	queue    *core.Queue
+	pool     *batch.Pool
+	sent     uint64           // number of the last message that Send has accepted
+	returned []batch.Datagram // by the last step, whose datagrams may still use the memory
+	wake     bool             // the queue has something for the next step
+
+	leaving   bool
+	leavingAt int64 // the time of the first step after Leave; 0 = there was none
+	told      bool  // the protocol knows of it
+	err       error
+
+	arrival      [1]batch.Received // its Bytes are used again
+	misaddressed uint64            // arrivals with an impossible source
+}
+
+// group is the group of all messages. The format needs one.
+var group = []wire.Group{{'e', 'n', 'g', 'i', 'n', 'e'}}
+
+// leaveLimit is how long, in ns, a processor that leaves waits for its own messages. The protocol
+// counts its limit from the same moment.
+const leaveLimit = int64(2 * time.Second)
+
+func newLocal(c Config) (*local, error) {
+	l := &local{config: c, pool: batch.NewPool(nil, core.MessageBlockBytes(c.MaxMessageBytes))}
+	var err error
+	if l.core, err = c.newCore(l.pool); err != nil {
+		return nil, err
+	}
+	l.queue, err = c.newQueue()
+	l.config.Key = nil // it is the caller's memory
+	return l, err
+}
+
+func (l *local) send(g Guarantee, message []byte) (uint64, error) {
+	switch {
+	case l.leaving:
+		return 0, ErrLeft
+	case l.err != nil:
+		return 0, l.err
+	case g > Safe:
+		return 0, fmt.Errorf("engine: %d is no guarantee: use Unordered, FIFO, Agreed or Safe", g)
+	case len(message) > l.config.MaxMessageBytes:
+		return 0, fmt.Errorf("%w: it has %d bytes, and the limit is %d; raise that at all processors",
+			ErrTooLarge, len(message), l.config.MaxMessageBytes)
+	}
+	number, err := l.queue.Append(&batch.Message{Guarantee: g, Origin: 1, Keys: group}, [][]byte{message})
+	if err != nil {
+		return 0, ErrQueueFull // the other errors were excluded above
+	}
+	l.sent, l.wake = number, l.queue.NoteAppended() || l.wake
+	return number, nil
+}
+
+// copyArrival returns a copy of a datagram, which the pass may change. It returns none if the
+// program has mistaken the source: the processors would never find each other.
+func (l *local) copyArrival(from netip.AddrPort, b []byte) []batch.Received {
+	var h wire.Header
+	if !from.IsValid() || from == l.config.Address && wire.ReadHeader(b, &h) == wire.OK && h.Sender != l.config.ID {
+		if l.misaddressed++; l.misaddressed == 1 {
+			l.warn(fmt.Sprintf("Receive was told that another processor's datagram comes from %v: "+
+				"pass the sender's address, and give each processor its own Config.Address", from))
+		}
+		return nil
+	}
+	a := &l.arrival[0]
+	a.From, a.Bytes = from, append(a.Bytes[:0], b[:min(len(b), wire.MaxDatagramBytes+1)]...)
+	return l.arrival[:]
+}
+
+// step does a step of p, with the work that a driver does before and after it.
+func (l *local) step(p *pass, now time.Duration) *batch.SendBatch {
+	if l.err != nil {
+		return new(batch.SendBatch)
+	}
+	l.queue.Release(l.returned, nil)
+	l.beginLeaving(p.advance(now))
+	l.core.Input = core.Input{Queue: l.queue, ReleasedDeliveries: l.released}
+	out := p.step(now)
+	l.returned = append(l.returned[:0], l.core.Returned()...)
+	l.wake = l.queue.HoldsBack() && len(l.returned) > 0
+	if l.core.Begun {
+		l.growPool()
+	}
+	if !l.config.Multicast {
+		out.Copy(l.core.MemberAddresses())
+		out.Trains = slices.DeleteFunc(out.Trains, func(t batch.Train) bool { return !t.To.IsValid() })
+	}
+	l.noteProblems()
+	l.endLeaving()
+	return out
+}
+
+func (l *local) deadline(p *pass) time.Duration {
+	switch {
+	case l.err != nil:
+		return math.MaxInt64
+	case l.wake, l.mustTell(), l.released > l.core.Input.ReleasedDeliveries && l.core.NeedsReleases():
+		return p.time
+	case l.leaving && !l.told:
+		return min(p.deadline(), time.Duration(l.leavingAt+leaveLimit))
+	}
+	return p.deadline()
+}
+
+// growPool adds the memory in which the long messages of all members are joined.
+func (l *local) growPool() {
+	need := core.LeastReassembly(len(l.core.Session().Members()), l.config.MaxMessageBytes)
+	if have := l.pool.Len(); need > have {
+		l.pool.Grow(make([]byte, need-have))
+	}
+}
+
+func (l *local) noteProblems() {
+	for _, p := range l.core.Problems() {
+		if p.Fatal { // only a duplicate is
+			l.err = fmt.Errorf("%w: %s", ErrDuplicateID, p.What)
+		} else {
+			l.warnOf(p)
+		}
+	}
+}
+
+// mustTell reports whether the next step has something to do about Leave.
+func (l *local) mustTell() bool { return l.leaving && !l.told && (l.leavingAt == 0 || l.own == l.sent) }
+
+// beginLeaving lets the protocol leave when the processor has delivered its own messages. The
+// protocol waits only for other members, so a processor that is alone would lose them.
+func (l *local) beginLeaving(now int64) {
+	if !l.leaving || l.told {
+		return
+	}
+	if l.leavingAt == 0 {
+		l.leavingAt = now
+	}
+	if l.told = l.own == l.sent || now-l.leavingAt >= leaveLimit; l.told {
+		l.core.Leave(l.leavingAt)
+	}
+}
+
+func (l *local) endLeaving() {
+	if !l.core.Left() {
+		return
+	}
+	l.err = ErrLeft
+	if s := l.core.Session(); l.queue.Backlog() > 0 || s != nil && len(s.Members()) > 1 && !s.AllStable() {
+		l.err = ErrUnconfirmed
+	}
+}
