@@ -53,7 +53,7 @@ type Network struct {
 	Local    string `json:"local"`           // address of the processor
 	Group    string `json:"group,omitempty"` // multicast address
 	Datagram int    `json:"datagram_bytes"`  // largest datagram
-	Key      string `json:"key,omitempty"`   // ID of the key that seals datagrams, if they are sealed
+	Key      string `json:"key,omitempty"`   // ID of the key that encrypts datagrams, if there is one
 }
 
 // Joined is a group that programs have joined. The answer to the query "groups" is a
