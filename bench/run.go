@@ -24,7 +24,8 @@
 //
 // A worker: worker.go talks with the parent, system.go opens what is measured, load.go
 // sends and receives, check.go follows the order. raw.go has the engines that are sockets
-// alone, and loss.go loses datagrams. The load client in C (package cclient) is a worker too.
+// alone, rawformat.go their datagrams, and loss.go loses datagrams. The load client in C (package
+// cclient) is a worker too.
 package bench
 
 import (
