@@ -1,6 +1,8 @@
 package order
 
 import (
+	"errors"
+	"fmt"
 	"math"
 	"net/netip"
 	"slices"
@@ -10,7 +12,7 @@ import (
 )
 
 // Config describes a configuration as its members agreed on it. The sizes must
-// be the same at all members.
+// be the same at all members. They have no defaults, and New does not check them: call Check.
 type Config struct {
 	ID        wire.ConfigID
 	Cluster   uint64
@@ -25,6 +27,40 @@ type Config struct {
 	NoCheck        bool   // send without checksums
 	FixedSequencer bool   // keep the sequencer; otherwise the member that sends most becomes sequencer
 	Timers         Timers
+}
+
+// maxDatagrams is the greatest Config.Window and Config.History.
+const maxDatagrams = 1 << 20
+
+// Check returns an error that names each field with which a session would panic or hardly send.
+func (c *Config) Check() error {
+	var errs []error
+	require := func(ok bool, format string, args ...any) {
+		if !ok {
+			errs = append(errs, fmt.Errorf("order: Config."+format, args...))
+		}
+	}
+	n := len(c.Members)
+	require(c.ID != wire.ConfigID{}, "ID is zero: give each configuration its own, the same at all members")
+	require(n > 0, "Members is empty: list all members, including this one")
+	last := wire.ProcessorID(0)
+	for i, m := range c.Members {
+		if m.ID <= last {
+			require(false, "Members[%d] has the ID %d: list each ID once, ascending from 1 or more", i, m.ID)
+			break
+		}
+		last = m.ID
+	}
+	require(len(c.Addresses) == n, "Addresses has %d entries: give one for each of the %d members", len(c.Addresses), n)
+	require(n == 0 || 0 <= c.Self && c.Self < n, "Self is %d: use this processor's index in Members, 0 to %d", c.Self, n-1)
+	require(batch.MinDatagram <= c.Datagram && c.Datagram <= wire.MaxDatagramBytes,
+		"Datagram is %d: use %d to %d bytes; 1400 suits Ethernet", c.Datagram, batch.MinDatagram, wire.MaxDatagramBytes)
+	require(c.MaxMessage > 0, "MaxMessage is 0: use the bytes of the longest message, with its groups")
+	require(1 <= c.Window && c.Window <= maxDatagrams,
+		"Window is %d: use 1 to %d datagrams, as many as the smallest receive buffer holds, such as 64", c.Window, maxDatagrams)
+	require(1 <= c.History && c.History <= maxDatagrams,
+		"History is %d: use 1 to %d datagrams, as many as Memory.Arrivals holds for each member, such as 256", c.History, maxDatagrams)
+	return errors.Join(errs...)
 }
 
 // Timers are intervals in nanoseconds. Zero selects the default.

@@ -7,6 +7,9 @@
 // monotonic clock. Deadline returns when the next Step is due if nothing
 // arrives. A session is not safe for concurrent use, and never blocks.
 //
+// A session has fixed members. Package evs/engine also finds members, notices their failures and
+// changes configurations: most programs want that.
+//
 // # How a datagram travels
 //
 //	Receive → stream ─┬─ no gap before it ── walk (position, aru) ── Deliver
@@ -40,16 +43,18 @@
 // While the configuration is running, each member finds out what it lacks and asks for it (requests),
 // and others send it again (repairs).
 //
-// When members come or go, the session ends. Those that go on together must first hold the same
-// datagrams:
+// When members come or go, the session ends. The driver must find out that they do, and agree with
+// the other drivers on who goes on together. Each of those then calls, as the example does:
 //
-//	Freeze               stops Step and Deliver
-//	Report               says what this processor holds; the reports of all become a Union
-//	Recover, Fetch       fetch what it lacks of the Union (recovery), and still answer others (repairs)
-//	EndWith              forgets what is not in the Union
-//	DeliverRegular       the last deliveries (ending) before the application is told of the change,
-//	DeliverTransitional  and those after that
-//	Close                frees all memory
+//  1. Freeze, and Report. The driver sends the report to the others.
+//  2. NewUnion with all reports, and Recover.
+//  3. Fetch instead of Step, and Receive, until Recovered is true at all members. They answer each
+//     other's requests, so none may stop earlier. If one fails meanwhile, the rest begin again at 1.
+//  4. EndWith, which forgets what is not in the union.
+//  5. DeliverRegular until it is done. Then the application learns who goes on together.
+//  6. DeliverTransitional until it is done. Release goes on as before.
+//  7. Close, when all deliveries are released, and Returned.
+//  8. New for the next configuration, and batch.Queue.Repack, so that it gets the unsent messages.
 //
 // # Parts
 //
