@@ -8,7 +8,11 @@
 //
 // # The loop
 //
-// Make a Processor with [New], and run this loop. One goroutine at a time may use a Processor.
+// Give each processor a number and an address. Without IP, invent the addresses: you route by them.
+//
+//	p, err := engine.New(engine.Config{ID: 1, Address: all[0], Peers: all, Expect: 3, StartTogether: true})
+//
+// Then run this loop for each processor. One goroutine at a time may use a Processor.
 //
 //	start := time.Now()
 //	for {
@@ -36,8 +40,8 @@
 //
 // # Events
 //
-// A configuration is a set of processors, its members, that hear each other. The first event is a
-// Regular one, which begins a configuration. If processor 3 crashes, 1 and 2 both see:
+// A configuration is a set of processors, its members, that hear each other. A Regular event
+// begins one. If processor 3 crashes, 1 and 2 both see:
 //
 //	Regular       members 1 2 3
 //	Deliver ...   messages of all three; each sender delivers its own, too
@@ -46,9 +50,9 @@
 //	Regular       members 1 2
 //	Deliver ...   messages of 1 and 2
 //
-// Members that go on together have delivered the same messages. A message that no survivor has
-// received is lost with its sender. The same events come when a processor leaves or joins.
-// Warning events can come at any place, for example when a member falls silent.
+// Members that go on together have delivered the same messages. They may all lack the last ones
+// of the member that has crashed, but none of their own. The same events come when a processor
+// leaves or joins. Warning events can come at any place, as when a member falls silent.
 //
 // A message reaches only the members of one configuration. A processor that joins gets no earlier
 // ones. If the network splits, each part goes on by itself, without a majority, and the parts merge

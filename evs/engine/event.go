@@ -61,8 +61,8 @@ const (
 	Transitional
 	// Regular begins a configuration.
 	Regular
-	// Warning is a problem that a person should solve, such as a processor with another key. Log
-	// it. Only this processor gets it.
+	// Warning is for your log: a member has fallen silent, or a processor has another key, for
+	// example. This processor goes on. The others do not get the same event.
 	Warning
 )
 

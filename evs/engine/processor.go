@@ -134,9 +134,9 @@ func (p *Processor) Deadline() time.Duration {
 }
 
 // Leave begins to leave the cluster. Go on with the loop until Err returns an error, which takes at
-// most two seconds and a few milliseconds. The processor sends and delivers the messages that Send
-// has accepted, and waits until all members have them. The others then go on at once, without
-// Config.FailureTimeout.
+// most about two seconds. The processor sends and delivers the messages that Send has accepted, and
+// waits until all members have them. It does not wait for their messages, and gets no event for its
+// own end. The others go on at once, without Config.FailureTimeout.
 func (p *Processor) Leave() { p.local.leaving = true }
 
 // Err returns nil while the processor runs, and then why it has ended: ErrLeft, ErrUnconfirmed or
