@@ -35,12 +35,12 @@ func Each(v any, f func(name string, value uint64)) {
 
 // Walk is like Each, but calls histogram for each Histogram.
 func Walk(v any, number func(name string, value uint64), histogram func(name string, h *Histogram)) {
-	w := walker{number, histogram}
+	w := walker{func(name string, value uint64, _ reflect.Kind) { number(name, value) }, histogram}
 	w.walk("", reflect.ValueOf(v))
 }
 
 type walker struct {
-	number    func(string, uint64)
+	number    func(string, uint64, reflect.Kind)
 	histogram func(string, *Histogram)
 }
 
@@ -65,11 +65,11 @@ func (w *walker) walk(name string, v reflect.Value) {
 		if v.Bool() {
 			n = 1
 		}
-		w.number(name, n)
+		w.number(name, n, v.Kind())
 	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
-		w.number(name, uint64(max(v.Int(), 0)))
+		w.number(name, uint64(max(v.Int(), 0)), v.Kind())
 	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
-		w.number(name, v.Uint())
+		w.number(name, v.Uint(), v.Kind())
 	}
 }
 

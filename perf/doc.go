@@ -1,6 +1,6 @@
 // Package perf contains a histogram that is fast enough for every message, and
-// functions that turn structs of counters into names and values, for text, JSON
-// and Prometheus.
+// functions that turn structs of counters into names and values, or
+// into text for Prometheus.
 //
 // There is no type for counters. A component has a struct with fields of type
 // uint64. The goroutine that owns it increments them, and gives copies of the
