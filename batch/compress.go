@@ -59,7 +59,7 @@ func (s *stage) add(f *wire.Fragment, src *messageReader, size int) {
 // appendAlone compresses and packs one large message.
 func (p *Packer) appendAlone(f *wire.Fragment, src messageReader) (uint64, error) {
 	if !p.hasMemory(int(f.Total), false) {
-		return 0, ErrFull // compression could only help, but it is expensive
+		return 0, p.noMemory(int(f.Total), false) // compression could only help, but it is expensive
 	}
 	s := p.stage
 	body := src.join(&s.joined, int(f.Total))

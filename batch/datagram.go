@@ -1,5 +1,16 @@
 package batch
 
+import (
+	"errors"
+	"fmt"
+
+	"stampede/wire"
+)
+
+// ErrPieces means that the Pieces of a Datagram overlap, are not in order, or do not
+// lie within its Bytes.
+var ErrPieces = errors.New("batch: wrong pieces")
+
 // Datagram is a datagram to be sent, or one that was sent and is kept for
 // repair.
 //
@@ -7,9 +18,10 @@ package batch
 // Never append to Bytes: its capacity extends to the end of the chunk, which
 // tells SendBatch which datagrams are adjacent.
 //
-// Pieces replace the bytes at their places, whose contents in Bytes are undefined.
-// They are memory of the application, which must not change until Packer.Ended
-// returns the loan.
+// Packer.Lend sets Pieces. They replace the bytes at their places, whose contents in
+// Bytes are undefined. They are memory of the application, which must not change until
+// Packer.Ended returns the loan. To send a datagram from several slices without a
+// Packer, use SendBatch.AddParts.
 type Datagram struct {
 	Bytes  []byte
 	Pieces []Piece // ascending, not overlapping; nil if nothing is lent
@@ -22,6 +34,28 @@ type Datagram struct {
 	firstFragment bool // it contains the first fragment of a message or batch that continues in the next datagram
 	lastFragment  bool // it contains the last fragment of a message or batch
 	saved         int  // bytes that compression has saved since the previous datagram was closed
+}
+
+// checkPieces returns an error that names the first wrong piece.
+func (d *Datagram) checkPieces() error {
+	end := 0
+	for i := range d.Pieces {
+		p := &d.Pieces[i]
+		if p.At < end || len(p.Bytes) > len(d.Bytes)-p.At {
+			return fmt.Errorf("%w: piece %d has %d bytes at offset %d, but must lie between offset %d and len(Bytes), "+
+				"which is %d; SendBatch.AddParts sends slices one after the other", ErrPieces, i, len(p.Bytes), p.At, end, len(d.Bytes))
+		}
+		end = p.At + len(p.Bytes)
+	}
+	return nil
+}
+
+// PutHeader writes the header that an Unpacker needs to a datagram from Packer.Pop. It
+// does nothing with the zero Datagram.
+func (d *Datagram) PutHeader() {
+	if len(d.Bytes) > 0 {
+		wire.PutHeader(d.Bytes, &wire.Header{Kind: wire.KindStream, Length: uint16(len(d.Bytes)), First: d.First})
+	}
 }
 
 // AppendParts appends the memory of the bytes from the offset from to the offset to of

@@ -2,13 +2,48 @@
 // datagrams, groups datagrams into trains that one system call can send, and
 // provides the buffers in which received fragments are joined to messages.
 //
-// It is a building block of Stampede.
+// A program that only sends and receives datagrams with package sock needs two
+// types: SendBatch, which it fills with AddParts, and Received, which it reads with
+// Datagrams. Packer and Unpacker add messages that are smaller or larger than a
+// datagram. The rest serves Stampede's protocol.
 //
 // The package starts no goroutines and uses no locks, clocks or sockets. No
 // type is safe for concurrent use. The caller provides all memory for data when
 // it creates an Arena, a Pool or a Queue. If that memory is exhausted, calls
-// return nil or ErrFull; they never allocate more and never block. In steady
-// state no call allocates.
+// return nil or ErrFull; they never allocate more and never block. An Unpacker
+// allocates up to its limit. In steady state no call allocates.
+//
+// # Messages over a socket
+//
+// The sender appends messages, and flushes when it has no more or the packer is full:
+//
+//	packer := batch.NewPacker(batch.PackerConfig{DatagramBytes: 1400, WholeMessages: true},
+//		batch.NewArena(make([]byte, 1<<20)))
+//	out := s.NewBatch()
+//	for _, m := range messages {
+//		_, err := packer.Append(&batch.Message{}, [][]byte{m})
+//		if err == batch.ErrFull {
+//			if err = packer.Flush(out, to, s.Send); err == nil {
+//				_, err = packer.Append(&batch.Message{}, [][]byte{m})
+//			}
+//		}
+//		if err != nil {
+//			return err
+//		}
+//	}
+//	return packer.Flush(out, to, s.Send)
+//
+// The receiver has one Unpacker for each sender, and gives it each datagram:
+//
+//	for d := range packet.Datagrams() {
+//		err := unpacker.Unpack(d, func(m wire.Message) { fmt.Println(m.Number, m.Body) })
+//		if err != nil {
+//			log.Print(err) // the next datagram may be fine
+//		}
+//	}
+//
+// Each datagram has a header of 72 bytes, and each message one of 8. Nothing repeats
+// a lost datagram.
 //
 // # Ownership of memory
 //

@@ -84,7 +84,9 @@ func (p *Packer) close() *Datagram {
 func (p *Packer) pack(f *wire.Fragment, src *messageReader) {
 	whole := f.Codec == wire.CodecNone && !f.Control()
 	size := int(f.Total) + wire.MessageOverhead
-	if !whole || size > p.room() {
+	if p.needsNextDatagram(int(f.Total), whole) {
+		p.padAndClose()
+	} else if !whole || size > p.room() {
 		p.padIfNearlyFull()
 	}
 	if p.end == p.start {
@@ -96,6 +98,16 @@ func (p *Packer) pack(f *wire.Fragment, src *messageReader) {
 		p.packFragments(f, src)
 	}
 	p.next += f.MessageCount()
+}
+
+// needsNextDatagram reports whether WholeMessages moves a message of total bytes to the
+// next datagram. If whole is set, they may stand in one Message frame.
+func (p *Packer) needsNextDatagram(total int, whole bool) bool {
+	size := total + wire.FragmentOverhead
+	if whole {
+		size = total + wire.MessageOverhead
+	}
+	return p.config.WholeMessages && p.room() < size && size <= p.capacity
 }
 
 // packWhole writes a Message frame. The open datagram has enough room.
@@ -162,6 +174,8 @@ func (p *Packer) chunksFor(total int, whole bool) int {
 	}
 	rest := total
 	switch {
+	case p.needsNextDatagram(total, whole):
+		return p.chunksForFull(1)
 	case room > p.padRoom:
 		rest -= min(room-wire.FragmentOverhead, rest)
 	case whole && total+wire.MessageOverhead <= p.capacity:

@@ -192,7 +192,7 @@ func TestLendAcceptsAllOrNothing(t *testing.T) {
 	body := text(1<<20, 1)
 	mustAppend(t, p, 10)
 	queued, backlog, free := p.Queued(), p.Backlog(), a.Free()
-	if _, err := p.Lend(&Message{}, [][]byte{body}, loan); !errors.Is(err, ErrFull) {
+	if _, err := p.Lend(&Message{}, [][]byte{body}, loan); !errors.Is(err, ErrTooLarge) {
 		t.Fatalf("more than the arena has room for: %v", err)
 	}
 	if loan.Outstanding() != 0 || p.Queued() != queued || p.Backlog() != backlog || a.Free() != free || p.nextNumber() != 2 {

@@ -3,6 +3,7 @@ package batch
 import (
 	"errors"
 	"fmt"
+	"net/netip"
 
 	"stampede/wire"
 )
@@ -45,6 +46,11 @@ type PackerConfig struct {
 	// MinLendBytes is the size of the smallest message that Lend does not copy.
 	// If it is zero, DefaultMinLendBytes is used.
 	MinLendBytes int
+	// WholeMessages keeps each message in one datagram if it fits: if it has at most
+	// DatagramBytes - wire.HeaderBytes - wire.MessageOverhead bytes. Then a lost
+	// datagram costs only its own messages, but more bytes are padding. It excludes
+	// Compress, and a Queue does not support it.
+	WholeMessages bool
 }
 
 // Check returns an error that names the first field outside its limits.
@@ -60,6 +66,8 @@ func (c *PackerConfig) Check() error {
 		return fmt.Errorf("batch: Compress is %d, which is not a codec", c.Compress)
 	case c.MinLendBytes < 0:
 		return fmt.Errorf("batch: MinLendBytes is %d, want 0 or more", c.MinLendBytes)
+	case c.WholeMessages && c.Compress != wire.CodecNone:
+		return errors.New("batch: WholeMessages and Compress are both set, but compressed messages span datagrams: choose one")
 	}
 	return nil
 }
@@ -73,7 +81,7 @@ func (c PackerConfig) withDefaults() PackerConfig {
 	if c.QueueBytes <= 0 {
 		c.QueueBytes = int(^uint(0) >> 2)
 	}
-	if c.Compress >= wire.NumCodecs {
+	if c.Compress >= wire.NumCodecs || c.WholeMessages {
 		c.Compress = wire.CodecNone
 	}
 	c.FirstNumber = max(c.FirstNumber, 1)
@@ -84,7 +92,7 @@ func (c PackerConfig) withDefaults() PackerConfig {
 }
 
 // Message describes a message to Append and Lend, which take its bytes
-// separately.
+// separately. For an Unpacker at the other end, the zero Message will do.
 type Message struct {
 	Guarantee wire.Guarantee
 	Origin    uint16       // handle of this processor that sends the message
@@ -92,9 +100,9 @@ type Message struct {
 	Keys      []wire.Group // if not nil, these keys travel with the message; read only during the call
 }
 
-// Packer packs messages into datagrams. It serves one sender in one
-// configuration. It is not safe for concurrent use: the owner must hold a lock
-// around every call, including Release.
+// Packer packs messages into datagrams; an Unpacker reverses this. It serves one
+// sender in one configuration. It is not safe for concurrent use: the owner must
+// hold a lock around every call, including Release.
 type Packer struct {
 	// Append needs the fields up to config. They fill one or two cache lines.
 	buf      []byte // memory of chunk
@@ -113,18 +121,22 @@ type Packer struct {
 	padRoom        int // room of at most this size is padded instead of filled with a fragment
 	reservedChunks int // chunks that the packer leaves in the arena
 	arena          *Arena
-	chunk          *Chunk  // contains the open datagram; the packer holds a reference; nil = none yet
-	lastFragment   bool    // Datagram.lastFragment of the open datagram
-	firstFragment  bool    // Datagram.firstFragment of the open datagram
-	closed         ring    // datagrams that wait to be popped
-	lending        *Loan   // has the body of the message that is being packed; nil = it is copied
-	pieces         []Piece // of the open datagram
-	ended          []*Loan // since the last call of Ended
+	chunk          *Chunk     // contains the open datagram; the packer holds a reference; nil = none yet
+	lastFragment   bool       // Datagram.lastFragment of the open datagram
+	firstFragment  bool       // Datagram.firstFragment of the open datagram
+	closed         ring       // datagrams that wait to be popped
+	lending        *Loan      // has the body of the message that is being packed; nil = it is copied
+	pieces         []Piece    // of the open datagram
+	ended          []*Loan    // since the last call of Ended
+	flushed        []Datagram // scratch memory of Flush
 }
 
 // NewPacker returns a packer that takes its memory from a. A value of c outside
 // its limits is replaced by the nearest valid one; use Check to find such
 // values.
+//
+// The arena holds all messages from Append to Release, so it limits their size. A
+// message of n bytes needs at most 3*n bytes and two chunks of ChunkBytes.
 func NewPacker(c PackerConfig, a *Arena) *Packer {
 	p := &Packer{config: c.withDefaults(), arena: a}
 	p.capacity = p.config.DatagramBytes - wire.HeaderBytes
@@ -141,9 +153,10 @@ func NewPacker(c PackerConfig, a *Arena) *Packer {
 // may reuse iov and its slices after the call. Append accepts the whole message
 // or nothing, and it never blocks. It returns:
 //
-//   - ErrTooLarge if the message is larger than MaxMessage;
+//   - ErrTooLarge if the message is larger than MaxMessage, or an error that
+//     wraps it if the whole arena cannot hold the message;
 //   - ErrFull if the message exceeds QueueBytes or the arena has too few free
-//     chunks. Try again after Pop or Release. An empty queue accepts a message
+//     chunks. Try again after Flush, or Pop and Release. An empty queue accepts a message
 //     that is larger than QueueBytes;
 //   - ErrKeys or ErrGuarantee if m is not valid.
 func (p *Packer) Append(m *Message, iov [][]byte) (number uint64, err error) {
@@ -185,10 +198,21 @@ func (p *Packer) appendSlow(m *Message, iov [][]byte, n int) (uint64, error) {
 // appendPlain packs a message without compression.
 func (p *Packer) appendPlain(f *wire.Fragment, src messageReader) (uint64, error) {
 	if !p.hasMemory(int(f.Total), !f.Control()) {
-		return 0, ErrFull
+		return 0, p.noMemory(int(f.Total), !f.Control())
 	}
 	p.pack(f, &src)
 	return p.next - 1, nil
+}
+
+// noMemory returns the error for a message that hasMemory has refused: ErrFull only if
+// a later try can succeed.
+func (p *Packer) noMemory(total int, whole bool) error {
+	empty := Packer{config: p.config, capacity: p.capacity, padRoom: p.padRoom}
+	if need := max(empty.chunksFor(total, whole), 1); need > p.arena.Len() {
+		return fmt.Errorf("%w: %d bytes need an arena of %d bytes, but it has %d",
+			ErrTooLarge, total, need*ChunkBytes, p.arena.Len()*ChunkBytes)
+	}
+	return ErrFull
 }
 
 // describe checks a message of n bytes and sets f to the fields of its frame.
@@ -291,7 +315,8 @@ func (p *Packer) nextNumber() uint64 {
 // Backlog is 0. If only the open datagram is left, Pop closes it, however short
 // it is: nothing else could fill it before it is sent. The first
 // wire.HeaderBytes of the datagram are undefined; the caller writes the header
-// there. The caller must give the memory back with Release.
+// there, for example with Datagram.PutHeader. The caller must give the memory back
+// with Release.
 func (p *Packer) Pop() Datagram {
 	if p.closed.n == 0 {
 		p.flushStage()
@@ -310,11 +335,35 @@ func (p *Packer) Pop() Datagram {
 
 // Release takes back the memory of a popped datagram and sets *d to the zero
 // Datagram. Datagrams may be released in any order. If d was the last one that
-// referred to a lent message, the loan has ended; see Ended.
+// referred to a lent message, the loan has ended; see Ended. Releasing the zero
+// Datagram does nothing.
 func (p *Packer) Release(d *Datagram) {
+	if d.Chunk == nil {
+		return
+	}
 	p.releasePieces(d.Pieces)
 	d.Chunk.Release()
 	*d = Datagram{}
+}
+
+// Flush sends all waiting messages to an Unpacker at the address to. It pops the
+// datagrams, writes their headers, adds them to b, and calls send, which is usually the
+// method Send of a sock.Socket. Then it resets b and releases the datagrams, also if
+// send has failed. It returns the error of send.
+func (p *Packer) Flush(b *SendBatch, to netip.AddrPort, send func(*SendBatch) error) error {
+	for p.Backlog() > 0 {
+		d := p.Pop()
+		d.PutHeader()
+		b.Add(to, &d)
+		p.flushed = append(p.flushed, d)
+	}
+	err := send(b)
+	b.Reset()
+	for i := range p.flushed {
+		p.Release(&p.flushed[i])
+	}
+	p.flushed = p.flushed[:0]
+	return err
 }
 
 // Close returns all memory that was not popped to the arena. Datagrams with

@@ -327,7 +327,7 @@ func TestArenaLimitAcceptsAllOrNothing(t *testing.T) {
 	p, a := packerWith(PackerConfig{DatagramBytes: 1472}, 2)
 	each := (1400 - wire.FragmentOverhead) * (ChunkBytes / 1472)
 	m := &Message{}
-	if _, err := p.Append(m, [][]byte{text(2*each+1, 0)}); !errors.Is(err, ErrFull) || a.Free() != 2 || p.Backlog() != 0 {
+	if _, err := p.Append(m, [][]byte{text(2*each+1, 0)}); !errors.Is(err, ErrTooLarge) || a.Free() != 2 || p.Backlog() != 0 {
 		t.Fatalf("one byte more than the arena holds: %v, %d chunks free", err, a.Free())
 	}
 	if _, err := p.Append(m, [][]byte{text(2*each, 0)}); err != nil {

@@ -3,8 +3,10 @@ package batch
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"testing"
 
 	"stampede/internal/proof/testenv"
@@ -17,7 +19,7 @@ var longTests = os.Getenv(testenv.LongTests) == "1" && !Invariants
 
 // world applies random operations to a packer and checks its promises: every
 // datagram is valid; every accepted message arrives once, unchanged and with
-// its number; datagrams are full unless there is a reason; a popped datagram
+// its number, also through an Unpacker; datagrams are full unless there is a reason; a popped datagram
 // does not change until it is released; all memory is returned.
 type world struct {
 	t     testing.TB
@@ -31,6 +33,9 @@ type world struct {
 	out   []popped
 	loans map[*Loan][]byte // lent memory
 	short bool             // the datagram popped last was short, and more waited
+
+	unpacker Unpacker
+	unpacked int // messages of want
 }
 
 type popped struct {
@@ -47,6 +52,7 @@ func newWorld(t testing.TB, dice func(int) int, codec wire.Codec) *world {
 	if dice(2) == 0 {
 		c.QueueBytes = 1 << (10 + dice(10))
 	}
+	c.WholeMessages = codec == wire.CodecNone && dice(2) == 1
 	w := &world{t: t, dice: dice, c: c, r: newReceiver(t), loans: map[*Loan][]byte{}}
 	w.p, w.arena = packerWith(c, 1+dice(12))
 	w.r.through = c.FirstNumber - 1
@@ -118,6 +124,7 @@ func (w *world) send(lend bool) {
 				last.keys = append(last.keys, k[:]...)
 			}
 		}
+	case errors.Is(err, ErrTooLarge) && w.chunks(size) > w.arena.Len():
 	case err != ErrFull:
 		w.t.Fatalf("message of %d bytes: %v", size, err)
 	case w.p.nextNumber() != next:
@@ -178,6 +185,26 @@ func (w *world) pop() {
 		}
 		w.short = len(d.Bytes) < w.c.DatagramBytes && w.p.Backlog() > 0
 		w.out = append(w.out, popped{d, w.r.take(&d)})
+		w.unpack(w.out[len(w.out)-1].sent)
+	}
+}
+
+// unpack checks that an Unpacker delivers what was accepted, and that WholeMessages holds.
+func (w *world) unpack(datagram []byte) {
+	err := w.unpacker.Unpack(datagram, func(m wire.Message) {
+		want := w.want[w.unpacked]
+		w.unpacked++
+		if m.Number != want.number || m.Guarantee != want.guarantee || m.Origin != want.origin ||
+			!bytes.Equal(m.Body, slices.Concat(want.keys, want.payload)) {
+			w.t.Fatalf("message %d was unpacked as %d with %d bytes", want.number, m.Number, len(m.Body))
+		}
+	})
+	if err != nil || w.unpacked != len(w.r.got) {
+		w.t.Fatalf("unpacked %d messages of %d: %v", w.unpacked, len(w.r.got), err)
+	}
+	size := int(w.unpacker.current.Total) + wire.HeaderBytes + wire.MessageOverhead
+	if w.c.WholeMessages && w.unpacker.joining && size <= w.c.DatagramBytes {
+		w.t.Fatalf("a message of %d bytes spans datagrams of %d", w.unpacker.current.Total, w.c.DatagramBytes)
 	}
 }
 

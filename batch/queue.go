@@ -1,6 +1,7 @@
 package batch
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"unsafe"
@@ -37,6 +38,9 @@ func NewQueue(c PackerConfig, a *Arena) (*Queue, error) {
 	}
 	if c.MaxMessage == 0 || c.QueueBytes == 0 {
 		return nil, fmt.Errorf("batch: a queue needs limits: MaxMessage is %d, QueueBytes is %d", c.MaxMessage, c.QueueBytes)
+	}
+	if c.WholeMessages { // QueueMemory does not allow for the padding
+		return nil, errors.New("batch: a queue does not support WholeMessages: use a Packer")
 	}
 	if have, need := a.Len()*ChunkBytes, QueueMemory(c); have < need {
 		return nil, fmt.Errorf("batch: a queue of %d bytes with messages of up to %d bytes needs %d bytes of memory, but has %d",

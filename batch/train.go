@@ -2,6 +2,7 @@ package batch
 
 import (
 	"bytes"
+	"iter"
 	"net/netip"
 )
 
@@ -35,12 +36,13 @@ func IsRunt(b []byte) bool {
 	return 0 < len(b) && len(b) <= RuntBytes && bytes.Count(b, []byte{0}) == len(b)
 }
 
-// SendBatch collects datagrams for one Send and groups them into trains. The
-// zero value is ready to use.
+// SendBatch collects datagrams for one call of sock.Socket.Send and groups them
+// into trains. The zero value is ready to use; sock.Socket.NewBatch returns one
+// with the limits of a socket.
 //
-// A SendBatch refers to the memory of its datagrams but holds no references to
-// their chunks. The caller must keep the datagrams until they are sent. It is
-// not safe for concurrent use.
+// A SendBatch copies nothing and retains no chunks. The memory of its datagrams
+// must not change until Send has returned. Send does not empty the batch: call
+// Reset. A SendBatch is not safe for concurrent use.
 type SendBatch struct {
 	Trains      []Train // in the order of Add
 	MaxSegments int     // limit of Train.Count; 0 = the constant MaxSegments, 1 = no trains
@@ -48,7 +50,12 @@ type SendBatch struct {
 
 	iov   [][]byte
 	parts [][]byte // scratch memory
+	err   error
 }
+
+// Err returns the error of the first datagram that Add has refused since the last
+// Reset, or nil. It wraps ErrPieces. sock.Socket.Send returns it and sends nothing.
+func (b *SendBatch) Err() error { return b.err }
 
 // Reset empties the batch. It keeps the batch's own memory for the next use.
 func (b *SendBatch) Reset() {
@@ -56,6 +63,7 @@ func (b *SendBatch) Reset() {
 	clear(b.parts)
 	b.iov = b.iov[:0]
 	b.Trains = b.Trains[:0]
+	b.err = nil
 }
 
 // Iov returns the memory of a train in order. Adjacent datagrams are merged, so
@@ -63,40 +71,92 @@ func (b *SendBatch) Reset() {
 // until the next Add or Reset.
 func (b *SendBatch) Iov(t *Train) [][]byte { return b.iov[t.first:t.end] }
 
-// Add appends d, to be sent to the address to, or to all processors if to is
-// the zero AddrPort. The datagram joins the last train if the address is the
-// same, if it is not longer than the train's datagrams, and if the limits allow
-// it. A shorter datagram ends its train.
+// AddParts appends one datagram that consists of parts, one after the other, for
+// example a header and a payload. It goes to the address to, or to the socket's
+// group or peers if to is the zero AddrPort.
+//
+// The parts are not copied: the kernel reads them during sock.Socket.Send. So each
+// datagram of a batch needs its own memory for what differs, and may share the
+// rest. When Send has returned, the memory is free again.
+//
+//	var headers [256][8]byte
+//	for i := range headers {
+//		binary.BigEndian.PutUint64(headers[i][:], uint64(i))
+//		out.AddParts(to, headers[i][:], payload)
+//	}
+//	err := s.Send(out) // headers and payload may change afterwards
+//	out.Reset()
+//
+// The datagram joins a train as Add describes.
+func (b *SendBatch) AddParts(to netip.AddrPort, parts ...[]byte) {
+	n := 0
+	for _, part := range parts {
+		n += len(part)
+	}
+	t := b.lastTrain()
+	if t == nil || !b.extends(t, to, n, len(parts)) {
+		t = b.newTrain(to, n)
+	}
+	for _, part := range parts {
+		b.addPart(t, part)
+	}
+	t.Count, t.Bytes, t.end = t.Count+1, t.Bytes+n, len(b.iov)
+}
+
+// Add appends d, to be sent to the address to, or to the socket's group or peers if
+// to is the zero AddrPort. It is for datagrams from a Packer; AddParts sends plain
+// slices. If d.Pieces are wrong, Add leaves d out, and Err returns the reason.
+//
+// The datagram joins the last train if the address is the same, if it is not longer
+// than the train's datagrams, and if the limits allow it. A shorter datagram ends
+// its train.
 func (b *SendBatch) Add(to netip.AddrPort, d *Datagram) {
-	n := len(d.Bytes)
-	var t *Train
-	if last := len(b.Trains) - 1; last >= 0 {
-		t = &b.Trains[last]
+	if d.Pieces != nil {
+		b.addPieces(to, d)
+		return
 	}
-	if t == nil || !b.extends(t, to, n, 1+2*len(d.Pieces)) {
-		b.Trains = append(b.Trains, Train{To: to, SegmentBytes: n, first: len(b.iov), end: len(b.iov)})
-		t = &b.Trains[len(b.Trains)-1]
+	n, t := len(d.Bytes), b.lastTrain()
+	if t == nil || !b.extends(t, to, n, 1) {
+		t = b.newTrain(to, n)
 	}
-	t.Count++
-	t.Bytes += n
-	if d.Pieces == nil {
-		b.addPart(t, d.Bytes)
-	} else {
-		b.parts = d.AppendParts(b.parts[:0], 0, n)
-		for _, part := range b.parts {
-			b.addPart(t, part)
+	b.addPart(t, d.Bytes)
+	t.Count, t.Bytes, t.end = t.Count+1, t.Bytes+n, len(b.iov)
+}
+
+func (b *SendBatch) addPieces(to netip.AddrPort, d *Datagram) {
+	if err := d.checkPieces(); err != nil {
+		if b.err == nil {
+			b.err = err
 		}
+		return
 	}
-	t.end = len(b.iov)
+	b.parts = d.AppendParts(b.parts[:0], 0, len(d.Bytes))
+	b.AddParts(to, b.parts...)
+}
+
+// lastTrain returns the last train, or nil if there is none.
+func (b *SendBatch) lastTrain() *Train {
+	if len(b.Trains) == 0 {
+		return nil
+	}
+	return &b.Trains[len(b.Trains)-1]
+}
+
+// newTrain appends an empty train for datagrams of n bytes.
+func (b *SendBatch) newTrain(to netip.AddrPort, n int) *Train {
+	b.Trains = append(b.Trains, Train{To: to, SegmentBytes: n, first: len(b.iov), end: len(b.iov)})
+	return &b.Trains[len(b.Trains)-1]
 }
 
 // AddAlone is Add for a datagram that must not be part of a train: some devices lose trains.
 func (b *SendBatch) AddAlone(to netip.AddrPort, d *Datagram) {
-	segments := b.MaxSegments
+	segments, trains := b.MaxSegments, len(b.Trains)
 	b.MaxSegments = 1
 	b.Add(to, d)
 	b.MaxSegments = segments
-	b.Trains[len(b.Trains)-1].alone = true
+	if len(b.Trains) > trains {
+		b.Trains[trains].alone = true
+	}
 }
 
 // Copy adds a copy of each train that goes to all processors, for each of the addresses.
@@ -209,21 +269,27 @@ const (
 	Multicast        // to all
 )
 
-// Received is the result of one receive: one datagram, or a train that the
-// kernel has merged (UDP_GRO).
+// Received is one received packet: a datagram, or a train of datagrams that the
+// kernel has merged (UDP_GRO). Datagrams splits it.
 type Received struct {
-	Bytes        []byte
+	Bytes        []byte         // all datagrams, one after the other
 	SegmentBytes int            // size of each datagram but the last; 0 = Bytes is one datagram
 	From         netip.AddrPort // source address of the packets; it can be forged
 	Chunk        *Chunk         // retain it to keep Bytes; nil = copy Bytes instead
 	Cast         Cast           // whether it was sent to this processor only
 }
 
-// Next splits the first datagram off rest. It is used like this:
-//
-//	for rest := r.Bytes; len(rest) > 0; {
-//		d, rest = r.Next(rest)
-//	}
+// Datagrams returns the datagrams of r in order. They are slices of r.Bytes.
+func (r *Received) Datagrams() iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		for d, rest := r.Next(r.Bytes); yield(d) && len(rest) > 0; {
+			d, rest = r.Next(rest)
+		}
+	}
+}
+
+// Next splits the first datagram off rest, which is r.Bytes or what the last call
+// has left of it. Datagrams is easier to use.
 func (r *Received) Next(rest []byte) (d, more []byte) {
 	if r.SegmentBytes <= 0 || r.SegmentBytes >= len(rest) {
 		return rest, nil

@@ -2,7 +2,10 @@ package batch
 
 import (
 	"bytes"
+	"errors"
+	"fmt"
 	"net/netip"
+	"slices"
 	"testing"
 )
 
@@ -218,4 +221,65 @@ func BenchmarkSendBatch(b *testing.B) {
 		}
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/44, "ns/datagram")
+}
+
+func TestAddParts(t *testing.T) {
+	headers, payload := []byte("1234"), []byte("payload")
+	var b SendBatch
+	add := func() {
+		b.Reset()
+		for i := range headers {
+			b.AddParts(peer, headers[i:i+1], nil, payload)
+		}
+		b.AddParts(peer)
+	}
+	if allocs := testing.AllocsPerRun(10, add); allocs > 0 {
+		t.Errorf("%v allocations", allocs)
+	}
+	if len(b.Trains) != 2 || b.Trains[0].Count != 4 || b.Trains[1].Count != 1 || b.Trains[1].Bytes != 0 {
+		t.Fatalf("trains %+v, want one of 4 datagrams and an empty datagram", b.Trains)
+	}
+	for i := range headers {
+		parts := b.Datagram(&b.Trains[0], i, nil)
+		if len(parts) != 2 || len(parts[0]) != 1 || &parts[0][0] != &headers[i] || len(parts[1]) != len(payload) || &parts[1][0] != &payload[0] {
+			t.Errorf("datagram %d is %q, or a copy", i, parts)
+		}
+	}
+}
+
+func TestWrongPiecesAreAnError(t *testing.T) {
+	five := []byte("piece")
+	for name, d := range map[string]Datagram{
+		"no Bytes":     {Pieces: []Piece{{Bytes: five}, {At: 5, Bytes: five}}},
+		"past the end": {Bytes: make([]byte, 10), Pieces: []Piece{{At: 6, Bytes: five}}},
+		"overlapping":  {Bytes: make([]byte, 10), Pieces: []Piece{{Bytes: five}, {At: 4, Bytes: five}}},
+		"descending":   {Bytes: make([]byte, 10), Pieces: []Piece{{At: 5, Bytes: five}, {Bytes: five}}},
+		"negative":     {Bytes: make([]byte, 10), Pieces: []Piece{{At: -1, Bytes: five}}},
+	} {
+		var b SendBatch
+		b.Add(peer, &d)
+		b.AddAlone(peer, &d)
+		if !errors.Is(b.Err(), ErrPieces) || len(b.Trains) > 0 {
+			t.Errorf("%s: %d trains, %v", name, len(b.Trains), b.Err())
+		}
+		if b.Reset(); b.Err() != nil {
+			t.Errorf("%s: the error outlasts Reset", name)
+		}
+	}
+}
+
+func TestDatagramsOfAPacket(t *testing.T) {
+	for _, c := range []struct {
+		bytes   string
+		segment int
+		want    string
+	}{{"", 0, `[""]`}, {"abc", 0, `["abc"]`}, {"abcd", 2, `["ab" "cd"]`}, {"abcde", 2, `["ab" "cd" "e"]`}} {
+		r := Received{Bytes: []byte(c.bytes), SegmentBytes: c.segment}
+		if got := fmt.Sprintf("%q", slices.Collect(r.Datagrams())); got != c.want {
+			t.Errorf("got %s, want %s", got, c.want)
+		}
+		for range r.Datagrams() {
+			break // the loop panics if the iterator continues
+		}
+	}
 }

@@ -74,7 +74,7 @@ func (s *nativeSocket) pollInWait() (err error) {
 // interrupts are suspended, nothing else takes datagrams from it. So each wait
 // does it, also one that may not last: then it polls the card once.
 func (w *waiter) waitPolling(p *poller, d time.Duration) (ready int, err error) {
-	w.status.stats.Polls++
+	w.polls.Add(1)
 	if d == 0 || !w.bell.prepareSleep() {
 		w.bell.reset()
 		ready, _, err = p.busyPoll(0)

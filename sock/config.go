@@ -90,7 +90,7 @@ type Config struct {
 
 	// Arena is the memory for received datagrams. The socket shares it with
 	// other users on the same goroutine. If it is nil, the socket allocates
-	// memory, which Close releases.
+	// its own. See Socket.Close.
 	Arena *batch.Arena
 }
 

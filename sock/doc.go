@@ -5,46 +5,87 @@
 // program can use it to move many datagrams with little CPU time. Its API may
 // change before version 1.0.
 //
-// Most of the cost of a datagram is its way through the kernel's network stack,
-// not the system call. On Linux a train of up to 63 datagrams of the same size
-// takes this way as one packet (UDP_SEGMENT since Linux 4.18, UDP_GRO since 5.0,
-// see udp(7)), and one system call moves many trains (sendmmsg(2), recvmmsg(2)).
-// So in this documentation, a packet is a single datagram or a train. Data is not
-// copied outside the kernel. On other systems, and on Linux if Config.Kind is
-// Portable, the package uses one system call per datagram.
+// # Sending
 //
-// # Usage
+// Add datagrams to a batch, and send it. A datagram is gathered from any number of
+// slices, which are not copied and must not change until Send has returned.
 //
-//	s, err := sock.Open(sock.Config{
-//		Group:     netip.MustParseAddrPort("239.255.0.1:7400"),
-//		Interface: "eth0",
-//	})
-//	…
-//	var out batch.SendBatch
-//	out.Add(netip.AddrPort{}, &batch.Datagram{Bytes: hello}) // to the group
-//	out.Add(peer, &batch.Datagram{Bytes: secret})            // to one address
-//	err = s.Send(&out)
-//	out.Reset()
+//	func send(to netip.AddrPort, headers [][]byte, payload []byte) error {
+//		s, err := sock.Open(sock.Config{Peers: []netip.AddrPort{to}})
+//		if err != nil {
+//			return err
+//		}
+//		defer s.Close()
+//		out := s.NewBatch()
+//		for some := range slices.Chunk(headers, 500) {
+//			for _, header := range some {
+//				out.AddParts(to, header, payload) // one datagram
+//			}
+//			if err := s.Send(out); err != nil {
+//				return err
+//			}
+//			out.Reset()
+//		}
+//		return nil
+//	}
 //
-//	in := make([]batch.Received, 64)
-//	for {
-//		err := s.Wait(time.Second)
-//		n, err := s.Receive(in)
-//		for i := range in[:n] {
-//			r := &in[i]
-//			for d, rest := []byte(nil), r.Bytes; len(rest) > 0; {
-//				d, rest = r.Next(rest) // d is one datagram, valid until the next Receive
+// This is UDP: nothing slows a sender down for its receiver, and nothing is repeated.
+// If the receiver's buffer is full, its kernel drops packets and counts them in
+// Stats.Overruns. Without CAP_NET_ADMIN, the sysctl net.core.rmem_max limits that buffer.
+//
+// # Receiving
+//
+// One call returns many packets, and a packet is one datagram or a train of them. The
+// loop ends when its context does, or when any goroutine calls Close. ReceiveBefore has a
+// deadline instead. Wait and Receive are for event loops.
+//
+//	func receive(ctx context.Context, at netip.AddrPort, handle func([]byte)) error {
+//		s, err := sock.Open(sock.Config{Bind: at})
+//		if err != nil {
+//			return err
+//		}
+//		defer s.Close()
+//		in := make([]batch.Received, 64)
+//		for {
+//			n, err := s.ReceiveContext(ctx, in)
+//			if err != nil {
+//				return err // ctx.Err(), or net.ErrClosed
+//			}
+//			for _, packet := range in[:n] {
+//				for d := range packet.Datagrams() {
+//					handle(d) // d is from packet.From, and valid until the next receive
+//				}
 //			}
 //		}
 //	}
 //
-// Add datagrams of equal size one after the other to make them a train. If they
-// are also adjacent in memory, the kernel reads the train as one piece. Copy
-// Info.MaxSegments and Info.MaxTrainBytes to the fields of batch.SendBatch, so
-// that no train is larger than the socket supports.
+// A sender on Linux 7.0 to 7.1.4 adds datagrams of 64 zeros to its trains. Skip them with
+// batch.IsRunt, or see Config.Runt.
 //
-// One goroutine, the loop, calls the methods of a Socket. Only Wake, Info, Local
-// and CheckHost are safe for concurrent use.
+// # Multicast
+//
+// Open each socket with the same Config.Group, and with an Interface. A datagram to the
+// zero netip.AddrPort goes to the group; without a group it goes to each of Config.Peers.
+//
+// # What makes trains
+//
+// Most of the cost of a datagram is its way through the kernel's network stack,
+// not the system call. On Linux a train of up to 63 datagrams and 64 KB takes this
+// way as one packet (UDP_SEGMENT since Linux 4.18, UDP_GRO since 5.0, see udp(7)),
+// and one system call moves many packets (sendmmsg(2), recvmmsg(2)).
+//
+// Datagrams form a train if they follow each other in one batch, go to the same address,
+// and have the same size; only the last may be shorter. A longer datagram or another
+// address begins a new train. With mixed sizes, trains are short or missing, and a datagram
+// costs ten times as much or more, as with other libraries. So pad datagrams to one size,
+// sort them by address and size, or let a batch.Packer fill equal datagrams with your
+// messages. Stats.SentDatagrams divided by SentPackets is the mean length of the trains.
+//
+// # Kinds
+//
+// Config.Kind selects the implementation. Native is described above. Portable, which is
+// the only one on other systems than Linux, needs one system call per datagram. Raw sends
+// and receives multicast through a packet socket, past the kernel's routing and firewall.
 //
 // # Two sockets
 //
@@ -72,6 +113,7 @@
 //	a full device queue                         likewise if Kind is Raw; otherwise Linux drops without an error
 //	ECONNREFUSED and similar errors             Send tries once more, then drops
 //	a datagram that exceeds the interface's MTU Send drops it
+//	the zero address without a group or peers   Send drops the datagram
 //
 // A dropped datagram is lost, as any datagram in a network can be.
 //
@@ -79,8 +121,8 @@
 //
 // Received datagrams lie in chunks of an arena: Config.Arena, or one that the
 // socket creates. Retain the chunk of a batch.Received to keep its datagrams
-// after the next Receive. The socket then uses another chunk, so nothing is
-// copied. The arena has no lock; the goroutine that calls Receive must be its
+// after the next receive. The socket then uses another chunk, so nothing is
+// copied. The arena has no lock; the goroutine that receives must be its
 // only user.
 //
 // Map allocates memory for arenas, and Unmap frees it.

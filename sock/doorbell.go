@@ -25,8 +25,9 @@ import (
 // If something else wakes the loop in the meantime, the effect of write
 // remains, and a later sleep ends early without a reason.
 type doorbell struct {
-	state atomic.Uint32
-	wakes atomic.Uint64 // calls of write
+	state  atomic.Uint32
+	wakes  atomic.Uint64 // calls of write
+	sleeps atomic.Uint64 // the loop counts them
 
 	mu     sync.Mutex // protects write against close
 	closed bool
@@ -93,6 +94,9 @@ func (d *doorbell) reset() bool {
 		}
 	}
 }
+
+// report copies the counters to st.
+func (d *doorbell) report(st *Stats) { st.Wakes, st.Sleeps = d.wakes.Load(), d.sleeps.Load() }
 
 // close makes sure that write is not called any more, and then calls free. It
 // does so only once, and reports whether this was the time.

@@ -150,6 +150,7 @@ type Stats struct {
 	DroppedNoBuffers   uint64 // the device queue stayed full; only a Raw socket is told
 	DroppedTooBig      uint64 // larger than the interface's MTU
 	DroppedUnreachable uint64 // there is no way to the destination
+	NoPeers            uint64 // to the zero address, while there was neither a group nor a peer
 
 	ReceiveCalls      uint64 // calls of recvmmsg that received something
 	EmptyReceives     uint64 // calls of Receive that received nothing
@@ -172,7 +173,7 @@ type Stats struct {
 	Degradations uint64
 }
 
-// status is what a socket reports about itself. Only the loop uses it, except
+// status is what a socket reports about itself. guard.mu protects it, except
 // for published.
 type status struct {
 	info         Info

@@ -29,10 +29,11 @@ type nativeSocket struct {
 	receiver               *receiver
 	drops                  drops
 	waiter                 *waiter
+	sleeper                *sleeper
 	pollsCard              bool   // Wait polls the network card; see startBusyPoll
 	restoreInterrupts      func() // ends suspendInterrupts; nil = nothing to do
 	othersHere             bool   // other sockets of this host were in the group before
-	mapped                 []byte // memory of the socket's own arena
+	ownArena               bool   // there was no Config.Arena
 	closed                 bool
 }
 
@@ -44,8 +45,7 @@ func openNativeOn(k kernel, p *plan) (*Socket, error) {
 		s.free()
 		return nil, err
 	}
-	s.status.publish()
-	return &Socket{impl: s, status: s.status}, nil
+	return newSocket(s, s.status), nil
 }
 
 func (s *nativeSocket) open() (err error) {
@@ -189,8 +189,9 @@ func (s *nativeSocket) openGroup() (err error) {
 }
 
 // openArena chooses the size of the receive ring. If there is no Config.Arena,
-// it maps memory for the ring and as much again for datagrams that are kept.
-func (s *nativeSocket) openArena() (err error) {
+// it allocates memory for the ring and as much again for datagrams that are kept.
+// This is in the Go heap, because the loop may still read it after Close.
+func (s *nativeSocket) openArena() error {
 	p, i := s.plan, &s.status.info
 	i.NIC = probeNIC(s.kernel, s.unicast, p.ifi.Name)
 	i.Charge.estimate(p.DatagramBytes, i.GRO.Mode == ModeOn && i.NIC.RxRing == 0)
@@ -200,10 +201,7 @@ func (s *nativeSocket) openArena() (err error) {
 	}
 	perChunk := max(batch.ChunkBytes/i.SlotBytes, 1)
 	chunks := (i.RingSlots + perChunk - 1) / perChunk
-	if s.mapped, err = Map(2 * chunks * batch.ChunkBytes); err != nil {
-		return err
-	}
-	p.Arena = batch.NewArena(s.mapped)
+	p.Arena, s.ownArena = batch.NewArena(make([]byte, 2*chunks*batch.ChunkBytes)), true
 	return nil
 }
 
@@ -238,6 +236,7 @@ func (s *nativeSocket) assemble() (err error) {
 		return err
 	}
 	s.waiter = newWaiter(s.kernel, sources, s.poller, st)
+	s.sleeper = newSleeper(s.poller, &s.waiter.bell, s.receiver)
 	if p.BusyPoll > 0 {
 		return s.startBusyPoll()
 	}
@@ -290,23 +289,14 @@ func (s *nativeSocket) setPeers(peers []netip.AddrPort) {
 }
 
 func (s *nativeSocket) send(b *batch.SendBatch) error {
-	if s.closed {
-		return net.ErrClosed
-	}
 	return s.sender.send(b)
 }
 
 func (s *nativeSocket) receive(dst []batch.Received) (int, error) {
-	if s.closed {
-		return 0, net.ErrClosed
-	}
 	return s.receiver.receive(dst)
 }
 
 func (s *nativeSocket) wait(d time.Duration) (err error) {
-	if s.closed {
-		return net.ErrClosed
-	}
 	if s.pollsCard {
 		s.receiver.ready, err = s.waiter.waitPolling(s.poller, d)
 	} else {
@@ -315,19 +305,29 @@ func (s *nativeSocket) wait(d time.Duration) (err error) {
 	return err
 }
 
+func (s *nativeSocket) tryOrWait(d time.Duration, try func() bool) error {
+	s.receiver.ready = 0 // try must read all sources
+	if s.waiter.spin == 0 && s.poller.event < 0 {
+		return s.sleeper.sleep(d, try)
+	}
+	if try() {
+		return nil
+	}
+	return s.wait(d)
+}
+
 func (s *nativeSocket) wake() { s.waiter.bell.press() }
 
 func (s *nativeSocket) updateStats() {
-	s.status.stats.Wakes = s.waiter.bell.wakes.Load()
+	s.waiter.bell.report(&s.status.stats)
+	s.status.stats.Polls = s.waiter.polls.Load()
 	if !s.closed {
 		s.receiver.updateOverruns(true)
 	}
 }
 
 func (s *nativeSocket) overruns() uint64 {
-	if !s.closed {
-		s.receiver.updateOverruns(false)
-	}
+	s.receiver.updateOverruns(false)
 	return s.status.stats.Overruns
 }
 
@@ -368,17 +368,18 @@ func (s *nativeSocket) pathMTU(to netip.AddrPort) (int, error) {
 	return s.kernel.getsockopt(fd, unix.IPPROTO_IP, unix.IP_MTU)
 }
 
-func (s *nativeSocket) close() error {
+func (s *nativeSocket) close() {
 	s.waiter.bell.close(func() {
 		s.closed = true
 		s.receiver.updateOverruns(true)
-		s.receiver.ring.release()
+		if !s.ownArena { // the loop may still use its own, and nobody else needs the chunks
+			s.receiver.ring.release()
+		}
 		s.free()
 	})
-	return nil
 }
 
-// free releases the descriptors and the memory that are in use.
+// free releases the descriptors that are in use.
 func (s *nativeSocket) free() {
 	if s.poller != nil {
 		s.poller.close()
@@ -393,10 +394,6 @@ func (s *nativeSocket) free() {
 			unix.Close(*fd)
 			*fd = -1
 		}
-	}
-	if s.mapped != nil {
-		Unmap(s.mapped)
-		s.mapped = nil
 	}
 }
 

@@ -50,7 +50,6 @@ type portableSocket struct {
 	timer   *time.Timer
 	done    chan struct{} // closed by close
 	readers sync.WaitGroup
-	closed  bool
 
 	sendBufferFull bool     // during one send: SendPatience is over
 	parts          [][]byte // scratch memory: the parts of a datagram
@@ -81,8 +80,7 @@ func openPortable(p *plan) (*Socket, error) {
 		return nil, err
 	}
 	s.start()
-	s.status.publish()
-	return &Socket{impl: s, status: s.status}, nil
+	return newSocket(s, s.status), nil
 }
 
 func (s *portableSocket) open() error {
@@ -299,9 +297,6 @@ func (s *portableSocket) read(conn *net.UDPConn, cast batch.Cast) {
 }
 
 func (s *portableSocket) receive(dst []batch.Received) (int, error) {
-	if s.closed {
-		return 0, net.ErrClosed
-	}
 	for _, b := range s.held {
 		s.free <- b
 	}
@@ -353,9 +348,6 @@ func (s *portableSocket) deliver(a arrival, dst []batch.Received, n int) int {
 }
 
 func (s *portableSocket) wait(d time.Duration) error {
-	if s.closed {
-		return net.ErrClosed
-	}
 	if len(s.pending) > 0 || s.bell.reset() {
 		return nil
 	}
@@ -368,7 +360,7 @@ func (s *portableSocket) wait(d time.Duration) error {
 	if d == 0 || !s.bell.prepareSleep() {
 		return nil
 	}
-	s.status.stats.Sleeps++
+	s.bell.sleeps.Add(1)
 	var timeout <-chan time.Time
 	if d > 0 {
 		s.timer.Reset(d)
@@ -385,12 +377,19 @@ func (s *portableSocket) wait(d time.Duration) error {
 	return nil
 }
 
+func (s *portableSocket) tryOrWait(d time.Duration, try func() bool) error {
+	if try() {
+		return nil
+	}
+	return s.wait(d)
+}
+
 func (s *portableSocket) wake() { s.bell.press() }
 
 // overruns returns 0: package net does not report dropped datagrams.
 func (s *portableSocket) overruns() uint64 { return 0 }
 
-func (s *portableSocket) updateStats() { s.status.stats.Wakes = s.bell.wakes.Load() }
+func (s *portableSocket) updateStats() { s.bell.report(&s.status.stats) }
 
 func (s *portableSocket) setPeers(peers []netip.AddrPort) {
 	s.peers = filterPeers(peers, s.status.info.Local, s.plan.v6)
@@ -398,9 +397,6 @@ func (s *portableSocket) setPeers(peers []netip.AddrPort) {
 }
 
 func (s *portableSocket) send(b *batch.SendBatch) error {
-	if s.closed {
-		return net.ErrClosed
-	}
 	s.sendBufferFull = false
 	if err := s.conn.SetWriteDeadline(time.Now().Add(SendPatience)); err != nil {
 		return err
@@ -437,6 +433,8 @@ func (s *portableSocket) sendTo(to netip.AddrPort, datagram []byte) error {
 		return s.write(datagram, to)
 	case s.plan.multicast():
 		return s.write(datagram, s.plan.Group)
+	case len(s.peers) == 0:
+		s.status.stats.NoPeers++
 	}
 	for _, to := range s.peers {
 		if err := s.write(datagram, to); err != nil {
@@ -498,15 +496,13 @@ func isTooBig(err error) bool {
 	return errors.Is(err, syscall.EMSGSIZE) || errors.Is(err, wsaEMSGSIZE)
 }
 
-func (s *portableSocket) close() error {
+func (s *portableSocket) close() {
 	s.bell.close(func() {
-		s.closed = true
 		close(s.done)
 		s.closeConns()
 		s.readers.Wait()
 		s.timer.Stop()
 	})
-	return nil
 }
 
 func (s *portableSocket) closeConns() {

@@ -359,3 +359,21 @@ func TestRawFallsBackWhileSending(t *testing.T) {
 	mustSend(t, raw, batchOf(everyone, datagrams...))
 	expectFrom(t, native, raw.Local(), datagrams, 0, 1)
 }
+
+func TestRawReceivesUntilClose(t *testing.T) {
+	l := newLab(t, 2)
+	from := openAt(t, &l.Hosts[1], rawConfig(Native))
+	for name, receive := range blockers {
+		s := openAt(t, &l.Hosts[0], rawConfig(Raw))
+		mustBeRaw(t, s)
+		meet(t, s, from)
+		time.AfterFunc(time.Millisecond, func() { from.Send(batchOf(everyone, run(1, 10, 0)...)) })
+		for n, dst := 0, make([]batch.Received, 1); n == 0; {
+			var err error
+			if n, err = receive(s, dst); err != nil {
+				t.Fatalf("%s: %v", name, err)
+			}
+		}
+		closeWhileWaiting(t, s, receive)
+	}
+}

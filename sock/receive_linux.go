@@ -49,6 +49,7 @@ type receiver struct {
 	othersHere *bool // is set when a source that is local receives something
 	turn       int   // index of the source that was read first
 	ready      int   // bit i is set if source i is readable; 0 = unknown
+	drained    bool  // the last receive found the sources empty
 	batch      int
 	ring       ring
 
@@ -124,6 +125,7 @@ func (r *receiver) receive(dst []batch.Received) (int, error) {
 		open = 1<<len(r.sources) - 1
 	}
 	out, used, empty := 0, 0, true
+	retries := r.status.stats.ReceiveRetries
 	for turn := r.turn; open != 0 && used < limit; turn = (turn + 1) % len(r.sources) {
 		if open&(1<<turn) == 0 {
 			continue
@@ -144,6 +146,7 @@ func (r *receiver) receive(dst []batch.Received) (int, error) {
 	if empty {
 		r.status.stats.EmptyReceives++
 	}
+	r.drained = empty && r.status.stats.ReceiveRetries == retries
 	return out, nil
 }
 

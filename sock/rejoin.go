@@ -30,7 +30,7 @@ var (
 
 // CheckHost returns an error if the socket does not fit the interfaces of this host any more:
 // one that wraps ErrRejoin or ErrReopen, or another one while the interface is down, or has no link or no
-// address, or if the kernel drops all that others send to it. It takes some 100 µs, and is safe for concurrent use.
+// address, or if the kernel drops all that others send to it. It takes some 100 µs.
 func (s *Socket) CheckHost() error {
 	i := s.Info()
 	ifi, err := s.presentInterface(&i)
@@ -49,10 +49,14 @@ func (s *Socket) CheckHost() error {
 	return fmt.Errorf("the interface %s is a new one: %w", ifi.Name, ErrRejoin)
 }
 
-// Rejoin makes the socket a member of the group on the interface that has its address now. Only
-// the loop may call it. After an error the socket may receive nothing from the group; Rejoin can be
-// called again.
+// Rejoin makes the socket a member of the group on the interface that has its address now. After
+// an error the socket may receive nothing from the group; Rejoin can be called again.
 func (s *Socket) Rejoin() error {
+	s.guard.mu.Lock()
+	defer s.guard.mu.Unlock()
+	if s.guard.closed.Load() {
+		return net.ErrClosed
+	}
 	i := s.Info()
 	ifi, err := s.presentInterface(&i)
 	if err != nil {

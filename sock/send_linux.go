@@ -148,6 +148,8 @@ func (s *sender) addForAll(t *batch.Train) error {
 			}
 		}
 		return s.raw.addTrain(outgoing{train: t, peer: toGroup})
+	case len(s.peers) == 0:
+		s.status.stats.NoPeers += uint64(t.Count)
 	}
 	for i := range s.peers {
 		if err := s.addTrain(outgoing{train: t, peer: int32(i)}); err != nil {

@@ -4,18 +4,41 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"stampede/batch"
 )
 
-// Socket sends and receives datagrams in batches. One goroutine, the loop,
-// calls its methods. Only Wake, Info, Local and CheckHost are safe for concurrent
-// use. Another goroutine may call Close after the loop has ended.
+// Socket sends and receives datagrams in batches. Only one goroutine at a time, the
+// loop, may receive: call ReceiveContext, ReceiveBefore, Receive or Wait. All other
+// methods are safe for concurrent use, also while the loop waits.
 type Socket struct {
-	impl   implementation
-	status *status
-	route  *route
+	impl    implementation
+	status  *status
+	route   *route
+	guard   *guard
+	attempt *attempt
+}
+
+// guard lets other goroutines use a socket beside the loop. Close locks both mutexes.
+type guard struct {
+	waiting sync.Mutex // held while the loop waits, which uses nothing that mu protects
+	mu      sync.Mutex // protects the implementation and the status
+	closing sync.Once
+	closed  atomic.Bool // is set before Close wakes the loop
+
+	// The context that wakes the loop when it ends; see watch. mu protects unwatch.
+	watched <-chan struct{}
+	unwatch func() bool
+}
+
+func newSocket(impl implementation, st *status) *Socket {
+	st.publish()
+	s := &Socket{impl: impl, status: st, guard: new(guard)}
+	s.attempt = newAttempt(s)
+	return s
 }
 
 // route is what decides whether datagrams find the way to this host.
@@ -24,17 +47,21 @@ type route struct {
 	others []netip.Addr // of Config.Peers
 }
 
-// implementation is the part of a Socket that depends on its Kind.
+// implementation is the part of a Socket that depends on its Kind. Only wait,
+// tryOrWait and wake run beside other calls. After close, only wake and updateStats are called.
 type implementation interface {
 	send(b *batch.SendBatch) error
 	receive(dst []batch.Received) (int, error)
 	wait(d time.Duration) error
+	// tryOrWait calls try, which receives, and waits unless that returns true. It may call
+	// try again when something arrives.
+	tryOrWait(d time.Duration, try func() bool) error
 	wake()
 	setPeers(peers []netip.AddrPort)
 	rejoin(ifi *net.Interface) error
 	updateStats() // updates the counters that are not updated when something happens
 	overruns() uint64
-	close() error
+	close()
 }
 
 // Open opens a socket. If a field of c is not valid or not possible on this
@@ -60,35 +87,76 @@ func Open(c Config) (*Socket, error) {
 	return s, nil
 }
 
-// Send sends the trains of b in order. Trains to the zero address go to the
-// group, or to every peer. Send keeps no reference to b or its memory.
+// NewBatch returns an empty batch whose trains are as long as this socket supports.
+// Reset it after each Send to use it again.
+func (s *Socket) NewBatch() *batch.SendBatch {
+	i := s.status.published.Load()
+	return &batch.SendBatch{MaxSegments: i.MaxSegments, MaxBytes: i.MaxTrainBytes}
+}
+
+// Send sends the datagrams of b in order. Those to the zero address go to the
+// group, or to every peer. When Send returns, the memory of the datagrams is free
+// again. Send does not empty b: call b.Reset.
 //
-// If a datagram cannot be sent, Send drops it, counts it in Stats and
-// continues. If the kernel's send buffer is full, Send waits for at most
-// SendPatience in all. If Send returns an error, the socket cannot be used any
-// more, and only a part of b was sent.
-func (s *Socket) Send(b *batch.SendBatch) error { return s.impl.send(b) }
+// If a datagram cannot be sent, for example because it exceeds the MTU, Send drops
+// it, counts it in Stats, and returns no error. If the kernel's send buffer is
+// full, Send waits for at most SendPatience in all. It does not wait for receivers.
+//
+// If b.Err is not nil, Send returns it and sends nothing. After any other error
+// the socket cannot be used any more, and only a part of b was sent.
+func (s *Socket) Send(b *batch.SendBatch) error {
+	s.guard.mu.Lock()
+	defer s.guard.mu.Unlock()
+	if s.guard.closed.Load() {
+		return net.ErrClosed
+	}
+	if err := b.Err(); err != nil {
+		return err
+	}
+	return s.impl.send(b)
+}
 
 // Receive receives up to len(dst) packets, each of which is a datagram or a
-// train. It returns their number and never blocks. One call reads the group
-// first, and the next call the unicast address.
+// train. It returns their number and never blocks; ReceiveContext and ReceiveBefore
+// do. One call reads the group first, and the next call the unicast address.
 //
-// The bytes of a packet are valid until the next Receive. To keep them longer,
-// retain and later release the packet's Chunk, or copy them if Chunk is nil.
+// The bytes of a packet are valid until the next receive. To keep them longer,
+// copy them, or retain and later release the packet's Chunk unless it is nil.
 // Chunk is nil with Portable sockets, and while the arena has no free chunk.
 // Then the socket still receives a few packets at a time, in memory of its own:
 // they may be what the application waits for before it can release memory.
-func (s *Socket) Receive(dst []batch.Received) (int, error) { return s.impl.receive(dst) }
+func (s *Socket) Receive(dst []batch.Received) (int, error) {
+	s.guard.mu.Lock()
+	defer s.guard.mu.Unlock()
+	if s.guard.closed.Load() {
+		return 0, net.ErrClosed
+	}
+	return s.impl.receive(dst)
+}
 
 // Wait waits until there is something to receive, until Wake is called, or
 // until d has passed. If Wake was called since the last Wait, it returns at
 // once. If d is 0, it does not block; if d is negative, there is no time limit.
-// Wait may also return early without a reason.
-func (s *Socket) Wait(d time.Duration) error { return s.impl.wait(d) }
+//
+// Wait is for event loops. It does not tell why it returned, and may return early
+// without a reason, so an empty Receive after it does not mean that d has passed.
+// ReceiveContext and ReceiveBefore do tell.
+func (s *Socket) Wait(d time.Duration) (err error) {
+	g := s.guard
+	g.waiting.Lock()
+	defer g.waiting.Unlock()
+	if !g.closed.Load() {
+		err = s.impl.wait(d)
+	}
+	if g.closed.Load() {
+		return net.ErrClosed
+	}
+	return err
+}
 
-// Wake ends the present Wait, or the next one if there is none. It is safe for
-// concurrent use, even after Close. It makes a system call only if the loop
-// sleeps; otherwise it costs one or two atomic operations.
+// Wake ends the present Wait, or the next one if there is none. It does not end
+// ReceiveContext or ReceiveBefore. It may be called after Close. It makes a system call
+// only if the loop sleeps; otherwise it costs one or two atomic operations.
 func (s *Socket) Wake() { s.impl.wake() }
 
 // SetPeers replaces Config.Peers. It copies the list. It ignores the socket's
@@ -96,7 +164,9 @@ func (s *Socket) Wake() { s.impl.wake() }
 // port of the socket's address family, so the list may come from the network.
 // It has no effect if there is a Group.
 func (s *Socket) SetPeers(peers []netip.AddrPort) {
-	if !s.status.info.Multicast {
+	s.guard.mu.Lock()
+	defer s.guard.mu.Unlock()
+	if !s.status.info.Multicast && !s.guard.closed.Load() {
 		s.impl.setPeers(peers)
 		s.status.publish()
 	}
@@ -117,16 +187,17 @@ func filterPeers(peers []netip.AddrPort, own netip.AddrPort, v6 bool) []netip.Ad
 	return out
 }
 
-// Local returns the address that datagrams are sent from. It is safe for
-// concurrent use.
+// Local returns the address that datagrams are sent from, and received at.
 func (s *Socket) Local() netip.AddrPort { return s.status.published.Load().Local }
 
-// Info returns the settings that are in effect. It is safe for concurrent use.
+// Info returns the settings that are in effect.
 func (s *Socket) Info() Info { return *s.status.published.Load() }
 
-// Stats returns the counters. It may make a system call, so do not call it for
-// every packet.
+// Stats returns the counters, also after Close. It may make a system call, so do not
+// call it for every packet. perf.WritePrometheus writes them for Prometheus.
 func (s *Socket) Stats() Stats {
+	s.guard.mu.Lock()
+	defer s.guard.mu.Unlock()
 	s.impl.updateStats()
 	return s.status.stats
 }
@@ -134,17 +205,45 @@ func (s *Socket) Stats() Stats {
 // Overruns returns Stats.Overruns without a system call, so it can be called in
 // every pass of the loop. The value may be older than that of Stats, and is
 // never larger.
-func (s *Socket) Overruns() uint64 { return s.impl.overruns() }
+func (s *Socket) Overruns() uint64 {
+	s.guard.mu.Lock()
+	defer s.guard.mu.Unlock()
+	if s.guard.closed.Load() {
+		return s.status.stats.Overruns
+	}
+	return s.impl.overruns()
+}
 
 // Degradations returns the features that stopped working since the last call,
 // and after Open those that do not work on this system.
 func (s *Socket) Degradations() []Degradation {
+	s.guard.mu.Lock()
+	defer s.guard.mu.Unlock()
 	d := s.status.degradations
 	s.status.degradations = nil
 	return d
 }
 
-// Close closes the socket. Afterwards Send, Receive and Wait return
-// net.ErrClosed, and received datagrams are not valid any more unless they lie
-// in Config.Arena. Closing a socket twice has no effect.
-func (s *Socket) Close() error { return s.impl.close() }
+// Close closes the socket. Any goroutine may call it. A call that waits for datagrams
+// returns net.ErrClosed, and so do all later calls that send, receive or wait. The
+// packets of the last receive stay valid. Closing a socket twice has no effect.
+//
+// With Config.Arena, Close returns the socket's chunks to the arena, which has no lock.
+// Then the loop must be waiting or have ended, unless it calls Close itself, and only
+// retained packets stay valid.
+func (s *Socket) Close() error {
+	g := s.guard
+	g.closing.Do(func() {
+		g.closed.Store(true)
+		s.impl.wake()
+		g.waiting.Lock()
+		defer g.waiting.Unlock()
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		if g.unwatch != nil {
+			g.unwatch()
+		}
+		s.impl.close()
+	})
+	return nil
+}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"time"
 	"unsafe"
@@ -21,7 +22,7 @@ const pollsPerClockRead = 8
 // wakes it.
 type waiter struct {
 	kernel kernel
-	status *status
+	polls  atomic.Uint64 // Stats.Polls
 	bell   doorbell
 	fds    []unix.PollFd // the sources of the receiver, in the same order
 	spin   time.Duration // time to poll before sleeping; negative = no limit
@@ -29,7 +30,7 @@ type waiter struct {
 }
 
 func newWaiter(k kernel, sources []source, p *poller, st *status) *waiter {
-	w := &waiter{kernel: k, status: st, sleep: p.sleep}
+	w := &waiter{kernel: k, sleep: p.sleep}
 	for i := range sources {
 		w.fds = append(w.fds, unix.PollFd{Fd: int32(sources[i].fd), Events: unix.POLLIN})
 	}
@@ -65,7 +66,7 @@ func (w *waiter) wait(d time.Duration) (ready int, err error) {
 	if !w.bell.prepareSleep() {
 		return 0, nil
 	}
-	w.status.stats.Sleeps++
+	w.bell.sleeps.Add(1)
 	ready, err = w.sleep(d)
 	w.bell.reset()
 	return ready, err
@@ -94,7 +95,7 @@ func (w *waiter) spinFor(d time.Duration) (ready int, spent time.Duration, err e
 
 // poll returns the sources that are readable now.
 func (w *waiter) poll() (ready int, err error) {
-	w.status.stats.Polls++
+	w.polls.Add(1)
 	n, errno := w.kernel.poll(w.fds, 0)
 	switch errno {
 	case 0:
@@ -195,12 +196,18 @@ func (p *poller) sleep(d time.Duration) (ready int, err error) {
 		p.setTimer(d)
 	}
 	p.found = 0
-	if err := p.conn.Read(p.check); errors.Is(err, os.ErrDeadlineExceeded) {
-		return 0, p.epoll.SetReadDeadline(time.Time{})
-	} else if err != nil {
-		return 0, err
+	err = p.sleepUntil(p.check)
+	return p.found, err
+}
+
+// sleepUntil calls done at once, and again after each new event, until it returns true or
+// wake is called.
+func (p *poller) sleepUntil(done func(fd uintptr) bool) error {
+	err := p.conn.Read(done)
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return p.epoll.SetReadDeadline(time.Time{})
 	}
-	return p.found, nil
+	return err
 }
 
 // setTimer sets the timer to expire after d, unless it expires earlier anyway.

@@ -1,0 +1,56 @@
+package sock
+
+import "time"
+
+// sleeper sleeps for ReceiveContext and ReceiveBefore.
+//
+// Without trains, a receiver that keeps up sleeps after every few datagrams, so the system
+// calls around a sleep are much of its cost. Wait must ask epoll before and after it. A sleeper
+// does not: it receives instead.
+//
+// The runtime reports only new events. So a sleeper sleeps only if all sources are empty and
+// the timer has yet to expire.
+type sleeper struct {
+	poller   *poller
+	bell     *doorbell
+	receiver *receiver
+	done     func(uintptr) bool // check; a method value for each sleep would allocate
+
+	// The arguments of sleep.
+	limit time.Duration
+	try   func() bool
+}
+
+func newSleeper(p *poller, bell *doorbell, r *receiver) *sleeper {
+	s := &sleeper{poller: p, bell: bell, receiver: r}
+	s.done = s.check
+	return s
+}
+
+// sleep implements tryOrWait.
+func (s *sleeper) sleep(d time.Duration, try func() bool) error {
+	if !s.bell.prepareSleep() {
+		try() // frequent calls of Wake must not keep datagrams waiting
+		return nil
+	}
+	s.limit, s.try = d, try
+	err := s.poller.sleepUntil(s.done)
+	s.bell.reset()
+	return err
+}
+
+// check reports whether the sleep is over.
+func (s *sleeper) check(uintptr) bool {
+	if s.try() || !s.receiver.drained {
+		return true
+	}
+	if p := s.poller; s.limit >= 0 {
+		if !p.expiry.IsZero() && time.Until(p.expiry) <= 0 {
+			p.expiry = time.Time{}
+			return true
+		}
+		p.setTimer(s.limit)
+	}
+	s.bell.sleeps.Add(1)
+	return false
+}
