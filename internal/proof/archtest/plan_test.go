@@ -73,6 +73,7 @@ var plan = []struct {
 	{"internal/daemon/redirect", rules{}},
 	{"internal/text/openmetrics", rules{}},
 	{"internal/proof/hub", rules{imports: []string{"sock", "batch"}}},
+	{"internal/proof/udpcost", rules{imports: []string{"sock", "batch"}, modules: []string{xnet, xsys}}},
 	{"evs", rules{imports: []string{"internal/backoff", "internal/kernel/netif", "internal/daemon/redirect", "internal/protocol/groups", "internal/logqueue", "internal/keyfile", "internal/protocol/seal", "internal/daemon/ipcio", "internal/daemon/ipc", "evs/engine", "internal/protocol/core", "internal/protocol/member", "order", "sock", "batch", "perf", "wire"}, modules: []string{xnet, xsys}}},
 	{"evs/replica", rules{imports: []string{"internal/text/openmetrics", "internal/logqueue", "internal/replication/journal", "internal/replication", "evs", "perf"}}},
 	{"evs/evstest", rules{imports: []string{"evs", "internal/proof/hub"}}},
