@@ -21,12 +21,8 @@ import (
 //	1 → all  its stamp; the header says that 1 holds both
 //	2 → all  ACK: 2 holds both
 //	3 → all  ACK: 3 holds both. Now every member knows it and delivers.
-
-// smallGroup is the number of members up to which each acknowledgement goes to
-// all members. In larger groups that would be too many datagrams to read, so
-// acknowledgements go to the sequencer, which tells all members what is stable.
-// A SAFE message then takes one hop more.
-const smallGroup = 8
+//
+// large.go has what differs with more than smallGroup members.
 
 // acks decides when this processor tells the others its positions.
 type acks struct {
@@ -40,6 +36,7 @@ type acks struct {
 	rtt      *timing
 	counters *Counters
 	body     ackBody
+	pace     pace
 
 	requested  bool // acknowledge in the next step, whatever else holds
 	bodyUntold bool // only an acknowledgement tells what is new: the count of overloads, or whether this processor is late
@@ -49,18 +46,27 @@ type acks struct {
 	untoldSince  int64         // since when a position is higher than that; never = none is
 	toldNewest   int64         // see tellNewest
 	digestToldAt int64         // when all members were last told the digest
+	repeats      repeats
+}
 
-	// What is repeated until it has had its effect:
+type toldPositions struct {
+	aru, released, stable uint64
+	leastReleased         uint64 // only the body of an acknowledgement has it
+}
+
+// repeats is what is repeated until it has had its effect.
+type repeats struct {
 	newest repeater // the number of the newest own datagram
 	safe   repeater // the acknowledgement of a SAFE message
 	credit repeater // the positions as known here, by a sender that waits for credit
-}
 
-type toldPositions struct{ aru, released, stable uint64 }
+	progress uint64 // stable + leastReleased, see restart
+}
 
 func (a *acks) init(now int64) {
 	a.lastTold, a.digestToldAt, a.untoldSince = now, now, never
-	a.newest.at, a.safe.at, a.credit.at = never, never, never
+	a.repeats.newest.at, a.repeats.safe.at, a.repeats.credit.at = never, never, never
+	a.pace.interval = int64(len(a.members)) * ackSpacing
 	a.body = ackBody{setup: a.setup, members: a.members}
 	for i := range a.body.scratch {
 		a.body.scratch[i] = make([]byte, 0, a.cfg.Datagram)
@@ -69,15 +75,22 @@ func (a *acks) init(now int64) {
 
 // noteTold notes that all members were just told the current positions.
 func (a *acks) noteTold(now int64) {
-	if len(a.members) > 1 && (a.aru > a.told.aru || a.released > a.told.released) {
+	if len(a.members) > 1 && a.hasNews() {
 		a.counters.AckDelay.Record(now - min(a.untoldSince, now))
 	}
 	a.told.aru, a.told.released, a.told.stable = a.aru, a.released, a.stable
 	a.lastTold, a.untoldSince, a.requested = now, never, false
+	a.pace.owed, a.pace.toldAt = false, now
 }
 
+// hasNews reports whether this processor has received or released more than it has told.
+func (a *acks) hasNews() bool { return a.aru > a.told.aru || a.released > a.told.released }
+
 func (a *acks) deadline() int64 {
-	d := min(a.lastTold+a.timers.Heartbeat, a.newest.at, a.safe.at, a.credit.at)
+	d := min(a.lastTold+a.timers.Heartbeat, a.repeats.newest.at, a.repeats.safe.at, a.repeats.credit.at)
+	if a.pace.owed {
+		return min(d, a.pace.next)
+	}
 	if a.untoldSince != never {
 		d = min(d, a.untoldSince+a.timers.Ack)
 	}
@@ -92,44 +105,39 @@ func (a *acks) acknowledge(now int64, backlog int, out *batch.SendBatch) {
 		a.lastTold = never - a.timers.Heartbeat // no heartbeat is ever due
 		return
 	}
-	if a.untoldSince == never && (a.aru > a.told.aru || a.released > a.told.released || a.walk.isSequencer() && a.stable > a.told.stable) {
+	if a.untoldSince == never && (a.hasNews() || a.walk.isSequencer() && a.stable > a.told.stable) {
 		a.untoldSince = now
 	}
 	repeat := a.repeatDue(now)
 	heartbeat := now >= a.lastTold+a.timers.Heartbeat || now >= a.digestToldAt+digestInterval*a.timers.Heartbeat
 	delayed := a.untoldSince != never && now >= a.untoldSince+a.timers.Ack
-	if !a.requested && !a.bodyUntold && !repeat && !heartbeat && !delayed && !a.urgent(backlog) {
-		return
-	}
-	if len(a.members) <= smallGroup || a.walk.isSequencer() || repeat || heartbeat {
+	due := a.pace.owed || a.requested || a.bodyUntold || repeat || heartbeat || delayed || a.urgent(now, backlog)
+	switch {
+	case !due:
+	case !a.tellsSequencer() || heartbeat || repeat && a.repeatGoesToAll():
 		a.send(now, 0, -1, backlog, out)
 		a.noteTold(now)
-		return
+	case a.requested || a.bodyUntold || a.pace.take(now):
+		a.sendToSequencer(now, backlog, out)
+	default:
+		a.pace.owed = true
 	}
-	a.send(now, 0, a.walk.sequencer, backlog, out)
-	if a.walk.awaitingAccept && a.walk.handoffFrom != a.cfg.Self {
-		a.send(now, 1, a.walk.handoffFrom, backlog, out) // the new sequencer may not know of its role yet
-	}
-	last := a.lastTold
-	a.noteTold(now)
-	a.lastTold = last // a heartbeat is still due: the other members have heard nothing
 }
 
 // urgent reports whether an acknowledgement must not wait for Timers.Ack.
-func (a *acks) urgent(backlog int) bool {
+func (a *acks) urgent(now int64, backlog int) bool {
 	// The others wait to hear that this processor holds a SAFE message. With two
 	// members the message is then already stable here, but not there. In that case
 	// the next data tells them, if there is some.
 	holdsSafe := a.lastSafe > a.told.aru && a.aru > a.told.aru && (a.lastSafe > a.stable || backlog == 0)
-	// In a large group only the sequencer can tell that a SAFE message is
-	// stable.
-	knowsSafeStable := a.walk.isSequencer() && len(a.members) > smallGroup &&
-		a.stable > a.told.stable && a.lastSafe > a.told.stable
+	if a.isLarge() {
+		return holdsSafe || a.urgentInLargeGroup(now)
+	}
 	// Senders must hear of progress well before their share or history is used
 	// up.
 	muchReceived := a.aru-a.told.aru >= uint64(max(1, a.leastShare()/4))
 	muchReleased := a.released-a.told.released >= uint64(max(1, a.cfg.History/4))
-	return holdsSafe || knowsSafeStable || muchReceived || muchReleased
+	return holdsSafe || muchReceived || muchReleased
 }
 
 func (a *acks) leastShare() int {
@@ -142,11 +150,23 @@ func (a *acks) leastShare() int {
 
 // repeatDue reports whether something must be said again.
 func (a *acks) repeatDue(now int64) bool {
-	first, longest := max(2*a.rtt.smoothed, a.timers.Retry), a.timers.RetryMax
-	newest := a.newest.due(now, a.newestUnconfirmed(), first, longest)
-	safe := a.safe.due(now, a.lastSafe > a.stable, first, longest)
-	credit := a.credit.due(now, a.sender.needsCredit, first, longest)
+	r, first, longest := &a.repeats, a.firstRepeat(), a.timers.RetryMax
+	if a.tellsSequencer() {
+		r.restart(a.stable + a.leastReleased)
+	}
+	newest := r.newest.due(now, a.newestUnconfirmed(), first, longest)
+	safe := r.safe.due(now, a.lastSafe > a.stable, first, longest)
+	credit := r.credit.due(now, a.sender.needsCredit, first, longest)
 	return newest || safe || credit
+}
+
+// firstRepeat returns how long an acknowledgement may take to have its effect.
+func (a *acks) firstRepeat() int64 {
+	d := max(2*a.rtt.smoothed, a.timers.Retry)
+	if a.tellsSequencer() {
+		d += a.pace.interval + a.turn() // the others may have to wait for their pace
+	}
+	return d
 }
 
 // newestUnconfirmed reports whether other members may not know of the newest own
@@ -159,14 +179,17 @@ func (a *acks) newestUnconfirmed() bool {
 }
 
 // repeater is a timer with growing intervals.
-type repeater struct{ at, interval int64 }
+type repeater struct {
+	at, interval int64
+	count        int // repeats since it was first wanted
+}
 
 // due reports whether it is time to repeat something, which is wanted or not any
 // more. The first interval begins when it is first wanted; each is twice as
 // long as the one before.
 func (r *repeater) due(now int64, wanted bool, first, longest int64) bool {
 	if !wanted {
-		r.at = never
+		r.stop()
 		return false
 	}
 	if r.at == never {
@@ -179,8 +202,11 @@ func (r *repeater) due(now int64, wanted bool, first, longest int64) bool {
 	}
 	r.interval = min(2*r.interval, longest)
 	r.at = now + r.interval
+	r.count++
 	return true
 }
+
+func (r *repeater) stop() { *r = repeater{at: never} }
 
 // send sends the nth acknowledgement of this step, to one member or, if to is
 // -1, to all.
@@ -199,7 +225,7 @@ func (a *acks) send(now int64, nth, to, backlog int, out *batch.SendBatch) {
 		a.bodyUntold = false // the sequencer is told now
 	}
 	if to < 0 {
-		a.digestToldAt = now
+		a.digestToldAt, a.told.leastReleased = now, a.leastReleased
 	}
 	a.body.scratch[nth] = b.AppendTo(a.body.scratch[nth][:wire.HeaderBytes])
 	a.sender.sendUnnumbered(wire.KindAck, to, a.body.scratch[nth], backlog, out)
@@ -209,8 +235,18 @@ func (a *acks) send(now int64, nth, to, backlog int, out *batch.SendBatch) {
 // answer acknowledges the acknowledgement of a member that waits for what this processor knows
 // already.
 func (a *acks) answer(now int64, m *member, h *wire.Header, leastReleased uint64) {
-	if h.Backlog > 0 && (leastReleased < a.released || h.Stable < a.aru) {
-		a.tellForCredit(now, m, h.Stable+leastReleased+a.aru+a.released)
+	waits := h.Backlog > 0 && (leastReleased < a.released || h.Stable < a.aru)
+	if a.tellsSequencer() {
+		if waits {
+			a.remindSequencer(now)
+		}
+		return
+	}
+	if a.isLarge() { // the member has no use for the positions of the sequencer itself
+		waits = h.Backlog > 0 && (leastReleased < a.leastReleased || h.Stable < a.stable)
+	}
+	if waits && m.toldForCredit.due(now, h.Stable+leastReleased+a.aru+a.released, a.rtt.smoothed, a.timers.RetryMax) {
+		a.requested = true
 	}
 	// It waits for a SAFE message that is stable here. It was told, but that was lost.
 	if h.Stable < a.stable && a.told.stable >= a.stable && h.Stable < a.lastSafe && now > m.stableToldAt+a.rtt.smoothed {
@@ -226,19 +262,19 @@ type toldForCredit struct {
 	positions uint64 // the sum of what it has said and those of this processor
 }
 
-// tellForCredit acknowledges because a member has data that waits, and its positions are behind
-// those of this processor. Perhaps it has not received the last acknowledgement. But perhaps it waits
-// for a third member, whose application is slow. So the pauses grow until a position changes:
+// due reports whether to acknowledge because a member has data that waits, and its positions are
+// behind those of this processor. Perhaps it has not received the last acknowledgement. But perhaps it
+// waits for a third member, whose application is slow. So the pauses grow until a position changes:
 // otherwise several members that wait would answer each other's acknowledgements without end.
-func (a *acks) tellForCredit(now int64, m *member, positions uint64) {
-	t := &m.toldForCredit
+func (t *toldForCredit) due(now int64, positions uint64, first, longest int64) bool {
 	if positions != t.positions {
-		t.positions, t.pause = positions, a.rtt.smoothed
+		t.positions, t.pause = positions, first
 	}
-	if now > t.at+t.pause {
-		t.at, t.pause = now, min(2*t.pause, a.timers.RetryMax)
-		a.requested = true
+	if now <= t.at+t.pause {
+		return false
 	}
+	t.at, t.pause = now, min(2*t.pause, longest)
+	return true
 }
 
 // tellNewest tells all members how many datagrams this processor has sent. One has asked for a

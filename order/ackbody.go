@@ -19,11 +19,12 @@ type ackBody struct {
 }
 
 // appendEchoes appends the echoes for the receivers of an acknowledgement: for the member to or, if
-// that is -1, for as many as fit into room bytes. The next one to all continues with the others.
+// that is -1, for as many as fit into room bytes, at most maxEchoes. The next one to all continues
+// with the others.
 func (w *ackBody) appendEchoes(now int64, b *wire.Ack, to, room int) {
 	first, end := to, to+1
 	if to < 0 {
-		first, end = w.nextEcho, len(w.members)
+		first, end, room = w.nextEcho, len(w.members), min(room, maxEchoes*wire.EchoBytes)
 		w.nextEcho = 0
 	}
 	for i := first; i < end; i++ {

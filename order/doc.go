@@ -67,7 +67,8 @@
 //	delivery   deliver.go       which messages are due: cursors, by guarantee; unordered.go, fragments and
 //	                            compression (reassembly.go, parts.go), group sets (set.go)
 //	marks      marks.go         what is released, stable and freed
-//	acks       ack.go           decides when to tell the others the marks; ackBody (ackbody.go) writes them
+//	acks       ack.go           decides when to tell the others the marks; ackBody (ackbody.go) writes them;
+//	                            large.go: with many members
 //	window     flow.go          how much all members may send, and the share of each
 //	overload   overload.go      whether this processor cannot keep up
 //	timing     timing.go        the round trip, and how long to wait for answers

@@ -27,7 +27,7 @@ type timing struct {
 // bring the datagram to all.
 func (t *timing) grace() int64 {
 	g := min(t.timers.Grace, t.smoothed)
-	if len(t.ids) > smallGroup {
+	if t.isLarge() {
 		g += int64(t.cfg.Self) * 5_000
 	}
 	return g

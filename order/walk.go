@@ -220,5 +220,5 @@ func (w *walk) isSequencer() bool { return w.sequencer == w.cfg.Self }
 // group only the sequencer does. If a datagram in the name of the sequencer is false, the others
 // may free too much, but the sequencer still has it.
 func (w *walk) speaksForAll(i int) bool {
-	return len(w.ids) > smallGroup && i == w.sequencer
+	return w.isLarge() && i == w.sequencer
 }

@@ -157,7 +157,7 @@ func (f *checkFlags) config(flags *pflag.FlagSet) (*conf.Settings, evs.Config, e
 	}
 	f.others = max(p.Expect.Count, len(p.Expect.IDs), 1) - 1
 	c, err = s.Config()
-	c.Bind, c.Cluster = resolved.Bind, resolved.Cluster
+	c.Bind, c.Cluster, c.Limits.WindowBytes = resolved.Bind, resolved.Cluster, resolved.Limits.WindowBytes
 	return s, c, err
 }
 
@@ -165,7 +165,7 @@ func (f *checkFlags) config(flags *pflag.FlagSet) (*conf.Settings, evs.Config, e
 // socket and the machine.
 func checkMachine(settings *conf.Settings, c evs.Config) (*checked, error) {
 	need := doctor.Need{
-		WindowBytes: cmp.Or(c.Limits.WindowBytes, evs.DefaultWindow), Detect: cmp.Or(c.FailureTimeout, evs.DefaultFailureTimeout),
+		WindowBytes: c.Limits.WindowBytes, Detect: cmp.Or(c.FailureTimeout, evs.DefaultFailureTimeout),
 		Wait: sock.WaitMode(c.Socket.Wait), Multicast: c.Multicast.IsValid(),
 	}
 	var opened doctor.Socket

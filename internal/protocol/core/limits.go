@@ -55,3 +55,7 @@ func LeastReassembly(members, maxMessage int) int {
 
 // LeastHistory returns the least Limits.History for so many members. With less, nothing moves.
 func LeastHistory(members int) int { return 16 * batch.ChunkBytes * members }
+
+// DefaultWindow returns the default Limits.Window for so many members. It grows with them, because
+// small shares make short trains, but not beyond what the default receive buffer holds.
+func DefaultWindow(members int) int { return 48 << 10 * min(max(members, 32), 160) }

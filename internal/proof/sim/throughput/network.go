@@ -270,6 +270,9 @@ func (w *world) forward(from *host, t *train) {
 		if r == from || t.to.IsValid() && t.to != r.address {
 			continue
 		}
+		if w.Port > 0 && float64(r.linkIn-w.Now)*w.Link/8e9 > float64(w.Port) {
+			continue // the port's queue is full
+		}
 		t.receivers++
 		r.linkIn = max(w.Now, r.linkIn) + t.wire
 		w.At(r.linkIn, func() { w.arrive(r, t) })

@@ -15,7 +15,7 @@
 //	└───────────────┘        └───────────────┘    │ port    │    │ N bytes   │
 //	                                              └─────────┘    └───────────┘
 //
-// The queues of the switch have no limit: the senders together have no more in flight
+// By default the queues of the switch have no limit: the senders together have no more in flight
 // than the window. A full socket buffer drops trains and counts them.
 //
 // The model leaves out how long a loop takes to wake up (it counts the processor time,
@@ -35,23 +35,25 @@ import (
 	"time"
 
 	"stampede/evs"
+	"stampede/internal/protocol/core"
 )
 
 // Run describes what to compute. The zero value of a field that has a default means the
 // default.
 type Run struct {
 	Hosts   int     `json:"hosts"`
-	Senders int     `json:"senders"`         // the first so many hosts; default all
-	Size    int     `json:"size"`            // bytes of a message
-	Link    float64 `json:"link_bits_per_s"` // of each host, in each direction; 0 = no limit
-	Shared  int     `json:"shared_cores"`    // all hosts share so many cores and a bridge, as in a lab; 0 = one core each
-	Lone    bool    `json:"without_trains"`  // the kernels handle every datagram alone, as without UDP_SEGMENT and UDP_GRO
-	MTU     int     `json:"mtu"`             // bytes of an IP packet; default 1500
-	Window  int     `json:"window_bytes"`    // as in evs.Limits
-	Buffer  int     `json:"receive_buffer"`  // bytes of a socket, as the kernel counts; default 16 MiB
-	Seed    uint64  `json:"seed"`            // of the times at which hosts start, and begin to send
-	Warmup  int64   `json:"warmup_ns"`       // default 50 ms; if idle 300 ms
-	Measure int64   `json:"measured_ns"`     // default 100 ms; if idle 600 ms
+	Senders int     `json:"senders"`                 // the first so many hosts; default all
+	Size    int     `json:"size"`                    // bytes of a message
+	Link    float64 `json:"link_bits_per_s"`         // of each host, in each direction; 0 = no limit
+	Shared  int     `json:"shared_cores"`            // all hosts share so many cores and a bridge, as in a lab; 0 = one core each
+	Lone    bool    `json:"without_trains"`          // the kernels handle every datagram alone, as without UDP_SEGMENT and UDP_GRO
+	MTU     int     `json:"mtu"`                     // bytes of an IP packet; default 1500
+	Window  int     `json:"window_bytes"`            // as in evs.Limits
+	Buffer  int     `json:"receive_buffer"`          // bytes of a socket, as the kernel counts; default 16 MiB
+	Port    int     `json:"switch_buffer,omitempty"` // bytes that may wait at a port of the switch; 0 = no limit
+	Seed    uint64  `json:"seed"`                    // of the times at which hosts start, and begin to send
+	Warmup  int64   `json:"warmup_ns"`               // default 50 ms; if idle 300 ms
+	Measure int64   `json:"measured_ns"`             // default 100 ms; if idle 600 ms
 
 	// The load is a flood of AGREED messages, unless:
 	Idle bool    `json:"idle,omitempty"`       // nobody sends
@@ -88,7 +90,7 @@ const (
 func (r Run) withDefaults() Run {
 	r.Senders = cmp.Or(r.Senders, r.Hosts)
 	r.MTU = cmp.Or(r.MTU, defaultMTU)
-	r.Window = cmp.Or(r.Window, defaultWindow(r.Hosts))
+	r.Window = cmp.Or(r.Window, core.DefaultWindow(r.Hosts))
 	r.Buffer = cmp.Or(r.Buffer, defaultBuffer)
 	if r.Idle {
 		r.Size = cmp.Or(r.Size, 1)
@@ -97,12 +99,6 @@ func (r Run) withDefaults() Run {
 	r.Warmup = cmp.Or(r.Warmup, 50*ms)
 	r.Measure = cmp.Or(r.Measure, 100*ms)
 	return r
-}
-
-// defaultWindow returns the window of a processor of package evs that expects so many hosts.
-func defaultWindow(hosts int) int {
-	c, _ := evs.Config{Expect: evs.Expected{Count: hosts}}.Resolve() // the error is about other fields
-	return c.Limits.WindowBytes
 }
 
 // failureTimeout is evs's default. A plain flood has more, since it may fill a slow link.
@@ -125,6 +121,7 @@ func (r Run) Check() error {
 		{"mtu", r.MTU, 576, 9000},
 		{"window", r.Window, 576, 1 << 30},
 		{"receive buffer", r.Buffer, 4096, 1 << 30},
+		{"switch buffer", r.Port, 0, 1 << 30},
 		{"shared-cores", r.Shared, 0, maxHosts},
 	} {
 		if f.v < f.min || f.v > f.max {

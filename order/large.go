@@ -1,0 +1,131 @@
+package order
+
+import (
+	"cmp"
+
+	"stampede/batch"
+)
+
+// In a large group, acknowledgements from all to all would be too many datagrams to read. So they go
+// to the sequencer, which tells all members what is stable and released. A SAFE message takes one
+// hop more. Only heartbeats, and repeats that have had no effect, go to all.
+//
+// The sequencer still hears all members, and a single datagram costs it as much as ten in a train.
+// So a member acknowledges about four times for each window, and no faster than its pace. For
+// example, 128 members all send, with a window of 4,000 datagrams:
+//
+//	each → sequencer  ACK after 1,000 datagrams, at most one in 128 × 8 µs
+//	sequencer → all   ACK when 1,000 more are stable
+//
+// These rules only decide when a member says what it holds. So they work beside members that say it
+// more often.
+
+// smallGroup is the number of members up to which each acknowledgement goes to all members.
+const smallGroup = 8
+
+const (
+	// ackSpacing is the average time, in ns, that the sequencer has for an acknowledgement at least.
+	ackSpacing = 8_000
+	// ackBurst is the number of acknowledgements that a member may send in a row. So a few SAFE
+	// messages need not wait.
+	ackBurst = 4
+	// quietRepeats is the number of repeats that go to the sequencer only.
+	quietRepeats = 2
+	// maxEchoes is the number of members that an acknowledgement echoes. With all of them, each
+	// heartbeat would fill a datagram.
+	maxEchoes = 16
+)
+
+func (c *setup) isLarge() bool { return len(c.ids) > smallGroup }
+
+// tellsSequencer reports whether acknowledgements go to the sequencer only.
+func (a *acks) tellsSequencer() bool { return a.isLarge() && !a.walk.isSequencer() }
+
+// pace limits the acknowledgements of a member to the sequencer.
+type pace struct {
+	interval int64 // between two of them, on average
+	next     int64 // the earliest time for the next one
+	owed     bool  // one waits for that time
+	toldAt   int64 // when the sequencer was last told the positions, by any datagram
+	reminded toldForCredit
+}
+
+// take reports whether an acknowledgement may be sent now, and counts it if so.
+func (p *pace) take(now int64) bool {
+	if now < p.next {
+		return false
+	}
+	p.next = max(p.next, now-(ackBurst-1)*p.interval) + p.interval
+	return true
+}
+
+// turn returns a delay that differs between members. A switch with a small buffer drops some of
+// the acknowledgements that all send at once, and would drop the same ones again.
+func (a *acks) turn() int64 { return int64(a.cfg.Self) * ackSpacing }
+
+func (a *acks) sendToSequencer(now int64, backlog int, out *batch.SendBatch) {
+	a.send(now, 0, a.walk.sequencer, backlog, out)
+	if a.walk.awaitingAccept && a.walk.handoffFrom != a.cfg.Self {
+		a.send(now, 1, a.walk.handoffFrom, backlog, out) // the new sequencer may not know of its role yet
+	}
+	last := a.lastTold
+	a.noteTold(now)
+	a.lastTold = last // a heartbeat is still due: the other members have heard nothing
+}
+
+// urgentInLargeGroup reports whether senders must hear of progress now.
+func (a *acks) urgentInLargeGroup(now int64) bool {
+	much, quarter := a.muchProgress(now), uint64(max(1, a.cfg.History/4))
+	if !a.walk.isSequencer() {
+		return a.aru-a.told.aru >= much || a.released-a.told.released >= max(much, quarter)
+	}
+	safeIsStable := a.stable > a.told.stable && a.lastSafe > a.told.stable
+	return safeIsStable || a.stable-a.told.stable >= much || a.leastReleased-a.told.leastReleased >= min(much, quarter)
+}
+
+// muchProgress returns the number of positions that are worth an acknowledgement: a quarter of the
+// shares of the members that wait for credit. If none does, those that have sent lately count, or
+// else all.
+func (a *acks) muchProgress(now int64) uint64 {
+	var waiting, active, all int
+	for i := range a.members {
+		m := &a.members[i]
+		all += m.share
+		if m.isActive(now) {
+			active += m.share
+			if m.backlog > 0 || i == a.cfg.Self && a.sender.needsCredit {
+				waiting += m.share
+			}
+		}
+	}
+	return uint64(max(1, cmp.Or(waiting, active, all)/4))
+}
+
+// remindSequencer acknowledges because a sender waits for credit. News go at once. Without news,
+// the last acknowledgement may be lost, unless it is too recent to have had its effect.
+func (a *acks) remindSequencer(now int64) {
+	p, first := &a.pace, a.firstRepeat()
+	switch {
+	case a.hasNews():
+		p.owed = true
+	case now >= p.toldAt+first && p.reminded.due(now, a.aru+a.released+a.stable+a.leastReleased, first, a.timers.RetryMax):
+		p.owed, p.next = true, max(p.next, now+a.turn())
+	}
+}
+
+// restart stops the repeats that wait for the sequencer if it has told of progress. Under load
+// they are always wanted. Their intervals would grow, and be long when a repeat is needed.
+func (r *repeats) restart(progress uint64) {
+	if progress != r.progress {
+		r.progress = progress
+		r.safe.stop()
+		r.credit.stop()
+	}
+}
+
+// repeatGoesToAll reports whether the sequencer cannot help: it was told in vain, or this processor
+// was the sequencer, and some member may lack its HANDOFF.
+func (a *acks) repeatGoesToAll() bool {
+	r := &a.repeats
+	return max(r.newest.count, r.safe.count, r.credit.count) > quietRepeats || a.stamper.lastHandoff > a.sender.stableMark.seq
+}
