@@ -67,7 +67,7 @@ func TestFaults(t *testing.T) {
 func TestSizes(t *testing.T) {
 	const most = 8 << 20
 	w := newWorld(t, 1, 3, engine.Config{Expect: 3, MaxMessageBytes: most, Multicast: true, DatagramBytes: 9000}).form()
-	sizes := []int{0, 1, 8900, 9000, 64 << 10, 600 << 10, most, 0}
+	sizes := []int{600 << 10, 0, 1, 8900, 9000, 64 << 10, most, 0} // a long first one carries its group
 	for i, size := range sizes {
 		for _, n := range w.nodes {
 			for !n.send(engine.Guarantee(i%4), size) {
@@ -100,9 +100,25 @@ func TestSlowMember(t *testing.T) {
 		t.Errorf("%d messages were accepted; members %v", sent, sender.config.Members)
 	}
 	slow.asleep = false
+	if slow.takeEvents(); slow.Deadline() > w.now {
+		t.Error("the sender waits for a heartbeat to learn that there is room")
+	}
 	w.finish()
 	if len(slow.delivered) != sent {
 		t.Errorf("%d of %d messages", len(slow.delivered), sent)
+	}
+}
+
+// Send, Receive and Leave make a step due at once, so a message waits for no timer.
+func TestDeadline(t *testing.T) {
+	w := newWorld(t, 1, 2, small).form()
+	w.delay = 0
+	w.run(time.Second, nil)
+	w.nodes[1].send(engine.Agreed, 1)
+	w.must("the delivery", 0, func() bool { return len(w.nodes[0].delivered) == 1 && len(w.nodes[1].delivered) == 1 })
+	w.run(time.Second, nil)
+	if w.nodes[1].Leave(); w.nodes[1].Deadline() > w.now || w.nodes[0].Deadline() <= w.now {
+		t.Errorf("deadlines %v and %v at %v", w.nodes[0].Deadline(), w.nodes[1].Deadline(), w.now)
 	}
 }
 
