@@ -103,13 +103,7 @@ func (p *stamper) handOff() {
 	if to < 0 || !p.sender.slotFree() {
 		return
 	}
-	shares := make([]wire.Share, 0, len(p.members))
-	for i := range p.members {
-		shares = append(shares, wire.Share{Member: p.ids[i], Share: uint32(p.members[i].share)})
-	}
-	room := p.cfg.Datagram - wire.HeaderBytes - wire.HandoffOverhead
-	shares = shares[:min(len(shares), room/wire.ShareBytes)]
-	b := wire.AppendHandoff(p.sender.scratch[:wire.HeaderBytes], p.ids[to], p.aru, shares)
+	b := wire.AppendHandoff(p.sender.scratch[:wire.HeaderBytes], p.ids[to], 0, nil)
 	if p.sender.appendOwn(b, wire.FrameHandoff) {
 		p.handoffTo = -1
 		p.lastHandoff = p.sender.next - 1
@@ -121,7 +115,7 @@ func (p *stamper) handOff() {
 // that names this processor.
 func (p *stamper) accept() bool {
 	w := p.walk
-	b := wire.AppendAccept(p.sender.scratch[:wire.HeaderBytes], p.ids[w.handoffFrom], w.handoffSeq, p.aru, p.sender.self.placed+1)
+	b := wire.AppendAccept(p.sender.scratch[:wire.HeaderBytes], p.ids[w.handoffFrom], w.handoffSeq, 0, 1)
 	if !p.sender.slotFree() || !p.sender.appendOwn(b, wire.FrameAccept) {
 		return false
 	}

@@ -172,8 +172,9 @@ func AppendStamp(dst []byte, member ProcessorID, count uint32, first uint64) []b
 }
 
 // AppendHandoff appends a Handoff frame, with which the sequencer makes another
-// member the sequencer from position on. The size of the frame is
-// HandoffOverhead + len(shares)*ShareBytes.
+// member the sequencer. position and shares are reserved: processors send 0 and
+// none, and ignore them. The size of the frame is HandoffOverhead +
+// len(shares)*ShareBytes.
 func AppendHandoff(dst []byte, to ProcessorID, position uint64, shares []Share) []byte {
 	dst = appendFrameHeader(dst, FrameHandoff, 0, HandoffOverhead-FrameHeaderBytes+len(shares)*ShareBytes)
 	dst = le.AppendUint32(dst, uint32(to))
@@ -183,8 +184,8 @@ func AppendHandoff(dst []byte, to ProcessorID, position uint64, shares []Share) 
 }
 
 // AppendAccept appends an Accept frame, with which a new sequencer accepts the
-// Handoff in datagram seq of member from, at position. first is the number of
-// the sender's first datagram that has no place in the order yet.
+// Handoff in datagram seq of member from. position and first are reserved:
+// processors send 0 and 1, and ignore them. first must not be 0.
 func AppendAccept(dst []byte, from ProcessorID, seq, position, first uint64) []byte {
 	dst = appendFrameHeader(dst, FrameAccept, 0, AcceptBytes-FrameHeaderBytes)
 	dst = le.AppendUint32(dst, uint32(from))

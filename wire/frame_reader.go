@@ -48,9 +48,9 @@ type Frame struct {
 	Count     uint32      // Stamp: datagrams; Handoff: shares; GroupSet: keys in this frame
 	Number    uint64      // Message, Fragment: number of the message, or of a batch's first one
 	Member    ProcessorID // Stamp: owner of the stream; Handoff: new sequencer; Accept: old sequencer
-	First     uint64      // Stamp, Accept: number of the first datagram
+	First     uint64      // Stamp: number of the first datagram; Accept: reserved
 	Seq       uint64      // Accept: number of the datagram with the Handoff
-	Position  uint64      // Handoff, Accept
+	Position  uint64      // Handoff, Accept: reserved
 
 	// Body is the payload of a Message, the bytes of a Fragment, the keys of a
 	// GroupSet or the shares of a Handoff. It aliases the datagram.

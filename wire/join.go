@@ -224,7 +224,7 @@ func (c *Challenge) Parse(b []byte) Verdict {
 // Leave is the body with which a processor announces that it leaves the
 // cluster: ConfigID | u64 incarnation.
 type Leave struct {
-	Config      ConfigID // configuration that it leaves; zero if it was in none
+	Config      ConfigID // reserved: processors send zero, and ignore it
 	Incarnation uint64
 }
 

@@ -61,16 +61,16 @@ stamp
 
 handoff
   to                u32      the next sequencer; not 0
-  share_count       u32
-  position          u64
-  shares            share*share_count
+  share_count       u32      reserved: sent as 0
+  position          u64      reserved: sent as 0, and ignored
+  shares            share*share_count  reserved: ignored
 
 accept
   from              u32      the last sequencer; not 0
   0                 u32
   seq               u64      number of its datagram with the handoff; not 0
-  position          u64
-  first             u64      number of the new sequencer's first datagram without a position; not 0
+  position          u64      reserved: sent as 0, and ignored
+  first             u64      reserved: sent as 1, and ignored; not 0
 
 share
   member            u32      not 0, ascending
@@ -221,7 +221,7 @@ install
   config            config_id  not 0
 
 leave
-  config            config_id
+  config            config_id  reserved: sent as 0, and ignored
   incarnation       u64
 
 probe

@@ -56,7 +56,7 @@ func (l *leaving) step(now int64, q Source, out *batch.SendBatch) (gone bool) {
 	if l.announced > 0 && now < l.next {
 		return false
 	}
-	l.outbox.send(wire.KindLeave, &wire.Leave{Config: l.current.id, Incarnation: l.cfg.Self.Incarnation}, out, l.neighbours.everyone()...)
+	l.outbox.send(wire.KindLeave, &wire.Leave{Incarnation: l.cfg.Self.Incarnation}, out, l.neighbours.everyone()...)
 	l.announced++
 	l.next = now + l.cfg.JoinInterval/2
 	if l.announced >= leaveTimes || len(l.neighbours.list) == 0 {
