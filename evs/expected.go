@@ -98,6 +98,8 @@ type OtherProcessor struct {
 	link    member.Link
 	refused string // why this processor cannot work with it
 	apart   bool   // it and a member do not hear each other
+	copies  bool   // its multicast does not arrive
+	differs string // in which setting it differs
 	left    bool   // it has said that it leaves
 }
 

@@ -22,7 +22,7 @@ func (p *Processor) others() (list []OtherProcessor, present int) {
 	now := time.Now()
 	for i := range s.others {
 		k := &s.others[i]
-		o := OtherProcessor{ID: ProcessorID(k.ID), Present: k.Present, Address: k.Address, Trouble: troubleOf(k), link: k.Link, refused: k.Refused, apart: k.Apart != 0, left: k.Left,
+		o := OtherProcessor{ID: ProcessorID(k.ID), Present: k.Present, Address: k.Address, Trouble: troubleOf(k), link: k.Link, refused: k.Refused, apart: k.Apart != 0, left: k.Left, copies: k.Copies, differs: k.Differs,
 			Measured: Measured{RoundTrip: time.Duration(k.Measured.RoundTrip), Datagrams: k.Measured.Datagrams, Lost: k.Measured.Lost, Lag: k.Measured.Lag}}
 		o.Expected = slices.Contains(s.expect.IDs, o.ID)
 		if k.LastHeard != 0 {
@@ -42,6 +42,8 @@ func troubleOf(s *member.Status) string {
 	switch {
 	case s.Copies:
 		return "its multicast does not arrive, so it sends copies"
+	case s.Differs != "":
+		return "it " + s.Differs
 	case s.Present:
 		return ""
 	case s.Refused != "":
@@ -86,7 +88,7 @@ func (s *Stats) isComplete() bool {
 // advise returns Stats.Advice.
 func (s *Stats) advise(f *sock.Info, h hints) string {
 	if s.isComplete() {
-		return s.adviseMulticast(f)
+		return cmp.Or(s.adviseMulticast(f), s.adviseSettings())
 	}
 	if problem := cmp.Or(h.host, h.duplicate); problem != "" {
 		return problem
@@ -115,13 +117,21 @@ func wasHeard(o OtherProcessor) bool { return !o.Present && !o.LastHeard.IsZero(
 
 // adviseMulticast says what to do if the multicast of a member does not arrive.
 func (s *Stats) adviseMulticast(f *sock.Info) string {
-	i := slices.IndexFunc(s.Others, func(o OtherProcessor) bool { return o.Present && o.Trouble != "" })
+	i := slices.IndexFunc(s.Others, func(o OtherProcessor) bool { return o.copies })
 	if i < 0 {
 		return ""
 	}
 	return fmt.Sprintf("repair the multicast: that of processor %d does not arrive, and copies take more bandwidth. "+
 		"All processors need the same multicast address, which is %v here. A switch with IGMP snooping needs a querier, "+
 		"and a firewall must let the group pass", s.Others[i].ID, f.Group)
+}
+
+// adviseSettings names a member whose settings differ from those of this processor.
+func (s *Stats) adviseSettings() string {
+	if i := slices.IndexFunc(s.Others, func(o OtherProcessor) bool { return o.differs != "" }); i >= 0 {
+		return fmt.Sprintf("processor %d %s", s.Others[i].ID, s.Others[i].differs)
+	}
+	return ""
 }
 
 // adviseStart says which processors to start, and what else may be wrong if they run.

@@ -285,3 +285,9 @@ func (a *acks) tellNewest(now int64) {
 		a.lastTold = now - a.timers.Heartbeat // acknowledge now, and to all, not only to the sequencer
 	}
 }
+
+// NoteBeacon tells the session that this processor has shown all members by other means that it is
+// alive. So the next heartbeat can wait.
+func (s *Session) NoteBeacon(now int64) {
+	s.acks.lastTold = max(s.acks.lastTold, now)
+}

@@ -9,7 +9,7 @@ import (
 
 // Members that go on together from one configuration to the next must deliver the
 // same messages in the old one. So each reports what it holds (Report), all
-// compute the union of the reports (NewUnion), and each fetches what it lacks of
+// compute the union of the reports (NewUnion, or Summarize and UnionOf), and each fetches what it lacks of
 // the union (Recover, Fetch). For example, 1 and 2 go on, and 3 has crashed:
 //
 //	stream of 3:       1  2  3  4  5  6
@@ -51,27 +51,25 @@ func (st *stream) extras() (spans []wire.Span) {
 // Plausible reports whether an answer can be about this configuration. If it
 // claimed any number of datagrams, the union, and the work to fetch it, would be
 // endless.
-//
-// A sender goes at most one ring of slots beyond what all members have released,
-// and this member has released at most one ring beyond what it has freed. So no
-// datagram is beyond maxSeq by more than one ring. The limit here is three rings,
-// because it need not be exact.
 func (s *Session) Plausible(a *wire.Answer) bool {
 	if len(a.Streams) != len(s.streams) {
 		return false
 	}
-	for i := range a.Streams {
-		most := s.streams[i].maxSeq() + 3*s.streams[i].limit
-		as := &a.Streams[i]
-		if as.Prefix > most {
-			return false
-		}
-		if n := len(as.Extras); n > 0 && as.Extras[n-1].First+uint64(as.Extras[n-1].Count) > most+1 {
+	for _, r := range a.Summary(0).Runs {
+		if !s.streams[r.Stream].plausible(r.End() - 1) {
 			return false
 		}
 	}
 	return true
 }
+
+// plausible reports whether another member can hold a datagram of the stream.
+//
+// A sender goes at most one ring of slots beyond what all members have released,
+// and this member has released at most one ring beyond what it has freed. So no
+// datagram is beyond maxSeq by more than one ring. The limit here is three rings,
+// because it need not be exact.
+func (st *stream) plausible(seq uint64) bool { return seq <= st.maxSeq()+3*st.limit }
 
 // recovery fetches what this processor lacks of a union.
 type recovery struct {
@@ -195,7 +193,7 @@ func (r *recovery) lacks(u *Union, dst []wire.Range) []wire.Range {
 	for i := range r.streams {
 		st := &r.streams[i]
 		for _, sp := range u.streams[i] {
-			for d := max(sp.First, st.prefix+1); d < sp.First+uint64(sp.Count); d++ {
+			for d := max(sp.first, st.prefix+1); d < sp.end; d++ {
 				if st.held(d) == nil {
 					dst = extend(dst, wire.Range{Stream: r.ids[i], First: d, Count: 1})
 				}

@@ -51,8 +51,8 @@ func TestRecoveryRequestsInTime(t *testing.T) {
 	const lacking = 4 * recoveryBatch
 	crashed := &r.streams[2]
 	crashed.init(2, lacking)
-	streams := [][]wire.Span{nil, nil, {{First: 1, Count: lacking}}}
-	r.union = &Union{streams: streams, holders: []holdings{{member: 1, streams: streams}}}
+	runs := []wire.Run{{Stream: 2, First: 1, Count: lacking, Holder: r.ids[1]}}
+	r.union = &Union{ids: r.ids, streams: [][]span{2: merge(runs)}, runs: [][]wire.Run{2: runs}}
 	var out batch.SendBatch
 	r.fetch(0, &out)
 	for seq := uint64(1); seq <= lacking; seq++ {

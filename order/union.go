@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"sort"
 
 	"stampede/wire"
 )
@@ -26,121 +27,125 @@ type Union struct {
 	Obliged []bool
 
 	ids     []wire.ProcessorID
-	streams [][]wire.Span // by member, ascending, not overlapping
-	holders []holdings    // ascending by id
+	streams [][]span     // by member, ascending, not overlapping
+	runs    [][]wire.Run // by member: who holds what
 }
 
-// holdings is what one member has reported.
-type holdings struct {
-	member  int
-	streams [][]wire.Span // by member
-}
+// span is the datagrams of a stream from first up to, but not including, end.
+type span struct{ first, end uint64 }
 
 // NewUnion computes the union of the answers of some members, one answer each.
 // ok is false if they are not answers about one configuration of these members.
 func NewUnion(members []wire.Member, from []wire.ProcessorID, answers []*wire.Answer) (_ *Union, ok bool) {
-	u := &Union{Obliged: make([]bool, len(members)), streams: make([][]wire.Span, len(members))}
+	list := make([]wire.Summary, len(answers))
+	for k, a := range answers {
+		if !slices.EqualFunc(a.Streams, members, func(st wire.StreamState, m wire.Member) bool { return st.Member == m.ID }) {
+			return nil, false
+		}
+		list[k] = a.Summary(from[k])
+	}
+	s, streams, ok := combine(list)
+	if !ok {
+		return nil, false
+	}
+	s.Runs = slices.Concat(streams...)
+	return newUnion(members, &s)
+}
+
+// UnionOf returns the union that a result of Summarize describes. own is what this processor has
+// reported. ok is false if the result cannot be about this configuration, or contradicts own.
+func (s *Session) UnionOf(result, own *wire.Summary) (_ *Union, ok bool) {
+	implausible := func(r wire.Run) bool { return r.Stream >= result.Streams || !s.streams[r.Stream].plausible(r.End()-1) }
+	if int(result.Streams) != len(s.streams) || slices.ContainsFunc(result.Runs, implausible) {
+		return nil, false
+	}
+	u, ok := newUnion(s.Members(), result)
+	if !ok || result.Stable < own.Stable || result.Position > own.Position {
+		return nil, false
+	}
+	lacksRun := func(r wire.Run) bool { return !contains(u.streams[r.Stream], r.First, r.End()) }
+	lacksObligation := func(id wire.ProcessorID) bool { i := s.index(id); return i >= 0 && !u.Obliged[i] }
+	if slices.ContainsFunc(own.Runs, lacksRun) || slices.ContainsFunc(own.Obligations, lacksObligation) {
+		return nil, false
+	}
+	return u, true
+}
+
+// newUnion returns the union of a summary of the configuration of members. ok is false if the
+// summary has other members, or names a holder that is none of its own.
+func newUnion(members []wire.Member, s *wire.Summary) (_ *Union, ok bool) {
+	n := len(members)
+	u := &Union{
+		StableLine: s.Stable, KnownStable: min(s.Stable, s.Position),
+		Obliged: make([]bool, n), streams: make([][]span, n), runs: make([][]wire.Run, n),
+	}
 	for _, m := range members {
 		u.ids = append(u.ids, m.ID)
 	}
-	for k, a := range answers {
-		i, known := slices.BinarySearch(u.ids, from[k])
-		if !known || a.Old != answers[0].Old || len(a.Streams) != len(members) {
+	for _, m := range s.Members {
+		i, known := slices.BinarySearch(u.ids, m.ID)
+		if !known {
 			return nil, false
 		}
 		u.Obliged[i] = true
-		for _, id := range a.Obligations {
-			if j, known := slices.BinarySearch(u.ids, id); known {
-				u.Obliged[j] = true
-			}
+	}
+	for _, r := range s.Runs {
+		if i, known := slices.BinarySearch(u.ids, r.Holder); !known || !u.Obliged[i] {
+			return nil, false
 		}
-		u.StableLine = max(u.StableLine, a.Stable)
-		h := holdings{member: i, streams: make([][]wire.Span, len(members))}
-		for j := range a.Streams {
-			if a.Streams[j].Member != u.ids[j] {
-				return nil, false
-			}
-			h.streams[j] = spansOf(&a.Streams[j])
-			u.streams[j] = append(u.streams[j], h.streams[j]...)
+		u.runs[r.Stream] = append(u.runs[r.Stream], r)
+	}
+	for _, id := range s.Obligations {
+		if j, known := slices.BinarySearch(u.ids, id); known {
+			u.Obliged[j] = true
 		}
-		u.holders = append(u.holders, h)
 	}
-	for j := range u.streams {
-		u.streams[j] = merge(u.streams[j])
+	for j := range u.runs {
+		u.streams[j] = merge(u.runs[j])
 	}
-	u.KnownStable = u.StableLine
-	for _, a := range answers {
-		u.KnownStable = min(u.KnownStable, a.Position)
-	}
-	slices.SortFunc(u.holders, func(a, b holdings) int { return a.member - b.member })
-	if len(answers) == len(members) {
+	if len(s.Members) == len(members) {
 		u.StableLine = math.MaxUint64
 	}
 	return u, true
 }
 
-// spansOf returns what an answer says about a stream as spans. The length of a
-// span has 32 bits, so a long prefix becomes several.
-func spansOf(st *wire.StreamState) (spans []wire.Span) {
-	for d := uint64(1); d <= st.Prefix; {
-		n := min(st.Prefix-d+1, math.MaxUint32)
-		spans = append(spans, wire.Span{First: d, Count: uint32(n)})
-		d += n
+// merge sorts runs, and returns their datagrams as spans that do not touch. For example, the runs
+// 1 to 3, 2 to 5 and 6 to 7 become 1 to 7.
+func merge(runs []wire.Run) (spans []span) {
+	slices.SortFunc(runs, func(a, b wire.Run) int { return cmp.Compare(a.First, b.First) })
+	for _, r := range runs {
+		if n := len(spans); n > 0 && r.First <= spans[n-1].end {
+			spans[n-1].end = max(spans[n-1].end, r.End())
+		} else {
+			spans = append(spans, span{r.First, r.End()})
+		}
 	}
-	return append(spans, st.Extras...)
+	return spans
 }
 
-// merge sorts spans and joins those that overlap or touch. For example, the spans
-// 1 to 3, 2 to 5 and 6 to 7 become 1 to 7. Count has 32 bits, so a span that
-// would become longer stays separate.
-func merge(spans []wire.Span) []wire.Span {
-	slices.SortFunc(spans, func(a, b wire.Span) int { return cmp.Compare(a.First, b.First) })
-	var out []wire.Span
-	for _, sp := range spans {
-		if n := len(out); n > 0 {
-			last := &out[n-1]
-			end := last.First + uint64(last.Count)
-			if spEnd := sp.First + uint64(sp.Count); sp.First <= end && spEnd-last.First <= math.MaxUint32 {
-				last.Count = uint32(max(end, spEnd) - last.First)
-				continue
-			} else if spEnd <= end {
-				continue
-			}
-		}
-		out = append(out, sp)
-	}
-	return out
-}
-
-// contains reports whether a datagram is in one of the spans, which ascend.
-func contains(spans []wire.Span, seq uint64) bool {
-	_, found := slices.BinarySearchFunc(spans, seq, func(sp wire.Span, seq uint64) int {
-		switch {
-		case sp.First+uint64(sp.Count) <= seq:
-			return -1
-		case sp.First > seq:
-			return 1
-		}
-		return 0
-	})
-	return found
+// contains reports whether merged spans have all datagrams from first up to, but not including, end.
+func contains(spans []span, first, end uint64) bool {
+	i := sort.Search(len(spans), func(i int) bool { return spans[i].end > first })
+	return i < len(spans) && spans[i].first <= first && end <= spans[i].end
 }
 
 // Has reports whether a datagram of a member's stream is in the union.
-func (u *Union) Has(member int, seq uint64) bool { return contains(u.streams[member], seq) }
+func (u *Union) Has(member int, seq uint64) bool { return contains(u.streams[member], seq, seq+1) }
 
-// Holder returns the member to ask for a datagram. The members that hold it take
+// Holder returns the member to ask for a datagram. The members that are known to hold it take
 // turns: the one with the lowest id is asked first, and the next one after each
 // failed try. Holder returns -1 if no member holds the datagram.
 func (u *Union) Holder(member int, seq uint64, tries int) int {
-	var who []int
-	for i := range u.holders {
-		if contains(u.holders[i].streams[member], seq) {
-			who = append(who, u.holders[i].member)
+	var who []wire.ProcessorID
+	for _, r := range u.runs[member] {
+		if r.First <= seq && seq < r.End() {
+			who = append(who, r.Holder)
 		}
 	}
 	if len(who) == 0 {
 		return -1
 	}
-	return who[tries%len(who)]
+	slices.Sort(who)
+	i, _ := slices.BinarySearch(u.ids, who[tries%len(who)])
+	return i
 }

@@ -140,6 +140,10 @@ func (d *dump) body(s *bodies, k Kind, b []byte) {
 		return
 	}
 	d.add(" | ")
+	if (k == KindAnswer || k == KindState) && IsSummaries(b) {
+		d.summaries(&s.summaries)
+		return
+	}
 	switch k {
 	case KindAck:
 		a := &s.ack
@@ -210,5 +214,20 @@ func (d *dump) state(s *State) {
 			d.answer(&s.answer)
 			d.add("]")
 		}
+	}
+}
+
+func (d *dump) summaries(s *Summaries) {
+	d.add("%v part %d of %d", s.Proposal, s.Part, s.Parts)
+	for i := range s.List {
+		x := &s.List[i]
+		d.add(" [old %v with %d streams, position %d stable %d", x.Old, x.Streams, x.Position, x.Stable)
+		for _, m := range x.Members {
+			d.add(" member %d profile %x timeout %d beacon %d", m.ID, m.Profile, m.FailureTimeout, m.BeaconInterval)
+		}
+		for _, r := range x.Runs {
+			d.add(" stream #%d: %d+%d at %d", r.Stream, r.First, r.Count, r.Holder)
+		}
+		d.add(" obligations %v]", x.Obligations)
 	}
 }

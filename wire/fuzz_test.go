@@ -23,7 +23,7 @@ func seeds() [][]byte {
 			all = append(all, finish(b, Header{Kind: k, Config: 5, Seq: 3, First: first}))
 		}
 	}
-	return all
+	return append(all, datagramOf(KindAnswer, someSummaries(r)), datagramOf(KindState, someSummaries(r)))
 }
 
 // FuzzCheck checks what Validator.Check promises to the code after it, for
@@ -78,7 +78,7 @@ func checkDatagram(t *testing.T, b []byte) {
 		readInvalid(t, b[HeaderBytes:], h.First)
 	} else if h.Kind == KindStream {
 		checkStream(t, b[HeaderBytes:], &h)
-	} else if body := newBody(h.Kind); body.Parse(b[HeaderBytes:]) != OK {
+	} else if body := bodyFor(h.Kind, b[HeaderBytes:]); body.Parse(b[HeaderBytes:]) != OK {
 		t.Errorf("a checked %v is not parsed", h.Kind)
 	} else if got := body.AppendTo(nil); !bytes.Equal(got, b[HeaderBytes:]) {
 		t.Errorf("%v comes back as\n%x, was\n%x", h.Kind, got, b[HeaderBytes:])

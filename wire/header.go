@@ -49,8 +49,8 @@ const (
 	KindJoin                      // Join
 	KindBeacon                    // Join
 	KindPropose                   // Proposal
-	KindAnswer                    // Answer
-	KindState                     // State
+	KindAnswer                    // Answer or Summaries
+	KindState                     // State or Summaries
 	KindHold                      // Hold
 	KindInstall                   // Install
 	KindLeave                     // Leave

@@ -3,7 +3,6 @@ package wire
 import (
 	"encoding/binary"
 	"math"
-	"math/bits"
 	"net/netip"
 )
 
@@ -98,10 +97,7 @@ func (r *Row) Size() int {
 
 // HearBytes returns the size in bytes of id in Row.Hears. last is the processor
 // before it in the row, or 0.
-func HearBytes(last, id ProcessorID) int {
-	const perByte = 7 // LEB128 stores 7 bits of a number in each byte
-	return (bits.Len32(uint32(id-last-1)|1) + perByte - 1) / perByte
-}
+func HearBytes(last, id ProcessorID) int { return uvarintBytes(uint64(id - last - 1)) }
 
 // AppendTo appends the encoded body to dst.
 func (j *Join) AppendTo(dst []byte) []byte {
@@ -184,14 +180,32 @@ func (j *Join) parseRow(r *bodyReader, row *Row, last *ProcessorID) {
 	row.Config = r.config()
 	row.Address = r.address()
 	from := len(j.hears)
-	var lastHeard ProcessorID
-	for i := 0; i < n && !r.bad; i++ {
-		distance := r.uvarint()
-		r.require(distance < math.MaxUint32-uint64(lastHeard))
-		lastHeard += 1 + ProcessorID(distance)
-		j.hears = append(j.hears, lastHeard)
-	}
+	j.hears = r.appendDistances(j.hears, r.checkCount(n, 1))
 	row.Hears = j.hears[from:len(j.hears):len(j.hears)]
+}
+
+// appendDistances reads the n processors at the end of a row, and appends them to ids.
+func (r *bodyReader) appendDistances(ids []ProcessorID, n int) []ProcessorID {
+	id := uint64(0)
+	for n > 0 && !r.bad {
+		// Hundreds of processors send each other hundreds of ids, and most have one byte.
+		short := 0
+		for _, distance := range r.b[:min(n, len(r.b))] {
+			if distance >= 0x80 {
+				break
+			}
+			id += 1 + uint64(distance)
+			ids = append(ids, ProcessorID(id))
+			short++
+		}
+		if r.b, n = r.b[short:], n-short; n > 0 {
+			id += 1 + min(r.uvarint(), math.MaxUint32)
+			ids = append(ids, ProcessorID(id))
+			n--
+		}
+	}
+	r.require(id <= math.MaxUint32)
+	return ids
 }
 
 // Challenge is the body with which a processor asks the sender of a Join to show that it

@@ -32,6 +32,10 @@ func (v *Validator) Check(b []byte, h *Header) Verdict {
 	return v.bodies.parse(h.Kind, b[HeaderBytes:])
 }
 
+// Join returns the decoded body of the last datagram, if Check has accepted it and it is a Join or
+// Beacon. The next Check overwrites it.
+func (v *Validator) Join() *Join { return &v.bodies.join }
+
 // checkHeader validates the fixed fields. It begins with those that identify
 // foreign traffic.
 func (v *Validator) checkHeader(b []byte, h *Header) Verdict {
@@ -76,6 +80,7 @@ type bodies struct {
 	proposal  Proposal
 	answer    Answer
 	state     State
+	summaries Summaries
 	hold      Hold
 	install   Install
 	leave     Leave
@@ -96,9 +101,13 @@ func (s *bodies) parse(k Kind, b []byte) Verdict {
 		return s.join.Parse(b)
 	case KindPropose:
 		return s.proposal.Parse(b)
-	case KindAnswer:
-		return s.answer.Parse(b)
-	case KindState:
+	case KindAnswer, KindState:
+		if IsSummaries(b) {
+			return s.summaries.Parse(b)
+		}
+		if k == KindAnswer {
+			return s.answer.Parse(b)
+		}
 		return s.state.Parse(b)
 	case KindHold:
 		return s.hold.Parse(b)

@@ -83,7 +83,7 @@ func (p *pass) receiveOne(now int64, a *batch.Received) (datagrams int64) {
 			c.NoteRefused(now, v, arrived, a.From)
 			continue
 		}
-		c.Machine.Receive(now, &p.header, b, a.From, chunk, a.Cast)
+		c.Machine.Receive(now, &p.header, b, p.validator.Join(), a.From, chunk, a.Cast)
 	}
 	return datagrams
 }

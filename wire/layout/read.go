@@ -158,6 +158,8 @@ func (r *reader) body(root *Node, k wire.Kind) error {
 	switch {
 	case k == wire.KindBeacon:
 		record = "join"
+	case (k == wire.KindAnswer || k == wire.KindState) && wire.IsSummaries(r.b[r.at:r.end]):
+		record = "summaries"
 	case k == wire.KindState && r.end >= r.at+22 && r.b[r.at+20] == 1:
 		record = "state_request"
 	case records[record] == nil:

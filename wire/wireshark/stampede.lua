@@ -213,6 +213,40 @@ state_request
   0                 u16
   missing           bytes    bit i % 8 of byte i / 8 is set if part i is missing. Bits that are left over are 0
 
+summaries
+  part              u16      from 0, below parts
+  parts             u16
+  summary_count     u16
+  0                 u16
+  form              u32      0. If these bytes of an answer or state are 0, its body is this record
+  proposal          config_id  not 0
+  list              summary*summary_count
+
+summary
+  old               config_id  ascending: by epoch, then representative, then incarnation
+  position          u64      the lowest one of the members
+  stable            u64      the highest one
+  stream_count      u16      all members of the old configuration
+  member_count      u16
+  run_count         u16
+  obligation_count  u16
+  members           summary_member*member_count
+  runs              run*run_count
+  obligations       obligation*obligation_count
+
+summary_member
+  id                u32      not 0, ascending
+  salt              byte16   as in answer
+  profile           x64      as in answer
+  failure_timeout   leb128   µs; 0: not told
+  beacon_interval   leb128   µs; 0: not told
+
+run
+  stream            leb128   index of the sender among the members of the old configuration, from 0
+  first             leb128   not 0
+  count             leb128   not 0
+  holder            leb128   id of a member that holds these datagrams; not 0
+
 hold
   proposal          config_id  not 0
   digest            x64      of all datagrams that it holds
@@ -388,6 +422,7 @@ local function read_body(tvb, at, stop, tree, kind)
 	local name = kinds[kind]
 	if not name then error("unknown kind " .. kind) end
 	if name == "beacon" then name = "join" end
+	if (name == "answer" or name == "state") and at + 12 <= stop and tvb(at + 8, 4):le_uint() == 0 then name = "summaries" end
 	if name == "state" and at + 22 <= stop and tvb(at + 20, 2):le_uint() == 1 then name = "state_request" end
 	local body = tree:add(proto, tvb(at, stop - at), name)
 	at = read(tvb, at, stop, body, name)

@@ -19,7 +19,7 @@ import (
 
 // sample has datagrams of each kind, in the clear and sealed, a train of three, and a packet of
 // another protocol.
-const sample, inSample = "../../../wire/wireshark/sample.pcap", 38
+const sample, inSample = "../../../wire/wireshark/sample.pcap", 40
 
 func readSample(t testing.TB) []byte {
 	b, err := os.ReadFile(sample)
@@ -205,15 +205,20 @@ func TestOpener(t *testing.T) {
 		return ""
 	})
 	id := wire.ConfigID{Epoch: v.Configuration.Epoch, Rep: wire.ProcessorID(v.Configuration.Representative), RepIncarnation: v.Configuration.Incarnation}
-	state := wire.State{Proposal: id}
-	for _, m := range v.Configuration.Members {
-		answer := wire.Answer{Proposal: id, Salt: [wire.SaltBytes]byte(unhex(t, m.Salt))}
-		state.Answers = append(state.Answers, wire.OwnedAnswer{Owner: wire.ProcessorID(m.ID), Body: answer.AppendTo(nil)})
+	state, summaries := wire.State{Proposal: id}, wire.Summaries{Proposal: id, List: make([]wire.Summary, 1)}
+	for i, m := range v.Configuration.Members { // both forms tell salts
+		member, answer := wire.ProcessorID(m.ID), wire.Answer{Proposal: id, Salt: [wire.SaltBytes]byte(unhex(t, m.Salt))}
+		if i%2 == 0 {
+			state.Answers = append(state.Answers, wire.OwnedAnswer{Owner: member, Body: answer.AppendTo(nil)})
+		} else {
+			summaries.List[0].Members = append(summaries.List[0].Members, answer.Summary(member).Members...)
+		}
 	}
-	b := state.AppendTo(make([]byte, wire.HeaderBytes))
-	wire.PutHeader(b, &wire.Header{Kind: wire.KindState, Length: uint16(len(b)), Sender: 1, Cluster: v.Cluster})
-	if _, err := o.Open(b); err != nil {
-		t.Fatal(err)
+	for _, b := range [][]byte{state.AppendTo(make([]byte, wire.HeaderBytes)), summaries.AppendTo(make([]byte, wire.HeaderBytes))} {
+		wire.PutHeader(b, &wire.Header{Kind: wire.KindState, Length: uint16(len(b)), Sender: 1, Cluster: v.Cluster})
+		if _, err := o.Open(b); err != nil {
+			t.Fatal(err)
+		}
 	}
 	for range 2 { // a capture may contain a datagram twice
 		open(func(_, _ string) string { return "" })

@@ -139,32 +139,40 @@ func (o *Opener) Seal(b []byte) ([]byte, error) {
 
 // learn notes the salts in an Answer or State datagram.
 func (o *Opener) learn(c *cluster, h *wire.Header, b []byte) {
-	var answer wire.Answer
-	switch h.Kind {
-	case wire.KindAnswer:
-		if answer.Parse(b[wire.HeaderBytes:]) == wire.OK {
-			c.add(h.Sender, &answer)
-		}
-	case wire.KindState:
-		var state wire.State
-		if state.Parse(b[wire.HeaderBytes:]) == wire.OK {
-			for _, a := range state.Answers {
-				answer.Parse(a.Body) // State.Parse has checked it
-				c.add(a.Owner, &answer)
+	if h.Kind != wire.KindAnswer && h.Kind != wire.KindState {
+		return
+	}
+	var (
+		summaries wire.Summaries
+		answer    wire.Answer
+		state     wire.State
+	)
+	switch body := b[wire.HeaderBytes:]; {
+	case summaries.Parse(body) == wire.OK:
+		for _, s := range summaries.List {
+			for _, m := range s.Members {
+				c.add(summaries.Proposal, m.ID, m.Salt)
 			}
+		}
+	case h.Kind == wire.KindAnswer && answer.Parse(body) == wire.OK:
+		c.add(answer.Proposal, h.Sender, answer.Salt)
+	case h.Kind == wire.KindState && state.Parse(body) == wire.OK:
+		for _, a := range state.Answers {
+			answer.Parse(a.Body) // State.Parse has checked it
+			c.add(answer.Proposal, a.Owner, answer.Salt)
 		}
 	}
 }
 
-func (c *cluster) add(id wire.ProcessorID, a *wire.Answer) {
-	tag := a.Proposal.Tag()
+func (c *cluster) add(config wire.ConfigID, id wire.ProcessorID, random [wire.SaltBytes]byte) {
+	tag := config.Tag()
 	x := c.configs[tag]
 	if x == nil {
-		x = &salts{id: a.Proposal}
+		x = &salts{id: config}
 		c.configs[tag] = x
 	}
 	i, known := slices.BinarySearchFunc(x.salts, id, func(s wire.Salt, id wire.ProcessorID) int { return cmp.Compare(s.Member, id) })
-	switch salt := (wire.Salt{Member: id, Bytes: a.Salt}); {
+	switch salt := (wire.Salt{Member: id, Bytes: random}); {
 	case !known:
 		x.salts = slices.Insert(x.salts, i, salt)
 	case x.salts[i] != salt:

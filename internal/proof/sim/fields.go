@@ -20,10 +20,12 @@ import (
 //	Header.Seq=+1               one more than the datagram has
 //	Rows.2.Version=7            of the third row; if there are fewer, it counts from the first again
 //	Answers.0.Answer.Stable=-1  of an answer that a State repeats
+//	List.0.Runs.1.Count=+1      of an Answer or State that consists of summaries
 //	Config=none                 zero, or an empty list
 //
 // Bool fields change with every value, and the first byte of byte fields. An address is
-// written as the id of its processor.
+// written as the id of its processor. Answers and States have two forms; a field of the other form
+// changes nothing.
 
 // body is the body of a datagram.
 type body interface {
@@ -66,6 +68,9 @@ func newBody(k wire.Kind) body {
 	return nil
 }
 
+// hasSummaries reports whether the body of a kind can be wire.Summaries.
+func hasSummaries(k wire.Kind) bool { return k == wire.KindAnswer || k == wire.KindState }
+
 // streamBody is the body of a Stream datagram.
 type streamBody struct{ Frames []wire.Frame }
 
@@ -100,11 +105,14 @@ func withChanges(b []byte, sender wire.ProcessorID, changes []change) []byte {
 	wire.ReadHeader(b, &h)
 	h.Sender = sender
 	content := newBody(h.Kind)
+	if hasSummaries(h.Kind) && wire.IsSummaries(b[wire.HeaderBytes:]) {
+		content = new(wire.Summaries)
+	}
 	content.Parse(slices.Clone(b[wire.HeaderBytes:]))
 	for _, c := range changes {
 		if c.path[0] == "Header" {
 			c.apply(reflect.ValueOf(&h).Elem(), c.path[1:])
-		} else {
+		} else if c.check(content) == nil {
 			c.apply(reflect.ValueOf(content).Elem(), c.path)
 		}
 	}
@@ -245,7 +253,7 @@ func (s *statement) parse(p *parser) {
 	for strings.Contains(p.peek(), "=") {
 		path, value, _ := strings.Cut(p.next(), "=")
 		c := change{strings.Split(path, "."), value}
-		if err := c.check(kind); err != nil {
+		if err := c.check(newBody(kind)); err != nil && !(hasSummaries(kind) && c.check(new(wire.Summaries)) == nil) {
 			p.fail("%v: %w", c, err)
 			return
 		}
@@ -253,12 +261,12 @@ func (s *statement) parse(p *parser) {
 	}
 }
 
-// check returns an error if there is no such field in datagrams of a kind, or no such value.
-func (c change) check(k wire.Kind) error {
+// check returns an error if there is no such field in datagrams with a body, or no such value.
+func (c change) check(content body) error {
 	if _, err := strconv.ParseUint(strings.TrimLeft(c.value, "+-"), 10, 64); err != nil && c.value != "max" && c.value != "none" {
 		return fmt.Errorf("%q is not a number, +N, -N, max or none", c.value)
 	}
-	t, path := reflect.TypeOf(newBody(k)).Elem(), c.path
+	t, path := reflect.TypeOf(content).Elem(), c.path
 	if path[0] == "Header" {
 		t, path = reflect.TypeFor[wire.Header](), path[1:]
 	}

@@ -47,7 +47,8 @@ func Generate(seed uint64, s Shape) string {
 	if s.Replicas {
 		g.service()
 	}
-	if g.n > 1 && !g.patient && g.chance(s.Lies) { // after lies, all must soon be together
+	lies := g.n > 1 && !g.patient && g.chance(s.Lies) // after lies, all must soon be together
+	if lies {
 		for again := true; again; again = g.chance(50) {
 			g.lie()
 		}
@@ -66,6 +67,10 @@ func Generate(seed uint64, s Shape) string {
 	}
 	for !s.Calm && g.chance(12) { // a clock is set back
 		g.at(g.time(), "incarnation ID %d", 1+g.rng.IntN(1000))
+	}
+	g.maybe(35, "set version 1/2 of ID") // older members need the long form of answers
+	for lies && g.chance(40) {
+		g.lieInSummaries()
 	}
 	return g.text()
 }

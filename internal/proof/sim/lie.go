@@ -154,7 +154,17 @@ func (g *generator) lie() {
 	liar, as := g.pair()
 	kind := pick(g, "stream", "stream", "stream", "ack", "ack", "ack", "nack", "join", "beacon", "beacon",
 		"propose", "answer", "state", "hold", "install", "leave", "profile", "piece", "challenge", "probe")
-	text := fmt.Sprintf("lie %d %s%s", liar, kind, g.changes(datagramKinds[kind]))
+	g.writeLie(liar, as, kind, g.changes(newBody(datagramKinds[kind])))
+}
+
+// lieInSummaries writes one lie in an Answer or State that consists of summaries.
+func (g *generator) lieInSummaries() {
+	liar, as := g.pair()
+	g.writeLie(liar, as, pick(g, "answer", "state"), g.changes(new(wire.Summaries)))
+}
+
+func (g *generator) writeLie(liar, as int, kind, changes string) {
+	text := fmt.Sprintf("lie %d %s%s", liar, kind, changes)
 	if g.chance(50) {
 		text += fmt.Sprintf(" as %d", as)
 		if g.chance(50) {
@@ -178,15 +188,15 @@ func (g *generator) lie() {
 	g.at(t, "%s", text)
 }
 
-// changes writes what a lie changes in a datagram.
-func (g *generator) changes(k wire.Kind) (text string) {
-	if k == wire.KindStream && g.chance(50) {
+// changes writes what a lie changes in a datagram with a body.
+func (g *generator) changes(content body) (text string) {
+	if _, isStream := content.(*streamBody); isStream && g.chance(50) {
 		text = " Header.Seq=+1 Header.First=+1" // the next datagram, before its sender sends it
 	}
 	for text == "" || g.chance(30) {
 		path := "Header." + pick(g, headerFields...)
 		if g.chance(60) {
-			path = strings.Join(drawField(g.rng, reflect.TypeOf(newBody(k)).Elem()), ".")
+			path = strings.Join(drawField(g.rng, reflect.TypeOf(content).Elem()), ".")
 		}
 		value := pick(g, "max", "max", "none", "+1", "+1", "-1", "+1000", "-1000", "4611686018427387904", fmt.Sprint(g.id()), "77")
 		text += " " + path + "=" + value

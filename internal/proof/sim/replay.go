@@ -114,7 +114,7 @@ func (g *generator) replay(t time.Duration) {
 
 func (g *generator) forge() {
 	kind := pick(g, "stream", "ack", "nack", "join", "beacon", "propose", "answer", "state", "hold", "install", "leave")
-	text := fmt.Sprintf("forge %s%s as %d", kind, g.changes(datagramKinds[kind]), g.id())
+	text := fmt.Sprintf("forge %s%s as %d", kind, g.changes(newBody(datagramKinds[kind])), g.id())
 	if g.chance(60) {
 		text += " spoofed"
 	}

@@ -74,7 +74,7 @@ type action func(w *world)
 func (a action) run(w *world) { a(w) }
 
 // maxProcessors limits the processors of a script.
-const maxProcessors = 200
+const maxProcessors = 512
 
 // Parse parses a script. Errors name the line.
 func Parse(name, text string) (*Script, error) {

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"os"
@@ -72,7 +73,19 @@ func TestLargeWorlds(t *testing.T) {
 	search(t, Search{First: *firstSeed, Seeds: 3, Shape: Shape{Hosts: 20}})
 }
 
-func TestScenarios(t *testing.T) {
+func TestScenarios(t *testing.T) { runScenarios(t, func(*Script) {}) }
+
+// TestScenariosInLongForm runs the scenarios with processors that do not understand summaries.
+func TestScenariosInLongForm(t *testing.T) {
+	runScenarios(t, func(s *Script) {
+		for id, set := range s.settings {
+			set.Version = cmp.Or(set.Version, 2)
+			s.settings[id] = set
+		}
+	})
+}
+
+func runScenarios(t *testing.T, prepare func(*Script)) {
 	files, err := filepath.Glob("scenarios/*.sim")
 	if err != nil || len(files) < 12 {
 		t.Fatal(files, err)
@@ -87,6 +100,10 @@ func TestScenarios(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			if len(s.Processors) > 32 && testing.Short() {
+				t.Skip("it takes seconds")
+			}
+			prepare(s)
 			res := new(Runner).Run(s, Options{})
 			if res.Failure != nil {
 				t.Errorf("%s:%d: %v", path, res.Failure.Line, res.Failure)

@@ -193,18 +193,12 @@ func (x *transcript) describe(b []byte) string {
 			ids[i] = p.Members[i].ID
 		}
 		add("%s = %s", x.config(p.Config), inBraces(ids))
-	case wire.KindAnswer:
-		var a wire.Answer
-		a.Parse(body)
-		add("to %s: %s", x.config(a.Proposal), x.holds(&a))
-	case wire.KindState:
-		var s wire.State
+	case wire.KindAnswer, wire.KindState:
+		var s wire.Summaries
 		s.Parse(body)
 		add("for %s", x.config(s.Proposal))
-		for _, o := range s.Answers {
-			var a wire.Answer
-			a.Parse(o.Body)
-			add("%d: %s", o.Owner, x.holds(&a))
+		for i := range s.List {
+			add("%s", x.holds(&s.List[i]))
 		}
 	case wire.KindHold:
 		var o wire.Hold
@@ -218,13 +212,14 @@ func (x *transcript) describe(b []byte) string {
 	return fmt.Sprintf("%-8v %s", h.Kind, what)
 }
 
-// holds returns what the sender of an answer holds of its old configuration.
-func (x *transcript) holds(a *wire.Answer) string {
-	text := "of " + x.config(a.Old) + " it holds"
-	for _, s := range a.Streams {
-		text += fmt.Sprintf(" %d/%d", s.Member, s.Prefix)
+// holds returns what members hold of their old configuration. In these worlds, the stream with
+// index i is that of processor i+1.
+func (x *transcript) holds(s *wire.Summary) string {
+	text := "of " + x.config(s.Old) + ":"
+	for _, r := range s.Runs {
+		text += fmt.Sprintf(" %d holds %s;", r.Holder, datagrams(wire.ProcessorID(r.Stream+1), r.First, uint32(r.Count)))
 	}
-	return text
+	return strings.TrimSuffix(text, ";")
 }
 
 // datagrams names some datagrams of a stream.

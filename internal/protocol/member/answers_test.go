@@ -11,21 +11,25 @@ import (
 // it has given it. Otherwise a recorded State, or another host with the same id, would give it
 // a salt that was used before, and it would repeat nonces.
 func TestOwnAnswerMustBePublished(t *testing.T) {
+	for _, version := range []uint8{2, 3} {
+		testOwnAnswerMustBePublished(t, version)
+	}
+}
+
+func testOwnAnswerMustBePublished(t *testing.T, version uint8) {
 	w := newWorld(t, 1, 3)
+	w.version = version
 	altered := 0
 	w.tape = func(_ int, kind wire.Kind, b []byte) {
-		var s wire.State
-		if kind != wire.KindState || s.Parse(b[wire.HeaderBytes:]) != wire.OK {
+		if kind != wire.KindState {
 			return
 		}
-		for _, a := range s.Answers {
-			var answer wire.Answer
-			if a.Owner == 2 && answer.Parse(a.Body) == wire.OK {
-				a.Body[bytes.Index(a.Body, answer.Salt[:])] ^= 1
-				altered++
-			}
+		salt := w.nodes[1].Salt()
+		if bytes.Contains(b, salt[:]) && salt != [wire.SaltBytes]byte{} {
+			copy(b, bytes.ReplaceAll(b, salt[:], []byte("sixteen bytes..!")))
+			altered++
+			wire.PutChecksum(b)
 		}
-		wire.PutChecksum(b)
 	}
 	w.start(0, 1, 2)
 	w.run(2_000*ms, nil)
@@ -38,4 +42,76 @@ func TestOwnAnswerMustBePublished(t *testing.T) {
 	w.tape = nil
 	w.run(5_000*ms, nil)
 	w.want("RG{1,2,3}-{}+{1,2,3}", 0, 1, 2)
+}
+
+// TestFormFollowsTheMembers: Answers and States are summaries only while all members understand
+// them.
+func TestFormFollowsTheMembers(t *testing.T) {
+	w := newWorld(t, 1, 3)
+	var summaries, long int
+	w.tape = func(_ int, kind wire.Kind, b []byte) {
+		var s wire.State
+		switch body := b[wire.HeaderBytes:]; {
+		case kind != wire.KindAnswer && kind != wire.KindState:
+		case wire.IsSummaries(body):
+			summaries++
+		case s.Parse(body) != wire.OK || !s.Request:
+			long++
+		}
+	}
+	meet := func(wantSummaries bool, is ...int) {
+		t.Helper()
+		summaries, long = 0, 0
+		if w.meet(is...); (summaries > 0) != wantSummaries || (long > 0) == wantSummaries {
+			t.Errorf("%v have sent %d summaries, and %d datagrams in the long form", is, summaries, long)
+		}
+	}
+	w.start(0, 1)
+	meet(true, 0, 1)
+	w.version = 1
+	w.start(2)
+	meet(false, 0, 1, 2)
+	w.nodes[2] = nil
+	meet(true, 0, 1)
+}
+
+// TestFalseResultEndsAttempt gives a member States that cannot be the result of its answer.
+func TestFalseResultEndsAttempt(t *testing.T) {
+	for what, falsify := range map[string]func(s *wire.Summary){
+		"":                           func(*wire.Summary) {},
+		"another salt":               func(s *wire.Summary) { s.Members[2].Salt[3]++ },
+		"another profile":            func(s *wire.Summary) { s.Members[2].Profile++ },
+		"another old configuration":  func(s *wire.Summary) { s.Old.Epoch++ },
+		"a member less":              func(s *wire.Summary) { s.Members = s.Members[1:] },
+		"a stranger":                 func(s *wire.Summary) { s.Members = append(s.Members[1:], wire.SummaryMember{ID: 9}) },
+		"a stream more":              func(s *wire.Summary) { s.Streams++ },
+		"a run without end":          func(s *wire.Summary) { s.Runs[0].Count = 1 << 62 },
+		"a holder that is no member": func(s *wire.Summary) { s.Runs[0].Holder = 9 },
+		"less than it holds":         func(s *wire.Summary) { s.Runs = s.Runs[1:] },
+		"a lower stable position":    func(s *wire.Summary) { s.Stable-- },
+		"a higher position":          func(s *wire.Summary) { s.Position++ },
+		"fewer obligations":          func(s *wire.Summary) { s.Obligations = nil },
+	} {
+		w := newWorld(t, 1, 4)
+		w.start(0, 1, 2, 3)
+		w.meet(0, 1, 2, 3)
+		n := w.nodes[2]
+		w.nodes[0].Session().HandOff(2) // it takes a datagram of 1 and one of 2
+		w.run(100*ms, nil)
+		n.Oblige(4)
+		var answer wire.Summaries
+		w.tape = func(_ int, kind wire.Kind, b []byte) {
+			if kind == wire.KindAnswer {
+				answer.Parse(b[wire.HeaderBytes:])
+			}
+		}
+		w.proposeToThird()
+		s := &answer.List[0]
+		s.Members = append([]wire.SummaryMember{{ID: 1}, {ID: 2}}, s.Members...)
+		falsify(s)
+		w.forge(2, wire.KindState, 1, answer.AppendTo(nil))
+		if accepted := n.Phase() == "recovery"; accepted != (what == "") || accepted != (n.Counters.Impossible == 0) {
+			t.Errorf("a result with %q: phase %s, %d counted", what, n.Phase(), n.Counters.Impossible)
+		}
+	}
 }

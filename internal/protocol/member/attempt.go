@@ -18,21 +18,23 @@ type attempt struct {
 
 	// In Commit:
 	salt      [wire.SaltBytes]byte
-	profile   []byte   // of this processor
-	answer    [][]byte // of this processor, in parts
-	published partSet  // the answers of all members, as the representative sends them
+	profile   []byte       // of this processor
+	own       wire.Summary // the answer of this processor
+	answer    [][]byte     // the same, encoded in parts
+	published partSet      // the State, as the representative sends it
 	collected collected
 
-	// In Recovery, from the published answers:
-	salts      []wire.Salt        // of the members
-	old        []wire.ConfigID    // their old configurations
-	profiles   []*profile         // of all members, in their order
-	goTogether []wire.ProcessorID // the members that come from the same old configuration
-	meets      bool               // there are others
-	union      *order.Union       // what these hold of it
-	reported   []wire.ProcessorID // the obligations that they have reported
-	saidHold   bool               // this processor holds the union and has said so
-	digest     uint64             // of the union, when saidHold is set
+	// In Recovery, from the result:
+	salts      []wire.Salt          // of the members
+	told       []wire.SummaryMember // what they have said of themselves
+	old        []wire.ConfigID      // their old configurations
+	profiles   []*profile           // of all members, in their order
+	goTogether []wire.ProcessorID   // the members that come from the same old configuration
+	meets      bool                 // there are others
+	union      *order.Union         // what these hold of it
+	reported   []wire.ProcessorID   // the obligations that they have reported
+	saidHold   bool                 // this processor holds the union and has said so
+	digest     uint64               // of the union, when saidHold is set
 }
 
 // proposal is the configuration to be formed.
@@ -54,6 +56,12 @@ type collected struct {
 	toldHold  []bool   // they have said Hold
 	digests   []uint64 // of the unions that they hold, as they have said last
 }
+
+// usesSummaries reports whether all members understand summaries.
+func (p *proposal) usesSummaries() bool { return p.version >= withSummaries }
+
+// isLarge reports whether the attempt has so many members that they must send less (pace.go).
+func (p *proposal) isLarge() bool { return len(p.members) > smallCluster }
 
 // has reports whether a processor takes part in the attempt.
 func (a *attempt) has(id wire.ProcessorID) bool { return a.index(id) >= 0 }

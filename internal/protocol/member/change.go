@@ -89,9 +89,9 @@ func (m *Machine) enter(now int64, p phase) {
 		a.progress, a.next = now, now
 		m.Counters.Attempts++
 	case recovering:
-		a.progress, a.fetched, a.next = now, now, now+m.cfg.JoinInterval
+		a.progress, a.fetched, a.next = now, now, now+m.joinInterval
 	case operating:
-		b.last, b.next, m.hearing.wanted.since = now, now+m.cfg.JoinInterval/2, 0
+		b.last, b.next, m.hearing.wanted.since = now, now+m.joinInterval/2, 0
 		m.Counters.Configs++
 	case gone:
 		m.nextStep = never

@@ -16,7 +16,7 @@ import (
 //
 //	Commit     1 → 2   Propose: a new ConfigID with the members 1 and 2
 //	           2 → 1   Answer: what 2 holds of the old configuration
-//	           1 → 2   State: the answers of 1 and 2
+//	           1 → 2   State: what 1 and 2 hold together
 //	Recovery           1 and 2 fetch from each other what they lack
 //	           2 → 1   Hold: 2 has everything
 //	           1 → 2   Install: the new configuration begins
@@ -45,25 +45,6 @@ func (m *Machine) fail(now int64) {
 	m.change(now, attemptFails)
 }
 
-// writeAnswer writes this processor's answer: what it holds of the old
-// configuration. Repeats of the answer are the same bytes.
-func (f *formation) writeAnswer(q Source) {
-	a := &f.attempt
-	a.profile = q.Profile()
-	ans := wire.Answer{Proposal: a.id, Salt: a.salt, Old: f.current.id, Profile: wire.ProfileDigest(a.profile)}
-	if f.current.session != nil {
-		f.current.session.Report(&ans)
-		ans.Obligations = f.current.obligations
-	}
-	a.answer = splitAnswer(&ans, a.roomInParts()-wire.StateBytes-wire.OwnedAnswerBytes)
-	if a.leads {
-		own := &a.collected.answers[a.index(f.cfg.Self.ID)]
-		for i, b := range a.answer {
-			own.add(uint16(i), uint16(len(a.answer)), b)
-		}
-	}
-}
-
 // handleProposal handles a proposal: if this processor accepts it, it takes part
 // in the attempt.
 func (m *Machine) handleProposal(now int64, from wire.ProcessorID, body []byte, address netip.AddrPort) {
@@ -86,8 +67,9 @@ func (m *Machine) handleProposal(now int64, from wire.ProcessorID, body []byte, 
 		return
 	case inAttempt && p.Config == a.id: // a repeat
 		m.formation.noteAlive(now, from)
-		if m.phase == committing && a.published.count == 0 {
-			m.outbox.queue(reply{kind: wire.KindAnswer, to: m.formation.wayTo(address)}) // the answer may be lost
+		// The answer may be lost. In a large attempt, only stepCommit repeats it.
+		if m.phase == committing && a.published.count == 0 && !a.isLarge() {
+			m.outbox.queue(reply{kind: wire.KindAnswer, to: m.formation.wayTo(address)})
 		}
 		return
 	// An old proposal, one of a processor that must wait until this attempt is
@@ -190,7 +172,7 @@ func (f *formation) dividesMembers(now int64, representative wire.ProcessorID, p
 	if f.current.session == nil || f.current.isMember(f.neighbours.find(representative)) {
 		return false
 	}
-	return slices.ContainsFunc(f.hearing.graph(now).ownSet(), func(c candidate) bool {
+	return slices.ContainsFunc(f.hearing.ownSet(now), func(c candidate) bool {
 		return c.peer != nil && f.current.isMember(c.peer) && !listed(proposed, c.id)
 	})
 }
@@ -212,7 +194,7 @@ func (f *formation) canWorkWith(pm *wire.ProposedMember, now int64) bool {
 }
 
 // stepCommit repeats what the next phase waits for: the representative its
-// proposal, the others their answer or, if some of the published answers have
+// proposal, the others their answer or, if some parts of the State have
 // come, a request for the rest. It returns when the next step is due.
 func (m *Machine) stepCommit(now int64, q Source, out *batch.SendBatch) int64 {
 	a := &m.formation.attempt
@@ -249,7 +231,7 @@ func (m *Machine) repeatDue(now int64) bool {
 	if now < a.next {
 		return false
 	}
-	a.next = now + m.cfg.JoinInterval
+	a.next = now + m.joinInterval
 	m.copies.askSilent(now) // a member that does not answer may have restarted
 	return true
 }

@@ -85,6 +85,8 @@ type base struct {
 	phase phase
 	since int64 // when the phase began
 
+	pace
+
 	runningSince int64 // end of the last pause of this processor, see pauses.go
 	lastPause    int64 // its length
 	Counters     Counters
@@ -170,22 +172,3 @@ func (c *Config) rowLife() int64 { return c.FailureTimeout + 3*c.BeaconInterval 
 
 // memoryTime returns how long, in ns, a peer is remembered that was not heard of.
 func (c *Config) memoryTime() int64 { return 20 * c.rowLife() }
-
-// reviewInterval returns the interval between two checks that are slow in large
-// clusters.
-func (c *Config) reviewInterval() int64 { return max(c.JoinInterval/8, 1) }
-
-// settleLimit returns how long after the start of Gather the sets are formed at
-// the latest, even if rows still change.
-func (c *Config) settleLimit() int64 { return c.FailureTimeout/2 + 10*c.JoinInterval }
-
-// leastPhaseTime returns the phaseTime of a processor whose last attempt did not fail.
-func (c *Config) leastPhaseTime() int64 { return max(5*c.JoinInterval, c.FailureTimeout/2) }
-
-// multicastPatience returns how long, in ns, multicast Beacons may be missing. One of them may be
-// lost.
-func (c *Config) multicastPatience() int64 { return c.BeaconInterval * 5 / 2 }
-
-// unicastPatience returns how long, in ns, all Challenges may stay unanswered until one goes to
-// all.
-func (c *Config) unicastPatience() int64 { return 4 * c.JoinInterval }

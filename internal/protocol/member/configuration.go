@@ -34,12 +34,14 @@ func (c *configuration) index(p *peer) int {
 		return -1
 	}
 	members := c.session.Members()
-	i, ok := slices.BinarySearchFunc(members, p.id, func(mb wire.Member, id wire.ProcessorID) int { return cmp.Compare(mb.ID, id) })
+	i, ok := slices.BinarySearchFunc(members, p.id, compareID)
 	if !ok || members[i].Incarnation != p.incarnation {
 		return -1
 	}
 	return i
 }
+
+func compareID(mb wire.Member, id wire.ProcessorID) int { return cmp.Compare(mb.ID, id) }
 
 // consistsOf reports whether a set is the current membership.
 func (c *configuration) consistsOf(set []candidate) bool {
@@ -72,5 +74,9 @@ func (c *configuration) successor(id wire.ProcessorID) wire.ProcessorID {
 // neverMember reports whether a processor was not a member of the old configuration, in any
 // incarnation. An answer that names such processors is false.
 func (c *configuration) neverMember(id wire.ProcessorID) bool {
-	return c.session == nil || !slices.ContainsFunc(c.session.Members(), func(mb wire.Member) bool { return mb.ID == id })
+	if c.session == nil {
+		return true
+	}
+	_, found := slices.BinarySearchFunc(c.session.Members(), id, compareID)
+	return !found
 }

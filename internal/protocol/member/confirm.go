@@ -37,6 +37,7 @@ type challenges struct {
 	secret     [32]byte // for tokens
 	sent       budget
 	answered   budget // by this processor
+	recent     challenged
 	unanswered unanswered
 	nextBack   int64 // when handleChallenge may send a Challenge back again
 }
@@ -89,9 +90,41 @@ func (p *peer) nextChallenge() uint32 {
 // it seals with, 0 if that is not known. The Challenge is sealed with the same key, because that
 // processor may not have the key that this one seals with.
 func (c *challenges) ask(now int64, p *peer, to netip.AddrPort, key uint32) {
-	if c.sent.take(now, c.cfg.JoinInterval) {
+	if c.large && c.recent.has(to, now-3*c.joinInterval) {
+		return // the answer may be on its way, behind many others
+	}
+	if c.sent.take(now, c.joinInterval) {
+		c.recent.add(to, now)
 		c.askAlways(now, p, to, key)
 	}
+}
+
+// challenged tells when addresses last got a Challenge. Addresses with the same hash replace each
+// other, so invented ones take no memory.
+type challenged [maxPeers]struct {
+	hash uint64
+	at   int64
+}
+
+func hashAddress(a netip.AddrPort) uint64 {
+	ip := a.Addr().As16()
+	const prime = 0x100000001b3
+	h := uint64(a.Port())
+	for _, b := range ip {
+		h = h*prime + uint64(b)
+	}
+	return h
+}
+
+func (c *challenged) add(a netip.AddrPort, now int64) {
+	h := hashAddress(a)
+	c[h%maxPeers].hash, c[h%maxPeers].at = h, now
+}
+
+// has reports whether an address has got a Challenge after a time.
+func (c *challenged) has(a netip.AddrPort, since int64) bool {
+	h := hashAddress(a)
+	return c[h%maxPeers].hash == h && c[h%maxPeers].at > since
 }
 
 // askAlways is ask without the budget.
@@ -115,10 +148,10 @@ func (c *challenges) askByAll(now int64, p *peer, id wire.ProcessorID, from neti
 	if u.since == 0 {
 		u.since = now
 	}
-	if c.cfg.Unicast || now < max(u.next, u.since+c.cfg.unicastPatience()) {
+	if c.cfg.Unicast || now < max(u.next, u.since+c.unicastPatience()) {
 		return
 	}
-	u.next = now + c.cfg.JoinInterval
+	u.next = now + c.joinInterval
 	c.outbox.queue(reply{kind: wire.KindChallenge, asked: id, token: c.token(from, p.nextChallenge()|askedAll, now/ms), key: key})
 }
 
@@ -130,7 +163,7 @@ func (c *challenges) askByAll(now int64, p *peer, id wire.ProcessorID, from neti
 func (l *listener) noteAnswer(now int64, p *peer, j *wire.Join) {
 	l.challenges.unanswered.since = 0
 	age := tokenAge(now, j.Echo)
-	if !p.filtered && p.multicast.copiesUntil == 0 && age < l.cfg.unicastPatience() && l.challenges.isToken(now, j.Echo, p.address, p.challenge|askedAll) {
+	if !p.filtered && p.multicast.copiesUntil == 0 && age < l.unicastPatience() && l.challenges.isToken(now, j.Echo, p.address, p.challenge|askedAll) {
 		p.filtered = true
 		l.report(l.neighbours.problemWith(p.id, "multicast arrives, but not what it and this processor send to each other alone: a firewall drops it. "+
 			"The cluster works, but repairs lost datagrams more slowly. Let UDP pass between the two addresses, in both directions"))
@@ -154,12 +187,12 @@ func (m *Machine) handleChallenge(now int64, sender wire.ProcessorID, body []byt
 		from = multicast[0]
 	}
 	silent := m.phase == gathering && m.sitsOut() // as if it was not there
-	if silent || !m.challenges.answered.take(now, m.cfg.JoinInterval) {
+	if silent || !m.challenges.answered.take(now, m.joinInterval) {
 		return
 	}
 	m.outbox.queue(reply{kind: wire.KindJoin, to: from, token: c.Token})
 	if p := m.neighbours.find(sender); c.Asked == 0 && !m.cfg.Unicast && (p == nil || !p.confirmed) && now >= m.challenges.nextBack {
-		m.challenges.nextBack = now + m.cfg.reviewInterval() // otherwise two that do not answer would challenge each other without end
+		m.challenges.nextBack = now + m.reviewInterval() // otherwise two that do not answer would challenge each other without end
 		m.challenges.ask(now, p, from, 0)
 	}
 }

@@ -91,7 +91,7 @@ func (l *listener) noteUnicast(now int64, p *peer, j *wire.Join) {
 
 // needsCopies reports whether a peer is alive, but its multicast does not arrive.
 func (c *copies) needsCopies(p *peer) bool {
-	return p.multicast.unicastLast-p.multicast.unicastSince > c.cfg.multicastPatience()
+	return p.multicast.unicastLast-p.multicast.unicastSince > c.multicastPatience()
 }
 
 // askSilent sends Challenges to the peers whose multicast does not arrive, when mustAsk says so. A
@@ -100,11 +100,16 @@ func (c *copies) needsCopies(p *peer) bool {
 func (c *copies) askSilent(now int64) {
 	for _, p := range c.neighbours.list {
 		s := &p.multicast
-		if c.mustAsk(now, p) || s.heard != 0 && c.phase == operating && c.current.isMember(p) && c.neighbours.silence(p, now) > c.cfg.FailureTimeout/3 {
+		if c.mustAsk(now, p) || s.heard != 0 && c.phase == operating && c.isSilentMember(now, p) {
 			s.asked = now
 			c.challenges.askAlways(now, p, p.address, p.keys.IDs[0])
 		}
 	}
+}
+
+// isSilentMember reports whether a peer is a member whose heartbeats are overdue.
+func (c *copies) isSilentMember(now int64, p *peer) bool {
+	return c.neighbours.silence(p, now) > c.cfg.tolerance(len(c.current.session.Members())) && c.current.isMember(p)
 }
 
 // mustAsk reports whether it is time to ask a peer whose multicast does not arrive: once in each
@@ -125,7 +130,7 @@ func (c *copies) mustAsk(now int64, p *peer) bool {
 	case c.needsCopies(p) && c.neighbours.isHeard(p, now):
 		return false // its copies are answer enough
 	}
-	return s.heard != 0 && now-s.heard > c.cfg.multicastPatience()
+	return s.heard != 0 && now-s.heard > c.multicastPatience()
 }
 
 // lacksJoins reports whether a peer answers in Gather, but its multicast Joins do not arrive. It is
@@ -134,7 +139,7 @@ func (c *copies) mustAsk(now int64, p *peer) bool {
 func (c *copies) lacksJoins(now int64, p *peer) bool {
 	s := &p.multicast
 	return c.phase == gathering && s.unicastSince != 0 && c.neighbours.isHeard(p, now) &&
-		now-max(s.heard, c.since) >= 2*c.cfg.JoinInterval
+		now-max(s.heard, c.since) >= 2*c.joinInterval
 }
 
 // sendToAll sends a Join or Beacon to all. Before that, it asks for the copies that this processor

@@ -23,8 +23,8 @@
 //     each other.
 //   - Commit: the processor with the lowest id of a set, its representative,
 //     proposes a new configuration. Each member answers with what it holds of its
-//     old configuration, and stops working in that. The representative sends all
-//     answers to all members.
+//     old configuration, and stops working in that. The representative sends the
+//     result of all answers to all members.
 //   - Recovery: members that come from the same old configuration send each other
 //     what one of them lacks, and say Hold to the representative when they have it
 //     all. When all have, the representative installs the new configuration.
@@ -41,6 +41,7 @@
 // arrivals to the parts, and changes the phase.
 //
 //	base           config.go         settings, phase and counters, which all parts read
+//	               pace.go           intervals and time limits, which large clusters make longer
 //	configuration  configuration.go  the current configuration
 //	outbox         send.go           writes datagrams, and keeps replies until the next step
 //	neighbours     neighbours.go     who is there, at which address, and was heard when
@@ -50,6 +51,7 @@
 //	               status.go         what operators are told of other processors
 //	hearing        hearing.go        the rows: who hears whom
 //	               graph.go          the sets of processors that hear each other
+//	               relay.go          the rows that others can only learn from this processor
 //	               outsiders.go      does the set rule want another membership?
 //	               startup.go        the first configuration, and who waits for it
 //	challenges     confirm.go        is a processor alive, and at this address?
@@ -63,7 +65,11 @@
 //	formation      formation.go      the next configuration: attempts, their members and time limits
 //	               attempt.go        what is known in one attempt
 //	               commit.go         the proposal, and who accepts it
-//	               answers.go        what the members hold, in several datagrams
+//	               answers.go        what the members hold, and the result of it
+//	               summaries.go      both in several datagrams
+//	               longform.go       the same for older members
+//	               partset.go        collects the parts of something
+//	               settings.go       members whose settings differ
 //	               profile.go        what members tell those from other configurations
 //	               recovery.go       what members fetch from each other
 //	               differ.go         members that hold different datagrams

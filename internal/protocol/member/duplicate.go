@@ -103,10 +103,10 @@ func (o *ownID) handleOwnID(now int64, h *wire.Header, body []byte, from netip.A
 		if c.Parse(body) != wire.OK || o.challenges.isToken(now, c.Token, from, 0) {
 			return // the network returns a Challenge of this processor
 		}
-		if o.challenges.answered.take(now, o.cfg.JoinInterval) {
+		if o.challenges.answered.take(now, o.joinInterval) {
 			o.outbox.queue(reply{kind: wire.KindBeacon, to: from, token: c.Token})
 		}
-		if now-o.duplicate.heard > o.cfg.JoinInterval {
+		if now-o.duplicate.heard > o.joinInterval {
 			o.challenges.ask(now, nil, from, 0)
 		}
 	}
@@ -166,7 +166,7 @@ func (m *Machine) stepDuplicate(now int64) {
 		}
 		return
 	}
-	if now-d.asked >= m.cfg.JoinInterval && d.precedes(m.ownID.self()) {
+	if now-d.asked >= m.joinInterval && d.precedes(m.ownID.self()) {
 		d.asked = now
 		m.challenges.ask(now, nil, d.address, 0)
 	}

@@ -45,3 +45,8 @@ func (m *Machine) Describe(now int64) string {
 
 // Salt returns the salt of the last attempt.
 func (m *Machine) Salt() [wire.SaltBytes]byte { return m.formation.attempt.salt }
+
+// Oblige gives this processor an obligation, as if an attempt had failed after its Hold.
+func (m *Machine) Oblige(id wire.ProcessorID) {
+	m.current.obligations = append(m.current.obligations, id)
+}

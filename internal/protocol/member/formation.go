@@ -25,14 +25,17 @@ type formation struct {
 
 	// Decoded bodies, whose memory is used again:
 	propose wire.Proposal
-	answer  wire.Answer
-	state   wire.State
+	decoded struct {
+		summaries wire.Summaries
+		answer    wire.Answer
+		state     wire.State
+	}
 }
 
 // phaseTime returns how long an attempt may go without progress. It grows with
 // each attempt that fails, in case the network is slow and not broken.
 func (f *formation) phaseTime() int64 {
-	t := f.cfg.leastPhaseTime()
+	t := f.leastPhaseTime()
 	return t + t*int64(min(f.failedAttempts, 8))/2
 }
 
@@ -50,7 +53,7 @@ func (f *formation) timedOut(now int64) bool {
 // proposalTime returns how long the others wait for the proposal of a representative.
 // It is enough for the representative to form its set as late as settleLimit
 // allows, and to make one attempt before that fails.
-func (f *formation) proposalTime() int64 { return f.cfg.settleLimit() + f.phaseTime() }
+func (f *formation) proposalTime() int64 { return f.settleLimit() + f.phaseTime() }
 
 // noteAlive notes that a member of the attempt was heard.
 func (f *formation) noteAlive(now int64, id wire.ProcessorID) {
@@ -170,8 +173,13 @@ func (f *formation) fetch(now int64, out *batch.SendBatch) (deadline int64) {
 
 // wayTo returns where to send what one processor needs to form a configuration: to its address or,
 // if an attempt has failed, to all. A firewall can lose what is sent to one. But if the last Join
-// from there was unicast, unicast works, and multicast may not.
+// from there was unicast, unicast works, and multicast may not. Large attempts fail more often
+// because processors are late, and n² datagrams would make that worse. So only every fourth one
+// sends to all.
 func (f *formation) wayTo(address netip.AddrPort) netip.AddrPort {
+	if f.attempt.isLarge() && f.failedAttempts%4 != 3 {
+		return address
+	}
 	usesUnicast := func(p *peer) bool { return p.address == address && p.multicast.unicastSince != 0 }
 	if f.failedAttempts > 0 && !f.cfg.Unicast && !slices.ContainsFunc(f.neighbours.list, usesUnicast) {
 		return multicast[0]

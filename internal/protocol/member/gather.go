@@ -34,13 +34,13 @@ func (h *hearing) noteChange(now int64) { h.changedAt = now }
 // settledAt returns when to form the sets if no row changes any more. The others must have had time
 // to answer with Joins of their own. On a slow path, that takes longer than a JoinInterval.
 func (h *hearing) settledAt() int64 {
-	pause := h.cfg.JoinInterval
+	pause := h.joinInterval
 	for _, p := range h.neighbours.list {
 		if p.heard != 0 {
 			pause = max(pause, h.neighbours.roundTrip(p))
 		}
 	}
-	return min(h.changedAt+pause, h.since+h.cfg.settleLimit())
+	return min(h.changedAt+pause, h.since+h.settleLimit())
 }
 
 // stepGather sends Joins, and forms sets when no row changes any more. It returns when the next
@@ -48,7 +48,7 @@ func (h *hearing) settledAt() int64 {
 func (m *Machine) stepGather(now int64, out *batch.SendBatch) int64 {
 	g := &m.gather
 	if m.sitsOut() {
-		return now + m.cfg.JoinInterval
+		return now + m.joinInterval
 	}
 	if m.isolation.wanted {
 		m.formation.lead(now, []candidate{{id: m.cfg.Self.ID, config: m.current.id}})
@@ -57,19 +57,19 @@ func (m *Machine) stepGather(now int64, out *batch.SendBatch) int64 {
 	}
 	m.neighbours.noteTraffic()
 	if m.hearing.updateOwnRow(now) {
-		g.nextJoin = min(g.nextJoin, g.lastJoin+m.cfg.JoinInterval/4) // soon, but together with other changes
+		g.nextJoin = min(g.nextJoin, g.lastJoin+m.joinInterval/4) // soon, but together with other changes
 	}
 	if now >= g.nextJoin {
 		m.copies.sendToAll(now, wire.KindJoin, out)
 		m.copies.askSilent(now)
-		g.lastJoin, g.nextJoin = now, now+m.cfg.JoinInterval
+		g.lastJoin, g.nextJoin = now, now+m.joinInterval
 	}
 	at := m.formation.fetch(now, out) // others may still ask for datagrams of the old configuration
 	m.decide(now)
 	if m.phase != gathering {
 		return now
 	}
-	return min(at, g.nextJoin, max(m.hearing.settledAt(), now+m.cfg.reviewInterval()))
+	return min(at, g.nextJoin, m.nextDecision())
 }
 
 // sitsOut reports whether this processor takes part in no new configuration
@@ -90,14 +90,19 @@ func (m *Machine) sitsOut() bool {
 	return free < all/4
 }
 
+// nextDecision returns when decide is due.
+func (m *Machine) nextDecision() int64 {
+	return max(m.hearing.settledAt(), m.gather.lastDecision+m.reviewInterval())
+}
+
 // decide forms the sets when it is time (settledAt). The representative of this processor's
 // set proposes it as the next configuration. The others wait for the proposal.
 func (m *Machine) decide(now int64) {
-	if now < max(m.hearing.settledAt(), m.gather.lastDecision+m.cfg.reviewInterval()) {
+	if now < m.nextDecision() {
 		return
 	}
 	m.gather.lastDecision = now
-	set := m.hearing.graph(now).ownSet()
+	set := m.hearing.ownSet(now)
 	if m.current.id == (wire.ConfigID{}) && !m.hearing.mayFormFirst(set, now) {
 		return
 	}

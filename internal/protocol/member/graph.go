@@ -34,10 +34,43 @@ type candidate struct {
 	hears         []wire.ProcessorID // ascending by id
 	peer          *peer              // nil = this processor
 	datagramBytes int                // bytes of its largest datagram; 0 = not known
+	version       uint8              // up to which it understands the format; 0 = not known
+
+	// Set by index:
+	place uint     // in the graph
+	heard []uint64 // a bit for the place of each processor that it hears
 }
 
+// index makes hearEachOther fast: the set rule asks it for every pair.
+func (g hearingGraph) index() hearingGraph {
+	words := (len(g) + 63) / 64
+	bits := make([]uint64, words*len(g))
+	ids := make([]wire.ProcessorID, len(g))
+	for i := range g {
+		ids[i] = g[i].id
+	}
+	for i := range g {
+		heard := bits[i*words : (i+1)*words]
+		eachCommon(g[i].hears, ids, func(k int) { heard[k/64] |= 1 << (k % 64) })
+		g[i].place, g[i].heard = uint(i), heard
+	}
+	return g
+}
+
+func (c *candidate) hearsOf(o *candidate) bool { return c.heard[o.place/64]>>(o.place%64)&1 != 0 }
+
 // hearEachOther reports whether two processors hear each other.
-func hearEachOther(a, b *candidate) bool { return listed(a.hears, b.id) && listed(b.hears, a.id) }
+func hearEachOther(a, b *candidate) bool { return a.hearsOf(b) && b.hearsOf(a) }
+
+// hearsAll reports whether a processor and each one of a set hear each other.
+func (c *candidate) hearsAll(set []candidate) bool {
+	for i := range set {
+		if !hearEachOther(c, &set[i]) {
+			return false
+		}
+	}
+	return true
+}
 
 // listed reports whether an id is in a list, which ascends.
 func listed(hears []wire.ProcessorID, id wire.ProcessorID) bool {
@@ -47,7 +80,7 @@ func listed(hears []wire.ProcessorID, id wire.ProcessorID) bool {
 
 // ownSet returns the set that this processor is in, ascending by id.
 func (g hearingGraph) ownSet() []candidate {
-	for rest := g.connected(); len(rest) > 0; {
+	for rest := g.index().connected(); len(rest) > 0; {
 		var set []candidate
 		set, rest = rest.firstSet()
 		if slices.ContainsFunc(set, func(c candidate) bool { return c.peer == nil }) {
@@ -81,13 +114,14 @@ func (g hearingGraph) connected() (all hearingGraph) {
 // firstSet returns the first set, and those that are left over. Both ascend by
 // id.
 func (g hearingGraph) firstSet() (set []candidate, rest hearingGraph) {
-	least := wire.MaxDatagramBytes // bytes of the largest datagram that the whole set can use
+	// What the whole set can use:
+	leastBytes, leastVersion := wire.MaxDatagramBytes, uint8(maxVersion)
 	for _, c := range g.byConfig() {
-		datagramBytes := min(least, cmp.Or(c.datagramBytes, least))
-		if len(set) >= MaxMembers(datagramBytes) || slices.ContainsFunc(set, func(o candidate) bool { return !hearEachOther(&c, &o) }) {
+		datagramBytes, version := min(leastBytes, cmp.Or(c.datagramBytes, leastBytes)), min(leastVersion, cmp.Or(c.version, leastVersion))
+		if len(set) >= maxMembers(datagramBytes, version) || !c.hearsAll(set) {
 			rest = append(rest, c)
 		} else {
-			set, least = append(set, c), datagramBytes
+			set, leastBytes, leastVersion = append(set, c), datagramBytes, version
 		}
 	}
 	byID := func(a, b candidate) int { return cmp.Compare(a.id, b.id) }
@@ -123,7 +157,7 @@ func (g hearingGraph) byConfig() []candidate {
 // graph returns the graph as this processor knows it: itself, and all processors
 // whose rows are recent.
 func (h *hearing) graph(now int64) hearingGraph {
-	self := candidate{id: h.cfg.Self.ID, config: h.current.id, hears: h.row.hears, datagramBytes: h.cfg.Datagram}
+	self := candidate{id: h.cfg.Self.ID, config: h.current.id, hears: h.row.hears, datagramBytes: h.cfg.Datagram, version: h.cfg.MaxVersion}
 	g := make(hearingGraph, 0, len(h.neighbours.list)+1)
 	for _, p := range h.neighbours.list {
 		if p.id > self.id && self.id != 0 {
@@ -131,7 +165,7 @@ func (h *hearing) graph(now int64) hearingGraph {
 			self.id = 0
 		}
 		if h.neighbours.isFresh(p, now) && !p.leaving && p.refused == "" && !h.leavesOut(p) {
-			g = append(g, candidate{p.id, p.config, p.hears, p, int(p.datagramBytes)})
+			g = append(g, candidate{id: p.id, config: p.config, hears: p.hears, peer: p, datagramBytes: int(p.datagramBytes), version: p.maxVersion})
 		}
 	}
 	if self.id != 0 {
@@ -140,44 +174,22 @@ func (h *hearing) graph(now int64) hearingGraph {
 	return g
 }
 
-// rowsToRelay returns the peers whose rows other processors can only learn from
-// this one: someone that this processor hears does not hear them. For example,
-// if B hears A and C, but they do not hear each other, B relays both rows.
-func (h *hearing) rowsToRelay(now int64) (relay []*peer) {
-	hearers := countHearers(h.neighbours.list, h.row.hears)
-	for i, p := range h.neighbours.list {
-		others := len(h.row.hears)
-		if listed(h.row.hears, p.id) {
-			others-- // p does not hear itself
-		}
-		if hearers[i] < others && h.neighbours.isFresh(p, now) && !p.leaving {
-			relay = append(relay, p)
-		}
-	}
-	return relay
+// latestSet is the last result of the set rule.
+type latestSet struct {
+	set   []candidate
+	graph hearingGraph // from which it was computed
+	at    int64        // when
 }
 
-// countHearers returns, for each peer, how many of those in a list hear it. It
-// merges ascending lists, because a thousand processors make a million pairs.
-func countHearers(peers []*peer, list []wire.ProcessorID) []int {
-	count := make([]int, len(peers))
-	next := 0
-	for _, id := range list {
-		for next < len(peers) && peers[next].id < id {
-			next++
-		}
-		if next == len(peers) || peers[next].id != id {
-			continue
-		}
-		k := 0
-		for _, x := range peers[next].hears {
-			for k < len(peers) && peers[k].id < x {
-				k++
-			}
-			if k < len(peers) && peers[k].id == x {
-				count[k]++
-			}
-		}
+// ownSet returns the set that this processor is in. That takes time for each pair of processors, so
+// it is computed again only if the graph has changed. The caller must not change the slice.
+func (h *hearing) ownSet(now int64) []candidate {
+	g, l := h.graph(now), &h.latest
+	same := func(a, b candidate) bool {
+		return a.peer == b.peer && a.config == b.config && a.datagramBytes == b.datagramBytes && a.version == b.version
 	}
-	return count
+	if h.changedAt >= l.at || !slices.EqualFunc(g, l.graph, same) {
+		*l = latestSet{g.ownSet(), g, now}
+	}
+	return l.set
 }

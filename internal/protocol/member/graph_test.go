@@ -2,6 +2,7 @@ package member
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"testing"
 
@@ -23,7 +24,7 @@ func graphOf(hears [][]wire.ProcessorID, config ...uint64) (g hearingGraph) {
 		}
 		g = append(g, c)
 	}
-	return g
+	return g.index()
 }
 
 // sets returns all sets that the set rule makes.
@@ -78,6 +79,38 @@ func TestOwnSetOmitsOthers(t *testing.T) {
 		if set := graphOf(test.hears).ownSet(); len(set) != test.want || set[0].peer != nil {
 			t.Errorf("hearing %v: own set %v, want %d with processor 1", test.hears, set, test.want)
 		}
+	}
+}
+
+// TestIndexAgreesWithRows compares the bits of random graphs, some of more than one word, with their
+// rows. Rows also name processors that are not in the graph.
+func TestIndexAgreesWithRows(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	for range 100 {
+		g, percent := make(hearingGraph, 1+rng.IntN(140)), rng.IntN(101)
+		for i := range g {
+			g[i].id = wire.ProcessorID(2*i + 2)
+			for id := range wire.ProcessorID(2*len(g) + 3) {
+				if rng.IntN(100) < percent {
+					g[i].hears = append(g[i].hears, id+1)
+				}
+			}
+		}
+		g.index()
+		for i := range g {
+			for k := range g {
+				if want := listed(g[i].hears, g[k].id) && listed(g[k].hears, g[i].id); hearEachOther(&g[i], &g[k]) != want {
+					t.Fatalf("%d and %d hear each other: want %v", g[i].id, g[k].id, want)
+				}
+			}
+		}
+	}
+}
+
+func BenchmarkOwnSet(b *testing.B) {
+	g := crowd(500)
+	for b.Loop() {
+		g.ownSet()
 	}
 }
 

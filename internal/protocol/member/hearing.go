@@ -36,12 +36,12 @@ type hearing struct {
 	neighbours *neighbours
 
 	row       ownRow
-	startedAt int64       // when the processor began to look for others; 0 = it has not
-	changedAt int64       // when a row last changed
-	nextRelay int         // the row to relay first in the next Join
-	begun     bool        // the cluster of this processor has begun, see startup.go
-	set       []candidate // see latestSet
-	setAt     int64       // when it was computed
+	startedAt int64 // when the processor began to look for others; 0 = it has not
+	changedAt int64 // when a row last changed
+	nextRelay int   // the row to relay first in the next Join
+	begun     bool  // the cluster of this processor has begun, see startup.go
+	latest    latestSet
+	unheard   unheard
 	wanted    wanted
 }
 

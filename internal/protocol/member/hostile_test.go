@@ -442,10 +442,17 @@ func TestReplayedDatagramsChangeNothing(t *testing.T) {
 	}
 }
 
-// recoverWith makes processor 3 take part in an attempt of processor 1, and
-// gives it the answers of all. Those of processor 1 are first, and salt is changed in that of
-// processor 3 itself.
-func (w *world) recoverWith(salt byte, first ...wire.Answer) {
+// threeOlder returns three processors in one configuration whose answers have the long form.
+func threeOlder(t *testing.T) *world {
+	w := newWorld(t, 1, 3)
+	w.version = 2
+	w.start(0, 1, 2)
+	w.meet(0, 1, 2)
+	return w
+}
+
+// proposeToThird makes processor 3 take part in an attempt of processor 1, and returns its id.
+func (w *world) proposeToThird() wire.ConfigID {
 	w.t.Helper()
 	n := w.nodes[2]
 	id := wire.ConfigID{Epoch: n.Seen().Epoch + 5, Rep: 1, RepIncarnation: w.nodes[0].Self().Incarnation}
@@ -458,6 +465,14 @@ func (w *world) recoverWith(salt byte, first ...wire.Answer) {
 	if n.Phase() != "commit" {
 		w.t.Fatal("the proposal was not answered")
 	}
+	return id
+}
+
+// recoverWith gives processor 3 the answers of all to a proposal, in the long form. Those of
+// processor 1 are first, and salt is changed in that of processor 3 itself.
+func (w *world) recoverWith(salt byte, first ...wire.Answer) {
+	w.t.Helper()
+	n, id := w.nodes[2], w.proposeToThird()
 	s := wire.State{Proposal: id}
 	for _, owner := range []wire.ProcessorID{1, 2, 3} {
 		list := []wire.Answer{{Streams: []wire.StreamState{{Member: 1}, {Member: 2}, {Member: 3}}}}
@@ -496,7 +511,7 @@ func TestInvalidAnswersEndAttempt(t *testing.T) {
 			{Streams: streams(wire.StreamState{Prefix: 2})[1:]},
 		},
 	} {
-		w := three(t)
+		w := threeOlder(t)
 		w.recoverWith(0, answer...)
 		if n := w.nodes[2]; n.Phase() != "gather" || n.Counters.Impossible != 1 {
 			t.Errorf("%s: phase %s, %d counted", what, n.Phase(), n.Counters.Impossible)
@@ -510,7 +525,7 @@ func TestInvalidAnswersEndAttempt(t *testing.T) {
 func TestOnlyOwnSaltIsUsed(t *testing.T) {
 	good := wire.Answer{Streams: []wire.StreamState{{Member: 1}, {Member: 2}, {Member: 3}}}
 	for salt, phase := range map[byte]string{0: "recovery", 1: "gather"} {
-		w := three(t)
+		w := threeOlder(t)
 		w.recoverWith(salt, good)
 		if n := w.nodes[2]; n.Phase() != phase {
 			t.Errorf("salt changed by %d: phase %s, want %s", salt, n.Phase(), phase)

@@ -22,6 +22,7 @@ func (m *Machine) install(now int64) {
 	begun.MemberAddresses = slices.Concat(c.Addresses[:c.Self], c.Addresses[c.Self+1:])
 	m.hearing.begun = m.hearing.begun || m.cfg.StartTogether || len(members) > 1
 	m.formation.updatePeers(now)
+	m.neighbours.compareSettings(a.told)
 	m.application.end(begun, a.goTogether, a.union)
 	for _, mb := range begun.Joined {
 		begun.Profiles = append(begun.Profiles, m.formation.profileOf(mb.ID))
@@ -46,6 +47,7 @@ func (f *formation) orderConfig(members []wire.Member) order.Config {
 		Datagram: int(a.datagramBytes), MaxMessage: a.maxMessage,
 		NoCheck: f.cfg.NoCheck, FixedSequencer: f.cfg.FixedSequencer, Timers: f.cfg.Timers,
 	}
+	c.Timers.Heartbeat = f.cfg.heartbeat(len(members))
 	window, history := a.members[0].Window, a.members[0].History
 	for i := range a.members {
 		pm := &a.members[i]
@@ -88,9 +90,15 @@ func (f *formation) updatePeers(now int64) {
 	}
 }
 
-// mergeHears returns the ids of both lists, without that of the owner.
-func mergeHears(x, y []wire.ProcessorID, owner wire.ProcessorID) []wire.ProcessorID {
-	out := slices.Concat(x, y)
+// mergeHears returns the ids of a row and of the members, without that of the row's owner. Usually
+// the row has them all, and is returned as it is.
+func mergeHears(row, members []wire.ProcessorID, owner wire.ProcessorID) []wire.ProcessorID {
+	common := 0
+	eachCommon(row, members, func(int) { common++ })
+	if common == len(members)-1 && !listed(row, owner) {
+		return row
+	}
+	out := slices.Concat(row, members)
 	slices.Sort(out)
 	return slices.DeleteFunc(slices.Compact(out), func(id wire.ProcessorID) bool { return id == owner })
 }

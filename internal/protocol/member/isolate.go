@@ -86,7 +86,7 @@ func (m *Machine) freeze(now int64) bool {
 // An attempt counts if nothing was fetched for half of leastPhaseTime. The time limit of this
 // processor does not matter: the representative ends the attempt, and may have a shorter one.
 func (m *Machine) noteUnfetched(now int64) {
-	if m.phase != recovering || m.current.session == nil || m.current.session.Recovered() || now-m.formation.attempt.fetched < m.cfg.leastPhaseTime()/2 {
+	if m.phase != recovering || m.current.session == nil || m.current.session.Recovered() || now-m.formation.attempt.fetched < m.leastPhaseTime()/2 {
 		return
 	}
 	const enough = 2

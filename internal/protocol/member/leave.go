@@ -50,7 +50,7 @@ func (l *leaving) step(now int64, q Source, out *batch.SendBatch) (gone bool) {
 		return false
 	}
 	if l.announced == 0 && !l.finish(now, q) {
-		l.next = now + l.cfg.reviewInterval()
+		l.next = now + l.reviewInterval()
 		return false
 	}
 	if l.announced > 0 && now < l.next {

@@ -7,20 +7,30 @@ import (
 	"stampede/wire"
 )
 
-// mostMembers is the largest number of members of a configuration. Processors of version 0.1.0
-// accept the answers of no more in Commit.
-const mostMembers = 480
+// The largest number of members of a configuration.
+const (
+	mostMembers = 512 // the largest first start that was computed
+	// Processors that do not understand summaries accept the answers of no more in Commit.
+	mostOlderMembers = 480
+)
 
 // MaxMembers returns the largest number of members of a configuration with datagrams of so many
-// bytes, before they are sealed.
+// bytes, before they are sealed, if no member is older.
+func MaxMembers(datagramBytes int) int { return maxMembers(datagramBytes, maxVersion) }
+
+// maxMembers is MaxMembers for members that understand up to a version.
 //
-// All of them must be able to form the next configuration. Then each tells how much it has of the
-// stream of each other one, and may have an obligation to each. So the answers grow with the square
-// of the number of members. All their parts must fit into a partSet, and a request for missing ones
-// has a bit for each part.
-func MaxMembers(datagramBytes int) int {
-	if datagramBytes >= shortDatagram {
+// All of them must be able to form the next configuration. In the long form (longform.go), each
+// tells how much it has of the stream of each other one, and may have an obligation to each. So the
+// answers grow with the square of the number of members. All their parts must fit into a partSet,
+// and a request for missing ones has a bit for each part. Short datagrams have this limit in all
+// versions: they have no room for much longer rows either.
+func maxMembers(datagramBytes int, version uint8) int {
+	switch {
+	case datagramBytes >= shortDatagram && version >= withSummaries:
 		return mostMembers
+	case datagramBytes >= shortDatagram:
+		return mostOlderMembers
 	}
 	room := roomInParts(max(datagramBytes, batch.MinDatagram)) - wire.StateBytes
 	stream := (&wire.StreamState{}).Size()
@@ -30,7 +40,7 @@ func MaxMembers(datagramBytes int) int {
 		return n*parts <= min(maxParts, 8*room)
 	}
 	n := 1
-	for n < mostMembers && fits(n+1) {
+	for n < mostOlderMembers && fits(n+1) {
 		n++
 	}
 	return n

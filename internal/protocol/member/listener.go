@@ -21,17 +21,11 @@ type listener struct {
 
 	returns   returns
 	newerKeys wire.KeyState // see NewerKeys
-	join      wire.Join     // the last one; its memory is used again
 }
 
 // handleJoin handles a Join or Beacon. It returns its sender, nil if it does not count. restarted
 // is as in confirm.
-func (l *listener) handleJoin(now int64, h *wire.Header, body []byte, from netip.AddrPort, cast batch.Cast) (_ *peer, restarted bool) {
-	j := &l.join
-	if j.Parse(body) != wire.OK {
-		l.Counters.Unexpected++
-		return nil, false
-	}
+func (l *listener) handleJoin(now int64, h *wire.Header, j *wire.Join, from netip.AddrPort, cast batch.Cast) (_ *peer, restarted bool) {
 	if j.Incarnation == 0 {
 		l.Counters.Impossible++
 		return nil, false

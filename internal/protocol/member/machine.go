@@ -45,6 +45,7 @@ type Machine struct {
 func New(c Config, m *order.Memory, now int64) *Machine {
 	b := &base{cfg: c.withDefaults()}
 	b.cfg.offer(c.Datagram)
+	b.joinInterval = b.cfg.JoinInterval
 	current := new(configuration)
 	outbox := &outbox{base: b, current: current}
 	neighbours := &neighbours{base: b, current: current}
@@ -102,10 +103,10 @@ func (m *Machine) Received(tag uint64, id wire.ProcessorID) uint64 {
 	return m.current.session.Received(id)
 }
 
-// Receive takes a datagram that wire.Validator has accepted. from is the address
-// that it came from. chunk is the memory of b if the machine may keep it, and
+// Receive takes a datagram that wire.Validator has accepted. j is its decoded body if it is a Join
+// or Beacon. from is the address that it came from. chunk is the memory of b if the machine may keep it, and
 // nil if it must copy what it keeps. cast is as in batch.Received.
-func (m *Machine) Receive(now int64, h *wire.Header, b []byte, from netip.AddrPort, chunk *batch.Chunk, cast batch.Cast) {
+func (m *Machine) Receive(now int64, h *wire.Header, b []byte, j *wire.Join, from netip.AddrPort, chunk *batch.Chunk, cast batch.Cast) {
 	switch h.Kind {
 	case wire.KindStream, wire.KindAck, wire.KindNack, wire.KindPiece:
 		if m.isMemberAddress(from) {
@@ -125,7 +126,7 @@ func (m *Machine) Receive(now int64, h *wire.Header, b []byte, from netip.AddrPo
 	}
 	switch h.Kind {
 	case wire.KindJoin, wire.KindBeacon:
-		p, restarted := m.listener.handleJoin(now, h, body, from, cast)
+		p, restarted := m.listener.handleJoin(now, h, j, from, cast)
 		m.requestSoon(now)
 		if p != nil {
 			m.reactToJoin(now, p, h.Kind, restarted)
@@ -145,7 +146,9 @@ func (m *Machine) Receive(now int64, h *wire.Header, b []byte, from netip.AddrPo
 	case wire.KindAnswer:
 		m.formation.handleAnswer(now, h.Sender, body, from)
 	case wire.KindState:
-		m.handleState(now, h.Sender, body, from)
+		if m.formation.handleState(now, h.Sender, body, from) {
+			m.beginRecovery(now)
+		}
 	case wire.KindProfile:
 		m.formation.handleProfile(now, h.Sender, body, from)
 	case wire.KindHold:

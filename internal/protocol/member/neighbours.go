@@ -31,6 +31,7 @@ type peer struct {
 	delay     delay
 	refused   string // why this processor cannot work with it; empty = it can
 	refusedAt int64  // when it was last refused
+	differs   string // in which setting it differs, see settings.go; empty = in none
 	filtered  bool   // it was reported that only what is sent to all arrives
 	multicast multicastState
 	probes    probes

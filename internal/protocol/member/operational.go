@@ -28,11 +28,14 @@ func (m *Machine) stepOperational(now int64, out *batch.SendBatch) int64 {
 	m.copies.askSilent(now)
 	b := &m.beacons
 	if m.hearing.updateOwnRow(now) {
-		b.next = min(b.next, b.last+m.cfg.JoinInterval)
+		b.next = min(b.next, b.last+m.joinInterval)
 	}
 	if now >= b.next {
 		b.last, b.next = now, now+m.cfg.BeaconInterval
 		m.copies.sendToAll(now, wire.KindBeacon, out)
+		if len(m.current.session.Members()) > smallCluster {
+			m.current.session.NoteBeacon(now)
+		}
 		m.neighbours.forget(now)
 	}
 	switch {
@@ -43,7 +46,7 @@ func (m *Machine) stepOperational(now int64, out *batch.SendBatch) int64 {
 		m.change(now, sizeChanges)
 		return now
 	}
-	return min(b.next, now+max(min(m.cfg.JoinInterval, m.cfg.FailureTimeout/8), 1))
+	return min(b.next, now+max(min(m.joinInterval, m.cfg.FailureTimeout/8), 1))
 }
 
 // requestSoon makes the next step ask for copies, if this is urgent.

@@ -19,7 +19,7 @@ type wanted struct {
 func (h *hearing) membershipDiffers(now int64) bool {
 	w, set := &h.wanted, []candidate(nil)
 	if h.neighbours.hasOutsiders(now) {
-		set = h.latestSet(now)
+		set = h.ownSet(now)
 	}
 	if set == nil || h.current.consistsOf(set) {
 		*w = wanted{}
@@ -28,7 +28,7 @@ func (h *hearing) membershipDiffers(now int64) bool {
 	if w.since == 0 {
 		w.since = now
 	}
-	first, longest := 2*h.cfg.JoinInterval, 64*h.cfg.JoinInterval
+	first, longest := 2*h.joinInterval, 64*h.joinInterval
 	if !slices.EqualFunc(w.set, set, func(a, b candidate) bool { return a.id == b.id }) {
 		w.set, w.backoff = set, Backoff{first}
 	}
@@ -37,16 +37,6 @@ func (h *hearing) membershipDiffers(now int64) bool {
 	}
 	w.backoff.Grow(2, first, longest)
 	return true
-}
-
-// latestSet returns the set that this processor is in. Hundreds of processors make it slow to
-// compute, and an outsider can stay outside. So it is computed again only if a row has changed, or
-// after a BeaconInterval, because rows expire.
-func (h *hearing) latestSet(now int64) []candidate {
-	if h.changedAt >= h.setAt || now-h.setAt >= h.cfg.BeaconInterval {
-		h.set, h.setAt = h.graph(now).ownSet(), now
-	}
-	return h.set
 }
 
 // hasOutsiders reports whether any processor is known that is not a member.

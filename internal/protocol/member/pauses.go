@@ -64,6 +64,7 @@ func (d *pauseDetector) detect(now int64) {
 		return
 	}
 	late := now - d.expectedBy
+	d.setPace(late, len(d.neighbours.list)+1)
 	d.addLateness(now, late)
 	if late <= d.cfg.FailureTimeout/4 {
 		return

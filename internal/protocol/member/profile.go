@@ -141,9 +141,9 @@ func (f *formation) fetchProfiles(now int64, out *batch.SendBatch) (deadline int
 		missing := p.firstMissing()
 		switch {
 		case p.next == 0: // the member sends the first parts by itself
-			p.next = now + f.cfg.JoinInterval
+			p.next = now + f.joinInterval
 		case now >= p.next || missing >= p.asked+profileWindow:
-			p.asked, p.next = missing, now+f.cfg.JoinInterval
+			p.asked, p.next = missing, now+f.joinInterval
 			f.outbox.send(wire.KindProfile, &wire.Profile{Proposal: a.id, Request: true, Part: uint16(missing), Parts: uint16(missing + 1)}, out, f.wayTo(f.neighbours.addressOf(&a.members[i])))
 		}
 		deadline = min(deadline, p.next)

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"stampede/batch"
-	"stampede/order"
 	"stampede/wire"
 )
 
@@ -30,50 +29,64 @@ import (
 // goes on alone. It must still deliver the last messages of 1, because 1 has
 // delivered them in the belief that 2 does.
 
-// beginRecovery computes from the published answers what the members that come
-// from the same old configuration hold of it, and begins to fetch what is
-// missing.
+// beginRecovery begins Recovery with the published result, or gives the attempt up if that is false.
 func (m *Machine) beginRecovery(now int64) {
-	a := &m.formation.attempt
 	m.change(now, allAnswered)
-	owners, answers, ok := a.publishedAnswers(m.cfg.Self.ID)
-	if !ok {
+	if !m.formation.useResult(now) {
 		m.Counters.Impossible++
 		m.fail(now)
-		return
 	}
-	for i, ans := range answers {
-		a.salts = append(a.salts, wire.Salt{Member: owners[i], Bytes: ans.Salt})
-		a.old = append(a.old, ans.Old)
-		if owners[i] != m.cfg.Self.ID && (m.current.session == nil || ans.Old != m.current.id) {
-			m.formation.expectProfile(i, ans.Profile)
+}
+
+// useResult takes from the result what the members that come from the same old configuration hold
+// of it, and begins to fetch what is missing.
+//
+// It returns false if the result does not have this processor's answer. Then another processor has
+// the same id, or the datagrams are old. With a salt that this processor has not just chosen, it
+// would use nonces twice (package seal).
+func (f *formation) useResult(now int64) bool {
+	a, self := &f.attempt, f.attempt.index(f.cfg.Self.ID)
+	result, ok := a.result(f.cfg.Self.ID)
+	if !ok || !a.noteMembers(result) || a.told[self] != a.own.Members[0] || a.old[self] != a.own.Old {
+		return false
+	}
+	for i, mb := range a.told {
+		a.salts = append(a.salts, wire.Salt{Member: mb.ID, Bytes: mb.Salt})
+		if f.current.session != nil && a.old[i] == f.current.id {
+			a.goTogether = append(a.goTogether, mb.ID)
+		} else if i != self {
+			f.expectProfile(i, mb.Profile)
 			a.meets = true
 		}
 	}
-	if m.current.session == nil {
-		return // there is no old configuration
+	if f.current.session == nil {
+		return true // there is no old configuration
 	}
-	var with []*wire.Answer
-	for i, ans := range answers {
-		if ans.Old != m.current.id {
-			continue
+	old := &result[slices.IndexFunc(result, func(s wire.Summary) bool { return s.Old == f.current.id })]
+	if a.union, ok = f.current.session.UnionOf(old, &a.own); !ok {
+		return false
+	}
+	a.reported = old.Obligations
+	f.current.session.Recover(now, a.union)
+	return true
+}
+
+// noteMembers notes what a result says of each member. It returns false unless the result has each
+// member once, and nobody else.
+func (a *attempt) noteMembers(result []wire.Summary) bool {
+	a.told, a.old = make([]wire.SummaryMember, len(a.members)), make([]wire.ConfigID, len(a.members))
+	found := 0
+	for k := range result {
+		for _, mb := range result[k].Members {
+			i := a.index(mb.ID)
+			if i < 0 || a.told[i].ID != 0 {
+				return false
+			}
+			a.told[i], a.old[i] = mb, result[k].Old
+			found++
 		}
-		if !m.current.session.Plausible(ans) {
-			m.Counters.Impossible++
-			m.fail(now)
-			return
-		}
-		a.goTogether = append(a.goTogether, owners[i])
-		with = append(with, ans)
-		a.reported = append(a.reported, ans.Obligations...)
 	}
-	a.union, ok = order.NewUnion(m.current.session.Members(), a.goTogether, with)
-	if !ok {
-		m.Counters.Impossible++
-		m.fail(now)
-		return
-	}
-	m.current.session.Recover(now, a.union)
+	return found == len(a.members)
 }
 
 // stepRecovery fetches what is missing, and says Hold when nothing is. The representative installs

@@ -75,5 +75,5 @@ func (h *hearing) mayFormFirst(set []candidate, now int64) bool {
 	// Listen for a Beacon first, unless this processor has no way to find another.
 	isSomewhere := func(p *peer) bool { return p.address.IsValid() }
 	alone := h.cfg.Unicast && len(h.cfg.Seeds) == 0 && !h.cfg.SeedsFollow && !slices.ContainsFunc(h.neighbours.list, isSomewhere)
-	return alone || now >= h.startedAt+h.cfg.BeaconInterval+2*h.cfg.JoinInterval
+	return alone || now >= h.startedAt+h.cfg.BeaconInterval+2*h.joinInterval
 }

@@ -72,6 +72,7 @@ type Status struct {
 	Left      bool             // it has said that it leaves
 	Waits     bool             // it takes part in no configuration yet, because it waits for more processors
 	Refused   string           // why this processor cannot work with it; empty = it can
+	Differs   string           // in which setting this member differs; empty = in none
 	Copies    bool             // it is a member whose multicast does not arrive; it sends copies
 	Apart     wire.ProcessorID // a member that this processor hears, but the two do not hear each other; 0 = none
 	Measured  order.Measured   // of a member
@@ -89,6 +90,7 @@ func (m *Machine) Others(now int64, list []Status) []Status {
 		}
 		if i := m.current.index(p); i >= 0 {
 			s.Measured, s.Copies = m.current.session.Measured(i), m.copies.needsCopies(p) && m.neighbours.isHeard(p, now)
+			s.Differs = p.differs
 		}
 		if m.current.session == nil {
 			s.Present = s.Link == Sound && !s.Left && s.Refused == "" && !m.ownID.mustWait()
@@ -121,21 +123,24 @@ func (m *Machine) Others(now int64, list []Status) []Status {
 // crowded returns why this processor and a peer cannot be in one configuration: with all that are
 // with one of them, there would be too many members. It returns "" if there is room.
 func (n *neighbours) crowded(p *peer) string {
-	most := MaxMembers(min(n.cfg.Datagram, int(p.datagramBytes)))
-	if len(n.list) < most {
+	datagramBytes := min(n.cfg.Datagram, int(p.datagramBytes))
+	if len(n.list) < maxMembers(datagramBytes, wire.Version) {
 		return ""
 	}
-	together, none := 1, wire.ConfigID{}
+	together, version, none := 1, n.cfg.MaxVersion, wire.ConfigID{}
 	for _, q := range n.list {
 		if q == p || q.config != none && (q.config == n.current.id || q.config == p.config) {
-			together++
+			together, version = together+1, min(version, cmp.Or(q.maxVersion, version))
 		}
 	}
+	most, cure := maxMembers(datagramBytes, version), "Run fewer processors, or divide them into several clusters"
 	if together <= most {
 		return ""
 	}
-	return fmt.Sprintf("cannot be in one configuration with this processor: it would have %d members, and %d are possible. "+
-		"Run fewer processors, or divide them into several clusters", together, most)
+	if together <= MaxMembers(datagramBytes) {
+		cure = "Some run an older version of Stampede: upgrade them"
+	}
+	return fmt.Sprintf("cannot be in one configuration with this processor: it would have %d members, and %d are possible. %s", together, most, cure)
 }
 
 // apartFrom returns a member that a peer does not hear, or that does not hear the peer. It returns

@@ -18,19 +18,18 @@ package member
 // other one itself, because otherwise it refuses the proposal, and what a processor understands
 // does not change during its life. Rows that others relay say nothing about it.
 //
-// A Join can be forged. So a receiver must recognize new contents by themselves, and still accept
-// the old ones. And Joins, Beacons and Challenges never change, because they also go to processors
-// of which nothing is known yet.
+// A Join can be forged, and then members can disagree. They drop each other's answers, the attempt
+// fails, and the next Joins correct the claim. Joins, Beacons and Challenges never change, because
+// they also go to processors of which nothing is known yet.
 
-// manyParts is the first version whose processors accept the answers of all members in more than
-// maxPartsBefore parts.
+// What processors understand, from which version on.
 const (
-	manyParts      = 2
+	manyParts     = 2 // a State in more than maxPartsBefore parts
+	withSummaries = 3 // wire.Summaries
+
+	maxVersion     = withSummaries // the highest version that this release understands
 	maxPartsBefore = 4096
 )
-
-// maxVersion is the highest version that this release understands.
-const maxVersion = manyParts
 
 // commonVersion returns up to which version all members of the attempt understand.
 func (f *formation) commonVersion() uint8 {

@@ -46,6 +46,7 @@ type world struct {
 	sealed          bool // they seal their datagrams
 	unicast         bool
 	detect          int64 // FailureTimeout
+	version         uint8 // MaxVersion
 	initial         []wire.ProcessorID
 	lastIncarnation uint64
 }
@@ -88,7 +89,7 @@ func (w *world) start(is ...int) {
 		w.startWith(i, member.Config{
 			Self: wire.Member{ID: wire.ProcessorID(i + 1), Incarnation: w.lastIncarnation}, Cluster: 3, Expect: w.initial, StartTogether: len(w.initial) > 0,
 			Datagram: 1000 + 10*i, MaxMessage: 1 << 16, Window: uint32(100 + i), History: uint32(1000 - i),
-			Addresses: []netip.AddrPort{address(i)}, Unicast: w.unicast, Seeds: []netip.AddrPort{address(0)}, FailureTimeout: w.detect,
+			Addresses: []netip.AddrPort{address(i)}, Unicast: w.unicast, Seeds: []netip.AddrPort{address(0)}, FailureTimeout: w.detect, MaxVersion: w.version,
 		})
 	}
 }

@@ -56,7 +56,7 @@ class Reader:
             value |= (byte & 127) << shift
             shift += 7
             if byte < 128:
-                require(byte > 0 or shift == 7)
+                require((byte > 0 or shift == 7) and value < 1 << 64)
                 return value
 
     def record(self, name):
@@ -157,8 +157,24 @@ def check_state_request(s):
     require(int.from_bytes(missing, "little") < 1 << s["parts"])
 
 
+def check_summaries(body):
+    config(body["proposal"])
+    part(body)
+    olds = [tuple(s["old"].values()) for s in body["list"]]
+    require(olds == sorted(set(olds)))
+    for s in body["list"]:
+        config(s["old"], True)
+        ascending(s["members"], "id")
+        ascending(s["obligations"], "member")
+        for r in s["runs"]:
+            run(r["first"], r["count"])
+            require(r["stream"] < s["stream_count"] and 0 < r["holder"] < 1 << 32)
+
+
 def check_body(name, body):
-    if name == "ack":
+    if name == "summaries":
+        check_summaries(body)
+    elif name == "ack":
         ascending(body["echoes"], "member")
         ascending(body["shares"], "member")
     elif name == "nack":
@@ -288,6 +304,8 @@ def decode(records, b, cluster):
         return {"header": h, "frames": read_frames(records, reader.b, h["first"])}
     require(h["first"] == 0, "bad_number")
     name, reader.verdict = KINDS[h["kind"] - 1], "bad_body"
+    if name in ("answer", "state") and reader.b[8:12] == bytes(4):
+        name = "summaries"
     if name == "state" and reader.b[20:22] == b"\1\0":
         name = "state_request"
     body = reader.record(name)

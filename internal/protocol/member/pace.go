@@ -1,0 +1,80 @@
+package member
+
+// In Gather, each of n processors sends Joins to all, so all together read n² of them in each
+// interval. If they share few CPUs, they cannot keep up: they are late, attempts fail, and that
+// causes still more datagrams. So in a large cluster each processor measures how late its steps
+// are, and makes its join interval longer accordingly. All time limits of a change follow from that
+// interval.
+//
+// While a large configuration runs, its members send fewer heartbeats (heartbeat).
+//
+// Invariant: the pace changes only when something is sent or given up, never what is delivered.
+
+// smallCluster is the largest number of processors for which n² datagrams do not matter.
+const smallCluster = 8
+
+// pace is how often this processor repeats what it waits for.
+type pace struct {
+	large        bool  // more than smallCluster processors are known or expected
+	lag          int64 // ns by which steps are late, smoothed
+	joinInterval int64 // Config.JoinInterval, or longer
+}
+
+// setPace adapts the pace to a step that is late by so many ns. late is negative if an arrival has
+// caused the step before it was due. known counts the processors that were heard of.
+func (b *base) setPace(late int64, known int) {
+	if late >= 0 {
+		b.lag += (min(late, b.cfg.FailureTimeout/2) - b.lag) / 8
+	}
+	b.large, b.joinInterval = max(known, b.cfg.ExpectCount) > smallCluster, b.cfg.JoinInterval
+	if b.large {
+		b.joinInterval = max(b.joinInterval, min(4*b.lag, b.cfg.FailureTimeout))
+	}
+}
+
+// reviewInterval returns the interval between two checks whose cost grows with the cluster.
+func (b *base) reviewInterval() int64 {
+	if b.large {
+		return max(b.joinInterval/2, 1)
+	}
+	return max(b.joinInterval/8, 1)
+}
+
+// settleLimit returns how long after the start of Gather the sets are formed at
+// the latest, even if rows still change.
+func (b *base) settleLimit() int64 { return b.cfg.FailureTimeout/2 + 10*b.joinInterval }
+
+// leastPhaseTime returns the phaseTime of a processor whose last attempt did not fail.
+func (b *base) leastPhaseTime() int64 { return max(5*b.joinInterval, b.cfg.FailureTimeout/2) }
+
+// multicastPatience returns how long, in ns, multicast Beacons may be missing. One of them may be
+// lost. Late ones are not lost, and copies would make them still later.
+func (b *base) multicastPatience() int64 {
+	return b.cfg.BeaconInterval*5/2 + 5*(b.joinInterval-b.cfg.JoinInterval)
+}
+
+// unicastPatience returns how long, in ns, all Challenges may stay unanswered until one goes to
+// all.
+func (b *base) unicastPatience() int64 { return 4 * b.joinInterval }
+
+// rarestHeartbeat is the longest interval, in ns, that heartbeat chooses. Members with a short
+// FailureTimeout can then still work with those that have a long one.
+const rarestHeartbeat = 75 * ms
+
+// heartbeat returns the longest silence in a configuration of so many members. In a large one, four
+// heartbeats fit into the FailureTimeout, and every other one can be a Beacon.
+func (c *Config) heartbeat(members int) int64 {
+	if members <= smallCluster {
+		return c.Timers.Heartbeat
+	}
+	return max(c.Timers.Heartbeat, min(c.FailureTimeout/4, c.BeaconInterval/2, rarestHeartbeat))
+}
+
+// tolerance returns how long a member of a configuration of so many may be silent until it gets
+// Challenges. It is longer than a heartbeat.
+func (c *Config) tolerance(members int) int64 {
+	if members <= smallCluster {
+		return c.FailureTimeout / 3
+	}
+	return c.FailureTimeout / 2
+}
