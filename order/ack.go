@@ -235,21 +235,24 @@ func (a *acks) send(now int64, nth, to, backlog int, out *batch.SendBatch) {
 // answer acknowledges the acknowledgement of a member that waits for what this processor knows
 // already.
 func (a *acks) answer(now int64, m *member, h *wire.Header, leastReleased uint64) {
-	waits := h.Backlog > 0 && (leastReleased < a.released || h.Stable < a.aru)
+	waitsForCredit := h.Backlog > 0 && (leastReleased < a.released || h.Stable < a.aru)
+	waitsForSafe := h.Stable < a.stable && h.Stable < a.lastSafe
 	if a.tellsSequencer() {
-		if waits {
+		// This processor may know from acknowledgements to all what is stable, and the sequencer
+		// not. Then nothing else repeats a lost acknowledgement of a SAFE message.
+		if waitsForCredit || waitsForSafe {
 			a.remindSequencer(now)
 		}
 		return
 	}
 	if a.isLarge() { // the member has no use for the positions of the sequencer itself
-		waits = h.Backlog > 0 && (leastReleased < a.leastReleased || h.Stable < a.stable)
+		waitsForCredit = h.Backlog > 0 && (leastReleased < a.leastReleased || h.Stable < a.stable)
 	}
-	if waits && m.toldForCredit.due(now, h.Stable+leastReleased+a.aru+a.released, a.rtt.smoothed, a.timers.RetryMax) {
+	if waitsForCredit && m.toldForCredit.due(now, h.Stable+leastReleased+a.aru+a.released, a.rtt.smoothed, a.timers.RetryMax) {
 		a.requested = true
 	}
 	// It waits for a SAFE message that is stable here. It was told, but that was lost.
-	if h.Stable < a.stable && a.told.stable >= a.stable && h.Stable < a.lastSafe && now > m.stableToldAt+a.rtt.smoothed {
+	if waitsForSafe && a.told.stable >= a.stable && now > m.stableToldAt+a.rtt.smoothed {
 		m.stableToldAt = now
 		a.requested = true
 	}

@@ -101,8 +101,8 @@ func (a *acks) muchProgress(now int64) uint64 {
 	return uint64(max(1, cmp.Or(waiting, active, all)/4))
 }
 
-// remindSequencer acknowledges because a sender waits for credit. News go at once. Without news,
-// the last acknowledgement may be lost, unless it is too recent to have had its effect.
+// remindSequencer acknowledges because a member waits for the sequencer. News go at once. Without
+// news, the last acknowledgement may be lost, unless it is too recent to have had its effect.
 func (a *acks) remindSequencer(now int64) {
 	p, first := &a.pace, a.firstRepeat()
 	switch {

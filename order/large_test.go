@@ -151,6 +151,20 @@ func TestWhoAnswersASenderThatWaits(t *testing.T) {
 	}
 }
 
+// Member 3 hears from the repeats of the others that a SAFE message is stable. The sequencer has not
+// heard from 3.
+func TestLostAcksOfAMemberThatKnowsMoreThanTheSequencer(t *testing.T) {
+	w := newLargeWorld(t, 1, shape{members: smallGroup + 1})
+	w.fault.cut = func(from, to int, _ *wire.Header) bool { return from == 3 }
+	w.nodes[1].send(wire.Safe, []byte("safe"))
+	if !w.run(1_000_000_000, func() bool { return len(w.nodes[3].got) == 1 }) {
+		w.stuck()
+	}
+	w.run(10_000_000, nil) // until it has told what it has released, in vain
+	w.fault.cut = nil
+	w.within(200_000_000)
+}
+
 func TestHeartbeatsOfLargeGroupsAreShort(t *testing.T) {
 	a := newAcks(40)
 	for i := range a.members {
