@@ -39,7 +39,7 @@ type Config struct {
 	// all datagrams. With nil, whoever is on the network can read and forge messages.
 	Key []byte
 
-	// Expect is the number of processors that the cluster should have, at most 480. It sizes the
+	// Expect is the number of processors that the cluster should have, at most 512. It sizes the
 	// memory; a configuration may have fewer members, or some more. Default: memory for 8.
 	Expect int
 	// StartTogether makes the first configuration of the cluster wait for Expect processors. One

@@ -29,7 +29,7 @@ func TestWrongConfig(t *testing.T) {
 		{"Key", func(c *config) { c.Key = bytes.Repeat([]byte{1}, 33) }},
 		{"Key", func(c *config) { c.Key = make([]byte, 32) }},
 		{"Expect", func(c *config) { c.Expect = -1 }},
-		{"Expect", func(c *config) { c.Expect = 481 }},
+		{"Expect", func(c *config) { c.Expect = 513 }},
 		{"Expect", func(c *config) { c.Expect, c.DatagramBytes = 480, 512 }},
 		{"StartTogether", func(c *config) { c.StartTogether = true }},
 		{"FailureTimeout", func(c *config) { c.FailureTimeout = 300 }},

@@ -58,7 +58,10 @@ type answers struct {
 // same.
 func (w *world) checkAnswer(n *node, body []byte) {
 	var a wire.Answer
-	if a.Parse(body) != wire.OK {
+	if s := new(wire.Summaries); s.Parse(body) == wire.OK {
+		a.Proposal, a.Part = s.Proposal, s.Part
+	} else if a.Parse(body) != wire.OK {
+		w.failf("answer", "%v sends an answer that is invalid", n)
 		return
 	}
 	if n.answers.proposal != a.Proposal {

@@ -85,7 +85,7 @@ func TestFalseResultEndsAttempt(t *testing.T) {
 		"a member less":              func(s *wire.Summary) { s.Members = s.Members[1:] },
 		"a stranger":                 func(s *wire.Summary) { s.Members = append(s.Members[1:], wire.SummaryMember{ID: 9}) },
 		"a stream more":              func(s *wire.Summary) { s.Streams++ },
-		"a run without end":          func(s *wire.Summary) { s.Runs[0].Count = 1 << 62 },
+		"a run that is too long":     func(s *wire.Summary) { s.Runs[0].Count = 1 << 20 },
 		"a holder that is no member": func(s *wire.Summary) { s.Runs[0].Holder = 9 },
 		"less than it holds":         func(s *wire.Summary) { s.Runs = s.Runs[1:] },
 		"a lower stable position":    func(s *wire.Summary) { s.Stable-- },
