@@ -155,6 +155,8 @@ func TestWhoAnswersASenderThatWaits(t *testing.T) {
 // heard from 3.
 func TestLostAcksOfAMemberThatKnowsMoreThanTheSequencer(t *testing.T) {
 	w := newLargeWorld(t, 1, shape{members: smallGroup + 1})
+	w.nodes[3].due = true // it announces its group set before the cut
+	w.run(10_000_000, nil)
 	w.fault.cut = func(from, to int, _ *wire.Header) bool { return from == 3 }
 	w.nodes[1].send(wire.Safe, []byte("safe"))
 	if !w.run(1_000_000_000, func() bool { return len(w.nodes[3].got) == 1 }) {

@@ -1,6 +1,7 @@
 package throughput
 
 import (
+	"flag"
 	"testing"
 
 	"stampede/internal/proof/testenv"
@@ -36,4 +37,41 @@ func TestAFloodPassesASmallSwitch(t *testing.T) {
 	if res := do(t, r, RecordedCosts()); res.Repairs == 0 || res.Megabytes < 200 {
 		t.Errorf("%+v", res)
 	}
+}
+
+func TestIdleTrafficOfALargeCluster(t *testing.T) {
+	testenv.Long(t)
+	r := do(t, Run{Hosts: 128, Idle: true, Link: 10e9, Jitter: 3 * ms, Acquainted: true, Measure: 3000 * ms}, RecordedCosts())
+	if t.Logf("%.0f datagrams and %.0f bytes a second", r.Received, r.ReceivedBytes); r.ReceivedBytes > 600_000 {
+		t.Error("more than 0.6 MB/s")
+	}
+}
+
+// crash checks how long the start and a crash of the sequencer take, in computed time.
+func crash(t *testing.T, r Run, start, gap int64) {
+	r.Crash, r.Jitter = true, 200_000
+	res := do(t, r, RecordedCosts())
+	t.Logf("start %+v, crash %+v", res.Start, *res.AfterCrash)
+	if res.Start.Nanos > start || res.AfterCrash.Nanos > gap || res.Start.FailedAttempts+res.AfterCrash.FailedAttempts > 0 {
+		t.Errorf("want %d ms for the start, %d ms for the crash, and no failed attempt", start/ms, gap/ms)
+	}
+}
+
+func TestCrashOf64HostsOnTwoSlowCores(t *testing.T) {
+	testenv.Long(t)
+	crash(t, Run{Hosts: 64, Shared: 2, Slowdown: 3, Senders: 2, Size: 200, Rate: 20}, 1000*ms, 500*ms)
+}
+
+func TestCrashOf128Hosts(t *testing.T) {
+	testenv.Long(t)
+	crash(t, Run{Hosts: 128, Link: 10e9, Senders: 2, Size: 200, Rate: 20}, 1000*ms, 350*ms)
+}
+
+var huge = flag.Bool("huge", false, "run the test with 500 hosts, which takes minutes")
+
+func TestCrashOf500Hosts(t *testing.T) {
+	if !*huge {
+		t.Skip("takes minutes: run it with -huge")
+	}
+	crash(t, Run{Hosts: 500, Link: 10e9, Senders: 2, Size: 200, Rate: 20, Acquainted: true}, 1000*ms, 1000*ms)
 }
