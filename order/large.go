@@ -33,7 +33,7 @@ const (
 	quietRepeats = 2
 	// maxEchoes is the number of members that an acknowledgement echoes. With all of them, each
 	// heartbeat would fill a datagram.
-	maxEchoes = 16
+	maxEchoes = 12
 )
 
 func (c *setup) isLarge() bool { return len(c.ids) > smallGroup }

@@ -173,12 +173,12 @@ func TestHeartbeatsOfLargeGroupsAreShort(t *testing.T) {
 		a.members[i].echo.time = 1
 	}
 	var echoes []int
-	for range 3 {
+	for range 4 {
 		a.send(5, 0, -1, 0, new(batch.SendBatch))
 		echoes = append(echoes, len(a.body.ack.Echoes))
 	}
-	if !slices.Equal(echoes, []int{16, 16, 8}) {
-		t.Errorf("three acknowledgements echo %v of 40 members", echoes)
+	if !slices.Equal(echoes, []int{12, 12, 12, 4}) {
+		t.Errorf("four acknowledgements echo %v of 40 members", echoes)
 	}
 }
 

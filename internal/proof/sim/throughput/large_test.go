@@ -41,7 +41,7 @@ func TestAFloodPassesASmallSwitch(t *testing.T) {
 
 func TestIdleTrafficOfALargeCluster(t *testing.T) {
 	testenv.Long(t)
-	r := do(t, Run{Hosts: 128, Idle: true, Link: 10e9, Jitter: 3 * ms, Acquainted: true, Measure: 3000 * ms}, RecordedCosts())
+	r := do(t, Run{Hosts: 128, Idle: true, Link: 10e9, Jitter: 3 * ms, Acquainted: true}, RecordedCosts())
 	if t.Logf("%.0f datagrams and %.0f bytes a second", r.Received, r.ReceivedBytes); r.ReceivedBytes > 600_000 {
 		t.Error("more than 0.6 MB/s")
 	}
