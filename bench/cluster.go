@@ -124,7 +124,7 @@ func (c *cluster) await(ctx context.Context, s stage, patience time.Duration, ov
 				who = fmt.Sprintf("%s and %d more were", missing[0].Name(), n)
 			}
 			if s == ready && c.scenario.Machines > 0 && c.scenario.multicast() {
-				hint = "; if the network carries no multicast, use --transport unicast; --fabric shows who hears whom"
+				hint = "; if the network carries no multicast, use --transport unicast; stampede network shows who hears whom"
 			}
 			return fmt.Errorf("%s not %v within %v%s", who, s, patience, hint)
 		case <-ctx.Done():

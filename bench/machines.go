@@ -110,19 +110,35 @@ const (
 )
 
 // connect connects the first machines of the list, and finds the network that they share.
-func (o *Options) connect(ctx context.Context, count int) (all []*machine, err error) {
+func (o *Options) connect(ctx context.Context, count int) ([]*machine, error) {
+	all, failures, err := o.dial(ctx, count)
+	if err = cmp.Or(err, errors.Join(failures...)); err == nil {
+		err = choose(all, o.Base.IP, o.Machines.network)
+	}
+	if err != nil {
+		disconnect(all)
+		return nil, err
+	}
+	return all, nil
+}
+
+// dial starts an agent on the first machines of the list. A machine with a failure may be nil.
+func (o *Options) dial(ctx context.Context, count int) (all []*machine, failures []error, err error) {
 	want, progress := o.Machines, newProgress(o.Progress, o.Live)
 	names := want.names[:min(count, len(want.names))]
 	progress.say(fmt.Sprintf("connects %d machines", len(names)))
 	defer progress.clear()
 	program := hosts.Program{There: want.Program, Arguments: o.Agent}
 	if want.Program == "" {
-		if program.Path, err = os.Executable(); err != nil {
-			return nil, err
+		self, err := os.Executable()
+		if err == nil {
+			program.Image, err = hosts.ReadImage(self, len(names))
+		}
+		if err != nil {
+			return nil, nil, err
 		}
 	}
-	all = make([]*machine, len(names))
-	failures := make([]error, len(names))
+	all, failures = make([]*machine, len(names)), make([]error, len(names))
 	copies, logins := make(chan struct{}, copiesAtOnce), make(chan struct{}, loginsAtOnce)
 	var each sync.WaitGroup
 	for i, name := range names {
@@ -152,17 +168,11 @@ func (o *Options) connect(ctx context.Context, count int) (all []*machine, err e
 		})
 	}
 	each.Wait()
-	if err = errors.Join(failures...); ctx.Err() != nil {
-		err = context.Cause(ctx)
-	}
-	if err == nil {
-		err = choose(all, o.Base.IP, want.network)
-	}
-	if err != nil {
+	if ctx.Err() != nil {
 		disconnect(all)
-		return nil, err
+		return nil, nil, context.Cause(ctx)
 	}
-	return all, nil
+	return all, failures, nil
 }
 
 func disconnect(all []*machine) {
@@ -194,9 +204,9 @@ func choose(all []*machine, ip int, network netip.Prefix) error {
 	}
 	owner := map[netip.Addr]*machine{}
 	for _, m := range all {
-		n := slices.IndexFunc(m.about.Addresses, func(a interfaceAddress) bool { return network.Contains(a.Prefix.Addr()) })
+		n := m.addressIn(network)
 		if n < 0 {
-			return fmt.Errorf("%s has no address in %v; it has %s", m.Name, network, m.addresses())
+			return m.noAddressIn(network)
 		}
 		own := m.about.Addresses[n].Prefix.Addr()
 		if other := owner[own]; other != nil {
@@ -212,6 +222,15 @@ func choose(all []*machine, ip int, network netip.Prefix) error {
 		m.address[versionOf(own)] = own
 	}
 	return nil
+}
+
+// addressIn returns the index of the machine's first address in a network, or -1.
+func (m *machine) addressIn(network netip.Prefix) int {
+	return slices.IndexFunc(m.about.Addresses, func(a interfaceAddress) bool { return network.Contains(a.Prefix.Addr()) })
+}
+
+func (m *machine) noAddressIn(network netip.Prefix) error {
+	return fmt.Errorf("%s has no address in %v; it has %s", m.Name, network, m.addresses())
 }
 
 // withAddresses leaves out the runs over a version of IP of which a machine has no address.

@@ -35,6 +35,14 @@ func TestRunsWithoutAddressAreLeftOut(t *testing.T) {
 	}
 }
 
+func TestNetworkOfMost(t *testing.T) {
+	const docker = " docker0=172.17.0.1/16"
+	all := machinesOf("eth0=10.1.0.1/16"+docker, "eth0=10.1.0.2/16"+docker, "eth0=10.9.0.3/16"+docker)
+	if most, none := networkOfMost(all, 4), networkOfMost(all[1:], 4); most.String() != "10.1.0.0/16" || none.IsValid() {
+		t.Errorf("%v, %v", most, none)
+	}
+}
+
 func TestNetworkOfMachines(t *testing.T) {
 	const docker = " docker0=172.17.0.1/16"
 	for _, c := range []struct {

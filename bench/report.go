@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"stampede/internal/diagnose/fabric"
 	"stampede/internal/text/webpage"
@@ -220,13 +221,11 @@ func timeChart(event string, some []*Result) *webpage.Chart {
 
 // writeFabricReport writes the result of RunFabric as a page, with a heat map for each figure of the pairs.
 func writeFabricReport(w io.Writer, r *fabric.Result, where *site) error {
-	p := webpage.Page{Title: "The network between hosts", Summary: fmt.Sprintf("all %d hosts are fine", len(r.Hosts)), Bad: len(r.Findings) > 0}
-	var found []string
-	for i := range r.Findings {
-		found = append(found, r.Findings[i].String())
+	p := webpage.Page{Title: "The network between hosts", Summary: r.Verdict(), Bad: len(r.Findings) > 0}
+	p.Facts = []webpage.Fact{{Name: "command", Value: r.Command}, {Name: "time", Value: r.Time.Format(time.RFC3339)}, {Name: "version", Value: r.Version}}
+	for _, line := range r.NoteLines() {
+		p.Facts = append(p.Facts, webpage.Fact{Name: "note", Value: line})
 	}
-	p.Summary = cmp.Or(strings.Join(found, "\n"), p.Summary)
-	p.Facts = []webpage.Fact{{Name: "command", Value: shell(append([]string{"stampede"}, os.Args[1:]...))}}
 	pairs := webpage.Section{Title: "Pairs of hosts", Text: "a row for each sender, a column for each receiver"}
 	lost := func(tests ...fabric.Test) func(from, to int) float64 {
 		return func(from, to int) float64 {
@@ -235,7 +234,7 @@ func writeFabricReport(w io.Writer, r *fabric.Result, where *site) error {
 				sent += r.Tests[test][from][to].Sent
 				received += r.Tests[test][from][to].Received
 			}
-			return 100 * (1 - float64(received)/float64(max(1, sent)))
+			return 100 * float64(sent-received) / float64(max(1, sent))
 		}
 	}
 	for _, m := range []struct {
@@ -253,13 +252,13 @@ func writeFabricReport(w io.Writer, r *fabric.Result, where *site) error {
 		pairs.Tables = append(pairs.Tables, heatMap(r.Hosts, m.title, m.of, m.bad))
 	}
 	all := webpage.Table{Head: []string{"", "address", "longest datagram, B", "dropped itself", "received damaged", "machine"}}
-	for i, h := range r.Hosts {
-		machine := "this one"
-		if where.machines != nil {
-			machine = where.machines[i].about.Environment.String()
+	for _, h := range r.Hosts {
+		about := "this one"
+		if i := slices.IndexFunc(where.machines, func(m *machine) bool { return m.Name == h.Name }); i >= 0 {
+			about = where.machines[i].about.Environment.String()
 		}
 		var cells []webpage.Cell
-		for _, v := range []any{h.Name, h.Address.Addr(), h.Datagram, h.Dropped, h.Errors, machine} {
+		for _, v := range []any{h.Name, h.Address.Addr(), h.Datagram, h.Dropped, h.Errors, about} {
 			cells = append(cells, webpage.Cell{Text: fmt.Sprint(v)})
 		}
 		all.Rows = append(all.Rows, cells)

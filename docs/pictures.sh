@@ -64,7 +64,7 @@ ip netns exec node7 nft -f - <<-'END'
 		}
 	}
 END
-stampede bench --fabric --on 'node[1-8]' --launch 'ip netns exec {host}' --report network.html || true # it finds node7
+stampede network --on 'node[1-8]' --launch 'ip netns exec {host}' --report network.html || true # it finds node7
 picture network.html network.png 640,860
 
 stampede bench --lab --suite peers,failover --duration 1s --warmup 200ms --repeat 3 --report report.html

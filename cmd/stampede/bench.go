@@ -56,8 +56,8 @@ processor. With --via libevs, these programs are written in C, which needs gcc.
 With --on, each host is a machine of its own. Bench reaches it by ssh, in an
 allocation of Slurm by srun, or as --launch says, and copies this program there.
 
-With --fabric, bench tests the network between the hosts instead: loss, rate,
-round trips, and who hears whose multicast. It says which host to look at.
+With --fabric, bench tests the network between the hosts instead, as stampede
+network does.
 
 Without --lab and --on, bench uses the loopback interface only, and needs no
 special rights.
@@ -68,18 +68,20 @@ do not change the exit status.`,
 		Example: `  stampede bench
   stampede bench --size 1350 --hosts 2 --duration 10s
   stampede bench --on 'node[1-16]'
-  stampede bench --fabric --on 'node[1-16]'
   stampede bench --lab --engine stampede,raw,corosync-knet --repeat 3`,
-		Args: func(c *cobra.Command, arg []string) error {
-			if len(arg) > 0 && c.Flags().Changed("long") {
-				return fmt.Errorf("unexpected argument %q: a duration follows --long with =, as in --long=20m", arg[0])
-			}
-			return arguments(0, 0)(c, arg)
-		},
+		Args: benchArguments,
 		RunE: f.run,
 	}
 	f.define(c.Flags())
 	return c
+}
+
+// benchArguments refuses arguments, one of which may have been meant for --long.
+func benchArguments(c *cobra.Command, arg []string) error {
+	if len(arg) > 0 && c.Flags().Changed("long") {
+		return fmt.Errorf("unexpected argument %q: a duration follows --long with =, as in --long=20m", arg[0])
+	}
+	return arguments(0, 0)(c, arg)
 }
 
 // benchWorker is the verb by which bench starts this program as one of its workers, benchAgent that by
@@ -208,35 +210,10 @@ func (f *benchFlags) testFabric(c *cobra.Command) error {
 			err = fmt.Errorf("%s with --fabric: it tests the network, not Stampede", flag.Name)
 		}
 	})
-	if err == nil {
-		err = f.readMachines(c.Context(), c.Flags())
-	}
-	s := &f.request.Base
-	limited := *s // Stampede's own limit does not concern the network
-	limited.Hosts = min(s.Hosts, bench.MaxHosts)
-	limited.Senders = limited.Hosts
-	switch {
-	case err != nil:
-	case !s.Lab && s.Machines == 0:
-		err = errors.New("fabric needs --on, or --lab to try it on this machine")
-	case s.Machines > 0 && s.Hosts > s.Machines:
-		err = fmt.Errorf("hosts %d with %d machines: name one machine for each host", s.Hosts, s.Machines)
-	case s.Hosts < 2:
-		err = errors.New("fabric with one host: a network has at least two")
-	default:
-		err = limited.Validate()
-	}
 	if err != nil {
 		return badUsage(fmt.Errorf("bench: --%w", err))
 	}
-	if err := f.fabric.ReadContext(c.Context()); err != nil {
-		return badUsage(fmt.Errorf("bench: --%w", err))
-	}
-	r, err := bench.RunFabric(c.Context(), f.options(c, &bench.Plan{Base: *s}, benchWorker, "fabric"), &f.fabric)
-	if err == nil && len(r.Findings) > 0 {
-		err = fmt.Errorf("findings: %d", len(r.Findings))
-	}
-	return err
+	return f.testNetwork(c)
 }
 
 // plan judges the flags.

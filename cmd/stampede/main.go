@@ -36,6 +36,7 @@ const (
 	timedOut       = 5
 	disconnected   = 6
 	membersMissing = 7
+	networkFault   = 8
 )
 
 // exitStatuses explains them to users. Verbs that need no daemon use the first three.
@@ -48,6 +49,7 @@ var exitStatuses = []entry{
 	{"5", "timeout, or a lost ping"},
 	{"6", "an operator has disconnected this program; the daemon continues"},
 	{"7", "status: there is no configuration yet, or expected processors are missing; replica status: the service answers no commands"},
+	{"8", "network: the test has found a fault"},
 }
 
 func main() {
@@ -215,7 +217,7 @@ type verbGroup struct {
 func verbGroups() []verbGroup {
 	return []verbGroup{
 		{"Every day", []*cobra.Command{daemonVerb(), statusVerb(), sendVerb(), recvVerb(), chatVerb(), waitVerb(), leaveVerb(), benchVerb()}},
-		{"Set up a cluster", []*cobra.Command{keygenVerb(), configVerb(), checkVerb()}},
+		{"Set up a cluster", []*cobra.Command{keygenVerb(), configVerb(), checkVerb(), networkVerb()}},
 		{"Look at a cluster", []*cobra.Command{membersVerb(), groupsVerb(), clientsVerb(), monitorVerb(), pingVerb(), topVerb(), statsVerb()}},
 		{"Operate a cluster", []*cobra.Command{reloadVerb(), logLevelVerb(), disconnectVerb(), keysVerb(), replicaVerb()}},
 		{"Test the protocol", []*cobra.Command{simVerb(), labVerb(), fuzzVerb(), nodeVerb(), verifyVerb(), dumpVerb()}},

@@ -218,6 +218,11 @@ var flagGroups = map[string][]flagGroup{
 		{"A test of the network", "fabric long limits against"},
 		{"Results", "wide json report csv benchstat hdr record"},
 	},
+	"network": {
+		{"The hosts", "on launch program network ip port lab hosts"},
+		{"The test", "speed flows streams no-multicast for long limits against"},
+		{"Results", "bad-hosts json csv report"},
+	},
 	"daemon": settingGroups,
 	"show":   append(slices.Clip(settingGroups), flagGroup{"What is printed", "origin json"}),
 	"check":  append(slices.Clip(settingGroups), flagGroup{"The check", "json reach for shift"}),

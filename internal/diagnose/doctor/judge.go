@@ -218,7 +218,7 @@ func (r *report) checksums(k *Kernel) {
 		return
 	}
 	r.add(Better, topic, "%d of %d datagrams had a wrong checksum, and were dropped", k.ChecksumErrors, k.Received+k.ChecksumErrors).
-		change("these datagrams are not lost, and not sent again", "look at the card, cable and port of this host and of the senders; stampede bench --fabric says whose they are")
+		change("these datagrams are not lost, and not sent again", "look at the card, cable and port of this host and of the senders; stampede network says whose they are")
 }
 
 func (r *report) busyPoll(k *Kernel, c *Card, f *sock.Info) {

@@ -92,7 +92,7 @@ func TestFindings(t *testing.T) {
 			s.socket.Degradations = []sock.Degradation{{What: "filter", Cause: errors.New("EPERM")}}
 		}, "filter", Better, ""},
 		"backlog drops":   {func(s scene) { s.machine.Kernel.BacklogDrops = 1 }, "backlog", Better, "sysctl -w net.core.netdev_max_backlog=4000"},
-		"damage":          {func(s scene) { s.machine.Kernel.Received, s.machine.Kernel.ChecksumErrors = 100_000, 3000 }, "checksums", Better, "bench --fabric"},
+		"damage":          {func(s scene) { s.machine.Kernel.Received, s.machine.Kernel.ChecksumErrors = 100_000, 3000 }, "checksums", Better, "stampede network"},
 		"squeezed":        {func(s scene) { s.machine.Kernel.Squeezes = 50_000 }, "budget", Better, "sysctl -w net.core.netdev_budget=600"},
 		"no busy poll":    {func(s scene) { s.machine.Kernel.BusyPoll = 0 }, "busy-poll", Better, "sysctl -w net.core.busy_poll=50"},
 		"no card to poll": {func(s scene) { s.machine.Card.Physical, s.machine.Kernel.BusyPoll = false, 0 }, "busy-poll", Good, ""},

@@ -5,7 +5,7 @@ import "slices"
 // evidence has, for each pair of hosts, how much was tried and how much of it went wrong.
 type evidence [][]trial
 
-type trial struct{ tried, wrong int }
+type trial struct{ tried, wrong int64 }
 
 func newEvidence(n int, of func(from, to int) trial) evidence {
 	e := make(evidence, n)
@@ -36,7 +36,7 @@ type culprit struct {
 // otherwise that link alone is to blame.
 //
 // A fault counts only if it was seen at least least times, and if its share is greater than limit.
-func (e evidence) blame(least int, limit float64) (all []culprit) {
+func (e evidence) blame(least int64, limit float64) (all []culprit) {
 	for {
 		worst := culprit{host: -1}
 		for host := range e {
@@ -85,39 +85,69 @@ func (e evidence) sum(host int, in bool) (sum, without trial) {
 	return sum, trial{sum.tried - most.tried, sum.wrong - most.wrong}
 }
 
-// everywhere reports whether all hosts receive too little, whichever host is left out.
-func (e evidence) everywhere(least int, limit float64) bool {
-	for host := range e {
-		if _, without := e.sum(host, true); !without.tooMuch(least, limit) {
-			return false
+// suspects returns whether a link has an end that may be to blame for something that went wrong. Of
+// the two ends of a bad link, that is the one with more faults in this direction.
+func (e evidence) suspects() func(from, to int) bool {
+	senders, receivers := make([]bool, len(e)), make([]bool, len(e))
+	for from := range e {
+		out, _ := e.sum(from, false)
+		for to, t := range e[from] {
+			if t.wrong > 0 {
+				in, _ := e.sum(to, true)
+				senders[from], receivers[to] = senders[from] || out.wrong >= in.wrong, receivers[to] || in.wrong >= out.wrong
+			}
 		}
 	}
-	return true
+	return func(from, to int) bool { return senders[from] || receivers[to] }
+}
+
+// everywhere reports whether all tested hosts receive too little, whichever host is left out.
+func (e evidence) everywhere(least int64, limit float64) bool {
+	tried := false
+	for host := range e {
+		sum, without := e.sum(host, true)
+		if sum.tried > 0 && !without.tooMuch(least, limit) {
+			return false
+		}
+		tried = tried || sum.tried > 0
+	}
+	return tried
 }
 
 // link returns the evidence of what a host receives from another one, or sends to it.
 func (e evidence) link(host, other int, in bool) *trial {
+	from, to := ends(host, other, in)
+	return &e[from][to]
+}
+
+// ends returns the sender and the receiver of what a host receives from another one, or sends to it.
+func ends(host, other int, in bool) (from, to int) {
 	if in {
-		return &e[other][host]
+		return other, host
 	}
-	return &e[host][other]
+	return host, other
+}
+
+func (t *trial) add(tried, wrong int) {
+	t.tried += int64(tried)
+	t.wrong += int64(wrong)
 }
 
 func (t trial) share() float64 { return float64(t.wrong) / float64(max(1, t.tried)) }
 
-func (t trial) tooMuch(least int, limit float64) bool { return t.wrong >= least && t.share() > limit }
+func (t trial) tooMuch(least int64, limit float64) bool { return t.wrong >= least && t.share() > limit }
 
 // groups returns the groups of hosts in which all hear each other while nobody hears another group. It
 // returns nil if the hosts are not divided like this.
 func (e evidence) groups() (all [][]int) {
 	group := make([]int, len(e)) // of each host, from 1
 	for first := range e {
-		if group[first] != 0 {
+		if sum, _ := e.sum(first, false); group[first] != 0 || sum.tried == 0 {
 			continue
 		}
 		members := []int{}
 		for host := range e {
-			if host == first || group[host] == 0 && e[first][host].wrong == 0 {
+			if host == first || group[host] == 0 && e[first][host].tried > 0 && e[first][host].wrong == 0 {
 				members = append(members, host)
 				group[host] = len(all) + 1
 			}
@@ -126,7 +156,7 @@ func (e evidence) groups() (all [][]int) {
 	}
 	for from := range e {
 		for to, t := range e[from] {
-			if from != to && (t.wrong == 0) != (group[from] == group[to]) {
+			if t.tried > 0 && (t.wrong == 0) != (group[from] == group[to]) {
 				return nil
 			}
 		}

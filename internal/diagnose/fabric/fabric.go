@@ -3,91 +3,109 @@
 // Every host runs a prober, which does what the parent tells it in lines of JSON (package hosts):
 //
 //	parent                              prober
-//	assignment  ──────────────────────▶  opens its socket
+//	assignment  ──────────────────────▶  opens its sockets
 //	            ◀──────────────────────  ready
-//	orders      ──────────────────────▶  sends flows of datagrams to other hosts
+//	flows       ──────────────────────▶  sends datagrams (package probe) to other hosts
 //	            ◀──────────────────────  done: what it sent, and how fast
 //	count       ──────────────────────▶
 //	            ◀──────────────────────  counts: what it heard of each flow
 //
-// prober.go sends and counts, and flow.go decides when a flow may send. run.go has the tests, each of which is a
-// few rounds of flows. judge.go says what went wrong, and blame.go finds the hosts that explain it. result.go and
-// print.go have the result as JSON and as text.
+// Flows and a count are a round. A test is a few rounds, and a pass makes each test once. A flow
+// never has more under way than its window, so a healthy network loses nothing, however busy the
+// hosts are.
 //
-// A flow never has more under way than a window, so a healthy network loses nothing, however busy the
-// hosts are. What a host's own buffers dropped is counted, and is not blamed on the network.
+// The prober: prober.go follows orders, lane.go sends and counts on one socket, flow.go decides
+// when a flow may send, tcp.go has the TCP streams, and card.go reads the network card.
+//
+// The parent: run.go decides on the number of passes, pass.go and pass_figures.go have the tests,
+// round.go turns a round into measurements, traffic.go finds the traffic of other programs, and
+// crew.go talks to the probers.
+//
+// The verdict is a pure function of the measurements (result.go). judge.go judges one pass, with
+// blame.go, judge_cards.go and judge_rates.go. history.go combines the passes, and print.go writes
+// the result.
 package fabric
 
 import (
 	"net/netip"
 	"time"
+
+	"stampede/internal/diagnose/probe"
 )
 
-// Assignment tells a prober who it is.
-type Assignment struct {
+// assignment tells a prober who it is.
+type assignment struct {
 	Host      int // from 1
 	Run       uint64
-	Bind      netip.AddrPort
-	Multicast netip.AddrPort
+	Multicast netip.AddrPort // zero = none
 	Interface string
-	Hosts     []netip.AddrPort
+	Hosts     []netip.AddrPort // of the first lanes
+	Lanes     int              // 0 = one for each core
 }
 
-// flow is a number of datagrams that one host sends.
-type flow struct {
-	Number uint32 // of the flow; no two of a test have the same
-	To     int    // host, from 1; 0 = all, by multicast
-	Short  bool   // the datagrams are as short as possible, not full
-	Trains bool   // many are sent as one, where the host can do that
-	Count  int    // datagrams to send; 0 = as many as possible in Time
-	Time   time.Duration
-	Window int           // datagrams that may be under way
-	Await  []int         // the hosts whose answers open the window
-	Pace   time.Duration // if there is no window: between two datagrams, whatever arrives
-}
-
-// order is a line that a prober reads. One of its fields is set.
+// order is a line that a prober reads. At most one of its fields is set.
 type order struct {
-	Assignment *Assignment `json:",omitempty"`
-	Flows      []flow      `json:",omitempty"` // sent one after another
+	Assignment *assignment `json:",omitempty"`
+	Flows      []flow      `json:",omitempty"` // those of one lane are sent one after another
+	Streams    *streams    `json:",omitempty"`
 	Count      bool        `json:",omitempty"`
+	Look       bool        `json:",omitempty"` // at the card
 }
 
-// report is a line that a prober writes. One of its fields is set.
+// report is a line that a prober writes: the answer to one order.
 type report struct {
-	Ready  *ready  `json:",omitempty"`
-	Done   []sent  `json:",omitempty"`
-	Counts *counts `json:",omitempty"`
-	Failed string  `json:",omitempty"`
+	Ready    ready  `json:",omitzero"`
+	Done     []sent `json:",omitempty"`
+	Streamed Link   `json:",omitzero"`
+	Counts   counts `json:",omitzero"`
+	Card     Card   `json:",omitzero"`
+	Failed   string `json:",omitempty"`
 }
 
-// ready describes the host's socket.
+// ready describes the host's sockets.
 type ready struct {
 	Datagram int // bytes of a full one
-	Room     int // full datagrams that fit into its receive buffer
+	Room     int // full datagrams that fit into a receive buffer
+	Lanes    int
 }
 
-// sent is what became of a flow at its sender.
+// sent describes a flow that has ended, as its sender saw it.
 type sent struct {
-	Flow  uint32
-	Count int           // datagrams
-	Bytes int           // of each
-	Time  time.Duration // until all were answered or given up
-	Trip  time.Duration // the shortest round trip
+	Flow           uint16
+	Count          int           // datagrams
+	Echoes         int           // received
+	Begun, Ended   time.Duration // by the clock of the sender
+	Held           time.Duration // see pacer.hold
+	Trip, P50, P99 time.Duration // the shortest round trip, and percentiles
 }
 
-// counts are what a host has heard since the last count.
+// counts has the flows that a host has heard since the last count, and its counters.
 type counts struct {
-	Flows   []heard
-	Dropped uint64 // datagrams that the host itself dropped, because it was too slow
-	Damaged uint64 // datagrams that arrived with a wrong checksum
-	Errors  uint64 // packets that its interface received damaged
+	Flows []heard
+	counters
 }
+
+// counters only grow.
+type counters struct {
+	Dropped uint64 // packets that the host itself dropped on arrival, because it was too slow
+	Unsent  uint64 // packets that it dropped because its own queue was full
+	Damaged uint64 // packets that arrived with a wrong checksum
+	In, Out uint64 // bytes of all programs on the interface
+}
+
+func (c counters) since(before counters) counters {
+	return counters{
+		grown(before.Dropped, c.Dropped), grown(before.Unsent, c.Unsent), grown(before.Damaged, c.Damaged),
+		grown(before.In, c.In), grown(before.Out, c.Out),
+	}
+}
+
+// grown returns by how much a counter has grown. A driver may reset it.
+func grown(before, after uint64) uint64 { return after - min(before, after) }
 
 // heard is what a host has heard of one flow.
 type heard struct {
-	Flow     uint32
-	Received int
-	Gaps     int // between datagrams that arrived; a gap is one loss, of one datagram or of a train
-	Last     int // number of the last one that arrived
+	From int // host, from 1
+	Flow uint16
+	probe.Tally
 }

@@ -1,34 +1,57 @@
 package fabric
 
-import (
-	"time"
-)
+import "time"
+
+// flow is a number of datagrams that one host sends. It ends after Count datagrams or after Time.
+type flow struct {
+	Number uint16 // among the flows of its sender
+	To     int    // host, from 1; 0 = all, by multicast
+	Lane   int
+	Bytes  int           // of each datagram
+	Trains bool          // many are sent as one, where the host can do that
+	Count  int           // 0 = no limit
+	Time   time.Duration // 0 = no limit
+	Window int           // datagrams that may be under way
+	Await  []int         // the hosts whose echoes open the window
+	Pace   time.Duration // if there is no window: between two datagrams, whatever arrives
+}
 
 // pacer decides when a flow may send. Time is in ns of any clock.
 //
-// At most Window datagrams are under way: sent, but neither answered nor given up. When
-// no answer has come for a while, all that are under way are given up. So a flow goes on through
-// any loss, and there is never much on the way at once.
+// At most Window datagrams are under way. When no echo has come for a while, one more is sent, whose
+// echo settles all before it. So a flow continues through any loss, and does not flood a host that
+// stalls.
 type pacer struct {
 	flow
 	begun    int64
 	sent     int
-	settled  int         // answered or given up: the first so many
+	needed   int         // of them, without those that were sent only to get a last echo
+	settled  int         // the first so many have arrived or are lost
 	answered map[int]int // the last datagram that each host has answered
-	last     int64       // when an answer or a datagram changed something
-	patience int64
-	silent   int // times in a row that patience ended
+	last     int64       // when an echo or a datagram changed something
+	polls    bool        // enough was sent, and only an echo is missing
+	silent   int         // times in a row that patience ended
+
+	bursts    []burst // that are not settled
+	held      int64
+	heldUntil int64
+}
+
+// burst is the datagrams up to a number, and the time by which the kernel had them.
+type burst struct {
+	number int
+	at     int64
 }
 
 const (
-	// firstPatience is longer than a round trip between hosts that are busy with something else.
-	// It doubles while nobody answers.
-	firstPatience = int64(20 * time.Millisecond)
-	mostSilences  = 4 // then the flow ends: nobody is there
+	// firstPatience is longer than most round trips between busy hosts. It doubles while nobody
+	// answers, up to mostPatience.
+	firstPatience, mostPatience = int64(10 * time.Millisecond), int64(320 * time.Millisecond)
+	mostSilences                = 10 // then the flow ends: nobody is there
 )
 
 func newPacer(f flow, now int64) *pacer {
-	return &pacer{flow: f, begun: now, last: now, answered: map[int]int{}, patience: firstPatience}
+	return &pacer{flow: f, begun: now, last: now, answered: map[int]int{}}
 }
 
 // answer notes that a host has heard the datagram with this number.
@@ -42,7 +65,24 @@ func (p *pacer) answer(host, number int, now int64) {
 		least = min(least, p.answered[h])
 	}
 	if least > p.settled {
-		p.settled, p.last, p.patience, p.silent = least, now, firstPatience, 0
+		p.settled, p.last, p.silent = least, now, 0
+	}
+	for len(p.bursts) > 0 && p.bursts[0].number <= p.settled {
+		p.bursts = p.bursts[1:]
+	}
+}
+
+// hold notes that the receiver had read all that had reached it, at a time after since, and that the
+// first datagram that is not settled was not among them. So the network has held that datagram from
+// its sending until then. A slow port holds datagrams all the time; with a slow CPU they wait in a
+// host.
+func (p *pacer) hold(since int64) {
+	if len(p.bursts) == 0 {
+		return
+	}
+	if from := max(p.bursts[0].at, p.heldUntil); from < since {
+		p.held += since - from
+		p.heldUntil = since
 	}
 }
 
@@ -51,12 +91,12 @@ func (p *pacer) allowed(now int64) int {
 	if p.Window == 0 {
 		return min(p.Count, int((now-p.begun)/int64(p.Pace))+1) - p.sent
 	}
-	if p.settled < p.sent && now-p.last > p.patience {
-		p.settled, p.last = p.sent, now
-		p.patience *= 2
-		p.silent++
+	if p.settled < p.sent && now >= p.next() {
+		if p.last, p.silent, p.polls = now, p.silent+1, p.complete(now); p.silent < mostSilences {
+			return 1
+		}
 	}
-	if p.silent >= mostSilences || p.Count == 0 && now-p.begun >= int64(p.Time) {
+	if p.silent >= mostSilences || p.complete(now) {
 		return 0
 	}
 	room := p.Window - (p.sent - p.settled)
@@ -66,71 +106,40 @@ func (p *pacer) allowed(now int64) int {
 	return room
 }
 
-// sends notes that n datagrams are sent.
+// sends notes that n datagrams have been sent.
 func (p *pacer) sends(n int, now int64) {
 	if p.settled == p.sent {
 		p.last = now
 	}
-	p.sent += n
+	if p.sent += n; !p.polls {
+		p.needed = p.sent
+	}
+	p.bursts = append(p.bursts, burst{p.sent, now})
+}
+
+// complete reports whether enough was sent.
+func (p *pacer) complete(now int64) bool {
+	return p.Count > 0 && p.sent >= p.Count || p.Time > 0 && p.sent > 0 && now-p.begun >= int64(p.Time)
 }
 
 // over reports whether the flow has ended.
 func (p *pacer) over(now int64) bool {
-	switch {
-	case p.silent >= mostSilences:
-		return true
-	case p.Window == 0:
-		return p.sent == p.Count && now >= p.next() // the last one has arrived by then
-	case p.Count == 0:
-		return now-p.begun >= int64(p.Time) && p.settled == p.sent
-	}
-	return p.sent == p.Count && p.settled == p.sent
+	return p.silent >= mostSilences || p.complete(now) && (p.Window == 0 || p.settled >= p.needed)
 }
 
-// next returns when the flow has something to do if nothing is answered.
+// count returns how many datagrams of a flow that is over have arrived or are lost. Those that only
+// asked for a last echo may still be under way.
+func (p *pacer) count() int {
+	if p.Window > 0 && p.settled >= p.needed {
+		return p.settled
+	}
+	return p.sent
+}
+
+// next returns when the flow has something to do if no echo comes.
 func (p *pacer) next() int64 {
 	if p.Window == 0 {
 		return p.begun + int64(p.sent)*int64(p.Pace)
 	}
-	at := p.last + p.patience + 1
-	if p.Count == 0 {
-		at = min(at, max(p.last+1, p.begun+int64(p.Time)))
-	}
-	return at
-}
-
-// tally counts which datagrams of a flow have arrived.
-type tally struct {
-	received, last int
-	seen           []uint64 // a bit for each number
-}
-
-// maxNumber bounds the memory of a tally, whatever a datagram says.
-const maxNumber = 1 << 20
-
-func (t *tally) add(number int) {
-	if number <= 0 || number > maxNumber {
-		return
-	}
-	if word := number / 64; word >= len(t.seen) {
-		t.seen = append(t.seen, make([]uint64, word+1-len(t.seen))...)
-	}
-	if bit := uint64(1) << (number % 64); t.seen[number/64]&bit == 0 {
-		t.seen[number/64] |= bit
-		t.received++
-		t.last = max(t.last, number)
-	}
-}
-
-// gaps returns how often one or more datagrams are missing before one that arrived.
-func (t *tally) gaps() (n int) {
-	missing := false
-	for number := 1; number <= t.last; number++ {
-		here := t.seen[number/64]>>(number%64)&1 != 0
-		if here && missing {
-			n++
-		}
-		missing = !here
-	}
-	return n
+	return p.last + min(firstPatience<<p.silent, mostPatience)
 }

@@ -14,17 +14,20 @@ type world func(test Test, from, to int) (lost, rate float64)
 
 // resultOf returns what the tests would show in a world.
 func resultOf(n int, chance *rand.Rand, w world) *Result {
-	var all []Host
+	var all []HostResult
 	for i := range n {
-		all = append(all, Host{Name: fmt.Sprint("node", i+1)})
+		all = append(all, HostResult{Name: fmt.Sprint("node", i+1), Datagram: 1472, Card: Card{Interface: "eth0", MTU: 1500}})
 	}
-	r := newResult(all, make([]ready, n))
-	r.Tests[AfterQuiet] = newPairs(n)
-	for test := range numTests {
+	r := newResult(all)
+	for test := range UnicastAlone + 1 {
 		count := 10
 		switch test {
-		case UnicastSingle, MulticastSingle, Incast:
-			count = max(singlesToHost/(n-1), 100)
+		case UnicastSingle:
+			count = singlesToHost / (n - 1)
+		case MulticastSingle, Incast:
+			count = max(multicastsToHost/(n-1), 100)
+		case UnicastFull:
+			continue
 		case UnicastTrains, MulticastTrains:
 			count = 2000
 		}
@@ -35,13 +38,16 @@ func resultOf(n int, chance *rand.Rand, w world) *Result {
 				}
 				lost, rate := w(test, from, to)
 				l := Link{Sent: count, Rate: 1e10 * rate * (0.3 + 0.7*chance.Float64()), TripUS: 50 + 50*chance.Float64()}
-				for range count {
+				for i := 0; i < count && lost > 0; i++ {
 					if chance.Float64() < lost {
 						l.Losses++
 					}
 				}
 				l.Received = count - l.Losses
-				r.Tests[test][from][to] = l
+				if test == UnicastAlone { // the port is the limit
+					l.Rate, l.Ceiling = 1e10*rate*(0.95+0.05*chance.Float64()), 1.1e10*rate
+				}
+				r.add(test, from, to, l)
 			}
 		}
 	}
@@ -85,13 +91,18 @@ func TestJudgeNamesTheHost(t *testing.T) {
 			return 0.045 * when(to == 2 && (test == UnicastTrains || test == MulticastTrains)), 1
 		}},
 		{"node3 receives at most", func(_ Test, _, to int) (float64, float64) { return 0, 1 - 0.95*when(to == 2) }},
+		{"node3 receives at most .* and sends at most", func(_ Test, from, to int) (float64, float64) { return 0, 1 - 0.6*when(from == 2 || to == 2) }},
+		{"node3 sends at most", func(_ Test, from, _ int) (float64, float64) { return 0, 1 - 0.35*when(from == 2) }},
+		{"", func(_ Test, from, _ int) (float64, float64) { return 0, 1 - 0.1*when(from == 2) }},
+		{"no host receives anything.*firewalls", func(Test, int, int) (float64, float64) { return 1, 1 }},
+		{"node3 receives nothing: look at its firewall", func(_ Test, _, to int) (float64, float64) { return when(to == 2), 1 }},
 	} {
 		for _, n := range []int{4, 8, 33} {
 			seed := uint64(n) // chance must not decide whether this test passes
 			r := resultOf(n, rand.New(rand.NewPCG(seed, 0)), c.w)
 			limits := DefaultLimits()
-			all := Judge(r, &limits)
-			if c.want == "" && len(all) == 0 || c.want != "" && len(all) == 1 && regexp.MustCompile("^"+c.want).MatchString(all[0].Found) {
+			all, _ := Judge(r, &limits)
+			if c.want == "" && len(all) == 0 || c.want != "" && len(all) == 1 && regexp.MustCompile("^"+c.want).MatchString(all[0].String()) {
 				continue
 			}
 			t.Errorf("%d hosts, seed %d: %v, want %q", n, seed, all, c.want)
@@ -119,7 +130,7 @@ func TestJudgeTellsDamageFromLoss(t *testing.T) {
 				}
 			}
 		}
-		if all := Judge(r, &limits); len(all) != 1 || all[0].Topic != "damage" || !strings.HasPrefix(all[0].Found, want) {
+		if all, _ := Judge(r, &limits); len(all) != 1 || all[0].Topic != "damage" || !strings.HasPrefix(all[0].Found, want) {
 			t.Errorf("%v, want %s", all, want)
 		}
 	}
@@ -128,7 +139,7 @@ func TestJudgeTellsDamageFromLoss(t *testing.T) {
 // Two faults are told apart.
 func TestJudgeNamesTwoHosts(t *testing.T) {
 	limits := DefaultLimits()
-	all := Judge(resultOf(8, rand.New(rand.NewPCG(1, 0)), func(test Test, from, to int) (float64, float64) {
+	all, _ := Judge(resultOf(8, rand.New(rand.NewPCG(1, 0)), func(test Test, from, to int) (float64, float64) {
 		switch {
 		case to == 1 && isMulticast(test):
 			return 1, 1
@@ -145,7 +156,7 @@ func TestJudgeNamesTwoHosts(t *testing.T) {
 // That there is no multicast does not hide a bad cable.
 func TestJudgeLooksBehindMulticast(t *testing.T) {
 	limits := DefaultLimits()
-	all := Judge(resultOf(8, rand.New(rand.NewPCG(1, 0)), func(test Test, _, to int) (float64, float64) {
+	all, _ := Judge(resultOf(8, rand.New(rand.NewPCG(1, 0)), func(test Test, _, to int) (float64, float64) {
 		switch {
 		case isMulticast(test):
 			return 1, 1
@@ -173,15 +184,6 @@ func TestJudgeAfterSilence(t *testing.T) {
 		if all := judgeQuiet(r); len(all) != 1 || !strings.HasPrefix(all[0].String(), want) {
 			t.Errorf("%v, want %s", all, want)
 		}
-	}
-}
-
-func TestOnlyWhatIsFoundAgainIsConfirmed(t *testing.T) {
-	finding := func(topic string, hosts ...string) Finding { return Finding{Topic: topic, Hosts: hosts} }
-	earlier := []Finding{finding("loss", "a", "b"), finding("slow", "c"), finding("multicast"), finding("speed")}
-	later := []Finding{finding("loss", "b"), finding("loss", "c"), finding("slow", "a"), finding("multicast"), finding("length"), finding("speed", "a")}
-	if got := confirm(earlier, later); len(got) != 3 || got[0].Hosts[0] != "b" || got[1].Topic != "multicast" || got[2].Topic != "speed" {
-		t.Errorf("%v", got)
 	}
 }
 

@@ -1,79 +1,221 @@
 package fabric
 
 import (
+	"cmp"
 	"fmt"
 	"io"
-	"text/tabwriter"
+	"slices"
+	"strings"
+	"time"
 
 	"stampede/internal/text/printable"
+	"stampede/internal/text/table"
 )
 
-// Print writes a line for each host, and the verdict.
-func (r *Result) Print(w io.Writer) error {
-	j := newJudge(r)
-	receives, sends, trips := j.rates(true), j.rates(false), j.trips()
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(t, "host\taddress\thears\tlost in\tlost out\treceives\tsends\ttrip")
+// column is a figure of each host.
+type column struct {
+	over, head string // in the table, on two lines
+	name       string // in CSV
+	values     []float64
+	zero       bool // 0 is a value, and does not mean unknown
+}
+
+// columns returns the figures of the hosts: rates in Gbit/s, shares in percent, times in µs.
+func (r *Result) columns() []column {
+	j := newJudge(r, nil)
+	each := func(of func(host int) float64) (values []float64) {
+		for host := range r.Hosts {
+			values = append(values, of(host))
+		}
+		return values
+	}
+	giga := func(rates []float64) []float64 { return each(func(i int) float64 { return rates[i] / 1e9 }) }
+	tcp := func(test Test) []float64 { // the slower direction
+		in, out := j.rates(true, test), j.rates(false, test)
+		return each(func(i int) float64 { return lower(in[i], out[i]) / 1e9 })
+	}
+	e := newEvidence(len(r.Hosts), r.count(func(l Link) int { return l.Sent - l.Received }, UnicastSingle, MulticastSingle))
+	lost := func(in bool) []float64 {
+		return each(func(i int) float64 {
+			if sum, _ := e.sum(i, in); sum.tried > 0 {
+				return 100 * sum.share()
+			}
+			return -1
+		})
+	}
+	return []column{
+		{"Gbit/s", "link", "link_gbit", each(func(i int) float64 { return r.Hosts[i].Speed / 1e9 }), false},
+		{"UDP", "in", "udp_in_gbit", giga(j.rates(true)), false},
+		{"UDP", "out", "udp_out_gbit", giga(j.rates(false)), false},
+		{"TCP", "×1", "tcp_one_gbit", tcp(TCPOne), false},
+		{"TCP", fmt.Sprint("×", r.Streams), "tcp_many_gbit", tcp(TCPMany), false},
+		{"other", "traffic", "other_gbit", each(func(i int) float64 { return float64(int(max(r.Hosts[i].Other.In, r.Hosts[i].Other.Out)/1e6)) / 1e3 }), true},
+		{"% lost", "in", "lost_in_percent", lost(true), true},
+		{"% lost", "out", "lost_out_percent", lost(false), true},
+		{"trip", "µs", "trip_us", j.trips(), false},
+	}
+}
+
+// cell returns the figure of a host, or unknown.
+func (c *column) cell(host int, unknown string) string {
+	if v := c.values[host]; v > 0 || v == 0 && c.zero {
+		return figure(v)
+	}
+	return unknown
+}
+
+// WriteCSV writes a line for each host, with the topics of its findings.
+func (r *Result) WriteCSV(w io.Writer) error {
+	columns := append(r.columns(), column{name: "loaded_p99_us", values: r.latencies(LatencyLoaded, p99)})
+	var t table.Table
+	head := []any{"host", "address"}
+	for _, c := range columns {
+		head = append(head, c.name)
+	}
+	t.Row(append(head, "findings")...)
 	for i, h := range r.Hosts {
-		heard := 0
-		in, out := trial{}, trial{}
-		for other := range r.Hosts {
-			if r.Tests[MulticastFull][other][i].Received > 0 {
-				heard++
-			}
-			for _, test := range []Test{UnicastSingle, MulticastSingle} {
-				in.addHeard(&r.Tests[test][other][i])
-				out.addHeard(&r.Tests[test][i][other])
-			}
+		row := []any{h.Name, h.Address.Addr()}
+		for _, c := range columns {
+			row = append(row, c.cell(i, ""))
 		}
-		trip := "-"
-		if trips[i] > 0 {
-			trip = fmt.Sprintf("%.0f µs", trips[i])
-		}
-		fmt.Fprintf(t, "%s\t%v\t%d of %d\t%s\t%s\t%s\t%s\t%s\n", h.Name, h.Address.Addr(), heard, len(r.Hosts)-1,
-			percent(in), percent(out), gigabits(receives[i]), gigabits(sends[i]), trip)
+		t.Row(append(row, r.topicsOf(h.Name))...)
 	}
-	if err := t.Flush(); err != nil {
+	for _, name := range r.BadHosts() {
+		if r.index(name) < 0 {
+			t.Row(slices.Concat([]any{name}, slices.Repeat([]any{""}, len(columns)+1), []any{r.topicsOf(name)})...)
+		}
+	}
+	return t.WriteCSV(w)
+}
+
+func (r *Result) topicsOf(host string) string {
+	var topics []string
+	for _, f := range r.Findings {
+		if slices.Contains(f.Hosts, host) {
+			topics = append(topics, f.Topic)
+		}
+	}
+	return strings.Join(slices.Compact(topics), " ")
+}
+
+// Print writes a line for each host, the notes, and last the verdict.
+func (r *Result) Print(w io.Writer) error {
+	text := r.table() + "\n" + r.latencyLine() + r.timelineLines()
+	for _, line := range r.NoteLines() {
+		text += printable.Fold(w, "note: "+line+"\n", "  ")
+	}
+	if _, err := io.WriteString(w, strings.TrimRight(text, "\n")+"\n\n"); err != nil {
 		return err
-	}
-	for _, h := range r.Hosts {
-		if h.Dropped > 0 {
-			fmt.Fprintf(w, "%s was too slow for some tests, and dropped %d datagrams itself\n", h.Name, h.Dropped)
-		}
-		if h.Damaged > 0 {
-			fmt.Fprintf(w, "%s received %d datagrams with a wrong checksum\n", h.Name, h.Damaged)
-		}
 	}
 	if len(r.Findings) == 0 {
-		_, err := fmt.Fprintf(w, "\nall %d hosts are fine\n", len(r.Hosts))
+		_, err := fmt.Fprintln(w, r.Verdict())
 		return err
 	}
-	text := "\n"
-	for i := range r.Findings {
-		text += r.Findings[i].String() + "\n"
-	}
-	_, err := printable.Alarm(w, printable.Fold(w, text, "  "))
+	_, err := printable.Alarm(w, printable.Fold(w, r.Verdict()+"\n", "  "))
 	return err
 }
 
-func (t *trial) add(l *Link) {
-	t.tried += l.Sent
-	t.wrong += l.Sent - l.Received
-}
-
-// addHeard adds a link over which something arrived. That nothing does is another fault than loss.
-func (t *trial) addHeard(l *Link) {
-	if l.Received > 0 {
-		t.add(l)
+func (r *Result) table() string {
+	var t table.Table
+	columns := slices.DeleteFunc(r.columns(), func(c column) bool { return r.Streams == 0 && c.over == "TCP" })
+	over, head := []any{"", ""}, []any{"host", "address"}
+	for _, c := range columns {
+		over, head = append(over, c.over), append(head, c.head)
 	}
+	t.Row(over...)
+	t.Row(head...)
+	for i, h := range r.Hosts {
+		row := []any{h.Name, h.Address.Addr()}
+		for _, c := range columns {
+			row = append(row, c.cell(i, "-"))
+		}
+		t.Row(row...)
+	}
+	return t.String()
 }
 
-func percent(t trial) string {
+func p50(l Link) float64 { return l.P50US }
+func p99(l Link) float64 { return l.P99US }
+
+// latencies returns a percentile of each host's round trips.
+func (r *Result) latencies(test Test, percentile func(Link) float64) []float64 {
+	return newJudge(r, nil).best(false, percentile, lower, test)
+}
+
+// latencyLine has the round trips of the median host.
+func (r *Result) latencyLine() string {
+	say := func(test Test) string {
+		return fmt.Sprintf("%.0f/%.0f µs", median(r.latencies(test, p50)), median(r.latencies(test, p99)))
+	}
 	switch {
-	case t.tried == 0:
-		return "-"
-	case t.wrong == 0:
-		return "0"
+	case r.Tests[LatencyIdle] == nil:
+		return ""
+	case r.Tests[LatencyLoaded] == nil:
+		return "round trip p50/p99: " + say(LatencyIdle) + "\n"
 	}
-	return fmt.Sprintf("%.3g %%", 100*t.share())
+	return "round trip p50/p99: " + say(LatencyIdle) + " idle, " + say(LatencyLoaded) + " while other hosts flood\n"
+}
+
+// timelineLines lists the passes that saw other faults than the one before.
+func (r *Result) timelineLines() string {
+	const most = 20
+	var lines []string
+	for i, m := range r.Timeline {
+		if i == 0 || m.faults != r.Timeline[i-1].faults {
+			found := strings.Join(m.Found[:min(len(m.Found), 1)], "")
+			if len(m.Found) > 1 {
+				found += fmt.Sprintf("; and %d more", len(m.Found)-1)
+			}
+			lines = append(lines, fmt.Sprintf("%s  pass %d: %s\n", m.Time.Format(time.DateTime), i+1, cmp.Or(found, "no fault")))
+		}
+	}
+	if len(lines) < 2 && len(r.Timeline) <= confirmingPasses {
+		return ""
+	}
+	if len(lines) > most {
+		lines = append(lines[:most], fmt.Sprintf("and %d more changes, which --json has\n", len(lines)-most))
+	}
+	return fmt.Sprintf("timeline of %d passes:\n%s", len(r.Timeline), strings.Join(lines, ""))
+}
+
+// NoteLines returns the notes in a bounded number of lines.
+func (r *Result) NoteLines() []string { return abridge(r.Notes) }
+
+// Verdict returns the findings in a bounded number of lines, or says that there are none.
+func (r *Result) Verdict() string {
+	var all []Note
+	for _, f := range r.Findings {
+		all = append(all, Note{f.Topic, f.Hosts, f.String()})
+	}
+	if all != nil {
+		return strings.Join(abridge(all), "\n")
+	}
+	if slices.ContainsFunc(r.Notes, func(n Note) bool { return n.Topic == "rare" || n.Topic == "traffic" || n.Topic == "cpu" }) {
+		return fmt.Sprintf("no fault is proven on %d hosts, but see the notes", len(r.Hosts))
+	}
+	return fmt.Sprintf("all %d hosts are fine", len(r.Hosts))
+}
+
+// abridge returns the first texts of each topic, and a line with the hosts of the rest.
+func abridge(all []Note) (lines []string) {
+	var done []string
+	for _, first := range all {
+		if slices.Contains(done, first.Topic) {
+			continue
+		}
+		done = append(done, first.Topic)
+		alike := slices.DeleteFunc(slices.Clone(all), func(n Note) bool { return n.Topic != first.Topic })
+		var rest []string
+		for i, n := range alike {
+			if i < mostAlike {
+				lines = append(lines, n.Text)
+			} else {
+				rest = append(rest, n.About...)
+			}
+		}
+		if more := len(alike) - mostAlike; more > 0 {
+			lines = append(lines, fmt.Sprintf("and %d more of this kind, which --json has: %s", more, list(rest)))
+		}
+	}
+	return lines
 }

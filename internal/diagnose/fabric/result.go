@@ -1,17 +1,30 @@
 package fabric
 
 import (
+	"cmp"
 	"encoding/json"
 	"net/netip"
 	"slices"
+	"strings"
+	"time"
 )
 
-// Result is what the tests have shown. It is the JSON of stampede bench --fabric.
+// Result is what the tests have shown. It is the JSON of stampede network.
 type Result struct {
-	Hosts    []HostResult `json:"hosts"`
-	Tests    Tests        `json:"tests"`
+	Time    time.Time `json:"time"` // of the beginning
+	Version string    `json:"version"`
+	Command string    `json:"command"`
+	Seconds float64   `json:"seconds"`
+
+	Flows       int  `json:"flows"`                  // that a host sent at once
+	ClosedPorts bool `json:"closed_ports,omitempty"` // there is one flow, because the others did not arrive
+	Streams     int  `json:"streams"`                // in the test TCPMany
+
+	Hosts    []HostResult `json:"hosts"` // that took part to the end
+	Tests    Tests        `json:"tests"` // all passes together
 	Findings []Finding    `json:"findings"`
-	Seconds  float64      `json:"seconds"`
+	Notes    []Note       `json:"notes"`
+	Timeline []Moment     `json:"timeline"` // one for each pass
 }
 
 // HostResult is about one host.
@@ -22,14 +35,183 @@ type HostResult struct {
 	Dropped  uint64         `json:"dropped"`  // datagrams that it dropped itself, because it was too slow
 	Damaged  uint64         `json:"damaged"`  // datagrams that came with a wrong checksum
 	Errors   uint64         `json:"errors"`   // packets that came damaged to its interface
+	Other    Traffic        `json:"other"`    // bits/s of other programs, in the pass with the most
+
+	Card                     // after the test
+	Before map[string]uint64 `json:"counters_before,omitempty"` // Card.Counters before it
+}
+
+// grown returns by how much a counter has grown during the test. A bond repeats the counters of its
+// cards, so the interface with the most counts.
+func (h *HostResult) grown(counter string) (most uint64) {
+	for name, n := range h.Counters {
+		if strings.HasSuffix(name, "/"+counter) {
+			most = max(most, grown(h.Before[name], n))
+		}
+	}
+	return most
+}
+
+// Finding is something that is wrong with the network.
+type Finding struct {
+	Topic  string   `json:"topic"`
+	Hosts  []string `json:"hosts"`          // to look at; none = the network between all
+	Pair   bool     `json:"pair,omitempty"` // the fault is between the hosts, and not in one of them
+	Found  string   `json:"found"`
+	Change string   `json:"change"` // what to look at, or to change
+
+	share float64 // of the datagrams or links, if the topic has one
+}
+
+func (f *Finding) String() string { return f.Found + ": " + f.Change }
+
+// Note is something that helps to read the result, or a fault that was too rare to be a finding.
+type Note struct {
+	Topic string   `json:"topic"`
+	About []string `json:"about"` // hosts
+	Text  string   `json:"text"`
+}
+
+// Moment is what one pass has seen.
+type Moment struct {
+	Time  time.Time `json:"time"`
+	Found []string  `json:"found"`
+
+	faults string // equal for passes that have seen the same faults, whatever their figures
+}
+
+// BadHosts returns the hosts that have a fault of their own.
+func (r *Result) BadHosts() (names []string) {
+	for _, f := range r.Findings {
+		for _, name := range f.Hosts {
+			if !f.Pair && !slices.Contains(names, name) {
+				names = append(names, name)
+			}
+		}
+	}
+	return names
 }
 
 // Complete reports whether r, which may be from a file, has what Against needs.
 func (r *Result) Complete() bool {
-	if r == nil || len(r.Hosts) == 0 || len(r.Tests[UnicastTrains]) != len(r.Hosts) {
-		return false
+	return r != nil && len(r.Hosts) > 0 && r.Tests[UnicastTrains] != nil && !slices.ContainsFunc(r.Tests[:], func(p Pairs) bool {
+		return p != nil && (len(p) != len(r.Hosts) || slices.ContainsFunc(p, func(links []Link) bool { return len(links) != len(p) }))
+	})
+}
+
+// Test is one of the ways in which hosts send to each other.
+type Test int
+
+const (
+	MulticastShort Test = iota
+	MulticastFull
+	UnicastShort
+	UnicastSingle   // datagrams as long as all hosts allow, a few under way
+	UnicastTrains   // many, sent as trains where that is possible
+	MulticastSingle // as UnicastSingle, one host after another
+	MulticastTrains
+	Incast     // all hosts send to one
+	AfterQuiet // MulticastShort, after Options.Quiet
+
+	// These are made between some hosts only.
+	UnicastFull   // as long as the sender allows, if that is longer than UnicastSingle
+	UnicastAlone  // UnicastTrains, one pair at a time
+	LatencyIdle   // one short datagram at a time
+	LatencyLoaded // the same while other hosts flood
+	TCPOne        // one stream; Sent and Received count streams
+	TCPMany
+
+	numTests
+)
+
+var testNames = [numTests]string{
+	"multicast_short", "multicast_full", "unicast_short", "unicast_single", "unicast_trains", "multicast_single", "multicast_trains",
+	"incast", "after_quiet", "unicast_full", "unicast_alone", "latency_idle", "latency_loaded", "tcp_one", "tcp_many",
+}
+
+func (t Test) String() string { return testNames[t] }
+
+// Link is what one host heard of another one in a test. Nothing is sent over a link that does not work.
+type Link struct {
+	Sent     int     `json:"sent"`
+	Received int     `json:"received"`          // or dropped by the hosts themselves
+	Losses   int     `json:"losses"`            // datagrams that were lost together are one
+	Damaged  int     `json:"damaged,omitempty"` // losses of datagrams that arrived with a wrong checksum
+	Crowded  int     `json:"crowded,omitempty"` // datagrams lost beside other traffic; they are no Losses
+	Rate     float64 `json:"rate,omitempty"`    // bits/s that arrived
+	// Ceiling is a rate that the network cannot exceed here, whatever the CPUs do: the bits that
+	// arrived, divided by the time for which it held datagrams back. 0 = unknown.
+	Ceiling float64 `json:"ceiling,omitempty"`
+	TripUS  float64 `json:"trip_us,omitempty"` // the shortest round trip
+	P50US   float64 `json:"p50_us,omitempty"`  // of the round trips
+	P99US   float64 `json:"p99_us,omitempty"`
+}
+
+// add adds another measurement of the link.
+func (l *Link) add(o Link) {
+	l.Sent += o.Sent
+	l.Received += o.Received
+	l.Losses += o.Losses
+	l.Damaged += o.Damaged
+	l.Crowded += o.Crowded
+	l.Rate, l.P50US, l.P99US = max(l.Rate, o.Rate), max(l.P50US, o.P50US), max(l.P99US, o.P99US)
+	l.Ceiling, l.TripUS = lower(l.Ceiling, o.Ceiling), lower(l.TripUS, o.TripUS)
+}
+
+// lower returns the lower of two figures, in which 0 means unknown.
+func lower(a, b float64) float64 { return min(cmp.Or(a, b), cmp.Or(b, a)) }
+
+// Pairs has what host [to] heard of host [from]. Both count from 0.
+type Pairs [][]Link
+
+func newPairs(n int) Pairs {
+	p := make(Pairs, n)
+	for i := range p {
+		p[i] = make([]Link, n)
 	}
-	return !slices.ContainsFunc(r.Tests[UnicastTrains], func(links []Link) bool { return len(links) != len(r.Hosts) })
+	return p
+}
+
+// link returns a link, which is zero if the test was not made.
+func (r *Result) link(test Test, from, to int) Link {
+	if r.Tests[test] == nil {
+		return Link{}
+	}
+	return r.Tests[test][from][to]
+}
+
+func (r *Result) add(test Test, from, to int, l Link) {
+	if r.Tests[test] == nil {
+		r.Tests[test] = newPairs(len(r.Hosts))
+	}
+	r.Tests[test][from][to].add(l)
+}
+
+// only returns r for some of its hosts.
+func (r *Result) only(some []HostResult) *Result {
+	if len(some) == len(r.Hosts) {
+		return r
+	}
+	part := *r
+	part.Hosts, part.Tests = nil, Tests{}
+	var kept []int
+	for _, h := range some {
+		i := r.index(h.Name)
+		kept, part.Hosts = append(kept, i), append(part.Hosts, r.Hosts[i])
+	}
+	for test, p := range r.Tests {
+		for from := 0; from < len(kept) && p != nil; from++ {
+			for to := range kept {
+				part.add(Test(test), from, to, p[kept[from]][kept[to]])
+			}
+		}
+	}
+	return &part
+}
+
+// index returns the index of a host, or -1.
+func (r *Result) index(name string) int {
+	return slices.IndexFunc(r.Hosts, func(h HostResult) bool { return h.Name == name })
 }
 
 // Tests has the pairs of each test that was made. In JSON it is an object with the names of the tests.
@@ -58,13 +240,11 @@ func (t *Tests) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-func newResult(all []Host, ready []ready) *Result {
-	r := &Result{}
-	for i, h := range all {
-		r.Hosts = append(r.Hosts, HostResult{Name: h.Name, Address: h.Address, Datagram: ready[i].Datagram})
-	}
+// newResult returns a result that has the tests of every pass, and no measurements.
+func newResult(hosts []HostResult) *Result {
+	r := &Result{Hosts: hosts}
 	for i := range AfterQuiet {
-		r.Tests[i] = newPairs(len(all))
+		r.Tests[i] = newPairs(len(hosts))
 	}
 	return r
 }

@@ -3,8 +3,10 @@ package fabric
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net/netip"
 	"strings"
 	"testing"
@@ -14,104 +16,77 @@ import (
 	"stampede/internal/proof/testenv"
 )
 
-// A flow never has more under way than its window, and ends whether somebody answers or not.
-func TestPacer(t *testing.T) {
-	for _, c := range []struct {
-		name     string
-		f        flow
-		answers  func(number int) bool
-		least    int // datagrams sent
-		duration time.Duration
-	}{
-		{"count", flow{Count: 100, Window: 7, Await: []int{2, 3}}, func(int) bool { return true }, 100, time.Second},
-		{"time", flow{Time: 50 * time.Millisecond, Window: 7, Await: []int{2, 3}}, func(int) bool { return true }, 100, time.Second},
-		{"loss", flow{Count: 1000, Window: 7, Await: []int{2, 3}}, func(n int) bool { return n%10 != 0 }, 1000, 10 * time.Second},
-		{"nobody", flow{Count: 100, Window: 7, Await: []int{2, 3}}, func(int) bool { return false }, 7, time.Second},
-		{"pace", flow{Count: 100, Pace: time.Millisecond}, func(int) bool { return false }, 100, 101 * time.Millisecond},
-	} {
-		now := int64(1)
-		p := newPacer(c.f, now)
-		type answer struct{ at, number int64 }
-		var under []answer
-		for !p.over(now) {
-			if now > int64(c.duration) {
-				t.Fatalf("%s: it does not end: %+v", c.name, p)
-			}
-			if n := p.allowed(now); n > 0 {
-				for i := range n {
-					if c.answers(p.sent + 1 + i) {
-						under = append(under, answer{now + 30_000, int64(p.sent + 1 + i)})
-					}
-				}
-				p.sends(n, now)
-				if c.f.Window > 0 && p.sent-p.settled > c.f.Window {
-					t.Fatalf("%s: %d are under way", c.name, p.sent-p.settled)
-				}
-			}
-			now = max(now+1000, min(p.next(), now+100_000))
-			for len(under) > 0 && under[0].at <= now {
-				for _, host := range c.f.Await {
-					p.answer(host, int(under[0].number), now)
-				}
-				under = under[1:]
-			}
-		}
-		if p.sent < c.least {
-			t.Errorf("%s: %d datagrams were sent", c.name, p.sent)
-		}
-	}
-}
-
-func TestTally(t *testing.T) {
-	var c tally
-	for _, n := range []int{2, 3, 3, 7, 6, 200, 0, -1, maxNumber + 1} {
-		c.add(n)
-	}
-	if c.received != 5 || c.last != 200 || c.gaps() != 3 {
-		t.Errorf("%d, %d, %d gaps", c.received, c.last, c.gaps())
-	}
-}
-
-// loopback returns probers in this process, and a port for their group.
-func loopback(t *testing.T, n int) (all []Host, group netip.AddrPort) {
+// loopback returns probers in this process, and options for them.
+func loopback(t *testing.T, n int) (all []Host, o Options) {
 	testenv.NeedLinux(t)
+	network := byte(1 + rand.IntN(250)) // other tests may run at the same time
 	for i := range n {
-		p := hosts.Func(fmt.Sprint("host ", i+1), Work)
+		p := hosts.Func(fmt.Sprint("host", i+1), Work)
 		t.Cleanup(func() { hosts.Stop(time.Minute, p) })
-		all = append(all, Host{Name: fmt.Sprint("host", i+1), Process: p, Address: netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 77, byte(i + 1)}), 7400)})
+		all = append(all, Host{Name: p.Name(), Process: p, Address: netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 77, network, byte(i + 1)}), 7400)})
 	}
-	return all, netip.MustParseAddrPort("239.255.77.1:7401")
+	group := netip.AddrPortFrom(netip.AddrFrom4([4]byte{239, 255, 77, network}), 7401)
+	return all, Options{Multicast: group, Flows: 2, singles: 1000, Limits: DefaultLimits(), Progress: func(string) {}}
 }
 
+// All tests are made. Hosts that are absent, do not start, or die meanwhile are named first, and the
+// others are tested.
 func TestRunOverLoopback(t *testing.T) {
-	all, group := loopback(t, 3)
-	r, err := Run(t.Context(), all, Options{Multicast: group, Limits: DefaultLimits(), Quiet: time.Millisecond, Progress: func(string) {}})
-	if err != nil {
-		t.Fatal(err)
+	all, o := loopback(t, 7)
+	all[0].Process, all[0].Absent = nil, errors.New("host1 cannot be reached")
+	all[2].Process = hosts.Func("host3", func(context.Context, io.Reader, io.Writer) error { return io.ErrUnexpectedEOF })
+	o.Quiet, o.Streams = time.Millisecond, 2
+	o.Progress = func(what string) {
+		if strings.Contains(what, "rate, round 2") {
+			all[4].Process.Kill()
+		}
 	}
-	if r.Findings == nil || len(r.Findings) > 0 { // nil would be null in JSON
-		t.Errorf("%#v", r.Findings)
+	r, err := Run(t.Context(), all, o)
+	testenv.Must(t, err)
+	if bad := strings.Join(r.BadHosts(), " "); bad != "host1 host3 host5" || len(r.Findings) != 3 || len(r.Hosts) != 4 || r.Flows != 2 {
+		t.Errorf("%d hosts, %d flows: %v", len(r.Hosts), r.Flows, r.Findings)
 	}
-	for test, p := range r.Tests {
-		for from := range p {
-			for to, l := range p[from] {
-				if from != to && (l.Sent == 0 || l.Received != l.Sent || l.Losses != 0) {
-					t.Errorf("%v, %d to %d: %+v", Test(test), from+1, to+1, l)
+	for test := range numTests {
+		links := 0
+		for from := range r.Hosts {
+			for to := range r.Hosts {
+				l := r.link(test, from, to)
+				if links += min(l.Sent, 1); l.Received != l.Sent || l.Losses != 0 {
+					t.Errorf("%v, %d to %d: %+v", test, from+1, to+1, l)
 				}
 			}
+		}
+		if test <= AfterQuiet && links != 4*3 || test >= UnicastAlone && links < 4 {
+			t.Errorf("%v has %d links", test, links)
 		}
 	}
 	var text bytes.Buffer
-	if err := r.Print(&text); err != nil || !strings.HasSuffix(text.String(), "\nall 3 hosts are fine\n") {
+	if err := r.Print(&text); err != nil || !strings.Contains(text.String(), "while other hosts flood") {
 		t.Errorf("%v, %s", err, &text)
 	}
 }
 
-// A host that fails is named.
-func TestRunNamesWhoFails(t *testing.T) {
-	all, group := loopback(t, 2)
-	all[1].Process = hosts.Func("host 2", func(context.Context, io.Reader, io.Writer) error { return io.ErrUnexpectedEOF })
-	if _, err := Run(t.Context(), all, Options{Multicast: group, Limits: DefaultLimits(), Progress: func(string) {}}); err == nil || !strings.Contains(err.Error(), "host 2") {
+func TestRunNeedsTwoHosts(t *testing.T) {
+	all, o := loopback(t, 2)
+	all[1].Address = all[0].Address
+	if r, err := Run(t.Context(), all, o); r != nil || err == nil || !strings.Contains(err.Error(), "--port") {
 		t.Errorf("%v", err)
+	}
+}
+
+// A burn-in that is interrupted has the result of its passes.
+func TestInterruptedBurnIn(t *testing.T) {
+	all, o := loopback(t, 2)
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	o.For, o.Multicast = time.Hour, netip.AddrPort{}
+	o.Progress = func(what string) {
+		if strings.HasPrefix(what, "pass 2") {
+			interrupt()
+		}
+	}
+	r, err := Run(ctx, all, o)
+	if !errors.Is(err, context.Canceled) || r == nil || len(r.Timeline) != 1 || r.Findings == nil || len(r.Findings) > 0 { // nil would be null in JSON
+		t.Errorf("%v, %+v", err, r)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"runtime"
+	"slices"
 	"stampede/internal/text/printable"
 	"strings"
 	"sync"
@@ -43,10 +44,11 @@ type distant struct {
 
 // Program says how a machine gets the agent.
 type Program struct {
-	// Path is a program on this machine, which is copied and leaves no file there. If it is empty,
-	// There is the path of a program on the other machine.
-	Path, There string
-	Arguments   []string // with which the program calls Serve
+	// Image is copied, and leaves no file there. If it is nil, There is the path of a program on the
+	// other machine.
+	Image     *Image
+	There     string
+	Arguments []string // with which the program calls Serve
 	// LoggedIn is called when the launcher has reached the machine. It is not called if that fails.
 	LoggedIn func()
 }
@@ -90,10 +92,11 @@ func Connect(ctx context.Context, name string, at Launcher, program Program, clo
 	return m, nil
 }
 
-// copying is what the shell does to get a program of %d bytes and become it, with the arguments %s. The file loses its
+// copying is what the shell does to get %d bytes, unpack them with %s, and become that program, with the arguments %s.
+// The file loses its
 // name before anything is written to it, so nothing can be left behind.
 const copying = `f=$(mktemp "${TMPDIR:-/tmp}/stampede-XXXXXX") && exec 8>"$f" 9<"$f" && rm -f "$f" && echo '{}' && ` +
-	`head -c %d >&8 && chmod 700 /proc/self/fd/9 && exec 8>&- && exec /proc/self/fd/9 %s; exit`
+	`head -c %d %s>&8 && chmod 700 /proc/self/fd/9 && exec 8>&- && exec /proc/self/fd/9 %s; exit`
 
 // introduce brings the agent to the machine and starts it.
 func (m *Machine) introduce(program Program) error {
@@ -109,13 +112,13 @@ func (m *Machine) introduce(program Program) error {
 	switch {
 	case system != "Linux":
 		return fmt.Errorf("%s runs %s, not Linux", m.Name, system)
-	case program.Path == "":
+	case program.Image == nil:
 		err = m.converse("exec '"+strings.ReplaceAll(program.There, "'", `'\''`)+"' "+arguments, &hello)
 	case own != "" && processor != own:
 		return fmt.Errorf("%s has a processor of the kind %s, and this program is for %s: install one for it there, and give its path with --program",
 			m.Name, processor, own)
 	default:
-		if err = m.copy(program.Path, arguments); err == nil {
+		if err = m.copy(program.Image, arguments); err == nil {
 			if err = m.answer(&hello); err != nil && strings.Contains(err.Error(), "not found") {
 				err = fmt.Errorf("%w; if it has no C library, or an older one, build this program with CGO_ENABLED=0: then it needs none", err)
 			}
@@ -156,22 +159,27 @@ func (m *Machine) greet() (system, processor string, err error) {
 	return system, processor, nil
 }
 
-func (m *Machine) copy(path, arguments string) error {
-	file, err := os.Open(path)
-	if err != nil {
-		return err
+func (m *Machine) copy(image *Image, arguments string) error {
+	hasGzip := false
+	if image.packed != nil {
+		if err := m.converse("if command -v gzip >/dev/null; then echo true; else echo false; fi", &hasGzip); err != nil {
+			return err
+		}
 	}
-	defer file.Close()
-	info, err := file.Stat()
-	if err != nil {
-		return err
+	content, unpack := image.plain, ""
+	if hasGzip {
+		content, unpack = image.packed(), "| gzip -dc "
 	}
 	var ready struct{}
-	if err := m.converse(fmt.Sprintf(copying, info.Size(), arguments), &ready); err != nil {
+	if err := m.converse(fmt.Sprintf(copying, len(content), unpack, arguments), &ready); err != nil {
 		return err
 	}
-	_, err = io.Copy(m.link, file)
-	return err
+	for part := range slices.Chunk(content, 1<<20) { // each Write has a deadline
+		if _, err := m.link.Write(part); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // unreachable returns what the launcher said, which did not reach the machine.

@@ -31,11 +31,37 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
+func image(t *testing.T, path string, copies int) *Image {
+	i, err := ReadImage(path, copies)
+	testenv.Must(t, err)
+	return i
+}
+
+// A program for many machines is packed, and runs there whether they have gzip or not.
+func TestPackedImage(t *testing.T) {
+	testenv.NeedLinux(t)
+	testenv.NeedCommand(t, "gzip")
+	i, bare := image(t, os.Args[0], fewCopies+1), t.TempDir()
+	if len(i.packed()) > len(i.plain)*2/3 {
+		t.Errorf("%d of %d bytes", len(i.packed()), len(i.plain))
+	}
+	for _, name := range []string{"sh", "uname", "mktemp", "rm", "head", "chmod"} {
+		path, err := exec.LookPath(name)
+		testenv.Must(t, err)
+		testenv.Must(t, os.Symlink(path, filepath.Join(bare, name)))
+	}
+	for _, at := range []Launcher{nil, {"env", "PATH=" + bare}} {
+		m, err := Connect(t.Context(), "node7", at, Program{Image: i, Arguments: []string{beAgent}}, func() int64 { return 0 })
+		testenv.Must(t, err)
+		m.Close()
+	}
+}
+
 // connect reaches this machine through a shell, as ssh reaches another one.
 func connect(t *testing.T) *Machine {
 	t.Helper()
 	testenv.NeedLinux(t)
-	m, err := Connect(t.Context(), "node7", nil, Program{Path: os.Args[0], Arguments: []string{beAgent}}, func() int64 { return 1000 })
+	m, err := Connect(t.Context(), "node7", nil, Program{Image: image(t, os.Args[0], 1), Arguments: []string{beAgent}}, func() int64 { return 1000 })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -153,7 +179,7 @@ func TestLostConnectionLeavesNoFiles(t *testing.T) {
 	testenv.NeedLinux(t)
 	testenv.NeedCommand(t, "setsid")
 	at := Launcher{"sh", "-c", `setsid "$0" | cat`}
-	m, err := Connect(t.Context(), "node7", at, Program{Path: os.Args[0], Arguments: []string{beAgent}}, func() int64 { return 0 })
+	m, err := Connect(t.Context(), "node7", at, Program{Image: image(t, os.Args[0], 1), Arguments: []string{beAgent}}, func() int64 { return 0 })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -188,7 +214,7 @@ func TestLostConnectionLeavesNoFiles(t *testing.T) {
 
 func TestUnfitMachines(t *testing.T) {
 	testenv.NeedLinux(t)
-	here := Program{Path: os.Args[0], Arguments: []string{beAgent}}
+	here := Program{Image: image(t, os.Args[0], 1), Arguments: []string{beAgent}}
 	says := func(answers string) Launcher { return Launcher{"sh", "-c", answers} }
 	dynamic := filepath.Join(t.TempDir(), "program") // as one that needs a C library which is not there
 	if err := os.WriteFile(dynamic, []byte("#!/no/such/loader\n"), 0o700); err != nil {
@@ -204,7 +230,7 @@ func TestUnfitMachines(t *testing.T) {
 		{says(`read line; echo stampede Linux vax; cat >/dev/null`), here, "node7 has a processor of the kind vax"},
 		{nil, Program{There: "/no/such/program"}, "/no/such/program"},
 		{nil, Program{There: "/it's not there"}, "/it's not there"},
-		{nil, Program{Path: dynamic}, "build this program with CGO_ENABLED=0"},
+		{nil, Program{Image: image(t, dynamic, 1)}, "build this program with CGO_ENABLED=0"},
 		{Launcher{"env", "TMPDIR=/proc/self/fdinfo"}, here, "give its path with --program"},
 	} {
 		_, err := Connect(t.Context(), "node7", c.at, c.program, func() int64 { return 0 })
@@ -218,7 +244,7 @@ func TestUnfitMachines(t *testing.T) {
 func TestGreeting(t *testing.T) {
 	testenv.NeedLinux(t)
 	at := Launcher{"sh", "-c", `printf 'Welcome\n{"7 users"\nno newline'; exec sh`}
-	m, err := Connect(t.Context(), "node7", at, Program{Path: os.Args[0], Arguments: []string{beAgent}}, func() int64 { return 0 })
+	m, err := Connect(t.Context(), "node7", at, Program{Image: image(t, os.Args[0], 1), Arguments: []string{beAgent}}, func() int64 { return 0 })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -245,7 +271,7 @@ func TestInterruptedConnectLeavesNothing(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	for n := range 20 {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Duration(n)*5*time.Millisecond)
-		m, err := Connect(ctx, "node7", nil, Program{Path: os.Args[0], Arguments: []string{beAgent}}, func() int64 { return 0 })
+		m, err := Connect(ctx, "node7", nil, Program{Image: image(t, os.Args[0], 1), Arguments: []string{beAgent}}, func() int64 { return 0 })
 		if cancel(); err == nil {
 			m.Close()
 		}

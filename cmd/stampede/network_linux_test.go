@@ -1,0 +1,129 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"stampede/internal/diagnose/fabric"
+	"stampede/internal/lab"
+	"stampede/internal/proof/testenv"
+)
+
+// networkLab returns a lab of four hosts, and the arguments that name them.
+func networkLab(t *testing.T) (l *lab.Lab, names, arg []string) {
+	needLab(t)
+	l, err := lab.New(t.Context(), 4)
+	testenv.Must(t, err)
+	t.Cleanup(func() { l.Close() })
+	for _, h := range l.Hosts {
+		names = append(names, h.Namespace)
+	}
+	return l, names, []string{"--launch", "ip netns exec {host}", "--json", "-", "--on"}
+}
+
+// A host that cannot be reached is the first finding, and the others are tested. Both verbs say so,
+// each with its exit status.
+func TestNetworkWithDeadHost(t *testing.T) {
+	_, names, arg := networkLab(t)
+	arg = append(arg, "no-such-namespace,"+names[0]+","+names[1])
+	dir := t.TempDir()
+	page, bad := filepath.Join(dir, "report.html"), filepath.Join(dir, "bad.txt")
+	for status, verb := range map[int][]string{failed: {"bench", "--fabric", "--report", page}, networkFault: {"network", "--bad-hosts", bad}} {
+		o := run(t, append(verb, arg...)...)
+		var r fabric.Result
+		if err := json.Unmarshal([]byte(o.stdout), &r); err != nil || o.status != status || len(r.Hosts) != 2 || len(r.Findings) != 1 {
+			t.Fatalf("%s: %v, status %d: %s", verb[0], err, o.status, o.stderr)
+		}
+		if r.Time.IsZero() || r.Version == "" || !strings.HasPrefix(r.Command, "stampede "+verb[0]) || r.Hosts[0].Speed == 0 {
+			t.Errorf("%v, %q, %q, %+v", r.Time, r.Version, r.Command, r.Hosts[0])
+		}
+	}
+	for file, want := range map[string]string{page: "Multicast lost", bad: "no-such-namespace\n"} {
+		if text, err := os.ReadFile(file); err != nil || !strings.Contains(string(text), want) {
+			t.Errorf("%s: %v, %.200s", file, err, text)
+		}
+	}
+}
+
+// The test names the third host if it has a fault, and nobody else.
+func TestNetworkNamesTheHost(t *testing.T) {
+	testenv.Long(t)
+	for _, command := range []string{"nft", "ethtool", "tc"} {
+		testenv.NeedCommand(t, command)
+	}
+	const (
+		arriving = "nft 'add table netdev f; add chain netdev f in { type filter hook ingress device eth0 priority 0; }; add rule netdev f in %s'"
+		shaped   = "tc qdisc replace dev eth0 root tbf rate %dmbit burst 128k limit 4m"
+	)
+	for topic, c := range map[string]struct{ all, third string }{
+		"loss":    {"", fmt.Sprintf(arriving, "meta protocol ip numgen random mod 1000 < 1 drop")},
+		"silence": {"", fmt.Sprintf(arriving, "udp dport 1024-65535 drop")},
+		"length":  {"", "ip link set eth0 mtu 1400"},
+		"slow":    {fmt.Sprintf(shaped, 500), fmt.Sprintf(shaped, 200)},
+		// Otherwise no checksum is computed between namespaces.
+		"damage": {"ethtool -K eth0 tx off", fmt.Sprintf(arriving, "ip protocol udp numgen random mod 100 < 3 udp checksum set 0x1234")},
+	} {
+		t.Run(topic, func(t *testing.T) {
+			l, names, arg := networkLab(t)
+			for i := range l.Hosts {
+				testenv.Must(t, l.Hosts[i].Command(t.Context(), "sh", "-c", c.all).Run())
+			}
+			testenv.Must(t, l.Hosts[2].Command(t.Context(), "sh", "-c", c.third).Run())
+			o := run(t, append(append([]string{"network", "--streams", "0"}, arg...), strings.Join(names, ","))...)
+			var r fabric.Result
+			if err := json.Unmarshal([]byte(o.stdout), &r); err != nil || o.status != networkFault ||
+				len(r.Findings) != 1 || r.Findings[0].Topic != topic || strings.Join(r.BadHosts(), " ") != names[2] {
+				t.Errorf("%v, status %d: %s", err, o.status, o.stderr)
+			}
+		})
+	}
+}
+
+func TestNetworkRefuses(t *testing.T) {
+	wantRefused(t, "network", wrongUsage, map[string]string{
+		"":                            "name the hosts",
+		"a b":                         "the hosts follow --on",
+		"--on a":                      "at least two",
+		"--lab --speed 25":            "like 25G",
+		"--lab --speed 3GB":           "like 25G",
+		"--lab --flows 65":            "--flows 65",
+		"--lab --streams -1":          "--streams -1",
+		"--lab --port 65535":          "--port 65535",
+		"--lab --for -1h":             "--for -1h",
+		"--lab --long --no-multicast": "it tests multicast",
+	})
+	wantRefused(t, "network", failed, map[string]string{
+		"--on a,b --launch /no/such/{host}":                         "fewer than two hosts",
+		"--on a,b --launch /no/such/{host} --bad-hosts /dev/null/x": "bad-hosts",
+	})
+}
+
+func TestBenchFabricRefuses(t *testing.T) {
+	limits := filepath.Join(t.TempDir(), "limits.toml")
+	if err := os.WriteFile(limits, []byte("los = 1\n"), 0o666); err != nil {
+		t.Fatal(err)
+	}
+	null := filepath.Join(t.TempDir(), "null.json")
+	if err := os.WriteFile(null, []byte("null\n"), 0o666); err != nil {
+		t.Fatal(err)
+	}
+	wantRefused(t, "bench", wrongUsage, map[string]string{
+		"--fabric":                           "--fabric needs --on, or --lab",
+		"--fabric --lab --size 64":           "--size with --fabric",
+		"--fabric --lab --hosts 1":           "at least two",
+		"--fabric --on a,a":                  "--on: a is listed twice",
+		"--fabric --on a --launch x":         "no {host}",
+		"--launch ssh":                       "--launch without --on",
+		"--on a,b --lab":                     "--on with lab",
+		"--fabric --lab --limits " + limits:  "unknown: los",
+		"--fabric --lab --against " + limits: "is not the --json of",
+		"--fabric --lab --against " + null:   "is not the --json of",
+		"--long --lab":                       "--long without --fabric",
+		"--fabric --lab --long 20m":          "--long=20m",
+		"--fabric --lab --long=-5s":          "--long -5s",
+	})
+}

@@ -1,0 +1,33 @@
+package fabric
+
+import (
+	"maps"
+	"regexp"
+
+	"github.com/safchain/ethtool"
+
+	"stampede/internal/kernel/netif"
+)
+
+func stack(device string) []string { return netif.Stack(device) }
+
+// queueDrops returns how many packets the queues before a card have dropped.
+func queueDrops(device string) uint64 {
+	q, _ := netif.ReadQueue(device)
+	return q.Dropped
+}
+
+// errorName matches the names that drivers give to counters of errors.
+var errorName = regexp.MustCompile(`(?i)(^|[^a-z])(err|errs|errors?|crc|fcs|symbol|uncorrect\w*)($|[^a-z])`)
+
+// driverErrors returns the counters of errors that ethtool -S shows.
+func driverErrors(device string) map[string]uint64 {
+	all := map[string]uint64{}
+	if e, err := ethtool.NewEthtool(); err == nil {
+		defer e.Close()
+		stats, _ := e.Stats(device) // empty if the driver has none
+		maps.Copy(all, stats)
+	}
+	maps.DeleteFunc(all, func(name string, _ uint64) bool { return !errorName.MatchString(name) })
+	return all
+}

@@ -1,0 +1,266 @@
+package fabric
+
+import (
+	"context"
+	"net/netip"
+	"time"
+
+	"stampede/batch"
+	"stampede/internal/diagnose/probe"
+	"stampede/perf"
+	"stampede/sock"
+)
+
+// MaxLanes is the largest number of flows that a host sends at once.
+const MaxLanes = 64
+
+// laneAddress returns the address of a lane. The port after that of the first lane is for multicast.
+func laneAddress(first netip.AddrPort, lane int) netip.AddrPort {
+	if lane == 0 {
+		return first
+	}
+	return netip.AddrPortFrom(first.Addr(), first.Port()+1+uint16(lane))
+}
+
+// lane is a socket with a goroutine. It exchanges datagrams with the same lane of other hosts. One
+// core cannot fill a fast port, so a host has several lanes. Their ports differ, so that cards and
+// bonds spread them over their queues.
+type lane struct {
+	*assignment
+	index int
+	net   *sock.Socket
+	info  sock.Info
+	jobs  chan job
+
+	arrivals []batch.Received
+	out      batch.SendBatch
+	memory   []byte // for what is sent at once
+
+	heard   map[flowID]*probe.Tally
+	asked   []probe.Header // probes that wait for their echo
+	damaged uint64         // datagrams that passed the checksum of UDP, and not ours
+	empty   int64          // the socket had nothing to receive at this time
+
+	current *pacer // the flow that is being sent; nil = none
+	trips   perf.Histogram
+	trip    int64 // the shortest of trips
+}
+
+type flowID struct {
+	from   int // host, from 1
+	number uint16
+}
+
+// job is a function that runs on the goroutine of a lane.
+type job func(ctx context.Context) error
+
+// atOnce is the largest number of datagrams in one Send.
+const atOnce = 2 * batch.SafeSegments
+
+func openLane(a *assignment, index int) (*lane, error) {
+	c := sock.Config{Bind: laneAddress(a.Hosts[a.Host-1], index), Interface: a.Interface}
+	if index == 0 {
+		c.Group = a.Multicast
+	}
+	s, err := sock.Open(c)
+	if err != nil {
+		return nil, err
+	}
+	info := s.Info()
+	return &lane{
+		assignment: a, index: index, net: s, info: info, jobs: make(chan job, 1),
+		arrivals: make([]batch.Received, 64), memory: make([]byte, atOnce*info.DatagramBytes), heard: map[flowID]*probe.Tally{},
+	}, nil
+}
+
+// began is the zero of the clock of all lanes.
+var began = time.Now()
+
+func clock() int64 { return int64(time.Since(began)) + 1 }
+
+// serve answers other hosts and runs jobs until ctx ends. A job begins when all that has arrived is
+// counted.
+func (l *lane) serve(ctx context.Context) error {
+	defer context.AfterFunc(ctx, l.net.Wake)()
+	for ctx.Err() == nil {
+		var next job
+		select {
+		case next = <-l.jobs:
+		default:
+		}
+		var err error
+		for more := true; more && err == nil && ctx.Err() == nil; {
+			more, err = l.receive()
+		}
+		switch {
+		case err != nil:
+		case next != nil:
+			err = next(ctx)
+		default:
+			err = l.net.Wait(time.Second)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// run sends a flow to its end.
+func (l *lane) run(ctx context.Context, f flow) (s sent, err error) {
+	c := newPacer(f, clock())
+	l.current, l.trips, l.trip = c, perf.Histogram{}, 0
+	defer func() { l.current = nil }()
+	for err == nil && ctx.Err() == nil && !c.over(clock()) {
+		var more bool
+		if more, err = l.receive(); err != nil {
+			break
+		}
+		now := clock()
+		if n := min(c.allowed(now), atOnce); n > 0 {
+			err = l.send(n, now)
+		} else if !more && !c.over(now) {
+			err = l.net.Wait(time.Duration(max(0, c.next()-now)))
+		}
+	}
+	return sent{
+		Flow: f.Number, Count: c.count(), Echoes: int(l.trips.Count()), Begun: time.Duration(c.begun), Ended: time.Duration(clock()), Held: time.Duration(c.held),
+		Trip: time.Duration(l.trip), P50: time.Duration(l.trips.Quantile(0.5)), P99: time.Duration(l.trips.Quantile(0.99)),
+	}, err
+}
+
+// send sends the next n datagrams of the current flow.
+func (l *lane) send(n int, now int64) error {
+	c := l.current
+	l.out.Reset()
+	l.out.MaxSegments, l.out.MaxBytes = 1, l.info.MaxTrainBytes
+	every := max(1, c.Window/2)
+	if c.Trains {
+		l.out.MaxSegments, every = l.info.MaxSegments, max(1, c.Window/4)
+	}
+	var to netip.AddrPort // all
+	if c.To > 0 {
+		to = laneAddress(l.Hosts[c.To-1], l.index)
+	}
+	for i := range n {
+		number := c.sent + 1 + i
+		h := probe.Header{Kind: probe.Probe, Cluster: l.Run, Sender: uint64(l.Host), Flow: c.Number, Number: uint32(number), Sent: now}
+		if c.Window > 0 && (i == n-1 || number%every == 0) {
+			h.Flags = probe.Asks
+		}
+		b := l.memory[i*c.Bytes:][:c.Bytes]
+		h.Put(b)
+		l.out.Add(to, &batch.Datagram{Bytes: b})
+	}
+	err := l.net.Send(&l.out)
+	c.sends(n, clock())
+	return err
+}
+
+// receive receives once, and reports whether something came. Echoes are sent one call later, when it
+// is known whether the socket is drained.
+func (l *lane) receive() (more bool, err error) {
+	before := clock()
+	n, err := l.net.Receive(l.arrivals)
+	if err != nil {
+		return false, err
+	}
+	if err := l.echo(n == 0); err != nil || n == 0 {
+		l.empty = before
+		return false, err
+	}
+	for i := range l.arrivals[:n] {
+		a := &l.arrivals[i]
+		for rest := a.Bytes; len(rest) > 0; {
+			var b []byte
+			b, rest = a.Next(rest)
+			l.hear(b)
+		}
+	}
+	return true, nil
+}
+
+// flowsPerHost is more than a lane hears of one host between two counts.
+const flowsPerHost = 8
+
+// hear handles a datagram.
+func (l *lane) hear(b []byte) {
+	var h probe.Header
+	status := h.Read(b)
+	if status == probe.Damaged {
+		l.damaged++
+	}
+	if status != probe.Valid || h.Cluster != l.Run || h.Sender == uint64(l.Host) || h.Sender > uint64(len(l.Hosts)) {
+		return
+	}
+	if h.Kind == probe.Echo {
+		l.hearEcho(&h)
+		return
+	}
+	id := flowID{int(h.Sender), h.Flow}
+	t := l.heard[id]
+	if t == nil {
+		if len(l.heard) > flowsPerHost*len(l.Hosts) {
+			return // forged
+		}
+		t = &probe.Tally{}
+		l.heard[id] = t
+	}
+	t.Add(h.Number)
+	if h.Flags&probe.Asks == 0 {
+		return
+	}
+	if n := len(l.asked) - 1; n >= 0 && l.asked[n].Sender == h.Sender && l.asked[n].Flow == h.Flow {
+		l.asked = l.asked[:n] // one echo answers both
+	}
+	l.asked = append(l.asked, h)
+}
+
+func (l *lane) hearEcho(h *probe.Header) {
+	c, now := l.current, clock()
+	if c == nil || c.Number != h.Flow {
+		return
+	}
+	c.answer(int(h.Sender), int(h.Number), now)
+	if h.Flags&probe.Drained != 0 {
+		c.hold(l.empty)
+	}
+	trip := max(1, now-h.Sent)
+	l.trips.Record(trip)
+	if l.trip == 0 || trip < l.trip {
+		l.trip = trip
+	}
+}
+
+// echo answers the probes that have asked for it, with the last number of their flows.
+func (l *lane) echo(drained bool) error {
+	if len(l.asked) == 0 {
+		return nil
+	}
+	l.out.Reset()
+	l.out.MaxSegments = 1
+	for _, q := range l.asked {
+		h := probe.Header{Kind: probe.Echo, Cluster: l.Run, Sender: uint64(l.Host), To: q.Sender, Flow: q.Flow, Sent: q.Sent}
+		h.Number = l.heard[flowID{int(q.Sender), q.Flow}].Last
+		if drained {
+			h.Flags = probe.Drained
+		}
+		b := make([]byte, probe.HeaderBytes)
+		h.Put(b)
+		l.out.Add(laneAddress(l.Hosts[q.Sender-1], l.index), &batch.Datagram{Bytes: b})
+	}
+	l.asked = l.asked[:0]
+	return l.net.Send(&l.out)
+}
+
+// take adds to c what was heard since the last time, and the counters of the socket.
+func (l *lane) take(c *counts) {
+	for id, t := range l.heard {
+		c.Flows = append(c.Flows, heard{id.from, id.number, *t})
+	}
+	clear(l.heard)
+	s := l.net.Stats()
+	c.Dropped += s.Overruns
+	c.Unsent += s.DroppedFull + s.DroppedNoBuffers
+	c.Damaged += s.DroppedDamaged + l.damaged
+}
