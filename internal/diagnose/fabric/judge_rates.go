@@ -90,19 +90,20 @@ func (j *judge) laggards() (all []laggard) {
 			if rate == 0 || rate >= limit {
 				continue
 			}
-			l, proofs := laggard{host: host, in: in, rate: rate, usual: median(rates)}, 0
+			l, proofs, tries := laggard{host: host, in: in, rate: rate, usual: median(rates)}, 0, 0
 			for other := range rates {
 				from, to := ends(host, other, in)
 				if opposite[other] < limit || j.explained[from][to] || j.link(UnicastTrains, from, to).Received == 0 {
 					continue
 				}
 				l.partners = append(l.partners, other)
-				if ceiling := j.link(UnicastAlone, from, to).Ceiling; ceiling > 0 && ceiling < limit {
+				alone := j.link(UnicastAlone, from, to)
+				if tries += min(alone.Sent, 1); alone.Ceiling > 0 && alone.Ceiling < limit {
 					proofs++
 				}
 			}
 			slices.SortFunc(l.partners, func(a, b int) int { return cmp.Compare(opposite[b], opposite[a]) })
-			l.proven = proofs >= max(1, min(2, len(l.partners)))
+			l.proven = proofs >= max(1, min(2, len(l.partners))) && 2*proofs >= tries
 			all = append(all, l)
 		}
 	}

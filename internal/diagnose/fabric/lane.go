@@ -39,7 +39,11 @@ type lane struct {
 	heard   map[flowID]*probe.Tally
 	asked   []probe.Header // probes that wait for their echo
 	damaged uint64         // datagrams that passed the checksum of UDP, and not ours
-	empty   int64          // the socket had nothing to receive at this time
+
+	// empty is when the socket first had nothing to receive after the flow had moved. A later time
+	// would blame the network for a receiver that stalls just before it sends an echo.
+	empty int64
+	moved bool
 
 	current *pacer // the flow that is being sent; nil = none
 	trips   perf.Histogram
@@ -154,6 +158,7 @@ func (l *lane) send(n int, now int64) error {
 	}
 	err := l.net.Send(&l.out)
 	c.sends(n, clock())
+	l.moved = l.moved || c.silent == 0
 	return err
 }
 
@@ -166,7 +171,9 @@ func (l *lane) receive() (more bool, err error) {
 		return false, err
 	}
 	if err := l.echo(n == 0); err != nil || n == 0 {
-		l.empty = before
+		if l.moved {
+			l.empty, l.moved = before, false
+		}
 		return false, err
 	}
 	for i := range l.arrivals[:n] {
@@ -222,6 +229,7 @@ func (l *lane) hearEcho(h *probe.Header) {
 		return
 	}
 	c.answer(int(h.Sender), int(h.Number), now)
+	l.moved = true
 	if h.Flags&probe.Drained != 0 {
 		c.hold(l.empty)
 	}
