@@ -88,6 +88,9 @@ func (c *checker) done() bool { return c.total > 0 && c.got >= c.total }
 // check compares both ends of every payload, and all of every 61st. More would hide a
 // part of the difference between the ways.
 func (c *checker) check(d []byte) {
+	if c.err != nil {
+		return
+	}
 	if len(d) < minBytes {
 		c.err = fmt.Errorf("a datagram has only %d bytes", len(d))
 		return

@@ -1,6 +1,7 @@
 package udpcost
 
 import (
+	"maps"
 	"net/netip"
 	"os"
 	"slices"
@@ -11,7 +12,7 @@ import (
 var others = []Way{Trains, Batches, Conn}
 
 func TestMain(m *testing.M) {
-	Serve(append(others, Sock)...)
+	Serve(slices.Concat(others, []Way{Sock}, slices.Collect(maps.Values(spoiled)))...)
 	os.Exit(m.Run())
 }
 
@@ -45,22 +46,25 @@ func (s spoiler) Send(to netip.AddrPort, burst []Datagram) error {
 	return s.Endpoint.Send(to, burst)
 }
 
-func TestWrongDatagramsFailTheRun(t *testing.T) {
-	for _, c := range []struct {
-		want  string
-		spoil func([]Datagram)
-	}{
-		{"arrived twice", func(b []Datagram) { b[1] = b[0] }},
-		{"not as it was sent", func(b []Datagram) { b[1].Payload = b[1].Payload[:100] }},
-		{"not as it was sent", func(b []Datagram) { b[1].Payload = b[0].Payload }},
-		{"has only 16 bytes", func(b []Datagram) { b[1].Payload = nil }},
-	} {
-		spoiled := Way{Sock.Name, func() (Endpoint, error) {
-			e, err := Sock.Open()
-			return spoiler{e, c.spoil}, err
-		}}
-		if _, err := Round(Equal, 1, spoiled); err == nil || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("got %v, want %q", err, c.want)
+func spoil(name string, f func([]Datagram)) Way {
+	return Way{name, func() (Endpoint, error) {
+		e, err := Sock.Open()
+		return spoiler{e, f}, err
+	}}
+}
+
+// spoiled has ways that send wrong datagrams, by the expected complaint.
+var spoiled = map[string]Way{
+	"datagram 0 arrived twice":         spoil("twice", func(b []Datagram) { b[1] = b[0] }),
+	"datagram 1 is not as it was sent": spoil("cut", func(b []Datagram) { b[1].Payload = b[1].Payload[:100] }),
+	"datagram 2 is not as it was sent": spoil("changed", func(b []Datagram) { b[2].Payload = b[0].Payload }),
+	"has only 16 bytes":                spoil("empty", func(b []Datagram) { b[1].Payload = nil }),
+}
+
+func TestWrongDatagramsFailTheRound(t *testing.T) {
+	for want, w := range spoiled {
+		if _, err := Round(Equal, 1, w); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
 		}
 	}
 }
