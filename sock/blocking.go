@@ -23,7 +23,8 @@ var errNoRoom = errors.New("sock: len(dst) is 0: receive into make([]batch.Recei
 //   - net.ErrClosed if Close was called;
 //   - the error of a system call.
 //
-// It does not allocate as long as ctx stays the same.
+// It does not allocate as long as ctx stays the same. In a dense stream it collects packets
+// for about 0.1 ms; see Config.Coalesce.
 func (s *Socket) ReceiveContext(ctx context.Context, dst []batch.Received) (int, error) {
 	return s.receiveBlocking(ctx, time.Time{}, dst)
 }

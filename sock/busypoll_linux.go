@@ -96,7 +96,7 @@ func (p *poller) startBusyPoll(k kernel, d time.Duration) (err error) {
 	if p.event, err = unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK); err != nil {
 		return os.NewSyscallError("eventfd", err)
 	}
-	if err = p.add(p.event, p.fds+1); err != nil {
+	if err = p.add(p.event, len(p.fds)+1); err != nil {
 		return err
 	}
 	p.busyTime = uint32(min(d, busyPollTime) / time.Microsecond)

@@ -192,6 +192,7 @@ func init() {
 	openBusyPolling = func(t *testing.T) *Socket {
 		s := mustOpen(t, Config{Bind: home4})
 		n := s.impl.(*nativeSocket)
+		n.sleeper = nil // as with Config.BusyPoll
 		if err := n.poller.startBusyPoll(n.kernel, 50*time.Microsecond); err != nil {
 			testenv.Skip(t, "needs Linux 6.9: "+err.Error())
 		}

@@ -72,6 +72,13 @@ type Config struct {
 	// Wait selects how Socket.Wait waits.
 	Wait WaitMode
 
+	// Coalesce lets ReceiveContext and ReceiveBefore look for packets about every 0.1 ms,
+	// instead of waking for each, while packets follow each other faster than that and the
+	// socket sends nothing. This saves CPU time at both ends, and delays packets by up to that
+	// time. It needs a Native or Raw socket on Linux, Wait: Block, no BusyPoll, and a receive
+	// buffer of 2 MiB. Socket.Wait never does it.
+	Coalesce Switch
+
 	// BusyPoll, 1 µs to 1 s, lets the kernel poll the network card instead of
 	// waiting for its interrupt (Linux only). This helps only with real cards.
 	//

@@ -72,6 +72,7 @@ type Info struct {
 	SlotBytes int // memory for one packet
 	Wait      WaitMode
 	Spin      time.Duration // time for which Adaptive polls before it sleeps
+	Coalesce  bool          // see Config.Coalesce
 	BusyPoll  State         // ModeOn if Wait polls the network card, ModeFallback if only Receive does
 	NIC       NIC
 }

@@ -29,11 +29,11 @@ type nativeSocket struct {
 	receiver               *receiver
 	drops                  drops
 	waiter                 *waiter
-	sleeper                *sleeper
-	pollsCard              bool   // Wait polls the network card; see startBusyPoll
-	restoreInterrupts      func() // ends suspendInterrupts; nil = nothing to do
-	othersHere             bool   // other sockets of this host were in the group before
-	ownArena               bool   // there was no Config.Arena
+	sleeper                *sleeper // nil if the socket polls before it sleeps
+	pollsCard              bool     // Wait polls the network card; see startBusyPoll
+	restoreInterrupts      func()   // ends suspendInterrupts; nil = nothing to do
+	othersHere             bool     // other sockets of this host were in the group before
+	ownArena               bool     // there was no Config.Arena
 	closed                 bool
 }
 
@@ -236,7 +236,14 @@ func (s *nativeSocket) assemble() (err error) {
 		return err
 	}
 	s.waiter = newWaiter(s.kernel, sources, s.poller, st)
-	s.sleeper = newSleeper(s.poller, &s.waiter.bell, s.receiver)
+	if st.info.Wait == Block && p.BusyPoll == 0 {
+		st.info.Coalesce = p.Coalesce != Off && st.info.ReceiveBufferBytes >= minPauseBuffer
+		s.sleeper = newSleeper(s.poller, &s.waiter.bell, s.receiver, st.info.Coalesce)
+	}
+	if p.Coalesce == On && !st.info.Coalesce {
+		return invalid("Coalesce", "needs Wait: Block, no BusyPoll, and a receive buffer of %d bytes (net.core.rmem_max); it has %d",
+			minPauseBuffer/2, st.info.ReceiveBufferBytes/2)
+	}
 	if p.BusyPoll > 0 {
 		return s.startBusyPoll()
 	}
@@ -307,7 +314,7 @@ func (s *nativeSocket) wait(d time.Duration) (err error) {
 
 func (s *nativeSocket) tryOrWait(d time.Duration, try func() bool) error {
 	s.receiver.ready = 0 // try must read all sources
-	if s.waiter.spin == 0 && s.poller.event < 0 {
+	if s.sleeper != nil {
 		return s.sleeper.sleep(d, try)
 	}
 	if try() {

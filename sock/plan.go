@@ -51,6 +51,7 @@ func (p *plan) checkNumbers() error {
 		within("GSO", int(p.GSO), 0, int(On)),
 		within("GRO", int(p.GRO), 0, int(On)),
 		within("Runt", int(p.Runt), 0, int(On)),
+		within("Coalesce", int(p.Coalesce), 0, int(On)),
 		within("Wait", int(p.Wait), 0, int(Adaptive)),
 		within("TTL", p.TTL, 1, 255),
 		within("DatagramBytes", p.DatagramBytes, MinDatagram, MaxDatagram),

@@ -66,7 +66,7 @@ type arrival struct {
 }
 
 func openPortable(p *plan) (*Socket, error) {
-	for field, s := range map[string]Switch{"GSO": p.GSO, "GRO": p.GRO, "Runt": p.Runt} {
+	for field, s := range map[string]Switch{"GSO": p.GSO, "GRO": p.GRO, "Runt": p.Runt, "Coalesce": p.Coalesce} {
 		if s == On {
 			return nil, invalid(field, "%w", errPortable)
 		}

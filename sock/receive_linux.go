@@ -49,7 +49,7 @@ type receiver struct {
 	othersHere *bool // is set when a source that is local receives something
 	turn       int   // index of the source that was read first
 	ready      int   // bit i is set if source i is readable; 0 = unknown
-	drained    bool  // the last receive found the sources empty
+	last       outcome
 	batch      int
 	ring       ring
 
@@ -58,6 +58,13 @@ type receiver struct {
 	controls []control
 	iovs     []packetIovs
 	own      address // this socket's address as it appears in names
+}
+
+// outcome describes the last receive. The loop may read it without a lock.
+type outcome struct {
+	packets int
+	drained bool   // all sources were empty
+	sends   uint64 // Stats.SendCalls
 }
 
 // packetIovs are the memory of a received packet: its head, if it comes from a packet
@@ -146,7 +153,7 @@ func (r *receiver) receive(dst []batch.Received) (int, error) {
 	if empty {
 		r.status.stats.EmptyReceives++
 	}
-	r.drained = empty && r.status.stats.ReceiveRetries == retries
+	r.last = outcome{out, empty && r.status.stats.ReceiveRetries == retries, r.status.stats.SendCalls}
 	return out, nil
 }
 

@@ -1,6 +1,10 @@
 package sock
 
-import "time"
+import (
+	"time"
+
+	"golang.org/x/sys/unix"
+)
 
 // sleeper sleeps for ReceiveContext and ReceiveBefore.
 //
@@ -14,6 +18,8 @@ type sleeper struct {
 	poller   *poller
 	bell     *doorbell
 	receiver *receiver
+	coalesce bool
+	pacer    pacer
 	done     func(uintptr) bool // check; a method value for each sleep would allocate
 
 	// The arguments of sleep.
@@ -21,14 +27,17 @@ type sleeper struct {
 	try   func() bool
 }
 
-func newSleeper(p *poller, bell *doorbell, r *receiver) *sleeper {
-	s := &sleeper{poller: p, bell: bell, receiver: r}
+func newSleeper(p *poller, bell *doorbell, r *receiver, coalesce bool) *sleeper {
+	s := &sleeper{poller: p, bell: bell, receiver: r, coalesce: coalesce}
 	s.done = s.check
 	return s
 }
 
 // sleep implements tryOrWait.
 func (s *sleeper) sleep(d time.Duration, try func() bool) error {
+	if s.pacer.streaming() && s.pause(d, try) {
+		return nil
+	}
 	if !s.bell.prepareSleep() {
 		try() // frequent calls of Wake must not keep datagrams waiting
 		return nil
@@ -39,9 +48,26 @@ func (s *sleeper) sleep(d time.Duration, try func() bool) error {
 	return err
 }
 
+// pause receives, after a pause if nothing is there. It reports whether that has ended the sleep.
+func (s *sleeper) pause(d time.Duration, try func() bool) bool {
+	if try() {
+		return true
+	}
+	if s.pacer.sent(s.receiver.last.sends); !s.pacer.streaming() || d >= 0 && d < 2*pauseTime {
+		return false
+	}
+	s.poller.mute(true)
+	s.bell.sleeps.Add(1)
+	t := unix.NsecToTimespec(int64(pauseTime))
+	unix.Nanosleep(&t, nil) // a signal only shortens it
+	done := try()
+	s.pacer.paused(s.receiver.last.packets)
+	return done
+}
+
 // check reports whether the sleep is over.
 func (s *sleeper) check(uintptr) bool {
-	if s.try() || !s.receiver.drained {
+	if s.try() || !s.receiver.last.drained {
 		return true
 	}
 	if p := s.poller; s.limit >= 0 {
@@ -50,6 +76,10 @@ func (s *sleeper) check(uintptr) bool {
 			return true
 		}
 		p.setTimer(s.limit)
+	}
+	if s.coalesce {
+		s.pacer.slept(time.Now())
+		s.pacer.sent(s.receiver.last.sends)
 	}
 	s.bell.sleeps.Add(1)
 	return false

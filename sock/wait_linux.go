@@ -136,7 +136,8 @@ type poller struct {
 	fd     int             // of epoll
 	timer  int             // timerfd
 	expiry time.Time       // of the timer; zero = it is not set
-	fds    int             // number of descriptors
+	fds    []int           // the descriptors
+	muted  bool            // see mute
 	found  int             // bit i is set if descriptor i is readable
 	check  func(fd uintptr) bool
 	events [5]unix.EpollEvent
@@ -148,7 +149,7 @@ type poller struct {
 }
 
 func newPoller(fds []int) (p *poller, err error) {
-	p = &poller{timer: -1, event: -1, fds: len(fds)}
+	p = &poller{timer: -1, event: -1, fds: fds}
 	p.check = p.readEvents
 	defer func() {
 		if err != nil {
@@ -187,6 +188,22 @@ func (p *poller) add(fd, i int) error {
 	return os.NewSyscallError("epoll_ctl", unix.EpollCtl(p.fd, unix.EPOLL_CTL_ADD, fd, &e))
 }
 
+// mute stops or resumes the events of the descriptors. While the loop does not sleep here, they
+// would wake another thread that waits in the runtime's poller, for nothing.
+func (p *poller) mute(on bool) {
+	if on == p.muted {
+		return
+	}
+	p.muted = on
+	for i, fd := range p.fds {
+		e := unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(i)}
+		if on {
+			e.Events = 0
+		}
+		unix.EpollCtl(p.fd, unix.EPOLL_CTL_MOD, fd, &e) // fails only if fd is not registered
+	}
+}
+
 // sleep waits until a descriptor is readable and returns the readable ones: bit
 // i is set for descriptor i. It returns 0 if wake is called, or was called
 // since the last sleep, and when d has passed. It may return 0 earlier. If d is
@@ -203,6 +220,7 @@ func (p *poller) sleep(d time.Duration) (ready int, err error) {
 // sleepUntil calls done at once, and again after each new event, until it returns true or
 // wake is called.
 func (p *poller) sleepUntil(done func(fd uintptr) bool) error {
+	p.mute(false)
 	err := p.conn.Read(done)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return p.epoll.SetReadDeadline(time.Time{})
@@ -238,10 +256,10 @@ func (p *poller) take(events []unix.EpollEvent) {
 	for i := range events {
 		fd := p.event
 		switch at := int(events[i].Fd); {
-		case at < p.fds:
+		case at < len(p.fds):
 			p.found |= 1 << at
 			continue
-		case at == p.fds:
+		case at == len(p.fds):
 			fd, p.expiry = p.timer, time.Time{}
 		}
 		var count uint64
