@@ -6,7 +6,6 @@ import (
 	"io"
 	"slices"
 	"strconv"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,6 +15,7 @@ import (
 	"stampede/internal/proof/sim/throughput"
 	"stampede/internal/text/input"
 	"stampede/internal/text/spelling"
+	"stampede/internal/text/table"
 )
 
 // throughputFlags are the flags of sim --throughput.
@@ -189,24 +189,27 @@ func parseRate(text string) (float64, error) {
 
 func printThroughput(out io.Writer, c *throughput.Costs, results []throughput.Result) error {
 	fmt.Fprintf(out, "computed from costs of %s, %s\n", c.Date, c.Machine)
-	t := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprint(t, "size\tsenders\thosts\tmessages/s\tMB/s\tsent/s\treceived/s\ttrain\tacks %\tCPU %\tmost\tlink %\toverruns\trepairs\tlimit\treceived MB/s\t")
+	t := table.Table{Right: true}
+	head := []any{"size", "senders", "hosts", "messages/s", "MB/s", "sent/s", "received/s", "train",
+		"acks %", "CPU %", "most", "link %", "overruns", "repairs", "limit", "received MB/s"}
 	if results[0].Crash {
-		fmt.Fprint(t, "start ms\tfailed\tcrash ms\tfailed\t")
+		head = append(head, "start ms", "failed", "crash ms", "failed")
 	}
-	fmt.Fprintln(t)
-	for i := range results {
-		r := &results[i]
-		fmt.Fprintf(t, "%d\t%d\t%d\t%.0f\t%.1f\t%.0f\t%.0f\t%.1f\t%.2f\t%.0f\t%.0f\t%.0f\t%d\t%d\t%s\t%.2f\t", r.Size, r.Senders, r.Hosts,
-			r.Delivered, r.Megabytes, r.Sent, r.Received, r.Train, 100*r.AckShare, 100*r.CPU, 100*r.CPUMost, 100*r.LinkMost, r.Overruns, r.Repairs, r.Limit, r.ReceivedBytes/1e6)
+	t.Row(head...)
+	round := func(v float64, decimals int) string { return fmt.Sprintf("%.*f", decimals, v) }
+	for _, r := range results {
+		row := []any{r.Size, r.Senders, r.Hosts, round(r.Delivered, 0), round(r.Megabytes, 1), round(r.Sent, 0),
+			round(r.Received, 0), round(r.Train, 1), round(100*r.AckShare, 2), round(100*r.CPU, 0), round(100*r.CPUMost, 0),
+			round(100*r.LinkMost, 0), r.Overruns, r.Repairs, r.Limit, round(r.ReceivedBytes/1e6, 2)}
 		if r.Crash {
 			for _, c := range []*throughput.Change{&r.Start, r.AfterCrash} {
-				fmt.Fprintf(t, "%.0f\t%d\t", float64(c.Nanos)/1e6, c.FailedAttempts)
+				row = append(row, round(float64(c.Nanos)/1e6, 0), c.FailedAttempts)
 			}
 		}
-		fmt.Fprintln(t)
+		t.Row(row...)
 	}
-	return t.Flush()
+	_, err := fmt.Fprint(out, &t)
+	return err
 }
 
 // measureCosts prints the time that each step takes on this machine.

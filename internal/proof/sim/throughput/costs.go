@@ -40,9 +40,9 @@ const (
 	Frame               // a message in it
 	Ack                 // an acknowledgement, or another datagram without data
 	Pass                // a step of the protocol
-	Own                 // an own datagram: its number and its CRC
+	Own                 // a datagram of this host: its number and its CRC
 	Deliver             // a delivery; only the bytes of a joined message count
-	Pack                // an own message, packed into a datagram
+	Pack                // a message of this host, packed into a datagram
 	Take                // a message, handed to the application as an event
 	NumSteps
 )
