@@ -170,7 +170,7 @@ func start(t *testing.T, command ...string) *process {
 	t.Cleanup(func() {
 		p.kill()
 		if text, err := os.ReadFile(p.log); t.Failed() && err == nil {
-			t.Logf("%s:\n%s", strings.Join(command, " "), text)
+			t.Logf("%s:\n%s", strings.Join(command, " "), text[max(0, len(text)-1<<16):])
 		}
 	})
 	return p

@@ -8,7 +8,9 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -23,11 +25,14 @@ type member struct {
 	daemon           *process
 }
 
-// testUpgrade replaces the daemons of a cluster one after the other: first by the present version, and then by the released one
-// again. Released programs on the two other hosts send and receive meanwhile, and lose no message.
+const upgradedHosts = 5
+
+// testUpgrade replaces the daemons of a cluster one after the other: first by the present version,
+// and then by the released one again. Released programs on the other hosts send as fast as all of
+// them can receive, and lose no message.
 func (r *release) testUpgrade(t *testing.T) {
 	testenv.NeedRoot(t)
-	l, err := lab.New(t.Context(), 3)
+	l, err := lab.New(t.Context(), upgradedHosts)
 	testenv.Must(t, err)
 	t.Cleanup(func() { l.Close() })
 	dir := t.TempDir()
@@ -35,7 +40,7 @@ func (r *release) testUpgrade(t *testing.T) {
 	var members []*member
 	for i := range l.Hosts {
 		m := &member{host: &l.Hosts[i], settings: filepath.Join(dir, fmt.Sprint(i+1, ".toml")), socket: filepath.Join(dir, fmt.Sprint("socket", i+1))}
-		text := fmt.Sprintf("id = %d\nbind = \"%v:5501\"\nmulticast = \"239.192.7.1:5500\"\nkey = \"key\"\n[daemon]\nsocket = %q\n", i+1, m.host.IPv4, m.socket)
+		text := fmt.Sprintf("id = %d\nbind = \"%v:5501\"\nmulticast = \"239.192.7.1:5500\"\nkey = \"key\"\ndetect = \"20s\"\n[daemon]\nsocket = %q\n", i+1, m.host.IPv4, m.socket)
 		testenv.Must(t, os.WriteFile(m.settings, []byte(text), 0o600))
 		m.start(t, r.older)
 		members = append(members, m)
@@ -60,7 +65,7 @@ func (r *release) wait(t *testing.T, m *member, args ...string) {
 // replace replaces the daemon of a member.
 func (r *release) replace(t *testing.T, m *member, program string, others []*member) {
 	t.Helper()
-	r.wait(t, m, "--members", "3")
+	r.wait(t, m, "--members", fmt.Sprint(upgradedHosts))
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	var receivers []*process
@@ -68,9 +73,9 @@ func (r *release) replace(t *testing.T, m *member, program string, others []*mem
 		receivers = append(receivers, start(t, r.older, "recv", "news", "--raw", "--socket", o.socket))
 		r.wait(t, o, "news")
 	}
-	senders := make(chan sender, len(others))
+	senders, flood := make(chan sender, len(others)), &flood{receivers: receivers}
 	for _, o := range others {
-		go func() { senders <- r.send(ctx, o) }()
+		go func() { senders <- r.send(ctx, o, flood) }()
 	}
 	for _, o := range others {
 		receivers[0].await(t, fmt.Sprintf("(?m)^(%s) ", o.host.Namespace))
@@ -79,7 +84,7 @@ func (r *release) replace(t *testing.T, m *member, program string, others []*mem
 	output(t, "", r.older, "leave", "--socket", m.socket)
 	<-m.daemon.ended
 	m.start(t, program)
-	r.wait(t, m, "--members", "3")
+	r.wait(t, m, "--members", fmt.Sprint(upgradedHosts))
 
 	stop()
 	sent := map[string]int{}
@@ -91,19 +96,21 @@ func (r *release) replace(t *testing.T, m *member, program string, others []*mem
 	output(t, "", r.older, "send", "--group", "news", "--socket", m.socket, "end")
 	var orders []string
 	for _, p := range receivers {
-		p.await(t, `(?m)^(end)$`)
+		p.await(t, `\n(end)\n`)
 		text, err := os.ReadFile(p.log)
 		testenv.Must(t, err)
 		orders = append(orders, string(text))
+		p.kill()
+		testenv.Must(t, os.Remove(p.log)) // it is large
 	}
-	if orders[0] != orders[1] {
+	if len(slices.Compact(orders)) > 1 {
 		t.Error("two programs received different messages, or in different orders")
 	}
 	got := map[string]int{}
 	for line := range strings.Lines(strings.TrimSuffix(orders[0], "end\n")) {
-		var name string
-		var n int
-		if _, err := fmt.Sscan(line, &name, &n); err != nil || n != got[name]+1 {
+		name, number, _ := strings.Cut(strings.TrimSpace(line), " ")
+		n, err := strconv.Atoi(number)
+		if err != nil || n != got[name]+1 {
 			t.Fatalf("after message %d of %s came %q", got[name], name, line)
 		}
 		got[name] = n
@@ -111,6 +118,26 @@ func (r *release) replace(t *testing.T, m *member, program string, others []*mem
 	if !maps.Equal(got, sent) {
 		t.Errorf("received %v, sent %v", got, sent)
 	}
+	t.Logf("%s: %d messages of %d bytes", m.host.Namespace, strings.Count(orders[0], "\n"), messageBytes)
+}
+
+// A flood keeps its senders only so far ahead of the receivers that no daemon disconnects one.
+type flood struct {
+	receivers []*process
+	sent      atomic.Int64 // bytes
+}
+
+const (
+	messageBytes = 100
+	floodAhead   = 1 << 20 // bytes
+)
+
+// isAhead reports whether the senders must wait.
+func (f *flood) isAhead() bool {
+	return slices.ContainsFunc(f.receivers, func(p *process) bool {
+		info, err := os.Stat(p.log)
+		return err != nil || f.sent.Load()-info.Size() > floodAhead
+	})
 }
 
 // sender is a program that has sent numbered messages.
@@ -121,7 +148,7 @@ type sender struct {
 }
 
 // send sends messages through the daemon of a member until ctx ends.
-func (r *release) send(ctx context.Context, m *member) sender {
+func (r *release) send(ctx context.Context, m *member, f *flood) sender {
 	s := sender{name: m.host.Namespace}
 	cmd := exec.Command(r.older, "send", "--group", "news", "--lines", "--socket", m.socket)
 	in, err := cmd.StdinPipe()
@@ -129,9 +156,17 @@ func (r *release) send(ctx context.Context, m *member) sender {
 		err = cmd.Start()
 	}
 	for err == nil && ctx.Err() == nil {
-		s.messages++
-		_, err = fmt.Fprintln(in, s.name, s.messages)
-		time.Sleep(time.Millisecond)
+		if f.isAhead() {
+			time.Sleep(time.Millisecond)
+			continue
+		}
+		var lines []byte
+		for range 100 {
+			s.messages++
+			lines = fmt.Appendf(lines, "%s %0*d\n", s.name, messageBytes-len(s.name)-1, s.messages)
+		}
+		f.sent.Add(int64(len(lines)))
+		_, err = in.Write(lines)
 	}
 	if err == nil {
 		in.Close()
