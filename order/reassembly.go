@@ -289,7 +289,7 @@ func validContent(f *wire.Frame, plain []byte) bool {
 	return !f.Inline || len(plain) >= int(f.Set)*wire.GroupBytes
 }
 
-// deliverLent delivers an own message that is in memory of the application. If
+// deliverLent delivers a message of this processor from memory of the application. If
 // it is in several pieces, it is copied into one buffer. It returns false if
 // there is none.
 func (dv *delivery) deliverLent(st *stream, sl *slot, f *wire.Frame) bool {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"stampede/internal/backoff"
 	"stampede/internal/protocol/member"
 	"stampede/internal/protocol/seal"
 	"stampede/wire"
@@ -59,7 +60,7 @@ type source struct {
 	Refusal         // explains one of them
 	explained int64 // when that one came
 	next      int64 // when to report the source again
-	backoff   member.Backoff
+	pause     int64
 }
 
 // NoteRefused notes that the datagram b was refused. Its header is unchanged.
@@ -76,7 +77,7 @@ func (c *Core) NoteRefused(now int64, v wire.Verdict, b []byte, from netip.AddrP
 	s := r.find(from.Addr(), v)
 	if s != nil {
 		if now-s.heard > refusalSilence {
-			s.next, s.backoff = now, member.Backoff{}
+			s.next, s.pause = now, 0
 		}
 		if s.heard = now; now < s.explained+minRefusalPause {
 			return
@@ -96,8 +97,8 @@ func (c *Core) NoteRefused(now int64, v wire.Verdict, b []byte, from netip.AddrP
 	s.Refusal = Refusal{Text: fmt.Sprintf("%v: %s", from, what), Ours: isProblem && v != wire.BadSeal && v != wire.Replayed}
 	s.explained = now
 	if isProblem && now >= s.next {
-		s.backoff.Grow(4, minRefusalPause, maxRefusalPause)
-		s.next = now + s.backoff.Pause
+		s.pause = backoff.Grow(s.pause, 4, minRefusalPause, maxRefusalPause)
+		s.next = now + s.pause
 		var h wire.Header
 		wire.ReadHeader(b, &h)
 		r.problems = append(r.problems, member.Problem{ID: h.Sender, Address: from, What: what})

@@ -77,7 +77,6 @@
 //	               version.go        which versions of the format the others understand
 //	application    application.go    what the application sees: configurations and deliveries
 //	leaving        leave.go          leaves the cluster
-//	Backoff        backoff.go        pauses that grow, for several parts
 //
 // The network may lose some datagrams and let others pass. Several parts find ways around that:
 //
@@ -94,6 +93,15 @@
 //	install.go      when a configuration begins
 //	operational.go  while it is running
 //	isolate.go      when this processor may differ from the other members
+//
+// Version 0.1.0, whose processors this package must work with, has it as internal/member, with
+// these names:
+//
+//	peer.go, events.go                 neighbours.go and listener.go, application.go
+//	length.go, returns.go, apart.go    pathsize.go, flapping.go, isolate.go
+//	first.go, former.go                startup.go, forgotten.go
+//	detectPause, stepLeave             pauseDetector.detect, leaving.step
+//	memberAddresses, publishedAnswers  configuration.addresses, attempt.unpackAnswers
 //
 // The protocol follows Totem (Amir, Moser, Melliar-Smith, Agarwal, Ciarfella,
 // "The Totem Single-Ring Ordering and Membership Protocol", ACM TOCS 1995), with

@@ -29,10 +29,7 @@ type peer struct {
 	excluded  bool  // the others have continued without it, although it did not leave
 	patience  patience
 	delay     delay
-	refused   string // why this processor cannot work with it; empty = it can
-	refusedAt int64  // when it was last refused
-	differs   string // in which setting it differs, see settings.go; empty = in none
-	filtered  bool   // it was reported that only what is sent to all arrives
+	troubles
 	multicast multicastState
 	probes    probes
 
@@ -40,6 +37,14 @@ type peer struct {
 		address netip.AddrPort
 		since   int64 // when it was first confirmed; 0 = it was reported
 	}
+}
+
+// troubles are what operators were told of a peer.
+type troubles struct {
+	refused   string // why this processor cannot work with it; empty = it can
+	refusedAt int64  // when it was last refused
+	differs   string // in which setting it differs, see settings.go; empty = in none
+	filtered  bool   // only what is sent to all arrives
 }
 
 // peerRow is the latest row of a peer, which others may have relayed.
@@ -131,7 +136,7 @@ func (n *neighbours) forget(now int64) {
 func (p *peer) restart(incarnation uint64, address netip.AddrPort) {
 	*p = peer{
 		id: p.id, incarnation: incarnation, address: address, ended: max(p.ended, p.incarnation), challenge: p.challenge,
-		refused: p.refused, filtered: p.filtered, lastHeard: p.lastHeard,
+		troubles: troubles{refused: p.refused, filtered: p.filtered}, lastHeard: p.lastHeard,
 	}
 }
 

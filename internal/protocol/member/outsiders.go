@@ -1,12 +1,16 @@
 package member
 
-import "slices"
+import (
+	"slices"
+
+	"stampede/internal/backoff"
+)
 
 // wanted is a membership that the set rule wants instead of the present one.
 type wanted struct {
-	set     []candidate // nil = the present one is right
-	since   int64       // since when it is not, in this configuration; 0 = not yet
-	backoff Backoff     // until a configuration ends for this set
+	set   []candidate // nil = the present one is right
+	since int64       // since when it is not, in this configuration; 0 = not yet
+	pause int64       // until a configuration ends for this set
 }
 
 // membershipDiffers reports whether the set rule has wanted another membership
@@ -30,12 +34,12 @@ func (h *hearing) membershipDiffers(now int64) bool {
 	}
 	first, longest := 2*h.joinInterval, 64*h.joinInterval
 	if !slices.EqualFunc(w.set, set, func(a, b candidate) bool { return a.id == b.id }) {
-		w.set, w.backoff = set, Backoff{first}
+		w.set, w.pause = set, first
 	}
-	if now-w.since < w.backoff.Pause {
+	if now-w.since < w.pause {
 		return false
 	}
-	w.backoff.Grow(2, first, longest)
+	w.pause = backoff.Grow(w.pause, 2, first, longest)
 	return true
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"stampede/batch"
+	"stampede/internal/backoff"
 	"stampede/wire"
 )
 
@@ -35,10 +36,10 @@ type pathSizes struct {
 
 // lengthState is the state of finding out whether long datagrams arrive again.
 type lengthState struct {
-	configured int     // bytes of the longest datagram, as configured
-	changed    int64   // when this processor last began to offer another size
-	backoff    Backoff // from then on until the first request for Probes
-	next       int64   // when to look at all this again
+	configured int   // bytes of the longest datagram, as configured
+	changed    int64 // when this processor last began to offer another size
+	pause      int64 // from then on until the first request for Probes
+	next       int64 // when to look at all this again
 }
 
 // probes are the times of the Probes between a peer and this processor.
@@ -63,27 +64,27 @@ func (s *pathSizes) offer(now int64, datagramBytes int) {
 func (s *pathSizes) shorten(now int64, datagramBytes int) {
 	l := &s.length
 	if s.cfg.Datagram == l.configured {
-		s.pause(&l.backoff, now-l.changed)
+		l.pause = s.nextPause(l.pause, now-l.changed)
 	}
 	s.offer(now, min(s.cfg.Datagram, datagramBytes))
 }
 
-// pause makes a pause longer in which this processor does without something that the network has
+// nextPause returns the next pause in which this processor does without something that the network has
 // lost again. arrived is how long it has worked since the last pause. If that was long, the pauses
 // begin again.
-func (s *pathSizes) pause(b *Backoff, arrived int64) {
+func (s *pathSizes) nextPause(pause, arrived int64) int64 {
 	longest := mostPause * s.cfg.ProbeInterval
 	if arrived > longest {
-		*b = Backoff{}
+		pause = 0
 	}
-	b.Grow(2, leastPause*s.cfg.ProbeInterval, longest)
+	return backoff.Grow(pause, 2, leastPause*s.cfg.ProbeInterval, longest)
 }
 
 // trainState is the state of doing without packet trains, which the network may lose as well. They
 // are simply tried again: if they are still lost, single datagrams repair them.
 type trainState struct {
-	backoff Backoff
-	ends    int64 // when the pause does
+	pause int64
+	ends  int64 // when the pause does
 }
 
 // AvoidsTrains reports whether this processor must send single datagrams, and no trains.
@@ -92,9 +93,9 @@ func (s *pathSizes) AvoidsTrains(now int64) bool { return now < s.trains.ends }
 // avoidTrains begins a pause. It returns false if operators know already that trains are lost.
 func (s *pathSizes) avoidTrains(now int64) (isNew bool) {
 	t := &s.trains
-	s.pause(&t.backoff, now-t.ends)
-	t.ends = now + t.backoff.Pause
-	return t.backoff.Pause == leastPause*s.cfg.ProbeInterval
+	t.pause = s.nextPause(t.pause, now-t.ends)
+	t.ends = now + t.pause
+	return t.pause == leastPause*s.cfg.ProbeInterval
 }
 
 // canLengthen reports whether a new configuration would use longer datagrams than the present
@@ -105,7 +106,7 @@ func (s *pathSizes) canLengthen(now int64, out *batch.SendBatch, members []netip
 		return false
 	}
 	l.next = now + s.cfg.ProbeInterval
-	if first := l.changed + l.backoff.Pause; s.cfg.Datagram < l.configured && now >= first {
+	if first := l.changed + l.pause; s.cfg.Datagram < l.configured && now >= first {
 		if s.neighbours.eachMember(func(p *peer) bool { return p.probes.came >= first }) {
 			s.offer(now, l.configured)
 		} else {
