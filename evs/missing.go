@@ -164,7 +164,8 @@ func openFirewalls(f *sock.Info) string {
 	if f.Group.IsValid() {
 		what = fmt.Sprintf("let UDP ports %d and %d through all firewalls, in both directions, and multicast through the switches", f.Local.Port(), f.Group.Port())
 	}
-	return what + "; stampede check --reach --shift 10000, started on all hosts at the same time, shows what arrives"
+	return what + "; stampede check --reach, started on all hosts at the same time, shows what arrives " +
+		"(stop this processor for it, or test other ports with --shift 10000)"
 }
 
 // toStart names the processors that should be started, as far as their IDs are known. left is true if

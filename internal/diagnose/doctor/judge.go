@@ -356,7 +356,8 @@ func (r *report) multicast(c *Card) {
 	const topic = "snooping"
 	switch {
 	case c.Bridge == "":
-		r.add(Unknown, topic, "switches cannot be seen from here: run stampede check --reach --shift 10000 on all hosts, with --for 6m if they snoop")
+		r.add(Unknown, topic, "switches cannot be seen from here: run stampede check --reach on all hosts, with --for 6m if they snoop, "+
+			"and with --shift 10000 if processors run")
 	case !c.Snooping:
 		r.add(Good, topic, "bridge %s forwards multicast to all ports", c.Bridge)
 	case c.Querier:
