@@ -15,7 +15,7 @@ type Answer struct {
 	Proposal    ConfigID        // the proposal that is answered; not zero
 	Salt        [SaltBytes]byte // random bytes for the keys of the processor in the proposed configuration
 	Old         ConfigID        // configuration that the other fields are about; zero before the first one
-	Position    uint64          // position up to which the agreed order is known
+	Position    uint64          // the sender's aru: it has everything up to this position
 	Stable      uint64          // Header.Stable of the sender
 	Profile     uint64          // ProfileDigest of the sender's profile; 0 = it has none
 	Part, Parts uint16          // Part counts from 0. Parts 0 is encoded as 1.

@@ -167,7 +167,7 @@ answer
   proposal          config_id  not 0
   salt              byte16   for the keys of the sender in the proposed configuration
   old               config_id  present configuration of the sender. The next fields are about it
-  position          u64      up to which it knows the order
+  position          u64      its aru
   stable            u64
   profile           x64      digest of its profile; 0: it has none
   stream_count      u16
