@@ -182,6 +182,25 @@ func TestHeartbeatsOfLargeGroupsAreShort(t *testing.T) {
 	}
 }
 
+// Membership waits for the longest round trip to a member, so that must not be out of date.
+func TestRoundTripsRecoverFromABusyMoment(t *testing.T) {
+	w := newWorld(t, 1, shape{members: 2 * maxEchoes, arena: 1 << 20, maxMessage: 1000})
+	longest := func() (d int64) {
+		for i := range w.nodes {
+			d = max(d, w.nodes[0].s.Measured(i).RoundTrip)
+		}
+		return d
+	}
+	w.fault.delay = 10_000_000
+	w.run(100_000_000, nil)
+	busy := longest()
+	w.fault.delay = 100_000
+	w.run(100_000_000, nil)
+	if busy < 10_000_000 || longest() > 200_000 {
+		t.Errorf("%d ns while the network was slow, %d ns five heartbeats later", busy, longest())
+	}
+}
+
 // newLargeWorld returns a world without heartbeats, which would hide that something waits for ever.
 func newLargeWorld(t *testing.T, seed uint64, sh shape) *world {
 	sh.heartbeat, sh.arena, sh.maxMessage = hour, 2<<20, 1000

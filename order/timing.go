@@ -16,6 +16,15 @@ func (r *roundTrip) sample(d int64) {
 	r.smoothed += (d - r.smoothed) / 8
 }
 
+// sampleRare is sample for measurements that come seldom: a shorter one counts in full. Otherwise
+// one that was taken in a busy moment would count for minutes.
+func (r *roundTrip) sampleRare(d int64) {
+	if 0 <= d && d < r.smoothed {
+		r.smoothed = 0
+	}
+	r.sample(d)
+}
+
 // timing is the round trip time to all other members, and what follows from it.
 type timing struct {
 	*setup

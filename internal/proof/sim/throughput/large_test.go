@@ -59,7 +59,8 @@ func crash(t *testing.T, r Run, start, gap int64) {
 
 func TestCrashOf64HostsOnTwoSlowCores(t *testing.T) {
 	testenv.Long(t)
-	crash(t, Run{Hosts: 64, Shared: 2, Slowdown: 3, Senders: 2, Size: 200, Rate: 20}, 1000*ms, 500*ms)
+	// Until each member has echoed, Gather waits for round trips as long as those of the slow start.
+	crash(t, Run{Hosts: 64, Shared: 2, Slowdown: 3, Senders: 2, Size: 200, Rate: 20, Warmup: 2000 * ms}, 1000*ms, 500*ms)
 }
 
 func TestCrashOf128Hosts(t *testing.T) {
