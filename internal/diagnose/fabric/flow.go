@@ -20,7 +20,8 @@ type flow struct {
 //
 // At most Window datagrams are under way. When no echo has come for a while, one more is sent, whose
 // echo settles all before it. So a flow continues through any loss, and does not flood a host that
-// stalls.
+// stalls. The first datagram goes alone: while the kernel asks for the receiver's address (ARP), it
+// drops what exceeds a short queue. The flow's time counts from the first echo.
 type pacer struct {
 	flow
 	begun    int64
@@ -65,6 +66,9 @@ func (p *pacer) answer(host, number int, now int64) {
 		least = min(least, p.answered[h])
 	}
 	if least > p.settled {
+		if p.settled == 0 {
+			p.begun = now
+		}
 		p.settled, p.last, p.silent = least, now, 0
 	}
 	for len(p.bursts) > 0 && p.bursts[0].number <= p.settled {
@@ -99,6 +103,9 @@ func (p *pacer) allowed(now int64) int {
 	if p.silent >= mostSilences || p.complete(now) {
 		return 0
 	}
+	if p.settled == 0 {
+		return 1 - p.sent
+	}
 	room := p.Window - (p.sent - p.settled)
 	if p.Count > 0 {
 		room = min(room, p.Count-p.sent)
@@ -119,7 +126,7 @@ func (p *pacer) sends(n int, now int64) {
 
 // complete reports whether enough was sent.
 func (p *pacer) complete(now int64) bool {
-	return p.Count > 0 && p.sent >= p.Count || p.Time > 0 && p.sent > 0 && now-p.begun >= int64(p.Time)
+	return p.Count > 0 && p.sent >= p.Count || p.Time > 0 && p.settled > 0 && now-p.begun >= int64(p.Time)
 }
 
 // over reports whether the flow has ended.

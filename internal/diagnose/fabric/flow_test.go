@@ -34,6 +34,9 @@ func TestPacer(t *testing.T) {
 						under = append(under, answer{now + 30_000, int64(p.sent + 1 + i)})
 					}
 				}
+				if c.f.Window > 0 && p.settled == 0 && n > 1 {
+					t.Fatalf("%s: %d are sent before the first echo", c.name, n)
+				}
 				p.sends(n, now)
 				if c.f.Window > 0 && p.sent-p.settled > c.f.Window+p.silent {
 					t.Fatalf("%s: %d are under way", c.name, p.sent-p.settled)
@@ -58,7 +61,7 @@ func TestLongRoundTrips(t *testing.T) {
 	const step, trip = int64(time.Millisecond), 300
 	p, sentAt := newPacer(flow{Time: time.Second, Window: 7, Await: []int{2}}, 0), map[int64]int{}
 	for now := int64(0); !p.over(now * step); now++ {
-		if now > 1000+2*trip {
+		if now > 1000+3*trip {
 			t.Fatalf("it does not end: %+v", p)
 		}
 		p.answer(2, sentAt[now-trip], now*step)

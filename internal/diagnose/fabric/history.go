@@ -114,6 +114,9 @@ func (h *history) verdict() *Result {
 		}
 	}
 	for _, f := range faults {
+		if f.Topic == "trip" && !h.burnIn && f.passes < h.passes {
+			continue // a host that was near once is not far away, but was busy
+		}
 		if f.passes < h.passes {
 			f.Found += fmt.Sprintf(", in %s of %s passes", word(f.passes), word(h.passes))
 		}

@@ -162,10 +162,7 @@ func (r *Result) timelineLines() string {
 	var lines []string
 	for i, m := range r.Timeline {
 		if i == 0 || m.faults != r.Timeline[i-1].faults {
-			found := strings.Join(m.Found[:min(len(m.Found), 1)], "")
-			if len(m.Found) > 1 {
-				found += fmt.Sprintf("; and %d more", len(m.Found)-1)
-			}
+			found := bounded(m.Found, "; ")
 			lines = append(lines, fmt.Sprintf("%s  pass %d: %s\n", m.Time.Format(time.DateTime), i+1, cmp.Or(found, "no fault")))
 		}
 	}
