@@ -28,7 +28,7 @@ type Union struct {
 
 	ids     []wire.ProcessorID
 	streams [][]span     // by member, ascending, not overlapping
-	runs    [][]wire.Run // by member: who holds what
+	runs    [][]wire.Run // by member, ascending by their first datagram: who holds what
 }
 
 // span is the datagrams of a stream from first up to, but not including, end.
@@ -62,6 +62,12 @@ func (s *Session) UnionOf(result, own *wire.Summary) (_ *Union, ok bool) {
 	u, ok := newUnion(s.Members(), result)
 	if !ok || result.Stable < own.Stable || result.Position > own.Position {
 		return nil, false
+	}
+	for i, runs := range u.runs {
+		// Summarize keeps two runs for each end, and plausible ends are within four rings.
+		if uint64(len(runs)) > 10*s.streams[i].limit {
+			return nil, false
+		}
 	}
 	lacksRun := func(r wire.Run) bool { return !contains(u.streams[r.Stream], r.First, r.End()) }
 	lacksObligation := func(id wire.ProcessorID) bool { i := s.index(id); return i >= 0 && !u.Obliged[i] }
@@ -138,14 +144,16 @@ func (u *Union) Has(member int, seq uint64) bool { return contains(u.streams[mem
 func (u *Union) Holder(member int, seq uint64, tries int) int {
 	var who []wire.ProcessorID
 	for _, r := range u.runs[member] {
-		if r.First <= seq && seq < r.End() {
-			who = append(who, r.Holder)
+		if r.First > seq {
+			break
+		}
+		if i, known := slices.BinarySearch(who, r.Holder); seq < r.End() && !known {
+			who = slices.Insert(who, i, r.Holder)
 		}
 	}
 	if len(who) == 0 {
 		return -1
 	}
-	slices.Sort(who)
 	i, _ := slices.BinarySearch(u.ids, who[tries%len(who)])
 	return i
 }

@@ -13,7 +13,7 @@ import (
 //	0     2      4          6  12        32
 //	|part |parts |summaries |0 |proposal |summaries ...
 //
-// Bytes 8 to 12 are 0. In an Answer and a State they name the representative, so they are not.
+// Bytes 8 to 12 are 0. In an Answer and a State they are never 0: they name the representative.
 // A summary is
 //
 //	0    20        28      36       38       40    42           44
@@ -49,7 +49,7 @@ type SummaryMember struct {
 	FailureTimeout, BeaconInterval uint64
 }
 
-// Run is the datagrams from First to First+Count of a stream, and a member that holds them.
+// Run is Count datagrams of a stream, from First on, and a member that holds them.
 type Run struct {
 	Stream       uint16 // index of the sender among the members of Summary.Old, which ascend
 	First, Count uint64 // at least 1

@@ -151,8 +151,8 @@ func (f *formation) sendPublished(part int, out *batch.SendBatch, to ...netip.Ad
 	f.outbox.send(wire.KindState, encoded(f.attempt.published.bodies[part]), out, to...)
 }
 
-// requestAnswers asks the representative for the parts of the State that have not come.
-func (f *formation) requestAnswers(out *batch.SendBatch) {
+// requestState asks the representative for the parts of the State that have not come.
+func (f *formation) requestState(out *batch.SendBatch) {
 	a := &f.attempt
 	n := len(a.published.bodies)
 	s := wire.State{Proposal: a.id, Request: true, Parts: uint16(n), Missing: make([]byte, (n+7)/8)}
@@ -177,7 +177,7 @@ func (f *formation) handleState(now int64, from wire.ProcessorID, body []byte, a
 	switch {
 	case h.request && a.leads && f.phase == recovering:
 		f.queueMissingParts(&f.decoded.state, address)
-	case !h.request && !a.leads && f.phase == committing && from == a.id.Rep:
+	case !h.request && !a.leads && f.phase == committing && from == a.id.Rep && a.answer != nil:
 		if a.published.add(h.part, h.parts, body) {
 			a.progress = now
 		}

@@ -2,8 +2,10 @@ package member_test
 
 import (
 	"bytes"
+	"slices"
 	"testing"
 
+	"stampede/internal/protocol/member"
 	"stampede/wire"
 )
 
@@ -87,6 +89,7 @@ func TestFalseResultEndsAttempt(t *testing.T) {
 		"a stream more":              func(s *wire.Summary) { s.Streams++ },
 		"a run that is too long":     func(s *wire.Summary) { s.Runs[0].Count = 1 << 20 },
 		"a holder that is no member": func(s *wire.Summary) { s.Runs[0].Holder = 9 },
+		"too many runs":              func(s *wire.Summary) { s.Runs = slices.Repeat(s.Runs, 30_000) },
 		"less than it holds":         func(s *wire.Summary) { s.Runs = s.Runs[1:] },
 		"a lower stable position":    func(s *wire.Summary) { s.Stable-- },
 		"a higher position":          func(s *wire.Summary) { s.Position++ },
@@ -109,9 +112,25 @@ func TestFalseResultEndsAttempt(t *testing.T) {
 		s := &answer.List[0]
 		s.Members = append([]wire.SummaryMember{{ID: 1}, {ID: 2}}, s.Members...)
 		falsify(s)
-		w.forge(2, wire.KindState, 1, answer.AppendTo(nil))
+		for _, b := range member.SplitSummaries(answer.Proposal, answer.List, 900) {
+			w.forge(2, wire.KindState, 1, b)
+		}
 		if accepted := n.Phase() == "recovery"; accepted != (what == "") || accepted != (n.Counters.Impossible == 0) {
 			t.Errorf("a result with %q: phase %s, %d counted", what, n.Phase(), n.Counters.Impossible)
 		}
 	}
+}
+
+// TestStateBeforeAnswer: a State that arrives with the proposal cannot have this member's answer.
+func TestStateBeforeAnswer(t *testing.T) {
+	w := three(t)
+	n := w.nodes[2]
+	p := w.proposalOfThree()
+	s := wire.Summaries{Proposal: p.Config, List: []wire.Summary{{Members: []wire.SummaryMember{{ID: 1}, {ID: 2}, {ID: 3}}}}}
+	w.receive(2, forged(wire.KindPropose, 1, address(0), p.AppendTo(nil)))
+	w.forge(2, wire.KindState, 1, s.AppendTo(nil))
+	if n.Phase() != "commit" {
+		t.Errorf("phase %s", n.Phase())
+	}
+	w.meet(0, 1, 2)
 }

@@ -216,7 +216,7 @@ func (m *Machine) stepCommit(now int64, q Source, out *batch.SendBatch) int64 {
 		case a.leads:
 			m.formation.sendProposal(out)
 		case a.published.count > 0:
-			m.formation.requestAnswers(out)
+			m.formation.requestState(out)
 		default:
 			m.formation.sendAnswer(m.formation.wayTo(a.representativeAddress), out)
 		}

@@ -50,3 +50,5 @@ func (m *Machine) Salt() [wire.SaltBytes]byte { return m.formation.attempt.salt 
 func (m *Machine) Oblige(id wire.ProcessorID) {
 	m.current.obligations = append(m.current.obligations, id)
 }
+
+var SplitSummaries = splitSummaries

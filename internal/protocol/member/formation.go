@@ -174,10 +174,10 @@ func (f *formation) fetch(now int64, out *batch.SendBatch) (deadline int64) {
 // wayTo returns where to send what one processor needs to form a configuration: to its address or,
 // if an attempt has failed, to all. A firewall can lose what is sent to one. But if the last Join
 // from there was unicast, unicast works, and multicast may not. Large attempts fail more often
-// because processors are late, and n² datagrams would make that worse. So only every fourth one
-// sends to all.
+// because processors are late, and n² datagrams would make that worse. So they send to all only
+// after three failures.
 func (f *formation) wayTo(address netip.AddrPort) netip.AddrPort {
-	if f.attempt.isLarge() && f.failedAttempts%4 != 3 {
+	if f.attempt.isLarge() && f.failedAttempts < 3 {
 		return address
 	}
 	usesUnicast := func(p *peer) bool { return p.address == address && p.multicast.unicastSince != 0 }

@@ -25,11 +25,15 @@ func (w *world) forge(i int, k wire.Kind, from wire.ProcessorID, body []byte) {
 // forgeAt is forge with any address.
 func (w *world) forgeAt(i int, k wire.Kind, from wire.ProcessorID, at netip.AddrPort, body []byte) {
 	w.t.Helper()
+	w.receive(i, forged(k, from, at, body))
+	w.pass(i)
+}
+
+func forged(k wire.Kind, from wire.ProcessorID, at netip.AddrPort, body []byte) batch.Received {
 	b := append(make([]byte, wire.HeaderBytes), body...)
 	wire.PutHeader(b, &wire.Header{Kind: k, Length: uint16(len(b)), Sender: from, Cluster: 3})
 	wire.PutChecksum(b)
-	w.receive(i, batch.Received{Bytes: b, From: at})
-	w.pass(i)
+	return batch.Received{Bytes: b, From: at}
 }
 
 // goodJoin returns a Join that processor 2 could send to the other two.
@@ -451,9 +455,8 @@ func threeOlder(t *testing.T) *world {
 	return w
 }
 
-// proposeToThird makes processor 3 take part in an attempt of processor 1, and returns its id.
-func (w *world) proposeToThird() wire.ConfigID {
-	w.t.Helper()
+// proposalOfThree returns a new proposal of processor 1 that processor 3 accepts.
+func (w *world) proposalOfThree() wire.Proposal {
 	n := w.nodes[2]
 	id := wire.ConfigID{Epoch: n.Seen().Epoch + 5, Rep: 1, RepIncarnation: w.nodes[0].Self().Incarnation}
 	p := wire.Proposal{Config: id, MTU: 1000, MaxMessage: 1 << 16}
@@ -461,11 +464,18 @@ func (w *world) proposeToThird() wire.ConfigID {
 		c := w.nodes[i].config
 		p.Members = append(p.Members, wire.ProposedMember{ID: c.Self.ID, Incarnation: c.Self.Incarnation, Window: c.Window, History: c.History})
 	}
+	return p
+}
+
+// proposeToThird makes processor 3 take part in an attempt of processor 1, and returns its id.
+func (w *world) proposeToThird() wire.ConfigID {
+	w.t.Helper()
+	p := w.proposalOfThree()
 	w.forge(2, wire.KindPropose, 1, p.AppendTo(nil))
-	if n.Phase() != "commit" {
+	if w.nodes[2].Phase() != "commit" {
 		w.t.Fatal("the proposal was not answered")
 	}
-	return id
+	return p.Config
 }
 
 // recoverWith gives processor 3 the answers of all to a proposal, in the long form. Those of

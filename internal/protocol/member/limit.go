@@ -10,7 +10,7 @@ import (
 // The largest number of members of a configuration.
 const (
 	mostMembers = 512 // the largest first start that was computed
-	// Processors that do not understand summaries accept the answers of no more in Commit.
+	// Processors that do not understand summaries accept the answers of at most so many.
 	mostOlderMembers = 480
 )
 

@@ -49,7 +49,7 @@ func TestLargestConfigurationFormsTheNext(t *testing.T) {
 				continue
 			}
 			clear(f.attempt.published.bodies)
-			f.requestAnswers(out)
+			f.requestState(out)
 			for _, train := range out.Trains {
 				if size := train.Bytes / train.Count; size > min(datagramBytes, shortDatagram) {
 					t.Errorf("version %d, datagrams of %d bytes: one for %d members has %d", version, datagramBytes, n, size)

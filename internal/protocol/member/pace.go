@@ -8,7 +8,8 @@ package member
 //
 // While a large configuration runs, its members send fewer heartbeats (heartbeat).
 //
-// Invariant: the pace changes only when something is sent or given up, never what is delivered.
+// Invariant: the pace affects times, never what is delivered. Two Joins still fit into the
+// FailureTimeout, because in Gather they may be the only sign of life.
 
 // smallCluster is the largest number of processors for which n² datagrams do not matter.
 const smallCluster = 8
@@ -28,7 +29,7 @@ func (b *base) setPace(late int64, known int) {
 	}
 	b.large, b.joinInterval = max(known, b.cfg.ExpectCount) > smallCluster, b.cfg.JoinInterval
 	if b.large {
-		b.joinInterval = max(b.joinInterval, min(4*b.lag, b.cfg.FailureTimeout))
+		b.joinInterval = max(b.joinInterval, min(4*b.lag, b.cfg.FailureTimeout/2))
 	}
 }
 

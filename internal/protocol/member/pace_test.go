@@ -14,7 +14,7 @@ func TestPace(t *testing.T) {
 	for _, c := range []struct {
 		known      int
 		late, want int64
-	}{{8, 50 * ms, 20 * ms}, {9, 0, 20 * ms}, {9, 4 * ms, 20 * ms}, {9, 50 * ms, 200 * ms}, {9, 60_000 * ms, 300 * ms}} {
+	}{{8, 50 * ms, 20 * ms}, {9, 0, 20 * ms}, {9, 4 * ms, 20 * ms}, {9, 30 * ms, 120 * ms}, {9, 60_000 * ms, 150 * ms}} {
 		b := newProcessor().base
 		for range 200 {
 			b.setPace(c.late, c.known)
@@ -53,13 +53,13 @@ func TestChallengesInLargeClusters(t *testing.T) {
 	}
 }
 
-// TestLargeAttemptsSendLess: after failures, what is meant for one goes to all only now and then.
+// TestLargeAttemptsSendLess: what is meant for one goes to all only after several failures.
 // A member that repeats its answer gets one part of the State.
 func TestLargeAttemptsSendLess(t *testing.T) {
 	for members, want := range map[int]struct {
 		toAll []int
 		parts int
-	}{8: {[]int{1, 2, 3, 4, 5, 6, 7}, 3}, 9: {[]int{3, 7}, 1}} {
+	}{8: {[]int{1, 2, 3, 4, 5, 6, 7}, 3}, 9: {[]int{3, 4, 5, 6, 7}, 1}} {
 		f := newProcessor().formation
 		f.attempt.members, f.attempt.published = make([]wire.ProposedMember, members), partSetOf(make([][]byte, 3))
 		f.queueState(there)

@@ -29,7 +29,7 @@ import (
 // goes on alone. It must still deliver the last messages of 1, because 1 has
 // delivered them in the belief that 2 does.
 
-// beginRecovery begins Recovery with the published result, or gives the attempt up if that is false.
+// beginRecovery begins Recovery with the published result, or gives the attempt up if it is invalid.
 func (m *Machine) beginRecovery(now int64) {
 	m.change(now, allAnswered)
 	if !m.formation.useResult(now) {
@@ -119,7 +119,7 @@ func (m *Machine) stepRecovery(now int64, out *batch.SendBatch) int64 {
 		case a.saidHold:
 			m.formation.sendHold(a.digest, out, m.formation.wayTo(a.representativeAddress))
 		default:
-			m.formation.requestAnswers(out) // none is missing, but the representative must hear that this processor is there
+			m.formation.requestState(out) // none is missing, but the representative must hear that this processor is there
 		}
 	}
 	if a.allHold() {
