@@ -283,3 +283,19 @@ func TestDatagramsOfAPacket(t *testing.T) {
 		}
 	}
 }
+
+// BenchmarkAddParts adds 500 datagrams, each with a header of its own and a shared payload.
+func BenchmarkAddParts(b *testing.B) {
+	const count, head = 500, 16
+	headers, payload := make([]byte, count*head), make([]byte, 1200-head)
+	var out SendBatch
+	for b.Loop() {
+		out.Reset()
+		for i := range count {
+			out.AddParts(peer, headers[i*head:][:head], payload)
+		}
+	}
+	if t := out.Trains[0]; t.Count != MaxTrainBytes/1200 {
+		b.Errorf("the first train is %+v", t)
+	}
+}
