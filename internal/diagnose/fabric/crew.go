@@ -105,6 +105,8 @@ func (m *member) ask(o *order, r *report) error {
 		return fmt.Errorf("%s has not answered within %v", m.Name, orderPatience)
 	case err == nil && r.Failed != "":
 		return fmt.Errorf("%s cannot run the test: %s", m.Name, r.Failed)
+	case err == nil && o.Assignment != nil && min(r.Ready.Datagram, r.Ready.Lanes) <= 0:
+		return fmt.Errorf("%s cannot run the test: its program is of another version", m.Name)
 	}
 	return err
 }

@@ -141,7 +141,10 @@ func (j *judge) slow() {
 		case proven != nil:
 			j.add("slow", []int{host}, text(proven), "look at the speed and the rate limits of its port, and at the PCIe slot of its card")
 			j.explain(touches(host))
-		case other != nil && !busy[host]:
+		case other == nil || busy[host]:
+		case other[0].partners == nil:
+			j.note("slow", []int{host}, "%s: no faster host can tell whether its port is the limit", text(other))
+		default:
 			j.note("cpu", []int{host}, "%s: a CPU seems to be the limit, not its port", text(other))
 		}
 	}

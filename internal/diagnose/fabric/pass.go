@@ -25,7 +25,7 @@ type pass struct {
 const (
 	// If a host loses one datagram in 10,000, a pass misses that once in a thousand times.
 	singlesToHost = 70_000
-	singlesTime   = 12 * time.Second // ends them earlier on slow networks
+	singlesTime   = 10 * time.Second // ends them earlier on slow networks
 	singlesWindow = 96 << 10         // bytes; the buffer of any port holds them
 
 	multicastsToHost = 12_000
@@ -236,6 +236,9 @@ func (p *pass) trains(ctx context.Context) error {
 // alone measures one pair at a time, so that no shared uplink or CPU is the limit. A host that lags
 // behind the others is measured again with the fastest of them.
 func (p *pass) alone(ctx context.Context) error {
+	if p.earlier != nil && p.Limits.Wanted == 0 && laggards(p.earlier, &p.Limits) == nil {
+		return nil
+	}
 	for from := range p.members {
 		p.say("rate alone, host %d of %d", from+1, len(p.members))
 		if to, ok := p.next(from); ok {

@@ -14,10 +14,10 @@ import (
 
 // column is a figure of each host.
 type column struct {
-	over, head string // in the table, on two lines
-	name       string // in CSV
-	values     []float64
-	zero       bool // 0 is a value, and does not mean unknown
+	title, unit string // in the table, on two lines
+	name        string // in CSV
+	values      []float64
+	zero        bool // 0 is a value, and does not mean unknown
 }
 
 // columns returns the figures of the hosts: rates in Gbit/s, shares in percent, times in µs.
@@ -44,14 +44,14 @@ func (r *Result) columns() []column {
 		})
 	}
 	return []column{
-		{"Gbit/s", "link", "link_gbit", each(func(i int) float64 { return r.Hosts[i].Speed / 1e9 }), false},
-		{"UDP", "in", "udp_in_gbit", giga(j.rates(true)), false},
-		{"UDP", "out", "udp_out_gbit", giga(j.rates(false)), false},
-		{"TCP", "×1", "tcp_one_gbit", tcp(TCPOne), false},
-		{"TCP", fmt.Sprint("×", r.Streams), "tcp_many_gbit", tcp(TCPMany), false},
-		{"other", "traffic", "other_gbit", each(func(i int) float64 { return float64(int(max(r.Hosts[i].Other.In, r.Hosts[i].Other.Out)/1e6)) / 1e3 }), true},
-		{"% lost", "in", "lost_in_percent", lost(true), true},
-		{"% lost", "out", "lost_out_percent", lost(false), true},
+		{"link", "Gbit/s", "link_gbit", each(func(i int) float64 { return r.Hosts[i].Speed / 1e9 }), false},
+		{"UDP in", "Gbit/s", "udp_in_gbit", giga(j.rates(true)), false},
+		{"UDP out", "Gbit/s", "udp_out_gbit", giga(j.rates(false)), false},
+		{"TCP ×1", "Gbit/s", "tcp_one_gbit", tcp(TCPOne), false},
+		{fmt.Sprint("TCP ×", r.Streams), "Gbit/s", "tcp_many_gbit", tcp(TCPMany), false},
+		{"other", "Gbit/s", "other_gbit", each(func(i int) float64 { return float64(int(max(r.Hosts[i].Other.In, r.Hosts[i].Other.Out)/1e6)) / 1e3 }), true},
+		{"lost in", "%", "lost_in_percent", lost(true), true},
+		{"lost out", "%", "lost_out_percent", lost(false), true},
 		{"trip", "µs", "trip_us", j.trips(), false},
 	}
 }
@@ -117,13 +117,13 @@ func (r *Result) Print(w io.Writer) error {
 
 func (r *Result) table() string {
 	var t table.Table
-	columns := slices.DeleteFunc(r.columns(), func(c column) bool { return r.Streams == 0 && c.over == "TCP" })
-	over, head := []any{"", ""}, []any{"host", "address"}
+	columns := slices.DeleteFunc(r.columns(), func(c column) bool { return r.Streams == 0 && strings.HasPrefix(c.title, "TCP") })
+	titles, units := []any{"host", "address"}, []any{"", ""}
 	for _, c := range columns {
-		over, head = append(over, c.over), append(head, c.head)
+		titles, units = append(titles, c.title), append(units, c.unit)
 	}
-	t.Row(over...)
-	t.Row(head...)
+	t.Row(titles...)
+	t.Row(units...)
 	for i, h := range r.Hosts {
 		row := []any{h.Name, h.Address.Addr()}
 		for _, c := range columns {
@@ -178,6 +178,9 @@ func (r *Result) timelineLines() string {
 // NoteLines returns the notes in a bounded number of lines.
 func (r *Result) NoteLines() []string { return abridge(r.Notes) }
 
+// doubts are the topics of notes behind which a fault may hide.
+var doubts = []string{"rare", "traffic", "cpu", "slow"}
+
 // Verdict returns the findings in a bounded number of lines, or says that there are none.
 func (r *Result) Verdict() string {
 	var all []Note
@@ -187,7 +190,7 @@ func (r *Result) Verdict() string {
 	if all != nil {
 		return strings.Join(abridge(all), "\n")
 	}
-	if slices.ContainsFunc(r.Notes, func(n Note) bool { return n.Topic == "rare" || n.Topic == "traffic" || n.Topic == "cpu" }) {
+	if slices.ContainsFunc(r.Notes, func(n Note) bool { return slices.Contains(doubts, n.Topic) }) {
 		return fmt.Sprintf("no fault is proven on %d hosts, but see the notes", len(r.Hosts))
 	}
 	return fmt.Sprintf("all %d hosts are fine", len(r.Hosts))
