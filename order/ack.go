@@ -2,6 +2,7 @@ package order
 
 import (
 	"stampede/batch"
+	"stampede/internal/backoff"
 	"stampede/wire"
 )
 
@@ -200,7 +201,7 @@ func (r *repeater) due(now int64, wanted bool, first, longest int64) bool {
 	if now < r.at {
 		return false
 	}
-	r.interval = min(2*r.interval, longest)
+	r.interval = backoff.Grow(r.interval, 2, 0, longest)
 	r.at = now + r.interval
 	r.count++
 	return true
@@ -276,7 +277,7 @@ func (t *toldForCredit) due(now int64, positions uint64, first, longest int64) b
 	if now <= t.at+t.pause {
 		return false
 	}
-	t.at, t.pause = now, min(2*t.pause, longest)
+	t.at, t.pause = now, backoff.Grow(t.pause, 2, 0, longest)
 	return true
 }
 

@@ -2,8 +2,7 @@
 // group or to a list of peers, over IPv4 or IPv6.
 //
 // It is a building block of Stampede, but it does not look into datagrams: any
-// program can use it to move many datagrams with little CPU time. Its API may
-// change before version 1.0.
+// program can use it to move many datagrams with little CPU time.
 //
 // # Sending
 //

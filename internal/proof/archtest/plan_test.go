@@ -55,7 +55,7 @@ var plan = []struct {
 	{"internal/diagnose/doctor", rules{imports: []string{"internal/kernel/netif", "internal/kernel/udpstat", "sock"}, modules: []string{ethtool}}},
 	{"internal/diagnose/probe", rules{imports: []string{"wire"}}},
 	{"internal/diagnose/reach", rules{imports: []string{"internal/diagnose/probe", "internal/text/table", "internal/diagnose/doctor", "sock", "batch", "perf", "wire"}}},
-	{"order", rules{pure: true, imports: []string{"batch", "wire", "perf"}}},
+	{"order", rules{pure: true, imports: []string{"internal/backoff", "batch", "wire", "perf"}}},
 	{"internal/protocol/member", rules{pure: true, imports: []string{"internal/backoff", "order", "batch", "wire", "perf"}}},
 	{"internal/protocol/seal", rules{pure: true, imports: []string{"batch", "wire"}, modules: []string{xcrypto}}},
 	{"internal/protocol/groups", rules{pure: true, imports: []string{"wire"}}},
