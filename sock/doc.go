@@ -58,6 +58,7 @@
 //		}
 //	}
 //
+// A socket receives at one address, which Local returns: 0.0.0.0 does not mean all of them.
 // A sender on Linux 7.0 to 7.1.4 adds datagrams of 64 zeros to its trains. Skip them with
 // batch.IsRunt, or see Config.Runt.
 //

@@ -7,6 +7,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"stampede/internal/proof/testenv"
+	"stampede/sock"
 )
 
 var others = []Way{Trains, Batches, Conn}
@@ -25,6 +28,11 @@ func BenchmarkSock(b *testing.B) {
 }
 
 func TestEveryWayDelivers(t *testing.T) {
+	s, err := sock.Open(sock.Config{Bind: home, GSO: sock.On, GRO: sock.On})
+	if err != nil {
+		testenv.Skip(t, "needs a kernel with trains: "+err.Error())
+	}
+	s.Close()
 	for _, sizes := range AllSizes {
 		for _, w := range append(others, Sock) {
 			if c, err := Round(sizes, 2, w); err != nil || c[0].Send <= 0 || c[0].Receive <= 0 {
