@@ -21,6 +21,7 @@ import (
 	"stampede/internal/daemon/conf"
 	"stampede/internal/diagnose/doctor"
 	"stampede/internal/diagnose/reach"
+	"stampede/internal/protocol/core"
 	"stampede/internal/text/printable"
 	"stampede/sock"
 )
@@ -221,9 +222,14 @@ func (f *checkFlags) tryReach(ctx context.Context, r *checked, c evs.Config, dae
 	}
 	defer s.Close()
 	name, _ := os.Hostname()
+	// Version 0.1.0 tests shifted ports, where no daemon listens. It leaves the default cluster unnamed.
+	old := f.shift != 0
+	if old && c.Cluster == core.DefaultCluster {
+		c.Cluster = ""
+	}
 	r.Reach, err = reach.Run(ctx, reach.Config{
 		Network: s, Cluster: reach.ClusterNumber(c.Cluster), Name: cmp.Or(name, "host"), Peers: c.Peers, For: f.length, Expect: f.others,
-		Old: f.shift != 0, // version 0.1.0 tests shifted ports, and no daemon listens there
+		Old: old,
 	})
 	if err == nil {
 		r.Findings = append(r.Findings, r.Reach.Judge(f.others)...)

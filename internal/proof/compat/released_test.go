@@ -42,6 +42,7 @@ func TestRelease(t *testing.T) {
 		"programs in Go":  r.testTests,
 		"programs in C":   r.testC,
 		"command line":    r.testCommands,
+		"check --reach":   r.testReach,
 		"daemon":          r.testDaemon,
 		"cluster":         r.testCluster,
 		"replicas":        r.testReplicas,
