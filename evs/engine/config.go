@@ -47,7 +47,8 @@ type Config struct {
 	// begins alone, and the others miss what it sends until they join.
 	StartTogether bool
 	// FailureTimeout is how long a member may be silent before the others go on without it,
-	// from 10 ms to 10 minutes. Make it much longer than a round trip. Default 300 ms.
+	// from 10 ms to 10 minutes. Make it much longer than a round trip, and than the time for which
+	// a busy machine may not run the loop. Give all processors the same. Default 300 ms.
 	FailureTimeout time.Duration
 
 	// MaxMessageBytes is the length of the longest message, from 1 KiB to 64 MiB (8 MiB on 32-bit

@@ -14,6 +14,7 @@
 //
 // Then run this loop for each processor. One goroutine at a time may use a Processor.
 //
+//	arrivals := make(chan arrival, 128) // twice Config.Window
 //	start := time.Now()
 //	for {
 //		for _, d := range p.Step(time.Since(start)) {
@@ -50,8 +51,9 @@
 //	Regular       members 1 2
 //	Deliver ...   messages of 1 and 2
 //
-// Members that go on together have delivered the same messages. They may all lack the last ones
-// of the member that has crashed, but none of their own. The same events come when a processor
+// Members that go on together see the same Agreed and Safe messages in the same order, and both
+// events at the same place and with the same fields. No message of theirs is lost. They may all lack
+// the last ones of the member that has crashed. The same events come when a processor
 // leaves or joins. Warning events can come at any place, as when a member falls silent.
 //
 // A message reaches only the members of one configuration. A processor that joins gets no earlier

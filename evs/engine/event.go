@@ -32,7 +32,10 @@ const (
 	Unordered Guarantee = wire.Unordered // as soon as it arrives
 	FIFO      Guarantee = wire.FIFO      // after its sender's earlier messages, except Unordered ones
 	Agreed    Guarantee = wire.Agreed    // in one order with all Agreed and Safe messages, at all members
-	Safe      Guarantee = wire.Safe      // like Agreed, but only when all members have received it
+
+	// Safe is like Agreed, but waits until all members have received the message. So if one member
+	// delivers it before a Transitional event, all others deliver it too, unless they crash.
+	Safe Guarantee = wire.Safe
 )
 
 // Event is a message, a change of the configuration, or a warning. Kind says which fields are set.
