@@ -207,4 +207,9 @@ func TestAgainst(t *testing.T) {
 	if all := resultOf(8, chance, slower).Against(old, &limits); len(all) != 1 || !strings.HasPrefix(all[0].Found, "node1 sends at most") {
 		t.Errorf("%v", all)
 	}
+	busy := resultOf(8, chance, usual)
+	change(busy, -1, func(_ Test, _, _ int, l *Link) { l.Rate /= 10 })
+	if all := busy.Against(old, &limits); len(all) != 0 || len(busy.Notes) == 0 {
+		t.Errorf("with busy CPUs: %v, %v", all, busy.Notes)
+	}
 }

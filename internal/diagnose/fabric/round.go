@@ -148,9 +148,6 @@ func (r *round) link(lanes []outcome, sender, receiver *counters) (l Link) {
 		l.Losses += lane.heard.Losses(count)
 		begun, ended, held = min(begun, lane.Begun), max(ended, lane.Ended), max(held, lane.Held)
 	}
-	if o.Window == 0 { // its last datagrams may still be under way
-		return Link{Sent: l.Sent, Received: l.Received}
-	}
 	bytes, length := float64(l.Received)*float64(o.Bytes), ended-begun
 	l.Rate = bitRate(bytes, length.Seconds())
 	if o.To > 0 {
@@ -173,6 +170,9 @@ func (r *round) link(lanes []outcome, sender, receiver *counters) (l Link) {
 	if own > 0 {
 		l.Received += int(int64(l.Sent-l.Received) * int64(own) / int64(l.Losses))
 		l.Losses -= own
+	}
+	if o.Window == 0 && o.To > 0 { // its last datagrams may still be under way
+		l.Losses = 0
 	}
 	l.Damaged = take(&receiver.Damaged, l.Losses)
 	return l
