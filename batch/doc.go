@@ -43,7 +43,8 @@
 //	}
 //
 // Each datagram has a header of 72 bytes, and each message one of 8. Nothing repeats
-// a lost datagram.
+// a lost datagram. A flush sends all at once: if that is more than the receiver's buffer holds,
+// flush earlier and pause.
 //
 // # Ownership of memory
 //

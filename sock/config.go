@@ -9,7 +9,8 @@ import (
 )
 
 // Config configures a Socket. At least one of Bind, Group, Interface and Peers
-// must be set. If any other field is zero, its default is used.
+// must be set, even to send: a socket can then send to any address. If any
+// other field is zero, its default is used.
 type Config struct {
 	Kind Kind
 

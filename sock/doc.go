@@ -30,7 +30,8 @@
 //
 // This is UDP: nothing slows a sender down for its receiver, and nothing is repeated.
 // If the receiver's buffer is full, its kernel drops packets and counts them in
-// Stats.Overruns. Without CAP_NET_ADMIN, the sysctl net.core.rmem_max limits that buffer.
+// Stats.Overruns. A train of many datagrams is one packet, so number your datagrams to count
+// losses. Without CAP_NET_ADMIN, the sysctl net.core.rmem_max limits that buffer.
 //
 // # Receiving
 //
@@ -52,15 +53,17 @@
 //			}
 //			for _, packet := range in[:n] {
 //				for d := range packet.Datagrams() {
-//					handle(d) // d is from packet.From, and valid until the next receive
+//					if !batch.IsRunt(d) {
+//						handle(d) // d is from packet.From, and valid until the next receive
+//					}
 //				}
 //			}
 //		}
 //	}
 //
 // A socket receives at one address, which Local returns: 0.0.0.0 does not mean all of them.
-// A sender on Linux 7.0 to 7.1.4 adds datagrams of 64 zeros to its trains. Skip them with
-// batch.IsRunt, or see Config.Runt.
+// A sender on Linux 7.0 to 7.1.4 adds runts to its trains, which are 64 zeros. If your own
+// datagrams can be so few zeros, set Config.Runt to Off at the senders, and skip nothing.
 //
 // # Multicast
 //
@@ -70,7 +73,7 @@
 // # What makes trains
 //
 // Most of the cost of a datagram is its way through the kernel's network stack,
-// not the system call. On Linux a train of up to 63 datagrams and 64 KB takes this
+// not the system call. On Linux a train of up to 63 datagrams (and a runt) and 64 KB takes this
 // way as one packet (UDP_SEGMENT since Linux 4.18, UDP_GRO since 5.0, see udp(7)),
 // and one system call moves many packets (sendmmsg(2), recvmmsg(2)).
 //
@@ -78,7 +81,8 @@
 // and have the same size; only the last may be shorter. A longer datagram or another
 // address begins a new train. With mixed sizes, trains are short or missing, and a datagram
 // costs ten times as much or more, as with other libraries. So pad datagrams to one size,
-// sort them by address and size, or let a batch.Packer fill equal datagrams with your
+// sort them by address and size, or let a batch.Packer, which adds headers,
+// fill equal datagrams with your
 // messages. Stats.SentDatagrams divided by SentPackets is the mean length of the trains.
 //
 // # Kinds

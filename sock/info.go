@@ -168,9 +168,9 @@ type Stats struct {
 	Overruns    uint64 // packets that the kernel dropped because the receive buffer was full
 	OwnFiltered uint64 // the socket's own packets that the kernel filtered
 
-	Polls        uint64 // checks whether there is something to receive
-	Sleeps       uint64 // calls of Wait that slept
-	Wakes        uint64 // calls of Wake that found the loop asleep
+	Polls        uint64 // checks without sleeping whether there is something to receive
+	Sleeps       uint64 // times that Wait, ReceiveContext or ReceiveBefore slept
+	Wakes        uint64 // times that Wake, Close or a context found them asleep
 	Degradations uint64
 }
 

@@ -118,7 +118,7 @@ func (s *Socket) Send(b *batch.SendBatch) error {
 
 // Receive receives up to len(dst) packets, each of which is a datagram or a
 // train. It returns their number and never blocks; ReceiveContext and ReceiveBefore
-// do. One call reads the group first, and the next call the unicast address.
+// do. It reads the group and the unicast address in turn, and returns 0 if nothing waits.
 //
 // The bytes of a packet are valid until the next receive. To keep them longer,
 // copy them, or retain and later release the packet's Chunk unless it is nil.
