@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -17,6 +18,7 @@ import (
 
 	"stampede/evs"
 	"stampede/evs/replica"
+	"stampede/internal/proof/doctest"
 )
 
 // hold waits for the lock at url and calls work with its token. If the lock is lost, ctx ends before anybody else has it.
@@ -113,21 +115,20 @@ func TestClient(t *testing.T) {
 	}
 }
 
+var update = flag.Bool("update", false, "write the code in README.md")
+
 // README.md shows the client above, and the storage.
 func TestREADME(t *testing.T) {
-	readme, err := os.ReadFile("README.md")
-	if err != nil {
-		t.Fatal(err)
-	}
 	source, err := os.ReadFile("client_test.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, begin := range []string{"// hold waits", "func (s *storage) write"} {
-		_, text, _ := strings.Cut(string(source), "\n"+begin)
-		text, _, _ = strings.Cut(text, "\n}\n")
-		if !strings.Contains(string(readme), begin+text+"\n}\n") {
-			t.Errorf("README.md does not have the code that begins with %q", begin)
-		}
+	for name, begin := range map[string]string{"client": "// hold waits", "storage": "func (s *storage) write"} {
+		t.Run(name, func(t *testing.T) {
+			_, text, _ := strings.Cut(string(source), "\n"+begin)
+			text, _, _ = strings.Cut(text, "\n}\n")
+			command := "go test ./examples/lock -run " + t.Name() + " -update"
+			doctest.Generated(t, "README.md", command, "```go\n"+begin+text+"\n}\n```\n", *update)
+		})
 	}
 }
