@@ -126,7 +126,7 @@ func (o *Options) connect(ctx context.Context, count int) ([]*machine, error) {
 func (o *Options) dial(ctx context.Context, count int) (all []*machine, failures []error, err error) {
 	want, progress := o.Machines, newProgress(o.Progress, o.Live)
 	names := want.names[:min(count, len(want.names))]
-	progress.say(fmt.Sprintf("connects %d machines", len(names)))
+	progress.say(fmt.Sprintf("connecting to %d machines", len(names)))
 	defer progress.clear()
 	program := hosts.Program{There: want.Program, Arguments: o.Agent}
 	if want.Program == "" {

@@ -89,7 +89,7 @@ func (f *benchFlags) testNetwork(c *cobra.Command) error {
 	if r == nil || len(r.Findings) == 0 {
 		return err
 	}
-	if err = errors.Join(err, fmt.Errorf("findings: %d", len(r.Findings))); f.fabric.Fabric {
+	if err = errors.Join(err, fmt.Errorf("faults found: %d", len(r.Findings))); f.fabric.Fabric {
 		return err
 	}
 	return exitError{err, networkFault}

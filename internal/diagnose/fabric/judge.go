@@ -324,7 +324,7 @@ func judgeAbsent(absent []Host) []Finding {
 		if !strings.HasPrefix(found, h.Name) {
 			found = h.Name + " cannot run the test: " + found
 		}
-		findings = append(findings, Finding{Topic: "absent", Hosts: []string{h.Name}, Found: fmt.Sprintf("%.400s", found), Change: "the others were tested without it"})
+		findings = append(findings, Finding{Topic: "absent", Hosts: []string{h.Name}, Found: fmt.Sprintf("%.400s", found), Change: "check that it runs and lets you log in; its network was not tested"})
 	}
 	return findings
 }

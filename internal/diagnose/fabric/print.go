@@ -49,10 +49,10 @@ func (r *Result) columns() []column {
 		{"UDP out", "Gbit/s", "udp_out_gbit", giga(j.rates(false)), false},
 		{"TCP ×1", "Gbit/s", "tcp_one_gbit", tcp(TCPOne), false},
 		{fmt.Sprint("TCP ×", r.Streams), "Gbit/s", "tcp_many_gbit", tcp(TCPMany), false},
-		{"other", "Gbit/s", "other_gbit", each(func(i int) float64 { return float64(int(max(r.Hosts[i].Other.In, r.Hosts[i].Other.Out)/1e6)) / 1e3 }), true},
+		{"other use", "Gbit/s", "other_gbit", each(func(i int) float64 { return float64(int(max(r.Hosts[i].Other.In, r.Hosts[i].Other.Out)/1e6)) / 1e3 }), true},
 		{"lost in", "%", "lost_in_percent", lost(true), true},
 		{"lost out", "%", "lost_out_percent", lost(false), true},
-		{"trip", "µs", "trip_us", j.trips(), false},
+		{"min RTT", "µs", "trip_us", j.trips(), false},
 	}
 }
 
@@ -73,18 +73,7 @@ func (r *Result) WriteCSV(w io.Writer) error {
 		head = append(head, c.name)
 	}
 	t.Row(append(head, "findings")...)
-	for i, h := range r.Hosts {
-		row := []any{h.Name, h.Address.Addr()}
-		for _, c := range columns {
-			row = append(row, c.cell(i, ""))
-		}
-		t.Row(append(row, r.topicsOf(h.Name))...)
-	}
-	for _, name := range r.BadHosts() {
-		if r.index(name) < 0 {
-			t.Row(slices.Concat([]any{name}, slices.Repeat([]any{""}, len(columns)+1), []any{r.topicsOf(name)})...)
-		}
-	}
+	r.addRows(&t, columns, "")
 	return t.WriteCSV(w)
 }
 
@@ -100,7 +89,7 @@ func (r *Result) topicsOf(host string) string {
 
 // Print writes a line for each host, the notes, and last the verdict.
 func (r *Result) Print(w io.Writer) error {
-	text := r.table() + "\n" + r.latencyLine() + r.timelineLines()
+	text := r.table() + "\n" + r.speedLine() + r.latencyLine() + r.timelineLines()
 	for _, line := range r.NoteLines() {
 		text += printable.Fold(w, "note: "+line+"\n", "  ")
 	}
@@ -122,16 +111,44 @@ func (r *Result) table() string {
 	for _, c := range columns {
 		titles, units = append(titles, c.title), append(units, c.unit)
 	}
+	if len(r.Findings) > 0 {
+		titles = append(titles, "fault")
+	}
 	t.Row(titles...)
 	t.Row(units...)
+	r.addRows(&t, columns, "-")
+	return t.String()
+}
+
+// addRows adds a row for each host, also for those that could not be tested. It ends with the
+// topics of the host's findings.
+func (r *Result) addRows(t *table.Table, columns []column, unknown string) {
 	for i, h := range r.Hosts {
 		row := []any{h.Name, h.Address.Addr()}
 		for _, c := range columns {
-			row = append(row, c.cell(i, "-"))
+			row = append(row, c.cell(i, unknown))
 		}
-		t.Row(row...)
+		t.Row(append(row, r.topicsOf(h.Name))...)
 	}
-	return t.String()
+	for _, name := range r.BadHosts() {
+		if r.index(name) < 0 {
+			t.Row(slices.Concat([]any{name}, slices.Repeat([]any{unknown}, len(columns)+1), []any{r.topicsOf(name)})...)
+		}
+	}
+}
+
+// speedLine warns if all seems fine, but far below the speed of the links. No host is blamed,
+// because the CPUs may be the limit.
+func (r *Result) speedLine() string {
+	var speeds []float64
+	for _, h := range r.Hosts {
+		speeds = append(speeds, h.Speed)
+	}
+	rate, speed := median(newJudge(r, nil).rates(true)), median(speeds)
+	if rate == 0 || rate >= speed/2 || len(r.Findings) > 0 {
+		return ""
+	}
+	return fmt.Sprintf("most hosts reach %s %% of their link's speed: --speed judges that\n", figure(100*rate/speed))
 }
 
 func p50(l Link) float64 { return l.P50US }
@@ -151,9 +168,9 @@ func (r *Result) latencyLine() string {
 	case r.Tests[LatencyIdle] == nil:
 		return ""
 	case r.Tests[LatencyLoaded] == nil:
-		return "round trip p50/p99: " + say(LatencyIdle) + "\n"
+		return "RTT p50/p99, not judged: " + say(LatencyIdle) + "\n"
 	}
-	return "round trip p50/p99: " + say(LatencyIdle) + " idle, " + say(LatencyLoaded) + " while other hosts flood\n"
+	return "RTT p50/p99, not judged: " + say(LatencyIdle) + " idle (CPUs sleep), " + say(LatencyLoaded) + " while others flood\n"
 }
 
 // timelineLines lists the passes that saw other faults than the one before.

@@ -61,7 +61,7 @@ func TestRunOverLoopback(t *testing.T) {
 		}
 	}
 	var text bytes.Buffer
-	if err := r.Print(&text); err != nil || !strings.Contains(text.String(), "while other hosts flood") {
+	if err := r.Print(&text); err != nil || !strings.Contains(text.String(), "while others flood") {
 		t.Errorf("%v, %s", err, &text)
 	}
 }
