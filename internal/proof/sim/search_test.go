@@ -111,3 +111,20 @@ func runScenarios(t *testing.T, prepare func(*Script)) {
 		})
 	}
 }
+
+var many = flag.Int("many", 128, "processors of TestCrashesAmongMany; 200 take a minute")
+
+// TestCrashesAmongMany runs the scenario of 64 processors with more of them.
+func TestCrashesAmongMany(t *testing.T) {
+	testenv.Long(t)
+	text, err := os.ReadFile("scenarios/s1-crashes-among-64.sim")
+	testenv.Must(t, err)
+	ids := make([]int, max(*many, 64))
+	for i := range ids {
+		ids[i] = i + 1
+	}
+	s := parse(t, strings.Replace(string(text), "processors "+list(ids[:64]), "processors "+list(ids), 1))
+	if res := new(Runner).Run(s, Options{}); res.Failure != nil || len(s.Processors) != len(ids) {
+		t.Errorf("%d processors: %v", len(s.Processors), res.Failure)
+	}
+}
