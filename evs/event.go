@@ -80,7 +80,7 @@ const (
 	// Regular is the beginning of a new configuration.
 	Regular
 	// Released tells that the memory of a message sent with McastZeroCopy is the
-	// caller's again.
+	// caller's again. It can come before or after the delivery of the message.
 	Released
 	// GroupChanged tells that programs have joined or left a group that the handle has joined.
 	// Only handles with HandleOptions.GroupChanges receive it, all at the same place among the

@@ -125,14 +125,15 @@ func TestStalledApplication(t *testing.T) {
 }
 
 // TestLoanOverChanges: memory that was lent comes back, once, though the
-// configuration changed with the message on its way.
+// configuration changed with the message on its way. It can come back before the message is
+// delivered, if that was copied.
 func TestLoanOverChanges(t *testing.T) {
 	n, cs := hubConfigs(t, 3)
 	ds := diaries(t, cs[1:])
 	_, h := startHandle(t, cs[0], testGroup)
 	untilMembers(t, ds, 1, 2, 3)
 	const loans = 60
-	lent := map[uint64][]byte{}
+	lent, sent := map[uint64][]byte{}, map[uint64]string{}
 	for i := range loans {
 		if i == loans/3 {
 			n.part(cs[:1], cs[1:])
@@ -142,35 +143,32 @@ func TestLoanOverChanges(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		lent[number] = b
+		lent[number], sent[number] = b, string(b)
 		if i == loans/2 {
 			n.part()
 		}
 	}
-	delivered := 0
 	buf := make([]evs.Event, 16)
-	for len(lent) > 0 {
+	for len(lent)+len(sent) > 0 {
 		k, err := h.Receive(testContext(t), buf)
 		if err != nil {
-			t.Fatalf("%v; %d of %d loans are out", err, len(lent), loans)
+			t.Fatalf("%v; of %d loans, %d are out, and %d not delivered", err, loans, len(lent), len(sent))
 		}
 		for _, e := range buf[:k] {
 			switch e.Kind {
 			case evs.Deliver:
-				if string(e.Payload) != string(lent[e.Number]) {
-					t.Errorf("message %d came with other bytes, or after its release", e.Number)
+				if string(e.Payload) != sent[e.Number] {
+					t.Errorf("message %d came twice, or with other bytes", e.Number)
 				}
-				delivered++
+				delete(sent, e.Number)
 			case evs.Released:
 				if lent[e.Number] == nil {
 					t.Errorf("message %d was released twice", e.Number)
 				}
+				clear(lent[e.Number]) // the processor must not need it any more
 				delete(lent, e.Number)
 			}
 		}
-	}
-	if delivered != loans {
-		t.Errorf("%d of %d messages were delivered to their sender", delivered, loans)
 	}
 	judge(t, ds)
 }
