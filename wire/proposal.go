@@ -4,8 +4,9 @@ import "net/netip"
 
 // A new configuration forms in these steps, each with its own body: the
 // representative sends a Proposal; each member answers with an Answer; the
-// representative distributes all answers in State; each member fetches what it
-// lacks and sends Hold; the representative sends Install.
+// representative distributes the answers, or their result, in State;
+// each member fetches what it lacks and sends Hold; the representative sends
+// Install.
 
 // Proposal is the body with which a representative proposes a configuration. If
 // its members do not fit into one datagram, there are several parts, which have

@@ -10,7 +10,7 @@ import (
 // AppendRandom appends to dst what follows the header in a valid datagram of kind k. The same r
 // makes the same bytes. first is Header.First, which is 0 unless k is KindStream.
 //
-// Deprecated: Test data is no part of the format. Use fuzz.Datagram, which makes whole datagrams.
+// Deprecated: Use fuzz.Datagram, which makes whole datagrams.
 func AppendRandom(dst []byte, r *rand.Rand, k Kind) (_ []byte, first uint64) {
 	if k == KindStream {
 		return appendFrames(dst, r)

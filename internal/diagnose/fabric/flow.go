@@ -48,7 +48,7 @@ const (
 	// firstPatience is longer than most round trips between busy hosts. It doubles while nobody
 	// answers, up to mostPatience.
 	firstPatience, mostPatience = int64(10 * time.Millisecond), int64(320 * time.Millisecond)
-	mostSilences                = 10 // then the flow ends: nobody is there
+	mostSilences                = 10 // timeouts in a row that end a flow
 )
 
 func newPacer(f flow, now int64) *pacer {

@@ -66,9 +66,9 @@
 //	               attempt.go        what is known in one attempt
 //	               commit.go         the proposal, and who accepts it
 //	               answers.go        what the members hold, and the result of it
-//	               summaries.go      both in several datagrams
-//	               longform.go       the same for older members
-//	               partset.go        collects the parts of something
+//	               summaries.go      combines answers, and splits summaries into datagrams
+//	               longform.go       Answers and States for older members
+//	               partset.go        collects a body that comes in several datagrams
 //	               settings.go       members whose settings differ
 //	               profile.go        what members tell those from other configurations
 //	               recovery.go       what members fetch from each other

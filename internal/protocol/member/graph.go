@@ -57,6 +57,7 @@ func (g hearingGraph) index() hearingGraph {
 	return g
 }
 
+// hearsOf reports whether the row of c lists o. The graph must be indexed.
 func (c *candidate) hearsOf(o *candidate) bool { return c.heard[o.place/64]>>(o.place%64)&1 != 0 }
 
 // hearEachOther reports whether two processors hear each other.

@@ -23,8 +23,8 @@ func MaxMembers(datagramBytes int) int { return maxMembers(datagramBytes, maxVer
 // All of them must be able to form the next configuration. In the long form (longform.go), each
 // tells how much it has of the stream of each other one, and may have an obligation to each. So the
 // answers grow with the square of the number of members. All their parts must fit into a partSet,
-// and a request for missing ones has a bit for each part. Short datagrams have this limit in all
-// versions: they have no room for much longer rows either.
+// and a request for missing ones has a bit for each part. Short datagrams keep this limit in
+// all versions.
 func maxMembers(datagramBytes int, version uint8) int {
 	switch {
 	case datagramBytes >= shortDatagram && version >= withSummaries:

@@ -6,7 +6,7 @@ package member
 // are, and makes its join interval longer accordingly. All time limits of a change follow from that
 // interval.
 //
-// While a large configuration runs, its members send fewer heartbeats (heartbeat).
+// While a large configuration runs, its members send fewer heartbeats; see Config.heartbeat.
 //
 // Invariant: the pace affects times, never what is delivered. Two Joins still fit into the
 // FailureTimeout, because in Gather they may be the only sign of life.
