@@ -79,6 +79,8 @@ func (h *local) take(buf []Event, wait bool) (int, error) {
 	if n > 0 {
 		h.received.Add(uint64(n))
 		h.batches.Add(1)
+	} else {
+		h.giveBack() // the items that this call has finished without an event; the reader may now sleep for long
 	}
 	return n, nil
 }
