@@ -3,7 +3,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,9 +10,6 @@ import (
 	"iter"
 	"os"
 	"os/signal"
-	"regexp"
-	"runtime"
-	"runtime/debug"
 	"strings"
 	"syscall"
 
@@ -23,9 +19,6 @@ import (
 	"stampede/internal/text/printable"
 	"stampede/internal/text/spelling"
 )
-
-// tag is the version of a released program: go build -ldflags "-X main.tag=v1.2.3".
-var tag string
 
 // Exit statuses.
 const (
@@ -249,25 +242,4 @@ func versionVerb() *cobra.Command {
 			return err
 		},
 	}
-}
-
-func versionLine() string {
-	return fmt.Sprintf("stampede %s %s %s/%s", version(), runtime.Version(), runtime.GOOS, runtime.GOARCH)
-}
-
-// version returns the tag or the commit that the program was built from.
-func version() string {
-	info, _ := debug.ReadBuildInfo()
-	return versionOf(tag, cmp.Or(info, &debug.BuildInfo{}))
-}
-
-// commitVersion is the version that the go command makes up for a commit without a tag.
-var commitVersion = regexp.MustCompile(`^v.*[.-]\d{14}-([0-9a-f]{12})`)
-
-func versionOf(tag string, info *debug.BuildInfo) string {
-	v := cmp.Or(tag, commitVersion.ReplaceAllString(info.Main.Version, "$1"))
-	if v == "" || v == "(devel)" { // the go command has found or looked for no repository
-		return "devel"
-	}
-	return strings.TrimPrefix(v, "v")
 }

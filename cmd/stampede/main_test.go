@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"runtime/debug"
 	"strings"
@@ -107,16 +108,26 @@ func TestHelpHidesTheHost(t *testing.T) {
 	}
 }
 
+func TestLastReleaseIsThatOfTheChangelog(t *testing.T) {
+	text, err := os.ReadFile("../../CHANGELOG.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if newest := regexp.MustCompile(`(?m)^## \d.*`).Find(text); string(newest) != "## "+lastRelease {
+		t.Errorf("lastRelease is %s, and the newest version in CHANGELOG.md is %q", lastRelease, newest)
+	}
+}
+
 // The version tells builds apart as far as the go command has recorded where they come from.
 func TestVersionNamesTheBuild(t *testing.T) {
 	for _, c := range []struct{ tag, module, want string }{
-		{"", "", "devel"},
-		{"", "(devel)", "devel"},
+		{"", "", lastRelease + "+devel"},
+		{"", "(devel)", lastRelease + "+devel"},
 		{"", "v9.9.9", "9.9.9"},
-		{"", "v0.1.1-0.20260102030405-0123456789ab+dirty", "0123456789ab+dirty"},
-		{"", "v0.0.0-20260102030405-0123456789ab", "0123456789ab"},
+		{"", "v0.1.1-0.20260102030405-0123456789ab+dirty", lastRelease + "+0123456789ab.dirty"},
+		{"", "v0.0.0-20260102030405-0123456789ab", lastRelease + "+0123456789ab"},
 		{"v1.2.3-rc1", "v9.9.9", "1.2.3-rc1"},
-		{"0123456", "(devel)", "0123456"},
+		{"0123456", "(devel)", lastRelease + "+0123456"},
 	} {
 		if got := versionOf(c.tag, &debug.BuildInfo{Main: debug.Module{Version: c.module}}); got != c.want {
 			t.Errorf("%+v: %q", c, got)
