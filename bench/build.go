@@ -56,9 +56,9 @@ func (b *bench) compile(ctx context.Context, l cclient.Library, s *Scenario) (er
 	switch {
 	case b.programs[l] != "":
 	case l == consensus:
-		b.progress.say("building the program of raft and etcd: the first time, this takes a minute")
+		b.progress.Say("building the program of raft and etcd: the first time, this takes a minute")
 		b.programs[l], err = buildConsensus(ctx)
-		b.progress.clear()
+		b.progress.Clear()
 	default:
 		b.programs[l], err = cclient.Build(ctx, l)
 	}

@@ -7,13 +7,11 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
-	"slices"
-	"strconv"
 	"strings"
 
-	"golang.org/x/sys/cpu"
-
 	"stampede/internal/lab"
+	"stampede/internal/lab/fleet"
+	"stampede/internal/text/printable"
 )
 
 // Environment is what figures depend on besides the scenario.
@@ -25,15 +23,7 @@ type Environment struct {
 	Version string `json:"version"`
 }
 
-func newEnvironment(version string) Environment {
-	e := Environment{Kernel: fileText("/proc/sys/kernel/osrelease"), Cores: runtime.NumCPU(), Version: version,
-		AES: cpu.X86.HasAES && cpu.X86.HasPCLMULQDQ || cpu.ARM64.HasAES && cpu.ARM64.HasPMULL}
-	if e.Kernel == "" {
-		e.Kernel = runtime.GOOS
-	}
-	e.RmemMax, _ = strconv.Atoi(fileText("/proc/sys/net/core/rmem_max"))
-	return e
-}
+func newEnvironment(version string) Environment { return Environment(fleet.ThisSystem(version)) }
 
 // fileText returns the text of a file, or "" if there is none.
 func fileText(path string) string {
@@ -72,15 +62,14 @@ true`
 
 // describe writes what figures depend on, with the network interface of each machine, of a lab, or of
 // loopback.
-func describe(ctx context.Context, w io.Writer, version string, inLab bool, machines []*machine) error {
-	command := append([]string{"stampede"}, os.Args[1:]...) // wherever go run has put the program
-	fmt.Fprintf(w, "%-9s %s\n%-9s %s\n%-9s %s\n", "command", shell(command), "stampede", version, "go", runtime.Version())
+func describe(ctx context.Context, w io.Writer, version string, inLab bool, machines []*fleet.Machine) error {
+	fmt.Fprintf(w, "%-9s %s\n%-9s %s\n%-9s %s\n", "command", printable.Command(), "stampede", version, "go", runtime.Version())
 	for _, m := range machines {
-		text, err := m.Output("sh", "-c", environment, "sh", m.device)
+		text, err := m.Output("sh", "-c", environment, "sh", m.Interface)
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(w, "\n%s, %v\n%s", m.Name, m.address[4], text)
+		fmt.Fprintf(w, "\n%s, %v\n%s", m.Name, m.Address[4], text)
 	}
 	if machines != nil {
 		return nil
@@ -96,15 +85,4 @@ func describe(ctx context.Context, w io.Writer, version string, inLab bool, mach
 	}
 	cmd.Stdout, cmd.Stderr = w, w // what is missing is part of the environment too
 	return cmd.Run()
-}
-
-// shell writes a command as one would type it.
-func shell(words []string) string {
-	quoted := slices.Clone(words)
-	for i, w := range words {
-		if w == "" || strings.Trim(w, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_=./,:@%+") != "" {
-			quoted[i] = "'" + strings.ReplaceAll(w, "'", `'\''`) + "'"
-		}
-	}
-	return strings.Join(quoted, " ")
 }

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"stampede/internal/text/output"
 	"stampede/internal/text/printable"
 )
 
@@ -24,16 +25,15 @@ type Outputs struct {
 	Hdr       string // a directory for a file of latency percentiles for each run
 	Record    string // a directory that gets a new one for each record, see openRecord
 
-	files []output
+	files []outputFile
 	dir   string // the new record
 }
 
-// output is a file that is replaced when there are results. Until they are written, they are in a file beside it, so that an
-// interruption does not destroy older results.
-type output struct {
-	flag, path string
-	file       *os.File                        // at path if that is a pipe or a device
-	write      func(io.Writer, []Result) error // nil: it is written while the runs are made
+// outputFile is a file of Outputs.
+type outputFile struct {
+	*output.File
+	flag  string
+	write func(io.Writer, []Result) error // nil: it is written while the runs are made
 }
 
 // open opens everything before anything is measured, so that mistakes show at once.
@@ -68,18 +68,11 @@ func (o *Outputs) add(flag, path string, write func(io.Writer, []Result) error) 
 	if path == "" {
 		return nil
 	}
-	if target, err := filepath.EvalSymlinks(path); err == nil {
-		path = target
-	}
-	at := path
-	if info, err := os.Stat(path); err != nil || info.Mode().IsRegular() {
-		at += ".new"
-	}
-	file, err := os.OpenFile(at, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o666)
+	file, err := output.Create(path)
 	if err != nil {
 		return fmt.Errorf("%s: %w", flag, err)
 	}
-	o.files = append(o.files, output{flag, path, file, write})
+	o.files = append(o.files, outputFile{file, flag, write})
 	return nil
 }
 
@@ -108,7 +101,7 @@ func (o *Outputs) openRecord(ctx context.Context, b *Options, where *site) error
 	if err := o.add("record", filepath.Join(dir, "table.txt"), nil); err != nil {
 		return err
 	}
-	b.Table = recorded{io.MultiWriter(o.files[len(o.files)-1].file, b.Table), b.Table}
+	b.Table = recorded{io.MultiWriter(o.files[len(o.files)-1].File, b.Table), b.Table}
 	return errors.Join(
 		o.add("record", filepath.Join(dir, "benchstat.txt"), WriteBenchstat),
 		o.add("record", filepath.Join(dir, "details.tar.gz"), writeDetails),
@@ -132,7 +125,11 @@ func (o *Outputs) commit(results []Result, whole bool) (err error) {
 		err = WriteJSON(printable.Stdout, results)
 	}
 	for _, f := range o.files {
-		if e := f.commit(results, whole); e != nil {
+		var write func(io.Writer) error
+		if f.write != nil {
+			write = func(w io.Writer) error { return f.write(w, results) }
+		}
+		if e := f.Commit(write, whole); e != nil {
 			err = errors.Join(err, fmt.Errorf("%s: %w", f.flag, e))
 		}
 	}
@@ -147,32 +144,9 @@ func (o *Outputs) commit(results []Result, whole bool) (err error) {
 // abandon removes what was made for results that did not come.
 func (o *Outputs) abandon() {
 	for _, f := range o.files {
-		f.abandon()
+		f.Abandon()
 	}
 	if o.dir != "" {
 		os.Remove(o.dir)
-	}
-}
-
-func (f *output) commit(results []Result, whole bool) (err error) {
-	if f.write != nil {
-		err = f.write(f.file, results)
-	}
-	if err = errors.Join(err, f.file.Close()); err != nil {
-		f.abandon()
-		return err
-	}
-	if f.path == f.file.Name() {
-		return nil
-	}
-	if _, missing := os.Stat(f.path); missing == nil && !whole {
-		return fmt.Errorf("%s still has the older results, and %s those of the runs that were finished", f.path, f.file.Name())
-	}
-	return os.Rename(f.file.Name(), f.path)
-}
-
-func (f *output) abandon() {
-	if f.file.Close(); f.file.Name() != f.path {
-		os.Remove(f.file.Name())
 	}
 }

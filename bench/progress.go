@@ -3,34 +3,18 @@ package bench
 import (
 	"fmt"
 	"io"
-	"time"
+
+	"stampede/internal/text/printable"
 )
 
-// progress shows how a run is getting on: in one line of a terminal that is written
-// over, or in a line a second.
+// progress shows the state of a run.
 type progress struct {
-	out  io.Writer
+	*printable.Progress
 	live bool
-	last time.Time
-	on   bool // a line is on the terminal
 }
 
 func newProgress(out io.Writer, live bool) *progress {
-	if out == nil {
-		out = io.Discard
-	}
-	return &progress{out: out, live: live}
-}
-
-// eraseLine goes to the beginning of the line and empties it (ECMA-48 EL).
-const eraseLine = "\r\x1b[K"
-
-// clear removes the line, so that something else can be written.
-func (p *progress) clear() {
-	if p.on {
-		io.WriteString(p.out, eraseLine)
-	}
-	p.on = false
+	return &progress{printable.NewProgress(out, live), live}
 }
 
 func (p *progress) show(s *Scenario, seconds, rate float64) {
@@ -40,17 +24,5 @@ func (p *progress) show(s *Scenario, seconds, rate float64) {
 	}
 	figures := fmt.Sprintf(" %d B %s: %.1f/%.1f s, %s messages/s, %.0f MB/s",
 		s.Size, s.Guarantee, seconds, (s.Warmup + s.Duration).Seconds(), grouped(rate), rate*float64(s.Size)/1e6)
-	p.say(fmt.Sprintf("%.*s", max(0, 79-len(figures)), s.Name) + figures)
-}
-
-// say shows a line, which is shorter than 80 columns: a wrapped one cannot be written over. Where lines stay, there is
-// one a second at most.
-func (p *progress) say(line string) {
-	if p.live {
-		p.on = true
-		io.WriteString(p.out, eraseLine+line)
-	} else if time.Since(p.last) >= time.Second {
-		p.last = time.Now()
-		fmt.Fprintln(p.out, line)
-	}
+	p.Say(fmt.Sprintf("%.*s", max(0, 79-len(figures)), s.Name) + figures)
 }

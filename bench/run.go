@@ -16,8 +16,8 @@
 //	end of input ──────────────────────▶  closes its system
 //
 // The parent: scenario.go describes a run, suite.go lists runs, and run.go runs them, with the
-// programs of build.go and the workers of start.go. site.go knows where the hosts are, and
-// machines.go connects machines. fabric.go tests the network between them in place of a run.
+// programs of build.go and the workers of start.go. site.go knows where the hosts are.
+// machines.go and fabric.go export packages fleet and network.
 //
 // Results: result.go judges a run, relations.go compares runs, and summary.go takes medians.
 // table.go and brief.go show them. output.go replaces files, which formats.go and report.go fill.
@@ -42,6 +42,7 @@ import (
 	"stampede/bench/cclient"
 	"stampede/internal/keyfile"
 	"stampede/internal/lab"
+	"stampede/internal/lab/fleet"
 	"stampede/internal/lab/hosts"
 	"stampede/internal/text/printable"
 )
@@ -73,7 +74,7 @@ type Options struct {
 // failed run has the reason. Run returns an error if it did not run all others, or if all runs are
 // left out and some are not of Corosync.
 func Run(ctx context.Context, o Options) (results []Result, err error) {
-	var machines []*machine
+	var machines []*fleet.Machine
 	if o.Base.Machines > 0 {
 		most := 0
 		for i := range o.Runs {
@@ -82,14 +83,14 @@ func Run(ctx context.Context, o Options) (results []Result, err error) {
 		if machines, err = o.connect(ctx, most); err != nil {
 			return nil, err
 		}
-		defer disconnect(machines)
+		defer fleet.Disconnect(machines)
 	}
 	if err := o.Outputs.open(ctx, &o, &site{machines: machines}); err != nil {
 		return nil, err
 	}
 	b := newBench(o)
 	if b.machines = machines; machines != nil {
-		b.env = machines[0].about.Environment
+		b.env = Environment(machines[0].System())
 	}
 	for _, line := range o.LeftOut {
 		o.note(line)
@@ -145,8 +146,8 @@ func newKeyFiles(from string) (paths [2]string, remove func(), err error) {
 // bench runs scenarios.
 type bench struct {
 	Options
-	machines []*machine // of the hosts, if they are not all on this one
-	keys     [2]string  // files, for runs whose datagrams are sealed
+	machines []*fleet.Machine // of the hosts, if they are not all on this one
+	keys     [2]string        // files, for runs whose datagrams are sealed
 	env      Environment
 	progress *progress
 	programs map[cclient.Library]string // paths of the clients in C
@@ -189,7 +190,7 @@ func (b *bench) runAll(ctx context.Context, runs []Scenario) (results []Result, 
 			}
 		}
 		result := b.run(ctx, &where, &s)
-		b.progress.clear()
+		b.progress.Clear()
 		if err = where.lost(); where.lab != nil {
 			err = where.lab.Close()
 		}
@@ -317,7 +318,9 @@ func (b *bench) try(ctx context.Context, where *site, s *Scenario, r *Result) er
 	r.add(outcomes, <-machine)
 	for i := range r.PerHost {
 		if h := &r.PerHost[i]; where.machines != nil {
-			h.Name, h.Machine = where.machines[h.Host-1].Name, &where.machines[h.Host-1].about.Environment
+			m := where.machines[h.Host-1]
+			env := Environment(m.System())
+			h.Name, h.Machine = m.Name, &env
 		}
 	}
 	r.Refused += c.strangers

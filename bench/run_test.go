@@ -434,7 +434,7 @@ func TestRunShowsRowsAndProgress(t *testing.T) {
 		if last[0] != "flood" || last[len(last)-1] != "ok" || !strings.HasPrefix(rows[len(rows)-1], "Checked in this run: ") {
 			t.Errorf("table:\n%s", &table)
 		}
-		if !strings.Contains(line.String(), "messages/s") || live != strings.HasSuffix(line.String(), eraseLine) {
+		if !strings.Contains(line.String(), "messages/s") || live != strings.HasSuffix(line.String(), "\r\x1b[K") {
 			t.Errorf("live %v: progress %q", live, &line)
 		}
 	}
@@ -446,7 +446,7 @@ func TestProgressFitsATerminal(t *testing.T) {
 	s.Name = "flood senders=1 clients=8 hosts=4 join=1000"
 	var line bytes.Buffer
 	newProgress(&line, true).show(&s, 1, 1e6)
-	if text := strings.TrimPrefix(line.String(), eraseLine); len(text) != 79 || !strings.HasPrefix(text, "flood senders=1 ") || !strings.HasSuffix(text, " MB/s") {
+	if text := strings.TrimPrefix(line.String(), "\r\x1b[K"); len(text) != 79 || !strings.HasPrefix(text, "flood senders=1 ") || !strings.HasSuffix(text, " MB/s") {
 		t.Errorf("%d characters: %s", len(text), text)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"stampede/internal/lab"
+	"stampede/internal/lab/fleet"
 	"stampede/internal/lab/hosts"
 )
 
@@ -15,7 +16,7 @@ import (
 // loopback interface.
 type site struct {
 	lab      *lab.Lab
-	machines []*machine
+	machines []*fleet.Machine
 }
 
 // networkPort is the UDP port of each host that has an address of its own. Multicast has the next one.
@@ -34,7 +35,7 @@ func (x *site) addresses(s *Scenario) (own []netip.AddrPort, group uint16, devic
 		}
 	case x.machines != nil:
 		for i, m := range x.machines[:n] {
-			own, devices[i] = append(own, netip.AddrPortFrom(m.address[s.IP], networkPort)), m.device
+			own, devices[i] = append(own, netip.AddrPortFrom(m.Address[s.IP], networkPort)), m.Interface
 		}
 	default:
 		if own, err = freePorts(s.IP, n+1); err == nil {
@@ -66,7 +67,7 @@ func (x *site) clock(host int, at int64) int64 {
 // file returns the path on a host of a file of this machine's.
 func (x *site) file(host int, path string) (there string, err error) {
 	if x.machines != nil {
-		return x.machines[host-1].file(path)
+		return x.machines[host-1].File(path)
 	}
 	return path, nil
 }

@@ -7,27 +7,20 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
-	"os"
-	"runtime"
 	"slices"
 	"strconv"
 
 	"stampede/bench/cclient"
 	"stampede/evs"
+	"stampede/internal/lab"
 	"stampede/internal/lab/hosts"
 )
 
-// startWorker gives the process its host's share of the cores. By default Go would
-// run goroutines of every host on all cores. With more hosts than cores, their
-// threads then spin and wake each other while the next host needs the core (3 hosts
-// on 2 cores: 64 B 6.1 instead of 6.9 M/s).
-//
-// The share is an environment variable: a call of runtime.GOMAXPROCS in the worker would stop
-// the world, which can wait for a read of standard input.
+// startWorker starts a worker on this machine.
 func startWorker(name string, at hosts.Launcher, s *Scenario, command []string) (*hosts.Process, error) {
 	cmd := at.Command(command[0], command[1:]...)
-	if os.Getenv("GOMAXPROCS") == "" && (!s.engine().service() || s.Rate > 0) { // floods of a service come from many goroutines
-		cmd.Env = append(cmd.Environ(), fmt.Sprint("GOMAXPROCS=", max(1, runtime.NumCPU()/s.Hosts)))
+	if !s.engine().service() || s.Rate > 0 { // floods of a service come from many goroutines
+		hosts.ShareCores(cmd, s.Hosts)
 	}
 	return hosts.Start(name, cmd)
 }
@@ -147,13 +140,8 @@ func (b *bench) command(a *assignment, all []assignment, where *site) (command [
 // assign gives each host of a run its addresses. Strangers come last.
 func assign(s *Scenario, where *site) ([]assignment, error) {
 	// Two runs on one machine do not hear each other: their names differ, and as a
-	// rule their multicast groups. 239.255/16 is for use within a site (RFC 2365),
-	// ff12:: are transient groups of the link (RFC 4291).
-	chance := rand.Uint64()
-	group := netip.AddrFrom4([4]byte{239, 255, byte(chance >> 8), max(1, byte(chance))})
-	if s.IP == 6 {
-		group = netip.AddrFrom16([16]byte{0: 0xff, 1: 0x12, 13: byte(chance >> 16), 14: byte(chance >> 8), 15: max(1, byte(chance))})
-	}
+	// rule their multicast groups.
+	chance, group := rand.Uint64(), lab.RandomGroup(s.IP)
 	common := assignment{Scenario: *s, Cluster: fmt.Sprintf("bench-%016x", chance)}
 	own, groupPort, devices, err := where.addresses(s)
 	if err != nil {

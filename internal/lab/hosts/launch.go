@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"runtime"
 	"strings"
 )
 
@@ -33,4 +34,17 @@ func Launch(way, host string) (Launcher, error) {
 		words[i] = strings.ReplaceAll(words[i], "{host}", host)
 	}
 	return words, nil
+}
+
+// ShareCores gives a command its share of this machine's cores. By default Go would
+// run goroutines of every host on all cores. With more hosts than cores, their
+// threads then spin and wake each other while the next host needs the core (3 hosts
+// on 2 cores: 64 B 6.1 instead of 6.9 M/s).
+//
+// The share is an environment variable: a call of runtime.GOMAXPROCS in the worker would stop
+// the world, which can wait for a read of standard input.
+func ShareCores(cmd *exec.Cmd, hosts int) {
+	if os.Getenv("GOMAXPROCS") == "" {
+		cmd.Env = append(cmd.Environ(), fmt.Sprint("GOMAXPROCS=", max(1, runtime.NumCPU()/hosts)))
+	}
 }

@@ -1,0 +1,110 @@
+package fleet
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"os"
+	"runtime"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/cpu"
+
+	"stampede/internal/lab/hosts"
+	"stampede/internal/text/input"
+)
+
+// Machine is a machine on which an agent runs.
+type Machine struct {
+	*hosts.Machine
+	Address   map[int]netip.Addr // its addresses in the chosen network, by version of IP
+	Interface string             // the interface that has these addresses
+
+	about about
+	files map[string]string // path here → path there
+}
+
+// System describes the hardware and software of a machine.
+type System struct {
+	Kernel  string `json:"kernel"`
+	Cores   int    `json:"cores"`
+	RmemMax int    `json:"rmem_max"` // bytes; 0 = not known
+	AES     bool   `json:"aes"`      // the processor has instructions for it
+	Version string `json:"version"`  // Stampede's version
+}
+
+// ThisSystem describes the machine that the program runs on.
+func ThisSystem(version string) System {
+	setting := func(name string) string {
+		text, _ := os.ReadFile("/proc/sys/" + name)
+		return strings.TrimSpace(string(text))
+	}
+	s := System{Kernel: setting("kernel/osrelease"), Cores: runtime.NumCPU(), Version: version,
+		AES: cpu.X86.HasAES && cpu.X86.HasPCLMULQDQ || cpu.ARM64.HasAES && cpu.ARM64.HasPMULL}
+	if s.Kernel == "" {
+		s.Kernel = runtime.GOOS
+	}
+	s.RmemMax, _ = strconv.Atoi(setting("net/core/rmem_max"))
+	return s
+}
+
+func (s System) String() string {
+	return fmt.Sprintf("Stampede %s, kernel %s, %d cores, rmem_max %d", s.Version, s.Kernel, s.Cores, s.RmemMax)
+}
+
+// System returns the agent's description of the machine.
+func (m *Machine) System() System { return m.about.System }
+
+// about is what an agent says of its machine.
+type about struct {
+	System
+	Addresses []interfaceAddress
+}
+
+type interfaceAddress struct {
+	Interface string
+	Prefix    netip.Prefix // the address, and how long its network's part is
+}
+
+// Attend runs the agent that starts processes on this machine. clock is the clock of those processes.
+func Attend(ctx context.Context, in io.Reader, out io.Writer, version string, clock func() int64) error {
+	me := about{System: ThisSystem(version)}
+	links, err := net.Interfaces()
+	if err != nil {
+		return err
+	}
+	for _, l := range links {
+		addresses, err := l.Addrs()
+		if err != nil || l.Flags&net.FlagUp == 0 {
+			continue // it has just gone
+		}
+		for _, a := range addresses {
+			if p, err := netip.ParsePrefix(a.String()); err == nil && p.Addr().IsGlobalUnicast() {
+				me.Addresses = append(me.Addresses, interfaceAddress{l.Name, p})
+			}
+		}
+	}
+	return hosts.Serve(ctx, in, out, me, clock)
+}
+
+// File returns the path on the machine of a file that is on this one.
+func (m *Machine) File(path string) (there string, err error) {
+	if there, known := m.files[path]; known || path == "" {
+		return there, nil
+	}
+	content, err := input.File(context.Background(), path, "file for a machine", 64<<20)
+	if err != nil {
+		return "", err
+	}
+	info, err := os.Stat(path)
+	if err != nil {
+		return "", err
+	}
+	if there, err = m.Keep(content, info.Mode().Perm()); err == nil {
+		m.files[path] = there
+	}
+	return there, err
+}
