@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"stampede/batch"
-	"stampede/evs/engine"
 	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/member"
 	"stampede/internal/protocol/seal"
@@ -19,8 +18,7 @@ import (
 
 // loop is what the loop's goroutine owns, beside the sockets.
 type loop struct {
-	engine   *engine.Processor
-	core     *core.Core    // of engine
+	core     *core.Core
 	sealer   *seal.Sealer  // nil = datagrams are in the clear
 	overruns func() uint64 // of the network
 	arrivals []batch.Received
@@ -29,11 +27,11 @@ type loop struct {
 	message  messageGroups    // of the present delivery
 	more     bool             // there may be events that no handle has been shown
 	handed   uint64           // deliveries shown to the handles, over all configurations
-	released uint64           // of them, as the engine knows, given back
+	released uint64           // deliveries that all handles had released at the last step
 	held     int              // bytes of Memory.Pool that programs hold; see local.holdUsed
 	looked   int64            // when the loop last looked after the handles
 	waiting  int              // goroutines that wait in the outbox
-	leaving  bool             // the engine knows that the application wants to leave
+	leaving  bool             // the protocol knows that the application wants to leave
 	fatal    error            // why this processor cannot go on
 
 	counters  loopCounters
@@ -51,7 +49,6 @@ func (l *loop) init(p *Processor, mc member.Config) (err error) {
 	l.core = core.New(core.Config{
 		Member: mc, Sealer: l.sealer, MaxSegments: p.facts.MaxSegments, MaxTrainBytes: p.facts.MaxTrainBytes,
 	}, &p.mem.Memory, p.now())
-	l.engine = core.Engine(l.core).(*engine.Processor)
 	l.arrivals = make([]batch.Received, core.ArrivalsPerPass)
 	l.message.set = map[Group]struct{}{}
 	l.overruns = func() uint64 { return 0 }
@@ -121,7 +118,7 @@ func (l *loop) measure(now int64) {
 
 // sleep waits for an arrival, a sender or the next deadline.
 func (p *Processor) sleep(now int64) error {
-	d := int64(p.loop.engine.Deadline())
+	d := p.loop.core.Deadline()
 	if p.loop.waiting > 0 {
 		d = min(d, now+patience)
 	}
@@ -163,12 +160,11 @@ func (p *Processor) pass(now int64) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	l.engine.ReceiveBatch(time.Duration(now), l.arrivals[:n])
+	c.Receive(now, l.arrivals[:n])
 	p.beginLeaving(now)
 	l.released = p.givenBack()
-	c.Input = core.Input{Queue: p.out, Overruns: l.overruns(), ReleasedDeliveries: l.released}
-	out := l.engine.StepBatch(time.Duration(now))
-	if c.Begun {
+	out, begun := c.Step(now, core.Input{Queue: p.out, Overruns: l.overruns(), ReleasedDeliveries: l.released})
+	if begun {
 		p.growReassembly(len(c.Session().Members()))
 		p.publishOthers(now) // before anybody learns of the configuration
 		if !p.cfg.Multicast.IsValid() {

@@ -6,10 +6,8 @@ import (
 	"net/netip"
 	"runtime"
 	"testing"
-	"time"
 
 	"stampede/batch"
-	"stampede/evs/engine"
 	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/member"
 	"stampede/order"
@@ -26,7 +24,6 @@ type group struct {
 
 type node struct {
 	*core.Core
-	engine   *engine.Processor
 	id       wire.ProcessorID
 	queue    *core.Queue
 	released uint64
@@ -52,7 +49,7 @@ func newGroup(t testing.TB) *group {
 		}}, &order.Memory{
 			Arrivals: slab(), Control: slab(), Pool: batch.NewPool(make([]byte, arena), 2*maxMessage), Decoder: new(wire.Decoder),
 		}, g.now)
-		g.nodes[i] = &node{Core: c, engine: core.Engine(c).(*engine.Processor), id: id, queue: q}
+		g.nodes[i] = &node{Core: c, id: id, queue: q}
 	}
 	return g
 }
@@ -61,8 +58,7 @@ func newGroup(t testing.TB) *group {
 func (g *group) round() {
 	g.now += tick
 	for _, n := range g.nodes {
-		n.Input = core.Input{Queue: n.queue, ReleasedDeliveries: n.released}
-		out := n.engine.StepBatch(time.Duration(g.now))
+		out, _ := n.Step(g.now, core.Input{Queue: n.queue, ReleasedDeliveries: n.released})
 		for i := range out.Trains {
 			t := &out.Trains[i]
 			for k := range t.Count {
@@ -77,7 +73,7 @@ func (g *group) round() {
 func (g *group) send(from wire.ProcessorID, to netip.AddrPort, b []byte) {
 	for _, n := range g.nodes {
 		if n.id != from && (!to.IsValid() || to == address(n.id)) {
-			n.engine.ReceiveBatch(time.Duration(g.now), []batch.Received{{Bytes: bytes.Clone(b), From: address(from)}})
+			n.Receive(g.now, []batch.Received{{Bytes: bytes.Clone(b), From: address(from)}})
 		}
 	}
 }

@@ -5,10 +5,8 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"testing"
-	"time"
 
 	"stampede/batch"
-	"stampede/evs/engine"
 	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/member"
 	"stampede/order"
@@ -30,8 +28,7 @@ const (
 // rig is one of three processors. It is driven like a processor of the product.
 type rig struct {
 	t       testing.TB
-	engine  *engine.Processor
-	m       *core.Core // of engine
+	m       *core.Core
 	id      wire.ProcessorID
 	now     int64
 	config  uint64 // if it is not 0: the configuration that datagrams of a script name
@@ -83,13 +80,12 @@ func newRig(t testing.TB, id wire.ProcessorID) *rig {
 		Datagram: datagram, MaxMessage: maxMessage, Window: 64, History: 192,
 		Addresses: []netip.AddrPort{address(id)}, JoinInterval: 4_000_000,
 	}}, mem, r.now)
-	r.engine = core.Engine(r.m).(*engine.Processor)
 	return r
 }
 
 // arrive gives one datagram to the processor.
 func (r *rig) arrive(b []byte, from wire.ProcessorID) {
-	r.engine.ReceiveBatch(time.Duration(r.now), []batch.Received{{Bytes: b, From: address(from)}})
+	r.m.Receive(r.now, []batch.Received{{Bytes: b, From: address(from)}})
 }
 
 // refused returns the number of datagrams that the processor found invalid.
@@ -112,8 +108,7 @@ func (r *rig) submit(g wire.Guarantee, n int, keys []wire.Group) {
 
 // step runs one pass.
 func (r *rig) step() {
-	r.m.Input = core.Input{Queue: queue{r.packer}, ReleasedDeliveries: r.given}
-	r.out = r.engine.StepBatch(time.Duration(r.now))
+	r.out, _ = r.m.Step(r.now, core.Input{Queue: queue{r.packer}, ReleasedDeliveries: r.given})
 	sent := 0
 	for i := range r.out.Trains {
 		sent += r.out.Trains[i].Count

@@ -12,8 +12,7 @@ import (
 	"stampede/wire"
 )
 
-// local is what New adds to a pass, and what other drivers bring themselves: the send queue, the
-// memory, the events, and the end.
+// local drives a core.Core. It adds the send queue, the memory, the events, and the end.
 type local struct {
 	config Config
 	events
@@ -22,6 +21,9 @@ type local struct {
 	sent     uint64           // number of the last message that Send has accepted
 	returned []batch.Datagram // by the last step, whose datagrams may still use the memory
 	wake     bool             // the queue has something for the next step
+
+	time     time.Duration // the latest time that the program has passed
+	reported uint64        // events.released at the last step
 
 	leaving   bool
 	leavingAt int64 // the time of the first step after Leave; 0 = there was none
@@ -86,18 +88,30 @@ func (l *local) copyArrival(from netip.AddrPort, b []byte) []batch.Received {
 	return l.arrival[:]
 }
 
-// step does a step of p, with the work that a driver does before and after it.
-func (l *local) step(p *pass, now time.Duration) *batch.SendBatch {
+// firstTime is the earliest time of the protocol, in ns. For the protocol, 0 means never.
+const firstTime = 1
+
+// now returns the time of the protocol.
+func (l *local) now() int64 { return max(int64(l.time), firstTime) }
+
+// advance notes the program's time, unless it has gone back, and returns that of the protocol.
+func (l *local) advance(t time.Duration) int64 {
+	l.time = max(l.time, t)
+	return l.now()
+}
+
+// step does a step of the protocol, with the work that a driver does before and after it.
+func (l *local) step(now time.Duration) *batch.SendBatch {
 	if l.err != nil {
 		return new(batch.SendBatch)
 	}
 	l.queue.Release(l.returned, nil)
-	l.beginLeaving(p.advance(now))
-	l.core.Input = core.Input{Queue: l.queue, ReleasedDeliveries: l.released}
-	out := p.step(now)
+	l.beginLeaving(l.advance(now))
+	l.reported = l.released
+	out, begun := l.core.Step(l.now(), core.Input{Queue: l.queue, ReleasedDeliveries: l.released})
 	l.returned = append(l.returned[:0], l.core.Returned()...)
 	l.wake = l.queue.HoldsBack() && len(l.returned) > 0
-	if l.core.Begun {
+	if begun {
 		l.growPool()
 	}
 	if !l.config.Multicast {
@@ -109,16 +123,17 @@ func (l *local) step(p *pass, now time.Duration) *batch.SendBatch {
 	return out
 }
 
-func (l *local) deadline(p *pass) time.Duration {
+func (l *local) deadline() time.Duration {
+	d := l.core.Deadline()
 	switch {
 	case l.err != nil:
 		return math.MaxInt64
-	case l.wake, l.mustTell(), l.released > l.core.Input.ReleasedDeliveries && l.core.NeedsReleases():
-		return p.time
+	case d <= l.now(), l.wake, l.mustTell(), l.released > l.reported && l.core.NeedsReleases():
+		return l.time
 	case l.leaving && !l.told:
-		return min(p.deadline(), time.Duration(l.leavingAt+leaveLimit))
+		return time.Duration(min(d, l.leavingAt+leaveLimit))
 	}
-	return p.deadline()
+	return time.Duration(d)
 }
 
 // growPool adds the memory in which the long messages of all members are joined.

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"stampede/batch"
-	"stampede/internal/protocol/core"
 	"stampede/wire"
 )
 
@@ -29,12 +28,7 @@ var (
 
 // Processor is one participant of a cluster. Its methods never block, and are not safe for
 // concurrent use.
-type Processor struct {
-	pass  pass
-	local *local // nil if the driver brings its own queue and memory; see package core
-}
-
-func init() { core.Engine = func(c *core.Core) any { return &Processor{pass: newPass(c)} } }
+type Processor struct{ local *local }
 
 // New returns a processor, which begins to look for the others with its first Step. The error names
 // each field of c that is wrong.
@@ -50,11 +44,11 @@ func New(c Config) (*Processor, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Processor{pass: newPass(l.core), local: l}, nil
+	return &Processor{local: l}, nil
 }
 
 // Self returns this processor, as events name it.
-func (p *Processor) Self() Member { return p.pass.core.Self() }
+func (p *Processor) Self() Member { return p.local.core.Self() }
 
 // Send queues a message for all members, including this one, and returns its number, which counts
 // from 1. The message may be empty, or longer than a datagram. Later Steps send it, in the present
@@ -77,7 +71,7 @@ func (p *Processor) Receive(now time.Duration, from netip.AddrPort, datagram []b
 // goroutine.
 func (p *Processor) ReceiveBatch(now time.Duration, arrivals []batch.Received) {
 	if p.Err() == nil {
-		p.pass.receive(now, arrivals)
+		p.local.core.Receive(p.local.advance(now), arrivals)
 	}
 }
 
@@ -116,22 +110,12 @@ func (p *Processor) Step(now time.Duration) []Datagram {
 
 // StepBatch is Step without a copy, for sock.Socket.Send. The batch and its bytes belong to p: do not
 // change them, and send them before you call p again.
-func (p *Processor) StepBatch(now time.Duration) *batch.SendBatch {
-	if p.local == nil {
-		return p.pass.step(now)
-	}
-	return p.local.step(&p.pass, now)
-}
+func (p *Processor) StepBatch(now time.Duration) *batch.SendBatch { return p.local.step(now) }
 
 // Deadline returns when the next Step is due. Each other call may change it, so ask directly before
 // you wait. If a Step is due at once, Deadline returns the last time that p was given. After the
 // end of p it returns the greatest Duration.
-func (p *Processor) Deadline() time.Duration {
-	if p.local == nil {
-		return p.pass.deadline()
-	}
-	return p.local.deadline(&p.pass)
-}
+func (p *Processor) Deadline() time.Duration { return p.local.deadline() }
 
 // Leave begins to leave the cluster. Go on with the loop until Err returns an error, which takes at
 // most about two seconds. The processor sends and delivers the messages that Send has accepted, and
@@ -142,12 +126,7 @@ func (p *Processor) Leave() { p.local.leaving = true }
 // Err returns nil while the processor runs, and then why it has ended: ErrLeft, ErrUnconfirmed or
 // ErrDuplicateID. Only a Step ends it. The datagrams of that Step must still be sent, and Events may
 // have more events.
-func (p *Processor) Err() error {
-	if p.local == nil {
-		return nil
-	}
-	return p.local.err
-}
+func (p *Processor) Err() error { return p.local.err }
 
 // Stats counts what has arrived since New. Look at it if processors do not find each other.
 type Stats struct {
@@ -158,8 +137,8 @@ type Stats struct {
 
 // Stats returns the present counts.
 func (p *Processor) Stats() Stats {
-	c := p.pass.core
-	s := Stats{Accepted: c.Stats.Verdicts[wire.OK], Refused: p.local.misaddressed, Refusal: c.Refusal(p.pass.now()).Text}
+	c := p.local.core
+	s := Stats{Accepted: c.Stats.Verdicts[wire.OK], Refused: p.local.misaddressed, Refusal: c.Refusal(p.local.now()).Text}
 	for v, n := range c.Stats.Verdicts {
 		if wire.Verdict(v) != wire.OK {
 			s.Refused += n

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"stampede/batch"
-	"stampede/evs/engine"
 	"stampede/internal/proof/trace"
 	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/groups"
@@ -45,8 +44,7 @@ type node struct {
 type running struct {
 	up      bool
 	paused  bool
-	engine  *engine.Processor
-	core    *core.Core   // of engine
+	core    *core.Core
 	counter uint64       // of its last sealed Ack or Nack
 	opener  *seal.Sealer // opens what the node sends, for the simulator; nil = it sends in the clear
 	arenas  arenas
@@ -181,7 +179,6 @@ func (w *world) start(n *node) {
 	n.core = core.New(core.Config{Member: w.protocolOf(n), KeepAll: true, Sealer: w.newSealer(n, w.secrets(n))}, &order.Memory{
 		Arrivals: batch.NewSlab(a.arrivals), Control: batch.NewSlab(a.control), Pool: a.pool, Decoder: new(wire.Decoder),
 	}, n.clock.at(w.Now))
-	n.engine = core.Engine(n.core).(*engine.Processor)
 	if n.set.Seal {
 		n.opener = w.newSealer(n, nil)
 		n.opener.Salts, n.opener.Recorded = n.core.Salts, true // copies for several receivers are no replays
@@ -236,7 +233,7 @@ func (w *world) end(n *node) {
 	w.coverage.end(n)
 	w.endReplica(n)
 	n.up, n.paused, n.passAt = false, false, never
-	n.engine, n.core, n.queue = nil, nil, nil
+	n.core, n.queue = nil, nil
 	clear(n.inbox)
 	n.inbox = n.inbox[:0]
 	n.app.items, n.app.head = nil, 0
@@ -294,8 +291,7 @@ func (w *world) pass(n *node) {
 		return
 	}
 	released := n.app.released
-	n.core.Input = core.Input{Queue: n.queue, Overruns: n.overruns, ReleasedDeliveries: released}
-	out := n.engine.StepBatch(time.Duration(now))
+	out, _ := n.core.Step(now, core.Input{Queue: n.queue, Overruns: n.overruns, ReleasedDeliveries: released})
 	sending := 0 // datagrams
 	for i := range out.Trains {
 		sending += out.Trains[i].Count
@@ -337,7 +333,7 @@ func (w *world) pass(n *node) {
 // schedule plans the next pass: soon, or at the engine's deadline.
 func (w *world) schedule(n *node, now int64, soon bool) {
 	soonest := w.Now + n.cost
-	due := int64(n.engine.Deadline())
+	due := n.core.Deadline()
 	if soon || due <= now {
 		w.wake(n, soonest)
 	}
@@ -365,7 +361,7 @@ func (w *world) receive(n *node, now int64) {
 			}
 		}
 		before, kept := n.core.Stats.Verdicts, n.kept()
-		n.engine.ReceiveBatch(time.Duration(now), []batch.Received{{Bytes: b, From: p.from.address, Chunk: chunk, Cast: p.cast}})
+		n.core.Receive(now, []batch.Received{{Bytes: b, From: p.from.address, Chunk: chunk, Cast: p.cast}})
 		v := newVerdict(&before, &n.core.Stats.Verdicts)
 		w.checkReplay(n, p, v)
 		if n.kept() != kept {

@@ -1,19 +1,16 @@
-// Package core is the inside of an engine.Processor, for drivers that need more than its API.
-// They bring their own memory and send queue, take deliveries without a copy, and look into the
-// protocol:
+// Package core runs one pass of a processor, without I/O: it opens and validates arrivals, lets the
+// protocol act, and seals what the protocol sends. Its drivers bring the memory and the send queue:
 //
 //   - package evs adds sockets, a clock, a lock around the send queue, and handles;
+//   - package evs/engine adds copies, so that its users own what they get;
 //   - internal/proof/sim adds clocks that drift, a network with faults, and a checker;
 //   - internal/proof/sim/throughput adds what each step costs, to compute throughput.
 //
-// They run the same code as every user of package engine. One turn of their loop is a pass:
+// Time is in ns of a clock that begins above 0 and does not go back. One turn of a driver's loop is:
 //
-//	c := core.New(config, memory, now)
-//	e := core.Engine(c).(*engine.Processor)
-//
-//	e.ReceiveBatch(now, arrivals) // at most ArrivalsPerPass, from the network
-//	c.Input = core.Input{Queue: queue, Overruns: overruns, ReleasedDeliveries: released}
-//	network.Send(e.StepBatch(now)) // first, since others wait for it
+//	c.Receive(now, arrivals) // at most ArrivalsPerPass, from the network
+//	out, _ := c.Step(now, core.Input{Queue: queue, Overruns: overruns, ReleasedDeliveries: released})
+//	network.Send(out) // first, since others wait for it
 //	for {
 //		change, deliveries := c.Next()
 //		if change == nil && len(deliveries) == 0 {
@@ -24,12 +21,13 @@
 //	ended, again := queue.Release(c.Returned(), nil) // datagrams that all members have
 //
 // The next pass is due at once if again is true or ArrivalsPerPass have arrived. Otherwise it is
-// due at e.Deadline(), when something arrives, or when Queue.NoteAppended returns true.
+// due at c.Deadline(), when something arrives, or when Queue.NoteAppended returns true.
 package core
 
 import (
 	"strconv"
 
+	"stampede/batch"
 	"stampede/internal/protocol/member"
 	"stampede/internal/protocol/seal"
 	"stampede/order"
@@ -41,7 +39,7 @@ import (
 // a deadline, or an application on the loop's goroutine, has to wait.
 const ArrivalsPerPass = 64
 
-// SpareChunks is the number of chunks that the engine leaves to the network, which receives
+// SpareChunks is the number of chunks that the protocol leaves to the network, which receives
 // into the same arena. If no more than that are free, arrivals are copied. 32-bit systems have few addresses.
 const SpareChunks = 2 * strconv.IntSize
 
@@ -62,26 +60,21 @@ type Config struct {
 	Sealer *seal.Sealer
 }
 
-// Core is the state that a driver shares with its engine.Processor. It has the methods of
-// member.Machine, of which only package engine may call Receive and Step.
+// Core is a processor without I/O. It has the methods of member.Machine, and replaces Receive, Step
+// and Deadline.
 type Core struct {
 	*member.Machine
 	Config Config // does not change
-	Input  Input  // the driver sets it before each step
 	Stats  Stats
 
-	// Begun is set if a configuration has begun in the last pass. From then on a network without
-	// multicast must send to MemberAddresses. The application may see the event later.
-	Begun bool
+	validator wire.Validator
+	header    wire.Header
+	refusals  refusals
+	arrived   bool // something has arrived since the last Step
 
-	refusals refusals
-}
-
-// Input is what the driver brings to a step. The numbers count since New.
-type Input struct {
-	Queue              member.Source
-	Overruns           uint64 // arrivals that the kernel had no room for
-	ReleasedDeliveries uint64 // deliveries whose memory the application no longer uses
+	out, sealed     batch.SendBatch
+	session         *order.Session // as Step has last seen it; nil before the first configuration
+	earlierOverruns uint64         // overruns before that session began
 }
 
 // Stats counts what a processor has received and sent.
@@ -103,10 +96,10 @@ func New(c Config, m *order.Memory, now int64) *Core {
 	if c.Sealer != nil {
 		c.Sealer.Salts, c.Sealer.Received = machine.Salts, machine.Received
 	}
-	return &Core{Machine: machine, Config: c}
+	return &Core{
+		Machine: machine, Config: c,
+		validator: wire.Validator{Cluster: c.Member.Cluster, SkipChecksum: c.Member.NoCheck},
+		out:       batch.SendBatch{MaxBytes: c.MaxTrainBytes},
+		sealed:    batch.SendBatch{MaxSegments: c.MaxSegments, MaxBytes: c.MaxTrainBytes},
+	}
 }
-
-// Engine returns the *engine.Processor that runs c. Of its methods, the driver may call
-// ReceiveBatch, StepBatch and Deadline. Package engine sets this function, so that its API need not
-// name a type of this package.
-var Engine func(c *Core) any

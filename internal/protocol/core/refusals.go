@@ -63,8 +63,8 @@ type source struct {
 	pause     int64
 }
 
-// NoteRefused notes that the datagram b was refused. Its header is unchanged.
-func (c *Core) NoteRefused(now int64, v wire.Verdict, b []byte, from netip.AddrPort) {
+// noteRefused notes that the datagram b was refused. Its header is unchanged.
+func (c *Core) noteRefused(now int64, v wire.Verdict, b []byte, from netip.AddrPort) {
 	r := &c.refusals
 	if v == wire.Replayed {
 		if c.GetsCopies(now) {

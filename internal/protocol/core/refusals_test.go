@@ -7,10 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"stampede/batch"
-	"stampede/evs/engine"
 	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/member"
 	"stampede/internal/protocol/seal"
@@ -29,7 +27,7 @@ func newAlone(t *testing.T, s *seal.Sealer) *refusing {
 	slab := func() *batch.Slab { return batch.NewSlab(batch.NewArena(make([]byte, 1<<20))) }
 	memory := &order.Memory{Arrivals: slab(), Control: slab(), Pool: batch.NewPool(make([]byte, 1<<18), 1<<16)}
 	r := &refusing{Core: core.New(core.Config{Member: c, Sealer: s}, memory, 1), now: 1}
-	r.engine, r.Input.Queue = core.Engine(r.Core).(*engine.Processor), core.NewTestQueue(t)
+	r.queue = core.NewTestQueue(t)
 	return r
 }
 
@@ -93,8 +91,9 @@ func TestRefusedDatagramsMakeProblems(t *testing.T) {
 		e := newAlone(t, s)
 		answers := 0
 		for now := int64(1); now < 35*second; now += second {
-			e.engine.ReceiveBatch(time.Duration(now), []batch.Received{{Bytes: bytes.Clone(c.b), From: from}})
-			for _, train := range e.engine.StepBatch(time.Duration(now)).Trains {
+			e.Receive(now, []batch.Received{{Bytes: bytes.Clone(c.b), From: from}})
+			out, _ := e.Step(now, core.Input{Queue: e.queue})
+			for _, train := range out.Trains {
 				if train.To == from {
 					answers++
 				}
@@ -126,8 +125,8 @@ func TestRefusedDatagramsMakeProblems(t *testing.T) {
 // refusing is a processor that refuses datagrams.
 type refusing struct {
 	*core.Core
-	engine *engine.Processor
-	now    int64
+	queue *core.Queue
+	now   int64
 }
 
 const second = int64(1_000_000_000)
@@ -141,7 +140,7 @@ func newRefusing(t *testing.T, peers ...netip.AddrPort) *refusing {
 
 // get receives a datagram, and returns the addresses of the problems that it makes.
 func (r *refusing) get(b []byte, from netip.AddrPort) (found []netip.AddrPort) {
-	r.engine.ReceiveBatch(time.Duration(r.now), []batch.Received{{Bytes: bytes.Clone(b), From: from}})
+	r.Receive(r.now, []batch.Received{{Bytes: bytes.Clone(b), From: from}})
 	for _, p := range r.Problems() {
 		found = append(found, p.Address)
 	}

@@ -9,10 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"stampede/batch"
-	"stampede/evs/engine"
 	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/member"
 	"stampede/internal/protocol/seal"
@@ -62,7 +60,6 @@ type flying struct {
 // node is a processor that runs.
 type node struct {
 	*core.Core
-	engine  *engine.Processor
 	config  member.Config
 	profile []byte
 	events  []*member.Change
@@ -106,13 +103,7 @@ func (w *world) startWith(i int, c member.Config) {
 		e.Sealer, _ = seal.New(c.Cluster, rand.NewChaCha8([32]byte{byte(c.Self.Incarnation)}), seal.Key{1})
 	}
 	n := &node{Core: core.New(e, mem, w.now), config: c}
-	n.engine = core.Engine(n.Core).(*engine.Processor)
 	w.nodes[i] = n
-}
-
-// Receive gives arrivals to the processor.
-func (n *node) Receive(now int64, arrivals []batch.Received) {
-	n.engine.ReceiveBatch(time.Duration(now), arrivals)
 }
 
 // queue is the queue of an application that sends nothing.
@@ -125,8 +116,7 @@ func (q queue) Profile() []byte                      { return q.profile }
 // pass runs a pass of a processor, which has already received what arrived.
 func (w *world) pass(i int) {
 	n := w.nodes[i]
-	n.Input.Queue = queue{n.profile}
-	out := n.engine.StepBatch(time.Duration(w.now))
+	out, _ := n.Step(w.now, core.Input{Queue: queue{n.profile}})
 	for k := range out.Trains {
 		t := &out.Trains[k]
 		for j := range t.Count {

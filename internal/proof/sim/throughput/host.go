@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"net/netip"
 	"slices"
-	"time"
 
 	"stampede/batch"
-	"stampede/evs/engine"
 	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/member"
 	"stampede/order"
@@ -18,8 +16,7 @@ import (
 type host struct {
 	id      wire.ProcessorID
 	address netip.AddrPort
-	engine  *engine.Processor
-	core    *core.Core // of engine
+	core    *core.Core
 	queue   *core.Queue
 	out     *batch.SendBatch
 	body    []byte // of each of its messages
@@ -104,7 +101,6 @@ func (w *world) start(h *host) {
 		Arrivals: batch.NewSlab(arena(history)), Control: batch.NewSlab(arena(historyBytes)),
 		Pool: batch.NewPool(w.memory(max(64<<20, 4*w.Hosts*block)), block), Decoder: new(wire.Decoder),
 	}, w.Now)
-	h.engine = core.Engine(h.core).(*engine.Processor)
 	var err error
 	if h.queue, err = core.NewQueue(packing, arena(batch.QueueMemory(packing)+historyBytes)); err != nil {
 		w.failf("host %d: %w", h.id, err)
@@ -114,9 +110,9 @@ func (w *world) start(h *host) {
 // deadline returns when the host has something to do if nothing arrives.
 func (w *world) deadline(h *host) int64 {
 	if w.Rate > 0 && h.sends && !w.draining && h.nextMessage > h.filledAt {
-		return min(int64(h.engine.Deadline()), h.nextMessage)
+		return min(h.core.Deadline(), h.nextMessage)
 	}
-	return int64(h.engine.Deadline())
+	return h.core.Deadline()
 }
 
 // pass does what package core describes, with the application on the loop's goroutine
@@ -128,8 +124,7 @@ func (w *world) pass(h *host) int64 {
 		began = threadTime()
 	}
 	w.receive(h)
-	h.core.Input = core.Input{Queue: h.queue, Overruns: h.overruns, ReleasedDeliveries: h.released}
-	h.out = h.engine.StepBatch(time.Duration(w.Now))
+	h.out, _ = h.core.Step(w.Now, core.Input{Queue: h.queue, Overruns: h.overruns, ReleasedDeliveries: h.released})
 	h.todo.add(Pass, 1, 0)
 	h.todo[Pass].members += int64(w.Hosts)
 	for i := range h.out.Trains {
@@ -183,7 +178,7 @@ func (w *world) receive(h *host) {
 			step = w.countDatagram(h, b)
 		}
 		w.lap(h, NumSteps)
-		h.engine.ReceiveBatch(time.Duration(w.Now), []batch.Received{*a})
+		h.core.Receive(w.Now, []batch.Received{*a})
 		w.lap(h, step)
 		t.release()
 	}

@@ -1,9 +1,8 @@
-package engine
+package core_test
 
 import (
 	"math/rand/v2"
 	"testing"
-	"time"
 
 	"stampede/batch"
 	"stampede/internal/protocol/core"
@@ -14,7 +13,6 @@ import (
 // benchHost is a processor with its send queue.
 type benchHost struct {
 	*core.Core
-	engine   *Processor
 	queue    *core.Queue
 	out      *batch.SendBatch
 	released uint64
@@ -41,8 +39,7 @@ func newHosts(t testing.TB, sealed bool) (hosts []*benchHost) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p := newEngine(id, members, datagram, false, s)
-		hosts = append(hosts, &benchHost{Core: p.pass.core, engine: p, queue: q})
+		hosts = append(hosts, &benchHost{Core: newCore(id, members, datagram, false, s), queue: q})
 	}
 	return hosts
 }
@@ -94,8 +91,7 @@ func benchmarkPass(b *testing.B, sealed bool) {
 
 // pass does a pass. What arrived was received before.
 func (h *benchHost) pass(now int64) {
-	h.Input = core.Input{Queue: h.queue, ReleasedDeliveries: h.released}
-	h.out = h.engine.StepBatch(time.Duration(now))
+	h.out, _ = h.Step(now, core.Input{Queue: h.queue, ReleasedDeliveries: h.released})
 	for {
 		change, deliveries := h.Next()
 		if change == nil && len(deliveries) == 0 {
@@ -115,7 +111,7 @@ func (h *benchHost) receive(now int64, out *batch.SendBatch) {
 			h.parts = out.Datagram(t, k, h.parts[:0])
 			h.arrived = append(h.arrived[:0], h.parts[0]...) // it is opened in its own memory
 			arrival[0].Bytes = h.arrived
-			h.engine.ReceiveBatch(time.Duration(now), arrival[:])
+			h.Receive(now, arrival[:])
 		}
 	}
 }

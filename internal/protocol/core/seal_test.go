@@ -1,4 +1,4 @@
-package engine
+package core_test
 
 import (
 	"bytes"
@@ -55,7 +55,7 @@ func TestSealed(t *testing.T) {
 	h.Problems()
 	const replays = 300
 	for range replays {
-		h.engine.ReceiveBatch(22e9, []batch.Received{{Bytes: bytes.Clone(recorded)}})
+		h.Receive(22e9, []batch.Received{{Bytes: bytes.Clone(recorded)}})
 	}
 	if p := h.Problems(); h.Stats.Verdicts[wire.Replayed] != replays-1 || len(p) != 1 || !strings.Contains(p[0].What, "arrived twice") {
 		t.Errorf("%v %v", h.Stats.Verdicts, p)

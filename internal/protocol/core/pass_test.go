@@ -1,8 +1,7 @@
-package engine
+package core_test
 
 import (
 	"testing"
-	"time"
 
 	"stampede/batch"
 	"stampede/internal/protocol/core"
@@ -19,46 +18,39 @@ func (silent) Take([]batch.Datagram) (n, backlog int) { return 0, 0 }
 func (silent) Repack(int)                             {}
 func (silent) Profile() []byte                        { return nil }
 
-const cluster = 5
-
-// newEngine returns the engine of processor id, which forms a configuration with the others of
+// newCore returns processor id, which forms a configuration with the others of
 // members at once.
-func newEngine(id wire.ProcessorID, members []wire.ProcessorID, datagram int, keepAll bool, s *seal.Sealer) *Processor {
+func newCore(id wire.ProcessorID, members []wire.ProcessorID, datagram int, keepAll bool, s *seal.Sealer) *core.Core {
 	c := core.Config{KeepAll: keepAll, Sealer: s, MaxSegments: 64, Member: member.Config{
 		Self: wire.Member{ID: id, Incarnation: 1}, Cluster: cluster, Expect: members, StartTogether: true,
 	}}
 	core.Limits{Datagram: datagram, MaxMessage: 1 << 10, Window: 2 << 20, History: 4 << 20, ReceiveBuffer: 2 << 20}.Apply(&c.Member)
 	slab := func() *batch.Slab { return batch.NewSlab(batch.NewArena(make([]byte, 8<<20))) }
-	p := core.Engine(core.New(c, &order.Memory{
+	return core.New(c, &order.Memory{
 		Arrivals: slab(), Control: slab(), Pool: batch.NewPool(make([]byte, 1<<18), 1<<16), Decoder: new(wire.Decoder),
-	}, 1)).(*Processor)
-	p.pass.core.Input.Queue = silent{}
-	return p
+	}, 1)
 }
 
-func newAlone(keepAll bool) *Processor {
-	return newEngine(1, []wire.ProcessorID{1}, 1472, keepAll, nil)
+func newSingle(keepAll bool) *core.Core {
+	return newCore(1, []wire.ProcessorID{1}, 1472, keepAll, nil)
 }
 
 // A configuration answers for overruns since it began, and hears of them in the pass
 // in which they are known.
 func TestOverrunsCountFromTheConfigurationOn(t *testing.T) {
-	e := newAlone(false)
-	now, begun := time.Duration(1), false
-	e.pass.core.Input.Overruns = 7
+	e := newSingle(false)
+	now, begun := int64(1), false
 	for ; !begun && now < 10e9; now += 1e6 {
-		e.StepBatch(now)
-		begun = e.pass.core.Begun
+		_, begun = e.Step(now, core.Input{Queue: silent{}, Overruns: 7})
 	}
-	if !begun || e.pass.core.Session() == nil {
+	if !begun || e.Session() == nil {
 		t.Fatal("no configuration")
 	}
 	for _, c := range []struct{ total, own uint64 }{{7, 0}, {9, 2}, {9, 2}, {12, 5}} {
 		now += 1e6
-		e.pass.core.Input.Overruns = c.total
-		e.StepBatch(now)
-		if got := e.pass.core.Session().Overruns(); got != c.own || e.pass.core.Begun {
-			t.Errorf("%d overruns in all: the session knows of %d, want %d; a configuration has begun: %v", c.total, got, c.own, e.pass.core.Begun)
+		_, begun = e.Step(now, core.Input{Queue: silent{}, Overruns: c.total})
+		if got := e.Session().Overruns(); got != c.own || begun {
+			t.Errorf("%d overruns in all: the session knows of %d, want %d; a configuration has begun: %v", c.total, got, c.own, begun)
 		}
 	}
 }
@@ -70,11 +62,11 @@ func TestSmallArrivalsAreNotRetained(t *testing.T) {
 	arrival := func(n int) []batch.Received {
 		return []batch.Received{{Bytes: chunk.Bytes[:n], SegmentBytes: 1400, Chunk: chunk}}
 	}
-	e := newAlone(false)
+	e := newSingle(false)
 	copied := func(a []batch.Received) bool {
-		before := e.pass.core.Stats.NotRetained
-		e.ReceiveBatch(1, a)
-		return e.pass.core.Stats.NotRetained > before
+		before := e.Stats.NotRetained
+		e.Receive(1, a)
+		return e.Stats.NotRetained > before
 	}
 	if copied(arrival(batch.ChunkBytes / 2)) {
 		t.Error("half a chunk is copied")
@@ -87,7 +79,7 @@ func TestSmallArrivalsAreNotRetained(t *testing.T) {
 	if !copied(arrival(batch.ChunkBytes / 2)) {
 		t.Error("the last spare chunk is kept")
 	}
-	e = newAlone(true)
+	e = newSingle(true)
 	if copied(arrival(1)) {
 		t.Error("an arrival is copied though all are kept")
 	}
@@ -95,9 +87,9 @@ func TestSmallArrivalsAreNotRetained(t *testing.T) {
 
 // A datagram of zeros that ends a train is no refused one.
 func TestRunts(t *testing.T) {
-	e := newAlone(false)
-	e.ReceiveBatch(1, []batch.Received{{Bytes: make([]byte, batch.RuntBytes)}, {Bytes: []byte{0}}, {Bytes: []byte("GET /")}})
-	if n := e.pass.core.Stats.Verdicts[wire.Short]; n != 1 {
+	e := newSingle(false)
+	e.Receive(1, []batch.Received{{Bytes: make([]byte, batch.RuntBytes)}, {Bytes: []byte{0}}, {Bytes: []byte("GET /")}})
+	if n := e.Stats.Verdicts[wire.Short]; n != 1 {
 		t.Errorf("%d short datagrams, want 1", n)
 	}
 }

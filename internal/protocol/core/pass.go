@@ -1,0 +1,107 @@
+package core
+
+import (
+	"stampede/batch"
+	"stampede/internal/protocol/member"
+	"stampede/wire"
+)
+
+// Receive opens and validates arrivals, and gives the valid datagrams to the protocol. It may change
+// the bytes of the arrivals, and retain their chunks.
+func (c *Core) Receive(now int64, arrivals []batch.Received) {
+	total := int64(0)
+	for i := range arrivals {
+		n := c.receiveOne(now, &arrivals[i])
+		c.Stats.DatagramsPerArrival.Record(n)
+		total += n
+	}
+	if len(arrivals) > 0 {
+		c.Stats.DatagramsPerReceive.Record(total)
+		c.arrived = true
+	}
+}
+
+func (c *Core) receiveOne(now int64, a *batch.Received) (datagrams int64) {
+	chunk := a.Chunk
+	if !c.Config.KeepAll && (chunk == nil || len(a.Bytes) < batch.ChunkBytes/2 || chunk.ArenaFree() <= SpareChunks) {
+		chunk = nil
+		c.Stats.NotRetained++
+	}
+	for rest := a.Bytes; len(rest) > 0; datagrams++ {
+		var arrived []byte
+		arrived, rest = a.Next(rest)
+		b, v := arrived, wire.OK
+		if c.Config.Sealer != nil {
+			b, v = c.Config.Sealer.Open(arrived)
+		}
+		if v == wire.OK {
+			v = c.validator.Check(b, &c.header)
+		}
+		if v == wire.Short && batch.IsRunt(arrived) {
+			continue
+		}
+		c.Stats.Verdicts[v]++
+		if v != wire.OK {
+			c.noteRefused(now, v, arrived, a.From)
+			continue
+		}
+		c.Machine.Receive(now, &c.header, b, c.validator.Join(), a.From, chunk, a.Cast)
+	}
+	return datagrams
+}
+
+// Input is what the driver brings to a step. The numbers count since New.
+type Input struct {
+	Queue              member.Source
+	Overruns           uint64 // arrivals that the kernel had no room for
+	ReleasedDeliveries uint64 // deliveries whose memory the application no longer uses
+}
+
+// Step lets the protocol act, and returns the datagrams to send, which are valid until the next call
+// of a method. begun reports whether a configuration has begun since the last Step. From then on, a
+// network without multicast must send to MemberAddresses. The application may see the event later.
+func (c *Core) Step(now int64, in Input) (out *batch.SendBatch, begun bool) {
+	c.arrived = false
+	begun = c.noteConfiguration(in.Overruns) // an arrival may have begun one
+	if c.session != nil {
+		c.session.ReportOverruns(now, in.Overruns-c.earlierOverruns)
+	}
+	c.Release(in.ReleasedDeliveries)
+	out = &c.out
+	out.Reset()
+	out.MaxSegments = c.Config.MaxSegments
+	if c.AvoidsTrains(now) {
+		out.MaxSegments = 1
+	}
+	c.Machine.Step(now, in.Queue, out)
+	begun = c.noteConfiguration(in.Overruns) || begun
+	for i := range out.Trains {
+		c.Stats.DatagramsPerTrain.Record(int64(out.Trains[i].Count))
+	}
+	if c.Config.Sealer != nil {
+		out = &c.sealed
+		out.Reset()
+		c.Config.Sealer.Seal(&c.out, out)
+	}
+	out.Copy(c.Copies())
+	return out, begun
+}
+
+// noteConfiguration reports whether a configuration has begun since the last call. Its flow control
+// counts overruns from then on: earlier ones do not mean that it sends too much.
+func (c *Core) noteConfiguration(overruns uint64) bool {
+	s := c.Session()
+	if s == c.session {
+		return false
+	}
+	c.session, c.earlierOverruns = s, overruns
+	return true
+}
+
+// Deadline returns when the next Step is due. A time that has passed means at once.
+func (c *Core) Deadline() int64 {
+	if c.arrived {
+		return 0
+	}
+	return c.Machine.Deadline()
+}
