@@ -96,8 +96,12 @@ func (f *checkFlags) run(c *cobra.Command, _ []string) error {
 		return err
 	}
 	if f.reach && doctor.Count(r.Findings, doctor.Bad) == 0 {
-		if err := f.tryReach(c.Context(), r, config, settings.Daemon.Socket); err != nil {
+		err := f.tryReach(c.Context(), r, config, settings.Daemon.Socket)
+		if _, isUsage := errors.AsType[exitError](err); isUsage || err != nil && c.Context().Err() != nil {
 			return err
+		}
+		if err != nil { // a finding, so that the others are printed, too
+			r.Findings = append(r.Findings, doctor.Finding{Topic: "reach", Grade: doctor.Bad, Found: "not tested: " + err.Error()})
 		}
 	}
 	if f.refused != nil {
@@ -200,7 +204,7 @@ func shiftPort(a netip.AddrPort, by uint16) netip.AddrPort {
 func (f *checkFlags) tryReach(ctx context.Context, r *checked, c evs.Config, daemonSocket string) error {
 	peers, err := c.LookUpPeers(ctx)
 	if err != nil {
-		return fmt.Errorf("check: --reach: peers: %w", err)
+		return fmt.Errorf("peers: %w", err)
 	}
 	c.Bind, c.Multicast, c.Peers, c.PeerNames = shiftPort(c.Bind, f.shift), shiftPort(c.Multicast, f.shift), slices.Clone(peers), nil
 	for i, a := range c.Peers {
@@ -215,7 +219,7 @@ func (f *checkFlags) tryReach(ctx context.Context, r *checked, c evs.Config, dae
 			r.Findings = append(r.Findings, found...)
 			return nil
 		}
-		return fmt.Errorf("check: --reach: %w: stop the program that uses this port, or test others with --shift 10000 on all hosts", err)
+		return fmt.Errorf("%w: stop the program that uses this port, or test others with --shift 10000 on all hosts", err)
 	}
 	if err != nil {
 		return err

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"strings"
@@ -66,6 +67,21 @@ func TestCheckReachOverLoopback(t *testing.T) {
 		if r.status != 0 || r.bad() != nil || len(r.Reach.Links) != 6 || r.Reach.Hosts[0].Address.Port() != uint16(30551+i) {
 			t.Errorf("%d: %+v", i+1, r)
 		}
+	}
+}
+
+func TestCheckReachPrintsJSONWhenThePortIsBusy(t *testing.T) {
+	t.Parallel()
+	busy, err := net.ListenPacket("udp", "127.0.0.1:0")
+	testenv.Must(t, err)
+	defer busy.Close()
+	own := busy.LocalAddr().String()
+	cmd := program(t, "check", "--reach", "--json", "--bind", own, "--peers", own)
+	cmd.Env = append(cmd.Environ(), "STAMPEDE_DAEMON_SOCKET="+t.TempDir()+"/none")
+	out, _ := cmd.Output()
+	var r reached
+	if err := json.Unmarshal(out, &r); err != nil || cmd.ProcessState.ExitCode() != failed || !strings.Contains(strings.Join(r.bad(), "\n"), "--shift") {
+		t.Errorf("%v, %v: %s", cmd.ProcessState, err, out)
 	}
 }
 
