@@ -16,12 +16,12 @@ func (r *release) testC(t *testing.T) {
 		testenv.NeedCommand(t, name)
 	}
 	dir := t.TempDir()
-	older, newer := filepath.Join(dir, "older"), filepath.Join(dir, "newer")
+	older := filepath.Join(dir, "older")
 	sources := filepath.Join(r.dir, "evs/libevs")
 	output(t, sources, "make", "-s", "B="+older)
-	output(t, filepath.Join(r.root, "evs/libevs"), "make", "-s", "B="+newer)
+	newer := r.once("libevs", func(to string) { output(t, filepath.Join(r.root, "evs/libevs"), "make", "-s", "B="+to) })
 	output(t, dir, "abidiff", "--no-added-syms", "--headers-dir1", filepath.Join(sources, "include"),
-		"--headers-dir2", filepath.Join(r.root, "evs/libevs/include"), "older/libevs.so", "newer/libevs.so")
+		"--headers-dir2", filepath.Join(r.root, "evs/libevs/include"), "older/libevs.so", filepath.Join(newer, "libevs.so"))
 
 	for _, programs := range []string{"examples/*.c", "test/*.c"} {
 		list, err := filepath.Glob(filepath.Join(sources, programs))

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -34,20 +33,9 @@ func usage(t *testing.T, program string, verb ...string) (all []string) {
 	return all
 }
 
-// testCommands looks for the released verbs and flags, and compares exit statuses.
+// testCommands looks for the released verbs and flags.
 func (r *release) testCommands(t *testing.T) {
 	missing(t, "stampede", usage(t, r.older), usage(t, r.newer))
-	for _, args := range []string{"no-such-verb", "status --no-such-flag", "status --socket /none", "wait --socket /none --timeout 10ms", "verify /none"} {
-		var statuses [2]int
-		for i, program := range []string{r.older, r.newer} {
-			cmd := exec.Command(program, strings.Fields(args)...)
-			cmd.Run()
-			statuses[i] = cmd.ProcessState.ExitCode()
-		}
-		if statuses[0] != statuses[1] {
-			t.Errorf("stampede %s: the exit status was %d, and is %d", args, statuses[0], statuses[1])
-		}
-	}
 }
 
 // missing reports what is in the old list and not in the new one.

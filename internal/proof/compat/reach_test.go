@@ -8,8 +8,8 @@ import (
 
 // testReach lets both versions test the network between them.
 func (r *release) testReach(t *testing.T) {
-	network := 1 + rand.IntN(250)
-	a, b := fmt.Sprintf("127.79.%d.1:7400", network), fmt.Sprintf("127.79.%d.2:7400", network)
+	network := fmt.Sprintf("127.%d.%d", 2+rand.IntN(250), rand.IntN(250))
+	a, b := network+".1:7400", network+".2:7400"
 	check := func(program, own string) *process {
 		return start(t, program, "check", "--reach", "--shift", "10000", "--for", "30s", "--expect", "2", "--bind", own, "--peers", a+","+b)
 	}

@@ -1,7 +1,7 @@
-// Package compat checks that what was written for the released version goes on working: programs in Go and C, data, and
+// Package compat checks that what was written for a released version goes on working: programs in Go and C, data, and
 // processors that are not upgraded yet. docs/compatibility.md has the promise, and says what to do when a test fails.
 //
-// The tests take the released source from the history of this repository, and use it together with the present one:
+// The tests take the released sources from the history of this repository, and use each together with the present one:
 //
 //	LONG_TESTS=1 go test -v ./internal/proof/compat
 package compat
@@ -15,62 +15,124 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"stampede/internal/proof/testenv"
 )
 
-// released is the commit with the released source: version 0.1.0, and tests that use it as programs do.
-const released = "c80a8ebb9baac1657dea2a38b9b94460153d7aaa"
+// versions are the releases, oldest first, with the commits that have their source. That of 0.1.0 follows the release,
+// and adds only tests that use it as programs do.
+var versions = []struct{ name, commit string }{
+	{"0.1.0", "c80a8ebb9baac1657dea2a38b9b94460153d7aaa"},
+	{"0.2.0", "1d393d0ae7c4be1f587461e278518ee225dad35f"},
+}
 
 func TestMain(m *testing.M) { os.Exit(testenv.Run(m)) }
 
-// release is the released version beside the present one.
-type release struct {
-	root, dir    string // the present and the released source
-	newer, older string // the programs
+// present is the present source, and what is built from it once for all releases.
+type present struct {
+	root    string // the source
+	scratch string // a directory for what is built
+	newer   string // the program
+
+	mu    sync.Mutex
+	built map[string]bool // names in scratch
 }
 
-// TestRelease uses the released version together with the present one.
+// once returns the path of a file or directory that the tests of all releases share. The first of them builds it.
+func (p *present) once(name string, build func(path string)) string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	path := filepath.Join(p.scratch, name)
+	if !p.built[name] {
+		build(path)
+		p.built[name] = true
+	}
+	return path
+}
+
+// release is a released version beside the present one.
+type release struct {
+	*present
+	version string
+	dir     string   // the released source
+	older   string   // the released program
+	next    *release // nil for the newest
+}
+
+// TestRelease uses each released version together with the present one.
 func TestRelease(t *testing.T) {
 	testenv.Long(t)
-	r := load(t)
-	r.build(t)
-	for name, test := range map[string]func(*testing.T){
-		"exported Go API": r.testAPI,
-		"programs in Go":  r.testTests,
-		"programs in C":   r.testC,
-		"command line":    r.testCommands,
-		"check --reach":   r.testReach,
-		"daemon":          r.testDaemon,
-		"cluster":         r.testCluster,
-		"replicas":        r.testReplicas,
-		"upgrade":         r.testUpgrade,
-		"stored data":     r.testData,
+	releases := load(t)
+	first := releases[0]
+	output(t, first.root, "go", "build", "-o", first.newer, "./cmd/stampede")
+	for _, r := range releases { // in turn, so that packages which have not changed are compiled once
+		output(t, r.root, "go", "build", "-o", r.older, r.overlay(t, func(string) bool { return true }), "./cmd/stampede")
+	}
+	for name, test := range map[string]func(*release, *testing.T){
+		"exported Go API": (*release).testAPI,
+		"programs in Go":  (*release).testTests,
+		"programs in C":   (*release).testC,
+		"command line":    (*release).testCommands,
+		"failures":        (*release).testFailures,
+		"check --reach":   (*release).testReach,
+		"daemon":          (*release).testDaemon,
+		"cluster":         (*release).testCluster,
+		"replicas":        (*release).testReplicas,
+		"upgrade":         (*release).testUpgrade,
+		"stored data":     (*release).testData,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			test(t)
+			// Most of these tests wait, so the releases run side by side whatever -parallel is.
+			var all sync.WaitGroup
+			for _, r := range releases {
+				all.Go(func() { t.Run(r.version, func(t *testing.T) { test(r, t) }) })
+			}
+			all.Wait()
 		})
 	}
 }
 
-// load takes the released source from the history. Without it, the test is skipped.
-func load(t *testing.T) *release {
+// load takes the released sources from the history. Without it, the test is skipped.
+func load(t *testing.T) (releases []*release) {
 	t.Helper()
 	root, err := filepath.Abs("../../..")
 	testenv.Must(t, err)
-	r := &release{root: root, dir: filepath.Join(t.TempDir(), "released")}
-	git := exec.Command("sh", "-c", `mkdir "$1" && git archive --output="$1.tar" "$0" && tar -x -C "$1" -f "$1.tar"`, released, r.dir)
-	git.Dir = root
-	if out, err := git.CombinedOutput(); err != nil {
-		testenv.Skip(t, fmt.Sprintf("needs commit %.12s, which a clone with all of the history has (git fetch --unshallow): %s", released, strings.TrimSpace(string(out))))
+	p := &present{root: root, scratch: t.TempDir(), built: map[string]bool{}}
+	p.newer = filepath.Join(p.scratch, "newer")
+	for _, v := range versions {
+		dir := t.TempDir()
+		r := &release{present: p, version: v.name, dir: filepath.Join(dir, "released"), older: filepath.Join(dir, "older")}
+		git := exec.Command("sh", "-c", `mkdir "$1" && git archive --output="$1.tar" "$0" && tar -x -C "$1" -f "$1.tar"`, v.commit, r.dir)
+		git.Dir = root
+		if out, err := git.CombinedOutput(); err != nil {
+			testenv.Skip(t, fmt.Sprintf("needs commit %.12s, which a clone with all of the history has (git fetch --unshallow): %s", v.commit, strings.TrimSpace(string(out))))
+		}
+		if module(t, r.dir) != module(t, root) {
+			t.Skip("a fork has another module path until its first release")
+		}
+		if len(releases) > 0 {
+			releases[len(releases)-1].next = r
+		}
+		releases = append(releases, r)
 	}
-	if module(t, r.dir) != module(t, root) {
-		t.Skip("a fork has another module path until its first release")
+	return releases
+}
+
+func TestEveryReleaseIsTested(t *testing.T) {
+	text, err := os.ReadFile("../../../CHANGELOG.md")
+	testenv.Must(t, err)
+	var released, tested []string
+	for _, m := range regexp.MustCompile(`(?m)^## (\d.*)`).FindAllSubmatch(text, -1) {
+		released = append(released, string(m[1]))
 	}
-	return r
+	for _, v := range versions {
+		tested = append(tested, v.name)
+	}
+	missing(t, "versions", released, tested)
 }
 
 func module(t *testing.T, dir string) string {
@@ -78,13 +140,6 @@ func module(t *testing.T, dir string) string {
 	testenv.Must(t, err)
 	first, _, _ := strings.Cut(string(text), "\n")
 	return first
-}
-
-func (r *release) build(t *testing.T) {
-	dir := t.TempDir()
-	r.newer, r.older = filepath.Join(dir, "newer"), filepath.Join(dir, "older")
-	output(t, r.root, "go", "build", "-o", r.newer, "./cmd/stampede")
-	output(t, r.root, "go", "build", "-o", r.older, r.overlay(t, func(string) bool { return true }), "./cmd/stampede")
 }
 
 // outside matches the package clause of an external test, such as "package evs_test".

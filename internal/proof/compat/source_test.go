@@ -1,23 +1,26 @@
 package compat
 
 import (
+	"bytes"
 	"maps"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"stampede/internal/proof/testenv"
 )
 
 // testAPI finds what a program can no longer use or has to write differently, in all packages that it can import.
 func (r *release) testAPI(t *testing.T) {
-	dir := t.TempDir()
-	apidiff, old := filepath.Join(dir, "apidiff"), filepath.Join(dir, "api")
-	output(t, r.root, "go", "build", "-o", apidiff, "golang.org/x/exp/cmd/apidiff")
-	path := strings.TrimPrefix(module(t, r.dir), "module ")
+	path, old := strings.TrimPrefix(module(t, r.dir), "module "), filepath.Join(t.TempDir(), "api")
+	apidiff := r.once("apidiff", func(to string) { output(t, r.root, "go", "build", "-o", to, "golang.org/x/exp/cmd/apidiff") })
+	now := r.once("api", func(to string) { output(t, r.root, apidiff, "-m", "-w", to, path) })
 	output(t, r.dir, apidiff, "-m", "-w", old, path)
 	var changes []string
-	for line := range strings.Lines(output(t, r.root, apidiff, "-m", "-incompatible", old, path)) {
+	for line := range strings.Lines(output(t, r.root, apidiff, "-m", "-incompatible", old, now)) {
 		if !onlyMoved(line) {
 			changes = append(changes, line)
 		}
@@ -50,18 +53,54 @@ func TestOnlyMoved(t *testing.T) {
 	}
 }
 
-// tested are the packages with tests that use exported names only.
-var tested = []string{"./batch", "./evs", "./evs/evstest", "./evs/replica", "./examples/counter", "./examples/lock", "./fuzz", "./sock", "./wire"}
+// tested are the packages with tests that use exported names only. Not every release has all of them.
+var tested = []string{"./batch", "./evs", "./evs/engine", "./evs/evstest", "./evs/replica", "./examples/counter", "./examples/lock", "./fuzz",
+	"./order", "./perf", "./sock", "./wire"}
 
 // corrected are released tests that demand what was wrong, with the reason.
 var corrected = map[string]string{}
 
-// testTests runs released tests, and builds the released examples.
+// testTests runs released tests, and builds the released examples. A test that the next release has unchanged runs only there.
 func (r *release) testTests(t *testing.T) {
 	old := r.overlay(t, func(path string) bool {
 		return strings.HasSuffix(path, "_test.go") || strings.HasPrefix(path, "examples/") || strings.HasPrefix(path, "internal/testenv/")
 	})
 	output(t, r.root, "go", "build", old, "./examples/...")
-	skip := "^(" + strings.Join(slices.Sorted(maps.Keys(corrected)), "|") + ")$"
-	t.Log(output(t, r.root, append([]string{"go", "test", "-short", "-vet=off", "-tags=exported", "-skip", skip, old}, tested...)...))
+	skip := slices.Sorted(maps.Keys(corrected))
+	own, packages := r.tests(t)
+	if r.next != nil {
+		later, _ := r.next.tests(t)
+		for name, text := range own {
+			if later[name] == text {
+				skip = append(skip, name)
+			}
+		}
+	}
+	t.Log(output(t, r.root, append([]string{"go", "test", "-short", "-vet=off", "-tags=exported", "-skip", "^(" + strings.Join(skip, "|") + ")$", old}, packages...)...))
+}
+
+var testFunction = regexp.MustCompile(`(?ms)^func (Test\w+)\(t \*testing\.T\) \{\n.*?^}`)
+
+// tests returns the source of the release's tests by name, and the packages that have tests. The sources of tests with
+// the same name are joined. That of an example's test includes the version, because each release has its own examples.
+func (r *release) tests(t *testing.T) (source map[string]string, packages []string) {
+	source = map[string]string{}
+	for _, p := range tested {
+		paths, err := filepath.Glob(filepath.Join(r.dir, p, "*_test.go"))
+		testenv.Must(t, err)
+		for _, path := range paths {
+			text, err := os.ReadFile(path)
+			testenv.Must(t, err)
+			if !outside.Match(text) || bytes.HasPrefix(text, []byte("//go:build !exported")) {
+				continue
+			}
+			packages = append(packages, p)
+			for _, m := range testFunction.FindAllSubmatch(text, -1) {
+				if source[string(m[1])] += string(m[0]); strings.HasPrefix(p, "./examples/") {
+					source[string(m[1])] += r.version
+				}
+			}
+		}
+	}
+	return source, slices.Compact(packages)
 }

@@ -4,27 +4,29 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"stampede/internal/proof/testenv"
 )
 
-// TestVectors: datagrams that the released version understands have the same bytes and the same meaning. The tests of
+// TestVectors: datagrams that a released version understands have the same bytes and the same meaning. The tests of
 // both packages compare their files with what the present encoder and decoder do.
 func TestVectors(t *testing.T) {
-	r := load(t)
-	for file, released := range map[string]string{
-		"wire/layout/testdata/vectors.json":            "wire/layout/testdata/vectors.json",
-		"internal/protocol/seal/testdata/vectors.json": "internal/seal/testdata/vectors.json",
-	} {
-		now := vectors(t, filepath.Join(r.root, file))
-		old := vectors(t, filepath.Join(r.dir, released))
-		if len(old) == 0 {
-			t.Errorf("%s has no valid datagram", file)
-		}
-		for name, text := range old {
-			if now[name] != text {
-				t.Errorf("%s: %s was\n%s\nand is\n%s", file, name, text, now[name])
+	for _, r := range load(t) {
+		for _, file := range []string{"wire/layout/testdata/vectors.json", "internal/protocol/seal/testdata/vectors.json"} {
+			released := file
+			if r.version == "0.1.0" {
+				released = strings.Replace(file, "protocol/", "", 1)
+			}
+			now, old := vectors(t, filepath.Join(r.root, file)), vectors(t, filepath.Join(r.dir, released))
+			if len(old) == 0 {
+				t.Errorf("%s of %s has no valid datagram", file, r.version)
+			}
+			for name, text := range old {
+				if now[name] != text {
+					t.Errorf("%s: in %s, %s was\n%s\nand is\n%s", file, r.version, name, text, now[name])
+				}
 			}
 		}
 	}
