@@ -35,7 +35,7 @@ func (p *Processor) growReassembly(members int) {
 // newMemory maps the memory of a processor. Pages that are not used cost nothing.
 //
 //	Arrivals  copies of arrivals, see core.Config.KeepAll
-//	Control   datagrams of the protocol itself
+//	Control   datagrams of the protocol itself; a quarter may hold messages that travel with stamps
 //	Pool      messages that arrived in pieces or compressed
 //	send      the send queue, and own datagrams until all members have released them
 func newMemory(c Config, datagram int) (*memory, error) {
@@ -45,7 +45,7 @@ func newMemory(c Config, datagram int) (*memory, error) {
 		bytes int
 	}{
 		{&m.Arrivals, c.Limits.HistoryBytes},
-		{&m.Control, c.Limits.HistoryBytes / 4},
+		{&m.Control, c.Limits.HistoryBytes / 3},
 	}
 	for _, a := range arenas {
 		b, err := obtain(m, a.bytes)

@@ -62,6 +62,9 @@ func (s *Session) Freeze() {
 	if s.phase != running {
 		return
 	}
+	if s.owesStamps() {
+		s.freezeEarlyStamps()
+	}
 	s.phase = frozen
 	s.audit.end()
 }

@@ -22,6 +22,7 @@ type Session struct {
 	sender   sender
 	walk     walk
 	stamper  stamper
+	early    earlyStamps
 	delivery delivery
 	marks    marks
 	acks     acks
@@ -125,7 +126,7 @@ func (s *Session) Deadline() int64 {
 	// The application has released something that gives a sender credit. A
 	// single member must look for itself: no acknowledgement will wake it.
 	canRelease := (s.sender.needsCredit || len(s.members) == 1) && s.marks.canRelease()
-	mustTell := s.acks.requested || s.acks.bodyUntold
+	mustTell := s.acks.requested || s.acks.bodyUntold || s.owesStamps()
 	if canSend || canRelease || mustTell || s.stamper.handoffTo >= 0 && s.sender.slotFree() {
 		return s.now
 	}
@@ -145,6 +146,9 @@ func (s *Session) Step(now int64, q Source, out *batch.SendBatch) {
 	}
 	s.marks.update()
 	s.sender.stepFirst = s.sender.next
+	if s.owesStamps() {
+		s.numberEarlyStamps(now, q)
+	}
 	backlog := s.numberDatagrams(now, q)
 	s.stamper.run(now)
 	if s.sender.next > s.sender.stepFirst {
@@ -205,7 +209,11 @@ func (s *Session) numberNext(now int64) {
 	s.sender.data++
 	h := wire.Header{First: packed.First}
 	h.Summarize(packed.Bytes[wire.HeaderBytes:])
-	sl := s.sender.append(&h, packed, packed)
+	s.noteOwnData(now, s.sender.append(&h, packed, packed))
+}
+
+// noteOwnData notes that a datagram with messages of this processor has entered its stream.
+func (s *Session) noteOwnData(now int64, sl *slot) {
 	s.members[s.cfg.Self].lastActive = now
 	s.delivery.readAhead(s.sender.self, sl)
 	s.Counters.SentData++

@@ -14,8 +14,7 @@ import "stampede/wire"
 //	position:              1     2     3     4     5
 //
 // The stamped datagrams come before the datagram that holds the stamp. That one
-// has no messages, so the opposite would do as well, but all members must do the
-// same.
+// may have replies to them (early.go).
 //
 // The walk stops at the first datagram that is not held, and goes on when that
 // has been repaired. It stands either in the sequencer's stream or in a run of
@@ -31,6 +30,8 @@ type walk struct {
 	sequencer int              // the member whose stream is read
 	inStamps  bool             // the next datagram's stamps are being read
 	stamps    wire.FrameReader // the rest of them
+
+	stampedEarly uint64 // the datagram of this processor whose stamps were walked before it was written; see early.go
 
 	// The run being walked: runLeft datagrams of runMember from runNext on.
 	runMember int
@@ -89,7 +90,7 @@ func (w *walk) stepSequencer() bool {
 		w.stamps = wire.NewFrameReader(sl.frames(), sl.first)
 	}
 	var f wire.Frame
-	if sl.has(wire.FrameStamp) {
+	if sl.has(wire.FrameStamp) && !(w.isSequencer() && sl.seq == w.stampedEarly) {
 		for w.stamps.Next(&f) {
 			if f.Type == wire.FrameStamp {
 				w.beginRun(&f)

@@ -110,6 +110,7 @@
 // waits for all processors of the script); sequencer following|fixed; echo off|on
 // (multicast comes back to its sender); ring off|on (the protocol can keep the memory of
 // arrivals); seal off|on (datagrams are encrypted, with one key for all processors);
+// poll off|on (arrivals are delivered ahead of their step, which follows after the duration think);
 // compress off|s2|zstd; version, up to which a processor understands the format; datagram,
 // message and queue in bytes; window, history and buffer in datagrams; pool, the number of
 // longest messages that can be reassembled at a time, times the number of processors; spare,

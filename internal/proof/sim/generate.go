@@ -72,6 +72,10 @@ func Generate(seed uint64, s Shape) string {
 	for lies && g.chance(40) {
 		g.lieInSummaries()
 	}
+	if g.chance(40) {
+		g.line("set poll on%s", pick(g, "", "", " of ID"))
+		g.line("set think %v", pick(g, time.Microsecond, 50*time.Microsecond, g.delay, g.detect/100))
+	}
 	return g.text()
 }
 

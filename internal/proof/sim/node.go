@@ -57,6 +57,7 @@ type running struct {
 	inbox    []parcel // the socket buffer
 	overruns uint64   // datagrams that it had no room for
 	passAt   int64    // when the next pass is due
+	stepAt   int64    // when the step is due that deliverEarly has put off; 0 = there is none
 	idle     int64    // passes in a row that did nothing and were due at once again
 
 	leaving      bool
@@ -290,6 +291,10 @@ func (w *world) pass(n *node) {
 	if w.failure != nil {
 		return
 	}
+	if n.set.Poll && busy && w.deliverEarly(n, now) {
+		return
+	}
+	n.stepAt = 0
 	released := n.app.released
 	out, _ := n.core.Step(now, core.Input{Queue: n.queue, Overruns: n.overruns, ReleasedDeliveries: released})
 	sending := 0 // datagrams
@@ -307,9 +312,7 @@ func (w *world) pass(n *node) {
 	}
 	w.transmit(n, out, sending)
 	busy = w.takeEvents(n) || busy || sending > 0
-	for i := range n.scratch {
-		n.scratch[i] = 0xdb // nobody may still use it
-	}
+	n.overwriteScratch()
 	soon := n.queue.release(n.core.Returned())
 	for _, p := range n.core.Problems() {
 		w.log("%v tells: processor %d at %v: %s", n, p.ID, p.Address, p.What)
@@ -328,6 +331,13 @@ func (w *world) pass(n *node) {
 		n.idle = 0
 	}
 	w.schedule(n, now, soon || len(n.inbox) > 0 || n.app.wakesLoop && n.app.released > released)
+}
+
+// overwriteScratch destroys the arrivals of the pass: nobody may still use them.
+func (n *node) overwriteScratch() {
+	for i := range n.scratch {
+		n.scratch[i] = 0xdb
+	}
 }
 
 // schedule plans the next pass: soon, or at the engine's deadline.

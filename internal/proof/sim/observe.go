@@ -296,6 +296,7 @@ type Coverage struct {
 	PartialInstalls                          uint64 // configurations that not all members entered
 	SafeInTransition, AgreedInTransition     uint64 // messages delivered after a transitional event
 	Messages, Overruns, Replays              uint64
+	Advances                                 uint64 // passes that delivered ahead of their step
 	Lies                                     uint64
 	Nonces                                   uint64 // of sealed datagrams
 	SlowAcrossChange                         uint64 // changes while an application had deliveries left

@@ -17,6 +17,7 @@ type settings struct {
 	Echo     bool       `option:"echo" choice:"off on"`               // multicast comes back to its sender
 	Ring     bool       `option:"ring" choice:"off on"`               // the protocol can keep the memory of arrivals
 	Seal     bool       `option:"seal" choice:"off on"`               // datagrams are encrypted
+	Poll     bool       `option:"poll" choice:"off on"`               // it delivers arrivals ahead of their step, as evs.Handle.Poll does
 	Compress wire.Codec `option:"compress"`
 	Version  int64      `option:"version" range:"0..255"` // up to which it understands the format; 0 = the newest
 
@@ -38,6 +39,7 @@ type settings struct {
 	Retry     time.Duration `option:"retry" range:"1ns..1m"`
 	Ack       time.Duration `option:"ack" range:"1ns..1m"`
 	RoundTrip time.Duration `option:"roundtrip" range:"1ns..1m"`
+	Think     time.Duration `option:"think" range:"1ns..1m"` // with Poll: the time from such deliveries to their step
 }
 
 var defaultSettings = settings{

@@ -222,6 +222,11 @@ func (m *Machine) Step(now int64, q Source, out *batch.SendBatch) {
 	m.pauses.expectedBy = m.Deadline()
 }
 
+// Advance is order.Session.Advance, unless the configuration is changing.
+func (m *Machine) Advance(now int64) bool {
+	return m.phase == operating && len(m.old) == 0 && m.current.session.Advance(now)
+}
+
 // Deadline returns when the next Step is due if nothing arrives before.
 func (m *Machine) Deadline() int64 {
 	d := min(m.nextStep, m.leaving.next)
