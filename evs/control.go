@@ -69,6 +69,7 @@ func (p *Processor) agree(ctx context.Context, kind controlKind, body []byte) er
 	if _, err := c.sender.mcast(ctx, options{wait: true}, Safe, nil, [][]byte{message, body}); err != nil {
 		return err
 	}
+	p.recallLoop()
 	select {
 	case err := <-done:
 		return err
@@ -111,6 +112,7 @@ func (p *Processor) callInLoop(ctx context.Context, f func()) error {
 	}
 	called := make(chan struct{})
 	p.requestCall(func() { f(); close(called) })
+	p.recallLoop()
 	select {
 	case <-called:
 		return nil
@@ -130,7 +132,7 @@ func (p *Processor) requestCall(f func()) {
 	select {
 	case <-p.done: // the network is closed
 	default:
-		p.net.Wake()
+		p.wake()
 	}
 }
 

@@ -41,6 +41,15 @@ func (p *Processor) GroupSets() int              { return p.out.queue.Sets() }
 func (p *Processor) Log(what string)             { p.log(what) }
 func (p *Processor) LostLogs() uint64            { return p.logs.Lost() }
 
+// LoopRests reports whether the loop leaves the passes to Poll. Call it between two calls of Poll.
+func (p *Processor) LoopRests() bool {
+	if !p.polling.turn.TryLock() {
+		return false
+	}
+	p.polling.turn.Unlock()
+	return true
+}
+
 // Counters returns what a processor has published.
 func (p *Processor) Counters() counters {
 	p.stats.mu.Lock()

@@ -156,7 +156,7 @@ func (p *Processor) announce(ctx context.Context, h *local, a *groups.Announceme
 		}
 		o.mu.Unlock()
 		if wake {
-			p.net.Wake()
+			p.wake()
 		}
 		switch {
 		case err == groups.ErrTooMany:

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+
+	"stampede/internal/spin"
 )
 
 // Handle is an application's access to a processor: it joins groups, sends messages
@@ -16,11 +18,12 @@ import (
 // Dial at the processor of a daemon.
 //
 // Any goroutine may call the methods of a handle at any time, with one exception:
-// Receive, TryReceive, Serve and Events must not run at the same time.
+// Receive, TryReceive, Poll, Serve and Events must not run at the same time.
 type Handle struct {
 	*state
 	backend backend
-	joining sync.Mutex // held while the groups change
+	joining sync.Mutex   // held while the groups change
+	spinner spin.Spinner // for Poll
 }
 
 // backend is where the calls of a Handle go: to a *local, which is a processor in this

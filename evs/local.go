@@ -70,6 +70,8 @@ type local struct {
 	done atomic.Uint64 // deliveries given back, as the loop numbers them
 	full atomic.Bool   // bytes >= limit
 
+	backlogUntil int64 // until this time Poll runs no pass while events are left; 0 = its last call has left none
+
 	reader reader
 	server atomic.Pointer[server]
 }
@@ -353,7 +355,7 @@ func (h *local) unlockOutbox(number uint64, packed error, wait bool, parts [][]b
 	}
 	o.mu.Unlock()
 	if wake {
-		h.p.net.Wake()
+		h.p.wake()
 	}
 	return w, err
 }
@@ -406,6 +408,6 @@ func (h *local) flush(ctx context.Context) error {
 	w.number = o.last
 	o.flushing = append(o.flushing, w)
 	o.mu.Unlock()
-	h.p.net.Wake()
+	h.p.wake()
 	return h.p.await(ctx, w)
 }

@@ -16,7 +16,7 @@ import (
 	"stampede/wire"
 )
 
-// loop is what the loop's goroutine owns, beside the sockets.
+// loop is the state of the passes. Like the sockets, it belongs to the holder of polling.turn.
 type loop struct {
 	core     *core.Core
 	sealer   *seal.Sealer  // nil = datagrams are in the clear
@@ -38,6 +38,8 @@ type loop struct {
 	published int64 // when the counters last were
 	began     int64 // when this pass began
 	until     int64 // when the wait before it was to end; 0 = there was none
+
+	poll pollTimes
 
 	keyChange      uint32 // number of the last change that this processor knows of
 	nextKeyWarning int64  // when followKeys may warn again
@@ -84,8 +86,14 @@ func (p *Processor) run() {
 
 func (p *Processor) loopUntilClosed() error {
 	for !p.closing.Load() {
+		if p.polling.active.Load() && !p.needsLoop() {
+			p.rest()
+			if p.closing.Load() {
+				break
+			}
+		}
 		now := p.now()
-		p.loop.measure(now)
+		p.loop.beginPass(now)
 		n, err := p.pass(now)
 		if err != nil {
 			return err
@@ -100,10 +108,11 @@ func (p *Processor) loopUntilClosed() error {
 	return nil
 }
 
-// measure records how long the last pass and the wait after it took. The loop
-// reads its clock once a pass.
-func (l *loop) measure(now int64) {
+// beginPass counts a pass, and records how long the last pass and the wait after it took.
+// The loop reads its clock once a pass.
+func (l *loop) beginPass(now int64) {
 	c := &l.counters
+	c.Passes++
 	if l.began != 0 {
 		c.TurnTime.Record(now - l.began)
 		switch {
@@ -116,8 +125,8 @@ func (l *loop) measure(now int64) {
 	l.began, l.until = now, 0
 }
 
-// sleep waits for an arrival, a sender or the next deadline.
-func (p *Processor) sleep(now int64) error {
+// deadline returns when the next pass is due if nothing arrives and nobody sends.
+func (p *Processor) deadline(now int64) int64 {
 	d := p.loop.core.Deadline()
 	if p.loop.waiting > 0 {
 		d = min(d, now+patience)
@@ -125,11 +134,16 @@ func (p *Processor) sleep(now int64) error {
 	if p.loop.more || p.short.Load() && p.givenBack() > p.loop.released {
 		d = now // there is something to hand out, or memory to give back
 	}
+	return min(d, now+int64(time.Second))
+}
+
+// sleep waits for an arrival, a sender or the next deadline.
+func (p *Processor) sleep(now int64) error {
+	d := p.deadline(now)
 	p.loop.counters.Waits++
 	if d <= now {
 		return p.net.Wait(0)
 	}
-	d = min(d, now+int64(time.Second))
 	p.loop.until = d
 	return p.net.Wait(time.Duration(d - now))
 }
@@ -153,14 +167,26 @@ func (p *Processor) fail(err error) {
 // arrivals. Package core has the order of these steps, and its reasons.
 func (p *Processor) pass(now int64) (int, error) {
 	l := &p.loop
-	c := l.core
-	l.counters.Passes++
 	p.short.Store(false) // nobody need wake the loop before collect
 	n, err := p.net.Receive(l.arrivals)
 	if err != nil {
 		return 0, err
 	}
-	c.Receive(now, l.arrivals[:n])
+	l.core.Receive(now, l.arrivals[:n])
+	if err := p.step(now); err != nil {
+		return 0, err
+	}
+	p.distribute()
+	p.serve()
+	p.lookAfterHandles(now)
+	p.collect(now)
+	p.publish(now)
+	return n, l.fatal
+}
+
+// step lets the protocol act, and sends.
+func (p *Processor) step(now int64) error {
+	l, c := &p.loop, p.loop.core
 	p.beginLeaving(now)
 	l.released = p.givenBack()
 	out, begun := c.Step(now, core.Input{Queue: p.out, Overruns: l.overruns(), ReleasedDeliveries: l.released})
@@ -171,17 +197,10 @@ func (p *Processor) pass(now int64) (int, error) {
 			p.net.SetPeers(c.MemberAddresses())
 		}
 	}
-	if len(out.Trains) > 0 {
-		if err := p.net.Send(out); err != nil {
-			return 0, err
-		}
+	if len(out.Trains) == 0 {
+		return nil
 	}
-	p.distribute()
-	p.serve()
-	p.lookAfterHandles(now)
-	p.collect(now)
-	p.publish(now)
-	return n, l.fatal
+	return p.net.Send(out)
 }
 
 // offersPerPass bounds the work for handles in one pass: how often a delivery is offered to a handle. With 1,000
@@ -327,7 +346,7 @@ func (p *Processor) collect(now int64) {
 		p.endLoans(r.ended)
 	}
 	if r.more {
-		p.net.Wake() // the next pass can send again
+		p.wake() // the next pass can send again
 	}
 	p.endLeaving()
 }

@@ -16,7 +16,8 @@ import (
 //
 // A burst consists of trains of datagrams. A train to the zero address goes to all
 // processors: to the multicast address, or to each of the peers. Only the processor's own
-// goroutine calls the methods, except Wake and Info, which any goroutine may call.
+// goroutine calls the methods, or in its place one caller of Handle.Poll at a time. Any goroutine may call
+// Wake and Info.
 //
 // A Network may also have the method Overruns() uint64, which returns how many arrivals
 // it has dropped since it was opened because it had no memory for them. The processor calls it

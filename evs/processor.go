@@ -61,6 +61,7 @@ type Processor struct {
 	done      chan struct{} // closed when the loop has ended
 
 	controls controls
+	polling  polling
 
 	stats published
 	loop  loop
@@ -137,6 +138,7 @@ func newProcessor(c Config, network Network) (*Processor, error) {
 		return nil, err
 	}
 	p.controls.init(p)
+	p.polling.init(network)
 	if p.loop.sealer != nil {
 		p.loop.reportedKeys = p.loop.validKeys()
 		p.announceKeys()
@@ -262,7 +264,8 @@ func (p *Processor) removeHandle(h *local) {
 	select {
 	case <-p.done: // the network is closed
 	default:
-		p.net.Wake()
+		p.wake()
+		p.recallLoop()
 	}
 }
 
@@ -332,7 +335,8 @@ func (p *Processor) Leave(ctx context.Context) error {
 	p.announce(ctx, nil, &groups.Announcement{Op: groups.EndAll})
 	p.out.refuse()
 	p.leaving.Store(true)
-	p.net.Wake()
+	p.wake()
+	p.recallLoop()
 	var err error
 	select {
 	case <-p.left:
@@ -382,7 +386,8 @@ func (p *Processor) Close() error {
 		return nil
 	default:
 	}
-	p.net.Wake()
+	p.wake()
+	p.recallLoop()
 	if !p.onLoop() {
 		<-p.done
 	}
@@ -419,6 +424,7 @@ func (p *Processor) await(ctx context.Context, w *waiter) error {
 		p.out.cancel(w)
 		return ErrWouldBlock
 	}
+	p.recallLoop()
 	select {
 	case err := <-w.ch:
 		p.out.put(w)

@@ -31,6 +31,7 @@ func (h *local) receive(ctx context.Context, buf []Event, wait bool) (int, error
 		if n > 0 || err != nil || len(buf) == 0 || !wait {
 			return n, err
 		}
+		h.p.recallLoop()
 		select {
 		case <-h.wake:
 		case <-ctx.Done():
@@ -93,7 +94,7 @@ func (h *local) giveBack() {
 	}
 	h.done.Store(h.reader.done)
 	if h.p.short.Load() {
-		h.p.net.Wake()
+		h.p.wake()
 	}
 }
 
@@ -293,7 +294,10 @@ func (h *local) serve(ctx context.Context, f func([]Event) error) error {
 	if h.closed.Load() && h.server.CompareAndSwap(s, nil) {
 		return h.gone() // close did not see the server
 	}
-	h.p.net.Wake()
+	h.p.polling.servers.Add(1)
+	defer h.p.polling.servers.Add(-1)
+	h.p.wake()
+	h.p.recallLoop()
 	var err error
 	select {
 	case err = <-s.done:

@@ -10,6 +10,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"stampede/internal/spin"
 )
 
 // pollsPerClockRead is the number of times that a spinning wait polls the
@@ -21,12 +23,13 @@ const pollsPerClockRead = 8
 // the WaitMode, and then sleeps until a socket is readable or the doorbell
 // wakes it.
 type waiter struct {
-	kernel kernel
-	polls  atomic.Uint64 // Stats.Polls
-	bell   doorbell
-	fds    []unix.PollFd // the sources of the receiver, in the same order
-	spin   time.Duration // time to poll before sleeping; negative = no limit
-	sleep  func(d time.Duration) (ready int, err error)
+	kernel  kernel
+	polls   atomic.Uint64 // Stats.Polls
+	bell    doorbell
+	fds     []unix.PollFd // the sources of the receiver, in the same order
+	spin    time.Duration // time to poll before sleeping; negative = no limit
+	spinner spin.Spinner
+	sleep   func(d time.Duration) (ready int, err error)
 }
 
 func newWaiter(k kernel, sources []source, p *poller, st *status) *waiter {
@@ -87,6 +90,7 @@ func (w *waiter) spinFor(d time.Duration) (ready int, spent time.Duration, err e
 				return ready, 0, err
 			}
 		}
+		w.spinner.Yield()
 		if spent = time.Since(start); limit >= 0 && spent >= limit {
 			return 0, spent, nil
 		}

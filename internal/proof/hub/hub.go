@@ -113,6 +113,9 @@ func (h *Hub) Deliver(from, to netip.AddrPort, datagram []byte, delay time.Durat
 	p.plan()
 }
 
+// Simulated tells package evs that a goroutine that spins would stop the time.
+func (p *Port) Simulated() {}
+
 // Send implements evs.Network.
 func (p *Port) Send(b *batch.SendBatch) error {
 	p.hub.mu.Lock()

@@ -1,0 +1,219 @@
+//go:build !exported
+
+package evs_test
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"stampede/evs"
+	"stampede/evs/evstest"
+)
+
+// pollUntil polls until f returns true. f gets the messages of each call, often none.
+func pollUntil(t testing.TB, h *evs.Handle, f func(messages []evs.Event) bool) {
+	ctx, buf := testContext(t), make([]evs.Event, 8)
+	for {
+		n, err := h.Poll(buf)
+		if err == nil {
+			err = ctx.Err()
+		}
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		if f(slices.DeleteFunc(buf[:n], func(e evs.Event) bool { return e.Kind != evs.Deliver })) {
+			return
+		}
+	}
+}
+
+// takeOver polls until Poll runs the passes.
+func takeOver(t testing.TB, p *evs.Processor, h *evs.Handle) {
+	pollUntil(t, h, func([]evs.Event) bool { return p.LoopRests() || *home == "daemon" })
+}
+
+// Programs poll, send messages of all sizes, block in between, and stop polling for a while. Two of them
+// share a processor.
+func TestPollKeepsTheOrder(t *testing.T) {
+	const each = 400
+	ps, hs := cluster(t, 3, multicast)
+	hs = append(hs, newHandle(t, ps[0], testGroup))
+	orders := make([][]received, len(hs))
+	var wg sync.WaitGroup
+	for i, h := range hs {
+		wg.Go(func() {
+			sent := 0
+			pollUntil(t, h, func(messages []evs.Event) bool {
+				for _, e := range messages {
+					orders[i] = append(orders[i], received{e.Sender, e.Number, e.Guarantee, string(e.Payload)})
+				}
+				if sent < each && sent <= len(orders[i])/len(hs)+8 {
+					g := evs.Agreed
+					if sent%50 == 7 {
+						g = evs.Safe
+					}
+					err := h.McastJoined(t.Context(), g, slices.Repeat([]byte{byte(sent)}, 1+sent*7%1700))
+					switch sent++; sent % 200 {
+					case 50 + i:
+						err = errors.Join(err, h.Flush(t.Context()))
+					case 150 + i:
+						time.Sleep(30 * time.Millisecond)
+					}
+					if err != nil {
+						t.Error(err)
+					}
+				}
+				return len(orders[i]) == each*len(hs)
+			})
+		})
+	}
+	wg.Wait()
+	for i := range hs {
+		if !slices.Equal(orders[i], orders[0]) {
+			t.Errorf("handle %d has received other messages than the first", i+1)
+		}
+	}
+}
+
+// What a program does after its last Poll has its effect.
+func TestAfterTheLastPoll(t *testing.T) {
+	for name, then := range map[string]func(context.Context, *evs.Processor, *evs.Handle) error{
+		"nothing": func(context.Context, *evs.Processor, *evs.Handle) error { return nil },
+		"Flush":   func(ctx context.Context, _ *evs.Processor, h *evs.Handle) error { return h.Flush(ctx) },
+		"Leave": func(ctx context.Context, p *evs.Processor, h *evs.Handle) error {
+			return errors.Join(h.Flush(ctx), p.Leave(ctx))
+		},
+		"Receive": func(ctx context.Context, _ *evs.Processor, h *evs.Handle) error {
+			_, err := h.Receive(ctx, make([]evs.Event, 1))
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			ps, hs := cluster(t, 2, unicast)
+			takeOver(t, ps[0], hs[0])
+			must(t, hs[1].TryMcastJoined(evs.Agreed, []byte("request")))
+			pollUntil(t, hs[0], func(messages []evs.Event) bool { return len(messages) > 0 })
+			must(t, hs[0].TryMcastJoined(evs.Agreed, []byte("reply")))
+			must(t, then(testContext(t), ps[0], hs[0]))
+			if got := collect(t, hs[1], 2); got[0].payload != "request" || got[1].payload != "reply" {
+				t.Errorf("the other member has received %v", got)
+			}
+		})
+	}
+}
+
+func TestCloseWhilePolling(t *testing.T) {
+	ps, hs := cluster(t, 1, unicast)
+	takeOver(t, ps[0], hs[0])
+	go ps[0].Close()
+	var err error
+	for ctx, buf := testContext(t), make([]evs.Event, 8); err == nil && ctx.Err() == nil; {
+		_, err = hs[0].Poll(buf)
+	}
+	if !errors.Is(err, evs.ErrClosed) {
+		t.Errorf("Poll returns %v", err)
+	}
+}
+
+// The function of Serve runs on the loop's goroutine, also while another handle polls.
+func TestServeBesidePoll(t *testing.T) {
+	if *home == "daemon" {
+		t.Skip("through a daemon, the function may block")
+	}
+	ps, hs := cluster(t, 1, unicast)
+	served := newHandle(t, ps[0], testGroup)
+	takeOver(t, ps[0], hs[0])
+	var wg sync.WaitGroup
+	var ended atomic.Bool
+	wg.Go(func() {
+		defer ended.Store(true)
+		err := served.Serve(testContext(t), func([]evs.Event) error { return served.Flush(testContext(t)) })
+		if !errors.Is(err, evs.ErrWouldBlock) {
+			t.Errorf("Flush in the function of Serve: %v", err)
+		}
+	})
+	pollUntil(t, hs[0], func([]evs.Event) bool { return ended.Load() })
+	wg.Wait()
+	takeOver(t, ps[0], hs[0])
+}
+
+// roundTrips sends n requests through client, each after the reply to the one before, which server
+// sends. One goroutine polls both.
+func roundTrips(t testing.TB, client, server *evs.Handle, n int) {
+	buf, message := make([]evs.Event, 8), make([]byte, 64)
+	ctx := testContext(t)
+	await := func(h, other *evs.Handle, from evs.ProcessorID, number uint64) {
+		for ctx.Err() == nil {
+			k, err := h.Poll(buf)
+			must(t, err)
+			for i := range buf[:k] {
+				if e := &buf[i]; e.Kind == evs.Deliver && e.Sender == from {
+					if got := binary.LittleEndian.Uint64(e.Payload); got != number {
+						t.Fatalf("message %d has come in place of %d", got, number)
+					}
+					return
+				}
+			}
+			_, err = other.Poll(nil)
+			must(t, err)
+		}
+		t.Fatal(ctx.Err())
+	}
+	clientID, serverID := client.Self().ID, server.Self().ID
+	for i := range uint64(n) {
+		binary.LittleEndian.PutUint64(message, i)
+		must(t, client.TryMcastJoined(evs.Agreed, message))
+		await(server, client, clientID, i)
+		must(t, server.TryMcastJoined(evs.Agreed, message))
+		await(client, server, serverID, i)
+	}
+}
+
+// The sequencer answers a request with one datagram, and a round trip allocates nothing. The loop's
+// statistics go on.
+func TestPolledRoundTrips(t *testing.T) {
+	if *home == "daemon" {
+		t.Skip("the daemon does not poll")
+	}
+	const n = 2000
+	ps, hs := cluster(t, 2, unicast)
+	roundTrips(t, hs[1], hs[0], n)
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	roundTrips(t, hs[1], hs[0], n)
+	runtime.ReadMemStats(&after)
+	if allocated := after.Mallocs - before.Mallocs; allocated > n/4 && !raceEnabled {
+		t.Errorf("%d allocations in %d round trips", allocated, n)
+	}
+	pollUntil(t, hs[0], func([]evs.Event) bool { return ps[0].Counters().Order.SentData >= 2*n })
+	c := ps[0].Counters()
+	if c.Order.Sent > 3*n { // 4n without early stamps; on a busy machine the loop takes over at times
+		t.Errorf("the sequencer has sent %d datagrams for %d replies", c.Order.Sent, 2*n)
+	}
+	if l := &c.Loop; l.Passes < 2*n || l.TurnTime.Count() < 2*n || l.PassTime.Count() == 0 || l.ReceiveDelay.Count() < n {
+		t.Errorf("%d passes, %d turn times, %d pass times, %d receive delays", l.Passes, l.TurnTime.Count(), l.PassTime.Count(), l.ReceiveDelay.Count())
+	}
+}
+
+// Programs that poll do not stop the simulated time.
+func TestPollInSimulatedTime(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		hs := []*evs.Handle{c.Handle(1), c.Handle(2)}
+		for _, h := range hs {
+			must(t, h.Join(t.Context(), testGroup))
+		}
+		for end := time.Now().Add(2 * time.Second); time.Now().Before(end); {
+			_, err := hs[0].Poll(make([]evs.Event, 8))
+			must(t, err)
+		}
+		roundTrips(t, hs[1], hs[0], 10)
+	})
+}

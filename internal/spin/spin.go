@@ -1,0 +1,85 @@
+// Package spin keeps goroutines that spin from starving the other goroutines of the program.
+//
+// A goroutine that spins occupies a P, the runtime's permission to run Go code. While another P is
+// free, that does no harm, and to yield would only wake a thread. If spinners occupy all Ps, the runtime
+// runs other goroutines only when it preempts a spinner, every 10 ms. So spinners count themselves, and
+// yield if they leave no P or no CPU free.
+package spin
+
+import (
+	"runtime"
+	"sync"
+	"time"
+)
+
+const (
+	// censusInterval is how often spinners count themselves. It is longer than the turns of a few
+	// spinners that do not yield yet.
+	censusInterval = 50 * time.Millisecond
+	// parkInterval is how often a spinner that leaves no P free lets the runtime poll the network.
+	parkInterval = 250 * time.Microsecond
+	// yieldSpacing limits the share of a spinner's time that the scheduler takes to 1/yieldSpacing. A
+	// yield takes 0.1 µs, but 10 µs if the goroutine is locked to its thread.
+	yieldSpacing = 8
+)
+
+var start = time.Now()
+
+// census counts the spinners of the program.
+var census struct {
+	sync.Mutex
+	period            time.Duration // the beginning of the present censusInterval
+	present, previous int           // spinners in that interval, and in the one before it
+}
+
+// count adds a spinner to the period, and returns the number of spinners.
+func count(period time.Duration) int {
+	c := &census
+	c.Lock()
+	defer c.Unlock()
+	if period > c.period {
+		if period-c.period > censusInterval {
+			c.present = 0
+		}
+		c.period, c.present, c.previous = period, 0, c.present
+	}
+	c.present++
+	return max(c.present, c.previous)
+}
+
+// Spinner is the state of one goroutine that spins. The zero value is ready for use.
+type Spinner struct {
+	nextCensus, nextYield, nextPark time.Duration // since start
+
+	needsP   bool          // spinners occupy all Ps
+	needsCPU bool          // spinners occupy all CPUs, and the program runs more threads
+	spacing  time.Duration // between two yields
+	parker   parker
+}
+
+// Yield lets other goroutines run if they cannot otherwise. Call it whenever a turn of the spinning
+// loop has found nothing to do. Usually it only reads the clock.
+func (s *Spinner) Yield() {
+	now := time.Since(start)
+	if now >= s.nextCensus {
+		period := now.Truncate(censusInterval)
+		spinners, ps, cpus := count(period), runtime.GOMAXPROCS(0), runtime.NumCPU()
+		s.needsP, s.needsCPU = spinners >= ps, spinners >= cpus && ps > cpus
+		s.nextCensus, s.spacing = period+censusInterval, parkInterval
+	}
+	if s.needsCPU {
+		yieldCPU()
+	}
+	switch {
+	case !s.needsP:
+	case now >= s.nextPark:
+		// All spinners park at the same time: the runtime polls only if no goroutine is runnable.
+		s.nextPark = now.Truncate(parkInterval) + parkInterval
+		s.parker.park()
+	case now >= s.nextYield:
+		runtime.Gosched()
+		end := time.Since(start)
+		s.spacing = min(s.spacing, yieldSpacing*(end-now)) // in the shortest yield, no other goroutine has run
+		s.nextYield = end + s.spacing
+	}
+}
