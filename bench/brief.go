@@ -5,6 +5,7 @@ import (
 	"io"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -89,13 +90,13 @@ func briefSummaryColumns(rows []row) []column {
 
 // ratios returns the ratios of a row, which would need many columns.
 func (r *row) ratios() string {
-	text := ""
+	var all []string
 	for _, relation := range relations {
 		if v := r.Ratios[relation.name]; v != 0 {
-			text += fmt.Sprintf("  ÷%s %s", relation.name, hundredths(v))
+			all = append(all, fmt.Sprintf("÷%s %s", relation.name, hundredths(v)))
 		}
 	}
-	return text
+	return strings.Join(all, ", ")
 }
 
 // beginBrief says what is run, and how long that takes.
@@ -110,7 +111,7 @@ func (t *runTable) beginBrief(s *Scenario, runs []Scenario, e Environment) {
 	if s.Senders < s.Hosts {
 		senders = fmt.Sprint(s.Senders)
 	}
-	fmt.Fprintf(t.w, "Stampede %s: %d %s, %s sending\n", e.Version, s.Hosts, hosts, senders)
+	writeWrapped(t.w, "", fmt.Sprintf("Stampede %s: %d %s, %s sending", e.Version, s.Hosts, hosts, senders))
 	writeConditions(t.w, s)
 	var length time.Duration
 	floods := 0
@@ -163,6 +164,7 @@ func writeChecked(w io.Writer, results []Result) {
 	case right == checked:
 		runs = fmt.Sprintf("all %d runs", right)
 	}
-	io.WriteString(w, printable.Fold(w, fmt.Sprintf("\nChecked in %s: %s received the same %s messages %s. None was lost, and none came twice.\n",
-		runs, who, grouped(float64(messages)), order), ""))
+	fmt.Fprintln(w)
+	writeWrapped(w, "", fmt.Sprintf("Checked in %s: %s received the same %s messages %s. None was lost, and none came twice.",
+		runs, who, grouped(float64(messages)), order))
 }

@@ -16,11 +16,12 @@ func TestBriefTable(t *testing.T) {
 		})
 		var b bytes.Buffer
 		table := newRunTable(&b, plan.Runs, false)
-		table.begin(&plan.Base, plan.Runs, Environment{Version: "0123456789ab+dirty"})
+		table.begin(&plan.Base, plan.Runs, Environment{Version: "0.2.0+0123456789ab.dirty"})
 		var results []Result
 		for _, s := range plan.Runs {
 			r := resultOf(s, 12_345_678, 123.4)
 			r.LatencyUS.P99, r.PerHost = 1234567.8, []HostResult{{Delivered: 1000}}
+			r.LackedCPU = machineTime{busy: 1, total: 1}.shortage(0, 100)
 			if s.disturbed() {
 				r.GapMS = 1234
 			}
@@ -30,8 +31,10 @@ func TestBriefTable(t *testing.T) {
 		}
 		relate(results)
 		writeSummary(&b, results, false)
+		writeChecked(&b, results)
+		writeCaveats(&b, results)
 		for line := range strings.Lines(b.String()) {
-			if n := utf8.RuneCountInString(line); n > 81 && !strings.HasPrefix(line, "medians") { // of a file, not of a terminal
+			if n := utf8.RuneCountInString(line); n > 81 {
 				t.Errorf("suite %s: a line of %d characters: %s", suite.Name, n-1, line)
 			}
 		}
@@ -59,7 +62,7 @@ func TestWhatWasChecked(t *testing.T) {
 		"in the order that their guarantee promises": {good, run(func(r *Result) { r.Guarantee = "fifo" })},
 	} {
 		var b bytes.Buffer
-		if writeChecked(&b, results); !strings.Contains(b.String(), want) || (want == "") != (b.Len() == 0) {
+		if writeChecked(&b, results); !strings.Contains(strings.ReplaceAll(b.String(), "\n", " "), want) || (want == "") != (b.Len() == 0) {
 			t.Errorf("%q, want %q", &b, want)
 		}
 	}

@@ -142,7 +142,7 @@ func (c *cluster) handleMessage(m *message) error {
 	case m.err != nil:
 		return m.err
 	case m.Failed != nil && m.Failed.Again:
-		return fmt.Errorf("%s: %w: %s", w.Name(), errAgain, m.Failed.Reason)
+		return fmt.Errorf("%s: %w: %s", w.Name(), errAddressTaken, m.Failed.Reason)
 	case m.Failed != nil:
 		return fmt.Errorf("%s: %s", w.Name(), m.Failed.Reason)
 	case m.Progress != nil:

@@ -1,7 +1,9 @@
 package bench
 
 import (
+	"fmt"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
@@ -11,6 +13,8 @@ import (
 type machineTime struct {
 	busy    int64 // everything but waiting
 	softirq int64
+	stolen  int64 // by the hypervisor
+	total   int64
 }
 
 // readMachine reads the first line of /proc/stat (proc(5)). The result is zero where
@@ -24,10 +28,10 @@ func readMachine() machineTime {
 func parseStat(line string) machineTime {
 	const tick = 10_000_000 // USER_HZ is 100 on every architecture
 	fields := strings.Fields(line)
-	if len(fields) < 8 || fields[0] != "cpu" {
+	if len(fields) < 9 || fields[0] != "cpu" {
 		return machineTime{}
 	}
-	var t [7]int64 // user nice system idle iowait irq softirq
+	var t [8]int64 // user nice system idle iowait irq softirq steal
 	for i := range t {
 		n, err := strconv.ParseInt(fields[1+i], 10, 64)
 		if err != nil {
@@ -35,7 +39,8 @@ func parseStat(line string) machineTime {
 		}
 		t[i] = n * tick
 	}
-	return machineTime{busy: t[0] + t[1] + t[2] + t[5] + t[6], softirq: t[6]}
+	busy := t[0] + t[1] + t[2] + t[5] + t[6]
+	return machineTime{busy: busy, softirq: t[6], stolen: t[7], total: busy + t[3] + t[4] + t[7]}
 }
 
 // watchMachine reads the machine's time at both ends of the measured time and sends
@@ -48,7 +53,7 @@ func watchMachine(t *schedule, read func() machineTime) <-chan machineTime {
 		from := read()
 		time.Sleep(time.Duration(end - now()))
 		to := read()
-		done <- machineTime{to.busy - from.busy, to.softirq - from.softirq}
+		done <- machineTime{to.busy - from.busy, to.softirq - from.softirq, to.stolen - from.stolen, to.total - from.total}
 	}()
 	return done
 }
@@ -72,4 +77,33 @@ func (m machineTime) spent(own int64, inLab bool) (ns int64, source string) {
 		return m.busy, cpuMachine
 	}
 	return max(own, min(own+m.softirq, m.busy)), cpuProcesses
+}
+
+// cpuWait returns how long the threads of this process were ready to run and had no CPU, in ns. It is the second field
+// of schedstat (Documentation/scheduler/sched-stats.rst), and 0 where the kernel has none.
+func cpuWait() (ns int64) {
+	paths, _ := filepath.Glob("/proc/self/task/*/schedstat")
+	for _, path := range paths {
+		var ran, waited int64
+		text, _ := os.ReadFile(path) // the thread may have ended
+		fmt.Sscan(string(text), &ran, &waited)
+		ns += waited
+	}
+	return ns
+}
+
+// shortage says why the hosts lacked CPU time, or returns "" without evidence. They used own ns of the machine's time m,
+// and waited for a CPU for waitPercent of the time. Waiting alone is no evidence: hosts that share cores wait for each other.
+func (m machineTime) shortage(own int64, waitPercent float64) string {
+	percent := func(ns int64) float64 { return 100 * ratio(float64(ns), float64(m.total)) }
+	waited := fmt.Sprintf("lacked CPU time: hosts waited %.0f %% of the time", waitPercent)
+	switch others := percent(m.busy - m.softirq - own); {
+	case waitPercent >= 5 && others >= 20:
+		return fmt.Sprintf("%s, other programs used %.0f %%", waited, others)
+	case percent(m.stolen) >= 10:
+		return fmt.Sprintf("lacked CPU time: the hypervisor withheld %.0f %% of it", percent(m.stolen))
+	case waitPercent >= 25 && m.total > 0 && percent(m.busy) < 50:
+		return waited + ", though CPUs were idle"
+	}
+	return ""
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"stampede/internal/text/printable"
 	"stampede/internal/text/table"
 )
 
@@ -33,6 +34,7 @@ func WriteJSON(w io.Writer, results []Result) error {
 // WriteBenchstat writes a line for every run that was right, in the format of Go's
 // benchmarks (golang.org/design/14313-benchmark-format), which benchstat reads.
 // Repetitions of a run have the same name. An op is a delivery at one host.
+// Comments name the runs that were wrong, repeated or left out.
 func WriteBenchstat(w io.Writer, results []Result) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "goos: %s\ngoarch: %s\npkg: stampede/bench\n", runtime.GOOS, runtime.GOARCH)
@@ -40,12 +42,19 @@ func WriteBenchstat(w io.Writer, results []Result) error {
 		fmt.Fprintf(&b, "kernel: %s\nversion: %s\n", results[0].Kernel, results[0].Version)
 	}
 	b.WriteString("Unit msg/s better=higher\nUnit MB/s better=higher\n")
-	for _, unit := range []string{"p50-ns", "p99-ns", "max-ns", "gap-ns", "cpu-ns/msg"} {
+	for _, unit := range []string{"p50-ns", "p99-ns", "max-ns", "gap-ns", "cpu-ns/msg", "changes"} {
 		fmt.Fprintf(&b, "Unit %s better=lower\n", unit)
 	}
+	comment := func(text string) { fmt.Fprintf(&b, "# %s\n", printable.Line(text)) } // readers ignore such lines
 	for i := range results {
 		r := &results[i]
-		if r.Wrong() != nil || r.DeliveredPerS == 0 {
+		for _, text := range r.missing {
+			comment(text)
+		}
+		for _, note := range r.remarks() {
+			comment(r.path() + ": " + note)
+		}
+		if !r.hasGap() || r.DeliveredPerS+r.GapMS == 0 {
 			continue
 		}
 		fmt.Fprintf(&b, "Benchmark%s-%d %d", r.path(), r.Cores, max(1, r.PerHost[0].Delivered))
@@ -54,7 +63,7 @@ func WriteBenchstat(w io.Writer, results []Result) error {
 				fmt.Fprintf(&b, " %.6g %s", v, unit)
 			}
 		}
-		add("ns/op", 1e9/r.DeliveredPerS)
+		add("ns/op", ratio(1e9, r.DeliveredPerS))
 		add("msg/s", r.DeliveredPerS)
 		add("MB/s", r.MBPerS)
 		if l := r.LatencyUS; l != nil {
@@ -64,6 +73,9 @@ func WriteBenchstat(w io.Writer, results []Result) error {
 		}
 		add("gap-ns", r.GapMS*1e6)
 		add("cpu-ns/msg", r.CPUNsPerDelivery)
+		if r.Kill != "" {
+			add("changes", float64(r.Changes))
+		}
 		b.WriteByte('\n')
 	}
 	_, err := io.WriteString(w, b.String())
@@ -75,7 +87,8 @@ func WriteBenchstat(w io.Writer, results []Result) error {
 func WriteCSV(w io.Writer, results []Result) error {
 	var t table.Table
 	t.Row("suite", "scenario", "engine", "repetition", "hosts", "senders", "size", "guarantee", "rate",
-		"delivered_per_s", "mb_per_s", "p50_us", "p99_us", "max_us", "gap_ms", "cpu_ns_per_delivery", "error")
+		"delivered_per_s", "mb_per_s", "p50_us", "p99_us", "max_us", "gap_ms", "cpu_ns_per_delivery", "error",
+		"configuration_changes", "tries", "repeated", "lacked_cpu")
 	for i := range results {
 		r := &results[i]
 		l, reason := cmp.Or(r.LatencyUS, &Latency{}), ""
@@ -86,7 +99,7 @@ func WriteCSV(w io.Writer, results []Result) error {
 		for _, v := range []float64{r.Rate, r.DeliveredPerS, r.MBPerS, l.P50, l.P99, l.Max, r.GapMS, r.CPUNsPerDelivery} {
 			line = append(line, strconv.FormatFloat(v, 'g', 6, 64))
 		}
-		t.Row(append(line, reason)...)
+		t.Row(append(line, reason, r.Changes, max(1, r.Tries), strings.Join(r.Repeated, " | "), r.LackedCPU)...)
 	}
 	return t.WriteCSV(w)
 }

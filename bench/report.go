@@ -26,9 +26,13 @@ func WriteReport(w io.Writer, results []Result) error {
 	if p.Bad = len(wrong) > 0; p.Bad {
 		p.Summary = fmt.Sprintf("%d of %d runs were wrong, and have no figures:\n%s", len(wrong), len(results), strings.Join(wrong, "\n"))
 	}
+	p.Summary = strings.Join(append([]string{p.Summary}, caveats(results)...), "\n")
 	p.Facts = []webpage.Fact{{Name: "command", Value: printable.Command()}}
 	if len(results) > 0 {
 		p.Facts = append(p.Facts, hostFacts(&results[0])...)
+		for _, text := range results[0].missing {
+			p.Facts = append(p.Facts, webpage.Fact{Name: "not measured", Value: text})
+		}
 	}
 	for from := 0; from < len(results); {
 		to := from + 1
@@ -68,7 +72,7 @@ func sectionOf(results []Result) webpage.Section {
 			s.Charts = append(s.Charts, *c)
 		}
 	}
-	t := webpage.Table{Title: "Runs", Text: "medians of the runs that were right"}
+	t := webpage.Table{Title: "Runs", Text: aboutMedians(rows)}
 	columns := summaryColumns(rows)
 	for _, c := range columns {
 		t.Head = append(t.Head, c.head)
@@ -81,6 +85,16 @@ func sectionOf(results []Result) webpage.Section {
 		t.Rows = append(t.Rows, cells)
 	}
 	s.Tables = append(s.Tables, t)
+	notes := webpage.Table{Title: "Notes", Head: []string{"run", "repetition", "note"}}
+	for i := range results {
+		r := &results[i]
+		for _, note := range r.remarks() {
+			notes.Rows = append(notes.Rows, []webpage.Cell{{Text: r.label()}, {Text: strconv.Itoa(max(1, r.Repetition))}, {Text: note}})
+		}
+	}
+	if notes.Rows != nil {
+		s.Tables = append(s.Tables, notes)
+	}
 	return s
 }
 

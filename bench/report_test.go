@@ -43,7 +43,7 @@ func TestReport(t *testing.T) {
 		t.Fatal(err)
 	}
 	lines, err := csv.NewReader(&table).ReadAll() // which checks that they have the same number of fields
-	if err != nil || len(lines) != 6 || !strings.HasSuffix(lines[1][len(lines[1])-1], "host 2 died") || lines[5][8] != "500" {
+	if err != nil || len(lines) != 6 || !strings.HasSuffix(lines[1][16], "host 2 died") || lines[5][8] != "500" {
 		t.Errorf("%v: %q", err, lines)
 	}
 	page.Reset()

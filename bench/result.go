@@ -27,7 +27,8 @@ type Result struct {
 	// the run in the same repetition that differs in one thing only: see relations.
 	Ratios map[string]float64 `json:"ratios,omitempty"`
 
-	// The longest time without a delivery at any host that lived.
+	// The longest time without a delivery at any host that lived. A failover with more than
+	// one configuration change keeps this figure even if its hosts missed messages.
 	GapMS float64 `json:"gap_ms,omitempty"`
 	// How long the last host needed to join, if it did.
 	JoinS float64 `json:"join_s,omitempty"`
@@ -61,10 +62,18 @@ type Result struct {
 	Environment
 	PerHost []HostResult `json:"per_host"`
 
-	Tries int    `json:"tries,omitempty"` // if there was more than one
-	Error string `json:"error,omitempty"` // why the run has no figures
+	// CPUWaitPercent is the share of the measured time in which a host was ready to run and had no CPU, on average.
+	// Hosts that share cores also wait for each other. LackedCPU is set only if there was another cause, and names it.
+	CPUWaitPercent float64 `json:"cpu_wait_percent,omitempty"`
+	LackedCPU      string  `json:"lacked_cpu,omitempty"`
+
+	Tries    int      `json:"tries,omitempty"`    // if there was more than one
+	Repeated []string `json:"repeated,omitempty"` // for each try but the last: why it was repeated, and what its check found
+	Error    string   `json:"error,omitempty"`    // why the run has no figures
 
 	trains, calls, datagrams uint64 // received by all hosts
+
+	missing []string // in the first result of Run: which runs of the plan have no result, and why
 
 	asked   Scenario
 	latency *hdrhistogram.Histogram // of LatencyUS, in ns; nil if that is
@@ -151,13 +160,24 @@ func (r *Result) Wrong() error {
 		what = fmt.Sprintf("%d deliveries twice", r.Duplicates)
 	case !r.OrderOK:
 		what = "wrong order: " + r.OrderFault
+	case r.NewKey != "" && r.Changes > 0:
+		what = "only the key was to change"
 	default:
 		return nil
 	}
-	if r.Changes > 0 && r.Kill == "" { // hosts that take each other for dead promise nothing of each other
+	switch { // hosts that take each other for dead promise nothing of each other
+	case r.Changes > 0 && r.Kill == "":
 		what += fmt.Sprintf(" (%d configuration changes, though no host was killed)", r.Changes)
+	case r.Changes > 1:
+		what += fmt.Sprintf(" (%d configuration changes, though only one host was killed)", r.Changes)
 	}
 	return fmt.Errorf("%s, %s, %d B: %s", r.Name, r.Engine, r.Size, what)
+}
+
+// hasGap reports whether GapMS counts. When a crash excludes a healthy host too, that host misses messages and the run
+// is wrong. Leaving its gap out would make failover look better than it is.
+func (r *Result) hasGap() bool {
+	return r.Wrong() == nil || r.Error == "" && r.Kill != "" && r.Changes > 1
 }
 
 // Peer reports whether the result is another project's.
@@ -200,6 +220,10 @@ func (r *Result) add(hosts [][]*outcome, machine machineTime) {
 	if sum.everyone.TotalCount() > 0 && r.Machines == 0 {
 		r.LatencyAllUS = quantiles(sum.everyone)
 	}
+	if e := r.asked.engine(); !e.peer() && r.asked.strangers() == 0 { // otherwise processes of the run would count as other programs
+		r.CPUWaitPercent = min(100, 100*ratio(float64(sum.cpuWait), float64(sum.measured)))
+		r.LackedCPU = machine.shortage(sum.cpu, r.CPUWaitPercent)
+	}
 	if r.Kill == "" {
 		sum.cpu, r.CPUSource = machine.spent(sum.cpu, r.Lab)
 		r.CPUNsPerDelivery = ratio(float64(sum.cpu), sum.deliveries)
@@ -213,6 +237,8 @@ type totals struct {
 	hosts         []int                   // of these clients
 	deliveries    float64                 // in the measured time, of a client on average
 	cpu           int64                   // ns
+	cpuWait       int64                   // ns that all workers waited for a CPU
+	measured      int64                   // ns, the measured time of all workers
 }
 
 // addHost adds the outcomes of one host. It has delivered what one of its clients has, on
@@ -222,6 +248,8 @@ func (r *Result) addHost(host int, workers []*outcome, sum *totals) HostResult {
 	clients, delivered := 0, uint64(0)
 	for _, w := range workers {
 		sum.cpu += w.End.CPU - w.Warm.CPU
+		sum.cpuWait += max(0, w.End.CPUWait-w.Warm.CPUWait)
+		sum.measured += max(0, w.End.At-w.Warm.At)
 		h.CPUS += float64(w.End.CPU-w.Warm.CPU) / 1e9
 		r.addState(w.State)
 		for _, c := range w.Clients {
@@ -292,7 +320,10 @@ func (r *Result) withhold() {
 	if r.Wrong() == nil {
 		return
 	}
-	r.DeliveredPerS, r.MBPerS, r.CPUNsPerDelivery, r.GapMS, r.JoinS = 0, 0, 0, 0, 0
+	if !r.hasGap() {
+		r.GapMS = 0
+	}
+	r.DeliveredPerS, r.MBPerS, r.CPUNsPerDelivery, r.JoinS = 0, 0, 0, 0
 	r.LatencyUS, r.LatencyAllUS, r.latency = nil, nil, nil
 	for i := range r.PerHost {
 		r.PerHost[i].DeliveredPerS, r.PerHost[i].CPUS, r.PerHost[i].Delays = 0, 0, nil

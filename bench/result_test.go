@@ -111,7 +111,7 @@ func TestHistogramsOfAllHostsAreOne(t *testing.T) {
 func TestProcessorTime(t *testing.T) {
 	got := parseStat("cpu  100 20 30 1000 7 5 9 3 0 0")
 	const tick = 10_000_000
-	if want := (machineTime{busy: (100 + 20 + 30 + 5 + 9) * tick, softirq: 9 * tick}); got != want {
+	if want := (machineTime{busy: (100 + 20 + 30 + 5 + 9) * tick, softirq: 9 * tick, stolen: 3 * tick, total: 1174 * tick}); got != want {
 		t.Errorf("%+v, want %+v", got, want)
 	}
 	for _, line := range []string{"", "cpu", "cpu0 1 2 3 4 5 6 7 8", "cpu 1 2 3 4 5 6", "cpu 1 2 x 4 5 6 7 8"} {
@@ -129,7 +129,7 @@ func TestProcessorTime(t *testing.T) {
 		{"ticks are coarser", 100, 90, 20, 100},
 		{"not known", 100, 0, 0, 100},
 	} {
-		if got, source := (machineTime{c.busy, c.softirq}).spent(c.own, false); got != c.result || source != cpuProcesses {
+		if got, source := (machineTime{busy: c.busy, softirq: c.softirq}).spent(c.own, false); got != c.result || source != cpuProcesses {
 			t.Errorf("%s: %d of %s, want %d", c.name, got, source, c.result)
 		}
 	}
@@ -150,7 +150,7 @@ func TestTableLinesUp(t *testing.T) {
 	long.Name = "a name that is longer than most"
 	r := resultOf(s, 1234567, 89.5)
 	retried, bad := r, r
-	retried.Tries = 3
+	retried.Tries, retried.Repeated = 2, []string{"no port"}
 	bad.Lost, bad.JoinS = 3, 1
 	if bad.withhold(); bad.DeliveredPerS+bad.JoinS > 0 {
 		t.Errorf("a wrong run has the figures %+v", bad)
@@ -168,7 +168,7 @@ func TestTableLinesUp(t *testing.T) {
 	if cell(lines[0]) != "order" || cell(lines[1]) != "ok" || cell(lines[2]) != "ok" || cell(lines[4]) != "WRONG" {
 		t.Errorf("table:\n%s", &b)
 	}
-	if !strings.Contains(lines[3], "right at try 3") || !strings.Contains(lines[5], "3 deliveries lost") {
+	if !strings.Contains(lines[3], "try 1 was repeated: no port") || !strings.Contains(lines[5], "3 deliveries lost") {
 		t.Errorf("reasons: %q, %q", lines[3], lines[5])
 	}
 }
@@ -314,7 +314,7 @@ func TestSummaryHasMediansOfWhatWasRight(t *testing.T) {
 	writeSummary(&table, results, true)
 	lines := strings.Split(strings.TrimSpace(table.String()), "\n")
 	fields := strings.Fields(lines[len(lines)-1])
-	if got := strings.Join(fields, " "); got != "flood stampede 1000 agreed 200 100 … 300 0.2 - 3/4" {
+	if got := strings.Join(fields, " "); got != "flood stampede 1000 agreed 200 100 … 300 0.2 - - 3/4" {
 		t.Errorf("%s", got)
 	}
 	table.Reset()

@@ -16,11 +16,11 @@
 //	end of input ──────────────────────▶  closes its system
 //
 // The parent: scenario.go describes a run, suite.go lists runs, and run.go runs them, with the
-// programs of build.go and the workers of start.go. site.go knows where the hosts are.
+// programs of build.go and the workers of start.go. retry.go decides which are repeated. site.go knows where the hosts are.
 // machines.go and fabric.go export packages fleet and network.
 //
 // Results: result.go judges a run, relations.go compares runs, and summary.go takes medians.
-// table.go and brief.go show them. output.go replaces files, which formats.go and report.go fill.
+// table.go and brief.go show them, with the remarks of notes.go. output.go replaces files, which formats.go and report.go fill.
 //
 // A worker: worker.go talks with the parent, system.go opens what is measured, load.go
 // sends and receives, check.go follows the order. raw.go has the engines that are sockets
@@ -93,14 +93,17 @@ func Run(ctx context.Context, o Options) (results []Result, err error) {
 		b.env = Environment(machines[0].System())
 	}
 	for _, line := range o.LeftOut {
-		o.note(line)
+		b.note(line)
 	}
 	runs, err := b.build(ctx, b.withAddresses(o.Runs))
 	// Scripts measure Corosync where it is installed, and rely on success where it is not.
 	needed := func(s Scenario) bool { l, _ := s.library(); return l != cclient.CPG }
 	if err == nil && len(runs) == 0 && slices.ContainsFunc(o.Runs, needed) {
 		o.Outputs.abandon()
-		return nil, errors.New("nothing was measured, because all runs are left out: see above")
+		if err = errors.New("nothing was measured, because all runs are left out: see above"); o.Outputs.JSON == "-" {
+			err = errors.Join(err, WriteJSON(printable.Stdout, nil))
+		}
+		return nil, err
 	}
 	if err == nil && slices.ContainsFunc(runs, func(s Scenario) bool { return s.sealed() }) {
 		var remove func()
@@ -112,6 +115,10 @@ func Run(ctx context.Context, o Options) (results []Result, err error) {
 	}
 	if err != nil {
 		err = fmt.Errorf("after %d of %d runs: %w", len(results), len(o.Runs), err)
+		b.missing = append(b.missing, "stopped "+err.Error())
+	}
+	if len(results) > 0 {
+		results[0].missing = b.missing
 	}
 	if len(results) == 0 && err != nil {
 		o.Outputs.abandon()
@@ -120,8 +127,11 @@ func Run(ctx context.Context, o Options) (results []Result, err error) {
 	return results, errors.Join(err, o.Outputs.commit(results, err == nil))
 }
 
-// note writes a sentence into the table.
-func (o *Options) note(text string) { io.WriteString(o.Table, printable.Fold(o.Table, text+"\n", "")) }
+// note says in the table which runs are left out, and keeps that for the other outputs.
+func (b *bench) note(text string) {
+	b.missing = append(b.missing, text)
+	io.WriteString(b.Table, printable.Fold(b.Table, text+"\n", ""))
+}
 
 // newKeyFiles writes two files with a key each, which exist until remove is called. The first key is that of
 // the file from, if it is not empty.
@@ -151,6 +161,7 @@ type bench struct {
 	env      Environment
 	progress *progress
 	programs map[cclient.Library]string // paths of the clients in C
+	missing  []string                   // which runs of the plan have no result, and why
 	// start starts a worker: a test replaces it.
 	start   func(name string, at hosts.Launcher, s *Scenario, command []string) (*hosts.Process, error)
 	newLab  func(ctx context.Context, hosts int) (*lab.Lab, error)
@@ -173,6 +184,7 @@ func (b *bench) runAll(ctx context.Context, runs []Scenario) (results []Result, 
 		if !b.Wide {
 			writeChecked(b.Table, results)
 		}
+		writeCaveats(b.Table, results)
 	}()
 	rows := newRunTable(b.Table, runs, b.Wide)
 	for i, s := range runs {
@@ -207,59 +219,6 @@ func (b *bench) runAll(ctx context.Context, runs []Scenario) (results []Result, 
 		}
 	}
 	return results, nil
-}
-
-// errAgain is wrapped by errors of runs that may succeed at another try.
-var errAgain = errors.New("failed, also when tried again")
-
-// tries is how often a run is tried whose addresses were taken, whose daemons did
-// not find each other, or that an overloaded machine has disturbed.
-const tries = 5
-
-// disturbed returns why a run is to be tried again, or nil. On an overloaded machine, hosts can stand still for a while. Then
-// others take them for dead after evs.Config.FailureTimeout, or earlier if they run another project's engine.
-func disturbed(s *Scenario, r *Result, err error) error {
-	switch {
-	case err != nil && s.engine().peer():
-		return fmt.Errorf("%w: %w", errAgain, err)
-	case err != nil:
-		return err
-	case s.killed() > 0 && r.Changes > 1:
-		return fmt.Errorf("%w: one host was killed, and others took each other for dead: %d configuration changes", errAgain, r.Changes)
-	case s.changesKey() && r.Changes > 0:
-		return fmt.Errorf("%w: only the key was to change, and there were %d configuration changes", errAgain, r.Changes)
-	case s.engine().peer() && r.Changes > 0 && r.Wrong() != nil:
-		return fmt.Errorf("%w: %w", errAgain, r.Wrong())
-	case r.Wrong() != nil:
-		return nil
-	case r.DeliveredPerS == 0, r.LatencyUS == nil && (s.Rate > 0 || s.engine() == roundTrip):
-		return errStill
-	}
-	return nil
-}
-
-// errStill is no failure after the last try.
-var errStill = fmt.Errorf("%w: nothing was delivered or timed in the measured time", errAgain)
-
-func (b *bench) run(ctx context.Context, where *site, s *Scenario) (r Result) {
-	err := errAgain
-	if s.Load > 0 && s.Rate == 0 {
-		err = errors.New("no saturation was measured that this could be a share of")
-	}
-	n := 0
-	for ; n < tries && errors.Is(err, errAgain) && (n == 0 || ctx.Err() == nil); n++ {
-		r = newResult(s, b.env)
-		err = disturbed(s, &r, b.try(ctx, where, s, &r))
-	}
-	if err != nil && err != errStill {
-		r = newResult(s, b.env)
-		r.Error = err.Error()
-	}
-	if n > 1 {
-		r.Tries = n
-	}
-	r.withhold()
-	return r
 }
 
 // distantLead is added to the lead if schedules travel to other machines.

@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -367,8 +368,8 @@ func TestRunTriesAgainWhenAnAddressIsTaken(t *testing.T) {
 				return nil, ctx.Err()
 			})(name, at, s, command)
 		}).run(t.Context(), &site{}, &s)
-		if ok := r.Wrong() == nil; ok != c.ok {
-			t.Errorf("address taken %d times: %v", c.taken, r.Wrong())
+		if ok := r.Wrong() == nil; ok != c.ok || r.Tries != tries || len(r.Repeated) != tries-1 || !strings.Contains(r.Repeated[0], "in use") {
+			t.Errorf("address taken %d times: %v after %q", c.taken, r.Wrong(), r.Repeated)
 		}
 	}
 }
@@ -429,9 +430,7 @@ func TestRunShowsRowsAndProgress(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		rows := strings.Split(strings.TrimSpace(table.String()), "\n")
-		last := strings.Fields(rows[len(rows)-3]) // before what was checked
-		if last[0] != "flood" || last[len(last)-1] != "ok" || !strings.HasPrefix(rows[len(rows)-1], "Checked in this run: ") {
+		if !regexp.MustCompile(`(?m)^flood .* ok\n(  .*\n)*\nChecked in this run: `).Match(table.Bytes()) {
 			t.Errorf("table:\n%s", &table)
 		}
 		if !strings.Contains(line.String(), "messages/s") || live != strings.HasSuffix(line.String(), "\r\x1b[K") {
@@ -504,59 +503,6 @@ func TestGapIsTheLongestUnderLoad(t *testing.T) {
 	}
 	if k.gap != 45 {
 		t.Errorf("the longest gap is %d", k.gap)
-	}
-}
-
-// A failover in which others were given up too is none, and is tried again.
-func TestOtherChangesAreNoFailover(t *testing.T) {
-	t.Parallel()
-	s := short()
-	s.Kill, s.Rate, s.Duration = "sequencer", 200, minAfterKill
-	try := 0
-	var h *hub
-	r := newTestBench(func(name string, at hosts.Launcher, s *Scenario, command []string) (*hosts.Process, error) {
-		if name == "host 1" {
-			try++
-			bad := try == 1
-			h = newHub(s.Hosts)
-			h.wrong = func(host, n int, e evs.Event) []evs.Event {
-				if bad && n == 100 {
-					return []evs.Event{{Kind: evs.Regular}, {Kind: evs.Regular}, e}
-				}
-				return []evs.Event{e}
-			}
-		}
-		return h.start(name, at, s, command)
-	})
-	if result := r.run(t.Context(), &site{}, &s); result.Wrong() != nil || result.Tries < 2 {
-		t.Errorf("%v at try %d", result.Wrong(), result.Tries)
-	}
-}
-
-// An overloaded machine disturbs runs in several ways, after which they are tried again.
-func TestDisturbedRunsAreTriedAgain(t *testing.T) {
-	died := errors.New("host 1 died")
-	for _, c := range []struct {
-		name   string
-		change func(*Scenario)
-		r      Result
-		err    error
-		again  bool
-	}{
-		{"all is well", func(*Scenario) {}, Result{OrderOK: true, DeliveredPerS: 1}, nil, false},
-		{"a host died", func(*Scenario) {}, Result{}, died, false},
-		{"messages were lost", func(*Scenario) {}, Result{OrderOK: true, Lost: 1, Changes: 1}, nil, false},
-		{"nothing came in the measured time", func(*Scenario) {}, Result{OrderOK: true}, nil, true},
-		{"nothing was timed", func(s *Scenario) { s.Rate = 100 }, Result{OrderOK: true, DeliveredPerS: 1}, nil, true},
-		{"a host of a peer died", func(s *Scenario) { s.Engine = "raft" }, Result{}, died, true},
-		{"hosts of a peer took each other for dead", func(s *Scenario) { s.Engine = "corosync-udp" }, Result{OrderOK: true, Lost: 1, Changes: 1}, nil, true},
-		{"messages of a peer were lost", func(s *Scenario) { s.Engine = "corosync-udp" }, Result{OrderOK: true, Lost: 1, DeliveredPerS: 1}, nil, false},
-	} {
-		s := short()
-		c.change(&s)
-		if err := disturbed(&s, &c.r, c.err); errors.Is(err, errAgain) != c.again || c.err != nil && !errors.Is(err, c.err) {
-			t.Errorf("%s: %v", c.name, err)
-		}
 	}
 }
 

@@ -39,6 +39,8 @@ type callers struct {
 	peaks   []int64
 	gap     int64
 	joined  int64 // ns that this host needed to get the state of the others, see Scenario.Join
+
+	changes func() uint64 // returns the configuration changes so far; nil if the service has none
 }
 
 func newCallers(s Service, a *assignment, t *tally) *callers {
@@ -144,6 +146,9 @@ func (c *callers) measureGap(at int64, t *schedule) {
 
 func (c *callers) report() client {
 	r := client{Sent: c.given.Load(), Delivered: c.answered.Load(), Gap: c.gap, Joined: c.joined, Own: barsOf(c.latency), Peaks: c.peaks}
+	if c.changes != nil {
+		r.Changes = c.changes()
+	}
 	if c.tally != nil {
 		r.Order = c.tally.digest(c.a.Scenario.Senders)
 	}
@@ -193,7 +198,8 @@ func openReplica(ctx context.Context, a *assignment) (*system, error) {
 		o.Voters = append(o.Voters, evs.ProcessorID(n+1))
 	}
 	r := &replicaService{}
-	c := newCallers(r, a, t)
+	c, first := newCallers(r, a, t), p.Stats().Configurations
+	c.changes = func() uint64 { return p.Stats().Configurations - first }
 	open := func(ctx context.Context) (err error) {
 		if r.Replica, err = replica.Open(ctx, h, t, o); err == nil {
 			err = r.Read(ctx, func() {}) // it has begun, and this replica has what was answered before

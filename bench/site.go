@@ -127,6 +127,8 @@ func (x *site) readMachine() (sum machineTime) {
 		}
 		sum.busy += t.busy
 		sum.softirq += t.softirq
+		sum.stolen += t.stolen
+		sum.total += t.total
 	}
 	return sum
 }

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"math"
 	"slices"
 )
@@ -17,46 +18,48 @@ func (r *Result) subject() Scenario {
 // summarize returns a row of medians for all repetitions of each run.
 func summarize(results []Result) (rows []row) {
 	var subjects []Scenario
-	var right [][]*Result
 	for i := range results {
 		r := &results[i]
 		n := slices.Index(subjects, r.subject())
 		if n < 0 {
 			n = len(rows)
-			subjects, right, rows = append(subjects, r.subject()), append(right, nil), append(rows, row{Result: r})
+			subjects, rows = append(subjects, r.subject()), append(rows, row{})
 		}
-		if rows[n].runs++; r.Wrong() == nil {
-			right[n] = append(right[n], r)
-		}
+		rows[n].repetitions = append(rows[n].repetitions, r)
 	}
 	for n := range rows {
-		if len(right[n]) == 0 {
-			continue
-		}
-		w, r := &rows[n], *right[n][0]
-		w.Result, w.right = &r, len(right[n])
-		median := func(of func(*Result) float64) (min, middle, max float64) { return spread(right[n], of) }
-		w.min, r.DeliveredPerS, w.max = median(func(r *Result) float64 { return r.DeliveredPerS })
-		_, r.MBPerS, _ = median(func(r *Result) float64 { return r.MBPerS })
-		_, r.GapMS, w.maxGap = median(func(r *Result) float64 { return r.GapMS })
-		_, r.JoinS, _ = median(func(r *Result) float64 { return r.JoinS })
-		_, middle, _ := median(func(r *Result) float64 {
-			if r.LatencyUS == nil {
-				return math.NaN()
-			}
-			return r.LatencyUS.P50
-		})
-		r.LatencyUS, r.Ratios = &Latency{P50: middle}, map[string]float64{}
-		for _, relation := range relations {
-			_, r.Ratios[relation.name], _ = median(func(r *Result) float64 {
-				if v, ok := r.Ratios[relation.name]; ok {
-					return v
-				}
-				return math.NaN()
-			})
-		}
+		rows[n].takeMedians()
 	}
 	return rows
+}
+
+// takeMedians fills a row from its repetitions.
+func (w *row) takeMedians() {
+	right := slices.DeleteFunc(slices.Clone(w.repetitions), func(r *Result) bool { return r.Wrong() != nil })
+	r := *append(right, w.repetitions[0])[0]
+	w.Result, w.right, w.runs = &r, len(right), len(w.repetitions)
+	// median ignores the repetitions that lack the figure.
+	median := func(of func(*Result) float64) float64 {
+		_, middle, _ := spread(right, func(r *Result) float64 { return cmp.Or(of(r), math.NaN()) })
+		return middle
+	}
+	w.min, r.DeliveredPerS, w.max = spread(right, func(r *Result) float64 { return r.DeliveredPerS })
+	_, r.MBPerS, _ = spread(right, func(r *Result) float64 { return r.MBPerS })
+	_, r.GapMS, w.maxGap = spread(w.repetitions, func(r *Result) float64 {
+		if !r.hasGap() {
+			return math.NaN()
+		}
+		return r.GapMS
+	})
+	r.JoinS = median(func(r *Result) float64 { return r.JoinS })
+	r.LatencyUS = &Latency{
+		P50: median(func(r *Result) float64 { return cmp.Or(r.LatencyUS, &Latency{}).P50 }),
+		P99: median(func(r *Result) float64 { return cmp.Or(r.LatencyUS, &Latency{}).P99 }),
+	}
+	r.Ratios = map[string]float64{}
+	for _, relation := range relations {
+		r.Ratios[relation.name] = median(func(r *Result) float64 { return r.Ratios[relation.name] })
+	}
 }
 
 // spread returns the smallest, middle and largest of a figure. NaN is ignored.

@@ -14,8 +14,9 @@ import (
 // row is a row of a table: one result, or the medians of all repetitions of a run.
 type row struct {
 	*Result
-	min, max, maxGap float64 // of the repetitions that were right
+	min, max, maxGap float64 // of the repetitions that count
 	right, runs      int
+	repetitions      []*Result // all of them; nil in the row of one result
 }
 
 // column is a column of a table. The cells are aligned to the right, or to the left
@@ -37,11 +38,10 @@ func formatRow(columns []column, r *row) string {
 	return widths.Line(cells...)
 }
 
-// figure returns a column for a figure. A dash stands for 0, and for figures of runs
-// that were not right.
+// figure returns a column for a figure. A dash stands for 0, and so for what Result.withhold has removed.
 func figure(head string, width int, format func(float64) string, of func(*row) float64) column {
 	return column{head, width, func(r *row) string {
-		if v := of(r); v != 0 && r.Wrong() == nil {
+		if v := of(r); v != 0 {
 			return format(v)
 		}
 		return "-"
@@ -87,6 +87,7 @@ func subjectColumns(names []string) []column {
 var (
 	megabytes   = figure("MB/s", 7, decimal, func(r *row) float64 { return r.MBPerS })
 	p50         = figure("p50 µs", 9, decimal, latency(func(l *Latency) float64 { return l.P50 }))
+	p99         = figure("p99 µs", 9, decimal, latency(func(l *Latency) float64 { return l.P99 }))
 	gap         = figure("gap ms", 8, decimal, func(r *row) float64 { return r.GapMS })
 	join        = figure("join s", 6, decimal, func(r *row) float64 { return r.JoinS })
 	orderColumn = column{"order", -5, func(r *row) string {
@@ -121,8 +122,7 @@ func newRunTable(w io.Writer, runs []Scenario, wide bool) *runTable {
 			cpu = "CPU ns, all"
 		}
 	}
-	columns := append(subjectColumns(names), megabytes, p50,
-		figure("p99 µs", 9, decimal, latency(func(l *Latency) float64 { return l.P99 })),
+	columns := append(subjectColumns(names), megabytes, p50, p99,
 		figure("max µs", 9, decimal, latency(func(l *Latency) float64 { return l.Max })))
 	if withGap {
 		columns = append(columns, gap)
@@ -186,12 +186,10 @@ func (t *runTable) row(r *Result) {
 	line := formatRow(t.columns, &row{Result: r})
 	if err := r.Wrong(); err != nil {
 		printable.Alarm(t.w, line+printable.Fold(t.w, fmt.Sprintf("  %v\n", err), ""))
-		return
+	} else {
+		io.WriteString(t.w, line)
 	}
-	io.WriteString(t.w, line)
-	if r.Tries > 1 {
-		fmt.Fprintf(t.w, "  right at try %d: the machine is busy with something else\n", r.Tries)
-	}
+	writeWrapped(t.w, "  ", r.notes()...)
 	if t.wide {
 		writeDelays(t.w, r.PerHost)
 	}
@@ -211,7 +209,7 @@ func summaryColumns(rows []row) []column {
 			return "-"
 		}
 		return grouped(r.min) + " … " + grouped(r.max)
-	}}, megabytes, p50)
+	}}, megabytes, p50, p99)
 	if some(func(r *row) float64 { return r.GapMS }) {
 		columns = append(columns, gap, figure("max", 8, decimal, func(r *row) float64 { return r.maxGap }))
 	}
@@ -239,7 +237,8 @@ func writeSummary(w io.Writer, results []Result, wide bool) {
 	if wide {
 		columns = summaryColumns(rows)
 	}
-	io.WriteString(w, "\n"+printable.Fold(w, "medians of the runs that were right; ÷ is by that run's throughput or, with a rate, by its p50\n", ""))
+	fmt.Fprintln(w)
+	writeWrapped(w, "", aboutMedians(rows)+"; ÷ is by that run's throughput or, with a rate, by its p50, in the same repetition")
 	io.WriteString(w, formatRow(columns, nil))
 	suite := ""
 	for _, r := range rows {
@@ -249,7 +248,16 @@ func writeSummary(w io.Writer, results []Result, wide bool) {
 		}
 		io.WriteString(w, formatRow(columns, &r))
 		if ratios := r.ratios(); ratios != "" && !wide {
-			fmt.Fprintln(w, ratios)
+			writeWrapped(w, "  ", ratios)
 		}
+		writeWrapped(w, "  ", r.notesOfAll()...)
 	}
+}
+
+// aboutMedians says which runs are in the medians.
+func aboutMedians(rows []row) string {
+	if slices.ContainsFunc(rows, func(r row) bool { return r.Kill != "" }) {
+		return "medians of the runs that were right; the gap also of those in which the crash caused several changes"
+	}
+	return "medians of the runs that were right"
 }

@@ -71,6 +71,7 @@ type mark struct {
 	At        int64
 	Delivered uint64 // to all clients
 	CPU       int64  // ns, of the process
+	CPUWait   int64  `json:",omitempty"` // ns in run queues, see cpuWait; only in an outcome
 	Complete  bool   // sending is over, and everything that was sent has been delivered
 }
 
@@ -260,11 +261,13 @@ func (w *worker) measure(ctx context.Context, t *schedule, ended <-chan error) e
 		case <-due.C:
 			if w.warm.At == 0 {
 				w.warm = w.mark()
+				w.warm.CPUWait = cpuWait()
 				w.noteStages(0)
 				due.Reset(time.Duration(t.End - now()))
 				continue
 			}
 			w.end = w.mark()
+			w.end.CPUWait = cpuWait()
 			w.noteStages(1)
 		case <-ticks.C:
 			m := w.mark()

@@ -32,11 +32,23 @@ func brief(arg ...string) []string {
 func results(t *testing.T, arg ...string) (all []bench.Result) {
 	t.Helper()
 	for tries := 0; tries < 5; tries++ {
-		if all = resultsOf(t, run(t, arg...)); !slices.ContainsFunc(all, showsTooLittle) {
+		o := run(t, arg...)
+		if tries < 4 && starvedFailover(o) {
+			continue
+		}
+		if all = resultsOf(t, o); !slices.ContainsFunc(all, showsTooLittle) {
 			break
 		}
 	}
 	return all
+}
+
+// starvedFailover reports whether the only wrong runs are failovers in which hosts that lacked CPU time took each other for dead.
+func starvedFailover(o outcome) bool {
+	var all []bench.Result
+	return o.status == 1 && json.Unmarshal([]byte(o.stdout), &all) == nil && !slices.ContainsFunc(all, func(r bench.Result) bool {
+		return r.Wrong() != nil && !r.Peer() && (r.Kill == "" || r.Changes < 2 || r.LackedCPU == "")
+	})
 }
 
 // showsTooLittle reports whether a run lacks what chance or a standstill can keep from it.
@@ -586,7 +598,7 @@ func TestBenchThatMeasuresNothingFails(t *testing.T) {
 		t.Fatal(err)
 	}
 	o := run(t, brief("--lab", "--engine", "raft", "--senders", "1", "--csv", file)...) // not at the top of a clone
-	if o.status != 1 || !strings.Contains(o.stderr, "engine raft is left out") || !strings.Contains(o.stderr, "nothing was measured") {
+	if o.status != 1 || o.stdout != "[]\n" || !strings.Contains(o.stderr, "engine raft is left out") || !strings.Contains(o.stderr, "nothing was measured") {
 		t.Errorf("status %d: %s%s", o.status, o.stdout, o.stderr)
 	}
 	if text, err := os.ReadFile(file); string(text) != "older" {

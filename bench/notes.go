@@ -1,0 +1,90 @@
+package bench
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	"stampede/internal/text/printable"
+)
+
+// notes returns what a reader must know beside the figures of a run. Every output for people has them.
+func (r *Result) notes() (notes []string) {
+	for i, reason := range r.Repeated {
+		notes = append(notes, fmt.Sprintf("try %d was repeated: %s", i+1, reason))
+	}
+	if r.Kill != "" && r.Error == "" {
+		notes = append(notes, fmt.Sprintf("configuration changes after the crash: %d", r.Changes))
+	}
+	if r.LackedCPU != "" {
+		notes = append(notes, r.LackedCPU)
+	}
+	return notes
+}
+
+// remarks returns the notes, after the reason why the run has no figures if there is one.
+func (r *Result) remarks() []string {
+	if err := r.Wrong(); err != nil {
+		return append([]string{err.Error()}, r.notes()...)
+	}
+	if r.DeliveredPerS == 0 {
+		return append([]string{"nothing was delivered in the measured time"}, r.notes()...)
+	}
+	return r.notes()
+}
+
+// notesOfAll is Result.notes for all repetitions of a run.
+func (w *row) notesOfAll() (notes []string) {
+	crashes, repeated := map[uint64]int{}, 0
+	for _, r := range w.repetitions {
+		if repeated += len(r.Repeated); r.Kill != "" && r.Error == "" {
+			crashes[r.Changes]++
+		}
+	}
+	var counts []string
+	for _, changes := range slices.Sorted(maps.Keys(crashes)) {
+		counts = append(counts, fmt.Sprintf("%d in %d of %d runs", changes, crashes[changes], w.runs))
+	}
+	if counts != nil {
+		notes = append(notes, "configuration changes after the crash: "+strings.Join(counts, ", "))
+	}
+	if repeated > 0 {
+		notes = append(notes, fmt.Sprintf("tries that were repeated, and are not counted: %d", repeated))
+	}
+	return notes
+}
+
+// caveats returns a sentence for each reason to distrust the figures of all runs.
+func caveats(results []Result) (sentences []string) {
+	repeated, lacked := 0, 0
+	for i := range results {
+		repeated += min(1, len(results[i].Repeated))
+		lacked += min(1, len(results[i].LackedCPU))
+	}
+	if repeated > 0 {
+		sentences = append(sentences, fmt.Sprintf("%d of %d runs took more than one try. The figures are those of the last try.", repeated, len(results)))
+	}
+	if lacked > 0 {
+		sentences = append(sentences, fmt.Sprintf("In %d of %d runs the hosts lacked CPU time, which makes the figures worse. "+
+			"Stop other programs, or lift limits on CPU time, and measure again.", lacked, len(results)))
+	}
+	return sentences
+}
+
+func writeCaveats(w io.Writer, results []Result) {
+	if sentences := caveats(results); sentences != nil {
+		fmt.Fprintln(w)
+		writeWrapped(w, "", sentences...)
+	}
+}
+
+// writeWrapped writes each paragraph in lines that fit a terminal.
+func writeWrapped(w io.Writer, indent string, paragraphs ...string) {
+	for _, text := range paragraphs {
+		for line := range printable.Wrap(text, printable.Columns-len(indent)) {
+			fmt.Fprintln(w, indent+line)
+		}
+	}
+}
