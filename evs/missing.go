@@ -2,6 +2,7 @@ package evs
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -75,6 +76,7 @@ type hints struct {
 	duplicate   string // where else the ID of this processor is used
 	refusal     core.Refusal
 	unknownPeer string // one of Config.PeerNames that cannot be looked up
+	lookupError error  // why not
 	noKey       bool   // this processor has no key, and may not have an address that other hosts reach
 	isNew       bool   // this processor may not have found the others yet, although they run
 }
@@ -105,6 +107,9 @@ func (s *Stats) advise(f *sock.Info, h hints) string {
 	case !f.Group.IsValid() && f.Peers == 0:
 		return "set multicast or peers, so that processors can find each other, or expect = 1 if this one is to be alone"
 	case h.unknownPeer != "":
+		if _, is := errors.AsType[*ipVersionError](h.lookupError); is {
+			return h.lookupError.Error()
+		}
 		return fmt.Sprintf("correct %s in peers, or the name server: this name cannot be looked up", h.unknownPeer)
 	}
 	if h.isNew {

@@ -54,9 +54,11 @@ func (p *Processor) followName(name string, found func([]netip.AddrPort)) {
 	failed, pause, last := false, minLookupPause, ConfigID{}
 	for ctx.Err() == nil {
 		addresses, err := lookUpPeer(ctx, name, p.facts.Local.Addr().Is6())
-		p.noteLookup(name, err == nil)
+		p.noteLookup(name, err)
 		if err == nil {
 			p.callInLoop(ctx, func() { found(addresses[:min(len(addresses), maxSeeds)]) })
+		} else if _, is := errors.AsType[*ipVersionError](err); is && !failed {
+			p.warn("cannot use a peer's name", "peer", name, "error", err)
 		} else if !failed && ctx.Err() == nil {
 			p.warn("cannot find a peer by its name: check the name and the name server; trying again", "peer", name, "error", err)
 		}
@@ -74,13 +76,13 @@ func (p *Processor) followName(name string, found func([]netip.AddrPort)) {
 	}
 }
 
-// noteLookup remembers a name that cannot be looked up, for Stats.Advice.
-func (p *Processor) noteLookup(name string, found bool) {
+// noteLookup remembers a name without a usable address, for Stats.Advice.
+func (p *Processor) noteLookup(name string, err error) {
 	s := &p.stats
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !found {
-		s.unknownPeer = name
+	if err != nil {
+		s.unknownPeer, s.lookupError = name, err
 	} else if s.unknownPeer == name {
 		s.unknownPeer = ""
 	}
@@ -109,7 +111,7 @@ func lookUpPeer(ctx context.Context, name string, v6 bool) (found []netip.AddrPo
 	ctx, cancel := context.WithTimeout(ctx, lookupLimit)
 	defer cancel()
 	addresses, err := lookUp(ctx, host)
-	if err != nil {
+	if err != nil || len(addresses) == 0 {
 		return nil, err
 	}
 	for _, a := range addresses {
@@ -118,9 +120,24 @@ func lookUpPeer(ctx context.Context, name string, v6 bool) (found []netip.AddrPo
 		}
 	}
 	if found == nil {
-		return nil, fmt.Errorf("%s has only addresses of another IP version than this processor: %v", host, addresses)
+		return nil, &ipVersionError{host, addresses[0]}
 	}
 	return found, nil
+}
+
+// ipVersionError reports a name whose addresses all have another IP version than the processor.
+type ipVersionError struct {
+	host    string
+	address netip.Addr // one of them
+}
+
+func (e *ipVersionError) Error() string {
+	has, uses, bind := "IPv6", "IPv4", "[::]"
+	if e.address.Is4() {
+		has, uses, bind = uses, has, "0.0.0.0"
+	}
+	return fmt.Sprintf("%s has only %s addresses (%v), but this processor uses %s: set bind to an %[2]s address or to %[5]s with a port, "+
+		"or give the name an %[4]s address", e.host, has, e.address, uses, bind)
 }
 
 // splitName returns the host and the port of "db1.example.org:5501".
@@ -160,6 +177,10 @@ func (c *Config) findBind() error {
 		if isOwn && !a.IsLoopback() && (!far.IsValid() || far.Addr().Unmap().Is6() == a.Is6()) && (!best.IsValid() || a.Is4()) {
 			best = a
 		}
+	}
+	if is6 := far.Addr().Unmap().Is6(); far.IsValid() && !slices.ContainsFunc(addresses, func(a netip.Addr) bool { return a.Is6() == is6 }) {
+		return invalid("Config.BindName", "%s stands for %v, and the others are at %v: use only IPv4 or only IPv6 for bind, multicast and peers",
+			c.BindName, addresses, far)
 	}
 	if !best.IsValid() {
 		return invalid("Config.BindName", "%s stands for %v, and at none of these addresses can others reach this host: "+

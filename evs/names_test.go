@@ -84,13 +84,15 @@ func TestLookUpPeers(t *testing.T) {
 	if fmt.Sprint(found) != "[192.0.2.9:9 192.0.2.1:5 192.0.2.2:5 192.0.2.3:8]" {
 		t.Error(found)
 	}
-	if err == nil || err.Error() != "six.test has only addresses of another IP version than this processor: [2001:db8::1]\nlookup none.test: no such host" {
+	if err == nil || err.Error() != "six.test has only IPv6 addresses (2001:db8::1), but this processor uses IPv4: "+
+		"set bind to an IPv6 address or to [::] with a port, or give the name an IPv4 address\nlookup none.test: no such host" {
 		t.Error(err)
 	}
 	c.Bind = netip.MustParseAddrPort("[::]:0")
 	c.Peers, c.PeerNames = nil, c.PeerNames[:2]
-	if found, _ := c.LookUpPeers(testContext(t)); fmt.Sprint(found) != "[[2001:db8::1]:6]" {
-		t.Error(found)
+	found, err = c.LookUpPeers(testContext(t))
+	if fmt.Sprint(found) != "[[2001:db8::1]:6]" || !strings.Contains(fmt.Sprint(err), "two.test has only IPv4 addresses (192.0.2.1), but this processor uses IPv6") {
+		t.Error(found, err)
 	}
 }
 
@@ -107,6 +109,11 @@ func TestBindName(t *testing.T) {
 		if !errors.As(err, &about) || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("%s: %v", name, err)
 		}
+	}
+	setName("six.test", "2001:db8::1")
+	_, err := evs.New(evs.Config{ID: 1, BindName: "six.test", Multicast: netip.MustParseAddrPort("239.192.7.1:5500"), Insecure: true})
+	if !strings.Contains(fmt.Sprint(err), "use only IPv4 or only IPv6") {
+		t.Error(err)
 	}
 	own, err := net.InterfaceAddrs()
 	if err != nil {
@@ -136,15 +143,17 @@ func TestAdviceNamesUnknownPeer(t *testing.T) {
 	c := configs(t, 1, unicast)[0]
 	c.PeerNames, c.Expect, c.StartTogether = []string{"new.test:1"}, evs.Expected{Count: 2}, false
 	p := open(t, []evs.Config{c})[0]
-	await := func(want bool) {
+	await := func(advice string, want bool) {
 		t.Helper()
-		for ctx := testContext(t); strings.Contains(p.Stats().Advice, "correct new.test:1 in peers") != want; {
+		for ctx := testContext(t); strings.Contains(p.Stats().Advice, advice) != want; {
 			if ctx.Err() != nil {
 				t.Fatal(p.Stats().Advice)
 			}
 		}
 	}
-	await(true)
+	await("correct new.test:1 in peers", true)
+	setName("new.test", "::1")
+	await("new.test has only IPv6 addresses", true)
 	setName("new.test", "127.0.0.1")
-	await(false)
+	await("new.test", false)
 }
