@@ -202,3 +202,11 @@ func (q *queue) lend(m *batch.Message, b []byte) (number uint64, err error) {
 	}
 	return number, err
 }
+
+// setPace changes how an application takes its deliveries.
+func (w *world) setPace(n *node, p pace) {
+	if n.app.pace != prompt {
+		n.promptSince = w.Now
+	}
+	n.app.pace = p
+}

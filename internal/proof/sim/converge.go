@@ -21,7 +21,7 @@ func (w *world) converge() {
 	remove{Name: "all"}.run(w)
 	for _, n := range w.nodes {
 		n.buffer, n.crashAfter = n.set.bufferSize(len(w.nodes)), -1
-		n.app.pace = prompt
+		w.setPace(n, prompt)
 		n.turn = 0
 		w.resume(n)
 		w.scheduleApp(n)
@@ -242,6 +242,7 @@ func (w *world) checkMachine(n *node) {
 	}
 	if n.session != s {
 		n.earlier, n.session, n.handOffsHere = n.session, s, 0
+		n.installed[s.Tag()] = w.Now
 	}
 	n.handOffs += s.Counters.HandOffs - n.handOffsHere
 	n.handOffsHere = s.Counters.HandOffs

@@ -125,7 +125,7 @@
 // only valid datagrams and accept no damaged ones; that all know the same members of groups; that a repeated answer is the same; that
 // no processor asks for passes without end; that none leaves its configuration alone because it
 // takes honest members for liars; that no key and nonce seal two different datagrams; and that
-// nothing panics.
+// nothing panics. Members that hear each other must stay together; see parted.go.
 //
 // A replay, and a forgery without the key of processors that seal, change none of that. After a
 // lie, or another forgery, processors can deliver messages that were never sent, so most of

@@ -151,6 +151,7 @@ func (w *world) restart(n *node) {
 func (w *world) pause(n *node) {
 	if n.up && !n.paused {
 		n.paused = true
+		w.noteSilenced(n)
 		w.coverage.Pauses++
 		w.log("%v pauses", n)
 	}
@@ -237,7 +238,8 @@ func (c *pacing) parse(p *parser) {
 func (c application) run(w *world) {
 	for _, id := range c.IDs {
 		n := w.node(id)
-		n.app.pace, n.app.each = c.Pace.pace, c.Pace.each
+		w.setPace(n, c.Pace.pace)
+		n.app.each = c.Pace.each
 		w.scheduleApp(n)
 	}
 }

@@ -40,7 +40,8 @@ func Generate(seed uint64, s Shape) string {
 	g.network()
 	g.starts()
 	g.traffic()
-	if !s.Calm {
+	mild := seed%20 >= 18 // few faults, so that most processors must stay together; see parted.go
+	if !s.Calm && !mild {
 		g.faults()
 	}
 	g.maybe(25, "set seal on")
@@ -75,6 +76,9 @@ func Generate(seed uint64, s Shape) string {
 	if g.chance(40) {
 		g.line("set poll on%s", pick(g, "", "", " of ID"))
 		g.line("set think %v", pick(g, time.Microsecond, 50*time.Microsecond, g.delay, g.detect/100))
+	}
+	for again := !s.Calm && (mild || g.chance(15)); again; again = g.chance(40) {
+		g.unevenFailure(g.time())
 	}
 	return g.text()
 }

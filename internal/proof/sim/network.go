@@ -58,6 +58,8 @@ type link struct {
 	own  *quality // nil means that of the network
 	cut  bool
 	last int64 // when the last datagram arrives; the next one does not overtake it
+
+	reception reception
 }
 
 // network carries datagrams. What happens to a datagram is drawn for each receiver.
@@ -187,18 +189,25 @@ func (w *world) carry(n, r *node, h *wire.Header, p parcel) {
 	if w.options.datagram != nil {
 		w.options.datagram(n, r, p.clear, stopped)
 	}
+	l := &w.net.links[n.i][r.i]
 	if stopped {
+		l.reception.filtered = w.Now
 		return
 	}
 	if n != r && !w.net.connects(n, r) {
+		l.reception.hindered = true
 		return
 	}
-	l := &w.net.links[n.i][r.i]
 	q := &w.net.quality
 	if l.own != nil {
 		q = l.own
 	}
-	if n != r && !q.carries(&p) || w.chance(q.Loss) {
+	if n != r && !q.carries(&p) {
+		l.reception.filtered = w.Now
+		return
+	}
+	if w.chance(q.Loss) {
+		l.reception.hindered = true
 		return
 	}
 	if w.chance(q.Corrupt) {
@@ -213,6 +222,9 @@ func (w *world) carry(n, r *node, h *wire.Header, p parcel) {
 	} else {
 		at = max(at, l.last)
 		l.last = at
+	}
+	if at-w.Now > w.timeout/4 {
+		l.reception.filtered = at
 	}
 	w.arrive(at, r, p)
 	if w.chance(q.Duplicate) {

@@ -35,6 +35,7 @@ type node struct {
 	nextIncarnation uint64      // of its next life; 0 = by its clock
 	history         []entry     // what it has seen since begin
 	changes         int         // regular configurations that it entered
+	promptSince     int64       // when its application last ceased to be slow or stopped; 0 = it never was
 	replica         *replica    // nil if there is no service
 
 	running
@@ -76,6 +77,7 @@ type running struct {
 	versions     versions              // of the datagrams that it holds, likewise
 	config       *member.Change        // the last regular configuration
 	transitional *member.Change        // the transitional configuration that it is in, or nil
+	installed    map[uint64]int64      // when it installed each configuration, by tag
 	peers        []netip.AddrPort
 	sent         traffic
 	received     traffic
@@ -161,7 +163,7 @@ func (w *world) start(n *node) {
 		up: true, passAt: never, crashAfter: -1,
 		inbox: n.inbox[:0], early: n.early[:0], scratch: n.scratch, waiting: n.waiting[:0],
 		app:    app{pace: n.app.pace, each: n.app.each},
-		wanted: map[membership]bool{}, versions: versions{},
+		wanted: map[membership]bool{}, versions: versions{}, installed: map[uint64]int64{},
 		record: &life{who: n.who, node: n, salt: uint64(n.id)<<32 | uint64(n.life)},
 	}
 	a := &n.arenas
@@ -233,6 +235,7 @@ func (w *world) end(n *node) {
 	w.identify(n)
 	w.coverage.end(n)
 	w.endReplica(n)
+	w.noteSilenced(n)
 	n.up, n.paused, n.passAt = false, false, never
 	n.core, n.queue = nil, nil
 	clear(n.inbox)
@@ -272,11 +275,15 @@ func (w *world) wake(n *node, at int64) {
 // arrived puts a datagram into a node's socket buffer.
 func (w *world) arrived(n *node, p parcel) {
 	switch {
-	case !n.up || p.late && w.converged:
+	case p.late && w.converged:
+	case !n.up:
+		w.reception(p.from, n).hindered = true
 	case len(n.inbox) >= n.buffer:
+		w.reception(p.from, n).hindered = true
 		n.overruns++
 		w.coverage.Overruns++
 	default:
+		w.noteArrival(n, &p)
 		n.inbox = append(n.inbox, p)
 		w.wake(n, w.Now+n.cost)
 	}

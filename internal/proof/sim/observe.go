@@ -198,6 +198,7 @@ func (w *world) enter(n *node, c *member.Change) {
 	if w.script.lies {
 		w.closeAccount(n, c)
 	}
+	w.checkParted(n, c)
 	k.entered++
 	w.coverage.enter(n, c)
 	n.config, n.transitional = c, nil

@@ -65,6 +65,7 @@ type world struct {
 	options Options
 	line    int        // of the script that is running; 0 after the end
 	rng     *rand.Rand // of the network and the traffic
+	timeout int64      // the shortest failure timeout of all processors
 	steps   int
 	memory  memoryPool
 	payload []byte
@@ -154,6 +155,7 @@ func (w *world) reset(s *Script, o Options) {
 		n.buffer = n.set.bufferSize(len(s.Processors))
 		w.nodes = append(w.nodes, n)
 	}
+	w.timeout = w.shortestTimeout()
 	w.judge, w.other = w.newJudge(), w.newJudge()
 	for _, n := range w.nodes {
 		w.equip(n)

@@ -70,7 +70,7 @@ func (f *formation) acceptPart(k wire.Kind, from wire.ProcessorID, body []byte) 
 	switch {
 	case !ok:
 		f.Counters.Unexpected++
-	case f.phase != committing && f.phase != recovering || h.proposal != a.id || !a.has(from) || k == wire.KindAnswer && !a.leads:
+	case !f.phase.inAttempt() || h.proposal != a.id || !a.has(from) || k == wire.KindAnswer && !a.leads:
 		f.Counters.Stale++
 	case !h.request && h.summaries != a.usesSummaries():
 		f.Counters.Unexpected++

@@ -108,6 +108,8 @@ func TestFalseResultEndsAttempt(t *testing.T) {
 				answer.Parse(b[wire.HeaderBytes:])
 			}
 		}
+		leave := wire.Leave{Incarnation: w.nodes[3].Self().Incarnation}
+		w.forge(2, wire.KindLeave, 4, leave.AppendTo(nil)) // otherwise 3 refuses to part from 4
 		w.proposeToThird()
 		s := &answer.List[0]
 		s.Members = append([]wire.SummaryMember{{ID: 1}, {ID: 2}}, s.Members...)

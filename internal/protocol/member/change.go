@@ -23,6 +23,9 @@ var phaseNames = [numPhases]string{"gather", "commit", "recovery", "operational"
 
 func (p phase) String() string { return phaseNames[p] }
 
+// inAttempt reports whether the phase is part of an attempt to form a configuration.
+func (p phase) inAttempt() bool { return p == committing || p == recovering }
+
 // event is a reason to change the phase.
 type event uint8
 

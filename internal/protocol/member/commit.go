@@ -38,8 +38,9 @@ func (m *Machine) fail(now int64) {
 	m.Counters.Failures++
 	m.noteUnfetched(now)
 	for i := range a.members {
-		if p := m.neighbours.find(a.members[i].ID); p != nil && now-p.heard > m.formation.phaseTime()/2 {
-			p.countAsLost() // it may be gone; if not, its next Join shows it
+		// A newcomer may be gone; if not, its next Join shows it. A member has the whole failure timeout.
+		if p := m.neighbours.find(a.members[i].ID); p != nil && !m.current.isMember(p) && now-p.heard > m.formation.phaseTime()/2 {
+			p.countAsLost()
 		}
 	}
 	m.change(now, attemptFails)
@@ -54,7 +55,7 @@ func (m *Machine) handleProposal(now int64, from wire.ProcessorID, body []byte, 
 		m.Counters.Unexpected++
 		return
 	}
-	inAttempt := m.phase == committing || m.phase == recovering
+	inAttempt := m.phase.inAttempt()
 	switch {
 	case p.Config.Rep != from:
 		m.Counters.Impossible++
@@ -137,6 +138,7 @@ func (f *formation) assembleProposal(body []byte) bool {
 //   - it can work with the proposed sizes,
 //   - it is a member itself,
 //   - it and each other member hear each other,
+//   - no present member is omitted without a lasting reason (parting.go),
 //   - and, if it has no configuration yet, the proposed one will do as the first
 //     (startup.go).
 //
@@ -163,18 +165,6 @@ func (f *formation) accepts(now int64, representative wire.ProcessorID) bool {
 		}
 	}
 	return includesSelf && (f.current.id != wire.ConfigID{} || f.hearing.mayBegin(ids)) && !f.dividesMembers(now, representative, ids)
-}
-
-// dividesMembers reports whether a processor of another configuration proposes one without a member
-// that would stay with this processor by the set rule (graph.go). The other processor may have just
-// started, and have heard only some of the members yet.
-func (f *formation) dividesMembers(now int64, representative wire.ProcessorID, proposed []wire.ProcessorID) bool {
-	if f.current.session == nil || f.current.isMember(f.neighbours.find(representative)) {
-		return false
-	}
-	return slices.ContainsFunc(f.hearing.ownSet(now), func(c candidate) bool {
-		return c.peer != nil && f.current.isMember(c.peer) && !listed(proposed, c.id)
-	})
 }
 
 // canUseSizes reports whether this processor can work with the sizes in a
@@ -207,11 +197,11 @@ func (m *Machine) stepCommit(now int64, q Source, out *batch.SendBatch) int64 {
 		return now
 	}
 	at := m.formation.fetch(now, out)
-	if m.formation.timedOut(now) {
+	if m.formation.timedOut(now) || m.formation.lacksMember(now) {
 		m.fail(now)
 		return now
 	}
-	if m.repeatDue(now) {
+	if m.repeatDue(now, out) {
 		switch {
 		case a.leads:
 			m.formation.sendProposal(out)
@@ -226,13 +216,20 @@ func (m *Machine) stepCommit(now int64, q Source, out *batch.SendBatch) int64 {
 
 // repeatDue reports whether it is time to repeat the last datagram of the
 // attempt.
-func (m *Machine) repeatDue(now int64) bool {
+//
+// If the attempt takes long, repeatDue also sends Beacons. Without them, only the representative
+// would hear this processor, and the other members would suspect it.
+func (m *Machine) repeatDue(now int64, out *batch.SendBatch) bool {
 	a := &m.formation.attempt
 	if now < a.next {
 		return false
 	}
 	a.next = now + m.joinInterval
 	m.copies.askSilent(now) // a member that does not answer may have restarted
+	if a.next > max(m.since, m.beacons.last)+m.attemptBeaconInterval() {
+		m.beacons.last = now
+		m.copies.sendToAll(now, wire.KindBeacon, out)
+	}
 	return true
 }
 

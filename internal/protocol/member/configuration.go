@@ -19,6 +19,7 @@ type configuration struct {
 	lastSource  netip.AddrPort     // of these, where the last datagram came from
 	obligations []wire.ProcessorID // see sayHold; ascending
 	seen        wire.ConfigID      // the highest id that was proposed, answered or installed
+	seenBefore  wire.ConfigID      // the value of seen when the last attempt began
 }
 
 // hasOthers reports whether this processor is not the only member.

@@ -51,6 +51,7 @@
 //	               status.go         what operators are told of other processors
 //	hearing        hearing.go        the rows: who hears whom
 //	               graph.go          the sets of processors that hear each other
+//	               parting.go        when healthy members may be parted
 //	               relay.go          the rows that others can only learn from this processor
 //	               outsiders.go      does the set rule want another membership?
 //	               startup.go        the first configuration, and who waits for it

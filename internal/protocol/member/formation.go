@@ -50,6 +50,21 @@ func (f *formation) timedOut(now int64) bool {
 	return now-max(f.attempt.progress, f.runningSince) > limit
 }
 
+// lacksMember reports whether a processor that the attempt waits for has been silent for the
+// failure timeout. The representative waits for all members, and they wait for it. The answer is
+// computed only when a repeat is due, because it takes time for each member.
+func (f *formation) lacksMember(now int64) bool {
+	a := &f.attempt
+	if now < a.next {
+		return false
+	}
+	f.neighbours.noteTraffic()
+	return slices.ContainsFunc(a.members, func(pm wire.ProposedMember) bool {
+		p := f.neighbours.find(pm.ID)
+		return p != nil && (a.leads || p.id == a.id.Rep) && !f.neighbours.isHeard(p, now)
+	})
+}
+
 // proposalTime returns how long the others wait for the proposal of a representative.
 // It is enough for the representative to form its set as late as settleLimit
 // allows, and to make one attempt before that fails.
@@ -95,10 +110,13 @@ func (f *formation) lead(now int64, set []candidate) {
 func (f *formation) begin() {
 	a := &f.attempt
 	a.tag, a.version = a.id.Tag(), f.commonVersion()
-	for range a.members {
+	for i := range a.members {
 		a.profiles = append(a.profiles, new(profile))
+		if p := f.neighbours.find(a.members[i].ID); p != nil {
+			p.omittedSince = 0
+		}
 	}
-	f.current.seen = a.id
+	f.current.seenBefore, f.current.seen = f.current.seen, a.id
 	if _, err := io.ReadFull(f.cfg.Random, a.salt[:]); err != nil {
 		panic(err) // see Config.Random
 	}
@@ -155,6 +173,11 @@ func (f *formation) attemptAddresses() (list []netip.AddrPort) {
 		}
 	}
 	return list
+}
+
+// reachesAttempt reports whether a datagram to an address can reach a member of the attempt.
+func (f *formation) reachesAttempt(to netip.AddrPort) bool {
+	return !to.IsValid() || slices.ContainsFunc(f.attempt.members, func(pm wire.ProposedMember) bool { return f.neighbours.addressOf(&pm) == to })
 }
 
 // fetch lets the frozen session exchange datagrams with the others. It returns

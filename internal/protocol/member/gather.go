@@ -17,8 +17,8 @@ import (
 //	 40 ms  nothing has changed since 20 ms: 1, 2 and 3 hear each other
 //	        1, which has the lowest id, proposes {1, 2, 3}; 2 and 3 wait for that
 //
-// If no proposal comes, because 1 has crashed or sees another set, the others
-// stop waiting after proposalTime and gather again without it.
+// If no proposal comes, because 1 sees another set, the others stop waiting after
+// proposalTime and gather again. They give up 1, unless it is in their configuration.
 
 // gatherState is the state of Gather, and when the knowledge of who hears whom
 // has changed.
@@ -26,6 +26,7 @@ type gatherState struct {
 	lastJoin     int64 // when the last Join was sent
 	nextJoin     int64
 	lastDecision int64 // when the sets were last computed
+	lastDoubt    int64 // when the set last omitted a member without a lasting reason
 }
 
 // noteChange notes that someone began or ceased to hear someone.
@@ -56,6 +57,7 @@ func (m *Machine) stepGather(now int64, out *batch.SendBatch) int64 {
 		return now
 	}
 	m.neighbours.noteTraffic()
+	m.neighbours.shareSuspicions(now)
 	if m.hearing.updateOwnRow(now) {
 		g.nextJoin = min(g.nextJoin, g.lastJoin+m.joinInterval/4) // soon, but together with other changes
 	}
@@ -106,6 +108,10 @@ func (m *Machine) decide(now int64) {
 	if m.current.id == (wire.ConfigID{}) && !m.hearing.mayFormFirst(set, now) {
 		return
 	}
+	if !m.hearing.noteOmitted(now, set) {
+		m.gather.lastDoubt = now
+		return
+	}
 	representative := set[0].peer
 	if representative == nil {
 		if m.freeze(now) {
@@ -114,8 +120,10 @@ func (m *Machine) decide(now int64) {
 		}
 		return
 	}
-	if now > max(m.hearing.changedAt, m.since, m.runningSince)+m.formation.proposalTime() {
-		representative.countAsLost()
+	if now > max(m.hearing.changedAt, m.since, m.runningSince, m.gather.lastDoubt)+m.formation.proposalTime() {
+		if !m.current.isMember(representative) || representative.config != m.current.id {
+			representative.countAsLost()
+		}
 		m.formation.failedAttempts++
 		m.change(now, noProposal)
 	}

@@ -19,12 +19,16 @@ import (
 //     configuration comes first, and processors without one come last.
 //  2. In this order each processor is added to the first set if it and all those
 //     already in the set hear each other, and the set has room (MaxMembers).
-//  3. The same is repeated with those that are left over.
+//  3. If that divides the first configuration, step 2 is tried again with the members
+//     of each configuration in the order of their broken links, fewest first. This
+//     set is taken if it keeps more of the first configuration.
+//  4. The same is repeated with those that are left over.
 //
 // For example, A hears B, B hears C, but A and C do not hear each other. No set
 // can have all three. If A and B are in a configuration now, and C is new, the
 // sets are {A, B} and {C}. So a newcomer that only one member hears does not
-// break up a configuration that works.
+// break up a configuration that works. By step 3, a member that has lost several links
+// is left out alone, even if it has the lowest id.
 type hearingGraph []candidate // ascending by id
 
 // candidate is a processor that may be in the next configuration.
@@ -39,6 +43,8 @@ type candidate struct {
 	// Set by index:
 	place uint     // in the graph
 	heard []uint64 // a bit for the place of each processor that it hears
+
+	brokenLinks int // processors of its configuration that it does not hear, or that do not hear it
 }
 
 // index makes hearEachOther fast: the set rule asks it for every pair.
@@ -79,9 +85,15 @@ func listed(hears []wire.ProcessorID, id wire.ProcessorID) bool {
 	return ok
 }
 
+// inSet reports whether a processor is in a set, which ascends by id.
+func inSet(set []candidate, id wire.ProcessorID) bool {
+	_, ok := slices.BinarySearchFunc(set, id, func(c candidate, id wire.ProcessorID) int { return cmp.Compare(c.id, id) })
+	return ok
+}
+
 // ownSet returns the set that this processor is in, ascending by id.
 func (g hearingGraph) ownSet() []candidate {
-	for rest := g.index().connected(); len(rest) > 0; {
+	for rest := g.index().connected().countBrokenLinks(); len(rest) > 0; {
 		var set []candidate
 		set, rest = rest.firstSet()
 		if slices.ContainsFunc(set, func(c candidate) bool { return c.peer == nil }) {
@@ -115,9 +127,45 @@ func (g hearingGraph) connected() (all hearingGraph) {
 // firstSet returns the first set, and those that are left over. Both ascend by
 // id.
 func (g hearingGraph) firstSet() (set []candidate, rest hearingGraph) {
+	ordered := g.byConfig()
+	first := ordered[0].config
+	omitted := func(rest hearingGraph) (n int) {
+		for i := range rest {
+			if rest[i].config == first {
+				n++
+			}
+		}
+		return n
+	}
+	if set, rest = fillSet(ordered); omitted(rest) <= 1 {
+		return set, rest
+	}
+	slices.SortStableFunc(g, func(a, b candidate) int { return a.brokenLinks - b.brokenLinks })
+	if other, otherRest := fillSet(g.byConfig()); omitted(otherRest) < omitted(rest) {
+		return other, otherRest
+	}
+	return set, rest
+}
+
+// countBrokenLinks sets brokenLinks. Processors without a configuration have none.
+func (g hearingGraph) countBrokenLinks() hearingGraph {
+	for i := range g {
+		for k := range i {
+			if a, b := &g[i], &g[k]; !hearEachOther(a, b) && a.config == b.config && a.config != (wire.ConfigID{}) {
+				a.brokenLinks++
+				b.brokenLinks++
+			}
+		}
+	}
+	return g
+}
+
+// fillSet adds one processor after the other to a set, if it fits. It returns the set, and those
+// that are left over. Both ascend by id.
+func fillSet(ordered []candidate) (set []candidate, rest hearingGraph) {
 	// What the whole set can use:
 	leastBytes, leastVersion := wire.MaxDatagramBytes, uint8(maxVersion)
-	for _, c := range g.byConfig() {
+	for _, c := range ordered {
 		datagramBytes, version := min(leastBytes, cmp.Or(c.datagramBytes, leastBytes)), min(leastVersion, cmp.Or(c.version, leastVersion))
 		if len(set) >= maxMembers(datagramBytes, version) || !c.hearsAll(set) {
 			rest = append(rest, c)
@@ -141,7 +189,7 @@ func (g hearingGraph) byConfig() []candidate {
 	blocks := map[wire.ConfigID]block{}
 	for _, c := range g {
 		b := blocks[c.config]
-		if b.size++; b.least == 0 {
+		if b.size++; b.least == 0 || c.id < b.least {
 			b.least = c.id
 		}
 		blocks[c.config] = b

@@ -52,7 +52,7 @@ func (h *hearing) updateRow(now int64, p *peer, r *wire.Row) {
 	if p.config != r.Config || !slices.Equal(p.hears, hears) || !h.neighbours.isFresh(p, now) {
 		h.noteChange(now)
 	}
-	p.version, p.refreshed, p.config = r.Version, now, r.Config
+	p.version, p.renewed, p.refreshed, p.config = r.Version, now, now, r.Config
 	p.hears = append(p.hears[:0], hears...)
 }
 
@@ -146,6 +146,11 @@ func (h *hearing) sendJoin(now int64, k wire.Kind, echo uint64, flags wire.JoinF
 		MinVersion: wire.Version, MaxVersion: h.cfg.MaxVersion,
 		MTU: uint16(h.cfg.Datagram), Window: h.cfg.Window, History: h.cfg.History, MaxMessage: h.cfg.MaxMessage, Flags: flags, Keys: h.keys,
 		Addresses: h.cfg.Addresses, Rows: h.rowsToSend(relay),
+	}
+	if h.phase.inAttempt() {
+		// Members that have installed the new configuration must ignore this Beacon (isNews).
+		// Otherwise its old ConfigID would end that configuration.
+		j.Seen = h.current.seenBefore
 	}
 	if h.current.hasOthers() {
 		j.Flags |= wire.JoinNotAlone

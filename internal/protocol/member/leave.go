@@ -112,7 +112,7 @@ func (m *Machine) handleLeave(now int64, from wire.ProcessorID, body []byte) {
 	switch {
 	case m.phase == operating && m.current.isMember(p):
 		m.change(now, memberLost)
-	case (m.phase == committing || m.phase == recovering) && m.formation.attempt.has(p.id):
+	case m.phase.inAttempt() && m.formation.attempt.has(p.id):
 		m.fail(now)
 	}
 }

@@ -21,10 +21,11 @@ type peer struct {
 
 	peerRow
 	peerJoin
+	omittedSince int64 // since when the set rule parts it from this processor (parting.go); 0 = it does not
 
 	// From datagrams that it sent itself:
-	heard     int64 // when anything last arrived; 0 = never, or not since it was lost
-	lastHeard int64 // likewise, but it stays when the peer is lost or restarts
+	lastHeard int64 // when anything last arrived; 0 = never
+	heard     int64 // the same time, moved forward by pauses of this processor; 0 = the peer was lost or restarted since
 	lost      bool  // see flapping.go
 	excluded  bool  // the others have continued without it, although it did not leave
 	patience  patience
@@ -50,7 +51,8 @@ type troubles struct {
 // peerRow is the latest row of a peer, which others may have relayed.
 type peerRow struct {
 	version   uint32
-	refreshed int64 // when the version grew
+	renewed   int64 // when the version last grew
+	refreshed int64 // the same time, moved forward by pauses of this processor and by installations
 	hears     []wire.ProcessorID
 	config    wire.ConfigID
 }
@@ -228,8 +230,9 @@ func (n *neighbours) noteTraffic() {
 	}
 	for i, mb := range n.current.session.Members() {
 		if p := n.find(mb.ID); p != nil && p.incarnation == mb.Incarnation && p.heard != 0 {
-			at := n.current.session.LastHeard(i)
-			p.heard, p.lastHeard = max(p.heard, at), max(p.lastHeard, at)
+			if at := n.current.session.LastHeard(i); at > p.heard {
+				p.hear(at)
+			}
 		}
 	}
 }

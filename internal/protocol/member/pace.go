@@ -48,6 +48,11 @@ func (b *base) settleLimit() int64 { return b.cfg.FailureTimeout/2 + 10*b.joinIn
 // leastPhaseTime returns the phaseTime of a processor whose last attempt did not fail.
 func (b *base) leastPhaseTime() int64 { return max(5*b.joinInterval, b.cfg.FailureTimeout/2) }
 
+// attemptBeaconInterval returns the longest silence, in ns, of a processor during an attempt.
+func (b *base) attemptBeaconInterval() int64 {
+	return min(b.cfg.BeaconInterval, b.cfg.FailureTimeout/3)
+}
+
 // multicastPatience returns how long, in ns, multicast Beacons may be missing. One of them may be
 // lost. Late ones are not lost, and copies would make them still later.
 func (b *base) multicastPatience() int64 {

@@ -76,6 +76,7 @@ func (d *pauseDetector) detect(now int64) {
 		d.report(d.neighbours.problemWith(d.cfg.Self.ID, fmt.Sprintf("this processor stood still for %d ms, and the others have probably gone on without it: "+
 			"its host or container is overloaded, or was suspended", late/ms)))
 	}
+	d.neighbours.noteTraffic() // before the session moves its times
 	for _, p := range d.neighbours.list {
 		if p.heard != 0 {
 			p.heard = min(p.heard+late, now)

@@ -104,7 +104,7 @@ func (m *Machine) stepRecovery(now int64, out *batch.SendBatch) int64 {
 	if !a.saidHold && (m.current.session == nil || m.current.session.Recovered()) && a.hasProfiles() {
 		m.formation.sayHold(now)
 	}
-	if m.formation.timedOut(now) {
+	if m.formation.timedOut(now) || m.formation.lacksMember(now) {
 		m.fail(now)
 		return now
 	}
@@ -112,7 +112,7 @@ func (m *Machine) stepRecovery(now int64, out *batch.SendBatch) int64 {
 		m.isolate(now, m.neighbours.problemWith(a.members[k].ID, otherDatagrams))
 		return now
 	}
-	if m.repeatDue(now) {
+	if m.repeatDue(now, out) {
 		switch {
 		case a.leads:
 			m.formation.sendProposal(out) // it shows that the attempt goes on

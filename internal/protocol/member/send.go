@@ -74,8 +74,9 @@ func (m *Machine) sendReplies(now int64, out *batch.SendBatch) {
 }
 
 // sendRow tells one processor what this one knows. In operation it sends a
-// Beacon, because a Join would mean that it has gone to Gather. In an attempt it
-// sends nothing, because either would mean that it has given up. Only another
+// Beacon, because a Join would mean that it has gone to Gather. It does so in an
+// attempt, too, but not to members of the attempt: they may have installed the
+// configuration, and an answer with the old one would end it. Only another
 // processor with this processor's id gets a Beacon in any phase.
 func (m *Machine) sendRow(now int64, r *reply, relay []*peer, out *batch.SendBatch) {
 	if r.about != nil && !slices.Contains(relay, r.about) {
@@ -84,7 +85,7 @@ func (m *Machine) sendRow(now int64, r *reply, relay []*peer, out *batch.SendBat
 	kind := r.kind
 	switch {
 	case kind == wire.KindBeacon:
-	case m.phase == operating:
+	case m.phase == operating, m.phase.inAttempt() && !m.formation.reachesAttempt(r.to):
 		kind = wire.KindBeacon
 	case m.phase != gathering:
 		return

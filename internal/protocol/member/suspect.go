@@ -1,6 +1,9 @@
 package member
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // leastWithoutAcks is the shortest time, in ns, after which a processor does not wait any longer
 // for the acknowledgements of a member whose Beacons arrive. If somebody has made up the time in an
@@ -34,6 +37,23 @@ func (n *neighbours) suspectMembers(now int64) (found bool) {
 		}
 	}
 	return found
+}
+
+// shareSuspicions gives up the members that another member no longer hears, and that have been
+// silent for the failure timeout including the pauses of this processor. Pauses are normally not
+// counted, so a busy processor would notice a crash much later than the others, who wait for it.
+func (n *neighbours) shareSuspicions(now int64) {
+	for _, p := range n.list {
+		if now-p.lastHeard <= n.cfg.FailureTimeout || !n.isHeard(p, now) || !n.current.isMember(p) {
+			continue
+		}
+		suspects := func(o *peer) bool {
+			return o != p && o.renewed > p.lastHeard && !listed(o.hears, p.id) && n.isCompanion(o, now)
+		}
+		if slices.ContainsFunc(n.list, suspects) {
+			p.countAsLost()
+		}
+	}
 }
 
 // suspicion describes why a member is suspected, and what else could be the

@@ -1,0 +1,81 @@
+package member
+
+import (
+	"slices"
+
+	"stampede/wire"
+)
+
+// Members notice a crash at different times. Meanwhile their rows describe a broken link, and the
+// set rule parts members that are healthy. For example, 1 has crashed, and only 3 has noticed:
+//
+//	row of 1   2 3     its last row, which has not expired
+//	row of 2   1 3
+//	row of 3   2       the sets are {1, 2} and {3}
+//
+// So a processor neither proposes nor accepts a configuration without a member that it hears, and
+// that hears it, until the reason has proved to last. The set rule must have omitted that member
+// for partingDelay, and every processor in the graph must have renewed its row after that. A
+// processor that has crashed renews nothing. It drops out of the graph when the last member
+// suspects it, and then the set has all survivors.
+//
+// Nothing waits if the omitted member is silent, or says that it does not hear this processor. Only
+// a link that fails between two running processors makes a change take longer.
+
+// partingDelay returns how long, in ns, the set rule must omit a healthy member before rows can
+// confirm that. By then, a member that has paused for half of the failure timeout has sent its row,
+// and has relayed the last rows of processors that have crashed.
+func (b *base) partingDelay() int64 { return b.cfg.FailureTimeout/2 + 2*b.joinInterval }
+
+// isCompanion reports whether a peer is a member that wants to stay, and it and this processor hear
+// each other.
+func (n *neighbours) isCompanion(p *peer, now int64) bool {
+	return n.current.isMember(p) && !p.leaving && p.refused == "" && n.isHeard(p, now) && listed(p.hears, n.cfg.Self.ID)
+}
+
+// noteOmitted notes since when the set of this processor omits each companion. It reports whether
+// the set may be proposed.
+func (h *hearing) noteOmitted(now int64, set []candidate) (settled bool) {
+	var latest int64
+	for _, p := range h.neighbours.list {
+		if inSet(set, p.id) || !h.neighbours.isCompanion(p, now) {
+			p.omittedSince = 0
+			continue
+		}
+		if p.omittedSince == 0 {
+			p.omittedSince = now
+		}
+		latest = max(latest, p.omittedSince)
+	}
+	return latest == 0 || h.confirmsParting(now, latest)
+}
+
+// confirmsParting reports whether the rows confirm an omission that has begun at a time. It uses
+// the graph of the last call of ownSet.
+func (h *hearing) confirmsParting(now, since int64) bool {
+	due := since + h.partingDelay()
+	return now >= due && !slices.ContainsFunc(h.latest.graph.connected(), func(c candidate) bool {
+		return c.peer != nil && c.peer.renewed < due
+	})
+}
+
+// maxDisputes is the number of failed attempts after which a processor accepts the set of another
+// member instead of its own. Version 0.2.0 and older have a simpler set rule, so members can
+// disagree although they know the same rows.
+const maxDisputes = 2
+
+// dividesMembers reports whether a proposal omits a member that this processor must not part from,
+// or not yet. A representative from another configuration may have just started, and have heard
+// only some of the members.
+func (f *formation) dividesMembers(now int64, representative wire.ProcessorID, proposed []wire.ProcessorID) bool {
+	omitted := func(p *peer) bool { return !listed(proposed, p.id) && f.neighbours.isCompanion(p, now) }
+	if !slices.ContainsFunc(f.neighbours.list, omitted) {
+		return false
+	}
+	if f.failedAttempts >= maxDisputes && f.current.isMember(f.neighbours.find(representative)) {
+		return false
+	}
+	set := f.hearing.ownSet(now)
+	keeps := func(p *peer) bool { return omitted(p) && inSet(set, p.id) }
+	return !f.hearing.noteOmitted(now, set) || slices.ContainsFunc(f.neighbours.list, keeps)
+}
