@@ -114,12 +114,20 @@
 //	interrupts that cannot be suspended         Receive polls the network card, not Wait
 //	a partial send, EINTR                       Send continues with the rest
 //	a full send buffer                          Send waits up to SendPatience, then drops
+//	hosts that do not answer ARP or NDP         see below
 //	a full device queue                         likewise if Kind is Raw; otherwise Linux drops without an error
 //	ECONNREFUSED and similar errors             Send tries once more, then drops
 //	a datagram that exceeds the interface's MTU Send drops it
 //	the zero address without a group or peers   Send drops the datagram
 //
 // A dropped datagram is lost, as any datagram in a network can be.
+//
+// # Absent hosts
+//
+// Linux keeps datagrams for a host that is switched off for seconds, in the sender's buffer.
+// If such hosts fill it, the socket continues with further UDP sockets on the same port, so
+// other destinations neither wait nor lose anything. Send then drops all but a few datagrams
+// a second to the absent hosts (Stats.DroppedUnreachable), until the kernel has their addresses.
 //
 // # Memory
 //

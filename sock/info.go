@@ -150,7 +150,7 @@ type Stats struct {
 	DroppedFull        uint64 // the send buffer stayed full
 	DroppedNoBuffers   uint64 // the device queue stayed full; only a Raw socket is told
 	DroppedTooBig      uint64 // larger than the interface's MTU
-	DroppedUnreachable uint64 // there is no way to the destination
+	DroppedUnreachable uint64 // there is no route to the destination, or it does not answer ARP or NDP
 	NoPeers            uint64 // to the zero address, while there was neither a group nor a peer
 
 	ReceiveCalls      uint64 // calls of recvmmsg that received something

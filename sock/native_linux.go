@@ -126,13 +126,15 @@ func (s *nativeSocket) openUnicast() (err error) {
 		return err
 	}
 	if p.multicast() {
-		if err = s.setMulticastOptions(); err != nil {
+		if err = s.setMulticastOptions(s.unicast); err != nil {
 			return err
 		}
 	}
+	reservePort(s.unicast)
 	if err = bind(s.unicast, p.Bind, p.v6, &s.zones); err != nil {
 		return invalid("Bind", "%v: %w", p.Bind, err)
 	}
+	sharePort(s.unicast, false)
 	if i.Local, err = localAddress(s.unicast, &s.zones); err != nil {
 		return err
 	}
@@ -221,6 +223,7 @@ func (s *nativeSocket) assemble() (err error) {
 	}
 	sources = append(sources, source{fd: s.unicast, cast: batch.Unicast})
 	s.sender = newSender(s.kernel, s.unicast, p, st, &s.zones)
+	s.sender.isolateAbsent(p)
 	s.setPeers(p.Peers)
 	s.receiver = newReceiver(s.kernel, sources, p, st, &s.zones)
 	s.receiver.drops = &s.drops
@@ -275,7 +278,7 @@ func (s *nativeSocket) rejoin(ifi *net.Interface) error {
 	}
 	s.leaveGroup()
 	p.ifi = ifi
-	if err := s.setMulticastOptions(); err != nil {
+	if err := s.setMulticastOptions(s.sender.fd); err != nil {
 		return err
 	}
 	if s.packet >= 0 {
@@ -391,6 +394,9 @@ func (s *nativeSocket) free() {
 	if s.poller != nil {
 		s.poller.close()
 		s.poller = nil
+	}
+	if s.sender != nil {
+		s.sender.close()
 	}
 	if s.restoreInterrupts != nil {
 		s.restoreInterrupts()

@@ -74,8 +74,8 @@ func (s *nativeSocket) trySet(fd, level, option, value int, name string) {
 	}
 }
 
-// setMulticastOptions sets where the unicast socket sends multicast datagrams.
-func (s *nativeSocket) setMulticastOptions() error {
+// setMulticastOptions sets where the socket fd sends multicast datagrams.
+func (s *nativeSocket) setMulticastOptions(fd int) error {
 	p, i := s.plan, &s.status.info
 	i.TTL = max(p.TTL, 1)
 	if p.loopback {
@@ -86,17 +86,21 @@ func (s *nativeSocket) setMulticastOptions() error {
 		loop = 0
 	}
 	if p.v6 {
-		return errors.Join(
-			s.set(s.unicast, unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_IF, p.ifi.Index, "IPV6_MULTICAST_IF"),
-			s.set(s.unicast, unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_HOPS, i.TTL, "IPV6_MULTICAST_HOPS"),
-			s.set(s.unicast, unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_LOOP, loop, "IPV6_MULTICAST_LOOP"))
+		return errors.Join(setMulticastInterface(fd, p),
+			s.set(fd, unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_HOPS, i.TTL, "IPV6_MULTICAST_HOPS"),
+			s.set(fd, unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_LOOP, loop, "IPV6_MULTICAST_LOOP"))
+	}
+	return errors.Join(setMulticastInterface(fd, p),
+		s.set(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_TTL, i.TTL, "IP_MULTICAST_TTL"),
+		s.set(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_LOOP, loop, "IP_MULTICAST_LOOP"))
+}
+
+func setMulticastInterface(fd int, p *plan) error {
+	if p.v6 {
+		return os.NewSyscallError("setsockopt IPV6_MULTICAST_IF", unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_IF, p.ifi.Index))
 	}
 	via := &unix.IPMreqn{Ifindex: int32(p.ifi.Index), Address: p.ifAddr.As4()}
-	return errors.Join(
-		os.NewSyscallError("setsockopt IP_MULTICAST_IF",
-			unix.SetsockoptIPMreqn(s.unicast, unix.IPPROTO_IP, unix.IP_MULTICAST_IF, via)),
-		s.set(s.unicast, unix.IPPROTO_IP, unix.IP_MULTICAST_TTL, i.TTL, "IP_MULTICAST_TTL"),
-		s.set(s.unicast, unix.IPPROTO_IP, unix.IP_MULTICAST_LOOP, loop, "IP_MULTICAST_LOOP"))
+	return os.NewSyscallError("setsockopt IP_MULTICAST_IF", unix.SetsockoptIPMreqn(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_IF, via))
 }
 
 // joinGroup makes the group's socket a member of the group.

@@ -36,6 +36,7 @@ type portableSocket struct {
 
 	conn, group *net.UDPConn // group is nil without multicast
 	peers       []netip.AddrPort
+	rescue      rescue
 
 	// A buffer is either in free, at a reader, in filled, or in held. There are
 	// Info.RingSlots buffers, which is the limit of held, and one more for each
@@ -51,9 +52,10 @@ type portableSocket struct {
 	done    chan struct{} // closed by close
 	readers sync.WaitGroup
 
-	sendBufferFull bool     // during one send: SendPatience is over
-	parts          [][]byte // scratch memory: the parts of a datagram
-	joined         []byte   // scratch memory: the parts, joined
+	sendBufferFull bool            // during one send: SendPatience is over
+	rest           batch.SendBatch // during one send: the datagrams since rescue has taken over
+	parts          [][]byte        // scratch memory: the parts of a datagram
+	joined         []byte          // scratch memory: the parts, joined
 }
 
 // arrival is the result of one read: a datagram or an error.
@@ -127,7 +129,11 @@ func (s *portableSocket) listen(at netip.AddrPort) (*net.UDPConn, error) {
 	}
 	var optional error
 	lc := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error {
-		return c.Control(func(fd uintptr) { optional = setPortableOptions(fd, s.plan.v6) })
+		return c.Control(func(fd uintptr) {
+			if optional = setPortableOptions(fd, s.plan.v6); !at.Addr().IsMulticast() {
+				s.rescue.prepare(fd)
+			}
+		})
 	}}
 	conn, err := lc.ListenPacket(context.Background(), network, at.String())
 	if err != nil {
@@ -157,7 +163,7 @@ func (s *portableSocket) openUnicast() (err error) {
 	}
 	i.SendBufferBytes = s.setBuffer(s.conn, "send buffer", s.conn.SetWriteBuffer, false, p.SendBufferBytes, defaultSendBuffer)
 	i.ReceiveBufferBytes = s.setReceiveBuffer(s.conn)
-	return nil
+	return s.rescue.start(s.conn, p, s.status)
 }
 
 // setMulticastOptions sets where multicast datagrams are sent.
@@ -213,7 +219,7 @@ func (s *portableSocket) rejoin(ifi *net.Interface) error {
 	}
 	conn, group := s.groupConn()
 	conn.LeaveGroup(old, group) // fails if the interface is gone
-	if err := s.setMulticastOptions(); err != nil {
+	if err := errors.Join(s.setMulticastOptions(), s.rescue.rejoin()); err != nil {
 		return err
 	}
 	return s.joinGroup()
@@ -394,9 +400,13 @@ func (s *portableSocket) updateStats() { s.bell.report(&s.status.stats) }
 func (s *portableSocket) setPeers(peers []netip.AddrPort) {
 	s.peers = filterPeers(peers, s.status.info.Local, s.plan.v6)
 	s.status.info.Peers = len(s.peers)
+	s.rescue.setPeers(s.peers)
 }
 
 func (s *portableSocket) send(b *batch.SendBatch) error {
+	if s.rescue.active {
+		return s.rescue.send(b)
+	}
 	s.sendBufferFull = false
 	if err := s.conn.SetWriteDeadline(time.Now().Add(SendPatience)); err != nil {
 		return err
@@ -405,13 +415,19 @@ func (s *portableSocket) send(b *batch.SendBatch) error {
 		t := &b.Trains[i]
 		for k := range t.Count {
 			s.parts = b.Datagram(t, k, s.parts[:0])
-			if err := s.sendTo(t.To, s.join(s.parts)); err != nil {
+			if s.rescue.active {
+				s.rest.AddParts(t.To, s.parts...)
+			} else if err := s.sendTo(t.To, s.join(s.parts)); err != nil {
 				return err
 			}
 		}
 	}
 	clear(s.parts)
-	return nil
+	if !s.rescue.active {
+		return nil
+	}
+	defer s.rest.Reset()
+	return s.rescue.send(&s.rest)
 }
 
 // join returns the parts of a datagram in one slice.
@@ -450,6 +466,10 @@ func (s *portableSocket) write(datagram []byte, to netip.AddrPort) error {
 	c := &s.status.stats
 	if to.Addr().Unmap().Is6() != s.plan.v6 {
 		c.DroppedUnreachable++
+		return nil
+	}
+	if s.rescue.takes(to, len(datagram)) {
+		s.rest.AddParts(to, s.parts...)
 		return nil
 	}
 	_, err := s.conn.WriteToUDPAddrPort(datagram, to)
@@ -506,6 +526,7 @@ func (s *portableSocket) close() {
 }
 
 func (s *portableSocket) closeConns() {
+	s.rescue.stop()
 	for _, c := range []*net.UDPConn{s.conn, s.group} {
 		if c != nil {
 			c.Close()

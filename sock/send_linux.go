@@ -32,9 +32,10 @@ type segmentControl struct {
 // destination.
 type outgoing struct {
 	train    *batch.Train
-	datagram int32 // index of the datagram in the train, or wholeTrain
-	peer     int32 // index of the peer, toAddress or toGroup
-	runt     bool  // followed by a datagram of zeros; see Config.Runt
+	to       *destination // nil for the group, and for an address that is not recorded
+	datagram int32        // index of the datagram in the train, or wholeTrain
+	peer     int32        // index of the peer, toAddress or toGroup
+	runt     bool         // followed by a datagram of zeros; see Config.Runt
 }
 
 const (
@@ -53,9 +54,14 @@ type sender struct {
 	zones  *zones
 
 	group     address // size 0 without multicast
-	peers     []address
+	peers     []netip.AddrPort
+	peerNames []address
 	raw       *sender // sends to the group through a packet socket; nil = this one does
 	*rawState         // of that sender; nil in others
+
+	// See isolateAbsent. Both are nil in other senders.
+	destinations *destinations
+	outlets      *outlets
 
 	// Packet i uses element i of msgs, names, controls and pending, and some of
 	// iovs[:used].
@@ -100,9 +106,9 @@ func newSender(k kernel, fd int, p *plan, st *status, z *zones) *sender {
 }
 
 func (s *sender) setPeers(peers []netip.AddrPort) {
-	s.peers = make([]address, len(peers))
+	s.peers, s.peerNames = peers, make([]address, len(peers))
 	for i, to := range peers {
-		s.peers[i].set(to, s.v6, s.zones)
+		s.peerNames[i].set(to, s.v6, s.zones)
 	}
 }
 
@@ -140,7 +146,7 @@ func (s *sender) addForAll(t *batch.Train) error {
 	case t.Count <= 0:
 		return nil
 	case t.To.IsValid():
-		return s.addTrain(outgoing{train: t, peer: toAddress})
+		return s.addUnicast(outgoing{train: t, peer: toAddress}, t.To)
 	case s.group.size > 0:
 		if o := (outgoing{train: t, peer: toGroup}); s.raw == nil || s.raw.othersHere {
 			if err := s.addTrain(o); err != nil || s.raw == nil {
@@ -151,12 +157,29 @@ func (s *sender) addForAll(t *batch.Train) error {
 	case len(s.peers) == 0:
 		s.status.stats.NoPeers += uint64(t.Count)
 	}
-	for i := range s.peers {
-		if err := s.addTrain(outgoing{train: t, peer: int32(i)}); err != nil {
+	for i, to := range s.peers {
+		if err := s.addUnicast(outgoing{train: t, peer: int32(i)}, to); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// addUnicast adds a train for one address, unless that host is absent.
+func (s *sender) addUnicast(o outgoing, to netip.AddrPort) error {
+	if s.destinations == nil {
+		return s.addTrain(o)
+	}
+	o.to = s.destinations.find(to)
+	n := s.destinations.admit(o.to, o.train.Count)
+	if n == o.train.Count {
+		return s.addTrain(o)
+	}
+	s.status.stats.DroppedUnreachable += uint64(o.train.Count - n)
+	if n == 0 {
+		return nil
+	}
+	return s.add(o) // the first datagram is a probe
 }
 
 // addTrain adds a train as one packet if the kernel supports it, and otherwise
@@ -203,7 +226,7 @@ func (s *sender) add(o outgoing) error {
 			return err
 		}
 	}
-	name := s.destination(o)
+	name := s.name(o)
 	if name == nil {
 		s.drop(&s.status.stats.DroppedUnreachable, o)
 		return nil
@@ -245,9 +268,8 @@ func (s *sender) addPart(b []byte) {
 	s.used++
 }
 
-// destination returns the address for o, or nil if this socket cannot send to
-// it.
-func (s *sender) destination(o outgoing) *address {
+// name returns the address for o, or nil if this socket cannot send to it.
+func (s *sender) name(o outgoing) *address {
 	switch o.peer {
 	case toGroup:
 		return &s.group
@@ -257,7 +279,7 @@ func (s *sender) destination(o outgoing) *address {
 		}
 		return nil
 	}
-	return &s.peers[o.peer]
+	return &s.peerNames[o.peer]
 }
 
 // join copies a packet that has more parts than the kernel accepts.
@@ -300,6 +322,9 @@ func (s *sender) drop(counter *uint64, o outgoing) { *counter += o.datagrams() }
 func (s *sender) flush() error {
 	err := s.sendAll()
 	s.reset()
+	if s.destinations != nil {
+		s.destinations.current = false
+	}
 	return err
 }
 
@@ -313,16 +338,17 @@ func (s *sender) reset() {
 func (s *sender) sendAll() error {
 	tries := 0 // failed calls that began with packet done
 	for done := 0; done < s.n; {
-		sent, errno := s.kernel.sendmmsg(s.fd, s.msgs[done:s.n])
+		fd, end := s.nextRun(done)
+		sent, errno := s.kernel.sendmmsg(fd, s.msgs[done:end])
 		if errno == 0 && sent > 0 {
-			s.count(done, sent)
+			s.count(s.pending[done:done+sent], done+sent < end)
 			done, tries = done+sent, 0
 			continue
 		}
 		if errno == 0 {
 			errno = unix.EAGAIN
 		}
-		switch s.handleError(errno, s.pending[done], tries) {
+		switch s.handleError(fd, errno, s.pending[done], tries) {
 		case retry:
 			s.status.stats.SendRetries++
 			tries++
@@ -346,15 +372,18 @@ func (s *sender) sendAll() error {
 	return nil
 }
 
-// count updates Stats after n packets were sent.
-func (s *sender) count(first, n int) {
+// count updates Stats after a call has sent packets.
+func (s *sender) count(packets []outgoing, partial bool) {
 	c, i := &s.status.stats, &s.status.info
 	c.SendCalls++
-	if first+n < s.n {
+	if partial {
 		c.PartialSends++
 	}
-	c.SentPackets += uint64(n)
-	for _, o := range s.pending[first : first+n] {
+	c.SentPackets += uint64(len(packets))
+	for _, o := range packets {
+		if o.unresolved() {
+			o.to.queued = min(o.to.queued+int(o.bytes())+packetCharge, maxQueued)
+		}
 		c.SentDatagrams += o.datagrams()
 		c.SentBytes += o.bytes()
 		if o.peer == toGroup && i.Filter && s.rawState == nil {
@@ -393,15 +422,16 @@ const (
 	fail          // return the error
 )
 
-// handleError decides about the packet for which sendmmsg failed. tries is the
-// number of times that it has failed before for this packet.
-func (s *sender) handleError(errno syscall.Errno, o outgoing, tries int) action {
+// handleError decides about the packet for which sendmmsg failed on the socket fd. tries
+// is the number of times that it has failed before for this packet.
+func (s *sender) handleError(fd int, errno syscall.Errno, o outgoing, tries int) action {
 	c := &s.status.stats
 	switch errno {
 	case unix.EINTR:
 		return retry
 	case unix.EAGAIN:
-		if s.waitWritable() {
+		// Nobody waits for the side socket. The limit ends the loop if new sockets are full, too.
+		if tries < maxReplacements && s.relieve(fd) || fd == s.fd && s.waitWritable() {
 			return retry
 		}
 		s.drop(&c.DroppedFull, o)

@@ -20,16 +20,16 @@ func Request(fd int, kind uint16, flags int, body ...[]byte) (answers []syscall.
 	if err = unix.Sendto(fd, append(b, all...), 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
 		return nil, err
 	}
+	var buffer [32 << 10]byte
 	for {
-		b := make([]byte, 32<<10)
-		n, _, err := unix.Recvfrom(fd, b, 0)
+		n, _, err := unix.Recvfrom(fd, buffer[:], 0)
 		if err == unix.EINTR {
 			continue
 		}
 		if err != nil {
 			return nil, err
 		}
-		messages, err := syscall.ParseNetlinkMessage(b[:n])
+		messages, err := syscall.ParseNetlinkMessage(slices.Clone(buffer[:n]))
 		if err != nil {
 			return nil, err
 		}

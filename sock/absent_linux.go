@@ -1,0 +1,207 @@
+package sock
+
+import (
+	"net/netip"
+	"time"
+
+	"stampede/internal/kernel/netif"
+)
+
+// Linux keeps the datagrams for a host that does not answer ARP or NDP for three seconds, and
+// charges them to the socket that sent them. A few hosts that are switched off can fill its send
+// buffer, which stops the datagrams to all others. Nothing can take them back. So:
+//
+//  1. When the send buffer is full, the sender looks for destinations that are unresolved in
+//     the kernel's tables. If there is no new one, the link is congested, and the sender waits.
+//  2. Otherwise it continues on a new socket with the same address; see outlets.
+//  3. Datagrams to unresolved destinations go through a side socket, which is replaced whenever
+//     it is full. So a live host that has yet to answer loses nothing.
+//  4. A destination that has been sent more than the kernel keeps is absent. The sender drops
+//     its datagrams, except for a few probes, which keep the kernel asking for its address.
+//  5. All this ends for a destination as soon as the kernel has its address.
+//
+// A socket whose buffer is never full only records its destinations.
+
+const (
+	// maxQueued is how much an unresolved destination is sent before it counts as absent. It
+	// exceeds the default of the sysctl unres_qlen_bytes, beyond which the kernel drops datagrams.
+	maxQueued = 256 << 10
+	// packetCharge is about what the kernel charges for a packet in addition to its bytes.
+	packetCharge = 768
+
+	probesPerSecond = 8 // datagrams to an absent destination
+	maxReplacements = 4 // sockets replaced for one packet
+
+	// Addresses may come from the network. A full table ignores new ones, and is emptied
+	// at most once in forgetInterval.
+	maxDestinations = 4096
+	forgetInterval  = 10 * time.Second
+)
+
+// destination is what the sender knows about a unicast address.
+type destination struct {
+	address      netip.AddrPort
+	hop          netif.Hop
+	routeVersion uint64 // version of the routes in which hop was looked up
+
+	unresolved bool      // the hop has not answered ARP or NDP
+	queued     int       // bytes charged for it since it is unresolved
+	probes     int       // datagrams that it may be sent until nextProbes, if it is absent
+	nextProbes time.Time // when probes is renewed
+}
+
+// destinations contains the addresses that a socket has sent to.
+type destinations struct {
+	fd     int // a socket in the network namespace
+	status *status
+	zones  *zones
+	known  map[netip.AddrPort]*destination
+	forgot time.Time // when known was last emptied
+
+	tables  *netif.Tables // nil until they are needed
+	failed  bool          // the tables could not be opened, and this was reported
+	current bool          // tables and now were updated after the last system call that sent
+	now     time.Time
+}
+
+// find returns the entry of an address, or nil if there is no room for it.
+func (ds *destinations) find(to netip.AddrPort) *destination {
+	d := ds.known[to]
+	if d != nil {
+		return d
+	}
+	if len(ds.known) >= maxDestinations {
+		if time.Since(ds.forgot) < forgetInterval {
+			return nil
+		}
+		clear(ds.known)
+		ds.forgot = time.Now()
+	}
+	d = &destination{address: unmap(to)}
+	ds.known[to] = d
+	return d
+}
+
+// neighbour returns the kernel's entry for the next hop to d.
+func (ds *destinations) neighbour(d *destination) netif.Neighbour {
+	if t := ds.tables; d.routeVersion != t.RouteVersion {
+		hop := t.NextHop(ds.status.info.Local, d.address, int(ds.zones.index(d.address.Addr())))
+		d.unresolved = d.unresolved && hop == d.hop
+		d.hop, d.routeVersion = hop, t.RouteVersion
+	}
+	return ds.tables.Neighbour(d.hop)
+}
+
+// admit returns how many of count datagrams are to be sent to d.
+func (ds *destinations) admit(d *destination, count int) int {
+	if d == nil || !d.unresolved {
+		return count
+	}
+	if !ds.current {
+		ds.tables.Update()
+		ds.current, ds.now = true, time.Now()
+	}
+	if ds.neighbour(d).Resolved() {
+		d.unresolved = false
+	}
+	if !d.unresolved || d.queued < maxQueued {
+		return count
+	}
+	if !ds.now.Before(d.nextProbes) {
+		d.probes, d.nextProbes = probesPerSecond, ds.now.Add(time.Second)
+	}
+	if d.probes == 0 {
+		return 0
+	}
+	d.probes--
+	return 1
+}
+
+// markUnresolved marks the destinations for which the kernel keeps datagrams. It reports
+// whether there is a new one.
+func (ds *destinations) markUnresolved() (found bool) {
+	if ds.tables == nil {
+		var err error
+		if ds.tables, err = netif.OpenTables(ds.fd); err != nil {
+			ds.degrade(err)
+			return false
+		}
+	}
+	ds.tables.Update()
+	reloaded := false
+	for _, d := range ds.known {
+		if d.unresolved || ds.neighbour(d).Resolved() || d.hop == (netif.Hop{}) {
+			continue
+		}
+		if !reloaded {
+			ds.tables.Reload()
+			reloaded = true
+		}
+		if ds.neighbour(d).Unanswered() {
+			d.unresolved, d.queued, found = true, 0, true
+		}
+	}
+	return found
+}
+
+// degrade reports, once, that absent hosts can fill the send buffer.
+func (ds *destinations) degrade(cause error) {
+	if !ds.failed {
+		ds.failed = true
+		ds.status.degrade("isolation of absent hosts", cause)
+	}
+}
+
+// nextRun returns the socket for packet first, and the end of the packets that follow it on
+// the same socket.
+func (s *sender) nextRun(first int) (fd, end int) {
+	if s.outlets == nil || s.outlets.side < 0 {
+		return s.fd, s.n
+	}
+	aside := s.pending[first].unresolved()
+	for end = first + 1; end < s.n && s.pending[end].unresolved() == aside; {
+		end++
+	}
+	if aside {
+		return s.outlets.side, end
+	}
+	return s.fd, end
+}
+
+func (o outgoing) unresolved() bool { return o.to != nil && o.to.unresolved }
+
+// relieve replaces the socket fd, whose buffer is full, if the cause may be absent hosts. It
+// reports whether it has done so.
+func (s *sender) relieve(fd int) bool {
+	o := s.outlets
+	if o == nil || fd == s.fd && (s.patience <= 0 || !s.destinations.markUnresolved()) {
+		return false
+	}
+	var err error
+	if fd != s.fd || o.side < 0 {
+		o.side, err = o.replace(o.side, s.fd)
+	}
+	if fd == s.fd && err == nil {
+		s.fd, err = o.replace(s.fd, s.fd)
+	}
+	if err != nil {
+		s.destinations.degrade(err)
+	}
+	return err == nil
+}
+
+// isolateAbsent makes s keep absent hosts from filling its send buffer. Its socket must
+// have been bound after reservePort.
+func (s *sender) isolateAbsent(p *plan) {
+	s.destinations = &destinations{fd: s.fd, status: s.status, zones: s.zones, known: map[netip.AddrPort]*destination{}}
+	s.outlets = &outlets{plan: p, status: s.status, zones: s.zones, first: s.fd, side: -1}
+}
+
+// close releases what isolateAbsent has added.
+func (s *sender) close() {
+	s.outlets.close(s.fd)
+	s.outlets.close(s.outlets.side)
+	if t := s.destinations.tables; t != nil {
+		t.Close()
+	}
+}

@@ -1,0 +1,68 @@
+package sock
+
+import (
+	"net"
+	"net/netip"
+
+	"golang.org/x/sys/unix"
+
+	"stampede/batch"
+)
+
+// rescue keeps absent hosts from stopping a Portable socket, whose writes would wait for the
+// send buffer. It watches that buffer. Once absent hosts have filled it, the sender of a Native
+// socket takes over.
+type rescue struct {
+	sender *sender
+	room   int  // bytes that are known to be free in the send buffer
+	active bool // the sender has taken over
+}
+
+// start must be called after conn was bound.
+func (r *rescue) start(conn *net.UDPConn, p *plan, st *status) error {
+	raw, err := conn.SyscallConn()
+	if err != nil {
+		return err
+	}
+	return raw.Control(func(fd uintptr) { // fd is valid until stop
+		sharePort(int(fd), false)
+		r.sender = newSender(system{}, int(fd), p, st, new(zones))
+		r.sender.isolateAbsent(p)
+	})
+}
+
+// prepare must be called before the socket fd is bound.
+func (*rescue) prepare(fd uintptr) { reservePort(int(fd)) }
+
+// takes reports whether a datagram of n bytes, and all later ones, must be given to send.
+func (r *rescue) takes(to netip.AddrPort, n int) bool {
+	if r.active {
+		return true
+	}
+	s := r.sender
+	if !to.Addr().IsMulticast() {
+		s.destinations.find(to)
+	}
+	if r.room <= 0 {
+		if m, err := s.kernel.memInfo(s.fd); err == nil {
+			r.room = int(m[unix.SK_MEMINFO_SNDBUF]) - int(m[unix.SK_MEMINFO_WMEM_ALLOC])
+			s.patience = SendPatience
+			r.active = r.room <= 0 && s.relieve(s.fd)
+		}
+	}
+	r.room = min(r.room, maxQueued/4) - datagramCharge(n) // the size of the buffer may change
+	return r.active
+}
+
+func (r *rescue) send(b *batch.SendBatch) error { return r.sender.send(b) }
+
+func (r *rescue) setPeers(peers []netip.AddrPort) { r.sender.setPeers(peers) }
+
+// rejoin follows the socket to another interface.
+func (r *rescue) rejoin() error { return setMulticastInterface(r.sender.fd, r.sender.outlets.plan) }
+
+func (r *rescue) stop() {
+	if r.sender != nil {
+		r.sender.close()
+	}
+}
