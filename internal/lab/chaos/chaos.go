@@ -198,6 +198,7 @@ func (c *cluster) run(ctx context.Context, r *Result) error {
 	lives, report, judgement := c.judge(ctx)
 	r.Report = report
 	measure(r.Done, lives, end)
+	judgement = errors.Join(judgement, checkParted(c.o, r.Done, lives, end))
 	if c.o.Service {
 		calls, e := c.judgeService(r.Done, end)
 		r.Calls, judgement = &calls, errors.Join(judgement, e)

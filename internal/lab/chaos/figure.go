@@ -136,7 +136,7 @@ func (m *measurement) failover(ctx context.Context) error {
 	if m.o.Detect == 0 {
 		detects = append(detects, 50*time.Millisecond) // for a network that loses next to nothing
 	}
-	m.table.Row("detect", "killed", "times", "longest silence")
+	m.table.Row("detect", "killed", "times", "changes", "longest silence")
 	// The order stays with the lowest id, so that it is known who is killed.
 	config := filepath.Join(m.dir, "stampede.toml")
 	if err := os.WriteFile(config, []byte("fixed-sequencer = true\n"), 0o666); err != nil {
@@ -179,10 +179,12 @@ func (m *measurement) failover(ctx context.Context) error {
 		}
 		for i, who := range []string{"the sequencer", "another"} {
 			var s durations
+			changes := 0
 			for _, w := range kills[i] {
 				s.add(silences(all, w))
+				changes += changesDuring(all, w)
 			}
-			m.table.Row(text, who, len(s), s)
+			m.table.Row(text, who, len(s), changes, s)
 		}
 	}
 	return wrong

@@ -97,7 +97,7 @@ var plan = []struct {
 	{"internal/proof/sim/mutants", rules{}},
 	{"internal/proof/linear", rules{modules: []string{porcupine, xsys}}},
 	{"internal/lab/node", rules{imports: []string{"evs", "evs/replica", "internal/proof/linear", "internal/proof/trace"}}},
-	{"internal/lab/chaos", rules{imports: []string{"internal/text/table", "internal/proof/linear", "internal/lab/node", "internal/keyfile", "internal/lab/hosts", "internal/lab", "internal/proof/trace", "internal/proof/verify"}}},
+	{"internal/lab/chaos", rules{imports: []string{"evs", "internal/text/table", "internal/proof/linear", "internal/lab/node", "internal/keyfile", "internal/lab/hosts", "internal/lab", "internal/proof/trace", "internal/proof/verify"}}},
 	{"internal/daemon/conf", rules{imports: []string{"internal/text/input", "internal/text/spelling", "internal/keyfile", "internal/daemon/ipcio", "evs"}, modules: []string{toml}}},
 	{"evs/libevs", rules{}},
 	{"internal/daemon", rules{imports: []string{"internal/backoff", "internal/diagnose/reach", "internal/text/openmetrics", "internal/replication", "internal/daemon/redirect", "internal/protocol/groups", "internal/logqueue", "internal/keyfile", "internal/daemon/ipcio", "evs", "internal/daemon/ipc", "perf", "wire"}, modules: []string{xnet, xsys}}},

@@ -1,0 +1,96 @@
+package chaos
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"stampede/evs"
+)
+
+// checkParted returns an error if two healthy hosts were parted before end: no fault has touched
+// either of them or their link, and both have kept sending. The machine itself can stop a process
+// for a while, so only the traces show that a host was running.
+func checkParted(o *Options, done []Done, all []history, end int64) error {
+	if o.Older != "" {
+		return nil // released versions do part healthy members
+	}
+	detect := cmp.Or(o.Detect, evs.DefaultFailureTimeout)
+	tolerated := detect / 3
+	for i := range all {
+		for _, l := range all[i].lives {
+			for at, host := range l.departures {
+				w := window{at - int64(6*detect), at}
+				a, b := &all[i], &all[host-1]
+				separates := func(d Done) bool { return d.during(w) && d.separates(a.host, b.host, tolerated) }
+				if at < end && a.runs(w, tolerated) && b.runs(w, tolerated) && !slices.ContainsFunc(done, separates) {
+					return failure{fmt.Errorf("host %d has gone on without host %d at %s, although both were running and heard each other",
+						a.host, b.host, time.Unix(0, at).Format("15:04:05.000"))}
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// departures yields the time and the host for each member that a regular configuration lacks, and
+// the one before it had.
+func (l *life) departures(yield func(at int64, host int) bool) {
+	var before []uint32
+	for _, c := range l.changes {
+		if c.transitional {
+			continue
+		}
+		for _, id := range before {
+			if !slices.Contains(c.members, id) && !yield(c.at, int(id)) {
+				return
+			}
+		}
+		before = c.members
+	}
+}
+
+// runs reports whether one life of a host has sent messages during a whole window, without a
+// longer pause than tolerated.
+func (p *history) runs(w window, tolerated time.Duration) bool {
+	return slices.ContainsFunc(p.lives, func(l *life) bool {
+		pause, _, _ := longest(l.sent, w)
+		return l.last >= w.to && pause <= tolerated
+	})
+}
+
+// during reports whether a fault was present at some time of a window.
+func (d *Done) during(w window) bool { return d.Began <= w.to && (d.Ended == 0 || d.Ended >= w.from) }
+
+// separates reports whether a fault can be a reason to part two hosts.
+func (f *Fault) separates(a, b int, tolerated time.Duration) bool {
+	hasOne := func(hosts []int) bool { return slices.Contains(hosts, a) != slices.Contains(hosts, b) }
+	switch f.Kind {
+	case Partition:
+		return slices.ContainsFunc(f.Groups, hasOne)
+	case OneWay:
+		return hasOne(f.Hosts)
+	case Link, Loss, Multicast, Power, Clock: // a third host may lose only one of the two, or the times of a trace are wrong
+		return true
+	case Pause: // the client of a daemon goes on sending, so its trace does not show the pause
+		return f.Last > tolerated && hasOne(f.Hosts)
+	}
+	return hasOne(f.Hosts)
+}
+
+// changesDuring returns the largest number of configurations that a host has entered in a window.
+func changesDuring(all []history, w window) (most int) {
+	for i := range all {
+		if l := all[i].lifeDuring(w); l != nil {
+			n := 0
+			for _, c := range l.changes {
+				if !c.transitional && w.from <= c.at && c.at <= w.to {
+					n++
+				}
+			}
+			most = max(most, n)
+		}
+	}
+	return most
+}
