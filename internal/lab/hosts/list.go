@@ -4,140 +4,176 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"net/netip"
 	"os"
 	"regexp"
-	"stampede/internal/text/input"
-	"strconv"
+	"slices"
 	"strings"
 	"unicode"
+
+	"stampede/internal/text/input"
 )
 
-// maxListed bounds what a short list can stand for.
-const maxListed = 10_000
+// Limits of a list.
+const (
+	MaxListed    = 10_000   // different hosts
+	maxNameBytes = 253      // as in the DNS
+	maxExpanded  = 100_000  // names that all ranges stand for, including repeated ones
+	maxFileBytes = 16 << 20 // PBS and LSF repeat a host for each core
+	maxLineBytes = 1 << 20
+	maxLines     = 100_000 // different lines
+)
 
-// List returns the names of hosts that a text stands for: names with commas or spaces between them,
-// in which brackets hold numbers, as Slurm writes them, or the path of a file with such a
-// text in each line.
+// List returns the names of hosts that a text stands for. The text is the path of a file (see
+// parseFile), or names with commas or spaces between them, in which brackets hold numbers as Slurm
+// writes them:
 //
 //	login,node[01-03,7]  →  login node01 node02 node03 node7
 //
-// In a file, what follows a # is a comment. The lists of MPI and PBS are files, too: they add the number of slots (node1 slots=8, node1:8), or
-// name a host once for each. Elsewhere no host may be listed twice.
-func List(ctx context.Context, text string) (names []string, err error) {
-	if info, err := os.Stat(text); err == nil && !info.IsDir() { // a directory may have the name of a host
-		return file(ctx, text)
-	} else if err != nil && strings.Contains(text, "/") {
+// Only a file may name a host twice.
+func List(ctx context.Context, text string) ([]string, error) {
+	info, err := os.Stat(text)
+	isPath := strings.Contains(text, "/")
+	switch {
+	case err == nil && (!info.IsDir() || isPath): // a directory may have the name of a host
+		content, err := input.TextFile(ctx, text, "list of hosts", maxFileBytes)
+		if err != nil {
+			return nil, err
+		}
+		return parseFile(text, string(content))
+	case isPath, errors.Is(err, fs.ErrNotExist) && fileName.MatchString(text):
+		return nil, fmt.Errorf("%.200s: %w", text, errors.Unwrap(err))
+	case err == nil && fileName.MatchString(text):
+		return nil, fmt.Errorf("%s is a directory: name a file that lists hosts", text)
+	}
+	l := list{once: true}
+	if err := l.addWords(withoutCounts(fields(text))); err != nil {
 		return nil, err
 	}
-	if names, err = expand(text); err != nil {
-		return nil, err
-	}
-	if len(names) == 0 {
+	if len(l.names) == 0 {
 		return nil, fmt.Errorf("%q lists no host", text)
 	}
-	once := unique(names)
-	for i, name := range names {
-		if i == len(once) || once[i] != name {
-			return nil, fmt.Errorf("%s is listed twice", name)
-		}
-	}
-	return names, nil
+	return l.names, nil
 }
 
-// slots is what lists of MPI add to the name of a host.
-var slots = regexp.MustCompile(`^([^:]+):[0-9]+$|\s+[\w-]+\s*=\s*\S+`)
+// fileName matches a word that is much more likely the name of a list than of a host.
+var fileName = regexp.MustCompile(`(?i)\.(txt|conf|cfg|ini|ya?ml|li?st|hosts|csv|json|toml)$|^((host|node|machine)(s|s?[_-]?(file|list))|inventory)$`)
 
-// file returns the names in a file.
-func file(ctx context.Context, path string) (names []string, err error) {
-	content, err := input.TextFile(ctx, path, "list of hosts", 16<<20)
+// list collects names in the order in which they first appear.
+type list struct {
+	once     bool // a repeated name is an error
+	names    []string
+	known    map[string]bool
+	expanded int // names that ranges have stood for
+}
+
+// fields splits a text at spaces, except at those beside a comma or inside brackets.
+func fields(text string) []string {
+	parts := strings.Split(text, ",")
+	for i := range parts {
+		parts[i] = strings.TrimSpace(parts[i])
+	}
+	return slices.DeleteFunc(split(strings.Join(parts, ","), unicode.IsSpace), func(s string) bool { return s == "" })
+}
+
+// split splits a text at each separator outside brackets.
+func split(text string, isSeparator func(rune) bool) (parts []string) {
+	start, open := 0, false
+	for i, c := range text {
+		if open = c == '[' || open && c != ']'; !open && isSeparator(c) {
+			parts, start = append(parts, text[start:i]), i+len(string(c))
+		}
+	}
+	return append(parts, text[start:])
+}
+
+func isNumber(word string) bool { return word != "" && strings.Trim(word, "0123456789") == "" }
+
+// withoutCounts removes the numbers of slots or cores that follow names: "a 16 b 16", "a 0,1,2 0".
+func withoutCounts(words []string) []string {
+	isCount := func(word string) bool { return isNumber(strings.ReplaceAll(word, ",", "")) }
+	var names []string
+	for i, word := range words {
+		if i > 0 && isCount(word) && !isCount(words[0]) {
+			continue
+		}
+		if names = append(names, word); i > 0 && !isCount(words[i-1]) { // not every name has a count
+			return words
+		}
+	}
+	return names
+}
+
+// slots matches a name with a number of slots, as MPI ("node1:8") and LSF ("8*node1") write it.
+var slots = regexp.MustCompile(`^([^:]+|[^:]*\[.*\][^:]*):\d+$|^\d+\*(.+)$`)
+
+// addWords adds the hosts of words, each of which may have commas and ranges.
+func (l *list) addWords(words []string) error {
+	for _, word := range words {
+		for _, pattern := range split(strings.TrimSuffix(word, ","), func(c rune) bool { return c == ',' }) {
+			if err := l.addPattern(slots.ReplaceAllString(pattern, "$1$2")); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (l *list) addPattern(pattern string) error {
+	names, err := expand(pattern)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	for line := range strings.Lines(string(content)) {
-		line, _, _ = strings.Cut(line, "#")
-		more, err := expand(slots.ReplaceAllString(strings.TrimSpace(line), "$1"))
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", path, err)
+	if len(names) > 1 {
+		if l.expanded += len(names); l.expanded > maxExpanded {
+			return fmt.Errorf("the ranges stand for more than %d names, which is the limit", maxExpanded)
 		}
-		names = append(names, more...)
 	}
-	if len(names) == 0 {
-		return nil, fmt.Errorf("%s lists no host", path)
-	}
-	return unique(names), nil
-}
-
-// unique returns each name once, in the order of the first ones.
-func unique(names []string) (once []string) {
-	seen := make(map[string]bool, len(names))
 	for _, name := range names {
-		if !seen[name] {
-			seen[name] = true
-			once = append(once, name)
+		if err := l.add(name); err != nil {
+			return err
 		}
 	}
-	return once
+	return nil
 }
 
-// comma is a comma with the spaces around it.
-var comma = regexp.MustCompile(`\s*,\s*`)
+var errTooMany = fmt.Errorf("more than %d hosts, which is the limit", MaxListed)
 
-// expand returns the names in a text with commas, spaces and brackets.
-func expand(text string) (names []string, err error) {
-	for rest := comma.ReplaceAllString(strings.TrimSpace(text), ","); rest != ""; {
-		// A comma inside of brackets does not end a word.
-		end, open := len(rest), false
-		for i, c := range rest {
-			if open = c == '[' || open && c != ']'; (c == ',' || unicode.IsSpace(c)) && !open {
-				end = i
-				break
-			}
-		}
-		word := rest[:end]
-		rest = strings.TrimSpace(strings.TrimPrefix(rest[end:], ","))
-		more, err := expandWord(word)
-		if err != nil {
-			return nil, fmt.Errorf("%q: %w", text, err)
-		}
-		if names = append(names, more...); len(names) > maxListed {
-			return nil, fmt.Errorf("%q stands for more than %d hosts", text, maxListed)
-		}
-	}
-	return names, nil
-}
-
-// expandWord replaces the first brackets of a word by each of their numbers, and then the
-// others.
-func expandWord(word string) (names []string, err error) {
-	before, rest, found := strings.Cut(word, "[")
-	inside, after, closed := strings.Cut(rest, "]")
+func (l *list) add(name string) error {
 	switch {
-	case !found && (word == "" || strings.HasPrefix(word, "-") || strings.ContainsAny(word, "] \t")):
-		return nil, fmt.Errorf("%q is not the name of a host", word) // ssh would take -x for an option
-	case !found:
-		return []string{word}, nil
-	case !closed:
-		return nil, errors.New("a [ without its ]")
+	case l.known[name] && l.once:
+		return fmt.Errorf("%s is listed twice", name)
+	case l.known[name]:
+		return nil
+	// Numbers may be all that a launcher needs, as in 'ssh node{host}'. Among names they are counts.
+	case !isName(name), len(l.names) > 0 && isNumber(name) != isNumber(l.names[0]):
+		if isName(name) && !isNumber(name) {
+			name = l.names[0]
+		}
+		return fmt.Errorf("%.80q is not the name of a host", name)
+	case len(l.names) == MaxListed:
+		return fmt.Errorf("the list has %w", errTooMany)
+	case l.known == nil:
+		l.known = map[string]bool{}
 	}
-	for part := range strings.SplitSeq(inside, ",") {
-		from, to, isRange := strings.Cut(part, "-")
-		if !isRange {
-			to = from
-		}
-		first, err := strconv.ParseUint(from, 10, 32)
-		last, err2 := strconv.ParseUint(to, 10, 32)
-		if err != nil || err2 != nil || last < first || last-first >= maxListed {
-			return nil, fmt.Errorf("[%s] is not a range of numbers, such as [1-16]", part)
-		}
-		for n := first; n <= last; n++ {
-			more, err := expandWord(fmt.Sprintf("%s%0*d%s", before, len(from), n, after))
-			if err != nil {
-				return nil, err
-			}
-			if names = append(names, more...); len(names) > maxListed {
-				return names, nil // which expand refuses
-			}
+	l.names, l.known[name] = append(l.names, name), true
+	return nil
+}
+
+// hostName matches the name of a host, container or pod, with an optional user. It cannot begin with
+// a hyphen, which ssh would take for an option.
+var hostName = regexp.MustCompile(`^[\pL\pN_][\pL\pN_.@/+-]*$`)
+
+func isName(name string) bool {
+	if user, host, ok := strings.Cut(name, "@"); ok && hostName.MatchString(user) {
+		name = host
+	}
+	if address, zone, _ := strings.Cut(name, "%"); zone == "" || hostName.MatchString(zone) {
+		if _, err := netip.ParseAddr(address); err == nil {
+			return true
 		}
 	}
-	return names, nil
+	_, notNetwork := netip.ParsePrefix(name)
+	return notNetwork != nil && hostName.MatchString(name)
 }

@@ -32,6 +32,8 @@ func TestList(t *testing.T) {
 		saved("mpich", "node1:8\nfd00::8\n"):                               "node1 fd00::8",
 		saved("pbs", "node1\nnode1\nnode2\nnode1\n"):                       "node1 node2",
 		saved("windows", "\ufeffnode1\r\n\r\nnode2 \r\n"):                  "node1 node2",
+		"a 16 b 16":            "a b",
+		"a:8,b:8":              "a b",
 		"a, b":                 "a b",
 		"login,node[01-03,7]":  "login node01 node02 node03 node7",
 		"r[1-2]n[1-2].example": "r1n1.example r1n2.example r2n1.example r2n2.example",
@@ -50,7 +52,7 @@ func TestList(t *testing.T) {
 		"node[1-3":           "without its ]",
 		"node[3-1]":          "not a range",
 		"node[]":             "not a range",
-		"node[1-99999999]":   "not a range",
+		"node[1-99999999]":   "more than 10000 hosts",
 		"n[1-9999]m[1-9999]": "more than",
 		"/no/such/file":      "no such file",
 	} {

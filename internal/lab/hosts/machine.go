@@ -59,19 +59,30 @@ const Self = "/proc/self/exe"
 // processors are the names that uname -m has for Go's architectures.
 var processors = map[string]string{"amd64": "x86_64", "arm64": "aarch64", "riscv64": "riscv64", "ppc64le": "ppc64le", "s390x": "s390x"}
 
-// Connect starts an agent on a machine. clock returns this machine's time, for Machine.Clock.
+// Connect starts an agent on a machine. clock returns this machine's time, for Machine.Clock. The
+// connection ends soon after ctx does.
 //
 // The launcher must run a shell there, with its standard input and output. Each line for the shell
 // waits for the answer to the one before, because some shells read ahead.
 func Connect(ctx context.Context, name string, at Launcher, program Program, clock func() int64) (*Machine, error) {
+	if ctx.Err() != nil {
+		return nil, context.Cause(ctx)
+	}
 	link, err := Start(name, at.Command("sh"))
 	if err != nil {
 		return nil, err
 	}
 	m := &Machine{Name: name, link: link, processes: map[int]*distant{}}
-	end := func() { Stop(endPatience, link) } // a shell that is killed could leave the file
-	stop := context.AfterFunc(ctx, end)
-	err = m.introduce(program)
+	// Until the login has succeeded there is nothing to clean up, and ssh may wait for a long time.
+	stop := context.AfterFunc(ctx, link.Kill)
+	system, processor, err := m.greet()
+	stop()
+	grace := endPatience
+	end := func() { Stop(grace, link) } // a shell that is killed could leave the file
+	stop = context.AfterFunc(ctx, end)
+	if err == nil {
+		err = m.introduce(program, system, processor)
+	}
 	for n := 0; n < 5 && err == nil; n++ {
 		var a answer
 		asked := clock()
@@ -89,6 +100,13 @@ func Connect(ctx context.Context, name string, at Launcher, program Program, clo
 	}
 	go m.listen(clock)
 	go m.ask(clock)
+	go func() { // after an interruption, nobody should wait for a machine that hangs
+		select {
+		case <-ctx.Done():
+			time.AfterFunc(grace, end)
+		case <-link.ended:
+		}
+	}()
 	return m, nil
 }
 
@@ -99,11 +117,7 @@ const copying = `f=$(mktemp "${TMPDIR:-/tmp}/stampede-XXXXXX") && exec 8>"$f" 9<
 	`head -c %d %s>&8 && chmod 700 /proc/self/fd/9 && exec 8>&- && exec /proc/self/fd/9 %s; exit`
 
 // introduce brings the agent to the machine and starts it.
-func (m *Machine) introduce(program Program) error {
-	system, processor, err := m.greet()
-	if err != nil {
-		return err
-	}
+func (m *Machine) introduce(program Program, system, processor string) (err error) {
 	if program.LoggedIn != nil {
 		program.LoggedIn()
 	}
