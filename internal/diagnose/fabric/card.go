@@ -2,21 +2,25 @@ package fabric
 
 import (
 	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
+
+	"stampede/internal/kernel/netif"
 )
 
-// Card describes a network interface. What the system does not tell is zero.
+// Card describes a network interface, and the ports through which it reaches other hosts. What the
+// system does not tell is zero.
 type Card struct {
-	Interface  string  `json:"interface,omitempty"`
-	MTU        int     `json:"mtu,omitempty"`
-	Speed      float64 `json:"speed,omitempty"` // bits/s that card and port have agreed on
-	HalfDuplex bool    `json:"half_duplex,omitempty"`
-	NoLink     bool    `json:"no_link,omitempty"`
-	// Counters are the error counters that are not 0, as "eth0/rx_crc_errors". They include the
-	// cards below a bond or VLAN.
+	Interface  string   `json:"interface,omitempty"`
+	Ports      []string `json:"ports,omitempty"`    // the interface itself, or the cards below a bond, VLAN or bridge
+	Physical   bool     `json:"physical,omitempty"` // the ports are hardware
+	MTU        int      `json:"mtu,omitempty"`
+	Speed      float64  `json:"speed,omitempty"` // bits/s that card and port have agreed on
+	HalfDuplex bool     `json:"half_duplex,omitempty"`
+	NoLink     bool     `json:"no_link,omitempty"`
+	// Counters are the error counters of the ports that are not 0, as "eth0/rx_crc_errors".
 	Counters map[string]uint64 `json:"counters,omitempty"`
+	Received uint64            `json:"received,omitempty"` // packets that the ports have counted
 }
 
 // Names of counters that are judged.
@@ -26,35 +30,48 @@ const (
 	carrierFlaps = "carrier_down_count"
 )
 
+// interfaces describes the host's interfaces. A test replaces it.
+var interfaces = netif.System
+
 func readCard(device string) Card {
 	c := Card{
-		Interface: device, MTU: int(number(device, "mtu")), HalfDuplex: attribute(device, "duplex") == "half",
-		NoLink: attribute(device, "carrier") == "0", Counters: map[string]uint64{},
+		Interface: device, Ports: interfaces.Ports(device), MTU: int(interfaces.Number(device, "mtu")),
+		Speed: 1e6 * float64(interfaces.Mbps(device)), Counters: map[string]uint64{},
 	}
-	if mbit := number(device, "speed"); mbit < 1<<31 { // some drivers show "unknown" as an unsigned -1
-		c.Speed = 1e6 * float64(mbit)
-	}
-	for _, d := range stack(device) {
-		all := driverErrors(d)
-		for _, name := range []string{crcErrors, frameErrors, "rx_length_errors", "rx_errors", "tx_errors", "tx_carrier_errors"} {
-			all[name] = number(d, "statistics", name)
+	linked := len(c.Ports) == 0 // guests keep the carrier of a bridge on, so the ports decide
+	for _, port := range c.Ports {
+		if interfaces.Text(port, "carrier") != "0" {
+			linked, c.HalfDuplex = true, c.HalfDuplex || interfaces.Text(port, "duplex") == "half"
 		}
-		all[carrierFlaps] = number(d, carrierFlaps)
+		c.Physical = c.Physical || interfaces.Physical(port)
+		c.Received += statistic(port, "rx_packets")
+		all := driverErrors(port)
+		for _, name := range []string{crcErrors, frameErrors, "rx_length_errors", "rx_errors", "tx_errors", "tx_carrier_errors"} {
+			all[name] = statistic(port, name)
+		}
+		all[carrierFlaps] = interfaces.Number(port, carrierFlaps)
 		for name, n := range all {
 			if n > 0 {
-				c.Counters[d+"/"+name] = n
+				c.Counters[port+"/"+name] = n
 			}
 		}
 	}
+	c.NoLink = !linked || interfaces.Text(device, "carrier") == "0"
 	return c
 }
 
 // readCounters reads the counters outside of the sockets. A slow host drops packets in its card, and
-// between the card and the socket (softnet_stat).
-func readCounters(device string) counters {
-	c := counters{
-		Dropped: number(device, "statistics", "rx_missed_errors"), Unsent: queueDrops(device),
-		In: number(device, "statistics", "rx_bytes"), Out: number(device, "statistics", "tx_bytes"),
+// between the card and the socket (softnet_stat). The bytes are those of the ports, because guests and
+// other VLANs share a port without passing through the interface.
+func readCounters(device string, ports []string) counters {
+	c := counters{Unsent: queueDrops(device)}
+	if len(ports) == 0 {
+		ports = []string{device}
+	}
+	for _, port := range ports {
+		c.Dropped += statistic(port, "rx_missed_errors")
+		c.In += statistic(port, "rx_bytes")
+		c.Out += statistic(port, "tx_bytes")
 	}
 	text, _ := os.ReadFile("/proc/net/softnet_stat") // "" where there is none
 	for line := range strings.Lines(string(text)) {
@@ -66,15 +83,10 @@ func readCounters(device string) counters {
 	return c
 }
 
-// interfaces is where Linux describes them. A test changes it.
-var interfaces = "/sys/class/net"
+func statistic(device, name string) uint64 { return interfaces.Number(device, "statistics/"+name) }
 
-func attribute(path ...string) string {
-	text, _ := os.ReadFile(filepath.Join(interfaces, filepath.Join(path...)))
-	return strings.TrimSpace(string(text))
-}
-
-func number(path ...string) uint64 {
-	n, _ := strconv.ParseUint(attribute(path...), 10, 64)
-	return n
+// queueDrops returns how many packets the queues before a card have dropped.
+func queueDrops(device string) uint64 {
+	q, _ := netif.ReadQueue(device)
+	return q.Dropped
 }

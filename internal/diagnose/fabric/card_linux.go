@@ -5,17 +5,7 @@ import (
 	"regexp"
 
 	"github.com/safchain/ethtool"
-
-	"stampede/internal/kernel/netif"
 )
-
-func stack(device string) []string { return netif.Stack(device) }
-
-// queueDrops returns how many packets the queues before a card have dropped.
-func queueDrops(device string) uint64 {
-	q, _ := netif.ReadQueue(device)
-	return q.Dropped
-}
 
 // errorName matches the names that drivers give to counters of errors.
 var errorName = regexp.MustCompile(`(?i)(^|[^a-z])(err|errs|errors?|crc|fcs|symbol|uncorrect\w*)($|[^a-z])`)

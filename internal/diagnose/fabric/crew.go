@@ -17,7 +17,7 @@ import (
 type Host struct {
 	Name      string
 	Process   *hosts.Process // which runs Work
-	Address   netip.AddrPort // free there, and so are the ports after it
+	Address   netip.AddrPort // with the first port to try, which is the same for all hosts
 	Interface string
 	Absent    error // why it has no Process
 }
@@ -37,6 +37,7 @@ type member struct {
 type crew struct {
 	members []*member
 	absent  []Host
+	ports   Ports
 }
 
 // errFailed means that a host has failed, and is no member any more.
@@ -47,14 +48,23 @@ const orderPatience = 2 * time.Minute
 
 // newCrew gives the hosts their assignments.
 func newCrew(ctx context.Context, all []Host, o *Options) (*crew, error) {
-	c, common := &crew{}, assignment{Run: rand.Uint64(), Multicast: o.Multicast, Lanes: o.Flows}
+	c := &crew{}
 	for _, h := range all {
-		if h.Absent != nil {
-			c.absent = append(c.absent, h)
-			continue
-		}
-		c.members = append(c.members, &member{Host: h, id: len(c.members) + 1})
-		common.Hosts = append(common.Hosts, h.Address)
+		c.members = append(c.members, &member{Host: h})
+	}
+	if c.dismiss(); len(c.members) < 2 {
+		return c, TooFew(c.absent)
+	}
+	if err := c.choosePorts(ctx, c.members[0].Address.Port(), o.Flows); err != nil {
+		return c, err
+	}
+	common := assignment{Run: rand.Uint64(), Ports: c.ports, Lanes: o.Flows}
+	if o.Multicast.IsValid() {
+		common.Multicast = netip.AddrPortFrom(o.Multicast, c.ports.Multicast)
+	}
+	for i, m := range c.members {
+		m.id, m.Address = i+1, netip.AddrPortFrom(m.Address.Addr(), c.ports.UDP[0])
+		common.Hosts = append(common.Hosts, m.Address.Addr())
 	}
 	members := slices.Clone(c.members)
 	reports, err := c.ask(ctx, func(i int) *order {
@@ -84,14 +94,22 @@ func (c *crew) ask(ctx context.Context, orderOf func(i int) *order) ([]report, e
 	if ctx.Err() != nil {
 		return reports, context.Cause(ctx)
 	}
-	var err error
+	if c.dismiss() {
+		return reports, errFailed
+	}
+	return reports, nil
+}
+
+// dismiss removes the members that have failed, and reports whether there were any.
+func (c *crew) dismiss() bool {
+	before := len(c.absent)
 	c.members = slices.DeleteFunc(c.members, func(m *member) bool {
 		if m.Absent != nil {
-			c.absent, err = append(c.absent, m.Host), errFailed
+			c.absent = append(c.absent, m.Host)
 		}
 		return m.Absent != nil
 	})
-	return reports, err
+	return len(c.absent) > before
 }
 
 func (m *member) ask(o *order, r *report) error {
@@ -124,8 +142,8 @@ func (c *crew) persist(f func() error) error {
 // TooFew returns the error for a test that the absence of hosts makes impossible.
 func TooFew(absent []Host) error {
 	all := []error{errors.New("fewer than two hosts can be tested")}
-	for _, h := range absent[:min(len(absent), mostAlike)] {
-		all = append(all, h.Absent)
+	for _, f := range judgeAbsent(absent)[:min(len(absent), mostAlike)] {
+		all = append(all, errors.New(f.String()))
 	}
 	if more := len(absent) - mostAlike; more > 0 {
 		all = append(all, fmt.Errorf("and %d more", more))

@@ -3,6 +3,8 @@
 // Every host runs a prober, which does what the parent tells it in lines of JSON (package hosts):
 //
 //	parent                              prober
+//	survey      ──────────────────────▶
+//	            ◀──────────────────────  the ports that other programs occupy
 //	assignment  ──────────────────────▶  opens its sockets
 //	            ◀──────────────────────  ready
 //	flows       ──────────────────────▶  sends datagrams (package probe) to other hosts
@@ -18,12 +20,12 @@
 // when a flow may send, tcp.go has the TCP streams, and card.go reads the network card.
 //
 // The parent: run.go decides on the number of passes, pass.go and pass_figures.go have the tests,
-// round.go turns a round into measurements, traffic.go finds the traffic of other programs, and
-// crew.go talks to the probers.
+// round.go turns a round into measurements, traffic.go finds the traffic of other programs, ports.go
+// chooses the ports, and crew.go talks to the probers.
 //
 // The verdict is a pure function of the measurements (result.go). judge.go judges one pass, with
-// blame.go, judge_cards.go and judge_rates.go. history.go combines the passes, and print.go writes
-// the result.
+// blame.go, judge_cards.go and judge_rates.go. history.go combines the passes, absent.go explains
+// untested hosts, baseline.go compares with an earlier test, and print.go writes the result.
 package fabric
 
 import (
@@ -39,27 +41,30 @@ type assignment struct {
 	Run       uint64
 	Multicast netip.AddrPort // zero = none
 	Interface string
-	Hosts     []netip.AddrPort // of the first lanes
-	Lanes     int              // 0 = one for each core
+	Hosts     []netip.Addr
+	Ports     Ports
+	Lanes     int // 0 = one for each core
 }
 
 // order is a line that a prober reads. At most one of its fields is set.
 type order struct {
-	Assignment *assignment `json:",omitempty"`
-	Flows      []flow      `json:",omitempty"` // those of one lane are sent one after another
-	Streams    *streams    `json:",omitempty"`
-	Count      bool        `json:",omitempty"`
-	Look       bool        `json:",omitempty"` // at the card
+	Survey     netip.AddrPort `json:",omitzero"` // the first port to try
+	Assignment *assignment    `json:",omitempty"`
+	Flows      []flow         `json:",omitempty"` // those of one lane are sent one after another
+	Streams    *streams       `json:",omitempty"`
+	Count      bool           `json:",omitempty"`
+	Look       bool           `json:",omitempty"` // at the card
 }
 
 // report is a line that a prober writes: the answer to one order.
 type report struct {
-	Ready    ready  `json:",omitzero"`
-	Done     []sent `json:",omitempty"`
-	Streamed Link   `json:",omitzero"`
-	Counts   counts `json:",omitzero"`
-	Card     Card   `json:",omitzero"`
-	Failed   string `json:",omitempty"`
+	Occupied occupied `json:",omitzero"`
+	Ready    ready    `json:",omitzero"`
+	Done     []sent   `json:",omitempty"`
+	Streamed Link     `json:",omitzero"`
+	Counts   counts   `json:",omitzero"`
+	Card     Card     `json:",omitzero"`
+	Failed   string   `json:",omitempty"`
 }
 
 // ready describes the host's sockets.

@@ -25,6 +25,7 @@ type history struct {
 type fault struct {
 	Finding // the one with the largest share
 	passes  int
+	overall bool // the sum of all passes shows it too
 }
 
 // key is equal for findings that are about the same fault.
@@ -86,6 +87,8 @@ func (h *history) addToSum(pass *Result) {
 		sum.Dropped += host.Dropped
 		sum.Damaged += host.Damaged
 		sum.Errors += host.Errors
+		sum.Packets += host.Packets
+		sum.Flaps += host.Flaps
 		sum.Other, sum.Card = Traffic{max(sum.Other.In, host.Other.In), max(sum.Other.Out, host.Other.Out)}, host.Card
 	}
 	for test, pairs := range pass.Tests {
@@ -108,9 +111,11 @@ func (h *history) verdict() *Result {
 		switch passes := h.losing[strings.Join(f.Hosts, "")]; {
 		case f.Topic == "loss" && !f.Pair && passes >= 2:
 			// A pass sees too little of a rare loss, and may put it down to a pair.
-			faults = replace(faults, fault{f, passes})
+			faults = replace(faults, fault{f, passes, true})
+		case i < 0 && (f.Topic == "errors" || f.Topic == "flaps"): // no single pass has exceeded the limit
+			faults = append(faults, fault{f, h.passes, true})
 		case i >= 0 && (faults[i].passes == h.passes || f.Topic == "errors" || f.Topic == "flaps"):
-			faults[i].Finding = f // with the figures of all passes
+			faults[i].Finding, faults[i].overall = f, true // with the figures of all passes
 		}
 	}
 	for _, f := range faults {
@@ -152,8 +157,10 @@ func replace(faults []fault, f fault) []fault {
 func (h *history) confirms(f *fault) bool {
 	const heavy = 0.001 // share of a loss that needs no second pass in a burn-in
 	switch f.Topic {
-	case "link", "errors", "flaps": // the card says so
+	case "link", "flaps": // the card says so
 		return true
+	case "errors": // one short burst does not condemn a cable that carried hours of traffic
+		return f.overall || f.passes >= 2
 	case "trip":
 		return f.passes == h.passes
 	case "slow", "speed", "incast": // busy hosts have such passes now and then

@@ -87,6 +87,15 @@ func Judge(r *Result, limits *Limits) ([]Finding, []Note) {
 		change: "look at its card, which may compute checksums wrongly (a test: ethtool -K eth0 rx off tx off), and at its cable and port",
 	})
 	j.look(&topic{
+		name: "duplicates", least: 3, limit: limits.Duplicates / 100, alone: true,
+		of: j.count(func(l Link) int { return l.Duplicates }, UnicastSingle, MulticastSingle),
+		in: "receives {} more datagrams than were sent, as duplicates", out: "sends, and {} more arrives, as duplicates",
+		pair: "receives duplicates, {} more than was sent, from", apart: "receive duplicates from each other",
+		all: "all hosts receive duplicates", many: "receive or send duplicates",
+		change:  "look for a mirror or a loop at its port, and for a bond whose mode the switch does not share",
+		network: "look for a loop between the switches, and for bonds whose mode the switches do not share",
+	})
+	j.look(&topic{
 		name: "loss", of: j.losses(), least: 3, limit: limits.Loss / 100,
 		in: "loses {} of what arrives", out: "sends, and {} of it is lost", pair: "loses {} of what comes from",
 		apart: "lose datagrams of each other", all: "all hosts lose datagrams", many: "lose datagrams",
@@ -105,13 +114,17 @@ func Judge(r *Result, limits *Limits) ([]Finding, []Note) {
 	j.incast()
 	j.cardErrors()
 	j.circumstances()
+	for i, f := range j.findings {
+		if j.Ports.Unusual && (f.Topic == "silence" || f.Topic == "multicast") {
+			j.findings[i].Unproven = true
+		}
+	}
 	return j.findings, j.notes
 }
 
 // ports says which ports a firewall must let through.
 func (j *judge) ports() string {
-	first := j.Hosts[0].Address.Port()
-	return fmt.Sprintf("UDP ports %d and %d must be open", first, first+1)
+	return fmt.Sprintf("UDP ports %d and %d must be open", j.Hosts[0].Address.Port(), j.Ports.Multicast)
 }
 
 // nothing counts the links over which nothing arrived in one of the tests.
@@ -298,7 +311,7 @@ func (j *judge) circumstances() {
 			j.note("traffic", []int{i}, "%s: test again without it", text)
 		}
 		if h.Dropped > 0 {
-			j.note("dropped", []int{i}, "%s was too slow for some tests, and dropped %d datagrams itself", h.Name, h.Dropped)
+			j.note("dropped", []int{i}, "%s was too slow for some tests, and dropped at least %d datagrams itself", h.Name, h.Dropped)
 		}
 		if h.Damaged > 0 {
 			j.note("damage", []int{i}, "%s received %d datagrams with a wrong checksum", h.Name, h.Damaged)
@@ -307,26 +320,15 @@ func (j *judge) circumstances() {
 			noTCP = append(noTCP, i)
 		}
 	}
-	first := j.Hosts[0].Address
 	if noTCP != nil {
-		j.note("tcp", noTCP, "TCP does not reach %s: its port %d must be free, and open in the firewall", list(j.names(noTCP)), first.Port())
+		j.note("tcp", noTCP, "TCP does not reach %s: its port %d must be open in the firewall", list(j.names(noTCP)), j.Ports.TCP)
 	}
 	if j.ClosedPorts {
-		j.note("flows", nil, "each host sent one flow, which may not fill its port: more need the UDP ports from %d, one for each", laneAddress(first, 1).Port())
+		j.note("flows", nil, "each host sent one flow, which may not fill its port: more need the UDP ports from %d, one for each", j.Ports.UDP[1])
 	}
-}
-
-// judgeAbsent names the hosts that could not be tested.
-func judgeAbsent(absent []Host) []Finding {
-	findings := []Finding{}
-	for _, h := range absent {
-		found := strings.Join(strings.Fields(h.Absent.Error()), " ")
-		if !strings.HasPrefix(found, h.Name) {
-			found = h.Name + " cannot run the test: " + found
-		}
-		findings = append(findings, Finding{Topic: "absent", Hosts: []string{h.Name}, Found: fmt.Sprintf("%.400s", found), Change: "check that it runs and lets you log in; its network was not tested"})
+	if j.Ports.note != nil {
+		j.notes = append(j.notes, *j.Ports.note)
 	}
-	return findings
 }
 
 // judgeQuiet says whose multicast was heard before a silence, and is not heard after it.

@@ -52,6 +52,14 @@ func (j *judge) linkSpeed() (slow []bool) {
 	for _, h := range j.Hosts {
 		speeds = append(speeds, h.Speed)
 	}
+	// The speed that a virtual interface claims cannot be compared with that of hardware.
+	if slices.ContainsFunc(j.Hosts, func(h HostResult) bool { return h.Physical }) {
+		for i, h := range j.Hosts {
+			if !h.Physical {
+				speeds[i] = 0
+			}
+		}
+	}
 	const change = "look at its cable and transceiver, and at the speed that is set for card and port (ethtool)"
 	slow = make([]bool, len(j.Hosts))
 	usual, others := median(speeds), "most others at"
@@ -66,10 +74,10 @@ func (j *judge) linkSpeed() (slow []bool) {
 	for i, h := range j.Hosts {
 		switch {
 		case h.NoLink:
-		case h.Speed > 0 && h.Speed < usual:
+		case speeds[i] > 0 && speeds[i] < usual:
 			slow[i] = true
 			j.add("link", []int{i}, fmt.Sprintf("%s has a link that runs at %s, %s %s", h.Name, bits(h.Speed), others, bits(usual)), change)
-		case h.HalfDuplex && h.Speed > 0:
+		case h.HalfDuplex && speeds[i] > 0:
 			slow[i] = true
 			j.add("link", []int{i}, h.Name+" has a link that runs at half duplex", change)
 		}
@@ -77,18 +85,24 @@ func (j *judge) linkSpeed() (slow []bool) {
 	return slow
 }
 
-// cardErrors looks for error counters that have grown during the test.
+// leastErrors is the number of damaged packets below which a port is never blamed. Ethernet permits
+// one wrong bit in 10¹², which is several each hour on a busy port.
+const leastErrors = 10
+
+// cardErrors looks for error counters that have grown beyond their limits during the test.
 func (j *judge) cardErrors() {
 	for i, h := range j.Hosts {
-		if h.Errors > 0 {
-			j.add("errors", []int{i}, fmt.Sprintf("%s received %d damaged packets", h.Name, h.Errors), "replace its cable or transceiver")
+		if share := float64(h.Errors) / float64(h.Errors+h.Packets); h.Errors >= leastErrors && share > j.limits.Errors/100 {
+			j.add("errors", []int{i}, fmt.Sprintf("%s received %d damaged packets", h.Name, h.Errors), "replace its cable or transceiver").share = share
 		}
-		if n := h.grown(carrierFlaps); n > 0 {
+		if n := h.Flaps; n > uint64(j.limits.Flaps) {
 			j.add("flaps", []int{i}, fmt.Sprintf("%s lost its link %s", h.Name, times(n)), "look at its cable, transceiver and port")
+		} else if n > 0 {
+			j.note("flaps", []int{i}, "%s lost its link %s", h.Name, times(n))
 		}
 		var counters []string
 		for _, name := range slices.Sorted(maps.Keys(h.Counters)) {
-			if before, after := h.Before[name], h.Counters[name]; after > before && !strings.HasSuffix(name, carrierFlaps) {
+			if before, after := h.Before[name], h.Counters[name]; after > before && h.watched(name) && !strings.HasSuffix(name, carrierFlaps) {
 				counters = append(counters, fmt.Sprintf("%s from %d to %d", name, before, after))
 			}
 		}

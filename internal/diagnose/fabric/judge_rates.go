@@ -186,27 +186,3 @@ func (j *judge) far() {
 		}
 	}
 }
-
-// Against returns what has become worse since an earlier result, which is complete: hosts that
-// receive or send much more slowly. If the network is not the limit, it adds a note to r instead.
-func (r *Result) Against(old *Result, limits *Limits) []Finding {
-	now, before := newJudge(r, limits), newJudge(old, limits)
-	for _, in := range []bool{true, false} {
-		rates, earlier := now.rates(in), before.rates(in)
-		ceilings := now.best(in, func(l Link) float64 { return l.Ceiling }, lower, UnicastAlone)
-		for i, h := range r.Hosts {
-			n := old.index(h.Name)
-			if n < 0 || rates[i] >= earlier[n]*limits.Worse/100 {
-				continue
-			}
-			text := fmt.Sprintf("%s %s at most %s, and %s before", h.Name, verb(in), bits(rates[i]), bits(earlier[n]))
-			if rates[i] == 0 || ceilings[i] > 0 && ceilings[i] < earlier[n]*limits.Slow/100 {
-				now.add("worse", []int{i}, text, "look at what has changed")
-			} else {
-				now.note("cpu", []int{i}, "%s: a CPU or other traffic seems to be the limit, not its port", text)
-			}
-		}
-	}
-	r.Notes = append(r.Notes, now.notes...)
-	return now.findings
-}

@@ -186,30 +186,3 @@ func TestJudgeAfterSilence(t *testing.T) {
 		}
 	}
 }
-
-func TestAgainst(t *testing.T) {
-	usual := func(Test, int, int) (float64, float64) { return 0, 1 }
-	slower := func(_ Test, from, _ int) (float64, float64) {
-		if from == 0 {
-			return 0, 0.3
-		}
-		return 0, 1
-	}
-	chance, limits := rand.New(rand.NewPCG(1, 0)), DefaultLimits()
-	limits.Worse = 40
-	old := resultOf(8, chance, usual)
-	if !old.Complete() || (&Result{Hosts: old.Hosts}).Complete() {
-		t.Error("only the first of the two is complete")
-	}
-	if all := resultOf(8, chance, usual).Against(old, &limits); len(all) != 0 {
-		t.Errorf("%v", all)
-	}
-	if all := resultOf(8, chance, slower).Against(old, &limits); len(all) != 1 || !strings.HasPrefix(all[0].Found, "node1 sends at most") {
-		t.Errorf("%v", all)
-	}
-	busy := resultOf(8, chance, usual)
-	change(busy, -1, func(_ Test, _, _ int, l *Link) { l.Rate /= 10 })
-	if all := busy.Against(old, &limits); len(all) != 0 || len(busy.Notes) == 0 {
-		t.Errorf("with busy CPUs: %v, %v", all, busy.Notes)
-	}
-}

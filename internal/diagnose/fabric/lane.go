@@ -14,12 +14,9 @@ import (
 // MaxLanes is the largest number of flows that a host sends at once.
 const MaxLanes = 64
 
-// laneAddress returns the address of a lane. The port after that of the first lane is for multicast.
-func laneAddress(first netip.AddrPort, lane int) netip.AddrPort {
-	if lane == 0 {
-		return first
-	}
-	return netip.AddrPortFrom(first.Addr(), first.Port()+1+uint16(lane))
+// address returns the address of a lane of a host, which counts from 1.
+func (a *assignment) address(host, lane int) netip.AddrPort {
+	return netip.AddrPortFrom(a.Hosts[host-1], a.Ports.UDP[lane])
 }
 
 // lane is a socket with a goroutine. It exchanges datagrams with the same lane of other hosts. One
@@ -62,7 +59,7 @@ type job func(ctx context.Context) error
 const atOnce = 2 * batch.SafeSegments
 
 func openLane(a *assignment, index int) (*lane, error) {
-	c := sock.Config{Bind: laneAddress(a.Hosts[a.Host-1], index), Interface: a.Interface}
+	c := sock.Config{Bind: a.address(a.Host, index), Interface: a.Interface}
 	if index == 0 {
 		c.Group = a.Multicast
 	}
@@ -144,7 +141,7 @@ func (l *lane) send(n int, now int64) error {
 	}
 	var to netip.AddrPort // all
 	if c.To > 0 {
-		to = laneAddress(l.Hosts[c.To-1], l.index)
+		to = l.address(c.To, l.index)
 	}
 	for i := range n {
 		number := c.sent + 1 + i
@@ -255,7 +252,7 @@ func (l *lane) echo(drained bool) error {
 		}
 		b := make([]byte, probe.HeaderBytes)
 		h.Put(b)
-		l.out.Add(laneAddress(l.Hosts[q.Sender-1], l.index), &batch.Datagram{Bytes: b})
+		l.out.Add(l.address(int(q.Sender), l.index), &batch.Datagram{Bytes: b})
 	}
 	l.asked = l.asked[:0]
 	return l.net.Send(&l.out)

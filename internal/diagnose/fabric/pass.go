@@ -49,7 +49,8 @@ func newPass(c *crew, o *Options, number int) *pass {
 		bytes, lanes = min(bytes, m.Datagram), min(lanes, m.Lanes)
 	}
 	p := &pass{crew: c, Options: o, number: number, result: newResult(hosts), bytes: bytes}
-	p.result.Flows = lanes
+	p.result.Flows, p.result.Ports = lanes, c.ports
+	p.result.Ports.UDP = c.ports.UDP[:lanes]
 	return p
 }
 
@@ -105,8 +106,8 @@ func (p *pass) end(ctx context.Context) error {
 	}
 	for i, m := range p.members {
 		h := &p.result.Hosts[i]
-		h.Before, h.Card, h.Other = m.card.Counters, reports[i].Card, m.meter.average()
-		h.Errors = h.grown(crcErrors) + h.grown(frameErrors)
+		h.setCard(m.card, reports[i].Card)
+		h.Other = m.meter.average()
 	}
 	return nil
 }

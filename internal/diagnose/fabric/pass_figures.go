@@ -2,6 +2,7 @@ package fabric
 
 import (
 	"context"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -90,7 +91,7 @@ func (p *pass) tcp(ctx context.Context) error {
 func (p *pass) stream(ctx context.Context, test Test, count int, targets map[int]int) error {
 	reports, err := p.ask(ctx, func(from int) *order {
 		if to, ok := targets[from]; ok {
-			return &order{Streams: &streams{p.members[to].Address, count}}
+			return &order{Streams: &streams{netip.AddrPortFrom(p.members[to].Address.Addr(), p.ports.TCP), count}}
 		}
 		return nil
 	})

@@ -130,10 +130,8 @@ func (r *Result) addRows(t *table.Table, columns []column, unknown string) {
 		}
 		t.Row(append(row, r.topicsOf(h.Name))...)
 	}
-	for _, name := range r.BadHosts() {
-		if r.index(name) < 0 {
-			t.Row(slices.Concat([]any{name}, slices.Repeat([]any{unknown}, len(columns)+1), []any{r.topicsOf(name)})...)
-		}
+	for _, name := range r.Untested {
+		t.Row(slices.Concat([]any{name}, slices.Repeat([]any{unknown}, len(columns)+1), []any{r.topicsOf(name)})...)
 	}
 }
 
@@ -205,7 +203,11 @@ func (r *Result) Verdict() string {
 		all = append(all, Note{f.Topic, f.Hosts, f.String()})
 	}
 	if all != nil {
-		return strings.Join(abridge(all), "\n")
+		lines := abridge(all)
+		if len(r.Untested) > 0 {
+			lines = append(lines, "not tested, and so not counted as bad: "+list(r.Untested))
+		}
+		return strings.Join(lines, "\n")
 	}
 	if slices.ContainsFunc(r.Notes, func(n Note) bool { return slices.Contains(doubts, n.Topic) }) {
 		return fmt.Sprintf("no fault is proven on %d hosts, but see the notes", len(r.Hosts))

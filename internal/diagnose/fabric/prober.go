@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"runtime"
 	"sync"
 	"syscall"
@@ -20,6 +21,7 @@ const usualLanes = 8
 type prober struct {
 	*assignment
 	lanes []*lane
+	card  Card // as it was when the prober began
 }
 
 // Work is the prober: it does what it reads from in, and writes to out how that went. It returns
@@ -27,11 +29,17 @@ type prober struct {
 func Work(ctx context.Context, in io.Reader, out io.Writer) error {
 	lines, reports := json.NewDecoder(in), json.NewEncoder(out)
 	var first order
-	if err := lines.Decode(&first); err != nil || first.Assignment == nil {
-		return errors.Join(err, errors.New("fabric: the first line has no assignment"))
+	err := lines.Decode(&first)
+	if err == nil && first.Survey.IsValid() {
+		if err = reports.Encode(report{Occupied: survey(first.Survey)}); err == nil {
+			err = lines.Decode(&first)
+		}
+	}
+	if err != nil || first.Assignment == nil {
+		return errors.Join(err, errors.New("fabric: no assignment has come"))
 	}
 	p := &prober{assignment: first.Assignment}
-	err := p.open()
+	err = p.open()
 	if err == nil {
 		err = p.serve(ctx, lines, reports)
 	}
@@ -46,7 +54,7 @@ func Work(ctx context.Context, in io.Reader, out io.Writer) error {
 
 // open opens the lanes. One is enough, unless more were asked for.
 func (p *prober) open() error {
-	for i := range cmp.Or(p.Lanes, min(runtime.GOMAXPROCS(0), usualLanes)) {
+	for i := range cmp.Or(p.Lanes, min(runtime.GOMAXPROCS(0), usualLanes, len(p.Ports.UDP))) {
 		l, err := openLane(p.assignment, i)
 		switch {
 		case err == nil:
@@ -72,7 +80,7 @@ func (p *prober) serve(ctx context.Context, lines *json.Decoder, reports *json.E
 		running.Go(func() { end(l.serve(ctx)) })
 	}
 	// Without a listener the streams to this host fail, which the result says.
-	if l, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(p.Hosts[p.Host-1])); err == nil {
+	if l, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(netip.AddrPortFrom(p.Hosts[p.Host-1], p.Ports.TCP))); err == nil {
 		running.Go(func() { receiveStreams(ctx, l, p.Run) })
 	}
 	orders := make(chan order)
@@ -91,7 +99,8 @@ func (p *prober) serve(ctx context.Context, lines *json.Decoder, reports *json.E
 	}()
 	info := &p.lanes[0].info
 	room := info.ReceiveBufferBytes / max(1, info.Charge.Datagram)
-	err := reports.Encode(report{Ready: ready{info.DatagramBytes, room, len(p.lanes)}, Card: readCard(info.Interface)})
+	p.card = readCard(info.Interface)
+	err := reports.Encode(report{Ready: ready{info.DatagramBytes, room, len(p.lanes)}, Card: p.card})
 	for err == nil {
 		select {
 		case o := <-orders:
@@ -115,9 +124,9 @@ func (p *prober) follow(ctx context.Context, o *order) *report {
 	case o.Look:
 		r.Card = readCard(device)
 	case o.Streams != nil:
-		r.Streamed = o.Streams.send(ctx, p.Hosts[p.Host-1].Addr(), p.Run)
+		r.Streamed = o.Streams.send(ctx, p.Hosts[p.Host-1], p.Run)
 	case o.Count:
-		r.Counts.counters = readCounters(device)
+		r.Counts.counters = readCounters(device, p.card.Ports)
 		p.onLanes(ctx, func(_ context.Context, l *lane) error {
 			mu.Lock()
 			defer mu.Unlock()

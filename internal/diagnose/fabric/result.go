@@ -16,12 +16,14 @@ type Result struct {
 	Command string    `json:"command"`
 	Seconds float64   `json:"seconds"`
 
-	Flows       int  `json:"flows"`                  // that a host sent at once
-	ClosedPorts bool `json:"closed_ports,omitempty"` // there is one flow, because the others did not arrive
-	Streams     int  `json:"streams"`                // in the test TCPMany
+	Flows       int   `json:"flows"`                  // that a host sent at once
+	ClosedPorts bool  `json:"closed_ports,omitempty"` // there is one flow, because the others did not arrive
+	Streams     int   `json:"streams"`                // in the test TCPMany
+	Ports       Ports `json:"ports"`
 
-	Hosts    []HostResult `json:"hosts"` // that took part to the end
-	Tests    Tests        `json:"tests"` // all passes together
+	Hosts    []HostResult `json:"hosts"`    // that took part to the end
+	Untested []string     `json:"untested"` // the other hosts; a finding has the cause for each
+	Tests    Tests        `json:"tests"`    // all passes together
 	Findings []Finding    `json:"findings"`
 	Notes    []Note       `json:"notes"`
 	Timeline []Moment     `json:"timeline"` // one for each pass
@@ -35,30 +37,48 @@ type HostResult struct {
 	Dropped  uint64         `json:"dropped"`  // datagrams that it dropped itself, because it was too slow
 	Damaged  uint64         `json:"damaged"`  // datagrams that came with a wrong checksum
 	Errors   uint64         `json:"errors"`   // packets that came damaged to its interface
+	Packets  uint64         `json:"packets"`  // packets that came intact
+	Flaps    uint64         `json:"flaps"`    // times that a port lost its link
 	Other    Traffic        `json:"other"`    // bits/s of other programs, in the pass with the most
 
 	Card                     // after the test
 	Before map[string]uint64 `json:"counters_before,omitempty"` // Card.Counters before it
+
+	portsBefore []string
 }
 
-// grown returns by how much a counter has grown during the test. A bond repeats the counters of its
-// cards, so the interface with the most counts.
-func (h *HostResult) grown(counter string) (most uint64) {
+// setCard sets what follows from the readings of the card before and after a pass.
+func (h *HostResult) setCard(before, after Card) {
+	h.Card, h.Before, h.portsBefore = after, before.Counters, before.Ports
+	h.Errors, h.Flaps = h.grown(crcErrors)+h.grown(frameErrors), h.grown(carrierFlaps)
+	h.Packets = grown(before.Received, after.Received)
+}
+
+// watched reports whether a counter's port was there from the beginning. A port that is added brings
+// its old counts along.
+func (h *HostResult) watched(counter string) bool {
+	port, _, _ := strings.Cut(counter, "/")
+	return slices.Contains(h.portsBefore, port)
+}
+
+// grown returns by how much a counter has grown on all ports together.
+func (h *HostResult) grown(counter string) (sum uint64) {
 	for name, n := range h.Counters {
-		if strings.HasSuffix(name, "/"+counter) {
-			most = max(most, grown(h.Before[name], n))
+		if strings.HasSuffix(name, "/"+counter) && h.watched(name) {
+			sum += grown(h.Before[name], n)
 		}
 	}
-	return most
+	return sum
 }
 
 // Finding is something that is wrong with the network.
 type Finding struct {
-	Topic  string   `json:"topic"`
-	Hosts  []string `json:"hosts"`          // to look at; none = the network between all
-	Pair   bool     `json:"pair,omitempty"` // the fault is between the hosts, and not in one of them
-	Found  string   `json:"found"`
-	Change string   `json:"change"` // what to look at, or to change
+	Topic    string   `json:"topic"`
+	Hosts    []string `json:"hosts"`              // to look at; none = the network between all
+	Pair     bool     `json:"pair,omitempty"`     // the fault is between the hosts, and not in one of them
+	Unproven bool     `json:"unproven,omitempty"` // the test could not tell whether the hosts' network is bad
+	Found    string   `json:"found"`
+	Change   string   `json:"change"` // what to look at, or to change
 
 	share float64 // of the datagrams or links, if the topic has one
 }
@@ -80,23 +100,16 @@ type Moment struct {
 	faults string // equal for passes that have seen the same faults, whatever their figures
 }
 
-// BadHosts returns the hosts that have a fault of their own.
+// BadHosts returns the hosts whose network was tested, and has a fault of their own.
 func (r *Result) BadHosts() (names []string) {
 	for _, f := range r.Findings {
 		for _, name := range f.Hosts {
-			if !f.Pair && !slices.Contains(names, name) {
+			if !f.Pair && !f.Unproven && !slices.Contains(names, name) {
 				names = append(names, name)
 			}
 		}
 	}
 	return names
-}
-
-// Complete reports whether r, which may be from a file, has what Against needs.
-func (r *Result) Complete() bool {
-	return r != nil && len(r.Hosts) > 0 && r.Tests[UnicastTrains] != nil && !slices.ContainsFunc(r.Tests[:], func(p Pairs) bool {
-		return p != nil && (len(p) != len(r.Hosts) || slices.ContainsFunc(p, func(links []Link) bool { return len(links) != len(p) }))
-	})
 }
 
 // Test is one of the ways in which hosts send to each other.
@@ -133,12 +146,13 @@ func (t Test) String() string { return testNames[t] }
 
 // Link is what one host heard of another one in a test. Nothing is sent over a link that does not work.
 type Link struct {
-	Sent     int     `json:"sent"`
-	Received int     `json:"received"`          // or dropped by the hosts themselves
-	Losses   int     `json:"losses"`            // datagrams that were lost together are one
-	Damaged  int     `json:"damaged,omitempty"` // losses of datagrams that arrived with a wrong checksum
-	Crowded  int     `json:"crowded,omitempty"` // datagrams lost beside other traffic; they are no Losses
-	Rate     float64 `json:"rate,omitempty"`    // bits/s that arrived
+	Sent       int     `json:"sent"`
+	Received   int     `json:"received"`             // or dropped by the hosts themselves
+	Losses     int     `json:"losses"`               // datagrams that were lost together are one
+	Damaged    int     `json:"damaged,omitempty"`    // losses of datagrams that arrived with a wrong checksum
+	Duplicates int     `json:"duplicates,omitempty"` // further copies of received datagrams
+	Crowded    int     `json:"crowded,omitempty"`    // datagrams lost beside other traffic; they are no Losses
+	Rate       float64 `json:"rate,omitempty"`       // bits/s that arrived
 	// Ceiling is a rate that the network cannot exceed here, whatever the CPUs do: the bits that
 	// arrived, divided by the time for which it held datagrams back. 0 = unknown.
 	Ceiling float64 `json:"ceiling,omitempty"`
@@ -154,6 +168,7 @@ func (l *Link) add(o Link) {
 	l.Losses += o.Losses
 	l.Damaged += o.Damaged
 	l.Crowded += o.Crowded
+	l.Duplicates += o.Duplicates
 	l.Rate, l.P50US, l.P99US = max(l.Rate, o.Rate), max(l.P50US, o.P50US), max(l.P99US, o.P99US)
 	l.Ceiling, l.TripUS = lower(l.Ceiling, o.Ceiling), lower(l.TripUS, o.TripUS)
 }

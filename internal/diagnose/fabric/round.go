@@ -104,7 +104,7 @@ func (r *round) ownBytes(hosts int) []Traffic {
 		o := &r.flows[i]
 		data := float64(o.sent.Count) * float64(o.Bytes+headerBytes)
 		echoes := float64(o.Echoes) * (probe.HeaderBytes + headerBytes)
-		own[o.to].In += data
+		own[o.to].In += data + float64(o.heard.Duplicates)*float64(o.Bytes+headerBytes)
 		own[o.to].Out += echoes / float64(max(1, len(o.Await)))
 		if i == 0 || r.flows[i-1].from != o.from || r.flows[i-1].Number != o.Number { // a multicast is sent once
 			own[o.from].Out += data
@@ -144,7 +144,9 @@ func (r *round) link(lanes []outcome, sender, receiver *counters) (l Link) {
 		lane := &lanes[i]
 		count := max(lane.sent.Count, int(lane.heard.Last))
 		l.Sent += count
-		l.Received += int(lane.heard.Received)
+		received := min(int(lane.heard.Received), count) // a Tally does not recognize a very late duplicate
+		l.Received += received
+		l.Duplicates += lane.heard.Duplicates + int(lane.heard.Received) - received
 		l.Losses += lane.heard.Losses(count)
 		begun, ended, held = min(begun, lane.Begun), max(ended, lane.Ended), max(held, lane.Held)
 	}

@@ -1,13 +1,13 @@
 package fabric
 
 import (
-	"os"
-	"path/filepath"
+	"strings"
 	"testing"
+	"testing/fstest"
 	"time"
 
 	"stampede/internal/diagnose/probe"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/kernel/netif"
 )
 
 // Losses are put down to the network only if nothing else explains them.
@@ -53,22 +53,46 @@ func TestMeter(t *testing.T) {
 	}
 }
 
-func TestReadCard(t *testing.T) {
-	testenv.NeedLinux(t)
-	defer func(old string) { interfaces = old }(interfaces)
-	interfaces = t.TempDir()
-	for path, text := range map[string]string{
-		"test0/speed": "25000", "test0/mtu": "9000", "test0/carrier": "1", "test0/duplex": "full", "test0/statistics/rx_crc_errors": "7",
-		"test1/speed": "-1", "test1/carrier": "0", "test2/speed": "4294967295",
-	} {
-		path = filepath.Join(interfaces, path)
-		testenv.Must(t, os.MkdirAll(filepath.Dir(path), 0o777))
-		testenv.Must(t, os.WriteFile(path, []byte(text+"\n"), 0o666))
+func TestDuplicatesAreCounted(t *testing.T) {
+	o := outcome{task: task{UnicastSingle, 0, 1, flow{Bytes: 1000, Window: 16}}, sent: sent{Count: 2000}}
+	for n := range uint32(2000) {
+		o.heard.Add(n + 1)
+		o.heard.Add(n + 1)
 	}
-	if c := readCard("test0"); c.Speed != 25e9 || c.MTU != 9000 || c.NoLink || c.HalfDuplex || len(c.Counters) != 1 || c.Counters["test0/rx_crc_errors"] != 7 {
-		t.Errorf("%+v", c)
+	o.heard.Add(1) // too late to be recognized
+	r := newResult(make([]HostResult, 2))
+	(&round{[]outcome{o}, make([]counters, 2), make([]Traffic, 2)}).record(r)
+	if l := r.link(UnicastSingle, 0, 1); l.Received != 2000 || l.Duplicates != 2001 || l.Losses != 0 {
+		t.Errorf("%+v", l)
+	}
+}
+
+func TestReadCard(t *testing.T) {
+	files := fstest.MapFS{}
+	for _, entry := range strings.Fields(`
+		test0/device test0/speed=25000 test0/mtu=9000 test0/carrier=1 test0/duplex=full test0/statistics/rx_crc_errors=7 test0/statistics/rx_bytes=900
+		test1/device test1/speed=-1 test1/carrier=0  test2/speed=4294967295
+		guest/speed=100000 guest/duplex=half guest/carrier=1 guest/carrier_down_count=3 guest/statistics/rx_bytes=50
+		br0/bridge br0/lower_test0 br0/lower_guest br0/speed=100000 br0/mtu=9000 br0/carrier_down_count=1 br0/statistics/rx_bytes=10
+		br1/bridge br1/lower_test1 br1/lower_guest br1/carrier=1`) {
+		name, text, _ := strings.Cut(entry, "=")
+		files[name] = &fstest.MapFile{Data: []byte(text + "\n")}
+	}
+	defer func(old netif.Tree) { interfaces = old }(interfaces)
+	interfaces = netif.Tree{FS: files}
+	for _, device := range []string{"test0", "br0"} {
+		c := readCard(device)
+		if c.Speed != 25e9 || c.MTU != 9000 || c.NoLink || c.HalfDuplex || len(c.Counters) != 1 || c.Counters["test0/rx_crc_errors"] != 7 {
+			t.Errorf("%+v", c)
+		}
+		if in := readCounters(device, c.Ports).In; in != 900 {
+			t.Errorf("%s has received %d bytes", device, in)
+		}
 	}
 	if down, unknown := readCard("test1"), readCard("test2"); down.Speed != 0 || !down.NoLink || unknown.Speed != 0 || unknown.NoLink {
 		t.Errorf("%+v, %+v", down, unknown)
+	}
+	if c := readCard("br1"); !c.NoLink {
+		t.Errorf("a bridge on which only a guest has a link: %+v", c)
 	}
 }

@@ -11,10 +11,10 @@ import (
 
 // Options say how to test.
 type Options struct {
-	Multicast netip.AddrPort // zero = multicast is not tested
-	Flows     int            // that a host sends at once; 0 = one for each core, up to 8
-	Streams   int            // of TCP, for the test with many; 0 = TCP is not tested
-	For       time.Duration  // repeat the passes for this time
+	Multicast netip.Addr    // the group; zero = multicast is not tested
+	Flows     int           // that a host sends at once; 0 = one for each core, up to 8
+	Streams   int           // of TCP, for the test with many; 0 = TCP is not tested
+	For       time.Duration // repeat the passes for this time
 	// Quiet is a time in which nothing is sent before multicast is tried again: some switches forget
 	// then who wants to hear it. 0 = this is not tested.
 	Quiet  time.Duration
@@ -61,7 +61,7 @@ func Run(ctx context.Context, all []Host, o Options) (*Result, error) {
 			return nil, err
 		}
 	}
-	r.Findings = append(judgeAbsent(c.absent), r.Findings...)
+	r.addAbsent(c.absent)
 	r.Time, r.Seconds = begun.Truncate(time.Second), time.Since(begun).Seconds()
 	return r, err
 }

@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -25,7 +27,7 @@ func loopback(t *testing.T, n int) (all []Host, o Options) {
 		t.Cleanup(func() { hosts.Stop(time.Minute, p) })
 		all = append(all, Host{Name: p.Name(), Process: p, Address: netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 77, network, byte(i + 1)}), 7400)})
 	}
-	group := netip.AddrPortFrom(netip.AddrFrom4([4]byte{239, 255, 77, network}), 7401)
+	group := netip.AddrFrom4([4]byte{239, 255, 77, network})
 	return all, Options{Multicast: group, Flows: 2, singles: 1000, Limits: DefaultLimits(), Progress: func(string) {}}
 }
 
@@ -43,7 +45,7 @@ func TestRunOverLoopback(t *testing.T) {
 	}
 	r, err := Run(t.Context(), all, o)
 	testenv.Must(t, err)
-	if bad := strings.Join(r.BadHosts(), " "); bad != "host1 host3 host5" || len(r.Findings) != 3 || len(r.Hosts) != 4 || r.Flows != 2 {
+	if untested := strings.Join(r.Untested, " "); untested != "host1 host3 host5" || r.BadHosts() != nil || len(r.Findings) != 3 || len(r.Hosts) != 4 || r.Flows != 2 {
 		t.Errorf("%d hosts, %d flows: %v", len(r.Hosts), r.Flows, r.Findings)
 	}
 	for test := range numTests {
@@ -79,7 +81,7 @@ func TestInterruptedBurnIn(t *testing.T) {
 	all, o := loopback(t, 2)
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
-	o.For, o.Multicast = time.Hour, netip.AddrPort{}
+	o.For, o.Multicast = time.Hour, netip.Addr{}
 	o.Progress = func(what string) {
 		if strings.HasPrefix(what, "pass 2") {
 			interrupt()
@@ -88,5 +90,33 @@ func TestInterruptedBurnIn(t *testing.T) {
 	r, err := Run(ctx, all, o)
 	if !errors.Is(err, context.Canceled) || r == nil || len(r.Timeline) != 1 || r.Findings == nil || len(r.Findings) > 0 { // nil would be null in JSON
 		t.Errorf("%v, %+v", err, r)
+	}
+}
+
+// The test leaves out the ports that another program occupies on one host, and blames nobody.
+func TestOccupiedPorts(t *testing.T) {
+	all, o := loopback(t, 3)
+	o.Streams = 1
+	occupy := func(host int, port uint16) {
+		c, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(all[host].Address.Addr(), port)))
+		testenv.Must(t, err)
+		t.Cleanup(func() { c.Close() })
+	}
+	occupy(1, 7400)
+	occupy(1, 7402)
+	for _, port := range candidates(7400) {
+		occupy(2, port)
+	}
+	l, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(all[1].Address))
+	testenv.Must(t, err)
+	defer l.Close()
+	r, err := Run(t.Context(), all, o)
+	testenv.Must(t, err)
+	if p := r.Ports; !slices.Equal(p.UDP, []uint16{7401, 7404}) || p.Multicast != 7403 || p.TCP != 7401 || p.Unusual || r.link(TCPOne, 0, 1).Received != 1 {
+		t.Errorf("%+v, TCP %+v", p, r.link(TCPOne, 0, 1))
+	}
+	if text := summary(t, r); r.BadHosts() != nil || !slices.Equal(r.Untested, []string{"host3"}) ||
+		!strings.Contains(text, "other programs on host2 occupy") || !strings.Contains(text, "occupy most ports") {
+		t.Errorf("bad are %v: %s", r.BadHosts(), text)
 	}
 }

@@ -1,10 +1,10 @@
 package fabric
 
 import (
-	"encoding/json"
 	"errors"
 	"math/rand/v2"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -42,6 +42,55 @@ func summary(t *testing.T, r *Result) string {
 	testenv.Must(t, r.Print(&text))
 	_, rest, _ := strings.Cut(text.String(), "\n\n")
 	return strings.Join(strings.FieldsFunc(rest, func(c rune) bool { return c == '\n' }), " | ")
+}
+
+// port returns a reading of a card that has received so many packets.
+func port(packets uint64, counters map[string]uint64) Card {
+	return Card{Ports: []string{"eth0"}, Received: packets, Counters: counters}
+}
+
+func TestErrorsHaveLimits(t *testing.T) {
+	for name, c := range map[string]struct {
+		errors []uint64 // in each pass of a million packets
+		bad    bool
+	}{
+		"one error":                {[]uint64{1}, false},
+		"many errors":              {[]uint64{100}, true},
+		"one error in a long test": {append(make([]uint64, 20), 1), false},
+		"one burst in a long test": {append(make([]uint64, 20), 15), false},
+		"a few in each pass":       {slices.Repeat([]uint64{4}, 10), true},
+	} {
+		limits, total := DefaultLimits(), uint64(0)
+		h := &history{limits: &limits, burnIn: true}
+		for _, n := range c.errors {
+			r := resultOf(3, rand.New(rand.NewPCG(1, 0)), healthy)
+			r.Hosts[2].setCard(port(0, map[string]uint64{"eth0/" + crcErrors: total}), port(1e6, map[string]uint64{"eth0/" + crcErrors: total + n}))
+			total += n
+			h.add(r, time.Time{})
+		}
+		r := h.verdict()
+		if text := summary(t, r); (r.BadHosts() != nil) != c.bad || strings.Contains(text, "replace its cable") != c.bad || !strings.Contains(text, "have grown") {
+			t.Errorf("%s: %s", name, text)
+		}
+	}
+}
+
+func TestUntestedHostsHaveTheirCause(t *testing.T) {
+	for said, want := range map[string]string{
+		strings.Repeat("@ a banner ", 100) + "Host key verification failed.":                "verification failed.: verify its ssh host key",
+		"srun: error: Unable to create step: Requested node configuration is not available": "include it in the allocation",
+		"Access denied by pam_slurm_adopt: you have no active jobs on this node":            "include it in the allocation",
+		"ssh: Could not resolve hostname n":                                                 "correct its name",
+		"me@n: Permission denied (publickey).":                                              "without a password",
+		"ssh: connect to host n port 22: Connection timed out":                              "check that it runs",
+	} {
+		r := verdictOf(1, false, 0)
+		absent := slices.Repeat([]Host{{Name: "off", Absent: errors.New("Connection refused")}}, 2*mostAlike)
+		r.addAbsent(append(absent, Host{Name: "n", Absent: errors.New(said)}))
+		if text := summary(t, r); r.BadHosts() != nil || !strings.Contains(text, want) || !strings.Contains(text, "| not tested, ") {
+			t.Errorf("bad are %v: %s", r.BadHosts(), text)
+		}
+	}
 }
 
 func TestVerdict(t *testing.T) {
@@ -97,13 +146,41 @@ func TestVerdict(t *testing.T) {
 			})
 		}, "node3", `node3 receives nothing: [^|]* \| no host hears the multicast[^|]*`},
 		"old errors": {0, func(r *Result) {
-			r.Hosts[2].Counters = map[string]uint64{"eth0/rx_crc_errors": 5}
-			r.Hosts[2].Before = r.Hosts[2].Counters
+			old := port(0, map[string]uint64{"eth0/" + crcErrors: 500})
+			r.Hosts[2].setCard(old, old)
 		}, "", "all 8 hosts are fine"},
 		"new errors": {0, func(r *Result) {
-			r.Hosts[2].Before = map[string]uint64{"eth0/rx_symbol_err_phy": 5}
-			r.Hosts[2].Counters = map[string]uint64{"eth0/rx_symbol_err_phy": 9, "eth0/" + carrierFlaps: 1}
+			r.Hosts[2].setCard(port(0, map[string]uint64{"eth0/rx_symbol_err_phy": 5}), port(1e6, map[string]uint64{"eth0/rx_symbol_err_phy": 9, "eth0/" + carrierFlaps: 1}))
 		}, "node3", `note: .*rx_symbol_err_phy from 5 to 9 \| node3 lost its link once: [^|]*`},
+		"a port that joins a bond": {0, func(r *Result) {
+			r.Hosts[2].setCard(port(0, nil), port(1e6, map[string]uint64{"eth1/" + crcErrors: 500, "eth1/" + carrierFlaps: 1}))
+		}, "", "all 8 hosts are fine"},
+		"a virtual interface among cards": {0, func(r *Result) {
+			speeds(r, 25e9, 10e9)
+			for i := range r.Hosts {
+				r.Hosts[i].Physical = i != 2
+			}
+			change(r, -1, func(_ Test, _, _ int, l *Link) { l.Rate, l.Ceiling = 2*l.Rate, 2*l.Ceiling })
+		}, "", "all 8 hosts are fine"},
+		"duplicates that arrive": {0, func(r *Result) {
+			change(r, 2, func(_ Test, _, to int, l *Link) {
+				if to == 2 {
+					l.Duplicates = l.Received
+				}
+			})
+		}, "node3", "node3 receives 100 % more datagrams than were sent, as duplicates: [^|]*"},
+		"duplicates of multicast that leave": {0, func(r *Result) {
+			change(r, 2, func(test Test, from, _ int, l *Link) {
+				if from == 2 && isMulticast(test) {
+					l.Duplicates = l.Received
+				}
+			})
+		}, "node3", "node3 sends, and .* more arrives, as duplicates: [^|]*"},
+		"a loop": {0, func(r *Result) { change(r, -1, func(_ Test, _, _ int, l *Link) { l.Duplicates = l.Received }) }, "", "all hosts receive duplicates: [^|]*"},
+		"a firewall before unusual ports": {0, func(r *Result) {
+			r.Ports.Unusual = true
+			change(r, 2, func(_ Test, _, _ int, l *Link) { *l = Link{Sent: l.Sent} })
+		}, "", "node3 receives nothing, [^|]*"},
 		"many broken pairs": {0, func(r *Result) {
 			change(r, -1, func(_ Test, from, to int, l *Link) {
 				if to == (from+1)%8 {
@@ -135,8 +212,8 @@ func TestVerdictIsBounded(t *testing.T) {
 	for i := range 500 {
 		absent = append(absent, Host{Name: "dead" + word(i), Absent: errors.New(strings.Repeat("no route\n", 500))})
 	}
-	r.Findings = judgeAbsent(absent)
-	if v := r.Verdict(); strings.Count(v, "\n") != mostAlike || len(v) > 2000 || len(r.BadHosts()) != 500 {
+	r.addAbsent(absent)
+	if v := r.Verdict(); strings.Count(v, "\n") != mostAlike+1 || len(v) > 2500 || len(r.Untested) != 500 {
 		t.Error(v)
 	}
 }
@@ -186,19 +263,10 @@ func TestRareLoss(t *testing.T) {
 
 func TestFiles(t *testing.T) {
 	r := verdictOf(1, false, 0.02)
-	r.Findings = append(judgeAbsent([]Host{{Name: "=dead", Absent: errors.New("no route")}}), r.Findings...)
+	r.addAbsent([]Host{{Name: "=dead", Absent: errors.New("no route")}})
 	var csv strings.Builder
 	testenv.Must(t, r.WriteCSV(&csv))
 	if !regexp.MustCompile(`^host,address,.*,findings\n(node[12],.*,\n){2}node3,.*,loss\n(.*\n){5}'=dead,+absent\n$`).MatchString(csv.String()) {
 		t.Error(&csv)
-	}
-	text, err := json.Marshal(r)
-	testenv.Must(t, err)
-	var back *Result
-	if err := json.Unmarshal(text, &back); err != nil || !back.Complete() {
-		t.Fatal(err)
-	}
-	if back.Tests[UnicastAlone][1] = nil; back.Complete() {
-		t.Error("a result with a missing row is complete")
 	}
 }

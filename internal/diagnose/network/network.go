@@ -97,7 +97,7 @@ func (t *Test) measure(ctx context.Context, where *site, o *Options) (*fabric.Re
 	defer o.Progress.Clear()
 	options := fabric.Options{Flows: t.Flows, Streams: t.Streams, For: t.For, Quiet: t.Long, Limits: t.limits, Progress: o.Progress.Say}
 	if !t.NoMulticast {
-		options.Multicast = netip.AddrPortFrom(lab.RandomGroup(o.IP), uint16(cmp.Or(t.Port, defaultPort))+1)
+		options.Multicast = lab.RandomGroup(o.IP)
 	}
 	return fabric.Run(ctx, where.hosts, options)
 }

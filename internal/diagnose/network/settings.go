@@ -1,13 +1,14 @@
 package network
 
 import (
+	"bufio"
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -38,7 +39,7 @@ type Test struct {
 	BadHosts    string // a file for their names
 
 	limits fabric.Limits
-	old    *fabric.Result
+	old    fabric.Baseline
 }
 
 // Flags adds the flags of stampede bench.
@@ -56,9 +57,9 @@ func (t *Test) MoreFlags(flags *pflag.FlagSet) {
 	flags.IntVar(&t.Flows, "flows", 0, "UDP flows that a host sends at once, each with a core and a port (default one for each core, up to 8)")
 	flags.IntVar(&t.Streams, "streams", 8, "TCP streams at once, as with iperf3 -P; 0 leaves out TCP")
 	flags.DurationVar(&t.For, "for", 0, "repeat the test for this time, such as 8h, and print a timeline; Ctrl-C prints the verdict earlier")
-	flags.IntVar(&t.Port, "port", defaultPort, "the first of the ports on the hosts")
+	flags.IntVar(&t.Port, "port", defaultPort, "the first of the ports on the hosts; those that are in use are skipped")
 	flags.BoolVar(&t.NoMulticast, "no-multicast", false, "leave out multicast, for a network that is not meant to carry it")
-	flags.StringVar(&t.BadHosts, "bad-hosts", "", "write the names of the hosts with a fault to this file, one in each line")
+	flags.StringVar(&t.BadHosts, "bad-hosts", "", "write the names of the hosts whose network was found bad to this file, one in each line")
 }
 
 // speed matches a speed in bits/s. Gigabytes do not match.
@@ -99,30 +100,61 @@ func (t *Test) Read(ctx context.Context) error {
 	if err := t.check(); err != nil {
 		return err
 	}
+	var err error
 	if t.Limits != "" {
-		text, err := input.TextFile(ctx, t.Limits, "file with limits", 1<<20)
-		if err != nil {
+		if err = readLimits(ctx, t.Limits, &t.limits); err != nil {
 			return fmt.Errorf("limits: %w", err)
-		}
-		err = toml.NewDecoder(bytes.NewReader(input.Straight(text))).DisallowUnknownFields().Decode(&t.limits)
-		if strict := (*toml.StrictMissingError)(nil); errors.As(err, &strict) {
-			err = fmt.Errorf("unknown: %s", strings.Join(strict.Errors[0].Key(), "."))
-		}
-		if err == nil {
-			err = t.limits.Validate()
-		}
-		if err != nil {
-			return fmt.Errorf("limits: %s: %w", t.Limits, err)
 		}
 	}
 	if t.Against != "" {
-		text, err := input.TextFile(ctx, t.Against, "result of stampede bench --fabric", 256<<20)
-		if err != nil {
+		if t.old, err = readBaseline(ctx, t.Against); err != nil {
 			return fmt.Errorf("against: %w", err)
-		}
-		if err := json.Unmarshal(text, &t.old); err != nil || !t.old.Complete() {
-			return fmt.Errorf("against: %s is not the --json of stampede bench --fabric", t.Against)
 		}
 	}
 	return nil
+}
+
+// readLimits changes the limits that a file names. Its errors name the line.
+func readLimits(ctx context.Context, path string, limits *fabric.Limits) error {
+	text, err := input.TextFile(ctx, path, "file with limits", 64<<10)
+	if err != nil {
+		return err
+	}
+	text = input.Straight(text)
+	err = toml.NewDecoder(bytes.NewReader(text)).DisallowUnknownFields().Decode(limits)
+	const form = "write lines like loss = 0.01, without a unit; the limits are loss, duplicates, errors, flaps, speed, incast, slow, trip and worse"
+	if unknown := (*toml.StrictMissingError)(nil); errors.As(err, &unknown) {
+		line, _ := unknown.Errors[0].Position()
+		return fmt.Errorf("%s:%d: unknown: %.80s: %s", path, line, strings.Join(unknown.Errors[0].Key(), "."), form)
+	}
+	if wrong := (*toml.DecodeError)(nil); errors.As(err, &wrong) {
+		line, _ := wrong.Position()
+		return fmt.Errorf("%s:%d: %.80q: %s", path, line, strings.Split(string(text)+"\n", "\n")[line-1], form)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %.200s: %s", path, strings.TrimPrefix(err.Error(), "toml: "), form)
+	}
+	if err = limits.Validate(); err != nil {
+		name, _, _ := strings.Cut(err.Error(), ":")
+		line := slices.IndexFunc(strings.Split(strings.ToLower(string(text)), "\n"), func(l string) bool { return strings.HasPrefix(strings.TrimLeft(l, " \t\"'"), name) })
+		return fmt.Errorf("%s:%d: %w", path, line+1, err)
+	}
+	return nil
+}
+
+func readBaseline(ctx context.Context, path string) (fabric.Baseline, error) {
+	f, err := input.Open(ctx, path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	var old fabric.Baseline
+	text, err := input.TextReader(bufio.NewReader(f))
+	if err == nil {
+		old, err = fabric.ReadBaseline(text)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return old, nil
 }

@@ -18,6 +18,8 @@ type Tally struct {
 	// Gaps is the number of runs of missing probes between First and Last. A gap is one loss, of
 	// one datagram or of a train.
 	Gaps int
+	// Duplicates is the number of further copies of probes that were counted already.
+	Duplicates int
 
 	seen [remembered / 64]uint64 // a ring of bits for the numbers up to Last
 }
@@ -26,7 +28,7 @@ type Tally struct {
 // and may be a duplicate.
 const remembered = 1024
 
-// Add counts a probe, unless it is a duplicate.
+// Add counts a probe, as received or as a duplicate.
 func (t *Tally) Add(number uint32) {
 	switch {
 	case t.Received == 0:
@@ -44,6 +46,7 @@ func (t *Tally) Add(number uint32) {
 		t.Received++
 		return
 	case t.has(number):
+		t.Duplicates++
 		return
 	case number < t.First:
 		if number < t.First-1 {

@@ -6,23 +6,14 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"golang.org/x/sys/unix"
 )
 
 const interfaces = "/sys/class/net/"
 
-// Stack returns the names of a network interface and of all below it, such as the cards of a
-// bond or the card of a VLAN.
-func Stack(device string) []string {
-	names := []string{device}
-	below, _ := filepath.Glob(interfaces + device + "/lower_*")
-	for _, link := range below {
-		names = append(names, Stack(strings.TrimPrefix(filepath.Base(link), "lower_"))...)
-	}
-	return names
-}
+// Stack is System.Stack.
+func Stack(device string) []string { return System.Stack(device) }
 
 // Driver returns the name of the driver of a network card, or "" if the interface is not a card.
 func Driver(device string) string {
@@ -33,7 +24,7 @@ func Driver(device string) string {
 	return filepath.Base(driver)
 }
 
-// ReadQueue returns the counters of the queues of a network interface and of all below it.
+// ReadQueue returns the counters of the queues of a network interface and of its Stack.
 func ReadQueue(device string) (q Queue, err error) {
 	queues, err := readQueues()
 	if err != nil {
@@ -41,7 +32,7 @@ func ReadQueue(device string) (q Queue, err error) {
 	}
 	for _, name := range Stack(device) {
 		if i, err := net.InterfaceByName(name); err == nil {
-			q.Sent += queues[i.Index].Sent
+			q.Sent = max(q.Sent, queues[i.Index].Sent) // a datagram may pass through several of them
 			q.Dropped += queues[i.Index].Dropped
 		}
 	}
@@ -59,10 +50,11 @@ type tcmsg struct {
 
 // Constants of linux/rtnetlink.h, linux/pkt_sched.h and linux/gen_stats.h.
 const (
-	atRoot     = 0xffffffff // TC_H_ROOT
-	tcaStats2  = 7
-	statsBasic = 1 // u64 bytes, u32 packets
-	statsQueue = 3 // u32 length, backlog, drops, …
+	atRoot       = 0xffffffff // TC_H_ROOT
+	tcaStats2    = 7
+	statsBasic   = 1 // u64 bytes, u32 packets
+	statsQueue   = 3 // u32 length, backlog, drops, …
+	statsPackets = 8 // u64; it follows statsBasic if 32 bits are too few
 )
 
 // readQueues returns the counters of the queues of all interfaces, by their index.
@@ -97,6 +89,8 @@ func parseQueue(attributes []byte) (q Queue) {
 			switch {
 			case kind == statsBasic && len(b) >= 12:
 				q.Sent = uint64(native.Uint32(b[8:]))
+			case kind == statsPackets && len(b) >= 8:
+				q.Sent = max(q.Sent, native.Uint64(b))
 			case kind == statsQueue && len(b) >= 12:
 				q.Dropped = uint64(native.Uint32(b[8:]))
 			}

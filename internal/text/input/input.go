@@ -53,10 +53,23 @@ func Open(ctx context.Context, path string) (io.ReadCloser, error) {
 func Reader(ctx context.Context, r io.Reader) io.Reader {
 	if f, ok := r.(*os.File); ok {
 		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
-			return r // it never waits
+			return regular{ctx, r}
 		}
 	}
 	return &reader{ctx: ctx, r: r, buffer: make([]byte, 64<<10), filled: make(chan struct{}, 1)}
+}
+
+// regular reads a file that never makes its reader wait, but may be very long.
+type regular struct {
+	ctx context.Context
+	r   io.Reader
+}
+
+func (r regular) Read(b []byte) (int, error) {
+	if r.ctx.Err() != nil {
+		return 0, context.Cause(r.ctx)
+	}
+	return r.r.Read(b)
 }
 
 type reader struct {
