@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"stampede/internal/text/output"
+	"stampede/internal/text/outfile"
 	"stampede/internal/text/printable"
 )
 
@@ -31,9 +31,28 @@ type Outputs struct {
 
 // outputFile is a file of Outputs.
 type outputFile struct {
-	*output.File
+	*outfile.File
 	flag  string
 	write func(io.Writer, []Result) error // nil: it is written while the runs are made
+}
+
+// retire moves the results of earlier runs aside, before anything can fail.
+func (o *Outputs) retire() (err error) {
+	paths := []string{o.Report, o.CSV, o.Benchstat}
+	if o.JSON != "-" {
+		paths = append(paths, o.JSON)
+	}
+	if o.Hdr != "" {
+		names, _ := fs.Glob(os.DirFS(o.Hdr), "[0-9][0-9][0-9]*_*.hgrm") // see eachHdr
+		for _, name := range names {
+			paths = append(paths, filepath.Join(o.Hdr, name))
+		}
+	}
+	for _, path := range paths {
+		_, e := outfile.Retire(path)
+		err = errors.Join(err, e)
+	}
+	return err
 }
 
 // open opens everything before anything is measured, so that mistakes show at once.
@@ -68,7 +87,7 @@ func (o *Outputs) add(flag, path string, write func(io.Writer, []Result) error) 
 	if path == "" {
 		return nil
 	}
-	file, err := output.Create(path)
+	file, err := outfile.Create(path)
 	if err != nil {
 		return fmt.Errorf("%s: %w", flag, err)
 	}
@@ -119,7 +138,7 @@ type recorded struct {
 
 func (r recorded) Unwrap() io.Writer { return r.shown }
 
-// commit writes the results. If they are not whole, because the runs were interrupted, it does not replace older ones.
+// commit writes the results. If they are not whole, because the runs were interrupted, older ones are kept beside them.
 func (o *Outputs) commit(results []Result, whole bool) (err error) {
 	if o.JSON == "-" {
 		err = WriteJSON(printable.Stdout, results)
@@ -135,7 +154,7 @@ func (o *Outputs) commit(results []Result, whole bool) (err error) {
 	}
 	if o.Hdr != "" {
 		err = errors.Join(err, eachHdr(results, func(name string, text []byte) error {
-			return os.WriteFile(filepath.Join(o.Hdr, name), text, 0o666)
+			return outfile.WriteFile(filepath.Join(o.Hdr, name), text)
 		}))
 	}
 	return err

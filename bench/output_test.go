@@ -1,51 +1,29 @@
 package bench
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
+
+	"stampede/internal/proof/testenv"
 )
 
-// TestOldResultsAreKept: old results are in their file until all new ones are written. So an interruption destroys nothing.
-func TestOldResultsAreKept(t *testing.T) {
-	dir := t.TempDir()
-	path, link := filepath.Join(dir, "results"), filepath.Join(dir, "latest")
-	if err := errors.Join(os.WriteFile(path, []byte("old"), 0o666), os.Symlink(path, link)); err != nil {
-		t.Fatal(err)
+// No file of an earlier bench can be taken for a result, and none is destroyed.
+func TestOldResultsAreRetired(t *testing.T) {
+	t.Chdir(t.TempDir())
+	o := Outputs{JSON: "a.json", Report: "a.html", CSV: "a.csv", Benchstat: "a.txt", Hdr: "."}
+	old := []string{o.JSON, o.Report, o.CSV, o.Benchstat, "007_flood.hgrm"}
+	for _, path := range append(old, "mine.hgrm") {
+		testenv.Must(t, os.WriteFile(path, nil, 0o666))
 	}
-	check := func(path, want string) {
-		t.Helper()
-		if text, _ := os.ReadFile(path); string(text) != want {
-			t.Errorf("%s: %q, want %q", path, text, want)
-		}
-	}
-	full := errors.New("no space")
-	for _, c := range []struct {
-		err       error // of writing
-		whole, ok bool
-		old, new  string // what is there then
-	}{
-		{full, true, false, "old", ""},
-		{nil, false, false, "old", "new"},
-		{nil, true, true, "new", ""},
-	} {
-		var o Outputs
-		write := func(w io.Writer, _ []Result) error {
-			io.WriteString(w, "new")
-			check(link, "old")
-			return c.err
-		}
-		if err := o.add("json", link, write); err != nil {
-			t.Fatal(err)
-		}
-		if err := o.commit(nil, c.whole); (err == nil) != c.ok || !errors.Is(err, c.err) && c.err != nil {
-			t.Errorf("%+v: %v", c, err)
-		}
-		check(link, c.old)
-		check(path+".new", c.new)
+	testenv.Must(t, o.retire())
+	stale, _ := filepath.Glob("*.stale")
+	all, _ := filepath.Glob("*")
+	if len(stale) != len(old) || len(all) != len(old)+1 || !slices.Contains(all, "mine.hgrm") {
+		t.Error(all)
 	}
 }
 

@@ -74,6 +74,9 @@ type Options struct {
 // failed run has the reason. Run returns an error if it did not run all others, or if all runs are
 // left out and some are not of Corosync.
 func Run(ctx context.Context, o Options) (results []Result, err error) {
+	if err := o.Outputs.retire(); err != nil {
+		return nil, err
+	}
 	var machines []*fleet.Machine
 	if o.Base.Machines > 0 {
 		most := 0

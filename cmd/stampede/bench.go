@@ -73,6 +73,7 @@ do not change the exit status.`,
 		RunE: f.run,
 	}
 	f.define(c.Flags())
+	markOutputs(c, "json", "report", "csv", "benchstat")
 	return c
 }
 

@@ -590,7 +590,7 @@ func TestBenchWithoutAPeerIsNoFailure(t *testing.T) {
 	}
 }
 
-// Older results stay, too.
+// Older results are kept, under another name.
 func TestBenchThatMeasuresNothingFails(t *testing.T) {
 	testenv.NeedRoot(t) // else a lab is refused first
 	file := filepath.Join(t.TempDir(), "results.csv")
@@ -601,7 +601,7 @@ func TestBenchThatMeasuresNothingFails(t *testing.T) {
 	if o.status != 1 || o.stdout != "[]\n" || !strings.Contains(o.stderr, "engine raft is left out") || !strings.Contains(o.stderr, "nothing was measured") {
 		t.Errorf("status %d: %s%s", o.status, o.stdout, o.stderr)
 	}
-	if text, err := os.ReadFile(file); string(text) != "older" {
+	if text, err := os.ReadFile(file + ".stale"); string(text) != "older" {
 		t.Errorf("%v: %q", err, text)
 	}
 }

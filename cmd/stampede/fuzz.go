@@ -8,7 +8,6 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -19,6 +18,7 @@ import (
 	"stampede/internal/diagnose/capture"
 	"stampede/internal/keyfile"
 	"stampede/internal/lab"
+	"stampede/internal/text/outfile"
 	"stampede/wire"
 )
 
@@ -85,6 +85,9 @@ changed in the same way.`,
 			if !c.Flags().Changed("seed") {
 				x.seed = rand.Uint64()
 			}
+			if _, err := outfile.Retire(x.keep); err != nil {
+				return fmt.Errorf("fuzz: --keep: %w", err)
+			}
 			if err := x.run(c.Context(), duration, c.OutOrStdout()); err != nil {
 				return fmt.Errorf("fuzz: %w", err)
 			}
@@ -99,6 +102,7 @@ changed in the same way.`,
 	c.Flags().Uint64Var(&x.seed, "seed", 0, "`number` that decides the changes (default random)")
 	c.Flags().StringVar(&x.keep, "keep", "fuzz-failure.txt", "`file` for the last datagrams, if the group does not survive")
 	c.MarkFlagFilename("key")
+	markOutputs(c, "keep")
 	return c
 }
 
@@ -305,7 +309,7 @@ func (x *attack) watch(ctx context.Context, datagrams <-chan capture.Datagram) e
 
 // failure keeps the last datagrams.
 func (x *attack) failure(cause error) error {
-	if err := os.WriteFile(x.keep, []byte(strings.Join(x.last, "")), 0o666); err != nil {
+	if err := outfile.WriteFile(x.keep, []byte(strings.Join(x.last, ""))); err != nil {
 		return errors.Join(cause, err)
 	}
 	return fmt.Errorf("%w; the last datagrams are in %s", cause, x.keep)

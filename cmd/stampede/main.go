@@ -64,6 +64,9 @@ func main() {
 	} else if !running { // cobra refused the verb, a flag or an argument
 		status, err = wrongUsage, usageError(verb, err)
 	}
+	if status == wrongUsage {
+		err = retireOutputs(verb, os.Args[1:], err)
+	}
 	text := strings.ReplaceAll(fmt.Sprint("stampede: ", err), "\n", "\n  ") // no text of others looks like another line of this program
 	if inJournal() {
 		text = journalError(text)
@@ -83,6 +86,18 @@ func endInOrder(c *cobra.Command) {
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // from now on writing fails instead
 	c.SetContext(ctx)
 	c.SetOut(endingWriter{c.OutOrStdout(), end})
+}
+
+// interruptibly runs a computation that has nothing to clean up, and does not wait for it after Ctrl-C.
+func interruptibly(ctx context.Context, compute func() error) error {
+	done := make(chan error, 1)
+	go func() { done <- compute() }()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
 }
 
 // endingWriter calls end when a write fails.

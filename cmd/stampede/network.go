@@ -18,12 +18,12 @@ func networkVerb() *cobra.Command {
 		Long: `Test the network between hosts, and say which of them has a bad port, cable or
 setting. Each pair is tested for loss, rate and round trip by UDP, and
 neighbours by TCP. Cards are asked for their speed, MTU and error counters.
-What seems wrong is tested twice more. A host that cannot be reached is named,
-and the others are tested.
+What seems wrong is tested twice more. A host that cannot be reached is named
+with the cause, but is not counted as bad, and the others are tested.
 
 Run this once, on any machine. It copies itself to the hosts and leaves nothing
 there. They need Linux, a login without a password, UDP ports 7400 to 7408 and
-TCP port 7400, and no root.
+TCP port 7400, and no root. Ports that other programs use are skipped.
 
 The test fills every port, so jobs that use the network slow down meanwhile.
 
@@ -45,6 +45,7 @@ could not be tested.`,
 		},
 	}
 	f.defineNetwork(c.Flags())
+	markOutputs(c, "bad-hosts", "json", "csv", "report")
 	return c
 }
 
@@ -111,6 +112,8 @@ func (f *benchFlags) readNetwork(c *cobra.Command) error {
 		return errors.New("name the hosts, as in --on 'node[1-64]', or try it on this machine with --lab")
 	case s.Machines > 0 && s.Hosts > s.Machines:
 		return fmt.Errorf("--hosts %d with %d machines: name one machine for each host", s.Hosts, s.Machines)
+	case s.Machines == 1:
+		return fmt.Errorf("--on: %.80q is one host, and no file that lists more: a network has at least two", f.machines.On)
 	case s.Hosts < 2:
 		return errors.New("one host: a network has at least two")
 	}

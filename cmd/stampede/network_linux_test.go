@@ -25,7 +25,7 @@ func networkLab(t *testing.T) (l *lab.Lab, names, arg []string) {
 	return l, names, []string{"--launch", "ip netns exec {host}", "--json", "-", "--on"}
 }
 
-// A host that cannot be reached is the first finding, and the others are tested. Both verbs say so,
+// A host that cannot be reached is the first finding, but no bad host, and the others are tested. Both verbs say so,
 // each with its exit status.
 func TestNetworkWithDeadHost(t *testing.T) {
 	_, names, arg := networkLab(t)
@@ -42,10 +42,11 @@ func TestNetworkWithDeadHost(t *testing.T) {
 			t.Errorf("%v, %q, %q, %+v", r.Time, r.Version, r.Command, r.Hosts[0])
 		}
 	}
-	for file, want := range map[string]string{page: "Multicast lost", bad: "no-such-namespace\n"} {
-		if text, err := os.ReadFile(file); err != nil || !strings.Contains(string(text), want) {
-			t.Errorf("%s: %v, %.200s", file, err, text)
-		}
+	if text, err := os.ReadFile(page); err != nil || !strings.Contains(string(text), "Multicast lost") {
+		t.Errorf("the page: %v, %.200s", err, text)
+	}
+	if text, err := os.ReadFile(bad); err != nil || len(text) > 0 {
+		t.Errorf("bad hosts: %v, %q", err, text)
 	}
 }
 
@@ -60,10 +61,11 @@ func TestNetworkNamesTheHost(t *testing.T) {
 		shaped   = "tc qdisc replace dev eth0 root tbf rate %dmbit burst 128k limit 4m"
 	)
 	for topic, c := range map[string]struct{ all, third string }{
-		"loss":    {"", fmt.Sprintf(arriving, "meta protocol ip numgen random mod 1000 < 1 drop")},
-		"silence": {"", fmt.Sprintf(arriving, "udp dport 1024-65535 drop")},
-		"length":  {"", "ip link set eth0 mtu 1400"},
-		"slow":    {fmt.Sprintf(shaped, 500), fmt.Sprintf(shaped, 200)},
+		"loss":       {"", fmt.Sprintf(arriving, "meta protocol ip numgen random mod 1000 < 1 drop")},
+		"silence":    {"", fmt.Sprintf(arriving, "udp dport 1024-65535 drop")},
+		"length":     {"", "ip link set eth0 mtu 1400"},
+		"duplicates": {"", "nft 'add table ip f; add chain ip f out { type filter hook output priority 0; }; add rule ip f out meta l4proto udp meta mark 0 meta mark set 1 dup to ip daddr device eth0'"},
+		"slow":       {fmt.Sprintf(shaped, 500), fmt.Sprintf(shaped, 200)},
 		// Otherwise no checksum is computed between namespaces.
 		"damage": {"ethtool -K eth0 tx off", fmt.Sprintf(arriving, "ip protocol udp numgen random mod 100 < 3 udp checksum set 0x1234")},
 	} {
@@ -80,6 +82,24 @@ func TestNetworkNamesTheHost(t *testing.T) {
 				t.Errorf("%v, status %d: %s", err, o.status, o.stderr)
 			}
 		})
+	}
+}
+
+// The address is on a bridge, as on a host of virtual machines, and a guest starts and stops all the time.
+func TestNetworkIgnoresGuests(t *testing.T) {
+	l, names, arg := networkLab(t)
+	host := &l.Hosts[1]
+	testenv.Must(t, host.Command(t.Context(), "sh", "-ec", `address=$(ip -4 -br address show eth0 | { read -r _ _ a _; echo $a; })
+		ip link add br0 up type bridge mcast_snooping 0; ip address flush eth0; ip link set eth0 master br0; ip address add $address dev br0
+		ip link add guest up master br0 type veth peer name inside`).Run())
+	guest := host.Command(t.Context(), "sh", "-c", "while ip link set inside up && sleep 0.2 && ip link set inside down; do sleep 0.2; done")
+	testenv.Must(t, guest.Start())
+	defer guest.Wait()
+	defer guest.Process.Kill()
+	o := run(t, append(append([]string{"network", "--streams", "0", "--flows", "1"}, arg...), names[0]+","+names[1])...)
+	var r fabric.Result
+	if err := json.Unmarshal([]byte(o.stdout), &r); err != nil || len(r.Hosts) != 2 || r.Hosts[1].Flaps != 0 || strings.Join(r.Hosts[1].Ports, " ") != "eth0" {
+		t.Errorf("%v, status %d: %s", err, o.status, o.stderr)
 	}
 }
 

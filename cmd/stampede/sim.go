@@ -21,6 +21,7 @@ import (
 	"stampede/internal/proof/sim"
 	"stampede/internal/proof/trace"
 	"stampede/internal/text/input"
+	"stampede/internal/text/outfile"
 )
 
 // simFlags are the flags of sim.
@@ -114,7 +115,7 @@ func (f *simFlags) run(c *cobra.Command, files []string) error {
 	case f.throughput.on:
 		return f.throughput.run(c, f.hosts, f.search.First)
 	case f.figures:
-		return sim.Figures(out)
+		return interruptibly(c.Context(), func() error { return sim.Figures(out) })
 	case len(files) > 0:
 		return f.runFiles(c.Context(), out, files)
 	}
@@ -123,13 +124,13 @@ func (f *simFlags) run(c *cobra.Command, files []string) error {
 	}
 	fmt.Fprintf(out, "first seed %d\n", f.search.First)
 	if f.print {
-		for i := range f.search.Seeds {
+		for i := 0; i < f.search.Seeds && c.Context().Err() == nil; i++ {
 			fmt.Fprint(out, sim.Generate(f.search.First+uint64(i), f.search.Shape))
 		}
-		return nil
+		return context.Cause(c.Context())
 	}
 	if f.verbose && f.search.Seeds == 1 {
-		return f.runOne(out)
+		return interruptibly(c.Context(), func() error { return f.runOne(out) })
 	}
 	began := time.Now()
 	totals, failed := f.search.Run(c.Context())
@@ -140,7 +141,7 @@ func (f *simFlags) run(c *cobra.Command, files []string) error {
 	case f.search.All:
 		return listFailed(out, failed)
 	}
-	return f.report(out, failed[0])
+	return interruptibly(c.Context(), func() error { return f.report(out, failed[0]) })
 }
 
 func (f *simFlags) options(out io.Writer) sim.Options {
@@ -178,7 +179,10 @@ func (f *simFlags) runFiles(ctx context.Context, out io.Writer, files []string) 
 		if err != nil {
 			return fmt.Errorf("sim: %w", err)
 		}
-		res := r.Run(s, f.options(out))
+		var res sim.Result
+		if err := interruptibly(ctx, func() error { res = r.Run(s, f.options(out)); return nil }); err != nil {
+			return err
+		}
 		if f.rewrite {
 			if err := os.WriteFile(path, []byte(strings.Join(res.Rewritten, "\n")+"\n"), 0o666); err != nil {
 				return fmt.Errorf("sim: %w", err)
@@ -205,7 +209,12 @@ func (f *simFlags) report(out io.Writer, w *sim.FailedWorld) error {
 	}
 	base := filepath.Join(f.dir, fmt.Sprintf("seed-%d", w.Seed))
 	fmt.Fprintln(out, w)
-	if err := os.WriteFile(base+".sim", []byte(w.Script.Text()), 0o666); err != nil {
+	for _, suffix := range []string{".jsonl", ".small.sim"} { // they take long, and may not be written
+		if _, err := outfile.Retire(base + suffix); err != nil {
+			return errors.Join(w, err)
+		}
+	}
+	if err := outfile.WriteFile(base+".sim", []byte(w.Script.Text())); err != nil {
 		return errors.Join(w, err)
 	}
 	if err := writeTrace(base+".jsonl", w.Script); err != nil {
@@ -213,7 +222,7 @@ func (f *simFlags) report(out io.Writer, w *sim.FailedWorld) error {
 	}
 	fmt.Fprintf(out, "script %s.sim, trace %s.jsonl\n", base, base)
 	small := sim.Shrink(new(sim.Runner), w.Script, w.Failure.Class, f.shrinkRuns)
-	if err := os.WriteFile(base+".small.sim", []byte(small.Text()), 0o666); err != nil {
+	if err := outfile.WriteFile(base+".small.sim", []byte(small.Text())); err != nil {
 		return errors.Join(w, err)
 	}
 	fmt.Fprintf(out, "shorter script %s.small.sim:\n%s", base, small.Text())
@@ -224,13 +233,13 @@ func (f *simFlags) report(out io.Writer, w *sim.FailedWorld) error {
 }
 
 func writeTrace(path string, s *sim.Script) error {
-	w, err := os.Create(path)
+	w, err := outfile.Create(path)
 	if err != nil {
 		return err
 	}
 	t := trace.NewWriter(w)
 	new(sim.Runner).Run(s, sim.Options{Trace: func(e *trace.Event) { err = cmp.Or(err, t.Write(e)) }})
-	return errors.Join(err, t.Close(), w.Close())
+	return w.Commit(func(io.Writer) error { return errors.Join(err, t.Close()) }, true)
 }
 
 // listFailed prints the seeds of the worlds that failed, by the class of the failure.

@@ -35,7 +35,11 @@ traces could not be checked.`,
 			return nil
 		},
 		RunE: func(c *cobra.Command, paths []string) error {
-			report, err := verify.Files(c.Context(), paths, options)
+			var report *verify.Report
+			err := interruptibly(c.Context(), func() (err error) {
+				report, err = verify.Files(c.Context(), paths, options)
+				return err
+			})
 			if err == nil {
 				err = printReport(c.OutOrStdout(), report, asJSON)
 			}

@@ -37,7 +37,9 @@ groups:
           summary: "{{ $labels.instance }} does not receive the multicast of other members, and gets copies."
 
       - alert: StampedeLoss
-        expr: rate(stampede_member_lost_datagrams_total[5m]) > 0.02 * rate(stampede_member_datagrams_total[5m])
+        expr: >-
+          rate(stampede_member_lost_datagrams_total[5m]) > 0.02 * rate(stampede_member_datagrams_total[5m])
+          and increase(stampede_member_lost_datagrams_total[5m]) >= 10
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -23,6 +23,8 @@ tests:
       - {series: 'stampede_copy_requests_total{instance="b"}', values: "0+400x80"}
       - {series: 'stampede_member_datagrams_total{instance="a", member="2"}', values: "0+1000x80"}
       - {series: 'stampede_member_datagrams_total{instance="b", member="3"}', values: "0+1000x80"}
+      - {series: 'stampede_member_datagrams_total{instance="a", member="4"}', values: "0+1x80"}
+      - {series: 'stampede_member_lost_datagrams_total{instance="a", member="4"}', values: "0x15 1x15 2x15 3x15 4x16"}
       - {series: 'stampede_member_lost_datagrams_total{instance="a", member="2"}', values: "0+1x80"}
       - {series: 'stampede_member_lost_datagrams_total{instance="b", member="3"}', values: "0+50x80"}
     alert_rule_test:

@@ -39,7 +39,7 @@ var numbers = []number{
 	{"stampede_received_datagrams_total", "", "Datagrams received from the network.", "sock_received_datagrams"},
 	{"stampede_received_bytes_total", "", "Bytes of these datagrams.", "sock_received_bytes"},
 	{"stampede_repeated_datagrams_total", "", "Datagrams that were sent again because another member had lost them.", "order_retransmits"},
-	{"stampede_dropped_datagrams_total", "receive_buffer", "Datagrams that were lost on this host.", "sock_overruns"},
+	{"stampede_dropped_datagrams_total", "receive_buffer", "Datagrams that were lost on this host. The kernel may count a train of them once, and card_queue includes those of other programs.", "sock_overruns"},
 	{"stampede_dropped_datagrams_total", "damaged", "", "sock_dropped_damaged"},
 	{"stampede_dropped_datagrams_total", "send_buffer", "", "sock_dropped_full"},
 	{"stampede_dropped_datagrams_total", "card_queue", "", "queues_card_drops"},

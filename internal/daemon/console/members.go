@@ -67,6 +67,20 @@ func MembersOf(s *daemon.Status) Members {
 	return all
 }
 
+// lostShare formats a share of lost datagrams. Of no datagrams there is no share.
+func lostShare(lost, all uint64) string {
+	share := 100 * float64(min(lost, all)) / float64(max(1, all))
+	switch {
+	case all == 0:
+		return ""
+	case share >= 10:
+		return fmt.Sprintf("%.0f%%", share)
+	case share > 0 && share < 0.001:
+		return "<0.001%"
+	}
+	return fmt.Sprintf("%.2g%%", share)
+}
+
 // Write writes the members, and those that are missing, as a table. Before the first configuration it
 // writes who was found.
 func (m *Members) Write(w io.Writer) error {
@@ -90,7 +104,7 @@ func (m *Members) Write(w io.Writer) error {
 		r := row{ID: x.ID, Address: x.Address, Heard: ago(x.LastHeard), Roles: strings.Join(x.Roles, ", ")}
 		if !x.LastHeard.IsZero() {
 			r.Lag = scaled(float64(x.Lag), "")
-			r.Lost = fmt.Sprintf("%.2g%%", 100*float64(x.Lost)/float64(max(1, x.Datagrams)))
+			r.Lost = lostShare(x.Lost, x.Datagrams)
 		}
 		if x.RoundTrip > 0 {
 			r.Trip = Latency(x.RoundTrip)

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -163,7 +164,7 @@ func (r *report) receiveBuffer(m *Machine, f *sock.Info, n *Need) {
 		found += fmt.Sprintf("; without CAP_NET_ADMIN net.core.rmem_max = %d would leave room for %d", m.Kernel.ReceiveMax, most/charge)
 	}
 	if e := m.Kernel.BufferErrors; e > 0 {
-		found += fmt.Sprintf("; since this machine was started, full buffers have cost %d of %d datagrams", e, m.Kernel.Received)
+		found += fmt.Sprintf("; since this machine was started, the full buffers of all programs have dropped at least %d datagrams", e)
 	}
 	command := fmt.Sprintf("sysctl -w net.core.rmem_max=%d", max(wantedMax, wanted*charge/2))
 	switch {
@@ -188,6 +189,19 @@ func (r *report) trains(topic, done string, s sock.State, brings string) {
 	}
 }
 
+// The kernel's counters run since the machine was started. Some count a train of datagrams once, and
+// some wrap at 32 bits. So their ratio is good enough to tell whether something is rare, but no finding
+// states it.
+const (
+	leastEvents = 10     // fewer never matter
+	rarePackets = 10_000 // one drop in so many packets does not matter
+)
+
+// frequent reports whether there were enough events, and more than one in each so many packets.
+func frequent(events, packets, each uint64) bool {
+	return events >= leastEvents && events > packets/each
+}
+
 // softirq judges by what the kernel has counted: the defaults are good enough until
 // packets were lost.
 func (r *report) softirq(k *Kernel) {
@@ -196,14 +210,17 @@ func (r *report) softirq(k *Kernel) {
 		r.add(Unknown, "budget", "the kernel does not tell how reception has ended")
 		return
 	}
-	if k.BacklogDrops > 0 {
+	switch {
+	case frequent(k.BacklogDrops, k.Softirqs, rarePackets):
 		r.add(Better, "backlog", "net.core.netdev_max_backlog = %d was too small: %d packets were dropped since the machine was started", k.Backlog, k.BacklogDrops).
 			change("these packets are not lost, and not sent again", fmt.Sprintf("sysctl -w net.core.netdev_max_backlog=%d", max(4*k.Backlog, 4000)))
-	} else {
+	case k.BacklogDrops > 0:
+		r.add(Good, "backlog", "the queue of packets for each core has dropped %d since the machine was started, too few to matter", k.BacklogDrops)
+	default:
 		r.add(Good, "backlog", "the queue of packets for each core was never full")
 	}
-	found := fmt.Sprintf("the kernel has interrupted reception %d times for %d packets (net.core.netdev_budget)", k.Squeezes, k.Softirqs)
-	if k.Squeezes > k.Softirqs/1000 { // fewer cost nothing
+	found := fmt.Sprintf("the kernel has interrupted reception %d times since the machine was started (net.core.netdev_budget)", k.Squeezes)
+	if frequent(k.Squeezes, k.Softirqs, 1000) {
 		r.add(Better, "budget", "%s", found).change("bursts are received without a pause", fmt.Sprintf("sysctl -w net.core.netdev_budget=%d", max(2*k.Budget, 600)),
 			fmt.Sprintf("sysctl -w net.core.netdev_budget_usecs=%d", max(2*k.BudgetUs, 8000)))
 	} else {
@@ -213,17 +230,18 @@ func (r *report) softirq(k *Kernel) {
 
 func (r *report) checksums(k *Kernel) {
 	const topic = "checksums"
-	if k.ChecksumErrors <= k.Received/10_000 { // fewer cost nothing
-		r.add(Good, topic, "%d of %d datagrams had a wrong checksum", k.ChecksumErrors, k.Received+k.ChecksumErrors)
+	found := fmt.Sprintf("%d datagrams had a wrong checksum since the machine was started", k.ChecksumErrors)
+	if !frequent(k.ChecksumErrors, k.Received, rarePackets) {
+		r.add(Good, topic, "%s", found)
 		return
 	}
-	r.add(Better, topic, "%d of %d datagrams had a wrong checksum, and were dropped", k.ChecksumErrors, k.Received+k.ChecksumErrors).
+	r.add(Better, topic, "%s", found).
 		change("these datagrams are not lost, and not sent again", "look at the card, cable and port of this host and of the senders; stampede network says whose they are")
 }
 
 func (r *report) busyPoll(k *Kernel, c *Card, f *sock.Info) {
 	const topic = "busy-poll"
-	device := "/sys/class/net/" + c.Name + "/"
+	device := "/sys/class/net/" + c.port() + "/"
 	switch {
 	case c.Name == "":
 		r.add(Unknown, topic, "there is no interface to poll")
@@ -235,7 +253,7 @@ func (r *report) busyPoll(k *Kernel, c *Card, f *sock.Info) {
 	case f.BusyPoll.Mode == sock.ModeFallback:
 		r.add(Better, topic, "%s", f.BusyPoll.Cause).
 			change("fewer interrupts while many datagrams arrive, but no trains; measure whether it helps", `gro = "off"`, `socket = "udp"`,
-				"ethtool -L "+c.Name+" combined 1", "echo 10 > "+device+"napi_defer_hard_irqs", "echo 20000 > "+device+"gro_flush_timeout",
+				"ethtool -L "+c.port()+" combined 1", "echo 10 > "+device+"napi_defer_hard_irqs", "echo 20000 > "+device+"gro_flush_timeout",
 				"Linux 6.13, and CAP_NET_ADMIN for the processor")
 	case !c.Physical:
 		r.add(Good, topic, "not needed: %s is not a real card", c.Name)
@@ -252,7 +270,6 @@ const (
 	ethernetMTU = 1500
 	jumboMTU    = 9000
 	fastMbps    = 10_000
-	manySent    = 10_000                // for one packet dropped: a queue may drop some to make other programs slower
 	longDelay   = 20 * time.Microsecond // of interrupts: more shows in the latency of a quiet cluster
 )
 
@@ -284,13 +301,13 @@ func (r *report) card(c *Card, s *Socket, n *Need) {
 	}
 
 	switch q := &c.Queue; {
-	case q.Sent == 0:
+	case q.Sent == 0 && q.Dropped == 0:
 		r.add(Unknown, "card-queue", "%s has no queue with counters", c.Name)
-	case q.Dropped > q.Sent/manySent:
-		r.add(Better, "card-queue", "the queue in which packets wait for %s was full: %d of %d were dropped", c.Name, q.Dropped, q.Sent+q.Dropped).
-			change("these packets are not lost, and not sent again", fmt.Sprintf("raise the limit or rate that tc -s qdisc show dev %s tells, or send less", c.Name))
+	case frequent(q.Dropped, q.Sent, rarePackets): // a queue may drop a few to make other programs slower
+		r.add(Better, "card-queue", "the queue in which packets wait for %s was full, and has dropped %d packets or whole trains", c.Name, q.Dropped).
+			change("these packets are not lost, and not sent again", fmt.Sprintf("raise the limit or rate that tc -s qdisc show dev %s tells, or send less", cmp.Or(q.Fullest, c.Name)))
 	default:
-		r.add(Good, "card-queue", "the queue in which packets wait for %s has dropped %d of %d", c.Name, q.Dropped, q.Sent+q.Dropped)
+		r.add(Good, "card-queue", "the queue in which packets wait for %s has dropped %d packets or whole trains", c.Name, q.Dropped)
 	}
 
 	switch {
@@ -325,7 +342,7 @@ var ethtoolNames = map[string]string{"rx-gro": "gro", "tx-scatter-gather": "sg",
 
 func (r *report) offloads(c *Card) {
 	if c.Features == nil {
-		r.add(Unknown, "offloads", "the driver of %s does not tell", c.Name)
+		r.add(Unknown, "offloads", "the driver of %s does not tell", c.port())
 		return
 	}
 	for _, o := range offloads {
@@ -340,9 +357,9 @@ func (r *report) offloads(c *Card) {
 			if !ok {
 				word = name
 			}
-			r.add(Better, o.topic, "%s is off", name).change(o.brings, fmt.Sprintf("ethtool -K %s %s on", c.Name, word))
+			r.add(Better, o.topic, "%s is off", name).change(o.brings, fmt.Sprintf("ethtool -K %s %s on", c.port(), word))
 		default:
-			r.add(Better, o.topic, "%s does not support it: %s", c.Name, o.without).change(o.brings, "a card, or a virtual machine's network, that supports it")
+			r.add(Better, o.topic, "%s does not support it: %s", c.port(), o.without).change(o.brings, "a card, or a virtual machine's network, that supports it")
 		}
 	}
 }

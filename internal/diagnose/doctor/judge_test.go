@@ -91,11 +91,17 @@ func TestFindings(t *testing.T) {
 		"filter given up": {func(s scene) {
 			s.socket.Degradations = []sock.Degradation{{What: "filter", Cause: errors.New("EPERM")}}
 		}, "filter", Better, ""},
-		"backlog drops":   {func(s scene) { s.machine.Kernel.BacklogDrops = 1 }, "backlog", Better, "sysctl -w net.core.netdev_max_backlog=4000"},
-		"damage":          {func(s scene) { s.machine.Kernel.Received, s.machine.Kernel.ChecksumErrors = 100_000, 3000 }, "checksums", Better, "stampede network"},
-		"squeezed":        {func(s scene) { s.machine.Kernel.Squeezes = 50_000 }, "budget", Better, "sysctl -w net.core.netdev_budget=600"},
-		"no busy poll":    {func(s scene) { s.machine.Kernel.BusyPoll = 0 }, "busy-poll", Better, "sysctl -w net.core.busy_poll=50"},
-		"no card to poll": {func(s scene) { s.machine.Card.Physical, s.machine.Kernel.BusyPoll = false, 0 }, "busy-poll", Good, ""},
+		"backlog drops":           {func(s scene) { s.machine.Kernel.BacklogDrops = 1000 }, "backlog", Better, "sysctl -w net.core.netdev_max_backlog=4000"},
+		"one backlog drop":        {func(s scene) { s.machine.Kernel.BacklogDrops = 1 }, "backlog", Good, ""},
+		"one damaged datagram":    {func(s scene) { s.machine.Kernel.Received, s.machine.Kernel.ChecksumErrors = 100, 1 }, "checksums", Good, ""},
+		"one squeeze":             {func(s scene) { s.machine.Kernel.Softirqs, s.machine.Kernel.Squeezes = 100, 1 }, "budget", Good, ""},
+		"one drop in a new queue": {func(s scene) { s.machine.Card.Queue = netif.Queue{Sent: 100, Dropped: 1} }, "card-queue", Good, ""},
+		"a queue below a bond":    {func(s scene) { s.machine.Card.Queue = netif.Queue{Dropped: 50, Fullest: "eno2"} }, "card-queue", Better, "show dev eno2"},
+		"a card below a bridge":   {func(s scene) { s.machine.Card.Port, s.machine.Card.Features["rx-gro"] = "eno1", Feature{} }, "offload-gro", Better, "-K eno1 gro"},
+		"damage":                  {func(s scene) { s.machine.Kernel.Received, s.machine.Kernel.ChecksumErrors = 100_000, 3000 }, "checksums", Better, "stampede network"},
+		"squeezed":                {func(s scene) { s.machine.Kernel.Squeezes = 50_000 }, "budget", Better, "sysctl -w net.core.netdev_budget=600"},
+		"no busy poll":            {func(s scene) { s.machine.Kernel.BusyPoll = 0 }, "busy-poll", Better, "sysctl -w net.core.busy_poll=50"},
+		"no card to poll":         {func(s scene) { s.machine.Card.Physical, s.machine.Kernel.BusyPoll = false, 0 }, "busy-poll", Good, ""},
 		"no suspension": {func(s scene) { s.socket.Info.BusyPoll = sock.State{Mode: sock.ModeFallback, Cause: "8 queues"} },
 			"busy-poll", Better, "ethtool -L eth0 combined 1"},
 		"suspension": {func(s scene) { s.machine.Kernel.BusyPoll, s.socket.Info.BusyPoll = 0, sock.State{Mode: sock.ModeOn} }, "busy-poll", Good, ""},
@@ -150,6 +156,19 @@ func TestFindings(t *testing.T) {
 		}
 		if c.change != "" && f.Brings == "" {
 			t.Errorf("%s: does not say what the change brings", name)
+		}
+	}
+}
+
+// The kernel counts a train once when it drops it, so no finding may state a share.
+func TestNoShareOfDrops(t *testing.T) {
+	s := good()
+	s.machine.Card.Queue = netif.Queue{Sent: 12_000, Dropped: 700}
+	s.machine.Kernel.Received, s.machine.Kernel.BufferErrors, s.machine.Kernel.ChecksumErrors = 12_000, 700, 700
+	all := Judge(s.machine, s.socket, s.need)
+	for _, topic := range []string{"card-queue", "receive-buffer", "checksums"} {
+		if found := find(all, topic).Found; !strings.Contains(found, "700 ") || strings.Contains(found, "700 of") || strings.Contains(found, "%") {
+			t.Error(found)
 		}
 	}
 }

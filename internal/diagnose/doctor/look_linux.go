@@ -17,7 +17,7 @@ func Look(device string) (*Machine, error) {
 	m.Card.Queue, _ = netif.ReadQueue(device)
 	if e, err := ethtool.NewEthtool(); err == nil {
 		defer e.Close()
-		states, _ := e.FeaturesWithState(device) // empty if the driver does not tell
+		states, _ := e.FeaturesWithState(m.Card.port()) // empty if the driver does not tell
 		for name, s := range states {
 			if m.Card.Features == nil {
 				m.Card.Features = map[string]Feature{}

@@ -8,6 +8,7 @@
 package doctor
 
 import (
+	"cmp"
 	"io"
 	"io/fs"
 	"path"
@@ -83,12 +84,13 @@ type Memory struct {
 // Card is the network interface.
 type Card struct {
 	Name          string
-	MTU           int  // bytes
-	Mbps          int  // 0 for virtual cards
-	Physical      bool // there is a device behind it
-	Queues        int  // for receiving
-	ReverseFilter int  // net.ipv4.conf rp_filter, 1 = strict
-	FlushTimeout  int  // gro_flush_timeout: ns
+	Port          string // the first card below a bond, VLAN or bridge; "" = the interface itself
+	MTU           int    // bytes
+	Mbps          int    // 0 for virtual cards
+	Physical      bool   // there is a device behind it
+	Queues        int    // for receiving
+	ReverseFilter int    // net.ipv4.conf rp_filter, 1 = strict
+	FlushTimeout  int    // gro_flush_timeout: ns
 
 	Queue netif.Queue // for sending; zero if there is none
 
@@ -99,6 +101,9 @@ type Card struct {
 
 	Features map[string]Feature // by the names of ethtool -k; nil if the driver does not tell
 }
+
+// port returns the interface whose driver and offloads count.
+func (c *Card) port() string { return cmp.Or(c.Port, c.Name) }
 
 // Feature is an offload of a card.
 type Feature struct {
@@ -241,9 +246,15 @@ func (f files) limit(c *Cores, dir string) {
 
 func (f files) card(device string) (c Card) {
 	dir := path.Join("sys/class/net", device)
-	queues, _ := fs.Glob(f.root, dir+"/queues/rx-*")
-	c = Card{Name: device, MTU: f.number(dir + "/mtu"), Mbps: f.number(dir + "/speed"), Physical: f.exists(dir + "/device"), Queues: len(queues)}
-	c.FlushTimeout = f.number(dir + "/gro_flush_timeout")
+	all, _ := fs.Sub(f.root, "sys/class/net") // it fails only for an invalid path
+	interfaces := netif.Tree{FS: all}
+	c = Card{Name: device, MTU: f.number(dir + "/mtu"), Mbps: int(interfaces.Mbps(device))}
+	if ports := interfaces.Ports(device); len(ports) > 0 && ports[0] != device {
+		linked := slices.IndexFunc(ports, func(port string) bool { return interfaces.Text(port, "carrier") != "0" })
+		c.Port = ports[max(0, linked)]
+	}
+	queues, _ := fs.Glob(all, path.Join(c.port(), "queues/rx-*"))
+	c.Physical, c.Queues, c.FlushTimeout = interfaces.Physical(c.port()), len(queues), int(interfaces.Number(c.port(), "gro_flush_timeout"))
 	c.ReverseFilter = max(f.number("proc/sys/net/ipv4/conf/all/rp_filter"),
 		f.number(path.Join("proc/sys/net/ipv4/conf", device, "rp_filter"))) // the kernel uses the larger one
 	for _, bridge := range []string{dir, dir + "/master"} {

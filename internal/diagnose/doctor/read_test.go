@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"testing/fstest"
 	"time"
@@ -72,6 +73,18 @@ func TestCoresMemoryAndCardAreRead(t *testing.T) {
 	if d.Name != "eth0" || d.MTU != 9000 || d.Mbps != 0 || !d.Physical || d.Queues != 2 ||
 		d.Bridge != "br7" || !d.Snooping || d.Querier || d.ReverseFilter != 1 {
 		t.Errorf("%+v", d)
+	}
+}
+
+func TestCardBelowBridgeIsRead(t *testing.T) {
+	texts := map[string]string{}
+	for _, entry := range strings.Fields(`br0/bridge/stp_state br0/speed=100000 br0/lower_a0 br0/lower_eno1 br0/lower_eno2
+		a0/speed=100000  eno1/device eno1/carrier=0  eno2/device eno2/speed=25000 eno2/gro_flush_timeout=7`) {
+		name, text, _ := strings.Cut(entry, "=")
+		texts["sys/class/net/"+name] = text
+	}
+	if c := made(texts).card("br0"); c.Port != "eno2" || !c.Physical || c.Mbps != 25000 || c.FlushTimeout != 7 {
+		t.Errorf("%+v", c)
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 	"stampede/internal/lab"
 	"stampede/internal/lab/fleet"
 	"stampede/internal/lab/hosts"
-	"stampede/internal/text/output"
+	"stampede/internal/text/outfile"
 	"stampede/internal/text/printable"
 )
 
@@ -42,28 +42,31 @@ func (t *Test) Run(ctx context.Context, o Options) (result *fabric.Result, err e
 	outputs := []struct {
 		flag, path string
 		write      func(io.Writer) error
-		file       *output.File
 	}{
-		{flag: "report", path: o.Report, write: func(w io.Writer) error { return writePage(w, result, where.machines) }},
-		{flag: "json", path: o.JSON, write: asJSON},
-		{flag: "csv", path: o.CSV, write: func(w io.Writer) error { return result.WriteCSV(w) }},
-		{flag: "bad-hosts", path: t.BadHosts, write: func(w io.Writer) error { return writeLines(w, result.BadHosts()) }},
+		{"report", o.Report, func(w io.Writer) error { return writePage(w, result, where.machines) }},
+		{"json", o.JSON, asJSON},
+		{"csv", o.CSV, func(w io.Writer) error { return result.WriteCSV(w) }},
+		{"bad-hosts", t.BadHosts, func(w io.Writer) error { return writeLines(w, result.BadHosts()) }},
 	}
-	for i := range outputs {
-		f := &outputs[i]
+	for _, f := range outputs {
 		if f.path == "" || f.flag == "json" && f.path == "-" {
 			continue
 		}
-		if f.file, err = output.Create(f.path); err != nil {
-			return nil, fmt.Errorf("%s: %w", f.flag, err)
+		file, e := outfile.Create(f.path)
+		if e != nil { // the other files must be retired all the same
+			err = errors.Join(err, fmt.Errorf("%s: %w", f.flag, e))
+			continue
 		}
 		defer func() {
 			if result == nil {
-				f.file.Abandon()
-			} else if e := f.file.Commit(f.write, true); e != nil {
+				file.Abandon()
+			} else if e := file.Commit(f.write, true); e != nil {
 				err = errors.Join(err, fmt.Errorf("%s: %w", f.flag, e))
 			}
 		}()
+	}
+	if err != nil {
+		return nil, err
 	}
 	defer func() { err = errors.Join(err, where.close()) }()
 	if err := where.open(ctx, &o, uint16(cmp.Or(t.Port, defaultPort))); err != nil {

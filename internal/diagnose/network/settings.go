@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -18,6 +19,7 @@ import (
 
 	"stampede/internal/diagnose/fabric"
 	"stampede/internal/text/input"
+	"stampede/internal/text/outfile"
 )
 
 // defaultPort is the first port of each host.
@@ -145,6 +147,9 @@ func readLimits(ctx context.Context, path string, limits *fabric.Limits) error {
 func readBaseline(ctx context.Context, path string) (fabric.Baseline, error) {
 	f, err := input.Open(ctx, path)
 	if err != nil {
+		if _, missing := os.Stat(path + outfile.Stale); missing == nil {
+			err = fmt.Errorf("%w; a run that failed has renamed it to %s%s", err, path, outfile.Stale)
+		}
 		return nil, err
 	}
 	defer f.Close()

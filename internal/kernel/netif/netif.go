@@ -7,4 +7,5 @@ type Queue struct {
 	// The kernel counts each datagram of a train that it sends, but a train that it drops only once.
 	// So no share of lost datagrams follows from the two.
 	Sent, Dropped uint64
+	Fullest       string // the interface whose queue has dropped the most; "" = none has dropped any
 }

@@ -30,10 +30,14 @@ func ReadQueue(device string) (q Queue, err error) {
 	if err != nil {
 		return q, err
 	}
+	most := uint64(0)
 	for _, name := range Stack(device) {
 		if i, err := net.InterfaceByName(name); err == nil {
 			q.Sent = max(q.Sent, queues[i.Index].Sent) // a datagram may pass through several of them
-			q.Dropped += queues[i.Index].Dropped
+			dropped := queues[i.Index].Dropped
+			if q.Dropped += dropped; dropped > most {
+				most, q.Fullest = dropped, name
+			}
 		}
 	}
 	return q, nil

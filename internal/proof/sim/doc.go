@@ -20,7 +20,8 @@
 //
 // A # begins a comment. Commands run one after the other; "at TIME" before a command
 // waits for a time of the world. IDS are one or more processors, such as 1 2, or all.
-// Durations are written as 20us or 1.5s.
+// Durations are written as 20us or 1.5s. A script may have 100,000 lines and 512 processors,
+// whose settings may reserve 4 GiB each and 256 GiB together.
 //
 //	processors 1 2 3            must be the first command
 //	seed 7                      of the random numbers of network and traffic

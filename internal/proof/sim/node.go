@@ -140,14 +140,22 @@ func (n *node) packing() batch.PackerConfig {
 
 // equip gives a node its memory.
 func (w *world) equip(n *node) {
-	s, chunk, all := &n.set, batch.ChunkBytes, len(w.nodes)
-	history := int(s.History * s.Datagram) // of all senders together
-	n.memory = memory{
-		arrivals: w.memory.get(2*history + int(cmp.Or(s.Spare, int64(8+4*all)))*chunk),
-		control:  w.memory.get(2*int(s.History)*128 + (8+2*all)*chunk),
-		ring:     w.memory.get(8 * chunk),
-		pool:     w.memory.get(int(s.Pool) * all * s.blockBytes()),
-		queue:    w.memory.get(batch.QueueMemory(n.packing()) + 2*history + 16*chunk),
+	bytes := n.reserved(len(w.nodes))
+	get := func(i int) []byte { return w.memory.get(int(bytes[i])) }
+	n.memory = memory{arrivals: get(0), control: get(1), ring: get(2), pool: get(3), queue: get(4)}
+}
+
+// reserved returns the bytes that a node needs among so many processors: for arrivals, control
+// datagrams, the ring, the pool and the queue.
+func (n *node) reserved(processors int) [5]int64 {
+	s, chunk, all := &n.set, int64(batch.ChunkBytes), int64(processors)
+	history := s.History * s.Datagram // of all senders together
+	return [...]int64{
+		2*history + cmp.Or(s.Spare, 8+4*all)*chunk,
+		2*s.History*128 + (8+2*all)*chunk,
+		8 * chunk,
+		s.Pool * all * int64(s.blockBytes()),
+		int64(batch.QueueMemory(n.packing())) + 2*history + 16*chunk,
 	}
 }
 

@@ -73,13 +73,21 @@ type action func(w *world)
 
 func (a action) run(w *world) { a(w) }
 
-// maxProcessors limits the processors of a script.
-const maxProcessors = 512
+// Limits of a script. Most of the memory that processors reserve is never touched.
+const (
+	maxProcessors   = 512
+	maxLines        = 100_000
+	maxReservedEach = 4 << 30   // bytes
+	maxReserved     = 256 << 30 // bytes; enough for maxProcessors with the default settings
+)
 
 // Parse parses a script. Errors name the line.
 func Parse(name, text string) (*Script, error) {
 	s := &Script{Name: name, Seed: 1, settings: map[wire.ProcessorID]settings{}}
-	for i, text := range strings.Split(strings.TrimRight(text, "\n"), "\n") {
+	if text = strings.TrimRight(text, "\n"); strings.Count(text, "\n") >= maxLines {
+		return nil, fmt.Errorf("%s: the script has more than %d lines, which is the limit", name, maxLines)
+	}
+	for i, text := range strings.Split(text, "\n") {
 		l := Line{Number: i + 1, Text: text, at: -1}
 		text, _, _ := strings.Cut(text, "#")
 		p := &parser{words: strings.Fields(text), script: s}
@@ -94,7 +102,23 @@ func Parse(name, text string) (*Script, error) {
 	if len(s.Processors) == 0 {
 		return nil, fmt.Errorf("%s: the script is empty; its first command must be processors", name)
 	}
-	return s, nil
+	return s, s.checkMemory()
+}
+
+// checkMemory returns an error if the settings make the processors reserve too much memory.
+func (s *Script) checkMemory() error {
+	var all int64
+	for _, id := range s.Processors {
+		var own int64
+		for _, bytes := range (&node{set: s.settings[id]}).reserved(len(s.Processors)) {
+			own += bytes
+		}
+		if all += own; own > maxReservedEach || all > maxReserved {
+			return fmt.Errorf("%s: the settings need more than %d GiB for one processor or %d GiB for all, which are the limits: lower message, pool, history or spare",
+				s.Name, maxReservedEach>>30, maxReserved>>30)
+		}
+	}
+	return nil
 }
 
 // Text returns the script as it was written.

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -125,6 +126,25 @@ func TestShrunkPartitionsKeepTheirSides(t *testing.T) {
 	} {
 		if got := withoutSide(c[0], c[1]); got != c[2] {
 			t.Errorf("%q without %s is %q, want %q", c[0], c[1], got, c[2])
+		}
+	}
+}
+
+func TestScriptsHaveLimits(t *testing.T) {
+	most := "processors"
+	for id := range maxProcessors {
+		most += fmt.Sprint(" ", id+1)
+	}
+	if _, err := Parse("s", most); err != nil {
+		t.Error(err)
+	}
+	for more, want := range map[string]string{
+		strings.Repeat("\n#", maxLines):                "more than 100000 lines",
+		"\nset message 4194304 of 1\nset pool 64 of 1": "4 GiB for one",
+		"\nset history 65536\nset datagram 9000":       "256 GiB for all",
+	} {
+		if _, err := Parse("s", most+more); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%.40q: %v", more, err)
 		}
 	}
 }

@@ -1,0 +1,118 @@
+// Package outfile writes the files in which commands leave their results.
+//
+// A script must never take an earlier run's file for the result of a run that has failed. So when a run
+// begins, FILE is renamed to FILE.stale. The results are written to FILE.new, which becomes FILE when it
+// is complete. Only then is FILE.stale removed, so a failure destroys nothing.
+package outfile
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+)
+
+// Stale is the suffix of the results of an earlier run.
+const Stale = ".stale"
+
+// descriptor matches the names of files that the process has open already, such as a redirected
+// standard output.
+var descriptor = regexp.MustCompile(`^/(dev/(std(out|err)|fd/\d+)|proc/[^/]+/fd/\d+)$`)
+
+// resolve follows symbolic links, even if their target is missing, and reports whether the file can be
+// replaced by renaming. Pipes and devices cannot.
+func resolve(path string) (target string, replaceable bool) {
+	const maxLinks = 40 // as in Linux
+	for range maxLinks {
+		if descriptor.MatchString(path) {
+			return path, false
+		}
+		link, err := os.Readlink(path)
+		if err != nil {
+			break
+		}
+		if dir, _ := filepath.Split(path); !filepath.IsAbs(link) {
+			link = dir + link // cleaning would be wrong if dir is a link and link begins with ..
+		}
+		path = link
+	}
+	info, err := os.Lstat(path)
+	return path, err != nil || info.Mode().IsRegular()
+}
+
+// Retire renames the results of an earlier run, and reports whether there were any.
+func Retire(path string) (found bool, err error) {
+	path, replaceable := resolve(path)
+	if _, err := os.Lstat(path); err != nil || !replaceable {
+		return false, nil
+	}
+	if err := os.Rename(path, path+Stale); err != nil {
+		return false, fmt.Errorf("%s is from an earlier run, and cannot be moved: %w", path, errors.Unwrap(err))
+	}
+	return true, nil
+}
+
+// File is a file for results.
+type File struct {
+	*os.File // is at path if that is a pipe or a device
+	path     string
+}
+
+// Create retires earlier results and opens a file for new ones. Calling it before the work begins
+// reveals a wrong path at once.
+func Create(path string) (*File, error) {
+	if _, err := Retire(path); err != nil {
+		return nil, err
+	}
+	path, replaceable := resolve(path)
+	at, mode := path, os.O_APPEND
+	if replaceable {
+		at, mode = path+".new", os.O_CREATE|os.O_TRUNC
+	}
+	file, err := os.OpenFile(at, os.O_WRONLY|mode, 0o666)
+	if err != nil {
+		return nil, err
+	}
+	return &File{file, path}, nil
+}
+
+// Commit calls write, unless it is nil, and gives the file its name. Earlier results are removed only
+// if the new ones are whole.
+func (f *File) Commit(write func(io.Writer) error, whole bool) (err error) {
+	if write != nil {
+		err = write(f)
+	}
+	if err = errors.Join(err, f.Close()); err != nil {
+		f.Abandon()
+		return err
+	}
+	if f.path == f.Name() {
+		return nil
+	}
+	if err := os.Rename(f.Name(), f.path); err != nil || !whole {
+		return err
+	}
+	if err := os.Remove(f.path + Stale); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// Abandon removes what was written.
+func (f *File) Abandon() {
+	if f.Close(); f.Name() != f.path {
+		os.Remove(f.Name())
+	}
+}
+
+// WriteFile replaces a file by whole results.
+func WriteFile(path string, content []byte) error {
+	f, err := Create(path)
+	if err != nil {
+		return err
+	}
+	return f.Commit(func(w io.Writer) error { _, err := w.Write(content); return err }, true)
+}
