@@ -104,6 +104,9 @@ func (p *Processor) Start(ctx context.Context) error {
 		return ErrStarted
 	}
 	go p.run()
+	if !p.polling.simulated {
+		go p.boundStops()
+	}
 	if p.logs.Enabled(context.Background(), slog.LevelWarn) {
 		go p.reportMissing()
 	}
