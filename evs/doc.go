@@ -127,16 +127,10 @@
 // If the send queue is full and the handle has received no event for 200 ms, a blocking call returns
 // ErrWouldBlock instead of waiting for ever. Receive, then send again.
 //
-// # Blocking system calls
+// # Low latency
 //
-// In a program with its own processor, do not read os.Stdin from a terminal or a pipe. Rarely, a
-// garbage collection waits until such a system call returns, and stops the whole program
-// meanwhile. Then the other members exclude the processor. Read this file instead:
-//
-//	in, err := os.OpenFile("/dev/stdin", os.O_RDONLY|syscall.O_NONBLOCK, 0)
-//
-// Waiting in syscall.Read, flock or cgo has the same risk. Package net is safe. A program that
-// needs such calls can use a daemon and Dial. Section 6 of docs/tuning.md has the details.
+// A program that can spare a core calls Handle.Poll in a loop, which sends and receives on the calling
+// goroutine. docs/latency.md has a complete program, and what each choice gains and costs.
 //
 // # Errors
 //

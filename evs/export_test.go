@@ -8,6 +8,7 @@ import (
 	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/groups"
 	"stampede/internal/protocol/member"
+	"stampede/sock"
 	"stampede/wire"
 )
 
@@ -40,6 +41,8 @@ func (p *Processor) MemberConfig() member.Config { return p.memberConfig() }
 func (p *Processor) GroupSets() int              { return p.out.queue.Sets() }
 func (p *Processor) Log(what string)             { p.log(what) }
 func (p *Processor) LostLogs() uint64            { return p.logs.Lost() }
+
+func (p *Processor) SocketStats() sock.Stats { return p.net.(*sock.Socket).Stats() }
 
 // LoopRests reports whether the loop leaves the passes to Poll. Call it between two calls of Poll.
 func (p *Processor) LoopRests() bool {

@@ -217,3 +217,23 @@ func TestPollInSimulatedTime(t *testing.T) {
 		roundTrips(t, hs[1], hs[0], 10)
 	})
 }
+
+// A loop that spins on the only P lets the program run. The test counts the loop's polls of the socket,
+// which a busy machine does not increase.
+func TestSpinningLoopYields(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	const n = 100
+	cs := configs(t, 1, unicast)
+	cs[0].Socket.Wait = evs.WaitSpin
+	p := open(t, cs)[0]
+	h := newHandle(t, p, testGroup)
+	polls := func() uint64 { return p.SocketStats().Polls }
+	before := polls()
+	for range n {
+		must(t, h.McastJoined(testContext(t), evs.Agreed))
+		collect(t, h, 1)
+	}
+	if each := (polls() - before) / n; each > 3000 { // in the 10 ms until it is preempted, it polls 10,000 times
+		t.Errorf("%d polls for each message", each)
+	}
+}

@@ -54,6 +54,7 @@ func (f *nodeFlags) define(flags *pflag.FlagSet) {
 	f.settings.define(flags, processorFlags)
 	flags.StringVar(&o.Dial, "dial", "", "use the processor of the daemon with this socket, and wait for the daemon; the settings are the daemon's then")
 	flags.StringVar(&o.Group, "group", "node", "group to join and to send to")
+	flags.BoolVar(&o.Poll, "poll", false, "receive with Handle.Poll, which spins and occupies a core")
 	flags.Float64Var(&o.Rate, "rate", 0, "messages/s to send (default none)")
 	flags.IntVar(&o.Size, "size", 64, "bytes of a message")
 	flags.Var(newList(&f.guarantees, parseGuarantee), "guarantee", "guarantees of the messages, in turn: "+conf.GuaranteeWords+" (default agreed)")

@@ -50,6 +50,7 @@ type Options struct {
 	Detect    time.Duration // 0 = the processors' own default
 	Daemon    bool          // each processor is a daemon's, which a program of its own uses
 	Client    string        // that program, instead of `stampede node --dial`, whose flags it takes
+	Poll      bool          // the programs receive with Handle.Poll, except those of Older
 	Service   bool          // each processor has a replica of a service, whose answers are judged, too
 	// ChangeVoters is how often each replica changes the voters, on average; 0 = never.
 	ChangeVoters time.Duration
@@ -92,6 +93,8 @@ func (o *Options) Validate() error {
 		return errors.New("service needs the usual client, and messages of at least 8 bytes")
 	case !lab.HasClock && slices.Contains(o.Faults, Clock):
 		return errors.New("faults clock needs Linux on amd64")
+	case o.Client != "" && o.Poll:
+		return errors.New("poll needs the usual client")
 	case o.Client != "" && !o.Daemon:
 		return fmt.Errorf("client %s needs --daemon", o.Client)
 	}

@@ -123,10 +123,10 @@ func (c *cluster) start(h *host) (err error) {
 	h.traces = append(h.traces, h.tail.path)
 	h.ahead[h.tail.path] = c.clockAhead(h)
 	if !c.o.Daemon {
-		h.run, err = c.launch(h, life, "", append(append([]string{program, "node"}, c.processorArgs(h)...), c.nodeArgs(h)...))
+		h.run, err = c.launch(h, life, "", append(append([]string{program, "node"}, c.processorArgs(h)...), c.nodeArgs(h, program)...))
 		return err
 	}
-	client := append([]string{program, "node", "--dial", daemonSocket}, c.nodeArgs(h)...)
+	client := append([]string{program, "node", "--dial", daemonSocket}, c.nodeArgs(h, program)...)
 	name := "node" // as the daemon knows it
 	if c.o.Client != "" {
 		client, name = append([]string{c.o.Client}, client[2:]...), filepath.Base(c.o.Client)
@@ -196,10 +196,13 @@ func (c *cluster) processorArgs(h *host) []string {
 }
 
 // nodeArgs are the flags for what the processor sends and records.
-func (c *cluster) nodeArgs(h *host) []string {
+func (c *cluster) nodeArgs(h *host, program string) []string {
 	args := []string{"--trace", h.tail.path, "--rate", strconv.FormatFloat(c.o.Rate, 'f', -1, 64), "--size", strconv.Itoa(c.o.Size)}
 	if c.o.Guarantee != "" {
 		args = append(args, "--guarantee", c.o.Guarantee)
+	}
+	if c.o.Poll && program == c.o.Program {
+		args = append(args, "--poll")
 	}
 	if c.o.Client == "" && c.o.Size >= 8 {
 		args = append(args, "--visits", "200ms")

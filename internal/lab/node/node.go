@@ -5,7 +5,7 @@
 //
 // One goroutine sends. Another one receives and writes the trace, so that a slow or full
 // file holds back the handle, and with it the senders' credit, but never the processor's
-// loop.
+// loop, unless the node polls.
 package node
 
 import (
@@ -32,6 +32,7 @@ type Options struct {
 	// its count.
 	Dial  string
 	Group string // to join and to send to
+	Poll  bool   // receive with Handle.Poll, which occupies a core
 
 	Rate       float64         // messages/s; 0 = none are sent
 	Size       int             // bytes of a message

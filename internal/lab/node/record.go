@@ -115,7 +115,7 @@ func ids(members []evs.Member) []uint32 {
 func (n *node) receive() error {
 	buf := make([]evs.Event, 256)
 	for {
-		k, err := n.h.Receive(context.Background(), buf)
+		k, err := n.awaitEvents(buf)
 		if err != nil {
 			return err
 		}
@@ -130,6 +130,17 @@ func (n *node) receive() error {
 			}
 		}
 	}
+}
+
+// awaitEvents waits for events, and stores them in buf.
+func (n *node) awaitEvents(buf []evs.Event) (k int, err error) {
+	if !n.o.Poll {
+		return n.h.Receive(context.Background(), buf)
+	}
+	for k == 0 && err == nil {
+		k, err = n.h.Poll(buf)
+	}
+	return k, err
 }
 
 func (n *node) take(e *evs.Event) error {

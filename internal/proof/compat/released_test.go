@@ -80,6 +80,7 @@ func TestRelease(t *testing.T) {
 		"check --reach":   (*release).testReach,
 		"daemon":          (*release).testDaemon,
 		"cluster":         (*release).testCluster,
+		"polling":         (*release).testPolling,
 		"replicas":        (*release).testReplicas,
 		"upgrade":         (*release).testUpgrade,
 		"stored data":     (*release).testData,

@@ -1,0 +1,18 @@
+package main
+
+import (
+	"os"
+	"testing"
+
+	"stampede/internal/proof/testenv"
+)
+
+func TestMain(m *testing.M) { os.Exit(testenv.Run(m)) }
+
+func TestAllRequestsAreAnswered(t *testing.T) {
+	peers = testenv.FreePorts(t, "127.0.0.1", 2)
+	answered := make(chan error, 1)
+	go func() { answered <- run(1, requests, answer) }()
+	testenv.Must(t, run(2, replies, ask))
+	testenv.Must(t, <-answered)
+}

@@ -1,0 +1,83 @@
+package compat
+
+import (
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"stampede/evs"
+	"stampede/internal/proof/testenv"
+	"stampede/internal/proof/trace"
+)
+
+// testPolling lets a sequencer that polls answer the program of a released daemon, so that datagrams have both
+// stamps and messages. Both must receive the same messages in the same order.
+func (r *release) testPolling(t *testing.T) {
+	const requests = 300 // see --count and --deliver
+	dir, ctx, peers := t.TempDir(), testenv.Context(t), testenv.FreePorts(t, "127.0.0.1", 2)
+	key, socket, recorded := filepath.Join(dir, "key"), filepath.Join(dir, "s"), filepath.Join(dir, "trace")
+	output(t, dir, r.older, "keygen", key)
+	start(t, r.older, "daemon", "--id", "2", "--bind", peers[1].String(), "--peers", peers[0].String(), "--key", key,
+		"--expect", "2", "--start-together", "--detect", "30s", "--daemon-socket", socket)
+	p, err := evs.New(evs.Config{
+		ID: 1, Bind: peers[0], Peers: peers, KeyFile: key, Expect: evs.Expected{Count: 2}, StartTogether: true, FailureTimeout: 30 * time.Second,
+		Protocol: evs.Protocol{MoveSequencer: evs.SwitchOff},
+	})
+	testenv.Must(t, err)
+	defer p.Close()
+	h, err := p.Handle(evs.HandleOptions{})
+	testenv.Must(t, err)
+	testenv.Must(t, h.Join(ctx, evs.GroupNamed("node")))
+	testenv.Must(t, p.Start(ctx))
+	node := start(t, r.older, "node", "--dial", socket, "--rate", "500", "--count", "300", "--deliver", "600", "--trace", recorded)
+
+	var senders []uint32
+	for events := make([]evs.Event, 16); len(senders) < 2*requests; testenv.Must(t, ctx.Err()) {
+		n, err := h.Poll(events)
+		testenv.Must(t, err)
+		for _, e := range events[:n] {
+			if e.Kind == evs.Deliver {
+				senders = append(senders, uint32(e.Sender))
+			}
+			if e.Kind == evs.Deliver && e.Sender == 2 {
+				testenv.Must(t, h.TryMcastJoined(evs.Agreed, e.Payload))
+			}
+		}
+	}
+	select {
+	case <-node.ended:
+	case <-ctx.Done():
+		t.Fatal("the released program has not received all messages")
+	}
+	if released := sendersIn(t, recorded); !slices.Equal(released, senders) {
+		t.Errorf("the released program has received from\n%v, and the present one from\n%v", released, senders)
+	}
+	count := map[string]uint64{}
+	for _, m := range p.Metrics() {
+		count[m.Name] = m.Value
+	}
+	if count["order_sent"] >= count["order_sent_data"]+count["order_sent_stamps"] {
+		t.Error("no datagram had both stamps and messages")
+	}
+}
+
+// sendersIn returns the sender of each delivery in a trace.
+func sendersIn(t *testing.T, path string) (senders []uint32) {
+	f, err := os.Open(path)
+	testenv.Must(t, err)
+	defer f.Close()
+	for r := trace.NewReader(f, path); ; {
+		var e trace.Event
+		err := r.Next(&e)
+		if err == io.EOF {
+			return senders
+		}
+		testenv.Must(t, err)
+		if e.Kind == trace.Deliver {
+			senders = append(senders, e.Message.Sender.ID)
+		}
+	}
+}
