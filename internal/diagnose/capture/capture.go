@@ -4,7 +4,6 @@ package capture
 
 import (
 	"bufio"
-	"compress/gzip"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -18,7 +17,6 @@ import (
 	"github.com/gopacket/gopacket"
 	"github.com/gopacket/gopacket/layers"
 	"github.com/gopacket/gopacket/pcapgo"
-	"github.com/klauspost/compress/zstd"
 
 	"stampede/internal/text/input"
 	"stampede/wire"
@@ -46,7 +44,7 @@ type Reader struct {
 // input that "go test -fuzz" has kept. Text has one datagram on each line, which may contain
 // spaces and colons. It may follow a name that ends with a colon and a space; # begins a comment.
 func NewReader(r io.Reader) (*Reader, error) {
-	b, err := unpacked(bufio.NewReader(r))
+	b, err := decompress(bufio.NewReader(r))
 	if err != nil {
 		return nil, err
 	}
@@ -54,48 +52,32 @@ func NewReader(r io.Reader) (*Reader, error) {
 	if len(magic) == 0 && err != io.EOF {
 		return nil, err
 	}
+	file := &packetFile{countingReader: countingReader{r: b}}
 	switch string(magic) {
 	case "\x0a\x0d\x0d\x0a":
 		options := pcapgo.NgReaderOptions{WantMixedLinkType: true, SkipUnknownVersion: true}
-		source, err := pcapgo.NewNgReader(b, options)
+		source, err := pcapgo.NewNgReader(file, options)
 		if err != nil {
 			return nil, fmt.Errorf("this pcapng file has no beginning that can be read: %w", err)
 		}
-		return newPackets(source, source.LinkType), nil
+		file.packets = source
+		return newPackets(file, source.LinkType), nil
 	case "\xd4\xc3\xb2\xa1", "\xa1\xb2\xc3\xd4", "\x4d\x3c\xb2\xa1", "\xa1\xb2\x3c\x4d":
-		source, err := pcapgo.NewReader(b)
+		source, err := pcapgo.NewReader(file)
 		if err != nil {
 			return nil, fmt.Errorf("this pcap file has no beginning that can be read: %w", err)
 		}
-		return newPackets(source, source.LinkType), nil
+		file.packets = source
+		return newPackets(file, source.LinkType), nil
+	}
+	if err := refuseOtherFormat(b); err != nil {
+		return nil, err
 	}
 	text, err := input.TextReader(b)
 	if err != nil {
 		return nil, err
 	}
 	return newText(text), nil
-}
-
-// unpacked decompresses r if it is compressed: tcpdump and Wireshark write such files.
-func unpacked(r *bufio.Reader) (*bufio.Reader, error) {
-	magic, _ := r.Peek(4) // the next read returns the error
-	switch {
-	case strings.HasPrefix(string(magic), "\x1f\x8b"):
-		z, err := gzip.NewReader(r)
-		if err != nil {
-			return nil, fmt.Errorf("this gzip file has no beginning that can be read: %w", err)
-		}
-		return bufio.NewReader(z), nil
-	case string(magic) == "\x28\xb5\x2f\xfd":
-		z, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(64<<20))
-		if err != nil {
-			return nil, err
-		}
-		return bufio.NewReader(z), nil
-	case string(magic) == "\x04\x22\x4d\x18":
-		return nil, errors.New("this file is packed with lz4: unpack it first, or use gzip or zstd")
-	}
-	return r, nil
 }
 
 // Next returns the next datagram, and io.EOF at the end. After any other error, reading can go on
@@ -109,6 +91,28 @@ func (r *Reader) Next() (d Datagram, more bool, err error) {
 	}
 	d, r.waiting = r.waiting[0], r.waiting[1:]
 	return d, true, nil
+}
+
+// maxPacket limits the bytes that are read for one packet, with the pcapng blocks that precede it.
+// Package pcapgo keeps them in memory, whatever length the file claims.
+const maxPacket = 16 << 20
+
+// packetFile is a capture file from which at most maxPacket bytes are read for each packet.
+type packetFile struct {
+	countingReader
+	packets gopacket.PacketDataSource // reads from this file
+}
+
+func (f *packetFile) Read(b []byte) (int, error) {
+	if f.n > maxPacket {
+		return 0, fmt.Errorf("it is longer than the limit of %d MiB", maxPacket>>20)
+	}
+	return f.countingReader.Read(b)
+}
+
+func (f *packetFile) ReadPacketData() ([]byte, gopacket.CaptureInfo, error) {
+	f.n = 0
+	return f.packets.ReadPacketData()
 }
 
 // damagedError is about one line or packet. The next one can be read.
@@ -133,6 +137,9 @@ func newText(r io.Reader) *Reader {
 				continue
 			}
 			b, err := parseLine(text, corpus)
+			if err != nil && !corpus && strings.ContainsFunc(text, isBinary) { // an error for each further line would not help
+				return nil, fmt.Errorf("line %d has binary data in an unknown format, not pcap or pcapng: if it is a capture, %s", number, convertCapture)
+			}
 			if err != nil {
 				return nil, damagedError{fmt.Errorf("line %d: %w", number, err)}
 			}
@@ -140,12 +147,16 @@ func newText(r io.Reader) *Reader {
 				return []Datagram{{Bytes: b}}, nil
 			}
 		}
-		if err := lines.Err(); err != nil {
-			return nil, fmt.Errorf("line %d: %w: this is neither a capture (pcap, pcapng) nor hexadecimal digits", number+1, err)
+		if err := lines.Err(); errors.Is(err, bufio.ErrTooLong) {
+			return nil, fmt.Errorf("line %d: longer than %d bytes: this is neither a capture (pcap, pcapng) nor hexadecimal digits", number+1, maxLine)
+		} else if err != nil {
+			return nil, fmt.Errorf("line %d: %w", number+1, err)
 		}
 		return nil, io.EOF
 	}}
 }
+
+func isBinary(r rune) bool { return r < ' ' && r != '\t' && r != '\r' }
 
 // parseLine returns the datagram in a line, nil if there is none.
 func parseLine(text string, corpus bool) ([]byte, error) {
@@ -212,11 +223,16 @@ func (r *Reader) packet(p gopacket.Packet, info gopacket.CaptureInfo) []Datagram
 			udp, ip = l, last
 		}
 	}
+	missing := max(info.Length-info.CaptureLength, 0)
+	if missing > 0 && endsTooEarly(p, udp) {
+		r.Foreign[fmt.Sprintf(cutPackets, info.CaptureLength)]++
+		return nil
+	}
 	if udp == nil {
 		r.Foreign[nameOf(p)]++
 		return nil
 	}
-	d := Datagram{Bytes: udp.Payload, Time: info.Timestamp, Missing: max(info.Length-info.CaptureLength, 0)}
+	d := Datagram{Bytes: udp.Payload, Time: info.Timestamp, Missing: missing}
 	if ip != nil {
 		from, _ := netip.AddrFromSlice(ip.NetworkFlow().Src().Raw())
 		to, _ := netip.AddrFromSlice(ip.NetworkFlow().Dst().Raw())
@@ -228,6 +244,18 @@ func (r *Reader) packet(p gopacket.Packet, info gopacket.CaptureInfo) []Datagram
 	}
 	r.ours[d.To] = true
 	return cut(d)
+}
+
+// cutPackets is the key in Reader.Foreign for a snap length.
+const cutPackets = "packets cut after %d bytes, too early to recognize a datagram: the snap length is too short, record with tcpdump -s 0"
+
+// endsTooEarly reports whether a packet that was not recorded completely may have carried a datagram
+// whose header is incomplete. udp is nil if no UDP header was found.
+func endsTooEarly(p gopacket.Packet, udp *layers.UDP) bool {
+	if udp != nil {
+		return len(udp.Payload) < wire.HeaderBytes
+	}
+	return p.TransportLayer() == nil && (p.ErrorLayer() != nil || p.ApplicationLayer() == nil)
 }
 
 // nameOf says what a packet without UDP is.
