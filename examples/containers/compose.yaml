@@ -13,9 +13,12 @@ name: stampede
 x-daemon: &daemon
   image: stampede
   command: [daemon]
+  user: "65532:65532"
   healthcheck:
-    test: [CMD, stampede, wait, --timeout, 1s]   # succeeds when programs can use the daemon
+    # It fails until this daemon has met a majority. From then on it succeeds, whoever is missing.
+    test: [CMD, stampede, wait, --majority, --timeout, 1s]
     interval: 2s
+    start_period: 2m   # for the other containers and their names
   restart: on-failure
 
 x-settings: &settings
@@ -25,18 +28,19 @@ x-settings: &settings
   STAMPEDE_INSECURE: "true"   # no key: only these containers are in this network, which does not leave the machine
 
 services:
-  # Your programs are further services here. They find the daemon of node1 if they mount the volume node1 at /run/stampede.
+  # Your programs are further services here. They find the daemon of node1 if they mount the volume run1 at /run/stampede,
+  # and run as root or in the group 65532. Start them with depends_on: {node1: {condition: service_healthy}}.
   node1:
     <<: *daemon
     environment: {<<: *settings, STAMPEDE_ID: 1}
-    volumes: ["node1:/run/stampede"]
+    volumes: ["run1:/run/stampede"]
   node2:
     <<: *daemon
     environment: {<<: *settings, STAMPEDE_ID: 2}
-    volumes: ["node2:/run/stampede"]
+    volumes: ["run2:/run/stampede"]
   node3:
     <<: *daemon
     environment: {<<: *settings, STAMPEDE_ID: 3}
-    volumes: ["node3:/run/stampede"]
+    volumes: ["run3:/run/stampede"]
 
-volumes: {node1: {}, node2: {}, node3: {}}
+volumes: {run1: {}, run2: {}, run3: {}}

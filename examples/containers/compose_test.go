@@ -12,8 +12,9 @@ import (
 	"stampede/internal/proof/testenv"
 )
 
-// The services of compose.yaml form a cluster.
+// The services of compose.yaml form a cluster. They are healthy once they have met a majority.
 func TestComposeFormsACluster(t *testing.T) {
+	t.Parallel()
 	text, err := os.ReadFile("compose.yaml")
 	testenv.Must(t, err)
 	project, err := loader.LoadWithContext(t.Context(), types.ConfigDetails{WorkingDir: ".", ConfigFiles: []types.ConfigFile{{Filename: "compose.yaml", Content: text}}})
@@ -28,22 +29,24 @@ func TestComposeFormsACluster(t *testing.T) {
 	var all []*container
 	for i, name := range services {
 		s := project.Services[name]
-		c := create(t, &l.Hosts[i], program, names)
+		c := create(t, &l.Hosts[i], program)
+		if _, err := fmt.Sscanf(s.User, "%d:%d", &c.user.Uid, &c.user.Gid); err != nil || c.user.Uid == 0 {
+			t.Fatalf("%s runs as user %q: %v", name, s.User, err)
+		}
 		for k, v := range s.Environment {
 			c.env = append(c.env, k+"="+*v)
 		}
-		for _, v := range s.Volumes {
-			c.mkdir(t, v.Target, 0o755)
+		if len(s.Volumes) != 1 || s.Volumes[0].Target != "/run/stampede" { // a new volume gets the mode that the image has there
+			t.Fatalf("%s has the volumes %v", name, s.Volumes)
 		}
 		c.start(t, slices.Concat(entrypoint(t), s.Command))
 		all = append(all, c)
 	}
-	for i, c := range all {
-		check := project.Services[services[i]].HealthCheck.Test
+	checkReadiness(t, all, names, func(c *container) error {
+		check := project.Services[services[slices.Index(all, c)]].HealthCheck.Test
 		if check[0] != "CMD" {
 			t.Fatalf("the image has no shell for %q", check)
 		}
-		await(t, "the container is healthy", func() error { return c.run(t, check[1:]...) })
-		await(t, "the cluster is complete", func() error { return c.run(t, "stampede", "status") })
-	}
+		return c.run(t, check[1:]...)
+	})
 }

@@ -4,11 +4,13 @@ package containers
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -26,9 +28,14 @@ type container struct {
 	started *exec.Cmd
 }
 
+// building lets the second of two parallel tests use what the first has compiled.
+var building sync.Mutex
+
 // image builds the program as it is in the image: without libraries.
 func image(t *testing.T) (program string) {
 	t.Helper()
+	building.Lock()
+	defer building.Unlock()
 	program = filepath.Join(t.TempDir(), "stampede")
 	build := exec.Command("go", "build", "-o", program, "./cmd/stampede")
 	build.Dir, build.Env = "../..", append(os.Environ(), "CGO_ENABLED=0")
@@ -51,8 +58,8 @@ func entrypoint(t *testing.T) (words []string) {
 	return words
 }
 
-// create makes the file system of a container. names has a line for each address that the name server knows.
-func create(t *testing.T, host *lab.Host, program, names string) *container {
+// create makes the file system of a container. It knows no names at first.
+func create(t *testing.T, host *lab.Host, program string) *container {
 	t.Helper()
 	c := &container{host: host, root: t.TempDir()}
 	for path := c.root; path != os.TempDir() && path != "/"; path = filepath.Dir(path) {
@@ -60,9 +67,16 @@ func create(t *testing.T, host *lab.Host, program, names string) *container {
 	}
 	c.mkdir(t, "/usr/bin", 0o755)
 	c.mkdir(t, "/etc", 0o755)
+	c.mkdir(t, "/run/stampede", 0o777|os.ModeSticky) // internal/release/check tests the real image
 	testenv.Must(t, os.Link(program, filepath.Join(c.root, "usr/bin/stampede")))
-	testenv.Must(t, os.WriteFile(filepath.Join(c.root, "etc/hosts"), []byte(names), 0o644))
+	c.setNames(t, "")
 	return c
+}
+
+// setNames replaces the names that the container can look up. names has a line for each address.
+func (c *container) setNames(t *testing.T, names string) {
+	t.Helper()
+	testenv.Must(t, os.WriteFile(filepath.Join(c.root, "etc/hosts"), []byte(names), 0o644))
 }
 
 func (c *container) mkdir(t *testing.T, path string, mode os.FileMode) string {
@@ -112,14 +126,20 @@ func (c *container) stop() {
 // run runs another program in the container, and returns its error.
 func (c *container) run(t *testing.T, words ...string) error {
 	t.Helper()
+	if out, err := c.output(t, words...); err != nil {
+		return fmt.Errorf("%w: %s", err, out)
+	}
+	return nil
+}
+
+// output is like run, and also returns what the program prints.
+func (c *container) output(t *testing.T, words ...string) (string, error) {
+	t.Helper()
 	cmd := c.command(t, words)
 	var out []byte
 	var err error
 	testenv.Must(t, c.host.Enter(func() { out, err = cmd.CombinedOutput() }))
-	if err != nil {
-		return fmt.Errorf("%w: %s", err, out)
-	}
-	return nil
+	return string(out), err
 }
 
 // await calls f until it returns no error.
@@ -137,6 +157,56 @@ func await(t *testing.T, what string, f func() error) {
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
+}
+
+// checkReadiness takes three running containers whose names do not resolve yet through the life of a cluster.
+// ready is the probe of a container, and names are those that the name server learns.
+func checkReadiness(t *testing.T, all []*container, names string, ready func(*container) error) {
+	t.Helper()
+	members := func(c *container, n int) {
+		t.Helper()
+		await(t, "the daemon has its members", func() error {
+			out, _ := c.output(t, "stampede", "status") // it fails while members are missing
+			if !strings.Contains(out, fmt.Sprintf(" %d of 3 members", n)) || strings.Contains(out, "none yet") {
+				return errors.New(out)
+			}
+			return nil
+		})
+	}
+	wantReady := func(when string, want bool, containers ...*container) {
+		t.Helper()
+		for _, c := range containers {
+			if want {
+				await(t, when, func() error { return ready(c) })
+			} else if members(c, 1); ready(c) == nil {
+				t.Fatalf("%s: %s is ready as a cluster of one", when, c.host.Namespace)
+			}
+		}
+	}
+	restart := func(c *container) { c.start(t, c.started.Args) }
+
+	wantReady("before the names resolve", false, all...)
+	for _, c := range all {
+		c.setNames(t, names)
+	}
+	wantReady("after the names resolve", true, all...)
+	for _, c := range all {
+		members(c, 3)
+	}
+
+	all[1].stop()
+	all[2].stop()
+	members(all[0], 1)
+	wantReady("after the others have failed", true, all[0])
+	if err := all[0].run(t, "stampede", "wait", "--socket", "/run/stampede/stampede.sock"); err != nil {
+		t.Errorf("programs do not find the daemon in the volume: %v", err)
+	}
+
+	all[0].stop()
+	restart(all[0])
+	wantReady("after a restart without the others", false, all[0])
+	restart(all[1])
+	wantReady("after the restart of a majority", true, all[:2]...)
 }
 
 func newLab(t *testing.T, hosts int) *lab.Lab {

@@ -67,7 +67,7 @@ spec:
           matchLabels: {app: stampede}
       containers:
       # Your programs are further containers here. They find the daemon if they mount the volume run, too, and run as
-      # the same user.
+      # the same user. The daemon accepts them before the pod is ready; `stampede wait --majority` waits for that.
       - name: stampede
         image: stampede
         command: [stampede, daemon]
@@ -85,8 +85,8 @@ spec:
         ports:
         - {name: cluster, containerPort: 5501, protocol: UDP}
         - {name: http, containerPort: 9750}
-        readinessProbe:              # programs can use this daemon, whoever is missing
-          httpGet: {path: /servingz, port: http}
+        readinessProbe:              # not before this daemon has met a majority; from then on, whoever is missing
+          httpGet: {path: /majorityz, port: http}
           periodSeconds: 2
         livenessProbe:               # not while it waits for others
           httpGet: {path: /healthz, port: http}

@@ -138,9 +138,10 @@ func (p *pod) probe(probe *core.Probe) error {
 	return p.get(probe.HTTPGet.Port.String(), probe.HTTPGet.Path)
 }
 
-// The pods of the manifest form a cluster. When one of them is gone, Kubernetes neither takes the others out of service nor
-// restarts them.
+// The pods of the manifest form a cluster. They are ready once they have met a majority, and Kubernetes never restarts them
+// because others are missing.
 func TestPodsFormACluster(t *testing.T) {
+	t.Parallel()
 	m := read(t)
 	l := newLab(t, int(*m.set.Spec.Replicas))
 	program := image(t)
@@ -154,25 +155,15 @@ func TestPodsFormACluster(t *testing.T) {
 	for _, h := range l.Hosts {
 		names += fmt.Sprintf("%v %s\n", h.IPv4, m.service.Name)
 	}
-	var pods []*pod
+	var all []*container
+	pods := map[*container]*pod{}
 	for i := range l.Hosts {
-		pods = append(pods, m.startPod(t, create(t, &l.Hosts[i], program, names), int(m.set.Spec.Ordinals.Start)+i, map[string][]byte{"key": text}))
+		c := create(t, &l.Hosts[i], program)
+		all, pods[c] = append(all, c), m.startPod(t, c, int(m.set.Spec.Ordinals.Start)+i, map[string][]byte{"key": text})
 	}
-	for _, p := range pods {
-		await(t, "the pod is ready", func() error { return p.probe(p.spec.ReadinessProbe) })
-		await(t, "the cluster is complete", func() error { return p.get("http", "/readyz") })
-	}
-	pods[0].stop()
-	for _, p := range pods[1:] {
-		await(t, "the others notice that a pod is missing", func() error {
-			if p.get("http", "/readyz") == nil {
-				return errors.New("they do not")
-			}
-			return nil
-		})
-		await(t, "the pod is ready", func() error { return p.probe(p.spec.ReadinessProbe) })
-		if err := p.probe(p.spec.LivenessProbe); err != nil {
-			t.Errorf("the pod would be restarted: %v", err)
-		}
-	}
+	checkReadiness(t, all, names, func(c *container) error {
+		p := pods[c]
+		await(t, "the pod is not restarted", func() error { return p.probe(p.spec.LivenessProbe) })
+		return p.probe(p.spec.ReadinessProbe)
+	})
 }

@@ -33,6 +33,7 @@ type Status struct {
 	Summary       string               `json:"summary"`             // who is there, in words
 	Expected      int                  `json:"expected"`            // number of processors that the setting "expect" names
 	Present       int                  `json:"present"`             // how many of them are there, this one included
+	HadMajority   bool                 `json:"had_majority"`        // the daemon has been in a configuration with more than half of them
 	Missing       []evs.OtherProcessor `json:"missing,omitempty"`   // expected, and not there
 	Others        []evs.OtherProcessor `json:"others,omitempty"`    // all that are present, expected or were heard lately
 	Advice        string               `json:"advice,omitempty"`    // what to do if processors are missing or multicast fails
@@ -147,6 +148,7 @@ func (s *Server) status() Status {
 		Self: s.p.Self(), Configuration: s.configuration(), Clients: s.Clients(),
 		Network: Network{Local: info.Local.String(), Datagram: info.DatagramBytes, Key: stats.Key},
 		Summary: stats.Summary(), Expected: stats.Expected, Present: stats.Present, Missing: stats.Missing(), Others: stats.Others, Advice: stats.Advice,
+		HadMajority: s.hadMajority(),
 	}
 	if info.Group.IsValid() {
 		st.Network.Group = info.Group.String()

@@ -180,6 +180,7 @@ func (s *Server) watchLoop(ctx context.Context, alive func()) {
 			if n := s.p.Stats().Passes; n != last {
 				last = n
 				s.lastTurn.Store(&now)
+				s.hadMajority() // record a majority even if no probe asks while it lasts
 				if alive != nil {
 					alive()
 				}

@@ -62,9 +62,10 @@ func (s *Server) httpHandler() http.Handler {
 	})
 	m.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { answer(w, s.ill()) })
 	m.HandleFunc("GET /servingz", func(w http.ResponseWriter, _ *http.Request) { answer(w, s.idle()) })
+	m.HandleFunc("GET /majorityz", func(w http.ResponseWriter, _ *http.Request) { answer(w, s.beforeMajority()) })
 	m.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) { answer(w, s.unready()) })
 	m.HandleFunc("GET /", func(w http.ResponseWriter, _ *http.Request) {
-		http.Error(w, "there are /metrics, /status, /healthz, /servingz and /readyz", http.StatusNotFound)
+		http.Error(w, "there are /metrics, /status, /healthz, /servingz, /majorityz and /readyz", http.StatusNotFound)
 	})
 	return m
 }
@@ -96,6 +97,26 @@ func (s *Server) idle() string {
 		return "there is no configuration yet: " + s.whoIsHere()
 	}
 	return ""
+}
+
+// beforeMajority returns why this daemon is not part of its cluster yet, or "".
+func (s *Server) beforeMajority() string {
+	if problem := s.idle(); problem != "" || s.hadMajority() {
+		return problem
+	}
+	return "the daemon has not met a majority yet: " + s.whoIsHere()
+}
+
+// hadMajority reports whether the processor has been in a configuration with more than half of the
+// expected processors. The result stays true when they fail later, because the remaining members go on.
+func (s *Server) hadMajority() bool {
+	if !s.majority.Load() {
+		// Before the first configuration, Present also counts processors that are only heard.
+		if stats := s.p.Stats(); 2*min(stats.Present, len(s.p.Configuration().Members)) > stats.Expected {
+			s.majority.Store(true)
+		}
+	}
+	return s.majority.Load()
 }
 
 // unready returns why the cluster is not complete, or "".

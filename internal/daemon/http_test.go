@@ -65,17 +65,20 @@ func TestHealth(t *testing.T) {
 	}
 	want("/healthz", 200)
 	want("/servingz", 503)
+	want("/majorityz", 503)
 	want("/readyz", 503)
 	if err := p.Start(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
 	want("/servingz", 200)
+	want("/majorityz", 200)
 	want("/readyz", 200)
 	old := time.Now().Add(-time.Minute)
 	s.lastTurn.Store(&old)
 	want("/healthz", 503)
 	want("/", 404)
 	s.stopAccepting()
+	want("/majorityz", 503)
 	want("/servingz", 503)
 	want("/readyz", 503)
 }
@@ -101,6 +104,9 @@ func TestServingWithoutAll(t *testing.T) {
 		serving, ready := s.get(t, "/servingz"), s.get(t, "/readyz")
 		if (serving.Code == 200) == together || ready.Code != 503 || !strings.Contains(ready.Body.String(), "missing 2") {
 			t.Errorf("together %v: serving %d %s, ready %d %s", together, serving.Code, serving.Body, ready.Code, ready.Body)
+		}
+		if a := s.get(t, "/majorityz"); a.Code != 503 || !strings.Contains(a.Body.String(), "missing 2") {
+			t.Errorf("together %v: half is taken for a majority: %d %s", together, a.Code, a.Body)
 		}
 		cancel()
 		s.Close()

@@ -37,6 +37,7 @@ type Server struct {
 	cancel   context.CancelFunc
 	running  sync.WaitGroup            // clients
 	stopping atomic.Bool               // no client and no request is accepted any more
+	majority atomic.Bool               // see hadMajority
 	lastTurn atomic.Pointer[time.Time] // when the processor's loop was last seen to run; nil = it has not begun
 	admitted chan struct{}             // closed when clients get handles; nil if they always do
 
