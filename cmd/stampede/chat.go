@@ -40,7 +40,7 @@ come back.`,
   echo good morning | stampede chat --name cron news`,
 		Args: arguments(1, 1),
 	}, 0, f.chat)
-	c.ValidArgsFunction = f.completeGroups()
+	f.withGroups(c)
 	flags := c.Flags()
 	flags.StringVar(&f.name, "name", "", "your name (default that of your account)")
 	flags.TextVar(&f.guarantee, "guarantee", conf.Guarantee{Guarantee: evs.Agreed}, conf.GuaranteeWords)

@@ -38,7 +38,7 @@ type checkFlags struct {
 }
 
 func checkVerb() *cobra.Command {
-	f := &checkFlags{settings: settings{system: true}}
+	f := &checkFlags{settings: settings{system: true, unit: serviceVariables}}
 	c := &cobra.Command{
 		Use:   "check",
 		Short: "Check whether this machine suits a processor, and what to change",
@@ -47,7 +47,7 @@ topic, print what was found, how good it is, what to change, and what the change
 would bring. Nothing is changed. The command examines the interface that the
 daemon would use; without settings, it takes the one on the way to a multicast
 address. It sees its own limits, cores and cgroups, so run it in the same way as
-the daemon.
+the daemon.` + unitHelp + `
 
 With --reach, run it on several hosts at the same time. They find each other by
 the multicast address or the peers of the settings, and print who hears whom: by

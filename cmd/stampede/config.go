@@ -18,7 +18,7 @@ func configVerb() *cobra.Command {
 		Use:   "config",
 		Short: "Show and check settings without running anything",
 		Long: `Show and check the settings that stampede daemon or stampede node would run
-with. Both verbs take the flags of stampede daemon.`,
+with. Both verbs take the flags of stampede daemon.` + unitHelp,
 		Example: `  stampede config show --config stampede.toml --origin
   stampede config check --config stampede.toml`,
 		Args: arguments(0, 0),
@@ -29,7 +29,7 @@ with. Both verbs take the flags of stampede daemon.`,
 }
 
 func configShowVerb() *cobra.Command {
-	s, origin, asJSON := &settings{daemon: true}, false, false
+	s, origin, asJSON := &settings{daemon: true, unit: serviceVariables}, false, false
 	c := &cobra.Command{
 		Use:   "show",
 		Short: "Print every key with its value",
@@ -37,7 +37,7 @@ func configShowVerb() *cobra.Command {
 meaning. Values come from --config, then from the environment, then from flags;
 the later one wins. --origin adds a comment that says where each value is from.
 If the default of a key depends on other keys, the result is printed. 0 or ''
-means that the value depends on the machine.
+means that the value depends on the machine.` + unitHelp + `
 
 The exit status is 1 when something is wrong with the settings.`,
 		Example: `  stampede config show
@@ -63,7 +63,7 @@ The exit status is 1 when something is wrong with the settings.`,
 }
 
 func configCheckVerb() *cobra.Command {
-	s, asJSON := &settings{daemon: true}, false
+	s, asJSON := &settings{daemon: true, unit: serviceVariables}, false
 	c := &cobra.Command{
 		Use:   "check",
 		Short: "Check the settings",
@@ -72,7 +72,7 @@ mistake is reported with its file and line, variable or flag. Nothing is opened;
 stampede check tells whether these settings will work on this machine.
 
 Only its owner can use a key file. The result names this user: the daemon must run
-as the same one.
+as the same one.` + unitHelp + `
 
 The exit status is 1 when something is wrong.`,
 		Example: `  stampede config check --config stampede.toml

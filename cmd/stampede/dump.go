@@ -20,6 +20,7 @@ import (
 	"stampede/internal/diagnose/capture"
 	"stampede/internal/keyfile"
 	"stampede/internal/text/input"
+	"stampede/internal/text/printable"
 	"stampede/wire"
 	"stampede/wire/layout"
 )
@@ -39,6 +40,9 @@ with one datagram in hexadecimal digits on each line, or an input that go test
 -fuzz has kept. Without FILE, or with -, it is the standard input. --live prints
 what a network interface carries, and needs root. Packets of other protocols are
 left out, and counted at the end.
+
+A FILE may be compressed with gzip or zstd. It may then expand to 64 MiB plus 200
+times its size.
 
 With --key, datagrams are decrypted. To decrypt those with messages, the capture
 must also contain the datagrams that formed their configuration.
@@ -135,7 +139,7 @@ func (d *dumper) file(ctx context.Context, path string, stdin io.Reader) error {
 		var x capture.Datagram
 		if x, more, err = r.Next(); err == nil {
 			err := d.print(&x)
-			if waits && err == nil {
+			if (waits || printable.Stdout.Folds()) && err == nil {
 				err = d.out.(*bufio.Writer).Flush()
 			}
 			if err != nil {

@@ -68,17 +68,14 @@ func incomplete(s *daemon.Status) error {
 func (r *remote) printStatus(s *daemon.Status) error {
 	var text strings.Builder
 	line := func(what, format string, args ...any) {
-		text.WriteString(table.Widths{-len("configuration"), 0}.Line(what, fmt.Sprintf(format, args...)))
-	}
-	sentence := func(what, text string) {
-		for part := range printable.Wrap(text, 64) {
-			line(what, "%s", part)
+		for part := range printable.Wrap(fmt.Sprintf(format, args...), 64) {
+			text.WriteString(table.Widths{-len("configuration"), 0}.Line(what, part))
 			what = ""
 		}
 	}
 	c := &s.Configuration
-	sentence("state", s.Summary)
-	sentence("advice", s.Advice)
+	line("state", "%s", s.Summary)
+	line("advice", "%s", s.Advice)
 	write := io.WriteString
 	if incomplete(s) != nil {
 		write = printable.Alarm

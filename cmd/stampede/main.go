@@ -10,14 +10,13 @@ import (
 	"iter"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"stampede/internal/text/printable"
-	"stampede/internal/text/spelling"
 )
 
 // Exit statuses.
@@ -51,9 +50,13 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop)
 	c, running := root(), false
+	adviseOnHelpTopics(c)
 	c.SetOut(printable.Stdout)
 	c.SetErr(printable.Stderr)
-	c.PersistentPreRun = func(*cobra.Command, []string) { running = true }
+	c.PersistentPreRun = func(verb *cobra.Command, _ []string) {
+		running = true
+		foldOutput(verb)
+	}
 	verb, err := c.ExecuteContextC(ctx)
 	if err == nil {
 		return
@@ -126,21 +129,22 @@ func (e exitError) Unwrap() error { return e.error }
 
 func badUsage(err error) error { return exitError{err, wrongUsage} }
 
-// usageError puts an error of cobra on one line, with the verb and where to read more.
-func usageError(verb *cobra.Command, err error) error {
+// verbName returns the words that call a verb, without the name of the program.
+func verbName(verb *cobra.Command) string {
 	_, name, _ := strings.Cut(verb.CommandPath(), " ")
+	return name
+}
+
+// usageError puts an error of cobra on one line, with the verb, advice and where to read more.
+func usageError(verb *cobra.Command, err error) error {
+	name := verbName(verb)
 	if name != "" {
 		name += ": "
 	}
-	text := strings.Join(strings.Fields(err.Error()), " ")
-	if wrong, guess, ok := strings.Cut(text, ` for "stampede" Did you mean this? `); ok {
-		text = wrong + ": do you mean " + guess + "?"
-	}
-	if wrong, ok := strings.CutPrefix(text, "unknown flag: --"); ok {
-		var flags []string
-		verb.Flags().VisitAll(func(f *pflag.Flag) { flags = append(flags, f.Name) })
-		if nearest := spelling.Nearest(wrong, flags); nearest != "" {
-			text += ": do you mean --" + nearest + "?"
+	text := strings.Join(strings.Fields(err.Error()), " ") + flagAdvice(verb, err)
+	if word := ""; !verb.HasParent() {
+		if _, err := fmt.Sscanf(text, "unknown command %q", &word); err == nil {
+			text = fmt.Sprintf("unknown command %q%s", word, verbAdvice(verb, word))
 		}
 	}
 	return fmt.Errorf("%s%s (see %s --help)", name, text, verb.CommandPath())
@@ -151,13 +155,30 @@ func arguments(least, most int) cobra.PositionalArgs {
 	return func(c *cobra.Command, arg []string) error {
 		switch {
 		case len(arg) > most:
-			return fmt.Errorf("unexpected argument %q", arg[most])
+			return fmt.Errorf("unexpected argument %q%s", arg[most], verbAdvice(c, arg[most]))
 		case len(arg) < least:
 			return fmt.Errorf("an argument is missing: %s", c.UseLine())
 		}
 		return nil
 	}
 }
+
+// foldOutput makes the long lines of a verb break between words on a terminal. Output that users copy or
+// collect stays as it is: JSON, settings, scripts, logs and received messages.
+func foldOutput(verb *cobra.Command) {
+	name := verbName(verb)
+	if name == "daemon" || name == "node" {
+		return
+	}
+	printable.Stderr.FoldLines()
+	isFormat := func(flag string) bool { return verb.Flags().Changed(flag) }
+	if name != "recv" && name != "config show" && !strings.HasPrefix(name, "completion") && !slices.ContainsFunc(formatFlags, isFormat) {
+		printable.Stdout.FoldLines()
+	}
+}
+
+// formatFlags are the flags that choose an output for programs, or for wide terminals.
+var formatFlags = []string{"json", "csv", "benchstat", "print", "wide", "fields"}
 
 const anyNumber = 1 << 20 // of arguments
 
@@ -169,14 +190,18 @@ func root() *cobra.Command {
 		Long: `Stampede sends messages to groups of programs on many machines. All of them
 receive the same messages in the same order (extended virtual synchrony).
 Programs use it as a library, or through a daemon that all programs of a machine
-share.`,
+share.
+
+Help texts name files in docs and examples. These directories are in the source,
+and packages install them in /usr/share/doc/stampede.`,
 		Example: `  stampede daemon --dev
   stampede recv news
   stampede send --group news hello`,
-		Version:       versionLine(),
-		SilenceErrors: true, // main prints them
-		SilenceUsage:  true,
-		RunE:          welcome,
+		Version:            versionLine(),
+		SilenceErrors:      true, // main prints them
+		SilenceUsage:       true,
+		DisableSuggestions: true, // see verbAdvice
+		RunE:               welcome,
 	}
 	c.SetVersionTemplate("{{.Version}}\n")
 	c.SetHelpFunc(func(c *cobra.Command, _ []string) { pageOf(c).writeHelp(c.OutOrStdout()) })
@@ -236,7 +261,7 @@ func verbGroups() []verbGroup {
 // welcome shows the first group of verbs, which fits on a terminal.
 func welcome(c *cobra.Command, _ []string) error {
 	w := c.OutOrStdout()
-	for line := range printable.Wrap(c.Long, printable.Columns) {
+	for line := range printable.Wrap(pageOf(c).text[0], printable.Columns) {
 		fmt.Fprintln(w, line)
 	}
 	fmt.Fprintln(w)

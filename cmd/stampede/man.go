@@ -39,10 +39,10 @@ the environment variable SOURCE_DATE_EPOCH, if that is set.`,
 			return verbs, cobra.ShellCompDirectiveNoFileComp
 		},
 		RunE: func(c *cobra.Command, arg []string) error {
-			about, rest, err := c.Root().Find(arg)
+			about, err := findVerb(c.Root(), arg)
 			switch {
-			case err != nil || len(rest) > 0:
-				return badUsage(fmt.Errorf("man: there is no verb %q: stampede help lists them", strings.Join(arg, " ")))
+			case err != nil:
+				return badUsage(fmt.Errorf("man: %w", err))
 			case dir == "":
 				return openManual(about)
 			case len(arg) > 0:

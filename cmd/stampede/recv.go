@@ -43,7 +43,7 @@ except with --hold.`,
   stampede recv --json news | jq -r 'select(.sender == 3) | .text'`,
 		Args: arguments(1, anyNumber),
 	}, 0, f.recv)
-	c.ValidArgsFunction = f.completeGroups()
+	f.withGroups(c)
 	flags := c.Flags()
 	flags.Uint64VarP(&f.count, "count", "n", 0, "exit after this number of messages; 0 means never")
 	flags.BoolVar(&f.raw, "raw", false, "print the payloads only")
@@ -122,7 +122,7 @@ reads its output.`,
 			return true, err
 		})
 	})
-	c.ValidArgsFunction = r.completeGroups()
+	r.withGroups(c)
 	c.Flags().BoolVar(&all, "all", false, "print the messages of all groups")
 	c.Flags().Uint64VarP(&count, "count", "n", 0, "exit after this number of events; 0 means never")
 	r.withJSON(c.Flags(), "events as JSON, one a line")

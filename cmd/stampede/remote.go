@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"os/user"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -55,7 +56,7 @@ func (r *remote) verb(c *cobra.Command, timeout time.Duration, f func(context.Co
 	c.Long += remoteHelp
 	c.RunE = func(c *cobra.Command, arg []string) error {
 		r.name = c.CommandPath()
-		_, name, _ := strings.Cut(r.name, " ")
+		name := verbName(c)
 		if r.timeout < 0 {
 			return badUsage(fmt.Errorf("%s: --timeout %v is negative", name, r.timeout))
 		}
@@ -72,6 +73,21 @@ func (r *remote) verb(c *cobra.Command, timeout time.Duration, f func(context.Co
 		return r.outcome(name, f(ctx, arg))
 	}
 	return c
+}
+
+// withGroups completes the arguments of a verb with groups, and adds the flag --group of send as
+// another way to give them.
+func (r *remote) withGroups(c *cobra.Command) {
+	c.ValidArgsFunction = r.completeGroups()
+	groups := c.Flags().StringArrayP("group", "g", nil, "the same as an argument GROUP")
+	if err := c.RegisterFlagCompletionFunc("group", r.completeGroups()); err != nil {
+		panic(err) // a mistake in this program: no such flag
+	}
+	check, run := c.Args, c.RunE
+	if check != nil {
+		c.Args = func(c *cobra.Command, arg []string) error { return check(c, slices.Concat(*groups, arg)) }
+	}
+	c.RunE = func(c *cobra.Command, arg []string) error { return run(c, slices.Concat(*groups, arg)) }
 }
 
 func (r *remote) withJSON(flags *pflag.FlagSet, what string) {

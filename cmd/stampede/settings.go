@@ -27,6 +27,10 @@ type settings struct {
 	system bool   // systemFile is read if no other file is named; daemon implies this
 	daemon bool   // there are --dev and the keys of the table [daemon]
 	dev    bool
+
+	// unit returns the variables of stampede.service. It is nil in verbs that run a processor, because
+	// systemd gives the variables to the daemon itself.
+	unit func() []unitVariable
 }
 
 // settingFlag is a flag that sets a key.
@@ -79,7 +83,7 @@ var daemonFlags = []settingFlag{
 	{"daemon.client-queue", "bytes that may wait for a client by default"},
 	{"daemon.max-client-queue", "bytes that a client may ask for"},
 	{"daemon.raise-guarantees", "order UNORDERED and FIFO messages as if they were AGREED"},
-	{"daemon.http", "address and port for /metrics, /status, /healthz, /servingz and /readyz, such as 127.0.0.1:9750 (default none)"},
+	{"daemon.http", "address and port for /metrics, /status, /healthz, /servingz, /majorityz and /readyz, such as 127.0.0.1:9750 (default none)"},
 	{"daemon.http-remote", "allow an address for that which other hosts can reach"},
 	{"daemon.log-level", "what to log: " + conf.LevelWords},
 	{"daemon.log-format", "how to log: " + conf.FormatWords},
@@ -118,14 +122,44 @@ func (s *settings) path(flags *pflag.FlagSet) string {
 	case path != "" || !s.daemon && !s.system:
 		return path
 	}
+	return s.servicePath()
+}
+
+// servicePath returns the file that the daemon of this host reads, or "" for none.
+func (s *settings) servicePath() string {
+	if s.unit != nil {
+		for _, v := range s.unit() {
+			if v.name == conf.FileVar && v.value != "" {
+				return v.value
+			}
+		}
+	}
 	if _, err := os.Stat(systemFile); errors.Is(err, fs.ErrNotExist) {
 		return ""
 	}
 	return systemFile
 }
 
-// load reads the file, then the environment, then the flags that were given. What is
-// read later wins.
+// unitVariables returns the variables of stampede.service if its settings are the ones to read.
+func (s *settings) unitVariables(flags *pflag.FlagSet) []unitVariable {
+	if s.unit == nil || s.dev {
+		return nil
+	}
+	path, service := s.path(flags), s.servicePath()
+	if path == "" && flags.Changed("config") || path != service && !sameFile(path, service) {
+		return nil
+	}
+	return s.unit()
+}
+
+func sameFile(a, b string) bool {
+	first, errA := os.Stat(a)
+	second, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(first, second)
+}
+
+// load reads the file, then the unit's variables, then the environment, then the flags that were
+// given. What is read later wins.
 func (s *settings) load(flags *pflag.FlagSet) (*conf.Settings, error) {
 	e := conf.New()
 	if s.dev {
@@ -138,7 +172,11 @@ func (s *settings) load(flags *pflag.FlagSet) (*conf.Settings, error) {
 			return nil, badUsage(err)
 		}
 	}
-	err := e.Environment(os.Environ())
+	var err error
+	for _, v := range s.unitVariables(flags) {
+		err = errors.Join(err, e.EnvironmentFrom(v.source, []string{v.name + "=" + v.value}))
+	}
+	err = errors.Join(err, e.Environment(os.Environ()))
 	flags.Visit(func(flag *pflag.Flag) {
 		if v, ok := flag.Value.(*setting); ok {
 			err = errors.Join(err, e.Set(v.key, v.text, "--"+flag.Name))

@@ -54,7 +54,7 @@ func (s spelled) Set(text string) error {
 // if the flag is a timeout.
 func spellFlags(c *cobra.Command) {
 	c.Flags().VisitAll(func(f *pflag.Flag) {
-		if _, ok := f.Value.(*setting); ok {
+		if isSetting(f) {
 			return // package conf reads it
 		}
 		switch f.Value.Type() {

@@ -247,7 +247,11 @@ func (s *Settings) Warnings() []string {
 
 // Environment sets the keys that an environment has variables for, as os.Environ returns
 // it. An unknown variable that begins with STAMPEDE_ is an error.
-func (s *Settings) Environment(environ []string) error {
+func (s *Settings) Environment(environ []string) error { return s.EnvironmentFrom("", environ) }
+
+// EnvironmentFrom is like Environment for variables that are defined in source, such as a file. Origins
+// and errors name the source unless it is empty.
+func (s *Settings) EnvironmentFrom(source string, environ []string) error {
 	names := map[string]string{}
 	for _, k := range keys {
 		names[Variable(k.name)] = k.name
@@ -258,12 +262,16 @@ func (s *Settings) Environment(environ []string) error {
 		if !strings.HasPrefix(variable, variables) || variable == FileVar || variable == ipcio.AddressVar {
 			continue
 		}
+		origin := variable
+		if source != "" {
+			origin += " in " + source
+		}
 		if name, ok := names[variable]; ok {
-			all = append(all, s.Set(name, text, variable))
+			all = append(all, s.Set(name, text, origin))
 		} else if old := strings.ToLower(strings.TrimPrefix(variable, variables)); replaced[old] != "" {
-			all = append(all, fmt.Errorf("%s: %s", variable, unknown(old)))
+			all = append(all, fmt.Errorf("%s: %s", origin, unknown(old)))
 		} else if !ofKubernetes.MatchString(line) {
-			all = append(all, fmt.Errorf("%s: unknown variable: unset it, or see examples/stampede.toml for the keys", variable))
+			all = append(all, fmt.Errorf("%s: unknown variable: unset it, or see examples/stampede.toml for the keys", origin))
 		}
 	}
 	return errors.Join(all...)

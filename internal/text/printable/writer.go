@@ -16,9 +16,10 @@ var (
 // Writer writes to a terminal, or to a file that somebody may show on one. It writes control characters as \u001b, which is also right inside
 // JSON. Line breaks and tabs stay.
 type Writer struct {
-	To   io.Writer
-	mu   sync.Mutex
-	half bool // the last byte may begin a control character from U+0080 on
+	To    io.Writer
+	mu    sync.Mutex
+	width int  // at which lines are broken; 0 = never
+	half  bool // the last byte may begin a control character from U+0080 on
 }
 
 // first is the first byte of the control characters from U+0080 on, in UTF-8.
@@ -55,6 +56,9 @@ func (w *Writer) Write(b []byte) (int, error) {
 		clean = append(clean, b[done:]...)
 	} else {
 		clean = b
+	}
+	if w.width > 0 {
+		clean = foldLines(clean, w.width)
 	}
 	if _, err := w.To.Write(clean); err != nil {
 		return 0, err
