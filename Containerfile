@@ -1,11 +1,15 @@
 # A small image of the program, without a shell. `make release` makes the program, and this image of it:
 #
 #	podman load --input dist/stampede-*-amd64.image.tar
-#	podman run stampede bench
+#	podman run --user 65532 stampede bench
+#
+# Any user can run it. The default is root, because only root can use a volume at /run/stampede that a container
+# without --user has made.
 FROM scratch
 ARG TARGETARCH
+# The licenses, and the directories /tmp and /run/stampede, to which all users may write
+COPY linux-$TARGETARCH/root/ /
 COPY linux-$TARGETARCH/stampede /usr/bin/stampede
 ENV PATH=/usr/bin
-WORKDIR /tmp
 WORKDIR /run/stampede
 ENTRYPOINT ["/usr/bin/stampede"]
