@@ -31,9 +31,10 @@ type Datagram struct {
 	LastComplete uint64 // all messages up to this number are complete once this datagram is sent
 	Messages     uint16 // number of Message frames
 
-	firstFragment bool // it contains the first fragment of a message or batch that continues in the next datagram
-	lastFragment  bool // it contains the last fragment of a message or batch
-	saved         int  // bytes that compression has saved since the previous datagram was closed
+	firstFragment bool   // it contains the first fragment of a message or batch that continues in the next datagram
+	lastFragment  bool   // it contains the last fragment of a message or batch
+	prefixSum     uint32 // see checkValue; 0 if the datagram is from a Queue
+	saved         int    // bytes that compression has saved since the previous datagram was closed
 }
 
 // checkPieces returns an error that names the first wrong piece.
@@ -54,9 +55,15 @@ func (d *Datagram) checkPieces() error {
 // does nothing with the zero Datagram.
 func (d *Datagram) PutHeader() {
 	if len(d.Bytes) > 0 {
-		wire.PutHeader(d.Bytes, &wire.Header{Kind: wire.KindStream, Length: uint16(len(d.Bytes)), First: d.First})
+		wire.PutHeader(d.Bytes, &wire.Header{Kind: wire.KindStream, Length: uint16(len(d.Bytes)), First: d.First, Stable: uint64(d.prefixSum)})
 	}
 }
+
+// checkValue turns a CRC-32C into the value that PutHeader writes to wire.Header.Stable. It is never 0, which version 0.2.0 writes.
+//
+// If a datagram continues a message, the CRC is that of the message's bytes in earlier datagrams. A sender that restarts uses the
+// same numbers again, and this is how an Unpacker tells the fragments of its messages apart.
+func checkValue(crc uint32) uint32 { return crc | 1 }
 
 // AppendParts appends the memory of the bytes from the offset from to the offset to of
 // the datagram to dst, in order.

@@ -1,6 +1,9 @@
 package batch
 
-import "stampede/wire"
+import (
+	"stampede/internal/crc32c"
+	"stampede/wire"
+)
 
 // This file fills datagrams with frames. Datagrams lie in chunks like this:
 //
@@ -66,6 +69,9 @@ func (p *Packer) close() *Datagram {
 	d.Bytes, d.Chunk, d.Pieces = p.buf[p.start:p.end], p.chunk, p.pieces
 	d.First, d.Messages, d.LastComplete = p.first, uint16(p.messages), p.next-1
 	d.lastFragment, d.firstFragment = p.lastFragment, p.firstFragment
+	if d.prefixSum = 0; !p.inQueue {
+		d.prefixSum, p.prefixCRC = checkValue(p.prefixCRC), 0
+	}
 	p.chunk.Retain()
 	d.saved, p.saved = p.saved, 0
 	p.queued += len(d.Bytes) + d.saved
@@ -137,7 +143,7 @@ func (p *Packer) countMessage() {
 //	|-- datagram ---------|-- datagram -------|-- datagram -----
 func (p *Packer) packFragments(f *wire.Fragment, src *messageReader) {
 	f.Number = p.next
-	for {
+	for crc := uint32(0); ; {
 		n := min(p.room()-wire.FragmentOverhead, int(f.Total-f.Offset))
 		p.end = len(wire.AppendFragment(p.buf[:p.end], f, n))
 		p.put(src, n)
@@ -148,9 +154,22 @@ func (p *Packer) packFragments(f *wire.Fragment, src *messageReader) {
 			return
 		}
 		p.firstFragment = first
-		p.close()
+		if d := p.close(); !p.inQueue {
+			crc = p.sumFragment(crc, d, n)
+			p.prefixCRC = crc
+		}
 		p.open()
 	}
+}
+
+// sumFragment returns crc updated with the last n bytes of d.
+func (p *Packer) sumFragment(crc uint32, d *Datagram, n int) uint32 {
+	p.parts = d.AppendParts(p.parts[:0], len(d.Bytes)-n, len(d.Bytes))
+	for _, b := range p.parts {
+		crc = crc32c.Update(crc, b)
+	}
+	clear(p.parts) // they may be lent
+	return crc
 }
 
 // hasMemory reports whether the open datagram and the free chunks have room for

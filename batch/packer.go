@@ -124,6 +124,9 @@ type Packer struct {
 	chunk          *Chunk     // contains the open datagram; the packer holds a reference; nil = none yet
 	lastFragment   bool       // Datagram.lastFragment of the open datagram
 	firstFragment  bool       // Datagram.firstFragment of the open datagram
+	inQueue        bool       // package order repairs and identifies the datagrams, so they need no prefixSum
+	prefixCRC      uint32     // CRC-32C of the earlier fragments of the message that the open datagram continues
+	parts          [][]byte   // scratch memory of sumFragment
 	closed         ring       // datagrams that wait to be popped
 	lending        *Loan      // has the body of the message that is being packed; nil = it is copied
 	pieces         []Piece    // of the open datagram

@@ -47,6 +47,7 @@ func NewQueue(c PackerConfig, a *Arena) (*Queue, error) {
 			c.QueueBytes, c.MaxMessage, need, have)
 	}
 	q := &Queue{packer: NewPacker(c, a), sets: groupSets{ids: map[string]uint16{}}}
+	q.packer.inQueue = true
 	q.packer.reservedChunks = chunksForRepack(&c)
 	q.sent = q.packer.next - 1
 	return q, nil

@@ -23,6 +23,7 @@ func (q *Queue) Repack(datagramBytes int) {
 	c := old.config
 	c.DatagramBytes, c.FirstNumber = datagramBytes, q.sent+1
 	q.packer = NewPacker(c, old.arena)
+	q.packer.inQueue = true
 	q.packer.reservedChunks, q.packer.stage = old.reservedChunks, old.stage
 	q.packer.ended = old.ended
 	clear(q.sets.announced)

@@ -1,10 +1,12 @@
 package batch
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"slices"
 
+	"stampede/internal/crc32c"
 	"stampede/wire"
 )
 
@@ -20,6 +22,9 @@ var ErrMalformed = errors.New("batch: malformed datagram")
 //
 // Like UDP, it repairs nothing: messages can be lost, repeated or out of order, which
 // their numbers show. A message in fragments is dropped unless they all arrive in order.
+//
+// A sender may restart: a checksum in each header keeps its new fragments from being joined to old ones.
+// Senders of version 0.2.0 write none, so that their restart is noticed only by a fragment that arrives twice with different bytes.
 type Unpacker struct {
 	// MaxMessage limits the size of a message that must be joined or decompressed, and
 	// so the memory of the Unpacker. If it is zero, DefaultMaxUnpacked is used.
@@ -32,6 +37,8 @@ type Unpacker struct {
 	current wire.Fragment // the message that the last fragment belonged to; Offset is 0
 	joining bool          // current is neither complete nor dropped
 	joined  []byte        // its bytes so far
+	crc     uint32        // CRC-32C of joined
+	summed  bool          // the datagrams of current have checksums
 	decoded []byte
 	decoder wire.Decoder
 }
@@ -59,7 +66,7 @@ func (u *Unpacker) Unpack(datagram []byte, deliver func(m wire.Message)) (err er
 		case wire.FrameMessage:
 			e = deliverFrame(&fr, fr.Body, deliver)
 		case wire.FrameFragment:
-			e = u.join(&fr, deliver)
+			e = u.join(&fr, uint32(h.Stable), deliver)
 		}
 		if err == nil {
 			err = e
@@ -88,8 +95,9 @@ func keyBytes(fr *wire.Frame) int {
 	return int(fr.Set) * wire.GroupBytes
 }
 
-// join adds a fragment to its message, and delivers the message if it is complete.
-func (u *Unpacker) join(fr *wire.Frame, deliver func(wire.Message)) error {
+// join adds a fragment to its message, and delivers the message if it is complete. prefixSum is from the
+// header of the fragment's datagram; see checkValue.
+func (u *Unpacker) join(fr *wire.Frame, prefixSum uint32, deliver func(wire.Message)) error {
 	if len(fr.Body) == 0 || uint64(fr.Offset)+uint64(len(fr.Body)) > uint64(fr.Total) {
 		return fmt.Errorf("%w: a fragment lies outside message %d", ErrMalformed, fr.Number)
 	}
@@ -97,23 +105,38 @@ func (u *Unpacker) join(fr *wire.Frame, deliver func(wire.Message)) error {
 		Guarantee: fr.Guarantee, Inline: fr.Inline, Batch: fr.Batch, Codec: fr.Codec,
 		Set: fr.Set, Origin: fr.Origin, Number: fr.Number, Total: fr.Total,
 	}
-	if f != u.current || !u.joining && fr.Offset == 0 {
+	summed := prefixSum != 0
+	if f != u.current || summed != u.summed || !u.joining && fr.Offset == 0 {
 		u.drop()
-		u.current, u.joining, u.joined = f, true, u.joined[:0]
+		u.current, u.summed, u.joining, u.joined, u.crc = f, summed, true, u.joined[:0], 0
 		if err := u.checkSize(fr, int64(fr.Total)); err != nil {
 			u.drop()
 			return err
 		}
 	}
 	switch have := uint32(len(u.joined)); {
-	case !u.joining || fr.Offset < have: // a duplicate, or the message was dropped
+	case !u.joining: // a duplicate, or the message was dropped
 		return nil
 	case fr.Offset > have:
+		u.drop()
+		return nil
+	case fr.Offset < have:
+		if bytes.HasPrefix(u.joined[fr.Offset:], fr.Body) { // a duplicate
+			return nil
+		}
+		u.drop() // the sender has restarted; its new message may begin with the same bytes
+		u.joined = u.joined[:fr.Offset]
+		u.crc = crc32c.Update(0, u.joined)
+		if u.joining = fr.Offset == 0 || prefixSum == checkValue(u.crc); !u.joining {
+			return nil
+		}
+	case fr.Offset > 0 && summed && prefixSum != checkValue(u.crc):
 		u.drop()
 		return nil
 	}
 	u.joined = append(u.joined, fr.Body...)
 	if !fr.Last() {
+		u.crc = crc32c.Update(u.crc, fr.Body)
 		return nil
 	}
 	u.joining = false

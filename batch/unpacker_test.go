@@ -14,9 +14,19 @@ import (
 // packed returns the datagrams for messages of these sizes. Message n is text(size, n).
 func packed(t testing.TB, c PackerConfig, sizes ...int) (datagrams [][]byte) {
 	t.Helper()
-	p, a := packerWith(c, 64)
+	var messages [][]byte
 	for i, size := range sizes {
-		if _, err := p.Append(&Message{}, [][]byte{text(size, byte(i+1))}); err != nil {
+		messages = append(messages, text(size, byte(i+1)))
+	}
+	return packedMessages(t, c, messages...)
+}
+
+// packedMessages returns the datagrams of a new Packer for these messages. It lends those that c.MinLendBytes allows.
+func packedMessages(t testing.TB, c PackerConfig, messages ...[]byte) (datagrams [][]byte) {
+	t.Helper()
+	p, a := packerWith(c, 64)
+	for _, m := range messages {
+		if _, err := p.Lend(&Message{}, [][]byte{m}, new(Loan)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -74,6 +84,77 @@ func TestUnpackerWithLossAndDisorder(t *testing.T) {
 		if got, err := unpack(t, &u, sizes, arrivals...); err != nil || !slices.Equal(got, c.want) || u.Incomplete != c.incomplete {
 			t.Errorf("datagrams %v: messages %v, %d incomplete, %v; want %v, %d", c.order, got, u.Incomplete, err, c.want, c.incomplete)
 		}
+	}
+}
+
+// TestUnpackerAfterRestart: two lives of a sender send different messages with the same numbers and sizes. Whatever is lost,
+// repeated or reordered, only messages that were sent are delivered. If the second life loses nothing, all of its messages are.
+func TestUnpackerAfterRestart(t *testing.T) {
+	for seed := range uint64(600) {
+		r := rand.New(rand.NewPCG(seed, 0))
+		c := PackerConfig{DatagramBytes: 1000, Compress: wire.Codec(r.IntN(wire.NumCodecs)), MinLendBytes: r.IntN(2)}
+		sizes := []int{1500 + r.IntN(4000), r.IntN(3000)}[:1+r.IntN(2)]
+		var sent [2][][]byte
+		for _, size := range sizes {
+			m := make([]byte, size)
+			for i := range size * 3 / 4 { // the rest can be compressed
+				m[i] = byte(r.Uint32())
+			}
+			other := bytes.Clone(m)
+			for range min(size, 3) {
+				other[r.IntN(max(size*3/4, 1))] ^= 1
+			}
+			sent[0], sent[1] = append(sent[0], m), append(sent[1], other)
+		}
+		old, restarted := packedMessages(t, c, sent[0]...), packedMessages(t, c, sent[1]...)
+		deliver := func(arrivals [][]byte) (ofRestarted map[uint64]bool) {
+			var u Unpacker
+			ofRestarted = map[uint64]bool{}
+			for _, d := range arrivals {
+				err := u.Unpack(d, func(m wire.Message) {
+					if bytes.Equal(m.Body, sent[1][m.Number-1]) {
+						ofRestarted[m.Number] = true
+					} else if !bytes.Equal(m.Body, sent[0][m.Number-1]) {
+						t.Fatalf("seed %d: nobody has sent this message %d", seed, m.Number)
+					}
+				})
+				if err != nil {
+					t.Fatalf("seed %d: %v", seed, err)
+				}
+			}
+			return ofRestarted
+		}
+		for cut := range old {
+			if got := deliver(slices.Concat(old[:cut], restarted)); len(got) != len(sizes) {
+				t.Fatalf("seed %d: after %d old datagrams, messages %v of %d are delivered", seed, cut, got, len(sizes))
+			}
+			for lost := range restarted {
+				deliver(slices.Concat(old[:cut], restarted[lost:]))
+			}
+		}
+		var mixed [][]byte
+		for at := 0; len(mixed) < 200; at = max(at+[]int{1, 1, 1, 0, -1}[r.IntN(5)], 0) {
+			life := [][][]byte{old, restarted}[r.IntN(2)]
+			mixed = append(mixed, life[at%len(life)])
+		}
+		deliver(mixed)
+	}
+}
+
+// TestUnpackerWithoutChecksums: a sender of version 0.2.0 loses the end of a message, restarts, and sends another one of the same size.
+func TestUnpackerWithoutChecksums(t *testing.T) {
+	c, sizes := PackerConfig{DatagramBytes: 1000}, []int{5000}
+	old := packedMessages(t, c, make([]byte, sizes[0]))
+	arrivals := append(old[:len(old)-1], packed(t, c, sizes...)...)
+	for _, d := range arrivals {
+		var h wire.Header
+		wire.ReadHeader(d, &h)
+		h.Stable = 0
+		wire.PutHeader(d, &h)
+	}
+	var u Unpacker
+	if got, err := unpack(t, &u, sizes, arrivals...); len(got) != 1 || err != nil || u.Incomplete != 1 {
+		t.Errorf("messages %v, %d incomplete, %v", got, u.Incomplete, err)
 	}
 }
 
