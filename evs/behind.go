@@ -16,6 +16,8 @@ import (
 //     could take part in only a few further ones. It copies what waits for the program. What the program is using must
 //     stay where it is, so the transport gets other memory instead: see holdUsed.
 //   - The same happens at any time with OverflowDisconnect, so that senders never wait for the handle.
+//   - It also happens when memory is needed and the handle's queue is not full. Memory is released in the order of delivery, so
+//     one message that a program has not released would otherwise keep all later ones, whatever their groups.
 //   - It closes a handle when senders have waited for it for 30 s, or when too many bytes wait for it.
 
 const (
@@ -33,6 +35,12 @@ const (
 
 	// disconnectQueue is the default of HandleOptions.QueueBytes for OverflowDisconnect. It is that of a daemon.
 	disconnectQueue = 64 << 20
+
+	// maxBacklogItems limits the items in a queue that is not full. An item can take far more memory than its messages.
+	maxBacklogItems = 1 << 14
+
+	// itemCost is about the size of an item. It is charged against look.budget.
+	itemCost = 200
 )
 
 // lag is what the loop knows of a handle that is behind.
@@ -41,6 +49,7 @@ type lag struct {
 	idle     time.Duration // how long the handle has received nothing
 	waited   time.Duration // how long senders have waited meanwhile, for any program of the cluster
 	seen     uint64        // deliveries at the last look
+	last     uint64        // local.last at the last look
 
 	kept uint64 // deliveries that the transport does not need to keep for this handle
 }
@@ -53,6 +62,8 @@ type look struct {
 	back    uint64        // those that all handles have given back
 	old     uint64        // those of configurations that are over, or 0
 	short   bool          // the transport is short of memory
+	lent    bool          // a program waits for memory that it has lent
+	budget  int           // bytes that keepBacklog may still copy; it keeps the pass short if there are many handles
 
 	asked, waits, here bool
 }
@@ -76,7 +87,8 @@ func (p *Processor) lookAfterHandles(now int64) {
 	l.looked = now
 	k := look{
 		session: e.Session(), passed: min(passed, longestLook), all: l.handed, back: l.released, short: e.NeedsReleases(),
-		old: min(e.OldDeliveries(), l.handed), // what is left for the next pass was not shown to any handle yet
+		old:  min(e.OldDeliveries(), l.handed), // what is left for the next pass was not shown to any handle yet
+		lent: p.out.hasLoans(), budget: p.cfg.Limits.HistoryBytes / 8,
 	}
 	p.mu.Lock()
 	handles := p.handles
@@ -89,6 +101,14 @@ func (p *Processor) lookAfterHandles(now int64) {
 	if l.held > 0 && k.session != nil {
 		p.growReassembly(len(k.session.Members()))
 	}
+}
+
+// nextLook returns when the loop must look after the handles again even if nothing else happens, or math.MaxInt64.
+func (p *Processor) nextLook() int64 {
+	if l := &p.loop; p.short.Load() && l.released < l.handed {
+		return l.looked + int64(lagInterval)
+	}
+	return math.MaxInt64
 }
 
 // lookAfter returns why the handle must be closed, or "".
@@ -110,6 +130,10 @@ func (h *local) lookAfter(k *look) string {
 			return fmt.Sprintf("%d bytes of messages were waiting, and %d may", waiting, limit)
 		}
 	}
+	if (k.short || k.lent) && h.givenBack() < g.last { // a prompt program causes no copies
+		h.keepBacklog(k)
+	}
+	g.last = h.last
 	if g.idle == 0 || h.whenFull != OverflowDefault {
 		return ""
 	}
@@ -121,6 +145,26 @@ func (h *local) lookAfter(k *look) string {
 		return "" // in the last case, senders wait for another handle
 	}
 	return fmt.Sprintf("it has received nothing for %v, and senders were waiting for it", g.idle.Round(time.Millisecond))
+}
+
+// keepBacklog takes all deliveries of the handle out of the memory of the transport, unless its queue is full.
+func (h *local) keepBacklog(k *look) {
+	if k.budget <= 0 || h.full.Load() || !h.reading.TryLock() {
+		return
+	}
+	h.mu.Lock()
+	rest := h.reader.items[h.reader.next:]
+	items, bytes := len(rest)+len(h.pending), h.bytes
+	h.mu.Unlock()
+	limit := min(h.limit, h.p.cfg.Limits.HistoryBytes)
+	for i := 0; i < len(rest) && bytes <= limit; i++ {
+		bytes += rest[i].size()
+	}
+	h.reading.Unlock()
+	if bytes <= limit && items <= maxBacklogItems {
+		k.budget -= bytes + items*itemCost
+		h.keep(k.all, 0)
+	}
 }
 
 // endSlow closes the handle. The loop calls it.

@@ -118,8 +118,8 @@
 // receive hundreds of thousands of messages a second: their payloads are valid until the next
 // call. A program that reads them later sees other bytes, but never crashes.
 //
-// All memory is bounded. If an application does not receive its messages, its processor's
-// memory fills up, and then all senders of the cluster wait for it. After 30 seconds the processor closes
+// All memory is bounded. If an application does not receive its messages, its queue and its processor's
+// memory fill up, and then all senders of the cluster wait for it. After 30 seconds the processor closes
 // the handle with ErrSlow, and the others go on. HandleOptions.WhenFull selects another behaviour. In
 // any case a handle receives every message, or ends with an error.
 //

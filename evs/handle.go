@@ -323,7 +323,7 @@ func (h *Handle) Events(ctx context.Context) iter.Seq2[Event, error] {
 // The payloads and groups are the memory of the processor. They are valid until the next
 // call of a receiving method, or until the handle is closed. Copy what you need longer:
 // later the memory has other contents, but reading it never crashes the program.
-// The senders slow down if messages are not received, or if the time between two calls is long. If it is longer than
+// The senders slow down if more than HandleOptions.QueueBytes are waiting. If the time between two calls is then longer than
 // 30 seconds, the handle may be closed: see Overflow. A program that needs long for each message uses Events, or a short buf.
 func (h *Handle) Receive(ctx context.Context, buf []Event) (int, error) {
 	return h.backend.receive(ctx, buf, true)

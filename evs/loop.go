@@ -127,7 +127,7 @@ func (l *loop) beginPass(now int64) {
 
 // deadline returns when the next pass is due if nothing arrives and nobody sends.
 func (p *Processor) deadline(now int64) int64 {
-	d := p.loop.core.Deadline()
+	d := min(p.loop.core.Deadline(), p.nextLook())
 	if p.loop.waiting > 0 {
 		d = min(d, now+patience)
 	}

@@ -112,6 +112,13 @@ func (o *outbox) afterPass(now int64, returned []batch.Datagram, ordered uint64,
 	return r
 }
 
+// hasLoans reports whether memory that a program has lent is still in use.
+func (o *outbox) hasLoans() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.lent > 0
+}
+
 // loan returns a loan that is not in use. The lock is held.
 func (o *outbox) loan() *batch.Loan {
 	if len(o.loans) == 0 {

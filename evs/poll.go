@@ -233,7 +233,7 @@ func (p *Processor) stepForPoll(now int64) error {
 	if s := l.core.Session(); s != nil && s.LastSent() != t.lastSent {
 		t.sent, t.lastSent = now, s.LastSent()
 	}
-	if now-t.tidied >= longestUntidy {
+	if now-t.tidied >= longestUntidy || now >= p.nextLook() {
 		p.tidy(now)
 	}
 	return l.fatal
