@@ -38,6 +38,7 @@ func (id ConfigID) Wire() wire.ConfigID { return id.wire() }
 
 func (p *Processor) Core() *core.Core            { return p.loop.core }
 func (p *Processor) MemberConfig() member.Config { return p.memberConfig() }
+func (p *Processor) HasWrongInterface() bool     { return p.hasWrongInterface() }
 func (p *Processor) GroupSets() int              { return p.out.queue.Sets() }
 func (p *Processor) Log(what string)             { p.log(what) }
 func (p *Processor) LostLogs() uint64            { return p.logs.Lost() }
@@ -88,6 +89,12 @@ func (p *Processor) ChangeKeys(ctx context.Context, number uint32, use, drop str
 	c.use, _ = parseKeyID(use)
 	c.drop, _ = parseKeyID(drop)
 	return p.agree(ctx, controlKeys, c.append(nil))
+}
+
+// ReplayKeyChange does what released versions do when they deliver a superseded change to this key.
+func (p *Processor) ReplayKeyChange(ctx context.Context, use string) error {
+	id, _ := parseKeyID(use)
+	return p.callInLoop(ctx, func() { p.changeKeys(keyChange{use: id, number: p.loop.keyChange}.append(nil)) })
 }
 
 // KeyChange returns the number of the last change of keys.

@@ -261,21 +261,37 @@ func (c keyChange) append(b []byte) []byte {
 }
 
 // agreeOnKeys makes all members change their keys, and returns when this one has. The number of the
-// change is the time in seconds since 1970. A counter would begin again after a restart, because
-// processors do not store it.
+// change is the time in seconds since 1970, but higher than that of each member's last change. A counter would
+// begin again after a restart, because processors do not store it.
 func (p *Processor) agreeOnKeys(ctx context.Context, c keyChange) error {
-	_, own, err := p.memberKeys(ctx)
+	members, _, err := p.memberKeys(ctx)
 	if err != nil {
 		return err
 	}
-	c.number = max(own.Change+1, uint32(time.Now().Unix()))
+	c.number = uint32(time.Now().Unix())
+	for _, m := range members {
+		c.number = max(c.number, m.keys.Change, m.keys.Change+1) // the sum can overflow
+	}
 	return p.agree(ctx, controlKeys, c.append(nil))
 }
+
+// maxClockError is how far, in seconds, the clocks of processors may differ before the numbers of their changes lose their meaning.
+const maxClockError = 24 * 3600
 
 // limitChange returns the number of a change that another processor has told, but at most that of
 // tomorrow. So if somebody tells a number in the far future, later changes still get higher ones.
 func limitChange(number uint32) uint32 {
-	return min(number, uint32(time.Now().Unix())+24*3600)
+	return min(number, uint32(time.Now().Unix())+maxClockError)
+}
+
+// isSuperseded reports whether this processor knows of a later change than c. That happens if its deliveries are behind,
+// and it has followed the others meanwhile, or if c has waited in a send queue.
+//
+// Released versions give far too low a number to a change if their clock is days behind. Such a change is not superseded.
+// Neither is one that drops the key in use, because that key must not stay valid.
+func (l *loop) isSuperseded(c keyChange) bool {
+	number, known := limitChange(c.number), limitChange(l.keyChange)
+	return number < known && known-number < maxClockError && l.sealer.Keys()[0] != seal.ID(c.drop)
 }
 
 // changeKeys does what a keyChange says. The loop calls it with p.mu held.
@@ -288,6 +304,9 @@ func (p *Processor) changeKeys(body []byte) error {
 	if c.drop != 0 {
 		d := p.loop.dropped
 		p.loop.dropped = append(d[max(len(d)-100, 0):], seal.ID(c.drop)) // a member may lie, and drop very many
+	}
+	if p.loop.isSuperseded(c) {
+		c.use = uint32(s.Keys()[0]) // only the drop remains to be done
 	}
 	follows := s.Keys()[0] == seal.ID(c.use)
 	err := s.Use(seal.ID(c.use))
@@ -331,7 +350,7 @@ func (p *Processor) followKeys(k wire.KeyState) {
 		return
 	}
 	members := p.memberKeysNow()
-	newer := limitChange(k.Change) > l.keyChange
+	newer := limitChange(k.Change) > l.keyChange && !l.mayBeReplay(k, members)
 	lacks := func(m memberKeys) bool { return !slices.Contains(m.keys.IDs[:], k.IDs[0]) }
 	if (newer || len(members) == 1) && !slices.ContainsFunc(members, lacks) && l.sealer.Use(seal.ID(k.IDs[0])) == nil {
 		p.setKeyChange(limitChange(k.Change)) // also if it is lower than before: this one must notice the next change there
@@ -344,6 +363,18 @@ func (p *Processor) followKeys(k wire.KeyState) {
 		p.warn("another processor does not accept the key of this one: give all hosts the same key file, "+
 			"and run stampede keys add on each", "key", own.String(), "other", seal.ID(k.IDs[0]).String())
 	}
+}
+
+// mayBeReplay reports whether k may come from a member that has just delivered a superseded change. Released versions
+// apply such a change, and give it the next number. If k is from a real change instead, this processor need not follow:
+// its deliveries are not behind, so it gets the message in a moment.
+func (l *loop) mayBeReplay(k wire.KeyState, members []memberKeys) bool {
+	own, session := uint32(l.sealer.Keys()[0]), l.core.Session()
+	if k.Change != l.keyChange+1 || k.IDs[1] != own || session == nil || l.more || l.core.OldDeliveries() > 0 {
+		return false
+	}
+	_, behind := session.SendersWait()
+	return !behind && slices.ContainsFunc(members, func(m memberKeys) bool { return m.keys == k })
 }
 
 // validKeys returns the IDs of the keys of this processor. It seals with the first one.

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"stampede/evs"
+	"stampede/evs/evstest"
 	"stampede/internal/keyfile"
 	"stampede/wire"
 )
@@ -570,6 +571,100 @@ func TestChangeKeyCountsOnce(t *testing.T) {
 		for _, d := range ds {
 			must(t, d.p.Close())
 		}
+	})
+}
+
+// keyCluster starts three processors that encrypt with the key old, and have the key next, too. They compress, so that a program
+// that does not receive soon stops the deliveries of its processor.
+func keyCluster(t *testing.T, c *evstest.Cluster) (ps []*evs.Processor, old, next string) {
+	oldPath, old := newKey(t)
+	nextPath, next := newKey(t)
+	for id := range evs.ProcessorID(3) {
+		config := c.Config(id + 1)
+		config.KeyFile, config.Compress, config.Limits.MaxMessageBytes = joinKeys(t, oldPath, nextPath), evs.CompressS2, 64<<10
+		p, err := evs.New(config)
+		must(t, err)
+		must(t, p.Start(t.Context()))
+		ps = append(ps, p)
+	}
+	time.Sleep(2 * time.Second) // until all are in one configuration
+	return ps, old, next
+}
+
+// TestLastKeyChangeWins: the key changes and changes back while the deliveries of a member are behind. That member then
+// delivers the first change, and only later the second one. Nobody goes back to the first change.
+func TestLastKeyChangeWins(t *testing.T) {
+	for _, then := range []string{"crash", "drop"} {
+		t.Run(then, func(t *testing.T) {
+			evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+				ps, old, next := keyCluster(t, c)
+				sender, err := ps[0].Handle(evs.HandleOptions{})
+				must(t, err)
+				slow, err := ps[2].Handle(evs.HandleOptions{WhenFull: evs.OverflowBlock, QueueBytes: 1})
+				must(t, err)
+				must(t, slow.Join(t.Context(), news))
+				const messages = 200
+				for _, key := range []string{next, old} {
+					for range messages {
+						must(t, sender.McastGroups(t.Context(), evs.Agreed, []evs.Group{news}, make([]byte, 65_000)))
+					}
+					must(t, ps[0].UseKey(t.Context(), key))
+				}
+				dropped, config := make(chan error, 1), ps[0].Configuration().ID
+				if then == "drop" {
+					go func() { dropped <- ps[0].DropKey(t.Context(), next) }()
+				}
+				receive := func(messages int) {
+					for buf := make([]evs.Event, 1); messages > 0; messages-- {
+						_, err := slow.Receive(t.Context(), buf)
+						must(t, err)
+					}
+					time.Sleep(2 * time.Second)
+				}
+				receive(messages)
+				if then == "crash" {
+					c.Crash(3)
+					time.Sleep(2 * time.Second)
+					keysAre(t, ps[:2], old, next)
+					return
+				}
+				receive(messages)
+				must(t, <-dropped)
+				keysAre(t, ps, old)
+				if now := ps[0].Configuration().ID; now != config {
+					t.Errorf("configuration %v has become %v", config, now)
+				}
+			})
+		})
+	}
+}
+
+// TestQueuedKeyChangeLoses: a change waits in a full send queue while a later one succeeds at another processor.
+func TestQueuedKeyChangeLoses(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		ps, old, next := keyCluster(t, c)
+		issued := uint32(time.Now().Unix())
+		time.Sleep(time.Second)
+		must(t, ps[1].UseKey(t.Context(), old))
+		must(t, ps[0].ChangeKeys(t.Context(), issued, next, ""))
+		time.Sleep(time.Second)
+		keysAre(t, ps, old, next)
+	})
+}
+
+// TestReplayByReleasedMember: a member of a released version delivers a superseded change, and announces it with the next
+// number. The others keep their key.
+func TestReplayByReleasedMember(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		ps, old, next := keyCluster(t, c)
+		must(t, ps[0].UseKey(t.Context(), next))
+		must(t, ps[0].UseKey(t.Context(), old))
+		time.Sleep(time.Second)
+		must(t, ps[2].ReplayKeyChange(t.Context(), next))
+		time.Sleep(time.Second)
+		c.Crash(3)
+		time.Sleep(2 * time.Second)
+		keysAre(t, ps[:2], old, next)
 	})
 }
 
