@@ -40,8 +40,11 @@ func (p *Processor) followNames() {
 	for i, name := range p.cfg.PeerNames {
 		go p.followName(name, func(now []netip.AddrPort) {
 			found[i] = now
-			p.loop.core.SetSeeds(slices.Concat(append(found, p.cfg.Peers)...))
+			p.loop.core.SetSeeds(p.seeds(slices.Concat(append(found, p.cfg.Peers)...)))
 		})
+	}
+	if _, ok := p.net.(hostNetwork); ok && p.cfg.namesChooseInterface() {
+		go p.watchRoute()
 	}
 }
 
@@ -173,8 +176,7 @@ func (c *Config) findBind() error {
 	}
 	var best netip.Addr
 	for _, a := range addresses {
-		isOwn := slices.ContainsFunc(own, func(o net.Addr) bool { n, ok := o.(*net.IPNet); return ok && n.IP.Equal(a.AsSlice()) })
-		if isOwn && !a.IsLoopback() && (!far.IsValid() || far.Addr().Unmap().Is6() == a.Is6()) && (!best.IsValid() || a.Is4()) {
+		if hasIP(own, a.AsSlice()) && !a.IsLoopback() && (!far.IsValid() || far.Addr().Unmap().Is6() == a.Is6()) && (!best.IsValid() || a.Is4()) {
 			best = a
 		}
 	}

@@ -64,8 +64,9 @@ func Listen(c Config) (*sock.Socket, error) {
 	switch {
 	case c.Multicast.IsValid():
 		peers = nil
-	case c.Bind.Addr().IsUnspecified() && c.Interface == "" && len(peers) == 0:
-		peers, _ = c.LookUpPeers(context.Background()) // the route to them decides on the interface
+	case c.namesChooseInterface():
+		found, err := c.LookUpPeers(context.Background())
+		peers = c.routePeers(found, err == nil)
 	}
 	// Arrivals stay in the memory that they were received into.
 	arena, err := mapped.take(c.Limits.HistoryBytes + spare*core.SpareChunks*batch.ChunkBytes)

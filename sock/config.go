@@ -26,8 +26,8 @@ type Config struct {
 
 	// Interface is the name of the network interface ("eth0") or an address of
 	// it. If it is empty, the interface with the address Bind is used, or the
-	// one on the route to Group or to the first peer. On the loopback
-	// interface, multicast datagrams do not leave the host.
+	// one on the route to Group or to the first peer that is not a loopback
+	// address. On the loopback interface, multicast datagrams do not leave the host.
 	Interface string
 
 	// Peers are the destinations of datagrams to everyone if there is no Group.

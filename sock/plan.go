@@ -16,7 +16,8 @@ type plan struct {
 	Config
 
 	v6       bool
-	auto     bool // DatagramBytes was not set: the paths to the peers may reduce it
+	auto     bool           // DatagramBytes was not set: the paths to the peers may reduce it
+	peer     netip.AddrPort // see choosePeer
 	ifi      *net.Interface
 	ifAddr   netip.Addr // an address of ifi
 	loopback bool       // ifi is the loopback interface
@@ -88,7 +89,9 @@ func (p *plan) checkAddresses() error {
 			peers = append(peers, a)
 		}
 	}
-	p.Peers = peers
+	if p.Peers = peers; len(peers) > 0 {
+		p.peer = choosePeer(peers)
+	}
 	if p.multicast() {
 		switch {
 		case !p.Group.Addr().IsMulticast() || p.Group.Port() == 0:
@@ -117,15 +120,43 @@ func unmap(a netip.AddrPort) netip.AddrPort {
 	return netip.AddrPortFrom(a.Addr().Unmap(), a.Port())
 }
 
-// destination returns the group, the first peer, or the zero AddrPort.
+// destination returns the group, the peer whose route decides on the address, or the zero AddrPort.
 func (p *plan) destination() netip.AddrPort {
 	if p.multicast() {
 		return p.Group
 	}
-	if len(p.Peers) > 0 {
-		return p.Peers[0]
+	return p.peer
+}
+
+// choosePeer returns the first peer that has a route and is not a loopback address. If that is an address of this host
+// in another network than the next host, such as that of a bridge for containers, it returns the next host.
+func choosePeer(peers []netip.AddrPort) netip.AddrPort {
+	others := slices.DeleteFunc(slices.Clone(peers), func(a netip.AddrPort) bool { return a.Addr().IsLoopback() })
+	if len(others) == 0 {
+		return peers[0]
 	}
-	return netip.AddrPort{}
+	others = others[max(slices.IndexFunc(others, hasRoute), 0):]
+	listed, err := interfaceByAddress(others[0].Addr())
+	if err != nil {
+		return others[0]
+	}
+	for _, to := range others[1:] {
+		from, err := localAddressTo(to)
+		if err != nil || from == to.Addr() {
+			continue
+		}
+		ifi, err := interfaceByAddress(from)
+		if err == nil && ifi.Index != listed.Index && slices.ContainsFunc(prefixes(ifi), func(n netip.Prefix) bool { return n.Contains(to.Addr()) }) {
+			return to
+		}
+		break
+	}
+	return others[0]
+}
+
+func hasRoute(to netip.AddrPort) bool {
+	_, err := localAddressTo(to)
+	return err == nil
 }
 
 // anywhere returns the destination. If there is none yet, it returns an address that is reserved

@@ -134,3 +134,42 @@ func TestDaemonsFindEachOtherByName(t *testing.T) {
 		w.end()
 	}
 }
+
+// Each host has its own name at 127.0.1.1, and a default route that does not lead to the others. Their names become known
+// only when the daemons run.
+func TestDaemonsFindTheirInterfaceByLateNames(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 2)
+	defer l.Close()
+	var all []*watched
+	var learn []func()
+	for i := range l.Hosts {
+		h, hosts := &l.Hosts[i], filepath.Join(t.TempDir(), "hosts")
+		for _, arg := range []string{"link add near type veth peer name far", "address add 10.78.0.1/24 dev near", "link set near up", "link set far up", "route add default dev near"} {
+			if out, err := h.Command(t.Context(), "ip", strings.Fields(arg)...).CombinedOutput(); err != nil {
+				t.Fatalf("ip %s: %v: %s", arg, err, out)
+			}
+		}
+		write := func(more string) {
+			if err := os.WriteFile(hosts, fmt.Appendf(nil, "127.0.1.1 db%d.test\n%s", i+1, more), 0o644); err != nil {
+				t.Fatal(err)
+			}
+		}
+		write("")
+		learn = append(learn, func() { write(fmt.Sprintf("%v db%d.test\n", l.Hosts[1-i].IPv4, 2-i)) })
+		withoutDNS := []string{"sh", "-c", `echo hosts: files >"$0.nss" && mount --bind "$0.nss" /etc/nsswitch.conf && mount --bind "$0" /etc/hosts && exec "$@"`, hosts}
+		all = append(all, startBehind(t, h, withoutDNS, fmt.Sprint(i+1), "--bind", "0.0.0.0:5501", "--peers", "db1.test:5501,db2.test:5501"))
+	}
+	for i, w := range all {
+		w.await(t, "msg=opened", "local=10.78.0.1:5501")
+		w.await(t, "msg=ready")
+		learn[i]()
+	}
+	for _, w := range all {
+		w.await(t, "msg=configuration kind=regular", "members=2")
+	}
+	for _, w := range all {
+		w.signal(t, syscall.SIGKILL)
+		w.end()
+	}
+}

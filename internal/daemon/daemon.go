@@ -12,6 +12,7 @@ import (
 	"os"
 	"runtime"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -53,10 +54,28 @@ const leaveTimeout = 5 * time.Second
 // Run runs a daemon until ctx is done or an operator stops it. Then it accepts no
 // more requests, leaves the cluster, and tells its clients. Errors name the step
 // that failed and what to do about it.
+//
+// If the names of the peers come to call for another interface, Run starts the daemon again. With
+// Options.Listener it leaves that to the service manager.
 func Run(ctx context.Context, o Options) error {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
+	if o.Ready != nil {
+		o.Ready = sync.OnceFunc(o.Ready)
+	}
+	for {
+		err := runOnce(ctx, o)
+		var wrong interface{ WrongInterface() }
+		if !errors.As(err, &wrong) || o.Listener != nil || ctx.Err() != nil {
+			return err
+		}
+		o.Logger.Info("starting again on the interface that leads to the peers")
+	}
+}
+
+// runOnce runs a daemon with one processor.
+func runOnce(ctx context.Context, o Options) error {
 	o.Config.Logger = o.Logger
 	if !ipcio.KnowsPeers {
 		return stepError("socket", fmt.Errorf("a daemon on %s cannot tell whose programs connect to it", runtime.GOOS),
