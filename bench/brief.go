@@ -20,7 +20,10 @@ func (s *Scenario) about() string {
 	if s.Guarantee != "agreed" && s.Guarantee != none {
 		text += " " + s.Guarantee
 	}
-	if s.Engine != "stampede" {
+	switch {
+	case s.Echo && s.Engine == "roundtrip":
+		text += " bare UDP"
+	case s.Engine != "stampede":
 		text += " " + s.Engine
 	}
 	return text
@@ -34,6 +37,9 @@ func briefSubject(runs []Scenario, others ...column) []column {
 	}
 	columns := append([]column{{"run", 0, func(r *row) string { return r.about() }}, {"size", size, func(r *row) string { return bytesOf(&r.Scenario) }},
 		figure("messages/s", 10, grouped, func(r *row) float64 { return r.DeliveredPerS })}, others...)
+	if !slices.ContainsFunc(runs, func(s Scenario) bool { return !s.Echo }) {
+		columns = slices.Delete(columns, 2, 3) // the rate is in the name, which needs the room
+	}
 	room := printable.Columns
 	for _, c := range columns[1:] {
 		room -= max(c.width, -c.width) + len("  ")
@@ -79,6 +85,9 @@ func briefColumns(runs []Scenario) []column {
 func briefSummaryColumns(rows []row) []column {
 	var runs []Scenario
 	others := []column{briefP50}
+	if onlyEchoes(rows) {
+		others = append(others, briefP99, figure("÷bare", 5, hundredths, func(r *row) float64 { return r.Ratios["roundtrip"] }))
+	}
 	if slices.ContainsFunc(rows, func(r row) bool { return r.GapMS > 0 }) {
 		others = append(others, briefGap)
 	}
@@ -86,6 +95,10 @@ func briefSummaryColumns(rows []row) []column {
 		runs = append(runs, rows[i].Scenario)
 	}
 	return briefSubject(runs, append(others, rightColumn)...)
+}
+
+func onlyEchoes(rows []row) bool {
+	return !slices.ContainsFunc(rows, func(r row) bool { return !r.Echo })
 }
 
 // ratios returns the ratios of a row, which would need many columns.
@@ -127,6 +140,7 @@ func (t *runTable) beginBrief(s *Scenario, runs []Scenario, e Environment) {
 	if floods > 0 && floods < len(runs) {
 		fmt.Fprintln(t.w, "In a flood all send as fast as they can, so that messages wait in queues.")
 	}
+	writeEchoMethod(t.w, runs)
 	fmt.Fprintln(t.w)
 }
 

@@ -38,7 +38,7 @@ func TestBriefTable(t *testing.T) {
 				t.Errorf("suite %s: a line of %d characters: %s", suite.Name, n-1, line)
 			}
 		}
-		if !strings.Contains(b.String(), "12,345,678   123 µs   1.23 s") {
+		if !strings.Contains(b.String(), "   123 µs   1.23 s") || suite.Name != "echo" && !strings.Contains(b.String(), "12,345,678") {
 			t.Errorf("suite %s: no figures in\n%s", suite.Name, &b)
 		}
 	}

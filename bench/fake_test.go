@@ -130,6 +130,13 @@ func (f *fake) Receive(ctx context.Context, buf []evs.Event) (int, error) {
 	}
 }
 
+func (f *fake) Poll(buf []evs.Event) (int, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Microsecond)
+	defer cancel()
+	n, _ := f.Receive(ctx, buf)
+	return n, nil
+}
+
 func (f *fake) Serve(ctx context.Context, each func([]evs.Event) error) error {
 	buf := make([]evs.Event, 64)
 	for {

@@ -19,22 +19,27 @@ type handle interface {
 	TryMcastJoined(g evs.Guarantee, iov ...[]byte) error
 	Receive(ctx context.Context, buf []evs.Event) (int, error)
 	Serve(ctx context.Context, f func([]evs.Event) error) error
+	Poll(buf []evs.Event) (int, error)
 }
 
 // load is a client with a handle. One goroutine sends and another one receives,
-// or the loop's goroutine does both (viaServe).
+// or the loop's goroutine does both (viaServe), or the polling one (viaPoll).
 type load struct {
 	handle
 	a         *assignment
 	scenario  *Scenario
 	guarantee evs.Guarantee
+	polls     bool
 
 	mu       sync.Mutex // guards what follows; only viaServe sends from two goroutines
-	flooding bool       // viaServe: pump may send
+	flooding bool       // pump may send
 	payload  []byte
 	iov      [][]byte // payload; kept, since a call through an interface would allocate one
 	sequence uint64   // of the next message
 	timed    uint64   // one message of a flood in so many is timed
+
+	marked     bool    // tryMarker has sent the marker
+	unanswered []int64 // slots of the requests that host 2 of an echo run has yet to answer
 
 	got      atomic.Uint64 // messages delivered, updated once a batch
 	all      atomic.Bool   // everything that was sent has been delivered
@@ -72,6 +77,7 @@ func newLoad(h handle, a *assignment) *load {
 	payload := newPayload(s.Size, fillers.of(s.Data))
 	l := &load{
 		handle: h, a: a, scenario: s, guarantee: guarantees.of(s.Guarantee), payload: payload, iov: [][]byte{payload},
+		polls: s.via() == viaPoll,
 		timed: uint64(min(max(1, timedBytes/max(1, s.Size)), timedMost)),
 		check: newCheck(s.Size, s.Senders, s.clients(), guarantees.of(s.Guarantee)),
 		late:  newHistogram(), own: newHistogram(), everyone: newHistogram(), peaks: make([]int64, parts),
@@ -87,6 +93,9 @@ func (l *load) complete() bool    { return l.all.Load() }
 
 func (l *load) run(ctx context.Context, t *schedule) error {
 	l.from, l.to = t.Warm, t.End
+	if l.polls {
+		return l.poll(ctx, t)
+	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	var both sync.WaitGroup
 	both.Go(func() { cancel(l.receive(ctx)) })
@@ -117,7 +126,7 @@ func (l *load) report() client {
 // send sends by the schedule, and then the marker.
 func (l *load) send(ctx context.Context, t *schedule) (err error) {
 	switch {
-	case !l.a.sends():
+	case !l.a.sends(), l.a.answers():
 		return nil
 	case t.Interval == 0 && l.scenario.via() == viaServe:
 		err = l.floodFromLoop(ctx, t)
@@ -184,12 +193,25 @@ func (l *load) sendAll(ctx context.Context, t *schedule) error {
 		}
 		l.sequence++
 		if t.Interval > 0 {
-			if slot >= t.Warm {
-				l.late.RecordValue(min(max(1, present-slot), maxLatency)) // the limits of the histogram
-			}
-			slot = slotAt(t.First, t.Interval, l.sequence)
+			l.recordLateness(t, slot, present)
+			slot = l.pacedSlot(t)
 		}
 	}
+}
+
+func (l *load) recordLateness(t *schedule, slot, sent int64) {
+	if slot >= t.Warm {
+		l.late.RecordValue(min(max(1, sent-slot), maxLatency)) // the limits of the histogram
+	}
+}
+
+// pacedSlot returns the slot of the next message of a run with a rate. A sender that polls needs no bursts, and in
+// an echo run they would be timed as a queue.
+func (l *load) pacedSlot(t *schedule) int64 {
+	if l.scenario.Echo || l.polls {
+		return t.First + int64(float64(l.sequence)*t.Interval)
+	}
+	return slotAt(t.First, t.Interval, l.sequence)
 }
 
 // floodFromLoop lets pump send on the loop's goroutine, which calls it after each
@@ -228,15 +250,9 @@ func (l *load) pump() error {
 		return nil
 	}
 	for range max(1, min(pumpMessages, pumpBytes/max(1, l.scenario.Size))) {
-		label(l.payload, l.sequence, l.nextSlot())
-		err := l.TryMcastJoined(l.guarantee, l.iov...)
-		if errors.Is(err, evs.ErrQueueFull) {
-			return nil
-		}
-		if err != nil {
+		if accepted, err := l.trySend(l.nextSlot()); !accepted {
 			return err
 		}
-		l.sequence++
 	}
 	return nil
 }
@@ -255,26 +271,33 @@ func slotAt(first int64, interval float64, n uint64) int64 {
 	return first + after
 }
 
+const eventsPerCall = 512
+
 // receive takes deliveries until ctx ends.
 func (l *load) receive(ctx context.Context) error {
 	if l.scenario.via() == viaServe {
 		return l.Serve(ctx, func(events []evs.Event) error {
-			l.take(events)
+			if err := l.take(events); err != nil {
+				return err
+			}
 			return l.pump()
 		})
 	}
-	buf := make([]evs.Event, 512)
+	buf := make([]evs.Event, eventsPerCall)
 	for {
 		n, err := l.Receive(ctx, buf)
+		if err == nil {
+			err = l.take(buf[:n])
+		}
 		if err != nil {
 			return err
 		}
-		l.take(buf[:n])
 	}
 }
 
-func (l *load) take(events []evs.Event) {
-	before := l.count
+// take checks and times deliveries, and answers those that are requests.
+func (l *load) take(events []evs.Event) error {
+	before, echo := l.count, l.scenario.Echo
 	var at int64 // now, once it is needed
 	for i := range events {
 		e := &events[i]
@@ -291,6 +314,9 @@ func (l *load) take(events []evs.Event) {
 			continue
 		}
 		l.count++
+		if echo && !l.takeEcho(e) {
+			continue
+		}
 		slot := slotOf(e.Payload)
 		if slot < l.from || slot >= l.to {
 			continue
@@ -301,7 +327,7 @@ func (l *load) take(events []evs.Event) {
 		// The only error is a value beyond the limits.
 		ns := min(max(1, at-slot), maxLatency)
 		l.everyone.RecordValue(ns)
-		if int(e.Sender) == l.a.Host {
+		if echo || int(e.Sender) == l.a.Host {
 			l.own.RecordValue(ns)
 			peak := &l.peaks[(slot-l.from)*parts/(l.to-l.from)]
 			*peak = max(*peak, ns)
@@ -312,6 +338,10 @@ func (l *load) take(events []evs.Event) {
 		l.measureGap(now())
 	}
 	l.all.Store(l.check.complete())
+	if l.a.answers() {
+		return l.answer()
+	}
+	return nil
 }
 
 // measureGap notes a delivery, and the time since the one before.

@@ -27,7 +27,11 @@ var relations = []struct {
 	}},
 	{"lossless", false, func(s *Scenario) { s.Loss = 0 }},
 	{"roundtrip", true, func(s *Scenario) { s.Engine = "roundtrip" }}, // of as many hosts
-	{"roundtrip-2", true, func(s *Scenario) { s.Engine, s.Hosts, s.Senders = "roundtrip", 2, min(2, s.Senders) }},
+	{"roundtrip-2", true, func(s *Scenario) {
+		if !s.Echo {
+			s.Engine, s.Hosts, s.Senders = "roundtrip", 2, min(2, s.Senders)
+		}
+	}},
 	{"daemon", false, func(s *Scenario) { // programs in C by those in Go
 		if vias.of(s.Via).inC() {
 			s.Via = "daemon"

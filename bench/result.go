@@ -35,7 +35,7 @@ type Result struct {
 
 	// From the time at which a message was to be sent to its delivery, at its sender
 	// and at all hosts. In a flood, of some messages, from the call that sent them.
-	// null: no message was timed.
+	// With Echo, to the delivery of the answer at host 1. null: no message was timed.
 	LatencyUS    *Latency `json:"latency_us"`
 	LatencyAllUS *Latency `json:"latency_all_us"`
 
@@ -101,6 +101,8 @@ type HostResult struct {
 	CPUS          float64 `json:"cpu_s"`     // of the measured time
 	Chain         string  `json:"chain"`
 	Delays        *Delays `json:"delays_us,omitempty"` // of a run with a rate
+
+	Pinned []int `json:"pinned_cpus,omitempty"` // of a host that spins
 
 	Machine *Environment `json:"machine,omitempty"`
 }
@@ -217,12 +219,15 @@ func (r *Result) add(hosts [][]*outcome, machine machineTime) {
 		r.latency, r.LatencyUS = sum.own, quantiles(sum.own)
 	}
 	// Machines have clocks of their own: only the sender can time a message.
-	if sum.everyone.TotalCount() > 0 && r.Machines == 0 {
+	if sum.everyone.TotalCount() > 0 && r.Machines == 0 && !r.Echo {
 		r.LatencyAllUS = quantiles(sum.everyone)
 	}
 	if e := r.asked.engine(); !e.peer() && r.asked.strangers() == 0 { // otherwise processes of the run would count as other programs
 		r.CPUWaitPercent = min(100, 100*ratio(float64(sum.cpuWait), float64(sum.measured)))
 		r.LackedCPU = machine.shortage(sum.cpu, r.CPUWaitPercent)
+		if r.LackedCPU == "" && r.asked.spins() && r.Machines == 0 && r.Hosts > r.Cores && r.CPUWaitPercent >= 5 {
+			r.LackedCPU = fmt.Sprintf("lacked CPU time: %d hosts spin on %d cores", r.Hosts, r.Cores)
+		}
 	}
 	if r.Kill == "" {
 		sum.cpu, r.CPUSource = machine.spent(sum.cpu, r.Lab)
@@ -252,6 +257,7 @@ func (r *Result) addHost(host int, workers []*outcome, sum *totals) HostResult {
 		sum.measured += max(0, w.End.At-w.Warm.At)
 		h.CPUS += float64(w.End.CPU-w.Warm.CPU) / 1e9
 		r.addState(w.State)
+		h.Pinned = w.Pinned
 		for _, c := range w.Clients {
 			clients++
 			if c.Order.Senders != nil { // otherwise the engine does not show its order

@@ -23,9 +23,9 @@
 // table.go and brief.go show them, with the remarks of notes.go. output.go replaces files, which formats.go and report.go fill.
 //
 // A worker: worker.go talks with the parent, system.go opens what is measured, load.go
-// sends and receives, check.go follows the order. raw.go has the engines that are sockets
-// alone, rawformat.go their datagrams, and loss.go loses datagrams. The load client in C (package
-// cclient) is a worker too.
+// sends and receives, with poll.go and echo.go, and check.go follows the order. raw.go and bare.go
+// have the engines that are sockets alone, rawformat.go the datagrams of the first, and loss.go
+// loses datagrams. The load client in C (package cclient) is a worker too.
 package bench
 
 import (
@@ -202,6 +202,11 @@ func (b *bench) runAll(ctx context.Context, runs []Scenario) (results []Result, 
 		if s.Lab {
 			if where.lab, err = b.newLab(ctx, s.Hosts+s.strangers()); err != nil {
 				return results, err
+			}
+		}
+		if s.Cut {
+			if err = where.lab.CutTrains(ctx); err != nil {
+				return results, errors.Join(err, where.lab.Close())
 			}
 		}
 		result := b.run(ctx, &where, &s)

@@ -36,6 +36,8 @@ func TestRunCountsAndAgrees(t *testing.T) {
 		func(s *Scenario) { s.Via = "receive" },
 		func(s *Scenario) { s.Rate = 500 },
 		func(s *Scenario) { s.Rate, s.Via = 500, "serve" },
+		func(s *Scenario) { s.Via = "poll" },
+		func(s *Scenario) { s.Rate, s.Via = 500, "poll" },
 		func(s *Scenario) { s.Size = 0 },
 		func(s *Scenario) { s.Size = 7 },
 		func(s *Scenario) { s.Size = 16 },

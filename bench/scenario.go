@@ -41,6 +41,7 @@ type Scenario struct {
 	Data      string  `json:"data"`                   // what messages are filled with
 	Rate      float64 `json:"rate"`                   // messages/s of each sender; 0 = as fast as they are accepted
 	Load      float64 `json:"load_percent,omitempty"` // sets Rate to a share of the saturation that was measured before
+	Echo      bool    `json:"echo,omitempty"`         // host 2 answers the messages of host 1, which times the round trip
 	Via       string  `json:"via"`                    // how deliveries are taken
 	InParts   bool    `json:"in_parts,omitempty"`     // evs.HandleOptions.InParts
 	Clients   int     `json:"clients,omitempty"`      // of each host's daemon; 0 = 1
@@ -69,6 +70,7 @@ type Scenario struct {
 	Loss   float64 `json:"loss_percent"`      // of the datagrams that arrive at each host
 	Seed   uint64  `json:"seed"`              // of the choice of those datagrams
 	Lab    bool    `json:"lab"`               // in network namespaces instead of the loopback interface
+	Cut    bool    `json:"cut,omitempty"`     // the lab cuts trains into packets before the link
 
 	Machines int `json:"machines,omitempty"` // that are there for hosts, one for each; 0 = all hosts are on this one
 }
@@ -97,6 +99,7 @@ func (s *Scenario) Flags(flags *pflag.FlagSet) {
 	flags.DurationVar(&s.Duration, "duration", s.Duration, "measured time of a run")
 	flags.DurationVar(&s.Warmup, "warmup", s.Warmup, "time before it that is not measured")
 	flags.Float64Var(&s.Rate, "rate", s.Rate, "messages/s of each sender, to measure latency (default as fast as possible)")
+	flags.BoolVar(&s.Echo, "echo", s.Echo, "time round trips between two hosts: host 2 answers host 1 (default rate 1000)")
 	flags.StringVar(&s.Kill, "kill", s.Kill, "who is killed in the measured time; needs 3 hosts: "+killings.String())
 	flags.IntVar(&s.Join, "join", s.Join, "let the last host join a replicated service in the measured time, and get a state of so many MB")
 	flags.StringVar(&s.NewKey, "new-key", s.NewKey, "change the key in the measured time, with --seal on: "+seals.String())
@@ -117,6 +120,7 @@ func (s *Scenario) Flags(flags *pflag.FlagSet) {
 	flags.Float64Var(&s.Loss, "loss", s.Loss, "percent of the arriving datagrams that every host drops")
 	flags.Uint64Var(&s.Seed, "seed", s.Seed, "decides which datagrams are lost (default random)")
 	flags.BoolVar(&s.Lab, "lab", s.Lab, "run in network namespaces on a bridge (needs root)")
+	flags.BoolVar(&s.Cut, "cut", s.Cut, "with --lab: cut trains into packets before the link, as a cable does")
 }
 
 // set sets one setting by the name of its flag. Suites also set the engine and the
@@ -149,6 +153,7 @@ const (
 	viaAuto       Via = iota
 	viaReceive        // a goroutine calls Receive; another one sends
 	viaServe          // a function on the loop's goroutine, which also sends in a flood
+	viaPoll           // one goroutine spins: it sends, and calls Poll
 	viaDaemon         // as viaReceive, in programs that use the processor of a daemon
 	viaLibevs         // the same in C, with libevs, and a flag at messages that others follow at once
 	viaLibevsEach     // the same without that flag, as programs written for Corosync send
@@ -204,8 +209,8 @@ var (
 	engines    = choices[Engine]{{"stampede", stampede}, {"replica", replicaOnDisk}, {"replica-memory", replicaInMemory},
 		{"raw", rawSockets}, {"roundtrip", roundTrip}, {"corosync-udp", corosyncUDP}, {"corosync-knet", corosyncKnet},
 		{"raft", raft}, {"etcd", etcd}}
-	vias = choices[Via]{{"auto", viaAuto}, {"receive", viaReceive}, {"serve", viaServe}, {"daemon", viaDaemon},
-		{"libevs", viaLibevs}, {"libevs-each", viaLibevsEach}}
+	vias = choices[Via]{{"auto", viaAuto}, {"receive", viaReceive}, {"serve", viaServe}, {"poll", viaPoll},
+		{"daemon", viaDaemon}, {"libevs", viaLibevs}, {"libevs-each", viaLibevsEach}}
 )
 
 // EngineWords are the words of engines, for the description of a flag.
@@ -270,6 +275,9 @@ func (s *Scenario) Validate() error {
 	s.validateLoad(refuse)
 	s.validateNetwork(refuse)
 	s.validateEngine(refuse)
+	if s.Echo {
+		s.validateEcho(refuse)
+	}
 	return err
 }
 
@@ -320,6 +328,16 @@ func (s *Scenario) validateNetwork(refuse func(bool, string, ...any)) {
 	refuse(s.MTU != 0 && (s.MTU < MinMTU || s.MTU > MaxMTU), "mtu %d is not within %d to %d bytes", s.MTU, MinMTU, MaxMTU)
 	refuse(s.MTU != 0 && s.IP == 6 && s.MTU < MinMTU6, "mtu %d is less than the %d bytes that ip 6 needs", s.MTU, MinMTU6)
 	refuse(s.Lab && s.MTU > lab.MTU, "mtu %d is more than the lab's %d bytes", s.MTU, lab.MTU)
+	refuse(s.Cut && !s.Lab, "cut without lab: only the lab's links can be changed")
+}
+
+func (s *Scenario) validateEcho(refuse func(bool, string, ...any)) {
+	e := s.engine()
+	refuse(e != stampede && e != roundTrip, "echo with engine %s: only stampede and roundtrip answer", s.Engine)
+	refuse(s.Hosts != 2 || s.Senders != 2, "echo with %d hosts, %d sending: one asks, and one answers", s.Hosts, s.Senders)
+	refuse(s.Rate == 0, "echo with rate 0: requests are timed from when they were due")
+	refuse(vias.of(s.Via).inC() || s.Clients > 1, "echo with via %s and %d clients: each host has one program, in Go", s.Via, s.clients())
+	refuse(e == roundTrip && s.Size > sock.MaxDatagram, "size %d with echo and engine roundtrip: a datagram has at most %d bytes", s.Size, sock.MaxDatagram)
 }
 
 // validateEngine refuses what an engine does not have.
@@ -342,7 +360,7 @@ func (s *Scenario) validateEngine(refuse func(bool, string, ...any)) {
 		refuse(killings.of(s.Kill), "join %d with kill %s: choose one", s.Join, s.Kill)
 	}
 	if !own {
-		without(s.CPUs != "", "cpus", s.CPUs, "only Stampede's loops can be pinned")
+		without(s.CPUs != "" && !s.spins(), "cpus", s.CPUs, "only Stampede's loops and a spinning round trip can be pinned")
 		without(s.BusyPoll != 0, "busy-poll", s.BusyPoll, "only Stampede has it")
 		without(killings.of(s.Kill) && e != corosyncUDP && e != corosyncKnet, "kill", s.Kill, "only Stampede and Corosync go on without a host")
 	}
@@ -356,8 +374,8 @@ func (s *Scenario) validateEngine(refuse func(bool, string, ...any)) {
 	if e.raw() {
 		without(s.Loss > 0, "loss", s.Loss, "it repairs slowly, since it is meant for networks without loss")
 		without(s.Load > 0, "load", s.Load, "with a rate it sends one message at a time, which would be the limit")
-		without(s.Compress != "off", "compress", s.Compress, "it moves the bytes as they are")
-		without(s.sealed(), "seal", s.Seal, "it moves the bytes as they are")
+		without(s.Compress != "off" && !s.Echo, "compress", s.Compress, "it moves the bytes as they are")
+		without(s.sealed() && !s.Echo, "seal", s.Seal, "it moves the bytes as they are")
 	}
 	if e == roundTrip {
 		without(s.Hosts < 2, "hosts", s.Hosts, "there is no other host to answer")
@@ -396,6 +414,8 @@ func (s *Scenario) cpus() (list []int, err error) {
 func (s Scenario) named() Scenario {
 	s.Name = "flood"
 	switch {
+	case s.Echo:
+		s.Name = fmt.Sprintf("echo %g/s", s.Rate)
 	case s.Load > 0:
 		s.Name = fmt.Sprintf("latency at %g %%", s.Load)
 	case s.Rate > 0:
@@ -415,9 +435,9 @@ func (s Scenario) named() Scenario {
 // networked reports whether each host has an address of its own.
 func (s *Scenario) networked() bool { return s.Lab || s.Machines > 0 }
 
-// multicast reports whether datagrams go to a multicast group.
+// multicast reports whether datagrams go to a multicast group. Those of an echo do not by default, like those of bare UDP.
 func (s *Scenario) multicast() bool {
-	return s.Transport == "multicast" || s.Transport == "auto" && (s.IP == 4 || s.networked())
+	return s.Transport == "multicast" || s.Transport == "auto" && !s.Echo && (s.IP == 4 || s.networked())
 }
 
 // via returns the way that is meant by auto, or the one asked for. Floods are
@@ -432,6 +452,11 @@ func (s *Scenario) via() Via {
 		return viaReceive
 	}
 	return viaServe
+}
+
+// spins reports whether each host needs a CPU of its own, because it never sleeps.
+func (s *Scenario) spins() bool {
+	return s.via() == viaPoll || s.Wait == "spin" && !s.via().daemon() && (s.Echo || s.engine() == roundTrip)
 }
 
 // sealed reports whether datagrams are encrypted and authenticated.

@@ -347,7 +347,7 @@ func TestShortSuitesAreShort(t *testing.T) {
 	if sum := total(func(q *Request) { q.Suites = []string{"quick"} }); sum > 30*time.Second {
 		t.Errorf("quick sends for %v", sum)
 	}
-	if sum := total(func(q *Request) { q.Suites, q.Smoke = []string{"all"}, true }); sum > 11*time.Second {
+	if sum := total(func(q *Request) { q.Suites, q.Smoke = []string{"all"}, true }); sum > 12*time.Second {
 		t.Errorf("the smoke of all sends for %v", sum)
 	}
 }

@@ -21,10 +21,11 @@ type Suite struct {
 // Suites are all suites. AllSuites means all but the first, which is run when
 // nothing else is asked for.
 var Suites = []Suite{
-	{"quick", "a first look: floods of four sizes, latency at two rates", []string{
+	{"quick", "a first look: floods of four sizes, latency at two rates, a round trip", []string{
 		"size=64,1350,8000,60000",
 		"size=64 rate=100,1000",
 		"size=64 rate=1000 via=serve",
+		"size=64 rate=1000 via=poll echo=true",
 	}},
 	{"flood", "throughput by size, guarantee and number of senders", []string{
 		"size=64,1350,8000,60000 guarantee=agreed,safe,fifo,unordered senders=1..hosts",
@@ -38,6 +39,12 @@ var Suites = []Suite{
 		"size=64 rate=100,1000,10000 guarantee=agreed,safe via=receive,serve",
 		"size=64 rate=100,1000 senders=1 guarantee=agreed,safe via=receive",
 		"size=64 guarantee=agreed,safe via=receive,serve load=0,10,50,80",
+	}},
+	{"echo", "round trips with Poll beside bare spinning UDP; alone, in 14 short rounds", []string{
+		"size=64 echo=true rate=1000 via=poll engine=roundtrip",
+		"size=64 echo=true rate=1000 via=poll socket=udp seal=off,on",
+		"size=64 echo=true rate=100000 via=poll engine=roundtrip",
+		"size=64 echo=true rate=100000 via=poll socket=udp seal=off,on",
 	}},
 	{"loss", "throughput while every host loses a share of what arrives", []string{
 		"size=64,1350 loss=0,1,5",
@@ -234,7 +241,7 @@ type axis struct {
 }
 
 // visible are the flags whose values are in the table anyway, or in the name.
-var visible = []string{"size", "guarantee", "engine", "rate", "load", "via", "kill"}
+var visible = []string{"size", "guarantee", "engine", "rate", "load", "via", "kill", "echo"}
 
 // expand returns the runs of a line. What it does not set is as in Base. A smoke
 // run has the first and last value of the last word, and the last of the others.
@@ -308,8 +315,11 @@ func parseLine(line string, hosts int) (axes []axis) {
 	return axes
 }
 
-// withSenders returns s with all hosts sending if their number was left open.
+// withSenders returns s with all hosts sending if their number was left open. An echo always has two.
 func (s Scenario) withSenders() Scenario {
+	if s.Echo {
+		s.Hosts, s.Senders = 2, 2
+	}
 	if s.Senders == 0 {
 		s.Senders = s.Hosts
 	}
@@ -320,6 +330,13 @@ func (s Scenario) withSenders() Scenario {
 // scenarios that mean the same run are equal.
 func (s Scenario) normal() Scenario {
 	if e, ok := engines.find(s.Engine); ok && e != stampede {
+		if e.raw() && s.Via == "poll" {
+			s.Wait = "spin"
+		}
+		if e == roundTrip && s.Echo { // see bareEcho
+			d := Default()
+			s.Transport, s.Socket, s.GSO, s.GRO, s.Compress, s.Seal, s.Check = d.Transport, d.Socket, d.GSO, d.GRO, d.Compress, d.Seal, d.Check
+		}
 		s.Via = "auto"
 		if e.raw() { // peers refuse a guarantee that they do not have
 			s.Guarantee = "agreed"

@@ -19,6 +19,8 @@ func open(ctx context.Context, a *assignment) (*system, error) {
 	switch {
 	case a.isStranger():
 		return openStranger(a)
+	case a.Scenario.engine().raw() && a.Scenario.Echo:
+		return openBareEcho(a)
 	case a.Scenario.engine().raw():
 		return openRaw(a)
 	case a.Scenario.engine().service():

@@ -155,6 +155,7 @@ func (t *runTable) begin(s *Scenario, runs []Scenario, e Environment) {
 	fmt.Fprintf(t.w, "Stampede %s: %d hosts, %d sending, IPv%d %s over %s, %s sockets; kernel %s, %d cores\n",
 		e.Version, s.Hosts, s.Senders, s.IP, r.Transport, place, s.Socket, e.Kernel, e.Cores)
 	writeConditions(t.w, s)
+	writeEchoMethod(t.w, runs)
 	if len(runs) > 1 {
 		fmt.Fprintf(t.w, "%d runs of %v and more\n", len(runs), s.Warmup+s.Duration)
 	}
@@ -166,8 +167,17 @@ func writeConditions(w io.Writer, s *Scenario) {
 	if s.sealed() {
 		fmt.Fprintln(w, "datagrams are encrypted and authenticated")
 	}
+	if s.Cut {
+		fmt.Fprintln(w, "trains are cut into packets before the link")
+	}
 	if s.Loss > 0 {
 		fmt.Fprintf(w, "every host drops %g %% of the datagrams that arrive, seed %d\n", s.Loss, s.Seed)
+	}
+}
+
+func writeEchoMethod(w io.Writer, runs []Scenario) {
+	if slices.ContainsFunc(runs, func(s Scenario) bool { return s.Echo }) {
+		fmt.Fprintln(w, "An echo is the round trip between two hosts, from when a request was due.")
 	}
 }
 
@@ -247,7 +257,7 @@ func writeSummary(w io.Writer, results []Result, wide bool) {
 			fmt.Fprintf(w, "suite %s\n", suite)
 		}
 		io.WriteString(w, formatRow(columns, &r))
-		if ratios := r.ratios(); ratios != "" && !wide {
+		if ratios := r.ratios(); ratios != "" && !wide && !onlyEchoes(rows) {
 			writeWrapped(w, "  ", ratios)
 		}
 		writeWrapped(w, "  ", r.notesOfAll()...)

@@ -86,6 +86,7 @@ type outcome struct {
 	Warm, End mark
 	Clients   []client
 	State     *state // of its processor, if it has one
+	Pinned    []int  `json:",omitempty"` // see pin
 }
 
 // client is the result of one client.
@@ -124,6 +125,7 @@ type system struct {
 	clients []runner
 	state   func() *state
 	stages  func() stages // nil without a processor
+	pinned  []int         // see pin
 	close   func() error
 	disturb func(ctx context.Context) error // in the middle of the measured time; nil = nothing happens
 }
@@ -143,7 +145,21 @@ type runner interface {
 // Work takes part in a run: it does what it reads from in and writes to out how
 // that went. It returns when in ends, or on a failure, which it has reported.
 func Work(ctx context.Context, in io.Reader, out io.Writer) error {
-	return work(ctx, in, out, open)
+	return work(ctx, in, out, openPinned)
+}
+
+// openPinned is open in a process that has only this worker, and so may be pinned.
+func openPinned(ctx context.Context, a *assignment) (x *system, err error) {
+	var cpus []int
+	if a.Scenario.spins() && !a.isStranger() {
+		if cpus, err = pin(a); err != nil {
+			return nil, err
+		}
+	}
+	if x, err = open(ctx, a); err == nil {
+		x.pinned = cpus
+	}
+	return x, err
 }
 
 func work(ctx context.Context, in io.Reader, out io.Writer, open func(context.Context, *assignment) (*system, error)) error {
@@ -176,6 +192,7 @@ type worker struct {
 	orders    chan order
 	out       *json.Encoder
 	system    *system
+	spins     bool // see Scenario.spins
 	warm, end mark
 	stages    [2]stages // at these times
 }
@@ -199,6 +216,7 @@ func (w *worker) work(ctx context.Context, open func(context.Context, *assignmen
 	if o.Assignment == nil {
 		return errOutOfTurn
 	}
+	w.spins = o.Assignment.Scenario.spins()
 	if w.system, err = open(ctx, o.Assignment); err != nil {
 		return err
 	}
@@ -233,7 +251,7 @@ func (w *worker) work(ctx context.Context, open func(context.Context, *assignmen
 	for range w.system.clients {
 		<-ended
 	}
-	result := outcome{Warm: w.warm, End: w.end, State: w.system.state()}
+	result := outcome{Warm: w.warm, End: w.end, State: w.system.state(), Pinned: w.system.pinned}
 	if w.system.stages != nil && w.end.At != 0 {
 		result.State.Delays = w.stages[1].since(w.stages[0])
 	}
@@ -247,8 +265,11 @@ func (w *worker) work(ctx context.Context, open func(context.Context, *assignmen
 	return ctx.Err()
 }
 
-// progressEvery is the time between two reports of progress.
-const progressEvery = 100 * time.Millisecond
+// The time between two reports of progress, and that of a spinning host after its schedule.
+const (
+	progressEvery   = 100 * time.Millisecond
+	completionEvery = 20 * time.Millisecond
+)
 
 // measure takes the marks and reports progress until the parent collects.
 func (w *worker) measure(ctx context.Context, t *schedule, ended <-chan error) error {
@@ -256,6 +277,9 @@ func (w *worker) measure(ctx context.Context, t *schedule, ended <-chan error) e
 	defer due.Stop()
 	ticks := time.NewTicker(progressEvery)
 	defer ticks.Stop()
+	if w.spins { // each report interrupts the spinning, here and wherever the parent runs
+		ticks.Reset(time.Second)
+	}
 	for {
 		select {
 		case <-due.C:
@@ -269,6 +293,9 @@ func (w *worker) measure(ctx context.Context, t *schedule, ended <-chan error) e
 			w.end = w.mark()
 			w.end.CPUWait = cpuWait()
 			w.noteStages(1)
+			if w.spins {
+				ticks.Reset(completionEvery)
+			}
 		case <-ticks.C:
 			m := w.mark()
 			if err := w.out.Encode(report{Progress: &m}); err != nil {

@@ -10,6 +10,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -38,10 +39,14 @@ func benchVerb() *cobra.Command {
 		Long: `Start several processors, each a process of its own, let them multicast to one
 another, and check that all have delivered the same messages in the same order.
 
-Without --size, --rate, --kill and --join, bench runs the suite quick: floods of
-several message sizes, then latency at two rates. --size runs one flood of that
-size. --rate runs every sender at so many messages a second. --suite runs other
-suites by name; --suite list shows them.
+Without --size, --rate, --echo, --kill and --join, bench runs the suite quick:
+floods of several message sizes, latency at two rates, and a round trip. --size
+runs one flood of that size. --rate runs every sender at so many messages a
+second. --suite runs other suites by name; --suite list shows them.
+
+--echo times round trips: host 2 answers each message of host 1. With --via poll,
+the hosts spin, each on a core of its own. With --echo, the engine roundtrip is
+bare UDP. --suite echo compares the two in 14 rounds, in about two minutes.
 
 --engine compares with other systems on the same machine: raw is the sockets
 alone, without order or repair; roundtrip is the same with one message at a time;
@@ -67,6 +72,7 @@ run has no figures, and the exit status is 1. Failures of Corosync, Raft and etc
 do not change the exit status.`,
 		Example: `  stampede bench
   stampede bench --size 1350 --hosts 2 --duration 10s
+  stampede bench --echo --via poll --engine stampede,roundtrip
   stampede bench --on 'node[1-16]'
   stampede bench --lab --engine stampede,raw,corosync-knet --repeat 3`,
 		Args: benchArguments,
@@ -225,6 +231,8 @@ func (f *benchFlags) plan(ctx context.Context, flags *pflag.FlagSet) (*bench.Pla
 		return nil, errors.New("senders 0: at least one must send")
 	case q.Smoke && (flags.Changed("duration") || flags.Changed("warmup")):
 		return nil, errors.New("smoke with --duration or --warmup: its runs have their own")
+	case s.Echo && (flags.Changed("hosts") && s.Hosts != 2 || flags.Changed("senders") && s.Senders > 2):
+		return nil, errors.New("echo with more or fewer than two hosts: one asks, and one answers")
 	case flags.Changed("suite") && len(q.Suites) == 0:
 		return nil, errors.New("suite: none is named")
 	}
@@ -243,11 +251,34 @@ func (f *benchFlags) plan(ctx context.Context, flags *pflag.FlagSet) (*bench.Pla
 	if !flags.Changed("seed") {
 		s.Seed = rand.Uint64()
 	}
-	if len(q.Suites) == 0 && !slices.ContainsFunc([]string{"size", "rate", "kill", "join"}, flags.Changed) {
+	f.setEchoDefaults(flags)
+	if len(q.Suites) == 0 && !s.Echo && !slices.ContainsFunc([]string{"size", "rate", "kill", "join"}, flags.Changed) {
 		q.Suites = []string{bench.Suites[0].Name}
 	}
 	q.Given = func(flag string) bool { return flags.Changed("suite") && flags.Changed(flag) }
 	return q.Plan()
+}
+
+// setEchoDefaults sets the flags that have other defaults for round trips. The speed of a machine drifts within seconds,
+// so the suite compares runs in many short rounds.
+func (f *benchFlags) setEchoDefaults(flags *pflag.FlagSet) {
+	q, s := &f.request, &f.request.Base
+	if s.Echo && !flags.Changed("rate") {
+		s.Rate = 1000
+	}
+	if len(q.Suites) != 1 || !strings.EqualFold(q.Suites[0], "echo") {
+		return
+	}
+	s.Hosts = 2
+	if !flags.Changed("repeat") && !q.Smoke {
+		q.Repeat = 14
+	}
+	if !flags.Changed("warmup") {
+		s.Warmup = 100 * time.Millisecond
+	}
+	if !flags.Changed("duration") {
+		s.Duration = 400 * time.Millisecond
+	}
 }
 
 // readMachines reads the flags that say where the hosts are. By default each machine is one.

@@ -172,9 +172,37 @@ func TestBenchTellsItsSettings(t *testing.T) {
 	}
 }
 
+func TestBenchEcho(t *testing.T) {
+	for _, via := range []string{"serve", "poll"} {
+		all := results(t, brief("--echo", "--via", via, "--seal", "on", "--engine", "stampede,roundtrip")...)
+		if len(all) != 2 || all[0].Ratios["roundtrip"] <= 0 || all[0].Seal != "on" || all[1].Seal != "off" || (all[1].Wait == "spin") != (via == "poll") {
+			t.Fatalf("via %s: %+v", via, all)
+		}
+		for _, r := range all {
+			a, b := r.PerHost[0].Pinned, r.PerHost[1].Pinned
+			want := via == "poll" && runtime.GOOS == "linux" && runtime.NumCPU() > 1
+			if apart := len(a) > 0 && len(b) > 0 && slices.Max(a) < slices.Min(b); apart != want || r.LatencyUS.Count != 100 {
+				t.Errorf("via %s, %s: pinned to %v and %v, %+v", via, r.Engine, a, b, r.LatencyUS)
+			}
+		}
+	}
+	wantRefused(t, "bench", wrongUsage, map[string]string{
+		"--echo --hosts 3": "one asks", "--echo --rate 0": "rate 0", "--echo --engine raw": "only stampede and roundtrip",
+		"--echo --via libevs": "in Go", "--echo --kill sequencer": "takes three", "--cut": "cut without lab",
+	})
+}
+
+func TestBenchCutsTrains(t *testing.T) {
+	testenv.NeedRoot(t)
+	testenv.NeedCommand(t, "ip")
+	if r := results(t, brief("--lab", "--cut", "--size", "1350", "--hosts", "2", "--via", "poll")...)[0]; r.DatagramsPerTrain != 1 {
+		t.Errorf("%g datagrams arrived as one, with GSO %s", r.DatagramsPerTrain, r.GSO)
+	}
+}
+
 func TestBenchWithoutSizeAndRateIsASuite(t *testing.T) {
 	all := results(t, "bench", "--smoke", "--hosts", "2", "--json", "-")
-	if len(all) < 5 {
+	if len(all) < 5 || !all[len(all)-1].Echo {
 		t.Errorf("%d results", len(all))
 	}
 	for i := range all {

@@ -89,6 +89,16 @@ func (l *Lab) Addresses(ip int) (all []netip.AddrPort, err error) {
 	return all, nil
 }
 
+// CutTrains makes the kernel cut trains of datagrams (GSO) into packets before they leave a host. Otherwise a veth
+// link carries a train as one packet, which no cable does.
+func (l *Lab) CutTrains(ctx context.Context) error {
+	var commands []string
+	for _, h := range l.Hosts {
+		commands = append(commands, "-n "+h.Namespace+" link set "+Interface+" gso_max_segs 1")
+	}
+	return l.run(ctx, commands...)
+}
+
 // routes returns the commands of ip that give the host what it loses when its interface goes
 // down.
 func (h *Host) routes() []string {

@@ -1,0 +1,165 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"math"
+	"net"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/HdrHistogram/hdrhistogram-go"
+)
+
+// bareEcho is one host of an echo run with the engine roundtrip: a connected UDP socket, and one system call for each
+// datagram. It does not use package sock, whose costs belong to Stampede's side of the comparison. Nothing is repaired.
+type bareEcho struct {
+	*assignment
+	conn    *net.UDPConn
+	fd      int // of conn, which does not block
+	spins   bool
+	payload []byte
+	window  uint64 // requests that may be unanswered, so that they fit the smallest usual receive buffer
+
+	t         *schedule
+	total     uint64 // requests of the whole run
+	sent      uint64
+	next      uint64        // the sequence after the highest one received
+	got       atomic.Uint64 // datagrams received
+	all       atomic.Bool   // got has reached total
+	order     digest
+	roundTrip *hdrhistogram.Histogram
+}
+
+func openBareEcho(a *assignment) (*system, error) {
+	conn, err := net.DialUDP("udp", net.UDPAddrFromAddrPort(a.Bind), net.UDPAddrFromAddrPort(a.Peers[2-a.Host]))
+	if err != nil {
+		return nil, err
+	}
+	s := &a.Scenario
+	h := &bareEcho{
+		assignment: a, conn: conn, spins: s.spins(), payload: newPayload(s.Size, fillers.of(s.Data)), roundTrip: newHistogram(),
+		window: uint64(max(1, 128<<10/(2*s.Size+1024))),
+	}
+	raw, err := conn.SyscallConn()
+	if err == nil {
+		err = raw.Control(func(fd uintptr) { h.fd = int(fd) })
+	}
+	if err != nil {
+		return nil, errors.Join(err, conn.Close())
+	}
+	wait := "block"
+	if h.spins {
+		wait = "spin"
+	}
+	return &system{clients: []runner{h}, close: conn.Close, state: func() *state { return &state{GSO: "off", GRO: "off", Wait: wait} }}, nil
+}
+
+// delivered counts requests and answers, as the other engines do.
+func (h *bareEcho) delivered() uint64 { return 2 * h.got.Load() }
+func (h *bareEcho) complete() bool    { return h.all.Load() }
+
+func (h *bareEcho) report() client {
+	got := seen{Distinct: h.got.Load()}
+	h.order.Senders = []seen{got, got}
+	return client{Sent: h.total, Delivered: h.delivered(), Order: h.order, Own: barsOf(h.roundTrip)}
+}
+
+func (h *bareEcho) run(ctx context.Context, t *schedule) error {
+	h.t, h.total = t, uint64(max(1, math.Round(float64(t.End-t.Start)/t.Interval)))
+	buf := make([]byte, len(h.payload)+1)
+	if h.spins {
+		return h.spin(ctx, buf)
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	context.AfterFunc(ctx, func() { h.conn.SetReadDeadline(time.Now()) })
+	if h.Host == asker {
+		go func() {
+			if err := h.askAll(ctx); err != nil {
+				cancel(err)
+			}
+		}()
+	}
+	for ctx.Err() == nil {
+		n, err := h.conn.Read(buf)
+		if err == nil {
+			err = h.take(buf[:n])
+		}
+		if err != nil {
+			cancel(err)
+		}
+	}
+	return context.Cause(ctx)
+}
+
+func (h *bareEcho) spin(ctx context.Context, buf []byte) error {
+	for ctx.Err() == nil {
+		if h.Host == asker && h.mayAsk() && h.due() <= now() {
+			if err := h.ask(); err != nil {
+				return err
+			}
+		}
+		n, err := syscall.Read(h.fd, buf)
+		if err == nil {
+			err = h.take(buf[:n])
+		}
+		if err != nil && err != syscall.EAGAIN {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// askAll sends all requests, and sleeps between them.
+func (h *bareEcho) askAll(ctx context.Context) error {
+	a, err := newAlarm()
+	if err != nil {
+		return err
+	}
+	defer a.Close()
+	for err == nil && h.sent < h.total && ctx.Err() == nil {
+		switch present := now(); {
+		case h.due() > present:
+			err = a.await(h.due())
+		case h.mayAsk():
+			err = h.ask()
+		default:
+			err = a.await(present + burst)
+		}
+	}
+	return err
+}
+
+func (h *bareEcho) due() int64   { return h.t.First + int64(float64(h.sent)*h.t.Interval) }
+func (h *bareEcho) mayAsk() bool { return h.sent < min(h.total, h.got.Load()+h.window) }
+
+func (h *bareEcho) ask() error {
+	label(h.payload, h.sent, h.due())
+	h.sent++
+	_, err := h.conn.Write(h.payload)
+	return err
+}
+
+// take checks a datagram, and answers or times it.
+func (h *bareEcho) take(b []byte) (err error) {
+	switch slot := slotOf(b); {
+	case len(b) != len(h.payload):
+		h.order.Damaged++
+		return nil
+	case h.Host == answerer:
+		_, err = h.conn.Write(b)
+	case slot >= h.t.Warm && slot < h.t.End:
+		h.roundTrip.RecordValue(min(max(1, now()-slot), maxLatency))
+	}
+	if sequence := beginning(b); sequence < h.next {
+		h.order.Disordered++
+	} else {
+		h.next = sequence + 1
+	}
+	if h.got.Add(1) == h.total {
+		h.all.Store(true)
+	}
+	return err
+}
