@@ -88,7 +88,7 @@ func WriteCSV(w io.Writer, results []Result) error {
 	var t table.Table
 	t.Row("suite", "scenario", "engine", "repetition", "hosts", "senders", "size", "guarantee", "rate",
 		"delivered_per_s", "mb_per_s", "p50_us", "p99_us", "max_us", "gap_ms", "cpu_ns_per_delivery", "error",
-		"configuration_changes", "tries", "repeated", "lacked_cpu")
+		"configuration_changes", "tries", "repeated", "lacked_cpu", "socket_fallback")
 	for i := range results {
 		r := &results[i]
 		l, reason := cmp.Or(r.LatencyUS, &Latency{}), ""
@@ -99,7 +99,7 @@ func WriteCSV(w io.Writer, results []Result) error {
 		for _, v := range []float64{r.Rate, r.DeliveredPerS, r.MBPerS, l.P50, l.P99, l.Max, r.GapMS, r.CPUNsPerDelivery} {
 			line = append(line, strconv.FormatFloat(v, 'g', 6, 64))
 		}
-		t.Row(append(line, reason, r.Changes, max(1, r.Tries), strings.Join(r.Repeated, " | "), r.LackedCPU)...)
+		t.Row(append(line, reason, r.Changes, max(1, r.Tries), strings.Join(r.Repeated, " | "), r.LackedCPU, r.SocketFallback)...)
 	}
 	return t.WriteCSV(w)
 }

@@ -18,10 +18,18 @@ func (r *Result) notes() (notes []string) {
 	if r.Kill != "" && r.Error == "" {
 		notes = append(notes, fmt.Sprintf("configuration changes after the crash: %d", r.Changes))
 	}
+	notes = append(notes, r.fallbackNote()...)
 	if r.LackedCPU != "" {
 		notes = append(notes, r.LackedCPU)
 	}
 	return notes
+}
+
+func (r *Result) fallbackNote() []string {
+	if r.SocketFallback == "" {
+		return nil
+	}
+	return []string{fmt.Sprintf("measured with socket udp, not %s: %s", r.asked.Socket, r.SocketFallback)}
 }
 
 // remarks returns the notes, after the reason why the run has no figures if there is one.
@@ -49,6 +57,9 @@ func (w *row) notesOfAll() (notes []string) {
 	}
 	if counts != nil {
 		notes = append(notes, "configuration changes after the crash: "+strings.Join(counts, ", "))
+	}
+	if n := slices.IndexFunc(w.repetitions, func(r *Result) bool { return r.SocketFallback != "" }); n >= 0 {
+		notes = append(notes, w.repetitions[n].fallbackNote()...)
 	}
 	if repeated > 0 {
 		notes = append(notes, fmt.Sprintf("tries that were repeated, and are not counted: %d", repeated))

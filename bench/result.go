@@ -19,6 +19,8 @@ type Result struct {
 	DurationS float64 `json:"duration_s"`
 	BusyPoll  string  `json:"busy_poll,omitempty"`
 
+	SocketFallback string `json:"socket_fallback,omitempty"` // why a host used a UDP socket in place of the kind that was asked for
+
 	// The smallest figures of any host, between the end of warm-up and of sending.
 	DeliveredPerS float64 `json:"delivered_per_s"`
 	MBPerS        float64 `json:"mb_per_s"`
@@ -308,6 +310,9 @@ func (r *Result) addState(s *state) {
 	}
 	if isFirst || s.Buffer < r.ReceiveBufferBytes {
 		r.ReceiveBufferBytes = s.Buffer
+	}
+	if s.Fallback != "" {
+		r.Socket, r.SocketFallback = "udp", s.Fallback
 	}
 	r.Wait, r.DatagramBytes = s.Wait, s.Datagram
 	r.Retransmits += s.Retransmits

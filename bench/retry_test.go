@@ -91,7 +91,7 @@ func TestEveryOutputHasTheNotes(t *testing.T) {
 		results = append(results, r)
 	}
 	results[0].Tries, results[0].Repeated, results[0].missing = 2, []string{"port-taken"}, []string{"etcd-left-out"}
-	results[1].LackedCPU = "others-ran"
+	results[1].LackedCPU, results[1].SocketFallback = "others-ran", "no-rights"
 	results[2].Changes, results[2].Lost = 7, 5
 	results[2].withhold()
 	table := func(wide bool) func(io.Writer, []Result) error {
@@ -119,7 +119,7 @@ func TestEveryOutputHasTheNotes(t *testing.T) {
 		if err := c.write(&b, results); err != nil {
 			t.Fatal(err)
 		}
-		for _, want := range append(c.want, "port-taken", "others-ran") {
+		for _, want := range append(c.want, "port-taken", "others-ran", "no-rights") {
 			if !strings.Contains(b.String(), want) {
 				t.Errorf("%s lacks %q:\n%.2000s", name, want, &b)
 			}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/netip"
 	"strings"
 	"time"
 
@@ -55,13 +56,14 @@ var benchGroup = evs.GroupNamed("bench")
 
 type processor struct {
 	*evs.Processor
+	a     *assignment
 	lossy *lossy // nil: nothing is dropped
 }
 
 // newProcessor opens a processor. Its Start waits for those of all other hosts.
 func newProcessor(a *assignment) (*processor, error) {
 	c := configOf(a)
-	p := &processor{}
+	p := &processor{a: a}
 	if s := &a.Scenario; s.Loss > 0 {
 		network, err := evs.Listen(c)
 		if err != nil {
@@ -107,7 +109,7 @@ func (p *processor) state() *state {
 			refused += m.Value
 		}
 	}
-	s := socketState(p.Info(), sock.Stats{
+	s := socketState(p.a, p.Info(), sock.Stats{
 		ReceiveCalls: n["sock_receive_calls"], ReceivedPackets: n["sock_received_packets"],
 		ReceivedDatagrams: n["sock_received_datagrams"], Overruns: n["sock_overruns"],
 	})
@@ -119,9 +121,29 @@ func (p *processor) state() *state {
 	return s
 }
 
-func socketState(i sock.Info, n sock.Stats) *state {
+// fallback returns why a host has an ordinary socket in place of the one that was asked for, or "". A processor only
+// logs the cause, so a socket with the same settings is opened to learn it.
+func fallback(a *assignment, used sock.Kind) string {
+	c := configOf(a)
+	if used != sock.Native || c.Socket.Kind == evs.SocketNative {
+		return ""
+	}
+	c.Bind = netip.AddrPortFrom(c.Bind.Addr(), 0)
+	if s, err := evs.Listen(c); err == nil {
+		defer s.Close()
+		for _, d := range s.Degradations() {
+			if d.What == a.Scenario.Socket {
+				return d.Cause.Error()
+			}
+		}
+	}
+	return "it failed during the run"
+}
+
+func socketState(a *assignment, i sock.Info, n sock.Stats) *state {
 	return &state{
-		GSO: i.GSO.String(), GRO: i.GRO.String(), Wait: fmt.Sprint(i.Wait), Datagram: i.DatagramBytes, Buffer: i.ReceiveBufferBytes,
+		Fallback: fallback(a, i.Kind),
+		GSO:      i.GSO.String(), GRO: i.GRO.String(), Wait: fmt.Sprint(i.Wait), Datagram: i.DatagramBytes, Buffer: i.ReceiveBufferBytes,
 		ReceiveCalls: n.ReceiveCalls, ReceivedTrains: n.ReceivedPackets, ReceivedDatagrams: n.ReceivedDatagrams, Overruns: n.Overruns,
 	}
 }
@@ -219,7 +241,7 @@ func openRaw(a *assignment) (*system, error) {
 		return nil, errors.Join(err, socket.Close())
 	}
 	return &system{clients: []runner{h}, close: socket.Close, state: func() *state {
-		s := socketState(socket.Info(), socket.Stats())
+		s := socketState(a, socket.Info(), socket.Stats())
 		s.Retransmits = h.repairs
 		return s
 	}}, nil

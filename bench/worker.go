@@ -105,6 +105,7 @@ type client struct {
 // state has the properties and counters of a processor or a socket.
 type state struct {
 	GSO, GRO string // "on", or why not
+	Fallback string `json:",omitempty"` // why the kind of socket is not the one asked for
 	Wait     string
 	Datagram int // bytes of a full one
 	Buffer   int // bytes of the receive buffer
@@ -125,6 +126,7 @@ type system struct {
 	clients []runner
 	state   func() *state
 	stages  func() stages // nil without a processor
+	spins   bool          // see Scenario.spins
 	pinned  []int         // see pin
 	close   func() error
 	disturb func(ctx context.Context) error // in the middle of the measured time; nil = nothing happens
@@ -157,7 +159,7 @@ func openPinned(ctx context.Context, a *assignment) (x *system, err error) {
 		}
 	}
 	if x, err = open(ctx, a); err == nil {
-		x.pinned = cpus
+		x.spins, x.pinned = a.Scenario.spins(), cpus
 	}
 	return x, err
 }
@@ -192,7 +194,6 @@ type worker struct {
 	orders    chan order
 	out       *json.Encoder
 	system    *system
-	spins     bool // see Scenario.spins
 	warm, end mark
 	stages    [2]stages // at these times
 }
@@ -216,7 +217,6 @@ func (w *worker) work(ctx context.Context, open func(context.Context, *assignmen
 	if o.Assignment == nil {
 		return errOutOfTurn
 	}
-	w.spins = o.Assignment.Scenario.spins()
 	if w.system, err = open(ctx, o.Assignment); err != nil {
 		return err
 	}
@@ -277,7 +277,7 @@ func (w *worker) measure(ctx context.Context, t *schedule, ended <-chan error) e
 	defer due.Stop()
 	ticks := time.NewTicker(progressEvery)
 	defer ticks.Stop()
-	if w.spins { // each report interrupts the spinning, here and wherever the parent runs
+	if w.system.spins { // each report interrupts the spinning, here and wherever the parent runs
 		ticks.Reset(time.Second)
 	}
 	for {
@@ -293,7 +293,7 @@ func (w *worker) measure(ctx context.Context, t *schedule, ended <-chan error) e
 			w.end = w.mark()
 			w.end.CPUWait = cpuWait()
 			w.noteStages(1)
-			if w.spins {
+			if w.system.spins {
 				ticks.Reset(completionEvery)
 			}
 		case <-ticks.C:

@@ -73,7 +73,7 @@ func resultsOf(t *testing.T, o outcome) []bench.Result {
 	if err := d.Decode(&all); err != nil || d.More() {
 		t.Fatalf("standard output is not one JSON array: %v\n%s", err, o.stdout)
 	}
-	if !strings.Contains(o.stderr, "messages/s") {
+	if !strings.Contains(o.stderr, "p50") {
 		t.Errorf("no table on standard error: %s", o.stderr)
 	}
 	return all
@@ -190,6 +190,16 @@ func TestBenchEcho(t *testing.T) {
 		"--echo --hosts 3": "one asks", "--echo --rate 0": "rate 0", "--echo --engine raw": "only stampede and roundtrip",
 		"--echo --via libevs": "in Go", "--echo --kill sequencer": "takes three", "--cut": "cut without lab",
 	})
+}
+
+func TestBenchNamesAFallback(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux has raw sockets")
+	}
+	r := results(t, brief("--echo", "--socket", "raw")...)[0] // which needs multicast
+	if r.Socket != "udp" || r.SocketFallback == "" || strings.Contains(r.SocketFallback, "during the run") {
+		t.Errorf("socket %s: %q", r.Socket, r.SocketFallback)
+	}
 }
 
 func TestBenchCutsTrains(t *testing.T) {

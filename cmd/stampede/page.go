@@ -210,10 +210,10 @@ type flagGroup struct{ title, names string }
 // flagGroups are the flags of verbs that have many.
 var flagGroups = map[string][]flagGroup{
 	"bench": {
-		{"What to measure", "suite smoke engine repeat hosts senders size rate duration warmup"},
+		{"What to measure", "suite smoke engine repeat hosts senders size rate echo duration warmup"},
 		{"Messages, and the programs that send them", "data guarantee via in-parts clients"},
 		{"What happens meanwhile", "kill join new-key forged loss seed"},
-		{"Where the hosts are", "lab on launch program network"},
+		{"Where the hosts are", "lab cut on launch program network"},
 		{"Encryption, sockets and processors", "transport ip socket gso gro wait compress seal key check cpus busy-poll mtu receive-buffer"},
 		{"A test of the network", "fabric long limits against"},
 		{"Results", "wide json report csv benchstat hdr record"},
