@@ -48,6 +48,10 @@ type SendBatch struct {
 	MaxSegments int     // limit of Train.Count; 0 = the constant MaxSegments, 1 = no trains
 	MaxBytes    int     // limit of Train.Bytes; 0 = MaxTrainBytes
 
+	// NoLoopback states that no other socket on the sender's host needs the multicast datagrams
+	// of this batch, so the kernel need not copy them. Reset does not change it.
+	NoLoopback bool
+
 	iov   [][]byte
 	parts [][]byte // scratch memory
 	err   error

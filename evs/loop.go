@@ -41,6 +41,8 @@ type loop struct {
 
 	poll pollTimes
 
+	soleOnHost bool // no other member of the configuration is on this host; see anyOnThisHost
+
 	keyChange      uint32 // number of the last change that this processor knows of
 	nextKeyWarning int64  // when followKeys may warn again
 	dropped        []seal.ID
@@ -189,17 +191,21 @@ func (p *Processor) step(now int64) error {
 	l, c := &p.loop, p.loop.core
 	p.beginLeaving(now)
 	l.released = p.givenBack()
+	membership := c.Counters.SentOwn
 	out, begun := c.Step(now, core.Input{Queue: p.out, Overruns: l.overruns(), ReleasedDeliveries: l.released})
 	if begun {
 		p.growReassembly(len(c.Session().Members()))
 		p.publishOthers(now) // before anybody learns of the configuration
 		if !p.cfg.Multicast.IsValid() {
 			p.net.SetPeers(c.MemberAddresses())
+		} else {
+			l.soleOnHost = !p.facts.Loopback && !anyOnThisHost(c.MemberAddresses(), p.facts.Local.Addr())
 		}
 	}
 	if len(out.Trains) == 0 {
 		return nil
 	}
+	out.NoLoopback = l.soleOnHost && c.Counters.SentOwn == membership // the step has sent no membership datagram
 	return p.net.Send(out)
 }
 

@@ -192,9 +192,9 @@ func (s *sender) relieve(fd int) bool {
 
 // isolateAbsent makes s keep absent hosts from filling its send buffer. Its socket must
 // have been bound after reservePort.
-func (s *sender) isolateAbsent(p *plan) {
+func (s *sender) isolateAbsent() {
 	s.destinations = &destinations{fd: s.fd, status: s.status, zones: s.zones, known: map[netip.AddrPort]*destination{}}
-	s.outlets = &outlets{plan: p, status: s.status, zones: s.zones, first: s.fd, side: -1}
+	s.outlets = &outlets{plan: s.plan, status: s.status, zones: s.zones, first: s.fd, side: -1}
 }
 
 // close releases what isolateAbsent has added.

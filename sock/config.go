@@ -37,7 +37,8 @@ type Config struct {
 	// NoLoopback states that no other process of this host is in the group.
 	// Then the kernel does not copy sent datagrams back to the host. By default
 	// it does, and a filter drops those of this socket. The loopback interface
-	// ignores this field.
+	// ignores this field. SendBatch.NoLoopback states the same for one batch; a
+	// change between two batches costs a system call, and Portable ignores it.
 	NoLoopback bool
 
 	// TTL is the number of hops of multicast datagrams, 1 to 255. If it is

@@ -17,7 +17,7 @@ import (
 // handle. Tests replace it to cause errors, partial sends and the behaviour of
 // old kernels.
 type kernel interface {
-	// sendmmsg and recvmmsg do not block.
+	// sendmmsg and recvmmsg do not block. For a single packet they make a cheaper call.
 	sendmmsg(fd int, msgs []unix.Mmsghdr) (int, syscall.Errno)
 	recvmmsg(fd int, msgs []unix.Mmsghdr) (int, syscall.Errno)
 	// poll waits for at most d. If d is 0, it does not block.
@@ -52,8 +52,16 @@ type system struct{}
 
 func (system) sendmmsg(fd int, msgs []unix.Mmsghdr) (int, syscall.Errno) {
 	const flags = unix.MSG_DONTWAIT | unix.MSG_NOSIGNAL
-	n, _, errno := unix.RawSyscall6(unix.SYS_SENDMMSG, uintptr(fd),
-		uintptr(unsafe.Pointer(unsafe.SliceData(msgs))), uintptr(len(msgs)), flags, 0, 0)
+	n, errno := uintptr(1), syscall.Errno(0)
+	switch h := &msgs[0].Hdr; {
+	case len(msgs) > 1:
+		n, _, errno = unix.RawSyscall6(unix.SYS_SENDMMSG, uintptr(fd), uintptr(unsafe.Pointer(&msgs[0])), uintptr(len(msgs)), flags, 0, 0)
+	case h.Iovlen == 1 && h.Controllen == 0:
+		_, _, errno = unix.RawSyscall6(unix.SYS_SENDTO, uintptr(fd), uintptr(unsafe.Pointer(h.Iov.Base)), uintptr(h.Iov.Len), flags,
+			uintptr(unsafe.Pointer(h.Name)), uintptr(h.Namelen))
+	default:
+		_, _, errno = unix.RawSyscall(unix.SYS_SENDMSG, uintptr(fd), uintptr(unsafe.Pointer(h)), flags)
+	}
 	if errno != 0 {
 		return 0, errno
 	}
@@ -61,6 +69,14 @@ func (system) sendmmsg(fd int, msgs []unix.Mmsghdr) (int, syscall.Errno) {
 }
 
 func (system) recvmmsg(fd int, msgs []unix.Mmsghdr) (int, syscall.Errno) {
+	if len(msgs) == 1 {
+		n, _, errno := unix.RawSyscall(unix.SYS_RECVMSG, uintptr(fd), uintptr(unsafe.Pointer(&msgs[0].Hdr)), unix.MSG_DONTWAIT)
+		if errno != 0 {
+			return 0, errno
+		}
+		msgs[0].Len = uint32(n)
+		return 1, 0
+	}
 	n, _, errno := unix.RawSyscall6(unix.SYS_RECVMMSG, uintptr(fd),
 		uintptr(unsafe.Pointer(unsafe.SliceData(msgs))), uintptr(len(msgs)), unix.MSG_DONTWAIT, 0, 0)
 	if errno != 0 {

@@ -186,8 +186,10 @@ func (s *nativeSocket) openGroup() (err error) {
 	if err = bind(s.group, at, p.v6, &s.zones); err != nil {
 		return invalid("Group", "%v: %w", at, err)
 	}
+	err = s.joinGroup()
+	// Of two sockets that join at the same time, at least one sees the other.
 	s.othersHere = s.packet >= 0 && othersInGroup(p.ifi.Name, p.Group.Addr())
-	return s.joinGroup()
+	return err
 }
 
 // openArena chooses the size of the receive ring. If there is no Config.Arena,
@@ -223,7 +225,7 @@ func (s *nativeSocket) assemble() (err error) {
 	}
 	sources = append(sources, source{fd: s.unicast, cast: batch.Unicast})
 	s.sender = newSender(s.kernel, s.unicast, p, st, &s.zones)
-	s.sender.isolateAbsent(p)
+	s.sender.isolateAbsent()
 	s.setPeers(p.Peers)
 	s.receiver = newReceiver(s.kernel, sources, p, st, &s.zones)
 	s.receiver.drops = &s.drops
@@ -281,6 +283,7 @@ func (s *nativeSocket) rejoin(ifi *net.Interface) error {
 	if err := s.setMulticastOptions(s.sender.fd); err != nil {
 		return err
 	}
+	s.sender.loopback = p.loopsBack(false)
 	if s.packet >= 0 {
 		if err := s.aimPacket(); err != nil {
 			return err
@@ -303,10 +306,14 @@ func (s *nativeSocket) send(b *batch.SendBatch) error {
 }
 
 func (s *nativeSocket) receive(dst []batch.Received) (int, error) {
+	if !s.pollsCard {
+		s.poller.countReceive()
+	}
 	return s.receiver.receive(dst)
 }
 
 func (s *nativeSocket) wait(d time.Duration) (err error) {
+	s.receiver.misses = 0
 	if s.pollsCard {
 		s.receiver.ready, err = s.waiter.waitPolling(s.poller, d)
 	} else {
@@ -316,7 +323,7 @@ func (s *nativeSocket) wait(d time.Duration) (err error) {
 }
 
 func (s *nativeSocket) tryOrWait(d time.Duration, try func() bool) error {
-	s.receiver.ready = 0 // try must read all sources
+	s.receiver.ready, s.receiver.misses = 0, 0 // try must read all sources
 	if s.sleeper != nil {
 		return s.sleeper.sleep(d, try)
 	}

@@ -81,10 +81,7 @@ func (s *nativeSocket) setMulticastOptions(fd int) error {
 	if p.loopback {
 		i.TTL = 0 // the datagrams must not leave the host, whatever the routes are
 	}
-	loop := 1
-	if p.NoLoopback && !p.loopback {
-		loop = 0
-	}
+	loop := number(p.loopsBack(false))
 	if p.v6 {
 		return errors.Join(setMulticastInterface(fd, p),
 			s.set(fd, unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_HOPS, i.TTL, "IPV6_MULTICAST_HOPS"),
@@ -93,6 +90,21 @@ func (s *nativeSocket) setMulticastOptions(fd int) error {
 	return errors.Join(setMulticastInterface(fd, p),
 		s.set(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_TTL, i.TTL, "IP_MULTICAST_TTL"),
 		s.set(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_LOOP, loop, "IP_MULTICAST_LOOP"))
+}
+
+// loopsBack reports whether multicast datagrams must be copied for this host. noLoopback is
+// the field of their batch.
+func (p *plan) loopsBack(noLoopback bool) bool { return p.loopback || !p.NoLoopback && !noLoopback }
+
+// setLoopback sets whether the kernel copies the multicast datagrams of s for this host.
+func (s *sender) setLoopback(on bool) {
+	level, option := unix.IPPROTO_IP, unix.IP_MULTICAST_LOOP
+	if s.plan.v6 {
+		level, option = unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_LOOP
+	}
+	if on != s.loopback && s.kernel.setsockopt(s.fd, level, option, number(on)) == nil {
+		s.loopback = on
+	}
 }
 
 func setMulticastInterface(fd int, p *plan) error {

@@ -14,6 +14,11 @@ import (
 // earlier sends have left on the socket.
 const receiveTries = 16
 
+// spinMisses is the number of empty receives from which the caller counts as spinning. What it
+// finds then has just arrived and is most likely alone, so the receiver asks for one packet. Asked
+// for more, the kernel would search for a second one before it returns the first.
+const spinMisses = 4
+
 // controlBytes is the space for the two control messages that the kernel adds
 // to a packet: SO_RXQ_OVFL (u32) and UDP_GRO (int), each with a header.
 const controlBytes = 2 * 24 // CMSG_SPACE(4) is 24 on 64-bit systems and 16 on 32-bit systems
@@ -46,9 +51,11 @@ type receiver struct {
 	drops      *drops
 	zones      *zones
 	sources    []source
-	othersHere *bool // is set when a source that is local receives something
-	turn       int   // index of the source that was read first
-	ready      int   // bit i is set if source i is readable; 0 = unknown
+	othersHere *bool         // is set when a source that is local receives something
+	turn       int           // index of the source that was read first
+	ready      int           // bit i is set if source i is readable; 0 = unknown
+	misses     int           // receives in a row that found nothing, without a wait between them
+	fds        []unix.PollFd // the sources, if one poll is cheaper than reading each
 	last       outcome
 	batch      int
 	ring       ring
@@ -86,6 +93,9 @@ func newReceiver(k kernel, sources []source, p *plan, st *status, z *zones) *rec
 		sources[i].msgs = udp
 		if heads := sources[i].heads; heads != nil {
 			sources[i].msgs = r.newHeaders(heads)
+		}
+		if len(sources) > 1 && p.BusyPoll == 0 { // with BusyPoll, it is the read that polls the card
+			r.fds = append(r.fds, unix.PollFd{Fd: int32(sources[i].fd), Events: unix.POLLIN})
 		}
 	}
 	r.ring = newRing(p.Arena, i.RingSlots, i.SlotBytes, r.iovs)
@@ -125,12 +135,12 @@ func resetHeader(h *unix.Msghdr) {
 func (r *receiver) receive(dst []batch.Received) (int, error) {
 	r.ring.reclaim()
 	limit := min(len(dst), r.ring.slots)
-	r.turn = (r.turn + 1) % len(r.sources)
-	open := r.ready // bit i is set if source i may have more
-	r.ready = 0
-	if open == 0 {
-		open = 1<<len(r.sources) - 1
+	if r.misses >= spinMisses {
+		limit = min(limit, 1)
 	}
+	r.turn = (r.turn + 1) % len(r.sources)
+	open := r.candidates() // bit i is set if source i may have more
+	r.ready = 0
 	out, used, empty := 0, 0, true
 	retries := r.status.stats.ReceiveRetries
 	for turn := r.turn; open != 0 && used < limit; turn = (turn + 1) % len(r.sources) {
@@ -152,9 +162,26 @@ func (r *receiver) receive(dst []batch.Received) (int, error) {
 	}
 	if empty {
 		r.status.stats.EmptyReceives++
+		r.misses = min(r.misses+1, spinMisses)
+	} else {
+		r.misses = 0
 	}
 	r.last = outcome{out, empty && r.status.stats.ReceiveRetries == retries, r.status.stats.SendCalls}
 	return out, nil
+}
+
+// candidates returns the sources that may have packets: bit i is set for source i. Unless packets
+// are queuing up, it finds them with one system call, however many sources there are.
+func (r *receiver) candidates() int {
+	if r.ready != 0 {
+		return r.ready
+	}
+	if r.fds != nil && r.last.packets <= 1 {
+		if _, errno := r.kernel.poll(r.fds, 0); errno == 0 {
+			return readable(r.fds)
+		}
+	}
+	return 1<<len(r.sources) - 1
 }
 
 // call receives packets from src into the slots from used on. It returns the

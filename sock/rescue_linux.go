@@ -27,7 +27,7 @@ func (r *rescue) start(conn *net.UDPConn, p *plan, st *status) error {
 	return raw.Control(func(fd uintptr) { // fd is valid until stop
 		sharePort(int(fd), false)
 		r.sender = newSender(system{}, int(fd), p, st, new(zones))
-		r.sender.isolateAbsent(p)
+		r.sender.isolateAbsent()
 	})
 }
 
@@ -59,7 +59,7 @@ func (r *rescue) send(b *batch.SendBatch) error { return r.sender.send(b) }
 func (r *rescue) setPeers(peers []netip.AddrPort) { r.sender.setPeers(peers) }
 
 // rejoin follows the socket to another interface.
-func (r *rescue) rejoin() error { return setMulticastInterface(r.sender.fd, r.sender.outlets.plan) }
+func (r *rescue) rejoin() error { return setMulticastInterface(r.sender.fd, r.sender.plan) }
 
 func (r *rescue) stop() {
 	if r.sender != nil {

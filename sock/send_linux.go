@@ -49,11 +49,12 @@ const (
 type sender struct {
 	kernel kernel
 	fd     int
-	v6     bool
+	plan   *plan
 	status *status
 	zones  *zones
 
 	group     address // size 0 without multicast
+	loopback  bool    // the kernel copies multicast datagrams for this host
 	peers     []netip.AddrPort
 	peerNames []address
 	raw       *sender // sends to the group through a packet socket; nil = this one does
@@ -83,7 +84,7 @@ type sender struct {
 
 func newSender(k kernel, fd int, p *plan, st *status, z *zones) *sender {
 	s := &sender{
-		kernel: k, fd: fd, v6: p.v6, status: st, zones: z,
+		kernel: k, fd: fd, plan: p, status: st, zones: z, loopback: p.loopsBack(false),
 		msgs:     make([]unix.Mmsghdr, maxSendPackets),
 		names:    make([]address, maxSendPackets),
 		controls: make([]segmentControl, maxSendPackets),
@@ -108,7 +109,7 @@ func newSender(k kernel, fd int, p *plan, st *status, z *zones) *sender {
 func (s *sender) setPeers(peers []netip.AddrPort) {
 	s.peers, s.peerNames = peers, make([]address, len(peers))
 	for i, to := range peers {
-		s.peerNames[i].set(to, s.v6, s.zones)
+		s.peerNames[i].set(to, s.plan.v6, s.zones)
 	}
 }
 
@@ -146,14 +147,12 @@ func (s *sender) addForAll(t *batch.Train) error {
 	case t.Count <= 0:
 		return nil
 	case t.To.IsValid():
+		if t.To.Addr().IsMulticast() && s.group.size > 0 {
+			s.setLoopback(s.plan.loopsBack(s.batch.NoLoopback))
+		}
 		return s.addUnicast(outgoing{train: t, peer: toAddress}, t.To)
 	case s.group.size > 0:
-		if o := (outgoing{train: t, peer: toGroup}); s.raw == nil || s.raw.othersHere {
-			if err := s.addTrain(o); err != nil || s.raw == nil {
-				return err
-			}
-		}
-		return s.raw.addTrain(outgoing{train: t, peer: toGroup})
+		return s.addMulticast(outgoing{train: t, peer: toGroup})
 	case len(s.peers) == 0:
 		s.status.stats.NoPeers += uint64(t.Count)
 	}
@@ -163,6 +162,19 @@ func (s *sender) addForAll(t *batch.Train) error {
 		}
 	}
 	return nil
+}
+
+// addMulticast adds a train for the group. Beside a packet socket, UDP carries only the copy
+// for this host.
+func (s *sender) addMulticast(o outgoing) error {
+	loopback := s.plan.loopsBack(s.batch.NoLoopback)
+	if s.raw == nil || loopback && s.raw.othersHere {
+		s.setLoopback(loopback)
+		if err := s.addTrain(o); err != nil || s.raw == nil {
+			return err
+		}
+	}
+	return s.raw.addTrain(o)
 }
 
 // addUnicast adds a train for one address, unless that host is absent.
@@ -274,7 +286,7 @@ func (s *sender) name(o outgoing) *address {
 	case toGroup:
 		return &s.group
 	case toAddress:
-		if a := &s.names[s.n]; a.set(o.train.To, s.v6, s.zones) {
+		if a := &s.names[s.n]; a.set(o.train.To, s.plan.v6, s.zones) {
 			return a
 		}
 		return nil
@@ -386,7 +398,7 @@ func (s *sender) count(packets []outgoing, partial bool) {
 		}
 		c.SentDatagrams += o.datagrams()
 		c.SentBytes += o.bytes()
-		if o.peer == toGroup && i.Filter && s.rawState == nil {
+		if o.peer == toGroup && i.Filter && s.loopback && s.rawState == nil {
 			c.OwnFiltered += o.filtered(i.GRO.Mode == ModeOn)
 		}
 	}

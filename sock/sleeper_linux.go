@@ -67,6 +67,7 @@ func (s *sleeper) pause(d time.Duration, try func() bool) bool {
 
 // check reports whether the sleep is over.
 func (s *sleeper) check(uintptr) bool {
+	s.poller.receives, s.receiver.misses = 0, 0 // the receives of a sleep are not spinning
 	if s.try() || !s.receiver.last.drained {
 		return true
 	}

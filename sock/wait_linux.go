@@ -111,12 +111,17 @@ func (w *waiter) poll() (ready int, err error) {
 	if n <= 0 {
 		return 0, nil
 	}
-	for i := range w.fds {
-		if w.fds[i].Revents != 0 { // also for an error, which the next receive consumes
+	return readable(w.fds), nil
+}
+
+// readable returns the result of a poll: bit i is set if fds[i] is readable.
+func readable(fds []unix.PollFd) (ready int) {
+	for i := range fds {
+		if fds[i].Revents != 0 { // also for an error, which the next receive consumes
 			ready |= 1 << i
 		}
 	}
-	return ready, nil
+	return ready
 }
 
 // poller lets the loop sleep in the Go runtime's poller until a descriptor is
@@ -135,16 +140,17 @@ func (w *waiter) poll() (ready int, err error) {
 // together with a timerfd for shorter times, and the runtime waits for the
 // epoll descriptor.
 type poller struct {
-	epoll  *os.File
-	conn   syscall.RawConn // of epoll
-	fd     int             // of epoll
-	timer  int             // timerfd
-	expiry time.Time       // of the timer; zero = it is not set
-	fds    []int           // the descriptors
-	muted  bool            // see mute
-	found  int             // bit i is set if descriptor i is readable
-	check  func(fd uintptr) bool
-	events [5]unix.EpollEvent
+	epoll    *os.File
+	conn     syscall.RawConn // of epoll
+	fd       int             // of epoll
+	timer    int             // timerfd
+	expiry   time.Time       // of the timer; zero = it is not set
+	fds      []int           // the descriptors
+	muted    bool            // see mute
+	receives int             // receives since the last sleep, up to muteAfter
+	found    int             // bit i is set if descriptor i is readable
+	check    func(fd uintptr) bool
+	events   [5]unix.EpollEvent
 
 	// For busyPoll.
 	event    int         // eventfd that wake writes to; -1 = busyPoll is not used
@@ -208,6 +214,18 @@ func (p *poller) mute(on bool) {
 	}
 }
 
+// muteAfter is the number of receives without a sleep after which the loop counts as spinning.
+const muteAfter = 256
+
+// countReceive mutes p if the loop spins.
+func (p *poller) countReceive() {
+	if p.receives < muteAfter {
+		p.receives++
+	} else {
+		p.mute(true)
+	}
+}
+
 // sleep waits until a descriptor is readable and returns the readable ones: bit
 // i is set for descriptor i. It returns 0 if wake is called, or was called
 // since the last sleep, and when d has passed. It may return 0 earlier. If d is
@@ -225,6 +243,7 @@ func (p *poller) sleep(d time.Duration) (ready int, err error) {
 // wake is called.
 func (p *poller) sleepUntil(done func(fd uintptr) bool) error {
 	p.mute(false)
+	p.receives = 0
 	err := p.conn.Read(done)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return p.epoll.SetReadDeadline(time.Time{})

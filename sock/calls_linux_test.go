@@ -1,0 +1,102 @@
+package sock
+
+import (
+	"net/netip"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"stampede/batch"
+	"stampede/internal/lab"
+)
+
+// calls records the system calls of a socket that look for packets or send them.
+type calls struct {
+	polls    int
+	receives []int // the number of packets that each call has asked for
+	sends    [][]unix.Mmsghdr
+}
+
+func recordCalls(k *faulty) *calls {
+	c := new(calls)
+	k.onPoll = func([]unix.PollFd, time.Duration) (int, syscall.Errno, bool) { c.polls++; return 0, 0, false }
+	k.onReceive = func(msgs []unix.Mmsghdr) syscall.Errno { c.receives = append(c.receives, len(msgs)); return 0 }
+	k.onSend = func(msgs []unix.Mmsghdr) (int, syscall.Errno) {
+		c.sends = append(c.sends, slices.Clone(msgs))
+		return 0, 0
+	}
+	return c
+}
+
+// spinInVain receives in vain, for so long that the socket takes its caller for spinning.
+func spinInVain(t *testing.T, s *Socket) (receives int) {
+	t.Helper()
+	for range 2 * muteAfter {
+		quiet(t, s)
+	}
+	return 2 * muteAfter
+}
+
+// A caller that spins makes one system call for each look, and reads a single packet singly. It misses
+// nothing, also when it sleeps again.
+func TestSpinningCosts(t *testing.T) {
+	for _, conf := range []Config{{Bind: home4}, {Bind: home4, Group: groupFor()}} {
+		k := new(faulty)
+		s, other := openOn(t, k, conf), mustOpen(t, conf)
+		other.SetPeers([]netip.AddrPort{s.Local()})
+		c, in := recordCalls(k), make([]batch.Received, 8)
+		for _, to := range []netip.AddrPort{everyone, s.Local()} {
+			quiet(t, s)
+			*c = calls{}
+			if looks := spinInVain(t, s); c.polls+len(c.receives) != looks {
+				t.Errorf("%d looks: %d polls, %d reads", looks, c.polls, len(c.receives))
+			}
+			*c = calls{}
+			for range 3 {
+				mustSend(t, other, batchOf(to, run(1, 100, 0)...))
+			}
+			first, _ := s.Receive(in)
+			second, _ := s.Receive(in)
+			if first != 1 || second != 2 || c.receives[0] != 1 {
+				t.Errorf("%d and %d packets from reads of %v", first, second, c.receives)
+			}
+		}
+		spinInVain(t, s)
+		time.AfterFunc(time.Millisecond, func() { other.Send(batchOf(everyone, run(1, 10, 0)...)) })
+		begin := time.Now()
+		if _, err := s.ReceiveBefore(begin.Add(testPatience), in); err != nil || time.Since(begin) >= testPatience {
+			t.Errorf("an arrival does not wake a socket that has spun: %v", err)
+		}
+	}
+}
+
+// A batch with NoLoopback reaches other hosts only, and does not change later batches.
+func TestBatchWithoutLoopback(t *testing.T) {
+	l := newLab(t, 2)
+	configs := []Config{rawConfig(Native), rawConfig(Raw)}
+	if l.Hosts[0].IPv6.IsValid() {
+		configs = append(configs, Config{Group: netip.MustParseAddrPort("[ff05::77]:7400"), Interface: lab.Interface})
+	}
+	for _, c := range configs {
+		s, near, far := openAt(t, &l.Hosts[0], c), openAt(t, &l.Hosts[0], c), openAt(t, &l.Hosts[1], c)
+		meet(t, s, near, far)
+		remote, all := run(3, 100, 0), run(1, 200, 0)
+		for range 2 {
+			b := batchOf(everyone, remote...)
+			b.NoLoopback = true
+			mustSend(t, s, b)
+			mustSend(t, s, batchOf(everyone, all...))
+			expectFrom(t, far, s.Local(), slices.Concat(remote, all), 0, 2)
+			expectFrom(t, near, s.Local(), all, 0, 1)
+		}
+		if st := s.Stats(); st.Overruns+st.DroppedOwn > 0 {
+			t.Errorf("%+v", st)
+		}
+		for _, s := range []*Socket{s, near, far} {
+			s.Close()
+		}
+	}
+}
