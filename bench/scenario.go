@@ -197,7 +197,7 @@ func (e Engine) stores() bool { return e.service() && e != replicaInMemory }
 var (
 	guarantees = choices[evs.Guarantee]{{"agreed", evs.Agreed}, {"unordered", evs.Unordered}, {"fifo", evs.FIFO}, {"safe", evs.Safe}}
 	transports = choices[string]{{"auto", "auto"}, {"multicast", "multicast"}, {"unicast", "unicast"}}
-	sockets    = choices[evs.SocketKind]{{"udp", evs.SocketNative}, {"portable", evs.SocketPortable}, {"raw", evs.SocketRaw}}
+	sockets    = choices[evs.SocketKind]{{"udp", evs.SocketNative}, {"portable", evs.SocketPortable}, {"raw", evs.SocketRaw}, {"ring", evs.SocketRing}}
 	switches   = choices[evs.Switch]{{"auto", evs.SwitchAuto}, {"off", evs.SwitchOff}, {"on", evs.SwitchOn}}
 	waits      = choices[evs.WaitMode]{{"auto", evs.WaitAdaptive}, {"block", evs.WaitBlock}, {"spin", evs.WaitSpin}}
 	codecs     = choices[evs.Compression]{{"off", evs.CompressNone}, {"s2", evs.CompressS2}, {"zstd", evs.CompressZstd}}

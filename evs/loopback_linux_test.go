@@ -1,3 +1,105 @@
 //go:build !exported
 
 package evs_test
+
+import (
+	"net/netip"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"stampede/batch"
+	"stampede/evs"
+	"stampede/internal/lab"
+	"stampede/internal/proof/testenv"
+	"stampede/sock"
+	"stampede/wire"
+)
+
+// loopbackCounter counts the multicast datagrams of a processor by their kind, and by whether they loop back.
+type loopbackCounter struct {
+	evs.Network
+	with, without [256]atomic.Int64
+}
+
+func (c *loopbackCounter) Send(b *batch.SendBatch) error {
+	counts := &c.with
+	if b.NoLoopback {
+		counts = &c.without
+	}
+	for i := range b.Trains {
+		for k, t := 0, &b.Trains[i]; k < t.Count && !t.To.IsValid(); k++ {
+			var h wire.Header
+			wire.ReadHeader(b.Datagram(t, k, nil)[0], &h)
+			counts[h.Kind].Add(1)
+		}
+	}
+	return c.Network.Send(b)
+}
+
+// Messages loop back only while another member is on the sender's host. Such a member is found
+// although they do not.
+func TestLoopbackFollowsTheMembers(t *testing.T) {
+	testenv.NeedRoot(t)
+	testenv.NeedCommand(t, "ip")
+	l, err := lab.New(t.Context(), 2)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { l.Close() })
+	ctx := testContext(t)
+	join := func(id evs.ProcessorID, host *lab.Host) (*evs.Processor, *evs.Handle, *loopbackCounter) {
+		c := evs.Config{
+			ID: id, Insecure: true, Logger: quiet, FailureTimeout: 10 * time.Second,
+			Bind: netip.AddrPortFrom(host.IPv4, 0), Multicast: netip.MustParseAddrPort("239.77.1.1:7400"),
+		}
+		var s *sock.Socket
+		if failed := host.Enter(func() { s, err = evs.Listen(c) }); failed != nil || err != nil {
+			t.Fatal(failed, err)
+		}
+		counter := &loopbackCounter{Network: s}
+		c.Network = counter
+		p, h := startHandle(t, c, testGroup)
+		return p, h, counter
+	}
+	_, h, counter := join(1, &l.Hosts[0])
+	// send sends messages in a configuration of so many members. It returns how many datagrams
+	// with messages have not looped back.
+	send := func(members int) int64 {
+		for e, err := range h.Events(ctx) {
+			if err != nil {
+				t.Fatal(err)
+			}
+			if e.Kind == evs.Regular && len(e.Config.Members) == members {
+				break
+			}
+		}
+		before := counter.without[wire.KindStream].Load()
+		for range 50 {
+			if err := h.McastGroups(ctx, evs.Safe, []evs.Group{testGroup}, []byte("x")); err != nil {
+				t.Fatal(err)
+			}
+			if err := h.Flush(ctx); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return counter.without[wire.KindStream].Load() - before
+	}
+	join(2, &l.Hosts[1])
+	if send(2) == 0 {
+		t.Error("all messages loop back, although the other member is on another host")
+	}
+	near, _, _ := join(3, &l.Hosts[0])
+	if n := send(3); n > 0 {
+		t.Errorf("%d datagrams do not reach the member on the same host", n)
+	}
+	if err := near.Leave(ctx); err != nil {
+		t.Fatal(err)
+	}
+	if send(2) == 0 {
+		t.Error("all messages loop back after the member on the same host has left")
+	}
+	if n := counter.without[wire.KindJoin].Load() + counter.without[wire.KindBeacon].Load(); n > 0 || counter.with[wire.KindJoin].Load() == 0 {
+		t.Errorf("%d Joins and Beacons have not looped back", n)
+	}
+}

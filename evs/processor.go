@@ -151,7 +151,7 @@ func newProcessor(c Config, network Network) (*Processor, error) {
 	p.publishOthers(p.now())
 	p.log("opened", "id", c.ID, "incarnation", p.self.Incarnation, "cluster", c.Cluster, "expect", c.Expect.Count, "start_together", c.StartTogether,
 		"local", p.facts.Local, "group", p.facts.Group, "peers", len(c.Peers)+len(c.PeerNames), "datagram", p.facts.DatagramBytes,
-		"gso", p.facts.GSO, "gro", p.facts.GRO, "raw", p.facts.Kind == sock.Raw, "receive_buffer", p.facts.ReceiveBufferBytes,
+		"gso", p.facts.GSO, "gro", p.facts.GRO, "raw", p.facts.Kind == sock.Raw, "ring", p.facts.Kind == sock.Ring, "receive_buffer", p.facts.ReceiveBufferBytes,
 		"window", c.Limits.WindowBytes, "history", c.Limits.HistoryBytes, "max_message", c.Limits.MaxMessageBytes, "wait", p.facts.Wait,
 		"detect", c.FailureTimeout, "heartbeat", c.Protocol.HeartbeatInterval, "key", p.stats.key)
 	if c.Insecure && c.exposed() {

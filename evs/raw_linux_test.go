@@ -18,11 +18,12 @@ import (
 	"stampede/sock"
 )
 
-// With EVS_TEST_SOCKETS=raw, the tests that use multicast run between the hosts of a lab,
-// with raw sockets. In clusters of three and more, every third processor has a UDP socket. It
+// With EVS_TEST_SOCKETS=raw or ring, the tests that use multicast run between the hosts of a lab,
+// with such sockets. In clusters of three and more, every third processor has a UDP socket. It
 // needs root.
 func init() {
-	if os.Getenv("EVS_TEST_SOCKETS") != "raw" {
+	kind, ok := map[string]evs.SocketKind{"raw": evs.SocketRaw, "ring": evs.SocketRing}[os.Getenv("EVS_TEST_SOCKETS")]
+	if !ok {
 		return
 	}
 	const hosts = 8
@@ -41,7 +42,7 @@ func init() {
 		for i := range cs {
 			cs[i] = evs.Config{
 				Cluster: cluster, ID: evs.ProcessorID(i + 1), Expect: evs.Expected{IDs: start}, StartTogether: true, Insecure: true, Multicast: group,
-				Bind: netip.AddrPortFrom(l.Hosts[i%hosts].IPv4, 0), Socket: evs.Socket{Kind: evs.SocketRaw},
+				Bind: netip.AddrPortFrom(l.Hosts[i%hosts].IPv4, 0), Socket: evs.Socket{Kind: kind},
 			}
 			if i%3 == 2 {
 				cs[i].Socket.Kind = evs.SocketNative
@@ -62,8 +63,8 @@ func init() {
 			if failed := l.Hosts[i].Enter(func() { s, err = evs.Listen(c) }); failed != nil || err != nil {
 				return nil, errors.Join(failed, err)
 			}
-			if c.Socket.Kind == evs.SocketRaw && s.Info().Kind != sock.Raw {
-				return nil, fmt.Errorf("no raw socket: %v", s.Degradations())
+			if c.Socket.Kind == kind && s.Info().Kind != sock.Kind(kind) {
+				return nil, fmt.Errorf("no %v socket: %v", kind, s.Degradations())
 			}
 			return s, nil
 		}

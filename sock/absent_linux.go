@@ -48,6 +48,8 @@ type destination struct {
 	queued     int       // bytes charged for it since it is unresolved
 	probes     int       // datagrams that it may be sent until nextProbes, if it is absent
 	nextProbes time.Time // when probes is renewed
+
+	framing framing
 }
 
 // destinations contains the addresses that a socket has sent to.

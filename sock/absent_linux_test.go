@@ -57,6 +57,7 @@ func TestAbsentPeers(t *testing.T) {
 		{"small datagrams", Native, false, 45, run(1, 100, 0)},
 		{"trains", Native, false, 200, run(10, 1400, 0)},
 		{"portable", Portable, false, 45, run(10, 1400, 0)},
+		{"ring", Ring, false, 45, run(10, 1400, 0)},
 		{"IPv6", Native, true, 45, run(44, 1400, 0)},
 	} {
 		t.Run(c.name, func(t *testing.T) {

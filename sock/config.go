@@ -77,7 +77,7 @@ type Config struct {
 	// Coalesce lets ReceiveContext and ReceiveBefore look for packets about every 0.1 ms,
 	// instead of waking for each, while packets follow each other faster than that and the
 	// socket sends nothing. This saves CPU time at both ends, and delays packets by up to that
-	// time. It needs a Native or Raw socket on Linux, Wait: Block, no BusyPoll, and a receive
+	// time. It needs a Kind other than Portable on Linux, Wait: Block, no BusyPoll, and a receive
 	// buffer of 2 MiB. Socket.Wait never does it.
 	Coalesce Switch
 
@@ -88,13 +88,14 @@ type Config struct {
 	// does what Config.Wait says. While it finds datagrams, the kernel suspends
 	// the card's interrupts, and packets for other programs wait for the next
 	// Wait, at most 2 ms. This needs Linux 6.13, CAP_NET_ADMIN, GRO: Off, a
-	// Kind other than Raw, and a card with one receive queue whose
+	// Native socket, and a card with one receive queue whose
 	// napi_defer_hard_irqs and gro_flush_timeout are not 0. Open sets the
 	// card's irq-suspend-timeout, and Close resets it.
 	//
 	// Otherwise Info.BusyPoll has the reason, and each Receive that finds
 	// nothing polls the card (SO_BUSY_POLL, socket(7)). A value above the sysctl
 	// net.core.busy_read needs CAP_NET_ADMIN for this; without it, Open fails.
+	// A Ring socket makes no system call then, and so does not poll the card.
 	BusyPoll time.Duration
 
 	// Arena is the memory for received datagrams. The socket shares it with
@@ -147,10 +148,15 @@ const (
 	// an Ethernet interface. Otherwise the socket is a Native one, and Degradations
 	// has the reason. Firewall rules of this host do not apply to it.
 	Raw
+	// Ring is Raw with the shortest delay, and needs no Group. It receives in a ring that it
+	// shares with the kernel, without system calls, and also sends unicast datagrams as whole
+	// frames. Their Ethernet addresses come from the kernel's tables. No firewall rule, NAT or
+	// IPsec policy of this host applies to it, not even at the hook ingress.
+	Ring
 )
 
 // String returns the name of k in lower case.
-func (k Kind) String() string { return nameOf(int(k), "native", "portable", "raw") }
+func (k Kind) String() string { return nameOf(int(k), "native", "portable", "raw", "ring") }
 
 // Switch controls an optional feature.
 type Switch uint8

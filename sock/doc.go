@@ -90,6 +90,7 @@
 // Config.Kind selects the implementation. Native is described above. Portable, which is
 // the only one on other systems than Linux, needs one system call per datagram. Raw sends
 // and receives multicast through a packet socket, past the kernel's routing and firewall.
+// Ring does so for unicast, too, and receives without system calls.
 //
 // # Two sockets
 //
@@ -115,7 +116,7 @@
 //	a partial send, EINTR                       Send continues with the rest
 //	a full send buffer                          Send waits up to SendPatience, then drops
 //	hosts that do not answer ARP or NDP         see below
-//	a full device queue                         likewise if Kind is Raw; otherwise Linux drops without an error
+//	a full device queue                         likewise if Kind is Raw or Ring; otherwise Linux drops without an error
 //	ECONNREFUSED and similar errors             Send tries once more, then drops
 //	a datagram that exceeds the interface's MTU Send drops it
 //	the zero address without a group or peers   Send drops the datagram

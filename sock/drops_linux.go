@@ -83,6 +83,10 @@ func (r *receiver) updateOverruns(ask bool) {
 
 // askDrops asks the kernel how many packets it has dropped.
 func (r *receiver) askDrops() {
+	if r.bypass != nil {
+		r.askRingDrops()
+		return
+	}
 	for i := range r.sources {
 		if src := &r.sources[i]; !src.local {
 			if m, err := r.kernel.memInfo(src.fd); err == nil {
@@ -90,6 +94,22 @@ func (r *receiver) askDrops() {
 			}
 		}
 	}
+}
+
+// askRingDrops is askDrops for a Ring socket. The filters of its UDP sockets drop the socket's own
+// packets, and each one that the packet socket has matched. The packet socket is asked last, so that
+// a packet on its way is not taken for lost.
+func (r *receiver) askRingDrops() {
+	ring, dropped := &r.sources[0], uint64(0)
+	for i := 1; i < len(r.sources); i++ {
+		src := &r.sources[i]
+		if m, err := r.kernel.memInfo(src.fd); err == nil {
+			src.updateDrops(m[memDrops])
+		}
+		dropped += src.dropped
+	}
+	ring.frames.countDrops(ring.fd)
+	r.bypass.lostUDP = max(r.bypass.lostUDP, dropped-min(dropped, ring.frames.matched+r.status.stats.OwnFiltered))
 }
 
 // lost returns how many packets the kernel has dropped at the UDP sockets, and
@@ -101,6 +121,9 @@ func (r *receiver) askDrops() {
 // those that this socket has sent since the last arrival. It is never too large and
 // never decreases.
 func (r *receiver) lost() (udp, packet uint64) {
+	if b := r.bypass; b != nil {
+		return b.lostUDP, b.frames.dropped
+	}
 	for i := range r.sources {
 		src := &r.sources[i]
 		if src.local {

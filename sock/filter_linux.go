@@ -3,40 +3,141 @@ package sock
 import (
 	"encoding/binary"
 	"net/netip"
+	"slices"
 
 	"golang.org/x/net/bpf"
+	"golang.org/x/sys/unix"
 )
 
-// Offsets of addresses and ports for a filter of a UDP socket. It sees the UDP header at
-// offset 0, and the IP header at the negative offset SKF_NET_OFF (linux/filter.h).
+// The filters of sockets are classic BPF programs. The kernel does not store what they drop
+// in the receive buffer, and does not wake the loop for it.
+
+// A filter of a UDP socket sees the UDP header at offset 0, and the IP header at the negative
+// offset SKF_NET_OFF (linux/filter.h). A filter of a packet socket sees the frame, without
+// its virtio_net_hdr.
 const (
-	skfNetOff  = 0xfff00000 // -0x100000
-	udpSource  = 0
-	ipv4Source = 12
-	ipv6Source = 8
+	socketIP  = 0xfff00000 // -0x100000
+	socketUDP = 0
+	frameIP   = atIPv4 - atEthernet
+	frameUDP  = atUDP - atEthernet
 )
 
-// ownFilter returns a classic BPF program that drops the datagrams from own. It
-// compares the address and the port, because another host may use the same
-// port. The kernel does not store filtered datagrams in the receive buffer and
-// does not wake the loop for them.
-func ownFilter(own netip.AddrPort) []bpf.RawInstruction {
-	ip, at := own.Addr().AsSlice(), uint32(ipv4Source)
-	if own.Addr().Is6() {
-		at = ipv6Source
+// Offsets and values in the IP header.
+const (
+	ipv4Fragment    = 6
+	ipv4Protocol    = 9
+	ipv4Source      = 12
+	ipv4Destination = 16
+	ipv6Source      = 8
+
+	withoutOptions = 0x45    // the first byte: version 4, 5 words
+	dontFragment   = 1 << 14 // at ipv4Fragment
+)
+
+// Results of a filter: the number of bytes to keep.
+const (
+	dropPacket = 0
+	keepPacket = 1<<32 - 1
+)
+
+// condition is something that is true of a packet: after load, the test holds for value.
+type condition struct {
+	load  bpf.Instruction
+	test  bpf.JumpTest
+	value uint32
+}
+
+func equal(offset uint32, size int, value uint32) condition {
+	return condition{bpf.LoadAbsolute{Off: offset, Size: size}, bpf.JumpEqual, value}
+}
+
+// filter returns a program whose result is match if all conditions of one of the
+// alternatives hold, and the opposite if not.
+func filter(match uint32, alternatives ...[]condition) []bpf.RawInstruction {
+	var program []bpf.Instruction
+	for _, all := range alternatives {
+		for i, c := range all {
+			program = append(program, c.load, bpf.JumpIf{Cond: c.test, Val: c.value, SkipFalse: uint8(2*(len(all)-i) - 1)})
+		}
+		program = append(program, bpf.RetConstant{Val: match})
 	}
-	words := len(ip) / 4
-	accept := func(compared int) uint8 { return uint8(2*(words-compared) + 1) } // distance to the last instruction
-	program := []bpf.Instruction{
-		bpf.LoadAbsolute{Off: udpSource, Size: 2},
-		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: uint32(own.Port()), SkipTrue: accept(0)},
-	}
-	for i := range words {
-		program = append(program,
-			bpf.LoadAbsolute{Off: skfNetOff + at + uint32(4*i), Size: 4},
-			bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: binary.BigEndian.Uint32(ip[4*i:]), SkipTrue: accept(i + 1)})
-	}
-	program = append(program, bpf.RetConstant{Val: 0}, bpf.RetConstant{Val: 1<<32 - 1})
-	raw, _ := bpf.Assemble(program) // fails only if an instruction is invalid
+	raw, _ := bpf.Assemble(append(program, bpf.RetConstant{Val: ^match})) // fails only if an instruction is invalid
 	return raw
+}
+
+// hasAddress returns the conditions that a packet has the port and the address of a at two offsets.
+func hasAddress(a netip.AddrPort, portAt, addressAt uint32) []condition {
+	all := []condition{equal(portAt, 2, uint32(a.Port()))}
+	for word := range slices.Chunk(a.Addr().AsSlice(), 4) {
+		all = append(all, equal(addressAt, 4, binary.BigEndian.Uint32(word)))
+		addressAt += 4
+	}
+	return all
+}
+
+// sentBy returns the conditions, for a UDP socket, that a datagram comes from own.
+func sentBy(own netip.AddrPort) []condition {
+	if own.Addr().Is6() {
+		return hasAddress(own, socketUDP, socketIP+ipv6Source)
+	}
+	return hasAddress(own, socketUDP, socketIP+ipv4Source)
+}
+
+// ownFilter is for a UDP socket. It drops the datagrams from own.
+func ownFilter(own netip.AddrPort) []bpf.RawInstruction { return filter(dropPacket, sentBy(own)) }
+
+// localFilter is for the group's socket of a Raw socket. It keeps only the datagrams of
+// this host, except those from own.
+func localFilter(own netip.AddrPort) []bpf.RawInstruction {
+	local := sentBy(own)
+	local[0].test = bpf.JumpNotEqual // the port
+	return filter(keepPacket, local)
+}
+
+// arrivesAt returns the conditions that a packet has arrived at an interface, with its IPv4
+// header at the offset ip and without options. The kernel also passes what arrives for the
+// VLANs of the interface.
+func arrivesAt(ifindex int, ip uint32) []condition {
+	return []condition{{bpf.LoadExtension{Num: bpf.ExtInterfaceIndex}, bpf.JumpEqual, uint32(ifindex)}, equal(ip, 1, withoutOptions)}
+}
+
+// frameTo returns the conditions that a frame with an IPv4 packet has a UDP datagram for to.
+func frameTo(to netip.AddrPort) []condition {
+	return append(hasAddress(to, frameUDP+2, frameIP+ipv4Destination), equal(frameIP+ipv4Protocol, 1, unix.IPPROTO_UDP))
+}
+
+// groupFilter is for the packet socket of a Raw socket. It keeps the UDP datagrams to
+// group that arrive at an interface, except fragments and those from own.
+func groupFilter(ifindex int, group, own netip.AddrPort) []bpf.RawInstruction {
+	whole := condition{bpf.LoadAbsolute{Off: frameIP + ipv4Fragment, Size: 2}, bpf.JumpBitsNotSet, dontFragment - 1}
+	var alternatives [][]condition
+	for _, other := range hasAddress(own, frameUDP, frameIP+ipv4Source) {
+		other.test = bpf.JumpNotEqual
+		alternatives = append(alternatives, append(slices.Concat(frameTo(group), arrivesAt(ifindex, frameIP)), whole, other))
+	}
+	return filter(keepPacket, alternatives...)
+}
+
+// fitsRing returns the conditions under which the ring of a Ring socket takes a datagram. Its
+// UDP sockets take all others, so both filters are made from these conditions.
+func fitsRing(ifindex int, ip uint32) []condition {
+	return append(arrivesAt(ifindex, ip),
+		// This excludes frames for other Ethernet addresses, and the copies of this host's multicast.
+		condition{bpf.LoadExtension{Num: bpf.ExtType}, bpf.JumpLessOrEqual, unix.PACKET_MULTICAST},
+		// Only this flag tells a UDP socket that a datagram has not arrived in fragments.
+		equal(ip+ipv4Fragment, 2, dontFragment))
+}
+
+// ringFilter is for the packet socket of a Ring socket, which sees frames of all types, also
+// those of VLANs. It keeps the datagrams to own and to the group, if there is one.
+func ringFilter(ifindex int, group, own netip.AddrPort) []bpf.RawInstruction {
+	const vlanID = 0xfff // a tag without it only states a priority
+	common := append(fitsRing(ifindex, frameIP),
+		condition{bpf.LoadExtension{Num: bpf.ExtProto}, bpf.JumpEqual, unix.ETH_P_IP},
+		condition{bpf.LoadExtension{Num: bpf.ExtVLANTag}, bpf.JumpBitsNotSet, vlanID})
+	alternatives := [][]condition{append(frameTo(own), common...)}
+	if group.IsValid() {
+		alternatives = append(alternatives, append(frameTo(group), common...))
+	}
+	return filter(keepPacket, alternatives...)
 }

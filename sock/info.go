@@ -148,12 +148,12 @@ type Stats struct {
 
 	// Datagrams that Send dropped.
 	DroppedFull        uint64 // the send buffer stayed full
-	DroppedNoBuffers   uint64 // the device queue stayed full; only a Raw socket is told
+	DroppedNoBuffers   uint64 // the device queue stayed full; only a Raw or Ring socket is told
 	DroppedTooBig      uint64 // larger than the interface's MTU
 	DroppedUnreachable uint64 // there is no route to the destination, or it does not answer ARP or NDP
 	NoPeers            uint64 // to the zero address, while there was neither a group nor a peer
 
-	ReceiveCalls      uint64 // calls of recvmmsg that received something
+	ReceiveCalls      uint64 // reads of a socket or its ring that received something
 	EmptyReceives     uint64 // calls of Receive that received nothing
 	ReceivedPackets   uint64
 	ReceivedDatagrams uint64
@@ -161,7 +161,7 @@ type Stats struct {
 	ReceiveRetries    uint64 // calls that were interrupted, or that reported the error of a sent datagram
 	DroppedTruncated  uint64 // packets larger than SlotBytes
 	DroppedControl    uint64 // packets without their segment size, because the control data was truncated
-	DroppedDamaged    uint64 // packets with a wrong checksum or, for a Raw socket, wrong lengths
+	DroppedDamaged    uint64 // packets with a wrong checksum or, for a Raw or Ring socket, a wrong header
 	DroppedOwn        uint64 // the socket's own packets that the kernel did not filter
 	Reserve           uint64 // packets received while the arena had no free chunk
 

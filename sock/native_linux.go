@@ -23,7 +23,8 @@ type nativeSocket struct {
 	status *status
 	zones  zones
 
-	unicast, group, packet int // descriptors; -1 = none
+	unicast, group, packet int     // descriptors; -1 = none
+	bypass                 *bypass // nil unless the socket was opened as a Ring one
 	poller                 *poller
 	sender                 *sender
 	receiver               *receiver
@@ -161,7 +162,12 @@ func (s *nativeSocket) openGroup() (err error) {
 		return err
 	}
 	// The filter must be attached before the socket is bound and can receive.
-	if s.packet >= 0 {
+	if s.bypass != nil {
+		if err = s.filterUDP(); err != nil {
+			return err
+		}
+		i.Filter = true
+	} else if s.packet >= 0 {
 		if err = s.kernel.attachFilter(s.group, localFilter(i.Local)); err != nil {
 			return os.NewSyscallError("setsockopt SO_ATTACH_FILTER", err)
 		}
@@ -199,6 +205,12 @@ func (s *nativeSocket) openArena() error {
 	p, i := s.plan, &s.status.info
 	i.NIC = probeNIC(s.kernel, s.unicast, p.ifi.Name)
 	i.Charge.estimate(p.DatagramBytes, i.GRO.Mode == ModeOn && i.NIC.RxRing == 0)
+	if s.packet >= 0 {
+		i.SlotBytes = batch.ChunkBytes // the kernel does not split trains for a packet socket
+	}
+	if c := &i.Charge; s.bypass != nil {
+		c.Small, c.Datagram = max(c.Small, frameBytes), max(c.Datagram, frameBytes)
+	}
 	chooseRing(i, p)
 	if p.Arena != nil {
 		return nil
@@ -218,12 +230,15 @@ func (s *nativeSocket) assemble() (err error) {
 	}
 	sources := make([]source, 0, 3)
 	if s.packet >= 0 {
-		sources = append(sources, source{fd: s.packet, cast: batch.Multicast, heads: make([]head, st.info.RingSlots)})
+		sources = append(sources, source{fd: s.packet, heads: make([]head, st.info.RingSlots)})
+	}
+	if s.bypass != nil {
+		sources[0].frames = s.bypass.frames
 	}
 	if s.group >= 0 {
 		sources = append(sources, source{fd: s.group, group: true, cast: batch.Multicast, filter: st.info.Filter, local: s.packet >= 0})
 	}
-	sources = append(sources, source{fd: s.unicast, cast: batch.Unicast})
+	sources = append(sources, source{fd: s.unicast, cast: batch.Unicast, local: s.bypass != nil})
 	s.sender = newSender(s.kernel, s.unicast, p, st, &s.zones)
 	s.sender.isolateAbsent()
 	s.setPeers(p.Peers)
@@ -241,6 +256,9 @@ func (s *nativeSocket) assemble() (err error) {
 		return err
 	}
 	s.waiter = newWaiter(s.kernel, sources, s.poller, st)
+	if s.bypass != nil {
+		s.startBypass(fds)
+	}
 	if st.info.Wait == Block && p.BusyPoll == 0 {
 		st.info.Coalesce = p.Coalesce != Off && st.info.ReceiveBufferBytes >= minPauseBuffer
 		s.sleeper = newSleeper(s.poller, &s.waiter.bell, s.receiver, st.info.Coalesce)
@@ -259,12 +277,10 @@ func (s *nativeSocket) assemble() (err error) {
 // follows the machine, the affinity mask and the CPU limit of the cgroup.
 func cores() int { return min(runtime.NumCPU(), runtime.GOMAXPROCS(0)) }
 
-// startRaw makes the packet socket send what goes to the group.
+// startRaw makes the packet socket send.
 func (s *nativeSocket) startRaw() {
 	s.sender.raw = s.newRawSender()
-	if !s.plan.NoLoopback {
-		s.receiver.othersHere = &s.sender.raw.othersHere
-	}
+	s.receiver.othersHere = &s.sender.raw.othersHere
 }
 
 // rejoin joins the group on an interface with another index.
@@ -276,7 +292,7 @@ func (s *nativeSocket) rejoin(ifi *net.Interface) error {
 	s.zones.known = nil
 	if !p.multicast() {
 		p.ifi = ifi
-		return nil
+		return s.rejoinPacket()
 	}
 	s.leaveGroup()
 	p.ifi = ifi
@@ -284,14 +300,29 @@ func (s *nativeSocket) rejoin(ifi *net.Interface) error {
 		return err
 	}
 	s.sender.loopback = p.loopsBack(false)
-	if s.packet >= 0 {
-		if err := s.aimPacket(); err != nil {
-			return err
-		}
-		s.startRaw()
-		s.status.info.Kind = Raw
+	if err := s.rejoinPacket(); err != nil {
+		return err
 	}
 	return s.joinGroup()
+}
+
+// rejoinPacket moves the packet socket, if there is one, to the new interface.
+func (s *nativeSocket) rejoinPacket() error {
+	if s.packet < 0 {
+		return nil
+	}
+	if err := s.rawObstacle(); err != nil {
+		return fmt.Errorf("%w: %w", err, ErrReopen)
+	}
+	if err := s.aimPacket(); err != nil {
+		return err
+	}
+	s.startRaw()
+	s.status.info.Kind = s.plan.Kind
+	if s.bypass != nil {
+		return s.filterUDP()
+	}
+	return nil
 }
 
 func (s *nativeSocket) setPeers(peers []netip.AddrPort) {
@@ -409,7 +440,8 @@ func (s *nativeSocket) free() {
 		s.restoreInterrupts()
 		s.restoreInterrupts = nil
 	}
-	for _, fd := range []*int{&s.unicast, &s.group, &s.packet, &s.drops.counters} {
+	s.closePacket()
+	for _, fd := range []*int{&s.unicast, &s.group, &s.drops.counters} {
 		if *fd >= 0 {
 			unix.Close(*fd)
 			*fd = -1

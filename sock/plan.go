@@ -48,7 +48,7 @@ func (p *plan) headerBytes() int {
 
 func (p *plan) checkNumbers() error {
 	return errors.Join(
-		within("Kind", int(p.Kind), 0, int(Raw)),
+		within("Kind", int(p.Kind), 0, int(Ring)),
 		within("GSO", int(p.GSO), 0, int(On)),
 		within("GRO", int(p.GRO), 0, int(On)),
 		within("Runt", int(p.Runt), 0, int(On)),

@@ -226,7 +226,7 @@ func chooseRing(i *Info, p *plan) {
 	}
 	if i.RingSlots = p.RingSlots; i.RingSlots == 0 {
 		i.RingSlots = i.Batch
-		if i.GRO.Mode != ModeOn {
+		if i.SlotBytes < batch.ChunkBytes {
 			i.RingSlots = min(max(i.Batch, i.NIC.RxRing, 4*napiWeight), 1024)
 		}
 		if p.Arena != nil { // leave most of a shared arena to the other users

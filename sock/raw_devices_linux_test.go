@@ -39,6 +39,17 @@ func TestRawOnVirtualInterfaces(t *testing.T) {
 				expectFrom(t, raw, native.Local(), datagrams, 1, 0)
 			}
 			mustBeRaw(t, raw)
+
+			raw.Close()
+			ring := openAt(t, &l.Hosts[0], Config{Kind: Ring, Group: rawGroup, Interface: "up0"})
+			meet(t, ring, native)
+			for _, datagrams := range datagramsOfAllSizes() {
+				transfer(t, ring, native, datagrams)
+				transfer(t, native, ring, datagrams)
+			}
+			if ring.Info().Kind != Ring {
+				t.Error(ring.Degradations())
+			}
 		})
 	}
 }

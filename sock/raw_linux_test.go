@@ -261,20 +261,19 @@ func switchFeature(t *testing.T, h *lab.Host, feature, state string) {
 func TestRawFaults(t *testing.T) {
 	testenv.NeedCommand(t, "nft")
 	l := newLab(t, 2)
-	a, b := openAt(t, &l.Hosts[0], rawConfig(Raw)), openAt(t, &l.Hosts[1], rawConfig(Raw))
-	mustBeRaw(t, b)
-	meet(t, a, b)
-	lose := func(percent float64) {
-		if err := l.Hosts[1].Loss(context.Background(), percent); err != nil {
-			t.Fatal(err)
+	for _, k := range []Kind{Raw, Ring} {
+		a, b := openAt(t, &l.Hosts[0], rawConfig(k)), openAt(t, &l.Hosts[1], rawConfig(k))
+		if b.Info().Kind != k {
+			t.Fatal(b.Degradations())
 		}
+		meet(t, a, b)
+		must(t, l.Hosts[1].Loss(context.Background(), 100))
+		mustSend(t, a, batchOf(everyone, run(5, 1000, 0)...))
+		must(t, l.Hosts[1].Loss(context.Background(), 0))
+		after := run(1, 100, 0)
+		mustSend(t, a, batchOf(everyone, after...))
+		expectFrom(t, b, a.Local(), after, 0, 1)
 	}
-	lose(100)
-	mustSend(t, a, batchOf(everyone, run(5, 1000, 0)...))
-	lose(0)
-	after := run(1, 100, 0)
-	mustSend(t, a, batchOf(everyone, after...))
-	expectFrom(t, b, a.Local(), after, 0, 1)
 }
 
 // Where no raw socket is possible, the socket is a native one, and has the reason once.

@@ -37,9 +37,13 @@ type source struct {
 	drops   uint32 // last value of SO_RXQ_OVFL, which wraps around
 	dropped uint64 // the same without wrapping around
 	lost    uint64 // dropped, without the socket's own packets
-	local   bool   // it receives only from this host, and its drops do not count
+	local   bool   // its filter drops what the packet socket receives, so its drops are not all losses
 	cast    batch.Cast
 	heads   []head // of the packets from a packet socket; nil = a UDP socket
+
+	// For a Ring socket.
+	frames     *frames // nil for its UDP sockets
+	emptyReads int     // reads in a row that found nothing
 
 	msgs []unix.Mmsghdr // for packet i; all UDP sockets use the same
 }
@@ -49,6 +53,7 @@ type receiver struct {
 	kernel     kernel
 	status     *status
 	drops      *drops
+	bypass     *bypass // nil unless the socket is a Ring one
 	zones      *zones
 	sources    []source
 	othersHere *bool         // is set when a source that is local receives something
@@ -151,6 +156,9 @@ func (r *receiver) receive(dst []batch.Received) (int, error) {
 		if err != nil {
 			return out, err
 		}
+		if r.bypass != nil {
+			r.bypass.noteRead(turn, &r.sources[turn], got)
+		}
 		if got < want || want == 0 { // the source is empty, or there is no memory
 			open &^= 1 << turn
 		}
@@ -173,6 +181,13 @@ func (r *receiver) receive(dst []batch.Received) (int, error) {
 // candidates returns the sources that may have packets: bit i is set for source i. Unless packets
 // are queuing up, it finds them with one system call, however many sources there are.
 func (r *receiver) candidates() int {
+	if b := r.bypass; b != nil {
+		if r.ready&1 != 0 && !b.frames.waiting() {
+			// The interface was down. The socket stays readable until this error is read.
+			r.kernel.getsockopt(r.sources[0].fd, unix.SOL_SOCKET, unix.SO_ERROR)
+		}
+		return r.ready | b.candidates(b.monitor.collect())
+	}
 	if r.ready != 0 {
 		return r.ready
 	}
@@ -193,7 +208,7 @@ func (r *receiver) call(src *source, used, limit int) (got, want int, err error)
 	}
 	c := &r.status.stats
 	for range receiveTries {
-		n, errno := r.kernel.recvmmsg(src.fd, src.msgs[used:used+want])
+		n, errno := r.receiveFrom(src, used, want)
 		switch errno {
 		case 0:
 			return n, want, nil
@@ -208,6 +223,13 @@ func (r *receiver) call(src *source, used, limit int) (got, want int, err error)
 		c.ReceiveRetries++ // EINTR, or the error of a datagram that was sent earlier
 	}
 	return 0, want, nil
+}
+
+func (r *receiver) receiveFrom(src *source, used, want int) (int, unix.Errno) {
+	if src.frames != nil {
+		return r.receiveFrames(src, used, want)
+	}
+	return r.kernel.recvmmsg(src.fd, src.msgs[used:used+want])
 }
 
 // deliver stores the packets from first to end in dst, from dst[out] on, and
@@ -254,13 +276,17 @@ func (r *receiver) read(src *source, i int, last bool, m *batch.Received) bool {
 	}
 	slot := r.ring.slot(i)
 	var from netip.AddrPort
+	cast := src.cast
 	if src.heads == nil {
 		from = r.names[i].get(r.zones)
 	} else if from, n, segmentBytes, ok = src.heads[i].read(n, slot); !ok {
 		c.DroppedDamaged++
 		return false
+	} else if cast = src.heads[i].cast(); from == r.status.info.Local { // a switch has reflected it
+		c.DroppedOwn++
+		return false
 	}
-	*m = batch.Received{Bytes: slot[:n:n], Chunk: r.ring.chunk(i), From: from, Cast: src.cast}
+	*m = batch.Received{Bytes: slot[:n:n], Chunk: r.ring.chunk(i), From: from, Cast: cast}
 	datagrams := 1
 	if segmentBytes > 0 && segmentBytes < n {
 		m.SegmentBytes = segmentBytes

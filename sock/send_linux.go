@@ -57,7 +57,7 @@ type sender struct {
 	loopback  bool    // the kernel copies multicast datagrams for this host
 	peers     []netip.AddrPort
 	peerNames []address
-	raw       *sender // sends to the group through a packet socket; nil = this one does
+	raw       *sender // sends through a packet socket; nil = this one sends everything
 	*rawState         // of that sender; nil in others
 
 	// See isolateAbsent. Both are nil in other senders.
@@ -119,6 +119,9 @@ func (s *sender) send(b *batch.SendBatch) (err error) {
 	raw := s.raw
 	if raw != nil {
 		raw.batch, raw.patience = b, SendPatience
+		if raw.bypass != nil {
+			raw.followTables()
+		}
 	}
 	for i := range b.Trains {
 		if err = s.addForAll(&b.Trains[i]); err != nil {
@@ -185,6 +188,9 @@ func (s *sender) addUnicast(o outgoing, to netip.AddrPort) error {
 	o.to = s.destinations.find(to)
 	n := s.destinations.admit(o.to, o.train.Count)
 	if n == o.train.Count {
+		if s.takesFrames(o.to) {
+			return s.raw.addTrain(o)
+		}
 		return s.addTrain(o)
 	}
 	s.status.stats.DroppedUnreachable += uint64(o.train.Count - n)
@@ -238,25 +244,22 @@ func (s *sender) add(o outgoing) error {
 			return err
 		}
 	}
-	name := s.name(o)
-	if name == nil {
+	first, h := s.used, &s.msgs[s.n].Hdr
+	if s.rawState != nil { // the head has the address
+		var head []byte
+		head, parts = s.head(s.n, o, parts)
+		s.addPart(head)
+	} else if name := s.name(o); name != nil {
+		h.Name, h.Namelen = name.pointer(), name.size
+	} else {
 		s.drop(&s.status.stats.DroppedUnreachable, o)
 		return nil
-	}
-	first := s.used
-	if s.rawState != nil {
-		s.addPart(s.head(s.n, o))
 	}
 	for _, part := range parts {
 		s.addPart(part)
 	}
 	if o.runt {
 		s.addPart(s.zero)
-	}
-	h := &s.msgs[s.n].Hdr
-	h.Name, h.Namelen = name.pointer(), name.size
-	if s.rawState != nil {
-		h.Name, h.Namelen = nil, 0 // the head has the address
 	}
 	h.Iov = &s.iovs[first]
 	h.SetIovlen(s.used - first)
@@ -457,7 +460,8 @@ func (s *sender) handleError(fd int, errno syscall.Errno, o outgoing, tries int)
 	case unix.EBADF, unix.ENOTSOCK, unix.EFAULT, unix.ENOSYS:
 		return fail
 	}
-	if s.rawState != nil && (errno != unix.EMSGSIZE || o.isTrain()) {
+	// The ring stays in use while its interface is down, and works again afterwards.
+	if s.rawState != nil && (errno != unix.EMSGSIZE || o.isTrain()) && (errno != unix.ENETDOWN || s.bypass == nil) {
 		return useUDP
 	}
 	switch errno {

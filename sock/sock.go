@@ -119,7 +119,8 @@ func (s *Socket) Send(b *batch.SendBatch) error {
 // Receive receives up to len(dst) packets, each of which is a datagram or a
 // train. It returns their number and never blocks; ReceiveContext and ReceiveBefore
 // do. It reads the group and the unicast address in turn, and returns 0 if nothing waits.
-// A caller may spin on it: a call that finds nothing makes one system call.
+// A caller may spin on it: a call that finds nothing makes one system call, or none
+// if Kind is Ring.
 //
 // The bytes of a packet are valid until the next receive. To keep them longer,
 // copy them, or retain and later release the packet's Chunk unless it is nil.

@@ -26,6 +26,7 @@ type waiter struct {
 	kernel  kernel
 	polls   atomic.Uint64 // Stats.Polls
 	bell    doorbell
+	bypass  *bypass       // nil unless the socket is a Ring one
 	fds     []unix.PollFd // the sources of the receiver, in the same order
 	spin    time.Duration // time to poll before sleeping; negative = no limit
 	spinner spin.Spinner
@@ -100,6 +101,11 @@ func (w *waiter) spinFor(d time.Duration) (ready int, spent time.Duration, err e
 // poll returns the sources that are readable now.
 func (w *waiter) poll() (ready int, err error) {
 	w.polls.Add(1)
+	if b := w.bypass; b != nil {
+		if ready = b.candidates(b.monitor.idle()); ready <= 1 { // no UDP socket is in doubt
+			return ready, nil
+		}
+	}
 	n, errno := w.kernel.poll(w.fds, 0)
 	switch errno {
 	case 0:

@@ -34,7 +34,7 @@ func TestDaemonJoinsAgainOnANewInterface(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 2)
 	defer l.Close()
-	for i, socket := range []string{"udp", "raw", "portable"} {
+	for i, socket := range []string{"udp", "raw", "portable", "ring"} {
 		var all []*watched
 		var sockets []string
 		for k, id := range []string{"1", "2"} {

@@ -58,7 +58,7 @@ func (l *Lab) Cut(ctx context.Context, cuts ...Cut) error {
 		}
 		*pairs = append(*pairs, fmt.Sprintf("%q . %q", port(c.From), port(c.To)))
 	}
-	return l.filter(ctx, l.names[0], "bridge", `
+	return l.filter(ctx, l.names[0], "bridge stampede", `
 		set cuts { type ifname . ifname; `+elements(all)+`
 		}
 		set multicast { type ifname . ifname; `+elements(multicast)+`
@@ -92,17 +92,17 @@ func (h *Host) Loss(ctx context.Context, percent float64) error {
 	if !(percent >= 0 && percent <= 100) {
 		return fmt.Errorf("lab: loss of %g %%", percent)
 	}
-	rule := ""
+	rule, to := "", port(int(h.IPv4.As4()[3]))
 	switch {
 	case percent == 100: // which numgen's range does not reach
-		rule = "meta protocol { ip, ip6 } drop"
+		rule = fmt.Sprintf("oifname %q meta protocol { ip, ip6 } drop", to)
 	case percent > 0:
-		rule = fmt.Sprintf("meta protocol { ip, ip6 } numgen random mod %d < %d drop", lossSteps, int(percent*lossSteps/100))
+		rule = fmt.Sprintf("oifname %q meta protocol { ip, ip6 } numgen random mod %d < %d drop", to, lossSteps, int(percent*lossSteps/100))
 	}
-	// The hook input would not drop what packet sockets receive.
-	return h.lab.filter(ctx, h.Namespace, "netdev", `
+	// The bridge drops them, because a packet socket can receive before all hooks of its host.
+	return h.lab.filter(ctx, h.lab.names[0], "bridge loss_"+to, `
 		chain arriving {
-			type filter hook ingress device "`+Interface+`" priority 0; policy accept;
+			type filter hook forward priority 0; policy accept;
 			`+rule+`
 		}`)
 }
@@ -118,9 +118,8 @@ func (h *Host) Up(ctx context.Context) error {
 	return h.lab.run(ctx, append([]string{"-n " + h.Namespace + " link set " + Interface + " up"}, h.routes()...)...)
 }
 
-// filter replaces the lab's filter rules in a namespace, in one transaction.
-func (l *Lab) filter(ctx context.Context, namespace, family, chains string) error {
-	table := family + " stampede"
+// filter replaces a table of filter rules in a namespace, in one transaction. table is its family and name.
+func (l *Lab) filter(ctx context.Context, namespace, table, chains string) error {
 	// The first line makes the table if there is none, so that the second one can delete it.
 	script := fmt.Sprintf("table %s\ndelete table %s\ntable %s {%s\n}\n", table, table, table, chains)
 	cmd := exec.CommandContext(ctx, l.ip, "netns", "exec", namespace, "nft", "-f", "-")

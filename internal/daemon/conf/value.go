@@ -51,7 +51,7 @@ type word struct {
 // words are the names of the values of some types. The first one is the default.
 var words = map[reflect.Type][]word{
 	reflect.TypeFor[Transport]():       {{"auto", AutoTransport}, {"multicast", Multicast}, {"unicast", Unicast}},
-	reflect.TypeFor[evs.SocketKind]():  {{"udp", evs.SocketNative}, {"portable", evs.SocketPortable}, {"raw", evs.SocketRaw}},
+	reflect.TypeFor[evs.SocketKind]():  {{"udp", evs.SocketNative}, {"portable", evs.SocketPortable}, {"raw", evs.SocketRaw}, {"ring", evs.SocketRing}},
 	reflect.TypeFor[evs.Switch]():      {{"auto", evs.SwitchAuto}, {"off", evs.SwitchOff}, {"on", evs.SwitchOn}},
 	reflect.TypeFor[evs.WaitMode]():    {{"auto", evs.WaitAdaptive}, {"block", evs.WaitBlock}, {"spin", evs.WaitSpin}},
 	reflect.TypeFor[evs.Compression](): {{"off", evs.CompressNone}, {"s2", evs.CompressS2}, {"zstd", evs.CompressZstd}},

@@ -122,6 +122,9 @@ func (r *report) socket(m *Machine, s *Socket, n *Need) {
 	if f.Kind == sock.Raw {
 		r.add(Good, "raw", "datagrams to %v are sent and received through a packet socket on %s", f.Group.Addr(), f.Interface)
 	}
+	if f.Kind == sock.Ring {
+		r.add(Good, "ring", "datagrams are received in a mapped ring on %s and sent as whole frames, past this host's firewall", f.Interface)
+	}
 	const repaired = `update the kernel to 7.1.5 or later; if your distribution has repaired this one, gso-runt = "off"`
 	switch {
 	case f.Runt:
@@ -185,7 +188,7 @@ func (r *report) trains(topic, done string, s sock.State, brings string) {
 	case sock.ModeOff:
 		r.add(Better, topic, "switched off by the settings").change(brings, topic+` = "auto"`)
 	default:
-		r.add(Better, topic, "does not work here: %s", s.Cause).change(brings, `a kernel from 5.0 on, with socket = "udp" or "raw"`)
+		r.add(Better, topic, "does not work here: %s", s.Cause).change(brings, `a kernel from 5.0 on, with socket = "udp", "raw" or "ring"`)
 	}
 }
 

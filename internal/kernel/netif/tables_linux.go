@@ -76,13 +76,14 @@ func OpenTables(fd int) (*Tables, error) {
 	return t, nil
 }
 
-// Close closes the sockets of t.
+// Close closes the sockets of t. It may be called twice.
 func (t *Tables) Close() {
 	for _, fd := range []int{t.requests, t.events} {
 		if fd >= 0 {
 			unix.Close(fd)
 		}
 	}
+	t.requests, t.events = -1, -1
 }
 
 // Events returns a descriptor that is readable while Update has something to do.

@@ -46,6 +46,7 @@ type Options struct {
 	Size      int           // bytes of a message
 	Guarantee string        // as `stampede node` takes it; default its own
 	Transport string        // multicast or unicast
+	Socket    string        // the setting socket, except for Older; default udp
 	IP        int           // version: 4 or 6
 	Detect    time.Duration // 0 = the processors' own default
 	Daemon    bool          // each processor is a daemon's, which a program of its own uses
@@ -89,6 +90,12 @@ func (o *Options) Validate() error {
 		return fmt.Errorf("ip %d is neither 4 nor 6", o.IP)
 	case o.Transport != "multicast" && o.Transport != "unicast":
 		return fmt.Errorf("transport %q is none of multicast|unicast", o.Transport)
+	case !slices.Contains([]string{"", "udp", "portable", "raw", "ring"}, o.Socket):
+		return fmt.Errorf("socket %q is none of udp|portable|raw|ring", o.Socket)
+	case o.IP == 6 && (o.Socket == "raw" || o.Socket == "ring"):
+		return fmt.Errorf("socket %s needs --ip 4", o.Socket)
+	case o.Socket == "raw" && o.Transport == "unicast":
+		return errors.New("socket raw needs --transport multicast; ring does not")
 	case o.Service && (o.Client != "" || o.Size < 8):
 		return errors.New("service needs the usual client, and messages of at least 8 bytes")
 	case !lab.HasClock && slices.Contains(o.Faults, Clock):

@@ -123,7 +123,7 @@ func (c *cluster) start(h *host) (err error) {
 	h.traces = append(h.traces, h.tail.path)
 	h.ahead[h.tail.path] = c.clockAhead(h)
 	if !c.o.Daemon {
-		h.run, err = c.launch(h, life, "", append(append([]string{program, "node"}, c.processorArgs(h)...), c.nodeArgs(h, program)...))
+		h.run, err = c.launch(h, life, "", append(append([]string{program, "node"}, c.processorArgs(h, program)...), c.nodeArgs(h, program)...))
 		return err
 	}
 	client := append([]string{program, "node", "--dial", daemonSocket}, c.nodeArgs(h, program)...)
@@ -132,7 +132,7 @@ func (c *cluster) start(h *host) (err error) {
 		client, name = append([]string{c.o.Client}, client[2:]...), filepath.Base(c.o.Client)
 	}
 	daemon := []string{program, "daemon", "--daemon-socket", daemonSocket, "--daemon-allow-users", "0", "--daemon-first-clients", name}
-	if h.run, err = c.launch(h, life, "daemon", append(daemon, c.processorArgs(h)...)); err != nil {
+	if h.run, err = c.launch(h, life, "daemon", append(daemon, c.processorArgs(h, program)...)); err != nil {
 		return err
 	}
 	h.client, err = c.launch(h, life, "client", client)
@@ -179,7 +179,7 @@ func (c *cluster) launch(h *host, life, role string, command []string) (*process
 }
 
 // processorArgs are the settings of a host's processor.
-func (c *cluster) processorArgs(h *host) []string {
+func (c *cluster) processorArgs(h *host, program string) []string {
 	args := []string{"--id", strconv.Itoa(h.id), "--cluster", "lab", "--bind", c.addresses[h.id-1], "--key", c.key}
 	switch {
 	case c.o.Transport == "unicast":
@@ -188,6 +188,9 @@ func (c *cluster) processorArgs(h *host) []string {
 		args = append(args, "--multicast", "[ff12::77:1]:7401", "--interface", lab.Interface)
 	default:
 		args = append(args, "--multicast", "239.255.77.1:7401", "--interface", lab.Interface)
+	}
+	if c.o.Socket != "" && program == c.o.Program {
+		args = append(args, "--socket", c.o.Socket)
 	}
 	if c.o.Detect > 0 {
 		args = append(args, "--detect", c.o.Detect.String())

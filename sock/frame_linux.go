@@ -1,0 +1,142 @@
+package sock
+
+import (
+	"encoding/binary"
+	"net/netip"
+
+	"golang.org/x/sys/unix"
+
+	"stampede/batch"
+)
+
+// A packet socket sends a train as one packet, too, if a virtio_net_hdr before the
+// frame describes it (PACKET_VNET_HDR; for UDP since Linux 6.2). The head of each
+// packet is:
+//
+//	0              10            24         44       52
+//	|virtio_net_hdr |Ethernet     |IPv4      |UDP     |datagrams ...
+const (
+	atEthernet = 10
+	atIPv4     = atEthernet + 14
+	atUDP      = atIPv4 + 20
+	headBytes  = atUDP + 8
+)
+
+// head is what comes before the datagrams of a packet.
+type head [headBytes]byte
+
+// Fields of struct virtio_net_hdr (linux/virtio_net.h), in the byte order of the
+// machine.
+const (
+	virtioFlags     = 0
+	virtioGSOType   = 1
+	virtioHeadBytes = 2
+	virtioGSOBytes  = 4
+	virtioSumFrom   = 6
+	virtioSumAt     = 8
+
+	needsChecksum = 1 // the device, or the kernel, computes the UDP checksum
+	checksumValid = 2 // the device has checked it
+	gsoUDP        = 5 // VIRTIO_NET_HDR_GSO_UDP_L4
+)
+
+// groupMAC returns the Ethernet address of a multicast group (RFC 1112, section 6.4).
+func groupMAC(group netip.Addr) [6]byte {
+	a := group.As4()
+	return [6]byte{0x01, 0x00, 0x5e, a[1] & 0x7f, a[2], a[3]}
+}
+
+// newHead returns the head of packets from one address to another. set completes it.
+func newHead(fromMAC, toMAC [6]byte, from, to netip.AddrPort, ttl int) (h head) {
+	native, be := binary.NativeEndian, binary.BigEndian
+	h[virtioFlags] = needsChecksum
+	native.PutUint16(h[virtioHeadBytes:], headBytes-atEthernet)
+	native.PutUint16(h[virtioSumFrom:], atUDP-atEthernet)
+	native.PutUint16(h[virtioSumAt:], 6)
+
+	source, destination := from.Addr().As4(), to.Addr().As4()
+	e := h[atEthernet:]
+	copy(e, toMAC[:])
+	copy(e[6:], fromMAC[:])
+	be.PutUint16(e[12:], unix.ETH_P_IP)
+
+	ip := h[atIPv4:]
+	ip[0] = withoutOptions
+	be.PutUint16(ip[ipv4Fragment:], dontFragment)
+	ip[8], ip[9] = byte(ttl), 17 // UDP
+	copy(ip[12:], source[:])
+	copy(ip[16:], destination[:])
+
+	be.PutUint16(h[atUDP:], from.Port())
+	be.PutUint16(h[atUDP+2:], to.Port())
+	return h
+}
+
+// set completes the head of a packet with so many bytes of datagrams. If they are
+// several, segmentBytes is the size of each but the last, otherwise 0.
+func (h *head) set(bytes, segmentBytes int) {
+	h[virtioGSOType] = 0
+	if segmentBytes > 0 {
+		h[virtioGSOType] = gsoUDP
+	}
+	binary.NativeEndian.PutUint16(h[virtioGSOBytes:], uint16(segmentBytes))
+	be, ip, udp := binary.BigEndian, h[atIPv4:atUDP], h[atUDP:]
+	be.PutUint16(ip[2:], uint16(headBytes-atIPv4+bytes))
+	be.PutUint16(ip[10:], 0)
+	be.PutUint16(ip[10:], ^sum16(0, ip))
+	be.PutUint16(udp[4:], uint16(8+bytes))
+	// The kernel or the card computes the checksum of the datagram. It begins with the
+	// sum of the pseudo-header (RFC 768), which it reads from here.
+	be.PutUint16(udp[6:], sum16(17+uint32(8+bytes), ip[12:20]))
+}
+
+// sum16 adds the 16-bit words of b to first, in ones' complement (RFC 1071).
+func sum16(first uint32, b []byte) uint16 {
+	sum := uint64(first)
+	for ; len(b) >= 8; b = b[8:] {
+		words := binary.BigEndian.Uint64(b)
+		sum += words>>32 + words&(1<<32-1)
+	}
+	for i, v := range b {
+		sum += uint64(v) << (8 - i%2*8)
+	}
+	for sum > 0xffff {
+		sum = sum>>16 + sum&0xffff
+	}
+	return uint16(sum)
+}
+
+// read returns the address and port that a packet came from, and the sizes of its
+// datagrams together and of each but the last, 0 if there is one. n is the size of the
+// packet with its head, slot has the datagrams. ok is false if the packet is damaged.
+func (h *head) read(n int, slot []byte) (from netip.AddrPort, bytes, segmentBytes int, ok bool) {
+	be := binary.BigEndian
+	bytes = n - headBytes
+	udp := int(be.Uint16(h[atUDP+4:])) - 8
+	ip := h[atIPv4:atUDP]
+	if total := int(be.Uint16(ip[2:])); udp < 0 || headersIPv4+udp > total || total > headersIPv4+bytes || sum16(0, ip) != 0xffff {
+		return from, 0, 0, false
+	}
+	bytes = udp // short frames are padded to 60 bytes
+	if h[virtioGSOType] == gsoUDP {
+		segmentBytes = int(binary.NativeEndian.Uint16(h[virtioGSOBytes:]))
+	}
+	sum := be.Uint16(h[atUDP+6:])
+	if h[virtioFlags]&(needsChecksum|checksumValid) == 0 && segmentBytes == 0 && sum != 0 {
+		pseudo := uint32(sum16(17+uint32(8+udp), h[atIPv4+12:atIPv4+20]))
+		if sum16(uint32(sum16(pseudo, h[atUDP:])), slot[:bytes]) != 0xffff {
+			return from, 0, 0, false
+		}
+	}
+	source := netip.AddrFrom4([4]byte(ip[ipv4Source:]))
+	ok = source.IsGlobalUnicast() || source.IsLinkLocalUnicast() // IP refuses other sources, too
+	return netip.AddrPortFrom(source, be.Uint16(h[atUDP:])), bytes, segmentBytes, ok
+}
+
+// cast returns to whom a packet was sent.
+func (h *head) cast() batch.Cast {
+	if netip.AddrFrom4([4]byte(h[atIPv4+ipv4Destination:])).IsMulticast() {
+		return batch.Multicast
+	}
+	return batch.Unicast
+}

@@ -1,0 +1,157 @@
+package sock
+
+import (
+	"errors"
+	"fmt"
+	"os"
+
+	"golang.org/x/sys/unix"
+
+	"stampede/internal/kernel/netif"
+)
+
+// A Ring socket is a Raw one that also uses its packet socket for unicast, and receives
+// without system calls:
+//
+//	arrival ──> packet socket ──> frames, which Receive reads
+//	    └─────> IP ──> UDP socket, whose filter drops what is in the frames
+//
+// The packet socket is bound to all protocols, so it gets a frame before IP does. The UDP sockets
+// receive what it cannot: datagrams from this host, from other interfaces, and in fragments. A
+// monitor tells when they have something.
+//
+// Send writes whole frames to the destinations for which the kernel's tables have an Ethernet
+// address on the socket's interface. All others get UDP, which makes the kernel ask for the
+// address. The monitor also tells when the tables change.
+
+// bypass is what a Ring socket has in addition to a Raw one.
+type bypass struct {
+	frames  *frames
+	tables  *netif.Tables
+	monitor monitor // watches the sources after the first, and then the events of tables
+
+	lostUDP uint64 // packets that the kernel has dropped at the UDP sockets, but not by their filters
+
+	ttl          int // time to live of unicast datagrams
+	mac          [6]byte
+	routeVersion uint64 // version of the tables in which mac and the MTU were read
+	sends        uint64 // number of the present Send
+}
+
+// framing is how a Ring socket sends to a destination.
+type framing struct {
+	version uint64 // version of the tables from which head was made
+	usable  bool   // head is valid
+	head    head
+	lastUDP uint64 // the last Send that has used UDP for the destination
+}
+
+// rearmAfter is the number of reads in a row that must find a UDP socket empty before it is
+// monitored again. Monitoring costs two system calls for each arrival.
+const rearmAfter = 16
+
+// openBypass prepares the packet socket of a Ring socket before it is bound.
+func (s *nativeSocket) openBypass(bufferBytes int) (err error) {
+	b := new(bypass)
+	s.bypass = b
+	if b.ttl, err = s.kernel.getsockopt(s.unicast, unix.IPPROTO_IP, unix.IP_TTL); err != nil {
+		return os.NewSyscallError("getsockopt IP_TTL", err)
+	}
+	if b.tables, err = netif.OpenTables(s.unicast); err != nil {
+		return err
+	}
+	b.frames, err = s.mapFrames(bufferBytes)
+	return err
+}
+
+// startBypass connects the parts of a Ring socket.
+func (s *nativeSocket) startBypass(fds []int) {
+	b := s.bypass
+	s.sender.destinations.tables = b.tables
+	s.receiver.bypass, s.waiter.bypass = b, b
+	if err := b.monitor.start(append(fds[1:len(fds):len(fds)], b.tables.Events())); err != nil {
+		if errors.Is(err, unix.EAGAIN) {
+			err = fmt.Errorf("%w: raise fs.aio-max-nr", err)
+		}
+		s.status.degrade("polling the ring without system calls", err)
+	}
+}
+
+// close releases what b has.
+func (b *bypass) close() {
+	b.monitor.stop()
+	if b.tables != nil {
+		b.tables.Close()
+	}
+	if b.frames != nil {
+		unix.Munmap(b.frames.memory)
+	}
+}
+
+// filterUDP makes the UDP sockets drop what the ring receives.
+func (s *nativeSocket) filterUDP() error {
+	inRing := fitsRing(s.plan.ifi.Index, socketIP)
+	err := s.kernel.attachFilter(s.unicast, filter(dropPacket, inRing))
+	if err == nil && s.group >= 0 {
+		err = s.kernel.attachFilter(s.group, filter(dropPacket, inRing, sentBy(s.status.info.Local)))
+	}
+	return os.NewSyscallError("setsockopt SO_ATTACH_FILTER", err)
+}
+
+// candidates returns the sources that may have packets, given the idle descriptors of the monitor.
+func (b *bypass) candidates(idle int) int {
+	others := 1<<(len(b.monitor.fds)-1) - 1
+	return number(b.frames.waiting()) | (others&^idle)<<1
+}
+
+// noteRead notes how many packets a read of source i has found.
+func (b *bypass) noteRead(i int, src *source, packets int) {
+	if src.emptyReads++; packets > 0 {
+		src.emptyReads = 0
+	} else if i > 0 && src.emptyReads >= rearmAfter {
+		src.emptyReads = 0
+		b.monitor.arm(i - 1)
+	}
+}
+
+// followTables begins a Send through the packet socket s. It applies the changes of the kernel's tables.
+func (s *sender) followTables() {
+	b := s.bypass
+	b.sends++
+	if events := len(b.monitor.fds) - 1; b.monitor.collect()&(1<<events) == 0 {
+		b.tables.Update()
+		b.monitor.arm(events)
+	}
+	if b.routeVersion == b.tables.RouteVersion {
+		return
+	}
+	b.routeVersion = b.tables.RouteVersion
+	if name, _ := unix.Getsockname(s.fd); name != nil {
+		b.mac = [6]byte(name.(*unix.SockaddrLinklayer).Addr[:])
+		copy(s.template[atEthernet+6:], b.mac[:])
+	}
+	if request, err := unix.NewIfreq(s.plan.ifi.Name); err == nil && unix.IoctlIfreq(s.fd, unix.SIOCGIFMTU, request) == nil {
+		s.most = int(request.Uint32()) - headersIPv4
+	}
+}
+
+// takesFrames reports whether the present Send writes whole frames to d. Once it has used UDP
+// for d, it continues to, so that the datagrams stay in order.
+func (s *sender) takesFrames(d *destination) bool {
+	if s.raw == nil || s.raw.bypass == nil || d == nil {
+		return false
+	}
+	b, f := s.raw.bypass, &d.framing
+	if f.version != b.tables.Version && d.address.Addr().Is4() {
+		n := s.destinations.neighbour(d)
+		f.version, f.usable = b.tables.Version, n.Ethernet && d.hop.Interface == s.plan.ifi.Index
+		f.head = newHead(b.mac, n.MAC, s.status.info.Local, d.address, b.ttl)
+		if n.Stale() { // the kernel verifies only the addresses that it uses itself
+			f.lastUDP = b.sends
+		}
+	}
+	if !f.usable {
+		f.lastUDP = b.sends
+	}
+	return f.lastUDP != b.sends
+}
