@@ -83,9 +83,7 @@ func (s *Session) Returned() []batch.Datagram {
 }
 
 // AllStable reports whether every member holds all that this processor has sent.
-func (s *Session) AllStable() bool {
-	return s.sender.stableMark.seq == s.sender.next-1 && !s.owesStamps()
-}
+func (s *Session) AllStable() bool { return s.sender.stableMark.seq == s.sender.next-1 }
 
 // Ordered returns the number of the last own message that has a position and
 // before which all own messages have one.

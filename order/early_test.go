@@ -35,8 +35,8 @@ func TestReplyCarriesTheStamp(t *testing.T) {
 		t.Fatal("Advance returns false")
 	}
 	got := n.s.Deliver()
-	if len(got) != 1 || n.s.Deadline() > w.now || n.s.AllStable() {
-		t.Fatalf("%d deliveries, the next step in %d ns, all stable: %v", len(got), n.s.Deadline()-w.now, n.s.AllStable())
+	if len(got) != 1 || n.s.Deadline() > w.now {
+		t.Fatalf("%d deliveries, the next step in %d ns", len(got), n.s.Deadline()-w.now)
 	}
 	n.take(&got[0])
 	n.send(wire.Agreed, payload(20, 0))
@@ -102,5 +102,25 @@ func TestNoEarlyStampWithoutRoom(t *testing.T) {
 		if w.request(wire.Agreed) || len(s.Deliver()) > 0 {
 			t.Errorf("without %s, a position is given", name)
 		}
+	}
+}
+
+// Neither many early stamps nor a long reply make a datagram too long.
+func TestEarlyStampsFitTheDatagram(t *testing.T) {
+	const datagram = 256
+	for _, c := range []struct{ requests, reply int }{{20, 0}, {2, 160}} {
+		w := quietWorld(t, shape{members: 2, datagram: datagram})
+		for range c.requests {
+			w.request(wire.Agreed)
+		}
+		n := w.nodes[0]
+		n.send(wire.Agreed, payload(c.reply, 0))
+		n.pass()
+		for _, b := range datagrams(&n.out) {
+			if len(b) > datagram {
+				t.Errorf("%+v: a datagram has %d bytes", c, len(b))
+			}
+		}
+		w.within(hour)
 	}
 }
