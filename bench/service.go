@@ -40,7 +40,7 @@ type callers struct {
 	gap     int64
 	joined  int64 // ns that this host needed to get the state of the others, see Scenario.Join
 
-	changes func() uint64 // returns the configuration changes so far; nil if the service has none
+	watcher *evs.Handle // has the configuration changes of a failover; otherwise nil
 }
 
 func newCallers(s Service, a *assignment, t *tally) *callers {
@@ -146,13 +146,25 @@ func (c *callers) measureGap(at int64, t *schedule) {
 
 func (c *callers) report() client {
 	r := client{Sent: c.given.Load(), Delivered: c.answered.Load(), Gap: c.gap, Joined: c.joined, Own: barsOf(c.latency), Peaks: c.peaks}
-	if c.changes != nil {
-		r.Changes = c.changes()
+	if c.watcher != nil {
+		r.Changes = countChanges(c.watcher)
 	}
 	if c.tally != nil {
 		r.Order = c.tally.digest(c.a.Scenario.Senders)
 	}
 	return r
+}
+
+// countChanges takes the waiting events of a handle, and returns the number of regular configurations after the first.
+func countChanges(h *evs.Handle) uint64 {
+	var buf [1]evs.Event
+	entered := uint64(0)
+	for n, _ := h.TryReceive(buf[:]); n > 0; n, _ = h.TryReceive(buf[:]) {
+		if buf[0].Kind == evs.Regular {
+			entered++
+		}
+	}
+	return max(entered, 1) - 1
 }
 
 // keptBytes is the length of a command that the state keeps. Its first eight bytes are zero.
@@ -185,7 +197,11 @@ func openReplica(ctx context.Context, a *assignment) (*system, error) {
 	if err != nil {
 		return nil, err
 	}
+	var watcher *evs.Handle // joins no group, and so gets only configurations
 	h, err := p.Handle(evs.HandleOptions{})
+	if err == nil && a.Scenario.killed() > 0 {
+		watcher, err = p.Handle(evs.HandleOptions{})
+	}
 	if err == nil {
 		err = p.Start(ctx)
 	}
@@ -198,8 +214,8 @@ func openReplica(ctx context.Context, a *assignment) (*system, error) {
 		o.Voters = append(o.Voters, evs.ProcessorID(n+1))
 	}
 	r := &replicaService{}
-	c, first := newCallers(r, a, t), p.Stats().Configurations
-	c.changes = func() uint64 { return p.Stats().Configurations - first }
+	c := newCallers(r, a, t)
+	c.watcher = watcher
 	open := func(ctx context.Context) (err error) {
 		if r.Replica, err = replica.Open(ctx, h, t, o); err == nil {
 			err = r.Read(ctx, func() {}) // it has begun, and this replica has what was answered before

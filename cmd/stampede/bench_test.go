@@ -192,6 +192,15 @@ func TestBenchEcho(t *testing.T) {
 	})
 }
 
+// A crash causes one configuration change, or more if a host paused, which on a busy machine cannot be excluded.
+func TestBenchCountsTheChangesOfAFailover(t *testing.T) {
+	for _, r := range results(t, "bench", "--kill", "sequencer", "--rate", "100", "--warmup", "0s", "--duration", "1s", "--engine", "stampede,replica-memory", "--json", "-") {
+		if r.Changes == 0 || r.Changes > 1 && r.CPUWaitPercent < 1 {
+			t.Errorf("%s: %d configuration changes", r.Engine, r.Changes)
+		}
+	}
+}
+
 func TestBenchNamesAFallback(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("only Linux has raw sockets")
