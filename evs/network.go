@@ -2,6 +2,7 @@ package evs
 
 import (
 	"context"
+	"errors"
 	"net/netip"
 	"runtime"
 	"time"
@@ -61,12 +62,13 @@ func Listen(c Config) (*sock.Socket, error) {
 		datagram = c.MTU - c.headers()
 	}
 	peers := c.Peers
+	var lookupErr error
 	switch {
 	case c.Multicast.IsValid():
 		peers = nil
 	case c.namesChooseInterface():
-		found, err := c.LookUpPeers(context.Background())
-		peers = c.routePeers(found, err == nil)
+		peers, lookupErr = c.LookUpPeers(context.Background())
+		peers = c.routePeers(peers, lookupErr == nil)
 	}
 	// Arrivals stay in the memory that they were received into.
 	arena, err := mapped.take(c.Limits.HistoryBytes + spare*core.SpareChunks*batch.ChunkBytes)
@@ -83,6 +85,11 @@ func Listen(c Config) (*sock.Socket, error) {
 	})
 	if err != nil {
 		mapped.leave(arena)
+		// A host with only one IP version has no interface for the other one.
+		version, wrongVersion := errors.AsType[*ipVersionError](lookupErr)
+		if about, ok := errors.AsType[*sock.ConfigError](err); ok && about.Field == "Interface" && wrongVersion {
+			return nil, invalid("Config.PeerNames", "%w", version)
+		}
 		return nil, socketError(err)
 	}
 	runtime.AddCleanup(s, mapped.leave, arena)

@@ -125,3 +125,17 @@ func TestRouteChanges(t *testing.T) {
 		must(t, p.Close())
 	}
 }
+
+// On a host without IPv4, the error names the IP version of the peers, not the missing interface.
+func TestRouteWithOnlyIPv6(t *testing.T) {
+	testenv.Namespace(t, "ip link set lo up", "ip link add near type veth peer name far", "ip link set near up", "ip link set far up",
+		"ip address add fd77::1/64 dev near nodad")
+	c := evs.Config{ID: 1, Insecure: true, Bind: netip.MustParseAddrPort("0.0.0.0:5501"), PeerNames: namedPeers("fd77::2")}
+	if _, err := evs.Listen(c); !strings.Contains(fmt.Sprint(err), "route0.test has only IPv6 addresses") {
+		t.Fatal(err)
+	}
+	c.Bind = netip.MustParseAddrPort("[::]:5501") // as the error advises
+	s, err := evs.Listen(c)
+	testenv.Must(t, err)
+	s.Close()
+}
