@@ -75,6 +75,7 @@
 //	timing     timing.go        the round trip, and how long to wait for answers
 //	requests   request.go       asks for missing datagrams; pieces.go: joins those that come in pieces
 //	repairs    repair.go        sends datagrams again for others; path.go: in which way
+//	           evidence.go      finds out which datagrams the network never carries
 //	recovery   recovery.go      fetches what others hold of a configuration that ends; Union (union.go) is all of it
 //	ending     end.go           the last deliveries of a configuration
 //	audit      audit.go         whether somebody lies: two versions, standstills, digests (digest.go)

@@ -111,7 +111,7 @@ func TestPiecesOfAnOwnDatagramThatWasNotSent(t *testing.T) {
 	d := batch.Datagram{Bytes: wire.AppendStamp(make([]byte, wire.HeaderBytes), s.ids[0], 1, 1)}
 	s.sender.putHeader(wire.KindStream, d.Bytes, &d, seq, 0, 0)
 	p := wire.Piece{Stream: s.ids[1], Seq: seq, Total: uint16(len(d.Bytes)), Bytes: d.Bytes}
-	s.handlePiece(w.now, p.AppendTo(make([]byte, wire.HeaderBytes)))
+	s.handlePiece(w.now, 1, p.AppendTo(make([]byte, wire.HeaderBytes)))
 	if a := s.Alarm(); a == nil || a.What != notSent || s.LastSent() != last {
 		t.Errorf("alarm %+v; the last message was %d, now it is %d", a, last, s.LastSent())
 	}

@@ -2,7 +2,7 @@ package order
 
 import (
 	"bytes"
-	"fmt"
+	"math"
 	"net/netip"
 
 	"stampede/batch"
@@ -31,15 +31,7 @@ import (
 // 1,412 bytes, 4 to 7 bring pieces of 1,192. If the answer goes to all members, the request does,
 // too.
 //
-// The members learn from this what the network loses:
-//
-//   - If the pieces of a datagram arrive, and the whole datagram, sent just before them, does not,
-//     it was too long. After three such datagrams in a row, the members form a configuration with
-//     shorter datagrams (Alarm.Longest).
-//   - If trains are lost again and again, and single datagrams arrive, the sender gives up trains.
-//
-// Both need several losses of the same kind in a row. So neither happens if the network fails for a
-// moment, or loses datagrams by chance.
+// From the answers that arrive, the members learn what the network never carries; see evidence.go.
 
 // pieceSizes are the greatest sizes of datagrams with a piece, in bytes, before they are sealed.
 // With the seal and the headers of IPv6 and UDP (88 bytes) they become packets of 1,500 bytes,
@@ -49,12 +41,9 @@ var pieceSizes = [...]int{1412, 1192, 508}
 const (
 	// wholeTries is the number of requests that are answered with whole datagrams.
 	wholeTries = 4
-	// enoughInPieces is the number of datagrams in a row that must have arrived only in pieces
-	// before the members use shorter datagrams.
-	enoughInPieces = 3
-	// enoughLost is the number of trains in a row that must have been lost twice, and then have
-	// arrived as single datagrams, before their sender gives up trains.
-	enoughLost = 5
+	// piecesAtOnce is the number of datagrams of a stream that are requested at a time where only
+	// pieces arrive.
+	piecesAtOnce = 8
 )
 
 // goesToAll reports whether a request and its answer are sent to all members.
@@ -74,43 +63,25 @@ func (c *setup) answerBytes(tries uint8) int {
 	return size
 }
 
-// path is what this processor knows of the network between a member and itself.
-type path struct {
-	inPieces int   // datagrams in a row that arrived only in pieces
-	longest  int   // size of the longest datagram with such a piece
-	tries    uint8 // the lowest number of tries that brings such pieces; 0 = whole datagrams arrive
-	told     bool  // this was reported
-}
-
 // triesToTell returns the tries in a request for datagrams that this processor has asked for that
 // many times before. If only pieces arrive from their sender, the number is higher, so that the
 // first answer consists of pieces already.
 func (p *path) triesToTell(before int32) uint8 {
-	n := int32(p.tries) + before
+	n := max(before, int32(p.tries)+before%4)
 	if n > 255 {
 		n = 252 + n%4 // the ways of sending repeat every 4 tries
 	}
 	return uint8(n)
 }
 
-// noteWhole notes that a datagram of a member has arrived as a whole. If it is longer than the
-// pieces that arrived, the path carries long datagrams after all.
-func (p *path) noteWhole(bytes int) {
-	if p.inPieces > 0 && bytes > p.longest {
-		*p = path{}
+// requestLimit returns how many of a stream's missing datagrams may be requested, from the first
+// one on. An answer in pieces has twice the bytes of its datagram. On a slow path, many such answers
+// would fill the queue, and none would arrive completely.
+func (p *path) requestLimit() int {
+	if p.tries > 0 || p.pieces > maxPartials {
+		return piecesAtOnce
 	}
-}
-
-// noteInPieces notes that a datagram of a member has arrived only in pieces, the longest in a
-// datagram of size bytes. Honest members send no shorter ones than pieceSizes says. Somebody else
-// may, but that must not make the members use datagrams that are too short to work with.
-func (p *path) noteInPieces(c *setup, size int) {
-	size = max(size, pieceSizes[len(pieceSizes)-1])
-	p.inPieces++
-	p.longest, p.tries = size, wholeTries
-	for k := 1; k < len(pieceSizes) && c.answerBytes(p.tries) > size; k++ {
-		p.tries += wholeTries
-	}
+	return math.MaxInt
 }
 
 // sendAgain sends the first datagram of a request again, in the way that the request asks for.
@@ -126,60 +97,18 @@ func (r *repairs) sendAgain(to netip.AddrPort, q *repairRequest, sl *slot, out *
 	}
 }
 
-// sendPieces sends a datagram in pieces, each in a datagram of at most longest bytes.
+// sendPieces sends a datagram in pieces, each in a datagram of at most longest bytes. Each
+// try begins with another piece, because a queue that is nearly full takes only the first.
 func (r *repairs) sendPieces(to netip.AddrPort, q *repairRequest, d *batch.Datagram, longest int, out *batch.SendBatch) {
 	p := wire.Piece{Stream: r.ids[q.member], Seq: q.first, Total: uint16(len(d.Bytes))}
 	room := longest - wire.HeaderBytes - wire.PieceBytes
-	for at := 0; at < len(d.Bytes); at += room {
+	count := (len(d.Bytes) + room - 1) / room
+	for k := range count {
+		at := (k + int(q.tries)) % count * room
 		p.Offset = uint16(at)
 		p.Bytes = bytes.Join(d.AppendParts(nil, at, min(at+room, len(d.Bytes))), nil)
 		piece := batch.Datagram{Bytes: p.AppendTo(make([]byte, wire.HeaderBytes, longest))}
 		r.sender.putHeader(wire.KindPiece, piece.Bytes, &piece, r.sender.next-1, 0, 0)
 		out.AddAlone(to, &piece)
-	}
-}
-
-// trainWatch finds out whether the network loses packet trains.
-type trainWatch struct {
-	lost int // trains in a row that were lost twice, and then arrived as single datagrams
-	// next is the first datagram that can be in the next such train. Earlier ones were sent before
-	// the last train had arrived, or before a single datagram was lost. One short failure of the
-	// network can have lost them together.
-	next uint64
-}
-
-// noteTrain notes that all members hold a datagram of this processor that was sent in a train. next
-// is the number of its next datagram.
-func (t *trainWatch) noteTrain(sl *slot, next uint64) {
-	switch {
-	case sl.tries == 0:
-		t.lost = 0
-	case sl.tries == 2 && sl.seq >= t.next: // the first answer, a train again, was lost as well
-		t.lost++
-		t.next = next
-	}
-}
-
-// reportPaths reports what the network does not carry.
-func (r *repairs) reportPaths() {
-	if r.audit.alarm != nil {
-		return
-	}
-	if t := &r.trains; t.lost >= enoughLost {
-		*t = trainWatch{next: r.sender.next}
-		r.audit.alarm = &Alarm{Member: r.ids[r.cfg.Self], Trains: true, What: "packet trains do not arrive at all members, single datagrams do: " +
-			"a device on the way, or a firewall, drops them. This processor now sends single datagrams, which takes more CPU time, " +
-			"and tries trains again later. Set gso = \"off\", or repair the device"}
-		return
-	}
-	for i := range r.members {
-		if p := &r.members[i].path; p.inPieces >= enoughInPieces && !p.told {
-			p.told = true
-			r.audit.alarm = &Alarm{Member: r.ids[i], Longest: p.longest, What: fmt.Sprintf("its datagrams of %d bytes do not arrive here, "+
-				"those of %d bytes do: the path carries smaller packets than the interfaces (a tunnel, or different MTUs). "+
-				"All members now use %d bytes. Set mtu to what the path carries, or repair the path: then they use longer datagrams again",
-				r.cfg.Datagram, p.longest, p.longest)}
-			return
-		}
 	}
 }

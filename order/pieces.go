@@ -21,12 +21,35 @@ type partial struct {
 	bytes   []byte
 	spans   [][2]int // the bytes that have come, as {from, to}, ascending
 	longest int      // size of the longest datagram with a piece
+
+	answer answer // that has brought the last piece
+	mixed  bool   // the pieces come from several answers
+}
+
+// answer identifies an answer in pieces, as far as a receiver can.
+type answer struct {
+	sender   int   // index of the member
+	requests int32 // how often this processor had asked for the datagram when the answer came
+	size     int   // of the pieces that it had asked for last; 0 if it had asked for none
+}
+
+// noteAnswer notes which answer brings the next piece. Pieces of another size begin anew, so that
+// those of an earlier answer, whose longer pieces were lost, do not make this answer seem incomplete.
+func (d *partial) noteAnswer(a answer) {
+	if len(d.spans) == 0 || a.size != d.answer.size {
+		d.spans, d.longest, d.mixed = d.spans[:0], 0, false
+	} else if a != d.answer {
+		d.mixed = true
+	}
+	d.answer = a
 }
 
 // partials has the datagrams whose pieces are coming.
 type partials struct {
 	list []partial
 	next int // index of the one that the next new datagram replaces
+
+	completing bool // Session.Receive is taking a datagram that has arrived in pieces
 }
 
 // find returns the partial datagram that a piece belongs to. It begins a new one if there is none.
@@ -65,18 +88,21 @@ func (d *partial) add(p *wire.Piece) bool {
 	return end == len(d.bytes)
 }
 
-// handlePiece takes a datagram with a piece of another one.
-func (s *Session) handlePiece(now int64, b []byte) {
+// handlePiece takes a datagram with a piece of another one. sender is the member that has sent the piece.
+func (s *Session) handlePiece(now int64, sender int, b []byte) {
 	var p wire.Piece
 	if p.Parse(b[wire.HeaderBytes:]) != wire.OK || int(p.Total) > s.cfg.Datagram || s.index(p.Stream) < 0 {
 		s.Counters.Invalid++
 		return
 	}
-	if st := &s.streams[s.index(p.Stream)]; st.received(p.Seq) {
+	st := &s.streams[s.index(p.Stream)]
+	if st.received(p.Seq) {
 		s.Counters.Duplicates++
 		return
 	}
 	d := s.requests.partials.find(&p)
+	d.noteAnswer(s.answerFrom(sender, st, p.Seq))
+	s.members[sender].path.notePiece(int(p.Total))
 	d.longest = max(d.longest, len(b))
 	if d.add(&p) {
 		s.receiveComplete(now, d)
@@ -92,27 +118,34 @@ func (s *Session) receiveComplete(now int64, d *partial) {
 		return
 	}
 	i, kept := s.index(d.stream), s.Counters.Kept
-	expected := s.expectsPieces(&s.streams[i], d.seq)
 	// Receive must take it for a repair. But only the sender adds to the stream of this processor.
 	if i != s.cfg.Self {
 		s.requests.noteExisting(now, &s.streams[i], d.seq)
 	}
+	s.requests.partials.completing = true
 	s.Receive(now, &h, d.bytes, netip.AddrPort{}, nil)
+	s.requests.partials.completing = false
 	if s.Counters.Kept > kept {
 		s.Counters.InPieces++
-		if expected {
-			s.members[i].path.noteInPieces(&s.setup, d.longest)
+		if s.phase == running { // in Recovery, any holder answers, and requests depend on the stream alone
+			i = d.answer.sender
+		}
+		if d.answer.size > 0 { // pieces that nobody has asked for may be copied from a datagram that is on its way
+			s.members[i].path.noteInPieces(&s.setup, d)
 		}
 	}
 }
 
-// expectsPieces reports whether this processor has asked for a datagram so often that pieces come.
-// If they come without that, they do not show that the whole datagram was lost: somebody may have
-// copied it.
-func (s *Session) expectsPieces(st *stream, seq uint64) bool {
-	tries, sl := int(s.members[st.member].path.tries), st.slot(seq)
-	if s.phase != running {
-		return tries+s.recovery.tries > wholeTries
+// answerFrom returns the answer to which a piece of a datagram belongs that arrives now.
+func (s *Session) answerFrom(sender int, st *stream, seq uint64) answer {
+	a, tries := answer{sender: sender}, int32(s.recovery.tries)
+	if sl := st.slot(seq); s.phase == running {
+		if tries = 0; sl.seq == seq && sl.state == missing {
+			tries = sl.tries
+		}
 	}
-	return sl.seq == seq && sl.state == missing && tries+int(sl.tries) > wholeTries
+	if told := s.members[st.member].path.triesToTell(max(tries-1, 0)); tries > 0 && told >= wholeTries {
+		a.requests, a.size = tries, s.answerBytes(told)
+	}
+	return a
 }

@@ -37,8 +37,8 @@ func (s *Session) Receive(now int64, h *wire.Header, b []byte, from netip.AddrPo
 	s.updateMember(now, i, h, mayBeRepair)
 	switch h.Kind {
 	case wire.KindStream:
-		if fresh {
-			s.members[i].path.noteWhole(len(b))
+		if !s.requests.partials.completing {
+			s.noteWhole(i, from, len(b))
 		}
 		kept := s.Counters.Kept
 		s.handleStream(now, &s.streams[i], h, b, chunk)
@@ -65,7 +65,7 @@ func (s *Session) Receive(now int64, h *wire.Header, b []byte, from netip.AddrPo
 		}
 	case wire.KindPiece:
 		s.requests.noteExisting(now, &s.streams[i], h.Seq)
-		s.handlePiece(now, b)
+		s.handlePiece(now, i, b)
 	}
 }
 
@@ -203,7 +203,7 @@ func (s *Session) receiveAfterFreeze(now int64, i int, h *wire.Header, b []byte)
 		s.Counters.Nacks++
 		s.repairs.handleNack(now, i, b[wire.HeaderBytes:])
 	case wire.KindPiece:
-		s.handlePiece(now, b)
+		s.handlePiece(now, i, b)
 	}
 }
 

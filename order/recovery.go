@@ -182,10 +182,15 @@ func (r *recovery) fetch(now int64, out *batch.SendBatch) (deadline int64) {
 	if r.missingCount < before {
 		r.tries = 0
 	}
-	if now >= r.nextRequest || r.requestedAt-r.missingCount >= recoveryBatch/2 {
+	if now >= r.nextRequest || r.requestedAt-r.missingCount >= r.batchSize()/2 {
 		r.requestFromUnion(now, out)
 	}
 	return min(r.nextRequest, r.repairs.next)
+}
+
+// batchSize returns how many datagrams to request at a time: fewer if the first ones come in pieces.
+func (r *recovery) batchSize() int {
+	return min(recoveryBatch, r.members[r.index(r.missing[0].Stream)].path.requestLimit())
 }
 
 // lacks appends the datagrams of the union that this processor does not hold.
@@ -208,7 +213,8 @@ func (r *recovery) lacks(u *Union, dst []wire.Range) []wire.Range {
 func (r *recovery) requestFromUnion(now int64, out *batch.SendBatch) {
 	r.nextRequest, r.requestedAt = now+r.rtt.retryAfter(int32(r.tries)), r.missingCount
 	byHolder := map[int][]wire.Range{}
-	budget := recoveryBatch
+	size := r.batchSize()
+	budget := size
 	for _, g := range r.missing {
 		i := r.index(g.Stream)
 		tries := r.members[i].path.triesToTell(int32(r.tries))
@@ -228,5 +234,5 @@ func (r *recovery) requestFromUnion(now int64, out *batch.SendBatch) {
 			r.counters.SentNacks++
 		}
 	}
-	r.counters.Requested += uint64(recoveryBatch - budget)
+	r.counters.Requested += uint64(size - budget)
 }

@@ -134,10 +134,15 @@ func (r *requests) requestOriginal(now int64, out *batch.SendBatch) {
 // collectMissing appends the missing datagrams of a stream that are due to the
 // request, as far as it has room, and sets the time for the others.
 func (r *requests) collectMissing(now int64, st *stream) {
+	left := r.members[st.member].path.requestLimit()
 	for d := st.prefix + 1; d <= st.high; d++ {
 		sl := st.slot(d)
 		if sl.holds(d) {
 			continue
+		}
+		if left--; left < 0 {
+			r.next = min(r.next, now+r.rtt.retryAfter(0)) // by then, the first ones may have arrived
+			return
 		}
 		if sl.requestAt <= now {
 			asked := r.ids[r.whomToAsk(st.member, sl.tries)]

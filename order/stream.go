@@ -31,7 +31,7 @@ type stream struct {
 }
 
 // slot is what is known of one datagram of a stream. Every datagram passes
-// through a slot, so slots are kept small: 96 bytes.
+// through a slot, so slots are kept small: 104 bytes.
 type slot struct {
 	seq   uint64 // the datagram that the slot is used for
 	bytes []byte // while held: the datagram. What the application has lent lies elsewhere (batch.Datagram.Pieces)
@@ -46,6 +46,7 @@ type slot struct {
 	tries      int32 // how often it was asked for: by this processor while missing, by another one while held
 	repairedTo int32 // while held: the member that it was last sent again to, allMembers or noMember
 
+	askedTwice askers // while held: members that have asked for it more than once
 	set        uint16
 	guarantees uint8 // bit g is set if messages of guarantee g end in it
 	frameTypes uint8 // bit t is set if it has frames of type t

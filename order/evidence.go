@@ -1,0 +1,136 @@
+package order
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+)
+
+// This file decides whether the network never carries long datagrams, or packet trains. Congestion,
+// random loss and reordering must not be taken for that. So only an outcome that they make unlikely
+// counts as evidence, much of it is needed, and one counterexample discards it all.
+//
+// A long datagram is sent again whole, and right after that in pieces (path.go):
+//
+//	what arrives                           cause                              evidence
+//	all pieces of one answer               the MTU, or chance                 + 1
+//	all pieces, but of several answers     loss, or a queue that is full      - 1
+//	the whole, or any other as long        not the MTU                        0
+//
+// A queue or a policer that counts bytes lets short datagrams pass while it drops long ones. But
+// the pieces of one answer have more bytes than the whole, so it drops some of them, too. Random
+// loss spares all pieces and hits the whole in at most one of five answers that bring either.
+//
+// Trains count as lost if one and the same member needs single datagrams for all of them.
+
+const (
+	// enoughInPieces is the evidence at which the members change to shorter datagrams.
+	enoughInPieces = 14
+	// enoughLost is the number of trains in a row that must have been lost twice, and then have
+	// arrived as single datagrams, before their sender gives up trains.
+	enoughLost = 12
+)
+
+// path is what this processor knows of the network from a member to itself. It is the zero value
+// while whole datagrams arrive.
+type path struct {
+	evidence int   // that long datagrams never arrive; see the table above
+	pieces   int   // that have arrived of missing datagrams
+	lost     int   // size of the shortest of those datagrams
+	longest  int   // size of the longest datagram with a piece that counts as evidence
+	tries    uint8 // the lowest number of tries that brings such pieces
+	told     bool  // the evidence was reported
+}
+
+// noteWhole notes that a Stream datagram of member i has arrived whole. Repairs and duplicates
+// count, too: under congestion, little else arrives. A repair shows what the path from the member
+// that has repeated it carries.
+func (s *Session) noteWhole(i int, from netip.AddrPort, bytes int) {
+	if from != s.cfg.Addresses[i] {
+		if k := slices.Index(s.cfg.Addresses, from); k >= 0 {
+			i = k
+		}
+	}
+	if p := &s.members[i].path; p.lost > 0 && bytes >= p.lost {
+		*p = path{}
+	}
+}
+
+// notePiece notes that a piece of a missing datagram of so many bytes has arrived.
+func (p *path) notePiece(total int) {
+	if p.pieces++; p.lost == 0 || total < p.lost {
+		p.lost = max(total, p.longest+1)
+	}
+}
+
+// noteInPieces notes that a datagram has arrived only in pieces. Honest members send no shorter ones
+// than pieceSizes says. Somebody else may, but that must not make the members use datagrams that are
+// too short to work with.
+func (p *path) noteInPieces(c *setup, d *partial) {
+	size := max(d.longest, pieceSizes[len(pieceSizes)-1])
+	if p.evidence == 0 {
+		p.longest = size
+	}
+	if d.mixed || size < p.longest { // in the second case, the longer pieces were lost
+		p.evidence = max(p.evidence-1, 0)
+	} else {
+		p.evidence++
+	}
+	p.longest = max(p.longest, size)
+	p.lost = max(p.lost, p.longest+1)
+	p.tries = wholeTries
+	for k := 1; k < len(pieceSizes) && c.answerBytes(p.tries) > p.longest; k++ {
+		p.tries += wholeTries
+	}
+}
+
+// askers is a set of members, in which member i has bit i modulo 16.
+type askers uint16
+
+func askerBit(member int) askers { return 1 << (member % 16) }
+
+// trainWatch finds out whether the network loses packet trains.
+type trainWatch struct {
+	lost   int    // trains in a row that were lost twice, and then arrived as single datagrams
+	askers askers // members that have needed single datagrams for all of these trains
+	// next is the first datagram that can be in the next such train. Earlier ones were sent before
+	// the last train had arrived, or before a single datagram was lost. One short failure of the
+	// network can have lost them together.
+	next uint64
+}
+
+// noteTrain notes that all members hold a datagram of this processor that was sent in a train. next
+// is the number of its next datagram.
+func (t *trainWatch) noteTrain(sl *slot, next uint64) {
+	if t.askers &= sl.askedTwice; t.askers == 0 {
+		t.lost, t.askers = 0, sl.askedTwice
+	}
+	if sl.tries == 2 && sl.seq >= t.next { // the first answer, a train again, was lost as well
+		t.lost++
+		t.next = next
+	}
+}
+
+// reportPaths reports what the network does not carry.
+func (r *repairs) reportPaths() {
+	if r.audit.alarm != nil {
+		return
+	}
+	if t := &r.trains; t.lost >= enoughLost {
+		*t = trainWatch{next: r.sender.next}
+		r.audit.alarm = &Alarm{Member: r.ids[r.cfg.Self], Trains: true, What: "packet trains do not arrive at all members, single datagrams do: " +
+			"a device on the way, or a firewall, drops them. This processor now sends single datagrams, which takes more CPU time, " +
+			"and tries trains again later. Set gso = \"off\", or repair the device"}
+		return
+	}
+	for i := range r.members {
+		if p := &r.members[i].path; p.evidence >= enoughInPieces && !p.told {
+			p.told = true
+			r.audit.alarm = &Alarm{Member: r.ids[i], Longest: p.longest, What: fmt.Sprintf("its datagrams of %d bytes do not arrive here, "+
+				"those of %d bytes do: the path carries smaller packets than the interfaces (a tunnel, or different MTUs). "+
+				"All members now use %d bytes. Set mtu to what the path carries, or repair the path: then they use longer datagrams again",
+				r.cfg.Datagram, p.longest, p.longest)}
+			return
+		}
+	}
+}
