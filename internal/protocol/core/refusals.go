@@ -20,6 +20,9 @@ import (
 //	host 8 has a wrong key for an hour      reported at once, after 10 s, 50 s, 210 s, ...
 //	it is repaired, and host 9 has one      reported at once: it is another source
 //
+// A damaged header can seem to have another version, key or cluster name. So these verdicts count
+// only if no valid datagrams come from the same address, and two refused ones in a row agree.
+//
 // Invariant: a source where a processor is or was known is never left out. Of the others, the
 // strangers, whose addresses somebody may have invented, only a few are remembered. Then a new one
 // replaces the oldest with the same verdict, at most once a minute.
@@ -55,12 +58,19 @@ type refusals struct {
 type source struct {
 	address   netip.Addr
 	verdict   wire.Verdict
-	known     bool  // a processor is or was there
-	heard     int64 // when the latest of them came
-	Refusal         // explains one of them
-	explained int64 // when that one came
-	next      int64 // when to report the source again
+	known     bool      // a processor is or was there
+	heard     int64     // when the latest of them came
+	suspected suspicion // raised by the latest one; the next one must confirm it
+	Refusal             // explains one of them
+	explained int64     // when that one came
+	next      int64     // when to report the source again
 	pause     int64
+}
+
+// suspicion is what a refused datagram suggests about its sender.
+type suspicion struct {
+	what    string
+	cluster uint64
 }
 
 // noteRefused notes that the datagram b was refused. Its header is unchanged.
@@ -77,9 +87,9 @@ func (c *Core) noteRefused(now int64, v wire.Verdict, b []byte, from netip.AddrP
 	s := r.find(from.Addr(), v)
 	if s != nil {
 		if now-s.heard > refusalSilence {
-			s.next, s.pause = now, 0
+			s.next, s.pause, s.suspected = now, 0, suspicion{}
 		}
-		if s.heard = now; now < s.explained+minRefusalPause {
+		if s.heard = now; s.explained != 0 && now < s.explained+minRefusalPause {
 			return
 		}
 	}
@@ -88,19 +98,24 @@ func (c *Core) noteRefused(now int64, v wire.Verdict, b []byte, from netip.AddrP
 		return
 	}
 	what, isProblem := c.explain(v, b)
-	if what == "" {
+	mayBeDamage := v != wire.BadChecksum && v != wire.BadSeal && v != wire.Replayed
+	if what == "" || mayBeDamage && c.HearsAddress(now, from) {
 		return
 	}
 	if s == nil {
 		s = r.add(now, source{address: from.Addr(), verdict: v, known: known, heard: now, next: now})
+	}
+	var h wire.Header
+	wire.ReadHeader(b, &h)
+	if latest := (suspicion{what, h.Cluster}); mayBeDamage && s.suspected != latest {
+		s.suspected = latest
+		return
 	}
 	s.Refusal = Refusal{Text: fmt.Sprintf("%v: %s", from, what), Ours: isProblem && v != wire.BadSeal && v != wire.Replayed}
 	s.explained = now
 	if isProblem && now >= s.next {
 		s.pause = backoff.Grow(s.pause, 4, minRefusalPause, maxRefusalPause)
 		s.next = now + s.pause
-		var h wire.Header
-		wire.ReadHeader(b, &h)
 		r.problems = append(r.problems, member.Problem{ID: h.Sender, Address: from, What: what})
 		r.replayed = 0
 	}
@@ -148,7 +163,7 @@ func (c *Core) Refusal(now int64) (best Refusal) {
 		if s.known {
 			weight++
 		}
-		if now-s.heard <= minRefusalPause && weight > most {
+		if s.Text != "" && now-s.heard <= minRefusalPause && weight > most {
 			best, most = s.Refusal, weight
 		}
 	}
@@ -197,8 +212,8 @@ func (c *Core) explain(v wire.Verdict, b []byte) (what string, isProblem bool) {
 		return fmt.Sprintf("a datagram in its name, which names key %v, was forged or damaged, or comes from another version of Stampede: "+
 			"if this goes on, compare what stampede version prints there and here, and find out who sends from this address", seal.KeyOf(b)), true
 	case wire.Replayed:
-		return fmt.Sprintf("%d of its datagrams have arrived twice: "+
-			"the network repeats them, or somebody has recorded them", c.refusals.replayed), true
+		return fmt.Sprintf("%d datagrams have arrived twice or far out of order, the last one from here: "+
+			"the network repeats or delays them, or somebody has recorded them", c.refusals.replayed), true
 	case wire.BadCluster:
 		if slices.Contains(own, seal.KeyOf(b)) {
 			return fmt.Sprintf("it has the same key %v, but another cluster name: "+

@@ -138,13 +138,30 @@ func newRefusing(t *testing.T, peers ...netip.AddrPort) *refusing {
 	return e
 }
 
-// get receives a datagram, and returns the addresses of the problems that it makes.
+// get receives a datagram twice, and returns the addresses of the problems that it makes.
 func (r *refusing) get(b []byte, from netip.AddrPort) (found []netip.AddrPort) {
-	r.Receive(r.now, []batch.Received{{Bytes: bytes.Clone(b), From: from}})
+	r.Receive(r.now, []batch.Received{{Bytes: bytes.Clone(b), From: from}, {Bytes: bytes.Clone(b), From: from}})
 	for _, p := range r.Problems() {
 		found = append(found, p.Address)
 	}
 	return found
+}
+
+// A datagram whose header was damaged is not taken for one with another key or version.
+func TestDamageIsNoOtherKey(t *testing.T) {
+	r, from := newRefusing(t), netip.MustParseAddrPort("192.0.2.8:5000")
+	valid, damaged := joinOf(t, 8, cluster, seal.Key{1}), joinOf(t, 8, cluster, seal.Key{1})
+	damaged[0] ^= 2 // the version
+	r.Receive(r.now, []batch.Received{{Bytes: bytes.Clone(damaged), From: from}})
+	for ; r.now < 30*second; r.now += second / 10 {
+		if found := append(r.get(valid, from), r.get(damaged, from)...); len(found) > 0 || r.Refusal(r.now).Text != "" {
+			t.Fatalf("reported: %v, %+v", found, r.Refusal(r.now))
+		}
+	}
+	r.now += second
+	if len(r.get(damaged, from)) != 1 {
+		t.Error("another version is not reported, although no valid datagrams come any more")
+	}
 }
 
 // Host 8 has a wrong key for an hour and is repaired. Then host 9 has one: it is named at once.

@@ -152,21 +152,20 @@ func (c *challenges) askByAll(now int64, p *peer, id wire.ProcessorID, from neti
 		return
 	}
 	u.next = now + c.joinInterval
+	c.askAll(now, p, id, from, key)
+}
+
+// askAll asks the processor with an id, at an address, with a Challenge to all processors.
+func (c *challenges) askAll(now int64, p *peer, id wire.ProcessorID, from netip.AddrPort, key uint32) {
 	c.outbox.queue(reply{kind: wire.KindChallenge, asked: id, token: c.token(from, p.nextChallenge()|askedAll, now/ms), key: key})
 }
 
 // noteAnswer notes that a peer has answered a Challenge.
-//
-// If the Challenge went to all, a firewall probably stops unicast, and an operator is told. There
-// are two exceptions. If the answer is late, the answer to an earlier Challenge may still be on its
-// way. And if the peer has asked for copies, unicast works: such a request is unicast.
 func (l *listener) noteAnswer(now int64, p *peer, j *wire.Join) {
 	l.challenges.unanswered.since = 0
 	age := tokenAge(now, j.Echo)
-	if !p.filtered && p.multicast.copiesUntil == 0 && age < l.unicastPatience() && l.challenges.isToken(now, j.Echo, p.address, p.challenge|askedAll) {
-		p.filtered = true
-		l.report(l.neighbours.problemWith(p.id, "multicast arrives, but not what it and this processor send to each other alone: a firewall drops it. "+
-			"The cluster works, but repairs lost datagrams more slowly. Let UDP pass between the two addresses, in both directions"))
+	if l.challenges.isToken(now, j.Echo, p.address, p.challenge|askedAll) {
+		l.noteMulticastAnswer(now, p)
 	}
 	p.challenge++ // answers to earlier Challenges no longer count
 	l.returns.noteRoundTrip(now, p, age)

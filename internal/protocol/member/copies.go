@@ -53,13 +53,16 @@ type multicastState struct {
 	heard int64 // when its last multicast Join or Ack arrived; 0 = that is not known
 	// When the first and the last unicast Join arrived since then. 0 = none has.
 	unicastSince, unicastLast int64
+	copied                    int   // copies of its Joins that have arrived since then
 	asked                     int64 // when askSilent or learnRow last sent it a Challenge
 
 	copiesUntil int64 // until when it gets copies from this processor; 0 = it gets none
 }
 
 // hear notes that a multicast Join or Ack has arrived.
-func (s *multicastState) hear(now int64) { s.heard, s.unicastSince, s.unicastLast = now, 0, 0 }
+func (s *multicastState) hear(now int64) {
+	s.heard, s.unicastSince, s.unicastLast, s.copied = now, 0, 0, 0
+}
 
 // noteMulticast notes how a Join or Ack has arrived. p is nil if its sender is not known.
 func (c *copies) noteMulticast(now int64, p *peer, from netip.AddrPort, cast batch.Cast) {
@@ -80,6 +83,9 @@ func (l *listener) noteUnicast(now int64, p *peer, j *wire.Join) {
 		s.unicastSince = now
 	}
 	s.unicastLast = now
+	if j.Echo == 0 && j.Flags&wire.JoinCopies == 0 { // it went to all, too
+		s.copied++
+	}
 	if !needed && l.copies.needsCopies(p) { // ask at once
 		l.copies.urgent = true
 	}
@@ -92,6 +98,16 @@ func (l *listener) noteUnicast(now int64, p *peer, j *wire.Join) {
 // needsCopies reports whether a peer is alive, but its multicast does not arrive.
 func (c *copies) needsCopies(p *peer) bool {
 	return p.multicast.unicastLast-p.multicast.unicastSince > c.multicastPatience()
+}
+
+// enoughCopied is the number of Joins in a row that must arrive only as copies before an operator is
+// told that multicast fails. Loss hits a Join and its copy alike.
+const enoughCopied = 8
+
+// multicastFails reports whether a member's multicast is lost, and chance does not explain it.
+// needsCopies decides sooner, because a needless copy does little harm.
+func (c *copies) multicastFails(now int64, p *peer) bool {
+	return p.multicast.copied >= enoughCopied && c.needsCopies(p) && c.current.isMember(p) && c.neighbours.isHeard(p, now)
 }
 
 // askSilent sends Challenges to the peers whose multicast does not arrive, when mustAsk says so. A
@@ -176,7 +192,7 @@ func (c *copies) GetsCopies(now int64) bool {
 
 // reportMulticast reports, once an hour, that the multicast of a peer fails.
 func (c *copies) reportMulticast(now int64, p *peer) {
-	if c.reported != 0 && now-c.reported < returnsSilence {
+	if !c.multicastFails(now, p) || c.reported != 0 && now-c.reported < returnsSilence {
 		return
 	}
 	c.reported = now

@@ -58,6 +58,7 @@
 //	challenges     confirm.go        is a processor alive, and at this address?
 //	listener       listener.go       Joins and Beacons: which ones count, and what they say
 //	               flapping.go       processors that are lost and found again and again
+//	               filter.go         is unicast dropped while multicast arrives?
 //	               keys.go           which keys the others have
 //	copies         copies.go         unicast copies where multicast fails
 //	ownID          duplicate.go      another processor with the id of this one

@@ -43,7 +43,7 @@ func (r *returns) note(now int64, p *peer) {
 	}
 	if r.count++; r.count >= manyReturns {
 		r.reportShortTimeout(now, p, fmt.Sprintf("processors were given up and found again %d times in %d s: "+
-			"datagrams take longer, or machines pause for longer, than the failure timeout of %d ms: raise detect at all processors",
+			"their datagrams were lost or late, or a machine has paused. If that often lasts longer than the failure timeout of %d ms: raise detect at all processors",
 			r.count, (now-r.since)/(1000*ms)+1, r.cfg.FailureTimeout/ms))
 	}
 }

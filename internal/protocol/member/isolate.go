@@ -44,7 +44,7 @@ func (m *Machine) checkAlarm(now int64, from netip.AddrPort) {
 		p.What += fmt.Sprintf("; a datagram from %v has shown it", from)
 	}
 	if a.Apart {
-		m.isolate(now, p)
+		m.isolateAfterForgery(now, p)
 		return
 	}
 	if a.Forged {
@@ -60,9 +60,14 @@ func (m *Machine) checkAlarm(now int64, from netip.AddrPort) {
 	}
 }
 
+// isolateAfterForgery isolates this processor for a reason that honest members never give.
+func (m *Machine) isolateAfterForgery(now int64, why Problem) {
+	why.What += ". This processor may differ from the others now, so it leaves the configuration and joins again" + m.adviceOnForgeries()
+	m.isolate(now, why)
+}
+
 // isolate makes this processor leave its configuration and form one alone, and reports why.
 func (m *Machine) isolate(now int64, why Problem) {
-	why.What += ". This processor may differ from the others now, so it leaves the configuration and joins again" + m.adviceOnForgeries()
 	m.report(why)
 	m.Counters.Aparts++
 	m.isolation.wanted = true
@@ -80,8 +85,8 @@ func (m *Machine) freeze(now int64) bool {
 	return !m.isolation.wanted
 }
 
-// noteUnfetched notes that an attempt fails. If two fail because nobody sends a datagram that a
-// member says it holds, this processor isolates itself.
+// noteUnfetched notes that an attempt fails. If two fail because a datagram that a member says it
+// holds does not arrive, this processor isolates itself. Loss can cause that as well as a lie.
 //
 // An attempt counts if nothing was fetched for half of leastPhaseTime. The time limit of this
 // processor does not matter: the representative ends the attempt, and may have a shorter one.
@@ -92,6 +97,8 @@ func (m *Machine) noteUnfetched(now int64) {
 	const enough = 2
 	if m.isolation.unfetched++; m.isolation.unfetched == enough {
 		m.Counters.Unfetched++
-		m.isolate(now, m.neighbours.problemWith(m.formation.attempt.id.Rep, "a member says that it holds datagrams of the old configuration, but none sends them"))
+		m.isolate(now, m.neighbours.problemWith(m.cfg.Self.ID, "in two attempts to form a configuration, this processor has requested datagrams "+
+			"of the old one, and they did not come. So it goes on alone for a moment, and joins the others again. "+
+			"If this recurs, look for loss in the network, and for overloaded hosts"))
 	}
 }

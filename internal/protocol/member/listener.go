@@ -20,6 +20,7 @@ type listener struct {
 	ownID      *ownID
 
 	returns   returns
+	filter    filterTest
 	newerKeys wire.KeyState // see NewerKeys
 }
 
@@ -32,6 +33,7 @@ func (l *listener) handleJoin(now int64, h *wire.Header, j *wire.Join, from neti
 	}
 	p := l.neighbours.find(h.Sender)
 	l.copies.noteMulticast(now, p, from, cast) // also if a later Join was faster by unicast
+	l.refuteFilter(now, p, j)
 	p, restarted = l.senderOf(now, p, h.Sender, j, from)
 	if p == nil {
 		return nil, false

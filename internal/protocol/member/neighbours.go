@@ -32,6 +32,7 @@ type peer struct {
 	delay     delay
 	troubles
 	multicast multicastState
+	filter    filterState
 	probes    probes
 
 	second struct { // another processor with the same id, see noteSecond
@@ -45,7 +46,6 @@ type troubles struct {
 	refused   string // why this processor cannot work with it; empty = it can
 	refusedAt int64  // when it was last refused
 	differs   string // in which setting it differs, see settings.go; empty = in none
-	filtered  bool   // only what is sent to all arrives
 }
 
 // peerRow is the latest row of a peer, which others may have relayed.
@@ -138,7 +138,7 @@ func (n *neighbours) forget(now int64) {
 func (p *peer) restart(incarnation uint64, address netip.AddrPort) {
 	*p = peer{
 		id: p.id, incarnation: incarnation, address: address, ended: max(p.ended, p.incarnation), challenge: p.challenge,
-		troubles: troubles{refused: p.refused, filtered: p.filtered}, lastHeard: p.lastHeard,
+		troubles: troubles{refused: p.refused}, lastHeard: p.lastHeard,
 	}
 }
 
@@ -173,6 +173,13 @@ func (n *neighbours) KnowsAddress(a netip.Addr) bool {
 	return slices.ContainsFunc(n.list, func(p *peer) bool { return p.confirmed && p.address.Addr() == a }) ||
 		slices.ContainsFunc(n.cfg.Seeds, func(s netip.AddrPort) bool { return s.Addr().Unmap() == a }) ||
 		slices.ContainsFunc(n.formers, func(f former) bool { return f.address.Addr() == a })
+}
+
+// HearsAddress reports whether valid datagrams come from an address at present.
+func (n *neighbours) HearsAddress(now int64, a netip.AddrPort) bool {
+	return slices.Contains(n.cfg.Addresses, a) || // some networks return what a processor sends
+		slices.ContainsFunc(n.list, func(p *peer) bool { return p.address == a && p.lastHeard != 0 && now-p.lastHeard <= n.silenceLimit(p) }) ||
+		slices.ContainsFunc(n.strangers, func(s stranger) bool { return s.address == a && now-s.last <= n.cfg.rowLife() })
 }
 
 // isFrom reports whether a processor is confirmed at the address that a datagram

@@ -26,6 +26,7 @@ func (m *Machine) stepOperational(now int64, out *batch.SendBatch) int64 {
 		return now
 	}
 	m.copies.askSilent(now)
+	m.listener.testFilter(now)
 	b := &m.beacons
 	if m.hearing.updateOwnRow(now) {
 		b.next = min(b.next, b.last+m.joinInterval)

@@ -53,7 +53,7 @@ func (d *pauseDetector) addLateness(now, late int64) {
 	if percentage >= muchLate && now >= d.tellAt {
 		d.tellAt = now + tellInterval
 		d.report(d.neighbours.problemWith(d.cfg.Self.ID, fmt.Sprintf("this processor could not run for %d %% of the last half second, and delays the others: "+
-			"its host is overloaded, its container may use too little CPU time, or the program does long work in Serve. "+
+			"its host is overloaded, its container may use too little CPU time, or the program does long work in Serve or between calls of Poll. "+
 			"Give it more CPU time", percentage)))
 	}
 }

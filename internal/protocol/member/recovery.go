@@ -109,7 +109,7 @@ func (m *Machine) stepRecovery(now int64, out *batch.SendBatch) int64 {
 		return now
 	}
 	if k := a.overruledBy(a.index(m.cfg.Self.ID)); k >= 0 {
-		m.isolate(now, m.neighbours.problemWith(a.members[k].ID, otherDatagrams))
+		m.isolateAfterForgery(now, m.neighbours.problemWith(a.members[k].ID, otherDatagrams))
 		return now
 	}
 	if m.repeatDue(now, out) {
@@ -177,7 +177,7 @@ func (m *Machine) handleHold(now int64, from wire.ProcessorID, body []byte, addr
 	case m.phase == recovering && a.saidHold && h.Proposal == a.id && from == a.id.Rep && m.current.session != nil:
 		m.Counters.Holds++
 		if h.Digest != a.digest {
-			m.isolate(now, m.neighbours.problemWith(from, otherDatagrams))
+			m.isolateAfterForgery(now, m.neighbours.problemWith(from, otherDatagrams))
 		}
 	case m.phase == operating && h.Proposal == m.current.id && m.current.isMember(m.neighbours.find(from)):
 		m.Counters.Holds++

@@ -89,7 +89,7 @@ func (m *Machine) Others(now int64, list []Status) []Status {
 			Left: p.leaving, Waits: p.waits, Refused: p.refused,
 		}
 		if i := m.current.index(p); i >= 0 {
-			s.Measured, s.Copies = m.current.session.Measured(i), m.copies.needsCopies(p) && m.neighbours.isHeard(p, now)
+			s.Measured, s.Copies = m.current.session.Measured(i), m.copies.multicastFails(now, p)
 			s.Differs = p.differs
 		}
 		if m.current.session == nil {
@@ -99,7 +99,7 @@ func (m *Machine) Others(now int64, list []Status) []Status {
 			s.Refused = cmp.Or(s.Refused, p.delay.tooLate)
 		}
 		if !s.Present && s.Link == Sound {
-			s.Apart = m.neighbours.apartFrom(p)
+			s.Apart = m.neighbours.apartFrom(now, p)
 			s.Refused = cmp.Or(s.Refused, m.neighbours.crowded(p))
 		}
 		list = append(list, s)
@@ -144,10 +144,10 @@ func (n *neighbours) crowded(p *peer) string {
 }
 
 // apartFrom returns a member that a peer does not hear, or that does not hear the peer. It returns
-// 0 if there is none.
-func (n *neighbours) apartFrom(p *peer) wire.ProcessorID {
+// 0 if there is none. A member that is silent here as well does not count: it may have crashed.
+func (n *neighbours) apartFrom(now int64, p *peer) wire.ProcessorID {
 	for _, q := range n.list {
-		if q != p && n.current.isMember(q) && !(listed(q.hears, p.id) && listed(p.hears, q.id)) {
+		if q != p && n.current.isMember(q) && n.silence(q, now) <= n.multicastPatience() && !(listed(q.hears, p.id) && listed(p.hears, q.id)) {
 			return q.id
 		}
 	}
