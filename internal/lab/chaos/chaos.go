@@ -213,7 +213,7 @@ func (c *cluster) run(ctx context.Context, r *Result) error {
 		calls, e := c.judgeService(r.Done, end)
 		r.Calls, judgement = &calls, errors.Join(judgement, e)
 	}
-	return errors.Join(err, judgement)
+	return errors.Join(err, judgement, c.judgeLogs(r.Done))
 }
 
 // runFaults lets the faults happen, heals, and waits until the cluster is together.

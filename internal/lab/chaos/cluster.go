@@ -112,10 +112,15 @@ func (c *cluster) addDisks() (err error) {
 // daemonSocket is abstract: it belongs to the host's namespace, and ends with the daemon.
 const daemonSocket = "@stampede-lab"
 
+// runsOlder reports whether a life of a host's processor, counted from 0, runs Options.Older.
+func (c *cluster) runsOlder(h *host, life int) bool {
+	return c.o.Older != "" && h.id%2 == 1 && life == 0
+}
+
 // start begins the next life of a host's processor.
 func (c *cluster) start(h *host) (err error) {
 	program := c.o.Program
-	if c.o.Older != "" && h.id%2 == 1 && len(h.traces) == 0 {
+	if c.runsOlder(h, len(h.traces)) {
 		program = c.o.Older
 	}
 	life := fmt.Sprintf("host%d-life%d", h.id, len(h.traces)+1)

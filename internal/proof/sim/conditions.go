@@ -17,7 +17,7 @@ type condition func(w *world) func() bool
 
 // parse parses
 //
-//	IDS delivered LABEL, IDS in {1,2}, IDS together, IDS down,
+//	IDS delivered LABEL, IDS in {1,2}, IDS together, IDS down, IDS told KIND,
 //	IDS sent KIND|FRAME [N], IDS received KIND|FRAME [N],
 //	not CONDITION, CONDITION and CONDITION
 func (c *condition) parse(p *parser) {
@@ -54,6 +54,8 @@ func (p *parser) condition() condition {
 		}
 	case "down":
 		return forAll(ids, func(n *node) bool { return !n.up })
+	case "told":
+		return p.told(ids)
 	case "sent", "received":
 		return p.traffic(ids, word == "sent")
 	default:

@@ -59,6 +59,8 @@
 //	                            delay D jitter D
 //	                            longest N (longer datagrams are lost; 0 = none)
 //	                            trains|unicast|multicast lost|pass
+//	                            rate N queue N (kbit/s and bytes of each receiver's port)
+//	                            excess queued|policed, burst D (of each loss)
 //	link A>B … QUALITY …        of single links; A-B means both directions
 //	cut A>B …, restore A>B …
 //	partition IDS | IDS …       processors that are not named are on the first side
@@ -103,6 +105,7 @@
 //	IDS in {1,2,3}              in a regular configuration of these members
 //	IDS together                those that run are in one configuration without others
 //	IDS down
+//	IDS told KIND               it has logged such a diagnosis in this life, such as mtu
 //	IDS sent|received KIND|FRAME [N]
 //	                            N of them since the command began
 //	not CONDITION, CONDITION and CONDITION
@@ -127,6 +130,8 @@
 // no processor asks for passes without end; that none leaves its configuration alone because it
 // takes honest members for liars; that no key and nonce seal two different datagrams; and that
 // nothing panics. Members that hear each other must stay together; see parted.go.
+//
+// Each diagnosis that a processor logs must be true of the world; see diagnoses.go.
 //
 // A replay, and a forgery without the key of processors that seal, change none of that. After a
 // lie, or another forgery, processors can deliver messages that were never sent, so most of

@@ -160,6 +160,7 @@ func (w *world) pause(n *node) {
 func (w *world) resume(n *node) {
 	if n.up && n.paused {
 		n.paused, n.passAt = false, never
+		n.diagnosed.lastHeldUp = w.Now
 		w.log("%v resumes", n)
 		w.wake(n, w.Now+n.cost)
 		w.scheduleApp(n)
@@ -183,7 +184,7 @@ type starvation struct {
 func (c starvation) run(w *world) {
 	for _, id := range c.IDs {
 		n := w.node(id)
-		n.turn = int64(c.Every)
+		n.turn, n.diagnosed.lastHeldUp = int64(c.Every), w.Now
 		if n.up && n.passAt != never {
 			n.passAt = never
 			w.wake(n, w.Now+n.cost)

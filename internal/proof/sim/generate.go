@@ -69,6 +69,9 @@ func Generate(seed uint64, s Shape) string {
 	for !s.Calm && g.chance(12) { // a clock is set back
 		g.at(g.time(), "incarnation ID %d", 1+g.rng.IntN(1000))
 	}
+	if !s.Calm && g.n > 1 && (seed%10 == 3 || seed%10 == 4) {
+		g.congestion()
+	}
 	g.maybe(35, "set version 1/2 of ID") // older members need the long form of answers
 	for lies && g.chance(40) {
 		g.lieInSummaries()

@@ -40,6 +40,13 @@ type quality struct {
 	Unicast bool  `option:"unicast" choice:"pass lost"` // what is sent to one receiver is lost
 
 	Multicast bool `option:"multicast" choice:"pass lost"` // what is sent to all is lost
+
+	// Rate is what the port of a receiver carries, from all senders together, in kbit/s. 0 = no limit.
+	Rate  int64 `option:"rate" range:"0..1000000000"`
+	Queue int64 `option:"queue" range:"0..1000000000"` // bytes that may wait at that port
+	// Policer is set if the port lets datagrams pass at once while a queue would have had room.
+	Policer bool          `option:"excess" choice:"queued policed"`
+	Burst   time.Duration `option:"burst"` // after a loss by chance, the link loses everything for up to so long
 }
 
 // carries reports whether a link of this quality ever carries a datagram.
@@ -55,8 +62,12 @@ const replayDelay = 500 * time.Millisecond
 
 // link is one direction between two nodes.
 type link struct {
-	own  *quality // nil means that of the network
-	cut  bool
+	own *quality // nil means that of the network
+	cut bool
+
+	burstEnd int64 // until when it loses everything
+	record   linkRecord
+
 	last int64 // when the last datagram arrives; the next one does not overtake it
 
 	reception reception
@@ -86,7 +97,7 @@ func (n *network) heal() {
 	n.quality = quality{Delay: n.quality.Delay, Jitter: n.quality.Jitter}
 	for i := range n.links {
 		for j := range n.links[i] {
-			n.links[i][j].own, n.links[i][j].cut = nil, false
+			n.links[i][j].own, n.links[i][j].cut, n.links[i][j].burstEnd = nil, false, 0
 		}
 	}
 	clear(n.side)
@@ -186,6 +197,7 @@ func (w *world) carry(n, r *node, h *wire.Header, p parcel) {
 		w.log("%v -> %v: %s", n, r, dump(p.clear))
 	}
 	stopped := len(w.rules) > 0 && w.applyRules(n, r, h, p)
+	w.recordCarried(n, r, &p, stopped)
 	if w.options.datagram != nil {
 		w.options.datagram(n, r, p.clear, stopped)
 	}
@@ -206,14 +218,15 @@ func (w *world) carry(n, r *node, h *wire.Header, p parcel) {
 		l.reception.filtered = w.Now
 		return
 	}
-	if w.chance(q.Loss) {
+	queued, lost := w.loses(l, q, r, &p)
+	if lost {
 		l.reception.hindered = true
 		return
 	}
 	if w.chance(q.Corrupt) {
 		p = w.damage(p)
 	}
-	at := w.Now + int64(q.Delay)
+	at := w.Now + queued + int64(q.Delay)
 	if q.Jitter > 0 {
 		at += w.rng.Int64N(int64(q.Jitter))
 	}

@@ -30,6 +30,8 @@ type node struct {
 	buffer  int   // datagrams that the socket buffer holds
 	memory  memory
 
+	portBusyUntil int64 // when its port has passed on all that is queued; see congestion.go
+
 	life            int         // number of the present life, from 1; 0 before the first
 	who             wire.Member // in the present life, as the trace names it
 	nextIncarnation uint64      // of its next life; 0 = by its clock
@@ -83,6 +85,7 @@ type running struct {
 	received     traffic
 	inChange     bool // it proposed, or answered a proposal, since the last configuration began
 	answers      answers
+	diagnosed    nodeRecord
 
 	session, earlier       *order.Session // of the present configuration, and of the one before it
 	handOffs, handOffsHere uint64         // of the order, in this life and in this configuration
@@ -329,12 +332,14 @@ func (w *world) pass(n *node) {
 	busy = w.takeEvents(n) || busy || sending > 0
 	n.overwriteScratch()
 	soon := n.queue.release(n.core.Returned())
-	for _, p := range n.core.Problems() {
+	problems := n.core.Problems()
+	for _, p := range problems {
 		w.log("%v tells: processor %d at %v: %s", n, p.ID, p.Address, p.What)
 		if p.Fatal {
 			w.failf("problem", "%v has a problem with processor %d at %v: %s", n, p.ID, p.Address, p.What)
 		}
 	}
+	w.checkDiagnoses(n, problems)
 	w.checkMachine(n)
 	w.fillQueue(n)
 	if n.leaving && n.core.Left() {
@@ -389,6 +394,7 @@ func (w *world) receive(n *node, now int64) {
 		n.core.Receive(now, []batch.Received{{Bytes: b, From: p.from.address, Chunk: chunk, Cast: p.cast}})
 		v := newVerdict(&before, &n.core.Stats.Verdicts)
 		w.checkReplay(n, p, v)
+		w.recordTaken(n, p, v)
 		if n.kept() != kept {
 			w.noteVersion(n, p)
 		}

@@ -298,6 +298,8 @@ type Coverage struct {
 	SafeInTransition, AgreedInTransition     uint64 // messages delivered after a transitional event
 	Messages, Overruns, Replays              uint64
 	Advances                                 uint64 // passes that delivered ahead of their step
+	Congested                                uint64 // datagrams for which a port had no room
+	Diagnoses                                uint64 // kinds of claims, counted for each life
 	Lies                                     uint64
 	Nonces                                   uint64 // of sealed datagrams
 	SlowAcrossChange                         uint64 // changes while an application had deliveries left

@@ -1,0 +1,257 @@
+package sim
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"stampede/batch"
+	"stampede/internal/proof/diagnosis"
+	"stampede/internal/protocol/member"
+	"stampede/wire"
+)
+
+// This file has a rule of quality:
+//
+//	A diagnosis in the log is true of the world that caused it.
+//
+// The world records what it does to each link and processor. Each problem that a processor reports
+// is compared with that record. So is what package evs would log of missing processors: a state
+// that has lasted for statusTime.
+//
+// Loss, congestion, jitter and full buffers justify no claim about what a path never carries. A rule
+// of the script does, because it drops datagrams for what they are, like a filter. After a lie,
+// nothing is judged: a liar can make a processor believe anything.
+
+// statusTime is how long the state of a link lasts before package evs logs it.
+const statusTime = int64(2 * time.Second)
+
+// linkRecord is what has happened to the datagrams of a link. Times are the world's; 0 means never.
+type linkRecord struct {
+	longest int64 // the lowest limit at which a datagram was lost for its length; 0 = none was
+
+	// When a datagram was last dropped for how it was sent, or stopped by a rule of the script:
+	train, multicast, unicast, rule int64
+
+	lost     bool  // the link has been cut, or able to lose datagrams
+	damaged  bool  // a damaged datagram has arrived
+	repeats  bool  // the link has been able to repeat or reorder datagrams
+	slowest  int64 // the longest time that it has been able to delay one
+	lastJoin int64 // when the receiver last took a Join or Beacon
+	lastSign int64 // when it last took one of these or an Ack
+	lastGap  int64 // when it last took one after a silence of more than a failure timeout
+
+	// The receiver's newest Ack of its configuration: the time in it, and when it was taken.
+	ackSent, lastAck int64
+
+	state      linkState // what the receiver's status says of the sender
+	stateSince int64
+}
+
+// linkState is what a status claims about the link to another processor.
+type linkState struct {
+	link  member.Link
+	apart wire.ProcessorID
+}
+
+// nodeRecord is what has happened to a processor in one life. Times are the world's.
+type nodeRecord struct {
+	lastPass   int64
+	lastHeldUp int64 // when it was last paused, starved, or kept waiting by a program that polls
+	heldUp     int64 // for how long in all
+	nextStatus int64
+	told       []diagnosis.Kind
+}
+
+func (w *world) linkRecord(from, to *node) *linkRecord { return &w.net.links[from.i][to.i].record }
+
+// recordCarried records what a link is about to do to a datagram. stopped is set if a rule has stopped it.
+func (w *world) recordCarried(n, r *node, p *parcel, stopped bool) {
+	l, q := w.linkRecord(n, r), &w.net.quality
+	if own := w.net.links[n.i][r.i].own; own != nil {
+		q = own
+	}
+	note := func(at *int64, happens bool) {
+		if happens {
+			*at = w.Now
+		}
+	}
+	note(&l.rule, stopped)
+	note(&l.train, q.Trains && p.train)
+	note(&l.unicast, q.Unicast && p.unicast)
+	note(&l.multicast, q.Multicast && p.cast == batch.Multicast)
+	if q.Longest > 0 && int64(len(p.b)) > q.Longest && (l.longest == 0 || q.Longest < l.longest) {
+		l.longest = q.Longest
+	}
+	l.lost = l.lost || q.Loss > 0 || q.Rate > 0 || !w.net.connects(n, r)
+	l.repeats = l.repeats || q.Duplicate+q.Replay+q.Reorder > 0 || len(w.rules) > 0
+	delay := int64(q.Delay+q.Jitter) + max(r.portBusyUntil-w.Now, 0)
+	if q.Reorder > 0 {
+		delay += 8 * int64(q.Delay)
+	}
+	if q.Replay > 0 {
+		delay += int64(replayDelay)
+	}
+	l.slowest = max(l.slowest, delay)
+}
+
+// recordTaken records that n has given a datagram to its protocol, with that verdict.
+func (w *world) recordTaken(n *node, p *parcel, v wire.Verdict) {
+	if p.from == w.outsider {
+		return
+	}
+	l := w.linkRecord(p.from, n)
+	l.damaged = l.damaged || p.damaged
+	isJoin := p.kind == wire.KindJoin || p.kind == wire.KindBeacon
+	if v != wire.OK || p.late || !isJoin && p.kind != wire.KindAck {
+		return
+	}
+	if w.Now-l.lastSign > int64(n.set.Detect) {
+		l.lastGap = w.Now
+	}
+	l.lastSign = w.Now
+	var h wire.Header
+	wire.ReadHeader(p.clear, &h)
+	if s := n.core.Session(); isJoin {
+		l.lastJoin = w.Now
+	} else if sent := wire.AckSent(p.clear); s != nil && h.Config == s.Tag() && sent > l.ackSent && !w.script.replays && !l.repeats {
+		l.ackSent, l.lastAck = sent, w.Now
+	}
+}
+
+// checkDiagnoses judges the problems of a pass, and now and then the status of other processors.
+func (w *world) checkDiagnoses(n *node, problems []member.Problem) {
+	r := &n.diagnosed
+	if r.lastPass != 0 && (n.turn > 0 || r.lastHeldUp > r.lastPass || n.set.Poll && n.set.Think > time.Millisecond) {
+		r.lastHeldUp, r.heldUp = w.Now, r.heldUp+w.Now-r.lastPass
+	}
+	for _, p := range problems {
+		claims := diagnosis.Claims(p.What)
+		if len(claims) == 0 {
+			w.failf("diagnosis", "%v reports what package diagnosis does not know: %s", n, p.What)
+		}
+		for _, c := range claims {
+			w.judgeClaim(n, p.ID, c, p.What)
+		}
+	}
+	r.lastPass = w.Now
+	if w.Now >= r.nextStatus && !w.lied {
+		r.nextStatus = w.Now + statusTime/4
+		w.checkStatus(n)
+	}
+}
+
+// checkStatus judges what n says of other processors.
+func (w *world) checkStatus(n *node) {
+	now := n.clock.at(w.Now)
+	refusal := n.core.Refusal(now).Text
+	for _, c := range diagnosis.Claims(refusal + n.core.Duplicate()) {
+		w.judgeClaim(n, 0, c, refusal+n.core.Duplicate())
+	}
+	for _, s := range n.core.Others(now, nil) {
+		if s.Copies {
+			w.judgeClaim(n, s.ID, diagnosis.Claim{Kind: diagnosis.MulticastLost}, "its status says that its multicast does not arrive")
+		}
+		l, state := w.linkRecord(w.node(s.ID), n), linkState{}
+		if !s.Present && !s.Left && !s.Waits && s.Refused == "" && (s.Link > member.Sound || s.Apart != 0) {
+			state = linkState{s.Link, s.Apart}
+		}
+		if state != l.state {
+			l.state, l.stateSince = state, w.Now
+		}
+		if state != (linkState{}) && w.Now-l.stateSince >= statusTime {
+			w.judgeClaim(n, s.ID, diagnosis.Claim{Kind: diagnosis.OneWay, Number: int64(s.Apart)}, fmt.Sprintf("its status is %+v", state))
+		}
+	}
+}
+
+// judgeClaim fails the run if a claim of n about a processor is false.
+func (w *world) judgeClaim(n *node, about wire.ProcessorID, c diagnosis.Claim, text string) {
+	if !slices.Contains(n.diagnosed.told, c.Kind) {
+		n.diagnosed.told = append(n.diagnosed.told, c.Kind)
+		w.coverage.Diagnoses++
+	}
+	o := w.outsider // the id in a damaged or forged datagram can be any
+	if slices.Contains(w.script.Processors, about) {
+		o = w.node(about)
+	}
+	if !w.lied && !w.isTrue(n, o, c) {
+		w.failf("diagnosis", "%v makes a false claim (%s) about processor %d: %s", n, c.Kind, about, text)
+	}
+}
+
+// isTrue reports whether the world bears out a claim of n about o.
+func (w *world) isTrue(n, o *node, c diagnosis.Claim) bool {
+	from, to := w.linkRecord(o, n), w.linkRecord(n, o)
+	claimed := c.Number * int64(time.Millisecond) * 9 / 10 // as a time; clocks run at different rates
+	anyLink := func(is func(from, to *linkRecord) bool) bool {
+		return slices.ContainsFunc(w.nodes, func(x *node) bool { return is(w.linkRecord(x, n), w.linkRecord(n, x)) })
+	}
+	switch c.Kind {
+	case diagnosis.SmallMTU:
+		return from.longest > 0 || from.rule > 0
+	case diagnosis.TrainsLost:
+		return anyLink(func(_, to *linkRecord) bool { return to.train > 0 || to.rule > 0 })
+	case diagnosis.MulticastLost:
+		return from.multicast > 0 || from.rule > 0
+	case diagnosis.UnicastLost:
+		return max(from.unicast, to.unicast, from.rule, to.rule) > 0
+	case diagnosis.OneWay:
+		return w.wasBroken(o, w.node(cmp.Or(wire.ProcessorID(c.Number), n.id)), from.stateSince-int64(w.aftermath()))
+	case diagnosis.Damage:
+		return w.coverage.Lies > 0 || anyLink(func(from, _ *linkRecord) bool { return from.damaged })
+	case diagnosis.Repeats:
+		return w.script.replays || anyLink(func(from, _ *linkRecord) bool { return from.repeats })
+	case diagnosis.Unfetched:
+		return !n.core.Session().Recovered()
+	case diagnosis.Silence:
+		return w.Now-from.lastAck >= claimed
+	case diagnosis.NoAcks:
+		return w.Now-from.lastAck > int64(n.set.Detect) && w.Now-from.lastJoin <= int64(w.aftermath())+n.diagnosed.heldUp
+	case diagnosis.Starved:
+		return n.diagnosed.heldUp >= c.Number*int64(4*time.Millisecond) && w.Now-n.diagnosed.lastHeldUp < int64(time.Second)
+	case diagnosis.Stall:
+		return n.diagnosed.lastHeldUp == w.Now && w.Now-n.diagnosed.lastPass >= claimed
+	case diagnosis.Flapping:
+		return slices.ContainsFunc(w.nodes, w.isDisturbed)
+	case diagnosis.LateAnswers:
+		return from.slowest+to.slowest+n.diagnosed.heldUp+o.diagnosed.heldUp >= claimed || from.rule > 0 || to.rule > 0 || w.script.replays
+	case diagnosis.OtherSettings:
+		return n.set.Detect != o.set.Detect || n.set.Beacon != o.set.Beacon || n.set.Message != o.set.Message
+	case diagnosis.OtherIdentity:
+		return w.coverage.Lies > 0 || slices.ContainsFunc(w.nodes, func(x *node) bool { return x.set.Seal != n.set.Seal })
+	case diagnosis.Crowded:
+		return len(w.nodes) > member.MaxMembers(batch.MinDatagram)
+	}
+	return false // honest worlds have no forgeries and no duplicate ids
+}
+
+// wasBroken reports whether, since a time, one of two processors has not heard the other for a
+// failure timeout, or datagrams between them were filtered.
+func (w *world) wasBroken(a, b *node, since int64) bool {
+	since = max(since, 1)
+	for _, l := range []*linkRecord{w.linkRecord(a, b), w.linkRecord(b, a)} {
+		if max(l.lastGap, l.multicast, l.unicast, l.rule) >= since || w.Now-l.lastSign > int64(a.set.Detect) {
+			return true
+		}
+	}
+	return false
+}
+
+// isDisturbed reports whether a processor was ever held up, or datagrams to it were lost or late.
+func (w *world) isDisturbed(n *node) bool {
+	return n.diagnosed.heldUp > 0 || slices.ContainsFunc(w.nodes, func(o *node) bool {
+		l := w.linkRecord(o, n)
+		return l.lost || l.damaged || l.slowest > int64(n.set.Detect)/4 || max(l.longest, l.train, l.multicast, l.unicast, l.rule) > 0
+	}) || n.overruns > 0
+}
+
+// told parses the rest of the condition "IDS told KIND".
+func (p *parser) told(ids []wire.ProcessorID) condition {
+	word := p.next()
+	if !diagnosis.IsKind(word) {
+		p.fail("%q is no kind of diagnosis; go doc ./internal/proof/diagnosis Kind lists them", word)
+	}
+	return forAll(ids, func(n *node) bool { return slices.Contains(n.diagnosed.told, diagnosis.Kind(word)) })
+}
