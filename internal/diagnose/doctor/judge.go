@@ -277,7 +277,10 @@ const (
 )
 
 func (r *report) card(c *Card, s *Socket, n *Need) {
-	const carried = "ip link set dev %s mtu %d (if all hosts and switches support it: stampede check --reach tells)"
+	carried := "ip link set dev %s mtu %d (if all hosts and switches support it: stampede check --reach tells)"
+	if c.Port != "" {
+		carried += ", after the same for the interfaces below it"
+	}
 	switch {
 	case c.MTU == 0:
 		r.add(Unknown, "mtu", "%s does not tell its MTU", c.Name)
@@ -293,14 +296,17 @@ func (r *report) card(c *Card, s *Socket, n *Need) {
 
 	// Everything in the window can arrive before a core reads it.
 	nic, wanted := s.Info.NIC, max(n.WindowBytes/max(s.Info.DatagramBytes, 1), 1)
+	if c.Port != "" {
+		nic = c.NIC
+	}
 	found := fmt.Sprintf("%d of %d receive descriptors; the window is %d datagrams", nic.RxRing, nic.RxRingMax, wanted)
 	switch {
 	case nic.RxRing == 0:
-		r.add(Unknown, "ring", "the driver of %s does not tell the size of its receive ring", c.Name)
+		r.add(Unknown, "ring", "the driver of %s does not tell the size of its receive ring", c.port())
 	case nic.RxRing >= wanted || nic.RxRing >= nic.RxRingMax:
 		r.add(Good, "ring", "%s", found)
 	default:
-		r.add(Better, "ring", "%s", found).change("the card does not drop bursts of several senders", fmt.Sprintf("ethtool -G %s rx %d", c.Name, nic.RxRingMax))
+		r.add(Better, "ring", "%s", found).change("the card does not drop bursts of several senders", fmt.Sprintf("ethtool -G %s rx %d", c.port(), nic.RxRingMax))
 	}
 
 	switch q := &c.Queue; {
@@ -315,13 +321,13 @@ func (r *report) card(c *Card, s *Socket, n *Need) {
 
 	switch {
 	case nic.RxRing == 0 && nic.RxDelay == 0:
-		r.add(Unknown, "coalescing", "the driver of %s does not tell how long it delays interrupts", c.Name)
+		r.add(Unknown, "coalescing", "the driver of %s does not tell how long it delays interrupts", c.port())
 	case nic.RxDelay > longDelay:
-		r.add(Better, "coalescing", "%s delays interrupts by %v", c.Name, nic.RxDelay).
+		r.add(Better, "coalescing", "%s delays interrupts by %v", c.port(), nic.RxDelay).
 			change(fmt.Sprintf("up to %v less for each hop in a quiet cluster, but more interrupts", nic.RxDelay-longDelay/2),
-				fmt.Sprintf("ethtool -C %s adaptive-rx off rx-usecs %d", c.Name, (longDelay/2).Microseconds()))
+				fmt.Sprintf("ethtool -C %s adaptive-rx off rx-usecs %d", c.port(), (longDelay/2).Microseconds()))
 	default:
-		r.add(Good, "coalescing", "%s delays interrupts by %v", c.Name, nic.RxDelay)
+		r.add(Good, "coalescing", "%s delays interrupts by %v", c.port(), nic.RxDelay)
 	}
 }
 

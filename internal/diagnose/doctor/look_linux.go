@@ -3,6 +3,7 @@ package doctor
 import (
 	"os"
 	"runtime"
+	"time"
 
 	"github.com/safchain/ethtool"
 
@@ -17,6 +18,12 @@ func Look(device string) (*Machine, error) {
 	m.Card.Queue, _ = netif.ReadQueue(device)
 	if e, err := ethtool.NewEthtool(); err == nil {
 		defer e.Close()
+		if port := m.Card.Port; port != "" {
+			ring, _ := e.GetRing(port) // zero if the driver does not tell
+			interrupts, _ := e.GetCoalesce(port)
+			m.Card.NIC.RxRing, m.Card.NIC.RxRingMax = int(ring.RxPending), int(ring.RxMaxPending)
+			m.Card.NIC.RxDelay = time.Duration(interrupts.RxCoalesceUsecs) * time.Microsecond
+		}
 		states, _ := e.FeaturesWithState(m.Card.port()) // empty if the driver does not tell
 		for name, s := range states {
 			if m.Card.Features == nil {

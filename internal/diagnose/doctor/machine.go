@@ -92,6 +92,8 @@ type Card struct {
 	ReverseFilter int    // net.ipv4.conf rp_filter, 1 = strict
 	FlushTimeout  int    // gro_flush_timeout: ns
 
+	NIC sock.NIC // the ring and the interrupts of Port; a socket knows only those of the interface itself
+
 	Queue netif.Queue // for sending; zero if there is none
 
 	// The Linux bridge that it belongs to, or is.

@@ -119,7 +119,11 @@ func lineHosts(text string, only bool) ([]string, error) {
 	if yaml.MatchString(text) {
 		return nil, fmt.Errorf("%.80q looks like YAML, which is not read: list the hosts with ansible all -i FILE --list-hosts", text)
 	}
-	words := withoutCounts(fields(option.ReplaceAllString(text, " ")))
+	words := fields(text)
+	if strings.Contains(text, "=") {
+		words = fields(option.ReplaceAllString(text, " "))
+	}
+	words = withoutCounts(words)
 	if len(words) < 2 {
 		return words, nil
 	}

@@ -78,7 +78,8 @@ func TestHostFilesThatAreRefused(t *testing.T) {
 
 		{numbered("r%dn[1-9999]\n", 9000), "f:2: the list has more than 10000 hosts"},
 		{numbered("n%d\n", MaxListed+1), "f:10001: the list has more than 10000 hosts"},
-		{numbered("n[1-9999] slots=%d\n", 9000), "f:11: the ranges stand for more than 100000"},
+		{numbered("n[1-9999] slots=%d\n", 9000), "f:11: the lines and ranges stand for more than 100000"},
+		{strings.Repeat("a,b,", maxExpanded), "more than 100000 names"},
 		{numbered("n slots=%d\n", maxLines+1), "more than 100000 different lines"},
 		{"n[1-999999999999999999]", "more than 10000 hosts"},
 		{"n" + strings.Repeat("[1]", 100_000), "longer than 253 bytes"},

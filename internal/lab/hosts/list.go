@@ -19,7 +19,7 @@ import (
 const (
 	MaxListed    = 10_000   // different hosts
 	maxNameBytes = 253      // as in the DNS
-	maxExpanded  = 100_000  // names that all ranges stand for, including repeated ones
+	maxExpanded  = 100_000  // names in all different lines and ranges, including repeated ones
 	maxFileBytes = 16 << 20 // PBS and LSF repeat a host for each core
 	maxLineBytes = 1 << 20
 	maxLines     = 100_000 // different lines
@@ -65,7 +65,7 @@ type list struct {
 	once     bool // a repeated name is an error
 	names    []string
 	known    map[string]bool
-	expanded int // names that ranges have stood for
+	expanded int // names so far, including repeated ones
 }
 
 // fields splits a text at spaces, except at those beside a comma or inside brackets.
@@ -110,6 +110,9 @@ var slots = regexp.MustCompile(`^([^:]+|[^:]*\[.*\][^:]*):\d+$|^\d+\*(.+)$`)
 
 // addWords adds the hosts of words, each of which may have commas and ranges.
 func (l *list) addWords(words []string) error {
+	if !l.once {
+		words = slices.Compact(words) // LSF repeats a host for each core, on one line
+	}
 	for _, word := range words {
 		for _, pattern := range split(strings.TrimSuffix(word, ","), func(c rune) bool { return c == ',' }) {
 			if err := l.addPattern(slots.ReplaceAllString(pattern, "$1$2")); err != nil {
@@ -125,10 +128,8 @@ func (l *list) addPattern(pattern string) error {
 	if err != nil {
 		return err
 	}
-	if len(names) > 1 {
-		if l.expanded += len(names); l.expanded > maxExpanded {
-			return fmt.Errorf("the ranges stand for more than %d names, which is the limit", maxExpanded)
-		}
+	if l.expanded += len(names); l.expanded > maxExpanded {
+		return fmt.Errorf("the lines and ranges stand for more than %d names, which is the limit", maxExpanded)
 	}
 	for _, name := range names {
 		if err := l.add(name); err != nil {
