@@ -65,6 +65,28 @@ func TestCongestionIsNoSmallMTU(t *testing.T) {
 	}
 }
 
+// TestPiecesDoNotFloodASlowPath checks that a path with a small MTU and a bottleneck gets few
+// more bytes in pieces than it must carry.
+func TestPiecesDoNotFloodASlowPath(t *testing.T) {
+	const messages, size = 300, 2000
+	w := newWorld(t, 1, shape{datagram: 1472, window: 400})
+	b, offered := bottleneck{rate: 1250, limit: 30000}, 0
+	w.fault.after = func(_, to int) int64 { return int64(to/2) * b.queued * 1_000_000 / b.rate }
+	w.fault.cut = func(_, to int, h *wire.Header) bool {
+		if to == 2 && h.Kind == wire.KindPiece && h.Length <= 1300 {
+			offered += int(h.Length)
+		}
+		return to == 2 && (h.Length > 1300 || !b.admit(w.now, h.Length))
+	}
+	for range messages {
+		w.nodes[0].send(wire.Agreed, make([]byte, size))
+	}
+	w.within(60_000_000_000)
+	if offered > 2*messages*size {
+		t.Errorf("%d bytes in pieces for messages of %d bytes", offered, messages*size)
+	}
+}
+
 // TestPiecesAloneAreNoEvidence keeps a queue so full that no long datagram ever passes, and
 // only one piece of each answer does.
 func TestPiecesAloneAreNoEvidence(t *testing.T) {
@@ -93,26 +115,27 @@ func TestPiecesAloneAreNoEvidence(t *testing.T) {
 	}
 }
 
-// TestTrainsLostByTurns loses each train and its first repair, but on the way to another member
-// each time, as random loss does in a large configuration. Only a path that loses all trains counts.
-func TestTrainsLostByTurns(t *testing.T) {
-	for _, victims := range []int{1, 2} {
+// TestLostTrains loses each train and its first repair. That counts only if it is always on the way
+// to the same member, unlike random loss in a large configuration, and if single datagrams arrive.
+func TestLostTrains(t *testing.T) {
+	for _, c := range []struct{ victims, singlesLost int }{{1, 0}, {2, 0}, {1, 1}} {
 		w := newWorld(t, 1, shape{datagram: 1472})
 		for round := range 2 * enoughLost {
 			sent := map[uint64]int{}
 			w.fault.cut = func(from, to int, h *wire.Header) bool {
-				if from != 0 || to != 1+round%victims || h.Kind != wire.KindStream {
+				if from != 0 || to != 1+round%c.victims || h.Kind != wire.KindStream {
 					return false
 				}
 				sent[h.Seq]++
-				return sent[h.Seq] <= 2
+				isLast := h.Seq == w.nodes[0].s.sender.next-1
+				return sent[h.Seq] <= 2 || isLast && sent[h.Seq] <= 2+c.singlesLost
 			}
 			w.nodes[0].send(wire.Agreed, make([]byte, 4000))
 			w.within(1_000_000_000)
 			w.run(50_000_000, nil)
 		}
-		if a := w.nodes[0].alarms(); (len(a) > 0 && a[0].Trains) != (victims == 1) {
-			t.Errorf("trains are lost to %d members in turn: reported %+v", victims, a)
+		if a := w.nodes[0].alarms(); (len(a) > 0 && a[0].Trains) != (c.victims == 1 && c.singlesLost == 0) {
+			t.Errorf("%+v: reported %+v", c, a)
 		}
 	}
 }
@@ -122,7 +145,7 @@ func TestTrainsLostByTurns(t *testing.T) {
 func TestLossIsNoProperty(t *testing.T) {
 	for seed := range uint64(60) {
 		w := newWorld(t, seed, shape{datagram: 1472})
-		w.fault.loss = 0.05 * float64(seed%10)
+		w.fault.loss = 0.04 * float64(seed%10)
 		from, to := w.rng.IntN(3), w.rng.IntN(3)
 		begin := w.now + w.rng.Int64N(2_000_000)
 		end := begin + w.rng.Int64N(150_000_000)

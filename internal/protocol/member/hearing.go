@@ -52,6 +52,9 @@ func (h *hearing) updateRow(now int64, p *peer, r *wire.Row) {
 	if p.config != r.Config || !slices.Equal(p.hears, hears) || !h.neighbours.isFresh(p, now) {
 		h.noteChange(now)
 	}
+	if p.learned == 0 {
+		p.learned = now
+	}
 	p.version, p.renewed, p.refreshed, p.config = r.Version, now, now, r.Config
 	p.hears = append(p.hears[:0], hears...)
 }

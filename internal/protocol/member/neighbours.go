@@ -51,6 +51,7 @@ type troubles struct {
 // peerRow is the latest row of a peer, which others may have relayed.
 type peerRow struct {
 	version   uint32
+	learned   int64 // when the first row of this life came
 	renewed   int64 // when the version last grew
 	refreshed int64 // the same time, moved forward by pauses of this processor and by installations
 	hears     []wire.ProcessorID

@@ -147,7 +147,7 @@ func (n *neighbours) crowded(p *peer) string {
 // 0 if there is none. A member that is silent here as well does not count: it may have crashed.
 func (n *neighbours) apartFrom(now int64, p *peer) wire.ProcessorID {
 	for _, q := range n.list {
-		if q != p && n.current.isMember(q) && n.silence(q, now) <= n.multicastPatience() && !(listed(q.hears, p.id) && listed(p.hears, q.id)) {
+		if q != p && n.current.isMember(q) && now-q.lastHeard <= n.multicastPatience() && !(listed(q.hears, p.id) && listed(p.hears, q.id)) {
 			return q.id
 		}
 	}
@@ -162,7 +162,7 @@ func (n *neighbours) link(now int64, p *peer) Link {
 		return Sound
 	case n.isHeard(p, now):
 		return Deaf
-	case n.isFresh(p, now) && p.refreshed-p.lastHeard > n.cfg.rowLife(): // others have told of it since
+	case n.isFresh(p, now) && p.renewed-max(p.lastHeard, p.learned) > n.cfg.rowLife(): // its row still changes; the first one may be of a crashed peer
 		return Unheard
 	}
 	return Silent
