@@ -22,8 +22,7 @@ import (
 type Handle struct {
 	*state
 	backend backend
-	joining sync.Mutex   // held while the groups change
-	spinner spin.Spinner // for Poll
+	joining sync.Mutex // held while the groups change
 }
 
 // backend is where the calls of a Handle go: to a *local, which is a processor in this
@@ -51,6 +50,8 @@ type state struct {
 	closed atomic.Bool
 
 	received, batches, waits atomic.Uint64 // see HandleStats
+
+	spinner spin.Spinner // for Poll; here, because a Handle must stay comparable
 }
 
 // HandleOptions are the settings of a handle. The zero value is a good default.

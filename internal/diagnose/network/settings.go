@@ -41,7 +41,7 @@ type Test struct {
 	BadHosts    string // a file for their names
 
 	limits fabric.Limits
-	old    fabric.Baseline
+	old    *fabric.Baseline // a pointer, because bench.Fabric must stay comparable
 }
 
 // Flags adds the flags of stampede bench.
@@ -109,7 +109,8 @@ func (t *Test) Read(ctx context.Context) error {
 		}
 	}
 	if t.Against != "" {
-		if t.old, err = readBaseline(ctx, t.Against); err != nil {
+		t.old = new(fabric.Baseline)
+		if *t.old, err = readBaseline(ctx, t.Against); err != nil {
 			return fmt.Errorf("against: %w", err)
 		}
 	}
