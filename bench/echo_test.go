@@ -100,7 +100,7 @@ func TestEchoSuiteComparesWithinARound(t *testing.T) {
 	var table strings.Builder
 	writeSummary(&table, results, false)
 	if !slices.ContainsFunc(strings.Split(table.String(), "\n"), func(line string) bool {
-		return fmt.Sprint(strings.Fields(line)) == "[echo 1000/s poll seal=on 64 B 3 ms - 1.50 3/3]"
+		return fmt.Sprint(strings.Fields(line)) == "[echo 1000/s poll socket=ring seal=on 64 B 3 ms - 1.50 3/3]"
 	}) {
 		t.Errorf("%s", &table)
 	}

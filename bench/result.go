@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
@@ -104,7 +105,7 @@ type HostResult struct {
 	Chain         string  `json:"chain"`
 	Delays        *Delays `json:"delays_us,omitempty"` // of a run with a rate
 
-	Pinned []int `json:"pinned_cpus,omitempty"` // of a host that spins
+	Pinned string `json:"pinned_cpus,omitempty"` // the CPUs of a host that spins, such as "0,1"
 
 	Machine *Environment `json:"machine,omitempty"`
 }
@@ -259,7 +260,7 @@ func (r *Result) addHost(host int, workers []*outcome, sum *totals) HostResult {
 		sum.measured += max(0, w.End.At-w.Warm.At)
 		h.CPUS += float64(w.End.CPU-w.Warm.CPU) / 1e9
 		r.addState(w.State)
-		h.Pinned = w.Pinned
+		h.Pinned = strings.ReplaceAll(strings.Trim(fmt.Sprint(w.Pinned), "[]"), " ", ",")
 		for _, c := range w.Clients {
 			clients++
 			if c.Order.Senders != nil { // otherwise the engine does not show its order

@@ -42,9 +42,9 @@ var Suites = []Suite{
 	}},
 	{"echo", "round trips with Poll beside bare spinning UDP; alone, in 14 short rounds", []string{
 		"size=64 echo=true rate=1000 via=poll engine=roundtrip",
-		"size=64 echo=true rate=1000 via=poll socket=udp seal=off,on",
+		"size=64 echo=true rate=1000 via=poll socket=udp,ring seal=off,on",
 		"size=64 echo=true rate=100000 via=poll engine=roundtrip",
-		"size=64 echo=true rate=100000 via=poll socket=udp seal=off,on",
+		"size=64 echo=true rate=100000 via=poll socket=udp,ring seal=off,on",
 	}},
 	{"loss", "throughput while every host loses a share of what arrives", []string{
 		"size=64,1350 loss=0,1,5",

@@ -181,7 +181,7 @@ func TestBenchEcho(t *testing.T) {
 		for _, r := range all {
 			a, b := r.PerHost[0].Pinned, r.PerHost[1].Pinned
 			want := via == "poll" && runtime.GOOS == "linux" && runtime.NumCPU() > 1
-			if apart := len(a) > 0 && len(b) > 0 && slices.Max(a) < slices.Min(b); apart != want || r.LatencyUS.Count != 100 {
+			if apart := a != "" && b != "" && a != b; apart != want || r.LatencyUS.Count != 100 {
 				t.Errorf("via %s, %s: pinned to %v and %v, %+v", via, r.Engine, a, b, r.LatencyUS)
 			}
 		}
