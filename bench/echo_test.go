@@ -82,7 +82,7 @@ func TestBareEchoChecksWhatArrives(t *testing.T) {
 // Each run of Stampede in the suite is divided by the bare run of its own round and rate.
 func TestEchoSuiteComparesWithinARound(t *testing.T) {
 	var results []Result
-	for _, s := range planOf(t, func(q *Request) { q.Suites, q.Repeat = []string{"echo"}, 3 }).Runs {
+	for _, s := range planOf(t, func(q *Request) { q.Suites, q.Repeat, q.Base.Lab = []string{"echo"}, 3, true }).Runs {
 		p50 := s.Rate * float64(s.Repetition)
 		if s.engine() == stampede {
 			p50 *= 1.5

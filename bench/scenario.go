@@ -328,6 +328,7 @@ func (s *Scenario) validateNetwork(refuse func(bool, string, ...any)) {
 	refuse(s.MTU != 0 && (s.MTU < MinMTU || s.MTU > MaxMTU), "mtu %d is not within %d to %d bytes", s.MTU, MinMTU, MaxMTU)
 	refuse(s.MTU != 0 && s.IP == 6 && s.MTU < MinMTU6, "mtu %d is less than the %d bytes that ip 6 needs", s.MTU, MinMTU6)
 	refuse(s.Lab && s.MTU > lab.MTU, "mtu %d is more than the lab's %d bytes", s.MTU, lab.MTU)
+	refuse(s.Socket == "ring" && !s.networked(), "socket ring needs lab or on: the loopback interface does not support it")
 	refuse(s.Cut && !s.Lab, "cut without lab: only the lab's links can be changed")
 }
 

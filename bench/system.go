@@ -17,9 +17,6 @@ import (
 
 // open opens what an assignment describes, connected to that of all hosts.
 func open(ctx context.Context, a *assignment) (*system, error) {
-	if err := checkRing(a); err != nil {
-		return nil, err
-	}
 	switch {
 	case a.isStranger():
 		return openStranger(a)
@@ -53,25 +50,6 @@ func open(ctx context.Context, a *assignment) (*system, error) {
 		x.disturb = func(ctx context.Context) error { return p.changeKey(ctx, a) }
 	}
 	return x, nil
-}
-
-// checkRing returns an error if a host is to use the ring and cannot. Its socket would fall back
-// to UDP, and the results would have the wrong name.
-func checkRing(a *assignment) error {
-	if sockets.of(a.Scenario.Socket) != evs.SocketRing || a.isStranger() || a.Socket != "" && !a.Daemon {
-		return nil
-	}
-	s, err := evs.Listen(configOf(a))
-	if err != nil {
-		return err
-	}
-	defer s.Close()
-	for _, d := range s.Degradations() {
-		if d.What == "ring" {
-			return fmt.Errorf("socket ring: %w; use --lab or --on, or another --socket", d.Cause)
-		}
-	}
-	return nil
 }
 
 var benchGroup = evs.GroupNamed("bench")

@@ -189,6 +189,7 @@ func TestBenchEcho(t *testing.T) {
 	wantRefused(t, "bench", wrongUsage, map[string]string{
 		"--echo --hosts 3": "one asks", "--echo --rate 0": "rate 0", "--echo --engine raw": "only stampede and roundtrip",
 		"--echo --via libevs": "in Go", "--echo --kill sequencer": "takes three", "--cut": "cut without lab",
+		"--echo --socket ring": "ring needs lab",
 	})
 }
 
