@@ -26,7 +26,7 @@ func TestRefusals(t *testing.T) {
 		{func(s *Scenario) { s.Size = 64<<20 + 1 }, "size 67108865"},
 		{func(s *Scenario) { s.Guarantee = "atomic" }, `guarantee "atomic" is none of agreed, unordered, fifo, safe`},
 		{func(s *Scenario) { s.Guarantee = "" }, "guarantee"},
-		{func(s *Scenario) { s.Via = "poll" }, "via"},
+		{func(s *Scenario) { s.Via = "push" }, "via"},
 		{func(s *Scenario) { s.Duration = 0 }, "duration 0s"},
 		{func(s *Scenario) { s.Duration = -time.Second }, "duration -1s"},
 		{func(s *Scenario) { s.Warmup = 0 }, ""},
