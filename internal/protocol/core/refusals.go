@@ -67,10 +67,20 @@ type source struct {
 	pause     int64
 }
 
-// suspicion is what a refused datagram suggests about its sender.
+// suspicion is what a refused datagram suggests about its sender. The zero value means that there was none.
 type suspicion struct {
-	what    string
+	verdict wire.Verdict
+	version byte
+	key     seal.ID
 	cluster uint64
+}
+
+func suspicionOf(v wire.Verdict, h *wire.Header, b []byte) suspicion {
+	s := suspicion{verdict: v, version: b[0], cluster: h.Cluster}
+	if v == wire.NoKey {
+		s.key = seal.KeyOf(b)
+	}
+	return s
 }
 
 // noteRefused notes that the datagram b was refused. Its header is unchanged.
@@ -97,19 +107,27 @@ func (c *Core) noteRefused(now int64, v wire.Verdict, b []byte, from netip.AddrP
 	if s == nil && !known && now < r.nextStranger[v] {
 		return
 	}
+	var h wire.Header
+	wire.ReadHeader(b, &h)
+	fresh := source{address: from.Addr(), verdict: v, known: known, heard: now, next: now}
+	if v == wire.BadVersion || v == wire.NoKey || v == wire.NotSealed || v == wire.BadCluster { // damage can cause these
+		if c.HearsAddress(now, from) {
+			return
+		}
+		if s == nil {
+			s = r.add(now, fresh)
+		}
+		if latest := suspicionOf(v, &h, b); s.suspected != latest {
+			s.suspected = latest
+			return
+		}
+	}
 	what, isProblem := c.explain(v, b)
-	mayBeDamage := v != wire.BadChecksum && v != wire.BadSeal && v != wire.Replayed
-	if what == "" || mayBeDamage && c.HearsAddress(now, from) {
+	if what == "" {
 		return
 	}
 	if s == nil {
-		s = r.add(now, source{address: from.Addr(), verdict: v, known: known, heard: now, next: now})
-	}
-	var h wire.Header
-	wire.ReadHeader(b, &h)
-	if latest := (suspicion{what, h.Cluster}); mayBeDamage && s.suspected != latest {
-		s.suspected = latest
-		return
+		s = r.add(now, fresh)
 	}
 	s.Refusal = Refusal{Text: fmt.Sprintf("%v: %s", from, what), Ours: isProblem && v != wire.BadSeal && v != wire.Replayed}
 	s.explained = now
