@@ -63,7 +63,7 @@ type look struct {
 	old     uint64        // those of configurations that are over, or 0
 	short   bool          // the transport is short of memory
 	lent    bool          // a program waits for memory that it has lent
-	budget  int           // bytes that keepBacklog may still copy; it keeps the pass short if there are many handles
+	budget  int           // bytes that may still be copied out of queues that are not full; it keeps the pass short if there are many handles
 
 	asked, waits, here bool
 }
@@ -114,7 +114,7 @@ func (p *Processor) nextLook() int64 {
 // lookAfter returns why the handle must be closed, or "".
 func (h *local) lookAfter(k *look) string {
 	g, received := &h.lag, h.received.Load()
-	if received != g.received || h.givenBack() >= k.all {
+	if received != g.received || h.done.Load() >= h.last {
 		g.received, g.idle, g.waited = received, 0, 0
 	} else {
 		g.idle += k.passed
@@ -130,8 +130,11 @@ func (h *local) lookAfter(k *look) string {
 			return fmt.Sprintf("%d bytes of messages were waiting, and %d may", waiting, limit)
 		}
 	}
-	if (k.short || k.lent) && h.givenBack() < g.last { // a prompt program causes no copies
-		h.keepBacklog(k)
+	if (k.short || k.lent) && k.budget > 0 && h.givenBack() < g.last { // a prompt program causes no copies
+		if cost, full, ok := h.backlog(); ok && !full {
+			k.budget -= cost
+			h.keep(k.all, 0)
+		}
 	}
 	g.last = h.last
 	if g.idle == 0 || h.whenFull != OverflowDefault {
@@ -144,27 +147,33 @@ func (h *local) lookAfter(k *look) string {
 	if g.waited < handlePatience || !here || h.givenBack() > k.back {
 		return "" // in the last case, senders wait for another handle
 	}
+	if _, full, _ := h.backlog(); !full {
+		return "" // senders wait only until the next look
+	}
 	return fmt.Sprintf("it has received nothing for %v, and senders were waiting for it", g.idle.Round(time.Millisecond))
 }
 
-// keepBacklog takes all deliveries of the handle out of the memory of the transport, unless its queue is full.
-func (h *local) keepBacklog(k *look) {
-	if k.budget <= 0 || h.full.Load() || !h.reading.TryLock() {
-		return
+// backlog returns what it costs to copy the messages that wait for the program, and whether they fill its queue. ok is
+// false if the program is just receiving.
+func (h *local) backlog() (cost int, full, ok bool) {
+	if h.full.Load() {
+		return 0, true, true
 	}
+	if !h.reading.TryLock() {
+		return 0, false, false
+	}
+	defer h.reading.Unlock()
 	h.mu.Lock()
 	rest := h.reader.items[h.reader.next:]
 	items, bytes := len(rest)+len(h.pending), h.bytes
 	h.mu.Unlock()
-	limit := min(h.limit, h.p.cfg.Limits.HistoryBytes)
-	for i := 0; i < len(rest) && bytes <= limit; i++ {
+	if items > maxBacklogItems {
+		return 0, true, true
+	}
+	for i := range rest {
 		bytes += rest[i].size()
 	}
-	h.reading.Unlock()
-	if bytes <= limit && items <= maxBacklogItems {
-		k.budget -= bytes + items*itemCost
-		h.keep(k.all, 0)
-	}
+	return bytes + items*itemCost, bytes > min(h.limit, h.p.cfg.Limits.HistoryBytes), true
 }
 
 // endSlow closes the handle. The loop calls it.

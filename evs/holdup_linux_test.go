@@ -61,7 +61,7 @@ func TestNoSenderIsHeldUpByADaemon(t *testing.T) {
 
 			open := func(o evs.HandleOptions) (*evs.Handle, error) { return evs.Dial(ctx, socket, o) }
 			w := newHoldUpWorld(ctx, t, rand.New(rand.NewPCG(seed, 0)), 0)
-			w.addReaders(open)
+			w.addReaders(receiveWays, open)
 			service := w.openReplica(open, []evs.ProcessorID{1})
 			sender, err := open(evs.HandleOptions{})
 			must(t, err)

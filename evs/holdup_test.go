@@ -88,9 +88,11 @@ type holdUpWorld struct {
 	rand  *rand.Rand
 	bound time.Duration // for each wait of the sender; 0 in real time
 
-	sent     map[evs.Group]uint32
-	flooding atomic.Pointer[chan struct{}] // closed at the end of the present or next flood
-	complete sync.WaitGroup                // readers that have not received the last message
+	lazyReaders int
+	rareBytes   int // sent so far
+	sent        map[evs.Group]uint32
+	flooding    atomic.Pointer[chan struct{}] // closed at the end of the present or next flood
+	complete    sync.WaitGroup                // readers that have not received the last message
 }
 
 func newHoldUpWorld(ctx context.Context, t *testing.T, r *rand.Rand, bound time.Duration) *holdUpWorld {
@@ -102,10 +104,10 @@ func newHoldUpWorld(ctx context.Context, t *testing.T, r *rand.Rand, bound time.
 
 func oneOf[T any](r *rand.Rand, list ...T) T { return list[r.IntN(len(list))] }
 
-// addReaders starts two readers for each way of receiving: one for rare alone, and one for random groups. Some of the former
+// addReaders starts two readers for each of the ways: one for rare alone, and one for random groups. Some of the former
 // are lazy: after a message they do nothing until the flood is over.
-func (w *holdUpWorld) addReaders(open func(evs.HandleOptions) (*evs.Handle, error)) {
-	for _, way := range receiveWays {
+func (w *holdUpWorld) addReaders(ways []receiveWay, open func(evs.HandleOptions) (*evs.Handle, error)) {
+	for _, way := range ways {
 		for _, groups := range [][]evs.Group{{rare}, oneOf(w.rand, []evs.Group{rare}, []evs.Group{rare, busy})} {
 			o := evs.HandleOptions{
 				QueueBytes: holdUpHistory, WhenFull: oneOf(w.rand, evs.OverflowDefault, evs.OverflowBlock, evs.OverflowBlock),
@@ -122,6 +124,9 @@ func (w *holdUpWorld) addReaders(open func(evs.HandleOptions) (*evs.Handle, erro
 			w.t.Cleanup(func() { h.Close() })
 			buf := make([]evs.Event, oneOf(w.rand, 1, 2, 3, 1+w.rand.IntN(300), 4096))
 			lazy := len(groups) == 1 && !way.onLoop && w.rand.IntN(2) == 0
+			if lazy {
+				w.lazyReaders++
+			}
 			name := fmt.Sprintf("%s with %d events, %d groups, lazy %v, %+v", way.name, len(buf), len(groups), lazy, o)
 			w.complete.Add(1)
 			go w.read(name, lazy, func(use func([]evs.Event)) error { return way.receive(w.ctx, h, buf, use) })
@@ -168,17 +173,22 @@ func (w *holdUpWorld) read(name string, lazy bool, receive func(use func([]evs.E
 func (w *holdUpWorld) message(to evs.Group, size int) []byte {
 	n := w.sent[to]
 	w.sent[to]++
+	if to == rare {
+		w.rareBytes += size
+	}
 	b := bytes.Repeat([]byte{byte(n)}, 4+size)
 	binary.BigEndian.PutUint32(b, n)
 	return b
 }
 
-// promptly ends the test if f fails, or takes longer than the bound.
+// promptly ends the test if f fails, or takes longer than the bound. That grows by 10 ms for each eighth of the history that
+// may be waiting for lazy readers.
 func (w *holdUpWorld) promptly(what string, f func() error) {
 	start := time.Now()
 	err := f()
-	if took := time.Since(start); err != nil || w.bound > 0 && took > w.bound {
-		w.t.Fatalf("%s has taken %v: %v", what, took, err)
+	bound := w.bound + time.Duration(w.lazyReaders*w.rareBytes/(holdUpHistory/8))*10*time.Millisecond
+	if took := time.Since(start); err != nil || w.bound > 0 && took > bound {
+		w.t.Fatalf("%s has taken %v of %v: %v", what, took, bound, err)
 	}
 }
 
@@ -255,7 +265,9 @@ func TestNoSenderIsHeldUp(t *testing.T) {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 				r := rand.New(rand.NewPCG(c.Rand.Uint64(), uint64(i)))
-				w := newHoldUpWorld(t.Context(), t, r, longestHoldUp)
+				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second) // a world needs 3 s
+				defer cancel()
+				w := newHoldUpWorld(ctx, t, r, longestHoldUp)
 				ids := []evs.ProcessorID{1, 2, 3}[:1+i%3]
 				compress, heartbeat := oneOf(r, evs.CompressNone, evs.CompressNone, evs.CompressS2), oneOf(r, 0, 100*time.Millisecond)
 				var ps []*evs.Processor
@@ -269,7 +281,7 @@ func TestNoSenderIsHeldUp(t *testing.T) {
 					ps, replicas = append(ps, p), append(replicas, w.openReplica(p.Handle, ids))
 				}
 				open := func(o evs.HandleOptions) (*evs.Handle, error) { return oneOf(r, ps...).Handle(o) }
-				w.addReaders(open)
+				w.addReaders(receiveWays, open)
 				time.Sleep(2 * time.Second) // until all are in one configuration
 				sender, err := open(evs.HandleOptions{})
 				must(t, err)
@@ -279,6 +291,38 @@ func TestNoSenderIsHeldUp(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestNoSenderIsHeldUpByPoll is TestNoSenderIsHeldUp in real time and without Serve, because only then does Poll do the work of the
+// loop. It checks no bound: a sender that is held up by a handle with OverflowBlock waits for ever.
+func TestNoSenderIsHeldUpByPoll(t *testing.T) {
+	config := configs(t, 1, unicast)[0]
+	config.Limits.HistoryBytes = holdUpHistory
+	p := open(t, []evs.Config{config})[0]
+	w := newHoldUpWorld(testContext(t), t, rand.New(rand.NewPCG(1, 0)), 0)
+	w.addReaders(slices.DeleteFunc(slices.Clone(receiveWays), func(way receiveWay) bool { return way.onLoop }), p.Handle)
+	sender, err := p.Handle(evs.HandleOptions{})
+	must(t, err)
+	w.run(sender, func() {})
+}
+
+// TestShortQueueIsNotSlow: a program leaves a few messages in its queue while senders wait for another one for more than 30 s.
+// Then they flood again. Its handle is not closed, because its queue is not full.
+func TestShortQueueIsNotSlow(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		sender, lazy := c.Handle(1, news), c.Handle(2, rare)
+		c.Handle(3, news) // never receives
+		go drain(sender)
+		for range 3 {
+			must(t, sender.McastGroups(t.Context(), evs.Agreed, []evs.Group{rare}, []byte("x")))
+			for range 12_000 {
+				must(t, sender.McastJoined(t.Context(), evs.Agreed, make([]byte, 1000)))
+			}
+		}
+		if n, err := lazy.TryReceive(make([]evs.Event, 1)); n == 0 || err != nil {
+			t.Errorf("the program receives %d events: %v", n, err)
+		}
+	})
 }
 
 // TestIdleReaderHoldsUpNobody: a program has received one message with Events, and waits for the next one. A flood to another

@@ -56,7 +56,7 @@ var embeddedOnly = []string{
 	"TestStartWithDroppedKey", "TestTooLargeAnnouncesNothing",
 	"TestForgedDatagram", "TestDuplicateID.*", "TestChangeKey.*", "TestUseTwoKeysAtOnce", "TestDropKeyWhileApart", "TestJoinAfterChange",
 	"TestBusyProgramMissesNothing", "TestSilentPrograms?", "TestEventsOfAClosedHandle", "TestIdleProgramIsNotSlow", "TestSlowProgramMaySend",
-	"TestNoSenderIsHeldUp.*", "TestIdleReaderHoldsUpNobody", "TestRoute.*", "TestLastKeyChangeWins", "TestQueuedKeyChangeLoses", "TestReplayByReleasedMember",
+	"TestNoSenderIsHeldUp.*", "TestIdleReaderHoldsUpNobody", "TestShortQueueIsNotSlow", "TestRoute.*", "TestLastKeyChangeWins", "TestQueuedKeyChangeLoses", "TestReplayByReleasedMember",
 	"TestHistoryInUse", "TestNoSilentGap", "TestManyWorkers",
 	"TestCloseAfterErrSlow", "TestHungPrograms", "TestLentMessageInUse", "TestWaitingForAnotherHandle", "TestBurstForASmallQueue",
 	"TestWouldBlock", "TestBlockedSender", "TestNotReceived", "TestCallsInServe", "TestCloseWakes", "TestCloseWhileReceiving", "TestUnreceivedReleases",

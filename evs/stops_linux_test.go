@@ -34,7 +34,9 @@ func TestBlockingCallsDoNotProlongAStop(t *testing.T) {
 	const futexWait, futexWake = 128, 129 // of a private futex
 	var blocks atomic.Uint32
 	var ended atomic.Bool
-	futex := func(op uintptr) { syscall.Syscall6(syscall.SYS_FUTEX, uintptr(unsafe.Pointer(&blocks)), op, 1, 0, 0, 0) }
+	futex := func(op uintptr) {
+		syscall.Syscall6(syscall.SYS_FUTEX, uintptr(unsafe.Pointer(&blocks)), op, 1, 0, 0, 0)
+	}
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		synctest.Test(t, func(*testing.T) { // in a bubble, the critical part of entering a system call is longer
