@@ -53,8 +53,9 @@ func TestGuessesLeadToTheRightName(t *testing.T) {
 
 // Each guess leads to a name that exists, and no guess is a verb itself.
 func TestGuessesAreConsistent(t *testing.T) {
+	top := root()
 	exists := func(path ...string) bool {
-		_, rest, err := root().Find(strings.Fields(strings.Join(path, " ")))
+		_, rest, err := top.Find(strings.Fields(strings.Join(path, " ")))
 		return err == nil && len(rest) == 0
 	}
 	for parent, guesses := range verbGuesses {
