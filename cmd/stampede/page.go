@@ -227,7 +227,7 @@ var flagGroups = map[string][]flagGroup{
 	"show":   append(slices.Clip(settingGroups), flagGroup{"What is printed", "origin json"}),
 	"check":  append(slices.Clip(settingGroups), flagGroup{"The check", "json reach for shift"}),
 	"node": append(slices.Clip(settingGroups),
-		flagGroup{"What the processor does", "dial group rate size guarantee count deliver visits service voters change-voters trace"}),
+		flagGroup{"What the processor does", "dial group rate size guarantee count deliver visits service voters change-voters poll trace"}),
 	"sim": {
 		{"Random worlds", "seeds seed hosts long calm lies attacks replicas workers all shrink dir print"},
 		{"Scripts", "rewrite verbose watch"},
@@ -235,7 +235,7 @@ var flagGroups = map[string][]flagGroup{
 	},
 	"lab": {
 		{"Faults", "duration faults rest overlap seed settle"},
-		{"The cluster", "hosts rate size guarantee transport ip detect"},
+		{"The cluster", "hosts rate size guarantee transport ip socket poll detect"},
 		{"What runs on the hosts", "daemon service change-voters client older"},
 		{"Results", "figure times dir keep"},
 	},
