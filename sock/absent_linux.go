@@ -4,6 +4,8 @@ import (
 	"net/netip"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"stampede/internal/kernel/netif"
 )
 
@@ -20,7 +22,9 @@ import (
 //     its datagrams, except for a few probes, which keep the kernel asking for its address.
 //  5. All this ends for a destination as soon as the kernel has its address.
 //
-// A socket whose buffer is never full only records its destinations.
+// Absent hosts that do not fill the buffer still cost the CPU time of sending. So a socket that
+// sends much also takes step 1 at intervals, if its buffer holds enough. Any other socket only
+// records its destinations.
 
 const (
 	// maxQueued is how much an unresolved destination is sent before it counts as absent. It
@@ -28,6 +32,9 @@ const (
 	maxQueued = 256 << 10
 	// packetCharge is about what the kernel charges for a packet in addition to its bytes.
 	packetCharge = 768
+
+	// inspectInterval is the number of sent bytes between two looks at a buffer that is not full.
+	inspectInterval = 4 << 20
 
 	probesPerSecond = 8 // datagrams to an absent destination
 	maxReplacements = 4 // sockets replaced for one packet
@@ -54,11 +61,12 @@ type destination struct {
 
 // destinations contains the addresses that a socket has sent to.
 type destinations struct {
-	fd     int // a socket in the network namespace
-	status *status
-	zones  *zones
-	known  map[netip.AddrPort]*destination
-	forgot time.Time // when known was last emptied
+	fd        int // a socket in the network namespace
+	status    *status
+	zones     *zones
+	known     map[netip.AddrPort]*destination
+	forgot    time.Time // when known was last emptied
+	inspected uint64    // Stats.SentBytes at the last look at the buffer
 
 	tables  *netif.Tables // nil until they are needed
 	failed  bool          // the tables could not be opened, and this was reported
@@ -172,8 +180,8 @@ func (s *sender) nextRun(first int) (fd, end int) {
 
 func (o outgoing) unresolved() bool { return o.to != nil && o.to.unresolved }
 
-// relieve replaces the socket fd, whose buffer is full, if the cause may be absent hosts. It
-// reports whether it has done so.
+// relieve replaces the socket fd if absent hosts may occupy its buffer. It reports whether it
+// has done so.
 func (s *sender) relieve(fd int) bool {
 	o := s.outlets
 	if o == nil || fd == s.fd && (s.patience <= 0 || !s.destinations.markUnresolved()) {
@@ -190,6 +198,18 @@ func (s *sender) relieve(fd int) bool {
 		s.destinations.degrade(err)
 	}
 	return err == nil
+}
+
+// inspect looks for absent hosts at intervals, before they fill the send buffer.
+func (s *sender) inspect() {
+	ds, sent := s.destinations, s.status.stats.SentBytes
+	if ds == nil || sent-ds.inspected < inspectInterval {
+		return
+	}
+	ds.inspected = sent
+	if m, err := s.kernel.memInfo(s.fd); err == nil && m[unix.SK_MEMINFO_WMEM_ALLOC] >= maxQueued/2 && len(ds.known) > 0 {
+		s.relieve(s.fd)
+	}
 }
 
 // isolateAbsent makes s keep absent hosts from filling its send buffer. Its socket must

@@ -55,7 +55,7 @@ func TestAbsentPeers(t *testing.T) {
 		datagrams []*batch.Datagram
 	}{
 		{"small datagrams", Native, false, 45, run(1, 100, 0)},
-		{"trains", Native, false, 200, run(10, 1400, 0)},
+		{"trains", Native, false, 500, run(10, 1400, 0)},
 		{"portable", Portable, false, 45, run(10, 1400, 0)},
 		{"ring", Ring, false, 45, run(10, 1400, 0)},
 		{"IPv6", Native, true, 45, run(44, 1400, 0)},
@@ -101,6 +101,18 @@ func TestAbsentPeers(t *testing.T) {
 				conn.Close()
 			})
 		})
+	}
+}
+
+// A flood stops paying for an absent host that does not fill the send buffer.
+func TestAbsentPeerWithLargeBuffer(t *testing.T) {
+	l := newLab(t, 2)
+	live := openAt(t, &l.Hosts[1], Config{Interface: lab.Interface})
+	s := openAt(t, &l.Hosts[0], Config{Interface: lab.Interface, Peers: append(absentPeers(t, &l.Hosts[0], false, 1), live.Local())})
+	for end := time.Now().Add(testPatience); s.Stats().DroppedUnreachable == 0; {
+		if flood(t, s, 1, run(44, 1400, 0), live); time.Now().After(end) {
+			t.Fatal("the absent host gets everything")
+		}
 	}
 }
 

@@ -25,7 +25,11 @@ type outlets struct {
 // sharePort(fd, false) after bind.
 func reservePort(fd int) {
 	first := &unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: 0}}
-	if sharePort(fd, true) == nil && unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_REUSEPORT_CBPF, first) != nil {
+	attach := func(program *unix.SockFprog) error {
+		return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_REUSEPORT_CBPF, program)
+	}
+	// An emulation of Linux that accepts an empty program ignores the option.
+	if sharePort(fd, true) == nil && (attach(new(unix.SockFprog)) == nil || attach(first) != nil) {
 		sharePort(fd, false)
 	}
 }

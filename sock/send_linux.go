@@ -134,6 +134,7 @@ func (s *sender) send(b *batch.SendBatch) (err error) {
 	if err == nil {
 		err = s.flush()
 	}
+	s.inspect()
 	s.end()
 	if raw != nil {
 		raw.end()
