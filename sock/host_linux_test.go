@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -82,6 +83,11 @@ func TestChosenAddress(t *testing.T) {
 	}
 	ip(t, h, "addr flush dev eth0\nroute flush table main\naddr add 10.7.0.1/24 dev eth0\nlink add eth1 type veth peer name eth2\naddr add 10.8.0.1/24 dev eth1\nlink set eth1 up\nlink set eth2 up")
 	if err := h.Enter(func() {
+		for end := time.Now().Add(testPatience); time.Now().Before(end); time.Sleep(time.Millisecond) {
+			if eth1, err := net.InterfaceByName("eth1"); err != nil || eth1.Flags&net.FlagRunning != 0 {
+				break // the kernel reports a link up to a second late
+			}
+		}
 		_, err := Open(group)
 		var wrong *ConfigError
 		if !errors.As(err, &wrong) || !strings.Contains(err.Error(), "eth0, eth1") {

@@ -395,13 +395,15 @@ func (s *sender) count(packets []outgoing, partial bool) {
 	if partial {
 		c.PartialSends++
 	}
-	c.SentPackets += uint64(len(packets))
 	for _, o := range packets {
 		if o.unresolved() {
 			o.to.queued = min(o.to.queued+int(o.bytes())+packetCharge, maxQueued)
 		}
-		c.SentDatagrams += o.datagrams()
-		c.SentBytes += o.bytes()
+		if o.peer != toGroup || s.raw == nil { // otherwise it is the copy for this host
+			c.SentPackets++
+			c.SentDatagrams += o.datagrams()
+			c.SentBytes += o.bytes()
+		}
 		if o.peer == toGroup && i.Filter && s.loopback && s.rawState == nil {
 			c.OwnFiltered += o.filtered(i.GRO.Mode == ModeOn)
 		}
