@@ -225,16 +225,23 @@ func (r *Result) add(hosts [][]*outcome, machine machineTime) {
 	if sum.everyone.TotalCount() > 0 && r.Machines == 0 && !r.Echo {
 		r.LatencyAllUS = quantiles(sum.everyone)
 	}
-	if e := r.asked.engine(); !e.peer() && r.asked.strangers() == 0 { // otherwise processes of the run would count as other programs
-		r.CPUWaitPercent = min(100, 100*ratio(float64(sum.cpuWait), float64(sum.measured)))
-		r.LackedCPU = machine.shortage(sum.cpu, r.CPUWaitPercent)
-		if r.LackedCPU == "" && r.asked.spins() && r.Machines == 0 && r.Hosts > r.Cores && r.CPUWaitPercent >= 5 {
-			r.LackedCPU = fmt.Sprintf("lacked CPU time: %d hosts spin on %d cores", r.Hosts, r.Cores)
-		}
-	}
+	r.addShortage(&sum, machine)
 	if r.Kill == "" {
 		sum.cpu, r.CPUSource = machine.spent(sum.cpu, r.Lab)
 		r.CPUNsPerDelivery = ratio(float64(sum.cpu), sum.deliveries)
+	}
+}
+
+// addShortage records whether the hosts lacked CPU time.
+func (r *Result) addShortage(sum *totals, machine machineTime) {
+	if r.asked.engine().peer() || r.asked.strangers() > 0 { // their processes would count as other programs
+		return
+	}
+	r.CPUWaitPercent = min(100, 100*ratio(float64(sum.cpuWait), float64(sum.measured)))
+	own := sum.cpu / int64(max(1, len(r.PerHost))) * int64(r.Hosts) // a killed host reports nothing, and is not another program
+	r.LackedCPU = machine.shortage(own, r.CPUWaitPercent)
+	if r.LackedCPU == "" && r.asked.spins() && r.Machines == 0 && r.Hosts > r.Cores && r.CPUWaitPercent >= 5 {
+		r.LackedCPU = fmt.Sprintf("lacked CPU time: %d hosts spin on %d cores", r.Hosts, r.Cores)
 	}
 }
 

@@ -147,3 +147,16 @@ func TestShortageNeedsEvidence(t *testing.T) {
 		}
 	}
 }
+
+// The CPU time of a killed host is not that of another program.
+func TestKilledHostIsNoOtherProgram(t *testing.T) {
+	s := Default()
+	s.Kill = "sequencer"
+	for busy, lacked := range map[int64]bool{90: false, 120: true} {
+		r := newResult(&s, Environment{})
+		r.PerHost = make([]HostResult, 2)
+		if r.addShortage(&totals{cpu: 60, cpuWait: 30, measured: 100}, machineTime{busy: busy, total: 120}); (r.LackedCPU != "") != lacked {
+			t.Errorf("busy for %d: %q", busy, r.LackedCPU)
+		}
+	}
+}
