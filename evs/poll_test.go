@@ -35,9 +35,12 @@ func pollUntil(t testing.TB, h *evs.Handle, f func(messages []evs.Event) bool) {
 	}
 }
 
-// takeOver polls until Poll runs the passes.
+// takeOver polls until Poll runs the passes. It takes no events.
 func takeOver(t testing.TB, p *evs.Processor, h *evs.Handle) {
-	pollUntil(t, h, func([]evs.Event) bool { return p.LoopRests() || *home == "daemon" })
+	for ctx := testContext(t); *home != "daemon" && !p.LoopRests(); must(t, ctx.Err()) {
+		_, err := h.Poll(nil)
+		must(t, err)
+	}
 }
 
 // Programs poll, send messages of all sizes, block in between, and stop polling for a while. Two of them
@@ -200,6 +203,31 @@ func TestPolledRoundTrips(t *testing.T) {
 	}
 	if l := &c.Loop; l.Passes < 2*n || l.TurnTime.Count() < 2*n || l.PassTime.Count() == 0 || l.ReceiveDelay.Count() < n {
 		t.Errorf("%d passes, %d turn times, %d pass times, %d receive delays", l.Passes, l.TurnTime.Count(), l.PassTime.Count(), l.ReceiveDelay.Count())
+	}
+}
+
+// In a flood, a pass for each bufferful of events would send short trains.
+func TestPollTakesABacklogWithoutPasses(t *testing.T) {
+	if *home == "daemon" {
+		t.Skip("the daemon does not poll")
+	}
+	const n = 4000
+	ps, hs := cluster(t, 2, unicast)
+	for range n {
+		must(t, hs[1].McastJoined(testContext(t), evs.FIFO))
+	}
+	collect(t, hs[1], n)
+	takeOver(t, ps[0], hs[0])
+	before, got := ps[0].SocketStats().EmptyReceives, 0
+	idle := uint64(0)
+	pollUntil(t, hs[0], func(messages []evs.Event) bool {
+		if got += len(messages); len(messages) == 0 {
+			idle++
+		}
+		return got == n
+	})
+	if receives := ps[0].SocketStats().EmptyReceives - before; receives > idle+n/8/2 {
+		t.Errorf("%d empty receives for %d bufferfuls and %d calls without events", receives, n/8, idle)
 	}
 }
 

@@ -34,7 +34,7 @@ type waiter struct {
 }
 
 func newWaiter(k kernel, sources []source, p *poller, st *status) *waiter {
-	w := &waiter{kernel: k, sleep: p.sleep}
+	w := &waiter{kernel: k, sleep: p.sleep, spinner: spin.Spinner{Serves: true}}
 	for i := range sources {
 		w.fds = append(w.fds, unix.PollFd{Fd: int32(sources[i].fd), Events: unix.POLLIN})
 	}

@@ -16,8 +16,10 @@ const (
 	// censusInterval is how often spinners count themselves. It is longer than the turns of a few
 	// spinners that do not yield yet.
 	censusInterval = 50 * time.Millisecond
-	// parkInterval is how often a spinner that leaves no P free lets the runtime poll the network.
-	parkInterval = 250 * time.Microsecond
+	// A spinner that leaves no P free lets the runtime poll the network at one of these intervals, which
+	// takes a few µs. See Spinner.Serves.
+	parkInterval      = 250 * time.Microsecond
+	shortParkInterval = parkInterval / 5
 	// yieldSpacing limits the share of a spinner's time that the scheduler takes to 1/yieldSpacing. A
 	// yield takes 0.1 µs, but 10 µs if the goroutine is locked to its thread.
 	yieldSpacing = 8
@@ -49,6 +51,9 @@ func count(period time.Duration) int {
 
 // Spinner is the state of one goroutine that spins. The zero value is ready for use.
 type Spinner struct {
+	// Serves is set if the spinner works for other goroutines, so that their delay matters as much as its own.
+	Serves bool
+
 	nextCensus, nextYield, nextPark time.Duration // since start
 
 	needsP   bool          // spinners occupy all Ps
@@ -74,7 +79,11 @@ func (s *Spinner) Yield() {
 	case !s.needsP:
 	case now >= s.nextPark:
 		// All spinners park at the same time: the runtime polls only if no goroutine is runnable.
-		s.nextPark = now.Truncate(parkInterval) + parkInterval
+		interval := parkInterval
+		if s.Serves && s.spacing < shortParkInterval {
+			interval = shortParkInterval
+		}
+		s.nextPark = now.Truncate(interval) + interval
 		s.parker.park()
 	case now >= s.nextYield:
 		runtime.Gosched()

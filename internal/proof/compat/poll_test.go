@@ -20,10 +20,10 @@ func (r *release) testPolling(t *testing.T) {
 	dir, ctx, peers := t.TempDir(), testenv.Context(t), testenv.FreePorts(t, "127.0.0.1", 2)
 	key, socket, recorded := filepath.Join(dir, "key"), filepath.Join(dir, "s"), filepath.Join(dir, "trace")
 	output(t, dir, r.older, "keygen", key)
-	start(t, r.older, "daemon", "--id", "2", "--bind", peers[1].String(), "--peers", peers[0].String(), "--key", key,
+	start(t, r.older, "daemon", "--cluster", dir, "--id", "2", "--bind", peers[1].String(), "--peers", peers[0].String(), "--key", key,
 		"--expect", "2", "--start-together", "--detect", "30s", "--daemon-socket", socket)
 	p, err := evs.New(evs.Config{
-		ID: 1, Bind: peers[0], Peers: peers, KeyFile: key, Expect: evs.Expected{Count: 2}, StartTogether: true, FailureTimeout: 30 * time.Second,
+		Cluster: dir, ID: 1, Bind: peers[0], Peers: peers, KeyFile: key, Expect: evs.Expected{Count: 2}, StartTogether: true, FailureTimeout: 30 * time.Second,
 		Protocol: evs.Protocol{MoveSequencer: evs.SwitchOff},
 	})
 	testenv.Must(t, err)
