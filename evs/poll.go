@@ -119,13 +119,13 @@ func (p *Processor) needsLoop() bool { return p.polling.servers.Load() > 0 || p.
 func (p *Processor) rest() {
 	g := &p.polling
 	interval := min(restInterval, p.cfg.FailureTimeout/30)
-	timer := time.NewTimer(interval)
+	timer := time.NewTimer(min(spinGap, interval)) // a program that polls only now and then must not stop the processor
 	defer timer.Stop()
 	p.loop.poll = pollTimes{}
+	g.active.Store(false)
 	g.turn.Unlock()
 	defer g.turn.Lock()
-	for resting := true; resting && !p.needsLoop(); {
-		timer.Reset(interval)
+	for resting := true; resting && !p.needsLoop(); timer.Reset(interval) {
 		select {
 		case <-timer.C:
 			resting = g.active.Swap(false)

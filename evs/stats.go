@@ -56,7 +56,7 @@ type Stats struct {
 }
 
 // Stats returns the present numbers. They are a few milliseconds old at most, or, if the
-// processor is idle, Protocol.HeartbeatInterval.
+// processor is idle, Protocol.HeartbeatInterval. While a busy program polls, they can be 30 ms old.
 func (p *Processor) Stats() Stats {
 	p.stats.mu.Lock()
 	defer p.stats.mu.Unlock()
