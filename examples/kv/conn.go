@@ -27,6 +27,7 @@ type conn struct {
 	stale       bool   // READONLY: read what this replica has, without asking the others
 	ended       bool   // QUIT
 	held        int    // see hold
+	name        string // CLIENT SETNAME
 }
 
 const (
@@ -39,12 +40,18 @@ const (
 
 // batch is a number of commands, and the replies that this server gives itself.
 type batch struct {
-	commands []byte // in the format of the Redis protocol, after room for the time
-	count    int
-	kind     kind  // the greatest one of the commands
-	pairs    []int // which of them reply with keys and values
-	own      []ownReply
+	commands    []byte // in the format of the Redis protocol, after room for the time
+	count       int
+	kind        kind  // the greatest one of the commands
+	pairs       []int // which of them reply with keys and values
+	own         []ownReply
+	ownBytes    int    // the length of the replies in own
+	joined      []span // the transactions among the commands
+	returnsData bool   // see the function with this name
 }
+
+// span is the commands of a batch from number begin up to, but not including, number end.
+type span struct{ begin, end int }
 
 type ownReply struct {
 	after int // its place is after the replies to so many commands
@@ -64,6 +71,7 @@ func (b *batch) add(args [][]byte, k kind) {
 		b.commands = redcon.AppendBulk(b.commands, a)
 	}
 	b.count++
+	b.returnsData = b.returnsData || returnsData(args)
 	b.kind = max(b.kind, k)
 }
 
@@ -73,12 +81,18 @@ func (b *batch) join(t *batch) {
 		b.pairs = append(b.pairs, b.count+i)
 	}
 	b.commands = append(b.commands, t.commands...)
+	b.joined = append(b.joined, span{b.count, b.count + t.count})
 	b.count += t.count
+	b.returnsData = b.returnsData || t.returnsData
 	b.kind = max(b.kind, t.kind)
 }
 
-func (b *batch) answer(reply []byte) { b.own = append(b.own, ownReply{b.count, reply}) }
-func (b *batch) error(text string)   { b.answer(redcon.AppendError(nil, text)) }
+func (b *batch) answer(reply []byte) {
+	b.own = append(b.own, ownReply{b.count, reply})
+	b.ownBytes += len(reply)
+}
+
+func (b *batch) error(text string) { b.answer(redcon.AppendError(nil, text)) }
 
 // serve answers the client until one of the two ends the connection.
 func (c *conn) serve() error {
@@ -140,7 +154,7 @@ func (c *conn) handleAll(b []byte) (rest []byte, err error) {
 		} else if len(args) > 0 {
 			c.handle(args)
 		}
-		if len(c.batch.commands) > batchBytes {
+		if len(c.batch.commands) > batchBytes || c.batch.ownBytes > batchBytes {
 			if err := c.flush(); err != nil {
 				return nil, err
 			}
@@ -205,27 +219,32 @@ func (c *conn) flush() error {
 	}
 	defer b.reset()
 	var replies []byte
-	var err error
 	if b.count > 0 {
 		ctx, stop := c.whileThere()
-		replies, err = c.do(ctx, b, c.stale)
+		first, reserved, err := c.admit(ctx, b)
+		defer c.replies.release(reserved) // after Write, which counts what the client does not take
+		if first.count > 0 {
+			replies, err = c.do(ctx, &first, c.stale)
+		}
 		stop()
-	}
-	if err != nil {
-		replies = bytes.Repeat(redcon.AppendError(nil, c.problem(err)), b.count)
+		if err != nil {
+			replies = bytes.Repeat(redcon.AppendError(nil, c.problem(err)), b.count)
+		} else if first.count < b.count {
+			replies = append(replies, bytes.Repeat(redcon.AppendError(nil, errTooMuch), b.count-first.count)...)
+		}
 	}
 	if len(b.own) > 0 || c.version == 3 {
 		replies = c.merge(replies)
 	}
-	_, err = c.Write(replies)
+	_, err := c.Write(replies)
 	return err
 }
 
-// whileThere returns a context that ends when the client closes its connection. Many libraries do so after some seconds, and send the command
-// again: what still waits is withdrawn, so that it does not count twice.
+// whileThere returns a context that ends after the timeout, or when the client closes its connection. Many libraries do so after some seconds,
+// and send the command again: what still waits is withdrawn, so that it does not count twice.
 func (c *conn) whileThere() (ctx context.Context, stop func()) {
 	const often = 100 * time.Millisecond // most commands take less, and need no look
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithTimeout(context.Background(), c.timeout)
 	var look *time.Timer
 	look = time.AfterFunc(time.Hour, func() {
 		if hasGone(c.Conn) {
@@ -313,15 +332,35 @@ func (c *conn) handleOwn(args [][]byte) {
 			b.error("ERR DB index is out of range")
 			return
 		}
-	case "command": // redis-cli asks for a list, and does without
-		ok = redcon.AppendArray(nil, 0)
-	case "config": // redis-benchmark shows these two
-		ok = c.appendPairs(nil, 0)
-		for setting, value := range map[string]string{"save": "", "appendonly": "yes"} {
-			if len(args) == 3 && strings.EqualFold(string(args[1]), "get") && strings.EqualFold(string(args[2]), setting) {
-				ok = redcon.AppendBulkString(redcon.AppendBulkString(c.appendPairs(nil, 1), setting), value)
-			}
+	case "command": // redis-cli and libraries ask for a list, and do without
+		if len(args) > 1 && !slices.Contains([]string{"docs", "info", "list"}, name(args[1:])) {
+			b.error(unsupported(args))
+			return
 		}
+		ok = redcon.AppendArray(nil, 0)
+	case "config":
+		c.config(args)
+		return
 	}
 	b.answer(ok)
+}
+
+// config handles CONFIG GET, for the two settings that redis-benchmark shows. All settings of this program are flags.
+func (c *conn) config(args [][]byte) {
+	if name(args[1:]) != "get" {
+		c.batch.error(unsupported(args))
+		return
+	}
+	reply := c.appendPairs(nil, 0)
+	for setting, value := range map[string]string{"save": "", "appendonly": "yes"} {
+		if len(args) == 3 && name(args[2:]) == setting {
+			reply = redcon.AppendBulkString(redcon.AppendBulkString(c.appendPairs(nil, 1), setting), value)
+		}
+	}
+	c.batch.answer(reply)
+}
+
+// unsupported returns the error for a subcommand that this program does not have.
+func unsupported(args [][]byte) string {
+	return fmt.Sprintf("ERR unknown subcommand '%.128s' of '%s': this server does not support it, and has changed nothing", args[1], name(args))
 }

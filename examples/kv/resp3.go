@@ -1,7 +1,7 @@
 package main
 
 import (
-	"slices"
+	"fmt"
 	"strconv"
 	"strings"
 
@@ -34,6 +34,9 @@ func (c *conn) hello(args [][]byte) {
 			b.error("WRONGPASS invalid username-password pair or user is disabled.")
 			return
 		case option == "setname" && len(rest) > 1:
+			if !c.setName(rest[1]) {
+				return
+			}
 			rest = rest[2:]
 		default:
 			b.error("ERR Syntax error in HELLO option '" + string(rest[0]) + "'")
@@ -93,13 +96,32 @@ func (c *conn) appendReply(b []byte, r redcon.RESP, pairs bool) []byte {
 // client handles CLIENT, with which libraries tell who they are.
 func (c *conn) client(args [][]byte) {
 	switch sub := strings.ToLower(string(args[1])); {
-	case slices.Contains([]string{"setinfo", "setname"}, sub):
+	case sub == "setinfo" && len(args) != 4, sub == "setname" && len(args) != 3:
+		c.batch.error(fmt.Sprintf(errWrongNumber, "client|"+sub))
+	case sub == "setinfo": // only CLIENT LIST and CLIENT INFO would show it
 		c.batch.answer(redcon.AppendOK(nil))
-	case sub == "getname":
+	case sub == "setname":
+		if c.setName(args[2]) {
+			c.batch.answer(redcon.AppendOK(nil))
+		}
+	case sub == "getname" && c.name == "":
 		c.batch.answer(c.appendNull(nil))
+	case sub == "getname":
+		c.batch.answer(redcon.AppendBulkString(nil, c.name))
 	case sub == "id":
 		c.batch.answer(redcon.AppendInt(nil, c.id))
 	default:
 		c.batch.error("ERR unknown subcommand '" + string(args[1]) + "'. Try CLIENT HELP.")
 	}
+}
+
+// setName gives the connection a name. If that is too long, it replies with an error and returns false.
+func (c *conn) setName(name []byte) bool {
+	const longest = 1024
+	if len(name) > longest {
+		c.batch.error(fmt.Sprintf("ERR a client name has at most %d bytes", longest))
+		return false
+	}
+	c.name = string(name)
+	return true
 }

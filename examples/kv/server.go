@@ -27,10 +27,11 @@ type server struct {
 	memory  int64         // for keys and values, in bytes
 	full    atomic.Bool   // they need more
 	clients atomic.Int64
-	held    atomic.Int64           // see conn.hold
-	web     atomic.Int64           // HTTP requests that the log does not tell of yet
-	opened  atomic.Int64           // connections since the start
-	unsent  atomic.Int64           // see output
+	held    atomic.Int64 // see conn.hold
+	web     atomic.Int64 // HTTP requests that the log does not tell of yet
+	opened  atomic.Int64 // connections since the start
+	unsent  atomic.Int64 // see output
+	replies budget
 	down    atomic.Pointer[string] // why the service does not answer, if that lasts
 	failing bool                   // it did not answer when look was called the last time
 }
@@ -79,8 +80,6 @@ func finish(c net.Conn) {
 
 // do runs the commands of a batch at all replicas, or reads the state of this one.
 func (s *server) do(ctx context.Context, b *batch, stale bool) (replies []byte, err error) {
-	ctx, cancel := context.WithTimeout(ctx, s.timeout)
-	defer cancel()
 	at := s.clock.Now()
 	if at.IsZero() && !stale {
 		return nil, errNoTime
@@ -112,6 +111,8 @@ func (s *server) problem(err error) string {
 		return "UNKNOWN " + err.Error()
 	case errors.Is(err, replica.ErrTooLarge):
 		return "ERR " + err.Error()
+	case errors.Is(err, errBusy) && s.replica.Status().Problem == "":
+		return "OOM the command had no effect: " + err.Error()
 	}
 	if p := s.replica.Status().Problem; p != "" {
 		err = errors.New(p)
@@ -147,7 +148,9 @@ func (s *server) look() {
 	var b batch // without a command
 	b.reset()
 	b.kind = removes
-	s.do(context.Background(), &b, false) // if it fails, the keys wait for the next time
+	ctx, cancel := context.WithTimeout(context.Background(), s.timeout)
+	defer cancel()
+	s.do(ctx, &b, false) // if it fails, the keys wait for the next time
 }
 
 // info is the reply to INFO.

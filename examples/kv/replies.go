@@ -1,0 +1,180 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/tidwall/redcon"
+)
+
+// A short command can have a long reply, and every replica builds the replies to all commands in the log. So a server computes their
+// length before it submits a batch. It leaves out the commands whose replies would be too long, and waits while other clients use the
+// memory for replies.
+
+// estimate computes upper limits for the replies to the commands of a batch, without changing the store.
+type estimate struct {
+	dry     run
+	longest map[string]int // by name of a key or field: how much longer the batch may have made its value
+	added   map[string]int // by key: the bytes that the batch may have added to its hash
+	written int            // bytes of all commands that write
+}
+
+// errorBytes is the length of an error or a number as a reply, without the words of the command that it repeats.
+const errorBytes = 128
+
+// next returns the limit for the next command, which has size bytes.
+func (e *estimate) next(args [][]byte, size int) int {
+	command := name(args)
+	c, n := commands[command], errorBytes+size
+	switch {
+	case c.kind <= reads:
+		n += e.dry.measure(c.run, args)
+	case returnsData(args):
+		n += e.dry.measure(get, args[:2]) + e.longest[string(args[1])]
+	}
+	switch command {
+	case "get", "getrange", "mget", "hget", "hmget":
+		for _, key := range args[1:] {
+			n += e.longest[string(key)]
+		}
+	case "hgetall", "hkeys", "hvals":
+		n += e.added[string(args[1])]
+	case "keys", "scan":
+		n += e.written
+	}
+	if c.kind == writes {
+		e.write(command, args, size)
+	}
+	return n
+}
+
+// write notes how a command may make values longer.
+func (e *estimate) write(command string, args [][]byte, size int) {
+	const framing = 32 // a number as a value, and the bytes around a value in a reply
+	if e.longest == nil {
+		e.longest, e.added = map[string]int{}, map[string]int{}
+	}
+	e.written += size
+	pairs := args[1:]
+	switch command {
+	case "append":
+		e.longest[string(args[1])] += len(args[2]) + framing
+		return
+	case "setex", "psetex":
+		pairs = [][]byte{args[1], args[3]}
+	case "incr", "decr":
+		pairs = [][]byte{args[1], nil}
+	case "hset", "hmset", "hsetnx", "hincrby":
+		pairs = args[2:]
+		e.added[string(args[1])] += size + framing
+	}
+	for ; len(pairs) > 1; pairs = pairs[2:] {
+		e.longest[string(pairs[0])] = max(e.longest[string(pairs[0])], len(pairs[1])+framing)
+	}
+}
+
+// returnsData reports whether the reply to a command can contain keys or values of the store.
+func returnsData(args [][]byte) bool {
+	switch name(args) {
+	case "get", "getdel", "getrange", "getset", "mget", "hget", "hmget", "hgetall", "hkeys", "hvals", "keys", "scan":
+		return true
+	case "set":
+		return slices.ContainsFunc(args[3:], func(option []byte) bool { return strings.EqualFold(string(option), "get") })
+	}
+	return false
+}
+
+// fit returns the first commands of a batch whose replies have at most maxReply bytes together, and that number of bytes. It never
+// returns a part of a transaction.
+func (s *store) fit(b *batch) (first batch, replyBytes int) {
+	e := estimate{dry: run{store: s, now: s.now, dry: true}}
+	first = batch{commands: b.commands[:clockBytes], kind: b.kind}
+	var args [][]byte
+	rest, joined, total := b.commands[clockBytes:], b.joined, 0
+	for count := 1; count <= b.count; count++ {
+		size := len(rest)
+		_, args, _, rest, _ = redcon.ReadNextCommand(rest, args) // batch.add has written it
+		if total += e.next(args, size-len(rest)); total > maxReply {
+			break
+		}
+		for len(joined) > 0 && joined[0].end <= count {
+			joined = joined[1:]
+		}
+		if len(joined) == 0 || count <= joined[0].begin {
+			first.commands, first.count, replyBytes = b.commands[:len(b.commands)-len(rest)], count, total
+		}
+	}
+	return first, replyBytes
+}
+
+// budget limits the memory for replies that are being built to maxReply bytes for all clients together.
+type budget struct {
+	mu    sync.Mutex
+	used  int
+	freed chan struct{} // closed when used falls; nil if nobody waits
+}
+
+// smallReply is the length up to which replies are not counted, so that they never wait.
+const smallReply = 16 << 10
+
+// take reserves n bytes and returns nil. If there is no room, it returns a channel that is closed when there may be.
+func (b *budget) take(n int) <-chan struct{} {
+	if n <= smallReply {
+		return nil
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.used+n <= maxReply {
+		b.used += n
+		return nil
+	}
+	if b.freed == nil {
+		b.freed = make(chan struct{})
+	}
+	return b.freed
+}
+
+// release returns n bytes that take has reserved.
+func (b *budget) release(n int) {
+	if n <= smallReply {
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.used -= n
+	if b.freed != nil {
+		close(b.freed)
+		b.freed = nil
+	}
+}
+
+var errBusy = errors.New("the replies to other clients need all the memory that there is for replies")
+
+// admit returns the first commands of a batch that may run, and the bytes that it has reserved in s.replies for them.
+func (s *server) admit(ctx context.Context, b *batch) (first batch, reserved int, err error) {
+	if !b.returnsData {
+		return *b, 0, nil
+	}
+	measure := func() { first, reserved = s.store.fit(b) }
+	for {
+		// This replica may lack long values that the client has written at another one. A transaction that writes must not be
+		// misjudged for that reason, so it pays for a round trip.
+		if len(b.joined) == 0 || b.kind <= reads {
+			s.replica.Peek(measure)
+		} else if err := s.replica.Read(ctx, measure); err != nil {
+			return batch{}, 0, err
+		}
+		freed := s.replies.take(reserved)
+		if freed == nil {
+			return first, reserved, nil
+		}
+		select {
+		case <-freed: // values may have grown meanwhile, so they are measured again
+		case <-ctx.Done():
+			return batch{}, 0, errBusy
+		}
+	}
+}
