@@ -49,7 +49,9 @@ func replicaStopVerb() *cobra.Command {
 the state there. Then start a version of the program in which commands do
 something else: all its replicas begin with the same state.
 
-If a replica is missing in the answer, start it with an empty directory.`,
+A replica that is missing in the answer may still be writing its snapshot. When
+it has ended, run stampede replica status DIRECTORY. Only if its snapshot has
+fewer entries than the answer names, start it with an empty directory.`,
 		Example: `  stampede replica stop kv`,
 		Args:    arguments(1, 1),
 	}, 30*time.Second, func(ctx context.Context, arg []string) error {
@@ -77,7 +79,8 @@ If a replica is missing in the answer, start it with an empty directory.`,
 			err = werr
 		}
 		if missing := len(list[arg[0]]) - len(ids); missing > 0 {
-			return exitError{fmt.Errorf("%d other replicas have not stopped: end them, and start them with empty directories", missing), membersMissing}
+			return exitError{fmt.Errorf("%d other replicas have not stopped yet, and may still be writing their snapshots: "+
+				"keep their directories, and see stampede replica stop --help", missing), membersMissing}
 		}
 		return err
 	})

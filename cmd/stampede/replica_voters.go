@@ -24,10 +24,12 @@ func replicaVotersVerb() *cobra.Command {
 		Use:   "voters NAME [ID...]",
 		Short: "Change the voters of a service",
 		Long: `Change the voters of a service, for instance when a host is replaced: add and
-remove some, or list all that shall vote. Start a replica on the new host first:
-a majority of the new voters must have the whole log. The present voters must
-have a majority, too; if they have lost it for good, see stampede replica
-override.
+remove some, or list all that shall vote. The present voters must have a
+majority; if they have lost it for good, see stampede replica override.
+
+--add is refused unless the processor has a replica that is ready. Changes with
+--add and --remove can be made at the same time, and all take effect. A list is
+forced: it replaces such changes, and only a majority of it must be ready.
 
 Fewer than three voters survive no failure. So the command asks before it leaves
 fewer. Without a terminal, it only prints a warning.`,
@@ -65,7 +67,12 @@ fewer. Without a terminal, it only prints a warning.`,
 			return err
 		}
 		defer h.Close()
-		s, err := replica.SetVotersOf(ctx, h, arg[0], mostAdvanced(before.Replicas).Processor, ids...)
+		var s replica.Status
+		if len(lists[0]) > 0 {
+			s, err = before.forceVoters(ctx, h, ids)
+		} else {
+			s, err = before.addAndRemove(ctx, h, lists[1], lists[2], ids)
+		}
 		if err != nil {
 			return err
 		}
@@ -79,6 +86,41 @@ fewer. Without a terminal, it only prints a warning.`,
 	c.Flags().StringSliceVar(&remove, "remove", nil, "the `IDs` of processors that shall vote no longer")
 	r.withJSON(c.Flags(), "one JSON object")
 	return c
+}
+
+// forceVoters sets the voters, and warns of those that are not ready.
+func (s *serviceStatus) forceVoters(ctx context.Context, h *evs.Handle, ids []evs.ProcessorID) (replica.Status, error) {
+	after, err := replica.SetVotersOf(ctx, h, s.Name, mostAdvanced(s.Replicas).Processor, ids...)
+	if absent := s.notReady(ids); err == nil && len(absent) > 0 {
+		fmt.Fprintln(printable.Stderr, "warning: the service survives fewer failures until a replica is ready on", words(absent))
+	}
+	return after, err
+}
+
+// addAndRemove changes the voters at a replica that can do so safely. If all replicas are of version 0.2.0 or earlier, it checks what it
+// can itself, and sets the resulting list ids.
+func (s *serviceStatus) addAndRemove(ctx context.Context, h *evs.Handle, add, remove, ids []evs.ProcessorID) (replica.Status, error) {
+	able := slices.DeleteFunc(slices.Clone(s.Replicas), func(r replica.Status) bool {
+		return !r.ChangesVoters || r.History != s.history || r.Problem != "" || r.CatchingUp
+	})
+	if len(able) > 0 {
+		return replica.ChangeVotersOf(ctx, h, s.Name, mostAdvanced(able).Processor, add, remove)
+	}
+	for _, id := range s.notReady(ids) {
+		if !slices.Contains(s.Voters, id) {
+			return replica.Status{}, fmt.Errorf("processor %d runs no replica that has caught up; check the ID, or start the replica and wait until it is ready", id)
+		}
+	}
+	fmt.Fprintln(printable.Stderr, "warning: these replicas are too old to combine changes; if another one is made now, one of the two is lost")
+	return s.forceVoters(ctx, h, ids)
+}
+
+// notReady returns those of some processors that have no replica that is ready.
+func (s *serviceStatus) notReady(ids []evs.ProcessorID) []evs.ProcessorID {
+	rows := s.rows()
+	return slices.DeleteFunc(slices.Clone(ids), func(id evs.ProcessorID) bool {
+		return slices.ContainsFunc(rows, func(r replicaRow) bool { return r.Processor == id && r.State == "ready" })
+	})
 }
 
 // changeVoters returns the voters with some more and without others.

@@ -190,9 +190,7 @@ func (r *Replica) abandon(c *call, cause error) error {
 		return nil
 	default:
 	}
-	if problem := r.status().Problem; problem != "" {
-		cause = fmt.Errorf("%w: %s", cause, problem)
-	}
+	cause = r.withProblem(cause)
 	if b := c.batch; b != nil {
 		if b.waiting--; b.waiting == 0 {
 			r.core.Abandon(b.serial)
@@ -209,6 +207,14 @@ func (r *Replica) abandon(c *call, cause error) error {
 		l.bytes -= len(c.command)
 	}
 	return cause
+}
+
+// withProblem adds to the error of a context why the service does not answer, if that is known. The caller holds r.mu.
+func (r *Replica) withProblem(err error) error {
+	if problem := r.status().Problem; problem != "" {
+		return fmt.Errorf("%w: %s", err, problem)
+	}
+	return err
 }
 
 func (l *callers) init() {

@@ -1,7 +1,11 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
+	"fmt"
+	"strings"
+	"time"
 
 	"stampede/internal/replication"
 	"stampede/internal/replication/journal"
@@ -10,21 +14,33 @@ import (
 
 // disk is what the goroutine that writes has to do. Everything that waits is written together, with one fsync.
 type disk struct {
-	store   *journal.Journal
-	wake    chan struct{}
-	writes  []replication.Write
-	made    uint64 // writes so far
-	parts   []replication.Part
-	compact replication.SnapshotInfo // a new snapshot; Index 0: none
-	busy    int64                    // when it began to write what it writes now; 0: nothing
-	times   perf.Histogram           // of finished writes, in ns
+	store     *journal.Journal
+	wake      chan struct{}
+	writes    []replication.Write
+	made      uint64 // writes so far
+	parts     []replication.Part
+	compact   replication.SnapshotInfo // a new snapshot; Index 0: none
+	compacted chan struct{}            // gets a value when a new snapshot has replaced the log on disk
+	busy      int64                    // when it began to write what it writes now; 0: nothing
+	times     perf.Histogram           // of finished writes, in ns
 
 	// Of the goroutine itself: the snapshot whose parts arrive.
 	incoming *journal.SnapshotWriter
 }
 
 func (d *disk) init(store *journal.Journal) {
-	d.store, d.wake = store, make(chan struct{}, 1)
+	d.store, d.wake, d.compacted = store, make(chan struct{}, 1), make(chan struct{}, 1)
+}
+
+// diskError adds the replica, its directory and the cure to an error of the journal. It returns nil for nil.
+func (r *Replica) diskError(err error) error {
+	if err == nil {
+		return nil
+	}
+	if !strings.Contains(err.Error(), r.dir) {
+		err = fmt.Errorf("%s: %w", r.dir, err)
+	}
+	return fmt.Errorf("service %s on processor %d: %w", r.name, r.self, journal.WithCure(err))
 }
 
 // add takes the writes in o. The caller holds r.mu.
@@ -54,9 +70,14 @@ func (r *Replica) write() {
 		}
 	}()
 	var writes []replication.Write
+	check := time.NewTicker(time.Second)
+	defer check.Stop()
 	for {
 		select {
 		case <-d.wake:
+		case <-check.C:
+			r.checkDirectory()
+			continue
 		case <-r.stopped.Done():
 			return
 		}
@@ -74,14 +95,16 @@ func (r *Replica) write() {
 		}
 		took := r.now() - began
 		if err == nil && compact.Index != 0 {
-			err = d.store.Compact(compact)
+			if err = d.store.Compact(compact); err == nil {
+				rouse(d.compacted)
+			}
 		}
 		r.mu.Lock()
 		if len(writes) > 0 {
 			d.times.Record(took)
 		}
 		if err != nil {
-			r.fail(err)
+			r.fail(r.diskError(err))
 		} else {
 			r.core.Synced(r.now(), made)
 			if compact.Index != 0 {
@@ -108,6 +131,24 @@ func (r *Replica) write() {
 	}
 }
 
+// checkDirectory ends the replica if somebody has removed its files. Otherwise an idle replica would go on reporting that it has them.
+func (r *Replica) checkDirectory() {
+	d := &r.disk
+	r.mu.Lock()
+	began := r.now()
+	d.busy = cmp.Or(d.busy, began) // the check hangs if the disk does
+	r.mu.Unlock()
+	err := d.store.Check()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if d.busy == began {
+		d.busy = 0
+	}
+	if err != nil {
+		r.fail(r.diskError(err))
+	}
+}
+
 // storePart stores a part of another replica's snapshot.
 func (r *Replica) storePart(p *replication.Part) {
 	d := &r.disk
@@ -123,7 +164,7 @@ func (r *Replica) storePart(p *replication.Part) {
 	case errors.Is(err, journal.ErrDamaged):
 		r.core.PartsStored(r.now(), p.Snapshot, 0)
 	case err != nil:
-		r.fail(err)
+		r.fail(r.diskError(err))
 	default:
 		r.core.PartsStored(r.now(), p.Snapshot, p.Offset+int64(len(p.Data)))
 	}

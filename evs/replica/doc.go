@@ -67,7 +67,7 @@
 //     count as a voter until it has it. If Options.Voters names this replica only, leave that empty now: otherwise the replica
 //     begins a new service. Never restore a directory from a backup: such a replica has forgotten what it has promised to
 //     others, and an answered command could be lost.
-//   - A disk is full, or cannot write: the replica ends with an error, see [Replica.Wait]. The others go on.
+//   - A disk is full or cannot write, or the directory is removed: the replica ends with an error, see [Replica.Wait]. The others go on.
 //   - A daemon ends: so do the replicas at it. When it runs again, close them, dial it, and open them with the same Machine.
 //   - A majority is lost for good: the service answers no commands, and Status says which voters are missing. If at least one
 //     directory is left, an operator can restart the service from it: see stampede replica override.
@@ -80,7 +80,7 @@
 //
 // Three voters survive the loss of one, and so do four. Five survive the loss of two. Other replicas have the same state, take
 // commands and answer reads, but nobody waits for them. Use them near many readers, or to replace a machine: start a replica on
-// the new processor, then call [Replica.SetVoters] with the new list. It waits until the new one has caught up, which Status shows.
+// the new processor, wait until its Status shows that it has caught up, and call [Replica.ChangeVoters].
 //
 // # The machine
 //
@@ -95,6 +95,9 @@
 //
 // Snapshots keep the log on disk short, and bring the state to new replicas. While Snapshot runs, this replica does not answer, but
 // the others do. A [Freezer] has no such pause.
+//
+// A state in a database file, such as SQLite or bbolt, is only a cache of the replica's directory: write it without fsync, and let Restore
+// replace it. Such a Machine needs Options.Dir. When the service is founded, the file must be empty at all replicas.
 //
 // # Monitoring
 //

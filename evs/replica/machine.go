@@ -53,7 +53,7 @@ func (m *machine) init(own Machine, r *Replica, s replication.SnapshotInfo) erro
 	m.applied = s.Index
 	snapshot, err := r.disk.store.OpenSnapshot(s)
 	if err != nil {
-		return err
+		return r.diskError(err)
 	}
 	return m.restore(snapshot)
 }
@@ -64,7 +64,7 @@ func (m *machine) add(o *replication.Output) {
 	if o.Restore.Index != 0 {
 		var err error // it is opened now, because a later snapshot may replace it before the machine comes to it
 		if w.restore, err = m.r.disk.store.OpenSnapshot(o.Restore); err != nil {
-			m.r.fail(err)
+			m.r.fail(m.r.diskError(err))
 			return
 		}
 	}
@@ -157,6 +157,9 @@ func (m *machine) run(entries []replication.Entry) (answers []replication.Answer
 			break
 		}
 		a := m.apply(e)
+		if !m.r.inMemory && m.sessions.Info().Index == 1 {
+			m.saveInitial()
+		}
 		if a.Origin == m.r.self && a.Life == m.r.life {
 			answers = append(answers, a)
 		}
@@ -185,7 +188,7 @@ func (m *machine) restore(s *journal.Snapshot) (err error) {
 	defer recoverMachine(&err)
 	defer s.Close()
 	if err := s.Check(); err != nil {
-		return err
+		return m.r.diskError(err)
 	}
 	m.origin.keep(m.m)
 	m.state.Lock()
@@ -240,26 +243,36 @@ func (m *machine) save() error {
 	}
 	m.saving = true
 	r.mu.Unlock()
-	var head bytes.Buffer
-	if err := m.sessions.Save(&head); err != nil {
+	sessions, snapshot, err := m.capture()
+	if err != nil {
 		return err
 	}
-	if f, ok := m.m.(Freezer); ok {
-		snapshot, err := freeze(f)
-		if err != nil {
-			return err
-		}
+	if _, ok := m.m.(Freezer); ok {
 		m.plan()
 		r.running.Go(func() {
-			w, info, err := m.write(info, head.Bytes(), snapshot)
+			w, info, err := m.write(info, sessions, snapshot)
 			m.finish(w, info, err, limit)
 		})
 		return nil
 	}
-	w, info, err := m.write(info, head.Bytes(), m.m.Snapshot)
+	w, info, err := m.write(info, sessions, snapshot)
 	m.plan()
 	r.running.Go(func() { m.finish(w, info, err, limit) }) // the machine need not wait for the disk
 	return nil
+}
+
+// capture returns the present sessions, and a function that writes the state of the Machine. Unless the Machine is a Freezer, that
+// function must be called before the next entry is applied.
+func (m *machine) capture() (sessions []byte, snapshot func(io.Writer) error, err error) {
+	defer recoverMachine(&err)
+	var b bytes.Buffer
+	if err := m.sessions.Save(&b); err != nil {
+		return nil, nil, err
+	}
+	if f, ok := m.m.(Freezer); ok {
+		return b.Bytes(), f.Freeze(), nil
+	}
+	return b.Bytes(), m.m.Snapshot, nil
 }
 
 // stream is a snapshot that is read or written. It fails when the replica has ended, so that Close does not wait for all of it.
@@ -283,11 +296,6 @@ func (s stream) Write(b []byte) (int, error) {
 	return s.Writer.Write(b)
 }
 
-func freeze(f Freezer) (snapshot func(io.Writer) error, err error) {
-	defer recoverMachine(&err)
-	return f.Freeze(), nil
-}
-
 // write writes a snapshot: the sessions, then the state of the machine. It returns the writer even if there is an error.
 func (m *machine) write(info replication.SnapshotInfo, sessions []byte, snapshot func(io.Writer) error) (w *journal.SnapshotWriter, _ replication.SnapshotInfo, err error) {
 	defer recoverMachine(&err)
@@ -304,13 +312,19 @@ func (m *machine) write(info replication.SnapshotInfo, sessions []byte, snapshot
 	return w, info, err
 }
 
-// finish makes a snapshot last, and lets it take the place of the log.
-func (m *machine) finish(w *journal.SnapshotWriter, info replication.SnapshotInfo, err error, limit int64) {
+// complete takes the results of write. It makes the snapshot durable, or removes it if there was an error.
+func (m *machine) complete(w *journal.SnapshotWriter, info replication.SnapshotInfo, err error) (replication.SnapshotInfo, error) {
 	if err == nil {
 		err = w.Finish()
 	} else if w != nil {
 		w.Abort()
 	}
+	return info, m.r.diskError(err)
+}
+
+// finish makes a snapshot last, and lets it take the place of the log.
+func (m *machine) finish(w *journal.SnapshotWriter, info replication.SnapshotInfo, err error, limit int64) {
+	info, err = m.complete(w, info, err)
 	r := m.r
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -20,7 +20,7 @@ import (
 //	byte 0       0, which no message of the protocol begins with
 //	byte 1       what is asked: a replication.Question
 //	bytes 2…33   the key of a group that the asking program has joined
-//	then         JSON: the new voters
+//	then         JSON: the new voters, or a change
 //
 // The answer is JSON, too, and goes to that group. Daemons accept questions that change something only from operators.
 
@@ -30,6 +30,12 @@ const questionBytes = 2 + len(evs.Group{})
 type answer struct {
 	Status Status `json:"status"`
 	Error  string `json:"error,omitempty"`
+}
+
+// change has the arguments of ChangeVoters.
+type change struct {
+	Add    []evs.ProcessorID `json:"add"`
+	Remove []evs.ProcessorID `json:"remove"`
 }
 
 // answerQuestion answers a question, or drops a message that is none. The caller holds r.mu.
@@ -43,17 +49,14 @@ func (r *Replica) answerQuestion(m []byte) {
 		r.reply(to, &answer{Status: r.status()})
 	case replication.AskVoters:
 		var ids []evs.ProcessorID
-		if err := json.Unmarshal(m[questionBytes:], &ids); err != nil {
-			return
+		if json.Unmarshal(m[questionBytes:], &ids) == nil {
+			r.replyAfter(to, func(ctx context.Context) error { return r.SetVoters(ctx, ids...) })
 		}
-		r.running.Go(func() {
-			err := r.forOther(func(ctx context.Context) error { return r.SetVoters(ctx, ids...) })
-			a := answer{Status: r.Status()}
-			if err != nil {
-				a.Error = err.Error()
-			}
-			r.reply(to, &a)
-		})
+	case replication.AskChange:
+		var c change
+		if json.Unmarshal(m[questionBytes:], &c) == nil {
+			r.replyAfter(to, func(ctx context.Context) error { return r.ChangeVoters(ctx, c.Add, c.Remove) })
+		}
 	case replication.AskStop:
 		r.running.Go(func() {
 			if err := r.forOther(r.StopAll); err != nil {
@@ -61,6 +64,18 @@ func (r *Replica) answerQuestion(m []byte) {
 			} // otherwise each replica answers when it ends
 		})
 	}
+}
+
+// replyAfter calls f on another goroutine, and then answers with its error and the status.
+func (r *Replica) replyAfter(to []evs.Group, f func(context.Context) error) {
+	r.running.Go(func() {
+		err := r.forOther(f)
+		a := answer{Status: r.Status()}
+		if err != nil {
+			a.Error = err.Error()
+		}
+		r.reply(to, &a)
+	})
 }
 
 // forOther does what another program has asked for, within 10 seconds.
@@ -95,12 +110,22 @@ func StatusOf(ctx context.Context, h *evs.Handle, name string, count int) ([]Sta
 // status after that. The handle's other events are lost. Through a daemon, only its operators may do this: for others, the error is
 // evs.ErrDenied.
 func SetVotersOf(ctx context.Context, h *evs.Handle, name string, at evs.ProcessorID, ids ...evs.ProcessorID) (Status, error) {
-	arg, err := json.Marshal(ids)
+	return askVoters(ctx, h, name, at, replication.AskVoters, ids)
+}
+
+// ChangeVotersOf is like SetVotersOf, for Replica.ChangeVoters. Only a replica with Status.ChangesVoters answers it.
+func ChangeVotersOf(ctx context.Context, h *evs.Handle, name string, at evs.ProcessorID, add, remove []evs.ProcessorID) (Status, error) {
+	return askVoters(ctx, h, name, at, replication.AskChange, change{add, remove})
+}
+
+// askVoters asks one replica to change the voters, and returns its status after that.
+func askVoters(ctx context.Context, h *evs.Handle, name string, at evs.ProcessorID, q replication.Question, argument any) (Status, error) {
+	arg, err := json.Marshal(argument)
 	if err != nil {
 		return Status{}, err
 	}
 	var last answer
-	err = ask(ctx, h, replication.GroupOf(name, uint32(at)), newAnswers(), replication.AskVoters, arg, func(a *answer) bool {
+	err = ask(ctx, h, replication.GroupOf(name, uint32(at)), newAnswers(), q, arg, func(a *answer) bool {
 		last = *a
 		return true
 	})

@@ -30,7 +30,8 @@ type Machine interface {
 	// Snapshot writes the state, and must not change it. Meanwhile this replica applies no commands and
 	// answers nobody; the others do. If that takes too long for your callers, see Freezer.
 	Snapshot(w io.Writer) error
-	// Restore replaces the state by one that Snapshot has written.
+	// Restore replaces the whole state by one that Snapshot has written. With Options.Dir, a replica takes a snapshot before its
+	// first command, and calls Restore at every later start. So a Machine may keep its state in a file, which Restore replaces.
 	Restore(r io.Reader) error
 }
 
@@ -58,7 +59,7 @@ type Options struct {
 	// Name is the name of the service in its cluster, at most 21 bytes, without / and #.
 	Name string
 	// Voters are the first voters of the service: give the same list to each of them. Once the service exists, only
-	// SetVoters changes the voters. A replica that joins later needs no list. If it has one, this must still be the list
+	// ChangeVoters and SetVoters change the voters. A replica that joins later needs no list. If it has one, this must still be the list
 	// of the first voters: otherwise the replica ends, because it could be of another service with this name.
 	Voters []evs.ProcessorID
 	// Dir is the directory for the log and the snapshots. It is made if it does not exist. Its disk needs room for
@@ -115,6 +116,8 @@ type Replica struct {
 	name     string
 	noWait   bool
 	inMemory bool
+	dir      string
+	log      *slog.Logger
 	handle   *evs.Handle
 	self     uint32
 	life     uint64
@@ -150,6 +153,7 @@ type Replica struct {
 // gives it back the state that it had before its first command.
 func Open(ctx context.Context, h *evs.Handle, m Machine, o Options) (*Replica, error) {
 	r := &Replica{name: o.Name, noWait: o.NoWait, inMemory: o.Dir == "", handle: h, self: uint32(h.Self().ID), life: rand.Uint64(), began: time.Now()}
+	r.dir, r.log = o.Dir, cmp.Or(o.Logger, slog.New(logqueue.Default)).With("service", o.Name)
 	r.stopped, r.stop = context.WithCancel(context.Background())
 	origin := originOf(m)
 	r.machine.origin = origin
@@ -168,10 +172,7 @@ func Open(ctx context.Context, h *evs.Handle, m Machine, o Options) (*Replica, e
 }
 
 func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
-	var voters []uint32
-	for _, id := range o.Voters {
-		voters = append(voters, uint32(id))
-	}
+	voters := numbers(o.Voters)
 	var err error
 	if len(voters) > 0 {
 		if voters, err = replication.CheckVoters(voters); err != nil {
@@ -191,7 +192,7 @@ func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
 	store, stored := journal.InMemory(), replication.Stored{}
 	if o.Dir != "" {
 		if store, stored, err = journal.Open(o.Dir, r.address(r.self)); err != nil {
-			return err
+			return r.diskError(err)
 		}
 	}
 	r.disk.init(store)
@@ -208,7 +209,7 @@ func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
 		return err
 	}
 	r.start()
-	r.running.Go(func() { r.watch(cmp.Or(o.Logger, slog.New(logqueue.Default))) })
+	r.running.Go(func() { r.watch(r.log) })
 	return nil
 }
 

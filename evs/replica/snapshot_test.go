@@ -167,7 +167,7 @@ func TestFreezer(t *testing.T) {
 		c.sites[0].do(text, strconv.Itoa(n))
 	}
 	close(release)
-	for c.sites[0].r.Status().Snapshot == 0 {
+	for c.sites[0].r.Status().Snapshot <= 1 {
 		n++
 		c.sites[0].do(text, strconv.Itoa(n))
 	}
@@ -184,8 +184,10 @@ type slowFreezing struct {
 func (s slowFreezing) Freeze() func(io.Writer) error {
 	state := maps.Clone(s.counters)
 	return func(w io.Writer) error {
-		s.begun <- struct{}{}
-		<-s.release
+		if len(state) > 0 { // commands wait for the snapshot of the initial state
+			s.begun <- struct{}{}
+			<-s.release
+		}
 		return state.Snapshot(w)
 	}
 }
@@ -304,7 +306,7 @@ func TestLateSnapshot(t *testing.T) {
 	s.r.ReceivePart(whole)
 	s.do("a", "2")
 	s.do("a", "3") // so the part was dealt with
-	if names, err := filepath.Glob(filepath.Join(s.dir(), "snapshot-*")); len(names) > 0 || err != nil {
+	if names, err := filepath.Glob(filepath.Join(s.dir(), "snapshot-100*")); len(names) > 0 || err != nil {
 		t.Error(names, err)
 	}
 }
@@ -389,6 +391,9 @@ type longSnapshot struct {
 }
 
 func (l longSnapshot) Snapshot(w io.Writer) error {
+	if len(l.counters) == 0 { // commands wait for the snapshot of the initial state
+		return nil
+	}
 	close(l.begun)
 	for range 10_000 {
 		time.Sleep(time.Second)

@@ -1,13 +1,10 @@
 package replica
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/replication"
 )
 
 // Status is how one replica sees its service.
@@ -53,6 +50,8 @@ type Status struct {
 	StateEntry uint64 `json:"state_entry,omitempty"`
 	// Dropped counts messages that no replica of this version sends, and that were ignored.
 	Dropped uint64 `json:"dropped,omitempty"`
+	// ChangesVoters is set if the replica answers ChangeVotersOf. Replicas of version 0.2.0 and earlier do not.
+	ChangesVoters bool `json:"changes_voters,omitempty"`
 }
 
 // Other is what a replica knows of another one.
@@ -78,6 +77,7 @@ func (r *Replica) status() Status {
 	s := Status{
 		Name: r.name, Processor: evs.ProcessorID(r.self), Epoch: c.Epoch, Applied: r.machine.applied, Committed: c.Committed, Last: c.Last, OnDisk: c.OnDisk, Snapshot: c.Snapshot, UpToDate: upToDate,
 		Problem: c.Problem + problem, CatchingUp: c.CatchingUp, ReceivedBytes: c.ReceivedBytes, SnapshotBytes: c.SnapshotBytes, Dropped: c.Dropped,
+		ChangesVoters: true,
 	}
 	if r.core.Lineage != 0 {
 		s.History = fmt.Sprintf("%016x", r.core.Lineage)
@@ -101,45 +101,3 @@ func (r *Replica) status() Status {
 	}
 	return s
 }
-
-// SetVoters makes these processors the voters, and returns when the change is in force. They need not have been voters
-// before. SetVoters waits until a majority of them has caught up. If ctx ends before that, it is not known whether the
-// change takes effect; see Status.
-func (r *Replica) SetVoters(ctx context.Context, ids ...evs.ProcessorID) error {
-	var voters []uint32
-	for _, id := range ids {
-		voters = append(voters, uint32(id))
-	}
-	voters, err := replication.CheckVoters(voters)
-	if err != nil {
-		return fmt.Errorf("replica: %w", err)
-	}
-	for again := time.Duration(0); ; again += votersInterval {
-		r.mu.Lock()
-		if r.failed != nil || r.core.VotersAre(voters) {
-			defer r.mu.Unlock()
-			return r.failed
-		}
-		if again%votersPatience == 0 { // the last attempt may have been lost with its epoch
-			err = r.core.SetVoters(r.now(), voters)
-			r.step()
-		}
-		r.mu.Unlock()
-		if err != nil && !errors.Is(err, replication.ErrNotReady) {
-			return fmt.Errorf("replica: %w", err)
-		}
-		select {
-		case <-time.After(votersInterval):
-		case <-ctx.Done():
-			if err != nil {
-				return fmt.Errorf("replica: %w: %w", ctx.Err(), err)
-			}
-			return ctx.Err()
-		}
-	}
-}
-
-const (
-	votersInterval = 20 * time.Millisecond // between two looks at the voters
-	votersPatience = 25 * votersInterval   // between two attempts
-)

@@ -12,7 +12,6 @@ const troubleSeconds = 3
 // watch looks at the replica once a second. It logs why the service answers no commands, when it answers again, that the disk hangs, and
 // why the replica has ended.
 func (r *Replica) watch(log *slog.Logger) {
-	log = log.With("service", r.name)
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	hangs := false

@@ -36,6 +36,9 @@ const (
 	AskStatus Question = iota
 	AskVoters          // changes them
 	AskStop            // ends all replicas
+	AskChange          // adds and removes voters
+
+	questionTurn Question = 0x80 // reserved for turnMessage
 )
 
 // IsStatusQuestion reports whether a message is a question that changes nothing.
@@ -47,4 +50,10 @@ func IsStatusQuestion(message []byte) bool {
 func IsForReplicas(message []byte) bool { return len(message) > 0 && message[0] <= byte(digestMessage) }
 
 // IsQuestion reports whether a message is from a program without a replica.
-func IsQuestion(message []byte) bool { return len(message) > 0 && message[0] == 0 }
+func IsQuestion(message []byte) bool {
+	return len(message) > 0 && message[0] == 0 && !isTurn(message)
+}
+
+func isTurn(message []byte) bool {
+	return len(message) > 1 && message[0] == 0 && Question(message[1]) == questionTurn
+}

@@ -123,7 +123,7 @@ func (l *batches) committed(c *Core, e *Entry) {
 // waits reports whether the application waits for anything.
 func (c *Core) waits() bool { return c.batches.waiting() || c.reads.waiting() }
 
-// ErrNotReady is returned by SetVoters if the set cannot be changed now. Try again later.
+// ErrNotReady means that the set of voters cannot be changed now. Try again later.
 var ErrNotReady = errors.New("the voters cannot be changed now")
 
 // VotersAre reports whether these voters are in force, and no change is under way. It is false as long as this replica may have
@@ -148,7 +148,11 @@ func (c *Core) SetVoters(now int64, ids []uint32) error {
 	if 2*len(missing) >= len(ids) {
 		return fmt.Errorf("%w: processors %v have not caught up, and a majority of the new voters must have", ErrNotReady, missing)
 	}
+	c.sendVoters(ids)
+	return nil
+}
+
+func (c *Core) sendVoters(ids []uint32) {
 	c.send(commandMessage, 0, &command{c.epoch.number, Voters})
 	c.messages[len(c.messages)-1].Body = appendIDs(nil, ids)
-	return nil
 }

@@ -307,7 +307,9 @@ func (c *Core) install() {
 		c.log.restart(s)
 		c.advance(s.Index)
 		c.Lineage, c.restore, c.handed = c.exchange.lineage, s, s.Index
-		c.trust.given = true // the state will be that of another replica
+		if s.Index > 1 { // the state will be that of another replica; the initial state proves nothing about this machine
+			c.trust.given = true
+		}
 		c.disk.writes = append(c.disk.writes, Write{Snapshot: s})
 		c.disk.marks = append(c.disk.marks, mark{})
 		c.disk.made++
@@ -322,7 +324,11 @@ func (c *Core) install() {
 // needed for that: if s.Bytes is 0, there is none any more, and Output.NeedSnapshot asks for one when another
 // replica needs it.
 func (c *Core) Compact(s SnapshotInfo) {
+	trail := c.TrailBytes
+	if s.Index == 1 { // so a new replica always gets a snapshot, which replaces whatever its machine has kept
+		trail = 0
+	}
 	if s.Index >= c.log.snapshot.Index && s.Index <= c.handed {
-		c.log.compact(s, c.TrailBytes)
+		c.log.compact(s, trail)
 	}
 }

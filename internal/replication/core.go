@@ -38,6 +38,7 @@ type Core struct {
 	twins     []uint32 // who has an open epoch in this configuration, of another lineage with the same founders
 
 	batches    batches
+	changes    []*Change // of the voters; only the first one is attempted
 	reads      reads
 	fetch      fetch
 	results    digests
@@ -133,10 +134,14 @@ func (c *Core) Deliver(now int64, from uint32, ordered bool, message []byte) {
 	c.now = now
 	r := reader{b: message}
 	kind := messageKind(r.byte())
+	known := kind != 0 && kind <= digestMessage
+	if isTurn(message) {
+		kind, known = messageKind(r.byte()), true
+	}
 	lineage, own := r.fixed(), c.history()
 	switch {
 	case c.failed != nil:
-	case r.bad || kind == 0 || kind > digestMessage || (kind.guarantee() == Agreed) != ordered:
+	case r.bad || !known || (kind.guarantee() == Agreed) != ordered:
 		c.dropped++
 	case ordered && (c.uncertain || c.phase == deaf && kind != callMessage):
 	case lineage != 0 && own != 0 && lineage != own:
@@ -176,6 +181,10 @@ func (c *Core) deliverOrdered(from uint32, kind messageKind, lineage uint64, r *
 	case commandMessage:
 		if m := r.command(); !r.bad {
 			c.onCommand(from, m, r.b)
+		}
+	case turnMessage:
+		if m := r.turn(); c.valid(r) {
+			c.onTurn(from, m)
 		}
 	}
 }
@@ -303,7 +312,11 @@ func (c *Core) fail(err error) { c.failed = cmp.Or(c.failed, err) }
 
 // head begins a message.
 func (c *Core) head(kind messageKind) []byte {
-	return binary.LittleEndian.AppendUint64(append(make([]byte, 0, 48), byte(kind)), c.history())
+	b := make([]byte, 0, 48)
+	if kind == turnMessage {
+		b = append(b, 0)
+	}
+	return binary.LittleEndian.AppendUint64(append(b, byte(kind)), c.history())
 }
 
 func (c *Core) send(kind messageKind, to uint32, fields interface{ append([]byte) []byte }) {
@@ -326,6 +339,7 @@ func (c *Core) Take(o *Output) {
 	c.tellDurable()
 	c.tellDigest()
 	c.commit()
+	c.advanceChange()
 	c.compareFirst()
 	o.NeedSnapshot = c.answerPeers()
 	c.want()
@@ -381,6 +395,9 @@ func (c *Core) Deadline() int64 {
 	}
 	if c.waitsForOthers() {
 		d = min(d, c.trustDeadline())
+	}
+	if deadline, ok := c.changeDeadline(); ok {
+		d = min(d, deadline)
 	}
 	return d
 }

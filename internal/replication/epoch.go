@@ -27,6 +27,7 @@ type epoch struct {
 	follows bool   // it takes new entries at once
 	told    uint64 // the last index in a Durable of this replica
 	results uint64 // that of the Digest there
+	turns   turns
 
 	verified uint64
 	located  bool // verified is the last entry that the log of this replica and the epoch have in common

@@ -45,6 +45,9 @@ func (l *log) restart(s SnapshotInfo) {
 
 func (l *log) last() position { return l.ends[len(l.ends)-1] }
 
+// voters returns the last set of voters, which may not be committed yet.
+func (l *log) voters() []uint32 { return l.sets[len(l.sets)-1].ids }
+
 func (l *log) append(entries ...Entry) {
 	for i := range entries {
 		e := &entries[i]

@@ -27,11 +27,15 @@ const (
 	partMessage  // a part of a snapshot
 
 	digestMessage // a checksum of the state
+
+	// turnMessage is a Claim or a Release, with the guarantee Agreed. It is sent after a zero byte, like a Question: daemons of
+	// released versions then accept it only from replicas and operators, and their replicas ignore it.
+	turnMessage = messageKind(questionTurn)
 )
 
 func (k messageKind) guarantee() Guarantee {
 	switch {
-	case k <= commandMessage:
+	case k <= commandMessage || k == turnMessage:
 		return Agreed
 	case k <= wantMessage:
 		return Unordered
@@ -118,6 +122,16 @@ type command struct {
 func (r *reader) command() command { return command{r.uint(), EntryKind(r.byte())} }
 
 func (m *command) append(b []byte) []byte { return append(appendUints(b, m.epoch), byte(m.kind)) }
+
+// turn is a Claim, or a Release: see change.go.
+type turn struct {
+	epoch   uint64
+	release bool
+}
+
+func (r *reader) turn() turn { return turn{r.uint(), r.bool()} }
+
+func (m *turn) append(b []byte) []byte { return appendBool(appendUints(b, m.epoch), m.release) }
 
 type durable struct {
 	position        // the last entry on disk, of the present epoch

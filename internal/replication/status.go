@@ -97,8 +97,21 @@ func (c *Core) lack() string {
 		missing := slices.DeleteFunc(slices.Clone(sets[0].ids), func(id uint32) bool { return x.state(id) != nil })
 		return fmt.Sprintf("the service is new, and begins when all its %d voters are there; missing: %s", len(sets[0].ids), list(missing))
 	}
-	why := "have lost what they had on disk or in memory; start the other voters, or see 'stampede replica override'"
-	return c.absent(sets, why, func(id uint32) bool { return x.state(id) != nil && x.state(id).Counts })
+	// Override discards data, so it is suggested only if the voters that have not answered could not help either.
+	mayCount := func(id uint32) bool { return x.state(id) == nil || x.state(id).Counts }
+	why := "have lost what they had on disk or in memory; if their directories are gone for good, see 'stampede replica override'"
+	if s := c.absent(sets, why, mayCount); s != "" {
+		return s
+	}
+	for _, s := range sets {
+		if !majority([]voterSet{s}, func(id uint32) bool { return x.state(id) != nil && x.state(id).Counts }) {
+			silent := slices.DeleteFunc(slices.Clone(s.ids), func(id uint32) bool { return x.state(id) != nil })
+			empty := slices.DeleteFunc(slices.Clone(s.ids), mayCount)
+			return fmt.Sprintf("no majority of the %d voters: %s began without data, and cannot count yet; %s run no replica, or their messages are held up",
+				len(s.ids), list(empty), list(silent))
+		}
+	}
+	return ""
 }
 
 func list(ids []uint32) string {

@@ -2,10 +2,12 @@ package journal
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 )
 
 // disk is a directory. Tests replace it by one that loses what was not synced.
@@ -128,3 +130,49 @@ func (f osFile) Sync() error { return syncData(f.File) }
 
 // errLocked is what lock returns if another process has the lock.
 var errLocked = errors.New("another program uses this directory: end that program, or give each replica a directory of its own")
+
+// checkSame returns an error if an open file is no longer the one that has its name.
+func checkSame(f *os.File) error {
+	open, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	named, err := os.Stat(f.Name())
+	if errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(open, named) {
+		return removed(filepath.Base(f.Name()))
+	}
+	return err
+}
+
+func (d *directory) checkExists(name string) error {
+	_, err := os.Stat(filepath.Join(d.path, name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return removed(name)
+	}
+	return err
+}
+
+func removed(name string) error {
+	return fmt.Errorf("the directory, or its file %s, was removed or replaced while the replica ran: if it was only moved, move it back; "+
+		"otherwise start with an empty directory, and without a list of voters", name)
+}
+
+// WithCure adds to an error of the file system what an operator can do about it. Other errors of this package say that themselves.
+func WithCure(err error) error {
+	var cure string
+	switch {
+	case errors.Is(err, fs.ErrPermission):
+		cure = "let the user of this program write to the directory and its files"
+	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT), errors.Is(err, syscall.EFBIG):
+		cure = "make room on the disk, and start the replica again with this directory"
+	case errors.Is(err, syscall.EROFS), errors.Is(err, syscall.ENOTDIR):
+		cure = "name a directory on a disk that can be written"
+	case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
+		cure = "raise the limit of open files, and start the replica again with this directory"
+	case errors.Is(err, syscall.EIO):
+		cure = "look at the kernel's log, and repair or replace the disk"
+	default:
+		return err
+	}
+	return fmt.Errorf("%w: %s", err, cure)
+}

@@ -87,7 +87,7 @@ func open(d disk, path, service string) (*Journal, replication.Stored, error) {
 	case service == "" && c.service == "":
 		err = errNoReplica
 	case service != "" && c.service != "" && service != c.service:
-		err = fmt.Errorf("the directory is that of service %q, not of %q: give each service a directory of its own", c.service, service)
+		err = otherOwner(c.service, service)
 	}
 	j := &Journal{path: path, disk: d, service: cmp.Or(service, c.service), state: c.state, files: c.files, offset: c.valid}
 	if err == nil {
@@ -106,6 +106,15 @@ func open(d disk, path, service string) (*Journal, replication.Stored, error) {
 	j.removeIncomplete("")
 	j.removeUnneeded()
 	return j, c.stored(), nil
+}
+
+// otherOwner returns the error for a directory of another replica. The names are those of replication.GroupOf.
+func otherOwner(owner, user string) error {
+	service, processor, _ := strings.Cut(owner, "#")
+	if strings.HasPrefix(user, service+"#") {
+		return fmt.Errorf("the directory is that of service %q on processor %s: start the replica with that ID, or give it a directory of its own", service, processor)
+	}
+	return fmt.Errorf("the directory is that of service %q, not of %q: give each service a directory of its own", owner, user)
 }
 
 // settle makes the last record last: if the program was killed before it had synced that record, the
@@ -225,6 +234,9 @@ func (j *Journal) record(writes []replication.Write) error {
 	if err == nil {
 		err = j.current.Sync()
 	}
+	if err == nil {
+		err = j.checkLog()
+	}
 	if err != nil {
 		// What was not synced must not count when the directory is opened again: after a failure
 		// the system can have it in memory and never bring it to disk.
@@ -280,6 +292,35 @@ func (j *Journal) removeIncomplete(prefix string) {
 			j.disk.Remove(name)
 		}
 	}
+}
+
+// checkLog returns an error if the next start would not find the file that is being written. The system accepts writes to a removed
+// file, and syncs them, without an error.
+func (j *Journal) checkLog() error {
+	if f, ok := j.current.(osFile); ok {
+		return checkSame(f.File)
+	}
+	return nil
+}
+
+// Check returns an error if the directory, or a file in it that the next start needs, was removed, moved or replaced. Like Write, it
+// may be called by one goroutine at a time.
+func (j *Journal) Check() error {
+	d, ok := j.disk.(*directory)
+	if !ok || j.failed != nil {
+		return j.failed
+	}
+	err := cmp.Or(j.checkLog(), checkSame(d.lock))
+	for _, f := range j.files {
+		err = cmp.Or(err, d.checkExists(f.name()))
+	}
+	if index := j.state.snapshot.Index; index > 0 {
+		err = cmp.Or(err, d.checkExists(snapshotName(index)))
+	}
+	if err != nil {
+		j.failed = fmt.Errorf("%s: %w", j.path, err)
+	}
+	return j.failed
 }
 
 // Close ends the use of the directory.

@@ -165,7 +165,7 @@ func numbered(name, prefix string) (uint64, bool) {
 	return n, ok && err == nil
 }
 
-const advice = ": move the directory away and start with an empty one; the replica then gets its state from the others"
+const advice = ": move the directory away and start with an empty one; the replica then gets its state from the others, if they have a majority"
 
 func damaged(name string, offset int64) error {
 	return fmt.Errorf("%s is damaged at byte %d%s", name, offset, advice)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"io/fs"
 	"strconv"
 
 	"stampede/internal/replication"
@@ -96,8 +97,11 @@ type Snapshot struct {
 // OpenSnapshot opens the snapshot that s describes.
 func (j *Journal) OpenSnapshot(s replication.SnapshotInfo) (*Snapshot, error) {
 	f, err := j.disk.Open(snapshotName(s.Index))
+	if errors.Is(err, fs.ErrNotExist) { // after other errors, such as too many open files, the directory is still good
+		err = fmt.Errorf("%w%s", err, advice)
+	}
 	if err != nil {
-		return nil, fmt.Errorf("%w%s", err, advice)
+		return nil, err
 	}
 	return &Snapshot{s, f}, nil
 }

@@ -1,0 +1,94 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"stampede/evs"
+	"stampede/internal/replication"
+)
+
+// ChangeVoters adds and removes voters, and returns when the change is in force. If several changes are made at the same time, at
+// any replicas, all of them take effect.
+//
+// The change is refused, and the error names the processor, if a removed processor does not vote, or if an added one has no
+// replica that catches up within four seconds. It is also refused if a majority of the resulting voters has no such replica.
+// If ctx ends first, it is not known whether the change takes effect; see Status.
+func (r *Replica) ChangeVoters(ctx context.Context, add, remove []evs.ProcessorID) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	change := r.core.ChangeVoters(r.now(), numbers(add), numbers(remove))
+	defer r.core.CancelChange(change)
+	for r.step(); !change.Done; {
+		if r.failed != nil {
+			return r.failed
+		}
+		if ctx.Err() != nil {
+			return r.withProblem(ctx.Err())
+		}
+		r.mu.Unlock()
+		select {
+		case <-time.After(votersInterval):
+		case <-ctx.Done():
+		}
+		r.mu.Lock()
+	}
+	if change.Err != nil {
+		return fmt.Errorf("replica: %w", change.Err)
+	}
+	return nil
+}
+
+// numbers converts IDs for package replication.
+func numbers(ids []evs.ProcessorID) (list []uint32) {
+	for _, id := range ids {
+		list = append(list, uint32(id))
+	}
+	return list
+}
+
+// SetVoters makes these processors the voters, and returns when the change is in force. They need not have been voters
+// before. SetVoters waits until a majority of them has caught up. If ctx ends before that, it is not known whether the
+// change takes effect; see Status.
+//
+// SetVoters forces the list: it accepts processors without a replica, and undoes other changes that are made at the same time.
+// ChangeVoters does neither.
+func (r *Replica) SetVoters(ctx context.Context, ids ...evs.ProcessorID) error {
+	voters, err := replication.CheckVoters(numbers(ids))
+	if err != nil {
+		return fmt.Errorf("replica: %w", err)
+	}
+	for again := time.Duration(0); ; again += votersInterval {
+		r.mu.Lock()
+		if r.failed != nil || r.core.VotersAre(voters) {
+			defer r.mu.Unlock()
+			return r.failed
+		}
+		if again%votersPatience == 0 { // the last attempt may have been lost with its epoch
+			err = r.core.SetVoters(r.now(), voters)
+			r.step()
+		}
+		r.mu.Unlock()
+		if err != nil && !errors.Is(err, replication.ErrNotReady) {
+			return fmt.Errorf("replica: %w", err)
+		}
+		select {
+		case <-time.After(votersInterval):
+		case <-ctx.Done():
+			if err != nil {
+				return fmt.Errorf("replica: %w: %w", ctx.Err(), err)
+			}
+			return ctx.Err()
+		}
+	}
+}
+
+const (
+	votersInterval = 20 * time.Millisecond // between two looks at the voters
+	votersPatience = 25 * votersInterval   // between two attempts
+)

@@ -1,0 +1,89 @@
+package replication_test
+
+import (
+	"slices"
+	"testing"
+
+	"stampede/internal/replication"
+)
+
+// add lets the replica at a site add voters.
+func (w *world) add(at int, voters sites) *replication.Change {
+	w.say("%s adds the voters %s", name(at), voters)
+	change := w.hosts[at].Core.ChangeVoters(w.now, voters.ids(), nil)
+	w.touched(at)
+	return change
+}
+
+// runSome lets a random number of things happen, up to most.
+func (w *world) runSome(most int) {
+	n := w.r.upTo(most)
+	w.run(func() bool { n--; return n < 0 })
+}
+
+// finish lets time pass until the changes are done, and checks the voters at site a.
+func (w *world) finish(want sites, changes ...*replication.Change) {
+	for _, change := range changes {
+		w.run(nil)
+		for tries := 0; !change.Done && tries < 20 && w.tick(); tries++ {
+			w.run(nil)
+		}
+		if !change.Done || change.Err != nil {
+			w.fail("a change is done: %v, with the error %v", change.Done, change.Err)
+		}
+	}
+	if got := w.hosts[0].Core.Status().Voters; !slices.Equal(got, want.ids()) {
+		w.fail("the voters are %v, not %s", got, want)
+	}
+}
+
+// Two replicas add a voter each, and the epoch ends at any moment, or not at all.
+func TestTwoChangesAtOnce(t *testing.T) {
+	play(t, 5, a|b|c, func(w *world) {
+		first, second := w.add(0, d), w.add(1, e)
+		if w.runSome(200); w.r.one(2) {
+			w.form(a | b | c | d | e)
+		}
+		w.finish(a|b|c|d|e, first, second)
+	})
+}
+
+// A replica stops at any moment of its change, perhaps in its turn, and its processor stays in the configuration.
+func TestChangeOfAReplicaThatStops(t *testing.T) {
+	play(t, 5, a|b|c, func(w *world) {
+		w.add(3, a) // changes nothing, but takes a turn
+		w.runSome(100)
+		w.still = d
+		w.finish(a|b|c|e, w.add(0, e))
+	})
+}
+
+// A change that is canceled at any moment does not delay those of others.
+func TestCanceledChange(t *testing.T) {
+	play(t, 5, a|b|c, func(w *world) {
+		change := w.add(1, a)
+		w.runSome(100)
+		w.hosts[1].Core.CancelChange(change)
+		change = w.add(0, e)
+		if w.run(nil); !change.Done && w.tight == 0 {
+			w.fail("the change waits for a timeout")
+		}
+		w.finish(a|b|c|e, change)
+	})
+}
+
+// A replica that has caught up and then stopped gets no vote.
+func TestAddedReplicaMustRun(t *testing.T) {
+	play(t, 4, a|b|c, func(w *world) {
+		w.still = d
+		change := w.add(0, d)
+		w.run(nil)
+		for tries := 0; !change.Done && tries < 20 && w.tick(); tries++ {
+			w.run(nil)
+		}
+		if !change.Done || change.Err == nil {
+			w.fail("the change is done: %v, with the error %v", change.Done, change.Err)
+		}
+		w.finish(a | b | c)
+	})
+}
