@@ -176,6 +176,9 @@ func (p *Processor) applyGroups(d *order.Delivery) (listed int) {
 	from := p.view.members[d.Member]
 	changes := p.table.Apply(wire.Member{ID: wire.ProcessorID(from.ID), Incarnation: from.Incarnation}, d.Message[1:])
 	p.tellGroups(changes, order.Delivery{Member: d.Member, Number: d.Number})
+	if groups.ChangesVoters(changes) {
+		p.preferVoters()
+	}
 	for i := range changes {
 		listed += len(changes[i].Members)
 	}
@@ -185,6 +188,14 @@ func (p *Processor) applyGroups(d *order.Delivery) (listed int) {
 // enterGroups does what a new configuration changes. The loop calls it with p.mu held.
 func (p *Processor) enterGroups(c *member.Change) {
 	p.tellGroups(p.table.Enter(c.Members, c.Joined, c.Profiles), order.Delivery{})
+	p.preferVoters()
+}
+
+// preferVoters keeps the sequencer at the voters of replicated services.
+func (p *Processor) preferVoters() {
+	if s := p.loop.core.Session(); s != nil {
+		s.Prefer(p.table.Voters())
+	}
 }
 
 // tellGroups hands changes to the handles that receive them. cause names the announcement that has

@@ -20,6 +20,8 @@ import "stampede/wire"
 //
 // 1 does not get the role back for sending most (followLoad): for that it would have to send in
 // each of several short intervals.
+//
+// If some members are preferred, prefer.go limits these choices.
 
 // HandOff makes the sequencer hand its role over to a member in its next step.
 // It returns false, and does nothing, if this processor is not the sequencer.
@@ -60,6 +62,9 @@ func (p *stamper) followLoad(now int64) {
 		return
 	}
 	f.nextLook = now + followInterval
+	if p.followPreferred() {
+		return
+	}
 	if f.counted == nil {
 		f.counted = make([]uint64, len(p.members))
 	}
@@ -77,7 +82,7 @@ func (p *stamper) followLoad(now int64) {
 			most, busiest = n, i
 		}
 	}
-	if most < followLeast || most < total*3/4 || busiest == p.cfg.Self || p.members[busiest].late >= tooLate {
+	if most < followLeast || most < total*3/4 || busiest == p.cfg.Self || p.members[busiest].late >= tooLate || p.unsuited(busiest) {
 		f.inARow = 0
 		return
 	}
@@ -106,8 +111,13 @@ func (s *Session) SetLate(percentage uint32) {
 // late for too much of the time. It returns true if the others must be told that this has changed.
 func (p *stamper) followLate(percentage uint32) (tell bool) {
 	self := &p.members[p.cfg.Self]
-	tell = (percentage >= tooLate) != (self.late >= tooLate)
-	self.late = percentage
+	before := self.late
+	p.lateness = percentage
+	self.late = p.reportedLateness()
+	if len(p.preferred) > 0 { // followLoad decides at its next look, when the others have reported, too
+		return self.late != before
+	}
+	tell = (percentage >= tooLate) != (before >= tooLate)
 	if percentage < tooLate || p.cfg.FixedSequencer {
 		return tell
 	}

@@ -19,8 +19,9 @@ type member struct {
 	toldForCredit toldForCredit
 	stableToldAt  int64 // when it was last told the stable position because it was behind
 
-	rtt  roundTrip
-	lost uint64 // see Measured
+	rtt       roundTrip
+	leastTrip leastTrip
+	lost      uint64 // see Measured
 
 	repairs repairBudget
 	path    path // of its datagrams to this processor

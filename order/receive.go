@@ -112,6 +112,7 @@ func (s *Session) handleAck(now int64, i int, h *wire.Header, body []byte) {
 			m.echo.own = e.Sent
 			trip := now - e.Sent - int64(e.Held)*1000
 			s.rtt.sample(trip)
+			m.leastTrip.sample(now, trip)
 			if s.isLarge() { // a member echoes this processor only now and then
 				m.rtt.sampleRare(trip)
 			} else {

@@ -30,6 +30,9 @@ type stamper struct {
 	handoffTo   int      // the member to hand the role over to; -1 = none
 	lastHandoff uint64   // own datagram with the last HANDOFF
 	load        loadFollower
+	lateness    uint32  // the last argument of SetLate
+	preferred   []int   // the members given to Prefer
+	trips       []int64 // scratch space of reportedLateness
 }
 
 // Sequencer returns the sequencer, as far as the walk has come here.

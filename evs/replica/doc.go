@@ -116,5 +116,6 @@
 // # Speed
 //
 // Commands of many goroutines travel together and share one fsync: call Do from many goroutines to give many
-// commands a second. A single command takes two hops on the network and one fsync.
+// commands a second. A single command takes two hops on the network and one fsync. Other hosts do not prolong these hops:
+// the processor that orders the messages of the cluster is that of a voter near the others, unless Protocol.MoveSequencer is off.
 package replica

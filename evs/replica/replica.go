@@ -133,6 +133,7 @@ type Replica struct {
 	sender   sender
 	clock    clock
 	machine  machine
+	vote     vote
 	lack     lack
 	progress progress
 	failed   error
@@ -220,10 +221,12 @@ func (r *Replica) address(id uint32) string { return replication.GroupOf(r.name,
 
 func (r *Replica) start() {
 	r.clock.init(r)
+	r.vote.wake = make(chan struct{}, 1)
 	r.running.Go(r.receive)
 	r.running.Go(r.write)
 	r.running.Go(r.apply)
 	r.running.Go(r.send)
+	r.running.Go(r.announceVote)
 	r.mu.Lock()
 	r.step()
 	r.mu.Unlock()
@@ -295,6 +298,7 @@ func (r *Replica) step() {
 	}
 	r.disk.add(o)
 	r.machine.add(o)
+	r.vote.set(r.core.Votes())
 	r.clock.set(r.core.Deadline())
 	if r.noWait {
 		r.judge()

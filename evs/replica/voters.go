@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"stampede/evs"
+	"stampede/internal/protocol/groups"
 	"stampede/internal/replication"
 )
 
@@ -92,3 +93,38 @@ const (
 	votersInterval = 20 * time.Millisecond // between two looks at the voters
 	votersPatience = 25 * votersInterval   // between two attempts
 )
+
+// vote is whether this replica votes, for the goroutine announceVote.
+type vote struct {
+	votes bool
+	wake  chan struct{}
+}
+
+// set is called with r.mu held.
+func (v *vote) set(votes bool) {
+	if votes != v.votes {
+		v.votes = votes
+		rouse(v.wake)
+	}
+}
+
+// announceVote keeps the replica in the group of voters while it votes. Processors choose the sequencer among the members of that group.
+func (r *Replica) announceVote() {
+	group := evs.GroupNamed(r.name + groups.VotersSuffix)
+	for {
+		select {
+		case <-r.vote.wake:
+		case <-r.stopped.Done():
+			return
+		}
+		r.mu.Lock()
+		change := r.handle.Leave
+		if r.vote.votes {
+			change = r.handle.Join
+		}
+		r.mu.Unlock()
+		if err := change(r.stopped, group); errors.Is(err, evs.ErrTooManyGroups) || errors.Is(err, evs.ErrDenied) { // other errors end the replica
+			r.log.Warn("the replica cannot announce that it votes, so the sequencer may be far from the voters", "why", err)
+		}
+	}
+}

@@ -132,6 +132,9 @@ func (c *Core) VotersAre(ids []uint32) bool {
 	return c.phase == open && c.epoch.follows && c.Committed >= c.epoch.opening && len(c.log.sets) == 1 && slices.Equal(c.log.sets[0].ids, ids)
 }
 
+// Votes reports whether this replica is one of the voters in force.
+func (c *Core) Votes() bool { return slices.Contains(c.log.sets[0].ids, c.Self) }
+
 // SetVoters asks for a new set of voters, of any size. It is in force when an entry of the kind Voters is
 // committed. If the epoch ends before, the entry may be lost: Status tells both. A majority of the new set must
 // have caught up, because nothing can be committed without them.

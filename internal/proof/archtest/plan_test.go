@@ -77,7 +77,7 @@ var plan = []struct {
 	{"internal/proof/hub", rules{imports: []string{"sock", "batch"}}},
 	{"internal/proof/udpcost", rules{imports: []string{"sock", "batch"}, modules: []string{xnet, xsys}}},
 	{"evs", rules{imports: []string{"internal/spin", "internal/backoff", "internal/kernel/netif", "internal/daemon/redirect", "internal/protocol/groups", "internal/logqueue", "internal/keyfile", "internal/protocol/seal", "internal/daemon/ipcio", "internal/daemon/ipc", "internal/protocol/core", "internal/protocol/member", "order", "sock", "batch", "perf", "wire"}, modules: []string{xnet, xsys}}},
-	{"evs/replica", rules{imports: []string{"internal/text/openmetrics", "internal/logqueue", "internal/replication/journal", "internal/replication", "evs", "perf"}}},
+	{"evs/replica", rules{imports: []string{"internal/protocol/groups", "internal/text/openmetrics", "internal/logqueue", "internal/replication/journal", "internal/replication", "evs", "perf"}}},
 	{"evs/evstest", rules{imports: []string{"evs", "internal/proof/hub"}}},
 	{"examples/echo", rules{imports: []string{"evs"}}},
 	{"examples/hello", rules{imports: []string{"evs"}}},
