@@ -17,6 +17,10 @@ func TestOneMoreFailure(t *testing.T) {
 		want   string
 	}{
 		{"all work", func(all []replica.Status) []replica.Status { return all }, "state    ready\n"},
+		{"one has had callers", func(all []replica.Status) []replica.Status {
+			all[1].AnswerP50, all[1].AnswerP99, all[1].AnswerP999 = 2e5, 3e6, 4e7
+			return all
+		}, "ready\n\nanswers at 2: p50 200µs, p99 3ms, p99.9 40ms\n"},
 		{"one is missing", func(all []replica.Status) []replica.Status { return all[:2] }, "one more failure stops the service\n"},
 		{"a disk hangs", func(all []replica.Status) []replica.Status { all[2].DiskSeconds = 9; return all }, "waits for its disk: 9 s\n"},
 		{"the disk of a voter hangs", func(all []replica.Status) []replica.Status { all[2].DiskSeconds = 9; return all }, "one more failure stops the service\n"},

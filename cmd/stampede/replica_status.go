@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -43,6 +44,9 @@ func replicaStatusVerb() *cobra.Command {
 and, if no command can be answered, why. An entry of the log is a batch of
 commands, or a change. Without NAME, print the names of the services in the
 cluster. The exit status is 7 while the service answers no commands.
+
+Below the table are percentiles of the time from a command to its answer, for
+each replica that has had callers since its start.
 
 An argument with a slash is the directory of a stopped replica: ./data.`,
 		Example: `  stampede replica status
@@ -278,5 +282,23 @@ func (r *remote) writeService(s *serviceStatus) error {
 	if _, err := fmt.Fprintf(r.out, "service  %s\nstate    %s\nepoch    %d\n\n", printable.Line(s.Name), printable.Line(state), s.Epoch); err != nil {
 		return err
 	}
-	return console.WriteTable(r.out, s.rows(), "processor", "votes", "last", "committed", "applied", "on disk", "state")
+	if err := console.WriteTable(r.out, s.rows(), "processor", "votes", "last", "committed", "applied", "on disk", "state"); err != nil {
+		return err
+	}
+	return s.writeAnswerTimes(r.out)
+}
+
+// writeAnswerTimes writes the percentiles of the replicas that have answered commands.
+func (s *serviceStatus) writeAnswerTimes(w io.Writer) error {
+	var b strings.Builder
+	for i := range s.Replicas {
+		if x := &s.Replicas[i]; x.AnswerP999 > 0 {
+			fmt.Fprintf(&b, "answers at %d: p50 %s, p99 %s, p99.9 %s\n", x.Processor, console.Latency(x.AnswerP50), console.Latency(x.AnswerP99), console.Latency(x.AnswerP999))
+		}
+	}
+	if b.Len() == 0 {
+		return nil
+	}
+	_, err := fmt.Fprintf(w, "\n%s", &b)
+	return err
 }

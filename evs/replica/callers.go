@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"stampede/internal/replication"
+	"stampede/perf"
 )
 
 // callers are the calls that wait for an answer. Commands of many callers of Do travel together, as one batch: while
@@ -23,7 +24,8 @@ type callers struct {
 	batches int               // of Do, in given
 	reads   []*call           // no question was asked for them yet
 	asked   map[uint64][]*call
-	idle    sync.Pool // of *call. Not one for all replicas: package synctest keeps channels apart
+	times   perf.Histogram // from call to result, of commands, in ns
+	idle    sync.Pool      // of *call. Not one for all replicas: package synctest keeps channels apart
 }
 
 // given is a batch that was given to the service.
@@ -39,6 +41,7 @@ type call struct {
 	kind           callKind
 	client, number uint64 // DoAs
 
+	began  int64
 	batch  *given
 	done   chan struct{} // gets one value when result and err are set
 	result []byte
@@ -151,7 +154,7 @@ func (r *Replica) answer(ctx context.Context, what call) ([]byte, error) {
 		return nil, err
 	}
 	c := r.callers.idle.Get().(*call)
-	what.done = c.done
+	what.done, what.began = c.done, r.now()
 	*c = what
 	r.mu.Lock()
 	err := r.failed
@@ -330,8 +333,9 @@ func (l *callers) take(serial uint64) []*call {
 }
 
 // answer gives the callers the results of their batch. The caller holds r.mu.
-func (l *callers) answer(a *replication.Answer) {
+func (l *callers) answer(now int64, a *replication.Answer) {
 	for i, c := range l.take(a.Serial) {
+		l.times.Record(now - c.began)
 		switch {
 		case errors.Is(a.Err, replication.ErrForgotten):
 			c.err = ErrForgotten

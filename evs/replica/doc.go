@@ -101,7 +101,7 @@
 //
 // # Monitoring
 //
-// [Replica.Stats] returns how many voters are up to date, how many calls were answered, and how long writes to disk take. [WriteMetrics]
+// [Replica.Stats] returns how many voters are up to date, how many calls were answered, and how long answers and writes to disk take. [WriteMetrics]
 // writes the same for Prometheus; examples/prometheus has alerts and a dashboard.
 //
 // # Tests

@@ -124,16 +124,17 @@ func (m *machine) do(w *work) error {
 	}
 	r := m.r
 	r.mu.Lock()
+	now := r.now()
 	for i := range answers {
-		r.callers.answer(&answers[i])
+		r.callers.answer(now, &answers[i])
 	}
 	m.applied = m.sessions.Info().Index
 	for _, read := range w.reads {
 		r.callers.ready(read.ID)
 	}
-	r.core.Applied(r.now(), m.applied, m.sessions.Digest())
+	r.core.Applied(now, m.applied, m.sessions.Digest())
 	for _, d := range m.states {
-		r.core.StateIs(r.now(), d)
+		r.core.StateIs(now, d)
 	}
 	m.states = m.states[:0]
 	r.step()

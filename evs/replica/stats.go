@@ -3,11 +3,12 @@ package replica
 import (
 	"fmt"
 	"io"
+	"math"
 	"sync/atomic"
-	"time"
 
 	"stampede/evs"
 	"stampede/internal/text/openmetrics"
+	"stampede/perf"
 )
 
 // Stats are the present figures of a replica, for monitoring. They count from the start of the replica.
@@ -21,6 +22,8 @@ type Stats struct {
 	// how long they took, in ns.
 	Writes    uint64
 	WriteTime evs.Distribution
+	// AnswerTime has how long commands took from the call to the result, in ns. It includes those whose callers had given up by then.
+	AnswerTime evs.Distribution
 }
 
 // ended counts calls that have returned.
@@ -31,14 +34,18 @@ func (r *Replica) Stats() Stats {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	t := &r.disk.times
-	quantile := func(q float64) uint64 { return uint64(t.Quantile(q)) }
 	return Stats{
 		Status: r.status(), Commands: r.ended.commands.Load(), Reads: r.ended.reads.Load(), Errors: r.ended.errors.Load(), Waiting: r.callers.pending(),
-		Writes: t.Count(), WriteTime: evs.Distribution{Sum: t.Sum(), Max: uint64(t.Max()), P50: quantile(0.5), P99: quantile(0.99), P999: quantile(0.999)},
+		Writes: t.Count(), WriteTime: distribution(t), AnswerTime: distribution(&r.callers.times),
 	}
 }
 
-// metrics are what WriteMetrics writes, other than the histogram. The names are stable: operators' queries contain them.
+func distribution(h *perf.Histogram) evs.Distribution {
+	quantile := func(q float64) uint64 { return uint64(h.Quantile(q)) }
+	return evs.Distribution{Sum: h.Sum(), Max: uint64(h.Max()), P50: quantile(0.5), P99: quantile(0.99), P999: quantile(0.999)}
+}
+
+// metrics are what WriteMetrics writes, other than the histograms. The names are stable: operators' queries contain them.
 var metrics = []struct {
 	name, help string
 	value      func(*Stats) float64
@@ -69,9 +76,18 @@ var metrics = []struct {
 		func(s *Stats) float64 { return float64(s.DiskSeconds) }},
 }
 
-// writeBounds are the upper limits of the histogram of writes.
-var writeBounds = []time.Duration{time.Millisecond, 3 * time.Millisecond, 10 * time.Millisecond, 30 * time.Millisecond, 100 * time.Millisecond,
-	300 * time.Millisecond, time.Second, 3 * time.Second, 10 * time.Second}
+// histograms are the durations that WriteMetrics writes.
+var histograms = []struct {
+	name, help string
+	bounds     []float64 // the upper limits of the buckets, in seconds
+	times      func(*Replica) *perf.Histogram
+}{
+	{"stampede_replica_write_duration_seconds", "How long writes of the log to disk took, with their fsync.",
+		[]float64{0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1, 3, 10}, func(r *Replica) *perf.Histogram { return &r.disk.times }},
+	{"stampede_replica_answer_duration_seconds", "How long commands of callers at this replica took, from the call to the result.",
+		[]float64{10e-6, 20e-6, 50e-6, 100e-6, 200e-6, 500e-6, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10},
+		func(r *Replica) *perf.Histogram { return &r.callers.times }},
+}
 
 // WriteMetrics writes the figures of all replicas of a program in the text format of Prometheus, with the labels service and processor. To
 // serve them by HTTP:
@@ -89,17 +105,19 @@ func WriteMetrics(w io.Writer, replicas ...*Replica) error {
 			p.Sample("", m.value(&all[i]), replicas[i].labels()...)
 		}
 	}
-	p.Family("stampede_replica_write_duration_seconds", "How long writes of the log to disk took, with their fsync.")
-	for _, r := range replicas {
-		r.mu.Lock()
-		times := r.disk.times
-		r.mu.Unlock()
-		for _, b := range writeBounds {
-			p.Sample("_bucket", float64(times.AtMost(int64(b))), r.labels("le", fmt.Sprint(b.Seconds()))...)
+	for _, h := range histograms {
+		p.Family(h.name, h.help)
+		for _, r := range replicas {
+			r.mu.Lock()
+			times := *h.times(r)
+			r.mu.Unlock()
+			for _, b := range h.bounds {
+				p.Sample("_bucket", float64(times.AtMost(int64(math.Round(b*1e9)))), r.labels("le", fmt.Sprint(b))...)
+			}
+			p.Sample("_bucket", float64(times.Count()), r.labels("le", "+Inf")...)
+			p.Sample("_sum", float64(times.Sum())/1e9, r.labels()...)
+			p.Sample("_count", float64(times.Count()), r.labels()...)
 		}
-		p.Sample("_bucket", float64(times.Count()), r.labels("le", "+Inf")...)
-		p.Sample("_sum", float64(times.Sum())/1e9, r.labels()...)
-		p.Sample("_count", float64(times.Count()), r.labels()...)
 	}
 	_, err := w.Write(p.Text())
 	return err

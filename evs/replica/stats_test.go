@@ -61,3 +61,33 @@ func TestWritesAreMeasured(t *testing.T) {
 		}
 	})
 }
+
+// One command of 200 is slow, which only the highest percentile shows. Time is simulated.
+func TestAnswersAreMeasured(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		m := wrong{counters{}, func(command []byte) []byte { time.Sleep(time.Duration(len(command)) * time.Second); return nil }}
+		r, err := replica.Open(t.Context(), c.Handle(1), m, replica.Options{Name: "counters", Voters: []evs.ProcessorID{1}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer r.Close()
+		for i := range 200 {
+			if _, err := r.Do(t.Context(), make([]byte, 1+i/199*19)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		s := r.Stats()
+		if s.AnswerP50.Round(time.Second) != time.Second || s.AnswerP99 >= 2*time.Second || s.AnswerP999 < 20*time.Second || s.AnswerTime.P999 != uint64(s.AnswerP999) {
+			t.Errorf("%+v", s)
+		}
+		var page bytes.Buffer
+		if err := replica.WriteMetrics(&page, r); err != nil {
+			t.Fatal(err)
+		}
+		for bound, n := range map[string]int{"0.5": 0, "2": 199, "+Inf": 200} {
+			if line := fmt.Sprintf("answer_duration_seconds_bucket{service=\"counters\",processor=\"1\",le=%q} %d\n", bound, n); !strings.Contains(page.String(), line) {
+				t.Errorf("no %s in\n%s", line, &page)
+			}
+		}
+	})
+}

@@ -50,6 +50,12 @@ type Status struct {
 	StateEntry uint64 `json:"state_entry,omitempty"`
 	// Dropped counts messages that no replica of this version sends, and that were ignored.
 	Dropped uint64 `json:"dropped,omitempty"`
+	// The median time from the call of a command at this replica to its result, since the replica has started.
+	AnswerP50 time.Duration `json:"answer_p50_ns,omitempty"`
+	// The 99th percentile of the time from a call to its result.
+	AnswerP99 time.Duration `json:"answer_p99_ns,omitempty"`
+	// The 99.9th percentile of the time from a call to its result.
+	AnswerP999 time.Duration `json:"answer_p999_ns,omitempty"`
 	// ChangesVoters is set if the replica answers ChangeVotersOf. Replicas of version 0.2.0 and earlier do not.
 	ChangesVoters bool `json:"changes_voters,omitempty"`
 }
@@ -78,6 +84,9 @@ func (r *Replica) status() Status {
 		Name: r.name, Processor: evs.ProcessorID(r.self), Epoch: c.Epoch, Applied: r.machine.applied, Committed: c.Committed, Last: c.Last, OnDisk: c.OnDisk, Snapshot: c.Snapshot, UpToDate: upToDate,
 		Problem: c.Problem + problem, CatchingUp: c.CatchingUp, ReceivedBytes: c.ReceivedBytes, SnapshotBytes: c.SnapshotBytes, Dropped: c.Dropped,
 		ChangesVoters: true,
+	}
+	if t := &r.callers.times; t.Count() > 0 {
+		s.AnswerP50, s.AnswerP99, s.AnswerP999 = time.Duration(t.Quantile(0.5)), time.Duration(t.Quantile(0.99)), time.Duration(t.Quantile(0.999))
 	}
 	if r.core.Lineage != 0 {
 		s.History = fmt.Sprintf("%016x", r.core.Lineage)
