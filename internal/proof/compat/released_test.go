@@ -83,6 +83,7 @@ func TestRelease(t *testing.T) {
 		"polling":         (*release).testPolling,
 		"replicas":        (*release).testReplicas,
 		"upgrade":         (*release).testUpgrade,
+		"voters":          (*release).testVoters,
 		"stored data":     (*release).testData,
 	} {
 		t.Run(name, func(t *testing.T) {
