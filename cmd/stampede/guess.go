@@ -66,6 +66,7 @@ var verbGuesses = map[string][]guess{
 	"replica": {
 		{"list ls info show health", "status", ""},
 		{"add remove rm promote member members", "voters", ""},
+		{"snapshot save dump", "backup", ""},
 	},
 }
 

@@ -19,7 +19,7 @@ func replicaVerb() *cobra.Command {
 		Short: "Look at replicated services, and repair them",
 		Long: `Look at services that use package evs/replica, and repair them. The verbs with a
 NAME ask the replicas of a running service, through any daemon of their cluster.
-Those with a DIRECTORY work on that of a stopped replica.
+Those with a DIRECTORY or a FILE work on this host, and need no daemon.
 
 If the replicas use no daemons, start one in their cluster, with an ID of its own:
 
@@ -33,7 +33,8 @@ docs/services.md says how to run a service.`,
 		Args: arguments(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.AddCommand(replicaStatusVerb(), replicaVotersVerb(), replicaStopVerb(), replicaOverrideVerb())
+	c.AddCommand(replicaStatusVerb(), replicaVotersVerb(), replicaStopVerb(), replicaOverrideVerb(),
+		replicaBackupVerb(), replicaCheckVerb(), replicaRestoreVerb())
 	return c
 }
 

@@ -135,3 +135,28 @@ func TestStatusWithTwoHistories(t *testing.T) {
 		t.Errorf("epoch %d, %+v", s.Epoch, rows)
 	}
 }
+
+func TestReplicaBackup(t *testing.T) {
+	d, dir := startDaemons(t, 1, daemon.ServerOptions{})[0], t.TempDir()
+	data, file, restored := filepath.Join(dir, "data"), filepath.Join(dir, "backup"), filepath.Join(dir, "restored")
+	r := d.openReplica(t, data, 1)
+	count(t, r, "1")
+	wantParts(t, d.prints(t, "replica", "backup", data, file), "service  kv\n", "complete")
+	count(t, r, "2")
+	r.Close()
+	for want, words := range map[string][]string{
+		"add --yes":      {"restore", file, restored, "--id", "1"},
+		"--id must":      {"restore", file, restored, "--yes"},
+		"is not empty":   {"restore", file, data, "--id", "1", "--yes"},
+		"not a backup":   {"check", filepath.Join(data, "log-1")},
+		"no replica":     {"backup", dir, file}, // leaves the file as it is
+		"a regular file": {"backup", data, dir},
+	} {
+		if o := d.run(t, "", append([]string{"replica"}, words...)...); o.status == 0 || !strings.Contains(o.stderr, want) {
+			t.Errorf("%v: %+v", words, o)
+		}
+	}
+	wantParts(t, d.prints(t, "replica", "check", file), "complete")
+	wantParts(t, d.prints(t, "replica", "restore", file, restored, "--id", "1", "--yes"), "A new history of kv")
+	count(t, d.openReplica(t, restored), "2")
+}

@@ -65,12 +65,13 @@
 //   - The power fails everywhere: start all again, in any order. They go on when a majority is there.
 //   - A disk is lost or damaged: start the replica with an empty directory. It gets the state from the others, and does not
 //     count as a voter until it has it. If Options.Voters names this replica only, leave that empty now: otherwise the replica
-//     begins a new service. Never restore a directory from a backup: such a replica has forgotten what it has promised to
+//     begins a new service. Never put back a copy of a directory: such a replica has forgotten what it has promised to
 //     others, and an answered command could be lost.
 //   - A disk is full or cannot write, or the directory is removed: the replica ends with an error, see [Replica.Wait]. The others go on.
 //   - A daemon ends: so do the replicas at it. When it runs again, close them, dial it, and open them with the same Machine.
 //   - A majority is lost for good: the service answers no commands, and Status says which voters are missing. If at least one
-//     directory is left, an operator can restart the service from it: see stampede replica override.
+//     directory is left, an operator can restart the service from it: see stampede replica override. Otherwise it needs a
+//     backup: see [Replica.Backup] and [RestoreBackup].
 //
 // docs/services.md says the same for those who run a service, with the commands.
 //

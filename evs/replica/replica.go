@@ -180,8 +180,8 @@ func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
 			return fmt.Errorf("Options.Voters: %w", err)
 		}
 	}
-	if o.Name == "" || len(o.Name) > replication.MaxName || strings.ContainsAny(o.Name, "/#") {
-		return fmt.Errorf("Options.Name: %q is not possible: it must have 1 to %d bytes, without / and #", o.Name, replication.MaxName)
+	if err := checkName(o.Name); err != nil {
+		return fmt.Errorf("Options.Name: %w", err)
 	}
 	all := evs.GroupNamed(replication.GroupOfAll(o.Name))
 	r.sender.init(all)
@@ -211,6 +211,13 @@ func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
 	}
 	r.start()
 	r.running.Go(func() { r.watch(r.log) })
+	return nil
+}
+
+func checkName(name string) error {
+	if name == "" || len(name) > replication.MaxName || strings.ContainsAny(name, "/#") {
+		return fmt.Errorf("%q is not possible: it must have 1 to %d bytes, without / and #", name, replication.MaxName)
+	}
 	return nil
 }
 

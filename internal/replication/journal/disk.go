@@ -71,8 +71,12 @@ func openDirectory(path string) (*directory, error) {
 		f.Close()
 		return nil, err
 	}
+	passOn(f, path)
 	return &directory{path: path, lock: f}, nil
 }
+
+// SyncDirectory makes the names of the files in a directory durable.
+func SyncDirectory(path string) error { return syncDirectory(path) }
 
 func (d *directory) List() (names []string, err error) {
 	entries, err := os.ReadDir(d.path)

@@ -206,6 +206,9 @@ func (r *reader) header() (h header, err error) {
 func (r *reader) next() (writes []replication.Write, err error) {
 	start := r.offset
 	payload, err := r.record()
+	if err != nil { // a running replica may have completed this record, and begun another one, since it was read
+		payload, err = r.record()
+	}
 	if payload == nil || err != nil {
 		return nil, err
 	}

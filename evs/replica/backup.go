@@ -1,0 +1,114 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"math/rand/v2"
+	"time"
+
+	"stampede/evs"
+	"stampede/internal/replication"
+	"stampede/internal/replication/journal"
+)
+
+// Backup writes a backup of the service to w. It includes every command that was answered anywhere before the call, and so it needs a
+// majority, as Read does. The service and this replica go on meanwhile, however slow w is: the backup is the last snapshot and the log
+// after it. Only a replica in memory may have to take a snapshot for it.
+//
+// After an error, what was written is no backup. CheckBackup and RestoreBackup refuse it.
+func (r *Replica) Backup(ctx context.Context, w io.Writer) error {
+	if err := r.Read(ctx, func() {}); err != nil {
+		return err
+	}
+	stored, snapshot, err := r.committed(ctx)
+	if err != nil {
+		return err
+	}
+	if snapshot != nil {
+		defer snapshot.Close()
+	}
+	if err := journal.WriteBackup(contextWriter{ctx, w}, r.name, &stored, snapshot); err != nil {
+		return fmt.Errorf("replica: backup: %w", err)
+	}
+	return nil
+}
+
+// committed returns the committed log, and opens the snapshot at which it begins. The snapshot is nil if the log begins with entry 1.
+func (r *Replica) committed(ctx context.Context) (replication.Stored, *journal.Snapshot, error) {
+	const interval = 20 * time.Millisecond
+	for {
+		r.mu.Lock()
+		s, err := r.core.CommittedLog(), r.failed
+		dropped := s.Snapshot.Index > 0 && s.Snapshot.Bytes == 0 // in memory, without a snapshot
+		if dropped {
+			r.machine.add(&replication.Output{NeedSnapshot: true})
+		}
+		r.mu.Unlock()
+		if err != nil || s.Snapshot.Index == 0 {
+			return s, nil, err
+		}
+		if !dropped {
+			snapshot, err := r.disk.store.OpenSnapshot(s.Snapshot)
+			if !errors.Is(err, fs.ErrNotExist) { // otherwise a later snapshot is replacing it
+				return s, snapshot, r.diskError(err)
+			}
+		}
+		select {
+		case <-time.After(interval):
+		case <-ctx.Done():
+			return s, nil, ctx.Err()
+		}
+	}
+}
+
+// contextWriter fails when its context has ended.
+type contextWriter struct {
+	ctx context.Context
+	io.Writer
+}
+
+func (w contextWriter) Write(b []byte) (int, error) {
+	if err := w.ctx.Err(); err != nil {
+		return 0, err
+	}
+	return w.Writer.Write(b)
+}
+
+// BackupInfo describes a backup.
+type BackupInfo struct {
+	// Service is the name of the service.
+	Service string `json:"service"`
+	// History is the history that the backup belongs to, as in the status of a replica.
+	History string `json:"history"`
+	// Last is how many entries of the log the backup includes.
+	Last uint64 `json:"last"`
+}
+
+// CheckBackup reads a whole backup, and returns an error unless it is complete and unchanged. Only a trial with RestoreBackup shows
+// that the Machine can read the state.
+func CheckBackup(backup io.Reader) (BackupInfo, error) {
+	service, stored, err := journal.ReadBackup(backup)
+	if err != nil {
+		return BackupInfo{}, fmt.Errorf("replica: %w", err)
+	}
+	_, last, _ := stored.End()
+	return BackupInfo{service, fmt.Sprintf("%016x", stored.Lineage), last}, nil
+}
+
+// RestoreBackup fills a new or empty directory from a backup, for the replica of the service name on processor id. That replica is the
+// only voter of a new history, and answers at once. Start the others with empty directories, and add them with ChangeVoters. After an
+// error, the directory is as it was.
+//
+// Replicas that have this name and the old history end when they meet the new one. So for a trial, give another name, or use another cluster.
+func RestoreBackup(backup io.Reader, dir, name string, id evs.ProcessorID) error {
+	if err := checkName(name); err != nil {
+		return fmt.Errorf("replica: the name %w", err)
+	}
+	if err := journal.Restore(backup, dir, name, uint32(id), rand.Uint64()); err != nil {
+		return fmt.Errorf("replica: %w", journal.WithCure(err))
+	}
+	return nil
+}

@@ -1,0 +1,250 @@
+package journal
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"stampede/internal/replication"
+)
+
+// A backup is one stream with what a directory has:
+//
+//	magic | version 4 | block: header | data of the snapshot | block: entries … | empty block | SHA-256 of all before it
+//
+// A block is its length (4 bytes) and a payload. The header, and the entries of a block, are encoded as in a log file.
+const (
+	backupMagic   = "stampede backup"
+	backupVersion = 1
+	// blockBytes is the length at which a block of entries ends. One entry can be longer.
+	blockBytes = 1 << 20
+	// mostHeaderBytes limits the header, which has a name and up to 64 voters.
+	mostHeaderBytes = 4 << 10
+)
+
+// WriteBackup writes a backup of a service. snapshot is the one that s names, or nil if there is none.
+func WriteBackup(w io.Writer, service string, s *replication.Stored, snapshot *Snapshot) error {
+	sum := sha256.New()
+	out := bufio.NewWriterSize(io.MultiWriter(w, sum), 1<<16) // Flush returns the first error
+	block := func(payload []byte) {
+		out.Write(binary.LittleEndian.AppendUint32(nil, uint32(len(payload))))
+		out.Write(payload)
+	}
+	out.Write(binary.LittleEndian.AppendUint32([]byte(backupMagic), backupVersion))
+	block((&header{service: service, state: replication.Write{Head: s.Head, Snapshot: s.Snapshot}}).append(nil))
+	if snapshot != nil {
+		switch good, err := copySnapshot(out, snapshot.Reader(), s.Snapshot); {
+		case err != nil:
+			return err
+		case !good:
+			return fmt.Errorf("%s is damaged: take the backup at another replica", snapshotName(s.Snapshot.Index))
+		}
+	}
+	var b []byte
+	for rest := s.Log; len(rest) > 0; {
+		n := 0
+		for size := 0; n < len(rest) && size < blockBytes; n++ {
+			size += 1 + len(rest[n].Body)
+		}
+		b = appendWrite(b[:0], &replication.Write{Entries: rest[:n]})
+		block(b)
+		rest = rest[n:]
+	}
+	block(nil)
+	if err := out.Flush(); err != nil {
+		return err
+	}
+	_, err := w.Write(sum.Sum(nil))
+	return err
+}
+
+// copySnapshot copies the data of a snapshot, and reports whether it has the right length and checksum.
+func copySnapshot(w io.Writer, r io.Reader, s replication.SnapshotInfo) (good bool, err error) {
+	sum := crc32.New(castagnoli)
+	n, err := io.Copy(io.MultiWriter(w, sum), io.LimitReader(r, s.Bytes))
+	return n == s.Bytes && uint64(sum.Sum32()) == s.Sum, err
+}
+
+// BackUpDirectory writes a backup of a directory, which a replica may be using. It includes the entries that are not known to be committed,
+// because the disk learns that only with a later write.
+func BackUpDirectory(w io.Writer, path string) error {
+	for tries := 1; ; tries++ {
+		name, stored, err := Read(path)
+		if err != nil {
+			return err
+		}
+		if _, last, _ := stored.End(); last == 0 || !stored.Counts {
+			return fmt.Errorf("%s: this replica does not have the whole log yet: take the backup at one that is ready", path)
+		}
+		service, _, _ := strings.Cut(name, "#")
+		if stored.Snapshot.Index == 0 {
+			return WriteBackup(w, service, &stored, nil)
+		}
+		f, err := (&directory{path: path}).Open(snapshotName(stored.Snapshot.Index))
+		if errors.Is(err, fs.ErrNotExist) && tries < 5 { // a later snapshot has replaced it
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		return cmp.Or(WriteBackup(w, service, &stored, &Snapshot{stored.Snapshot, f}), f.Close())
+	}
+}
+
+var errBackup = errors.New("the backup is incomplete or damaged: use another one")
+
+// backupReader reads the parts of a backup.
+type backupReader struct{ io.Reader }
+
+// next returns the next n bytes. A wrong n does not make it take much more memory than there are bytes.
+func (r backupReader) next(n uint32) ([]byte, error) {
+	var b bytes.Buffer
+	_, err := io.CopyN(&b, r.Reader, int64(n))
+	if err == io.EOF {
+		err = errBackup
+	}
+	return b.Bytes(), err
+}
+
+// block returns the payload of the next block.
+func (r backupReader) block(limit uint32) ([]byte, error) {
+	b, err := r.next(4)
+	if err != nil {
+		return nil, err
+	}
+	if n := binary.LittleEndian.Uint32(b); n <= limit {
+		return r.next(n)
+	}
+	return nil, errBackup
+}
+
+func (r backupReader) header() (header, error) {
+	b, err := r.next(uint32(len(backupMagic)) + 4)
+	if err != nil && err != errBackup {
+		return header{}, err
+	}
+	if err != nil || !bytes.HasPrefix(b, []byte(backupMagic)) {
+		return header{}, errors.New("it is not a backup of a replicated service")
+	}
+	if v := binary.LittleEndian.Uint32(b[len(backupMagic):]); v != backupVersion {
+		return header{}, fmt.Errorf("the backup has version %d of the format, and this program knows version %d: use the version of Stampede that has written it", v, backupVersion)
+	}
+	if b, err = r.block(mostHeaderBytes); err != nil {
+		return header{}, err
+	}
+	h, err := readHeader(b)
+	if err != nil {
+		return header{}, errBackup
+	}
+	return h, nil
+}
+
+// entries reads all blocks of entries.
+func (r backupReader) entries() (log []replication.Entry, err error) {
+	for {
+		b, err := r.block(1<<31 - 1)
+		if err != nil || len(b) == 0 {
+			return log, err
+		}
+		d := decoder{rest: b}
+		if log = append(log, d.write().Entries...); d.err != nil || len(d.rest) > 0 {
+			return nil, errBackup
+		}
+	}
+}
+
+// ReadBackup reads and checks a whole backup. It returns the name of the service, and what the directory had apart from the snapshot's data.
+func ReadBackup(r io.Reader) (service string, s replication.Stored, err error) {
+	return readBackup(r, func(replication.SnapshotInfo) (io.Writer, error) { return io.Discard, nil })
+}
+
+// readBackup is ReadBackup. It copies the data of the snapshot to the writer that create returns.
+func readBackup(r io.Reader, create func(replication.SnapshotInfo) (io.Writer, error)) (service string, s replication.Stored, err error) {
+	buffered, sum := bufio.NewReaderSize(r, 1<<16), sha256.New()
+	in := backupReader{io.TeeReader(buffered, sum)}
+	h, err := in.header()
+	if err != nil {
+		return "", s, err
+	}
+	s.Head, s.Snapshot = h.state.Head, h.state.Snapshot
+	if s.Snapshot.Index > 0 {
+		w, err := create(s.Snapshot)
+		if err != nil {
+			return "", s, err
+		}
+		if good, err := copySnapshot(w, in, s.Snapshot); !good || err != nil {
+			return "", s, cmp.Or(err, errBackup)
+		}
+	}
+	if s.Log, err = in.entries(); err != nil {
+		return "", s, err
+	}
+	rest, err := io.ReadAll(io.LimitReader(buffered, sha256.Size+1))
+	if err == nil && (!bytes.Equal(rest, sum.Sum(nil)) || s.Snapshot.Index == 0 && len(s.Log) == 0) {
+		err = errBackup
+	}
+	return h.service, s, err
+}
+
+// Restore fills a new or empty directory from a backup. The directory begins a new history of the service, with the replica on one
+// processor as its only voter; see replication.Override, also for random. After an error, the directory is as it was.
+func Restore(backup io.Reader, path, service string, processor uint32, random uint64) error {
+	names, err := os.ReadDir(path)
+	isNew := errors.Is(err, fs.ErrNotExist)
+	switch {
+	case err != nil && !isNew:
+		return err
+	case len(names) > 1 || len(names) == 1 && names[0].Name() != "lost+found":
+		return fmt.Errorf("%s is not empty: move it away, or name another directory", path)
+	}
+	j, _, err := Open(path, replication.GroupOf(service, processor))
+	if err != nil {
+		return err
+	}
+	err = j.fill(backup, processor, random)
+	if err = cmp.Or(err, j.Close()); err != nil {
+		names, _ := os.ReadDir(path)
+		for _, name := range names {
+			if !name.IsDir() {
+				os.Remove(filepath.Join(path, name.Name()))
+			}
+		}
+		if isNew {
+			os.Remove(path)
+		}
+	}
+	return err
+}
+
+// fill writes a backup to an empty journal. One record has the log and the new history, so a crash cannot leave a directory
+// with the old history, in which the replica would vote.
+func (j *Journal) fill(backup io.Reader, processor uint32, random uint64) error {
+	var snapshot *SnapshotWriter
+	_, s, err := readBackup(backup, func(s replication.SnapshotInfo) (_ io.Writer, err error) {
+		snapshot, err = j.CreateSnapshot(s.Index)
+		return snapshot, err
+	})
+	if snapshot != nil && err != nil {
+		snapshot.Abort()
+	} else if snapshot != nil {
+		err = snapshot.Finish()
+	}
+	if err != nil {
+		return err
+	}
+	override, err := replication.Override(&s, []uint32{processor}, random)
+	if err != nil {
+		return err
+	}
+	return j.Write([]replication.Write{{Head: s.Head, Snapshot: s.Snapshot, First: s.Snapshot.Index + 1, Entries: s.Log}, override})
+}
