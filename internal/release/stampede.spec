@@ -1,4 +1,4 @@
-# internal/release/build gives the version, its date, the directory tree with the files, and the directory with the scripts.
+# internal/release/build gives the version, the directory tree with the files, and the directory with the scripts.
 Name: stampede
 Version: %{version_}
 Release: 1
@@ -42,5 +42,5 @@ cp -a %{tree}/. %{buildroot}
 /usr/share/zsh/site-functions
 
 %changelog
-* %{date} The authors of Stampede <stampede@localhost> - %{version}-%{release}
+* %(LC_ALL=C date -u -d "@${SOURCE_DATE_EPOCH:-$(date +%%s)}" '+%%a %%b %%d %%Y') The authors of Stampede <stampede@localhost> - %{version}-%{release}
 - See CHANGELOG.md in /usr/share/doc/stampede.
