@@ -97,3 +97,13 @@ func TestAbsence(t *testing.T) {
 		t.Errorf("%q, want %q", got, want)
 	}
 }
+
+// With rare Beacons, a cause must last for several of them.
+func TestAbsenceWaitsForBeacons(t *testing.T) {
+	a := absence{beacon: 3 * time.Second}
+	for second := range int64(20) {
+		if warn, _ := a.look(time.Unix(100+second, 0), "a"); warn != (second == 3*settleBeacons) {
+			t.Errorf("after %d s: warning %v", second, warn)
+		}
+	}
+}

@@ -203,9 +203,15 @@ const (
 	warnInterval = 10 * time.Second // between two warnings, at least
 )
 
+// settleBeacons is the number of beacon intervals for which a cause must last as well. Who hears whom
+// spreads only with Beacons, so until then a sound link can seem broken.
+const settleBeacons = 4
+
 // absence decides when to warn of missing processors: once for each cause, when it has lasted for
 // a while.
 type absence struct {
+	beacon time.Duration // the interval between Beacons; 0 = the default, which is short
+
 	cause  string // at present; "" = no processor is missing
 	since  time.Time
 	warned string // the cause of the last warning; "" = there was none, or it is over
@@ -218,7 +224,7 @@ func (a *absence) look(now time.Time, cause string) (warn, over bool) {
 		a.cause, a.since = cause, now
 	}
 	switch {
-	case cause == a.warned || now.Sub(a.since) < settleTime:
+	case cause == a.warned || now.Sub(a.since) < max(settleTime, settleBeacons*a.beacon):
 		return false, false
 	case cause == "":
 		a.warned = ""
@@ -240,7 +246,7 @@ func (p *Processor) knowsNobody() bool {
 func (p *Processor) reportMissing() {
 	ticker := time.NewTicker(lookInterval)
 	defer ticker.Stop()
-	var a absence
+	a := absence{beacon: p.cfg.Protocol.BeaconInterval}
 	for {
 		select {
 		case <-p.done:

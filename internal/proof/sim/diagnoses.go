@@ -24,7 +24,8 @@ import (
 // of the script does, because it drops datagrams for what they are, like a filter. After a lie,
 // nothing is judged: a liar can make a processor believe anything.
 
-// statusTime is how long the state of a link lasts before package evs logs it.
+// statusTime is how long the state of a link lasts before package evs logs it, unless four beacon
+// intervals are longer.
 const statusTime = int64(2 * time.Second)
 
 // linkRecord is what has happened to the datagrams of a link. Times are the world's; 0 means never.
@@ -160,7 +161,7 @@ func (w *world) checkStatus(n *node) {
 		if state != l.state {
 			l.state, l.stateSince = state, w.Now
 		}
-		if state != (linkState{}) && w.Now-l.stateSince >= statusTime {
+		if state != (linkState{}) && w.Now-l.stateSince >= max(statusTime, 4*int64(n.set.Beacon)) {
 			w.judgeClaim(n, s.ID, diagnosis.Claim{Kind: diagnosis.OneWay, Number: int64(s.Apart)}, fmt.Sprintf("its status is %+v", state))
 		}
 	}
