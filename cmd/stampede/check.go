@@ -206,7 +206,7 @@ func (f *checkFlags) tryReach(ctx context.Context, r *checked, c evs.Config, dae
 	if err != nil {
 		return fmt.Errorf("peers: %w", err)
 	}
-	c.Bind, c.Multicast, c.Peers, c.PeerNames = shiftPort(c.Bind, f.shift), shiftPort(c.Multicast, f.shift), slices.Clone(peers), nil
+	c.Bind, c.Multicast, c.Peers = shiftPort(c.Bind, f.shift), shiftPort(c.Multicast, f.shift), slices.Clone(peers) // PeerNames stay: they decide on the interface
 	for i, a := range c.Peers {
 		c.Peers[i] = shiftPort(a, f.shift)
 	}
