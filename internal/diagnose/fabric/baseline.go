@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"stampede/internal/lab/hosts"
 )
@@ -29,7 +30,7 @@ func readBaseline(r io.Reader, baseBytes int64) (Baseline, error) {
 	b.json = json.NewDecoder(b)
 	err := b.each('{', b.field)
 	if b.json.InputOffset() == 0 {
-		io.Copy(io.Discard, b) // a device without an end is refused for its length, as for other inputs
+		io.Copy(io.Discard, b) // so that the error for /dev/zero names the limit
 	}
 	switch {
 	case b.failure != nil:
@@ -109,7 +110,7 @@ func (b *baselineReader) field(key string) error {
 	return b.skip(key)
 }
 
-// count fails if there are too many hosts.
+// count returns an error if n hosts are too many.
 func (b *baselineReader) count(n int) error {
 	if n > hosts.MaxListed {
 		b.failure = fmt.Errorf("it has more than %d hosts, which is the limit", hosts.MaxListed)
@@ -127,7 +128,7 @@ func (b *baselineReader) host(string) error {
 	return b.count(len(b.names))
 }
 
-// test reads the rows of a test. Only the tests by which judge.rates goes are decoded.
+// test reads the rows of a test. Only the tests that judge.rates uses are decoded.
 func (b *baselineReader) test(name string) error {
 	if name != UnicastTrains.String() && name != UnicastAlone.String() {
 		return b.each('[', b.skip)
@@ -157,9 +158,26 @@ func (b *baselineReader) test(name string) error {
 	return err
 }
 
-// Against returns what has become worse since an earlier test: hosts that receive or send much more
-// slowly. If the network is not the limit, it adds a note to r instead.
-func (r *Result) Against(old Baseline, limits *Limits) []Finding {
+// Complete reports whether r, which may be from a file, has what Against needs.
+func (r *Result) Complete() bool {
+	return r != nil && len(r.Hosts) > 0 && r.Tests[UnicastTrains] != nil && !slices.ContainsFunc(r.Tests[:], func(p Pairs) bool {
+		return p != nil && (len(p) != len(r.Hosts) || slices.ContainsFunc(p, func(links []Link) bool { return len(links) != len(p) }))
+	})
+}
+
+// Against is Baseline.Compare for an earlier result that is in memory. That result must be Complete.
+func (r *Result) Against(old *Result, limits *Limits) []Finding {
+	j, baseline := newJudge(old, limits), Baseline{}
+	in, out := j.rates(true), j.rates(false)
+	for i, h := range old.Hosts {
+		baseline[h.Name] = Traffic{In: in[i], Out: out[i]}
+	}
+	return baseline.Compare(r, limits)
+}
+
+// Compare returns a finding for each host of r that receives or sends much more slowly than in the
+// earlier test. If the network is not the limit, it adds a note to r instead.
+func (old Baseline) Compare(r *Result, limits *Limits) []Finding {
 	j := newJudge(r, limits)
 	for _, in := range []bool{true, false} {
 		var worse []int

@@ -6,6 +6,7 @@ import (
 	"io"
 	"math"
 	"math/rand/v2"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -23,10 +24,17 @@ func TestAgainst(t *testing.T) {
 	}
 	chance, limits := rand.New(rand.NewPCG(1, 0)), DefaultLimits()
 	limits.Worse = 40
-	text, err := json.Marshal(resultOf(8, chance, usual))
+	old := resultOf(8, chance, usual)
+	if !old.Complete() || new(Result).Complete() || (&Result{Hosts: old.Hosts[1:], Tests: old.Tests}).Complete() {
+		t.Error("only a result with rates for all its hosts is complete")
+	}
+	text, err := json.Marshal(old)
 	testenv.Must(t, err)
-	old, err := ReadBaseline(bytes.NewReader(text))
+	read, err := ReadBaseline(bytes.NewReader(text))
 	testenv.Must(t, err)
+	if r := resultOf(8, chance, slower); !reflect.DeepEqual(read.Compare(r, &limits), r.Against(old, &limits)) {
+		t.Errorf("from a file: %v", read.Compare(r, &limits))
+	}
 	everybody := resultOf(8, chance, func(Test, int, int) (float64, float64) { return 0, 0.3 })
 	if everybody.Findings = everybody.Against(old, &limits); len(everybody.Findings) == 0 || everybody.BadHosts() != nil {
 		t.Errorf("with a slower switch: %v", everybody.Findings)

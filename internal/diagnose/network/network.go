@@ -77,7 +77,7 @@ func (t *Test) Run(ctx context.Context, o Options) (result *fabric.Result, err e
 	}
 	result.Version, result.Command = o.Version, printable.Command()
 	if t.old != nil {
-		result.Findings = append(result.Findings, result.Against(*t.old, &t.limits)...)
+		result.Findings = append(result.Findings, t.old.Compare(result, &t.limits)...)
 	}
 	if o.JSON == "-" {
 		err = errors.Join(err, asJSON(printable.Stdout))

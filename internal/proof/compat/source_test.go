@@ -25,6 +25,7 @@ func (r *release) testAPI(t *testing.T) {
 			changes = append(changes, line)
 		}
 	}
+	changes = append(changes, lostMembers(reachableMembers(t, r.dir), reachableMembers(t, r.root))...)
 	if changes != nil {
 		t.Errorf("programs that use the released API may not compile any more:\n%s", strings.Join(changes, ""))
 	}
