@@ -57,7 +57,7 @@ func Retire(path string) (found bool, err error) {
 
 // File is a file for results.
 type File struct {
-	*os.File // is at path if that is a pipe or a device
+	*os.File // FILE.new, or FILE itself if that is a pipe or a device
 	path     string
 }
 
@@ -79,8 +79,9 @@ func Create(path string) (*File, error) {
 	return &File{file, path}, nil
 }
 
-// Commit calls write, unless it is nil, and gives the file its name. Earlier results are removed only
-// if the new ones are whole.
+// Commit calls write, unless it is nil, renames FILE.new to FILE, and removes the earlier results. If
+// there are earlier results and the new ones are not whole, both stay, as FILE.stale and FILE.new, and
+// the error says so.
 func (f *File) Commit(write func(io.Writer) error, whole bool) (err error) {
 	if write != nil {
 		err = write(f)
@@ -92,7 +93,10 @@ func (f *File) Commit(write func(io.Writer) error, whole bool) (err error) {
 	if f.path == f.Name() {
 		return nil
 	}
-	if err := os.Rename(f.Name(), f.path); err != nil || !whole {
+	if _, missing := os.Lstat(f.path + Stale); missing == nil && !whole {
+		return fmt.Errorf("%s still has the older results, and %s those of the runs that were finished", f.path+Stale, f.Name())
+	}
+	if err := os.Rename(f.Name(), f.path); err != nil {
 		return err
 	}
 	if err := os.Remove(f.path + Stale); !errors.Is(err, fs.ErrNotExist) {

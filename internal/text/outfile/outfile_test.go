@@ -22,13 +22,13 @@ func TestEarlierResults(t *testing.T) {
 	path, link := filepath.Join(dir, "results"), filepath.Join(dir, "latest")
 	testenv.Must(t, errors.Join(os.WriteFile(path, []byte("old"), 0o666), os.Symlink("results", link)))
 	for _, c := range []struct {
-		err         error // returned by the write
-		whole       bool
-		want, stale string
+		err                  error // returned by the write
+		whole                bool
+		want, stale, partial string
 	}{
-		{errors.New("no space"), true, "", "old"},
-		{nil, false, "new", "old"},
-		{nil, true, "new", ""},
+		{errors.New("no space"), true, "", "old", ""},
+		{nil, false, "", "old", "new"},
+		{nil, true, "new", "", ""},
 	} {
 		f, err := Create(link)
 		testenv.Must(t, err)
@@ -39,9 +39,19 @@ func TestEarlierResults(t *testing.T) {
 			}
 			return c.err
 		}, c.whole)
-		if !errors.Is(err, c.err) || read(link) != c.want || read(path) != c.want || read(path+Stale) != c.stale || read(path+".new") != "" {
+		if (err == nil) != (c.want != "") || c.err != nil && !errors.Is(err, c.err) || read(link) != c.want || read(path) != c.want || read(path+Stale) != c.stale || read(path+".new") != c.partial {
 			t.Errorf("%+v: %v, %q, stale %q", c, err, read(path), read(path+Stale))
 		}
+	}
+}
+
+func TestPartialResultsWithoutEarlierOnes(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "results")
+	f, err := Create(path)
+	testenv.Must(t, err)
+	f.WriteString("new")
+	if err := f.Commit(nil, false); err != nil || read(path) != "new" {
+		t.Errorf("%v, %q", err, read(path))
 	}
 }
 
