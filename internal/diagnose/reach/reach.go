@@ -118,6 +118,21 @@ type peer struct {
 	numbers [ladder + 1]uint32 // of the last unicast probes
 	tallies [numWays]probe.Tally
 	trip    [numWays]perf.Histogram
+
+	latest     [numWays]probe.Header // the probe that arrived last
+	duplicates uint64                // further copies of probes
+}
+
+// count adds a probe to the tally of its way.
+func (h *peer) count(way Way, m *probe.Header) {
+	t := &h.tallies[way]
+	before := t.Duplicates
+	t.Add(m.Number)
+	// A guest numbers its probes from 1 again after a pause, so a known number does not prove a duplicate.
+	if t.Duplicates > before && (!h.guest || *m == h.latest[way]) {
+		h.duplicates++
+	}
+	h.heard.Ways[way], h.latest[way] = t.Count, *m
 }
 
 // Run tests the network for the time c.For and returns what was heard. It returns an error
@@ -421,8 +436,7 @@ func (r *run) takeProbe(h *peer, m *message, length int) error {
 		h.heard.Largest = max(h.heard.Largest, uint16(length))
 	}
 	if way < ladder {
-		h.tallies[way].Add(m.Number)
-		h.heard.Ways[way] = h.tallies[way].Count
+		h.count(way, &m.Header)
 	}
 	if way != Multicast && way != Unicast {
 		return nil

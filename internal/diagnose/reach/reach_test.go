@@ -49,6 +49,37 @@ func TestAllHearAll(t *testing.T) {
 	}
 }
 
+func TestDuplicatesAreNamed(t *testing.T) {
+	w := newWorld(t, 3, true)
+	w.cables = append(w.cables, w.cables[0]) // the first host receives everything twice
+	w.rounds(12)
+	g := w.grades()
+	if len(g[doctor.Better]) != 2 || !strings.Contains(g[doctor.Better][0].Found, "of h2 (10.0.0.2:5500) to h1 (10.0.0.1:5500) were duplicated") {
+		t.Errorf("%+v", g)
+	}
+	if all := w.runs[1].result().Judge(2); len(all) != 1 || all[0].Grade != doctor.Good {
+		t.Errorf("at the second host: %+v", all)
+	}
+}
+
+func TestGuestThatBeginsAgainSendsNoDuplicates(t *testing.T) {
+	h := peer{guest: true}
+	for _, m := range []probe.Header{{Number: 1, Sent: 1}, {Number: 2, Sent: 2}, {Number: 1, Sent: 3}, {Number: 2, Sent: 4}, {Number: 2, Sent: 4}} {
+		h.count(Unicast, &m)
+	}
+	if h.duplicates != 1 {
+		t.Errorf("%d duplicates, want only the last probe", h.duplicates)
+	}
+}
+
+func TestLossIsNotRoundedAway(t *testing.T) {
+	for h, want := range map[Heard]string{{9999, 10000}: "99.9%", {10000, 10000}: "100%", {1, 3}: "33.3%"} {
+		if got := h.percent(); got != want {
+			t.Errorf("%+v: %s", h, got)
+		}
+	}
+}
+
 func TestWhatDoesNotArriveIsTold(t *testing.T) {
 	lone := func(train *batch.Train) bool { return train.Count == 1 }
 	for says, c := range map[string]struct {

@@ -45,6 +45,8 @@ type Link struct {
 	Heard   Ways `json:"heard"`
 	Largest int  `json:"largest"` // bytes of the longest single datagram that came by unicast
 	Whole   int  `json:"whole"`   // trains that came in one piece
+	// Duplicates is the number of further copies of probes. It is known only for links to this host.
+	Duplicates uint64 `json:"duplicates,omitempty"`
 	// Round trips of this host's own probes; 0 if there was no answer.
 	MulticastTrip Trip `json:"multicast_trip"`
 	UnicastTrip   Trip `json:"unicast_trip"`
@@ -82,6 +84,14 @@ type Heard struct {
 
 // Share returns the part of the probes that arrived, from 0 to 1.
 func (h Heard) Share() float64 { return float64(h.Received) / float64(max(h.Expected, 1)) }
+
+// percent returns the share with three digits. It is 100% only if no probe was lost.
+func (h Heard) percent() string {
+	if h.Received < h.Expected {
+		return fmt.Sprintf("%.3g%%", min(100*h.Share(), 99.9))
+	}
+	return "100%"
+}
 
 // Trip is a round trip time. It includes the time until both hosts ran.
 type Trip struct {
@@ -141,7 +151,9 @@ func (r *run) result() *Result {
 			l.MulticastTrip, l.UnicastTrip = tripOf(&h.trip[Multicast]), tripOf(&h.trip[Unicast])
 			out.Links = append(out.Links, l)
 		}
-		out.Links = append(out.Links, h.heard.link(to+1, 0))
+		incoming := h.heard.link(to+1, 0)
+		incoming.Duplicates = h.duplicates
+		out.Links = append(out.Links, incoming)
 		for from, o := range r.order {
 			if e, known := h.hears[o.id]; h.reports && o != h && (known || !o.guest || !h.guest) { // guests may not know each other
 				out.Links = append(out.Links, e.link(from+1, to+1))
@@ -189,7 +201,7 @@ func (r *Result) Print(w io.Writer) error {
 		for way, h := range l.Heard {
 			switch {
 			case h.Received > 0:
-				row = append(row, fmt.Sprintf("%.3g%%", 100*h.Share()))
+				row = append(row, h.percent())
 			case Way(way) < Unicast && !r.Multicast:
 				row = append(row, "-")
 			default:
@@ -244,6 +256,12 @@ func (r *Result) Judge(expect int) (all []doctor.Finding) {
 			ways = "multicast and unicast"
 		}
 		add(doctor.Good, "", "", "%d hosts hear each other by %s, with full datagrams of %d bytes and with trains", len(r.Hosts), ways, r.Datagram)
+	}
+	for i := range r.Links {
+		if l := &r.Links[i]; l.Duplicates > 0 {
+			add(doctor.Better, "no bandwidth wasted on copies", "look for a loop, a mirrored port, or a bond in broadcast mode",
+				"datagrams of %s to %s were duplicated: %d further copies arrived", &r.Hosts[l.From], &r.Hosts[l.To], l.Duplicates)
+		}
 	}
 	if r.Overruns > 0 {
 		add(doctor.Better, "room for the bursts of several senders", "see receive-buffer", "%d datagrams were dropped by this host, not on the way: its receive buffer was full", r.Overruns)
