@@ -42,7 +42,7 @@ func (l *List) Flags(flags *pflag.FlagSet) {
 
 // Read validates the fields, reads the list, and returns the number of machines.
 func (l *List) Read(ctx context.Context) (count int, err error) {
-	if l.names, err = hosts.List(ctx, l.On); err != nil {
+	if l.names, err = hosts.List(ctx, l.On, l.Launch); err != nil {
 		return 0, fmt.Errorf("on: %w", err)
 	}
 	if _, err := hosts.Launch(l.Launch, l.names[0]); err != nil {

@@ -1,7 +1,6 @@
 package hosts
 
 import (
-	"errors"
 	"fmt"
 	"net/netip"
 	"regexp"
@@ -22,7 +21,8 @@ import (
 //	10.0.0.1 node1 alias               /etc/hosts
 //
 // Any other line is an error: a guess could make the program log in to a host that was not meant.
-func parseFile(path, content string) ([]string, error) {
+// custom says that the user has given the command that reaches a host, which allows more names.
+func parseFile(path, content string, custom bool) ([]string, error) {
 	if strings.Contains(content, "\x00") || strings.HasPrefix(content, "\x1f\x8b") {
 		return nil, fmt.Errorf("%s is not a text: if it is compressed, unpack it first", path)
 	}
@@ -30,15 +30,10 @@ func parseFile(path, content string) ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s:%w", path, err)
 	}
-	isSlurm := slices.ContainsFunc(lines, func(l line) bool { return slurmNode.MatchString(l.text) })
-	var hosts list
+	hostsOf := chooseFormat(lines)
+	hosts := list{custom: custom}
 	for _, l := range lines {
-		var words []string
-		if isSlurm {
-			words, err = slurmHosts(l.text)
-		} else {
-			words, err = lineHosts(l.text, len(lines) == 1)
-		}
+		words, err := hostsOf(l.text)
 		if err == nil {
 			err = hosts.addWords(words)
 		}
@@ -52,6 +47,17 @@ func parseFile(path, content string) ([]string, error) {
 	return hosts.names, nil
 }
 
+// chooseFormat returns a function that gives the hosts of each line. It must be called for the lines in order.
+func chooseFormat(lines []line) func(text string) ([]string, error) {
+	switch {
+	case slices.ContainsFunc(lines, func(l line) bool { return slurmNode.MatchString(l.text) }):
+		return new(slurmConf).hosts
+	case len(lines) > 1 && !slices.ContainsFunc(lines, func(l line) bool { return !isEtcHostsLine(strings.Fields(l.text)) }):
+		return etcHosts
+	}
+	return newColumns(lines).hosts
+}
+
 type line struct {
 	number int // from 1
 	text   string
@@ -60,20 +66,29 @@ type line struct {
 // section matches the header of a section in Ansible's INI format.
 var section = regexp.MustCompile(`^\[[A-Za-z_][\w.-]*(:vars|:children|:hosts)?\]$`)
 
-// distinctLines returns each line that may name hosts once, without its comment. Errors begin with the
-// number of a line.
+// distinctLines returns each line that may name hosts once, without its comment. A backslash at the end
+// of a line continues it. Errors begin with the number of a line.
 func distinctLines(content string) (lines []line, err error) {
 	seen, number, skip := map[string]bool{}, 0, false
-	for text := range strings.Lines(content) {
-		if number++; len(text) > maxLineBytes {
+	if !strings.Contains(content, "\n") {
+		content = strings.ReplaceAll(content, "\r", "\n")
+	}
+	var continued []byte
+	for text := range strings.Lines(content + "\n\n") { // the empty line ends a last continuation
+		if number++; len(continued)+len(text) > maxLineBytes {
 			return nil, fmt.Errorf("%d: the line is longer than %d bytes, which is the limit", number, maxLineBytes)
 		}
 		text, _, _ = strings.Cut(text, "#")
-		switch text = strings.TrimSpace(text); {
+		if start, ok := strings.CutSuffix(strings.TrimRightFunc(text, unicode.IsSpace), `\`); ok {
+			continued = append(continued, start...)
+			continue
+		}
+		text, continued = strings.TrimSpace(string(continued)+text), continued[:0]
+		switch {
 		case text == "" || text[0] == ';':
 		case text[0] == '[' && section.MatchString(text):
 			skip = strings.HasSuffix(text, ":vars]") || strings.HasSuffix(text, ":children]")
-		case skip || seen[text]:
+		case skip || seen[text] && !slurmNode.MatchString(text): // the meaning of a node's line depends on the defaults before it
 		case len(lines) == maxLines:
 			return nil, fmt.Errorf("%d: the file has more than %d different lines, which is the limit", number, maxLines)
 		default:
@@ -86,13 +101,24 @@ func distinctLines(content string) (lines []line, err error) {
 var (
 	slurmNode    = regexp.MustCompile(`(?i)^NodeName\s*=\s*"?([^\s"\\]+)`)
 	slurmSetting = regexp.MustCompile(`^\w+\s*=`)
-	slurmFuture  = regexp.MustCompile(`(?i)\sState\s*=\s*FUTURE\b`) // such a node does not exist yet
+	slurmState   = regexp.MustCompile(`(?i)\sState\s*=\s*"?(\w+)`)
 )
 
-// slurmHosts returns the hosts in a line of slurm.conf.
-func slurmHosts(text string) ([]string, error) {
+// slurmConf reads the lines of slurm.conf.
+type slurmConf struct {
+	defaultState string // set by NodeName=DEFAULT for the lines that follow
+}
+
+func (c *slurmConf) hosts(text string) ([]string, error) {
+	state := c.defaultState
+	if m := slurmState.FindStringSubmatch(text); m != nil {
+		state = m[1]
+	}
 	switch node := slurmNode.FindStringSubmatch(text); {
-	case node != nil && !strings.EqualFold(node[1], "DEFAULT") && !slurmFuture.MatchString(text):
+	case node != nil && strings.EqualFold(node[1], "DEFAULT"):
+		c.defaultState = state
+		return nil, nil
+	case node != nil && !strings.EqualFold(state, "FUTURE"): // a future node does not exist yet
 		return node[1:], nil
 	case slurmSetting.MatchString(text):
 		return nil, nil
@@ -109,41 +135,89 @@ var (
 	yaml       = regexp.MustCompile(`^---|^[\w.-]+:(\s|$)`)
 )
 
-// lineHosts returns the words of a line that name hosts. only says that the file has no other line.
-func lineHosts(text string, only bool) ([]string, error) {
+// isEtcHostsLine reports whether words are an address followed by a name.
+func isEtcHostsLine(words []string) bool {
+	isAddress := func(word string) bool { _, err := netip.ParseAddr(word); return err == nil }
+	return len(words) > 1 && isAddress(words[0]) && !isAddress(words[1]) && !isNumber(words[1]) && !strings.ContainsAny(words[1], "[=,")
+}
+
+// etcHosts returns the host of a line of /etc/hosts, unless every machine has this entry.
+func etcHosts(text string) ([]string, error) {
+	words := strings.Fields(text)
+	if address, _ := netip.ParseAddr(words[0]); !address.IsGlobalUnicast() || strings.HasPrefix(words[1], "ip6-") {
+		return nil, nil
+	}
+	return words[1:2], nil
+}
+
+// lineWords returns the words of a line without the settings and counts that schedulers add.
+func lineWords(text string) []string {
 	for _, format := range []*regexp.Regexp{gridEngine, torque, listHosts} {
-		if m := format.FindStringSubmatch(text); m != nil {
-			return m[1:min(2, len(m))], nil
+		if m := format.FindStringSubmatch(text); m != nil && strings.Count(text, "np=") < 2 {
+			return m[1:min(2, len(m))]
 		}
 	}
-	if yaml.MatchString(text) {
-		return nil, fmt.Errorf("%.80q looks like YAML, which is not read: list the hosts with ansible all -i FILE --list-hosts", text)
-	}
-	words := fields(text)
 	if strings.Contains(text, "=") {
-		words = fields(option.ReplaceAllString(text, " "))
+		text = option.ReplaceAllString(text, " ")
 	}
-	words = withoutCounts(words)
-	if len(words) < 2 {
-		return words, nil
-	}
-	address, notAddress := netip.ParseAddr(words[0])
-	if _, notSecond := netip.ParseAddr(words[1]); notAddress == nil && notSecond != nil && !strings.Contains(words[1], "[") {
-		if !address.IsGlobalUnicast() || strings.HasPrefix(words[1], "ip6-") || words[1] == "broadcasthost" {
-			return nil, nil // /etc/hosts has these entries on every machine
+	return withoutCounts(fields(text))
+}
+
+// columns tells a list with several hosts in a line from a table that has hosts only in its first column.
+type columns struct {
+	lines      int
+	firstStems map[string]int  // lines that begin with a word of this stem
+	firstWords map[string]bool // words that begin a line
+	laterStems map[string]bool // stems in the other columns
+	laterWords map[string]int  // lines that have this word in another column
+}
+
+func newColumns(lines []line) *columns {
+	c := &columns{len(lines), map[string]int{}, map[string]bool{}, map[string]bool{}, map[string]int{}}
+	for _, l := range lines {
+		words := lineWords(l.text)
+		if len(words) == 0 {
+			continue
 		}
-		return words[1:2], nil
+		c.firstStems[stem(words[0])]++
+		c.firstWords[words[0]] = true
+		for _, word := range slices.Compact(words[1:]) {
+			if len(c.laterWords) < maxExpanded { // a longer list is refused later
+				c.laterStems[stem(word)] = true
+				c.laterWords[word]++
+			}
+		}
 	}
-	// In a table, only the first column has hosts. Names such as node1 and node2 differ in numbers alone.
-	if !only && slices.ContainsFunc(words, func(w string) bool { return stem(w) != stem(words[0]) }) {
-		return nil, fmt.Errorf("%.80q: %w", text, errColumns)
+	return c
+}
+
+// heading matches the first word of a table's heading, or of a block in ssh_config or lsf.cluster.
+var heading = regexp.MustCompile(`(?i)^(host|host_?name|name|node|nodelist|begin|include)$`)
+
+// isRow reports whether words seem to be a host and its properties, as in "node1 rack1" and "node2 rack2".
+func (c *columns) isRow(words []string) bool {
+	if c.lines == 1 || len(words) < 2 {
+		return false
+	}
+	first := stem(words[0])
+	ownColumn := c.firstStems[first] > 1 && !c.laterStems[first]
+	return heading.MatchString(words[0]) || isEtcHostsLine(words) || slices.ContainsFunc(words[1:], func(word string) bool {
+		return stem(word) != first && (ownColumn || c.laterWords[word] > 1 && !c.firstWords[word])
+	})
+}
+
+func (c *columns) hosts(text string) ([]string, error) {
+	words := lineWords(text)
+	switch {
+	case yaml.MatchString(text):
+		return nil, fmt.Errorf("%.80q looks like YAML, which is not read: list the hosts with ansible all -i FILE --list-hosts", text)
+	case c.isRow(words):
+		return nil, fmt.Errorf("%.80q: it is not clear which words are hosts: write a name in each line, or commas between names", text)
 	}
 	return words, nil
 }
 
-var errColumns = errors.New("it is not clear which words are hosts: write a name in each line, or commas between names")
-
-// stem returns the letters of a word.
+// stem returns the letters of a word, which are the same for node1 and node2.
 func stem(word string) string {
 	return strings.Join(strings.FieldsFunc(word, func(c rune) bool { return !unicode.IsLetter(c) }), "")
 }

@@ -11,39 +11,49 @@ import (
 
 // hostFiles all stand for node1 and node2.
 var hostFiles = map[string]string{
-	"one line":             "node1 node2\n",
-	"names in rows":        "node1 node2\nnode2 node1\n",
-	"LSF":                  "node1 16\nnode2 16\n",
-	"LSF on one line":      "node1 16 node2 8\n",
-	"LSF affinity":         "node1 0,1,2 0 2\nnode2 3 1 2\n",
-	"LSF bjobs":            "16*node1\n16*node2\n",
-	"Grid Engine":          "node1 16 all.q@node1 UNDEFINED\nnode2 16 all.q@node2 0,0:0,1\n",
-	"MPICH":                "node1:4 ifhn=node1-ib\nnode2:4:binding=user:0,1\n",
-	"Open MPI":             "node1 slots=4 max-slots=8\nnode2 slots = 4\n",
-	"Open MPI --host":      "node1:4,node2:4\n",
-	"PBS":                  "node1\nnode1\nnode2\nnode2\n",
-	"Torque":               "node1 np=16 gpus=2 bigmem\nnode2 np=16\n",
-	"pdsh":                 "node[1-2]\n",
-	"slurm.conf":           "ClusterName=x\nSlurmctldHost=head\nNodeName=DEFAULT CPUs=4\nnodename=node[1-2] \\\n CPUs=16\nNodeName=new1 State=FUTURE\nPartitionName=all Nodes=ALL\n",
-	"Ansible":              "; all\n[web]\nnode1 ansible_user=root motd=\"a b\"\n[db]\nnode[1:2]:22\n[db:vars]\nntp=a\n[all:children]\nweb\ndb\n",
-	"ansible --list-hosts": "  hosts (2):\n    node1\n    node2\n",
-	"/etc/hosts":           "127.0.0.1 localhost\n127.0.1.1 me\n::1 localhost ip6-localhost\nfe00::0 ip6-localnet\nff02::1 ip6-allnodes\n10.0.0.1\tnode1 n1\nfd00::2 node2\n",
+	"one line":              "node1 node2\n",
+	"names in rows":         "node1 node2\nnode2 node1\n",
+	"LSF":                   "node1 16\nnode2 16\n",
+	"LSF on one line":       "node1 16 node2 8\n",
+	"LSF affinity":          "node1 0,1,2 0 2\nnode2 3 1 2\n",
+	"LSF bjobs":             "16*node1\n16*node2\n",
+	"Grid Engine":           "node1 16 all.q@node1 UNDEFINED\nnode2 16 all.q@node2 0,0:0,1\n",
+	"MPICH":                 "node1:4 ifhn=node1-ib\nnode2:4:binding=user:0,1\n",
+	"Open MPI":              "node1 slots=4 max-slots=8\nnode2 slots = 4\n",
+	"Open MPI --host":       "node1:4,node2:4\n",
+	"PBS":                   "node1\nnode1\nnode2\nnode2\n",
+	"Torque":                "node1 np=16 gpus=2 bigmem\nnode2 np=16\n",
+	"pdsh":                  "node[1-2]\n",
+	"slurm.conf":            "ClusterName=x\nSlurmctldHost=head\nNodeName=DEFAULT CPUs=4\nnodename=node[1-2] \\\n CPUs=16\nNodeName=new1 State=FUTURE\nPartitionName=all Nodes=ALL\n",
+	"slurm.conf, continued": "NodeName=node1,\\\nnode2 CPUs=4\nNodeName=new1 \\\n State=FUTURE\n",
+	"slurm.conf, defaults":  "NodeName=DEFAULT State=FUTURE\nNodeName=new1\nNodeName=node1 State=IDLE\nNodeName=DEFAULT State=UNKNOWN\nNodeName=node2\nNodeName=DEFAULT State=FUTURE\nNodeName=new2\n",
+	"Torque on one line":    "node1 np=4 node2 np=4\n",
+	"carriage returns":      "# rack 1\rnode1 # first\rnode2\r",
+	"Ansible":               "; all\n[web]\nnode1 ansible_user=root motd=\"a b\"\n[db]\nnode[1:2]:22\n[db:vars]\nntp=a\n[all:children]\nweb\ndb\n",
+	"ansible --list-hosts":  "  hosts (2):\n    node1\n    node2\n",
+	"/etc/hosts":            "127.0.0.1 localhost\n127.0.1.1 me\n::1 localhost ip6-localhost\nfe00::0 ip6-localnet\nff02::1 ip6-allnodes\n10.0.0.1\tnode1 n1\nfd00::2 node2\n",
 }
 
 func TestHostFiles(t *testing.T) {
 	for format, text := range hostFiles {
-		if got, err := parseFile("f", text); err != nil || strings.Join(got, " ") != "node1 node2" {
+		if got, err := parseFile("f", text, false); err != nil || strings.Join(got, " ") != "node1 node2" {
 			t.Errorf("%s: %q, %v", format, got, err)
 		}
 	}
 	for text, want := range map[string]string{
-		"db-[a:c]\nn[01:05:2]\n":  "db-a db-b db-c n01 n03 n05",
-		"10.0.0.1 10.0.0.2\n":     "10.0.0.1 10.0.0.2",
-		"login node1\n":           "login node1",
-		"101\n102\n":              "101 102",
-		"pod/a\nroot@fd00::1\nb,": "pod/a root@fd00::1 b",
+		"db-[a:c]\nn[01:05:2]\n":     "db-a db-b db-c n01 n03 n05",
+		"10.0.0.1 10.0.0.2\n":        "10.0.0.1 10.0.0.2",
+		"login node1\n":              "login node1",
+		"login node1\nnode2 node3\n": "login node1 node2 node3",
+		"alpha beta\ngamma delta\n":  "alpha beta gamma delta",
+		"cpu[1-2] gpu1\nlogin\n":     "cpu1 cpu2 gpu1 login",
+		"10.0.0.1 node2\n":           "10.0.0.1 node2",
+		"10.0.0.1 16\n10.0.0.2 16\n": "10.0.0.1 10.0.0.2",
+		"a\n101\nssh://me@b:2222\n":  "a 101 ssh://me@b:2222",
+		"101\n102\n":                 "101 102",
+		"pod/a\nroot@fd00::1\nb,":    "pod/a root@fd00::1 b",
 	} {
-		if got, err := parseFile("f", text); err != nil || strings.Join(got, " ") != want {
+		if got, err := parseFile("f", text, false); err != nil || strings.Join(got, " ") != want {
 			t.Errorf("%q: %q, %v", text, got, err)
 		}
 	}
@@ -64,6 +74,10 @@ func TestHostFilesThatAreRefused(t *testing.T) {
 		{"PartitionName=all Nodes=ALL\n", "f:1: "},
 		{"rank 0=node1 slot=1\n", "f:1: "},
 		{"node1 compute\nnode2 compute\n", "f:1: "},
+		{"node1 rack1\nnode2 rack2\n", "f:1: "},
+		{"alpha up\nbeta up\n", "f:1: "},
+		{"NAME STATUS\nalpha Ready\n", "f:1: "},
+		{"node1\n10.0.0.2 node2\n", "f:2: "},
 		{"Begin Host\nnode1 ! ! 1\nEnd Host\n", "f:1: "},
 		{"Host node1\n  HostName 10.0.0.1\n", "f:1: "},
 		{"batch up infinite 2 idle node[1-2]\n", `f:1: "2" is not the name`},
@@ -86,7 +100,7 @@ func TestHostFilesThatAreRefused(t *testing.T) {
 		{strings.Repeat("n", 100_000) + "[1-9999]", "longer than 253 bytes"},
 		{strings.Repeat("n ", maxLineBytes), "longer than 1048576 bytes"},
 	} {
-		if got, err := parseFile("f", c.text); err == nil || !strings.Contains(err.Error(), c.want) || len(err.Error()) > 250 {
+		if got, err := parseFile("f", c.text, true); err == nil || !strings.Contains(err.Error(), c.want) || len(err.Error()) > 250 {
 			t.Errorf("%.50q: %.5q, %.300v, want %q", c.text, got, err, c.want)
 		}
 	}
@@ -99,7 +113,7 @@ func TestMissingFileIsNoHost(t *testing.T) {
 		"hosts.txt": "no such file", "hostfile": "no such file", "slurm.conf": "no such file", "etc/nodes": "no such file",
 		"inventory": "is a directory", "./inventory": "is a directory",
 	} {
-		if got, err := List(t.Context(), text); err == nil || !strings.Contains(err.Error(), want) {
+		if got, err := List(t.Context(), text, "auto"); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %q, %v", text, got, err)
 		}
 	}
@@ -110,7 +124,7 @@ func FuzzHostFile(f *testing.F) {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		names, err := parseFile("f", text)
+		names, err := parseFile("f", text, false)
 		if err == nil && (len(names) == 0 || len(names) > MaxListed) {
 			t.Errorf("%d hosts", len(names))
 		}

@@ -31,8 +31,10 @@ const (
 //
 //	login,node[01-03,7]  →  login node01 node02 node03 node7
 //
-// Only a file may name a host twice.
-func List(ctx context.Context, text string) ([]string, error) {
+// Only a file may name a host twice. way is as for Launch. A command of the user's own may expect any
+// word, such as ns:pod or host:2222, so the names in the text are then taken literally.
+func List(ctx context.Context, text, way string) ([]string, error) {
+	custom := strings.Contains(way, "{host}")
 	info, err := os.Stat(text)
 	isPath := strings.Contains(text, "/")
 	switch {
@@ -41,13 +43,15 @@ func List(ctx context.Context, text string) ([]string, error) {
 		if err != nil {
 			return nil, err
 		}
-		return parseFile(text, string(content))
-	case isPath, errors.Is(err, fs.ErrNotExist) && fileName.MatchString(text):
+		return parseFile(text, string(content), custom)
+	case isPath:
 		return nil, fmt.Errorf("%.200s: %w", text, errors.Unwrap(err))
+	case errors.Is(err, fs.ErrNotExist) && fileName.MatchString(text):
+		return nil, fmt.Errorf("%.200s: %w; if it is a host, write a comma after it", text, errors.Unwrap(err))
 	case err == nil && fileName.MatchString(text):
 		return nil, fmt.Errorf("%s is a directory: name a file that lists hosts", text)
 	}
-	l := list{once: true}
+	l := list{typed: true, custom: custom}
 	if err := l.addWords(withoutCounts(fields(text))); err != nil {
 		return nil, err
 	}
@@ -58,11 +62,12 @@ func List(ctx context.Context, text string) ([]string, error) {
 }
 
 // fileName matches a word that is much more likely the name of a list than of a host.
-var fileName = regexp.MustCompile(`(?i)\.(txt|conf|cfg|ini|ya?ml|li?st|hosts|csv|json|toml)$|^((host|node|machine)(s|s?[_-]?(file|list))|inventory)$`)
+var fileName = regexp.MustCompile(`(?i)^[^,\s\[@]*\.(txt|conf|cfg|ini|ya?ml|li?st|hosts|csv|json|toml)$|^((host|node|machine)(s|s?[_-]?(file|list))|inventory)$`)
 
 // list collects names in the order in which they first appear.
 type list struct {
-	once     bool // a repeated name is an error
+	typed    bool // the names are from the command line, where none may be repeated
+	custom   bool // the user has given the command that reaches a host
 	names    []string
 	known    map[string]bool
 	expanded int // names so far, including repeated ones
@@ -108,14 +113,28 @@ func withoutCounts(words []string) []string {
 // slots matches a name with a number of slots, as MPI ("node1:8") and LSF ("8*node1") write it.
 var slots = regexp.MustCompile(`^([^:]+|[^:]*\[.*\][^:]*):\d+$|^\d+\*(.+)$`)
 
-// addWords adds the hosts of words, each of which may have commas and ranges.
+// addWords adds the hosts of the words of one line, each of which may have commas and ranges.
 func (l *list) addWords(words []string) error {
-	if !l.once {
+	literal := l.typed && l.custom
+	number, name := "", "" // the last pattern of each kind
+	if !l.typed {
 		words = slices.Compact(words) // LSF repeats a host for each core, on one line
 	}
 	for _, word := range words {
 		for _, pattern := range split(strings.TrimSuffix(word, ","), func(c rune) bool { return c == ',' }) {
-			if err := l.addPattern(slots.ReplaceAllString(pattern, "$1$2")); err != nil {
+			if !literal {
+				pattern = slots.ReplaceAllString(pattern, "$1$2")
+			}
+			if isNumber(pattern) {
+				number = pattern
+			} else if !strings.HasPrefix(pattern, "[") {
+				name = pattern
+			}
+			// Numbers may be all that a launcher needs, as in 'ssh node{host}'. Beside names they are counts.
+			if number != "" && name != "" && !literal {
+				return fmt.Errorf("%.80q is not the name of a host", number)
+			}
+			if err := l.addPattern(pattern); err != nil {
 				return err
 			}
 		}
@@ -143,15 +162,11 @@ var errTooMany = fmt.Errorf("more than %d hosts, which is the limit", MaxListed)
 
 func (l *list) add(name string) error {
 	switch {
-	case l.known[name] && l.once:
+	case l.known[name] && l.typed:
 		return fmt.Errorf("%s is listed twice", name)
 	case l.known[name]:
 		return nil
-	// Numbers may be all that a launcher needs, as in 'ssh node{host}'. Among names they are counts.
-	case !isName(name), len(l.names) > 0 && isNumber(name) != isNumber(l.names[0]):
-		if isName(name) && !isNumber(name) {
-			name = l.names[0]
-		}
+	case !l.isName(name):
 		return fmt.Errorf("%.80q is not the name of a host", name)
 	case len(l.names) == MaxListed:
 		return fmt.Errorf("the list has %w", errTooMany)
@@ -162,19 +177,30 @@ func (l *list) add(name string) error {
 	return nil
 }
 
-// hostName matches the name of a host, container or pod, with an optional user. It cannot begin with
-// a hyphen, which ssh would take for an option.
-var hostName = regexp.MustCompile(`^[\pL\pN_][\pL\pN_.@/+-]*$`)
+var (
+	// hostName matches the name of a host, container or pod, with an optional user, or a URL for ssh.
+	hostName = regexp.MustCompile(`^[\pL\pN_][\pL\pN_.@/+%\\-]*$|^ssh://[\w.@:%-]+$`)
+	// otherSyntax matches a word that is part of a setting, YAML, JSON, XML or a shell script.
+	otherSyntax = regexp.MustCompile(`[={}"'<>|&;$!]|:$`)
+)
 
-func isName(name string) bool {
-	if user, host, ok := strings.Cut(name, "@"); ok && hostName.MatchString(user) {
-		name = host
+// isName reports whether a word can be a host. ssh would take one with a leading hyphen for an option.
+func (l *list) isName(name string) bool {
+	if name == "" || name[0] == '-' || strings.ContainsFunc(name, func(c rune) bool { return c == ']' || !unicode.IsGraphic(c) || unicode.IsSpace(c) }) {
+		return false
 	}
-	if address, zone, _ := strings.Cut(name, "%"); zone == "" || hostName.MatchString(zone) {
-		if _, err := netip.ParseAddr(address); err == nil {
-			return true
-		}
-	}
+	host := name[strings.LastIndex(name, "@")+1:]
+	_, notAddress := netip.ParseAddr(host)
 	_, notNetwork := netip.ParsePrefix(name)
-	return notNetwork != nil && hostName.MatchString(name)
+	switch {
+	case l.custom && l.typed:
+		return true
+	case notAddress == nil:
+		return !otherSyntax.MatchString(strings.TrimRight(name, ":"))
+	case notNetwork == nil:
+		return false
+	case l.custom:
+		return !otherSyntax.MatchString(name)
+	}
+	return hostName.MatchString(name)
 }

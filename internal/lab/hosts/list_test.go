@@ -40,7 +40,7 @@ func TestList(t *testing.T) {
 		"admin@10.0.0.[9-11]":  "admin@10.0.0.9 admin@10.0.0.10 admin@10.0.0.11",
 		file:                   "node1 node2 login",
 	} {
-		if got, err := List(t.Context(), text); err != nil || !slices.Equal(got, strings.Fields(want)) {
+		if got, err := List(t.Context(), text, "auto"); err != nil || !slices.Equal(got, strings.Fields(want)) {
 			t.Errorf("%q: %q, %v", text, got, err)
 		}
 	}
@@ -56,9 +56,32 @@ func TestList(t *testing.T) {
 		"n[1-9999]m[1-9999]": "more than",
 		"/no/such/file":      "no such file",
 	} {
-		if got, err := List(t.Context(), text); err == nil || !strings.Contains(err.Error(), want) {
+		if got, err := List(t.Context(), text, "auto"); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %d hosts, %v, want %q", text, len(got), err, want)
 		}
+	}
+}
+
+// A command of the user's own decides what the name of a host is.
+func TestListForCustomLaunch(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "pods")
+	if err := os.WriteFile(file, []byte("ns:pod\n/run/netns/a\nnode1:8\n"), 0o666); err != nil {
+		t.Fatal(err)
+	}
+	for text, want := range map[string]string{
+		"ns:a,ns:b":               "ns:a ns:b",
+		"localhost:220[1-2],me@b": "localhost:2201 localhost:2202 me@b",
+		"app=web,101,2*a":         "app=web 101 2*a",
+		"a,b.list":                "a b.list",
+		"inventory,":              "inventory",
+		file:                      "ns:pod /run/netns/a node1",
+	} {
+		if got, err := List(t.Context(), text, "enter {host}"); err != nil || strings.Join(got, " ") != want {
+			t.Errorf("%q: %q, %v", text, got, err)
+		}
+	}
+	if got, err := List(t.Context(), "a,-oProxyCommand=x", "ssh {host}"); err == nil {
+		t.Errorf("an option is taken for a host: %q", got)
 	}
 }
 

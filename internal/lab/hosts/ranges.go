@@ -34,6 +34,7 @@ func expand(pattern string) ([]string, error) {
 		}
 		parts, count, rest = append(parts, []string{text}, values), count*len(values), after
 	}
+	// Name i takes one value of each part, as a number takes its digits: the last part changes fastest.
 	names := make([]string, count)
 	for i := range names {
 		var name strings.Builder
