@@ -22,7 +22,7 @@ func TestFuzzRefusesOtherAddresses(t *testing.T) {
 		{"--target 127.0.0.1:5500 ./wire", "name either a package or --target"},
 		{"--key none", "--key without --target"},
 		{"./wire FuzzNone", "there is no fuzz target FuzzNone in ./wire"},
-		{"./sock", "there is no fuzz target in ./sock"},
+		{"./perf", "there is no fuzz target in ./perf"},
 		{"/", "run this in a clone of the repository, or name a --target"},
 	} {
 		cmd := program(t, append([]string{"fuzz"}, strings.Fields(c.arg)...)...)
