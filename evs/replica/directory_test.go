@@ -3,6 +3,7 @@ package replica_test
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -127,4 +128,45 @@ func TestAdviceToOverride(t *testing.T) {
 			t.Errorf("when 2 has lost it, too: %q", p)
 		}
 	})
+}
+
+// slowSnapshot is a Machine whose snapshots take some simulated time.
+type slowSnapshot struct{ counters }
+
+func (m slowSnapshot) Snapshot(w io.Writer) error {
+	time.Sleep(200 * time.Microsecond)
+	return m.counters.Snapshot(w)
+}
+
+// A service begins even if its replicas end again and again while they found it and take their first snapshots.
+func TestInterruptedFounding(t *testing.T) {
+	for round := range 8 {
+		evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+			dir, voters := t.TempDir(), ids{1, 2, 3}
+			for _, id := range voters {
+				c.Handle(id).Close()
+			}
+			time.Sleep(time.Second)
+			var rs [3]*replica.Replica
+			for life := range 3 {
+				for i, id := range voters {
+					r, err := replica.Open(t.Context(), c.Handle(id), slowSnapshot{counters{}}, replica.Options{Name: "counters", Voters: voters, Dir: fmt.Sprint(dir, "/", id)})
+					if err != nil {
+						t.Fatal(err)
+					}
+					defer r.Close()
+					rs[i] = r
+				}
+				if life < 2 {
+					time.Sleep(time.Duration(round*100+c.Rand.IntN(100)) * time.Microsecond)
+					for _, r := range rs {
+						r.Close()
+					}
+				}
+			}
+			for i, r := range rs {
+				countA(t, r, fmt.Sprint(i+1))
+			}
+		})
+	}
 }

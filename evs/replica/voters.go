@@ -38,6 +38,7 @@ func (r *Replica) ChangeVoters(ctx context.Context, add, remove []evs.ProcessorI
 		case <-ctx.Done():
 		}
 		r.mu.Lock()
+		r.step() // an earlier change may have been canceled
 	}
 	if change.Err != nil {
 		return fmt.Errorf("replica: %w", change.Err)

@@ -38,7 +38,7 @@ func (e *estimate) next(args [][]byte, size int) int {
 	switch command {
 	case "get", "getrange", "mget", "hget", "hmget":
 		for _, key := range args[1:] {
-			n += e.longest[string(key)]
+			n = min(n+e.longest[string(key)], maxRepeated) // so that 32 bits are enough
 		}
 	case "hgetall", "hkeys", "hvals":
 		n += e.added[string(args[1])]
