@@ -12,7 +12,7 @@ package wire
 type Ack struct {
 	Sent          int64  // the sender's clock in ns, which comes back in an Echo
 	Digest        uint32 // of all datagrams up to the sender's stable or released position, whichever is lower
-	Late          uint32 // percentage of the last half second in which the sender should have run, and could not
+	Late          uint32 // percentage of the last half second in which the sender should have run, and could not; see also order.Session.Prefer
 	LeastReleased uint64 // lowest Header.Released of all members, as far as the sender knows
 	Overloads     uint32 // how often the sender could not process what it received in time
 	Echoes        []Echo
