@@ -138,7 +138,7 @@ type recorded struct {
 
 func (r recorded) Unwrap() io.Writer { return r.shown }
 
-// commit writes the results. If they are not whole, because the runs were interrupted, older ones are kept beside them.
+// commit writes the results. If they are not whole, because the runs were interrupted, older ones are kept too.
 func (o *Outputs) commit(results []Result, whole bool) (err error) {
 	if o.JSON == "-" {
 		err = WriteJSON(printable.Stdout, results)

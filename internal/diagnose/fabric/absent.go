@@ -10,7 +10,7 @@ import (
 // topicAbsent is the topic of a host whose network was not tested.
 const topicAbsent = "absent"
 
-// cures match what ssh, srun, a shell or this program say, from the specific to the general.
+// cures has advice for the error messages of ssh, srun, a shell and this program. The first match counts.
 var cures = []struct {
 	cause *regexp.Regexp
 	cure  string
@@ -25,8 +25,8 @@ var cures = []struct {
 	{regexp.MustCompile(``), "check that it runs and lets you log in"},
 }
 
-// judgeAbsent names the hosts that could not be tested. The first host of each cause comes first,
-// because the verdict spells out only a few.
+// judgeAbsent returns a finding for each host that could not be tested. The verdict prints only the first
+// few findings in full, so the list begins with one host for each cause.
 func judgeAbsent(absent []Host) []Finding {
 	first, rest := []Finding{}, []Finding{}
 	for _, h := range absent {

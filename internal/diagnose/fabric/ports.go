@@ -13,8 +13,8 @@ import (
 
 // All hosts use the same UDP and TCP ports: the first ones that no other program occupies on any host.
 const (
-	surveyedPorts = 4 * MaxLanes   // how many are tried
-	openPorts     = usualLanes + 1 // how many the manual asks to open in firewalls
+	surveyedPorts = 4 * MaxLanes   // ports that are tried
+	openPorts     = usualLanes + 1 // ports that the manual asks to open in firewalls
 )
 
 // occupied lists the ports that other programs use.
@@ -83,6 +83,7 @@ func (c *crew) choosePorts(ctx context.Context, first uint16, lanes int) error {
 	if udp = udp[:min(len(udp), max(lanes, usualLanes)+1)]; lanes == 0 && isOpen(udp[1]) {
 		udp = slices.DeleteFunc(udp, func(port uint16) bool { return !isOpen(port) }) // fewer lanes are better than closed ports
 	}
+	// Multicast takes the second free port, and the lanes take the others.
 	c.ports = Ports{Multicast: udp[1], UDP: slices.Delete(slices.Clone(udp), 1, 2), TCP: tcp[0], Unusual: !isOpen(udp[1])}
 	var users []string
 	for i, m := range members {

@@ -100,7 +100,7 @@ type Moment struct {
 	faults string // equal for passes that have seen the same faults, whatever their figures
 }
 
-// BadHosts returns the hosts whose network was tested, and has a fault of their own.
+// BadHosts returns the hosts that were tested and have a fault of their own.
 func (r *Result) BadHosts() (names []string) {
 	for _, f := range r.Findings {
 		for _, name := range f.Hosts {

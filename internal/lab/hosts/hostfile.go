@@ -30,6 +30,9 @@ func parseFile(path, content string, custom bool) ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s:%w", path, err)
 	}
+	if len(lines) > 1 && title.MatchString(lines[0].text) {
+		return nil, fmt.Errorf("%s:%d: %.80q looks like the heading of a table: keep only the names of the hosts", path, lines[0].number, lines[0].text)
+	}
 	hostsOf := chooseFormat(lines)
 	hosts := list{custom: custom}
 	for _, l := range lines {
@@ -46,6 +49,9 @@ func parseFile(path, content string, custom bool) ([]string, error) {
 	}
 	return hosts.names, nil
 }
+
+// title matches the first line of a spreadsheet, or of the output of sinfo or kubectl.
+var title = regexp.MustCompile(`(?i)^(host_?names?|names?|nodelist|hosts|nodes)(,|$)|^(host|node),`)
 
 // chooseFormat returns a function that gives the hosts of each line. It must be called for the lines in order.
 func chooseFormat(lines []line) func(text string) ([]string, error) {
@@ -66,6 +72,9 @@ type line struct {
 // section matches the header of a section in Ansible's INI format.
 var section = regexp.MustCompile(`^\[[A-Za-z_][\w.-]*(:vars|:children|:hosts)?\]$`)
 
+// variables matches what follows a host in Ansible's INI format. Values may contain spaces in many ways.
+var variables = regexp.MustCompile(`\s+(\w+=|;).*`)
+
 // distinctLines returns each line that may name hosts once, without its comment. A backslash at the end
 // of a line continues it. Errors begin with the number of a line.
 func distinctLines(content string) (lines []line, err error) {
@@ -74,6 +83,7 @@ func distinctLines(content string) (lines []line, err error) {
 		content = strings.ReplaceAll(content, "\r", "\n")
 	}
 	var continued []byte
+	isAnsible := false
 	for text := range strings.Lines(content + "\n\n") { // the empty line ends a last continuation
 		if number++; len(continued)+len(text) > maxLineBytes {
 			return nil, fmt.Errorf("%d: the line is longer than %d bytes, which is the limit", number, maxLineBytes)
@@ -87,13 +97,16 @@ func distinctLines(content string) (lines []line, err error) {
 		switch {
 		case text == "" || text[0] == ';':
 		case text[0] == '[' && section.MatchString(text):
-			skip = strings.HasSuffix(text, ":vars]") || strings.HasSuffix(text, ":children]")
+			isAnsible, skip = true, strings.HasSuffix(text, ":vars]") || strings.HasSuffix(text, ":children]")
 		case skip || seen[text] && !slurmNode.MatchString(text): // the meaning of a node's line depends on the defaults before it
 		case len(lines) == maxLines:
 			return nil, fmt.Errorf("%d: the file has more than %d different lines, which is the limit", number, maxLines)
 		default:
 			lines, seen[text] = append(lines, line{number, text}), true
 		}
+	}
+	for i := 0; isAnsible && i < len(lines); i++ {
+		lines[i].text = variables.ReplaceAllString(lines[i].text, "")
 	}
 	return lines, nil
 }

@@ -181,7 +181,7 @@ var (
 	// hostName matches the name of a host, container or pod, with an optional user, or a URL for ssh.
 	hostName = regexp.MustCompile(`^[\pL\pN_][\pL\pN_.@/+%\\-]*$|^ssh://[\w.@:%-]+$`)
 	// otherSyntax matches a word that is part of a setting, YAML, JSON, XML or a shell script.
-	otherSyntax = regexp.MustCompile(`[={}"'<>|&;$!]|:$`)
+	otherSyntax = regexp.MustCompile(`[={}"'<>|&;$!*^]|:$`)
 )
 
 // isName reports whether a word can be a host. ssh would take one with a leading hyphen for an option.
