@@ -39,29 +39,29 @@ type acks struct {
 	body     ackBody
 	pace     pace
 
-	requested  bool // acknowledge in the next step, whatever else holds
-	bodyUntold bool // only an acknowledgement tells what is new: the count of overloads, or whether this processor is late
+	requested  bool // the next step must send an acknowledgement, even if no timer is due
+	bodyUntold bool // the overload count or the lateness has changed; only an acknowledgement's body carries them
 
-	told         toldPositions // what all members were last told
-	lastTold     int64         // when that was
-	untoldSince  int64         // since when a position is higher than that; never = none is
-	toldNewest   int64         // see tellNewest
-	digestToldAt int64         // when all members were last told the digest
+	told         toldPositions // positions that this processor last acknowledged
+	lastTold     int64         // time of the last acknowledgement to all members; the next heartbeat is timed from it
+	untoldSince  int64         // time at which a position first exceeded the acknowledged one; never = all are acknowledged
+	toldNewest   int64         // time at which tellNewest last forced an acknowledgement
+	digestToldAt int64         // time at which the digest was last sent to all members
 	repeats      repeats
 }
 
 type toldPositions struct {
 	aru, released, stable uint64
-	leastReleased         uint64 // only the body of an acknowledgement has it
+	leastReleased         uint64 // lowest released position of all members, as last sent to all in an acknowledgement's body
 }
 
 // repeats is what is repeated until it has had its effect.
 type repeats struct {
-	newest repeater // the number of the newest own datagram
-	safe   repeater // the acknowledgement of a SAFE message
-	credit repeater // the positions as known here, by a sender that waits for credit
+	newest repeater // timer that announces this processor's newest datagram until its receipt is confirmed
+	safe   repeater // timer that repeats the acknowledgement of a SAFE message until the message is stable
+	credit repeater // timer that repeats this processor's positions while it waits for credit
 
-	progress uint64 // stable + leastReleased, see restart
+	progress uint64 // stable + leastReleased at the last call of restart, which detects progress by it
 }
 
 func (a *acks) init(now int64) {
@@ -182,7 +182,7 @@ func (a *acks) newestUnconfirmed() bool {
 // repeater is a timer with growing intervals.
 type repeater struct {
 	at, interval int64
-	count        int // repeats since it was first wanted
+	count        int // number of repeats since the timer was started
 }
 
 // due reports whether it is time to repeat something, which is wanted or not any
@@ -263,7 +263,7 @@ func (a *acks) answer(now int64, m *member, h *wire.Header, leastReleased uint64
 // for credit.
 type toldForCredit struct {
 	at, pause int64
-	positions uint64 // the sum of what it has said and those of this processor
+	positions uint64 // sum of the member's and this processor's positions; a change resets the backoff
 }
 
 // due reports whether to acknowledge because a member has data that waits, and its positions are

@@ -12,10 +12,10 @@ type ackBody struct {
 	members []member
 
 	ack          wire.Ack
-	nextEcho     int       // the member to be echoed first, if not all fitted the last datagram
-	nextShare    int       // the member whose share is told next, if not all fit one datagram
-	sharesToldAt int64     // when the sequencer has last told shares
-	scratch      [2][]byte // the acknowledgements of one step
+	nextEcho     int       // index of the member whose timestamp the next acknowledgement to all echoes first
+	nextShare    int       // index of the member whose share the next acknowledgement lists first
+	sharesToldAt int64     // time at which this processor, as the sequencer, last sent the shares
+	scratch      [2][]byte // buffers for the one or two acknowledgements that a step sends
 }
 
 // appendEchoes appends the echoes for the receivers of an acknowledgement: for the member to or, if

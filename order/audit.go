@@ -40,8 +40,8 @@ const (
 // Alarm reports something that an operator should know: what honest members never cause, or
 // what the network does not carry.
 type Alarm struct {
-	Member wire.ProcessorID // whose datagrams it is about
-	What   string           // what has happened; "it" is this member
+	Member wire.ProcessorID // member whose datagrams the alarm is about
+	What   string           // description of the event, in which "it" stands for Member
 	// Longest is set if longer datagrams than this do not arrive. The members need a
 	// configuration with shorter ones.
 	Longest int
@@ -73,11 +73,11 @@ type audit struct {
 	positions *positionLog
 	counters  *Counters
 
-	alarm    *Alarm // to be reported
-	isolated bool   // the verdict: this processor must leave the configuration alone
+	alarm    *Alarm // alarm that Session.Alarm has not returned yet; nil = none
+	isolated bool   // this processor must leave the configuration and form one of its own
 
 	conflict         conflict
-	conflictReported int64      // when the last conflict was reported
+	conflictReported int64      // time of the last alarm about two versions of a datagram
 	lostForGood      standstill // signs that others have freed datagrams that this processor lacks
 	orderUnknown     standstill // signs that this processor cannot find the order
 	digests          []toldDigests
@@ -97,10 +97,10 @@ func (a *audit) isolate(member int, why string) {
 
 // conflict is a datagram that has arrived in two versions.
 type conflict struct {
-	member int    // its sender
-	seq    uint64 // 0 = there is none
-	asked  int32  // how often the sender was asked to repeat it
-	askAt  int64  // when to ask again
+	member int    // index of the member that sent the datagram
+	seq    uint64 // sequence number of the datagram; 0 = there is no conflict
+	asked  int32  // number of requests to the sender to retransmit the original
+	askAt  int64  // time of the next request for the original
 }
 
 const (
@@ -171,7 +171,7 @@ func (a *audit) end() {
 // not grown.
 type standstill struct {
 	aru         uint64
-	since, last int64 // when the first and the last sign came
+	since, last int64 // times of the first and the latest sign of the standstill
 }
 
 const (

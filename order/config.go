@@ -16,8 +16,8 @@ import (
 type Config struct {
 	ID        wire.ConfigID
 	Cluster   uint64
-	Members   []wire.Member    // ascending by id
-	Addresses []netip.AddrPort // of each member, for datagrams that only it needs
+	Members   []wire.Member    // all members, including this processor, ascending by id
+	Addresses []netip.AddrPort // unicast address of each member, in the order of Members
 	Self      int              // index of this processor in Members
 
 	Datagram       int    // bytes of a full datagram
@@ -25,7 +25,7 @@ type Config struct {
 	Window         int    // datagrams that all members together may have in flight: what the smallest receive buffer holds
 	History        int    // datagrams of one stream that every member has memory for, >= 1
 	NoCheck        bool   // send without checksums
-	FixedSequencer bool   // keep the sequencer; otherwise the member that sends most becomes sequencer
+	FixedSequencer bool   // never move the sequencer's role; by default it moves to the member that sends most
 	Timers         Timers
 }
 
@@ -65,11 +65,11 @@ func (c *Config) Check() error {
 
 // Timers are intervals in nanoseconds. Zero selects the default.
 type Timers struct {
-	Grace     int64 // how long to wait for a reordered datagram before asking for it
+	Grace     int64 // time to wait for a reordered datagram before requesting its retransmission
 	Retry     int64 // shortest interval between two requests for the same datagram
-	RetryMax  int64 // longest
+	RetryMax  int64 // longest interval between two requests for the same datagram
 	Ack       int64 // longest delay of an acknowledgement
-	Heartbeat int64 // longest silence
+	Heartbeat int64 // longest time for which a member sends nothing
 	RoundTrip int64 // round trip time to assume until one was measured
 }
 
@@ -102,9 +102,9 @@ type Source interface {
 // Memory is where sessions keep what arrives. All configurations of a processor
 // share it. It must not be used by two goroutines.
 type Memory struct {
-	Arrivals *batch.Slab   // copies of small arrivals
-	Control  *batch.Slab   // own stamps; separate, so that arrivals cannot use it up
-	Pool     *batch.Pool   // reassembled and decompressed messages
+	Arrivals *batch.Slab   // memory for copies of small received datagrams
+	Control  *batch.Slab   // memory for this processor's stamps; separate, so that received datagrams cannot exhaust it
+	Pool     *batch.Pool   // buffers for reassembled and decompressed messages
 	Decoder  *wire.Decoder // decompresses messages
 
 	// InParts is set if messages of several datagrams need not be copied into one buffer; see
@@ -115,8 +115,8 @@ type Memory struct {
 // setup is a configuration as it was agreed on, and what follows from that. It does not change.
 type setup struct {
 	cfg    Config
-	tag    uint64             // of cfg.ID
-	ids    []wire.ProcessorID // of the members, ascending
+	tag    uint64             // hash of cfg.ID, which datagram headers carry
+	ids    []wire.ProcessorID // ids of the members, ascending
 	timers Timers
 }
 

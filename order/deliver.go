@@ -28,17 +28,17 @@ import (
 // belongs to the session, and is valid until the application releases it
 // (Release).
 type Delivery struct {
-	Member int    // index of the sender
-	Number uint64 // of the first message
+	Member int    // index of the sender in Config.Members
+	Number uint64 // sender's number of the first message in the delivery
 	// Frames holds Message frames. There may be frames of other types among
 	// them, which the reader skips. If Frames is nil, the message is in Message.
 	Frames []byte
-	Chunk  *batch.Chunk // where Frames or Message are; nil if they are in a buffer of their own
+	Chunk  *batch.Chunk // memory that holds Frames or Message; nil if they are in a buffer of their own
 	Sets   []*Set       // the sender's group sets, by id; the reader must not change them
 
 	// One message:
 	Message   []byte // payload, after Set keys if Inline
-	Parts     *Parts // if not nil, the payload is there, and Message is a buffer for Join
+	Parts     *Parts // if not nil, holds the payload, and Message is only the buffer that Join fills
 	Guarantee wire.Guarantee
 	Inline    bool
 	Origin    uint16
@@ -83,9 +83,9 @@ type delivery struct {
 	mem       *Memory
 	counters  *Counters
 
-	unorderedPaused bool           // see PauseUnordered
+	unorderedPaused bool           // delivery of UNORDERED messages ahead of the cursors is paused; see PauseUnordered
 	buffers         messageBuffers // reassembly memory in use by deliveries
-	ready           []Delivery     // can be delivered; Deliver has not returned them yet
+	ready           []Delivery     // deliveries that Deliver has not returned yet
 	previous        []Delivery     // the last result of Deliver; its memory is reused next
 }
 
@@ -93,7 +93,7 @@ type delivery struct {
 type reader struct {
 	cursor    cursor
 	sets      []*Set // announced group sets, by id; replaced, never changed
-	setKeys   int    // groups in all of them
+	setKeys   int    // total number of groups in sets
 	fragments reassembly
 }
 
@@ -102,7 +102,7 @@ type reader struct {
 type cursor struct {
 	seq    uint64
 	offset int
-	number uint64 // of the next whole message, if offset > 0
+	number uint64 // number of the next whole message; valid only if offset > 0
 }
 
 // deliverable tells which messages may be delivered at the cursor besides FIFO and

@@ -32,14 +32,14 @@ func nextDigest(digest uint32, sl *slot) uint32 {
 
 // toldDigest is a digest that a member has told.
 type toldDigest struct {
-	position uint64 // 0 = there is none
+	position uint64 // position up to which the digest covers the datagrams; 0 = no digest
 	digest   uint32
 }
 
 // toldDigests is what the digests of a member have shown.
 type toldDigests struct {
-	differ  int        // how many in a row differ from those of this processor
-	pending toldDigest // this processor has not freed as much yet
+	differ  int        // number of the member's consecutive digests that differed from this processor's
+	pending toldDigest // digest whose comparison waits until this processor has freed up to its position
 }
 
 // checkDigest compares the digest that a member has told with that of this processor at the same

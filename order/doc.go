@@ -44,10 +44,11 @@
 // and others send it again (repairs).
 //
 // When members come or go, the session ends. The driver must find out that they do, and agree with
-// the other drivers on who goes on together. Each of those then calls, as the example does:
+// the other drivers on who goes on together. Each of those then calls:
 //
-//  1. Freeze, and Report. The driver sends the report to the others.
-//  2. NewUnion with all reports, and Recover.
+//  1. Freeze, and Report. The driver sends the report's Summary to one processor, which combines
+//     all summaries with Summarize and sends the result back.
+//  2. UnionOf with that result, and Recover.
 //  3. Fetch instead of Step, and Receive, until Recovered is true at all members. They answer each
 //     other's requests, so none may stop earlier. If one fails meanwhile, the rest begin again at 1.
 //  4. EndWith, which forgets what is not in the union.
@@ -55,6 +56,8 @@
 //  6. DeliverTransitional until it is done. Release goes on as before.
 //  7. Close, when all deliveries are released, and Returned.
 //  8. New for the next configuration, and batch.Queue.Repack, so that it gets the unsent messages.
+//
+// The example, whose members share one process, replaces Summarize and UnionOf with NewUnion.
 //
 // # Parts
 //

@@ -9,9 +9,9 @@ import (
 
 // Measured is what a session has measured of another member and the way to it.
 type Measured struct {
-	RoundTrip int64  // in ns, smoothed; 0 = not measured yet
-	Datagrams uint64 // in its stream, as far as is known
-	Lost      uint64 // those of them that did not come in time, and were requested
+	RoundTrip int64  // smoothed round trip time to the member, in ns; 0 = not measured yet
+	Datagrams uint64 // number of datagrams that the member is known to have sent in its stream
+	Lost      uint64 // number of the member's datagrams whose retransmission this processor requested
 	// Lag is the number of datagrams that are held here, and that the member lacks, or whose
 	// messages its application still uses. It is as old as the last acknowledgement.
 	Lag uint64

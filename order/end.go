@@ -45,9 +45,9 @@ type phase uint8
 const (
 	running phase = iota
 	frozen
-	endingRegular  // delivering what is due in the regular configuration
-	endingWalk     // in the transitional one: the rest of the walk
-	endingUnplaced // in the transitional one: what the walk did not reach
+	endingRegular  // delivering the last messages of the regular configuration
+	endingWalk     // delivering the rest of the walk in the transitional configuration
+	endingUnplaced // delivering the datagrams without a position in the transitional configuration
 	ended
 )
 

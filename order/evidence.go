@@ -34,12 +34,12 @@ const (
 // path is what this processor knows of the network from a member to itself. It is the zero value
 // while whole datagrams arrive.
 type path struct {
-	evidence int   // that long datagrams never arrive; see the table above
-	pieces   int   // that have arrived of missing datagrams
-	lost     int   // size of the shortest of those datagrams
-	longest  int   // size of the longest datagram with a piece that counts as evidence
-	tries    uint8 // the lowest number of tries that brings such pieces
-	told     bool  // the evidence was reported
+	evidence int   // score of the evidence that long datagrams never arrive; see the table above
+	pieces   int   // number of received pieces of missing datagrams
+	lost     int   // size in bytes of the shortest datagram that is taken to be too long for the path; 0 = none
+	longest  int   // size in bytes of the longest datagram with a piece that counts as evidence
+	tries    uint8 // lowest wire.Range.Tries that is answered with pieces that the path carries
+	told     bool  // an Alarm has reported the evidence
 }
 
 // noteWhole notes that a Stream datagram of member i has arrived whole. Repairs and duplicates
@@ -91,8 +91,8 @@ func askerBit(member int) askers { return 1 << (member % 16) }
 
 // trainWatch finds out whether the network loses packet trains.
 type trainWatch struct {
-	lost   int    // trains in a row that were lost twice, and then arrived as single datagrams
-	askers askers // members that have needed single datagrams for all of these trains
+	lost   int    // number of consecutive trains that were lost twice, and then arrived as single datagrams
+	askers askers // members that needed single datagrams for every train counted in lost
 	// next is the first datagram that can be in the next such train. Earlier ones were sent before
 	// the last train had arrived, or before a single datagram was lost. One short failure of the
 	// network can have lost them together.

@@ -12,8 +12,15 @@ import (
 // buffer among the members holds. The sequencer divides it into shares, one for
 // each member, because it hears from every header who has something to send.
 //
-// Credit is what a member may send now: its share, less its data in flight. For
-// example, with a window of 800 and four members, of which only member 3 sends:
+// Credit is the number of data datagrams that a member may send now. It is the least
+// of three limits (see sender.credit):
+//
+//   - the member's share, less its data in flight;
+//   - Config.History, less its data that some member has not released;
+//   - the slots for its stream that are free at every member.
+//
+// While the applications keep up, the share is usually the limit. For example, with
+// a window of 800 and four members, of which only member 3 sends:
 //
 //	half of the window for all:       400 / 4 = 100 each
 //	the other half for the senders:   400 / 1 = 400 for member 3
@@ -38,9 +45,9 @@ type window struct {
 	members []member
 	rtt     *timing
 
-	scale      int   // the part of the full window that is in use, in 1/fullScale
-	shrunkAt   int64 // when it last became smaller
-	nextReview int64 // when to divide it again
+	scale      int   // fraction of the full window that is in use, in units of 1/fullScale
+	shrunkAt   int64 // time at which the window last shrank
+	nextReview int64 // time at which the window is next divided into shares
 }
 
 const fullScale = 1024

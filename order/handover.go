@@ -40,16 +40,16 @@ func (p *stamper) plan(to int) bool {
 
 // loadFollower finds the member that sends most.
 type loadFollower struct {
-	counted   []uint64 // by member: data datagrams at the last look
+	counted   []uint64 // number of datagrams in each member's stream at the last check of the load
 	nextLook  int64
 	candidate int
-	inARow    int // looks in a row that found the candidate
+	inARow    int // number of consecutive checks in which candidate sent most
 }
 
 const (
-	followInterval = 20_000_000 // ns between two looks
-	followLooks    = 5          // in a row, so that a burst of less than 100 ms changes nothing
-	followLeast    = 8          // datagrams between two looks; below that there is nothing to gain
+	followInterval = 20_000_000 // ns between two checks of the load
+	followLooks    = 5          // consecutive checks that a member must lead, so that a burst of less than 100 ms changes nothing
+	followLeast    = 8          // fewest datagrams between two checks for which a hand-off is worthwhile
 )
 
 // followLoad hands the role of the sequencer to a member that has sent at least

@@ -43,10 +43,10 @@ func (a *acks) tellsSequencer() bool { return a.isLarge() && !a.walk.isSequencer
 
 // pace limits the acknowledgements of a member to the sequencer.
 type pace struct {
-	interval int64 // between two of them, on average
-	next     int64 // the earliest time for the next one
-	owed     bool  // one waits for that time
-	toldAt   int64 // when the sequencer was last told the positions, by any datagram
+	interval int64 // shortest average interval between two acknowledgements, in ns
+	next     int64 // earliest time at which the next acknowledgement may be sent
+	owed     bool  // an acknowledgement is due, and waits for the time in next
+	toldAt   int64 // time at which any datagram last carried this processor's positions to the sequencer
 	reminded toldForCredit
 }
 

@@ -6,13 +6,13 @@ type progress struct {
 	// See "Marks" in the package documentation.
 	aru, delivered, released, stable, freed uint64
 
-	digest         uint32 // of the datagrams up to freed
+	digest         uint32 // digest of all datagrams up to the position freed
 	leastReleased  uint64 // the lowest released position of all members
 	lastSafe       uint64 // the last position with a SAFE message; 0 = none
 	reportedStable uint64 // the highest Union.KnownStable of all attempts to end this configuration
 
-	deliveriesEmitted  uint64 // deliveries ever given to the application, or about to be
-	deliveriesReleased uint64 // the first n of them are released by the application
+	deliveriesEmitted  uint64 // number of deliveries that Deliver has returned or will return next
+	deliveriesReleased uint64 // number of deliveries that the application has released, oldest first
 }
 
 // marks moves the marks released, stable and freed (see the package documentation). With that,

@@ -4,35 +4,35 @@ import "stampede/wire"
 
 // member is what a session knows about a member, apart from its stream.
 type member struct {
-	aru, released uint64 // its positions: the higher ones of the last two that it has said
-	said          said   // in its last datagram
-	share         int    // data datagrams that it may have in flight
-	backlog       uint16 // datagrams in its send queue, as last heard
-	overloads     uint32 // how often it was overloaded: the higher one of the last two that it has said
-	late          uint32 // see SetLate
-	lastActive    int64  // when it last had something to send
-	lastHeard     int64  // when it last proved that it is alive, see showsLife
+	aru, released uint64 // the member's positions: for each, the higher of its last two reports
+	said          said   // values that the member reported most recently
+	share         int    // number of data datagrams that the member may have in flight
+	backlog       uint16 // number of datagrams in the member's send queue, as last reported
+	overloads     uint32 // the member's overload count: the higher of its last two reports
+	late          uint32 // lateness that the member reported, 0 to 100; see SetLate and prefer.go
+	lastActive    int64  // time at which the member last had data to send
+	lastHeard     int64  // time of the last datagram that proved the member alive; see showsLife
 
-	newestAck int64 // timestamp of its newest acknowledgement, see showsLife
+	newestAck int64 // timestamp in the member's newest acknowledgement; see showsLife
 	echo      echo
 
 	toldForCredit toldForCredit
-	stableToldAt  int64 // when it was last told the stable position because it was behind
+	stableToldAt  int64 // time at which the stable position was last repeated because the member lagged behind it
 
 	rtt       roundTrip
 	leastTrip leastTrip
-	lost      uint64 // see Measured
+	lost      uint64 // number of the member's datagrams whose retransmission this processor requested
 
 	repairs repairBudget
-	path    path // of its datagrams to this processor
+	path    path // what is known of the network path from the member to this processor
 }
 
 // echo is what measures the round trip to a member: each sends the timestamp of the other back.
 type echo struct {
-	time     int64 // timestamp of its last acknowledgement, to be echoed; 0 = none
-	received int64 // when that arrived
-	sent     bool  // the echo was sent
-	own      int64 // timestamp of this processor's acknowledgement that its last one echoes; 0 = none
+	time     int64 // timestamp of the member's last acknowledgement, to be echoed; 0 = none
+	received int64 // time at which the member's last acknowledgement arrived
+	sent     bool  // this processor has already echoed the timestamp
+	own      int64 // this processor's timestamp that the member's last acknowledgement echoed; 0 = none
 }
 
 // said is what a member has said in its last datagram. Datagrams can overtake each other, so the

@@ -7,13 +7,13 @@ type overload struct {
 	rtt      *timing
 	counters *Counters
 
-	count      uint32 // how often this processor was overloaded
-	reportedAt int64  // when that last grew
+	count      uint32 // number of times that this processor was overloaded
+	reportedAt int64  // time at which count was last incremented
 	overruns   uint64 // datagrams that the kernel has dropped
 
 	// At the last check of the repairs:
 	checkedAt           int64
-	requested, received uint64 // see Counters
+	requested, received uint64 // Counters.Requested and Counters.Received at the time checkedAt
 }
 
 // kernelHasDropped takes into account that the kernel has dropped n datagrams since the session

@@ -24,7 +24,7 @@ import (
 // Parts are the parts of a message, in the datagrams in which they arrived.
 type Parts struct {
 	Bytes  [][]byte
-	Chunks []*batch.Chunk // where each part is
+	Chunks []*batch.Chunk // memory that holds each element of Bytes
 }
 
 func (p *Parts) add(b []byte, c *batch.Chunk) {

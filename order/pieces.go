@@ -19,18 +19,18 @@ type partial struct {
 	stream  wire.ProcessorID
 	seq     uint64
 	bytes   []byte
-	spans   [][2]int // the bytes that have come, as {from, to}, ascending
+	spans   [][2]int // byte ranges received so far, as {from, to}, ascending
 	longest int      // size of the longest datagram with a piece
 
-	answer answer // that has brought the last piece
+	answer answer // answer that brought the latest piece
 	mixed  bool   // the pieces come from several answers
 }
 
 // answer identifies an answer in pieces, as far as a receiver can.
 type answer struct {
-	sender   int   // index of the member
-	requests int32 // how often this processor had asked for the datagram when the answer came
-	size     int   // of the pieces that it had asked for last; 0 if it had asked for none
+	sender   int   // index of the member that sent the pieces
+	requests int32 // number of requests for the datagram that this processor had sent when the answer arrived
+	size     int   // size in bytes of the pieces last requested; 0 = no pieces were requested
 }
 
 // noteAnswer notes which answer brings the next piece. Pieces of another size begin anew, so that
@@ -47,7 +47,7 @@ func (d *partial) noteAnswer(a answer) {
 // partials has the datagrams whose pieces are coming.
 type partials struct {
 	list []partial
-	next int // index of the one that the next new datagram replaces
+	next int // index of the entry in list that the next new datagram replaces
 
 	completing bool // Session.Receive is taking a datagram that has arrived in pieces
 }

@@ -3,16 +3,16 @@ package order
 // positionLog maps positions to datagrams. It is a ring that has the positions from freed+1 to aru,
 // and as many earlier ones as fit.
 type positionLog struct {
-	entries []entry // a power of two of them
+	entries []entry // ring indexed by position; its length is a power of two
 	mask    uint64  // len(entries) - 1
-	limit   uint64  // of len(entries)
+	limit   uint64  // greatest length to which entries may grow
 	lost    uint64  // positions up to here were overwritten before the log last grew
 }
 
 type entry struct {
 	member     int16
-	data       bool   // see slot.isData
-	digest     uint32 // of the datagrams up to here; see digest.go
+	data       bool   // the datagram came from a send queue; see slot.isData
+	digest     uint32 // digest of all datagrams up to this position, set when it is freed; see digest.go
 	seq        uint64
 	deliveries uint64 // deliveries emitted when the delivered mark reached the position
 }

@@ -102,8 +102,8 @@ func (p *stamper) followPreferred() bool {
 // leastTrip is the shortest round trip to a member in the last one or two seconds. Unlike the smoothed one, it does not grow with
 // the load, so the role does not move because of queues.
 type leastTrip struct {
-	present, previous int64 // ns; 0 = no sample
-	until             int64 // the end of the present interval
+	present, previous int64 // shortest round trips of the current and the previous interval, in ns; 0 = no sample
+	until             int64 // time at which the current interval ends
 }
 
 func (l *leastTrip) sample(now, trip int64) {

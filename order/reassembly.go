@@ -18,7 +18,7 @@ import (
 // the other, with nothing of another message in fragments between them.
 type fragmentRun struct {
 	number          uint64
-	total, received uint32 // bytes
+	total, received uint32 // length of the message, and bytes of it received so far
 }
 
 // add takes the next fragment of a stream into account. It returns false if the fragment does not
@@ -38,27 +38,27 @@ func (r *fragmentRun) add(f *wire.Frame, longest uint32) bool {
 // reassembly is the message whose fragments the cursor is passing.
 type reassembly struct {
 	fragmentRun
-	bytes []byte // the whole message; nil = there is none
-	parts *Parts // what was not copied to bytes yet; nil = all is there
-	first uint64 // datagram of the first fragment
+	bytes []byte // buffer for the whole message; nil = no message is being reassembled
+	parts *Parts // fragments not yet copied to bytes; nil = all were copied
+	first uint64 // sequence number of the datagram with the first fragment
 }
 
 // messageBuffers hands out reassembly memory and knows which of it the
 // application is using.
 type messageBuffers struct {
 	pool      *batch.Pool
-	waits     *uint64 // counts the buffers that there was no memory for
-	exhausted bool    // there was none for a delivery since the last Deliver
+	waits     *uint64 // counter of the allocations that failed because the pool was empty
+	exhausted bool    // an allocation has failed since the last call of Deliver began
 	reserved  [][]byte
-	delivered []deliveredBuffer // oldest first
+	delivered []deliveredBuffer // buffers that unreleased deliveries use, oldest first
 	spare     []*Parts
 }
 
 // deliveredBuffer is a buffer that belongs to a delivery.
 type deliveredBuffer struct {
 	bytes    []byte
-	parts    *Parts // of the same delivery, or nil
-	delivery uint64 // the number of that delivery
+	parts    *Parts // list of the delivery's fragments; nil if it has none
+	delivery uint64 // number of the delivery that uses the buffer, counted from 1
 }
 
 // get returns a buffer of n bytes, nil if there is no memory now.

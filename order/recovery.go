@@ -9,7 +9,7 @@ import (
 
 // Members that go on together from one configuration to the next must deliver the
 // same messages in the old one. So each reports what it holds (Report), all
-// compute the union of the reports (NewUnion, or Summarize and UnionOf), and each fetches what it lacks of
+// compute the union of the reports (Summarize and UnionOf), and each fetches what it lacks of
 // the union (Recover, Fetch). For example, 1 and 2 go on, and 3 has crashed:
 //
 //	stream of 3:       1  2  3  4  5  6
@@ -88,11 +88,11 @@ type recovery struct {
 // fetching is the progress of one attempt. Recover begins the next.
 type fetching struct {
 	union        *Union
-	missing      []wire.Range // at the last call of fetch
+	missing      []wire.Range // datagrams of the union that were missing at the last call of fetch
 	missingCount int          // datagrams in missing
 	requestedAt  int          // missingCount at the last request
-	done         bool         // nothing is missing
-	tries        int          // requests since the last datagram has arrived
+	done         bool         // this processor holds the whole union
+	tries        int          // number of requests sent since a missing datagram last arrived
 	nextRequest  int64
 }
 

@@ -22,19 +22,19 @@ type repairs struct {
 	audit    *audit
 	counters *Counters
 
-	next   int64 // when to go on with the queue
+	next   int64 // time at which the next queued requests are answered; never = the queue is empty
 	queue  []repairRequest
-	budget repairBudget // for all members together: twice that of one
+	budget repairBudget // retransmission budget for all members together, twice that of one member
 	body   wire.Nack
 	trains trainWatch
 }
 
 // repairRequest is what another member has asked for and was not sent yet.
 type repairRequest struct {
-	member int // whose datagrams
+	member int // index of the member whose datagrams are requested
 	asker  int
-	toAll  bool  // the answer is for all members
-	tries  uint8 // see wire.Range
+	toAll  bool  // retransmit to all members, not only to the requester
+	tries  uint8 // the request's wire.Range.Tries, which selects how to retransmit; see path.go
 	first  uint64
 	count  uint32
 }
@@ -46,9 +46,9 @@ type repairRequest struct {
 // budget begins with two windows, as some answers are lost. It grows with the aru of the member,
 // which proves that the answers arrive, and slowly with time.
 type repairBudget struct {
-	left    int    // datagrams
-	aru     uint64 // of the member, at the last call of grow
-	grownAt int64  // when it last grew with time
+	left    int    // number of datagrams that may still be retransmitted
+	aru     uint64 // aru that was passed to the last call of grow
+	grownAt int64  // time at which the budget was last refilled for elapsed time
 }
 
 // grow adds to the budget what has become due since the last call, up to most datagrams.
@@ -95,7 +95,7 @@ const (
 	// repairsPerStep bounds the datagrams that one step sends again: a few
 	// packet trains, so that the loop soon reads its sockets again.
 	repairsPerStep = 128
-	repairPause    = 100_000 // ns until the next of them
+	repairPause    = 100_000 // ns between two steps that retransmit, while requests remain queued
 )
 
 // handleNack keeps what a member asks this processor for, until answerRequests. It returns true if

@@ -36,7 +36,7 @@ type requests struct {
 	audit    *audit
 	counters *Counters
 
-	next     int64 // when a missing datagram must be asked for
+	next     int64 // time at which the next retransmission request is due; never = none is
 	ranges   []wire.Range
 	body     wire.Nack
 	scratch  []byte

@@ -12,32 +12,32 @@ import (
 type sender struct {
 	*setup
 	*progress
-	self     *stream // of this processor
+	self     *stream // this processor's stream
 	control  *batch.Slab
 	counters *Counters
 
-	next uint64 // number of the next datagram
-	data uint64 // data datagrams sent; the others are stamps and hand-offs
+	next uint64 // sequence number of this processor's next datagram
+	data uint64 // number of data datagrams sent, which excludes those with only stamps or hand-offs
 
 	// By datagram, at the index of its slot:
-	dataThrough    []uint64         // data datagrams up to and including it
-	messageThrough []uint64         // the last message that is complete with it
-	packed         []batch.Datagram // as the packer gave it, until Returned gives it back
+	dataThrough    []uint64         // number of data datagrams up to and including the slot's datagram
+	messageThrough []uint64         // number of the last message that is complete with the slot's datagram
+	packed         []batch.Datagram // the slot's datagram as the packer made it, kept until it is freed
 
-	stableMark, releasedMark ownMark // what is stable, and what all members have released
+	stableMark, releasedMark ownMark // how far this processor's stream is stable, and released by all members
 
-	stepFirst   uint64           // the first datagram numbered in this step
+	stepFirst   uint64           // sequence number of the first datagram of the current step
 	needsCredit bool             // data had to wait for credit in the last step
-	returned    []batch.Datagram // that are no longer needed
-	plain       batch.Datagram   // see datagram
+	returned    []batch.Datagram // freed datagrams that Session.Returned has yet to give back to the packer
+	plain       batch.Datagram   // storage for the result of the method datagram
 	scratch     []byte
-	parts       [][]byte // scratch memory
+	parts       [][]byte // scratch list of a datagram's parts, for computing its checksum
 }
 
 // ownMark marks the place in the stream that a position has reached.
 type ownMark struct {
-	seq  uint64 // the last own datagram at or before the position
-	data uint64 // data datagrams up to it
+	seq  uint64 // sequence number of this processor's last datagram at or before the position
+	data uint64 // number of data datagrams up to and including seq
 }
 
 func (sn *sender) init() {

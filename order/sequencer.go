@@ -26,12 +26,12 @@ type stamper struct {
 	window   *window
 	counters *Counters
 
-	stamped     []uint64 // by member: datagrams up to this one are stamped
-	handoffTo   int      // the member to hand the role over to; -1 = none
-	lastHandoff uint64   // own datagram with the last HANDOFF
+	stamped     []uint64 // sequence number of the last stamped datagram of each member
+	handoffTo   int      // index of the member that is to become the sequencer; -1 = none
+	lastHandoff uint64   // sequence number of this processor's last datagram with a HANDOFF; 0 = none
 	load        loadFollower
-	lateness    uint32  // the last argument of SetLate
-	preferred   []int   // the members given to Prefer
+	lateness    uint32  // percentage of the time that this processor was late, as last passed to SetLate
+	preferred   []int   // indexes of the members that Prefer named as sequencers
 	trips       []int64 // scratch space of reportedLateness
 }
 

@@ -17,7 +17,7 @@ type Session struct {
 	now int64 // time of the current step
 
 	members []member
-	streams []stream // by member
+	streams []stream // stream of each member, in the order of Config.Members
 
 	sender   sender
 	walk     walk

@@ -15,52 +15,52 @@ import (
 //	freedSeq = 2, prefix = 4, high = 6; the slot of 5 is missing
 type stream struct {
 	member int
-	slots  []slot // a power of two of them; see reach
+	slots  []slot // ring indexed by sequence number; its length is a power of two, and reach grows it
 	mask   uint64 // len(slots) - 1
-	limit  uint64 // of len(slots); the same at all members
+	limit  uint64 // greatest length to which slots may grow; equal at all members
 
 	// freedSeq <= prefix <= high. Everything up to prefix was received, everything
 	// up to freedSeq was freed again. high is the newest datagram known to exist.
 	freedSeq, prefix, high uint64
-	gapSeenAt              int64 // when a datagram behind a gap last arrived, or was found to exist
+	gapSeenAt              int64 // time at which a datagram after a gap last arrived, or was found to exist
 
-	placed         uint64 // the walk has given positions up to this datagram
-	unstampedSince int64  // since when the sequencer has had a datagram to stamp; 0 = it has none
+	placed         uint64 // sequence number of the last datagram to which the walk has given a position
+	unstampedSince int64  // arrival time of the oldest datagram that awaits a stamp; 0 = none does
 
-	reader // what delivery knows of the stream
+	reader // how far the stream's messages were delivered
 }
 
 // slot is what is known of one datagram of a stream. Every datagram passes
 // through a slot, so slots are kept small: 104 bytes.
 type slot struct {
-	seq   uint64 // the datagram that the slot is used for
-	bytes []byte // while held: the datagram. What the application has lent lies elsewhere (batch.Datagram.Pieces)
+	seq   uint64 // sequence number of the slot's datagram
+	bytes []byte // the datagram while it is held, without the bytes that the application lent (batch.Datagram.Pieces)
 	chunk *batch.Chunk
-	own   *batch.Datagram // the packer's datagram, for own messages only
-	first uint64          // number of its first whole message
+	own   *batch.Datagram // the packer's datagram if this processor sent it from its queue; otherwise nil
+	first uint64          // number of the first whole message in the datagram
 
-	position uint64 // 0 = none yet; kept when the datagram is freed
+	position uint64 // position in the agreed order; 0 = none yet; kept when the datagram is freed
 
-	requestAt  int64 // while missing: when to ask for it next
-	repairedAt int64 // while held: when it was last sent again
-	tries      int32 // how often it was asked for: by this processor while missing, by another one while held
-	repairedTo int32 // while held: the member that it was last sent again to, allMembers or noMember
+	requestAt  int64 // time of the next retransmission request, while the datagram is missing
+	repairedAt int64 // time of the last retransmission, while the datagram is held
+	tries      int32 // number of requests for the datagram: by this processor while missing, by another while held
+	repairedTo int32 // index of the member that the last retransmission went to, or allMembers, or noMember
 
-	askedTwice askers // while held: members that have asked for it more than once
+	askedTwice askers // members that have requested the held datagram more than once
 	set        uint16
-	guarantees uint8 // bit g is set if messages of guarantee g end in it
-	frameTypes uint8 // bit t is set if it has frames of type t
+	guarantees uint8 // bit g is set if a message of guarantee g ends in the datagram
+	frameTypes uint8 // bit t is set if the datagram has a frame of type t
 	state      slotState
-	oneSet     bool          // all its messages are for the group set set
-	early      earlyMessages // what the cursor skips
-	inTrain    bool          // it was sent in a packet train
+	oneSet     bool          // all messages in the datagram are for one group set, whose id is in set
+	early      earlyMessages // UNORDERED messages that were already delivered, and that the cursor must skip
+	inTrain    bool          // this processor sent the datagram in a packet train
 }
 
 type slotState uint8
 
 const (
 	vacant  slotState = iota
-	missing           // known to exist, not received
+	missing           // the datagram is known to exist, but has not arrived
 	held
 )
 

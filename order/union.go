@@ -27,8 +27,8 @@ type Union struct {
 	Obliged []bool
 
 	ids     []wire.ProcessorID
-	streams [][]span     // by member, ascending, not overlapping
-	runs    [][]wire.Run // by member, ascending by their first datagram: who holds what
+	streams [][]span     // each member's datagrams in the union, as ascending, disjoint spans
+	runs    [][]wire.Run // runs of each member's datagrams with their holders, ascending by first datagram
 }
 
 // span is the datagrams of a stream from first up to, but not including, end.

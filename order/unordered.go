@@ -41,9 +41,9 @@ import (
 
 // earlyMessages tells which unordered messages of a datagram were delivered ahead of the cursor.
 type earlyMessages struct {
-	messages  bool  // all whole messages
-	endings   uint8 // the first so many of those whose last fragment it has, beyond the cursor
-	continued bool  // the message that goes on in the next datagram
+	messages  bool  // all whole UNORDERED messages of the datagram were delivered
+	endings   uint8 // number of UNORDERED last fragments beyond the cursor whose messages were already handled
+	continued bool  // the message that continues in the next datagram was delivered
 }
 
 // retryUnordered tries again to deliver the unordered messages that are held.

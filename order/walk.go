@@ -27,9 +27,9 @@ type walk struct {
 	audit     *audit
 	counters  *Counters
 
-	sequencer int              // the member whose stream is read
-	inStamps  bool             // the next datagram's stamps are being read
-	stamps    wire.FrameReader // the rest of them
+	sequencer int              // index of the member whose stream defines the order at this point of the walk
+	inStamps  bool             // the walk is reading the stamps of the sequencer's next datagram
+	stamps    wire.FrameReader // reader of the remaining stamps, while inStamps is set
 
 	stampedEarly uint64 // the datagram of this processor whose stamps were walked before it was written; see early.go
 
@@ -40,9 +40,9 @@ type walk struct {
 
 	// After a HANDOFF, until the ACCEPT that continues it is found:
 	awaitingAccept bool
-	handoffFrom    int    // the former sequencer
-	handoffSeq     uint64 // its datagram with the HANDOFF
-	searched       uint64 // the new sequencer's datagrams up to this one have no such ACCEPT
+	handoffFrom    int    // index of the former sequencer
+	handoffSeq     uint64 // sequence number of the former sequencer's datagram with the HANDOFF
+	searched       uint64 // sequence number up to which the new sequencer's stream was searched for the ACCEPT
 }
 
 // advance walks as far as the datagrams are held. If it stops in a run, it returns the stream and
