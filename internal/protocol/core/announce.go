@@ -12,8 +12,8 @@ const ControlGroups = 2
 // announcements are what a processor tells the others about its programs.
 type announcements struct {
 	own     groups.Own
-	told    bool     // Profile was called: from then on, changes need messages
-	waiting [][]byte // messages for which the queue had no room
+	told    bool     // Profile has been called, so further changes must be announced in messages
+	waiting [][]byte // announcements that wait for room in the send queue
 }
 
 // Announce tells all members of the configuration what a program does, with a control message for

@@ -47,7 +47,7 @@ const SpareChunks = 2 * strconv.IntSize
 
 // Config describes a processor and what its driver's network can do.
 type Config struct {
-	Member member.Config // Limits.Apply computes its sizes
+	Member member.Config // settings of the membership protocol; Limits.Apply computes their sizes
 
 	// Limits of a train of datagrams, as in batch.SendBatch.
 	MaxSegments, MaxTrainBytes int
@@ -66,7 +66,7 @@ type Config struct {
 // and Deadline.
 type Core struct {
 	*member.Machine
-	Config Config // does not change
+	Config Config // settings in effect; they do not change after New
 	Stats  Stats
 
 	validator wire.Validator
@@ -75,8 +75,8 @@ type Core struct {
 	arrived   bool // something has arrived since the last Step
 
 	out, sealed     batch.SendBatch
-	session         *order.Session // as Step has last seen it; nil before the first configuration
-	earlierOverruns uint64         // overruns before that session began
+	session         *order.Session // session of the current configuration at the last Step; nil before the first configuration
+	earlierOverruns uint64         // value of Input.Overruns when the current session began
 }
 
 // Stats counts what a processor has received and sent.

@@ -12,12 +12,12 @@ import (
 // Limits are sizes in bytes, as users set them. The protocol counts in full
 // datagrams.
 type Limits struct {
-	Datagram      int // a full datagram
-	MaxMessage    int // the largest message, without its groups
-	Window        int // what all members together may have in flight
-	History       int // memory for arrivals
-	ReceiveBuffer int // the socket's buffer, as the kernel counts
-	Charge        int // what the kernel counts for one full datagram in it; 0 = Datagram
+	Datagram      int // size of a full datagram
+	MaxMessage    int // size of the largest message, without its groups
+	Window        int // bytes that all members together may have in flight
+	History       int // bytes of memory for received datagrams
+	ReceiveBuffer int // size of the socket's receive buffer, as the kernel accounts for it
+	Charge        int // bytes of the receive buffer that the kernel charges for a full datagram; 0 = Datagram
 }
 
 // Apply sets the sizes of c.

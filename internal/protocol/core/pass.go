@@ -53,7 +53,7 @@ func (c *Core) receiveOne(now int64, a *batch.Received) (datagrams int64) {
 // Input is what the driver brings to a step. The numbers count since New.
 type Input struct {
 	Queue              member.Source
-	Overruns           uint64 // arrivals that the kernel had no room for
+	Overruns           uint64 // number of arrivals that the kernel dropped because the receive buffer was full
 	ReleasedDeliveries uint64 // deliveries whose memory the application no longer uses
 }
 

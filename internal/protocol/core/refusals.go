@@ -28,11 +28,11 @@ import (
 // replaces the oldest with the same verdict, at most once a minute.
 
 const (
-	minRefusalPause = 10_000_000_000    // ns between the first two problems of a source
-	maxRefusalPause = 3_600_000_000_000 // later
-	refusalSilence  = 600_000_000_000   // ns after which a source is like a new one
-	maxStrangers    = 8                 // with the same verdict
-	strangerPause   = 60_000_000_000    // ns between two of them, if there are more
+	minRefusalPause = 10_000_000_000    // ns between the first two reports of a source
+	maxRefusalPause = 3_600_000_000_000 // longest interval between two reports of a source, in ns
+	refusalSilence  = 600_000_000_000   // ns without a refused datagram after which a source counts as new
+	maxStrangers    = 8                 // most sources with one verdict to remember at addresses of no known processor
+	strangerPause   = 60_000_000_000    // ns before another unknown source is added, once maxStrangers is reached
 	// replaysInProblem is the number of replayed datagrams that makes a problem. Networks
 	// repeat single ones.
 	replaysInProblem = 100
@@ -40,7 +40,7 @@ const (
 
 // Refusal says why datagrams are refused.
 type Refusal struct {
-	Text string // from where they come, why they are refused, and what to do; "" = none are
+	Text string // the datagrams' source, the reason and the cure; "" = no datagrams are refused
 	// Ours is set if only the version, the key or the cluster's name is wrong: then the sender
 	// should probably be a member of this cluster.
 	Ours bool
@@ -48,9 +48,9 @@ type Refusal struct {
 
 // refusals remembers what was found out about refused datagrams.
 type refusals struct {
-	sources      []source                // the oldest first
-	nextStranger [wire.NumVerdicts]int64 // when there may be one more with a verdict
-	replayed     int                     // datagrams since the last problem
+	sources      []source                // sources of refused datagrams, oldest first
+	nextStranger [wire.NumVerdicts]int64 // earliest time at which another unknown source may be added, by verdict
+	replayed     int                     // number of replayed datagrams since a problem was last reported
 	problems     []member.Problem
 }
 
@@ -58,12 +58,12 @@ type refusals struct {
 type source struct {
 	address   netip.Addr
 	verdict   wire.Verdict
-	known     bool      // a processor is or was there
-	heard     int64     // when the latest of them came
-	suspected suspicion // raised by the latest one; the next one must confirm it
-	Refusal             // explains one of them
-	explained int64     // when that one came
-	next      int64     // when to report the source again
+	known     bool      // a processor is or was known at the address
+	heard     int64     // time at which the source's latest refused datagram arrived
+	suspected suspicion // cause that the latest refused datagram suggests; the next must confirm it
+	Refusal             // explanation of a recent refused datagram from the source
+	explained int64     // time at which Refusal was last updated; 0 = never
+	next      int64     // earliest time at which the source is reported again
 	pause     int64
 }
 

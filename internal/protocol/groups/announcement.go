@@ -13,9 +13,9 @@ import (
 type Announcement struct {
 	Op     Op
 	Handle uint16
-	PID    uint32       // of the program; Join only
-	Name   string       // of the program, at most MaxName bytes; Join only
-	Groups []wire.Group // Join and Leave only
+	PID    uint32       // process id of the program; set only for Join
+	Name   string       // name of the program, at most MaxName bytes; set only for Join
+	Groups []wire.Group // groups that the program joins or leaves; set only for Join and Leave
 }
 
 // Op is what a program does.

@@ -16,14 +16,14 @@ var ErrTooMany = errors.New("groups: the programs of this processor have joined 
 // announcement can wait in the send queue while a new configuration begins; see the package
 // comment. The zero Own has no programs.
 type Own struct {
-	latest programs // after all announcements
-	sent   programs // after those that were sent
-	queued []queued // the others, in order
+	latest programs // the programs after all announcements, sent or queued
+	sent   programs // the programs after the announcements that were already sent
+	queued []queued // announcements that are still in the send queue, oldest first
 }
 
 // queued is an announcement in the send queue.
 type queued struct {
-	number uint64 // of the message
+	number uint64 // number of the message that carries the announcement
 	body   []byte
 }
 

@@ -12,7 +12,7 @@ import (
 type programs struct {
 	processor wire.Member
 	byHandle  map[uint16]*program
-	bytes     int // of the profile
+	bytes     int // size of the processor's encoded profile
 }
 
 // program is a handle that has joined a group.

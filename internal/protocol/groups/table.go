@@ -26,7 +26,7 @@ func compareMembers(a, b Member) int {
 type Change struct {
 	Group   wire.Group
 	Reason  Reason
-	Members []Member // after the change
+	Members []Member // members of the group after the change
 	Joined  []Member
 	Left    []Member
 }
@@ -38,16 +38,16 @@ type Reason uint8
 const (
 	Joined          Reason = iota + 1 // the program has joined
 	Left                              // the program has left
-	Ended                             // its handle was closed, or the program has ended
-	ProcessorLeft                     // its processor leaves the cluster
-	ProcessorFailed                   // its processor is not in the new configuration, or was away
-	ProcessorJoined                   // its processor has come to the configuration
+	Ended                             // the program's handle was closed, or the program has ended
+	ProcessorLeft                     // the program's processor leaves the cluster
+	ProcessorFailed                   // the program's processor is not in the new configuration, or was partitioned away
+	ProcessorJoined                   // the program's processor has joined the configuration
 )
 
 // Table knows the programs of all processors, and their groups. The zero Table is empty.
 type Table struct {
 	processors map[wire.Member]*programs
-	groups     map[wire.Group][]Member // sorted; a list is replaced, not changed
+	groups     map[wire.Group][]Member // sorted members of each group; a list is replaced, never modified
 }
 
 // Members returns the members of a group. The caller must not change the list.

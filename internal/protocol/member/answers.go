@@ -42,8 +42,8 @@ func (f *formation) writeAnswer(q Source) {
 type partHead struct {
 	proposal    wire.ConfigID
 	part, parts uint16
-	summaries   bool // it has the form of summaries
-	request     bool // it is a request for parts of a State, which has only one form
+	summaries   bool // the body is encoded as wire.Summaries, not in the long form
+	request     bool // the body requests parts of a State; such a request has only one encoding
 }
 
 // readPart decodes the body of an Answer or State. It returns false if the body is malformed.

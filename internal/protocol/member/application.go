@@ -27,14 +27,14 @@ import (
 // change them.
 type Change struct {
 	Transitional    bool
-	ID              wire.ConfigID // of a transitional event: the configuration that follows
-	From            wire.ConfigID // the configuration before
+	ID              wire.ConfigID // id of the configuration that begins; in a transitional event, that of the next regular one
+	From            wire.ConfigID // id of the previous configuration
 	Members         []wire.Member
 	Left            []wire.Member
 	Joined          []wire.Member
-	Profiles        [][]byte         // regular event: what each of Joined has told; see Source.Profile
-	Datagram        int              // regular event: bytes of a full datagram
-	MemberAddresses []netip.AddrPort // regular event: addresses of the other members, in their order
+	Profiles        [][]byte         // profile of each processor in Joined, in regular events only; see Source.Profile
+	Datagram        int              // size of a full datagram in bytes, in regular events only
+	MemberAddresses []netip.AddrPort // addresses of the other members in the order of Members, in regular events only
 }
 
 // oldConfig is a configuration that this processor has left. It is kept until
@@ -43,20 +43,20 @@ type oldConfig struct {
 	session      *order.Session // nil before the first configuration
 	transitional *Change        // the transitional event; nil when Next has returned it
 	regular      *Change        // the event of the configuration that follows; nil when Next has returned it
-	base         uint64         // deliveries of the configurations before
-	lastSent     uint64         // the last message of this processor that was sent in it
-	begun        bool           // the application has seen its event, so base is known
+	base         uint64         // number of deliveries in all earlier configurations
+	lastSent     uint64         // number of this processor's last message that was sent in the configuration
+	begun        bool           // the application has seen the configuration begin, so base is valid
 }
 
 // application is how far the application is. Deliveries are counted over all
 // configurations.
 type application struct {
 	current  *configuration
-	old      []*oldConfig // that it has not seen or not released yet, oldest first
-	emitted  uint64       // deliveries that Next has returned
-	released uint64       // the first n of them are released
-	before   uint64       // deliveries of the configurations before the one that the application has reached
-	ordered  uint64       // the last message of this processor that was sent in those
+	old      []*oldConfig // ended configurations with deliveries still to be returned or released, oldest first
+	emitted  uint64       // number of deliveries that Next has returned
+	released uint64       // number of deliveries that the application has released, oldest first
+	before   uint64       // number of deliveries in the configurations that the application has finished
+	ordered  uint64       // number of this processor's last message in the configurations that the application has finished
 	returned []batch.Datagram
 }
 

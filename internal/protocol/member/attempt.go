@@ -18,23 +18,23 @@ type attempt struct {
 
 	// In Commit:
 	salt      [wire.SaltBytes]byte
-	profile   []byte       // of this processor
+	profile   []byte       // this processor's profile; see Source.Profile
 	own       wire.Summary // the answer of this processor
-	answer    [][]byte     // the same, encoded in parts
+	answer    [][]byte     // this processor's answer, encoded in parts
 	published partSet      // the State, as the representative sends it
 	collected collected
 
 	// In Recovery, from the result:
-	salts      []wire.Salt          // of the members
-	told       []wire.SummaryMember // what they have said of themselves
-	old        []wire.ConfigID      // their old configurations
-	profiles   []*profile           // of all members, in their order
-	goTogether []wire.ProcessorID   // the members that come from the same old configuration
-	meets      bool                 // there are others
-	union      *order.Union         // what these hold of it
-	reported   []wire.ProcessorID   // the obligations that they have reported
-	saidHold   bool                 // this processor holds the union and has said so
-	digest     uint64               // of the union, when saidHold is set
+	salts      []wire.Salt          // salt of each member, for the keys of the new configuration
+	told       []wire.SummaryMember // what each member has reported about itself, in the order of members
+	old        []wire.ConfigID      // old configuration of each member, in the order of members
+	profiles   []*profile           // profile of each member, in the order of members
+	goTogether []wire.ProcessorID   // members that come from this processor's old configuration
+	meets      bool                 // some member comes from another configuration, and this processor's profile is still to be sent
+	union      *order.Union         // datagrams of the old configuration that the members in goTogether hold together
+	reported   []wire.ProcessorID   // obligations that the members in goTogether have reported; see sayHold
+	saidHold   bool                 // this processor holds the union, and reports that with Hold
+	digest     uint64               // digest of the union; valid once saidHold is set
 }
 
 // proposal is the configuration to be formed.
@@ -42,19 +42,19 @@ type proposal struct {
 	id                    wire.ConfigID
 	tag                   uint64
 	leads                 bool           // this processor is the representative
-	representativeAddress netip.AddrPort // if another processor is that
-	version               uint8          // up to which version of the format all members understand; see version.go
+	representativeAddress netip.AddrPort // address of the representative; unset if this processor leads
+	version               uint8          // highest version of the format that all members understand; see version.go
 	datagramBytes         uint16
 	maxMessage            uint32
-	members               []wire.ProposedMember // ascending by id
+	members               []wire.ProposedMember // proposed members, ascending by id
 }
 
 // collected is what the representative has heard from the members, in their order.
 type collected struct {
-	proposals int // how often it has sent its proposal
+	proposals int // number of times that the representative has sent the proposal
 	answers   []partSet
-	toldHold  []bool   // they have said Hold
-	digests   []uint64 // of the unions that they hold, as they have said last
+	toldHold  []bool   // whether each member has sent Hold
+	digests   []uint64 // digest of the union in each member's latest Hold
 }
 
 // usesSummaries reports whether all members understand summaries.

@@ -13,10 +13,10 @@ const (
 	committing
 	recovering
 	operating
-	gone // it has left the cluster
+	gone // the processor has left the cluster
 	numPhases
 
-	stay // in following: the event changes nothing
+	stay // not a phase: marks the entries of following in which the phase does not change
 )
 
 var phaseNames = [numPhases]string{"gather", "commit", "recovery", "operational", "gone"}
@@ -42,8 +42,8 @@ const (
 	othersWanted  // the set rule wants another membership (membershipDiffers)
 	sizeChanges   // datagrams of another size can or must be used (pathsize.go)
 	idTaken       // another processor has the same id, and may keep it (mustWait)
-	idFree        // that one is silent
-	isolates      // this processor may differ from the others (isolate)
+	idFree        // the other processor with this processor's id has fallen silent
+	isolates      // this processor may have delivered other messages than the other members (isolate)
 	leavesCluster // the others need nothing more from this processor (leaving.finish)
 	numEvents
 )

@@ -20,7 +20,7 @@ type Config struct {
 	// ExpectCount is their number, which may be known without the list. See startup.go.
 	Expect        []wire.ProcessorID
 	ExpectCount   int
-	StartTogether bool // the first configuration waits for all of them
+	StartTogether bool // the first configuration waits for all expected processors
 	// Seeds are addresses at which other processors may be found. SeedsFollow is set if
 	// SetSeeds will tell others soon.
 	Seeds       []netip.AddrPort
@@ -32,13 +32,13 @@ type Config struct {
 	Unicast bool
 
 	Datagram       int              // bytes of a full datagram
-	MaxMessage     uint32           // bytes, including the keys of an inline group set
+	MaxMessage     uint32           // bytes of the longest message, including the keys of an inline group set
 	Window         uint32           // full datagrams that the receive buffer holds
 	History        uint32           // full datagrams, of all senders together, that there is memory for
 	Addresses      []netip.AddrPort // where this processor can be reached
 	NoCheck        bool             // send without checksums
-	MaxVersion     uint8            // up to which version of the format it understands; 0 = all that this release does. See version.go
-	FixedSequencer bool             // keep the sequencer; otherwise the member that sends most becomes sequencer
+	MaxVersion     uint8            // highest version of the format that the processor understands; 0 = this release's. See version.go
+	FixedSequencer bool             // never move the sequencer's role; by default it moves to the member that sends most
 
 	// Random is the source of random numbers that others must not be able to guess. It
 	// must not return an error. nil = always the same numbers, for tests.
@@ -76,19 +76,19 @@ func (c Config) withDefaults() Config {
 // never is a time that does not come.
 const never = math.MaxInt64
 
-const ms = 1_000_000 // ns
+const ms = 1_000_000 // one millisecond, in ns
 
 // base is what all parts of a processor read. Only change.go sets phase and since.
 type base struct {
 	cfg   Config
-	keys  wire.KeyState // of this processor
+	keys  wire.KeyState // the cluster keys that this processor has
 	phase phase
 	since int64 // when the phase began
 
 	pace
 
 	runningSince int64 // end of the last pause of this processor, see pauses.go
-	lastPause    int64 // its length
+	lastPause    int64 // length of this processor's last pause, in ns
 	Counters     Counters
 	problems     []Problem
 }

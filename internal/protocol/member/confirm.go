@@ -34,12 +34,12 @@ import (
 type challenges struct {
 	*base
 	outbox     *outbox
-	secret     [32]byte // for tokens
+	secret     [32]byte // random secret from which tokens are computed
 	sent       budget
-	answered   budget // by this processor
+	answered   budget // rate limit of this processor's answers to Challenges
 	recent     challenged
 	unanswered unanswered
-	nextBack   int64 // when handleChallenge may send a Challenge back again
+	nextBack   int64 // earliest time at which handleChallenge may challenge a sender in return
 }
 
 // The lowest bits of a token tell when it was made, in ms. So an answer shows how long a datagram
@@ -137,8 +137,8 @@ const askedAll = 1 << 31
 
 // unanswered says since when no Challenge was answered.
 type unanswered struct {
-	since int64 // when the first of them was sent; 0 = the last one was answered
-	next  int64 // when the next one may go to all
+	since int64 // time of the oldest Challenge since the last answer; 0 = none is unanswered
+	next  int64 // earliest time of the next Challenge to all processors
 }
 
 // askByAll asks the sender of a Join with a Challenge to all processors, if none was answered

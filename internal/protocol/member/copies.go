@@ -41,22 +41,22 @@ type copies struct {
 	hearing    *hearing
 	challenges *challenges
 
-	to        []netip.AddrPort // see Copies
+	to        []netip.AddrPort // addresses that get a unicast copy of each multicast datagram
 	asked     int64            // when this processor last asked for copies; 0 = never
 	reported  int64            // when it was last reported that multicast fails; 0 = never
-	tellsCast bool             // the network tells how datagrams were sent
+	tellsCast bool             // the network reports whether a datagram arrived by multicast or by unicast
 	urgent    bool             // the next step must ask for copies
 }
 
 // multicastState is what is known of the multicast between a peer and this processor.
 type multicastState struct {
-	heard int64 // when its last multicast Join or Ack arrived; 0 = that is not known
+	heard int64 // time at which the peer's last multicast Join or Ack arrived; 0 = unknown
 	// When the first and the last unicast Join arrived since then. 0 = none has.
 	unicastSince, unicastLast int64
-	copied                    int   // copies of its Joins that have arrived since then
-	asked                     int64 // when askSilent or learnRow last sent it a Challenge
+	copied                    int   // number of unicast copies of the peer's Joins since its last multicast datagram
+	asked                     int64 // time at which askSilent or learnRow last challenged the peer
 
-	copiesUntil int64 // until when it gets copies from this processor; 0 = it gets none
+	copiesUntil int64 // time until which this processor sends unicast copies to the peer; 0 = never requested
 }
 
 // hear notes that a multicast Join or Ack has arrived.

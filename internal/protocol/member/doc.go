@@ -96,15 +96,6 @@
 //	operational.go  while it is running
 //	isolate.go      when this processor may differ from the other members
 //
-// Version 0.1.0, whose processors this package must work with, has it as internal/member, with
-// these names:
-//
-//	peer.go, events.go                 neighbours.go and listener.go, application.go
-//	length.go, returns.go, apart.go    pathsize.go, flapping.go, isolate.go
-//	first.go, former.go                startup.go, forgotten.go
-//	detectPause, stepLeave             pauseDetector.detect, leaving.step
-//	memberAddresses, publishedAnswers  configuration.addresses, attempt.unpackAnswers
-//
 // The protocol follows Totem (Amir, Moser, Melliar-Smith, Agarwal, Ciarfella,
 // "The Totem Single-Ring Ordering and Membership Protocol", ACM TOCS 1995), with
 // a representative instead of the token. docs/protocol.md describes it.

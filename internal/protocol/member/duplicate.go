@@ -38,8 +38,8 @@ type user struct {
 
 // Values of user.standing.
 const (
-	noConfig   = iota // it has no configuration
-	aloneInOne        // it is the only member of its configuration
+	noConfig   = iota // the processor has no configuration
+	aloneInOne        // the processor is the only member of its configuration
 	withOthers
 )
 
@@ -53,10 +53,10 @@ func (u *user) precedes(o *user) bool {
 // there is none.
 type duplicate struct {
 	user
-	since         int64 // when it was first confirmed
-	heard         int64 // when it was last confirmed; 0 = there is none
-	asked         int64 // when it was last asked whether it is there
-	heardByOthers int64 // when a third processor last said that it hears it
+	since         int64 // time at which the duplicate first answered a Challenge
+	heard         int64 // time at which the duplicate last answered a Challenge; 0 = there is no duplicate
+	asked         int64 // time at which the duplicate was last challenged
+	heardByOthers int64 // time at which a third processor last relayed the duplicate's row
 }
 
 // ownID defends the id of this processor against others that use it, too.

@@ -25,8 +25,8 @@ type filterTest struct {
 
 // filterState is the state of the test for one peer.
 type filterState struct {
-	evidence int    // answers by multicast since the last one by unicast
-	first    uint32 // the peer's Challenge number at the first of them
+	evidence int    // number of answers to multicast Challenges since the last answer to a unicast Challenge
+	first    uint32 // the peer's Challenge number at the first answer counted in evidence
 }
 
 // testFilter sends a pair of Challenges to the first member that may be behind a filter.

@@ -14,22 +14,22 @@ import "fmt"
 type returns struct {
 	*base
 	count    int
-	since    int64 // when the first of them came back
+	since    int64 // time of the first return that count includes
 	reported int64 // when a short FailureTimeout was last reported; 0 = never
 }
 
 // delay is how long a peer takes to answer.
 type delay struct {
-	roundTrip int64  // ns that it has taken to answer the last Challenge
-	late      int    // answers since the last one in time
-	tooLate   string // what operators are told; empty = it answers in time
+	roundTrip int64  // ns that the peer took to answer the last Challenge
+	late      int    // number of consecutive answers that took longer than FailureTimeout
+	tooLate   string // text that reports the late answers to operators; empty = the peer answers in time
 }
 
 const (
 	manyReturns    = 5
 	manyFar        = 3
-	returnsTime    = 60_000 * ms    // in which so many are reported
-	returnsSilence = 3_600_000 * ms // between two reports
+	returnsTime    = 60_000 * ms    // period in which manyReturns returns of lost processors cause a report
+	returnsSilence = 3_600_000 * ms // shortest interval between two reports of the same problem
 )
 
 // countAsLost ignores a peer until it is heard again.

@@ -19,14 +19,14 @@ import (
 // former is a peer that was forgotten.
 type former struct {
 	address   netip.AddrPort
-	forgotten int64 // when
-	next      int64 // when to send the next Beacon to it
+	forgotten int64 // time at which the peer was forgotten
+	next      int64 // earliest time of the next Beacon to the address
 }
 
 const (
 	maxFormers     = maxPeers
-	formerTime     = 24 * 3600 * 1_000_000_000 // ns for which Beacons are sent to it
-	formerInterval = 30 * 1_000_000_000        // ns between two Beacons, at most
+	formerTime     = 24 * 3600 * 1_000_000_000 // ns for which a forgotten peer still gets Beacons
+	formerInterval = 30 * 1_000_000_000        // longest interval between two Beacons to a forgotten peer, in ns
 )
 
 // formers are the peers that were forgotten, the oldest first.

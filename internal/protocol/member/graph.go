@@ -29,22 +29,22 @@ import (
 // sets are {A, B} and {C}. So a newcomer that only one member hears does not
 // break up a configuration that works. By step 3, a member that has lost several links
 // is left out alone, even if it has the lowest id.
-type hearingGraph []candidate // ascending by id
+type hearingGraph []candidate // the candidates, ascending by id
 
 // candidate is a processor that may be in the next configuration.
 type candidate struct {
 	id            wire.ProcessorID
-	config        wire.ConfigID      // the current one
-	hears         []wire.ProcessorID // ascending by id
+	config        wire.ConfigID      // the candidate's current configuration
+	hears         []wire.ProcessorID // processors that the candidate hears, ascending by id
 	peer          *peer              // nil = this processor
-	datagramBytes int                // bytes of its largest datagram; 0 = not known
-	version       uint8              // up to which it understands the format; 0 = not known
+	datagramBytes int                // size of the candidate's largest datagram; 0 = unknown
+	version       uint8              // highest version of the format that the candidate understands; 0 = unknown
 
 	// Set by index:
-	place uint     // in the graph
-	heard []uint64 // a bit for the place of each processor that it hears
+	place uint     // index of the candidate in the graph
+	heard []uint64 // bit set of the processors that the candidate hears, indexed by place
 
-	brokenLinks int // processors of its configuration that it does not hear, or that do not hear it
+	brokenLinks int // number of processors in the candidate's configuration with which it lacks a two-way link
 }
 
 // index makes hearEachOther fast: the set rule asks it for every pair.
@@ -226,8 +226,8 @@ func (h *hearing) graph(now int64) hearingGraph {
 // latestSet is the last result of the set rule.
 type latestSet struct {
 	set   []candidate
-	graph hearingGraph // from which it was computed
-	at    int64        // when
+	graph hearingGraph // graph from which set was computed
+	at    int64        // time at which set was computed
 }
 
 // ownSet returns the set that this processor is in. That takes time for each pair of processors, so

@@ -23,7 +23,7 @@ import (
 
 // ownRow is the row of this processor.
 type ownRow struct {
-	version   uint32 // of the last row sent
+	version   uint32 // version of the last row that this processor sent
 	hears     []wire.ProcessorID
 	truncated bool // there was no room for all processors that are heard
 }
@@ -36,10 +36,10 @@ type hearing struct {
 	neighbours *neighbours
 
 	row       ownRow
-	startedAt int64 // when the processor began to look for others; 0 = it has not
+	startedAt int64 // time at which this processor began to look for others; 0 = not yet
 	changedAt int64 // when a row last changed
-	nextRelay int   // the row to relay first in the next Join
-	begun     bool  // the cluster of this processor has begun, see startup.go
+	nextRelay int   // index of the row that the next Join relays first
+	begun     bool  // this processor's cluster has formed its first configuration; see startup.go
 	latest    latestSet
 	unheard   unheard
 	wanted    wanted

@@ -25,7 +25,7 @@ import (
 
 // isolation is whether this processor isolates itself.
 type isolation struct {
-	wanted    bool // until it has a configuration of its own
+	wanted    bool // this processor must form a configuration alone before it joins others again
 	unfetched int  // attempts since the last installation that have failed because a datagram did not come
 }
 

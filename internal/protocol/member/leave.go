@@ -16,10 +16,10 @@ type leaving struct {
 	application  *application
 	requested    bool
 	requestedAt  int64
-	next         int64 // when to check again, or to send the next Leave
+	next         int64 // time of the next check whether leaving can finish, or of the next Leave
 	handedOver   bool  // the role of the sequencer was handed over
-	positionTold bool  // all members were told how far this processor is
-	announced    int   // how often Leave was sent
+	positionTold bool  // this processor's final positions were acknowledged to all members
+	announced    int   // number of Leaves sent
 	done         bool
 }
 

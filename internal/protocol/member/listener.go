@@ -21,7 +21,7 @@ type listener struct {
 
 	returns   returns
 	filter    filterTest
-	newerKeys wire.KeyState // see NewerKeys
+	newerKeys wire.KeyState // keys of another processor that NewerKeys has not returned yet; zero = none
 }
 
 // handleJoin handles a Join or Beacon. It returns its sender, nil if it does not count. restarted

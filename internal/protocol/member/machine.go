@@ -17,7 +17,7 @@ type Machine struct {
 	*base
 	current  *configuration
 	mem      *order.Memory
-	nextStep int64 // when the phase has something to do if nothing arrives
+	nextStep int64 // time at which the current phase next needs a step if nothing arrives
 
 	// Finding others:
 	*neighbours
@@ -37,7 +37,7 @@ type Machine struct {
 
 	outbox *outbox
 	*application
-	repack int // the next step calls Source.Repack with it; 0 = no
+	repack int // datagram size that the next step passes to Source.Repack; 0 = no call is due
 	*leaving
 }
 

@@ -13,21 +13,21 @@ type peer struct {
 	id wire.ProcessorID
 
 	// Its present life. If it is not confirmed (confirm.go), others have told of it.
-	incarnation uint64 // 0 = it was not heard of
+	incarnation uint64 // identifies the peer's current run; 0 = the peer was never heard of
 	address     netip.AddrPort
 	confirmed   bool
 	challenge   uint32 // number of the next Challenge, so that the answer to an earlier one does not count
-	ended       uint64 // the highest incarnation of its earlier lives
+	ended       uint64 // highest incarnation of the peer's earlier runs
 
 	peerRow
 	peerJoin
-	omittedSince int64 // since when the set rule parts it from this processor (parting.go); 0 = it does not
+	omittedSince int64 // time since which the set rule separates the peer from this processor (parting.go); 0 = it does not
 
 	// From datagrams that it sent itself:
-	lastHeard int64 // when anything last arrived; 0 = never
-	heard     int64 // the same time, moved forward by pauses of this processor; 0 = the peer was lost or restarted since
-	lost      bool  // see flapping.go
-	excluded  bool  // the others have continued without it, although it did not leave
+	lastHeard int64 // time at which the peer's last datagram arrived; 0 = never
+	heard     int64 // lastHeard, moved forward by this processor's pauses; 0 = the peer was lost or restarted since
+	lost      bool  // the peer was given up as failed, and has not been heard since; see flapping.go
+	excluded  bool  // a configuration was installed without the peer, although the peer did not leave
 	patience  patience
 	delay     delay
 	troubles
@@ -37,23 +37,23 @@ type peer struct {
 
 	second struct { // another processor with the same id, see noteSecond
 		address netip.AddrPort
-		since   int64 // when it was first confirmed; 0 = it was reported
+		since   int64 // time at which the second processor was first confirmed; 0 = already reported
 	}
 }
 
 // troubles are what operators were told of a peer.
 type troubles struct {
-	refused   string // why this processor cannot work with it; empty = it can
-	refusedAt int64  // when it was last refused
-	differs   string // in which setting it differs, see settings.go; empty = in none
+	refused   string // reason why this processor cannot work with the peer; empty = it can
+	refusedAt int64  // time at which a Join of the peer was last refused
+	differs   string // describes a setting in which the peer differs (settings.go); empty = none does
 }
 
 // peerRow is the latest row of a peer, which others may have relayed.
 type peerRow struct {
 	version   uint32
-	learned   int64 // when the first row of this life came
-	renewed   int64 // when the version last grew
-	refreshed int64 // the same time, moved forward by pauses of this processor and by installations
+	learned   int64 // time at which the first row of this incarnation arrived
+	renewed   int64 // time at which a newer version of the row last arrived
+	refreshed int64 // renewed, moved forward by this processor's pauses and by installations
 	hears     []wire.ProcessorID
 	config    wire.ConfigID
 }
@@ -61,22 +61,22 @@ type peerRow struct {
 // peerJoin is what a peer has said of itself in its last Join.
 type peerJoin struct {
 	seen          wire.ConfigID
-	maxVersion    uint8 // up to which version of the format it understands
+	maxVersion    uint8 // highest version of the format that the peer understands
 	datagramBytes uint16
 	window        uint32
 	history       uint32
 	keys          wire.KeyState
-	leaving       bool // it has sent Leave since then
-	begun         bool // see startup.go
-	waits         bool // likewise
+	leaving       bool // the peer has sent Leave since its last Join
+	begun         bool // the peer's cluster has formed its first configuration; see startup.go
+	waits         bool // the peer waits for more processors before its first configuration; see startup.go
 }
 
 // neighbours are the other processors that were heard of.
 type neighbours struct {
 	*base
 	current   *configuration
-	list      []*peer // ascending by id
-	formers   formers // addresses of those that were forgotten
+	list      []*peer // all known peers, ascending by id
+	formers   formers // addresses of forgotten peers, which still get occasional Beacons
 	strangers strangers
 }
 

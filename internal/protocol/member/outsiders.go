@@ -8,9 +8,9 @@ import (
 
 // wanted is a membership that the set rule wants instead of the present one.
 type wanted struct {
-	set   []candidate // nil = the present one is right
-	since int64       // since when it is not, in this configuration; 0 = not yet
-	pause int64       // until a configuration ends for this set
+	set   []candidate // the wanted members; nil = the current membership is right
+	since int64       // time since which this configuration's membership has differed from the set rule's; 0 = not yet
+	pause int64       // backoff in ns before the configuration is ended in favor of set
 }
 
 // membershipDiffers reports whether the set rule has wanted another membership

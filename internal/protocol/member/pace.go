@@ -18,7 +18,7 @@ const smallCluster = 8
 type pace struct {
 	large        bool  // more than smallCluster processors are known or expected
 	lag          int64 // ns by which steps are late, smoothed
-	joinInterval int64 // Config.JoinInterval, or longer
+	joinInterval int64 // interval between two Joins in ns: Config.JoinInterval, or longer if a large cluster lags
 }
 
 // setPace adapts the pace to a step that is late by so many ns. late is negative if an arrival has

@@ -38,14 +38,14 @@ type pathSizes struct {
 type lengthState struct {
 	configured int   // bytes of the longest datagram, as configured
 	changed    int64 // when this processor last began to offer another size
-	pause      int64 // from then on until the first request for Probes
-	next       int64 // when to look at all this again
+	pause      int64 // ns from changed until the first request for Probes
+	next       int64 // time at which canLengthen next checks the datagram size
 }
 
 // probes are the times of the Probes between a peer and this processor.
 type probes struct {
-	came int64 // when the last one of the peer arrived
-	due  int64 // when its next request for one is answered
+	came int64 // time at which the peer's last Probe arrived
+	due  int64 // earliest time at which another request of the peer for a Probe is answered
 }
 
 // The shortest and the longest pause, in ProbeIntervals: a minute and an hour by default.
@@ -84,7 +84,7 @@ func (s *pathSizes) nextPause(pause, arrived int64) int64 {
 // are simply tried again: if they are still lost, single datagrams repair them.
 type trainState struct {
 	pause int64
-	ends  int64 // when the pause does
+	ends  int64 // time at which packet trains are tried again
 }
 
 // AvoidsTrains reports whether this processor must send single datagrams, and no trains.

@@ -15,14 +15,14 @@ package member
 // patience counts the false alarms about a processor.
 type patience struct {
 	alarms int
-	last   int64 // when the last one was, or when the last one before it was taken back
+	last   int64 // time at which alarms was last raised or lowered
 }
 
 const (
 	severalAlarms = 3
 	mostAlarms    = 5
-	calmTime      = 60_000 * ms // takes back a false alarm
-	maxPatience   = 10_000 * ms // unless FailureTimeout is longer
+	calmTime      = 60_000 * ms // time without a false alarm after which the count of false alarms falls by one
+	maxPatience   = 10_000 * ms // longest silence that false alarms can earn a member, unless FailureTimeout is longer
 )
 
 // noteFalseAlarm notes that the processor has come back in the same life.

@@ -13,9 +13,9 @@ type pauseDetector struct {
 
 	// How much of the time this processor is late:
 	countedFrom int64
-	late        int64 // ns since then
+	late        int64 // total delay of the late steps since countedFrom, in ns
 	lateSteps   int
-	tellAt      int64 // when an operator may be told again
+	tellAt      int64 // earliest time of the next report of lateness or of a pause
 }
 
 const (

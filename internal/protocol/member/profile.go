@@ -28,14 +28,14 @@ import (
 
 // profile is the profile of a member as it arrives.
 type profile struct {
-	digest uint64 // of the whole profile; 0 = none is needed
+	digest uint64 // digest of the whole profile; 0 = the profile is not needed
 	parts  partSet
 	whole  []byte // the joined parts, when all have come
-	asked  int    // the first part in the last request
-	next   int64  // when to ask again; 0 = not yet set
+	asked  int    // number of the first part in the last request
+	next   int64  // time of the next request for missing parts; 0 = not yet set
 
 	size   int // bytes in each part
-	before int // parts that had come when the attempt began
+	before int // number of parts that had arrived when the attempt began
 }
 
 // profileWindow is the number of parts that a processor sends at once, so that they do not

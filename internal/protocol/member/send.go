@@ -12,12 +12,12 @@ import (
 type reply struct {
 	kind   wire.Kind
 	to     netip.AddrPort
-	part   int              // of a State; the first one of a Profile; the size of a Probe
-	token  uint64           // of a Challenge, or to be echoed
-	asked  wire.ProcessorID // by a Challenge to all
-	key    uint32           // of a Challenge: the cluster key to seal it with
-	about  *peer            // the row to relay in a Join; nil = none
-	digest uint64           // of a Hold
+	part   int              // State: the part to send; Profile: the first part to send; Probe: the size in bytes
+	token  uint64           // token that a Challenge carries, or that a Join or Beacon echoes
+	asked  wire.ProcessorID // processor that must answer a multicast Challenge; 0 in a unicast Challenge
+	key    uint32           // ID of the cluster key that seals a Challenge; 0 = the active key
+	about  *peer            // peer whose row the Join must relay; nil = none
+	digest uint64           // digest of the union that a Hold carries
 }
 
 // maxReplies bounds the replies that arrivals can cause between two steps.
@@ -27,8 +27,8 @@ const maxReplies = 1024
 type outbox struct {
 	*base
 	current *configuration
-	replies []reply // to be sent in the next step
-	scratch []byte  // datagrams of this step
+	replies []reply // replies that the next step sends
+	scratch []byte  // memory for the datagrams of the current step
 }
 
 // queue adds a reply. Equal ones are sent once per step.

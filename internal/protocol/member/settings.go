@@ -13,7 +13,7 @@ import (
 // operator is told of a difference. Settings that prevent a configuration are in Joins
 // (listener.compatible).
 
-const microsecond = 1000 // ns
+const microsecond = 1000 // one microsecond, in ns
 
 // tellSettings adds the settings that all processors should share to an answer.
 func (c *Config) tellSettings(m *wire.SummaryMember) {

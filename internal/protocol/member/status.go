@@ -19,7 +19,7 @@ import (
 type stranger struct {
 	id          wire.ProcessorID
 	address     netip.AddrPort
-	since, last int64 // when its first and latest such Join came
+	since, last int64 // times of the stranger's first and latest unconfirmed Join
 }
 
 const (
@@ -55,27 +55,27 @@ type Link uint8
 
 // The values of a Link.
 const (
-	Silent     Link = iota // nothing is known to arrive
-	Sound                  // the two hear each other
-	Deaf                   // the other one does not hear this processor
-	Unanswered             // the other one is heard, but does not answer
-	Unheard                // the other one is up, but this processor does not hear it
+	Silent     Link = iota // no datagrams are known to arrive in either direction
+	Sound                  // the two processors hear each other
+	Deaf                   // this processor hears the other, but the other does not hear this one
+	Unanswered             // the other processor's Joins arrive, but it answers no Challenge
+	Unheard                // relayed rows show that the other processor is up, but this one does not hear it
 )
 
 // Status is what this processor knows of another one.
 type Status struct {
 	ID        wire.ProcessorID
-	Address   netip.AddrPort // not valid if it is not known
-	LastHeard int64          // 0 = never
+	Address   netip.AddrPort // the processor's address; invalid if unknown
+	LastHeard int64          // time at which the processor was last heard; 0 = never
 	Link      Link
-	Present   bool             // it is a member; before the first configuration: the link is sound, and it can become one
-	Left      bool             // it has said that it leaves
-	Waits     bool             // it takes part in no configuration yet, because it waits for more processors
-	Refused   string           // why this processor cannot work with it; empty = it can
-	Differs   string           // in which setting this member differs; empty = in none
-	Copies    bool             // it is a member whose multicast does not arrive; it sends copies
-	Apart     wire.ProcessorID // a member that this processor hears, but the two do not hear each other; 0 = none
-	Measured  order.Measured   // of a member
+	Present   bool             // the processor is a member or, before the first configuration, can become one
+	Left      bool             // the processor has announced that it leaves
+	Waits     bool             // the processor waits for more processors before its first configuration
+	Refused   string           // reason why this processor cannot work with the other; empty = it can
+	Differs   string           // describes a setting in which the member differs; empty = none does
+	Copies    bool             // the member's multicast does not arrive, so it sends unicast copies
+	Apart     wire.ProcessorID // a member to which the processor has no two-way link, which keeps it out; 0 = none
+	Measured  order.Measured   // round trip, losses and lag; zero unless the processor is a member
 }
 
 // Others returns the status of all other processors that are known or expected, ascending by

@@ -24,8 +24,8 @@ package member
 
 // What processors understand, from which version on.
 const (
-	manyParts     = 2 // a State in more than maxPartsBefore parts
-	withSummaries = 3 // wire.Summaries
+	manyParts     = 2 // first version that accepts a State of more than maxPartsBefore parts
+	withSummaries = 3 // first version that understands wire.Summaries
 
 	maxVersion     = withSummaries // the highest version that this release understands
 	maxPartsBefore = 4096

@@ -11,13 +11,13 @@ import (
 
 // configuration has what is needed to seal and open the datagrams of a configuration.
 type configuration struct {
-	tag     uint64             // its wire.ConfigID.Tag, which has nothing to do with the tag of a seal
-	ids     []wire.ProcessorID // of the members, ascending
-	senders []sender           // the members, in the same order
+	tag     uint64             // the configuration's wire.ConfigID.Tag; unrelated to the authentication tag of a seal
+	ids     []wire.ProcessorID // ids of the members, ascending
+	senders []sender           // keys and replay window of each member, in the order of ids
 
 	// Counters of Acks and Nacks, see nextCounter:
-	sealed  uint64 // the last one that this processor has used
-	highest uint64 // the highest one that it has used or opened, of any member
+	sealed  uint64 // last counter with which this processor sealed an Ack or Nack
+	highest uint64 // highest counter that this processor has sealed or opened, of any member
 }
 
 // configuration returns the configuration with a tag, nil if this processor does not take part in
@@ -49,10 +49,10 @@ func (s *Sealer) configuration(tag uint64) *configuration {
 
 // sender is a member of a configuration.
 type sender struct {
-	context  []byte // see keyContext
+	context  []byte // input from which the sender's keys are derived; see keyContext
 	keys     [MaxKeys]senderKeys
-	received uint64 // what Sealer.Received has last returned
-	opened   window // the counters of its Acks and Nacks that were opened
+	received uint64 // cached result of Sealer.Received for the sender
+	opened   window // replay window for the counters of the sender's Acks and Nacks
 }
 
 // senderKeys are the keys that a sender derives from one cluster key: by class (stream or ack),
@@ -63,7 +63,7 @@ type senderKeys [2][2]epochKey
 // as many after that, and so on.
 type epochKey struct {
 	epoch uint64
-	aead  cipher.AEAD // nil = it was not derived yet
+	aead  cipher.AEAD // cipher with the epoch's key; nil = not derived yet
 }
 
 // keyContext returns what the keys of a sender are derived from, beside the cluster key and the

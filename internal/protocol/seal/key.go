@@ -55,7 +55,7 @@ const MaxKeys = 2
 type clusterKey struct {
 	key        Key
 	id         ID
-	membership cipher.AEAD // for datagrams of this class
+	membership cipher.AEAD // cipher for datagrams of the class membership
 }
 
 func (k *clusterKey) valid() bool { return k.membership != nil }

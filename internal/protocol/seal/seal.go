@@ -61,11 +61,11 @@ type Sealer struct {
 	cluster        uint64
 	keys           [MaxKeys]clusterKey
 	active         int              // index of the key that seals
-	configurations []*configuration // those in use, and perhaps some that have ended
-	skip           uint64           // see Skip
+	configurations []*configuration // configurations in use, and perhaps some that have ended
+	skip           uint64           // number of counters to leave out before the next Ack or Nack; see Skip
 
 	buffer []byte   // the datagrams that the last Seal has sealed
-	parts  [][]byte // of the datagram that is being sealed
+	parts  [][]byte // parts of the datagram that is being sealed
 	nonce  [chacha20poly1305.NonceSizeX]byte
 }
 
