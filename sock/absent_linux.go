@@ -22,9 +22,9 @@ import (
 //     its datagrams, except for a few probes, which keep the kernel asking for its address.
 //  5. All this ends for a destination as soon as the kernel has its address.
 //
-// Absent hosts that do not fill the buffer still cost the CPU time of sending. So a socket that
-// sends much also takes step 1 at intervals, if its buffer holds enough. Any other socket only
-// records its destinations.
+// Absent hosts that do not fill the buffer still cost the CPU time of sending. So the sender also
+// takes step 1 after every inspectInterval bytes, unless the buffer is nearly empty. Until the first
+// step 1, it only records its destinations.
 
 const (
 	// maxQueued is how much an unresolved destination is sent before it counts as absent. It
@@ -180,8 +180,8 @@ func (s *sender) nextRun(first int) (fd, end int) {
 
 func (o outgoing) unresolved() bool { return o.to != nil && o.to.unresolved }
 
-// relieve replaces the socket fd if absent hosts may occupy its buffer. It reports whether it
-// has done so.
+// relieve replaces the socket fd with an empty one if absent hosts may occupy its buffer: the side
+// socket always, and s.fd if there is a new unresolved destination. It reports whether it has done so.
 func (s *sender) relieve(fd int) bool {
 	o := s.outlets
 	if o == nil || fd == s.fd && (s.patience <= 0 || !s.destinations.markUnresolved()) {

@@ -104,6 +104,21 @@ func TestAbsentPeers(t *testing.T) {
 	}
 }
 
+// A socket for which reservePort has failed gets no further sockets, which would take its arrivals.
+func TestNoOutletWithoutReservedPort(t *testing.T) {
+	fd, err := newUDP(false)
+	must(t, err)
+	defer syscall.Close(fd)
+	o := &outlets{plan: new(plan), status: new(status), zones: new(zones), first: fd, side: -1}
+	must(t, bind(fd, home4, false, o.zones))
+	o.status.info.Local, err = localAddress(fd, o.zones)
+	must(t, err)
+	if other, err := o.replace(-1, fd); err == nil {
+		o.close(other)
+		t.Error("a second socket shares the port")
+	}
+}
+
 // A flood stops paying for an absent host that does not fill the send buffer.
 func TestAbsentPeerWithLargeBuffer(t *testing.T) {
 	l := newLab(t, 2)

@@ -1,6 +1,7 @@
 package sock
 
 import (
+	"math"
 	"net/netip"
 	"slices"
 	"syscall"
@@ -58,6 +59,7 @@ func TestSpinningCosts(t *testing.T) {
 			for range 3 {
 				mustSend(t, other, batchOf(to, run(1, 100, 0)...))
 			}
+			s.impl.(*nativeSocket).receiver.lastSpin = math.MaxInt64 // as if the sends had taken no time
 			first, _ := s.Receive(in)
 			second, _ := s.Receive(in)
 			if first != 1 || second != 2 || c.receives[0] != 1 {
@@ -70,6 +72,33 @@ func TestSpinningCosts(t *testing.T) {
 		if _, err := s.ReceiveBefore(begin.Add(testPatience), in); err != nil || time.Since(begin) >= testPatience {
 			t.Errorf("an arrival does not wake a socket that has spun: %v", err)
 		}
+	}
+}
+
+// A caller that receives at intervals gets all that waits, however often it has found nothing.
+func TestReceiveAtIntervals(t *testing.T) {
+	s, other := mustOpen(t, Config{Bind: home4}), mustOpen(t, Config{Bind: home4})
+	spinInVain(t, s)
+	for range 3 {
+		mustSend(t, other, batchOf(s.Local(), run(1, 100, 0)...))
+	}
+	time.Sleep(2 * spinGap)
+	if n, err := s.Receive(make([]batch.Received, 8)); n != 3 || err != nil {
+		t.Errorf("%d packets, %v", n, err)
+	}
+}
+
+// The group's address reaches other hosts as the zero address does, with every kind of socket.
+func TestSendToAddressOfGroup(t *testing.T) {
+	l := newLab(t, 2)
+	for _, kind := range []Kind{Native, Raw, Ring} {
+		s, far := openAt(t, &l.Hosts[0], rawConfig(kind)), openAt(t, &l.Hosts[1], rawConfig(Native))
+		meet(t, s, far)
+		datagrams := run(3, 100, 0)
+		mustSend(t, s, batchOf(s.Info().Group, datagrams...))
+		expectFrom(t, far, s.Local(), datagrams, 0, 1)
+		s.Close()
+		far.Close()
 	}
 }
 

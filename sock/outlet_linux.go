@@ -24,14 +24,22 @@ type outlets struct {
 // join another group, so binding it to a port that is in use still fails. The caller must call
 // sharePort(fd, false) after bind.
 func reservePort(fd int) {
-	first := &unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: 0}}
+	if sharePort(fd, true) == nil && steerToFirst(fd) != nil {
+		sharePort(fd, false) // outlets.replace reports the error if a further socket is needed
+	}
+}
+
+// steerToFirst makes the kernel give all arrivals for the group of fd to its first socket. It
+// fails for a socket that was bound without a group.
+func steerToFirst(fd int) error {
 	attach := func(program *unix.SockFprog) error {
 		return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_REUSEPORT_CBPF, program)
 	}
-	// An emulation of Linux that accepts an empty program ignores the option.
-	if sharePort(fd, true) == nil && (attach(new(unix.SockFprog)) == nil || attach(first) != nil) {
-		sharePort(fd, false)
+	err := errors.ErrUnsupported // an emulation of Linux that accepts an empty program ignores the option
+	if attach(new(unix.SockFprog)) != nil {
+		err = attach(&unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: 0}})
 	}
+	return os.NewSyscallError("setsockopt SO_ATTACH_REUSEPORT_CBPF", err)
 }
 
 // sharePort sets whether other sockets of this user may join the group of fd.
@@ -76,7 +84,8 @@ func (o *outlets) replace(old, model int) (int, error) {
 	if p.multicast() {
 		setMulticastInterface(fd, p) // fails if the interface is gone; Rejoin sets it again
 	}
-	if err = errors.Join(sharePort(o.first, true), sharePort(fd, true)); err == nil {
+	// If reservePort has failed, the kernel would spread the arrivals over sockets that nobody reads.
+	if err = errors.Join(sharePort(o.first, true), steerToFirst(o.first), sharePort(fd, true)); err == nil {
 		err = bind(fd, o.status.info.Local, p.v6, o.zones)
 	}
 	if err != nil {

@@ -3,6 +3,7 @@ package sock
 import (
 	"net/netip"
 	"os"
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -14,10 +15,13 @@ import (
 // earlier sends have left on the socket.
 const receiveTries = 16
 
-// spinMisses is the number of empty receives from which the caller counts as spinning. What it
-// finds then has just arrived and is most likely alone, so the receiver asks for one packet. Asked
-// for more, the kernel would search for a second one before it returns the first.
-const spinMisses = 4
+// A caller counts as spinning after spinMisses empty receives, as long as it calls again within
+// spinGap. A packet that it finds has just arrived and is most likely alone, so the receiver asks
+// for only one. Asked for more, the kernel would search for a second one before it returns the first.
+const (
+	spinMisses = 4
+	spinGap    = 50 * time.Microsecond
+)
 
 // controlBytes is the space for the two control messages that the kernel adds
 // to a packet: SO_RXQ_OVFL (u32) and UDP_GRO (int), each with a header.
@@ -29,7 +33,7 @@ type control struct {
 	bytes [controlBytes]byte
 }
 
-// source is a UDP socket that packets are received from.
+// source is a socket that packets are received from.
 type source struct {
 	fd      int
 	group   bool   // it receives from the group, and perhaps this socket's own packets
@@ -48,7 +52,7 @@ type source struct {
 	msgs []unix.Mmsghdr // for packet i; all UDP sockets use the same
 }
 
-// receiver receives packets from one or two sources.
+// receiver receives packets from one to three sources.
 type receiver struct {
 	kernel     kernel
 	status     *status
@@ -56,10 +60,12 @@ type receiver struct {
 	bypass     *bypass // nil unless the socket is a Ring one
 	zones      *zones
 	sources    []source
-	othersHere *bool         // is set when a source that is local receives something
-	turn       int           // index of the source that was read first
-	ready      int           // bit i is set if source i is readable; 0 = unknown
-	misses     int           // receives in a row that found nothing, without a wait between them
+	othersHere *bool // is set when a source that is local receives something
+	turn       int   // index of the source that was read first
+	ready      int   // bit i is set if source i is readable; 0 = unknown
+	misses     int   // receives in a row that found nothing, without a wait between them
+	opened     time.Time
+	lastSpin   time.Duration // when spinning last read the clock, since opened
 	fds        []unix.PollFd // the sources, if one poll is cheaper than reading each
 	last       outcome
 	batch      int
@@ -86,7 +92,7 @@ type packetIovs [2]unix.Iovec
 func newReceiver(k kernel, sources []source, p *plan, st *status, z *zones) *receiver {
 	i := &st.info
 	r := &receiver{
-		kernel: k, status: st, zones: z, sources: sources, batch: i.Batch,
+		kernel: k, status: st, zones: z, sources: sources, batch: i.Batch, opened: time.Now(),
 		names:    make([]address, i.RingSlots),
 		controls: make([]control, i.RingSlots),
 		iovs:     make([]packetIovs, i.RingSlots),
@@ -140,7 +146,7 @@ func resetHeader(h *unix.Msghdr) {
 func (r *receiver) receive(dst []batch.Received) (int, error) {
 	r.ring.reclaim()
 	limit := min(len(dst), r.ring.slots)
-	if r.misses >= spinMisses {
+	if r.bypass == nil && r.spinning() { // a ring shows without a system call whether more has arrived
 		limit = min(limit, 1)
 	}
 	r.turn = (r.turn + 1) % len(r.sources)
@@ -176,6 +182,17 @@ func (r *receiver) receive(dst []batch.Received) (int, error) {
 	}
 	r.last = outcome{out, empty && r.status.stats.ReceiveRetries == retries, r.status.stats.SendCalls}
 	return out, nil
+}
+
+// spinning reports whether the caller spins. One that receives at intervals, or has not run for
+// a while, does not: many packets may be waiting for it.
+func (r *receiver) spinning() bool {
+	if r.misses < spinMisses {
+		return false
+	}
+	before := r.lastSpin
+	r.lastSpin = time.Since(r.opened)
+	return r.lastSpin-before < spinGap
 }
 
 // candidates returns the sources that may have packets: bit i is set for source i. Unless packets

@@ -99,12 +99,27 @@ func (s *nativeSocket) filterUDP() error {
 }
 
 // candidates returns the sources that may have packets, given the idle descriptors of the monitor.
+// Source 0 is the ring, and source i+1 is descriptor i of the monitor.
 func (b *bypass) candidates(idle int) int {
 	others := 1<<(len(b.monitor.fds)-1) - 1
 	return number(b.frames.waiting()) | (others&^idle)<<1
 }
 
-// noteRead notes how many packets a read of source i has found.
+// pollUnreported reports whether a Ring socket has a readable source after a receive has found
+// nothing, and makes the next receive read it. The monitor can be late: if a lock is busy, the kernel
+// leaves the completion to a worker thread. A sleep would then miss the only event for that packet.
+func (r *receiver) pollUnreported() bool {
+	if r.bypass == nil {
+		return false
+	}
+	if _, errno := r.kernel.poll(r.fds, 0); errno == 0 {
+		r.ready = readable(r.fds)
+	}
+	return r.ready != 0
+}
+
+// noteRead records how many packets a read of source i has found, and monitors a UDP socket again
+// once it is quiet.
 func (b *bypass) noteRead(i int, src *source, packets int) {
 	if src.emptyReads++; packets > 0 {
 		src.emptyReads = 0
@@ -114,7 +129,8 @@ func (b *bypass) noteRead(i int, src *source, packets int) {
 	}
 }
 
-// followTables begins a Send through the packet socket s. It applies the changes of the kernel's tables.
+// followTables applies the changes of the kernel's tables. Each Send of a Ring socket begins with
+// this call, on the sender of the packet socket.
 func (s *sender) followTables() {
 	b := s.bypass
 	b.sends++
@@ -126,6 +142,7 @@ func (s *sender) followTables() {
 		return
 	}
 	b.routeVersion = b.tables.RouteVersion
+	b.tables.Version++ // the heads of all destinations contain mac, so takesFrames must make them again
 	if name, _ := unix.Getsockname(s.fd); name != nil {
 		b.mac = [6]byte(name.(*unix.SockaddrLinklayer).Addr[:])
 		copy(s.template[atEthernet+6:], b.mac[:])
@@ -146,7 +163,7 @@ func (s *sender) takesFrames(d *destination) bool {
 		n := s.destinations.neighbour(d)
 		f.version, f.usable = b.tables.Version, n.Ethernet && d.hop.Interface == s.plan.ifi.Index
 		f.head = newHead(b.mac, n.MAC, s.status.info.Local, d.address, b.ttl)
-		if n.Stale() { // the kernel verifies only the addresses that it uses itself
+		if n.Stale() { // one Send by UDP makes the kernel verify the address, which frames do not
 			f.lastUDP = b.sends
 		}
 	}

@@ -4,8 +4,10 @@ import (
 	"encoding/binary"
 	"net"
 	"net/netip"
+	"os"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -117,6 +119,65 @@ func TestRingCosts(t *testing.T) {
 	in, out := make([]batch.Received, 64), batchOf(c.Local(), append(run(44, 1472, 0), run(1, 100, 0)...)...)
 	if n := testing.AllocsPerRun(100, func() { a.Send(out); c.Receive(in) }); n != 0 {
 		t.Errorf("%v allocations", n)
+	}
+}
+
+// A receive does not sleep beside a datagram that the monitor has yet to report.
+func TestRingWithLateMonitor(t *testing.T) {
+	l := newLab(t, 1)
+	s, _ := openRing(t, &l.Hosts[0], Config{})
+	near := openAt(t, &l.Hosts[0], Config{Interface: lab.Interface})
+	mustSend(t, near, batchOf(s.Local(), run(1, 10, 0)...))
+	m := &s.impl.(*nativeSocket).bypass.monitor
+	for m.collect()&1 != 0 {
+		time.Sleep(time.Millisecond)
+	}
+	m.armed.Or(1) // the completion for the unicast socket never comes
+	if n, err := s.ReceiveBefore(time.Now().Add(testPatience), make([]batch.Received, 1)); n != 1 || err != nil {
+		t.Errorf("%d packets, %v", n, err)
+	}
+}
+
+// Close may come while other goroutines use a Ring socket that has further sockets for absent
+// hosts. It leaves no descriptor and no mapping.
+func TestRingClosesWhileInUse(t *testing.T) {
+	l := newLab(t, 2)
+	h := &l.Hosts[0]
+	far := openAt(t, &l.Hosts[1], Config{Interface: lab.Interface})
+	peers := append(absentPeers(t, h, false, 5), far.Local())
+	resources := func() (files, mappings int) {
+		maps, err := os.ReadFile("/proc/self/maps")
+		must(t, err)
+		return openFiles(t), strings.Count(string(maps), "[aio]") + strings.Count(string(maps), "socket:")
+	}
+	files, mappings := resources()
+	for _, wait := range []WaitMode{Block, Spin} {
+		s := openAt(t, h, Config{Kind: Ring, Interface: lab.Interface, Peers: peers, Wait: wait, SendBufferBytes: usersBuffer})
+		out, back := batchOf(everyone, run(10, 1400, 0)...), batchOf(s.Local(), run(1, 100, 0)...)
+		var users sync.WaitGroup
+		users.Go(func() {
+			for in, err := make([]batch.Received, 8), error(nil); err == nil; {
+				_, err = s.ReceiveContext(t.Context(), in)
+			}
+		})
+		users.Go(func() {
+			for s.Send(out) == nil && far.Send(back) == nil {
+				s.Wake()
+			}
+		})
+		for end := time.Now().Add(testPatience); ; time.Sleep(time.Millisecond) {
+			if st := s.Stats(); st.DroppedUnreachable > 0 && st.ReceivedPackets > 0 {
+				break
+			} else if time.Now().After(end) {
+				t.Errorf("%+v", st)
+				break
+			}
+		}
+		s.Close()
+		users.Wait()
+	}
+	if f, m := resources(); f > files || m > mappings {
+		t.Errorf("%d descriptors and %d mappings; before: %d and %d", f, m, files, mappings)
 	}
 }
 

@@ -150,7 +150,7 @@ func (s *sender) addForAll(t *batch.Train) error {
 	switch {
 	case t.Count <= 0:
 		return nil
-	case t.To.IsValid():
+	case t.To.IsValid() && t.To != s.plan.Group:
 		if t.To.Addr().IsMulticast() && s.group.size > 0 {
 			s.setLoopback(s.plan.loopsBack(s.batch.NoLoopback))
 		}

@@ -68,7 +68,7 @@ func (s *sleeper) pause(d time.Duration, try func() bool) bool {
 // check reports whether the sleep is over.
 func (s *sleeper) check(uintptr) bool {
 	s.poller.receives, s.receiver.misses = 0, 0 // the receives of a sleep are not spinning
-	if s.try() || !s.receiver.last.drained {
+	if s.found() || s.receiver.pollUnreported() && s.found() {
 		return true
 	}
 	if p := s.poller; s.limit >= 0 {
@@ -85,3 +85,6 @@ func (s *sleeper) check(uintptr) bool {
 	s.bell.sleeps.Add(1)
 	return false
 }
+
+// found receives, and reports whether there were packets or may be more.
+func (s *sleeper) found() bool { return s.try() || !s.receiver.last.drained }
