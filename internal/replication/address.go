@@ -34,7 +34,7 @@ type Question byte
 
 const (
 	AskStatus Question = iota
-	AskVoters          // changes them
+	AskVoters          // replaces the set of voters
 	AskStop            // ends all replicas
 	AskChange          // adds and removes voters
 

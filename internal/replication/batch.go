@@ -34,13 +34,13 @@ func (b Batch) Append(command []byte) Batch {
 
 // batchHead says whose commands a Batch has.
 type batchHead struct {
-	origin uint32 // the replica that has submitted it
-	life   uint64 // of its program
-	serial uint64 // counts the batches of that program, from 1
-	done   uint64 // the program has the results of all serials below this one
+	origin uint32 // processor of the replica that submitted the batch
+	life   uint64 // Config.Life of the submitting replica, which identifies its run
+	serial uint64 // number of the batch within that run of the replica, from 1
+	done   uint64 // the submitting replica has the results of all serials below this one
 
-	client uint64 // 0: callers at the replica itself
-	number uint64 // counts the commands of a client; without a client: 0 or stopNumber
+	client uint64 // ID of the client; 0 = callers at the replica itself
+	number uint64 // the client's command number; without a client, 0 or stopNumber
 }
 
 // stopNumber marks the batch of SubmitStop. Older versions take it as a batch without commands, and go on.

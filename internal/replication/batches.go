@@ -12,12 +12,12 @@ import (
 type batches struct {
 	first   uint64 // serial of list[0]; all before it are committed or dropped
 	list    []submitted
-	dropped []uint64 // since the last Take
+	dropped []uint64 // serials of the abandoned batches that were dropped since the last Take
 }
 
 type submitted struct {
 	kind      EntryKind
-	body      Batch // nil: committed or dropped
+	body      Batch // the batch; nil once it is committed or dropped
 	abandoned bool  // nobody waits for the results
 }
 

@@ -11,16 +11,16 @@ const window = 8
 // fetch is what a replica does that lacks entries of the epoch: it asks one that has adopted it, and after
 // each answer for what follows. If that one no longer has the entries in memory, it sends its snapshot.
 type fetch struct {
-	waits bool  // for an answer
-	since int64 // the last question or answer
-	tries int   // without an answer: the next one is asked then
+	waits bool  // a Want was sent, and its answer is not complete
+	since int64 // time of the last Want or of the last answer to one
+	tries int   // number of consecutive unanswered Wants, which selects the replica to ask next
 
-	coming   SnapshotInfo // the snapshot of which parts arrive
-	source   uint32       // from whom
-	damaged  []uint32     // whose snapshots have arrived damaged, or in part
-	arrived  int64        // bytes
-	stored   int64        // of them, by the application
-	received SnapshotInfo // complete, but not in use yet
+	coming   SnapshotInfo // snapshot whose parts are arriving; Index 0 = none
+	source   uint32       // replica that sends the parts of coming
+	damaged  []uint32     // replicas whose snapshots arrived damaged or incomplete
+	arrived  int64        // bytes of coming that have arrived
+	stored   int64        // bytes of coming that the application has stored
+	received SnapshotInfo // snapshot that has arrived completely, but is not installed yet
 }
 
 // storing reports whether the application has to store parts of a snapshot before more can come.

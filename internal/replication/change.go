@@ -25,8 +25,8 @@ type Change struct {
 	add, remove []uint32
 	step        changeStep
 	epoch       uint64 // the epoch of the present attempt
-	index       uint64 // probing and claiming: what a running replica must report as durable; committing: what must be committed
-	deadline    int64  // when probing or claiming has taken too long
+	index       uint64 // log index that replicas must report as durable (probing, claiming), or that must be committed (committing)
+	deadline    int64  // time at which probing or claiming times out
 	sent        bool   // a Voters entry was sent, perhaps in an earlier epoch
 }
 
@@ -43,7 +43,7 @@ const (
 type turns struct {
 	queue    []uint32
 	claimed  bool // this replica has sent a Claim, and its Release is not delivered yet
-	released bool // it has sent that Release
+	released bool // this replica has sent the Release for its Claim
 }
 
 // changePatience is how long a step of a Change may wait for other replicas, in units of Config.Patience.

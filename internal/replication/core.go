@@ -19,31 +19,31 @@ type Core struct {
 	now    int64
 	failed error
 
-	Head             // as it will be when all writes are on disk; there, Promised may be greater
-	log       log    // as it will be then
+	Head             // the Head after all pending writes; the Promised on disk may be greater
+	log       log    // the log after all pending writes
 	reserved  uint64 // the greatest epoch that can be promised without another write
-	handed    uint64 // committed entries up to here were given to the application
+	handed    uint64 // index of the last committed entry that was given to the application
 	disk      disk
 	backlog   backlog
 	phase     phase
 	exchange  exchange
 	epoch     epoch
 	peers     map[uint32]*peer
-	members   []uint32 // of the configuration
+	members   []uint32 // processors in the current regular configuration
 	uncertain bool     // after a transitional event: ordered messages are ignored
-	calls     uint64   // sent
-	called    bool     // the first own Call was delivered
+	calls     uint64   // number of Calls that this replica has sent
+	called    bool     // this replica's first Call has been delivered
 	intruder  uint64   // Life of a second replica on this processor, which will end
-	other     uint32   // not 0: another lineage has an open epoch there, and this one has had none since
-	twins     []uint32 // who has an open epoch in this configuration, of another lineage with the same founders
+	other     uint32   // processor on which another lineage has an open epoch while this one has none; 0 = none
+	twins     []uint32 // processors in this configuration that run an epoch of another lineage with the same founders
 
 	batches    batches
-	changes    []*Change // of the voters; only the first one is attempted
+	changes    []*Change // pending changes of the voters; only the first is attempted
 	reads      reads
 	fetch      fetch
 	results    digests
 	states     digests
-	toldDigest uint64 // index of the last of states that the others were told
+	toldDigest uint64 // log index of the last state digest that was sent to the other replicas
 	trust      trust
 	patience
 
@@ -56,8 +56,8 @@ type Core struct {
 type phase uint8
 
 const (
-	deaf       phase = iota // waits for a Call or a new configuration
-	collecting              // States
+	deaf       phase = iota // ignoring ordered messages until a Call or a new configuration begins an exchange
+	collecting              // collecting the States of an exchange
 	promising
 	open
 )
@@ -67,9 +67,9 @@ const (
 type peer struct {
 	lineage uint64
 	durable position
-	ask     ask   // epoch 0: answered
-	want    want  // the same
-	asked   int64 // when it has asked for a part of the snapshot
+	ask     ask   // the peer's unanswered Ask; epoch 0 = none
+	want    want  // the peer's unanswered Want; epoch 0 = none
+	asked   int64 // time at which the peer last requested a part of the snapshot; 0 = never
 	results told
 	state   told
 }
@@ -373,7 +373,7 @@ func (c *Core) handOut(o *Output) {
 
 // patience is when the replica calls for a new exchange because nothing goes on.
 type patience struct {
-	since int64 // the last progress, or the last Call
+	since int64 // time of the last progress, or of the last Call
 	wait  int64
 }
 

@@ -26,8 +26,8 @@ func (d *digests) add(x Digest) bool {
 // told has the digests of another replica.
 type told struct {
 	digests
-	compared uint64 // the last index for which both have one
-	differs  bool   // there
+	compared uint64 // last log index for which both replicas have a digest
+	differs  bool   // the two replicas' digests differ at the index compared
 }
 
 // sameSince reports whether both were the same at an index from first on, and at the last one.

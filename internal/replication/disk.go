@@ -2,12 +2,12 @@ package replication
 
 // disk knows what is on disk already, and what is on its way there.
 type disk struct {
-	tail   position // the last entry on disk
-	writes []Write  // made since the last Take
-	marks  []mark   // of the writes that are not on disk yet
-	bytes  int      // of the entries in marks
-	made   uint64   // writes, in this life
-	synced uint64   // of them
+	tail   position // position of the last entry on disk
+	writes []Write  // writes that Take has not returned yet
+	marks  []mark   // one mark for each write that is not on disk yet, oldest first
+	bytes  int      // size of the entries that are not on disk yet
+	made   uint64   // number of writes issued since the program started
+	synced uint64   // number of writes that are on disk
 	// Promised of the last write that is on disk. 0: this replica does not count there.
 	promised uint64
 }
@@ -15,7 +15,7 @@ type disk struct {
 // mark is what becomes true when a write is on disk.
 type mark struct {
 	tail     position
-	bytes    int // of its entries
+	bytes    int // size of the write's entries
 	promised uint64
 }
 
@@ -72,13 +72,13 @@ func (d *disk) done(writes uint64) {
 
 // backlog is what the application was given and has not applied yet.
 type backlog struct {
-	counted uint64 // entries up to here were on disk when the program started: they need no new memory
+	counted uint64 // index of the last entry on disk at startup; entries up to it do not count toward bytes
 	bytes   int
 	runs    []run
 }
 
 type run struct {
-	last  uint64 // index
+	last  uint64 // index of the run's last entry
 	bytes int
 }
 

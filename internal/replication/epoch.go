@@ -21,12 +21,12 @@ import (
 // fetched entries also removes x. So the disk never lacks an entry that this replica has reported as durable.
 type epoch struct {
 	number  uint64
-	opening uint64 // index of its first entry
+	opening uint64 // index of the epoch's first entry, Open
 	next    uint64 // index of the next entry that is delivered
-	adopted bool   // the log is that of the epoch, at least up to Open
-	follows bool   // it takes new entries at once
-	told    uint64 // the last index in a Durable of this replica
-	results uint64 // that of the Digest there
+	adopted bool   // this replica's log matches the epoch's, at least up to Open
+	follows bool   // this replica appends new entries to its log at once, and does not set them aside
+	told    uint64 // log index in this replica's last Durable
+	results uint64 // index of the results digest in this replica's last Durable
 	turns   turns
 
 	verified uint64
@@ -34,7 +34,7 @@ type epoch struct {
 	fetched  []Entry
 	aside    []Entry
 	from     uint64 // index of aside[0], or of the next entry if aside is empty
-	bytes    int    // in aside
+	bytes    int    // size of the entries in aside
 }
 
 func (c *Core) open() {

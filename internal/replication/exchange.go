@@ -9,16 +9,16 @@ import (
 // exchange is how replicas agree on the log to go on with, and on the number of a new epoch.
 type exchange struct {
 	name        exchangeName
-	floor       uint64     // what the one who called for it has promised
-	states      []state    // in the order of their delivery
-	lineage     uint64     // of the first State that has one
-	sets        []voterSet // whose majorities decide
-	base        state      // the log to go on with is the one of this replica
-	settled     uint64     // entries up to here are in the base, and known to be committed
+	floor       uint64     // highest epoch promised by the replica whose Call began the exchange; 0 without a Call
+	states      []state    // States received so far, in the order of their delivery
+	lineage     uint64     // lineage of the first State that has one; 0 = none yet
+	sets        []voterSet // voter sets in each of which the exchange needs a majority
+	base        state      // State of the replica whose log the new epoch continues
+	settled     uint64     // highest index that any State reports as committed
 	founding    bool       // there is no log yet, and all founders are there
-	promised    []uint32   // who has sent Promise
-	owesPromise bool       // Promise is to be sent when the disk has its number
-	differ      error      // not nil: somebody was started with another list of founders
+	promised    []uint32   // replicas whose Promise has been delivered
+	owesPromise bool       // this replica must send Promise once the epoch's number is on disk
+	differ      error      // error that says which replicas were started with different founders; nil = all agree
 }
 
 // call begins a new exchange at all replicas, when it is delivered.

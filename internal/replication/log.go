@@ -13,11 +13,11 @@ import "slices"
 //	another  1 1 1 1 2 2        ends: epoch 1 at 4, epoch 2 at 6; they are equal up to 3
 type log struct {
 	founders []uint32     // the voters of an empty log
-	snapshot SnapshotInfo // on disk
-	start    position     // of the entry before entries[0]
+	snapshot SnapshotInfo // the latest snapshot; Index 0 = none
+	start    position     // position of the entry before entries[0]
 	entries  []Entry
 	ends     []position // the last entry of each epoch, ascending; the first ones may be start or before it
-	sets     []voterSet // the one in force at the committed index, and all later ones
+	sets     []voterSet // the voter set in force at the committed index, and all later sets
 }
 
 // position is an index and the epoch of the entry there.

@@ -10,20 +10,20 @@ const (
 	// Ordered messages, with the guarantee Agreed:
 
 	callMessage    messageKind = iota + 1 // begins a new exchange
-	stateMessage                          // where a replica stands
-	promiseMessage                        // it will take part in an epoch, and in none before
+	stateMessage                          // reports a replica's log and promise in an exchange
+	promiseMessage                        // promises to take part in an epoch, and in no earlier one
 	commandMessage                        // an entry for the log
 
 	// Unordered ones:
 
-	durableMessage // how far a replica's disk is
-	askMessage     // the same question, for reads
-	hereMessage    // the answer
-	wantMessage    // a replica lacks entries or parts of a snapshot
+	durableMessage // reports the last entry on a replica's disk
+	askMessage     // asks for the last entry on each replica's disk, on behalf of reads
+	hereMessage    // answers an askMessage
+	wantMessage    // requests missing entries or parts of a snapshot
 
 	// FIFO ones:
 
-	pieceMessage // some entries
+	pieceMessage // carries log entries in answer to a wantMessage
 	partMessage  // a part of a snapshot
 
 	digestMessage // a checksum of the state
@@ -73,13 +73,13 @@ func (m *call) append(b []byte) []byte { return appendUints(appendExchange(b, m.
 // state is what a replica tells of itself in an exchange. Of its log, the last entry and the sets of
 // voters are enough.
 type state struct {
-	from     uint32 // not in the message
-	lineage  uint64 // in the message's head
+	from     uint32 // the sender; not encoded in the message
+	lineage  uint64 // the sender's lineage, from the message's head
 	exchange exchangeName
 	life     uint64
 	Head
 	last position
-	sets []voterSet // in force after the committed entry, and all later ones; the founders, if the log is empty
+	sets []voterSet // the voter set at the committed entry and all later sets; the founders if the log is empty
 }
 
 func (r *reader) state() (m state) {
@@ -135,7 +135,7 @@ func (m *turn) append(b []byte) []byte { return appendBool(appendUints(b, m.epoc
 
 type durable struct {
 	position        // the last entry on disk, of the present epoch
-	digest   Digest // see Core.Applied
+	digest   Digest // the sender's latest digest of results; see Core.Applied
 }
 
 func (r *reader) durable() durable { return durable{r.position(), r.digest()} }
@@ -163,8 +163,8 @@ func (m *here) append(b []byte) []byte { return appendUints(b, m.epoch, m.number
 // has it, and otherwise the entries after the last one that both have.
 type want struct {
 	epoch    uint64
-	ends     []position // see log.endsFrom
-	snapshot uint64     // Index and Sum of a snapshot of which it has offset bytes, or 0
+	ends     []position // last position of each epoch in the requester's log; see log.endsFrom
+	snapshot uint64     // Index of the snapshot of which the requester has offset bytes; 0 = none
 	sum      uint64
 	offset   uint64
 }
@@ -194,7 +194,7 @@ type piece struct {
 	epoch     uint64
 	after     position
 	committed uint64
-	last      bool // the answer ends here: ask for more
+	last      bool // this piece is the last of its answer, so the receiver must request more
 	entries   []Entry
 }
 
@@ -222,7 +222,7 @@ type part struct {
 	epoch    uint64
 	snapshot SnapshotInfo
 	offset   uint64
-	last     bool // the answer ends here
+	last     bool // this part is the last of its answer
 }
 
 func (r *reader) part() part { return part{r.uint(), r.snapshot(), r.uint(), r.bool()} }

@@ -6,17 +6,17 @@ import "slices"
 // answered command is on the disks of a majority, so any majority of replies covers it. One question serves all
 // reads that wait.
 type reads struct {
-	last    uint64   // ID of a read
-	new     []uint64 // IDs of reads without a question
+	last    uint64   // ID of the most recent read
+	new     []uint64 // IDs of the reads for which no question was sent yet
 	asked   []question
-	numbers uint64 // of questions
+	numbers uint64 // number of the most recent question
 }
 
 type question struct {
 	number uint64
-	sets   []voterSet // in force here since the question
+	sets   []voterSet // voter sets that have been in force since the question was sent
 	heard  []uint32
-	index  uint64 // the greatest in the answers
+	index  uint64 // greatest log index in the answers so far
 	ids    []uint64
 }
 

@@ -21,19 +21,19 @@ import (
 type Sessions struct {
 	last     position
 	voters   []uint32
-	programs map[uint32][]*program // by replica, the one used last first
+	programs map[uint32][]*program // runs of each replica's program, most recently used first
 	clients  map[uint64]*client
-	oldest   *client // least recently used
+	oldest   *client // least recently used client
 	newest   *client
 	digest   uint32
 	compared Digest
-	buffer   []byte // of run
+	buffer   []byte // scratch memory in which run collects results
 }
 
 // program is a run of the program of a replica.
 type program struct {
 	life    uint64
-	done    uint64 // it has the results of all serials below this one
+	done    uint64 // the program has the results of all serials below this one
 	results map[uint64][][]byte
 }
 
@@ -65,10 +65,10 @@ var (
 
 // Answer is what became of a batch.
 type Answer struct {
-	Origin  uint32 // the replica that has submitted it
-	Life    uint64 // of its program
-	Serial  uint64 // as Core.Submit returned it
-	Client  uint64 // the new client of SubmitNewClient
+	Origin  uint32 // processor of the replica that submitted the batch
+	Life    uint64 // Config.Life of the submitting replica
+	Serial  uint64 // serial that Core.Submit returned for the batch
+	Client  uint64 // ID of the new client, if the batch came from SubmitNewClient
 	Results [][]byte
 	Err     error // ErrForgotten or ErrOldNumber: the commands had no effect now
 	Stop    bool  // the replica must keep a snapshot of the present state, and end

@@ -8,13 +8,13 @@ import (
 
 // Status is how a replica sees the service.
 type Status struct {
-	Epoch     uint64 // the present one, or 0
+	Epoch     uint64 // number of the open epoch; 0 = none is open
 	Committed uint64
-	Last      uint64 // in the log
-	OnDisk    uint64 // the last entry on the disk of this replica
-	Ordered   uint64 // the last entry of the epoch that was delivered; 0 without an epoch
+	Last      uint64 // index of the last entry in the log
+	OnDisk    uint64 // index of the last entry on this replica's disk
+	Ordered   uint64 // index of the epoch's last delivered entry; 0 without an epoch
 	Snapshot  uint64
-	Voters    []uint32 // in force at the last committed entry
+	Voters    []uint32 // voters in force at the last committed entry
 	Replicas  []ReplicaStatus
 	// Problem says why nothing can be committed now, or is empty.
 	Problem string
@@ -22,16 +22,16 @@ type Status struct {
 	// ReceivedBytes of SnapshotBytes.
 	CatchingUp                   bool
 	ReceivedBytes, SnapshotBytes int64
-	Dropped                      uint64 // messages that made no sense
-	State                        Digest // the last one given to StateIs
+	Dropped                      uint64 // number of malformed or unusable messages that were dropped
+	State                        Digest // digest of the machine's state that was last passed to StateIs
 }
 
 // ReplicaStatus is what this replica knows of a voter or member of the configuration.
 type ReplicaStatus struct {
 	ID      uint32
 	Voter   bool
-	Present bool   // in the configuration
-	Durable uint64 // index up to which it has the log in this epoch; 0: unknown
+	Present bool   // the processor is a member of the configuration
+	Durable uint64 // last index that the replica has reported as durable in this epoch; 0 = unknown
 }
 
 // Ready reports whether an epoch is open, so that what is submitted now is sent now, and whether this replica may answer.

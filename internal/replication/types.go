@@ -5,7 +5,7 @@ import "errors"
 // Entry is one element of the log. Entries count from 1: that is their index. An entry and its
 // body never change, so everybody may keep them without a copy.
 type Entry struct {
-	Epoch uint64 // in which it was ordered
+	Epoch uint64 // epoch in which the entry was ordered
 	Kind  EntryKind
 	Body  []byte
 }
@@ -41,21 +41,21 @@ type Head struct {
 // Stored is everything that a replica has on disk. The zero value is an empty directory.
 type Stored struct {
 	Head
-	Snapshot SnapshotInfo // Index 0: there is none
+	Snapshot SnapshotInfo // the latest snapshot; Index 0 = none
 	Log      []Entry      // Log[i] has the index Snapshot.Index + 1 + i
 }
 
 // SnapshotInfo describes a snapshot: the state of the machine and of the Sessions after one entry.
 type SnapshotInfo struct {
-	Index, Epoch uint64   // of the last entry that it includes
-	Voters       []uint32 // in force after that entry
+	Index, Epoch uint64   // index and epoch of the last entry that the snapshot includes
+	Voters       []uint32 // voters in force after the snapshot's last entry
 	Bytes        int64    // length of the data
 	Sum          uint64   // checksum of the data. Index, Sum and Bytes together name a snapshot
 }
 
 // Write is a change of what is on disk. All of it becomes durable, or nothing.
 type Write struct {
-	Head // takes the place of the present one
+	Head // replaces the Head on disk
 
 	// Snapshot, if its Index is not 0, was given to Core.Received. It takes the place of the present
 	// snapshot and of the whole log.
@@ -92,7 +92,7 @@ type Part struct {
 	Snapshot SnapshotInfo
 	Offset   int64
 	Bytes    int
-	Data     []byte // set in Output.Parts only
+	Data     []byte // contents of the part; set only in Output.Parts
 }
 
 // ReadReady says that a read may be answered as soon as the machine has applied the log up to Index.
@@ -140,7 +140,7 @@ var (
 type Config struct {
 	Self     uint32   // this processor
 	Life     uint64   // a random number for this run of the program
-	Founders []uint32 // the voters who found the service, the same list at all of them
+	Founders []uint32 // the service's first voters; all of them must be given the same list
 	Memory   bool     // nothing is kept on disk: after a restart this replica has forgotten all
 	Stored   Stored
 	// Started is when the program has started, in milliseconds since 1970. Later epochs have greater numbers than this, so that none

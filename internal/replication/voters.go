@@ -14,7 +14,7 @@ const MaxVoters = 64
 // founders have the index 0.
 type voterSet struct {
 	index uint64
-	ids   []uint32 // ascending
+	ids   []uint32 // processor IDs of the voters, ascending
 }
 
 // majority reports whether more than half of each set satisfy has. It is false without any set.

@@ -9,7 +9,7 @@ import (
 
 // The largest number of members of a configuration.
 const (
-	mostMembers = 512 // limit for current members: the largest cluster whose first start was simulated
+	mostMembers = 512 // limit if all members understand summaries: the largest first start that was computed
 	// Processors that do not understand summaries accept the answers of at most so many.
 	mostOlderMembers = 480
 )

@@ -13,11 +13,11 @@ import (
 // disk is a directory. Tests replace it by one that loses what was not synced.
 type disk interface {
 	List() ([]string, error)
-	Create(name string) (file, error) // an empty file, in place of one that exists
+	Create(name string) (file, error) // creates an empty file, replacing any of that name
 	Open(name string) (file, error)
 	Rename(from, to string) error
 	Remove(name string) error
-	Sync() error // makes Create, Rename and Remove last
+	Sync() error // makes earlier calls of Create, Rename and Remove durable
 	Close() error
 }
 
@@ -26,7 +26,7 @@ type file interface {
 	io.WriterAt
 	Size() (int64, error)
 	Truncate(size int64) error
-	Sync() error // makes the data last, and the size
+	Sync() error // makes the file's data and size durable
 	Close() error
 }
 
@@ -34,7 +34,7 @@ type file interface {
 // the directory is in use.
 type directory struct {
 	path string
-	lock *os.File // nil: for reading only
+	lock *os.File // the locked file; nil if the directory is only read
 }
 
 // makeDirectory is os.MkdirAll, but what it makes lasts: it syncs the directories that have a new name.

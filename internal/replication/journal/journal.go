@@ -35,11 +35,11 @@ type Journal struct {
 	disk    disk
 	service string
 	state   state
-	files   []logFile // the last one is being written
+	files   []logFile // log files still needed, oldest first; the last is being written
 	current file
 	salt    uint64
-	offset  int64 // in current: everything before it is on disk
-	zeros   int64 // in current: up to here the file has zeros after the records
+	offset  int64 // offset of the next record in current; all before it is on disk
+	zeros   int64 // offset up to which current is preallocated with zeros
 	buffer  []byte
 	failed  error
 	writers atomic.Uint64 // number of calls of CreateSnapshot

@@ -55,7 +55,7 @@ type contents struct {
 	start uint64 // index of the entry before log[0]
 	log   []replication.Entry
 	files []logFile
-	valid int64 // how much of the last file is valid
+	valid int64 // length in bytes of the valid part of the last file
 }
 
 func (c *contents) add(w *replication.Write) error {
@@ -177,7 +177,7 @@ type reader struct {
 	name   string
 	size   int64
 	salt   uint64
-	offset int64 // of the next record
+	offset int64 // file offset of the next record
 }
 
 func (r *reader) header() (h header, err error) {

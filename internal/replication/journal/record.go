@@ -58,7 +58,7 @@ func checksum(record []byte) uint32 {
 // header is the first record of each log file.
 type header struct {
 	service  string
-	previous int64  // how much of the file before this one is valid
+	previous int64  // length in bytes of the valid part of the previous log file
 	last     uint64 // index of the last entry in the files before this one
 	state    replication.Write
 }

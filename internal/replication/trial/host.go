@@ -21,8 +21,8 @@ type Host struct {
 	Disk   Disk
 	Memory bool // nothing is kept on disk
 	Random bool // the machine does not give the same results as others
-	Wrong  bool // it has another state, and the same results
-	Old    bool // of version 0.1: the others hear of its results and its state only after every 64 entries
+	Wrong  bool // the machine has another state than others, but gives the same results
+	Old    bool // act as version 0.1, which reports digests of results and state only every 64 entries
 	// MayEnd says which errors may end the replica. Then Ended has the error, and the replica does nothing more. nil: none.
 	MayEnd func(error) bool
 
@@ -32,7 +32,7 @@ type Host struct {
 // Disk is what a crash leaves.
 type Disk struct {
 	replication.Stored
-	data []byte // of the snapshot
+	data []byte // contents of the snapshot
 }
 
 // Apply changes what is on disk as w says.
@@ -112,19 +112,19 @@ type life struct {
 	out      replication.Output
 	unsynced []func()
 	writes   uint64
-	work     []func() // of the goroutine that applies
+	work     []func() // pending steps of the simulated goroutine that applies entries
 	sessions replication.Sessions
-	saving   bool // a snapshot is in work, because another replica needs one
+	saving   bool // a snapshot is being taken because another replica needs one
 	applied  int  // commands that took effect: the state of the machine
 
-	coming   []byte            // the parts of a snapshot
+	coming   []byte            // parts of a snapshot received so far
 	received map[uint64][]byte // complete snapshots, by checksum
-	asked    map[uint64]*Op    // by serial
-	reads    map[uint64]*read  // by ID
+	asked    map[uint64]*Op    // operations that wait for an answer, by serial
+	reads    map[uint64]*read  // reads that wait for an answer, by ID
 }
 
 type read struct {
-	told  int // before it began
+	told  int // value of Judge.told when the read began
 	calls []*Call
 }
 

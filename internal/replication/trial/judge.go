@@ -18,15 +18,15 @@ type Judge struct {
 	Fail func(format string, args ...any) // is called for each error
 	Log  func(format string, args ...any)
 
-	Entries  []replication.Entry // committed, as the first replica has applied them
-	Answered int                 // commands
+	Entries  []replication.Entry // committed entries, as the first replica to reach each applied them
+	Answered int                 // number of operations answered
 	Read     int
-	Restored int // snapshots
+	Restored int // number of snapshots restored
 	History  []*Call
 
 	effects []string         // commands in the order of their effect
-	calls   map[string]*Call // by command
-	told    int              // the greatest number that anybody was told
+	calls   map[string]*Call // the Call of each command, by the command's text
+	told    int              // greatest command number that any answer or read has revealed
 	numbers uint64
 	moment  int
 }
@@ -34,8 +34,8 @@ type Judge struct {
 // Call is a command or a read as its caller saw it. Begin and End count the beginnings and ends of all calls.
 type Call struct {
 	Reads      bool
-	Begin, End int // End 0: there was no answer
-	Value      int // set too if there was no answer but an effect
+	Begin, End int // logical times of the call and of its answer; End 0 = no answer
+	Value      int // the command's number, even if it took effect unanswered, or the read's result
 }
 
 // Fork returns a judge of a history that is the same up to now.
@@ -95,8 +95,8 @@ type Op struct {
 	judge  *Judge
 	client *Client // nil: a caller at one replica, who cannot ask again elsewhere
 	number uint64
-	size   int // 0: it asks for a new client
-	told   int // before it began
+	size   int // number of commands; 0 = the operation asks for a new client
+	told   int // value of Judge.told when the operation began
 	Result int // the number of the first command; 0: no answer yet
 	Text   string
 	calls  []*Call
@@ -104,9 +104,9 @@ type Op struct {
 
 // Client may ask again at any replica. It gives one command at a time.
 type Client struct {
-	id   uint64 // 0: it has none yet
-	last uint64 // number
-	Op   *Op    // the last one
+	id   uint64 // the client's ID; 0 = not assigned yet
+	last uint64 // number of the client's latest operation
+	Op   *Op    // the client's latest operation
 }
 
 // NewOp returns an operation of so many commands. For a client that has no ID yet it asks for one.
