@@ -8,7 +8,7 @@ import (
 
 const (
 	blockBytes    = 64 << 10
-	slabBytes     = 2 << 20 // a huge page
+	slabBytes     = 2 << 20 // size of a slab, which is that of a huge page
 	blocksPerSlab = slabBytes / blockBytes
 )
 
@@ -20,9 +20,9 @@ const (
 //
 // It is not safe for concurrent use.
 type blockPool struct {
-	slabs  []*slab                         // those with a free block
-	spare  *slab                           // no block is in use
-	obtain func(bytes int) ([]byte, error) // ipcio.Map, unless a test has set it
+	slabs  []*slab                         // slabs that have a free block
+	spare  *slab                           // a wholly unused slab that is kept for reuse; nil = none
+	obtain func(bytes int) ([]byte, error) // allocates a slab; nil = ipcio.Map, which only tests replace
 }
 
 type slab struct {
@@ -34,11 +34,11 @@ type slab struct {
 type block struct {
 	slab   *slab
 	at     int
-	uid    uint32 // the user whose events are in it
-	memory []byte // blockBytes
+	uid    uint32 // user whose events the block holds
+	memory []byte // the block's blockBytes bytes of the slab
 	filled int    // bytes in use
-	uses   int    // by clients, and one by clientMemory.newest
-	writes int    // to clients that no longer count as users; see giveUp
+	uses   int    // reference count: uses by clients, and one by clientMemory.newest
+	writes int    // writes from the block still in progress to disconnected clients; see giveUp
 }
 
 // take returns an empty block. It returns false if the system has no memory.

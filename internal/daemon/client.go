@@ -32,16 +32,16 @@ type client struct {
 	events       *eventSocket
 	hold         bool // the cluster waits for this program
 	allGroups    bool // the program receives the messages of all groups
-	groupChanges bool // and the changes of its groups
+	groupChanges bool // the program receives the membership changes of its groups
 
 	requests *ipc.Buffer
-	answers  []byte      // not written yet
-	groups   []evs.Group // of the last message it sent
-	joined   []evs.Group // the groups it has joined
-	services []string    // whose replica it is
+	answers  []byte      // encoded answers that were not written yet
+	groups   []evs.Group // groups of the client's last message, for ipc.FlagSameGroups
+	joined   []evs.Group // groups that the client has joined
+	services []string    // replicated services of which the client is a replica
 	counted  bool        // countJoined has counted this client
-	room     int         // bytes that reserveGroups has reserved; s.mu is held
-	stalled  uint64      // events.progress when it stopped reading; see waitForReader
+	room     int         // bytes of the processor's profile that reserveGroups has reserved; guarded by s.mu
+	stalled  uint64      // value of events.progress when the client stopped reading; see waitForReader
 
 	memory *ipcio.MemoryWriter // shared memory for events, or nil; belongs to deliver
 
@@ -50,14 +50,14 @@ type client struct {
 	disconnectOnce sync.Once
 	disconnected   chan struct{} // closed when the daemon has ended the connection
 
-	sent, sentBytes, received atomic.Uint64 // messages, their payload, and events
-	unconfirmed               atomic.Uint64 // those messages for which the client wants no answer
+	sent, sentBytes, received atomic.Uint64 // numbers of messages sent, of their payload bytes, and of events received
+	unconfirmed               atomic.Uint64 // number of accepted messages for which the client asked for no confirmation
 }
 
 const (
-	byeTimeout    = time.Second // for writing the last answer
-	maxFlushes    = 64          // Flush requests of one client that wait at the same time
-	keptAnswerCap = 1 << 20     // larger memory for answers is not kept
+	byeTimeout    = time.Second // time limit for writing the last answer to a client
+	maxFlushes    = 64          // most Flush requests of one client that wait concurrently
+	keptAnswerCap = 1 << 20     // largest buffer for answers that is kept for reuse, in bytes
 )
 
 func newClient(s *Server, conn *net.UnixConn) *client {

@@ -25,9 +25,9 @@ import (
 type Options struct {
 	Config   evs.Config
 	Socket   string            // path of the unix socket; "@name" is an abstract one
-	Mode     fs.FileMode       // of the socket
+	Mode     fs.FileMode       // permissions of the socket
 	UID, GID int               // owner of the socket; -1 leaves it as it is
-	Listener *net.UnixListener // from socket activation; replaces the four fields above
+	Listener *net.UnixListener // socket passed by socket activation; if set, Socket, Mode, UID and GID are ignored
 	Policy   Policy
 	// FirstClients are the names of programs to wait for. The processor joins the
 	// cluster when all of them are connected and have joined a group, so that they
@@ -35,15 +35,15 @@ type Options struct {
 	// stands for two programs. If it is empty, programs that connect wait until the
 	// processor is in its first configuration.
 	FirstClients []string
-	HTTP         netip.AddrPort // where monitoring systems can ask (http.go); the zero value is nowhere
+	HTTP         netip.AddrPort // address of the HTTP server for monitoring (http.go); the zero value means none
 	// Reload reads the configuration again when an operator asks for it. It returns the
 	// new policy and the keys that changed and need a restart.
 	Reload func() (Policy, []string, error)
 	// Reloads makes the daemon reload. It calls the function received with the result.
 	Reloads <-chan func(restart []string, err error)
-	Level   *slog.LevelVar // of Logger; nil if operators cannot change it
+	Level   *slog.LevelVar // level of Logger; nil if operators cannot change it
 	Logger  *slog.Logger
-	Version string // of the software, shown to operators
+	Version string // version of the software, shown to operators
 	Ready   func() // called once, when clients are accepted and there is a configuration
 	Alive   func() // called every second in which the processor's loop has run
 }

@@ -20,26 +20,26 @@ type eventSocket struct {
 	direct   *ipcio.Writer // writes to conn without waiting
 	maxBytes int
 	hold     bool
-	onLoop   bool // the caller is the processor's loop, which has no time to disconnect clients when the clientMemory is full
+	onLoop   bool // the writer is the processor's loop, which has no time to evict clients when the clientMemory is full
 	account  *account
 
 	mu            sync.Mutex
 	queue         []piece
-	current       piece // that writeQueue is writing
-	bytes         int   // in queue and current
+	current       piece // piece that writeQueue is writing
+	bytes         int   // total size of queue and current
 	long          int   // bytes of a message that was longer than maxBytes, until the queue is empty; see admit
-	writing       bool  // writeQueue runs
+	writing       bool  // the goroutine of writeQueue is running
 	closing       bool  // close conn when the queue is empty
 	err           error
 	delayed       uint64          // writes that the socket did not accept at once
-	running       sync.WaitGroup  // the same, for wait
-	halfFull      atomic.Bool     // bytes > maxBytes/2
-	progress      atomic.Uint64   // bytes of the queue that were written. If it grows, the client probably reads
-	caughtUp      chan struct{}   // has an element after the queue was written
-	relayCaughtUp chan<- struct{} // the same, for the relay; nil if the client never had one
+	running       sync.WaitGroup  // the goroutine of writeQueue, for the method wait
+	halfFull      atomic.Bool     // more than half of maxBytes are queued
+	progress      atomic.Uint64   // total bytes that writeAll has written; if it grows, the client is probably reading
+	caughtUp      chan struct{}   // signaled when the queue has been written completely
+	relayCaughtUp chan<- struct{} // signals the relay when the queue has been written; nil if the client never had a relay
 	large         atomic.Bool     // conn has the large send buffer
 
-	allDelayed *atomic.Uint64 // delayed of all clients
+	allDelayed *atomic.Uint64 // the server's count of delayed writes to all clients
 }
 
 var (

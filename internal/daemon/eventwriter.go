@@ -18,21 +18,21 @@ type eventWriter struct {
 	c        *client
 	buf      []byte       // records not written yet
 	inShared bool         // buf is in shared memory
-	pooled   *[]byte      // from recordBuffers, if buf is in it
+	pooled   *[]byte      // the buffer from recordBuffers that backs buf; nil = none is held
 	record   []byte       // scratch memory for records other than messages
 	notice   []byte       // the record that announces a block of shared memory
-	groups   []evs.Group  // of the last message
-	encoded  []wire.Group // the same groups
-	parts    [][]byte     // scratch memory
+	groups   []evs.Group  // groups of the last message written, which the next record need not repeat
+	encoded  []wire.Group // the field groups, converted to wire.Group
+	parts    [][]byte     // scratch list of a message's parts
 
 	full   bool   // the last write returned writeFull: unsent must be written first
-	unsent []byte // records
+	unsent []byte // bytes of records that the socket has not accepted, while full is set
 	closed bool   // the client no longer reads; its events are dropped
 
 	behind     bool            // events wait in the queue of the socket
 	relayEnded <-chan struct{} // closed when the relay has written its last event to this client; nil without a relay
 
-	sharing    bool                                                // the client has written a position, and its account has the shared memory
+	sharing    bool                                                // shared memory is in use: the client has reported a position, and its account is charged
 	freed      *ipcio.Reader                                       // reads which shared memory the client has freed
 	freedBuf   [sharedBytes / minSharedWrite * ipc.FreedBytes]byte // holds a position for each possible block
 	freedStart int                                                 // bytes of an incomplete position at the start of freedBuf

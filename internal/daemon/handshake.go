@@ -13,7 +13,7 @@ import (
 	"stampede/internal/daemon/ipcio"
 )
 
-var helloTimeout = 5 * time.Second // for the first request; tests change it
+var helloTimeout = 5 * time.Second // time limit for a client's first request; tests change it
 
 // refusal is the reason why a client gets no welcome.
 type refusal struct {

@@ -17,10 +17,10 @@ import (
 // Limits of the HTTP server. A monitoring system sends a short request every few seconds
 // and keeps its connection.
 const (
-	maxHTTPConnections = 64 // see visitors
+	maxHTTPConnections = 64 // most open HTTP connections; see visitors
 	maxHTTPHeaderBytes = 8 << 10
-	httpTimeout        = 10 * time.Second // for reading a request, and for writing the answer
-	httpIdleTimeout    = 3 * time.Minute  // for the next request of a connection
+	httpTimeout        = 10 * time.Second // time limit for reading a request, and for writing the response
+	httpIdleTimeout    = 3 * time.Minute  // time limit for the next request on an open connection
 )
 
 // maxStandstill is the longest time without a turn of the processor's loop that is healthy.

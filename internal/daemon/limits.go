@@ -6,9 +6,9 @@ import "time"
 
 // How much is written at once.
 const (
-	receiveBatch = 256            // events that are taken from a handle at once
-	flushBytes   = 128 << 10      // records that are written at once; one message may be longer
-	keptBytes    = 8 * flushBytes // larger buffers for records are not kept
+	receiveBatch = 256            // most events that are taken from a handle at once
+	flushBytes   = 128 << 10      // bytes of records that are written at once; one message may be longer
+	keptBytes    = 8 * flushBytes // largest buffer for records that is kept for reuse
 
 	// sharedBytes is the size of the memory shared with a client: several writes.
 	// While the client uses all of it, events go through the socket.

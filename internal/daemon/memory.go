@@ -24,11 +24,11 @@ import (
 type clientMemory struct {
 	mu       sync.Mutex
 	blocks   blockPool
-	newest   map[uint32]*block // by user: where the next events go
-	held     map[uint32]int    // by user: blocks in use
-	limit    int               // bytes
-	used     int               // in blocks and buffers
-	buffers  int               // the part for buffers; at most half of limit when they were added
+	newest   map[uint32]*block // block that takes each user's next events, by uid
+	held     map[uint32]int    // number of blocks in use, by uid
+	limit    int               // most bytes that blocks and buffers may use together
+	used     int               // bytes that blocks and buffers use
+	buffers  int               // bytes that buffers use; a new buffer must not take this above half of limit
 	accounts map[*account]struct{}
 }
 
@@ -36,10 +36,10 @@ type clientMemory struct {
 type account struct {
 	memory  *clientMemory
 	uid     uint32
-	waiting atomic.Int64 // bytes of events
-	readAt  atomic.Int64 // when the client last read events, or when none waited for it; ns since epoch
+	waiting atomic.Int64 // bytes of events that wait for the client
+	readAt  atomic.Int64 // time of the client's last read, or at which its events began to wait; ns since the variable epoch
 	buffers int
-	hasRead bool             // the client has read events; memory.mu is held
+	hasRead bool             // the client has read events; guarded by memory.mu
 	onEvict func(why string) // disconnects the client, and frees its events
 }
 
@@ -123,9 +123,9 @@ var epoch = time.Now()
 // it has read the events. The bytes never change.
 type piece struct {
 	block *block
-	at    int // of bytes in the block
+	at    int // offset of bytes in the block
 	bytes []byte
-	uses  int // that end with free
+	uses  int // number of the block's uses that freeing the piece ends, for each client
 }
 
 // join makes p a part of q, and returns true, if its bytes follow those of q.

@@ -19,7 +19,7 @@ import (
 type number struct {
 	name, reason string
 	help         string
-	counter      string // in Stats: "server_…", or a metric of the processor
+	counter      string // name of the source counter: "server_" and a key of Stats.Server, or a metric of the processor
 }
 
 var numbers = []number{
@@ -121,7 +121,7 @@ func writeProcess(p *openmetrics.Page) {
 		v, _ := strconv.ParseFloat(fields[n-3], 64)
 		return v
 	}
-	const ticks = 100 // per second, the same on all systems
+	const ticks = 100 // clock ticks per second (USER_HZ), equal on all systems
 	p.Family("process_cpu_seconds_total", "CPU time of the daemon.")
 	p.Sample("", (field(14)+field(15))/ticks)
 	p.Family("process_resident_memory_bytes", "Memory of the daemon.")

@@ -13,13 +13,13 @@ import (
 
 // Policy is the part of the settings that a reload changes in a running daemon.
 type Policy struct {
-	Allow   Accounts // may connect; if it is empty, everyone who can open the socket may
-	Replica Accounts // may run replicas of services; if it is empty, everyone who may connect may
-	Hold    Accounts // may make the cluster wait for their programs
-	Admin   Accounts // may reload, set the log level, disconnect clients, change keys, operate services and stop the daemon
+	Allow   Accounts // users who may connect; if empty, everyone who can open the socket
+	Replica Accounts // users who may run replicas of services; if empty, everyone who may connect
+	Hold    Accounts // users who may make the cluster wait for their programs
+	Admin   Accounts // users who may reload, set the log level, disconnect clients, change keys, operate services and stop the daemon
 
-	MaxClients     int // connections with a handle; default 1024
-	MaxUserClients int // the same, of one user; default half of MaxClients
+	MaxClients     int // most connections with a handle; default 1024
+	MaxUserClients int // most connections with a handle of one user; default half of MaxClients
 	MemoryBytes    int // limit of what waits for all clients together; default 512 MiB, or an eighth of what the machine or cgroup has
 	QueueBytes     int // limit of a client's waiting events, if it asks for none; default 64 MiB
 	MaxQueueBytes  int // upper bound of what a client can ask for; default 256 MiB
@@ -27,7 +27,7 @@ type Policy struct {
 	// programs that rely on that.
 	RaiseGuarantees bool
 
-	Expect *evs.Expected // which processors the cluster should have; only a reload reads it. nil: as before
+	Expect *evs.Expected // processors that the cluster should have; only a reload reads it; nil = unchanged
 }
 
 // Defaults of a Policy.

@@ -31,40 +31,40 @@ import (
 //	goes on with its own handle <────────── ended
 type relay struct {
 	s        *Server
-	uid      uint32 // the user
+	uid      uint32 // user whose clients the relay serves
 	handle   *evs.Handle
-	clients  map[uint16]*relayedClient // by the number of their handle; Server.relaying guards it
-	caughtUp chan struct{}             // has an element after a client has read all that waited for it
+	clients  map[uint16]*relayedClient // redirected clients, by the ID of their handle; guarded by Server.relaying
+	caughtUp chan struct{}             // signaled when a client has read all events that waited for it
 
 	// The rest belongs to the relay's goroutine.
 	active    []*relayedClient
 	byGroup   map[evs.Group][]*relayedClient
 	allGroups []*relayedClient
-	searches  int // calls of find
+	searches  int // number of calls of find
 
-	receivers []*relayedClient // of the records in buf
+	receivers []*relayedClient // clients that get the records in buf
 	buf       []byte
-	events    int              // in buf
-	added     int              // bytes of records that were flushed, ever
-	groups    []evs.Group      // of the event before, if it was a message
-	encoded   []wire.Group     // the same groups
-	parts     [][]byte         // scratch memory
-	found     []*relayedClient // by find
+	events    int              // number of events in buf
+	added     int              // total bytes of records that were flushed
+	groups    []evs.Group      // groups of the previous event; empty unless that was a message
+	encoded   []wire.Group     // groups of the latest message, converted to wire.Group
+	parts     [][]byte         // scratch list of a message's parts
+	found     []*relayedClient // result of the last call of find, kept for its memory
 }
 
 // relayedClient is a client of a relay.
 type relayedClient struct {
 	c     *client
-	ended chan struct{} // closed when the client has the events of the relay
+	ended chan struct{} // closed when the relay has written its last event to the client
 
 	mu    sync.Mutex
-	ready bool    // it has the events of its own handle
-	early []piece // events of the relay that came before that
+	ready bool    // all events from the client's own handle were written, so the relay's may follow
+	early []piece // events from the relay that wait until ready is set
 
 	// Of the relay's goroutine.
-	groups  []evs.Group // whose messages it gets
-	search  int         // the last that has found it
-	returns bool        // its redirection ends
+	groups  []evs.Group // groups whose messages the client gets
+	search  int         // value of relay.searches when find last listed the client, to avoid duplicates
+	returns bool        // redirect.End was called, so the client is returning to its own handle
 }
 
 // relayClient redirects the events of a client to the relay of its user. It returns nil if that is not possible. It never

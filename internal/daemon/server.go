@@ -18,7 +18,7 @@ import (
 // ServerOptions are the settings of a Server. Operators cannot use what is nil.
 type ServerOptions struct {
 	Policy  Policy
-	Reload  func() (Policy, []string, error) // see Options
+	Reload  func() (Policy, []string, error) // reads the configuration again; see Options.Reload
 	Level   *slog.LevelVar
 	Logger  *slog.Logger
 	Version string
@@ -35,34 +35,34 @@ type Server struct {
 
 	ctx      context.Context // done when Close ends the remaining requests
 	cancel   context.CancelFunc
-	running  sync.WaitGroup            // clients
+	running  sync.WaitGroup            // the goroutines of clients and relays
 	stopping atomic.Bool               // no client and no request is accepted any more
-	majority atomic.Bool               // see hadMajority
-	lastTurn atomic.Pointer[time.Time] // when the processor's loop was last seen to run; nil = it has not begun
-	admitted chan struct{}             // closed when clients get handles; nil if they always do
+	majority atomic.Bool               // the processor has been in a configuration with a majority; see hadMajority
+	lastTurn atomic.Pointer[time.Time] // time at which the processor's loop was last seen to run; nil = not yet
+	admitted chan struct{}             // closed when clients may open handles; nil if they need not wait
 
-	mu         sync.Mutex // for the fields until the next empty line
+	mu         sync.Mutex // guards the fields up to the next empty line
 	listener   *net.UnixListener
 	closed     bool
 	clients    map[*client]struct{}
 	lastID     uint64
 	users      map[uint32]userCount
 	handles    int // clients that have a handle
-	crowd      int // the most of them since the last collect
+	crowd      int // peak value of handles since the last collect
 	collecting bool
 	loopTaken  bool           // a client's events are delivered on the processor's loop
-	expected   map[string]int // missing first clients by name
-	connected  chan struct{}  // closed when none is missing
+	expected   map[string]int // number of programs in Options.FirstClients that are still missing, by name
+	connected  chan struct{}  // closed when all programs in Options.FirstClients have joined a group
 
-	clientEnded chan struct{}     // has an element after a client has ended
-	writers     chan struct{}     // has an element for each eventWriter that is at work; see beginWriting
-	querying    sync.Mutex        // held while a long answer is made: many at once would keep the processor's loop from its turn
-	relaying    sync.Mutex        // for relays, and relay.clients
-	relays      map[uint32]*relay // by user, for those with clients that are behind
+	clientEnded chan struct{}     // signaled when a client has ended
+	writers     chan struct{}     // semaphore that limits the eventWriters writing at once; see beginWriting
+	querying    sync.Mutex        // serializes expensive queries, many of which at once would starve the processor's loop
+	relaying    sync.Mutex        // guards relays and each relay.clients
+	relays      map[uint32]*relay // relay of each user who has clients that are behind, by uid
 
 	memory   clientMemory
 	counters counters
-	refusals logLimit // in the log
+	refusals logLimit // rate limit for log lines about refused clients
 	endings  logLimit
 }
 
@@ -85,7 +85,7 @@ func (s *Server) setPolicy(p Policy) {
 	s.memory.setLimit(p.MemoryBytes)
 }
 
-var acceptPause = 50 * time.Millisecond // after a failure; tests change it
+var acceptPause = 50 * time.Millisecond // delay before accepting again after a failure; tests change it
 
 // Serve accepts clients until the server is closed or the listener fails.
 func (s *Server) Serve(l *net.UnixListener) error {
@@ -171,7 +171,7 @@ func (s *Server) removeClient(c *client) {
 	}
 }
 
-const manyClients = 64 // whose memory is worth a collection
+const manyClients = 64 // fewest clients whose departure makes a garbage collection worthwhile
 
 // collect gives back the memory of many clients that have gone. An idle Go program would keep it for
 // minutes: it collects garbage every two minutes, and what is in a sync.Pool at the second time only.

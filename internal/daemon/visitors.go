@@ -8,12 +8,12 @@ import (
 )
 
 // visitors are the connections of an HTTP server. If there are too many, the one that has been idle longest makes room. So nobody can keep
-// others out with connections that he does not use.
+// others out with connections that they do not use.
 type visitors struct {
 	most int
 	mu   sync.Mutex
 	all  int
-	idle []net.Conn // without a request, the longest first
+	idle []net.Conn // connections without a request in progress, longest idle first
 }
 
 // changed is the ConnState of the server.

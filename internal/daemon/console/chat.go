@@ -17,8 +17,8 @@ import (
 
 // Chat sends lines to a group and shows what arrives.
 type Chat struct {
-	Handle    *evs.Handle // has joined the group
-	Name      string      // is written before each line that is sent
+	Handle    *evs.Handle // handle that has joined the chat's group
+	Name      string      // the user's name, which precedes each line that is sent
 	Guarantee evs.Guarantee
 	Lines     func() (string, error)           // returns the next line to send, or io.EOF after the last
 	Show      func(*evs.Event, []string) error // shows an event, or the lines that describe it
@@ -50,7 +50,7 @@ var errFinished = errors.New("all lines have come back")
 // progress calls finish when all lines were sent and the last one has come back.
 type progress struct {
 	mu             sync.Mutex
-	sent, received uint64 // numbers of own messages
+	sent, received uint64 // numbers of the last message sent, and of the last that has come back
 	end            bool   // there are no more lines
 	finish         func()
 }
@@ -134,7 +134,7 @@ func Lines(r io.Reader, most int) func() (string, error) {
 // Prompt is a line at the bottom of a terminal that the user edits, while other lines
 // appear above it.
 type Prompt struct {
-	*term.Terminal // Write shows lines above
+	*term.Terminal // the terminal, whose Write shows lines above the prompt
 	in             *os.File
 	before         *term.State
 }

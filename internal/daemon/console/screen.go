@@ -28,7 +28,7 @@ func NewScreen(out io.Writer, file *os.File) *Screen {
 // Control sequences, ECMA-48.
 const (
 	home       = "\x1b[H"
-	clearLine  = "\x1b[K" // from the cursor to the end
+	clearLine  = "\x1b[K" // erases from the cursor to the end of the line
 	clearBelow = "\x1b[J"
 	clearAll   = "\x1b[2J"
 )

@@ -90,7 +90,7 @@ func (w *MemoryWriter) Close() {
 // be called concurrently with other methods.
 type MemoryReader struct {
 	mu     sync.Mutex
-	file   *os.File // until it is mapped
+	file   *os.File // file of the shared memory; closed once it is mapped
 	mem    []byte
 	closed bool
 }
@@ -161,5 +161,5 @@ type Credentials struct {
 	PID    int
 	UID    uint32
 	GID    uint32
-	Groups []uint32 // the supplementary ones, with Linux 4.13
+	Groups []uint32 // supplementary groups; Linux reports them from version 4.13 on
 }
