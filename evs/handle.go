@@ -397,5 +397,6 @@ func (h *Handle) Close() error {
 	if l, ok := h.backend.(*local); ok {
 		l.endUse()
 	}
+	h.spinner.Close()
 	return err
 }

@@ -70,7 +70,7 @@ type local struct {
 	done atomic.Uint64 // deliveries given back, as the loop numbers them
 	full atomic.Bool   // bytes >= limit
 
-	backlogUntil int64 // until this time Poll runs no pass while events are left; 0 = its last call has left none
+	backlogUntil int64 // until this time, Poll returns waiting events without a pass; 0 = its last call did not fill the buffer
 
 	reader reader
 	server atomic.Pointer[server]
@@ -140,6 +140,7 @@ func (h *local) close() error {
 // conclude closes the handle at the end of its processor. After Processor.Leave, the application can
 // still receive what was delivered.
 func (h *local) conclude() {
+	h.spinner.Close()
 	if h.p.leaving.Load() {
 		h.ended.Store(true)
 		h.endCalls()

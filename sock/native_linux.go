@@ -419,6 +419,7 @@ func (s *nativeSocket) pathMTU(to netip.AddrPort) (int, error) {
 func (s *nativeSocket) close() {
 	s.waiter.bell.close(func() {
 		s.closed = true
+		s.waiter.spinner.Close()
 		s.receiver.updateOverruns(true)
 		if !s.ownArena { // the loop may still use its own, and nobody else needs the chunks
 			s.receiver.ring.release()

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"os"
 	"runtime"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -16,7 +17,7 @@ const longestPark = 50 * time.Microsecond
 // parker makes the runtime poll the network, which runtime.Gosched does not: it waits in the runtime's
 // poller for an event that it has caused itself.
 type parker struct {
-	event   *os.File // an eventfd, which the garbage collector closes
+	event   atomic.Pointer[os.File] // an eventfd; close may read it on another goroutine
 	conn    syscall.RawConn
 	signal  func(fd uintptr) (done bool)
 	written bool
@@ -28,9 +29,17 @@ func (p *parker) park() {
 		return
 	}
 	p.written = false
-	p.event.SetReadDeadline(time.Now().Add(longestPark))
+	event := p.event.Load()
+	event.SetReadDeadline(time.Now().Add(longestPark))
 	p.conn.Read(p.signal)
-	p.event.SetReadDeadline(time.Time{})
+	event.SetReadDeadline(time.Time{})
+}
+
+// close closes the eventfd. If park opens one at the same time, the garbage collector closes that.
+func (p *parker) close() {
+	if event := p.event.Load(); event != nil {
+		event.Close()
+	}
 }
 
 // open reports whether it has opened the eventfd. That fails if the process has no descriptor left.
@@ -39,8 +48,9 @@ func (p *parker) open() bool {
 	if err != nil {
 		return false
 	}
-	p.event = os.NewFile(uintptr(fd), "spin")
-	p.conn, _ = p.event.SyscallConn() // fails only for a nil file
+	event := os.NewFile(uintptr(fd), "spin")
+	p.event.Store(event)
+	p.conn, _ = event.SyscallConn() // fails only for a nil file
 	one := binary.NativeEndian.AppendUint64(nil, 1)
 	p.signal = func(fd uintptr) bool {
 		if p.written {

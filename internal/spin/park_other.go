@@ -9,4 +9,6 @@ type parker struct{}
 
 func (parker) park() { runtime.Gosched() }
 
+func (parker) close() {}
+
 func yieldCPU() {}

@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	// censusInterval is how often spinners count themselves. It is longer than the turns of a few
-	// spinners that do not yield yet.
+	// censusInterval is how often spinners count themselves. Spinners that share a P and do not yield yet
+	// run for 10 ms each, and a few of them must fit into the interval.
 	censusInterval = 50 * time.Millisecond
-	// A spinner that leaves no P free lets the runtime poll the network at one of these intervals, which
-	// takes a few µs. See Spinner.Serves.
+	// parkInterval is how often a spinner that leaves no P free lets the runtime poll the network, which
+	// takes a few µs. shortParkInterval applies instead if Spinner.Serves is set and yields are cheap.
 	parkInterval      = 250 * time.Microsecond
 	shortParkInterval = parkInterval / 5
 	// yieldSpacing limits the share of a spinner's time that the scheduler takes to 1/yieldSpacing. A
@@ -62,6 +62,9 @@ type Spinner struct {
 	parker   parker
 }
 
+// Close releases the descriptor that Yield may have opened. Any goroutine may call it, also during Yield.
+func (s *Spinner) Close() { s.parker.close() }
+
 // Yield lets other goroutines run if they cannot otherwise. Call it whenever a turn of the spinning
 // loop has found nothing to do. Usually it only reads the clock.
 func (s *Spinner) Yield() {
@@ -88,7 +91,7 @@ func (s *Spinner) Yield() {
 	case now >= s.nextYield:
 		runtime.Gosched()
 		end := time.Since(start)
-		s.spacing = min(s.spacing, yieldSpacing*(end-now)) // in the shortest yield, no other goroutine has run
+		s.spacing = min(s.spacing, yieldSpacing*(end-now)) // the shortest yield shows the scheduler's own cost
 		s.nextYield = end + s.spacing
 	}
 }
