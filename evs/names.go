@@ -36,24 +36,26 @@ var lookUp = func(ctx context.Context, host string) ([]netip.Addr, error) {
 
 // followNames tells the protocol the addresses of Config.PeerNames until the processor ends.
 func (p *Processor) followNames() {
+	if len(p.cfg.PeerNames) == 0 {
+		return
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	go func() { <-p.done; cancel() }()
 	found := make([][]netip.AddrPort, len(p.cfg.PeerNames)) // only the loop uses it
 	for i, name := range p.cfg.PeerNames {
-		go p.followName(name, func(now []netip.AddrPort) {
+		go p.followName(ctx, name, func(now []netip.AddrPort) {
 			found[i] = now
 			p.loop.core.SetSeeds(p.seeds(slices.Concat(append(found, p.cfg.Peers)...)))
 		})
 	}
 	if _, ok := p.net.(hostNetwork); ok && p.cfg.namesChooseInterface() {
-		go p.watchRoute()
+		go p.watchRoute(ctx)
 	}
 }
 
 // followName looks up one name again and again. After each success it lets the loop call found with
 // the addresses. After a failure it calls nothing, so the addresses found before stay in use.
-func (p *Processor) followName(name string, found func([]netip.AddrPort)) {
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	go func() { <-p.done; cancel() }()
+func (p *Processor) followName(ctx context.Context, name string, found func([]netip.AddrPort)) {
 	failed, pause, last := false, minLookupPause, ConfigID{}
 	for ctx.Err() == nil {
 		addresses, err := lookUpPeer(ctx, name, p.facts.Local.Addr().Is6())

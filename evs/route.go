@@ -85,30 +85,38 @@ type routeError struct{ error }
 func (routeError) WrongInterface() {}
 
 // watchRoute ends the processor if it is alone, and Config.PeerNames now call for another interface. A new processor can
-// bind to the right address. It takes two checks in a row, because the others may reach this one all the same.
-func (p *Processor) watchRoute() {
+// bind to the right address. Two checks in a row must fail, because the others may reach this processor all the same.
+func (p *Processor) watchRoute(ctx context.Context) {
 	ticker := time.NewTicker(routeInterval)
 	defer ticker.Stop()
 	for wrong := 0; ; {
 		select {
-		case <-p.done:
+		case <-ctx.Done():
 			return
 		case <-ticker.C:
 		}
-		if len(p.Configuration().Members) > 1 || !p.hasWrongInterface() {
+		if len(p.Configuration().Members) > 1 || !p.hasWrongInterface(ctx) {
 			wrong = 0
-		} else if wrong++; wrong == 2 {
-			err := routeError{fmt.Errorf("the peers %s are not reached through %s, whose address was taken before their names had these addresses: "+
-				"start this processor again, or set interface", strings.Join(p.cfg.PeerNames, ", "), p.facts.Interface)}
-			p.requestCall(func() { p.loop.fatal = err })
-			return
+		} else if wrong++; wrong >= 2 {
+			p.failIfAlone(ctx, routeError{fmt.Errorf("the peers %s are not reached through %s, whose address was taken before their names had these addresses: "+
+				"start this processor again, or set interface", strings.Join(p.cfg.PeerNames, ", "), p.facts.Interface)})
 		}
 	}
 }
 
+// failIfAlone ends the processor with err, unless its configuration has other members. A lookup can take
+// seconds, in which they may have joined.
+func (p *Processor) failIfAlone(ctx context.Context, err error) {
+	p.callInLoop(ctx, func() {
+		if p.current == nil || len(p.current.Members) == 1 {
+			p.loop.fatal = err
+		}
+	})
+}
+
 // hasWrongInterface reports whether there are routes to the peers, and the socket's interface is on none of them.
-func (p *Processor) hasWrongInterface() (wrong bool) {
-	found, err := p.cfg.LookUpPeers(context.Background())
+func (p *Processor) hasWrongInterface(ctx context.Context) (wrong bool) {
+	found, err := p.cfg.LookUpPeers(ctx)
 	peers := p.cfg.routePeers(found, err == nil)
 	if len(peers) == 0 || isLoopback(peers[0]) {
 		return len(peers) == 0 && err == nil && isLoopback(p.facts.Local)

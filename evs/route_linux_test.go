@@ -3,6 +3,7 @@
 package evs_test
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"strings"
@@ -123,6 +124,21 @@ func TestRouteChanges(t *testing.T) {
 			t.Errorf("%+v: %v", c, got)
 		}
 		must(t, p.Close())
+	}
+}
+
+// A wrong route ends only a processor that is still alone when the lookup returns.
+func TestRouteSparesAMember(t *testing.T) {
+	ctx, wrong := testContext(t), errors.New("wrong route")
+	member := open(t, configs(t, 2, unicast))[0]
+	member.FailIfAlone(ctx, wrong)
+	if _, err := member.KeyChange(ctx); err != nil { // needs another pass
+		t.Errorf("a member has ended: %v", err)
+	}
+	alone := open(t, configs(t, 1, unicast))[0]
+	alone.FailIfAlone(ctx, wrong)
+	if err := alone.Wait(ctx); !errors.Is(err, wrong) {
+		t.Errorf("a processor that is alone: %v", err)
 	}
 }
 
