@@ -284,11 +284,11 @@ func limitChange(number uint32) uint32 {
 	return min(number, uint32(time.Now().Unix())+maxClockError)
 }
 
-// isSuperseded reports whether this processor knows of a later change than c. That happens if its deliveries are behind,
-// and it has followed the others meanwhile, or if c has waited in a send queue.
+// isSuperseded reports whether this processor knows of a later change than c. That happens if c has waited in a
+// send queue, or if this processor delivers c late and followKeys has adopted the later change meanwhile.
 //
-// Released versions give far too low a number to a change if their clock is days behind. Such a change is not superseded.
-// Neither is one that drops the key in use, because that key must not stay valid.
+// Two kinds of change take effect despite a low number. One comes from version 0.2.0 or earlier on a host whose
+// clock is days behind. The other drops the key in use, which must not stay valid.
 func (l *loop) isSuperseded(c keyChange) bool {
 	number, known := limitChange(c.number), limitChange(l.keyChange)
 	return number < known && known-number < maxClockError && l.sealer.Keys()[0] != seal.ID(c.drop)
@@ -365,9 +365,9 @@ func (p *Processor) followKeys(k wire.KeyState) {
 	}
 }
 
-// mayBeReplay reports whether k may come from a member that has just delivered a superseded change. Released versions
-// apply such a change, and give it the next number. If k is from a real change instead, this processor need not follow:
-// its deliveries are not behind, so it gets the message in a moment.
+// mayBeReplay reports whether k may come from a member that has just applied a superseded change. Versions up to 0.2.0
+// do that, and give the change the next number, so that it looks like a new one. To ignore k is safe only
+// while this processor's deliveries are not behind: if the change is new, its message is then delivered in a moment.
 func (l *loop) mayBeReplay(k wire.KeyState, members []memberKeys) bool {
 	own, session := uint32(l.sealer.Keys()[0]), l.core.Session()
 	if k.Change != l.keyChange+1 || k.IDs[1] != own || session == nil || l.more || l.core.OldDeliveries() > 0 {

@@ -12,12 +12,14 @@ import (
 
 // Poll is TryReceive for a program that spins, and has the shortest delay. It does the work of the
 // processor on the calling goroutine: it sends what was queued, looks once at the network, and
-// returns the events, often none. It does not wait, and allocates nothing.
+// returns the events, often none. It does not wait, and allocates nothing. As with Receive, payloads
+// and groups are valid until the next call of a receiving method.
 //
 // While a program polls, the processor's own goroutine rests. So call Poll again as soon as you have
 // handled the events or sent a message: until then nothing is sent, and other members may wait for the
 // order of the messages that Poll has returned. Nothing is lost if you do not. The processor's goroutine
-// resumes when a call blocks, such as Flush or Receive, and at most 20 ms after the last Poll.
+// resumes when a call blocks, such as Flush or Receive, and at most 20 ms after the last Poll. A program
+// that waits for the descriptor of SyscallConn should therefore call TryReceive, not Poll.
 //
 // Several handles of a processor may poll, also on different goroutines. While a handle of the processor
 // is in Serve, and through a daemon, Poll only takes the events that are waiting. In package evstest,
@@ -85,8 +87,8 @@ const (
 	longestUntidy = 30_000_000
 )
 
-// fewArrivals is the most datagrams that are delivered ahead of their step. The application needs long
-// for more, and the other members would wait for it.
+// fewArrivals limits the datagrams that are delivered ahead of their step, because the other members
+// wait for that step while the program handles the messages.
 const fewArrivals = 4
 
 func (g *polling) init(n Network) {
@@ -182,7 +184,8 @@ func (h *local) passForPoll() {
 // for its request.
 func (p *Processor) pollOnce() error {
 	l, t, now := &p.loop, &p.loop.poll, p.now()
-	spinning := now-t.polled < spinGap // otherwise the protocol's timers must see the arrivals first
+	// After a pause, a step before the receive would find timeouts that the waiting datagrams disprove.
+	spinning := now-t.polled < spinGap
 	t.polled = now
 	if spinning && (p.polling.woken.Load() || t.advanced && now >= t.due) {
 		l.beginPass(now)
@@ -239,7 +242,7 @@ func (p *Processor) stepForPoll(now int64) error {
 	return l.fatal
 }
 
-// idle is what a Poll without work does in place of the loop's wait.
+// idle counts a series of Polls without work as one wait of the loop, and calls tidy in a quiet moment.
 func (p *Processor) idle(now int64) {
 	l, t := &p.loop, &p.loop.poll
 	if l.until == 0 {
@@ -251,7 +254,7 @@ func (p *Processor) idle(now int64) {
 	}
 }
 
-// tidy does the part of a pass that can wait. It takes longer than a round trip.
+// tidy does the part of a pass that can wait. That takes longer than a round trip, so Poll postpones it.
 func (p *Processor) tidy(now int64) {
 	p.loop.poll.tidied = now
 	p.lookAfterHandles(now)
