@@ -45,25 +45,25 @@ const (
 
 // lag is what the loop knows of a handle that is behind.
 type lag struct {
-	received uint64        // HandleStats.Events at the last look
-	idle     time.Duration // how long the handle has received nothing
-	waited   time.Duration // how long senders have waited meanwhile, for any program of the cluster
-	seen     uint64        // deliveries at the last look
-	last     uint64        // local.last at the last look
+	received uint64        // value of HandleStats.Events at the last check
+	idle     time.Duration // time for which the handle has had events waiting and received none
+	waited   time.Duration // part of idle in which senders waited for any program of the cluster
+	seen     uint64        // value of loop.handed at the last check
+	last     uint64        // value of local.last at the last check
 
-	kept uint64 // deliveries that the transport does not need to keep for this handle
+	kept uint64 // deliveries up to this number need not stay in the transport's memory for this handle
 }
 
 // look is one look at all handles.
 type look struct {
 	session *order.Session
-	passed  time.Duration // since the last one
-	all     uint64        // deliveries
-	back    uint64        // those that all handles have given back
-	old     uint64        // those of configurations that are over, or 0
+	passed  time.Duration // time since the previous check, at most longestLook
+	all     uint64        // number of deliveries offered to the handles
+	back    uint64        // number of deliveries that all handles have released
+	old     uint64        // number of deliveries in configurations that have ended; 0 if all are released
 	short   bool          // the transport is short of memory
 	lent    bool          // a program waits for memory that it has lent
-	budget  int           // bytes that may still be copied out of queues that are not full; it keeps the pass short if there are many handles
+	budget  int           // bytes that this check may still copy out of queues that are not full, which keeps the pass short
 
 	asked, waits, here bool
 }

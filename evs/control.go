@@ -31,17 +31,17 @@ const (
 	controlGroups             = controlKind(core.ControlGroups)
 )
 
-const controlOverhead = 5 // bytes before the body
+const controlOverhead = 5 // bytes of a control message before its body
 
 // controls is what a processor needs to send control messages, and to act on them. All but
 // sender is under Processor.mu.
 type controls struct {
 	sender  *local // handle 0, which only sends
-	last    uint32 // request
+	last    uint32 // number of this processor's latest control request
 	waiting map[uint32]chan error
 
-	callsMu sync.Mutex // not Processor.mu: 1,000 callers would make the loop wait for that
-	calls   []func()   // see callInLoop
+	callsMu sync.Mutex // guards calls; separate from Processor.mu, so that many callers do not delay the loop
+	calls   []func()   // functions that wait for the loop to call them; see callInLoop
 }
 
 func (c *controls) init(p *Processor) {

@@ -6,11 +6,11 @@ import "slices"
 // order. The loop records one value of each in a pass: that of the oldest message. So a flood costs
 // no more than a single message. The lock of the outbox is held.
 type delays struct {
-	appended int64 // since when a message waits for the loop; 0 = there is none
-	taken    int64 // since when one had waited that the loop took in this pass; 0 = there was none
+	appended int64 // time since which a message has waited in the send queue; 0 = none waits
+	taken    int64 // value of appended when the loop took messages in this pass; 0 = it took none
 
-	through uint64 // the last message that was sent
-	sent    []sent // a value for each pass whose messages have no place yet
+	through uint64 // number of the last message that was sent
+	sent    []sent // one entry for each pass whose messages are not ordered yet
 }
 
 // sent says when the messages up to a number were sent.

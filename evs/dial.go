@@ -105,8 +105,8 @@ type conn struct {
 	polled   atomic.Pointer[pollset] // nil until syscallConn is called
 
 	ended    chan struct{} // closed when no more answers come
-	cause    error         // why; set before ended is closed
-	taken    uint64        // how many of outgoing.unconfirmed are not lost, as the daemon has said; final when ended is closed
+	cause    error         // reason why the connection ended; set before ended is closed
+	taken    uint64        // number of outgoing.unconfirmed messages that the daemon is known to have; final when ended is closed
 	finished chan struct{} // closed when write returns
 }
 
@@ -155,7 +155,7 @@ func (c *conn) greet(o *HandleOptions) error {
 // it: the event socket, then the shared memory.
 type greeting struct {
 	c     *conn
-	files int // received so far
+	files int // number of files received so far
 }
 
 func (g *greeting) Read(b []byte) (int, error) {

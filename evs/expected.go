@@ -96,11 +96,11 @@ type OtherProcessor struct {
 	Measured
 
 	link    member.Link
-	refused string // why this processor cannot work with it
-	apart   bool   // it and a member do not hear each other
-	copies  bool   // its multicast does not arrive
-	differs string // in which setting it differs
-	left    bool   // it has said that it leaves
+	refused string // reason why this processor cannot work with the other; empty = it can
+	apart   bool   // the other processor and some member do not hear each other
+	copies  bool   // the other processor's multicast does not arrive, so it sends unicast copies
+	differs string // describes a setting in which the other processor differs; empty = none does
+	left    bool   // the other processor has announced that it leaves
 }
 
 // Measured is what a processor has measured of the way to another member, since the present

@@ -40,7 +40,7 @@ type backend interface {
 	stats() HandleStats
 	maxMessageBytes() int
 	close() error
-	gone() error // why the handle is closed
+	gone() error // returns why the handle is closed
 }
 
 // state is what a Handle and its backend have in common.
@@ -49,7 +49,7 @@ type state struct {
 	filter atomic.Pointer[filter]
 	closed atomic.Bool
 
-	received, batches, waits atomic.Uint64 // see HandleStats
+	received, batches, waits atomic.Uint64 // counters for Events, Batches and Waits of HandleStats
 
 	spinner spin.Spinner // for Poll; here, because a Handle must stay comparable
 }
@@ -222,7 +222,7 @@ func (h *Handle) joined() ([]Group, error) {
 
 // options of sending one message.
 type options struct {
-	wait    bool // for room in the send queue
+	wait    bool // block until the send queue has room
 	confirm bool // wait for a daemon to accept the message
 }
 
@@ -371,11 +371,11 @@ func (h *Handle) SyscallConn() (syscall.RawConn, error) {
 
 // HandleStats are counters of a handle.
 type HandleStats struct {
-	Events  uint64 // received, of all kinds
+	Events  uint64 // number of events received, of all kinds
 	Batches uint64 // calls of Receive that have returned events
 	Waits   uint64 // calls of Receive that had to wait
 	Queued  int    // events and runs of messages that wait to be received; 0 through a daemon
-	Bytes   int    // of messages that wait to be received
+	Bytes   int    // bytes of the messages that wait to be received
 }
 
 // Stats returns the counters of the handle.

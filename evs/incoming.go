@@ -21,23 +21,23 @@ import (
 // memory.
 type incoming struct {
 	c       *conn
-	inbox   *ipc.Buffer // what was read from the socket
+	inbox   *ipc.Buffer // bytes read from the event socket
 	direct  *ipcio.Reader
-	shared  *shared      // nil if the daemon has not shared any memory
+	shared  *shared      // memory shared with the daemon; nil if there is none
 	pending atomic.Int64 // bytes of records that are not events yet
 	err     error        // why nothing more can be read
 
 	message ipc.Message
-	groups  []Group // of the last message, in the memory of its record or in owned
+	groups  []Group // groups of the last message, in the memory of its record or in owned
 	owned   []Group
-	filter  *filter // the one that groups were last compared with
-	joined  bool    // the result
+	filter  *filter // filter with which groups were last compared
+	joined  bool    // cached result of comparing groups with filter: messages to groups are for this handle
 
 	// The end of a context ends a read by a deadline.
 	watched <-chan struct{}
-	mu      sync.Mutex  // of the deadline, and of the following fields
+	mu      sync.Mutex  // guards the read deadline, unwatch and turn
 	unwatch func() bool // makes the context no longer refer to the connection; never nil
-	turn    uint64      // counts the contexts
+	turn    uint64      // incremented for each watched context, so that an earlier one cannot set the deadline
 }
 
 func (in *incoming) init(c *conn) {
@@ -289,14 +289,14 @@ const freeBytes = 256 << 10
 // except open and next.
 type shared struct {
 	memory    *ipcio.MemoryReader
-	direct    *ipcio.Writer // to the event socket
+	direct    *ipcio.Writer // writes to the event socket without waiting
 	maxRecord int
 
 	block  []byte // the records of the present block that are not events yet
 	end    uint64 // the position after the block
-	told   bool   // the daemon was told a position
-	freed  uint64 // the last one
-	record []byte // to tell it
+	told   bool   // a freed position has been reported to the daemon
+	freed  uint64 // last position that was reported to the daemon as freed
+	record []byte // scratch memory for the record that reports a freed position
 }
 
 // open goes to the next block. The one before is used up.

@@ -32,43 +32,43 @@ type local struct {
 	pid      uint32
 	name     string
 
-	announced bool // it has joined a group, perhaps for a while only; p.out.mu is held
+	announced bool // the handle has announced a Join at some time; guarded by p.out.mu
 
-	receives atomic.Pointer[filter] // the groups whose messages it gets; see join
+	receives atomic.Pointer[filter] // groups whose messages the handle receives; see join
 
 	slow  atomic.Pointer[endError] // why the loop has closed the handle; see behind.go
-	held  holding                  // reading is held
-	ended atomic.Bool              // the processor has ended after Leave: what is pending is the last
+	held  holding                  // memory of events that the program may still be using; guarded by reading
+	ended atomic.Bool              // the processor has ended after Leave, so no events follow those in pending
 
 	// Of the loop.
 	match matcher
-	last  uint64 // the newest delivery that was queued
+	last  uint64 // number of the newest delivery that was queued for the handle
 	lag   lag
-	burst []item // queued in this pass
+	burst []item // items queued in this pass, which handOver moves to pending
 
 	// Of redirect.go. p.mu is held.
-	to         *local        // receives the events in place of this handle, or nil; p.mu and mu are held to change it
-	counted    *filter       // what to receives for this handle
-	sources    map[Group]int // what this handle receives for others; nil if it never has
-	allSources int           // the others that receive all groups
+	to         *local        // handle to which this one's events are redirected, or nil; changed with both p.mu and mu held
+	counted    *filter       // groups that the handle in the field to receives on behalf of this one
+	sources    map[Group]int // number of handles redirected to this one that receive each group; nil if there never was one
+	allSources int           // number of handles redirected to this one that receive all groups
 
 	mu       sync.Mutex
 	pending  []item
-	bytes    int  // in pending
-	released int  // Released events in pending
+	bytes    int  // bytes of the messages in pending
+	released int  // number of Released events in pending
 	asleep   bool // the reader waits for wake
-	fetched  bool // the reader has items that are not all events yet
+	fetched  bool // the reader has fetched items that it has not turned into events yet
 	ready    *readiness
-	since    int64 // when the loop queued the oldest of pending; 0 = it has queued none
-	waited   int64 // how long the oldest waited when the reader last took pending; 0 = the loop has counted it
+	since    int64 // time at which the loop queued the oldest item of pending; 0 = it has queued none
+	waited   int64 // ns that the oldest item had waited at the last fetch; 0 = the loop has recorded it
 
 	// Held while the reader turns messages into events. close takes it before the loop may use
 	// their memory for others: their frames would change while they are read.
 	reading sync.Mutex
 
 	wake chan struct{}
-	done atomic.Uint64 // deliveries given back, as the loop numbers them
-	full atomic.Bool   // bytes >= limit
+	done atomic.Uint64 // number of the last delivery that the program has released, counted like loop.handed
+	full atomic.Bool   // the queue is full: bytes >= limit
 
 	backlogUntil int64 // until this time, Poll returns waiting events without a pass; 0 = its last call did not fill the buffer
 
@@ -81,11 +81,11 @@ type local struct {
 type item struct {
 	run      order.Delivery
 	view     *view   // the configuration in which run is delivered
-	filter   *filter // when run was delivered
+	filter   *filter // groups that the handle was receiving when run was delivered
 	config   *ConfigChange
-	group    *GroupChange // run then has the number of the message that has caused it, if any
+	group    *GroupChange // change of a group; run then names the message that caused it, if any
 	released uint64
-	done     uint64 // deliveries that are over when this item is
+	done     uint64 // number of the delivery that is released together with this item
 }
 
 // size returns the bytes of messages in an item.

@@ -19,34 +19,34 @@ import (
 // loop is the state of the passes. Like the sockets, it belongs to the holder of polling.turn.
 type loop struct {
 	core     *core.Core
-	sealer   *seal.Sealer  // nil = datagrams are in the clear
-	overruns func() uint64 // of the network
+	sealer   *seal.Sealer  // encrypts and decrypts datagrams; nil = they are in the clear
+	overruns func() uint64 // returns the number of arrivals that the network dropped for lack of buffer space
 	arrivals []batch.Received
-	loans    []*batch.Loan    // that ended in the last pass
-	rest     []order.Delivery // that the last pass has left to this one; see offersPerPass
-	message  messageGroups    // of the present delivery
-	more     bool             // there may be events that no handle has been shown
-	handed   uint64           // deliveries shown to the handles, over all configurations
+	loans    []*batch.Loan    // zero-copy loans that ended in the last pass
+	rest     []order.Delivery // deliveries that the last pass left undistributed; see offersPerPass
+	message  messageGroups    // groups of the delivery that is being distributed
+	more     bool             // there may be events that were not offered to the handles yet
+	handed   uint64           // number of deliveries offered to the handles, over all configurations
 	released uint64           // deliveries that all handles had released at the last step
 	held     int              // bytes of Memory.Pool that programs hold; see local.holdUsed
-	looked   int64            // when the loop last looked after the handles
+	looked   int64            // time at which lookAfterHandles last checked the handles
 	waiting  int              // goroutines that wait in the outbox
-	leaving  bool             // the protocol knows that the application wants to leave
+	leaving  bool             // the application's Leave was passed to the protocol
 	fatal    error            // why this processor cannot go on
 
 	counters  loopCounters
-	published int64 // when the counters last were
+	published int64 // time at which the counters were last published
 	began     int64 // when this pass began
-	until     int64 // when the wait before it was to end; 0 = there was none
+	until     int64 // deadline of the wait before this pass; 0 = the loop did not wait
 
 	poll pollTimes
 
 	soleOnHost bool // no other member of the configuration is on this host; see anyOnThisHost
 
-	keyChange      uint32 // number of the last change that this processor knows of
+	keyChange      uint32 // number of the last change of keys that this processor knows of
 	nextKeyWarning int64  // when followKeys may warn again
 	dropped        []seal.ID
-	reportedKeys   []string // in the log, after the last change
+	reportedKeys   []string // IDs of the valid keys as last logged
 }
 
 func (l *loop) init(p *Processor, mc member.Config) (err error) {

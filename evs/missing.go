@@ -76,9 +76,9 @@ type hints struct {
 	duplicate   string // where else the ID of this processor is used
 	refusal     core.Refusal
 	unknownPeer string // one of Config.PeerNames that cannot be looked up
-	lookupError error  // why not
+	lookupError error  // reason why unknownPeer cannot be looked up
 	noKey       bool   // this processor has no key, and may not have an address that other hosts reach
-	isNew       bool   // this processor may not have found the others yet, although they run
+	isNew       bool   // this processor has just started, and may not have found running processors yet
 }
 
 // isComplete reports whether no processor is missing, and this one is not alone by mistake.
@@ -199,8 +199,8 @@ func (s *Stats) toStart() (who string, left bool) {
 // These are the times for warnings about missing processors.
 const (
 	lookInterval = time.Second
-	settleTime   = 2 * time.Second  // for which the same ones are missing before there is a warning
-	warnInterval = 10 * time.Second // between two warnings, at least
+	settleTime   = 2 * time.Second  // time for which the same processors must be missing before a warning
+	warnInterval = 10 * time.Second // shortest interval between two warnings
 )
 
 // settleBeacons is the number of beacon intervals for which a cause must last as well. Who hears whom
@@ -212,7 +212,7 @@ const settleBeacons = 4
 type absence struct {
 	beacon time.Duration // the interval between Beacons; 0 = the default, which is short
 
-	cause  string // at present; "" = no processor is missing
+	cause  string // current cause of missing processors; "" = none is missing
 	since  time.Time
 	warned string // the cause of the last warning; "" = there was none, or it is over
 	at     time.Time

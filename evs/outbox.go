@@ -22,11 +22,11 @@ type outbox struct {
 	refused uint64 // attempts that found the queue full
 
 	waiting  []*waiter // senders that wait for room
-	flushing []*waiter // calls of Flush
-	idle     []*waiter // not in use
+	flushing []*waiter // calls of Flush that wait for their messages to be ordered
+	idle     []*waiter // unused waiters, kept for reuse
 
-	loans []*batch.Loan // not in use
-	lent  int           // loans in use
+	loans []*batch.Loan // unused loans, kept for reuse
+	lent  int           // number of loans in use
 
 	delays delays
 }
@@ -35,7 +35,7 @@ type outbox struct {
 type waiter struct {
 	ch     chan error // gets one value when the wait ends
 	handle *local
-	number uint64 // Flush: the message that must be ordered
+	number uint64 // for Flush, the number of the message that must be ordered
 
 	// How many events handle had received when the loop last looked, and since when; 0 = it has
 	// not looked yet.
@@ -87,12 +87,12 @@ func (o *outbox) Profile() []byte {
 
 // passResult is what the loop learns from the outbox after a pass.
 type passResult struct {
-	ended   []*batch.Loan // the lenders may use the memory again
-	lent    bool          // other loans are in use
+	ended   []*batch.Loan // loans that have ended, whose memory the lenders may use again
+	lent    bool          // some loans are still in use
 	more    bool          // datagrams that were held back can be sent now
 	waiting int           // goroutines that still wait
 
-	sendDelay, orderDelay int64 // see delays.afterPass
+	sendDelay, orderDelay int64 // longest waits in the send queue and for the order, in ns; -1 = no sample
 }
 
 // afterPass releases the memory of own datagrams that all members have. Then it wakes

@@ -36,28 +36,28 @@ type outgoing struct {
 	buf     []byte       // records that no goroutine is writing yet
 	spare   []byte       // the buffer that was written last, to be used again
 	writing bool         // a goroutine is writing, or the writer is about to
-	sending bool         // that goroutine is a sender
+	sending bool         // the goroutine that is writing is a sender, not the writer goroutine
 	wrote   time.Time    // when a sender last had something to write
-	groups  []wire.Group // of the last message that was appended
+	groups  []wire.Group // groups of the last message appended, for ipc.FlagSameGroups
 	closed  bool         // no more records are accepted
-	err     error        // the connection has failed, for this reason
+	err     error        // reason why the connection has failed; nil while it works
 
 	unconfirmed uint64 // messages that were accepted and want no answer
 
-	lastID  uint32             // of a request that wants an answer
-	waiting map[uint32]pending // by the request's ID
+	lastID  uint32             // ID of the latest request that expects an answer
+	waiting map[uint32]pending // requests that wait for their answers, by ID
 
 	// Senders that wait for room in buf, and channels for them that are not in use.
 	queue, idle []chan struct{}
 
 	direct *ipcio.Writer // writes to the socket without waiting
-	wakeup chan struct{} // for the writer
+	wakeup chan struct{} // wakes the writer goroutine
 }
 
 // pending is a request that waits for its answer.
 type pending struct {
 	answer chan reply
-	before uint64 // unconfirmed when it was sent
+	before uint64 // value of outgoing.unconfirmed when the request was sent
 }
 
 // reply is the answer to a request.

@@ -53,16 +53,16 @@ type polling struct {
 	active    atomic.Bool   // Poll was called since this flag was cleared
 	woken     atomic.Bool   // Processor.wake was called since the last step
 	servers   atomic.Int32  // calls of Serve, whose functions must run on the loop's goroutine
-	recall    chan struct{} // makes the resting loop look at active
+	recall    chan struct{} // signals the resting loop to check active
 	simulated bool          // the network's time passes only while all goroutines wait
 }
 
 // pollTimes is what Poll remembers between calls. Times are those of Processor.now.
 type pollTimes struct {
-	polled   int64  // time of the last call
+	polled   int64  // time of the last call of Poll
 	worked   int64  // time of the last pass
 	sent     int64  // time of the last step that sent messages of this processor
-	lastSent uint64 // the last message of that step
+	lastSent uint64 // number of the last message that this processor had sent at the time sent
 	tidied   int64  // time of the last call of tidy
 	due      int64  // time at which the next step is due
 	advanced bool   // arrivals were delivered ahead of their step

@@ -29,9 +29,9 @@ type Guarantee = wire.Guarantee
 
 // The guarantees. If in doubt, use Agreed.
 const (
-	Unordered Guarantee = wire.Unordered // as soon as it arrives
-	FIFO      Guarantee = wire.FIFO      // after its sender's earlier messages, except Unordered ones
-	Agreed    Guarantee = wire.Agreed    // in one order with all Agreed and Safe messages, at all members
+	Unordered Guarantee = wire.Unordered // delivered as soon as it arrives
+	FIFO      Guarantee = wire.FIFO      // delivered after its sender's earlier messages, except Unordered ones
+	Agreed    Guarantee = wire.Agreed    // delivered in one order with all Agreed and Safe messages, at all members
 
 	// Safe is like Agreed, but waits until all members have received the message. So if one member
 	// delivers it before a Transitional event, all others deliver it too, unless they crash.
@@ -45,10 +45,10 @@ type Event struct {
 	// In a Deliver event:
 	Guarantee Guarantee
 	Sender    Member
-	Number    uint64 // what Send has returned there
+	Number    uint64 // number that Send returned for the message at its sender
 	Payload   []byte
 
-	Config *ConfigChange // in a Transitional or Regular event
+	Config *ConfigChange // the new configuration, in a Transitional or Regular event
 	Text   string        // in a Warning event: what is wrong, and what to do
 }
 
@@ -116,12 +116,12 @@ const maxWarnings = 64
 type events struct {
 	core     *core.Core
 	warnings []Event
-	ready    []Event          // made, and from next on not taken yet
-	next     int              // index in ready
-	rest     []order.Delivery // not yet turned into events
-	members  []Member         // of the last regular configuration, to which deliveries refer
-	released uint64           // deliveries
-	own      uint64           // messages of this processor in them
+	ready    []Event          // prepared events; those from index next on were not taken yet
+	next     int              // index in ready of the next event to return
+	rest     []order.Delivery // deliveries that were not turned into events yet
+	members  []Member         // members of the last regular configuration, which deliveries refer to by index
+	released uint64           // number of deliveries that were copied into events, and so released
+	own      uint64           // number of this processor's messages that were turned into events
 }
 
 func (q *events) warn(text string) {

@@ -19,18 +19,18 @@ type local struct {
 	queue    *core.Queue
 	pool     *batch.Pool
 	sent     uint64           // number of the last message that Send has accepted
-	returned []batch.Datagram // by the last step, whose datagrams may still use the memory
+	returned []batch.Datagram // datagrams that the last step freed; released in the next, because its output may use their memory
 	wake     bool             // the queue has something for the next step
 
 	time     time.Duration // the latest time that the program has passed
-	reported uint64        // events.released at the last step
+	reported uint64        // value of events.released that the last step passed to the protocol
 
 	leaving   bool
 	leavingAt int64 // the time of the first step after Leave; 0 = there was none
-	told      bool  // the protocol knows of it
+	told      bool  // Leave was passed to the protocol
 	err       error
 
-	arrival      [1]batch.Received // its Bytes are used again
+	arrival      [1]batch.Received // the copy of a datagram that Receive makes; its Bytes are reused
 	misaddressed uint64            // arrivals with an impossible source
 }
 
