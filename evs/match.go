@@ -13,7 +13,7 @@ import (
 type filter struct {
 	all    bool          // the filter matches every group
 	list   []Group       // the joined groups, sorted
-	groups map[Group]int // the groups in list, each with the number of handles that have joined it
+	groups map[Group]int // the joined groups as a set, each with the number of handles that have joined it
 }
 
 func newFilter(all bool, groups []Group) *filter {

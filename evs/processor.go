@@ -33,28 +33,28 @@ type Processor struct {
 	facts         sock.Info
 	self          Member
 	mem           *memory
-	droppedBefore uint64 // by the queue of the network card, before New
+	droppedBefore uint64 // packets that the network card's queue had dropped before New
 	out           *outbox
-	start         time.Time         // of the loop's clock
-	logs          *logqueue.Handler // to Config.Logger or slog.Default, without waiting for it
+	start         time.Time         // origin of the loop's clock; see now
+	logs          *logqueue.Handler // queue that passes records to Config.Logger or slog.Default without blocking
 
-	mu         sync.Mutex // the loop takes it once a pass
+	mu         sync.Mutex // guards the fields up to the next empty line; the loop takes it in each pass
 	handles    []*local
-	lastID     uint16           // of a handle
+	lastID     uint16           // ID of the handle that was opened last
 	current    *ConfigChange    // the last regular configuration given to the handles
-	transition *ConfigChange    // the transitional one after it, or nil
-	addresses  []netip.AddrPort // of the members of current
+	transition *ConfigChange    // transitional configuration that has followed current; nil = none
+	addresses  []netip.AddrPort // address of each member of current, in the same order
 	view       *view
 	table      groups.Table // the programs of all members
 	problem    error        // why the processor has ended by itself
 
 	serving   sync.Mutex   // held while a function of Serve runs
-	loopID    atomic.Value // the loop's goroutineID
-	started   atomic.Bool  // or closed before Start
+	loopID    atomic.Value // goroutineID of the loop's goroutine
+	started   atomic.Bool  // Start was called, or Close was called before Start
 	closing   atomic.Bool
 	leaving   atomic.Bool
-	short     atomic.Bool   // of memory: the loop wants to know what applications give back
-	formed    chan struct{} // closed with the first configuration
+	short     atomic.Bool   // memory is short, so handles must wake the loop when they release deliveries
+	formed    chan struct{} // closed when the first configuration begins
 	failed    chan struct{} // closed when problem is set
 	left      chan struct{} // closed when this processor has left
 	unsettled bool          // some member may lack messages; set before left is closed

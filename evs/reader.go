@@ -10,19 +10,19 @@ import (
 // queue, and how far they were turned into events.
 type reader struct {
 	items []item
-	next  int    // items before it are done
-	done  uint64 // deliveries that are over when those items are
+	next  int    // index in items of the first item not yet fully turned into events
+	done  uint64 // number of the last delivery in the items before next
 
-	before []item // others, some events of which the last call has returned, too
+	before []item // previously fetched items from which the last call also returned events
 	held   bool   // the events of the last call are held; see local.holdUsed
-	copies int    // how many of the next lists of items may have copies of messages; see local.keep
+	copies int    // number of further fetches whose item lists may refer to copied messages; see local.keep
 
-	frames wire.FrameReader // the rest of items[next], if inside
+	frames wire.FrameReader // reader of the remaining frames of items[next], while inside is set
 	inside bool
 	match  matcher
 
-	parts [][]byte   // of all messages in parts of the last call
-	lists [][][]byte // the same, by message
+	parts [][]byte   // parts of all multi-part messages that the last call returned
+	lists [][][]byte // the field parts, sliced into one list for each message
 }
 
 func (h *local) receive(ctx context.Context, buf []Event, wait bool) (int, error) {

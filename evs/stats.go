@@ -39,20 +39,20 @@ type Stats struct {
 	// unless the processor hangs.
 	Passes uint64
 
-	MessagesSent       uint64 // accepted from all handles
+	MessagesSent       uint64 // messages accepted from all handles
 	DatagramsSent      uint64
-	BytesSent          uint64 // in datagrams
+	BytesSent          uint64 // bytes in the datagrams sent
 	DatagramsReceived  uint64
 	BytesReceived      uint64
-	DatagramsDropped   uint64 // by the kernel, because its receive buffer was full
-	DatagramsDamaged   uint64 // arrived with a wrong checksum, and were dropped
-	DatagramsMissing   uint64 // found missing in this configuration; they are requested again
-	DatagramsRepeated  uint64 // sent again for others in this configuration
-	SendQueueBytes     int    // of messages that wait to be sent
+	DatagramsDropped   uint64 // datagrams that the kernel dropped because its receive buffer was full
+	DatagramsDamaged   uint64 // datagrams that arrived with a wrong checksum, and were dropped
+	DatagramsMissing   uint64 // datagrams found missing in this configuration; their retransmission is requested
+	DatagramsRepeated  uint64 // datagrams retransmitted for others in this configuration
+	SendQueueBytes     int    // bytes of the messages that wait to be sent
 	SendQueueFull      uint64 // calls that found the send queue full
 	Waiting            int    // goroutines that are blocked in McastJoined, Flush and the like
 	UnreceivedMessages int    // events and runs of messages that wait in handles
-	UnreceivedBytes    int    // of them
+	UnreceivedBytes    int    // bytes of the messages that wait in handles
 }
 
 // Stats returns the present numbers. They are a few milliseconds old at most, or, if the
@@ -99,7 +99,7 @@ type Distribution struct {
 	Sum, Max       uint64
 	P50, P99, P999 uint64 // quantiles 0.5, 0.99 and 0.999
 
-	values *perf.Histogram // nil if another package has made it
+	values *perf.Histogram // the underlying histogram, for Since; nil if another package made the Distribution
 }
 
 func distributionOf(h *perf.Histogram) *Distribution {
@@ -204,7 +204,7 @@ type queueCounters struct {
 type published struct {
 	mu sync.Mutex
 	counters
-	key    string // the ID of the key that seals
+	key    string // ID of the key that encrypts datagrams; "" = there is none
 	expect Expected
 	others []member.Status
 	hints

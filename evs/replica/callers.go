@@ -17,29 +17,29 @@ import (
 // a batch is under way, the commands of further callers collect. A command of DoAs is a batch by itself, and does not
 // wait for others.
 type callers struct {
-	waiting []*call           // callers of Do, whose commands were not given to the service yet
-	bytes   int               // in these commands
-	singles []*call           // the same of DoAs and NewClient
-	given   map[uint64]*given // by serial
-	batches int               // of Do, in given
-	reads   []*call           // no question was asked for them yet
+	waiting []*call           // calls of Do whose commands were not submitted yet
+	bytes   int               // total length of the commands in waiting
+	singles []*call           // calls of DoAs, NewClient and StopAll that were not submitted yet; each is a batch by itself
+	given   map[uint64]*given // submitted batches that have no answer yet, by serial
+	batches int               // number of the batches in given that hold commands of Do
+	reads   []*call           // calls of Read that were not passed to the core yet
 	asked   map[uint64][]*call
-	times   perf.Histogram // from call to result, of commands, in ns
-	idle    sync.Pool      // of *call. Not one for all replicas: package synctest keeps channels apart
+	times   perf.Histogram // latency of commands from call to result, in ns
+	idle    sync.Pool      // unused *call values; one pool for each replica, because package synctest keeps channels apart
 }
 
 // given is a batch that was given to the service.
 type given struct {
 	serial  uint64
 	calls   []*call
-	waiting int // of calls
+	waiting int // number of calls that still wait for the batch's result
 }
 
 // call is a call of Do, DoAs, NewClient or Read.
 type call struct {
 	command        []byte
 	kind           callKind
-	client, number uint64 // DoAs
+	client, number uint64 // the client's ID and command number, for DoAs only
 
 	began  int64
 	batch  *given

@@ -17,12 +17,12 @@ type disk struct {
 	store     *journal.Journal
 	wake      chan struct{}
 	writes    []replication.Write
-	made      uint64 // writes so far
+	made      uint64 // total number of writes that the core has issued
 	parts     []replication.Part
-	compact   replication.SnapshotInfo // a new snapshot; Index 0: none
+	compact   replication.SnapshotInfo // new snapshot that is to replace the log up to its index; Index 0 = none
 	compacted chan struct{}            // gets a value when a new snapshot has replaced the log on disk
-	busy      int64                    // when it began to write what it writes now; 0: nothing
-	times     perf.Histogram           // of finished writes, in ns
+	busy      int64                    // time at which the current disk operation began; 0 = none is in progress
+	times     perf.Histogram           // durations of finished writes, in ns
 
 	// Of the goroutine itself: the snapshot whose parts arrive.
 	incoming *journal.SnapshotWriter

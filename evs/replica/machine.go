@@ -20,7 +20,7 @@ type machine struct {
 	r        *Replica
 	m        Machine
 	origin   *origin
-	state    sync.RWMutex // for functions that read the state
+	state    sync.RWMutex // guards the Machine's state; Read and Peek hold it for reading
 	sessions replication.Sessions
 
 	// With r.mu:
@@ -28,18 +28,18 @@ type machine struct {
 	work    []work
 	applied uint64
 	saving  bool // a snapshot is being written
-	needed  bool // another replica needs one
+	needed  bool // another replica, a backup or StopAll needs a snapshot
 
 	saved  atomic.Int64         // length of the last snapshot
-	logged atomic.Int64         // bytes of entries since that one was begun
-	next   int64                // how many there are when the next one is
-	states []replication.Digest // not given to the core yet
-	stop   bool                 // Replica.StopAll: nothing more is applied
+	logged atomic.Int64         // bytes of entries applied since the last snapshot was begun
+	next   int64                // value of logged at which the next snapshot is taken
+	states []replication.Digest // digests of the state that were not passed to the core yet
+	stop   bool                 // the entry of Replica.StopAll was applied, so no later one is
 }
 
 // work is what one Output gives to the machine.
 type work struct {
-	restore *journal.Snapshot // nil: none
+	restore *journal.Snapshot // snapshot to restore before the entries are applied; nil = none
 	entries []replication.Entry
 	reads   []replication.ReadReady
 }
@@ -208,7 +208,7 @@ func (m *machine) restore(s *journal.Snapshot) (err error) {
 
 // Tests change these.
 var (
-	logBytes   int64 = 64 << 20 // about how much is logged before the first snapshot is taken
+	logBytes   int64 = 64 << 20 // least bytes of log between two snapshots; see plan
 	trailBytes       = 16 << 20 // how much of the log before a snapshot remains in memory, for replicas that were away
 )
 

@@ -17,14 +17,14 @@ import (
 // origin is the state of a Machine before its first command. A program may open a replica again with the Machine that it has, for
 // instance when its daemon runs again. The log is applied from the beginning then, so the Machine must begin there, too.
 type origin struct {
-	copied bool            // nothing tells whether others have the same Machine, so nothing is kept
-	user   context.Context // ends with the last replica that was given the Machine
-	busy   sync.Mutex      // held while that one may call the Machine
+	copied bool            // the Machine is a value without an identity, so its first state is not kept
+	user   context.Context // context of the last replica that was given the Machine; ends with that replica
+	busy   sync.Mutex      // held while a replica may call the Machine
 
 	known bool
 	state bytes.Buffer
-	err   error          // why state is not known
-	saved sync.WaitGroup // until a Freezer has written state
+	err   error          // reason why the first state could not be saved
+	saved sync.WaitGroup // waits for the goroutine in which a Freezer writes state
 }
 
 // origins has an origin for each Machine that a replica of this program has used, as long as the Machine is in memory.

@@ -121,7 +121,7 @@ type Replica struct {
 	handle   *evs.Handle
 	self     uint32
 	life     uint64
-	longest  int // bytes of a command
+	longest  int // length of the longest possible command, in bytes
 	began    time.Time
 
 	mu       sync.Mutex
@@ -317,8 +317,8 @@ func (r *Replica) step() {
 
 // lack is why commands cannot be answered, for Options.NoWait.
 type lack struct {
-	since int64 // 0: they can
-	err   error // nil: a majority of the voters is there, and will agree in a moment
+	since int64 // time since which commands cannot be answered; 0 = they can
+	err   error // error that refuses calls; nil while a majority is present, or may still agree in time
 }
 
 // patience is how long replicas may take to agree before NoWait counts it as the lack of a majority.
@@ -399,7 +399,7 @@ func (r *Replica) Wait(ctx context.Context) error {
 type clock struct {
 	r     *Replica
 	timer *time.Timer
-	due   int64 // when timer fires
+	due   int64 // time at which timer fires
 }
 
 func (c *clock) init(r *Replica) {

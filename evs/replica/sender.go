@@ -14,7 +14,7 @@ type sender struct {
 	wake     chan struct{}
 	messages []replication.Message
 	parts    []replication.Message
-	groups   map[uint32][]evs.Group // by Message.To
+	groups   map[uint32][]evs.Group // cached group of each receiver, by Message.To
 
 	// Of the goroutine itself: the snapshot that is being sent.
 	snapshot *journal.Snapshot

@@ -47,8 +47,8 @@ func StopAllOf(ctx context.Context, h *evs.Handle, name string, at evs.Processor
 }
 
 const (
-	stopInterval = 10 * time.Millisecond // between two looks at what is missing before a replica can end
-	stopPatience = 10 * time.Second      // how long it waits for other voters that have less on disk
+	stopInterval = 10 * time.Millisecond // interval at which a stopping replica checks whether it can end
+	stopPatience = 10 * time.Second      // longest time for which a stopping replica waits for voters that have less on disk
 )
 
 // finishAll takes the last snapshot, and returns why the replica ends.

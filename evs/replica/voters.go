@@ -91,8 +91,8 @@ func (r *Replica) SetVoters(ctx context.Context, ids ...evs.ProcessorID) error {
 }
 
 const (
-	votersInterval = 20 * time.Millisecond // between two looks at the voters
-	votersPatience = 25 * votersInterval   // between two attempts
+	votersInterval = 20 * time.Millisecond // interval at which a caller checks whether a change of the voters is in force
+	votersPatience = 25 * votersInterval   // interval between two attempts of SetVoters
 )
 
 // vote is whether this replica votes, for the goroutine announceVote.
