@@ -36,8 +36,8 @@ const (
 	// inspectInterval is the number of sent bytes between two looks at a buffer that is not full.
 	inspectInterval = 4 << 20
 
-	probesPerSecond = 8 // datagrams to an absent destination
-	maxReplacements = 4 // sockets replaced for one packet
+	probesPerSecond = 8 // datagrams per second that an absent destination is still sent
+	maxReplacements = 4 // most times that a socket is replaced to send one packet
 
 	// Addresses may come from the network. A full table ignores new ones, and is emptied
 	// at most once in forgetInterval.
@@ -52,8 +52,8 @@ type destination struct {
 	routeVersion uint64 // version of the routes in which hop was looked up
 
 	unresolved bool      // the hop has not answered ARP or NDP
-	queued     int       // bytes charged for it since it is unresolved
-	probes     int       // datagrams that it may be sent until nextProbes, if it is absent
+	queued     int       // bytes charged for the destination since it became unresolved
+	probes     int       // datagrams that an absent destination may still be sent before nextProbes
 	nextProbes time.Time // when probes is renewed
 
 	framing framing
@@ -61,14 +61,14 @@ type destination struct {
 
 // destinations contains the addresses that a socket has sent to.
 type destinations struct {
-	fd        int // a socket in the network namespace
+	fd        int // a socket that identifies the network namespace whose tables are read
 	status    *status
 	zones     *zones
 	known     map[netip.AddrPort]*destination
 	forgot    time.Time // when known was last emptied
-	inspected uint64    // Stats.SentBytes at the last look at the buffer
+	inspected uint64    // value of Stats.SentBytes at the last check of the send buffer
 
-	tables  *netif.Tables // nil until they are needed
+	tables  *netif.Tables // the kernel's route and neighbour tables; nil until they are needed
 	failed  bool          // the tables could not be opened, and this was reported
 	current bool          // tables and now were updated after the last system call that sent
 	now     time.Time

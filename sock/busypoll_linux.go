@@ -19,7 +19,7 @@ type epollParams struct {
 }
 
 const (
-	busyPollBudget = 64 // the largest one that needs no privilege
+	busyPollBudget = 64 // packets per poll: the largest budget that needs no privilege
 
 	// busyPollTime limits one call of busyPoll, because garbage collections
 	// wait for it.

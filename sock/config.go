@@ -106,13 +106,13 @@ type Config struct {
 
 // Limits of the fields of Config.
 const (
-	MinDatagram     = 512        // of DatagramBytes: every IPv4 host accepts 576 bytes with headers (RFC 791)
-	MaxDatagram     = 65535 - 48 // of DatagramBytes: the largest IP packet without its headers
-	MaxAutoDatagram = 9000 - 28  // of DatagramBytes if it is not set: a jumbo frame; seven fit into a train
-	MaxBatch        = 1024       // UIO_MAXIOV: the kernel reads no more packets in one recvmmsg
-	MaxRingSlots    = 4096       // 256 MiB of memory with 64 KiB each
+	MinDatagram     = 512        // least DatagramBytes: every IPv4 host accepts 576 bytes with headers (RFC 791)
+	MaxDatagram     = 65535 - 48 // greatest DatagramBytes: the largest IP packet without its headers
+	MaxAutoDatagram = 9000 - 28  // greatest default of DatagramBytes: a jumbo frame; seven fit into a train
+	MaxBatch        = 1024       // greatest Batch: the kernel reads no more packets in one recvmmsg (UIO_MAXIOV)
+	MaxRingSlots    = 4096       // greatest RingSlots: 256 MiB of memory with 64 KiB each
 
-	maxBufferBytes = 1 << 30 // the kernel doubles the size and stores it in an int, so it grants one byte less
+	maxBufferBytes = 1 << 30 // greatest buffer size; the kernel doubles it and stores it in an int, so it grants one byte less
 	maxBusyPoll    = time.Second
 )
 
@@ -163,8 +163,8 @@ type Switch uint8
 
 const (
 	Auto Switch = iota // use the feature if it works
-	Off                // do not use it
-	On                 // Open fails if it does not work; if it stops working later, On is like Auto
+	Off                // do not use the feature
+	On                 // Open fails if the feature does not work; if it stops working later, On is like Auto
 )
 
 // String returns the name of s in lower case.
@@ -198,7 +198,7 @@ func nameOf(i int, names ...string) string {
 // ConfigError is an error in a field of Config.
 type ConfigError struct {
 	Field string // name of the field, with an index if it is a list: "Peers[0]"
-	Err   error  // what is wrong with it
+	Err   error  // what is wrong with the field
 }
 
 // Error implements the error interface.

@@ -27,7 +27,7 @@ import (
 type doorbell struct {
 	state  atomic.Uint32
 	wakes  atomic.Uint64 // calls of write
-	sleeps atomic.Uint64 // the loop counts them
+	sleeps atomic.Uint64 // number of times that the loop has slept
 
 	mu     sync.Mutex // protects write against close
 	closed bool

@@ -18,14 +18,14 @@ import (
 // drops divides the datagrams that the kernel has dropped at UDP sockets by the
 // reason.
 type drops struct {
-	overruns uint64 // the receive buffer was full
-	damaged  uint64 // the checksum was wrong
+	overruns uint64 // packets dropped because the receive buffer was full
+	damaged  uint64 // packets dropped because the checksum was wrong
 
-	counters int              // descriptor of the file with the counters; -1 = none
-	known    uint64           // all that were dropped until the last division
-	last     udpstat.Counters // at that time
-	settled  bool             // the drops without a reason stay so: a filter of the system refused them
-	next     time.Time        // earliest time of the next division
+	counters int              // descriptor of the /proc file with the namespace's UDP counters; -1 = none
+	known    uint64           // total number of drops at the last call of divide
+	last     udpstat.Counters // the namespace's UDP counters at the last call of divide
+	settled  bool             // the last divide found nothing new, so a filter of the system caused the unexplained drops
+	next     time.Time        // earliest time of the next call of divide
 }
 
 // undecided returns how many of the lost datagrams have no reason yet.

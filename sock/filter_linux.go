@@ -30,8 +30,8 @@ const (
 	ipv4Destination = 16
 	ipv6Source      = 8
 
-	withoutOptions = 0x45    // the first byte: version 4, 5 words
-	dontFragment   = 1 << 14 // at ipv4Fragment
+	withoutOptions = 0x45    // first byte of an IPv4 header without options: version 4, 5 words
+	dontFragment   = 1 << 14 // the DF flag in the 16 bits at the offset ipv4Fragment
 )
 
 // Results of a filter: the number of bytes to keep.

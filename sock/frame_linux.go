@@ -36,7 +36,7 @@ const (
 	virtioSumAt     = 8
 
 	needsChecksum = 1 // the device, or the kernel, computes the UDP checksum
-	checksumValid = 2 // the device has checked it
+	checksumValid = 2 // the device has verified the UDP checksum
 	gsoUDP        = 5 // VIRTIO_NET_HDR_GSO_UDP_L4
 )
 

@@ -45,10 +45,10 @@ type Info struct {
 	Local          netip.AddrPort
 	Group          netip.AddrPort // zero without multicast
 	Multicast      bool
-	Interface      string // name
+	Interface      string // name of the network interface
 	InterfaceIndex int
 	Loopback       bool // the interface is the loopback interface
-	TTL            int  // of multicast datagrams
+	TTL            int  // time to live of multicast datagrams, in hops
 	Peers          int  // number of peers, without this processor
 
 	DatagramBytes int // size of a full datagram without IP and UDP headers
@@ -63,7 +63,7 @@ type Info struct {
 	Charge                              Charge
 
 	GSO, GRO   State
-	Runt       bool // see Config.Runt
+	Runt       bool // trains of equal datagrams end with a runt; see Config.Runt
 	SplitEqual bool // trains whose datagrams all have the same size are sent one by one; see Config.Runt
 	Filter     bool // the kernel drops the socket's own datagrams
 
@@ -72,7 +72,7 @@ type Info struct {
 	SlotBytes int // memory for one packet
 	Wait      WaitMode
 	Spin      time.Duration // time for which Adaptive polls before it sleeps
-	Coalesce  bool          // see Config.Coalesce
+	Coalesce  bool          // a blocking receive may pause to collect packets; see Config.Coalesce
 	BusyPoll  State         // ModeOn if Wait polls the network card, ModeFallback if only Receive does
 	NIC       NIC
 }
@@ -82,10 +82,10 @@ type Info struct {
 // kernel's own data. It is measured on the loopback interface; the driver of a
 // network card may use up to a page of memory for each packet.
 type Charge struct {
-	Small      int  // a single datagram of one byte
-	Datagram   int  // a single full datagram
-	Train      int  // a full train; the sum of its datagrams if the kernel does not merge them
-	TrainBytes int  // size of that train
+	Small      int  // charge of a single datagram of one byte
+	Datagram   int  // charge of a single full datagram
+	Train      int  // charge of a full train; the sum for its datagrams if the kernel does not merge them
+	TrainBytes int  // payload bytes of the full train that Train refers to
 	Measured   bool // if false, Small and Datagram are calculated
 }
 
@@ -137,9 +137,9 @@ func (d Degradation) String() string { return fmt.Sprintf("%s: %v", d.What, d.Ca
 // Stats contains counters since Open. A packet is a train or a single datagram.
 type Stats struct {
 	SendCalls     uint64 // calls of sendmmsg that sent something
-	SentPackets   uint64 // for each destination
+	SentPackets   uint64 // packets sent, counted once for each destination
 	SentDatagrams uint64
-	SentBytes     uint64 // without headers
+	SentBytes     uint64 // bytes sent, without headers
 	PartialSends  uint64 // calls of sendmmsg that sent only a part
 	SendRetries   uint64 // calls that were interrupted, or that reported the error of an earlier datagram
 	SendWaits     uint64 // waits for space in the send buffer
@@ -147,17 +147,17 @@ type Stats struct {
 	Gathered      uint64 // packets that were copied because they had more than batch.MaxParts parts
 
 	// Datagrams that Send dropped.
-	DroppedFull        uint64 // the send buffer stayed full
-	DroppedNoBuffers   uint64 // the device queue stayed full; only a Raw or Ring socket is told
-	DroppedTooBig      uint64 // larger than the interface's MTU
-	DroppedUnreachable uint64 // there is no route to the destination, or it does not answer ARP or NDP
-	NoPeers            uint64 // to the zero address, while there was neither a group nor a peer
+	DroppedFull        uint64 // datagrams dropped because the send buffer stayed full
+	DroppedNoBuffers   uint64 // datagrams dropped because the device queue stayed full; known only for a Raw or Ring socket
+	DroppedTooBig      uint64 // datagrams dropped because they exceeded the interface's MTU
+	DroppedUnreachable uint64 // datagrams dropped because the destination has no route, or does not answer ARP or NDP
+	NoPeers            uint64 // datagrams to the zero address, dropped because there was neither a group nor a peer
 
 	ReceiveCalls      uint64 // reads of a socket or its ring that received something
 	EmptyReceives     uint64 // calls of Receive that received nothing
 	ReceivedPackets   uint64
 	ReceivedDatagrams uint64
-	ReceivedBytes     uint64 // without headers
+	ReceivedBytes     uint64 // bytes received, without headers
 	ReceiveRetries    uint64 // calls that were interrupted, or that reported the error of a sent datagram
 	DroppedTruncated  uint64 // packets larger than SlotBytes
 	DroppedControl    uint64 // packets without their segment size, because the control data was truncated
@@ -170,7 +170,7 @@ type Stats struct {
 
 	Polls        uint64 // checks without sleeping whether there is something to receive
 	Sleeps       uint64 // times that Wait, ReceiveContext or ReceiveBefore slept
-	Wakes        uint64 // times that Wake, Close or a context found them asleep
+	Wakes        uint64 // times that Wake, Close or a context interrupted the sleep of a waiting call
 	Degradations uint64
 }
 

@@ -13,7 +13,7 @@ import (
 // memory that is mapped into this process. Sets of descriptors are bits: bit i stands for fds[i].
 type monitor struct {
 	fds     []int
-	context *completions  // nil = the kernel does not support it, so no descriptor is ever armed
+	context *completions  // the AIO context; nil if the kernel does not support it, and then no descriptor is ever armed
 	armed   atomic.Uint32 // descriptors with a poll whose completion was not collected yet
 }
 

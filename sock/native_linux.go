@@ -24,17 +24,17 @@ type nativeSocket struct {
 	zones  zones
 
 	unicast, group, packet int     // descriptors; -1 = none
-	bypass                 *bypass // nil unless the socket was opened as a Ring one
+	bypass                 *bypass // state of a Ring socket; nil unless the socket was opened as one
 	poller                 *poller
 	sender                 *sender
 	receiver               *receiver
 	drops                  drops
 	waiter                 *waiter
-	sleeper                *sleeper // nil if the socket polls before it sleeps
+	sleeper                *sleeper // sleeps for blocking receives; nil if the socket polls before it sleeps
 	pollsCard              bool     // Wait polls the network card; see startBusyPoll
 	restoreInterrupts      func()   // ends suspendInterrupts; nil = nothing to do
-	othersHere             bool     // other sockets of this host were in the group before
-	ownArena               bool     // there was no Config.Arena
+	othersHere             bool     // other sockets of this host were in the group when this one joined
+	ownArena               bool     // the socket allocated its own arena, because Config.Arena was nil
 	closed                 bool
 }
 

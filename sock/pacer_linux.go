@@ -17,7 +17,7 @@ const (
 // packet; see Config.Coalesce. A wake-up costs sender and receiver as much as several packets,
 // and a receiver that keeps up with a stream needs one after every few.
 type pacer struct {
-	score     int // grows with each sign of a stream
+	score     int // evidence of a dense stream of packets; from streamScore on, the receiver pauses
 	lastSleep time.Time
 	sends     uint64
 }

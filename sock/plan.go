@@ -17,7 +17,7 @@ type plan struct {
 
 	v6       bool
 	auto     bool           // DatagramBytes was not set: the paths to the peers may reduce it
-	peer     netip.AddrPort // see choosePeer
+	peer     netip.AddrPort // peer whose route selects the interface and address; see choosePeer
 	ifi      *net.Interface
 	ifAddr   netip.Addr // an address of ifi
 	loopback bool       // ifi is the loopback interface

@@ -34,7 +34,7 @@ type portableSocket struct {
 	plan   *plan
 	status *status
 
-	conn, group *net.UDPConn // group is nil without multicast
+	conn, group *net.UDPConn // the unicast socket, and the group's socket, which is nil without multicast
 	peers       []netip.AddrPort
 	rescue      rescue
 
@@ -43,8 +43,8 @@ type portableSocket struct {
 	// reader, so that a reader always gets one.
 	free    chan []byte
 	filled  chan arrival
-	held    [][]byte  // passed to the application by the last receive
-	pending []arrival // received by wait, at most one
+	held    [][]byte  // buffers that the last receive passed to the application
+	pending []arrival // arrival that wait took from filled for the next receive; at most one
 
 	bell    doorbell
 	woken   chan struct{} // receives a value when the doorbell wakes the loop
@@ -52,8 +52,8 @@ type portableSocket struct {
 	done    chan struct{} // closed by close
 	readers sync.WaitGroup
 
-	sendBufferFull bool            // during one send: SendPatience is over
-	rest           batch.SendBatch // during one send: the datagrams since rescue has taken over
+	sendBufferFull bool            // SendPatience has run out in the current send
+	rest           batch.SendBatch // datagrams of the current send that are left for rescue, which has taken over
 	parts          [][]byte        // scratch memory: the parts of a datagram
 	joined         []byte          // scratch memory: the parts, joined
 }

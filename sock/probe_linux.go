@@ -23,7 +23,7 @@ var (
 type probeResult struct {
 	gso, gro error  // why UDP_SEGMENT or UDP_GRO does not work; nil = it works
 	failed   error  // the probe itself failed, so gso and gro may be nil without proof
-	charge   Charge // measured values
+	charge   Charge // measured use of the receive buffer by each kind of packet
 }
 
 // probeKernel finds out whether trains can be sent and received, and measures

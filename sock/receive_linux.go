@@ -36,20 +36,20 @@ type control struct {
 // source is a socket that packets are received from.
 type source struct {
 	fd      int
-	group   bool   // it receives from the group, and perhaps this socket's own packets
-	filter  bool   // the kernel drops those
+	group   bool   // the source receives from the group, and so perhaps this socket's own packets
+	filter  bool   // a filter in the kernel drops this socket's own packets
 	drops   uint32 // last value of SO_RXQ_OVFL, which wraps around
-	dropped uint64 // the same without wrapping around
-	lost    uint64 // dropped, without the socket's own packets
-	local   bool   // its filter drops what the packet socket receives, so its drops are not all losses
+	dropped uint64 // the kernel's drop count for the source, extended to 64 bits
+	lost    uint64 // the kernel's drop count without this socket's own filtered packets
+	local   bool   // the source's filter drops what the packet socket receives, so its drops are not all losses
 	cast    batch.Cast
-	heads   []head // of the packets from a packet socket; nil = a UDP socket
+	heads   []head // head of each packet, if the source is a packet socket; nil for a UDP socket
 
 	// For a Ring socket.
-	frames     *frames // nil for its UDP sockets
+	frames     *frames // the packet socket's mapped ring; nil for the UDP sockets
 	emptyReads int     // reads in a row that found nothing
 
-	msgs []unix.Mmsghdr // for packet i; all UDP sockets use the same
+	msgs []unix.Mmsghdr // message header of each packet slot; all UDP sources share one slice
 }
 
 // receiver receives packets from one to three sources.
@@ -57,16 +57,16 @@ type receiver struct {
 	kernel     kernel
 	status     *status
 	drops      *drops
-	bypass     *bypass // nil unless the socket is a Ring one
+	bypass     *bypass // state of a Ring socket; nil for other kinds
 	zones      *zones
 	sources    []source
-	othersHere *bool // is set when a source that is local receives something
+	othersHere *bool // the raw sender's flag, set when a source with local set receives a packet
 	turn       int   // index of the source that was read first
 	ready      int   // bit i is set if source i is readable; 0 = unknown
 	misses     int   // receives in a row that found nothing, without a wait between them
 	opened     time.Time
 	lastSpin   time.Duration // when spinning last read the clock, since opened
-	fds        []unix.PollFd // the sources, if one poll is cheaper than reading each
+	fds        []unix.PollFd // poll set of the sources; nil unless one poll is cheaper than reading each
 	last       outcome
 	batch      int
 	ring       ring
@@ -82,7 +82,7 @@ type receiver struct {
 type outcome struct {
 	packets int
 	drained bool   // all sources were empty
-	sends   uint64 // Stats.SendCalls
+	sends   uint64 // value of Stats.SendCalls at the receive
 }
 
 // packetIovs are the memory of a received packet: its head, if it comes from a packet
@@ -367,7 +367,7 @@ type ring struct {
 	perChunk  int            // slots in a chunk
 	chunks    []*batch.Chunk // chunks[:ready] are present, the others are nil
 	ready     int
-	iovs      []packetIovs // one for each slot
+	iovs      []packetIovs // I/O vectors of each slot
 	used      int          // slots[:used] were filled by the last receive
 	reserve   []byte
 	onReserve bool // there are no chunks, and the first slots lie in the reserve

@@ -15,7 +15,7 @@ import (
 type rescue struct {
 	sender *sender
 	room   int  // bytes that are known to be free in the send buffer
-	active bool // the sender has taken over
+	active bool // the native sender has taken over from package net
 }
 
 // start must be called after conn was bound.

@@ -35,7 +35,7 @@ type bypass struct {
 	ttl          int // time to live of unicast datagrams
 	mac          [6]byte
 	routeVersion uint64 // version of the tables in which mac and the MTU were read
-	sends        uint64 // number of the present Send
+	sends        uint64 // sequence number of the current Send
 }
 
 // framing is how a Ring socket sends to a destination.
@@ -43,7 +43,7 @@ type framing struct {
 	version uint64 // version of the tables from which head was made
 	usable  bool   // head is valid
 	head    head
-	lastUDP uint64 // the last Send that has used UDP for the destination
+	lastUDP uint64 // value of bypass.sends in the last Send that used UDP for the destination
 }
 
 // rearmAfter is the number of reads in a row that must find a UDP socket empty before it is

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	maxSendPackets = 256 // in one sendmmsg: 64 trains to 4 peers, or 4 trains without GSO
+	maxSendPackets = 256 // most packets in one sendmmsg: 64 trains to 4 peers, or 4 trains without GSO
 	maxSendParts   = 2 * batch.MaxParts
 )
 
@@ -32,15 +32,15 @@ type segmentControl struct {
 // destination.
 type outgoing struct {
 	train    *batch.Train
-	to       *destination // nil for the group, and for an address that is not recorded
+	to       *destination // the packet's destination; nil for the group, and for an address that is not recorded
 	datagram int32        // index of the datagram in the train, or wholeTrain
 	peer     int32        // index of the peer, toAddress or toGroup
-	runt     bool         // followed by a datagram of zeros; see Config.Runt
+	runt     bool         // the train ends with a datagram of zeros; see Config.Runt
 }
 
 const (
 	wholeTrain int32 = -1
-	toAddress  int32 = -1 // train.To
+	toAddress  int32 = -1 // value of outgoing.peer for a packet to train.To
 	toGroup    int32 = -2
 )
 
@@ -53,12 +53,12 @@ type sender struct {
 	status *status
 	zones  *zones
 
-	group     address // size 0 without multicast
+	group     address // address of the multicast group; its size is 0 without multicast
 	loopback  bool    // the kernel copies multicast datagrams for this host
 	peers     []netip.AddrPort
 	peerNames []address
-	raw       *sender // sends through a packet socket; nil = this one sends everything
-	*rawState         // of that sender; nil in others
+	raw       *sender // sender of the packet socket; nil = this sender sends everything
+	*rawState         // set only in the sender of a packet socket
 
 	// See isolateAbsent. Both are nil in other senders.
 	destinations *destinations
@@ -73,12 +73,12 @@ type sender struct {
 	iovs     []unix.Iovec
 	n, used  int
 
-	patience time.Duration // what is left of SendPatience
+	patience time.Duration // remainder of SendPatience in the current send
 	batch    *batch.SendBatch
 	rest     []outgoing // scratch memory of sendSplit
 	parts    [][]byte   // scratch memory: the parts of one packet
 	joined   []byte     // scratch memory: a packet with too many parts
-	zero     []byte     // the runt
+	zero     []byte     // the zero bytes of a runt
 	pollFd   []unix.PollFd
 }
 

@@ -20,7 +20,7 @@ type sleeper struct {
 	receiver *receiver
 	coalesce bool
 	pacer    pacer
-	done     func(uintptr) bool // check; a method value for each sleep would allocate
+	done     func(uintptr) bool // the method check, stored because a method value for each sleep would allocate
 
 	// The arguments of sleep.
 	limit time.Duration

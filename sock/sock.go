@@ -27,7 +27,7 @@ type guard struct {
 	waiting sync.Mutex // held while the loop waits, which uses nothing that mu protects
 	mu      sync.Mutex // protects the implementation and the status
 	closing sync.Once
-	closed  atomic.Bool // is set before Close wakes the loop
+	closed  atomic.Bool // set by Close before it wakes the loop
 
 	// The context that wakes the loop when it ends; see watch. mu protects unwatch.
 	watched <-chan struct{}
@@ -43,8 +43,8 @@ func newSocket(impl implementation, st *status) *Socket {
 
 // route is what decides whether datagrams find the way to this host.
 type route struct {
-	apart  bool         // Config.Interface is not the one that has the address
-	others []netip.Addr // of Config.Peers
+	apart  bool         // the socket's address belongs to another interface than Config.Interface
+	others []netip.Addr // IP addresses of Config.Peers
 }
 
 // implementation is the part of a Socket that depends on its Kind. Only wait,

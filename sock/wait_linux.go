@@ -24,9 +24,9 @@ const pollsPerClockRead = 8
 // wakes it.
 type waiter struct {
 	kernel  kernel
-	polls   atomic.Uint64 // Stats.Polls
+	polls   atomic.Uint64 // counter for Stats.Polls
 	bell    doorbell
-	bypass  *bypass       // nil unless the socket is a Ring one
+	bypass  *bypass       // state of a Ring socket; nil for other kinds
 	fds     []unix.PollFd // the sources of the receiver, in the same order
 	spin    time.Duration // time to poll before sleeping; negative = no limit
 	spinner spin.Spinner
@@ -147,12 +147,12 @@ func readable(fds []unix.PollFd) (ready int) {
 // epoll descriptor.
 type poller struct {
 	epoll    *os.File
-	conn     syscall.RawConn // of epoll
-	fd       int             // of epoll
-	timer    int             // timerfd
-	expiry   time.Time       // of the timer; zero = it is not set
-	fds      []int           // the descriptors
-	muted    bool            // see mute
+	conn     syscall.RawConn // raw connection of epoll, through which the runtime waits
+	fd       int             // descriptor of epoll
+	timer    int             // descriptor of the timerfd that limits a sleep
+	expiry   time.Time       // time at which the timer expires; zero = it is not set
+	fds      []int           // descriptors of the sockets that are watched
+	muted    bool            // the sockets' events are switched off; see mute
 	receives int             // receives since the last sleep, up to muteAfter
 	found    int             // bit i is set if descriptor i is readable
 	check    func(fd uintptr) bool
@@ -160,8 +160,8 @@ type poller struct {
 
 	// For busyPoll.
 	event    int         // eventfd that wake writes to; -1 = busyPoll is not used
-	params   epollParams // of epoll
-	busyTime uint32      // µs
+	params   epollParams // busy-poll parameters currently set on the epoll descriptor
+	busyTime uint32      // duration of one busy poll, in µs
 }
 
 func newPoller(fds []int) (p *poller, err error) {
