@@ -27,7 +27,7 @@ type controlKind byte
 
 // Kinds of control messages. Receivers ignore those that they do not know.
 const (
-	controlKeys   controlKind = 1 // see keyChange
+	controlKeys   controlKind = 1 // changes the cluster's keys; the body is a keyChange
 	controlGroups             = controlKind(core.ControlGroups)
 )
 

@@ -40,13 +40,13 @@ type local struct {
 	held  holding                  // memory of events that the program may still be using; guarded by reading
 	ended atomic.Bool              // the processor has ended after Leave, so no events follow those in pending
 
-	// Of the loop.
+	// Only the loop uses these fields.
 	match matcher
 	last  uint64 // number of the newest delivery that was queued for the handle
 	lag   lag
 	burst []item // items queued in this pass, which handOver moves to pending
 
-	// Of redirect.go. p.mu is held.
+	// The state of redirection (redirect.go), guarded by p.mu.
 	to         *local        // handle to which this one's events are redirected, or nil; changed with both p.mu and mu held
 	counted    *filter       // groups that the handle in the field to receives on behalf of this one
 	sources    map[Group]int // number of handles redirected to this one that receive each group; nil if there never was one

@@ -24,7 +24,7 @@ type disk struct {
 	busy      int64                    // time at which the current disk operation began; 0 = none is in progress
 	times     perf.Histogram           // durations of finished writes, in ns
 
-	// Of the goroutine itself: the snapshot whose parts arrive.
+	// incoming is the snapshot whose parts are arriving. Only the goroutine of write uses it.
 	incoming *journal.SnapshotWriter
 }
 

@@ -23,7 +23,7 @@ type machine struct {
 	state    sync.RWMutex // guards the Machine's state; Read and Peek hold it for reading
 	sessions replication.Sessions
 
-	// With r.mu:
+	// These fields are guarded by r.mu.
 	wake    chan struct{}
 	work    []work
 	applied uint64

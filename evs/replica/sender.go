@@ -16,7 +16,7 @@ type sender struct {
 	parts    []replication.Message
 	groups   map[uint32][]evs.Group // cached group of each receiver, by Message.To
 
-	// Of the goroutine itself: the snapshot that is being sent.
+	// The snapshot that is being sent, and a buffer for its parts. Only the goroutine of send uses them.
 	snapshot *journal.Snapshot
 	buffer   []byte
 }

@@ -61,7 +61,7 @@ type relayedClient struct {
 	ready bool    // all events from the client's own handle were written, so the relay's may follow
 	early []piece // events from the relay that wait until ready is set
 
-	// Of the relay's goroutine.
+	// Only the relay's goroutine uses these fields.
 	groups  []evs.Group // groups whose messages the client gets
 	search  int         // value of relay.searches when find last listed the client, to avoid duplicates
 	returns bool        // redirect.End was called, so the client is returning to its own handle

@@ -43,7 +43,7 @@ type copies struct {
 
 	to        []netip.AddrPort // addresses that get a unicast copy of each multicast datagram
 	asked     int64            // when this processor last asked for copies; 0 = never
-	reported  int64            // when it was last reported that multicast fails; 0 = never
+	reported  int64            // time of the last report that multicast fails; 0 = never
 	tellsCast bool             // the network reports whether a datagram arrived by multicast or by unicast
 	urgent    bool             // the next step must ask for copies
 }
@@ -51,7 +51,7 @@ type copies struct {
 // multicastState is what is known of the multicast between a peer and this processor.
 type multicastState struct {
 	heard int64 // time at which the peer's last multicast Join or Ack arrived; 0 = unknown
-	// When the first and the last unicast Join arrived since then. 0 = none has.
+	// Arrival times of the first and the last unicast Join since the time in heard; 0 = none has arrived.
 	unicastSince, unicastLast int64
 	copied                    int   // number of unicast copies of the peer's Joins since its last multicast datagram
 	asked                     int64 // time at which askSilent or learnRow last challenged the peer
