@@ -38,7 +38,8 @@ func (m *Machine) fail(now int64) {
 	m.Counters.Failures++
 	m.noteUnfetched(now)
 	for i := range a.members {
-		// A newcomer may be gone; if not, its next Join shows it. A member has the whole failure timeout.
+		// A silent newcomer counts as lost until its next Join. Members of the old configuration
+		// may be silent for the whole failure timeout, so that a short pause does not exclude them.
 		if p := m.neighbours.find(a.members[i].ID); p != nil && !m.current.isMember(p) && now-p.heard > m.formation.phaseTime()/2 {
 			p.countAsLost()
 		}

@@ -21,6 +21,7 @@ type returns struct {
 // delay is how long a peer takes to answer.
 type delay struct {
 	roundTrip int64  // ns that the peer took to answer the last Challenge
+	doubtful  bool   // roundTrip has grown suddenly, so it may include a pause of the peer
 	late      int    // number of consecutive answers that took longer than FailureTimeout
 	tooLate   string // text that reports the late answers to operators; empty = the peer answers in time
 }
@@ -49,7 +50,12 @@ func (r *returns) note(now int64, p *peer) {
 }
 
 // noteRoundTrip notes how long a peer has taken to answer a Challenge.
+//
+// Every Gather waits for the longest round trip (settledAt), so one pause of a peer would delay all
+// later changes. A time that is suddenly long is therefore measured again. A large cluster does not
+// do that, because there late answers usually mean overload, and more Challenges would add to it.
 func (r *returns) noteRoundTrip(now int64, p *peer, d int64) {
+	p.delay.doubtful = !r.large && d > 2*max(r.joinInterval, p.delay.roundTrip)
 	p.delay.roundTrip = d
 	if d <= r.cfg.FailureTimeout {
 		p.delay.late, p.delay.tooLate = 0, ""
@@ -73,7 +79,7 @@ func (n *neighbours) roundTrip(p *peer) int64 {
 }
 
 // seemsFar reports whether to ask a peer again, because it has answered late, but not often enough.
-func (p *peer) seemsFar() bool { return 0 < p.delay.late && p.delay.late < manyFar }
+func (p *peer) seemsFar() bool { return p.delay.doubtful || 0 < p.delay.late && p.delay.late < manyFar }
 
 func (r *returns) reportShortTimeout(now int64, p *peer, what string) {
 	if r.reported != 0 && now-r.reported < returnsSilence {

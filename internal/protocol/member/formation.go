@@ -51,8 +51,8 @@ func (f *formation) timedOut(now int64) bool {
 }
 
 // lacksMember reports whether a processor that the attempt waits for has been silent for the
-// failure timeout. The representative waits for all members, and they wait for it. The answer is
-// computed only when a repeat is due, because it takes time for each member.
+// failure timeout. The representative waits for all members, and they wait for it. The check looks
+// at every member, so it is made only when a repeat is due.
 func (f *formation) lacksMember(now int64) bool {
 	a := &f.attempt
 	if now < a.next {

@@ -50,8 +50,8 @@ func (h *hearing) noteOmitted(now int64, set []candidate) (settled bool) {
 	return latest == 0 || h.confirmsParting(now, latest)
 }
 
-// confirmsParting reports whether the rows confirm an omission that has begun at a time. It uses
-// the graph of the last call of ownSet.
+// confirmsParting reports whether partingDelay has passed since an omission began, and every processor
+// in the graph has renewed its row after that delay. It uses the graph of the last call of ownSet.
 func (h *hearing) confirmsParting(now, since int64) bool {
 	due := since + h.partingDelay()
 	return now >= due && !slices.ContainsFunc(h.latest.graph.connected(), func(c candidate) bool {
@@ -64,9 +64,9 @@ func (h *hearing) confirmsParting(now, since int64) bool {
 // disagree although they know the same rows.
 const maxDisputes = 2
 
-// dividesMembers reports whether a proposal omits a member that this processor must not part from,
-// or not yet. A representative from another configuration may have just started, and have heard
-// only some of the members.
+// dividesMembers reports whether a proposal must be refused because it omits a companion: either the
+// set of this processor contains that companion, or the rows have not confirmed the omission yet.
+// The representative may be about to fail, or may have just started and heard only some members.
 func (f *formation) dividesMembers(now int64, representative wire.ProcessorID, proposed []wire.ProcessorID) bool {
 	omitted := func(p *peer) bool { return !listed(proposed, p.id) && f.neighbours.isCompanion(p, now) }
 	if !slices.ContainsFunc(f.neighbours.list, omitted) {
