@@ -18,7 +18,8 @@ import (
 //	        1, which has the lowest id, proposes {1, 2, 3}; 2 and 3 wait for that
 //
 // If no proposal comes, because 1 sees another set, the others stop waiting after
-// proposalTime and gather again. They give up 1, unless it is in their configuration.
+// proposalTime and gather again. They give up 1 until its next Join; if it is in their
+// configuration, only after several such failures.
 
 // gatherState is the state of Gather, and when the knowledge of who hears whom
 // has changed.
@@ -121,7 +122,7 @@ func (m *Machine) decide(now int64) {
 		return
 	}
 	if now > max(m.hearing.changedAt, m.since, m.runningSince, m.gather.lastDoubt)+m.formation.proposalTime() {
-		if !m.current.isMember(representative) || representative.config != m.current.id {
+		if !m.current.isMember(representative) || representative.config != m.current.id || m.formation.failedAttempts > maxDisputes {
 			representative.countAsLost()
 		}
 		m.formation.failedAttempts++
