@@ -2,6 +2,7 @@ package core
 
 import (
 	"fmt"
+	"hash/crc32"
 	"net/netip"
 	"slices"
 	"strings"
@@ -21,7 +22,7 @@ import (
 //	it is repaired, and host 9 has one      reported at once: it is another source
 //
 // A damaged header can seem to have another version, key or cluster name. So these verdicts count
-// only if no valid datagrams come from the same address, and two refused ones in a row agree.
+// only if no valid datagrams come from the same address, and two different refused ones in a row agree.
 //
 // Invariant: a source where a processor is or was known is never left out. Of the others, the
 // strangers, whose addresses somebody may have invented, only a few are remembered. Then a new one
@@ -36,6 +37,8 @@ const (
 	// replaysInProblem is the number of replayed datagrams that makes a problem. Networks
 	// repeat single ones.
 	replaysInProblem = 100
+	// maxCopies is how often a network is assumed to deliver one datagram at most.
+	maxCopies = 3
 )
 
 // Refusal says why datagrams are refused.
@@ -61,6 +64,8 @@ type source struct {
 	known     bool      // a processor is or was known at the address
 	heard     int64     // time at which the source's latest refused datagram arrived
 	suspected suspicion // cause that the latest refused datagram suggests; the next must confirm it
+	sum       uint32    // checksum of the first datagram that suggested it
+	copies    int       // datagrams in a row that have suggested it
 	Refusal             // explanation of a recent refused datagram from the source
 	explained int64     // time at which Refusal was last updated; 0 = never
 	next      int64     // earliest time at which the source is reported again
@@ -81,6 +86,17 @@ func suspicionOf(v wire.Verdict, h *wire.Header, b []byte) suspicion {
 		s.key = seal.KeyOf(b)
 	}
 	return s
+}
+
+// confirms notes what a refused datagram suggests, and reports whether the one before suggested the
+// same. sum identifies the datagram: a network can deliver a damaged one several times.
+func (s *source) confirms(latest suspicion, sum uint32) bool {
+	if s.suspected != latest {
+		s.suspected, s.sum, s.copies = latest, sum, 1
+		return false
+	}
+	s.copies++
+	return sum != s.sum || s.copies > maxCopies
 }
 
 // noteRefused notes that the datagram b was refused. Its header is unchanged.
@@ -117,8 +133,7 @@ func (c *Core) noteRefused(now int64, v wire.Verdict, b []byte, from netip.AddrP
 		if s == nil {
 			s = r.add(now, fresh)
 		}
-		if latest := suspicionOf(v, &h, b); s.suspected != latest {
-			s.suspected = latest
+		if !s.confirms(suspicionOf(v, &h, b), crc32.ChecksumIEEE(b)) {
 			return
 		}
 	}

@@ -138,9 +138,11 @@ func newRefusing(t *testing.T, peers ...netip.AddrPort) *refusing {
 	return e
 }
 
-// get receives a datagram twice, and returns the addresses of the problems that it makes.
+// get receives a datagram more often than a network would repeat it, and returns the addresses of the problems that it makes.
 func (r *refusing) get(b []byte, from netip.AddrPort) (found []netip.AddrPort) {
-	r.Receive(r.now, []batch.Received{{Bytes: bytes.Clone(b), From: from}, {Bytes: bytes.Clone(b), From: from}})
+	for range 4 {
+		r.Receive(r.now, []batch.Received{{Bytes: bytes.Clone(b), From: from}})
+	}
 	for _, p := range r.Problems() {
 		found = append(found, p.Address)
 	}
