@@ -79,7 +79,6 @@ do not change the exit status.`,
 		RunE: f.run,
 	}
 	f.define(c.Flags())
-	markOutputs(c, "json", "report", "csv", "benchstat")
 	return c
 }
 

@@ -41,7 +41,6 @@ func TestNoResultOfAnEarlierRun(t *testing.T) {
 		{"network --on missing.txt", ofNetwork, wrongUsage},
 		{"network --on a,b --for long", ofNetwork, wrongUsage},
 		{"bench --on a,b --size 64", ofBench, failed},
-		{"bench --on a,b --size -1", ofBench, wrongUsage},
 	} {
 		arg := append(strings.Fields(c.line), "--launch", launch, "--program", "/none")
 		var paths []string

@@ -54,6 +54,7 @@ func Generate(seed uint64, s Shape) string {
 			g.lie()
 		}
 	}
+	busy := g.length // an attack can add hours in which all are down
 	if g.chance(s.Attacks) {
 		g.attack()
 	}
@@ -81,7 +82,7 @@ func Generate(seed uint64, s Shape) string {
 		g.line("set think %v", pick(g, time.Microsecond, 50*time.Microsecond, g.delay, g.detect/100))
 	}
 	for again := !s.Calm && (mild || g.chance(15)); again; again = g.chance(40) {
-		g.unevenFailure(g.time())
+		g.unevenFailure(g.within(busy))
 	}
 	return g.text()
 }

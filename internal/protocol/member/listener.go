@@ -63,7 +63,11 @@ func (l *listener) senderOf(now int64, p *peer, id wire.ProcessorID, j *wire.Joi
 		l.Counters.Stale++
 		l.neighbours.strangers.note(now, id, from)
 		l.challenges.ask(now, p, from, j.Keys.IDs[0])
-		l.challenges.askByAll(now, p, id, from, j.Keys.IDs[0])
+		// If the peer is heard at another address, it would answer a Challenge to all, and a replay of
+		// that answer would confirm the address of the replay.
+		if p == nil || from == p.address || !l.neighbours.isHeard(p, now) {
+			l.challenges.askByAll(now, p, id, from, j.Keys.IDs[0])
+		}
 		return nil, false
 	}
 	if !isNews {
