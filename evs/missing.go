@@ -207,10 +207,14 @@ const (
 // spreads only with Beacons, so until then a sound link can seem broken.
 const settleBeacons = 4
 
+// settleJoins is the same for join intervals. On a link that loses datagrams, two processors can need
+// many Joins to confirm each other.
+const settleJoins = 20
+
 // absence decides when to warn of missing processors: once for each cause, when it has lasted for
 // a while.
 type absence struct {
-	beacon time.Duration // the interval between Beacons; 0 = the default, which is short
+	beacon, join time.Duration // the intervals between Beacons and between Joins; 0 = the default, which is short
 
 	cause  string // current cause of missing processors; "" = none is missing
 	since  time.Time
@@ -224,7 +228,7 @@ func (a *absence) look(now time.Time, cause string) (warn, over bool) {
 		a.cause, a.since = cause, now
 	}
 	switch {
-	case cause == a.warned || now.Sub(a.since) < max(settleTime, settleBeacons*a.beacon):
+	case cause == a.warned || now.Sub(a.since) < max(settleTime, settleBeacons*a.beacon, settleJoins*a.join):
 		return false, false
 	case cause == "":
 		a.warned = ""
@@ -246,7 +250,7 @@ func (p *Processor) knowsNobody() bool {
 func (p *Processor) reportMissing() {
 	ticker := time.NewTicker(lookInterval)
 	defer ticker.Stop()
-	a := absence{beacon: p.cfg.Protocol.BeaconInterval}
+	a := absence{beacon: p.cfg.Protocol.BeaconInterval, join: p.cfg.Protocol.JoinInterval}
 	for {
 		select {
 		case <-p.done:

@@ -25,7 +25,7 @@ import (
 // nothing is judged: a liar can make a processor believe anything.
 
 // statusTime is how long the state of a link lasts before package evs logs it, unless four beacon
-// intervals are longer.
+// intervals or twenty join intervals are longer.
 const statusTime = int64(2 * time.Second)
 
 // linkRecord is what has happened to the datagrams of a link. Times are the world's; 0 means never.
@@ -34,6 +34,8 @@ type linkRecord struct {
 
 	// When a datagram was last dropped for how it was sent, or stopped by a rule of the script:
 	train, multicast, unicast, rule int64
+
+	mostLost int64 // when the link last lost half of the datagrams or more
 
 	lost     bool  // the link has been cut, or able to lose datagrams
 	damaged  bool  // a damaged datagram has arrived
@@ -79,6 +81,7 @@ func (w *world) recordCarried(n, r *node, p *parcel, stopped bool) {
 		}
 	}
 	note(&l.rule, stopped)
+	note(&l.mostLost, q.Loss >= 50)
 	note(&l.train, q.Trains && p.train)
 	note(&l.unicast, q.Unicast && p.unicast)
 	note(&l.multicast, q.Multicast && p.cast == batch.Multicast)
@@ -161,7 +164,7 @@ func (w *world) checkStatus(n *node) {
 		if state != l.state {
 			l.state, l.stateSince = state, w.Now
 		}
-		if state != (linkState{}) && w.Now-l.stateSince >= max(statusTime, 4*int64(n.set.Beacon)) {
+		if state != (linkState{}) && w.Now-l.stateSince >= max(statusTime, 4*int64(n.set.Beacon), 20*int64(n.set.Join)) {
 			w.judgeClaim(n, s.ID, diagnosis.Claim{Kind: diagnosis.OneWay, Number: int64(s.Apart)}, fmt.Sprintf("its status is %+v", state))
 		}
 	}
@@ -229,11 +232,11 @@ func (w *world) isTrue(n, o *node, c diagnosis.Claim) bool {
 }
 
 // wasBroken reports whether, since a time, one of two processors has not heard the other for a
-// failure timeout, or datagrams between them were filtered.
+// failure timeout, or datagrams between them were filtered or mostly lost.
 func (w *world) wasBroken(a, b *node, since int64) bool {
 	since = max(since, 1)
 	for _, l := range []*linkRecord{w.linkRecord(a, b), w.linkRecord(b, a)} {
-		if max(l.lastGap, l.multicast, l.unicast, l.rule) >= since || w.Now-l.lastSign > int64(a.set.Detect) {
+		if max(l.lastGap, l.mostLost, l.multicast, l.unicast, l.rule) >= since || w.Now-l.lastSign > int64(a.set.Detect) {
 			return true
 		}
 	}
