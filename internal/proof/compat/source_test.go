@@ -25,7 +25,12 @@ func (r *release) testAPI(t *testing.T) {
 			changes = append(changes, line)
 		}
 	}
-	changes = append(changes, lostMembers(reachableMembers(t, r.dir), reachableMembers(t, r.root))...)
+	released := reachableMembers(t, r.dir)
+	if r.next != nil { // where two releases differ, the later one holds
+		later := reachableMembers(t, r.next.dir)
+		maps.DeleteFunc(released, func(entry string, _ bool) bool { return !later[entry] })
+	}
+	changes = append(changes, lostMembers(released, reachableMembers(t, r.root))...)
 	if changes != nil {
 		t.Errorf("programs that use the released API may not compile any more:\n%s", strings.Join(changes, ""))
 	}

@@ -339,8 +339,8 @@ func (w *world) pass(n *node) {
 			w.failf("problem", "%v has a problem with processor %d at %v: %s", n, p.ID, p.Address, p.What)
 		}
 	}
-	w.checkDiagnoses(n, problems)
 	w.checkMachine(n)
+	w.checkDiagnoses(n, problems)
 	w.fillQueue(n)
 	if n.leaving && n.core.Left() {
 		w.leave(n)
