@@ -101,7 +101,7 @@ func (h *bareEcho) spin(ctx context.Context, buf []byte) error {
 				return err
 			}
 		}
-		n, err := syscall.Read(h.fd, buf)
+		n, err := readNow(h.fd, buf)
 		if err == nil {
 			err = h.take(buf[:n])
 		}
@@ -138,7 +138,15 @@ func (h *bareEcho) mayAsk() bool { return h.sent < min(h.total, h.got.Load()+h.w
 func (h *bareEcho) ask() error {
 	label(h.payload, h.sent, h.due())
 	h.sent++
-	_, err := h.conn.Write(h.payload)
+	return h.send(h.payload)
+}
+
+// send sends a datagram. It waits only if the send buffer is full.
+func (h *bareEcho) send(b []byte) error {
+	_, err := writeNow(h.fd, b)
+	if err == syscall.EAGAIN {
+		_, err = h.conn.Write(b)
+	}
 	return err
 }
 
@@ -149,7 +157,7 @@ func (h *bareEcho) take(b []byte) (err error) {
 		h.order.Damaged++
 		return nil
 	case h.Host == answerer:
-		_, err = h.conn.Write(b)
+		err = h.send(b)
 	case slot >= h.t.Warm && slot < h.t.End:
 		h.roundTrip.RecordValue(min(max(1, now()-slot), maxLatency))
 	}
