@@ -60,8 +60,9 @@ type Processor struct {
 	unsettled bool          // some member may lack messages; set before left is closed
 	done      chan struct{} // closed when the loop has ended
 
-	controls controls
-	polling  polling
+	controls  controls
+	polling   polling
+	stopTimer atomic.Pointer[time.Ticker] // the timer of boundStops; nil = it does not run
 
 	stats published
 	loop  loop

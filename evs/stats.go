@@ -217,6 +217,12 @@ const (
 	othersInterval  = 100_000_000
 )
 
+// publishPeriod returns the time between two copies of the counters. It grows with the configuration:
+// among 64 members, heartbeats alone keep the loop busy, and the copies would be its largest cost.
+func (l *loop) publishPeriod() int64 {
+	return min(publishInterval*int64(max(len(l.core.MemberAddresses())/4, 1)), othersInterval)
+}
+
 // publishOthers copies what the protocol knows of other processors.
 func (p *Processor) publishOthers(now int64) {
 	p.stats.mu.Lock()
@@ -236,9 +242,10 @@ func (p *Processor) copyOthers(now int64) {
 //go:norace
 func (p *Processor) publish(now int64) {
 	l := &p.loop
-	if l.published != 0 && now-l.published < publishInterval {
+	if l.published != 0 && now-l.published < l.publishPeriod() {
 		return
 	}
+	p.postponeStopTimer()
 	queues := p.queues()
 	s := &p.stats
 	if !s.mu.TryLock() { // somebody copies them: the next pass tries again

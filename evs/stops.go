@@ -12,11 +12,19 @@ import "time"
 func (p *Processor) boundStops() {
 	ticker := time.NewTicker(p.cfg.FailureTimeout / 4)
 	defer ticker.Stop()
+	p.stopTimer.Store(ticker)
 	for {
 		select {
 		case <-ticker.C:
 		case <-p.done:
 			return
 		}
+	}
+}
+
+// postponeStopTimer keeps the timer of boundStops from waking threads while passes run anyway.
+func (p *Processor) postponeStopTimer() {
+	if ticker := p.stopTimer.Load(); ticker != nil {
+		ticker.Reset(p.cfg.FailureTimeout / 4)
 	}
 }

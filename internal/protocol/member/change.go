@@ -81,6 +81,9 @@ func (m *Machine) change(now int64, e event) {
 
 // enter begins a phase, and sets its deadlines. Its first step is due at once.
 func (m *Machine) enter(now int64, p phase) {
+	if p == committing && !m.phase.inAttempt() {
+		m.beacons.last = now // the acknowledgements of the old configuration end here
+	}
 	m.phase, m.since, m.nextStep = p, now, now
 	a, b, g := &m.formation.attempt, &m.beacons, &m.gather
 	switch p {

@@ -227,7 +227,7 @@ func (m *Machine) repeatDue(now int64, out *batch.SendBatch) bool {
 	}
 	a.next = now + m.joinInterval
 	m.copies.askSilent(now) // a member that does not answer may have restarted
-	if a.next > max(m.since, m.beacons.last)+m.attemptBeaconInterval() {
+	if now+m.cfg.JoinInterval > m.beacons.last+m.attemptBeaconInterval() {
 		m.beacons.last = now
 		m.copies.sendToAll(now, wire.KindBeacon, out)
 	}

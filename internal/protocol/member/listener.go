@@ -61,6 +61,9 @@ func (l *listener) senderOf(now int64, p *peer, id wire.ProcessorID, j *wire.Joi
 	isNews, answers := l.isNews(p, j, from), l.challenges.confirms(now, p, j, from)
 	if !isNews && !answers {
 		l.Counters.Stale++
+		if l.predatesConfiguration(p, j) && j.Incarnation == p.incarnation && from == p.address {
+			return nil, false // every change leaves such datagrams, and n² Challenges would follow
+		}
 		l.neighbours.strangers.note(now, id, from)
 		l.challenges.ask(now, p, from, j.Keys.IDs[0])
 		// If the peer is heard at another address, it would answer a Challenge to all, and a replay of
@@ -111,7 +114,12 @@ func (l *listener) read(now int64, p *peer, j *wire.Join, cast batch.Cast) {
 // before the current configuration.
 func (l *listener) isNews(p *peer, j *wire.Join, from netip.AddrPort) bool {
 	return p != nil && p.confirmed && j.Incarnation == p.incarnation && from == p.address && j.Version > p.version &&
-		!(l.current.isMember(p) && j.Seen.Compare(l.current.id) < 0)
+		!l.predatesConfiguration(p, j)
+}
+
+// predatesConfiguration reports whether a member has sent a Join before it entered the current configuration.
+func (l *listener) predatesConfiguration(p *peer, j *wire.Join) bool {
+	return l.current.isMember(p) && j.Seen.Compare(l.current.id) < 0
 }
 
 // confirm notes that the sender of a Join has answered a Challenge. restarted is true if this is a
