@@ -41,7 +41,8 @@ type loop struct {
 
 	poll pollTimes
 
-	soleOnHost bool // no other member of the configuration is on this host; see anyOnThisHost
+	soleOnHost  bool             // no other member of the configuration is on this host; see anyOnThisHost
+	lastMembers []netip.AddrPort // the addresses for which soleOnHost was computed
 
 	keyChange      uint32 // number of the last change of keys that this processor knows of
 	nextKeyWarning int64  // when followKeys may warn again
@@ -199,7 +200,7 @@ func (p *Processor) step(now int64) error {
 		if !p.cfg.Multicast.IsValid() {
 			p.net.SetPeers(c.MemberAddresses())
 		} else {
-			l.soleOnHost = !p.facts.Loopback && !anyOnThisHost(c.MemberAddresses(), p.facts.Local.Addr())
+			p.updateSoleOnHost(c.MemberAddresses())
 		}
 	}
 	if len(out.Trains) == 0 {
@@ -207,6 +208,17 @@ func (p *Processor) step(now int64) error {
 	}
 	out.NoLoopback = l.soleOnHost && c.Counters.SentOwn == membership // the step has sent no membership datagram
 	return p.net.Send(out)
+}
+
+// updateSoleOnHost sets soleOnHost for the addresses of a new configuration's other members. It asks the
+// kernel only if the answer can have changed, so that a failover does not wait for that.
+func (p *Processor) updateSoleOnHost(members []netip.AddrPort) {
+	l := &p.loop
+	isNew := func(a netip.AddrPort) bool { return !slices.Contains(l.lastMembers, a) }
+	if !l.soleOnHost || slices.ContainsFunc(members, isNew) {
+		l.soleOnHost = !p.facts.Loopback && !anyOnThisHost(members, p.facts.Local.Addr())
+	}
+	l.lastMembers = members
 }
 
 // offersPerPass bounds the work for handles in one pass: how often a delivery is offered to a handle. With 1,000

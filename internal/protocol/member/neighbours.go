@@ -92,6 +92,15 @@ func (n *neighbours) find(id wire.ProcessorID) *peer {
 }
 
 func (n *neighbours) index(id wire.ProcessorID) (int, bool) {
+	// Ids usually count from 1, and the list lacks only this processor's. A search would read
+	// several peers, which in a large cluster are not in the cache.
+	guess := uint(id) - 1
+	if id > n.cfg.Self.ID {
+		guess--
+	}
+	if guess < uint(len(n.list)) && n.list[guess].id == id {
+		return int(guess), true
+	}
 	return slices.BinarySearchFunc(n.list, id, func(p *peer, id wire.ProcessorID) int { return cmp.Compare(p.id, id) })
 }
 
