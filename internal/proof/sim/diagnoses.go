@@ -103,6 +103,7 @@ func (w *world) recordCarried(n, r *node, p *parcel, stopped bool) {
 // recordTaken records that n has given a datagram to its protocol, with that verdict.
 func (w *world) recordTaken(n *node, p *parcel, v wire.Verdict) {
 	if p.from == w.outsider {
+		w.relayed = w.relayed || p.kind == wire.KindChallenge && v == wire.OK
 		return
 	}
 	l := w.linkRecord(p.from, n)
@@ -225,10 +226,12 @@ func (w *world) isTrue(n, o *node, c diagnosis.Claim) bool {
 		return n.set.Detect != o.set.Detect || n.set.Beacon != o.set.Beacon || n.set.Message != o.set.Message
 	case diagnosis.OtherIdentity:
 		return w.coverage.Lies > 0 || slices.ContainsFunc(w.nodes, func(x *node) bool { return x.set.Seal != n.set.Seal })
+	case diagnosis.DuplicateID: // an outsider that passes on Challenges and their answers does use the id at its address
+		return w.relayed
 	case diagnosis.Crowded:
 		return len(w.nodes) > member.MaxMembers(batch.MinDatagram)
 	}
-	return false // honest worlds have no forgeries and no duplicate ids
+	return false // honest worlds have no forgeries
 }
 
 // wasBroken reports whether, since a time, one of two processors has not heard the other for a

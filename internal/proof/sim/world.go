@@ -81,6 +81,7 @@ type world struct {
 	outsider   *node       // sends forgeries and replays; it is no processor
 	recorded   []parcel    // what it has recorded
 	lied       bool        // somebody has lied
+	relayed    bool        // the outsider has passed on a Challenge
 	judge      trial.Judge // of a replicated service
 	other      trial.Judge // of another one with the same name
 	companions map[passage]companion
