@@ -13,7 +13,7 @@ import (
 type machineTime struct {
 	busy    int64 // everything but waiting
 	softirq int64
-	stolen  int64 // by the hypervisor
+	stolen  int64 // time that the hypervisor withheld from the machine
 	total   int64
 }
 

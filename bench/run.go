@@ -159,7 +159,7 @@ func newKeyFiles(from string) (paths [2]string, remove func(), err error) {
 // bench runs scenarios.
 type bench struct {
 	Options
-	machines []*fleet.Machine // of the hosts, if they are not all on this one
+	machines []*fleet.Machine // the machines on which the hosts run; nil = all run on this machine
 	keys     [2]string        // files, for runs whose datagrams are sealed
 	env      Environment
 	progress *progress

@@ -33,8 +33,9 @@ type answer struct {
 	size     int   // size in bytes of the pieces last requested; 0 = no pieces were requested
 }
 
-// noteAnswer notes which answer brings the next piece. Pieces of another size begin anew, so that
-// those of an earlier answer, whose longer pieces were lost, do not make this answer seem incomplete.
+// noteAnswer notes which answer brings the next piece. When the size of the pieces changes, the
+// record starts again. Otherwise an earlier answer, whose longer pieces were lost, would make this
+// answer seem incomplete.
 func (d *partial) noteAnswer(a answer) {
 	if len(d.spans) == 0 || a.size != d.answer.size {
 		d.spans, d.longest, d.mixed = d.spans[:0], 0, false

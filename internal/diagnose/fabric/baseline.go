@@ -15,8 +15,8 @@ type Baseline map[string]Traffic
 
 // A result grows with the square of its hosts, so it is read as a stream, a row of links at a time.
 const (
-	maxValueBytes = 16 << 20  // of one row, host or finding
-	maxBaseBytes  = 256 << 20 // of a result, without the allowance for its pairs of hosts
+	maxValueBytes = 16 << 20  // size limit of one row, host or finding
+	maxBaseBytes  = 256 << 20 // size limit of a result, without the allowance for its pairs of hosts
 	maxPairBytes  = 16 << 10  // of one pair in all tests, even if the JSON is indented
 )
 

@@ -51,7 +51,7 @@ func port(packets uint64, counters map[string]uint64) Card {
 
 func TestErrorsHaveLimits(t *testing.T) {
 	for name, c := range map[string]struct {
-		errors []uint64 // in each pass of a million packets
+		errors []uint64 // number of errors in each pass, which has a million packets
 		bad    bool
 	}{
 		"one error":                {[]uint64{1}, false},

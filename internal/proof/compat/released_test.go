@@ -68,7 +68,7 @@ func TestRelease(t *testing.T) {
 	releases := load(t)
 	first := releases[0]
 	output(t, first.root, "go", "build", "-o", first.newer, "./cmd/stampede")
-	for _, r := range releases { // in turn, so that packages which have not changed are compiled once
+	for _, r := range releases { // the builds run one after the other, so that unchanged packages are compiled once
 		output(t, r.root, "go", "build", "-o", r.older, r.overlay(t, func(string) bool { return true }), "./cmd/stampede")
 	}
 	for name, test := range map[string]func(*release, *testing.T){

@@ -61,8 +61,8 @@ type linkState struct {
 // nodeRecord is what has happened to a processor in one life. Times are the world's.
 type nodeRecord struct {
 	lastPass   int64
-	lastHeldUp int64 // when it was last paused, starved, or kept waiting by a program that polls
-	heldUp     int64 // for how long in all
+	lastHeldUp int64 // time at which the processor was last paused, starved, or kept waiting by a program that polls
+	heldUp     int64 // total time for which the processor was held up in these ways
 	nextStatus int64
 	told       []diagnosis.Kind
 }

@@ -30,7 +30,7 @@ type node struct {
 	buffer  int   // datagrams that the socket buffer holds
 	memory  memory
 
-	portBusyUntil int64 // when its port has passed on all that is queued; see congestion.go
+	portBusyUntil int64 // time at which the queue of the switch port to this node is empty; see congestion.go
 
 	life            int         // number of the present life, from 1; 0 before the first
 	who             wire.Member // in the present life, as the trace names it
