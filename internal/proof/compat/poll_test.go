@@ -1,10 +1,12 @@
 package compat
 
 import (
+	"context"
 	"io"
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
@@ -16,9 +18,8 @@ import (
 // testPolling lets a sequencer that polls answer the program of a released daemon, so that datagrams have both
 // stamps and messages. Both must receive the same messages in the same order.
 func (r *release) testPolling(t *testing.T) {
-	const requests = 300 // see --count and --deliver
 	dir, ctx, peers := t.TempDir(), testenv.Context(t), testenv.FreePorts(t, "127.0.0.1", 2)
-	key, socket, recorded := filepath.Join(dir, "key"), filepath.Join(dir, "s"), filepath.Join(dir, "trace")
+	key, socket := filepath.Join(dir, "key"), filepath.Join(dir, "s")
 	output(t, dir, r.older, "keygen", key)
 	start(t, r.older, "daemon", "--cluster", dir, "--id", "2", "--bind", peers[1].String(), "--peers", peers[0].String(), "--key", key,
 		"--expect", "2", "--start-together", "--detect", "30s", "--daemon-socket", socket)
@@ -32,6 +33,15 @@ func (r *release) testPolling(t *testing.T) {
 	testenv.Must(t, err)
 	testenv.Must(t, h.Join(ctx, evs.GroupNamed("node")))
 	testenv.Must(t, p.Start(ctx))
+	// A reply carries a stamp only if the request arrives while this goroutine spins, which is rare on a busy machine.
+	for round := 0; !hasSentStampsWithMessages(p); round++ {
+		r.answerNode(t, ctx, h, socket, filepath.Join(dir, "trace"+strconv.Itoa(round)))
+	}
+}
+
+// answerNode runs a program of the release at the daemon's socket, answers each of its messages, and compares the orders.
+func (r *release) answerNode(t *testing.T, ctx context.Context, h *evs.Handle, socket, recorded string) {
+	const requests = 300 // see --count and --deliver
 	node := start(t, r.older, "node", "--dial", socket, "--rate", "500", "--count", "300", "--deliver", "600", "--trace", recorded)
 
 	var senders []uint32
@@ -55,13 +65,15 @@ func (r *release) testPolling(t *testing.T) {
 	if released := sendersIn(t, recorded); !slices.Equal(released, senders) {
 		t.Errorf("the released program has received from\n%v, and the present one from\n%v", released, senders)
 	}
+}
+
+// hasSentStampsWithMessages reports whether p has sent a datagram with both, which two counters count.
+func hasSentStampsWithMessages(p *evs.Processor) bool {
 	count := map[string]uint64{}
 	for _, m := range p.Metrics() {
 		count[m.Name] = m.Value
 	}
-	if count["order_sent"] >= count["order_sent_data"]+count["order_sent_stamps"] {
-		t.Error("no datagram had both stamps and messages")
-	}
+	return count["order_sent"] < count["order_sent_data"]+count["order_sent_stamps"]
 }
 
 // sendersIn returns the sender of each delivery in a trace.
