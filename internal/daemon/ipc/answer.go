@@ -53,15 +53,20 @@ const answerBytes = 24
 //	└──────┴──┴─────┴──────┴──┴──┴──────┴──────┘
 type Answer struct {
 	Op     Op    // of the request, or Bye
-	Flags  uint8 // of a welcome: Trailers
+	Flags  uint8 // only a welcome has flags
 	Status Status
 	ID     uint32 // of the request
 	Number uint64 // of the message, for OpMcast; for Bye, how many messages without FlagConfirm the daemon has accepted
 	Body   []byte // the error's text unless Status is StatusOK; after Parse, part of the record
 }
 
-// Trailers is a flag of the welcome: the daemon understands FlagTrailer.
-const Trailers = 1
+// Flags of the welcome.
+const (
+	Trailers       = 1 << iota // the daemon understands FlagTrailer
+	HasEventRing               // the daemon has granted FlagEventRing
+	HasRequestRing             // the daemon has granted FlagRequestRing
+	AwaitsAttach               // the daemon has granted FlagAttach, and Answer.Number is the ticket
+)
 
 // Parse parses a record from a Buffer.
 func (a *Answer) Parse(b []byte) error {

@@ -18,10 +18,11 @@ const (
 	KindReleased                     // the cluster no longer needs a message sent with FlagLend
 	KindShared                       // the next events are in a block of shared memory
 	KindGroup                        // a GroupChange
+	KindRun                          // a Message whose payload is the frames of several messages; only in the event ring
 	numKinds
 )
 
-var kindNames = [numKinds]string{"0", "deliver", "transitional", "regular", "released", "shared", "group"}
+var kindNames = [numKinds]string{"0", "deliver", "transitional", "regular", "released", "shared", "group", "run"}
 
 func (k Kind) String() string {
 	if k < numKinds {

@@ -19,6 +19,7 @@ const (
 	OpMembers               // asks for the latest regular configuration
 	OpQuery                 // asks the question in the body; the answer is JSON
 	OpCommand               // executes an operator's command in the body
+	OpAttach                // makes a second connection the event socket; its only request, with the ticket as body
 	numOps
 )
 
@@ -26,7 +27,13 @@ const (
 // closes the connection, and Status and Body give the reason.
 const Bye Op = 0xff
 
-var opNames = [numOps]string{"0", "hello", "join", "leave", "mcast", "flush", "members", "query", "command"}
+// Room is the operation of an answer that belongs to no request: the request ring has room again.
+const Room Op = 0xfe
+
+// TicketBytes is the length of the body of OpAttach.
+const TicketBytes = 8
+
+var opNames = [numOps]string{"0", "hello", "join", "leave", "mcast", "flush", "members", "query", "command", "attach"}
 
 func (o Op) String() string {
 	if o < numOps {
@@ -48,6 +55,9 @@ const (
 
 	FlagAllGroups    = FlagJoined     // hello: receive the messages of all groups
 	FlagGroupChanges = FlagSameGroups // hello: receive the changes of the joined groups
+	FlagEventRing    = FlagConfirm    // hello: pass events through a ring in shared memory
+	FlagRequestRing  = FlagLend       // hello: pass requests through a ring in shared memory
+	FlagAttach       = FlagNoWait     // hello: pass no descriptor; the event socket is a second connection
 	FlagTrailer      = FlagControl    // mcast: the message is followed by a trailer, with which the program may withdraw it
 )
 
