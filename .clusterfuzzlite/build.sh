@@ -23,3 +23,4 @@ target fuzz FuzzProcessor
 target internal/protocol/groups FuzzTable
 target internal/daemon/ipc FuzzRecords
 target internal/keyfile FuzzParse
+target internal/replication/port FuzzFrames

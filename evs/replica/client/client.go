@@ -1,0 +1,286 @@
+// Package client uses a replicated service from outside its cluster, through the ports that its replicas serve.
+//
+// A [Client] keeps thousands of commands in flight. The service applies each once and in order, also when the serving replica fails: the
+// Client then moves to another one. [Follow] receives the events that the service emits, without gaps or duplicates.
+//
+// The package needs neither the cluster's key nor package evs. docs/port.md specifies the protocol.
+package client
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"iter"
+	"sync"
+
+	"stampede/internal/replication/port"
+)
+
+// Window is the most commands of a Client whose results were not yet taken from Results.
+const Window = port.Window
+
+const (
+	// maxUnansweredBytes is the size of the unanswered commands at which Send blocks.
+	maxUnansweredBytes = 16 << 20
+	// Without further commands, results are acknowledged after ackBytes of them, or after ackHeartbeats, which is a second.
+	ackBytes      = 1 << 20
+	ackHeartbeats = 20
+)
+
+// Session identifies the commands of one Client. A program that stores it before sending can learn from Retire, after a crash, which
+// commands were applied. Whoever knows the secret can send commands in the session.
+type Session struct {
+	History string   `json:"history"`
+	ID      uint64   `json:"id"`
+	Secret  [16]byte `json:"secret"`
+}
+
+// Result is what the machine returned for the command with a number. The caller may keep Data.
+type Result struct {
+	Number uint64
+	Data   []byte
+}
+
+// Client is a session with a service. Any goroutine may call its methods.
+type Client struct {
+	// One goroutine connects and reads, and each connection has one that writes. Both handle all that has collected with one system
+	// call, and neither waits for more.
+
+	dialer  *dialer
+	welcome port.Welcome // the first one, which has the session
+	stop    context.CancelFunc
+	running sync.WaitGroup
+
+	mu                    sync.Mutex
+	sent, received, taken uint64       // numbers of the last command, the last result, and the last result that Results has returned
+	unanswered            bytes.Buffer // frames of the commands after received
+	written               int          // bytes of unanswered that the connection's writer has taken
+	ackDue                bool
+	results               [Window][]byte // results after taken, by number modulo Window
+	err                   error          // why the session has ended
+	room, arrived, work   sync.Cond      // wake Send, Results and the writer
+}
+
+// Connect opens a session. It tries the addresses until one answers, the replicas refuse, or ctx ends. The Client outlives ctx.
+func Connect(ctx context.Context, o Options) (*Client, error) {
+	d, err := newDialer(o)
+	if err != nil {
+		return nil, err
+	}
+	conn, err := d.connect(ctx, port.Hello{Purpose: port.Commands})
+	if err != nil {
+		return nil, err
+	}
+	c := &Client{dialer: d, welcome: conn.welcome}
+	c.room.L, c.arrived.L, c.work.L = &c.mu, &c.mu, &c.mu
+	ctx, c.stop = context.WithCancel(context.WithoutCancel(ctx))
+	conn.detach()
+	conn.detach = context.AfterFunc(ctx, func() { port.Close(conn.Conn) })
+	c.running.Go(func() { c.end(c.run(ctx, conn)) })
+	return c, nil
+}
+
+// Session returns the session, which never changes.
+func (c *Client) Session() Session {
+	return Session{formatHistory(c.welcome.History), c.welcome.Session.ID, c.welcome.Session.Secret}
+}
+
+// Send copies a command, and returns its number: 1, 2, 3, and so on. It does not wait for the network. It blocks while Window results
+// were not taken from Results, or 16 MiB of commands are unanswered. If it returns an error, the command is not sent and uses no number.
+func (c *Client) Send(ctx context.Context, command []byte) (number uint64, err error) {
+	if uint64(len(command)) > uint64(c.welcome.MaxCommand) {
+		return 0, fmt.Errorf("%w: it has %d bytes, and can have %d; see Limits.MaxMessageBytes of the processors", ErrTooLarge, len(command), c.welcome.MaxCommand)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	err = c.wait(ctx, &c.room, func() bool { return c.err == nil && c.sent-c.taken < Window && c.unanswered.Len() < maxUnansweredBytes })
+	if err != nil {
+		return 0, err
+	}
+	c.sent++
+	c.unanswered.Grow(4 + port.NumberedOverhead + len(command))
+	c.unanswered.Write(port.AppendNumbered(c.unanswered.AvailableBuffer(), port.TypeCommand, c.sent, command))
+	c.work.Signal()
+	return c.sent, nil
+}
+
+// Results returns the results in the order of their commands, and waits for further ones. Each result is returned once, so a loop may
+// be left and begun again. Its body may call Send.
+//
+// An error is the last item. That of ctx leaves the session as it is. Any other has ended the session, and the commands without a
+// result may or may not have been applied.
+func (c *Client) Results(ctx context.Context) iter.Seq2[Result, error] {
+	return func(yield func(Result, error) bool) {
+		for {
+			if result, err := c.take(ctx); !yield(result, err) || err != nil {
+				return
+			}
+		}
+	}
+}
+
+func (c *Client) take(ctx context.Context) (Result, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err := c.wait(ctx, &c.arrived, func() bool { return c.taken < c.received }); err != nil {
+		return Result{}, err
+	}
+	c.taken++
+	result := Result{c.taken, c.results[c.taken%Window]}
+	c.results[c.taken%Window] = nil
+	c.room.Broadcast()
+	return result, nil
+}
+
+// wait blocks until done reports true, or ctx or the session ends. The caller holds c.mu.
+func (c *Client) wait(ctx context.Context, cond *sync.Cond, done func() bool) error {
+	for {
+		switch {
+		case ctx.Err() != nil:
+			return c.dialer.withProblem(ctx.Err())
+		case done():
+			return nil
+		case c.err != nil:
+			return c.err
+		}
+		stop := context.AfterFunc(ctx, func() {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			cond.Broadcast()
+		})
+		cond.Wait()
+		stop()
+	}
+}
+
+// Close ends the Client at once. Commands without a result may still be applied: Retire prevents that, and tells which were.
+func (c *Client) Close() error {
+	c.end(ErrClosed)
+	c.running.Wait()
+	return nil
+}
+
+func (c *Client) end(err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.err == nil {
+		c.err = err
+	}
+	c.stop()
+	c.room.Broadcast()
+	c.arrived.Broadcast()
+}
+
+// run uses one connection after another, and returns why the session has ended.
+func (c *Client) run(ctx context.Context, conn *conn) error {
+	for {
+		var writer sync.WaitGroup
+		closed, acked := false, c.received
+		writer.Go(func() { c.write(conn, acked, &closed) })
+		err := c.read(conn)
+		conn.close()
+		c.mu.Lock()
+		closed, c.written = true, 0
+		c.work.Signal()
+		c.mu.Unlock()
+		writer.Wait()
+		if code := codeOf(err); code > port.Unavailable {
+			return fmt.Errorf("%w: %v", errorOfCode[code], err)
+		}
+		conn, err = c.dialer.connect(ctx, port.Hello{Purpose: port.Commands, History: c.welcome.History, Session: c.welcome.Session, Number: c.received})
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// write sends acknowledgements and the unanswered commands, until a write fails or *closed, which c.mu guards, is set.
+func (c *Client) write(conn *conn, acked uint64, closed *bool) {
+	var b []byte
+	for {
+		c.mu.Lock()
+		for !*closed && c.written == c.unanswered.Len() && !(c.ackDue && acked < c.received) {
+			c.work.Wait()
+		}
+		if *closed {
+			c.mu.Unlock()
+			return
+		}
+		if b, c.ackDue = b[:0], false; acked < c.received {
+			acked = c.received
+			b = port.AppendNumbered(b, port.TypeAck, acked, nil)
+		}
+		b = append(b, c.unanswered.Bytes()[c.written:]...)
+		c.written = c.unanswered.Len()
+		c.mu.Unlock()
+		if _, err := conn.Write(b); err != nil {
+			return // the reader fails too, after the frames that have arrived
+		}
+	}
+}
+
+// read receives results until the connection fails.
+func (c *Client) read(conn *conn) error {
+	for unacked := 0; ; {
+		c.mu.Lock()
+		before := c.received
+		progress, err := c.receive(&conn.frames)
+		if unacked += progress; unacked >= ackBytes {
+			unacked, c.ackDue = 0, true
+			c.work.Signal()
+		}
+		c.mu.Unlock()
+		if c.received > before {
+			c.arrived.Broadcast()
+			c.room.Broadcast()
+		}
+		if err == nil {
+			err = conn.frames.Fill()
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// receive handles the buffered frames, and returns how much they count toward ackBytes. The caller holds c.mu.
+func (c *Client) receive(frames *port.Reader) (progress int, err error) {
+	for {
+		f, ok, err := frames.Next(port.MaxFrame)
+		switch {
+		case !ok:
+			return progress, err
+		case f.Type == port.TypeError:
+			return progress, f.Err()
+		case f.Type == port.TypeHeartbeat:
+			progress += ackBytes / ackHeartbeats
+		case f.Type == port.TypeResult:
+			if f.Number() != c.received+1 || c.written == 0 {
+				return progress, port.Errorf(port.Invalid, "the server sent result %d after %d, with %d commands sent", f.Number(), c.received, c.sent)
+			}
+			c.received++
+			c.results[c.received%Window] = f.Body()
+			c.written -= len(c.unanswered.Next(port.FrameBytes(c.unanswered.Bytes())))
+			progress += len(f.Body())
+		}
+	}
+}
+
+// Retire closes a session for good, and returns the number of its last command that was applied. No later one will be. A program calls
+// it for the Session of its predecessor, and then opens its own. Retire can be repeated, until the service evicts the session.
+func Retire(ctx context.Context, o Options, s Session) (last uint64, err error) {
+	d, err := newDialer(o)
+	if err != nil {
+		return 0, err
+	}
+	history, err := parseHistory(s.History)
+	if err != nil {
+		return 0, err
+	}
+	conn, err := d.connect(ctx, port.Hello{Purpose: port.Retire, History: history, Session: port.Session{ID: s.ID, Secret: s.Secret}})
+	if err != nil {
+		return 0, err
+	}
+	conn.close()
+	return conn.welcome.Last, nil
+}

@@ -1,0 +1,86 @@
+package port
+
+import (
+	"io"
+	"net"
+)
+
+// BufferBytes is how much a Reader reads at once, unless a frame is longer.
+const BufferBytes = 64 << 10
+
+// Reader splits a stream into frames. Its memory grows with the bytes that arrive, never with the length that a frame claims.
+type Reader struct {
+	In io.Reader
+	// Reuse lets Fill overwrite the frames that were returned. Without it they stay valid, for one allocation per BufferBytes.
+	Reuse bool
+
+	buffer []byte
+	start  int // offset of the first byte that was not returned
+}
+
+// Next returns the next frame if all of it is buffered. A length above limit is an error.
+func (r *Reader) Next(limit int) (f Frame, ok bool, err error) {
+	b := r.buffer[r.start:]
+	if len(b) < 4 {
+		return f, false, nil
+	}
+	n := le.Uint32(b)
+	if n == 0 || uint64(n) > uint64(limit) {
+		return f, false, Errorf(Invalid, "a frame has the length %d, which must be 1 to %d: see docs/port.md", n, limit)
+	}
+	end := 4 + int(n)
+	if len(b) < end {
+		return f, false, nil
+	}
+	f = Frame{Type(b[4]), b[5:end:end]}
+	if int(f.Type) < len(fixedBytes) && len(f.fields) < fixedBytes[f.Type] {
+		return Frame{}, false, Errorf(Invalid, "a frame of type %d is too short for its fields: see docs/port.md", f.Type)
+	}
+	r.start += end
+	return f, true, nil
+}
+
+// Partial returns the buffered beginning of the next frame, after Next has returned no frame.
+func (r *Reader) Partial() []byte { return r.buffer[r.start:] }
+
+// Fill reads once. Call it only after Next has returned neither a frame nor an error.
+func (r *Reader) Fill() error {
+	rest := r.Partial()
+	if len(r.buffer) == cap(r.buffer) || r.Reuse && r.start > 0 {
+		size := BufferBytes
+		if r.buffer == nil {
+			size = 4 + MaxHello
+		} else if len(rest) >= BufferBytes {
+			size = len(rest) + min(len(rest), FrameBytes(rest)-len(rest))
+		}
+		if !r.Reuse || size != cap(r.buffer) {
+			r.buffer = make([]byte, 0, size)
+		}
+		r.buffer, r.start = append(r.buffer[:0], rest...), 0
+	}
+	n, err := r.In.Read(r.buffer[len(r.buffer):cap(r.buffer)])
+	if r.buffer = r.buffer[:len(r.buffer)+n]; n > 0 {
+		return nil
+	}
+	return err
+}
+
+// Read waits for the next frame.
+func (r *Reader) Read(limit int) (Frame, error) {
+	for {
+		if f, ok, err := r.Next(limit); ok || err != nil {
+			return f, err
+		}
+		if err := r.Fill(); err != nil {
+			return Frame{}, err
+		}
+	}
+}
+
+// Close closes c at once. The Close method of a TLS connection would wait for seconds if the peer does not read.
+func Close(c net.Conn) {
+	if wrapper, ok := c.(interface{ NetConn() net.Conn }); ok {
+		wrapper.NetConn().Close()
+	}
+	c.Close()
+}
