@@ -85,7 +85,7 @@
 //
 // session.go makes them, and has Step and Deliver. Receive is in receive.go, and what else drivers
 // ask and tell in driver.go. The parts share setup (config.go), which does not change, and progress
-// (marks.go).
+// (marks.go). invariants.go states what holds after each step.
 //
 // docs/protocol.md describes the protocol.
 package order

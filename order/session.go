@@ -171,6 +171,9 @@ func (s *Session) Step(now int64, q Source, out *batch.SendBatch) {
 	s.acks.acknowledge(now, backlog, out)
 	s.repairs.reportPaths()
 	s.Counters.WalkLag.Record(int64(s.Counters.Kept + s.Counters.Sent - s.Counters.Positions))
+	if batch.Invariants {
+		s.assertInvariants()
+	}
 }
 
 // numberDatagrams takes datagrams from the queue and appends them to the

@@ -236,14 +236,11 @@ func (n *node) pass() {
 // invariants checks what must be true after each step of each node.
 func (n *node) invariants() {
 	s := n.s
-	if !(s.freed <= s.released && s.released <= s.delivered && s.delivered <= s.aru && s.freed <= s.stable && s.stable <= s.aru) {
-		n.w.t.Fatalf("member %d: marks out of order: freed %d released %d delivered %d stable %d aru %d", n.i, s.freed, s.released, s.delivered, s.stable, s.aru)
+	if s.phase == running && !s.audit.isolated {
+		s.assertInvariants()
 	}
 	if s.released > 0 && s.walk.positions.at(s.released).deliveries > n.told {
 		n.w.t.Fatalf("member %d: position %d counts as released, but delivery %d of %d is not", n.i, s.released, s.walk.positions.at(s.released).deliveries, n.told)
-	}
-	if s.sender.data-s.sender.releasedMark.data > uint64(max(s.cfg.History, 1)) || s.sender.next-1-s.sender.releasedMark.seq > s.sender.self.limit {
-		n.w.t.Fatalf("member %d has %d datagrams of data out, history %d", n.i, s.sender.data-s.sender.releasedMark.data, s.cfg.History)
 	}
 	if ahead := n.ahead(); s.phase == running && ahead != s.Counters.Kept+s.Counters.Sent-s.Counters.Positions {
 		n.w.t.Fatalf("member %d holds %d datagrams ahead of the walk, and counts %+v", n.i, ahead, s.Counters)

@@ -95,6 +95,7 @@
 //	install.go      when a configuration begins
 //	operational.go  while it is running
 //	isolate.go      when this processor may differ from the other members
+//	invariants.go   what holds after each step, in each phase
 //
 // The protocol follows Totem (Amir, Moser, Melliar-Smith, Agarwal, Ciarfella,
 // "The Totem Single-Ring Ordering and Membership Protocol", ACM TOCS 1995), with

@@ -220,6 +220,9 @@ func (m *Machine) Step(now int64, q Source, out *batch.SendBatch) {
 		m.checkAlarm(now, netip.AddrPort{})
 	}
 	m.pauses.expectedBy = m.Deadline()
+	if batch.Invariants {
+		m.assertInvariants()
+	}
 }
 
 // Advance is order.Session.Advance, unless the configuration is changing.

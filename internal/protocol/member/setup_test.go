@@ -30,7 +30,7 @@ func newMemory() *order.Memory {
 // sequencer.
 func configurationOfTwo(epoch uint64, mem *order.Memory) configuration {
 	id := wire.ConfigID{Epoch: epoch, Rep: 1, RepIncarnation: 5}
-	return configuration{id: id, session: order.New(order.Config{
+	return configuration{id: id, seen: id, salts: make([]wire.Salt, 2), addresses: []netip.AddrPort{there}, session: order.New(order.Config{
 		ID: id, Members: []wire.Member{{ID: 1, Incarnation: 5}, {ID: 2, Incarnation: 5}}, Addresses: []netip.AddrPort{here, there},
 		Datagram: 1000, MaxMessage: 1 << 10, Window: 1000, History: 500,
 	}, mem, 1)}
