@@ -1,7 +1,7 @@
 // Package libevs contains a library in C with which programs use a stampede daemon. It has
-// the interface of Corosync's EVS service. The sources are in src, the headers in include,
-// the manual in man, and examples in examples. The Makefile builds and installs them.
-// docs/libevs.md is the introduction.
+// the interface of Corosync's EVS service. The client core is in core, the interface in src,
+// the headers in include, the manual in man, and examples in examples. The Makefile builds
+// and installs them. docs/libevs.md is the introduction.
 //
 // Build is for programs in Go that compile a program in C. The tests build the library and
 // run programs in C against daemons.
@@ -17,7 +17,7 @@ import (
 	"strings"
 )
 
-//go:embed src include Makefile
+//go:embed core src include Makefile
 var sources embed.FS
 
 // Object is the name of the object file that Build creates.
@@ -33,7 +33,7 @@ func Build(ctx context.Context, cc, dir string) error {
 	if err := os.CopyFS(dir, sources); err != nil {
 		return fmt.Errorf("libevs: %w", err)
 	}
-	files, err := fs.Glob(sources, "src/*.c")
+	files, err := fs.Glob(sources, "*/*.c")
 	if err != nil {
 		return fmt.Errorf("libevs: %w", err)
 	}

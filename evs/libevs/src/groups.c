@@ -9,7 +9,7 @@
  * group is marked as uncertain, and the request is repeated before the next one. That
  * does no harm, since the daemon does not count.
  *
- * The functions run under request_lock.
+ * The functions run under the requester's lock.
  */
 #include <stdlib.h>
 
@@ -17,7 +17,7 @@
 
 enum {
 	MAX_JOIN = 50,                         /* groups of one call, as in Corosync */
-	MAX_LEAVE = (1 << 20) / GROUP_BYTES /* as many as a request of Corosync could hold */
+	MAX_LEAVE = (1 << 20) / IPC_GROUP_BYTES /* as many as a request of Corosync could hold */
 };
 
 /* find_group returns the index of a group, or where it would be. */
@@ -27,7 +27,7 @@ static size_t find_group(const struct handle *h, const struct evs_group *g, bool
 	*found = false;
 	while (low < high) {
 		size_t mid = low + (high - low) / 2;
-		int c = memcmp(h->joined[mid].group.key, g->key, GROUP_BYTES);
+		int c = memcmp(h->joined[mid].group.key, g->key, IPC_GROUP_BYTES);
 		if (c == 0) {
 			*found = true;
 			return mid;
@@ -73,12 +73,7 @@ static size_t certain_cnt(const struct handle *h)
 }
 
 /* set_sendable lets evs_mcast_joined send to all groups that are certainly joined. */
-static void set_sendable(struct handle *h)
-{
-	pthread_mutex_lock(&h->send_lock);
-	h->sendable_cnt = certain_cnt(h);
-	pthread_mutex_unlock(&h->send_lock);
-}
+static void set_sendable(struct handle *h) { sender_set_joined(&h->client.sender, certain_cnt(h)); }
 
 /*
  * tell_daemon sends a join or leave: CS_ERR_TIMEOUT if the daemon does not answer.
@@ -87,16 +82,15 @@ static void set_sendable(struct handle *h)
  * the daemon executes requests in order. After a join, it may be sent to when the daemon
  * has answered.
  */
-static cs_error_t tell_daemon(struct handle *h, enum operation op, const struct evs_group *groups, size_t cnt)
+static cs_error_t tell_daemon(struct handle *h, unsigned op, const struct evs_group *groups, size_t cnt)
 {
 	if (cnt == 0)
-		return send_check(h);
-	struct sending s = {.request = {.op = op, .groups = groups, .group_cnt = cnt},
-			    .leaves = op == OP_LEAVE, .sendable_after = certain_cnt(h)};
+		return connection_check(&h->client.conn);
+	struct sending s = {.request = {.op = op, .groups = groups, .group_cnt = cnt}, .joined_after = certain_cnt(h)};
 	struct answer a;
-	cs_error_t err = request(h, &s, h->timeout_ms, &a);
+	cs_error_t err = requester_call(&h->client.requester, &s, h->client.conn.timeout_ms, &a);
 	if (err == CS_ERR_TIMEOUT)
-		error_set(h, "the daemon did not answer within %u ms", h->timeout_ms);
+		error_set(&h->client.conn, "the daemon did not answer within %u ms", h->client.conn.timeout_ms);
 	return err;
 }
 
@@ -108,7 +102,7 @@ static cs_error_t repeat_uncertain(struct handle *h)
 		struct joined_group *g = &h->joined[i];
 		if (!g->uncertain)
 			continue;
-		err = tell_daemon(h, g->times > 0 ? OP_JOIN : OP_LEAVE, &g->group, 1);
+		err = tell_daemon(h, g->times > 0 ? IPC_OP_JOIN : IPC_OP_LEAVE, &g->group, 1);
 		g->uncertain = err != CS_OK;
 	}
 	remove_left(h);
@@ -124,7 +118,7 @@ static size_t new_groups(const struct handle *h, const struct evs_group *groups,
 		bool found;
 		find_group(h, &groups[i], &found);
 		for (size_t k = 0; k < n && !found; k++)
-			found = memcmp(&out[k], &groups[i], GROUP_BYTES) == 0;
+			found = memcmp(&out[k], &groups[i], IPC_GROUP_BYTES) == 0;
 		if (!found)
 			out[n++] = groups[i];
 	}
@@ -138,7 +132,7 @@ static cs_error_t join(struct handle *h, const struct evs_group *groups, size_t 
 	if (err != CS_OK)
 		return err;
 	size_t n = new_groups(h, groups, cnt, out);
-	if (h->joined_cnt + n > h->info.max_groups)
+	if (h->joined_cnt + n > h->client.conn.welcome.max_groups)
 		return CS_ERR_TOO_MANY_GROUPS;
 	if (n > 0) {
 		struct joined_group *joined = realloc(h->joined, (h->joined_cnt + n) * sizeof *joined);
@@ -146,7 +140,7 @@ static cs_error_t join(struct handle *h, const struct evs_group *groups, size_t 
 			return CS_ERR_NO_MEMORY;
 		h->joined = joined;
 	}
-	err = tell_daemon(h, OP_JOIN, out, n);
+	err = tell_daemon(h, IPC_OP_JOIN, out, n);
 	for (size_t i = 0; i < n && err == CS_ERR_TIMEOUT; i++)
 		add_group(h, &out[i])->uncertain = true;
 	for (size_t i = 0; i < cnt && err == CS_OK; i++)
@@ -184,7 +178,7 @@ static cs_error_t leave(struct handle *h, const struct evs_group *groups, size_t
 	if (out == NULL)
 		return CS_ERR_NO_MEMORY;
 	size_t done = count_leaves(h, groups, cnt, out, &out_cnt);
-	err = tell_daemon(h, OP_LEAVE, out, out_cnt);
+	err = tell_daemon(h, IPC_OP_LEAVE, out, out_cnt);
 	for (size_t i = 0; i < done && err != CS_OK; i++)
 		add_group(h, &groups[i])->times++;
 	for (size_t i = 0; i < out_cnt && err == CS_ERR_TIMEOUT; i++)
@@ -204,9 +198,9 @@ static cs_error_t change(evs_handle_t handle, const struct evs_group *groups, si
 	if (err == CS_OK && !can_read(groups, cnt * sizeof *groups))
 		err = CS_ERR_INVALID_PARAM;
 	if (err == CS_OK) {
-		pthread_mutex_lock(&c.h->request_lock);
-		err = f(c.h, groups, cnt);
-		pthread_mutex_unlock(&c.h->request_lock);
+		pthread_mutex_lock(&c.client->requester.lock);
+		err = f(handle_of(&c), groups, cnt);
+		pthread_mutex_unlock(&c.client->requester.lock);
 	}
 	call_end(&c);
 	return err == CS_ERR_TIMEOUT ? CS_ERR_TRY_AGAIN : err;

@@ -7,7 +7,7 @@ EXPORT cs_error_t evs_fd_get(evs_handle_t handle, int *fd)
 	if (!call_begin(&c, handle))
 		return CS_ERR_BAD_HANDLE;
 	if (fd != NULL)
-		*fd = c.h->event_fd;
+		*fd = c.client->conn.event_fd;
 	call_end(&c);
 	return fd != NULL ? CS_OK : CS_ERR_INVALID_PARAM;
 }
@@ -18,7 +18,7 @@ EXPORT cs_error_t evs_context_get(evs_handle_t handle, void **context)
 	if (!call_begin(&c, handle))
 		return CS_ERR_BAD_HANDLE;
 	if (context != NULL)
-		*context = load(&c.h->context);
+		*context = load(&c.client->context);
 	call_end(&c);
 	return context != NULL ? CS_OK : CS_ERR_INVALID_PARAM;
 }
@@ -28,7 +28,7 @@ EXPORT cs_error_t evs_context_set(evs_handle_t handle, void *context)
 	struct call c;
 	if (!call_begin(&c, handle))
 		return CS_ERR_BAD_HANDLE;
-	store(&c.h->context, context);
+	store(&c.client->context, context);
 	call_end(&c);
 	return CS_OK;
 }
@@ -36,16 +36,16 @@ EXPORT cs_error_t evs_context_set(evs_handle_t handle, void *context)
 /* copy_members copies the ids from the answer, which is a regular configuration. */
 static cs_error_t copy_members(const struct answer *a, unsigned int *list, size_t *cnt)
 {
-	if (a->body_len < CHANGE_BYTES)
+	if (a->body_len < IPC_CHANGE_BYTES)
 		return CS_ERR_LIBRARY;
-	size_t n = get32(a->body + 28);
-	if (n > (a->body_len - CHANGE_BYTES) / MEMBER_BYTES)
+	size_t n = get32(a->body + IPC_CONFIG_CHANGE_MEMBERS_AT);
+	if (n > (a->body_len - IPC_CHANGE_BYTES) / IPC_MEMBER_BYTES)
 		return CS_ERR_LIBRARY;
 	if (list != NULL && n > *cnt)
 		n = *cnt;
 	*cnt = n;
 	for (size_t i = 0; list != NULL && i < n; i++)
-		list[i] = get32(a->body + CHANGE_BYTES + i * MEMBER_BYTES);
+		list[i] = get32(a->body + IPC_CHANGE_BYTES + i * IPC_MEMBER_BYTES + IPC_MEMBER_ID_AT);
 	return CS_OK;
 }
 
@@ -55,18 +55,18 @@ EXPORT cs_error_t evs_membership_get(evs_handle_t handle, unsigned int *local_no
 	struct call c;
 	if (!call_begin(&c, handle))
 		return CS_ERR_BAD_HANDLE;
-	struct sending s = {.request = {.op = OP_MEMBERS}};
+	struct sending s = {.request = {.op = IPC_OP_MEMBERS}};
 	struct answer a;
 	cs_error_t err = CS_ERR_INVALID_PARAM;
 	if (member_list_entries != NULL) {
-		pthread_mutex_lock(&c.h->request_lock);
-		err = request(c.h, &s, c.h->timeout_ms, &a);
+		pthread_mutex_lock(&c.client->requester.lock);
+		err = requester_call(&c.client->requester, &s, c.client->conn.timeout_ms, &a);
 		if (err == CS_OK)
 			err = copy_members(&a, member_list, member_list_entries);
-		pthread_mutex_unlock(&c.h->request_lock);
+		pthread_mutex_unlock(&c.client->requester.lock);
 	}
 	if (err == CS_OK && local_nodeid != NULL)
-		*local_nodeid = c.h->info.self.id;
+		*local_nodeid = c.client->conn.welcome.processor;
 	call_end(&c);
 	return err == CS_ERR_TIMEOUT ? CS_ERR_TRY_AGAIN : err;
 }
@@ -76,14 +76,7 @@ EXPORT cs_error_t evs_x_flush(evs_handle_t handle, unsigned int timeout_ms)
 	struct call c;
 	if (!call_begin(&c, handle))
 		return CS_ERR_BAD_HANDLE;
-	struct sending s = {.request = {.op = OP_FLUSH}};
-	struct answer a;
-	pthread_mutex_lock(&c.h->request_lock);
-	uint64_t before = load(&c.h->unconfirmed);
-	cs_error_t err = request(c.h, &s, timeout_ms != 0 ? timeout_ms : c.h->timeout_ms, &a);
-	if (err == CS_OK)
-		store(&c.h->daemon_taken, before);
-	pthread_mutex_unlock(&c.h->request_lock);
+	cs_error_t err = client_flush(c.client, timeout_ms != 0 ? timeout_ms : c.client->conn.timeout_ms);
 	call_end(&c);
 	return err == CS_ERR_TRY_AGAIN ? CS_ERR_TIMEOUT : err;
 }
@@ -95,8 +88,11 @@ EXPORT cs_error_t evs_x_info_get(evs_handle_t handle, evs_x_info_t *info)
 		return CS_ERR_BAD_HANDLE;
 	cs_error_t err = CS_ERR_INVALID_PARAM;
 	if (info != NULL && info->size == sizeof *info) {
-		*info = c.h->info;
-		info->size = sizeof *info;
+		const struct welcome *w = &c.client->conn.welcome;
+		*info = (evs_x_info_t){.size = sizeof *info, .self = {w->processor, 0, w->incarnation}, .origin = w->origin,
+				       .protocol = w->version, .max_message = w->max_message, .max_groups = w->max_groups,
+				       .queue_bytes = w->queue_bytes, .memory_bytes = c.client->receiver.memory_bytes};
+		memcpy(info->daemon, w->daemon, sizeof info->daemon);
 		err = CS_OK;
 	}
 	call_end(&c);
@@ -108,14 +104,16 @@ EXPORT cs_error_t evs_x_stats_get(evs_handle_t handle, evs_x_stats_t *stats)
 	struct call c;
 	if (!call_begin(&c, handle))
 		return CS_ERR_BAD_HANDLE;
-	struct handle *h = c.h;
+	const struct sender *s = &c.client->sender;
+	const struct receiver *r = &c.client->receiver;
 	cs_error_t err = CS_ERR_INVALID_PARAM;
 	if (stats != NULL && stats->size == sizeof *stats) {
 		*stats = (evs_x_stats_t){
-			.size = sizeof *stats, .sent = load(&h->sent), .sent_bytes = load(&h->sent_bytes),
-			.again = load(&h->again), .late = load(&h->late), .events = load(&h->taken),
-			.event_bytes = load(&h->event_bytes), .reads = load(&h->reads),
-			.waiting_bytes = load(&h->waiting), .most_waiting = load(&h->most_waiting), .kept = load(&h->kept)};
+			.size = sizeof *stats, .sent = load(&s->unconfirmed) + load(&c.client->confirmed),
+			.sent_bytes = load(&s->unconfirmed_bytes) + load(&c.client->confirmed_bytes),
+			.again = load(&s->again) + load(&c.client->queue_full), .late = load(&s->late), .events = load(&r->taken),
+			.event_bytes = load(&r->read_bytes), .reads = load(&r->reads), .waiting_bytes = load(&r->waiting),
+			.most_waiting = load(&r->most_waiting), .kept = load(&handle_of(&c)->kept)};
 		err = CS_OK;
 	}
 	call_end(&c);

@@ -1,22 +1,17 @@
 /*
- * The handles of this process.
- *
  * The value of a handle is (check << 32) | index. The index finds it in the table. The
  * check is a random number other than 0, so that a value that was never a handle's, or
  * no longer is, is recognized.
  */
-#include <poll.h>
+#include "handles.h"
+
 #include <stdlib.h>
 #include <sys/random.h>
-#include <sys/socket.h>
-#include <time.h>
 #include <unistd.h>
-
-#include "internal.h"
 
 struct slot {
 	uint32_t check;
-	struct handle *handle;
+	struct client *client;
 };
 
 static struct {
@@ -46,13 +41,6 @@ static void unlock(void)
 	may_hold_lock = false;
 }
 
-int64_t now_ms(void)
-{
-	struct timespec t;
-	clock_gettime(CLOCK_MONOTONIC, &t);
-	return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
-}
-
 /* new_check returns a random number of 31 bits that is not 0. The lock is held. */
 static uint32_t new_check(void)
 {
@@ -69,13 +57,13 @@ static uint32_t new_check(void)
 }
 
 /* find_slot returns the slot of a handle, or NULL. The lock is held. */
-static struct slot *find_slot(evs_handle_t value)
+static struct slot *find_slot(uint64_t value)
 {
 	uint32_t index = (uint32_t)value;
 	if (index >= table.cnt)
 		return NULL;
 	struct slot *s = &table.slots[index];
-	return s->handle != NULL && s->check == (uint32_t)(value >> 32) ? s : NULL;
+	return s->client != NULL && s->check == (uint32_t)(value >> 32) ? s : NULL;
 }
 
 static void before_fork(void)
@@ -95,22 +83,16 @@ static void after_fork_in_parent(void)
 }
 
 /*
- * The child must not use the parent's connections, and must not keep them open: it closes
- * its copies of the descriptors, and its handles become invalid. If a signal handler
+ * The child must not use the parent's connections, and must not keep them open: it releases
+ * its copies of them, and its handles become invalid. If a signal handler
  * forked, the lock may be held by a thread that does not exist in the child: the child
  * makes a new one.
  */
 static void after_fork_in_child(void)
 {
-	for (size_t i = 0; i < table.cnt; i++) {
-		struct handle *h = table.slots[i].handle;
-		if (h == NULL || h->forked)
-			continue;
-		store(&h->forked, true);
-		close(h->request_fd);
-		close(h->event_fd);
-		h->request_fd = h->event_fd = -1;
-	}
+	for (size_t i = 0; i < table.cnt; i++)
+		if (table.slots[i].client != NULL)
+			client_forked(table.slots[i].client);
 	table.random_state = 0;
 	if (forks_without_lock > 0)
 		pthread_mutex_init(&table.lock, NULL);
@@ -122,13 +104,13 @@ static void register_fork_handlers(void)
 	pthread_atfork(before_fork, after_fork_in_parent, after_fork_in_child);
 }
 
-cs_error_t table_add(struct handle *h)
+cs_error_t handle_add(struct client *c)
 {
 	static pthread_once_t once = PTHREAD_ONCE_INIT;
 	pthread_once(&once, register_fork_handlers);
 	lock();
 	size_t i = 0;
-	while (i < table.cnt && table.slots[i].handle != NULL)
+	while (i < table.cnt && table.slots[i].client != NULL)
 		i++;
 	if (i == table.cnt) {
 		size_t cnt = table.cnt ? 2 * table.cnt : 8;
@@ -141,74 +123,44 @@ cs_error_t table_add(struct handle *h)
 		table.slots = slots;
 		table.cnt = cnt;
 	}
-	table.slots[i] = (struct slot){new_check(), h};
-	h->value = (uint64_t)table.slots[i].check << 32 | i;
+	table.slots[i] = (struct slot){new_check(), c};
+	c->handle = (uint64_t)table.slots[i].check << 32 | i;
 	unlock();
 	return CS_OK;
 }
 
-evs_handle_t table_unused_value(void)
+uint64_t handle_unused(void)
 {
 	lock();
-	evs_handle_t value = (uint64_t)new_check() << 32 | UINT32_MAX;
+	uint64_t value = (uint64_t)new_check() << 32 | UINT32_MAX;
 	unlock();
 	return value;
 }
 
-/* release gives up a reference to a handle, and frees the handle if it was the last. */
-static void release(struct handle *h)
+/* release gives up a reference to a client, and frees the client if it was the last. */
+static void release(struct client *c)
 {
-	lock();
-	bool last = --h->refs == 0 && h->finalized;
-	unlock();
-	if (last)
-		handle_free(h);
+	if (__atomic_sub_fetch(&c->refs, 1, __ATOMIC_ACQ_REL) == 0)
+		client_free(c);
 }
 
-/* shut_down ends the connection. Threads that wait for the sockets wake up. */
-static void shut_down(struct handle *h)
+cs_error_t handle_close(uint64_t value)
 {
-	if (!h->forked) {
-		shutdown(h->request_fd, SHUT_RDWR);
-		shutdown(h->event_fd, SHUT_RDWR);
-	}
-}
-
-/*
- * end_requests writes the accepted messages, and ends this direction of the request socket. The daemon then answers how
- * many messages it has taken. If it has ended before, it has already said so, or it was killed. A daemon that is only slow
- * still takes what is in the socket.
- */
-static cs_error_t end_requests(struct handle *h)
-{
-	int64_t deadline = now_ms() + 1000;
-	bool written = send_rest(h, 1000);
-	shutdown(h->request_fd, SHUT_WR);
-	shutdown(h->event_fd, SHUT_RDWR); /* the daemon may wait for this program to read */
-	if (load(&h->unconfirmed) > 0)
-		read_bye(h, deadline);
-	struct pollfd p = {h->request_fd, POLLIN, 0}; /* readable at its end */
-	bool taken = load(&h->daemon_taken) >= load(&h->unconfirmed) || (written && poll(&p, 1, 0) == 0);
-	return taken ? CS_OK : CS_ERR_LIBRARY;
-}
-
-cs_error_t table_remove(evs_handle_t value)
-{
-	struct handle *h = NULL;
+	WITHOUT_CANCELLATION;
+	struct client *c = NULL;
 	lock();
 	struct slot *s = find_slot(value);
 	if (s != NULL) {
-		h = s->handle;
-		h->refs++;
-		s->handle = NULL;
-		store(&h->finalized, true);
+		c = s->client;
+		s->client = NULL;
+		store(&c->conn.finalized, true);
 	}
 	unlock();
-	if (h == NULL)
+	if (c == NULL)
 		return CS_ERR_BAD_HANDLE;
-	cs_error_t err = h->forked ? CS_OK : end_requests(h);
-	shut_down(h);
-	release(h);
+	cs_error_t err = c->conn.forked ? CS_OK : client_finish(c);
+	client_shut_down(c);
+	release(c);
 	return err;
 }
 
@@ -225,19 +177,19 @@ __attribute__((destructor)) static void unload(void)
 	int64_t deadline = now_ms() + 1000;
 	bool empty = true;
 	for (size_t i = 0; i < table.cnt; i++) {
-		struct handle *h = table.slots[i].handle;
-		if (h == NULL)
+		struct client *c = table.slots[i].client;
+		if (c == NULL)
 			continue;
 		int64_t left = deadline - now_ms();
-		if (!h->forked)
-			send_rest(h, left > 0 ? (int)left : 0);
-		if (h->refs > 0) {
+		if (!c->conn.forked)
+			sender_flush(&c->sender, left > 0 ? (int)left : 0);
+		if (load(&c->refs) > 1) {
 			empty = false;
 			continue;
 		}
-		table.slots[i].handle = NULL;
-		shut_down(h);
-		handle_free(h);
+		table.slots[i].client = NULL;
+		client_shut_down(c);
+		client_free(c);
 	}
 	if (empty) {
 		free(table.slots);
@@ -247,23 +199,24 @@ __attribute__((destructor)) static void unload(void)
 	unlock();
 }
 
-bool call_begin(struct call *c, evs_handle_t value)
+bool call_begin(struct call *c, uint64_t value)
 {
-	/* First of all: the thread may be cancelled at any instruction (PTHREAD_CANCEL_ASYNCHRONOUS). */
-	pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &c->cancel_state);
+	/* This comes first: with PTHREAD_CANCEL_ASYNCHRONOUS the thread may be cancelled at any instruction. */
+	pthread_setcanceltype(PTHREAD_CANCEL_DEFERRED, &c->cancel_type);
 	lock();
 	struct slot *s = find_slot(value);
-	c->h = s != NULL && !s->handle->forked ? s->handle : NULL;
-	if (c->h != NULL)
-		c->h->refs++;
+	c->client = s != NULL && !s->client->conn.forked ? s->client : NULL;
+	if (c->client != NULL)
+		__atomic_add_fetch(&c->client->refs, 1, __ATOMIC_RELAXED);
 	unlock();
-	if (c->h == NULL)
-		pthread_setcancelstate(c->cancel_state, NULL);
-	return c->h != NULL;
+	if (c->client == NULL)
+		pthread_setcanceltype(c->cancel_type, NULL);
+	return c->client != NULL;
 }
 
 void call_end(struct call *c)
 {
-	release(c->h);
-	pthread_setcancelstate(c->cancel_state, NULL);
+	release(c->client);
+	if (c->cancel_type != PTHREAD_CANCEL_DEFERRED)
+		pthread_setcanceltype(c->cancel_type, NULL);
 }

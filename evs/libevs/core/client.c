@@ -1,0 +1,178 @@
+#include "client.h"
+
+#include <stdlib.h>
+#include <sys/param.h>
+#include <unistd.h>
+
+#include "dial.h"
+#include "hello.h"
+
+enum {
+	DEFAULT_TIMEOUT = 5000, /* ms */
+	DEFAULT_MEMORY = 1 << 30,
+	MAX_PIECES = 1024 /* pieces of one message: IOV_MAX */
+};
+
+struct client *client_new(const struct library *l)
+{
+	struct client *c = calloc(1, l->client_bytes);
+	if (c == NULL)
+		return NULL;
+	c->library = l;
+	c->refs = 1;
+	c->conn = (struct connection){.request_fd = -1, .event_fd = -1, .text_lock = PTHREAD_MUTEX_INITIALIZER};
+	c->receiver = (struct receiver){.conn = &c->conn, .kinds = l->kinds, .lock = PTHREAD_MUTEX_INITIALIZER};
+	c->sender = (struct sender){.conn = &c->conn, .receiver = &c->receiver, .lock = PTHREAD_MUTEX_INITIALIZER};
+	c->requester = (struct requester){.conn = &c->conn, .sender = &c->sender, .lock = PTHREAD_MUTEX_INITIALIZER};
+	return c;
+}
+
+/* max_event returns the length of the longest event that the daemon may send. */
+static size_t max_event(const struct welcome *w)
+{
+	_Static_assert(IPC_MAX_MEMBERS < IPC_MAX_GROUP_MEMBERS, "the lists of a configuration are shorter than those of a group");
+	size_t message = IPC_MESSAGE_BYTES + (size_t)w->max_groups * IPC_GROUP_BYTES + w->max_message;
+	size_t group = IPC_GROUP_CHANGE_BYTES + 2 * (size_t)IPC_MAX_GROUP_MEMBERS * (IPC_GROUP_MEMBER_BYTES + IPC_MAX_NAME);
+	return MAX(message, group);
+}
+
+cs_error_t client_open(struct client *c, const struct client_options *o)
+{
+	WITHOUT_CANCELLATION;
+	struct hello hello = {o->name != NULL ? o->name : program_invocation_short_name, o->flags, o->queue_bytes};
+	if (hello.queue_bytes == 0)
+		hello.queue_bytes = UINT64_MAX; /* as much as the operator allows: Corosync had no limit */
+	c->conn.timeout_ms = o->timeout_ms != 0 ? o->timeout_ms : DEFAULT_TIMEOUT;
+	c->receiver.memory_bytes = o->memory_bytes != 0 ? o->memory_bytes : DEFAULT_MEMORY;
+	cs_error_t err = dial(&c->conn, o->socket);
+	if (err == CS_OK)
+		err = handshake(&c->requester, &hello);
+	if (err != CS_OK)
+		return err;
+	c->receiver.max_event = max_event(&c->conn.welcome);
+	sender_size_socket(&c->sender);
+	return CS_OK;
+}
+
+/* check_message checks the groups and pieces of a message, and sets its length. */
+static cs_error_t check_message(const struct welcome *w, struct sending *s)
+{
+	if (s->request.group_cnt > w->max_groups)
+		return CS_ERR_TOO_MANY_GROUPS;
+	if ((s->request.group_cnt > 0 && s->request.groups == NULL) || s->iov_len > MAX_PIECES || (s->iov_len > 0 && s->iov == NULL))
+		return CS_ERR_INVALID_PARAM;
+	size_t bytes = 0;
+	for (unsigned i = 0; i < s->iov_len; i++) {
+		const struct iovec *piece = &s->iov[i];
+		if (piece->iov_len > w->max_message - bytes || (piece->iov_base == NULL && piece->iov_len > 0))
+			return CS_ERR_INVALID_PARAM;
+		bytes += piece->iov_len;
+	}
+	s->bytes = bytes;
+	return CS_OK;
+}
+
+static cs_error_t mcast_confirmed(struct client *c, struct sending *s, uint64_t *number)
+{
+	struct answer a = {0};
+	pthread_mutex_lock(&c->requester.lock);
+	cs_error_t err = requester_call(&c->requester, s, c->conn.timeout_ms, &a);
+	if (err == CS_OK) {
+		count(&c->confirmed, 1);
+		count(&c->confirmed_bytes, s->bytes);
+	} else if (err == CS_ERR_TRY_AGAIN && a.status != IPC_STATUS_OK) {
+		count(&c->queue_full, 1);
+	}
+	pthread_mutex_unlock(&c->requester.lock);
+	if (err == CS_OK && number != NULL)
+		*number = a.number;
+	return err;
+}
+
+cs_error_t client_mcast(struct client *c, struct sending *s, uint64_t *number)
+{
+	s->request.op = IPC_OP_MCAST;
+	cs_error_t err = check_message(&c->conn.welcome, s);
+	if (err != CS_OK)
+		return err;
+	if (number != NULL)
+		*number = 0;
+	if (s->request.flags & IPC_FLAG_CONFIRM)
+		return mcast_confirmed(c, s, number);
+	err = sender_send(&c->sender, s);
+	if (err == CS_ERR_LIBRARY)
+		requester_read_bye(&c->requester, 0);
+	return err;
+}
+
+cs_error_t client_flush(struct client *c, unsigned timeout_ms)
+{
+	struct sending s = {.request = {.op = IPC_OP_FLUSH}};
+	struct answer a;
+	pthread_mutex_lock(&c->requester.lock);
+	uint64_t before = load(&c->sender.unconfirmed);
+	cs_error_t err = requester_call(&c->requester, &s, timeout_ms, &a);
+	if (err == CS_OK)
+		store(&c->requester.daemon_taken, before);
+	pthread_mutex_unlock(&c->requester.lock);
+	return err;
+}
+
+/*
+ * client_finish writes the accepted messages, and ends this direction of the request socket. The daemon then answers how
+ * many messages it has taken. If it has ended before, it has already said so, or it was killed. A daemon that is only slow
+ * still takes what was written.
+ */
+cs_error_t client_finish(struct client *c)
+{
+	int64_t deadline = now_ms() + 1000;
+	bool written = sender_flush(&c->sender, 1000);
+	shutdown(c->conn.request_fd, SHUT_WR);
+	shutdown(c->conn.event_fd, SHUT_RDWR); /* the daemon may wait for this program to read */
+	if (load(&c->sender.unconfirmed) > 0)
+		requester_read_bye(&c->requester, deadline);
+	struct pollfd p = {c->conn.request_fd, POLLIN, 0}; /* readable at its end */
+	bool taken = load(&c->requester.daemon_taken) >= load(&c->sender.unconfirmed) || (written && sys_poll(&p, 1, 0) == 0);
+	return taken ? CS_OK : CS_ERR_LIBRARY;
+}
+
+void client_shut_down(struct client *c)
+{
+	if (!c->conn.forked) {
+		shutdown(c->conn.request_fd, SHUT_RDWR);
+		shutdown(c->conn.event_fd, SHUT_RDWR);
+	}
+}
+
+static void close_sockets(struct connection *c)
+{
+	WITHOUT_CANCELLATION;
+	if (c->request_fd >= 0)
+		close(c->request_fd);
+	if (c->event_fd >= 0)
+		close(c->event_fd);
+	c->request_fd = c->event_fd = -1;
+}
+
+void client_forked(struct client *c)
+{
+	store(&c->conn.forked, true);
+	close_sockets(&c->conn);
+}
+
+void client_free(struct client *c)
+{
+	if (!c->conn.forked) { /* the child of a fork must not touch locks that another thread may have held */
+		pthread_mutex_destroy(&c->requester.lock);
+		pthread_mutex_destroy(&c->sender.lock);
+		pthread_mutex_destroy(&c->receiver.lock);
+		pthread_mutex_destroy(&c->conn.text_lock);
+	}
+	close_sockets(&c->conn);
+	c->library->free(c);
+	receiver_free(&c->receiver);
+	free(c->requester.answers.data);
+	free(c->sender.unsent.data);
+	free(c->sender.last_groups.data);
+	free(c);
+}

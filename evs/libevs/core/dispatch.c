@@ -1,0 +1,106 @@
+#include "dispatch.h"
+
+enum { NO_DEADLINE = -1, MAX_WAIT = 1000 };
+
+/* A running dispatch. dispatch_end runs however it ends: return, C++ exception or cancellation. */
+struct dispatch {
+	struct call call;
+	struct event event;
+};
+
+static void dispatch_end(struct dispatch *d)
+{
+	event_memory_release(&d->event.memory);
+	if (d->call.client != NULL)
+		call_end(&d->call);
+}
+
+/* deliver passes the event to the library. The callback runs with the thread's own type of cancellation. */
+static cs_error_t deliver(struct dispatch *d)
+{
+	struct client *c = d->call.client;
+	bool async = d->call.cancel_type != PTHREAD_CANCEL_DEFERRED;
+	if (async)
+		pthread_setcanceltype(d->call.cancel_type, NULL);
+	cs_error_t err = c->library->deliver(c, &d->event);
+	if (async)
+		pthread_setcanceltype(PTHREAD_CANCEL_DEFERRED, NULL);
+	if (load(&c->conn.forked))
+		return CS_ERR_BAD_HANDLE;
+	if (err == CS_ERR_LIBRARY)
+		receiver_invalid(&c->receiver);
+	return err;
+}
+
+/*
+ * wait_events waits for events, and until unsent requests can be written. It returns after
+ * MAX_WAIT ms at the latest, since another thread may leave requests unsent meanwhile. The
+ * thread can be cancelled here.
+ */
+static void wait_events(struct client *c, int64_t deadline)
+{
+	struct pollfd p[2] = {{c->conn.event_fd, POLLIN, 0}, {c->conn.request_fd, POLLOUT, 0}};
+	bool unsent = !sender_flush(&c->sender, 0);
+	int64_t left = deadline == NO_DEADLINE ? MAX_WAIT : deadline - now_ms();
+	poll(p, unsent ? 2 : 1, left < 0 ? 0 : left < MAX_WAIT ? (int)left : MAX_WAIT);
+}
+
+/* end_reason returns the error that tells the program why no more events will come. */
+static cs_error_t end_reason(struct client *c)
+{
+	if (load(&c->conn.finalized))
+		return CS_ERR_LIBRARY;
+	requester_read_bye(&c->requester, 0);
+	return (cs_error_t)load(&c->conn.end_error);
+}
+
+/*
+ * run dispatches one event, or with READ_ALL goes on until a callback finalizes the handle. It
+ * returns on_timeout if there is no event at the deadline.
+ */
+static cs_error_t run(uint64_t handle, enum read_mode mode, int64_t deadline, cs_error_t on_timeout)
+{
+	struct dispatch d __attribute__((cleanup(dispatch_end))) = {0};
+	if (!call_begin(&d.call, handle))
+		return CS_ERR_BAD_HANDLE;
+	struct client *c = d.call.client;
+	sender_flush(&c->sender, 0);
+	for (;;) {
+		cs_error_t err = receiver_take(&c->receiver, mode, &d.event);
+		if (err == CS_OK) {
+			err = deliver(&d);
+			if (err != CS_OK || mode != READ_ALL || load(&c->conn.finalized))
+				return err;
+		} else if (err != CS_ERR_NOT_EXIST) {
+			return err == CS_ERR_LIBRARY ? end_reason(c) : err;
+		} else if (deadline == 0 || (deadline > 0 && now_ms() >= deadline)) {
+			return on_timeout;
+		} else {
+			wait_events(c, deadline);
+		}
+	}
+}
+
+cs_error_t dispatch(uint64_t handle, cs_dispatch_flags_t mode)
+{
+	switch (mode) {
+	case CS_DISPATCH_ONE:
+		return run(handle, READ_BUT_ONE, NO_DEADLINE, CS_OK);
+	case CS_DISPATCH_ONE_NONBLOCKING:
+		return run(handle, READ_BUT_ONE, 0, CS_ERR_TRY_AGAIN);
+	case CS_DISPATCH_ALL:
+		return run(handle, READ_ALL, 0, CS_OK);
+	case CS_DISPATCH_BLOCKING:
+		return run(handle, READ_ALL, NO_DEADLINE, CS_OK);
+	}
+	struct call c;
+	if (!call_begin(&c, handle))
+		return CS_ERR_BAD_HANDLE;
+	call_end(&c);
+	return CS_ERR_INVALID_PARAM;
+}
+
+cs_error_t dispatch_timed(uint64_t handle, unsigned timeout_ms)
+{
+	return run(handle, READ_BUT_ONE, now_ms() + timeout_ms, CS_ERR_TIMEOUT);
+}

@@ -1,0 +1,116 @@
+#include "hello.h"
+
+#include <fcntl.h>
+#include <stdio.h>
+#include <unistd.h>
+
+static cs_error_t send_hello(struct sender *s, const struct hello *h)
+{
+	uint8_t body[IPC_HELLO_BYTES + IPC_MAX_NAME] = {0};
+	size_t n = strnlen(h->name, IPC_MAX_NAME);
+	put32(body, IPC_MAGIC);
+	put16(body + IPC_HELLO_MIN_VERSION_AT, IPC_VERSION);
+	put16(body + IPC_HELLO_MAX_VERSION_AT, IPC_VERSION);
+	put64(body + IPC_HELLO_QUEUE_BYTES_AT, h->queue_bytes);
+	memcpy(body + IPC_HELLO_BYTES, h->name, n);
+	struct iovec iov = {body, IPC_HELLO_BYTES + n};
+	struct sending m = {.request = {.op = IPC_OP_HELLO, .flags = h->flags}, .iov = &iov, .iov_len = 1, .bytes = iov.iov_len};
+	return sender_send(s, &m);
+}
+
+/*
+ * take_event_fd takes the event socket from a message of the daemon, if it has one. It
+ * returns false if this process has no free descriptor for it.
+ */
+static bool take_event_fd(struct connection *c, struct msghdr *m)
+{
+	for (struct cmsghdr *part = CMSG_FIRSTHDR(m); part != NULL; part = CMSG_NXTHDR(m, part)) {
+		if (part->cmsg_level != SOL_SOCKET || part->cmsg_type != SCM_RIGHTS)
+			continue;
+		size_t n = (part->cmsg_len - CMSG_LEN(0)) / sizeof(int);
+		for (size_t i = 0; i < n; i++) {
+			int fd;
+			memcpy(&fd, CMSG_DATA(part) + i * sizeof fd, sizeof fd);
+			if (c->event_fd < 0)
+				c->event_fd = fd;
+			else
+				close(fd);
+		}
+	}
+	return c->event_fd >= 0 || !(m->msg_flags & MSG_CTRUNC);
+}
+
+/* read_welcome reads the answer to hello, and the descriptor that comes with it. */
+static cs_error_t read_welcome(struct requester *r, struct answer *a)
+{
+	struct connection *c = r->conn;
+	int64_t deadline = now_ms() + c->timeout_ms;
+	for (;;) {
+		bool found;
+		cs_error_t err = next_answer(r, a, &found);
+		if (err != CS_OK || found)
+			return err;
+		struct iovec iov;
+		iov.iov_base = answer_space(r, &iov.iov_len);
+		if (iov.iov_base == NULL)
+			return CS_ERR_NO_MEMORY;
+		char control[CMSG_SPACE(4 * sizeof(int))] __attribute__((aligned(8)));
+		struct msghdr m = {.msg_iov = &iov, .msg_iovlen = 1, .msg_control = control, .msg_controllen = sizeof control};
+		ssize_t n = recvmsg(c->request_fd, &m, MSG_CMSG_CLOEXEC | MSG_DONTWAIT);
+		if (n > 0) {
+			if (!take_event_fd(c, &m)) {
+				error_set(c, "this process has no more file descriptors");
+				return CS_ERR_NO_RESOURCES;
+			}
+			r->answers.end += (size_t)n;
+		} else if (n < 0 && errno == EAGAIN) {
+			if (sender_wait(r->sender, POLLIN, deadline) != CS_OK) {
+				error_set(c, "the daemon did not answer within %u ms", c->timeout_ms);
+				return CS_ERR_TRY_AGAIN;
+			}
+		} else if (n == 0 || errno != EINTR) {
+			error_set(c, "the daemon has closed the connection");
+			return CS_ERR_TRY_AGAIN; /* it stops; another one may be started */
+		}
+	}
+}
+
+static cs_error_t use_welcome(struct connection *c, const struct answer *a)
+{
+	if (a->op == IPC_BYE || a->status != IPC_STATUS_OK) {
+		error_set_answer(c, a);
+		cs_error_t err = error_of_status(a->status);
+		if (err == CS_ERR_IN_SHUTDOWN)
+			return CS_ERR_TRY_AGAIN;
+		return a->status == IPC_STATUS_FAILED ? CS_ERR_NO_RESOURCES : err;
+	}
+	const uint8_t *b = a->body;
+	if (a->op != IPC_OP_HELLO || a->body_len < IPC_WELCOME_BYTES || get16(b + IPC_WELCOME_VERSION_AT) != IPC_VERSION || c->event_fd < 0) {
+		error_set(c, "the answer does not come from a stampede daemon with protocol version %d", IPC_VERSION);
+		return CS_ERR_VERSION;
+	}
+	struct welcome *w = &c->welcome;
+	*w = (struct welcome){.version = IPC_VERSION, .origin = get16(b + IPC_WELCOME_ORIGIN_AT),
+			      .processor = get32(b + IPC_WELCOME_SELF_ID_AT), .incarnation = get64(b + IPC_WELCOME_SELF_INCARNATION_AT),
+			      .max_message = get32(b + IPC_WELCOME_MAX_MESSAGE_BYTES_AT), .max_groups = get32(b + IPC_WELCOME_MAX_GROUPS_AT),
+			      .queue_bytes = get64(b + IPC_WELCOME_QUEUE_BYTES_AT), .trailers = a->flags & IPC_TRAILERS};
+	snprintf(w->daemon, sizeof w->daemon, "%.*s", (int)(a->body_len - IPC_WELCOME_BYTES), (const char *)b + IPC_WELCOME_BYTES);
+	if (w->max_message > INT32_MAX - (64 << 20) || w->max_groups > UINT16_MAX) {
+		error_set(c, "the daemon has sent invalid limits");
+		return CS_ERR_VERSION;
+	}
+	return fcntl(c->event_fd, F_SETFL, fcntl(c->event_fd, F_GETFL) | O_NONBLOCK) < 0 ? CS_ERR_LIBRARY : CS_OK;
+}
+
+cs_error_t handshake(struct requester *r, const struct hello *hello)
+{
+	struct answer a;
+	cs_error_t err = send_hello(r->sender, hello);
+	if (err == CS_OK || err == CS_ERR_LIBRARY) /* if the daemon has refused already, its answer tells why */
+		err = read_welcome(r, &a);
+	if (err == CS_OK)
+		err = use_welcome(r->conn, &a);
+	if (err == CS_OK)
+		store(&r->conn->end_error, 0);
+	return err;
+}

@@ -1,0 +1,71 @@
+/* Reading events, and keeping them until the program takes them. */
+#ifndef CORE_RECEIVER_H
+#define CORE_RECEIVER_H
+
+#include "connection.h"
+
+struct block; /* events as they were read */
+
+/* The groups of a message. Later messages may refer to them. */
+struct group_list {
+	unsigned refs; /* atomic */
+	size_t cnt, cap;
+	uint8_t groups[];
+};
+
+struct message {
+	uint64_t number, incarnation;
+	uint32_t sender;
+	uint16_t origin;
+	uint8_t guarantee;
+	const uint8_t *payload;
+	size_t length;
+};
+
+/* References that keep the memory of an event valid. Either may be NULL. */
+struct event_memory {
+	struct block *block;
+	struct group_list *groups; /* the groups of the last message */
+};
+
+struct event {
+	struct event_memory memory;
+	unsigned kind;
+	uint8_t *record; /* whoever has taken the event may change the record */
+	size_t length;
+	struct message message; /* if kind is IPC_KIND_DELIVER */
+};
+
+struct receiver {
+	struct connection *conn;
+	uint32_t kinds;        /* one bit for each kind of event that is not skipped */
+	uint64_t memory_bytes; /* limit of the events that are read ahead */
+	size_t max_event;      /* 0 until the welcome has arrived */
+
+	pthread_mutex_t lock;
+	struct block *first, *last;
+	struct group_list *groups; /* the groups of the last message */
+	bool at_end;               /* nothing more can be read */
+	bool no_memory;            /* the last read failed for lack of memory */
+	bool bad_length;           /* the bytes after the last complete record are not a record */
+	counter taken, read_bytes, reads, waiting, most_waiting;
+};
+
+enum read_mode {
+	READ_ALL,    /* the caller takes events until there are none */
+	READ_BUT_ONE /* the descriptor stays readable while there are events */
+};
+
+/*
+ * receiver_take takes the next event: CS_ERR_NOT_EXIST if there is none, CS_ERR_LIBRARY if none
+ * will come. e is zeroed or holds the previous event, whose references it reuses.
+ */
+cs_error_t receiver_take(struct receiver *r, enum read_mode mode, struct event *e);
+void receiver_read_ahead(struct receiver *r); /* does nothing while another thread reads */
+void receiver_invalid(struct receiver *r);    /* ends the connection because of a malformed event */
+void receiver_free(struct receiver *r);
+
+void event_memory_keep(const struct event_memory *m);
+void event_memory_release(const struct event_memory *m);
+
+#endif

@@ -1,0 +1,337 @@
+/*
+ * A record is written with one system call, directly from the caller's memory. Once its
+ * first byte is written, the rest must follow before any other record. So:
+ *
+ *  - A long record is begun only if the socket has space for all of it, or if the daemon
+ *    has read everything before it. Otherwise the caller gets CS_ERR_TRY_AGAIN.
+ *  - If a part is written all the same, sender_send waits for the daemon to read it.
+ *    What is left after the handle's timeout is copied to s->unsent and counts as
+ *    accepted. The next call of any function writes it, or a thread that waits in
+ *    dispatch.
+ *  - The kernel may find memory of the caller that it cannot read, when a part is written.
+ *    So a long message has a trailer (IPC_FLAG_TRAILER), with which the library withdraws it.
+ *
+ * Messages that others follow at once wait in s->unsent too, and are written together.
+ */
+#include "sender.h"
+
+#include <linux/sockios.h>
+#include <stdlib.h>
+#include <sys/ioctl.h>
+#include <sys/param.h>
+
+enum {
+	SHORT_RECORD = 32 << 10, /* a socket accepts such a record as a whole or not at all */
+	MAX_WAITING = 64 << 10,  /* bytes of messages that wait for others */
+	READ_INTERVAL = 64 << 10, /* bytes sent after which events are read ahead */
+	WAIT_SLICE = 50,         /* ms of waiting after which events are read ahead */
+	MAX_IOV = 128            /* pieces of one system call; more are copied into one */
+};
+
+bool reserve(struct buffer *b, size_t cap)
+{
+	uint8_t *data = cap > b->cap ? realloc(b->data, cap) : NULL;
+	if (data != NULL) {
+		b->data = data;
+		b->cap = cap;
+	}
+	return cap <= b->cap;
+}
+
+cs_error_t sender_wait(struct sender *s, short poll_events, int64_t deadline)
+{
+	for (;;) {
+		int64_t left = deadline - now_ms();
+		if (left <= 0)
+			return CS_ERR_TIMEOUT;
+		struct pollfd p = {s->conn->request_fd, poll_events, 0};
+		if (sys_poll(&p, 1, left < WAIT_SLICE ? (int)left : WAIT_SLICE) > 0)
+			return CS_OK;
+		receiver_read_ahead(s->receiver); /* also while client_finish writes the rest */
+		if (load(&s->conn->finalized))
+			return CS_ERR_LIBRARY;
+	}
+}
+
+/*
+ * write_some writes as much as the socket accepts: CS_ERR_TRY_AGAIN if that is nothing,
+ * CS_ERR_INVALID_PARAM if the kernel cannot read the memory.
+ */
+static cs_error_t write_some(struct sender *s, struct iovec *iov, size_t cnt, size_t *written)
+{
+	ssize_t n = sys_send(s->conn->request_fd, iov, cnt);
+	*written = n > 0 ? (size_t)n : 0;
+	if (n >= 0)
+		return CS_OK;
+	if (errno == EFAULT)
+		return CS_ERR_INVALID_PARAM;
+	return errno == EAGAIN || errno == ENOBUFS || errno == ENOMEM ? CS_ERR_TRY_AGAIN : connection_lost(s->conn);
+}
+
+/* write_unsent writes s->unsent. The lock is held. */
+static cs_error_t write_unsent(struct sender *s)
+{
+	while (s->unsent.start < s->unsent.end) {
+		struct iovec iov = {s->unsent.data + s->unsent.start, s->unsent.end - s->unsent.start};
+		size_t n;
+		cs_error_t err = write_some(s, &iov, 1, &n);
+		if (err != CS_OK)
+			return err;
+		s->unsent.start += n;
+	}
+	s->unsent.start = s->unsent.end = 0;
+	if (s->unsent.cap > MAX_WAITING) {
+		free(s->unsent.data);
+		s->unsent.data = NULL;
+		s->unsent.cap = 0;
+	}
+	return CS_OK;
+}
+
+bool sender_flush(struct sender *s, int wait_ms)
+{
+	int64_t deadline = wait_ms > 0 ? now_ms() + wait_ms : 0;
+	if (pthread_mutex_trylock(&s->lock) != 0)
+		return true;
+	cs_error_t err = write_unsent(s);
+	while (err == CS_ERR_TRY_AGAIN && now_ms() < deadline) {
+		sender_wait(s, POLLOUT, deadline);
+		err = write_unsent(s);
+	}
+	pthread_mutex_unlock(&s->lock);
+	return err != CS_ERR_TRY_AGAIN;
+}
+
+/* add_unsent copies a record, or the rest of one, to s->unsent. */
+static cs_error_t add_unsent(struct sender *s, const struct iovec *iov, size_t cnt, size_t bytes)
+{
+	if (!reserve(&s->unsent, MAX(s->unsent.end + bytes, MAX_WAITING)))
+		return CS_ERR_NO_MEMORY;
+	for (size_t i = 0; i < cnt; i++) {
+		if (iov[i].iov_len > 0)
+			memcpy(s->unsent.data + s->unsent.end, iov[i].iov_base, iov[i].iov_len);
+		s->unsent.end += iov[i].iov_len;
+	}
+	return CS_OK;
+}
+
+/* advance removes the first n bytes, which are written, from iov. */
+static void advance(struct iovec **iov, size_t *cnt, size_t n)
+{
+	while (*cnt > 0 && n >= (*iov)->iov_len) {
+		n -= (*iov)->iov_len;
+		(*iov)++;
+		(*cnt)--;
+	}
+	if (*cnt > 0) {
+		(*iov)->iov_base = (uint8_t *)(*iov)->iov_base + n;
+		(*iov)->iov_len -= n;
+	}
+}
+
+/*
+ * withdraw ends a record whose beginning is written and whose rest cannot be read. Its
+ * trailer is not 0, so the daemon drops the message.
+ */
+static cs_error_t withdraw(struct sender *s, size_t left)
+{
+	if (!s->conn->welcome.trailers || !reserve(&s->unsent, s->unsent.end + left))
+		return connection_fail(s->conn, "a part of a message could not be read when the rest was already sent");
+	memset(s->unsent.data + s->unsent.end, 0xff, left);
+	s->unsent.end += left;
+	return write_unsent(s) == CS_ERR_LIBRARY ? CS_ERR_LIBRARY : CS_ERR_INVALID_PARAM;
+}
+
+/* can_read_all reports whether this program can read all pieces. */
+static bool can_read_all(const struct iovec *iov, size_t cnt)
+{
+	for (size_t i = 0; i < cnt; i++)
+		if (!can_read(iov[i].iov_base, iov[i].iov_len))
+			return false;
+	return true;
+}
+
+/* finish_record writes the rest of a record whose beginning is written. */
+static cs_error_t finish_record(struct sender *s, struct iovec *iov, size_t cnt, size_t left)
+{
+	int64_t deadline = now_ms() + s->conn->timeout_ms;
+	count(&s->late, 1);
+	while (left > 0) {
+		if (sender_wait(s, POLLOUT, deadline) == CS_ERR_TIMEOUT) {
+			if (!can_read_all(iov, cnt))
+				return withdraw(s, left);
+			if (add_unsent(s, iov, cnt, left) == CS_OK)
+				return CS_OK;
+			deadline += s->conn->timeout_ms; /* without memory, all that remains is to wait */
+		}
+		if (load(&s->conn->finalized))
+			return connection_lost(s->conn);
+		size_t n;
+		cs_error_t err = write_some(s, iov, cnt, &n);
+		if (err == CS_ERR_INVALID_PARAM)
+			return withdraw(s, left);
+		if (err == CS_ERR_LIBRARY)
+			return err;
+		advance(&iov, &cnt, n);
+		left -= n;
+	}
+	return CS_OK;
+}
+
+/* has_space reports whether the socket can accept a whole record of this length. */
+static bool has_space(struct sender *s, size_t bytes)
+{
+	int queued = 0;
+	if (bytes <= SHORT_RECORD || ioctl(s->conn->request_fd, SIOCOUTQ, &queued) < 0 || queued == 0)
+		return true;
+	/* The kernel counts its own overhead too, which is an eighth for long records. */
+	return (size_t)queued + bytes + bytes / 4 <= (size_t)s->socket_bytes;
+}
+
+/* write_record writes one record, or lets it wait for others (more). The lock is held. */
+static cs_error_t write_record(struct sender *s, struct iovec *iov, size_t cnt, size_t bytes, bool more)
+{
+	if (more && s->unsent.end + bytes <= MAX_WAITING)
+		return add_unsent(s, iov, cnt, bytes);
+	if (s->unsent.end > 0) {
+		cs_error_t err = write_unsent(s);
+		if (err != CS_OK)
+			return err;
+		if (more && bytes <= MAX_WAITING)
+			return add_unsent(s, iov, cnt, bytes);
+	}
+	if (!has_space(s, bytes))
+		return CS_ERR_TRY_AGAIN;
+	size_t n;
+	cs_error_t err = write_some(s, iov, cnt, &n);
+	if (err != CS_OK || n == bytes)
+		return err;
+	advance(&iov, &cnt, n);
+	return finish_record(s, iov, cnt, bytes - n);
+}
+
+static bool has_last_groups(struct sender *s, const struct request *r)
+{
+	size_t bytes = r->group_cnt * IPC_GROUP_BYTES;
+	return bytes > 0 && bytes == s->last_groups.end && memcmp(r->groups, s->last_groups.data, bytes) == 0;
+}
+
+/* note_groups keeps the groups of a message, so that the next one need not repeat them. */
+static void note_groups(struct sender *s, const struct request *r)
+{
+	size_t bytes = r->group_cnt * IPC_GROUP_BYTES;
+	s->last_groups.end = reserve(&s->last_groups, bytes) ? bytes : 0;
+	if (s->last_groups.end > 0)
+		memcpy(s->last_groups.data, r->groups, bytes);
+}
+
+/* build_and_write writes a request: header, groups, body, trailer, padding. The lock is held. */
+static cs_error_t build_and_write(struct sender *s, struct sending *m, struct iovec *iov)
+{
+	static const uint8_t zeros[IPC_TRAILER_BYTES + 8];
+	struct request r = m->request;
+	uint8_t header[IPC_REQUEST_BYTES];
+	if (r.op == IPC_OP_MCAST && r.flags & IPC_FLAG_JOINED) {
+		if (s->joined_cnt == 0)
+			r.flags &= ~(unsigned)IPC_FLAG_JOINED; /* a message to no group, which is not an error */
+	} else if (r.op == IPC_OP_MCAST && has_last_groups(s, &r)) {
+		r.flags |= IPC_FLAG_SAME_GROUPS;
+		r.group_cnt = 0;
+	}
+	size_t length = IPC_REQUEST_BYTES + r.group_cnt * IPC_GROUP_BYTES + m->bytes, trailer = 0, cnt = 0;
+	if (r.op == IPC_OP_MCAST && s->conn->welcome.trailers && length > SHORT_RECORD) {
+		r.flags |= IPC_FLAG_TRAILER;
+		trailer = IPC_TRAILER_BYTES;
+	}
+	put_request(header, &r, length + trailer);
+	size_t end = padded(length) - length + trailer; /* zeros */
+	iov[cnt++] = (struct iovec){header, sizeof header};
+	if (r.group_cnt > 0)
+		iov[cnt++] = (struct iovec){(void *)(uintptr_t)r.groups, r.group_cnt * IPC_GROUP_BYTES};
+	if (m->iov_len > 0)
+		memcpy(iov + cnt, m->iov, m->iov_len * sizeof *iov);
+	cnt += m->iov_len;
+	if (end > 0)
+		iov[cnt++] = (struct iovec){(void *)(uintptr_t)zeros, end};
+	cs_error_t err = write_record(s, iov, cnt, length + end, m->more);
+	if (err == CS_OK && r.op == IPC_OP_MCAST && !(r.flags & (IPC_FLAG_JOINED | IPC_FLAG_SAME_GROUPS)))
+		note_groups(s, &r);
+	if (err == CS_OK && r.op == IPC_OP_MCAST && !(r.flags & IPC_FLAG_CONFIRM)) {
+		count(&s->unconfirmed, 1);
+		count(&s->unconfirmed_bytes, m->bytes);
+	}
+	if (err == CS_ERR_TRY_AGAIN && r.op == IPC_OP_MCAST)
+		count(&s->again, 1);
+	if (err == CS_OK && r.op == IPC_OP_LEAVE)
+		s->joined_cnt = m->joined_after;
+	return err;
+}
+
+/* join_pieces copies the body into one piece, which the caller frees. */
+static void *join_pieces(struct sending *m, struct iovec *one)
+{
+	uint8_t *b = malloc(m->bytes + 1), *to = b;
+	if (b == NULL)
+		return NULL;
+	for (unsigned i = 0; i < m->iov_len; i++) {
+		if (m->iov[i].iov_len > 0)
+			memcpy(to, m->iov[i].iov_base, m->iov[i].iov_len);
+		to += m->iov[i].iov_len;
+	}
+	*one = (struct iovec){b, m->bytes};
+	m->iov = one;
+	m->iov_len = 1;
+	return b;
+}
+
+/*
+ * From time to time sender_send reads events ahead. Otherwise they would pile up in the daemon
+ * while a program only sends, and the daemon would disconnect it.
+ */
+cs_error_t sender_send(struct sender *s, struct sending *m)
+{
+	struct iovec iov[MAX_IOV], one;
+	void *joined = NULL;
+	if (m->iov_len > MAX_IOV - 3 && (joined = join_pieces(m, &one)) == NULL)
+		return CS_ERR_NO_MEMORY;
+	pthread_mutex_lock(&s->lock);
+	cs_error_t err = load(&s->conn->end_error) != 0 ? CS_ERR_LIBRARY : build_and_write(s, m, iov);
+	s->sent_since_read += m->bytes + IPC_REQUEST_BYTES;
+	bool read_ahead = err == CS_ERR_TRY_AGAIN || s->sent_since_read >= READ_INTERVAL;
+	if (read_ahead)
+		s->sent_since_read = 0;
+	pthread_mutex_unlock(&s->lock);
+	if (err == CS_ERR_INVALID_PARAM)
+		error_set(s->conn, "the message was not sent: this program cannot read a part of its memory");
+	free(joined);
+	if (read_ahead)
+		receiver_read_ahead(s->receiver);
+	return err;
+}
+
+void sender_set_joined(struct sender *s, size_t cnt)
+{
+	pthread_mutex_lock(&s->lock);
+	s->joined_cnt = cnt;
+	pthread_mutex_unlock(&s->lock);
+}
+
+/*
+ * sender_size_socket makes the buffer of the request socket large enough for all but the
+ * longest messages, and not larger:
+ *
+ *  - What waits in it is delayed, and has left the processor's cache when it is read.
+ *  - It must be small beside the queue of events in the daemon: everything in it may come
+ *    back to this program as events while the program does not run.
+ */
+void sender_size_socket(struct sender *s)
+{
+	int size = 1 << 18; /* the kernel doubles it for its overhead, and limits it to net.core.wmem_max */
+	if (s->conn->welcome.queue_bytes / 8 < (uint64_t)size)
+		size = (int)(s->conn->welcome.queue_bytes / 8);
+	socklen_t n = sizeof s->socket_bytes;
+	if (getsockopt(s->conn->request_fd, SOL_SOCKET, SO_SNDBUF, &s->socket_bytes, &n) < 0 || s->socket_bytes / 2 >= size)
+		return;
+	setsockopt(s->conn->request_fd, SOL_SOCKET, SO_SNDBUF, &size, sizeof size);
+	getsockopt(s->conn->request_fd, SOL_SOCKET, SO_SNDBUF, &s->socket_bytes, &n);
+}

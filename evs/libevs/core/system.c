@@ -1,0 +1,50 @@
+#include "system.h"
+
+#include <errno.h>
+#include <signal.h>
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+
+int64_t now_ms(void)
+{
+	struct timespec t;
+	clock_gettime(CLOCK_MONOTONIC, &t);
+	return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
+}
+
+/* can_read_word asks the kernel to read 8 bytes. As the first argument is invalid, the call changes nothing. */
+static bool can_read_word(uintptr_t address)
+{
+	return syscall(SYS_rt_sigprocmask, ~0, address, NULL, _NSIG / 8) == 0 || errno != EFAULT;
+}
+
+bool can_read(const void *p, size_t bytes)
+{
+	uintptr_t page = (uintptr_t)sysconf(_SC_PAGESIZE), at = (uintptr_t)p, end = at + bytes;
+	if (end < at)
+		return false;
+	for (at -= at % page; at < end; at += page)
+		if (!can_read_word(at))
+			return false;
+	return true;
+}
+
+int sys_poll(struct pollfd *p, nfds_t cnt, int timeout_ms)
+{
+	WITHOUT_CANCELLATION;
+	return poll(p, cnt, timeout_ms);
+}
+
+ssize_t sys_recv(int fd, void *to, size_t bytes, int flags)
+{
+	WITHOUT_CANCELLATION;
+	return TEMP_FAILURE_RETRY(recv(fd, to, bytes, flags | MSG_DONTWAIT));
+}
+
+ssize_t sys_send(int fd, const struct iovec *iov, size_t cnt)
+{
+	WITHOUT_CANCELLATION;
+	struct msghdr m = {.msg_iov = (struct iovec *)(uintptr_t)iov, .msg_iovlen = cnt};
+	return TEMP_FAILURE_RETRY(sendmsg(fd, &m, MSG_DONTWAIT | MSG_NOSIGNAL));
+}

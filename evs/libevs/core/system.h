@@ -1,0 +1,37 @@
+/* Atomic access, the clock, and system calls that are not cancellation points. */
+#ifndef CORE_SYSTEM_H
+#define CORE_SYSTEM_H
+
+#include <poll.h>
+#include <pthread.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <sys/socket.h>
+
+#define EXPORT __attribute__((visibility("default")))
+
+#define load(p) __atomic_load_n((p), __ATOMIC_ACQUIRE)
+#define store(p, v) __atomic_store_n((p), (v), __ATOMIC_RELEASE)
+#define count(p, n) store((p), *(p) + (n)) /* adds to a counter that is changed under a lock and read without it */
+
+typedef uint64_t counter __attribute__((aligned(8))); /* for atomic access on 32-bit machines */
+
+/* WITHOUT_CANCELLATION disables the cancellation of the thread until the end of the block. */
+#define WITHOUT_CANCELLATION int cancel_state __attribute__((cleanup(restore_cancellation), unused)) = disable_cancellation()
+static inline int disable_cancellation(void) { int state; pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state); return state; }
+static inline void restore_cancellation(const int *state) { pthread_setcancelstate(*state, NULL); }
+
+int64_t now_ms(void); /* a monotonic clock */
+
+/* can_read reports whether this program can read the memory. It takes about half a microsecond for each page. */
+bool can_read(const void *p, size_t bytes);
+
+/*
+ * A thread must not be cancelled while it holds a lock, so these calls disable its cancellation.
+ * sys_recv and sys_send never block, and are repeated if a signal interrupts them.
+ */
+int sys_poll(struct pollfd *p, nfds_t cnt, int timeout_ms);
+ssize_t sys_recv(int fd, void *to, size_t bytes, int flags);
+ssize_t sys_send(int fd, const struct iovec *iov, size_t cnt);
+
+#endif

@@ -1,0 +1,44 @@
+/* Sending messages. */
+#include "internal.h"
+
+static inline cs_error_t mcast(evs_handle_t handle, evs_guarantee_t guarantee, unsigned flags, const struct evs_group *groups,
+			       size_t group_cnt, const struct iovec *iov, unsigned iov_len, uint64_t *number)
+{
+	const unsigned known = EVS_X_JOINED | EVS_X_CONFIRM | EVS_X_LEND | EVS_X_MORE;
+	bool confirm = flags & (EVS_X_CONFIRM | EVS_X_LEND);
+	bool invalid = flags & ~known || (flags & EVS_X_JOINED && group_cnt > 0) || (flags & EVS_X_MORE && confirm);
+	struct sending s = {.request = {.groups = groups, .group_cnt = group_cnt}, .iov = iov, .iov_len = iov_len, .more = flags & EVS_X_MORE};
+	s.request.guarantee = (unsigned)guarantee <= EVS_TYPE_SAFE ? (unsigned)guarantee : EVS_TYPE_AGREED;
+	if (flags & EVS_X_JOINED)
+		s.request.flags |= IPC_FLAG_JOINED;
+	if (confirm)
+		s.request.flags |= IPC_FLAG_CONFIRM | IPC_FLAG_NO_WAIT;
+	if (flags & EVS_X_LEND)
+		s.request.flags |= IPC_FLAG_LEND;
+	struct call c;
+	if (!call_begin(&c, handle))
+		return CS_ERR_BAD_HANDLE;
+	cs_error_t err = invalid ? CS_ERR_INVALID_PARAM : client_mcast(c.client, &s, number);
+	call_end(&c);
+	return err;
+}
+
+EXPORT cs_error_t evs_x_mcast(evs_handle_t handle, evs_guarantee_t guarantee, unsigned int flags,
+			      const struct evs_group *groups, size_t group_cnt,
+			      const struct iovec *iovec, unsigned int iov_len, uint64_t *number)
+{
+	return mcast(handle, guarantee, flags, groups, group_cnt, iovec, iov_len, number);
+}
+
+EXPORT cs_error_t evs_mcast_joined(evs_handle_t handle, evs_guarantee_t guarantee,
+				   const struct iovec *iovec, unsigned int iov_len)
+{
+	return mcast(handle, guarantee, EVS_X_JOINED, NULL, 0, iovec, iov_len, NULL);
+}
+
+EXPORT cs_error_t evs_mcast_groups(evs_handle_t handle, evs_guarantee_t guarantee,
+				   const struct evs_group *groups, size_t group_cnt,
+				   const struct iovec *iovec, unsigned int iov_len)
+{
+	return mcast(handle, guarantee, 0, groups, group_cnt, iovec, iov_len, NULL);
+}
