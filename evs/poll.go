@@ -61,6 +61,7 @@ type polling struct {
 type pollTimes struct {
 	polled   int64  // time of the last call of Poll
 	worked   int64  // time of the last pass
+	stepped  int64  // time of the last step
 	sent     int64  // time of the last step that sent messages of this processor
 	lastSent uint64 // number of the last message that this processor had sent at the time sent
 	tidied   int64  // time of the last call of tidy
@@ -83,7 +84,10 @@ const (
 	stepHold = 15_000
 	// quietTime is how long nothing must have happened before Poll does work that can wait.
 	quietTime = 100_000
-	// longestUntidy is how long that work waits for such a moment.
+	// warmInterval is how often an idle Poll runs a step that is not due. That keeps the step's code and data
+	// in the CPU's caches, which a shared core loses within a millisecond.
+	warmInterval = 50_000
+	// longestUntidy is how long work that can wait does so if there is no quiet moment.
 	longestUntidy = 30_000_000
 )
 
@@ -188,7 +192,7 @@ func (p *Processor) pollOnce() error {
 	spinning := now-t.polled < spinGap
 	t.polled = now
 	if spinning && (p.polling.woken.Load() || t.advanced && now >= t.due) {
-		l.beginPass(now)
+		p.beginPolledPass(now)
 		if err := p.stepForPoll(now); err != nil {
 			return err
 		}
@@ -199,17 +203,22 @@ func (p *Processor) pollOnce() error {
 		return err
 	}
 	if n == 0 && spinning && now < t.due {
-		p.idle(now)
-		return nil
+		return p.idle(now)
 	}
-	l.beginPass(now)
+	p.beginPolledPass(now)
 	l.core.Receive(now, l.arrivals[:n])
 	if spinning && areFew(l.arrivals[:n]) && l.core.Advance(now) {
 		p.distribute()
-		t.worked, t.advanced, t.due = now, true, min(t.due, t.sent+stepHold)
+		t.advanced, t.due = true, min(t.due, t.sent+stepHold)
 		return l.fatal
 	}
 	return p.stepForPoll(now)
+}
+
+// beginPolledPass is loop.beginPass for Poll.
+func (p *Processor) beginPolledPass(now int64) {
+	p.loop.beginPass(now)
+	p.loop.poll.worked = now
 }
 
 // areFew reports whether there are arrivals, but no trains and at most fewArrivals.
@@ -232,7 +241,7 @@ func (p *Processor) stepForPoll(now int64) error {
 	}
 	p.distribute()
 	p.collect(now)
-	t.worked, t.advanced, t.due = now, false, p.deadline(now)
+	t.stepped, t.advanced, t.due = now, false, p.deadline(now)
 	if s := l.core.Session(); s != nil && s.LastSent() != t.lastSent {
 		t.sent, t.lastSent = now, s.LastSent()
 	}
@@ -242,16 +251,21 @@ func (p *Processor) stepForPoll(now int64) error {
 	return l.fatal
 }
 
-// idle counts a series of Polls without work as one wait of the loop, and calls tidy in a quiet moment.
-func (p *Processor) idle(now int64) {
+// idle counts a series of Polls without work as one wait of the loop. It calls tidy in a quiet moment, and
+// keeps the caches warm.
+func (p *Processor) idle(now int64) (err error) {
 	l, t := &p.loop, &p.loop.poll
 	if l.until == 0 {
 		l.counters.Waits++
-		l.until = t.due
 	}
-	if t.worked > t.tidied && now-t.worked >= quietTime && now-t.tidied >= publishInterval {
+	switch {
+	case t.worked > t.tidied && now-t.worked >= quietTime && now-t.tidied >= publishInterval:
 		p.tidy(now)
+	case now-max(t.stepped, t.worked) >= warmInterval:
+		err = p.stepForPoll(now)
 	}
+	l.until = t.due
+	return err
 }
 
 // tidy does the part of a pass that can wait. That takes longer than a round trip, so Poll postpones it.
