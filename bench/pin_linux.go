@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"strconv"
 
 	"golang.org/x/sys/unix"
@@ -45,5 +46,6 @@ func pin(a *assignment) (cpus []int, err error) {
 			}
 		}
 	}
+	runtime.GOMAXPROCS(len(cpus)) // the runtime would do so itself within a second, and stop the world during the run
 	return cpus, nil
 }

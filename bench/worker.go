@@ -271,9 +271,16 @@ const (
 	completionEvery = 20 * time.Millisecond
 )
 
+// markTime is ample time for taking a mark.
+const markTime = 10 * time.Millisecond
+
 // measure takes the marks and reports progress until the parent collects.
 func (w *worker) measure(ctx context.Context, t *schedule, ended <-chan error) error {
-	due := time.NewTimer(time.Duration(t.Warm - now())) // the next mark
+	warm := t.Warm
+	if w.system.spins { // a mark interrupts the spinning for some ms, which must not be timed
+		warm = max(t.Start, warm-int64(markTime))
+	}
+	due := time.NewTimer(time.Duration(warm - now())) // the next mark
 	defer due.Stop()
 	ticks := time.NewTicker(progressEvery)
 	defer ticks.Stop()
