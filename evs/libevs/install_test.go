@@ -187,6 +187,7 @@ func TestExamples(t *testing.T) {
 		if text := run(t, socket, "python3", "-B", "examples/evs.py", "hello", "world"); !strings.HasSuffix(text, "1 hello\n1 world\n") {
 			t.Errorf("it printed %q", text)
 		}
+		run(t, socket, "env", "PYTHONPATH=examples", "python3", "-B", "test/test_evs.py")
 	})
 }
 
