@@ -104,6 +104,7 @@ var plan = []struct {
 	{"internal/lab/chaos", rules{imports: []string{"internal/proof/diagnosis", "evs", "internal/text/table", "internal/proof/linear", "internal/lab/node", "internal/keyfile", "internal/lab/hosts", "internal/lab", "internal/proof/trace", "internal/proof/verify"}}},
 	{"internal/daemon/conf", rules{imports: []string{"internal/text/input", "internal/text/spelling", "internal/keyfile", "internal/daemon/ipcio", "evs"}, modules: []string{toml}}},
 	{"evs/libevs", rules{}},
+	{"evs/python", rules{}},
 	{"internal/daemon", rules{imports: []string{"internal/backoff", "internal/diagnose/reach", "internal/text/openmetrics", "internal/replication", "internal/daemon/redirect", "internal/protocol/groups", "internal/logqueue", "internal/keyfile", "internal/daemon/ipcio", "evs", "internal/daemon/ipc", "perf", "wire"}, modules: []string{xnet, xsys}}},
 	{"internal/daemon/console", rules{imports: []string{"internal/text/table", "internal/text/printable", "internal/daemon", "evs"}, modules: []string{histogram, xterm}}},
 	{"bench/cclient", rules{imports: []string{"evs/libevs"}}},

@@ -84,6 +84,7 @@ func TestRelease(t *testing.T) {
 		"replicas":        (*release).testReplicas,
 		"upgrade":         (*release).testUpgrade,
 		"voters":          (*release).testVoters,
+		"Python":          (*release).testPython,
 		"stored data":     (*release).testData,
 	} {
 		t.Run(name, func(t *testing.T) {

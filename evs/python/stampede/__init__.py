@@ -1,0 +1,51 @@
+"""Ordered group messages through a Stampede daemon, and clients of replicated services.
+
+Connection joins groups, sends and receives. Client submits commands to a service, and Follower
+receives its events. These classes block; stampede.aio has them for asyncio. Timeouts are seconds,
+and None waits without a limit. docs/python.md is the manual.
+"""
+
+from . import aio
+from ._blocking import Client, Connection, Follower, Pending, retire
+from ._errors import (
+    ClosedError,
+    ConflictError,
+    DeadlineError,
+    DeniedError,
+    DisconnectedError,
+    Error,
+    ForgottenError,
+    SlowError,
+    UnavailableError,
+)
+from ._groups import Configuration, GroupChange, GroupEvent, Guarantee, Member, Message, Program
+from ._services import Event, Position, Service, Session
+
+__all__ = [
+    "Client",
+    "ClosedError",
+    "Configuration",
+    "ConflictError",
+    "Connection",
+    "DeadlineError",
+    "DeniedError",
+    "DisconnectedError",
+    "Error",
+    "Event",
+    "Follower",
+    "ForgottenError",
+    "GroupChange",
+    "GroupEvent",
+    "Guarantee",
+    "Member",
+    "Message",
+    "Pending",
+    "Position",
+    "Program",
+    "Service",
+    "Session",
+    "SlowError",
+    "UnavailableError",
+    "aio",
+    "retire",
+]

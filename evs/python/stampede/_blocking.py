@@ -1,0 +1,166 @@
+"""The blocking interface. Any thread may call any method."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable
+from typing import TypeVar
+
+from ._drivers import CLOSE_TIMEOUT, OPEN_TIMEOUT, Operation, ThreadDriver
+from ._errors import ClosedError, Error
+from ._groups import GroupEvent, Groups, GroupsView, Guarantee
+from ._services import Command, Commands, Event, Following, Position, Retirement, Service, Session
+from ._stream import Bytes
+
+_T = TypeVar("_T")
+_Self = TypeVar("_Self", bound="_Resource")
+
+
+class _Resource:
+    _driver: ThreadDriver
+
+    def close(self, timeout: float | None = CLOSE_TIMEOUT) -> None:
+        """Waits until what was sent has been accepted, and disconnects. Raises if something may be lost."""
+        self._driver.close(timeout)
+
+    def __enter__(self: _Self) -> _Self:
+        return self
+
+    def __exit__(self, _: object, raised: BaseException | None, __: object) -> None:
+        try:
+            self.close()
+        except Error:
+            if raised is None:
+                raise
+
+    def _next(self, receive: Operation[_T]) -> _T:
+        try:
+            return self._driver.run(receive, None)
+        except ClosedError:
+            raise StopIteration from None
+
+
+class Connection(GroupsView, _Resource):
+    """A connection to this machine's daemon. Iterating over it receives events until it is closed.
+
+    path is the daemon's socket, and name is how operators and other programs see this one. With
+    group_changes, receive also returns a GroupChange when a program joins or leaves a joined group.
+    queue_bytes limits the unread events in the daemon, and 0 stands for its setting client-queue.
+    """
+
+    def __init__(
+        self,
+        path: str | os.PathLike[str] | None = None,
+        *,
+        name: str | None = None,
+        group_changes: bool = False,
+        queue_bytes: int = 0,
+        timeout: float | None = OPEN_TIMEOUT,
+    ) -> None:
+        self._groups = Groups(path, name, group_changes, queue_bytes)
+        self._driver = ThreadDriver(self._groups, timeout)
+
+    def join(self, *groups: str, timeout: float | None = None) -> None:
+        """Joins groups. All their messages arrive from then on, including those of this connection."""
+        self._driver.run(self._groups.join(groups), timeout)
+
+    def leave(self, *groups: str, timeout: float | None = None) -> None:
+        """Leaves groups. Their unread messages are dropped, unless the connection has group_changes."""
+        self._driver.run(self._groups.leave(groups), timeout)
+
+    def send(
+        self,
+        to: str | Iterable[str],
+        data: Bytes,
+        guarantee: Guarantee = Guarantee.AGREED,
+        *,
+        timeout: float | None = None,
+    ) -> None:
+        """Sends a message to one group or several. It waits only for room, and sends nothing if it times out."""
+        self._driver.run(self._groups.send(to, data, guarantee), timeout)
+
+    def flush(self, timeout: float | None = None) -> None:
+        """Waits until all messages of this connection have their place in the order."""
+        self._driver.run(self._groups.flush(), timeout)
+
+    def receive(self, timeout: float | None = None) -> GroupEvent:
+        """Returns the next event. If the daemon ends the connection, the earlier events precede the exception."""
+        return self._driver.run(self._groups.receive(), timeout)
+
+    def __iter__(self) -> Connection:
+        return self
+
+    def __next__(self) -> GroupEvent:
+        return self._next(self._groups.receive())
+
+
+class Pending:
+    """A command that was submitted. number is its place in the session, from 1."""
+
+    def __init__(self, client: Client, command: Command) -> None:
+        self._client, self._command, self.number = client, command, command.number
+
+    def result(self, timeout: float | None = None) -> bytes:
+        """Waits for the result. It can be called again, also after a timeout."""
+        return self._client._driver.run(self._client._commands.result(self._command), timeout)
+
+
+class Client(_Resource):
+    """A session with a replicated service, which applies each command once, in the order of submission."""
+
+    def __init__(self, service: Service | str, *, timeout: float | None = OPEN_TIMEOUT) -> None:
+        self._commands = Commands(service)
+        self._driver = ThreadDriver(self._commands, timeout)
+
+    @property
+    def session(self) -> Session:
+        """What a later process needs to retire this session."""
+        return self._commands.session
+
+    def call(self, command: Bytes, timeout: float | None = None) -> bytes:
+        """Submits a command and returns its result. To get the result even after a timeout, use submit."""
+        return self._driver.run(self._commands.call(command), timeout)
+
+    def submit(self, command: Bytes, timeout: float | None = None) -> Pending:
+        """Submits a command. It waits only for room, and submits nothing if it times out."""
+        return Pending(self, self._driver.run(self._commands.submit(command), timeout))
+
+
+class Follower(_Resource):
+    """The events of a replicated service after a position, without gaps or repetitions. It can be iterated over.
+
+    No topics means all topics.
+    """
+
+    def __init__(
+        self,
+        service: Service | str,
+        after: Position | None = None,
+        *,
+        topics: Iterable[int] = (),
+        timeout: float | None = OPEN_TIMEOUT,
+    ) -> None:
+        self._following = Following(service, after, topics)
+        self._driver = ThreadDriver(self._following, timeout)
+
+    @property
+    def position(self) -> Position:
+        """Where to resume after the events that were returned. It also moves past the events of other topics."""
+        return self._following.position
+
+    def receive(self, timeout: float | None = None) -> Event:
+        """Returns the next event."""
+        return self._driver.run(self._following.receive(), timeout)
+
+    def __iter__(self) -> Follower:
+        return self
+
+    def __next__(self) -> Event:
+        return self._next(self._following.receive())
+
+
+def retire(service: Service | str, session: Session, *, timeout: float | None = OPEN_TIMEOUT) -> int:
+    """Ends a session for good, and returns the number of its last applied command. It can be repeated."""
+    retirement = Retirement(service, session)
+    ThreadDriver(retirement, timeout).close(None)
+    return retirement.last

@@ -1,0 +1,258 @@
+"""The two ways to run a protocol: on a thread, or on an event loop.
+
+An operation of a protocol is a generator that changes buffers and yields when it must wait. It
+takes effect between two yields, so a timeout or a cancellation never leaves half of it done.
+A driver runs the operations and, in the background, calls Protocol.advance, which does all I/O.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import atexit
+import math
+import os
+import select
+import threading
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Generator
+from typing import NoReturn, TypeVar
+
+from ._errors import ClosedError, DeadlineError, Error
+from ._stream import Stream
+
+T = TypeVar("T")
+# An operation yields the condition that it waits for, and the text for a timeout.
+Operation = Generator[tuple[Callable[[], object], str], None, T]
+OPEN_TIMEOUT = CLOSE_TIMEOUT = 10.0
+
+
+class Protocol(ABC):
+    """The state of one connection to a daemon or a service."""
+
+    def __init__(self) -> None:
+        self.streams: list[Stream] = []
+        self.deadline = math.inf  # when advance is due although no stream is ready
+        self.wake: Callable[[], None] = lambda: None  # makes the driver call advance soon
+        self.error: Error | None = None  # why the connection has ended
+        self.reported = False  # whether error has been raised
+        self.trouble = ""  # recent failures, for the text of a timeout
+
+    @abstractmethod
+    def open(self) -> Operation[None]:
+        """Connects, and waits for the welcome."""
+
+    @abstractmethod
+    def step(self, now: float) -> None:
+        """Consumes incoming bytes and handles timers. An exception ends the connection."""
+
+    def finish(self) -> Operation[None]:
+        """Waits until closing loses nothing."""
+        yield from ()
+
+    def advance(self) -> None:
+        if not self.streams and self.deadline == math.inf:  # not open yet, or aborted
+            return
+        try:
+            for stream in self.streams:
+                stream.read()
+            self.step(time.monotonic())
+            for stream in self.streams:
+                stream.write()
+        except Exception as error:
+            self.abort(error if isinstance(error, Error) else Error(f"the connection has failed: {error!r}"))
+
+    def abort(self, error: Error) -> None:
+        self.error, self.deadline = error, math.inf
+        while self.streams:
+            self.streams.pop().close()
+
+    def fail(self) -> NoReturn:
+        """Raises a copy of error, because a shared exception would accumulate tracebacks."""
+        assert self.error
+        self.reported = True
+        raise type(self.error)(*self.error.args)
+
+    def until(self, condition: Callable[[], object], waiting: str) -> Operation[None]:
+        """Waits for a condition, and raises if the connection ends first."""
+        while not condition():
+            if self.error:
+                self.fail()
+            yield lambda: self.error or condition(), waiting
+
+    def timed_out(self, waiting: str) -> DeadlineError:
+        return DeadlineError(f"timed out: {waiting}" + (f" ({self.trouble})" if self.trouble else ""))
+
+
+def _deadline(timeout: float | None) -> float:
+    return math.inf if timeout is None else time.monotonic() + timeout
+
+
+def _remaining(deadline: float) -> float:
+    """Returns the seconds to wait for a deadline. They are few enough for every system call."""
+    return max(0.0, min(deadline - time.monotonic(), 86400.0))
+
+
+class ThreadDriver:
+    """Runs operations on the calling threads, and I/O on a thread of its own, which no signal handler interrupts."""
+
+    def __init__(self, protocol: Protocol, timeout: float | None) -> None:
+        self._protocol, self._pid = protocol, os.getpid()
+        self._changed = threading.Condition()  # its lock guards the protocol
+        self._pipe = os.pipe()
+        self._woken = self._stopping = False
+        protocol.wake = self._wake
+        self._thread = threading.Thread(target=self._serve, name="stampede", daemon=True)
+        self._thread.start()
+        try:
+            self.run(protocol.open(), timeout)
+        except BaseException:
+            self._stop()
+            raise
+        atexit.register(self.close, CLOSE_TIMEOUT)
+
+    def run(self, operation: Operation[T], timeout: float | None) -> T:
+        if os.getpid() != self._pid:
+            raise RuntimeError("this object was opened before a fork: open another one in this process")
+        deadline = _deadline(timeout)
+        with self._changed:
+            while True:
+                try:
+                    condition, waiting = next(operation)
+                except StopIteration as done:
+                    result: T = done.value
+                    return result
+                while not self._changed.wait_for(condition, _remaining(deadline)):
+                    if not _remaining(deadline):
+                        raise self._protocol.timed_out(waiting)
+
+    def close(self, timeout: float | None) -> None:
+        atexit.unregister(self.close)
+        if os.getpid() == self._pid and not self._stopping:
+            try:
+                self.run(self._protocol.finish(), timeout)
+            finally:
+                self._stop()
+
+    def _stop(self) -> None:
+        with self._changed:
+            self._wake()
+            self._stopping = True
+        self._thread.join()
+
+    def _wake(self) -> None:
+        if not self._woken and not self._stopping:
+            os.write(self._pipe[1], b"\0")
+            self._woken = True
+
+    def _serve(self) -> None:
+        while True:
+            poller = select.poll()
+            poller.register(self._pipe[0], select.POLLIN)
+            with self._changed:
+                self._woken = False
+                self._changed.notify_all()  # the waiting threads go on when the lock is released
+                if self._stopping:
+                    self._protocol.abort(ClosedError("this object is closed"))
+                    break
+                self._protocol.advance()
+                for stream in self._protocol.streams:
+                    if interest := stream.interest():
+                        poller.register(stream.socket, interest)
+                seconds = _remaining(self._protocol.deadline)
+            if self._pipe[0] in dict(poller.poll(seconds * 1000)):
+                os.read(self._pipe[0], 64)
+        for end in self._pipe:
+            os.close(end)
+
+
+class LoopDriver:
+    """Runs operations in the calling tasks, and I/O in callbacks of the running event loop."""
+
+    def __init__(self, protocol: Protocol, timeout: float | None) -> None:
+        self._protocol, self._timeout = protocol, timeout
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._waiters: dict[asyncio.Future[None], Callable[[], object]] = {}  # in the order of their arrival
+        self._watched: list[int] = []
+        self._timer: asyncio.Handle | None = None
+        self._woken = False
+        protocol.wake = self._wake
+
+    async def open(self) -> None:
+        if not self._loop:
+            self._loop = asyncio.get_running_loop()
+            try:
+                await self.run(self._protocol.open(), self._timeout)
+            except BaseException:
+                self._stop()
+                raise
+
+    async def run(self, operation: Operation[T], timeout: float | None) -> T:
+        if self._loop is not asyncio.get_running_loop():
+            raise RuntimeError("this object is not open in this event loop: use async with, or await the object first")
+        deadline = _deadline(timeout)
+        while True:
+            try:
+                condition, waiting = next(operation)
+            except StopIteration as done:
+                result: T = done.value
+                return result
+            future = self._loop.create_future()
+            self._waiters[future] = condition
+            timer = None if timeout is None else self._loop.call_later(_remaining(deadline), self._resume, future)
+            try:
+                await future
+            finally:
+                del self._waiters[future]
+                if timer:
+                    timer.cancel()
+            if not condition() and not _remaining(deadline):
+                raise self._protocol.timed_out(waiting)
+
+    async def close(self, timeout: float | None) -> None:
+        if self._loop and not isinstance(self._protocol.error, ClosedError):
+            try:
+                await self.run(self._protocol.finish(), timeout)
+            finally:
+                self._stop()
+
+    @staticmethod
+    def _resume(future: asyncio.Future[None]) -> None:
+        if not future.done():
+            future.set_result(None)
+
+    def _stop(self) -> None:
+        self._unwatch()
+        self._protocol.abort(ClosedError("this object is closed"))
+        for future in self._waiters:
+            self._resume(future)
+
+    def _wake(self) -> None:
+        if self._loop and not self._woken:
+            self._woken = True
+            self._loop.call_soon(self._advance)
+
+    def _unwatch(self) -> None:
+        assert self._loop
+        if self._timer:
+            self._timer.cancel()
+        while self._watched:
+            self._loop.remove_reader(self._watched[-1])
+            self._loop.remove_writer(self._watched.pop())
+
+    def _advance(self) -> None:
+        assert self._loop
+        self._woken = False
+        self._unwatch()  # advance may close sockets
+        self._protocol.advance()
+        for stream in self._protocol.streams:
+            self._watched.append(stream.socket.fileno())
+            if stream.interest() & select.POLLIN:
+                self._loop.add_reader(self._watched[-1], self._advance)
+            if stream.interest() & select.POLLOUT:
+                self._loop.add_writer(self._watched[-1], self._advance)
+        if self._protocol.deadline < math.inf:
+            self._timer = self._loop.call_later(_remaining(self._protocol.deadline), self._advance)
+        for future, condition in self._waiters.items():
+            if condition():
+                self._resume(future)

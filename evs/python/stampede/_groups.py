@@ -1,0 +1,323 @@
+"""The protocol of the daemon, as docs/ipc.md specifies it."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterable
+from dataclasses import dataclass
+from enum import IntEnum
+from pathlib import Path
+from struct import Struct, pack, unpack_from
+from struct import error as struct_error
+from typing import NamedTuple, Union
+
+from ._drivers import Operation, Protocol
+from ._errors import DeniedError, DisconnectedError, Error, SlowError, UnavailableError
+from ._stream import READ_AHEAD, Bytes, Stream, dial_daemon, to_bytes
+
+_HELLO, _JOIN, _LEAVE, _MCAST, _FLUSH, _BYE = 1, 2, 3, 4, 5, 255
+_DELIVER, _TRANSITIONAL, _REGULAR, _GROUP = 1, 2, 3, 6
+_REQUEST, _ANSWER, _MESSAGE = Struct("<IBBBxIH2x"), Struct("<4xBxHI4xQ"), Struct("<5xBBxQQIHH")
+_ERRORS = {6: UnavailableError, 7: SlowError, 8: DeniedError, 11: UnavailableError, 15: DisconnectedError}
+_MAX_RECORD = 128 << 20  # twice the longest message
+_WRITE_BEHIND = 1 << 16  # send waits while this many bytes are unwritten
+
+
+class Guarantee(IntEnum):
+    """The order in which a message is delivered. See docs/promises.md."""
+
+    UNORDERED = 0
+    FIFO = 1
+    AGREED = 2
+    SAFE = 3
+
+
+_GUARANTEES = tuple(Guarantee)
+
+
+class Member(NamedTuple):
+    """A processor between its start and its end."""
+
+    id: int
+    incarnation: int
+
+
+class Program(NamedTuple):
+    """A connection to the daemon of a processor."""
+
+    processor: Member
+    handle: int
+    pid: int
+    name: str
+
+
+@dataclass
+class Message:
+    """A message. sender and number identify it in the cluster, and sender and handle the program that sent it."""
+
+    data: bytes
+    groups: tuple[str, ...]
+    sender: Member
+    handle: int
+    number: int
+    guarantee: Guarantee
+
+
+@dataclass
+class Configuration:
+    """A change of the processors. A transitional one lists those that go on together, and precedes a regular one."""
+
+    transitional: bool
+    id: tuple[int, Member]  # epoch and representative
+    members: tuple[Member, ...]
+    left: tuple[Member, ...]
+    joined: tuple[Member, ...]
+
+
+@dataclass
+class GroupChange:
+    """A change of the programs in a group."""
+
+    group: str
+    members: tuple[Program, ...]
+    left: tuple[Program, ...]
+    joined: tuple[Program, ...]
+
+
+GroupEvent = Union[Message, Configuration, GroupChange]
+
+
+def _key(group: str) -> bytes:
+    if not isinstance(group, str):
+        raise TypeError(f"the name of a group is a str, not {type(group).__name__}")
+    key = group.encode(errors="surrogateescape")
+    if len(key) > 32:
+        raise ValueError(f"the group name {group!r} has {len(key)} bytes in UTF-8: use at most 32")
+    return key.ljust(32, b"\0")
+
+
+def _name(key: bytes) -> str:
+    return key.rstrip(b"\0").decode(errors="surrogateescape")
+
+
+def _has_record(stream: Stream) -> bool:
+    """Reports whether a whole record has arrived, and lets the stream read that far."""
+    length = int.from_bytes(stream.incoming[:4], "little")
+    if len(stream.incoming) < 8 or not 8 <= length <= _MAX_RECORD:
+        return len(stream.incoming) >= 8  # _take_record reports the invalid length
+    stream.limit = max(READ_AHEAD, length + 8)
+    return len(stream.incoming) >= length + -length % 8
+
+
+def _take_record(stream: Stream) -> bytes:
+    length = int.from_bytes(stream.incoming[:4], "little")
+    if not 8 <= length <= _MAX_RECORD:
+        raise Error(f"received a record of {length} bytes: check that the socket is that of a stampede daemon")
+    record = bytes(stream.incoming[:length])
+    del stream.incoming[: length + -length % 8]
+    return record
+
+
+def _configuration(record: bytes) -> Configuration:
+    epoch, incarnation, representative, members, left, joined = unpack_from("<QQII20xII", record, 8)
+    listed = tuple(Member(*unpack_from("<I4xQ", record, 64 + 16 * i)) for i in range(members + left + joined))
+    lists = listed[:members], listed[members : members + left], listed[members + left :]
+    return Configuration(record[4] == _TRANSITIONAL, (epoch, Member(representative, incarnation)), *lists)
+
+
+def _group_change(record: bytes) -> GroupChange:
+    members, joined, left, key = unpack_from("<III32s", record, 28)
+    listed, offset = [], 72
+    for _ in range(members + joined + left):
+        incarnation, processor, pid, handle, length = unpack_from("<QIIHH4x", record, offset)
+        name = record[offset + 24 : offset + 24 + length].decode(errors="replace")
+        listed.append(Program(Member(processor, incarnation), handle, pid, name))
+        offset += 24 + length + -length % 8
+    programs = tuple(listed)
+    return GroupChange(_name(key), programs[:members], programs[members + joined :], programs[members:][:joined])
+
+
+class Groups(Protocol):
+    """A connection to the daemon. Events stay in their stream's buffer until the program receives them."""
+
+    def __init__(
+        self, path: str | os.PathLike[str] | None, name: str | None, group_changes: bool, queue_bytes: int
+    ) -> None:
+        super().__init__()
+        if queue_bytes < 0:
+            raise ValueError("queue_bytes is negative: use 0 for the daemon's default")
+        self._path, self._group_changes = path, group_changes
+        name = (Path(sys.argv[0]).name if name is None else name)[:64]
+        self._hello = pack("<4sHHQ", b"STPD", 1, 1, queue_bytes) + name.encode(errors="replace")
+        self.processor = Member(0, 0)
+        self.handle = self.max_message = self._max_groups = 0
+        self._joined: set[str] = set()
+        self._last_groups: tuple[str, ...] = ()  # groups of the last message received
+        self._answers: dict[int, list[bytes]] = {}  # for each unanswered request, the list that will get the answer
+        self._last_id = 0
+        self._sent = self._accepted = 0  # messages sent, and those of them that the daemon is known to have
+        self._closing = False
+
+    def open(self) -> Operation[None]:
+        self.streams.append(dial_daemon(self._path))
+        waiting = "the daemon has not answered: run stampede status to see what it waits for"
+        welcome = yield from self._ask(_HELLO, (), waiting, self._hello, 2 if self._group_changes else 0)
+        self.handle, processor, incarnation, self.max_message, self._max_groups = unpack_from("<2xHIQII", welcome)
+        self.processor = Member(processor, incarnation)
+
+    def step(self, _: float) -> None:
+        requests = self.streams[0]
+        if requests.passed and len(self.streams) == 1:
+            self.streams.append(requests.passed)
+        while _has_record(requests):
+            self._on_answer(_take_record(requests))
+        if requests.ended and not self.error:
+            self._end(UnavailableError("the daemon has ended without notice: see its log, and connect again"))
+        if requests.passed:
+            if self._closing:
+                requests.passed.incoming.clear()
+            _has_record(requests.passed)  # raises the limit for a long record
+
+    def _on_answer(self, record: bytes) -> None:
+        op, status, request, number = _ANSWER.unpack_from(record)
+        if op == _BYE:
+            self._accepted = number
+            self._end(self._error_of(record))
+        elif op == _HELLO and status == 0 and not (self.streams[0].passed and len(record) >= 48):
+            raise Error("the daemon's welcome is incomplete: check this process's limit of open files")
+        elif request in self._answers:
+            self._answers.pop(request).append(record)
+
+    def _end(self, error: Error) -> None:
+        lost = self._sent - self._accepted
+        self.error = type(error)(f"{error} (the last {lost} messages may be lost)") if lost > 0 else error
+
+    @staticmethod
+    def _error_of(answer: bytes) -> Error:
+        status = _ANSWER.unpack_from(answer)[1]
+        text = answer[_ANSWER.size :].decode(errors="replace") or "the daemon has ended the connection"
+        cure = {6: ": connect again", 7: ": receive while you send, or raise queue_bytes"}.get(status, "")
+        return _ERRORS.get(status, Error)(text + cure)
+
+    def _writable(self, waiting: str) -> Operation[None]:
+        def has_room() -> bool:
+            return not self.error and not self._closing and len(self.streams[0].outgoing) < _WRITE_BEHIND
+
+        return self.until(has_room, waiting)
+
+    def _write(self, op: int, keys: list[bytes], body: bytes, flags: int, guarantee: int, request: int) -> None:
+        length = _REQUEST.size + 32 * len(keys) + len(body)
+        header = _REQUEST.pack(length, op, flags, guarantee, request, len(keys))
+        self.wake()
+        self.streams[0].outgoing += b"".join((header, *keys, body, bytes(-length % 8)))
+
+    def _keys(self, groups: Iterable[str]) -> list[bytes]:
+        keys = [_key(group) for group in groups]
+        if len(keys) > self._max_groups:
+            raise ValueError(f"{len(keys)} groups are too many: the daemon allows {self._max_groups}")
+        return keys
+
+    def _ask(
+        self, op: int, groups: tuple[str, ...], waiting: str, body: bytes = b"", flags: int = 0
+    ) -> Operation[bytes]:
+        keys = self._keys(groups)
+        yield from self._writable(waiting)
+        if op == _JOIN:  # messages can arrive before the answer
+            self._joined.update(map(_name, keys))
+        elif op == _LEAVE:
+            self._joined.difference_update(map(_name, keys))
+        self._last_id = self._last_id % 0xFFFFFFFF + 1
+        answer = self._answers[self._last_id] = []
+        self._write(op, keys, body, flags, 0, self._last_id)
+        yield from self.until(lambda: answer, waiting)
+        if _ANSWER.unpack_from(answer[0])[1]:
+            raise self._error_of(answer[0])
+        return answer[0][_ANSWER.size :]
+
+    def join(self, groups: tuple[str, ...]) -> Operation[None]:
+        yield from self._ask(_JOIN, groups, "the daemon has not confirmed the join: repeat it")
+
+    def leave(self, groups: tuple[str, ...]) -> Operation[None]:
+        yield from self._ask(_LEAVE, groups, "the daemon has not confirmed the leave: repeat it")
+
+    def flush(self) -> Operation[None]:
+        sent = self._sent
+        yield from self._ask(_FLUSH, (), "the messages are not ordered yet: run stampede status to see why")
+        self._accepted = max(self._accepted, sent)
+
+    def send(self, to: str | Iterable[str], data: Bytes, guarantee: int) -> Operation[None]:
+        keys, data = self._keys((to,) if isinstance(to, (str, bytes)) else to), to_bytes(data)
+        if len(data) > self.max_message:
+            raise ValueError(f"a message has {len(data)} bytes, and the daemon's max-message is {self.max_message}")
+        guarantee = Guarantee(guarantee)
+        yield from self._writable("the daemon's send queue is full, and the message was not sent")
+        self._write(_MCAST, keys, data, 0, guarantee, 0)
+        self._sent += 1
+
+    def receive(self) -> Operation[GroupEvent]:
+        def has_record() -> bool:
+            return bool(self.streams) and not self._closing and _has_record(self.streams[-1])
+
+        def has_ended() -> bool:  # the events before the end come first
+            return not self.streams or bool(self.error and self.streams[-1].ended and not self._closing)
+
+        while True:
+            while not has_record():
+                if has_ended():
+                    self.fail()
+                yield lambda: has_record() or has_ended(), "no event has arrived"
+            events = self.streams[-1]
+            if len(events.incoming) >= READ_AHEAD:  # reading may have paused
+                self.wake()
+            try:
+                if event := self._decode(_take_record(events)):
+                    return event
+            except (struct_error, IndexError) as error:
+                raise Error(f"the daemon has sent a malformed event: {error}") from None
+
+    def _decode(self, record: bytes) -> GroupEvent | None:
+        """Returns None for records that the program does not get."""
+        if record[4] == _DELIVER:
+            same_groups, guarantee, number, incarnation, sender, handle, count = _MESSAGE.unpack_from(record)
+            if not same_groups & 1:
+                self._last_groups = tuple(_name(record[32 * i : 32 * i + 32]) for i in range(1, count + 1))
+            # With group changes, the messages up to the program's own leave belong to it.
+            if self._group_changes or not self._joined.isdisjoint(self._last_groups):
+                data, member = record[32 + 32 * count :], Member(sender, incarnation)
+                return Message(data, self._last_groups, member, handle, number, _GUARANTEES[guarantee])
+        elif record[4] in (_TRANSITIONAL, _REGULAR):
+            return _configuration(record)
+        elif record[4] == _GROUP:
+            return _group_change(record)
+        return None
+
+    def finish(self) -> Operation[None]:
+        self._closing = True
+        if self._accepted < self._sent and not self.error:
+            self.streams[0].shutdown = True  # the daemon answers with a bye that counts the messages
+            self.wake()
+            yield lambda: self.error, "the daemon has not accepted all messages, so the last ones may be lost"
+        if self._accepted < self._sent and not self.reported:
+            self.fail()
+
+
+class GroupsView:
+    """What both kinds of Connection know from the daemon's welcome."""
+
+    _groups: Groups
+
+    @property
+    def processor(self) -> Member:
+        """The daemon's processor, which is Message.sender of this connection's messages."""
+        return self._groups.processor
+
+    @property
+    def handle(self) -> int:
+        """The number of this connection at its processor, which is Message.handle of its messages."""
+        return self._groups.handle
+
+    @property
+    def max_message(self) -> int:
+        """The most bytes that a message may have."""
+        return self._groups.max_message

@@ -1,0 +1,374 @@
+"""The protocol of a replicated service's port, as docs/port.md specifies it."""
+
+from __future__ import annotations
+
+import math
+import re
+import ssl
+import time
+from abc import abstractmethod
+from collections import deque
+from collections.abc import Iterable
+from concurrent.futures import Future
+from dataclasses import dataclass
+from struct import Struct, pack, unpack_from
+from typing import NamedTuple
+
+from ._drivers import Operation, Protocol
+from ._errors import ClosedError, ConflictError, DeniedError, Error, ForgottenError
+from ._stream import READ_AHEAD, Bytes, Stream, dial_replica, to_bytes
+
+_HELLO, _COMMAND, _ACKNOWLEDGEMENT, _WELCOME, _HEARTBEAT, _RESULT, _EVENT, _ERROR = 1, 2, 3, 4, 5, 6, 7, 9
+_COMMANDS, _RETIRE, _FOLLOW = 1, 2, 3
+_FAILED, _UNAVAILABLE, _INVALID, _DENIED, _CONFLICT, _FORGOTTEN = range(6)  # _FAILED stands for no error frame
+_ERRORS = {_DENIED: DeniedError, _CONFLICT: ConflictError, _FORGOTTEN: ForgottenError}
+_NUMBERED = Struct("<IBQ")  # the beginning of a command or an acknowledgement
+_MAX_HELLO, _MAX_FRAME = 4096, 1 << 30
+_WINDOW, _WINDOW_BYTES = 16384, 8 << 20  # submit waits while this much is unanswered
+
+
+class Session(NamedTuple):
+    """The identity of a Client. A later process needs it for retire."""
+
+    history: str
+    id: int
+    secret: str
+
+
+class Position(NamedTuple):
+    """The place after an event of a service. The default is before the first event; "" and sum 0 are not checked."""
+
+    history: str = ""
+    event: int = 0
+    sum: int = 0
+
+
+@dataclass
+class Event:
+    """An event that a service has emitted."""
+
+    data: bytes
+    topic: int
+    position: Position
+
+
+@dataclass
+class Command:
+    """A submitted command, and its result once that has arrived."""
+
+    number: int
+    data: bytes
+    result: bytes | None = None
+
+
+def _split(address: str) -> tuple[str, int]:
+    match = re.fullmatch(r"(?:\[(.+)\]|([^:/]*)):(\d{1,5})", address.strip())
+    if not match or not 0 < int(match[3]) < 65536:
+        raise ValueError(f"{address!r} is not an address: write host:port, or [host]:port for IPv6")
+    return match[1] or match[2] or "localhost", int(match[3])
+
+
+class Service:
+    """How to reach a replicated service. Where the defaults suffice, a string of addresses can stand for it.
+
+    addresses are the replicas' ports as host:port, in a list or separated by commas. name is the name
+    that the service must have, if any. The next address is tried when a replica sends nothing for silence seconds.
+    """
+
+    def __init__(
+        self, addresses: str | Iterable[str], *, name: str = "", tls: ssl.SSLContext | None = None, silence: float = 0.3
+    ) -> None:
+        self.addresses = [_split(a) for a in (addresses.split(",") if isinstance(addresses, str) else addresses)]
+        self.name, self.tls, self.silence = name, tls, silence
+        if not self.addresses or len(name.encode()) > 255 or not 0 < silence <= 86400:
+            raise ValueError("give at least one address, a name of up to 255 bytes, and a positive silence")
+        if tls is not None and not isinstance(tls, ssl.SSLContext):
+            raise TypeError("tls is an ssl.SSLContext, for example from ssl.create_default_context")
+
+
+class Port(Protocol):
+    """A connection to any replica of a service. When it fails, the next address is tried."""
+
+    def __init__(self, service: Service | str) -> None:
+        super().__init__()
+        self._service = service if isinstance(service, Service) else Service(service)
+        self._index = 0  # the address in use
+        self._dialing: Future[Stream] | None = None
+        self._failures: list[tuple[int, str]] = []  # error code and text for each address of the present round
+        self._heard = 0.0  # when a byte last arrived
+        self._buffered = 0  # incoming bytes after the last step
+        self._dial_at = 0.0
+        self.history = ""
+        self.welcomed = False  # whether the present connection has had its welcome
+        self.opened = False  # whether any connection has
+
+    @abstractmethod
+    def hello(self) -> bytes:
+        """Returns the hello for a new connection."""
+
+    @abstractmethod
+    def on_frame(self, kind: int, body: bytes) -> None:
+        """Handles the welcome and all later frames but errors."""
+
+    def encode_hello(self, purpose: int, session: Session | None, at: Position, topics: tuple[int, ...] = ()) -> bytes:
+        if not re.fullmatch("([0-9a-fA-F]{16})?", self.history):
+            raise ValueError(f"the history {self.history!r} is not 16 hexadecimal digits")
+        if not all(0 <= n < 1 << 64 for n in (at.event, *topics)) or not 0 <= at.sum < 1 << 32 or len(topics) > 400:
+            raise ValueError("topics and positions are unsigned numbers, and there are at most 400 topics")
+        _, number, secret = session or ("", 0, "")
+        body = pack(
+            "<B4sHBBQ", _HELLO, b"STPR", 1, purpose, len(self._service.name.encode()), int(self.history or "0", 16)
+        )
+        body += pack("<Q16sQI", number, bytes.fromhex(secret), at.event, at.sum)
+        body += self._service.name.encode() + pack(f"<{len(topics)}Q", *topics)
+        return pack("<I", len(body)) + body
+
+    def open(self) -> Operation[None]:
+        self.hello()  # raises for wrong arguments
+        self.deadline = 0.0
+        self.wake()
+        yield from self.until(lambda: self.opened, "no replica has accepted the connection")
+
+    def abort(self, error: Error) -> None:
+        super().abort(error)
+        if self._dialing:
+            self._dialing.add_done_callback(lambda dial: None if dial.exception() else dial.result().close())
+            self._dialing = None
+
+    def step(self, now: float) -> None:
+        if self.streams:
+            self._read(self.streams[0], now)
+        if not self.streams:
+            self.dial(now)
+
+    def dial(self, now: float) -> None:
+        if not self._dialing and now >= self._dial_at:
+            self._dialing = dial_replica(
+                *self._service.addresses[self._index], self._service.tls, self._service.silence
+            )
+        self.deadline = max(now + 0.002, self._dial_at)
+        if not self._dialing or not self._dialing.done():
+            return
+        dial, self._dialing = self._dialing, None
+        error = dial.exception()
+        if isinstance(error, ssl.SSLError) and error.errno == ssl.SSL_ERROR_SSL and "EOF" not in str(error):
+            self._move(_INVALID, f"{error}: check that the port has TLS, and the certificates")
+        elif error:
+            self._move(_FAILED, str(error))
+        else:
+            self.streams.append(dial.result())
+            self.streams[0].outgoing += self.hello()
+            self._heard, self._buffered, self.deadline = now, 0, now + self._service.silence
+
+    def _read(self, stream: Stream, now: float) -> None:
+        data = stream.incoming
+        if len(data) != self._buffered or not stream.limit:
+            self._heard = now
+        length = 0
+        while len(data) >= 4:
+            length = int.from_bytes(data[:4], "little")
+            if not 0 < length <= (_MAX_FRAME if self.welcomed else _MAX_HELLO):
+                return self._move(_INVALID, "another kind of server answers: check the port, and whether it has TLS")
+            if len(data) < 4 + length:
+                break
+            kind, body = data[4], bytes(data[5 : 4 + length])
+            del data[: 4 + length]
+            if kind == _ERROR:
+                return self.on_error(body[0], body[1:].decode(errors="replace"))
+            if kind == _WELCOME and not self.welcomed:
+                self.history, self.trouble = f"{unpack_from('<Q', body)[0]:016x}", ""
+                self.on_frame(kind, body)
+                self.welcomed = self.opened = True
+                self._failures.clear()
+            elif self.welcomed and kind != _WELCOME:
+                self.on_frame(kind, body)
+        self._buffered, stream.limit = len(data), max(READ_AHEAD, 4 + length)
+        self.deadline = self._heard + self._service.silence
+        if stream.ended:
+            return self._move(_DENIED if "_ALERT_" in stream.ended else _FAILED, stream.ended)
+        if now >= self.deadline:
+            return self._move(_FAILED, f"silent for {self._service.silence} s: raise silence for a distant replica")
+        return None
+
+    def on_error(self, code: int, text: str) -> None:
+        self._move(code if code <= _FORGOTTEN else _UNAVAILABLE, text)
+
+    def _move(self, code: int, text: str) -> None:
+        """Goes on to the next address, or gives up if the answers of a whole round are final."""
+        while self.streams:
+            self.streams.pop().close()
+        host, port = self._service.addresses[self._index]
+        self._index = (self._index + 1) % len(self._service.addresses)
+        self._dial_at = 0.0 if self._index else time.monotonic() + 0.02
+        if self.welcomed:
+            self.welcomed, self.trouble = False, f"{host}:{port}: {text}"
+            return
+        self._failures.append((code, f"{host}:{port}: {text}"))
+        codes = [code for code, _ in self._failures]
+        if len(codes) == len(self._service.addresses) or not self.opened:
+            self.trouble = "; ".join(text for _, text in self._failures)
+        if len(codes) == len(self._service.addresses):
+            self._failures.clear()
+            # One wrong address must not end a working client while the other replicas restart.
+            final = min(codes) >= _INVALID or max(codes) >= (_CONFLICT if self.opened else _INVALID)
+            if final and _UNAVAILABLE not in codes:
+                raise _ERRORS.get(max(codes), Error)(self.trouble)
+
+
+class Commands(Port):
+    """A session. It keeps each command until its result arrives, and sends all of them again on a new connection."""
+
+    def __init__(self, service: Service | str) -> None:
+        super().__init__(service)
+        self.session = Session("", 0, "")
+        self.max_command = 0
+        self._unsent: deque[Command] = deque()
+        self._sent: deque[Command] = deque()  # commands that the present connection has sent, and that are unanswered
+        self._bytes = 0  # length of all unanswered commands
+        self._received = self._acknowledged = 0  # numbers of results
+        self._kept = 0  # bytes of the results that are not acknowledged
+        self._acknowledge_at = math.inf
+        self._closing = False
+
+    def hello(self) -> bytes:
+        self._unsent.extendleft(reversed(self._sent))
+        self._sent.clear()
+        return self.encode_hello(_COMMANDS, self.session, Position(event=self._received))
+
+    def on_frame(self, kind: int, body: bytes) -> None:
+        if kind == _WELCOME:
+            number, secret, self.max_command = unpack_from("<8xQ16s8xI", body)
+            self.session = self.session if self.session.id else Session(self.history, number, secret.hex())
+        elif kind == _RESULT:
+            if not self._sent or unpack_from("<Q", body)[0] != self._received + 1:
+                raise Error(f"a replica has sent a result out of order, after result {self._received}")
+            command = self._sent.popleft()
+            self._received, self._bytes = command.number, self._bytes - len(command.data)
+            self._kept += len(body)
+            command.data, command.result = b"", body[8:]
+
+    def on_error(self, code: int, text: str) -> None:
+        if self.welcomed and _INVALID <= code <= _FORGOTTEN:
+            raise _ERRORS.get(code, Error)(f"{text} (the session has ended after result {self._received})")
+        super().on_error(code, text)
+
+    def step(self, now: float) -> None:
+        super().step(now)
+        if not self.welcomed:
+            return
+        outgoing = self.streams[0].outgoing
+        if self._acknowledged < self._received:
+            self._acknowledge_at = min(self._acknowledge_at, now + 1)
+            if self._unsent or self._closing or self._kept >= 1 << 20 or now >= self._acknowledge_at:
+                outgoing += _NUMBERED.pack(9, _ACKNOWLEDGEMENT, self._received)
+                self._acknowledged, self._kept, self._acknowledge_at = self._received, 0, math.inf
+            self.deadline = min(self.deadline, self._acknowledge_at)
+        while self._unsent:
+            command = self._unsent.popleft()
+            self._sent.append(command)
+            outgoing += _NUMBERED.pack(9 + len(command.data), _COMMAND, command.number) + command.data
+
+    def _unanswered(self) -> int:
+        return len(self._sent) + len(self._unsent)
+
+    def submit(self, data: Bytes) -> Operation[Command]:
+        def has_room() -> bool:
+            return not self.error and not self._closing and self._unanswered() < _WINDOW and self._bytes < _WINDOW_BYTES
+
+        data = to_bytes(data)
+        if len(data) > self.max_command:
+            raise ValueError(f"a command has {len(data)} bytes, and the service allows {self.max_command}")
+        yield from self.until(has_room, "too many commands are unanswered, and this one was not submitted")
+        self.wake()
+        command = Command(self._received + self._unanswered() + 1, data)
+        self._unsent.append(command)
+        self._bytes += len(data)
+        return command
+
+    def result(self, command: Command) -> Operation[bytes]:
+        waiting = f"command {command.number} is unanswered and can still be applied, so do not submit it again"
+        yield from self.until(lambda: command.result is not None, waiting)
+        return command.result or b""
+
+    def call(self, data: Bytes) -> Operation[bytes]:
+        return (yield from self.result((yield from self.submit(data))))
+
+    def finish(self) -> Operation[None]:
+        self._closing = True
+        if not self.reported:
+            waiting = "commands are unanswered: retire the session to learn which of them were applied"
+            yield from self.until(lambda: not self._unanswered(), waiting)
+        self.wake()
+        yield from self.until(lambda: self.error or not self.welcomed or self._acknowledged == self._received, "")
+
+
+class Retirement(Port):
+    """A request to end a session."""
+
+    def __init__(self, service: Service | str, session: Session) -> None:
+        super().__init__(service)
+        self._session = Session(*session)
+        self.history, self.last = self._session.history, 0
+        if not 0 < self._session.id < 1 << 64 or not re.fullmatch("[0-9a-fA-F]{32}", self._session.secret):
+            raise ValueError("not a session: pass what Client.session has returned")
+
+    def dial(self, now: float) -> None:
+        self.deadline = math.inf
+        if not self.opened:  # the welcome is the whole answer
+            super().dial(now)
+
+    def hello(self) -> bytes:
+        return self.encode_hello(_RETIRE, self._session, Position())
+
+    def on_frame(self, kind: int, body: bytes) -> None:
+        if kind == _WELCOME:
+            (self.last,) = unpack_from("<32xQ", body)
+
+
+class Following(Port):
+    """A follower. Reading pauses while the program is behind. A new connection resumes after the last event read."""
+
+    def __init__(self, service: Service | str, after: Position | None, topics: Iterable[int]) -> None:
+        super().__init__(service)
+        self._topics = tuple(topics)
+        self._read_to = self.position = Position(*after or ())
+        self.history = self._read_to.history
+        self._events: deque[Event] = deque()
+        self._bytes = 0  # estimate of the memory of _events
+
+    def hello(self) -> bytes:
+        return self.encode_hello(_FOLLOW, None, self._read_to, self._topics)
+
+    def on_frame(self, kind: int, body: bytes) -> None:
+        if kind == _WELCOME:
+            self._read_to = self._read_to._replace(history=self.history)
+        elif kind in (_EVENT, _HEARTBEAT):
+            position = Position(self.history, *unpack_from("<QI", body))
+            if kind == _EVENT:
+                if position.event <= self._read_to.event:
+                    raise Error(f"a replica has sent event {position.event} after event {self._read_to.event}")
+                self._events.append(Event(body[20:], unpack_from("<12xQ", body)[0], position))
+                self._bytes += len(body) - 20 + 256
+            if position.event and position.event >= self._read_to.event:
+                self._read_to = position
+        if not self._events:
+            self.position = self._read_to
+
+    def step(self, now: float) -> None:
+        super().step(now)
+        if self.welcomed and self._bytes >= READ_AHEAD:
+            self.streams[0].limit = 0
+
+    def receive(self) -> Operation[Event]:
+        yield from self.until(lambda: self._events, "no event has arrived")
+        size = len(self._events[0].data) + 256
+        if self._bytes - size < READ_AHEAD <= self._bytes:  # reading can go on
+            self.wake()
+        event = self._events.popleft()
+        self.position, self._bytes = event.position, self._bytes - size
+        return event
+
+    def abort(self, error: Error) -> None:
+        super().abort(error)
+        if isinstance(error, ClosedError):
+            self._events.clear()

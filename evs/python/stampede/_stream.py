@@ -1,0 +1,143 @@
+"""Sockets: opening them, and moving bytes between them and buffers without blocking."""
+
+from __future__ import annotations
+
+import errno
+import os
+import select
+import socket
+import ssl
+import stat
+import threading
+from concurrent.futures import Future
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import Union
+
+from ._errors import DeniedError, UnavailableError
+
+Bytes = Union[bytes, bytearray, memoryview]
+_WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
+READ_AHEAD = 1 << 20  # bytes that are read before the program asks for them
+
+
+def to_bytes(data: Bytes) -> bytes:
+    if isinstance(data, str):
+        raise TypeError("expected bytes, not str: call its method encode")
+    return data if isinstance(data, bytes) else memoryview(data).tobytes()
+
+
+class Stream:
+    """A socket with a buffer for each direction. The protocols use only the buffers."""
+
+    def __init__(self, sock: socket.socket) -> None:
+        sock.setblocking(False)
+        self.socket = sock
+        self.incoming = bytearray()
+        self.outgoing = bytearray()
+        self.limit = READ_AHEAD  # reading pauses while incoming has this many bytes
+        self.ended = ""  # why no more bytes will arrive, or "" while they may
+        self.shutdown = False  # whether to end this direction once outgoing is empty
+        self.passed: Stream | None = None  # the first socket that the peer has passed over this one
+
+    def interest(self) -> int:
+        """Returns the events of poll(2) after which read or write can proceed."""
+        reading = not self.ended and len(self.incoming) < self.limit
+        return (select.POLLIN if reading else 0) | (select.POLLOUT if self.outgoing else 0)
+
+    def read(self) -> None:
+        try:
+            while self.interest() & select.POLLIN:
+                data = self._receive()
+                self.incoming += data
+                self.ended = "" if data else "the connection was closed"
+        except _WOULD_BLOCK:
+            pass
+        except OSError as error:
+            self.ended = str(error)
+
+    def _receive(self) -> bytes:
+        if self.passed or self.socket.family != socket.AF_UNIX:
+            return self.socket.recv(1 << 16)
+        data, descriptors, _, _ = socket.recv_fds(self.socket, 1 << 16, 1)
+        if descriptors:
+            os.set_inheritable(descriptors[0], False)
+            self.passed = Stream(socket.socket(fileno=descriptors[0]))
+        return data
+
+    def write(self) -> None:
+        try:
+            while self.outgoing:
+                del self.outgoing[: self.socket.send(self.outgoing)]
+            if self.shutdown:
+                self.shutdown = False
+                self.socket.shutdown(socket.SHUT_WR)
+        except _WOULD_BLOCK:
+            pass
+        except OSError:  # read reports the end, after the peer's explanation
+            self.outgoing.clear()
+
+    def close(self) -> None:
+        with suppress(OSError):
+            self.socket.shutdown(socket.SHUT_RDWR)  # a forked process may have a copy of the descriptor
+        self.socket.close()
+        if self.passed:
+            self.passed.close()
+
+
+def _is_private(directory: Path) -> bool:
+    with suppress(OSError):
+        s = directory.lstat()
+        return stat.S_ISDIR(s.st_mode) and s.st_uid == os.geteuid() and not s.st_mode & 0o022
+    return False
+
+
+def _find_daemon() -> str:
+    """Returns the path of the daemon's socket, by the rules in docs/ipc.md."""
+    if path := os.environ.get("STAMPEDE_SOCKET"):
+        return path
+    own = Path(os.environ.get("TMPDIR") or "/tmp", f"stampede-{os.geteuid()}")
+    if (runtime := os.environ.get("XDG_RUNTIME_DIR")) and _is_private(Path(runtime)):
+        own = Path(runtime, "stampede")
+    path = str(own / "stampede.sock")
+    # A datagram socket cannot connect, but its error shows whether a process listens.
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as probe, suppress(OSError):
+        if _is_private(own) and probe.connect_ex(path) == errno.EPROTOTYPE:
+            return path
+    return "/run/stampede/stampede.sock"
+
+
+def dial_daemon(path: str | os.PathLike[str] | None) -> Stream:
+    path = os.fspath(path or _find_daemon())
+    stream = Stream(socket.socket(socket.AF_UNIX))
+    try:
+        stream.socket.connect("\0" + path[1:] if path.startswith("@") else path)
+    except OSError as error:
+        stream.close()
+        if isinstance(error, PermissionError):
+            raise DeniedError(f"this user may not open {path}: see the daemon's setting socket-group") from None
+        if isinstance(error, (FileNotFoundError, ConnectionRefusedError)):
+            cure = "start one, for example with stampede daemon --dev, or set STAMPEDE_SOCKET"
+            raise UnavailableError(f"no daemon runs at {path}: {cure}") from None
+        raise UnavailableError(f"cannot connect to the daemon at {path}: {error}") from None
+    return stream
+
+
+def dial_replica(host: str, port: int, tls: ssl.SSLContext | None, timeout: float) -> Future[Stream]:
+    """Connects on another thread, because looking up a name blocks."""
+    future: Future[Stream] = Future()
+
+    def dial() -> None:
+        try:
+            with ExitStack() as unless_connected:
+                sock = unless_connected.enter_context(socket.create_connection((host, port), timeout))
+                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                stream = Stream(tls.wrap_socket(sock, server_hostname=host) if tls else sock)
+                unless_connected.pop_all()
+        except Exception as error:
+            future.set_exception(error)
+        else:
+            future.set_result(stream)
+
+    threading.Thread(target=dial, name="stampede dial", daemon=True).start()
+    return future

@@ -1,0 +1,158 @@
+"""The classes of package stampede for asyncio, with the same arguments and promises.
+
+An object connects in async with, or when it is awaited. Any task of its event loop may call any
+method. Cancelling a call has the same effect as its timeout.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Generator, Iterable
+from typing import TypeVar
+
+from ._drivers import CLOSE_TIMEOUT, OPEN_TIMEOUT, LoopDriver, Operation
+from ._errors import ClosedError, Error
+from ._groups import GroupEvent, Groups, GroupsView, Guarantee
+from ._services import Command, Commands, Event, Following, Position, Retirement, Service, Session
+from ._stream import Bytes
+
+__all__ = ["Client", "Connection", "Follower", "Pending", "retire"]
+
+_T = TypeVar("_T")
+_Self = TypeVar("_Self", bound="_Resource")
+
+
+class _Resource:
+    _driver: LoopDriver
+
+    async def close(self, timeout: float | None = CLOSE_TIMEOUT) -> None:
+        await self._driver.close(timeout)
+
+    def __await__(self: _Self) -> Generator[object, None, _Self]:
+        return self.__aenter__().__await__()
+
+    async def __aenter__(self: _Self) -> _Self:
+        await self._driver.open()
+        return self
+
+    async def __aexit__(self, _: object, raised: BaseException | None, __: object) -> None:
+        try:
+            await self.close()
+        except Error:
+            if raised is None:
+                raise
+
+    async def _next(self, receive: Operation[_T]) -> _T:
+        try:
+            return await self._driver.run(receive, None)
+        except ClosedError:
+            raise StopAsyncIteration from None
+
+
+class Connection(GroupsView, _Resource):
+    """See stampede.Connection."""
+
+    def __init__(
+        self,
+        path: str | os.PathLike[str] | None = None,
+        *,
+        name: str | None = None,
+        group_changes: bool = False,
+        queue_bytes: int = 0,
+        timeout: float | None = OPEN_TIMEOUT,
+    ) -> None:
+        self._groups = Groups(path, name, group_changes, queue_bytes)
+        self._driver = LoopDriver(self._groups, timeout)
+
+    async def join(self, *groups: str, timeout: float | None = None) -> None:
+        await self._driver.run(self._groups.join(groups), timeout)
+
+    async def leave(self, *groups: str, timeout: float | None = None) -> None:
+        await self._driver.run(self._groups.leave(groups), timeout)
+
+    async def send(
+        self,
+        to: str | Iterable[str],
+        data: Bytes,
+        guarantee: Guarantee = Guarantee.AGREED,
+        *,
+        timeout: float | None = None,
+    ) -> None:
+        await self._driver.run(self._groups.send(to, data, guarantee), timeout)
+
+    async def flush(self, timeout: float | None = None) -> None:
+        await self._driver.run(self._groups.flush(), timeout)
+
+    async def receive(self, timeout: float | None = None) -> GroupEvent:
+        return await self._driver.run(self._groups.receive(), timeout)
+
+    def __aiter__(self) -> Connection:
+        return self
+
+    async def __anext__(self) -> GroupEvent:
+        return await self._next(self._groups.receive())
+
+
+class Pending:
+    """See stampede.Pending."""
+
+    def __init__(self, client: Client, command: Command) -> None:
+        self._client, self._command, self.number = client, command, command.number
+
+    async def result(self, timeout: float | None = None) -> bytes:
+        return await self._client._driver.run(self._client._commands.result(self._command), timeout)
+
+
+class Client(_Resource):
+    """See stampede.Client."""
+
+    def __init__(self, service: Service | str, *, timeout: float | None = OPEN_TIMEOUT) -> None:
+        self._commands = Commands(service)
+        self._driver = LoopDriver(self._commands, timeout)
+
+    @property
+    def session(self) -> Session:
+        return self._commands.session
+
+    async def call(self, command: Bytes, timeout: float | None = None) -> bytes:
+        return await self._driver.run(self._commands.call(command), timeout)
+
+    async def submit(self, command: Bytes, timeout: float | None = None) -> Pending:
+        return Pending(self, await self._driver.run(self._commands.submit(command), timeout))
+
+
+class Follower(_Resource):
+    """See stampede.Follower."""
+
+    def __init__(
+        self,
+        service: Service | str,
+        after: Position | None = None,
+        *,
+        topics: Iterable[int] = (),
+        timeout: float | None = OPEN_TIMEOUT,
+    ) -> None:
+        self._following = Following(service, after, topics)
+        self._driver = LoopDriver(self._following, timeout)
+
+    @property
+    def position(self) -> Position:
+        return self._following.position
+
+    async def receive(self, timeout: float | None = None) -> Event:
+        return await self._driver.run(self._following.receive(), timeout)
+
+    def __aiter__(self) -> Follower:
+        return self
+
+    async def __anext__(self) -> Event:
+        return await self._next(self._following.receive())
+
+
+async def retire(service: Service | str, session: Session, *, timeout: float | None = OPEN_TIMEOUT) -> int:
+    """See stampede.retire."""
+    retirement = Retirement(service, session)
+    driver = LoopDriver(retirement, timeout)
+    await driver.open()
+    await driver.close(None)
+    return retirement.last

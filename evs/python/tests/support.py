@@ -1,0 +1,106 @@
+"""What the tests share. They run from go test, which names a program that can be a daemon in TEST_PROGRAM."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import os
+import re
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+import unittest
+from collections.abc import Callable
+from pathlib import Path
+
+import stampede
+
+PROGRAM = os.environ["TEST_PROGRAM"]
+LONG = 600  # seconds that are enough on a busy machine
+
+
+def wait_until(condition: Callable[[], object]) -> None:
+    while not condition():
+        time.sleep(0.005)
+
+
+class Blocked:
+    """Gives an object of stampede.aio the blocking interface, so that one test covers both drivers."""
+
+    loop = asyncio.new_event_loop()
+    threading.Thread(target=loop.run_forever, daemon=True).start()
+
+    def __init__(self, inner: object) -> None:
+        self.inner = inner
+
+    def __getattr__(self, name: str) -> object:
+        attribute = getattr(self.inner, name)
+        if not callable(attribute):
+            return attribute
+
+        async def call(*args: object, **keywords: object) -> object:
+            result = await attribute(*args, **keywords)
+            return Blocked(result) if inspect.getmodule(type(result)) is stampede.aio else result
+
+        return lambda *args, **keywords: asyncio.run_coroutine_threadsafe(call(*args, **keywords), self.loop).result()
+
+    def __iter__(self) -> Blocked:
+        return self
+
+    def __next__(self) -> object:
+        try:
+            return self.__getattr__("__anext__")()
+        except StopAsyncIteration:
+            raise StopIteration from None
+
+
+class Case(unittest.TestCase):
+    api = stampede  # subclasses choose stampede or Blocked(stampede.aio)
+
+    def open(self, kind: str, *args: object, **keywords: object) -> object:
+        opened = getattr(self.api, kind)(*args, **{"timeout": LONG, **keywords})
+        self.addCleanup(opened.close, LONG)
+        return opened
+
+    def start(self, *args: str, **streams: object) -> subprocess.Popen[str]:
+        process = subprocess.Popen([PROGRAM, *args], stdin=subprocess.PIPE, text=True, **streams)
+        self.addCleanup(process.communicate)
+        self.addCleanup(process.kill)
+        return process
+
+    def start_daemon(self) -> None:
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        Path(directory.name, "stampede").mkdir(mode=0o700)
+        self.path = Path(directory.name, "stampede", "stampede.sock")
+        flags = ["--config", os.devnull, "--id", "1", "--expect", "1", "--bind", "127.0.0.1:0"]
+        flags += "--daemon-log-level", "error", "--detect", "1m"
+        flags += "--cluster", directory.name, "--daemon-socket", str(self.path)
+        self.daemon = self.start("daemon", *flags)
+        while True:
+            try:
+                return stampede.Connection(self.path, timeout=LONG).close()
+            except stampede.UnavailableError:
+                self.assertIsNone(self.daemon.poll())
+                time.sleep(0.005)
+
+    def pause_daemon(self) -> None:
+        self.daemon.send_signal(signal.SIGSTOP)
+        os.waitpid(self.daemon.pid, os.WUNTRACED)
+
+    def python(self, code: str, **variables: str) -> str:
+        """Runs a program, and returns what it prints."""
+        command = [sys.executable, "-W", "error::ResourceWarning", "-W", "ignore::DeprecationWarning", "-c", code]
+        done = subprocess.run(command, env={**os.environ, **variables}, capture_output=True, text=True, check=False)
+        self.assertEqual((done.returncode, done.stderr), (0, ""))
+        return done.stdout
+
+    def examples(self, heading: str) -> list[tuple[str, str]]:
+        """Returns the programs in a section of the manual, each with the output that its comments announce."""
+        manual = (Path(__file__).parents[3] / "docs/python.md").read_text()
+        programs = re.findall(r"```python\n(.*?)```", manual.split(f"\n## {heading}\n")[1].split("\n## ")[0], re.DOTALL)
+        self.assertTrue(programs)
+        return [(p, "".join(re.findall(r"print\(.*  # (.*\n)", p))) for p in programs]

@@ -1,0 +1,240 @@
+"""Groups through a daemon. internal/proof/compat also runs this file with the released daemons."""
+
+import asyncio
+import os
+import random
+import signal
+import socket
+import struct
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+
+import stampede
+from stampede import Configuration, DeadlineError, GroupChange, Guarantee, Member, Message, _groups
+from support import LONG, Blocked, Case
+
+
+def messages(connection, count):
+    found = []
+    while len(found) < count:
+        if isinstance(event := connection.receive(), Message):
+            found.append(event.data)
+    return found
+
+
+def numbered(i, size):
+    return b"%d" % i + bytes(size)
+
+
+class WithDaemon(Case):
+    def setUp(self):
+        self.start_daemon()
+
+    def joined(self, *groups, **keywords):
+        connection = self.open("Connection", self.path, **keywords)
+        self.assertIsInstance(connection.receive(), Configuration)
+        connection.join(*groups)
+        return connection
+
+
+class Blocking(WithDaemon):
+    def test_events(self):
+        a = self.open("Connection", self.path, name="a", group_changes=True)
+        first = a.receive()
+        self.assertEqual((first.transitional, first.members, first.left), (False, (a.processor,), ()))
+        a.join("g")
+        self.assertEqual([p.name for p in a.receive().joined], ["a"])
+        b = self.joined("g", "ü\udcff\0x", name="bü")
+        change = a.receive()
+        program = stampede.Program(Member(1, a.processor.incarnation), b.handle, os.getpid(), "bü")
+        self.assertEqual((change.group, len(change.members), change.joined, change.left), ("g", 2, (program,), ()))
+        for data in (b"", bytearray(b"odd"), memoryview(b"view"), os.urandom(b.max_message)):
+            b.send(["g", "ü\udcff\0x"], data, Guarantee.SAFE)
+            m = a.receive()
+            self.assertEqual(m, Message(data, ("g", "ü\udcff\0x"), b.processor, b.handle, m.number, Guarantee.SAFE))
+        b.close(LONG)
+        change = a.receive()
+        self.assertIsInstance(change, GroupChange)
+        self.assertEqual((change.joined, change.left), ((), (program,)))
+
+    def test_wrong_arguments_leave_the_connection_usable(self):
+        c = self.joined("g")
+        self.assertRaisesRegex(ValueError, "at most 32", c.join, "ü" * 17)
+        self.assertRaisesRegex(ValueError, "too many", c.send, map(str, range(70000)), b"")
+        self.assertRaisesRegex(ValueError, "max-message", c.send, "g", bytes(c.max_message + 1))
+        self.assertRaisesRegex(ValueError, "Guarantee", c.send, "g", b"", 4)
+        self.assertRaisesRegex(TypeError, "encode", c.send, "g", "text")
+        self.assertRaises(TypeError, c.send, "g", 5)
+        self.assertRaisesRegex(TypeError, "is a str", c.send, b"g", b"")
+        self.assertRaises(TimeoutError, c.receive, 0)
+        c.send("g", b"valid")
+        self.assertEqual(c.receive().data, b"valid")
+
+    def test_leave_drops_unread_messages(self):
+        c = self.joined("g", "h")
+        c.send("g", b"dropped")
+        c.flush()
+        c.leave("g")
+        c.send("h", b"kept")
+        self.assertEqual(c.receive().data, b"kept")
+
+    def test_sending_much_before_reading(self):
+        c, sent = self.joined("g"), [numbered(i, 30000) for i in range(300)]
+        for data in sent:
+            c.send("g", data)
+        c.flush()
+        self.assertLess(len(c._groups.streams[1].incoming), 2 << 20)
+        self.assertTrue(messages(c, len(sent)) == sent)
+
+    def test_never_reading_ends_with_an_explanation(self):
+        c = self.joined("g", queue_bytes=1 << 20)
+        with self.assertRaisesRegex(stampede.SlowError, "queue_bytes"):
+            while True:
+                c.send("g", bytes(100000))
+
+    def test_timeouts_neither_lose_nor_repeat(self):
+        c, sent = self.joined("g"), []
+        self.pause_daemon()
+        with self.assertRaisesRegex(DeadlineError, "not sent"):
+            while True:
+                c.send("g", data := numbered(len(sent), 100001), timeout=0.01)
+                sent.append(data)
+        self.assertLess(len(sent), 100)
+        self.assertRaises(DeadlineError, c.flush, 0)
+        self.daemon.send_signal(signal.SIGCONT)
+        c.send("g", b"end")
+        self.assertTrue(messages(c, len(sent) + 1) == [*sent, b"end"])
+
+    def test_close_sends_everything_and_ends_iteration(self):
+        sender, receiver = self.joined("g"), self.joined("g")
+        sent = [numbered(i, 3000) for i in range(500)]
+        with ThreadPoolExecutor() as pool:
+            iterated = pool.submit(list, sender)
+            for data in sent:
+                sender.send("g", data)
+            sender.close(LONG)
+            self.assertTrue([m.data for m in iterated.result()] == sent[: len(iterated.result())])
+        self.assertTrue(messages(receiver, len(sent)) == sent)
+        self.assertRaises(stampede.ClosedError, sender.send, "g", b"")
+
+    def test_a_killed_daemon(self):
+        c, unaware = self.joined("g"), self.joined("h")
+        c.send("g", b"received")
+        messages(c, 1)
+        self.pause_daemon()
+        unaware.send("h", b"lost")
+        self.daemon.kill()
+        self.assertRaisesRegex(stampede.UnavailableError, "connect again", list, c)
+        self.assertRaisesRegex(stampede.UnavailableError, "last 1 messages may be lost", unaware.close, LONG)
+        self.daemon.wait()
+        self.assertRaisesRegex(
+            stampede.UnavailableError, "no daemon runs at .*--dev", self.open, "Connection", self.path
+        )
+
+    def test_events_come_before_the_end(self):
+        c, witness = self.joined("g"), self.joined("g")
+        c.send("g", b"last")
+        messages(witness, 1)
+        while not c._groups.streams[1].incoming:
+            c.flush()
+        self.daemon.terminate()
+        self.daemon.wait()
+        self.assertEqual(c.receive().data, b"last")
+        self.assertRaises(stampede.UnavailableError, list, c)
+
+    def test_a_silent_daemon(self):
+        self.pause_daemon()
+        self.assertRaisesRegex(DeadlineError, "stampede status", self.open, "Connection", self.path, timeout=0.01)
+
+    def test_another_kind_of_server(self):
+        with socket.socket(socket.AF_UNIX) as server, ThreadPoolExecutor() as pool:
+            server.bind(path := f"{self.path}2")
+            server.listen()
+            opened = pool.submit(self.open, "Connection", path)
+            with server.accept()[0] as peer:
+                peer.sendall(b"HTTP/1.1 400 Bad Request\r\n")
+                self.assertRaisesRegex(stampede.Error, "that of a stampede daemon", opened.result)
+
+
+class Asyncio(Blocking):
+    api = Blocked(stampede.aio)
+
+
+class Programs(WithDaemon):
+    def test_manual(self):
+        for program, output in self.examples("Groups") + self.examples("asyncio"):
+            found = self.python(program, STAMPEDE_SOCKET="", XDG_RUNTIME_DIR=str(self.path.parents[1]))
+            self.assertEqual(found, output)
+
+    def test_fork_and_exit_without_close(self):
+        receiver = self.joined("g")
+        program = """if True:
+            import os, stampede
+            c = stampede.Connection(timeout=None)
+            if os.fork() == 0:
+                try:
+                    c.send("g", b"child")
+                except RuntimeError as error:
+                    print(error)
+            else:
+                os.wait()
+                c.send("g", bytes(c.max_message))"""
+        self.assertIn("before a fork", self.python(program, STAMPEDE_SOCKET=str(self.path)))
+        self.assertEqual(len(receiver.receive().data), receiver.max_message)
+
+    def test_threads_share_a_connection(self):
+        c = self.joined("g")
+        threads = [
+            threading.Thread(target=lambda t=t: [c.send("g", b"%d %d" % (t, i)) for i in range(1000)]) for t in range(3)
+        ]
+        for thread in threads:
+            thread.start()
+        received = [tuple(map(int, m.split())) for m in messages(c, 3000)]
+        self.assertEqual(sorted(received, key=lambda m: m[0]), [(t, i) for t in range(3) for i in range(1000)])
+
+    def test_cancelled_tasks_lose_nothing(self):
+        async def cancelled(call, turns):
+            task = asyncio.ensure_future(call)
+            for _ in range(turns):
+                await asyncio.sleep(0)
+            task.cancel()
+            await asyncio.wait([task])
+            return [] if task.cancelled() else [task.result()]
+
+        async def main():
+            async with stampede.aio.Connection(self.path, timeout=LONG) as c:
+                await c.receive()
+                await c.join("g")
+                sent, received = [], []
+                for i in range(300):
+                    if await cancelled(c.send("g", data := numbered(i, 70000 * (i % 2))), i % 3):
+                        sent.append(data)
+                    received += await cancelled(c.receive(), i % 5)
+                await asyncio.gather(*(c.send("g", numbered(i, 20000)) for i in range(50)))
+                sent += [numbered(i, 20000) for i in range(50)]
+                while len(received) < len(sent):
+                    received.append(await c.receive())
+                self.assertTrue([m.data for m in received] == sent)
+                await c.flush()
+
+        asyncio.run(main())
+
+
+class Fuzz(Case):
+    def test_damaged_events_raise_only_errors_of_the_package(self):
+        chance, outcomes = random.Random(1), set()
+        for _ in range(3000):
+            length = chance.randrange(8, 200)
+            record = struct.pack("<IB", length, chance.randrange(8))
+            record += bytes(chance.choice((0,) * 20 + (1, 2, 255)) for _ in range(length + 3))
+            groups = _groups.Groups(None, "", True, 0)
+            stream = type("Stream", (), {"incoming": bytearray(record), "ended": ""})
+            groups.streams = [stream, stream]
+            try:
+                with suppress(StopIteration):
+                    next(groups.receive())
+                outcomes.add("accepted")
+            except stampede.Error:
+                outcomes.add("refused")
+        self.assertEqual(outcomes, {"accepted", "refused"})
