@@ -13,7 +13,8 @@ const (
 const (
 	HeadAt        = 0   // position after the last byte that the writer has written
 	LimitAt       = 128 // position up to which the reader lets the writer write
-	ReaderWaitsAt = 256 // 1 if the reader wants a doorbell when the head moves
+	TailAt        = 132 // position of the next byte that the daemon reads; only in the request ring
+	ReaderWaitsAt = 256 // position<<1 | 1 if the reader wants a doorbell when the head is beyond that position, or 0
 	WriterWaitsAt = 384 // 1 if the writer wants a doorbell when the limit moves
 )
 
@@ -22,3 +23,12 @@ const MinRequestRoom = 16 << 10
 
 // FrameBytes is the length of the header that each message of a run has.
 const FrameBytes = 8
+
+// The fields in the header of a frame.
+const (
+	FrameFlagsAt   = 1
+	FrameSizeAt    = 2
+	FrameSizedAt   = 4 // the size counts the bytes from this offset on
+	FrameOriginAt  = 6
+	FrameGuarantee = 3 // mask of the guarantee in the flags
+)
