@@ -12,6 +12,7 @@ import atexit
 import math
 import os
 import select
+import struct
 import threading
 import time
 from abc import ABC, abstractmethod
@@ -59,6 +60,8 @@ class Protocol(ABC):
             self.step(time.monotonic())
             for stream in self.streams:
                 stream.write()
+        except (struct.error, IndexError) as error:
+            self.abort(Error(f"received a malformed record: {error}"))
         except Exception as error:
             self.abort(error if isinstance(error, Error) else Error(f"the connection has failed: {error!r}"))
 
