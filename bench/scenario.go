@@ -157,6 +157,7 @@ const (
 	viaDaemon         // as viaReceive, in programs that use the processor of a daemon
 	viaLibevs         // the same in C, with libevs, and a flag at messages that others follow at once
 	viaLibevsEach     // the same without that flag, as programs written for Corosync send
+	viaLibevsRing     // the same with the rings in shared memory
 )
 
 // daemon reports whether programs use the processor of a daemon.
@@ -210,7 +211,7 @@ var (
 		{"raw", rawSockets}, {"roundtrip", roundTrip}, {"corosync-udp", corosyncUDP}, {"corosync-knet", corosyncKnet},
 		{"raft", raft}, {"etcd", etcd}}
 	vias = choices[Via]{{"auto", viaAuto}, {"receive", viaReceive}, {"serve", viaServe}, {"poll", viaPoll},
-		{"daemon", viaDaemon}, {"libevs", viaLibevs}, {"libevs-each", viaLibevsEach}}
+		{"daemon", viaDaemon}, {"libevs", viaLibevs}, {"libevs-each", viaLibevsEach}, {"libevs-ring", viaLibevsRing}}
 )
 
 // EngineWords are the words of engines, for the description of a flag.

@@ -114,15 +114,18 @@ func (b *bench) command(a *assignment, all []assignment, where *site) (command [
 		input, err = json.Marshal(order{Assignment: a})
 		return command, input, 1, err
 	}
-	more := 1
-	if vias.of(s.Via) == viaLibevsEach {
+	more, ring := 1, "0"
+	switch vias.of(s.Via) {
+	case viaLibevsEach:
 		more = 0
+	case viaLibevsRing:
+		more, ring = 0, "1"
 	}
 	for _, n := range []int{a.Host, s.Hosts, s.Senders, s.clients(), s.Size, int(guarantees.of(s.Guarantee) - evs.Unordered), more} {
 		command = append(command, strconv.Itoa(n))
 	}
 	if library == cclient.EVS {
-		command = append([]string{"env", "STAMPEDE_SOCKET=" + a.Socket}, command...)
+		command = append([]string{"env", "STAMPEDE_SOCKET=" + a.Socket, "LIBEVS_RING=" + ring}, command...)
 	} else {
 		var addresses []netip.Addr
 		for _, other := range all {

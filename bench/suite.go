@@ -61,7 +61,7 @@ var Suites = []Suite{
 		"size=64,1350,8000,60000 via=serve",
 		"size=64,1350,8000,60000 clients=1,4 via=daemon,libevs",
 		"size=64,1350,8000,60000 via=daemon clients=16",
-		"size=64,1350 clients=1 via=libevs-each",
+		"size=64,1350 clients=1 via=libevs-each,libevs-ring",
 		"size=64 rate=100,1000 via=receive",
 		"size=64 rate=100,1000 clients=1,4 via=daemon,libevs",
 		"size=64 rate=100,1000 via=daemon clients=16",

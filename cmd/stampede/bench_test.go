@@ -565,6 +565,7 @@ func TestBenchThroughADaemon(t *testing.T) {
 		"--via libevs --size 2000000 --hosts 1",
 		"--via libevs --rate 30000 --clients 2",
 		"--via libevs-each --size 64",
+		"--via libevs-ring --size 61",
 	} {
 		t.Run(arg, func(t *testing.T) {
 			r := results(t, brief(strings.Fields(arg)...)...)[0]

@@ -29,6 +29,20 @@ func runAll(t *testing.T, b *build, source, socket string) {
 	}
 }
 
+// eachTransport runs a test with programs that use the sockets, and with programs that ask for the rings.
+func eachTransport(t *testing.T, test func(t *testing.T)) {
+	t.Run("socket", test)
+	t.Run("ring", func(t *testing.T) {
+		t.Setenv("LIBEVS_RING", "1")
+		test(t)
+	})
+}
+
+// runAllOnBoth runs all tests of a program in C on each transport, with a daemon in this process.
+func runAllOnBoth(t *testing.T, b *build, source string, policy daemon.Policy) {
+	eachTransport(t, func(t *testing.T) { runAll(t, b, source, serve(t, policy)) })
+}
+
 // The conformance tests pass at each of three daemons of one cluster in a lab.
 func TestConformOnThreeHosts(t *testing.T) {
 	testenv.Long(t)
@@ -39,6 +53,9 @@ func TestConformOnThreeHosts(t *testing.T) {
 		t.Setenv("MEMBERS", "3")
 		for _, h := range hosts {
 			t.Setenv("NODE", fmt.Sprint(h.id))
+			if h.id == 2 { // the later hosts use the rings
+				t.Setenv("LIBEVS_RING", "1")
+			}
 			for _, source := range []string{"test/conform.c", "test/extra.c"} {
 				path := b.program(t, source)
 				for _, name := range strings.Fields(run(t, "", path, "list")) {
@@ -59,7 +76,7 @@ func TestConform(t *testing.T) {
 		case b != plain:
 			t.Setenv("CYCLES", "500")
 		}
-		runAll(t, b, "test/conform.c", serve(t, smallQueue))
+		runAllOnBoth(t, b, "test/conform.c", smallQueue)
 	})
 }
 
@@ -73,14 +90,18 @@ func TestRaisedGuarantees(t *testing.T) {
 // Messages can be longer than in Corosync if the operator allows it.
 func TestLongMessages(t *testing.T) {
 	socket := serveAt(t, evs.Config{ID: 1, Limits: evs.Limits{MaxMessageBytes: 16 << 20}}, daemon.Policy{})
-	for _, name := range []string{"sizes", "longest_to_most"} {
-		run(t, socket, plain.program(t, "test/conform.c"), name)
-	}
+	eachTransport(t, func(t *testing.T) {
+		for _, name := range []string{"sizes", "longest_to_most"} {
+			run(t, socket, plain.program(t, "test/conform.c"), name)
+		}
+	})
 }
 
 // Finalized handles leave no descriptors and no memory in the daemon, which runs in this
 // process.
-func TestCyclesLeaveNothingInTheDaemon(t *testing.T) {
+func TestCyclesLeaveNothingInTheDaemon(t *testing.T) { eachTransport(t, testCycles) }
+
+func testCycles(t *testing.T) {
 	p, err := evs.New(evs.Config{ID: 1})
 	if err == nil {
 		err = p.Start(t.Context())
@@ -123,19 +144,27 @@ func TestCyclesLeaveNothingInTheDaemon(t *testing.T) {
 }
 
 func TestThreadsSignalsForks(t *testing.T) {
-	each(t, func(t *testing.T, b *build) { runAll(t, b, "test/process.c", serve(t, daemon.Policy{})) })
+	each(t, func(t *testing.T, b *build) { runAllOnBoth(t, b, "test/process.c", daemon.Policy{}) })
 }
 
 func TestTrouble(t *testing.T) {
 	each(t, func(t *testing.T, b *build) { runAll(t, b, "test/trouble.c", "") })
 }
 
+func TestRings(t *testing.T) {
+	each(t, func(t *testing.T, b *build) {
+		runAll(t, b, "test/ring_protocol.c", "")
+	})
+}
+
 func TestExtra(t *testing.T) {
-	each(t, func(t *testing.T, b *build) { runAll(t, b, "test/extra.c", serve(t, daemon.Policy{})) })
+	each(t, func(t *testing.T, b *build) { runAllOnBoth(t, b, "test/extra.c", daemon.Policy{}) })
 }
 
 // The child of a fork does not keep its parent's connection open.
-func TestForkDoesNotHold(t *testing.T) {
+func TestForkDoesNotHold(t *testing.T) { eachTransport(t, testForkDoesNotHold) }
+
+func testForkDoesNotHold(t *testing.T) {
 	p, err := evs.New(evs.Config{ID: 1})
 	if err == nil {
 		err = p.Start(t.Context())

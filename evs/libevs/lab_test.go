@@ -21,11 +21,12 @@ func needRootAndFaults(t *testing.T) {
 func TestLab(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
+	ring := map[*build]string{clang: "0", asan: "1", tsan: "1"}
 	for seed, b := range map[string]*build{"2": clang, "3": asan, "4": tsan} {
 		t.Run(b.String(), func(t *testing.T) {
 			t.Parallel()
 			needRootAndFaults(t)
-			out := run(t, "", needStampede(t), "lab", "--daemon", "--client", b.installed(t, "examples/witness.c"), "--hosts", "3",
+			out := run(t, "", "env", "LIBEVS_RING="+ring[b], needStampede(t), "lab", "--daemon", "--client", b.installed(t, "examples/witness.c"), "--hosts", "3",
 				"--duration", "8s", "--rest", "200ms", "--settle", "3m", "--seed", seed, "--size", "700", "--guarantee", "agreed,safe,fifo,unordered",
 				"--faults", "kill,sequencer,restarts,leave,pause,partition,down,loss", "--overlap")
 			wantKept(t, out)

@@ -2,8 +2,10 @@
 #ifndef CLIENT_H
 #define CLIENT_H
 
+#include <endian.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <string.h>
 
 /* client.c */
 extern int host;       /* whose client this is, from 1: the sender that its messages have */
@@ -52,15 +54,22 @@ void histogram_print(const struct histogram *h); /* [[value,count],...] */
 static inline uint64_t get(const uint8_t *b, size_t n)
 {
 	uint64_t v = 0;
-	for (size_t i = 0; i < n && i < 8; i++)
+	if (n >= 8) {
+		memcpy(&v, b, 8);
+		return le64toh(v);
+	}
+	for (size_t i = 0; i < n; i++)
 		v |= (uint64_t)b[i] << (8 * i);
 	return v;
 }
 
 static inline void put(uint8_t *b, size_t n, uint64_t v)
 {
-	for (size_t i = 0; i < n && i < 8; i++)
-		b[i] = (uint8_t)(v >> (8 * i));
+	v = htole64(v);
+	if (n >= 8)
+		memcpy(b, &v, 8); /* a constant length makes this one instruction */
+	else
+		memcpy(b, &v, n);
 }
 
 /* A marker has a length that no other message has (check.go). */

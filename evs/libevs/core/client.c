@@ -22,8 +22,9 @@ struct client *client_new(const struct library *l)
 	c->refs = 1;
 	c->conn = (struct connection){.request_fd = -1, .event_fd = -1, .text_lock = PTHREAD_MUTEX_INITIALIZER};
 	c->receiver = (struct receiver){.conn = &c->conn, .kinds = l->kinds, .lock = PTHREAD_MUTEX_INITIALIZER};
-	c->sender = (struct sender){.conn = &c->conn, .receiver = &c->receiver, .lock = PTHREAD_MUTEX_INITIALIZER};
-	c->requester = (struct requester){.conn = &c->conn, .sender = &c->sender, .lock = PTHREAD_MUTEX_INITIALIZER};
+	c->answers = (struct answers){.conn = &c->conn, .lock = PTHREAD_MUTEX_INITIALIZER};
+	c->sender = (struct sender){.conn = &c->conn, .receiver = &c->receiver, .answers = &c->answers, .lock = PTHREAD_MUTEX_INITIALIZER};
+	c->requester = (struct requester){.sender = &c->sender, .lock = PTHREAD_MUTEX_INITIALIZER};
 	return c;
 }
 
@@ -42,11 +43,14 @@ cs_error_t client_open(struct client *c, const struct client_options *o)
 	struct hello hello = {o->name != NULL ? o->name : program_invocation_short_name, o->flags, o->queue_bytes};
 	if (hello.queue_bytes == 0)
 		hello.queue_bytes = UINT64_MAX; /* as much as the operator allows: Corosync had no limit */
+	if (o->rings)
+		hello.flags |= IPC_FLAG_REQUEST_RING | IPC_FLAG_EVENT_RING;
+	c->conn.spin = o->spin;
 	c->conn.timeout_ms = o->timeout_ms != 0 ? o->timeout_ms : DEFAULT_TIMEOUT;
 	c->receiver.memory_bytes = o->memory_bytes != 0 ? o->memory_bytes : DEFAULT_MEMORY;
 	cs_error_t err = dial(&c->conn, o->socket);
 	if (err == CS_OK)
-		err = handshake(&c->requester, &hello);
+		err = handshake(&c->sender, &hello);
 	if (err != CS_OK)
 		return err;
 	c->receiver.max_event = max_event(&c->conn.welcome);
@@ -101,7 +105,7 @@ cs_error_t client_mcast(struct client *c, struct sending *s, uint64_t *number)
 		return mcast_confirmed(c, s, number);
 	err = sender_send(&c->sender, s);
 	if (err == CS_ERR_LIBRARY)
-		requester_read_bye(&c->requester, 0);
+		answers_read_bye(&c->answers, 0);
 	return err;
 }
 
@@ -113,7 +117,7 @@ cs_error_t client_flush(struct client *c, unsigned timeout_ms)
 	uint64_t before = load(&c->sender.unconfirmed);
 	cs_error_t err = requester_call(&c->requester, &s, timeout_ms, &a);
 	if (err == CS_OK)
-		store(&c->requester.daemon_taken, before);
+		store(&c->answers.daemon_taken, before);
 	pthread_mutex_unlock(&c->requester.lock);
 	return err;
 }
@@ -126,13 +130,14 @@ cs_error_t client_flush(struct client *c, unsigned timeout_ms)
 cs_error_t client_finish(struct client *c)
 {
 	int64_t deadline = now_ms() + 1000;
+	pthread_mutex_lock(&c->sender.lock); /* waits for a running send; later ones see that the handle is finalized */
+	pthread_mutex_unlock(&c->sender.lock);
 	bool written = sender_flush(&c->sender, 1000);
 	shutdown(c->conn.request_fd, SHUT_WR);
 	shutdown(c->conn.event_fd, SHUT_RDWR); /* the daemon may wait for this program to read */
 	if (load(&c->sender.unconfirmed) > 0)
-		requester_read_bye(&c->requester, deadline);
-	struct pollfd p = {c->conn.request_fd, POLLIN, 0}; /* readable at its end */
-	bool taken = load(&c->requester.daemon_taken) >= load(&c->sender.unconfirmed) || (written && sys_poll(&p, 1, 0) == 0);
+		answers_read_bye(&c->answers, deadline);
+	bool taken = load(&c->answers.daemon_taken) >= load(&c->sender.unconfirmed) || (written && load(&c->conn.end_error) == 0);
 	return taken ? CS_OK : CS_ERR_LIBRARY;
 }
 
@@ -157,6 +162,7 @@ static void close_sockets(struct connection *c)
 void client_forked(struct client *c)
 {
 	store(&c->conn.forked, true);
+	shared_forked(&c->conn.shared);
 	close_sockets(&c->conn);
 }
 
@@ -166,12 +172,15 @@ void client_free(struct client *c)
 		pthread_mutex_destroy(&c->requester.lock);
 		pthread_mutex_destroy(&c->sender.lock);
 		pthread_mutex_destroy(&c->receiver.lock);
+		pthread_mutex_destroy(&c->answers.lock);
 		pthread_mutex_destroy(&c->conn.text_lock);
 	}
 	close_sockets(&c->conn);
+	shared_unmap(&c->conn.shared);
 	c->library->free(c);
 	receiver_free(&c->receiver);
-	free(c->requester.answers.data);
+	free(c->answers.unparsed.data);
+	free(c->answers.body.data);
 	free(c->sender.unsent.data);
 	free(c->sender.last_groups.data);
 	free(c);

@@ -10,13 +10,15 @@
  *	requester    requests that wait for their answer
  *	sender       writing requests
  *	receiver     reading events
+ *	answers      reading answers
  *	dial         finding the daemon
  *	connection   sockets, limits and errors
+ *	ring         the rings in shared memory
  *	record       fields of records; protocol.h is generated from package ipc
  *	system       clock and system calls
  *
- * A thread that needs several locks takes them in this order: requester, sender, receiver. No
- * lock is held while a callback runs or while dispatch waits.
+ * A thread that needs several locks takes them in this order: requester, sender, then
+ * receiver or answers. No lock is held while a callback runs or while dispatch waits.
  */
 #ifndef CORE_CLIENT_H
 #define CORE_CLIENT_H
@@ -41,6 +43,7 @@ struct client {
 	void *context; /* atomic: belongs to the program */
 	struct connection conn;
 	struct receiver receiver;
+	struct answers answers;
 	struct sender sender;
 	struct requester requester;
 	counter confirmed, confirmed_bytes, queue_full; /* messages with IPC_FLAG_CONFIRM; under requester.lock */
@@ -52,6 +55,8 @@ struct client_options {
 	unsigned flags; /* flags of the hello */
 	uint64_t queue_bytes, memory_bytes;
 	unsigned timeout_ms;
+	bool rings; /* ask for the rings; a message that this program cannot read then crashes it */
+	bool spin;  /* wait for events without sleeping */
 };
 
 struct client *client_new(const struct library *l); /* NULL if there is no memory */

@@ -1,11 +1,10 @@
-/* The state that both directions of a connection share: its sockets, the daemon's welcome, and why it has ended. */
+/* The state that both directions of a connection share: its sockets and rings, the daemon's welcome, and why it has ended. */
 #ifndef CORE_CONNECTION_H
 #define CORE_CONNECTION_H
 
 #include <stampede/corotypes.h>
 
-#include "record.h"
-#include "system.h"
+#include "ring.h"
 
 struct welcome {
 	uint16_t version, origin;
@@ -18,7 +17,9 @@ struct welcome {
 struct connection {
 	int request_fd, event_fd;
 	unsigned timeout_ms; /* for answers of the daemon */
+	bool spin;           /* a dispatch waits without sleeping */
 	struct welcome welcome;
+	struct shared_memory shared;
 	bool finalized; /* atomic: the program has closed the handle */
 	bool forked;    /* atomic: this process is a child of the one that opened the connection */
 	int end_error;  /* atomic: a cs_error_t once the connection has ended, or 0 */

@@ -1,5 +1,7 @@
 #include "dispatch.h"
 
+#include <sys/param.h>
+
 enum { NO_DEADLINE = -1, MAX_WAIT = 1000 };
 
 /* A running dispatch. dispatch_end runs however it ends: return, C++ exception or cancellation. */
@@ -39,10 +41,15 @@ static cs_error_t deliver(struct dispatch *d)
  */
 static void wait_events(struct client *c, int64_t deadline)
 {
-	struct pollfd p[2] = {{c->conn.event_fd, POLLIN, 0}, {c->conn.request_fd, POLLOUT, 0}};
 	bool unsent = !sender_flush(&c->sender, 0);
-	int64_t left = deadline == NO_DEADLINE ? MAX_WAIT : deadline - now_ms();
-	poll(p, unsent ? 2 : 1, left < 0 ? 0 : left < MAX_WAIT ? (int)left : MAX_WAIT);
+	if (c->conn.spin) {
+		pthread_testcancel();
+		return;
+	}
+	struct pollfd p[2] = {{c->conn.event_fd, POLLIN, 0}, {-1, 0, 0}};
+	int64_t longest = unsent ? sender_await_room(&c->sender, &p[1]) : MAX_WAIT;
+	int64_t left = deadline == NO_DEADLINE ? longest : deadline - now_ms();
+	poll(p, 2, (int)MAX(MIN(left, longest), 0));
 }
 
 /* end_reason returns the error that tells the program why no more events will come. */
@@ -50,7 +57,8 @@ static cs_error_t end_reason(struct client *c)
 {
 	if (load(&c->conn.finalized))
 		return CS_ERR_LIBRARY;
-	requester_read_bye(&c->requester, 0);
+	answers_read_bye(&c->answers, 0);
+	connection_lost(&c->conn);
 	return (cs_error_t)load(&c->conn.end_error);
 }
 

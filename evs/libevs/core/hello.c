@@ -19,10 +19,10 @@ static cs_error_t send_hello(struct sender *s, const struct hello *h)
 }
 
 /*
- * take_event_fd takes the event socket from a message of the daemon, if it has one. It
- * returns false if this process has no free descriptor for it.
+ * take_descriptors takes the event socket and the shared memory from a message of the daemon, if
+ * it has them. It returns false if this process has too few free descriptors.
  */
-static bool take_event_fd(struct connection *c, struct msghdr *m)
+static bool take_descriptors(struct connection *c, int *memory_fd, struct msghdr *m)
 {
 	for (struct cmsghdr *part = CMSG_FIRSTHDR(m); part != NULL; part = CMSG_NXTHDR(m, part)) {
 		if (part->cmsg_level != SOL_SOCKET || part->cmsg_type != SCM_RIGHTS)
@@ -33,38 +33,39 @@ static bool take_event_fd(struct connection *c, struct msghdr *m)
 			memcpy(&fd, CMSG_DATA(part) + i * sizeof fd, sizeof fd);
 			if (c->event_fd < 0)
 				c->event_fd = fd;
+			else if (*memory_fd < 0)
+				*memory_fd = fd;
 			else
 				close(fd);
 		}
 	}
-	return c->event_fd >= 0 || !(m->msg_flags & MSG_CTRUNC);
+	return *memory_fd >= 0 || !(m->msg_flags & MSG_CTRUNC);
 }
 
-/* read_welcome reads the answer to hello, and the descriptor that comes with it. */
-static cs_error_t read_welcome(struct requester *r, struct answer *a)
+/* read_welcome reads the answer to hello, and the descriptors that come with it. */
+static cs_error_t read_welcome(struct sender *s, struct answer *a, int *memory_fd)
 {
-	struct connection *c = r->conn;
+	struct connection *c = s->conn;
 	int64_t deadline = now_ms() + c->timeout_ms;
 	for (;;) {
-		bool found;
-		cs_error_t err = next_answer(r, a, &found);
-		if (err != CS_OK || found)
+		cs_error_t err = next_answer(s->answers, a);
+		if (err != CS_ERR_NOT_EXIST)
 			return err;
 		struct iovec iov;
-		iov.iov_base = answer_space(r, &iov.iov_len);
+		iov.iov_base = answer_space(s->answers, &iov.iov_len);
 		if (iov.iov_base == NULL)
 			return CS_ERR_NO_MEMORY;
 		char control[CMSG_SPACE(4 * sizeof(int))] __attribute__((aligned(8)));
 		struct msghdr m = {.msg_iov = &iov, .msg_iovlen = 1, .msg_control = control, .msg_controllen = sizeof control};
 		ssize_t n = recvmsg(c->request_fd, &m, MSG_CMSG_CLOEXEC | MSG_DONTWAIT);
 		if (n > 0) {
-			if (!take_event_fd(c, &m)) {
+			if (!take_descriptors(c, memory_fd, &m)) {
 				error_set(c, "this process has no more file descriptors");
 				return CS_ERR_NO_RESOURCES;
 			}
-			r->answers.end += (size_t)n;
+			s->answers->unparsed.end += (size_t)n;
 		} else if (n < 0 && errno == EAGAIN) {
-			if (sender_wait(r->sender, POLLIN, deadline) != CS_OK) {
+			if (sender_wait(s, FOR_ANSWER, deadline) != CS_OK) {
 				error_set(c, "the daemon did not answer within %u ms", c->timeout_ms);
 				return CS_ERR_TRY_AGAIN;
 			}
@@ -102,15 +103,29 @@ static cs_error_t use_welcome(struct connection *c, const struct answer *a)
 	return fcntl(c->event_fd, F_SETFL, fcntl(c->event_fd, F_GETFL) | O_NONBLOCK) < 0 ? CS_ERR_LIBRARY : CS_OK;
 }
 
-cs_error_t handshake(struct requester *r, const struct hello *hello)
+static cs_error_t map_rings(struct connection *c, int fd)
+{
+	if (shared_map(&c->shared, fd))
+		return CS_OK;
+	int error = errno;
+	error_set(c, "cannot map the daemon's shared memory: %s", strerror(error));
+	return error == ENOMEM || error == EAGAIN ? CS_ERR_NO_MEMORY : CS_ERR_LIBRARY;
+}
+
+cs_error_t handshake(struct sender *s, const struct hello *hello)
 {
 	struct answer a;
-	cs_error_t err = send_hello(r->sender, hello);
+	int memory_fd = -1;
+	cs_error_t err = send_hello(s, hello);
 	if (err == CS_OK || err == CS_ERR_LIBRARY) /* if the daemon has refused already, its answer tells why */
-		err = read_welcome(r, &a);
+		err = read_welcome(s, &a, &memory_fd);
 	if (err == CS_OK)
-		err = use_welcome(r->conn, &a);
+		err = use_welcome(s->conn, &a);
+	if (err == CS_OK && a.flags & (IPC_HAS_REQUEST_RING | IPC_HAS_EVENT_RING))
+		err = map_rings(s->conn, memory_fd);
+	if (memory_fd >= 0)
+		close(memory_fd);
 	if (err == CS_OK)
-		store(&r->conn->end_error, 0);
+		store(&s->conn->end_error, 0);
 	return err;
 }

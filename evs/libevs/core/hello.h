@@ -2,7 +2,7 @@
 #ifndef CORE_HELLO_H
 #define CORE_HELLO_H
 
-#include "requester.h"
+#include "sender.h"
 
 struct hello {
 	const char *name;
@@ -10,7 +10,7 @@ struct hello {
 	uint64_t queue_bytes;
 };
 
-/* handshake sets the welcome and the event socket of r->conn. */
-cs_error_t handshake(struct requester *r, const struct hello *hello);
+/* handshake sets the welcome, the event socket and the rings of s->conn. */
+cs_error_t handshake(struct sender *s, const struct hello *hello);
 
 #endif

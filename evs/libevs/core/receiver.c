@@ -4,11 +4,16 @@
  * memory already. Therefore whoever reads more events than it takes leaves one byte of
  * them in the socket (READ_BUT_ONE). That needs no second descriptor, and a poller sees
  * when the daemon ends (POLLHUP).
+ *
+ * With the event ring, the daemon's doorbell is that byte. It stays in the socket until all events
+ * are taken, and for ever if the program spins. Events are copied from the ring to blocks, so
+ * that a callback that is slow or keeps its event does not hold up the ring.
  */
 #include "receiver.h"
 
 #include <stdlib.h>
 #include <sys/ioctl.h>
+#include <sys/param.h>
 
 enum {
 	BLOCK_BYTES = 256 << 10, /* read at once: as much as the socket usually holds */
@@ -130,26 +135,80 @@ static struct block *block_with_space(struct receiver *r)
 	return b->cap - b->complete < need ? add_block(r, need) : b;
 }
 
-/* read_events reads up to max bytes. It returns false if there was nothing, or the end. */
+/* end_invalid ends the connection: after an invalid event nothing can be trusted. */
+static cs_error_t end_invalid(struct receiver *r)
+{
+	connection_fail(r->conn, "the daemon has sent an invalid event");
+	r->at_end = true;
+	for (struct block *b = r->first; b != NULL; b = b->next)
+		b->start = b->complete = b->end;
+	r->run.length = 0;
+	store(&r->waiting, 0);
+	return CS_ERR_LIBRARY;
+}
+
+/* read_socket reads from the event socket. It returns 0 if there was nothing, and sets *ended at the end. */
+static size_t read_socket(struct receiver *r, void *to, size_t max, int flags, bool *ended)
+{
+	ssize_t n = sys_recv(r->conn->event_fd, to, max, flags);
+	if (n == 0 || (n < 0 && errno != EAGAIN && errno != ENOMEM && errno != ENOBUFS))
+		*ended = true;
+	return n > 0 ? (size_t)n : 0;
+}
+
+/*
+ * ring_available returns how many bytes may be read from the ring. After asking for a doorbell,
+ * that is none until the doorbell has come: otherwise it could come when the events are gone.
+ */
+static size_t ring_available(struct receiver *r)
+{
+	uint8_t bell;
+	if (!r->rung && !r->hung_up)
+		r->rung = read_socket(r, &bell, 1, MSG_PEEK, &r->hung_up) > 0;
+	size_t n = r->rung || r->hung_up ? ring_filled(&r->conn->shared.events) : 0;
+	if (n > r->conn->shared.events.size) {
+		end_invalid(r);
+		return 0;
+	}
+	if (n == 0 && r->hung_up)
+		r->at_end = true;
+	return n;
+}
+
+/* await_doorbell is called when all events are taken. It makes the descriptor unreadable, unless the ring has more. */
+static void await_doorbell(struct receiver *r)
+{
+	struct connection *c = r->conn;
+	uint8_t bell;
+	if (c->spin) {
+		struct pollfd p = {c->event_fd, POLLRDHUP, 0};
+		if (is_new_tick(&r->checked_at) && sys_poll(&p, 1, 0) > 0)
+			r->hung_up = true;
+	} else if (r->rung && ring_filled(&c->shared.events) == 0 && ring_await_data(&c->shared.events)) {
+		read_socket(r, &bell, 1, 0, &r->hung_up);
+		r->rung = false;
+	}
+}
+
+/* read_events reads up to max bytes, which a ring must have. It returns false if there was nothing, or the end. */
 static bool read_events(struct receiver *r, size_t max)
 {
 	struct block *b = r->bad_length ? NULL : block_with_space(r);
 	r->no_memory = b == NULL && !r->bad_length;
 	if (b == NULL)
-		return false; /* the events remain in the socket */
-	size_t space = b->cap - b->end;
-	ssize_t n = sys_recv(r->conn->event_fd, b->data + b->end, space < max ? space : max, 0);
-	if (n < 0 && (errno == EAGAIN || errno == ENOMEM || errno == ENOBUFS))
+		return false; /* the events remain where they are */
+	size_t n = MIN(b->cap - b->end, max);
+	if (r->conn->shared.events.data == NULL)
+		n = read_socket(r, b->data + b->end, n, 0, &r->at_end);
+	else if (ring_read(&r->conn->shared.events, b->data + b->end, n))
+		sys_doorbell(r->conn->event_fd);
+	if (n == 0)
 		return false;
-	if (n <= 0) {
-		r->at_end = true;
-		return false;
-	}
-	b->end += (size_t)n;
+	b->end += n;
 	find_complete(r, b);
 	count(&r->reads, 1);
-	count(&r->read_bytes, (uint64_t)n);
-	count(&r->waiting, (uint64_t)n);
+	count(&r->read_bytes, n);
+	count(&r->waiting, n);
 	if (r->waiting > r->most_waiting)
 		store(&r->most_waiting, r->waiting);
 	return true;
@@ -169,16 +228,6 @@ static size_t all_but_one(struct receiver *r)
 	return (size_t)available <= missing ? (size_t)available : (size_t)available - 1;
 }
 
-/* end_invalid ends the connection: after an invalid event nothing can be trusted. */
-static void end_invalid(struct receiver *r)
-{
-	connection_fail(r->conn, "the daemon has sent an invalid event");
-	r->at_end = true;
-	for (struct block *b = r->first; b != NULL; b = b->next)
-		b->start = b->complete = b->end;
-	store(&r->waiting, 0);
-}
-
 void receiver_invalid(struct receiver *r)
 {
 	pthread_mutex_lock(&r->lock);
@@ -186,15 +235,15 @@ void receiver_invalid(struct receiver *r)
 	pthread_mutex_unlock(&r->lock);
 }
 
-/* next_block returns the block whose next record is complete, or NULL. */
-static struct block *next_block(struct receiver *r)
+/* has_record reports whether a complete record was read. It is then at the start of r->first. */
+static inline bool has_record(struct receiver *r)
 {
 	struct block *b;
 	while ((b = r->first) != NULL && b->start == b->end && b->next != NULL) {
 		r->first = b->next;
 		block_release(b);
 	}
-	return b != NULL && b->start < b->complete ? b : NULL;
+	return b != NULL && b->start < b->complete;
 }
 
 /* set_groups stores the groups that a message lists in r->groups. It returns false if there is no memory. */
@@ -216,56 +265,95 @@ static bool set_groups(struct receiver *r, struct event *e, const uint8_t *group
 	return true;
 }
 
-/* parse_message sets the message and the groups of e from its record. */
+/* parse_message sets the message of e from a deliver or a run, and stores its groups in r->groups. */
 static cs_error_t parse_message(struct receiver *r, struct event *e)
 {
-	const uint8_t *b = e->record;
+	uint8_t *b = e->record;
 	size_t cnt = e->length >= IPC_MESSAGE_BYTES ? get16(b + IPC_MESSAGE_GROUPS_AT) : 0;
 	size_t header = IPC_MESSAGE_BYTES + cnt * IPC_GROUP_BYTES;
-	if (header > e->length) {
-		end_invalid(r);
-		return CS_ERR_LIBRARY;
-	}
+	if (header > e->length)
+		return end_invalid(r);
 	if (!(b[IPC_MESSAGE_SAME_GROUPS_AT] & IPC_SAME_GROUPS) && !set_groups(r, e, b + IPC_MESSAGE_BYTES, cnt))
 		return CS_ERR_NO_MEMORY;
-	if (e->memory.groups != r->groups) {
-		group_list_release(e->memory.groups);
-		e->memory.groups = r->groups;
-		__atomic_add_fetch(&r->groups->refs, 1, __ATOMIC_RELAXED);
-	}
 	e->message = (struct message){get64(b + IPC_MESSAGE_NUMBER_AT), get64(b + IPC_MESSAGE_INCARNATION_AT),
 				      get32(b + IPC_MESSAGE_SENDER_AT), get16(b + IPC_MESSAGE_ORIGIN_AT),
 				      b[IPC_MESSAGE_GUARANTEE_AT], b + header, e->length - header};
 	return CS_OK;
 }
 
-/* take_record takes the next record of b. After an error the record is still there. */
-static cs_error_t take_record(struct receiver *r, struct block *b, struct event *e)
+/* finish_event makes e refer to the memory of the first record, and drops that record unless it has more messages. */
+static inline void finish_event(struct receiver *r, struct event *e)
 {
-	if (e->memory.block != b) {
-		block_release(e->memory.block);
-		e->memory.block = b;
-		__atomic_add_fetch(&b->refs, 1, __ATOMIC_RELAXED);
+	struct block *b = r->first;
+	if (e->memory.block != b || e->memory.groups != r->groups) {
+		event_memory_release(&e->memory);
+		e->memory = (struct event_memory){b, r->groups};
+		event_memory_keep(&e->memory);
 	}
-	e->record = b->data + b->start;
+	if (r->run.length == 0) {
+		size_t bytes = padded(get32(b->data + b->start));
+		b->start += bytes;
+		store(&r->waiting, r->waiting - bytes);
+	}
+}
+
+/* take_frame takes the next message of r->run. It aligns the payload by moving it over the frame's header. */
+static inline cs_error_t take_frame(struct receiver *r, struct event *e)
+{
+	_Static_assert(IPC_FRAME_BYTES >= IPC_ALIGN, "a payload that is moved does not reach the previous one");
+	struct message *run = &r->run;
+	uint8_t *frame = run->payload, *payload = frame + IPC_FRAME_BYTES;
+	size_t bytes = run->length >= IPC_FRAME_BYTES ? IPC_FRAME_SIZED_AT + get16(frame + IPC_FRAME_SIZE_AT) : 0;
+	if (bytes < IPC_FRAME_BYTES || bytes > run->length)
+		return end_invalid(r);
+	e->kind = IPC_KIND_DELIVER;
+	e->message = (struct message){run->number++, run->incarnation, run->sender, get16(frame + IPC_FRAME_ORIGIN_AT),
+				      frame[IPC_FRAME_FLAGS_AT] & IPC_FRAME_GUARANTEE, payload, bytes - IPC_FRAME_BYTES};
+	run->payload += bytes;
+	run->length -= bytes;
+	if ((uintptr_t)payload % IPC_ALIGN != 0)
+		e->message.payload = memmove(payload - (uintptr_t)payload % IPC_ALIGN, payload, e->message.length);
+	finish_event(r, e);
+	return CS_OK;
+}
+
+/* take_record takes the first event of the first record. After an error the record is still there. */
+static cs_error_t take_record(struct receiver *r, struct event *e)
+{
+	e->record = r->first->data + r->first->start;
 	e->length = get32(e->record);
 	e->kind = e->record[IPC_CONFIG_CHANGE_KIND_AT];
-	cs_error_t err = e->kind == IPC_KIND_DELIVER ? parse_message(r, e) : CS_OK;
-	if (err == CS_OK) {
-		b->start += padded(e->length);
-		store(&r->waiting, r->waiting - padded(e->length));
+	bool run = e->kind == IPC_KIND_RUN && r->conn->shared.events.data != NULL;
+	cs_error_t err = run || e->kind == IPC_KIND_DELIVER ? parse_message(r, e) : CS_OK;
+	if (err != CS_OK)
+		return err;
+	if (run) {
+		r->run = e->message;
+		return take_frame(r, e);
 	}
-	return err;
+	finish_event(r, e);
+	return CS_OK;
+}
+
+/* readable_bytes returns how much read_more may read. */
+static size_t readable_bytes(struct receiver *r, enum read_mode mode)
+{
+	if (r->conn->shared.events.data == NULL)
+		return mode == READ_ALL ? SIZE_MAX : all_but_one(r);
+	await_doorbell(r);
+	return ring_available(r);
 }
 
 /* read_more reads when no complete record is left. It returns CS_OK if it has read something. */
-static cs_error_t read_more(struct receiver *r, enum read_mode mode, struct event *e)
+__attribute__((noinline)) static cs_error_t read_more(struct receiver *r, enum read_mode mode, struct event *e)
 {
 	block_release(e->memory.block); /* a block that no event refers to can be reused for reading */
 	e->memory.block = NULL;
 	if (r->bad_length)
 		end_invalid(r);
-	if (!r->at_end && read_events(r, mode == READ_ALL ? SIZE_MAX : all_but_one(r)))
+	r->no_memory = false;
+	size_t max = r->at_end ? 0 : readable_bytes(r, mode);
+	if (max > 0 && read_events(r, max))
 		return CS_OK;
 	return r->at_end ? CS_ERR_LIBRARY : r->no_memory ? CS_ERR_NO_MEMORY : CS_ERR_NOT_EXIST;
 }
@@ -274,30 +362,44 @@ cs_error_t receiver_take(struct receiver *r, enum read_mode mode, struct event *
 {
 	pthread_mutex_lock(&r->lock);
 	cs_error_t err = load(&r->conn->finalized) ? CS_ERR_LIBRARY : CS_OK;
-	while (err == CS_OK) {
-		struct block *b = next_block(r);
-		err = b != NULL ? take_record(r, b, e) : read_more(r, mode, e);
-		if (b != NULL && err == CS_OK && e->kind < 32 && r->kinds >> e->kind & 1) { /* later daemons may send other kinds */
-			count(&r->taken, 1);
-			break;
+	bool found = false;
+	while (err == CS_OK && !found) {
+		if (r->run.length > 0 || has_record(r)) {
+			err = r->run.length > 0 ? take_frame(r, e) : take_record(r, e);
+			found = e->kind < 32 && r->kinds >> e->kind & 1; /* later daemons may send other kinds */
+		} else {
+			err = read_more(r, mode, e);
 		}
 	}
+	if (err == CS_OK)
+		count(&r->taken, 1);
+	if (err == CS_OK && mode == READ_BUT_ONE && r->rung && !has_record(r))
+		await_doorbell(r);
 	pthread_mutex_unlock(&r->lock);
 	return err;
 }
 
+/* bytes_ahead returns how much can be read so that the descriptor stays readable. */
+static size_t bytes_ahead(struct receiver *r)
+{
+	struct ring *ring = &r->conn->shared.events;
+	if (ring->data != NULL)
+		return ring_filled(ring) > 0 ? ring_available(r) : 0;
+	int available = 0;
+	return ioctl(r->conn->event_fd, FIONREAD, &available) == 0 && available > 1 ? (size_t)available - 1 : 0;
+}
+
 /*
- * receiver_read_ahead moves events, but for the last byte, from the socket to this process's
- * memory, up to the limit of the handle. Otherwise they would wait in the daemon while the
- * program only sends.
+ * receiver_read_ahead moves events to this process's memory, up to the limit of the handle.
+ * Otherwise they would wait in the daemon while the program only sends.
  */
 void receiver_read_ahead(struct receiver *r)
 {
 	if (r->max_event == 0 || pthread_mutex_trylock(&r->lock) != 0)
 		return; /* the handle is not open yet, or another thread reads */
 	while (!r->at_end && load(&r->waiting) < r->memory_bytes) {
-		int available = 0;
-		if (ioctl(r->conn->event_fd, FIONREAD, &available) < 0 || available <= 1 || !read_events(r, (size_t)available - 1))
+		size_t n = bytes_ahead(r);
+		if (n == 0 || !read_events(r, n))
 			break;
 	}
 	pthread_mutex_unlock(&r->lock);

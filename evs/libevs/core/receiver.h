@@ -18,7 +18,7 @@ struct message {
 	uint32_t sender;
 	uint16_t origin;
 	uint8_t guarantee;
-	const uint8_t *payload;
+	uint8_t *payload;
 	size_t length;
 };
 
@@ -31,7 +31,7 @@ struct event_memory {
 struct event {
 	struct event_memory memory;
 	unsigned kind;
-	uint8_t *record; /* whoever has taken the event may change the record */
+	uint8_t *record; /* unless kind is IPC_KIND_DELIVER; whoever has taken the event may change the record */
 	size_t length;
 	struct message message; /* if kind is IPC_KIND_DELIVER */
 };
@@ -48,6 +48,10 @@ struct receiver {
 	bool at_end;               /* nothing more can be read */
 	bool no_memory;            /* the last read failed for lack of memory */
 	bool bad_length;           /* the bytes after the last complete record are not a record */
+	struct message run;        /* the rest of the first record if that is a run: next number, and frames as the payload */
+	bool rung;                 /* the event socket holds a doorbell, and no other one is expected */
+	bool hung_up;              /* the event socket has ended; the ring may still have events */
+	int64_t checked_at;        /* the tick at which a spinning reader last checked the event socket */
 	counter taken, read_bytes, reads, waiting, most_waiting;
 };
 

@@ -1,8 +1,9 @@
 /*
- * A record is written with one system call, directly from the caller's memory. Once its
- * first byte is written, the rest must follow before any other record. So:
+ * A record is copied to the request ring, or written to the socket with one system call, directly
+ * from the caller's memory. Once its first byte is written, the rest must follow before any other
+ * record. So:
  *
- *  - A long record is begun only if the socket has space for all of it, or if the daemon
+ *  - A long record is begun only if there is room for all of it, or if the daemon
  *    has read everything before it. Otherwise the caller gets CS_ERR_TRY_AGAIN.
  *  - If a part is written all the same, sender_send waits for the daemon to read it.
  *    What is left after the handle's timeout is copied to s->unsent and counts as
@@ -11,7 +12,7 @@
  *  - The kernel may find memory of the caller that it cannot read, when a part is written.
  *    So a long message has a trailer (IPC_FLAG_TRAILER), with which the library withdraws it.
  *
- * Messages that others follow at once wait in s->unsent too, and are written together.
+ * Without a ring, messages that others follow at once wait in s->unsent too, and are written together.
  */
 #include "sender.h"
 
@@ -25,40 +26,53 @@ enum {
 	MAX_WAITING = 64 << 10,  /* bytes of messages that wait for others */
 	READ_INTERVAL = 64 << 10, /* bytes sent after which events are read ahead */
 	WAIT_SLICE = 50,         /* ms of waiting after which events are read ahead */
+	SHARED_SLICE = 1,        /* ms of waiting for a doorbell that another thread may read first */
 	MAX_IOV = 128            /* pieces of one system call; more are copied into one */
 };
 
-bool reserve(struct buffer *b, size_t cap)
+int sender_await_room(struct sender *s, struct pollfd *p)
 {
-	uint8_t *data = cap > b->cap ? realloc(b->data, cap) : NULL;
-	if (data != NULL) {
-		b->data = data;
-		b->cap = cap;
-	}
-	return cap <= b->cap;
+	struct ring *ring = &s->conn->shared.requests;
+	*p = (struct pollfd){s->conn->request_fd, ring->data != NULL ? POLLIN : POLLOUT, 0};
+	if (ring->data == NULL)
+		return WAIT_SLICE;
+	bool awaited = load(&s->answers->awaited);
+	if ((!awaited && answers_read(s->answers, NULL) == CS_ERR_LIBRARY) || !ring_await_room(ring))
+		return 0;
+	return awaited ? SHARED_SLICE : WAIT_SLICE;
 }
 
-cs_error_t sender_wait(struct sender *s, short poll_events, int64_t deadline)
+cs_error_t sender_wait(struct sender *s, enum wait_reason reason, int64_t deadline)
 {
-	for (;;) {
-		int64_t left = deadline - now_ms();
-		if (left <= 0)
-			return CS_ERR_TIMEOUT;
-		struct pollfd p = {s->conn->request_fd, poll_events, 0};
-		if (sys_poll(&p, 1, left < WAIT_SLICE ? (int)left : WAIT_SLICE) > 0)
-			return CS_OK;
+	int64_t left = deadline - now_ms();
+	if (left <= 0)
+		return CS_ERR_TIMEOUT;
+	struct pollfd p = {s->conn->request_fd, POLLIN, 0};
+	int slice = reason == FOR_ROOM ? sender_await_room(s, &p) : WAIT_SLICE;
+	bool ready = sys_poll(&p, 1, (int)MIN(left, slice)) > 0;
+	if (!ready || reason == FOR_ROOM)
 		receiver_read_ahead(s->receiver); /* also while client_finish writes the rest */
-		if (load(&s->conn->finalized))
-			return CS_ERR_LIBRARY;
-	}
+	return !ready && load(&s->conn->finalized) ? CS_ERR_LIBRARY : CS_OK;
+}
+
+/* publish lets the daemon see what was added to the ring. */
+static cs_error_t publish(struct connection *c)
+{
+	return !ring_publish(&c->shared.requests) || sys_doorbell(c->request_fd) ? CS_OK : connection_lost(c);
 }
 
 /*
- * write_some writes as much as the socket accepts: CS_ERR_TRY_AGAIN if that is nothing,
+ * write_some writes as much as has room: CS_ERR_TRY_AGAIN if that is nothing,
  * CS_ERR_INVALID_PARAM if the kernel cannot read the memory.
  */
 static cs_error_t write_some(struct sender *s, struct iovec *iov, size_t cnt, size_t *written)
 {
+	if (s->conn->shared.requests.data != NULL) {
+		if (load(&s->conn->end_error) != 0)
+			return CS_ERR_LIBRARY;
+		*written = ring_write(&s->conn->shared.requests, iov, cnt);
+		return *written > 0 ? publish(s->conn) : CS_ERR_TRY_AGAIN;
+	}
 	ssize_t n = sys_send(s->conn->request_fd, iov, cnt);
 	*written = n > 0 ? (size_t)n : 0;
 	if (n >= 0)
@@ -95,7 +109,7 @@ bool sender_flush(struct sender *s, int wait_ms)
 		return true;
 	cs_error_t err = write_unsent(s);
 	while (err == CS_ERR_TRY_AGAIN && now_ms() < deadline) {
-		sender_wait(s, POLLOUT, deadline);
+		sender_wait(s, FOR_ROOM, deadline);
 		err = write_unsent(s);
 	}
 	pthread_mutex_unlock(&s->lock);
@@ -157,7 +171,7 @@ static cs_error_t finish_record(struct sender *s, struct iovec *iov, size_t cnt,
 	int64_t deadline = now_ms() + s->conn->timeout_ms;
 	count(&s->late, 1);
 	while (left > 0) {
-		if (sender_wait(s, POLLOUT, deadline) == CS_ERR_TIMEOUT) {
+		if (sender_wait(s, FOR_ROOM, deadline) == CS_ERR_TIMEOUT) {
 			if (!can_read_all(iov, cnt))
 				return withdraw(s, left);
 			if (add_unsent(s, iov, cnt, left) == CS_OK)
@@ -178,9 +192,12 @@ static cs_error_t finish_record(struct sender *s, struct iovec *iov, size_t cnt,
 	return CS_OK;
 }
 
-/* has_space reports whether the socket can accept a whole record of this length. */
-static bool has_space(struct sender *s, size_t bytes)
+/* can_begin reports whether a record of this length has room, or the daemon has read everything before it. */
+static bool can_begin(struct sender *s, size_t bytes)
 {
+	struct ring *ring = &s->conn->shared.requests;
+	if (ring->data != NULL)
+		return bytes <= ring_room(ring) || ring_is_drained(ring);
 	int queued = 0;
 	if (bytes <= SHORT_RECORD || ioctl(s->conn->request_fd, SIOCOUTQ, &queued) < 0 || queued == 0)
 		return true;
@@ -200,7 +217,7 @@ static cs_error_t write_record(struct sender *s, struct iovec *iov, size_t cnt, 
 		if (more && bytes <= MAX_WAITING)
 			return add_unsent(s, iov, cnt, bytes);
 	}
-	if (!has_space(s, bytes))
+	if (!can_begin(s, bytes))
 		return CS_ERR_TRY_AGAIN;
 	size_t n;
 	cs_error_t err = write_some(s, iov, cnt, &n);
@@ -225,12 +242,77 @@ static void note_groups(struct sender *s, const struct request *r)
 		memcpy(s->last_groups.data, r->groups, bytes);
 }
 
-/* build_and_write writes a request: header, groups, body, trailer, padding. The lock is held. */
-static cs_error_t build_and_write(struct sender *s, struct sending *m, struct iovec *iov)
+/* join_pieces copies the body to one place. */
+static inline void join_pieces(uint8_t *to, const struct sending *m)
 {
-	static const uint8_t zeros[IPC_TRAILER_BYTES + 8];
+	for (unsigned i = 0; i < m->iov_len; i++) {
+		if (m->iov[i].iov_len > 0)
+			memcpy(to, m->iov[i].iov_base, m->iov[i].iov_len);
+		to += m->iov[i].iov_len;
+	}
+}
+
+/* write_in_pieces writes a request of this length as header, groups, body, trailer and padding. */
+__attribute__((noinline)) static cs_error_t write_in_pieces(struct sender *s, struct request r, const struct sending *m, size_t length)
+{
+	static const uint8_t zeros[IPC_TRAILER_BYTES + IPC_ALIGN];
+	uint8_t header[IPC_REQUEST_BYTES], *joined = NULL;
+	struct iovec iov[MAX_IOV];
+	size_t trailer = 0, cnt = 0;
+	if (r.op == IPC_OP_MCAST && s->conn->welcome.trailers && length > SHORT_RECORD) {
+		r.flags |= IPC_FLAG_TRAILER;
+		trailer = IPC_TRAILER_BYTES;
+	}
+	put_request(header, &r, length + trailer);
+	iov[cnt++] = (struct iovec){header, sizeof header};
+	if (r.group_cnt > 0)
+		iov[cnt++] = (struct iovec){(void *)(uintptr_t)r.groups, r.group_cnt * IPC_GROUP_BYTES};
+	if (m->iov_len > MAX_IOV - 3) {
+		if ((joined = malloc(m->bytes + 1)) == NULL)
+			return CS_ERR_NO_MEMORY;
+		join_pieces(joined, m);
+		iov[cnt++] = (struct iovec){joined, m->bytes};
+	}
+	for (unsigned i = 0; joined == NULL && i < m->iov_len; i++)
+		iov[cnt++] = m->iov[i];
+	size_t end = padded(length) - length + trailer;
+	if (end > 0)
+		iov[cnt++] = (struct iovec){(void *)(uintptr_t)zeros, end};
+	cs_error_t err = write_record(s, iov, cnt, length + end, m->more && s->conn->shared.requests.data == NULL);
+	free(joined);
+	if (err == CS_ERR_INVALID_PARAM)
+		error_set(s->conn, "the message was not sent: this program cannot read a part of its memory");
+	return err;
+}
+
+/* write_request writes a request. Most are built directly in the ring, if there is one. */
+static cs_error_t write_request(struct sender *s, const struct request *r, const struct sending *m)
+{
+	struct connection *c = s->conn;
+	size_t groups = r->group_cnt * IPC_GROUP_BYTES, length = IPC_REQUEST_BYTES + groups + m->bytes;
+	uint8_t *b = NULL;
+	if (c->shared.requests.data != NULL) {
+		/* A ring accepts requests even if the daemon has died, or client_finish has ended the connection. */
+		if (load(&c->finalized) || (is_new_tick(&s->checked_at) && connection_check(c) != CS_OK))
+			return CS_ERR_LIBRARY;
+		b = s->unsent.end == 0 ? ring_claim(&c->shared.requests, padded(length)) : NULL;
+	}
+	if (b == NULL)
+		return write_in_pieces(s, *r, m, length);
+	put64(b + padded(length) - IPC_ALIGN, 0); /* the padding */
+	put_request(b, r, length);
+	if (groups > 0)
+		memcpy(b + IPC_REQUEST_BYTES, r->groups, groups);
+	join_pieces(b + IPC_REQUEST_BYTES + groups, m);
+	return publish(c);
+}
+
+/* send_locked writes a request, and notes what it changes. The lock is held. */
+static cs_error_t send_locked(struct sender *s, const struct sending *m)
+{
+	if (load(&s->conn->end_error) != 0)
+		return CS_ERR_LIBRARY;
 	struct request r = m->request;
-	uint8_t header[IPC_REQUEST_BYTES];
 	if (r.op == IPC_OP_MCAST && r.flags & IPC_FLAG_JOINED) {
 		if (s->joined_cnt == 0)
 			r.flags &= ~(unsigned)IPC_FLAG_JOINED; /* a message to no group, which is not an error */
@@ -238,22 +320,7 @@ static cs_error_t build_and_write(struct sender *s, struct sending *m, struct io
 		r.flags |= IPC_FLAG_SAME_GROUPS;
 		r.group_cnt = 0;
 	}
-	size_t length = IPC_REQUEST_BYTES + r.group_cnt * IPC_GROUP_BYTES + m->bytes, trailer = 0, cnt = 0;
-	if (r.op == IPC_OP_MCAST && s->conn->welcome.trailers && length > SHORT_RECORD) {
-		r.flags |= IPC_FLAG_TRAILER;
-		trailer = IPC_TRAILER_BYTES;
-	}
-	put_request(header, &r, length + trailer);
-	size_t end = padded(length) - length + trailer; /* zeros */
-	iov[cnt++] = (struct iovec){header, sizeof header};
-	if (r.group_cnt > 0)
-		iov[cnt++] = (struct iovec){(void *)(uintptr_t)r.groups, r.group_cnt * IPC_GROUP_BYTES};
-	if (m->iov_len > 0)
-		memcpy(iov + cnt, m->iov, m->iov_len * sizeof *iov);
-	cnt += m->iov_len;
-	if (end > 0)
-		iov[cnt++] = (struct iovec){(void *)(uintptr_t)zeros, end};
-	cs_error_t err = write_record(s, iov, cnt, length + end, m->more);
+	cs_error_t err = write_request(s, &r, m);
 	if (err == CS_OK && r.op == IPC_OP_MCAST && !(r.flags & (IPC_FLAG_JOINED | IPC_FLAG_SAME_GROUPS)))
 		note_groups(s, &r);
 	if (err == CS_OK && r.op == IPC_OP_MCAST && !(r.flags & IPC_FLAG_CONFIRM)) {
@@ -267,43 +334,19 @@ static cs_error_t build_and_write(struct sender *s, struct sending *m, struct io
 	return err;
 }
 
-/* join_pieces copies the body into one piece, which the caller frees. */
-static void *join_pieces(struct sending *m, struct iovec *one)
-{
-	uint8_t *b = malloc(m->bytes + 1), *to = b;
-	if (b == NULL)
-		return NULL;
-	for (unsigned i = 0; i < m->iov_len; i++) {
-		if (m->iov[i].iov_len > 0)
-			memcpy(to, m->iov[i].iov_base, m->iov[i].iov_len);
-		to += m->iov[i].iov_len;
-	}
-	*one = (struct iovec){b, m->bytes};
-	m->iov = one;
-	m->iov_len = 1;
-	return b;
-}
-
 /*
  * From time to time sender_send reads events ahead. Otherwise they would pile up in the daemon
  * while a program only sends, and the daemon would disconnect it.
  */
-cs_error_t sender_send(struct sender *s, struct sending *m)
+cs_error_t sender_send(struct sender *s, const struct sending *m)
 {
-	struct iovec iov[MAX_IOV], one;
-	void *joined = NULL;
-	if (m->iov_len > MAX_IOV - 3 && (joined = join_pieces(m, &one)) == NULL)
-		return CS_ERR_NO_MEMORY;
 	pthread_mutex_lock(&s->lock);
-	cs_error_t err = load(&s->conn->end_error) != 0 ? CS_ERR_LIBRARY : build_and_write(s, m, iov);
+	cs_error_t err = send_locked(s, m);
 	s->sent_since_read += m->bytes + IPC_REQUEST_BYTES;
 	bool read_ahead = err == CS_ERR_TRY_AGAIN || s->sent_since_read >= READ_INTERVAL;
 	if (read_ahead)
 		s->sent_since_read = 0;
 	pthread_mutex_unlock(&s->lock);
-	if (err == CS_ERR_INVALID_PARAM)
-		error_set(s->conn, "the message was not sent: this program cannot read a part of its memory");
-	free(joined);
 	if (read_ahead)
 		receiver_read_ahead(s->receiver);
 	return err;

@@ -2,15 +2,35 @@
 
 #include <errno.h>
 #include <signal.h>
+#include <stdlib.h>
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
+
+bool reserve(struct buffer *b, size_t cap)
+{
+	uint8_t *data = cap > b->cap ? realloc(b->data, cap) : NULL;
+	if (data != NULL) {
+		b->data = data;
+		b->cap = cap;
+	}
+	return cap <= b->cap;
+}
 
 int64_t now_ms(void)
 {
 	struct timespec t;
 	clock_gettime(CLOCK_MONOTONIC, &t);
 	return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
+}
+
+bool is_new_tick(int64_t *last)
+{
+	struct timespec t;
+	clock_gettime(CLOCK_MONOTONIC_COARSE, &t); /* reads a variable: no system call, and no hardware clock */
+	int64_t before = *last;
+	*last = (int64_t)t.tv_sec * 1000000000 + t.tv_nsec;
+	return *last != before;
 }
 
 /* can_read_word asks the kernel to read 8 bytes. As the first argument is invalid, the call changes nothing. */
@@ -47,4 +67,10 @@ ssize_t sys_send(int fd, const struct iovec *iov, size_t cnt)
 	WITHOUT_CANCELLATION;
 	struct msghdr m = {.msg_iov = (struct iovec *)(uintptr_t)iov, .msg_iovlen = cnt};
 	return TEMP_FAILURE_RETRY(sendmsg(fd, &m, MSG_DONTWAIT | MSG_NOSIGNAL));
+}
+
+bool sys_doorbell(int fd)
+{
+	struct iovec iov = {"", 1};
+	return sys_send(fd, &iov, 1) == 1 || errno == EAGAIN; /* a full socket has doorbells enough */
 }

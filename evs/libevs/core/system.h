@@ -1,4 +1,4 @@
-/* Atomic access, the clock, and system calls that are not cancellation points. */
+/* Atomic access, buffers, the clock, and system calls that are not cancellation points. */
 #ifndef CORE_SYSTEM_H
 #define CORE_SYSTEM_H
 
@@ -16,12 +16,23 @@
 
 typedef uint64_t counter __attribute__((aligned(8))); /* for atomic access on 32-bit machines */
 
+/* A byte buffer, of which data[start:end] is in use. */
+struct buffer {
+	uint8_t *data;
+	size_t start, end, cap;
+};
+
+bool reserve(struct buffer *b, size_t cap); /* grows b to at least cap bytes; false if there is no memory */
+
 /* WITHOUT_CANCELLATION disables the cancellation of the thread until the end of the block. */
 #define WITHOUT_CANCELLATION int cancel_state __attribute__((cleanup(restore_cancellation), unused)) = disable_cancellation()
 static inline int disable_cancellation(void) { int state; pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state); return state; }
 static inline void restore_cancellation(const int *state) { pthread_setcancelstate(*state, NULL); }
 
 int64_t now_ms(void); /* a monotonic clock */
+
+/* is_new_tick reports whether the kernel's timer has ticked since *last, and updates it. A tick has 1 to 10 ms. */
+bool is_new_tick(int64_t *last);
 
 /* can_read reports whether this program can read the memory. It takes about half a microsecond for each page. */
 bool can_read(const void *p, size_t bytes);
@@ -33,5 +44,6 @@ bool can_read(const void *p, size_t bytes);
 int sys_poll(struct pollfd *p, nfds_t cnt, int timeout_ms);
 ssize_t sys_recv(int fd, void *to, size_t bytes, int flags);
 ssize_t sys_send(int fd, const struct iovec *iov, size_t cnt);
+bool sys_doorbell(int fd); /* writes one byte; false if the socket has ended */
 
 #endif

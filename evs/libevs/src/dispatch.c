@@ -17,20 +17,20 @@ static __thread struct running_event *running;
 
 static void running_end(struct running_event *r) { running = r->outer; }
 
-static void call_event_fn(struct handle *h, const struct event *in, const evs_x_event_t *e)
+static inline void call_event_fn(struct handle *h, const struct event *in, const evs_x_event_t *e)
 {
 	struct running_event run __attribute__((cleanup(running_end))) = {running, e, in};
 	running = &run;
 	h->event_fn(h->client.handle, e, load(&h->client.context));
 }
 
-static bool call_message(struct handle *h, struct event *in)
+static void call_message(struct handle *h, struct event *in)
 {
 	const struct message *m = &in->message;
 	if (h->event_fn == NULL) {
 		if (h->callbacks.evs_deliver_fn != NULL)
 			h->callbacks.evs_deliver_fn(h->client.handle, m->sender, m->payload, m->length);
-		return true;
+		return;
 	}
 	const struct group_list *groups = in->memory.groups;
 	evs_x_event_t e; /* field by field: gcc clears an initializer with a slow string instruction */
@@ -50,7 +50,6 @@ static bool call_message(struct handle *h, struct event *in)
 	e.member_cnt = e.left_cnt = e.joined_cnt = 0;
 	e.group_change = NULL;
 	call_event_fn(h, in, &e);
-	return true;
 }
 
 /* The lists of a configuration: members, left, joined. */
@@ -190,25 +189,20 @@ static bool call_group_change(struct handle *h, struct event *in)
 	return true;
 }
 
-/* call_back calls the program's function. It returns false if the record is malformed. */
-static bool call_back(struct handle *h, struct event *in)
+/* call_other is not inlined, which keeps the path of messages short. It returns false if the record is malformed. */
+__attribute__((noinline)) static bool call_other(struct handle *h, struct event *in)
 {
-	switch (in->kind) {
-	case IPC_KIND_DELIVER:
-		return call_message(h, in);
-	case IPC_KIND_TRANSITIONAL:
-	case IPC_KIND_REGULAR:
-		return call_change(h, in);
-	case IPC_KIND_GROUP:
+	if (in->kind == IPC_KIND_GROUP)
 		return call_group_change(h, in);
-	default:
-		return call_released(h, in);
-	}
+	return in->kind == IPC_KIND_RELEASED ? call_released(h, in) : call_change(h, in);
 }
 
 cs_error_t deliver_event(struct client *c, struct event *in)
 {
-	return call_back((struct handle *)c, in) ? CS_OK : CS_ERR_LIBRARY;
+	if (in->kind != IPC_KIND_DELIVER)
+		return call_other((struct handle *)c, in) ? CS_OK : CS_ERR_LIBRARY;
+	call_message((struct handle *)c, in);
+	return CS_OK;
 }
 
 EXPORT cs_error_t evs_dispatch(evs_handle_t handle, cs_dispatch_flags_t dispatch_types) { return dispatch(handle, dispatch_types); }

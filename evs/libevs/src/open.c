@@ -21,11 +21,22 @@ static cs_error_t unopened(cs_error_t err, const char *text)
 	return err;
 }
 
+/* read_switch sets *on if the environment variable is 1. It returns false if that is set to anything but 0 or 1. */
+static bool read_switch(const char *name, bool *on)
+{
+	const char *value = getenv(name);
+	if (value == NULL || value[0] == 0 || strcmp(value, "0") == 0)
+		return true;
+	*on = true;
+	return strcmp(value, "1") == 0;
+}
+
 /* convert_options returns the core's options for those of the program and of its environment. */
 static struct client_options convert_options(const evs_x_options_t *o)
 {
 	struct client_options to = {.socket = o->socket, .name = o->name, .queue_bytes = o->queue_bytes,
-				    .memory_bytes = o->memory_bytes, .timeout_ms = o->timeout_ms};
+				    .memory_bytes = o->memory_bytes, .timeout_ms = o->timeout_ms,
+				    .rings = o->flags & EVS_X_RING, .spin = o->flags & EVS_X_SPIN};
 	if (o->flags & EVS_X_HOLD)
 		to.flags |= IPC_FLAG_HOLD;
 	if (o->flags & EVS_X_GROUP_CHANGES)
@@ -43,9 +54,11 @@ EXPORT cs_error_t evs_x_initialize(evs_handle_t *handle, evs_callbacks_t *callba
 	const evs_x_options_t *o = options != NULL ? options : &defaults;
 	if (handle != NULL)
 		*handle = handle_unused();
-	if (handle == NULL || o->size != sizeof *o || o->flags & ~(EVS_X_HOLD | EVS_X_GROUP_CHANGES))
+	if (handle == NULL || o->size != sizeof *o || o->flags & ~(EVS_X_HOLD | EVS_X_GROUP_CHANGES | EVS_X_RING | EVS_X_SPIN))
 		return unopened(CS_ERR_INVALID_PARAM, "");
 	struct client_options converted = convert_options(o);
+	if (!read_switch("LIBEVS_RING", &converted.rings) || !read_switch("LIBEVS_SPIN", &converted.spin))
+		return unopened(CS_ERR_INVALID_PARAM, "LIBEVS_RING and LIBEVS_SPIN must be 0 or 1 if they are set");
 	struct handle *h = (struct handle *)client_new(&libevs);
 	if (h == NULL)
 		return unopened(CS_ERR_NO_MEMORY, "");

@@ -10,7 +10,7 @@ import (
 )
 
 // testC compares the library for C with the released one, compiles released programs with the present headers, and runs
-// them with both libraries and the present daemon.
+// them with both libraries and both daemons.
 func (r *release) testC(t *testing.T) {
 	for _, name := range []string{"abidiff", "make", "cc"} {
 		testenv.NeedCommand(t, name)
@@ -30,12 +30,14 @@ func (r *release) testC(t *testing.T) {
 	}
 
 	output(t, dir, "cc", "-I"+filepath.Join(sources, "include"), filepath.Join(sources, "examples/hello.c"), "-Lolder", "-levs", "-o", "hello")
-	d := r.daemon(t, r.newer)
-	for _, library := range []string{older, newer} {
-		cmd := exec.CommandContext(testenv.Context(t), filepath.Join(dir, "hello"))
-		cmd.Env = append(os.Environ(), "LD_LIBRARY_PATH="+library, "STAMPEDE_SOCKET="+d.socket)
-		if out, err := cmd.CombinedOutput(); err != nil || string(out) != "processor 1 says: hello, world\n" {
-			t.Errorf("hello with %s: %q, %v", filepath.Base(library), out, err)
+	for _, program := range []string{r.older, r.newer} {
+		d := r.daemon(t, program)
+		for _, c := range []struct{ library, ring string }{{older, "0"}, {newer, "0"}, {newer, "1"}} {
+			cmd := exec.CommandContext(testenv.Context(t), filepath.Join(dir, "hello"))
+			cmd.Env = append(os.Environ(), "LD_LIBRARY_PATH="+c.library, "LIBEVS_RING="+c.ring, "STAMPEDE_SOCKET="+d.socket)
+			if out, err := cmd.CombinedOutput(); err != nil || string(out) != "processor 1 says: hello, world\n" {
+				t.Errorf("hello with %s, LIBEVS_RING=%s and the daemon %s: %q, %v", filepath.Base(c.library), c.ring, program, out, err)
+			}
 		}
 	}
 

@@ -100,6 +100,16 @@ typedef void (*evs_x_event_fn_t)(evs_handle_t handle, const evs_x_event_t *event
  * among the messages as everybody else.
  */
 #define EVS_X_GROUP_CHANGES 2u
+/*
+ * Messages and events go through rings in memory that is shared with the daemon, if the daemon offers
+ * that. A message in memory that the program cannot read then crashes it. $LIBEVS_RING=1 does the same.
+ */
+#define EVS_X_RING 4u
+/*
+ * A dispatch that waits for events spins instead of sleeping. With the rings, the descriptor of
+ * evs_fd_get is then always readable. $LIBEVS_SPIN=1 does the same.
+ */
+#define EVS_X_SPIN 8u
 
 /* Fields that are 0 have their default. */
 typedef struct {
@@ -167,7 +177,7 @@ typedef struct {
 	uint64_t late;          /* sends that waited for the daemon to read a part of the message */
 	uint64_t events;        /* taken for dispatching */
 	uint64_t event_bytes;   /* read from the daemon */
-	uint64_t reads;         /* system calls that read event_bytes */
+	uint64_t reads;         /* system calls, or copies from the ring, that read event_bytes */
 	uint64_t waiting_bytes; /* events that wait in this program now */
 	uint64_t most_waiting;  /* maximum of waiting_bytes */
 	uint64_t kept;          /* successful calls of evs_x_keep */
