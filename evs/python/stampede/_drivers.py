@@ -23,7 +23,7 @@ from ._errors import ClosedError, DeadlineError, Error
 from ._stream import Stream
 
 T = TypeVar("T")
-# An operation yields the condition that it waits for, and the text for a timeout.
+# An operation yields the condition that it waits for, and the text for a timeout. It may be resumed early.
 Operation = Generator[tuple[Callable[[], object], str], None, T]
 OPEN_TIMEOUT = CLOSE_TIMEOUT = 10.0
 
@@ -101,7 +101,9 @@ class ThreadDriver:
 
     def __init__(self, protocol: Protocol, timeout: float | None) -> None:
         self._protocol, self._pid = protocol, os.getpid()
-        self._changed = threading.Condition()  # its lock guards the protocol
+        # A KeyboardInterrupt can leave a threading.Condition locked, so each waiting thread has a plain lock.
+        self._lock = threading.RLock()  # guards the protocol
+        self._waiters: dict[threading.Lock, Callable[[], object]] = {}
         self._pipe = os.pipe()
         self._woken = self._stopping = False
         protocol.wake = self._wake
@@ -118,16 +120,23 @@ class ThreadDriver:
         if os.getpid() != self._pid:
             raise RuntimeError("this object was opened before a fork: open another one in this process")
         deadline = _deadline(timeout)
-        with self._changed:
-            while True:
+        while True:
+            with self._lock:
                 try:
                     condition, waiting = next(operation)
                 except StopIteration as done:
                     result: T = done.value
                     return result
-                while not self._changed.wait_for(condition, _remaining(deadline)):
-                    if not _remaining(deadline):
-                        raise self._protocol.timed_out(waiting)
+                if not _remaining(deadline):
+                    raise self._protocol.timed_out(waiting)
+                waiter = threading.Lock()
+                waiter.acquire()
+                self._waiters[waiter] = condition
+            try:
+                waiter.acquire(timeout=_remaining(deadline))
+            finally:
+                with self._lock:
+                    self._waiters.pop(waiter, None)
 
     def close(self, timeout: float | None) -> None:
         atexit.unregister(self.close)
@@ -138,7 +147,7 @@ class ThreadDriver:
                 self._stop()
 
     def _stop(self) -> None:
-        with self._changed:
+        with self._lock:
             self._wake()
             self._stopping = True
         self._thread.join()
@@ -152,13 +161,16 @@ class ThreadDriver:
         while True:
             poller = select.poll()
             poller.register(self._pipe[0], select.POLLIN)
-            with self._changed:
+            with self._lock:
                 self._woken = False
-                self._changed.notify_all()  # the waiting threads go on when the lock is released
                 if self._stopping:
                     self._protocol.abort(ClosedError("this object is closed"))
-                    break
                 self._protocol.advance()
+                for waiter in [waiter for waiter, condition in self._waiters.items() if condition()]:
+                    del self._waiters[waiter]
+                    waiter.release()
+                if self._stopping:
+                    break
                 for stream in self._protocol.streams:
                     if interest := stream.interest():
                         poller.register(stream.socket, interest)
@@ -193,13 +205,15 @@ class LoopDriver:
     async def run(self, operation: Operation[T], timeout: float | None) -> T:
         if self._loop is not asyncio.get_running_loop():
             raise RuntimeError("this object is not open in this event loop: use async with, or await the object first")
-        deadline = _deadline(timeout)
+        deadline, expired = _deadline(timeout), False  # even without time, the loop gets a turn for I/O
         while True:
             try:
                 condition, waiting = next(operation)
             except StopIteration as done:
                 result: T = done.value
                 return result
+            if expired:
+                raise self._protocol.timed_out(waiting)
             future = self._loop.create_future()
             self._waiters[future] = condition
             timer = None if timeout is None else self._loop.call_later(_remaining(deadline), self._resume, future)
@@ -209,8 +223,7 @@ class LoopDriver:
                 del self._waiters[future]
                 if timer:
                     timer.cancel()
-            if not condition() and not _remaining(deadline):
-                raise self._protocol.timed_out(waiting)
+            expired = not _remaining(deadline)
 
     async def close(self, timeout: float | None) -> None:
         if self._loop and not isinstance(self._protocol.error, ClosedError):

@@ -297,7 +297,8 @@ class Groups(Protocol):
         if self._accepted < self._sent and not self.error:
             self.streams[0].shutdown = True  # the daemon answers with a bye that counts the messages
             self.wake()
-            yield lambda: self.error, "the daemon has not accepted all messages, so the last ones may be lost"
+            waiting = "the daemon has not accepted all messages, so the last ones may be lost"
+            yield from self.until(lambda: self.error, waiting)
         if self._accepted < self._sent and not self.reported:
             self.fail()
 
