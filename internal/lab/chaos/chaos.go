@@ -208,12 +208,13 @@ func (c *cluster) run(ctx context.Context, r *Result) error {
 	lives, report, judgement := c.judge(ctx)
 	r.Report = report
 	measure(r.Done, lives, end)
-	judgement = errors.Join(judgement, checkParted(c.o, r.Done, lives, end))
+	claims, unread := c.readClaims()
+	judgement = errors.Join(judgement, unread, checkParted(c.o, r.Done, lives, claims, end))
 	if c.o.Service {
 		calls, e := c.judgeService(r.Done, end)
 		r.Calls, judgement = &calls, errors.Join(judgement, e)
 	}
-	return errors.Join(err, judgement, c.judgeLogs(r.Done))
+	return errors.Join(err, judgement, judgeClaims(claims, r.Done, c.o))
 }
 
 // runFaults lets the faults happen, heals, and waits until the cluster is together.

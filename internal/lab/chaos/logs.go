@@ -53,9 +53,8 @@ func claimsIn(host int, log string) (all []logged) {
 	return all
 }
 
-// judgeLogs returns an error if a log has a false diagnosis. It skips the lives of an older version.
-func (c *cluster) judgeLogs(done []Done) error {
-	var all []logged
+// readClaims returns the claims in the logs of all hosts. It skips the lives of an older version.
+func (c *cluster) readClaims() (all []logged, err error) {
 	for _, h := range c.hosts[1:] {
 		for i, trace := range h.traces {
 			if c.runsOlder(h, i) {
@@ -67,12 +66,17 @@ func (c *cluster) judgeLogs(done []Done) error {
 			}
 			log, err := os.ReadFile(strings.TrimSuffix(trace, filepath.Ext(trace)) + suffix)
 			if err != nil {
-				return err
+				return nil, err
 			}
 			all = append(all, claimsIn(h.id, string(log))...)
 		}
 	}
-	if wrong := falseClaims(all, done, c.o); len(wrong) > 0 {
+	return all, nil
+}
+
+// judgeClaims returns an error if there is a false diagnosis among the claims.
+func judgeClaims(all []logged, done []Done, o *Options) error {
+	if wrong := falseClaims(all, done, o); len(wrong) > 0 {
 		l := &wrong[0]
 		return failure{fmt.Errorf("false diagnoses in the logs: %d; the first one (%s), at host %d:\n%s", len(wrong), l.Kind, l.host, l.line)}
 	}

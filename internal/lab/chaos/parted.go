@@ -7,12 +7,14 @@ import (
 	"time"
 
 	"stampede/evs"
+	"stampede/internal/proof/diagnosis"
 )
 
 // checkParted returns an error if two healthy hosts were parted before end: no fault has touched
-// either of them or their link, and both have kept sending. The machine itself can stop a process
-// for a while, so only the traces show that a host was running.
-func checkParted(o *Options, done []Done, all []history, end int64) error {
+// either of them or their link, and both have kept running. The machine itself can stop a process
+// for a while, which its trace shows. It can also stop only the thread of the processor, while
+// the program goes on queueing messages. Only the claims in the logs show that.
+func checkParted(o *Options, done []Done, all []history, claims []logged, end int64) error {
 	if o.Older != "" {
 		return nil // released versions do part healthy members
 	}
@@ -24,7 +26,8 @@ func checkParted(o *Options, done []Done, all []history, end int64) error {
 				w := window{at - int64(6*detect), at}
 				a, b := &all[i], &all[host-1]
 				separates := func(d Done) bool { return d.during(w) && d.separates(a.host, b.host, tolerated) }
-				if at < end && a.runs(w, tolerated) && b.runs(w, tolerated) && !slices.ContainsFunc(done, separates) {
+				stopped := func(l logged) bool { return l.showsStop(a.host, w) || l.showsStop(b.host, w) }
+				if at < end && a.runs(w, tolerated) && b.runs(w, tolerated) && !slices.ContainsFunc(done, separates) && !slices.ContainsFunc(claims, stopped) {
 					return failure{fmt.Errorf("host %d has gone on without host %d at %s, although both were running and heard each other",
 						a.host, b.host, time.Unix(0, at).Format("15:04:05.000"))}
 				}
@@ -58,6 +61,12 @@ func (p *history) runs(w window, tolerated time.Duration) bool {
 		pause, _, _ := longest(l.sent, w)
 		return l.last >= w.to && pause <= tolerated
 	})
+}
+
+// showsStop reports whether a claim, made in a window, says that the processor of a host has sent nothing or did not run.
+func (l *logged) showsStop(host int, w window) bool {
+	return l.about == host && w.from <= l.at && l.at <= w.to &&
+		(l.Kind == diagnosis.Silence || l.Kind == diagnosis.Stall || l.Kind == diagnosis.Starved)
 }
 
 // during reports whether a fault was present at some time of a window.

@@ -3,6 +3,8 @@ package chaos
 import (
 	"testing"
 	"time"
+
+	"stampede/internal/proof/diagnosis"
 )
 
 func TestHealthyHostsThatArePartedAreFound(t *testing.T) {
@@ -34,8 +36,19 @@ func TestHealthyHostsThatArePartedAreFound(t *testing.T) {
 		{"the host leaves", recent(Fault{Kind: Leave, Hosts: []int{2}}), 0, false},
 		{"the machine stops the host", recent(Fault{Kind: Kill, Hosts: []int{3}}), 400 * time.Millisecond, false},
 	} {
-		if err := checkParted(&Options{}, []Done{c.done}, hosts(c.pause), 8*second); (err != nil) != c.wrong {
+		if err := checkParted(&Options{}, []Done{c.done}, hosts(c.pause), nil, 8*second); (err != nil) != c.wrong {
 			t.Errorf("%s: %v", c.what, err)
+		}
+	}
+	// Host 2 goes on queueing messages while its processor is stopped.
+	for _, c := range []struct {
+		about int
+		at    int64
+		wrong bool
+	}{{2, parted - second/10, false}, {3, parted - second/10, true}, {2, second, true}} {
+		claim := logged{Claim: diagnosis.Claim{Kind: diagnosis.Silence}, host: 1, about: c.about, at: c.at}
+		if err := checkParted(&Options{}, nil, hosts(0), []logged{claim}, 8*second); (err != nil) != c.wrong {
+			t.Errorf("%+v: %v", c, err)
 		}
 	}
 	if n := changesDuring(hosts(0), window{2 * second, 8 * second}); n != 1 {
