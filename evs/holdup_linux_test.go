@@ -3,14 +3,12 @@
 package evs_test
 
 import (
-	"context"
 	"fmt"
 	"math/rand/v2"
 	"net"
 	"net/netip"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -43,8 +41,7 @@ func receiveIfReadable(h *evs.Handle, buf []evs.Event) (int, error) {
 func TestNoSenderIsHeldUpByADaemon(t *testing.T) {
 	for _, seed := range some[uint64](1, 2, 3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-			defer cancel()
+			ctx := testContext(t)
 			address := netip.MustParseAddrPort("10.0.0.1:5500")
 			p, err := evs.New(evs.Config{
 				ID: 1, Insecure: true, Bind: address, Peers: []netip.AddrPort{address}, Network: new(hub.Hub).Open(address, nil),

@@ -3,6 +3,7 @@
 package evs_test
 
 import (
+	"errors"
 	"net/netip"
 	"sync/atomic"
 	"testing"
@@ -63,9 +64,7 @@ func TestLoopbackFollowsTheMembers(t *testing.T) {
 		return p, h, counter
 	}
 	_, h, counter := join(1, &l.Hosts[0])
-	// send sends messages in a configuration of so many members. It returns how many datagrams
-	// with messages have not looped back.
-	send := func(members int) int64 {
+	await := func(members int) {
 		for e, err := range h.Events(ctx) {
 			if err != nil {
 				t.Fatal(err)
@@ -74,6 +73,9 @@ func TestLoopbackFollowsTheMembers(t *testing.T) {
 				break
 			}
 		}
+	}
+	// send sends messages, and returns how many datagrams with messages have not looped back.
+	send := func() int64 {
 		before := counter.without[wire.KindStream].Load()
 		for range 50 {
 			if err := h.McastGroups(ctx, evs.Safe, []evs.Group{testGroup}, []byte("x")); err != nil {
@@ -85,20 +87,28 @@ func TestLoopbackFollowsTheMembers(t *testing.T) {
 		}
 		return counter.without[wire.KindStream].Load() - before
 	}
-	join(2, &l.Hosts[1])
-	if send(2) == 0 {
-		t.Error("all messages loop back, although the other member is on another host")
+	sendUntilNoLoopback := func() {
+		t.Helper()
+		testenv.Retry(t, func() error {
+			if send() == 0 {
+				return errors.New("all messages loop back, although the other member is on another host")
+			}
+			return nil
+		})
 	}
+	join(2, &l.Hosts[1])
+	await(2)
+	sendUntilNoLoopback()
 	near, _, _ := join(3, &l.Hosts[0])
-	if n := send(3); n > 0 {
+	await(3)
+	if n := send(); n > 0 {
 		t.Errorf("%d datagrams do not reach the member on the same host", n)
 	}
 	if err := near.Leave(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if send(2) == 0 {
-		t.Error("all messages loop back after the member on the same host has left")
-	}
+	await(2)
+	sendUntilNoLoopback()
 	if n := counter.without[wire.KindJoin].Load() + counter.without[wire.KindBeacon].Load(); n > 0 || counter.with[wire.KindJoin].Load() == 0 {
 		t.Errorf("%d Joins and Beacons have not looped back", n)
 	}

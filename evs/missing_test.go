@@ -67,7 +67,7 @@ func TestAdviceNamesRefusals(t *testing.T) {
 	}
 	p := open(t, cs[:1])[0]
 	open(t, cs[1:]) // the configuration of the first one does not change
-	for ctx := testContext(t); !strings.Contains(p.Stats().Advice, "another name"); {
+	for ctx := testContext(t); !strings.Contains(p.Stats().Advice, "another name"); time.Sleep(time.Millisecond) {
 		if ctx.Err() != nil {
 			t.Fatal(p.Stats().Advice)
 		}

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"stampede/evs"
 	"stampede/internal/proof/testenv"
@@ -145,7 +146,7 @@ func TestAdviceNamesUnknownPeer(t *testing.T) {
 	p := open(t, []evs.Config{c})[0]
 	await := func(advice string, want bool) {
 		t.Helper()
-		for ctx := testContext(t); strings.Contains(p.Stats().Advice, advice) != want; {
+		for ctx := testContext(t); strings.Contains(p.Stats().Advice, advice) != want; time.Sleep(time.Millisecond) {
 			if ctx.Err() != nil {
 				t.Fatal(p.Stats().Advice)
 			}

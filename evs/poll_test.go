@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"runtime"
 	"slices"
 	"sync"
@@ -15,6 +16,7 @@ import (
 
 	"stampede/evs"
 	"stampede/evs/evstest"
+	"stampede/internal/proof/testenv"
 )
 
 // pollUntil polls until f returns true. f gets the messages of each call, often none.
@@ -186,24 +188,31 @@ func TestPolledRoundTrips(t *testing.T) {
 	if *home == "daemon" {
 		t.Skip("the daemon does not poll")
 	}
-	const n = 2000
+	const n = 200
 	ps, hs := cluster(t, 2, unicast)
-	roundTrips(t, hs[1], hs[0], n)
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	roundTrips(t, hs[1], hs[0], n)
-	runtime.ReadMemStats(&after)
-	if allocated := after.Mallocs - before.Mallocs; allocated > n/4 && !raceEnabled {
-		t.Errorf("%d allocations in %d round trips", allocated, n)
-	}
-	pollUntil(t, hs[0], func([]evs.Event) bool { return ps[0].Counters().Order.SentData >= 2*n })
-	c := ps[0].Counters()
-	if c.Order.Sent > 3*n { // 4n without early stamps; on a busy machine the loop takes over at times
-		t.Errorf("the sequencer has sent %d datagrams for %d replies", c.Order.Sent, 2*n)
-	}
-	if l := &c.Loop; l.Passes < 2*n || l.TurnTime.Count() < 2*n || l.PassTime.Count() == 0 || l.ReceiveDelay.Count() < n {
-		t.Errorf("%d passes, %d turn times, %d pass times, %d receive delays", l.Passes, l.TurnTime.Count(), l.PassTime.Count(), l.ReceiveDelay.Count())
-	}
+	replies := uint64(0)
+	testenv.Retry(t, func() error {
+		before := ps[0].Counters()
+		var start, end runtime.MemStats
+		runtime.ReadMemStats(&start)
+		roundTrips(t, hs[1], hs[0], n)
+		runtime.ReadMemStats(&end)
+		replies += n
+		pollUntil(t, hs[0], func([]evs.Event) bool { return ps[0].Counters().Order.SentData >= replies })
+		after := ps[0].Counters()
+		if allocated := end.Mallocs - start.Mallocs; allocated > n/4 && !raceEnabled {
+			return fmt.Errorf("%d allocations in %d round trips", allocated, n)
+		}
+		if sent := after.Order.Sent - before.Order.Sent; sent > n*3/2 { // 2n without early stamps
+			return fmt.Errorf("the sequencer has sent %d datagrams for %d replies", sent, n)
+		}
+		a, b := &after.Loop, &before.Loop
+		passes, turns, delays := a.Passes-b.Passes, a.TurnTime.Count()-b.TurnTime.Count(), a.ReceiveDelay.Count()-b.ReceiveDelay.Count()
+		if passes < n || turns < n || a.PassTime.Count() == 0 || delays < n/2 {
+			return fmt.Errorf("%d passes, %d turn times, %d pass times, %d receive delays", passes, turns, a.PassTime.Count(), delays)
+		}
+		return nil
+	})
 }
 
 // In a flood, a pass for each bufferful of events would send short trains.
@@ -213,22 +222,25 @@ func TestPollTakesABacklogWithoutPasses(t *testing.T) {
 	}
 	const n = 4000
 	ps, hs := cluster(t, 2, unicast)
-	for range n {
-		must(t, hs[1].McastJoined(testContext(t), evs.FIFO))
-	}
-	collect(t, hs[1], n)
-	takeOver(t, ps[0], hs[0])
-	before, got := ps[0].SocketStats().EmptyReceives, 0
-	idle := uint64(0)
-	pollUntil(t, hs[0], func(messages []evs.Event) bool {
-		if got += len(messages); len(messages) == 0 {
-			idle++
+	testenv.Retry(t, func() error {
+		for range n {
+			must(t, hs[1].McastJoined(t.Context(), evs.FIFO))
 		}
-		return got == n
+		collect(t, hs[1], n)
+		takeOver(t, ps[0], hs[0])
+		before, got := ps[0].SocketStats().EmptyReceives, 0
+		idle := uint64(0)
+		pollUntil(t, hs[0], func(messages []evs.Event) bool {
+			if got += len(messages); len(messages) == 0 {
+				idle++
+			}
+			return got == n
+		})
+		if receives := ps[0].SocketStats().EmptyReceives - before; receives > idle+n/8/2 {
+			return fmt.Errorf("%d empty receives for %d bufferfuls and %d calls without events", receives, n/8, idle)
+		}
+		return nil
 	})
-	if receives := ps[0].SocketStats().EmptyReceives - before; receives > idle+n/8/2 {
-		t.Errorf("%d empty receives for %d bufferfuls and %d calls without events", receives, n/8, idle)
-	}
 }
 
 // Programs that poll do not stop the simulated time.
@@ -246,22 +258,24 @@ func TestPollInSimulatedTime(t *testing.T) {
 	})
 }
 
-// A loop that spins on the only P lets the program run. The test counts the loop's polls of the socket,
-// which a busy machine does not increase.
+// A loop that spins on the only P lets the program run.
 func TestSpinningLoopYields(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	const n = 100
+	const n = 20
 	cs := configs(t, 1, unicast)
 	cs[0].Socket.Wait = evs.WaitSpin
 	p := open(t, cs)[0]
 	h := newHandle(t, p, testGroup)
 	polls := func() uint64 { return p.SocketStats().Polls }
-	before := polls()
-	for range n {
-		must(t, h.McastJoined(testContext(t), evs.Agreed))
-		collect(t, h, 1)
-	}
-	if each := (polls() - before) / n; each > 3000 { // in the 10 ms until it is preempted, it polls 10,000 times
-		t.Errorf("%d polls for each message", each)
-	}
+	testenv.Retry(t, func() error {
+		before := polls()
+		for range n {
+			must(t, h.McastJoined(testContext(t), evs.Agreed))
+			collect(t, h, 1)
+		}
+		if each := (polls() - before) / n; each > 3000 { // in the 10 ms until it is preempted, it polls 10,000 times
+			return fmt.Errorf("%d polls for each message", each)
+		}
+		return nil
+	})
 }

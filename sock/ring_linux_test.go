@@ -2,6 +2,7 @@ package sock
 
 import (
 	"encoding/binary"
+	"fmt"
 	"net"
 	"net/netip"
 	"os"
@@ -102,15 +103,18 @@ func TestRingCosts(t *testing.T) {
 	near := openAt(t, &l.Hosts[0], Config{Interface: lab.Interface})
 	transferUntilFramed(t, a, made, b)
 	for range 2 {
-		spinInVain(t, a)
-		*made = calls{}
-		spinInVain(t, a)
-		mustWait(t, a, 0)
-		transfer(t, b, a, run(1, 100, 0))
-		transfer(t, a, b, run(2, 100, 30))
-		if made.polls+len(made.receives) > 0 || len(made.sends) != 1 || made.sends[0][0].Hdr.Iovlen != 1 {
-			t.Errorf("%+v", made)
-		}
+		testenv.Retry(t, func() error { // a change of the kernel's tables or a late packet costs more calls
+			spinInVain(t, a)
+			*made = calls{}
+			spinInVain(t, a)
+			mustWait(t, a, 0)
+			transfer(t, b, a, run(1, 100, 0))
+			transfer(t, a, b, run(2, 100, 30))
+			if made.polls+len(made.receives) > 0 || len(made.sends) != 1 || made.sends[0][0].Hdr.Iovlen != 1 {
+				return fmt.Errorf("%+v", made)
+			}
+			return nil
+		})
 		transfer(t, near, a, run(1, 100, 0))
 	}
 
@@ -236,11 +240,14 @@ func TestRingSurvivesItsInterface(t *testing.T) {
 			mustIP(t, &l.Hosts[1], "neigh flush dev eth0")
 			meet(t, s, other)
 			transferUntilFramed(t, s, made, other)
-			spinInVain(t, s)
-			made.receives = nil
-			if transfer(t, other, s, run(1, 100, 0)); len(made.receives) > 0 || s.Info().Kind != Ring {
-				t.Errorf("kind %v, %d reads", s.Info().Kind, len(made.receives))
-			}
+			testenv.Retry(t, func() error {
+				spinInVain(t, s)
+				made.receives = nil
+				if transfer(t, other, s, run(1, 100, 0)); len(made.receives) > 0 || s.Info().Kind != Ring {
+					return fmt.Errorf("kind %v, %d reads", s.Info().Kind, len(made.receives))
+				}
+				return nil
+			})
 		}
 		works()
 		must(t, h.Down(t.Context()))

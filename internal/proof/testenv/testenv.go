@@ -78,6 +78,22 @@ func Context(t testing.TB) context.Context {
 	return ctx
 }
 
+// Retry calls try until it returns nil, and ends the test with its last error when Context has ended. It is for a cost
+// that the code keeps only while the machine does not preempt it, such as a number of system calls. Other checks
+// in try must fail the test at once.
+func Retry(t testing.TB, try func() error) {
+	t.Helper()
+	for ctx := Context(t); ; {
+		err := try()
+		if err == nil {
+			return
+		}
+		if ctx.Err() != nil || t.Failed() {
+			t.Fatal(err)
+		}
+	}
+}
+
 // Must ends the test if there is an error.
 func Must(t testing.TB, err error) {
 	t.Helper()
