@@ -129,8 +129,8 @@ func (f *sourceFuzzer) binary() string { return filepath.Join(f.scratch, "test")
 func (f *sourceFuzzer) fuzz(ctx context.Context, t *fuzzTarget, duration time.Duration) error {
 	if f.built != t.pkg {
 		f.say("%s: building", t.name)
-		// -fuzz makes the compiler count what runs.
-		build := exec.CommandContext(ctx, "go", "test", "-c", "-fuzz", ".", "-o", f.binary(), t.pkg)
+		// -fuzz makes the compiler count what runs. Vetting and debugging information would only cost time.
+		build := exec.CommandContext(ctx, "go", "test", "-c", "-fuzz", ".", "-vet=off", "-ldflags=-s -w", "-o", f.binary(), t.pkg)
 		if text, err := build.CombinedOutput(); err != nil {
 			f.say("")
 			return fmt.Errorf("go test -c %s: %w\n%s", t.pkg, err, text)
