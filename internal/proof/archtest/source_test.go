@@ -29,7 +29,7 @@ type source struct {
 func sources(t *testing.T) (all []source) {
 	t.Helper()
 	for _, path := range files(t) {
-		if !strings.HasSuffix(path, ".go") {
+		if !strings.HasSuffix(path, ".go") || strings.HasPrefix(path, ".") { // as the pattern ./... does
 			continue
 		}
 		text, err := os.ReadFile(root + path)

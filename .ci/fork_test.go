@@ -1,0 +1,31 @@
+package ci
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+)
+
+// root leads from this package's directory, where its tests run, to the module's.
+const root = ".."
+
+// After make module, a fork builds with a module path of its own, and passes the tests of the module's structure.
+func TestFork(t *testing.T) {
+	fork := t.TempDir()
+	run(t, root, "git", "clone", "-q", ".", fork)
+	run(t, fork, "make", "module", "MODULE=example.com/owner/stampede")
+	vetModules(t, fork, append([]string{"."}, nested...))
+	run(t, fork, "go", "test", "-count=1", "./internal/proof/archtest")
+}
+
+// run runs a command in a directory, and returns its standard output without the last newline.
+func run(t *testing.T, dir string, command ...string) string {
+	t.Helper()
+	cmd := exec.Command(command[0], command[1:]...)
+	var out, log strings.Builder
+	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &out, &log
+	if err := cmd.Run(); err != nil {
+		t.Fatalf("%s: %v\n%s%s", strings.Join(command, " "), err, &out, &log)
+	}
+	return strings.TrimSuffix(out.String(), "\n")
+}

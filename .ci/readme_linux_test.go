@@ -1,0 +1,114 @@
+package ci
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"stampede/internal/proof/testenv"
+)
+
+// TestREADME pastes the commands of the README and the first steps into a shell, as an ordinary user in an empty directory.
+func TestREADME(t *testing.T) {
+	testenv.NeedRoot(t)
+	r := newReader(t)
+	r.paste(t, ".", commands(t, "README.md"))
+	r.paste(t, ".", commands(t, "docs/start.md"))
+	r.paste(t, "stampede", commands(t, "docs/libevs.md")[:1]) // only the first program
+}
+
+// fenced matches a code block of a document: its language and its lines.
+var fenced = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$")
+
+// commands returns what a reader does with each code block of a document. Blocks without a language are commands for the
+// clone, and Go programs are saved as main.go.
+func commands(t *testing.T, document string) (list []string) {
+	text, err := os.ReadFile(filepath.Join(root, document))
+	testenv.Must(t, err)
+	formats := map[string]string{"sh": "%s", "": "(cd stampede\n%s)\n", "go": "cat >main.go <<\\END\n%sEND\n"}
+	for _, m := range fenced.FindAllStringSubmatch(string(text), -1) {
+		if format, ok := formats[m[1]]; ok {
+			list = append(list, fmt.Sprintf(format, m[2]))
+		}
+	}
+	if list == nil {
+		t.Fatalf("%s has no commands", document)
+	}
+	return list
+}
+
+// nobody is the reader's user and group.
+const nobody = "65534"
+
+// A reader is a user without privileges, for whom git.example.com/you/stampede is this repository.
+type reader struct {
+	scratch string   // holds the home directory, and what the reader may only read
+	env     []string // the reader's environment
+}
+
+func (r *reader) path(name string) string { return filepath.Join(r.scratch, name) }
+
+// newReader makes a reader's home directory. It moves the calling goroutine to a mount namespace of its own.
+func newReader(t *testing.T) *reader {
+	scratch, err := os.MkdirTemp("", "ci") // t.TempDir would make the paths of sockets too long
+	testenv.Must(t, err)
+	t.Cleanup(func() { os.RemoveAll(scratch) })
+	testenv.Must(t, os.Chmod(scratch, 0o755))
+	r := &reader{scratch: scratch}
+	run(t, scratch, "mkdir", "-p", "proxy", "built", "work", "home/tmp", "home/reader", "home/cache")
+	repository := r.path("home/git/stampede")
+	run(t, root, "git", "init", "-q", "--bare", "--initial-branch", "main", repository)
+	run(t, root, "git", "push", "-q", repository, cmp.Or(run(t, root, "git", "stash", "create"), "HEAD")+":refs/heads/main")
+
+	// The reader's build cache begins with all that was built here, which saves minutes if GOFLAGS has -trimpath.
+	runtime.LockOSThread() // never unlocked, so that the thread ends with the goroutine
+	testenv.Must(t, syscall.Unshare(syscall.CLONE_NEWNS))
+	run(t, "/", "mount", "--make-rprivate", "/")
+	goEnv := func(name string) string { return run(t, root, "go", "env", name) }
+	mount(t, r.path("home/cache"), "-t", "overlay", "overlay", "-o",
+		"metacopy=on,lowerdir="+goEnv("GOCACHE")+",upperdir="+r.path("built")+",workdir="+r.path("work"))
+	mount(t, r.path("proxy"), "--bind", "-o", "ro", filepath.Join(goEnv("GOMODCACHE"), "cache/download"))
+	run(t, scratch, "chown", "-R", nobody+":"+nobody, "home")
+
+	r.env = append(os.Environ(), testenv.RequireAll+"=", testenv.LongTests+"=",
+		"HOME="+r.path("home"), "TMPDIR="+r.path("home/tmp"), "PATH="+r.path("home/go/bin")+":"+os.Getenv("PATH"),
+		"GOPATH="+r.path("home/go"), "GOMODCACHE=", "GOCACHE="+r.path("home/cache"), "GOPROXY=file://"+r.path("proxy")+","+goEnv("GOPROXY"),
+		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url.file://"+r.path("home/git")+"/.insteadOf", "GIT_CONFIG_VALUE_0=https://git.example.com/you/")
+	return r
+}
+
+// mount mounts a file system at dir until the test ends.
+func mount(t *testing.T, dir string, args ...string) {
+	run(t, "/", append(append([]string{"mount"}, args...), dir)...)
+	t.Cleanup(func() { testenv.Must(t, syscall.Unmount(dir, syscall.MNT_DETACH)) })
+}
+
+// paste runs commands in one shell, in a directory of the reader. The shell prints each command before it runs it.
+func (r *reader) paste(t *testing.T, dir string, commands []string) {
+	t.Helper()
+	script := r.path("script")
+	testenv.Must(t, os.WriteFile(script, []byte(strings.Join(commands, "")), 0o644))
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Minute)
+	defer cancel()
+	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	shell := exec.CommandContext(ctx, "setpriv", "--reuid="+nobody, "--regid="+nobody, "--clear-groups", "--no-new-privs", "bash", "-euv", script)
+	shell.Dir, shell.Env = filepath.Join(r.path("home/reader"), dir), r.env
+	shell.Stdout, shell.Stderr = os.Stdout, os.Stdout
+	shell.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	testenv.Must(t, shell.Start())
+	defer syscall.Kill(-shell.Process.Pid, syscall.SIGKILL) // what the commands have left running
+	if err := shell.Wait(); err != nil {
+		t.Fatalf("the last command above has failed: %v", cmp.Or(ctx.Err(), err))
+	}
+}
