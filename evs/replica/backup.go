@@ -95,7 +95,7 @@ func CheckBackup(backup io.Reader) (BackupInfo, error) {
 		return BackupInfo{}, fmt.Errorf("replica: %w", err)
 	}
 	_, last, _ := stored.End()
-	return BackupInfo{service, fmt.Sprintf("%016x", stored.Lineage), last}, nil
+	return BackupInfo{service, historyOf(stored.Lineage), last}, nil
 }
 
 // RestoreBackup fills a new or empty directory from a backup, for the replica of the service name on processor id. That replica is the

@@ -2,9 +2,9 @@ package replica
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -17,15 +17,16 @@ import (
 // a batch is under way, the commands of further callers collect. A command of DoAs is a batch by itself, and does not
 // wait for others.
 type callers struct {
-	waiting []*call           // calls of Do whose commands were not submitted yet
-	bytes   int               // total length of the commands in waiting
-	singles []*call           // calls of DoAs, NewClient and StopAll that were not submitted yet; each is a batch by itself
-	given   map[uint64]*given // submitted batches that have no answer yet, by serial
-	batches int               // number of the batches in given that hold commands of Do
-	reads   []*call           // calls of Read that were not passed to the core yet
-	asked   map[uint64][]*call
-	times   perf.Histogram // latency of commands from call to result, in ns
-	idle    sync.Pool      // unused *call values; one pool for each replica, because package synctest keeps channels apart
+	waiting   []*call           // calls of Do whose commands were not submitted yet
+	bytes     int               // total length of the commands in waiting
+	singles   []*call           // calls of other kinds that were not submitted yet; each is a batch by itself
+	given     map[uint64]*given // submitted batches that have no answer yet, by serial
+	batches   int               // number of the batches in given that hold commands of Do
+	reads     []*call           // calls of Read that were not passed to the core yet
+	asked     map[uint64][]*call
+	pipelines pipelines
+	times     perf.Histogram // latency of commands from call to result, in ns
+	idle      sync.Pool      // unused *call values; one pool for each replica, because package synctest keeps channels apart
 }
 
 // given is a batch that was given to the service.
@@ -39,7 +40,8 @@ type given struct {
 type call struct {
 	command        []byte
 	kind           callKind
-	client, number uint64 // the client's ID and command number, for DoAs only
+	client, number uint64                  // the client's ID and command number, for DoAs only
+	session        *replication.SessionKey // the session to open or retire
 
 	began  int64
 	batch  *given
@@ -55,6 +57,8 @@ const (
 	doAs
 	newClient
 	stopAll
+	openSession
+	retireSession
 	read
 )
 
@@ -146,9 +150,17 @@ func (r *Replica) call(ctx context.Context, what call) ([]byte, error) {
 	return result, err
 }
 
+// checkLength returns ErrTooLarge if a command does not fit into a message.
+func (r *Replica) checkLength(command []byte) error {
+	if n := len(command); n > r.longest {
+		return fmt.Errorf("replica: %w: the command has %d bytes, and can have %d; see Limits.MaxMessageBytes of the processors", ErrTooLarge, n, r.longest)
+	}
+	return nil
+}
+
 func (r *Replica) answer(ctx context.Context, what call) ([]byte, error) {
-	if n := len(what.command); n > r.longest {
-		return nil, fmt.Errorf("replica: %w: the command has %d bytes, and can have %d; see Limits.MaxMessageBytes of the processors", ErrTooLarge, n, r.longest)
+	if err := r.checkLength(what.command); err != nil {
+		return nil, err
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -222,6 +234,7 @@ func (r *Replica) withProblem(err error) error {
 
 func (l *callers) init() {
 	l.given, l.asked = map[uint64]*given{}, map[uint64][]*call{}
+	l.pipelines.given = map[uint64]*segment{}
 	l.idle.New = func() any { return &call{done: make(chan struct{}, 1)} }
 }
 
@@ -230,6 +243,9 @@ func (l *callers) pending() int {
 	n := len(l.waiting) + len(l.singles) + len(l.reads)
 	for _, g := range l.given {
 		n += g.waiting
+	}
+	for _, s := range l.pipelines.given {
+		n += s.count
 	}
 	for _, list := range l.asked {
 		n += len(list)
@@ -250,7 +266,9 @@ func (l *callers) add(c *call) {
 }
 
 // due reports whether there is something to submit now.
-func (l *callers) due() bool { return l.readsDue() || l.singlesDue() || l.batchDue() }
+func (l *callers) due() bool {
+	return l.readsDue() || l.singlesDue() || l.batchDue() || l.pipelines.due()
+}
 
 func (l *callers) readsDue() bool   { return len(l.reads) > 0 && len(l.asked) < mostAsked }
 func (l *callers) singlesDue() bool { return len(l.singles) > 0 && len(l.given) < mostGiven }
@@ -278,6 +296,9 @@ func (r *Replica) submit() {
 		l.waiting = slices.Delete(l.waiting, 0, n)
 		l.batches++
 	}
+	for l.pipelines.due() {
+		l.pipelines.submit(r)
+	}
 }
 
 // batch returns how many of the first waiting commands form a batch.
@@ -293,7 +314,7 @@ func (l *callers) batch(most int) (n int) {
 
 // give gives the commands of some calls to the service, as one batch. It keeps the list.
 func (r *Replica) give(list []*call) {
-	size := replication.BatchOverhead
+	size := replication.BatchOverhead + replication.NoteOverhead
 	for _, c := range list {
 		size += len(c.command) + replication.CommandOverhead
 	}
@@ -311,6 +332,10 @@ func (r *Replica) give(list []*call) {
 		g.serial = r.core.SubmitNewClient(r.now())
 	case stopAll:
 		g.serial = r.core.SubmitStop(r.now())
+	case openSession:
+		g.serial = r.core.SubmitOpen(r.now(), c.session.Secret)
+	case retireSession:
+		g.serial = r.core.SubmitRetire(r.now(), *c.session)
 	case doAs:
 		g.serial = r.core.SubmitFor(r.now(), c.client, c.number, b)
 	default:
@@ -334,16 +359,22 @@ func (l *callers) take(serial uint64) []*call {
 
 // answer gives the callers the results of their batch. The caller holds r.mu.
 func (l *callers) answer(now int64, a *replication.Answer) {
+	err := a.Err
+	switch err {
+	case replication.ErrForgotten:
+		err = ErrForgotten
+	case replication.ErrOldNumber:
+		err = ErrOldNumber
+	}
+	l.pipelines.finish(now, a.Serial, a.Results, err)
 	for i, c := range l.take(a.Serial) {
 		l.times.Record(now - c.began)
 		switch {
-		case errors.Is(a.Err, replication.ErrForgotten):
-			c.err = ErrForgotten
-		case errors.Is(a.Err, replication.ErrOldNumber):
-			c.err = ErrOldNumber
-		case a.Err != nil:
-			c.err = a.Err
-		case c.kind == newClient:
+		case err != nil:
+			c.err = err
+		case c.kind == retireSession:
+			c.result = binary.LittleEndian.AppendUint64(nil, a.Last)
+		case c.kind == newClient || c.kind == openSession:
 			c.result = binary.LittleEndian.AppendUint64(nil, a.Client)
 		case i < len(a.Results):
 			c.result = a.Results[i]
@@ -362,6 +393,7 @@ func (l *callers) ready(id uint64) {
 
 // giveUp ends the calls whose commands were given. The caller holds r.mu.
 func (r *Replica) giveUp(err error) {
+	r.callers.pipelines.giveUp(cmp.Or(r.failed, r.lack.err, err))
 	for serial := range r.callers.given {
 		for _, c := range r.callers.take(serial) {
 			c.err = fmt.Errorf("%w: %v", ErrUnknown, err) // not ErrClosed or ErrNoQuorum: these mean that there is no effect

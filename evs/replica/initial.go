@@ -5,25 +5,28 @@ package replica
 
 // saveInitial takes the snapshot of entry 1, which founds the service and has no commands. It returns when that snapshot is durable, or
 // the replica has ended.
-func (m *machine) saveInitial() {
+func (m *machine) saveInitial() error {
 	r := m.r
-	sessions, snapshot, err := m.capture()
-	info := m.sessions.Info()
+	d, err := m.capture()
 	if err == nil {
-		info, err = m.complete(m.write(info, sessions, snapshot))
+		err = m.complete(d, m.write(d))
+	}
+	if err != nil && m.sessions.Rules.Min > 0 { // programs of version 0 were written without this snapshot
+		return err
 	}
 	if err != nil { // a Machine in memory needs no snapshot until its log is long
 		if r.stopped.Err() == nil {
 			r.log.Warn("the first snapshot has failed; if the machine keeps its state in a file, remove that file before each start", "why", err)
 		}
-		return
+		return nil
 	}
 	r.mu.Lock()
-	r.disk.compact = info
+	r.disk.compact = d.info
 	rouse(r.disk.wake)
 	r.mu.Unlock()
 	select {
 	case <-r.disk.compacted:
 	case <-r.stopped.Done():
 	}
+	return nil
 }

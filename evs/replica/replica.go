@@ -72,6 +72,16 @@ type Options struct {
 	// Logger gets a warning with the reason when the service has answered no commands for some seconds, or has
 	// never answered one, and an error with the reason when the replica has ended by itself. Default: slog.Default.
 	Logger *slog.Logger
+	// MinVersion and MaxVersion are the lowest and the highest version of the service's rules that this program has. Every service begins at
+	// version 0, in which commands go to Machine.Apply. Higher versions need a Stepper. The service switches, at one entry of the log, to the
+	// highest version that all voters and all other running replicas have. It never switches back.
+	//
+	// Below MinVersion, callers at this replica wait. A replica ends with ErrConflict before it applies a command, a switch or a snapshot
+	// of a version that it lacks. For a new service with a Stepper, set both to 1.
+	MinVersion, MaxVersion int
+	// KeepBytes is how much of the latest output of Step.Emit is kept for followers, in memory and in snapshots. An event counts 16 bytes
+	// more than its length. Default: 64 MiB.
+	KeepBytes int64
 }
 
 // Errors that a program can tell apart with errors.Is.
@@ -94,7 +104,7 @@ var (
 	// ErrStopped: StopAll has ended all replicas. The error of Wait wraps it, and ErrClosed.
 	ErrStopped = errors.New("all replicas were stopped, to start a new version")
 	// ErrConflict: the replica has ended because it does not fit the others: it has another state, another history or another list of first
-	// voters, for example. The text of the error says what to do. Do not start it again before that: it could answer from a wrong state.
+	// voters, or lacks the version of the service. The text of the error says what to do. Do not start it again before that: it could answer from a wrong state.
 	// The error of Wait wraps this one, and ErrClosed.
 	ErrConflict = errors.New("the replica does not fit the others")
 	// ErrTooLarge: the command is longer than a message of the cluster can be.
@@ -136,6 +146,8 @@ type Replica struct {
 	vote     vote
 	lack     lack
 	progress progress
+	lag      lag
+	output   output
 	failed   error
 	stop     context.CancelFunc
 	stopped  context.Context
@@ -183,6 +195,9 @@ func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
 	if err := checkName(o.Name); err != nil {
 		return fmt.Errorf("Options.Name: %w", err)
 	}
+	if err := r.machine.setRules(m, o); err != nil {
+		return err
+	}
 	all := evs.GroupNamed(replication.GroupOfAll(o.Name))
 	r.sender.init(all)
 	r.callers.init()
@@ -204,7 +219,9 @@ func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
 	r.core = replication.New(r.now(), replication.Config{
 		Self: r.self, Life: r.life, Founders: voters, Memory: r.inMemory, Stored: stored,
 		PartBytes: min(partBytes, r.longest), TrailBytes: trailBytes, Started: uint64(r.began.UnixMilli()),
+		Versions: r.machine.sessions.Rules.Versions, Wall: func() int64 { return time.Now().UnixNano() },
 	})
+	r.core.Stepped(r.machine.sessions.Progress())
 	if err := r.handle.Join(ctx, all, evs.GroupNamed(r.address(r.self))); err != nil {
 		store.Close()
 		return err
@@ -302,6 +319,7 @@ func (r *Replica) step() {
 	}
 	for _, serial := range o.Dropped {
 		r.callers.take(serial)
+		r.callers.pipelines.finish(0, serial, nil, ErrUnknown)
 	}
 	r.disk.add(o)
 	r.machine.add(o)

@@ -58,6 +58,18 @@ type Status struct {
 	AnswerP999 time.Duration `json:"answer_p999_ns,omitempty"`
 	// ChangesVoters is set if the replica answers ChangeVotersOf. Replicas of version 0.2.0 and earlier do not.
 	ChangesVoters bool `json:"changes_voters,omitempty"`
+	// Version is the version of the service's rules after the last applied entry.
+	Version int `json:"version,omitempty"`
+	// MaxVersion is the highest version that this replica's program has.
+	MaxVersion int `json:"max_version,omitempty"`
+	// HeldBackBy are the processors that keep Version below MaxVersion: missing voters, and replicas whose programs lack that version.
+	HeldBackBy []evs.ProcessorID `json:"held_back_by,omitempty"`
+	// SnapshotDue is set until this replica has a snapshot of the present version. Until then, its next program needs the earlier version, too.
+	SnapshotDue bool `json:"snapshot_due,omitempty"`
+	// Time is the agreed time of the last applied entry, from version 1 on.
+	Time time.Time `json:"time,omitzero"`
+	// WrongClocks are the voters whose clocks differ by more than a second from the time that a majority has reached.
+	WrongClocks []evs.ProcessorID `json:"wrong_clocks,omitempty"`
 }
 
 // Other is what a replica knows of another one.
@@ -68,6 +80,9 @@ type Other struct {
 	// Durable is how many entries the replica has on disk. It is 0 if this is not known, or if it lacks earlier ones.
 	Durable uint64 `json:"durable"`
 }
+
+// historyOf returns Status.History for a lineage.
+func historyOf(lineage uint64) string { return fmt.Sprintf("%016x", lineage) }
 
 // Status returns the present status.
 func (r *Replica) Status() Status {
@@ -83,13 +98,17 @@ func (r *Replica) status() Status {
 	s := Status{
 		Name: r.name, Processor: evs.ProcessorID(r.self), Epoch: c.Epoch, Applied: r.machine.applied, Committed: c.Committed, Last: c.Last, OnDisk: c.OnDisk, Snapshot: c.Snapshot, UpToDate: upToDate,
 		Problem: c.Problem + problem, CatchingUp: c.CatchingUp, ReceivedBytes: c.ReceivedBytes, SnapshotBytes: c.SnapshotBytes, Dropped: c.Dropped,
-		ChangesVoters: true,
+		ChangesVoters: true, Voters: processors(c.Voters),
+		Version: c.Version, MaxVersion: r.core.Versions.Max, HeldBackBy: processors(c.HeldBackBy), SnapshotDue: c.Switched > c.Snapshot, WrongClocks: processors(c.WrongClocks),
+	}
+	if c.Time != 0 {
+		s.Time = time.Unix(0, c.Time).UTC()
 	}
 	if t := &r.callers.times; t.Count() > 0 {
 		s.AnswerP50, s.AnswerP99, s.AnswerP999 = time.Duration(t.Quantile(0.5)), time.Duration(t.Quantile(0.99)), time.Duration(t.Quantile(0.999))
 	}
 	if r.core.Lineage != 0 {
-		s.History = fmt.Sprintf("%016x", r.core.Lineage)
+		s.History = historyOf(r.core.Lineage)
 	}
 	if r.disk.busy != 0 {
 		s.DiskSeconds = int((r.now() - r.disk.busy) / int64(time.Second))
@@ -99,9 +118,6 @@ func (r *Replica) status() Status {
 	}
 	if r.failed != nil {
 		s.Epoch, s.Problem = 0, r.failed.Error()
-	}
-	for _, id := range c.Voters {
-		s.Voters = append(s.Voters, evs.ProcessorID(id))
 	}
 	for _, o := range c.Replicas {
 		if o.ID != r.self {

@@ -15,7 +15,8 @@ import (
 // any replicas, all of them take effect.
 //
 // The change is refused, and the error names the processor, if a removed processor does not vote, or if an added one has no
-// replica that catches up within four seconds. It is also refused if a majority of the resulting voters has no such replica.
+// replica that catches up within four seconds. It is also refused if a majority of the resulting voters has no such replica,
+// or if an added replica lacks the version of the service.
 // If ctx ends first, it is not known whether the change takes effect; see Status.
 func (r *Replica) ChangeVoters(ctx context.Context, add, remove []evs.ProcessorID) error {
 	if err := ctx.Err(); err != nil {
@@ -50,6 +51,14 @@ func (r *Replica) ChangeVoters(ctx context.Context, add, remove []evs.ProcessorI
 func numbers(ids []evs.ProcessorID) (list []uint32) {
 	for _, id := range ids {
 		list = append(list, uint32(id))
+	}
+	return list
+}
+
+// processors converts IDs from package replication.
+func processors(ids []uint32) (list []evs.ProcessorID) {
+	for _, id := range ids {
+		list = append(list, evs.ProcessorID(id))
 	}
 	return list
 }

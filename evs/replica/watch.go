@@ -9,12 +9,12 @@ import (
 // troubleSeconds is how long the service may answer nothing before the log says so.
 const troubleSeconds = 3
 
-// watch looks at the replica once a second. It logs why the service answers no commands, when it answers again, that the disk hangs, and
+// watch looks at the replica once a second. It logs why the service answers no commands, when it answers again, that the disk hangs or clocks are wrong, and
 // why the replica has ended.
 func (r *Replica) watch(log *slog.Logger) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	hangs := false
+	hangs, wrong := false, 0
 	for last, told, seconds := "", "", 0; ; {
 		select {
 		case <-tick.C:
@@ -33,6 +33,11 @@ func (r *Replica) watch(log *slog.Logger) {
 			} else {
 				log.Info("the disk writes again")
 			}
+		}
+		if wrong++; len(s.WrongClocks) == 0 {
+			wrong = 0
+		} else if wrong == troubleSeconds {
+			log.Warn("some clocks differ by more than a second from the agreed time; synchronize the clocks of the voters", "processors", s.WrongClocks)
 		}
 		if seconds++; s.Problem != last {
 			last, seconds = s.Problem, 0
@@ -54,5 +59,7 @@ func (r *Replica) look() Status {
 	defer r.mu.Unlock()
 	c := r.core.Status()
 	r.progress.add(&c)
+	r.snapshotAfterSwitch(&c)
+	r.behind() // keeps the measurement current while no client asks
 	return r.status()
 }

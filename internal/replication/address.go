@@ -38,7 +38,8 @@ const (
 	AskStop            // ends all replicas
 	AskChange          // adds and removes voters
 
-	questionTurn Question = 0x80 // reserved for turnMessage
+	// The numbers from firstPrefixed on are kinds of messages between replicas.
+	firstPrefixed Question = 0x80
 )
 
 // IsStatusQuestion reports whether a message is a question that changes nothing.
@@ -51,9 +52,10 @@ func IsForReplicas(message []byte) bool { return len(message) > 0 && message[0] 
 
 // IsQuestion reports whether a message is from a program without a replica.
 func IsQuestion(message []byte) bool {
-	return len(message) > 0 && message[0] == 0 && !isTurn(message)
+	return len(message) > 0 && message[0] == 0 && !isPrefixed(message)
 }
 
-func isTurn(message []byte) bool {
-	return len(message) > 1 && message[0] == 0 && Question(message[1]) == questionTurn
+// isPrefixed reports whether a message between replicas has a zero byte before its kind.
+func isPrefixed(message []byte) bool {
+	return len(message) > 1 && message[0] == 0 && Question(message[1]) >= firstPrefixed
 }

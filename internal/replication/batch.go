@@ -73,6 +73,18 @@ func (b Batch) commands() iter.Seq[[]byte] {
 	}
 }
 
+// scan returns the number of commands, and the note after them.
+func (b Batch) scan() (count int, _ note) {
+	for b = b[BatchOverhead:]; len(b) > 0; count++ {
+		n, k := binary.Uvarint(b)
+		if k <= 0 || n > uint64(len(b)-k) {
+			return count, readNote(b)
+		}
+		b = b[k+int(n):]
+	}
+	return count, note{}
+}
+
 // String describes e for logs.
 func (e Entry) String() string {
 	text := fmt.Sprintf("kind %d", e.Kind)
@@ -86,6 +98,9 @@ func (e Entry) String() string {
 		text = fmt.Sprintf("batch %d of replica %d, client %d, number %d:", h.serial, h.origin, h.client, h.number)
 		for c := range b.commands() {
 			text += fmt.Sprintf(" %.100q", c)
+		}
+		if _, n := b.scan(); n.kind != timeNote || n.time != 0 {
+			text += fmt.Sprintf(" note %d at %d", n.kind, n.time)
 		}
 	}
 	return fmt.Sprintf("%s (epoch %d)", text, e.Epoch)

@@ -23,26 +23,30 @@ type submitted struct {
 
 // Submit gives the commands in b to the service. The Core keeps b, and repeats it until it is committed. The
 // serial is that of the Answer that Sessions.Apply returns for it then.
-func (c *Core) Submit(now int64, b Batch) (serial uint64) { return c.submit(now, Commands, 0, 0, b) }
+func (c *Core) Submit(now int64, b Batch) (serial uint64) { return c.SubmitFor(now, 0, 0, b) }
 
 // SubmitFor is like Submit, but for a client that may ask again at any replica: see NewClient. Its
 // commands have ascending numbers, and it has the results of all lower ones.
 func (c *Core) SubmitFor(now int64, client, number uint64, b Batch) (serial uint64) {
-	return c.submit(now, Commands, client, number, b)
+	return c.submit(now, Commands, client, number, b, note{})
 }
 
 // SubmitNewClient asks for a new client: see Answer.Client.
 func (c *Core) SubmitNewClient(now int64) (serial uint64) {
-	return c.submit(now, NewClient, 0, 0, make(Batch, BatchOverhead))
+	return c.submit(now, NewClient, 0, 0, make(Batch, BatchOverhead), note{})
 }
 
 // SubmitStop gives a batch without commands, after which all replicas stop: see Answer.Stop.
 func (c *Core) SubmitStop(now int64) (serial uint64) {
-	return c.submit(now, Commands, 0, stopNumber, make(Batch, BatchOverhead))
+	return c.submit(now, Commands, 0, stopNumber, make(Batch, BatchOverhead), note{})
 }
 
-func (c *Core) submit(now int64, kind EntryKind, client, number uint64, b Batch) uint64 {
+func (c *Core) submit(now int64, kind EntryKind, client, number uint64, b Batch, n note) uint64 {
 	c.now = now
+	if n.kind != timeNote || c.progress.Version > 0 {
+		n.time = c.estimate()
+		b = n.append(b)
+	}
 	if !c.waits() {
 		c.since = now
 	}

@@ -307,7 +307,9 @@ func (c *Core) install() {
 		c.log.restart(s)
 		c.advance(s.Index)
 		c.Lineage, c.restore, c.handed = c.exchange.lineage, s, s.Index
-		if s.Index > 1 { // the state will be that of another replica; the initial state proves nothing about this machine
+		// The state will be that of another replica. But the initial state proves nothing about this machine, and with versions,
+		// the source may be an old program that was restarted after a Switch.
+		if s.Index > 1 && c.Versions.Max == 0 {
 			c.trust.given = true
 		}
 		c.disk.writes = append(c.disk.writes, Write{Snapshot: s})
@@ -327,6 +329,9 @@ func (c *Core) Compact(s SnapshotInfo) {
 	trail := c.TrailBytes
 	if s.Index == 1 { // so a new replica always gets a snapshot, which replaces whatever its machine has kept
 		trail = 0
+	}
+	if k := c.progress.Switched; k > c.log.start.index && k <= min(s.Index, c.handed) { // a new replica may lack the earlier versions
+		trail = min(trail, entriesBytes(c.log.from(k)[:min(s.Index, c.handed)-k]))
 	}
 	if s.Index >= c.log.snapshot.Index && s.Index <= c.handed {
 		c.log.compact(s, trail)

@@ -144,6 +144,11 @@ func (c *Core) changed(h *Change) ([]uint32, error) {
 			return nil, fmt.Errorf("%w: processor %d runs no replica that has caught up; check the ID, or start the replica and wait until it is ready", ErrNotReady, id)
 		}
 	}
+	for _, id := range ids {
+		if v := c.progress.Version; !slices.Contains(old, id) && c.offer(id).Max < v {
+			return nil, fmt.Errorf("%w: the replica on processor %d does not offer version %d of the service; upgrade its program", ErrNotReady, id, v)
+		}
+	}
 	if 2*len(behind) >= len(ids) {
 		return nil, fmt.Errorf("%w: the voters %s would have no majority, because no replica is ready on %s", ErrNotReady, list(ids), list(behind))
 	}

@@ -1,6 +1,9 @@
 package replication
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"math"
+)
 
 // reader takes fields from the front of b. After the first field that is not valid, bad is set
 // and all fields are 0.
@@ -59,6 +62,16 @@ func (r *reader) id() uint32 {
 	return uint32(v)
 }
 
+// version reads a version, which fits into an int on all platforms.
+func (r *reader) version() int {
+	v := r.uint()
+	if v > math.MaxInt32 {
+		r.bad = true
+		return 0
+	}
+	return int(v)
+}
+
 // count reads the number of elements that follow, of at least size bytes each. So memory for them
 // is in proportion to the message.
 func (r *reader) count(size int) int {
@@ -106,6 +119,13 @@ func appendBool(b []byte, v bool) []byte {
 func appendUints(b []byte, list ...uint64) []byte {
 	for _, v := range list {
 		b = binary.AppendUvarint(b, v)
+	}
+	return b
+}
+
+func appendFixed(b []byte, list ...uint64) []byte {
+	for _, v := range list {
+		b = binary.LittleEndian.AppendUint64(b, v)
 	}
 	return b
 }

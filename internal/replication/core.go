@@ -45,6 +45,10 @@ type Core struct {
 	states     digests
 	toldDigest uint64 // log index of the last state digest that was sent to the other replicas
 	trust      trust
+	applied    uint64           // index of the last entry that the machine has applied
+	progress   Progress         // version, time and alarm after that entry
+	hellos     map[uint32]hello // the last Hello of each replica, including this one
+	proposed   proposal         // the last Switch that this replica has submitted
 	patience
 
 	messages []Message
@@ -84,7 +88,7 @@ func New(now int64, c Config) *Core {
 	c.TrailBytes = cmp.Or(c.TrailBytes, 16<<20)
 	c.Ahead = cmp.Or(c.Ahead, 1000)
 	c.Founders = slices.Sorted(slices.Values(c.Founders))
-	r := &Core{Config: c, now: now, Head: c.Stored.Head, peers: map[uint32]*peer{}}
+	r := &Core{Config: c, now: now, Head: c.Stored.Head, peers: map[uint32]*peer{}, hellos: map[uint32]hello{}}
 	r.log = newLog(c.Founders, &c.Stored)
 	r.Committed = max(r.Committed, c.Stored.Snapshot.Index)
 	if r.Promised > 0 { // it need not be on disk: the next start promises more
@@ -118,6 +122,7 @@ func (c *Core) Regular(now int64, id ConfigID, members []uint32) {
 	c.uncertain = false
 	c.members = slices.Clone(members)
 	clear(c.peers) // what they said was about the epochs of the last configuration
+	c.forgetHellos()
 	c.twins, c.other = nil, 0
 	if c.phase != deaf || began {
 		c.begin(exchangeName{number: id.Epoch, life: id.RepIncarnation, replica: id.Rep}, 0)
@@ -135,8 +140,9 @@ func (c *Core) Deliver(now int64, from uint32, ordered bool, message []byte) {
 	r := reader{b: message}
 	kind := messageKind(r.byte())
 	known := kind != 0 && kind <= digestMessage
-	if isTurn(message) {
-		kind, known = messageKind(r.byte()), true
+	if isPrefixed(message) {
+		kind = messageKind(r.byte())
+		known = kind <= helloMessage
 	}
 	lineage, own := r.fixed(), c.history()
 	switch {
@@ -230,6 +236,10 @@ func (c *Core) deliverUnordered(from uint32, kind messageKind, lineage uint64, r
 				c.judgeStates()
 			}
 		}
+	case helloMessage:
+		if m := r.hello(); c.valid(r) {
+			c.onHello(from, lineage, m)
+		}
 	case partMessage:
 		if m := r.part(); !r.bad {
 			c.onPart(from, m, r.b)
@@ -313,7 +323,7 @@ func (c *Core) fail(err error) { c.failed = cmp.Or(c.failed, err) }
 // head begins a message.
 func (c *Core) head(kind messageKind) []byte {
 	b := make([]byte, 0, 48)
-	if kind == turnMessage {
+	if kind >= turnMessage {
 		b = append(b, 0)
 	}
 	return binary.LittleEndian.AppendUint64(append(b, byte(kind)), c.history())
@@ -341,6 +351,7 @@ func (c *Core) Take(o *Output) {
 	c.commit()
 	c.advanceChange()
 	c.compareFirst()
+	c.advanceVersions()
 	o.NeedSnapshot = c.answerPeers()
 	c.want()
 	o.Reads = c.answerReads(o.Reads)
@@ -398,6 +409,9 @@ func (c *Core) Deadline() int64 {
 	}
 	if deadline, ok := c.changeDeadline(); ok {
 		d = min(d, deadline)
+	}
+	if c.Versions.Max > 0 {
+		d = min(d, c.versionsDeadline())
 	}
 	return d
 }

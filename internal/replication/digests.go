@@ -48,7 +48,7 @@ func (t *told) compare(own *digests) {
 // Sessions, which Durable carries to the others. If the results of this replica differ from those of more than half of
 // the voters, it ends with ErrDiverged.
 func (c *Core) Applied(now int64, index uint64, d Digest) {
-	c.now = now
+	c.now, c.applied = now, index
 	c.backlog.applied(index)
 	if c.results.add(d) {
 		for _, p := range c.peers {

@@ -11,6 +11,7 @@ type exchange struct {
 	name        exchangeName
 	floor       uint64     // highest epoch promised by the replica whose Call began the exchange; 0 without a Call
 	states      []state    // States received so far, in the order of their delivery
+	heard       []uint32   // replicas whose States were delivered, even after the end of the exchange
 	lineage     uint64     // lineage of the first State that has one; 0 = none yet
 	sets        []voterSet // voter sets in each of which the exchange needs a majority
 	base        state      // State of the replica whose log the new epoch continues
@@ -68,6 +69,9 @@ func (c *Core) onState(m state) {
 			c.fail(fmt.Errorf("%w, %d: start only one there, and give two services different names", ErrSecond, c.Self))
 		}
 		return
+	}
+	if !slices.Contains(x.heard, m.from) {
+		x.heard = append(x.heard, m.from)
 	}
 	if c.phase != collecting || slices.ContainsFunc(x.states, func(s state) bool { return s.from == m.from }) {
 		return

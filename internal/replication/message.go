@@ -28,16 +28,18 @@ const (
 
 	digestMessage // a checksum of the state
 
-	// turnMessage is a Claim or a Release, with the guarantee Agreed. It is sent after a zero byte, like a Question: daemons of
-	// released versions then accept it only from replicas and operators, and their replicas ignore it.
-	turnMessage = messageKind(questionTurn)
+	// Later kinds are sent after a zero byte, like a Question. Daemons of released versions then accept them only from replicas
+	// and operators, and their replicas ignore them.
+
+	turnMessage  = messageKind(firstPrefixed) // a Claim or a Release; Agreed
+	helloMessage = turnMessage + 1            // offers versions, and reports the wall clock; Unordered
 )
 
 func (k messageKind) guarantee() Guarantee {
 	switch {
 	case k <= commandMessage || k == turnMessage:
 		return Agreed
-	case k <= wantMessage:
+	case k <= wantMessage || k == helloMessage:
 		return Unordered
 	}
 	return FIFO
@@ -132,6 +134,14 @@ type turn struct {
 func (r *reader) turn() turn { return turn{r.uint(), r.bool()} }
 
 func (m *turn) append(b []byte) []byte { return appendBool(appendUints(b, m.epoch), m.release) }
+
+func (r *reader) hello() hello {
+	return hello{epoch: r.uint(), Versions: Versions{r.version(), r.version()}, wall: int64(r.fixed())}
+}
+
+func (m *hello) append(b []byte) []byte {
+	return appendFixed(appendUints(b, m.epoch, uint64(m.Min), uint64(m.Max)), uint64(m.wall))
+}
 
 type durable struct {
 	position        // the last entry on disk, of the present epoch

@@ -3,10 +3,8 @@ package replication
 import (
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"hash/crc32"
-	"io"
-	"maps"
+	"math"
 	"slices"
 )
 
@@ -14,11 +12,16 @@ import (
 // though the log may have it several times. For this it keeps the results that may still be asked for:
 //
 //   - of the program of each replica, all since the first batch that the program has no result for;
-//   - of each client, the result of its last command.
+//   - of each client, the result of its last command;
+//   - of each session of an outside client, all that the client has not acknowledged.
+//
+// From version 1 on it also has the version, the time, the alarm and the output.
 //
 // Sessions is the same at all replicas after the same entry, and goes into snapshots with the machine. The
 // zero value is the state before the first entry. It is not safe for concurrent use.
 type Sessions struct {
+	Rules Rules
+
 	last     position
 	voters   []uint32
 	programs map[uint32][]*program // runs of each replica's program, most recently used first
@@ -28,6 +31,11 @@ type Sessions struct {
 	digest   uint32
 	compared Digest
 	buffer   []byte // scratch memory in which run collects results
+
+	progress Progress
+	ring     Ring
+	outside  outside
+	scratch  [48]byte // input of checksums; a local array would escape to the heap
 }
 
 // program is a run of the program of a replica.
@@ -68,37 +76,26 @@ type Answer struct {
 	Origin  uint32 // processor of the replica that submitted the batch
 	Life    uint64 // Config.Life of the submitting replica
 	Serial  uint64 // serial that Core.Submit returned for the batch
-	Client  uint64 // ID of the new client, if the batch came from SubmitNewClient
+	Client  uint64 // ID of the new client, if the batch came from SubmitNewClient or SubmitOpen
+	Last    uint64 // number of the session's last applied command, if the batch came from SubmitRetire
 	Results [][]byte
-	Err     error // ErrForgotten or ErrOldNumber: the commands had no effect now
+	Err     error // ErrForgotten, ErrOldNumber, ErrGap or ErrFull: the commands without a result had no effect now
 	Stop    bool  // the replica must keep a snapshot of the present state, and end
+	Failed  error // ErrVersion: the entry was not applied, and the replica must end without a snapshot
 }
 
-// Apply applies the entry with the next index. It calls apply for each command that takes effect, and keeps the
-// results. The commands are part of e.Body.
+// Apply applies the entry with the next index. It calls apply, or from version 1 on Rules.Step, for each command that takes effect,
+// and keeps the results. The commands are part of e.Body.
 func (s *Sessions) Apply(e Entry, apply func(command []byte) (result []byte)) (a Answer) {
 	s.last = position{e.Epoch, s.last.index + 1}
 	if ids := e.voters(); ids != nil {
 		s.voters = ids
 	}
 	if b := Batch(e.Body); (e.Kind == Commands || e.Kind == NewClient) && len(b) >= BatchOverhead {
-		h := b.head()
-		a = Answer{Origin: h.origin, Life: h.life, Serial: h.serial}
-		run := func() [][]byte {
-			a.Stop = h.client == 0 && h.number == stopNumber
-			return s.run(b, apply)
-		}
-		if e.Kind == NewClient {
-			run = s.newClient
-		}
-		if h.client != 0 {
-			a.Results, a.Err = s.once(h.client, h.number, run)
-		} else {
-			a.Results, a.Err = s.program(h.origin, h.life).once(h.serial, h.done, run)
-		}
-		if e.Kind == NewClient && len(a.Results) == 1 {
-			a.Client, a.Results = binary.LittleEndian.Uint64(a.Results[0]), nil
-		}
+		a = s.applyBatch(e.Kind, b, apply)
+	}
+	if s.progress.Version > 0 {
+		s.digestProgress()
 	}
 	if s.last.index%DigestEntries == 0 || e.Kind == Open {
 		s.compared = Digest{s.last.index, uint64(s.digest)}
@@ -106,16 +103,60 @@ func (s *Sessions) Apply(e Entry, apply func(command []byte) (result []byte)) (a
 	return a
 }
 
-// run applies the commands of a batch. The results are copied into one block of memory, because apply may return the same memory
-// each time.
-func (s *Sessions) run(b Batch, apply func([]byte) []byte) (results [][]byte) {
-	n := 0
-	for range b.commands() {
-		n++
+func (s *Sessions) applyBatch(kind EntryKind, b Batch, apply func([]byte) []byte) (a Answer) {
+	h := b.head()
+	count, n := b.scan()
+	if count > 0 {
+		a.Failed = s.Rules.check(s.progress.Version, "the command in entry", s.last.index)
 	}
-	results = make([][]byte, 0, n)
+	if a.Failed == nil {
+		a.Failed = s.advance(s.last.epoch, &n)
+	}
+	if a.Failed != nil {
+		return a
+	}
+	a = Answer{Origin: h.origin, Life: h.life, Serial: h.serial}
+	stepping := s.progress.Version > 0
+	if stepping {
+		apply = func(command []byte) []byte { return s.step(CommandStep, h.client, command) }
+	}
+	run := func() [][]byte {
+		switch {
+		case kind == NewClient && stepping && n.kind == openNote:
+			return s.outside.open(SessionKey{s.last.index, n.secret})
+		case kind == NewClient:
+			return s.newClient()
+		}
+		a.Stop = h.client == 0 && h.number == stopNumber && n.kind != fenceNote
+		return s.run(b, count, 0, math.MaxInt, apply)
+	}
+	switch {
+	case stepping && (n.kind == sessionNote || n.kind == retireNote):
+		s.applySession(&a, b, count, &n, apply)
+		return a
+	case h.client != 0:
+		a.Results, a.Err = s.once(h.client, h.number, run)
+	default:
+		a.Results, a.Err = s.program(h.origin, h.life).once(h.serial, h.done, run)
+	}
+	if kind == NewClient && len(a.Results) == 1 && len(a.Results[0]) == 8 {
+		a.Client, a.Results = binary.LittleEndian.Uint64(a.Results[0]), nil
+	}
+	return a
+}
+
+// run applies the count commands of a batch, except the first skip, until the results fill room. The results are copied into one block
+// of memory, because apply may return the same memory each time.
+func (s *Sessions) run(b Batch, count, skip, room int, apply func([]byte) []byte) (results [][]byte) {
+	results = make([][]byte, 0, count-skip)
 	all := s.buffer[:0]
 	for command := range b.commands() {
+		if skip--; skip >= 0 {
+			continue
+		}
+		if len(all)+resultOverhead*len(results) >= room {
+			break
+		}
 		r := apply(command)
 		s.digest = crc32.Update(s.digest+uint32(len(r)), castagnoli, r)
 		all = append(all, r...)
@@ -240,89 +281,3 @@ func (s *Sessions) Info() SnapshotInfo {
 
 // Digest returns a checksum of all results up to an index that is the same at all replicas.
 func (s *Sessions) Digest() Digest { return s.compared }
-
-// Save writes s. Load reads it back, and takes exactly the bytes that Save wrote.
-func (s *Sessions) Save(w io.Writer) error {
-	b := appendPosition(make([]byte, 8), s.last)
-	b = appendIDs(b, s.voters)
-	b = appendUints(b, uint64(s.digest), s.compared.Index, s.compared.Sum, uint64(len(s.programs)))
-	for _, id := range slices.Sorted(maps.Keys(s.programs)) {
-		b = appendUints(b, uint64(id), uint64(len(s.programs[id])))
-		for _, p := range s.programs[id] {
-			b = appendUints(b, p.life, p.done, uint64(len(p.results)))
-			for _, n := range slices.Sorted(maps.Keys(p.results)) {
-				b = appendResults(appendUints(b, n), p.results[n])
-			}
-		}
-	}
-	b = appendUints(b, uint64(len(s.clients)))
-	for c := s.oldest; c != nil; c = c.newer {
-		b = appendResults(appendUints(b, c.id, c.number), c.results)
-	}
-	binary.LittleEndian.PutUint64(b, uint64(len(b)-8))
-	_, err := w.Write(b)
-	return err
-}
-
-func appendResults(b []byte, results [][]byte) []byte {
-	b = appendUints(b, uint64(len(results)))
-	for _, r := range results {
-		b = append(appendUints(b, uint64(len(r))), r...)
-	}
-	return b
-}
-
-func (r *reader) results() [][]byte {
-	list := make([][]byte, r.count(1))
-	for i := range list {
-		list[i] = r.bytes()
-	}
-	return list
-}
-
-// Load replaces s by what Save wrote.
-func (s *Sessions) Load(in io.Reader) error {
-	b, err := readBlock(in)
-	if err != nil {
-		return fmt.Errorf("cannot read the clients' results of a snapshot: %w", err)
-	}
-	r := reader{b: b}
-	*s = Sessions{last: r.position(), voters: r.ids(), digest: uint32(r.uint()), compared: Digest{r.uint(), r.uint()}, programs: map[uint32][]*program{}}
-	for range r.count(2) {
-		id := r.id()
-		list := make([]*program, r.count(3))
-		for i := range list {
-			list[i] = &program{life: r.uint(), done: r.uint(), results: map[uint64][][]byte{}}
-			for range r.count(2) {
-				n := r.uint()
-				list[i].results[n] = r.results()
-			}
-		}
-		s.programs[id] = list
-	}
-	for range r.count(3) {
-		s.link(&client{id: r.uint(), number: r.uint(), results: r.results()})
-	}
-	if r.bad || len(r.b) > 0 {
-		return errors.New("the clients' results of a snapshot are damaged")
-	}
-	return nil
-}
-
-// readBlock reads a length and as many bytes. A wrong length does not make it take more memory than there are
-// bytes.
-func readBlock(in io.Reader) (b []byte, err error) {
-	var head [8]byte
-	if _, err := io.ReadFull(in, head[:]); err != nil {
-		return nil, err
-	}
-	for left := binary.LittleEndian.Uint64(head[:]); left > 0; {
-		n := int(min(left, uint64(max(1<<20, len(b)))))
-		b = slices.Grow(b, n)[:len(b)+n]
-		if _, err := io.ReadFull(in, b[len(b)-n:]); err != nil {
-			return nil, err
-		}
-		left -= uint64(n)
-	}
-	return b, nil
-}

@@ -24,6 +24,10 @@ type Status struct {
 	ReceivedBytes, SnapshotBytes int64
 	Dropped                      uint64 // number of malformed or unusable messages that were dropped
 	State                        Digest // digest of the machine's state that was last passed to StateIs
+
+	Progress             // version and time after the last applied entry
+	HeldBackBy  []uint32 // replicas that do not offer Versions.Max while the service is below it
+	WrongClocks []uint32 // voters whose clocks are more than a second from those of the majority
 }
 
 // ReplicaStatus is what this replica knows of a voter or member of the configuration.
@@ -35,7 +39,10 @@ type ReplicaStatus struct {
 }
 
 // Ready reports whether an epoch is open, so that what is submitted now is sent now, and whether this replica may answer.
-func (c *Core) Ready() bool { return c.phase == open && c.trust.given }
+func (c *Core) Ready() bool { return c.phase == open && c.trust.given && !c.holds() }
+
+// Follows reports whether this replica has all entries that were ordered in the open epoch.
+func (c *Core) Follows() bool { return c.phase == open && c.epoch.follows }
 
 // Status returns what an operator wants to know.
 func (c *Core) Status() Status {
@@ -43,6 +50,7 @@ func (c *Core) Status() Status {
 		Committed: c.Committed, Last: c.log.last().index, OnDisk: c.disk.tail.index, Snapshot: c.log.snapshot.Index,
 		Voters: slices.Clone(c.log.sets[0].ids), Problem: c.problem(), Dropped: c.dropped, State: c.states.last(),
 		ReceivedBytes: c.fetch.arrived, SnapshotBytes: c.fetch.coming.Bytes,
+		Progress: c.progress, HeldBackBy: c.holdingBack(), WrongClocks: c.wrongClocks(),
 	}
 	if c.phase == open {
 		s.Epoch, s.Ordered = c.epoch.number, c.epoch.next-1
@@ -81,6 +89,9 @@ func (c *Core) lack() string {
 		s := c.absent(c.log.sets, "have not accepted the log of this epoch yet", func(id uint32) bool { return c.accepted(id) != 0 })
 		if s == "" && !c.trust.given {
 			return c.distrust()
+		}
+		if s == "" && c.holds() {
+			return c.holdReason()
 		}
 		return s
 	case x.differ != nil:

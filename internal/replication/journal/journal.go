@@ -37,6 +37,7 @@ type Journal struct {
 	state   state
 	files   []logFile // log files still needed, oldest first; the last is being written
 	current file
+	format  uint32 // format of current
 	salt    uint64
 	offset  int64 // offset of the next record in current; all before it is on disk
 	zeros   int64 // offset up to which current is preallocated with zeros
@@ -89,7 +90,10 @@ func open(d disk, path, service string) (*Journal, replication.Stored, error) {
 	case service != "" && c.service != "" && service != c.service:
 		err = otherOwner(c.service, service)
 	}
-	j := &Journal{path: path, disk: d, service: cmp.Or(service, c.service), state: c.state, files: c.files, offset: c.valid}
+	j := &Journal{path: path, disk: d, service: cmp.Or(service, c.service), state: c.state, files: c.files, offset: c.valid, format: max(plainFormat, c.format)}
+	if j.needsVersions(replication.Write{Snapshot: c.snapshot, First: c.start + 1, Entries: c.log}) { // a released version has written them
+		j.format = versionedFormat
+	}
 	if err == nil {
 		err = j.settle()
 	}
@@ -137,7 +141,7 @@ func (j *Journal) begin() error {
 		next.number = j.files[n-1].number + 1
 	}
 	salt := rand.Uint64()
-	b := append(appendPreamble(nil, salt), make([]byte, frameBytes)...)
+	b := append(appendPreamble(nil, j.format, salt), make([]byte, frameBytes)...)
 	h := header{service: j.service, previous: j.offset, last: next.last, state: replication.Write{Head: j.state.Head, Snapshot: j.state.snapshot}}
 	b = h.append(b)
 	frame(b[preambleBytes:], salt, int64(preambleBytes))
@@ -216,6 +220,12 @@ func (j *Journal) write(writes []replication.Write) error {
 
 // record writes a record, and begins a new file after it if this one is long.
 func (j *Journal) record(writes []replication.Write) error {
+	if j.format == plainFormat && slices.ContainsFunc(writes, j.needsVersions) {
+		j.format = versionedFormat
+		if err := j.begin(); err != nil {
+			return err
+		}
+	}
 	b := append(j.buffer[:0], make([]byte, frameBytes)...)
 	for i := range writes {
 		if err := j.state.add(&writes[i]); err != nil {
@@ -251,6 +261,26 @@ func (j *Journal) record(writes []replication.Write) error {
 		return j.begin()
 	}
 	return nil
+}
+
+// needsVersions reports whether w has a Switch, or a snapshot that includes one.
+func (j *Journal) needsVersions(w replication.Write) bool {
+	for i := range w.Entries {
+		if w.Entries[i].IsSwitch() {
+			return true
+		}
+	}
+	if w.Snapshot.Index == 0 || w.First == 0 { // the snapshot of Compact includes only what was written before
+		return false
+	}
+	f, err := j.disk.Open(snapshotName(w.Snapshot.Index))
+	if err != nil { // released versions cannot load a snapshot with the mark either
+		return false
+	}
+	defer f.Close()
+	b := make([]byte, len(replication.VersionMark))
+	n, _ := f.ReadAt(b, 0)
+	return string(b[:n]) == replication.VersionMark
 }
 
 // extend makes sure that the file is longer than the next record. To write over zeros is faster than to make the file

@@ -343,7 +343,7 @@ func TestDirectories(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b[len(magic)]++
+	b[len(magic)] = versionedFormat + 1
 	os.WriteFile(name, b, 0o600)
 	expect(t, dir, "service", "use the version of Stampede that has written it")
 	os.WriteFile(name, []byte("hello"), 0o600)
@@ -421,7 +421,7 @@ func FuzzLoad(f *testing.F) {
 	f.Add(b, payload)
 	f.Fuzz(func(t *testing.T, file, payload []byte) {
 		// The checksum keeps random bytes from the decoder, so it also gets some with a valid one.
-		valid := append(appendPreamble(nil, 5), make([]byte, frameBytes)...)
+		valid := append(appendPreamble(nil, plainFormat, 5), make([]byte, frameBytes)...)
 		valid = (&header{service: "service"}).append(valid)
 		frame(valid[preambleBytes:], 5, int64(preambleBytes))
 		at := len(valid)

@@ -52,10 +52,11 @@ func (f logFile) name() string { return "log-" + strconv.FormatUint(f.number, 10
 type contents struct {
 	service string
 	state
-	start uint64 // index of the entry before log[0]
-	log   []replication.Entry
-	files []logFile
-	valid int64 // length in bytes of the valid part of the last file
+	start  uint64 // index of the entry before log[0]
+	log    []replication.Entry
+	files  []logFile
+	format uint32 // highest format of the files
+	valid  int64  // length in bytes of the valid part of the last file
 }
 
 func (c *contents) add(w *replication.Write) error {
@@ -112,7 +113,7 @@ func (c *contents) load(d disk, l logFile) (err error) {
 	} else if h.previous != c.valid || h.last != c.last {
 		return damaged(c.files[len(c.files)-1].name(), c.valid)
 	}
-	l.last = h.last
+	l.last, c.format = h.last, max(c.format, r.format)
 	c.files = append(c.files, l)
 	if err := c.add(&h.state); err != nil {
 		return fmt.Errorf("%s: %w", l.name(), err)
@@ -176,6 +177,7 @@ type reader struct {
 	file   file
 	name   string
 	size   int64
+	format uint32
 	salt   uint64
 	offset int64 // file offset of the next record
 }
@@ -188,7 +190,7 @@ func (r *reader) header() (h header, err error) {
 	if _, err := r.file.ReadAt(b, 0); err != nil && err != io.EOF {
 		return h, err
 	}
-	if r.salt, err = readPreamble(b); err != nil {
+	if r.format, r.salt, err = readPreamble(b); err != nil {
 		return h, fmt.Errorf("%s: %w", r.name, err)
 	}
 	r.offset = int64(preambleBytes)

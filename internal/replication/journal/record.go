@@ -19,29 +19,34 @@ import (
 // meets a damaged record can search for further ones after it.
 const (
 	magic         = "stampede log"
-	version       = 1
 	preambleBytes = len(magic) + 4 + 8
 	frameBytes    = 8 + 8 + 4
 )
 
+// The formats differ only in their number. Released versions know only the first, and would apply the entries after a Switch by
+// the wrong rules. So a file of the second format is begun before a Switch, or a snapshot that includes one, is written.
+const (
+	plainFormat     = 1
+	versionedFormat = 2
+)
+
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-func appendPreamble(b []byte, salt uint64) []byte {
+func appendPreamble(b []byte, format uint32, salt uint64) []byte {
 	b = append(b, magic...)
-	b = binary.LittleEndian.AppendUint32(b, version)
+	b = binary.LittleEndian.AppendUint32(b, format)
 	return binary.LittleEndian.AppendUint64(b, salt)
 }
 
-// readPreamble returns the salt.
-func readPreamble(b []byte) (salt uint64, err error) {
+func readPreamble(b []byte) (format uint32, salt uint64, err error) {
 	if len(b) < preambleBytes || string(b[:len(magic)]) != magic {
-		return 0, errors.New("it is not a log of Stampede")
+		return 0, 0, errors.New("it is not a log of Stampede")
 	}
 	b = b[len(magic):]
-	if v := binary.LittleEndian.Uint32(b); v != version {
-		return 0, fmt.Errorf("it has version %d of the format, and this program knows version %d: use the version of Stampede that has written it", v, version)
+	if format = binary.LittleEndian.Uint32(b); format != plainFormat && format != versionedFormat {
+		return 0, 0, fmt.Errorf("it has version %d of the format, and this program knows versions up to %d: use the version of Stampede that has written it", format, versionedFormat)
 	}
-	return binary.LittleEndian.Uint64(b[4:]), nil
+	return format, binary.LittleEndian.Uint64(b[4:]), nil
 }
 
 // frame fills in the first frameBytes bytes of record, which will stand at offset.

@@ -117,4 +117,4 @@ func (s *Snapshot) Check() error {
 }
 
 // Reader returns a reader of all of the data.
-func (s *Snapshot) Reader() io.Reader { return io.NewSectionReader(s.file, 0, s.Info.Bytes) }
+func (s *Snapshot) Reader() *io.SectionReader { return io.NewSectionReader(s.file, 0, s.Info.Bytes) }

@@ -1,0 +1,160 @@
+package replica
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"time"
+
+	"stampede/internal/replication"
+	"stampede/internal/replication/journal"
+)
+
+// Tests change these.
+var (
+	logBytes   int64 = 64 << 20 // least bytes of log between two snapshots; see plan
+	trailBytes       = 16 << 20 // how much of the log before a snapshot remains in memory, for replicas that were away
+)
+
+// plan decides after how many bytes of log the next snapshot is taken, or, in memory, the log is dropped. A large state is saved less often, because each
+// time all of it is written. The random part keeps the replicas from doing it at the same time.
+func (m *machine) plan() {
+	n := logBytes + m.saved.Load()/4
+	m.logged.Store(0)
+	m.next = n + rand.Int64N(n/2)
+}
+
+// wanted reports whether another replica receives the last snapshot. It would have to begin again if there were a new
+// one, so that waits, but not until the log has become too long. The caller holds r.mu.
+func (m *machine) wanted(limit int64) bool {
+	return m.logged.Load() < limit && m.r.core.SnapshotInUse(m.r.now())
+}
+
+// save takes a snapshot, because the log has become long. A replica in memory drops the log without one, and takes a snapshot
+// only when another replica needs it.
+func (m *machine) save() error {
+	r, limit, info := m.r, 4*m.next, m.sessions.Info()
+	r.mu.Lock()
+	switch {
+	case m.saving || !m.needed && m.wanted(limit):
+		r.mu.Unlock()
+		return nil
+	case r.inMemory && !m.needed:
+		r.disk.compact = info
+		rouse(r.disk.wake)
+		r.mu.Unlock()
+		m.plan()
+		return nil
+	}
+	m.saving = true
+	r.mu.Unlock()
+	d, err := m.capture()
+	if err != nil {
+		return err
+	}
+	if _, ok := m.m.(Freezer); ok {
+		m.plan()
+		r.running.Go(func() { m.finish(d, m.write(d), limit) })
+		return nil
+	}
+	err = m.write(d)
+	m.plan()
+	r.running.Go(func() { m.finish(d, err, limit) }) // the machine need not wait for the disk
+	return nil
+}
+
+// draft is a snapshot that is being taken.
+type draft struct {
+	info    replication.SnapshotInfo
+	head    bytes.Buffer          // the part before the state of the Machine
+	machine func(io.Writer) error // writes the state of the Machine
+	tail    func(io.Writer) error // writes the output and the results of sessions, at any later time
+	file    *journal.SnapshotWriter
+	out     *bufio.Writer
+}
+
+// capture begins a snapshot of the present state. Unless the Machine is a Freezer, write must be called before the next entry is applied.
+func (m *machine) capture() (d *draft, err error) {
+	defer recoverMachine(&err)
+	d = &draft{info: m.sessions.Info(), machine: m.m.Snapshot, tail: m.sessions.Tail()}
+	if f, ok := m.m.(Freezer); ok {
+		d.machine = f.Freeze()
+	}
+	return d, m.sessions.Save(&d.head)
+}
+
+// stream is a snapshot that is read or written. It fails when the replica has ended, so that Close does not wait for all of it.
+type stream struct {
+	r *Replica
+	io.Reader
+	io.Writer
+}
+
+func (s stream) Read(b []byte) (int, error) {
+	if err := s.r.stopped.Err(); err != nil {
+		return 0, err
+	}
+	return s.Reader.Read(b)
+}
+
+func (s stream) Write(b []byte) (int, error) {
+	if err := s.r.stopped.Err(); err != nil {
+		return 0, err
+	}
+	return s.Writer.Write(b)
+}
+
+// write writes a snapshot up to the end of the state of the machine.
+func (m *machine) write(d *draft) (err error) {
+	defer recoverMachine(&err)
+	if d.file, err = m.r.disk.store.CreateSnapshot(d.info.Index); err != nil {
+		return err
+	}
+	d.out = bufio.NewWriterSize(stream{r: m.r, Writer: d.file}, 1<<20)
+	d.out.Write(d.head.Bytes()) // Flush returns its error
+	if err := d.machine(d.out); err != nil {
+		return fmt.Errorf("the machine cannot write its state: %w", err)
+	}
+	return nil
+}
+
+// complete takes the error of write. It writes the rest of the snapshot and makes it durable, or removes it after an error.
+func (m *machine) complete(d *draft, err error) error {
+	if err == nil {
+		err = cmp.Or(d.tail(d.out), d.out.Flush())
+	}
+	if err == nil {
+		d.info.Bytes, d.info.Sum = d.file.Written()
+		err = d.file.Finish()
+	} else if d.file != nil {
+		d.file.Abort()
+	}
+	return m.r.diskError(err)
+}
+
+// finish makes a snapshot last, and lets it take the place of the log.
+func (m *machine) finish(d *draft, err error, limit int64) {
+	err = m.complete(d, err)
+	r := m.r
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for err == nil && r.failed == nil && m.wanted(limit) {
+		r.mu.Unlock()
+		select {
+		case <-time.After(time.Second):
+		case <-r.stopped.Done():
+		}
+		r.mu.Lock()
+	}
+	m.saving, m.needed = false, false
+	if err != nil {
+		r.fail(err)
+		return
+	}
+	m.saved.Store(d.info.Bytes)
+	r.disk.compact = d.info
+	rouse(r.disk.wake)
+}

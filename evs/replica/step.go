@@ -1,0 +1,77 @@
+package replica
+
+import (
+	"time"
+
+	"stampede/internal/replication"
+)
+
+// Stepper is a Machine with versions of its rules: see Options.MaxVersion. From version 1 on, it gets the agreed time, and
+// can set an alarm and emit events.
+type Stepper interface {
+	Machine
+	// Step takes the place of Apply from version 1 on, and the same rules hold for it. It may also depend on s, which is the same at all
+	// replicas, and is valid only during the call. Unless s.Cause is Command, the command is nil and the result is ignored.
+	Step(s *Step, command []byte) (result []byte)
+}
+
+// Cause is the reason for a Step.
+type Cause uint8
+
+const (
+	// Command is the cause of a step that applies a command.
+	Command Cause = iota
+	// Alarm is the cause of a step at which the time of WakeAt has come. The alarm is cleared before the step.
+	Alarm
+	// Upgrade is the cause of the first step of a version. Versions may be skipped.
+	Upgrade
+)
+
+// Step describes one call of Stepper.Step.
+type Step struct {
+	// Cause is the reason for the step.
+	Cause Cause
+	// Index counts the steps from 1, without gaps.
+	Index uint64
+	// Time is a time, in UTC, that the clocks of a majority of the voters have reached. It never goes back, and is the same for all steps
+	// of one entry of the log.
+	Time time.Time
+	// Version is the version of the rules to apply. If the format of snapshots depends on it, keep it in the state.
+	Version int
+	// Client is the session or the client of DoAs that has given the command. It is 0 for Do, and for other causes.
+	Client ClientID
+	// Emitted is the number of the last event.
+	Emitted uint64
+
+	sessions *replication.Sessions
+}
+
+// WakeAt asks for an Alarm step as soon as the agreed time reaches t. There is one alarm: each call replaces it, and the zero time
+// cancels it. It survives restarts. For many timers, keep them in the state, and set the alarm to the earliest.
+func (s *Step) WakeAt(t time.Time) {
+	switch epoch := time.Unix(0, 0); {
+	case s.sessions == nil: // a test of the machine has made this Step
+	case t.IsZero():
+		s.sessions.WakeAt(0)
+	default:
+		s.sessions.WakeAt(max(1, int64(t.Sub(epoch)))) // Sub saturates, unlike UnixNano
+	}
+}
+
+// Emit copies an event to the output of the service, which clients can follow. Events count from 1. Emit never waits for a follower:
+// a replica keeps the last Options.KeepBytes.
+func (s *Step) Emit(topic uint64, event []byte) {
+	if s.Emitted++; s.sessions != nil {
+		s.sessions.Emit(topic, event)
+	}
+}
+
+// stepFunc returns the function through which sessions calls m.
+func stepFunc(m Stepper, sessions *replication.Sessions) func(replication.Cause, uint64, []byte) []byte {
+	var s Step
+	return func(cause replication.Cause, client uint64, command []byte) []byte {
+		p := sessions.Progress()
+		s = Step{Cause(cause), p.Steps, time.Unix(0, p.Time).UTC(), p.Version, ClientID(client), sessions.Output().Last().Event, sessions}
+		return m.Step(&s, command)
+	}
+}

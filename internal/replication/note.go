@@ -1,0 +1,72 @@
+package replication
+
+import "encoding/binary"
+
+// A note follows the commands of a Batch, behind a length that no command can have:
+//
+//	head | commands | noteMark | kind 1 | time 8 | fields of the kind
+//
+// Released versions stop reading at that length. So they log such a batch correctly, whereas they would give no index to a new kind of entry.
+type note struct {
+	kind noteKind
+	time int64 // the submitter's estimate of the agreed time, in ns since 1970; 0 = none
+
+	version int      // switchNote: the new version
+	epoch   uint64   // switchNote: the epoch in which the version was offered
+	voters  []uint32 // switchNote: the voters that have offered it
+
+	secret [16]byte // notes of sessions: see SessionKey
+	acked  uint64   // notes of sessions: the number of the last result that the client has
+}
+
+type noteKind uint8
+
+const (
+	timeNote    noteKind = iota // has only the time
+	fenceNote                   // makes a stop mark end only the replicas that do not know notes
+	switchNote                  // changes the version
+	openNote                    // makes a NewClient entry open a session
+	sessionNote                 // marks the commands of a session
+	retireNote                  // closes a session
+)
+
+const (
+	noteMark = "\xff\xff\xff\xff\x0f"
+	// NoteOverhead is the capacity that a Batch with commands needs for its note, at most. MessageOverhead includes it.
+	NoteOverhead = len(noteMark) + 1 + 8 + 16 + binary.MaxVarintLen64
+)
+
+func (n *note) append(b []byte) []byte {
+	b = binary.LittleEndian.AppendUint64(append(append(b, noteMark...), byte(n.kind)), uint64(n.time))
+	switch n.kind {
+	case switchNote:
+		b = appendIDs(appendUints(b, uint64(n.version), n.epoch), n.voters)
+	case openNote, sessionNote, retireNote:
+		b = appendUints(append(b, n.secret[:]...), n.acked)
+	}
+	return b
+}
+
+// readNote returns the note at the beginning of b, or the zero note if there is no valid one.
+func readNote(b []byte) (n note) {
+	r := reader{b: b}
+	if string(r.take(len(noteMark))) != noteMark {
+		return note{}
+	}
+	switch n.kind, n.time = noteKind(r.byte()), int64(r.fixed()); n.kind {
+	case switchNote:
+		n.version, n.epoch, n.voters = r.version(), r.uint(), r.ids()
+	case openNote, sessionNote, retireNote:
+		copy(n.secret[:], r.take(len(n.secret)))
+		n.acked = r.uint()
+	}
+	if r.bad {
+		return note{}
+	}
+	return n
+}
+
+// IsSwitch reports whether e may change the version. A program that does not know versions must not read a log with such an entry.
+func (e *Entry) IsSwitch() bool {
+	return e.Kind == Commands && len(e.Body) > BatchOverhead && readNote(e.Body[BatchOverhead:]).kind == switchNote
+}

@@ -1,0 +1,172 @@
+package replication
+
+import (
+	linked "container/list"
+	"encoding/binary"
+	"errors"
+	"slices"
+)
+
+// A client outside the cluster has a session in the log, and many commands in flight. After a failure it resends all unanswered
+// commands to any replica. So the log may have a command several times, and, after an abandoned batch, before its predecessor.
+
+// SessionKey names a session, and proves the right to use it.
+type SessionKey struct {
+	ID     uint64 // index of the entry that has opened the session
+	Secret [16]byte
+}
+
+// The limits are part of the rules: replicas with other values would come to other states.
+const (
+	maxSessions     = 10_000
+	maxSessionBytes = 16 << 20  // unacknowledged results at which a session applies no more commands
+	maxResultBytes  = 256 << 20 // unacknowledged results of all sessions
+	resultOverhead  = 24        // what a result counts beside its length
+)
+
+// These errors mean that the rest of a batch had no effect, and that the client must resend its unanswered commands.
+var (
+	ErrGap  = errors.New("an earlier command of the session is missing")
+	ErrFull = errors.New("the session holds too many unacknowledged results")
+)
+
+// outside holds the sessions of outside clients. They never expire by time, which would end all of them after an outage.
+type outside struct {
+	byID  map[uint64]*linked.Element
+	order *linked.List // the sessions, least recently used first
+	bytes int          // sum of session.bytes
+}
+
+type session struct {
+	SessionKey
+	retired bool
+	last    uint64   // number of the last command that was applied
+	results [][]byte // unacknowledged results, up to that of command last; elements are never overwritten
+	bytes   int      // size of results
+	stale   int      // size of the acknowledged results that the array behind results still refers to
+}
+
+// SubmitOpen asks for a new session: see Answer.Client.
+func (c *Core) SubmitOpen(now int64, secret [16]byte) (serial uint64) {
+	return c.submit(now, NewClient, 0, 0, make(Batch, BatchOverhead), note{kind: openNote, secret: secret})
+}
+
+// SubmitSession gives consecutive commands of a session, from number first on. The client has the results up to number acked.
+// b may be empty. Answer.Results has the results from number first on; with Answer.Err, some or all are missing.
+func (c *Core) SubmitSession(now int64, key SessionKey, first, acked uint64, b Batch) (serial uint64) {
+	if len(b) == 0 {
+		b = append(b, make([]byte, BatchOverhead)...)
+	}
+	return c.submit(now, Commands, key.ID, first, b, note{kind: sessionNote, secret: key.Secret, acked: acked})
+}
+
+// SubmitRetire closes a session: see Answer.Last.
+func (c *Core) SubmitRetire(now int64, key SessionKey) (serial uint64) {
+	return c.submit(now, Commands, key.ID, 0, make(Batch, BatchOverhead), note{kind: retireNote, secret: key.Secret})
+}
+
+// open opens a session, and returns its ID as a result.
+func (o *outside) open(key SessionKey) [][]byte {
+	o.add(&session{SessionKey: key})
+	o.evict()
+	return [][]byte{binary.LittleEndian.AppendUint64(nil, key.ID)}
+}
+
+func (o *outside) add(c *session) {
+	if o.byID == nil {
+		o.byID, o.order = map[uint64]*linked.Element{}, linked.New()
+	}
+	o.byID[c.ID] = o.order.PushBack(c)
+	o.bytes += c.bytes
+}
+
+// evict removes the least recently used sessions beyond the limits, but never the last one.
+func (o *outside) evict() {
+	for o.order.Len() > maxSessions || o.bytes > maxResultBytes && o.order.Len() > 1 {
+		c := o.order.Remove(o.order.Front()).(*session)
+		delete(o.byID, c.ID)
+		o.bytes -= c.bytes
+	}
+}
+
+// applySession applies the batch of a session, which has count commands.
+func (s *Sessions) applySession(a *Answer, b Batch, count int, n *note, apply func([]byte) []byte) {
+	o, h := &s.outside, b.head()
+	e := o.byID[h.client]
+	if e == nil || e.Value.(*session).Secret != n.secret {
+		a.Err = ErrForgotten
+		return
+	}
+	c := e.Value.(*session)
+	o.order.MoveToBack(e)
+	o.bytes -= c.bytes
+	switch {
+	case n.kind == retireNote: // the record stays, so that the request can be repeated
+		c.retired, a.Last = true, c.last
+		c.acknowledge(c.last)
+	case c.retired:
+		a.Err = ErrForgotten
+	default:
+		if c.acknowledge(n.acked); count > 0 {
+			a.Results, a.Err = c.once(h.number, count, func(skip, room int) [][]byte { return s.run(b, count, skip, room, apply) })
+		}
+	}
+	o.bytes += c.bytes
+	o.evict()
+}
+
+// once runs those of count commands that follow the last one, and returns the results of all.
+func (c *session) once(first uint64, count int, run func(skip, room int) [][]byte) ([][]byte, error) {
+	switch {
+	case first > c.last+1:
+		return nil, ErrGap
+	case first <= c.acked(): // a late batch of a connection that the client has left
+		return nil, ErrOldNumber
+	}
+	if applied := int(c.last + 1 - first); applied < count {
+		results := run(applied, maxSessionBytes-c.bytes)
+		c.results, c.last, c.bytes = append(c.results, results...), c.last+uint64(len(results)), c.bytes+sizeOf(results)
+	}
+	results := c.results[first-c.acked()-1:]
+	if len(results) < count {
+		return slices.Clip(results), ErrFull
+	}
+	return results[:count:count], nil
+}
+
+// acked returns the number of the last result that was dropped.
+func (c *session) acked() uint64 { return c.last - uint64(len(c.results)) }
+
+// acknowledge drops the results up to a number.
+func (c *session) acknowledge(number uint64) {
+	if number <= c.acked() {
+		return
+	}
+	n := min(number, c.last) - c.acked()
+	size := sizeOf(c.results[:n])
+	c.results, c.bytes, c.stale = c.results[n:], c.bytes-size, c.stale+size
+	if c.stale > c.bytes {
+		c.results, c.stale = append([][]byte(nil), c.results...), 0
+	}
+}
+
+func sizeOf(results [][]byte) (n int) {
+	for _, r := range results {
+		n += len(r) + resultOverhead
+	}
+	return n
+}
+
+func (c *session) append(b []byte) []byte {
+	b = appendBool(append(appendUints(b, c.ID, c.last), c.Secret[:]...), c.retired)
+	return appendResults(b, c.results)
+}
+
+func (r *reader) session() *session {
+	c := &session{SessionKey: SessionKey{ID: r.uint()}, last: r.uint()}
+	copy(c.Secret[:], r.take(len(c.Secret)))
+	c.retired, c.results = r.bool(), r.results()
+	c.bytes = sizeOf(c.results)
+	r.bad = r.bad || uint64(len(c.results)) > c.last
+	return c
+}

@@ -1,0 +1,95 @@
+package replication
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"slices"
+)
+
+// Versions is the range of versions of a service's rules that a program has. Every service begins at version 0, which has no
+// steps, time, output or sessions of outside clients.
+type Versions struct{ Min, Max int }
+
+// ErrVersion ends a replica whose program lacks the version of a command, a Switch or a snapshot.
+var ErrVersion = errors.New("the program does not have the version of the service")
+
+// check returns an error unless version is in the range. what names the thing that has this version.
+func (v Versions) check(version int, what string, index uint64) error {
+	cure := "start a program with a higher MaxVersion, which continues from this directory"
+	if version < v.Min {
+		cure = "start a program that has this version, and raise MinVersion only when the service has switched and no replica has a snapshot due"
+	} else if version <= v.Max {
+		return nil
+	}
+	return fmt.Errorf("%w: %s %d needs version %d, and the program has versions %d to %d: %s", ErrVersion, what, index, version, v.Min, v.Max, cure)
+}
+
+// Rules is what Sessions needs from the program for versions above 0. It is not part of the replicated state.
+type Rules struct {
+	Versions
+	KeepBytes int64 // size of the output to keep
+	// Step takes the place of the function that Sessions.Apply is given. It may call Sessions.WakeAt and Sessions.Emit.
+	Step func(cause Cause, client uint64, command []byte) (result []byte)
+}
+
+// Cause is the reason for a step.
+type Cause uint8
+
+const (
+	CommandStep Cause = iota
+	AlarmStep
+	UpgradeStep
+)
+
+// Progress is what the steps so far have led to. Times are in ns since 1970.
+type Progress struct {
+	Version int
+	Steps   uint64 // number of steps, including the present one
+	Time    int64  // the agreed time: the greatest time in a note so far
+	Alarm   int64  // time at which the next alarm step is due; 0 = never
+	// Switched is the index of the Switch that began Version, or 0 if the state was restored from a snapshot after it.
+	Switched uint64
+}
+
+// Progress returns the version, the time and the alarm. They change with the next entry.
+func (s *Sessions) Progress() *Progress { return &s.progress }
+
+// WakeAt sets the alarm, or cancels it with 0. It may be called only during a step.
+func (s *Sessions) WakeAt(t int64) { s.progress.Alarm = t }
+
+func (s *Sessions) step(cause Cause, client uint64, command []byte) []byte {
+	s.progress.Steps++
+	return s.Rules.Step(cause, client, command)
+}
+
+// advance does what precedes the commands of an entry: it raises the time, and runs the steps for the alarm and for a Switch.
+func (s *Sessions) advance(epoch uint64, n *note) error {
+	p := &s.progress
+	// The offers of a version hold for one epoch, because a restart may change the program, and for the voters that have made them.
+	switches := n.kind == switchNote && n.version > p.Version && n.epoch == epoch && slices.Equal(n.voters, s.voters)
+	if switches {
+		if err := s.Rules.check(n.version, "the switch at entry", s.last.index); err != nil {
+			return err
+		}
+	} else if p.Version == 0 {
+		return nil
+	}
+	p.Time = max(p.Time, n.time)
+	if p.Alarm != 0 && p.Time >= p.Alarm {
+		p.Alarm = 0
+		s.step(AlarmStep, 0, nil)
+	}
+	if switches {
+		p.Version, p.Switched = n.version, s.last.index
+		s.step(UpgradeStep, 0, nil)
+	}
+	return nil
+}
+
+// digestProgress adds to the checksum of results what steps produce beside results. The length of the ring may differ between replicas.
+func (s *Sessions) digestProgress() {
+	p, out := &s.progress, s.ring.Last()
+	b := appendFixed(s.scratch[:0], uint64(p.Version), p.Steps, uint64(p.Time), uint64(p.Alarm), out.Event, uint64(out.Sum))
+	s.digest = crc32.Update(s.digest, castagnoli, b)
+}
