@@ -2,42 +2,127 @@ package main
 
 import (
 	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"path/filepath"
+	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"stampede/evs/replica"
+	"stampede/evs/replica/client"
 	"stampede/internal/replication/journal"
+	"stampede/internal/text/input"
 	"stampede/internal/text/printable"
 )
 
 func replicaBackupVerb() *cobra.Command {
-	return &cobra.Command{
-		Use:   "backup DIRECTORY FILE",
+	var ca, cert, key string
+	c := &cobra.Command{
+		Use:   "backup DIRECTORY|HOST:PORT FILE",
 		Short: "Write a backup of a replica, while it runs",
-		Long: `Write a backup of the directory of a replica to a file, and check it. The replica
-may run, and does not pause. FILE is replaced only when the backup is complete.
+		Long: `Write a backup of a replica to a file, and check it. The replica may run, and
+does not pause. FILE is replaced only when the backup is complete. It is not
+encrypted.
 
-The backup has what this replica had on disk when the command began. So choose
-one that stampede replica status shows as ready. It is not encrypted.`,
-		Example: `  stampede replica backup /var/lib/kv kv.backup`,
-		Args:    arguments(2, 2),
+From the port that a replica serves, the backup has every command that was
+answered before. This needs a majority, and Access.Backup in the program. Each of
+the flags turns on TLS.
+
+From a directory, the backup has what this replica had on disk when the command
+began. So choose one that stampede replica status shows as ready.`,
+		Example: `  stampede replica backup /var/lib/kv kv.backup
+  stampede replica backup node1:7000 book.backup --tls-ca ca.pem`,
+		Args: arguments(2, 2),
 		RunE: func(c *cobra.Command, arg []string) error {
-			info, err := backUp(arg[0], arg[1])
+			write := func(w io.Writer) error { return journal.BackUpDirectory(w, arg[0]) }
+			config, err := clientTLS(c.Context(), ca, cert, key)
+			switch {
+			case err != nil:
+				return fmt.Errorf("replica backup: %w", err)
+			case isAddress(arg[0]):
+				write = func(w io.Writer) error { return backUpPort(c.Context(), w, arg[0], config) }
+			case config != nil:
+				return badUsage(fmt.Errorf("replica backup: TLS needs HOST:PORT, and %s is a directory", arg[0]))
+			}
+			info, err := backUp(write, arg[1])
 			if err != nil {
 				return fmt.Errorf("replica backup: %w", err)
 			}
 			return writeBackupInfo(c.OutOrStdout(), info)
 		},
 	}
+	c.Flags().StringVar(&ca, "tls-ca", "", "trust the authorities in this PEM `file` (default those of the system)")
+	c.Flags().StringVar(&cert, "tls-cert", "", "present the client certificate in this PEM `file`")
+	c.Flags().StringVar(&key, "tls-key", "", "the PEM `file` with the certificate's key (default that of --tls-cert)")
+	return c
+}
+
+// isAddress reports whether source has the form HOST:PORT, and is not the name of a file.
+func isAddress(source string) bool {
+	_, _, malformed := net.SplitHostPort(source)
+	_, missing := os.Stat(source)
+	return malformed == nil && missing != nil && !strings.Contains(source, "/")
+}
+
+// clientTLS reads the files that the TLS flags name. It returns nil if there are none.
+func clientTLS(ctx context.Context, ca, cert, key string) (*tls.Config, error) {
+	if ca+cert+key == "" {
+		return nil, nil
+	}
+	const maxPEMBytes = 4 << 20
+	config := new(tls.Config)
+	if ca != "" {
+		pem, err := input.File(ctx, ca, "certificate file", maxPEMBytes)
+		if err != nil {
+			return nil, fmt.Errorf("--tls-ca: %w", err)
+		}
+		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(pem) {
+			return nil, fmt.Errorf("--tls-ca: %s has no certificate in PEM format", ca)
+		}
+	}
+	if cert+key != "" {
+		certPEM, certErr := input.File(ctx, cmp.Or(cert, key), "certificate file", maxPEMBytes)
+		keyPEM, keyErr := input.File(ctx, cmp.Or(key, cert), "key file", maxPEMBytes)
+		pair, err := tls.X509KeyPair(certPEM, keyPEM)
+		if err = cmp.Or(certErr, keyErr, err); err != nil {
+			return nil, fmt.Errorf("--tls-cert and --tls-key: %w", err)
+		}
+		config.Certificates = []tls.Certificate{pair}
+	}
+	return config, nil
+}
+
+// backUpPort gives up if the backup does not begin within some seconds. After that, it may take any time.
+func backUpPort(ctx context.Context, w io.Writer, address string, config *tls.Config) error {
+	const timeout = 5 * time.Second
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	timer := time.AfterFunc(2*timeout, cancel)
+	defer timer.Stop()
+	return client.Backup(ctx, client.Options{Addresses: []string{address}, TLS: config, Timeout: timeout}, timerStopper{w, timer})
+}
+
+// timerStopper stops a timer when it is written to.
+type timerStopper struct {
+	io.Writer
+	timer *time.Timer
+}
+
+func (w timerStopper) Write(b []byte) (int, error) {
+	w.timer.Stop()
+	return w.Writer.Write(b)
 }
 
 // backUp writes a backup under a temporary name, and renames it when it is durable and checked.
-func backUp(dir, path string) (info replica.BackupInfo, err error) {
+func backUp(write func(io.Writer) error, path string) (info replica.BackupInfo, err error) {
 	if old, err := os.Lstat(path); err == nil && !old.Mode().IsRegular() {
 		return info, fmt.Errorf("%s is not a regular file: name a file for the backup", path)
 	}
@@ -46,7 +131,7 @@ func backUp(dir, path string) (info replica.BackupInfo, err error) {
 		return info, err
 	}
 	defer os.Remove(f.Name()) // fails after the rename
-	err = journal.BackUpDirectory(f, dir)
+	err = write(f)
 	if err = cmp.Or(err, f.Sync(), f.Close()); err != nil {
 		return info, err
 	}

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -133,6 +134,21 @@ func TestStatusWithTwoHistories(t *testing.T) {
 	s := newServiceStatus("kv", nil, all)
 	if rows := s.rows(); s.Epoch != 3 || rows[2].State != "ready" || rows[3].State != "belongs to another history" {
 		t.Errorf("epoch %d, %+v", s.Epoch, rows)
+	}
+}
+
+func TestReplicaBackupFromAPort(t *testing.T) {
+	d, file := startDaemons(t, 1, daemon.ServerOptions{})[0], filepath.Join(t.TempDir(), "backup")
+	r := d.openReplica(t, t.TempDir(), 1)
+	count(t, r, "1")
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	go r.Serve(t.Context(), l, replica.AllowAll)
+	wantParts(t, d.prints(t, "replica", "backup", l.Addr().String(), file), "service  kv\n", r.Status().History, "complete")
+	if o := d.run(t, "", "replica", "backup", l.Addr().String(), file, "--tls-ca", file); o.status == 0 || !strings.Contains(o.stderr, "no certificate") {
+		t.Errorf("%+v", o)
 	}
 }
 

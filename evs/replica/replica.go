@@ -133,6 +133,7 @@ type Replica struct {
 	life     uint64
 	longest  int // length of the longest possible command, in bytes
 	began    time.Time
+	server   server
 
 	mu       sync.Mutex
 	core     *replication.Core
@@ -199,6 +200,7 @@ func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
 		return err
 	}
 	all := evs.GroupNamed(replication.GroupOfAll(o.Name))
+	r.server.longFrames = make(chan struct{}, maxLongFrames)
 	r.sender.init(all)
 	r.callers.init()
 	r.longest = r.handle.MaxMessageBytes() - replication.MessageOverhead - replication.BatchOverhead - replication.CommandOverhead

@@ -18,6 +18,10 @@ type Stats struct {
 	Reads    uint64 // calls of Read that have called their function
 	Errors   uint64 // calls that have returned an error
 	Waiting  int    // calls that wait for an answer
+	// Connections is how many connections of Serve and Dial are open. Refused counts those that the replica has ended because of
+	// their input, their Access, a lost session or position, a stall or a limit. Their commands count in Commands and AnswerTime.
+	Connections int
+	Refused     uint64
 	// Writes counts the writes of the log to disk. Each has the commands of many callers, and ends with an fsync. WriteTime has
 	// how long they took, in ns.
 	Writes    uint64
@@ -36,6 +40,7 @@ func (r *Replica) Stats() Stats {
 	t := &r.disk.times
 	return Stats{
 		Status: r.status(), Commands: r.ended.commands.Load(), Reads: r.ended.reads.Load(), Errors: r.ended.errors.Load(), Waiting: r.callers.pending(),
+		Connections: int(r.server.connections.Load()), Refused: r.server.refused.Load(),
 		Writes: t.Count(), WriteTime: distribution(t), AnswerTime: distribution(&r.callers.times),
 	}
 }
@@ -72,6 +77,10 @@ var metrics = []struct {
 		func(s *Stats) float64 { return float64(s.Errors) }},
 	{"stampede_replica_waiting_calls", "Commands and reads of callers at this replica that wait for an answer.",
 		func(s *Stats) float64 { return float64(s.Waiting) }},
+	{"stampede_replica_connections", "Open connections of clients at this replica.",
+		func(s *Stats) float64 { return float64(s.Connections) }},
+	{"stampede_replica_refused_connections_total", "Connections of clients that this replica has ended because of their input, their access, a stall or a limit.",
+		func(s *Stats) float64 { return float64(s.Refused) }},
 	{"stampede_replica_unfinished_write_seconds", "How long the present write to disk has taken so far; 0 = nothing is being written.",
 		func(s *Stats) float64 { return float64(s.DiskSeconds) }},
 }

@@ -35,7 +35,8 @@ type Session struct {
 	Secret  [16]byte `json:"secret"`
 }
 
-// Result is what the machine returned for the command with a number. The caller may keep Data.
+// Result is what the machine returned for the command with a number. The caller may keep Data, but that keeps up to 64 KiB
+// of other results in memory.
 type Result struct {
 	Number uint64
 	Data   []byte
@@ -52,10 +53,11 @@ type Client struct {
 	running sync.WaitGroup
 
 	mu                    sync.Mutex
-	sent, received, taken uint64       // numbers of the last command, the last result, and the last result that Results has returned
-	unanswered            bytes.Buffer // frames of the commands after received
-	written               int          // bytes of unanswered that the connection's writer has taken
-	ackDue                bool
+	sent, received, taken uint64         // numbers of the last command, the last result, and the last result that Results has returned
+	unanswered            bytes.Buffer   // frames of the commands after received
+	written               int            // bytes of unanswered that the connection's writer has taken
+	acked                 uint64         // number of the last result that was acknowledged
+	unacked               int            // bytes of results after acked, plus a share of ackBytes for each heartbeat since
 	results               [Window][]byte // results after taken, by number modulo Window
 	err                   error          // why the session has ended
 	room, arrived, work   sync.Cond      // wake Send, Results and the writer
@@ -112,14 +114,15 @@ func (c *Client) Send(ctx context.Context, command []byte) (number uint64, err e
 func (c *Client) Results(ctx context.Context) iter.Seq2[Result, error] {
 	return func(yield func(Result, error) bool) {
 		for {
-			if result, err := c.take(ctx); !yield(result, err) || err != nil {
+			if result, err := c.Receive(ctx); !yield(result, err) || err != nil {
 				return
 			}
 		}
 	}
 }
 
-func (c *Client) take(ctx context.Context) (Result, error) {
+// Receive waits for the next result, like one turn of a loop over Results.
+func (c *Client) Receive(ctx context.Context) (Result, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err := c.wait(ctx, &c.arrived, func() bool { return c.taken < c.received }); err != nil {
@@ -175,8 +178,8 @@ func (c *Client) end(err error) {
 func (c *Client) run(ctx context.Context, conn *conn) error {
 	for {
 		var writer sync.WaitGroup
-		closed, acked := false, c.received
-		writer.Go(func() { c.write(conn, acked, &closed) })
+		closed := false
+		writer.Go(func() { c.write(conn, &closed) })
 		err := c.read(conn)
 		conn.close()
 		c.mu.Lock()
@@ -195,20 +198,20 @@ func (c *Client) run(ctx context.Context, conn *conn) error {
 }
 
 // write sends acknowledgements and the unanswered commands, until a write fails or *closed, which c.mu guards, is set.
-func (c *Client) write(conn *conn, acked uint64, closed *bool) {
+func (c *Client) write(conn *conn, closed *bool) {
 	var b []byte
 	for {
 		c.mu.Lock()
-		for !*closed && c.written == c.unanswered.Len() && !(c.ackDue && acked < c.received) {
+		for !*closed && c.written == c.unanswered.Len() && c.unacked < ackBytes {
 			c.work.Wait()
 		}
 		if *closed {
 			c.mu.Unlock()
 			return
 		}
-		if b, c.ackDue = b[:0], false; acked < c.received {
-			acked = c.received
-			b = port.AppendNumbered(b, port.TypeAck, acked, nil)
+		if b = b[:0]; c.acked < c.received {
+			c.acked, c.unacked = c.received, 0
+			b = port.AppendNumbered(b, port.TypeAck, c.acked, nil)
 		}
 		b = append(b, c.unanswered.Bytes()[c.written:]...)
 		c.written = c.unanswered.Len()
@@ -221,12 +224,11 @@ func (c *Client) write(conn *conn, acked uint64, closed *bool) {
 
 // read receives results until the connection fails.
 func (c *Client) read(conn *conn) error {
-	for unacked := 0; ; {
+	for {
 		c.mu.Lock()
 		before := c.received
-		progress, err := c.receive(&conn.frames)
-		if unacked += progress; unacked >= ackBytes {
-			unacked, c.ackDue = 0, true
+		err := c.receive(&conn.frames)
+		if c.unacked >= ackBytes {
 			c.work.Signal()
 		}
 		c.mu.Unlock()
@@ -243,25 +245,25 @@ func (c *Client) read(conn *conn) error {
 	}
 }
 
-// receive handles the buffered frames, and returns how much they count toward ackBytes. The caller holds c.mu.
-func (c *Client) receive(frames *port.Reader) (progress int, err error) {
+// receive handles the buffered frames. The caller holds c.mu.
+func (c *Client) receive(frames *port.Reader) error {
 	for {
 		f, ok, err := frames.Next(port.MaxFrame)
 		switch {
 		case !ok:
-			return progress, err
+			return err
 		case f.Type == port.TypeError:
-			return progress, f.Err()
-		case f.Type == port.TypeHeartbeat:
-			progress += ackBytes / ackHeartbeats
+			return f.Err()
+		case f.Type == port.TypeHeartbeat && c.acked < c.received:
+			c.unacked += ackBytes / ackHeartbeats
 		case f.Type == port.TypeResult:
 			if f.Number() != c.received+1 || c.written == 0 {
-				return progress, port.Errorf(port.Invalid, "the server sent result %d after %d, with %d commands sent", f.Number(), c.received, c.sent)
+				return port.Errorf(port.Invalid, "the server sent result %d after %d, with %d commands sent", f.Number(), c.received, c.sent)
 			}
 			c.received++
 			c.results[c.received%Window] = f.Body()
 			c.written -= len(c.unanswered.Next(port.FrameBytes(c.unanswered.Bytes())))
-			progress += len(f.Body())
+			c.unacked += len(f.Body())
 		}
 	}
 }

@@ -1,0 +1,142 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"stampede/internal/replication/port"
+)
+
+// Access is what one connection may do. The zero value allows nothing. The functions run on the connection's goroutines, and must
+// not keep their arguments.
+type Access struct {
+	// Command reports whether a command may enter the log. Refusing one ends its session. Validate commands here, because one that
+	// makes the machine panic ends every replica, again at each restart. If Command is nil, the connection cannot have a session.
+	Command func(command []byte) bool
+	// Topic reports whether the connection may receive the events of a topic. If it is nil, the connection cannot follow.
+	Topic func(topic uint64) bool
+	// Backup allows backups. They contain the whole state, and the secrets of all sessions.
+	Backup bool
+}
+
+// AllowAll lets a connection do everything. Give it to Serve only if all who can reach the port are trusted.
+func AllowAll(net.Conn) Access {
+	return Access{Command: func([]byte) bool { return true }, Topic: func(uint64) bool { return true }, Backup: true}
+}
+
+const (
+	maxConnections    = 1024
+	sessionsPerSecond = 100
+	// maxLongFrames is how many connections may buffer more than port.BufferBytes of input at a time.
+	maxLongFrames = 16
+)
+
+// server holds the limits and counters that all connections of a replica share.
+type server struct {
+	connections atomic.Int64
+	refused     atomic.Uint64
+	longFrames  chan struct{} // semaphore for maxLongFrames
+
+	mu       sync.Mutex
+	second   time.Time // start of the second in which sessions are counted
+	sessions int
+}
+
+// Serve serves clients outside the cluster on l: see package client, and docs/port.md. For TLS, wrap the listener with tls.NewListener.
+// Serve calls allow once for each connection, after the handshake, so allow can examine the client's certificate. Commands and events need
+// a service at version 1 or later; backups do not.
+//
+// Serve returns when ctx or the replica ends, or l fails, and the error says which. It closes l and the connections first. A replica may
+// serve several listeners.
+func (r *Replica) Serve(ctx context.Context, l net.Listener, allow func(net.Conn) Access) error {
+	defer l.Close()
+	if allow == nil {
+		return errors.New("replica: Serve needs a function that says what a connection may do, such as AllowAll")
+	}
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(r.stopped, cancel)()
+	context.AfterFunc(ctx, func() { l.Close() })
+	for {
+		conn, err := l.Accept()
+		var accept interface{ Temporary() bool }
+		switch {
+		case err == nil:
+			if run := r.admit(ctx, conn, allow); run != nil {
+				running.Go(run)
+			}
+		case ctx.Err() != nil:
+			return r.Wait(ctx)
+		case errors.As(err, &accept) && accept.Temporary(): // such as a lack of file descriptors
+			time.Sleep(heartbeatInterval)
+		default:
+			return fmt.Errorf("replica: %w", err)
+		}
+	}
+}
+
+// Dial returns a connection to this replica within the program, which may do everything. It ignores the address. With Dial as its
+// Options.Dial, package client keeps many commands in flight, and follows events, without a port.
+func (r *Replica) Dial(ctx context.Context, address string) (net.Conn, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	if r.stopped.Err() != nil {
+		return nil, r.Wait(ctx)
+	}
+	near, far := net.Pipe()
+	if run := r.admit(r.stopped, far, AllowAll); run != nil {
+		go run()
+	}
+	return near, nil
+}
+
+// admit returns the function that serves a new connection until ctx ends. Beyond maxConnections, that function only reports the limit.
+// Beyond twice as many, admit closes the connection and returns nil.
+func (r *Replica) admit(ctx context.Context, conn net.Conn, allow func(net.Conn) Access) (run func()) {
+	n := r.server.connections.Add(1)
+	if n > 2*maxConnections {
+		r.server.connections.Add(-1)
+		r.server.refused.Add(1)
+		port.Close(conn)
+		return nil
+	}
+	return func() {
+		defer r.server.connections.Add(-1)
+		defer port.Close(conn)
+		defer context.AfterFunc(ctx, func() { port.Close(conn) })()
+		c := &connection{r: r, conn: conn, frames: port.Reader{In: conn, Reuse: true}, writing: make(chan struct{}, 1)}
+		c.ctx, c.end = context.WithCancelCause(ctx)
+		c.end(c.serve(allow, n > maxConnections))
+		c.running.Wait()
+		c.report(context.Cause(c.ctx))
+	}
+}
+
+// admitSession waits until sessionsPerSecond allows another session.
+func (s *server) admitSession(ctx context.Context) error {
+	for {
+		s.mu.Lock()
+		if time.Since(s.second) >= time.Second {
+			s.second, s.sessions = time.Now(), 0
+		}
+		s.sessions++
+		admitted, next := s.sessions <= sessionsPerSecond, s.second.Add(time.Second)
+		s.mu.Unlock()
+		if admitted {
+			return nil
+		}
+		select {
+		case <-time.After(time.Until(next)):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}

@@ -1,0 +1,159 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"stampede/internal/replication"
+	"stampede/internal/replication/port"
+)
+
+// commandStream passes the commands of a connection to a pipeline, and the results back.
+type commandStream struct {
+	*connection
+	pipeline *pipeline
+
+	last, acked uint64        // numbers of the last command read, and of the last result acknowledged
+	answered    atomic.Uint64 // number of the last result that is written, or about to be
+	progress    chan struct{} // signals that answered has grown
+}
+
+// commands opens or resumes a session, and serves it until the connection ends.
+func (c *connection) commands(h *port.Hello) (err error) {
+	key := replication.SessionKey(h.Session)
+	if key.ID == 0 {
+		if h.Number != 0 {
+			return port.Errorf(port.Invalid, "the hello for a new session must have the number 0: see docs/port.md")
+		}
+		if err = c.r.server.admitSession(c.ctx); err == nil {
+			key, err = c.r.openSession(c.ctx)
+		}
+	}
+	if err == nil {
+		err = c.welcome(port.Welcome{Session: port.Session(key)})
+	}
+	if err != nil {
+		return err
+	}
+	s := &commandStream{connection: c, pipeline: c.r.newPipeline(key, h.Number), last: h.Number, acked: h.Number, progress: make(chan struct{}, 1)}
+	defer s.pipeline.close()
+	s.answered.Store(h.Number)
+	c.running.Go(func() {
+		c.end(s.writeResults())
+		c.conn.SetReadDeadline(time.Now()) // interrupts readCommands
+	})
+	err = s.readCommands()
+	// The client gets the results of the commands before a refused one, so that it knows which were applied.
+	for s.answered.Load() < s.last && c.ctx.Err() == nil {
+		select {
+		case <-s.progress:
+		case <-c.ctx.Done():
+		}
+	}
+	c.end(err) // before closing the pipeline gives writeResults another cause
+	return err
+}
+
+// readCommands submits all commands that one read has brought, together.
+func (s *commandStream) readCommands() error {
+	var commands [][]byte
+	var long bool // the connection holds one of server.longFrames
+	release := func() {
+		if long {
+			<-s.r.server.longFrames
+			long = false
+		}
+	}
+	defer release()
+	for timed := -1; ; { // timed is how much of the next frame was buffered when its deadline was set, or -1 without a deadline
+		var frames int
+		var err error
+		if commands, frames, err = s.parse(commands[:0]); frames > 0 {
+			if err := s.pipeline.send(s.ctx, s.acked, commands); err != nil {
+				return err // writeResults gets it too, after the earlier results
+			}
+			clear(commands)
+			release()
+		}
+		if err != nil {
+			return err
+		}
+		partial := len(s.frames.Partial())
+		if partial >= port.BufferBytes && !long {
+			select {
+			case s.r.server.longFrames <- struct{}{}:
+				long, timed = true, -1
+			case <-s.ctx.Done():
+			}
+		}
+		switch {
+		case partial == 0 && timed >= 0:
+			timed = -1
+			s.conn.SetReadDeadline(time.Time{})
+		case partial > 0 && (timed < 0 || frames > 0 || partial-timed >= port.BufferBytes):
+			timed = partial
+			s.conn.SetReadDeadline(time.Now().Add(stallTimeout))
+		}
+		if s.ctx.Err() != nil { // checked after setting the deadline, which could undo the interruption
+			return context.Cause(s.ctx)
+		}
+		if err := s.frames.Fill(); err != nil {
+			return err
+		}
+	}
+}
+
+// parse appends the buffered commands, up to the first frame that it refuses. It also returns how many frames it has accepted.
+func (s *commandStream) parse(commands [][]byte) (_ [][]byte, frames int, err error) {
+	for ; ; frames++ {
+		f, ok, err := s.frames.Next(port.NumberedOverhead + s.r.longest)
+		switch {
+		case !ok:
+			return commands, frames, err
+		case f.Type == port.TypeAck && f.Number() <= s.answered.Load():
+			s.acked = max(s.acked, f.Number())
+		case f.Type != port.TypeCommand || f.Number() != s.last+1 || s.last-s.answered.Load() >= port.Window:
+			return commands, frames, port.Errorf(port.Invalid,
+				"expected command %d, with at most %d unanswered, or the acknowledgement of a result that was sent: see docs/port.md", s.last+1, port.Window)
+		case !s.access.Command(f.Body()):
+			return commands, frames, port.Errorf(port.Denied, "Access.Command in the service's program refuses command %d: correct it, and open a new session", f.Number())
+		default:
+			s.last++
+			commands = append(commands, f.Body())
+		}
+	}
+}
+
+// writeResults sends results until the connection ends. It writes as soon as no further ones are ready.
+func (s *commandStream) writeResults() error {
+	var b []byte
+	for {
+		first, results, err := s.pipeline.receive(s.ctx)
+		if err != nil {
+			s.write(b) // results precede the error
+			return sessionError(err)
+		}
+		for i, result := range results {
+			number := first + uint64(i)
+			b = port.AppendNumbered(b, port.TypeResult, number, result)
+			if len(b) >= port.BufferBytes || i == len(results)-1 && !s.pipeline.ready() {
+				s.answered.Store(number)
+				rouse(s.progress)
+				if err := s.write(b); err != nil {
+					return err
+				}
+				b = emptied(b)
+			}
+		}
+	}
+}
+
+// sessionError gives ErrForgotten its code.
+func sessionError(err error) error {
+	if errors.Is(err, ErrForgotten) {
+		return port.Errorf(port.Forgotten, "the session was retired or evicted, or its secret is wrong: unanswered commands may have been applied; open a new session")
+	}
+	return err
+}

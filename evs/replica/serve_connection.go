@@ -1,0 +1,216 @@
+package replica
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"stampede/internal/replication"
+	"stampede/internal/replication/port"
+)
+
+const (
+	heartbeatInterval = 50 * time.Millisecond
+	// stallTimeout is how long a client may take for its hello, and to send or read port.BufferBytes.
+	stallTimeout = 5 * time.Second
+	// lingerTime and lingerBytes limit how much input is discarded after an error frame.
+	lingerTime  = time.Second
+	lingerBytes = 32 << 20
+)
+
+// connection is the replica's side of a client's connection. One goroutine serves its purpose, one sends heartbeats, and for commands
+// a third one sends results. The first of them to fail calls end, and the cause is the connection's last frame.
+type connection struct {
+	r       *Replica
+	conn    net.Conn
+	frames  port.Reader
+	access  Access
+	history uint64
+	ctx     context.Context
+	end     context.CancelCauseFunc
+	running sync.WaitGroup
+
+	backingUp atomic.Bool // the first bytes of a backup were sent
+
+	// writing is the lock for writes and for the fields below. A mutex that is held while a write waits would stop the time of package synctest.
+	writing  chan struct{}
+	broken   error                // a write has failed, perhaps within a frame
+	position replication.Position // the last event that a follower was sent, or that its topics exclude
+}
+
+// serve reads the hello, and serves its purpose.
+func (c *connection) serve(allow func(net.Conn) Access, overLimit bool) error {
+	h, err := c.hello()
+	switch {
+	case err != nil:
+		return err
+	case overLimit:
+		c.r.server.refused.Add(1)
+		return port.Errorf(port.Unavailable, "the replica has %d connections, which is its limit: use another replica, or fewer clients", maxConnections)
+	case h.Service != "" && h.Service != c.r.name:
+		return port.Errorf(port.Invalid, "this is the port of the service %q, not of %q: correct the address or the name", c.r.name, h.Service)
+	}
+	c.access = allow(c.conn)
+	if err := c.access.check(&h); err != nil {
+		return err
+	}
+	available := c.r.serving
+	if h.Purpose == port.Backup {
+		available = c.servingBackup
+	}
+	history, err := available()
+	if err != nil {
+		return err
+	}
+	c.history, _ = strconv.ParseUint(history, 16, 64)
+	if h.History != 0 && h.History != c.history {
+		return port.Errorf(port.Conflict, "the history is %s, not %016x, as after a restore or an override: drop what the client knows, and begin anew", history, h.History)
+	}
+	c.running.Go(func() { c.end(c.heartbeats(available)) })
+	switch h.Purpose {
+	case port.Commands:
+		return c.commands(&h)
+	case port.Retire:
+		last, err := c.r.retireSession(c.ctx, replication.SessionKey(h.Session))
+		if err != nil {
+			return sessionError(err)
+		}
+		return c.welcome(port.Welcome{Last: last})
+	case port.Follow:
+		return c.follow(&h)
+	}
+	return c.backup()
+}
+
+// hello completes the TLS handshake, if any, and reads the first frame.
+func (c *connection) hello() (port.Hello, error) {
+	c.conn.SetDeadline(time.Now().Add(stallTimeout))
+	defer c.conn.SetDeadline(time.Time{})
+	f, err := c.frames.Read(port.MaxHello)
+	if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && plain.Conn != nil {
+		c.conn = plain.Conn
+		return port.Hello{}, port.Errorf(port.Invalid, "this port needs TLS: set the client's Options.TLS")
+	}
+	switch {
+	case errors.As(err, new(*port.Error)), errors.Is(err, os.ErrDeadlineExceeded):
+		return port.Hello{}, port.ErrNoHello
+	case err != nil && err != io.EOF: // a failed handshake; EOF is a probe of the port
+		c.r.server.refused.Add(1)
+		fallthrough
+	case err != nil:
+		c.broken = err
+		return port.Hello{}, err
+	}
+	return f.Hello()
+}
+
+// check returns an error unless a allows what the hello asks for.
+func (a *Access) check(h *port.Hello) error {
+	var what string
+	switch {
+	case (h.Purpose == port.Commands || h.Purpose == port.Retire) && a.Command == nil:
+		what = "send commands: see Access.Command"
+	case h.Purpose == port.Backup && !a.Backup:
+		what = "take a backup: see Access.Backup"
+	case h.Purpose != port.Follow:
+		return nil
+	case a.Topic == nil:
+		what = "follow events: see Access.Topic"
+	default:
+		i := slices.IndexFunc(h.Topics, func(topic uint64) bool { return !a.Topic(topic) })
+		if i < 0 {
+			return nil
+		}
+		what = fmt.Sprintf("follow topic %d: see Access.Topic", h.Topics[i])
+	}
+	return port.Errorf(port.Denied, "this client may not %s in the service's program", what)
+}
+
+// heartbeats sends heartbeats while the replica is available. Two failed checks in a row end the connection, so that the client moves
+// before its timeout, but not for each short change of the configuration.
+func (c *connection) heartbeats(available func() (string, error)) error {
+	ticker := time.NewTicker(heartbeatInterval)
+	defer ticker.Stop()
+	var b []byte
+	for failed := false; ; {
+		select {
+		case <-ticker.C:
+		case <-c.ctx.Done():
+			return nil
+		}
+		_, err := available()
+		if err != nil && failed {
+			return err
+		}
+		if failed = err != nil; failed {
+			continue
+		}
+		c.writing <- struct{}{}
+		b = port.AppendHeartbeat(b[:0], c.position.Event, c.position.Sum)
+		err = c.writeLocked(b)
+		<-c.writing
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (c *connection) welcome(w port.Welcome) error {
+	w.History, w.MaxCommand = c.history, uint32(c.r.longest)
+	return c.write(w.Append(nil))
+}
+
+func (c *connection) write(frames []byte) error {
+	c.writing <- struct{}{}
+	defer func() { <-c.writing }()
+	return c.writeLocked(frames)
+}
+
+func (c *connection) writeLocked(frames []byte) error {
+	for c.broken == nil && len(frames) > 0 {
+		n := min(len(frames), port.BufferBytes)
+		c.conn.SetWriteDeadline(time.Now().Add(stallTimeout))
+		_, c.broken = c.conn.Write(frames[:n])
+		frames = frames[n:]
+	}
+	return c.broken
+}
+
+// emptied returns an empty buffer for further frames. It drops the memory that one long frame has needed.
+func emptied(b []byte) []byte {
+	if cap(b) > 4*port.BufferBytes {
+		return nil
+	}
+	return b[:0]
+}
+
+// report counts why the connection has ended, and tells the client.
+func (c *connection) report(cause error) {
+	e, ok := errors.AsType[*port.Error](cause)
+	switch {
+	case errors.Is(cause, errNoVersions):
+		e = &port.Error{Code: port.Invalid, Text: "the service is at version 0, which has no sessions or events: give its replicas a Stepper and Options.MaxVersion"}
+	case !ok:
+		e = &port.Error{Code: port.Unavailable, Text: cause.Error()}
+	}
+	if e.Code != port.Unavailable || errors.Is(cause, os.ErrDeadlineExceeded) {
+		c.r.server.refused.Add(1)
+	}
+	if cause != context.Canceled && c.write(e.Append(nil)) != nil {
+		return
+	}
+	// Closing a socket with unread input resets it, and the client could lose the last frames.
+	if half, ok := c.conn.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
+		c.conn.SetReadDeadline(time.Now().Add(lingerTime))
+		io.CopyN(io.Discard, c.conn, lingerBytes)
+	}
+}
