@@ -129,6 +129,11 @@ func (p *Processor) requestCall(f func()) {
 	c.callsMu.Lock()
 	c.calls = append(c.calls, f)
 	c.callsMu.Unlock()
+	p.wakeIfRunning()
+}
+
+// wakeIfRunning is wake for callers that may outlive the processor.
+func (p *Processor) wakeIfRunning() {
 	select {
 	case <-p.done: // the network is closed
 	default:

@@ -85,8 +85,8 @@ var past = time.Unix(1, 0)
 // conn is a connection to a daemon, the backend of handles from Dial. It has two sockets:
 // one for requests and their answers, one for events. docs/ipc.md describes both.
 //
-// Senders append their messages to one buffer, so that under load many messages take one
-// system call; see outgoing. The receiving goroutine reads the event socket itself.
+// If the daemon grants them, requests and events travel through rings in shared memory, and
+// the sockets only wake a side that sleeps. See outgoing and incoming.
 type conn struct {
 	state
 	processor Member
@@ -124,14 +124,15 @@ func (c *conn) greet(o *HandleOptions) error {
 	if o.GroupChanges {
 		r.Flags |= ipc.FlagGroupChanges
 	}
-	if canShare {
-		r.Flags |= ipc.FlagShare
+	if canShare && !o.SocketOnly {
+		r.Flags |= ipc.FlagEventRing | ipc.FlagRequestRing
 	}
 	// A daemon that refuses this program may have closed the socket already. Its answer
 	// has the reason.
 	c.requests.Write(ipc.AppendRequest(nil, &r, hello.AppendTo(nil)))
 	c.answers = ipc.NewBuffer(ipc.MaxAnswerBytes)
-	a, err := c.answers.ReadAnswer(&greeting{c: c})
+	g := &greeting{c: c}
+	a, err := c.answers.ReadAnswer(g)
 	if err != nil {
 		return answerError(err)
 	}
@@ -145,7 +146,11 @@ func (c *conn) greet(o *HandleOptions) error {
 	if w.Version != ipc.Version {
 		return fmt.Errorf("%w: %d, this program %d", ErrVersion, w.Version, ipc.Version)
 	}
-	if w.MaxMessageBytes > math.MaxInt32 || c.events == nil {
+	if g.err != nil {
+		return fmt.Errorf("evs: daemon: cannot map its rings (HandleOptions.SocketOnly does without): %w", g.err)
+	}
+	if w.MaxMessageBytes > math.MaxInt32 || c.events == nil ||
+		(a.Flags&ipc.HasRequestRing != 0) != (c.outgoing.ring != nil) || (a.Flags&ipc.HasEventRing != 0) != (c.incoming.ring != nil) {
 		return fmt.Errorf("%w: its welcome is incomplete", ErrVersion)
 	}
 	return nil
@@ -155,16 +160,16 @@ func (c *conn) greet(o *HandleOptions) error {
 // it: the event socket, then the shared memory.
 type greeting struct {
 	c     *conn
-	files int // number of files received so far
+	files int   // number of files received so far
+	err   error // why the shared memory could not be mapped
 }
 
 func (g *greeting) Read(b []byte) (int, error) {
 	n, files, err := ipcio.ReadWithFiles(g.c.requests, b)
 	for _, f := range files {
 		g.files++
-		if g.files == 2 && canShare {
-			g.c.incoming.shared = &shared{memory: ipcio.NewMemoryReader(f)}
-			continue // it closes the file
+		if g.files == 2 {
+			g.err = g.c.mapRings(f)
 		}
 		if g.files == 1 && err == nil {
 			g.c.events, err = connOf(f)
@@ -204,7 +209,11 @@ func (c *conn) open(o *HandleOptions) (*Handle, error) {
 	c.outgoing.init(c.rawRequests)
 	c.incoming.init(c)
 	go c.readAnswers()
-	go c.write()
+	if c.outgoing.ring != nil {
+		go c.writeRing()
+	} else {
+		go c.write()
+	}
 	return &Handle{state: &c.state, backend: c}, nil
 }
 
@@ -214,7 +223,12 @@ func (c *conn) discard() {
 	if c.events != nil {
 		c.events.Close()
 	}
-	c.incoming.shared.close()
+	if r := c.outgoing.ring; r != nil {
+		r.memory.Close()
+	}
+	if r := c.incoming.ring; r != nil {
+		r.close()
+	}
 }
 
 // readAnswers passes answers to the goroutines that wait for them, until the connection
@@ -249,6 +263,9 @@ func (c *conn) nextAnswers() error {
 			return errDaemonEnded
 		case a.Op == ipc.Bye:
 			return daemonError(a.Status, a.Body)
+		case a.Op == ipc.Room:
+			c.outgoing.wakeWriter()
+			continue
 		}
 		c.taken = max(c.taken, c.outgoing.answer(&a))
 	}
@@ -263,6 +280,16 @@ func answerError(err error) error {
 		return errDaemonEnded
 	}
 	return fmt.Errorf("evs: daemon: %w", err)
+}
+
+// hasEnded reports whether the request socket has ended.
+func (c *conn) hasEnded() bool {
+	select {
+	case <-c.ended:
+		return true
+	default:
+		return false
+	}
 }
 
 // gone returns the reason for the end of the connection.
@@ -287,7 +314,12 @@ func (c *conn) close() error {
 	c.outgoing.close()
 	deadline := time.Now().Add(time.Second)
 	c.requests.SetWriteDeadline(deadline)
-	<-c.finished
+	select {
+	case <-c.finished:
+	case <-time.After(time.Until(deadline)):
+		c.requests.Close() // also ends a wait for room in the ring
+		<-c.finished
+	}
 	c.requests.CloseWrite()
 	c.events.Close() // the daemon may wait for this program to receive
 	var err error
@@ -298,11 +330,11 @@ func (c *conn) close() error {
 		}
 	}
 	c.requests.Close()
-	if s := c.incoming.shared; s != nil {
-		// A receiving call may be reading it. The next one frees it, or the garbage
-		// collector if there is none.
-		s.memory.CloseUnused()
-		runtime.AddCleanup(c, (*shared).close, s)
+	if r := c.incoming.ring; r != nil && !r.used.Swap(true) {
+		r.close()
+	} else if r != nil {
+		// A receiving call may be reading it. The next one frees it, or the garbage collector if there is none.
+		runtime.AddCleanup(c, (*eventRing).close, r)
 	}
 	c.incoming.mu.Lock()
 	c.incoming.unwatch() // a receiving call does this itself, but there may be none

@@ -206,25 +206,6 @@ func TestClosedHandleIsGarbage(t *testing.T) {
 	}
 }
 
-// TestCloseBeforeSharedMemory: a call that finds the shared memory closed, because the handle is being closed, returns
-// ErrClosed.
-func TestCloseBeforeSharedMemory(t *testing.T) {
-	h, _ := dialSlowDaemon(t, HandleOptions{})
-	c := h.backend.(*conn)
-	writer, file, err := ipcio.CreateMemory("test", 1<<16)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer writer.Close()
-	c.incoming.shared = &shared{memory: ipcio.NewMemoryReader(file), maxRecord: 1 << 16}
-	h.Close()
-	block := ipc.SharedBlock{Bytes: 8}
-	c.incoming.inbox.Advance(copy(c.incoming.inbox.Space(), block.AppendTo(nil)))
-	if _, err := c.incoming.parse(make([]Event, 1)); err == nil || c.receiveError(err) != ErrClosed {
-		t.Errorf("%v", err)
-	}
-}
-
 // TestCloseAtHungDaemon: Close tells that messages may be lost. Those in the socket are not, unless the daemon was killed.
 func TestCloseAtHungDaemon(t *testing.T) {
 	for _, c := range []struct {

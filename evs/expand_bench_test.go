@@ -28,7 +28,7 @@ func BenchmarkExpand(b *testing.B) {
 			r := reader{items: []item{{
 				run:    order.Delivery{Number: 1, Frames: frames, Sets: sets, OneSet: true},
 				view:   &view{members: []Member{{ID: 1}}},
-				filter: everything,
+				filter: newFilter(true, nil),
 			}}}
 			buf := make([]Event, 32)
 			for b.Loop() {

@@ -123,7 +123,6 @@ func (h *local) join(ctx context.Context, next *filter) error {
 	h.filter.Store(next)
 	if !h.changes || !sent {
 		h.receives.Store(next)
-		h.tellReceives()
 	}
 	return nil
 }
@@ -227,29 +226,34 @@ func (p *Processor) tellGroups(changes []groups.Change, cause order.Delivery) {
 	}
 	p.setReceives(joining, true)
 	events := make([]*GroupChange, len(changes)) // handles share them
+	itemOf := func(i int) item {
+		if c := &changes[i]; events[i] == nil {
+			events[i] = &GroupChange{Group(c.Group), Reason(c.Reason), groupMembers(c.Members), groupMembers(c.Joined), groupMembers(c.Left)}
+		}
+		return item{group: events[i], run: cause, view: p.view}
+	}
+	routed := make([][]Outlet, len(changes)) // the routed receivers of each change
 	for _, h := range p.handles {
-		if !h.changes || h.to != nil {
+		if !h.changes {
 			continue
 		}
 		var received []int
-		if h.sources != nil {
-			for g := range ofGroup {
-				if h.sources[g] > 0 {
-					received = append(received, ofGroup[g]...)
-				}
-			}
-		} else {
-			for _, g := range h.receives.Load().list {
-				received = append(received, ofGroup[g]...)
-			}
+		for _, g := range h.receives.Load().list {
+			received = append(received, ofGroup[g]...)
 		}
 		slices.Sort(received)
 		for _, i := range received {
-			c := &changes[i]
-			if events[i] == nil {
-				events[i] = &GroupChange{Group(c.Group), Reason(c.Reason), groupMembers(c.Members), groupMembers(c.Joined), groupMembers(c.Left)}
+			if h.outlet != nil {
+				routed[i] = append(routed[i], h.outlet)
+			} else {
+				h.burst = append(h.burst, itemOf(i))
 			}
-			h.burst = append(h.burst, item{group: events[i], run: cause, view: p.view})
+		}
+	}
+	for i, to := range routed {
+		if len(to) > 0 {
+			p.routing.to = append(p.routing.to, to...)
+			p.routing.routeEvent(itemOf(i))
 		}
 	}
 	p.setReceives(leaving, false)
@@ -274,9 +278,6 @@ func (p *Processor) setReceives(lists map[uint16][]Group, add bool) {
 			next = slices.DeleteFunc(next, func(g Group) bool { return slices.Contains(list, g) })
 		}
 		h.receives.Store(newFilter(f.all, next))
-		if h.to != nil {
-			h.to.burst = append(h.to.burst, h.begun())
-		}
 	}
 }
 

@@ -82,6 +82,8 @@ type HandleOptions struct {
 	// handles for other programs can set theirs. Through a daemon it is always that of the
 	// process that has called Dial.
 	PID int
+	// SocketOnly makes Dial do without memory that is shared with the daemon. That is slower, and saves 1.25 MiB.
+	SocketOnly bool
 }
 
 // Overflow is what happens when a handle does not receive its events in time.

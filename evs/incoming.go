@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -17,18 +16,20 @@ import (
 )
 
 // incoming is the receiving side of a connection. The goroutine that receives reads the
-// event socket itself. Records come through the socket, or, if they are many, in shared
-// memory.
+// records itself, from the event socket or from the event ring.
 type incoming struct {
-	c       *conn
-	inbox   *ipc.Buffer // bytes read from the event socket
-	direct  *ipcio.Reader
-	shared  *shared      // memory shared with the daemon; nil if there is none
-	pending atomic.Int64 // bytes of records that are not events yet
-	err     error        // why nothing more can be read
+	c         *conn
+	inbox     *ipc.Buffer // bytes read from the event socket, or copied from the ring
+	direct    *ipcio.Reader
+	maxRecord int
+	ring      *eventRing   // nil = records come through the socket
+	pending   atomic.Int64 // bytes of records that are not events yet
+	err       error        // why no more records can be parsed
+	ended     error        // the result of all further receiving calls; nil = not yet
 
 	message ipc.Message
-	groups  []Group // groups of the last message, in the memory of its record or in owned
+	run     wire.FrameReader // messages of the last run that are not events yet
+	groups  []Group          // groups of the last message, in the memory of its record or in owned
 	owned   []Group
 	filter  *filter // filter with which groups were last compared
 	joined  bool    // cached result of comparing groups with filter: messages to groups are for this handle
@@ -41,10 +42,11 @@ type incoming struct {
 }
 
 func (in *incoming) init(c *conn) {
-	in.c, in.inbox, in.direct = c, ipc.NewBuffer(c.welcome.MaxEventBytes()), ipcio.NewReader(c.rawEvents)
+	in.maxRecord = c.welcome.MaxEventBytes()
+	in.c, in.inbox, in.direct = c, ipc.NewBuffer(in.maxRecord), ipcio.NewReader(c.rawEvents)
 	in.unwatch = func() bool { return false }
-	if in.shared != nil {
-		in.shared.direct, in.shared.maxRecord = ipcio.NewWriter(c.rawEvents), c.welcome.MaxEventBytes()
+	if in.ring != nil {
+		in.ring.bell = ipcio.NewWriter(c.rawEvents)
 	}
 }
 
@@ -53,17 +55,28 @@ func (c *conn) receive(ctx context.Context, buf []Event, wait bool) (int, error)
 	if len(buf) == 0 {
 		return 0, nil
 	}
-	in.release()
-	for {
+	if in.ring != nil && !in.ring.used.Load() {
+		in.ring.used.Store(true) // before closed is read: conn.close does the reverse
+	}
+	for first := true; ; first = false {
 		if c.closed.Load() {
 			in.over()
 			return 0, ErrClosed
+		}
+		if in.ended != nil {
+			return 0, in.ended
+		}
+		if first && in.ring != nil {
+			in.release()
 		}
 		n, err := in.parse(buf)
 		if n > 0 {
 			c.received.Add(uint64(n))
 			c.batches.Add(1)
 			in.pending.Store(int64(in.left()))
+			if in.ring != nil && c.polled.Load() != nil && in.left() == 0 {
+				in.readNow(in.ring.bells[:]) // a doorbell would keep the descriptor readable
+			}
 			c.updatePollset()
 			return n, nil
 		}
@@ -80,14 +93,15 @@ func (c *conn) receive(ctx context.Context, buf []Event, wait bool) (int, error)
 				return 0, ctx.Err()
 			}
 			in.over()
-			return 0, c.receiveError(err)
+			in.ended = c.receiveError(err)
+			return 0, in.ended
 		}
 	}
 }
 
 // receiveError returns the handle's error for one of the event socket.
 func (c *conn) receiveError(err error) error {
-	if !c.closed.Load() && (errors.Is(err, ipc.ErrLength) || errors.Is(err, errEvent)) { // Close may have closed the shared memory
+	if !c.closed.Load() && (errors.Is(err, ipc.ErrLength) || errors.Is(err, ipc.ErrRecord) || errors.Is(err, errEvent)) {
 		return fmt.Errorf("evs: daemon: %w", err)
 	}
 	return c.gone()
@@ -96,6 +110,10 @@ func (c *conn) receiveError(err error) error {
 // parse turns the records that are here into events.
 func (in *incoming) parse(buf []Event) (n int, err error) {
 	for n < len(buf) && in.err == nil {
+		if !in.run.Done() {
+			n += in.expand(buf[n:])
+			continue
+		}
 		b, err := in.next()
 		if b == nil {
 			in.err = err
@@ -112,30 +130,46 @@ func (in *incoming) parse(buf []Event) (n int, err error) {
 	return n, in.err
 }
 
+// expand turns messages of the present run into events.
+func (in *incoming) expand(buf []Event) (n int) {
+	from, f := Member{ID: ProcessorID(in.message.Sender), Incarnation: in.message.Incarnation}, new(wire.Message)
+	for n < len(buf) && !in.run.Done() {
+		if !in.run.NextMessage(f) {
+			in.err = fmt.Errorf("%w: a run ends inside a message", errEvent)
+			break
+		}
+		for more := true; more; more = n < len(buf) && in.run.NextAlike(f) {
+			buf[n].deliver(&from, f, f.Body, in.groups)
+			n++
+		}
+	}
+	return n
+}
+
 // next returns the next record that is here, or nil.
-func (in *incoming) next() ([]byte, error) {
-	if in.shared.holdsRecords() {
-		return in.shared.next()
+func (in *incoming) next() (record []byte, err error) {
+	if r := in.ring; r != nil && in.inbox.Buffered() == 0 {
+		record, r.block, err = ipc.Split(r.block, in.maxRecord)
+		return record, err
 	}
 	return in.inbox.Next()
 }
 
 // left returns the bytes of records that are not events yet.
-func (in *incoming) left() int { return in.inbox.Buffered() + in.shared.left() }
-
-// release returns shared memory to the daemon if enough of it is free. The events of earlier
-// calls were in it.
-func (in *incoming) release() {
-	if in.shared.due() {
-		in.keepGroups()
-		in.shared.release()
+func (in *incoming) left() int {
+	n := in.inbox.Buffered() + len(in.run.Rest())
+	if in.ring != nil {
+		n += len(in.ring.block)
 	}
+	return n
 }
 
 // over releases all memory after the last event.
 func (in *incoming) over() {
 	in.groups = nil
-	in.shared.close()
+	if in.ring != nil {
+		in.ring.close()
+	}
 	in.watch(context.Background()) // otherwise a context would keep the connection in memory
 }
 
@@ -144,7 +178,7 @@ var errEvent = errors.New("it has sent an event that is not valid")
 // event turns a record into an event. ok is false if the record is not for the application.
 func (in *incoming) event(b []byte, e *Event) (ok bool, err error) {
 	switch kind := ipc.KindOf(b); kind {
-	case ipc.KindDeliver:
+	case ipc.KindDeliver, ipc.KindRun:
 		return in.deliver(b, e)
 	case ipc.KindTransitional, ipc.KindRegular:
 		var c ipc.ConfigChange
@@ -164,8 +198,6 @@ func (in *incoming) event(b []byte, e *Event) (ok bool, err error) {
 		}
 		*e = Event{Kind: GroupChanged, Sender: ProcessorID(c.Sender), Incarnation: c.Incarnation, Number: c.Number, GroupChange: groupChange(&c)}
 		return true, nil
-	case ipc.KindShared:
-		return false, in.shared.open(b)
 	}
 	return false, nil // a later version has more kinds
 }
@@ -185,6 +217,10 @@ func (in *incoming) deliver(b []byte, e *Event) (ok bool, err error) {
 	if !in.joined {
 		return false, nil
 	}
+	if m.Run {
+		in.run = wire.NewFrameReader(m.Payload, m.Number)
+		return false, nil
+	}
 	e.Kind, e.Guarantee, e.SenderHandle = Deliver, guaranteeOf(wire.Guarantee(m.Guarantee)), m.Origin
 	e.Sender, e.Incarnation, e.Number = ProcessorID(m.Sender), m.Incarnation, m.Number
 	e.Payload, e.groups, e.Config, e.GroupChange = m.Payload, in.groups, nil, nil
@@ -192,38 +228,73 @@ func (in *incoming) deliver(b []byte, e *Event) (ok bool, err error) {
 	return true, nil
 }
 
-// read reads what the socket has. If that is nothing, it waits, or returns false.
+// read gets more bytes of records. If there are none, it waits, or returns false.
 func (in *incoming) read(ctx context.Context, wait bool) (more bool, err error) {
-	in.keepGroups()
-	room := in.inbox.Space()
-	n, err := in.direct.Read(room)
-	if errors.Is(err, os.ErrDeadlineExceeded) { // from the context of an earlier call
-		in.watch(context.Background())
-		n, err = in.direct.Read(room)
+	r := in.ring
+	if r == nil {
+		in.keepGroups()
+		room := in.inbox.Space()
+		n, err := in.readNow(room)
+		if err == syscall.EAGAIN {
+			if !wait {
+				return false, nil
+			}
+			n, err = in.readWaiting(ctx, room)
+		}
+		in.inbox.Advance(n)
+		return true, err
 	}
-	if err == syscall.EAGAIN {
-		if !wait {
-			return false, nil
-		}
-		in.c.waits.Add(1)
-		if err := ctx.Err(); err != nil {
-			return false, err
-		}
-		in.watch(ctx)
-		if n, err = in.c.events.Read(room); err != nil && ctx.Err() != nil {
-			in.watch(context.Background())
+	if more, err = in.readRing(); more || err != nil {
+		return more, err
+	}
+	if !wait && in.c.polled.Load() == nil && !in.c.hasEnded() {
+		return false, nil // the program spins: no doorbell, and no system call
+	}
+	switch {
+	case !r.ring.PrepareSleep():
+	case wait && ctx.Err() == nil:
+		_, err = in.readWaiting(ctx, r.bells[:])
+	default:
+		if _, err = in.readNow(r.bells[:]); err == syscall.EAGAIN {
 			return false, ctx.Err()
 		}
 	}
-	in.inbox.Advance(n)
+	if !r.ring.IsEmpty() { // the end of the socket counts only after the last event
+		err = nil
+	}
 	return true, err
+}
+
+// readNow reads the socket without waiting. The error is syscall.EAGAIN if it has nothing.
+func (in *incoming) readNow(b []byte) (int, error) {
+	n, err := in.direct.Read(b)
+	if errors.Is(err, os.ErrDeadlineExceeded) { // from the context of an earlier call
+		in.watch(context.Background())
+		n, err = in.direct.Read(b)
+	}
+	return n, err
+}
+
+// readWaiting reads the socket, and waits until it has something or ctx ends.
+func (in *incoming) readWaiting(ctx context.Context, b []byte) (int, error) {
+	in.c.waits.Add(1)
+	if err := ctx.Err(); err != nil {
+		return 0, err
+	}
+	in.watch(ctx)
+	n, err := in.c.events.Read(b)
+	if err != nil && ctx.Err() != nil {
+		in.watch(context.Background())
+		err = ctx.Err()
+	}
+	return n, err
 }
 
 // keepGroups copies the groups of the last message before the memory of its record is used
 // again: the next record may refer to them.
 func (in *incoming) keepGroups() {
 	if len(in.groups) > 0 && (len(in.owned) == 0 || &in.groups[0] != &in.owned[0]) {
-		in.owned = append([]Group(nil), in.groups...)
+		in.owned = append(in.owned[:0], in.groups...)
 		in.groups = in.owned
 	}
 }
@@ -276,77 +347,4 @@ func groupChange(c *ipc.GroupChange) *GroupChange {
 		return out
 	}
 	return &GroupChange{Group(c.Group), Reason(c.Reason), members(c.Members), members(c.Joined), members(c.Left)}
-}
-
-// canShare reports whether the system supports shared memory.
-const canShare = runtime.GOOS == "linux"
-
-// freeBytes is how much shared memory must be free before the daemon is told: a quarter.
-const freeBytes = 256 << 10
-
-// shared is memory in which the daemon writes blocks of records, so that they are not copied
-// through the kernel. Only the receiving goroutine may use it. Methods of nil do nothing,
-// except open and next.
-type shared struct {
-	memory    *ipcio.MemoryReader
-	direct    *ipcio.Writer // writes to the event socket without waiting
-	maxRecord int
-
-	block  []byte // the records of the present block that are not events yet
-	end    uint64 // the position after the block
-	told   bool   // a freed position has been reported to the daemon
-	freed  uint64 // last position that was reported to the daemon as freed
-	record []byte // scratch memory for the record that reports a freed position
-}
-
-// open goes to the next block. The one before is used up.
-func (s *shared) open(record []byte) error {
-	var p ipc.SharedBlock
-	if err := p.Parse(record); err != nil {
-		return err
-	}
-	if s == nil || p.Position < s.end {
-		return ipcio.ErrBlock
-	}
-	b, err := s.memory.Block(p.Position, p.Bytes)
-	s.block, s.end = b, p.Position+uint64(p.Bytes)
-	return err
-}
-
-func (s *shared) holdsRecords() bool { return s != nil && len(s.block) > 0 }
-
-func (s *shared) next() (record []byte, err error) {
-	record, s.block, err = ipc.NextInBlock(s.block, s.maxRecord)
-	return record, err
-}
-
-func (s *shared) left() int {
-	if s == nil {
-		return 0
-	}
-	return len(s.block)
-}
-
-// due reports whether so much memory is free that the daemon should know. It uses no shared
-// memory before it is told for the first time: that tells it that this program reads its events.
-func (s *shared) due() bool {
-	return s != nil && (!s.told || s.position()-s.freed >= freeBytes)
-}
-
-// position returns the position of the next record. The memory before it is free.
-func (s *shared) position() uint64 { return s.end - uint64(len(s.block)) }
-
-// release tells the daemon which memory is free. If the socket has no room, a later call
-// does it.
-func (s *shared) release() {
-	s.record = ipc.AppendFreed(s.record[:0], s.position())
-	if n, err := s.direct.Write(s.record); err == nil && n == len(s.record) {
-		s.told, s.freed = true, s.position()
-	}
-}
-
-func (s *shared) close() {
-	if s != nil {
-		s.memory.Close()
-	}
 }

@@ -31,6 +31,7 @@ type local struct {
 	inParts  bool     // HandleOptions.InParts
 	pid      uint32
 	name     string
+	outlet   Outlet // takes the events in place of pending; nil unless this is a routed handle
 
 	announced bool // the handle has announced a Join at some time; guarded by p.out.mu
 
@@ -45,12 +46,6 @@ type local struct {
 	last  uint64 // number of the newest delivery that was queued for the handle
 	lag   lag
 	burst []item // items queued in this pass, which handOver moves to pending
-
-	// The state of redirection (redirect.go), guarded by p.mu.
-	to         *local        // handle to which this one's events are redirected, or nil; changed with both p.mu and mu held
-	counted    *filter       // groups that the handle in the field to receives on behalf of this one
-	sources    map[Group]int // number of handles redirected to this one that receive each group; nil if there never was one
-	allSources int           // number of handles redirected to this one that receive all groups
 
 	mu       sync.Mutex
 	pending  []item
@@ -91,9 +86,25 @@ type item struct {
 // size returns the bytes of messages in an item.
 func (it *item) size() int { return len(it.run.Frames) + len(it.run.Message) }
 
+// event returns the event of an item that is not a message.
+func (it *item) event() Event {
+	switch {
+	case it.config != nil:
+		return Event{Kind: it.config.Kind, Config: it.config}
+	case it.group == nil:
+		return Event{Kind: Released, Number: it.released}
+	case it.run.Number == 0:
+		return Event{Kind: GroupChanged, GroupChange: it.group}
+	}
+	m := it.view.members[it.run.Member]
+	return Event{Kind: GroupChanged, GroupChange: it.group, Sender: m.ID, Incarnation: m.Incarnation, Number: it.run.Number}
+}
+
 // Handle opens a handle at this processor. Its first event is the present configuration,
 // if there is one; a handle that joins groups before Start misses no message.
-func (p *Processor) Handle(o HandleOptions) (*Handle, error) {
+func (p *Processor) Handle(o HandleOptions) (*Handle, error) { return p.openHandle(o, nil) }
+
+func (p *Processor) openHandle(o HandleOptions, outlet Outlet) (*Handle, error) {
 	if o.QueueBytes < 0 {
 		return nil, invalid("HandleOptions.QueueBytes", "%d is negative; 0 stands for the default", o.QueueBytes)
 	}
@@ -107,7 +118,7 @@ func (p *Processor) Handle(o HandleOptions) (*Handle, error) {
 		o.QueueBytes = p.cfg.Limits.HistoryBytes / 8
 	}
 	o.Name, o.PID = cmp.Or(o.Name, programName()), cmp.Or(o.PID, os.Getpid())
-	h := &local{p: p, limit: o.QueueBytes, whenFull: o.WhenFull, changes: o.GroupChanges, inParts: o.InParts, pid: uint32(o.PID), name: o.Name[:min(len(o.Name), groups.MaxName)], wake: make(chan struct{}, 1)}
+	h := &local{p: p, outlet: outlet, limit: o.QueueBytes, whenFull: o.WhenFull, changes: o.GroupChanges, inParts: o.InParts, pid: uint32(o.PID), name: o.Name[:min(len(o.Name), groups.MaxName)], wake: make(chan struct{}, 1)}
 	h.filter.Store(newFilter(o.AllGroups, nil))
 	h.receives.Store(h.filter.Load())
 	h.match.message = &p.loop.message
@@ -186,15 +197,13 @@ func (h *local) syscallConn() (syscall.RawConn, error) {
 
 // offer queues a run of messages if the handle wants one of them. The loop calls it.
 func (h *local) offer(d *order.Delivery, v *view, done uint64) {
-	if h.to != nil {
-		return
-	}
 	f := h.receives.Load()
 	if !f.all && len(f.groups) == 0 || !h.wants(f, d) {
 		return
 	}
-	if h.sources != nil {
-		f = everything // the reader cannot use h.sources
+	if h.outlet != nil {
+		h.p.routing.offer(h, f, done)
+		return
 	}
 	if !h.inParts {
 		d.Join()
@@ -230,7 +239,9 @@ func (h *local) wants(f *filter, d *order.Delivery) bool {
 
 // note queues a configuration. The loop calls it.
 func (h *local) note(c *ConfigChange) {
-	if h.to == nil {
+	if g := &h.p.routing; h.outlet != nil {
+		g.to = append(g.to, h.outlet)
+	} else {
 		h.burst = append(h.burst, item{config: c})
 	}
 }
@@ -262,19 +273,22 @@ func (h *local) handOver() {
 	h.announce()
 }
 
-// push queues an item at once. Any goroutine may call it.
+// push queues an item at once, and wakes the reader. Any goroutine may call it; for a routed handle, with p.mu held.
 func (h *local) push(it item) {
 	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.to != nil {
-		it.run.Origin = h.id
-		h.to.push(it)
-		h.to.announce()
-		return
-	}
-	h.pending = append(h.pending, it)
-	if it.released != 0 {
+	if it.released != 0 && (h.outlet == nil || h.whenFull == OverflowBlock) {
 		h.released++
+	}
+	if h.outlet == nil {
+		h.pending = append(h.pending, it)
+	}
+	h.mu.Unlock()
+	if g := &h.p.routing; h.outlet != nil {
+		g.to = append(g.to, h.outlet)
+		g.routeEvent(it)
+		g.flush()
+	} else {
+		h.announce()
 	}
 }
 
@@ -389,8 +403,11 @@ func (h *local) mcastZeroCopy(ctx context.Context, g Guarantee, to []Group, part
 		w, err := h.unlockOutbox(number, err, true, parts)
 		if w == nil {
 			if err == nil && copied {
+				if h.outlet != nil {
+					h.p.mu.Lock()
+					defer h.p.mu.Unlock()
+				}
 				h.push(item{released: number})
-				h.announce()
 			}
 			return number, err
 		}

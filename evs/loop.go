@@ -95,6 +95,12 @@ func (p *Processor) loopUntilClosed() error {
 				break
 			}
 		}
+		if p.pollRouter() {
+			if err := p.spinForRouter(); err != nil {
+				return err
+			}
+			continue
+		}
 		now := p.now()
 		p.loop.beginPass(now)
 		n, err := p.pass(now)
@@ -260,7 +266,9 @@ func (p *Processor) distribute() {
 		for _, h := range p.handles {
 			h.offer(d, p.view, l.handed)
 		}
+		offers += p.routing.routeMessages(d, p.view)
 	}
+	p.routing.flush()
 	for _, h := range p.handles {
 		h.handOver()
 	}
@@ -288,6 +296,7 @@ func (p *Processor) enter(c *member.Change) {
 	for _, h := range p.handles {
 		h.note(e)
 	}
+	p.routing.routeEvent(item{config: e})
 	log := p.log
 	if !c.Transitional && slices.ContainsFunc(c.Left, p.isLost) {
 		log = p.warn
@@ -408,6 +417,9 @@ func (p *Processor) givenBack() uint64 {
 	all := p.loop.handed
 	p.mu.Lock()
 	for _, h := range p.handles {
+		if h.outlet != nil && h.whenFull == OverflowBlock {
+			h.followOutlet()
+		}
 		all = min(all, h.givenBack())
 	}
 	p.mu.Unlock()
@@ -421,7 +433,6 @@ func (p *Processor) endLoans(loans []*batch.Loan) {
 		for _, h := range p.handles {
 			if uint32(h.id) == loan.Handle {
 				h.push(item{released: loan.Number})
-				h.announce()
 			}
 		}
 	}

@@ -11,17 +11,17 @@ import (
 // filter is a set of joined groups. It is never changed, so that the processor can read
 // it without a lock.
 type filter struct {
-	all    bool          // the filter matches every group
-	list   []Group       // the joined groups, sorted
-	groups map[Group]int // the joined groups as a set, each with the number of handles that have joined it
+	all    bool               // the filter matches every group
+	list   []Group            // the joined groups, sorted
+	groups map[Group]struct{} // the joined groups as a set
 }
 
 func newFilter(all bool, groups []Group) *filter {
 	slices.SortFunc(groups, func(a, b Group) int { return bytes.Compare(a[:], b[:]) })
 	f := &filter{all: all, list: slices.Compact(groups)}
-	f.groups = make(map[Group]int, len(f.list))
+	f.groups = make(map[Group]struct{}, len(f.list))
 	for _, g := range f.list {
-		f.groups[g] = 1
+		f.groups[g] = struct{}{}
 	}
 	return f
 }

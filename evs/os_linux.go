@@ -101,7 +101,7 @@ func (r *readiness) lower() {
 func (r *readiness) syscallConn() (syscall.RawConn, error) { return r.file.SyscallConn() }
 
 // pollset is an epoll descriptor that is readable while a daemon's event socket is, while
-// events that were read from it are pending, and when the handle is closed.
+// events that were read from it or are in the ring are pending, and when the handle is closed.
 type pollset struct {
 	mu      sync.Mutex
 	pending *readiness
@@ -118,7 +118,7 @@ func (c *conn) updatePollset() {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if c.incoming.pending.Load() > 0 || c.closed.Load() {
+	if c.incoming.pending.Load() > 0 || c.closed.Load() || !c.incoming.ring.prepareSleep() {
 		s.pending.raise()
 	} else {
 		s.pending.lower()

@@ -31,6 +31,8 @@ const (
 //   - a sender itself, if no goroutine is writing and the last message was some time ago: a lone
 //     message goes out at once;
 //   - otherwise the writer, a goroutine of its own: under load many messages go out together.
+//
+// If the daemon has granted a request ring, records go there instead; see requestRing.
 type outgoing struct {
 	mu      sync.Mutex
 	buf     []byte       // records that no goroutine is writing yet
@@ -50,6 +52,7 @@ type outgoing struct {
 	// Senders that wait for room in buf, and channels for them that are not in use.
 	queue, idle []chan struct{}
 
+	ring   *requestRing  // nil = records go through the socket
 	direct *ipcio.Writer // writes to the socket without waiting
 	wakeup chan struct{} // wakes the writer goroutine
 }
@@ -79,6 +82,7 @@ func (o *outgoing) mcast(ctx context.Context, wait bool, r *ipc.Request, parts [
 	}
 	if len(r.Groups) > 0 && slices.Equal(r.Groups, o.groups) {
 		r.Flags |= ipc.FlagSameGroups
+		size -= len(r.Groups) * wire.GroupBytes
 		r.Groups = nil
 	} else {
 		o.groups = append(o.groups[:0], r.Groups...)
@@ -89,8 +93,7 @@ func (o *outgoing) mcast(ctx context.Context, wait bool, r *ipc.Request, parts [
 	} else {
 		o.unconfirmed++
 	}
-	o.buf = ipc.AppendRequest(o.buf, r, parts...)
-	o.unlockAndWrite()
+	o.unlockAndWrite(r, parts, size)
 	return answer, nil
 }
 
@@ -100,15 +103,15 @@ func (o *outgoing) mcast(ctx context.Context, wait bool, r *ipc.Request, parts [
 // never hear that the program has left. There are no more of them than requests to join.
 func (o *outgoing) request(ctx context.Context, r *ipc.Request) (chan reply, error) {
 	size := ipc.RequestSize(len(r.Groups), len(r.Body))
+	room := size
 	if r.Op == ipc.OpLeave {
-		size = math.MinInt
+		room = math.MinInt
 	}
-	if err := o.lock(ctx, true, size); err != nil {
+	if err := o.lock(ctx, true, room); err != nil {
 		return nil, err
 	}
 	answer := o.expect(r)
-	o.buf = ipc.AppendRequest(o.buf, r)
-	o.unlockAndWrite()
+	o.unlockAndWrite(r, nil, size)
 	return answer, nil
 }
 
@@ -136,7 +139,8 @@ func (o *outgoing) lock(ctx context.Context, wait bool, size int) error {
 		case o.closed:
 			o.mu.Unlock()
 			return ErrClosed
-		case len(o.buf) == 0 || len(o.buf)+size <= maxUnwritten:
+		case o.ring == nil && (len(o.buf) == 0 || len(o.buf)+size <= maxUnwritten),
+			o.ring != nil && (size < 0 || !o.writing && (wait || !o.ring.isFull(size))):
 			return nil
 		case !wait:
 			o.mu.Unlock()
@@ -180,8 +184,14 @@ func (o *outgoing) dequeue(room chan struct{}) {
 	o.idle = append(o.idle, room)
 }
 
-// unlockAndWrite releases the lock and makes sure that buf is written.
-func (o *outgoing) unlockAndWrite() {
+// unlockAndWrite releases the lock and makes sure that a request is written, whose record has size bytes.
+func (o *outgoing) unlockAndWrite(r *ipc.Request, parts [][]byte, size int) {
+	if o.ring != nil {
+		o.appendToRing(r, parts, size)
+		o.mu.Unlock()
+		return
+	}
+	o.buf = ipc.AppendRequest(o.buf, r, parts...)
 	if o.writing { // that goroutine looks at buf again
 		o.mu.Unlock()
 		return

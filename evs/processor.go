@@ -62,6 +62,7 @@ type Processor struct {
 
 	controls  controls
 	polling   polling
+	routing   routing
 	stopTimer atomic.Pointer[time.Ticker] // the timer of boundStops; nil = it does not run
 
 	stats published
@@ -143,6 +144,7 @@ func newProcessor(c Config, network Network) (*Processor, error) {
 	}
 	p.controls.init(p)
 	p.polling.init(network)
+	p.routing.spinner.Serves = true
 	if p.loop.sealer != nil {
 		p.loop.reportedKeys = p.loop.validKeys()
 		p.announceKeys()
@@ -259,7 +261,6 @@ func (p *Processor) addHandle(h *local) error {
 
 func (p *Processor) removeHandle(h *local) {
 	p.mu.Lock()
-	h.endRedirect()
 	if i := slices.Index(p.handles, h); i >= 0 {
 		p.handles = append(p.handles[:i:i], p.handles[i+1:]...) // the loop may be reading the old slice
 		p.mem.InParts = slices.ContainsFunc(p.handles, func(h *local) bool { return h.inParts })
@@ -401,6 +402,7 @@ func (p *Processor) Close() error {
 // shut closes everything, after the last pass of the loop.
 func (p *Processor) shut() {
 	p.out.close()
+	p.routing.spinner.Close()
 	p.mu.Lock()
 	p.closing.Store(true)
 	handles := p.handles

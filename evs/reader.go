@@ -146,21 +146,8 @@ func (r *reader) expand(buf []Event) int {
 	for n < len(buf) && r.next < len(r.items) {
 		it := &r.items[r.next]
 		switch {
-		case it.config != nil:
-			buf[n] = Event{Kind: it.config.Kind, Config: it.config}
-			n++
-		case it.group != nil:
-			buf[n] = Event{Kind: GroupChanged, GroupChange: it.group}
-			if it.run.Number != 0 {
-				m := it.view.members[it.run.Member]
-				buf[n].Sender, buf[n].Incarnation, buf[n].Number = m.ID, m.Incarnation, it.run.Number
-			}
-			n++
-		case it.released != 0:
-			buf[n] = Event{Kind: Released, Number: it.released, SenderHandle: it.run.Origin}
-			if it.filter != nil {
-				buf[n].groups = it.filter.list
-			}
+		case it.config != nil || it.group != nil || it.released != 0:
+			buf[n] = it.event()
 			n++
 		case it.run.Frames == nil:
 			n += r.message(it, &buf[n])

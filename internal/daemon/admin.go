@@ -237,11 +237,11 @@ func (s *Server) clientInfo() []Client {
 			continue
 		}
 		x := Client{ID: c.id, Name: c.name, PID: c.peer.PID, UID: c.peer.UID, GID: c.peer.GID, Since: byPresentClock(c.since), Holds: c.hold,
-			Sent: c.sent.Load(), SentBytes: c.sentBytes.Load(), Events: c.received.Load(), Control: c.handle == nil, Everything: c.allGroups}
+			Sent: c.sent.Load(), SentBytes: c.sentBytes.Load(), Control: c.handle == nil, Everything: c.allGroups}
 		if c.handle != nil {
 			x.Origin, x.Groups = c.handle.ID(), len(c.handle.Groups())
-			x.QueuedBytes, x.Behind = c.events.status()
-			x.LimitBytes = c.events.maxBytes
+			x.Events, x.QueuedBytes, x.Behind = c.events.events.Load(), int(c.events.bytes.Load()), c.events.delayed.Load()
+			x.LimitBytes = c.queueBytes
 		}
 		list = append(list, x)
 	}

@@ -38,7 +38,6 @@ type block struct {
 	memory []byte // the block's blockBytes bytes of the slab
 	filled int    // bytes in use
 	uses   int    // reference count: uses by clients, and one by clientMemory.newest
-	writes int    // writes from the block still in progress to disconnected clients; see giveUp
 }
 
 // take returns an empty block. It returns false if the system has no memory.

@@ -1,6 +1,8 @@
 package daemon
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -14,9 +16,8 @@ import (
 	"stampede/internal/daemon/ipcio"
 )
 
-// client is the connection of one program. The goroutine of run reads its requests; the
-// goroutine of deliver writes its events. Fields without a comment on concurrency
-// belong to run, and are constant after the welcome.
+// client is the connection of one program. The goroutine of run reads and executes its
+// requests. Fields without a comment on concurrency belong to run.
 type client struct {
 	s     *Server
 	id    uint64
@@ -26,32 +27,37 @@ type client struct {
 	since time.Time
 
 	// welcomed is set when the fields above and these are constant: other goroutines
-	// read them only then. A control connection has no handle and no event socket.
-	welcomed     atomic.Bool
-	handle       *evs.Handle
-	events       *eventSocket
-	hold         bool // the cluster waits for this program
-	allGroups    bool // the program receives the messages of all groups
-	groupChanges bool // the program receives the membership changes of its groups
+	// read them only then. A control connection has none of these.
+	welcomed   atomic.Bool
+	handle     *evs.Handle
+	events     *queue
+	account    *account      // pays for rings and buffers
+	memory     *ipcio.Memory // the rings; nil = none
+	ring       *requestRing  // nil = requests come through conn
+	queueBytes int           // limit of the waiting events, as the welcome names it
+	hold       bool          // the cluster waits for this program
+	allGroups  bool          // the program receives the messages of all groups
 
-	requests *ipc.Buffer
-	answers  []byte      // encoded answers that were not written yet
-	groups   []evs.Group // groups of the client's last message, for ipc.FlagSameGroups
-	joined   []evs.Group // groups that the client has joined
-	services []string    // replicated services of which the client is a replica
-	counted  bool        // countJoined has counted this client
-	room     int         // bytes of the processor's profile that reserveGroups has reserved; guarded by s.mu
-	stalled  uint64      // value of events.progress when the client stopped reading; see waitForReader
-
-	memory *ipcio.MemoryWriter // shared memory for events, or nil; belongs to deliver
+	// executing guards the fields up to the next empty line. run holds it unless it waits for the
+	// request ring; then the processor's loop may take it, in ringPoller.Poll.
+	executing sync.Mutex
+	requests  *ipc.Buffer
+	next      []byte      // request that the loop has taken from requests and left to run; nil = none
+	answers   []byte      // encoded answers that were not written yet
+	groups    []evs.Group // groups of the client's last message, for ipc.FlagSameGroups
+	joined    []evs.Group // groups that the client has joined
+	services  []string    // replicated services of which the client is a replica
+	counted   bool        // countJoined has counted this client
+	room      int         // bytes of the processor's profile that reserveGroups has reserved; guarded by s.mu
+	stalled   uint64      // value of events.progress when the client stopped reading; see waitForReader
 
 	writing        sync.Mutex    // held while answers are written
 	flushes        chan struct{} // limits the goroutines that wait for Handle.Flush
 	disconnectOnce sync.Once
 	disconnected   chan struct{} // closed when the daemon has ended the connection
 
-	sent, sentBytes, received atomic.Uint64 // numbers of messages sent, of their payload bytes, and of events received
-	unconfirmed               atomic.Uint64 // number of accepted messages for which the client asked for no confirmation
+	sent, sentBytes atomic.Uint64 // numbers of messages sent, and of their payload bytes
+	unconfirmed     atomic.Uint64 // number of accepted messages for which the client asked for no confirmation
 }
 
 const (
@@ -67,59 +73,100 @@ func newClient(s *Server, conn *net.UnixConn) *client {
 
 func (c *client) run() {
 	defer c.s.removeClient(c)
-	defer c.conn.Close()
 	attributes := func(more ...any) []any {
 		return append([]any{"client", c.id, "name", c.name, "pid", c.peer.PID, "uid", c.peer.UID}, more...)
 	}
-	if err := c.accept(); err != nil {
-		if _, refused := err.(refusal); refused {
-			c.s.logClient(&c.s.refusals, slog.LevelInfo, "client refused", attributes("error", err)...)
-		} else {
-			c.s.logger.Debug("client has gone before it was accepted", attributes("error", err)...)
-		}
+	c.executing.Lock() // and never unlocked after the last request
+	err := c.accept()
+	if err == errAttached {
 		return
 	}
-	c.s.logger.Debug("client connected", attributes("hold", c.hold)...)
-	delivered := make(chan struct{})
-	if c.handle == nil {
-		close(delivered)
-	} else {
-		go func() { defer close(delivered); c.deliver() }()
+	defer c.release()
+	if _, refused := err.(refusal); refused {
+		c.s.logClient(&c.s.refusals, slog.LevelInfo, "client refused", attributes("error", err)...)
+		return
+	} else if err != nil {
+		c.s.logger.Debug("client has gone before it was accepted", attributes("error", err)...)
+		return
 	}
-	err := c.serve()
+	c.s.logger.Debug("client connected", attributes("hold", c.hold, "rings", c.memory != nil)...)
+	if c.handle != nil {
+		defer context.AfterFunc(c.s.ended, c.endWithProcessor)()
+	}
+	err = c.serve()
 	if c.handle != nil {
 		c.handle.Close()
-		c.events.limitWrites() // a program may end without closing this socket, while it is full
 	}
 	if c.counted {
 		c.s.countJoined(c.name, -1)
 	}
-	<-delivered
-	c.disconnect(ipc.StatusClosed, "")
-	if c.events != nil {
-		c.events.wait()
-	}
+	c.disconnect(ipc.StatusClosed, errEnded.Error())
 	c.s.logger.Debug("client disconnected", attributes("reason", err)...)
 }
 
-// readRequest returns the next request. It writes the answers to earlier ones first, if
-// it has to wait or if they are long.
-func (c *client) readRequest() ([]byte, error) {
-	b, err := c.requests.Next()
-	wait := b == nil && err == nil
-	if wait || len(c.answers) >= keptAnswerCap {
-		if err := c.flushAnswers(); err != nil && c.handle == nil { // with a handle, it may have sent messages before it ended
+var errEnded = errors.New("the daemon has ended")
+
+// endWithProcessor disconnects the client after the last event of the processor.
+func (c *client) endWithProcessor() {
+	err := context.Cause(c.s.ended)
+	if c.s.stopping.Load() || err == evs.ErrClosed {
+		err = errEnded
+	}
+	c.disconnect(ipc.StatusClosed, err.Error())
+}
+
+// release frees what the handshake has opened, when the last events are written.
+func (c *client) release() {
+	c.conn.Close()
+	if c.events == nil {
+		return
+	}
+	if c.handle != nil {
+		c.handle.Close()
+	}
+	c.events.finish(finishTimeout)
+	c.events.running.Wait()
+	c.events.abandon()
+	if c.memory != nil {
+		c.s.rings.remove(c)
+		c.memory.Close()
+	}
+	c.events.account.close()
+	c.account.close()
+	c.s.reserveGroups(c, 0)
+	c.s.removeHandle(c.peer.UID)
+}
+
+// readRequest returns the next request that sendBuffered does not execute. It writes the answers to
+// earlier ones first, if it has to read or if they are long.
+func (c *client) readRequest() (b []byte, err error) {
+	for {
+		if b, c.next = c.next, nil; b == nil {
+			b, err = c.sendBuffered()
+		}
+		read := b == nil && err == nil
+		if read || len(c.answers) >= keptAnswerCap {
+			if err := c.flushAnswers(); err != nil && c.handle == nil { // with a handle, it may have sent messages before it ended
+				return nil, err
+			}
+		}
+		if !read {
+			return b, err
+		}
+		if c.ring != nil {
+			err = c.readRing()
+		} else {
+			var n int
+			n, err = c.conn.Read(c.requests.Space())
+			c.requests.Advance(n)
+		}
+		if err == io.EOF && c.requests.Buffered() > 0 {
+			c.s.counters.Interrupted.Add(1)
+		}
+		if err != nil {
 			return nil, err
 		}
 	}
-	if !wait {
-		return b, err
-	}
-	b, err = c.requests.ReadRecord(c.conn)
-	if err == io.EOF && c.requests.Buffered() > 0 {
-		c.s.counters.Interrupted.Add(1)
-	}
-	return b, err
 }
 
 func (c *client) flushAnswers() error {
@@ -161,11 +208,20 @@ func (c *client) disconnect(status ipc.Status, text string) {
 			return
 		}
 		if status == ipc.StatusClosed || status == ipc.StatusDisconnected {
-			c.events.finish()
+			c.events.finish(finishTimeout)
 		} else {
-			c.events.conn.Close()
+			c.events.finish(0)
 		}
 	})
+}
+
+func (c *client) isDisconnected() bool {
+	select {
+	case <-c.disconnected:
+		return true
+	default:
+		return false
+	}
 }
 
 // endSlow disconnects a client that does not read its events.
@@ -175,9 +231,16 @@ func (c *client) endSlow(why string) {
 	go c.disconnect(ipc.StatusSlow, "the program has not read its events: "+why)
 }
 
-// endTooFar disconnects a client for which too many events wait.
-func (c *client) endTooFar() {
-	c.endSlow(fmt.Sprintf("more than %d bytes are waiting (client-queue)", c.events.maxBytes))
+// endEvents disconnects the client if it is to blame for the failure of its queue. One that has only closed its event
+// socket may go on sending.
+func (c *client) endEvents(err error) {
+	switch {
+	case err == errTooFar:
+		c.endSlow(fmt.Sprintf("more than %d bytes are waiting (client-queue)", c.events.maxBytes))
+	case errors.Is(err, ipc.ErrRecord):
+		c.s.counters.Malformed.Add(1)
+		go c.disconnect(ipc.StatusMalformed, err.Error())
+	}
 }
 
 // evict disconnects the client, because there is no memory for its events or those of others.

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -24,7 +23,7 @@ func TestManyClients(t *testing.T) {
 	before := countResources(t)
 	hs := make([]*evs.Handle, clients)
 	for i := range hs {
-		hs[i] = r.dial(evs.HandleOptions{})
+		hs[i] = r.dial(evs.HandleOptions{SocketOnly: i%2 == 0})
 	}
 	if n := r.s.Clients(); n != clients {
 		t.Errorf("%d clients", n)
@@ -115,8 +114,9 @@ func heapNow() uint64 {
 
 // TestStuckClient: a program that does not read its events is disconnected at its limit and
 // gets the reason. Until then its messages are accepted. Other programs are not affected.
-func TestStuckClient(t *testing.T) {
-	r := newRig(t, ServerOptions{})
+func TestStuckClient(t *testing.T) { withBothTransports(t, testStuckClient) }
+
+func testStuckClient(t *testing.T, r *rig) {
 	stuck := r.dial(evs.HandleOptions{QueueBytes: 1 << 20})
 	other := r.dial(evs.HandleOptions{})
 	const size, n = 10_000, 1000
@@ -161,8 +161,9 @@ func TestStuckClient(t *testing.T) {
 }
 
 // TestSlowClient: a program that reads slowly, within its limit, misses no event.
-func TestSlowClient(t *testing.T) {
-	r := newRig(t, ServerOptions{})
+func TestSlowClient(t *testing.T) { withBothTransports(t, testSlowClient) }
+
+func testSlowClient(t *testing.T, r *rig) {
 	slow, other := r.dial(evs.HandleOptions{}), r.dial(evs.HandleOptions{})
 	const n = 10_000
 	var wg sync.WaitGroup
@@ -196,8 +197,9 @@ func TestMessageLongerThanQueue(t *testing.T) {
 }
 
 // TestHoldGroup: the group waits for a program that may hold it, and no message is lost.
-func TestHoldGroup(t *testing.T) {
-	r := newRig(t, ServerOptions{})
+func TestHoldGroup(t *testing.T) { withBothTransports(t, testHoldGroup) }
+
+func testHoldGroup(t *testing.T, r *rig) {
 	slow := r.dial(evs.HandleOptions{WhenFull: evs.OverflowBlock})
 	other := r.dial(evs.HandleOptions{})
 	const n, size = 600, 50_000 // 30 MB: more than the history, and than any queue
@@ -231,8 +233,9 @@ func TestHoldGroup(t *testing.T) {
 }
 
 // TestSizes: messages of all lengths arrive complete. One that is too long is refused.
-func TestSizes(t *testing.T) {
-	r := newRig(t, ServerOptions{})
+func TestSizes(t *testing.T) { withBothTransports(t, testSizes) }
+
+func testSizes(t *testing.T, r *rig) {
 	for _, confirm := range []bool{false, true} {
 		h := r.dial(evs.HandleOptions{})
 		send := h.McastGroups
@@ -259,8 +262,9 @@ func TestSizes(t *testing.T) {
 }
 
 // TestCancelled: a context ends a blocked call, and later calls work.
-func TestCancelled(t *testing.T) {
-	r := newRig(t, ServerOptions{})
+func TestCancelled(t *testing.T) { withBothTransports(t, testCancelled) }
+
+func testCancelled(t *testing.T, r *rig) {
 	h := r.dial(evs.HandleOptions{})
 	buf := make([]evs.Event, 10)
 	if n, err := h.Receive(testContext(t), buf); n != 1 || err != nil || buf[0].Kind != evs.Regular {
@@ -354,18 +358,8 @@ func TestNoBuffers(t *testing.T) {
 	}
 	defer own.Close()
 	defer file.Close()
-	s, err := newEventSocket(own, 1<<20, false, new(atomic.Uint64))
-	if err != nil {
-		t.Fatal(err)
-	}
-	m := clientMemory{limit: 1 << 20}
-	s.account, s.direct = m.open(0, nil), ipcio.NewWriter(noBuffers{})
-	if _, result := s.write([]byte("event")); result != writeQueued {
-		t.Fatal(result)
-	}
-	s.wait()
-	b := make([]byte, 10)
-	if n, err := file.Read(b); string(b[:n]) != "event" {
-		t.Errorf("%q, %v", b[:n], err)
+	s := &socketTransport{eventSocket: eventSocket{own, ipcio.NewWriter(noBuffers{})}}
+	if n, full, err := s.write([][]byte{[]byte("event")}); n != 0 || !full || err != nil {
+		t.Errorf("%d bytes, full %v, %v", n, full, err)
 	}
 }

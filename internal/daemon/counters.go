@@ -18,8 +18,8 @@ type counters struct {
 	Bytes       atomic.Uint64 // payload of these messages
 	Events      atomic.Uint64 // events delivered to clients
 	EventBytes  atomic.Uint64 // length of these events as records
-	SharedBytes atomic.Uint64 // part of EventBytes that went through shared memory
-	Behind      atomic.Uint64 // writes that a client's full socket did not accept at once
+	SharedBytes atomic.Uint64 // part of EventBytes that went through rings
+	Behind      atomic.Uint64 // writes that a client's full socket or ring did not accept at once
 	Interrupted atomic.Uint64 // incomplete requests of clients that ended
 }
 

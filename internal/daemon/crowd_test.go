@@ -5,11 +5,9 @@ import (
 	"fmt"
 	"runtime"
 	"strings"
-	"sync/atomic"
 	"testing"
 
 	"stampede/evs"
-	"stampede/internal/daemon/ipcio"
 	"stampede/wire"
 )
 
@@ -120,7 +118,7 @@ func TestWhoMustGo(t *testing.T) {
 	if m.gone != "stuck" {
 		t.Errorf("%q must go, want stuck", m.gone)
 	}
-	if _, ok := m.store(1, stuck, make([]byte, 1), 1); ok {
+	if _, ok := m.store(1, stuck, [][]byte{{0}}, 1); ok {
 		t.Error("a client that had to go gets memory")
 	}
 	take(other, 1) // all is in use again: 4 and 1 blocks of user 1, 4 of user 2
@@ -136,6 +134,7 @@ func TestReaderInACrowd(t *testing.T) {
 	m := newStoredEvents(t)
 	reader := m.open(1, "reader")
 	reader.addBuffer(blockBytes)
+	reader.hasRead.Store(true)
 	m.add(blockBytes, reader)
 	for range 4 {
 		m.add(2*blockBytes, m.open(1, "crowd"))
@@ -210,7 +209,7 @@ func (m *storedEvents) add(n int, clients ...*account) {
 	if len(clients) == 1 {
 		only = clients[0]
 	}
-	pieces, ok := m.store(clients[0].uid, only, make([]byte, n), len(clients))
+	pieces, ok := m.store(clients[0].uid, only, [][]byte{make([]byte, n)}, len(clients))
 	if !ok {
 		m.t.Fatal("no memory")
 	}
@@ -301,38 +300,5 @@ func TestRoomForGroups(t *testing.T) {
 			defer r.s.mu.Unlock()
 			return len(r.s.users) == 0
 		})
-	}
-}
-
-// TestLoopDisconnectsNobody: if there is no memory for events, the processor's loop leaves it to another goroutine to
-// disconnect clients.
-func TestLoopDisconnectsNobody(t *testing.T) {
-	gone := 0
-	m := clientMemory{limit: 2 * blockBytes}
-	open := func() *eventSocket {
-		own, file, err := ipcio.SocketPair(smallSendBuffer)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { own.Close(); file.Close() })
-		s, err := newEventSocket(own, 1<<30, false, new(atomic.Uint64))
-		if err != nil {
-			t.Fatal(err)
-		}
-		s.account = m.open(0, func(string) { gone++; s.abandon(); own.Close() })
-		return s
-	}
-	stuck, s := open(), open()
-	if _, result := stuck.write(make([]byte, 2*blockBytes)); result != writeQueued {
-		t.Fatal(result)
-	}
-	s.onLoop = true
-	n, result := s.write(make([]byte, blockBytes))
-	if result != writeFull || gone != 0 {
-		t.Errorf("on the loop: result %v, %d clients are gone", result, gone)
-	}
-	s.onLoop = false
-	if result = s.enqueue(make([]byte, blockBytes-n)); result != writeQueued || gone != 1 {
-		t.Errorf("later: result %v, %d clients are gone", result, gone)
 	}
 }

@@ -4,6 +4,7 @@ package daemon
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"net"
 	"os"
@@ -31,10 +32,13 @@ func FuzzDaemon(f *testing.F) {
 	change := ipc.ConfigChange{Kind: ipc.KindRegular, Members: make([]wire.Member, 3)}
 	ok := ipc.Answer{Op: ipc.OpJoin, ID: 1}
 	bye := ipc.Answer{Op: ipc.Bye, Status: ipc.StatusSlow, Body: []byte("too slow")}
-	shared := message.AppendTo(change.AppendTo(nil))
-	piece := ipc.SharedBlock{Bytes: uint32(len(shared))}
+	run := message
+	run.Run, run.Payload = true, append(wire.AppendMessage(wire.AppendMessage(nil, wire.Agreed, 0, 1, 0), wire.Safe, 0, 2, 3), "abc"...)
+	ring := run.AppendTo(message.AppendTo(change.AppendTo(nil)))
 	f.Add(ok.AppendTo(nil), message.AppendTo(change.AppendTo(nil)), []byte{})
-	f.Add(ok.AppendTo(nil), message.AppendTo(piece.AppendTo(nil)), shared)
+	for _, head := range []int{len(ring), len(ring) - 11, 4096, 4097, -8} {
+		f.Add(ok.AppendTo(nil), []byte{1}, append(binary.LittleEndian.AppendUint32(nil, uint32(head)), ring...))
+	}
 	f.Add(bye.AppendTo(ok.AppendTo(nil)), ipc.AppendReleased(message.AppendTo(nil), 7), []byte{})
 	again := message
 	again.Groups, again.SameGroups = nil, true
@@ -64,7 +68,7 @@ func FuzzDaemon(f *testing.F) {
 				break
 			}
 			for i := range buf[:n] {
-				if e := &buf[i]; e.Kind < evs.Deliver || e.Kind > evs.Released || (e.Config != nil) != (e.Kind == evs.Regular || e.Kind == evs.Transitional) {
+				if e := &buf[i]; e.Kind < evs.Deliver || e.Kind > evs.GroupChanged || (e.Config != nil) != (e.Kind == evs.Regular || e.Kind == evs.Transitional) {
 					t.Errorf("%+v", e)
 				}
 			}
@@ -78,7 +82,7 @@ func FuzzDaemon(f *testing.F) {
 }
 
 // pretend is a fake daemon for one client: it sends a welcome and the given bytes, and
-// disconnects.
+// disconnects. If memory is not empty, there are rings, and it has the head and the data of the event ring.
 func pretend(l *net.UnixListener, answers, events, memory []byte) {
 	c, err := l.AcceptUnix()
 	if err != nil {
@@ -94,10 +98,14 @@ func pretend(l *net.UnixListener, answers, events, memory []byte) {
 	w := ipc.Welcome{Version: ipc.Version, Self: wire.Member{ID: 1, Incarnation: 1}, MaxMessageBytes: 1 << 16, MaxGroups: 100, QueueBytes: 1 << 20}
 	a := ipc.Answer{Op: ipc.OpHello, Body: w.AppendTo(nil)}
 	passed := []*os.File{theirs}
-	if shared, file, err := ipcio.CreateMemory("fake", 4096); err == nil {
-		copy(shared.Reserve(4096)[:4096], memory)
-		defer shared.Close()
-		passed = append(passed, file)
+	if rings, file, err := ipcio.CreateMemory(4096, 4096); err == nil && len(memory) >= 4 {
+		rings.Close()
+		file.WriteAt(binary.NativeEndian.AppendUint32(nil, binary.LittleEndian.Uint32(memory)), ipc.EventControlAt+ipc.HeadAt)
+		file.WriteAt(memory[4:min(len(memory), 4+4096)], ipc.RingDataAt+4096)
+		a.Flags, passed = ipc.HasEventRing|ipc.HasRequestRing, append(passed, file)
+	} else if err == nil {
+		rings.Close()
+		file.Close()
 	}
 	c.WriteMsgUnix(a.AppendTo(nil), ipcio.Rights(passed), nil)
 	for _, f := range passed {
@@ -132,9 +140,9 @@ func FuzzClient(f *testing.F) {
 		defer c.Close()
 		c.SetDeadline(time.Now().Add(5 * time.Minute))
 		if greeting%5 != 1 {
-			flags := []uint8{0, 0, ipc.FlagControl, ipc.FlagHold, ipc.FlagShare}[greeting%5]
+			flags := []uint8{0, 0, ipc.FlagControl, ipc.FlagHold, ipc.FlagEventRing}[greeting%5]
 			c.Write(ipc.AppendRequest(nil, &ipc.Request{Op: ipc.OpHello, Flags: flags}, h.AppendTo(nil)))
-			if flags == ipc.FlagShare { // and it says the same where positions are expected
+			if flags == ipc.FlagEventRing { // and it says the same where doorbells are expected
 				events, memory := passed(t, c.(*net.UnixConn))
 				defer events.Close()
 				defer memory.Close()

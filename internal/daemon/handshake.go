@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"time"
 
@@ -66,6 +67,9 @@ func (c *client) handshake() (err error) {
 		return refuse(ipc.StatusMalformed, "%v", err)
 	}
 	c.conn.SetReadDeadline(time.Time{})
+	if r.Op == ipc.OpAttach {
+		return c.attach(&r)
+	}
 	c.name = hello.Name
 	if hello.MinVersion > ipc.Version || hello.MaxVersion < ipc.Version {
 		return refuse(ipc.StatusBadVersion, "this daemon speaks protocol version %d, the program %d to %d",
@@ -75,7 +79,7 @@ func (c *client) handshake() (err error) {
 		return refuse(ipc.StatusDenied, "uid %d may not make the cluster wait (hold-users, hold-groups)", c.peer.UID)
 	}
 	if r.Flags&ipc.FlagControl != 0 {
-		return c.welcome(r, 0, nil)
+		return c.welcome(ipc.Answer{ID: r.ID}, nil)
 	}
 	if c.allGroups = r.Flags&ipc.FlagAllGroups != 0; c.allGroups && !policy.mayAdminister(c.peer) {
 		return refuse(ipc.StatusDenied, "uid %d may not receive the messages of all groups (admin-users, admin-groups)", c.peer.UID)
@@ -94,6 +98,9 @@ func (c *client) readHello() (r ipc.Request, hello ipc.Hello, err error) {
 	}
 	if err == nil {
 		err = r.Parse(b)
+	}
+	if err == nil && r.Op == ipc.OpAttach {
+		return r, hello, nil
 	}
 	if err == nil && r.Op != ipc.OpHello {
 		err = fmt.Errorf("the first request is %v, not hello", r.Op)
@@ -138,73 +145,119 @@ func (c *client) awaitAdmission() error {
 	return c.conn.SetReadDeadline(time.Time{})
 }
 
-// open opens the client's handle and event socket, and sends the welcome.
-func (c *client) open(r ipc.Request, hello ipc.Hello, policy *Policy) error {
+// open opens the client's queue, handle and transport, and sends the welcome. client.release undoes it.
+func (c *client) open(r ipc.Request, hello ipc.Hello, policy *Policy) (err error) {
 	if err := c.s.addHandle(c.peer.UID); err != nil {
 		return err
 	}
-	own, theirs, err := ipcio.SocketPair(smallSendBuffer)
-	if err != nil {
-		c.s.removeHandle(c.peer.UID)
-		return refuse(ipc.StatusFailed, "%v", err)
+	c.queueBytes = int(min(cmp.Or(hello.QueueBytes, uint64(policy.QueueBytes)), uint64(policy.MaxQueueBytes)))
+	c.account = c.s.memory.open(c.peer.UID, c.evict)
+	c.events = c.newQueue()
+	a := ipc.Answer{ID: r.ID, Flags: ipc.AwaitsAttach}
+	var files []*os.File
+	if r.Flags&ipc.FlagAttach == 0 {
+		if a.Flags, files, err = c.openTransport(r.Flags); err != nil {
+			return refuse(ipc.StatusFailed, "%v", err)
+		}
+		for _, f := range files {
+			defer f.Close()
+		}
 	}
-	defer theirs.Close()
-	// The handle always blocks when its queue is full. The event socket queues what a
-	// slow program has not read, unless the cluster is to wait for it.
-	c.groupChanges = r.Flags&ipc.FlagGroupChanges != 0
-	h, err := c.s.p.Handle(evs.HandleOptions{WhenFull: evs.OverflowBlock, AllGroups: c.allGroups, GroupChanges: c.groupChanges, InParts: true, Name: c.name, PID: int(c.peer.PID)})
+	o := evs.HandleOptions{AllGroups: c.allGroups, GroupChanges: r.Flags&ipc.FlagGroupChanges != 0, Name: c.name, PID: int(c.peer.PID)}
+	if c.hold {
+		o.WhenFull = evs.OverflowBlock
+	}
+	h, wakeLoop, err := c.s.p.RoutedHandle(o, &c.s.router, c.events)
 	if err != nil {
-		own.Close()
-		c.s.removeHandle(c.peer.UID)
 		return refuse(statusOf(err), "%v", err)
 	}
 	c.handle = h
-	limit := int(min(cmp.Or(hello.QueueBytes, uint64(policy.QueueBytes)), uint64(policy.MaxQueueBytes)))
-	if c.events, err = newEventSocket(own, limit, c.hold, &c.s.counters.Behind); err == nil {
-		c.events.account = c.s.memory.open(c.peer.UID, c.evict)
-		if c.hold {
-			c.events.enlarge()
-		}
-		files := []*os.File{theirs}
-		if memory := c.shareMemory(r.Flags); memory != nil {
-			defer memory.Close()
-			files = append(files, memory)
-		}
-		err = c.welcome(r, limit, files)
+	c.events.setWakeLoop(wakeLoop)
+	if c.ring != nil {
+		c.s.rings.add(c)
+		wakeLoop()
 	}
-	if err != nil {
-		own.Close()
-		c.handle.Close()
-		c.closeMemory()
+	if files != nil {
+		return c.welcome(a, files)
+	}
+	conn, err := c.awaitAttach(func(ticket uint64) error { a.Number = ticket; return c.welcome(a, nil) })
+	if err == nil {
+		c.events.start(&socketTransport{eventSocket: newEventSocket(conn), account: c.account})
 	}
 	return err
 }
 
-// shareMemory creates shared memory for the client's events, if it asks for that. It
-// returns nil if there is none: all events go through the socket then.
-func (c *client) shareMemory(flags uint8) *os.File {
-	if flags&ipc.FlagShare == 0 {
-		return nil
+// newQueue returns the client's queue, without a transport.
+func (c *client) newQueue() *queue {
+	q := &queue{s: c.s, account: c.account, maxBytes: c.queueBytes, hold: c.hold, onFailure: c.endEvents}
+	if c.hold {
+		history := c.s.p.Config().Limits.HistoryBytes
+		q.account = c.s.heldMemory.open(c.peer.UID, c.evict)
+		q.holdBytes, q.maxBytes = history/holdShare, min(history, math.MaxInt/maxHeldHistories)*maxHeldHistories
 	}
-	memory, file, err := ipcio.CreateMemory("stampede-events", sharedBytes)
+	return q
+}
+
+// openTransport opens the event socket, and the rings that the flags of the hello ask for if there is memory for them.
+// It returns the flags and the files for the welcome.
+func (c *client) openTransport(asked uint8) (granted uint8, files []*os.File, err error) {
+	own, theirs, err := ipcio.SocketPair(smallSendBuffer)
 	if err != nil {
-		c.s.logger.Debug("no shared memory for a client, its events go through the socket", "client", c.id, "error", err)
+		return 0, nil, err
+	}
+	files, socket := []*os.File{theirs}, newEventSocket(own)
+	var t transport = &socketTransport{eventSocket: socket, account: c.account}
+	if file := c.createRings(asked); file != nil {
+		files = append(files, file)
+		requests, events := c.memory.DaemonSide()
+		if requests != nil {
+			granted |= ipc.HasRequestRing
+			c.ring = &requestRing{RingReader: requests, window: requests.Size(), since: time.Now()}
+		}
+		if events != nil {
+			granted |= ipc.HasEventRing
+			t, c.events.runs = &ringTransport{eventSocket: socket, ring: events}, true
+		}
+	}
+	c.events.start(t)
+	return granted, files, nil
+}
+
+// createRings sets c.memory, and returns its file. It returns nil if the client must do without rings.
+func (c *client) createRings(asked uint8) (file *os.File) {
+	var requests, events uint32
+	if asked&ipc.FlagRequestRing != 0 {
+		requests = requestRingBytes
+	}
+	if asked&ipc.FlagEventRing != 0 {
+		events = eventRingBytes
+	}
+	if requests+events == 0 {
 		return nil
 	}
-	c.memory = memory
+	err := errors.New("the rings of other clients take a quarter of client-memory")
+	if c.account.addRings(int(ipc.RingDataAt + requests + events)) {
+		c.memory, file, err = ipcio.CreateMemory(requests, events)
+	}
+	if err != nil {
+		c.account.freeBuffers()
+		c.s.logger.Debug("no rings for a client, it uses the sockets", "client", c.id, "error", err)
+	}
 	return file
 }
 
-// welcome answers the hello, and passes files to the client.
-func (c *client) welcome(r ipc.Request, queueBytes int, files []*os.File) error {
+// welcome completes the answer to the hello, and sends it with files.
+func (c *client) welcome(a ipc.Answer, files []*os.File) error {
 	w := ipc.Welcome{Version: ipc.Version, Self: wireMember(c.s.p.Self()), MaxMessageBytes: uint32(c.s.p.Config().Limits.MaxMessageBytes),
-		MaxGroups: evs.MaxGroups, QueueBytes: uint64(queueBytes), Daemon: c.s.options.Version}
-	var oob []byte
+		MaxGroups: evs.MaxGroups, QueueBytes: uint64(c.queueBytes), Daemon: c.s.options.Version}
 	if c.handle != nil {
 		w.Origin = c.handle.ID()
+	}
+	var oob []byte
+	if files != nil {
 		oob = ipcio.Rights(files)
 	}
-	a := ipc.Answer{Op: ipc.OpHello, Flags: ipc.Trailers, ID: r.ID, Body: w.AppendTo(nil)}
+	a.Op, a.Flags, a.Body = ipc.OpHello, a.Flags|ipc.Trailers, w.AppendTo(nil)
 	c.requests.SetMaxRecord(w.MaxRequestBytes())
 	c.welcomed.Store(true)
 	_, _, err := c.conn.WriteMsgUnix(a.AppendTo(nil), oob, nil)

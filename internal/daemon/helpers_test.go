@@ -18,10 +18,11 @@ import (
 
 // rig is a server in this process, with a processor of its own.
 type rig struct {
-	t      testing.TB
-	p      *evs.Processor
-	s      *Server
-	socket string
+	t          testing.TB
+	p          *evs.Processor
+	s          *Server
+	socket     string
+	socketOnly bool // no client of dial asks for rings
 }
 
 func newRig(t testing.TB, o ServerOptions) *rig {
@@ -34,6 +35,17 @@ func newRig(t testing.TB, o ServerOptions) *rig {
 		t.Fatal(err)
 	}
 	return serve(t, p, o)
+}
+
+// withBothTransports runs a test with clients that have rings, and with clients that have none.
+func withBothTransports(t *testing.T, test func(*testing.T, *rig)) {
+	for _, name := range []string{"rings", "socket"} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t, ServerOptions{})
+			r.socketOnly = name == "socket"
+			test(t, r)
+		})
+	}
 }
 
 // serve returns a server for p.
@@ -86,6 +98,7 @@ var long = os.Getenv(testenv.LongTests) == "1"
 // dial opens a client that has joined the group.
 func (r *rig) dial(o evs.HandleOptions) *evs.Handle {
 	r.t.Helper()
+	o.SocketOnly = o.SocketOnly || r.socketOnly
 	h, err := evs.Dial(testContext(r.t), r.socket, o)
 	if err != nil {
 		r.t.Fatal(err)

@@ -6,16 +6,26 @@ import "time"
 
 // How much is written at once.
 const (
-	receiveBatch = 256            // most events that are taken from a handle at once
-	flushBytes   = 128 << 10      // bytes of records that are written at once; one message may be longer
-	keptBytes    = 8 * flushBytes // largest buffer for records that is kept for reuse
+	batchBytes   = 128 << 10      // bytes of records that are written at once; one message may be longer
+	keptBytes    = 8 * batchBytes // largest buffer for records that is kept for reuse
+	minPartBytes = 256            // shorter payloads are copied into a batch, which costs less than a reference
+)
 
-	// sharedBytes is the size of the memory shared with a client: several writes.
-	// While the client uses all of it, events go through the socket.
-	sharedBytes = 1 << 20
-	// minSharedWrite is the size from which on a write goes through shared memory. The
-	// record that announces a block costs as much as writing this many bytes.
-	minSharedWrite = 4 << 10
+// The processor's loop writes events itself, because they are in the cache of its core and no goroutine must be woken.
+// But other members wait for the loop. So when the writes of one pass have cost loopBudget, about half a millisecond,
+// it leaves the rest to the goroutines of the queues. The unit is the time for copying a byte.
+const (
+	loopBudget      = 4 << 20
+	ringWriteCost   = 4 << 10
+	socketWriteCost = 128 << 10
+	pollBudget      = 256 << 10 // the same for the bytes that a loop that spins takes from request rings
+)
+
+// The rings.
+const (
+	requestRingBytes = 256 << 10
+	eventRingBytes   = 1 << 20
+	requestDelay     = time.Millisecond // how long requests may wait in the ring; see adjustWindow
 )
 
 // The event socket begins with a small send buffer. A program that never reads takes no more memory than
@@ -31,26 +41,15 @@ const (
 	largeSendBuffer = 256 << 10
 )
 
-// What happens when a client is behind. Until the relay receives its events, they stay in the history of the processor, and the
-// cluster can soon send no more. So the daemon waits only for milliseconds.
+// What happens when a client is behind.
 const (
-	// farBehindBytes is the longest queue of a client to which the processor's loop writes. That of a program that
-	// reads does not become longer.
-	farBehindBytes = 1 << 20
-	// catchUpTime is the time that a client has to read all that waits for it, or at least catchUpBytes. Otherwise the
-	// relay receives its events.
-	catchUpTime  = 5 * time.Millisecond
-	catchUpBytes = 32 << 10
-	// The relay waits between two calls of Receive, so that it gets many events at once.
-	minRelayPause = time.Millisecond
-	maxRelayPause = 20 * time.Millisecond
+	// The cluster waits for a client with hold when its queue has the history divided by holdShare. Senders go on for
+	// a while in each new configuration, so the queue can still grow, up to maxHeldHistories times the history.
+	holdShare        = 8
+	maxHeldHistories = 8
 	// stallSteps is how long the messages of a client wait until it reads events, in steps of a millisecond. Steps are
 	// counted, so that a busy machine gives the client more time.
 	stallSteps = 50
 	// finishTimeout is the time that a disconnected client has to read its queue.
 	finishTimeout = time.Second
 )
-
-// turnTimeout is how long an eventWriter waits for its turn (turns.go). Then the relay receives the events of its client.
-// Tests change it.
-var turnTimeout = 20 * time.Millisecond

@@ -8,7 +8,7 @@ import (
 )
 
 // clientMemory is the memory that clients take beyond what each of them needs: blocks with events
-// that wait because a program reads them slowly, and buffers that make a busy program faster. It
+// that wait because a program reads them slowly, and the rings and buffers that make a program faster. It
 // has one limit for all clients. If there is no room for a block, the daemon disconnects a program. It
 // takes the user whose programs have the most blocks, and of the programs for which events wait the one that
 // has read nothing for the longest time:
@@ -39,7 +39,7 @@ type account struct {
 	waiting atomic.Int64 // bytes of events that wait for the client
 	readAt  atomic.Int64 // time of the client's last read, or at which its events began to wait; ns since the variable epoch
 	buffers int
-	hasRead bool             // the client has read events; guarded by memory.mu
+	hasRead atomic.Bool      // the client has made room for events that waited
 	onEvict func(why string) // disconnects the client, and frees its events
 }
 
@@ -65,6 +65,18 @@ func (a *account) close() {
 // remove removes an account and its buffers. m.mu is held.
 func (m *clientMemory) remove(a *account) {
 	delete(m.accounts, a)
+	m.removeBuffers(a)
+}
+
+// freeBuffers undoes addBuffer and addRings.
+func (a *account) freeBuffers() {
+	a.memory.mu.Lock()
+	a.memory.removeBuffers(a)
+	a.memory.mu.Unlock()
+}
+
+// removeBuffers removes the buffers of an account. m.mu is held.
+func (m *clientMemory) removeBuffers(a *account) {
 	m.used -= a.buffers
 	m.buffers -= a.buffers
 	a.buffers = 0
@@ -88,20 +100,18 @@ func (m *clientMemory) status() (used, limit int) {
 	return m.used, m.limit
 }
 
-// isFull reports whether clients must be disconnected to store n bytes.
-func (m *clientMemory) isFull(n int) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.used+n+blockBytes > m.limit
-}
-
 // addBuffer counts a buffer of n bytes for a client that reads, or returns false if the client must do without it.
-func (a *account) addBuffer(n int) bool {
+func (a *account) addBuffer(n int) bool { return a.addWithin(n, 2) }
+
+// addRings is addBuffer for a new client, which may never read. It leaves room for the buffers of those that do.
+func (a *account) addRings(n int) bool { return a.addWithin(n, 4) }
+
+// addWithin counts a buffer, unless all buffers would take more than the limit divided by share.
+func (a *account) addWithin(n, share int) bool {
 	m := a.memory
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	a.hasRead = true
-	if !a.isOpen() || m.buffers+n > m.limit/2 || m.used+n > m.limit {
+	if !a.isOpen() || m.buffers+n > m.limit/share || m.used+n > m.limit {
 		return false
 	}
 	a.buffers += n
@@ -128,27 +138,39 @@ type piece struct {
 	uses  int // number of the block's uses that freeing the piece ends, for each client
 }
 
-// join makes p a part of q, and returns true, if its bytes follow those of q.
-func (q *piece) join(p piece) bool {
-	if q.block != p.block || q.at+len(q.bytes) != p.at {
-		return false
+// appendPiece appends p to a list, or makes it a part of the last piece if its bytes follow that.
+func appendPiece(list []piece, p piece) []piece {
+	if len(list) > 0 {
+		if q := &list[len(list)-1]; q.block == p.block && q.at+len(q.bytes) == p.at {
+			q.bytes, q.uses = q.block.memory[q.at:p.at+len(p.bytes)], q.uses+p.uses
+			return list
+		}
 	}
-	q.bytes, q.uses = q.block.memory[q.at:p.at+len(p.bytes)], q.uses+p.uses
-	return true
+	return append(list, p)
 }
 
 // store copies events into blocks of a user, for a number of clients that will free the pieces. If there is no room,
 // it disconnects clients until there is. It returns false if client a itself was disconnected, or if the
 // system has no memory. a is nil if the events are for several clients.
-func (m *clientMemory) store(uid uint32, a *account, b []byte, clients int) (pieces []piece, ok bool) {
-	for len(b) > 0 {
-		p, ok := m.reserve(uid, a, len(b), clients)
-		if !ok {
-			m.free(pieces, clients)
-			return nil, false
+func (m *clientMemory) store(uid uint32, a *account, parts [][]byte, clients int) (pieces []piece, ok bool) {
+	left := 0
+	for _, b := range parts {
+		left += len(b)
+	}
+	var room []byte
+	for _, b := range parts {
+		for len(b) > 0 {
+			if len(room) == 0 {
+				p, ok := m.reserve(uid, a, left, clients)
+				if !ok {
+					m.free(pieces, clients)
+					return nil, false
+				}
+				pieces, room, left = append(pieces, p), p.bytes, left-len(p.bytes)
+			}
+			n := copy(room, b)
+			room, b = room[n:], b[n:]
 		}
-		b = b[copy(p.bytes, b):]
-		pieces = append(pieces, p)
 	}
 	return pieces, true
 }
@@ -212,7 +234,7 @@ func (a *account) evict(why string) {
 	}
 }
 
-// evict closes an account and disconnects its client. m.mu is held, but not during onEvict, which locks the client's socket.
+// evict closes an account and disconnects its client. m.mu is held, but not during onEvict, which locks the client's queue.
 func (m *clientMemory) evict(a *account, why string) {
 	m.remove(a)
 	m.mu.Unlock()
@@ -229,21 +251,6 @@ func (m *clientMemory) free(pieces []piece, clients int) {
 	}
 }
 
-// giveUp frees a piece of a disconnected client during a write. Call endWrite after the write.
-func (m *clientMemory) giveUp(p piece) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	p.block.writes++
-	m.endUses(p.block, p.uses)
-}
-
-func (m *clientMemory) endWrite(p piece) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	p.block.writes--
-	m.endUses(p.block, 0)
-}
-
 // endUses ends n uses of a block. m.mu is held.
 func (m *clientMemory) endUses(b *block, n int) {
 	b.uses -= n
@@ -251,13 +258,11 @@ func (m *clientMemory) endUses(b *block, n int) {
 		delete(m.newest, b.uid) // no client waits for its events
 		b.uses = 0
 	}
-	if b.uses == 0 && n > 0 {
+	if b.uses == 0 {
 		m.used -= blockBytes
 		if m.held[b.uid]--; m.held[b.uid] == 0 {
 			delete(m.held, b.uid)
 		}
-	}
-	if b.uses == 0 && b.writes == 0 {
 		m.blocks.put(b)
 	}
 }
@@ -287,7 +292,7 @@ func (m *clientMemory) chooseVictim(uid uint32, a *account) *account {
 // within milliseconds, and one that reads may not get to run in that time. So a client that has never read counts as if its
 // events had waited for a second more. m.mu is held.
 func lastRead(a *account) int64 {
-	if a.hasRead {
+	if a.hasRead.Load() {
 		return a.readAt.Load()
 	}
 	return a.readAt.Load() - int64(time.Second)

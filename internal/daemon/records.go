@@ -6,18 +6,15 @@ import (
 	"stampede/wire"
 )
 
-// messageRecord returns the record of a message, without its groups. It is valid until the next call with the same
-// scratch memory.
-func messageRecord(e *evs.Event, scratch *[][]byte) ipc.Message {
-	m := ipc.Message{
-		Guarantee: uint8(e.Guarantee - evs.Unordered), Origin: e.SenderHandle, Sender: wire.ProcessorID(e.Sender),
-		Number: e.Number, Incarnation: e.Incarnation, Payload: e.Payload,
+// appendEvent appends the record of an event that is not a message.
+func appendEvent(b []byte, e *evs.Event) []byte {
+	switch e.Kind {
+	case evs.Released:
+		return ipc.AppendReleased(b, e.Number)
+	case evs.GroupChanged:
+		return groupRecord(e).AppendTo(b)
 	}
-	if e.Payload == nil {
-		*scratch = e.AppendParts((*scratch)[:0])
-		m.Parts = *scratch
-	}
-	return m
+	return changeRecord(e.Config).AppendTo(b)
 }
 
 func changeRecord(c *evs.ConfigChange) *ipc.ConfigChange {

@@ -56,26 +56,61 @@ func (c *client) endRequests(err error) {
 	}
 }
 
+// sendBuffered sends the messages in c.requests, and returns the first request that needs more than that: an answer,
+// a check of rights, or a wait. It returns nil if there is none. It never blocks.
+func (c *client) sendBuffered() (other []byte, err error) {
+	var r ipc.Request
+	messages, bytes := 0, 0
+	for {
+		other, err = c.requests.Next()
+		if other == nil || c.handle == nil || r.Parse(other) != nil ||
+			r.Op != ipc.OpMcast || r.Flags&(ipc.FlagConfirm|ipc.FlagLend) != 0 || r.Withdrawn || c.isFarBehind() {
+			break
+		}
+		g, groups := c.destination(&r)
+		if len(groups) == 0 || isForService(groups, r.Body) || c.handle.TryMcastGroups(g, groups, r.Body) != nil {
+			break
+		}
+		c.unconfirmed.Add(1)
+		messages, bytes = messages+1, bytes+len(r.Body)
+	}
+	if messages > 0 {
+		c.countSent(messages, bytes)
+	}
+	return other, err
+}
+
+// destination returns the guarantee and the groups of a message, and remembers groups that it lists.
+func (c *client) destination(r *ipc.Request) (evs.Guarantee, []evs.Group) {
+	g := evs.Guarantee(r.Guarantee) + evs.Unordered // the protocol counts from 0; 255 becomes 0, which is invalid
+	if 0 < g && g < evs.Agreed && c.s.policy.Load().RaiseGuarantees {
+		g = evs.Agreed
+	}
+	if r.Flags&ipc.FlagJoined != 0 {
+		return g, c.joined
+	}
+	if r.Flags&ipc.FlagSameGroups == 0 {
+		c.groups = appendGroups(c.groups[:0], r.Groups)
+	}
+	return g, c.groups
+}
+
+func (c *client) countSent(messages, bytes int) {
+	c.sent.Add(uint64(messages))
+	c.sentBytes.Add(uint64(bytes))
+	c.s.counters.Messages.Add(uint64(messages))
+	c.s.counters.Bytes.Add(uint64(bytes))
+}
+
 // mcast sends a message. If the client did not ask for an answer and the message
 // cannot be sent, it is disconnected: a message must not get lost unnoticed.
 func (c *client) mcast(r *ipc.Request) error {
 	if r.Withdrawn {
 		return nil
 	}
-	if r.Flags&(ipc.FlagSameGroups|ipc.FlagJoined) == 0 {
-		c.groups = appendGroups(c.groups[:0], r.Groups)
-	}
-	g := evs.Guarantee(r.Guarantee) + evs.Unordered // the protocol counts from 0; 255 becomes 0, which is invalid
-	if 0 < g && g < evs.Agreed && c.s.policy.Load().RaiseGuarantees {
-		g = evs.Agreed
-	}
-	number, err := c.send(r, g)
+	number, err := c.send(r)
 	if err == nil {
-		n := uint64(len(r.Body))
-		c.sent.Add(1)
-		c.sentBytes.Add(n)
-		c.s.counters.Messages.Add(1)
-		c.s.counters.Bytes.Add(n)
+		c.countSent(1, len(r.Body))
 	}
 	if r.Flags&ipc.FlagConfirm != 0 {
 		c.answer(r, number, nil, err)
@@ -95,15 +130,11 @@ func (c *client) mcast(r *ipc.Request) error {
 // for space in the send queue. ErrWouldBlock means that the cluster waits for this very
 // client to read its events: then it waits until the client does so or goes away. Only a
 // lent message is refused then.
-func (c *client) send(r *ipc.Request, g evs.Guarantee) (number uint64, err error) {
-	if c.events.halfFull.Load() {
-		c.waitForReader()
-	}
-	groups := c.groups
-	if r.Flags&ipc.FlagJoined != 0 {
-		if groups = c.joined; len(groups) == 0 {
-			return 0, evs.ErrNotJoined
-		}
+func (c *client) send(r *ipc.Request) (number uint64, err error) {
+	c.waitForReader()
+	g, groups := c.destination(r)
+	if r.Flags&ipc.FlagJoined != 0 && len(groups) == 0 {
+		return 0, evs.ErrNotJoined
 	}
 	if err := c.mayTell(groups, r.Body); err != nil {
 		return 0, err
@@ -123,6 +154,9 @@ func (c *client) send(r *ipc.Request, g evs.Guarantee) (number uint64, err error
 		err = evs.ErrQueueFull
 	}
 	for err == evs.ErrQueueFull && r.Flags&ipc.FlagNoWait == 0 || err == evs.ErrWouldBlock && !lend {
+		if c.ring != nil {
+			c.ring.blocked = true
+		}
 		c.flushAnswers()
 		c.releaseCluster(err)
 		number, err = try(c.s.ctx)
@@ -134,7 +168,7 @@ func (c *client) send(r *ipc.Request, g evs.Guarantee) (number uint64, err error
 // socket may be open still, for instance in a program that it has started.
 func (c *client) releaseCluster(err error) {
 	if err == evs.ErrWouldBlock && ipcio.HasEnded(c.conn) {
-		c.events.conn.Close()
+		c.events.finish(0)
 	}
 }
 
@@ -154,7 +188,7 @@ var doneContext = func() context.Context {
 // whether it reads its events must not delay its messages.
 func (c *client) waitForReader() {
 	progress := c.events.progress.Load()
-	for idle := 0; c.events.halfFull.Load() && progress != c.stalled; idle++ {
+	for idle := 0; c.isFarBehind() && progress != c.stalled; idle++ {
 		select {
 		case <-c.disconnected:
 			return
@@ -167,6 +201,9 @@ func (c *client) waitForReader() {
 		}
 	}
 }
+
+// isFarBehind reports whether the client's queue is more than half full.
+func (c *client) isFarBehind() bool { return !c.hold && c.events.bytes.Load() > int64(c.queueBytes/2) }
 
 // execute executes any request but a message.
 func (c *client) execute(r *ipc.Request) {

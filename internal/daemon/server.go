@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"net"
 	"runtime"
 	"sync"
@@ -35,7 +36,8 @@ type Server struct {
 
 	ctx      context.Context // done when Close ends the remaining requests
 	cancel   context.CancelFunc
-	running  sync.WaitGroup            // the goroutines of clients and relays
+	ended    context.Context           // done when the processor has ended; the cause is its error
+	running  sync.WaitGroup            // the goroutines of clients
 	stopping atomic.Bool               // no client and no request is accepted any more
 	majority atomic.Bool               // the processor has been in a configuration with a majority; see hadMajority
 	lastTurn atomic.Pointer[time.Time] // time at which the processor's loop was last seen to run; nil = not yet
@@ -50,20 +52,21 @@ type Server struct {
 	handles    int // clients that have a handle
 	crowd      int // peak value of handles since the last collect
 	collecting bool
-	loopTaken  bool           // a client's events are delivered on the processor's loop
 	expected   map[string]int // number of programs in Options.FirstClients that are still missing, by name
 	connected  chan struct{}  // closed when all programs in Options.FirstClients have joined a group
 
-	clientEnded chan struct{}     // signaled when a client has ended
-	writers     chan struct{}     // semaphore that limits the eventWriters writing at once; see beginWriting
-	querying    sync.Mutex        // serializes expensive queries, many of which at once would starve the processor's loop
-	relaying    sync.Mutex        // guards relays and each relay.clients
-	relays      map[uint32]*relay // relay of each user who has clients that are behind, by uid
+	clientEnded chan struct{} // signaled when a client has ended
+	writers     chan struct{} // semaphore that limits the queues writing at once; see queue.drain
+	querying    sync.Mutex    // serializes expensive queries, many of which at once would starve the processor's loop
+	tickets     sync.Map      // for each valid ticket, the channel on which its client waits for the second connection
 
-	memory   clientMemory
-	counters counters
-	refusals logLimit // rate limit for log lines about refused clients
-	endings  logLimit
+	router     router
+	rings      ringPoller
+	memory     clientMemory
+	heldMemory clientMemory // has the events of clients with hold, which only their queues limit
+	counters   counters
+	refusals   logLimit // rate limit for log lines about refused clients
+	endings    logLimit
 }
 
 // NewServer returns a server for p. The caller closes p after the server.
@@ -72,10 +75,14 @@ func NewServer(p *evs.Processor, o ServerOptions) *Server {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	logger := slog.New(logqueue.New(o.Logger.Handler())) // events are delivered on the processor's loop, which must not wait
-	s := &Server{p: p, options: o, logger: logger, started: time.Now(), clients: map[*client]struct{}{}, users: map[uint32]userCount{}, relays: map[uint32]*relay{}, clientEnded: make(chan struct{}, 1)}
+	s := &Server{p: p, options: o, logger: logger, started: time.Now(), clients: map[*client]struct{}{}, users: map[uint32]userCount{}, clientEnded: make(chan struct{}, 1)}
 	s.writers = make(chan struct{}, runtime.GOMAXPROCS(0))
 	s.setPolicy(o.Policy)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.router.ringPoller, s.router.counters, s.heldMemory.limit = &s.rings, &s.counters, math.MaxInt
+	var end context.CancelCauseFunc
+	s.ended, end = context.WithCancelCause(context.Background())
+	go func() { end(p.Wait(s.ctx)) }()
 	return s
 }
 
@@ -152,13 +159,6 @@ func (s *Server) addClient(conn *net.UnixConn) {
 
 // removeClient removes a client that has ended.
 func (s *Server) removeClient(c *client) {
-	if c.events != nil {
-		c.events.account.close()
-	}
-	if c.handle != nil {
-		s.reserveGroups(c, 0)
-		s.removeHandle(c.peer.UID)
-	}
 	s.mu.Lock()
 	delete(s.clients, c)
 	s.countUser(c.peer.UID, -1, 0)

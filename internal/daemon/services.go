@@ -12,6 +12,16 @@ import (
 // the sender knows its user. So the daemon takes such messages only from replicas, and orders to a service only from operators. Everybody
 // may ask for the status.
 
+// isForService reports whether mayTell may have to refuse a message. It is fast.
+func isForService(groups []evs.Group, message []byte) bool {
+	for i := 0; i < len(groups) && replication.IsForReplicas(message); i++ {
+		if _, ok := replication.ServiceOf(groups[i][:]); ok {
+			return true
+		}
+	}
+	return false
+}
+
 // mayTell returns an error if the client may not send this message to these groups.
 func (c *client) mayTell(groups []evs.Group, message []byte) error {
 	if !replication.IsForReplicas(message) {

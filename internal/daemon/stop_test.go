@@ -12,7 +12,6 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/daemon/ipc"
-	"stampede/internal/daemon/ipcio"
 	"stampede/wire"
 )
 
@@ -79,8 +78,7 @@ func TestNoWriteAfterClose(t *testing.T) {
 	r := newRig(t, ServerOptions{})
 	slow := r.dial(evs.HandleOptions{Name: "slow"})
 	o := r.s.clientList()[0].events
-	queued := func() int { bytes, _ := o.status(); return bytes }
-	for queued() < 4<<20 {
+	for o.bytes.Load() < 4<<20 {
 		if err := slow.McastJoined(testContext(t), evs.Agreed, make([]byte, 50_000)); err != nil {
 			t.Fatal(err)
 		}
@@ -88,8 +86,8 @@ func TestNoWriteAfterClose(t *testing.T) {
 	r.s.Close()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.writing {
-		t.Errorf("%d bytes wait still", o.bytes)
+	if o.draining {
+		t.Errorf("%d bytes wait still", o.bytes.Load())
 	}
 }
 
@@ -211,44 +209,18 @@ func TestConnectAtTheEnd(t *testing.T) {
 	}
 }
 
-// TestLastFullBatch: a client gets the last events of a processor that has left, even if they are as many as one call has.
-func TestLastFullBatch(t *testing.T) {
-	r := newRig(t, ServerOptions{})
-	h, err := r.p.Handle(evs.HandleOptions{})
-	if err == nil {
-		err = h.Join(testContext(t), group)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	const messages = evs.ServeBatch - 1 // the other event is the configuration
-	send(t, h, messages)
-	if err := r.p.Leave(testContext(t)); err != nil {
-		t.Fatal(err)
-	}
-	own, theirs, err := ipcio.SocketPair(largeSendBuffer)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer theirs.Close()
-	c := &client{s: r.s, handle: h}
-	if c.events, err = newEventSocket(own, 1<<20, false, &r.s.counters.Behind); err != nil {
-		t.Fatal(err)
-	}
-	c.events.account = r.s.memory.open(0, c.evict)
-	w := &eventWriter{c: c}
-	w.serveOnLoop()
-	if err := w.receive(); !errors.Is(err, evs.ErrClosed) {
-		t.Error(err)
-	}
-	c.events.finish()
-	in, n := ipc.NewBuffer(1<<20), 0
-	for b, err := in.ReadRecord(theirs); err == nil; b, err = in.ReadRecord(theirs) {
-		if ipc.KindOf(b) == ipc.KindDeliver {
-			n++
+// TestLastEventsOfTheProcessor: a client gets all events of a processor that has left, and then the end.
+func TestLastEventsOfTheProcessor(t *testing.T) {
+	withBothTransports(t, func(t *testing.T, r *rig) {
+		const messages = 10 // the transports take them, however late the client reads
+		h := r.dial(evs.HandleOptions{})
+		send(t, h, messages)
+		if err := errors.Join(h.Flush(testContext(t)), r.p.Leave(testContext(t))); err != nil {
+			t.Fatal(err)
 		}
-	}
-	if n != messages {
-		t.Errorf("the client was given %d of %d messages", n, messages)
-	}
+		receive(t, h, messages)
+		if _, err := drain(t, h); !errors.Is(err, evs.ErrClosed) {
+			t.Error(err)
+		}
+	})
 }

@@ -16,7 +16,7 @@ const (
 	KindTransitional                 // a ConfigChange
 	KindRegular                      // a ConfigChange
 	KindReleased                     // the cluster no longer needs a message sent with FlagLend
-	KindShared                       // the next events are in a block of shared memory
+	KindShared                       // sent only by daemons up to version 0.2.0, to programs with FlagShare
 	KindGroup                        // a GroupChange
 	KindRun                          // a Message whose payload is the frames of several messages; only in the event ring
 	numKinds
@@ -40,19 +40,20 @@ const (
 	changeBytes   = 64
 	memberBytes   = 16
 	releasedBytes = 16
-	blockBytes    = 24
 )
 
 // sameGroups is the flag of a message to the groups of the previous message.
 const sameGroups = 1
 
-// Message is an event of kind KindDeliver.
+// Message is an event of kind KindDeliver or KindRun. The payload of a run is wire.FrameMessage frames without
+// inline groups, and nothing else. Each has its own guarantee and origin, and Number is that of the first.
 //
 //	 0      4 5     6         7 8      16          24     28     30
 //	┌──────┬─┬─────┬─────────┬─┬──────┬───────────┬──────┬──────┬──────┬───────────┬───────┐
 //	│length│1│flags│guarantee│0│number│incarnation│sender│origin│groups│groups × 32│payload│
 //	└──────┴─┴─────┴─────────┴─┴──────┴───────────┴──────┴──────┴──────┴───────────┴───────┘
 type Message struct {
+	Run         bool
 	SameGroups  bool // to the groups of the previous message; Groups is empty
 	Guarantee   uint8
 	Origin      uint16 // number of the sending handle at its processor
@@ -61,7 +62,7 @@ type Message struct {
 	Incarnation uint64       // of the sender
 	Groups      []wire.Group // after Parse, part of the record
 	Payload     []byte       // after Parse, part of the record
-	Parts       [][]byte     // the rest of the payload, for Size and AppendTo
+	Parts       [][]byte     // the rest of the payload, for AppendHead and AppendTo
 }
 
 // Parse parses a record from a Buffer.
@@ -74,7 +75,7 @@ func (m *Message) Parse(b []byte) error {
 	if n > len(rest) {
 		return errShort
 	}
-	m.SameGroups, m.Guarantee = b[5]&sameGroups != 0, b[6]
+	m.Run, m.SameGroups, m.Guarantee = KindOf(b) == KindRun, b[5]&sameGroups != 0, b[6]
 	m.Number, m.Incarnation = le.Uint64(b[8:]), le.Uint64(b[16:])
 	m.Sender, m.Origin = wire.ProcessorID(le.Uint32(b[24:])), le.Uint16(b[28:])
 	m.Groups, m.Payload = groupsIn(rest[:n]), rest[n:]
@@ -84,9 +85,6 @@ func (m *Message) Parse(b []byte) error {
 	return nil
 }
 
-// Size returns the length of the event with padding.
-func (m *Message) Size() int { return Padded(m.length()) }
-
 func (m *Message) length() int {
 	n := messageBytes + len(m.Groups)*wire.GroupBytes + len(m.Payload)
 	for _, part := range m.Parts {
@@ -95,12 +93,15 @@ func (m *Message) length() int {
 	return n
 }
 
-// AppendTo appends m to b.
-func (m *Message) AppendTo(b []byte) []byte {
+// AppendHead appends what precedes the payload to b. It also returns the padding that must follow the payload.
+func (m *Message) AppendHead(b []byte) (_, pad []byte) {
 	var head [messageBytes]byte
 	n := m.length()
 	le.PutUint32(head[:], uint32(n))
 	head[4], head[6] = byte(KindDeliver), m.Guarantee
+	if m.Run {
+		head[4] = byte(KindRun)
+	}
 	if m.SameGroups {
 		head[5] = sameGroups
 	}
@@ -113,11 +114,36 @@ func (m *Message) AppendTo(b []byte) []byte {
 	for i := range m.Groups {
 		b = append(b, m.Groups[i][:]...)
 	}
+	return b, padding(n)
+}
+
+// AppendTo appends m to b.
+func (m *Message) AppendTo(b []byte) []byte {
+	b, pad := m.AppendHead(b)
 	b = append(b, m.Payload...)
 	for _, part := range m.Parts {
 		b = append(b, part...)
 	}
-	return append(b, padding(n)...)
+	return append(b, pad...)
+}
+
+// MeasureRun returns the length of the run with which checked frames begin, and the number of its messages. The
+// first frame is a message without inline groups. The run ends before a frame of another type or group set.
+func MeasureRun(frames []byte) (bytes, count int) {
+	const typeAndSet = 0xff | wire.FlagInline<<8 | 0xffff<<32
+	first := le.Uint64(frames)
+	for len(frames)-bytes >= FrameBytes {
+		word := le.Uint64(frames[bytes:])
+		if (word^first)&typeAndSet != 0 {
+			break
+		}
+		// Most frames have the header of the one before. Then the CPU need not wait for one size to read the next.
+		size := wire.FrameHeaderBytes + int(uint16(word>>16))
+		for len(frames)-bytes >= FrameBytes && le.Uint64(frames[bytes:]) == word {
+			bytes, count = bytes+size, count+1
+		}
+	}
+	return bytes, count
 }
 
 // ConfigChange is an event of kind KindTransitional or KindRegular, and the body of
@@ -204,58 +230,3 @@ func ParseReleased(b []byte) (number uint64, err error) {
 	}
 	return le.Uint64(b[8:]), nil
 }
-
-// SharedBlock is a record of kind KindShared. It tells where in the shared memory
-// the next events are: a block of complete records.
-//
-// Position counts all bytes that were ever shared. The block starts at Position
-// modulo the size of the memory.
-//
-//	 0      4 5 8        16    20 24
-//	┌──────┬─┬─┬────────┬─────┬──┐
-//	│length│5│0│position│bytes│0 │
-//	└──────┴─┴─┴────────┴─────┴──┘
-type SharedBlock struct {
-	Position uint64
-	Bytes    uint32
-}
-
-// Parse parses a record from a Buffer.
-func (s *SharedBlock) Parse(b []byte) error {
-	if len(b) < blockBytes {
-		return errShort
-	}
-	s.Position, s.Bytes = le.Uint64(b[8:]), le.Uint32(b[16:])
-	if s.Bytes%align != 0 || s.Position%align != 0 {
-		return fmt.Errorf("%w: a shared block of %d bytes at position %d is not aligned", ErrRecord, s.Bytes, s.Position)
-	}
-	return nil
-}
-
-// AppendTo appends s to b.
-func (s *SharedBlock) AppendTo(b []byte) []byte {
-	b = append(le.AppendUint32(b, blockBytes), byte(KindShared), 0, 0, 0)
-	b = le.AppendUint64(b, s.Position)
-	b = le.AppendUint32(b, s.Bytes)
-	return le.AppendUint32(b, 0)
-}
-
-// NextInBlock splits the next record from the content of a shared block. The record
-// is nil at the end of the block.
-func NextInBlock(block []byte, maxRecord int) (record, rest []byte, err error) {
-	record, rest, err = split(block, maxRecord)
-	if record == nil && err == nil && len(rest) > 0 {
-		err = fmt.Errorf("%w: a shared block ends inside it", ErrRecord)
-	}
-	return record, rest, err
-}
-
-// FreedBytes is the length of the only thing that a program writes to the event
-// socket: the position before which it no longer uses the shared memory.
-const FreedBytes = 8
-
-// AppendFreed appends such a position.
-func AppendFreed(b []byte, position uint64) []byte { return le.AppendUint64(b, position) }
-
-// ParseFreed returns the position in b, which has FreedBytes bytes.
-func ParseFreed(b []byte) (position uint64) { return le.Uint64(b) }

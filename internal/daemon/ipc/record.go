@@ -8,6 +8,8 @@
 //	program ── requests ──> daemon      program <── answers ── daemon
 //	program <── events ─── daemon
 //
+// Requests and events can also travel through rings in shared memory, as the same streams of bytes.
+//
 // All numbers are little endian. Each record starts at a multiple of eight bytes
 // from the start of the stream:
 //
@@ -119,16 +121,16 @@ func (b *Buffer) SetMaxRecord(n int) { b.maxRecord = max(n, HeaderBytes) }
 // Next returns the next record without its padding, or nil if the buffer does not
 // contain a complete one. After an error it returns the same error again.
 func (b *Buffer) Next() ([]byte, error) {
-	record, rest, err := split(b.buf[b.start:b.end], b.maxRecord)
+	record, rest, err := Split(b.buf[b.start:b.end], b.maxRecord)
 	if record != nil {
 		b.start = b.end - len(rest)
 	}
 	return record, err
 }
 
-// split separates the first record of b from the rest. The record is nil if b does
+// Split separates the first record of b from the rest. The record is nil if b does
 // not contain all of it.
-func split(b []byte, maxRecord int) (record, rest []byte, err error) {
+func Split(b []byte, maxRecord int) (record, rest []byte, err error) {
 	if len(b) < HeaderBytes {
 		return nil, b, nil
 	}
@@ -168,6 +170,15 @@ func (b *Buffer) ReadAnswer(r io.Reader) (a Answer, err error) {
 
 // Buffered returns the number of bytes received that Next has not returned.
 func (b *Buffer) Buffered() int { return b.end - b.start }
+
+// Missing returns how many more bytes complete the next record, or else its header. Next must have returned no
+// record and no error.
+func (b *Buffer) Missing() int {
+	if b.Buffered() < HeaderBytes {
+		return HeaderBytes - b.Buffered()
+	}
+	return Padded(readLength(b.buf[b.start:])) - b.Buffered()
+}
 
 // Space returns the memory to read into. The caller reports with Advance how much
 // of it was filled. It is empty only after an error of Next.

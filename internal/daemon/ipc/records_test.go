@@ -93,8 +93,9 @@ func TestRoundTrip(t *testing.T) {
 			n := r.Uint64()
 			stream, want = AppendReleased(stream, n), append(want, n)
 		case 5:
-			p := SharedBlock{Position: align * r.Uint64N(1<<60), Bytes: align * r.Uint32N(1<<28)}
-			stream, want = p.AppendTo(stream), append(want, p)
+			m := someMessage(r)
+			m.Run = true
+			stream, want = m.AppendTo(stream), append(want, m)
 		case 6:
 			c := someGroupChange(r)
 			stream, want = c.AppendTo(stream), append(want, c)
@@ -165,10 +166,6 @@ func parsed(t *testing.T, b []byte, like any) any {
 		var c GroupChange
 		err, v = c.Parse(b), c
 		v = c
-	case SharedBlock:
-		var p SharedBlock
-		err = p.Parse(b)
-		v = p
 	case uint64:
 		v, err = ParseReleased(b)
 	}
@@ -217,35 +214,22 @@ func TestHelloAndWelcome(t *testing.T) {
 	}
 }
 
-// TestNextInBlock: a block contains complete records, or there is an error.
-func TestNextInBlock(t *testing.T) {
-	m := Message{Groups: make([]wire.Group, 1), Payload: []byte("some text")}
-	piece := AppendReleased(m.AppendTo(nil), 7)
-	if n := m.Size(); n != len(m.AppendTo(nil)) {
-		t.Errorf("size %d", n)
+// TestMeasureRun: a run has the messages to one group set, whatever their sizes, guarantees and origins.
+func TestMeasureRun(t *testing.T) {
+	var run []byte
+	sizes := []int{5, 5, 5, 0, 0, 300, 5}
+	for i, n := range sizes {
+		run = append(wire.AppendMessage(run, wire.Guarantee(i/2%4), 7, uint16(i/3), n), make([]byte, n)...)
 	}
-	first, rest, err := NextInBlock(piece, 1000)
-	if err != nil || KindOf(first) != KindDeliver {
-		t.Fatal(first, err)
-	}
-	second, rest, err := NextInBlock(rest, 1000)
-	if err != nil || KindOf(second) != KindReleased || len(rest) != 0 {
-		t.Fatal(second, rest, err)
-	}
-	if b, _, err := NextInBlock(rest, 1000); b != nil || err != nil {
-		t.Errorf("behind the last: %v, %v", b, err)
-	}
-	for n := 1; n < len(first); n++ {
-		if b, _, err := NextInBlock(piece[:n], 1000); b != nil || err == nil {
-			t.Errorf("of %d bytes: %v, %v", n, b, err)
-		}
-	}
-	if _, _, err := NextInBlock(piece, 8); !errors.Is(err, ErrLength) {
-		t.Errorf("a record that is too long: %v", err)
-	}
-	for _, odd := range []SharedBlock{{Position: 4}, {Bytes: 12}} {
-		if err := new(SharedBlock).Parse(odd.AppendTo(nil)); !errors.Is(err, ErrRecord) {
-			t.Errorf("%+v: %v", odd, err)
+	for name, next := range map[string][]byte{
+		"nothing":       nil,
+		"padding":       make([]byte, 20),
+		"another set":   wire.AppendMessage(nil, wire.Agreed, 8, 1, 0),
+		"inline groups": append(wire.AppendInline(nil, wire.Agreed, 7, 1, 7*wire.GroupBytes), make([]byte, 7*wire.GroupBytes)...),
+		"a group set":   wire.AppendGroupSet(nil, 7, 1, 0, make([]wire.Group, 1)),
+	} {
+		if n, count := MeasureRun(append(run[:len(run):len(run)], next...)); n != len(run) || count != len(sizes) {
+			t.Errorf("before %s: %d bytes and %d messages, want %d and %d", name, n, count, len(run), len(sizes))
 		}
 	}
 }
@@ -399,10 +383,6 @@ func judge(t *testing.T, b []byte) {
 	var g GroupChange
 	if g.Parse(b) == nil && len(g.AppendTo(nil)) > Padded(len(b)) {
 		t.Fatalf("a group change of %d bytes comes back with %d", len(b), len(g.AppendTo(nil)))
-	}
-	var p SharedBlock
-	if KindOf(b) == KindShared && p.Parse(b) == nil && len(b) == blockBytes {
-		same("piece", p.AppendTo(nil), mask(blockBytes, 5, 3, 20, 4))
 	}
 	if n, err := ParseReleased(b); err == nil && n != le.Uint64(b[8:]) {
 		t.Fatal("released")

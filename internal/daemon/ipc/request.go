@@ -51,7 +51,7 @@ const (
 	FlagNoWait                 // mcast: answer StatusQueueFull instead of waiting for space
 	FlagHold                   // hello: the group waits while this program's event queue is full
 	FlagControl                // hello: only queries and commands, no messages and events
-	FlagShare                  // hello: events may be passed in shared memory
+	FlagShare                  // hello: ignored; daemons up to version 0.2.0 passed blocks of shared memory
 
 	FlagAllGroups    = FlagJoined     // hello: receive the messages of all groups
 	FlagGroupChanges = FlagSameGroups // hello: receive the changes of the joined groups

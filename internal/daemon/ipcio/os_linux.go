@@ -14,48 +14,30 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// CreateMemory creates shared memory and returns its writer and the file for the
-// reading process. The caller closes both. Pages that are never written to take no
-// memory.
-func CreateMemory(name string, bytes int) (*MemoryWriter, *os.File, error) {
-	const flags = unix.MFD_CLOEXEC | unix.MFD_ALLOW_SEALING
+// createSealed creates a file in memory whose size no process can change (memfd_create(2)).
+func createSealed(bytes int64) (*os.File, error) {
+	const name, flags = "stampede-rings", unix.MFD_CLOEXEC | unix.MFD_ALLOW_SEALING
 	fd, err := unix.MemfdCreate(name, flags|unix.MFD_NOEXEC_SEAL) // required where vm.memfd_noexec is 2
 	if err == unix.EINVAL {                                       // Linux before 6.3
 		fd, err = unix.MemfdCreate(name, flags)
 	}
 	if err != nil {
-		return nil, nil, os.NewSyscallError("memfd_create", err)
+		return nil, os.NewSyscallError("memfd_create", err)
 	}
 	f := os.NewFile(uintptr(fd), name)
-	mem, err := mapAndSeal(f, bytes)
+	if err = f.Truncate(bytes); err == nil {
+		_, err = unix.FcntlInt(f.Fd(), unix.F_ADD_SEALS, unix.F_SEAL_SHRINK|unix.F_SEAL_GROW|unix.F_SEAL_SEAL)
+	}
 	if err != nil {
 		f.Close()
-		return nil, nil, err
-	}
-	return &MemoryWriter{mem: mem}, f, nil
-}
-
-// mapAndSeal maps f for writing. After that, no other process can write to it or
-// change its size.
-func mapAndSeal(f *os.File, bytes int) ([]byte, error) {
-	if err := f.Truncate(int64(bytes)); err != nil {
 		return nil, err
 	}
-	mem, err := unix.Mmap(int(f.Fd()), 0, bytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
-	if err != nil {
-		return nil, os.NewSyscallError("mmap", err)
-	}
-	const seals = unix.F_SEAL_SHRINK | unix.F_SEAL_GROW | unix.F_SEAL_FUTURE_WRITE | unix.F_SEAL_SEAL
-	if _, err := unix.FcntlInt(f.Fd(), unix.F_ADD_SEALS, seals); err != nil {
-		unmap(mem)
-		return nil, os.NewSyscallError("fcntl F_ADD_SEALS", err)
-	}
-	return mem, nil
+	return f, nil
 }
 
-// mapReadOnly maps a file from another process. It refuses a file that can be
-// shortened: the kernel kills a process that reads behind the end (SIGBUS).
-func mapReadOnly(f *os.File) ([]byte, error) {
+// mapSealed maps a file. It refuses a file that can be shortened: the kernel kills a process
+// that reads behind the end (SIGBUS).
+func mapSealed(f *os.File) ([]byte, error) {
 	seals, err := unix.FcntlInt(f.Fd(), unix.F_GET_SEALS, 0)
 	if err != nil {
 		return nil, os.NewSyscallError("fcntl F_GET_SEALS", err)
@@ -72,17 +54,17 @@ func mapReadOnly(f *os.File) ([]byte, error) {
 	if address != nil {
 		flags |= unix.MAP_FIXED
 	}
-	p, err := unix.MmapPtr(int(f.Fd()), 0, address, size, unix.PROT_READ, flags)
+	p, err := unix.MmapPtr(int(f.Fd()), 0, address, size, unix.PROT_READ|unix.PROT_WRITE, flags)
 	if err != nil {
 		return nil, os.NewSyscallError("mmap", err)
 	}
 	return unsafe.Slice((*byte)(p), size), nil
 }
 
-// unmapReadOnly frees memory from mapReadOnly. A program may have kept a slice of it, and
+// unmap frees memory from mapSealed. A program may have kept a slice of it, and
 // the kernel kills a process that reads an address without memory. So the addresses get
 // the page of zeros, which takes no memory, until another file is mapped there.
-func unmapReadOnly(mem []byte) {
+func unmap(mem []byte) {
 	if len(mem) == 0 {
 		return
 	}
@@ -117,12 +99,6 @@ func (p *addressPool) put(size uintptr, address unsafe.Pointer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.free[size] = append(p.free[size], address)
-}
-
-func unmap(mem []byte) {
-	if len(mem) > 0 {
-		unix.Munmap(mem)
-	}
 }
 
 // Map returns memory for records that wait to be written, outside the Go heap. bytes is the

@@ -3,6 +3,7 @@ package ipcio
 import (
 	"errors"
 	"math"
+	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
@@ -16,119 +17,131 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"stampede/internal/daemon/ipc"
 	"stampede/internal/proof/testenv"
 )
 
-// TestReaderCanOnlyRead: the file cannot be written to or resized.
-func TestReaderCanOnlyRead(t *testing.T) {
-	w, f, err := CreateMemory("test", 1<<16)
+// TestMemoryKeepsItsSize: the other process cannot resize or seal the file, which would kill this one.
+func TestMemoryKeepsItsSize(t *testing.T) {
+	m, f, err := CreateMemory(1<<12, 1<<12)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer w.Close()
+	defer m.Close()
 	defer f.Close()
-	fd := int(f.Fd())
-	if _, err := unix.Mmap(fd, 0, 1<<16, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED); err == nil {
-		t.Error("it can be mapped for writing")
-	}
-	if _, err := unix.Pwrite(fd, []byte("x"), 0); err == nil {
-		t.Error("it can be written to")
-	}
 	for _, size := range []int64{0, 1, 1 << 17} {
-		if err := unix.Ftruncate(fd, size); !errors.Is(err, unix.EPERM) {
+		if err := f.Truncate(size); !errors.Is(err, unix.EPERM) {
 			t.Errorf("it can have %d bytes: %v", size, err)
 		}
 	}
-	if err := unix.Fallocate(fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, 4096); err == nil {
-		t.Error("it can have a hole")
-	}
-	if _, err := unix.FcntlInt(f.Fd(), unix.F_ADD_SEALS, unix.F_SEAL_WRITE); err == nil {
+	if _, err := unix.FcntlInt(f.Fd(), unix.F_ADD_SEALS, unix.F_SEAL_FUTURE_WRITE); err == nil {
 		t.Error("it can be sealed once more")
 	}
-	b := append(w.Reserve(8), "the text"...)
-	at := w.Commit(len(b))
-	dup, err := unix.Dup(fd)
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := NewMemoryReader(os.NewFile(uintptr(dup), "test"))
-	w.Close() // what the reader has stays
-	got, err := r.Block(at, 8)
-	if err != nil || string(got) != "the text" {
-		t.Errorf("%q, %v", got, err)
-	}
-	r.CloseUnused()
-	if string(got) != "the text" {
-		t.Error("memory that somebody looks at was given back")
-	}
-	r.Close()
-	r.Close()
 }
 
-// TestUnsealedMemory: memory that could be shortened is refused: reading it could kill this process.
-func TestUnsealedMemory(t *testing.T) {
+// TestInvalidMemory: memory is refused if it could be shortened, or if its rings do not fit.
+func TestInvalidMemory(t *testing.T) {
 	fd, err := unix.MemfdCreate("test", unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING)
 	if err != nil {
 		t.Fatal(err)
 	}
-	memory := os.NewFile(uintptr(fd), "test")
-	if err := memory.Truncate(1 << 16); err != nil {
+	unsealed := os.NewFile(uintptr(fd), "unsealed")
+	ordinary, err1 := os.Create(t.TempDir() + "/file")
+	short, err2 := createSealed(100)
+	if err := errors.Join(err1, err2, unsealed.Truncate(1<<16)); err != nil {
 		t.Fatal(err)
 	}
-	ordinary, err := os.Create(t.TempDir() + "/file")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, f := range []*os.File{memory, ordinary} {
-		r := NewMemoryReader(f)
-		if b, err := r.Block(0, 8); err == nil {
-			t.Errorf("%s: a piece of it: %x", f.Name(), b)
-		}
-		r.Close()
-		if err := f.Close(); !errors.Is(err, os.ErrClosed) {
-			t.Errorf("%s is open still: %v", f.Name(), err)
-		}
-	}
-}
-
-// TestIdleReader gives back what it never looked at.
-func TestIdleReader(t *testing.T) {
-	w, f, err := CreateMemory("test", 1<<16)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer w.Close()
-	r := NewMemoryReader(f)
-	r.CloseUnused()
-	if err := f.Close(); !errors.Is(err, os.ErrClosed) {
-		t.Errorf("the file is open still: %v", err)
-	}
-	if _, err := r.Block(0, 8); !errors.Is(err, os.ErrClosed) {
-		t.Errorf("a piece of memory that was given back: %v", err)
-	}
-	r.Close()
-}
-
-// A program that has kept a block reads something, and never crashes. The addresses are
-// used again, so that connections that come and go do not use them up.
-func TestBlocksThatWereKept(t *testing.T) {
-	var kept [][]byte
-	addresses := map[*byte]bool{}
-	for range 100 {
-		w, f, err := CreateMemory("test", 1<<16)
+	files := []*os.File{unsealed, ordinary, short}
+	for _, size := range []uint32{3, 1 << 13, 1 << 31} {
+		m, f, err := CreateMemory(1<<12, 1<<12)
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := NewMemoryReader(f)
-		position := w.Commit(len(append(w.Reserve(8), "the text"...)))
-		b, err := r.Block(position, 8)
+		m.word(ipc.EventSizeAt).Store(size)
+		m.Close()
+		files = append(files, f)
+	}
+	for i, f := range files {
+		if _, err := MapMemory(f); err == nil {
+			t.Errorf("file %d was mapped", i)
+		}
+		f.Close()
+	}
+}
+
+// ringEnds returns both ends of a ring, in mappings of their own.
+func ringEnds(t *testing.T, size uint32) (w *RingWriter, r *RingReader, closeBoth func()) {
+	daemon, f, err := CreateMemory(0, size)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	program, err := MapMemory(f)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, w = daemon.DaemonSide()
+	_, r = program.ProgramSide()
+	return w, r, func() { program.Close(); daemon.Close() }
+}
+
+// TestRing: bytes arrive in order, also when positions pass 2³², and a side that sleeps gets one doorbell.
+func TestRing(t *testing.T) {
+	const size, start = 64, 1<<32 - 1000
+	w, r, closeBoth := ringEnds(t, size)
+	defer closeBoth()
+	w.at, r.granted = start, start
+	r.at.Store(start)
+	r.Grant(size)
+	w.Publish()
+	random := rand.New(rand.NewPCG(1, 2))
+	var written, read []byte
+	for len(read) < 10_000 {
+		b := make([]byte, 1+random.IntN(2*size))
+		for i := range b {
+			b[i] = byte(random.Uint32())
+		}
+		empty := len(written) == len(read)
+		if r.PrepareSleep() != empty {
+			t.Fatalf("the reader may sleep: %v, with %d bytes unread", !empty, len(written)-len(read))
+		}
+		n := copy(w.Reserve(len(b)), b)
+		if n == 0 {
+			n, _ = w.Write(b)
+		}
+		if want := min(len(b), size-len(written)+len(read)); n != want {
+			t.Fatalf("%d bytes were written, want %d", n, want)
+		}
+		written = append(written, b[:n]...)
+		if full := len(written)-len(read) == size; !w.Publish() || w.Publish() || w.PrepareSleep() != full {
+			t.Fatalf("wrong doorbells for the reader, or a wrong sleep of the writer; the ring is full: %v", full)
+		}
+		b, err := r.Take(1 + random.IntN(size))
+		if read = append(read, b...); err != nil || !r.Grant(size) || r.Grant(size) {
+			t.Fatalf("wrong doorbells for the writer, or an error: %v", err)
+		}
+	}
+	if !slices.Equal(read, written[:len(read)]) {
+		t.Error("other bytes have arrived")
+	}
+}
+
+// A program that has kept bytes of a ring reads something, and never crashes. The addresses are
+// used again, so that connections that come and go do not use them up.
+func TestBytesThatWereKept(t *testing.T) {
+	var kept [][]byte
+	addresses := map[*byte]bool{}
+	for range 100 {
+		w, r, closeBoth := ringEnds(t, 1<<16)
+		w.Write([]byte("the text"))
+		w.Publish()
+		b, err := r.Take(100)
 		if err != nil || string(b) != "the text" {
 			t.Fatalf("%q, %v", b, err)
 		}
 		kept = append(kept, b)
 		addresses[&b[0]] = true
-		r.Close()
-		w.Close()
+		closeBoth()
 	}
 	for _, b := range kept {
 		if string(b) != "\x00\x00\x00\x00\x00\x00\x00\x00" {

@@ -7,16 +7,11 @@ import (
 	"os"
 )
 
-// CreateMemory is supported on Linux only.
-func CreateMemory(string, int) (*MemoryWriter, *os.File, error) {
-	return nil, nil, errors.ErrUnsupported
-}
+func createSealed(int64) (*os.File, error) { return nil, errors.ErrUnsupported }
 
-func mapReadOnly(*os.File) ([]byte, error) { return nil, errors.ErrUnsupported }
+func mapSealed(*os.File) ([]byte, error) { return nil, errors.ErrUnsupported }
 
 func unmap([]byte) {}
-
-func unmapReadOnly([]byte) {}
 
 // Map returns memory for records that wait to be written. On this system it is part of the
 // Go heap.

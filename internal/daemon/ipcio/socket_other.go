@@ -27,6 +27,12 @@ func (*Reader) Read([]byte) (int, error) { return 0, errors.ErrUnsupported }
 // Write is supported on unix only.
 func (*Writer) Write([]byte) (int, error) { return 0, errors.ErrUnsupported }
 
+// Wait is supported on unix only.
+func (*Writer) Wait() error { return errors.ErrUnsupported }
+
+// Wake is supported on unix only.
+func (*Writer) Wake() {}
+
 // SocketPair is supported on unix only.
 func SocketPair(int) (*net.UnixConn, *os.File, error) { return nil, nil, errors.ErrUnsupported }
 

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -77,6 +78,24 @@ func (w *Writer) Write(b []byte) (int, error) {
 		return 0, err
 	}
 	return max(w.n, 0), w.err
+}
+
+// Wait waits until the socket is writable or broken.
+func (w *Writer) Wait() error {
+	return w.raw.Write(func(fd uintptr) bool {
+		n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLOUT}}, 0)
+		return n != 0
+	})
+}
+
+var doorbell = []byte{1}
+
+// Wake writes the byte that wakes the other side of a ring. A socket that is full does that already, and a broken one
+// is noticed by its reader.
+func (w *Writer) Wake() {
+	if _, err := w.Write(doorbell); err == syscall.ENOBUFS || err == syscall.ENOMEM {
+		time.AfterFunc(time.Millisecond, NewWriter(w.raw).Wake)
+	}
 }
 
 // SocketPair returns two connected stream sockets: one for this process, and one as

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"runtime"
 	"slices"
 	"sync"
@@ -14,44 +13,30 @@ import (
 	"stampede/evs"
 )
 
-// isRelayed reports whether the relay receives the events of a client.
-func (r *rig) isRelayed(h *evs.Handle) bool {
-	r.s.relaying.Lock()
-	defer r.s.relaying.Unlock()
-	x := r.s.relays[uint32(os.Getuid())]
-	return x != nil && x.clients[h.ID()] != nil
-}
-
-// relayedBytes returns how much waits for the clients whose events the relay receives.
-func (r *rig) relayedBytes() (n int) {
-	r.s.relaying.Lock()
-	defer r.s.relaying.Unlock()
-	for _, x := range r.s.relays {
-		for _, c := range x.clients {
-			waiting, _ := c.c.events.status()
-			n += waiting
+// queuedBytes returns how much waits in the queues of the clients with these handles, or of all.
+func (r *rig) queuedBytes(handles ...*evs.Handle) (n int64) {
+	for _, c := range r.s.clientList() {
+		if c.welcomed.Load() && (handles == nil || slices.ContainsFunc(handles, func(h *evs.Handle) bool { return h.ID() == c.handle.ID() })) {
+			n += c.events.bytes.Load()
 		}
 	}
 	return n
 }
 
-// TestRelay: clients stop to read, until the relay receives their events, and read on. Meanwhile they join and leave
+// TestFallingBehind: clients stop reading until events wait in their queues, and read on. Meanwhile they join and leave
 // groups and lend messages. Each misses no event, and receives them in order.
-func TestRelay(t *testing.T) {
+func TestFallingBehind(t *testing.T) {
 	const groups, clients, rounds = 4, 12, 5
 	seed := rand.Uint64()
 	t.Log("seed", seed)
-	if seed%2 == 0 {
-		crowd(t)
-	}
 	r := newRig(t, ServerOptions{})
 	before := countResources(t)
 	var done atomic.Bool
 	var wg sync.WaitGroup
 	for k := range clients {
 		wg.Go(func() {
-			c := relayClient{t: t, r: r, rand: rand.New(rand.NewPCG(seed, uint64(k))), next: map[evs.Group]uint64{}, gaps: map[evs.Group]int{}, changes: k%2 == 0}
-			h, err := evs.Dial(testContext(t), r.socket, evs.HandleOptions{GroupChanges: c.changes, AllGroups: k == 1})
+			c := pausingClient{t: t, r: r, rand: rand.New(rand.NewPCG(seed, uint64(k))), next: map[evs.Group]uint64{}, gaps: map[evs.Group]int{}, changes: k%2 == 0}
+			h, err := evs.Dial(testContext(t), r.socket, evs.HandleOptions{GroupChanges: c.changes, AllGroups: k == 1, SocketOnly: k%3 == 0})
 			if err != nil {
 				t.Error(err)
 				return
@@ -60,10 +45,10 @@ func TestRelay(t *testing.T) {
 			c.h, c.all = h, k == 1
 			for range rounds {
 				c.change()
-				eventually(t, "the relay", func() bool { return r.isRelayed(h) })
+				eventually(t, "a queue", func() bool { return r.queuedBytes(h) > 0 })
 				c.change()
 				c.lend()
-				c.read(func() bool { return !r.isRelayed(h) && len(c.lent) == 0 })
+				c.read(func() bool { return r.queuedBytes(h) == 0 && len(c.lent) == 0 })
 			}
 		})
 	}
@@ -73,13 +58,13 @@ func TestRelay(t *testing.T) {
 		t.Fatal(err)
 	}
 	for k := uint64(0); !done.Load(); k++ {
-		// The clients must not be disconnected. Those without the relay read nothing until more messages come.
-		for k%64 == 0 && r.relayedBytes() > 8<<20 {
+		// The clients must not be disconnected. Those without a queue read nothing until more messages come.
+		for k%64 == 0 && r.queuedBytes() > 8<<20 {
 			runtime.Gosched()
 		}
 		b := make([]byte, 1000)
 		binary.LittleEndian.PutUint64(b, k/groups)
-		if err := sender.McastGroups(testContext(t), evs.Agreed, []evs.Group{relayGroup(int(k % groups))}, b); err != nil {
+		if err := sender.McastGroups(testContext(t), evs.Agreed, []evs.Group{numberedGroup(int(k % groups))}, b); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -87,21 +72,13 @@ func TestRelay(t *testing.T) {
 	before.checkRestored(t)
 }
 
-// crowd makes daemons in this test behave as if many clients had events to write.
-func crowd(t *testing.T) {
-	before := turnTimeout
-	turnTimeout = 0
-	t.Cleanup(func() { turnTimeout = before })
-}
-
 // TestHoldInACrowd: if the cluster is to wait for programs, they get their events in order, too.
 func TestHoldInACrowd(t *testing.T) {
-	crowd(t)
 	r := newRig(t, ServerOptions{})
 	const clients, n, size = 4, 5000, 5000
 	var wg sync.WaitGroup
-	for range clients {
-		h := r.dial(evs.HandleOptions{WhenFull: evs.OverflowBlock})
+	for i := range clients {
+		h := r.dial(evs.HandleOptions{WhenFull: evs.OverflowBlock, SocketOnly: i%2 == 0})
 		wg.Go(func() {
 			k := uint64(0)
 			for e, err := range h.Events(testContext(t)) {
@@ -136,24 +113,12 @@ func TestHoldInACrowd(t *testing.T) {
 	wg.Wait()
 }
 
-// TestNoReceivers: the relay keeps no memory for an event that none of its clients gets, such as its first configuration.
-func TestNoReceivers(t *testing.T) {
-	r := newRig(t, ServerOptions{})
-	x := relay{s: r.s}
-	x.add(&evs.Event{Kind: evs.Regular, Config: &evs.ConfigChange{}})
-	x.add(&evs.Event{Kind: evs.GroupChanged, GroupChange: &evs.GroupChange{}})
-	x.flush()
-	if used, _ := r.s.memory.status(); used != 0 {
-		t.Errorf("%d bytes are in use", used)
-	}
-}
-
-// TestRelayedGroupChanges: a client that receives the messages to all groups gets only the changes of groups that it has
-// joined, also when the relay receives the changes of another group for another client.
-func TestRelayedGroupChanges(t *testing.T) {
+// TestChangesOfJoinedGroups: a client that receives the messages to all groups gets only the changes of groups that it has
+// joined, also when another client gets those of another group.
+func TestChangesOfJoinedGroups(t *testing.T) {
 	r := newRig(t, ServerOptions{})
 	h, other := r.dial(evs.HandleOptions{AllGroups: true, GroupChanges: true}), r.dial(evs.HandleOptions{GroupChanges: true})
-	if err := other.Join(testContext(t), relayGroup(0)); err != nil {
+	if err := other.Join(testContext(t), numberedGroup(0)); err != nil {
 		t.Fatal(err)
 	}
 	sender, err := r.p.Handle(evs.HandleOptions{})
@@ -165,10 +130,10 @@ func TestRelayedGroupChanges(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for !r.isRelayed(h) || !r.isRelayed(other) {
+	for r.queuedBytes(h) == 0 || r.queuedBytes(other) == 0 {
 		mcast(make([]byte, 1000))
 	}
-	for _, g := range []evs.Group{relayGroup(0), group} {
+	for _, g := range []evs.Group{numberedGroup(0), group} {
 		if err := sender.Join(testContext(t), g); err != nil {
 			t.Fatal(err)
 		}
@@ -191,10 +156,63 @@ func TestRelayedGroupChanges(t *testing.T) {
 	}
 }
 
-func relayGroup(k int) evs.Group { return evs.GroupNamed(fmt.Sprint("relay ", k)) }
+// TestMixedDatagrams: of messages that share datagrams, each client gets exactly those to its groups, with their own
+// numbers, guarantees and handles.
+func TestMixedDatagrams(t *testing.T) {
+	withBothTransports(t, func(t *testing.T, r *rig) {
+		ctx, random := testContext(t), rand.New(rand.NewPCG(1, 2))
+		clients := []*evs.Handle{r.dial(evs.HandleOptions{}), r.dial(evs.HandleOptions{})}
+		var senders [2]*evs.Handle
+		for i, h := range clients {
+			var err error
+			if senders[i], err = r.p.Handle(evs.HandleOptions{}); err != nil || h.Join(ctx, numberedGroup(i)) != nil {
+				t.Fatal("no sender or no join: ", err)
+			}
+		}
+		describe := func(number uint64, g evs.Guarantee, origin uint16, to []evs.Group, payload []byte) string {
+			return fmt.Sprint(number, g, origin, to, len(payload))
+		}
+		var want [2][]string
+		var to []evs.Group
+		for k := range 3000 {
+			if k%7 == 0 || random.IntN(3) == 0 { // many different sets, so that some are sent inline
+				to = []evs.Group{numberedGroup(random.IntN(3)), numberedGroup(2 + random.IntN(2000))}
+			}
+			h, payload := senders[random.IntN(2)], make([]byte, random.IntN(3)*random.IntN(200))
+			g := evs.Agreed + evs.Guarantee(random.IntN(2))
+			number, err := h.McastConfirmed(ctx, g, to, payload)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for i := range want {
+				if to[0] == numberedGroup(i) {
+					want[i] = append(want[i], describe(number, g, h.ID(), to, payload))
+				}
+			}
+		}
+		for i, h := range clients {
+			for e, err := range h.Events(ctx) {
+				if err != nil {
+					t.Fatal(err)
+				}
+				if e.Kind != evs.Deliver {
+					continue
+				}
+				if got := describe(e.Number, e.Guarantee, e.SenderHandle, e.Groups(), e.Payload); got != want[i][0] {
+					t.Fatalf("client %d got %s, want %s", i, got, want[i][0])
+				}
+				if want[i] = want[i][1:]; len(want[i]) == 0 {
+					break
+				}
+			}
+		}
+	})
+}
 
-// relayClient is a client of TestRelay. Message n of a group begins with the number n.
-type relayClient struct {
+func numberedGroup(k int) evs.Group { return evs.GroupNamed(fmt.Sprint("group ", k)) }
+
+// pausingClient is a client of TestFallingBehind. Message n of a group begins with the number n.
+type pausingClient struct {
 	t       *testing.T
 	r       *rig
 	h       *evs.Handle
@@ -207,8 +225,8 @@ type relayClient struct {
 }
 
 // change joins all groups and leaves one, in an order that is random.
-func (c *relayClient) change() {
-	leaves := relayGroup(c.rand.IntN(4))
+func (c *pausingClient) change() {
+	leaves := numberedGroup(c.rand.IntN(4))
 	if err := c.h.Leave(c.t.Context(), leaves); err != nil {
 		c.t.Error(err)
 	}
@@ -216,13 +234,13 @@ func (c *relayClient) change() {
 		c.gaps[leaves]++
 	}
 	for _, k := range c.rand.Perm(4) {
-		if err := c.h.Join(c.t.Context(), relayGroup(k)); err != nil {
+		if err := c.h.Join(c.t.Context(), numberedGroup(k)); err != nil {
 			c.t.Error(err)
 		}
 	}
 }
 
-func (c *relayClient) lend() {
+func (c *pausingClient) lend() {
 	number, err := c.h.McastZeroCopy(c.t.Context(), evs.Agreed, []evs.Group{evs.GroupNamed("nobody")}, [][]byte{{1}})
 	if err != nil {
 		c.t.Error(err)
@@ -231,7 +249,7 @@ func (c *relayClient) lend() {
 }
 
 // read receives events until over returns true.
-func (c *relayClient) read(over func() bool) {
+func (c *pausingClient) read(over func() bool) {
 	for buf := make([]evs.Event, 100); !over(); {
 		n, err := c.h.Receive(c.t.Context(), buf)
 		if err != nil {
@@ -259,7 +277,7 @@ func (c *relayClient) read(over func() bool) {
 	}
 }
 
-func (c *relayClient) deliver(e *evs.Event) {
+func (c *pausingClient) deliver(e *evs.Event) {
 	if len(e.Payload) != 1000 {
 		return // lent
 	}

@@ -1,0 +1,179 @@
+package evs
+
+import (
+	"fmt"
+	"math"
+	"os"
+	"runtime"
+	"sync"
+	"sync/atomic"
+
+	"stampede/internal/daemon/ipc"
+	"stampede/internal/daemon/ipcio"
+)
+
+// This file has a connection's side of the rings that it shares with the daemon; see ipcio.Memory.
+
+// canShare reports whether the system supports rings.
+const canShare = runtime.GOOS == "linux"
+
+// mapRings maps the rings in the daemon's file. Each direction has a mapping of its own, because they end at
+// different times.
+func (c *conn) mapRings(f *os.File) error {
+	sending, err := ipcio.MapMemory(f)
+	if err != nil {
+		return err
+	}
+	if ring, _ := sending.ProgramSide(); ring != nil {
+		c.outgoing.ring = &requestRing{memory: sending, RingWriter: ring}
+	} else {
+		sending.Close()
+	}
+	receiving, err := ipcio.MapMemory(f)
+	if err != nil {
+		return err
+	}
+	if _, ring := receiving.ProgramSide(); ring != nil {
+		c.incoming.ring = &eventRing{memory: receiving, ring: ring}
+	} else {
+		receiving.Close()
+	}
+	return nil
+}
+
+// requestRing takes the records of outgoing in place of the socket. outgoing.mu guards it.
+//
+// A sender encodes its record in the ring. Only a record that does not fit there in one piece goes through
+// outgoing.buf. If a part of it is left, the writer waits for room, and further senders wait for the writer.
+type requestRing struct {
+	*ipcio.RingWriter
+	memory *ipcio.Memory
+	copied int // bytes of outgoing.buf that are in the ring
+}
+
+// isFull reports whether a sender that does not wait must be refused a record of size bytes. A record that may never
+// find room in one piece is left to the writer.
+func (r *requestRing) isFull(size int) bool {
+	room, err := r.Room(size)
+	return err == nil && room < size && size <= ipc.MinRequestRoom
+}
+
+// appendToRing writes a request to the ring, or leaves it to the writer. The lock is held.
+func (o *outgoing) appendToRing(r *ipc.Request, parts [][]byte, size int) {
+	if !o.writing {
+		if b := o.ring.Reserve(size); b != nil {
+			ipc.AppendRequest(b[:0], r, parts...)
+			o.publish()
+			return
+		}
+	}
+	o.buf = ipc.AppendRequest(o.buf, r, parts...)
+	if o.copyToRing(); o.writing {
+		o.wakeWriter()
+	}
+}
+
+func (o *outgoing) publish() {
+	if o.ring.Publish() {
+		o.direct.Wake()
+	}
+}
+
+// copyToRing copies as much of buf as there is room for. The lock is held.
+func (o *outgoing) copyToRing() error {
+	n, err := o.ring.Write(o.buf[o.ring.copied:])
+	o.ring.copied += n
+	o.publish()
+	if o.writing = o.ring.copied < len(o.buf); !o.writing {
+		o.spare, o.ring.copied = o.take(), 0
+	}
+	return err
+}
+
+// writeRing is the writer of a connection with a request ring; see write.
+func (c *conn) writeRing() {
+	o := &c.outgoing
+	defer close(c.finished)
+	defer o.ring.memory.Close() // no sender gets past outgoing.lock any more
+	for range o.wakeup {
+		var err error
+		o.mu.Lock()
+		for more := true; more && o.writing && o.err == nil && err == nil; {
+			err = o.copyToRing()
+			more = o.writing && !o.ring.PrepareSleep()
+		}
+		ended := o.err != nil || o.closed && !o.writing
+		o.mu.Unlock()
+		if err != nil {
+			o.fail(endError{fmt.Errorf("evs: daemon: %w", err)})
+			c.requests.Close()
+		}
+		if ended {
+			return
+		}
+	}
+}
+
+// eventRing gives incoming its records in place of the socket. Only the receiving goroutine may use it, except where
+// a method says otherwise.
+//
+// Records are read in place. One that is not there in one piece is copied to incoming.inbox, bit by bit.
+type eventRing struct {
+	ring  *ipcio.RingReader
+	block []byte        // bytes taken from the ring that are not parsed yet
+	bell  *ipcio.Writer // writes to the event socket
+	bells [64]byte      // memory for reading doorbells
+	used  atomic.Bool   // a receiving call has begun, or none may use the ring any more
+
+	mu     sync.Mutex
+	memory *ipcio.Memory // nil after close
+}
+
+// readRing gets more bytes for incoming.next, and reports whether there were any.
+func (in *incoming) readRing() (more bool, err error) {
+	r := in.ring
+	if len(r.block) > 0 {
+		in.keepGroups()
+		n := min(len(r.block), in.inbox.Missing())
+		in.inbox.Advance(copy(in.inbox.Space(), r.block[:n]))
+		r.block = r.block[n:]
+		return true, nil
+	}
+	in.release()
+	r.block, err = r.ring.Take(math.MaxInt)
+	return len(r.block) > 0, err
+}
+
+// release lets the daemon overwrite the records whose events were returned. It does so in large steps, so that a
+// daemon that waits for room is seldom woken.
+func (in *incoming) release() {
+	r := in.ring
+	inUse := len(r.block)
+	if !in.run.Done() {
+		inUse += len(in.run.Rest()) + ipc.Padded(1) // with the most padding that can follow
+	}
+	in.keepGroups()
+	if free := r.ring.Size() - inUse; free-r.ring.Granted() > r.ring.Size()/8 && r.ring.Grant(free) {
+		r.bell.Wake()
+	}
+}
+
+// prepareSleep is RingReader.PrepareSleep for any goroutine. It returns true if there is no ring.
+func (r *eventRing) prepareSleep() bool {
+	if r == nil {
+		return true
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.memory == nil || r.ring.PrepareSleep()
+}
+
+// close frees the memory. Closing again does nothing.
+func (r *eventRing) close() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.memory != nil {
+		r.memory.Close()
+		r.memory = nil
+	}
+}

@@ -1,0 +1,171 @@
+package evs
+
+import (
+	"sync/atomic"
+
+	"stampede/internal/daemon/ipc"
+	"stampede/internal/spin"
+	"stampede/order"
+	"stampede/sock"
+	"stampede/wire"
+)
+
+// Router takes the events of many handles, each event once. The daemon is one: it serves a thousand programs
+// with it. Other programs rarely need it.
+//
+// The processor calls Route and Flush one at a time, mostly on its own goroutine. They must not block, or call
+// methods of the processor or its handles.
+type Router interface {
+	// Route takes an event for the handles with these outlets. If run is not 0, e stands for that many messages of
+	// one sender to the same groups: Number is that of the first, and Payload has their wire.FrameMessage frames.
+	// Payloads are valid until Flush, and everything else until Route returns.
+	Route(to []Outlet, e *Event, run int)
+	// Flush ends a series of calls of Route.
+	Flush()
+	// Poll lets the router send messages, without blocking. A processor with WaitSpin calls it between its
+	// passes, and looks for no more work from it until the next pass if it returns false.
+	Poll() bool
+}
+
+// Outlet stands for one handle at a Router, and has the events that the handle's program has not read.
+type Outlet interface {
+	// Backlog reports whether the outlet is full, and a count that grows when the program reads.
+	Backlog() (full bool, progress uint64)
+}
+
+// RoutedHandle opens a handle that only joins and sends: r takes its events, in parts as with HandleOptions.InParts.
+// All routed handles of a processor must have the same router. With OverflowBlock, senders wait while the outlet is
+// full. Call wake when it no longer is, and when Router.Poll would return true again.
+func (p *Processor) RoutedHandle(o HandleOptions, r Router, outlet Outlet) (h *Handle, wake func(), err error) {
+	p.routing.router.Store(&r)
+	o.InParts = true
+	h, err = p.openHandle(o, outlet)
+	return h, p.wakeIfRunning, err
+}
+
+// routing is the state for routed handles. p.mu guards all but router and spinner.
+type routing struct {
+	router  atomic.Pointer[Router] // nil until the first routed handle
+	spinner spin.Spinner           // for spinForRouter
+
+	to      []Outlet   // receivers of the present event
+	filters []*filter  // groups that each of them receives, if the event is a delivery
+	some    []Outlet   // those of them that get a part of the delivery
+	matcher []*matcher // the matcher of each of them
+	event   Event
+}
+
+// offer notes that a routed handle wants some message of the delivery that has the number done.
+func (g *routing) offer(h *local, f *filter, done uint64) {
+	g.to, g.filters, g.matcher = append(g.to, h.outlet), append(g.filters, f), append(g.matcher, &h.match)
+	if h.whenFull == OverflowBlock {
+		h.last = done
+	}
+}
+
+// routeMessages gives a delivery to the router if handles want it. It returns how much work it did beyond that of
+// the offers; see offersPerPass.
+func (g *routing) routeMessages(d *order.Delivery, v *view) (work int) {
+	if len(g.to) == 0 {
+		return 0
+	}
+	router, from, e := *g.router.Load(), &v.members[d.Member], &g.event
+	if d.Frames == nil {
+		g.describe(d, from, &wire.Message{Body: d.Message, Number: d.Number, Set: d.Set, Origin: d.Origin, Guarantee: d.Guarantee, Inline: d.Inline})
+		if d.Parts != nil {
+			e.Payload, e.parts = nil, &d.Parts.Bytes
+		}
+		router.Route(g.to, e, 0)
+	}
+	var f wire.Message
+	for frames := wire.NewFrameReader(d.Frames, d.Number); frames.NextMessage(&f); {
+		g.describe(d, from, &f)
+		run := 0
+		if !f.Inline {
+			rest := d.Frames[len(d.Frames)-len(frames.Rest())-len(f.Body)-wire.MessageOverhead:]
+			var n int
+			n, run = ipc.MeasureRun(rest)
+			e.Payload = rest[:n]
+			frames = wire.NewFrameReader(rest[n:], f.Number+uint64(run))
+		}
+		to := g.to
+		if !d.OneSet {
+			to = g.receiversOf(d, &f)
+			work += len(g.to) - 1
+		}
+		if len(to) > 0 {
+			router.Route(to, e, run)
+		}
+	}
+	g.to, g.filters, g.matcher = g.to[:0], g.filters[:0], g.matcher[:0]
+	return work
+}
+
+// describe sets g.event to a message of a delivery.
+func (g *routing) describe(d *order.Delivery, from *Member, f *wire.Message) {
+	if f.Inline {
+		keys, payload, _ := wire.SplitInline(f.Set, f.Body)
+		g.event.deliver(from, f, payload, groupsOf(keys))
+	} else {
+		g.event.deliver(from, f, f.Body, fromWire(d.Sets[f.Set].Keys))
+	}
+}
+
+// receiversOf returns those of g.to that get the message f, which g.event describes.
+func (g *routing) receiversOf(d *order.Delivery, f *wire.Message) []Outlet {
+	g.some = g.some[:0]
+	for i, m := range g.matcher {
+		if f.Inline && m.message.match(g.filters[i], g.event.groups) || !f.Inline && m.matches(g.filters[i], d.Sets[f.Set]) {
+			g.some = append(g.some, g.to[i])
+		}
+	}
+	return g.some
+}
+
+// routeEvent gives the router an item that is not a message, for the outlets in g.to.
+func (g *routing) routeEvent(it item) {
+	if len(g.to) > 0 {
+		g.event = it.event()
+		(*g.router.Load()).Route(g.to, &g.event, 0)
+		g.to = g.to[:0]
+	}
+}
+
+// flush must follow routeMessages and routeEvent before p.mu is unlocked.
+func (g *routing) flush() {
+	if r := g.router.Load(); r != nil {
+		(*r).Flush()
+	}
+}
+
+// followOutlet lets a routed handle with OverflowBlock keep its deliveries while its outlet is full. The router has
+// copied them, but senders wait as they do for any handle that does not receive. The loop calls it.
+func (h *local) followOutlet() {
+	full, progress := h.outlet.Backlog()
+	h.full.Store(full)
+	h.received.Store(progress)
+	if !full {
+		h.done.Store(h.last)
+		h.mu.Lock()
+		h.released = 0
+		h.mu.Unlock()
+	}
+}
+
+// pollRouter lets the router send the messages of programs if the loop spins. It reports whether there are such programs.
+func (p *Processor) pollRouter() bool {
+	r := p.routing.router.Load()
+	return p.facts.Wait == sock.Spin && r != nil && (*r).Poll()
+}
+
+// spinForRouter replaces a pass and the wait after it, which would not notice what pollRouter looks for.
+func (p *Processor) spinForRouter() error {
+	err := p.pollOnce()
+	if p.polling.servers.Load() > 0 {
+		p.serve()
+	}
+	if p.loop.until != 0 { // there was nothing to do
+		p.routing.spinner.Yield()
+	}
+	return err
+}

@@ -1,0 +1,237 @@
+package daemon
+
+import (
+	"errors"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// queue stands between the router and the transport of one client. While it is empty, the router writes through it.
+// What the transport does not take waits in the queue, and a goroutine writes that when the program reads.
+type queue struct {
+	s         *Server
+	account   *account    // pays for the events that wait
+	runs      bool        // the transport is a ring, which takes runs of messages
+	maxBytes  int         // the program is disconnected if more bytes wait
+	hold      bool        // the cluster waits for the program
+	holdBytes int         // with hold, the cluster waits while more bytes wait
+	onFailure func(error) // is called once, when the queue drops its events; it must not block
+
+	mu        sync.Mutex
+	transport transport // nil until start
+	wakeLoop  func()    // tells the processor that the result of Backlog has changed; nil until setWakeLoop
+	pieces    []piece   // the events that wait
+	long      int       // bytes of a message that was longer than maxBytes, until the queue is empty
+	blocked   bool      // the transport was full at the last write
+	draining  bool      // the goroutine of drain is running
+	closing   bool      // the transport is to be closed when the queue is empty
+	err       error     // why the queue drops all events; nil = it does not
+
+	running  sync.WaitGroup // the goroutine of drain
+	bytes    atomic.Int64   // total length of pieces; changed with mu held
+	progress atomic.Uint64  // total bytes that drain has written; if it grows, the program is probably reading
+	events   atomic.Uint64  // number of events that the router has passed to the queue
+	delayed  atomic.Uint64  // number of times that the router found the transport full
+}
+
+var (
+	errDropped = errors.New("daemon: the events of this client are dropped")
+	errTooFar  = errors.New("daemon: too many events wait for this client")
+)
+
+// Backlog implements evs.Outlet.
+func (q *queue) Backlog() (full bool, progress uint64) {
+	return q.hold && q.bytes.Load() > int64(q.holdBytes), q.progress.Load()
+}
+
+func (q *queue) setWakeLoop(f func()) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.wakeLoop = f
+}
+
+// start gives the queue its transport.
+func (q *queue) start(t transport) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.transport = t
+	if q.closing {
+		t.close()
+	}
+	q.startDraining()
+}
+
+// writeDirectly writes as much of parts as it can, unless earlier events wait. It returns how many bytes the caller
+// need not push, and what the write has cost; see loopBudget.
+func (q *queue) writeDirectly(parts [][]byte) (taken, cost int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.err == nil && q.transport != nil && !q.draining {
+		taken = q.write(parts)
+		if cost = taken + socketWriteCost; q.runs {
+			cost = taken + ringWriteCost
+		}
+		if q.blocked {
+			q.delayed.Add(1)
+			q.s.counters.Behind.Add(1)
+		}
+	}
+	if q.err != nil {
+		taken = math.MaxInt
+	}
+	return taken, cost
+}
+
+// write writes to the transport without waiting. q.mu is held.
+func (q *queue) write(parts [][]byte) int {
+	n, full, err := q.transport.write(parts)
+	if q.blocked = full; err != nil {
+		q.drop(err)
+		return 0
+	}
+	if q.runs {
+		q.s.counters.SharedBytes.Add(uint64(n))
+	}
+	return n
+}
+
+// push appends pieces to the queue, which will free them. The transport has already taken the first bytes.
+func (q *queue) push(pieces []piece, taken int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.err != nil {
+		q.account.memory.free(pieces, 1)
+		return
+	}
+	n := 0
+	for _, p := range pieces {
+		q.pieces = appendPiece(q.pieces, p)
+		n += len(p.bytes)
+	}
+	// One message may be longer than the limit: otherwise a program with a low limit could never receive it.
+	if q.long == 0 && n > q.maxBytes {
+		q.long = n
+	}
+	q.account.setWaiting(int(q.bytes.Add(int64(n))), false)
+	q.consume(taken)
+	q.checkLimit()
+	q.startDraining()
+}
+
+// checkLimit drops the queue if it is too long, unless the program waits for the daemon. q.mu is held.
+func (q *queue) checkLimit() {
+	if (q.blocked || q.transport == nil) && q.bytes.Load()-int64(q.long) > int64(q.maxBytes) {
+		q.drop(errTooFar)
+	}
+}
+
+// consume removes the first n bytes. q.mu is held.
+func (q *queue) consume(n int) {
+	if n == 0 {
+		return
+	}
+	wasFull, _ := q.Backlog()
+	q.account.setWaiting(int(q.bytes.Add(-int64(n))), true)
+	whole := 0
+	for ; whole < len(q.pieces) && len(q.pieces[whole].bytes) <= n; whole++ {
+		n -= len(q.pieces[whole].bytes)
+	}
+	q.account.memory.free(q.pieces[:whole], 1)
+	if q.pieces = q.pieces[whole:]; len(q.pieces) == 0 {
+		q.pieces, q.long = nil, 0
+	} else {
+		p := &q.pieces[0]
+		p.at, p.bytes = p.at+n, p.bytes[n:]
+	}
+	if full, _ := q.Backlog(); wasFull && !full && q.wakeLoop != nil {
+		q.wakeLoop()
+	}
+}
+
+// startDraining starts the goroutine of drain if it is needed. q.mu is held.
+func (q *queue) startDraining() {
+	if len(q.pieces) > 0 && q.transport != nil && !q.draining {
+		q.draining = true
+		q.running.Go(q.drain)
+	}
+}
+
+// drain writes the queue until it is empty.
+func (q *queue) drain() {
+	var parts [][]byte
+	for {
+		// Only a few goroutines write at the same time. Otherwise, after a message for 1,000 clients, 1,000
+		// goroutines would have work, and the processor's loop would wait for all of them.
+		q.s.writers <- struct{}{}
+		q.mu.Lock()
+		parts = parts[:0]
+		for i, n := 0, 0; i < len(q.pieces) && n < batchBytes; i++ {
+			parts, n = append(parts, q.pieces[i].bytes), n+len(q.pieces[i].bytes)
+		}
+		if len(parts) > 0 {
+			n := q.write(parts)
+			q.progress.Add(uint64(n))
+			q.consume(n)
+			q.checkLimit()
+		}
+		q.draining = len(q.pieces) > 0
+		more, blocked := q.draining, q.blocked
+		if !more && q.closing {
+			q.drop(errDropped)
+			q.transport.close()
+		}
+		q.mu.Unlock()
+		<-q.s.writers
+		if !more {
+			return
+		}
+		if blocked {
+			q.waitForRoom()
+		}
+	}
+}
+
+func (q *queue) waitForRoom() {
+	err := q.transport.wait()
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.blocked = false; err != nil {
+		q.drop(err)
+	} else {
+		q.account.hasRead.Store(true)
+	}
+}
+
+// drop empties the queue for good. q.mu is held.
+func (q *queue) drop(err error) {
+	if q.err == nil {
+		q.err = err
+		q.consume(int(q.bytes.Load()))
+		q.onFailure(err)
+	}
+}
+
+// abandon drops all events, now and later.
+func (q *queue) abandon() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.drop(errDropped)
+}
+
+// finish closes the transport when the queue is empty, or after a time. The first call sets that time, unless a later
+// one has 0.
+func (q *queue) finish(timeout time.Duration) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if timeout == 0 || !q.draining {
+		q.drop(errDropped)
+		if q.transport != nil {
+			q.transport.close()
+		}
+	} else if !q.closing {
+		q.transport.finish(time.Now().Add(timeout))
+	}
+	q.closing = true
+}

@@ -1,0 +1,146 @@
+package daemon
+
+import (
+	"io"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"stampede/internal/daemon/ipc"
+	"stampede/internal/daemon/ipcio"
+)
+
+// requestRing is the ring from which a client's requests come. client.executing guards it.
+type requestRing struct {
+	*ipcio.RingReader
+	ended bool     // the program has closed the request socket
+	woken bool     // the processor's loop has left requests to the client's goroutine
+	bells [64]byte // memory for reading doorbells
+
+	window  int       // bytes that the program may write ahead of the daemon
+	since   time.Time // beginning of the present measurement of the rate
+	taken   int       // bytes taken since then
+	blocked bool      // a message has waited for the send queue since then
+}
+
+// adjustWindow bounds the time that requests wait in the ring. While the cluster is slower than the program, the
+// window is what the cluster takes in requestDelay.
+func (r *requestRing) adjustWindow() {
+	elapsed := time.Since(r.since)
+	if elapsed < requestDelay {
+		return
+	}
+	if r.blocked {
+		r.window = int(time.Duration(r.taken) * requestDelay / elapsed)
+	} else {
+		r.window *= 2
+	}
+	r.window = min(max(r.window, ipc.MinRequestRoom), r.Size())
+	r.since, r.taken, r.blocked = r.since.Add(elapsed), 0, false
+}
+
+// takeFromRing copies requests from the ring to c.requests, where the program cannot change them after they were
+// checked. It returns the number of bytes.
+func (c *client) takeFromRing() (int, error) {
+	r, space := c.ring, c.requests.Space()
+	b, err := r.Take(min(len(space), r.window/2))
+	if len(b) == 0 {
+		return 0, err
+	}
+	c.requests.Advance(copy(space, b))
+	if r.taken += len(b); r.taken >= ipc.MinRequestRoom { // a lone message reads no clock
+		r.adjustWindow()
+	}
+	if r.Grant(r.window) {
+		room := ipc.Answer{Op: ipc.Room}
+		c.answers = room.AppendTo(c.answers)
+	}
+	return len(b), nil
+}
+
+// readRing adds bytes from the ring to c.requests, or waits until there may be some. While it waits, the processor's
+// loop may use c.requests.
+func (c *client) readRing() error {
+	r := c.ring
+	if c.s.stopping.Load() || c.isDisconnected() {
+		return os.ErrDeadlineExceeded // like a read of the socket; see stopAccepting
+	}
+	if n, err := c.takeFromRing(); n > 0 || err != nil {
+		c.flushAnswers() // the program may wait for room
+		return err
+	}
+	if r.ended {
+		return io.EOF
+	}
+	if !c.s.rings.spinning.Load() && !r.PrepareSleep() {
+		return nil
+	}
+	c.executing.Unlock()
+	_, err := c.conn.Read(r.bells[:])
+	c.executing.Lock()
+	if r.woken {
+		r.woken = false
+		c.conn.SetReadDeadline(time.Time{})
+	}
+	r.ended = err != nil && !os.IsTimeout(err) // what the program has published is still executed
+	return nil
+}
+
+// ringPoller lets a processor's loop that spins take messages from the request rings. They need no doorbell and no
+// switch of goroutines then.
+type ringPoller struct {
+	spinning atomic.Bool // the loop calls Poll
+	mu       sync.Mutex
+	clients  []*client // clients with a request ring
+}
+
+func (p *ringPoller) add(c *client) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.clients = append(p.clients, c)
+}
+
+func (p *ringPoller) remove(c *client) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.clients = slices.DeleteFunc(p.clients, func(other *client) bool { return other == c })
+}
+
+// Poll implements evs.Router.
+func (p *ringPoller) Poll() bool {
+	if !p.spinning.Load() {
+		p.spinning.Store(true)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	budget := pollBudget
+	for _, c := range p.clients {
+		if !c.ring.IsEmpty() && c.executing.TryLock() {
+			budget -= c.pollRing(budget > 0)
+			c.executing.Unlock()
+		}
+	}
+	return len(p.clients) > 0
+}
+
+// pollRing sends the messages in the ring if it may, and returns how many bytes it has taken. It wakes the client's
+// goroutine for everything that can block.
+func (c *client) pollRing(may bool) (n int) {
+	if c.ring.woken {
+		return 0
+	}
+	if may && !c.s.stopping.Load() && !c.isDisconnected() {
+		var err error
+		if n, err = c.takeFromRing(); err == nil {
+			c.next, err = c.sendBuffered()
+		}
+		if err == nil && c.next == nil && len(c.answers) == 0 {
+			return n
+		}
+	}
+	c.ring.woken = true
+	c.conn.SetReadDeadline(time.Unix(1, 0))
+	return n
+}

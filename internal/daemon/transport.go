@@ -1,0 +1,136 @@
+package daemon
+
+import (
+	"errors"
+	"net"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"stampede/internal/daemon/ipcio"
+)
+
+// transport carries a stream of records to one program. The hello chooses it.
+type transport interface {
+	// write writes as many bytes as fit, and never blocks. full reports that some did not.
+	write(parts [][]byte) (n int, full bool, err error)
+	// wait blocks until write may take more. It is not called during write.
+	wait() error
+	// finish makes wait fail from a deadline on.
+	finish(deadline time.Time)
+	// close ends the stream. The program can still read what was written.
+	close()
+}
+
+// eventSocket is the daemon's end of a program's event socket.
+type eventSocket struct {
+	conn   *net.UnixConn
+	direct *ipcio.Writer // writes to conn without waiting
+}
+
+func newEventSocket(conn *net.UnixConn) eventSocket {
+	raw, _ := conn.SyscallConn() // fails only for a nil connection
+	return eventSocket{conn, ipcio.NewWriter(raw)}
+}
+
+func (s eventSocket) close() { s.conn.Close() }
+
+// ringTransport writes events to a ring in shared memory. The socket carries only doorbells, and tells each side of
+// the other's end.
+type ringTransport struct {
+	eventSocket
+	ring  *ipcio.RingWriter
+	bells [64]byte // memory for reading doorbells
+}
+
+func (t *ringTransport) write(parts [][]byte) (n int, full bool, err error) {
+	for i := 0; i < len(parts) && !full; i++ {
+		var k int
+		k, err = t.ring.Write(parts[i])
+		n, full = n+k, k < len(parts[i])
+	}
+	if n > 0 && t.ring.Publish() {
+		t.direct.Wake()
+	}
+	return n, full, err
+}
+
+func (t *ringTransport) wait() (err error) {
+	for err == nil && t.ring.PrepareSleep() {
+		_, err = t.conn.Read(t.bells[:])
+	}
+	return err
+}
+
+func (t *ringTransport) finish(deadline time.Time) { t.conn.SetReadDeadline(deadline) }
+
+// socketTransport writes events to the socket.
+type socketTransport struct {
+	eventSocket
+	account  *account    // pays for the large send buffer
+	large    atomic.Bool // conn has the large send buffer
+	noMemory bool        // the last write failed because the system had no memory
+}
+
+// gatherBuffers has memory in which short parts are joined, so that they take one system call.
+var gatherBuffers = sync.Pool{New: func() any { return new([batchBytes]byte) }}
+
+func (t *socketTransport) write(parts [][]byte) (n int, full bool, err error) {
+	for len(parts) > 0 && err == nil {
+		var k int
+		k, parts, err = t.writeFirst(parts)
+		n += k
+	}
+	t.noMemory = errors.Is(err, syscall.ENOBUFS) || errors.Is(err, syscall.ENOMEM)
+	if t.noMemory || errors.Is(err, syscall.EAGAIN) {
+		return n, true, nil
+	}
+	return n, false, err
+}
+
+// writeFirst writes one or more of the first parts, and returns the others.
+func (t *socketTransport) writeFirst(parts [][]byte) (n int, rest [][]byte, err error) {
+	b, rest := parts[0], parts[1:]
+	if len(rest) > 0 && len(b)+len(rest[0]) <= blockBytes {
+		buf := gatherBuffers.Get().(*[batchBytes]byte)
+		defer gatherBuffers.Put(buf)
+		for b = append(buf[:0], b...); len(rest) > 0 && len(b)+len(rest[0]) <= len(buf); rest = rest[1:] {
+			b = append(b, rest[0]...)
+		}
+	}
+	for n < len(b) && err == nil {
+		end := len(b)
+		if !t.large.Load() {
+			end = min(end, n+smallWrite)
+		}
+		var k int
+		k, err = t.direct.Write(b[n:end])
+		n += k
+	}
+	return n, rest, err
+}
+
+func (t *socketTransport) wait() error {
+	if t.noMemory {
+		time.Sleep(time.Millisecond)
+	}
+	err := t.direct.Wait()
+	if err == nil && !t.noMemory { // the program has read
+		t.enlarge()
+	}
+	return err
+}
+
+func (t *socketTransport) finish(deadline time.Time) {
+	t.conn.SetWriteDeadline(deadline)
+	t.enlarge() // what the kernel takes now is there for the program after the daemon has ended
+}
+
+// enlarge gives the socket the large send buffer, if there is memory.
+func (t *socketTransport) enlarge() {
+	if !t.large.Load() && t.account.addBuffer(2*largeSendBuffer) { // the kernel doubles it (SO_SNDBUF, socket(7))
+		t.conn.SetWriteBuffer(largeSendBuffer)
+		t.large.Store(true)
+	}
+}
