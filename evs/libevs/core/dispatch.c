@@ -8,6 +8,7 @@ enum { NO_DEADLINE = -1, MAX_WAIT = 1000 };
 struct dispatch {
 	struct call call;
 	struct event event;
+	int64_t flushed_at; /* the tick at which a spinning dispatch last wrote unsent requests */
 };
 
 static void dispatch_end(struct dispatch *d)
@@ -39,13 +40,16 @@ static cs_error_t deliver(struct dispatch *d)
  * MAX_WAIT ms at the latest, since another thread may leave requests unsent meanwhile. The
  * thread can be cancelled here.
  */
-static void wait_events(struct client *c, int64_t deadline)
+static void wait_events(struct dispatch *d, int64_t deadline)
 {
-	bool unsent = !sender_flush(&c->sender, 0);
+	struct client *c = d->call.client;
 	if (c->conn.spin) {
+		if (is_new_tick(&d->flushed_at)) /* more often would take the lock away from threads that send */
+			sender_flush(&c->sender, 0);
 		pthread_testcancel();
 		return;
 	}
+	bool unsent = !sender_flush(&c->sender, 0);
 	struct pollfd p[2] = {{c->conn.event_fd, POLLIN, 0}, {-1, 0, 0}};
 	int64_t longest = unsent ? sender_await_room(&c->sender, &p[1]) : MAX_WAIT;
 	int64_t left = deadline == NO_DEADLINE ? longest : deadline - now_ms();
@@ -75,6 +79,8 @@ static cs_error_t run(uint64_t handle, enum read_mode mode, int64_t deadline, cs
 	sender_flush(&c->sender, 0);
 	for (;;) {
 		cs_error_t err = receiver_take(&c->receiver, mode, &d.event);
+		if (load(&c->conn.forked)) /* by a signal handler: the event may be incomplete */
+			return CS_ERR_BAD_HANDLE;
 		if (err == CS_OK) {
 			err = deliver(&d);
 			if (err != CS_OK || mode != READ_ALL || load(&c->conn.finalized))
@@ -84,7 +90,7 @@ static cs_error_t run(uint64_t handle, enum read_mode mode, int64_t deadline, cs
 		} else if (deadline == 0 || (deadline > 0 && now_ms() >= deadline)) {
 			return on_timeout;
 		} else {
-			wait_events(c, deadline);
+			wait_events(&d, deadline);
 		}
 	}
 }
