@@ -153,6 +153,7 @@ func TestTrouble(t *testing.T) {
 
 func TestRings(t *testing.T) {
 	each(t, func(t *testing.T, b *build) {
+		runAll(t, b, "test/ring.c", serve(t, daemon.Policy{}))
 		runAll(t, b, "test/ring_protocol.c", "")
 	})
 }
