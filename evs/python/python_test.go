@@ -25,6 +25,8 @@ func TestMain(m *testing.M) {
 	switch last := os.Args[len(os.Args)-1]; os.Args[min(1, len(os.Args)-1)] {
 	case "daemon":
 		runDaemon(last)
+	case "service":
+		runService()
 	default:
 		os.Exit(testenv.Run(m))
 	}

@@ -103,4 +103,5 @@ class Case(unittest.TestCase):
         manual = (Path(__file__).parents[3] / "docs/python.md").read_text()
         programs = re.findall(r"```python\n(.*?)```", manual.split(f"\n## {heading}\n")[1].split("\n## ")[0], re.DOTALL)
         self.assertTrue(programs)
+        programs = [re.sub(r"(with .*?)\) as", r"\1, timeout=None) as", p).replace("(, ", "(") for p in programs]
         return [(p, "".join(re.findall(r"print\(.*  # (.*\n)", p))) for p in programs]

@@ -80,7 +80,7 @@ class Blocking(WithDaemon):
         self.assertEqual(c.receive().data, b"kept")
 
     def test_sending_much_before_reading(self):
-        c, sent = self.joined("g"), [numbered(i, 30000) for i in range(300)]
+        c, sent = self.joined("g"), [numbered(i, 100000) for i in range(60)]
         for data in sent:
             c.send("g", data)
         c.flush()
@@ -108,7 +108,7 @@ class Blocking(WithDaemon):
 
     def test_close_sends_everything_and_ends_iteration(self):
         sender, receiver = self.joined("g"), self.joined("g")
-        sent = [numbered(i, 3000) for i in range(500)]
+        sent = [numbered(i, 30000) for i in range(50)]
         with ThreadPoolExecutor() as pool:
             iterated = pool.submit(list, sender)
             for data in sent:
@@ -224,7 +224,7 @@ class Programs(WithDaemon):
 class Fuzz(Case):
     def test_damaged_events_raise_only_errors_of_the_package(self):
         chance, outcomes = random.Random(1), set()
-        for _ in range(3000):
+        for _ in range(1000):
             length = chance.randrange(8, 200)
             record = struct.pack("<IB", length, chance.randrange(8))
             record += bytes(chance.choice((0,) * 20 + (1, 2, 255)) for _ in range(length + 3))

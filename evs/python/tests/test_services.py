@@ -1,0 +1,241 @@
+"""Replicated services through their port. The service is that of service_test.go."""
+
+import asyncio
+import json
+import random
+import socket
+import ssl
+import struct
+import subprocess
+import threading
+from contextlib import suppress
+
+import stampede
+from stampede import DeadlineError, Position, Service, _services
+from support import LONG, Blocked, Case, wait_until
+
+
+class Proxy:
+    """Forwards connections to a replica. It can drop the results, and cut a connection after some bytes."""
+
+    def __init__(self, test, address):
+        host, port = address.split(":")
+        self.replica, self.server = (host, int(port)), socket.create_server(("127.0.0.1", 0))
+        self.address = f"127.0.0.1:{self.server.getsockname()[1]}"
+        self.mute, self.cut_after = False, 1 << 40
+        self.sockets = []
+        test.addCleanup(self.close)
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def accept(self):
+        with suppress(OSError):
+            while True:
+                self.sockets.append(client := self.server.accept()[0])
+                self.sockets.append(replica := socket.create_connection(self.replica))
+                threading.Thread(target=self.copy_commands, args=(client, replica), daemon=True).start()
+                threading.Thread(target=self.copy_frames, args=(replica, client), daemon=True).start()
+
+    def copy_commands(self, client, replica):
+        with suppress(OSError):
+            while data := client.recv(1 << 16):
+                replica.sendall(data)
+        with suppress(OSError):
+            replica.shutdown(socket.SHUT_RDWR)
+
+    def copy_frames(self, replica, client):
+        room, muted = self.cut_after, False
+        with suppress(OSError), replica.makefile("rb") as frames:
+            while room > 0 and (frame := frames.read(4)):
+                frame += frames.read(int.from_bytes(frame, "little"))
+                muted = muted or (self.mute and frame[4:5] == b"\x06")  # from the first result on
+                if not muted:
+                    client.sendall(frame[:room])
+                    room -= len(frame)
+        with suppress(OSError):
+            client.shutdown(socket.SHUT_RDWR)
+
+    def cut(self):
+        for s in list(self.sockets):
+            with suppress(OSError):
+                s.shutdown(socket.SHUT_RDWR)
+
+    def close(self):
+        with suppress(OSError):
+            self.server.shutdown(socket.SHUT_RDWR)
+        self.cut()
+        for s in (self.server, *self.sockets):
+            s.close()
+
+
+def texts(count, size=0):
+    return [b"c%d" % i + bytes(size) for i in range(count)]
+
+
+def results(commands, first=1):
+    return [b"%d %s" % pair for pair in enumerate(commands, first)]
+
+
+class WithService(Case):
+    def setUp(self):
+        self.process = self.start("service", stdout=subprocess.PIPE)
+        self.ports = json.loads(self.process.stdout.readline())
+        self.addresses = self.ports["Plain"]
+        self.service = Service(self.addresses, name="numberer", silence=LONG)
+        for address in self.addresses:  # each replica is ready
+            stampede.Follower(Service(address, silence=LONG), timeout=LONG).close()
+
+    def end_replica(self, index):
+        print(index, file=self.process.stdin, flush=True)
+
+
+class Blocking(WithService):
+    def test_commands_and_events_survive_a_replica(self):
+        client, follower = self.open("Client", self.service), self.open("Follower", self.service)
+        commands, pending = texts(600), []
+        for command in commands:
+            pending.append(client.submit(command))
+            if len(pending) == 300:
+                self.end_replica(0)
+        self.assertEqual([p.result() for p in pending], results(commands))
+        while client._commands._index == 0:
+            commands.append(b"more")
+            self.assertEqual(client.call(b"more"), b"%d more" % len(commands))
+        self.assertEqual([follower.receive().data for _ in commands], commands)
+
+    def test_applied_commands_are_not_applied_again(self):
+        proxy, witness = Proxy(self, self.addresses[0]), self.open("Follower", self.service)
+        client, commands = self.open("Client", Service(proxy.address, silence=LONG)), texts(50)
+        proxy.mute = True
+        pending = [client.submit(command) for command in commands]
+        self.assertEqual([witness.receive().data for _ in commands], commands)
+        self.assertRaisesRegex(DeadlineError, "command 1 is unanswered", pending[0].result, 0)
+        proxy.mute = False
+        proxy.cut()
+        self.assertEqual([p.result() for p in reversed(pending)], results(commands)[::-1])
+        self.assertEqual(client.call(b"next"), b"51 next")
+
+    def test_connections_that_break_within_frames(self):
+        proxies = [Proxy(self, address) for address in self.addresses]
+        for i, proxy in enumerate(proxies):
+            proxy.cut_after = 3001 + i
+        service, commands = Service([p.address for p in proxies], silence=LONG), texts(60, 300)
+        client, follower = self.open("Client", service), self.open("Follower", service, topics=[1])
+        self.assertEqual([p.result() for p in [client.submit(c) for c in commands]], results(commands))
+        events = [follower.receive() for _ in commands[::2]]
+        self.assertEqual(
+            [(e.data, e.topic, e.position.event) for e in events], [(commands[i], 1, i + 1) for i in range(0, 60, 2)]
+        )
+        wait_until(lambda: follower.position.event == 60)  # a heartbeat passes the last event, of the other topic
+
+    def test_a_silent_replica_is_left(self):
+        with socket.create_server(("127.0.0.1", 0)) as server:
+            silent = f"127.0.0.1:{server.getsockname()[1]}"
+            self.assertRaisesRegex(DeadlineError, "no replica", self.open, "Client", silent, timeout=0.01)
+            self.assertEqual(self.open("Client", f"{silent},{self.addresses[1]}").call(b"a"), b"1 a")
+
+    def test_memory_is_bounded(self):
+        proxy = Proxy(self, self.addresses[0])
+        client, pending = self.open("Client", Service(proxy.address, silence=LONG)), []
+        slow, commands = self.open("Follower", self.service), texts(90, 100000)
+        proxy.mute = True
+        with self.assertRaisesRegex(DeadlineError, "not submitted"):
+            for command in commands:
+                pending.append(client.submit(command, 0))
+        proxy.mute = False
+        proxy.cut()
+        self.assertTrue([p.result() for p in pending] == results(commands[: len(pending)]))
+        wait_until(lambda: slow._following._bytes >= 1 << 20)
+        for command in commands[: len(pending)]:
+            self.assertLess(slow._following._bytes, 3 << 20)
+            self.assertTrue(slow.receive().data == command)
+        for _ in range(10):  # more than the service keeps of results and events, in all
+            client.call(bytes(900000))
+        self.assertRaises(stampede.ForgottenError, self.open, "Follower", Service(self.addresses[0], silence=LONG))
+
+    def test_tls(self):
+        trusting = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        trusting.load_verify_locations(cadata=self.ports["Certificate"])
+        secure = Service(self.ports["TLS"], tls=trusting, silence=LONG)
+        client, commands = self.open("Client", secure), texts(3, 500000)
+        self.assertTrue([p.result() for p in [client.submit(c) for c in commands]] == results(commands))
+        self.assertTrue(self.open("Follower", secure).receive().data == commands[0])
+        for addresses, tls, cause in (
+            (self.ports["TLS"], ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), "certificate verify failed"),
+            (self.ports["TLS"], None, "TLS"),
+            (self.addresses, trusting, "TLS"),
+        ):
+            with self.assertRaisesRegex(stampede.Error, cause) as raised:
+                self.open("Client", Service(addresses, tls=tls, silence=LONG))
+            self.assertNotIsInstance(raised.exception, DeadlineError)
+
+    def test_refusals(self):
+        client = self.open("Client", self.service)
+        self.assertRaisesRegex(ValueError, "allows", client.call, bytes(2 << 20))
+        self.assertRaisesRegex(ValueError, "host:port", Service, "node1")
+        self.assertRaisesRegex(ValueError, "unsigned", self.open, "Follower", self.service, topics=[-1])
+        self.assertRaisesRegex(stampede.Error, "numberer", self.open, "Client", Service(self.addresses, name="other"))
+        self.assertRaises(stampede.ConflictError, self.open, "Follower", self.service, Position("0123456789abcdef"))
+        allowed, forbidden = client.submit(b"a"), client.submit(b"forbidden")
+        self.assertRaises(stampede.DeniedError, forbidden.result)
+        self.assertEqual(allowed.result(), b"1 a")
+        self.assertRaises(stampede.DeniedError, client.submit, b"b")
+
+    def test_close_and_retire(self):
+        client, other = self.open("Client", self.service), self.open("Client", self.service)
+        pending = client.submit(b"a")
+        client.close(LONG)
+        self.assertEqual(pending.result(0), b"1 a")
+        self.assertRaises(stampede.ClosedError, client.call, b"b")
+        for session, last in ((client.session, 1), (client.session, 1), (other.session, 0)):
+            self.assertEqual(self.api.retire(self.service, json.loads(json.dumps(session)), timeout=LONG), last)
+        self.assertRaises(stampede.ForgottenError, other.call, b"c")
+        follower = self.open("Follower", self.service)
+        follower.close()
+        self.assertEqual(list(follower), [])
+
+
+class Asyncio(WithService):
+    """The protocol is the same, so these are only the tests in which the driver matters."""
+
+    api = Blocked(stampede.aio)
+    test_connections_that_break_within_frames = Blocking.test_connections_that_break_within_frames
+    test_tls = Blocking.test_tls
+    test_close_and_retire = Blocking.test_close_and_retire
+
+
+class Programs(WithService):
+    def test_manual(self):
+        for program, output in self.examples("Replicated services"):
+            found = self.python(program.replace("node1:7000,node2:7000,node3:7000", ",".join(self.addresses)))
+            self.assertEqual(found, output)
+
+    def test_tasks_share_a_client(self):
+        async def main():
+            async with stampede.aio.Client(self.service, timeout=LONG) as client:
+                commands = texts(1000)
+                tasks = [asyncio.ensure_future(client.call(command)) for command in commands]
+                await asyncio.sleep(0)  # each task has submitted its command
+                for task in tasks[::2]:
+                    task.cancel()
+                self.assertEqual(await asyncio.gather(*tasks[1::2]), results(commands)[1::2])
+
+        asyncio.run(main())
+
+
+class Fuzz(Case):
+    def test_damaged_frames_raise_only_errors_of_the_package(self):
+        chance, outcomes = random.Random(1), set()
+        for _ in range(500):
+            service = Service("localhost:1")
+            port = chance.choice((_services.Commands(service), _services.Following(service, None, ())))
+            port.dial = lambda _: None
+            ours, theirs = socket.socketpair()
+            with ours, theirs:
+                port.streams.append(_services.Stream(ours))
+                for kind in (4, chance.randrange(11), chance.randrange(11)):
+                    body = bytes(chance.choice((0, 0, 1, 5, 255)) for _ in range(chance.randrange(80)))
+                    theirs.send(struct.pack("<IB", chance.choice((len(body) + 1,) * 9 + (0, 1 << 31)), kind) + body)
+                port.advance()
+            outcomes.add(isinstance(port.error, stampede.Error))
+            self.assertNotIn("the connection has failed", str(port.error))  # the text for an unexpected exception
+        self.assertEqual(outcomes, {False, True})
