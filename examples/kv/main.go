@@ -19,6 +19,7 @@ func main() {
 	flag.Int64Var(&s.memory, "memory", 1<<30, "the approximate limit in `bytes` for keys and values; above it, commands that add data are refused")
 	kv := service.New("kv")
 	kv.Clock = &s.clock
+	kv.Versions(0, newestVersion)
 	flag.Parse()
 	service.Exit(kv.Run(&state, func(r *replica.Replica) error {
 		s.replica = r

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"iter"
 	"slices"
 	"strings"
 	"sync"
@@ -12,7 +13,8 @@ import (
 
 // A short command can have a long reply, and every replica builds the replies to all commands in the log. So a server computes their
 // length before it submits a batch. It leaves out the commands whose replies would be too long, and waits while other clients use the
-// memory for replies.
+// memory for replies. Values can grow while the batch is on its way, so from version 1 on each replica computes the length again. That
+// makes the estimate a part of the rules: see newestVersion.
 
 // estimate computes upper limits for the replies to the commands of a batch, without changing the store.
 type estimate struct {
@@ -27,9 +29,11 @@ const errorBytes = 128
 
 // next returns the limit for the next command, which has size bytes.
 func (e *estimate) next(args [][]byte, size int) int {
-	command := name(args)
-	c, n := commands[command], errorBytes+size
+	c, problem := find(args)
+	command, n := name(args), errorBytes+size
 	switch {
+	case problem != "":
+		return n
 	case c.kind <= reads:
 		n += e.dry.measure(c.run, args)
 	case returnsData(args):
@@ -44,6 +48,9 @@ func (e *estimate) next(args [][]byte, size int) int {
 		n += e.added[string(args[1])]
 	case "keys", "scan":
 		n += e.written
+	}
+	if c.kind >= removes {
+		e.dry.removed += int64(len(args) - 1)
 	}
 	if c.kind == writes {
 		e.write(command, args, size)
@@ -82,7 +89,7 @@ func returnsData(args [][]byte) bool {
 	case "get", "getdel", "getrange", "getset", "mget", "hget", "hmget", "hgetall", "hkeys", "hvals", "keys", "scan":
 		return true
 	case "set":
-		return slices.ContainsFunc(args[3:], func(option []byte) bool { return strings.EqualFold(string(option), "get") })
+		return len(args) > 3 && slices.ContainsFunc(args[3:], func(option []byte) bool { return strings.EqualFold(string(option), "get") })
 	}
 	return false
 }
@@ -92,22 +99,54 @@ func returnsData(args [][]byte) bool {
 func (s *store) fit(b *batch) (first batch, replyBytes int) {
 	e := estimate{dry: run{store: s, now: s.now, dry: true}}
 	first = batch{commands: b.commands[:clockBytes], kind: b.kind}
-	var args [][]byte
-	rest, joined, total := b.commands[clockBytes:], b.joined, 0
-	for count := 1; count <= b.count; count++ {
-		size := len(rest)
-		_, args, _, rest, _ = redcon.ReadNextCommand(rest, args) // batch.add has written it
-		if total += e.next(args, size-len(rest)); total > maxReply {
+	joined, count, end, total := b.joined, 0, clockBytes, 0
+	for args, size := range parse(b.commands[clockBytes:]) {
+		if total += e.next(args, size); total > maxReply {
 			break
 		}
+		count, end = count+1, end+size
 		for len(joined) > 0 && joined[0].end <= count {
 			joined = joined[1:]
 		}
 		if len(joined) == 0 || count <= joined[0].begin {
-			first.commands, first.count, replyBytes = b.commands[:len(b.commands)-len(rest)], count, total
+			first.commands, first.count, replyBytes = b.commands[:end], count, total
 		}
 	}
 	return first, replyBytes
+}
+
+// fitsWhole returns the number of commands in a batch of the log, and whether their replies surely have at most maxReply bytes together.
+func (s *store) fitsWhole(commands []byte) (count int, fits bool) {
+	hasData := false
+	for args := range parse(commands) {
+		count++
+		hasData = hasData || returnsData(args)
+	}
+	if !hasData {
+		return count, true
+	}
+	e, total := estimate{dry: run{store: s, now: s.now, dry: true}}, 0
+	for args, size := range parse(commands) {
+		if total += e.next(args, size); total > maxReply {
+			return count, false
+		}
+	}
+	return count, true
+}
+
+// parse yields the words and the size in bytes of each command that batch.add has written.
+func parse(commands []byte) iter.Seq2[[][]byte, int] {
+	return func(yield func([][]byte, int) bool) {
+		var args [][]byte
+		for rest := commands; len(rest) > 0; {
+			size := len(rest)
+			complete, err := false, error(nil)
+			complete, args, _, rest, err = redcon.ReadNextCommand(rest, args)
+			if !complete || err != nil || !yield(args, size-len(rest)) {
+				return
+			}
+		}
+	}
 }
 
 // budget limits the memory for replies that are being built to maxReply bytes for all clients together.

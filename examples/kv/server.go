@@ -162,6 +162,7 @@ func (s *server) info() string {
 	line("# Clients\r\nconnected_clients:%d\r\nmaxclients:%d\r\n", s.clients.Load(), maxClients)
 	line("# Cluster\r\nname:%s\r\nprocessor:%d\r\nvoters:%v\r\nproblem:%s", r.Name, r.Processor, r.Voters, r.Problem)
 	line("epoch:%d\r\napplied:%d\r\ncommitted:%d\r\nlast:%d", r.Epoch, r.Applied, r.Committed, r.Last)
+	line("rules_version:%d", r.Version)
 	for _, o := range r.Others {
 		line("replica%d:present=%t,voter=%t,durable=%d", o.Processor, o.Present, o.Voter, o.Durable)
 	}

@@ -2,8 +2,10 @@ package main
 
 import (
 	"bufio"
+	"bytes"
 	"container/heap"
 	"encoding/binary"
+	"fmt"
 	"hash/crc32"
 	"io"
 	"maps"
@@ -11,9 +13,11 @@ import (
 	"strconv"
 
 	"github.com/tidwall/redcon"
+
+	"stampede/evs/replica"
 )
 
-// store is the state, the same at all replicas: it is a replica.Machine.
+// store is the state, the same at all replicas: it is a replica.Stepper.
 //
 // Its clock is the greatest time in any command so far. Each command carries the time on which the replicas agree (service.Clock),
 // so all replicas have the same clock at the same place in the log, and remove a key there when it expires. For example:
@@ -52,16 +56,41 @@ const (
 	clockBytes = 8
 )
 
-// Apply runs commands that one client has sent together. The time comes first, then the commands in the format of the
-// Redis protocol. The result has their replies.
-func (s *store) Apply(command []byte) []byte {
-	s.now = max(s.now, int64(binary.LittleEndian.Uint64(command)))
+// newestVersion is the newest version of the rules. Replicas of different programs apply the same log, so the effect and the reply of a
+// command never change within a version. A change, and also a new command, needs a new version and a test of replica.Step.Version.
+//
+//	0  When the replies to a batch have passed maxReply, its remaining commands are refused, even within a transaction.
+//	1  A batch whose replies could pass maxReply is refused as a whole.
+const newestVersion = 1
+
+// Apply runs a batch of commands that one client has sent together, by the rules of version 0. The time comes first, then the commands
+// in the format of the Redis protocol. The result has their replies.
+func (s *store) Apply(batch []byte) []byte {
+	r, commands := s.begin(batch)
+	r.all(commands)
+	return r.reply
+}
+
+// Step replaces Apply from version 1 on. A batch has the same format in both, because the version can change while it is on its way.
+func (s *store) Step(step *replica.Step, batch []byte) []byte {
+	if step.Cause != replica.Command {
+		return nil
+	}
+	r, commands := s.begin(batch)
+	if count, fits := s.fitsWhole(commands); !fits {
+		return bytes.Repeat(redcon.AppendError(nil, errTooMuch), count)
+	}
+	r.all(commands)
+	return r.reply
+}
+
+// begin advances the clock to the time of a batch, and removes the keys that have expired.
+func (s *store) begin(batch []byte) (r run, commands []byte) {
+	s.now = max(s.now, int64(binary.LittleEndian.Uint64(batch)))
 	for s.due(s.now) {
 		s.remove(s.expiry[0])
 	}
-	r := run{store: s, now: s.now}
-	r.all(command[clockBytes:])
-	return r.reply
+	return run{store: s, now: s.now}, batch[clockBytes:]
 }
 
 // read runs commands that change nothing, at a time by the clock of this host. It returns false if a key has expired by
@@ -241,6 +270,8 @@ func (s *store) Restore(in io.Reader) error {
 			return err
 		}
 		r := run{store: s, now: s.now}
-		r.one(c.Args)
+		if r.one(c.Args); r.reply[0] == '-' {
+			return fmt.Errorf("the snapshot is damaged, or needs a newer program: %s", bytes.TrimSpace(r.reply[1:]))
+		}
 	}
 }

@@ -19,12 +19,12 @@ import (
 
 // Two replicas apply the same random commands. One of them is often restored from a snapshot of the other.
 func TestReplicasAgree(t *testing.T) {
-	for v := range version + 1 {
-		t.Run(fmt.Sprint("version ", v), func(t *testing.T) { replicasAgree(t, v) })
+	for v := range format + 1 {
+		t.Run(fmt.Sprint("format ", v), func(t *testing.T) { replicasAgree(t, v) })
 	}
 }
 
-func replicasAgree(t *testing.T, version int) {
+func replicasAgree(t *testing.T, format int) {
 	seed := rand.Uint64()
 	t.Log("seed", seed)
 	r := rand.New(rand.NewPCG(seed, 0))
@@ -33,11 +33,11 @@ func replicasAgree(t *testing.T, version int) {
 	for i := range 20_000 {
 		now += int64(r.IntN(3000)) - 1000 // the clocks of different hosts
 		c := command{
-			Version: version, Now: now, Action: []string{"acquire", "renew", "release", "nonsense"}[r.IntN(4)], Lock: fmt.Sprint(r.IntN(5000)),
+			Format: format, Now: now, Action: []string{"acquire", "renew", "release", "nonsense"}[r.IntN(4)], Lock: fmt.Sprint(r.IntN(5000)),
 			Holder: fmt.Sprint(r.IntN(3)), Token: a.Token - uint64(r.IntN(5)), TTL: 1 + int64(r.IntN(1_000_000)),
 		}
 		for lock, l := range a.Leases { // a replica has known this one for its whole time, or a later renewal is missing there
-			if version > 0 {
+			if format > 0 {
 				c.Ended = map[string]term{lock: {l.Token, l.Renewed - uint64(r.IntN(2))}}
 			}
 			break

@@ -7,9 +7,11 @@ import (
 	"io"
 	"iter"
 	"time"
+
+	"stampede/evs/replica"
 )
 
-// locks is the state, the same at all replicas: it is a replica.Machine.
+// locks is the state, the same at all replicas: it is a replica.Stepper.
 //
 // It has no clock. Each replica measures for itself how long it has known a lease, and a lease is over when one of them has known it for its
 // whole time. That replica says so in its next command for this lock. For example:
@@ -23,7 +25,7 @@ type locks struct {
 	Token  uint64            // the last one that was given
 	Leases map[string]*lease // by the name of the lock; some may be over
 
-	// For commands of version 0 only: see timed.go.
+	// For commands of format 0 only: see timed.go.
 	Now    int64
 	TidyAt int64
 
@@ -35,7 +37,7 @@ type lease struct {
 	Holder string
 	term
 	TTL   int64 `json:",omitempty"` // in ms, from the last renewal on; 0: see Until
-	Until int64 // by locks.Now, if the last command for it was of version 0
+	Until int64 // by locks.Now, if the last command for it was of format 0
 
 	end  time.Time     // when this replica will have known it for its whole time
 	sum  uint64        // what it adds to locks.sum
@@ -50,15 +52,15 @@ type term struct {
 
 // command is a request, and its form in the log.
 type command struct {
-	Version int             `json:"version,omitempty"`
-	Now     int64           `json:"now,omitempty"`     // of version 0
-	Ended   map[string]term `json:"ended,omitempty"`   // leases that are over, by the name of the lock
-	Action  string          `json:"action"`            // acquire, renew or release
-	Lock    string          `json:"lock"`              //
-	Holder  string          `json:"holder,omitempty"`  // who wants to acquire the lock
-	Token   uint64          `json:"token,omitempty"`   // of the lease to renew or release
-	TTL     int64           `json:"ttl_ms,omitempty"`  // how long the lease lasts from now
-	Wait    int64           `json:"wait_ms,omitempty"` // how long the server tries to acquire the lock; Apply ignores it
+	Format int             `json:"version,omitempty"`
+	Now    int64           `json:"now,omitempty"`     // only in format 0
+	Ended  map[string]term `json:"ended,omitempty"`   // leases that are over, by the name of the lock
+	Action string          `json:"action"`            // acquire, renew or release
+	Lock   string          `json:"lock"`              //
+	Holder string          `json:"holder,omitempty"`  // who wants to acquire the lock
+	Token  uint64          `json:"token,omitempty"`   // of the lease to renew or release
+	TTL    int64           `json:"ttl_ms,omitempty"`  // how long the lease lasts from now
+	Wait   int64           `json:"wait_ms,omitempty"` // how long the server tries to acquire the lock; Apply ignores it
 }
 
 // result is the reply to a command: whether it succeeded, and who holds the lock now.
@@ -72,15 +74,40 @@ type result struct {
 // maxLocks is how many locks can be held.
 const maxLocks = 100_000
 
-// Apply does what a command says, and returns the result as JSON.
-func (s *locks) Apply(b []byte) []byte {
+// newestVersion is the newest version of the rules. Replicas of different programs apply the same log, so the effect and the result of a
+// command never change within a version. A change, and also a new action, needs a new version and a test of replica.Step.Version.
+//
+//	0  Commands of both formats take effect.
+//	1  Commands of format 0 have no effect. They cannot tell how long a lease of format 1 lasts, and would give its lock away.
+const newestVersion = 1
+
+// format is the format of the commands that this program submits. Release 0.1.0 submitted format 0: see timed.go.
+const format = 1
+
+// Apply does what a command says, by the rules of version 0, and returns the result as JSON.
+func (s *locks) Apply(b []byte) []byte { return s.execute(0, b) }
+
+// Step replaces Apply from version 1 on.
+func (s *locks) Step(step *replica.Step, b []byte) []byte {
+	if step.Cause != replica.Command {
+		return nil
+	}
+	return s.execute(step.Version, b)
+}
+
+func (s *locks) execute(version int, b []byte) []byte {
 	var c command
 	json.Unmarshal(b, &c) // an error would leave an action that does nothing
-	apply := s.apply
-	if c.Version == 0 {
-		apply = s.applyTimed
+	var r result
+	switch {
+	case c.Format > format: // clients cannot set it
+		panic(fmt.Sprintf("the log has a command of format %d, which needs a newer program", c.Format))
+	case c.Format == format:
+		r = s.apply(&c)
+	case version == 0:
+		r = s.applyTimed(&c)
 	}
-	b, _ = json.Marshal(apply(&c))
+	b, _ = json.Marshal(r)
 	return b
 }
 
@@ -190,7 +217,9 @@ func (s *locks) Restore(r io.Reader) error {
 		s.remove(lock) // wakes those who wait
 	}
 	*s = locks{}
-	err := json.NewDecoder(r).Decode(s)
+	d := json.NewDecoder(r)
+	d.DisallowUnknownFields() // a newer program has written them, and this one would lose them
+	err := d.Decode(s)
 	for lock, l := range s.Leases {
 		l.over = make(chan struct{})
 		s.count(lock, l)

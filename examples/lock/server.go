@@ -126,15 +126,11 @@ func (s *server) try(ctx context.Context, c command) (result, error) {
 	}
 }
 
-// version is that of the commands that this program gives. One that changes what a command does has another one, and still applies the
-// commands of all earlier versions as they did.
-const version = 1
-
 // do applies a command at all replicas.
 func (s *server) do(ctx context.Context, c command) (r result, err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
-	c.Version, c.Now = version, 0
+	c.Format, c.Now = format, 0
 	s.replica.Peek(func() { c.Ended = s.state.ended(slices.Values([]string{c.Lock})) })
 	b, err := json.Marshal(c)
 	if err == nil {
@@ -155,7 +151,7 @@ func (s *server) do(ctx context.Context, c command) (r result, err error) {
 
 // tidy removes the leases that are over. main calls it once a second: otherwise they would seem to last again for a replica that restarts.
 func (s *server) tidy() {
-	c := command{Version: version}
+	c := command{Format: format}
 	s.replica.Peek(func() { c.Ended = s.state.ended(maps.Keys(s.state.Leases)) })
 	if len(c.Ended) == 0 {
 		return

@@ -1,6 +1,6 @@
 package main
 
-// applyTimed does what a command of version 0 says, which logs from before version 1 have. It carries the time of the replica that has
+// applyTimed does what a command of format 0 says, which the logs of release 0.1.0 have. It carries the time of the replica that has
 // received it, and the greatest time so far decides whether a lease is over.
 func (s *locks) applyTimed(c *command) result {
 	s.Now = max(s.Now, c.Now)

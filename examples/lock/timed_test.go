@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// Logs of version 0 give the results and the state that they gave then.
+// Logs of format 0 give the results and the state that they gave then.
 func TestOldLog(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	s, now, sum := &locks{}, int64(0), crc32.NewIEEE()

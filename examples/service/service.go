@@ -1,4 +1,4 @@
-// Package service runs one replica of a service, with settings from flags. The examples kv and lock share it.
+// Package service runs one replica of a service, with settings from flags. The examples exchange, kv and lock share it.
 package service
 
 import (
@@ -58,6 +58,22 @@ func New(name string) *Service {
 	flag.StringVar(&s.daemon, "daemon", "", "the `socket` of a daemon that connects the replicas, in place of -id, -multicast, -bind, -peers, -key and -detect")
 	flag.StringVar(&s.http, "http", "", "the `address` and port for a monitoring system, such as 127.0.0.1:9751: it has /metrics for Prometheus and /readyz")
 	return s
+}
+
+// Versions says which versions of its rules the program knows, and defines the flag -max-version. The default is the oldest one, so
+// that a new program changes nothing, and the operator can go back to the previous program until the flag is raised.
+func (s *Service) Versions(oldest, newest int) {
+	s.options.MinVersion, s.options.MaxVersion = oldest, oldest
+	usage := fmt.Sprintf("the highest `version` of the rules that this replica offers, from %d to %d: "+
+		"the service switches when all replicas offer it, and never goes back (default %[1]d)", oldest, newest)
+	flag.Func("max-version", usage, func(v string) error {
+		n, err := strconv.Atoi(v)
+		if err != nil || n < oldest || n > newest {
+			return fmt.Errorf("this program knows the versions %d to %d", oldest, newest)
+		}
+		s.options.MaxVersion = n
+		return nil
+	})
 }
 
 func parseID(s string) (evs.ProcessorID, error) {
