@@ -85,6 +85,7 @@ func TestRelease(t *testing.T) {
 		"upgrade":         (*release).testUpgrade,
 		"voters":          (*release).testVoters,
 		"Python":          (*release).testPython,
+		"versions":        (*release).testVersions,
 		"stored data":     (*release).testData,
 	} {
 		t.Run(name, func(t *testing.T) {

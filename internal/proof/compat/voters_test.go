@@ -20,9 +20,7 @@ import (
 // of both versions meet in all four combinations.
 func (r *release) testVoters(t *testing.T) {
 	dir := t.TempDir()
-	older, newer := filepath.Join(dir, "older"), filepath.Join(dir, "newer")
-	output(t, r.root, "go", "build", "-o", older, r.overlay(t, func(string) bool { return true }), "./examples/kv")
-	output(t, r.root, "go", "build", "-o", newer, "./examples/kv")
+	older, newer := r.buildKV(t)
 	var addresses []string
 	for _, port := range testenv.FreePorts(t, "127.0.0.1", 4) {
 		addresses = append(addresses, port.String())

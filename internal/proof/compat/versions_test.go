@@ -1,0 +1,237 @@
+package compat
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"stampede/internal/proof/testenv"
+)
+
+// testVersions upgrades a released kv host by host under load: first to the present program, and then to version 1 of its rules.
+// Until that switch there is a way back. After it, the released program answers nothing, whatever its directory holds.
+func (r *release) testVersions(t *testing.T) {
+	if r.version == "0.1.0" {
+		t.Skip("replicas of 0.1.0 ignore the switch, and must be upgraded before it")
+	}
+	older, newer := r.buildKV(t)
+	s := startService(t, older)
+	voters, guest := s.hosts[:3], s.hosts[3]
+	for _, h := range voters {
+		s.replace(h, newer)
+	}
+	for _, h := range voters {
+		s.replace(h, newer, "-max-version", "1")
+	}
+	s.replace(voters[0], older)
+	s.stop(guest) // it has prevented the switch so far, and now the first voter does
+	s.awaitAnswers(voters...)
+	if v := s.version(voters[1]); v != "0" {
+		t.Fatalf("version %s is in force while a voter runs the released program", v)
+	}
+	s.replace(voters[0], newer, "-max-version", "1")
+	for _, h := range voters {
+		s.await("version 1", func() bool { return s.version(h) == "1" })
+	}
+
+	s.wantRefusal("a directory from before the switch", guest, older)
+	s.wantRefusal("a directory that ends at the switch", guest, older)
+	testenv.Must(t, os.RemoveAll(guest.dir))
+	s.wantRefusal("an empty directory", guest, older)
+	s.replace(guest, newer, "-max-version", "1")
+
+	for _, h := range s.hosts {
+		s.stop(h)
+	}
+	for _, h := range voters {
+		s.wantRefusal("going back", h, older)
+	}
+	s.wantRefusal("going back by the flag", voters[0], newer)
+	for _, h := range voters {
+		s.start(h, newer, "-max-version", "1")
+	}
+	s.awaitAnswers(voters...)
+}
+
+// buildKV returns the released and the present program of examples/kv.
+func (r *release) buildKV(t *testing.T) (older, newer string) {
+	older = r.once("kv-"+r.version, func(path string) {
+		output(t, r.root, "go", "build", "-o", path, r.overlay(t, func(string) bool { return true }), "./examples/kv")
+	})
+	return older, r.once("kv", func(path string) { output(t, r.root, "go", "build", "-o", path, "./examples/kv") })
+}
+
+// kvService is four replicas of kv, of which the first three vote. At each of them, a client increments the same counter all the time.
+type kvService struct {
+	t     *testing.T
+	ctx   context.Context
+	hosts []*kvHost
+
+	mu       sync.Mutex
+	sent     int // increments that may have taken effect
+	highest  int // highest value that was answered
+	answered map[int]bool
+}
+
+type kvHost struct {
+	dir, address string
+	flags        []string
+	process      *process
+	answers      int // guarded by kvService.mu
+}
+
+func startService(t *testing.T, program string) *kvService {
+	s := &kvService{t: t, ctx: testenv.Context(t), answered: map[int]bool{}}
+	ports := testenv.FreePorts(t, "127.0.0.1", 4)
+	var peers []string
+	for _, port := range ports {
+		peers = append(peers, port.String())
+	}
+	ctx, stop := context.WithCancel(s.ctx)
+	var clients sync.WaitGroup
+	t.Cleanup(func() { // runs after the replicas have been killed
+		stop()
+		clients.Wait()
+	})
+	for i, port := range ports {
+		h := &kvHost{dir: filepath.Join(t.TempDir(), "data"), address: fmt.Sprint("127.0.0.2:", port.Port())} // FreePorts holds it at 127.0.0.1
+		h.flags = []string{"-id", fmt.Sprint(i + 1), "-voters", "1,2,3", "-bind", peers[i], "-peers", strings.Join(peers, ","),
+			"-detect", "20s", "-timeout", "5m", "-data", h.dir, "-listen", h.address}
+		s.hosts = append(s.hosts, h)
+		s.start(h, program)
+		clients.Go(func() {
+			for ; ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
+				s.increment(h)
+			}
+		})
+	}
+	s.awaitAnswers(s.hosts...)
+	return s
+}
+
+// increment increments the counter at a host until the connection ends or a command fails. If an answered increment were lost, a later
+// answer would not be higher. If one took effect twice, an answer would in the end exceed the number of increments.
+func (s *kvService) increment(h *kvHost) {
+	c, err := net.Dial("tcp", h.address)
+	if err != nil {
+		return
+	}
+	defer c.Close()
+	for in := bufio.NewReader(c); ; time.Sleep(time.Millisecond) {
+		s.mu.Lock()
+		s.sent++
+		floor := s.highest
+		s.mu.Unlock()
+		fmt.Fprint(c, "INCR n\r\n")
+		reply, err := in.ReadString('\n')
+		var n int
+		fmt.Sscanf(reply, ":%d", &n)
+		s.mu.Lock()
+		switch {
+		case strings.HasPrefix(reply, "-CLUSTERDOWN"): // which has no effect
+			s.sent--
+		case err != nil || strings.HasPrefix(reply, "-UNKNOWN"):
+		case n <= floor || n > s.sent || s.answered[n]:
+			s.t.Errorf("%s answers %q after the answer %d, and after %d increments", h.address, reply, floor, s.sent)
+		default:
+			s.answered[n], s.highest = true, max(s.highest, n)
+			h.answers++
+		}
+		s.mu.Unlock()
+		if n == 0 {
+			return
+		}
+	}
+}
+
+func (s *kvService) start(h *kvHost, program string, flags ...string) {
+	h.process = start(s.t, slices.Concat([]string{program}, h.flags, flags)...)
+}
+
+func (s *kvService) stop(h *kvHost) {
+	h.process.cmd.Process.Signal(syscall.SIGTERM)
+	s.await("the end of a replica", h.hasEnded)
+}
+
+// replace restarts a host with another program or other flags, and waits until it answers.
+func (s *kvService) replace(h *kvHost, program string, flags ...string) {
+	s.t.Helper()
+	s.stop(h)
+	s.start(h, program, flags...)
+	s.awaitAnswers(h)
+}
+
+// wantRefusal starts a program that must end without any answer.
+func (s *kvService) wantRefusal(situation string, h *kvHost, program string) {
+	s.t.Helper()
+	before := s.answersOf(h)
+	s.start(h, program)
+	s.await("the refusal of "+situation, func() bool { return h.hasEnded() || s.answersOf(h) > before })
+	if s.answersOf(h) > before {
+		s.t.Fatalf("%s: the program answers by the rules of version 0", situation)
+	}
+	text, err := os.ReadFile(h.process.log)
+	testenv.Must(s.t, err)
+	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
+	s.t.Logf("%s: %v: %s", situation, h.process.cmd.ProcessState, lines[len(lines)-1])
+}
+
+// awaitAnswers waits until each host has given enough further answers for the replicas to compare their states.
+func (s *kvService) awaitAnswers(hosts ...*kvHost) {
+	s.t.Helper()
+	for _, h := range hosts {
+		enough := s.answersOf(h) + 70
+		s.await("answers of "+h.address, func() bool { return s.answersOf(h) >= enough || h.hasEnded() })
+		if h.hasEnded() {
+			s.t.Fatalf("the replica at %s has ended", h.address)
+		}
+	}
+}
+
+func (s *kvService) await(what string, done func() bool) {
+	s.t.Helper()
+	for ; !done(); time.Sleep(5 * time.Millisecond) {
+		if s.ctx.Err() != nil {
+			s.t.Fatalf("still waiting for %s", what)
+		}
+	}
+}
+
+func (s *kvService) answersOf(h *kvHost) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return h.answers
+}
+
+// version returns the version in force at a host with the present program.
+func (s *kvService) version(h *kvHost) string {
+	c, err := net.Dial("tcp", h.address)
+	testenv.Must(s.t, err)
+	defer c.Close()
+	fmt.Fprint(c, "INFO\r\nQUIT\r\n")
+	for lines := bufio.NewScanner(c); lines.Scan(); {
+		if version, ok := strings.CutPrefix(lines.Text(), "rules_version:"); ok {
+			return version
+		}
+	}
+	s.t.Fatal("INFO names no version")
+	return ""
+}
+
+func (h *kvHost) hasEnded() bool {
+	select {
+	case <-h.process.ended:
+		return true
+	default:
+		return false
+	}
+}
