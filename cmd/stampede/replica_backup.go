@@ -103,11 +103,15 @@ func clientTLS(ctx context.Context, ca, cert, key string) (*tls.Config, error) {
 // backUpPort gives up if the backup does not begin within some seconds. After that, it may take any time.
 func backUpPort(ctx context.Context, w io.Writer, address string, config *tls.Config) error {
 	const timeout = 5 * time.Second
-	ctx, cancel := context.WithCancel(ctx)
+	limited, cancel := context.WithCancel(ctx)
 	defer cancel()
 	timer := time.AfterFunc(2*timeout, cancel)
 	defer timer.Stop()
-	return client.Backup(ctx, client.Options{Addresses: []string{address}, TLS: config, Timeout: timeout}, timerStopper{w, timer})
+	err := client.Backup(limited, client.Options{Addresses: []string{address}, TLS: config, Timeout: timeout}, timerStopper{w, timer})
+	if errors.Is(err, context.Canceled) && ctx.Err() == nil {
+		return fmt.Errorf("no backup has begun within %v: check the address, and stampede replica status (%v)", 2*timeout, err)
+	}
+	return err
 }
 
 // timerStopper stops a timer when it is written to.

@@ -196,13 +196,16 @@ func emptied(b []byte) []byte {
 // report counts why the connection has ended, and tells the client.
 func (c *connection) report(cause error) {
 	e, ok := errors.AsType[*port.Error](cause)
+	stalled := errors.Is(cause, os.ErrDeadlineExceeded)
 	switch {
 	case errors.Is(cause, errNoVersions):
 		e = &port.Error{Code: port.Invalid, Text: "the service is at version 0, which has no sessions or events: give its replicas a Stepper and Options.MaxVersion"}
+	case stalled:
+		e = &port.Error{Code: port.Unavailable, Text: fmt.Sprintf("a frame has stalled for %v: send each frame whole", stallTimeout)}
 	case !ok:
 		e = &port.Error{Code: port.Unavailable, Text: cause.Error()}
 	}
-	if e.Code != port.Unavailable || errors.Is(cause, os.ErrDeadlineExceeded) {
+	if e.Code != port.Unavailable || stalled {
 		c.r.server.refused.Add(1)
 	}
 	if cause != context.Canceled && c.write(e.Append(nil)) != nil {

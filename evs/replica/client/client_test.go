@@ -30,6 +30,7 @@ func TestFailover(t *testing.T) {
 			simulate(t, 3, func(t *testing.T, s *service) {
 				const total = 3000
 				s.startAll()
+				connect(t.Context(), t, s.at("1")).Close() // waits until replica 1 serves
 				c := connect(t.Context(), t, s.at("1", "2", "3"))
 				var follower sync.WaitGroup
 				defer follower.Wait()
@@ -46,6 +47,22 @@ func TestFailover(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The replica takes part in the cluster, but falls behind.
+func TestMachineHangs(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *service) {
+		s.start(1, &echo{slow: 4 * time.Second})
+		s.start(2, &echo{})
+		s.start(3, &echo{})
+		connect(t.Context(), t, s.at("1")).Close() // waits until replica 1 serves
+		c := connect(t.Context(), t, s.at("1", "2"))
+		began := time.Now()
+		pump(t.Context(), t, c, 1, 1, func(uint64) {})
+		if took := time.Since(began); took > 1500*time.Millisecond {
+			t.Errorf("no answer for %v of simulated time", took)
+		}
+	})
 }
 
 // followPump checks that the events are the commands of pump.

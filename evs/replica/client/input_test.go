@@ -45,8 +45,8 @@ func TestBadInput(t *testing.T) {
 		{"an early acknowledgement", hello + frame(port.TypeAck, 1), "expected command 1"},
 		{"a short frame", hello + "\x01\x00\x00\x00\x02", "too short"},
 		{"an endless frame", hello + "\xff\xff\xff\xff" + strings.Repeat("x", 1<<20), "length 4294967295"},
-		{"half a length", hello + "\x09", "timeout"},
-		{"half a long command", hello + string(long[:200_000]), "timeout"},
+		{"half a length", hello + "\x09", "stalled for 5s"},
+		{"half a long command", hello + string(long[:200_000]), "stalled for 5s"},
 	}
 	simulate(t, 1, func(t *testing.T, s *service) {
 		s.startAll()

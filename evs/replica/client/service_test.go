@@ -14,6 +14,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"stampede/evs"
 	"stampede/evs/evstest"
@@ -27,13 +28,15 @@ import (
 type echo struct {
 	count  uint64
 	result []byte
-	faulty bool // emits other events
+	faulty bool          // emits other events
+	slow   time.Duration // of each command
 }
 
 // longResult is a command whose result has 1 MiB more.
 const longResult = "long"
 
 func (m *echo) Apply(command []byte) []byte {
+	time.Sleep(m.slow)
 	m.count++
 	m.result = append(binary.LittleEndian.AppendUint64(m.result[:0], m.count), command...)
 	if string(command) == longResult {
