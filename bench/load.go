@@ -77,7 +77,7 @@ func newLoad(h handle, a *assignment) *load {
 	payload := newPayload(s.Size, fillers.of(s.Data))
 	l := &load{
 		handle: h, a: a, scenario: s, guarantee: guarantees.of(s.Guarantee), payload: payload, iov: [][]byte{payload},
-		polls: s.via() == viaPoll,
+		polls: s.via().polls(),
 		timed: uint64(min(max(1, timedBytes/max(1, s.Size)), timedMost)),
 		check: newCheck(s.Size, s.Senders, s.clients(), guarantees.of(s.Guarantee)),
 		late:  newHistogram(), own: newHistogram(), everyone: newHistogram(), peaks: make([]int64, parts),

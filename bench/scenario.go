@@ -155,13 +155,17 @@ const (
 	viaServe          // a function on the loop's goroutine, which also sends in a flood
 	viaPoll           // one goroutine spins: it sends, and calls Poll
 	viaDaemon         // as viaReceive, in programs that use the processor of a daemon
-	viaLibevs         // the same in C, with libevs, and a flag at messages that others follow at once
+	viaDaemonPoll     // as viaPoll, in such programs
+	viaLibevs         // as viaDaemon in C, with libevs, and a flag at messages that others follow at once
 	viaLibevsEach     // the same without that flag, as programs written for Corosync send
 	viaLibevsRing     // the same with the rings in shared memory
 )
 
 // daemon reports whether programs use the processor of a daemon.
 func (v Via) daemon() bool { return v >= viaDaemon }
+
+// polls reports whether programs receive with Handle.Poll.
+func (v Via) polls() bool { return v == viaPoll || v == viaDaemonPoll }
 
 // inC reports whether these programs are written in C.
 func (v Via) inC() bool { return v >= viaLibevs }
@@ -211,7 +215,7 @@ var (
 		{"raw", rawSockets}, {"roundtrip", roundTrip}, {"corosync-udp", corosyncUDP}, {"corosync-knet", corosyncKnet},
 		{"raft", raft}, {"etcd", etcd}}
 	vias = choices[Via]{{"auto", viaAuto}, {"receive", viaReceive}, {"serve", viaServe}, {"poll", viaPoll},
-		{"daemon", viaDaemon}, {"libevs", viaLibevs}, {"libevs-each", viaLibevsEach}, {"libevs-ring", viaLibevsRing}}
+		{"daemon", viaDaemon}, {"daemon-poll", viaDaemonPoll}, {"libevs", viaLibevs}, {"libevs-each", viaLibevsEach}, {"libevs-ring", viaLibevsRing}}
 )
 
 // EngineWords are the words of engines, for the description of a flag.
@@ -458,7 +462,7 @@ func (s *Scenario) via() Via {
 
 // spins reports whether each host needs a CPU of its own, because it never sleeps.
 func (s *Scenario) spins() bool {
-	return s.via() == viaPoll || s.Wait == "spin" && !s.via().daemon() && (s.Echo || s.engine() == roundTrip)
+	return s.via().polls() || s.Wait == "spin" && !s.via().daemon() && (s.Echo || s.engine() == roundTrip)
 }
 
 // sealed reports whether datagrams are encrypted and authenticated.

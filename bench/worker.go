@@ -153,7 +153,7 @@ func Work(ctx context.Context, in io.Reader, out io.Writer) error {
 // openPinned is open in a process that has only this worker, and so may be pinned.
 func openPinned(ctx context.Context, a *assignment) (x *system, err error) {
 	var cpus []int
-	if a.Scenario.spins() && !a.isStranger() {
+	if a.Scenario.spins() && !a.isStranger() && !a.Scenario.via().daemon() { // a daemon with one CPU does not spin
 		if cpus, err = pin(a); err != nil {
 			return nil, err
 		}

@@ -62,7 +62,7 @@ func (f *labFlags) define(flags *pflag.FlagSet) {
 	flags.StringVar(&o.Transport, "transport", "multicast", "multicast|unicast")
 	flags.StringVar(&o.Socket, "socket", "udp", "udp|portable|raw|ring")
 	flags.IntVar(&o.IP, "ip", 4, "version of IP: 4|6")
-	flags.BoolVar(&o.Daemon, "daemon", false, "run each processor in a daemon, which a program on its host uses; faults hit the daemon")
+	flags.BoolVar(&o.Daemon, "daemon", false, "run each processor in a daemon, which a program on its host uses, by rings or by socket; faults hit the daemon")
 	flags.BoolVar(&o.Poll, "poll", false, "let the programs receive with Handle.Poll; each of them spins")
 	flags.BoolVar(&o.Service, "service", false, "also run a replica of a service beside each processor (package evs/replica), call it, and check that all answers fit")
 	flags.DurationVar(&o.ChangeVoters, "change-voters", 5*time.Second, "with --service: how often each replica changes the voters, on average; 0 means never")

@@ -53,6 +53,7 @@ func (f *nodeFlags) define(flags *pflag.FlagSet) {
 	o := &f.options
 	f.settings.define(flags, processorFlags)
 	flags.StringVar(&o.Dial, "dial", "", "use the processor of the daemon with this socket, and wait for the daemon; the settings are the daemon's then")
+	flags.BoolVar(&o.SocketOnly, "socket-only", false, "with --dial: use no rings in shared memory")
 	flags.StringVar(&o.Group, "group", "node", "group to join and to send to")
 	flags.BoolVar(&o.Poll, "poll", false, "receive with Handle.Poll, which spins and occupies a core")
 	flags.Float64Var(&o.Rate, "rate", 0, "messages/s to send (default none)")

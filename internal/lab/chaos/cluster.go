@@ -135,6 +135,8 @@ func (c *cluster) start(h *host) (err error) {
 	name := "node" // as the daemon knows it
 	if c.o.Client != "" {
 		client, name = append([]string{c.o.Client}, client[2:]...), filepath.Base(c.o.Client)
+	} else if program == c.o.Program && (h.id+len(h.traces))%2 == 1 { // the transports alternate between hosts and lives
+		client = append(client, "--socket-only")
 	}
 	daemon := []string{program, "daemon", "--daemon-socket", daemonSocket, "--daemon-allow-users", "0", "--daemon-first-clients", name}
 	if h.run, err = c.launch(h, life, "daemon", append(daemon, c.processorArgs(h, program)...)); err != nil {

@@ -30,9 +30,10 @@ type Options struct {
 	// Dial is the socket of a daemon whose processor is used. Config is not used then. No
 	// other program may send through that daemon, since a short message has no room for
 	// its count.
-	Dial  string
-	Group string // to join and to send to
-	Poll  bool   // receive with Handle.Poll, which occupies a core
+	Dial       string
+	SocketOnly bool   // with Dial: see evs.HandleOptions.SocketOnly
+	Group      string // to join and to send to
+	Poll       bool   // receive with Handle.Poll, which occupies a core
 
 	Rate       float64         // messages/s; 0 = none are sent
 	Size       int             // bytes of a message
@@ -151,7 +152,7 @@ func (n *node) open(ctx context.Context) (err error) {
 		return err
 	}
 	for {
-		n.h, err = evs.Dial(ctx, n.o.Dial, evs.HandleOptions{Name: ClientName, GroupChanges: true})
+		n.h, err = evs.Dial(ctx, n.o.Dial, evs.HandleOptions{Name: ClientName, GroupChanges: true, SocketOnly: n.o.SocketOnly})
 		if err == nil {
 			return n.h.Join(ctx, n.group, visitors)
 		}

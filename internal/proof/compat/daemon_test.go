@@ -2,11 +2,13 @@ package compat
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -58,6 +60,9 @@ func (r *release) testDaemon(t *testing.T) {
 	message := fields(t, older.exchange(t, r.older))
 	missing(t, "recv --json of a released client", message, fields(t, newer.exchange(t, r.older)))
 	missing(t, "recv --json", message, fields(t, newer.exchange(t, r.newer)))
+	older.stream(t, r.newer, r.newer)
+	newer.stream(t, r.older, r.newer)
+	newer.stream(t, r.newer, r.older)
 	for _, verb := range []string{"clients", "groups", "members", "status"} {
 		old := fields(t, older.ask(t, r.older, verb, "--json"))
 		missing(t, verb+" --json of a released client", old, fields(t, newer.ask(t, r.older, verb, "--json")))
@@ -97,6 +102,26 @@ func (d *daemon) exchange(t *testing.T, program string) string {
 	d.ask(t, program, "wait", group, "--timeout", "1m")
 	d.ask(t, program, "send", "--group", group, "hello")
 	return p.await(t, `(.*}\n)`)
+}
+
+// stream passes more messages from one program to another than any socket or ring holds, and checks them.
+func (d *daemon) stream(t *testing.T, sender, receiver string) {
+	const n = 3000
+	group := "from " + filepath.Base(sender)
+	var lines strings.Builder
+	for i := range n {
+		fmt.Fprintln(&lines, i, strings.Repeat("x", i*i%2000))
+	}
+	var got strings.Builder
+	recv := exec.CommandContext(testenv.Context(t), receiver, "recv", group, "--raw", "--count", fmt.Sprint(n), "--socket", d.socket)
+	recv.Stdout = &got
+	testenv.Must(t, recv.Start())
+	d.ask(t, sender, "wait", group, "--timeout", "5m")
+	send := exec.CommandContext(testenv.Context(t), sender, "send", "--lines", "--group", group, "--socket", d.socket)
+	send.Stdin = strings.NewReader(lines.String())
+	if err := errors.Join(send.Run(), recv.Wait()); err != nil || got.String() != lines.String() {
+		t.Errorf("%s to %s: %d of %d bytes, or others: %v", sender, receiver, got.Len(), lines.Len(), err)
+	}
 }
 
 // ask runs a client of the daemon.
