@@ -22,7 +22,7 @@ import (
 // that waits for the descriptor of SyscallConn should therefore call TryReceive, not Poll.
 //
 // Several handles of a processor may poll, also on different goroutines. While a handle of the processor
-// is in Serve, and through a daemon, Poll only takes the events that are waiting. In package evstest,
+// is in Serve, and through a daemon, Poll only takes the events that are waiting; from a daemon's ring, without a system call. In package evstest,
 // it waits for them for up to a millisecond of simulated time.
 //
 // If spinning goroutines occupy all of GOMAXPROCS, Poll lets the others run. See docs/latency.md.

@@ -22,8 +22,8 @@ type Router interface {
 	Route(to []Outlet, e *Event, run int)
 	// Flush ends a series of calls of Route.
 	Flush()
-	// Poll lets the router send messages, without blocking. A processor with WaitSpin calls it between its
-	// passes, and looks for no more work from it until the next pass if it returns false.
+	// Poll lets the router send messages, without blocking. A processor with WaitSpin calls it before each pass,
+	// and all the time for as long as it returns true.
 	Poll() bool
 }
 
@@ -155,7 +155,8 @@ func (h *local) followOutlet() {
 // pollRouter lets the router send the messages of programs if the loop spins. It reports whether there are such programs.
 func (p *Processor) pollRouter() bool {
 	r := p.routing.router.Load()
-	return p.facts.Wait == sock.Spin && r != nil && (*r).Poll()
+	pollsCard := p.facts.BusyPoll.Mode == sock.ModeOn // only Network.Wait does that
+	return p.facts.Wait == sock.Spin && !pollsCard && r != nil && (*r).Poll()
 }
 
 // spinForRouter replaces a pass and the wait after it, which would not notice what pollRouter looks for.

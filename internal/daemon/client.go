@@ -95,7 +95,7 @@ func (c *client) run() {
 	}
 	err = c.serve()
 	if c.handle != nil {
-		c.handle.Close()
+		c.handle.Close() // before the bye, which may have to wait
 	}
 	if c.counted {
 		c.s.countJoined(c.name, -1)

@@ -1,54 +1,38 @@
-// Package daemon lets many programs share one processor. A Server accepts a
-// connection from each program, checks what the program may do, and opens a handle
-// for it. Programs are not trusted: one that breaks the protocol loses its connection
-// and does not affect the others.
+// Package daemon lets many programs share one processor. Run is the whole daemon, from start to stop. Its
+// Server accepts a connection from each program, a client. Programs are not trusted: one that breaks the protocol
+// loses its connection and does not affect the others.
 //
-// Run is the whole daemon: processor, socket and Server, from start to stop.
+// # The way of an event
 //
-// # How an event reaches a program
+//	processor's loop ──> router ──> queue of client 7 ──> ringTransport   ──> program
+//	                            └─> queue of client 8 ──> socketTransport ──> program
 //
-// Each client has a socket for requests and one for events, and a goroutine for each. So its
-// requests are executed whether it reads its events or not:
+//  1. The loop gives each event to the router once, with the queues of all clients that get it. The messages of one
+//     datagram come as one run (router.go).
+//  2. The router encodes events for the same receivers as a batch. A ring takes runs as they are; for a socket, each
+//     message becomes a record. At the end of the pass, or earlier, the router passes the batch to the queues.
+//  3. An empty queue writes the batch straight to its transport, still on the loop (queue.go). The hello has chosen the
+//     transport for good (transport.go). Neither kind blocks.
+//  4. What the transport does not take, or the loop has no time to write, waits in the queue. It is stored once for
+//     all clients of a user (memory.go, blocks.go). A goroutine writes it when the program reads, and ends when the
+//     queue is empty. Until then, later events wait behind it.
+//  5. A client is disconnected when its queue reaches its limit, or when the memory for all queues is used up. But if
+//     it has asked to hold the cluster, a long queue makes the senders wait (queue.Backlog).
 //
-//	request socket ── client.serve ──> Handle.McastGroups, Join, …
-//	event socket  <── client.deliver ── Handle.Receive
+// # The way of a request
 //
-// What happens to an event depends on how the program reads:
+// The client's goroutine copies requests from the socket or the request ring, checks them, and calls the client's
+// handle (client.go, requests.go). So requests are executed whether the program reads its events or not. A loop that
+// spins takes plain messages from the rings itself (requestring.go).
 //
-//   - It reads: an eventWriter turns the event into a record, and writes it to the socket. Long writes go
-//     through shared memory.
-//   - It reads slowly: the socket is full. The record waits in the queue of the eventSocket, and a
-//     goroutine writes it when the program reads. If the program does not catch up within milliseconds, its user's relay
-//     receives its events, until it has read all of them.
-//   - It never reads: the same, but the queue grows. The daemon disconnects the program when the queue has
-//     reached its limit, or when the clientMemory is used up.
-//   - It reads slowly, and may make the cluster wait (client.hold): there is no queue. The eventWriter waits for the
-//     program, events stay at the handle, and the senders of the cluster wait.
+// # Other parts
 //
-// # Parts
-//
-//	Run            daemon.go       starts and stops everything; listen_unix.go, keepsocket.go: the socket
-//	Server         server.go       accepts clients, and disconnects them when it stops
-//	               policy.go       which user may do what
-//	               users.go        how many connections, clients and groups there may be, and of one user
-//	               first.go        which programs must be there before the processor joins the cluster
-//	client         client.go       one connection, from start to end
-//	               handshake.go    accepts or refuses the client, and opens its handle and its event socket
-//	               requests.go     executes its requests; services.go: who may send to replicas
-//
-//	client.deliver deliver.go      receives the events of the handle, and calls the eventWriter
-//	               turns.go        how many clients are written to at the same time
-//	eventWriter    eventwriter.go  writes events to one client, through its socket or shared memory
-//	               records.go      converts events to records
-//	eventSocket    eventsocket.go  writes without blocking, and queues what the socket does not accept
-//	relay          relay.go        receives the events of all clients of one user that are behind
-//	clientMemory   memory.go       has the queues of all clients, and disconnects a client when it is full
-//	blockPool      blocks.go       gets memory from the system, and gives it back
-//	               limits.go       limits and times of these parts
-//
-//	Control        control.go      the other side: a connection to a daemon, for operators
-//	               admin.go        answers its queries and commands; keys.go: those for the cluster's keys
-//	counters       counters.go     what operators see of the Server
-//	               http.go         answers monitoring systems; metrics.go, visitors.go
-//	               loglimit.go     how much programs may add to the log
+//	daemon.go      starts and stops everything; listen_unix.go, keepsocket.go: the socket
+//	server.go      accepts clients, and disconnects them when it stops
+//	handshake.go   accepts or refuses a client, and opens its parts; attach.go: an event socket without a descriptor
+//	policy.go      which user may do what; services.go: who may send to replicas; users.go: how much a user may have
+//	first.go       which programs must be there before the processor joins the cluster
+//	limits.go      sizes and times on the way of an event; records.go converts events to records
+//	admin.go       answers queries and commands; keys.go: those for the keys; control.go: the operator's side
+//	counters.go    what operators see; http.go, metrics.go, visitors.go: for monitoring; loglimit.go limits the log
 package daemon

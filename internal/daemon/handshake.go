@@ -90,6 +90,7 @@ func (c *client) handshake() (err error) {
 	return c.open(r, hello, policy)
 }
 
+// readHello reads the first request, which is a hello or an attach.
 func (c *client) readHello() (r ipc.Request, hello ipc.Hello, err error) {
 	c.requests = ipc.NewBuffer(ipc.MaxHelloBytes)
 	b, err := c.readRequest()
@@ -99,14 +100,10 @@ func (c *client) readHello() (r ipc.Request, hello ipc.Hello, err error) {
 	if err == nil {
 		err = r.Parse(b)
 	}
-	if err == nil && r.Op == ipc.OpAttach {
-		return r, hello, nil
-	}
-	if err == nil && r.Op != ipc.OpHello {
-		err = fmt.Errorf("the first request is %v, not hello", r.Op)
-	}
-	if err == nil {
+	if err == nil && r.Op == ipc.OpHello {
 		err = hello.Parse(r.Body)
+	} else if err == nil && r.Op != ipc.OpAttach {
+		err = fmt.Errorf("the first request is %v, not hello", r.Op)
 	}
 	return r, hello, err
 }
@@ -240,7 +237,6 @@ func (c *client) createRings(asked uint8) (file *os.File) {
 		c.memory, file, err = ipcio.CreateMemory(requests, events)
 	}
 	if err != nil {
-		c.account.freeBuffers()
 		c.s.logger.Debug("no rings for a client, it uses the sockets", "client", c.id, "error", err)
 	}
 	return file

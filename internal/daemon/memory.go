@@ -65,18 +65,6 @@ func (a *account) close() {
 // remove removes an account and its buffers. m.mu is held.
 func (m *clientMemory) remove(a *account) {
 	delete(m.accounts, a)
-	m.removeBuffers(a)
-}
-
-// freeBuffers undoes addBuffer and addRings.
-func (a *account) freeBuffers() {
-	a.memory.mu.Lock()
-	a.memory.removeBuffers(a)
-	a.memory.mu.Unlock()
-}
-
-// removeBuffers removes the buffers of an account. m.mu is held.
-func (m *clientMemory) removeBuffers(a *account) {
 	m.used -= a.buffers
 	m.buffers -= a.buffers
 	a.buffers = 0
@@ -280,7 +268,7 @@ func (m *clientMemory) chooseVictim(uid uint32, a *account) *account {
 	for other := range m.accounts {
 		switch {
 		case other.waiting.Load() == 0:
-		case victim == nil, blocks(other) > blocks(victim),
+		case victim == nil, other.uid != victim.uid && blocks(other) > blocks(victim),
 			other.uid == victim.uid && (victim.waiting.Load() == 0 || lastRead(other) < lastRead(victim)):
 			victim = other
 		}

@@ -24,7 +24,7 @@ func isForService(groups []evs.Group, message []byte) bool {
 
 // mayTell returns an error if the client may not send this message to these groups.
 func (c *client) mayTell(groups []evs.Group, message []byte) error {
-	if !replication.IsForReplicas(message) {
+	if !isForService(groups, message) {
 		return nil
 	}
 	for i := range groups {

@@ -41,7 +41,6 @@ func (s eventSocket) close() { s.conn.Close() }
 type ringTransport struct {
 	eventSocket
 	ring  *ipcio.RingWriter
-	bells [64]byte // memory for reading doorbells
 }
 
 func (t *ringTransport) write(parts [][]byte) (n int, full bool, err error) {
@@ -58,7 +57,7 @@ func (t *ringTransport) write(parts [][]byte) (n int, full bool, err error) {
 
 func (t *ringTransport) wait() (err error) {
 	for err == nil && t.ring.PrepareSleep() {
-		_, err = t.conn.Read(t.bells[:])
+		_, err = t.conn.Read(make([]byte, 64))
 	}
 	return err
 }
