@@ -64,7 +64,7 @@ func (f *labFlags) define(flags *pflag.FlagSet) {
 	flags.IntVar(&o.IP, "ip", 4, "version of IP: 4|6")
 	flags.BoolVar(&o.Daemon, "daemon", false, "run each processor in a daemon, which a program on its host uses, by rings or by socket; faults hit the daemon")
 	flags.BoolVar(&o.Poll, "poll", false, "let the programs receive with Handle.Poll; each of them spins")
-	flags.BoolVar(&o.Service, "service", false, "also run a replica of a service beside each processor (package evs/replica), call it, and check that all answers fit")
+	flags.BoolVar(&o.Service, "service", false, "also run a replica of a service beside each processor (package evs/replica), call and follow it from inside and outside the cluster, upgrade it, back it up, and check all that its clients see")
 	flags.DurationVar(&o.ChangeVoters, "change-voters", 5*time.Second, "with --service: how often each replica changes the voters, on average; 0 means never")
 	flags.StringVar(&o.Client, "client", "", "with --daemon: the program that uses it, which takes the flags of stampede node --dial")
 	flags.StringVar(&o.Older, "older", "", "an older stampede, which every second host runs until a fault restarts its processor")

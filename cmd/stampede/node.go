@@ -65,6 +65,8 @@ func (f *nodeFlags) define(flags *pflag.FlagSet) {
 	flags.StringVar(&o.Service, "service", "", "also run a replica of a service of counters in this directory, call it, and record the calls there (default none)")
 	flags.Var(newList(&o.Voters, parseProcessor), "voters", "the first voters of the service, such as 1,2,3")
 	flags.DurationVar(&o.ChangeVoters, "change-voters", 0, "how often, on average, to make another majority of them the voters (default never)")
+	flags.StringVar(&o.VersionFile, "version-file", "", "file with the highest version that the replica offers; the node opens the replica again when it changes (default version 0)")
+	flags.StringVar(&o.Serve, "serve", "", "TCP address at which the replica serves all clients outside the cluster, from version 1 on (default none)")
 	flags.StringVar(&o.Trace, "trace", "", "append a trace to this file")
 }
 

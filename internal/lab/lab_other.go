@@ -14,3 +14,6 @@ func New(context.Context, int) (*Lab, error) {
 
 // Close does nothing.
 func (l *Lab) Close() error { return nil }
+
+// Enter fails, as New does.
+func (h *Host) Enter(func()) error { return ErrUnsupported }

@@ -13,6 +13,7 @@
 package chaos
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +26,7 @@ import (
 	"time"
 
 	"stampede/internal/lab"
+	"stampede/internal/lab/ledger"
 	"stampede/internal/lab/node"
 	"stampede/internal/proof/linear"
 	"stampede/internal/proof/trace"
@@ -125,6 +127,8 @@ type Result struct {
 	Done   []Done
 	Report *verify.Report // of all traces; nil if they could not be judged
 	Calls  *linear.Report // of the service; nil if there was none
+	// Outside is what the clients outside the cluster have seen of the service; nil if they never started.
+	Outside *ledger.Report
 }
 
 // Done is a fault that happened.
@@ -191,7 +195,10 @@ func (c *cluster) run(ctx context.Context, r *Result) error {
 		return err
 	}
 	began := time.Now()
-	err := c.startAll()
+	err := c.advanceService(ctx)
+	if err == nil {
+		err = c.startAll()
+	}
 	if err == nil {
 		err = c.awaitOneConfiguration(ctx)
 	}
@@ -200,11 +207,12 @@ func (c *cluster) run(ctx context.Context, r *Result) error {
 		fmt.Fprintf(c.o.Out, "%8.3f s  all %d hosts in configuration %v\n", 0.0, c.o.Hosts, c.hosts[1].tail.config)
 		err = c.runFaults(ctx, r)
 	}
+	outside := c.judgeOutside(ctx, r, err == nil)
 	if ctx.Err() != nil {
-		return err
+		return cmp.Or(err, context.Cause(ctx))
 	}
 	end := wallClock()
-	err = errors.Join(err, c.stop())
+	err = errors.Join(outside, err, c.stop())
 	lives, report, judgement := c.judge(ctx)
 	r.Report = report
 	measure(r.Done, lives, end)
@@ -236,6 +244,9 @@ func (c *cluster) runFaults(ctx context.Context, r *Result) error {
 			r.Done[s.fault].Ended = now
 		}
 		if err = errors.Join(err, c.readTraces()); err != nil { // so that there is little to read at the end
+			return err
+		}
+		if err := c.advanceService(ctx); err != nil {
 			return err
 		}
 	}

@@ -1,9 +1,11 @@
 package chaos
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -31,6 +33,7 @@ type cluster struct {
 	hosts     []*host  // from 1: hosts[0] is nil
 	died      chan *process
 	present   []*Fault // faults of the network that last
+	outside   outside
 }
 
 // host is one host, and what runs or ran on it.
@@ -223,6 +226,10 @@ func (c *cluster) nodeArgs(h *host, program string) []string {
 			all = append(all, strconv.Itoa(h.id))
 		}
 		args = append(args, "--service", c.serviceDir(h), "--voters", strings.Join(all, ","), "--change-voters", c.o.ChangeVoters.String())
+		if program == c.o.Program {
+			_, port, _ := net.SplitHostPort(c.addresses[h.id-1])
+			args = append(args, "--serve", ":"+port, "--version-file", c.versionFile())
+		}
 	}
 	return append(args, c.o.NodeArgs...)
 }
@@ -322,6 +329,8 @@ func (c *cluster) wait(ctx context.Context, until time.Time) error {
 		return nil
 	case p := <-c.died:
 		return c.processEnded(p)
+	case <-c.outside.failed():
+		return cmp.Or(context.Cause(ctx), errOutside)
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}

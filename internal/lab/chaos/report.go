@@ -46,6 +46,12 @@ func (r *Result) Print(w io.Writer) error {
 	if r.Calls != nil {
 		fmt.Fprintf(w, "service: %v\n", r.Calls)
 	}
+	switch {
+	case r.Outside != nil:
+		fmt.Fprintf(w, "outside: %v\n", r.Outside)
+	case r.Calls != nil:
+		fmt.Fprintln(w, "outside: no clients, because the older program ran until the end")
+	}
 	_, err := fmt.Fprintf(w, "together %v after the start and %v after the last fault\n", r.Formed.Round(time.Millisecond), r.Healed.Round(time.Millisecond))
 	return err
 }

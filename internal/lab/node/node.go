@@ -52,6 +52,11 @@ type Options struct {
 	Voters  []evs.ProcessorID
 	// ChangeVoters is how often this node changes the voters, on average. 0 = never.
 	ChangeVoters time.Duration
+	// VersionFile holds the highest version that the replica offers. When that rises, the node opens the replica again.
+	// "" or no file = version 0.
+	VersionFile string
+	// Serve is the TCP address at which the replica serves clients outside the cluster, from version 1 on. "" = none.
+	Serve string
 
 	Trace  string // the file to which the trace is appended; "" = none
 	Logger *slog.Logger
@@ -83,6 +88,10 @@ func (o *Options) Validate() error {
 		return fmt.Errorf("change-voters %v is negative", o.ChangeVoters)
 	case o.Service != "" && len(o.Voters) == 0:
 		return errors.New("service: needs --voters")
+	case o.Service == "" && o.VersionFile != "":
+		return errors.New("version-file: needs --service")
+	case o.Serve != "" && o.VersionFile == "":
+		return errors.New("serve: needs --version-file")
 	case o.Count > 0 && o.Rate == 0:
 		return fmt.Errorf("count %d needs a rate", o.Count)
 	}

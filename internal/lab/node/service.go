@@ -3,20 +3,22 @@ package node
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
+	"io/fs"
 	"math/rand/v2"
+	"net"
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"stampede/evs"
 	"stampede/evs/replica"
+	"stampede/internal/lab/ledger"
 	"stampede/internal/proof/linear"
 )
 
@@ -37,17 +39,6 @@ const (
 	DataDir   = "data"
 )
 
-// counters is the state of the service.
-type counters map[string]int
-
-func (c counters) Apply(command []byte) []byte {
-	name, _, _ := bytes.Cut(command, ballast[:1])
-	c[string(name)]++
-	return strconv.AppendInt(nil, int64(c[string(name)]), 10)
-}
-func (c counters) Snapshot(w io.Writer) error { return json.NewEncoder(w).Encode(c) }
-func (c counters) Restore(r io.Reader) error  { clear(c); return json.NewDecoder(r).Decode(&c) }
-
 // ballast follows the name of a counter in each command, so that replicas soon notice when their disk is full.
 var ballast = make([]byte, 4<<10)
 
@@ -56,13 +47,13 @@ func add(counter string) []byte { return append([]byte(counter), ballast...) }
 // service is one life of the replica.
 type service struct {
 	*replica.Replica
-	state  counters
+	state  map[string]int
 	voters []evs.ProcessorID
 	record *linear.Recorder
 	calls  atomic.Uint64
 }
 
-// serve runs the replica and its callers until ctx ends.
+// serve runs the replica until ctx ends, and opens it again for each new version.
 func (n *node) serve(ctx context.Context) error {
 	if n.o.Service == "" {
 		return nil
@@ -70,6 +61,43 @@ func (n *node) serve(ctx context.Context) error {
 	if err := os.MkdirAll(n.o.Service, 0o777); err != nil {
 		return err
 	}
+	for ctx.Err() == nil {
+		version, err := n.version()
+		if err != nil {
+			return err
+		}
+		err = n.serveVersion(ctx, version)
+		// The voters change the version without a replica that is absent and no voter. That one must end when it returns.
+		outdated := errors.Is(err, replica.ErrConflict) && strings.Contains(err.Error(), "MaxVersion")
+		if newest, _ := n.version(); err != nil && !(outdated && newest > version) {
+			return err
+		}
+	}
+	return nil
+}
+
+// version reads Options.VersionFile.
+func (n *node) version() (int, error) {
+	text, err := os.ReadFile(n.o.VersionFile)
+	if errors.Is(err, fs.ErrNotExist) {
+		return 0, nil
+	}
+	return parse(bytes.TrimSpace(text), err)
+}
+
+// awaitVersion returns when ctx ends or the version has changed. Nodes notice that at different times.
+func (n *node) awaitVersion(ctx context.Context, version int) {
+	for await(ctx, time.After(rand.N(2*time.Second))) == nil {
+		if newest, _ := n.version(); newest != version {
+			return
+		}
+	}
+}
+
+// serveVersion runs the replica and its callers until ctx ends or the version changes.
+func (n *node) serveVersion(ctx context.Context, version int) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	record, err := linear.NewRecorder(filepath.Join(n.o.Service, CallsFile), rand.Uint64())
 	if err != nil {
 		return err
@@ -79,12 +107,29 @@ func (n *node) serve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s := &service{state: counters{}, voters: n.o.Voters, record: record}
-	s.Replica, err = replica.Open(ctx, h, s.state, replica.Options{Name: "counters", Voters: n.o.Voters, Dir: filepath.Join(n.o.Service, DataDir)})
+	n.o.Logger.Info("opening the replica", "max_version", version)
+	m := ledger.NewMachine()
+	s := &service{state: m.Counters, voters: n.o.Voters, record: record}
+	s.Replica, err = replica.Open(ctx, h, m, replica.Options{
+		Name: "counters", Voters: n.o.Voters, Dir: filepath.Join(n.o.Service, DataDir), MaxVersion: version, KeepBytes: ledger.KeepBytes,
+	})
 	if err != nil {
 		return err
 	}
+	defer s.Close()
+	n.o.Logger.Info("opened the replica")
 	var callers sync.WaitGroup
+	if n.o.Serve != "" && version > 0 {
+		l, err := net.Listen("tcp", n.o.Serve)
+		if err != nil {
+			return err
+		}
+		callers.Go(func() { s.Serve(ctx, l, replica.AllowAll) })
+	}
+	go func() {
+		n.awaitVersion(ctx, version)
+		cancel()
+	}()
 	for i := range serviceCallers {
 		callers.Go(func() {
 			if err := s.call(ctx, i); err != nil && ctx.Err() == nil {
@@ -100,12 +145,11 @@ func (n *node) serve(ctx context.Context) error {
 	if n.o.ChangeVoters > 0 {
 		callers.Go(func() { s.changeVoters(ctx, n.o.ChangeVoters) })
 	}
-	err = s.Wait(ctx)
-	callers.Wait()
-	s.Close()
-	if ctx.Err() != nil {
-		return nil
+	if err = s.Wait(ctx); !errors.Is(err, replica.ErrConflict) && ctx.Err() != nil {
+		err = nil
 	}
+	cancel()
+	callers.Wait()
 	return err
 }
 

@@ -1,0 +1,111 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	"stampede/evs"
+	"stampede/evs/replica/client"
+	"stampede/internal/lab/ledger"
+)
+
+// outside is the clients of the service that are not in the cluster. They run in the lab's process, so they
+// outlive all replicas. Their sockets are on the hosts, so the faults of the network hit them.
+type outside struct {
+	*ledger.Clients           // nil until the clients have started
+	version         int       // highest version that the replicas are told to offer
+	raisedAt        time.Time // when version last rose
+}
+
+// versionFile is the path of the file from which the nodes read outside.version.
+func (c *cluster) versionFile() string { return filepath.Join(c.dir, "version") }
+
+// advanceService raises the version of the service when that is due, and starts the clients with version 1. It waits
+// until no host runs Options.Older, because a released replica ends at the first change of version.
+func (c *cluster) advanceService(ctx context.Context) error {
+	o := &c.outside
+	older := slices.ContainsFunc(c.hosts[1:], func(h *host) bool { return c.runsOlder(h, max(len(h.traces)-1, 0)) })
+	if !c.o.Service || older || o.version == ledger.MaxVersion || time.Since(o.raisedAt) < min(c.o.Duration/2, 30*time.Second) {
+		return nil
+	}
+	o.version, o.raisedAt = o.version+1, time.Now()
+	if o.Clients == nil {
+		o.Clients = ledger.Start(ctx, ledger.Options{Client: c.clientOptions, Processor: c.loneProcessor, Dir: c.dir})
+	}
+	next := c.versionFile() + ".new"
+	if err := os.WriteFile(next, []byte(strconv.Itoa(o.version)), 0o666); err != nil {
+		return err
+	}
+	return os.Rename(next, c.versionFile())
+}
+
+// clientOptions puts connection i on one host, and makes it try the next host first.
+func (c *cluster) clientOptions(i int) client.Options {
+	i %= len(c.addresses)
+	dial := func(ctx context.Context, address string) (conn net.Conn, err error) {
+		entered := c.lab.Hosts[i].Enter(func() { conn, err = new(net.Dialer).DialContext(ctx, "tcp", address) })
+		return conn, errors.Join(err, entered)
+	}
+	return client.Options{Addresses: slices.Concat(c.addresses[i+1:], c.addresses[:i+1]), Dial: dial, Timeout: time.Second}
+}
+
+// loneProcessor opens a processor on the loopback interface of the first host.
+func (c *cluster) loneProcessor() (p *evs.Processor, err error) {
+	config := evs.Config{ID: 1, Bind: netip.MustParseAddrPort("127.0.0.1:0"), Logger: slog.New(slog.DiscardHandler)}
+	entered := c.lab.Hosts[0].Enter(func() { p, err = evs.New(config) })
+	return p, errors.Join(err, entered)
+}
+
+// failed is closed when a client has found an error.
+func (o *outside) failed() <-chan struct{} {
+	if o.Clients == nil {
+		return nil
+	}
+	return o.Failed()
+}
+
+// errOutside ends the faults early. judgeOutside returns the cause.
+var errOutside = errors.New("the faults ended early")
+
+// judgeOutside stops the clients. If the cluster is healed, they first wait for all that is due.
+func (c *cluster) judgeOutside(ctx context.Context, r *Result, healed bool) error {
+	o := &c.outside
+	if o.Clients == nil {
+		return nil
+	}
+	if healed {
+		ctx, cancel := context.WithTimeout(ctx, c.o.Settle)
+		defer cancel()
+		o.Finish(ctx, o.version)
+	}
+	report, err := o.Stop()
+	r.Outside, o.Clients = &report, nil
+	if err == nil && !report.Ahead.IsZero() && !clocksAhead(r.Done, report.Ahead) {
+		err = fmt.Errorf("the agreed time was ahead at %v, though at most one clock was", report.Ahead)
+	}
+	if err != nil {
+		return failure{fmt.Errorf("outside the cluster: %w", err)}
+	}
+	return nil
+}
+
+// clocksAhead reports whether the clocks of several hosts were ahead in the minute before a time. On a busy machine,
+// readings of clocks and results take that long to arrive.
+func clocksAhead(done []Done, at time.Time) bool {
+	hosts := map[int]bool{}
+	for _, d := range done {
+		if d.Kind == Clock && d.Ahead > 0 && d.Began <= at.UnixNano() && (d.Ended == 0 || d.Ended > at.Add(-time.Minute).UnixNano()) {
+			hosts[d.Hosts[0]] = true
+		}
+	}
+	return len(hosts) > 1
+}
