@@ -72,7 +72,7 @@ func span(us float64) string {
 
 func briefColumns(runs []Scenario) []column {
 	others := []column{briefP50, briefP99}
-	if slices.ContainsFunc(runs, func(s Scenario) bool { return s.disturbed() }) {
+	if slices.ContainsFunc(runs, func(s Scenario) bool { return s.measuresGap() }) {
 		others = append(others, briefGap)
 	}
 	if slices.ContainsFunc(runs, func(s Scenario) bool { return s.Join > 0 }) {
@@ -161,7 +161,7 @@ func writeChecked(w io.Writer, results []Result) {
 			continue
 		}
 		right++
-		messages += r.PerHost[0].Delivered
+		messages += r.delivered()
 		if r.Kill != "" {
 			who = "each host that lived"
 		}

@@ -174,7 +174,7 @@ func (c *cluster) show(w *process, m *mark) {
 	w.last = *m
 	slowest := w.rate
 	for _, other := range c.workers {
-		if !other.isDaemon && other.stage != gone && other.host <= c.deliverers() {
+		if !other.isDaemon && other.stage != gone && c.delivers(other.host) {
 			slowest = min(slowest, other.rate)
 		}
 	}
@@ -183,18 +183,21 @@ func (c *cluster) show(w *process, m *mark) {
 	}
 }
 
-// deliverers returns how many hosts have deliveries. Those of a service are answers, at the hosts with callers.
-func (c *cluster) deliverers() int {
-	if c.scenario.engine().service() {
-		return c.scenario.Senders
+// delivers reports whether a host has deliveries. Those of a service are answers, at its gateway or at the hosts with callers.
+func (c *cluster) delivers(host int) bool {
+	switch s := c.scenario; {
+	case s.hasGateway():
+		return host > s.Hosts
+	case s.engine().service():
+		return host <= s.Senders
 	}
-	return c.scenario.Hosts
+	return host <= c.scenario.Hosts
 }
 
 // ready waits until all workers are ready. Corosync's ring forms after several
 // seconds, and later on a busy machine.
 func (c *cluster) ready(ctx context.Context) error {
-	store := time.Duration(c.scenario.Join) * 100 * time.Millisecond // the state
+	store := time.Duration(c.scenario.Join+c.scenario.State) * 100 * time.Millisecond // the state
 	return c.await(ctx, ready, time.Minute+store, nil)
 }
 
@@ -230,6 +233,9 @@ func (c *cluster) collect(ctx context.Context) ([][]*outcome, error) {
 		return nil, err
 	}
 	hosts := make([][]*outcome, c.scenario.Hosts)
+	if c.scenario.hasGateway() {
+		hosts = append(hosts, nil)
+	}
 	for _, w := range c.workers {
 		if w.stage == gone {
 			continue

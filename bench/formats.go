@@ -57,7 +57,7 @@ func WriteBenchstat(w io.Writer, results []Result) error {
 		if !r.hasGap() || r.DeliveredPerS+r.GapMS == 0 {
 			continue
 		}
-		fmt.Fprintf(&b, "Benchmark%s-%d %d", r.path(), r.Cores, max(1, r.PerHost[0].Delivered))
+		fmt.Fprintf(&b, "Benchmark%s-%d %d", r.path(), r.Cores, max(1, r.delivered()))
 		add := func(unit string, v float64) {
 			if v > 0 {
 				fmt.Fprintf(&b, " %.6g %s", v, unit)

@@ -18,6 +18,9 @@ func (r *Result) notes() (notes []string) {
 	if r.Kill != "" && r.Error == "" {
 		notes = append(notes, fmt.Sprintf("configuration changes after the crash: %d", r.Changes))
 	}
+	if r.BackupS > 0 {
+		notes = append(notes, fmt.Sprintf("the backup took %.1f s", r.BackupS))
+	}
 	notes = append(notes, r.fallbackNote()...)
 	if r.LackedCPU != "" {
 		notes = append(notes, r.LackedCPU)

@@ -11,6 +11,11 @@ var relations = []struct {
 }{
 	{"raft", false, func(s *Scenario) { ofService(s, "raft") }},
 	{"etcd", false, func(s *Scenario) { ofService(s, "etcd") }},
+	{"local", false, func(s *Scenario) { // callers in the program of a replica, as many as there may be, in place of a gateway
+		if s.hasGateway() {
+			s.Clients, s.InFlight = min(s.InFlight, MaxClients), 0
+		}
+	}},
 	{"safe", true, func(s *Scenario) { // the same, held by all in place of a majority
 		if s.engine() == replicaInMemory {
 			s.Engine, s.Guarantee, s.Via = "stampede", "safe", "receive"

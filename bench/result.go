@@ -35,6 +35,8 @@ type Result struct {
 	GapMS float64 `json:"gap_ms,omitempty"`
 	// How long the last host needed to join, if it did.
 	JoinS float64 `json:"join_s,omitempty"`
+	// How long the backup took, if there was one.
+	BackupS float64 `json:"backup_s,omitempty"`
 
 	// From the time at which a message was to be sent to its delivery, at its sender
 	// and at all hosts. In a flood, of some messages, from the call that sent them.
@@ -185,6 +187,14 @@ func (r *Result) hasGap() bool {
 	return r.Wrong() == nil || r.Error == "" && r.Kill != "" && r.Changes > 1
 }
 
+// delivered returns how many messages or answers the first host that receives them got in the whole run.
+func (r *Result) delivered() uint64 {
+	if r.InFlight > 0 {
+		return r.PerHost[len(r.PerHost)-1].Delivered
+	}
+	return r.PerHost[0].Delivered
+}
+
 // Peer reports whether the result is another project's.
 func (r *Result) Peer() bool {
 	e, ok := engines.find(r.Engine)
@@ -204,8 +214,11 @@ func (r *Result) add(hosts [][]*outcome, machine machineTime) {
 		}
 		h := r.addHost(i+1, workers, &sum)
 		r.PerHost = append(r.PerHost, h)
-		if i < r.Senders {
+		switch {
+		case i < r.Senders:
 			sent[i] = h.Sent
+		case i == r.Hosts: // a gateway's commands count as those of host 1
+			sent[0] = h.Sent
 		}
 		if h.DeliveredPerS < r.DeliveredPerS {
 			r.DeliveredPerS, r.DurationS = h.DeliveredPerS, h.DurationS
@@ -234,11 +247,11 @@ func (r *Result) add(hosts [][]*outcome, machine machineTime) {
 
 // addShortage records whether the hosts lacked CPU time.
 func (r *Result) addShortage(sum *totals, machine machineTime) {
-	if r.asked.engine().peer() || r.asked.strangers() > 0 { // their processes would count as other programs
+	if r.asked.engine().peer() || r.Forged != "" { // their processes would count as other programs
 		return
 	}
 	r.CPUWaitPercent = min(100, 100*ratio(float64(sum.cpuWait), float64(sum.measured)))
-	own := sum.cpu / int64(max(1, len(r.PerHost))) * int64(r.Hosts) // a killed host reports nothing, and is not another program
+	own := sum.cpu / int64(max(1, len(r.PerHost))) * int64(r.Hosts+r.asked.strangers()) // a killed host reports nothing, and is not another program
 	r.LackedCPU = machine.shortage(own, r.CPUWaitPercent)
 	if r.LackedCPU == "" && r.asked.spins() && r.Machines == 0 && r.Hosts > r.Cores && r.CPUWaitPercent >= 5 {
 		r.LackedCPU = fmt.Sprintf("lacked CPU time: %d hosts spin on %d cores", r.Hosts, r.Cores)
@@ -282,7 +295,8 @@ func (r *Result) addHost(host int, workers []*outcome, sum *totals) HostResult {
 			h.Delivered += c.Delivered
 			h.Chain = fmt.Sprintf("%016x", c.Order.Chain)
 			r.Changes = max(r.Changes, c.Changes)
-			if r.asked.disturbed() {
+			r.BackupS += c.Backup.Seconds()
+			if r.asked.measuresGap() {
 				r.GapMS = max(r.GapMS, float64(c.Gap)/1e6)
 			}
 			c.Own.addTo(sum.own)
@@ -342,7 +356,7 @@ func (r *Result) withhold() {
 	if !r.hasGap() {
 		r.GapMS = 0
 	}
-	r.DeliveredPerS, r.MBPerS, r.CPUNsPerDelivery, r.JoinS = 0, 0, 0, 0
+	r.DeliveredPerS, r.MBPerS, r.CPUNsPerDelivery, r.JoinS, r.BackupS = 0, 0, 0, 0, 0
 	r.LatencyUS, r.LatencyAllUS, r.latency = nil, nil, nil
 	for i := range r.PerHost {
 		r.PerHost[i].DeliveredPerS, r.PerHost[i].CPUS, r.PerHost[i].Delays = 0, 0, nil

@@ -23,7 +23,8 @@
 // table.go and brief.go show them, with the remarks of notes.go. output.go replaces files, which formats.go and report.go fill.
 //
 // A worker: worker.go talks with the parent, system.go opens what is measured, load.go
-// sends and receives, with poll.go and echo.go, and check.go follows the order. raw.go and bare.go
+// sends and receives, with poll.go and echo.go, and check.go follows the order. service.go and gateway.go
+// call replicated services, from inside and outside the cluster, and tally.go is their machine. raw.go and bare.go
 // have the engines that are sockets alone, rawformat.go the datagrams of the first, and loss.go
 // loses datagrams. The load client in C (package cclient) is a worker too.
 package bench

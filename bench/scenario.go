@@ -2,6 +2,7 @@ package bench
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -10,6 +11,7 @@ import (
 
 	"stampede/bench/cclient"
 	"stampede/evs"
+	outside "stampede/evs/replica/client"
 	"stampede/internal/lab"
 	"stampede/sock"
 )
@@ -25,6 +27,8 @@ const (
 	MaxMTU     = sock.MaxDatagram + 20 + 8 // with the headers of IPv4 and UDP
 
 	MaxReceiveBuffer = 1 << 30 // the kernel doubles it into an int
+
+	maxStateMB = 100_000
 )
 
 // Scenario describes one run.
@@ -72,6 +76,11 @@ type Scenario struct {
 	Lab    bool    `json:"lab"`               // in network namespaces instead of the loopback interface
 	Cut    bool    `json:"cut,omitempty"`     // the lab cuts trains into packets before the link
 
+	InFlight int    `json:"in_flight,omitempty"` // commands that a client outside a replicated service keeps in flight; 0 = there is no such client
+	State    int    `json:"state_mb,omitempty"`  // MB that the service holds before that client begins
+	During   string `json:"during,omitempty"`    // what happens to that service in the measured time: backup or version; "" = nothing
+	Follower string `json:"follower,omitempty"`  // what a follower of that service's output does: reads or hangs; "" = there is no output
+
 	Machines int `json:"machines,omitempty"` // that are there for hosts, one for each; 0 = all hosts are on this one
 }
 
@@ -102,6 +111,10 @@ func (s *Scenario) Flags(flags *pflag.FlagSet) {
 	flags.BoolVar(&s.Echo, "echo", s.Echo, "time round trips between two hosts: host 2 answers host 1 (default rate 1000)")
 	flags.StringVar(&s.Kill, "kill", s.Kill, "who is killed in the measured time; needs 3 hosts: "+killings.String())
 	flags.IntVar(&s.Join, "join", s.Join, "let the last host join a replicated service in the measured time, and get a state of so many MB")
+	flags.IntVar(&s.InFlight, "in-flight", s.InFlight, "let one client outside a replicated service, on a further host, keep so many commands in flight")
+	flags.IntVar(&s.State, "state", s.State, "with --in-flight: MB that the service holds")
+	flags.StringVar(&s.During, "during", s.During, "with --in-flight: take a backup or change the version in the measured time: "+duringBackup+"|"+duringVersion)
+	flags.StringVar(&s.Follower, "follower", s.Follower, "with --in-flight: emit each command, to a follower that "+followerReads+"|"+followerHangs)
 	flags.StringVar(&s.NewKey, "new-key", s.NewKey, "change the key in the measured time, with --seal on: "+seals.String())
 	flags.StringVar(&s.Forged, "forged", s.Forged, fmt.Sprintf("who gets %d,000 datagrams/s with a wrong tag: %s", forgedPerMS, forgeries))
 	flags.StringVar(&s.Transport, "transport", s.Transport, transports.String())
@@ -280,6 +293,7 @@ func (s *Scenario) Validate() error {
 	s.validateLoad(refuse)
 	s.validateNetwork(refuse)
 	s.validateEngine(refuse)
+	s.validateGateway(refuse)
 	if s.Echo {
 		s.validateEcho(refuse)
 	}
@@ -314,7 +328,7 @@ func (s *Scenario) validateLoad(refuse func(bool, string, ...any)) {
 	refuse(s.Clients > 1 && !daemon && !s.engine().service(), "clients %d with via %s: only a daemon or a replicated service has several", s.Clients, s.Via)
 	refuse(!(s.Load >= 0 && s.Load <= 100), "load %g is not within 0 to 100 percent", s.Load)
 	refuse(kill && s.Hosts < 3, "kill %s with %d hosts: it takes three, so that two survive and can be compared", s.Kill, s.Hosts)
-	refuse(kill && s.Senders < 2, "kill %s with one sender: it is the one that dies", s.Kill)
+	refuse(kill && s.Senders < 2 && !s.hasGateway(), "kill %s with one sender: it is the one that dies", s.Kill)
 	refuse(kill && s.Duration < minAfterKill, "kill %s with a duration of %v: it takes %v to see what follows", s.Kill, s.Duration, minAfterKill)
 	refuse(s.changesKey() && !s.sealed(), "new-key on with seal off: without a key there is nothing to change; add --seal on")
 	refuse(s.changesKey() && s.Duration < minAfterKill, "new-key on with a duration of %v: it takes %v to see what follows", s.Duration, minAfterKill)
@@ -346,6 +360,29 @@ func (s *Scenario) validateEcho(refuse func(bool, string, ...any)) {
 	refuse(e == roundTrip && s.Size > sock.MaxDatagram, "size %d with echo and engine roundtrip: a datagram has at most %d bytes", s.Size, sock.MaxDatagram)
 }
 
+// The values of During and Follower.
+const (
+	duringBackup, duringVersion  = "backup", "version"
+	followerReads, followerHangs = "reads", "hangs"
+)
+
+func (s *Scenario) validateGateway(refuse func(bool, string, ...any)) {
+	s.During, s.Follower = strings.ToLower(s.During), strings.ToLower(s.Follower)
+	if s.InFlight == 0 {
+		refuse(s.State != 0 || s.During != "" || s.Follower != "", "state, during and follower need --in-flight")
+		return
+	}
+	refuse(s.InFlight < 0 || s.InFlight > outside.Window, "in-flight %d is not within 1 to %d", s.InFlight, outside.Window)
+	refuse(s.engine() != replicaOnDisk && s.engine() != replicaInMemory, "in-flight %d with engine %s: add --engine replica", s.InFlight, s.Engine)
+	refuse(s.Senders > 1 || s.Clients > 1 || s.Rate > 0 || s.Join > 0 || s.Forged != none, "in-flight %d with senders, clients, rate, join or forged: "+
+		"one client sends a command for each answer", s.InFlight)
+	refuse(s.State < 0 || s.State > maxStateMB, "state %d is not within 0 to %d MB", s.State, maxStateMB)
+	refuse(!slices.Contains([]string{"", duringBackup, duringVersion}, s.During), "during %q is none of %s, %s", s.During, duringBackup, duringVersion)
+	refuse(!slices.Contains([]string{"", followerReads, followerHangs}, s.Follower), "follower %q is none of %s, %s", s.Follower, followerReads, followerHangs)
+	refuse(s.During != "" && s.killed() > 0, "during %s with kill %s: choose one", s.During, s.Kill)
+	refuse(s.During == duringVersion && s.Hosts < 3, "during %s with %d hosts: it takes three, so that a majority runs while one is upgraded", s.During, s.Hosts)
+}
+
 // validateEngine refuses what an engine does not have.
 func (s *Scenario) validateEngine(refuse func(bool, string, ...any)) {
 	e := s.engine()
@@ -359,9 +396,8 @@ func (s *Scenario) validateEngine(refuse func(bool, string, ...any)) {
 	}
 	own := e == stampede || e == replicaOnDisk || e == replicaInMemory
 	if s.Join != 0 {
-		const most = 100_000
 		without(!own || !e.service(), "join", s.Join, "only a service of package evs/replica can be joined")
-		refuse(s.Join < 0 || s.Join > most, "join %d is not within 0 to %d MB", s.Join, most)
+		refuse(s.Join < 0 || s.Join > maxStateMB, "join %d is not within 0 to %d MB", s.Join, maxStateMB)
 		refuse(s.Senders >= s.Hosts, "join %d with %d senders of %d hosts: the last one has no callers", s.Join, s.Senders, s.Hosts)
 		refuse(killings.of(s.Kill), "join %d with kill %s: choose one", s.Join, s.Kill)
 	}
@@ -420,6 +456,17 @@ func (s *Scenario) cpus() (list []int, err error) {
 func (s Scenario) named() Scenario {
 	s.Name = "flood"
 	switch {
+	case s.hasGateway():
+		s.Name = fmt.Sprintf("%d in flight", s.InFlight)
+		if s.State > 0 {
+			s.Name += fmt.Sprintf(", %d MB", s.State)
+		}
+		if s.During != "" {
+			s.Name += ", " + s.During
+		}
+		if s.followed() {
+			s.Name += ", follower " + s.Follower
+		}
 	case s.Echo:
 		s.Name = fmt.Sprintf("echo %g/s", s.Rate)
 	case s.Load > 0:
@@ -480,11 +527,32 @@ func (s *Scenario) event() string {
 		return "the key is changed"
 	case s.Join > 0:
 		return "a host joins"
+	case s.During == duringBackup:
+		return "a backup begins"
+	case s.During == duringVersion:
+		return "the last replica is upgraded"
 	}
 	return ""
 }
 
 func (s *Scenario) disturbed() bool { return s.event() != "" }
+
+// measuresGap reports whether the longest time without a delivery is a figure of the run.
+func (s *Scenario) measuresGap() bool { return s.disturbed() || s.hasGateway() }
+
+// hasGateway reports whether the commands of a service come from a client outside the cluster.
+func (s *Scenario) hasGateway() bool { return s.InFlight > 0 }
+
+// followed reports whether a service has output, and a follower of it.
+func (s *Scenario) followed() bool { return s.Follower != "" }
+
+// lastVersion returns the version that a service with a gateway has at the end of the run. It begins with 1.
+func (s *Scenario) lastVersion() int {
+	if s.During == duringVersion {
+		return 2
+	}
+	return 1
+}
 
 // joining returns how many hosts join a replicated service in the measured time: one or none.
 func (s *Scenario) joining() int { return min(s.Join, 1) }

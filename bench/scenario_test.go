@@ -125,6 +125,12 @@ func TestRefusals(t *testing.T) {
 		{func(s *Scenario) { s.Engine, s.Join, s.Senders = "replica", 10, 1 }, ""},
 		{func(s *Scenario) { s.Engine, s.Join = "replica", 10 }, "the last one has no callers"},
 		{func(s *Scenario) { s.Engine, s.Join = "replica", -1 }, "join -1 is not within"},
+		{func(s *Scenario) { s.Engine, s.InFlight, s.Senders, s.Kill = "replica", 10, 1, "sequencer" }, ""},
+		{func(s *Scenario) { s.Engine, s.InFlight, s.Senders = "replica", 16385, 1 }, "in-flight 16385 is not within"},
+		{func(s *Scenario) { s.Engine, s.InFlight = "replica", 10 }, "in-flight 10 with senders"},
+		{func(s *Scenario) { s.Engine, s.InFlight, s.Senders, s.During = "replica", 10, 1, "lunch" }, `during "lunch" is none of`},
+		{func(s *Scenario) { s.InFlight, s.Senders = 10, 1 }, "add --engine replica"},
+		{func(s *Scenario) { s.Engine, s.Follower = "replica", "hangs" }, "need --in-flight"},
 		{func(s *Scenario) { s.Join, s.Senders = 10, 1 }, "join 10 with engine stampede"},
 		{func(s *Scenario) { s.Engine = "raft" }, "engine raft needs lab"},
 		{func(s *Scenario) { s.Engine, s.Lab = "etcd", true }, "senders 3 with engine etcd"},
@@ -347,7 +353,7 @@ func TestShortSuitesAreShort(t *testing.T) {
 	if sum := total(func(q *Request) { q.Suites = []string{"quick"} }); sum > 30*time.Second {
 		t.Errorf("quick sends for %v", sum)
 	}
-	if sum := total(func(q *Request) { q.Suites, q.Smoke = []string{"all"}, true }); sum > 12*time.Second {
+	if sum := total(func(q *Request) { q.Suites, q.Smoke = []string{"all"}, true }); sum > 14*time.Second {
 		t.Errorf("the smoke of all sends for %v", sum)
 	}
 }

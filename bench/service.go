@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -216,8 +217,16 @@ func openReplica(ctx context.Context, a *assignment) (*system, error) {
 	r := &replicaService{}
 	c := newCallers(r, a, t)
 	c.watcher = watcher
+	var machine replica.Machine = t
+	upgrades := s.During == duringVersion && a.Host == s.Hosts
+	if s.hasGateway() {
+		machine, o.MinVersion, o.MaxVersion = &steppedTally{tally: t, emits: s.followed()}, 1, s.lastVersion()
+	}
+	if upgrades {
+		o.MaxVersion-- // this replica holds the others back until the measured time
+	}
 	open := func(ctx context.Context) (err error) {
-		if r.Replica, err = replica.Open(ctx, h, t, o); err == nil {
+		if r.Replica, err = replica.Open(ctx, h, machine, o); err == nil {
 			err = r.Read(ctx, func() {}) // it has begun, and this replica has what was answered before
 		}
 		return err
@@ -232,8 +241,21 @@ func openReplica(ctx context.Context, a *assignment) (*system, error) {
 		}
 		return x, nil
 	}
+	if upgrades {
+		x.disturb = func(ctx context.Context) (err error) {
+			r.Close()
+			o.MaxVersion++
+			if h, err = p.Handle(evs.HandleOptions{}); err != nil {
+				return err
+			}
+			return open(ctx)
+		}
+	}
 	if err = open(ctx); err == nil && a.Host == 1 {
-		err = c.fill(ctx, s.Join)
+		err = c.fill(ctx, s.Join+s.State)
+	}
+	if err == nil && s.hasGateway() {
+		err = r.serve(ctx, a.Bind)
 	}
 	if err != nil {
 		return nil, errors.Join(err, x.close())
@@ -246,6 +268,15 @@ type replicaService struct{ *replica.Replica }
 
 func (s *replicaService) Do(ctx context.Context, _ int, command []byte) error {
 	_, err := s.Replica.Do(ctx, command)
+	return err
+}
+
+// serve serves clients at an address until ctx or the replica ends.
+func (s *replicaService) serve(ctx context.Context, address netip.AddrPort) error {
+	l, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(address))
+	if err == nil {
+		go s.Serve(ctx, l, replica.AllowAll)
+	}
 	return err
 }
 

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"stampede/internal/proof/testenv"
 )
 
 // Real replicas, each on a processor of its own, over the loopback interface.
@@ -33,6 +35,28 @@ func TestReplicas(t *testing.T) {
 			}
 			if answers == 0 || (r.JoinS > 0) != (s.Join > 0) {
 				t.Errorf("%d answers, joined in %g s", answers, r.JoinS)
+			}
+		})
+	}
+}
+
+// A gateway checks each result, and its own order is compared with that of the replicas.
+func TestGateway(t *testing.T) {
+	for _, line := range []string{"in-flight=1 follower=hangs", "in-flight=50 follower=reads during=version", "in-flight=50 state=1 during=backup"} {
+		t.Run(line, func(t *testing.T) {
+			t.Parallel()
+			s := short()
+			s.Engine, s.Hosts, s.Senders = "replica-memory", 3, 1
+			for _, a := range parseLine(line, s.Hosts) {
+				testenv.Must(t, s.set(a.flag, a.values[0]))
+			}
+			testenv.Must(t, s.Validate())
+			b := newTestBench(goroutine(open))
+			b.stalled = time.Minute
+			r := b.run(testenv.Context(t), &site{}, &s)
+			testenv.Must(t, r.Wrong())
+			if g := r.PerHost[s.Hosts]; g.Sent == 0 || g.Delivered != g.Sent || g.Chain != r.PerHost[0].Chain || r.GapMS == 0 || (r.BackupS > 0) != (s.State > 0) {
+				t.Errorf("gateway %+v, gap %g ms, backup %g s", g, r.GapMS, r.BackupS)
 			}
 		})
 	}

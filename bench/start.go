@@ -156,6 +156,9 @@ func assign(s *Scenario, where *site) ([]assignment, error) {
 	if !s.multicast() || s.engine().peer() {
 		common.Peers = own
 	}
+	if s.hasGateway() {
+		common.Replicas = own[:s.Hosts]
+	}
 	all := make([]assignment, len(own))
 	for i := range all {
 		all[i] = common

@@ -31,8 +31,11 @@ const (
 	toStranger                       // the second stranger
 )
 
-// strangers returns the number of hosts that are not in the cluster.
+// strangers returns the number of hosts that are not in the cluster: a gateway, or those of a run with forgeries.
 func (s *Scenario) strangers() int {
+	if s.hasGateway() {
+		return 1
+	}
 	if forgeries.of(s.Forged) == noForgeries {
 		return 0
 	}

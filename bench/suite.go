@@ -73,7 +73,7 @@ var Suites = []Suite{
 		"size=64,1350 seal=on new-key=on",
 		"size=64,1350 seal=on forged=stranger,member",
 	}},
-	{"replica", "replicated services, on disk and in memory, beside Raft and etcd; in memory also beside a safe message", []string{
+	{"replica", "replicated services, on disk and in memory, beside Raft and etcd; in memory also beside a safe message; and the suite gateway", append([]string{
 		"size=64 senders=1 clients=1,64,1000 engine=replica-memory,replica,raft,etcd",
 		"size=1350,16000 senders=1 clients=64 engine=replica-memory,replica,etcd,raft",
 		"size=64 senders=1 rate=100 engine=replica-memory",
@@ -81,7 +81,8 @@ var Suites = []Suite{
 		"size=64 clients=8 kill=sequencer engine=replica",
 		"size=64 senders=1 clients=8 engine=replica",
 		"size=64 senders=1 clients=8 hosts=4 join=1000 engine=replica",
-	}},
+	}, gatewayLines...)},
+	{gatewaySuite, "a client outside the cluster, beside local callers; its pauses in a failover, a backup and a change of version, and with a follower that hangs", gatewayLines},
 	{"compress", "codecs on data that can be compressed", []string{
 		"data=text size=64,1350,8000 compress=off,s2,zstd",
 	}},
@@ -92,13 +93,25 @@ var Suites = []Suite{
 	}},
 }
 
+// gatewaySuite is a part of the suite replica.
+const gatewaySuite = "gateway"
+
+var gatewayLines = []string{
+	"size=64 engine=replica senders=1 clients=1,1000",
+	"size=64 engine=replica in-flight=1,16384",
+	"size=64 engine=replica in-flight=100 kill=none,sequencer",
+	"size=64 engine=replica in-flight=100 during=version",
+	"size=64 engine=replica in-flight=100 follower=reads,hangs",
+	"size=64 engine=replica in-flight=100 state=1000 during=,backup",
+}
+
 // AllSuites names all suites but the quick one.
 const AllSuites = "all"
 
 // FindSuite returns the suite of that name, or all of them.
 func FindSuite(name string) ([]Suite, error) {
 	if strings.EqualFold(name, AllSuites) {
-		return Suites[1:], nil
+		return slices.DeleteFunc(slices.Clone(Suites[1:]), func(s Suite) bool { return s.Name == gatewaySuite }), nil
 	}
 	var names []string
 	for _, s := range Suites {
@@ -217,11 +230,11 @@ func (q *Request) runs(suite *Suite) (runs []Scenario, refused []error) {
 		for _, s := range q.expand(line) {
 			if q.Smoke {
 				s.Warmup, s.Duration = 20*time.Millisecond, 100*time.Millisecond
-				if s.disturbed() {
+				if s.disturbed() && s.During == "" { // a gateway goes on until a backup or a change of version has ended
 					s.Duration = minAfterKill
 				}
-			} else if s.Join > 0 {
-				s.Duration = max(s.Duration, time.Duration(s.Join)*15*time.Millisecond)
+			} else { // long enough to transfer the state
+				s.Duration = max(s.Duration, time.Duration(s.Join)*15*time.Millisecond, time.Duration(s.State)*6*time.Millisecond)
 			}
 			if err := s.Validate(); err != nil {
 				refused = append(refused, err)
@@ -241,7 +254,7 @@ type axis struct {
 }
 
 // visible are the flags whose values are in the table anyway, or in the name.
-var visible = []string{"size", "guarantee", "engine", "rate", "load", "via", "kill", "echo"}
+var visible = []string{"size", "guarantee", "engine", "rate", "load", "via", "kill", "echo", "in-flight", "state", "during", "follower"}
 
 // expand returns the runs of a line. What it does not set is as in Base. A smoke
 // run has the first and last value of the last word, and the last of the others.
@@ -251,7 +264,7 @@ func (q *Request) expand(line string) (runs []Scenario) {
 		for i := range axes {
 			a := &axes[i]
 			last := len(a.values) - 1
-			if a.flag == "join" {
+			if a.flag == "join" || a.flag == "state" {
 				a.values[last] = "10"
 			}
 			if i == len(axes)-1 && a.varies {
@@ -315,10 +328,13 @@ func parseLine(line string, hosts int) (axes []axis) {
 	return axes
 }
 
-// withSenders returns s with all hosts sending if their number was left open. An echo always has two.
+// withSenders returns s with all hosts sending if their number was left open. An echo always has two, and a gateway is the only one.
 func (s Scenario) withSenders() Scenario {
 	if s.Echo {
 		s.Hosts, s.Senders = 2, 2
+	}
+	if s.Senders == 0 && s.hasGateway() {
+		s.Senders = 1
 	}
 	if s.Senders == 0 {
 		s.Senders = s.Hosts

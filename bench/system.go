@@ -18,6 +18,8 @@ import (
 // open opens what an assignment describes, connected to that of all hosts.
 func open(ctx context.Context, a *assignment) (*system, error) {
 	switch {
+	case a.isStranger() && a.Scenario.hasGateway():
+		return openGateway(ctx, a)
 	case a.isStranger():
 		return openStranger(a)
 	case a.Scenario.engine().raw() && a.Scenario.Echo:

@@ -117,7 +117,7 @@ func newRunTable(w io.Writer, runs []Scenario, wide bool) *runTable {
 	cpu, withGap, withJoin := "CPU ns, own", false, false
 	for _, s := range runs {
 		names = append(names, s.Name)
-		withGap, withJoin = withGap || s.disturbed(), withJoin || s.Join > 0
+		withGap, withJoin = withGap || s.measuresGap(), withJoin || s.Join > 0
 		if s.Lab {
 			cpu = "CPU ns, all"
 		}

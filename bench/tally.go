@@ -31,7 +31,7 @@ type tallyState struct {
 func newTally(s *Scenario) *tally {
 	t := &tally{}
 	for host := 1; host <= s.Senders; host++ {
-		if host != s.killed() {
+		if host != s.killed() || s.hasGateway() { // a gateway's commands count as those of host 1
 			t.alive = append(t.alive, host)
 		}
 	}

@@ -37,13 +37,16 @@ type assignment struct {
 	// Directory is where a replicated service keeps its data; "" is in memory.
 	Directory string `json:",omitempty"`
 
+	// Replicas are the TCP addresses at which a replicated service serves its gateway, if it has one.
+	Replicas []netip.AddrPort `json:",omitempty"`
+
 	// Target is where a stranger sends forged datagrams. If it is not valid, a stranger only
 	// receives.
 	Target netip.AddrPort
 }
 
 // sends reports whether the host is one of those that send.
-func (a *assignment) sends() bool { return a.Host <= a.Scenario.Senders }
+func (a *assignment) sends() bool { return a.Host <= a.Scenario.Senders && !a.Scenario.hasGateway() }
 
 // schedule has the times of a run, in ns of the clock that all hosts share. The client in C reads the fields in this order.
 type schedule struct {
@@ -91,11 +94,12 @@ type outcome struct {
 
 // client is the result of one client.
 type client struct {
-	Sent      uint64 // with the marker
-	Delivered uint64 // over the whole run, without markers
-	Changes   uint64 // configurations after the first
-	Gap       int64  // ns, the longest between two deliveries, where the run was disturbed
-	Joined    int64  // ns until a host that has joined had the state, see Scenario.Join
+	Sent      uint64        // with the marker
+	Delivered uint64        // over the whole run, without markers
+	Changes   uint64        // configurations after the first
+	Gap       int64         // ns, the longest between two deliveries, where the run was disturbed
+	Joined    int64         // ns until a host that has joined had the state, see Scenario.Join
+	Backup    time.Duration `json:",omitempty"` // time that a gateway's backup took
 	Order     digest
 	Own, All  bars    // latency in ns: of messages that the client's host sent, and of all
 	Late      Delay   // see Delays.Sender; zero in a flood, and for clients in C

@@ -39,10 +39,10 @@ func benchVerb() *cobra.Command {
 		Long: `Start several processors, each a process of its own, let them multicast to one
 another, and check that all have delivered the same messages in the same order.
 
-Without --size, --rate, --echo, --kill and --join, bench runs the suite quick:
-floods of several message sizes, latency at two rates, and a round trip. --size
-runs one flood of that size. --rate runs every sender at so many messages a
-second. --suite runs other suites by name; --suite list shows them.
+Without --size, --rate, --echo, --kill, --join and --in-flight, bench runs the
+suite quick: floods of several message sizes, latency at two rates, and a round
+trip. --size runs one flood of that size. --rate runs every sender at so many
+messages a second. --suite runs other suites by name; --suite list shows them.
 
 --echo times round trips: host 2 answers each message of host 1. With --via poll,
 the hosts spin, each on a core of its own. With --echo, the engine roundtrip is
@@ -251,7 +251,7 @@ func (f *benchFlags) plan(ctx context.Context, flags *pflag.FlagSet) (*bench.Pla
 		s.Seed = rand.Uint64()
 	}
 	f.setEchoDefaults(flags)
-	if len(q.Suites) == 0 && !s.Echo && !slices.ContainsFunc([]string{"size", "rate", "kill", "join"}, flags.Changed) {
+	if len(q.Suites) == 0 && !s.Echo && !slices.ContainsFunc([]string{"size", "rate", "kill", "join", "in-flight"}, flags.Changed) {
 		q.Suites = []string{bench.Suites[0].Name}
 	}
 	q.Given = func(flag string) bool { return flags.Changed("suite") && flags.Changed(flag) }

@@ -264,14 +264,15 @@ func wantSuites(t *testing.T, all []bench.Result) {
 			t.Error(err)
 		}
 		times[r.Suite]++
-		if disturbed := r.Kill != "" || r.NewKey != "" || r.Join > 0; disturbed != (r.GapMS > 0) {
+		if disturbed := r.Kill != "" || r.NewKey != "" || r.Join > 0 || r.InFlight > 0; disturbed != (r.GapMS > 0) {
 			t.Errorf("%s: a gap of %g ms", r.Name, r.GapMS)
 		}
-		if r.Kill != "" && len(r.PerHost) != 2 || r.Suite == "failover" && r.Changes == 0 {
+		if r.Kill != "" && len(r.PerHost) != 2+min(r.InFlight, 1) || r.Suite == "failover" && r.Changes == 0 {
 			t.Errorf("%s: %d hosts that lived, %d changes", r.Name, len(r.PerHost), r.Changes)
 		}
 	}
-	for _, s := range bench.Suites[1:] {
+	suites, _ := bench.FindSuite(bench.AllSuites)
+	for _, s := range suites {
 		if times[s.Name] == 0 {
 			t.Errorf("no run of suite %s", s.Name)
 		}

@@ -211,8 +211,8 @@ type flagGroup struct{ title, names string }
 var flagGroups = map[string][]flagGroup{
 	"bench": {
 		{"What to measure", "suite smoke engine repeat hosts senders size rate echo duration warmup"},
-		{"Messages, and the programs that send them", "data guarantee via in-parts clients"},
-		{"What happens meanwhile", "kill join new-key forged loss seed"},
+		{"Messages, and the programs that send them", "data guarantee via in-parts clients in-flight state follower"},
+		{"What happens meanwhile", "kill join during new-key forged loss seed"},
 		{"Where the hosts are", "lab cut on launch program network"},
 		{"Encryption, sockets and processors", "transport ip socket gso gro wait compress seal key check cpus busy-poll mtu receive-buffer"},
 		{"A test of the network", "fabric long limits against"},
@@ -227,7 +227,7 @@ var flagGroups = map[string][]flagGroup{
 	"show":   append(slices.Clip(settingGroups), flagGroup{"What is printed", "origin json"}),
 	"check":  append(slices.Clip(settingGroups), flagGroup{"The check", "json reach for shift"}),
 	"node": append(slices.Clip(settingGroups),
-		flagGroup{"What the processor does", "dial group rate size guarantee count deliver visits service voters change-voters poll trace"}),
+		flagGroup{"What the processor does", "dial group rate size guarantee count deliver visits service voters change-voters version-file serve poll trace"}),
 	"sim": {
 		{"Random worlds", "seeds seed hosts long calm lies attacks replicas workers all shrink dir print"},
 		{"Scripts", "rewrite verbose watch"},
