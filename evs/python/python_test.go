@@ -102,7 +102,8 @@ func TestPipInstalls(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
 	for _, python := range []string{"python3", "/usr/bin/python3"} {
-		if exec.Command(python, "-c", "import pip, setuptools, wheel; assert int(setuptools.__version__.split('.')[0]) >= 61").Run() != nil {
+		// Importing setuptools fails after importing pip.
+		if exec.Command(python, "-c", "import setuptools, wheel, pip; assert int(setuptools.__version__.split('.')[0]) >= 61").Run() != nil {
 			continue
 		}
 		source, target := t.TempDir(), t.TempDir()
