@@ -1,0 +1,41 @@
+package daemon
+
+import (
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"stampede/internal/proof/testenv"
+)
+
+// The client for Node.js cannot receive a descriptor, so it gets its events on a second connection.
+func TestNodeClient(t *testing.T) {
+	testenv.NeedCommand(t, "node")
+	t.Parallel()
+	const client = "../../examples/node/stampede.js"
+	_, err := os.Stat(client) // so that the cache of go test notices a change
+	testenv.Must(t, err)
+	node := func(socket string, args ...string) (string, error) {
+		c := exec.CommandContext(testenv.Context(t), "node", args...)
+		c.Env = append(os.Environ(), "STAMPEDE_SOCKET="+socket)
+		out, err := c.CombinedOutput()
+		return string(out), err
+	}
+	socket := newRig(t, ServerOptions{}).socket
+
+	long := strings.Repeat("x", 100_001) // more than Node.js reads at once
+	if out, err := node(socket, client, "hello", "", long, "wörld"); err != nil || out != "1 hello\n1 \n1 "+long+"\n1 wörld\n" {
+		t.Errorf("%v, it printed %.200q", err, out)
+	}
+	if out, err := node(socket+"-absent", client, "hello"); err == nil || !strings.Contains(out, "start a daemon") {
+		t.Errorf("without a daemon: %v, it printed %q", err, out)
+	}
+	const tooLong = `require(process.argv[1]).connect().then((c) => c.send('g', Buffer.alloc(2 << 20)).catch((e) => {
+		console.log(e.message);
+		return c.send('g', 'short').finally(c.close);
+	}))`
+	if out, err := node(socket, "-e", tooLong, client); err != nil || !strings.Contains(out, "max-message") {
+		t.Errorf("a message that is too long: %v, it printed %q", err, out)
+	}
+}
