@@ -21,6 +21,17 @@ func TestOneMoreFailure(t *testing.T) {
 			all[1].AnswerP50, all[1].AnswerP99, all[1].AnswerP999 = 2e5, 3e6, 4e7
 			return all
 		}, "ready\n\nanswers at 2: p50 200µs, p99 3ms, p99.9 40ms\n"},
+		{"a switch is held back", func(all []replica.Status) []replica.Status {
+			all[0].MaxVersion, all[0].HeldBackBy = 1, ids[2:]
+			all[1].MaxVersion, all[1].HeldBackBy = 1, ids[2:]
+			return all
+		}, "epoch    3\nversion  0; version 1 is held back by 3\n\n"},
+		{"after a switch", func(all []replica.Status) []replica.Status {
+			for i := range all {
+				all[i].Version, all[i].MaxVersion, all[i].SnapshotDue, all[i].WrongClocks = 1, 1, i == 0, ids[1:2]
+			}
+			return all
+		}, "version  1; the earlier version is needed until there is a snapshot at 1\nclocks   more than a second off at 2\n\n"},
 		{"one is missing", func(all []replica.Status) []replica.Status { return all[:2] }, "one more failure stops the service\n"},
 		{"a disk hangs", func(all []replica.Status) []replica.Status { all[2].DiskSeconds = 9; return all }, "waits for its disk: 9 s\n"},
 		{"the disk of a voter hangs", func(all []replica.Status) []replica.Status { all[2].DiskSeconds = 9; return all }, "one more failure stops the service\n"},

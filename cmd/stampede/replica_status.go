@@ -32,7 +32,12 @@ type serviceStatus struct {
 	Silent   []evs.ProcessorID `json:"silent"` // replicas that have not answered
 	// LastMajority is set if some voters have failed already, so that the service stops when one more fails.
 	LastMajority bool `json:"last_majority"`
-	history      string
+	// Version is the version of the service's rules.
+	Version int `json:"version,omitempty"`
+	// HeldBackBy are the processors that keep the version below the highest one that any replica has.
+	HeldBackBy []evs.ProcessorID `json:"held_back_by,omitempty"`
+	history    string
+	top        int // highest version that any replica has
 }
 
 func replicaStatusVerb() *cobra.Command {
@@ -44,6 +49,9 @@ func replicaStatusVerb() *cobra.Command {
 and, if no command can be answered, why. An entry of the log is a batch of
 commands, or a change. Without NAME, print the names of the services in the
 cluster. The exit status is 7 while the service answers no commands.
+
+If the service has versions, a line shows the version in force, and which
+processors hold back the switch to a higher one.
 
 Below the table are percentiles of the time from a command to its answer, for
 each replica that has had callers since its start.
@@ -175,6 +183,12 @@ func newServiceStatus(name string, ids []evs.ProcessorID, all []replica.Status) 
 	if len(all) > 0 {
 		b := mostAdvanced(all)
 		s.Epoch, s.Voters, s.Problem, s.history = b.Epoch, b.Voters, b.Problem, b.History
+		s.Version = b.Version
+	}
+	for i := range all {
+		if x := &all[i]; x.History == s.history && x.Epoch == s.Epoch && x.MaxVersion > max(s.top, s.Version) {
+			s.top, s.HeldBackBy = x.MaxVersion, x.HeldBackBy
+		}
 	}
 	absent := slices.DeleteFunc(slices.Clone(s.Voters), func(id evs.ProcessorID) bool { return slices.Contains(ids, id) })
 	if s.Problem == "" && 2*len(absent) >= len(s.Voters) { // the replicas themselves notice it a little later
@@ -279,13 +293,37 @@ func (r *remote) writeService(s *serviceStatus) error {
 	if !s.Ready {
 		state = "answers no commands: " + s.Problem
 	}
-	if _, err := fmt.Fprintf(r.out, "service  %s\nstate    %s\nepoch    %d\n\n", printable.Line(s.Name), printable.Line(state), s.Epoch); err != nil {
+	if _, err := fmt.Fprintf(r.out, "service  %s\nstate    %s\nepoch    %d\n%s\n", printable.Line(s.Name), printable.Line(state), s.Epoch, s.versionLines()); err != nil {
 		return err
 	}
 	if err := console.WriteTable(r.out, s.rows(), "processor", "votes", "last", "committed", "applied", "on disk", "state"); err != nil {
 		return err
 	}
 	return s.writeAnswerTimes(r.out)
+}
+
+// versionLines returns the lines about the version and the clocks. A service without versions has none.
+func (s *serviceStatus) versionLines() (text string) {
+	if s.Version == 0 && s.top == 0 {
+		return ""
+	}
+	text = fmt.Sprintf("version  %d", s.Version)
+	if len(s.HeldBackBy) > 0 {
+		text += fmt.Sprintf("; version %d is held back by %s", s.top, words(s.HeldBackBy))
+	}
+	var due, wrong []evs.ProcessorID
+	for i := range s.Replicas {
+		if wrong = append(wrong, s.Replicas[i].WrongClocks...); s.Replicas[i].SnapshotDue {
+			due = append(due, s.Replicas[i].Processor)
+		}
+	}
+	if len(due) > 0 {
+		text += fmt.Sprintf("; the earlier version is needed until there is a snapshot at %s", words(due))
+	}
+	if slices.Sort(wrong); len(wrong) > 0 {
+		text += fmt.Sprintf("\nclocks   more than a second off at %s", words(slices.Compact(wrong)))
+	}
+	return text + "\n"
 }
 
 // writeAnswerTimes writes the percentiles of the replicas that have answered commands.

@@ -90,15 +90,37 @@
 // every 64 entries of the log, and one that differs from most others ends with an error. If the Machine is a [Digester], they compare
 // their states, too. After a start, a replica answers only when it has compared its state with the others.
 //
-// A replica applies the end of its log again when it starts. So if a new version of the program changes what Apply does for a command that
-// exists, end all replicas with [Replica.StopAll], or stampede replica stop, before you start it. Or leave the old command as it is, give
-// the changed one a new name, and send that when all replicas know it: then the service need not stop.
+// A replica applies the end of its log again when it starts. So a new program must not change what Apply does for a command that exists.
+// Give the new rules a version instead, see below, or end all replicas with [Replica.StopAll] before you start that program.
 //
 // Snapshots keep the log on disk short, and bring the state to new replicas. While Snapshot runs, this replica does not answer, but
 // the others do. A [Freezer] has no such pause.
 //
 // A state in a database file, such as SQLite or bbolt, is only a cache of the replica's directory: write it without fsync, and let Restore
-// replace it. Such a Machine needs Options.Dir. When the service is founded, the file must be empty at all replicas.
+// replace it. Such a Machine needs Options.Dir. When the service is founded, the file must be empty at all replicas. A Stepper
+// can notice a file that does not fit: it stores Step.Index with its data, and panics unless the next index is one higher.
+//
+// # Versions, time, alarm and output
+//
+// A [Stepper] has numbered versions of its rules. Every service begins at version 0, which is Apply. It switches to a higher version at one entry
+// of the log, as soon as all replicas have that version: see Options.MaxVersion. So a service is upgraded host by host, without a stop.
+// For a new service, set MinVersion and MaxVersion to 1; then Apply is never called.
+//
+// From version 1 on, commands go to Step, which also gets a time that all replicas agree on. It can set an alarm, and emit events for followers:
+//
+//	func (t *timer) Step(s *replica.Step, command []byte) []byte {
+//		switch s.Cause {
+//		case replica.Command:
+//			s.WakeAt(s.Time.Add(time.Minute))
+//		case replica.Alarm:
+//			s.Emit(1, []byte("no command for a minute"))
+//		}
+//		return nil
+//	}
+//
+// To change the rules, keep the old ones for the old s.Version, and raise MaxVersion. Status.HeldBackBy names the processors that the switch waits for.
+// Snapshot must write the format of the version in force, and Restore must read those of all versions in the range, and the first snapshot of the empty state.
+// When no replica has Status.SnapshotDue, a later program may drop the old rules and raise MinVersion.
 //
 // # Monitoring
 //

@@ -122,6 +122,9 @@ func (m *machine) do(w *work) error {
 		return err
 	}
 	r := m.r
+	if m.sessions.Progress().Version > 0 {
+		r.output.publish(m.sessions.Output())
+	}
 	r.mu.Lock()
 	now := r.now()
 	for i := range answers {
@@ -141,9 +144,6 @@ func (m *machine) do(w *work) error {
 	r.step()
 	needed, ended := m.needed, r.failed != nil
 	r.mu.Unlock()
-	if m.sessions.Progress().Version > 0 && !ended {
-		r.output.publish(m.sessions.Output())
-	}
 	if m.stop && !ended {
 		return m.finishAll()
 	}

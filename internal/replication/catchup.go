@@ -118,7 +118,7 @@ func (c *Core) answerPeers() (need bool) {
 		if p.want.epoch != c.epoch.number {
 			continue
 		}
-		if _, ok := c.log.match(p.want.ends); !ok && c.log.snapshot.Bytes == 0 {
+		if _, ok := c.log.match(p.want.ends); !ok && (c.log.snapshot.Bytes == 0 || c.snapshotHidesFence()) {
 			need = true
 		} else if c.answerWant(id, &p.want) {
 			p.want = want{}

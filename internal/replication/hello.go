@@ -27,8 +27,11 @@ const (
 type hello struct {
 	epoch uint64
 	Versions
-	wall     int64
-	received int64 // time of the receiver at which the Hello arrived; not in the message
+	wall int64
+
+	// These fields are not in the message. A new replica may get a Hello before it knows the lineage of its service.
+	received int64 // time of the receiver at which the Hello arrived
+	lineage  uint64
 }
 
 // proposal identifies a Switch that this replica has submitted.
@@ -42,8 +45,8 @@ type proposal struct {
 func (c *Core) Stepped(p *Progress) { c.progress = *p }
 
 func (c *Core) onHello(from uint32, lineage uint64, m hello) {
-	if c.Versions.Max > 0 && lineage == c.history() && m.epoch >= c.hellos[from].epoch {
-		m.received = c.now
+	if last := c.hellos[from]; c.Versions.Max > 0 && (m.epoch >= last.epoch || lineage != last.lineage) {
+		m.received, m.lineage = c.now, lineage
 		c.hellos[from] = m
 	}
 }
@@ -59,7 +62,7 @@ func (c *Core) advanceVersions() {
 		return
 	}
 	if own := c.hellos[c.Self]; own.epoch != c.epoch.number || c.now >= own.received+helloInterval {
-		m := hello{c.epoch.number, c.Versions, c.Wall(), c.now}
+		m := hello{c.epoch.number, c.Versions, c.Wall(), c.now, c.history()}
 		c.hellos[c.Self] = m
 		c.send(helloMessage, 0, &m)
 	}
@@ -113,9 +116,16 @@ func (c *Core) propose() {
 	c.submitOnce(0, note{kind: switchNote, version: p.version, epoch: p.epoch, voters: c.log.voters()})
 }
 
+// snapshotHidesFence reports whether the snapshot may lie between a fence and its Switch. A released replica that received it
+// would trust it, miss the fence, and answer by the old rules.
+func (c *Core) snapshotHidesFence() bool {
+	s, switched := &c.log.snapshot, c.progress.Switched
+	return s.Index > 1 && s.Index < switched && c.log.has(position{s.Epoch, switched})
+}
+
 // offer returns the versions that a replica has offered in this epoch. Without a Hello, that is version 0 alone.
 func (c *Core) offer(id uint32) Versions {
-	if h := c.hellos[id]; h.epoch == c.epoch.number {
+	if h := c.hellos[id]; h.epoch == c.epoch.number && h.lineage == c.history() {
 		return h.Versions
 	}
 	return Versions{}
@@ -135,7 +145,7 @@ func (c *Core) holdingBack() []uint32 {
 func (c *Core) reading(id uint32) (wall int64, ok bool) {
 	h, ok := c.hellos[id]
 	age := c.now - h.received
-	return h.wall + age, ok && age < readingLife
+	return h.wall + age, ok && age < readingLife && h.lineage == c.history()
 }
 
 // estimate returns the latest time that the clocks of a majority of the voters have reached, or 0 without so many readings.

@@ -21,6 +21,8 @@ func samples(x exchangeName) map[messageKind]interface{ append([]byte) []byte } 
 		pieceMessage:   &piece{4, position{2, 3}, 5, true, []Entry{{3, Commands, []byte("body")}, {4, Open, []byte{}}}},
 		partMessage:    &part{4, s, 100, true},
 		digestMessage:  &Digest{64, 1 << 63},
+		turnMessage:    &turn{4, true},
+		helloMessage:   &hello{epoch: 4, Versions: Versions{1, 300}, wall: 1e18},
 	}
 }
 
@@ -37,6 +39,10 @@ func (r *reader) read(k messageKind) any {
 		return r.command()
 	case durableMessage:
 		return r.durable()
+	case turnMessage:
+		return r.turn()
+	case helloMessage:
+		return r.hello()
 	case askMessage:
 		return r.ask()
 	case hereMessage:
@@ -72,7 +78,7 @@ func TestMessagesAreReadAsWritten(t *testing.T) {
 // panic, and what they send must be messages.
 func FuzzDeliver(f *testing.F) {
 	message := func(k messageKind, m interface{ append([]byte) []byte }) []byte {
-		return m.append(append([]byte{byte(k)}, make([]byte, 8)...))
+		return m.append(new(Core).head(k))
 	}
 	all := samples(exchangeName{number: 1}) // the exchange and the epoch of phases
 	for k, m := range all {
@@ -82,6 +88,7 @@ func FuzzDeliver(f *testing.F) {
 	f.Fuzz(func(t *testing.T, first, second []byte) {
 		for _, c := range phases() {
 			var o Output
+			c.Versions, c.Wall = Versions{0, len(first) % 2}, func() int64 { return 1e18 }
 			for _, b := range [][]byte{first, second} {
 				for _, ordered := range []bool{true, false} {
 					c.Deliver(1, 2, ordered, slices.Clone(b))
@@ -91,6 +98,9 @@ func FuzzDeliver(f *testing.F) {
 				c.Take(&o)
 				c.Status()
 				for _, m := range o.Messages {
+					if isPrefixed(m.Head) {
+						m.Head = m.Head[1:]
+					}
 					r := reader{b: m.Head[9:]}
 					if r.read(messageKind(m.Head[0])); r.bad {
 						t.Fatalf("sends a bad message: %x", m.Head)

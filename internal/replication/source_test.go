@@ -63,3 +63,16 @@ func TestSourceAfterSilence(t *testing.T) {
 		}
 	}
 }
+
+func TestSnapshotAtTheFenceIsNotSent(t *testing.T) {
+	for epoch, want := range map[uint64]bool{3: true, 4: false} {
+		c := newWithThreeSources()
+		c.log.restart(SnapshotInfo{Index: 5, Epoch: 3, Voters: c.Founders, Bytes: 10})
+		c.log.append(Entry{Epoch: epoch, Kind: Commands})
+		c.epoch.adopted, c.progress.Switched, c.messages = true, 6, nil
+		c.peers[2].want.epoch, c.peers[2].want.ends = 5, []position{{}}
+		if need := c.answerPeers(); need != want || need == (len(c.messages) > 0) {
+			t.Errorf("with a Switch in epoch %d, a new snapshot is needed: %v; %d parts are sent", epoch, need, len(c.messages))
+		}
+	}
+}

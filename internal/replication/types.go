@@ -108,7 +108,7 @@ type Output struct {
 	Writes []Write
 	// Parts of a snapshot of another replica, to store beside that of this replica. Then call Core.PartsStored.
 	Parts []Part
-	// NeedSnapshot is set while another replica waits for a snapshot and there is none: take one, and call
+	// NeedSnapshot is set while another replica waits for a snapshot and there is no suitable one: take one, and call
 	// Core.Compact with it.
 	NeedSnapshot bool
 	// Restore, if its Index is not 0, is a snapshot that was given to Core.Received. When everything of

@@ -52,6 +52,8 @@
 //	service IDS [stray ID]      each processor runs a replica of a service, which these found: see
 //	                            docs/replication.md. It must be before the first start. When the stray
 //	                            restarts, it has another service with the same name
+//	service IDS versions N      the same with programs that are upgraded and downgraded, a wrong clock,
+//	                            gateways, followers and backups
 //	ask ID [times N] [every D]  somebody gives a command to the replica there, or reads; or it takes a
 //	                            snapshot, changes the voters, or restarts
 //

@@ -28,7 +28,7 @@ func Generate(seed uint64, s Shape) string {
 	if s.Replicas {
 		s.Lies, s.Attacks = 0, 0
 	}
-	g := &generator{rng: rand.New(rand.NewPCG(seed, 11)), shape: s, patient: seed%10 == 2}
+	g := &generator{rng: rand.New(rand.NewPCG(seed, 11)), shape: s, patient: seed%10 == 2, versions: seed%2 == 1}
 	g.n = g.processors()
 	g.line("# world %d", seed)
 	g.ids = g.newIDs()
@@ -98,10 +98,11 @@ type generator struct {
 	listed bool
 	// patient is set if the failure timeout is long, so that a member can be silent, or wait for
 	// something, for seconds before its configuration ends.
-	patient bool
-	length  time.Duration // of the time in which faults happen
-	lines   []string      // that run at the beginning
-	events  []timedLine
+	patient  bool
+	versions bool          // the programs of a service have versions
+	length   time.Duration // of the time in which faults happen
+	lines    []string      // that run at the beginning
+	events   []timedLine
 }
 
 type timedLine struct {

@@ -305,6 +305,7 @@ type Coverage struct {
 	SlowAcrossChange                         uint64 // changes while an application had deliveries left
 	Answers, ReadAnswers, Restores           uint64 // of a replicated service: to commands, to reads, and snapshots restored
 	StrayAnswers                             uint64 // of another service with the same name
+	SessionAnswers, FollowedEvents, Alarms   uint64 // results for gateways, events for followers, and alarm steps
 }
 
 func (c *Coverage) crash(n *node) {

@@ -21,16 +21,25 @@ import (
 //	service 1 2 3 stray 5
 //
 // When the service has begun and 5 restarts, it has the disk of another service with the same name, which it has founded alone.
+//
+//	service 1 2 3 versions 2
+//
+// Programs have versions up to 2, and may get other ones when they restart. Gateways and followers use the service, and the clock
+// of the first founder is an hour fast, or an hour slow if there are fewer than three.
 type service struct {
-	Voters []wire.ProcessorID
-	Stray  wire.ProcessorID `option:"stray"`
+	Voters   []wire.ProcessorID
+	Stray    wire.ProcessorID `option:"stray"`
+	Versions int              `option:"versions" range:"0..2"`
 }
 
 func (c service) declare(s *Script) error {
 	if slices.Contains(c.Voters, c.Stray) {
 		return fmt.Errorf("processor %d cannot be a founder and a stray", c.Stray)
 	}
-	s.voters, s.stray = c.Voters, c.Stray
+	if c.Stray != 0 && c.Versions > 0 {
+		return errors.New("a service cannot have both a stray and versions")
+	}
+	s.voters, s.stray, s.versions = c.Voters, c.Stray, c.Versions
 	return nil
 }
 
@@ -56,9 +65,11 @@ func (c ask) run(w *world) {
 // replica is a host's disk and the program that runs there.
 type replica struct {
 	trial.Host
-	client  trial.Client
-	syncing bool
-	tickAt  int64 // when Tick is called next, in the time of the world
+	client   trial.Client
+	gateway  trial.Gateway
+	follower trial.Follower
+	syncing  bool
+	tickAt   int64 // when Tick is called next, in the time of the world
 }
 
 // newReplica equips a node, if the script has a service.
@@ -74,8 +85,13 @@ func (w *world) newReplica(n *node) {
 			})
 		},
 	}}
+	if w.script.versions > 0 && n.id == w.script.voters[0] {
+		if n.replica.Skew = -int64(time.Hour); len(w.script.voters) > 2 {
+			n.replica.Skew = int64(time.Hour)
+		}
+	}
 	n.replica.MayEnd = func(err error) bool { // a new replica may meet the other service only
-		return w.script.stray != 0 && n.replica.Core.Lineage == 0 && errors.Is(err, replication.ErrFounders)
+		return errors.Is(err, replication.ErrVersion) || w.script.stray != 0 && n.replica.Core.Lineage == 0 && errors.Is(err, replication.ErrFounders)
 	}
 }
 
@@ -83,6 +99,7 @@ func (w *world) newJudge() trial.Judge {
 	return trial.Judge{
 		Fail: func(format string, args ...any) { w.failf("replica", format, args...) },
 		Log:  func(format string, args ...any) { w.log("replica %s", fmt.Sprintf(format, args...)) },
+		Time: func() int64 { return 1e18 + w.Now },
 	}
 }
 
@@ -101,6 +118,9 @@ func (w *world) startReplica(n *node) {
 	}
 	if r.Judge == &w.other {
 		c.Founders = []uint32{r.ID}
+	}
+	if r.Versions.Max = w.script.versions; r.Versions.Max > 0 && w.rng.IntN(6) == 0 {
+		r.Versions.Max = w.rng.IntN(r.Versions.Max)
 	}
 	r.Start(c)
 	w.serve(n)
@@ -186,6 +206,10 @@ func (w *world) enterReplica(n *node, c *member.Change) {
 
 func (w *world) askReplica(n *node) {
 	r := n.replica
+	if w.script.versions > 0 && w.rng.IntN(2) == 0 {
+		w.askFromOutside(n)
+		return
+	}
 	ops, reads := r.Asked()
 	switch k := w.rng.IntN(20); {
 	case k < 10 && ops < 10:
@@ -207,8 +231,26 @@ func (w *world) askReplica(n *node) {
 			}
 		}
 		if r.Core.SetVoters(n.clock.at(w.Now), ids) == nil {
+			w.judge.MayRunAhead = w.judge.MayRunAhead || len(ids) == 1
 			w.log("%v asks for the voters %v", n, ids)
 		}
+	}
+	w.serve(n)
+}
+
+// askFromOutside lets the gateway or the follower of a random node use the replica at this one, or takes a backup there.
+func (w *world) askFromOutside(n *node) {
+	r, user := n.replica, w.nodes[w.rng.IntN(len(w.nodes))].replica
+	switch k := w.rng.IntN(10); {
+	case k < 6:
+		if user.gateway.Host() != &r.Host {
+			user.gateway.Move(&r.Host, w.rng.IntN(3))
+		}
+		user.gateway.Send(w.rng.IntN(5), 1+w.rng.IntN(3))
+	case k < 9:
+		user.follower.Follow(&r.Host)
+	default:
+		r.Backup()
 	}
 	w.serve(n)
 }
@@ -249,6 +291,8 @@ func (g *generator) service() {
 		t := (g.length + g.time()) / 3
 		g.at(t, "restart %d", stray)
 		g.at(t, "ask %d times 20 every %v", stray, (g.length / 30).Round(time.Microsecond))
+	} else if g.versions {
+		g.line("service %s versions %d", list(voters), trial.TopVersion)
 	} else {
 		g.line("service %s", list(voters))
 	}

@@ -22,6 +22,7 @@ type Script struct {
 	settings   map[wire.ProcessorID]settings
 	voters     []wire.ProcessorID // of a replicated service; nil = there is none
 	stray      wire.ProcessorID   // founds another service with the same name; 0 = there is none
+	versions   int                // highest version of the service's programs
 	lies       bool               // somebody lies in it
 	replays    bool               // an outsider replays datagrams in it
 }

@@ -119,6 +119,7 @@ func (r *Runner) Run(s *Script, o Options) Result {
 	}
 	w.coverage.Answers, w.coverage.ReadAnswers, w.coverage.Restores = uint64(w.judge.Answered), uint64(w.judge.Read), uint64(w.judge.Restored)
 	w.coverage.StrayAnswers = uint64(w.other.Answered)
+	w.coverage.SessionAnswers, w.coverage.FollowedEvents, w.coverage.Alarms = uint64(w.judge.Pipelined), uint64(w.judge.Followed), uint64(w.judge.Alarms)
 	res := Result{
 		Failure: w.failure, Coverage: w.coverage, Events: w.events, Datagrams: w.datagrams,
 		Virtual: time.Duration(w.Now - origin), Convergence: time.Duration(w.convergence), Bound: time.Duration(w.bound),

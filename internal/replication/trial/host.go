@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"io"
 	"maps"
 	"slices"
 
@@ -14,15 +15,18 @@ import (
 // Host is a host with a disk, and the program of a replica that runs there. It does one step at a time what
 // package replica does with goroutines and files.
 type Host struct {
-	ID     uint32
-	Judge  *Judge
-	Now    func() int64
-	Send   func(m *replication.Message, data []byte)
-	Disk   Disk
-	Memory bool // nothing is kept on disk
-	Random bool // the machine does not give the same results as others
-	Wrong  bool // the machine has another state than others, but gives the same results
-	Old    bool // act as version 0.1, which reports digests of results and state only every 64 entries
+	ID       uint32
+	Judge    *Judge
+	Now      func() int64
+	Send     func(m *replication.Message, data []byte)
+	Disk     Disk
+	Memory   bool                 // nothing is kept on disk
+	Random   bool                 // the machine does not give the same results as others
+	Wrong    bool                 // the machine has another state than others, but gives the same results
+	Old      bool                 // act as version 0.1, which reports digests of results and state only every 64 entries
+	Frozen   bool                 // the machine applies nothing
+	Versions replication.Versions // versions of the program that starts next
+	Skew     int64                // how far the wall clock is ahead, in ns
 	// MayEnd says which errors may end the replica. Then Ended has the error, and the replica does nothing more. nil: none.
 	MayEnd func(error) bool
 
@@ -115,12 +119,13 @@ type life struct {
 	work     []func() // pending steps of the simulated goroutine that applies entries
 	sessions replication.Sessions
 	saving   bool // a snapshot is being taken because another replica needs one
-	applied  int  // commands that took effect: the state of the machine
+	state
 
-	coming   []byte            // parts of a snapshot received so far
-	received map[uint64][]byte // complete snapshots, by checksum
-	asked    map[uint64]*Op    // operations that wait for an answer, by serial
-	reads    map[uint64]*read  // reads that wait for an answer, by ID
+	coming   []byte                               // parts of a snapshot received so far
+	received map[uint64][]byte                    // complete snapshots, by checksum
+	asked    map[uint64]*Op                       // operations that wait for an answer, by serial
+	reads    map[uint64]*read                     // reads that wait for an answer, by ID
+	outside  map[uint64]func(*replication.Answer) // receivers of the answers for gateways, by serial
 }
 
 type read struct {
@@ -132,12 +137,14 @@ type read struct {
 func (h *Host) Start(c replication.Config) {
 	h.Judge.numbers++
 	if h.Judge.calls == nil {
-		h.Judge.calls = map[string]*Call{}
+		h.Judge.calls, h.Judge.offers = map[string]*Call{}, map[offer]int{}
 	}
 	if h.Memory {
 		h.Disk = Disk{}
 	}
 	h.life = life{number: h.Judge.numbers, received: map[uint64][]byte{}, asked: map[uint64]*Op{}, reads: map[uint64]*read{}}
+	h.outside, h.sessions.Rules = map[uint64]func(*replication.Answer){}, h.rules()
+	c.Versions, c.Wall = h.Versions, h.wall
 	c.Self, c.Life, c.Memory, c.Stored = h.ID, h.number, h.Memory, h.Disk.Stored
 	c.Stored.Log = slices.Clip(c.Stored.Log)
 	if h.number%3 == 0 {
@@ -147,6 +154,7 @@ func (h *Host) Start(c replication.Config) {
 		h.load(h.Disk.data, h.Disk.Snapshot)
 	}
 	h.Core = replication.New(h.Now(), c)
+	h.Core.Stepped(h.sessions.Progress())
 }
 
 // End ends the program. Of its writes that were not synced, the first ones reach the disk, as many as written.
@@ -178,7 +186,13 @@ func (h *Host) Work() {
 // Take does what the Core wants.
 func (h *Host) Take() {
 	o, c := &h.out, h.Core
+	if h.Ended != nil {
+		return
+	}
 	c.Take(o)
+	if c.Versions.Max > 0 && len(o.Messages) > 0 {
+		h.Judge.offers[offer{h.ID, c.Status().Epoch}] = c.Versions.Max
+	}
 	if h.MayEnd != nil && o.Failed != nil && h.MayEnd(o.Failed) {
 		h.Ended = o.Failed
 		return
@@ -219,7 +233,12 @@ func (h *Host) Take() {
 		if h.Memory {
 			h.Disk.data = data
 		}
-		h.work = append(h.work, func() { h.load(data, info) })
+		h.work = append(h.work, func() {
+			if h.load(data, info); h.Ended == nil && c.Versions.Max > 0 {
+				c.Stepped(h.sessions.Progress())
+				c.Applied(h.Now(), info.Index, h.sessions.Digest())
+			}
+		})
 	}
 	for i, e := range o.Committed {
 		index := o.First + uint64(i)
@@ -263,19 +282,23 @@ func (h *Host) part(p replication.Part) {
 }
 
 func (h *Host) apply(index uint64, e replication.Entry) {
+	if h.Frozen {
+		return
+	}
 	if last := h.sessions.Info().Index; last+1 != index {
 		h.Judge.Fail("%d gets entry %d after entry %d", h.ID, index, last)
 		return
 	}
 	h.Judge.entry(h.ID, index, e)
-	a := h.sessions.Apply(e, func(command []byte) []byte {
-		h.applied++
-		h.Judge.effect(h.ID, h.applied, string(command))
-		if h.Random {
-			return nil
-		}
-		return binary.AppendUvarint(nil, uint64(h.applied))
-	})
+	a := h.sessions.Apply(e, h.command)
+	if a.Failed != nil {
+		h.lacks(a.Failed)
+		return
+	}
+	if a.Stop {
+		h.Judge.Fail("%d stops at entry %d", h.ID, index)
+	}
+	h.Core.Stepped(h.sessions.Progress())
 	d := h.sessions.Digest()
 	if h.Old && d.Index%replication.DigestEntries != 0 {
 		d = replication.Digest{}
@@ -291,6 +314,10 @@ func (h *Host) apply(index uint64, e replication.Entry) {
 	if o := h.asked[a.Serial]; o != nil && a.Origin == h.ID && a.Life == h.number {
 		delete(h.asked, a.Serial)
 		h.answer(o, &a)
+	}
+	if receive := h.outside[a.Serial]; receive != nil && a.Origin == h.ID && a.Life == h.number {
+		delete(h.outside, a.Serial)
+		receive(&a)
 	}
 }
 
@@ -319,7 +346,7 @@ func (h *Host) answer(o *Op, a *replication.Answer) {
 
 // Submit gives the commands of o to this replica, unless it has them already or belongs to another service.
 func (h *Host) Submit(o *Op) {
-	if o.judge != h.Judge {
+	if o.judge != h.Judge || h.sessions.Rules.Min > 0 && !h.Core.Ready() {
 		return
 	}
 	for _, p := range h.asked {
@@ -393,7 +420,7 @@ func (h *Host) Idle(what string) {
 
 // Snapshot writes one of the present state. It comes into force after the writes that wait.
 func (h *Host) Snapshot() {
-	if h.sessions.Info().Index > h.Core.Status().Snapshot {
+	if h.Ended == nil && h.sessions.Info().Index > h.Core.Status().Snapshot {
 		h.snapshot(!h.Memory || h.number%2 == 0)
 	}
 }
@@ -408,7 +435,8 @@ func (h *Host) snapshot(needed bool) {
 	}
 	var b bytes.Buffer
 	h.sessions.Save(&b)
-	b.Write(binary.AppendUvarint(nil, uint64(h.applied)))
+	b.Write(h.state.append(nil))
+	h.sessions.Tail()(&b)
 	info.Bytes, info.Sum = int64(b.Len()), crc(b.Bytes())
 	h.Judge.Log("%d takes a snapshot up to %d", h.ID, info.Index)
 	f := func() {
@@ -427,14 +455,16 @@ func (h *Host) snapshot(needed bool) {
 }
 
 func (h *Host) load(data []byte, info replication.SnapshotInfo) {
-	b := bytes.NewBuffer(data)
-	if err := h.sessions.Load(b); err != nil {
-		h.Judge.Fail("%d: %v", h.ID, err)
+	in, err := h.sessions.Restore(io.NewSectionReader(bytes.NewReader(data), 0, int64(len(data))))
+	if err != nil {
+		h.lacks(err)
+		return
 	}
-	n, _ := binary.ReadUvarint(b)
-	h.applied = int(n)
+	var b bytes.Buffer
+	b.ReadFrom(in)
+	h.state = readState(&b)
 	h.Judge.Restored++
-	h.Judge.Log("%d restores the snapshot up to %d: %d commands", h.ID, info.Index, n)
+	h.Judge.Log("%d restores the snapshot up to %d: %d commands", h.ID, info.Index, h.applied)
 	if t := h.sessions.Info(); t.Index != info.Index || t.Epoch != info.Epoch || !slices.Equal(t.Voters, info.Voters) {
 		h.Judge.Fail("%d restores a snapshot up to %v, and it is up to %v", h.ID, info, t)
 	}

@@ -5,6 +5,7 @@ package trial
 
 import (
 	"bytes"
+	"maps"
 	"slices"
 
 	"stampede/internal/replication"
@@ -17,13 +18,20 @@ import (
 type Judge struct {
 	Fail func(format string, args ...any) // is called for each error
 	Log  func(format string, args ...any)
+	// Time returns the true time in ns since 1970. It is needed only if programs have versions.
+	Time func() int64
+	// MayRunAhead is set if the clocks of a majority of the voters may be ahead.
+	MayRunAhead bool
 
 	Entries  []replication.Entry // committed entries, as the first replica to reach each applied them
 	Answered int                 // number of operations answered
 	Read     int
 	Restored int // number of snapshots restored
 	History  []*Call
+	Counts
 
+	steps   []step           // the steps, as the first replica to reach each took them
+	offers  map[offer]int    // highest version of each replica's program in each epoch
 	effects []string         // commands in the order of their effect
 	calls   map[string]*Call // the Call of each command, by the command's text
 	told    int              // greatest command number that any answer or read has revealed
@@ -31,17 +39,28 @@ type Judge struct {
 	moment  int
 }
 
+// Counts shows what has happened from version 1 on.
+type Counts struct {
+	Pipelined, Followed       int // results that gateways, and events that followers have received
+	Alarms, Switches, Backups int
+	Refusals                  int // programs that have ended because they lacked a version
+}
+
 // Call is a command or a read as its caller saw it. Begin and End count the beginnings and ends of all calls.
 type Call struct {
 	Reads      bool
 	Begin, End int // logical times of the call and of its answer; End 0 = no answer
 	Value      int // the command's number, even if it took effect unanswered, or the read's result
+
+	after  *Call // the previous command of the same session
+	barred bool  // the session was retired
 }
 
 // Fork returns a judge of a history that is the same up to now.
 func (j *Judge) Fork() *Judge {
 	f := *j
 	f.Entries, f.effects, f.calls = slices.Clone(j.Entries), slices.Clone(j.effects), map[string]*Call{}
+	f.steps, f.offers = slices.Clone(j.steps), maps.Clone(j.offers)
 	for command, c := range j.calls {
 		call := *c
 		f.calls[command] = &call
@@ -84,6 +103,10 @@ func (j *Judge) effect(id uint32, n int, command string) {
 		}
 	case j.calls[command].Value != 0:
 		j.Fail("command %s took effect twice", command)
+	case j.calls[command].barred:
+		j.Fail("command %s took effect after its session was retired", command)
+	case j.calls[command].after != nil && j.calls[command].after.Value == 0:
+		j.Fail("command %s took effect before its predecessor", command)
 	default:
 		j.calls[command].Value = n
 		j.effects = append(j.effects, command)
