@@ -259,7 +259,25 @@ func (c *cluster) runFaults(ctx context.Context, r *Result) error {
 	}
 	err := c.awaitOneConfiguration(ctx)
 	r.Healed = time.Since(healing)
+	if err == nil && c.o.Service {
+		err = c.awaitAnswer(ctx)
+	}
 	return err
+}
+
+// awaitAnswer waits until the service has answered any call, for at most Options.Settle. On a busy machine,
+// the faults may have left it no time for that.
+func (c *cluster) awaitAnswer(ctx context.Context) error {
+	for end := time.Now().Add(c.o.Settle); time.Now().Before(end); {
+		calls, err := c.readCalls()
+		if err != nil || slices.ContainsFunc(calls, func(call linear.Call) bool { return call.End != 0 && !call.Leased }) {
+			return err
+		}
+		if err := c.wait(ctx, time.Now().Add(100*time.Millisecond)); err != nil {
+			return err
+		}
+	}
+	return nil // judgeService reports it
 }
 
 // judge checks the traces of all lives, and returns what they contain.
@@ -291,23 +309,31 @@ func (c *cluster) judge(ctx context.Context) (all []history, report *verify.Repo
 	return all, report, err
 }
 
-// judgeService checks the answers of the service, and finds out how long there was none after each fault.
-func (c *cluster) judgeService(done []Done, end int64) (linear.Report, error) {
-	var all []linear.Call
+// readCalls returns the calls of the service that all hosts have recorded so far.
+func (c *cluster) readCalls() (all []linear.Call, err error) {
 	for _, h := range c.hosts[1:] {
 		f, err := os.Open(filepath.Join(c.serviceDir(h), node.CallsFile))
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // its processor was always ended before it began to call
 		}
 		if err != nil {
-			return linear.Report{}, err
+			return nil, err
 		}
 		calls, err := linear.Read(f)
 		f.Close()
 		if err != nil {
-			return linear.Report{}, fmt.Errorf("%s: %w", f.Name(), err)
+			return nil, fmt.Errorf("%s: %w", f.Name(), err)
 		}
 		all = append(all, calls...)
+	}
+	return all, nil
+}
+
+// judgeService checks the answers of the service, and finds out how long there was none after each fault.
+func (c *cluster) judgeService(done []Done, end int64) (linear.Report, error) {
+	all, err := c.readCalls()
+	if err != nil {
+		return linear.Report{}, err
 	}
 	var answers []int64
 	toWallClock := wallClock() - linear.Now()
