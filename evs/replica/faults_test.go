@@ -228,6 +228,7 @@ func TestOnlyFounderForgets(t *testing.T) {
 		if err := founder.SetVoters(t.Context(), 1, 2, 3); err != nil {
 			t.Fatal(err)
 		}
+		time.Sleep(time.Second) // SetVoters waits only until a majority has caught up
 		c.Crash(1)
 		founder.Close()
 		countA(t, others[0], "2")

@@ -39,7 +39,10 @@ func main() {
 
 func run(id evs.ProcessorID, receives []evs.Group, role func(*evs.Handle) error) error {
 	ctx := context.Background()
-	p, err := evs.New(evs.Config{ID: id, Bind: peers[id-1], Peers: peers, Expect: evs.Expected{Count: 2}, StartTogether: true})
+	p, err := evs.New(evs.Config{
+		ID: id, Bind: peers[id-1], Peers: peers, Expect: evs.Expected{Count: 2}, StartTogether: true,
+		FailureTimeout: 10 * time.Second, // a request that is lost in a partition is not repeated
+	})
 	if err != nil {
 		return err
 	}
