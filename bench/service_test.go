@@ -95,6 +95,7 @@ func (s *faultyService) Do(_ context.Context, _ int, command []byte) error {
 func (s *faultyService) Close() error { return nil }
 
 func TestWrongServicesAreNoticed(t *testing.T) {
+	testenv.NotShort(t)
 	var kept []byte
 	for name, c := range map[string]struct {
 		wrong func(n int, command []byte, apply func([]byte) []byte)

@@ -31,6 +31,7 @@ func brief(arg ...string) []string {
 // run to see anything. Then it runs again.
 func results(t *testing.T, arg ...string) (all []bench.Result) {
 	t.Helper()
+	testenv.NotShort(t)
 	for tries := 0; tries < 5; tries++ {
 		o := run(t, arg...)
 		if tries < 4 && starvedFailover(o) {

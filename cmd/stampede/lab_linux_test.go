@@ -12,6 +12,7 @@ import (
 
 func needLab(t *testing.T) {
 	t.Helper()
+	testenv.NotShort(t)
 	testenv.NeedRoot(t)
 	testenv.NeedCommand(t, "ip")
 	testenv.NeedCommand(t, "nft")

@@ -144,6 +144,7 @@ func monitoredService(t *testing.T, sockets []string) string {
 // Prometheus, with the example of its settings, reads the daemons, and has an answer to each
 // query of the dashboard.
 func TestDashboard(t *testing.T) {
+	testenv.NotShort(t)
 	t.Parallel()
 	testenv.NeedCommand(t, "prometheus")
 	addresses, sockets := monitored(t)

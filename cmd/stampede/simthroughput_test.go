@@ -8,9 +8,11 @@ import (
 	"testing"
 
 	"stampede/internal/proof/sim/throughput"
+	"stampede/internal/proof/testenv"
 )
 
 func TestThroughputIsComputed(t *testing.T) {
+	testenv.NotShort(t)
 	t.Parallel()
 	o := run(t, "sim", "--throughput", "--hosts", "1,4", "--senders", "3,all", "--size", "1350", "--link", "25G", "--json")
 	var got struct {

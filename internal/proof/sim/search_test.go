@@ -78,6 +78,7 @@ func TestScenarios(t *testing.T) { runScenarios(t, func(*Script) {}) }
 
 // TestScenariosInLongForm runs the scenarios with processors that do not understand summaries.
 func TestScenariosInLongForm(t *testing.T) {
+	testenv.NotShort(t)
 	runScenarios(t, func(s *Script) {
 		for id, set := range s.settings {
 			set.Version = cmp.Or(set.Version, 2)
@@ -91,6 +92,7 @@ func runScenarios(t *testing.T, prepare func(*Script)) {
 	if err != nil || len(files) < 12 {
 		t.Fatal(files, err)
 	}
+	var runner Runner // keeps its memory from one scenario to the next
 	for _, path := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(path), ".sim"), func(t *testing.T) {
 			text, err := os.ReadFile(path)
@@ -105,7 +107,7 @@ func runScenarios(t *testing.T, prepare func(*Script)) {
 				t.Skip("it takes seconds")
 			}
 			prepare(s)
-			res := new(Runner).Run(s, Options{})
+			res := runner.Run(s, Options{})
 			if res.Failure != nil {
 				t.Errorf("%s:%d: %v", path, res.Failure.Line, res.Failure)
 			}

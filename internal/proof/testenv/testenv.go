@@ -46,6 +46,15 @@ func Long(t testing.TB) {
 	}
 }
 
+// NotShort skips the test with the flag -short, which make check gives. CI gives it, too, when it runs packages again with
+// the race detector, other sockets or 32-bit words. So tests of those packages should do less instead of skipping.
+func NotShort(t testing.TB) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("takes seconds: run it without -short")
+	}
+}
+
 // NeedLinux skips the test on other systems.
 func NeedLinux(t testing.TB) {
 	t.Helper()
