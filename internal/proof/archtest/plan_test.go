@@ -84,6 +84,8 @@ var plan = []struct {
 	{"examples/hello", rules{imports: []string{"evs"}}},
 	{"examples/counter", rules{imports: []string{"evs", "evs/replica"}}},
 	{"examples/service", rules{imports: []string{"evs", "evs/replica"}, modules: []string{xnet}}},
+	{"examples/reminders", rules{imports: []string{"evs", "evs/replica", "evs/replica/client"}}},
+	{"examples/exchange", rules{imports: []string{"evs/replica", "evs/replica/client", "examples/service"}}},
 	{"examples/lock", rules{imports: []string{"evs/replica", "examples/service"}, modules: []string{xnet}}},
 	{"examples/kv", rules{imports: []string{"evs/replica", "examples/service"}, modules: []string{redcon}}},
 	{"internal/proof/doctest", rules{}},

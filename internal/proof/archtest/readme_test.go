@@ -51,6 +51,7 @@ func TestDocumentsShowTheExamples(t *testing.T) {
 		programs           []string
 	}{
 		{"docs/start.md", "go", []string{example, "examples/counter/main.go"}},
+		{"docs/services.md", "go", []string{"examples/reminders/main.go"}},
 		{"docs/latency.md", "go", []string{"examples/echo/main.go"}},
 		{"docs/libevs.md", "c", []string{"evs/libevs/examples/hello.c"}},
 	} {

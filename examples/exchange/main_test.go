@@ -1,0 +1,112 @@
+package main
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"stampede/evs/replica"
+	"stampede/evs/replica/client"
+	"stampede/internal/lab/hosts"
+	"stampede/internal/proof/testenv"
+)
+
+// TestMain makes the test's program the command itself if a test starts it as such.
+func TestMain(m *testing.M) {
+	if os.Getenv("EXCHANGE_MAIN") == "1" {
+		main()
+		return
+	}
+	os.Exit(m.Run())
+}
+
+// Each replica in turn is killed while orders are in flight, and then all at once. Every order has the result that it has
+// without a failure, and the market feed, followed all the time, leads to the same book.
+func TestKills(t *testing.T) {
+	testenv.NeedLinux(t)
+	ctx, dir := testenv.Context(t), t.TempDir()
+	var peers []string
+	o := client.Options{Timeout: time.Minute}
+	for _, a := range testenv.FreePorts(t, "127.0.0.1", 3) {
+		peers = append(peers, a.String())
+		o.Addresses = append(o.Addresses, net.JoinHostPort("127.0.0.2", fmt.Sprint(a.Port()))) // FreePorts holds the TCP port at 127.0.0.1
+	}
+	var replicas [3]*hosts.Process
+	start := func(i int) {
+		cmd := exec.Command(os.Args[0], "replica", "-id", fmt.Sprint(i+1), "-voters", "1,2,3", "-bind", peers[i], "-peers", strings.Join(peers, ","),
+			"-data", fmt.Sprint(dir, "/", i+1), "-listen", o.Addresses[i])
+		cmd.Env = append(os.Environ(), "EXCHANGE_MAIN=1")
+		p, err := hosts.Start("exchange", cmd)
+		testenv.Must(t, err)
+		t.Cleanup(p.Kill)
+		replicas[i] = p
+	}
+	for i := range replicas {
+		start(i)
+	}
+
+	const orders = 5000
+	fed := make(chan map[uint64]string, 1)
+	go func() { // keeps a book by the feed, until the last order
+		book := map[uint64]string{}
+		defer func() { fed <- book }()
+		for e, err := range client.Follow(ctx, o, client.Position{}, feedTopic) {
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			if update(book, string(e.Data)); strings.HasSuffix(string(e.Data), "buy 1 at 1") {
+				return
+			}
+		}
+	}()
+	var commands []string
+	for range orders - 1 {
+		commands = append(commands, fmt.Sprintf("%s 1 %d %d %d", side(rand.N(2)), 1+rand.N(100), 995+rand.N(10), maxNumber))
+	}
+	commands = append(commands, fmt.Sprint("buy 1 1 1 ", maxNumber))
+	model, first := &exchange{newBook()}, uint64(0)
+	testenv.Must(t, pipeline(ctx, o, orders, 500, func(i int) []byte { return []byte(commands[i]) }, func(i int, result []byte) {
+		if i == 0 {
+			fmt.Sscanf(string(result), "order %d:", &first)
+		}
+		step := replica.Step{Cause: replica.Command, Index: first + uint64(i), Time: time.Unix(0, 0), Version: 1}
+		if want := model.Step(&step, []byte(commands[i])); string(result) != string(want) {
+			t.Fatalf("command %d, %q: %q, want %q", i, commands[i], result, want)
+		}
+		for killed := range replicas {
+			if i == 1000*(killed+1) || i == 4000 {
+				replicas[killed].Kill()
+			}
+		}
+		for killed := range replicas {
+			if i == 1000*(killed+1)+700 || i == 4000 {
+				start(killed)
+			}
+		}
+	}))
+	want := map[uint64]string{}
+	for _, o := range model.list() {
+		update(want, string(describe(nil, o)))
+	}
+	if got := <-fed; !maps.Equal(got, want) {
+		t.Errorf("the feed leads to a book of %d orders, which is not the book of %d", len(got), len(want))
+	}
+}
+
+// update applies a line of the market feed to a book.
+func update(book map[uint64]string, line string) {
+	var id, quantity uint64
+	var side string
+	if _, err := fmt.Sscanf(line, "order %d: %s %d", &id, &side, &quantity); err == nil && quantity > 0 {
+		book[id] = line
+	} else if err == nil {
+		delete(book, id)
+	}
+}
