@@ -106,8 +106,9 @@ func (r *reader) paste(t *testing.T, dir string, commands []string) {
 	shell.Dir, shell.Env = filepath.Join(r.path("home/reader"), dir), r.env
 	shell.Stdout, shell.Stderr = os.Stdout, os.Stdout
 	shell.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	shell.Cancel = func() error { return syscall.Kill(-shell.Process.Pid, syscall.SIGKILL) }
 	testenv.Must(t, shell.Start())
-	defer syscall.Kill(-shell.Process.Pid, syscall.SIGKILL) // what the commands have left running
+	defer shell.Cancel() // ends what the commands have left running
 	if err := shell.Wait(); err != nil {
 		t.Fatalf("the last command above has failed: %v", cmp.Or(ctx.Err(), err))
 	}
