@@ -73,7 +73,6 @@ func (r *release) buildKV(t *testing.T) (older, newer string) {
 // kvService is four replicas of kv, of which the first three vote. At each of them, a client increments the same counter all the time.
 type kvService struct {
 	t     *testing.T
-	ctx   context.Context
 	hosts []*kvHost
 
 	mu       sync.Mutex
@@ -90,13 +89,13 @@ type kvHost struct {
 }
 
 func startService(t *testing.T, program string) *kvService {
-	s := &kvService{t: t, ctx: testenv.Context(t), answered: map[int]bool{}}
+	s := &kvService{t: t, answered: map[int]bool{}}
 	ports := testenv.FreePorts(t, "127.0.0.1", 4)
 	var peers []string
 	for _, port := range ports {
 		peers = append(peers, port.String())
 	}
-	ctx, stop := context.WithCancel(s.ctx)
+	ctx, stop := context.WithCancel(context.Background())
 	var clients sync.WaitGroup
 	t.Cleanup(func() { // runs after the replicas have been killed
 		stop()
@@ -199,8 +198,8 @@ func (s *kvService) awaitAnswers(hosts ...*kvHost) {
 
 func (s *kvService) await(what string, done func() bool) {
 	s.t.Helper()
-	for ; !done(); time.Sleep(5 * time.Millisecond) {
-		if s.ctx.Err() != nil {
+	for ctx := testenv.Context(s.t); !done(); time.Sleep(5 * time.Millisecond) {
+		if ctx.Err() != nil {
 			s.t.Fatalf("still waiting for %s", what)
 		}
 	}
