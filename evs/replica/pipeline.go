@@ -22,7 +22,7 @@ type pipeline struct {
 	told      uint64     // acked, as of the last submitted batch
 	segments  []*segment // batches whose results receive has not returned yet, in order
 	submitted int        // number of segments that were submitted; they come first
-	underWay  int        // number of segments that were submitted and have no answer
+	underWay  int        // number of submitted segments that have commands and no answer
 	queued    bool       // the pipeline is in pipelines.queue
 	err       error      // why the pipeline takes no more commands
 
@@ -186,7 +186,7 @@ func (l *pipelines) submit(r *Replica) {
 	s.serial = r.core.SubmitSession(r.now(), p.key, s.first, p.acked, s.batch)
 	s.batch, s.bytes = nil, len(s.batch)
 	l.given[s.serial], l.bytes = s, l.bytes+s.bytes
-	p.queued, p.told, p.submitted, p.underWay = false, p.acked, p.submitted+1, p.underWay+1
+	p.queued, p.told, p.submitted, p.underWay = false, p.acked, p.submitted+1, p.underWay+min(1, s.count)
 	p.enqueue()
 	rouse(p.room)
 }
@@ -205,7 +205,7 @@ func (l *pipelines) finish(now int64, serial uint64, results [][]byte, err error
 		p.r.callers.times.Record(now - s.began)
 	}
 	p.r.ended.commands.Add(uint64(len(results)))
-	p.underWay--
+	p.underWay -= min(1, s.count)
 	p.enqueue()
 	rouse(p.answered)
 }

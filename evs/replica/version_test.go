@@ -215,3 +215,27 @@ func TestPipelineBlocks(t *testing.T) {
 		}
 	})
 }
+
+// An acknowledgement alone frees the session's results, and does not make the next command wait for its answer.
+func TestPipelineAcknowledges(t *testing.T) {
+	t.Parallel()
+	withDiaries(t, false, 1, 1, func(d *diaries) {
+		r, key := d.replicas[1], d.session(1)
+		p := r.newPipeline(key, 0)
+		d.send(p, 0, "a", 1)
+		d.expect(p, 1, 1)
+		r.machine.state.Lock() // no batch is answered meanwhile
+		d.check(p.send(d.ctx, 1, nil))
+		d.check(p.send(d.ctx, 1, [][]byte{nil}))
+		n := r.Stats().Waiting
+		if r.machine.state.Unlock(); n != 1 {
+			d.Errorf("%d commands were submitted, want 1", n)
+		}
+		d.expect(p, 2, 2)
+		late := r.newPipeline(key, 0)
+		d.send(late, 0, "a", 1)
+		if _, _, err := late.receive(d.ctx); !errors.Is(err, ErrOldNumber) {
+			d.Errorf("an acknowledged command gets %v, want ErrOldNumber", err)
+		}
+	})
+}
