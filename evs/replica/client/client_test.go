@@ -331,3 +331,17 @@ func TestNewSessionsAreLimited(t *testing.T) {
 		}
 	})
 }
+
+// The replica welcomes the client, and only then notices that it is cut off.
+func TestBackupMovesBeforeItsFirstByte(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *service) {
+		s.startAll()
+		s.do(1, "first")
+		time.Sleep(time.Second)
+		s.Partition(1)
+		var backup bytes.Buffer
+		testenv.Must(t, client.Backup(t.Context(), s.at("1", "2"), &backup))
+		_, err := replica.CheckBackup(&backup)
+		testenv.Must(t, err)
+	})
+}
