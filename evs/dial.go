@@ -334,7 +334,7 @@ func (c *conn) close() error {
 		r.close()
 	} else if r != nil {
 		// A receiving call may be reading it. The next one frees it, or the garbage collector if there is none.
-		runtime.AddCleanup(c, (*eventRing).close, r)
+		runtime.AddCleanup(c, func(close func()) { close() }, r.close)
 	}
 	c.incoming.mu.Lock()
 	c.incoming.unwatch() // a receiving call does this itself, but there may be none

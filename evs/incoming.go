@@ -75,7 +75,7 @@ func (c *conn) receive(ctx context.Context, buf []Event, wait bool) (int, error)
 			c.batches.Add(1)
 			in.pending.Store(int64(in.left()))
 			if in.ring != nil && c.polled.Load() != nil && in.left() == 0 {
-				in.readNow(in.ring.bells[:]) // a doorbell would keep the descriptor readable
+				in.ring.sleepIfIdle()
 			}
 			c.updatePollset()
 			return n, nil
@@ -230,38 +230,19 @@ func (in *incoming) deliver(b []byte, e *Event) (ok bool, err error) {
 
 // read gets more bytes of records. If there are none, it waits, or returns false.
 func (in *incoming) read(ctx context.Context, wait bool) (more bool, err error) {
-	r := in.ring
-	if r == nil {
-		in.keepGroups()
-		room := in.inbox.Space()
-		n, err := in.readNow(room)
-		if err == syscall.EAGAIN {
-			if !wait {
-				return false, nil
-			}
-			n, err = in.readWaiting(ctx, room)
+	if in.ring != nil {
+		return in.readRing(ctx, wait)
+	}
+	in.keepGroups()
+	room := in.inbox.Space()
+	n, err := in.readNow(room)
+	if err == syscall.EAGAIN {
+		if !wait {
+			return false, nil
 		}
-		in.inbox.Advance(n)
-		return true, err
+		n, err = in.readWaiting(ctx, room)
 	}
-	if more, err = in.readRing(); more || err != nil {
-		return more, err
-	}
-	if !wait && in.c.polled.Load() == nil && !in.c.hasEnded() {
-		return false, nil // the program spins: no doorbell, and no system call
-	}
-	switch {
-	case !r.ring.PrepareSleep():
-	case wait && ctx.Err() == nil:
-		_, err = in.readWaiting(ctx, r.bells[:])
-	default:
-		if _, err = in.readNow(r.bells[:]); err == syscall.EAGAIN {
-			return false, ctx.Err()
-		}
-	}
-	if !r.ring.IsEmpty() { // the end of the socket counts only after the last event
-		err = nil
-	}
+	in.inbox.Advance(n)
 	return true, err
 }
 

@@ -109,7 +109,7 @@ type pollset struct {
 }
 
 // updatePollset makes the pollset readable or not. Any goroutine calls it after it has changed
-// incoming.pending or closed. It reads both under the lock, so that the last call is right,
+// incoming.pending, eventRing.asleep or closed. It reads them under the lock, so that the last call is right,
 // whatever order the calls come in.
 func (c *conn) updatePollset() {
 	s := c.polled.Load()
@@ -118,7 +118,7 @@ func (c *conn) updatePollset() {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if c.incoming.pending.Load() > 0 || c.closed.Load() || !c.incoming.ring.prepareSleep() {
+	if c.incoming.pending.Load() > 0 || c.closed.Load() || c.incoming.ring.isAwake() {
 		s.pending.raise()
 	} else {
 		s.pending.lower()

@@ -22,8 +22,9 @@ import (
 // that waits for the descriptor of SyscallConn should therefore call TryReceive, not Poll.
 //
 // Several handles of a processor may poll, also on different goroutines. While a handle of the processor
-// is in Serve, and through a daemon, Poll only takes the events that are waiting; from a daemon's ring, without a system call. In package evstest,
-// it waits for them for up to a millisecond of simulated time.
+// is in Serve, and through a daemon, Poll only takes the events that are waiting. A daemon's ring
+// needs no system call for that. In package evstest, Poll waits for events for up to a millisecond
+// of simulated time.
 //
 // If spinning goroutines occupy all of GOMAXPROCS, Poll lets the others run. See docs/latency.md.
 func (h *Handle) Poll(buf []Event) (n int, err error) {

@@ -1,12 +1,14 @@
 package evs
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"os"
 	"runtime"
 	"sync"
 	"sync/atomic"
+	"syscall"
 
 	"stampede/internal/daemon/ipc"
 	"stampede/internal/daemon/ipcio"
@@ -34,7 +36,8 @@ func (c *conn) mapRings(f *os.File) error {
 		return err
 	}
 	if _, ring := receiving.ProgramSide(); ring != nil {
-		c.incoming.ring = &eventRing{memory: receiving, ring: ring}
+		c.incoming.ring = &eventRing{ring: ring, close: sync.OnceFunc(receiving.Close)}
+		c.incoming.ring.asleep.Store(true) // as the daemon has set up the ring
 	} else {
 		receiving.Close()
 	}
@@ -117,20 +120,51 @@ func (c *conn) writeRing() {
 // eventRing gives incoming its records in place of the socket. Only the receiving goroutine may use it, except where
 // a method says otherwise.
 //
-// Records are read in place. One that is not there in one piece is copied to incoming.inbox, bit by bit.
+// Records are read in place. One that is not there in one piece is copied to incoming.inbox.
+//
+// After it has asked for a doorbell, the receiver does not look at the ring until the doorbell has come. So none
+// arrives after its events were received, which would make the descriptor of SyscallConn readable for nothing.
 type eventRing struct {
 	ring  *ipcio.RingReader
 	block []byte        // bytes taken from the ring that are not parsed yet
 	bell  *ipcio.Writer // writes to the event socket
-	bells [64]byte      // memory for reading doorbells
-	used  atomic.Bool   // a receiving call has begun, or none may use the ring any more
+	bells [8]byte       // memory for reading doorbells
 
-	mu     sync.Mutex
-	memory *ipcio.Memory // nil after close
+	asleep atomic.Bool // a doorbell will announce the next bytes
+	used   atomic.Bool // a receiving call has begun, or none may use the ring any more
+	close  func()      // frees the memory, once; any goroutine may call it
 }
 
-// readRing gets more bytes for incoming.next, and reports whether there were any.
-func (in *incoming) readRing() (more bool, err error) {
+// readRing is incoming.read for a connection with an event ring.
+func (in *incoming) readRing(ctx context.Context, wait bool) (more bool, err error) {
+	r := in.ring
+	var socketErr error
+	if r.asleep.Load() {
+		if wait && ctx.Err() == nil {
+			_, socketErr = in.readWaiting(ctx, r.bells[:])
+		} else {
+			_, socketErr = in.readNow(r.bells[:])
+		}
+		if socketErr == syscall.EAGAIN || socketErr != nil && ctx.Err() != nil {
+			return false, ctx.Err()
+		}
+		r.asleep.Store(false)
+	}
+	if more, err = in.take(); more || err != nil {
+		return more, err
+	}
+	if socketErr != nil { // the end of the socket counts only after the last event
+		return false, socketErr
+	}
+	if !wait && in.c.polled.Load() == nil && !in.c.hasEnded() {
+		return false, nil // the program spins: no doorbell, and no system call
+	}
+	r.asleep.Store(r.ring.PrepareSleep())
+	return true, nil
+}
+
+// take gets more bytes for incoming.next, and reports whether there were any.
+func (in *incoming) take() (more bool, err error) {
 	r := in.ring
 	if len(r.block) > 0 {
 		in.keepGroups()
@@ -158,22 +192,13 @@ func (in *incoming) release() {
 	}
 }
 
-// prepareSleep is RingReader.PrepareSleep for any goroutine. It returns true if there is no ring.
-func (r *eventRing) prepareSleep() bool {
-	if r == nil {
-		return true
+// sleepIfIdle asks for a doorbell after a call has returned the last events. It does not if the daemon has no room
+// for more: only the next call makes room.
+func (r *eventRing) sleepIfIdle() {
+	if !r.asleep.Load() && r.ring.Granted() > 0 {
+		r.asleep.Store(r.ring.PrepareSleep())
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.memory == nil || r.ring.PrepareSleep()
 }
 
-// close frees the memory. Closing again does nothing.
-func (r *eventRing) close() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.memory != nil {
-		r.memory.Close()
-		r.memory = nil
-	}
-}
+// isAwake reports whether there is a ring that may get events without a doorbell. Any goroutine may call it.
+func (r *eventRing) isAwake() bool { return r != nil && !r.asleep.Load() }

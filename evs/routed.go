@@ -97,6 +97,8 @@ func (g *routing) routeMessages(d *order.Delivery, v *view) (work int) {
 			router.Route(to, e, run)
 		}
 	}
+	clear(g.filters) // they would keep closed handles in memory
+	clear(g.matcher)
 	g.to, g.filters, g.matcher = g.to[:0], g.filters[:0], g.matcher[:0]
 	return work
 }

@@ -227,7 +227,7 @@ var flagGroups = map[string][]flagGroup{
 	"show":   append(slices.Clip(settingGroups), flagGroup{"What is printed", "origin json"}),
 	"check":  append(slices.Clip(settingGroups), flagGroup{"The check", "json reach for shift"}),
 	"node": append(slices.Clip(settingGroups),
-		flagGroup{"What the processor does", "dial group rate size guarantee count deliver visits service voters change-voters version-file serve poll trace"}),
+		flagGroup{"What the processor does", "dial socket-only group rate size guarantee count deliver visits service voters change-voters version-file serve poll trace"}),
 	"sim": {
 		{"Random worlds", "seeds seed hosts long calm lies attacks replicas workers all shrink dir print"},
 		{"Scripts", "rewrite verbose watch"},

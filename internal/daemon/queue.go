@@ -210,6 +210,7 @@ func (q *queue) drop(err error) {
 		q.err = err
 		q.consume(int(q.bytes.Load()))
 		q.onFailure(err)
+		q.onFailure = nil // the router's scratch memory may keep the queue, but not the client
 	}
 }
 

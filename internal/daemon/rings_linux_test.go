@@ -209,6 +209,38 @@ func TestSpinning(t *testing.T) {
 	eventually(t, "the end, for a program that only polls", func() bool { _, err := h.Poll(make([]evs.Event, 1)); return errors.Is(err, evs.ErrClosed) })
 }
 
+// TestDescriptorOfAFullRing: a program that waits for its descriptor gets all events, even if one call takes
+// all that the ring holds.
+func TestDescriptorOfAFullRing(t *testing.T) {
+	r := newRig(t, ServerOptions{})
+	h, ctx := r.dial(evs.HandleOptions{}), testContext(t)
+	raw, err := h.SyscallConn()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := h.Receive(ctx, make([]evs.Event, 1)); err != nil {
+		t.Fatal(err)
+	}
+	// Records of 16 bytes end where the ring does, so that no part of one is left over.
+	const n = 3 * eventRingBytes / 16
+	var records []byte
+	for k := range uint64(n) {
+		records = ipc.AppendReleased(records, k+1)
+	}
+	storeOnce([][]byte{records}, []unserved{{queue: r.s.clientList()[0].events}})
+	for got, buf := 0, make([]evs.Event, eventRingBytes/16); got < n; {
+		raw.Control(func(fd uintptr) {
+			for ready := 0; ready <= 0 && ctx.Err() == nil; {
+				ready, _ = unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 100)
+			}
+		})
+		k, err := h.TryReceive(buf)
+		if got += k; err != nil || ctx.Err() != nil {
+			t.Fatalf("after %d of %d events: %v, %v", got, n, err, ctx.Err())
+		}
+	}
+}
+
 // TestNoDoorbellWhileAwake: a program that does not ask for doorbells gets only the first one.
 func TestNoDoorbellWhileAwake(t *testing.T) {
 	r := newRig(t, ServerOptions{})

@@ -40,7 +40,7 @@ func (s eventSocket) close() { s.conn.Close() }
 // the other's end.
 type ringTransport struct {
 	eventSocket
-	ring  *ipcio.RingWriter
+	ring *ipcio.RingWriter
 }
 
 func (t *ringTransport) write(parts [][]byte) (n int, full bool, err error) {

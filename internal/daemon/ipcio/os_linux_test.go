@@ -113,7 +113,7 @@ func TestRing(t *testing.T) {
 			t.Fatalf("%d bytes were written, want %d", n, want)
 		}
 		written = append(written, b[:n]...)
-		if full := len(written)-len(read) == size; !w.Publish() || w.Publish() || w.PrepareSleep() != full {
+		if full := len(written)-len(read) == size; w.Publish() != empty || w.Publish() || w.PrepareSleep() != full {
 			t.Fatalf("wrong doorbells for the reader, or a wrong sleep of the writer; the ring is full: %v", full)
 		}
 		b, err := r.Take(1 + random.IntN(size))

@@ -171,7 +171,7 @@ func (w *RingWriter) PrepareSleep() bool {
 	return w.limit.Load() == w.at
 }
 
-// RingReader is the reading end of a ring. Only IsEmpty and PrepareSleep are safe for concurrent use.
+// RingReader is the reading end of a ring. Only IsEmpty is safe for concurrent use.
 type RingReader struct {
 	ring
 	at      atomic.Uint32 // position after the last byte that Take has returned
@@ -218,9 +218,10 @@ func (r *RingReader) Grant(n int) (wake bool) {
 // Granted returns how far the writer may be ahead of Take.
 func (r *RingReader) Granted() int { return int(int32(r.granted - r.at.Load())) }
 
-// PrepareSleep asks for a doorbell. It returns false if bytes are there, so that the caller must not wait for one.
+// PrepareSleep asks for a doorbell. If it returns true, exactly one will come, for the next bytes. Otherwise bytes are
+// there, and none will come.
 func (r *RingReader) PrepareSleep() bool {
-	at := r.at.Load()
-	r.readerWaits.Store(waitingAt(at))
-	return r.head.Load() == at
+	waits := waitingAt(r.at.Load())
+	r.readerWaits.Store(waits)
+	return r.IsEmpty() || !r.readerWaits.CompareAndSwap(waits, 0)
 }
