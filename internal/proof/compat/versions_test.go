@@ -25,15 +25,15 @@ func (r *release) testVersions(t *testing.T) {
 	}
 	older, newer := r.buildKV(t)
 	s := startService(t, older)
-	voters, guest := s.hosts[:3], s.hosts[3]
+	voters, other := s.hosts[:3], s.hosts[3]
 	for _, h := range voters {
 		s.replace(h, newer)
 	}
-	for _, h := range voters {
+	for _, h := range voters[1:] {
 		s.replace(h, newer, "-max-version", "1")
 	}
 	s.replace(voters[0], older)
-	s.stop(guest) // it has prevented the switch so far, and now the first voter does
+	s.stop(other)
 	s.awaitAnswers(voters...)
 	if v := s.version(voters[1]); v != "0" {
 		t.Fatalf("version %s is in force while a voter runs the released program", v)
@@ -43,11 +43,11 @@ func (r *release) testVersions(t *testing.T) {
 		s.await("version 1", func() bool { return s.version(h) == "1" })
 	}
 
-	s.wantRefusal("a directory from before the switch", guest, older)
-	s.wantRefusal("a directory that ends at the switch", guest, older)
-	testenv.Must(t, os.RemoveAll(guest.dir))
-	s.wantRefusal("an empty directory", guest, older)
-	s.replace(guest, newer, "-max-version", "1")
+	s.wantRefusal("a directory from before the switch", other, older)
+	s.wantRefusal("a directory that ends at the switch", other, older)
+	testenv.Must(t, os.RemoveAll(other.dir))
+	s.wantRefusal("an empty directory", other, older)
+	s.replace(other, newer, "-max-version", "1")
 
 	for _, h := range s.hosts {
 		s.stop(h)
@@ -55,10 +55,11 @@ func (r *release) testVersions(t *testing.T) {
 	for _, h := range voters {
 		s.wantRefusal("going back", h, older)
 	}
-	s.wantRefusal("going back by the flag", voters[0], newer)
-	for _, h := range voters {
+	for _, h := range voters[1:] {
 		s.start(h, newer, "-max-version", "1")
 	}
+	s.wantRefusal("going back by the flag", voters[0], newer)
+	s.start(voters[0], newer, "-max-version", "1")
 	s.awaitAnswers(voters...)
 }
 
