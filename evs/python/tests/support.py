@@ -22,6 +22,15 @@ PROGRAM = os.environ["TEST_PROGRAM"]
 LONG = 600  # seconds that are enough on a busy machine
 
 
+# Without this, the end of a with statement or of the program would wait for only some seconds.
+PRELUDE = """
+from stampede import _blocking, _drivers, aio as _aio
+_drivers.CLOSE_TIMEOUT = None
+_blocking._Resource.close.__defaults__ = _aio._Resource.close.__defaults__ = (None,)
+"""
+exec(PRELUDE, {})
+
+
 def wait_until(condition: Callable[[], object]) -> None:
     while not condition():
         time.sleep(0.005)
@@ -93,7 +102,15 @@ class Case(unittest.TestCase):
 
     def python(self, code: str, **variables: str) -> str:
         """Runs a program, and returns what it prints."""
-        command = [sys.executable, "-W", "error::ResourceWarning", "-W", "ignore::DeprecationWarning", "-c", code]
+        command = [
+            sys.executable,
+            "-W",
+            "error::ResourceWarning",
+            "-W",
+            "ignore::DeprecationWarning",
+            "-c",
+            PRELUDE + code,
+        ]
         done = subprocess.run(command, env={**os.environ, **variables}, capture_output=True, text=True, check=False)
         self.assertEqual((done.returncode, done.stderr), (0, ""))
         return done.stdout
