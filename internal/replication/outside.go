@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"bytes"
 	linked "container/list"
 	"encoding/binary"
 	"errors"
@@ -43,7 +44,7 @@ type session struct {
 	last    uint64   // number of the last command that was applied
 	results [][]byte // unacknowledged results, up to that of command last; elements are never overwritten
 	bytes   int      // size of results
-	stale   int      // size of the acknowledged results that the array behind results still refers to
+	stale   int      // size of the acknowledged results that results still keeps in memory
 }
 
 // SubmitOpen asks for a new session: see Answer.Client.
@@ -146,8 +147,17 @@ func (c *session) acknowledge(number uint64) {
 	size := sizeOf(c.results[:n])
 	c.results, c.bytes, c.stale = c.results[n:], c.bytes-size, c.stale+size
 	if c.stale > c.bytes {
-		c.results, c.stale = append([][]byte(nil), c.results...), 0
+		c.results, c.stale = cloneResults(c.results), 0
 	}
+}
+
+// cloneResults copies results and their bytes, which share a block of memory with the other results of their batch.
+func cloneResults(results [][]byte) (clone [][]byte) {
+	clone, block := append(clone, results...), bytes.Join(results, nil)
+	for i, r := range results {
+		clone[i], block = block[:len(r):len(r)], block[len(r):]
+	}
+	return clone
 }
 
 func sizeOf(results [][]byte) (n int) {

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"io"
 	"reflect"
+	"runtime"
 	"testing"
+	"weak"
 )
 
 // stepper applies entries to Sessions, with a machine that echoes and emits each command.
@@ -200,6 +202,21 @@ func TestSessionLimits(t *testing.T) {
 	s.outside.add(&session{SessionKey: SessionKey{ID: 1}, bytes: maxResultBytes - 100})
 	if s.send(1, 1, 0); len(s.outside.byID) != 1 || s.outside.bytes > maxResultBytes {
 		t.Errorf("%d sessions hold %d bytes", len(s.outside.byID), s.outside.bytes)
+	}
+}
+
+// The results of a batch share their memory. The limits count only unacknowledged results, so one of those must not keep the rest alive.
+func TestAcknowledgedResultsAreFreed(t *testing.T) {
+	s := switched()
+	id := s.open()
+	s.result = make([]byte, 1000)
+	first := weak.Make(&s.send(id, 1, 0, "a", "b", "c").Results[0][0])
+	s.send(id, 4, 2)
+	if runtime.GC(); first.Value() != nil {
+		t.Error("an acknowledged result is still in memory")
+	}
+	if a := s.send(id, 3, 2, "c"); len(a.Results) != 1 || !bytes.Equal(a.Results[0], s.result) {
+		t.Errorf("the unacknowledged result is %+v", a)
 	}
 }
 
