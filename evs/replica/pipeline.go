@@ -35,6 +35,7 @@ type segment struct {
 	first   uint64 // number of the first command
 	count   int
 	batch   replication.Batch // the commands; nil once they are submitted
+	long    bool              // the batch is one command of more than batchBytes
 	bytes   int               // length of the batch at submission
 	serial  uint64
 	began   int64 // time at which the first command arrived
@@ -81,7 +82,8 @@ func (r *Replica) newPipeline(key replication.SessionKey, received uint64) *pipe
 	return &pipeline{r: r, key: key, next: received + 1, delivered: received, room: make(chan struct{}, 1), answered: make(chan struct{}, 1)}
 }
 
-// send copies the next commands, and notes that the client has the results up to number acked. It blocks only while there is no room.
+// send copies the next commands, and notes that the client has the results up to number acked. It blocks while there is no room, and until
+// each long command is submitted: the memory of a waiting pipeline must not depend on the length of its commands.
 func (p *pipeline) send(ctx context.Context, acked uint64, commands [][]byte) error {
 	r := p.r
 	for _, c := range commands {
@@ -94,16 +96,17 @@ func (p *pipeline) send(ctx context.Context, acked uint64, commands [][]byte) er
 	p.acked = max(p.acked, min(acked, p.delivered)) // results that wait here must count toward the limit of the session
 	for {
 		if err := p.refusal(); err != nil {
+			p.end(err) // the lack of a majority may be over before receive looks
 			return err
 		}
 		commands = p.collect(commands)
 		if p.enqueue(); r.callers.due() {
 			r.step()
 		}
-		if len(commands) == 0 {
+		if len(commands) == 0 && !p.holdsLong() {
 			return nil
 		}
-		if !p.canBegin() {
+		if len(commands) == 0 || !p.canBegin() {
 			if err := p.wait(ctx, p.room); err != nil {
 				return err
 			}
@@ -131,6 +134,11 @@ func (p *pipeline) canBegin() bool {
 	return len(p.segments) < mostUnreceived && len(p.segments)-p.submitted < 2
 }
 
+// holdsLong reports whether a long command waits to be submitted.
+func (p *pipeline) holdsLong() bool {
+	return slices.ContainsFunc(p.segments[p.submitted:], func(s *segment) bool { return s.long })
+}
+
 // collect copies commands into segments, and returns those for which there is no room.
 func (p *pipeline) collect(commands [][]byte) [][]byte {
 	if len(commands) == 0 && p.acked > p.told && p.submitted == len(p.segments) && p.canBegin() {
@@ -150,7 +158,7 @@ func (p *pipeline) collect(commands [][]byte) [][]byte {
 			p.segments = append(p.segments, s)
 		}
 		if s.count == 0 {
-			s.began = p.r.now()
+			s.began, s.long = p.r.now(), len(commands[0]) > batchBytes
 		}
 		n, size := 1, len(commands[0])+replication.CommandOverhead
 		for ; n < len(commands) && len(s.batch)+size+len(commands[n]) <= most; n++ {
@@ -168,7 +176,7 @@ func (p *pipeline) collect(commands [][]byte) [][]byte {
 // enqueue puts p in the queue if it has a segment that is full, or that need not wait for an answer.
 func (p *pipeline) enqueue() {
 	waiting := len(p.segments) - p.submitted
-	if !p.queued && (waiting > 0 && p.underWay == 0 || waiting > 1 && p.underWay < mostBatches) {
+	if !p.queued && (waiting > 0 && p.underWay == 0 || (waiting > 1 || p.holdsLong()) && p.underWay < mostBatches) {
 		l := &p.r.callers.pipelines
 		p.queued, l.queue = true, append(l.queue, p)
 	}
@@ -208,13 +216,6 @@ func (l *pipelines) finish(now int64, serial uint64, results [][]byte, err error
 	p.underWay -= min(1, s.count)
 	p.enqueue()
 	rouse(p.answered)
-}
-
-// ready reports whether receive would return at once.
-func (p *pipeline) ready() bool {
-	p.r.mu.Lock()
-	defer p.r.mu.Unlock()
-	return p.front() != nil || p.refusal() != nil
 }
 
 // front returns the first segment if it has results to return. After a state transfer, later segments can be answered before it.

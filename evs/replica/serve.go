@@ -13,7 +13,7 @@ import (
 )
 
 // Access is what one connection may do. The zero value allows nothing. The functions run on the connection's goroutines, and must
-// not keep their arguments.
+// not keep their arguments. A panic in one of them is logged, and counts as a refusal.
 type Access struct {
 	// Command reports whether a command may enter the log. Refusing one ends its session. Validate commands here, because one that
 	// makes the machine panic ends every replica, again at each restart. If Command is nil, the connection cannot have a session.
@@ -32,7 +32,7 @@ func AllowAll(net.Conn) Access {
 const (
 	maxConnections    = 1024
 	sessionsPerSecond = 100
-	// maxLongFrames is how many connections may buffer more than port.BufferBytes of input at a time.
+	// maxLongFrames is how many connections at a time may hold a command of more than port.BufferBytes that is not submitted yet.
 	maxLongFrames = 16
 )
 

@@ -2,7 +2,6 @@ package replica
 
 import (
 	"context"
-	"errors"
 	"sync/atomic"
 	"time"
 
@@ -72,7 +71,7 @@ func (s *commandStream) readCommands() error {
 		var err error
 		if commands, frames, err = s.parse(commands[:0]); frames > 0 {
 			if err := s.pipeline.send(s.ctx, s.acked, commands); err != nil {
-				return err // writeResults gets it too, after the earlier results
+				return err // the pipeline has ended, so writeResults ends too
 			}
 			clear(commands)
 			release()
@@ -117,7 +116,7 @@ func (s *commandStream) parse(commands [][]byte) (_ [][]byte, frames int, err er
 		case f.Type != port.TypeCommand || f.Number() != s.last+1 || s.last-s.answered.Load() >= port.Window:
 			return commands, frames, port.Errorf(port.Invalid,
 				"expected command %d, with at most %d unanswered, or the acknowledgement of a result that was sent: see docs/port.md", s.last+1, port.Window)
-		case !s.access.Command(f.Body()):
+		case !guarded(s.connection, s.access.Command, f.Body()):
 			return commands, frames, port.Errorf(port.Denied, "Access.Command in the service's program refuses command %d: correct it, and open a new session", f.Number())
 		default:
 			s.last++
@@ -126,19 +125,18 @@ func (s *commandStream) parse(commands [][]byte) (_ [][]byte, frames int, err er
 	}
 }
 
-// writeResults sends results until the connection ends. It writes as soon as no further ones are ready.
+// writeResults sends results until the connection ends.
 func (s *commandStream) writeResults() error {
 	var b []byte
 	for {
 		first, results, err := s.pipeline.receive(s.ctx)
 		if err != nil {
-			s.write(b) // results precede the error
-			return sessionError(err)
+			return err
 		}
 		for i, result := range results {
 			number := first + uint64(i)
 			b = port.AppendNumbered(b, port.TypeResult, number, result)
-			if len(b) >= port.BufferBytes || i == len(results)-1 && !s.pipeline.ready() {
+			if len(b) >= port.BufferBytes || i == len(results)-1 {
 				s.answered.Store(number)
 				rouse(s.progress)
 				if err := s.write(b); err != nil {
@@ -148,12 +146,4 @@ func (s *commandStream) writeResults() error {
 			}
 		}
 	}
-}
-
-// sessionError gives ErrForgotten its code.
-func sessionError(err error) error {
-	if errors.Is(err, ErrForgotten) {
-		return port.Errorf(port.Forgotten, "the session was retired or evicted, or its secret is wrong: unanswered commands may have been applied; open a new session")
-	}
-	return err
 }

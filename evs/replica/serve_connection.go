@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"sync"
@@ -40,6 +41,7 @@ type connection struct {
 	running sync.WaitGroup
 
 	backingUp atomic.Bool // the first bytes of a backup were sent
+	panicked  bool        // guarded has logged a panic
 
 	// writing is the lock for writes and for the fields below. A mutex that is held while a write waits would stop the time of package synctest.
 	writing  chan struct{}
@@ -59,8 +61,8 @@ func (c *connection) serve(allow func(net.Conn) Access, overLimit bool) error {
 	case h.Service != "" && h.Service != c.r.name:
 		return port.Errorf(port.Invalid, "this is the port of the service %q, not of %q: correct the address or the name", c.r.name, h.Service)
 	}
-	c.access = allow(c.conn)
-	if err := c.access.check(&h); err != nil {
+	c.access = guarded(c, allow, c.conn)
+	if err := c.checkAccess(&h); err != nil {
 		return err
 	}
 	available := c.r.serving
@@ -82,7 +84,7 @@ func (c *connection) serve(allow func(net.Conn) Access, overLimit bool) error {
 	case port.Retire:
 		last, err := c.r.retireSession(c.ctx, replication.SessionKey(h.Session))
 		if err != nil {
-			return sessionError(err)
+			return err
 		}
 		return c.welcome(port.Welcome{Last: last})
 	case port.Follow:
@@ -98,7 +100,7 @@ func (c *connection) hello() (port.Hello, error) {
 	f, err := c.frames.Read(port.MaxHello)
 	if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && plain.Conn != nil {
 		c.conn = plain.Conn
-		return port.Hello{}, port.Errorf(port.Invalid, "this port needs TLS: set the client's Options.TLS")
+		return port.Hello{}, port.Errorf(port.Invalid, "this port needs TLS: turn it on in the client (Options.TLS, or --tls-ca)")
 	}
 	switch {
 	case errors.As(err, new(*port.Error)), errors.Is(err, os.ErrDeadlineExceeded):
@@ -113,10 +115,22 @@ func (c *connection) hello() (port.Hello, error) {
 	return f.Hello()
 }
 
-// check returns an error unless a allows what the hello asks for.
-func (a *Access) check(h *port.Hello) error {
+// guarded calls a function that decides about access. A panic gives the zero value, which allows nothing. It must not end the program,
+// because the client would then repeat its input at each of the other replicas.
+func guarded[In, Out any](c *connection, f func(In) Out, in In) Out {
+	defer func() {
+		if p := recover(); p != nil && !c.panicked {
+			c.panicked = true
+			c.r.log.Error("a function that decides about a client's access has panicked, which counts as a refusal", "panic", p, "stack", string(debug.Stack()))
+		}
+	}()
+	return f(in)
+}
+
+// checkAccess returns an error unless the connection may do what the hello asks for.
+func (c *connection) checkAccess(h *port.Hello) error {
 	var what string
-	switch {
+	switch a := &c.access; {
 	case (h.Purpose == port.Commands || h.Purpose == port.Retire) && a.Command == nil:
 		what = "send commands: see Access.Command"
 	case h.Purpose == port.Backup && !a.Backup:
@@ -126,7 +140,7 @@ func (a *Access) check(h *port.Hello) error {
 	case a.Topic == nil:
 		what = "follow events: see Access.Topic"
 	default:
-		i := slices.IndexFunc(h.Topics, func(topic uint64) bool { return !a.Topic(topic) })
+		i := slices.IndexFunc(h.Topics, func(topic uint64) bool { return !guarded(c, a.Topic, topic) })
 		if i < 0 {
 			return nil
 		}
@@ -200,6 +214,8 @@ func (c *connection) report(cause error) {
 	switch {
 	case errors.Is(cause, errNoVersions):
 		e = &port.Error{Code: port.Invalid, Text: "the service is at version 0, which has no sessions or events: give its replicas a Stepper and Options.MaxVersion"}
+	case errors.Is(cause, ErrForgotten):
+		e = &port.Error{Code: port.Forgotten, Text: "the session was retired or evicted, or its secret is wrong: unanswered commands may have been applied; open a new session"}
 	case stalled:
 		e = &port.Error{Code: port.Unavailable, Text: fmt.Sprintf("a frame has stalled for %v: send each frame whole", stallTimeout)}
 	case !ok:

@@ -42,7 +42,8 @@ type Result struct {
 	Data   []byte
 }
 
-// Client is a session with a service. Any goroutine may call its methods.
+// Client is a session with a service. Any goroutine may call its methods. Keep a Client for long: a service remembers only the 10,000
+// sessions that were used last, including those of closed Clients, so many short ones evict the idle ones.
 type Client struct {
 	// One goroutine connects and reads, and each connection has one that writes. Both handle all that has collected with one system
 	// call, and neither waits for more.

@@ -264,6 +264,27 @@ func TestAccess(t *testing.T) {
 	})
 }
 
+// A client repeats an unanswered command at each replica in turn, so a panic in Access must not end the program.
+func TestPanicInAccessRefuses(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, s *service) {
+		s.allow = func(c net.Conn) replica.Access { return replica.AllowAll(c.(*net.TCPConn)) }
+		s.start(1, &echo{})
+		s.allow = func(net.Conn) replica.Access {
+			return replica.Access{Command: func(b []byte) bool { return b[0] != 0 }, Topic: func(topic uint64) bool { return []bool{'a': true}[topic] }}
+		}
+		s.start(2, &echo{})
+		_, err := client.Connect(t.Context(), s.at("1"))
+		wantError(t, err, client.ErrDenied, "Access.Command")
+		wantError(t, call(t.Context(), connect(t.Context(), t, s.at("2")), ""), client.ErrDenied, "command 1")
+		_, err = first(client.Follow(t.Context(), s.at("2"), client.Position{}, 'b'))
+		wantError(t, err, client.ErrDenied, "topic 98")
+		s.do(1, "b", "a")
+		if e, err := first(client.Follow(t.Context(), s.at("2"), client.Position{})); string(e.Data) != "a" {
+			t.Errorf("the first event that may be seen is %+v: %v", e, err)
+		}
+	})
+}
+
 func TestErrorsNameTheCause(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, s *service) {
 		try := func(o client.Options) error {

@@ -28,7 +28,7 @@ type Options struct {
 	// Dial connects to an address. Default: TCP. For a replica in the same program, use its Dial method.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// Timeout is how long a replica may be silent before the next one is tried. It also limits connecting, which takes up to three
-	// round trips. Replicas send a heartbeat every 50 ms. Default: 300 ms.
+	// round trips. Replicas send a heartbeat every 50 ms, also during the first second in which their machine hangs. Default: 300 ms.
 	Timeout time.Duration
 }
 

@@ -29,7 +29,7 @@ type Event struct {
 // may see. Follow moves to another replica when one fails, without gaps or duplicates. An error is the last item.
 //
 // The service never waits for a follower, and keeps only its latest events. After ErrForgotten, ask the machine by a command for its
-// state and Step.Emitted, and follow from Position{Event: emitted}.
+// state and Step.Emitted, and follow from Position{History: c.Session().History, Event: emitted}.
 func Follow(ctx context.Context, o Options, after Position, topics ...uint64) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		if err := follow(ctx, o, after, topics, yield); err != nil {
