@@ -1,13 +1,20 @@
 package main
 
 import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
+	"encoding/pem"
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"stampede/evs"
 	"stampede/evs/replica"
@@ -150,6 +157,41 @@ func TestReplicaBackupFromAPort(t *testing.T) {
 	if o := d.run(t, "", "replica", "backup", l.Addr().String(), file, "--tls-ca", file); o.status == 0 || !strings.Contains(o.stderr, "no certificate") {
 		t.Errorf("%+v", o)
 	}
+}
+
+func TestReplicaBackupWithTLS(t *testing.T) {
+	d, dir := startDaemons(t, 1, daemon.ServerOptions{})[0], t.TempDir()
+	public, private, _ := ed25519.GenerateKey(nil)
+	template := &x509.Certificate{IPAddresses: []net.IP{{127, 0, 0, 1}}, NotAfter: time.Now().Add(time.Hour)}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
+	testenv.Must(t, err)
+	keyDER, err := x509.MarshalPKCS8PrivateKey(private)
+	testenv.Must(t, err)
+	cert, key, file := filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem"), filepath.Join(dir, "backup")
+	certPEM := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
+	testenv.Must(t, os.WriteFile(cert, certPEM, 0o600))
+	testenv.Must(t, os.WriteFile(key, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}), 0o600))
+	config := &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: private}}, ClientCAs: x509.NewCertPool(), ClientAuth: tls.RequireAndVerifyClientCert}
+	config.ClientCAs.AppendCertsFromPEM(certPEM)
+
+	r := d.openReplica(t, t.TempDir(), 1)
+	count(t, r, "1")
+	l, err := tls.Listen("tcp", "127.0.0.1:0", config)
+	testenv.Must(t, err)
+	go r.Serve(t.Context(), l, replica.AllowAll)
+	backup := func(flags ...string) []string {
+		return append([]string{"replica", "backup", l.Addr().String(), file}, flags...)
+	}
+	for want, words := range map[string][]string{
+		"needs TLS":                 backup(),
+		"client's certificate":      backup("--tls-ca", cert),
+		"--tls-cert and --tls-key:": backup("--tls-ca", cert, "--tls-cert", cert),
+	} {
+		if o := d.run(t, "", words...); o.status == 0 || !strings.Contains(o.stderr, want) {
+			t.Errorf("%v: %+v", words, o)
+		}
+	}
+	wantParts(t, d.prints(t, backup("--tls-ca", cert, "--tls-cert", cert, "--tls-key", key)...), r.Status().History, "complete")
 }
 
 func TestReplicaBackup(t *testing.T) {
