@@ -185,11 +185,12 @@ func (s *kvService) wantRefusal(situation string, h *kvHost, program string) {
 	s.t.Logf("%s: %v: %s", situation, h.process.cmd.ProcessState, lines[len(lines)-1])
 }
 
-// awaitAnswers waits until each host has given enough further answers for the replicas to compare their states.
+// awaitAnswers waits until each host has given further answers. With those of the other hosts, they are about the 64 entries after which
+// replicas compare their states.
 func (s *kvService) awaitAnswers(hosts ...*kvHost) {
 	s.t.Helper()
 	for _, h := range hosts {
-		enough := s.answersOf(h) + 70
+		enough := s.answersOf(h) + 25
 		s.await("answers of "+h.address, func() bool { return s.answersOf(h) >= enough || h.hasEnded() })
 		if h.hasEnded() {
 			s.t.Fatalf("the replica at %s has ended", h.address)
