@@ -29,13 +29,11 @@ func pipeline(ctx context.Context, o client.Options, count, window int, command 
 				return err
 			}
 		}
-		for r, err := range c.Results(ctx) {
-			if err != nil {
-				return err
-			}
-			result(answered, r.Data)
-			break
+		r, err := c.Receive(ctx)
+		if err != nil {
+			return err
 		}
+		result(answered, r.Data)
 	}
 	return nil
 }

@@ -81,13 +81,11 @@ func remind(ctx context.Context, o client.Options, command string) string {
 	defer c.Close()
 	_, err = c.Send(ctx, []byte(command))
 	check(err)
+	result, err := c.Receive(ctx)
+	check(err)
 	topic, after := uint64(0), client.Position{History: c.Session().History}
-	for result, err := range c.Results(ctx) {
-		check(err)
-		if _, err := fmt.Sscanf(string(result.Data), "topic %d after event %d", &topic, &after.Event); err != nil {
-			return string(result.Data)
-		}
-		break
+	if _, err := fmt.Sscanf(string(result.Data), "topic %d after event %d", &topic, &after.Event); err != nil {
+		return string(result.Data)
 	}
 	for event, err := range client.Follow(ctx, o, after, topic) {
 		check(err)
