@@ -160,7 +160,8 @@ func TestHalfARequest(t *testing.T) {
 		if got := receive(t, witness, 2); !slices.Equal(got, []string{"first", "second"}) {
 			t.Errorf("%q", got)
 		}
-		eventually(t, "one client", func() bool { return r.s.Clients() == 1 })
+		witness.Close()
+		eventually(t, "no client", func() bool { return r.s.Clients() == 0 }) // the counters are final then
 		if n, cut := r.s.counters.Messages.Load(), r.s.counters.Interrupted.Load(); n != 12 || cut != 1 {
 			t.Errorf("%d messages and %d interrupted ones, want 12 and 1", n, cut)
 		}

@@ -12,8 +12,8 @@ import (
 // router encodes events, and gives them to the queues of their receivers. It implements evs.Router. Consecutive
 // events for the same receivers form a batch, so that 1,000 receivers cost little for each event.
 type router struct {
-	*ringPoller
-	counters *counters
+	*ringPoller // has the method Poll
+	counters    *counters
 
 	to      []evs.Outlet // receivers of the present batch
 	groups  []evs.Group  // groups of the last message, unless the receivers have changed since then
