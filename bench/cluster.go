@@ -171,7 +171,9 @@ func (c *cluster) show(w *process, m *mark) {
 	if w.last.At > 0 && m.At > w.last.At {
 		w.rate = float64(m.Delivered-w.last.Delivered) * 1e9 / float64(m.At-w.last.At)
 	}
-	w.last = *m
+	if w.last = *m; !c.delivers(w.host) {
+		return
+	}
 	slowest := w.rate
 	for _, other := range c.workers {
 		if !other.isDaemon && other.stage != gone && c.delivers(other.host) {
