@@ -645,10 +645,10 @@ func TestMissingCompiler(t *testing.T) {
 			t.Errorf("%s is to be run", s.Name)
 		}
 	}
-	if n := len(plan.Runs) - len(possible); n != 4*2+2+2*2 {
+	if n := len(plan.Runs) - len(possible); n != 4*2+2+2*2+2 {
 		t.Errorf("%d runs are left out", n)
 	}
-	if said := table.String(); strings.Count(said, "\n") != 2 || !strings.Contains(said, "via libevs is left out: ") || !strings.Contains(said, "Debian packages gcc") {
+	if said := table.String(); strings.Count(said, "\n") != 3 || !strings.Contains(said, "via libevs is left out: ") || !strings.Contains(said, "Debian packages gcc") {
 		t.Errorf("%s", said)
 	}
 	plan = planOf(t, func(q *Request) { q.Base.Via = "libevs" })
