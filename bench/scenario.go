@@ -168,9 +168,9 @@ const (
 	viaServe          // a function on the loop's goroutine, which also sends in a flood
 	viaPoll           // one goroutine spins: it sends, and calls Poll
 	viaDaemon         // as viaReceive, in programs that use the processor of a daemon
-	viaDaemonPoll     // as viaPoll, in such programs
-	viaLibevs         // as viaDaemon in C, with libevs, and a flag at messages that others follow at once
-	viaLibevsEach     // the same without that flag, as programs written for Corosync send
+	viaDaemonPoll     // like viaPoll, in programs that use the processor of a daemon
+	viaLibevs         // like viaDaemon, in C with libevs; a flag marks each message that another follows at once
+	viaLibevsEach     // like viaLibevs without the flag, which is how programs written for Corosync send
 	viaLibevsRing     // the same with the rings in shared memory
 )
 

@@ -94,7 +94,7 @@ type outcome struct {
 
 // client is the result of one client.
 type client struct {
-	Sent      uint64        // with the marker
+	Sent      uint64        // messages sent, including the marker
 	Delivered uint64        // over the whole run, without markers
 	Changes   uint64        // configurations after the first
 	Gap       int64         // ns, the longest between two deliveries, where the run was disturbed

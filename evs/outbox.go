@@ -11,7 +11,8 @@ import (
 	"stampede/internal/protocol/member"
 )
 
-// outbox is the send queue. Senders pack their messages into it, under its lock. The
+// outbox is the send queue of an embedded processor; a client of a daemon has outgoing instead.
+// Senders pack their messages into it, under its lock. The
 // loop locks it twice in a pass: to take datagrams, and to give back their memory.
 type outbox struct {
 	mu      sync.Mutex

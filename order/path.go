@@ -63,10 +63,10 @@ func (c *setup) answerBytes(tries uint8) int {
 	return size
 }
 
-// triesToTell returns the tries in a request for datagrams that this processor has asked for that
-// many times before. If only pieces arrive from their sender, the number is higher, so that the
+// triesToSend returns wire.Range.Tries for datagrams that this processor has requested the given
+// number of times. If only pieces arrive from their sender, the number is higher, so that the
 // first answer consists of pieces already.
-func (p *path) triesToTell(before int32) uint8 {
+func (p *path) triesToSend(before int32) uint8 {
 	n := max(before, int32(p.tries)+before%4)
 	if n > 255 {
 		n = 252 + n%4 // the ways of sending repeat every 4 tries

@@ -50,7 +50,7 @@ func (st *stream) extras() (spans []wire.Span) {
 
 // Plausible reports whether an answer can be about this configuration. If it
 // claimed any number of datagrams, the union, and the work to fetch it, would be
-// endless.
+// endless. UnionOf checks summaries in the same way, so its callers do not need Plausible.
 func (s *Session) Plausible(a *wire.Answer) bool {
 	if len(a.Streams) != len(s.streams) {
 		return false
@@ -217,7 +217,7 @@ func (r *recovery) requestFromUnion(now int64, out *batch.SendBatch) {
 	budget := size
 	for _, g := range r.missing {
 		i := r.index(g.Stream)
-		tries := r.members[i].path.triesToTell(int32(r.tries))
+		tries := r.members[i].path.triesToSend(int32(r.tries))
 		for ; g.Count > 0 && budget > 0; g.First, g.Count, budget = g.First+1, g.Count-1, budget-1 {
 			h := r.union.Holder(i, g.First, r.tries/recoveryTries)
 			if h < 0 {

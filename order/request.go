@@ -68,8 +68,8 @@ func (c *setup) requestTo(rs []wire.Range) int {
 	return c.index(rs[0].Asked)
 }
 
-// whomToAsk returns whom to ask for a datagram of a member that was asked for so many times before.
-// See the example above.
+// whomToAsk returns the member from which to request a datagram of member, after tries earlier requests.
+// See the example above. Its cycle of 4 matches that of the ways of retransmitting in path.go.
 func (r *requests) whomToAsk(member int, tries int32) int {
 	switch tries % 4 {
 	case 2:
@@ -146,7 +146,7 @@ func (r *requests) collectMissing(now int64, st *stream) {
 		}
 		if sl.requestAt <= now {
 			asked := r.ids[r.whomToAsk(st.member, sl.tries)]
-			tries := r.members[st.member].path.triesToTell(sl.tries)
+			tries := r.members[st.member].path.triesToSend(sl.tries)
 			ranges := extend(r.ranges, wire.Range{Stream: r.ids[st.member], Asked: asked, First: d, Count: 1, Tries: tries})
 			if len(ranges) <= maxRanges {
 				r.ranges = ranges

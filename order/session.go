@@ -11,6 +11,8 @@ import (
 type Session struct {
 	setup
 	progress
+	// Counters are not only statistics: the detection of overload reads Requested and Received,
+	// and so they affect the window. Callers must not change them.
 	Counters Counters
 
 	mem *Memory

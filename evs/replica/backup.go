@@ -18,7 +18,7 @@ import (
 // majority, as Read does. The service and this replica go on meanwhile, however slow w is: the backup is the last snapshot and the log
 // after it. Only a replica in memory may have to take a snapshot for it.
 //
-// After an error, what was written is no backup. CheckBackup and RestoreBackup refuse it.
+// After an error, what was written is not a valid backup. CheckBackup and RestoreBackup refuse it.
 func (r *Replica) Backup(ctx context.Context, w io.Writer) error {
 	if err := r.Read(ctx, func() {}); err != nil {
 		return err

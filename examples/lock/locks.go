@@ -37,7 +37,7 @@ type lease struct {
 	Holder string
 	term
 	TTL   int64 `json:",omitempty"` // in ms, from the last renewal on; 0: see Until
-	Until int64 // by locks.Now, if the last command for it was of format 0
+	Until int64 // end of the lease on the clock locks.Now, if the lease's last command had format 0
 
 	end  time.Time     // when this replica will have known it for its whole time
 	sum  uint64        // what it adds to locks.sum
@@ -58,7 +58,7 @@ type command struct {
 	Action string          `json:"action"`            // acquire, renew or release
 	Lock   string          `json:"lock"`              //
 	Holder string          `json:"holder,omitempty"`  // who wants to acquire the lock
-	Token  uint64          `json:"token,omitempty"`   // of the lease to renew or release
+	Token  uint64          `json:"token,omitempty"`   // token of the lease to renew or release
 	TTL    int64           `json:"ttl_ms,omitempty"`  // how long the lease lasts from now
 	Wait   int64           `json:"wait_ms,omitempty"` // how long the server tries to acquire the lock; Apply ignores it
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // Backup writes a backup of the service to w, as Replica.Backup does. It tries the addresses until the first bytes arrive. After that, a
-// failure of the replica is an error, and what was written is no backup.
+// failure of the replica is an error, and what was written is not a valid backup.
 func Backup(ctx context.Context, o Options, w io.Writer) error {
 	d, err := newDialer(o)
 	if err != nil {

@@ -29,8 +29,8 @@ type Settings struct {
 	FixedSequencer bool
 	Daemon         Daemon
 
-	origins  map[string]string // by key; the others have their defaults
-	warnings []string          // about files; see Warnings
+	origins  map[string]string // where each key was set; a key that is absent has its default
+	warnings []string          // warnings about files, which Warnings returns
 }
 
 // FromDefault is the origin of a value that was not set.
@@ -380,7 +380,7 @@ func (s *Settings) wrong(name, format string, args ...any) error {
 type Value struct {
 	Key    string `json:"key"`
 	Value  any    `json:"value"`
-	Origin string `json:"origin"` // where it was set
+	Origin string `json:"origin"` // where the value was set, or FromDefault
 }
 
 // Values returns all keys. Defaults that follow from other keys are worked out; a zero

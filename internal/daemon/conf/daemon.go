@@ -15,7 +15,7 @@ import (
 const (
 	maxSocketPath  = 107 // bytes of a path in sockaddr_un, unix(7)
 	maxClients     = 1 << 16
-	maxClientName  = 64 // the daemon keeps so many bytes, docs/ipc.md
+	maxClientName  = 64 // bytes of a client's name that the daemon keeps; see docs/ipc.md
 	minClientQueue = 64 << 10
 	maxClientQueue = min(1<<40, math.MaxInt)
 )
@@ -31,11 +31,11 @@ type Daemon struct {
 	AllowGroups, ReplicaGroups, HoldGroups, AdminGroups []Group
 
 	MaxClients      int
-	MaxUserClients  int // 0 = half of MaxClients
-	ClientMemory    int // bytes; 0 = the daemon's default
+	MaxUserClients  int // most clients of one user; 0 = half of MaxClients
+	ClientMemory    int // bytes of memory for all clients together; 0 = the daemon's default
 	FirstClients    []string
-	ClientQueue     int // bytes
-	MaxClientQueue  int // bytes
+	ClientQueue     int // default limit in bytes of one client's event queue
+	MaxClientQueue  int // highest limit in bytes that a client may request for its event queue
 	RaiseGuarantees bool
 
 	HTTP       netip.AddrPort

@@ -107,8 +107,8 @@ type file struct {
 	settings *Settings
 	path     string
 	text     []byte
-	offset   int // the place in text that line has found last
-	before   int // line feeds before offset
+	offset   int // offset in text of the last match that the method line found
+	before   int // number of line feeds in text before offset
 	seen     map[string]bool
 	errs     []error
 }

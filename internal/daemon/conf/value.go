@@ -28,7 +28,7 @@ type Transport uint8
 const (
 	AutoTransport Transport = iota // multicast if there is a group, else unicast
 	Multicast                      // one datagram to the multicast address
-	Unicast                        // one to each processor
+	Unicast                        // one datagram to each processor
 )
 
 // LogLevel is the least important level that is logged.
@@ -38,8 +38,8 @@ type LogLevel = slog.Level
 type LogFormat uint8
 
 const (
-	TextFormat LogFormat = iota // key=value
-	JSONFormat                  // an object
+	TextFormat LogFormat = iota // each log entry is a line of key=value pairs
+	JSONFormat                  // each log entry is a JSON object
 )
 
 // word is the name of a value.

@@ -52,12 +52,12 @@ const answerBytes = 24
 //	│length│op│flags│status│id│0 │number│ body │
 //	└──────┴──┴─────┴──────┴──┴──┴──────┴──────┘
 type Answer struct {
-	Op     Op    // of the request, or Bye
+	Op     Op    // operation of the request that is answered, or Bye
 	Flags  uint8 // only a welcome has flags
 	Status Status
-	ID     uint32 // of the request
-	Number uint64 // of the message, for OpMcast; for Bye, how many messages without FlagConfirm the daemon has accepted
-	Body   []byte // the error's text unless Status is StatusOK; after Parse, part of the record
+	ID     uint32 // ID of the request that is answered
+	Number uint64 // for OpMcast, the message's number; for Bye, how many messages without FlagConfirm the daemon has accepted
+	Body   []byte // the error's text unless Status is StatusOK; after Parse, it points into the record
 }
 
 // Flags of the welcome.
@@ -97,12 +97,12 @@ func (a *Answer) AppendTo(b []byte) []byte {
 //	│version│origin│processor│incarnation│max message│max groups│queue bytes│daemon │
 //	└───────┴──────┴─────────┴───────────┴───────────┴──────────┴───────────┴───────┘
 type Welcome struct {
-	Version         uint16 // of the protocol
+	Version         uint16 // version of the IPC protocol on this connection
 	Origin          uint16 // number of this program's handle
 	Self            wire.Member
 	MaxMessageBytes uint32
-	MaxGroups       uint32 // of one message, and of one handle
-	QueueBytes      uint64 // limit of the events that wait in the daemon
+	MaxGroups       uint32 // most groups that one message may address, and that one handle may join
+	QueueBytes      uint64 // limit in bytes of this program's events that wait in the daemon
 	Daemon          string // the daemon's software version
 }
 
@@ -135,13 +135,13 @@ func (w *Welcome) AppendTo(b []byte) []byte {
 
 // Lengths of the longest records, as limits for a Buffer.
 const (
-	maxText    = 4096    // body of a query or command
-	maxMembers = 1 << 16 // in one list of a ConfigChange
+	maxText    = 4096    // most bytes in the body of a query or command
+	maxMembers = 1 << 16 // most members in one list of a ConfigChange
 
 	MaxHelloBytes  = requestBytes + helloBytes + maxText
 	MaxAnswerBytes = 64 << 20
 
-	maxLimit = 1 << 29 // of the bytes of a message, and of its groups: their sum is an int on 32-bit systems, too
+	maxLimit = 1 << 29 // highest limit on a message's bytes, and on its groups; it keeps their sum within a 32-bit int
 )
 
 // MaxRequestBytes returns the length of the longest request that the daemon accepts.

@@ -12,9 +12,9 @@ type Kind uint8
 
 // The kinds.
 const (
-	KindDeliver      Kind = iota + 1 // a Message
-	KindTransitional                 // a ConfigChange
-	KindRegular                      // a ConfigChange
+	KindDeliver      Kind = iota + 1 // a delivered Message
+	KindTransitional                 // a ConfigChange to a transitional configuration
+	KindRegular                      // a ConfigChange to a regular configuration
 	KindReleased                     // the cluster no longer needs a message sent with FlagLend
 	KindShared                       // sent only by daemons up to version 0.2.0, to programs with FlagShare
 	KindGroup                        // a GroupChange
@@ -54,14 +54,14 @@ const sameGroups = 1
 //	└──────┴─┴─────┴─────────┴─┴──────┴───────────┴──────┴──────┴──────┴───────────┴───────┘
 type Message struct {
 	Run         bool
-	SameGroups  bool // to the groups of the previous message; Groups is empty
+	SameGroups  bool // the message has the same groups as the previous one; Groups is empty
 	Guarantee   uint8
 	Origin      uint16 // number of the sending handle at its processor
 	Sender      wire.ProcessorID
 	Number      uint64
-	Incarnation uint64       // of the sender
-	Groups      []wire.Group // after Parse, part of the record
-	Payload     []byte       // after Parse, part of the record
+	Incarnation uint64       // incarnation of the sending processor
+	Groups      []wire.Group // destination groups; after Parse, the slice points into the record
+	Payload     []byte       // the message's data; after Parse, it points into the record
 	Parts       [][]byte     // the rest of the payload, for AppendHead and AppendTo
 }
 

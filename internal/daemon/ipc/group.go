@@ -14,10 +14,10 @@ import (
 //	└──────┴─┴──────┴─┴──────┴───────────┴──────┴───────┴──────┴────┴────────┴─────────────┘
 type GroupChange struct {
 	Group                 wire.Group
-	Reason                uint8 // evs.Reason
+	Reason                uint8 // cause of the change, as an evs.Reason
 	Sender                wire.ProcessorID
-	Incarnation           uint64 // of the sender
-	Number                uint64 // of the message that has told of the change; 0 = a new configuration has caused it
+	Incarnation           uint64 // incarnation of the processor Sender
+	Number                uint64 // number of the message that announced the change, or 0 if a new configuration caused the change
 	Members, Joined, Left []GroupMember
 }
 

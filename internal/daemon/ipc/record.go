@@ -102,9 +102,9 @@ const (
 // call of Space, ReadRecord or ReadAnswer.
 type Buffer struct {
 	buf        []byte
-	start, end int // buf[start:end] is received and not returned; 0 <= start <= end <= len(buf)
+	start, end int // buf[start:end] has been received but not yet returned; 0 <= start <= end <= len(buf)
 	maxRecord  int
-	busy       bool // the last read filled smallBytes
+	busy       bool // the last read left buf filled to smallBytes or beyond
 	oversized  int  // consecutive calls of Space that needed less memory than buf has
 }
 

@@ -11,7 +11,7 @@ type Op uint8
 
 // The operations. The protocol fixes their numbers.
 const (
-	OpHello   Op = iota + 1 // opens the connection; the first request and only that
+	OpHello   Op = iota + 1 // opens the connection; it must be the first request, and must not be repeated
 	OpJoin                  // joins the groups
 	OpLeave                 // leaves the groups
 	OpMcast                 // sends the body as a message
@@ -62,7 +62,7 @@ const (
 )
 
 const (
-	requestBytes = 16 // the fixed part of a request
+	requestBytes = 16 // length of the fixed part of a request
 	trailerBytes = 8
 )
 
@@ -82,8 +82,8 @@ type Request struct {
 	Flags     uint8
 	Guarantee uint8
 	ID        uint32       // chosen by the program and repeated in the answer
-	Groups    []wire.Group // after Parse, part of the record
-	Body      []byte       // after Parse, part of the record
+	Groups    []wire.Group // groups to join, leave or send to; after Parse, the slice points into the record
+	Body      []byte       // the payload or other argument of the operation; after Parse, it points into the record
 	// Withdrawn is set by Parse if the program could not write the whole message: its
 	// trailer is not 0.
 	Withdrawn bool
@@ -147,9 +147,9 @@ const magic = 0x44505453
 //	│     │version│version│           │      │
 //	└─────┴───────┴───────┴───────────┴──────┘
 type Hello struct {
-	MinVersion, MaxVersion uint16 // of the protocol, that the program speaks
-	QueueBytes             uint64 // limit of the events that wait in the daemon; 0 = the daemon's default
-	Name                   string // of the program, shown to operators
+	MinVersion, MaxVersion uint16 // range of the IPC protocol versions that the program supports
+	QueueBytes             uint64 // limit in bytes of this program's events that wait in the daemon; 0 = the daemon's default
+	Name                   string // the program's name, which is shown to operators
 }
 
 // MaxName is the number of bytes of a program's name that the daemon keeps.

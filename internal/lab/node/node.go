@@ -32,7 +32,7 @@ type Options struct {
 	// its count.
 	Dial       string
 	SocketOnly bool   // with Dial: see evs.HandleOptions.SocketOnly
-	Group      string // to join and to send to
+	Group      string // group that the node joins and sends to
 	Poll       bool   // receive with Handle.Poll, which occupies a core
 
 	Rate       float64         // messages/s; 0 = none are sent

@@ -100,8 +100,8 @@ type generator struct {
 	// something, for seconds before its configuration ends.
 	patient  bool
 	versions bool          // the programs of a service have versions
-	length   time.Duration // of the time in which faults happen
-	lines    []string      // that run at the beginning
+	length   time.Duration // length of the period in which faults happen
+	lines    []string      // script lines that run at the beginning
 	events   []timedLine
 }
 
