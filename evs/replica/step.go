@@ -23,7 +23,7 @@ const (
 	Command Cause = iota
 	// Alarm is the cause of a step at which the time of WakeAt has come. The alarm is cleared before the step.
 	Alarm
-	// Upgrade is the cause of the first step of a version. Versions may be skipped.
+	// Upgrade is the cause of the first step of a version, also in a new service. Versions may be skipped.
 	Upgrade
 )
 
@@ -48,6 +48,9 @@ type Step struct {
 
 // WakeAt asks for an Alarm step as soon as the agreed time reaches t. There is one alarm: each call replaces it, and the zero time
 // cancels it. It survives restarts. For many timers, keep them in the state, and set the alarm to the earliest.
+//
+// An alarm that is due runs before the commands of its entry of the log. If t has already passed, the alarm runs with the next entry,
+// after the remaining commands of this one.
 func (s *Step) WakeAt(t time.Time) {
 	switch epoch := time.Unix(0, 0); {
 	case s.sessions == nil: // a test of the machine has made this Step

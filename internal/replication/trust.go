@@ -56,5 +56,5 @@ func (c *Core) distrust() string {
 	if ids := c.differing(); len(ids) > 0 {
 		return fmt.Sprintf("the state here is not that of processors %s, and no majority of the voters is there to tell which one is right", list(ids))
 	}
-	return "the replica has just started, and compares its state with the others"
+	return "the replica has just started, applies its log, and compares its state with the others"
 }
