@@ -51,6 +51,9 @@ began. So choose one that stampede replica status shows as ready.`,
 				write = func(w io.Writer) error { return backUpPort(c.Context(), w, arg[0], config) }
 			case config != nil:
 				return badUsage(fmt.Errorf("replica backup: TLS needs HOST:PORT, and %s is a directory", arg[0]))
+			case !isDirectory(arg[0]):
+				_, err := os.ReadDir(arg[0])
+				return fmt.Errorf("replica backup: %w: name the directory of a replica, or its HOST:PORT", err)
 			}
 			info, err := backUp(write, arg[1])
 			if err != nil {
@@ -70,6 +73,11 @@ func isAddress(source string) bool {
 	_, _, malformed := net.SplitHostPort(source)
 	_, missing := os.Stat(source)
 	return malformed == nil && missing != nil && !strings.Contains(source, "/")
+}
+
+func isDirectory(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.IsDir()
 }
 
 // clientTLS reads the files that the TLS flags name. It returns nil if there are none.
@@ -149,6 +157,9 @@ func backUp(write func(io.Writer) error, path string) (info replica.BackupInfo, 
 }
 
 func checkBackup(path string) (replica.BackupInfo, error) {
+	if isDirectory(path) {
+		return replica.BackupInfo{}, fmt.Errorf("%s is a directory: name a file that stampede replica backup has written", path)
+	}
 	f, err := os.Open(path)
 	if err != nil {
 		return replica.BackupInfo{}, err

@@ -71,6 +71,8 @@ An argument with a slash is the directory of a stopped replica: ./data.`,
 		}
 		list, err := r.services(ctx)
 		switch {
+		case err != nil && len(arg) > 0 && isDirectory(arg[0]):
+			return fmt.Errorf("%w; for the directory, write ./%s", err, arg[0])
 		case err != nil:
 			return err
 		case len(arg) == 0:
@@ -205,6 +207,7 @@ func newServiceStatus(name string, ids []evs.ProcessorID, all []replica.Status) 
 }
 
 // mostAdvanced returns the status of the replica that knows most. If there are several histories, it is in that of most replicas.
+// Applied entries count before committed ones, because a restarted replica reports an old version until it has applied its log again.
 func mostAdvanced(all []replica.Status) replica.Status {
 	replicas := map[string]int{}
 	for i := range all {
@@ -213,18 +216,22 @@ func mostAdvanced(all []replica.Status) replica.Status {
 		}
 	}
 	return slices.MaxFunc(all, func(a, b replica.Status) int {
-		return cmp.Or(cmp.Compare(replicas[a.History], replicas[b.History]), cmp.Compare(a.Epoch, b.Epoch), cmp.Compare(a.Committed, b.Committed))
+		return cmp.Or(cmp.Compare(replicas[a.History], replicas[b.History]), cmp.Compare(a.Epoch, b.Epoch),
+			cmp.Compare(a.Applied, b.Applied), cmp.Compare(a.Committed, b.Committed))
 	})
 }
+
+// entries is a position in the log. A table would round a uint64, and so hide that a replica is behind.
+type entries uint64
 
 // replicaRow is a line of replica status.
 type replicaRow struct {
 	Processor evs.ProcessorID `json:"processor"`
 	Votes     bool            `json:"votes"`
-	Last      uint64          `json:"last"`
-	Committed uint64          `json:"committed"`
-	Applied   uint64          `json:"applied"`
-	OnDisk    uint64          `json:"on disk"`
+	Last      entries         `json:"last"`
+	Committed entries         `json:"committed"`
+	Applied   entries         `json:"applied"`
+	OnDisk    entries         `json:"on disk"`
 	State     string          `json:"state"`
 }
 
@@ -244,7 +251,8 @@ func (s *serviceStatus) onDisk(x *replica.Status) uint64 {
 func (s *serviceStatus) rows() (rows []replicaRow) {
 	for i := range s.Replicas {
 		x := &s.Replicas[i]
-		row := replicaRow{x.Processor, slices.Contains(s.Voters, x.Processor), x.Last, x.Committed, x.Applied, s.onDisk(x), "ready"}
+		row := replicaRow{x.Processor, slices.Contains(s.Voters, x.Processor),
+			entries(x.Last), entries(x.Committed), entries(x.Applied), entries(s.onDisk(x)), "ready"}
 		switch {
 		case x.History != "" && x.History != s.history:
 			row.State = "belongs to another history"

@@ -203,6 +203,8 @@ func TestReplicaBackup(t *testing.T) {
 	count(t, r, "2")
 	r.Close()
 	for want, words := range map[string][]string{
+		"or its HOST:":   {"backup", "kv", file},
+		"name a file":    {"check", data},
 		"add --yes":      {"restore", file, restored, "--id", "1"},
 		"--id must":      {"restore", file, restored, "--yes"},
 		"is not empty":   {"restore", file, data, "--id", "1", "--yes"},
