@@ -72,5 +72,10 @@ ssize_t sys_send(int fd, const struct iovec *iov, size_t cnt)
 bool sys_doorbell(int fd)
 {
 	struct iovec iov = {"", 1};
-	return sys_send(fd, &iov, 1) == 1 || errno == EAGAIN; /* a full socket has doorbells enough */
+	for (int tries = 1000; sys_send(fd, &iov, 1) != 1; tries--) {
+		if ((errno != ENOBUFS && errno != ENOMEM) || tries == 0)
+			return errno == EAGAIN; /* a full socket has doorbells enough */
+		sys_poll(NULL, 0, 1); /* the daemon's flag is cleared, so no later call would wake it */
+	}
+	return true;
 }
