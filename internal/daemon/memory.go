@@ -30,6 +30,7 @@ type clientMemory struct {
 	used     int               // bytes that blocks and buffers use
 	buffers  int               // bytes that buffers use; a new buffer must not take this above half of limit
 	accounts map[*account]struct{}
+	pieces   atomic.Int64 // number of pieces in all queues; see listBytes
 }
 
 // account is the part of one client.
@@ -38,6 +39,7 @@ type account struct {
 	uid     uint32
 	waiting atomic.Int64 // bytes of events that wait for the client
 	readAt  atomic.Int64 // time of the client's last read, or at which its events began to wait; ns since the variable epoch
+	pieces  atomic.Int64 // number of pieces in the client's queue
 	buffers int
 	hasRead atomic.Bool      // the client has made room for events that waited
 	onEvict func(why string) // disconnects the client, and frees its events
@@ -115,6 +117,20 @@ func (a *account) setWaiting(bytes int, read bool) {
 	}
 }
 
+// setPieces notes how many pieces the client's queue has.
+func (a *account) setPieces(n int) {
+	if more := int64(n) - a.pieces.Swap(int64(n)); more != 0 {
+		a.memory.pieces.Add(more)
+	}
+}
+
+// pieceBytes is the memory of a piece in a queue, with the spare capacity of a list that grows.
+const pieceBytes = 64
+
+// listBytes returns the memory of a number of pieces, rounded down to whole blocks. It counts against the limit because
+// clients share blocks but not pieces: a short event for 1,000 clients can take 1,000 pieces.
+func listBytes(pieces int64) int { return int(pieces * pieceBytes / blockBytes * blockBytes) }
+
 var epoch = time.Now()
 
 // piece is a part of a block with events for one client, or for several. Each of them frees it when
@@ -167,6 +183,9 @@ func (m *clientMemory) store(uid uint32, a *account, parts [][]byte, clients int
 func (m *clientMemory) reserve(uid uint32, a *account, n, clients int) (p piece, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if listBytes(m.pieces.Load()) > 0 && !m.makeRoom(uid, a, 0) {
+		return p, false
+	}
 	for m.newest[uid] == nil || m.newest[uid].filled == blockBytes {
 		b, ok := m.newBlock(uid, a)
 		if !ok {
@@ -186,16 +205,22 @@ func (m *clientMemory) reserve(uid uint32, a *account, n, clients int) (p piece,
 	return p, true
 }
 
-// newBlock returns a new block for a user. m.mu is held, but not while clients are disconnected.
-func (m *clientMemory) newBlock(uid uint32, a *account) (b *block, ok bool) {
-	for (a == nil || a.isOpen()) && m.used+blockBytes > m.limit {
+// makeRoom disconnects clients until a user may take n more bytes. It returns false if client a is disconnected.
+// m.mu is held, but not while clients are disconnected.
+func (m *clientMemory) makeRoom(uid uint32, a *account, n int) bool {
+	for (a == nil || a.isOpen()) && m.used+listBytes(m.pieces.Load())+n > m.limit {
 		victim := m.chooseVictim(uid, a)
 		if victim == nil {
 			break // no events wait for any client
 		}
 		m.evict(victim, fmt.Sprintf("the %d bytes for all programs are used up (client-memory), most of them by those of uid %d", m.limit, victim.uid))
 	}
-	if a != nil && !a.isOpen() {
+	return a == nil || a.isOpen()
+}
+
+// newBlock returns a new block for a user. m.mu is held; see makeRoom.
+func (m *clientMemory) newBlock(uid uint32, a *account) (b *block, ok bool) {
+	if !m.makeRoom(uid, a, blockBytes) {
 		return nil, false
 	}
 	if b, ok = m.blocks.take(); !ok {
@@ -258,11 +283,16 @@ func (m *clientMemory) endUses(b *block, n int) {
 // chooseVictim returns the account that must go when a user needs a block, for a or for several clients. It returns
 // nil if no events wait and a is nil. m.mu is held.
 func (m *clientMemory) chooseVictim(uid uint32, a *account) *account {
+	pieces := map[uint32]int64{}
+	for other := range m.accounts {
+		pieces[other.uid] += other.pieces.Load()
+	}
 	blocks := func(of *account) int {
+		n := m.held[of.uid] + listBytes(pieces[of.uid])/blockBytes
 		if of.uid == uid {
-			return m.held[uid] + 1
+			n++
 		}
-		return m.held[of.uid]
+		return n
 	}
 	victim := a
 	for other := range m.accounts {

@@ -115,6 +115,7 @@ func (q *queue) push(pieces []piece, taken int) {
 		q.long = n
 	}
 	q.account.setWaiting(int(q.bytes.Add(int64(n))), false)
+	q.account.setPieces(len(q.pieces))
 	q.consume(taken)
 	q.checkLimit()
 	q.startDraining()
@@ -145,6 +146,7 @@ func (q *queue) consume(n int) {
 		p := &q.pieces[0]
 		p.at, p.bytes = p.at+n, p.bytes[n:]
 	}
+	q.account.setPieces(len(q.pieces))
 	if full, _ := q.Backlog(); wasFull && !full && q.wakeLoop != nil {
 		q.wakeLoop()
 	}

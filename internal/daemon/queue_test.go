@@ -291,3 +291,31 @@ func (c *pausingClient) deliver(e *evs.Event) {
 	}
 	c.next[g] = k + 1
 }
+
+// TestPiecesCountAsMemory: if short events for many clients alternate with those for another, the lists of pieces
+// take far more memory than the events. The limit covers them too.
+func TestPiecesCountAsMemory(t *testing.T) {
+	m := clientMemory{limit: 1 << 20}
+	var queues []unserved
+	for range 101 {
+		q := &queue{maxBytes: 1 << 30, onFailure: func(error) {}}
+		q.account = m.open(1, func(string) { q.abandon() })
+		queues = append(queues, unserved{queue: q})
+	}
+	event := [][]byte{make([]byte, 64)}
+	for range 500 {
+		storeOnce(event, queues[1:])
+		storeOnce(event, queues[:1])
+	}
+	pieces := 0
+	for _, q := range queues {
+		pieces += len(q.pieces)
+		q.abandon()
+	}
+	if pieces == 0 || pieces*pieceBytes > m.limit {
+		t.Errorf("%d pieces of %d bytes are left, with a limit of %d bytes", pieces, pieceBytes, m.limit)
+	}
+	if used, _ := m.status(); used != 0 || m.pieces.Load() != 0 {
+		t.Errorf("%d bytes and %d pieces are in use at the end", used, m.pieces.Load())
+	}
+}
