@@ -245,8 +245,8 @@ func (c *conn) readAnswers() {
 }
 
 func (c *conn) nextAnswers() error {
-	for {
-		a, err := c.answers.ReadAnswer(c.requests)
+	for socket := ipcio.NewWaitingReader(c.rawRequests); ; {
+		a, err := c.answers.ReadAnswer(socket)
 		if err == nil && a.Op == ipc.Bye {
 			c.taken = a.Number
 		}

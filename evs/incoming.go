@@ -19,8 +19,9 @@ import (
 // records itself, from the event socket or from the event ring.
 type incoming struct {
 	c         *conn
-	inbox     *ipc.Buffer // bytes read from the event socket, or copied from the ring
-	direct    *ipcio.Reader
+	inbox     *ipc.Buffer   // bytes read from the event socket, or copied from the ring
+	direct    *ipcio.Reader // reads the event socket without waiting
+	waiting   *ipcio.Reader // reads it, and waits for bytes
 	maxRecord int
 	ring      *eventRing   // nil = records come through the socket
 	pending   atomic.Int64 // bytes of records that are not events yet
@@ -43,7 +44,8 @@ type incoming struct {
 
 func (in *incoming) init(c *conn) {
 	in.maxRecord = c.welcome.MaxEventBytes()
-	in.c, in.inbox, in.direct = c, ipc.NewBuffer(in.maxRecord), ipcio.NewReader(c.rawEvents)
+	in.c, in.inbox = c, ipc.NewBuffer(in.maxRecord)
+	in.direct, in.waiting = ipcio.NewReader(c.rawEvents), ipcio.NewWaitingReader(c.rawEvents)
 	in.unwatch = func() bool { return false }
 	if in.ring != nil {
 		in.ring.bell = ipcio.NewWriter(c.rawEvents)
@@ -263,7 +265,7 @@ func (in *incoming) readWaiting(ctx context.Context, b []byte) (int, error) {
 		return 0, err
 	}
 	in.watch(ctx)
-	n, err := in.c.events.Read(b)
+	n, err := in.waiting.Read(b)
 	if err != nil && ctx.Err() != nil {
 		in.watch(context.Background())
 		err = ctx.Err()

@@ -209,7 +209,7 @@ func (c *client) openTransport(asked uint8) (granted uint8, files []*os.File, er
 		requests, events := c.memory.DaemonSide()
 		if requests != nil {
 			granted |= ipc.HasRequestRing
-			c.ring = &requestRing{RingReader: requests, window: requests.Size(), since: time.Now()}
+			c.ring = newRequestRing(requests, c.conn)
 		}
 		if events != nil {
 			granted |= ipc.HasEventRing

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"io"
+	"net"
 	"os"
 	"slices"
 	"sync"
@@ -15,6 +16,9 @@ import (
 // requestRing is the ring from which a client's requests come. client.executing guards it.
 type requestRing struct {
 	*ipcio.RingReader
+	in  *ipcio.Reader // reads doorbells from the request socket
+	out *ipcio.Writer // writes the answer Room to it
+
 	ended bool     // the program has closed the request socket
 	woken bool     // the processor's loop has left requests to the client's goroutine
 	bells [64]byte // memory for reading doorbells
@@ -23,6 +27,11 @@ type requestRing struct {
 	since   time.Time // beginning of the present measurement of the rate
 	taken   int       // bytes taken since then
 	blocked bool      // a message has waited for the send queue since then
+}
+
+func newRequestRing(r *ipcio.RingReader, conn *net.UnixConn) *requestRing {
+	raw, _ := conn.SyscallConn() // fails only for a nil connection
+	return &requestRing{RingReader: r, in: ipcio.NewWaitingReader(raw), out: ipcio.NewWriter(raw), window: r.Size(), since: time.Now()}
 }
 
 // adjustWindow bounds the time that requests wait in the ring. While the cluster is slower than the program, the
@@ -54,10 +63,22 @@ func (c *client) takeFromRing() (int, error) {
 		r.adjustWindow()
 	}
 	if r.Grant(r.window) {
-		room := ipc.Answer{Op: ipc.Room}
-		c.answers = room.AppendTo(c.answers)
+		c.tellRoom()
 	}
 	return len(b), nil
+}
+
+var roomAnswer = (&ipc.Answer{Op: ipc.Room}).AppendTo(nil)
+
+// tellRoom wakes a program that waits for room in the ring. It never blocks: if it cannot write the answer at once,
+// that goes with the other answers.
+func (c *client) tellRoom() {
+	n := 0
+	if c.writing.TryLock() {
+		n, _ = c.ring.out.Write(roomAnswer) // the kernel takes all of so few bytes, or none
+		c.writing.Unlock()
+	}
+	c.answers = append(c.answers, roomAnswer[n:]...)
 }
 
 // readRing adds bytes from the ring to c.requests, or waits until there may be some. While it waits, the processor's
@@ -78,7 +99,7 @@ func (c *client) readRing() error {
 		return nil
 	}
 	c.executing.Unlock()
-	_, err := c.conn.Read(r.bells[:])
+	_, err := r.in.Read(r.bells[:])
 	c.executing.Lock()
 	if r.woken {
 		r.woken = false

@@ -18,6 +18,9 @@ type Writer struct{}
 // NewReader returns a Reader whose Read returns errors.ErrUnsupported.
 func NewReader(syscall.RawConn) *Reader { return new(Reader) }
 
+// NewWaitingReader returns a Reader whose Read returns errors.ErrUnsupported.
+func NewWaitingReader(syscall.RawConn) *Reader { return new(Reader) }
+
 // NewWriter returns a Writer whose Write returns errors.ErrUnsupported.
 func NewWriter(syscall.RawConn) *Writer { return new(Writer) }
 

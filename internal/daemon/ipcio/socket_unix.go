@@ -12,18 +12,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Reader reads from a socket without waiting. It is not safe for concurrent use.
+// Reader reads from a socket. It is not safe for concurrent use.
 type Reader struct{ nonblocking }
 
 // Writer writes to a socket without waiting. It is not safe for concurrent use.
 type Writer struct{ nonblocking }
 
-// nonblocking calls read(2) or write(2) once. The closure for package syscall is
+// nonblocking calls read(2) or write(2). The closure for package syscall is
 // made only once, so that a call allocates nothing.
 type nonblocking struct {
 	raw  syscall.RawConn
 	call func(fd int, b []byte) (int, error)
 	try  func(fd uintptr) bool
+	wait bool // EAGAIN makes the call wait in the runtime's poller
 
 	b   []byte
 	n   int
@@ -36,28 +37,35 @@ func (s *nonblocking) init(raw syscall.RawConn, call func(fd int, b []byte) (int
 		for {
 			s.n, s.err = s.call(int(fd), s.b)
 			if s.err != syscall.EINTR {
-				return true
+				return !s.wait || s.err != syscall.EAGAIN
 			}
 		}
 	}
 }
 
-// NewReader returns a Reader for a socket of package net.
+// NewReader returns a Reader for a socket of package net. It does not wait.
 func NewReader(raw syscall.RawConn) *Reader {
 	r := new(Reader)
-	r.init(raw, syscall.Read)
+	r.init(raw, read)
+	return r
+}
+
+// NewWaitingReader returns a Reader that waits for bytes, as the socket's own Read does at a higher cost.
+func NewWaitingReader(raw syscall.RawConn) *Reader {
+	r := NewReader(raw)
+	r.wait = true
 	return r
 }
 
 // NewWriter returns a Writer for a socket of package net.
 func NewWriter(raw syscall.RawConn) *Writer {
 	w := new(Writer)
-	w.init(raw, syscall.Write)
+	w.init(raw, write)
 	return w
 }
 
 // Read reads the bytes that are available. The error is syscall.EAGAIN if there are
-// none, io.EOF if the peer has closed the socket, and os.ErrDeadlineExceeded if a
+// none and r does not wait, io.EOF if the peer has closed the socket, and os.ErrDeadlineExceeded if a
 // read deadline has passed.
 func (r *Reader) Read(b []byte) (int, error) {
 	r.b = b

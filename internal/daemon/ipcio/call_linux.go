@@ -1,0 +1,42 @@
+//go:build !race
+
+package ipcio
+
+import (
+	"sync/atomic"
+	"time"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// An ordinary system call wakes the runtime's monitor, which then runs every 20 µs for a while. In a process that
+// sleeps and wakes thousands of times a second, that causes most switches of threads. A raw call leaves the monitor
+// asleep until the next timer, and meanwhile no goroutine is preempted. So calls are raw only while rawTimer runs.
+const rawPeriod = 50 * time.Millisecond
+
+var (
+	mayBeRaw atomic.Bool
+	rawTimer = time.AfterFunc(rawPeriod, func() { mayBeRaw.Store(false) })
+)
+
+func init() { rawTimer.Stop() }
+
+func read(fd int, b []byte) (int, error)  { return call(unix.SYS_READ, fd, b) }
+func write(fd int, b []byte) (int, error) { return call(unix.SYS_WRITE, fd, b) }
+
+// call reads or writes a descriptor that does not block.
+func call(trap uintptr, fd int, b []byte) (int, error) {
+	var n uintptr
+	var errno unix.Errno
+	if mayBeRaw.Swap(true) {
+		n, _, errno = unix.RawSyscall(trap, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)))
+	} else {
+		rawTimer.Reset(rawPeriod)
+		n, _, errno = unix.Syscall(trap, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)))
+	}
+	if errno != 0 {
+		return 0, errno
+	}
+	return int(n), nil
+}
