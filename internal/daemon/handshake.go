@@ -233,7 +233,12 @@ func (c *client) createRings(asked uint8) (file *os.File) {
 		return nil
 	}
 	err := errors.New("the rings of other clients take a quarter of client-memory")
-	if c.account.addRings(int(ipc.RingDataAt + requests + events)) {
+	granted := c.account.addWithin(int(ipc.RingDataAt+requests+events), largeRingsShare)
+	if !granted {
+		events = min(events, smallRingBytes)
+		granted = c.account.addWithin(int(ipc.RingDataAt+requests+events), ringsShare)
+	}
+	if granted {
 		c.memory, file, err = ipcio.CreateMemory(requests, events)
 	}
 	if err != nil {

@@ -24,7 +24,8 @@ const (
 // The rings.
 const (
 	requestRingBytes = 256 << 10
-	eventRingBytes   = 1 << 20
+	eventRingBytes   = 4 << 20          // holds a flood while the program waits for a CPU; what does not fit is copied twice more
+	smallRingBytes   = 1 << 20          // the event ring of a program that connects when many others have rings
 	requestDelay     = time.Millisecond // how long requests may wait in the ring; see adjustWindow
 )
 

@@ -93,8 +93,8 @@ func (m *clientMemory) status() (used, limit int) {
 // addBuffer counts a buffer of n bytes for a client that reads, or returns false if the client must do without it.
 func (a *account) addBuffer(n int) bool { return a.addWithin(n, 2) }
 
-// addRings is addBuffer for a new client, which may never read. It leaves room for the buffers of those that do.
-func (a *account) addRings(n int) bool { return a.addWithin(n, 4) }
+// The shares of addWithin for the rings of a new client. It may never read, so room is left for those that do.
+const ringsShare, largeRingsShare = 4, 16
 
 // addWithin counts a buffer, unless all buffers would take more than the limit divided by share.
 func (a *account) addWithin(n, share int) bool {

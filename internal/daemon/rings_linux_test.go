@@ -109,8 +109,8 @@ func TestBrokenRings(t *testing.T) {
 		badLimit := func(limit uint32) func(*ringClient) {
 			return func(x *ringClient) {
 				x.store(ipc.EventControlAt+ipc.LimitAt, limit)
-				for range 3 { // more than the daemon knows that it may write
-					witness.McastGroups(testContext(t), evs.Agreed, []evs.Group{private}, make([]byte, eventRingBytes/2))
+				for range 9 { // more than the daemon knows that it may write
+					witness.McastGroups(testContext(t), evs.Agreed, []evs.Group{private}, make([]byte, eventRingBytes/8))
 				}
 			}
 		}
@@ -223,7 +223,7 @@ func TestDescriptorOfAFullRing(t *testing.T) {
 		t.Fatal(err)
 	}
 	// Records of 16 bytes end where the ring does, so that no part of one is left over.
-	const n = 3 * eventRingBytes / 16
+	const n = 2 * eventRingBytes / 16
 	var records []byte
 	for k := range uint64(n) {
 		records = ipc.AppendReleased(records, k+1)
@@ -260,7 +260,7 @@ func TestNoDoorbellWhileAwake(t *testing.T) {
 
 // TestRingsCountAsMemory: rings take at most a quarter of the memory for clients. Further programs use the sockets.
 func TestRingsCountAsMemory(t *testing.T) {
-	const each = ipc.RingDataAt + requestRingBytes + eventRingBytes
+	const each = ipc.RingDataAt + requestRingBytes + smallRingBytes
 	r := newRig(t, ServerOptions{Policy: Policy{MemoryBytes: 4 * 2 * each}})
 	var last *evs.Handle
 	for range 4 {
@@ -327,7 +327,7 @@ func FuzzRings(f *testing.F) {
 				unix.Fallocate(int(x.memory.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, 1<<21)
 			}
 			for range steps[1] % 3 {
-				witness.McastConfirmed(t.Context(), evs.Agreed, []evs.Group{private}, make([]byte, eventRingBytes/2))
+				witness.McastConfirmed(t.Context(), evs.Agreed, []evs.Group{private}, make([]byte, eventRingBytes/8))
 			}
 		}
 		x.conn.CloseWrite()
