@@ -380,7 +380,7 @@ func (s *Settings) wrong(name, format string, args ...any) error {
 type Value struct {
 	Key    string `json:"key"`
 	Value  any    `json:"value"`
-	Origin string `json:"origin"` // where the value was set, or FromDefault
+	Origin string `json:"origin"` // where the value was set, or "default"
 }
 
 // Values returns all keys. Defaults that follow from other keys are worked out; a zero
