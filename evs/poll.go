@@ -61,7 +61,6 @@ type polling struct {
 // pollTimes is what Poll remembers between calls. Times are those of Processor.now.
 type pollTimes struct {
 	polled   int64  // time of the last call of Poll
-	worked   int64  // time of the last pass
 	stepped  int64  // time of the last step
 	sent     int64  // time of the last step that sent messages of this processor
 	lastSent uint64 // number of the last message that this processor had sent at the time sent
@@ -193,7 +192,7 @@ func (p *Processor) pollOnce() error {
 	spinning := now-t.polled < spinGap
 	t.polled = now
 	if spinning && (p.polling.woken.Load() || t.advanced && now >= t.due) {
-		p.beginPolledPass(now)
+		l.beginPass(now)
 		if err := p.stepForPoll(now); err != nil {
 			return err
 		}
@@ -206,7 +205,7 @@ func (p *Processor) pollOnce() error {
 	if n == 0 && spinning && now < t.due {
 		return p.idle(now)
 	}
-	p.beginPolledPass(now)
+	l.beginPass(now)
 	l.core.Receive(now, l.arrivals[:n])
 	if spinning && areFew(l.arrivals[:n]) && l.core.Advance(now) {
 		p.distribute()
@@ -214,12 +213,6 @@ func (p *Processor) pollOnce() error {
 		return l.fatal
 	}
 	return p.stepForPoll(now)
-}
-
-// beginPolledPass is loop.beginPass for Poll.
-func (p *Processor) beginPolledPass(now int64) {
-	p.loop.beginPass(now)
-	p.loop.poll.worked = now
 }
 
 // areFew reports whether there are arrivals, but no trains and at most fewArrivals.
@@ -260,9 +253,9 @@ func (p *Processor) idle(now int64) (err error) {
 		l.counters.Waits++
 	}
 	switch {
-	case t.worked > t.tidied && now-t.worked >= quietTime && now-t.tidied >= publishInterval:
+	case l.began > t.tidied && now-l.began >= quietTime && now-t.tidied >= publishInterval:
 		p.tidy(now)
-	case now-max(t.stepped, t.worked) >= warmInterval:
+	case now-max(t.stepped, l.began) >= warmInterval:
 		err = p.stepForPoll(now)
 	}
 	l.until = t.due
