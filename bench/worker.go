@@ -275,7 +275,7 @@ const (
 	completionEvery = 20 * time.Millisecond
 )
 
-// markTime is ample time for taking a mark.
+// markTime is an upper bound on the time that a worker needs to read its counters for a mark.
 const markTime = 10 * time.Millisecond
 
 // measure takes the marks and reports progress until the parent collects.

@@ -273,7 +273,7 @@ func TestSpinningLoopYields(t *testing.T) {
 			must(t, h.McastJoined(testContext(t), evs.Agreed))
 			collect(t, h, 1)
 		}
-		if each := (polls() - before) / n; each > 3000 { // in the 10 ms until it is preempted, it polls 10,000 times
+		if each := (polls() - before) / n; each > 3000 { // a poller that never yields polls about 10,000 times before the runtime preempts it
 			return fmt.Errorf("%d polls for each message", each)
 		}
 		return nil

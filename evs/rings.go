@@ -37,7 +37,7 @@ func (c *conn) mapRings(f *os.File) error {
 	}
 	if _, ring := receiving.ProgramSide(); ring != nil {
 		c.incoming.ring = &eventRing{ring: ring, close: sync.OnceFunc(receiving.Close)}
-		c.incoming.ring.asleep.Store(true) // as the daemon has set up the ring
+		c.incoming.ring.asleep.Store(true) // a new ring already asks for a doorbell
 	} else {
 		receiving.Close()
 	}

@@ -46,7 +46,7 @@ func (p *Processor) RoutedHandle(o HandleOptions, r Router, outlet Outlet) (h *H
 // routing is the state for routed handles. p.mu guards all but router and spinner.
 type routing struct {
 	router  atomic.Pointer[Router] // nil until the first routed handle
-	spinner spin.Spinner           // for spinForRouter
+	spinner spin.Spinner           // lets other goroutines run while the loop spins for the router
 
 	to      []Outlet   // receivers of the present event
 	filters []*filter  // groups that each of them receives, if the event is a delivery

@@ -32,7 +32,7 @@ func TestPortAcrossASnapshot(t *testing.T) {
 				}
 			}
 		}
-		expect(1, 1) // of the Upgrade step
+		expect(1, 1) // event 1 comes from the Upgrade step
 		d.c.Partition(1)
 		_, err = c.Send(d.ctx, nil)
 		d.check(err)
@@ -105,7 +105,7 @@ func TestCommandRefusedForAMoment(t *testing.T) {
 		_, err = c.Send(d.ctx, nil)
 		d.check(err)
 		refuse(nil)
-		ctx, cancel := context.WithTimeout(d.ctx, 5*time.Second) // of simulated time
+		ctx, cancel := context.WithTimeout(d.ctx, 5*time.Second) // the timeout is in simulated time
 		defer cancel()
 		if result, err := c.Receive(ctx); err != nil || string(result.Data) != "1:1" {
 			d.Errorf("%+v, %v", result, err)

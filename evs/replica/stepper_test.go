@@ -71,7 +71,7 @@ type diaries struct {
 // withDiaries runs f with a service whose replicas have the versions from low to high.
 func withDiaries(t *testing.T, onDisk bool, low, high int, f func(d *diaries)) {
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // of simulated time
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // the timeout is in simulated time
 		defer cancel()
 		d := &diaries{T: t, c: c, ctx: ctx, replicas: map[int]*Replica{}, machines: map[int]*diary{}}
 		if onDisk {

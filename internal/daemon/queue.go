@@ -16,7 +16,7 @@ type queue struct {
 	runs      bool        // the transport is a ring, which takes runs of messages
 	maxBytes  int         // the program is disconnected if more bytes wait
 	hold      bool        // the cluster waits for the program
-	holdBytes int         // with hold, the cluster waits while more bytes wait
+	holdBytes int         // if hold is set, senders wait while the queue has more bytes than this
 	onFailure func(error) // is called once, when the queue drops its events; it must not block
 
 	mu        sync.Mutex

@@ -29,7 +29,7 @@ type echo struct {
 	count  uint64
 	result []byte
 	faulty bool          // emits other events
-	slow   time.Duration // of each command
+	slow   time.Duration // time that the machine takes for each command
 }
 
 // longResult is a command whose result has 1 MiB more.

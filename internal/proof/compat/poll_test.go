@@ -67,7 +67,8 @@ func (r *release) answerNode(t *testing.T, ctx context.Context, h *evs.Handle, s
 	}
 }
 
-// hasSentStampsWithMessages reports whether p has sent a datagram with both, which two counters count.
+// hasSentStampsWithMessages reports whether p has sent a datagram with both stamps and messages.
+// Such a datagram counts once as sent, but in both the counter of stamps and that of data.
 func hasSentStampsWithMessages(p *evs.Processor) bool {
 	count := map[string]uint64{}
 	for _, m := range p.Metrics() {
