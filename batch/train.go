@@ -21,6 +21,7 @@ type Train struct {
 	SegmentBytes int            // size of every datagram but the last
 	Count        int            // number of datagrams, at least 1
 	Bytes        int            // size of all datagrams together
+	Link         uint8          // the link that carries the train, from 0; a socket with one link ignores it
 
 	alone      bool // see AddAlone
 	first, end int  // the memory of the train is SendBatch.iov[first:end]
@@ -281,6 +282,7 @@ type Received struct {
 	From         netip.AddrPort // source address of the packets; it can be forged
 	Chunk        *Chunk         // retain it to keep Bytes; nil = copy Bytes instead
 	Cast         Cast           // whether it was sent to this processor only
+	Link         uint8          // the link on which it arrived, from 0
 }
 
 // Datagrams returns the datagrams of r in order. They are slices of r.Bytes.
