@@ -19,10 +19,11 @@ const (
 	KindShared                       // sent only by daemons up to version 0.2.0, to programs with FlagShare
 	KindGroup                        // a GroupChange
 	KindRun                          // a Message whose payload is the frames of several messages; only in the event ring
+	KindLibrary                      // an event for one of Corosync's libraries; see package abi
 	numKinds
 )
 
-var kindNames = [numKinds]string{"0", "deliver", "transitional", "regular", "released", "shared", "group", "run"}
+var kindNames = [numKinds]string{"0", "deliver", "transitional", "regular", "released", "shared", "group", "run", "library"}
 
 func (k Kind) String() string {
 	if k < numKinds {
@@ -229,4 +230,11 @@ func ParseReleased(b []byte) (number uint64, err error) {
 		return 0, errShort
 	}
 	return le.Uint64(b[8:]), nil
+}
+
+// AppendLibraryEvent appends an event of kind KindLibrary. Its body follows the header.
+func AppendLibraryEvent(b, body []byte) []byte {
+	start := len(b)
+	b = append(le.AppendUint32(b, 0), byte(KindLibrary), 0, 0, 0)
+	return finish(append(b, body...), start)
 }

@@ -20,6 +20,7 @@ const (
 	OpQuery                 // asks the question in the body; the answer is JSON
 	OpCommand               // executes an operator's command in the body
 	OpAttach                // makes a second connection the event socket; its only request, with the ticket as body
+	OpCall                  // calls a function of one of Corosync's libraries; see package abi
 	numOps
 )
 
@@ -33,7 +34,7 @@ const Room Op = 0xfe
 // TicketBytes is the length of the body of OpAttach.
 const TicketBytes = 8
 
-var opNames = [numOps]string{"0", "hello", "join", "leave", "mcast", "flush", "members", "query", "command", "attach"}
+var opNames = [numOps]string{"0", "hello", "join", "leave", "mcast", "flush", "members", "query", "command", "attach", "call"}
 
 func (o Op) String() string {
 	if o < numOps {

@@ -72,6 +72,7 @@ var plan = []struct {
 	{"internal/text/spelling", rules{}},
 	{"internal/keyfile", rules{imports: []string{"internal/text/input", "internal/protocol/seal"}}},
 	{"internal/daemon/ipc", rules{pure: true, imports: []string{"wire"}}},
+	{"internal/corosync/abi", rules{pure: true}},
 	{"internal/daemon/ipcio", rules{imports: []string{"internal/daemon/ipc"}, modules: []string{xsys}}},
 	{"internal/logqueue", rules{}},
 	{"internal/text/openmetrics", rules{}},
