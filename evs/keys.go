@@ -63,6 +63,9 @@ func (p *Processor) Keys(ctx context.Context) ([]MemberKeys, error) {
 // Add a new key at each processor before UseKey. Also add it to the file Config.KeyFile:
 // otherwise the processor does not have the key after a restart.
 func (p *Processor) AddKeys(ctx context.Context, file string) (added []string, err error) {
+	if p.cfg.Secret != nil {
+		return nil, errors.New("evs: the key is derived from a secret, such as Corosync's authkey: replace that on all hosts, and start them again")
+	}
 	if p.cfg.KeyFile == "" {
 		return nil, errClear
 	}
@@ -397,7 +400,7 @@ func (p *Processor) setKeyChange(n uint32) {
 	p.loop.reportedKeys = ids
 	p.log("keys changed", "keys", ids)
 	go func() { // the loop must not wait for a file
-		if err := keyfile.CheckRestart(p.cfg.KeyFile, ids); err != nil {
+		if err := keyfile.CheckRestart(p.cfg.KeyFile, ids); err != nil && p.cfg.Secret == nil {
 			p.warn("the key file is out of date: after a restart this processor may not find the others", "error", err)
 		}
 	}()

@@ -163,8 +163,11 @@ func newProcessor(c Config, network Network) (*Processor, error) {
 	return p, nil
 }
 
-// newSealer returns what seals datagrams with the key in c.KeyFile, or nil if c has none.
+// newSealer returns what seals datagrams with the key of c, or nil if c has none.
 func newSealer(c *Config) (*seal.Sealer, error) {
+	if c.Secret != nil {
+		return seal.New(core.ClusterNumber(c.Cluster), rand.Reader, seal.KeyFrom(c.Secret))
+	}
 	if c.KeyFile == "" {
 		return nil, nil
 	}

@@ -76,7 +76,7 @@ func (p *Processor) Stats() Stats {
 	facts := p.facts
 	facts.Peers += len(p.cfg.PeerNames)
 	h := p.stats.hints
-	h.isNew, h.noKey = time.Since(p.start) < settleTime, p.cfg.KeyFile == "" && !p.cfg.Insecure
+	h.isNew, h.noKey = time.Since(p.start) < settleTime, !p.cfg.sealed() && !p.cfg.Insecure
 	all.Advice = all.advise(&facts, h)
 	return all
 }

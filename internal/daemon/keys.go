@@ -78,7 +78,7 @@ func (s *Server) listKeys() ([]byte, error) {
 	}
 	k := Keys{Members: members, File: s.p.Config().KeyFile}
 	self := slices.IndexFunc(members, func(m evs.MemberKeys) bool { return m.Member == s.p.Self() })
-	if self >= 0 {
+	if self >= 0 && k.File != "" {
 		if err := keyfile.CheckRestart(k.File, members[self].Keys); err != nil {
 			k.Problem = err.Error()
 		}

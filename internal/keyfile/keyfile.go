@@ -48,6 +48,10 @@ func Check(path string) error {
 	return err
 }
 
+// ReadSecret returns all bytes of a file with a secret in another format. Like Read, it refuses a
+// file that others could read or replace.
+func ReadSecret(path string) ([]byte, error) { return readPrivate(path, os.Geteuid()) }
+
 // anyUser stands for each user who may own a file.
 const anyUser = -1
 

@@ -19,6 +19,18 @@ const KeyBytes = 32
 // datagrams. In fact, ciphers use keys that are derived from it.
 type Key [KeyBytes]byte
 
+// MinSecretBytes is the length of the shortest secret for KeyFrom.
+const MinSecretBytes = 16
+
+// KeyFrom derives a cluster key from a random secret of any length, by HKDF-SHA256.
+func KeyFrom(secret []byte) Key {
+	b, err := hkdf.Key(sha256.New, secret, nil, "stampede secret\x00", KeyBytes)
+	if err != nil {
+		panic(err) // only for a secret that is shorter than MinSecretBytes
+	}
+	return Key(b)
+}
+
 // Format prints the ID of k for all verbs, so that no log shows the secret.
 func (k Key) Format(f fmt.State, _ rune) { fmt.Fprintf(f, "key %v", k.ID()) }
 
