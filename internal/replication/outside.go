@@ -177,6 +177,6 @@ func (r *reader) session() *session {
 	copy(c.Secret[:], r.take(len(c.Secret)))
 	c.retired, c.results = r.bool(), r.results()
 	c.bytes = sizeOf(c.results)
-	r.bad = r.bad || uint64(len(c.results)) > c.last
+	r.bad = r.bad || uint64(len(c.results)) > c.last || c.last > maxCounter
 	return c
 }

@@ -142,6 +142,6 @@ func (r *reader) chunk() (c chunk) {
 		r.bad, end = r.bad || c.events[i].end < end, c.events[i].end
 	}
 	c.data = r.take(int(end))
-	r.bad = r.bad || c.before.Event > 1<<62
+	r.bad = r.bad || c.before.Event > maxCounter
 	return c
 }

@@ -22,6 +22,9 @@ const VersionMark = "\x00\x00\x00\x00\x00\x00\x00\x00versions"
 
 var errSnapshot = errors.New("the clients' results of a snapshot are damaged")
 
+// maxCounter is the highest number of an entry, command or event in a snapshot. No service reaches it, and counting on from it cannot wrap around.
+const maxCounter = 1 << 62
+
 // Save writes the part of a snapshot before the state of the machine.
 func (s *Sessions) Save(w io.Writer) error {
 	b := appendPosition(make([]byte, 8), s.last)
@@ -97,12 +100,14 @@ func (s *Sessions) Load(in io.Reader) error {
 		s.programs[id] = list
 	}
 	for range r.count(3) {
-		s.link(&client{id: r.uint(), number: r.uint(), results: r.results()})
+		c := &client{id: r.uint(), number: r.uint(), results: r.results()}
+		r.bad = r.bad || s.clients[c.id] != nil || c.id > s.last.index // an ID is the index of an earlier entry
+		s.link(c)
 	}
 	if marked {
 		s.progress = Progress{Version: r.version(), Steps: r.uint(), Time: int64(r.uint()), Alarm: int64(r.uint())}
 	}
-	if r.bad || len(r.b) > 0 {
+	if r.bad || len(r.b) > 0 || s.last.index > maxCounter {
 		return errSnapshot
 	}
 	return nil
@@ -197,7 +202,7 @@ func (s *Sessions) loadTail(in io.Reader) bool {
 	sessions, chunks := r.uint(), r.uint()
 	for ; sessions > 0 && next(); sessions-- {
 		c := r.session()
-		r.bad = r.bad || s.outside.byID[c.ID] != nil
+		r.bad = r.bad || s.outside.byID[c.ID] != nil || c.ID > s.last.index
 		s.outside.add(c)
 	}
 	for i := uint64(0); i < chunks && next(); i++ {

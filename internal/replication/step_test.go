@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"math"
 	"reflect"
 	"runtime"
 	"testing"
@@ -282,6 +283,23 @@ func TestStepsAreSavedAndRestored(t *testing.T) {
 	}
 }
 
+// Later entries would give such an ID again, or let such a number wrap around. The next snapshot would then be unreadable.
+func TestImpossibleSnapshotsAreRefused(t *testing.T) {
+	for name, damage := range map[string]func(*stepper){
+		"a session of a later entry": func(s *stepper) { s.outside.add(&session{SessionKey: SessionKey{ID: s.last.index + 1}}) },
+		"a client of a later entry":  func(s *stepper) { s.link(&client{id: s.last.index + 1}) },
+		"one client twice":           func(s *stepper) { s.link(&client{id: 1}); s.link(&client{id: 2}); s.newest.id = 1 },
+		"the highest index":          func(s *stepper) { s.last.index = math.MaxUint64 },
+		"the highest command":        func(s *stepper) { s.outside.add(&session{last: math.MaxUint64}) },
+	} {
+		s, _ := busySnapshot()
+		damage(s)
+		if _, err := newStepper(Versions{0, 1}).restore(s.snapshot()); err != errSnapshot {
+			t.Errorf("a snapshot with %s is restored with the error %v", name, err)
+		}
+	}
+}
+
 // FuzzSteps restores any snapshot, and applies any batch to it.
 func FuzzSteps(f *testing.F) {
 	s, saved := busySnapshot()
@@ -297,7 +315,11 @@ func FuzzSteps(f *testing.F) {
 			s.Apply(Entry{1, kind, body}, func(c []byte) []byte { return c })
 		}
 		s.Output().After(Position{Event: s.Output().Last().Event - uint64(len(body)%8)}, nil)
-		if _, err := newStepper(Versions{0, 2}).restore(s.snapshot()); err == errSnapshot && s.Output().Last().Event < 1<<62 {
+		highest := max(s.Output().Last().Event, s.last.index)
+		for _, e := range s.outside.byID {
+			highest = max(highest, e.Value.(*session).last)
+		}
+		if _, err := newStepper(Versions{0, 2}).restore(s.snapshot()); err == errSnapshot && highest <= maxCounter {
 			t.Errorf("the state cannot be restored: %v", err)
 		}
 	})
