@@ -30,8 +30,10 @@ type Stats struct {
 	// Others are the other processors that are present, expected, or were heard in the last
 	// seconds, ascending by ID.
 	Others []OtherProcessor
+	// Links has the state of each link of this processor.
+	Links []LinkState
 	// Advice is what to do if expected processors are missing, if this processor is alone and that
-	// was not expected, or if multicast fails. It is empty if there is nothing to do.
+	// was not expected, or if multicast or a link fails. It is empty if there is nothing to do.
 	Advice string
 	// Configurations counts the regular configurations that this processor was in.
 	Configurations uint64
@@ -73,6 +75,7 @@ func (p *Processor) Stats() Stats {
 		SendQueueBytes: s.Queues.Bytes, SendQueueFull: s.Queues.Full, Waiting: s.Queues.Waiting,
 		UnreceivedMessages: s.Queues.Events, UnreceivedBytes: s.Queues.EventBytes,
 	}
+	all.Links = []LinkState{{Link: 1, Interface: p.facts.Interface, Address: p.facts.Local, Data: true}}
 	facts := p.facts
 	facts.Peers += len(p.cfg.PeerNames)
 	h := p.stats.hints
