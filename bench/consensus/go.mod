@@ -3,7 +3,7 @@ module stampede/bench/consensus
 go 1.26.0
 
 require (
-	github.com/hashicorp/raft v1.7.2
+	github.com/hashicorp/raft v1.7.3
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1
 	go.etcd.io/etcd/client/v3 v3.6.17
 	stampede v0.0.0
