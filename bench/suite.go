@@ -91,10 +91,22 @@ var Suites = []Suite{
 		"size=1350,8000,60000 check=off engine=stampede,raw",
 		"size=64 rate=100,1000 engine=stampede,roundtrip,corosync-udp,corosync-knet",
 	}},
+	{overviewSuite, "the main figures: floods in the clear, encrypted, with cut trains and with loss, latency, and services, beside their peers", []string{
+		"size=64,1350,8000,60000 engine=stampede,raw,corosync-knet",
+		"size=64,1350 seal=on engine=stampede,corosync-knet",
+		"size=64,1350 cut=true seal=off,on",
+		"size=64,1350 loss=1,5",
+		"size=64 rate=100,1000 engine=stampede,roundtrip,corosync-knet",
+		"size=64 rate=100,1000 guarantee=safe",
+		"size=64 senders=1 clients=1,64,1000 engine=replica-memory,replica,raft,etcd",
+	}},
 }
 
-// gatewaySuite is a part of the suite replica.
-const gatewaySuite = "gateway"
+// These suites repeat runs of others, so AllSuites leaves them out.
+const (
+	gatewaySuite  = "gateway"
+	overviewSuite = "overview"
+)
 
 var gatewayLines = []string{
 	"size=64 engine=replica senders=1 clients=1,1000",
@@ -111,7 +123,7 @@ const AllSuites = "all"
 // FindSuite returns the suite of that name, or all of them.
 func FindSuite(name string) ([]Suite, error) {
 	if strings.EqualFold(name, AllSuites) {
-		return slices.DeleteFunc(slices.Clone(Suites[1:]), func(s Suite) bool { return s.Name == gatewaySuite }), nil
+		return slices.DeleteFunc(slices.Clone(Suites[1:]), func(s Suite) bool { return s.Name == gatewaySuite || s.Name == overviewSuite }), nil
 	}
 	var names []string
 	for _, s := range Suites {

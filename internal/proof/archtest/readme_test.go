@@ -44,6 +44,23 @@ func TestREADMEHasTwoCommands(t *testing.T) {
 
 const example = "examples/hello/main.go"
 
+// The README's code is an excerpt, so it is checked against the program that it comes from.
+func TestREADMEQuotesTheExample(t *testing.T) {
+	program, err := os.ReadFile(root + example)
+	testenv.Must(t, err)
+	excerpts := blocks(t, "README.md", "go")
+	if len(excerpts) != 1 {
+		t.Fatalf("README.md has %d blocks of Go, want 1", len(excerpts))
+	}
+	rest := string(program)
+	for line := range strings.Lines(excerpts[0]) {
+		var found bool
+		if _, rest, found = strings.Cut(rest, strings.TrimSpace(line)); !found {
+			t.Fatalf("%s does not have %q at that place", example, line)
+		}
+	}
+}
+
 // The documents show whole programs, which are compiled and tested where they are.
 func TestDocumentsShowTheExamples(t *testing.T) {
 	for _, c := range []struct {
