@@ -316,6 +316,9 @@ func (s *Server) Reload() (restart []string, err error) {
 		return nil, fmt.Errorf("the settings have not changed: %w", err)
 	}
 	s.setPolicy(policy)
+	if policy.Corosync != nil && s.corosync != nil {
+		s.corosync.Configure(*policy.Corosync)
+	}
 	s.logger.Info("reloaded", "needs_restart", restart)
 	return restart, nil
 }

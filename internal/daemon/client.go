@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"stampede/evs"
+	"stampede/internal/corosync"
 	"stampede/internal/daemon/ipc"
 	"stampede/internal/daemon/ipcio"
 )
@@ -42,14 +43,15 @@ type client struct {
 	// request ring; then the processor's loop may take it, in ringPoller.Poll.
 	executing sync.Mutex
 	requests  *ipc.Buffer
-	next      []byte      // request that the loop has taken from requests and left to run; nil = none
-	answers   []byte      // encoded answers that were not written yet
-	groups    []evs.Group // groups of the client's last message, for ipc.FlagSameGroups
-	joined    []evs.Group // groups that the client has joined
-	services  []string    // replicated services of which the client is a replica
-	counted   bool        // countJoined has counted this client
-	room      int         // bytes of the processor's profile that reserveGroups has reserved; guarded by s.mu
-	stalled   uint64      // value of events.progress when the client stopped reading; see waitForReader
+	next      []byte         // request that the loop has taken from requests and left to run; nil = none
+	answers   []byte         // encoded answers that were not written yet
+	groups    []evs.Group    // groups of the client's last message, for ipc.FlagSameGroups
+	joined    []evs.Group    // groups that the client has joined
+	services  []string       // replicated services of which the client is a replica
+	counted   bool           // countJoined has counted this client
+	room      int            // bytes of the processor's profile that reserveGroups has reserved; guarded by s.mu
+	stalled   uint64         // value of events.progress when the client stopped reading; see waitForReader
+	library   *corosync.Conn // nil unless the client is one of Corosync's libraries
 
 	writing        sync.Mutex    // held while answers are written
 	flushes        chan struct{} // limits the goroutines that wait for Handle.Flush
@@ -90,13 +92,14 @@ func (c *client) run() {
 		return
 	}
 	c.s.logger.Debug("client connected", attributes("hold", c.hold, "rings", c.memory != nil)...)
-	if c.handle != nil {
+	if c.events != nil {
 		defer context.AfterFunc(c.s.ended, c.endWithProcessor)()
 	}
 	err = c.serve()
 	if c.handle != nil {
 		c.handle.Close() // before the bye, which may have to wait
 	}
+	c.closeLibrary()
 	if c.counted {
 		c.s.countJoined(c.name, -1)
 	}
@@ -118,6 +121,7 @@ func (c *client) endWithProcessor() {
 // release frees what the handshake has opened, when the last events are written.
 func (c *client) release() {
 	c.conn.Close()
+	c.closeLibrary()
 	if c.events == nil {
 		return
 	}

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"stampede/evs"
+	"stampede/internal/corosync"
 	"stampede/internal/daemon/ipcio"
 	"stampede/internal/diagnose/reach"
 )
@@ -29,6 +30,7 @@ type Options struct {
 	UID, GID int               // owner of the socket; -1 leaves it as it is
 	Listener *net.UnixListener // socket passed by socket activation; if set, Socket, Mode, UID and GID are ignored
 	Policy   Policy
+	Corosync *corosync.Options // lets Corosync's libraries connect; nil = they cannot
 	// FirstClients are the names of programs to wait for. The processor joins the
 	// cluster when all of them are connected and have joined a group, so that they
 	// receive everything from the first configuration on. A name that is listed twice
@@ -105,6 +107,11 @@ func runOnce(ctx context.Context, o Options) error {
 	}
 	defer p.Close()
 	s := NewServer(p, ServerOptions{Policy: o.Policy, Reload: o.Reload, Level: o.Level, Logger: o.Logger, Version: o.Version, Stop: stop})
+	if o.Corosync != nil {
+		if err := s.serveCorosync(*o.Corosync); err != nil {
+			return stepError("join", err, "")
+		}
+	}
 	stopHTTP, err := s.serveHTTP(o.HTTP)
 	if err != nil {
 		return err
@@ -136,6 +143,9 @@ func runOnce(ctx context.Context, o Options) error {
 		}
 		return stepError("join", err, adviceFor(err))
 	}
+	if s.corosync != nil {
+		s.corosync.AwaitRing()
+	}
 	admit()
 	if o.Ready != nil {
 		o.Ready()
@@ -158,6 +168,9 @@ func (s *Server) waitAndStop(ctx context.Context, served <-chan error) error {
 	case err := <-failed:
 		if ctx.Err() == nil {
 			s.Close()
+			if s.corosync != nil && s.corosync.Err() != nil {
+				return stepError("processor", s.corosync.Err(), "")
+			}
 			return stepError("processor", err, adviceFor(err))
 		}
 	case <-ctx.Done():

@@ -34,5 +34,6 @@
 //	first.go       which programs must be there before the processor joins the cluster
 //	limits.go      sizes and times on the way of an event; records.go converts events to records
 //	admin.go       answers queries and commands; keys.go: those for the keys; control.go: the operator's side
+//	corosync.go    the clients of Corosync's libraries; only with a corosync.conf
 //	counters.go    what operators see; http.go, metrics.go, visitors.go: for monitoring; loglimit.go limits the log
 package daemon

@@ -52,8 +52,12 @@ func (c *client) handshake() (err error) {
 		return refuse(ipc.StatusFailed, "the daemon cannot identify the user: %v", err)
 	}
 	policy := c.s.policy.Load()
+	var denied error
 	if !policy.mayConnect(c.peer) {
-		return refuse(ipc.StatusDenied, "uid %d, gid %d is not among those who may connect (allow-users, allow-groups)", c.peer.UID, c.peer.GID)
+		denied = refuse(ipc.StatusDenied, "uid %d, gid %d is not among those who may connect (allow-users, allow-groups)", c.peer.UID, c.peer.GID)
+		if c.s.corosync == nil || !c.s.corosync.Allows(c.peer.UID, c.peer.GID) {
+			return denied
+		}
 	}
 	c.conn.SetReadDeadline(time.Now().Add(helloTimeout))
 	r, hello, err := c.readHello()
@@ -67,6 +71,10 @@ func (c *client) handshake() (err error) {
 		return refuse(ipc.StatusMalformed, "%v", err)
 	}
 	c.conn.SetReadDeadline(time.Time{})
+	isLibrary := isLibraryHello(&r)
+	if denied != nil && !isLibrary {
+		return denied
+	}
 	if r.Op == ipc.OpAttach {
 		return c.attach(&r)
 	}
@@ -74,6 +82,9 @@ func (c *client) handshake() (err error) {
 	if hello.MinVersion > ipc.Version || hello.MaxVersion < ipc.Version {
 		return refuse(ipc.StatusBadVersion, "this daemon speaks protocol version %d, the program %d to %d",
 			ipc.Version, hello.MinVersion, hello.MaxVersion)
+	}
+	if isLibrary {
+		return c.openLibrary(r, hello, policy)
 	}
 	if c.hold = r.Flags&ipc.FlagHold != 0; c.hold && !policy.mayHold(c.peer) {
 		return refuse(ipc.StatusDenied, "uid %d may not make the cluster wait (hold-users, hold-groups)", c.peer.UID)
@@ -161,6 +172,12 @@ func (c *client) open(r ipc.Request, hello ipc.Hello, policy *Policy) (err error
 		}
 	}
 	o := evs.HandleOptions{AllGroups: c.allGroups, GroupChanges: r.Flags&ipc.FlagGroupChanges != 0, Name: c.name, PID: int(c.peer.PID)}
+	if c.library != nil {
+		if !o.GroupChanges { // only libcpg has a handle
+			return c.welcome(a, files)
+		}
+		o.PID = int(r.ID)
+	}
 	if c.hold {
 		o.WhenFull = evs.OverflowBlock
 	}
@@ -186,7 +203,7 @@ func (c *client) open(r ipc.Request, hello ipc.Hello, policy *Policy) (err error
 
 // newQueue returns the client's queue, without a transport.
 func (c *client) newQueue() *queue {
-	q := &queue{s: c.s, account: c.account, maxBytes: c.queueBytes, hold: c.hold, onFailure: c.endEvents}
+	q := &queue{s: c.s, account: c.account, maxBytes: c.queueBytes, hold: c.hold, onFailure: c.endEvents, library: c.library}
 	if c.hold {
 		history := c.s.p.Config().Limits.HistoryBytes
 		q.account = c.s.heldMemory.open(c.peer.UID, c.evict)

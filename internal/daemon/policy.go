@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"stampede/evs"
+	"stampede/internal/corosync"
 	"stampede/internal/daemon/ipcio"
 )
 
@@ -27,7 +28,8 @@ type Policy struct {
 	// programs that rely on that.
 	RaiseGuarantees bool
 
-	Expect *evs.Expected // processors that the cluster should have; only a reload reads it; nil = unchanged
+	Expect   *evs.Expected      // processors that the cluster should have; only a reload reads it; nil = unchanged
+	Corosync *corosync.Settings // the content of corosync.conf; only a reload reads it; nil = unchanged
 }
 
 // Defaults of a Policy.

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"stampede/internal/corosync"
 )
 
 // queue stands between the router and the transport of one client. While it is empty, the router writes through it.
@@ -18,6 +20,8 @@ type queue struct {
 	hold      bool        // the cluster waits for the program
 	holdBytes int         // if hold is set, senders wait while the queue has more bytes than this
 	onFailure func(error) // is called once, when the queue drops its events; it must not block
+
+	library *corosync.Conn // converts the events that are not messages; nil unless the client is one of Corosync's libraries
 
 	mu        sync.Mutex
 	transport transport // nil until start

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -68,7 +69,8 @@ func (c *client) sendBuffered() (other []byte, err error) {
 			break
 		}
 		g, groups := c.destination(&r)
-		if len(groups) == 0 || isForService(groups, r.Body) || c.handle.TryMcastGroups(g, groups, r.Body) != nil {
+		if len(groups) == 0 || isForService(groups, r.Body) || c.mayUse(groups) != nil || c.awaitsQuorum() ||
+			c.handle.TryMcastGroups(g, groups, r.Body) != nil {
 			break
 		}
 		c.unconfirmed.Add(1)
@@ -82,6 +84,9 @@ func (c *client) sendBuffered() (other []byte, err error) {
 
 // destination returns the guarantee and the groups of a message, and remembers groups that it lists.
 func (c *client) destination(r *ipc.Request) (evs.Guarantee, []evs.Group) {
+	if c.library != nil {
+		return evs.Agreed, c.joined
+	}
 	g := evs.Guarantee(r.Guarantee) + evs.Unordered // the protocol counts from 0; 255 becomes 0, which is invalid
 	if 0 < g && g < evs.Agreed && c.s.policy.Load().RaiseGuarantees {
 		g = evs.Agreed
@@ -132,11 +137,18 @@ func (c *client) mcast(r *ipc.Request) error {
 // lent message is refused then.
 func (c *client) send(r *ipc.Request) (number uint64, err error) {
 	c.waitForReader()
+	if c.awaitsQuorum() {
+		c.flushAnswers()
+		c.library.Wait(c.disconnected)
+	}
 	g, groups := c.destination(r)
+	if c.library != nil && len(groups) == 0 {
+		return 0, nil // CPG drops the messages of a program that is in no group
+	}
 	if r.Flags&ipc.FlagJoined != 0 && len(groups) == 0 {
 		return 0, evs.ErrNotJoined
 	}
-	if err := c.mayTell(groups, r.Body); err != nil {
+	if err := cmp.Or(c.mayUse(groups), c.mayTell(groups, r.Body)); err != nil {
 		return 0, err
 	}
 	body, lend := r.Body, r.Flags&ipc.FlagLend != 0
@@ -214,6 +226,9 @@ func (c *client) execute(r *ipc.Request) {
 	switch {
 	case c.handle == nil && needsHandle:
 		err = fmt.Errorf("%v on a control connection: %w", r.Op, errUnknown)
+	case c.library != nil && r.Op != ipc.OpFlush:
+		c.call(r)
+		return
 	case r.Op == ipc.OpJoin:
 		err = c.join(appendGroups[evs.Group](nil, r.Groups))
 	case r.Op == ipc.OpLeave:
@@ -238,6 +253,9 @@ func (c *client) execute(r *ipc.Request) {
 
 // join lets the client join groups. Like send, it waits for space in the send queue.
 func (c *client) join(groups []evs.Group) error {
+	if err := c.mayUse(groups); err != nil {
+		return err
+	}
 	if all := slices.Concat(c.joined, groups); len(c.s.servicesIn(all)) > 0 && !c.s.policy.Load().mayReplicate(c.peer) {
 		return fmt.Errorf("%w: uid %d may not run replicas (replica-users, replica-groups)", evs.ErrDenied, c.peer.UID)
 	}

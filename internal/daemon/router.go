@@ -45,6 +45,9 @@ type unserved struct {
 
 // Route implements evs.Router.
 func (r *router) Route(to []evs.Outlet, e *evs.Event, run int) {
+	if e.Kind != evs.Deliver {
+		to = r.routeToLibraries(to, e)
+	}
 	r.address(to)
 	if e.Kind == evs.Deliver {
 		r.addMessages(e, run > 0)
@@ -101,12 +104,16 @@ func (r *router) address(to []evs.Outlet) {
 	r.to, r.groups = append(r.to[:0], to...), r.groups[:0]
 	r.runs.queues, r.singles.queues = r.runs.queues[:0], r.singles.queues[:0]
 	for _, q := range to {
-		q, b := q.(*queue), &r.singles
-		if q.runs {
-			b = &r.runs
-		}
-		b.queues = append(b.queues, q)
+		b := r.batchOf(q.(*queue))
+		b.queues = append(b.queues, q.(*queue))
 	}
+}
+
+func (r *router) batchOf(q *queue) *batch {
+	if q.runs {
+		return &r.runs
+	}
+	return &r.singles
 }
 
 // pass gives a batch to its queues, and empties it.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"stampede/evs"
+	"stampede/internal/corosync"
 	"stampede/internal/daemon/ipc"
 	"stampede/internal/logqueue"
 )
@@ -60,6 +61,7 @@ type Server struct {
 	querying    sync.Mutex    // serializes expensive queries, many of which at once would starve the processor's loop
 	tickets     sync.Map      // for each valid ticket, the channel on which its client waits for the second connection
 
+	corosync   *corosync.Service // nil = Corosync's libraries cannot connect
 	router     router
 	rings      ringPoller
 	memory     clientMemory

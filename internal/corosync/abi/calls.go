@@ -3,9 +3,9 @@ package abi
 // Library is the library that a connection belongs to.
 type Library uint8
 
-// The libraries.
+// The libraries. Their numbers are not those of guarantees, which a program might leave in a hello.
 const (
-	LibraryCPG Library = iota + 1
+	LibraryCPG Library = iota + 16
 	LibraryQuorum
 	LibraryVotequorum
 	LibraryCmap

@@ -1,0 +1,112 @@
+package corosync
+
+import (
+	"fmt"
+	"os"
+
+	"stampede/evs"
+	"stampede/internal/corosync/abi"
+	"stampede/internal/daemon/ipc"
+)
+
+// Conn is the connection of a library. Call, Groups and Close must not run at the same time.
+type Conn struct {
+	Library abi.Library
+
+	s         *Service
+	pid       uint32 // process ID as the program sees it
+	write     func(event []byte)
+	callbacks callbacks
+
+	// s.mu guards these fields.
+	groups         []evs.Group      // the keys of the CPG group that the program has joined; see keysOf
+	tracks         map[uint32]track // what the program tracks in the map, by its numbers
+	tracksShutdown bool
+}
+
+// Allows reports whether a process with these effective IDs may use the libraries. Its other groups do not count.
+func (s *Service) Allows(uid, gid uint32) bool {
+	s.mu.Lock()
+	defer s.unlock()
+	for _, prefix := range []string{"uidgid.", "uidgid.config."} {
+		user, _ := s.keys.Get(fmt.Sprint(prefix, "uid.", uid))
+		group, _ := s.keys.Get(fmt.Sprint(prefix, "gid.", gid))
+		if user.Uint() == 1 || group.Uint() == 1 {
+			return true
+		}
+	}
+	return uid == 0 || gid == 0 || int(uid) == os.Geteuid()
+}
+
+// Open returns a connection, or nil if the service does not have that library. write passes an event to the program, and must not
+// block. CPG does not use it: its events come from AppendEvent.
+func (s *Service) Open(library abi.Library, pid uint32, write func(event []byte)) *Conn {
+	c := &Conn{Library: library, s: s, pid: pid, write: write}
+	s.mu.Lock()
+	defer s.unlock()
+	if library < abi.LibraryCPG || library > abi.LibraryCfg || c.isQuorum() && s.quorum == nil {
+		return nil
+	}
+	s.conns[c] = struct{}{}
+	return c
+}
+
+func (c *Conn) isQuorum() bool {
+	return c.Library == abi.LibraryQuorum || c.Library == abi.LibraryVotequorum
+}
+
+// Close ends the connection. The caller has closed its handle.
+func (c *Conn) Close() {
+	s := c.s
+	s.mu.Lock()
+	defer s.unlock()
+	delete(s.conns, c)
+	s.reply(c, true)
+	if c.isQuorum() {
+		s.quorum.Close(c)
+	}
+}
+
+// Notify passes an event to the program. It does not block. The service's lock must be held.
+func (c *Conn) Notify(event abi.Record) { c.write(appendEvent(nil, event)) }
+
+func appendEvent(b []byte, event abi.Record) []byte {
+	return ipc.AppendLibraryEvent(b, event.AppendTo(nil))
+}
+
+// Call executes an encoded call, and returns the encoded answer. It may block. h is the connection's handle if its library is
+// CPG. If stop is set, the daemon is to stop when it has written the answer.
+func (c *Conn) Call(h *evs.Handle, call []byte) (answer []byte, stop bool) {
+	var r abi.Record
+	if len(call) > abi.MaxCallBytes || !r.Parse(call) {
+		return abi.Answer(abi.ErrInvalidParam).AppendTo(nil), false
+	}
+	a := c.execute(h, r)
+	return a.AppendTo(nil), c.Library == abi.LibraryCfg && r.Code == abi.CallCfgShutdown && a.Code == abi.OK
+}
+
+func (c *Conn) execute(h *evs.Handle, call abi.Record) (answer abi.Record) {
+	s := c.s
+	select {
+	case <-s.entered:
+	default:
+		return abi.Answer(abi.ErrTryAgain)
+	}
+	switch {
+	case call.Code == abi.CallNodeID:
+		return abi.Answer(abi.OK, s.NodeID())
+	case c.Library == abi.LibraryCPG:
+		return c.callCPG(h, call)
+	case c.Library == abi.LibraryCfg:
+		return c.callCfg(call)
+	}
+	s.mu.Lock()
+	defer s.unlock()
+	switch {
+	case !c.isQuorum():
+		return c.callCmap(call)
+	case len(s.unsent) >= maxUnsent:
+		return abi.Answer(abi.ErrTryAgain)
+	}
+	return s.quorum.Call(c, call)
+}

@@ -1,0 +1,145 @@
+package corosync
+
+import (
+	"errors"
+
+	"stampede/evs"
+	"stampede/internal/corosync/abi"
+)
+
+// The values of cpg_iteration_type_t.
+const (
+	iterateNames = iota + 1
+	iterateOneGroup
+	iterateAll
+)
+
+// initialRingFlag is CPG_MODEL_V1_DELIVER_INITIAL_TOTEM_CONF.
+const initialRingFlag = 1
+
+// Groups returns the destination of the program's messages: its CPG group, or none.
+func (c *Conn) Groups() []evs.Group {
+	c.s.mu.Lock()
+	defer c.s.unlock()
+	return c.groups[:min(len(c.groups), 1)]
+}
+
+// MustWait reports whether the program's messages must wait, because it may know of a ring and not yet whether that is quorate.
+// Programs such as pmxcfs rely on that: after a change of their group they exchange messages, and then act on the quorum.
+func (c *Conn) MustWait() bool { return c.callbacks.seq.Load() > c.s.decided.Load() }
+
+// Wait waits until MustWait is false, the service has ended, or done is closed.
+func (c *Conn) Wait(done <-chan struct{}) {
+	for c.MustWait() {
+		var decision chan struct{}
+		if c.s.Do(func() { decision = c.s.decision }); !c.MustWait() {
+			return
+		}
+		select {
+		case <-decision:
+		case <-c.s.ctx.Done():
+			return
+		case <-done:
+			return
+		}
+	}
+}
+
+func (c *Conn) callCPG(h *evs.Handle, call abi.Record) abi.Record {
+	if len(call.Data) > abi.MaxCPGName {
+		return abi.Answer(abi.ErrNameTooLong)
+	}
+	switch call.Code {
+	case abi.CallCPGJoin:
+		return abi.Answer(c.join(h, call.Data, call.Word(0)&initialRingFlag != 0))
+	case abi.CallCPGLeave:
+		return abi.Answer(c.leave(h))
+	case abi.CallCPGMembers:
+		members := c.s.membersOf(call.Data)
+		return abi.Answer(abi.OK, appendAddresses(nil, members[:min(len(members), abi.MaxCPGMembers)], 0)...)
+	case abi.CallCPGGroups:
+		return c.s.listGroups(call.Word(0), call.Data)
+	}
+	return abi.Answer(abi.ErrNotSupported)
+}
+
+func (c *Conn) join(h *evs.Handle, name []byte, initialRing bool) (result uint32) {
+	keys := keysOf(name)
+	if !c.claim(keys) {
+		return abi.ErrExist
+	}
+	c.callbacks.expect(membership{key: keys[0], name: string(name), self: h.Self(), handle: h.ID(), initialRing: initialRing})
+	err := h.Join(c.s.ctx, keys...)
+	if err != nil {
+		c.callbacks.retract()
+		c.s.Do(func() { c.groups = nil })
+	}
+	return resultOf(err)
+}
+
+// claim sets c.groups, unless the connection has a group or its process is in this one. Programs tell members apart by their pids.
+func (c *Conn) claim(keys []evs.Group) bool {
+	c.s.mu.Lock()
+	defer c.s.unlock()
+	for other := range c.s.conns {
+		if other.groups != nil && (other == c || other.pid == c.pid && other.groups[0] == keys[0]) {
+			return false
+		}
+	}
+	c.groups = keys
+	return true
+}
+
+// leave gives up the group only after its announcement is queued, so that a new join of the process is ordered behind it.
+func (c *Conn) leave(h *evs.Handle) (result uint32) {
+	keys := h.Groups()
+	if len(keys) == 0 {
+		return abi.ErrNotExist
+	}
+	err := h.Leave(c.s.ctx, keys...)
+	if err == nil {
+		c.s.Do(func() { c.groups = nil })
+	}
+	return resultOf(err)
+}
+
+// resultOf returns the result of a call for an error of a handle.
+func resultOf(err error) uint32 {
+	switch {
+	case err == nil:
+		return abi.OK
+	case errors.Is(err, evs.ErrWouldBlock):
+		return abi.ErrTryAgain
+	case errors.Is(err, evs.ErrTooManyGroups):
+		return abi.ErrNoResources
+	}
+	return abi.ErrLibrary
+}
+
+func (s *Service) membersOf(name []byte) []evs.GroupMember {
+	return sortedByPID(s.p.GroupMembers(keysOf(name)[0]))
+}
+
+// listGroups returns the entries of an iteration.
+func (s *Service) listGroups(kind uint32, name []byte) abi.Record {
+	names := [][]byte{name}
+	switch kind {
+	case iterateOneGroup:
+	case iterateNames, iterateAll:
+		names = namesIn(s.p.Groups())
+	default:
+		return abi.Answer(abi.ErrInvalidParam)
+	}
+	a := abi.Answer(abi.OK)
+	for _, name := range names {
+		members := []evs.GroupMember{{}}
+		if kind != iterateNames {
+			members = s.membersOf(name)
+		}
+		a.Words = appendAddresses(a.Words, members, uint32(len(name)))
+		for range members {
+			a.Data = append(a.Data, name...)
+		}
+	}
+	return a
+}

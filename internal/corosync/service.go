@@ -1,0 +1,334 @@
+package corosync
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"stampede/evs"
+	"stampede/internal/corosync/abi"
+	"stampede/internal/corosync/cmap"
+	"stampede/wire"
+)
+
+// MaxMessageBytes is the value of Limits.MaxMessageBytes that suits CPG, whose messages are never split. With its groups, such a
+// message fills a block of 32 MiB.
+const MaxMessageBytes = 32<<20 - wire.MaxSetKeys*wire.GroupBytes
+
+// Options are what a daemon needs to serve Corosync's libraries.
+type Options struct {
+	Settings Settings
+	Quorum   Quorum // nil = libquorum and libvotequorum cannot connect
+}
+
+// Settings are the content of corosync.conf.
+type Settings struct {
+	Keys  map[string]cmap.Value
+	Nodes []Node
+}
+
+// Node is an entry of the node list.
+type Node struct {
+	ID    uint32
+	Links []netip.Addr // address on each link, by the link's number; not valid if the node has none there
+}
+
+// Ring is a regular configuration, as far as its members have a Service. Its lists are sorted. A host that was lost and found in
+// one change is in both Joined and Left.
+type Ring struct {
+	Seq                   uint64 // the configuration's epoch
+	Members, Joined, Left []uint32
+}
+
+// Quorum serves libquorum and libvotequorum. The service calls its methods with its lock held, so they must not block.
+type Quorum interface {
+	// Start is called first.
+	Start(Host)
+	// Configure is called after a reload, and after a program has changed a key that begins with "quorum.".
+	Configure()
+	// Enter is called when a ring begins, and before the first Call.
+	Enter(Ring)
+	// Receive gets what the members of the ring, this host included, have passed to Host.Send, in the agreed order. A message
+	// may have been passed in an earlier ring.
+	Receive(from uint32, message []byte)
+	// Undecided reports whether programs have yet to be told if the ring is quorate. Messages of CPG wait meanwhile.
+	Undecided() bool
+	// Call executes a call, and returns the answer.
+	Call(c *Conn, call abi.Record) abi.Record
+	// Close is called when a connection has ended.
+	Close(c *Conn)
+}
+
+// Host is the service as its Quorum sees it. Keys and Send need the service's lock.
+type Host interface {
+	NodeID() uint32
+	Keys() *cmap.Map
+	Logger() *slog.Logger
+	// Send sends a message to the members of the ring. It does not block.
+	Send(message []byte)
+	// Do calls f with the lock held.
+	Do(f func())
+	// Fail makes the daemon leave the cluster, and end with an error.
+	Fail(err error)
+}
+
+// Service serves Corosync's libraries at one daemon.
+type Service struct {
+	p      *evs.Processor
+	handle *evs.Handle // member of servicesGroup
+	logger *slog.Logger
+	reload func() error
+
+	ctx     context.Context // done when the processor has ended; see Err
+	cancel  context.CancelCauseFunc
+	entered chan struct{} // closed when the first ring has begun
+	queued  chan struct{} // signaled when unsent is not empty
+	reloads chan struct{} // signaled when another host asks for a reload
+	decided atomic.Uint64 // Seq of the last ring of which programs know whether it is quorate
+
+	mu       sync.Mutex
+	settings Settings
+	keys     cmap.Map
+	quorum   Quorum
+	ring     Ring
+	decision chan struct{} // closed and replaced when decided changes
+	conns    map[*Conn]struct{}
+	unsent   []abi.Record // messages that were not given to the processor yet
+	shutdown *shutdown    // the request to shut down for which answers are missing; nil = none
+}
+
+// The codes of messages among services, which have the form of an abi.Record. Unknown codes are ignored.
+const (
+	messageQuorum = iota + 1 // the data are for Quorum.Receive
+	messageKill              // [nodeid] reason
+	messageReload
+)
+
+// maxUnsent is the number of unsent messages at which calls that may add one are refused.
+const maxUnsent = 256
+
+// New returns a service for a processor that was not started yet. It ends with the processor. It calls reload to make the daemon
+// read its settings again, which ends in Configure.
+func New(p *evs.Processor, o Options, logger *slog.Logger, reload func() error) (*Service, error) {
+	h, err := p.Handle(evs.HandleOptions{GroupChanges: true, WhenFull: evs.OverflowBlock, Name: "corosync"})
+	if err == nil {
+		err = h.Join(context.Background(), servicesGroup)
+	}
+	if err != nil {
+		return nil, err
+	}
+	s := &Service{p: p, handle: h, logger: logger, reload: reload, conns: map[*Conn]struct{}{},
+		entered: make(chan struct{}), decision: make(chan struct{}), queued: make(chan struct{}, 1), reloads: make(chan struct{}, 1)}
+	s.ctx, s.cancel = context.WithCancelCause(context.Background())
+	s.keys.OnChange = s.notifyTrackers
+	s.Do(func() {
+		s.setSettings(o.Settings)
+		if s.quorum = o.Quorum; s.quorum != nil {
+			s.quorum.Start(s)
+		}
+	})
+	go s.receive()
+	go s.transmit()
+	go s.reloadOnRequest()
+	return s, nil
+}
+
+// AwaitRing waits until the service has entered the processor's first configuration, or has ended.
+func (s *Service) AwaitRing() {
+	select {
+	case <-s.entered:
+	case <-s.ctx.Done():
+	}
+}
+
+var errKilled = errors.New("killed with corosync_cfg_kill_node")
+
+// Err returns the reason if the service has ended the processor, and otherwise nil.
+func (s *Service) Err() error {
+	if err := context.Cause(s.ctx); err != context.Canceled {
+		return err
+	}
+	return nil
+}
+
+// Fail implements Host.
+func (s *Service) Fail(err error) { s.cancel(err) }
+
+// NodeID implements Host.
+func (s *Service) NodeID() uint32 { return uint32(s.p.Config().ID) }
+
+// Keys implements Host.
+func (s *Service) Keys() *cmap.Map { return &s.keys }
+
+// Logger implements Host.
+func (s *Service) Logger() *slog.Logger { return s.logger }
+
+// Send implements Host.
+func (s *Service) Send(message []byte) {
+	s.send(abi.Record{Code: messageQuorum, Data: slices.Clone(message)})
+}
+
+// Do implements Host.
+func (s *Service) Do(f func()) {
+	s.mu.Lock()
+	defer s.unlock()
+	f()
+}
+
+// unlock releases s.mu. It first lets the messages of CPG go on, if the holder of the lock has decided on the quorum.
+func (s *Service) unlock() {
+	if s.decided.Load() != s.ring.Seq && (s.quorum == nil || !s.quorum.Undecided()) {
+		s.decided.Store(s.ring.Seq)
+		close(s.decision)
+		s.decision = make(chan struct{})
+	}
+	s.mu.Unlock()
+}
+
+// Configure replaces the settings after a reload. Keys that programs have created stay.
+func (s *Service) Configure(next Settings) {
+	s.mu.Lock()
+	defer s.unlock()
+	s.setReloading(1)
+	s.setSettings(next)
+	if s.quorum != nil {
+		s.quorum.Configure()
+	}
+	s.setReloading(0)
+}
+
+func (s *Service) setSettings(next Settings) {
+	for _, key := range slices.Sorted(maps.Keys(s.settings.Keys)) {
+		if _, stays := next.Keys[key]; !stays {
+			s.keys.Delete(key)
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(next.Keys)) {
+		s.keys.Set(key, next.Keys[key])
+	}
+	s.settings = next
+	s.setConfigKeys()
+}
+
+// send queues a message to all services. s.mu is held.
+func (s *Service) send(message abi.Record) {
+	s.unsent = append(s.unsent, message)
+	signal(s.queued)
+}
+
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// await waits for a signal. It returns false when the service ends.
+func (s *Service) await(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	case <-s.ctx.Done():
+		return false
+	}
+}
+
+// transmit gives the queued messages to the processor, whose send queue may be full.
+func (s *Service) transmit() {
+	for s.await(s.queued) {
+		var messages []abi.Record
+		s.Do(func() { messages, s.unsent = s.unsent, nil })
+		for _, m := range messages {
+			for s.handle.McastJoined(s.ctx, evs.Agreed, m.AppendTo(nil)) == evs.ErrWouldBlock { // other errors mean the end
+			}
+		}
+	}
+}
+
+// reloadOnRequest reloads for other hosts. That can take long, and must not delay the quorum.
+func (s *Service) reloadOnRequest() {
+	for s.await(s.reloads) {
+		s.reload() // the daemon logs the result
+	}
+}
+
+// receive follows the group of the services until the processor ends.
+func (s *Service) receive() {
+	defer s.cancel(nil)
+	var members []uint32 // hosts in servicesGroup
+	for e, err := range s.handle.Events(s.ctx) {
+		switch {
+		case err != nil:
+		case e.Kind == evs.GroupChanged:
+			members = members[:0]
+			for _, m := range e.GroupChange.Members {
+				members = append(members, uint32(m.Processor.ID))
+			}
+		case e.Kind == evs.Regular:
+			s.Do(func() { s.enter(e.Config, members) })
+		case e.Kind == evs.Deliver:
+			s.Do(func() { s.deliver(uint32(e.Sender), e.Payload) })
+		}
+	}
+	if err := s.Err(); errors.Is(err, errKilled) {
+		s.p.Close() // without leaving: the other hosts are to see a failure
+	} else if err != nil {
+		s.p.Leave(context.Background())
+	}
+}
+
+// enter begins the ring of a configuration, in which the hosts in services have a Service. s.mu is held.
+func (s *Service) enter(c *evs.ConfigChange, services []uint32) {
+	before, next := s.ring, Ring{Seq: c.ID.Epoch}
+	joined := nodeIDs(c.Joined)
+	for _, id := range nodeIDs(c.Members) {
+		if slices.Contains(services, id) || id == s.NodeID() {
+			next.Members = append(next.Members, id)
+			if slices.Contains(joined, id) || !slices.Contains(before.Members, id) {
+				next.Joined = append(next.Joined, id)
+			}
+		}
+	}
+	for _, id := range before.Members {
+		if !slices.Contains(next.Members, id) || slices.Contains(next.Joined, id) {
+			next.Left = append(next.Left, id)
+		}
+	}
+	s.ring = next
+	s.setMemberKeys()
+	if s.quorum != nil {
+		s.quorum.Enter(next)
+	}
+	if before.Seq == 0 {
+		close(s.entered)
+	}
+}
+
+func nodeIDs(members []evs.Member) []uint32 {
+	ids := make([]uint32, len(members))
+	for i, m := range members {
+		ids[i] = uint32(m.ID)
+	}
+	return ids
+}
+
+// deliver executes a message of a service. s.mu is held.
+func (s *Service) deliver(from uint32, message []byte) {
+	var m abi.Record
+	switch {
+	case !slices.Contains(s.ring.Members, from) || len(message) > abi.MaxCallBytes || !m.Parse(message):
+		s.logger.Debug("message to the services of Corosync's libraries ignored", "from", from, "bytes", len(message))
+	case m.Code == messageQuorum && s.quorum != nil:
+		s.quorum.Receive(from, m.Data)
+	case m.Code == messageKill && m.Word(0) == s.NodeID():
+		s.cancel(fmt.Errorf("%w by node %d: %.256q", errKilled, from, m.Data))
+	case m.Code == messageReload && from != s.NodeID():
+		signal(s.reloads)
+	}
+}

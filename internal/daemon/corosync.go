@@ -1,0 +1,112 @@
+package daemon
+
+import (
+	"fmt"
+	"slices"
+
+	"stampede/evs"
+	"stampede/internal/corosync"
+	"stampede/internal/corosync/abi"
+	"stampede/internal/daemon/ipc"
+)
+
+// This file connects clients to package corosync. A client of one of Corosync's libraries has an event socket, and makes calls.
+// Only one of libcpg has a handle, and sends messages.
+
+// serveCorosync lets Corosync's libraries connect. It must be called before Serve, and before the processor starts.
+func (s *Server) serveCorosync(o corosync.Options) (err error) {
+	s.corosync, err = corosync.New(s.p, o, s.logger, func() error { _, err := s.Reload(); return err })
+	return err
+}
+
+func isLibraryHello(r *ipc.Request) bool {
+	return r.Op == ipc.OpHello && abi.Library(r.Guarantee) >= abi.LibraryCPG
+}
+
+// openLibrary answers the hello of a library. The keys uidgid.* decide who may connect, not the policy.
+func (c *client) openLibrary(r ipc.Request, hello ipc.Hello, policy *Policy) error {
+	service, library := c.s.corosync, abi.Library(r.Guarantee)
+	if service == nil {
+		return refuse(ipc.StatusUnknownOp, "this daemon does not serve Corosync's libraries: start it with --corosync-conf")
+	}
+	if !service.Allows(c.peer.UID, c.peer.GID) {
+		return refuse(ipc.StatusDenied, "uid %d, gid %d may not use Corosync's libraries (uidgid in corosync.conf)", c.peer.UID, c.peer.GID)
+	}
+	if err := c.awaitAdmission(); err != nil {
+		return err
+	}
+	if c.library = service.Open(library, r.ID, c.notify); c.library == nil {
+		return refuse(ipc.StatusUnknownOp, "this daemon does not serve library %d", library)
+	}
+	if library == abi.LibraryCPG {
+		r.Flags = r.Flags&(ipc.FlagEventRing|ipc.FlagRequestRing) | ipc.FlagGroupChanges
+	} else {
+		r.Flags = 0
+	}
+	return c.open(r, hello, policy)
+}
+
+// notify gives the client an event that does not come from the router. Calls must not overlap.
+func (c *client) notify(event []byte) {
+	parts := [][]byte{event}
+	c.events.events.Add(1)
+	if taken, _ := c.events.writeDirectly(parts); taken < len(event) {
+		storeOnce(parts, []unserved{{c.events, taken}})
+	}
+}
+
+// call executes a request of a library that is not a message or a flush.
+func (c *client) call(r *ipc.Request) {
+	if r.Op != ipc.OpCall {
+		c.answer(r, 0, nil, fmt.Errorf("%v on the connection of a library: %w", r.Op, errUnknown))
+		return
+	}
+	answer, stop := c.library.Call(c.handle, r.Body)
+	if c.handle != nil {
+		c.joined = c.library.Groups()
+	}
+	c.answer(r, 0, answer, nil)
+	if stop && c.s.options.Stop != nil {
+		c.s.logger.Info("command", "command", "corosync_cfg_try_shutdown", "pid", c.peer.PID, "uid", c.peer.UID)
+		c.flushAnswers()
+		c.s.options.Stop()
+	}
+}
+
+func (c *client) awaitsQuorum() bool { return c.library != nil && c.library.MustWait() }
+
+// closeLibrary may be called several times.
+func (c *client) closeLibrary() {
+	if c.library != nil {
+		c.library.Close()
+		c.library = nil
+	}
+}
+
+// mayUse returns an error if some of the groups belong to Corosync's libraries, and the client is not one.
+func (c *client) mayUse(groups []evs.Group) error {
+	if c.s.corosync != nil && c.library == nil && slices.ContainsFunc(groups, corosync.IsReserved) {
+		return errReserved
+	}
+	return nil
+}
+
+var errReserved = fmt.Errorf("%w: groups whose keys begin with 0xff63 belong to Corosync's libraries", evs.ErrDenied)
+
+// routeToLibraries gives an event that is not a message to the clients of libcpg, each in its own form. It returns the other receivers.
+func (r *router) routeToLibraries(to []evs.Outlet, e *evs.Event) (others []evs.Outlet) {
+	isLibrary := func(o evs.Outlet) bool { return o.(*queue).library != nil }
+	if !slices.ContainsFunc(to, isLibrary) {
+		return to
+	}
+	for i, o := range to {
+		if !isLibrary(o) {
+			others = append(others, o)
+		} else if records := o.(*queue).library.AppendEvent(nil, e); records != nil {
+			r.address(to[i : i+1])
+			b := r.batchOf(o.(*queue))
+			b.buf, b.events = append(b.buf, records...), b.events+1
+		}
+	}
+	return others
+}
