@@ -22,6 +22,7 @@ import (
 	"stampede/internal/proof/trace"
 	"stampede/internal/text/input"
 	"stampede/internal/text/outfile"
+	"stampede/wire"
 )
 
 // simFlags are the flags of sim.
@@ -59,6 +60,7 @@ have a --rate.
 The exit status is 1 if a world failed.`,
 		Example: `  stampede sim --seeds 10000
   stampede sim --seeds 1 --seed 4711 --verbose
+  stampede sim --link-faults --seeds 20000
   stampede sim internal/proof/sim/scenarios/*.sim
   stampede sim --throughput --hosts 3,10
   stampede sim --throughput --hosts 64 --rate 0 --crash`,
@@ -74,6 +76,8 @@ The exit status is 1 if a world failed.`,
 	flags.IntVar(&f.search.Shape.Lies, "lies", 20, "percentage of the worlds in which a processor lies; with --calm and 100, nothing else happens")
 	flags.IntVar(&f.search.Shape.Attacks, "attacks", 20, "percentage of the worlds in which somebody outside the cluster replays and forges datagrams")
 	flags.BoolVar(&f.search.Shape.Replicas, "replicas", false, "also run the replicas of a service, and check its answers")
+	flags.IntVar(&f.search.Shape.Links, "links", 0, "number of networks (default 1, and 2 or 3 with --link-faults)")
+	flags.BoolVar(&f.search.Shape.LinkFaults, "link-faults", false, "worlds in which networks fail, but never all of a pair of processors: that must cause no configuration event")
 	flags.IntVar(&f.search.Workers, "workers", runtime.GOMAXPROCS(0), "number of worlds that run at the same time")
 	flags.BoolVar(&f.search.All, "all", false, "run all worlds, and list those that failed at the end")
 	flags.IntVar(&f.shrinkRuns, "shrink", 2000, "maximum number of runs to find a shorter script")
@@ -97,6 +101,10 @@ func (f *simFlags) check(flags *pflag.FlagSet, files int) error {
 		return errors.New("--hosts takes several numbers only with --throughput")
 	case len(f.hosts) == 1 && (f.hosts[0] < 1 || f.hosts[0] > 200):
 		return fmt.Errorf("--hosts %d is not from 1 to 200", f.hosts[0])
+	case flags.Changed("links") && (f.search.Shape.Links < 1 || f.search.Shape.Links > wire.MaxAddresses):
+		return fmt.Errorf("--links %d is not from 1 to %d", f.search.Shape.Links, wire.MaxAddresses)
+	case f.search.Shape.LinkFaults && f.search.Shape.Links == 1:
+		return errors.New("--link-faults needs at least 2 links")
 	case f.search.Seeds < 1 || f.search.Workers < 1:
 		return errors.New("--seeds and --workers must be at least 1")
 	}

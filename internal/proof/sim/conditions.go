@@ -18,6 +18,7 @@ type condition func(w *world) func() bool
 // parse parses
 //
 //	IDS delivered LABEL, IDS in {1,2}, IDS together, IDS down, IDS told KIND,
+//	IDS uses NETWORKS, IDS counts QUANTITY RANGE,
 //	IDS sent KIND|FRAME [N], IDS received KIND|FRAME [N],
 //	not CONDITION, CONDITION and CONDITION
 func (c *condition) parse(p *parser) {
@@ -54,6 +55,12 @@ func (p *parser) condition() condition {
 		}
 	case "down":
 		return forAll(ids, func(n *node) bool { return !n.up })
+	case "uses":
+		var want networkList
+		want.parse(p)
+		return forAll(ids, func(n *node) bool { return n.data.networks == want.set() })
+	case "counts":
+		return p.counts(ids)
 	case "told":
 		return p.told(ids)
 	case "sent", "received":
@@ -157,9 +164,11 @@ type reaction struct{ command }
 func (r *reaction) parse(p *parser) {
 	switch name := p.peek(); name {
 	case "wait", "until", "converge", "when", "expect":
-		p.fail("%s takes time and cannot follow do", name)
+		p.fail("%s takes time and cannot follow do, on or every", name)
 	}
-	r.command = p.command()
+	if r.command = p.command(); r.command == nil {
+		p.fail("a declaration cannot follow do, on or every")
+	}
 }
 
 // trigger is a when whose condition is not yet true.
@@ -188,6 +197,24 @@ func (w *world) runTriggers() {
 	}
 }
 
+// every runs a command now, and again at intervals: every 400ms times 10 do unplug 1
+type every struct {
+	Interval time.Duration
+	Times    int      `after:"times" range:"1..1048576"`
+	Do       reaction `after:"do"`
+}
+
+func (c every) run(w *world) {
+	c.Do.run(w)
+	if c.Times--; c.Times > 0 {
+		w.At(w.Now+int64(c.Interval), func() {
+			if !w.converged {
+				c.run(w)
+			}
+		})
+	}
+}
+
 // wait lets time pass: wait 20ms
 type wait struct{ Duration time.Duration }
 
@@ -202,7 +229,7 @@ type until struct {
 
 func (c until) run(w *world) {
 	if !w.advanceUntil(w.Now+int64(c.Within), c.Condition(w)) {
-		w.failf("until", "the condition did not become true within %v: %s", c.Within, w.lineText())
+		w.failf("until", "the condition did not become true within %v: %s%s", c.Within, w.lineText(), w.tallies())
 	}
 }
 
@@ -211,7 +238,9 @@ type require struct{ Condition condition }
 
 func (c require) run(w *world) {
 	if !c.Condition(w)() {
-		w.failf("require", "the condition is not true: %s", w.lineText())
+		w.failf("require", "the condition is not true: %s%s", w.lineText(), w.tallies())
+	} else if strings.Contains(w.lineText(), " counts ") {
+		w.log("%s%s", w.lineText(), w.tallies())
 	}
 }
 
@@ -220,6 +249,7 @@ func (c require) run(w *world) {
 func begin(w *world) {
 	for _, n := range w.nodes {
 		n.history = n.history[:0]
+		w.beginTally(n)
 	}
 }
 

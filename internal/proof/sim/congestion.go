@@ -5,9 +5,9 @@ import "time"
 // This file has the ordinary reasons for loss that look like a fault of the path: a bottleneck
 // that drops long datagrams sooner than short ones, and loss that comes in bursts.
 
-// loses reports whether a link of a quality loses a datagram to r by chance or to congestion. If not,
+// loses reports whether a path of a quality loses a datagram to r by chance or to congestion. If not,
 // wait is how long the datagram is queued.
-func (w *world) loses(l *link, q *quality, r *node, p *parcel) (wait int64, lost bool) {
+func (w *world) loses(l *path, q *quality, r *node, p *parcel) (wait int64, lost bool) {
 	if w.chance(q.Loss) {
 		if q.Burst > 0 && w.Now >= l.burstEnd {
 			l.burstEnd = w.Now + w.rng.Int64N(int64(q.Burst))
@@ -20,13 +20,14 @@ func (w *world) loses(l *link, q *quality, r *node, p *parcel) (wait int64, lost
 	if q.Rate == 0 || p.from == r {
 		return 0, false
 	}
+	port := &p.net.ports[r.i]
 	duration := func(bytes int64) int64 { return bytes * 8_000_000 / q.Rate }
-	wait = max(r.portBusyUntil-w.Now, 0) + duration(int64(len(p.b)))
+	wait = max(port.busyUntil-w.Now, 0) + duration(int64(len(p.b)))
 	if wait > duration(q.Queue) {
 		w.coverage.Congested++
 		return 0, true
 	}
-	r.portBusyUntil = w.Now + wait
+	port.busyUntil = w.Now + wait
 	if q.Policer {
 		wait = 0
 	}
@@ -38,7 +39,7 @@ func (w *world) loses(l *link, q *quality, r *node, p *parcel) (wait int64, lost
 func (g *generator) congestion() {
 	t, where := g.time()/2, "network"
 	if a, b := g.pair(); g.chance(50) {
-		where = g.draw("link %d>%d", a, b)
+		where = g.draw("path %d>%d", a, b)
 	}
 	switch queue := pick(g, 2000, 5000, 30000); g.rng.IntN(4) {
 	case 0:

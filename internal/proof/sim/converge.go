@@ -16,8 +16,9 @@ import (
 func (w *world) converge() {
 	w.converged = true
 	w.log("all faults end")
-	w.net.heal()
-	w.triggers = nil
+	w.selected = w.nets
+	w.heal()
+	w.triggers, w.steady = nil, nil
 	remove{Name: "all"}.run(w)
 	for _, n := range w.nodes {
 		n.buffer, n.crashAfter = n.set.bufferSize(len(w.nodes)), -1
@@ -106,7 +107,7 @@ func (w *world) aftermath() time.Duration {
 // convergenceTime returns how long it can take until all are together.
 func (w *world) convergenceTime() time.Duration {
 	t, n := w.longestIntervals(), time.Duration(len(w.nodes))
-	delay := w.net.quality.Delay + w.net.quality.Jitter
+	delay := w.longestDelay()
 	return w.aftermath() + 3*t.Detect + 5*t.Beacon + 40*t.Join + 40*delay + n*(t.Join+2*time.Millisecond)
 }
 
@@ -137,7 +138,7 @@ func (w *world) history() (datagrams int) {
 // drainTime returns how long it can take until so many datagrams are delivered: each waits
 // for the acknowledgement of the one before.
 func (w *world) drainTime(datagrams int) time.Duration {
-	delay := w.net.quality.Delay + w.net.quality.Jitter
+	delay := w.longestDelay()
 	return time.Duration(datagrams) * (w.longestIntervals().Heartbeat + 4*delay)
 }
 

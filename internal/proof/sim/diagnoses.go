@@ -16,7 +16,7 @@ import (
 //
 //	A diagnosis in the log is true of the world that caused it.
 //
-// The world records what it does to each link and processor. Each problem that a processor reports
+// The world records what it does to each path and processor. Each problem that a processor reports
 // is compared with that record. So is what package evs would log of missing processors: a state
 // that has lasted for statusTime.
 //
@@ -28,18 +28,18 @@ import (
 // intervals or twenty join intervals are longer.
 const statusTime = int64(2 * time.Second)
 
-// linkRecord is what has happened to the datagrams of a link. Times are the world's; 0 means never.
-type linkRecord struct {
+// pairRecord is what has happened to the datagrams from one processor to another. Times are the world's; 0 means never.
+type pairRecord struct {
 	longest int64 // the lowest limit at which a datagram was lost for its length; 0 = none was
 
 	// When a datagram was last dropped for how it was sent, or stopped by a rule of the script:
 	train, multicast, unicast, rule int64
 
-	mostLost int64 // when the link last lost half of the datagrams or more
+	mostLost int64 // when a path last lost half of the datagrams or more
 
-	lost     bool  // the link has been cut, or able to lose datagrams
+	lost     bool  // a path has been cut, or able to lose datagrams
 	damaged  bool  // a damaged datagram has arrived
-	repeats  bool  // the link has been able to repeat or reorder datagrams
+	repeats  bool  // a path has been able to repeat or reorder datagrams
 	slowest  int64 // the longest time that it has been able to delay one
 	lastJoin int64 // when the receiver last took a Join or Beacon
 	lastSign int64 // when it last took one of these or an Ack
@@ -67,14 +67,11 @@ type nodeRecord struct {
 	told       []diagnosis.Kind
 }
 
-func (w *world) linkRecord(from, to *node) *linkRecord { return &w.net.links[from.i][to.i].record }
+func (w *world) pairRecord(from, to *node) *pairRecord { return &w.pairs[from.i][to.i].record }
 
-// recordCarried records what a link is about to do to a datagram. stopped is set if a rule has stopped it.
+// recordCarried records what a path is about to do to a datagram. stopped is set if a rule has stopped it.
 func (w *world) recordCarried(n, r *node, p *parcel, stopped bool) {
-	l, q := w.linkRecord(n, r), &w.net.quality
-	if own := w.net.links[n.i][r.i].own; own != nil {
-		q = own
-	}
+	l, q := w.pairRecord(n, r), p.net.qualityOf(n, r)
 	note := func(at *int64, happens bool) {
 		if happens {
 			*at = w.Now
@@ -88,9 +85,9 @@ func (w *world) recordCarried(n, r *node, p *parcel, stopped bool) {
 	if q.Longest > 0 && int64(len(p.b)) > q.Longest && (l.longest == 0 || q.Longest < l.longest) {
 		l.longest = q.Longest
 	}
-	l.lost = l.lost || q.Loss > 0 || q.Rate > 0 || !w.net.connects(n, r)
+	l.lost = l.lost || q.Loss > 0 || q.Rate > 0 || !p.net.connects(n, r)
 	l.repeats = l.repeats || q.Duplicate+q.Replay+q.Reorder > 0 || len(w.rules) > 0
-	delay := int64(q.Delay+q.Jitter) + max(r.portBusyUntil-w.Now, 0)
+	delay := int64(q.Delay+q.Jitter) + max(p.net.ports[r.i].busyUntil-w.Now, 0)
 	if q.Reorder > 0 {
 		delay += 8 * int64(q.Delay)
 	}
@@ -106,7 +103,7 @@ func (w *world) recordTaken(n *node, p *parcel, v wire.Verdict) {
 		w.relayed = w.relayed || p.kind == wire.KindChallenge && v == wire.OK
 		return
 	}
-	l := w.linkRecord(p.from, n)
+	l := w.pairRecord(p.from, n)
 	l.damaged = l.damaged || p.damaged
 	isJoin := p.kind == wire.KindJoin || p.kind == wire.KindBeacon
 	if v != wire.OK || p.late || !isJoin && p.kind != wire.KindAck {
@@ -158,7 +155,7 @@ func (w *world) checkStatus(n *node) {
 		if s.Copies {
 			w.judgeClaim(n, s.ID, diagnosis.Claim{Kind: diagnosis.MulticastLost}, "its status says that its multicast does not arrive")
 		}
-		l, state := w.linkRecord(w.node(s.ID), n), linkState{}
+		l, state := w.pairRecord(w.node(s.ID), n), linkState{}
 		if !s.Present && !s.Left && !s.Waits && s.Refused == "" && (s.Link > member.Sound || s.Apart != 0) {
 			state = linkState{s.Link, s.Apart}
 		}
@@ -188,16 +185,16 @@ func (w *world) judgeClaim(n *node, about wire.ProcessorID, c diagnosis.Claim, t
 
 // isTrue reports whether the world bears out a claim of n about o.
 func (w *world) isTrue(n, o *node, c diagnosis.Claim) bool {
-	from, to := w.linkRecord(o, n), w.linkRecord(n, o)
+	from, to := w.pairRecord(o, n), w.pairRecord(n, o)
 	claimed := c.Number * int64(time.Millisecond) * 9 / 10 // as a time; clocks run at different rates
-	anyLink := func(is func(from, to *linkRecord) bool) bool {
-		return slices.ContainsFunc(w.nodes, func(x *node) bool { return is(w.linkRecord(x, n), w.linkRecord(n, x)) })
+	anyPair := func(is func(from, to *pairRecord) bool) bool {
+		return slices.ContainsFunc(w.nodes, func(x *node) bool { return is(w.pairRecord(x, n), w.pairRecord(n, x)) })
 	}
 	switch c.Kind {
 	case diagnosis.SmallMTU:
 		return from.longest > 0 || from.rule > 0
 	case diagnosis.TrainsLost:
-		return anyLink(func(_, to *linkRecord) bool { return to.train > 0 || to.rule > 0 })
+		return anyPair(func(_, to *pairRecord) bool { return to.train > 0 || to.rule > 0 })
 	case diagnosis.MulticastLost:
 		return from.multicast > 0 || from.rule > 0
 	case diagnosis.UnicastLost:
@@ -205,9 +202,9 @@ func (w *world) isTrue(n, o *node, c diagnosis.Claim) bool {
 	case diagnosis.OneWay:
 		return w.wasBroken(o, w.node(cmp.Or(wire.ProcessorID(c.Number), n.id)), from.stateSince-int64(w.aftermath()))
 	case diagnosis.Damage:
-		return w.coverage.Lies > 0 || anyLink(func(from, _ *linkRecord) bool { return from.damaged })
+		return w.coverage.Lies > 0 || anyPair(func(from, _ *pairRecord) bool { return from.damaged })
 	case diagnosis.Repeats:
-		return w.script.replays || anyLink(func(from, _ *linkRecord) bool { return from.repeats })
+		return w.script.replays || anyPair(func(from, _ *pairRecord) bool { return from.repeats })
 	case diagnosis.Unfetched:
 		return !n.core.Session().Recovered()
 	case diagnosis.Silence:
@@ -238,7 +235,7 @@ func (w *world) isTrue(n, o *node, c diagnosis.Claim) bool {
 // failure timeout, or datagrams between them were filtered or mostly lost.
 func (w *world) wasBroken(a, b *node, since int64) bool {
 	since = max(since, 1)
-	for _, l := range []*linkRecord{w.linkRecord(a, b), w.linkRecord(b, a)} {
+	for _, l := range []*pairRecord{w.pairRecord(a, b), w.pairRecord(b, a)} {
 		if max(l.lastGap, l.mostLost, l.multicast, l.unicast, l.rule) >= since || w.Now-l.lastSign > int64(a.set.Detect) {
 			return true
 		}
@@ -249,7 +246,7 @@ func (w *world) wasBroken(a, b *node, since int64) bool {
 // isDisturbed reports whether a processor was ever held up, or datagrams to it were lost or late.
 func (w *world) isDisturbed(n *node) bool {
 	return n.diagnosed.heldUp > 0 || slices.ContainsFunc(w.nodes, func(o *node) bool {
-		l := w.linkRecord(o, n)
+		l := w.pairRecord(o, n)
 		return l.lost || l.damaged || l.slowest > int64(n.set.Detect)/4 || max(l.longest, l.train, l.multicast, l.unicast, l.rule) > 0
 	}) || n.overruns > 0
 }

@@ -63,16 +63,22 @@
 //	                            trains|unicast|multicast lost|pass
 //	                            rate N queue N (kbit/s and bytes of each receiver's port)
 //	                            excess queued|policed, burst D (of each loss)
-//	link A>B … QUALITY …        of single links; A-B means both directions
+//	path A>B … QUALITY …        of single paths; A-B means both directions. Also called link
 //	cut A>B …, restore A>B …
 //	partition IDS | IDS …       processors that are not named are on the first side
+//	unplug IDS, plug IDS        their cables
+//	mirror N [spoofed] [delay D]
+//	                            repeats all datagrams on network N. spoofed: with the addresses
+//	                            that their senders have there
 //	heal                        ends all of this
+//	on N COMMAND                the commands above and the next one apply to all networks,
+//	                            and with this only to network N
 //
 //	drop|hold|duplicate|delay D [KIND …] [new|old] [of IDS] [from IDS] [to IDS]
 //	    [with FRAME] [message LABEL] [seq A[..B]] [skip N] [times N] [as NAME]
 //	                            changes what happens to certain datagrams. KIND: stream, ack,
 //	                            nack, piece, join, beacon, propose, answer, state, hold,
-//	                            install, leave. FRAME: data, fragment, set, stamp, handoff, accept.
+//	                            install, leave, hello. FRAME: data, fragment, set, stamp, handoff, accept.
 //	                            new: of a configuration that nobody had entered when the
 //	                            command ran. of: whose stream it belongs to; from: who sends
 //	                            it. skip: the first N pass
@@ -94,7 +100,10 @@
 //	until CONDITION [within D]  fails after D, or 10 s
 //	require CONDITION           fails if it is not true now
 //	when CONDITION do COMMAND   as soon as it is true
-//	begin                       forgets what the processors have seen
+//	every D times N do COMMAND  now, and then at intervals
+//	steady                      from now on, only starts, crashes and leaves may cause a
+//	                            configuration, and each pair must have a network; see steady.go
+//	begin                       forgets what the processors have seen and counted
 //	expect ID: EVENTS           exactly what ID has seen since begin: labels of messages that
 //	                            it delivered, TR{…} and RG{…} for transitional and regular
 //	                            configurations that it entered, m1..m9 for m1 m2 … m9
@@ -108,11 +117,18 @@
 //	IDS together                those that run are in one configuration without others
 //	IDS down
 //	IDS told KIND               it has logged such a diagnosis in this life, such as mtu
+//	IDS uses 1,2                its newest data went on exactly these networks
+//	IDS counts gap D            since begin, it has never waited longer for the next message of a
+//	                            processor that was sending at intervals then
+//	IDS counts QUANTITY A[..B]  since begin: events (of configurations), switches (of the networks
+//	                            that it uses), warnings, requests (for datagrams), and the
+//	                            datagrams and bytes that it has sent
 //	IDS sent|received KIND|FRAME [N]
 //	                            N of them since the command began
 //	not CONDITION, CONDITION and CONDITION
 //
-// Settings: transport multicast|unicast; formation open|listed (the first configuration
+// Settings: links N (a processor is attached to the first N networks) or networks 2,1 (to these, in
+// this order); transport multicast|unicast; formation open|listed (the first configuration
 // waits for all processors of the script); sequencer following|fixed; echo off|on
 // (multicast comes back to its sender); ring off|on (the protocol can keep the memory of
 // arrivals); seal off|on (datagrams are encrypted, with one key for all processors);

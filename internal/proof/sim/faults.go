@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -9,7 +10,7 @@ import (
 	"stampede/wire"
 )
 
-// This file has what a script can do to processors and links. Each fault is a
+// This file has what a script can do to processors and networks. Each fault is a
 // command, with the function of the generator that writes it for random worlds. To
 // add a fault, write both, and put them into the tables here. What a fault does later
 // it plans with world.At or world.later, as world.drift does.
@@ -44,11 +45,16 @@ func init() { // not a literal, because the command when refers to the table
 
 		// The network.
 		"network":   networkQuality{},
-		"link":      linkQuality{},
+		"path":      pathQuality{},
+		"link":      pathQuality{}, // the name of path in older scripts
 		"cut":       cut{down: true},
 		"restore":   cut{down: false},
 		"partition": partition{},
-		"heal":      action(func(w *world) { w.net.heal() }),
+		"heal":      action((*world).heal),
+		"unplug":    cable{unplugged: true},
+		"plug":      cable{},
+		"mirror":    mirror{},
+		"on":        on{},
 		"drop":      rule{effect: "drop"},
 		"hold":      rule{effect: "hold"},
 		"duplicate": rule{effect: "duplicate"},
@@ -63,6 +69,8 @@ func init() { // not a literal, because the command when refers to the table
 		"until":    until{Within: 10 * time.Second},
 		"require":  require{},
 		"when":     when{},
+		"every":    every{},
+		"steady":   action(steady),
 		"begin":    action(begin),
 		"expect":   expect{},
 		"converge": action((*world).converge),
@@ -70,7 +78,7 @@ func init() { // not a literal, because the command when refers to the table
 	}
 }
 
-// faults writes what happens to processors and links in a random world: of each
+// faults writes what happens to processors and networks in a random world: of each
 // kind something or nothing.
 func (g *generator) faults() {
 	for _, kind := range []struct {
@@ -78,7 +86,7 @@ func (g *generator) faults() {
 		generate func()
 	}{
 		{55, g.crash}, {30, g.pause}, {20, g.leave}, {35, g.partition},
-		{25, g.cut}, {35, g.reaction}, {35, g.rule}, {15, g.badLink}, {30, g.handOff},
+		{25, g.cut}, {35, g.reaction}, {35, g.rule}, {15, g.badPath}, {30, g.handOff},
 	} {
 		if g.chance(kind.percent) {
 			for again := true; again; again = g.chance(35) {
@@ -314,39 +322,48 @@ func (g *generator) handOff() {
 	g.at(g.time(), "handoff %d to %d", a, b)
 }
 
-// networkQuality changes the quality of all links: network loss 1% delay 2ms
-type networkQuality struct{ Change qualityChange }
-
-func (c networkQuality) run(w *world) { c.Change.apply(&w.net.quality) }
-
-// linkQuality changes the quality of single links: link 1>2 loss 50%
-type linkQuality struct {
-	Links  links
-	Change qualityChange
-}
-
-func (c linkQuality) run(w *world) {
-	for _, l := range w.links(c.Links) {
-		if l.own == nil {
-			own := w.net.quality
-			l.own = &own
-		}
-		c.Change.apply(l.own)
+// heal ends the faults of networks.
+func (w *world) heal() {
+	for _, net := range w.selected {
+		net.heal()
 	}
 }
 
-func (g *generator) badLink() {
-	a, b := g.pair()
-	g.at(g.time(), "link %d>%d loss 20%%/50%%/90%%", a, b)
+// networkQuality changes the quality of all paths: network loss 1% delay 2ms
+type networkQuality struct{ Change qualityChange }
+
+func (c networkQuality) run(w *world) {
+	for _, net := range w.selected {
+		c.Change.apply(&net.quality)
+	}
 }
 
-// lossyPath writes that some links, or all, always lose certain datagrams and carry the others.
+// pathQuality changes the quality of single paths: path 1>2 loss 50%
+type pathQuality struct {
+	Paths  paths
+	Change qualityChange
+}
+
+func (c pathQuality) run(w *world) {
+	w.eachPath(c.Paths, func(net *network, l *path) {
+		own := *cmp.Or(l.own, &net.quality)
+		c.Change.apply(&own)
+		l.own = &own
+	})
+}
+
+func (g *generator) badPath() {
+	a, b := g.pair()
+	g.at(g.time(), "path %d>%d loss 20%%/50%%/90%%", a, b)
+}
+
+// lossyPath writes that some paths, or all, always lose certain datagrams and carry the others.
 func (g *generator) lossyPath() {
 	a, b := g.pair()
 	if g.chance(50) {
 		g.at(g.time(), "network longest 550/1000")
 	} else {
-		g.at(g.time(), "link %d>%d "+pick(g, "longest 300/550/1000", "trains lost", "unicast lost", "multicast lost"), a, b)
+		g.at(g.time(), "path %d>%d "+pick(g, "longest 300/550/1000", "trains lost", "unicast lost", "multicast lost"), a, b)
 	}
 	g.line("set probe %v", g.detect/4)
 }
@@ -363,24 +380,23 @@ func (c qualityChange) apply(q *quality) {
 	(&parser{words: c}).fieldsOf(q)
 }
 
-// links returns the links with these ends.
-func (w *world) links(ends links) (found []*link) {
-	for _, l := range ends {
-		found = append(found, &w.net.links[w.node(l[0]).i][w.node(l[1]).i])
+// eachPath calls do for the paths with these ends, on each selected network.
+func (w *world) eachPath(ends paths, do func(*network, *path)) {
+	for _, net := range w.selected {
+		for _, l := range ends {
+			do(net, &net.paths[w.node(l[0]).i][w.node(l[1]).i])
+		}
 	}
-	return found
 }
 
-// cut interrupts links, and restore ends that: cut 1>2 3-4
+// cut interrupts paths, and restore ends that: cut 1>2 3-4
 type cut struct {
-	Links links
+	Paths paths
 	down  bool
 }
 
 func (c cut) run(w *world) {
-	for _, l := range w.links(c.Links) {
-		l.cut = c.down
-	}
+	w.eachPath(c.Paths, func(_ *network, l *path) { l.cut = c.down })
 	if c.down {
 		w.coverage.Cuts++
 	}
@@ -415,10 +431,14 @@ func (s *sides) parse(p *parser) {
 }
 
 func (c partition) run(w *world) {
-	clear(w.net.side)
-	for i, side := range c.Sides {
-		for _, id := range side {
-			w.net.side[w.node(id).i] = i
+	for _, net := range w.selected {
+		for _, n := range w.nodes {
+			net.ports[n.i].side = 0
+		}
+		for i, side := range c.Sides {
+			for _, id := range side {
+				net.ports[w.node(id).i].side = i
+			}
 		}
 	}
 	w.coverage.Partitions++

@@ -160,7 +160,7 @@ func (c change) set(v reflect.Value) {
 	case c.value == "none":
 		v.SetZero()
 	case isAddress:
-		*address = addressOf(wire.ProcessorID(n))
+		*address = addressOn(0, wire.ProcessorID(n))
 	case v.CanUint():
 		v.SetUint(c.number(v.Uint(), n, math.MaxUint64) & (math.MaxUint64 >> (64 - v.Type().Bits())))
 	case v.CanInt():

@@ -19,6 +19,12 @@ type Shape struct {
 	Attacks int // percentage of the worlds with an attacker
 
 	Replicas bool // of a service run on all processors; then nobody lies or attacks
+
+	Links int // number of networks; 0 means 1, and 2 or 3 with LinkFaults
+
+	// LinkFaults selects worlds in which networks fail while each pair of processors keeps one that
+	// works; see steady.go. Only Hosts, Long and Links apply to them.
+	LinkFaults bool
 }
 
 // Generate writes the script of a random world. The same seed and shape give the
@@ -34,6 +40,14 @@ func Generate(seed uint64, s Shape) string {
 	g.ids = g.newIDs()
 	g.line("processors %s", list(g.ids))
 	g.line("seed %d", seed)
+	if s.LinkFaults {
+		g.linkWorld()
+		return g.text()
+	}
+	if s.Links > 1 {
+		g.line("set links %d", s.Links)
+		g.maybe(20, "set links 1 of ID")
+	}
 	g.timers()
 	g.sizes()
 	g.modes()
@@ -83,6 +97,9 @@ func Generate(seed uint64, s Shape) string {
 	}
 	for again := !s.Calm && (mild || g.chance(15)); again; again = g.chance(40) {
 		g.unevenFailure(g.within(busy))
+	}
+	for s.Links > 1 && !s.Calm && g.chance(60) {
+		g.at(g.within(busy), "on %d unplug/unplug/plug %s", 1+g.rng.IntN(s.Links), pick(g, "ID", "ID", "all"))
 	}
 	return g.text()
 }
@@ -187,6 +204,8 @@ func (g *generator) processors() int {
 		return g.shape.Hosts
 	case g.shape.Long:
 		return pick(g, 10, 12, 16, 24, 32, 48, 64, 100)
+	case g.shape.LinkFaults:
+		return pick(g, 2, 3, 3, 3, 3, 4, 4, 4, 5, 5, 6)
 	}
 	return pick(g, 1, 2, 2, 3, 3, 3, 3, 3, 4, 4, 4, 4, 5, 5, 5, 5, 6, 7, 8, 9)
 }
@@ -266,7 +285,7 @@ func (g *generator) modes() {
 	}
 }
 
-// network writes the quality of all links.
+// network writes the quality of all paths.
 func (g *generator) network() {
 	g.line("network delay %v jitter %v", g.delay, g.delay/time.Duration(pick(g, 1, 5, 10)))
 	g.maybe(50, "network loss 0.5%%/2%%/10%%/25%%")

@@ -133,15 +133,19 @@ func (w *world) sendForgery(c *forgery, liar, as *node, b []byte, times int) {
 	}
 }
 
-// sendTo sends a datagram to some processors, or to all if to is nil, but never to the node but. The
-// faults of the network do not change it.
+// sendTo sends a datagram to some processors, or to all if to is nil, but never to the node but. It
+// takes any network, whose faults do not change it.
 func (w *world) sendTo(to []wire.ProcessorID, but *node, p parcel) {
 	var h wire.Header
-	w.net.validator.Check(p.clear, &h)
+	w.validator.Check(p.clear, &h)
 	p.kind, p.frameTypes = h.Kind, h.FrameTypes
+	if p.net = w.nets[0]; len(w.nets) > 1 {
+		p.net = w.nets[w.rng.IntN(len(w.nets))]
+	}
+	p.source = addressOn(p.net.i, p.from.id)
 	for _, r := range w.nodes {
 		if r != but && (to == nil || slices.Contains(to, r.id)) {
-			w.arrive(w.Now+int64(w.net.quality.Delay), r, p)
+			w.arrive(w.Now+int64(p.net.quality.Delay), r, p)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 	"time"
@@ -15,6 +16,8 @@ type parcel struct {
 	b          []byte
 	clear      []byte // before it was sealed; b if it was not
 	from       *node
+	net        *network       // that carries it
+	source     netip.AddrPort // from which it seems to come
 	kind       wire.Kind
 	frameTypes uint8 // as in wire.Header
 	damaged    bool  // receivers must refuse it: its bytes have changed, or somebody without the key has made it
@@ -25,7 +28,7 @@ type parcel struct {
 	train      bool // it was sent in a packet train
 }
 
-// quality is what a link does to datagrams; chances are in percent.
+// quality is what a path does to datagrams; chances are in percent.
 type quality struct {
 	Loss      float64       `option:"loss"`
 	Duplicate float64       `option:"duplicate"` // it arrives twice
@@ -46,10 +49,10 @@ type quality struct {
 	Queue int64 `option:"queue" range:"0..1000000000"` // bytes that may wait at that port
 	// Policer is set if the port lets datagrams pass at once while a queue would have had room.
 	Policer bool          `option:"excess" choice:"queued policed"`
-	Burst   time.Duration `option:"burst"` // after a loss by chance, the link loses everything for up to so long
+	Burst   time.Duration `option:"burst"` // after a loss by chance, the path loses everything for up to so long
 }
 
-// carries reports whether a link of this quality ever carries a datagram.
+// carries reports whether a path of this quality ever carries a datagram.
 func (q *quality) carries(p *parcel) bool {
 	return (q.Longest == 0 || int64(len(p.b)) <= q.Longest) &&
 		!(q.Trains && p.train) && !(q.Unicast && p.unicast) && !(q.Multicast && p.cast == batch.Multicast)
@@ -60,65 +63,91 @@ var perfect = quality{Delay: 100 * time.Microsecond, Jitter: 20 * time.Microseco
 // replayDelay is how much later a replay arrives, at most.
 const replayDelay = 500 * time.Millisecond
 
-// link is one direction between two nodes.
-type link struct {
+// path is one direction between two nodes on one network.
+type path struct {
 	own *quality // nil means that of the network
 	cut bool
 
 	burstEnd int64 // until when it loses everything
-	record   linkRecord
+	last     int64 // when the last datagram arrives; the next one does not overtake it
+}
 
-	last int64 // when the last datagram arrives; the next one does not overtake it
-
+// pair is what has happened to the datagrams from one node to another, on all networks together.
+type pair struct {
+	record    pairRecord
 	reception reception
 }
 
-// network carries datagrams. What happens to a datagram is drawn for each receiver.
+// network carries datagrams, like one switch. What happens to a datagram is drawn for each receiver.
 type network struct {
-	quality   quality
-	links     [][]link       // [from][to], by index of the nodes
-	side      []int          // of a partition, by node
-	memory    []byte         // for copies of datagrams
-	validator wire.Validator // of what nodes send
+	i       int // index in world.nets
+	quality quality
+	paths   [][]path // [from][to], by index of the nodes
+	ports   []port   // by node
+	mirrors []mirror // repeat its datagrams on other networks
 }
 
-func (n *network) init(nodes int) {
-	n.quality = perfect
-	n.validator.Cluster = cluster
-	n.links = make([][]link, nodes)
-	for i := range n.links {
-		n.links[i] = make([]link, nodes)
+// port is where a node is attached to a network.
+type port struct {
+	side      int // of a partition
+	unplugged bool
+	busyUntil int64 // time at which the queue of datagrams to the node is empty; see congestion.go
+}
+
+func newNetwork(i, nodes int) *network {
+	return &network{i: i, quality: perfect, paths: square[path](nodes), ports: make([]port, nodes)}
+}
+
+// square returns a table of n rows and n columns.
+func square[T any](n int) [][]T {
+	rows := make([][]T, n)
+	for i := range rows {
+		rows[i] = make([]T, n)
 	}
-	n.side = make([]int, nodes)
+	return rows
 }
 
 // heal ends all faults. Datagrams take as long as before.
 func (n *network) heal() {
-	n.quality = quality{Delay: n.quality.Delay, Jitter: n.quality.Jitter}
-	for i := range n.links {
-		for j := range n.links[i] {
-			n.links[i][j].own, n.links[i][j].cut, n.links[i][j].burstEnd = nil, false, 0
+	n.quality, n.mirrors = quality{Delay: n.quality.Delay, Jitter: n.quality.Jitter}, nil
+	for i := range n.paths {
+		for j := range n.paths[i] {
+			n.paths[i][j] = path{last: n.paths[i][j].last}
 		}
+		n.ports[i] = port{busyUntil: n.ports[i].busyUntil}
 	}
-	clear(n.side)
 }
 
-// connects reports whether the link is neither cut nor crosses a partition.
+// connects reports whether both nodes are plugged in, and the path is neither cut nor crosses a partition.
 func (n *network) connects(from, to *node) bool {
-	return !n.links[from.i][to.i].cut && n.side[from.i] == n.side[to.i]
+	a, b := &n.ports[from.i], &n.ports[to.i]
+	return !n.paths[from.i][to.i].cut && a.side == b.side && !a.unplugged && !b.unplugged
+}
+
+// qualityOf returns the quality of a path.
+func (n *network) qualityOf(from, to *node) *quality {
+	return cmp.Or(n.paths[from.i][to.i].own, &n.quality)
+}
+
+// longestDelay returns the longest time that a datagram needs on a network without faults.
+func (w *world) longestDelay() (d time.Duration) {
+	for _, net := range w.nets {
+		d = max(d, net.quality.Delay+net.quality.Jitter)
+	}
+	return d
 }
 
 // copy copies a datagram that leaves its sender.
-func (n *network) copy(parts [][]byte) []byte {
+func (w *world) copy(parts [][]byte) []byte {
 	size := 0
 	for _, p := range parts {
 		size += len(p)
 	}
-	if len(n.memory) < size {
-		n.memory = make([]byte, max(size, 64<<10))
+	if len(w.copies) < size {
+		w.copies = make([]byte, max(size, 64<<10))
 	}
-	b := n.memory[:0:size]
-	n.memory = n.memory[size:]
+	b := w.copies[:0:size]
+	w.copies = w.copies[size:]
 	for _, p := range parts {
 		b = append(b, p...)
 	}
@@ -136,17 +165,17 @@ func (w *world) transmit(n *node, out *batch.SendBatch, limit int) {
 			}
 			limit--
 			d := out.Datagram(t, k, parts[:0])
-			w.route(n, t.To, w.net.copy(d), t.Count > 1)
+			w.route(n, t, w.copy(d))
 		}
 	}
 }
 
-// route sends a datagram to its receivers. train tells whether it is part of a packet train.
-func (w *world) route(n *node, to netip.AddrPort, b []byte, train bool) {
+// route sends a datagram of a train to its receivers.
+func (w *world) route(n *node, t *batch.Train, b []byte) {
 	var h wire.Header
 	clear, v := w.open(n, b)
 	if v == wire.OK {
-		v = w.net.validator.Check(clear, &h)
+		v = w.validator.Check(clear, &h)
 	}
 	if v != wire.OK {
 		w.failf("refused", "%v sends a datagram of %d bytes that is not valid: %v: %s", n, len(b), v, wire.Dump(b))
@@ -156,12 +185,17 @@ func (w *world) route(n *node, to netip.AddrPort, b []byte, train bool) {
 		w.checkNonce(n, b, clear)
 	}
 	w.noteSent(n, &h, clear)
-	p := parcel{b: b, clear: clear, from: n, kind: h.Kind, frameTypes: h.FrameTypes, unicast: to.IsValid(), cast: batch.Multicast, train: train}
+	to, net := t.To, w.nets[n.links[t.Link]]
+	p := parcel{
+		b: b, clear: clear, from: n, net: net, source: addressOn(net.i, n.id),
+		kind: h.Kind, frameTypes: h.FrameTypes, unicast: to.IsValid(), cast: batch.Multicast, train: t.Count > 1,
+	}
 	if w.script.replays {
 		w.record(p)
 	}
 	if h.Kind == wire.KindStream {
 		w.noteVersion(n, &p)
+		w.noteData(n, &h, net)
 	}
 	if to.IsValid() || n.set.Unicast {
 		p.cast = batch.Unicast
@@ -184,7 +218,7 @@ func (w *world) route(n *node, to netip.AddrPort, b []byte, train bool) {
 
 func (w *world) carryTo(n *node, to netip.AddrPort, h *wire.Header, p parcel) {
 	for _, r := range w.nodes {
-		if r.address == to {
+		if addressOn(p.net.i, r.id) == to {
 			w.carry(n, r, h, p)
 			return
 		}
@@ -193,34 +227,37 @@ func (w *world) carryTo(n *node, to netip.AddrPort, h *wire.Header, p parcel) {
 
 // carry decides what happens to a datagram on the way to one receiver.
 func (w *world) carry(n, r *node, h *wire.Header, p parcel) {
+	if len(p.net.mirrors) > 0 {
+		w.repeat(r, p)
+	}
+	if !slices.Contains(r.links, p.net.i) {
+		return
+	}
 	if w.options.Watch {
-		w.log("%v -> %v: %s", n, r, dump(p.clear))
+		w.log("%v -> %v%s: %s", n, r, w.on(p.net), dump(p.clear))
 	}
 	stopped := len(w.rules) > 0 && w.applyRules(n, r, h, p)
 	w.recordCarried(n, r, &p, stopped)
 	if w.options.datagram != nil {
 		w.options.datagram(n, r, p.clear, stopped)
 	}
-	l := &w.net.links[n.i][r.i]
+	l, reception := &p.net.paths[n.i][r.i], w.reception(n, r)
 	if stopped {
-		l.reception.filtered = w.Now
+		reception.filtered = w.Now
 		return
 	}
-	if n != r && !w.net.connects(n, r) {
-		l.reception.hindered = true
+	if n != r && !p.net.connects(n, r) {
+		reception.hindered = true
 		return
 	}
-	q := &w.net.quality
-	if l.own != nil {
-		q = l.own
-	}
+	q := p.net.qualityOf(n, r)
 	if n != r && !q.carries(&p) {
-		l.reception.filtered = w.Now
+		reception.filtered = w.Now
 		return
 	}
 	queued, lost := w.loses(l, q, r, &p)
 	if lost {
-		l.reception.hindered = true
+		reception.hindered = true
 		return
 	}
 	if w.chance(q.Corrupt) {
@@ -237,7 +274,7 @@ func (w *world) carry(n, r *node, h *wire.Header, p parcel) {
 		l.last = at
 	}
 	if at-w.Now > w.timeout/4 {
-		l.reception.filtered = at
+		reception.filtered = at
 	}
 	w.arrive(at, r, p)
 	if w.chance(q.Duplicate) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/netip"
+	"slices"
 	"time"
 
 	"stampede/batch"
@@ -19,18 +20,16 @@ import (
 // node is a processor in a world. It does around the engine what package evs does: it has a
 // loop, a clock, a socket buffer, and an application with a send queue.
 type node struct {
-	i       int // index in world.nodes
-	id      wire.ProcessorID
-	address netip.AddrPort
-	set     settings
-	clock   clock
-	drift   int64 // the clock's rate changes by up to so many parts per million
-	cost    int64 // ns that a pass takes
-	turn    int64 // it runs only at multiples of this time; 0 = always
-	buffer  int   // datagrams that the socket buffer holds
-	memory  memory
-
-	portBusyUntil int64 // time at which the queue of the switch port to this node is empty; see congestion.go
+	i      int // index in world.nodes
+	id     wire.ProcessorID
+	links  networkList // network of each of its links
+	set    settings
+	clock  clock
+	drift  int64 // the clock's rate changes by up to so many parts per million
+	cost   int64 // ns that a pass takes
+	turn   int64 // it runs only at multiples of this time; 0 = always
+	buffer int   // datagrams that the socket buffer of a link holds
+	memory memory
 
 	life            int         // number of the present life, from 1; 0 before the first
 	who             wire.Member // in the present life, as the trace names it
@@ -38,6 +37,8 @@ type node struct {
 	history         []entry     // what it has seen since begin
 	changes         int         // regular configurations that it entered
 	promptSince     int64       // when its application last ceased to be slow or stopped; 0 = it never was
+	sendsUntil      int64       // time at which the script has it send its last message
+	tally           tally       // since begin
 	replica         *replica    // nil if there is no service
 
 	running
@@ -57,11 +58,11 @@ type running struct {
 	waiting []message // for room in the queue
 	app     app
 
-	inbox    []parcel // the socket buffer
-	overruns uint64   // datagrams that it had no room for
-	passAt   int64    // when the next pass is due
-	stepAt   int64    // when the step is due that deliverEarly has put off; 0 = there is none
-	idle     int64    // passes in a row that did nothing and were due at once again
+	inboxes  [][]parcel // the socket buffer of each link
+	overruns uint64     // datagrams that they had no room for
+	passAt   int64      // when the next pass is due
+	stepAt   int64      // when the step is due that deliverEarly has put off; 0 = there is none
+	idle     int64      // passes in a row that did nothing and were due at once again
 
 	leaving      bool
 	leavingSince int64
@@ -86,6 +87,7 @@ type running struct {
 	inChange     bool // it proposed, or answered a proposal, since the last configuration began
 	answers      answers
 	diagnosed    nodeRecord
+	data         dataLinks
 
 	session, earlier       *order.Session // of the present configuration, and of the one before it
 	handOffs, handOffsHere uint64         // of the order, in this life and in this configuration
@@ -123,8 +125,9 @@ type arenas struct {
 	free                    int // bytes of the pool when nothing is in use
 }
 
-func addressOf(id wire.ProcessorID) netip.AddrPort {
-	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, byte(id >> 16), byte(id >> 8), byte(id)}), 7000)
+// addressOn returns the address of a processor on a network.
+func addressOn(network int, id wire.ProcessorID) netip.AddrPort {
+	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{byte(10 + network), byte(id >> 16), byte(id >> 8), byte(id)}), 7000)
 }
 
 // blockBytes returns the size of a block of the pool. Where no batches are sent, blocks are
@@ -172,7 +175,7 @@ func (w *world) start(n *node) {
 	n.nextIncarnation = 0
 	n.running = running{
 		up: true, passAt: never, crashAfter: -1,
-		inbox: n.inbox[:0], early: n.early[:0], scratch: n.scratch, waiting: n.waiting[:0],
+		inboxes: make([][]parcel, len(n.links)), early: n.early[:0], scratch: n.scratch, waiting: n.waiting[:0],
 		app:    app{pace: n.app.pace, each: n.app.each},
 		wanted: map[membership]bool{}, versions: versions{}, installed: map[uint64]int64{},
 		record: &life{who: n.who, node: n, salt: uint64(n.id)<<32 | uint64(n.life)},
@@ -216,12 +219,15 @@ func (w *world) protocolOf(n *node) member.Config {
 	s := &n.set
 	c := member.Config{
 		Self: n.who, Cluster: cluster, Unicast: s.Unicast, Random: w.secrets(n),
-		Addresses: []netip.AddrPort{n.address}, FixedSequencer: s.Fixed,
-		MaxVersion: uint8(s.Version), FailureTimeout: int64(s.Detect), JoinInterval: int64(s.Join), BeaconInterval: int64(s.Beacon), ProbeInterval: int64(s.Probe),
+		FixedSequencer: s.Fixed,
+		MaxVersion:     uint8(s.Version), FailureTimeout: int64(s.Detect), JoinInterval: int64(s.Join), BeaconInterval: int64(s.Beacon), ProbeInterval: int64(s.Probe),
 		Timers: order.Timers{
 			Grace: int64(s.Grace), Retry: int64(s.Retry), Ack: int64(s.Ack),
 			Heartbeat: int64(s.Heartbeat), RoundTrip: int64(s.RoundTrip),
 		},
+	}
+	for _, net := range n.links {
+		c.Addresses = append(c.Addresses, addressOn(net, n.id))
 	}
 	window := int(s.Window) * s.clearDatagram() // a script counts datagrams
 	core.Limits{
@@ -232,7 +238,7 @@ func (w *world) protocolOf(n *node) member.Config {
 			c.Expect, c.StartTogether = append(c.Expect, o.id), true
 		}
 		if s.Unicast && o != n {
-			c.Seeds = append(c.Seeds, o.address)
+			c.Seeds = append(c.Seeds, addressOn(0, o.id))
 		}
 	}
 	return c
@@ -247,10 +253,10 @@ func (w *world) end(n *node) {
 	w.coverage.end(n)
 	w.endReplica(n)
 	w.noteSilenced(n)
+	w.noteEnd()
 	n.up, n.paused, n.passAt = false, false, never
 	n.core, n.queue = nil, nil
-	clear(n.inbox)
-	n.inbox = n.inbox[:0]
+	clear(n.inboxes)
 	n.app.items, n.app.head = nil, 0
 }
 
@@ -285,17 +291,18 @@ func (w *world) wake(n *node, at int64) {
 
 // arrived puts a datagram into a node's socket buffer.
 func (w *world) arrived(n *node, p parcel) {
+	link := slices.Index(n.links, p.net.i)
 	switch {
-	case p.late && w.converged:
+	case p.late && w.converged, link < 0:
 	case !n.up:
 		w.reception(p.from, n).hindered = true
-	case len(n.inbox) >= n.buffer:
+	case len(n.inboxes[link]) >= n.buffer:
 		w.reception(p.from, n).hindered = true
 		n.overruns++
 		w.coverage.Overruns++
 	default:
 		w.noteArrival(n, &p)
-		n.inbox = append(n.inbox, p)
+		n.inboxes[link] = append(n.inboxes[link], p)
 		w.wake(n, w.Now+n.cost)
 	}
 }
@@ -304,7 +311,7 @@ func (w *world) arrived(n *node, p parcel) {
 func (w *world) pass(n *node) {
 	n.passAt = never
 	now := n.clock.at(w.Now)
-	busy := len(n.inbox) > 0
+	busy := n.hasArrivals()
 	w.receive(n, now)
 	if w.failure != nil {
 		return
@@ -329,6 +336,7 @@ func (w *world) pass(n *node) {
 		n.crashAfter -= sending
 	}
 	w.transmit(n, out, sending)
+	w.endData(n)
 	busy = w.takeEvents(n) || busy || sending > 0
 	n.overwriteScratch()
 	soon := n.queue.release(n.core.Returned())
@@ -340,6 +348,7 @@ func (w *world) pass(n *node) {
 		}
 	}
 	w.checkMachine(n)
+	n.tally.warnings += int64(len(problems))
 	w.checkDiagnoses(n, problems)
 	w.fillQueue(n)
 	if n.leaving && n.core.Left() {
@@ -350,7 +359,7 @@ func (w *world) pass(n *node) {
 	if busy {
 		n.idle = 0
 	}
-	w.schedule(n, now, soon || len(n.inbox) > 0 || n.app.wakesLoop && n.app.released > released)
+	w.schedule(n, now, soon || n.hasArrivals() || n.app.wakesLoop && n.app.released > released)
 }
 
 // overwriteScratch destroys the arrivals of the pass: nobody may still use them.
@@ -376,22 +385,33 @@ func (w *world) schedule(n *node, now int64, soon bool) {
 	}
 }
 
-// receive gives the engine what is in the socket buffer. The engine must refuse damaged
-// datagrams, and no others.
+func (n *node) hasArrivals() bool {
+	return slices.ContainsFunc(n.inboxes, func(inbox []parcel) bool { return len(inbox) > 0 })
+}
+
+// receive gives the engine what is in the socket buffers. Each link has an equal share of a pass.
 func (w *world) receive(n *node, now int64) {
-	count := min(len(n.inbox), core.ArrivalsPerPass)
 	n.scratch = n.scratch[:0]
-	for i := range n.inbox[:count] {
-		p := &n.inbox[i]
+	for link, inbox := range n.inboxes {
+		count := min(len(inbox), core.ArrivalsPerPass/len(n.links))
+		w.receiveOn(n, uint8(link), inbox[:count], now)
+		n.inboxes[link] = slices.Delete(inbox, 0, count)
+	}
+}
+
+// receiveOn gives the engine the arrivals of a link. The engine must refuse damaged datagrams, and no others.
+func (w *world) receiveOn(n *node, link uint8, arrivals []parcel, now int64) {
+	for i := range arrivals {
+		p := &arrivals[i]
 		b, chunk := n.copyArrival(p.b)
 		if !p.damaged {
 			n.received.count(p.kind, p.frameTypes)
 			if w.options.Watch {
-				w.log("%v <- %v: %s", n, p.from, dump(p.clear))
+				w.log("%v <- %v%s: %s", n, p.from, w.on(p.net), dump(p.clear))
 			}
 		}
 		before, kept := n.core.Stats.Verdicts, n.kept()
-		n.core.Receive(now, []batch.Received{{Bytes: b, From: p.from.address, Chunk: chunk, Cast: p.cast}})
+		n.core.Receive(now, []batch.Received{{Bytes: b, From: p.source, Link: link, Chunk: chunk, Cast: p.cast}})
 		v := newVerdict(&before, &n.core.Stats.Verdicts)
 		w.checkReplay(n, p, v)
 		w.recordTaken(n, p, v)
@@ -413,9 +433,6 @@ func (w *world) receive(n *node, now int64) {
 			return
 		}
 	}
-	rest := copy(n.inbox, n.inbox[count:])
-	clear(n.inbox[rest:])
-	n.inbox = n.inbox[:rest]
 }
 
 // kept returns how many datagrams of others the present session has stored.

@@ -38,11 +38,16 @@ func (t *traffic) count(k wire.Kind, frameTypes uint8) {
 
 func (w *world) noteSent(n *node, h *wire.Header, b []byte) {
 	w.datagrams++
+	n.tally.datagrams++
+	n.tally.bytes += int64(len(b))
 	n.sent.count(h.Kind, h.FrameTypes)
 	if h.Sender == n.id {
 		n.said[h.Kind] = b
 	}
 	n.inChange = n.inChange || h.Kind == wire.KindAnswer || h.Kind == wire.KindPropose
+	if h.Kind == wire.KindNack {
+		n.tally.request(b[wire.HeaderBytes:])
+	}
 	if h.Kind == wire.KindAnswer {
 		w.checkAnswer(n, b[wire.HeaderBytes:])
 	}
@@ -179,6 +184,7 @@ func (w *world) enter(n *node, c *member.Change) {
 		n.app.items = append(n.app.items, item{change: c})
 		w.scheduleApp(n)
 	}
+	n.tally.events++
 	n.history = append(n.history, entry{text: kind + braces(c.Members)})
 	if c.Transitional {
 		n.transitional = c
@@ -199,6 +205,7 @@ func (w *world) enter(n *node, c *member.Change) {
 		w.closeAccount(n, c)
 	}
 	w.checkParted(n, c)
+	w.checkSteady(n, c)
 	k.entered++
 	w.coverage.enter(n, c)
 	n.config, n.transitional = c, nil
@@ -257,6 +264,7 @@ func (w *world) deliverMessage(n *node, l *life, d *order.Delivery, f *wire.Fram
 		return
 	}
 	w.coverage.deliver(n, f.Guarantee)
+	n.tally.deliver(w.Now, l)
 	if m.control != nil {
 		w.applyControl(n, d)
 		return
@@ -297,6 +305,7 @@ type Coverage struct {
 	PartialInstalls                          uint64 // configurations that not all members entered
 	SafeInTransition, AgreedInTransition     uint64 // messages delivered after a transitional event
 	Messages, Overruns, Replays              uint64
+	Switches                                 uint64 // changes of the links that carry the data of a processor
 	Advances                                 uint64 // passes that delivered ahead of their step
 	Congested                                uint64 // datagrams for which a port had no room
 	Diagnoses                                uint64 // kinds of claims, counted for each life

@@ -18,7 +18,7 @@ import (
 // and still works with the other. No configuration can then have all three. A processor that
 // crashes, pauses or is cut off is no such third one, even if some lose it earlier than others.
 //
-// The rule is judged by what the world did to links and processors. A silence that the protocol has
+// The rule is judged by what the world did to paths and processors. A silence that the protocol has
 // chosen excuses nothing.
 
 // reception records when the world kept one processor from hearing another.
@@ -46,7 +46,7 @@ func (w *world) tolerated(n *node) int64 {
 	return w.timeout/2 + min(int64(n.set.Heartbeat), w.timeout/8)
 }
 
-func (w *world) reception(from, to *node) *reception { return &w.net.links[from.i][to.i].reception }
+func (w *world) reception(from, to *node) *reception { return &w.pairs[from.i][to.i].reception }
 
 // noteSilenced notes that a processor cannot send.
 func (w *world) noteSilenced(n *node) {
@@ -69,7 +69,7 @@ func (w *world) noteArrival(r *node, p *parcel) {
 	}
 }
 
-// outages returns the outages of a link, including one that still lasts.
+// outages returns the outages from one processor to another, including one that still lasts.
 func (w *world) outages(from, to *node) []period {
 	h := w.reception(from, to)
 	hindered := h.hindered || h.lastSign == 0 || from.turn > 0

@@ -25,6 +25,7 @@ type rule struct {
 
 	effect string
 	delay  time.Duration
+	nets   []*network // on which it applies
 
 	old  map[uint64]bool // tags of the configurations that existed when the rule began
 	held []heldDatagram
@@ -81,7 +82,7 @@ var frameTypes = map[string]wire.FrameType{
 }
 
 func (r rule) run(w *world) {
-	r.old = map[uint64]bool{}
+	r.old, r.nets = map[uint64]bool{}, w.selected
 	for id := range w.configs {
 		r.old[id.Tag()] = true
 	}
@@ -111,7 +112,7 @@ func (c delayedRule) run(w *world) {
 // processor. It reports whether the datagram is not to be sent on now.
 func (w *world) applyRules(n, to *node, h *wire.Header, p parcel) bool {
 	for _, r := range w.rules {
-		if r.Times != nil && *r.Times == 0 || !w.matches(r, n, to, h, p.clear) {
+		if r.Times != nil && *r.Times == 0 || !slices.Contains(r.nets, p.net) || !w.matches(r, n, to, h, p.clear) {
 			continue
 		}
 		if r.Skip > 0 {
@@ -126,9 +127,9 @@ func (w *world) applyRules(n, to *node, h *wire.Header, p parcel) bool {
 		case "hold":
 			r.held = append(r.held, heldDatagram{to, p})
 		case "delay":
-			w.arrive(w.Now+int64(w.net.quality.Delay+r.delay), to, p)
+			w.arrive(w.Now+int64(p.net.quality.Delay+r.delay), to, p)
 		case "duplicate":
-			w.arrive(w.Now+int64(w.net.quality.Delay), to, p)
+			w.arrive(w.Now+int64(p.net.quality.Delay), to, p)
 			return false
 		}
 		return true
@@ -171,7 +172,7 @@ func (c remove) run(w *world) {
 			return false
 		}
 		for _, h := range r.held {
-			w.arrive(w.Now+int64(w.net.quality.Delay), h.to, h.p)
+			w.arrive(w.Now+int64(h.p.net.quality.Delay), h.to, h.p)
 		}
 		return true
 	})

@@ -19,6 +19,7 @@ type Script struct {
 	Lines      []Line
 	Processors []wire.ProcessorID // ascending
 	Seed       uint64             // of the random numbers of its network
+	networks   int                // number of networks
 	settings   map[wire.ProcessorID]settings
 	voters     []wire.ProcessorID // of a replicated service; nil = there is none
 	stray      wire.ProcessorID   // founds another service with the same name; 0 = there is none
@@ -84,7 +85,7 @@ const (
 
 // Parse parses a script. Errors name the line.
 func Parse(name, text string) (*Script, error) {
-	s := &Script{Name: name, Seed: 1, settings: map[wire.ProcessorID]settings{}}
+	s := &Script{Name: name, Seed: 1, networks: 1, settings: map[wire.ProcessorID]settings{}}
 	if text = strings.TrimRight(text, "\n"); strings.Count(text, "\n") >= maxLines {
 		return nil, fmt.Errorf("%s: the script has more than %d lines, which is the limit", name, maxLines)
 	}
@@ -435,11 +436,11 @@ func (p *parser) within(words []string, parse func(*parser)) {
 	}
 }
 
-// links are directions between two processors, written as 1>2, or as 1-2 for
+// paths are directions between two processors, written as 1>2, or as 1-2 for
 // both.
-type links [][2]wire.ProcessorID
+type paths [][2]wire.ProcessorID
 
-func (l *links) parse(p *parser) {
+func (l *paths) parse(p *parser) {
 	for startsWithDigit(p.peek()) && strings.ContainsAny(p.peek(), ">-") {
 		word := p.next()
 		i := strings.IndexAny(word, ">-")
@@ -452,6 +453,6 @@ func (l *links) parse(p *parser) {
 		})
 	}
 	if len(*l) == 0 {
-		p.missing("a link such as 1>2 or 1-2")
+		p.missing("a path such as 1>2 or 1-2")
 	}
 }

@@ -46,7 +46,7 @@ func TestErrorsNameTheLine(t *testing.T) {
 		"network loss 5":            `"5" is not a percentage from 0% to 100%`,
 		"network loss 101%":         `"101%" is not a percentage from 0% to 100%`,
 		"network colour 3":          `unexpected "colour 3"`,
-		"cut 1":                     `expected a link such as 1>2 or 1-2 before "1"`,
+		"cut 1":                     `expected a path such as 1>2 or 1-2 before "1"`,
 		"cut 1>7":                   "the script has no processor 7",
 		"partition 1 | x":           `expected a processor before "x"`,
 		"drop green":                `unknown kind of datagram or option "green"`,

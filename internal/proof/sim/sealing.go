@@ -36,7 +36,7 @@ func (w *world) open(n *node, b []byte) ([]byte, wire.Verdict) {
 	if n.opener == nil {
 		return b, wire.OK
 	}
-	clear, v := n.opener.Open(w.net.copy([][]byte{b}))
+	clear, v := n.opener.Open(w.copy([][]byte{b}))
 	if v == wire.OK {
 		wire.PutChecksum(clear)
 	}

@@ -3,6 +3,7 @@ package sim
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"stampede/internal/protocol/seal"
@@ -20,6 +21,9 @@ type settings struct {
 	Poll     bool       `option:"poll" choice:"off on"`               // it delivers arrivals ahead of their step, as evs.Handle.Poll does
 	Compress wire.Codec `option:"compress"`
 	Version  int64      `option:"version" range:"0..255"` // up to which it understands the format; 0 = the newest
+
+	Links    int64       `option:"links" range:"1..8"` // it is attached to the first so many networks,
+	Networks networkList `option:"networks"`           // or to these, in this order
 
 	Datagram int64 `option:"datagram" range:"272..9000"`   // bytes; a seal leaves 16 less
 	Message  int64 `option:"message" range:"1..4194304"`   // bytes
@@ -43,13 +47,21 @@ type settings struct {
 }
 
 var defaultSettings = settings{
-	Datagram: 600, Message: 16 << 10, Queue: 256 << 10, Window: 64, History: 32, Pool: 4,
+	Links: 1, Datagram: 600, Message: 16 << 10, Queue: 256 << 10, Window: 64, History: 32, Pool: 4,
 	Detect: 100 * time.Millisecond, Join: 10 * time.Millisecond, Beacon: 40 * time.Millisecond,
 	Heartbeat: 10 * time.Millisecond, Grace: 200 * time.Microsecond, Retry: time.Millisecond,
 	Ack: 2 * time.Millisecond, RoundTrip: time.Millisecond,
 }
 
-// bufferSize returns how many datagrams can wait for a pass; more are lost.
+// networks returns the network of each link.
+func (s settings) networks() networkList {
+	if s.Networks != nil {
+		return s.Networks
+	}
+	return networkList{0, 1, 2, 3, 4, 5, 6, 7}[:s.Links]
+}
+
+// bufferSize returns how many datagrams can wait for a pass on each link; more are lost.
 func (s *settings) bufferSize(processors int) int {
 	return int(cmp.Or(s.Buffer, 2*s.Window+8*int64(processors)+16))
 }
@@ -82,6 +94,7 @@ func (c set) declare(s *Script) error {
 			return fmt.Errorf("%s: %w", c.Name, p.err)
 		}
 		s.settings[id] = changed
+		s.networks = max(s.networks, slices.Max(changed.networks())+1)
 	}
 	return nil
 }

@@ -63,7 +63,9 @@ func (c send) run(w *world) {
 	if c.Times != nil {
 		left = *c.Times
 	}
-	w.send(&source{send: c, node: w.node(c.ID), left: left})
+	n := w.node(c.ID)
+	n.sendsUntil = max(n.sendsUntil, w.Now+int64(left-1)*int64(c.Every))
+	w.send(&source{send: c, node: n, left: left})
 }
 
 // source sends the messages of one send command.

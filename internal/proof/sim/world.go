@@ -70,8 +70,13 @@ type world struct {
 	memory  memoryPool
 	payload []byte
 
+	copies    []byte         // memory for datagrams that are sent
+	validator wire.Validator // of what nodes send
+
 	nodes    []*node
-	net      network
+	nets     []*network
+	selected []*network // those to which the running command applies
+	pairs    [][]pair   // [from][to], by index of the nodes
 	rules    []*rule
 	triggers []*trigger
 	lives    map[wire.Member]*life
@@ -95,6 +100,7 @@ type world struct {
 	datagrams   int
 	changes     int            // regular configurations entered, counted for each processor
 	converged   bool           // converge has begun
+	steady      *steadiness    // nil unless the command steady has run
 	stopped     bool           // the script ended with stop
 	convergence int64          // see Result
 	bound       int64          // see Result
@@ -149,10 +155,14 @@ func (w *world) reset(s *Script, o Options) {
 		memory: w.memory, checker: verify.New(verify.Options{Exact: true}), payload: w.payload,
 		lives: map[wire.Member]*life{}, configs: map[wire.ConfigID]*configuration{}, companions: map[passage]companion{}, nonces: w.nonces, opened: w.opened, newest: w.newest, rewritten: map[int]string{},
 	}
-	w.outsider = &node{address: addressOf(0)}
-	w.net.init(len(s.Processors))
+	w.outsider = &node{}
+	w.validator.Cluster = cluster
+	for i := range s.networks {
+		w.nets = append(w.nets, newNetwork(i, len(s.Processors)))
+	}
+	w.selected, w.pairs = w.nets, square[pair](len(s.Processors))
 	for i, id := range s.Processors {
-		n := &node{i: i, id: id, address: addressOf(id), set: s.settings[id], cost: 2_000 + w.rng.Int64N(30_000)}
+		n := &node{i: i, id: id, set: s.settings[id], links: s.settings[id].networks(), cost: 2_000 + w.rng.Int64N(30_000)}
 		n.clock = newClock(w.Now, 1+w.rng.Int64N(int64(time.Hour)))
 		n.buffer = n.set.bufferSize(len(s.Processors))
 		w.nodes = append(w.nodes, n)
@@ -184,6 +194,7 @@ func (w *world) runScript() {
 		}
 		if l.command != nil && w.failure == nil {
 			l.command.run(w)
+			w.checkPremise()
 		}
 	}
 	w.line = 0

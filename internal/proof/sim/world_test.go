@@ -109,8 +109,8 @@ func TestNetwork(t *testing.T) {
 			send 1 unordered a
 			wait 20ms
 			require not 2 delivered a and not 3 delivered a`,
-		"a link loses by itself": `
-			link 1>2 loss 100%
+		"a path loses by itself": `
+			path 1>2 loss 100%
 			send 1 unordered a
 			wait 500us
 			require not 2 delivered a and 3 delivered a
@@ -208,7 +208,7 @@ func TestNetwork(t *testing.T) {
 	}
 }
 
-func TestEveryLinkKeepsItsOrderUnlessItReorders(t *testing.T) {
+func TestEveryPathKeepsItsOrderUnlessItReorders(t *testing.T) {
 	for _, quality := range []string{"jitter 5ms", "jitter 5ms reorder 100%"} {
 		s := parse(t, formed+"network "+quality+"\nsend 1 unordered m times 40 every 100us\nuntil 2 delivered m1 and 2 delivered m40\nwait 50ms\n")
 		var r Runner
@@ -229,7 +229,7 @@ func TestFailuresAreFound(t *testing.T) {
 	}
 	command("leak", func(w *world) { w.nodes[1].arenas.arrivals.Take(); w.nodes[1].arenas.arrivals.Take() })
 	command("leakpool", func(w *world) { w.nodes[1].arenas.pool.Get(100) })
-	command("die", func(w *world) { w.nodes[1].core.Machine.Receive(0, nil, nil, nil, addressOf(1), nil, 0) })
+	command("die", func(w *world) { w.nodes[1].core.Machine.Receive(0, nil, nil, nil, addressOn(0, 1), nil, 0) })
 	command("forget", func(w *world) { w.nodes[0].record.sent = nil })
 	command("scribble", func(w *world) {
 		for i := range w.nodes[1].app.items {

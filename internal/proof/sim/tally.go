@@ -1,0 +1,129 @@
+package sim
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"stampede/wire"
+)
+
+// This file measures what processors do, for the conditions "counts" and "uses". It looks only at
+// datagrams, events and the log, so it does not depend on what the protocol believes.
+
+// tally is what a processor has done since begin.
+type tally struct {
+	events    int64 // configuration events
+	switches  int64 // changes of the networks that carry its data
+	warnings  int64 // problems that it has reported
+	requests  int64 // datagrams that it has requested, counted for each Nack on each link
+	datagrams int64 // sent
+	bytes     int64 // sent
+
+	gap          int64           // longest time between two deliveries of one sender
+	lastDelivery map[*life]int64 // by sender
+}
+
+// quantities names what tally.values returns.
+var quantities = []string{"gap", "events", "switches", "warnings", "requests", "datagrams", "bytes"}
+
+// values returns the quantities. A gap that still lasts counts, unless its sender has ended or has sent all.
+func (t *tally) values(now int64) []int64 {
+	gap := t.gap
+	for sender, last := range t.lastDelivery {
+		if o := sender.node; o.up && o.record == sender && o.sendsUntil > last {
+			gap = max(gap, now-last)
+		}
+	}
+	return []int64{gap, t.events, t.switches, t.warnings, t.requests, t.datagrams, t.bytes}
+}
+
+// beginTally starts to count anew. Gaps are measured for the processors that are sending at intervals.
+func (w *world) beginTally(n *node) {
+	n.tally = tally{lastDelivery: map[*life]int64{}}
+	for _, o := range w.nodes {
+		if o.up && o.sendsUntil > w.Now {
+			n.tally.lastDelivery[o.record] = w.Now
+		}
+	}
+}
+
+func (t *tally) deliver(now int64, sender *life) {
+	if last, ok := t.lastDelivery[sender]; ok {
+		t.gap, t.lastDelivery[sender] = max(t.gap, now-last), now
+	}
+}
+
+func (t *tally) request(body []byte) {
+	var nack wire.Nack
+	nack.Parse(body)
+	for _, r := range nack.Ranges {
+		t.requests += int64(r.Count)
+	}
+}
+
+// tallies describes all tallies for a line of the script that asks about them.
+func (w *world) tallies() (text string) {
+	if line := w.lineText(); !strings.Contains(line, " counts ") && !strings.Contains(line, " uses ") {
+		return ""
+	}
+	for _, n := range w.nodes[:min(len(w.nodes), 9)] {
+		values := n.tally.values(w.Now)
+		text += fmt.Sprintf("\n\t%v: networks %03b, gap %v", n, n.data.networks, time.Duration(values[0]).Round(100*time.Microsecond))
+		for i := 1; i < len(values); i++ {
+			text += fmt.Sprintf(", %s %d", quantities[i], values[i])
+		}
+	}
+	return text
+}
+
+// counts parses the rest of the condition "IDS counts QUANTITY A[..B]". A gap has only its upper limit.
+func (p *parser) counts(ids []wire.ProcessorID) condition {
+	var limits span
+	i := p.oneOf(quantities...)
+	if quantities[i] == "gap" {
+		limits.max = int64(p.duration(""))
+	} else {
+		limits = p.span("0..1000000000000")
+	}
+	return func(w *world) func() bool {
+		return forAll(ids, func(n *node) bool {
+			v := n.tally.values(w.Now)[i]
+			return limits.min <= v && v <= limits.max
+		})(w)
+	}
+}
+
+// dataLinks tells which networks carry the data of a processor: those that its newest Stream datagram took in
+// the pass in which it was first sent.
+type dataLinks struct {
+	config, seq uint64 // identify that datagram
+	networks    uint8  // as bits
+	inPass      uint8  // the same for a datagram of the running pass; 0 = there is none
+}
+
+// noteData notes that a processor sends a Stream datagram, which may be a repair.
+func (w *world) noteData(n *node, h *wire.Header, net *network) {
+	d, s := &n.data, n.core.Session()
+	switch {
+	case h.Sender != n.id || s == nil || h.Config != s.Tag():
+	case h.Config != d.config || h.Seq > d.seq:
+		d.config, d.seq, d.inPass = h.Config, h.Seq, 1<<net.i
+	case h.Seq == d.seq && d.inPass != 0:
+		d.inPass |= 1 << net.i
+	}
+}
+
+// endData notes that a processor has sent all datagrams of a pass.
+func (w *world) endData(n *node) {
+	d := &n.data
+	if d.inPass == 0 {
+		return
+	}
+	if d.networks != 0 && d.networks != d.inPass {
+		n.tally.switches++
+		w.coverage.Switches++
+		w.log("%v sends its data on the networks %03b", n, d.inPass)
+	}
+	d.networks, d.inPass = d.inPass, 0
+}
