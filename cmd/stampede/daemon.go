@@ -46,6 +46,9 @@ from the environment (STAMPEDE_MTU, STAMPEDE_DAEMON_LOG_LEVEL), then from flags;
 the later one wins. examples/stampede.toml explains every key, and stampede
 config show --origin prints the result.
 
+With --corosync-conf, the daemon takes the place of Corosync: hosts, links, key,
+failure timeout and votes come from that file, and --id may choose the own node.
+
 SIGHUP reloads the settings. SIGTERM and SIGINT make the daemon leave the
 cluster and exit; a second one ends it at once. docs/daemon.md has the details,
 and how to run it under systemd.
@@ -84,7 +87,7 @@ func runDaemon(c *cobra.Command, f *settings) error {
 	e, err := load()
 	if err != nil {
 		given := func(key string) bool { return e.Origin(key) != userDefault }
-		if e != nil && f.path(c.Flags()) == "" && !slices.ContainsFunc(e.Changed(conf.New()), given) {
+		if e != nil && f.path(c.Flags()) == "" && !c.Flags().Changed("corosync-conf") && !slices.ContainsFunc(e.Changed(conf.New()), given) {
 			return badUsage(errors.New("daemon: there are no settings: to try Stampede on this machine, run stampede daemon --dev; " +
 				"for a cluster, name a file with --config, or write " + systemFile))
 		}
@@ -270,6 +273,9 @@ var liveKeys = []string{"expect", "daemon.allow-users", "daemon.allow-groups", "
 func (s *service) reload() (p daemon.Policy, restart []string, err error) {
 	defer func() { s.tell(s.serving(restart, err)) }()
 	e, err := s.load()
+	if err == nil && e.Corosync != nil {
+		err = e.Corosync.CheckReload(s.start.Corosync)
+	}
 	if err != nil {
 		return daemon.Policy{}, nil, fmt.Errorf("settings: %w", err)
 	}

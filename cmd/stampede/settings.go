@@ -28,6 +28,8 @@ type settings struct {
 	daemon bool   // there are --dev and the keys of the table [daemon]
 	dev    bool
 
+	corosync string // path of corosync.conf, from a flag
+
 	// unit returns the variables of stampede.service. It is nil in verbs that run a processor, because
 	// systemd gives the variables to the daemon itself.
 	unit func() []unitVariable
@@ -101,6 +103,7 @@ func (s *settings) define(flags *pflag.FlagSet, list []settingFlag) {
 	if s.daemon {
 		list = append(slices.Clone(list), daemonFlags...)
 		flags.BoolVar(&s.dev, "dev", false, "settings to try Stampede on one machine: no file, id 1, loopback, a socket for this user only; with --id 2, a second processor joins the first")
+		flags.StringVar(&s.corosync, "corosync-conf", "", "take the cluster from this corosync.conf, and serve Corosync's libraries; "+systemFile+" is not read")
 	}
 	flags.StringVar(&s.config, "config", "", usage+")")
 	defaults := conf.New()
@@ -119,7 +122,7 @@ func (s *settings) path(flags *pflag.FlagSet) string {
 		return ""
 	case flags.Changed("config"):
 		return s.config
-	case path != "" || !s.daemon && !s.system:
+	case path != "" || s.corosync != "" || !s.daemon && !s.system:
 		return path
 	}
 	return s.servicePath()
@@ -142,7 +145,7 @@ func (s *settings) servicePath() string {
 
 // unitVariables returns the variables of stampede.service if its settings are the ones to read.
 func (s *settings) unitVariables(flags *pflag.FlagSet) []unitVariable {
-	if s.unit == nil || s.dev {
+	if s.unit == nil || s.dev || s.corosync != "" {
 		return nil
 	}
 	path, service := s.path(flags), s.servicePath()
@@ -182,6 +185,9 @@ func (s *settings) load(flags *pflag.FlagSet) (*conf.Settings, error) {
 			err = errors.Join(err, e.Set(v.key, v.text, "--"+flag.Name))
 		}
 	})
+	if err == nil && flags.Changed("corosync-conf") {
+		err = readCorosync(e, s.corosync)
+	}
 	if socket := ipcio.DaemonSocket(evs.DefaultSocket); s.daemon && e.Origin("daemon.socket") == conf.FromDefault && socket != evs.DefaultSocket {
 		err = errors.Join(err, e.Set("daemon.socket", socket, userDefault))
 	}

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"stampede/evs"
+	"stampede/internal/corosync/config"
 	"stampede/internal/daemon/ipcio"
 	"stampede/internal/keyfile"
 	"stampede/internal/text/spelling"
@@ -28,6 +29,7 @@ type Settings struct {
 	NoCheck        bool
 	FixedSequencer bool
 	Daemon         Daemon
+	Corosync       *config.File // the corosync.conf from which keys were set; nil = none
 
 	origins  map[string]string // where each key was set; a key that is absent has its default
 	warnings []string          // warnings about files, which Warnings returns
@@ -239,6 +241,9 @@ var ofKubernetes = regexp.MustCompile(`^STAMPEDE_([A-Z0-9_]+_)?(SERVICE_HOST=|SE
 // Warnings returns what is valid, but may be a mistake.
 func (s *Settings) Warnings() []string {
 	all := s.warnings
+	if s.Corosync != nil {
+		all = slices.Concat(all, s.Corosync.Warnings)
+	}
 	if origin := s.origins["cluster"]; origin != "" && s.Processor.Cluster == "" {
 		all = append(all, origin+`: cluster: the name is empty, which means "stampede", as in all clusters without a name`)
 	}

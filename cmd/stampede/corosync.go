@@ -1,0 +1,66 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"stampede/evs"
+	"stampede/internal/corosync/config"
+	"stampede/internal/daemon/conf"
+)
+
+// corosyncFlag is the origin of the defaults that --corosync-conf changes.
+const corosyncFlag = "--corosync-conf"
+
+// readCorosync reads corosync.conf, and sets the keys that follow from it. Of these, only id may be set
+// already: it chooses the own node.
+func readCorosync(e *conf.Settings, path string) error {
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second) // for the name servers
+	defer cancel()
+	f, err := config.Read(ctx, path, config.ThisHost(uint32(e.Processor.ID)))
+	if err != nil {
+		return err
+	}
+	var ids []evs.ProcessorID
+	var bind, peers []string
+	for _, n := range f.Nodes {
+		ids = append(ids, evs.ProcessorID(n.ID))
+		for i, at := range n.Links {
+			switch {
+			case !at.IsValid() || !f.Self.Links[i].IsValid():
+			case n.ID == f.Self.ID:
+				bind = append(bind, at.String())
+			default:
+				peers = append(peers, at.String())
+			}
+		}
+	}
+	for _, k := range [][2]string{
+		{"cluster", f.Cluster}, {"expect", strconv.Itoa(len(ids))}, {"bind", strings.Join(bind, ",")}, {"peers", strings.Join(peers, ",")},
+		{"multicast", ""}, {"key", ""}, {"insecure", strconv.FormatBool(f.Secret == nil)}, {"detect", f.Token.String()},
+	} {
+		if origin := e.Origin(k[0]); origin != conf.FromDefault {
+			err = errors.Join(err, fmt.Errorf("%s: with %s, %s decides on %s: remove this setting", origin, corosyncFlag, path, k[0]))
+		} else if k[1] != "" {
+			err = errors.Join(err, e.Set(k[0], k[1], path))
+		}
+	}
+	e.Corosync, e.Processor.Secret, e.Processor.Expect = f, f.Secret, evs.Expected{IDs: ids}
+	err = errors.Join(err, e.Set("id", fmt.Sprint(f.Self.ID), path))
+
+	// Everybody can open the socket: uidgid says who may use Corosync's libraries, and allow-users who may use the others.
+	defaults := [][2]string{{"daemon.socket-mode", "0666"}}
+	if len(e.Daemon.AllowUsers)+len(e.Daemon.AllowGroups) == 0 {
+		defaults = append(defaults, [2]string{"daemon.allow-users", "0"})
+	}
+	for _, k := range defaults {
+		if e.Origin(k[0]) == conf.FromDefault {
+			err = errors.Join(err, e.Set(k[0], k[1], corosyncFlag))
+		}
+	}
+	return err
+}

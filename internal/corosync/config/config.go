@@ -1,0 +1,208 @@
+// Package config reads corosync.conf, with the authkey and the folder uidgid.d beside it.
+//
+// Each setting has its effect, or is named in a warning, or makes Read fail: those that bear on quorum
+// or security are never ignored. syntax.go parses the text, nodes.go finds the hosts and their links,
+// votes.go reads the quorum, and keys.go names all values as cmap has them.
+package config
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"stampede/internal/keyfile"
+	"stampede/internal/protocol/quorum"
+	"stampede/internal/protocol/seal"
+	"stampede/internal/text/input"
+)
+
+// File is one reading of corosync.conf. It must not be changed.
+type File struct {
+	Path     string
+	Cluster  string        // cluster_name; may be empty
+	Version  uint64        // config_version
+	Token    time.Duration // failure timeout
+	Nodes    []Node        // in the order of the file
+	Self     *Node
+	Unlisted bool   // hosts that are not in Nodes may join
+	Secret   []byte // contents of the authkey; nil = no encryption
+	Quorum   quorum.Settings
+	Keys     map[string]any // values for cmap: string, uint8, uint16, uint32 or uint64
+	Warnings []string
+}
+
+// Read reads the file at path for a host. Errors name the file and the line.
+func Read(ctx context.Context, path string, h Host) (*File, error) {
+	root, err := parseFile(ctx, path)
+	if err != nil {
+		return nil, err
+	}
+	extra, _ := filepath.Glob(filepath.Join(filepath.Dir(path), "uidgid.d", "[^.]*")) // fails only for a malformed pattern
+	for _, name := range extra {
+		more, err := parseFile(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		root.sections = append(root.sections, more.sections...)
+	}
+	return interpret(ctx, root, h)
+}
+
+func parseFile(ctx context.Context, path string) (*section, error) {
+	text, err := input.File(ctx, path, "corosync.conf", maxFileBytes)
+	if err != nil {
+		return nil, err
+	}
+	return parse(path, text)
+}
+
+// reader makes a File of the sections of a text.
+type reader struct {
+	File
+	root *section
+	host Host
+	err  error // the first mistake
+}
+
+func (r *reader) fail(e *entry, format string, args ...any) {
+	r.err = cmp.Or(r.err, e.errorf(format, args...))
+}
+
+func (r *reader) warn(e *entry, format string, args ...any) {
+	r.Warnings = append(r.Warnings, e.errorf(format, args...).Error())
+}
+
+// word returns the value of a key, which must be one of words. The first one is the default.
+func (r *reader) word(key string, words ...string) string {
+	e := r.root.get(key)
+	if e.value != nil && !slices.Contains(words, e.text) {
+		r.fail(e, "%.40q is not known: write one of %s", e.text, strings.Join(words, ", "))
+	}
+	return cmp.Or(e.text, words[0])
+}
+
+func interpret(ctx context.Context, root *section, h Host) (*File, error) {
+	r := &reader{File: File{Path: root.place}, root: root, host: h}
+	for _, step := range []func(){r.readTotem, func() { r.readNodes(ctx) }, r.readQuorum, r.readSecret, r.readKeys, r.checkUnused} {
+		if step(); r.err != nil {
+			return nil, r.err
+		}
+	}
+	return &r.File, nil
+}
+
+func (r *reader) readTotem() {
+	if e := r.root.get("totem.version"); e.number(0) != 2 {
+		r.fail(e, "the section totem needs the line version: 2")
+	}
+	r.Cluster = r.root.get("totem.cluster_name").text
+	r.Version = r.root.get("totem.config_version").number(0)
+	token := r.root.get("totem.token")
+	r.Token = time.Duration(cmp.Or(token.number(0), 3000)) * time.Millisecond
+	if r.Token < 10*time.Millisecond || r.Token > 10*time.Minute {
+		r.fail(token, "%v is not within 10ms to 10m", r.Token)
+	}
+	if r.word("totem.transport", "knet", "udpu", "udp") == "udp" {
+		r.warn(r.root.get("totem.transport"), "multicast is not used: datagrams go to each host of the nodelist")
+	}
+	r.Unlisted = r.word("totem.block_unlisted_ips", "yes", "no") == "no"
+	if e := r.root.get("resources.watchdog_device"); e.text != "" && e.text != "off" {
+		r.fail(e, "Stampede feeds no watchdog: let sbd or systemd (RuntimeWatchdogSec) do that, and write off here")
+	}
+}
+
+// readSecret reads the key if the file asks for encryption or for authentication. Stampede then does both.
+func (r *reader) readSecret() {
+	ciphers, hashes := []string{"none", "aes256", "aes192", "aes128"}, []string{"none", "sha256", "md5", "sha1", "sha384", "sha512"}
+	if r.word("totem.secauth", "off", "on") == "on" {
+		ciphers[0], ciphers[1], hashes[0], hashes[1] = ciphers[1], ciphers[0], hashes[1], hashes[0]
+	}
+	cipher, hash := r.word("totem.crypto_cipher", ciphers...), r.word("totem.crypto_hash", hashes...)
+	e, inline := r.root.get("totem.keyfile"), r.root.get("totem.key")
+	switch {
+	case r.err != nil:
+		return
+	case cipher == "none" && hash == "none":
+		r.warn(r.root.get("totem.crypto_cipher"), "datagrams are not encrypted, so everybody on the network can read and forge messages: "+
+			"run corosync-keygen, copy the authkey to all hosts, and set crypto_cipher: aes256 and crypto_hash: sha256")
+		return
+	case e.value == nil && inline.value != nil:
+		e, r.Secret = inline, []byte(inline.text)
+	default:
+		path := cmp.Or(e.text, "/etc/corosync/authkey")
+		var err error
+		if r.Secret, err = r.host.ReadSecret(path); errors.Is(err, fs.ErrNotExist) {
+			r.fail(e, "there is no file %s: copy it from another host, or make the first one with corosync-keygen", path)
+		} else if err != nil {
+			r.fail(e, "%s: %w", path, err)
+		}
+	}
+	if len(r.Secret) < seal.MinSecretBytes {
+		r.fail(e, "the key has only %d bytes: copy it again, or make a new one with corosync-keygen", len(r.Secret))
+	}
+}
+
+var (
+	// forOthers matches the keys that programs read from cmap. The daemon has nothing to do with them.
+	forOthers = regexp.MustCompile(`^(quorum\.device\.|totem\.cluster_uuid$)`)
+	// vital matches the keys that may bear on quorum or security, and their likely misspellings.
+	vital = regexp.MustCompile(`(?i)^(quorum|uidgid|resources)\.|vote|crypt|cipher|secauth|key|two_node|wait_for_all`)
+)
+
+// checkUnused refuses or names the settings that have had no effect.
+func (r *reader) checkUnused() {
+	r.root.get("totem.crypto_model") // only chooses a library
+	var ignored []string
+	seen := map[string]bool{}
+	r.root.walk(func(s *section) {
+		for _, e := range s.entries {
+			switch {
+			case e.used || seen[e.key] || forOthers.MatchString(e.key):
+			case vital.MatchString(e.key):
+				r.fail(e, "Stampede does not know this setting here, and it may bear on quorum or security: correct or remove the line")
+			default:
+				ignored, seen[e.key] = append(ignored, e.key), true
+			}
+		}
+	})
+	if ignored != nil {
+		r.Warnings = append(r.Warnings, fmt.Sprintf("%s: these settings have no effect on Stampede: %s", r.Path, strings.Join(ignored, ", ")))
+	}
+}
+
+// CheckReload returns an error if a daemon that has started with old cannot change to f without
+// ignoring a setting that bears on quorum or security.
+func (f *File) CheckReload(old *File) error {
+	what := ""
+	switch {
+	case !slices.Equal(f.Secret, old.Secret):
+		what = "the authkey, or whether datagrams are encrypted"
+	case f.Cluster != old.Cluster:
+		what = "cluster_name"
+	case f.Self.ID != old.Self.ID:
+		what = "the nodeid of this host"
+	case f.Unlisted != old.Unlisted:
+		what = "block_unlisted_ips"
+	case (f.Quorum.Expected == 0) != (old.Quorum.Expected == 0):
+		what = "quorum.provider"
+	default:
+		return nil
+	}
+	return fmt.Errorf("%s: a reload cannot change %s: undo that, or restart the daemon", f.Path, what)
+}
+
+// readSecret is Host.ReadSecret of this machine.
+func readSecret(path string) ([]byte, error) {
+	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	return keyfile.ReadSecret(path)
+}

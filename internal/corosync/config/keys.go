@@ -1,0 +1,61 @@
+package config
+
+import (
+	"fmt"
+	"os/user"
+	"strconv"
+	"strings"
+)
+
+// readKeys fills Keys. Sections of which there are several get their position, number or name into the key.
+func (r *reader) readKeys() {
+	r.Keys = map[string]any{
+		"runtime.config.totem.token":      uint32(r.Token.Milliseconds()),
+		"runtime.votequorum.this_node_id": r.Self.ID,
+	}
+	nodes := 0
+	r.root.walk(func(s *section) {
+		prefix := s.key
+		switch s.key {
+		case "nodelist.node":
+			prefix = fmt.Sprintf("%s.%d", s.key, nodes)
+			r.Keys[prefix+".nodeid"] = r.Nodes[nodes].ID
+			if &r.Nodes[nodes] == r.Self {
+				r.Keys["nodelist.local_node_pos"] = uint32(nodes)
+			}
+			nodes++
+		case "totem.interface":
+			prefix = fmt.Sprintf("%s.%d", s.key, linkNumber(s))
+		case "logging.logger_subsys":
+			prefix += "." + s.get(s.key+".subsys").text
+		}
+		for _, e := range s.entries {
+			switch key := prefix + strings.TrimPrefix(e.key, s.key); {
+			case e.key == "uidgid.uid" || e.key == "uidgid.gid":
+				r.Keys[fmt.Sprintf("uidgid.config.%s.%d", e.name(), r.account(e))] = uint8(1)
+			case len(key) > maxKeyBytes || !validName.MatchString(key):
+				r.fail(e, "%.40q cannot be the name of a key in cmap", key)
+			case e.key != "totem.key": // all who may connect can read cmap
+				r.Keys[key] = e.value
+			}
+		}
+	})
+}
+
+// account returns the number of the user or group in an entry of a section uidgid.
+func (r *reader) account(e *entry) uint64 {
+	e.used = true
+	id := e.text
+	if e.name() == "uid" {
+		if u, err := user.Lookup(id); err == nil {
+			id = u.Uid
+		}
+	} else if g, err := user.LookupGroup(id); err == nil {
+		id = g.Gid
+	}
+	n, err := strconv.ParseUint(id, 10, 32)
+	if err != nil {
+		r.fail(e, "this host has no account %.40q: add it, or remove the line", e.text)
+	}
+	return n
+}

@@ -1,0 +1,196 @@
+package config
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+
+	"stampede/internal/protocol/quorum"
+)
+
+const (
+	maxLinks    = 8
+	maxNodes    = 512  // the most members of a configuration
+	defaultPort = 5405 // port of link 0; each further link has the next one
+)
+
+// Node is a host of the cluster.
+type Node struct {
+	ID    uint32
+	Name  string // may be empty
+	Votes uint32
+	Links [maxLinks]netip.AddrPort // by the number of the link; not valid if the host has no such link
+}
+
+// Host is what Read needs to know of the machine.
+type Host struct {
+	ID         uint32 // the own node; 0 = find it by Name or Addresses
+	Name       string
+	Addresses  []netip.Addr
+	LookUp     func(ctx context.Context, network, name string) ([]netip.Addr, error)
+	ReadSecret func(path string) ([]byte, error)
+}
+
+// ThisHost describes the machine on which the program runs.
+func ThisHost(id uint32) Host {
+	h := Host{ID: id, LookUp: net.DefaultResolver.LookupNetIP, ReadSecret: readSecret}
+	h.Name, _ = os.Hostname() // if these fail, Read says that it cannot find the node
+	own, _ := net.InterfaceAddrs()
+	for _, a := range own {
+		if p, err := netip.ParsePrefix(a.String()); err == nil {
+			h.Addresses = append(h.Addresses, p.Addr())
+		}
+	}
+	return h
+}
+
+func linkNumber(s *section) uint64 {
+	return s.get("totem.interface.linknumber").number(s.get("totem.interface.ringnumber").number(0))
+}
+
+// ports returns the port of each link.
+func (r *reader) ports() (ports [maxLinks]uint16) {
+	for i := range ports {
+		ports[i] = defaultPort + uint16(i)
+	}
+	for _, s := range r.root.all("totem.interface") {
+		if n := linkNumber(s); n >= maxLinks {
+			r.fail(&s.entry, "the number of the link is not within 0 to %d", maxLinks-1)
+		} else {
+			ports[n] = cmp.Or(uint16(s.get("totem.interface.mcastport").number(0)), ports[n])
+		}
+	}
+	return ports
+}
+
+func (r *reader) readNodes(ctx context.Context) {
+	sections := r.root.all("nodelist.node")
+	if len(sections) == 0 || len(sections) > maxNodes {
+		r.fail(r.root.get("nodelist"), "it needs a section node for each host, from 1 to %d", maxNodes)
+	}
+	ports, family := r.ports(), r.word("totem.ip_version", "ipv6-4", "ipv4-6", "ipv4", "ipv6")
+	positive := r.word("totem.clear_node_high_bit", "no", "yes") == "yes"
+	votes := r.votes(r.root.get("quorum.votes"), 1)
+	for _, s := range sections {
+		n := Node{Name: s.get("nodelist.node.name").text, Votes: r.votes(s.get("nodelist.node.quorum_votes"), votes)}
+		for i := range n.Links {
+			if e := s.get(fmt.Sprintf("nodelist.node.ring%d_addr", i)); e.value != nil && r.err == nil {
+				n.Links[i] = netip.AddrPortFrom(r.resolve(ctx, e, family), ports[i])
+				r.checkLink(e, i, n.Links[i])
+			}
+		}
+		var derived uint32 // without a nodeid, the IPv4 address is the ID
+		if a := n.Links[0].Addr(); a.Is4() {
+			if derived = binary.BigEndian.Uint32(a.AsSlice()); positive {
+				derived &^= 1 << 31
+			}
+		}
+		id := s.get("nodelist.node.nodeid")
+		switch n.ID = uint32(id.number(uint64(derived))); {
+		case !slices.ContainsFunc(n.Links[:], netip.AddrPort.IsValid):
+			r.fail(&s.entry, "the host has no address: add ring0_addr")
+		case n.ID == 0 || slices.ContainsFunc(r.Nodes, func(o Node) bool { return o.ID == n.ID }):
+			r.fail(id, "give each host a number of its own, from 1")
+		}
+		if r.err != nil {
+			return
+		}
+		r.Nodes = append(r.Nodes, n)
+	}
+	r.findSelf()
+	r.keepOneVersion(sections)
+}
+
+// keepOneVersion removes the links whose IP version is not that of the first one: a processor has only one.
+func (r *reader) keepOneVersion(sections []*section) {
+	var first netip.Addr
+	for link := range maxLinks {
+		for i := range r.Nodes {
+			at := &r.Nodes[i].Links[link]
+			if first = cmp.Or(first, at.Addr()); at.IsValid() && at.Addr().Is4() != first.Is4() {
+				r.warn(sections[i].get(fmt.Sprintf("nodelist.node.ring%d_addr", link)), "it is not used: all links need the IP version of %v", first)
+				*at = netip.AddrPort{}
+			}
+		}
+	}
+}
+
+// votes returns the value of an entry that counts votes.
+func (r *reader) votes(e *entry, absent uint32) uint32 {
+	n := e.number(uint64(absent))
+	if e.value != nil && n > quorum.MaxVotes {
+		r.fail(e, "there can be at most %d votes", quorum.MaxVotes)
+	}
+	return uint32(n)
+}
+
+// resolve returns the address in an entry, or the first one of the name in it that suits ip_version.
+func (r *reader) resolve(ctx context.Context, e *entry, family string) netip.Addr {
+	if a, err := netip.ParseAddr(e.text); err == nil {
+		return a.Unmap()
+	}
+	found, err := r.host.LookUp(ctx, "ip", e.text)
+	for version := range strings.SplitSeq(strings.TrimPrefix(family, "ipv"), "-") {
+		if i := slices.IndexFunc(found, func(a netip.Addr) bool { return a.Unmap().Is4() == (version == "4") }); i >= 0 {
+			return found[i].Unmap()
+		}
+	}
+	r.fail(e, "%.80q: %w: write an IP address, or add the name to /etc/hosts", e.text, cmp.Or(err, fmt.Errorf("no address suits ip_version %s", family)))
+	return netip.Addr{}
+}
+
+// checkLink checks an address on a link against those of the nodes before it.
+func (r *reader) checkLink(e *entry, link int, at netip.AddrPort) {
+	a := at.Addr()
+	if a.IsUnspecified() || a.IsMulticast() {
+		r.fail(e, "%v is not the address of a host", a)
+	}
+	for _, n := range r.Nodes {
+		switch b := n.Links[link].Addr(); {
+		case !b.IsValid():
+		case a == b:
+			r.fail(e, "node %d has the address %v, too: give each host its own", n.ID, a)
+		case a.Is4() != b.Is4() || a.IsLoopback() != b.IsLoopback():
+			r.fail(e, "%v cannot reach node %d at %v: write addresses of one network; if these are names, see /etc/hosts", a, n.ID, b)
+		}
+	}
+}
+
+// findSelf finds the own node: by the first rule that applies to exactly one.
+func (r *reader) findSelf() {
+	h := &r.host
+	short := func(name string) string { name, _, _ = strings.Cut(name, "."); return name }
+	rules := []func(*Node) bool{
+		func(n *Node) bool { return n.Name != "" && n.Name == h.Name },
+		func(n *Node) bool { return n.Name != "" && n.Name == short(h.Name) },
+		func(n *Node) bool { return n.Name != "" && short(n.Name) == short(h.Name) },
+		func(n *Node) bool {
+			return slices.ContainsFunc(n.Links[:], func(l netip.AddrPort) bool { return slices.Contains(h.Addresses, l.Addr().WithZone("")) })
+		},
+	}
+	problem := fmt.Sprintf("no single node has the name of this host, %q, or one of its addresses: add one, or choose one with --id", h.Name)
+	if h.ID != 0 {
+		rules, problem = append(rules[:0], func(n *Node) bool { return n.ID == h.ID }), fmt.Sprintf("no node has the id of this daemon, %d: add one", h.ID)
+	}
+	for _, rule := range rules {
+		var found []*Node
+		for i := range r.Nodes {
+			if rule(&r.Nodes[i]) {
+				found = append(found, &r.Nodes[i])
+			}
+		}
+		if len(found) == 1 {
+			r.Self = found[0]
+			return
+		}
+	}
+	if r.err == nil {
+		r.fail(&r.root.all("nodelist.node")[0].entry, "%s", problem)
+	}
+}

@@ -1,0 +1,154 @@
+package config
+
+import (
+	"fmt"
+	"math"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"stampede/internal/text/input"
+)
+
+// Limits of a file.
+const (
+	maxFileBytes = 1 << 20
+	maxDepth     = 8
+	maxKeyBytes  = 255 // the longest name in cmap
+)
+
+// section is a part of a file between braces, or the whole file.
+type section struct {
+	entry    // key is the path of the section, such as "nodelist.node"
+	entries  []*entry
+	sections []*section
+}
+
+// entry is a line "name: value".
+type entry struct {
+	place string // "FILE:LINE"
+	key   string // the name, behind the path of its section
+	text  string
+	value any  // the text, or the number that it stands for
+	used  bool // the setting has had its effect
+}
+
+func (e *entry) name() string { return e.key[strings.LastIndexByte(e.key, '.')+1:] }
+
+func (e *entry) errorf(format string, args ...any) error {
+	return fmt.Errorf("%s: %s: %w", e.place, e.key, fmt.Errorf(format, args...))
+}
+
+var validName = regexp.MustCompile(`^[\w./-]+$`)
+
+// parse returns the sections and entries in the text of a file. Errors do not quote lines, which may hold a secret.
+func parse(path string, text []byte) (*section, error) {
+	open := []*section{{entry: entry{place: path}}}
+	number := 0
+	for line := range strings.Lines(string(input.Text(text))) {
+		number++
+		line = strings.TrimSpace(line)
+		s, place := open[len(open)-1], fmt.Sprintf("%s:%d", path, number)
+		name, value, isEntry := strings.Cut(line, ":")
+		isSection := false
+		if !isEntry {
+			name, isSection = strings.CutSuffix(line, "{")
+		}
+		name = strings.TrimSpace(name)
+		e := entry{place: place, key: strings.TrimPrefix(s.key+"."+name, "."), text: strings.TrimSpace(value)}
+		switch {
+		case line == "" || line[0] == '#':
+		case line == "}" && len(open) == 1:
+			return nil, fmt.Errorf("%s: this } closes no section: remove it", place)
+		case line == "}":
+			open = open[:len(open)-1]
+		case !isEntry && !isSection || !validName.MatchString(name) || strings.ContainsRune(value, 0):
+			return nil, fmt.Errorf(`%s: write "name: value", "section {", "}" or a comment, each on a line of its own`, place)
+		case len(e.key) > maxKeyBytes || len(open) > maxDepth:
+			return nil, fmt.Errorf("%s: a name with its sections can have %d bytes, and %d levels", place, maxKeyBytes, maxDepth)
+		case isSection:
+			inner := &section{entry: e}
+			s.sections, open = append(s.sections, inner), append(open, inner)
+		default:
+			if err := e.setValue(); err != nil {
+				return nil, err
+			}
+			s.entries = append(s.entries, &e)
+		}
+	}
+	if len(open) > 1 {
+		return nil, open[len(open)-1].errorf("the section has no end: add a line with }")
+	}
+	return open[0], nil
+}
+
+// numbers lists the keys that cmap has as numbers, with the highest value of their type. All others are strings.
+var numbers = []struct {
+	keys *regexp.Regexp
+	most uint64
+}{
+	{regexp.MustCompile(`^(quorum\.(two_node|wait_for_all|auto_tie_breaker|last_man_standing|allow_downscale|expected_votes_tracking|device\.master_wins)|` +
+		`totem\.interface\.(linknumber|ringnumber|ttl|knet_link_priority))$`), math.MaxUint8},
+	{regexp.MustCompile(`^totem\.interface\.mcastport$`), math.MaxUint16},
+	{regexp.MustCompile(`^(quorum\.(expected_votes|votes|last_man_standing_window|device\.(votes|timeout|sync_timeout))|nodelist\.node\.(nodeid|quorum_votes)|` +
+		`totem\.(version|nodeid|token|token_(coefficient|retransmit|warning|retransmits_before_loss_const)|hold|join|send_join|consensus|merge|downcheck|` +
+		`fail_recv_const|seqno_unchanged_const|heartbeat_failures_allowed|max_network_delay|window_size|max_messages|miss_count_const|netmtu|` +
+		`knet_(pmtud_interval|mtu|compression_threshold)|interface\.knet_(ping_(interval|timeout|precision)|pong_count)))$`), math.MaxUint32},
+	{regexp.MustCompile(`^totem\.config_version$`), math.MaxUint64},
+}
+
+// setValue gives the value the type that programs expect of the key.
+func (e *entry) setValue() error {
+	e.value = e.text
+	for _, kind := range numbers {
+		if !kind.keys.MatchString(e.key) {
+			continue
+		}
+		n, err := strconv.ParseUint(e.text, 10, 64)
+		if err != nil || n > kind.most {
+			return e.errorf("%.40q is not a number from 0 to %d", e.text, kind.most)
+		}
+		e.value = map[uint64]any{math.MaxUint8: uint8(n), math.MaxUint16: uint16(n), math.MaxUint32: uint32(n), math.MaxUint64: n}[kind.most]
+	}
+	return nil
+}
+
+// walk calls f for s and all sections in it, in the order of the file.
+func (s *section) walk(f func(*section)) {
+	f(s)
+	for _, inner := range s.sections {
+		inner.walk(f)
+	}
+}
+
+// all returns the sections with a path.
+func (s *section) all(key string) (found []*section) {
+	s.walk(func(inner *section) {
+		if inner.key == key {
+			found = append(found, inner)
+		}
+	})
+	return found
+}
+
+// get returns the last entry with a key, and marks all of them as used. If there is none, it returns one
+// without a value, at the place of s.
+func (s *section) get(key string) *entry {
+	found := &entry{place: s.place, key: key}
+	s.walk(func(inner *section) {
+		for _, e := range inner.entries {
+			if e.key == key {
+				found, e.used = e, true
+			}
+		}
+	})
+	return found
+}
+
+// number returns the value of an entry that is listed in numbers, or absent if it has none.
+func (e *entry) number(absent uint64) uint64 {
+	if n, err := strconv.ParseUint(e.text, 10, 64); err == nil {
+		return n
+	}
+	return absent
+}

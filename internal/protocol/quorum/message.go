@@ -1,0 +1,110 @@
+package quorum
+
+import (
+	"encoding/binary"
+	"slices"
+)
+
+// Report is the state of a host, as it tells the other members.
+type Report struct {
+	Votes    uint32
+	Expected uint32
+	Version  uint64 // Settings.Version
+	Flags
+	ring Ring
+}
+
+// Flags are the bits of a Report.
+type Flags uint32
+
+// The flags.
+const (
+	WaitsForAll Flags = 1 << iota // the host has not seen all hosts, nor met one that has
+	DeviceRegistered
+	DeviceAlive
+	DeviceVotes
+	MasterWins
+	awaitsDevice // the device is alive, but has not polled in this configuration
+	wasQuorate   // the host was quorate when this configuration began
+	lowered      // an operator has set Expected, and it is lower than the setting
+)
+
+// Has reports whether one of the flags in some is set.
+func (f Flags) Has(some Flags) bool { return f&some != 0 }
+
+func (f *Flags) set(some Flags, on bool) {
+	if *f &^= some; on {
+		*f |= some
+	}
+}
+
+// message is what hosts exchange, in little-endian order. Later versions may append fields, and add kinds.
+type message struct {
+	Kind     uint32
+	Node     uint32 // Ring.Node in a report, the host in setVotes
+	Seq      uint64
+	Votes    uint32
+	Expected uint32
+	Version  uint64
+	Flags    Flags
+}
+
+// Kinds of messages.
+const (
+	report = iota + 1
+	setExpected
+	setVotes
+)
+
+func (m message) bytes() []byte {
+	b, _ := binary.Append(nil, binary.LittleEndian, m) // fails only for types without a fixed size
+	return b
+}
+
+// Outgoing returns this host's report if the other members do not have it yet, or else nil.
+func (m *Machine) Outgoing() []byte {
+	if m.members == nil || m.own == m.sent {
+		return nil
+	}
+	r := m.own
+	m.sent = r
+	return message{report, r.ring.Node, r.ring.Seq, r.Votes, r.Expected, r.Version, r.Flags}.bytes()
+}
+
+// SetExpected returns the message that makes all members expect so many votes. It returns nil if more
+// are present, or if the configuration would lose its quorum.
+func (m *Machine) SetExpected(expected uint32) []byte {
+	if r := &m.result; expected < max(r.Votes, 1) || expected > MaxVotes || r.Quorate && m.needed(expected) > r.Votes {
+		return nil
+	}
+	return message{Kind: setExpected, Expected: expected}.bytes()
+}
+
+// SetVotes returns the message that gives a member so many votes. It returns nil if there is no such
+// member, or if the configuration would not have the votes for a quorum then.
+func (m *Machine) SetVotes(id, votes uint32) []byte {
+	old, known := m.Report(id)
+	if !known || votes > MaxVotes || m.result.Votes+votes < m.result.Needed+old.Votes {
+		return nil
+	}
+	return message{Kind: setVotes, Node: id, Votes: votes}.bytes()
+}
+
+// Receive takes a message that a member has multicast. It returns false if the message is malformed.
+func (m *Machine) Receive(from uint32, b []byte) bool {
+	var in message
+	if _, err := binary.Decode(b, binary.LittleEndian, &in); err != nil || in.Votes > MaxVotes {
+		return false
+	}
+	switch ring := (Ring{in.Node, in.Seq}); {
+	case in.Kind == report && from != m.self && ring == m.own.ring && slices.Contains(m.members, from):
+		m.reports[from] = Report{in.Votes, in.Expected, in.Version, in.Flags, ring}
+	case in.Kind == setExpected:
+		m.own.Expected = in.Expected
+		m.own.set(lowered, in.Expected < m.settings.Expected)
+	case in.Kind == setVotes && in.Node == m.self:
+		m.own.Votes = in.Votes
+	}
+	m.count()
+	return true
+}
