@@ -21,7 +21,7 @@ type Train struct {
 	SegmentBytes int            // size of every datagram but the last
 	Count        int            // number of datagrams, at least 1
 	Bytes        int            // size of all datagrams together
-	Link         uint8          // the link that carries the train, from 0; a socket with one link ignores it
+	Link         uint8          // the link that carries the train; Add and AddParts make trains for link 0
 
 	alone      bool // see AddAlone
 	first, end int  // the memory of the train is SendBatch.iov[first:end]
@@ -188,7 +188,7 @@ func (b *SendBatch) extends(t *Train, to netip.AddrPort, n, parts int) bool {
 	if bytes <= 0 {
 		bytes = MaxTrainBytes
 	}
-	return n <= t.SegmentBytes && n > 0 && t.To == to && !t.alone &&
+	return n <= t.SegmentBytes && n > 0 && t.To == to && t.Link == 0 && !t.alone &&
 		t.Bytes == t.Count*t.SegmentBytes && // no short datagram has ended the train
 		t.Count < segments && t.Bytes+n <= bytes &&
 		t.end-t.first+parts <= MaxParts

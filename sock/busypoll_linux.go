@@ -27,8 +27,11 @@ const (
 )
 
 // startBusyPoll makes Wait poll the network card while its interrupts are
-// suspended. If that is not possible, Receive polls the card.
+// suspended. If that is not possible, Receive polls the card. Without Config.BusyPoll it does nothing.
 func (s *nativeSocket) startBusyPoll() error {
+	if s.plan.BusyPoll == 0 {
+		return nil
+	}
 	i := &s.status.info
 	cause := s.pollInWait()
 	if cause == nil {
@@ -55,6 +58,8 @@ func (s *nativeSocket) startBusyPoll() error {
 // pollInWait makes Wait poll the network card, or returns why it cannot.
 func (s *nativeSocket) pollInWait() (err error) {
 	switch {
+	case s.plan.linked:
+		return errors.New("the kernel can do this for one card only, and there are several links")
 	case s.packet >= 0:
 		return errors.New("the kernel does not support this for raw sockets")
 	case s.status.info.GRO.Mode == ModeOn:

@@ -100,6 +100,19 @@
 // a host can bind to the same group. Each receives what the others send, but
 // not what it sends itself.
 //
+// # Links
+//
+// With Config.Links, a Socket has these sockets for each of several networks, and one Wait for all. A train
+// goes only on the link in its field Link, and each received packet names its link. The caller decides which
+// link to use; the socket keeps a link that fails from disturbing the others:
+//
+//   - Open succeeds if one link opens. Call CheckLinks about once a second: it closes a link whose interface
+//     is down or has lost its address, and opens it again when that is possible. Send drops the trains of a closed link.
+//   - A link never sends through the interface of another one.
+//   - If a link accepts nothing for 10 ms, Send stops waiting for it, and drops what it refuses.
+//   - Receive reads the link that Send has used last, and the links that Wait has found readable. Without
+//     Wait, it reads the others at intervals of 50 µs for each of them.
+//
 // # Fallbacks
 //
 // Open tests over the loopback interface what the kernel supports, and the

@@ -228,7 +228,7 @@ func (s *nativeSocket) assemble() (err error) {
 		st.info.Wait = Block
 		st.degrade("wait", fmt.Errorf("%d cores are too few to spin: blocking", cores()))
 	}
-	sources := make([]source, 0, 3)
+	sources := make([]source, 0, maxSources)
 	if s.packet >= 0 {
 		sources = append(sources, source{fd: s.packet, heads: make([]head, st.info.RingSlots)})
 	}
@@ -251,13 +251,19 @@ func (s *nativeSocket) assemble() (err error) {
 	for i := range sources {
 		fds[i] = sources[i].fd
 	}
+	if s.bypass != nil {
+		s.startBypass(fds)
+	}
+	if p.linked { // linkedSocket waits for all links
+		return s.startBusyPoll()
+	}
 	if s.poller, err = newPoller(fds); err != nil {
 		s.poller = nil
 		return err
 	}
 	s.waiter = newWaiter(s.kernel, sources, s.poller, st)
 	if s.bypass != nil {
-		s.startBypass(fds)
+		s.waiter.peek = s.bypass.peek
 	}
 	if st.info.Wait == Block && p.BusyPoll == 0 {
 		st.info.Coalesce = p.Coalesce != Off && st.info.ReceiveBufferBytes >= minPauseBuffer
@@ -267,10 +273,7 @@ func (s *nativeSocket) assemble() (err error) {
 		return invalid("Coalesce", "needs Wait: Block, no BusyPoll, and a receive buffer of %d bytes (net.core.rmem_max); it has %d",
 			minPauseBuffer/2, st.info.ReceiveBufferBytes/2)
 	}
-	if p.BusyPoll > 0 {
-		return s.startBusyPoll()
-	}
-	return nil
+	return s.startBusyPoll()
 }
 
 // cores returns the number of goroutines that can run at once. GOMAXPROCS
@@ -420,12 +423,17 @@ func (s *nativeSocket) close() {
 	s.waiter.bell.close(func() {
 		s.closed = true
 		s.waiter.spinner.Close()
-		s.receiver.updateOverruns(true)
-		if !s.ownArena { // the loop may still use its own, and nobody else needs the chunks
-			s.receiver.ring.release()
-		}
+		s.endReceiving()
 		s.free()
 	})
+}
+
+// endReceiving counts the last drops, and returns the receiver's chunks to a shared arena.
+func (s *nativeSocket) endReceiving() {
+	s.receiver.updateOverruns(true)
+	if !s.ownArena { // the loop may still use its own, and nobody else needs the chunks
+		s.receiver.ring.release()
+	}
 }
 
 // free releases the descriptors that are in use.

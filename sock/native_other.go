@@ -10,6 +10,10 @@ import (
 
 func openNative(p *plan) (*Socket, error) { return openPortable(p) }
 
+func openLinks(Config) (*Socket, error) {
+	return nil, invalid("Links", "several links need Linux: use one")
+}
+
 // Map returns zeroed memory for an arena. On this system it is part of the Go
 // heap.
 func Map(bytes int) ([]byte, error) {

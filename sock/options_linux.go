@@ -2,6 +2,7 @@ package sock
 
 import (
 	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -38,6 +39,9 @@ func bind(fd int, at netip.AddrPort, v6 bool, z *zones) error {
 // setCommonOptions sets the options that both UDP sockets need.
 func (s *nativeSocket) setCommonOptions(fd int) error {
 	p, i := s.plan, &s.status.info
+	if err := p.confine(fd); err != nil {
+		return err
+	}
 	// PMTUDISC_PROBE (ip(7)) sets the "don't fragment" flag. The kernel then
 	// refuses only datagrams that exceed the MTU of the interface. It ignores
 	// the MTU of a path, which it learns from ICMP messages: these can be
@@ -61,6 +65,23 @@ func (s *nativeSocket) setCommonOptions(fd int) error {
 		return invalid("GRO", "%w", err)
 	}
 	return nil
+}
+
+// confine keeps a UDP socket of a link on the link's interface. Otherwise the kernel would send through
+// another link while the interface is down, and IPv6 would deliver a group's datagrams from all interfaces.
+func (p *plan) confine(fd int) error {
+	switch {
+	case !p.linked || p.loopback:
+		return nil
+	case p.v6: // IPV6_UNICAST_IF is only a preference
+		if err := unix.BindToDevice(fd, p.ifi.Name); err != nil {
+			return fmt.Errorf("several links with IPv6 need Linux 5.7 or CAP_NET_RAW: setsockopt SO_BINDTODEVICE: %w", err)
+		}
+		return nil
+	}
+	// The socket still receives from all interfaces, because Linux answers ARP for its address on each.
+	index := binary.NativeEndian.Uint32(binary.BigEndian.AppendUint32(nil, uint32(p.ifi.Index)))
+	return os.NewSyscallError("setsockopt IP_UNICAST_IF", unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_UNICAST_IF, int(index)))
 }
 
 func (s *nativeSocket) set(fd, level, option, value int, name string) error {

@@ -85,7 +85,7 @@ func (o *outlets) replace(old, model int) (int, error) {
 		setMulticastInterface(fd, p) // fails if the interface is gone; Rejoin sets it again
 	}
 	// If reservePort has failed, the kernel would spread the arrivals over sockets that nobody reads.
-	if err = errors.Join(sharePort(o.first, true), steerToFirst(o.first), sharePort(fd, true)); err == nil {
+	if err = errors.Join(p.confine(fd), sharePort(o.first, true), steerToFirst(o.first), sharePort(fd, true)); err == nil {
 		err = bind(fd, o.status.info.Local, p.v6, o.zones)
 	}
 	if err != nil {

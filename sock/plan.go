@@ -21,6 +21,8 @@ type plan struct {
 	ifi      *net.Interface
 	ifAddr   netip.Addr // an address of ifi
 	loopback bool       // ifi is the loopback interface
+	linked   bool       // the socket is one of several links
+	link     uint8      // number of that link
 }
 
 // newPlan checks c and replaces its defaults.

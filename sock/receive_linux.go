@@ -52,6 +52,9 @@ type source struct {
 	msgs []unix.Mmsghdr // message header of each packet slot; all UDP sources share one slice
 }
 
+// maxSources is the greatest number of sources of a receiver: the packet, group and unicast sockets.
+const maxSources = 3
+
 // receiver receives packets from one to three sources.
 type receiver struct {
 	kernel     kernel

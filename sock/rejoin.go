@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 )
 
 // The host can change while a socket is open. For example, a restart of the network service
@@ -31,27 +32,51 @@ var (
 // CheckHost returns an error if the socket does not fit the interfaces of this host any more:
 // one that wraps ErrRejoin or ErrReopen, or another one while the interface is down, or has no link or no
 // address, or if the kernel drops all that others send to it. It takes some 100 µs.
+//
+// With several links, it returns nil if one of them worked at the last call of CheckLinks.
 func (s *Socket) CheckHost() error {
+	if l, ok := s.impl.(severalLinks); ok {
+		var troubles []string
+		for i, link := range l.states() {
+			if link.Err == nil {
+				return nil
+			}
+			troubles = append(troubles, fmt.Sprintf("link %d: %v", i+1, link.Err))
+		}
+		return errors.New(strings.Join(troubles, "; "))
+	}
+	_, err := s.checkHost()
+	return err
+}
+
+// checkHost is CheckHost for one link. usable reports whether the socket's interface is up, and
+// has the same address and index as before.
+func (s *Socket) checkHost() (usable bool, err error) {
 	i := s.Info()
 	ifi, err := s.presentInterface(&i)
 	switch {
 	case err != nil:
-		return err
+		return false, err
 	case ifi.Flags&net.FlagUp == 0:
-		return fmt.Errorf("the interface %s is down: ip link set %[1]s up", ifi.Name)
+		return false, fmt.Errorf("the interface %s is down: ip link set %[1]s up", ifi.Name)
 	case ifi.Flags&net.FlagRunning == 0:
-		return fmt.Errorf("the interface %s has no link: look at the cable and the port of the switch", ifi.Name)
+		return ifi.Index == i.InterfaceIndex, fmt.Errorf("the interface %s has no link: look at the cable and the port of the switch", ifi.Name)
 	case ifi.Index == i.InterfaceIndex:
-		return checkWayBack(ifi, i.Local.Addr(), s.route.others)
+		return true, checkWayBack(ifi, i.Local.Addr(), s.route.others)
 	case i.Local.Addr().IsLinkLocalUnicast(): // the socket is bound to the index, too
-		return fmt.Errorf("the interface %s with the address %v is a new one: %w", ifi.Name, i.Local.Addr(), ErrReopen)
+		return false, fmt.Errorf("the interface %s with the address %v is a new one: %w", ifi.Name, i.Local.Addr(), ErrReopen)
 	}
-	return fmt.Errorf("the interface %s is a new one: %w", ifi.Name, ErrRejoin)
+	return false, fmt.Errorf("the interface %s is a new one: %w", ifi.Name, ErrRejoin)
 }
 
 // Rejoin makes the socket a member of the group on the interface that has its address now. After
-// an error the socket may receive nothing from the group; Rejoin can be called again.
+// an error the socket may receive nothing from the group; Rejoin can be called again. With several links
+// it is CheckLinks.
 func (s *Socket) Rejoin() error {
+	if l, ok := s.impl.(severalLinks); ok {
+		l.check()
+		return nil
+	}
 	s.guard.mu.Lock()
 	defer s.guard.mu.Unlock()
 	if s.guard.closed.Load() {

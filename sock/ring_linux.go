@@ -68,7 +68,7 @@ func (s *nativeSocket) openBypass(bufferBytes int) (err error) {
 func (s *nativeSocket) startBypass(fds []int) {
 	b := s.bypass
 	s.sender.destinations.tables = b.tables
-	s.receiver.bypass, s.waiter.bypass = b, b
+	s.receiver.bypass = b
 	if err := b.monitor.start(append(fds[1:len(fds):len(fds)], b.tables.Events())); err != nil {
 		if errors.Is(err, unix.EAGAIN) {
 			err = fmt.Errorf("%w: raise fs.aio-max-nr", err)
@@ -103,6 +103,12 @@ func (s *nativeSocket) filterUDP() error {
 func (b *bypass) candidates(idle int) int {
 	others := 1<<(len(b.monitor.fds)-1) - 1
 	return number(b.frames.waiting()) | (others&^idle)<<1
+}
+
+// peek implements waiter.peek. The result is complete if no UDP socket is in doubt.
+func (b *bypass) peek() (ready int, complete bool) {
+	ready = b.candidates(b.monitor.idle())
+	return ready, ready <= 1
 }
 
 // pollUnreported reports whether a Ring socket has a readable source after a receive has found

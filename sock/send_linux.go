@@ -73,6 +73,9 @@ type sender struct {
 	iovs     []unix.Iovec
 	n, used  int
 
+	refused    time.Time // when the kernel first refused the current packet; see isStuck
+	stuckUntil time.Time // end of the time in which a stuck link does not wait
+
 	patience time.Duration // remainder of SendPatience in the current send
 	batch    *batch.SendBatch
 	rest     []outgoing // scratch memory of sendSplit
@@ -148,7 +151,7 @@ func (s *sender) end() { s.batch, s.n, s.used = nil, 0, 0 }
 // addForAll adds t once for each destination.
 func (s *sender) addForAll(t *batch.Train) error {
 	switch {
-	case t.Count <= 0:
+	case t.Count <= 0 || s.plan.linked && t.Link != s.plan.link:
 		return nil
 	case t.To.IsValid() && t.To != s.plan.Group:
 		if t.To.Addr().IsMulticast() && s.group.size > 0 {
@@ -449,13 +452,13 @@ func (s *sender) handleError(fd int, errno syscall.Errno, o outgoing, tries int)
 		return retry
 	case unix.EAGAIN:
 		// Nobody waits for the side socket. The limit ends the loop if new sockets are full, too.
-		if tries < maxReplacements && s.relieve(fd) || fd == s.fd && s.waitWritable() {
+		if tries < maxReplacements && s.relieve(fd) || fd == s.fd && !s.isStuck(tries) && s.waitWritable() {
 			return retry
 		}
 		s.drop(&c.DroppedFull, o)
 		return skip
 	case unix.ENOBUFS, unix.ENOMEM:
-		if s.pause() {
+		if !s.isStuck(tries) && s.pause() {
 			return retry
 		}
 		s.drop(&c.DroppedNoBuffers, o)
@@ -489,15 +492,42 @@ func (s *sender) handleError(fd int, errno syscall.Errno, o outgoing, tries int)
 	return skip
 }
 
+// One of several links is stuck if the kernel refuses one packet for stallLimit, in which 100 Mb/s carry two
+// trains. Then Send does not wait for this link until it has refused nothing for stuckTime.
+const (
+	stallLimit = 10 * time.Millisecond
+	stuckTime  = time.Second
+)
+
+// isStuck reports whether a packet that the kernel has just refused must be dropped at once, so that
+// the other links need not wait. tries is the number of earlier failures for this packet.
+func (s *sender) isStuck(tries int) bool {
+	if !s.plan.linked {
+		return false
+	}
+	now := time.Now()
+	if tries == 0 {
+		s.refused = now
+	}
+	if now.After(s.stuckUntil) && now.Sub(s.refused) < stallLimit {
+		return false
+	}
+	s.stuckUntil, s.patience = now.Add(stuckTime), 0
+	return true
+}
+
 // waitWritable waits for space in the send buffer. It returns false if
 // SendPatience is over.
 func (s *sender) waitWritable() bool {
 	for s.patience > 0 {
 		s.status.stats.SendWaits++
 		s.pollFd[0] = unix.PollFd{Fd: int32(s.fd), Events: unix.POLLOUT}
-		start := time.Now()
-		n, errno := s.kernel.poll(s.pollFd, s.patience)
-		if errno == 0 && n == 0 {
+		start, limit := time.Now(), s.patience
+		if s.plan.linked {
+			limit = min(limit, stallLimit)
+		}
+		n, errno := s.kernel.poll(s.pollFd, limit)
+		if errno == 0 && n == 0 && limit == s.patience {
 			s.patience = 0
 			return false
 		}

@@ -47,6 +47,14 @@ type route struct {
 	others []netip.Addr // IP addresses of Config.Peers
 }
 
+func newRoute(p *plan, peers []netip.AddrPort) *route {
+	r := &route{apart: !has(p.ifi, p.ifAddr)}
+	for _, a := range peers {
+		r.others = append(r.others, a.Addr().Unmap())
+	}
+	return r
+}
+
 // implementation is the part of a Socket that depends on its Kind. Only wait,
 // tryOrWait and wake run beside other calls. After close, only wake and updateStats are called.
 type implementation interface {
@@ -68,6 +76,9 @@ type implementation interface {
 // system, the error is a *ConfigError, or several of them joined by
 // errors.Join. Other errors name the system call that failed.
 func Open(c Config) (*Socket, error) {
+	if len(c.Links) > 0 {
+		return openLinks(c)
+	}
 	p, err := newPlan(c)
 	if err != nil {
 		return nil, err
@@ -80,10 +91,7 @@ func Open(c Config) (*Socket, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.route = &route{apart: !has(p.ifi, p.ifAddr)}
-	for _, a := range c.Peers {
-		s.route.others = append(s.route.others, a.Addr().Unmap())
-	}
+	s.route = newRoute(p, c.Peers)
 	return s, nil
 }
 

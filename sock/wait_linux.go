@@ -26,11 +26,12 @@ type waiter struct {
 	kernel  kernel
 	polls   atomic.Uint64 // counter for Stats.Polls
 	bell    doorbell
-	bypass  *bypass       // state of a Ring socket; nil for other kinds
 	fds     []unix.PollFd // the sources of the receiver, in the same order
 	spin    time.Duration // time to poll before sleeping; negative = no limit
 	spinner spin.Spinner
 	sleep   func(d time.Duration) (ready int, err error)
+	// peek returns the readable sources of a Ring socket without a system call. It is nil for other kinds.
+	peek func() (ready int, complete bool)
 }
 
 func newWaiter(k kernel, sources []source, p *poller, st *status) *waiter {
@@ -101,8 +102,8 @@ func (w *waiter) spinFor(d time.Duration) (ready int, spent time.Duration, err e
 // poll returns the sources that are readable now.
 func (w *waiter) poll() (ready int, err error) {
 	w.polls.Add(1)
-	if b := w.bypass; b != nil {
-		if ready = b.candidates(b.monitor.idle()); ready <= 1 { // no UDP socket is in doubt
+	if w.peek != nil {
+		if ready, complete := w.peek(); complete {
 			return ready, nil
 		}
 	}
@@ -151,12 +152,12 @@ type poller struct {
 	fd       int             // descriptor of epoll
 	timer    int             // descriptor of the timerfd that limits a sleep
 	expiry   time.Time       // time at which the timer expires; zero = it is not set
-	fds      []int           // descriptors of the sockets that are watched
+	fds      []int           // descriptors of the sockets that are watched; -1 = none
 	muted    bool            // the sockets' events are switched off; see mute
 	receives int             // receives since the last sleep, up to muteAfter
 	found    int             // bit i is set if descriptor i is readable
 	check    func(fd uintptr) bool
-	events   [5]unix.EpollEvent
+	events   [maxSources*MaxLinks + 2]unix.EpollEvent
 
 	// For busyPoll.
 	event    int         // eventfd that wake writes to; -1 = busyPoll is not used
@@ -200,8 +201,21 @@ func newPoller(fds []int) (p *poller, err error) {
 
 // add registers a descriptor. Its events carry the number i.
 func (p *poller) add(fd, i int) error {
+	if fd < 0 {
+		return nil
+	}
 	e := unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(i)} // the kernel returns Fd unchanged
 	return os.NewSyscallError("epoll_ctl", unix.EpollCtl(p.fd, unix.EPOLL_CTL_ADD, fd, &e))
+}
+
+// replace watches fd instead of descriptor i.
+func (p *poller) replace(i, fd int) error {
+	p.mute(false)
+	if old := p.fds[i]; old >= 0 {
+		unix.EpollCtl(p.fd, unix.EPOLL_CTL_DEL, old, nil) // fails only if old is not registered
+	}
+	p.fds[i] = fd
+	return p.add(fd, i)
 }
 
 // mute stops or resumes the events of the descriptors. While the loop does not sleep here, they

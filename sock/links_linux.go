@@ -1,0 +1,264 @@
+package sock
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+	"unsafe"
+
+	"stampede/batch"
+)
+
+// linkedSocket implements a Socket with several links. Each link is a nativeSocket without a poller and
+// a waiter; those of the linkedSocket serve all links. In their sets of descriptors, source k of link i
+// has the index maxSources*i + k.
+//
+// Opening and closing a link take milliseconds, so they happen beside the loop: check changes links,
+// and the next receive makes inUse follow. See reopen_linux.go.
+type linkedSocket struct {
+	kernel kernel
+	guard  *guard
+	status *status
+	poller *poller
+	waiter *waiter
+
+	inUse   []*nativeSocket // socket of each link as the loop knows it; nil = closed
+	peers   []netip.AddrPort
+	retired Stats // counters of the sockets that were closed
+
+	dataLink int           // the link that the last batch for a single link has used
+	ready    int           // descriptors that the last wait found readable; 0 = unknown
+	opened   time.Time     // origin of scanned
+	scanned  time.Duration // time of the last look at all links
+	turn     int           // the link that receive reads first
+
+	checking sync.Mutex // held during check
+	links    []link     // check changes it while it holds guard.mu, too
+	changed  bool       // inUse does not match links
+	freeing  sync.WaitGroup
+}
+
+// scanInterval is the time for which receive reads only the data link, for each other link that there is.
+// Otherwise idle links would cost a system call in each pass of a loop that spins.
+const scanInterval = 50 * time.Microsecond
+
+func (l *linkedSocket) send(b *batch.SendBatch) error {
+	used := 0 // bit i is set if b has trains for link i
+	for i := range b.Trains {
+		if t := &b.Trains[i]; int(t.Link) < len(l.inUse) && l.inUse[t.Link] != nil {
+			used |= 1 << t.Link
+		} else {
+			l.retired.DroppedUnreachable += uint64(t.Count)
+		}
+	}
+	for i, s := range l.inUse {
+		if used&(1<<i) == 0 {
+			continue
+		}
+		if used == 1<<i {
+			l.dataLink = i
+		}
+		if err := s.send(b); err != nil {
+			return err
+		}
+		if len(s.status.degradations) > 0 {
+			l.publish()
+		}
+	}
+	return nil
+}
+
+func (l *linkedSocket) receive(dst []batch.Received) (n int, err error) {
+	if l.changed {
+		l.follow()
+	}
+	l.poller.countReceive()
+	ready, scan := l.ready, false
+	if l.ready = 0; ready == 0 {
+		if now := time.Since(l.opened); now-l.scanned >= scanInterval*time.Duration(len(l.inUse)-1) {
+			l.scanned, scan = now, true
+		}
+	}
+	if ready != 0 || scan { // a flood on one link must not keep the others waiting
+		l.turn = (l.turn + 1) % len(l.inUse)
+	}
+	for k := 0; k < len(l.inUse) && n < len(dst) && err == nil; k++ {
+		i := (l.turn + k) % len(l.inUse)
+		s, sources := l.inUse[i], ready>>(maxSources*i)&(1<<maxSources-1)
+		if s == nil || sources == 0 && !scan && (ready != 0 || i != l.dataLink) {
+			continue
+		}
+		var got int
+		s.receiver.ready = sources
+		got, err = s.receiver.receive(dst[n:])
+		for ; got > 0; got, n = got-1, n+1 {
+			dst[n].Link = uint8(i)
+		}
+	}
+	return n, err
+}
+
+func (l *linkedSocket) wait(d time.Duration) (err error) {
+	for _, s := range l.inUse {
+		if s != nil {
+			s.receiver.misses = 0
+		}
+	}
+	w := l.waiter
+	looks := w.polls.Load() + w.bell.sleeps.Load()
+	if l.ready, err = w.wait(d); l.ready == 0 && w.polls.Load()+w.bell.sleeps.Load() != looks {
+		l.scanned = time.Since(l.opened)
+	}
+	return err
+}
+
+// peek is waiter.peek for all links.
+func (l *linkedSocket) peek() (ready int, complete bool) {
+	for i, s := range l.inUse {
+		if s == nil {
+			continue
+		}
+		if s.bypass == nil {
+			return 0, false
+		}
+		sources, complete := s.bypass.peek()
+		if !complete {
+			return 0, false
+		}
+		ready |= sources << (maxSources * i)
+	}
+	return ready, true
+}
+
+func (l *linkedSocket) tryOrWait(d time.Duration, try func() bool) error {
+	if try() {
+		return nil
+	}
+	return l.wait(d)
+}
+
+func (l *linkedSocket) wake() { l.waiter.bell.press() }
+
+// setPeers gives each peer to the link that leads to it.
+func (l *linkedSocket) setPeers(peers []netip.AddrPort) {
+	l.peers = slices.Clone(peers)
+	shares := make([][]netip.AddrPort, len(l.inUse))
+	for _, to := range peers {
+		if i, ok := linkTo(l.links, to.Addr().Unmap()); ok {
+			shares[i] = append(shares[i], to)
+		}
+	}
+	l.status.info.Peers = 0
+	for i, s := range l.inUse {
+		if s != nil {
+			s.setPeers(shares[i])
+			s.status.publish()
+			l.status.info.Peers += s.status.info.Peers
+		}
+	}
+}
+
+func (l *linkedSocket) linkTo(to netip.Addr) (int, bool) {
+	l.guard.mu.Lock()
+	links := slices.Clone(l.links)
+	l.guard.mu.Unlock()
+	return linkTo(links, to)
+}
+
+// linkTo returns the link in whose network an address lies, or else the one on the route to it.
+func linkTo(links []link, to netip.Addr) (int, bool) {
+	i := nearest(links, to)
+	if i < 0 {
+		if from, err := localAddressTo(netip.AddrPortFrom(to, 9)); err == nil {
+			i = nearest(links, from)
+		}
+	}
+	return max(i, 0), i >= 0
+}
+
+// nearest returns the open link whose interface has a network with the address a, or -1. Of several
+// such links it returns the one whose address has the longest prefix in common with a.
+func nearest(links []link, a netip.Addr) int {
+	best, longest, zone := -1, -1, a.Zone()
+	a = a.WithZone("")
+	for i := range links {
+		k := &links[i]
+		if k.socket == nil || zone != "" && zone != k.local.Addr().Zone() ||
+			!slices.ContainsFunc(k.networks, func(n netip.Prefix) bool { return n.Contains(a) }) {
+			continue
+		}
+		for netip.PrefixFrom(k.local.Addr(), longest+1).Contains(a) {
+			best, longest = i, longest+1
+		}
+	}
+	return best
+}
+
+func (l *linkedSocket) updateStats() {
+	all := &l.status.stats
+	*all = l.retired
+	for _, s := range l.inUse {
+		if s != nil {
+			s.receiver.updateOverruns(true)
+			all.add(&s.status.stats)
+		}
+	}
+	l.waiter.bell.report(all)
+	all.Polls = l.waiter.polls.Load()
+}
+
+// add adds the counters of other to those of s.
+func (s *Stats) add(other *Stats) {
+	type counters [unsafe.Sizeof(Stats{}) / 8]uint64 // a test checks that Stats has only such fields
+	sum := (*counters)(unsafe.Pointer(s))
+	for i, n := range (*counters)(unsafe.Pointer(other)) {
+		sum[i] += n
+	}
+}
+
+func (l *linkedSocket) overruns() uint64 {
+	n := l.retired.Overruns
+	for _, s := range l.inUse {
+		if s != nil {
+			n += s.overruns()
+		}
+	}
+	return n
+}
+
+// publish takes over the degradations of the links, and publishes the Info of the first open link,
+// with limits that suit all.
+func (l *linkedSocket) publish() {
+	st, first := l.status, true
+	for i, s := range l.inUse {
+		if s == nil {
+			continue
+		}
+		for _, d := range s.status.degradations {
+			st.degrade(d.What, fmt.Errorf("link %d: %w", i+1, d.Cause))
+		}
+		s.status.degradations = nil
+		all, own := &st.info, s.status.info
+		if first {
+			own.Peers = all.Peers
+			*all, first = own, false
+		}
+		all.DatagramBytes, all.ReceiveBufferBytes = min(all.DatagramBytes, own.DatagramBytes), min(all.ReceiveBufferBytes, own.ReceiveBufferBytes)
+		all.MaxSegments, all.MaxTrainBytes = min(all.MaxSegments, own.MaxSegments), min(all.MaxTrainBytes, own.MaxTrainBytes)
+	}
+	st.publish()
+}
+
+func (l *linkedSocket) close() {
+	l.waiter.bell.close(func() {
+		l.waiter.spinner.Close()
+		l.follow() // takes over the sockets that check has just opened
+		for i := range l.inUse {
+			l.replace(i, nil)
+		}
+		l.poller.close()
+		l.freeing.Wait()
+	})
+}
