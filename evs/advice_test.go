@@ -16,7 +16,7 @@ import (
 func TestAdvice(t *testing.T) {
 	eth := sock.Info{Local: netip.MustParseAddrPort("10.0.0.1:5501"), Group: netip.MustParseAddrPort("239.192.7.1:5500")}
 	lo := sock.Info{Local: netip.MustParseAddrPort("127.0.0.1:5501"), Group: eth.Group, Loopback: true}
-	others := func(link member.Link) Stats {
+	others := func(link member.Contact) Stats {
 		return Stats{Expected: 2, Present: 1, Others: []OtherProcessor{{ID: 2, Expected: true, link: link}}}
 	}
 	foreign := hints{refusal: core.Refusal{Text: "10.0.0.2: it is foreign"}}

@@ -95,7 +95,7 @@ type OtherProcessor struct {
 	Trouble string `json:"trouble,omitempty"`
 	Measured
 
-	link    member.Link
+	link    member.Contact
 	refused string // reason why this processor cannot work with the other; empty = it can
 	apart   bool   // the other processor and some member do not hear each other
 	copies  bool   // the other processor's multicast does not arrive, so it sends unicast copies

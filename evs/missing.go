@@ -23,7 +23,7 @@ func (p *Processor) others() (list []OtherProcessor, present int) {
 	now := time.Now()
 	for i := range s.others {
 		k := &s.others[i]
-		o := OtherProcessor{ID: ProcessorID(k.ID), Present: k.Present, Address: k.Address, Trouble: troubleOf(k), link: k.Link, refused: k.Refused, apart: k.Apart != 0, left: k.Left, copies: k.Copies, differs: k.Differs,
+		o := OtherProcessor{ID: ProcessorID(k.ID), Present: k.Present, Address: k.Address, Trouble: troubleOf(k), link: k.Contact, refused: k.Refused, apart: k.Apart != 0, left: k.Left, copies: k.Copies, differs: k.Differs,
 			Measured: Measured{RoundTrip: time.Duration(k.Measured.RoundTrip), Datagrams: k.Measured.Datagrams, Lost: k.Measured.Lost, Lag: k.Measured.Lag}}
 		o.Expected = slices.Contains(s.expect.IDs, o.ID)
 		if k.LastHeard != 0 {
@@ -52,7 +52,7 @@ func troubleOf(s *member.Status) string {
 	case s.Left:
 		return "it has left"
 	}
-	switch s.Link {
+	switch s.Contact {
 	case member.Sound:
 		switch {
 		case s.Waits:

@@ -59,7 +59,7 @@ func TestBodiesRoundTrip(t *testing.T) {
 // length determines how much it contains.
 func TestBodiesOfWrongLength(t *testing.T) {
 	r := chance(t)
-	open := map[Kind]int{KindNack: RangeBytes, KindInstall: ShareBytes, KindPiece: 1, KindProfile: 1}
+	open := map[Kind]int{KindNack: RangeBytes, KindInstall: ShareBytes, KindPiece: 1, KindProfile: 1, KindHello: 1}
 	for k := KindAck; k < NumKinds; k++ {
 		for range 10 {
 			b := someBody(r, k).AppendTo(nil)

@@ -104,7 +104,7 @@
 //
 // In a datagram of any other kind, the header is followed by one body: Ack,
 // Nack, Join (also for beacons), Proposal, Answer, State, Summaries, Hold, Install,
-// Leave, Probe, Piece, Challenge or Profile. The comment of each type shows its layout.
+// Leave, Probe, Piece, Challenge, Profile or Hello. The comment of each type shows its layout.
 // Lists of processors are in ascending order and contain no duplicates.
 //
 // Each value has exactly one encoding: if Parse accepts a body, AppendTo writes

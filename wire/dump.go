@@ -169,6 +169,8 @@ func (d *dump) body(s *bodies, k Kind, b []byte) {
 		d.add("%v", s.install.Config)
 	case KindLeave:
 		d.add("%v incarnation %d", s.leave.Config, s.leave.Incarnation)
+	case KindHello:
+		d.add("number %d link %d lists %x padding %d", s.hello.Number, s.hello.Link, s.hello.Lists, s.hello.Padding)
 	case KindProbe:
 		d.add("%d bytes, request %v", s.probe.Bytes, s.probe.Request)
 	case KindPiece:

@@ -58,13 +58,14 @@ const (
 	KindPiece                     // Piece
 	KindChallenge                 // Challenge
 	KindProfile                   // Profile
+	KindHello                     // Hello
 )
 
 // NumKinds is the length of arrays indexed by Kind. 0 is not a kind.
-const NumKinds = 16
+const NumKinds = 17
 
 var kindNames = [NumKinds]string{"", "stream", "ack", "nack", "join", "beacon", "propose",
-	"answer", "state", "hold", "install", "leave", "probe", "piece", "challenge", "profile"}
+	"answer", "state", "hold", "install", "leave", "probe", "piece", "challenge", "profile", "hello"}
 
 // String returns the name of k in lower case.
 func (k Kind) String() string { return nameOf(kindNames[:], int(k), "kind ") }

@@ -93,6 +93,8 @@ func newBody(k Kind) body {
 		return new(Challenge)
 	case KindProfile:
 		return new(Profile)
+	case KindHello:
+		return new(Hello)
 	}
 	return nil
 }

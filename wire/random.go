@@ -128,6 +128,12 @@ func someBody(r *rand.Rand, k Kind) body {
 			p.Bytes = make([]byte, r.IntN(700))
 		}
 		return p
+	case KindHello:
+		h := &Hello{Number: 1 + r.Uint64N(1<<50), Link: uint8(r.IntN(MaxAddresses)), Padding: r.IntN(2) * r.IntN(900)}
+		for range 1 + r.IntN(9) {
+			h.Lists = append(h.Lists, byte(r.IntN(4)))
+		}
+		return h
 	case KindProbe:
 		return &Probe{Bytes: uint16(HeaderBytes + ProbeBytes + r.IntN(1400)), Request: r.IntN(2) == 0}
 	}

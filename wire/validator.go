@@ -88,6 +88,7 @@ type bodies struct {
 	piece     Piece
 	challenge Challenge
 	profile   Profile
+	hello     Hello
 }
 
 // parse parses the body b of a control datagram.
@@ -123,6 +124,8 @@ func (s *bodies) parse(k Kind, b []byte) Verdict {
 		return s.challenge.Parse(b)
 	case KindProfile:
 		return s.profile.Parse(b)
+	case KindHello:
+		return s.hello.Parse(b)
 	}
 	return BadKind
 }

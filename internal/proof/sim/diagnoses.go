@@ -54,7 +54,7 @@ type pairRecord struct {
 
 // linkState is what a status claims about the link to another processor.
 type linkState struct {
-	link  member.Link
+	link  member.Contact
 	apart wire.ProcessorID
 }
 
@@ -156,8 +156,8 @@ func (w *world) checkStatus(n *node) {
 			w.judgeClaim(n, s.ID, diagnosis.Claim{Kind: diagnosis.MulticastLost}, "its status says that its multicast does not arrive")
 		}
 		l, state := w.pairRecord(w.node(s.ID), n), linkState{}
-		if !s.Present && !s.Left && !s.Waits && s.Refused == "" && (s.Link > member.Sound || s.Apart != 0) {
-			state = linkState{s.Link, s.Apart}
+		if !s.Present && !s.Left && !s.Waits && s.Refused == "" && (s.Contact > member.Sound || s.Apart != 0) {
+			state = linkState{s.Contact, s.Apart}
 		}
 		if state != l.state {
 			l.state, l.stateSince = state, w.Now

@@ -30,12 +30,15 @@ type Config struct {
 	// that was heard of. The datagrams of a configuration go to the addresses in
 	// Change.MemberAddresses.
 	Unicast bool
+	// Route returns the link that leads to an address at which nobody was heard yet. If it is nil
+	// or does not know, the link whose own address is most similar is taken.
+	Route func(netip.Addr) (link int, ok bool)
 
 	Datagram       int              // bytes of a full datagram
 	MaxMessage     uint32           // bytes of the longest message, including the keys of an inline group set
 	Window         uint32           // full datagrams that the receive buffer holds
 	History        uint32           // full datagrams, of all senders together, that there is memory for
-	Addresses      []netip.AddrPort // where this processor can be reached
+	Addresses      []netip.AddrPort // this processor's address on each of its links; invalid = the link is closed
 	NoCheck        bool             // send without checksums
 	MaxVersion     uint8            // highest version of the format that the processor understands; 0 = this release's. See version.go
 	FixedSequencer bool             // never move the sequencer's role; by default it moves to the member that sends most

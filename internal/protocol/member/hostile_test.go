@@ -179,7 +179,7 @@ func TestFalseVersionIsForgotten(t *testing.T) {
 		w.meet(0, 1, 2)
 		w.split(true, []int{0}, []int{1})
 		w.run(5_000*ms, nil)
-		hearsOf := func() bool { return w.nodes[0].Others(w.now, nil)[0].Link == member.Unheard }
+		hearsOf := func() bool { return w.nodes[0].Others(w.now, nil)[0].Contact == member.Unheard }
 		if !hearsOf() {
 			t.Fatal("processor 1 does not hear of 2")
 		}

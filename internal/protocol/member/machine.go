@@ -82,6 +82,13 @@ func (m *Machine) Session() *order.Session { return m.current.session }
 // not change the slice.
 func (m *Machine) MemberAddresses() []netip.AddrPort { return m.current.addresses }
 
+// SetAddresses replaces Config.Addresses by a list of the same length, because a link has opened,
+// closed or changed its address. The caller must not change the slice any more.
+func (m *Machine) SetAddresses(list []netip.AddrPort) {
+	m.cfg.Addresses = list
+	m.cfg.offer(m.cfg.Datagram)
+}
+
 // Salts returns the ID and the members' salts of the configuration with a tag: the current
 // one, or the one that is about to be installed. It returns no salts if it is neither.
 func (m *Machine) Salts(tag uint64) (wire.ConfigID, []wire.Salt) {

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"stampede/internal/protocol/links"
 	"stampede/order"
 	"stampede/wire"
 )
@@ -50,16 +51,16 @@ func (s *stranger) isUnanswered(now int64) bool {
 	return now-s.last <= strangerTime && s.last-s.since >= strangerTime
 }
 
-// Link says which datagrams arrive between this processor and another one.
-type Link uint8
+// Contact says which datagrams arrive between this processor and another one.
+type Contact uint8
 
-// The values of a Link.
+// The values of a Contact.
 const (
-	Silent     Link = iota // no datagrams are known to arrive in either direction
-	Sound                  // the two processors hear each other
-	Deaf                   // this processor hears the other, but the other does not hear this one
-	Unanswered             // the other processor's Joins arrive, but it answers no Challenge
-	Unheard                // relayed rows show that the other processor is up, but this one does not hear it
+	Silent     Contact = iota // no datagrams are known to arrive in either direction
+	Sound                     // the two processors hear each other
+	Deaf                      // this processor hears the other, but the other does not hear this one
+	Unanswered                // the other processor's Joins arrive, but it answers no Challenge
+	Unheard                   // relayed rows show that the other processor is up, but this one does not hear it
 )
 
 // Status is what this processor knows of another one.
@@ -67,15 +68,16 @@ type Status struct {
 	ID        wire.ProcessorID
 	Address   netip.AddrPort // the processor's address; invalid if unknown
 	LastHeard int64          // time at which the processor was last heard; 0 = never
-	Link      Link
+	Contact   Contact
 	Present   bool             // the processor is a member or, before the first configuration, can become one
 	Left      bool             // the processor has announced that it leaves
 	Waits     bool             // the processor waits for more processors before its first configuration
 	Refused   string           // reason why this processor cannot work with the other; empty = it can
 	Differs   string           // describes a setting in which the member differs; empty = none does
 	Copies    bool             // the member's multicast does not arrive, so it sends unicast copies
-	Apart     wire.ProcessorID // a member to which the processor has no two-way link, which keeps it out; 0 = none
+	Apart     wire.ProcessorID // a member with which the processor has no two-way contact, which keeps it out; 0 = none
 	Measured  order.Measured   // round trip, losses and lag; zero unless the processor is a member
+	Links     []links.Status   // one for each link of this processor; nil if it has only one
 }
 
 // Others returns the status of all other processors that are known or expected, ascending by
@@ -85,7 +87,7 @@ func (m *Machine) Others(now int64, list []Status) []Status {
 	m.neighbours.noteTraffic()
 	for _, p := range m.neighbours.list {
 		s := Status{
-			ID: p.id, Address: p.address, LastHeard: p.lastHeard, Link: m.neighbours.link(now, p), Present: m.current.isMember(p),
+			ID: p.id, Address: p.address, LastHeard: p.lastHeard, Contact: m.neighbours.contact(now, p), Present: m.current.isMember(p),
 			Left: p.leaving, Waits: p.waits, Refused: p.refused,
 		}
 		if i := m.current.index(p); i >= 0 {
@@ -93,12 +95,12 @@ func (m *Machine) Others(now int64, list []Status) []Status {
 			s.Differs = p.differs
 		}
 		if m.current.session == nil {
-			s.Present = s.Link == Sound && !s.Left && s.Refused == "" && !m.ownID.mustWait()
+			s.Present = s.Contact == Sound && !s.Left && s.Refused == "" && !m.ownID.mustWait()
 		}
 		if !s.Present {
 			s.Refused = cmp.Or(s.Refused, p.delay.tooLate)
 		}
-		if !s.Present && s.Link == Sound {
+		if !s.Present && s.Contact == Sound {
 			s.Apart = m.neighbours.apartFrom(now, p)
 			s.Refused = cmp.Or(s.Refused, m.neighbours.crowded(p))
 		}
@@ -113,8 +115,8 @@ func (m *Machine) Others(now int64, list []Status) []Status {
 		if !known {
 			list = slices.Insert(list, k, Status{ID: x.id})
 		}
-		if s := &list[k]; s.Link == Silent {
-			s.Link, s.Address, s.LastHeard = Unanswered, x.address, x.last
+		if s := &list[k]; s.Contact == Silent {
+			s.Contact, s.Address, s.LastHeard = Unanswered, x.address, x.last
 		}
 	}
 	return list
@@ -154,8 +156,8 @@ func (n *neighbours) apartFrom(now int64, p *peer) wire.ProcessorID {
 	return 0
 }
 
-// link returns what is known of the link to a peer.
-func (n *neighbours) link(now int64, p *peer) Link {
+// contact returns which datagrams arrive between this processor and a peer.
+func (n *neighbours) contact(now int64, p *peer) Contact {
 	hearsSelf := listed(p.hears, n.cfg.Self.ID)
 	switch {
 	case n.isHeard(p, now) && hearsSelf:

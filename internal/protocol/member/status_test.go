@@ -11,7 +11,7 @@ func TestLinks(t *testing.T) {
 	const multicast = true
 	for name, c := range map[string]struct {
 		lost         func(from, to int, multicast bool) bool
-		first, other member.Link // what the first processor knows of the second, and the other way round
+		first, other member.Contact // what the first processor knows of the second, and the other way round
 	}{
 		"nothing":               {func(int, int, bool) bool { return false }, member.Sound, member.Sound},
 		"all":                   {func(int, int, bool) bool { return true }, member.Silent, member.Silent},
@@ -26,9 +26,9 @@ func TestLinks(t *testing.T) {
 			w.lost = c.lost
 			w.start(0, 1)
 			w.run(5_000*ms, nil)
-			for i, want := range []member.Link{c.first, c.other} {
+			for i, want := range []member.Contact{c.first, c.other} {
 				list := w.nodes[i].Others(w.now, nil)
-				if got := append(list, member.Status{})[0].Link; got != want {
+				if got := append(list, member.Status{})[0].Contact; got != want {
 					t.Errorf("processor %d knows %+v, want link %d", i+1, list, want)
 				}
 			}
@@ -42,7 +42,7 @@ func TestLinkOfWhomOthersHear(t *testing.T) {
 	w.split(true, []int{0}, []int{1})
 	w.start(0, 1, 2)
 	w.run(5_000*ms, nil)
-	if list := w.nodes[0].Others(w.now, nil); len(list) != 2 || list[0].Link != member.Unheard || list[1].Link != member.Sound {
+	if list := w.nodes[0].Others(w.now, nil); len(list) != 2 || list[0].Contact != member.Unheard || list[1].Contact != member.Sound {
 		t.Errorf("processor 1 knows %+v", list)
 	}
 	// It is with one of them, and knows that the other one does not hear that one.

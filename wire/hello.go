@@ -1,0 +1,35 @@
+package wire
+
+// Hello is the body with which a member shows that one of its links works, and tells the other
+// members which of their links to use. The header has the number of the sender's newest datagram,
+// and no positions.
+//
+//	0       8     9  10     12
+//	|number |link |0 |lists |lists ...|zeros ...
+type Hello struct {
+	Number uint64 // counts the sender's Hellos in the configuration, from 1; the same on all links
+	Link   uint8  // index in the sender's Join.Addresses of the link that carries this Hello
+	// Lists has a byte for each member, ascending by id. Bit i is set if the sender receives well
+	// from that member's link i. 0 asks the member to use all its links. Lists aliases the datagram.
+	Lists   []byte
+	Padding int // number of zeros at the end, which test whether the link carries long datagrams
+}
+
+// AppendTo appends the encoded body to dst.
+func (h *Hello) AppendTo(dst []byte) []byte {
+	dst = append(le.AppendUint64(dst, h.Number), h.Link, 0)
+	dst = append(le.AppendUint16(dst, uint16(len(h.Lists))), h.Lists...)
+	return appendZeros(dst, h.Padding)
+}
+
+// Parse decodes the body b. Lists aliases b.
+func (h *Hello) Parse(b []byte) Verdict {
+	r := bodyReader{b: b}
+	h.Number, h.Link = r.u64(), r.u8()
+	r.zeros(1)
+	h.Lists = r.bytes(int(r.u16()))
+	h.Padding = len(r.b)
+	r.zeros(h.Padding)
+	r.require(h.Number != 0 && h.Link < MaxAddresses && len(h.Lists) > 0)
+	return r.verdict()
+}
