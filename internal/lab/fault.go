@@ -14,6 +14,7 @@ type Cut struct {
 	From, To int
 
 	Multicast bool // only multicast UDP is lost
+	Link      int  // the link that is cut, from 1; 0 = all links
 }
 
 // Between returns the cuts that separate groups of hosts from each other. Hosts in no group
@@ -56,7 +57,15 @@ func (l *Lab) Cut(ctx context.Context, cuts ...Cut) error {
 		if c.Multicast {
 			pairs = &multicast
 		}
-		*pairs = append(*pairs, fmt.Sprintf("%q . %q", port(c.From), port(c.To)))
+		from, to := l.Hosts[c.From-1].Links, l.Hosts[c.To-1].Links
+		if c.Link < 0 || c.Link > len(from) {
+			return fmt.Errorf("lab: cut of link %d of %d", c.Link, len(from))
+		}
+		for i := range from {
+			if c.Link == 0 || c.Link == i+1 {
+				*pairs = append(*pairs, fmt.Sprintf("%q . %q", from[i].port(), to[i].port()))
+			}
+		}
 	}
 	return l.filter(ctx, l.names[0], "bridge stampede", `
 		set cuts { type ifname . ifname; `+elements(all)+`
@@ -86,13 +95,18 @@ func (l *Lab) Heal(ctx context.Context) error { return l.Cut(ctx) }
 // lossSteps allows losses in steps of a hundredth of a percent.
 const lossSteps = 10_000
 
-// Loss makes the host lose a percentage of the packets that arrive. 0 ends it. Between
-// namespaces a train of datagrams (UDP_SEGMENT) is one packet, and is lost as one.
+// Loss calls Link.Loss for all links of the host.
 func (h *Host) Loss(ctx context.Context, percent float64) error {
+	return h.eachLink(func(k *Link) error { return k.Loss(ctx, percent) })
+}
+
+// Loss makes the link lose a percentage of the packets that arrive at the host. 0 ends it. Between
+// namespaces a train of datagrams (UDP_SEGMENT) is one packet, and is lost as one.
+func (k *Link) Loss(ctx context.Context, percent float64) error {
 	if !(percent >= 0 && percent <= 100) {
 		return fmt.Errorf("lab: loss of %g %%", percent)
 	}
-	rule, to := "", port(int(h.IPv4.As4()[3]))
+	rule, to := "", k.port()
 	switch {
 	case percent == 100: // which numgen's range does not reach
 		rule = fmt.Sprintf("oifname %q meta protocol { ip, ip6 } drop", to)
@@ -100,22 +114,21 @@ func (h *Host) Loss(ctx context.Context, percent float64) error {
 		rule = fmt.Sprintf("oifname %q meta protocol { ip, ip6 } numgen random mod %d < %d drop", to, lossSteps, int(percent*lossSteps/100))
 	}
 	// The bridge drops them, because a packet socket can receive before all hooks of its host.
-	return h.lab.filter(ctx, h.lab.names[0], "bridge loss_"+to, `
+	return k.lab.filter(ctx, k.lab.names[0], "bridge loss_"+to, `
 		chain arriving {
 			type filter hook forward priority 0; policy accept;
 			`+rule+`
 		}`)
 }
 
-// Down takes the host's interface down. The host loses its routes, its kernel refuses or
-// drops what it sends, and nothing arrives.
+// Down calls Link.Down for all links of the host.
 func (h *Host) Down(ctx context.Context) error {
-	return h.lab.run(ctx, "-n "+h.Namespace+" link set "+Interface+" down")
+	return h.eachLink(func(k *Link) error { return k.Down(ctx) })
 }
 
-// Up takes the interface up again and restores the routes.
+// Up calls Link.Up for all links of the host.
 func (h *Host) Up(ctx context.Context) error {
-	return h.lab.run(ctx, append([]string{"-n " + h.Namespace + " link set " + Interface + " up"}, h.routes()...)...)
+	return h.eachLink(func(k *Link) error { return k.Up(ctx) })
 }
 
 // filter replaces a table of filter rules in a namespace, in one transaction. table is its family and name.

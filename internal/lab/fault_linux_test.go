@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"context"
 	"math"
 	"strings"
 	"testing"
@@ -134,5 +135,35 @@ func TestDownAndUp(t *testing.T) {
 	}
 	if h.IPv6.IsValid() {
 		l.Hosts[1].reach(t, h.IPv6.String())
+	}
+}
+
+func TestFaultOfOneLinkLeavesTheOther(t *testing.T) {
+	needLab(t)
+	testenv.NeedCommand(t, "nft")
+	testenv.NeedCommand(t, "ping")
+	l, err := NewWithLinks(t.Context(), 2, 2)
+	must(t, err)
+	t.Cleanup(func() { must(t, l.Close()) })
+	from, to := &l.Hosts[0], &l.Hosts[1]
+	sender, receiver := startRadio(t, from), startRadio(t, to)
+	type step = func(context.Context) error
+	second := &to.Links[1]
+	for name, f := range map[string][2]step{
+		"cable":  {second.Unplug, second.Plug},
+		"ifdown": {second.Down, second.Up},
+		"switch": {func(ctx context.Context) error { return l.StopSwitch(ctx, 2) }, func(ctx context.Context) error { return l.StartSwitch(ctx, 2) }},
+		"loss":   {func(ctx context.Context) error { return second.Loss(ctx, 100) }, func(ctx context.Context) error { return second.Loss(ctx, 0) }},
+		"cut":    {func(ctx context.Context) error { return l.Cut(ctx, Cut{From: 1, To: 2, Link: 2}) }, l.Heal},
+	} {
+		from.reach(t, to.IPv4.String())
+		from.reach(t, second.IPv4.String())
+		sender.must(1, second.IPv4.String(), "before")
+		receiver.want("before")
+		must(t, f[0](t.Context()))
+		sender.must(1, second.IPv4.String(), "lost")
+		sender.must(1, to.IPv4.String(), name)
+		receiver.want(name)
+		must(t, f[1](t.Context()))
 	}
 }

@@ -8,9 +8,9 @@ import (
 func TestBetweenKeepsGroupsApartBothWays(t *testing.T) {
 	got := Between([]int{1, 3}, []int{2}, []int{4})
 	want := []Cut{
-		{1, 2, false}, {3, 2, false}, {1, 4, false}, {3, 4, false},
-		{2, 1, false}, {2, 3, false}, {2, 4, false},
-		{4, 1, false}, {4, 3, false}, {4, 2, false},
+		{From: 1, To: 2}, {From: 3, To: 2}, {From: 1, To: 4}, {From: 3, To: 4},
+		{From: 2, To: 1}, {From: 2, To: 3}, {From: 2, To: 4},
+		{From: 4, To: 1}, {From: 4, To: 3}, {From: 4, To: 2},
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
@@ -22,15 +22,15 @@ func TestBetweenKeepsGroupsApartBothWays(t *testing.T) {
 
 func TestOneWayLeavesTheOtherWay(t *testing.T) {
 	got := OneWay([]int{1, 2}, []int{2, 3})
-	if want := []Cut{{1, 2, false}, {1, 3, false}, {2, 3, false}}; !slices.Equal(got, want) {
+	if want := []Cut{{From: 1, To: 2}, {From: 1, To: 3}, {From: 2, To: 3}}; !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
 }
 
 func TestImpossibleFaultsAreRefused(t *testing.T) {
 	l := &Lab{names: []string{"bridge"}}
-	l.Hosts = []Host{{lab: l}, {lab: l}}
-	for _, c := range []Cut{{1, 1, false}, {0, 1, false}, {1, 0, false}, {1, 3, false}, {3, 1, false}, {-1, 2, false}} {
+	l.Hosts = []Host{{lab: l, Links: make([]Link, 1)}, {lab: l, Links: make([]Link, 1)}}
+	for _, c := range []Cut{{From: 1, To: 1}, {From: 0, To: 1}, {From: 1, To: 0}, {From: 1, To: 3}, {From: 3, To: 1}, {From: -1, To: 2}, {From: 1, To: 2, Link: 2}} {
 		if err := l.Cut(t.Context(), c); err == nil {
 			t.Errorf("cut %v of two hosts was made", c)
 		}

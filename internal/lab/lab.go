@@ -8,7 +8,9 @@
 //	│        └─ veth 2 ┼──…     │ lo    127.0.0.1                │
 //	└──────────────────┘        └────────────────────────────────┘
 //
-// Hosts can be separated from each other, lose packets and be taken off the network.
+// With several links each has a bridge of its own: link 2 is eth1, 10.77.1.1 and fd00:77:0:1::1.
+//
+// Hosts can be separated from each other, lose packets and be taken off the network, on all links or on one.
 //
 // A lab needs Linux, root and the command ip of iproute2, and for faults nft of nftables.
 //
@@ -29,7 +31,7 @@ import (
 	"stampede/internal/lab/hosts"
 )
 
-// Interface is the name of a host's interface.
+// Interface is the name of the interface of a host's first link.
 const Interface = "eth0"
 
 // MTU is the size in bytes of the largest IP packet on the hosts' links.
@@ -41,7 +43,7 @@ const MaxHosts = 250
 // ErrUnsupported is wrapped by the error of New where no lab can be made.
 var ErrUnsupported = errors.New("no lab can be made here")
 
-// Lab is a bridge and the hosts on it.
+// Lab is a bridge for each link, and the hosts on them.
 type Lab struct {
 	Hosts []Host
 
@@ -54,11 +56,15 @@ type Lab struct {
 // Host is one network namespace.
 type Host struct {
 	Namespace string
-	IPv4      netip.Addr
-	IPv6      netip.Addr // not valid where the kernel has no IPv6
+	IPv4      netip.Addr // address on the first link
+	IPv6      netip.Addr // address on the first link; not valid where the kernel has no IPv6
+	Links     []Link
 
 	lab *Lab
 }
+
+// New makes a lab whose hosts have one link. See NewWithLinks.
+func New(ctx context.Context, hosts int) (*Lab, error) { return NewWithLinks(ctx, hosts, 1) }
 
 // Launcher runs commands on the host. Only their network is the host's; the file
 // system is the machine's.
@@ -72,15 +78,12 @@ func (h *Host) Command(ctx context.Context, name string, arg ...string) *exec.Cm
 	return exec.CommandContext(ctx, h.lab.ip, append([]string{"netns", "exec", h.Namespace, name}, arg...)...)
 }
 
-// Addresses returns the address of each host, of IP version 4 or 6, with a port that no other
+// Addresses returns the address of each host on the first link, of IP version 4 or 6, with a port that no other
 // program uses there. The next port is free too.
 func (l *Lab) Addresses(ip int) (all []netip.AddrPort, err error) {
 	const port = 7400
 	for _, h := range l.Hosts {
-		address := h.IPv4
-		if ip == 6 {
-			address = h.IPv6
-		}
+		address := h.Links[0].Addr(ip)
 		if !address.IsValid() {
 			return nil, errors.New("ip 6: the kernel has no IPv6")
 		}
@@ -94,35 +97,11 @@ func (l *Lab) Addresses(ip int) (all []netip.AddrPort, err error) {
 func (l *Lab) CutTrains(ctx context.Context) error {
 	var commands []string
 	for _, h := range l.Hosts {
-		commands = append(commands, "-n "+h.Namespace+" link set "+Interface+" gso_max_segs 1")
+		for _, k := range h.Links {
+			commands = append(commands, k.onHost()+" link set "+k.Interface+" gso_max_segs 1")
+		}
 	}
 	return l.run(ctx, commands...)
-}
-
-// routes returns the commands of ip that give the host what it loses when its interface goes
-// down.
-func (h *Host) routes() []string {
-	on := "-n " + h.Namespace
-	commands := []string{on + " route replace 224.0.0.0/4 dev " + Interface}
-	if h.IPv6.IsValid() {
-		// Without nodad the address could not be used for a second, while the kernel looks
-		// for duplicates.
-		commands = append(commands, on+" addr replace "+h.IPv6.String()+"/64 dev "+Interface+" nodad")
-	}
-	return commands
-}
-
-// port returns the name of the bridge's end of the link to host n.
-func port(n int) string { return fmt.Sprint("host", n) }
-
-// Networks are the networks that every lab uses, for IPv4 and IPv6.
-var Networks = []netip.Prefix{netip.PrefixFrom(address4(0), 24), netip.PrefixFrom(address6(0), 64)}
-
-// address4 and address6 return the addresses of host n, from 1.
-func address4(n int) netip.Addr { return netip.AddrFrom4([4]byte{10, 77, 0, byte(n)}) }
-
-func address6(n int) netip.Addr {
-	return netip.AddrFrom16([16]byte{0: 0xfd, 3: 0x77, 15: byte(n)})
 }
 
 // namePrefix begins the names of all namespaces of labs. The maker's process id, the number

@@ -13,9 +13,12 @@ import (
 
 var labs atomic.Int32 // made by this process, for their names
 
-// New makes a lab with a number of hosts. First it removes labs whose maker is dead. If ctx
-// ends before the lab is complete, the lab is removed. Later the end of ctx has no effect.
-func New(ctx context.Context, hosts int) (*Lab, error) {
+// NewWithLinks makes a lab with a number of hosts and links. First it removes labs whose maker is dead.
+// If ctx ends before the lab is complete, the lab is removed. Later the end of ctx has no effect.
+func NewWithLinks(ctx context.Context, hosts, links int) (*Lab, error) {
+	if links < 1 || links > MaxLinks {
+		return nil, fmt.Errorf("lab: %d links, not 1 to %d", links, MaxLinks)
+	}
 	if hosts < 1 || hosts > MaxHosts {
 		return nil, fmt.Errorf("lab: %d hosts, not 1 to %d", hosts, MaxHosts)
 	}
@@ -37,7 +40,7 @@ func New(ctx context.Context, hosts int) (*Lab, error) {
 	if err := l.startReaper(); err != nil {
 		return nil, err
 	}
-	if err := l.build(ctx, hosts); err != nil {
+	if err := l.build(ctx, hosts, links); err != nil {
 		l.Close()
 		return nil, err
 	}
@@ -54,56 +57,51 @@ func lookIP() (string, error) {
 	return "", fmt.Errorf("lab: %w: the command ip is missing (Debian package iproute2)", ErrUnsupported)
 }
 
-func (l *Lab) build(ctx context.Context, hosts int) error {
+func (l *Lab) build(ctx context.Context, hosts, links int) error {
 	for _, name := range l.names {
 		if err := l.run(ctx, "netns add "+name); err != nil {
 			return err
 		}
 	}
-	bridge := l.names[0]
-	// Without snooping the bridge sends multicast to all hosts, as a simple switch does.
-	// With it, the lab would need an IGMP querier.
-	err := l.run(ctx,
-		"-n "+bridge+" link add bridge mtu "+fmt.Sprint(MTU)+" type bridge mcast_snooping 0",
-		"-n "+bridge+" link set bridge up")
-	if err != nil {
-		return err
-	}
-	_, err = os.Stat("/proc/net/if_inet6")
-	ipv6 := err == nil
-	for n := 1; n <= hosts; n++ {
-		h := Host{Namespace: l.names[n], IPv4: address4(n), lab: l}
-		if ipv6 {
-			h.IPv6 = address6(n)
-		}
-		if err := l.plug(ctx, bridge, n, &h); err != nil {
+	for link := 1; link <= links; link++ {
+		// Without snooping the bridge sends multicast to all hosts, as a simple switch does.
+		// With it, the lab would need an IGMP querier.
+		if err := l.run(ctx, fmt.Sprintf("-n %s link add %s up mtu %d type bridge mcast_snooping 0", l.names[0], bridge(link), MTU)); err != nil {
 			return err
 		}
+	}
+	_, err := os.Stat("/proc/net/if_inet6")
+	ipv6 := err == nil
+	for n := 1; n <= hosts; n++ {
+		h := Host{Namespace: l.names[n], lab: l}
+		if err := l.run(ctx, "-n "+h.Namespace+" link set lo up"); err != nil {
+			return err
+		}
+		for link := 1; link <= links; link++ {
+			k := Link{Interface: fmt.Sprint("eth", link-1), IPv4: address4(n, link), lab: l, host: n, number: link}
+			if ipv6 {
+				k.IPv6 = address6(n, link)
+			}
+			if err := k.create(ctx); err != nil {
+				return err
+			}
+			h.Links = append(h.Links, k)
+		}
+		h.IPv4, h.IPv6 = h.Links[0].IPv4, h.Links[0].IPv6
 		l.Hosts = append(l.Hosts, h)
 	}
 	return nil
 }
 
-// plug connects host n to the bridge and gives it its addresses.
-func (l *Lab) plug(ctx context.Context, bridge string, n int, h *Host) error {
-	port, on, mtu := port(n), "-n "+h.Namespace, fmt.Sprint(" mtu ", MTU)
-	commands := []string{
-		"-n " + bridge + " link add " + port + mtu + " type veth peer name " + Interface + mtu + " netns " + h.Namespace,
-		"-n " + bridge + " link set " + port + " master bridge up",
-		on + " addr add " + h.IPv4.String() + "/24 dev " + Interface,
-		on + " link set lo up",
-		on + " link set " + Interface + " up",
-	}
-	return l.run(ctx, append(commands, h.routes()...)...)
-}
-
-// Replug deletes the host's interface and makes it again, with the same addresses. For the
-// kernel it is another interface, with an index of its own.
+// Replug deletes the host's interfaces and makes them again, with the same addresses. For the
+// kernel they are other interfaces, with indexes of their own.
 func (h *Host) Replug(ctx context.Context) error {
-	if err := h.lab.run(ctx, "-n "+h.Namespace+" link del "+Interface); err != nil {
-		return err
-	}
-	return h.lab.plug(ctx, h.lab.names[0], int(h.IPv4.As4()[3]), h)
+	return h.eachLink(func(k *Link) error {
+		if err := h.lab.run(ctx, k.onHost()+" link del "+k.Interface); err != nil {
+			return err
+		}
+		return k.create(ctx)
+	})
 }
 
 // Enter calls f on a thread that is on the host. Sockets that f opens stay there, whatever

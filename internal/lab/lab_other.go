@@ -7,8 +7,8 @@ import (
 	"fmt"
 )
 
-// New fails: network namespaces are Linux's.
-func New(context.Context, int) (*Lab, error) {
+// NewWithLinks fails: network namespaces are Linux's.
+func NewWithLinks(context.Context, int, int) (*Lab, error) {
 	return nil, fmt.Errorf("lab: %w: network namespaces are Linux's", ErrUnsupported)
 }
 

@@ -14,10 +14,10 @@ func TestMakerOfName(t *testing.T) {
 }
 
 func TestAddresses(t *testing.T) {
-	if got := address4(3).String(); got != "10.77.0.3" {
+	if got := address4(3, 1).String(); got != "10.77.0.3" {
 		t.Error(got)
 	}
-	if got := address6(3).String(); got != "fd00:77::3" {
+	if got := address6(3, 1).String(); got != "fd00:77::3" {
 		t.Error(got)
 	}
 }

@@ -142,7 +142,18 @@ func radioMain() error {
 	if err != nil {
 		return err
 	}
-	for _, c := range []*net.UDPConn{group, own} {
+	sockets := []*net.UDPConn{group, own}
+	if second, err := net.InterfaceByName("eth1"); err == nil {
+		if addresses, err = second.Addrs(); err != nil {
+			return err
+		}
+		c, err := net.ListenUDP("udp4", &net.UDPAddr{IP: addresses[0].(*net.IPNet).IP, Port: address.Port})
+		if err != nil {
+			return err
+		}
+		sockets = append(sockets, c)
+	}
+	for _, c := range sockets {
 		if err := widen(c); err != nil {
 			return err
 		}
