@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"stampede/evs"
+	"stampede/internal/corosync"
 	"stampede/internal/corosync/config"
 	"stampede/internal/daemon/conf"
 )
@@ -53,7 +54,7 @@ func readCorosync(e *conf.Settings, path string) error {
 	err = errors.Join(err, e.Set("id", fmt.Sprint(f.Self.ID), path))
 
 	// Everybody can open the socket: uidgid says who may use Corosync's libraries, and allow-users who may use the others.
-	defaults := [][2]string{{"daemon.socket-mode", "0666"}}
+	defaults := [][2]string{{"daemon.socket-mode", "0666"}, {"max-message", strconv.Itoa(corosync.MaxMessageBytes)}}
 	if len(e.Daemon.AllowUsers)+len(e.Daemon.AllowGroups) == 0 {
 		defaults = append(defaults, [2]string{"daemon.allow-users", "0"})
 	}
@@ -63,4 +64,17 @@ func readCorosync(e *conf.Settings, path string) error {
 		}
 	}
 	return err
+}
+
+// corosyncSettings returns what Corosync's libraries are told of f.
+func corosyncSettings(f *config.File) *corosync.Settings {
+	s := &corosync.Settings{Keys: f.Keys, Quorum: f.Quorum}
+	for _, n := range f.Nodes {
+		node := corosync.Node{ID: n.ID}
+		for _, at := range n.Links {
+			node.Links = append(node.Links, at.Addr())
+		}
+		s.Nodes = append(s.Nodes, node)
+	}
+	return s
 }

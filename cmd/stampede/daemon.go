@@ -21,6 +21,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"stampede/evs"
+	"stampede/internal/corosync"
+	"stampede/internal/corosync/votes"
 	"stampede/internal/daemon"
 	"stampede/internal/daemon/conf"
 	"stampede/internal/daemon/ipcio"
@@ -150,6 +152,9 @@ func (s *service) options() (o daemon.Options, err error) {
 	}
 	if o.Config, err = s.start.Config(); err != nil {
 		return o, err
+	}
+	if f := s.start.Corosync; f != nil {
+		o.Corosync = &corosync.Options{Settings: *corosyncSettings(f), Quorum: new(votes.Service)}
 	}
 	if o.Listener, err = passedSocket(); err != nil {
 		return o, fmt.Errorf("daemon: socket activation: %w", err)
@@ -284,6 +289,15 @@ func (s *service) reload() (p daemon.Policy, restart []string, err error) {
 	p = policyOf(&e.Daemon)
 	if e.Processor.ID == s.start.Processor.ID { // otherwise the list is that for the next start
 		p.Expect = &e.Processor.Expect
+	}
+	if f := e.Corosync; f != nil {
+		for _, w := range f.Warnings {
+			if !slices.Contains(s.start.Corosync.Warnings, w) {
+				s.logger.Warn(w)
+			}
+		}
+		p.Corosync = corosyncSettings(f)
+		restart = slices.DeleteFunc(restart, func(key string) bool { return key == "peers" }) // a new host knows the old ones, and finds them
 	}
 	return p, restart, nil
 }

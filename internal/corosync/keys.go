@@ -17,7 +17,10 @@ const (
 
 // readOnly has the prefixes of the keys that programs cannot change. A change would have no effect on the daemon, and would
 // mislead the other programs.
-var readOnly = []string{"config.", "internal_configuration.", "nodelist.", "runtime.", "system.", "totem.", "uidgid.config."}
+var readOnly = []string{"config.", "internal_configuration.", "nodelist.", "quorum.", "runtime.", "system.", "totem.", "uidgid.config."}
+
+// CancelWaitKey ends the wait for all hosts if a program sets it to 1, as pcs quorum unblock does.
+const CancelWaitKey = "quorum.cancel_wait_for_all"
 
 // The kinds of changes, and the flag of a track for a prefix, as in cmap.h.
 const (
@@ -88,11 +91,11 @@ func (c *Conn) change(call abi.Record) (result uint32) {
 		after, valid = before.Add(int64(int32(call.Word(0))))
 	}
 	growth := cmap.EntryBytes(key, after) - cmap.EntryBytes(key, before)
-	affectsQuorum := strings.HasPrefix(key, "quorum.") && s.quorum != nil
+	affectsQuorum := key == CancelWaitKey && s.quorum != nil
 	switch {
 	case c.Library == abi.LibraryCmapStats:
 		return abi.ErrNotSupported
-	case slices.ContainsFunc(readOnly, func(prefix string) bool { return strings.HasPrefix(key, prefix) }):
+	case !affectsQuorum && slices.ContainsFunc(readOnly, func(prefix string) bool { return strings.HasPrefix(key, prefix) }):
 		return abi.ErrAccess
 	case !exists && call.Code != abi.CallCmapSet:
 		return abi.ErrNotExist
@@ -106,7 +109,7 @@ func (c *Conn) change(call abi.Record) (result uint32) {
 		return abi.ErrTryAgain
 	}
 	s.keys.Set(key, after)
-	if affectsQuorum {
+	if affectsQuorum && after.Uint() != 0 {
 		s.quorum.Configure()
 	}
 	return abi.OK

@@ -14,6 +14,7 @@ import (
 	"stampede/evs"
 	"stampede/internal/corosync/abi"
 	"stampede/internal/corosync/cmap"
+	"stampede/internal/protocol/quorum"
 	"stampede/wire"
 )
 
@@ -29,8 +30,9 @@ type Options struct {
 
 // Settings are the content of corosync.conf.
 type Settings struct {
-	Keys  map[string]cmap.Value
-	Nodes []Node
+	Keys   map[string]cmap.Value
+	Nodes  []Node
+	Quorum quorum.Settings
 }
 
 // Node is an entry of the node list.
@@ -50,7 +52,7 @@ type Ring struct {
 type Quorum interface {
 	// Start is called first.
 	Start(Host)
-	// Configure is called after a reload, and after a program has changed a key that begins with "quorum.".
+	// Configure is called after a reload, and after a program has set CancelWaitKey.
 	Configure()
 	// Enter is called when a ring begins, and before the first Call.
 	Enter(Ring)
@@ -59,16 +61,19 @@ type Quorum interface {
 	Receive(from uint32, message []byte)
 	// Undecided reports whether programs have yet to be told if the ring is quorate. Messages of CPG wait meanwhile.
 	Undecided() bool
+	// Result returns what programs were last told.
+	Result() quorum.Result
 	// Call executes a call, and returns the answer.
 	Call(c *Conn, call abi.Record) abi.Record
 	// Close is called when a connection has ended.
 	Close(c *Conn)
 }
 
-// Host is the service as its Quorum sees it. Keys and Send need the service's lock.
+// Host is the service as its Quorum sees it. Keys, Settings and Send need the service's lock.
 type Host interface {
 	NodeID() uint32
 	Keys() *cmap.Map
+	Settings() Settings
 	Logger() *slog.Logger
 	// Send sends a message to the members of the ring. It does not block.
 	Send(message []byte)
@@ -165,6 +170,9 @@ func (s *Service) NodeID() uint32 { return uint32(s.p.Config().ID) }
 
 // Keys implements Host.
 func (s *Service) Keys() *cmap.Map { return &s.keys }
+
+// Settings implements Host.
+func (s *Service) Settings() Settings { return s.settings }
 
 // Logger implements Host.
 func (s *Service) Logger() *slog.Logger { return s.logger }

@@ -18,6 +18,7 @@ import (
 	"strings"
 	"time"
 
+	"stampede/internal/corosync/cmap"
 	"stampede/internal/keyfile"
 	"stampede/internal/protocol/quorum"
 	"stampede/internal/protocol/seal"
@@ -35,7 +36,7 @@ type File struct {
 	Unlisted bool   // hosts that are not in Nodes may join
 	Secret   []byte // contents of the authkey; nil = no encryption
 	Quorum   quorum.Settings
-	Keys     map[string]any // values for cmap: string, uint8, uint16, uint32 or uint64
+	Keys     map[string]cmap.Value
 	Warnings []string
 }
 
@@ -83,7 +84,7 @@ func (r *reader) warn(e *entry, format string, args ...any) {
 // word returns the value of a key, which must be one of words. The first one is the default.
 func (r *reader) word(key string, words ...string) string {
 	e := r.root.get(key)
-	if e.value != nil && !slices.Contains(words, e.text) {
+	if e.exists() && !slices.Contains(words, e.text) {
 		r.fail(e, "%.40q is not known: write one of %s", e.text, strings.Join(words, ", "))
 	}
 	return cmp.Or(e.text, words[0])
@@ -134,7 +135,7 @@ func (r *reader) readSecret() {
 		r.warn(r.root.get("totem.crypto_cipher"), "datagrams are not encrypted, so everybody on the network can read and forge messages: "+
 			"run corosync-keygen, copy the authkey to all hosts, and set crypto_cipher: aes256 and crypto_hash: sha256")
 		return
-	case e.value == nil && inline.value != nil:
+	case !e.exists() && inline.exists():
 		e, r.Secret = inline, []byte(inline.text)
 	default:
 		path := cmp.Or(e.text, "/etc/corosync/authkey")

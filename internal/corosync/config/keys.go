@@ -5,23 +5,22 @@ import (
 	"os/user"
 	"strconv"
 	"strings"
+
+	"stampede/internal/corosync/cmap"
 )
 
 // readKeys fills Keys. Sections of which there are several get their position, number or name into the key.
 func (r *reader) readKeys() {
-	r.Keys = map[string]any{
-		"runtime.config.totem.token":      uint32(r.Token.Milliseconds()),
-		"runtime.votequorum.this_node_id": r.Self.ID,
-	}
+	r.Keys = map[string]cmap.Value{"runtime.votequorum.this_node_id": cmap.Uint32(r.Self.ID)}
 	nodes := 0
 	r.root.walk(func(s *section) {
 		prefix := s.key
 		switch s.key {
 		case "nodelist.node":
 			prefix = fmt.Sprintf("%s.%d", s.key, nodes)
-			r.Keys[prefix+".nodeid"] = r.Nodes[nodes].ID
+			r.Keys[prefix+".nodeid"] = cmap.Uint32(r.Nodes[nodes].ID)
 			if &r.Nodes[nodes] == r.Self {
-				r.Keys["nodelist.local_node_pos"] = uint32(nodes)
+				r.Keys["nodelist.local_node_pos"] = cmap.Uint32(uint32(nodes))
 			}
 			nodes++
 		case "totem.interface":
@@ -32,7 +31,7 @@ func (r *reader) readKeys() {
 		for _, e := range s.entries {
 			switch key := prefix + strings.TrimPrefix(e.key, s.key); {
 			case e.key == "uidgid.uid" || e.key == "uidgid.gid":
-				r.Keys[fmt.Sprintf("uidgid.config.%s.%d", e.name(), r.account(e))] = uint8(1)
+				r.Keys[fmt.Sprintf("uidgid.config.%s.%d", e.name(), r.account(e))] = cmap.Uint8(1)
 			case len(key) > maxKeyBytes || !validName.MatchString(key):
 				r.fail(e, "%.40q cannot be the name of a key in cmap", key)
 			case e.key != "totem.key": // all who may connect can read cmap

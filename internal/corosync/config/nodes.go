@@ -80,7 +80,7 @@ func (r *reader) readNodes(ctx context.Context) {
 	for _, s := range sections {
 		n := Node{Name: s.get("nodelist.node.name").text, Votes: r.votes(s.get("nodelist.node.quorum_votes"), votes)}
 		for i := range n.Links {
-			if e := s.get(fmt.Sprintf("nodelist.node.ring%d_addr", i)); e.value != nil && r.err == nil {
+			if e := s.get(fmt.Sprintf("nodelist.node.ring%d_addr", i)); e.exists() && r.err == nil {
 				n.Links[i] = netip.AddrPortFrom(r.resolve(ctx, e, family), ports[i])
 				r.checkLink(e, i, n.Links[i])
 			}
@@ -124,7 +124,7 @@ func (r *reader) keepOneVersion(sections []*section) {
 // votes returns the value of an entry that counts votes.
 func (r *reader) votes(e *entry, absent uint32) uint32 {
 	n := e.number(uint64(absent))
-	if e.value != nil && n > quorum.MaxVotes {
+	if e.exists() && n > quorum.MaxVotes {
 		r.fail(e, "there can be at most %d votes", quorum.MaxVotes)
 	}
 	return uint32(n)

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"stampede/internal/corosync/cmap"
 	"stampede/internal/text/input"
 )
 
@@ -29,9 +30,11 @@ type entry struct {
 	place string // "FILE:LINE"
 	key   string // the name, behind the path of its section
 	text  string
-	value any  // the text, or the number that it stands for
-	used  bool // the setting has had its effect
+	value cmap.Value // the text, or the number that it stands for; zero if the file has no such line
+	used  bool       // the setting has had its effect
 }
+
+func (e *entry) exists() bool { return e.value.Type != 0 }
 
 func (e *entry) name() string { return e.key[strings.LastIndexByte(e.key, '.')+1:] }
 
@@ -99,7 +102,7 @@ var numbers = []struct {
 
 // setValue gives the value the type that programs expect of the key.
 func (e *entry) setValue() error {
-	e.value = e.text
+	e.value = cmap.String(e.text)
 	for _, kind := range numbers {
 		if !kind.keys.MatchString(e.key) {
 			continue
@@ -108,7 +111,9 @@ func (e *entry) setValue() error {
 		if err != nil || n > kind.most {
 			return e.errorf("%.40q is not a number from 0 to %d", e.text, kind.most)
 		}
-		e.value = map[uint64]any{math.MaxUint8: uint8(n), math.MaxUint16: uint16(n), math.MaxUint32: uint32(n), math.MaxUint64: n}[kind.most]
+		e.value = map[uint64]cmap.Value{
+			math.MaxUint8: cmap.Uint8(uint8(n)), math.MaxUint16: cmap.Uint16(uint16(n)), math.MaxUint32: cmap.Uint32(uint32(n)), math.MaxUint64: cmap.Uint64(n),
+		}[kind.most]
 	}
 	return nil
 }
@@ -147,8 +152,8 @@ func (s *section) get(key string) *entry {
 
 // number returns the value of an entry that is listed in numbers, or absent if it has none.
 func (e *entry) number(absent uint64) uint64 {
-	if n, err := strconv.ParseUint(e.text, 10, 64); err == nil {
-		return n
+	if e.exists() {
+		return e.value.Uint()
 	}
 	return absent
 }

@@ -11,7 +11,7 @@ func (r *reader) readQuorum() {
 	get := func(name string) *entry { return r.root.get("quorum." + name) }
 	q := &r.Quorum
 	q.Votes, q.Version = r.Self.Votes, r.Version
-	if provider := get("provider"); provider.value == nil {
+	if provider := get("provider"); !provider.exists() {
 		for _, s := range r.root.all("quorum") {
 			if len(s.entries)+len(s.sections) > 0 {
 				r.fail(&s.entry, "these settings need the line provider: corosync_votequorum")
@@ -37,7 +37,7 @@ func (r *reader) readQuorum() {
 		r.warn(get("two_node"), "it is off, because the nodelist has %d hosts", len(ids))
 	}
 	wait := get("wait_for_all")
-	q.WaitForAll = wait.number(0) != 0 || wait.value == nil && q.TwoNode
+	q.WaitForAll = wait.number(0) != 0 || !wait.exists() && q.TwoNode
 	if node := get("auto_tie_breaker_node"); get("auto_tie_breaker").number(0) != 0 {
 		r.readTieBreaker(node, ids)
 	}
@@ -79,7 +79,7 @@ func (r *reader) readDevice(model *entry) {
 	switch unequal := slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.Votes != 1 }); {
 	case q.TwoNode || q.TieBreaker != 0:
 		r.fail(model, "a quorum device contradicts two_node and auto_tie_breaker: remove them, or the device")
-	case votes.value == nil && (unequal || r.root.get("quorum.expected_votes").value != nil):
+	case !votes.exists() && (unequal || r.root.get("quorum.expected_votes").exists()):
 		r.fail(model, "with expected_votes or quorum_votes, the device needs a line with its votes")
 	}
 }

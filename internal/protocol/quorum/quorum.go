@@ -175,6 +175,12 @@ func (m *Machine) needed(expected uint32) uint32 {
 	return Majority(expected)
 }
 
+// CancelWait ends the wait for all hosts.
+func (m *Machine) CancelWait() {
+	m.own.set(WaitsForAll, false)
+	m.count()
+}
+
 // RegisterDevice tells whether this host has a quorum device.
 func (m *Machine) RegisterDevice(registered bool) {
 	m.own.set(DeviceRegistered, registered)
