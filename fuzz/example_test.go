@@ -10,7 +10,7 @@ import (
 
 // A valid datagram is bent three times. A receiver must refuse each result, or cope with it.
 func ExampleBend() {
-	r := rand.New(rand.NewPCG(5, 0))
+	r := rand.New(rand.NewPCG(2, 0))
 	b := fuzz.Datagram(r, 7)
 	v := wire.Validator{Cluster: 7}
 	for range 3 {
@@ -19,7 +19,7 @@ func ExampleBend() {
 		fmt.Println(what, "->", v.Check(bent, &h).String())
 	}
 	// Output:
-	// answer.streams: entry 0 is removed -> bad_body
-	// answer.streams.0.0: 0 becomes 2 -> bad_body
-	// answer.streams: entry 3 is removed -> ok
+	// hello.list_count: 2 becomes 32768 -> bad_body
+	// hello.lists: entry 1 is there twice -> bad_body
+	// hello.padding: 31 bytes more -> ok
 }

@@ -19,6 +19,7 @@ import (
 type group struct {
 	t     testing.TB
 	now   int64
+	links int
 	nodes [members]*node
 }
 
@@ -32,8 +33,13 @@ type node struct {
 
 const tick = 2_000_000 // ns between two passes of a processor
 
-func newGroup(t testing.TB) *group {
-	g := &group{t: t, now: 1}
+// addressOn returns the address of a processor on a link.
+func addressOn(link uint8, id wire.ProcessorID) netip.AddrPort {
+	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, link, 0, 1}), address(id).Port())
+}
+
+func newGroup(t testing.TB, links int) *group {
+	g := &group{t: t, now: 1, links: links}
 	slab := func() *batch.Slab { return batch.NewSlab(batch.NewArena(make([]byte, arena))) }
 	for i := range g.nodes {
 		id := wire.ProcessorID(i + 1)
@@ -45,7 +51,7 @@ func newGroup(t testing.TB) *group {
 		c := core.New(core.Config{Member: member.Config{
 			NoCheck: true, Self: wire.Member{ID: id, Incarnation: uint64(id) * 100},
 			Cluster: cluster, Expect: []wire.ProcessorID{1, 2, 3}, StartTogether: true, Datagram: datagram, MaxMessage: maxMessage,
-			Window: 64, History: 192, Addresses: []netip.AddrPort{address(id)},
+			Window: 64, History: 192, Addresses: []netip.AddrPort{addressOn(0, id), addressOn(1, id)}[:links],
 		}}, &order.Memory{
 			Arrivals: slab(), Control: slab(), Pool: batch.NewPool(make([]byte, arena), 2*maxMessage), Decoder: new(wire.Decoder),
 		}, g.now)
@@ -62,18 +68,18 @@ func (g *group) round() {
 		for i := range out.Trains {
 			t := &out.Trains[i]
 			for k := range t.Count {
-				g.send(n.id, t.To, bytes.Join(out.Datagram(t, k, nil), nil))
+				g.send(n.id, t.Link, t.To, bytes.Join(out.Datagram(t, k, nil), nil))
 			}
 		}
 		n.deliver()
 	}
 }
 
-// send carries a datagram from the address of a processor to another one, or to all others.
-func (g *group) send(from wire.ProcessorID, to netip.AddrPort, b []byte) {
+// send carries a datagram on a link, from the address of a processor to another one, or to all others.
+func (g *group) send(from wire.ProcessorID, link uint8, to netip.AddrPort, b []byte) {
 	for _, n := range g.nodes {
-		if n.id != from && (!to.IsValid() || to == address(n.id)) {
-			n.Receive(g.now, []batch.Received{{Bytes: bytes.Clone(b), From: address(from)}})
+		if n.id != from && (!to.IsValid() || to == addressOn(link, n.id)) {
+			n.Receive(g.now, []batch.Received{{Bytes: bytes.Clone(b), From: addressOn(link, from), Link: link}})
 		}
 	}
 }
@@ -130,8 +136,8 @@ func (g *group) agrees(mark byte) bool {
 }
 
 // lie sends the records of a script (see appendRecord) in the name of any processor. Bits 0 to 2 of op select the
-// processors that receive a record. lie sets the length, the cluster and the configuration, because the fuzzer could
-// hardly guess them.
+// processors that receive a record, and bit 6 of wait the link. lie sets the length, the cluster and the
+// configuration, because the fuzzer could hardly guess them.
 func (g *group) lie(script []byte) {
 	for len(script) >= recordBytes {
 		op := script[0]
@@ -157,7 +163,8 @@ func (g *group) lie(script []byte) {
 		show(g.t, b)
 		for i, to := range g.nodes {
 			if op>>i&1 != 0 && to.id != h.Sender {
-				g.send(h.Sender, address(to.id), b)
+				link := uint8(int(wait/64) % g.links)
+				g.send(h.Sender, link, addressOn(link, to.id), b)
 			}
 		}
 	}
@@ -168,11 +175,15 @@ func (g *group) lie(script []byte) {
 func FuzzLiar(f *testing.F) {
 	for _, file := range seedFiles(f, "../wire/testdata/fuzz/FuzzCheck/*-*") { // real traffic
 		_, b := readSeed(f, file)
-		f.Add(appendRecord(nil, 7, 0, b))
+		f.Add(wire.Kind(b[1]) == wire.KindHello || wire.Kind(b[1]) == wire.KindJoin, appendRecord(nil, 7, 0, b))
 	}
-	f.Fuzz(func(t *testing.T, script []byte) {
+	f.Fuzz(func(t *testing.T, twoLinks bool, script []byte) {
 		script = script[:min(len(script), 4<<10)]
-		g := newGroup(t)
+		links := 1
+		if twoLinks {
+			links = 2
+		}
+		g := newGroup(t, links)
 		if !g.together() {
 			t.Fatal("the group does not deliver without a lie")
 		}

@@ -220,7 +220,7 @@ func (r *reader) sealed(root *Node, k wire.Kind) error {
 	seal := wire.TagBytes
 	switch k {
 	case wire.KindStream:
-	case wire.KindAck, wire.KindNack:
+	case wire.KindAck, wire.KindNack, wire.KindHello:
 		seal += 8
 	default:
 		seal = wire.SealBytes

@@ -284,15 +284,26 @@ profile
   0                 u16
   bytes             bytes    in a request none
 
+hello
+  number            u64      counts the hellos of the sender in the configuration, from 1; the same on all links
+  link              u8       that carries this hello: index in the addresses of the sender's join, below 8
+  0                 u8
+  list_count        u16      not 0
+  lists             link_list*list_count  one for each member, ascending by id
+  padding           bytes    zeros
+
+link_list
+  links             x8       bit i: the sender receives well from link i of the member. 0: the member is to use all links
+
 seal
   tag               byte16
-  nonce             bytes    stream none, ack and nack 8, others 24
+  nonce             bytes    stream none; ack, nack and hello 8; others 24
 ]==]
 
 local proto = Proto("stampede", "Stampede")
 local HEADER, CLEAR = 72, 40 -- bytes of the header, and of what a sealed datagram has of it in the clear
 local kinds = {"stream", "ack", "nack", "join", "beacon", "propose", "answer", "state", "hold",
-	"install", "leave", "probe", "piece", "challenge", "profile"}
+	"install", "leave", "probe", "piece", "challenge", "profile", "hello"}
 local frames = {[0] = "padding", "message", "fragment", "group_set", "stamp", "handoff", "accept"}
 local guarantees = {[0] = "unordered", "fifo", "agreed", "safe"}
 local sizes = {u8 = 1, x8 = 1, u16 = 2, u32 = 4, x32 = 4, u64 = 8, x64 = 8, i64 = 8, byte16 = 16, byte32 = 32}
@@ -430,7 +441,7 @@ local function read_body(tvb, at, stop, tree, kind)
 end
 
 local function read_sealed(tvb, at, stop, tree, kind)
-	local size = kind == 1 and 16 or kind <= 3 and 24 or 40
+	local size = kind == 1 and 16 or (kind <= 3 or kinds[kind] == "hello") and 24 or 40
 	if at + size > stop then error("the seal does not fit") end
 	if stop - size > at then tree:add(all.encrypted, tvb(at, stop - size - at)) end
 	read(tvb, stop - size, stop, tree:add(proto, tvb(stop - size, size), "seal"), "seal")

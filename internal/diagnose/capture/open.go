@@ -74,7 +74,7 @@ func (o *Opener) open(c *cluster, h *wire.Header, b []byte) ([]byte, error) {
 	clear, verdict := c.sealer.Open(bytes.Clone(b))
 	switch verdict {
 	case wire.OK:
-		if x := c.configs[h.Config]; x != nil && (h.Kind == wire.KindAck || h.Kind == wire.KindNack) {
+		if x := c.configs[h.Config]; x != nil && (h.Kind == wire.KindAck || h.Kind == wire.KindNack || h.Kind == wire.KindHello) {
 			x.counter = max(x.counter, binary.LittleEndian.Uint64(b[len(b)-8:]))
 		}
 		wire.PutChecksum(clear)

@@ -10,7 +10,7 @@ import re
 import struct
 import sys
 
-KINDS = ("stream ack nack join join propose answer state hold install leave probe piece challenge profile").split()
+KINDS = ("stream ack nack join join propose answer state hold install leave probe piece challenge profile hello").split()
 FRAMES = "padding message fragment group_set stamp handoff accept".split()
 GUARANTEE, INLINE, CODEC, BATCH, MAY_SKIP = 3, 4, 24, 32, 128
 FLAGS = {"message": GUARANTEE | INLINE, "fragment": GUARANTEE | INLINE | CODEC | BATCH}
@@ -198,6 +198,8 @@ def check_body(name, body):
         require(body["stream"] and body["seq"] and size and body["total"] >= 72 and body["offset"] + size <= body["total"])
     elif name == "challenge":
         require(body["token"])
+    elif name == "hello":
+        require(body["number"] and body["link"] < 8 and body["lists"] and not body["padding"].strip("0"))
     elif name == "profile":
         config(body["proposal"])
         part(body)
