@@ -121,6 +121,7 @@ func (f *simFlags) run(c *cobra.Command, files []string) error {
 	}
 	switch {
 	case f.throughput.on:
+		f.throughput.base.Links = f.search.Shape.Links
 		return f.throughput.run(c, f.hosts, f.search.First)
 	case f.figures:
 		return interruptibly(c.Context(), func() error { return sim.Figures(out) })

@@ -20,6 +20,7 @@ const (
 	MulticastLost Kind = "multicast" // its multicast does not arrive, and its unicast does
 	UnicastLost   Kind = "unicast"   // unicast to or from it does not arrive, and multicast does
 	OneWay        Kind = "one-way"   // of two processors, one does not hear the other; Number is set if it names a third one
+	LinkFails     Kind = "link"      // the link with that Number, from 1, fails between it and the reporting processor
 	Forgery       Kind = "forgery"   // somebody forges datagrams, or a member has a bug
 	Damage        Kind = "damage"    // datagrams are damaged or forged
 	Repeats       Kind = "repeats"   // datagrams arrive twice, or far out of order
@@ -54,6 +55,7 @@ var patterns = []struct {
 	{MulticastLost, regexp.MustCompile(`its multicast does not|repair the multicast`)},
 	{UnicastLost, regexp.MustCompile(`multicast arrives, but not`)},
 	{OneWay, regexp.MustCompile(`processor (\d+) do not hear each other|does not (?:hear|answer) this processor|others hear it`)},
+	{LinkFails, regexp.MustCompile(`link (\d) does not reach`)},
 	{Forgery, regexp.MustCompile(`Somebody forges datagrams|Only a host with the key`)},
 	{Damage, regexp.MustCompile(`was forged or damaged|have wrong checksums`)},
 	{Repeats, regexp.MustCompile(`have arrived twice`)},

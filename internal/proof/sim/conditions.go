@@ -18,7 +18,7 @@ type condition func(w *world) func() bool
 // parse parses
 //
 //	IDS delivered LABEL, IDS in {1,2}, IDS together, IDS down, IDS told KIND,
-//	IDS uses NETWORKS, IDS counts QUANTITY RANGE,
+//	IDS uses NETWORKS, IDS blames NETWORK to ID, IDS counts QUANTITY RANGE,
 //	IDS sent KIND|FRAME [N], IDS received KIND|FRAME [N],
 //	not CONDITION, CONDITION and CONDITION
 func (c *condition) parse(p *parser) {
@@ -59,6 +59,8 @@ func (p *parser) condition() condition {
 		var want networkList
 		want.parse(p)
 		return forAll(ids, func(n *node) bool { return n.data.networks == want.set() })
+	case "blames":
+		return p.blames(ids)
 	case "counts":
 		return p.counts(ids)
 	case "told":

@@ -8,6 +8,7 @@ import (
 
 	"stampede/batch"
 	"stampede/internal/proof/diagnosis"
+	"stampede/internal/protocol/links"
 	"stampede/internal/protocol/member"
 	"stampede/wire"
 )
@@ -48,8 +49,9 @@ type pairRecord struct {
 	// The receiver's newest Ack of its configuration: the time in it, and when it was taken.
 	ackSent, lastAck int64
 
-	state      linkState // what the receiver's status says of the sender
-	stateSince int64
+	state        linkState // what the receiver's status says of the sender
+	stateSince   int64
+	linksFailing [wire.MaxAddresses]int // by link of the receiver: checks in a row at which its status said that it fails
 }
 
 // linkState is what a status claims about the link to another processor.
@@ -86,6 +88,8 @@ func (w *world) recordCarried(n, r *node, p *parcel, stopped bool) {
 		l.longest = q.Longest
 	}
 	l.lost = l.lost || q.Loss > 0 || q.Rate > 0 || !p.net.connects(n, r)
+	path := &p.net.paths[n.i][r.i]
+	path.harmed = path.harmed || stopped || q.Loss+q.Corrupt > 0 || q.Rate > 0 || !p.net.connects(n, r) || !q.carries(p)
 	l.repeats = l.repeats || q.Duplicate+q.Replay+q.Reorder > 0 || len(w.rules) > 0
 	delay := int64(q.Delay+q.Jitter) + max(p.net.ports[r.i].busyUntil-w.Now, 0)
 	if q.Reorder > 0 {
@@ -159,6 +163,13 @@ func (w *world) checkStatus(n *node) {
 		if !s.Present && !s.Left && !s.Waits && s.Refused == "" && (s.Contact > member.Sound || s.Apart != 0) {
 			state = linkState{s.Contact, s.Apart}
 		}
+		for i, link := range s.Links {
+			if l.linksFailing[i]++; !s.Present || !fails(link) {
+				l.linksFailing[i] = 0
+			} else if l.linksFailing[i] > 2 { // for a second
+				w.judgeClaim(n, s.ID, diagnosis.Claim{Kind: diagnosis.LinkFails, Number: int64(i + 1)}, fmt.Sprintf("its status of link %d is %+v", i+1, link))
+			}
+		}
 		if state != l.state {
 			l.state, l.stateSince = state, w.Now
 		}
@@ -167,6 +178,9 @@ func (w *world) checkStatus(n *node) {
 		}
 	}
 }
+
+// fails reports whether package evs takes a link to a member for failed.
+func fails(s links.Status) bool { return !s.Absent && !(s.Arrives && s.Reaches) }
 
 // judgeClaim fails the run if a claim of n about a processor is false.
 func (w *world) judgeClaim(n *node, about wire.ProcessorID, c diagnosis.Claim, text string) {
@@ -201,6 +215,9 @@ func (w *world) isTrue(n, o *node, c diagnosis.Claim) bool {
 		return max(from.unicast, to.unicast, from.rule, to.rule) > 0
 	case diagnosis.OneWay:
 		return w.wasBroken(o, w.node(cmp.Or(wire.ProcessorID(c.Number), n.id)), from.stateSince-int64(w.aftermath()))
+	case diagnosis.LinkFails:
+		paths := w.nets[n.links[c.Number-1]].paths
+		return paths[n.i][o.i].harmed || paths[o.i][n.i].harmed
 	case diagnosis.Damage:
 		return w.coverage.Lies > 0 || anyPair(func(from, _ *pairRecord) bool { return from.damaged })
 	case diagnosis.Repeats:
@@ -249,6 +266,23 @@ func (w *world) isDisturbed(n *node) bool {
 		l := w.pairRecord(o, n)
 		return l.lost || l.damaged || l.slowest > int64(n.set.Detect)/4 || max(l.longest, l.train, l.multicast, l.unicast, l.rule) > 0
 	}) || n.overruns > 0
+}
+
+// blames parses the rest of the condition "IDS blames NETWORK to ID".
+func (p *parser) blames(ids []wire.ProcessorID) condition {
+	var c struct {
+		Network knownNetwork
+		Other   wire.ProcessorID `after:"to"`
+	}
+	p.fieldsOf(&c)
+	return func(w *world) func() bool {
+		return forAll(ids, func(n *node) bool {
+			link := slices.Index(n.links, int(c.Network))
+			return n.up && slices.ContainsFunc(n.core.Others(n.clock.at(w.Now), nil), func(s member.Status) bool {
+				return s.ID == c.Other && 0 <= link && link < len(s.Links) && fails(s.Links[link])
+			})
+		})(w)
+	}
 }
 
 // told parses the rest of the condition "IDS told KIND".

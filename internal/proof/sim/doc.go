@@ -26,6 +26,7 @@
 //	processors 1 2 3            must be the first command
 //	seed 7                      of the random numbers of network and traffic
 //	set NAME VALUE [of IDS]     see below
+//	defaults                    sets the intervals and the datagram size of the product
 //
 //	start IDS                   begins a new life
 //	crash IDS [sending N|after N]
@@ -118,11 +119,12 @@
 //	IDS down
 //	IDS told KIND               it has logged such a diagnosis in this life, such as mtu
 //	IDS uses 1,2                its newest data went on exactly these networks
+//	IDS blames N to ID          its status says that its link on network N fails with ID
 //	IDS counts gap D            since begin, it has never waited longer for the next message of a
 //	                            processor that was sending at intervals then
-//	IDS counts QUANTITY A[..B]  since begin: events (of configurations), switches (of the networks
-//	                            that it uses), warnings, requests (for datagrams), and the
-//	                            datagrams and bytes that it has sent
+//	IDS counts QUANTITY A[..B]  since begin: events (of configurations), switches (its data has
+//	                            left a network), doubled (passes with data on several), warnings,
+//	                            requests (for datagrams), and the datagrams and bytes that it has sent
 //	IDS sent|received KIND|FRAME [N]
 //	                            N of them since the command began
 //	not CONDITION, CONDITION and CONDITION

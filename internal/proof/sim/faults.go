@@ -24,6 +24,7 @@ func init() { // not a literal, because the command when refers to the table
 		"processors": processors{},
 		"seed":       seed{},
 		"set":        set{},
+		"defaults":   defaults{},
 
 		// Processors.
 		"start":       forEach{do: (*world).start},

@@ -64,6 +64,8 @@ func newBody(k wire.Kind) body {
 		return new(wire.Challenge)
 	case wire.KindProbe:
 		return new(wire.Probe)
+	case wire.KindHello:
+		return new(wire.Hello)
 	}
 	return nil
 }

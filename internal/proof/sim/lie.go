@@ -158,6 +158,9 @@ func (g *generator) lie() {
 	liar, as := g.pair()
 	kind := pick(g, "stream", "stream", "stream", "ack", "ack", "ack", "nack", "join", "beacon", "beacon",
 		"propose", "answer", "state", "hold", "install", "leave", "profile", "piece", "challenge", "probe")
+	if g.shape.Links > 1 && g.chance(30) {
+		kind = "hello"
+	}
 	g.writeLie(liar, as, kind, g.changes(newBody(datagramKinds[kind])))
 }
 

@@ -65,8 +65,9 @@ const replayDelay = 500 * time.Millisecond
 
 // path is one direction between two nodes on one network.
 type path struct {
-	own *quality // nil means that of the network
-	cut bool
+	own    *quality // nil means that of the network
+	cut    bool
+	harmed bool // a fault has been able to lose or damage one of its datagrams
 
 	burstEnd int64 // until when it loses everything
 	last     int64 // when the last datagram arrives; the next one does not overtake it
@@ -112,7 +113,7 @@ func (n *network) heal() {
 	n.quality, n.mirrors = quality{Delay: n.quality.Delay, Jitter: n.quality.Jitter}, nil
 	for i := range n.paths {
 		for j := range n.paths[i] {
-			n.paths[i][j] = path{last: n.paths[i][j].last}
+			n.paths[i][j] = path{last: n.paths[i][j].last, harmed: n.paths[i][j].harmed}
 		}
 		n.ports[i] = port{busyUntil: n.ports[i].busyUntil}
 	}

@@ -237,8 +237,10 @@ func (w *world) protocolOf(n *node) member.Config {
 		if s.Listed {
 			c.Expect, c.StartTogether = append(c.Expect, o.id), true
 		}
-		if s.Unicast && o != n {
-			c.Seeds = append(c.Seeds, addressOn(0, o.id))
+		for _, net := range o.links {
+			if s.Unicast && o != n && slices.Contains(n.links, net) {
+				c.Seeds = append(c.Seeds, addressOn(net, o.id))
+			}
 		}
 	}
 	return c

@@ -32,7 +32,7 @@ func keyStreamOf(sealed, clear []byte) (k keyStream) {
 func (w *world) checkNonce(n *node, b, clear []byte) {
 	var h wire.Header
 	wire.ReadHeader(b, &h)
-	if h.Kind == wire.KindAck || h.Kind == wire.KindNack {
+	if h.Kind == wire.KindAck || h.Kind == wire.KindNack || h.Kind == wire.KindHello {
 		n.counter = counterOf(b)
 	}
 	w.coverage.Nonces++
@@ -58,7 +58,7 @@ func tagOf(b []byte, k wire.Kind) [wire.TagBytes]byte {
 	return [wire.TagBytes]byte(b[len(b)-seal.Overhead(k):])
 }
 
-// counterOf returns the counter with which an Ack or Nack was sealed.
+// counterOf returns the counter with which an Ack, Nack or Hello was sealed.
 func counterOf(b []byte) uint64 { return binary.LittleEndian.Uint64(b[len(b)-8:]) }
 
 // opening is a sealed Ack or Nack that a processor has got in one of its lives.

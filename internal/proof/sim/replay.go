@@ -97,7 +97,9 @@ func (g *generator) attackLater() {
 
 func (g *generator) replay(t time.Duration) {
 	text := "replay"
-	if g.chance(70) {
+	if g.shape.Links > 1 && g.chance(30) {
+		text += " hello"
+	} else if g.chance(70) {
 		text += " " + pick(g, "stream", "ack", "nack", "join", "beacon", "propose", "answer", "state", "hold", "install", "leave")
 	}
 	if g.chance(30) {

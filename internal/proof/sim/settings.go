@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/seal"
 	"stampede/wire"
 )
@@ -72,6 +73,19 @@ func (s *settings) clearDatagram() int {
 		return seal.ClearDatagramBytes(int(s.Datagram))
 	}
 	return int(s.Datagram)
+}
+
+// defaults gives all processors the intervals and the size of datagrams that the product has by default.
+type defaults struct{}
+
+func (defaults) declare(s *Script) error {
+	for id, t := range s.settings {
+		t.Datagram, t.Detect = 1472, 300*time.Millisecond
+		t.Heartbeat, t.Beacon = core.DefaultIntervals(t.Detect)
+		t.Join, t.Grace, t.Retry, t.Ack, t.RoundTrip = t.Heartbeat, 0, 0, 0, 0
+		s.settings[id] = t
+	}
+	return nil
 }
 
 // set changes one setting of all processors or some: set window 3 of 1 2

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -14,9 +15,10 @@ import (
 // tally is what a processor has done since begin.
 type tally struct {
 	events    int64 // configuration events
-	switches  int64 // changes of the networks that carry its data
+	switches  int64 // times that its data has left a network
+	doubled   int64 // passes that sent new data on several networks
 	warnings  int64 // problems that it has reported
-	requests  int64 // datagrams that it has requested, counted for each Nack on each link
+	requests  int64 // datagrams that it has requested
 	datagrams int64 // sent
 	bytes     int64 // sent
 
@@ -25,7 +27,7 @@ type tally struct {
 }
 
 // quantities names what tally.values returns.
-var quantities = []string{"gap", "events", "switches", "warnings", "requests", "datagrams", "bytes"}
+var quantities = []string{"gap", "events", "switches", "doubled", "warnings", "requests", "datagrams", "bytes"}
 
 // values returns the quantities. A gap that still lasts counts, unless its sender has ended or has sent all.
 func (t *tally) values(now int64) []int64 {
@@ -35,7 +37,7 @@ func (t *tally) values(now int64) []int64 {
 			gap = max(gap, now-last)
 		}
 	}
-	return []int64{gap, t.events, t.switches, t.warnings, t.requests, t.datagrams, t.bytes}
+	return []int64{gap, t.events, t.switches, t.doubled, t.warnings, t.requests, t.datagrams, t.bytes}
 }
 
 // beginTally starts to count anew. Gaps are measured for the processors that are sending at intervals.
@@ -99,6 +101,7 @@ func (p *parser) counts(ids []wire.ProcessorID) condition {
 type dataLinks struct {
 	config, seq uint64 // identify that datagram
 	networks    uint8  // as bits
+	settled     uint8  // the same at the last switch. A network that is added for a while does not count
 	inPass      uint8  // the same for a datagram of the running pass; 0 = there is none
 }
 
@@ -120,9 +123,15 @@ func (w *world) endData(n *node) {
 	if d.inPass == 0 {
 		return
 	}
-	if d.networks != 0 && d.networks != d.inPass {
+	if d.inPass&(d.inPass-1) != 0 {
+		n.tally.doubled++
+	}
+	if d.settled = cmp.Or(d.settled, d.inPass); d.settled&^d.inPass != 0 {
+		d.settled = d.inPass
 		n.tally.switches++
 		w.coverage.Switches++
+	}
+	if d.networks != d.inPass && len(n.links) > 1 {
 		w.log("%v sends its data on the networks %03b", n, d.inPass)
 	}
 	d.networks, d.inPass = d.inPass, 0

@@ -14,13 +14,13 @@ import (
 
 // host is a processor with its loop, its application, its socket and its link.
 type host struct {
-	id      wire.ProcessorID
-	address netip.AddrPort
-	core    *core.Core
-	queue   *core.Queue
-	out     *batch.SendBatch
-	body    []byte // of each of its messages
-	crashed bool
+	id        wire.ProcessorID
+	addresses []netip.AddrPort // of its links
+	core      *core.Core
+	queue     *core.Queue
+	out       *batch.SendBatch
+	body      []byte // of each of its messages
+	crashed   bool
 
 	sends       bool
 	nextMessage int64   // at a rate: when it is due
@@ -83,7 +83,7 @@ func (w *world) start(h *host) {
 	packing := batch.PackerConfig{DatagramBytes: datagram, MaxMessage: longest, QueueBytes: queueBytes}
 	c := member.Config{
 		Self: wire.Member{ID: h.id, Incarnation: 1}, Cluster: 3,
-		Addresses: []netip.AddrPort{h.address}, NoCheck: w.stopwatch == nil && !w.Timed,
+		Addresses: h.addresses, NoCheck: w.stopwatch == nil && !w.Timed,
 		FailureTimeout: w.failureTimeout(), JoinInterval: 20 * ms, BeaconInterval: 150 * ms,
 		Timers: order.Timers{Heartbeat: 20 * ms},
 	}

@@ -40,10 +40,9 @@ func newWorld(r Run, c *Costs, stopwatch func() int64, tick int64) *world {
 	w.wires = batch.NewArena(w.memory(wireBytes))
 	shared := &cores{free: r.Shared}
 	for i := range r.Hosts {
-		h := &host{
-			id:      wire.ProcessorID(i + 1),
-			address: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)}), 7000),
-			cores:   &cores{free: 1}, body: make([]byte, r.Size),
+		h := &host{id: wire.ProcessorID(i + 1), cores: &cores{free: 1}, body: make([]byte, r.Size)}
+		for link := range max(r.Links, 1) {
+			h.addresses = append(h.addresses, netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, byte(link), byte(i >> 8), byte(i)}), 7000))
 		}
 		if r.Shared > 0 {
 			h.cores = shared
@@ -57,7 +56,7 @@ func newWorld(r Run, c *Costs, stopwatch func() int64, tick int64) *world {
 	if r.Acquainted {
 		for _, h := range w.hosts {
 			for _, other := range w.hosts {
-				h.core.Introduce(other.core.Self(), other.address)
+				h.core.Introduce(other.core.Self(), other.addresses[0])
 			}
 		}
 	}
@@ -227,7 +226,7 @@ func (w *world) copyTrain(h *host, t *batch.Train, first, count int) *train {
 			b = append(b, part...)
 		}
 	}
-	tr.arrival.Bytes, tr.arrival.From = b, h.address
+	tr.arrival.Bytes, tr.arrival.From, tr.arrival.Link = b, h.addresses[t.Link], t.Link
 	if count > 1 {
 		tr.arrival.SegmentBytes = t.SegmentBytes
 	}
@@ -267,7 +266,7 @@ func (w *world) delay() int64 {
 // switch does not wait for the end of a train.
 func (w *world) forward(from *host, t *train) {
 	for _, r := range w.hosts {
-		if r == from || t.to.IsValid() && t.to != r.address {
+		if r == from || t.to.IsValid() && t.to != r.addresses[t.arrival.Link] {
 			continue
 		}
 		if w.Port > 0 && float64(r.linkIn-w.Now)*w.Link/8e9 > float64(w.Port) {

@@ -36,6 +36,7 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/protocol/core"
+	"stampede/wire"
 )
 
 // Run describes what to compute. The zero value of a field that has a default means the
@@ -54,6 +55,9 @@ type Run struct {
 	Seed    uint64  `json:"seed"`                    // of the times at which hosts start, and begin to send
 	Warmup  int64   `json:"warmup_ns"`               // default 50 ms; if idle 300 ms
 	Measure int64   `json:"measured_ns"`             // default 100 ms; if idle 600 ms
+
+	// Links is the number of networks; 0 = 1. The links of a host share one rate and one socket buffer.
+	Links int `json:"links,omitempty"`
 
 	// The load is a flood of AGREED messages, unless:
 	Idle bool    `json:"idle,omitempty"`       // nobody sends
@@ -122,6 +126,7 @@ func (r Run) Check() error {
 		{"window", r.Window, 576, 1 << 30},
 		{"receive buffer", r.Buffer, 4096, 1 << 30},
 		{"switch buffer", r.Port, 0, 1 << 30},
+		{"links", r.Links, 0, wire.MaxAddresses},
 		{"shared-cores", r.Shared, 0, maxHosts},
 	} {
 		if f.v < f.min || f.v > f.max {
