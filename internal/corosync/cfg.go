@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"stampede/evs"
 	"stampede/internal/corosync/abi"
 )
 
@@ -156,14 +157,23 @@ func (s *Service) nodeStatus(id uint32) abi.Record {
 	if theirs == nil {
 		return abi.Answer(abi.ErrNotExist)
 	}
-	a := abi.Answer(abi.OK, abi.Bool(reachable))
+	a, states := abi.Answer(abi.OK, abi.Bool(reachable)), s.p.Stats().Links
 	for link := range abi.MaxLinks {
 		if link < min(len(own), len(theirs)) && own[link].IsValid() && theirs[link].IsValid() {
-			a.Words = append(a.Words, 1, abi.Bool(reachable), uint32(s.p.Config().MTU))
+			connected := reachable && (id == s.NodeID() || isConnected(states, own[link], id))
+			a.Words = append(a.Words, 1, abi.Bool(connected), uint32(s.p.Info().DatagramBytes))
 			a.Data = append(a.Data, own[link].String()+"\x00"+theirs[link].String()+"\x00"...)
 		} else {
 			a.Words, a.Data = append(a.Words, 0, 0, 0), append(a.Data, 0, 0)
 		}
 	}
 	return a
+}
+
+// isConnected reports whether the link on which this host has an address works in both directions with another member.
+func isConnected(links []evs.LinkState, own netip.Addr, member uint32) bool {
+	return len(links) <= 1 || slices.ContainsFunc(links, func(l evs.LinkState) bool {
+		return l.Address.Addr().WithZone("") == own.WithZone("") &&
+			slices.ContainsFunc(l.Members, func(m evs.LinkMember) bool { return uint32(m.ID) == member && m.Arrives && m.Reaches })
+	})
 }

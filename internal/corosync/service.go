@@ -278,7 +278,7 @@ func (s *Service) receive() {
 			for _, m := range e.GroupChange.Members {
 				members = append(members, uint32(m.Processor.ID))
 			}
-		case e.Kind == evs.Regular:
+		case e.Kind == evs.Regular && slices.Contains(members, s.NodeID()): // otherwise the daemon is leaving
 			s.Do(func() { s.enter(e.Config, members) })
 		case e.Kind == evs.Deliver:
 			s.Do(func() { s.deliver(uint32(e.Sender), e.Payload) })
@@ -296,7 +296,7 @@ func (s *Service) enter(c *evs.ConfigChange, services []uint32) {
 	before, next := s.ring, Ring{Seq: c.ID.Epoch}
 	joined := nodeIDs(c.Joined)
 	for _, id := range nodeIDs(c.Members) {
-		if slices.Contains(services, id) || id == s.NodeID() {
+		if slices.Contains(services, id) {
 			next.Members = append(next.Members, id)
 			if slices.Contains(joined, id) || !slices.Contains(before.Members, id) {
 				next.Joined = append(next.Joined, id)
