@@ -116,12 +116,12 @@ func socketError(err error) error {
 		field = "Socket.ReceiveBufferBytes"
 	case "Batch":
 		field = "Socket.ReceiveBatch"
-	case "Bind", "Interface", "Peers":
+	case "Bind", "Interface", "Peers", "Links":
 	default:
 		field = "Socket." + field
 	}
 	if indexed {
-		field += "[" + index
+		field += "[" + strings.Replace(index, ".Group", ".Multicast", 1)
 	}
 	return &ConfigError{Field: "Config." + field, Reason: about.Err.Error(), Err: about.Err}
 }

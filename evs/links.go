@@ -1,6 +1,9 @@
 package evs
 
 import (
+	"cmp"
+	"errors"
+	"fmt"
 	"net/netip"
 	"time"
 
@@ -18,9 +21,33 @@ type Link struct {
 	Multicast netip.AddrPort // default: Config.Multicast
 }
 
-// LinkedNetwork is a Network with several links, which Config.Links needs. It sends each train on the
-// link that the train names, and names the link of each arrival. Any goroutine may call the methods
-// below; sock.Socket describes them.
+// onLink returns c as if k were its only link.
+func (c Config) onLink(k Link) *Config {
+	c.Bind, c.BindName, c.Interface, c.Multicast, c.Links = k.Bind, k.BindName, k.Interface, cmp.Or(k.Multicast, c.Multicast), nil
+	return &c
+}
+
+// socketLinks returns Links with the addresses of their names.
+func (c *Config) socketLinks() (all []sock.Link, err error) {
+	for i, k := range c.Links {
+		one := c.onLink(k)
+		if err := one.findBind(); err != nil {
+			if e, ok := errors.AsType[*ConfigError](err); ok {
+				e.Field = fmt.Sprintf("Config.Links[%d].BindName", i)
+			}
+			return nil, err
+		}
+		if !one.Bind.IsValid() && c.Bind.Addr().Unmap().Is6() {
+			one.Bind = netip.AddrPortFrom(netip.IPv6Unspecified(), 0)
+		}
+		all = append(all, sock.Link{Bind: one.Bind, Group: one.Multicast, Interface: k.Interface})
+	}
+	return all, nil
+}
+
+// LinkedNetwork is a Network that can have several links. With Config.Links, Config.Network must be one, and
+// its links count. It sends each train on the link that the train names, and names the link of each arrival.
+// Any goroutine may call the methods below; sock.Socket describes them.
 type LinkedNetwork interface {
 	Network
 	Links() []sock.LinkInfo
@@ -39,8 +66,11 @@ type LinkState struct {
 	Trouble string `json:"trouble,omitempty"`
 	// Data is set if this processor sends its messages on the link.
 	Data bool `json:"data"`
-	// Members are the other members, ascending by ID. A processor with one link lists none.
+	// Members are the other members that have this link, ascending by ID. A processor with one link lists none.
 	Members []LinkMember `json:"members,omitempty"`
+
+	affected string // IDs of the members for which the link has failed
+	advice   string // Trouble and its cure
 }
 
 // LinkMember is the state of a link between this processor and another member.
@@ -58,6 +88,6 @@ type LinkMember struct {
 	Later time.Duration `json:"later_ns"`
 	// LastHeard is when the link last brought a datagram of the member. It is the zero time if it never has.
 	LastHeard time.Time `json:"last_heard,omitzero"`
-	// Data is set if the member's messages arrive on this link.
+	// Data is set if this processor sends its messages to the member on this link.
 	Data bool `json:"data"`
 }

@@ -44,6 +44,8 @@ type loop struct {
 	soleOnHost  bool             // no other member of the configuration is on this host; see anyOnThisHost
 	lastMembers []netip.AddrPort // the addresses for which soleOnHost was computed
 
+	routes map[netip.Addr]int // results of LinkedNetwork.LinkTo; -1 = no link leads to the address
+
 	keyChange      uint32 // number of the last change of keys that this processor knows of
 	nextKeyWarning int64  // when followKeys may warn again
 	dropped        []seal.ID
@@ -51,6 +53,7 @@ type loop struct {
 }
 
 func (l *loop) init(p *Processor, mc member.Config) (err error) {
+	l.routes = map[netip.Addr]int{}
 	l.core = core.New(core.Config{
 		Member: mc, Sealer: l.sealer, MaxSegments: p.facts.MaxSegments, MaxTrainBytes: p.facts.MaxTrainBytes,
 	}, &p.mem.Memory, p.now())
@@ -74,6 +77,12 @@ func (l *loop) key() string {
 
 // now is the loop's clock in ns.
 func (p *Processor) now() int64 { return int64(time.Since(p.start)) + 1 }
+
+// wallTime converts a time of the loop's clock. It starts from now, not from p.start, because the host
+// may have set its clock since.
+func (p *Processor) wallTime(now time.Time, t int64) time.Time {
+	return now.Add(time.Duration(t) - now.Sub(p.start))
+}
 
 // run is the loop's goroutine.
 func (p *Processor) run() {
@@ -203,10 +212,10 @@ func (p *Processor) step(now int64) error {
 	if begun {
 		p.growReassembly(len(c.Session().Members()))
 		p.publishOthers(now) // before anybody learns of the configuration
-		if !p.cfg.Multicast.IsValid() {
-			p.net.SetPeers(c.MemberAddresses())
-		} else {
+		if p.cfg.Multicast.IsValid() {
 			p.updateSoleOnHost(c.MemberAddresses())
+		} else if p.linked == nil { // with several links the protocol names each address
+			p.net.SetPeers(c.MemberAddresses())
 		}
 	}
 	if len(out.Trains) == 0 {
@@ -319,7 +328,7 @@ func (p *Processor) begin(e *ConfigChange, peers []netip.AddrPort) {
 	p.current, p.transition = e, nil
 	p.addresses = p.addresses[:0]
 	for _, m := range e.Members {
-		at := p.facts.Local
+		at := p.net.Info().Local
 		if m.ID != p.cfg.ID {
 			at, peers = peers[0], peers[1:]
 		}

@@ -27,7 +27,7 @@ func (p *Processor) others() (list []OtherProcessor, present int) {
 			Measured: Measured{RoundTrip: time.Duration(k.Measured.RoundTrip), Datagrams: k.Measured.Datagrams, Lost: k.Measured.Lost, Lag: k.Measured.Lag}}
 		o.Expected = slices.Contains(s.expect.IDs, o.ID)
 		if k.LastHeard != 0 {
-			o.LastHeard = now.Add(time.Duration(k.LastHeard) - now.Sub(p.start)) // not p.start.Add: the host may have set its clock since
+			o.LastHeard = p.wallTime(now, k.LastHeard)
 		}
 		if o.Present && (o.Expected || len(s.expect.IDs) == 0) {
 			present++

@@ -57,6 +57,10 @@ func Listen(c Config) (*sock.Socket, error) {
 	if err := c.findBind(); err != nil {
 		return nil, err
 	}
+	links, err := c.socketLinks()
+	if err != nil {
+		return nil, err
+	}
 	datagram := 0
 	if c.MTU != 0 {
 		datagram = c.MTU - c.headers()
@@ -70,14 +74,14 @@ func Listen(c Config) (*sock.Socket, error) {
 		peers, lookupErr = c.LookUpPeers(context.Background())
 		peers = c.routePeers(peers, lookupErr == nil)
 	}
-	// Arrivals stay in the memory that they were received into.
-	arena, err := mapped.take(c.Limits.HistoryBytes + spare*core.SpareChunks*batch.ChunkBytes)
+	// Arrivals stay in the memory that they were received into. An idle link keeps its spare chunks, too.
+	arena, err := mapped.take(c.Limits.HistoryBytes + (spare+len(links))*core.SpareChunks*batch.ChunkBytes)
 	if err != nil {
 		return nil, err
 	}
 	o := &c.Socket
 	s, err := sock.Open(sock.Config{
-		Kind: sock.Kind(o.Kind), Bind: c.Bind, Group: c.Multicast, Interface: c.Interface, Peers: peers,
+		Kind: sock.Kind(o.Kind), Bind: c.Bind, Group: c.Multicast, Interface: c.Interface, Peers: peers, Links: links,
 		TTL: o.TTL, DatagramBytes: datagram, ReceiveBufferBytes: o.ReceiveBufferBytes,
 		Arena: batch.NewArena(arena),
 		GSO:   sock.Switch(o.GSO), GRO: sock.Switch(o.GRO), Runt: sock.Switch(o.Runt),

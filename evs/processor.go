@@ -30,6 +30,7 @@ import (
 type Processor struct {
 	cfg           Config
 	net           Network
+	linked        LinkedNetwork // net, if it has several links; nil otherwise
 	facts         sock.Info
 	self          Member
 	mem           *memory
@@ -105,15 +106,17 @@ func (p *Processor) Start(ctx context.Context) error {
 	if p.started.Swap(true) {
 		return ErrStarted
 	}
+	if p.linked != nil {
+		go p.watchLinks(p.loop.core.Config.Member.Addresses)
+	} else if n, ok := p.net.(hostNetwork); ok && !p.facts.Loopback {
+		go p.watchHost(n)
+	}
 	go p.run()
 	if !p.polling.simulated {
 		go p.boundStops()
 	}
 	if p.logs.Enabled(context.Background(), slog.LevelWarn) {
 		go p.reportMissing()
-	}
-	if n, ok := p.net.(hostNetwork); ok && !p.facts.Loopback {
-		go p.watchHost(n)
 	}
 	if !p.cfg.Multicast.IsValid() {
 		p.followNames()
@@ -123,7 +126,7 @@ func (p *Processor) Start(ctx context.Context) error {
 
 func newProcessor(c Config, network Network) (*Processor, error) {
 	p := &Processor{
-		cfg: c, net: network, facts: network.Info(), start: time.Now(),
+		cfg: c, net: network, linked: severalLinks(network), facts: network.Info(), start: time.Now(),
 		self:   Member{ID: c.ID, Incarnation: uint64(time.Now().UnixNano())},
 		logs:   logqueue.New(cmp.Or(c.Logger, slog.New(logqueue.Default)).Handler()),
 		formed: make(chan struct{}), failed: make(chan struct{}), left: make(chan struct{}), done: make(chan struct{}),
@@ -153,7 +156,7 @@ func newProcessor(c Config, network Network) (*Processor, error) {
 	p.stats.key, p.stats.expect = p.loop.key(), c.Expect
 	p.publishOthers(p.now())
 	p.log("opened", "id", c.ID, "incarnation", p.self.Incarnation, "cluster", c.Cluster, "expect", c.Expect.Count, "start_together", c.StartTogether,
-		"local", p.facts.Local, "group", p.facts.Group, "peers", len(c.Peers)+len(c.PeerNames), "datagram", p.facts.DatagramBytes,
+		"local", p.facts.Local, "links", len(p.linkInfos()), "group", p.facts.Group, "peers", len(c.Peers)+len(c.PeerNames), "datagram", p.facts.DatagramBytes,
 		"gso", p.facts.GSO, "gro", p.facts.GRO, "raw", p.facts.Kind == sock.Raw, "ring", p.facts.Kind == sock.Ring, "receive_buffer", p.facts.ReceiveBufferBytes,
 		"window", c.Limits.WindowBytes, "history", c.Limits.HistoryBytes, "max_message", c.Limits.MaxMessageBytes, "wait", p.facts.Wait,
 		"detect", c.FailureTimeout, "heartbeat", c.Protocol.HeartbeatInterval, "key", p.stats.key)
@@ -199,7 +202,9 @@ func (p *Processor) memberConfig() member.Config {
 		Datagram: datagram, MaxMessage: c.Limits.MaxMessageBytes, Window: c.Limits.WindowBytes, History: c.Limits.HistoryBytes,
 		ReceiveBuffer: f.ReceiveBufferBytes, Charge: f.Charge.Datagram,
 	}.Apply(&mc)
-	if f.Local.IsValid() {
+	if p.linked != nil {
+		mc.Addresses, mc.Route = p.linkAddresses(), p.linkTo
+	} else if f.Local.IsValid() {
 		mc.Addresses = []netip.AddrPort{f.Local}
 	}
 	return mc

@@ -60,6 +60,7 @@ type Stats struct {
 // Stats returns the present numbers. They are a few milliseconds old at most, or, if the
 // processor is idle, Protocol.HeartbeatInterval. While a busy program polls, they can be 30 ms old.
 func (p *Processor) Stats() Stats {
+	infos := p.linkInfos()
 	p.stats.mu.Lock()
 	defer p.stats.mu.Unlock()
 	s := &p.stats.counters
@@ -75,12 +76,14 @@ func (p *Processor) Stats() Stats {
 		SendQueueBytes: s.Queues.Bytes, SendQueueFull: s.Queues.Full, Waiting: s.Queues.Waiting,
 		UnreceivedMessages: s.Queues.Events, UnreceivedBytes: s.Queues.EventBytes,
 	}
-	all.Links = []LinkState{{Link: 1, Interface: p.facts.Interface, Address: p.facts.Local, Data: true}}
+	for i := range infos {
+		all.Links = append(all.Links, p.linkState(i, &infos[i]))
+	}
 	facts := p.facts
 	facts.Peers += len(p.cfg.PeerNames)
 	h := p.stats.hints
 	h.isNew, h.noKey = time.Since(p.start) < settleTime, !p.cfg.sealed() && !p.cfg.Insecure
-	all.Advice = all.advise(&facts, h)
+	all.Advice = all.withLinkAdvice(all.advise(&facts, h))
 	return all
 }
 

@@ -5,7 +5,7 @@
 //	evs.New(evs.Config{ID: 1, Network: h.Open(address1, nil)})
 //	evs.New(evs.Config{ID: 2, Network: h.Open(address2, nil)})
 //
-// Hub.Carry can lose, delay, change and repeat datagrams.
+// Hub.Carry can lose, delay, change and repeat datagrams. A port can have several links: see Port.SetLinks.
 package hub
 
 import (
@@ -55,6 +55,7 @@ type Port struct {
 	waited  bool        // since the last pass; only the loop uses it
 
 	// Under hub.mu, times in ns since 1970:
+	links   []netip.AddrPort // address on each link; invalid = the link is closed
 	peers   []netip.AddrPort // nil = all ports
 	queue   []arrival        // by time
 	waiting bool             // in Wait
@@ -79,7 +80,7 @@ func (h *Hub) Open(address netip.AddrPort, react func() time.Duration) *Port {
 	if react == nil {
 		react = func() time.Duration { return 0 }
 	}
-	p := &Port{hub: h, address: address, react: react, timer: time.NewTimer(never), woken: never}
+	p := &Port{hub: h, address: address, links: []netip.AddrPort{address}, react: react, timer: time.NewTimer(never), woken: never}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if i, found := h.find(address); found {
@@ -100,12 +101,19 @@ func (h *Hub) Deliver(from, to netip.AddrPort, datagram []byte, delay time.Durat
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	i, found := h.find(to)
-	if !found || h.ports[i].err != nil || len(h.ports[i].queue) >= maxQueue {
+	if !found {
+		i = slices.IndexFunc(h.ports, func(p *Port) bool { return slices.Contains(p.links, to) })
+	}
+	if i < 0 {
 		return
 	}
 	p := h.ports[i]
+	link := slices.Index(p.links, to)
+	if link < 0 || p.err != nil || len(p.queue) >= maxQueue {
+		return
+	}
 	// Each has its own copy, because a processor opens sealed datagrams in their memory.
-	a := arrival{batch.Received{Bytes: slices.Clone(datagram), From: from}, time.Now().Add(delay).UnixNano()}
+	a := arrival{batch.Received{Bytes: slices.Clone(datagram), From: from, Link: uint8(link)}, time.Now().Add(delay).UnixNano()}
 	k, _ := slices.BinarySearchFunc(p.queue, a, func(x, a arrival) int {
 		return cmp.Or(cmp.Compare(x.at, a.at), x.From.Compare(a.From), -1) // after those of the same sender and time
 	})
@@ -118,30 +126,37 @@ func (p *Port) Simulated() {}
 
 // Send implements evs.Network.
 func (p *Port) Send(b *batch.SendBatch) error {
-	p.hub.mu.Lock()
-	all := p.peers
-	if all == nil {
-		for _, q := range p.hub.ports {
-			all = append(all, q.address)
-		}
-	}
-	p.hub.mu.Unlock()
 	for i := range b.Trains {
 		t := &b.Trains[i]
-		to := all
-		if t.To.IsValid() {
-			to = []netip.AddrPort{t.To}
-		}
+		from, to := p.way(t)
 		for k := range t.Count {
 			datagram := slices.Concat(b.Datagram(t, k, nil)...)
 			for _, a := range to {
-				if a != p.address {
-					p.hub.carry(p.address, a, datagram)
+				if a != from && from.IsValid() {
+					p.hub.carry(from, a, datagram)
 				}
 			}
 		}
 	}
 	return nil
+}
+
+// way returns the source and the destinations of a train. Multicast reaches the link with the same
+// number at all ports.
+func (p *Port) way(t *batch.Train) (from netip.AddrPort, to []netip.AddrPort) {
+	p.hub.mu.Lock()
+	defer p.hub.mu.Unlock()
+	if from = p.links[t.Link]; t.To.IsValid() {
+		return from, []netip.AddrPort{t.To}
+	} else if p.peers != nil {
+		return from, p.peers
+	}
+	for _, q := range p.hub.ports {
+		if int(t.Link) < len(q.links) && q.links[t.Link].IsValid() {
+			to = append(to, q.links[t.Link])
+		}
+	}
+	return from, to
 }
 
 func (h *Hub) carry(from, to netip.AddrPort, datagram []byte) {
@@ -252,6 +267,34 @@ func (p *Port) Info() sock.Info {
 		ReceiveBufferBytes: maxQueue * datagramBytes, Charge: sock.Charge{Small: datagramBytes, Datagram: datagramBytes},
 	}
 }
+
+// SetLinks sets the port's address on each link; an invalid one closes the link. The number of links
+// must not change after evs.New.
+func (p *Port) SetLinks(addresses ...netip.AddrPort) {
+	p.hub.mu.Lock()
+	defer p.hub.mu.Unlock()
+	p.links = slices.Clone(addresses)
+}
+
+// Links implements evs.LinkedNetwork.
+func (p *Port) Links() (all []sock.LinkInfo) {
+	p.hub.mu.Lock()
+	defer p.hub.mu.Unlock()
+	for _, a := range p.links {
+		k := sock.LinkInfo{Info: p.Info()}
+		if k.Local = a; !a.IsValid() {
+			k.Err = net.ErrClosed
+		}
+		all = append(all, k)
+	}
+	return all
+}
+
+// LinkTo implements evs.LinkedNetwork. A hub has no routes.
+func (p *Port) LinkTo(netip.Addr) (int, bool) { return 0, false }
+
+// CheckLinks implements evs.LinkedNetwork. Only SetLinks changes the links.
+func (p *Port) CheckLinks() {}
 
 // Close implements evs.Network.
 func (p *Port) Close() error {
