@@ -147,8 +147,8 @@ func (f *checkFlags) config(flags *pflag.FlagSet) (*conf.Settings, evs.Config, e
 	if p.ID == 0 { // it does not matter to the machine
 		p.ID = slices.Max(append(slices.Clone(p.Expect.IDs), 1)) // one of those that are expected
 	}
-	if f.settings.path(flags) == "" && s.Bind == "" && !p.Multicast.IsValid() && len(s.Peers) == 0 {
-		p.Multicast, p.Insecure = exampleGroup, p.Insecure || p.KeyFile == ""
+	if f.settings.path(flags) == "" && len(s.Bind)+len(s.Multicast)+len(s.Peers) == 0 {
+		s.Multicast, p.Insecure = append(s.Multicast, exampleGroup), p.Insecure || p.KeyFile == ""
 	}
 	c, _ := s.Config()
 	resolved, _ := c.Resolve()

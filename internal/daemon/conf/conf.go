@@ -22,8 +22,10 @@ import (
 
 // Settings are the values of all keys, and where each is from.
 type Settings struct {
-	Processor      evs.Config // a zero field has its default; Config adds Bind and Peers
-	Bind           Address
+	Processor      evs.Config // a zero field has its default; Config adds the links and Peers
+	Bind           PerLink[Address]
+	Interface      PerLink[string]
+	Multicast      PerLink[netip.AddrPort]
 	Peers          []Address
 	Transport      Transport
 	NoCheck        bool
@@ -49,8 +51,8 @@ var keys = []key{
 	{"start-together", "Processor.StartTogether"},
 	{"bind", "Bind"},
 	{"transport", "Transport"},
-	{"multicast", "Processor.Multicast"},
-	{"interface", "Processor.Interface"},
+	{"multicast", "Multicast"},
+	{"interface", "Interface"},
 	{"ttl", "Processor.Socket.TTL"},
 	{"peers", "Peers"},
 	{"key", "Processor.KeyFile"},
@@ -286,7 +288,7 @@ func (s *Settings) EnvironmentFrom(source string, environ []string) error {
 // other; CheckProcessor reports all mistakes.
 func (s *Settings) Config() (evs.Config, error) {
 	c := s.Processor
-	c.Bind, c.BindName = s.Bind.split()
+	err := s.setLinks(&c)
 	for _, p := range s.Peers {
 		if at, name := p.split(); name == "" {
 			c.Peers = append(c.Peers, at)
@@ -307,10 +309,8 @@ func (s *Settings) Config() (evs.Config, error) {
 		return c, s.wrong("transport", `"multicast" needs the key multicast, an IP multicast address and port`)
 	case s.Transport == Unicast && len(s.Peers) == 0:
 		return c, s.wrong("transport", `"unicast" needs the key peers, the addresses of the others`)
-	case s.Transport == Unicast:
-		c.Multicast = netip.AddrPort{}
 	}
-	return c, nil
+	return c, err
 }
 
 // CheckProcessor reports a mistake in the settings of the processor, as far as it can be
@@ -320,11 +320,8 @@ func (s *Settings) CheckProcessor() error {
 	if err != nil {
 		return err
 	}
-	if m := c.Multicast; m.IsValid() && (!m.Addr().Unmap().IsMulticast() || m.Port() == 0) {
-		return s.wrong("multicast", "%v is not a multicast address and port, such as 239.192.7.1:5500", m)
-	}
-	if c.Bind.IsValid() && c.Bind.Addr().Unmap().IsMulticast() {
-		return s.wrong("bind", "%v is a multicast address: use an address of this machine", c.Bind)
+	if err := s.checkLinks(); err != nil {
+		return err
 	}
 	for _, p := range c.Peers {
 		if a := p.Addr().Unmap(); a.IsUnspecified() || a.IsMulticast() || p.Port() == 0 {
@@ -348,8 +345,11 @@ func (s *Settings) Locate(err error) error {
 	about := (*evs.ConfigError)(nil)
 	if errors.As(err, &about) {
 		field := strings.TrimPrefix(about.Field, "Config.")
+		if rest, ok := strings.CutPrefix(field, "Links["); ok {
+			_, field, _ = strings.Cut(rest, "].")
+		}
 		switch field, _, _ = strings.Cut(field, "["); field {
-		case "BindName":
+		case "BindName", "Links":
 			field = "Bind"
 		case "PeerNames":
 			field = "Peers"
@@ -392,10 +392,11 @@ type Value struct {
 // value means that the machine decides.
 func (s *Settings) Values() (all []Value) {
 	resolved := *s
-	resolved.Processor, _ = s.Processor.Resolve() // Check reports the error
-	if c, _ := s.Config(); s.Bind == "" {
+	resolved.Processor.Multicast = s.Multicast.of(0)
+	resolved.Processor, _ = resolved.Processor.Resolve() // Check reports the error
+	if c, _ := s.Config(); len(s.Bind) == 0 && len(c.Links) == 0 {
 		c, _ = c.Resolve()
-		resolved.Bind = Address(c.Bind.String())
+		resolved.Bind = PerLink[Address]{Address(c.Bind.String())}
 	}
 	for _, k := range keys {
 		all = append(all, Value{k.name, plain(resolved.field(k.name)), s.Origin(k.name)})

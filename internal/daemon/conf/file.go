@@ -192,20 +192,27 @@ func (f *file) value(v reflect.Value, n *unstable.Node) error {
 		return errNeeds(kind, n)
 	}
 	switch {
-	case n.Kind == unstable.Array && kind == "list":
+	case n.Kind == unstable.Array && (kind == "list" || isPerLink(v.Type())):
 		var list []reflect.Value
 		for it := n.Children(); it.Next(); {
 			entry := reflect.New(v.Type().Elem()).Elem()
 			if err := f.value(entry, it.Node()); err != nil {
 				return err
 			}
-			if entry.IsZero() && (entry.Kind() == reflect.Struct || kindOf(entry.Type()) == "address") {
+			if entry.IsZero() && (entry.Kind() == reflect.Struct || kindOf(entry.Type()) == "address" || isPerLink(v.Type())) {
 				return errors.New("the list has an empty entry")
 			}
 			list = append(list, entry)
 		}
 		v.Set(reflect.Append(reflect.MakeSlice(v.Type(), 0, len(list)), list...))
 		return nil
+	case n.Kind == unstable.String && isPerLink(v.Type()) && text != "": // one value, also if it has commas
+		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
+		err := setText(v.Index(0), text)
+		if err != nil && strings.Contains(text, ",") {
+			err = fmt.Errorf(`%w; write several as a list: ["…", "…"]`, err)
+		}
+		return err
 	case n.Kind == unstable.Integer && (kind == "number" || kind == "user" || kind == "group"):
 		number, err := strconv.ParseInt(text, 0, 64) // TOML has hexadecimal numbers, and underscores
 		if err != nil {

@@ -64,6 +64,8 @@ func FuzzFile(f *testing.F) {
 	}
 	f.Add(example)
 	for _, text := range []string{all, "id = 1\n[daemon]\nhold-users = [0, \"root\"]\n", "daemon = {max-clients = 3}", "id = 0x1_0\nbind = \"x\"\n",
+		"id = 7\ninsecure = true\nbind = ['10.0.0.7:1', '10.0.1.7:1']\ninterface = ['a', 'b,c']\nmulticast = ['239.1.2.3:4', '239.1.2.4:4']",
+		"id = 7\ninterface = ['a', 'b']\nmulticast = '239.1.2.3:4'",
 		"cluster = \"c\"\nid = 7\nexpect = [7]", "id = 7\nbind = \"10.0.0.7:1\"\nmulticast = \"239.1.2.3:4\"\n"} { // the last one lacks a key
 		f.Add([]byte(text))
 	}

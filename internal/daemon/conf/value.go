@@ -287,6 +287,10 @@ func setText(v reflect.Value, text string) error {
 		v.SetBool(text == "true")
 		return nil
 	case reflect.Slice:
+		if text == "" && isPerLink(v.Type()) {
+			v.SetZero()
+			return nil
+		}
 		var entries []string
 		if text != "" {
 			entries = strings.Split(text, ",")
@@ -371,10 +375,10 @@ func plain(v reflect.Value) any {
 		}
 		return plain(valueOf(e))
 	}
-	switch kindOf(v.Type()) {
-	case "number", "bool":
+	switch kind := kindOf(v.Type()); {
+	case kind == "number", kind == "bool":
 		return v.Interface()
-	case "list":
+	case kind == "list", isPerLink(v.Type()) && v.Len() > 1:
 		list := make([]any, v.Len())
 		for i := range list {
 			list[i] = plain(v.Index(i))
@@ -389,6 +393,8 @@ func kindOf(t reflect.Type) string {
 	switch {
 	case words[t] != nil:
 		return "word"
+	case isPerLink(t):
+		return kindOf(t.Elem())
 	case t == reflect.TypeFor[evs.Expected]():
 		return "number or list"
 	case t == reflect.TypeFor[time.Duration]():
