@@ -98,10 +98,8 @@
 // # Partitions and majorities
 //
 // If the network breaks into parts, each part continues as a configuration of its own, even a
-// small one. If an application must continue in only one part, it compares the number of
-// Members with the number of processors that it expects, and makes no changes unless
-//
-//	2*len(e.Config.Members) > expected
+// small one. If an application must continue in only one part, it sets Config.Expect, calls
+// Handle.Quorum after each Regular event, and makes no changes unless the result is Quorate.
 //
 // It sends its changes as Safe messages: a processor applies them only when all Members have
 // received them. This is weaker than a Raft log in three ways. Members notice a partition only

@@ -26,6 +26,9 @@ func (e *Expected) validate(c *Config) error {
 		return invalid(field, "%d processors are not within 0 to %d, the most that one configuration can have "+
 			"(an MTU below 1280 allows fewer): use several clusters", e.Count, most)
 	}
+	if len(e.IDs) == 0 && c.OnlyExpected {
+		return invalid(field, "OnlyExpected needs the IDs of the processors")
+	}
 	if len(e.IDs) == 0 {
 		return nil
 	}

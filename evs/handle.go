@@ -38,6 +38,7 @@ type backend interface {
 	serve(ctx context.Context, f func([]Event) error) error
 	syscallConn() (syscall.RawConn, error)
 	stats() HandleStats
+	quorum(ctx context.Context) (Quorum, error) // the zero Quorum means that it is not known yet
 	maxMessageBytes() int
 	close() error
 	gone() error // returns why the handle is closed

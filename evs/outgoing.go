@@ -67,6 +67,7 @@ type pending struct {
 type reply struct {
 	number uint64
 	err    error
+	body   []byte
 }
 
 func (o *outgoing) init(raw syscall.RawConn) {
@@ -309,7 +310,7 @@ func (o *outgoing) answer(a *ipc.Answer) (safe uint64) {
 	delete(o.waiting, a.ID)
 	o.mu.Unlock()
 	if p.answer != nil {
-		p.answer <- reply{a.Number, daemonError(a.Status, a.Body)}
+		p.answer <- reply{a.Number, daemonError(a.Status, a.Body), append([]byte(nil), a.Body...)}
 	}
 	if a.Op == ipc.OpFlush && a.Status == ipc.StatusOK {
 		return p.before

@@ -194,7 +194,7 @@ func (p *Processor) memberConfig() member.Config {
 	mc := member.Config{
 		Self: wire.Member{ID: wire.ProcessorID(c.ID), Incarnation: p.self.Incarnation}, Cluster: core.ClusterNumber(c.Cluster),
 		Unicast: !c.Multicast.IsValid(), Seeds: p.seeds(c.Peers), SeedsFollow: len(c.PeerNames) > 0, Random: rand.Reader,
-		Expect: c.Expect.wireIDs(), ExpectCount: c.Expect.Count, StartTogether: c.StartTogether,
+		Expect: c.Expect.wireIDs(), ExpectCount: c.Expect.Count, OnlyExpected: c.OnlyExpected, StartTogether: c.StartTogether,
 		NoCheck: c.Protocol.Checksum == SwitchOff, FixedSequencer: c.Protocol.MoveSequencer == SwitchOff,
 		FailureTimeout: int64(c.FailureTimeout), JoinInterval: int64(c.Protocol.JoinInterval), BeaconInterval: int64(c.Protocol.BeaconInterval), Timers: c.timers(),
 	}

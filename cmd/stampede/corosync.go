@@ -51,6 +51,7 @@ func readCorosync(e *conf.Settings, path string) error {
 		}
 	}
 	e.Corosync, e.Processor.Secret, e.Processor.Expect = f, f.Secret, evs.Expected{IDs: ids}
+	e.Processor.OnlyExpected = !f.Unlisted
 	err = errors.Join(err, e.Set("id", fmt.Sprint(f.Self.ID), path))
 
 	// Everybody can open the socket: uidgid says who may use Corosync's libraries, and allow-users who may use the others.

@@ -117,7 +117,7 @@ type Reloaded struct {
 // query answers a query with JSON.
 func (s *Server) query(what string) ([]byte, error) {
 	var v any
-	if what != "status" && what != "members" {
+	if what != "status" && what != "members" && what != "quorum" {
 		s.querying.Lock()
 		defer s.querying.Unlock()
 	}
@@ -126,6 +126,15 @@ func (s *Server) query(what string) ([]byte, error) {
 		v = s.status()
 	case "members":
 		v = s.configuration()
+	case "quorum":
+		count := s.p.Quorum
+		if s.corosync != nil {
+			count = s.corosync.Quorum
+		}
+		var err error
+		if v, err = count(); err != nil {
+			return nil, err
+		}
 	case "groups":
 		v = s.joinedGroups()
 	case "clients":

@@ -20,6 +20,7 @@ type Config struct {
 	// ExpectCount is their number, which may be known without the list. See startup.go.
 	Expect        []wire.ProcessorID
 	ExpectCount   int
+	OnlyExpected  bool // processors that Expect does not list are refused
 	StartTogether bool // the first configuration waits for all expected processors
 	// Seeds are addresses at which other processors may be found. SeedsFollow is set if
 	// SetSeeds will tell others soon.

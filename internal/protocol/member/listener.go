@@ -177,6 +177,8 @@ func (l *listener) compatible(now int64, p *peer, j *wire.Join, from netip.AddrP
 			int64(j.MaxMessage)-keys, int64(l.cfg.MaxMessage)-keys)
 	case j.MTU < batch.MinDatagram || j.Window == 0 || j.History == 0:
 		why = "has no room for datagrams"
+	case l.cfg.OnlyExpected && !l.neighbours.isExpected(p):
+		why, p.heard = "is not in the list of the cluster's hosts: give all the same list, and reload", 0
 	}
 	if why == "" {
 		p.refused = ""

@@ -21,6 +21,10 @@ func (n *neighbours) suspectMembers(now int64) (found bool) {
 		if p == nil {
 			continue // this processor
 		}
+		if p.refused != "" { // it is no longer expected; see Config.OnlyExpected
+			found = true
+			continue
+		}
 		if p.incarnation != mb.Incarnation {
 			found = true
 			continue

@@ -1,0 +1,99 @@
+package evs
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"stampede/internal/daemon/ipc"
+	"stampede/internal/protocol/quorum"
+)
+
+// Quorum says whether a configuration has enough votes to act for the whole cluster. Each processor in
+// Config.Expect has one vote, and more than half of them are needed. So two quorate configurations always
+// have a member in common. A daemon with a corosync.conf counts the votes as that file says.
+type Quorum struct {
+	// Config is the configuration that was counted.
+	Config  ConfigID `json:"config"`
+	Quorate bool     `json:"quorate"`
+	// Votes are those that are present.
+	Votes  int `json:"votes"`
+	Needed int `json:"needed"`
+}
+
+// Quorum counts the votes of the present configuration. Before the first one, it returns the zero value.
+// It returns an error if no processors are expected.
+func (p *Processor) Quorum() (Quorum, error) {
+	p.stats.mu.Lock()
+	expect := p.stats.expect
+	p.stats.mu.Unlock()
+	if expect.Count == 0 {
+		return Quorum{}, errors.New("evs: a quorum needs to know the processors of the cluster: set expect (Config.Expect in Go)")
+	}
+	c := p.Configuration()
+	if c.Members == nil {
+		return Quorum{}, nil
+	}
+	q := Quorum{Config: c.ID}
+	for _, m := range c.Members {
+		if len(expect.IDs) == 0 || slices.Contains(expect.IDs, m.ID) {
+			q.Votes++
+		}
+	}
+	q.Needed = int(quorum.Majority(uint32(max(expect.Count, q.Votes))))
+	q.Quorate = q.Votes >= q.Needed
+	return q, nil
+}
+
+// Quorum returns the quorum of the processor's present configuration, and waits until that is known. Call
+// it after each Regular event. If the result has another Config than the event, a further Regular event
+// is on its way.
+//
+// A quorum device or an operator can change the result without an event. Where there are such, call
+// Quorum before each action, too.
+func (h *Handle) Quorum(ctx context.Context) (Quorum, error) {
+	for pause := time.Millisecond; ; pause = min(2*pause, 100*time.Millisecond) {
+		if q, err := h.backend.quorum(ctx); err != nil || q.Config != (ConfigID{}) {
+			return q, err
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return Quorum{}, ctx.Err()
+		}
+	}
+}
+
+func (l *local) quorum(context.Context) (Quorum, error) {
+	if l.closed.Load() {
+		return Quorum{}, l.gone()
+	}
+	select {
+	case <-l.p.done:
+		return Quorum{}, l.p.gone()
+	default:
+		return l.p.Quorum()
+	}
+}
+
+func (c *conn) quorum(ctx context.Context) (q Quorum, err error) {
+	answer, err := c.outgoing.request(ctx, &ipc.Request{Op: ipc.OpQuery, Body: []byte("quorum")})
+	if err != nil {
+		return q, err
+	}
+	select {
+	case r := <-answer:
+		if r.err != nil {
+			return q, r.err
+		}
+		if err := json.Unmarshal(r.body, &q); err != nil {
+			return Quorum{}, fmt.Errorf("evs: the daemon's quorum: %w", err)
+		}
+		return q, nil
+	case <-ctx.Done():
+		return q, ctx.Err()
+	}
+}

@@ -1,0 +1,128 @@
+package evs_test
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	"stampede/evs"
+	"stampede/evs/evstest"
+)
+
+// A program makes changes only while its configuration is quorate. One processor of three is not enough.
+func ExampleHandle_Quorum() {
+	ctx := context.Background()
+	peers := []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:7641"), netip.MustParseAddrPort("127.0.0.1:7642")}
+	p, h, _ := member(evs.Config{ID: 1, Expect: evs.Expected{IDs: []evs.ProcessorID{1, 2, 3}},
+		Bind: peers[0], Peers: peers}, evs.GroupNamed("orders"))
+	defer p.Close()
+	for e, err := range h.Events(ctx) {
+		if err != nil {
+			log.Fatal(err)
+		}
+		if e.Kind != evs.Regular {
+			continue
+		}
+		q, err := h.Quorum(ctx)
+		if err != nil {
+			log.Fatal(err)
+		}
+		mayChange := q.Quorate && q.Config == e.Config.ID
+		fmt.Printf("%d of %d votes, may change: %v\n", q.Votes, q.Needed, mayChange)
+		break
+	}
+	// Output: 1 of 2 votes, may change: false
+}
+
+// startExpecting starts a processor that expects ids.
+func startExpecting(t *testing.T, c *evstest.Cluster, id evs.ProcessorID, only bool, ids ...evs.ProcessorID) *evs.Processor {
+	config := c.Config(id)
+	config.Expect, config.OnlyExpected = evs.Expected{IDs: ids}, only
+	p, err := evs.New(config)
+	if err == nil {
+		t.Cleanup(func() { p.Close() })
+		err = p.Start(t.Context())
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+func TestQuorumCountsExpectedMembers(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		var all []*evs.Processor
+		for id := range evs.ProcessorID(3) {
+			all = append(all, startExpecting(t, c, id+1, false, 1, 2, 3))
+		}
+		startExpecting(t, c, 4, false, 4)
+		check := func(votes ...int) {
+			t.Helper()
+			time.Sleep(3 * time.Second)
+			for i, p := range all {
+				want := evs.Quorum{Config: p.Configuration().ID, Quorate: votes[i] >= 2, Votes: votes[i], Needed: 2}
+				if got, err := p.Quorum(); got != want || err != nil {
+					t.Errorf("processor %d: got %+v, %v; want %+v", i+1, got, err, want)
+				}
+			}
+		}
+		check(3, 3, 3)
+		c.Partition(3, 4)
+		check(2, 2, 1)
+	})
+}
+
+func TestQuorumInServe(t *testing.T) {
+	p, h, _ := member(evs.Config{ID: 1}, evs.GroupNamed("g"))
+	defer p.Close()
+	if _, err := h.Quorum(t.Context()); err == nil {
+		t.Error("there is a quorum although nothing is expected")
+	}
+	p.SetExpected(evs.Expected{Count: 1})
+	var q evs.Quorum
+	err := h.Serve(t.Context(), func([]evs.Event) error {
+		q, _ = h.Quorum(t.Context())
+		return context.Canceled
+	})
+	if !q.Quorate {
+		t.Errorf("got %+v, %v", q, err)
+	}
+	h.Close()
+	if _, err := h.Quorum(t.Context()); err == nil {
+		t.Error("a closed handle has a quorum")
+	}
+}
+
+// The representative, which has the lowest ID, is removed like any other member.
+func TestOnlyExpectedExcludesAndAdmits(t *testing.T) {
+	ids := []evs.ProcessorID{1, 2, 3}
+	for _, removed := range []evs.ProcessorID{1, 3} {
+		evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+			all := map[evs.ProcessorID]*evs.Processor{}
+			for _, id := range ids {
+				all[id] = startExpecting(t, c, id, true, ids...)
+			}
+			rest := slices.DeleteFunc(slices.Clone(ids), func(id evs.ProcessorID) bool { return id == removed })
+			for _, list := range [][]evs.ProcessorID{ids, rest, ids} {
+				for _, id := range rest {
+					if err := all[id].SetExpected(evs.Expected{IDs: list}); err != nil {
+						t.Fatal(err)
+					}
+				}
+				time.Sleep(2 * time.Second)
+				settled := all[2].Configuration()
+				time.Sleep(3 * time.Second)
+				if now := all[2].Configuration(); now.ID != settled.ID || fmt.Sprint(now.Members) != fmt.Sprint(list) {
+					t.Fatalf("with the list %v: %+v, and later %+v", list, settled, now)
+				}
+				if q, _ := all[removed].Quorum(); q.Quorate != (len(list) == 3) {
+					t.Errorf("with the list %v, processor %d has %+v", list, removed, q)
+				}
+			}
+		})
+	}
+}

@@ -1,0 +1,18 @@
+package corosync
+
+import "stampede/evs"
+
+// Quorum is Processor.Quorum with the votes of corosync.conf. It returns the zero value while the present configuration is undecided.
+func (s *Service) Quorum() (evs.Quorum, error) {
+	if s.quorum == nil {
+		return s.p.Quorum()
+	}
+	present := s.p.Configuration().ID
+	s.mu.Lock()
+	defer s.unlock()
+	r := s.quorum.Result()
+	if r.Ring.Seq != present.Epoch {
+		return evs.Quorum{}, nil
+	}
+	return evs.Quorum{Config: present, Quorate: r.Quorate, Votes: int(r.Votes), Needed: int(r.Needed)}, nil
+}
