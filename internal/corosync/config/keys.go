@@ -32,7 +32,7 @@ func (r *reader) readKeys() {
 			switch key := prefix + strings.TrimPrefix(e.key, s.key); {
 			case e.key == "uidgid.uid" || e.key == "uidgid.gid":
 				r.Keys[fmt.Sprintf("uidgid.config.%s.%d", e.name(), r.account(e))] = cmap.Uint8(1)
-			case len(key) > maxKeyBytes || !validName.MatchString(key):
+			case !cmap.IsKey(key):
 				r.fail(e, "%.40q cannot be the name of a key in cmap", key)
 			case e.key != "totem.key": // all who may connect can read cmap
 				r.Keys[key] = e.value

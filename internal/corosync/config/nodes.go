@@ -28,6 +28,8 @@ type Node struct {
 	Links [maxLinks]netip.AddrPort // by the number of the link; not valid if the host has no such link
 }
 
+func (n *Node) hasLink() bool { return slices.ContainsFunc(n.Links[:], netip.AddrPort.IsValid) }
+
 // Host is what Read needs to know of the machine.
 type Host struct {
 	ID         uint32 // the own node; 0 = find it by Name or Addresses
@@ -93,7 +95,7 @@ func (r *reader) readNodes(ctx context.Context) {
 		}
 		id := s.get("nodelist.node.nodeid")
 		switch n.ID = uint32(id.number(uint64(derived))); {
-		case !slices.ContainsFunc(n.Links[:], netip.AddrPort.IsValid):
+		case !n.hasLink():
 			r.fail(&s.entry, "the host has no address: add ring0_addr")
 		case n.ID == 0 || slices.ContainsFunc(r.Nodes, func(o Node) bool { return o.ID == n.ID }):
 			r.fail(id, "give each host a number of its own, from 1")
@@ -103,8 +105,8 @@ func (r *reader) readNodes(ctx context.Context) {
 		}
 		r.Nodes = append(r.Nodes, n)
 	}
-	r.findSelf()
 	r.keepOneVersion(sections)
+	r.findSelf()
 }
 
 // keepOneVersion removes the links whose IP version is not that of the first one: a processor has only one.
@@ -115,7 +117,9 @@ func (r *reader) keepOneVersion(sections []*section) {
 			at := &r.Nodes[i].Links[link]
 			if first = cmp.Or(first, at.Addr()); at.IsValid() && at.Addr().Is4() != first.Is4() {
 				r.warn(sections[i].get(fmt.Sprintf("nodelist.node.ring%d_addr", link)), "it is not used: all links need the IP version of %v", first)
-				*at = netip.AddrPort{}
+				if *at = (netip.AddrPort{}); !r.Nodes[i].hasLink() {
+					r.fail(&sections[i].entry, "the host needs an address with the IP version of %v", first)
+				}
 			}
 		}
 	}

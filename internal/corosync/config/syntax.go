@@ -15,7 +15,6 @@ import (
 const (
 	maxFileBytes = 1 << 20
 	maxDepth     = 8
-	maxKeyBytes  = 255 // the longest name in cmap
 )
 
 // section is a part of a file between braces, or the whole file.
@@ -42,7 +41,7 @@ func (e *entry) errorf(format string, args ...any) error {
 	return fmt.Errorf("%s: %s: %w", e.place, e.key, fmt.Errorf(format, args...))
 }
 
-var validName = regexp.MustCompile(`^[\w./-]+$`)
+var validName = regexp.MustCompile(`^[\w/-]+$`)
 
 // parse returns the sections and entries in the text of a file. Errors do not quote lines, which may hold a secret.
 func parse(path string, text []byte) (*section, error) {
@@ -67,8 +66,8 @@ func parse(path string, text []byte) (*section, error) {
 			open = open[:len(open)-1]
 		case !isEntry && !isSection || !validName.MatchString(name) || strings.ContainsRune(value, 0):
 			return nil, fmt.Errorf(`%s: write "name: value", "section {", "}" or a comment, each on a line of its own`, place)
-		case len(e.key) > maxKeyBytes || len(open) > maxDepth:
-			return nil, fmt.Errorf("%s: a name with its sections can have %d bytes, and %d levels", place, maxKeyBytes, maxDepth)
+		case len(e.key) > cmap.MaxKeyBytes || len(open) > maxDepth:
+			return nil, fmt.Errorf("%s: a name with its sections can have %d bytes, and %d levels", place, cmap.MaxKeyBytes, maxDepth)
 		case isSection:
 			inner := &section{entry: e}
 			s.sections, open = append(s.sections, inner), append(open, inner)

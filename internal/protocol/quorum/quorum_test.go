@@ -1,0 +1,158 @@
+package quorum
+
+import "testing"
+
+// cluster has a machine for each host, and delivers their messages at once.
+type cluster struct {
+	t     *testing.T
+	hosts map[uint32]*Machine
+	ring  Ring
+	now   int64
+}
+
+func newCluster(t *testing.T, hosts uint32, s Settings) *cluster {
+	c := &cluster{t: t, hosts: map[uint32]*Machine{}}
+	s.Votes, s.DeviceTimeout, s.DeviceSyncTimeout = 1, 10, 30
+	for id := range hosts {
+		c.hosts[id+1] = New(id+1, s)
+	}
+	return c
+}
+
+func (c *cluster) form(members ...uint32) {
+	c.ring = Ring{members[0], c.ring.Seq + 1}
+	for _, id := range members {
+		c.hosts[id].Change(c.now, c.ring, members)
+	}
+	c.settle()
+}
+
+func (c *cluster) send(from uint32, message []byte) {
+	c.t.Helper()
+	for _, id := range c.hosts[from].members {
+		if !c.hosts[id].Receive(from, message) {
+			c.t.Fatalf("host %d refuses the message %x", id, message)
+		}
+	}
+	c.settle()
+}
+
+func (c *cluster) settle() {
+	for id := range uint32(len(c.hosts)) {
+		if message := c.hosts[id+1].Outgoing(); message != nil {
+			c.send(id+1, message)
+		}
+	}
+}
+
+// want checks the result at a host.
+func (c *cluster) want(id uint32, quorate bool, votes, expected uint32) {
+	c.t.Helper()
+	c.settle()
+	if m := c.hosts[id]; !m.Decided() || m.result.Quorate != quorate || m.result.Votes != votes || m.result.Expected != expected {
+		c.t.Fatalf("host %d: decided %v, %+v; want quorate %v with %d of %d votes", id, m.Decided(), m.result, quorate, votes, expected)
+	}
+}
+
+func TestWaitForAll(t *testing.T) {
+	c := newCluster(t, 3, Settings{Expected: 3, WaitForAll: true})
+	c.form(1, 2)
+	c.want(1, false, 2, 3)
+	c.form(1, 2, 3)
+	c.form(1, 2)
+	c.want(1, true, 2, 3)
+	c.hosts[2] = New(2, c.hosts[2].settings) // it learns from 1 that all were there
+	c.form(1, 2)
+	c.want(2, true, 2, 3)
+
+	c = newCluster(t, 3, Settings{Expected: 3, WaitForAll: true})
+	c.form(1, 2)
+	c.hosts[1].CancelWait()
+	c.want(2, true, 2, 3)
+}
+
+func TestTwoNodeEndsWithAThirdHost(t *testing.T) {
+	c := newCluster(t, 3, Settings{Expected: 2, TwoNode: true})
+	c.form(1)
+	c.want(1, true, 1, 2)
+	c.form(1, 2, 3)
+	c.form(1)
+	c.want(1, false, 1, 3)
+}
+
+func TestAnOldFileDoesNotLowerExpected(t *testing.T) {
+	c := newCluster(t, 3, Settings{Expected: 3})
+	c.hosts[3].Configure(Settings{Votes: 1, Expected: 5})
+	c.form(1, 2, 3)
+	c.form(1, 2)
+	c.want(1, false, 2, 5)
+	c.hosts[1].Configure(c.hosts[1].settings) // a reload lowers it when all members have done it
+	c.want(1, false, 2, 5)
+	c.hosts[2].Configure(c.hosts[2].settings)
+	c.want(1, true, 2, 3)
+}
+
+func TestOperatorSetsVotes(t *testing.T) {
+	c := newCluster(t, 5, Settings{Expected: 5})
+	c.form(1)
+	c.send(1, c.hosts[1].SetExpected(1))
+	c.want(1, true, 1, 1)
+	c.form(1, 2)
+	c.want(2, true, 2, 2)
+	c.form(1, 2, 3, 4, 5)
+	c.form(1, 2)
+	c.want(1, false, 2, 5)
+	c.send(1, c.hosts[1].SetVotes(2, 2))
+	c.want(1, true, 3, 5)
+	m := c.hosts[1]
+	for i, message := range [][]byte{m.SetExpected(0), m.SetExpected(2), m.SetExpected(6), m.SetVotes(2, 1), m.SetVotes(3, 1), m.SetVotes(1, MaxVotes+1)} {
+		if message != nil {
+			t.Errorf("change %d was not refused", i)
+		}
+	}
+}
+
+func TestDevice(t *testing.T) {
+	c := newCluster(t, 2, Settings{Expected: 3, DeviceVotes: 1})
+	m := c.hosts[1]
+	m.RegisterDevice(true)
+	c.form(1, 2)
+	m.Poll(0, c.ring, true)
+	c.want(1, true, 3, 3)
+	c.want(2, true, 2, 3)
+	c.hosts[2].SetMasterWins(true)
+	c.want(2, true, 3, 3)
+
+	old := c.ring
+	c.form(1)
+	if m.Poll(1, old, true) || m.Decided() || m.Deadline() != 30 {
+		t.Fatalf("a new ring does not wait for its own poll: decided %v, deadline %d", m.Decided(), m.Deadline())
+	}
+	m.Poll(2, c.ring, true)
+	m.Step(11)
+	c.want(1, true, 2, 3)
+	m.Step(12)
+	c.want(1, false, 1, 3)
+
+	m.Poll(20, c.ring, true)
+	c.now = 20
+	c.form(1, 2) // the device cannot change this result
+	c.want(1, true, 2, 3)
+	c.form(1)
+	m.Step(50)
+	c.want(1, false, 1, 3)
+}
+
+// Whatever another member sends, this host needs a majority of what is expected, and sums do not overflow.
+func FuzzReceive(f *testing.F) {
+	f.Add(message{Kind: report, Node: 1, Seq: 1, Votes: 1, Expected: 3}.bytes())
+	f.Add(message{Kind: setExpected, Expected: 2}.bytes())
+	f.Fuzz(func(t *testing.T, b []byte) {
+		m := New(1, Settings{Votes: 1, Expected: 3})
+		m.Change(0, Ring{1, 1}, []uint32{1, 2})
+		m.Receive(2, b)
+		if r := m.Result(); m.Decided() && (r.Votes < 1 || r.Votes > r.Expected || r.Quorate != (r.Votes > r.Expected/2)) {
+			t.Errorf("%+v", r)
+		}
+	})
+}
