@@ -20,6 +20,9 @@ import (
 //go:embed core src include Makefile
 var sources embed.FS
 
+// Sources returns the directories core, src and include, and the Makefile.
+func Sources() fs.FS { return sources }
+
 // Object is the name of the object file that Build creates.
 const Object = "libevs.o"
 

@@ -21,7 +21,7 @@ struct client *client_new(const struct library *l)
 	c->library = l;
 	c->refs = 1;
 	c->conn = (struct connection){.request_fd = -1, .event_fd = -1, .text_lock = PTHREAD_MUTEX_INITIALIZER};
-	c->receiver = (struct receiver){.conn = &c->conn, .kinds = l->kinds, .lock = PTHREAD_MUTEX_INITIALIZER};
+	c->receiver = (struct receiver){.conn = &c->conn, .kinds = l->kinds, .observe = l->observe, .lock = PTHREAD_MUTEX_INITIALIZER};
 	c->answers = (struct answers){.conn = &c->conn, .lock = PTHREAD_MUTEX_INITIALIZER};
 	c->sender = (struct sender){.conn = &c->conn, .receiver = &c->receiver, .answers = &c->answers, .lock = PTHREAD_MUTEX_INITIALIZER};
 	c->requester = (struct requester){.sender = &c->sender, .lock = PTHREAD_MUTEX_INITIALIZER};
@@ -40,7 +40,7 @@ static size_t max_event(const struct welcome *w)
 cs_error_t client_open(struct client *c, const struct client_options *o)
 {
 	WITHOUT_CANCELLATION;
-	struct hello hello = {o->name != NULL ? o->name : program_invocation_short_name, o->flags, o->queue_bytes};
+	struct hello hello = {o->name != NULL ? o->name : program_invocation_short_name, o->flags, o->service, o->queue_bytes};
 	if (hello.queue_bytes == 0)
 		hello.queue_bytes = UINT64_MAX; /* as much as the operator allows: Corosync had no limit */
 	if (o->rings)
@@ -135,7 +135,7 @@ cs_error_t client_finish(struct client *c)
 	bool written = sender_flush(&c->sender, 1000);
 	shutdown(c->conn.request_fd, SHUT_WR);
 	shutdown(c->conn.event_fd, SHUT_RDWR); /* the daemon may wait for this program to read */
-	if (load(&c->sender.unconfirmed) > 0)
+	if (load(&c->sender.unconfirmed) > 0 || c->library->awaits_bye)
 		answers_read_bye(&c->answers, deadline);
 	bool taken = load(&c->answers.daemon_taken) >= load(&c->sender.unconfirmed) || (written && load(&c->conn.end_error) == 0);
 	return taken ? CS_OK : CS_ERR_LIBRARY;
@@ -177,7 +177,8 @@ void client_free(struct client *c)
 	}
 	close_sockets(&c->conn);
 	shared_unmap(&c->conn.shared);
-	c->library->free(c);
+	if (c->library->free != NULL)
+		c->library->free(c);
 	receiver_free(&c->receiver);
 	free(c->answers.unparsed.data);
 	free(c->answers.body.data);

@@ -33,7 +33,10 @@ struct library {
 	uint32_t kinds;      /* one bit for each kind of event that deliver understands */
 	/* deliver calls the program. An error ends the dispatch; CS_ERR_LIBRARY means that the event is malformed. */
 	cs_error_t (*deliver)(struct client *c, struct event *e);
-	void (*free)(struct client *c); /* frees what the library has added */
+	void (*free)(struct client *c); /* frees what the library has added; may be NULL */
+	observer *observe;              /* may be NULL */
+	bool awaits_bye;                /* closing waits until the daemon has ended the connection */
+	bool inherited;                 /* handles stay valid in the child of a fork; they must have no rings */
 };
 
 struct client {
@@ -52,7 +55,8 @@ struct client {
 /* Fields that are 0 have their default. */
 struct client_options {
 	const char *socket, *name;
-	unsigned flags; /* flags of the hello */
+	unsigned flags;   /* flags of the hello */
+	unsigned service; /* the library of Corosync that the hello names */
 	uint64_t queue_bytes, memory_bytes;
 	unsigned timeout_ms;
 	bool rings; /* ask for the rings; a message that this program cannot read then crashes it */

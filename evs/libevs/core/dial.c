@@ -6,8 +6,6 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#define SYSTEM_SOCKET "/run/stampede/stampede.sock"
-
 /* make_address fills in a. "@name" is an abstract socket. It returns false if the path is too long or empty. */
 static bool make_address(const char *path, struct sockaddr_un *a, socklen_t *len)
 {

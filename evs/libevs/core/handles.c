@@ -84,14 +84,14 @@ static void after_fork_in_parent(void)
 
 /*
  * The child must not use the parent's connections, and must not keep them open: it releases
- * its copies of them, and its handles become invalid. If a signal handler
+ * its copies of them, and its handles become invalid, unless they are inherited. If a signal handler
  * forked, the lock may be held by a thread that does not exist in the child: the child
  * makes a new one.
  */
 static void after_fork_in_child(void)
 {
 	for (size_t i = 0; i < table.cnt; i++)
-		if (table.slots[i].client != NULL)
+		if (table.slots[i].client != NULL && !table.slots[i].client->library->inherited)
 			client_forked(table.slots[i].client);
 	table.random_state = 0;
 	if (forks_without_lock > 0)
@@ -188,7 +188,8 @@ __attribute__((destructor)) static void unload(void)
 			continue;
 		}
 		table.slots[i].client = NULL;
-		client_shut_down(c);
+		if (!c->library->inherited) /* another process may go on with the connection */
+			client_shut_down(c);
 		client_free(c);
 	}
 	if (empty) {

@@ -15,6 +15,10 @@ static cs_error_t send_hello(struct sender *s, const struct hello *h)
 	memcpy(body + IPC_HELLO_BYTES, h->name, n);
 	struct iovec iov = {body, IPC_HELLO_BYTES + n};
 	struct sending m = {.request = {.op = IPC_OP_HELLO, .flags = h->flags}, .iov = &iov, .iov_len = 1, .bytes = iov.iov_len};
+	if (h->service != 0) {
+		m.request.guarantee = h->service;
+		m.request.id = (uint32_t)getpid(); /* in a container, the kernel would tell the daemon another one */
+	}
 	return sender_send(s, &m);
 }
 

@@ -6,7 +6,7 @@
 
 struct hello {
 	const char *name;
-	unsigned flags;
+	unsigned flags, service;
 	uint64_t queue_bytes;
 };
 

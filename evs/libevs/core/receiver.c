@@ -277,7 +277,7 @@ static cs_error_t parse_message(struct receiver *r, struct event *e)
 		return CS_ERR_NO_MEMORY;
 	e->message = (struct message){get64(b + IPC_MESSAGE_NUMBER_AT), get64(b + IPC_MESSAGE_INCARNATION_AT),
 				      get32(b + IPC_MESSAGE_SENDER_AT), get16(b + IPC_MESSAGE_ORIGIN_AT),
-				      b[IPC_MESSAGE_GUARANTEE_AT], b + header, e->length - header};
+				      b[IPC_MESSAGE_GUARANTEE_AT], b + header, e->length - header, 0};
 	return CS_OK;
 }
 
@@ -308,7 +308,7 @@ static inline cs_error_t take_frame(struct receiver *r, struct event *e)
 		return end_invalid(r);
 	e->kind = IPC_KIND_DELIVER;
 	e->message = (struct message){run->number++, run->incarnation, run->sender, get16(frame + IPC_FRAME_ORIGIN_AT),
-				      frame[IPC_FRAME_FLAGS_AT] & IPC_FRAME_GUARANTEE, payload, bytes - IPC_FRAME_BYTES};
+				      frame[IPC_FRAME_FLAGS_AT] & IPC_FRAME_GUARANTEE, payload, bytes - IPC_FRAME_BYTES, 0};
 	run->payload += bytes;
 	run->length -= bytes;
 	if ((uintptr_t)payload % IPC_ALIGN != 0)
@@ -371,6 +371,8 @@ cs_error_t receiver_take(struct receiver *r, enum read_mode mode, struct event *
 			err = read_more(r, mode, e);
 		}
 	}
+	if (err == CS_OK && r->observe != NULL && !r->observe(r, e))
+		err = end_invalid(r);
 	if (err == CS_OK)
 		count(&r->taken, 1);
 	if (err == CS_OK && mode == READ_BUT_ONE && r->rung && !has_record(r))

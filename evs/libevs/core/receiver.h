@@ -20,6 +20,7 @@ struct message {
 	uint8_t guarantee;
 	uint8_t *payload;
 	size_t length;
+	uint32_t pid; /* 0 unless the observer sets it */
 };
 
 /* References that keep the memory of an event valid. Either may be NULL. */
@@ -36,8 +37,16 @@ struct event {
 	struct message message; /* if kind is IPC_KIND_DELIVER */
 };
 
+/*
+ * An observer sees each event as it is taken, under the receiver's lock, and so in order even if several
+ * threads dispatch. It returns false to end the connection.
+ */
+struct receiver;
+typedef bool observer(struct receiver *r, struct event *e);
+
 struct receiver {
 	struct connection *conn;
+	observer *observe;     /* may be NULL */
 	uint32_t kinds;        /* one bit for each kind of event that is not skipped */
 	uint64_t memory_bytes; /* limit of the events that are read ahead */
 	size_t max_event;      /* 0 until the welcome has arrived */

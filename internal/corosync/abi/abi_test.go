@@ -20,7 +20,7 @@ var update = flag.Bool("update", false, "write the header of the C libraries")
 
 const cHeader = "../../../evs/corosync/src/abi.h"
 
-var wordBoundary = regexp.MustCompile(`([a-z]|CPG)([A-Z])`)
+var wordBoundary = regexp.MustCompile(`([a-z])([A-Z])`)
 
 // The C header has every exported constant of this package.
 func TestHeaderForC(t *testing.T) {
@@ -45,7 +45,7 @@ func TestHeaderForC(t *testing.T) {
 `
 	for _, name := range pkg.Scope().Names() {
 		if c, ok := pkg.Scope().Lookup(name).(*types.Const); ok && c.Exported() {
-			header += fmt.Sprintf("#define ABI_%s %v\n", strings.ToUpper(wordBoundary.ReplaceAllString(name, "${1}_$2")), c.Val())
+			header += fmt.Sprintf("#define ABI_%s %v\n", strings.ToUpper(wordBoundary.ReplaceAllString(strings.Replace(name, "CPG", "Cpg", 1), "${1}_$2")), c.Val())
 		}
 	}
 	header += "\n#endif\n"

@@ -3,7 +3,7 @@ package abi
 // The calls of libquorum and libvotequorum, described like those in calls.go.
 const (
 	CallQuorumGet     = iota + 64 // → [quorate, type of the quorum]
-	CallQuorumTrack               // [flags, context (two words; only votequorum has one)]; for both libraries
+	CallQuorumTrack               // [flags, context (two words)]; for both libraries; the context of libquorum is its model
 	CallQuorumUntrack             // no arguments; for both libraries
 
 	CallVotesInfo        // [nodeid, or 0 for this host] → [the nine numbers of struct votequorum_info] name of the device

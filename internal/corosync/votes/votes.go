@@ -158,6 +158,9 @@ func (s *Service) notifyMembers(c *corosync.Conn, context uint64, joined, left [
 		c.Notify(abi.Record{Code: abi.EventVotesNodes, Words: slices.Concat(words(context), ring, members)})
 		return
 	}
+	if context == 0 { // model 0 has no callback for this
+		return
+	}
 	counts := []uint32{uint32(len(members)), uint32(len(joined)), uint32(len(left))}
 	c.Notify(abi.Record{Code: abi.EventQuorumNodes, Words: slices.Concat(ring, counts, members, joined, left)})
 }

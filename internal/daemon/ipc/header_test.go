@@ -23,7 +23,7 @@ import (
 var update = flag.Bool("update", false, "write the header of the C client core")
 
 const (
-	cSources = "../../../evs/libevs/*/*.[ch]"
+	cSources = "../../../evs/*/*/*.[ch]"
 	cHeader  = "../../../evs/libevs/core/protocol.h"
 )
 

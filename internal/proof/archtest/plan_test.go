@@ -113,6 +113,7 @@ var plan = []struct {
 	{"internal/corosync/config", rules{imports: []string{"internal/corosync/cmap", "internal/text/input", "internal/keyfile", "internal/protocol/quorum", "internal/protocol/seal"}}},
 	{"internal/daemon/conf", rules{imports: []string{"internal/corosync/config", "internal/text/input", "internal/text/spelling", "internal/keyfile", "internal/daemon/ipcio", "evs"}, modules: []string{toml}}},
 	{"evs/libevs", rules{}},
+	{"evs/corosync", rules{imports: []string{"evs/libevs"}}},
 	{"evs/python", rules{}},
 	{"internal/daemon", rules{imports: []string{"internal/corosync", "internal/corosync/abi", "internal/diagnose/reach", "internal/text/openmetrics", "internal/replication", "internal/protocol/groups", "internal/logqueue", "internal/keyfile", "internal/daemon/ipcio", "evs", "internal/daemon/ipc", "perf", "wire"}, modules: []string{xnet, xsys}}},
 	{"internal/daemon/console", rules{imports: []string{"internal/text/table", "internal/text/printable", "internal/daemon", "evs"}, modules: []string{histogram, xterm}}},

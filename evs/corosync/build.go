@@ -1,0 +1,37 @@
+// Package corosync contains libraries in C with the binary interface of Corosync's libcpg, libquorum,
+// libvotequorum, libcmap, libcfg and libcorosync_common. With them, programs that were written for Corosync
+// use a daemon that runs with --corosync-conf. The libraries are in src, on top of the client core of package
+// libevs, and their headers are in include. The Makefile builds and installs them.
+//
+// The conformance test in test runs on these libraries and on Corosync.
+package corosync
+
+import (
+	"bytes"
+	"context"
+	"embed"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+
+	"stampede/evs/libevs"
+)
+
+//go:embed src include Makefile
+var sources embed.FS
+
+// Build compiles libcpg.so.4 in dir, with make and the compiler cc.
+func Build(ctx context.Context, cc, dir string) error {
+	own := filepath.Join(dir, "corosync")
+	if err := errors.Join(os.CopyFS(own, sources), os.CopyFS(filepath.Join(dir, "libevs"), libevs.Sources())); err != nil {
+		return fmt.Errorf("libcpg: %w", err)
+	}
+	cmd := exec.CommandContext(ctx, "make", "-s", "-C", own, "CC="+cc, "CFLAGS=-O2", "B=build", "build/lib/libcpg.so")
+	cmd.Env = append(os.Environ(), "LC_ALL=C")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("libcpg: make: %w: %s", err, bytes.TrimSpace(out))
+	}
+	return os.Rename(filepath.Join(own, "build/lib/libcpg.so.4"), filepath.Join(dir, "libcpg.so.4"))
+}

@@ -1,0 +1,287 @@
+/*
+ * libcpg. Messages travel through the rings like those of libevs, and name their sender by host and
+ * origin. The last change of the group tells which process that is.
+ */
+#include <corosync/cpg.h>
+
+#include <sys/param.h>
+
+#include "items.h"
+#include "service.h"
+
+enum {
+	ATOMIC_BYTES = 1047552, /* Corosync's limit, by which programs size their buffers */
+	CHANGE_COUNTS = 3,      /* the first words of a change: the numbers of members, left and joined */
+	ADDRESS_WORDS = 3
+};
+
+_Static_assert(sizeof(struct cpg_address) == 4 * ADDRESS_WORDS, "lists of processes are converted in place");
+
+struct member { uint32_t nodeid, pid, origin; };
+
+struct handle {
+	struct client client;
+	cpg_model_v1_data_t model;
+	/* The group as of the last change that was taken; under the receiver's lock. */
+	struct cpg_name group;
+	struct member *members;
+	size_t member_cnt;
+	size_t last_sender; /* index in members at which the next search starts */
+};
+
+static void set_name(struct cpg_name *name, const void *value, size_t length)
+{
+	*name = (struct cpg_name){.length = (uint32_t)MIN(length, sizeof name->value)};
+	memcpy(name->value, value, name->length);
+}
+
+/* note_change checks a change, and keeps its members. */
+static bool note_change(struct handle *h, const struct record *r)
+{
+	size_t cnt = word(r, 0);
+	uint64_t origins_at = CHANGE_COUNTS + ADDRESS_WORDS * ((uint64_t)cnt + word(r, 1) + word(r, 2));
+	struct member *members = origins_at + cnt <= r->word_cnt ? realloc(h->members, (cnt + 1) * sizeof *members) : NULL;
+	if (members == NULL)
+		return false;
+	for (size_t i = 0, at = CHANGE_COUNTS; i < cnt; i++, at += ADDRESS_WORDS)
+		members[i] = (struct member){word(r, at), word(r, at + 1), word(r, (size_t)origins_at + i)};
+	h->members = members;
+	h->member_cnt = cnt;
+	h->last_sender = 0;
+	struct cpg_name name;
+	set_name(&name, r->data, r->data_len);
+	if (memcmp(&name, &h->group, sizeof name) != 0) /* a callback in another thread may be reading it */
+		h->group = name;
+	return true;
+}
+
+/* sender_pid returns 0 if the sender is not a member. */
+static uint32_t sender_pid(struct handle *h, const struct message *m)
+{
+	for (size_t n = h->member_cnt; n > 0; n--) {
+		const struct member *candidate = &h->members[h->last_sender];
+		if (candidate->nodeid == m->sender && candidate->origin == m->origin)
+			return candidate->pid;
+		if (++h->last_sender == h->member_cnt)
+			h->last_sender = 0;
+	}
+	return 0;
+}
+
+static bool observe(struct receiver *receiver, struct event *e)
+{
+	struct handle *h = (struct handle *)(void *)((char *)receiver - offsetof(struct handle, client.receiver));
+	if (e->kind == IPC_KIND_DELIVER) {
+		e->message.pid = sender_pid(h, &e->message);
+		return true;
+	}
+	struct record r;
+	return record_of_event(&r, e) && (r.code != ABI_EVENT_CPG_CHANGE || note_change(h, &r));
+}
+
+/* deliver_change is not inlined, which keeps the path of messages short. */
+__attribute__((noinline)) static cs_error_t deliver_change(struct handle *h, struct event *e)
+{
+	struct record r;
+	if (!record_of_event(&r, e) || (r.code == ABI_EVENT_CPG_RING && r.word_cnt < RING_WORDS))
+		return CS_ERR_LIBRARY;
+	if (r.code == ABI_EVENT_CPG_CHANGE && h->model.cpg_confchg_fn != NULL) {
+		const struct cpg_address *members = (const struct cpg_address *)record_list(&r, CHANGE_COUNTS), *left = members + word(&r, 0);
+		h->model.cpg_confchg_fn(h->client.handle, &h->group, members, word(&r, 0), left, word(&r, 1), left + word(&r, 1), word(&r, 2));
+	} else if (r.code == ABI_EVENT_CPG_RING && h->model.cpg_totem_confchg_fn != NULL) {
+		struct cpg_ring_id ring = {word(&r, 0), word64(&r, 1)};
+		h->model.cpg_totem_confchg_fn(h->client.handle, ring, r.word_cnt - RING_WORDS, record_list(&r, RING_WORDS));
+	}
+	return CS_OK;
+}
+
+static cs_error_t deliver(struct client *c, struct event *e)
+{
+	struct handle *h = (struct handle *)c;
+	const struct message *m = &e->message;
+	if (e->kind != IPC_KIND_DELIVER)
+		return deliver_change(h, e);
+	if (m->pid != 0 && h->model.cpg_deliver_fn != NULL)
+		h->model.cpg_deliver_fn(c->handle, &h->group, m->sender, m->pid, m->payload, m->length);
+	return CS_OK;
+}
+
+static void handle_free(struct client *c)
+{
+	free(((struct handle *)c)->members);
+	items_free(c);
+}
+
+static const struct library libcpg = {
+	.client_bytes = sizeof(struct handle),
+	.kinds = 1 << IPC_KIND_DELIVER | 1 << IPC_KIND_LIBRARY,
+	.deliver = deliver,
+	.free = handle_free,
+	.observe = observe,
+	.awaits_bye = true /* the process may join the same group next */
+};
+
+EXPORT cs_error_t cpg_model_initialize(cpg_handle_t *handle, cpg_model_t model, cpg_model_data_t *data, void *context)
+{
+	const cpg_model_v1_data_t *v1 = (const cpg_model_v1_data_t *)(void *)data;
+	if (model != CPG_MODEL_V1 || (v1 != NULL && v1->flags & ~(unsigned)CPG_MODEL_V1_DELIVER_INITIAL_TOTEM_CONF))
+		return CS_ERR_INVALID_PARAM;
+	return service_open(handle, &libcpg, ABI_LIBRARY_CPG, v1, sizeof *v1, context);
+}
+
+EXPORT cs_error_t cpg_initialize(cpg_handle_t *handle, cpg_callbacks_t *callbacks)
+{
+	cpg_model_v1_data_t v1 = {.model = CPG_MODEL_V1};
+	if (callbacks != NULL) {
+		v1.cpg_deliver_fn = callbacks->cpg_deliver_fn;
+		v1.cpg_confchg_fn = callbacks->cpg_confchg_fn;
+	}
+	return service_open(handle, &libcpg, ABI_LIBRARY_CPG, &v1, sizeof v1, NULL);
+}
+
+EXPORT cs_error_t cpg_finalize(cpg_handle_t handle) { return service_close(handle); }
+EXPORT cs_error_t cpg_fd_get(cpg_handle_t handle, int *fd) { return service_fd(handle, fd); }
+EXPORT cs_error_t cpg_dispatch(cpg_handle_t handle, cs_dispatch_flags_t mode) { return service_dispatch(handle, mode); }
+EXPORT cs_error_t cpg_context_get(cpg_handle_t handle, void **context) { return service_context(handle, context); }
+EXPORT cs_error_t cpg_context_set(cpg_handle_t handle, void *context) { return service_set_context(handle, context); }
+EXPORT cs_error_t cpg_local_get(cpg_handle_t handle, unsigned *nodeid) { return service_get_word(handle, ABI_CALL_NODE_ID, nodeid); }
+
+/* call_with_name makes a call whose arguments are one word and a group. */
+static cs_error_t call_with_name(cpg_handle_t handle, uint32_t code, uint32_t argument, const struct cpg_name *group, struct record *answer)
+{
+	if (group == NULL || group->length > CPG_MAX_NAME_LENGTH)
+		return service_check(handle, group == NULL ? CS_ERR_INVALID_PARAM : CS_ERR_NAME_TOO_LONG);
+	return CALL(handle, answer, code, WORDS(argument), .data = {piece(group->value, group->length)});
+}
+
+EXPORT cs_error_t cpg_join(cpg_handle_t handle, const struct cpg_name *group)
+{
+	struct call c;
+	if (!call_begin(&c, handle))
+		return CS_ERR_BAD_HANDLE;
+	cs_error_t err = call_with_name(handle, ABI_CALL_CPG_JOIN, ((struct handle *)c.client)->model.flags, group, NULL);
+	call_end(&c);
+	return err;
+}
+
+EXPORT cs_error_t cpg_leave(cpg_handle_t handle, const struct cpg_name *group __attribute__((unused)))
+{
+	return CALL(handle, NULL, ABI_CALL_CPG_LEAVE);
+}
+
+EXPORT cs_error_t cpg_membership_get(cpg_handle_t handle, struct cpg_name *group, struct cpg_address *members, int *cnt)
+{
+	ANSWER(a);
+	cs_error_t err = members != NULL && cnt != NULL ? call_with_name(handle, ABI_CALL_CPG_MEMBERS, 0, group, &a) : CS_ERR_INVALID_PARAM;
+	if (err == CS_OK) {
+		*cnt = (int)MIN(a.word_cnt / ADDRESS_WORDS, CPG_MEMBERS_MAX);
+		memcpy(members, record_list(&a, 0), (size_t)*cnt * sizeof *members);
+	}
+	return err;
+}
+
+/* refusal tells why client_mcast has found a message invalid. */
+static cs_error_t refusal(const struct iovec *pieces, unsigned cnt, size_t room)
+{
+	for (unsigned i = 0; pieces != NULL && i < cnt; room -= pieces[i++].iov_len)
+		if (pieces[i].iov_len > room)
+			return CS_ERR_TOO_BIG;
+	return CS_ERR_INVALID_PARAM;
+}
+
+EXPORT cs_error_t cpg_mcast_joined(cpg_handle_t handle, cpg_guarantee_t guarantee __attribute__((unused)), const struct iovec *pieces, unsigned cnt)
+{
+	struct sending s = {.request = {.flags = IPC_FLAG_SAME_GROUPS, .guarantee = CPG_TYPE_AGREED}, .iov = pieces, .iov_len = cnt};
+	struct call c;
+	if (!call_begin(&c, handle))
+		return CS_ERR_BAD_HANDLE;
+	cs_error_t err = client_mcast(c.client, &s, NULL);
+	if (err == CS_ERR_INVALID_PARAM)
+		err = refusal(pieces, cnt, c.client->conn.welcome.max_message);
+	call_end(&c);
+	return err;
+}
+
+EXPORT cs_error_t cpg_max_atomic_msgsize_get(cpg_handle_t handle, uint32_t *bytes)
+{
+	struct call c;
+	if (!call_begin(&c, handle))
+		return CS_ERR_BAD_HANDLE;
+	if (bytes != NULL)
+		*bytes = MIN(ATOMIC_BYTES, c.client->conn.welcome.max_message);
+	call_end(&c);
+	return bytes != NULL ? CS_OK : CS_ERR_INVALID_PARAM;
+}
+
+EXPORT cs_error_t cpg_flow_control_state_get(cpg_handle_t handle, cpg_flow_control_state_t *state)
+{
+	if (state != NULL)
+		*state = CPG_FLOW_CONTROL_DISABLED; /* as in Corosync, only CS_ERR_TRY_AGAIN tells of congestion */
+	return service_check(handle, state != NULL ? CS_OK : CS_ERR_INVALID_PARAM);
+}
+
+EXPORT cs_error_t cpg_zcb_alloc(cpg_handle_t handle, size_t bytes, void **buffer)
+{
+	cs_error_t err = service_check(handle, buffer != NULL ? CS_OK : CS_ERR_INVALID_PARAM);
+	return err == CS_OK && (*buffer = malloc(MAX(bytes, 1))) == NULL ? CS_ERR_NO_MEMORY : err;
+}
+
+EXPORT cs_error_t cpg_zcb_mcast_joined(cpg_handle_t handle, cpg_guarantee_t guarantee, void *buffer, size_t length)
+{
+	return cpg_mcast_joined(handle, guarantee, &(struct iovec){buffer, length}, 1);
+}
+
+EXPORT cs_error_t cpg_zcb_free(cpg_handle_t handle, void *buffer)
+{
+	free(buffer);
+	return service_check(handle, CS_OK);
+}
+
+struct iteration {
+	size_t next, cnt;
+	struct cpg_iteration_description_t entries[];
+};
+
+/* add_iteration converts the answer to ABI_CALL_CPG_GROUPS. */
+static cs_error_t add_iteration(cpg_handle_t handle, const struct record *a, cpg_iteration_handle_t *id)
+{
+	size_t cnt = a->word_cnt / 3, bytes = sizeof(struct iteration) + cnt * sizeof(struct cpg_iteration_description_t);
+	struct iteration *it = malloc(bytes);
+	if (it == NULL)
+		return CS_ERR_NO_MEMORY;
+	*it = (struct iteration){.cnt = cnt};
+	for (size_t i = 0, name_at = 0; i < cnt; i++) {
+		size_t length = MIN(word(a, 3 * i + 2), a->data_len - name_at);
+		set_name(&it->entries[i].group, a->data + name_at, length);
+		it->entries[i].nodeid = word(a, 3 * i);
+		it->entries[i].pid = word(a, 3 * i + 1);
+		name_at += length;
+	}
+	cs_error_t err = item_add(handle, ITERATION, it, bytes, id);
+	free(it);
+	return err;
+}
+
+EXPORT cs_error_t cpg_iteration_initialize(cpg_handle_t handle, cpg_iteration_type_t type, const struct cpg_name *group, cpg_iteration_handle_t *iteration)
+{
+	static const struct cpg_name no_group;
+	if (iteration == NULL || type < CPG_ITERATION_NAME_ONLY || type > CPG_ITERATION_ALL || (type == CPG_ITERATION_ONE_GROUP) != (group != NULL))
+		return CS_ERR_INVALID_PARAM;
+	ANSWER(a);
+	cs_error_t err = call_with_name(handle, ABI_CALL_CPG_GROUPS, type, group != NULL ? group : &no_group, &a);
+	return err == CS_OK ? add_iteration(handle, &a, iteration) : err;
+}
+
+EXPORT cs_error_t cpg_iteration_next(cpg_iteration_handle_t iteration, struct cpg_iteration_description_t *description)
+{
+	if (description == NULL)
+		return CS_ERR_INVALID_PARAM;
+	struct iteration *it = item_lock(0, ITERATION, iteration);
+	cs_error_t err = it == NULL ? CS_ERR_BAD_HANDLE : it->next < it->cnt ? CS_OK : CS_ERR_NO_SECTIONS;
+	if (err == CS_OK)
+		*description = it->entries[it->next++];
+	item_unlock();
+	return err;
+}
+
+EXPORT cs_error_t cpg_iteration_finalize(cpg_iteration_handle_t iteration) { return item_remove(0, ITERATION, iteration); }
