@@ -118,6 +118,10 @@ func (s *Session) Paused(now, d int64) {
 	}
 }
 
+// SetLateness tells the session that datagrams now take d ns longer in each direction than the
+// measured round trips suggest, because a slower link has replaced one that has failed.
+func (s *Session) SetLateness(d int64) { s.rtt.lateness = d }
+
 // Acknowledge makes the next Step send an acknowledgement.
 func (s *Session) Acknowledge() { s.acks.requested = true }
 

@@ -62,7 +62,7 @@ var plan = []struct {
 	{"internal/protocol/seal", rules{pure: true, imports: []string{"batch", "wire"}, modules: []string{xcrypto}}},
 	{"internal/protocol/groups", rules{pure: true, imports: []string{"wire"}}},
 	{"internal/protocol/quorum", rules{pure: true}},
-	{"internal/protocol/core", rules{pure: true, imports: []string{"internal/backoff", "internal/protocol/groups", "internal/protocol/seal", "internal/protocol/member", "order", "batch", "wire", "perf"}}},
+	{"internal/protocol/core", rules{pure: true, imports: []string{"internal/backoff", "internal/protocol/groups", "internal/protocol/links", "internal/protocol/seal", "internal/protocol/member", "order", "batch", "wire", "perf"}}},
 	{"evs/engine", rules{pure: true, imports: []string{"internal/protocol/core", "internal/protocol/seal", "internal/protocol/member", "order", "batch", "wire"}}},
 	{"internal/replication", rules{pure: true, imports: []string{"internal/backoff"}}},
 	{"internal/replication/journal", rules{imports: []string{"internal/replication"}, modules: []string{xsys}}},

@@ -76,6 +76,7 @@ type Core struct {
 
 	out, sealed     batch.SendBatch
 	session         *order.Session // session of the current configuration at the last Step; nil before the first configuration
+	overruns        uint64         // value of Input.Overruns at the last Step
 	earlierOverruns uint64         // value of Input.Overruns when the current session began
 }
 

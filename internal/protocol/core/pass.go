@@ -1,7 +1,10 @@
 package core
 
 import (
+	"net/netip"
+
 	"stampede/batch"
+	"stampede/internal/protocol/links"
 	"stampede/internal/protocol/member"
 	"stampede/wire"
 )
@@ -32,7 +35,7 @@ func (c *Core) receiveOne(now int64, a *batch.Received) (datagrams int64) {
 		arrived, rest = a.Next(rest)
 		b, v := arrived, wire.OK
 		if c.Config.Sealer != nil {
-			b, v = c.Config.Sealer.Open(arrived)
+			b, v = c.open(arrived, a.From)
 		}
 		if v == wire.OK {
 			v = c.validator.Check(b, &c.header)
@@ -45,9 +48,18 @@ func (c *Core) receiveOne(now int64, a *batch.Received) (datagrams int64) {
 			c.noteRefused(now, v, arrived, a.From)
 			continue
 		}
-		c.Machine.Receive(now, &c.header, b, c.validator.Join(), a.From, chunk, a.Cast)
+		c.Machine.Receive(now, &c.header, b, c.validator.Join(), links.Place{Link: a.Link, Address: a.From}, chunk, a.Cast)
 	}
 	return datagrams
+}
+
+// open opens a sealed datagram. A copy of an Ack may come from an address that is not confirmed yet.
+// The protocol drops it, so it must not make the copy on a confirmed path look like a replay.
+func (c *Core) open(b []byte, from netip.AddrPort) ([]byte, wire.Verdict) {
+	if t := c.Table(); t.Several() && !t.IsMember(from) {
+		return c.Config.Sealer.Peek(b)
+	}
+	return c.Config.Sealer.Open(b)
 }
 
 // Input is what the driver brings to a step. The numbers count since New.
@@ -66,6 +78,10 @@ func (c *Core) Step(now int64, in Input) (out *batch.SendBatch, begun bool) {
 	if c.session != nil {
 		c.session.ReportOverruns(now, in.Overruns-c.earlierOverruns)
 	}
+	if in.Overruns != c.overruns {
+		c.overruns = in.Overruns
+		c.Table().Excuse(now)
+	}
 	c.Release(in.ReleasedDeliveries)
 	out = &c.out
 	out.Reset()
@@ -83,7 +99,7 @@ func (c *Core) Step(now int64, in Input) (out *batch.SendBatch, begun bool) {
 		out.Reset()
 		c.Config.Sealer.Seal(&c.out, out)
 	}
-	out.Copy(c.Copies())
+	c.Table().Spread(now, out)
 	return out, begun
 }
 

@@ -103,7 +103,7 @@ func (s *source) confirms(latest suspicion, sum uint32) bool {
 func (c *Core) noteRefused(now int64, v wire.Verdict, b []byte, from netip.AddrPort) {
 	r := &c.refusals
 	if v == wire.Replayed {
-		if c.GetsCopies(now) {
+		if c.GetsCopies(now) || c.Table().HasCopies(from) {
 			return
 		}
 		if r.replayed++; r.replayed < replaysInProblem {

@@ -30,3 +30,33 @@ type Status struct {
 	Later   int64          // ns by which its Hellos arrive later than on the fastest link
 	Heard   int64          // time of its last datagram on this link; 0 = none has arrived
 }
+
+// Status returns the status of each link with regard to a peer, or nil if this processor has one
+// link. A peer that sends no Hellos, such as one in another configuration, is judged by other
+// datagrams: a path is silent after patience ns without one.
+func (t *Table) Status(now int64, p *Peer, patience int64) []Status {
+	if len(t.own) <= 1 {
+		return nil
+	}
+	complete := len(p.paths) > 0 && len(p.paths) >= len(p.addresses)
+	list := make([]Status, len(t.own))
+	for k := range list {
+		list[k] = Status{Fault: Silent, Absent: complete && len(p.addresses) < len(t.own)}
+	}
+	judged, data := p.isMember && p.listed != 0, t.dataPath(p)
+	for _, x := range p.paths {
+		s := Status{Address: x.Address, Fault: x.fault, Lost: float64(x.losses()) / lossWindow, Later: x.later, Heard: x.heard}
+		if !judged {
+			if s.Fault = None; now-x.heard > patience {
+				s.Fault = Silent
+			}
+		}
+		s.Arrives = s.Fault == None
+		s.Reaches = judged && t.usable(p).has(x.Link) || !judged && s.Arrives
+		s.Data = p.isMember && t.open.has(x.Link) && (data == nil || data.Link == x.Link)
+		if best := &list[x.Link]; !best.Address.IsValid() || s.Fault < best.Fault {
+			*best = s
+		}
+	}
+	return list
+}

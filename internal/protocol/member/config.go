@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 
+	"stampede/internal/protocol/links"
 	"stampede/order"
 	"stampede/wire"
 )
@@ -86,6 +87,7 @@ const ms = 1_000_000 // one millisecond, in ns
 type base struct {
 	cfg   Config
 	keys  wire.KeyState // the cluster keys that this processor has
+	table *links.Table  // which paths lead to whom
 	phase phase
 	since int64 // when the phase began
 

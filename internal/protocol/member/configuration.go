@@ -16,7 +16,6 @@ type configuration struct {
 	id          wire.ConfigID
 	salts       []wire.Salt        // salt of each member, from which package seal derives its keys
 	addresses   []netip.AddrPort   // addresses of the other members
-	lastSource  netip.AddrPort     // source address that isMemberAddress last accepted, cached for the next datagram
 	obligations []wire.ProcessorID // members whose last messages this processor must deliver, ascending; see sayHold
 	seen        wire.ConfigID      // the highest id that was proposed, answered or installed
 	seenBefore  wire.ConfigID      // the value of seen when the last attempt began

@@ -41,11 +41,10 @@ type copies struct {
 	hearing    *hearing
 	challenges *challenges
 
-	to        []netip.AddrPort // addresses that get a unicast copy of each multicast datagram
-	asked     int64            // when this processor last asked for copies; 0 = never
-	reported  int64            // time of the last report that multicast fails; 0 = never
-	tellsCast bool             // the network reports whether a datagram arrived by multicast or by unicast
-	urgent    bool             // the next step must ask for copies
+	asked     int64 // when this processor last asked for copies; 0 = never
+	reported  int64 // time of the last report that multicast fails; 0 = never
+	tellsCast bool  // the network reports whether a datagram arrived by multicast or by unicast
+	urgent    bool  // the next step must ask for copies
 }
 
 // multicastState is what is known of the multicast between a peer and this processor.
@@ -55,8 +54,6 @@ type multicastState struct {
 	unicastSince, unicastLast int64
 	copied                    int   // number of unicast copies of the peer's Joins since its last multicast datagram
 	asked                     int64 // time at which askSilent or learnRow last challenged the peer
-
-	copiesUntil int64 // time until which this processor sends unicast copies to the peer; 0 = never requested
 }
 
 // hear notes that a multicast Join or Ack has arrived.
@@ -67,7 +64,7 @@ func (s *multicastState) hear(now int64) {
 // noteMulticast notes how a Join or Ack has arrived. p is nil if its sender is not known.
 func (c *copies) noteMulticast(now int64, p *peer, from netip.AddrPort, cast batch.Cast) {
 	c.tellsCast = c.tellsCast || cast != batch.UnknownCast
-	if p != nil && p.address == from && cast == batch.Multicast {
+	if p != nil && cast == batch.Multicast && p.name(from) == p.address {
 		p.multicast.hear(now)
 	}
 }
@@ -90,8 +87,7 @@ func (l *listener) noteUnicast(now int64, p *peer, j *wire.Join) {
 		l.copies.urgent = true
 	}
 	if j.Flags&wire.JoinCopies != 0 {
-		s.copiesUntil = now + copiesTime
-		l.copies.update(now)
+		l.table.SendCopies(p.paths, now+copiesTime)
 	}
 }
 
@@ -164,12 +160,12 @@ func (c *copies) sendToAll(now int64, k wire.Kind, out *batch.SendBatch) {
 	if !c.cfg.Unicast {
 		c.requestCopies(now, k, out)
 	}
+	c.askForPaths(now)
 	c.hearing.sendJoin(now, k, 0, 0, c.hearing.rowsToRelay(now), out, append(c.neighbours.everyone(), c.neighbours.formers.due(now)...)...)
 }
 
 // requestCopies asks the peers whose multicast does not arrive for copies.
 func (c *copies) requestCopies(now int64, k wire.Kind, out *batch.SendBatch) {
-	c.update(now)
 	var from []netip.AddrPort
 	for _, p := range c.neighbours.list {
 		if c.needsCopies(p) && c.neighbours.isHeard(p, now) {
@@ -199,18 +195,4 @@ func (c *copies) reportMulticast(now int64, p *peer) {
 	c.report(c.neighbours.problemWith(p.id, "what it sends to this processor alone arrives, but its multicast does not. So it sends copies to this "+
 		"processor, and perhaps others do, too. The cluster works, but more slowly. Repair the multicast: a switch with IGMP snooping needs a "+
 		"querier, and a firewall must let the group pass. Or use peers instead of multicast"))
-}
-
-// Copies returns the addresses that must get a copy of what this processor sends to all. The
-// caller must not change the slice.
-func (c *copies) Copies() []netip.AddrPort { return c.to }
-
-// update computes Copies again.
-func (c *copies) update(now int64) {
-	c.to = c.to[:0]
-	for _, p := range c.neighbours.list {
-		if p.confirmed && now < p.multicast.copiesUntil {
-			c.to = append(c.to, p.address)
-		}
-	}
 }

@@ -31,8 +31,8 @@ func TestMulticastFails(t *testing.T) {
 						copies++
 					}
 				}
-				if got := len(n.Copies()); got != copies {
-					t.Errorf("processor %d sends copies to %v, want %d", i+1, n.Copies(), copies)
+				if got := len(n.Copies(w.now)); got != copies {
+					t.Errorf("processor %d sends copies to %v, want %d", i+1, n.Copies(w.now), copies)
 				}
 				for _, p := range n.Problems() {
 					if strings.Contains(p.What, "its multicast does not") {
@@ -60,8 +60,8 @@ func TestMulticastFails(t *testing.T) {
 			w.run(12_000*ms, nil)
 			w.want("", 0, 1, 2)
 			for i, n := range w.nodes[:3] {
-				if len(n.Copies()) > 0 {
-					t.Errorf("processor %d still sends copies to %v", i+1, n.Copies())
+				if len(n.Copies(w.now)) > 0 {
+					t.Errorf("processor %d still sends copies to %v", i+1, n.Copies(w.now))
 				}
 			}
 		})
@@ -216,7 +216,7 @@ func TestNoCopiesWithoutMulticast(t *testing.T) {
 	wire.PutChecksum(b)
 	w.receive(1, batch.Received{Bytes: b, From: address(0), Cast: batch.Unicast})
 	w.run(100*ms, nil)
-	if n := w.nodes[1].Copies(); len(n) > 0 {
+	if n := w.nodes[1].Copies(w.now); len(n) > 0 {
 		t.Errorf("copies to %v", n)
 	}
 }

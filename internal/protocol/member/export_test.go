@@ -43,6 +43,16 @@ func (m *Machine) Describe(now int64) string {
 		m.phase, (now-m.since)/1_000_000, m.formation.attempt.id, m.formation.attempt.members, m.hearing.row.hears, m.Counters)
 }
 
+// Copies returns the processors that get unicast copies.
+func (m *Machine) Copies(now int64) (ids []wire.ProcessorID) {
+	for _, p := range m.neighbours.list {
+		if p.confirmed && p.paths.GetsCopies(now) {
+			ids = append(ids, p.id)
+		}
+	}
+	return ids
+}
+
 // Salt returns the salt of the last attempt.
 func (m *Machine) Salt() [wire.SaltBytes]byte { return m.formation.attempt.salt }
 

@@ -177,7 +177,8 @@ func (f *formation) attemptAddresses() (list []netip.AddrPort) {
 
 // reachesAttempt reports whether a datagram to an address can reach a member of the attempt.
 func (f *formation) reachesAttempt(to netip.AddrPort) bool {
-	return !to.IsValid() || slices.ContainsFunc(f.attempt.members, func(pm wire.ProposedMember) bool { return f.neighbours.addressOf(&pm) == to })
+	name := f.table.Name(to)
+	return !to.IsValid() || slices.ContainsFunc(f.attempt.members, func(pm wire.ProposedMember) bool { return f.neighbours.addressOf(&pm) == name })
 }
 
 // fetch lets the frozen session exchange datagrams with the others. It returns

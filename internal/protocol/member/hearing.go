@@ -85,7 +85,7 @@ func (l *listener) learnRow(now int64, r *wire.Row) {
 		return // r is from an earlier life, or the clock was set back between the two: wait until the known row expires
 	}
 	if r.Incarnation != p.incarnation {
-		p.restart(r.Incarnation, r.Address)
+		l.neighbours.restart(p, r.Incarnation, r.Address)
 	}
 	l.hearing.updateRow(now, p, r)
 	if l.cfg.Unicast && p.address.IsValid() && !p.confirmed {

@@ -3,8 +3,10 @@ package member
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 
 	"stampede/batch"
+	"stampede/internal/protocol/links"
 	"stampede/wire"
 )
 
@@ -26,7 +28,7 @@ type listener struct {
 
 // handleJoin handles a Join or Beacon. It returns its sender, nil if it does not count. restarted
 // is as in confirm.
-func (l *listener) handleJoin(now int64, h *wire.Header, j *wire.Join, from netip.AddrPort, cast batch.Cast) (_ *peer, restarted bool) {
+func (l *listener) handleJoin(now int64, h *wire.Header, j *wire.Join, from netip.AddrPort, at links.Place, cast batch.Cast) (_ *peer, restarted bool) {
 	if j.Incarnation == 0 {
 		l.Counters.Impossible++
 		return nil, false
@@ -34,10 +36,12 @@ func (l *listener) handleJoin(now int64, h *wire.Header, j *wire.Join, from neti
 	p := l.neighbours.find(h.Sender)
 	l.copies.noteMulticast(now, p, from, cast) // also if a later Join was faster by unicast
 	l.refuteFilter(now, p, j)
-	p, restarted = l.senderOf(now, p, h.Sender, j, from)
+	p, restarted = l.senderOf(now, p, h.Sender, j, from, at)
 	if p == nil {
 		return nil, false
 	}
+	l.table.SetAddresses(p.paths, j.Addresses)
+	p.address = p.paths.Address()
 	if p.seemsFar() {
 		l.challenges.ask(now, p, from, j.Keys.IDs[0])
 	}
@@ -57,9 +61,12 @@ func (l *listener) handleJoin(now int64, h *wire.Header, j *wire.Join, from neti
 // senderOf returns the sender of a Join that counts: the sender is confirmed, or the Join answers a
 // Challenge. restarted is as in confirm. If the Join does not count, senderOf returns nil, and the
 // sender gets a Challenge. p is the peer with the id, nil if there is none.
-func (l *listener) senderOf(now int64, p *peer, id wire.ProcessorID, j *wire.Join, from netip.AddrPort) (_ *peer, restarted bool) {
+func (l *listener) senderOf(now int64, p *peer, id wire.ProcessorID, j *wire.Join, from netip.AddrPort, at links.Place) (_ *peer, restarted bool) {
 	isNews, answers := l.isNews(p, j, from), l.challenges.confirms(now, p, j, from)
 	if !isNews && !answers {
+		if l.isCopy(now, p, j, from) {
+			return nil, false
+		}
 		l.Counters.Stale++
 		if l.predatesConfiguration(p, j) && j.Incarnation == p.incarnation && from == p.address {
 			return nil, false // every change leaves such datagrams, and n² Challenges would follow
@@ -74,7 +81,7 @@ func (l *listener) senderOf(now int64, p *peer, id wire.ProcessorID, j *wire.Joi
 		return nil, false
 	}
 	if !isNews {
-		if p, restarted = l.confirm(now, p, id, j, from); p == nil {
+		if p, restarted = l.confirm(now, p, id, j, from, at); p == nil {
 			return nil, false
 		}
 	}
@@ -125,23 +132,24 @@ func (l *listener) predatesConfiguration(p *peer, j *wire.Join) bool {
 // confirm notes that the sender of a Join has answered a Challenge. restarted is true if this is a
 // new life of a member. confirm returns nil if the Join does not count all the same: there is no
 // room, or another processor with this id is heard at another address.
-func (l *listener) confirm(now int64, p *peer, id wire.ProcessorID, j *wire.Join, from netip.AddrPort) (_ *peer, restarted bool) {
+func (l *listener) confirm(now int64, p *peer, id wire.ProcessorID, j *wire.Join, from netip.AddrPort, at links.Place) (_ *peer, restarted bool) {
 	if p == nil {
 		if p = l.neighbours.add(id, true); p == nil {
 			return nil, false
 		}
 	}
 	if from != p.address && l.neighbours.isHeard(p, now) {
-		l.noteSecond(now, p, from)
+		l.noteSecond(now, p, j, from)
 		return nil, false
 	}
 	if j.Incarnation != p.incarnation || p.confirmed && from != p.address {
 		restarted = l.current.isMember(p)
-		p.restart(j.Incarnation, from)
+		l.neighbours.restart(p, j.Incarnation, from)
 		l.hearing.noteChange(now)
 	}
-	p.address, p.confirmed = from, true
-	l.neighbours.formers.drop(from)
+	if !p.confirmed {
+		l.neighbours.addPath(now, p, j.Addresses, at)
+	}
 	return p, restarted
 }
 
@@ -196,11 +204,11 @@ func (l *listener) compatible(now int64, p *peer, j *wire.Join, from netip.AddrP
 // noteSecond notes that a second processor has the id of a peer that is heard. It has answered a
 // Challenge at the address from. It is told where the first one is, and an operator is told if both
 // stay.
-func (l *listener) noteSecond(now int64, p *peer, from netip.AddrPort) {
+func (l *listener) noteSecond(now int64, p *peer, j *wire.Join, from netip.AddrPort) {
 	l.Counters.Stale++
 	l.outbox.queue(reply{kind: wire.KindJoin, to: from, about: p})
 	switch o := &p.second; {
-	case o.address != from:
+	case o.address != from && (len(j.Addresses) <= 1 || !slices.Contains(j.Addresses, o.address)):
 		o.address, o.since = from, now
 	case o.since != 0 && p.heard > o.since: // both are alive
 		o.since = 0

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"stampede/batch"
+	"stampede/internal/protocol/links"
 	"stampede/order"
 	"stampede/wire"
 )
@@ -29,6 +30,7 @@ type Machine struct {
 	gather  gatherState
 	beacons beaconState
 	pauses  *pauseDetector
+	hellos  helloState
 	*pathSizes
 
 	// Agreeing on a configuration:
@@ -44,6 +46,8 @@ type Machine struct {
 // New returns a processor that begins to gather with its first Step. That may be long after New.
 func New(c Config, m *order.Memory, now int64) *Machine {
 	b := &base{cfg: c.withDefaults()}
+	b.table = links.New(c.Addresses, c.Unicast, c.Route)
+	b.cfg.Addresses = b.table.Own()
 	b.cfg.offer(c.Datagram)
 	b.joinInterval = b.cfg.JoinInterval
 	current := new(configuration)
@@ -83,11 +87,15 @@ func (m *Machine) Session() *order.Session { return m.current.session }
 func (m *Machine) MemberAddresses() []netip.AddrPort { return m.current.addresses }
 
 // SetAddresses replaces Config.Addresses by a list of the same length, because a link has opened,
-// closed or changed its address. The caller must not change the slice any more.
+// closed or changed its address.
 func (m *Machine) SetAddresses(list []netip.AddrPort) {
-	m.cfg.Addresses = list
+	m.table.SetOwn(list)
+	m.cfg.Addresses = m.table.Own()
 	m.cfg.offer(m.cfg.Datagram)
 }
+
+// Table returns the table that must spread the trains of each Step.
+func (m *Machine) Table() *links.Table { return m.table }
 
 // Salts returns the ID and the members' salts of the configuration with a tag: the current
 // one, or the one that is about to be installed. It returns no salts if it is neither.
@@ -111,21 +119,43 @@ func (m *Machine) Received(tag uint64, id wire.ProcessorID) uint64 {
 }
 
 // Receive takes a datagram that wire.Validator has accepted. j is its decoded body if it is a Join
-// or Beacon. from is the address that it came from. chunk is the memory of b if the machine may keep it, and
+// or Beacon. at is the place that it came from. chunk is the memory of b if the machine may keep it, and
 // nil if it must copy what it keeps. cast is as in batch.Received.
-func (m *Machine) Receive(now int64, h *wire.Header, b []byte, j *wire.Join, from netip.AddrPort, chunk *batch.Chunk, cast batch.Cast) {
+func (m *Machine) Receive(now int64, h *wire.Header, b []byte, j *wire.Join, at links.Place, chunk *batch.Chunk, cast batch.Cast) {
 	switch h.Kind {
 	case wire.KindStream, wire.KindAck, wire.KindNack, wire.KindPiece:
-		if m.isMemberAddress(from) {
-			if h.Kind == wire.KindAck {
-				m.copies.noteMulticast(now, m.neighbours.find(h.Sender), from, cast)
-			}
-			m.receiveInConfig(now, h, b, from, chunk)
-		} else {
-			m.Counters.Stale++
+		// The member at that place need not be the sender in the header: members repeat each other's datagrams.
+		from, ok := m.table.Member(now, at, cast)
+		if !ok {
+			from, ok = m.attemptMember(at.Address)
 		}
-		return
+		if !ok {
+			m.Counters.Stale++
+			return
+		}
+		if h.Kind == wire.KindAck {
+			m.copies.noteMulticast(now, m.neighbours.find(h.Sender), at.Address, cast)
+		}
+		m.receiveInConfig(now, h, b, from, chunk)
+	case wire.KindHello:
+		m.handleHello(now, h, b, at)
+	default:
+		p := m.neighbours.find(h.Sender)
+		if (h.Kind == wire.KindJoin || h.Kind == wire.KindBeacon) && m.listener.awaitsPath(now, p, j, at) {
+			return
+		}
+		from, queued := p.name(at.Address), len(m.outbox.replies)
+		confirmed := p != nil && p.confirmed && m.table.Hear(now, p.paths, at, cast)
+		m.receiveMembership(now, h, b, j, from, at, cast)
+		if !confirmed && m.table.Several() {
+			m.outbox.replyAt(queued, from, at)
+		}
 	}
+}
+
+// receiveMembership handles a datagram with which processors find each other, or agree. from is the
+// address by which its sender is known. The other parameters are as in Receive.
+func (m *Machine) receiveMembership(now int64, h *wire.Header, b []byte, j *wire.Join, from netip.AddrPort, at links.Place, cast batch.Cast) {
 	body := b[wire.HeaderBytes:]
 	if h.Sender == m.cfg.Self.ID {
 		m.ownID.handleOwnID(now, h, body, from)
@@ -133,7 +163,7 @@ func (m *Machine) Receive(now int64, h *wire.Header, b []byte, j *wire.Join, fro
 	}
 	switch h.Kind {
 	case wire.KindJoin, wire.KindBeacon:
-		p, restarted := m.listener.handleJoin(now, h, j, from, cast)
+		p, restarted := m.listener.handleJoin(now, h, j, from, at, cast)
 		m.requestSoon(now)
 		if p != nil {
 			m.reactToJoin(now, p, h.Kind, restarted)
@@ -187,19 +217,12 @@ func (m *Machine) receiveInConfig(now int64, h *wire.Header, b []byte, from neti
 	m.checkAlarm(now, from)
 }
 
-// isMemberAddress reports whether a datagram of the configuration, or of the one
-// that is about to be installed, can come from an address: another member is
-// there. That need not be the sender in the header, because members repeat each
-// other's datagrams. Most datagrams come from the same address as the one before.
-func (m *Machine) isMemberAddress(from netip.AddrPort) bool {
-	if from == m.current.lastSource {
-		return true
-	}
-	if slices.Contains(m.current.addresses, from) || slices.Contains(m.cfg.Addresses, from) {
-		m.current.lastSource = from
-		return true
-	}
-	return m.phase == recovering && slices.ContainsFunc(m.formation.attempt.members, func(pm wire.ProposedMember) bool { return m.neighbours.isFrom(pm.ID, from) })
+// attemptMember returns the address by which the configuration that is about to be installed knows
+// its member at an address. ok is false if there is none.
+func (m *Machine) attemptMember(a netip.AddrPort) (name netip.AddrPort, ok bool) {
+	name = m.table.Name(a)
+	return name, m.phase == recovering &&
+		slices.ContainsFunc(m.formation.attempt.members, func(pm wire.ProposedMember) bool { return m.neighbours.isFrom(pm.ID, name) })
 }
 
 // Step does everything that is due, and appends the datagrams to send to out.
@@ -223,7 +246,11 @@ func (m *Machine) Step(now int64, q Source, out *batch.SendBatch) {
 		m.repack = 0
 	}
 	if m.current.session != nil {
-		m.current.session.Step(now, q, out)
+		if m.table.Several() {
+			m.stepOnLinks(now, q, out)
+		} else {
+			m.current.session.Step(now, q, out)
+		}
 		m.checkAlarm(now, netip.AddrPort{})
 	}
 	m.pauses.expectedBy = m.Deadline()
@@ -245,6 +272,9 @@ func (m *Machine) Deadline() int64 {
 	}
 	if m.current.session != nil {
 		d = min(d, m.current.session.Deadline())
+	}
+	if m.phase == operating {
+		d = min(d, m.table.Deadline())
 	}
 	return d
 }

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"stampede/internal/protocol/links"
 	"stampede/wire"
 )
 
@@ -13,8 +14,9 @@ type peer struct {
 	id wire.ProcessorID
 
 	// Its present life. If it is not confirmed (confirm.go), others have told of it.
-	incarnation uint64 // identifies the peer's current run; 0 = the peer was never heard of
-	address     netip.AddrPort
+	incarnation uint64         // identifies the peer's current run; 0 = the peer was never heard of
+	address     netip.AddrPort // address by which the peer is known; it may have others, on further links
+	paths       *links.Peer    // nil unless the peer is confirmed
 	confirmed   bool
 	challenge   uint32 // number of the next Challenge, so that the answer to an earlier one does not count
 	ended       uint64 // highest incarnation of the peer's earlier runs
@@ -137,15 +139,20 @@ func (n *neighbours) forget(now int64) {
 			return false
 		}
 		if p.confirmed {
-			n.formers.keep(now, p.address)
+			for _, a := range n.table.Forget(p.paths) {
+				n.formers.keep(now, a)
+			}
 		}
 		return true
 	})
 }
 
-// restart begins a new life of the peer. What it said in the one before no longer
+// restart begins a new life of a peer. What it said in the one before no longer
 // counts.
-func (p *peer) restart(incarnation uint64, address netip.AddrPort) {
+func (n *neighbours) restart(p *peer, incarnation uint64, address netip.AddrPort) {
+	if p.confirmed {
+		n.table.Forget(p.paths)
+	}
 	*p = peer{
 		id: p.id, incarnation: incarnation, address: address, ended: max(p.ended, p.incarnation), challenge: p.challenge,
 		troubles: troubles{refused: p.refused}, lastHeard: p.lastHeard,
@@ -170,7 +177,8 @@ func (n *neighbours) SetExpected(ids []wire.ProcessorID, count int) {
 // that leave out the first start.
 func (n *neighbours) Introduce(m wire.Member, address netip.AddrPort) {
 	if p := n.find(m.ID); p != nil {
-		p.incarnation, p.address, p.confirmed = m.Incarnation, address, true
+		p.incarnation = m.Incarnation
+		n.addPath(0, p, nil, links.Place{Address: address})
 	}
 }
 
@@ -180,7 +188,7 @@ func (n *neighbours) SetSeeds(seeds []netip.AddrPort) { n.cfg.Seeds = seeds }
 // KnowsAddress reports whether another processor is, was or may be at an IP address. Datagrams that
 // anybody can send do not change the answer.
 func (n *neighbours) KnowsAddress(a netip.Addr) bool {
-	return slices.ContainsFunc(n.list, func(p *peer) bool { return p.confirmed && p.address.Addr() == a }) ||
+	return slices.ContainsFunc(n.list, func(p *peer) bool { return p.confirmed && p.paths.HasIP(a) }) ||
 		slices.ContainsFunc(n.cfg.Seeds, func(s netip.AddrPort) bool { return s.Addr().Unmap() == a }) ||
 		slices.ContainsFunc(n.formers, func(f former) bool { return f.address.Addr() == a })
 }
@@ -188,7 +196,9 @@ func (n *neighbours) KnowsAddress(a netip.Addr) bool {
 // HearsAddress reports whether valid datagrams come from an address at present.
 func (n *neighbours) HearsAddress(now int64, a netip.AddrPort) bool {
 	return slices.Contains(n.cfg.Addresses, a) || // some networks return what a processor sends
-		slices.ContainsFunc(n.list, func(p *peer) bool { return p.address == a && p.lastHeard != 0 && now-p.lastHeard <= n.silenceLimit(p) }) ||
+		slices.ContainsFunc(n.list, func(p *peer) bool {
+			return p.name(a) == p.address && p.lastHeard != 0 && now-p.lastHeard <= n.silenceLimit(p)
+		}) ||
 		slices.ContainsFunc(n.strangers, func(s stranger) bool { return s.address == a && now-s.last <= n.cfg.rowLife() })
 }
 

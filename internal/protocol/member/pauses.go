@@ -71,6 +71,7 @@ func (d *pauseDetector) detect(now int64) {
 	}
 	d.runningSince, d.lastPause = now, late
 	d.Counters.Pauses++
+	d.table.Excuse(now)
 	if late > d.cfg.FailureTimeout && d.current.hasOthers() && now >= d.tellAt {
 		d.tellAt = now + tellInterval
 		d.report(d.neighbours.problemWith(d.cfg.Self.ID, fmt.Sprintf("this processor stood still for %d ms, and the others have probably gone on without it: "+

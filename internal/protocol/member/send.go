@@ -1,10 +1,12 @@
 package member
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 
 	"stampede/batch"
+	"stampede/internal/protocol/links"
 	"stampede/wire"
 )
 
@@ -12,6 +14,7 @@ import (
 type reply struct {
 	kind   wire.Kind
 	to     netip.AddrPort
+	way    links.Way        // a single link, for a place that is not confirmed; zero = all paths
 	part   int              // State: the part to send; Profile: the first part to send; Probe: the size in bytes
 	token  uint64           // token that a Challenge carries, or that a Join or Beacon echoes
 	asked  wire.ProcessorID // processor that must answer a multicast Challenge; 0 in a unicast Challenge
@@ -27,8 +30,9 @@ const maxReplies = 1024
 type outbox struct {
 	*base
 	current *configuration
-	replies []reply // replies that the next step sends
-	scratch []byte  // memory for the datagrams of the current step
+	replies []reply   // replies that the next step sends
+	way     links.Way // way of the reply that is being sent; zero = all paths
+	scratch []byte    // memory for the datagrams of the current step
 }
 
 // queue adds a reply. Equal ones are sent once per step.
@@ -38,12 +42,22 @@ func (o *outbox) queue(r reply) {
 	}
 }
 
+// replyAt sends the replies to an address, from the nth on, to the place where the question came from.
+func (o *outbox) replyAt(n int, to netip.AddrPort, at links.Place) {
+	for i := range o.replies[n:] {
+		if r := &o.replies[n+i]; r.to == to && r.way == 0 {
+			r.to, r.way = at.Address, links.On(at.Link)
+		}
+	}
+}
+
 // sendReplies sends the replies since the last step.
 func (m *Machine) sendReplies(now int64, out *batch.SendBatch) {
 	var relay []*peer // the same for all Joins, because it is slow to compute in a large cluster
 	computed := false
 	for i := range m.outbox.replies {
 		r := &m.outbox.replies[i]
+		m.outbox.way = r.way
 		switch r.kind {
 		case wire.KindJoin, wire.KindBeacon:
 			if !computed {
@@ -70,7 +84,7 @@ func (m *Machine) sendReplies(now int64, out *batch.SendBatch) {
 			m.pathSizes.sendProbe(wire.Probe{Bytes: uint16(r.part)}, out, r.to)
 		}
 	}
-	m.outbox.replies = m.outbox.replies[:0]
+	m.outbox.replies, m.outbox.way = m.outbox.replies[:0], 0
 }
 
 // sendRow tells one processor what this one knows. In operation it sends a
@@ -116,6 +130,16 @@ func (e encoded) AppendTo(b []byte) []byte { return append(b, e...) }
 
 // send sends a datagram to each of the addresses, and returns it.
 func (o *outbox) send(k wire.Kind, content body, out *batch.SendBatch, to ...netip.AddrPort) []byte {
+	d := batch.Datagram{Bytes: o.encode(k, 0, content)}
+	for _, a := range to {
+		o.table.Add(out, cmp.Or(o.way, links.Everywhere), a, &d)
+		o.Counters.SentOwn++
+	}
+	return d.Bytes
+}
+
+// encode returns a datagram, which is valid until the next step. seq is its wire.Header.Seq.
+func (o *outbox) encode(k wire.Kind, seq uint64, content body) []byte {
 	if cap(o.scratch)-len(o.scratch) < o.cfg.Datagram {
 		o.scratch = make([]byte, 0, 4*o.cfg.Datagram) // the datagrams of this step keep the old one alive
 	}
@@ -123,15 +147,10 @@ func (o *outbox) send(k wire.Kind, content body, out *batch.SendBatch, to ...net
 	o.scratch = content.AppendTo(append(o.scratch, make([]byte, wire.HeaderBytes)...))
 	b := o.scratch[at:len(o.scratch):len(o.scratch)]
 	wire.PutHeader(b, &wire.Header{
-		Kind: k, Length: uint16(len(b)), Sender: o.cfg.Self.ID, Cluster: o.cfg.Cluster, Config: o.current.id.Tag(),
+		Kind: k, Length: uint16(len(b)), Sender: o.cfg.Self.ID, Cluster: o.cfg.Cluster, Config: o.current.id.Tag(), Seq: seq,
 	})
 	if !o.cfg.NoCheck {
 		wire.PutChecksum(b)
-	}
-	d := batch.Datagram{Bytes: b}
-	for _, a := range to {
-		out.Add(a, &d)
-		o.Counters.SentOwn++
 	}
 	return b
 }
@@ -147,7 +166,10 @@ func (n *neighbours) everyone() []netip.AddrPort {
 	if !n.cfg.Unicast {
 		return multicast
 	}
-	list := slices.Clone(n.cfg.Seeds)
+	var list []netip.AddrPort
+	for _, seed := range n.cfg.Seeds {
+		list = append(list, n.table.Name(seed))
+	}
 	for _, p := range n.list {
 		if p.confirmed {
 			list = append(list, p.address)

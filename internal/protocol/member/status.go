@@ -77,7 +77,7 @@ type Status struct {
 	Copies    bool             // the member's multicast does not arrive, so it sends unicast copies
 	Apart     wire.ProcessorID // a member with which the processor has no two-way contact, which keeps it out; 0 = none
 	Measured  order.Measured   // round trip, losses and lag; zero unless the processor is a member
-	Links     []links.Status   // one for each link of this processor; nil if it has only one
+	Links     []links.Status   // one for each link of this processor; nil if it has only one, or the other is not confirmed
 }
 
 // Others returns the status of all other processors that are known or expected, ascending by
@@ -89,6 +89,9 @@ func (m *Machine) Others(now int64, list []Status) []Status {
 		s := Status{
 			ID: p.id, Address: p.address, LastHeard: p.lastHeard, Contact: m.neighbours.contact(now, p), Present: m.current.isMember(p),
 			Left: p.leaving, Waits: p.waits, Refused: p.refused,
+		}
+		if p.confirmed {
+			s.Links = m.table.Status(now, p.paths, m.neighbours.silenceLimit(p))
 		}
 		if i := m.current.index(p); i >= 0 {
 			s.Measured, s.Copies = m.current.session.Measured(i), m.copies.multicastFails(now, p)

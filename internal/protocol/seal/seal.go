@@ -13,7 +13,7 @@
 //	stream      Stream: AES-256-GCM. The nonce is the number of the datagram. That is in the
 //	            header, so the seal does not repeat it. A repair is the same datagram again, and
 //	            has the same nonce.
-//	ack         Ack, Nack: AES-256-GCM. The nonce is a counter.
+//	ack         Ack, Nack, Hello: AES-256-GCM. The nonce is a counter.
 //	membership  all others: XChaCha20-Poly1305. The nonce is random. These datagrams are rare,
 //	            and processors send them before they know each other.
 //
@@ -107,7 +107,7 @@ func classOf(k wire.Kind) class {
 	switch k {
 	case wire.KindStream:
 		return stream
-	case wire.KindAck, wire.KindNack:
+	case wire.KindAck, wire.KindNack, wire.KindHello:
 		return ack
 	}
 	return membership
@@ -152,8 +152,9 @@ func (s *Sealer) Seal(in, out *batch.SendBatch) {
 			s.parts = cutter.Next(s.parts[:0])
 			switch b := s.seal(); {
 			case b == nil:
-			case t.Count == 1:
+			case t.Count == 1 || t.Link != 0:
 				out.AddAlone(t.To, &batch.Datagram{Bytes: b})
+				out.Trains[len(out.Trains)-1].Link = t.Link
 			default:
 				out.Add(t.To, &batch.Datagram{Bytes: b})
 			}
@@ -230,7 +231,12 @@ func (s *Sealer) numberNonce(n uint64) []byte {
 //
 // Open computes nothing for a datagram that names no valid key or no member of a configuration.
 // It believes nothing that a datagram says before the tag has proved that it is genuine.
-func (s *Sealer) Open(b []byte) ([]byte, wire.Verdict) {
+func (s *Sealer) Open(b []byte) ([]byte, wire.Verdict) { return s.open(b, true) }
+
+// Peek is Open without the replay window: it accepts an Ack or Nack again, and so does a later Open.
+func (s *Sealer) Peek(b []byte) ([]byte, wire.Verdict) { return s.open(b, false) }
+
+func (s *Sealer) open(b []byte, once bool) ([]byte, wire.Verdict) {
 	var h wire.Header
 	if v := wire.ReadSealed(b, &h, s.cluster); v != wire.OK {
 		return nil, v
@@ -265,7 +271,8 @@ func (s *Sealer) Open(b []byte) ([]byte, wire.Verdict) {
 	}
 	if c == ack && !s.Recorded {
 		config.highest = max(config.highest, number)
-		if !from.opened.accept(number) {
+		// A Hello on a slow link may be far behind the window. Package links checks its number instead.
+		if once && h.Kind != wire.KindHello && !from.opened.accept(number) {
 			return nil, wire.Replayed
 		}
 	}

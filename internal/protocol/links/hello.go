@@ -1,0 +1,212 @@
+package links
+
+import (
+	"math"
+	"slices"
+
+	"stampede/wire"
+)
+
+// Hellos are frequent while data moves or a path is doubted, and rare otherwise. Each member reads
+// those of all others, so both intervals grow with the number of members:
+//
+//	members   busy      idle
+//	4         5 ms      20 ms
+//	8         5 ms      40 ms
+//	64        40 ms     320 ms
+//	500       312 ms    320 ms
+//
+// Data makes its sender busy, and each member that receives it. So the idle interval does not
+// lengthen the gap that a failure causes.
+
+const (
+	shortestInterval = 5 * ms
+	// longestInterval lets a member doubt a path well before it misses the acknowledgements that are lost there.
+	longestInterval = 320 * ms
+	// busyHellos is the number of Hellos at the busy interval after the last data.
+	busyHellos = 4
+)
+
+// schedule says when this processor sends Hellos.
+type schedule struct {
+	needed     bool  // some member has several links
+	busy, idle int64 // intervals, in ns
+	sentAt     int64
+	next       int64
+	busyLeft   int    // number of Hellos that still follow at the busy interval
+	traffic    uint64 // the argument of the last Step
+	hello      wire.Hello
+}
+
+func newSchedule(now int64, members int, heartbeat int64, needed bool) schedule {
+	if !needed {
+		return schedule{}
+	}
+	n := int64(members)
+	return schedule{
+		needed: true, next: now, busyLeft: silentHellos, hello: wire.Hello{Lists: make([]byte, members)},
+		busy: min(shortestInterval*max(n, 8)/8, longestInterval),
+		idle: min(max(shortestInterval*max(n, 4), heartbeat), longestInterval),
+	}
+}
+
+// hurry makes the next Hello due soon, because a list has changed.
+func (s *schedule) hurry(now int64) {
+	s.next, s.busyLeft = min(s.next, max(now, s.sentAt+s.busy/4)), busyHellos
+}
+
+// Deadline returns when the next Step is due if nothing arrives before.
+func (t *Table) Deadline() int64 {
+	if !t.needed {
+		return math.MaxInt64
+	}
+	return t.next
+}
+
+// Step judges the paths on which Hellos have arrived, and chooses the links for the data. traffic is a number that
+// changes when data is sent or received. Step reports whether the data takes other links than before.
+func (t *Table) Step(now int64, traffic uint64) (moved bool) {
+	if traffic != t.traffic {
+		// Not at once: the Hello would delay the message.
+		t.traffic, t.next, t.busyLeft = traffic, min(t.next, max(now+t.busy/2, t.sentAt+t.busy)), busyHellos
+	}
+	t.pending = slices.DeleteFunc(t.pending, func(p *Peer) bool {
+		p.pending = !t.judge(now, p)
+		return !p.pending
+	})
+	t.active = 0
+	return t.choose()
+}
+
+// SendHellos calls send for each open link if a Hello is due. padded says that the Hello must fill a datagram.
+func (t *Table) SendHellos(now int64, send func(h *wire.Hello, padded bool)) {
+	if now < t.Deadline() {
+		return
+	}
+	h := &t.hello
+	h.Number++
+	for i, p := range t.members {
+		if p == nil {
+			continue
+		}
+		if h.Lists[i] = byte(p.list); (p.list == 0 || p.asksAll) && now-p.hellos.newestAt <= 2*t.idle {
+			t.busyLeft = busyHellos // further Hellos settle the doubt
+		}
+	}
+	for h.Link = range t.open.all() {
+		send(h, h.Number%padEvery == 0)
+	}
+	t.sentAt, t.next = now, now+t.idle
+	if t.busyLeft > 0 {
+		t.busyLeft, t.next = t.busyLeft-1, now+t.busy
+	}
+}
+
+// history is what is known of a member's Hellos on all paths together.
+type history struct {
+	newest   uint64 // highest number that has arrived; 0 = none in this configuration
+	newestAt int64
+	first    [32]firstCopy // by number, modulo the length
+}
+
+// firstCopy says where and when a Hello arrived first.
+type firstCopy struct {
+	number uint64
+	at     int64
+	path   *path
+}
+
+// numbersLife is the time, in ns, without a newer Hello after which the newest number is taken to be forged.
+const numbersLife = 1 * second
+
+// restartNumbers lets the numbers of a peer's Hellos begin anywhere.
+func (p *Peer) restartNumbers() {
+	p.hellos = history{}
+	for _, x := range p.paths {
+		x.newest = 0
+	}
+}
+
+// Verdict is what Table.Hello finds.
+type Verdict uint8
+
+// The values of a Verdict.
+const (
+	Accepted  Verdict = iota
+	Bridging          // accepted, and another path is doubted, so the datagrams that the Hello announces are probably lost
+	Old               // it has arrived before, or does not fit the configuration
+	Misplaced         // it has not come on a confirmed path of the link that it names
+)
+
+// Hello takes a Hello of the current configuration that has come from a member at a place.
+func (t *Table) Hello(now int64, p *Peer, at Place, h *wire.Hello) Verdict {
+	x := p.find(at)
+	switch {
+	case !p.isMember || len(h.Lists) != len(t.members):
+		return Old
+	case x == nil || int(h.Link) >= len(p.addresses) || len(p.addresses) > 1 && p.addresses[h.Link] != withoutZone(at.Address):
+		return Misplaced
+	case h.Number <= p.hellos.newest && now-p.hellos.newestAt > numbersLife:
+		p.restartNumbers()
+	case h.Number <= x.newest || p.hellos.newest-min(h.Number, p.hellos.newest) >= lossWindow:
+		return Old
+	}
+	x.theirs, x.heard = h.Link, now
+	x.noteHello(h.Number)
+	t.active |= 1 << x.Link
+	first := &p.hellos.first[h.Number%uint64(len(p.hellos.first))]
+	if h.Number > p.hellos.newest {
+		p.hellos.newest, p.hellos.newestAt, *first = h.Number, now, firstCopy{h.Number, now, x}
+		p.noteMissed(now, x)
+		t.readList(now, p, set(h.Lists[t.self]))
+	} else if first.number >= h.Number { // if it is higher, the path is at least that late
+		x.later += (now - first.at - x.later) / 4
+		first.path.later -= first.path.later / 4
+	}
+	if !p.pending {
+		p.pending, t.pending = true, append(t.pending, p)
+	}
+	if p.list == 0 {
+		return Bridging
+	}
+	return Accepted
+}
+
+// noteMissed notes that a new Hello has arrived on the path x, and not yet on the others.
+func (p *Peer) noteMissed(now int64, x *path) {
+	x.later -= x.later / 256 // without a second copy, the lateness cannot be measured any more
+	for _, y := range p.paths {
+		if y == x {
+			continue
+		}
+		if y.overdue == 0 {
+			y.overdueSince = now
+		}
+		y.missed, y.overdue = min(y.missed+1, longAbsent), min(y.overdue+1, longAbsent)
+	}
+}
+
+// readList notes which links a member asks this processor to use.
+func (t *Table) readList(now int64, p *Peer, list set) {
+	if asksAll := list == 0; asksAll != p.asksAll || !asksAll && list != p.listed {
+		if p.asksAll, t.stale = asksAll, true; asksAll {
+			t.hurry(now)
+		} else {
+			p.listed = list
+		}
+	}
+}
+
+// Lateness returns by how many ns the paths that remain are slower than those that have failed.
+func (t *Table) Lateness() (most int64) {
+	for p := range t.others() {
+		least := int64(-1)
+		for _, x := range p.paths {
+			if !x.doubted && (least < 0 || x.later < least) {
+				least = x.later
+			}
+		}
+		most = max(most, least)
+	}
+	return most
+}

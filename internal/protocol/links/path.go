@@ -1,0 +1,166 @@
+package links
+
+import (
+	"math/bits"
+
+	"stampede/internal/backoff"
+)
+
+// A receiver judges a path only by comparing it with the other paths from the same member, because
+// the same Hellos are sent on all of them. So a member that pauses or fails causes no judgement.
+
+const (
+	ms     = 1_000_000 // one millisecond, in ns
+	second = 1000 * ms
+
+	// A path is doubted, and then silent, when so many Hellos have come on other paths since its last
+	// arrival, and the first of them so many ns ago. Twice its usual lateness is added to the times.
+	doubtHellos, doubtTime   = 2, 4 * ms
+	silentHellos, silentTime = 6, 50 * ms
+	// The times are longer while arrivals may wait in the socket, or the kernel drops them.
+	busyDoubtTime, busySilentTime = 30 * ms, 250 * ms
+	// longAbsent is the number of missing Hellos in a row after which other arrivals do not keep a path in use.
+	longAbsent = 64
+
+	// A path is lossy if it has lost lossyHellos of the last lossWindow, plus twice as many as the best other one.
+	lossyHellos, lossWindow = 10, 256
+	// One of padEvery Hellos is as long as a full datagram. A path is short if it has lost shortHellos of those in a row.
+	padEvery, shortHellos = 32, 4
+
+	// A path is avoided for leastHold after a fault. Each relapse within longestHold doubles that time.
+	leastHold, longestHold = 10 * second, 600 * second
+)
+
+// path is a place of a peer, and what is known of the direction from there to this processor.
+type path struct {
+	Place
+	theirs uint8 // index of the peer's link that sends on the path
+	heard  int64 // time of the last arrival
+
+	newest       uint64                  // number of the newest Hello on the path; 0 = none in this configuration
+	missed       int                     // Hellos that have come on other paths since the last one on this path
+	overdue      int                     // Hellos that have come on other paths since the last arrival of any kind
+	overdueSince int64                   // time of the first Hello that overdue counts
+	lost         [lossWindow / 64]uint64 // bit n%lossWindow is set if Hello n was lost
+	lostPadded   int                     // number of padded Hellos that were lost in a row
+	later        int64                   // ns by which Hellos arrive later than on the fastest path, smoothed
+
+	fault   Fault
+	doubted bool
+	hold    int64 // ns for which the path is avoided after its last fault
+	goodAt  int64 // time at which the path is used again
+}
+
+// noteHello notes that a Hello has arrived that is newer than all before it on the path.
+func (x *path) noteHello(number uint64) {
+	if x.newest == 0 || x.fault == Silent { // an outage is not loss
+		x.newest = number - 1
+	}
+	for n := number - min(number-x.newest-1, lossWindow-1); n != number; n++ {
+		if n%padEvery == 0 {
+			x.lostPadded++
+		} else {
+			x.lost[n%lossWindow/64] |= 1 << (n % 64)
+		}
+	}
+	if number%padEvery == 0 {
+		x.lostPadded = 0
+	}
+	x.lost[number%lossWindow/64] &^= 1 << (number % 64)
+	x.newest, x.missed, x.overdue = number, 0, 0
+}
+
+// losses returns how many of the last lossWindow Hellos were lost.
+func (x *path) losses() (n int) {
+	for _, word := range x.lost {
+		n += bits.OnesCount64(word)
+	}
+	return n
+}
+
+// isOverdue reports whether nothing has arrived for so many Hellos, and for so many ns.
+func (x *path) isOverdue(now int64, hellos int, wait int64) bool {
+	return x.overdue >= hellos && now-x.overdueSince >= wait+2*x.later
+}
+
+// sign returns the fault that a path of p shows at present. wait is silentTime or busySilentTime.
+func (p *Peer) sign(now int64, x *path, wait int64) Fault {
+	if x.isOverdue(now, silentHellos, wait) || x.fault == Silent && x.missed > 0 && x.overdue > 0 {
+		return Silent
+	}
+	if x.lostPadded >= shortHellos {
+		return Short
+	}
+	for _, y := range p.paths {
+		if y.fault < Short && !y.doubted && x.losses() >= lossyHellos+2*y.losses() {
+			return Lossy
+		}
+	}
+	return None
+}
+
+// setFault notes the fault that a path shows. After a fault, the path is Recovering for a while.
+func (x *path) setFault(now int64, sign Fault) {
+	switch {
+	case sign != None:
+		if x.fault == None {
+			if now-x.goodAt > longestHold {
+				x.hold = 0
+			}
+			x.hold = backoff.Grow(x.hold, 2, leastHold, longestHold)
+		}
+		x.fault, x.goodAt = sign, now+x.hold
+	case now < x.goodAt:
+		x.fault = Recovering
+	default:
+		x.fault = None
+	}
+}
+
+// judge judges the paths of a member, and updates its list. It returns false if that must be done
+// again, because arrivals on an overdue path may still wait in the socket.
+func (t *Table) judge(now int64, p *Peer) (final bool) {
+	final = true
+	excused := now < t.excusedUntil
+	for _, x := range p.paths {
+		doubtAfter, silentAfter := int64(doubtTime), int64(silentTime)
+		if excused || t.active.has(x.Link) {
+			doubtAfter, silentAfter = busyDoubtTime, busySilentTime
+			final = final && (x.overdue < doubtHellos || x.fault == Silent)
+		}
+		if excused {
+			x.lost, x.lostPadded = [len(x.lost)]uint64{}, 0
+		}
+		x.doubted = x.isOverdue(now, doubtHellos, doubtAfter) || x.doubted && x.overdue > 0
+		x.setFault(now, p.sign(now, x, silentAfter))
+	}
+	if list := p.bestLinks(); list != p.list {
+		p.list, t.stale = list, true
+		t.hurry(now)
+	}
+	return final
+}
+
+// bestLinks returns the links of p whose paths have the least fault, or none if one of these paths is doubted.
+func (p *Peer) bestLinks() (links set) {
+	least := Silent
+	for _, x := range p.paths {
+		least = min(least, x.fault)
+	}
+	for _, x := range p.paths {
+		if x.fault != least {
+			continue
+		}
+		if x.doubted {
+			return 0
+		}
+		links |= 1 << x.theirs
+	}
+	return links
+}
+
+// excuseTime is how long, in ns, losses are put down to this host after its kernel has dropped datagrams.
+const excuseTime = 150 * ms
+
+// Excuse notes that this host has dropped datagrams or has not run, so that no path is blamed.
+func (t *Table) Excuse(now int64) { t.excusedUntil = now + excuseTime }

@@ -1,0 +1,348 @@
+package links
+
+import (
+	"iter"
+	"math/bits"
+	"net/netip"
+	"slices"
+
+	"stampede/batch"
+	"stampede/wire"
+)
+
+// Place is an address on a link of this processor.
+type Place struct {
+	Link    uint8 // index of the link, from 0
+	Address netip.AddrPort
+}
+
+// set is a set of one processor's links, in which link i has bit i.
+type set uint8
+
+func (s set) has(link uint8) bool { return s>>link&1 != 0 }
+
+// all returns the links in ascending order.
+func (s set) all() iter.Seq[uint8] {
+	return func(yield func(uint8) bool) {
+		for rest := s; rest != 0 && yield(uint8(bits.TrailingZeros8(uint8(rest)))); rest &= rest - 1 {
+		}
+	}
+}
+
+// Peer is one life of another processor. The zero value has no paths.
+type Peer struct {
+	paths       []*path          // confirmed paths, ascending by link
+	addresses   []netip.AddrPort // last known address of each of the peer's links
+	copiesUntil int64            // time until which the peer gets unicast copies of multicast datagrams
+	isMember    bool
+
+	hellos  history
+	listed  set  // links of this processor in the peer's last list that was not empty; 0 = it has sent none
+	asksAll bool // the peer's last list was empty
+	list    set  // links of the peer that this processor lists; 0 = it is in doubt
+	pending bool // the peer is in Table.pending
+}
+
+// Address returns the address by which the protocol knows p. p must have a path.
+func (p *Peer) Address() netip.AddrPort { return p.paths[0].Address }
+
+// Paths returns the number of confirmed paths.
+func (p *Peer) Paths() int { return len(p.paths) }
+
+// Has reports whether p is confirmed at an address, on any link.
+func (p *Peer) Has(a netip.AddrPort) bool {
+	return slices.ContainsFunc(p.paths, func(x *path) bool { return x.Address == a })
+}
+
+// HasIP reports whether p is confirmed at an IP address, with any port.
+func (p *Peer) HasIP(ip netip.Addr) bool {
+	return slices.ContainsFunc(p.paths, func(x *path) bool { return x.Address.Addr() == ip })
+}
+
+// IsAt reports whether p is confirmed at a place.
+func (p *Peer) IsAt(at Place) bool { return p.find(at) != nil }
+
+// Claims reports whether p has named an address as one of its own.
+func (p *Peer) Claims(a netip.AddrPort) bool { return slices.Contains(p.addresses, withoutZone(a)) }
+
+func (p *Peer) find(at Place) *path {
+	if i := slices.IndexFunc(p.paths, func(x *path) bool { return x.Place == at }); i >= 0 {
+		return p.paths[i]
+	}
+	return nil
+}
+
+// links returns the links of this processor on which p has a path.
+func (p *Peer) links() (s set) {
+	for _, x := range p.paths {
+		s |= 1 << x.Link
+	}
+	return s
+}
+
+// withoutZone returns an address as Joins carry it.
+func withoutZone(a netip.AddrPort) netip.AddrPort {
+	return netip.AddrPortFrom(a.Addr().WithZone("").Unmap(), a.Port())
+}
+
+// closed stands for a closed link in a Join, which cannot carry an invalid address.
+var closed = netip.AddrPortFrom(netip.IPv4Unspecified(), 0)
+
+// Table knows the links of a processor, and its paths to the others. It is not safe for concurrent use.
+type Table struct {
+	own     []netip.AddrPort // this processor's address on each link, as Joins carry them
+	open    set
+	unicast bool                         // no link has multicast
+	route   func(netip.Addr) (int, bool) // see New
+	several bool                         // this processor has several links, or has met one that has
+	peers   map[netip.AddrPort]*Peer     // peer that was last confirmed at each address
+	copies  []*Peer                      // peers that get unicast copies of multicast datagrams
+
+	// The current configuration:
+	members []*Peer                // members, ascending by id; nil stands for this processor
+	self    int                    // index of this processor in members
+	names   []netip.AddrPort       // address by which the configuration knows each member
+	sources map[netip.AddrPort]int // index in members for each address of another member
+	last    source                 // result of the last call of Member, because most arrivals come from the same place
+	schedule
+	choice
+
+	pending      []*Peer // members whose paths must be judged
+	active       set     // links on which something has arrived since the last Step
+	excusedUntil int64   // time until which losses may be the fault of this host
+
+	// Scratch memory:
+	trains []batch.Train
+	header wire.Header
+	nack   wire.Nack
+}
+
+// source is what is known of a place from which a member sends.
+type source struct {
+	Place
+	name netip.AddrPort
+	path *path // nil if the address is only confirmed on another link
+}
+
+// New returns the table of a processor. own is as in SetOwn. route returns the link that leads to an address
+// at which no peer is confirmed. It may be nil.
+func New(own []netip.AddrPort, unicast bool, route func(netip.Addr) (int, bool)) *Table {
+	t := &Table{unicast: unicast, route: route, several: len(own) > 1, peers: map[netip.AddrPort]*Peer{}}
+	t.SetOwn(own)
+	return t
+}
+
+// SetOwn sets the address of this processor on each link. An invalid one means that the link is closed.
+func (t *Table) SetOwn(own []netip.AddrPort) {
+	t.own, t.open, t.stale, t.last = slices.Clone(own), 0, true, source{}
+	for i, a := range own {
+		if a.IsValid() {
+			t.open |= 1 << i
+		} else {
+			t.own[i] = closed
+		}
+	}
+	if len(own) <= 1 {
+		t.open = 1
+	}
+}
+
+// Own returns the addresses for the Joins of this processor. The caller must not change them.
+func (t *Table) Own() []netip.AddrPort { return t.own }
+
+// Several reports whether datagrams may take several paths, and so arrive more than once.
+func (t *Table) Several() bool { return t.several }
+
+// maxPaths bounds the paths to a peer. If links share a network, there is one for each pair of links.
+const maxPaths = 16
+
+// Confirm adds a path, because a peer has answered a Challenge at a place.
+func (t *Table) Confirm(now int64, p *Peer, at Place) {
+	if p.IsAt(at) || len(p.paths) == maxPaths {
+		return
+	}
+	x := &path{Place: at, heard: now, theirs: uint8(max(slices.Index(p.addresses, withoutZone(at.Address)), 0))}
+	p.paths = append(p.paths, x)
+	slices.SortStableFunc(p.paths, func(a, b *path) int { return int(a.Link) - int(b.Link) })
+	t.peers[at.Address], t.stale, t.last = p, true, source{}
+	if p.isMember {
+		t.sources[at.Address] = slices.Index(t.members, p)
+	}
+}
+
+// SetAddresses notes the addresses in a peer's Join. If a link has a new address, the paths to its old one end.
+func (t *Table) SetAddresses(p *Peer, list []netip.AddrPort) {
+	t.several = t.several || len(list) > 1
+	if len(list) != len(p.addresses) {
+		p.addresses = slices.Clone(list)
+	}
+	for i, a := range list {
+		old := p.addresses[i]
+		if a == old || a == closed {
+			continue
+		}
+		p.addresses[i] = a
+		if ends := func(x *path) bool { return withoutZone(x.Address) == old }; slices.ContainsFunc(p.paths, func(x *path) bool { return !ends(x) }) {
+			t.release(p, ends)
+			p.paths, t.stale, t.last = slices.DeleteFunc(p.paths, ends), true, source{}
+		}
+	}
+}
+
+// Forget notes that a peer has restarted or is forgotten, and returns its addresses. The paths of a
+// member stay in use until the configuration ends.
+func (t *Table) Forget(p *Peer) (addresses []netip.AddrPort) {
+	t.release(p, func(*path) bool { return true })
+	p.copiesUntil = 0
+	for _, x := range p.paths {
+		addresses = append(addresses, x.Address)
+	}
+	return addresses
+}
+
+// release removes the addresses of some paths of p from t.peers, unless other peers have taken them over.
+func (t *Table) release(p *Peer, which func(*path) bool) {
+	for _, x := range p.paths {
+		if which(x) && t.peers[x.Address] == p {
+			delete(t.peers, x.Address)
+		}
+	}
+}
+
+// Begin begins a configuration. members has nil in the place of this processor. names are the
+// addresses that order.Config has for them. heartbeat is the interval of its heartbeats, in ns.
+func (t *Table) Begin(now int64, members []*Peer, names []netip.AddrPort, heartbeat int64) {
+	for p := range t.others() {
+		p.isMember, p.pending = false, false
+	}
+	t.members, t.names, t.sources = members, names, make(map[netip.AddrPort]int, len(members))
+	t.pending, t.stale, t.last = nil, true, source{}
+	needed := false
+	for i, p := range members {
+		if p == nil {
+			t.self = i
+			continue
+		}
+		p.isMember, needed = true, needed || len(t.own) > 1 || len(p.addresses) > 1
+		p.restartNumbers()
+		p.list = p.bestLinks()
+		for _, x := range p.paths {
+			t.sources[x.Address] = i
+		}
+	}
+	t.schedule = newSchedule(now, len(members), heartbeat, needed)
+}
+
+// others returns the other members.
+func (t *Table) others() iter.Seq[*Peer] {
+	return func(yield func(*Peer) bool) {
+		for _, p := range t.members {
+			if p != nil && !yield(p) {
+				return
+			}
+		}
+	}
+}
+
+// Member notes an arrival, and returns the address by which the configuration knows the member
+// that has sent it. That may be this processor: some networks return what it sends.
+func (t *Table) Member(now int64, at Place, cast batch.Cast) (name netip.AddrPort, ok bool) {
+	if at != t.last.Place {
+		i, found := t.sources[at.Address]
+		switch {
+		case found:
+			t.last = source{at, t.names[i], t.members[i].find(at)}
+		case slices.Contains(t.own, at.Address):
+			t.last = source{Place: at, name: at.Address}
+		default:
+			return at.Address, false
+		}
+	}
+	if t.several {
+		t.hear(now, t.last.path, cast)
+	}
+	return t.last.name, true
+}
+
+// IsMember reports whether another member is confirmed at an address.
+func (t *Table) IsMember(a netip.AddrPort) bool {
+	if t.last.path != nil && a == t.last.Address {
+		return true
+	}
+	_, ok := t.sources[a]
+	return ok
+}
+
+// HasCopies reports whether the member that claims an address may send one datagram on several paths.
+func (t *Table) HasCopies(a netip.AddrPort) bool {
+	return t.several && slices.ContainsFunc(t.members, func(p *Peer) bool {
+		return p != nil && (len(p.paths) > 1 || len(p.addresses) > 1) && (p.Has(a) || p.Claims(a))
+	})
+}
+
+// Hear notes a membership datagram of a peer, and reports whether it has come on a confirmed path.
+func (t *Table) Hear(now int64, p *Peer, at Place, cast batch.Cast) bool {
+	x := p.find(at)
+	t.hear(now, x, cast)
+	return x != nil
+}
+
+// hear notes an arrival on a path, which may be nil. Where Hellos are multicast, unicast does not make up for
+// them: a switch may have forgotten the group.
+func (t *Table) hear(now int64, x *path, cast batch.Cast) {
+	if x == nil {
+		return
+	}
+	x.heard = now
+	t.active |= 1 << x.Link
+	if x.missed < longAbsent && (t.unicast || cast != batch.Unicast) {
+		x.overdue = 0
+	}
+}
+
+// Name returns the address by which the protocol knows the peer at an address, or else that address.
+func (t *Table) Name(a netip.AddrPort) netip.AddrPort {
+	if p := t.peers[a]; p != nil {
+		return p.Address()
+	}
+	return a
+}
+
+// Unconfirmed returns the places at which a peer claims to be, on links that have no path to it.
+func (t *Table) Unconfirmed(p *Peer) (places []Place) {
+	for i, a := range p.addresses {
+		if a == closed || len(p.addresses) == 1 || p.links()&t.open == t.open || p.Has(a) {
+			continue
+		}
+		links := t.guess(a.Addr()) &^ p.links()
+		if links.has(uint8(i)) {
+			links = 1 << i
+		}
+		for k := range links.all() {
+			places = append(places, Place{k, netip.AddrPortFrom(a.Addr().WithZone(t.own[k].Addr().Zone()), a.Port())})
+		}
+	}
+	return places
+}
+
+// guess returns the links that may lead to an address at which no peer is confirmed. Without a
+// route, they are those whose own addresses share the longest prefix with it.
+func (t *Table) guess(a netip.Addr) (links set) {
+	if len(t.own) <= 1 {
+		return t.open
+	}
+	if t.route != nil {
+		if link, ok := t.route(a); ok {
+			return 1 << link & t.open
+		}
+	}
+	for length := a.Unmap().BitLen(); length >= 0 && links == 0; length-- {
+		network, _ := a.Unmap().Prefix(length) // the length is valid
+		for k := range t.open.all() {
+			if network.Contains(withoutZone(t.own[k]).Addr()) {
+				links |= 1 << k
+			}
+		}
+	}
+	return links
+}

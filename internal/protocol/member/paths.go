@@ -1,0 +1,195 @@
+package member
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"stampede/batch"
+	"stampede/internal/protocol/links"
+	"stampede/wire"
+)
+
+// A processor with several links lists their addresses in its Joins. Its first path is confirmed as
+// confirm.go describes. Each further one takes a Challenge of its own, and its address must be in a
+// Join that has come on a confirmed path. So nobody can add an address to another processor, and a
+// second processor with the same id is not mistaken for a second link.
+//
+// Package links chooses among the paths. The other files of this package know a peer by one address.
+
+// furtherPath plus the link is the number of a Challenge for a further path. It does not count up
+// like peer.challenge, because several paths are confirmed at the same time.
+const furtherPath = 1 << 30
+
+// name returns the address by which a peer is known, if it is confirmed at the address a. Otherwise it
+// returns a. p may be nil.
+func (p *peer) name(a netip.AddrPort) netip.AddrPort {
+	if p != nil && p.confirmed && a != p.address && p.paths.Has(a) {
+		return p.address
+	}
+	return a
+}
+
+// addPath confirms a peer at a place. addresses are those in its Join, if this is its first path.
+func (n *neighbours) addPath(now int64, p *peer, addresses []netip.AddrPort, at links.Place) {
+	if !p.confirmed {
+		p.paths, p.confirmed = new(links.Peer), true
+		n.table.SetAddresses(p.paths, addresses)
+	}
+	n.table.Confirm(now, p.paths, at)
+	p.address = p.paths.Address()
+	n.formers.drop(at.Address)
+}
+
+// pathsOf returns the paths to the members of a new configuration, with nil for this processor.
+func (n *neighbours) pathsOf(members []wire.Member) []*links.Peer {
+	list := make([]*links.Peer, len(members))
+	for i, mb := range members {
+		if p := n.find(mb.ID); p != nil && p.confirmed {
+			list[i] = p.paths
+		} else if mb.ID != n.cfg.Self.ID {
+			list[i] = new(links.Peer) // it has restarted since it answered, and will be missed
+		}
+	}
+	return list
+}
+
+// awaitsPath handles a Join or Beacon that may come from a further link of the peer p, which may be
+// nil. It reports whether the Join must be ignored, because that path is not confirmed yet.
+func (l *listener) awaitsPath(now int64, p *peer, j *wire.Join, at links.Place) bool {
+	if !l.table.Several() || p == nil || !p.confirmed || j.Incarnation != p.incarnation || p.paths.IsAt(at) {
+		return false
+	}
+	switch {
+	case !p.paths.Has(at.Address) && (len(j.Addresses) <= 1 || !p.paths.Claims(at.Address)):
+		// If the address is new, a copy of this Join on a confirmed path will tell it.
+		return len(j.Addresses) > 1 && slices.ContainsFunc(j.Addresses, p.paths.Has) && l.neighbours.isHeard(p, now)
+	case l.challenges.isToken(now, j.Echo, at.Address, furtherPath+uint32(at.Link)):
+		l.neighbours.addPath(now, p, nil, at)
+		return false
+	}
+	l.challenges.askAt(now, p, at)
+	return !p.paths.Has(at.Address) && l.neighbours.isHeard(p, now)
+}
+
+// askAt sends a Challenge for a further path.
+func (c *challenges) askAt(now int64, p *peer, at links.Place) {
+	if c.sent.take(now, c.joinInterval) {
+		token := c.token(at.Address, furtherPath+uint32(at.Link), now/ms)
+		c.outbox.queue(reply{kind: wire.KindChallenge, to: at.Address, way: links.On(at.Link), token: token, key: p.keys.IDs[0]})
+	}
+}
+
+// askForPaths sends Challenges to the addresses that peers have named, and at which they are not
+// confirmed. Without multicast, nothing else may ever go there.
+func (c *copies) askForPaths(now int64) {
+	if !c.cfg.Unicast || !c.table.Several() {
+		return
+	}
+	for _, p := range c.neighbours.list {
+		if c.neighbours.isHeard(p, now) {
+			for _, at := range c.table.Unconfirmed(p.paths) {
+				c.challenges.askAt(now, p, at)
+			}
+		}
+	}
+}
+
+// isCopy reports whether a Join that does not count has probably come on a faster path before. If
+// a forged version is the reason, no Join counts for a while, and then a Challenge corrects it.
+func (l *listener) isCopy(now int64, p *peer, j *wire.Join, from netip.AddrPort) bool {
+	return p != nil && p.confirmed && p.paths.Paths() > 1 && from == p.address && j.Incarnation == p.incarnation &&
+		j.Version <= p.version && now-p.renewed < l.cfg.BeaconInterval
+}
+
+// stepOnLinks is the step of the session if datagrams may take several paths.
+func (m *Machine) stepOnLinks(now int64, q Source, out *batch.SendBatch) {
+	s, self := m.current.session, m.cfg.Self.ID
+	if m.phase != operating {
+		s.Step(now, q, out)
+		m.table.MarkRepairs(out, nil)
+		return
+	}
+	if m.table.Step(now, s.Counters.Sent+s.Counters.Received) {
+		s.Acknowledge() // the last acknowledgement may be lost, and the next one shows what else is
+		s.SetLateness(m.table.Lateness())
+	}
+	sent := s.Received(self)
+	s.Step(now, q, out)
+	m.table.MarkRepairs(out, func(h *wire.Header) bool { return h.Sender == self && h.Seq > sent })
+	if now >= m.table.Deadline() {
+		s.SetLateness(m.table.Lateness())
+		m.table.SendHellos(now, func(h *wire.Hello, padded bool) { m.sendHello(h, padded, out) })
+	}
+}
+
+// sendHello sends a Hello on its link. A padded one is as long as a full Stream datagram when both are sealed.
+func (m *Machine) sendHello(h *wire.Hello, padded bool, out *batch.SendBatch) {
+	s := m.current.session
+	if h.Padding = 0; padded {
+		h.Padding = s.DatagramBytes() - wire.HeaderBytes - helloBytes - len(h.Lists)
+		if m.keys.IDs[0] != 0 {
+			h.Padding -= counterBytes
+		}
+	}
+	d := batch.Datagram{Bytes: m.outbox.encode(wire.KindHello, s.Received(m.cfg.Self.ID), h)}
+	m.table.Add(out, links.On(h.Link), multicast[0], &d)
+}
+
+const (
+	helloBytes   = 12 // size of a Hello without lists and padding
+	counterBytes = 8  // bytes by which the seal of a Hello is longer than that of a Stream datagram
+	// enoughMisplaced is the number of misplaced Hellos, without a second between two of them, that
+	// makes a problem. A few arrive while a path is being confirmed.
+	enoughMisplaced = 100
+)
+
+// helloState is the state of reading Hellos.
+type helloState struct {
+	body        wire.Hello // the decoded body, whose memory is used again
+	misplaced   int        // number of misplaced Hellos in a row
+	misplacedAt int64      // time of the last misplaced Hello
+	reported    int64      // time of the last report of misplaced Hellos; 0 = never
+}
+
+// handleHello passes a Hello to the table and, if it shows that datagrams are lost, to the session.
+func (m *Machine) handleHello(now int64, h *wire.Header, b []byte, at links.Place) {
+	p, hello := m.neighbours.find(h.Sender), &m.hellos.body
+	if h.Sender == m.cfg.Self.ID {
+		return // some networks return what a processor sends
+	}
+	if !m.current.isMember(p) || !p.confirmed || h.Config != m.current.session.Tag() || hello.Parse(b[wire.HeaderBytes:]) != wire.OK {
+		m.Counters.Stale++
+		return
+	}
+	switch m.table.Hello(now, p.paths, at, hello) {
+	case links.Bridging:
+		m.current.session.Receive(now, h, b, p.address, nil)
+	case links.Old:
+		m.Counters.Stale++
+	case links.Misplaced:
+		m.Counters.Stale++
+		m.noteMisplaced(now, p, hello, at)
+	}
+}
+
+// noteMisplaced asks for a path that a Hello has revealed. It reports, once an hour, that the Hellos
+// of a confirmed address keep arriving where they do not belong.
+func (m *Machine) noteMisplaced(now int64, p *peer, h *wire.Hello, at links.Place) {
+	if h.Number%4 == 0 && !p.paths.IsAt(at) && p.paths.Claims(at.Address) {
+		m.challenges.askAt(now, p, at)
+	}
+	s := &m.hellos
+	if !p.paths.Has(at.Address) {
+		return
+	}
+	if now-s.misplacedAt > 1000*ms {
+		s.misplaced = 0
+	}
+	s.misplaced, s.misplacedAt = s.misplaced+1, now
+	if s.misplaced >= enoughMisplaced && (s.reported == 0 || now-s.reported >= returnsSilence) {
+		s.reported = now
+		m.report(Problem{ID: p.id, Address: at.Address, What: fmt.Sprintf("what it sends on its link %d also arrives on link %d of this processor, where it "+
+			"does not belong: the two networks are connected, or somebody repeats datagrams. The cluster works. Keep the networks apart", h.Link+1, at.Link+1)})
+	}
+}
