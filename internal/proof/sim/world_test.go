@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"stampede/internal/proof/trace"
+	"stampede/internal/protocol/links"
 )
 
 func parse(t *testing.T, text string) *Script {
@@ -229,7 +230,7 @@ func TestFailuresAreFound(t *testing.T) {
 	}
 	command("leak", func(w *world) { w.nodes[1].arenas.arrivals.Take(); w.nodes[1].arenas.arrivals.Take() })
 	command("leakpool", func(w *world) { w.nodes[1].arenas.pool.Get(100) })
-	command("die", func(w *world) { w.nodes[1].core.Machine.Receive(0, nil, nil, nil, addressOn(0, 1), nil, 0) })
+	command("die", func(w *world) { w.nodes[1].core.Machine.Receive(0, nil, nil, nil, links.Place{}, nil, 0) })
 	command("forget", func(w *world) { w.nodes[0].record.sent = nil })
 	command("scribble", func(w *world) {
 		for i := range w.nodes[1].app.items {

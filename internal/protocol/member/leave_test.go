@@ -4,13 +4,14 @@ import (
 	"testing"
 
 	"stampede/batch"
+	"stampede/internal/protocol/links"
 	"stampede/wire"
 )
 
 // TestLeavingWaitsForTheOthers: a processor that leaves hands over the role of the sequencer, and
 // sends Leave only when the other member holds all that it has sent.
 func TestLeavingWaitsForTheOthers(t *testing.T) {
-	b := &base{phase: operating, cfg: Config{Self: wire.Member{ID: 1, Incarnation: 5}, Datagram: 1000}.withDefaults()}
+	b := &base{table: links.New(nil, false, nil), phase: operating, cfg: Config{Self: wire.Member{ID: 1, Incarnation: 5}, Datagram: 1000}.withDefaults()}
 	current := configurationOfTwo(8, newMemory())
 	l := &leaving{
 		base: b, current: &current, outbox: &outbox{base: b, current: &current}, neighbours: &neighbours{base: b, current: &current},

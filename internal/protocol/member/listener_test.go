@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"stampede/batch"
+	"stampede/internal/protocol/links"
 	"stampede/wire"
 )
 
@@ -17,7 +18,7 @@ func TestJoinsCountAfterAChallenge(t *testing.T) {
 			Incarnation: 9, Echo: echo, Version: version, MinVersion: wire.Version, MaxVersion: wire.Version, MTU: 1400, Window: 10, History: 10, MaxMessage: 1 << 16,
 			Rows: []wire.Row{{Owner: 2, Incarnation: 9, Version: version, Hears: []wire.ProcessorID{1}}},
 		}
-		p, _ := l.handleJoin(now, &wire.Header{Kind: wire.KindJoin, Sender: 2}, &j, there, batch.Multicast)
+		p, _ := l.handleJoin(now, &wire.Header{Kind: wire.KindJoin, Sender: 2}, &j, there, links.Place{Address: there}, batch.Multicast)
 		return p
 	}
 	if join(1, 0) != nil || l.neighbours.find(2) != nil {
