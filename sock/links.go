@@ -39,8 +39,8 @@ func (s *Socket) Links() []LinkInfo {
 	return []LinkInfo{{Info: s.Info()}}
 }
 
-// LinkTo returns the number of the open link whose network or route leads to an address. A socket
-// with one link always returns that link.
+// LinkTo returns the number of the link whose network or route leads to an address. A closed link keeps the
+// networks that it had. A socket with one link always returns that link.
 func (s *Socket) LinkTo(to netip.Addr) (link int, ok bool) {
 	if l, ok := s.impl.(severalLinks); ok {
 		return l.linkTo(to.Unmap())

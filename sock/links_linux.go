@@ -169,23 +169,26 @@ func (l *linkedSocket) linkTo(to netip.Addr) (int, bool) {
 
 // linkTo returns the link in whose network an address lies, or else the one on the route to it.
 func linkTo(links []link, to netip.Addr) (int, bool) {
-	i := nearest(links, to)
+	i := nearest(links, to, true)
+	if i < 0 {
+		i = nearest(links, to, false) // a default route would lead the hosts of a closed link to another link
+	}
 	if i < 0 {
 		if from, err := localAddressTo(netip.AddrPortFrom(to, 9)); err == nil {
-			i = nearest(links, from)
+			i = nearest(links, from, true)
 		}
 	}
 	return max(i, 0), i >= 0
 }
 
-// nearest returns the open link whose interface has a network with the address a, or -1. Of several
-// such links it returns the one whose address has the longest prefix in common with a.
-func nearest(links []link, a netip.Addr) int {
+// nearest returns the link that has a network with the address a, or -1. It considers only the open or only the closed links.
+// Of several such links it returns the one whose address has the longest prefix in common with a.
+func nearest(links []link, a netip.Addr, open bool) int {
 	best, longest, zone := -1, -1, a.Zone()
 	a = a.WithZone("")
 	for i := range links {
 		k := &links[i]
-		if k.socket == nil || zone != "" && zone != k.local.Addr().Zone() ||
+		if (k.socket != nil) != open || zone != "" && zone != k.local.Addr().Zone() ||
 			!slices.ContainsFunc(k.networks, func(n netip.Prefix) bool { return n.Contains(a) }) {
 			continue
 		}

@@ -16,7 +16,7 @@ type link struct {
 	socket   *Socket        // nil = the link is closed
 	err      error          // see LinkInfo.Err
 	local    netip.AddrPort // address of socket, or of the last one that the link had
-	networks []netip.Prefix // addresses of the socket's interface
+	networks []netip.Prefix // addresses of the interface when it was opened last
 }
 
 func openLinks(c Config) (*Socket, error) { return openLinksOn(system{}, c) }
@@ -65,8 +65,7 @@ func (l *linkedSocket) open(i int) link {
 		err = invalid(e.Field, "%w: raise it, or set an MTU that all links carry", e.Err)
 	}
 	if err == nil {
-		k.networks = prefixes(p.ifi)
-		err = l.conflict(i, p, k.networks)
+		err = l.conflict(i, p)
 	}
 	if err == nil {
 		if p.Bind.Port() == 0 { // the others know the old port
@@ -77,13 +76,13 @@ func (l *linkedSocket) open(i int) link {
 	}
 	if k.err = err; err == nil {
 		k.socket.route = newRoute(p, k.config.Peers)
-		k.local, k.err = k.socket.Local(), k.socket.CheckHost()
+		k.local, k.networks, k.err = k.socket.Local(), prefixes(p.ifi), k.socket.CheckHost()
 	}
 	return k
 }
 
-// conflict returns why link i must not be opened as p says. networks are those of its interface.
-func (l *linkedSocket) conflict(i int, p *plan, networks []netip.Prefix) error {
+// conflict returns why link i must not be opened as p says.
+func (l *linkedSocket) conflict(i int, p *plan) error {
 	linkLocal := p.ifAddr.IsLinkLocalUnicast()
 	if before := l.links[i].local; linkLocal && before.IsValid() && !before.Addr().IsLinkLocalUnicast() {
 		return invalid("Interface", "%s has only a link-local address", p.ifi.Name) // it comes first when an interface starts
@@ -95,7 +94,7 @@ func (l *linkedSocket) conflict(i int, p *plan, networks []netip.Prefix) error {
 		if o := other.socket.Info(); p.multicast() && o.Group == p.Group && o.InterfaceIndex == p.ifi.Index {
 			return invalid("Interface", "link %d has the same group on %s: give each link an interface of its own", n+1, p.ifi.Name)
 		}
-		for _, network := range networks {
+		for _, network := range prefixes(p.ifi) {
 			// The kernel would route both links through one interface, and answer ARP for both on each.
 			if network.Addr() == p.ifAddr && network.Contains(other.local.Addr()) && !p.loopback && !linkLocal {
 				return invalid("Bind", "%v and %v of link %d are both in %v: give each link an IP network of its own",
