@@ -44,7 +44,7 @@ func checkVerb() *cobra.Command {
 		Short: "Check whether this machine suits a processor, and what to change",
 		Long: `Check this machine for a daemon with the same settings and flags. For each
 topic, print what was found, how good it is, what to change, and what the change
-would bring. Nothing is changed. The command examines the interface that the
+would bring. Nothing is changed. The command examines each interface that the
 daemon would use; without settings, it takes the one on the way to a multicast
 address. It sees its own limits, cores and cgroups, so run it in the same way as
 the daemon.` + unitHelp + `
@@ -53,7 +53,8 @@ With --reach, run it on several hosts at the same time. They find each other by
 the multicast address or the peers of the settings, and print who hears whom: by
 multicast, by unicast, with full datagrams, and with trains of datagrams. Running
 daemons take part. On a host with a daemon, the command asks it whom it hears. It
-ends as soon as all hosts that --expect names hear each other.
+ends as soon as all hosts that --expect names hear each other. With several links
+there is a table for each.
 
 The exit status is 1 if something will not work, and 2 if the flags or the file
 are wrong.`,
@@ -77,10 +78,13 @@ func (f *checkFlags) define(flags *pflag.FlagSet) {
 
 // checked is the JSON of check.
 type checked struct {
-	Interface string           `json:"interface"`
-	Kernel    string           `json:"kernel"`
-	Findings  []doctor.Finding `json:"findings"`
-	Reach     *reach.Result    `json:"reach,omitempty"` // the result of --reach
+	Interface  string           `json:"interface"`
+	Kernel     string           `json:"kernel"`
+	Findings   []doctor.Finding `json:"findings"`
+	Reach      *reach.Result    `json:"reach,omitempty"`       // the result of --reach, on the first open link
+	ReachLinks []*reach.Result  `json:"reach_links,omitempty"` // with several links, the result on each open one
+
+	interfaces []string // of all links
 }
 
 func (f *checkFlags) run(c *cobra.Command, _ []string) error {
@@ -95,7 +99,7 @@ func (f *checkFlags) run(c *cobra.Command, _ []string) error {
 	if err != nil {
 		return err
 	}
-	if f.reach && doctor.Count(r.Findings, doctor.Bad) == 0 {
+	if f.reach && !slices.ContainsFunc(r.Findings, func(f doctor.Finding) bool { return f.Grade == doctor.Bad && f.Link == 0 }) {
 		err := f.tryReach(c.Context(), r, config, settings.Daemon.Socket)
 		if _, isUsage := errors.AsType[exitError](err); isUsage || err != nil && c.Context().Err() != nil {
 			return err
@@ -173,21 +177,53 @@ func checkMachine(settings *conf.Settings, c evs.Config) (*checked, error) {
 		WindowBytes: c.Limits.WindowBytes, Detect: cmp.Or(c.FailureTimeout, evs.DefaultFailureTimeout),
 		Wait: sock.WaitMode(c.Socket.Wait), Multicast: c.Multicast.IsValid(),
 	}
-	var opened doctor.Socket
-	c.Bind = netip.AddrPortFrom(c.Bind.Addr(), 0)
-	c.Multicast = shiftPort(c.Multicast, 20_000)
-	if s, err := evs.Listen(c); err != nil {
-		opened.Err = settings.Locate(err)
-	} else {
-		opened.Info, opened.Degradations, opened.Host = s.Info(), s.Degradations(), s.CheckHost()
-		s.Close()
+	c = withPorts(c, func(a netip.AddrPort) netip.AddrPort { return netip.AddrPortFrom(a.Addr(), 0) },
+		func(a netip.AddrPort) netip.AddrPort { return shiftPort(a, 20_000) })
+	links := openLinks(settings, c)
+	r := &checked{}
+	var m *doctor.Machine
+	for i := range links {
+		device := cmp.Or(links[i].Info.Interface, settings.Interface.Of(i))
+		var err error
+		if m, err = doctor.Look(device); err != nil {
+			return nil, err
+		}
+		links[i].Card, r.interfaces = m.Card, append(r.interfaces, cmp.Or(device, "unknown"))
 	}
-	device := cmp.Or(opened.Info.Interface, c.Interface)
-	m, err := doctor.Look(device)
+	r.Interface, r.Kernel, r.Findings = links[0].Card.Name, m.Kernel.Release, doctor.JudgeLinks(m, links, &need)
+	return r, nil
+}
+
+// openLinks opens the socket of a processor for a moment, and returns what came of each link. If it
+// cannot be opened at all, there is one link with the error.
+func openLinks(settings *conf.Settings, c evs.Config) (all []doctor.Link) {
+	s, err := evs.Listen(c)
 	if err != nil {
-		return nil, err
+		return []doctor.Link{{Socket: doctor.Socket{Err: settings.Locate(err)}}}
 	}
-	return &checked{Interface: device, Kernel: m.Kernel.Release, Findings: doctor.Judge(m, &opened, &need)}, nil
+	defer s.Close()
+	if len(c.Links) == 0 {
+		return []doctor.Link{{Socket: doctor.Socket{Info: s.Info(), Degradations: s.Degradations(), Host: s.CheckHost()}}}
+	}
+	s.CheckLinks()
+	for _, k := range s.Links() {
+		opened := doctor.Socket{Info: k.Info, Degradations: s.Degradations(), Host: k.Err}
+		if !k.Local.IsValid() {
+			opened.Host, opened.Err = nil, k.Err
+		}
+		all = append(all, doctor.Link{Socket: opened})
+	}
+	return all
+}
+
+// withPorts returns c with the results of two functions in place of the own and the multicast address of each link.
+func withPorts(c evs.Config, own, group func(netip.AddrPort) netip.AddrPort) evs.Config {
+	c.Bind, c.Multicast, c.Links = own(c.Bind), group(c.Multicast), slices.Clone(c.Links)
+	for i := range c.Links {
+		k := &c.Links[i]
+		k.Bind, k.Multicast = own(k.Bind), group(k.Multicast)
+	}
+	return c
 }
 
 // shiftPort adds to the port of an address. After 65535 it continues at 1024. An address
@@ -206,9 +242,11 @@ func (f *checkFlags) tryReach(ctx context.Context, r *checked, c evs.Config, dae
 	if err != nil {
 		return fmt.Errorf("peers: %w", err)
 	}
-	c.Bind, c.Multicast, c.Peers = shiftPort(c.Bind, f.shift), shiftPort(c.Multicast, f.shift), slices.Clone(peers) // PeerNames stay: they decide on the interface
+	shift := func(a netip.AddrPort) netip.AddrPort { return shiftPort(a, f.shift) }
+	c = withPorts(c, shift, shift)
+	c.Peers = slices.Clone(peers) // PeerNames stay: they decide on the interface
 	for i, a := range c.Peers {
-		c.Peers[i] = shiftPort(a, f.shift)
+		c.Peers[i] = shift(a)
 	}
 	if !c.Multicast.IsValid() && c.Bind.Port() == 0 {
 		return badUsage(errors.New("check: --reach: bind has no port, and there is no multicast address: the other hosts could not find this one"))
@@ -231,12 +269,15 @@ func (f *checkFlags) tryReach(ctx context.Context, r *checked, c evs.Config, dae
 	if old && c.Cluster == core.DefaultCluster {
 		c.Cluster = ""
 	}
-	r.Reach, err = reach.Run(ctx, reach.Config{
+	results, err := reach.Run(ctx, reach.Config{
 		Network: s, Cluster: reach.ClusterNumber(c.Cluster), Name: cmp.Or(name, "host"), Peers: c.Peers, For: f.length, Expect: f.others,
 		Old: old,
 	})
-	if err == nil {
-		r.Findings = append(r.Findings, r.Reach.Judge(f.others)...)
+	for _, result := range results {
+		r.Findings, r.Reach = append(r.Findings, result.Judge(f.others)...), results[0]
+	}
+	if len(c.Links) > 0 {
+		r.ReachLinks = results
 	}
 	return err
 }
@@ -266,6 +307,11 @@ func askWhoIsHeard(ctx context.Context, socket string) (all []doctor.Finding) {
 			add(doctor.Bad, "the daemon of this host misses processor "+o.String(), "")
 		}
 	}
+	for _, k := range s.Links {
+		if k.Trouble != "" && len(s.Links) > 1 {
+			all = append(all, doctor.Finding{Topic: "reach", Link: k.Link, Grade: doctor.Bad, Found: k.Trouble})
+		}
+	}
 	grade := doctor.Good
 	if s.Present < s.Expected {
 		grade = doctor.Bad
@@ -278,9 +324,13 @@ func (r *checked) print(w io.Writer, asJSON bool) error {
 	if asJSON {
 		return writeObject(w, r)
 	}
-	fmt.Fprintf(w, "interface %s, Linux %s\n\n", cmp.Or(r.Interface, "unknown"), cmp.Or(r.Kernel, "unknown"))
-	if r.Reach != nil {
-		if err := r.Reach.Print(w); err != nil {
+	fmt.Fprintf(w, "interface %s, Linux %s\n\n", strings.Join(r.interfaces, " and "), cmp.Or(r.Kernel, "unknown"))
+	tables := r.ReachLinks
+	if tables == nil && r.Reach != nil {
+		tables = append(tables, r.Reach)
+	}
+	for _, result := range tables {
+		if err := result.Print(w); err != nil {
 			return err
 		}
 		fmt.Fprintln(w)
@@ -291,7 +341,11 @@ func (r *checked) print(w io.Writer, asJSON bool) error {
 		if f.Grade == doctor.Bad {
 			write = printable.Alarm
 		}
-		write(w, fmt.Sprintf("%-15s  %s\n", f.Grade, printable.Fold(w, f.Topic+": "+f.Found, indent)))
+		topic := f.Topic
+		if f.Link > 0 {
+			topic += fmt.Sprint(", link ", f.Link)
+		}
+		write(w, fmt.Sprintf("%-15s  %s\n", f.Grade, printable.Fold(w, topic+": "+f.Found, indent)))
 		for _, change := range f.Change {
 			fmt.Fprintf(w, "%schange: %s\n", indent, printable.Fold(w, change, indent+"        "))
 		}

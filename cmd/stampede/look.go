@@ -95,6 +95,11 @@ func (r *remote) printStatus(s *daemon.Status) error {
 	}
 	line("clients", "%d", s.Clients)
 	line("network", "%s, datagrams of %d bytes", s.Network.Local, s.Network.Datagram)
+	for i := range s.Links {
+		if k := &s.Links[i]; len(s.Links) > 1 {
+			line(fmt.Sprint("link ", k.Link), "%s", strings.TrimPrefix(k.Interface+", "+console.LinkSummary(k), ", "))
+		}
+	}
 	if s.Network.Group != "" {
 		line("multicast", "%s", s.Network.Group)
 	}
@@ -119,7 +124,8 @@ func membersVerb() *cobra.Command {
 		Long: `List the processors of the configuration that the daemon is in, and those that are
 missing: the address where this daemon finds the processor, how long ago it was
 heard, the round trip, the share of its datagrams that were lost on the way, how
-far it lags behind, and its roles. docs/cli.md explains the columns.`,
+far it lags behind, how many links to it work if there are several, and its roles.
+docs/cli.md explains the columns.`,
 		Example: `  stampede members
   stampede members --json | jq '.members | length'
   stampede members --json | jq -r '.members[] | "\(.id) \(.address)"'`,
@@ -134,6 +140,33 @@ far it lags behind, and its roles. docs/cli.md explains the columns.`,
 			return r.object(m)
 		}
 		return m.Write(r.out)
+	})
+	r.withJSON(c.Flags(), "one JSON object")
+	return c
+}
+
+func linksVerb() *cobra.Command {
+	r := &remote{}
+	c := r.verb(&cobra.Command{
+		Use:   "links",
+		Short: "List the networks of the daemon, and whom each one reaches",
+		Long: `List the links of the daemon, one for each address in the setting bind: which of
+them carries the data, and what is wrong with each. If there are several, a
+second table shows for each other member in which directions each link works.
+docs/links.md explains the states.`,
+		Example: `  stampede links
+  stampede links --json | jq -e 'all(.links[]; .trouble == null)'`,
+		Args: arguments(0, 0),
+	}, connectTimeout, func(ctx context.Context, _ []string) error {
+		var s daemon.Status
+		if err := r.query(ctx, "status", &s); err != nil {
+			return err
+		}
+		l := console.LinksOf(&s)
+		if r.json {
+			return r.object(l)
+		}
+		return l.Write(r.out)
 	})
 	r.withJSON(c.Flags(), "one JSON object")
 	return c

@@ -251,7 +251,7 @@ func verbGroups() []verbGroup {
 	return []verbGroup{
 		{"Every day", []*cobra.Command{daemonVerb(), statusVerb(), sendVerb(), recvVerb(), chatVerb(), waitVerb(), leaveVerb(), benchVerb()}},
 		{"Set up a cluster", []*cobra.Command{keygenVerb(), configVerb(), checkVerb(), networkVerb()}},
-		{"Look at a cluster", []*cobra.Command{membersVerb(), groupsVerb(), clientsVerb(), monitorVerb(), pingVerb(), topVerb(), statsVerb()}},
+		{"Look at a cluster", []*cobra.Command{membersVerb(), linksVerb(), groupsVerb(), clientsVerb(), monitorVerb(), pingVerb(), topVerb(), statsVerb()}},
 		{"Operate a cluster", []*cobra.Command{reloadVerb(), logLevelVerb(), disconnectVerb(), keysVerb(), replicaVerb()}},
 		{"Test the protocol", []*cobra.Command{simVerb(), labVerb(), fuzzVerb(), nodeVerb(), verifyVerb(), dumpVerb()}},
 		{aboutProgram, []*cobra.Command{versionVerb(), manVerb()}},

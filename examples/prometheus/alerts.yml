@@ -36,6 +36,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not receive the multicast of other members, and gets copies."
 
+      - alert: StampedeLinkDown
+        expr: stampede_link_healthy == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Link {{ $labels.link }} of {{ $labels.instance }} is down, or does not reach all members."
+
       - alert: StampedeLoss
         expr: >-
           rate(stampede_member_lost_datagrams_total[5m]) > 0.02 * rate(stampede_member_datagrams_total[5m])

@@ -27,7 +27,15 @@ tests:
       - {series: 'stampede_member_lost_datagrams_total{instance="a", member="4"}', values: "0x15 1x15 2x15 3x15 4x16"}
       - {series: 'stampede_member_lost_datagrams_total{instance="a", member="2"}', values: "0+1x80"}
       - {series: 'stampede_member_lost_datagrams_total{instance="b", member="3"}', values: "0+50x80"}
+      - {series: 'stampede_link_healthy{instance="a", link="1"}', values: "1x57 0x2 1x20"}
+      - {series: 'stampede_link_healthy{instance="b", link="1"}', values: "1x80"}
+      - {series: 'stampede_link_healthy{instance="b", link="2"}', values: "0x80"}
     alert_rule_test:
+      - alertname: StampedeLinkDown
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b, link: "2"}
+            exp_annotations: {summary: "Link 2 of b is down, or does not reach all members."}
       - alertname: StampedeDown
         eval_time: 15m
         exp_alerts:

@@ -49,7 +49,20 @@ func New(name string) *Service {
 	})
 	flag.StringVar(&o.Dir, "data", "", "the `directory` for the log and the snapshots; without it, data is only in memory, and is lost when a majority of the replicas stops")
 	flag.TextVar(&p.Multicast, "multicast", netip.AddrPort{}, "the multicast `address` and port that all replicas share, such as 239.192.7.3:5500")
-	flag.TextVar(&p.Bind, "bind", netip.AddrPort{}, "the `address` and port of this replica, needed without -multicast")
+	flag.Func("bind", "the `address` and port of this replica, needed without -multicast; several, in different networks, make a link of each", func(v string) error {
+		var all []netip.AddrPort
+		err := list(&all, v, func(s string) (a netip.AddrPort, err error) {
+			err = a.UnmarshalText([]byte(s))
+			return a, err
+		})
+		if err == nil {
+			p.Bind, p.Links = all[0], nil
+			for _, a := range all[1:] {
+				p.Links = append(p.Links, evs.Link{Bind: a})
+			}
+		}
+		return err
+	})
 	flag.Func("peers", "the `addresses` and ports of all replicas, in place of -multicast", func(v string) error {
 		return list(&p.Peers, v, netip.ParseAddrPort)
 	})

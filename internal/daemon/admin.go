@@ -36,7 +36,8 @@ type Status struct {
 	HadMajority   bool                 `json:"had_majority"`        // the daemon has been in a configuration with more than half of them
 	Missing       []evs.OtherProcessor `json:"missing,omitempty"`   // expected, and not there
 	Others        []evs.OtherProcessor `json:"others,omitempty"`    // all that are present, expected or were heard lately
-	Advice        string               `json:"advice,omitempty"`    // what to do if processors are missing or multicast fails
+	Advice        string               `json:"advice,omitempty"`    // what to do if processors are missing or multicast or a link fails
+	Links         []evs.LinkState      `json:"links,omitempty"`     // one for each address in the setting "bind"
 }
 
 // Configuration is the latest regular configuration. It is the answer to the query
@@ -157,7 +158,7 @@ func (s *Server) status() Status {
 		Self: s.p.Self(), Configuration: s.configuration(), Clients: s.Clients(),
 		Network: Network{Local: info.Local.String(), Datagram: info.DatagramBytes, Key: stats.Key},
 		Summary: stats.Summary(), Expected: stats.Expected, Present: stats.Present, Missing: stats.Missing(), Others: stats.Others, Advice: stats.Advice,
-		HadMajority: s.hadMajority(),
+		HadMajority: s.hadMajority(), Links: stats.Links,
 	}
 	if info.Group.IsValid() {
 		st.Network.Group = info.Group.String()

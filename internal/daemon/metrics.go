@@ -78,6 +78,7 @@ func (s *Server) writeMetrics(p *openmetrics.Page) {
 	p.Family("stampede_missing_members", "Expected members that are not there.")
 	p.Sample("", float64(max(0, st.Expected-st.Present)))
 	writeMembers(p, st.Others)
+	writeLinks(p, st.Links)
 	p.Family("stampede_clients", "Programs that use the daemon.")
 	p.Sample("", float64(st.Clients))
 	used, limit := s.memory.status()
@@ -128,8 +129,8 @@ func writeProcess(p *openmetrics.Page) {
 	p.Sample("", field(24)*float64(os.Getpagesize()))
 }
 
-// links are the metrics of the ways to other members. Missing ones have only the first.
-var links = []struct {
+// perMember are the metrics of the ways to other members. Missing ones have only the first.
+var perMember = []struct {
 	name, help string
 	value      func(*evs.OtherProcessor) float64
 }{
@@ -146,12 +147,39 @@ var links = []struct {
 }
 
 func writeMembers(p *openmetrics.Page, others []evs.OtherProcessor) {
-	for _, l := range links {
+	for _, l := range perMember {
 		p.Family(l.name, l.help)
 		for i := range others {
-			if o := &others[i]; o.Present || o.Expected && l.name == links[0].name {
+			if o := &others[i]; o.Present || o.Expected && l.name == perMember[0].name {
 				p.Sample("", l.value(o), "member", fmt.Sprint(o.ID))
 			}
 		}
 	}
+}
+
+// writeLinks writes the state of each link. Only a processor with several links judges them for each member.
+func writeLinks(p *openmetrics.Page, links []evs.LinkState) {
+	one := map[bool]float64{true: 1}
+	each := func(sample func(m *evs.LinkMember, labels ...string)) {
+		for _, k := range links {
+			for i := range k.Members {
+				sample(&k.Members[i], "link", strconv.Itoa(k.Link), "member", fmt.Sprint(k.Members[i].ID))
+			}
+		}
+	}
+	p.Family("stampede_link_healthy", "1 if the link is open, and works in both directions with all members that have it.")
+	for _, k := range links {
+		p.Sample("", one[k.Trouble == ""], "link", strconv.Itoa(k.Link))
+	}
+	p.Family("stampede_link_carries_data", "1 if the processor sends its messages on the link.")
+	for _, k := range links {
+		p.Sample("", one[k.Data], "link", strconv.Itoa(k.Link))
+	}
+	p.Family("stampede_link_up", "1 if the link works from the member to this processor (direction in), or the other way (out). Only with several links.")
+	each(func(m *evs.LinkMember, labels ...string) {
+		p.Sample("", one[m.Arrives], append(labels, "direction", "in")...)
+		p.Sample("", one[m.Reaches], append(labels, "direction", "out")...)
+	})
+	p.Family("stampede_link_lost_ratio", "Share of the member's recent Hellos that the link has lost, from 0 to 1. Only with several links.")
+	each(func(m *evs.LinkMember, labels ...string) { p.Sample("", m.Lost, labels...) })
 }

@@ -392,7 +392,7 @@ type Value struct {
 // value means that the machine decides.
 func (s *Settings) Values() (all []Value) {
 	resolved := *s
-	resolved.Processor.Multicast = s.Multicast.of(0)
+	resolved.Processor.Multicast = s.Multicast.Of(0)
 	resolved.Processor, _ = resolved.Processor.Resolve() // Check reports the error
 	if c, _ := s.Config(); len(s.Bind) == 0 && len(c.Links) == 0 {
 		c, _ = c.Resolve()

@@ -14,8 +14,8 @@ func (PerLink[T]) perLink() {}
 // isPerLink reports whether t is a PerLink.
 func isPerLink(t reflect.Type) bool { return t.Implements(reflect.TypeFor[interface{ perLink() }]()) }
 
-// of returns the value for link i, from 0. A single value holds for all links.
-func (p PerLink[T]) of(i int) (value T) {
+// Of returns the value for link i, from 0. A single value holds for all links.
+func (p PerLink[T]) Of(i int) (value T) {
 	if len(p) > 0 {
 		value = p[min(i, len(p)-1)]
 	}
@@ -32,8 +32,8 @@ func (s *Settings) setLinks(c *evs.Config) error {
 	links := make([]evs.Link, n)
 	for i := range links {
 		k := &links[i]
-		k.Bind, k.BindName = s.Bind.of(i).split()
-		k.Interface, k.Multicast = s.Interface.of(i), groups.of(i)
+		k.Bind, k.BindName = s.Bind.Of(i).split()
+		k.Interface, k.Multicast = s.Interface.Of(i), groups.Of(i)
 	}
 	first := links[0]
 	c.Bind, c.BindName, c.Interface, c.Multicast = first.Bind, first.BindName, first.Interface, first.Multicast

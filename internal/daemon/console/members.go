@@ -32,6 +32,7 @@ type Member struct {
 	Roles     []string  `json:"roles"`               // "self", "sequencer", "representative"
 	LastHeard time.Time `json:"last_heard,omitzero"` // when something last arrived from it
 	evs.Measured
+	Links []MemberLink `json:"links,omitempty"` // only if the daemon has several links
 }
 
 // MembersOf returns the members of the configuration that a daemon is in.
@@ -39,7 +40,7 @@ func MembersOf(s *daemon.Status) Members {
 	c := &s.Configuration
 	all := Members{Epoch: c.Epoch, Representative: c.Representative, Members: []Member{}, Missing: s.Missing, now: s.Now}
 	for i, member := range c.Members {
-		m := Member{Member: member, Roles: []string{}}
+		m := Member{Member: member, Roles: []string{}, Links: linksTo(s.Links, member.ID)}
 		if i < len(c.Addresses) {
 			m.Address = c.Addresses[i]
 		}
@@ -91,6 +92,7 @@ func (m *Members) Write(w io.Writer) error {
 		Trip    string          `json:"trip"`
 		Lost    string          `json:"lost"`
 		Lag     string          `json:"lag"`
+		Links   string          `json:"links"`
 		Roles   string          `json:"roles"`
 	}
 	ago := func(t time.Time) string {
@@ -100,8 +102,12 @@ func (m *Members) Write(w io.Writer) error {
 		return Age(m.now.Sub(t))
 	}
 	var rows []row
+	columns := []string{"id", "address", "heard", "trip", "lost", "lag", "roles"}
+	if slices.ContainsFunc(m.Members, func(x Member) bool { return x.Links != nil }) {
+		columns = slices.Insert(columns, len(columns)-1, "links")
+	}
 	for _, x := range slices.Concat(m.Members, m.found) {
-		r := row{ID: x.ID, Address: x.Address, Heard: ago(x.LastHeard), Roles: strings.Join(x.Roles, ", ")}
+		r := row{ID: x.ID, Address: x.Address, Heard: ago(x.LastHeard), Links: working(x.Links), Roles: strings.Join(x.Roles, ", ")}
 		if !x.LastHeard.IsZero() {
 			r.Lag = scaled(float64(x.Lag), "")
 			r.Lost = lostShare(x.Lost, x.Datagrams)
@@ -124,7 +130,7 @@ func (m *Members) Write(w io.Writer) error {
 	}
 	slices.SortFunc(rows, func(a, b row) int { return cmp.Compare(a.ID, b.ID) })
 	var table strings.Builder
-	if err := WriteTable(&table, rows, "id", "address", "heard", "trip", "lost", "lag", "roles"); err != nil {
+	if err := WriteTable(&table, rows, columns...); err != nil {
 		return err
 	}
 	for i, line := range strings.SplitAfter(table.String(), "\n") {

@@ -40,8 +40,9 @@ func (g *Grade) UnmarshalText(text []byte) error {
 
 // Finding is the result for one topic.
 type Finding struct {
-	Topic  string   `json:"topic"` // does not change between versions
-	Grade  Grade    `json:"grade"` // "good", "could be better", "will not work" or "unknown"
+	Topic  string   `json:"topic"`          // does not change between versions
+	Link   int      `json:"link,omitempty"` // the link that it is about, from 1; 0 = all links
+	Grade  Grade    `json:"grade"`          // "good", "could be better", "will not work" or "unknown"
 	Found  string   `json:"found"`
 	Change []string `json:"change,omitempty"` // commands, or settings of stampede.toml; all are needed
 	Brings string   `json:"brings,omitempty"` // effect of the change

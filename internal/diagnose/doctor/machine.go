@@ -84,13 +84,14 @@ type Memory struct {
 // Card is the network interface.
 type Card struct {
 	Name          string
-	Port          string // the first card below a bond, VLAN or bridge; "" = the interface itself
-	MTU           int    // bytes
-	Mbps          int    // 0 for virtual cards
-	Physical      bool   // there is a device behind it
-	Queues        int    // for receiving
-	ReverseFilter int    // net.ipv4.conf rp_filter, 1 = strict
-	FlushTimeout  int    // gro_flush_timeout: ns
+	Port          string   // the first card below a bond, VLAN or bridge; "" = the interface itself
+	Ports         []string // all cards below it, or the interface itself
+	MTU           int      // bytes
+	Mbps          int      // 0 for virtual cards
+	Physical      bool     // there is a device behind it
+	Queues        int      // for receiving
+	ReverseFilter int      // net.ipv4.conf rp_filter, 1 = strict
+	FlushTimeout  int      // gro_flush_timeout: ns
 
 	NIC sock.NIC // the ring and the interrupts of Port; a socket knows only those of the interface itself
 
@@ -251,7 +252,8 @@ func (f files) card(device string) (c Card) {
 	all, _ := fs.Sub(f.root, "sys/class/net") // it fails only for an invalid path
 	interfaces := netif.Tree{FS: all}
 	c = Card{Name: device, MTU: f.number(dir + "/mtu"), Mbps: int(interfaces.Mbps(device))}
-	if ports := interfaces.Ports(device); len(ports) > 0 && ports[0] != device {
+	c.Ports = interfaces.Ports(device)
+	if ports := c.Ports; len(ports) > 0 && ports[0] != device {
 		linked := slices.IndexFunc(ports, func(port string) bool { return interfaces.Text(port, "carrier") != "0" })
 		c.Port = ports[max(0, linked)]
 	}

@@ -19,7 +19,7 @@ type Guest struct {
 	config Config
 	id     uint64
 	begun  time.Time
-	run    *run // nil = there is no test
+	test   *test // nil = there is no test
 	next   int64
 	heard  int64 // when a datagram for this host last came
 	taken  int   // datagrams since the last probes
@@ -52,7 +52,7 @@ func (g *Guest) Receive(dst []batch.Received) (int, error) {
 			err = g.take(&dst[i])
 		}
 	}
-	if g.run != nil && err == nil {
+	if g.test != nil && err == nil {
 		err = g.probe()
 	}
 	return kept, err
@@ -60,7 +60,7 @@ func (g *Guest) Receive(dst []batch.Received) (int, error) {
 
 // Wait implements the method of evs.Network.
 func (g *Guest) Wait(d time.Duration) error {
-	if g.run != nil {
+	if g.test != nil {
 		if rest := time.Duration(max(0, g.next-g.now())); d < 0 || d > rest {
 			d = rest
 		}
@@ -75,15 +75,18 @@ func (g *Guest) take(a *batch.Received) error {
 		return nil
 	}
 	now := g.now()
-	if g.run == nil {
-		g.run = newRun(g.config, g.id)
-		g.run.guest = true
+	if g.test == nil {
+		g.test = newTest(g.config, g.id, true)
 		g.heard, g.next = now, now
 	}
-	g.run.now = now
-	answered := g.run.counters.Answered
-	err := g.run.take(a)
-	if g.run.counters.Answered > answered {
+	r := g.test.runOn(a.Link)
+	if r == nil {
+		return nil
+	}
+	r.now = now
+	answered := r.counters.Answered
+	err := r.take(a)
+	if r.counters.Answered > answered {
 		g.heard = now
 	}
 	return err
@@ -96,13 +99,12 @@ func (g *Guest) probe() error {
 		return nil
 	}
 	if now > g.heard+guestPatience {
-		g.run, g.taken = nil, 0
+		g.test, g.taken = nil, 0
 		return nil
 	}
 	g.taken = 0
 	g.next = now + int64(interval) + rand.Int64N(int64(jitter))
-	g.run.now = now
-	return g.run.probe()
+	return g.test.each(now, (*run).probe)
 }
 
 // known returns the hosts to send to: for a guest, only those that have received something of it.

@@ -64,7 +64,7 @@ func TestMuteProcessor(t *testing.T) {
 	b := make([]byte, 72)
 	b[0], b[16] = 1, 1 // a header of package wire, of cluster 1
 	w.cables[0].queue = append(w.cables[0].queue, batch.Received{Bytes: b, From: w.cables[1].facts.Local})
-	if _, err := w.runs[0].receive(); err != nil {
+	if _, err := receive(w.runs[0]); err != nil {
 		t.Fatal(err)
 	}
 	r := w.runs[0].result()

@@ -85,13 +85,13 @@ type Counters struct {
 	Answered                 uint64 // sent to this run, by a host that has heard it
 }
 
-// run is the state of this host.
+// run is the state of this host on one link.
 type run struct {
 	Config
+	link     uint8 // from 0
 	info     sock.Info
 	id       uint64
 	now      int64 // since the start, ns
-	arrivals []batch.Received
 	hosts    map[uint64]*peer
 	order    []*peer         // in the order in which they were heard
 	numbers  [numWays]uint32 // of the last multicast probes
@@ -135,32 +135,31 @@ func (h *peer) count(way Way, m *probe.Header) {
 	h.heard.Ways[way], h.latest[way] = t.Count, *m
 }
 
-// Run tests the network for the time c.For and returns what was heard. It returns an error
-// when ctx is done or the network fails.
-func Run(ctx context.Context, c Config) (*Result, error) {
-	r, start := newRun(c, rand.Uint64()), time.Now()
+// Run tests the network for the time c.For and returns what was heard on each open link. It returns
+// an error when ctx is done or the network fails.
+func Run(ctx context.Context, c Config) ([]*Result, error) {
+	t, start := newTest(c, rand.Uint64(), false), time.Now()
 	next, end := int64(0), int64(c.For)
 	for ctx.Err() == nil {
-		r.now = int64(time.Since(start)) + 1
-		more, err := r.receive()
+		now := int64(time.Since(start)) + 1
+		more, err := t.receive(now)
 		if err != nil {
 			return nil, err
 		}
-		if r.now >= end {
-			return r.result(), r.sendReports()
+		if now >= end {
+			return t.results(), t.each(now, (*run).sendReports)
 		}
-		if r.now >= next {
-			next = r.now + int64(interval) + rand.Int64N(int64(jitter))
-			if err := r.probe(); err != nil {
+		if now >= next {
+			next = now + int64(interval) + rand.Int64N(int64(jitter))
+			if err := t.each(now, (*run).probe); err != nil {
 				return nil, err
 			}
-			if r.satisfied() {
-				end = min(end, r.now+int64(linger))
-				r.Expect = 0
+			if !slices.ContainsFunc(t.runs, func(r *run) bool { return !r.satisfied() }) {
+				end = min(end, now+int64(linger))
 			}
 		}
 		if !more {
-			if err := c.Network.Wait(time.Duration(min(next, end) - r.now)); err != nil {
+			if err := c.Network.Wait(time.Duration(min(next, end) - now)); err != nil {
 				return nil, err
 			}
 		}
@@ -168,10 +167,9 @@ func Run(ctx context.Context, c Config) (*Result, error) {
 	return nil, context.Cause(ctx)
 }
 
-func newRun(c Config, id uint64) *run {
-	r := &run{Config: c, info: c.Network.Info(), id: max(id, 1), hosts: map[uint64]*peer{}}
+func newRun(c Config, id uint64, link int, info sock.Info) *run {
+	r := &run{Config: c, link: uint8(link), info: info, id: max(id, 1), hosts: map[uint64]*peer{}}
 	r.burst.MaxSegments, r.burst.MaxBytes = r.info.MaxSegments, r.info.MaxTrainBytes
-	r.arrivals = make([]batch.Received, 64)
 	return r
 }
 
@@ -181,6 +179,9 @@ func (r *run) send(to netip.AddrPort, datagrams ...[]byte) error {
 	r.burst.Reset()
 	for _, b := range datagrams {
 		r.burst.Add(to, &batch.Datagram{Bytes: b})
+	}
+	for i := range r.burst.Trains {
+		r.burst.Trains[i].Link = r.link
 	}
 	return r.Network.Send(&r.burst)
 }
@@ -287,17 +288,6 @@ func (r *run) sendReports() error {
 		}
 	}
 	return nil
-}
-
-// receive handles what has arrived. It reports whether there may be more.
-func (r *run) receive() (more bool, err error) {
-	n, err := r.Network.Receive(r.arrivals)
-	for i := range r.arrivals[:n] {
-		if err == nil {
-			err = r.take(&r.arrivals[i])
-		}
-	}
-	return n == len(r.arrivals), err
 }
 
 // take handles a datagram or a train of them. It returns errors of the network only.

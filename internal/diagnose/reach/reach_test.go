@@ -241,7 +241,7 @@ func FuzzTake(f *testing.F) {
 // Three hosts find each other by a multicast group on the loopback interface.
 func TestOverLoopback(t *testing.T) {
 	group := netip.AddrPortFrom(netip.MustParseAddr("239.255.79.1"), uint16(20000+rand.IntN(20000)))
-	results, errs := make([]*Result, 3), make([]error, 3)
+	results, errs := make([][]*Result, 3), make([]error, 3)
 	var wg sync.WaitGroup
 	for i := range results {
 		s, err := sock.Open(sock.Config{Bind: netip.MustParseAddrPort("127.0.0.1:0"), Group: group, DatagramBytes: 1472})
@@ -254,10 +254,11 @@ func TestOverLoopback(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	for i, r := range results {
+	for i := range results {
 		if errs[i] != nil {
 			t.Fatal(errs[i])
 		}
+		r := results[i][0]
 		if len(r.Hosts) != 3 || len(r.Links) != 6 {
 			t.Fatalf("host %d: %+v", i, r)
 		}

@@ -18,7 +18,8 @@ import (
 
 // Result is what a host has learned.
 type Result struct {
-	Datagram  int              `json:"datagram"` // bytes of a full one
+	Link      int              `json:"link,omitempty"` // of this host, from 1; 0 if it has only one
+	Datagram  int              `json:"datagram"`       // bytes of a full one
 	Multicast bool             `json:"multicast"`
 	Hosts     []Host           `json:"hosts"` // this one first
 	Links     []Link           `json:"links"`
@@ -33,6 +34,7 @@ type Result struct {
 type Host struct {
 	Name    string         `json:"name"`
 	Address netip.AddrPort `json:"address"`
+	Stray   int            `json:"stray,omitempty"` // the link, from 1, to whose network the address belongs, if the host was heard on another one
 }
 
 func (h *Host) String() string { return fmt.Sprintf("%s (%v)", h.Name, h.Address) }
@@ -136,11 +138,11 @@ func (r *run) result() *Result {
 	stats := r.Network.Stats()
 	out := &Result{
 		Datagram: r.info.DatagramBytes, Multicast: r.info.Multicast,
-		Hosts: []Host{{printable(r.Name), r.info.Local}}, Counters: r.counters, Overruns: stats.Overruns, Damaged: stats.DroppedDamaged,
+		Hosts: []Host{{Name: printable(r.Name), Address: r.info.Local}}, Counters: r.counters, Overruns: stats.Overruns, Damaged: stats.DroppedDamaged,
 	}
 	unheard := map[uint64]bool{}
 	for to, h := range r.order {
-		out.Hosts = append(out.Hosts, Host{printable(h.name), h.address})
+		out.Hosts = append(out.Hosts, Host{Name: printable(h.name), Address: h.address})
 		for id := range h.hears {
 			if r.hosts[id] == nil && id != r.id {
 				unheard[id] = true
@@ -187,14 +189,17 @@ func printable(name string) string {
 	return cmp.Or(name, "?")
 }
 
-// Print writes a table of the links.
+// Print writes a table of what each host hears of each other one.
 func (r *Result) Print(w io.Writer) error {
+	if r.Link > 0 {
+		fmt.Fprintf(w, "link %d\n", r.Link)
+	}
 	for i := range r.Hosts {
 		fmt.Fprintf(w, "host %d: %s\n", i+1, r.Hosts[i].String())
 	}
 	var t table.Table
 	full := fmt.Sprintf("%d B", r.Datagram)
-	t.Row("link", "short", full, "train", "short", full, "train", "largest", "trip p50/max")
+	t.Row("hosts", "short", full, "train", "short", full, "train", "largest", "trip p50/max")
 	for i := range r.Links {
 		l := &r.Links[i]
 		row := []any{fmt.Sprintf("%d→%d", l.From+1, l.To+1)}
@@ -228,11 +233,15 @@ func (r *Result) Print(w io.Writer) error {
 // of other hosts; 0 means at least one.
 func (r *Result) Judge(expect int) (all []doctor.Finding) {
 	add := func(g doctor.Grade, brings, change, found string, arg ...any) {
-		f := doctor.Finding{Topic: "reach", Grade: g, Found: fmt.Sprintf(found, arg...), Brings: brings}
+		f := doctor.Finding{Topic: "reach", Grade: g, Link: r.Link, Found: fmt.Sprintf(found, arg...), Brings: brings}
 		if change != "" {
 			f.Change = []string{change}
 		}
 		all = append(all, f)
+	}
+	if i := slices.IndexFunc(r.Hosts, func(h Host) bool { return h.Stray != 0 }); i >= 0 {
+		add(doctor.Better, "links that fail independently", "give each link a switch of its own, and plug the same link of all hosts into it",
+			"%s belongs to the network of link %d, and is heard here: the two links are in one switch, or the cables of a host are crossed", &r.Hosts[i], r.Hosts[i].Stray)
 	}
 	for _, a := range r.Mute {
 		add(doctor.Unknown, "", "stampede status there says whom it hears", "the processor at %v is heard, and takes no part in the test: its version is older, or it hears nothing of this host", a)

@@ -44,7 +44,7 @@ func newWorld(t *testing.T, hosts int, multicast bool) *world {
 			c.Peers = addresses
 		}
 		w.cables = append(w.cables, n)
-		w.runs = append(w.runs, newRun(c, uint64(1000+i)))
+		w.runs = append(w.runs, newRun(c, uint64(1000+i), 0, n.facts))
 	}
 	return w
 }
@@ -75,6 +75,11 @@ func (n *cable) Receive(dst []batch.Received) (int, error) {
 	return got, nil
 }
 
+// receive lets a run take what has arrived.
+func receive(r *run) (more bool, err error) {
+	return (&test{network: r.Network, runs: []*run{r}, arrivals: make([]batch.Received, 64)}).receive(r.now)
+}
+
 // rounds lets every host send probes and receive, n times.
 func (w *world) rounds(n int) {
 	for range n {
@@ -88,7 +93,7 @@ func (w *world) rounds(n int) {
 			for _, r := range w.runs {
 				for more := true; more; {
 					var err error
-					if more, err = r.receive(); err != nil {
+					if more, err = receive(r); err != nil {
 						w.t.Fatal(err)
 					}
 				}
