@@ -34,6 +34,7 @@ type jsonObject struct {
 var jsonObjects = []jsonObject{
 	{"`status`", daemon.Status{}},
 	{"`members`", console.Members{}},
+	{"`links`", console.Links{}},
 	{"`groups`", joinedGroups{}},
 	{"`clients`", connectedClients{}},
 	{"`stats`", namedCounters{}},
@@ -61,6 +62,9 @@ var jsonObjects = []jsonObject{
 	{"Configuration", daemon.Configuration{}},
 	{"Member", console.Member{}},
 	{"Other processor", evs.OtherProcessor{}},
+	{"Link", evs.LinkState{}},
+	{"Link member", evs.LinkMember{}},
+	{"Member link", console.MemberLink{}},
 	{"Network", daemon.Network{}},
 	{"Group", daemon.Joined{}},
 	{"Program", daemon.Program{}},

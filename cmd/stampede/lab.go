@@ -35,11 +35,15 @@ in one configuration, stop them, and check their traces as stampede verify does.
 For each fault, lab prints the longest time in which a host that took part did
 not deliver anything, from the fault until the next one.
 
+With --links 2 each host is on two networks, and faults hit one of them at a
+time. They must cause no change of the configuration.
+
 It needs root and the commands ip (iproute2) and nft (nftables). The exit status
 is 1 if a promise was not kept, if a processor ended by itself, or if the cluster
 did not come together. Then the traces and logs are kept.`,
 		Example: `  stampede lab --hosts 3 --duration 30s --seed 1
   stampede lab --faults kill,partition
+  stampede lab --links 2
   stampede lab --daemon --client ./witness`,
 		RunE: f.run,
 	}
@@ -51,8 +55,9 @@ func (f *labFlags) define(flags *pflag.FlagSet) {
 	o := &f.options
 	flags.SortFlags = false
 	flags.IntVar(&o.Hosts, "hosts", 5, "number of processors, each on a host of its own")
+	flags.IntVar(&o.Links, "links", 1, "number of networks, each with a switch of its own")
 	flags.DurationVar(&o.Duration, "duration", time.Minute, "time in which faults happen")
-	flags.Var(newList(&f.faults, chaos.ParseKind), "faults", "what may happen: "+chaos.KindWords()+" (default all of them; full, hang, slow and forget happen to the disks of --service)")
+	flags.Var(newList(&f.faults, chaos.ParseKind), "faults", "what may happen: "+chaos.KindWords()+" (default those before cable, of which full, hang, slow and forget happen to the disks of --service; with several --links, those from cable on)")
 	flags.DurationVar(&o.Rest, "rest", 1500*time.Millisecond, "time between a fault's end and the next one")
 	flags.BoolVar(&o.Overlap, "overlap", false, "let faults begin while others last")
 	flags.Uint64Var(&o.Seed, "seed", 0, "decides which faults happen (default random)")
@@ -87,7 +92,9 @@ func (f *labFlags) run(c *cobra.Command, nodeArgs []string) error {
 		o.Seed = rand.Uint64()
 	}
 	if o.Faults = f.faults; !flags.Changed("faults") {
-		o.Faults = chaos.Default(o.Service)
+		if o.Faults = chaos.Default(o.Service); o.Links > 1 {
+			o.Faults = chaos.LinkKinds()
+		}
 	}
 	o.Guarantee = flags.Lookup("guarantee").Value.String()
 	o.Out = c.ErrOrStderr()

@@ -53,6 +53,20 @@ func TestClusterSurvivesOverlappingFaults(t *testing.T) {
 	wantCleanDrill(t, o, dir)
 }
 
+func TestFaultsOfOneLinkChangeNothing(t *testing.T) {
+	testenv.Long(t)
+	for _, arg := range []string{"--seed 1", "--seed 2 --daemon --transport unicast", "--seed 3 --faults switch,sequencer,leave"} {
+		t.Run(arg, func(t *testing.T) {
+			t.Parallel()
+			o, dir := drillHosts(t, append([]string{"--links", "2", "--overlap", "--duration", "8s"}, strings.Fields(arg)...)...)
+			wantCleanDrill(t, o, dir)
+			if !strings.Contains(o.stdout, "link ") {
+				t.Errorf("no link had a fault: %s", o.stdout)
+			}
+		})
+	}
+}
+
 func TestClusterSurvivesOverIPv6(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()

@@ -206,7 +206,7 @@ func TestPrint(t *testing.T) {
 	}}}
 	want := `
         multicast             unicast
-link    short  1472 B  train  short  1472 B  train  largest  trip p50/max
+hosts   short  1472 B  train  short  1472 B  train  largest  trip p50/max
 99→100  99.5%  none    100%   99.5%  100%    none   1472 B   123.456ms/1.234567s
 `
 	var out strings.Builder

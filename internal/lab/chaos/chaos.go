@@ -37,6 +37,7 @@ import (
 // which have the defaults.
 type Options struct {
 	Hosts    int
+	Links    int           // of each host; 0 = 1
 	Duration time.Duration // from the first common configuration to the healing
 	Faults   []Kind        // what may happen; none is a run without faults
 	Rest     time.Duration // between a fault's end and the next fault
@@ -86,6 +87,10 @@ func (o *Options) Validate() error {
 		return fmt.Errorf("times %d is negative", o.Times)
 	case o.Hosts < 2 || o.Hosts > lab.MaxHosts:
 		return fmt.Errorf("hosts %d is not within 2 to %d", o.Hosts, lab.MaxHosts)
+	case o.Links < 0 || o.Links > lab.MaxLinks:
+		return fmt.Errorf("links %d is not within 1 to %d", o.Links, lab.MaxLinks)
+	case o.Links > 1 && (o.Older != "" || o.Socket == "portable"):
+		return fmt.Errorf("links %d does not go with --older or --socket portable, which have one link", o.Links)
 	case !(o.Rate > 0):
 		return fmt.Errorf("rate %g is not positive: without messages there is nothing to judge", o.Rate)
 	case o.IP != 4 && o.IP != 6:
@@ -108,6 +113,9 @@ func (o *Options) Validate() error {
 		return fmt.Errorf("client %s needs --daemon", o.Client)
 	}
 	for _, k := range o.Faults {
+		if k.OfOneLink() && o.Links < 2 {
+			return fmt.Errorf("faults %v needs --links 2 or more", k)
+		}
 		if k.NeedsService() && !o.Service {
 			return fmt.Errorf("faults %v needs --service: nothing else is stored on disk", k)
 		}
@@ -125,8 +133,10 @@ type Result struct {
 	Formed time.Duration // from the first start to the first common configuration
 	Healed time.Duration // from the last fault's end to the last common configuration
 	Done   []Done
-	Report *verify.Report // of all traces; nil if they could not be judged
-	Calls  *linear.Report // of the service; nil if there was none
+	// Excused is the number of configuration events during faults of one link that came after the machine had stopped a process.
+	Excused int
+	Report  *verify.Report // of all traces; nil if they could not be judged
+	Calls   *linear.Report // of the service; nil if there was none
 	// Outside is what the clients outside the cluster have seen of the service; nil if they never started.
 	Outside *ledger.Report
 }
@@ -217,7 +227,9 @@ func (c *cluster) run(ctx context.Context, r *Result) error {
 	r.Report = report
 	measure(r.Done, lives, end)
 	claims, unread := c.readClaims()
-	judgement = errors.Join(judgement, unread, checkParted(c.o, r.Done, lives, claims, end))
+	var unsteady error
+	r.Excused, unsteady = checkSteady(c.o, r.Done, lives, claims, end)
+	judgement = errors.Join(judgement, unread, unsteady, checkParted(c.o, r.Done, lives, claims, end))
 	if c.o.Service {
 		calls, e := c.judgeService(r.Done, end)
 		r.Calls, judgement = &calls, errors.Join(judgement, e)

@@ -29,7 +29,7 @@ type cluster struct {
 	dir       string
 	key       string // path of the file
 	lab       *lab.Lab
-	addresses []string // and ports, of the hosts
+	addresses []string // and ports, of the hosts on their first link
 	hosts     []*host  // from 1: hosts[0] is nil
 	died      chan *process
 	present   []*Fault // faults of the network that last
@@ -62,7 +62,7 @@ func onCluster(ctx context.Context, o *Options, dir string, f func(*cluster) err
 	if _, err := keyfile.Create(key); err != nil {
 		return err
 	}
-	l, err := lab.New(ctx, o.Hosts)
+	l, err := lab.NewWithLinks(ctx, o.Hosts, max(1, o.Links))
 	if err != nil {
 		return err
 	}
@@ -190,14 +190,21 @@ func (c *cluster) launch(h *host, life, role string, command []string) (*process
 
 // processorArgs are the settings of a host's processor.
 func (c *cluster) processorArgs(h *host, program string) []string {
-	args := []string{"--id", strconv.Itoa(h.id), "--cluster", "lab", "--bind", c.addresses[h.id-1], "--key", c.key}
+	args := []string{"--id", strconv.Itoa(h.id), "--cluster", "lab", "--bind", c.bind(h), "--key", c.key}
+	var peers, interfaces []string
+	for _, other := range c.hosts[1:] {
+		peers = append(peers, c.bind(other))
+	}
+	for _, k := range h.labHost.Links {
+		interfaces = append(interfaces, k.Interface)
+	}
 	switch {
 	case c.o.Transport == "unicast":
-		args = append(args, "--transport", "unicast", "--peers", strings.Join(c.addresses, ","))
+		args = append(args, "--transport", "unicast", "--peers", strings.Join(peers, ","))
 	case c.o.IP == 6:
-		args = append(args, "--multicast", "[ff12::77:1]:7401", "--interface", lab.Interface)
+		args = append(args, "--multicast", "[ff12::77:1]:7401", "--interface", strings.Join(interfaces, ","))
 	default:
-		args = append(args, "--multicast", "239.255.77.1:7401", "--interface", lab.Interface)
+		args = append(args, "--multicast", "239.255.77.1:7401", "--interface", strings.Join(interfaces, ","))
 	}
 	if c.o.Socket != "" && program == c.o.Program {
 		args = append(args, "--socket", c.o.Socket)
@@ -206,6 +213,16 @@ func (c *cluster) processorArgs(h *host, program string) []string {
 		args = append(args, "--detect", c.o.Detect.String())
 	}
 	return args
+}
+
+// bind returns the addresses of a host's processor, with commas between them.
+func (c *cluster) bind(h *host) string {
+	_, port, _ := net.SplitHostPort(c.addresses[h.id-1])
+	var all []string
+	for _, k := range h.labHost.Links {
+		all = append(all, net.JoinHostPort(k.Addr(c.o.IP).String(), port))
+	}
+	return strings.Join(all, ",")
 }
 
 // nodeArgs are the flags for what the processor sends and records.

@@ -32,6 +32,14 @@ const (
 	Hang                  // each change and sync of a disk waits
 	Slow                  // each sync of a disk takes 5 to 500 ms longer
 	Forget                // the same as power, at one host
+
+	Cable         // a host's cable of one link is pulled
+	Switch        // the switch of one link drops everything; the hosts keep their carrier
+	IfDown        // a host's interface of one link goes down
+	Flap          // a host's cable of one link is out for 200 ms and in for 200 ms, 3 to 10 times
+	LinkLoss      // some hosts lose 1, 5 or 20 % of what arrives on one link
+	LinkOneWay    // on one link, some hosts do not hear some others, who hear them
+	LinkMulticast // the switch of one link loses the multicast of some hosts
 )
 
 // kinds has the word of each kind, the word for its end, and how long it lasts: from a
@@ -57,6 +65,14 @@ var kinds = [...]struct {
 	Hang:      {"hang", "resume", 200 * time.Millisecond, 8 * time.Second},
 	Slow:      {"slow", "normal speed", time.Second, 5 * time.Second},
 	Forget:    {"forget", "start", 50 * time.Millisecond, 2 * time.Second},
+
+	Cable:         {"cable", "plug", 50 * time.Millisecond, 3 * time.Second},
+	Switch:        {"switch", "repair", 50 * time.Millisecond, 3 * time.Second},
+	IfDown:        {"ifdown", "up", 50 * time.Millisecond, 3 * time.Second},
+	Flap:          {"flap", "plug", 5 * flapTime, 19 * flapTime},
+	LinkLoss:      {"linkloss", "no loss", 500 * time.Millisecond, 5 * time.Second},
+	LinkOneWay:    {"linkoneway", "heal", 100 * time.Millisecond, 3 * time.Second},
+	LinkMulticast: {"linkmulticast", "heal", 500 * time.Millisecond, 3 * time.Second},
 }
 
 // Kinds returns all kinds.
@@ -72,9 +88,11 @@ func (k Kind) String() string { return kinds[k].word }
 // NeedsService reports whether the fault happens to the disk of a replica.
 func (k Kind) NeedsService() bool { return slices.Contains([]Kind{Full, Hang, Slow, Forget}, k) }
 
-// Default returns the kinds of faults that are possible on this machine.
+// Default returns the kinds of faults that are possible on this machine, except those of one link.
 func Default(service bool) []Kind {
-	return slices.DeleteFunc(Kinds(), func(k Kind) bool { return k.NeedsService() && !service || k == Clock && !lab.HasClock })
+	return slices.DeleteFunc(Kinds(), func(k Kind) bool {
+		return k.NeedsService() && !service || k == Clock && !lab.HasClock || k.OfOneLink()
+	})
 }
 
 // KindWords returns the words of all kinds, as a flag's description has them.
@@ -111,10 +129,11 @@ type Fault struct {
 	Hosts   []int
 	Others  []int
 	Groups  [][]int
-	Percent float64       // of Loss
+	On      int           // number of the link, from 1; 0 = all links
+	Percent float64       // of Loss and LinkLoss
 	Ahead   time.Duration // of Clock
 	Delay   time.Duration // of Slow
-	Times   int           // that it happens: 1, or more for Restarts
+	Times   int           // that it happens: 1, or more for Restarts and Flap
 }
 
 func (f *Fault) end() time.Duration { return f.At + f.Last }
@@ -156,6 +175,14 @@ func (f *Fault) String() string {
 		return fmt.Sprintf("slow disk at host %s, %v a sync", list(f.Hosts), f.Delay)
 	case Forget:
 		return "power failure at host " + list(f.Hosts)
+	case Switch:
+		return fmt.Sprint("dead switch of link ", f.On)
+	case Cable, IfDown, Flap:
+		return fmt.Sprintf("%v host %s, link %d", f.Kind, list(f.Hosts), f.On)
+	case LinkLoss, LinkOneWay, LinkMulticast:
+		all := *f
+		all.Kind = f.Kind.onAllLinks()
+		return fmt.Sprintf("%v, link %d", &all, f.On)
 	}
 	return fmt.Sprintf("%v host %s", f.Kind, list(f.Hosts))
 }
@@ -164,11 +191,15 @@ func (f *Fault) String() string {
 // ended o.Rest before o.Duration.
 func Schedule(o *Options) (all []Fault) {
 	chance := rand.New(rand.NewPCG(o.Seed, 0))
+	usable := make([]time.Duration, o.Links)
 	for at := o.Rest; len(o.Faults) > 0; {
 		f := draw(chance, o.Faults[chance.IntN(len(o.Faults))], o.Hosts)
 		f.At = at
 		if f.end() > o.Duration-o.Rest {
 			break
+		}
+		if f.Kind.OfOneLink() {
+			chooseLink(chance, &f, usable)
 		}
 		all = append(all, f)
 		if at = f.end() + o.Rest; o.Overlap {
@@ -188,9 +219,12 @@ func draw(chance *rand.Rand, k Kind, hosts int) Fault {
 	}
 	sorted := func(hosts []int) []int { return slices.Sorted(slices.Values(hosts)) }
 	some := 1 + chance.IntN(hosts-1) // of them, and not all
-	switch k {
-	case Kill, Leave, Pause, Down, Full, Hang, Forget:
+	switch k.onAllLinks() {
+	case Kill, Leave, Pause, Down, Full, Hang, Forget, Cable, IfDown:
 		f.Hosts = shuffled[:1]
+	case Flap:
+		f.Hosts, f.Times = shuffled[:1], int(f.Last/flapTime+1)/2
+		f.Last = time.Duration(2*f.Times-1) * flapTime
 	case Link:
 		f.Hosts, f.Others = shuffled[:1], shuffled[1:2]
 	case Clock:

@@ -82,7 +82,7 @@ func TestHostIsAwayWhileAnythingHampersIt(t *testing.T) {
 }
 
 func schedule(seed uint64, hosts int, overlap bool, kinds ...Kind) []Fault {
-	return Schedule(&Options{Hosts: hosts, Duration: 10 * time.Minute, Rest: time.Second, Faults: kinds, Overlap: overlap, Seed: seed})
+	return Schedule(&Options{Hosts: hosts, Links: 2, Duration: 10 * time.Minute, Rest: time.Second, Faults: kinds, Overlap: overlap, Seed: seed})
 }
 
 func TestSameSeedSameSchedule(t *testing.T) {
@@ -152,10 +152,10 @@ func wantPossible(t *testing.T, f *Fault, hosts int) {
 	once := slices.Equal(everybody, slices.Compact(slices.Clone(everybody)))
 	within := len(everybody) == 0 || everybody[0] >= 1 && everybody[len(everybody)-1] <= hosts
 	var right bool
-	switch f.Kind {
-	case Sequencer, Power:
+	switch f.Kind.onAllLinks() {
+	case Sequencer, Power, Switch:
 		right = len(everybody) == 0
-	case Kill, Leave, Pause, Down, Full, Hang, Forget:
+	case Kill, Leave, Pause, Down, Full, Hang, Forget, Cable, IfDown:
 		right = len(f.Hosts) == 1 && len(everybody) == 1
 	case Clock:
 		right = len(f.Hosts) == 1 && len(everybody) == 1 && f.Ahead != 0
@@ -163,7 +163,7 @@ func wantPossible(t *testing.T, f *Fault, hosts int) {
 		right = len(f.Hosts) == 1 && len(everybody) == 1 && f.Delay > 0
 	case Link:
 		right = len(f.Hosts) == 1 && len(f.Others) == 1
-	case Restarts:
+	case Restarts, Flap:
 		right = len(f.Hosts) == 1 && f.Times >= 2
 	case Loss:
 		right = len(f.Hosts) >= 1 && f.Percent > 0 && f.Percent <= 20
@@ -177,7 +177,7 @@ func wantPossible(t *testing.T, f *Fault, hosts int) {
 			right = right && len(g) > 0
 		}
 	}
-	if !right || !once || !within || f.Last <= 0 {
+	if !right || !once || !within || f.Last <= 0 || f.Kind.OfOneLink() != (f.On > 0) {
 		t.Errorf("of %d hosts: %+v", hosts, *f)
 	}
 }

@@ -15,11 +15,11 @@ import (
 
 // disturbances are what keeps a host from taking part although its processor runs.
 type disturbances struct {
-	paused      *process     // the life that is stopped, or nil
-	downs       int          // number of faults that hold the interface down
-	loss        float64      // percent, as it is set
-	startWhenUp bool         // a processor is to be started when the interface is up
-	full        atomic.Int32 // number of faults that keep the disk full; the processor may end by itself then
+	paused      *process              // the life that is stopped, or nil
+	downs       int                   // number of faults that hold the interface down
+	loss        [lab.MaxLinks]float64 // percent on each link, as it is set
+	startWhenUp bool                  // a processor is to be started when the interface is up
+	full        atomic.Int32          // number of faults that keep the disk full; the processor may end by itself then
 	absences    []absence
 }
 
@@ -85,6 +85,9 @@ func (c *cluster) step(ctx context.Context, f *Fault, begins bool) (err error) {
 		}
 		c.setPresent(f, begins)
 		c.applyToHost(h)
+	case Cable, Switch, IfDown, Flap:
+		c.setPresent(f, begins)
+		err = c.applyToLink(ctx, f)
 	default:
 		c.setPresent(f, begins)
 		err = c.applyToNetwork(ctx)
@@ -252,13 +255,21 @@ func (c *cluster) applyToHost(h *host) {
 
 // applyToNetwork makes the network what the present faults make of it together.
 func (c *cluster) applyToNetwork(ctx context.Context) error {
-	cuts, losses := network(c.present, len(c.hosts))
-	for _, h := range c.hosts[1:] {
-		if h.loss != losses[h.id] {
-			if err := h.labHost.Loss(ctx, losses[h.id]); err != nil {
-				return err
+	var cuts []lab.Cut
+	for i := range c.hosts[1].labHost.Links {
+		here := slices.DeleteFunc(slices.Clone(c.present), func(f *Fault) bool { return f.On != 0 && f.On != i+1 })
+		cutsHere, losses := network(here, len(c.hosts))
+		for _, cut := range cutsHere {
+			cut.Link = i + 1
+			cuts = append(cuts, cut)
+		}
+		for _, h := range c.hosts[1:] {
+			if h.loss[i] != losses[h.id] {
+				if err := h.labHost.Links[i].Loss(ctx, losses[h.id]); err != nil {
+					return err
+				}
+				h.loss[i] = losses[h.id]
 			}
-			h.loss = losses[h.id]
 		}
 	}
 	return c.lab.Cut(ctx, cuts...)
@@ -275,7 +286,7 @@ func network(faults []*Fault, hosts int) (cuts []lab.Cut, losses []float64) {
 	for _, f := range faults {
 		cuts = append(cuts, lab.Between(f.Groups...)...)
 		cuts = append(cuts, lab.OneWay(f.Hosts, f.Others)...)
-		switch f.Kind {
+		switch f.Kind.onAllLinks() {
 		case Loss:
 			for _, id := range f.Hosts {
 				losses[id] = max(losses[id], f.Percent)

@@ -88,11 +88,11 @@ func falseClaims(all []logged, done []Done, o *Options) []logged {
 	overloaded := slices.ContainsFunc(all, func(l logged) bool { return l.Kind == diagnosis.Stall || l.Kind == diagnosis.Starved })
 	return slices.DeleteFunc(slices.Clone(all), func(l logged) bool {
 		clockJumps := slices.ContainsFunc(done, func(d Done) bool { return d.Kind == Clock && d.Hosts[0] == l.host })
+		earlier := func(d Done) bool { return clockJumps || d.Began <= l.at+int64(time.Millisecond) } // logs have milliseconds
 		// follows reports whether a fault of one of the kinds has begun before the claim, at a host or, for 0, anywhere.
 		follows := func(host int, kinds ...Kind) bool {
 			return slices.ContainsFunc(done, func(d Done) bool {
-				earlier := clockJumps || d.Began <= l.at+int64(time.Millisecond) // logs have milliseconds
-				return earlier && slices.Contains(kinds, d.Kind) && (host == 0 || slices.Contains(d.Hosts, host))
+				return earlier(d) && slices.Contains(kinds, d.Kind) && (host == 0 || slices.Contains(d.Hosts, host))
 			})
 		}
 		switch l.Kind {
@@ -105,7 +105,9 @@ func falseClaims(all []logged, done []Done, o *Options) []logged {
 		case diagnosis.UnicastLost:
 			return follows(l.host, Down) || follows(l.about, Down) // until ARP has found the address again
 		case diagnosis.HostNetwork:
-			return follows(l.host, Down)
+			return follows(l.host, Down, Cable, IfDown, Flap)
+		case diagnosis.LinkFails:
+			return follows(0, Pause, Down, Loss, Partition, OneWay, Link, Multicast) || slices.ContainsFunc(done, func(d Done) bool { return int64(d.On) == l.Number && earlier(d) })
 		case diagnosis.SlowProgram:
 			return overloaded || follows(l.host, Pause, Hang, Slow, Full)
 		case diagnosis.SmallMTU: // the user may have set more than the lab's network carries

@@ -75,6 +75,9 @@ func (d *Done) during(w window) bool { return d.Began <= w.to && (d.Ended == 0 |
 // separates reports whether a fault can be a reason to part two hosts.
 func (f *Fault) separates(a, b int, tolerated time.Duration) bool {
 	hasOne := func(hosts []int) bool { return slices.Contains(hosts, a) != slices.Contains(hosts, b) }
+	if f.Kind.OfOneLink() {
+		return false
+	}
 	switch f.Kind {
 	case Partition:
 		return slices.ContainsFunc(f.Groups, hasOne)

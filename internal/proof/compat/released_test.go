@@ -83,6 +83,7 @@ func TestRelease(t *testing.T) {
 		"polling":         (*release).testPolling,
 		"replicas":        (*release).testReplicas,
 		"upgrade":         (*release).testUpgrade,
+		"second link":     (*release).testSecondLink,
 		"voters":          (*release).testVoters,
 		"Python":          (*release).testPython,
 		"versions":        (*release).testVersions,

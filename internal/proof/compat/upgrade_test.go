@@ -20,31 +20,40 @@ import (
 
 // member is a host of a cluster with its daemon.
 type member struct {
+	id               int
 	host             *lab.Host
 	settings, socket string
 	daemon           *process
 }
 
-const upgradedHosts = 5
+// newCluster starts a released daemon on each host of a lab. They use only the first link.
+func (r *release) newCluster(t *testing.T, hosts, links int) (l *lab.Lab, members []*member) {
+	testenv.NeedRoot(t)
+	l, err := lab.NewWithLinks(t.Context(), hosts, links)
+	testenv.Must(t, err)
+	t.Cleanup(func() { l.Close() })
+	dir := t.TempDir()
+	output(t, dir, r.older, "keygen", "key")
+	for i := range l.Hosts {
+		m := &member{id: i + 1, host: &l.Hosts[i], settings: filepath.Join(dir, fmt.Sprint(i+1, ".toml")), socket: filepath.Join(dir, fmt.Sprint("socket", i+1))}
+		m.configure(t, fmt.Sprintf(`"%v:5501"`, m.host.IPv4))
+		m.start(t, r.older)
+		members = append(members, m)
+	}
+	return l, members
+}
+
+// configure writes the settings of a member, with the given value of bind.
+func (m *member) configure(t *testing.T, bind string) {
+	text := fmt.Sprintf("id = %d\nbind = %s\nmulticast = \"239.192.7.1:5500\"\nkey = \"key\"\ndetect = \"20s\"\n[daemon]\nsocket = %q\n", m.id, bind, m.socket)
+	testenv.Must(t, os.WriteFile(m.settings, []byte(text), 0o600))
+}
 
 // testUpgrade replaces the daemons of a cluster one after the other: first by the present version,
 // and then by the released one again. Released programs on the other hosts send as fast as all of
 // them can receive, and lose no message.
 func (r *release) testUpgrade(t *testing.T) {
-	testenv.NeedRoot(t)
-	l, err := lab.New(t.Context(), upgradedHosts)
-	testenv.Must(t, err)
-	t.Cleanup(func() { l.Close() })
-	dir := t.TempDir()
-	output(t, dir, r.older, "keygen", "key")
-	var members []*member
-	for i := range l.Hosts {
-		m := &member{host: &l.Hosts[i], settings: filepath.Join(dir, fmt.Sprint(i+1, ".toml")), socket: filepath.Join(dir, fmt.Sprint("socket", i+1))}
-		text := fmt.Sprintf("id = %d\nbind = \"%v:5501\"\nmulticast = \"239.192.7.1:5500\"\nkey = \"key\"\ndetect = \"20s\"\n[daemon]\nsocket = %q\n", i+1, m.host.IPv4, m.socket)
-		testenv.Must(t, os.WriteFile(m.settings, []byte(text), 0o600))
-		m.start(t, r.older)
-		members = append(members, m)
-	}
+	_, members := r.newCluster(t, 5, 1)
 	for _, program := range []string{r.newer, r.older} {
 		for i, m := range members {
 			r.replace(t, m, program, slices.Delete(slices.Clone(members), i, i+1))
@@ -65,7 +74,7 @@ func (r *release) wait(t *testing.T, m *member, args ...string) {
 // replace replaces the daemon of a member.
 func (r *release) replace(t *testing.T, m *member, program string, others []*member) {
 	t.Helper()
-	r.wait(t, m, "--members", fmt.Sprint(upgradedHosts))
+	r.wait(t, m, "--members", fmt.Sprint(len(others)+1))
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	var receivers []*process
@@ -84,7 +93,7 @@ func (r *release) replace(t *testing.T, m *member, program string, others []*mem
 	output(t, "", r.older, "leave", "--socket", m.socket)
 	<-m.daemon.ended
 	m.start(t, program)
-	r.wait(t, m, "--members", fmt.Sprint(upgradedHosts))
+	r.wait(t, m, "--members", fmt.Sprint(len(others)+1))
 
 	stop()
 	sent := map[string]int{}
