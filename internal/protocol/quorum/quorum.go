@@ -66,6 +66,7 @@ type Machine struct {
 	members  []uint32          // members of the configuration own.ring
 	reports  map[uint32]Report // latest reports of the other members in that configuration
 	deadline int64             // time at which the device counts as dead, if it is alive
+	replaced uint32            // expected votes that a reload has replaced in this configuration; others may still report them
 	result   Result
 	lowered  bool // result.Expected is what an operator has set
 }
@@ -80,7 +81,7 @@ func New(self uint32, s Settings) *Machine {
 
 // Configure replaces the settings, and what SetExpected and SetVotes have changed.
 func (m *Machine) Configure(s Settings) {
-	m.settings = s
+	m.settings, m.replaced = s, max(m.replaced, m.own.Expected)
 	m.own.Votes, m.own.Expected, m.own.Version = s.Votes, s.Expected, s.Version
 	m.own.set(lowered, false)
 	m.own.set(WaitsForAll, m.own.Has(WaitsForAll) && s.WaitForAll)
@@ -89,12 +90,14 @@ func (m *Machine) Configure(s Settings) {
 
 // Change begins a configuration. The caller must not change members, which are sorted.
 func (m *Machine) Change(now int64, ring Ring, members []uint32) {
-	if m.Decided() { // a host that has seen a larger cluster keeps expecting it
-		m.own.Expected = m.result.Expected
+	if m.Decided() {
+		if m.result.Expected > m.replaced || m.lowered { // a host that has seen a larger cluster keeps expecting it
+			m.own.Expected = m.result.Expected
+		}
 		m.own.set(lowered, m.lowered && m.own.Expected < m.settings.Expected)
 		m.own.set(wasQuorate, m.result.Quorate)
 	}
-	m.own.ring, m.members = ring, members
+	m.own.ring, m.members, m.replaced = ring, members, 0
 	clear(m.reports)
 	m.own.set(DeviceVotes, false)
 	if m.own.Has(DeviceAlive) && !m.own.Has(awaitsDevice) { // further changes do not prolong the wait

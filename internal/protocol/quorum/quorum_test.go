@@ -92,6 +92,14 @@ func TestAnOldFileDoesNotLowerExpected(t *testing.T) {
 	c.want(1, true, 2, 3)
 }
 
+func TestAReloadRemovesAHostThatRuns(t *testing.T) {
+	c := newCluster(t, 2, Settings{Expected: 2})
+	c.form(1, 2)
+	c.hosts[1].Configure(Settings{Votes: 1, Expected: 1})
+	c.form(1)
+	c.want(1, true, 1, 1)
+}
+
 func TestOperatorSetsVotes(t *testing.T) {
 	c := newCluster(t, 5, Settings{Expected: 5})
 	c.form(1)
