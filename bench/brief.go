@@ -162,7 +162,7 @@ func writeChecked(w io.Writer, results []Result) {
 		}
 		right++
 		messages += r.delivered()
-		if r.Kill != "" {
+		if r.crashed() {
 			who = "each host that lived"
 		}
 		if r.Guarantee == "fifo" || r.Guarantee == "unordered" {

@@ -21,7 +21,7 @@ type lossy struct {
 
 // network is what a *sock.Socket is to a processor, its counters included.
 type network interface {
-	evs.Network
+	evs.LinkedNetwork
 	Stats() sock.Stats
 	Degradations() []sock.Degradation
 }

@@ -16,8 +16,9 @@ func (r *Result) notes() (notes []string) {
 		notes = append(notes, fmt.Sprintf("try %d was repeated: %s", i+1, reason))
 	}
 	if r.Kill != "" && r.Error == "" {
-		notes = append(notes, fmt.Sprintf("configuration changes after the crash: %d", r.Changes))
+		notes = append(notes, fmt.Sprintf("configuration changes after %s: %d", r.fault(), r.Changes))
 	}
+	notes = append(notes, r.idleNote()...)
 	if r.BackupS > 0 {
 		notes = append(notes, fmt.Sprintf("the backup took %.1f s", r.BackupS))
 	}
@@ -26,6 +27,21 @@ func (r *Result) notes() (notes []string) {
 		notes = append(notes, r.LackedCPU)
 	}
 	return notes
+}
+
+// fault names what Kill has done.
+func (r *Result) fault() string {
+	if r.breaksLink() {
+		return "the failure of link 1"
+	}
+	return "the crash"
+}
+
+func (r *Result) idleNote() []string {
+	if r.IdleCPUPercent == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("each host takes %.2f %% of a core, and receives %s datagrams/s", r.IdleCPUPercent, grouped(r.IdleDatagramsPerS))}
 }
 
 func (r *Result) fallbackNote() []string {
@@ -59,8 +75,9 @@ func (w *row) notesOfAll() (notes []string) {
 		counts = append(counts, fmt.Sprintf("%d in %d of %d runs", changes, crashes[changes], w.runs))
 	}
 	if counts != nil {
-		notes = append(notes, "configuration changes after the crash: "+strings.Join(counts, ", "))
+		notes = append(notes, "configuration changes after "+w.fault()+": "+strings.Join(counts, ", "))
 	}
+	notes = append(notes, w.idleNote()...)
 	if n := slices.IndexFunc(w.repetitions, func(r *Result) bool { return r.SocketFallback != "" }); n >= 0 {
 		notes = append(notes, w.repetitions[n].fallbackNote()...)
 	}

@@ -30,7 +30,8 @@ var relations = []struct {
 			s.Forged = "stranger"
 		}
 	}},
-	{"lossless", false, func(s *Scenario) { s.Loss = 0 }},
+	{"lossless", false, func(s *Scenario) { s.Loss, s.LinkLoss = 0, 0 }},
+	{"one-link", false, func(s *Scenario) { s.Links = 0 }},
 	{"roundtrip", true, func(s *Scenario) { s.Engine = "roundtrip" }}, // of as many hosts
 	{"roundtrip-2", true, func(s *Scenario) {
 		if !s.Echo {

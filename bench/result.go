@@ -61,8 +61,12 @@ type Result struct {
 	CPUSource           string  `json:"cpu_source,omitempty"`
 	DatagramsPerTrain   float64 `json:"datagrams_per_train"`   // received
 	DatagramsPerReceive float64 `json:"datagrams_per_receive"` // by one system call
-	DatagramBytes       int     `json:"datagram_bytes"`
-	ReceiveBufferBytes  int     `json:"receive_buffer_bytes"` // granted to the host that got least
+	// With at most one message a second: the share of a core that a host takes, and the datagrams that it receives, on average.
+	IdleCPUPercent    float64 `json:"idle_cpu_percent,omitempty"`
+	IdleDatagramsPerS float64 `json:"idle_datagrams_per_s,omitempty"`
+
+	DatagramBytes      int `json:"datagram_bytes"`
+	ReceiveBufferBytes int `json:"receive_buffer_bytes"` // granted to the host that got least
 
 	Environment
 	PerHost []HostResult `json:"per_host"`
@@ -169,11 +173,13 @@ func (r *Result) Wrong() error {
 		what = "wrong order: " + r.OrderFault
 	case r.NewKey != "" && r.Changes > 0:
 		what = "only the key was to change"
+	case r.breaksLink() && r.Changes > 0:
+		what = "only a link was to fail"
 	default:
 		return nil
 	}
 	switch { // hosts that take each other for dead promise nothing of each other
-	case r.Changes > 0 && r.Kill == "":
+	case r.Changes > 0 && !r.crashed():
 		what += fmt.Sprintf(" (%d configuration changes, though no host was killed)", r.Changes)
 	case r.Changes > 1:
 		what += fmt.Sprintf(" (%d configuration changes, though only one host was killed)", r.Changes)
@@ -184,8 +190,11 @@ func (r *Result) Wrong() error {
 // hasGap reports whether GapMS counts. When a crash excludes a healthy host too, that host misses messages and the run
 // is wrong. Leaving its gap out would make failover look better than it is.
 func (r *Result) hasGap() bool {
-	return r.Wrong() == nil || r.Error == "" && r.Kill != "" && r.Changes > 1
+	return r.Wrong() == nil || r.Error == "" && (r.crashed() && r.Changes > 1 || r.breaksLink() && r.Changes > 0)
 }
+
+// crashed reports whether a host was killed.
+func (r *Result) crashed() bool { return r.Kill != "" && !r.breaksLink() }
 
 // delivered returns how many messages or answers the first host that receives them got in the whole run.
 func (r *Result) delivered() uint64 {
@@ -239,7 +248,11 @@ func (r *Result) add(hosts [][]*outcome, machine machineTime) {
 		r.LatencyAllUS = quantiles(sum.everyone)
 	}
 	r.addShortage(&sum, machine)
-	if r.Kill == "" {
+	if e := r.asked.engine(); r.idle() && r.Kill == "" && e == stampede {
+		seconds := float64(sum.measured) / 1e9 * float64(len(hosts)) / float64(sum.workers) // of all hosts together
+		r.IdleCPUPercent, r.IdleDatagramsPerS = ratio(float64(sum.cpu)/1e7, seconds), ratio(float64(sum.datagrams), seconds)
+	}
+	if !r.crashed() {
 		sum.cpu, r.CPUSource = machine.spent(sum.cpu, r.Lab)
 		r.CPUNsPerDelivery = ratio(float64(sum.cpu), sum.deliveries)
 	}
@@ -267,6 +280,8 @@ type totals struct {
 	cpu           int64                   // ns
 	cpuWait       int64                   // ns that all workers waited for a CPU
 	measured      int64                   // ns, the measured time of all workers
+	workers       int
+	datagrams     uint64 // see mark.Datagrams
 }
 
 // addHost adds the outcomes of one host. It has delivered what one of its clients has, on
@@ -278,6 +293,8 @@ func (r *Result) addHost(host int, workers []*outcome, sum *totals) HostResult {
 		sum.cpu += w.End.CPU - w.Warm.CPU
 		sum.cpuWait += max(0, w.End.CPUWait-w.Warm.CPUWait)
 		sum.measured += max(0, w.End.At-w.Warm.At)
+		sum.workers++
+		sum.datagrams += w.End.Datagrams - w.Warm.Datagrams
 		h.CPUS += float64(w.End.CPU-w.Warm.CPU) / 1e9
 		r.addState(w.State)
 		h.Pinned = strings.ReplaceAll(strings.Trim(fmt.Sprint(w.Pinned), "[]"), " ", ",")
@@ -357,6 +374,7 @@ func (r *Result) withhold() {
 		r.GapMS = 0
 	}
 	r.DeliveredPerS, r.MBPerS, r.CPUNsPerDelivery, r.JoinS, r.BackupS = 0, 0, 0, 0, 0
+	r.IdleCPUPercent, r.IdleDatagramsPerS = 0, 0
 	r.LatencyUS, r.LatencyAllUS, r.latency = nil, nil, nil
 	for i := range r.PerHost {
 		r.PerHost[i].DeliveredPerS, r.PerHost[i].CPUS, r.PerHost[i].Delays = 0, 0, nil

@@ -16,7 +16,8 @@
 //	end of input ──────────────────────▶  closes its system
 //
 // The parent: scenario.go describes a run, suite.go lists runs, and run.go runs them, with the
-// programs of build.go and the workers of start.go. retry.go decides which are repeated. site.go knows where the hosts are.
+// programs of build.go and the workers of start.go. retry.go decides which are repeated. site.go knows where the hosts are,
+// and links.go adds and breaks their links.
 // machines.go and fabric.go export packages fleet and network.
 //
 // Results: result.go judges a run, relations.go compares runs, and summary.go takes medians.
@@ -168,7 +169,7 @@ type bench struct {
 	missing  []string                   // which runs of the plan have no result, and why
 	// start starts a worker: a test replaces it.
 	start   func(name string, at hosts.Launcher, s *Scenario, command []string) (*hosts.Process, error)
-	newLab  func(ctx context.Context, hosts int) (*lab.Lab, error)
+	newLab  func(ctx context.Context, hosts, links int) (*lab.Lab, error)
 	lead    time.Duration // from the schedule to the start, so that all workers can read it
 	stalled time.Duration // a run is over when nothing has come for so long
 }
@@ -176,7 +177,7 @@ type bench struct {
 func newBench(o Options) *bench {
 	return &bench{
 		Options: o, env: newEnvironment(o.Version), progress: newProgress(o.Progress, o.Live), programs: map[cclient.Library]string{},
-		start: startWorker, newLab: lab.New, lead: 100 * time.Millisecond, stalled: 10 * time.Second,
+		start: startWorker, newLab: lab.NewWithLinks, lead: 100 * time.Millisecond, stalled: 10 * time.Second,
 	}
 }
 
@@ -201,7 +202,7 @@ func (b *bench) runAll(ctx context.Context, runs []Scenario) (results []Result, 
 		}
 		where := site{machines: b.machines[:min(len(b.machines), s.Hosts+s.strangers())]}
 		if s.Lab {
-			if where.lab, err = b.newLab(ctx, s.Hosts+s.strangers()); err != nil {
+			if where.lab, err = b.newLab(ctx, s.Hosts+s.strangers(), s.links()); err != nil {
 				return results, err
 			}
 		}
@@ -276,7 +277,8 @@ func (b *bench) try(ctx context.Context, where *site, s *Scenario, r *Result) er
 		defer time.AfterFunc(time.Duration(killTime(&t)-now()), c.workers[killed-1].kill).Stop()
 	}
 	machine := watchMachine(&t, where.readMachine)
-	if err := c.complete(ctx, &t, b.stalled); err != nil {
+	repair := where.disturbLink(ctx, s, killTime(&t))
+	if err := errors.Join(c.complete(ctx, &t, b.stalled), repair()); err != nil {
 		return err
 	}
 	outcomes, err := c.collect(ctx)
@@ -295,6 +297,6 @@ func (b *bench) try(ctx context.Context, where *site, s *Scenario, r *Result) er
 	return nil
 }
 
-// killTime returns when the sequencer is killed: at most a second into the measured
+// killTime returns when the sequencer or a link is killed: at most a second into the measured
 // time, so that there is much to see after it.
 func killTime(t *schedule) int64 { return t.Warm + min((t.End-t.Warm)/2, int64(time.Second)) }

@@ -400,7 +400,7 @@ func TestRunEndsWhereItHasNoLab(t *testing.T) {
 	inLab.Lab = true
 	r := newTestBench(newHub(s.Hosts).start)
 	noLab := errors.New("no lab today")
-	r.newLab = func(context.Context, int) (*lab.Lab, error) { return nil, noLab }
+	r.newLab = func(context.Context, int, int) (*lab.Lab, error) { return nil, noLab }
 	results, err := r.runAll(t.Context(), []Scenario{s, inLab, s})
 	if !errors.Is(err, noLab) || len(results) != 1 || results[0].Wrong() != nil {
 		t.Errorf("%d results, %v", len(results), err)

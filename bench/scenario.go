@@ -67,7 +67,7 @@ type Scenario struct {
 	BusyPoll  time.Duration `json:"busy_poll,omitempty"`    // evs.Config.BusyPoll
 	Buffer    int           `json:"buffer_asked,omitempty"` // bytes asked of the kernel for each socket; 0 = as many as it grants
 
-	Kill   string  `json:"kill,omitempty"`    // who is killed in the measured time
+	Kill   string  `json:"kill,omitempty"`    // who or what is killed in the measured time
 	Join   int     `json:"join_mb,omitempty"` // a state of so many MB, which the last host gets when it joins a replicated service in the measured time
 	NewKey string  `json:"new_key,omitempty"` // whether the key is changed in the measured time
 	Forged string  `json:"forged,omitempty"`  // who gets datagrams with a wrong tag
@@ -75,6 +75,9 @@ type Scenario struct {
 	Seed   uint64  `json:"seed"`              // of the choice of those datagrams
 	Lab    bool    `json:"lab"`               // in network namespaces instead of the loopback interface
 	Cut    bool    `json:"cut,omitempty"`     // the lab cuts trains into packets before the link
+
+	Links    int     `json:"links,omitempty"`             // networks of each host; 0 = 1
+	LinkLoss float64 `json:"link_loss_percent,omitempty"` // share of the packets that the bridge of link 1 drops
 
 	InFlight int    `json:"in_flight,omitempty"` // commands that a client outside a replicated service keeps in flight; 0 = there is no such client
 	State    int    `json:"state_mb,omitempty"`  // MB that the service holds before that client begins
@@ -109,7 +112,7 @@ func (s *Scenario) Flags(flags *pflag.FlagSet) {
 	flags.DurationVar(&s.Warmup, "warmup", s.Warmup, "time before it that is not measured")
 	flags.Float64Var(&s.Rate, "rate", s.Rate, "messages/s of each sender, to measure latency (default as fast as possible)")
 	flags.BoolVar(&s.Echo, "echo", s.Echo, "time round trips between two hosts: host 2 answers host 1 (default rate 1000)")
-	flags.StringVar(&s.Kill, "kill", s.Kill, "who is killed in the measured time; needs 3 hosts: "+killings.String())
+	flags.StringVar(&s.Kill, "kill", s.Kill, "what fails in the measured time: the sequencer of 3 or more hosts, or with --lab and --links 2 the first link: "+killings.String())
 	flags.IntVar(&s.Join, "join", s.Join, "let the last host join a replicated service in the measured time, and get a state of so many MB")
 	flags.IntVar(&s.InFlight, "in-flight", s.InFlight, "let one client outside a replicated service, on a further host, keep so many commands in flight")
 	flags.IntVar(&s.State, "state", s.State, "with --in-flight: MB that the service holds")
@@ -134,6 +137,8 @@ func (s *Scenario) Flags(flags *pflag.FlagSet) {
 	flags.Uint64Var(&s.Seed, "seed", s.Seed, "decides which datagrams are lost (default random)")
 	flags.BoolVar(&s.Lab, "lab", s.Lab, "run in network namespaces on a bridge (needs root)")
 	flags.BoolVar(&s.Cut, "cut", s.Cut, "with --lab: cut trains into packets before the link, as a cable does")
+	flags.IntVar(&s.Links, "links", s.Links, "number of networks of each host (default 1)")
+	flags.Float64Var(&s.LinkLoss, "link-loss", s.LinkLoss, "with --lab and --links 2: percent of the packets that the first link loses")
 }
 
 // set sets one setting by the name of its flag. Suites also set the engine and the
@@ -221,7 +226,7 @@ var (
 	codecs     = choices[evs.Compression]{{"off", evs.CompressNone}, {"s2", evs.CompressS2}, {"zstd", evs.CompressZstd}}
 	seals      = choices[bool]{{"off", false}, {"on", true}}
 	checks     = choices[bool]{{"on", true}, {"off", false}}
-	killings   = choices[bool]{{"none", false}, {"sequencer", true}}
+	killings   = choices[bool]{{"none", false}, {"sequencer", true}, {killCable, false}, {killSwitch, false}, {killIfDown, false}} // true = a host is killed
 	forgeries  = choices[forgeryTarget]{{"none", noForgeries}, {"member", toMember}, {"stranger", toStranger}}
 	fillers    = choices[filler]{{"letters", letters}, {"text", prose}, {"random", noise}}
 	engines    = choices[Engine]{{"stampede", stampede}, {"replica", replicaOnDisk}, {"replica-memory", replicaInMemory},
@@ -292,6 +297,7 @@ func (s *Scenario) Validate() error {
 	}
 	s.validateLoad(refuse)
 	s.validateNetwork(refuse)
+	s.validateLinks(refuse)
 	s.validateEngine(refuse)
 	s.validateGateway(refuse)
 	if s.Echo {
@@ -476,7 +482,9 @@ func (s Scenario) named() Scenario {
 	case s.Engine == "roundtrip":
 		s.Name = "latency"
 	}
-	if s.Kill != "none" {
+	if s.breaksLink() {
+		s.Name = s.Kill + ", " + s.Name
+	} else if s.Kill != "none" {
 		s.Name = "failover, " + s.Name
 	}
 	if s.Via != "auto" {
@@ -523,6 +531,8 @@ func (s *Scenario) event() string {
 	switch {
 	case s.killed() > 0:
 		return "the sequencer is killed"
+	case s.breaksLink():
+		return "link 1 fails"
 	case s.changesKey():
 		return "the key is changed"
 	case s.Join > 0:

@@ -135,7 +135,7 @@ func (b *bench) command(a *assignment, all []assignment, where *site) (command [
 		if s.engine() == corosyncKnet {
 			group = netip.Addr{}
 		}
-		command, err = cclient.WithCorosync(cclient.Conf(a.Cluster, addresses, group, s.sealed()), command...)
+		command, err = cclient.WithCorosync(cclient.Conf(a.Cluster, addresses, group, s.sealed(), furtherAddresses(all)...), command...)
 	}
 	return command, newPayload(s.Size, fillers.of(s.Data)), s.clients(), err
 }
@@ -170,6 +170,7 @@ func assign(s *Scenario, where *site) ([]assignment, error) {
 			all[i].Socket = fmt.Sprintf("@%s-%d", common.Cluster, i+1)
 		}
 	}
+	where.addLinks(s, all)
 	switch forgeries.of(s.Forged) {
 	case toMember:
 		all[s.Hosts].Target = own[0]

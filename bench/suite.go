@@ -53,6 +53,7 @@ var Suites = []Suite{
 		"size=64 rate=1000 kill=sequencer",
 		"size=1350 kill=sequencer",
 	}},
+	{linksSuite, "two links, with --lab: the longest gap when one fails, beside Corosync knet; loss on one; the cost of the second, also when idle", linksLines},
 	{"matrix", "ways through the network, with and without CRC", []string{
 		"size=1350 transport=multicast,unicast ip=4,6 gso=auto,off gro=auto,off check=on,off",
 		"size=1350 socket=portable transport=multicast,unicast ip=4,6 check=on,off",
@@ -102,10 +103,11 @@ var Suites = []Suite{
 	}},
 }
 
-// These suites repeat runs of others, so AllSuites leaves them out.
+// These suites repeat runs of others or need a lab, so AllSuites leaves them out.
 const (
 	gatewaySuite  = "gateway"
 	overviewSuite = "overview"
+	linksSuite    = "links"
 )
 
 var gatewayLines = []string{
@@ -123,7 +125,7 @@ const AllSuites = "all"
 // FindSuite returns the suite of that name, or all of them.
 func FindSuite(name string) ([]Suite, error) {
 	if strings.EqualFold(name, AllSuites) {
-		return slices.DeleteFunc(slices.Clone(Suites[1:]), func(s Suite) bool { return s.Name == gatewaySuite || s.Name == overviewSuite }), nil
+		return slices.DeleteFunc(slices.Clone(Suites[1:]), func(s Suite) bool { return s.Name == gatewaySuite || s.Name == overviewSuite || s.Name == linksSuite }), nil
 	}
 	var names []string
 	for _, s := range Suites {
@@ -266,7 +268,7 @@ type axis struct {
 }
 
 // visible are the flags whose values are in the table anyway, or in the name.
-var visible = []string{"size", "guarantee", "engine", "rate", "load", "via", "kill", "echo", "in-flight", "state", "during", "follower"}
+var visible = []string{"size", "guarantee", "engine", "rate", "load", "via", "kill", "echo", "in-flight", "state", "during", "follower", "warmup"}
 
 // expand returns the runs of a line. What it does not set is as in Base. A smoke
 // run has the first and last value of the last word, and the last of the others.
@@ -357,6 +359,9 @@ func (s Scenario) withSenders() Scenario {
 // normal returns s without the settings that its engine ignores, so that two
 // scenarios that mean the same run are equal.
 func (s Scenario) normal() Scenario {
+	if s.Links == 1 {
+		s.Links = 0
+	}
 	if e, ok := engines.find(s.Engine); ok && e != stampede {
 		if e.raw() && s.Via == "poll" {
 			s.Wait = "spin"

@@ -52,6 +52,8 @@ func (w *row) takeMedians() {
 		return r.GapMS
 	})
 	r.JoinS = median(func(r *Result) float64 { return r.JoinS })
+	r.IdleCPUPercent = median(func(r *Result) float64 { return r.IdleCPUPercent })
+	r.IdleDatagramsPerS = median(func(r *Result) float64 { return r.IdleDatagramsPerS })
 	r.LatencyUS = &Latency{
 		P50: median(func(r *Result) float64 { return cmp.Or(r.LatencyUS, &Latency{}).P50 }),
 		P99: median(func(r *Result) float64 { return cmp.Or(r.LatencyUS, &Latency{}).P99 }),

@@ -130,7 +130,7 @@ func fallback(a *assignment, used sock.Kind) string {
 	if used != sock.Native || c.Socket.Kind == evs.SocketNative {
 		return ""
 	}
-	c.Bind = netip.AddrPortFrom(c.Bind.Addr(), 0)
+	c.Bind, c.Links = netip.AddrPortFrom(c.Bind.Addr(), 0), nil
 	if s, err := evs.Listen(c); err == nil {
 		defer s.Close()
 		for _, d := range s.Degradations() {
@@ -158,7 +158,7 @@ func configOf(a *assignment) evs.Config {
 	s := &a.Scenario
 	c := evs.Config{
 		Cluster: a.Cluster, ID: evs.ProcessorID(a.Host),
-		Bind: a.Bind, Multicast: a.Multicast, Interface: a.Interface, Peers: a.Peers,
+		Bind: a.Bind, Multicast: a.Multicast, Interface: a.Interface, Links: a.Links, Peers: a.Peers,
 		KeyFile: a.KeyFile, Insecure: a.KeyFile == "", MTU: s.MTU, Compress: codecs.of(s.Compress), FailureTimeout: patientTimeout,
 		Logger: slog.New(slog.DiscardHandler), // the report has what matters
 		Socket: evs.Socket{
@@ -169,7 +169,7 @@ func configOf(a *assignment) evs.Config {
 	if !checks.of(s.Check) {
 		c.Protocol.Checksum = evs.SwitchOff
 	}
-	if s.killed() > 0 { // found out as fast as by default, and it is known who has the sequencer
+	if s.killed() > 0 || s.breaksLink() { // found out as fast as by default, and it is known who has the sequencer
 		c.FailureTimeout, c.Protocol.MoveSequencer = 0, evs.SwitchOff
 	}
 	if cpus, err := s.cpus(); err == nil && len(cpus) > 0 {

@@ -170,6 +170,12 @@ func writeConditions(w io.Writer, s *Scenario) {
 	if s.Cut {
 		fmt.Fprintln(w, "trains are cut into packets before the link")
 	}
+	if s.Links > 1 {
+		fmt.Fprintf(w, "every host has %d links\n", s.Links)
+	}
+	if s.LinkLoss > 0 {
+		fmt.Fprintf(w, "link 1 loses %g %% of its packets\n", s.LinkLoss)
+	}
 	if s.Loss > 0 {
 		fmt.Fprintf(w, "every host drops %g %% of the datagrams that arrive, seed %d\n", s.Loss, s.Seed)
 	}
@@ -267,7 +273,7 @@ func writeSummary(w io.Writer, results []Result, wide bool) {
 // aboutMedians says which runs are in the medians.
 func aboutMedians(rows []row) string {
 	if slices.ContainsFunc(rows, func(r row) bool { return r.Kill != "" }) {
-		return "medians of the runs that were right; the gap also of those in which the crash caused several changes"
+		return "medians of the runs that were right; the gap also of those in which the fault caused too many changes"
 	}
 	return "medians of the runs that were right"
 }

@@ -8,6 +8,8 @@ import (
 	"net/netip"
 	"syscall"
 	"time"
+
+	"stampede/evs"
 )
 
 // order is a line that a worker reads. One of its fields is set.
@@ -25,6 +27,7 @@ type assignment struct {
 	Bind      netip.AddrPort
 	Multicast netip.AddrPort // not valid: unicast
 	Interface string
+	Links     []evs.Link `json:",omitempty"` // those after the first
 	Peers     []netip.AddrPort
 	KeyFile   string `json:",omitempty"` // if datagrams are sealed
 	NewKey    string `json:",omitempty"` // a file with the key that takes its place in the measured time
@@ -75,6 +78,7 @@ type mark struct {
 	Delivered uint64 // to all clients
 	CPU       int64  // ns, of the process
 	CPUWait   int64  `json:",omitempty"` // ns in run queues, see cpuWait; only in an outcome
+	Datagrams uint64 `json:",omitempty"` // that the processor has received; only in the outcome of an idle run
 	Complete  bool   // sending is over, and everything that was sent has been delivered
 }
 
@@ -198,6 +202,7 @@ type worker struct {
 	orders    chan order
 	out       *json.Encoder
 	system    *system
+	idle      bool // see Scenario.idle
 	warm, end mark
 	stages    [2]stages // at these times
 }
@@ -225,6 +230,7 @@ func (w *worker) work(ctx context.Context, open func(context.Context, *assignmen
 		return err
 	}
 	defer w.system.close()
+	w.idle = o.Assignment.Scenario.idle()
 	if err := w.out.Encode(report{Ready: true}); err != nil {
 		return err
 	}
@@ -297,12 +303,14 @@ func (w *worker) measure(ctx context.Context, t *schedule, ended <-chan error) e
 			if w.warm.At == 0 {
 				w.warm = w.mark()
 				w.warm.CPUWait = cpuWait()
+				w.warm.Datagrams = w.datagrams()
 				w.noteStages(0)
 				due.Reset(time.Duration(t.End - now()))
 				continue
 			}
 			w.end = w.mark()
 			w.end.CPUWait = cpuWait()
+			w.end.Datagrams = w.datagrams()
 			w.noteStages(1)
 			if w.system.spins {
 				ticks.Reset(completionEvery)
@@ -323,6 +331,16 @@ func (w *worker) measure(ctx context.Context, t *schedule, ended <-chan error) e
 			return ctx.Err()
 		}
 	}
+}
+
+// datagrams returns the value of mark.Datagrams. Reading it would disturb a run that is not idle.
+func (w *worker) datagrams() uint64 {
+	if w.idle {
+		if s := w.system.state(); s != nil {
+			return s.ReceivedDatagrams
+		}
+	}
+	return 0
 }
 
 func (w *worker) noteStages(i int) {

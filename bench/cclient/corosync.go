@@ -76,8 +76,9 @@ nodelist {
 // Conf returns the configuration (corosync.conf(5)) of a ring of hosts. All hosts
 // have the same one and find themselves by their addresses. The daemons talk over
 // IP multicast to group if it is valid, else by unicast, with kronosnet, which is
-// Corosync's default. encrypt is for kronosnet only.
-func Conf(cluster string, hosts []netip.Addr, group netip.Addr, encrypt bool) string {
+// Corosync's default. encrypt is for kronosnet only, and so is links, which has for
+// each host its addresses on further links.
+func Conf(cluster string, hosts []netip.Addr, group netip.Addr, encrypt bool, links ...[]netip.Addr) string {
 	transport, link := "knet", ""
 	if group.IsValid() {
 		transport, link = "udp", fmt.Sprintf("\tinterface {\n\t\tringnumber: 0\n\t\tmcastaddr: %s\n\t}\n", group)
@@ -89,7 +90,11 @@ func Conf(cluster string, hosts []netip.Addr, group netip.Addr, encrypt bool) st
 	}
 	nodes := ""
 	for i, a := range hosts {
-		nodes += fmt.Sprintf("\tnode {\n\t\tnodeid: %d\n\t\tname: host%[1]d\n\t\tring0_addr: %s\n\t}\n", i+1, a)
+		nodes += fmt.Sprintf("\tnode {\n\t\tnodeid: %d\n\t\tname: host%[1]d\n\t\tring0_addr: %s\n", i+1, a)
+		for k := 0; i < len(links) && k < len(links[i]); k++ {
+			nodes += fmt.Sprintf("\t\tring%d_addr: %s\n", k+1, links[i][k])
+		}
+		nodes += "\t}\n"
 	}
 	return fmt.Sprintf(configuration, cluster, transport, crypto, link, nodes)
 }

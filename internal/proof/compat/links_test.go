@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -52,12 +53,10 @@ func (r *release) testSecondLink(t *testing.T) {
 
 // configurations returns the number of configurations that the daemon of a member has been in.
 func (r *release) configurations(t *testing.T, m *member) int {
-	var stats struct{ Counters map[string]int }
-	testenv.Must(t, json.Unmarshal([]byte(output(t, "", r.older, "stats", "--json", "--socket", m.socket)), &stats))
-	if stats.Counters["member_configs"] == 0 {
-		t.Fatalf("no configuration is counted: %v", stats)
-	}
-	return stats.Counters["member_configs"]
+	var present struct{ Epoch uint64 }
+	testenv.Must(t, json.Unmarshal([]byte(output(t, "", r.older, "members", "--json", "--socket", m.socket)), &present))
+	const line = "msg=configuration kind=regular"
+	return strings.Count(m.daemon.await(t, fmt.Sprintf(`(?s)^(.*%s[^\n]*%d)`, line, present.Epoch)), line)
 }
 
 // awaitLinks waits until both links of a member work with both other members.
