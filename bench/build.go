@@ -15,7 +15,7 @@ func (s *Scenario) library() (l cclient.Library, flag string) {
 	switch {
 	case s.engine().peer() && s.engine().service():
 		return consensus, "engine " + s.Engine
-	case s.engine().peer():
+	case s.engine().cpg():
 		return cclient.CPG, "engine " + s.Engine
 	case s.engine() == stampede && vias.of(s.Via).inC():
 		return cclient.EVS, "via " + s.Via
@@ -51,6 +51,11 @@ func (b *bench) compile(ctx context.Context, l cclient.Library, s *Scenario) (er
 	if s.engine() == etcd && s.Machines == 0 { // its client is also that of raft
 		if _, err := exec.LookPath("etcd"); err != nil {
 			return fmt.Errorf("the program etcd is %w (Debian package etcd-server)", cclient.ErrMissing)
+		}
+	}
+	if s.engine() == stampedeCPG && b.libcpg == "" {
+		if b.libcpg, err = cclient.BuildLibcpg(ctx); err != nil {
+			return err
 		}
 	}
 	switch {

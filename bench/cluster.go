@@ -197,10 +197,14 @@ func (c *cluster) delivers(host int) bool {
 }
 
 // ready waits until all workers are ready. Corosync's ring forms after several
-// seconds, and later on a busy machine.
+// seconds, and later with many hosts or on a busy machine.
 func (c *cluster) ready(ctx context.Context) error {
 	store := time.Duration(c.scenario.Join+c.scenario.State) * 100 * time.Millisecond // the state
-	return c.await(ctx, ready, time.Minute+store, nil)
+	patience := time.Minute + store
+	if c.scenario.engine().cpg() {
+		patience += time.Duration(c.scenario.Hosts) * 4 * time.Second
+	}
+	return c.await(ctx, ready, patience, nil)
 }
 
 // complete waits until everything that was sent has been delivered, or until
@@ -210,7 +214,7 @@ func (c *cluster) complete(ctx context.Context, t *schedule, stalled time.Durati
 	const drain = time.Minute // slow progress is progress, but not for ever
 	end := time.Now().Add(time.Duration(t.End - now()))
 	c.lastDelivery = end
-	if c.scenario.killed() > 0 && c.scenario.engine().peer() { // the more hosts Corosync has, the longer they stand still
+	if s := c.scenario; s.killed() > 0 && (s.engine().peer() || s.Detect > 0) { // the more hosts Corosync has, the longer they stand still
 		stalled = drain
 	}
 	err := c.await(ctx, complete, time.Until(end)+drain+20*time.Second, func() bool {

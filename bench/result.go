@@ -149,7 +149,7 @@ func newResult(s *Scenario, e Environment) Result {
 	if engine.raw() || engine.service() {
 		r.Guarantee, r.Via, r.InParts = none, none, false
 	}
-	if engine.peer() {
+	if engine.peer() || engine.cpg() {
 		r.Via, r.Socket, r.Compress, r.Check, r.InParts = none, none, none, none, false
 		r.GSO, r.GRO, r.Wait = "off", "off", "block"
 		if engine != corosyncUDP {
@@ -260,7 +260,7 @@ func (r *Result) add(hosts [][]*outcome, machine machineTime) {
 
 // addShortage records whether the hosts lacked CPU time.
 func (r *Result) addShortage(sum *totals, machine machineTime) {
-	if r.asked.engine().peer() || r.Forged != "" { // their processes would count as other programs
+	if e := r.asked.engine(); e.peer() || e.cpg() || r.Forged != "" { // their processes would count as other programs
 		return
 	}
 	r.CPUWaitPercent = min(100, 100*ratio(float64(sum.cpuWait), float64(sum.measured)))

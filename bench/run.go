@@ -102,7 +102,7 @@ func Run(ctx context.Context, o Options) (results []Result, err error) {
 	}
 	runs, err := b.build(ctx, b.withAddresses(o.Runs))
 	// Scripts measure Corosync where it is installed, and rely on success where it is not.
-	needed := func(s Scenario) bool { l, _ := s.library(); return l != cclient.CPG }
+	needed := func(s Scenario) bool { e := s.engine(); return !e.cpg() || !e.peer() }
 	if err == nil && len(runs) == 0 && slices.ContainsFunc(o.Runs, needed) {
 		o.Outputs.abandon()
 		if err = errors.New("nothing was measured, because all runs are left out: see above"); o.Outputs.JSON == "-" {
@@ -166,6 +166,7 @@ type bench struct {
 	env      Environment
 	progress *progress
 	programs map[cclient.Library]string // paths of the clients in C
+	libcpg   string                     // path of Stampede's libcpg
 	missing  []string                   // which runs of the plan have no result, and why
 	// start starts a worker: a test replaces it.
 	start   func(name string, at hosts.Launcher, s *Scenario, command []string) (*hosts.Process, error)

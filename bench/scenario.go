@@ -29,6 +29,9 @@ const (
 	MaxReceiveBuffer = 1 << 30 // the kernel doubles it into an int
 
 	maxStateMB = 100_000
+
+	// Corosync refuses a token timeout below about 130 ms. After the longest one, it recovers just before a run is given up.
+	minDetect, maxDetect = 150 * time.Millisecond, 25 * time.Second
 )
 
 // Scenario describes one run.
@@ -66,6 +69,8 @@ type Scenario struct {
 	CPUs      string        `json:"cpus,omitempty"`         // "0,1": the loop of each host is pinned to one of them, in turn
 	BusyPoll  time.Duration `json:"busy_poll,omitempty"`    // evs.Config.BusyPoll
 	Buffer    int           `json:"buffer_asked,omitempty"` // bytes asked of the kernel for each socket; 0 = as many as it grants
+
+	Detect time.Duration `json:"detect_ns,omitempty"` // failure timeout, which is Corosync's token timeout; 0 = the engine's default
 
 	Kill   string  `json:"kill,omitempty"`    // who or what is killed in the measured time
 	Join   int     `json:"join_mb,omitempty"` // a state of so many MB, which the last host gets when it joins a replicated service in the measured time
@@ -113,6 +118,7 @@ func (s *Scenario) Flags(flags *pflag.FlagSet) {
 	flags.Float64Var(&s.Rate, "rate", s.Rate, "messages/s of each sender, to measure latency (default as fast as possible)")
 	flags.BoolVar(&s.Echo, "echo", s.Echo, "time round trips between two hosts: host 2 answers host 1 (default rate 1000)")
 	flags.StringVar(&s.Kill, "kill", s.Kill, "what fails in the measured time: the sequencer of 3 or more hosts, or with --lab and --links 2 the first link: "+killings.String())
+	flags.DurationVar(&s.Detect, "detect", s.Detect, "with --kill sequencer: failure timeout of Stampede, and token timeout of Corosync (default their own)")
 	flags.IntVar(&s.Join, "join", s.Join, "let the last host join a replicated service in the measured time, and get a state of so many MB")
 	flags.IntVar(&s.InFlight, "in-flight", s.InFlight, "let one client outside a replicated service, on a further host, keep so many commands in flight")
 	flags.IntVar(&s.State, "state", s.State, "with --in-flight: MB that the service holds")
@@ -196,7 +202,8 @@ const (
 	replicaOnDisk
 	replicaInMemory
 	rawSockets
-	roundTrip // the raw sockets, one message at a time
+	roundTrip   // the raw sockets, one message at a time
+	stampedeCPG // the program that measures Corosync, on Stampede's libcpg and daemon
 	corosyncUDP
 	corosyncKnet
 	raft
@@ -208,6 +215,9 @@ func (e Engine) raw() bool { return e == rawSockets || e == roundTrip }
 
 // peer reports whether an engine is another project's.
 func (e Engine) peer() bool { return e >= corosyncUDP }
+
+// cpg reports whether an engine is used through libcpg, and configured by a corosync.conf.
+func (e Engine) cpg() bool { return e == stampedeCPG || e == corosyncUDP || e == corosyncKnet }
 
 // service reports whether an engine is a replicated service.
 func (e Engine) service() bool {
@@ -230,7 +240,7 @@ var (
 	forgeries  = choices[forgeryTarget]{{"none", noForgeries}, {"member", toMember}, {"stranger", toStranger}}
 	fillers    = choices[filler]{{"letters", letters}, {"text", prose}, {"random", noise}}
 	engines    = choices[Engine]{{"stampede", stampede}, {"replica", replicaOnDisk}, {"replica-memory", replicaInMemory},
-		{"raw", rawSockets}, {"roundtrip", roundTrip}, {"corosync-udp", corosyncUDP}, {"corosync-knet", corosyncKnet},
+		{"raw", rawSockets}, {"roundtrip", roundTrip}, {"stampede-cpg", stampedeCPG}, {"corosync-udp", corosyncUDP}, {"corosync-knet", corosyncKnet},
 		{"raft", raft}, {"etcd", etcd}}
 	vias = choices[Via]{{"auto", viaAuto}, {"receive", viaReceive}, {"serve", viaServe}, {"poll", viaPoll},
 		{"daemon", viaDaemon}, {"daemon-poll", viaDaemonPoll}, {"libevs", viaLibevs}, {"libevs-each", viaLibevsEach}, {"libevs-ring", viaLibevsRing}}
@@ -336,6 +346,8 @@ func (s *Scenario) validateLoad(refuse func(bool, string, ...any)) {
 	refuse(kill && s.Hosts < 3, "kill %s with %d hosts: it takes three, so that two survive and can be compared", s.Kill, s.Hosts)
 	refuse(kill && s.Senders < 2 && !s.hasGateway(), "kill %s with one sender: it is the one that dies", s.Kill)
 	refuse(kill && s.Duration < minAfterKill, "kill %s with a duration of %v: it takes %v to see what follows", s.Kill, s.Duration, minAfterKill)
+	refuse(s.Detect != 0 && !kill, "detect %v without kill sequencer: no host fails", s.Detect)
+	refuse(s.Detect != 0 && (s.Detect < minDetect || s.Detect > maxDetect), "detect %v is not within %v to %v", s.Detect, minDetect, maxDetect)
 	refuse(s.changesKey() && !s.sealed(), "new-key on with seal off: without a key there is nothing to change; add --seal on")
 	refuse(s.changesKey() && s.Duration < minAfterKill, "new-key on with a duration of %v: it takes %v to see what follows", s.Duration, minAfterKill)
 	refuse(s.changesKey() && daemon, "new-key on with via %s: the processor is measured, not a daemon", s.Via)
@@ -410,7 +422,7 @@ func (s *Scenario) validateEngine(refuse func(bool, string, ...any)) {
 	if !own {
 		without(s.CPUs != "" && !s.spins(), "cpus", s.CPUs, "only Stampede's loops and a spinning round trip can be pinned")
 		without(s.BusyPoll != 0, "busy-poll", s.BusyPoll, "only Stampede has it")
-		without(killings.of(s.Kill) && e != corosyncUDP && e != corosyncKnet, "kill", s.Kill, "only Stampede and Corosync go on without a host")
+		without(killings.of(s.Kill) && !e.cpg(), "kill", s.Kill, "only Stampede and Corosync go on without a host")
 	}
 	if e != stampede {
 		without(s.changesKey(), "new-key", s.NewKey, "only Stampede is told to")
@@ -429,7 +441,7 @@ func (s *Scenario) validateEngine(refuse func(bool, string, ...any)) {
 		without(s.Hosts < 2, "hosts", s.Hosts, "there is no other host to answer")
 		without(s.Size < stampEnd, "size", s.Size, fmt.Sprintf("it needs %d bytes", stampEnd))
 	}
-	if e.peer() {
+	if e.peer() || e.cpg() {
 		refuse(!s.networked(), "engine %s needs lab or on: each of its hosts wants an address of its own", s.Engine)
 		without(e.service() && s.Senders != 1, "senders", s.Senders, "its callers are where the leader is, on one host")
 		without(s.Guarantee != "agreed", "guarantee", s.Guarantee, "agreed is all that its groups have")
@@ -439,7 +451,7 @@ func (s *Scenario) validateEngine(refuse func(bool, string, ...any)) {
 		without(s.MTU != 0, "mtu", s.MTU, "it takes the interface's")
 		without(s.Buffer != 0, "receive-buffer", s.Buffer, "it chooses its own")
 		without(s.Loss > 0, "loss", s.Loss, "datagrams are dropped behind Stampede's own sockets")
-		without(s.sealed() && e != corosyncKnet, "seal", s.Seal, "only knet encrypts")
+		without(s.sealed() && e != corosyncKnet && e != stampedeCPG, "seal", s.Seal, "only knet encrypts")
 	}
 }
 

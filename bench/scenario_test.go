@@ -54,6 +54,12 @@ func TestRefusals(t *testing.T) {
 		{func(s *Scenario) { s.CPUs = "0,,1" }, "not the number of a CPU"},
 		{func(s *Scenario) { s.CPUs = "-1" }, "not the number of a CPU"},
 		{func(s *Scenario) { s.CPUs, s.Engine = "0", "raw" }, "cpus 0 with"},
+		{func(s *Scenario) { s.Detect = time.Second }, "detect 1s without kill"},
+		{func(s *Scenario) { s.Detect, s.Kill = time.Minute, "sequencer" }, "detect 1m0s is not within"},
+		{func(s *Scenario) { s.Engine = "stampede-cpg" }, "needs lab or on"},
+		{func(s *Scenario) {
+			s.Engine, s.Lab, s.Seal, s.Kill, s.Detect = "stampede-cpg", true, "on", "sequencer", time.Second
+		}, ""},
 		{func(s *Scenario) { s.BusyPoll = time.Microsecond }, "without lab"},
 		{func(s *Scenario) { s.BusyPoll, s.Lab = time.Nanosecond, true }, "busy-poll 1ns"},
 		{func(s *Scenario) { s.BusyPoll, s.Lab, s.Engine = time.Microsecond, true, "raw" }, "busy-poll 1µs with"},

@@ -127,17 +127,32 @@ func (b *bench) command(a *assignment, all []assignment, where *site) (command [
 	if library == cclient.EVS {
 		command = append([]string{"env", "STAMPEDE_SOCKET=" + a.Socket, "LIBEVS_RING=" + ring}, command...)
 	} else {
-		var addresses []netip.Addr
-		for _, other := range all {
-			addresses = append(addresses, other.Bind.Addr())
-		}
-		group := a.Multicast.Addr()
-		if s.engine() == corosyncKnet {
-			group = netip.Addr{}
-		}
-		command, err = cclient.WithCorosync(cclient.Conf(a.Cluster, addresses, group, s.sealed(), furtherAddresses(all)...), command...)
+		command, err = b.withDaemon(a, all, where, command)
 	}
 	return command, newPayload(s.Size, fillers.of(s.Data)), s.clients(), err
+}
+
+// withDaemon returns a command that runs a client of libcpg, and beside it the daemon of Corosync or Stampede. Both get the
+// same client and the same corosync.conf.
+func (b *bench) withDaemon(a *assignment, all []assignment, where *site, client []string) ([]string, error) {
+	s := &a.Scenario
+	conf := cclient.Conf{Cluster: a.Cluster, Links: furtherAddresses(all), Encrypt: s.sealed(), Token: s.Detect}
+	for _, other := range all {
+		conf.Hosts = append(conf.Hosts, other.Bind.Addr())
+	}
+	if s.engine() == corosyncUDP {
+		conf.Group = a.Multicast.Addr()
+	}
+	if s.engine() != stampedeCPG {
+		return cclient.WithCorosync(conf.String(), client...)
+	}
+	program, err := where.file(a.Host, b.Worker[0])
+	if err != nil {
+		return nil, err
+	}
+	library, err := where.file(a.Host, b.libcpg)
+	fixed := fmt.Sprint("STAMPEDE_FIXED_SEQUENCER=", s.killed() > 0) // so that the host that is killed has it
+	return append([]string{"env", fixed}, cclient.WithStampede(program, library, conf.String(), client...)...), err
 }
 
 // assign gives each host of a run its addresses. Strangers come last.

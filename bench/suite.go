@@ -101,6 +101,14 @@ var Suites = []Suite{
 		"size=64 rate=100,1000 guarantee=safe",
 		"size=64 senders=1 clients=1,64,1000 engine=replica-memory,replica,raft,etcd",
 	}},
+	{"cpg", "one program for libcpg, on Stampede and on Corosync", []string{
+		"size=64,8000 engine=stampede-cpg,corosync-knet",
+		"size=64 rate=100,1000 engine=stampede-cpg,corosync-knet",
+	}},
+	{"cpg-failover", "the same program writes once a second, and a host is killed; Corosync with its defaults and with Stampede's timeout", []string{
+		"size=64 rate=1 kill=sequencer engine=stampede-cpg,corosync-knet",
+		"size=64 rate=1 kill=sequencer detect=3s engine=corosync-knet",
+	}},
 }
 
 // These suites repeat runs of others or need a lab, so AllSuites leaves them out.

@@ -169,8 +169,8 @@ func configOf(a *assignment) evs.Config {
 	if !checks.of(s.Check) {
 		c.Protocol.Checksum = evs.SwitchOff
 	}
-	if s.killed() > 0 || s.breaksLink() { // found out as fast as by default, and it is known who has the sequencer
-		c.FailureTimeout, c.Protocol.MoveSequencer = 0, evs.SwitchOff
+	if s.killed() > 0 || s.breaksLink() { // the default timeout, unless another is asked for, and it is known who has the sequencer
+		c.FailureTimeout, c.Protocol.MoveSequencer = s.Detect, evs.SwitchOff
 	}
 	if cpus, err := s.cpus(); err == nil && len(cpus) > 0 {
 		c.Socket.CPUs = []int{cpus[(a.Host-1)%len(cpus)]}

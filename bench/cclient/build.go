@@ -19,6 +19,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	libcpg "stampede/evs/corosync"
 	"stampede/evs/libevs"
 )
 
@@ -47,10 +48,7 @@ func Build(ctx context.Context, l Library) (path string, err error) {
 			return "", err
 		}
 	}
-	if _, err := exec.LookPath(compiler); err != nil {
-		return "", fmt.Errorf("the compiler gcc is %w (Debian packages gcc, libc6-dev)", ErrMissing)
-	}
-	dir, err := os.MkdirTemp("", "stampede-bench-")
+	dir, err := buildDirectory()
 	if err != nil {
 		return "", err
 	}
@@ -58,8 +56,13 @@ func Build(ctx context.Context, l Library) (path string, err error) {
 	if err := os.CopyFS(dir, sources); err != nil {
 		return "", err
 	}
-	flags := []string{"-lcpg", "-lcorosync_common"}
-	if l == EVS {
+	var flags []string
+	if l == CPG {
+		// The run path finds Corosync's library even if the package stampede-corosync has put its own in front.
+		// If there is no such library, the linker reports that.
+		library, _ := exec.CommandContext(ctx, compiler, "-print-file-name=libcpg.so").Output()
+		flags = []string{"-lcpg", "-lcorosync_common", "-Wl,-rpath," + filepath.Dir(string(library))}
+	} else {
 		if err := libevs.Build(ctx, compiler, dir); err != nil {
 			return "", explain(ctx, err)
 		}
@@ -73,6 +76,27 @@ func Build(ctx context.Context, l Library) (path string, err error) {
 		return "", explain(ctx, fmt.Errorf("gcc: %w: %s", err, strings.TrimSpace(string(out))))
 	}
 	return Keep(filepath.Join(dir, "program"))
+}
+
+// BuildLibcpg compiles Stampede's libcpg as a shared library, and returns a path as Build does.
+func BuildLibcpg(ctx context.Context) (path string, err error) {
+	dir, err := buildDirectory()
+	if err != nil {
+		return "", err
+	}
+	defer os.RemoveAll(dir)
+	if err := libcpg.Build(ctx, compiler, dir); err != nil {
+		return "", explain(ctx, err)
+	}
+	return Keep(filepath.Join(dir, "libcpg.so.4"))
+}
+
+// buildDirectory makes an empty directory, unless the compiler is missing.
+func buildDirectory() (string, error) {
+	if _, err := exec.LookPath(compiler); err != nil {
+		return "", fmt.Errorf("the compiler gcc is %w (Debian packages gcc, libc6-dev)", ErrMissing)
+	}
+	return os.MkdirTemp("", "stampede-bench-")
 }
 
 // Keep opens a file and returns a path to it that exists as long as this process, even if the file is removed.
@@ -94,6 +118,8 @@ func explain(ctx context.Context, err error) error {
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
+	case errors.Is(err, exec.ErrNotFound):
+		return fmt.Errorf("make is %w (Debian package make)", ErrMissing)
 	case strings.Contains(said, "corosync/cpg.h: No such file"), strings.Contains(said, "cannot find -l"):
 		return fmt.Errorf("the library libcpg is %w (Debian package libcpg-dev)", ErrMissing)
 	case strings.Contains(said, "No such file"):

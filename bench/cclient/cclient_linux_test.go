@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"stampede/internal/lab/hosts"
 	"stampede/internal/proof/testenv"
@@ -67,14 +68,18 @@ func TestNoWarnings(t *testing.T) {
 
 func TestConfNamesEveryHost(t *testing.T) {
 	hosts := []netip.Addr{netip.MustParseAddr("10.77.0.1"), netip.MustParseAddr("10.77.0.2")}
-	udp, knet := Conf("c", hosts, netip.MustParseAddr("239.255.1.2"), false), Conf("c", hosts, netip.Addr{}, false)
+	udp := Conf{Cluster: "c", Hosts: hosts, Group: netip.MustParseAddr("239.255.1.2")}.String()
+	knet := Conf{Cluster: "c", Hosts: hosts, Token: 3 * time.Second}.String()
+	if !strings.Contains(knet, "\ttoken: 3000\n\ttoken_coefficient: 0\n") || strings.Contains(udp, "token") {
+		t.Errorf("only the second should set the timeout:\n%s\n%s", udp, knet)
+	}
 	for _, want := range []string{"crypto_cipher: none", "crypto_hash: none", "ring0_addr: 10.77.0.1\n", "ring0_addr: 10.77.0.2\n", "nodeid: 2\n"} {
 		if !strings.Contains(udp, want) || !strings.Contains(knet, want) {
 			t.Errorf("no %q in\n%s\n%s", want, udp, knet)
 		}
 	}
 	secret := regexp.MustCompile(`crypto_cipher: aes256\n\tcrypto_hash: sha256\n\tkey: \w{128,}\n`)
-	if encrypted := Conf("c", hosts, netip.Addr{}, true); !secret.MatchString(encrypted) {
+	if encrypted := (Conf{Cluster: "c", Hosts: hosts, Encrypt: true}).String(); !secret.MatchString(encrypted) {
 		t.Errorf("not encrypted:\n%s", encrypted)
 	}
 	if !strings.Contains(udp, "mcastaddr: 239.255.1.2\n") || strings.Contains(knet, "mcastaddr") {
@@ -104,7 +109,7 @@ func TestADaemonThatEndsIsReported(t *testing.T) {
 			Again  bool
 		}
 	}
-	if err := p.Receive(&told); err != nil || !told.Failed.Again || !strings.HasPrefix(told.Failed.Reason, "corosync ended") {
+	if err := p.Receive(&told); err != nil || !told.Failed.Again || !strings.HasPrefix(told.Failed.Reason, "the daemon ended") {
 		t.Errorf("%+v, %v", told, err)
 	}
 	p.Kill()

@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"net/netip"
 	"os/exec"
+	"slices"
 	"strings"
+	"time"
 )
 
 // MaxMessage is the largest message, in bytes, that a bench sends through
@@ -21,17 +23,17 @@ func corosync() (string, error) {
 	return "", fmt.Errorf("the daemon corosync is %w (Debian package corosync)", ErrMissing)
 }
 
-// beside starts Corosync's daemon $1 with the configuration $2, and becomes the
+// beside starts the daemon $1 with the flags $2 and the configuration $3, and becomes the
 // command in the other arguments. Corosync and its library leave files in three
 // directories, so each host gets its own. The end of the daemon is reported as
 // every worker of a run reports a failure.
 const beside = `for dir in /run /dev/shm /var/lib/corosync; do
 	mount -t tmpfs -o nosuid,nodev,mode=0755 stampede-bench $dir || exit
 done
-printf %s "$2" >/run/corosync.conf
-daemon=$1; shift 2
-{ "$daemon" -f -c /run/corosync.conf >&2
-echo "{\"Failed\":{\"Reason\":\"corosync ended with status $?\",\"Again\":true}}"; } &
+printf %s "$3" >/run/corosync.conf
+daemon=$1 flags=$2; shift 3
+{ "$daemon" $flags /run/corosync.conf >&2
+echo "{\"Failed\":{\"Reason\":\"the daemon ended with status $?\",\"Again\":true}}"; } &
 exec "$@"`
 
 // WithCorosync returns a command that runs Corosync's daemon and a client beside
@@ -43,7 +45,19 @@ func WithCorosync(conf string, client ...string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	return append([]string{"unshare", "--mount", "--pid", "--fork", "--kill-child", "sh", "-c", beside, "sh", daemon, conf}, client...), nil
+	return withDaemon(daemon, "-f -c", conf, client), nil
+}
+
+// WithStampede is like WithCorosync for the daemon of the given program. The client uses library, which is the result of
+// BuildLibcpg, in place of the libcpg that it was linked with.
+func WithStampede(program, library, conf string, client ...string) []string {
+	return withDaemon(program, "daemon --corosync-conf", conf, append([]string{"env", "LD_PRELOAD=" + library}, client...))
+}
+
+func withDaemon(daemon, flags, conf string, client []string) []string {
+	// A user's STAMPEDE_SOCKET would lead all hosts to one daemon.
+	command := []string{"env", "-u", "STAMPEDE_SOCKET", "unshare", "--mount", "--pid", "--fork", "--kill-child"}
+	return slices.Concat(command, []string{"sh", "-c", beside, "sh", daemon, flags, conf}, client)
 }
 
 // Logs are off; what concerns speed has its defaults. The daemons get no
@@ -73,28 +87,37 @@ nodelist {
 %s}
 `
 
-// Conf returns the configuration (corosync.conf(5)) of a ring of hosts. All hosts
-// have the same one and find themselves by their addresses. The daemons talk over
-// IP multicast to group if it is valid, else by unicast, with kronosnet, which is
-// Corosync's default. encrypt is for kronosnet only, and so is links, which has for
-// each host its addresses on further links.
-func Conf(cluster string, hosts []netip.Addr, group netip.Addr, encrypt bool, links ...[]netip.Addr) string {
-	transport, link := "knet", ""
-	if group.IsValid() {
-		transport, link = "udp", fmt.Sprintf("\tinterface {\n\t\tringnumber: 0\n\t\tmcastaddr: %s\n\t}\n", group)
+// Conf is the configuration of a ring of hosts. All hosts have the same one and find themselves by their addresses.
+type Conf struct {
+	Cluster string
+	Hosts   []netip.Addr
+	Links   [][]netip.Addr // for each host its addresses on further links; only with kronosnet
+	Group   netip.Addr     // for IP multicast; if it is not valid, the daemons use unicast with kronosnet, Corosync's default
+	Encrypt bool           // only with kronosnet
+	Token   time.Duration  // token timeout for any number of hosts; 0 = the default, which grows with that number
+}
+
+// String returns the text of corosync.conf(5).
+func (c Conf) String() string {
+	transport, more := "knet", ""
+	if c.Group.IsValid() {
+		transport, more = "udp", fmt.Sprintf("\tinterface {\n\t\tringnumber: 0\n\t\tmcastaddr: %s\n\t}\n", c.Group)
+	}
+	if c.Token > 0 {
+		more += fmt.Sprintf("\ttoken: %d\n\ttoken_coefficient: 0\n", c.Token.Milliseconds())
 	}
 	crypto := "crypto_cipher: none\n\tcrypto_hash: none"
-	if encrypt {
+	if c.Encrypt {
 		// A key has at least 128 bytes. This one is as fast as a good one.
-		crypto = "crypto_cipher: aes256\n\tcrypto_hash: sha256\n\tkey: " + strings.Repeat(cluster, 1+128/len(cluster))
+		crypto = "crypto_cipher: aes256\n\tcrypto_hash: sha256\n\tkey: " + strings.Repeat(c.Cluster, 1+128/len(c.Cluster))
 	}
 	nodes := ""
-	for i, a := range hosts {
+	for i, a := range c.Hosts {
 		nodes += fmt.Sprintf("\tnode {\n\t\tnodeid: %d\n\t\tname: host%[1]d\n\t\tring0_addr: %s\n", i+1, a)
-		for k := 0; i < len(links) && k < len(links[i]); k++ {
-			nodes += fmt.Sprintf("\t\tring%d_addr: %s\n", k+1, links[i][k])
+		for k := 0; i < len(c.Links) && k < len(c.Links[i]); k++ {
+			nodes += fmt.Sprintf("\t\tring%d_addr: %s\n", k+1, c.Links[i][k])
 		}
 		nodes += "\t}\n"
 	}
-	return fmt.Sprintf(configuration, cluster, transport, crypto, link, nodes)
+	return fmt.Sprintf(configuration, c.Cluster, transport, crypto, more, nodes)
 }

@@ -50,7 +50,8 @@ bare UDP. --suite echo compares the two in 14 rounds, in about two minutes.
 
 --engine compares with other systems on the same machine: raw is the sockets
 alone, without order or repair; roundtrip is the same with one message at a time;
-corosync-udp and corosync-knet are Debian's Corosync, which needs --lab or --on.
+corosync-udp and corosync-knet are Debian's Corosync, which needs --lab or --on;
+stampede-cpg is the program that measures Corosync, on Stampede's libcpg.
 replica is a replicated service (evs/replica); raft and etcd are others, and
 also need --lab or --on.
 With --repeat, all runs are repeated in turn, and the medians are shown.

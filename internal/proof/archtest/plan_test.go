@@ -117,7 +117,7 @@ var plan = []struct {
 	{"evs/python", rules{}},
 	{"internal/daemon", rules{imports: []string{"internal/corosync", "internal/corosync/abi", "internal/diagnose/reach", "internal/text/openmetrics", "internal/replication", "internal/protocol/groups", "internal/logqueue", "internal/keyfile", "internal/daemon/ipcio", "evs", "internal/daemon/ipc", "perf", "wire"}, modules: []string{xnet, xsys}}},
 	{"internal/daemon/console", rules{imports: []string{"internal/text/table", "internal/text/printable", "internal/daemon", "evs"}, modules: []string{histogram, xterm}}},
-	{"bench/cclient", rules{imports: []string{"evs/libevs"}}},
+	{"bench/cclient", rules{imports: []string{"evs/corosync", "evs/libevs"}}},
 	{"internal/diagnose/fabric", rules{imports: []string{"internal/diagnose/probe", "internal/kernel/netif", "internal/text/printable", "internal/text/table", "internal/lab/hosts", "perf", "sock", "batch"}, modules: []string{ethtool}}},
 	{"internal/text/webpage", rules{}},
 	{"internal/diagnose/network", rules{imports: []string{"internal/diagnose/fabric", "internal/lab", "internal/lab/fleet", "internal/lab/hosts", "internal/text/input", "internal/text/outfile", "internal/text/printable", "internal/text/webpage"}, modules: []string{pflag, toml}}},
@@ -126,6 +126,7 @@ var plan = []struct {
 	{"fuzz", rules{imports: []string{"wire/layout", "wire"}}},
 	{"cmd/stampede", rules{imports: []string{"internal/corosync", "internal/corosync/votes", "internal/corosync/config", "evs/replica/client", "internal/text/outfile", "internal/protocol/core", "internal/text/table", "internal/text/spelling", "internal/text/input", "internal/text/printable", "fuzz", "internal/diagnose/capture", "wire/layout", "evs/replica", "internal/replication/journal", "internal/replication", "bench", "internal/diagnose/fabric", "internal/logqueue", "internal/keyfile", "internal/lab/node", "internal/daemon/conf", "internal/daemon/console", "internal/daemon", "internal/daemon/ipc", "internal/daemon/ipcio", "evs", "sock", "batch", "internal/lab", "internal/lab/chaos", "internal/proof/sim", "internal/proof/sim/throughput", "internal/proof/trace", "internal/proof/verify", "perf", "internal/diagnose/doctor", "internal/diagnose/reach", "wire"}, modules: []string{cobra, pflag, histogram, systemd, xsys}}},
 	{"internal/proof/compat", rules{}},
+	{"internal/proof/pacemaker", rules{}},
 	{"internal/proof/archtest", rules{}},
 }
 
