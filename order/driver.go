@@ -118,9 +118,17 @@ func (s *Session) Paused(now, d int64) {
 	}
 }
 
-// SetLateness tells the session that datagrams now take d ns longer in each direction than the
-// measured round trips suggest, because a slower link has replaced one that has failed.
-func (s *Session) SetLateness(d int64) { s.rtt.lateness = d }
+// NoteLink tells the session about the link that brings the datagrams of member i, if that member has
+// several. The datagrams up to the number sent are lost unless they have arrived; 0 = unknown. The link takes late
+// ns longer than the one on which round trips were measured. If short is set, it loses full datagrams.
+func (s *Session) NoteLink(now int64, i int, sent uint64, late int64, short bool) {
+	m := &s.members[i]
+	m.linkLate, m.linkTries = late, 0
+	for short && m.linkTries < 2*wholeTries && s.answerBytes(m.linkTries) > pieceSizes[1] {
+		m.linkTries += wholeTries
+	}
+	s.requests.noteExisting(now, &s.streams[i], sent)
+}
 
 // Acknowledge makes the next Step send an acknowledgement.
 func (s *Session) Acknowledge() { s.acks.requested = true }

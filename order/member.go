@@ -25,6 +25,10 @@ type member struct {
 
 	repairs repairBudget
 	path    path // what is known of the network path from the member to this processor
+
+	// From Session.NoteLink:
+	linkLate  int64 // ns by which the link from the member is slower than the measured round trips suggest
+	linkTries uint8 // lowest wire.Range.Tries to send, because the link loses full datagrams
 }
 
 // echo is what measures the round trip to a member: each sends the timestamp of the other back.

@@ -46,8 +46,11 @@ const (
 	piecesAtOnce = 8
 )
 
+// turnOf returns the position of a request in the cycle of wholeTries ways of asking and answering.
+func turnOf[T uint8 | int32](tries T) T { return tries % wholeTries }
+
 // goesToAll reports whether a request and its answer are sent to all members.
-func goesToAll(tries uint8) bool { return tries >= 2 && tries%4 != 0 }
+func goesToAll(tries uint8) bool { return tries >= 2 && turnOf(tries) != 0 }
 
 // answerBytes returns the size of the longest datagram that answers a request.
 func (c *setup) answerBytes(tries uint8) int {
@@ -66,10 +69,10 @@ func (c *setup) answerBytes(tries uint8) int {
 // triesToSend returns wire.Range.Tries for datagrams that this processor has requested the given
 // number of times. If only pieces arrive from their sender, the number is higher, so that the
 // first answer consists of pieces already.
-func (p *path) triesToSend(before int32) uint8 {
-	n := max(before, int32(p.tries)+before%4)
+func (m *member) triesToSend(before int32) uint8 {
+	n := max(before, int32(max(m.path.tries, m.linkTries))+turnOf(before))
 	if n > 255 {
-		n = 252 + n%4 // the ways of sending repeat every 4 tries
+		n = 252 + turnOf(n)
 	}
 	return uint8(n)
 }

@@ -145,7 +145,7 @@ func (s *Session) answerFrom(sender int, st *stream, seq uint64) answer {
 			tries = sl.tries
 		}
 	}
-	if told := s.members[st.member].path.triesToSend(max(tries-1, 0)); tries > 0 && told >= wholeTries {
+	if told := s.members[st.member].triesToSend(max(tries-1, 0)); tries > 0 && told >= wholeTries {
 		a.requests, a.size = tries, s.answerBytes(told)
 	}
 	return a

@@ -7,7 +7,7 @@ import (
 	"stampede/wire"
 )
 
-// Receive takes a datagram of this configuration, of kind Stream, Ack, Nack, Piece or Hello,
+// Receive takes a datagram of this configuration, of kind Stream, Ack, Nack or Piece,
 // that wire.Validator has accepted. from is the address that it came from. chunk is the memory
 // of b if the session may keep it. If chunk is nil, the session copies what it keeps.
 func (s *Session) Receive(now int64, h *wire.Header, b []byte, from netip.AddrPort, chunk *batch.Chunk) {
@@ -32,10 +32,6 @@ func (s *Session) Receive(now int64, h *wire.Header, b []byte, from netip.AddrPo
 	}
 	if s.phase != running {
 		s.receiveAfterFreeze(now, i, h, b)
-		return
-	}
-	if h.Kind == wire.KindHello { // its header has no positions
-		s.requests.noteExisting(now, &s.streams[i], h.Seq)
 		return
 	}
 	s.updateMember(now, i, h, mayBeRepair)

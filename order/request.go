@@ -69,12 +69,12 @@ func (c *setup) requestTo(rs []wire.Range) int {
 }
 
 // whomToAsk returns the member from which to request a datagram of member, after tries earlier requests.
-// See the example above. Its cycle of 4 matches that of the ways of retransmitting in path.go.
+// See the example above.
 func (r *requests) whomToAsk(member int, tries int32) int {
-	switch tries % 4 {
+	switch turnOf(tries) {
 	case 2:
 		for k := 1; k < len(r.members); k++ {
-			i := (r.cfg.Self + int(tries/4) + k) % len(r.members)
+			i := (r.cfg.Self + int(tries/wholeTries) + k) % len(r.members)
 			if i != member && i != r.cfg.Self {
 				return i
 			}
@@ -146,14 +146,14 @@ func (r *requests) collectMissing(now int64, st *stream) {
 		}
 		if sl.requestAt <= now {
 			asked := r.ids[r.whomToAsk(st.member, sl.tries)]
-			tries := r.members[st.member].path.triesToSend(sl.tries)
+			tries := r.members[st.member].triesToSend(sl.tries)
 			ranges := extend(r.ranges, wire.Range{Stream: r.ids[st.member], Asked: asked, First: d, Count: 1, Tries: tries})
 			if len(ranges) <= maxRanges {
 				r.ranges = ranges
 				if sl.tries == 0 {
 					r.members[st.member].lost++
 				}
-				sl.requestAt = now + r.rtt.retryAfter(sl.tries)
+				sl.requestAt = now + max(r.rtt.retryAfter(sl.tries), 3*r.members[st.member].linkLate) // the request is late, and the answer
 				sl.tries++
 				r.counters.Requested++
 			}

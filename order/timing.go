@@ -29,7 +29,6 @@ func (r *roundTrip) sampleRare(d int64) {
 type timing struct {
 	*setup
 	roundTrip
-	lateness int64 // see Session.SetLateness
 }
 
 // grace returns how long to wait for a reordered datagram before asking for it.
@@ -44,9 +43,9 @@ func (t *timing) grace() int64 {
 }
 
 // retryAfter returns how long to wait for an answer: two round trips, then twice
-// as long each time. The lateness of a link delays both the request and the answer.
+// as long each time.
 func (t *timing) retryAfter(tries int32) int64 {
-	return max(min(max(2*t.smoothed, t.timers.Retry)<<min(tries, 6), t.timers.RetryMax), 3*t.lateness)
+	return min(max(2*t.smoothed, t.timers.Retry)<<min(tries, 6), t.timers.RetryMax)
 }
 
 // reaction returns the shortest interval between two reactions to an

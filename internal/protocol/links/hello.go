@@ -55,32 +55,45 @@ func (s *schedule) hurry(now int64) {
 	s.next, s.busyLeft = min(s.next, max(now, s.sentAt+s.busy/4)), busyHellos
 }
 
+// IdleInterval returns the longest time between two Hellos of a member, in ns, or 0 if members send none.
+func (t *Table) IdleInterval() int64 { return t.idle }
+
 // Deadline returns when the next Step is due if nothing arrives before.
 func (t *Table) Deadline() int64 {
 	if !t.needed {
 		return math.MaxInt64
 	}
+	if len(t.pending) > 0 {
+		return min(t.next, t.judgeAt)
+	}
 	return t.next
 }
 
-// Step judges the paths on which Hellos have arrived, and chooses the links for the data. traffic is a number that
-// changes when data is sent or received. Step reports whether the data takes other links than before.
-func (t *Table) Step(now int64, traffic uint64) (moved bool) {
+// Step judges the paths on which Hellos have arrived, and chooses the links for the data. It reports
+// whether the data takes other links than before. traffic is a number that changes when data is sent or received.
+//
+// It calls note for each member that it has judged, with the arguments of order.Session.NoteLink.
+func (t *Table) Step(now int64, traffic uint64, note func(now int64, member int, sent uint64, late int64, short bool)) (moved bool) {
 	if traffic != t.traffic {
 		// Not at once: the Hello would delay the message.
 		t.traffic, t.next, t.busyLeft = traffic, min(t.next, max(now+t.busy/2, t.sentAt+t.busy)), busyHellos
 	}
 	t.pending = slices.DeleteFunc(t.pending, func(p *Peer) bool {
 		p.pending = !t.judge(now, p)
+		best, sent := slices.MinFunc(p.paths, comparePaths), uint64(0)
+		if p.list == 0 { // otherwise the Hello may have overtaken the datagrams that it counts
+			sent = p.hellos.seq
+		}
+		note(now, p.index, sent, best.later, best.lostPadded >= shortHellos)
 		return !p.pending
 	})
-	t.active = 0
+	t.judgeAt = now + queueGap
 	return t.choose()
 }
 
 // SendHellos calls send for each open link if a Hello is due. padded says that the Hello must fill a datagram.
 func (t *Table) SendHellos(now int64, send func(h *wire.Hello, padded bool)) {
-	if now < t.Deadline() {
+	if !t.needed || now < t.next {
 		return
 	}
 	h := &t.hello
@@ -106,6 +119,7 @@ func (t *Table) SendHellos(now int64, send func(h *wire.Hello, padded bool)) {
 type history struct {
 	newest   uint64 // highest number that has arrived; 0 = none in this configuration
 	newestAt int64
+	seq      uint64        // number of the member's newest Stream datagram according to that Hello
 	first    [32]firstCopy // by number, modulo the length
 }
 
@@ -133,13 +147,12 @@ type Verdict uint8
 // The values of a Verdict.
 const (
 	Accepted  Verdict = iota
-	Bridging          // accepted, and another path is doubted, so the datagrams that the Hello announces are probably lost
 	Old               // it has arrived before, or does not fit the configuration
 	Misplaced         // it has not come on a confirmed path of the link that it names
 )
 
-// Hello takes a Hello of the current configuration that has come from a member at a place.
-func (t *Table) Hello(now int64, p *Peer, at Place, h *wire.Hello) Verdict {
+// Hello takes a Hello of the current configuration that has come from a member at a place. seq is from its header.
+func (t *Table) Hello(now int64, p *Peer, at Place, h *wire.Hello, seq uint64) Verdict {
 	x := p.find(at)
 	switch {
 	case !p.isMember || len(h.Lists) != len(t.members):
@@ -151,12 +164,11 @@ func (t *Table) Hello(now int64, p *Peer, at Place, h *wire.Hello) Verdict {
 	case h.Number <= x.newest || p.hellos.newest-min(h.Number, p.hellos.newest) >= lossWindow:
 		return Old
 	}
-	x.theirs, x.heard = h.Link, now
+	x.theirs, x.heard, t.heard[x.Link] = h.Link, now, now
 	x.noteHello(h.Number)
-	t.active |= 1 << x.Link
 	first := &p.hellos.first[h.Number%uint64(len(p.hellos.first))]
 	if h.Number > p.hellos.newest {
-		p.hellos.newest, p.hellos.newestAt, *first = h.Number, now, firstCopy{h.Number, now, x}
+		p.hellos.newest, p.hellos.newestAt, p.hellos.seq, *first = h.Number, now, seq, firstCopy{h.Number, now, x}
 		p.noteMissed(now, x)
 		t.readList(now, p, set(h.Lists[t.self]))
 	} else if first.number >= h.Number { // if it is higher, the path is at least that late
@@ -165,9 +177,6 @@ func (t *Table) Hello(now int64, p *Peer, at Place, h *wire.Hello) Verdict {
 	}
 	if !p.pending {
 		p.pending, t.pending = true, append(t.pending, p)
-	}
-	if p.list == 0 {
-		return Bridging
 	}
 	return Accepted
 }
@@ -195,18 +204,4 @@ func (t *Table) readList(now int64, p *Peer, list set) {
 			p.listed = list
 		}
 	}
-}
-
-// Lateness returns by how many ns the paths that remain are slower than those that have failed.
-func (t *Table) Lateness() (most int64) {
-	for p := range t.others() {
-		least := int64(-1)
-		for _, x := range p.paths {
-			if !x.doubted && (least < 0 || x.later < least) {
-				least = x.later
-			}
-		}
-		most = max(most, least)
-	}
-	return most
 }

@@ -1,7 +1,9 @@
 package links
 
 import (
+	"cmp"
 	"math/bits"
+	"slices"
 
 	"stampede/internal/backoff"
 )
@@ -17,8 +19,10 @@ const (
 	// arrival, and the first of them so many ns ago. Twice its usual lateness is added to the times.
 	doubtHellos, doubtTime   = 2, 4 * ms
 	silentHellos, silentTime = 6, 50 * ms
-	// The times are longer while arrivals may wait in the socket, or the kernel drops them.
-	busyDoubtTime, busySilentTime = 30 * ms, 250 * ms
+	// A doubt takes longer while arrivals may wait in a queue: then others follow each other within queueGap.
+	queuedDoubtTime, queueGap = 40 * ms, 1 * ms
+	// Both take longer while this host may be the cause; see Excuse.
+	excusedSilentTime = 250 * ms
 	// longAbsent is the number of missing Hellos in a row after which other arrivals do not keep a path in use.
 	longAbsent = 64
 
@@ -83,7 +87,7 @@ func (x *path) isOverdue(now int64, hellos int, wait int64) bool {
 	return x.overdue >= hellos && now-x.overdueSince >= wait+2*x.later
 }
 
-// sign returns the fault that a path of p shows at present. wait is silentTime or busySilentTime.
+// sign returns the fault that a path of p shows at present. It is silent after wait ns.
 func (p *Peer) sign(now int64, x *path, wait int64) Fault {
 	if x.isOverdue(now, silentHellos, wait) || x.fault == Silent && x.missed > 0 && x.overdue > 0 {
 		return Silent
@@ -118,27 +122,40 @@ func (x *path) setFault(now int64, sign Fault) {
 }
 
 // judge judges the paths of a member, and updates its list. It returns false if that must be done
-// again, because arrivals on an overdue path may still wait in the socket.
+// again, because arrivals on an overdue path may still wait in a queue.
 func (t *Table) judge(now int64, p *Peer) (final bool) {
 	final = true
 	excused := now < t.excusedUntil
 	for _, x := range p.paths {
 		doubtAfter, silentAfter := int64(doubtTime), int64(silentTime)
-		if excused || t.active.has(x.Link) {
-			doubtAfter, silentAfter = busyDoubtTime, busySilentTime
-			final = final && (x.overdue < doubtHellos || x.fault == Silent)
+		if excused || now-t.heard[x.Link] < queueGap {
+			doubtAfter, final = queuedDoubtTime, final && (x.overdue < doubtHellos || x.doubted)
 		}
 		if excused {
-			x.lost, x.lostPadded = [len(x.lost)]uint64{}, 0
+			silentAfter, x.lost, x.lostPadded = excusedSilentTime, [len(x.lost)]uint64{}, 0
 		}
 		x.doubted = x.isOverdue(now, doubtHellos, doubtAfter) || x.doubted && x.overdue > 0
-		x.setFault(now, p.sign(now, x, silentAfter))
+		// The doubt lasts until the member's list can tell whether the other direction has failed, too.
+		x.setFault(now, p.sign(now, x, silentAfter+2*slices.MinFunc(p.paths, comparePaths).later))
 	}
 	if list := p.bestLinks(); list != p.list {
 		p.list, t.stale = list, true
 		t.hurry(now)
 	}
 	return final
+}
+
+// comparePaths puts the path first from which a repair is expected soonest.
+func comparePaths(x, y *path) int {
+	return cmp.Or(cmp.Compare(x.rank(), y.rank()), cmp.Compare(x.later, y.later))
+}
+
+// rank returns the fault of a path, or Silent if it is doubted.
+func (x *path) rank() Fault {
+	if x.doubted {
+		return Silent
+	}
+	return x.fault
 }
 
 // bestLinks returns the links of p whose paths have the least fault, or none if one of these paths is doubted.

@@ -35,6 +35,7 @@ type Peer struct {
 	addresses   []netip.AddrPort // last known address of each of the peer's links
 	copiesUntil int64            // time until which the peer gets unicast copies of multicast datagrams
 	isMember    bool
+	index       int // index in Table.members, if the peer is a member
 
 	hellos  history
 	listed  set  // links of this processor in the peer's last list that was not empty; 0 = it has sent none
@@ -107,9 +108,10 @@ type Table struct {
 	schedule
 	choice
 
-	pending      []*Peer // members whose paths must be judged
-	active       set     // links on which something has arrived since the last Step
-	excusedUntil int64   // time until which losses may be the fault of this host
+	pending      []*Peer                  // members whose paths must be judged
+	judgeAt      int64                    // time at which pending is judged again if nothing arrives
+	heard        [wire.MaxAddresses]int64 // time of the last arrival on each link
+	excusedUntil int64                    // time until which losses may be the fault of this host
 
 	// Scratch memory:
 	trains []batch.Train
@@ -166,7 +168,7 @@ func (t *Table) Confirm(now int64, p *Peer, at Place) {
 	slices.SortStableFunc(p.paths, func(a, b *path) int { return int(a.Link) - int(b.Link) })
 	t.peers[at.Address], t.stale, t.last = p, true, source{}
 	if p.isMember {
-		t.sources[at.Address] = slices.Index(t.members, p)
+		t.sources[at.Address] = p.index
 	}
 }
 
@@ -223,7 +225,7 @@ func (t *Table) Begin(now int64, members []*Peer, names []netip.AddrPort, heartb
 			t.self = i
 			continue
 		}
-		p.isMember, needed = true, needed || len(t.own) > 1 || len(p.addresses) > 1
+		p.isMember, p.index, needed = true, i, needed || len(t.own) > 1 || len(p.addresses) > 1
 		p.restartNumbers()
 		p.list = p.bestLinks()
 		for _, x := range p.paths {
@@ -293,8 +295,7 @@ func (t *Table) hear(now int64, x *path, cast batch.Cast) {
 	if x == nil {
 		return
 	}
-	x.heard = now
-	t.active |= 1 << x.Link
+	x.heard, t.heard[x.Link] = now, now
 	if x.missed < longAbsent && (t.unicast || cast != batch.Unicast) {
 		x.overdue = 0
 	}

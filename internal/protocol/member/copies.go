@@ -93,7 +93,11 @@ func (l *listener) noteUnicast(now int64, p *peer, j *wire.Join) {
 
 // needsCopies reports whether a peer is alive, but its multicast does not arrive.
 func (c *copies) needsCopies(p *peer) bool {
-	return p.multicast.unicastLast-p.multicast.unicastSince > c.multicastPatience()
+	patience := c.multicastPatience()
+	if hellos := c.table.IdleInterval(); hellos > 0 && c.phase == operating && c.current.isMember(p) {
+		patience = min(patience, 4*hellos) // they are more frequent than Beacons
+	}
+	return p.multicast.unicastLast-p.multicast.unicastSince > patience
 }
 
 // enoughCopied is the number of Joins in a row that must arrive only as copies before an operator is

@@ -138,7 +138,7 @@ func (m *Machine) Receive(now int64, h *wire.Header, b []byte, j *wire.Join, at 
 		}
 		m.receiveInConfig(now, h, b, from, chunk)
 	case wire.KindHello:
-		m.handleHello(now, h, b, at)
+		m.handleHello(now, h, b, at, cast)
 	default:
 		p := m.neighbours.find(h.Sender)
 		if (h.Kind == wire.KindJoin || h.Kind == wire.KindBeacon) && m.listener.awaitsPath(now, p, j, at) {

@@ -3,6 +3,7 @@ package member
 import (
 	"testing"
 
+	"stampede/internal/protocol/links"
 	"stampede/wire"
 )
 
@@ -12,7 +13,7 @@ func TestNeighboursAreForgotten(t *testing.T) {
 	n := newProcessor().neighbours
 	now := int64(5000 * ms)
 	p := n.add(2, true)
-	p.address, p.confirmed = there, true
+	n.addPath(now, p, nil, links.Place{Address: there})
 	p.hear(now)
 	if !n.isHeard(p, now+n.silenceLimit(p)) || n.isHeard(p, now+n.silenceLimit(p)+1) {
 		t.Error("the processor does not count as heard exactly until silenceLimit has passed")

@@ -110,17 +110,13 @@ func (m *Machine) stepOnLinks(now int64, q Source, out *batch.SendBatch) {
 		m.table.MarkRepairs(out, nil)
 		return
 	}
-	if m.table.Step(now, s.Counters.Sent+s.Counters.Received) {
+	if m.table.Step(now, s.Counters.Sent+s.Counters.Received, s.NoteLink) {
 		s.Acknowledge() // the last acknowledgement may be lost, and the next one shows what else is
-		s.SetLateness(m.table.Lateness())
 	}
 	sent := s.Received(self)
 	s.Step(now, q, out)
 	m.table.MarkRepairs(out, func(h *wire.Header) bool { return h.Sender == self && h.Seq > sent })
-	if now >= m.table.Deadline() {
-		s.SetLateness(m.table.Lateness())
-		m.table.SendHellos(now, func(h *wire.Hello, padded bool) { m.sendHello(h, padded, out) })
-	}
+	m.table.SendHellos(now, func(h *wire.Hello, padded bool) { m.sendHello(h, padded, out) })
 }
 
 // sendHello sends a Hello on its link. A padded one is as long as a full Stream datagram when both are sealed.
@@ -152,8 +148,8 @@ type helloState struct {
 	reported    int64      // time of the last report of misplaced Hellos; 0 = never
 }
 
-// handleHello passes a Hello to the table and, if it shows that datagrams are lost, to the session.
-func (m *Machine) handleHello(now int64, h *wire.Header, b []byte, at links.Place) {
+// handleHello passes a Hello of the current configuration to the table.
+func (m *Machine) handleHello(now int64, h *wire.Header, b []byte, at links.Place, cast batch.Cast) {
 	p, hello := m.neighbours.find(h.Sender), &m.hellos.body
 	if h.Sender == m.cfg.Self.ID {
 		return // some networks return what a processor sends
@@ -162,9 +158,9 @@ func (m *Machine) handleHello(now int64, h *wire.Header, b []byte, at links.Plac
 		m.Counters.Stale++
 		return
 	}
-	switch m.table.Hello(now, p.paths, at, hello) {
-	case links.Bridging:
-		m.current.session.Receive(now, h, b, p.address, nil)
+	switch m.table.Hello(now, p.paths, at, hello, h.Seq) {
+	case links.Accepted:
+		m.copies.noteMulticast(now, p, at.Address, cast)
 	case links.Old:
 		m.Counters.Stale++
 	case links.Misplaced:

@@ -21,7 +21,7 @@ func (n *neighbours) suspectMembers(now int64) (found bool) {
 		if p == nil {
 			continue // this processor
 		}
-		if p.refused != "" { // it is no longer expected; see Config.OnlyExpected
+		if n.cfg.OnlyExpected && !n.isExpected(p) {
 			found = true
 			continue
 		}
