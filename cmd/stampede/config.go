@@ -103,7 +103,7 @@ The exit status is 1 when something is wrong.`,
 				for _, w := range e.Warnings() {
 					fmt.Fprintln(c.ErrOrStderr(), "warning:", w)
 				}
-				_, err = fmt.Fprintf(c.OutOrStdout(), "%s: good%s\n", cmp.Or(file, "settings without a file"), user)
+				_, err = fmt.Fprintf(c.OutOrStdout(), "%s: good%s\n", cmp.Or(s.corosync, file, "settings without a file"), user)
 			}
 			return err
 		},

@@ -46,9 +46,16 @@ func Read(ctx context.Context, path string, h Host) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
-	extra, _ := filepath.Glob(filepath.Join(filepath.Dir(path), "uidgid.d", "[^.]*")) // fails only for a malformed pattern
-	for _, name := range extra {
-		more, err := parseFile(ctx, name)
+	dir := filepath.Join(filepath.Dir(path), "uidgid.d")
+	extra, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	for _, e := range extra {
+		if e.IsDir() || strings.HasPrefix(e.Name(), ".") {
+			continue
+		}
+		more, err := parseFile(ctx, filepath.Join(dir, e.Name()))
 		if err != nil {
 			return nil, err
 		}
@@ -155,7 +162,7 @@ var (
 	// forOthers matches the keys that programs read from cmap. The daemon has nothing to do with them.
 	forOthers = regexp.MustCompile(`^(quorum\.device\.|totem\.cluster_uuid$)`)
 	// vital matches the keys that may bear on quorum or security, and their likely misspellings.
-	vital = regexp.MustCompile(`(?i)^(quorum|uidgid|resources)\.|vote|crypt|cipher|secauth|key|two_node|wait_for_all`)
+	vital = regexp.MustCompile(`(?i)^(uidgid|resources)\.|quorum|provider|vote|two_node|wait_for_all|tie_breaker|crypt|cipher|secauth|key`)
 )
 
 // checkUnused refuses or names the settings that have had no effect.

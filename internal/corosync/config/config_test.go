@@ -177,6 +177,7 @@ func TestErrorsNameTheLine(t *testing.T) {
 		"totem {;secauth: on;keyfile: /none;}":                                "corosync-keygen",
 		"totem {;secauth: on;key: short;}":                                    "only 5 bytes",
 		"totem {;two_node: 1;}":                                               "may bear on quorum",
+		"qourum {;provider: corosync_votequorum;}":                            "may bear on quorum",
 		"quorum {;wait_for_al: 1;}":                                           "may bear on quorum",
 		"quorum {;provider: other;}":                                          "write one of corosync_votequorum",
 		"quorum {;last_man_standing: 1;}":                                     "does not have this",

@@ -10,9 +10,9 @@
 // A quorum device is a program on each host that asks an arbiter outside the cluster, and polls with
 // the answer. Its vote holds for one configuration, at its own host, and until DeviceTimeout.
 //
-// Invariant: two hosts in configurations without a common member are never quorate at the same time.
-// It holds if the hosts have the same settings, and the arbiter votes for one part at a time. TwoNode
-// and SetExpected give it up on purpose.
+// Invariant: two hosts in configurations without a common member are never Decided and quorate at the same
+// time. It holds if the hosts have the same settings, and the arbiter votes for one part at a time.
+// TwoNode and SetExpected give it up on purpose.
 package quorum
 
 import (
