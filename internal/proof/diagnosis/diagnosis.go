@@ -21,6 +21,7 @@ const (
 	UnicastLost   Kind = "unicast"   // unicast to or from it does not arrive, and multicast does
 	OneWay        Kind = "one-way"   // of two processors, one does not hear the other; Number is set if it names a third one
 	LinkFails     Kind = "link"      // the link with that Number, from 1, fails between it and the reporting processor
+	Connected     Kind = "connected" // datagrams of one link arrive on another
 	Forgery       Kind = "forgery"   // somebody forges datagrams, or a member has a bug
 	Damage        Kind = "damage"    // datagrams are damaged or forged
 	Repeats       Kind = "repeats"   // datagrams arrive twice, or far out of order
@@ -56,6 +57,7 @@ var patterns = []struct {
 	{UnicastLost, regexp.MustCompile(`multicast arrives, but not`)},
 	{OneWay, regexp.MustCompile(`processor (\d+) do not hear each other|does not (?:hear|answer) this processor|others hear it`)},
 	{LinkFails, regexp.MustCompile(`link (\d) does not reach`)},
+	{Connected, regexp.MustCompile(`the two networks are connected`)},
 	{Forgery, regexp.MustCompile(`Somebody forges datagrams|Only a host with the key`)},
 	{Damage, regexp.MustCompile(`was forged or damaged|have wrong checksums`)},
 	{Repeats, regexp.MustCompile(`have arrived twice`)},

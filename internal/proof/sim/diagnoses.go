@@ -216,8 +216,12 @@ func (w *world) isTrue(n, o *node, c diagnosis.Claim) bool {
 	case diagnosis.OneWay:
 		return w.wasBroken(o, w.node(cmp.Or(wire.ProcessorID(c.Number), n.id)), from.stateSince-int64(w.aftermath()))
 	case diagnosis.LinkFails:
-		paths := w.nets[n.links[c.Number-1]].paths
-		return paths[n.i][o.i].harmed || paths[o.i][n.i].harmed
+		// A link of o that leads elsewhere cannot be told from one that has failed.
+		net := w.nets[n.links[c.Number-1]]
+		elsewhere := !slices.Contains(o.links, net.i) && o.links.set()&^n.links.set() != 0
+		return net.paths[n.i][o.i].harmed || net.paths[o.i][n.i].harmed || elsewhere
+	case diagnosis.Connected:
+		return w.script.replays
 	case diagnosis.Damage:
 		return w.coverage.Lies > 0 || anyPair(func(from, _ *pairRecord) bool { return from.damaged })
 	case diagnosis.Repeats:

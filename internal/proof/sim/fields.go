@@ -119,6 +119,9 @@ func withChanges(b []byte, sender wire.ProcessorID, changes []change) []byte {
 		}
 	}
 	sortLists(reflect.ValueOf(content).Elem())
+	if hello, ok := content.(*wire.Hello); ok {
+		hello.Padding &= math.MaxUint16 // it is a length, not a field
+	}
 	changed := content.AppendTo(make([]byte, wire.HeaderBytes))
 	h.Length = uint16(len(changed))
 	wire.PutHeader(changed, &h)

@@ -34,12 +34,12 @@ func (g *generator) linkWorld() {
 	g.maybe(20, "on %d network delay 1ms/5ms/10ms", 1+g.rng.IntN(l.networks))
 	g.maybe(20, "network loss 0.1%%/1%%")
 	g.maybe(20, "network duplicate 1%% reorder 2%%")
-	g.line("start all\nuntil all together within 2s")
+	g.line("start all\nuntil all together within 1s")
 
 	// Faults begin when all have had the time to confirm each other's links.
-	begin := 2 * time.Second
-	end := begin + pick[time.Duration](g, 1, 1, 1, 2, 2, 2, 2, 4, 4, 13)*time.Second // a link is used again after 10 s
-	g.length = end + 4*g.detect
+	begin := time.Second
+	end := begin + pick[time.Duration](g, 1, 1, 1, 1, 1, 1, 1, 1, 2, 2, 2, 2, 2, 4, 4, 13)*time.Second // a link is used again after 10 s
+	g.length = end + 3*g.detect
 	g.at(begin, "steady")
 	l.traffic(begin)
 	g.at(begin, "begin")

@@ -212,7 +212,8 @@ func (p *parser) command() command {
 			p.err = c.declare(p.script)
 		}
 	case command:
-		if _, ok := c.(replay); ok {
+		switch c.(type) {
+		case replay, mirror:
 			p.script.replays = true
 		}
 		return c

@@ -69,28 +69,46 @@ func TestCalmWorlds(t *testing.T) {
 	search(t, Search{First: *firstSeed, Seeds: min(seedCount(15), 60), Shape: Shape{Calm: true}})
 }
 
+func TestWorldsWithLinkFaults(t *testing.T) {
+	n := min(seedCount(8), max(*seeds, 60))
+	totals := search(t, Search{First: *firstSeed, Seeds: n, Shape: Shape{LinkFaults: true}})
+	if n >= 8 && totals.Coverage["switches"].Worlds == 0 {
+		t.Error("in no world has the data left a link")
+	}
+}
+
+// TestWorldsWithSeveralLinks has all faults, lies and attacks, so it does not apply the rule of steady.go.
+func TestWorldsWithSeveralLinks(t *testing.T) {
+	search(t, Search{First: *firstSeed, Seeds: min(seedCount(8), max(*seeds, 60)), Shape: Shape{Links: 2, Lies: 20, Attacks: 30}})
+}
+
 func TestLargeWorlds(t *testing.T) {
 	testenv.Long(t)
 	search(t, Search{First: *firstSeed, Seeds: 3, Shape: Shape{Hosts: 20}})
 }
 
-func TestScenarios(t *testing.T) { runScenarios(t, func(*Script) {}) }
+func TestScenarios(t *testing.T) { runScenarios(t, func(*Script) bool { return true }) }
 
 // TestScenariosInLongForm runs the scenarios with processors that do not understand summaries.
 func TestScenariosInLongForm(t *testing.T) {
 	testenv.NotShort(t)
-	runScenarios(t, func(s *Script) {
+	runScenarios(t, func(s *Script) bool {
 		for id, set := range s.settings {
 			set.Version = cmp.Or(set.Version, 2)
 			s.settings[id] = set
 		}
+		return s.networks == 1 // such processors have only one link
 	})
 }
 
-func runScenarios(t *testing.T, prepare func(*Script)) {
+func runScenarios(t *testing.T, prepare func(*Script) (run bool)) {
 	files, err := filepath.Glob("scenarios/*.sim")
 	if err != nil || len(files) < 12 {
 		t.Fatal(files, err)
+	}
+	if long {
+		more, _ := filepath.Glob("scenarios/long/*.sim")
+		files = append(files, more...)
 	}
 	var runner Runner // keeps its memory from one scenario to the next
 	for _, path := range files {
@@ -106,7 +124,9 @@ func runScenarios(t *testing.T, prepare func(*Script)) {
 			if len(s.Processors) > 32 && testing.Short() {
 				t.Skip("it takes seconds")
 			}
-			prepare(s)
+			if !prepare(s) {
+				return
+			}
 			res := runner.Run(s, Options{})
 			if res.Failure != nil {
 				t.Errorf("%s:%d: %v", path, res.Failure.Line, res.Failure)

@@ -2,6 +2,7 @@ package throughput
 
 import (
 	"flag"
+	"strconv"
 	"testing"
 
 	"stampede/internal/proof/testenv"
@@ -44,6 +45,39 @@ func TestIdleTrafficOfALargeCluster(t *testing.T) {
 	r := do(t, Run{Hosts: 128, Idle: true, Link: 10e9, Jitter: 3 * ms, Acquainted: true}, RecordedCosts())
 	if t.Logf("%.0f datagrams and %.0f bytes a second", r.Received, r.ReceivedBytes); r.ReceivedBytes > 600_000 {
 		t.Error("more than 0.6 MB/s")
+	}
+}
+
+// A second link at most doubles the traffic of an idle cluster.
+func TestIdleTrafficWithTwoLinks(t *testing.T) {
+	// The measured times contain a padded Hello of each host, except with 500.
+	for hosts, measure := range map[int]int64{8: 1280 * ms, 64: 10240 * ms, 500: 1280 * ms} {
+		t.Run(strconv.Itoa(hosts), func(t *testing.T) {
+			if hosts > 8 {
+				testenv.Long(t)
+			}
+			if hosts > 64 && !*huge {
+				t.Skip("takes minutes: run it with -huge")
+			}
+			r := Run{Hosts: hosts, Idle: true, Link: 10e9, Jitter: ms, Acquainted: true, Warmup: 3000 * ms, Measure: measure}
+			one := do(t, r, RecordedCosts())
+			r.Links = 2
+			two := do(t, r, RecordedCosts())
+			t.Logf("a host receives %.0f instead of %.0f datagrams a second, and %.0f instead of %.0f bytes. It needs %.2f instead of %.2f %% of a core",
+				two.Received, one.Received, two.ReceivedBytes, one.ReceivedBytes, 100*two.CPU, 100*one.CPU)
+			if two.Received > 2.02*one.Received || two.ReceivedBytes > 2.02*one.ReceivedBytes { // 1 % is for the ends of the measured time
+				t.Error("that is more than twice as much")
+			}
+		})
+	}
+}
+
+func TestASecondLinkDoesNotSlowAFlood(t *testing.T) {
+	r := short(4, 4, 1350)
+	one := do(t, r, RecordedCosts())
+	r.Links = 2
+	if two := do(t, r, RecordedCosts()); two.Delivered < 0.97*one.Delivered || two.Repairs > 0 {
+		t.Errorf("one link: %+v\ntwo links: %+v", one, two)
 	}
 }
 
