@@ -130,6 +130,12 @@
 // A program that can spare a core calls Handle.Poll in a loop, which sends and receives on the calling
 // goroutine. docs/latency.md has a complete program, and what each choice gains and costs.
 //
+// # Several networks
+//
+// With Config.Links, a processor has a link to each of several networks. While each two members share one that
+// works, the failure of a cable or a switch loses no message and changes no configuration. Stats.Links and
+// the log tell which link has failed.
+//
 // # Errors
 //
 // Use errors.Is and errors.As to tell errors apart. A setting that is not valid is a

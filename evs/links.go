@@ -69,7 +69,7 @@ type LinkState struct {
 	// Members are the other members that have this link, ascending by ID. A processor with one link lists none.
 	Members []LinkMember `json:"members,omitempty"`
 
-	affected string // IDs of the members for which the link has failed
+	affected string // IDs of the processors for which the link has failed
 	advice   string // Trouble and its cure
 }
 

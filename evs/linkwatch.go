@@ -40,18 +40,19 @@ func (p *Processor) linkAddresses() (all []netip.AddrPort) {
 	return all
 }
 
-// linkTo is LinkedNetwork.LinkTo for the loop, which must not ask the kernel for each datagram.
+// linkTo is LinkedNetwork.LinkTo for the loop, which must not ask the kernel for each datagram. An address without
+// a route belongs to a closed link if there is one: Linux would answer ARP for it on the wrong link.
 func (p *Processor) linkTo(to netip.Addr) (int, bool) {
-	routes := p.loop.routes
-	link, known := routes[to]
+	l := &p.loop
+	if l.began >= l.routesExpire || len(l.routes) >= 4*maxSeeds { // routes change, and addresses may come from the network
+		l.routes, l.routesExpire = map[netip.Addr]int{}, l.began+int64(time.Second)
+	}
+	link, known := l.routes[to]
 	if !known {
-		if len(routes) >= 4*maxSeeds { // addresses may come from the network
-			clear(routes)
-		}
 		if link, known = p.linked.LinkTo(to); !known {
-			link = -1
+			link = slices.IndexFunc(p.linkAddresses(), func(a netip.AddrPort) bool { return !a.IsValid() })
 		}
-		routes[to] = link
+		l.routes[to] = link
 	}
 	return max(link, 0), link >= 0
 }
@@ -71,10 +72,7 @@ func (p *Processor) watchLinks(addresses []netip.AddrPort) {
 		if now := p.linkAddresses(); !slices.Equal(now, addresses) {
 			addresses = now
 			p.log("links were opened or closed", "addresses", fmt.Sprint(now))
-			p.callInLoop(context.Background(), func() {
-				clear(p.loop.routes)
-				p.loop.core.SetAddresses(now)
-			})
+			p.callInLoop(context.Background(), func() { p.loop.core.SetAddresses(now) })
 		}
 		for i, k := range p.Stats().Links {
 			// While the same members are affected, it is the same failure, also if its symptom changes.
@@ -104,7 +102,8 @@ func (p *Processor) linkState(i int, info *sock.LinkInfo) LinkState {
 	k := LinkState{Link: i + 1, Interface: info.Interface, Address: info.Local, Data: p.linked == nil}
 	affected, now := map[links.Fault][]string{}, time.Now()
 	for _, o := range p.stats.others {
-		if !o.Present || i >= len(o.Links) || o.Links[i].Absent {
+		// A processor that only another link brings may be missing because of this one.
+		if i >= len(o.Links) || o.Links[i].Absent || !o.Present && !slices.ContainsFunc(o.Links, func(s links.Status) bool { return s.Arrives }) {
 			continue
 		}
 		s := &o.Links[i]
@@ -112,7 +111,9 @@ func (p *Processor) linkState(i int, info *sock.LinkInfo) LinkState {
 		if s.Heard != 0 {
 			m.LastHeard = p.wallTime(now, s.Heard)
 		}
-		k.Members, k.Data = append(k.Members, m), k.Data || s.Data
+		if o.Present {
+			k.Members, k.Data = append(k.Members, m), k.Data || s.Data
+		}
 		if fault := cmp.Or(s.Fault, links.Silent); !s.Arrives || !s.Reaches {
 			affected[fault] = append(affected[fault], fmt.Sprint(o.ID))
 			k.affected += fmt.Sprint(o.ID, " ")

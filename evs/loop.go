@@ -44,7 +44,8 @@ type loop struct {
 	soleOnHost  bool             // no other member of the configuration is on this host; see anyOnThisHost
 	lastMembers []netip.AddrPort // the addresses for which soleOnHost was computed
 
-	routes map[netip.Addr]int // results of LinkedNetwork.LinkTo; -1 = no link leads to the address
+	routes       map[netip.Addr]int // results of Processor.linkTo; -1 = no link leads to the address
+	routesExpire int64              // time at which routes is emptied
 
 	keyChange      uint32 // number of the last change of keys that this processor knows of
 	nextKeyWarning int64  // when followKeys may warn again
@@ -53,7 +54,6 @@ type loop struct {
 }
 
 func (l *loop) init(p *Processor, mc member.Config) (err error) {
-	l.routes = map[netip.Addr]int{}
 	l.core = core.New(core.Config{
 		Member: mc, Sealer: l.sealer, MaxSegments: p.facts.MaxSegments, MaxTrainBytes: p.facts.MaxTrainBytes,
 	}, &p.mem.Memory, p.now())

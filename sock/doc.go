@@ -111,7 +111,7 @@
 //   - A link never sends through the interface of another one.
 //   - If a link accepts nothing for 10 ms, Send stops waiting for it, and drops what it refuses.
 //   - Receive reads the link that Send has used last, and the links that Wait has found readable. Without
-//     Wait, it reads the others at intervals of 50 µs for each of them.
+//     Wait, it reads the others at intervals of 0.1 ms for each of them.
 //
 // # Fallbacks
 //

@@ -42,7 +42,7 @@ type linkedSocket struct {
 
 // scanInterval is the time for which receive reads only the data link, for each other link that there is.
 // Otherwise idle links would cost a system call in each pass of a loop that spins.
-const scanInterval = 50 * time.Microsecond
+const scanInterval = 100 * time.Microsecond
 
 func (l *linkedSocket) send(b *batch.SendBatch) error {
 	used := 0 // bit i is set if b has trains for link i
@@ -75,27 +75,33 @@ func (l *linkedSocket) receive(dst []batch.Received) (n int, err error) {
 		l.follow()
 	}
 	l.poller.countReceive()
-	ready, scan := l.ready, false
+	ready := l.ready
 	if l.ready = 0; ready == 0 {
-		if now := time.Since(l.opened); now-l.scanned >= scanInterval*time.Duration(len(l.inUse)-1) {
-			l.scanned, scan = now, true
+		now := time.Since(l.opened)
+		if now-l.scanned < scanInterval*time.Duration(len(l.inUse)-1) {
+			return l.receiveOn(l.dataLink, 0, dst)
 		}
+		l.scanned = now
 	}
-	if ready != 0 || scan { // a flood on one link must not keep the others waiting
-		l.turn = (l.turn + 1) % len(l.inUse)
-	}
+	l.turn = (l.turn + 1) % len(l.inUse) // a flood on one link must not keep the others waiting
 	for k := 0; k < len(l.inUse) && n < len(dst) && err == nil; k++ {
-		i := (l.turn + k) % len(l.inUse)
-		s, sources := l.inUse[i], ready>>(maxSources*i)&(1<<maxSources-1)
-		if s == nil || sources == 0 && !scan && (ready != 0 || i != l.dataLink) {
-			continue
+		i, got := (l.turn+k)%len(l.inUse), 0
+		if sources := ready >> (maxSources * i) & (1<<maxSources - 1); sources != 0 || ready == 0 {
+			got, err = l.receiveOn(i, sources, dst[n:])
 		}
-		var got int
-		s.receiver.ready = sources
-		got, err = s.receiver.receive(dst[n:])
-		for ; got > 0; got, n = got-1, n+1 {
-			dst[n].Link = uint8(i)
-		}
+		n += got
+	}
+	return n, err
+}
+
+// receiveOn receives from link i, of whose sources those in ready are readable; 0 = unknown.
+func (l *linkedSocket) receiveOn(i, ready int, dst []batch.Received) (n int, err error) {
+	if s := l.inUse[i]; s != nil {
+		s.receiver.ready = ready
+		n, err = s.receiver.receive(dst)
+	}
+	for k := range dst[:n] {
+		dst[k].Link = uint8(i)
 	}
 	return n, err
 }

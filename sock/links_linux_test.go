@@ -73,7 +73,7 @@ func pass(t testing.TB, from *Socket, link int, address netip.AddrPort, to *Sock
 // of them arrives on another link or from another address.
 func mustCarry(t testing.TB, a, b *Socket, link int) {
 	t.Helper()
-	for _, pair := range [][2]*Socket{{a, b}, {b, a}} {
+	for _, pair := range [][2]*Socket{{b, a}, {a, b}} { // a Raw socket notices a later one on its host by what that sends
 		from, to := pair[0], pair[1]
 		for _, address := range []netip.AddrPort{everyone, to.Links()[link].Local} {
 			text := fmt.Sprint(time.Now().UnixNano())
@@ -299,6 +299,26 @@ func TestCloseDuringCheck(t *testing.T) {
 	}
 }
 
+// BenchmarkLinks compares the costs of one and two links for a caller that waits and for one that spins.
+func BenchmarkLinks(b *testing.B) {
+	for _, c := range []Config{{Bind: home4}, twoHomes()} {
+		s, other := mustOpen(b, c), mustOpen(b, c)
+		out, in := onLink(0, s.Local(), "data"), make([]batch.Received, 64)
+		for _, way := range []string{"wait", "spin"} {
+			b.Run(fmt.Sprintf("%s/links=%d", way, len(c.Links)+1), func(b *testing.B) {
+				for b.Loop() {
+					if other.Send(out); way == "wait" {
+						s.Wait(time.Second)
+					}
+					if n, err := s.Receive(in); n != 1 {
+						b.Fatal(n, err)
+					}
+				}
+			})
+		}
+	}
+}
+
 // linkLab is two hosts with two links.
 type linkLab struct {
 	*lab.Lab
@@ -336,7 +356,7 @@ type linkWay struct {
 var linkWays = []linkWay{{Native, 4, true}, {Native, 4, false}, {Native, 6, true}, {Native, 6, false}, {Raw, 4, true}, {Ring, 4, true}, {Ring, 4, false}}
 
 // open opens a socket on each host, whose links are named by their interfaces.
-func (l linkLab) open(w linkWay) (a, b *Socket) {
+func (l linkLab) open(w linkWay, changes ...func(*Config)) (a, b *Socket) {
 	l.t.Helper()
 	c := Config{Kind: w.kind, Bind: netip.MustParseAddrPort("0.0.0.0:0"), Interface: "eth0", Group: rawGroup}
 	if w.ip == 6 {
@@ -347,6 +367,9 @@ func (l linkLab) open(w linkWay) (a, b *Socket) {
 	}
 	if c.Links = []Link{{Bind: c.Bind, Interface: "eth1"}}; !w.multicast {
 		c.Group = everyone
+	}
+	for _, change := range changes {
+		change(&c)
 	}
 	a, b = openAt(l.t, &l.Hosts[0], c), openAt(l.t, &l.Hosts[1], c)
 	l.introduce(a, b)
@@ -464,8 +487,46 @@ func TestLinkIsMissingAndChanges(t *testing.T) {
 		arrivals(t, a, 10*time.Millisecond)
 		return a.Links()[1].Err
 	})
+	mustCarry(t, b, a, 0) // a sends first, so that its ARP requests tell the new Ethernet addresses
+	mustCarry(t, b, a, 1)
+}
+
+func TestLinksWithoutSleeping(t *testing.T) {
+	t.Parallel()
+	l := newLinkLab(t)
+	a, b := l.open(linkWay{Native, 4, true}, func(c *Config) { c.BusyPoll = 50 * time.Microsecond })
 	mustCarry(t, a, b, 0)
 	mustCarry(t, a, b, 1)
+	if got := a.Info().BusyPoll; got.Mode != ModeFallback || !strings.Contains(got.Cause, "several links") {
+		t.Errorf("busy polling is %v", got)
+	}
+
+	a, b = l.open(linkWay{Ring, 4, false}, func(c *Config) { c.Wait = Spin })
+	mustCarry(t, a, b, 0)
+	mustCarry(t, a, b, 1)
+	if find(a.Degradations(), "polling the ring without system calls") != nil {
+		return
+	}
+	k := new(faulty)
+	c := recordCalls(k)
+	a.impl.(*linkedSocket).waiter.kernel = k
+	if arrivals(t, a, time.Millisecond); c.polls != 0 {
+		t.Errorf("spinning on two rings has made %d system calls", c.polls)
+	}
+}
+
+// Processors on one host hear each other on each link, although their sockets are confined to its interface.
+func TestLinksOnOneHost(t *testing.T) {
+	t.Parallel()
+	l := newLinkLab(t)
+	l.Hosts[1] = l.Hosts[0]
+	for _, w := range linkWays {
+		a, b := l.open(w)
+		mustCarry(t, a, b, 0)
+		mustCarry(t, a, b, 1)
+		a.Close()
+		b.Close()
+	}
 }
 
 func TestLinksWithOtherMTUsAndRoutes(t *testing.T) {

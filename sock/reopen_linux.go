@@ -75,7 +75,7 @@ func (l *linkedSocket) open(i int) link {
 		k.socket, err = openNativeOn(l.kernel, p)
 	}
 	if k.err = err; err == nil {
-		k.socket.route = newRoute(p, k.config.Peers)
+		k.socket.route = &route{apart: !has(p.ifi, p.ifAddr)} // without the peers, which may all be on other links
 		k.local, k.networks, k.err = k.socket.Local(), prefixes(p.ifi), k.socket.CheckHost()
 	}
 	return k

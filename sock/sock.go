@@ -47,14 +47,6 @@ type route struct {
 	others []netip.Addr // IP addresses of Config.Peers
 }
 
-func newRoute(p *plan, peers []netip.AddrPort) *route {
-	r := &route{apart: !has(p.ifi, p.ifAddr)}
-	for _, a := range peers {
-		r.others = append(r.others, a.Addr().Unmap())
-	}
-	return r
-}
-
 // implementation is the part of a Socket that depends on its Kind. Only wait,
 // tryOrWait and wake run beside other calls. After close, only wake and updateStats are called.
 type implementation interface {
@@ -91,7 +83,10 @@ func Open(c Config) (*Socket, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.route = newRoute(p, c.Peers)
+	s.route = &route{apart: !has(p.ifi, p.ifAddr)}
+	for _, a := range c.Peers {
+		s.route.others = append(s.route.others, a.Addr().Unmap())
+	}
 	return s, nil
 }
 
@@ -128,7 +123,7 @@ func (s *Socket) Send(b *batch.SendBatch) error {
 // train. It returns their number and never blocks; ReceiveContext and ReceiveBefore
 // do. It reads the group and the unicast address in turn, and returns 0 if nothing waits.
 // A caller may spin on it: a call that finds nothing makes one system call, or none
-// if Kind is Ring.
+// if Kind is Ring. With several links, a packet on an idle one can take some calls to appear; see the package comment.
 //
 // The bytes of a packet are valid until the next receive. To keep them longer,
 // copy them, or retain and later release the packet's Chunk unless it is nil.

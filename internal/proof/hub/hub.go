@@ -290,8 +290,11 @@ func (p *Port) Links() (all []sock.LinkInfo) {
 	return all
 }
 
-// LinkTo implements evs.LinkedNetwork. A hub has no routes.
-func (p *Port) LinkTo(netip.Addr) (int, bool) { return 0, false }
+// LinkTo implements evs.LinkedNetwork. The network of a link is the first 24 bits of its address.
+func (p *Port) LinkTo(to netip.Addr) (int, bool) {
+	i := slices.IndexFunc(p.Links(), func(k sock.LinkInfo) bool { return netip.PrefixFrom(k.Local.Addr(), 24).Contains(to) })
+	return max(i, 0), i >= 0
+}
 
 // CheckLinks implements evs.LinkedNetwork. Only SetLinks changes the links.
 func (p *Port) CheckLinks() {}

@@ -1,0 +1,213 @@
+//go:build !exported
+
+package evs_test
+
+import (
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"stampede/evs"
+	"stampede/internal/proof/hub"
+)
+
+// linkedHub is three processors with two links in simulated time.
+type linkedHub struct {
+	*testHub
+	t    *testing.T
+	cs   []evs.Config
+	ds   []*diary
+	logs []*logLines
+	// loses reports whether a datagram is lost. testHub.mu protects it.
+	loses func(from, to netip.AddrPort, datagram []byte) bool
+}
+
+// hubAddress returns the address of a host on a link, both numbered from 1.
+func hubAddress(host, link int) netip.AddrPort {
+	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, byte(link - 1), byte(host)}), 1)
+}
+
+// onLinkedHub runs a test with and without multicast. The test must call start.
+func onLinkedHub(t *testing.T, test func(*testing.T, *linkedHub)) {
+	for _, tr := range []transport{multicast, unicast} {
+		t.Run(string(tr), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := &linkedHub{testHub: &testHub{latency: 100 * time.Microsecond}, t: t}
+				h.Carry = h.carry
+				h.underway = func(from, to netip.AddrPort, datagram []byte) []byte {
+					if h.loses != nil && h.loses(from, to, datagram) {
+						return nil
+					}
+					return datagram
+				}
+				for id := 1; id <= 3; id++ {
+					port, log := h.Open(hubAddress(id, 1), nil), new(logLines)
+					port.SetLinks(hubAddress(id, 1), hubAddress(id, 2))
+					c := evs.Config{ID: evs.ProcessorID(id), Expect: evs.Expected{Count: 3}, StartTogether: true, Network: port, Logger: slog.New(log)}
+					if c.Peers = []netip.AddrPort{hubAddress(2, 1), hubAddress(2, 2)}; tr == multicast {
+						c.Peers, c.Multicast = nil, netip.MustParseAddrPort("239.192.7.1:5500")
+					}
+					h.cs, h.logs = append(h.cs, c), append(h.logs, log)
+				}
+				test(t, h)
+			})
+		})
+	}
+}
+
+func (h *linkedHub) start() {
+	h.ds = diaries(h.t, h.cs)
+	time.Sleep(time.Second)
+}
+
+func (h *linkedHub) setLinks(host int, addresses ...netip.AddrPort) {
+	h.cs[host-1].Network.(*hub.Port).SetLinks(addresses...)
+}
+
+func (h *linkedHub) lose(f func(from, to netip.AddrPort, datagram []byte) bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.loses = f
+}
+
+func (h *linkedHub) unplug(addresses ...netip.AddrPort) {
+	h.lose(func(from, to netip.AddrPort, _ []byte) bool {
+		return slices.Contains(addresses, from) || slices.Contains(addresses, to)
+	})
+}
+
+// want checks the links of a host: the trouble of each, after a star if it carries the data.
+func (h *linkedHub) want(host int, want ...string) {
+	h.t.Helper()
+	var got []string
+	for _, k := range h.ds[host-1].p.Stats().Links {
+		got = append(got, map[bool]string{true: "*"}[k.Data]+k.Trouble)
+	}
+	if !slices.Equal(got, want) {
+		h.t.Errorf("the links of processor %d are %q, want %q", host, got, want)
+	}
+}
+
+// wantOneConfiguration checks that messages pass, and that the first configuration still holds.
+func (h *linkedHub) wantOneConfiguration() {
+	h.t.Helper()
+	mark(h.t, h.ds, "end")
+	judge(h.t, h.ds)
+	for _, d := range h.ds {
+		if d.p.Stats().Configurations != 1 {
+			h.t.Errorf("processor %d:\n%s", d.id, d.outline())
+		}
+	}
+}
+
+func TestFailedLinkIsReported(t *testing.T) {
+	onLinkedHub(t, func(t *testing.T, h *linkedHub) {
+		h.start()
+		h.want(1, "*", "")
+		s := h.ds[0].p.Stats()
+		if m := s.Links[1].Members; s.Advice != "" || len(m) != 2 || m[1].ID != 3 || m[1].Address != hubAddress(3, 2) ||
+			!m[1].Arrives || !m[1].Reaches || time.Since(m[1].LastHeard) > time.Second {
+			t.Errorf("advice %q, links %+v", s.Advice, s.Links)
+		}
+
+		load := startSlowLoad(t, h.ds, 50*time.Millisecond)
+		h.unplug(hubAddress(3, 1))
+		time.Sleep(300 * time.Millisecond)
+		sent := load.stop()
+		time.Sleep(4 * time.Second)
+		h.want(3, "does not reach 1, 2", "*")
+		if advice := h.ds[0].p.Stats().Advice; !strings.HasPrefix(advice, "link 1 does not reach 3: look at the cables") {
+			t.Errorf("advice %q", advice)
+		}
+
+		h.unplug()
+		time.Sleep(4 * time.Second)
+		h.want(3, "works again for 1, 2, and is not used yet", "*")
+		time.Sleep(10 * time.Second)
+		for host := 1; host <= 3; host++ {
+			h.want(host, "*", "")
+			log := h.logs[host-1]
+			if warnings := log.with("WARN"); len(warnings) != 1 || len(log.with("WARN a link has failed link=1")) != 1 || len(log.with("INFO a link works again link=1")) != 1 {
+				t.Errorf("processor %d has logged %q", host, log.with("link"))
+			}
+		}
+		h.wantOneConfiguration()
+		checkOwn(t, h.ds, sent)
+	})
+}
+
+func TestLinkComesLateAndMoves(t *testing.T) {
+	onLinkedHub(t, func(t *testing.T, h *linkedHub) {
+		h.setLinks(3, netip.AddrPort{}, hubAddress(3, 2))
+		h.start()
+		if s := h.ds[2].p.Stats(); s.Links[0].Address.IsValid() || !s.Links[1].Data || !strings.HasPrefix(s.Advice, "link 1: ") {
+			t.Errorf("advice %q, links %+v", s.Advice, s.Links)
+		}
+		for _, address := range []netip.AddrPort{hubAddress(3, 1), hubAddress(103, 1)} {
+			h.setLinks(3, address, hubAddress(3, 2))
+			time.Sleep(25 * time.Second)
+			h.want(1, "*", "")
+			h.want(3, "*", "")
+			if got := h.ds[0].p.Stats().Links[0].Members[1].Address; got != address {
+				t.Errorf("processor 3 is at %v, want %v", got, address)
+			}
+		}
+		h.wantOneConfiguration()
+	})
+}
+
+func TestLinkWithTunnelIsReported(t *testing.T) {
+	onLinkedHub(t, func(t *testing.T, h *linkedHub) {
+		h.lose(func(from, _ netip.AddrPort, datagram []byte) bool {
+			return from == hubAddress(3, 2) && len(datagram) > 1300
+		})
+		h.start()
+		time.Sleep(6 * time.Second)
+		h.want(1, "*", "loses long datagrams of 3")
+		if len(h.logs[0].with("the same MTU")) != 1 {
+			t.Errorf("the log has %q", h.logs[0].with("link"))
+		}
+		h.wantOneConfiguration()
+	})
+}
+
+// Two processors without a common link cannot be in one configuration. The advice of the third names both cables.
+func TestNoCommonLinkIsReported(t *testing.T) {
+	onLinkedHub(t, func(t *testing.T, h *linkedHub) {
+		h.start()
+		h.unplug(hubAddress(1, 1), hubAddress(3, 2))
+		time.Sleep(5 * time.Second)
+		s := h.ds[1].p.Stats()
+		if s.Present != 2 || !strings.Contains(s.Advice, "link 1 does not reach 1") || !strings.Contains(s.Advice, "link 2 does not reach 3") {
+			t.Errorf("%s: %s", s.Summary(), s.Advice)
+		}
+	})
+}
+
+func TestOneLinkIsListed(t *testing.T) {
+	p := open(t, configs(t, 1, unicast))[0]
+	if got := p.Stats().Links; len(got) != 1 || got[0].Link != 1 || got[0].Address != p.Info().Local || !got[0].Data || got[0].Trouble != "" {
+		t.Errorf("%+v", got)
+	}
+}
+
+func TestWrongLinks(t *testing.T) {
+	at := netip.MustParseAddrPort
+	for field, change := range map[string]func(*evs.Config){
+		"Links: 9 links are too many": func(c *evs.Config) { c.Links = slices.Repeat(c.Links, evs.MaxLinks) },
+		"Network: it has only one":    func(c *evs.Config) { c.Network = struct{ evs.Network }{} },
+		"KeyFile: missing":            func(c *evs.Config) { c.Links[0].Bind = at("192.0.2.7:0") },
+		"Links[0].BindName":           func(c *evs.Config) { c.Links[0].BindName, c.Insecure = "127.0.0.1", true },
+		"Links":                       func(c *evs.Config) { c.Socket.Kind = evs.SocketPortable },
+	} {
+		c := evs.Config{ID: 1, Links: []evs.Link{{Bind: at("127.0.1.1:0")}}}
+		change(&c)
+		_, err := evs.New(c)
+		mustFail(t, err, fmt.Sprint("Config.", field))
+	}
+}
