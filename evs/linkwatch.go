@@ -145,9 +145,18 @@ func (p *Processor) linkState(i int, info *sock.LinkInfo) LinkState {
 
 // withLinkAdvice puts what to do about failed links before other advice.
 func (s *Stats) withLinkAdvice(other string) string {
-	var all []string
+	var all, working, missing []string
 	for _, k := range s.Links {
-		all = append(all, k.advice)
+		if all = append(all, k.advice); k.advice == "" {
+			working = append(working, fmt.Sprint(k.Link))
+		}
+	}
+	for _, o := range s.Missing() {
+		missing = append(missing, fmt.Sprint(o.ID))
+	}
+	if len(missing) > 0 && len(working) > 0 && len(working) < len(s.Links) {
+		all = append(all, fmt.Sprintf("if processor %s runs, its link %s may have failed, too, so that two hosts have no link in common: look at that cable",
+			strings.Join(missing, " or "), strings.Join(working, " and ")))
 	}
 	return strings.Join(slices.DeleteFunc(append(all, other), func(a string) bool { return a == "" }), "; ")
 }

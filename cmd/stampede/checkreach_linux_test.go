@@ -19,9 +19,10 @@ import (
 
 // reached is the output of check --reach --json.
 type reached struct {
-	Findings []doctor.Finding
-	Reach    *reach.Result
-	status   int
+	Findings   []doctor.Finding
+	Reach      *reach.Result
+	ReachLinks []*reach.Result `json:"reach_links"`
+	status     int
 }
 
 func (r *reached) bad() (found []string) {

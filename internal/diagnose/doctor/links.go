@@ -11,21 +11,24 @@ type Link struct {
 	Card Card
 }
 
-// JudgeLinks calls Judge for each link, with the link's card in place of m.Card, and then compares the
-// links with each other. A finding that holds for all links is returned once. The others name their link.
+// JudgeLinks calls Judge for each open link, with the link's card in place of m.Card, and then compares the
+// links with each other. A finding that holds for all of them is returned once. The others name their link.
 func JudgeLinks(m *Machine, links []Link, n *Need) []Finding {
-	each := make([][]Finding, len(links))
+	var each [][]Finding // of the open links
+	var numbers []int
 	for i := range links {
-		own := *m
-		own.Card = links[i].Card
-		each[i] = Judge(&own, &links[i].Socket, n)
+		if links[i].Err == nil || len(links) == 1 {
+			own := *m
+			own.Card = links[i].Card
+			each, numbers = append(each, Judge(&own, &links[i].Socket, n)), append(numbers, i+1)
+		}
 	}
 	r := &report{}
 	for i, findings := range each {
 		for _, f := range findings {
 			equal := func(other Finding) bool { return reflect.DeepEqual(f, other) }
 			if slices.ContainsFunc(each, func(others []Finding) bool { return !slices.ContainsFunc(others, equal) }) {
-				f.Link = i + 1
+				f.Link = numbers[i]
 			}
 			if i == 0 || f.Link != 0 {
 				r.all = append(r.all, f)
@@ -36,12 +39,15 @@ func JudgeLinks(m *Machine, links []Link, n *Need) []Finding {
 	return r.all
 }
 
-// links reports what the open links have in common, so that they would fail together, and how they differ.
-// Package sock does not open a link in the network of another one, so Judge has reported that.
+// links reports the links that are closed, such as one in the network of another. Of the open ones it
+// reports what they share, so that they would fail together, and how they differ.
 func (r *report) links(links []Link) {
 	const topic = "links"
 	before, pairs := len(r.all), 0
 	for i := range links {
+		if err := links[i].Err; err != nil && len(links) > 1 {
+			r.add(Bad, topic, "%v", err).Link = i + 1
+		}
 		for j := i + 1; j < len(links); j++ {
 			if links[i].Err != nil || links[j].Err != nil {
 				continue
@@ -59,6 +65,6 @@ func (r *report) links(links []Link) {
 		}
 	}
 	if pairs > 0 && len(r.all) == before {
-		r.add(Good, topic, "each open link has a network and a card of its own, and all have one MTU; check --reach shows whether they share a switch")
+		r.add(Good, topic, "each link has a network and a card of its own, and all have one MTU; check --reach shows whether they share a switch")
 	}
 }

@@ -1,0 +1,386 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"stampede/evs"
+	"stampede/internal/daemon"
+	"stampede/internal/diagnose/doctor"
+	"stampede/internal/keyfile"
+	"stampede/internal/lab"
+	"stampede/internal/proof/testenv"
+)
+
+// linked is a lab of three hosts with two links. Hosts and links are numbered from 1.
+type linked struct {
+	*lab.Lab
+	t       *testing.T
+	dir     string
+	daemons [4]*exec.Cmd
+}
+
+func newLinked(t *testing.T) *linked {
+	t.Helper()
+	needLab(t)
+	l, err := lab.NewWithLinks(t.Context(), 3, 2)
+	testenv.Must(t, err)
+	c := &linked{Lab: l, t: t, dir: t.TempDir()}
+	t.Cleanup(func() {
+		l.Close()
+		for id, cmd := range c.daemons {
+			if cmd != nil && cmd.Wait() != nil && t.Failed() {
+				t.Logf("host %d:\n%s", id, c.log(id))
+			}
+		}
+	})
+	_, err = keyfile.Create(filepath.Join(c.dir, "key"))
+	testenv.Must(t, err)
+	return c
+}
+
+func (c *linked) link(host, link int) *lab.Link { return &c.Hosts[host-1].Links[link-1] }
+func (c *linked) socket(host int) string        { return filepath.Join(c.dir, fmt.Sprint("socket", host)) }
+
+func (c *linked) log(host int) string {
+	text, _ := os.ReadFile(c.socket(host) + ".log")
+	return string(text)
+}
+
+// command returns a verb with the settings of a host.
+func (c *linked) command(host int, verb string, arg ...string) *exec.Cmd {
+	cmd := c.Hosts[host-1].Command(c.t.Context(), program(c.t).Path, append([]string{verb, "--config=", "--id", fmt.Sprint(host), "--expect", "1,2,3",
+		"--key", filepath.Join(c.dir, "key"), "--multicast", "239.192.7.1:5500",
+		"--bind", fmt.Sprintf("%v:5501,%v:5501", c.link(host, 1).IPv4, c.link(host, 2).IPv4)}, arg...)...)
+	cmd.Env = append(os.Environ(), asProgram+"=1", "STAMPEDE_DAEMON_SOCKET="+c.socket(host))
+	return cmd
+}
+
+// on runs a command of the system on a host.
+func (c *linked) on(host int, line string) {
+	c.t.Helper()
+	words := strings.Fields(line)
+	if out, err := c.Hosts[host-1].Command(c.t.Context(), words[0], words[1:]...).CombinedOutput(); err != nil {
+		c.t.Fatalf("%s: %v: %s", line, err, out)
+	}
+}
+
+// start starts the daemon of a host. By default its timeout is so long that a busy machine changes no configuration.
+func (c *linked) start(host int, arg ...string) {
+	c.t.Helper()
+	log, err := os.Create(c.socket(host) + ".log")
+	testenv.Must(c.t, err)
+	defer log.Close()
+	c.daemons[host] = c.command(host, "daemon", append([]string{"--detect", "20s"}, arg...)...)
+	c.daemons[host].Stderr = log
+	testenv.Must(c.t, c.daemons[host].Start())
+}
+
+// startAll starts all daemons, and returns the epoch of their configuration when both links work.
+func (c *linked) startAll(arg ...string) (epoch uint64) {
+	c.t.Helper()
+	for host := 1; host <= 3; host++ {
+		c.start(host, append([]string{"--start-together"}, arg...)...)
+	}
+	for host := 1; host <= 3; host++ {
+		epoch = c.await(host, "two good links", func(s *daemon.Status) bool {
+			return len(s.Links[0].Members) == 2 && len(s.Links[1].Members) == 2 && hasLinks(s, "", "", 1)
+		}).Configuration.Epoch
+	}
+	return epoch
+}
+
+// await returns the status of a host's daemon as soon as it meets a condition.
+func (c *linked) await(host int, what string, met func(*daemon.Status) bool) *daemon.Status {
+	c.t.Helper()
+	for end := time.Now().Add(2 * time.Minute); ; time.Sleep(50 * time.Millisecond) {
+		var s daemon.Status
+		err := (&remote{socket: c.socket(host)}).query(c.t.Context(), "status", &s)
+		if err == nil && met(&s) {
+			return &s
+		}
+		if time.Now().After(end) {
+			c.t.Fatalf("host %d does not come to %s: %v\n%+v", host, what, err, s)
+		}
+	}
+}
+
+// hasLinks reports whether the troubles of the two links begin with the given words, "" meaning none, and only one link has the data.
+func hasLinks(s *daemon.Status, first, second string, data int) bool {
+	for i, want := range []string{first, second} {
+		if k := &s.Links[i]; !strings.HasPrefix(k.Trouble, want) || (k.Trouble == "") != (want == "") || k.Data != (i+1 == data) {
+			return false
+		}
+	}
+	return true
+}
+
+func (c *linked) awaitLinks(host int, first, second string, data int) {
+	c.t.Helper()
+	c.await(host, fmt.Sprintf("the troubles %q and %q, with data on link %d", first, second, data), func(s *daemon.Status) bool { return hasLinks(s, first, second, data) })
+}
+
+// verb runs a verb for the daemon of a host, and returns its words with single spaces between them.
+func (c *linked) verb(host int, arg ...string) string {
+	c.t.Helper()
+	o := run(c.t, append(arg, "--socket", c.socket(host), "--timeout", "2m")...)
+	if o.status != 0 {
+		c.t.Fatalf("%s: %+v", arg, o)
+	}
+	return strings.Join(strings.Fields(o.stdout), " ")
+}
+
+// wantUnchanged checks that a message of each host reaches all, in the given configuration.
+func (c *linked) wantUnchanged(epoch uint64) {
+	c.t.Helper()
+	for host := 1; host <= 3; host++ {
+		c.verb(host, "send", "--group", "news", "--guarantee", "safe", "--wait", "hello")
+		if s := c.await(host, "an answer", func(*daemon.Status) bool { return true }); s.Configuration.Epoch != epoch {
+			c.t.Errorf("host %d is in another configuration: %+v", host, s.Configuration)
+		}
+	}
+}
+
+func wantAll(t *testing.T, text string, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(text, part) {
+			t.Errorf("no %q in %q", part, text)
+		}
+	}
+}
+
+func TestPulledCableIsShown(t *testing.T) {
+	t.Parallel()
+	c := newLinked(t)
+	epoch := c.startAll()
+	testenv.Must(t, c.link(3, 1).Unplug(t.Context()))
+	c.awaitLinks(1, "does not reach 3", "", 2)
+	c.await(1, "a silent link", func(s *daemon.Status) bool { return s.Now.Sub(s.Links[0].Members[1].LastHeard) > 2*time.Second })
+	wantAll(t, c.verb(1, "links"), "1 eth0 10.77.0.1:5501 does not reach 3", "2 eth1 10.77.1.1:5501 carries the data", " 3 silent for ", "look at the cable")
+	wantAll(t, c.verb(1, "links", "--json"), `"trouble": "does not reach 3"`, `"address": "10.77.1.3:5501"`)
+	wantAll(t, c.verb(1, "status"), "advice link 1 does not reach 3", "link 2 eth1, carries the data")
+	wantAll(t, c.verb(1, "members"), " LINKS ", " 2 of 2 ", " 1 of 2 ")
+	c.await(3, "the cause", func(s *daemon.Status) bool { return strings.Contains(s.Advice, "eth0 has no link") })
+	c.wantUnchanged(epoch)
+}
+
+// Each fault is named, the data goes where it arrives, and the configuration stays.
+func TestFaultsOfLinks(t *testing.T) {
+	testenv.Long(t)
+	noMulticast := func(link int) (cuts []lab.Cut) {
+		for _, cut := range lab.Between([]int{1}, []int{2}, []int{3}) {
+			cuts = append(cuts, lab.Cut{From: cut.From, To: cut.To, Multicast: true, Link: link})
+		}
+		return cuts
+	}
+	for name, test := range map[string]func(context.Context, *testing.T, *linked){
+		"the switch dies and comes back": func(ctx context.Context, t *testing.T, c *linked) {
+			testenv.Must(t, c.StopSwitch(ctx, 1))
+			c.awaitLinks(2, "does not reach 1, 3", "", 2)
+			testenv.Must(t, c.StartSwitch(ctx, 1))
+			c.awaitLinks(2, "", "", 1)
+		},
+		"one direction": func(ctx context.Context, t *testing.T, c *linked) {
+			testenv.Must(t, c.Cut(ctx, lab.Cut{From: 1, To: 3, Link: 1}))
+			c.awaitLinks(1, "does not reach 3", "", 2)
+			c.awaitLinks(3, "does not reach 1", "", 1)
+			c.awaitLinks(2, "", "", 1)
+		},
+		"loss": func(ctx context.Context, t *testing.T, c *linked) {
+			testenv.Must(t, c.link(3, 1).Loss(ctx, 5))
+			c.await(3, "loss", func(s *daemon.Status) bool { return strings.HasPrefix(s.Links[0].Trouble, "loses datagrams") })
+			c.await(1, "link 2", func(s *daemon.Status) bool { return s.Links[1].Data })
+		},
+		"one switch forgets the group": func(ctx context.Context, t *testing.T, c *linked) {
+			testenv.Must(t, c.Cut(ctx, noMulticast(1)...))
+			c.awaitLinks(1, "does not reach 2, 3", "", 2)
+		},
+		"both forget it": func(ctx context.Context, t *testing.T, c *linked) {
+			testenv.Must(t, c.Cut(ctx, noMulticast(0)...))
+		},
+		"a tunnel": func(ctx context.Context, t *testing.T, c *linked) {
+			c.on(3, "nft add table ip t ; add chain ip t in { type filter hook input priority 0 ; } ; add rule ip t in iifname eth1 ip length > 1400 drop")
+			c.awaitLinks(3, "", "loses long datagrams of 1, 2", 1)
+			c.await(3, "a warning", func(*daemon.Status) bool { return strings.Contains(c.log(3), "the same MTU") })
+		},
+		"other traffic fills the link": func(ctx context.Context, t *testing.T, c *linked) {
+			c.on(1, "tc qdisc add dev eth0 root tbf rate 200kbit burst 1600 limit 3000")
+			var noise *net.UDPConn
+			var err error
+			entered := c.Hosts[0].Enter(func() { noise, err = net.ListenUDP("udp4", nil) })
+			testenv.Must(t, cmp.Or(entered, err))
+			t.Cleanup(func() { noise.Close() })
+			go func() {
+				for ; ctx.Err() == nil; time.Sleep(2 * time.Millisecond) {
+					for range 8 {
+						noise.WriteToUDPAddrPort(make([]byte, 32), netip.AddrPortFrom(c.link(2, 1).IPv4, 9))
+					}
+				}
+			}()
+			c.await(1, "link 2", func(s *daemon.Status) bool { return s.Links[0].Trouble != "" && s.Links[1].Data })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newLinked(t)
+			epoch := c.startAll()
+			test(t.Context(), t, c)
+			c.wantUnchanged(epoch)
+		})
+	}
+}
+
+// A host that stands still, or whose kernel drops datagrams, does not blame a link.
+func TestSlowHostKeepsItsLinks(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	c := newLinked(t)
+	epoch := c.startAll("--receive-buffer", "16384", "--gro", "off")
+	send := program(t, "send", "--group", "news", "--lines", "--socket", c.socket(1))
+	lines, err := send.StdinPipe()
+	testenv.Must(t, cmp.Or(err, send.Start()))
+	for range 3 {
+		testenv.Must(t, c.daemons[3].Process.Signal(syscall.SIGSTOP))
+		lines.Write([]byte(strings.Repeat(strings.Repeat("x", 999)+"\n", 50)))
+		time.Sleep(400 * time.Millisecond)
+		testenv.Must(t, c.daemons[3].Process.Signal(syscall.SIGCONT))
+		c.wantUnchanged(epoch)
+	}
+	lines.Close()
+	testenv.Must(t, send.Wait())
+	c.await(3, "dropped datagrams", func(*daemon.Status) bool { return c.verb(3, "stats", "sock_overruns") != "sock_overruns 0" })
+	for host := 1; host <= 3; host++ {
+		c.awaitLinks(host, "", "", 1)
+		if log := c.log(host); strings.Contains(log, "a link has failed") { // a link that was left is avoided for 10 s, and logged
+			t.Errorf("host %d has blamed a link", host)
+		}
+	}
+}
+
+func TestHostsWithoutCommonLink(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	c := newLinked(t)
+	c.startAll("--detect", "3s")
+	testenv.Must(t, cmp.Or(c.link(2, 1).Unplug(t.Context()), c.link(3, 2).Unplug(t.Context())))
+	c.await(1, "a configuration of two, and advice about both cables", func(s *daemon.Status) bool {
+		has := func(first, second string) bool {
+			return strings.Contains(s.Advice, first) && strings.Contains(s.Advice, second)
+		}
+		return s.Present == 2 && (has("link 1 does not reach 2", "processor 3 runs, its link 2") || has("link 2 does not reach 3", "processor 2 runs, its link 1"))
+	})
+	c.await(3, "advice about both cables", func(s *daemon.Status) bool {
+		return strings.Contains(s.Advice, "eth1 has no link") && strings.Contains(s.Advice, "2 runs, its link 1")
+	})
+}
+
+func TestClusterIsOperatedWhileALinkIsDead(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	c := newLinked(t)
+	c.startAll("--detect", "3s")
+	testenv.Must(t, c.StopSwitch(t.Context(), 1))
+	awaitMembers := func(host int, ids ...evs.ProcessorID) *daemon.Status {
+		t.Helper()
+		return c.await(host, fmt.Sprint("members ", ids), func(s *daemon.Status) bool {
+			return slices.EqualFunc(s.Configuration.Members, ids, func(m evs.Member, id evs.ProcessorID) bool { return m.ID == id })
+		})
+	}
+	id, err := keyfile.Create(filepath.Join(c.dir, "new"))
+	testenv.Must(t, err)
+	old, errOld := os.ReadFile(filepath.Join(c.dir, "key"))
+	added, errNew := os.ReadFile(filepath.Join(c.dir, "new"))
+	testenv.Must(t, cmp.Or(errOld, errNew, os.WriteFile(filepath.Join(c.dir, "key"), append(old, added...), 0o600)))
+	for host := 1; host <= 3; host++ {
+		c.verb(host, "keys", "add")
+	}
+	c.verb(1, "keys", "use", id.String())
+	c.await(2, "the new key", func(s *daemon.Status) bool { return s.Network.Key == id.String() })
+	c.verb(3, "leave")
+	c.daemons[3].Wait()
+	awaitMembers(1, 1, 2)
+	c.start(3, "--detect", "3s")
+	sequencer := int(c.await(3, "a sequencer of all", func(s *daemon.Status) bool { return s.Present == 3 && s.Configuration.Sequencer != 0 }).Configuration.Sequencer)
+	testenv.Must(t, c.daemons[sequencer].Process.Kill())
+	others := slices.DeleteFunc([]evs.ProcessorID{1, 2, 3}, func(id evs.ProcessorID) bool { return int(id) == sequencer })
+	for _, id := range others {
+		awaitMembers(int(id), others...)
+		c.verb(int(id), "send", "--group", "news", "--guarantee", "safe", "--wait", "hello")
+	}
+}
+
+// findings returns the findings of one grade about a topic, each after the number of its link.
+func findings(r *reached, topic string, g doctor.Grade) (text string) {
+	for _, f := range r.Findings {
+		if f.Topic == topic && f.Grade == g {
+			text += fmt.Sprintf("%d: %s\n", f.Link, f.Found)
+		}
+	}
+	return text
+}
+
+func TestCheckExaminesEachLink(t *testing.T) {
+	t.Parallel()
+	c := newLinked(t)
+	c.on(1, "ip address add 10.77.0.99/24 dev eth1")
+	c.on(1, "ip address add 10.77.2.1/24 dev eth0")
+	c.on(2, "ip link set eth1 mtu 1400")
+	testenv.Must(t, c.link(3, 2).Down(t.Context()))
+	for _, x := range []struct {
+		host  int
+		arg   string
+		topic string
+		grade doctor.Grade
+		found string
+	}{
+		{1, "", "links", doctor.Good, "0: each link has"},
+		{1, "", "multicast", doctor.Good, "2: joined"},
+		{1, "--bind 10.77.0.1:5501,10.77.0.99:5501", "links", doctor.Bad, "network"},
+		{1, "--bind 10.77.0.1:5501,10.77.2.1:5501 --multicast 239.192.7.1:5500,239.192.7.2:5500", "links", doctor.Better, "both go through eth0"},
+		{2, "", "links", doctor.Better, "link 2 (eth1) of 1400"},
+		{3, "", "links", doctor.Bad, "eth1 is down"},
+	} {
+		out, _ := c.command(x.host, "check", strings.Fields("--json "+x.arg)...).Output()
+		var r reached
+		testenv.Must(t, json.Unmarshal(out, &r))
+		if !strings.Contains(findings(&r, x.topic, x.grade), x.found) {
+			t.Errorf("%+v: %s", x, out)
+		}
+	}
+}
+
+func TestCheckReachTestsEachLink(t *testing.T) {
+	t.Parallel()
+	c := newLinked(t)
+	c.start(1) // a daemon takes part on both links
+	c.await(1, "an answer", func(*daemon.Status) bool { return true })
+	for _, r := range reachAll(t, []*exec.Cmd{c.command(2, "check", "--reach", "--json", "--for", "1m"), c.command(3, "check", "--reach", "--json", "--for", "1m")}) {
+		wantAll(t, findings(&r, "reach", doctor.Good)+findings(&r, "reach", doctor.Better), "1: ", "2: ")
+		if r.bad() != nil || len(r.ReachLinks) != 2 || len(r.ReachLinks[1].Links) != 6 || r.ReachLinks[1].Hosts[1].Address.Addr() != c.link(1, 2).IPv4 {
+			t.Errorf("%+v", r)
+		}
+	}
+	testenv.Must(t, cmp.Or(c.link(3, 1).PlugInto(t.Context(), 2), c.link(3, 2).PlugInto(t.Context(), 1)))
+	for end := time.Now().Add(2 * time.Minute); ; { // on a busy machine, a test may end before the daemon has answered
+		r := reachAll(t, []*exec.Cmd{c.command(3, "check", "--reach", "--json", "--for", "1s")})[0]
+		if strings.Contains(findings(&r, "reach", doctor.Better), "the cables of a host are crossed") {
+			break
+		}
+		if time.Now().After(end) {
+			t.Fatalf("crossed cables: %+v", r)
+		}
+	}
+}
