@@ -1,7 +1,6 @@
 /* libcfg. */
 #include <corosync/cfg.h>
 
-#include <arpa/inet.h>
 #include <stdio.h>
 #include <sys/param.h>
 
@@ -32,7 +31,7 @@ EXPORT cs_error_t corosync_cfg_initialize(corosync_cfg_handle_t *handle, const c
 	return service_open(handle, &libcfg, ABI_LIBRARY_CFG, callbacks, sizeof *callbacks, NULL);
 }
 
-EXPORT cs_error_t corosync_cfg_finalize(corosync_cfg_handle_t handle) { return service_close(handle); }
+EXPORT cs_error_t corosync_cfg_finalize(corosync_cfg_handle_t handle) { return handle_close(handle); }
 EXPORT cs_error_t corosync_cfg_fd_get(corosync_cfg_handle_t handle, int32_t *fd) { return service_fd(handle, fd); }
 EXPORT cs_error_t corosync_cfg_dispatch(corosync_cfg_handle_t handle, cs_dispatch_flags_t mode) { return service_dispatch(handle, mode); }
 EXPORT cs_error_t corosync_cfg_local_get(corosync_cfg_handle_t handle, unsigned *nodeid) { return service_get_word(handle, ABI_CALL_NODE_ID, nodeid); }
@@ -62,15 +61,13 @@ EXPORT cs_error_t corosync_cfg_kill_node(corosync_cfg_handle_t handle, unsigned 
 	return CALL(handle, NULL, ABI_CALL_CFG_KILL, WORDS(nodeid), .data = {piece(reason, strlen(reason))});
 }
 
-static size_t address_cnt(const struct record *a) { return MIN(a->word_cnt, a->data_len / ADDRESS_BYTES); }
-
 EXPORT cs_error_t corosync_cfg_get_node_addrs(corosync_cfg_handle_t handle, unsigned nodeid, size_t max, int *cnt, corosync_cfg_node_address_t *addresses)
 {
 	ANSWER(a);
 	cs_error_t err = cnt != NULL && (addresses != NULL || max == 0) ? CALL(handle, &a, ABI_CALL_CFG_ADDRESSES, WORDS(nodeid)) : CS_ERR_INVALID_PARAM;
 	if (err != CS_OK)
 		return err;
-	*cnt = (int)MIN(address_cnt(&a), max);
+	*cnt = (int)MIN(MIN(a.word_cnt, a.data_len / ADDRESS_BYTES), max);
 	for (int i = 0; i < *cnt; i++) {
 		struct sockaddr_in v4 = {.sin_family = AF_INET};
 		struct sockaddr_in6 v6 = {.sin6_family = AF_INET6};
@@ -118,21 +115,25 @@ static void free_texts(char **texts, size_t cnt)
 	free(texts);
 }
 
-/* The status of a link tells only that it is configured. corosync_cfg_node_status_get tells which hosts it reaches. */
+/* The name of a link is its number and address. Only corosync_cfg_node_status_get tells which hosts it reaches. */
 EXPORT cs_error_t corosync_cfg_ring_status_get(corosync_cfg_handle_t handle, char ***names, char ***status, unsigned *cnt)
 {
-	ANSWER(a);
-	cs_error_t err = names != NULL && status != NULL && cnt != NULL ? CALL(handle, &a, ABI_CALL_CFG_ADDRESSES, WORDS(0)) : CS_ERR_INVALID_PARAM;
-	if (err != CS_OK)
+	unsigned self;
+	struct corosync_cfg_node_status_v1 node;
+	cs_error_t err = names != NULL && status != NULL && cnt != NULL ? corosync_cfg_local_get(handle, &self) : CS_ERR_INVALID_PARAM;
+	if (err != CS_OK || (err = corosync_cfg_node_status_get(handle, self, CFG_NODE_STATUS_V1, &node)) != CS_OK)
 		return err;
-	*cnt = (unsigned)address_cnt(&a);
-	*names = calloc(*cnt + 1, sizeof **names);
-	*status = calloc(*cnt + 1, sizeof **status);
+	*cnt = 0;
+	*names = calloc(CFG_MAX_LINKS, sizeof **names);
+	*status = calloc(CFG_MAX_LINKS, sizeof **status);
 	bool complete = *names != NULL && *status != NULL;
-	for (unsigned i = 0; complete && i < *cnt; i++) {
-		char name[INET6_ADDRSTRLEN];
-		inet_ntop(word(&a, i) == 4 ? AF_INET : AF_INET6, a.data + i * ADDRESS_BYTES, name, sizeof name);
-		complete = ((*names)[i] = strdup(name)) != NULL && ((*status)[i] = strdup("configured")) != NULL;
+	for (int i = 0; complete && i < CFG_MAX_LINKS; i++) {
+		if (!node.link_status[i].enabled)
+			continue;
+		char name[CFG_MAX_HOST_LEN + 16];
+		snprintf(name, sizeof name, "%d %s", i, node.link_status[i].src_ipaddr);
+		complete = ((*names)[*cnt] = strdup(name)) != NULL && ((*status)[*cnt] = strdup("enabled")) != NULL;
+		++*cnt;
 	}
 	if (!complete) {
 		free_texts(*names, *cnt);

@@ -139,7 +139,19 @@ EXPORT cs_error_t cpg_initialize(cpg_handle_t *handle, cpg_callbacks_t *callback
 	return service_open(handle, &libcpg, ABI_LIBRARY_CPG, &v1, sizeof v1, NULL);
 }
 
-EXPORT cs_error_t cpg_finalize(cpg_handle_t handle) { return service_close(handle); }
+/* Of the five libraries, only this one reports here that the daemon has ended. */
+EXPORT cs_error_t cpg_finalize(cpg_handle_t handle)
+{
+	struct call c;
+	cs_error_t state = CS_OK;
+	if (call_begin(&c, handle)) {
+		state = connection_check(&c.client->conn);
+		call_end(&c);
+	}
+	cs_error_t err = handle_close(handle);
+	return err == CS_OK ? state : err;
+}
+
 EXPORT cs_error_t cpg_fd_get(cpg_handle_t handle, int *fd) { return service_fd(handle, fd); }
 EXPORT cs_error_t cpg_dispatch(cpg_handle_t handle, cs_dispatch_flags_t mode) { return service_dispatch(handle, mode); }
 EXPORT cs_error_t cpg_context_get(cpg_handle_t handle, void **context) { return service_context(handle, context); }

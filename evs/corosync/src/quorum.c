@@ -73,7 +73,7 @@ EXPORT cs_error_t quorum_model_initialize(quorum_handle_t *handle, quorum_model_
 	if (err == CS_OK)
 		*type = word(&a, 1);
 	else
-		service_close(*handle);
+		handle_close(*handle);
 	return err;
 }
 
@@ -83,7 +83,7 @@ EXPORT cs_error_t quorum_initialize(quorum_handle_t *handle, quorum_callbacks_t 
 	return quorum_model_initialize(handle, v0.model, (quorum_model_data_t *)&v0, type, NULL);
 }
 
-EXPORT cs_error_t quorum_finalize(quorum_handle_t handle) { return service_close(handle); }
+EXPORT cs_error_t quorum_finalize(quorum_handle_t handle) { return handle_close(handle); }
 EXPORT cs_error_t quorum_fd_get(quorum_handle_t handle, int *fd) { return service_fd(handle, fd); }
 EXPORT cs_error_t quorum_dispatch(quorum_handle_t handle, cs_dispatch_flags_t mode) { return service_dispatch(handle, mode); }
 EXPORT cs_error_t quorum_context_get(quorum_handle_t handle, const void **context) { return service_context(handle, context); }

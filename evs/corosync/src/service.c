@@ -108,18 +108,6 @@ cs_error_t service_open(uint64_t *handle, const struct library *l, unsigned serv
 	return err;
 }
 
-cs_error_t service_close(uint64_t handle)
-{
-	struct call c;
-	cs_error_t state = CS_OK;
-	if (call_begin(&c, handle)) {
-		state = connection_check(&c.client->conn);
-		call_end(&c);
-	}
-	cs_error_t err = handle_close(handle);
-	return err == CS_OK ? state : err;
-}
-
 cs_error_t service_dispatch(uint64_t handle, cs_dispatch_flags_t mode)
 {
 	cs_error_t err = dispatch(handle, mode);

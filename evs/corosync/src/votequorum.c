@@ -39,7 +39,7 @@ EXPORT cs_error_t votequorum_initialize(votequorum_handle_t *handle, votequorum_
 	return service_open(handle, &libvotequorum, ABI_LIBRARY_VOTEQUORUM, callbacks, sizeof *callbacks, NULL);
 }
 
-EXPORT cs_error_t votequorum_finalize(votequorum_handle_t handle) { return service_close(handle); }
+EXPORT cs_error_t votequorum_finalize(votequorum_handle_t handle) { return handle_close(handle); }
 EXPORT cs_error_t votequorum_fd_get(votequorum_handle_t handle, int *fd) { return service_fd(handle, fd); }
 EXPORT cs_error_t votequorum_dispatch(votequorum_handle_t handle, cs_dispatch_flags_t mode) { return service_dispatch(handle, mode); }
 EXPORT cs_error_t votequorum_context_get(votequorum_handle_t handle, void **context) { return service_context(handle, context); }

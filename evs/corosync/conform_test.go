@@ -1,0 +1,54 @@
+package corosync
+
+import (
+	"testing"
+
+	"stampede/internal/proof/testenv"
+)
+
+// suites gives the cluster that each suite of the conformance test needs.
+var suites = map[string]shape{
+	"one":    {1, 1, "two_node: 0"},
+	"two":    {2, 2, "two_node: 1"},
+	"device": {1, 2, "device {\n\t\tmodel: net\n\t\tvotes: 1\n\t\ttimeout: 600000\n\t}"},
+	"three":  {3, 3, "two_node: 0"},
+	"users":  {3, 3, "two_node: 0"},
+}
+
+func conformAll(t *testing.T, newLayer func(*testing.T) layer) {
+	testenv.Long(t)
+	testenv.NeedRoot(t)
+	t.Parallel()
+	for suite, s := range suites {
+		t.Run(suite, func(t *testing.T) {
+			t.Parallel()
+			l, program := newLayer(t), conform(t, asan)
+			newCluster(t, l, s).run(program, suite)
+		})
+	}
+}
+
+func TestConformance(t *testing.T) {
+	conformAll(t, func(t *testing.T) layer { return stampede(t, asan) })
+}
+
+// The same binary passes on Corosync, so it tests the behaviour of the original.
+func TestConformanceOfCorosync(t *testing.T) { conformAll(t, original) }
+
+// Programs that are killed, stopped or wrong, or call from several threads, harm nobody.
+func TestHarm(t *testing.T) {
+	testenv.Long(t)
+	testenv.NeedRoot(t)
+	t.Parallel()
+	for _, sanitize := range []string{asan, tsan} {
+		t.Run(sanitize, func(t *testing.T) {
+			t.Parallel()
+			l, program := stampede(t, sanitize), conform(t, sanitize)
+			c := newCluster(t, l, shape{1, 1, ""})
+			c.run(program, "threads")
+			if sanitize == asan {
+				c.run(program, "harm")
+			}
+		})
+	}
+}

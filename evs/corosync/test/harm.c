@@ -1,0 +1,154 @@
+/* Programs that are killed, stopped or wrong harm nobody. This suite is for Stampede alone. */
+#include "conform.h"
+
+#include <sys/time.h>
+
+static size_t flood_bytes;
+
+/* flood sends until a timer of its own processor time kills the process, which may be in the middle of a message. */
+static void flood(void)
+{
+	cpg_handle_t h;
+	uint8_t *message = pattern(flood_bytes);
+	OK(cpg_initialize(&h, NULL));
+	OK(cpg_join(h, group("harm")));
+	OK(send_bytes(h, message, flood_bytes));
+	await_parent();
+	setitimer(ITIMER_PROF, &(struct itimerval){.it_value = {0, 3000}}, NULL);
+	for (;;)
+		OK(send_bytes(h, message, flood_bytes));
+}
+
+ROW(harm, killed_while_sending)
+{
+	struct trace t;
+	join_alone(&t, "harm");
+	for (flood_bytes = 1000; flood_bytes <= 10000000; flood_bytes *= 100) {
+		int status;
+		pid_t child = spawn(flood);
+		kill(child, SIGCONT);
+		EXPECT(&t, "harm(4) [1 1c] -[] +[1c/join]");
+		EXPECT(&t, "1c says %zu bytes", flood_bytes);
+		const char *line;
+		while ((line = trace_next(&t))[0] == '1')
+			TEXT(line, "1c says %zu bytes", flood_bytes);
+		TEXT(line, "harm(4) [1] -[1c/procdown] +[]");
+		CHECK(waitpid(child, &status, 0) == child && WTERMSIG(status) == SIGPROF);
+	}
+	OK(cpg_finalize(t.handle));
+}
+
+enum { MESSAGE_BYTES = 1000000, MESSAGES = 12 }; /* more than a ring holds */
+
+static void sleep_and_catch_up(void)
+{
+	struct trace t;
+	open_cpg(&t, 0);
+	OK(cpg_join(t.handle, group("sleep")));
+	trace_next(&t);
+	await_parent();
+	for (int i = 0; i < MESSAGES; i++)
+		EXPECT(&t, "1 says %d bytes", MESSAGE_BYTES);
+	OK(cpg_finalize(t.handle));
+}
+
+ROW(harm, stopped_member)
+{
+	struct trace t;
+	join_alone(&t, "sleep");
+	pid_t child = spawn(sleep_and_catch_up);
+	EXPECT(&t, "sleep(5) [1 1c] -[] +[1c/join]");
+	uint8_t *message = pattern(MESSAGE_BYTES);
+	for (int i = 0; i < MESSAGES; i++) {
+		OK(send_bytes(t.handle, message, MESSAGE_BYTES));
+		EXPECT(&t, "1 says %d bytes", MESSAGE_BYTES);
+	}
+	free(message);
+	resume(child);
+	EXPECT(&t, "sleep(5) [1] -[1c/procdown] +[]");
+	OK(cpg_finalize(t.handle));
+}
+
+static void stay_in_a_shutdown(void)
+{
+	struct trace t;
+	open_cfg(&t);
+	OK(corosync_cfg_trackstart(t.handle, 0));
+	await_parent();
+}
+
+/* A program that does not reply has not agreed. */
+ROW(harm, stopped_before_a_shutdown)
+{
+	corosync_cfg_handle_t h;
+	pid_t child = spawn(stay_in_a_shutdown);
+	OK(corosync_cfg_initialize(&h, NULL));
+	RETURNS(corosync_cfg_try_shutdown(h, COROSYNC_CFG_SHUTDOWN_FLAG_REQUEST), CS_ERR_BUSY);
+	kill_child(child);
+	OK(corosync_cfg_finalize(h));
+}
+
+static struct trace parent;
+
+static void use_handle_of_parent(void) { EQUAL(send_bytes(parent.handle, "x", 1), CS_ERR_BAD_HANDLE); }
+
+static cmap_handle_t keys;
+
+static void exit_normally(void) { exit(0); }
+
+ROW(harm, children)
+{
+	join_alone(&parent, "parent");
+	OK(cmap_initialize(&keys));
+	resume(spawn(use_handle_of_parent));
+	resume(spawn(exit_normally));
+	send_text(parent.handle, "still here");
+	EXPECT(&parent, "1 says still here");
+	OK(cmap_set_uint8(keys, "still.here", 1));
+	OK(cmap_finalize(keys));
+	OK(cpg_finalize(parent.handle));
+}
+
+#define INVALID(call) EQUAL(call, CS_ERR_INVALID_PARAM)
+
+ROW(harm, invalid_arguments)
+{
+	struct trace t, map, votes, cfg;
+	join_alone(&t, "invalid");
+	INVALID(cpg_initialize(NULL, NULL));
+	INVALID(cpg_join(t.handle, NULL));
+	INVALID(cpg_fd_get(t.handle, NULL));
+	INVALID(cpg_local_get(t.handle, NULL));
+	INVALID(cpg_context_get(t.handle, NULL));
+	INVALID(cpg_membership_get(t.handle, NULL, &(struct cpg_address){0}, &(int){0}));
+	INVALID(cpg_mcast_joined(t.handle, CPG_TYPE_AGREED, NULL, 1));
+	INVALID(send_bytes(t.handle, NULL, 1));
+	EQUAL(send_bytes(t.handle, "", 1 << 30), CS_ERR_TOO_BIG);
+	EQUAL(cpg_mcast_joined(t.handle, CPG_TYPE_AGREED, (struct iovec[]){{"x", 1}, {"x", SIZE_MAX}}, 2), CS_ERR_TOO_BIG);
+	send_text(t.handle, "unharmed");
+	EXPECT(&t, "1 says unharmed");
+	OK(cpg_finalize(t.handle));
+
+	open_cmap(&map);
+	INVALID(cmap_get_uint8(map.handle, NULL, &(uint8_t){0}));
+	INVALID(cmap_set_string(map.handle, "key", NULL));
+	INVALID(cmap_set(map.handle, "key", "", SIZE_MAX, CMAP_VALUETYPE_BINARY));
+	INVALID(cmap_track_add(map.handle, "key", CMAP_TRACK_ADD, NULL, NULL, &(cmap_track_handle_t){0}));
+	cmap_iter_handle_t it;
+	OK(cmap_iter_init(map.handle, NULL, &it));
+	EQUAL(cmap_track_delete(map.handle, it), CS_ERR_BAD_HANDLE);
+	EQUAL(cmap_iter_finalize(0, it), CS_ERR_BAD_HANDLE);
+	OK(cmap_finalize(map.handle));
+
+	open_votequorum(&votes);
+	INVALID(votequorum_getinfo(votes.handle, 0, NULL));
+	INVALID(votequorum_qdevice_register(votes.handle, NULL));
+	INVALID(votequorum_qdevice_update(votes.handle, "", "new"));
+	OK(votequorum_finalize(votes.handle));
+
+	open_cfg(&cfg);
+	INVALID(corosync_cfg_kill_node(cfg.handle, 1, NULL));
+	INVALID(corosync_cfg_node_status_get(cfg.handle, 1, (corosync_cfg_node_status_version_t)2, &(struct corosync_cfg_node_status_v1){0}));
+	INVALID(corosync_cfg_try_shutdown(cfg.handle, (corosync_cfg_shutdown_flags_t)3));
+	OK(corosync_cfg_finalize(cfg.handle));
+}
