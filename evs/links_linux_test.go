@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -235,5 +236,36 @@ func TestProcessorFollowsItsLinks(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// The queue of a switch port stops, so that the first link of a host accepts nothing.
+func TestStuckPortLosesNothing(t *testing.T) {
+	testenv.Long(t)
+	testenv.NeedCommand(t, "tc")
+	t.Parallel()
+	l, r := newLinkLab(t), linkRun{ip: 4, transport: multicast}
+	ps := r.open(t, l)
+	awaitLinks(t, ps, 1, false)
+	r.transmit(t, ps, func() {
+		must(t, l.Hosts[0].Command(t.Context(), "tc", strings.Fields("qdisc add dev eth0 root tbf rate 8bit burst 2kb limit 16mb")...).Run())
+	})
+}
+
+func TestClusterWorksWithWrongCables(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	for name, switches := range map[string][3][2]int{"crossed": {{2, 1}, {1, 2}, {1, 2}}, "one switch": {{1, 1}, {1, 1}, {1, 1}}} {
+		for _, tr := range []transport{multicast, unicast} {
+			t.Run(name+" "+string(tr), func(t *testing.T) {
+				l, r := newLinkLab(t), linkRun{ip: 4, transport: tr, sealed: true}
+				for i := range l.Hosts {
+					h := &l.Hosts[i]
+					must(t, errors.Join(h.Links[0].PlugInto(t.Context(), switches[i][0]), h.Links[1].PlugInto(t.Context(), switches[i][1]),
+						h.Command(t.Context(), "sh", "-c", "echo 2 > /proc/sys/net/ipv4/conf/all/rp_filter").Run())) // a strict filter is inherited
+				}
+				r.transmit(t, r.open(t, l), func() {})
+			})
+		}
 	}
 }

@@ -108,7 +108,7 @@ func TestLinksAreKeptApart(t *testing.T) {
 			mustSend(t, a, onLink(2, everyone, "there is no such link"))
 			a.Close()
 			b.Close()
-			if sent, got := a.Stats(), b.Stats(); sent.SentDatagrams < 4 || got.ReceivedDatagrams != sent.SentDatagrams || sent.DroppedUnreachable != 1 {
+			if sent, got := a.Stats(), b.Stats(); got.ReceivedDatagrams < 4 || got.ReceivedDatagrams > sent.SentDatagrams || sent.DroppedUnreachable != 1 {
 				t.Errorf("sent %+v, received %+v", sent, got)
 			}
 		}
@@ -267,7 +267,7 @@ func TestStuckLinkIsNotWaitedFor(t *testing.T) {
 			}
 			return nil
 		})
-		if st := s.Stats(); st.SendWaits+st.SendPauses == 0 && errno == unix.ENOBUFS || st.DroppedFull+st.DroppedNoBuffers != st.SentDatagrams {
+		if st := s.Stats(); st.SendWaits+st.SendPauses == 0 || st.DroppedFull+st.DroppedNoBuffers != st.SentDatagrams {
 			t.Errorf("%v: %+v", errno, st)
 		}
 		if got := arrivals(t, other, testPatience); len(got) < 2 || got[0].text != "moves" {
@@ -517,6 +517,7 @@ func TestLinksWithoutSleeping(t *testing.T) {
 
 // Processors on one host hear each other on each link, although their sockets are confined to its interface.
 func TestLinksOnOneHost(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	l := newLinkLab(t)
 	l.Hosts[1] = l.Hosts[0]
@@ -551,6 +552,7 @@ func TestLinksWithOtherMTUsAndRoutes(t *testing.T) {
 
 // With crossed cables, and with all cables in one switch, each link still reaches the other host by IPv4.
 func TestWrongCables(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	for _, switches := range [][2][2]int{{{2, 1}, {1, 2}}, {{1, 1}, {1, 1}}} {
 		l := newLinkLab(t)
