@@ -71,7 +71,8 @@ type Input struct {
 
 // Step lets the protocol act, and returns the datagrams to send, which are valid until the next call
 // of a method. begun reports whether a configuration has begun since the last Step. From then on, a
-// network without multicast must send to MemberAddresses. The application may see the event later.
+// network without multicast must send trains for all to MemberAddresses. The application may see the
+// event later. Each train is for the one link that it names.
 func (c *Core) Step(now int64, in Input) (out *batch.SendBatch, begun bool) {
 	c.arrived = false
 	begun = c.noteConfiguration(in.Overruns) // an arrival may have begun one

@@ -26,7 +26,7 @@ const (
 	// longAbsent is the number of missing Hellos in a row after which other arrivals do not keep a path in use.
 	longAbsent = 64
 
-	// A path is lossy if it has lost lossyHellos of the last lossWindow, plus twice as many as the best other one.
+	// A path is lossy if it has lost lossyHellos of the last lossWindow, plus three times as many as the best other one.
 	lossyHellos, lossWindow = 10, 256
 	// One of padEvery Hellos is as long as a full datagram. A path is short if it has lost shortHellos of those in a row.
 	padEvery, shortHellos = 32, 4
@@ -58,7 +58,7 @@ type path struct {
 // noteHello notes that a Hello has arrived that is newer than all before it on the path.
 func (x *path) noteHello(number uint64) {
 	if x.newest == 0 || x.fault == Silent { // an outage is not loss
-		x.newest = number - 1
+		x.newest, x.fault = number-1, min(x.fault, Recovering)
 	}
 	for n := number - min(number-x.newest-1, lossWindow-1); n != number; n++ {
 		if n%padEvery == 0 {
@@ -71,7 +71,7 @@ func (x *path) noteHello(number uint64) {
 		x.lostPadded = 0
 	}
 	x.lost[number%lossWindow/64] &^= 1 << (number % 64)
-	x.newest, x.missed, x.overdue = number, 0, 0
+	x.newest, x.missed, x.overdue, x.doubted = number, 0, 0, false
 }
 
 // losses returns how many of the last lossWindow Hellos were lost.
@@ -89,14 +89,14 @@ func (x *path) isOverdue(now int64, hellos int, wait int64) bool {
 
 // sign returns the fault that a path of p shows at present. It is silent after wait ns.
 func (p *Peer) sign(now int64, x *path, wait int64) Fault {
-	if x.isOverdue(now, silentHellos, wait) || x.fault == Silent && x.missed > 0 && x.overdue > 0 {
+	if x.fault == Silent || x.isOverdue(now, silentHellos, wait) {
 		return Silent
 	}
 	if x.lostPadded >= shortHellos {
 		return Short
 	}
 	for _, y := range p.paths {
-		if y.fault < Short && !y.doubted && x.losses() >= lossyHellos+2*y.losses() {
+		if y.rank() < Short && x.losses() >= lossyHellos+3*y.losses() {
 			return Lossy
 		}
 	}
@@ -134,7 +134,7 @@ func (t *Table) judge(now int64, p *Peer) (final bool) {
 		if excused {
 			silentAfter, x.lost, x.lostPadded = excusedSilentTime, [len(x.lost)]uint64{}, 0
 		}
-		x.doubted = x.isOverdue(now, doubtHellos, doubtAfter) || x.doubted && x.overdue > 0
+		x.doubted = x.doubted || x.isOverdue(now, doubtHellos, doubtAfter)
 		// The doubt lasts until the member's list can tell whether the other direction has failed, too.
 		x.setFault(now, p.sign(now, x, silentAfter+2*slices.MinFunc(p.paths, comparePaths).later))
 	}

@@ -35,8 +35,8 @@ func (t *Table) Add(out *batch.SendBatch, w Way, to netip.AddrPort, d *batch.Dat
 	out.Trains[len(out.Trains)-1].Link = uint8(w)
 }
 
-// MarkRepairs lets those trains of order.Session take all paths that repeat something in vain so far:
-// repeated requests, and the single datagrams that answer them. First requests and new datagrams stay on
+// MarkRepairs lets some trains of order.Session take all paths: repeated requests, and single
+// retransmissions, which answer those. First requests and new datagrams stay on
 // the data's links: on a faster link they would overtake the data, which would then be requested.
 //
 // isNew reports whether a Stream datagram is sent for the first time. If it is nil, the
@@ -175,8 +175,6 @@ func (t *Table) spread(out *batch.SendBatch, train batch.Train) {
 			t.sendTo(out, train, p)
 		}
 		return
-	case w == dataWay && len(t.members) == 1:
-		return // nobody needs it
 	case w == dataWay:
 		links = t.chosen | t.extra
 	}

@@ -33,8 +33,8 @@ type Status struct {
 
 // Status returns the status of each link with regard to a peer, or nil if this processor has one
 // link. A peer that sends no Hellos, such as one in another configuration, is judged by other
-// datagrams: a path is silent after patience ns without one.
-func (t *Table) Status(now int64, p *Peer, patience int64) []Status {
+// datagrams: a path is silent after timeout ns without one.
+func (t *Table) Status(now int64, p *Peer, timeout int64) []Status {
 	if len(t.own) <= 1 {
 		return nil
 	}
@@ -47,7 +47,7 @@ func (t *Table) Status(now int64, p *Peer, patience int64) []Status {
 	for _, x := range p.paths {
 		s := Status{Address: x.Address, Fault: x.fault, Lost: float64(x.losses()) / lossWindow, Later: x.later, Heard: x.heard}
 		if !judged {
-			if s.Fault = None; now-x.heard > patience {
+			if s.Fault = None; now-x.heard > timeout {
 				s.Fault = Silent
 			}
 		}

@@ -47,9 +47,6 @@ type Peer struct {
 // Address returns the address by which the protocol knows p. p must have a path.
 func (p *Peer) Address() netip.AddrPort { return p.paths[0].Address }
 
-// Paths returns the number of confirmed paths.
-func (p *Peer) Paths() int { return len(p.paths) }
-
 // Has reports whether p is confirmed at an address, on any link.
 func (p *Peer) Has(a netip.AddrPort) bool {
 	return slices.ContainsFunc(p.paths, func(x *path) bool { return x.Address == a })
@@ -172,7 +169,8 @@ func (t *Table) Confirm(now int64, p *Peer, at Place) {
 	}
 }
 
-// SetAddresses notes the addresses in a peer's Join. If a link has a new address, the paths to its old one end.
+// SetAddresses notes the addresses in a peer's Join. If a link has a new address, the paths to its old one
+// end, but the peer keeps at least one path.
 func (t *Table) SetAddresses(p *Peer, list []netip.AddrPort) {
 	t.several = t.several || len(list) > 1
 	if len(list) != len(p.addresses) {
@@ -184,9 +182,11 @@ func (t *Table) SetAddresses(p *Peer, list []netip.AddrPort) {
 			continue
 		}
 		p.addresses[i] = a
-		if ends := func(x *path) bool { return withoutZone(x.Address) == old }; slices.ContainsFunc(p.paths, func(x *path) bool { return !ends(x) }) {
-			t.release(p, ends)
-			p.paths, t.stale, t.last = slices.DeleteFunc(p.paths, ends), true, source{}
+		for k := len(p.paths) - 1; k >= 0 && len(p.paths) > 1; k-- {
+			if x := p.paths[k]; withoutZone(x.Address) == old {
+				t.release(p, x)
+				p.paths, t.stale, t.last = slices.Delete(p.paths, k, k+1), true, source{}
+			}
 		}
 	}
 }
@@ -194,20 +194,18 @@ func (t *Table) SetAddresses(p *Peer, list []netip.AddrPort) {
 // Forget notes that a peer has restarted or is forgotten, and returns its addresses. The paths of a
 // member stay in use until the configuration ends.
 func (t *Table) Forget(p *Peer) (addresses []netip.AddrPort) {
-	t.release(p, func(*path) bool { return true })
 	p.copiesUntil = 0
 	for _, x := range p.paths {
+		t.release(p, x)
 		addresses = append(addresses, x.Address)
 	}
 	return addresses
 }
 
-// release removes the addresses of some paths of p from t.peers, unless other peers have taken them over.
-func (t *Table) release(p *Peer, which func(*path) bool) {
-	for _, x := range p.paths {
-		if which(x) && t.peers[x.Address] == p {
-			delete(t.peers, x.Address)
-		}
+// release removes the address of a path from t.peers, unless another peer has taken it over.
+func (t *Table) release(p *Peer, x *path) {
+	if t.peers[x.Address] == p {
+		delete(t.peers, x.Address)
 	}
 }
 
@@ -275,11 +273,9 @@ func (t *Table) IsMember(a netip.AddrPort) bool {
 	return ok
 }
 
-// HasCopies reports whether the member that claims an address may send one datagram on several paths.
+// HasCopies reports whether datagrams from an address may be copies of those on another path.
 func (t *Table) HasCopies(a netip.AddrPort) bool {
-	return t.several && slices.ContainsFunc(t.members, func(p *Peer) bool {
-		return p != nil && (len(p.paths) > 1 || len(p.addresses) > 1) && (p.Has(a) || p.Claims(a))
-	})
+	return t.several && (t.IsMember(a) || slices.ContainsFunc(t.members, func(p *Peer) bool { return p != nil && p.Claims(a) }))
 }
 
 // Hear notes a membership datagram of a peer, and reports whether it has come on a confirmed path.
@@ -297,7 +293,7 @@ func (t *Table) hear(now int64, x *path, cast batch.Cast) {
 	}
 	x.heard, t.heard[x.Link] = now, now
 	if x.missed < longAbsent && (t.unicast || cast != batch.Unicast) {
-		x.overdue = 0
+		x.overdue, x.doubted = 0, false
 	}
 }
 

@@ -47,7 +47,7 @@
 //	neighbours     neighbours.go     who is there, at which address, and was heard when
 //	               suspect.go        which members have failed
 //	               forgotten.go      addresses of those that were forgotten
-//	               patience.go       members that are often silent although they are alive
+//	               timeout.go        longer timeouts for members that are often silent although they are alive
 //	               status.go         what operators are told of other processors
 //	hearing        hearing.go        the rows: who hears whom
 //	               graph.go          the sets of processors that hear each other
@@ -56,6 +56,7 @@
 //	               outsiders.go      does the set rule want another membership?
 //	               startup.go        the first configuration, and who waits for it
 //	challenges     confirm.go        is a processor alive, and at this address?
+//	               paths.go          further links of a processor, and the Hellos on them
 //	listener       listener.go       Joins and Beacons: which ones count, and what they say
 //	               flapping.go       processors that are lost and found again and again
 //	               filter.go         is unicast dropped while multicast arrives?
@@ -74,13 +75,14 @@
 //	               settings.go       members whose settings differ
 //	               profile.go        what members tell those from other configurations
 //	               recovery.go       what members fetch from each other
-//	               differ.go         members that hold different datagrams
+//	               divergence.go     members that hold different datagrams
 //	               limit.go          how many members a configuration can have
 //	               version.go        which versions of the format the others understand
 //	application    application.go    what the application sees: configurations and deliveries
 //	leaving        leave.go          leaves the cluster
 //
-// The network may lose some datagrams and let others pass. Several parts find ways around that:
+// Package links chooses among the links of a processor. On each of them, the network may lose some
+// datagrams and let others pass. Several parts find ways around that:
 //
 //	send to all what may not arrive at one   askByAll (confirm.go), wayTo (formation.go)
 //	send to one what may not arrive at all   copies.go, sendProposal (commit.go)

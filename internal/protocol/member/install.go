@@ -74,7 +74,7 @@ func (f *formation) updatePeers(now int64) {
 		if a.incarnation(p.id) == p.incarnation && a.has(p.id) {
 			if p.excluded {
 				p.excluded = false
-				p.patience.noteFalseAlarm(now)
+				p.falseAlarms.noteFalseAlarm(now)
 			}
 			p.config, p.refreshed = a.id, now
 			p.hear(now)

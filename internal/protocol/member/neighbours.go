@@ -26,12 +26,12 @@ type peer struct {
 	omittedSince int64 // time since which the set rule separates the peer from this processor (parting.go); 0 = it does not
 
 	// From datagrams that it sent itself:
-	lastHeard int64 // time at which the peer's last datagram arrived; 0 = never
-	heard     int64 // lastHeard, moved forward by this processor's pauses; 0 = the peer was lost or restarted since
-	lost      bool  // the peer was given up as failed, and has not been heard since; see flapping.go
-	excluded  bool  // a configuration was installed without the peer, although the peer did not leave
-	patience  patience
-	delay     delay
+	lastHeard   int64 // time at which the peer's last datagram arrived; 0 = never
+	heard       int64 // lastHeard, moved forward by this processor's pauses; 0 = the peer was lost or restarted since
+	lost        bool  // the peer was given up as failed, and has not been heard since; see flapping.go
+	excluded    bool  // a configuration was installed without the peer, although the peer did not leave
+	falseAlarms falseAlarms
+	delay       delay
 	troubles
 	multicast multicastState
 	filter    filterState

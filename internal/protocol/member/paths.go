@@ -98,7 +98,7 @@ func (c *copies) askForPaths(now int64) {
 // isCopy reports whether a Join that does not count has probably come on a faster path before. If
 // a forged version is the reason, no Join counts for a while, and then a Challenge corrects it.
 func (l *listener) isCopy(now int64, p *peer, j *wire.Join, from netip.AddrPort) bool {
-	return p != nil && p.confirmed && p.paths.Paths() > 1 && from == p.address && j.Incarnation == p.incarnation &&
+	return l.table.Several() && p != nil && p.confirmed && from == p.address && j.Incarnation == p.incarnation &&
 		j.Version <= p.version && now-p.renewed < l.cfg.BeaconInterval
 }
 

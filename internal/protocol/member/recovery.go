@@ -152,7 +152,7 @@ func (f *formation) sendHold(digest uint64, out *batch.SendBatch, to netip.AddrP
 
 // handleHold notes that a member holds its union. If the configuration is
 // installed already, the member has missed the Install, which is sent again.
-// The representative sends a Hold if most others hold something else (differ.go).
+// The representative sends a Hold if most others hold something else (divergence.go).
 func (m *Machine) handleHold(now int64, from wire.ProcessorID, body []byte, address netip.AddrPort) {
 	a := &m.formation.attempt
 	var h wire.Hold

@@ -29,7 +29,7 @@ func (n *neighbours) suspectMembers(now int64) (found bool) {
 			found = true
 			continue
 		}
-		limit := p.patience.limit(now, n.cfg.FailureTimeout)
+		limit := p.falseAlarms.limit(now, n.cfg.FailureTimeout)
 		if s := n.silence(p, now); s > limit {
 			found, p.lost = true, true
 			n.Counters.Suspicions++

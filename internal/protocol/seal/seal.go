@@ -233,10 +233,10 @@ func (s *Sealer) numberNonce(n uint64) []byte {
 // It believes nothing that a datagram says before the tag has proved that it is genuine.
 func (s *Sealer) Open(b []byte) ([]byte, wire.Verdict) { return s.open(b, true) }
 
-// Peek is Open without the replay window: it accepts an Ack or Nack again, and so does a later Open.
+// Peek is Open, but does not remember the counter of an Ack or Nack: a later Open still accepts it.
 func (s *Sealer) Peek(b []byte) ([]byte, wire.Verdict) { return s.open(b, false) }
 
-func (s *Sealer) open(b []byte, once bool) ([]byte, wire.Verdict) {
+func (s *Sealer) open(b []byte, remember bool) ([]byte, wire.Verdict) {
 	var h wire.Header
 	if v := wire.ReadSealed(b, &h, s.cluster); v != wire.OK {
 		return nil, v
@@ -271,8 +271,13 @@ func (s *Sealer) open(b []byte, once bool) ([]byte, wire.Verdict) {
 	}
 	if c == ack && !s.Recorded {
 		config.highest = max(config.highest, number)
+		seen := &from.opened
+		if !remember {
+			unchanged := *seen
+			seen = &unchanged
+		}
 		// A Hello on a slow link may be far behind the window. Package links checks its number instead.
-		if once && h.Kind != wire.KindHello && !from.opened.accept(number) {
+		if h.Kind != wire.KindHello && !seen.accept(number) {
 			return nil, wire.Replayed
 		}
 	}

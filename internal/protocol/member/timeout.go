@@ -12,27 +12,27 @@ package member
 // Each minute without a false alarm takes one back. The time only says when a member begins Gather.
 // There all use FailureTimeout, so that they agree on who is silent.
 
-// patience counts the false alarms about a processor.
-type patience struct {
+// falseAlarms counts the false alarms about a processor.
+type falseAlarms struct {
 	alarms int
 	last   int64 // time at which alarms was last raised or lowered
 }
 
 const (
-	severalAlarms = 3
-	mostAlarms    = 5
-	calmTime      = 60_000 * ms // time without a false alarm after which the count of false alarms falls by one
-	maxPatience   = 10_000 * ms // longest silence that false alarms can earn a member, unless FailureTimeout is longer
+	severalAlarms  = 3
+	mostAlarms     = 5
+	calmTime       = 60_000 * ms // time without a false alarm after which the count of false alarms falls by one
+	longestTimeout = 10_000 * ms // longest silence that false alarms can earn a member, unless FailureTimeout is longer
 )
 
 // noteFalseAlarm notes that the processor has come back in the same life.
-func (p *patience) noteFalseAlarm(now int64) {
+func (p *falseAlarms) noteFalseAlarm(now int64) {
 	p.calm(now)
 	p.alarms, p.last = min(p.alarms+1, mostAlarms), now
 }
 
 // calm takes back the false alarms that were long ago.
-func (p *patience) calm(now int64) {
+func (p *falseAlarms) calm(now int64) {
 	for p.alarms > 0 && now-p.last >= calmTime {
 		p.alarms--
 		p.last += calmTime
@@ -40,10 +40,10 @@ func (p *patience) calm(now int64) {
 }
 
 // limit returns how long the processor may be silent.
-func (p *patience) limit(now, failureTimeout int64) int64 {
+func (p *falseAlarms) limit(now, failureTimeout int64) int64 {
 	if p.alarms == 0 {
 		return failureTimeout
 	}
 	p.calm(now)
-	return max(failureTimeout, min(failureTimeout<<max(p.alarms-severalAlarms+1, 0), maxPatience))
+	return max(failureTimeout, min(failureTimeout<<max(p.alarms-severalAlarms+1, 0), longestTimeout))
 }
