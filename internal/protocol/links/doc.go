@@ -11,7 +11,7 @@
 //  2. A sender uses the first link that all members list, or as few links as reach them all (spread.go).
 //  3. A receiver doubts a path long before it can judge it. Then both sides use all links, and
 //     what was lost is repaired at once (hello.go).
-//  4. Membership datagrams, repeated requests and their answers take all paths (spread.go).
+//  4. Membership datagrams, repeated requests and retransmissions to all take all paths (spread.go).
 //
 // For example, the cable of link 1 is pulled while 1 sends to 2:
 //

@@ -161,7 +161,10 @@ func (t *Table) Hello(now int64, p *Peer, at Place, h *wire.Hello, seq uint64) V
 		return Misplaced
 	case h.Number <= p.hellos.newest && now-p.hellos.newestAt > numbersLife:
 		p.restartNumbers()
-	case h.Number <= x.newest || p.hellos.newest-min(h.Number, p.hellos.newest) >= lossWindow:
+	case p.hellos.newest-min(h.Number, p.hellos.newest) >= lossWindow:
+		return Old
+	case h.Number <= x.newest:
+		x.noteArrived(h.Number)
 		return Old
 	}
 	x.theirs, x.heard, t.heard[x.Link] = h.Link, now, now

@@ -67,11 +67,16 @@ func (x *path) noteHello(number uint64) {
 			x.lost[n%lossWindow/64] |= 1 << (n % 64)
 		}
 	}
+	x.noteArrived(number)
+	x.newest, x.missed, x.overdue, x.doubted = number, 0, 0, false
+}
+
+// noteArrived notes that one of the last lossWindow Hellos is not lost. Later ones may have overtaken it.
+func (x *path) noteArrived(number uint64) {
 	if number%padEvery == 0 {
 		x.lostPadded = 0
 	}
 	x.lost[number%lossWindow/64] &^= 1 << (number % 64)
-	x.newest, x.missed, x.overdue, x.doubted = number, 0, 0, false
 }
 
 // losses returns how many of the last lossWindow Hellos were lost.

@@ -36,31 +36,29 @@ func (t *Table) Add(out *batch.SendBatch, w Way, to netip.AddrPort, d *batch.Dat
 }
 
 // MarkRepairs lets some trains of order.Session take all paths: repeated requests, and single
-// retransmissions, which answer those. First requests and new datagrams stay on
-// the data's links: on a faster link they would overtake the data, which would then be requested.
+// retransmissions to all, which answer a third request. The rest stays on the data's links. On a faster
+// link it would overtake the data, which would then be requested. And if the second answer always
+// arrived, its sender would conclude that the network loses trains.
 //
 // isNew reports whether a Stream datagram is sent for the first time. If it is nil, the
 // configuration is changing, no Hellos tell which paths work, and all trains take all paths.
 func (t *Table) MarkRepairs(out *batch.SendBatch, isNew func(*wire.Header) bool) {
 	for i := range out.Trains {
 		train := &out.Trains[i]
-		if Way(train.Link) == dataWay && (isNew == nil || train.Count == 1 && t.isRepeat(out.Iov(train)[0], isNew)) {
+		if Way(train.Link) == dataWay && (isNew == nil || train.Count == 1 && t.isRepeat(out.Iov(train)[0], !train.To.IsValid(), isNew)) {
 			train.Link = uint8(repairWay)
 		}
 	}
 }
 
-// isRepeat reports whether the datagram that begins with b is a retransmission or a repeated request.
-func (t *Table) isRepeat(b []byte, isNew func(*wire.Header) bool) bool {
+// isRepeat reports whether the datagram that begins with b is a repeated request, or a retransmission to all.
+func (t *Table) isRepeat(b []byte, toAll bool, isNew func(*wire.Header) bool) bool {
 	wire.ReadHeader(b, &t.header)
-	switch t.header.Kind {
-	case wire.KindStream:
-		return !isNew(&t.header)
-	case wire.KindNack:
+	if t.header.Kind == wire.KindNack {
 		t.nack.Parse(b[wire.HeaderBytes:]) // this processor has just written it
 		return slices.ContainsFunc(t.nack.Ranges, func(r wire.Range) bool { return r.Tries > 0 })
 	}
-	return t.header.Kind == wire.KindPiece
+	return toAll && (t.header.Kind == wire.KindPiece || t.header.Kind == wire.KindStream && !isNew(&t.header))
 }
 
 // choice is where the data for all members goes.

@@ -38,10 +38,15 @@ func (t *Table) Status(now int64, p *Peer, timeout int64) []Status {
 	if len(t.own) <= 1 {
 		return nil
 	}
-	complete := len(p.paths) > 0 && len(p.paths) >= len(p.addresses)
+	expected := p.links()
+	for _, a := range p.addresses {
+		if a != closed && !p.Has(a) {
+			expected |= t.guess(a.Addr())
+		}
+	}
 	list := make([]Status, len(t.own))
 	for k := range list {
-		list[k] = Status{Fault: Silent, Absent: complete && len(p.addresses) < len(t.own)}
+		list[k] = Status{Fault: Silent, Absent: len(p.addresses) < len(t.own) && !expected.has(uint8(k))}
 	}
 	judged, data := p.isMember && p.listed != 0, t.dataPath(p)
 	for _, x := range p.paths {
