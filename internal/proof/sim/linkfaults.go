@@ -21,7 +21,7 @@ func (g *generator) linkWorld() {
 	if g.shape.Links == 0 && g.chance(30) {
 		l.networks = 3
 	}
-	g.detect = pick[time.Duration](g, 300, 300, 150) * time.Millisecond
+	g.detect = pick[time.Duration](g, 300, 300, 300, 150, 100) * time.Millisecond
 	g.delay = pick[time.Duration](g, 20, 100, 100, 500, 2000) * time.Microsecond
 	g.line("set detect %v\nset beacon %v\nset join %v\nset heartbeat %[3]v", g.detect, g.detect/2, min(g.detect/8, 20*time.Millisecond))
 	g.line("set datagram 600/1472")
@@ -30,6 +30,7 @@ func (g *generator) linkWorld() {
 	l.attach()
 	g.modes()
 	g.maybe(30, "set seal on")
+	g.maybe(20, "set poll on of ID")
 	g.line("network delay %v jitter %v", g.delay, g.delay/5)
 	g.maybe(20, "on %d network delay 1ms/5ms/10ms", 1+g.rng.IntN(l.networks))
 	g.maybe(20, "network loss 0.1%%/1%%")
@@ -39,7 +40,7 @@ func (g *generator) linkWorld() {
 	// Faults begin when all have had the time to confirm each other's links.
 	begin := time.Second
 	end := begin + pick[time.Duration](g, 1, 1, 1, 1, 1, 1, 1, 1, 2, 2, 2, 2, 2, 4, 4, 13)*time.Second // a link is used again after 10 s
-	g.length = end + 3*g.detect
+	g.length = end + max(3*g.detect, 600*time.Millisecond)
 	g.at(begin, "steady")
 	l.traffic(begin)
 	g.at(begin, "begin")
@@ -49,7 +50,7 @@ func (g *generator) linkWorld() {
 	if g.chance(50) {
 		l.changeMembers(begin, end)
 	} else {
-		g.at(g.length, "require all counts events 0 and all counts gap %v", g.detect)
+		g.at(g.length, "require all counts events 0 and all counts gap 140ms")
 	}
 	g.at(g.length, "require all together") // the faults still last
 }
