@@ -27,6 +27,7 @@ type member struct {
 	path    path // what is known of the network path from the member to this processor
 
 	// From Session.NoteLink:
+	linked    bool  // the member sends Hellos, so datagrams may take several links
 	linkLate  int64 // ns by which the link from the member is slower than the measured round trips suggest
 	linkTries uint8 // lowest wire.Range.Tries to send, because the link loses full datagrams
 }

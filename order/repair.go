@@ -188,7 +188,10 @@ func (r *repairs) resend(now int64, q *repairRequest, out *batch.SendBatch) {
 			r.counters.Lingered++
 			return
 		}
-		to, address = allMembers, netip.AddrPort{}
+		// A single datagram to all takes every link. If it arrives, that says nothing about trains.
+		if q.tries != 1 || !r.members[q.asker].linked {
+			to, address = allMembers, netip.AddrPort{}
+		}
 	}
 	sl.repairedAt, sl.repairedTo = now, to
 	r.members[q.asker].repairs.left--

@@ -1,0 +1,139 @@
+package links
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"testing"
+
+	"stampede/batch"
+	"stampede/wire"
+)
+
+// The scenarios l*.sim of the simulator test the rules with whole processors. These tests have what it cannot cause.
+
+func address(link, host int) netip.AddrPort {
+	return netip.MustParseAddrPort(fmt.Sprintf("10.0.%d.%d:5501", link, host))
+}
+
+func addresses(host int) []netip.AddrPort {
+	return []netip.AddrPort{address(0, host), address(1, host)}
+}
+
+// rig is the table of host 1 in a configuration with host 2. Both have two links.
+type rig struct {
+	*Table
+	other  *Peer
+	now    int64
+	number uint64
+}
+
+func newRig(unicast bool) *rig {
+	r := &rig{Table: New(addresses(1), unicast, nil), other: new(Peer), now: second}
+	r.SetAddresses(r.other, addresses(2))
+	for link, a := range addresses(2) {
+		r.Confirm(r.now, r.other, Place{uint8(link), a})
+	}
+	r.Begin(r.now, []*Peer{nil, r.other}, []netip.AddrPort{address(0, 1), address(0, 2)}, 20*ms)
+	return r
+}
+
+// hear lets n Hellos of host 2 with a list arrive on some links.
+func (r *rig) hear(n int, list byte, on ...uint8) {
+	for range n {
+		r.now, r.number = r.now+5*ms, r.number+1
+		for _, link := range on {
+			r.Hello(r.now, r.other, Place{link, r.other.addresses[link]}, &wire.Hello{Number: r.number, Link: link, Lists: []byte{list, 0}}, 0)
+		}
+		r.Step(r.now, 0, func(int64, int, uint64, int64, bool) {})
+	}
+}
+
+// wantPlaces checks where a datagram of the configuration goes.
+func (r *rig) wantPlaces(t *testing.T, to netip.AddrPort, want ...Place) {
+	t.Helper()
+	var out batch.SendBatch
+	out.Add(to, &batch.Datagram{Bytes: make([]byte, wire.HeaderBytes)})
+	r.Spread(r.now, &out)
+	var got []Place
+	for _, train := range out.Trains {
+		got = append(got, Place{train.Link, train.To})
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("a datagram to %v goes to %v, want %v", to, got, want)
+	}
+}
+
+func TestAMemberKeepsItsNameWhenItsAddressChanges(t *testing.T) {
+	r, name, moved := newRig(true), address(0, 2), Place{0, address(0, 77)}
+	r.hear(1, 0b11, 0, 1)
+	r.SetAddresses(r.other, []netip.AddrPort{closed, address(1, 2)})
+	r.wantPlaces(t, name, Place{0, name}) // a link that is closed may open again
+	r.SetAddresses(r.other, []netip.AddrPort{moved.Address, address(1, 2)})
+	r.wantPlaces(t, name, Place{1, address(1, 2)})
+	if got := r.Unconfirmed(r.other); !slices.Equal(got, []Place{moved}) {
+		t.Errorf("Challenges go to %v, want %v", got, moved)
+	}
+	if _, ok := r.Member(r.now, moved, batch.Unicast); ok {
+		t.Error("an address counts before it is confirmed")
+	}
+	r.Confirm(r.now, r.other, moved)
+	r.Confirm(r.now, new(Peer), Place{0, name}) // another processor gets the old address
+	if got, ok := r.Member(r.now, moved, batch.Unicast); got != name || !ok {
+		t.Errorf("the new address stands for %v, %v; want %v", got, ok, name)
+	}
+	r.wantPlaces(t, name, moved)
+}
+
+func TestNothingIsSentOnAClosedLink(t *testing.T) {
+	r, all := newRig(false), netip.AddrPort{}
+	r.hear(1, 0b11, 0, 1)
+	r.wantPlaces(t, all, Place{Link: 0})
+	r.SetOwn([]netip.AddrPort{{}, address(1, 1)})
+	r.wantPlaces(t, all, Place{Link: 1})
+	r.hear(1, 0b01, 1) // host 2 lists only the closed link
+	r.wantPlaces(t, all, Place{Link: 1})
+	r.SendHellos(r.now, func(h *wire.Hello, _ bool) {
+		if h.Link != 1 {
+			t.Errorf("a Hello is sent on link %d", h.Link)
+		}
+	})
+	if j := (wire.Join{Addresses: r.Own()}); j.Parse(j.AppendTo(nil)) != wire.OK {
+		t.Errorf("a Join with the addresses %v is invalid", r.Own())
+	}
+}
+
+func TestAForgedNumberDoesNotLast(t *testing.T) {
+	r, all := newRig(false), netip.AddrPort{}
+	r.hear(3, 0b11, 0, 1)
+	r.Hello(r.now, r.other, Place{1, address(1, 2)}, &wire.Hello{Number: 1<<64 - 1, Link: 1, Lists: []byte{0b10, 0}}, 0)
+	r.wantPlaces(t, all, Place{Link: 1})
+	r.hear(numbersLife/(5*ms)+2, 0b11, 0, 1)
+	r.wantPlaces(t, all, Place{Link: 0})
+}
+
+func TestSeedsTakeTheLinkOfTheirNetwork(t *testing.T) {
+	r, far := newRig(true), netip.MustParseAddrPort("192.168.0.9:5501")
+	r.wantPlaces(t, address(1, 9), Place{1, address(1, 9)})
+	r.wantPlaces(t, far, Place{0, far}, Place{1, far})
+	r.route = func(a netip.Addr) (int, bool) { return 1, a == far.Addr() }
+	r.wantPlaces(t, far, Place{1, far})
+}
+
+func TestHellosAndDataAllocateNothing(t *testing.T) {
+	r := newRig(false)
+	var out batch.SendBatch
+	d := batch.Datagram{Bytes: make([]byte, wire.HeaderBytes)}
+	n := testing.AllocsPerRun(100, func() {
+		r.hear(1, 0b11, 0, 1)
+		r.Member(r.now, Place{0, r.names[1]}, batch.Multicast)
+		out.Reset()
+		out.Add(netip.AddrPort{}, &d)
+		r.MarkRepairs(&out, func(*wire.Header) bool { return true })
+		r.SendHellos(r.now, func(h *wire.Hello, _ bool) { r.Add(&out, On(h.Link), netip.AddrPort{}, &d) })
+		r.Spread(r.now, &out)
+	})
+	if n != 0 {
+		t.Errorf("%v allocations in a pass", n)
+	}
+}
