@@ -191,8 +191,10 @@ ROW(three, partition)
 	agree(members.seq);
 }
 
-/* restart starts host 3 again, whose main process then joins. */
-static void restart(void)
+static void expect_return(void) { expect_ring("1 2 3", "", "3"); }
+
+/* restart starts host 3 again, whose main process then joins. The other hosts call expect meanwhile. */
+static void restart(void (*expect)(void))
 {
 	if (host == 3) {
 		EQUAL(cpg_dispatch(members.handle, CS_DISPATCH_BLOCKING), CS_ERR_LIBRARY);
@@ -203,7 +205,7 @@ static void restart(void)
 		await_hosts(3);
 		open_all();
 	} else {
-		expect_ring("1 2 3", "", "3");
+		expect();
 	}
 	step("");
 	if (host == 3)
@@ -224,7 +226,7 @@ ROW(three, orderly_stop)
 	} else {
 		kill_child(child);
 	}
-	restart();
+	restart(expect_return);
 }
 
 ROW(three, crash)
@@ -240,7 +242,25 @@ ROW(three, crash)
 		EXPECT(&members, "all(3) [1 2] -[3/nodedown] +[]");
 		expect_ring("1 2", "3", "");
 	}
-	restart();
+	restart(expect_return);
+}
+
+/* Whether the loss and the return are one change or two depends on timing. Both must be reported. */
+static void expect_loss_and_return(void)
+{
+	EXPECT(&members, "all(3) [1 2] -[3/nodedown] +[]");
+	if (strcmp(trace_peek(&v1), "ring 1 [1 2] -[3] +[]") == 0) {
+		expect_ring("1 2", "3", "");
+		expect_return();
+	} else {
+		expect_ring("1 2 3", "3", "3");
+	}
+}
+
+ROW(three, quick_restart)
+{
+	step("kill 3");
+	restart(expect_loss_and_return);
 }
 
 ROW(three, killed_by_another_host)

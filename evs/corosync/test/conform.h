@@ -1,7 +1,9 @@
 /*
  * A conformance test for Corosync's client interface. It passes on Corosync, too, which shows that
  * it expects the original's behaviour. It runs as "conform SUITE HOST [ROW]" on each host of a cluster
- * whose node ids count from 1, and asks its driver (cluster_test.go) for faults.
+ * whose node ids count from 1, and asks its driver (cluster_linux_test.go) for faults.
+ *
+ * The suites "threads" and "harm" expect more than Corosync does, and run on Stampede alone.
  *
  * Callbacks write their arguments as a line of text to a struct trace, and rows compare these lines.
  * A row never waits for time to pass: to show that an event does not come, it expects a later one.
@@ -66,7 +68,8 @@ struct trace {
 };
 
 void trace_add(struct trace *t, const char *format, ...) PRINTF(2);
-const char *trace_next(struct trace *t); /* dispatches until there is a line */
+const char *trace_peek(struct trace *t); /* dispatches until there is a line */
+const char *trace_next(struct trace *t); /* also takes the line */
 #define EXPECT(t, ...) TEXT(trace_next(t), __VA_ARGS__)
 #define SKIP_TO(t, line) while (strcmp(trace_next(t), line) != 0)
 

@@ -194,6 +194,7 @@ ROW(one, cpg_listing)
 	OK(cpg_membership_get(h, group("list a"), members, &cnt));
 	EQUAL(cnt, 2);
 	CHECK(members[0].nodeid == 1 && members[1].nodeid == 1 && members[0].pid + members[1].pid == (uint32_t)(getpid() + child));
+	CHECK(members[0].reason == 0 && members[1].reason == 0);
 	OK(cpg_membership_get(h, group("nobody"), members, &cnt));
 	EQUAL(cnt, 0);
 	RETURNS(cpg_membership_get(h, group("list a"), NULL, &cnt), CS_ERR_INVALID_PARAM);

@@ -166,6 +166,27 @@ static void outlive_daemon(const char *action)
 ROW(one, daemon_killed) { outlive_daemon("kill 1"); }
 ROW(one, daemon_stopped) { outlive_daemon("stop 1"); }
 
+static bool has_shared_memory(void)
+{
+	char line[512];
+	bool found = false;
+	FILE *maps = fopen("/proc/self/maps", "re");
+	while (fgets(line, sizeof line, maps) != NULL)
+		found |= strstr(line, " rw-s ") != NULL;
+	fclose(maps);
+	return found;
+}
+
+/* The other libraries connect often, and must cost little. */
+ROW(harm, only_cpg_has_rings)
+{
+	EACH(l) {
+		OK(l->start(&l->handle));
+		EQUAL(has_shared_memory(), l->start == start_cpg);
+		OK(l->finalize(l->handle));
+	}
+}
+
 static void *use_all_libraries(void *unused)
 {
 	for (int round = 0; round < 20; round++) {

@@ -1,4 +1,4 @@
-/* Programs that are killed, stopped or wrong harm nobody. This suite is for Stampede alone. */
+/* Programs that are killed, stopped or wrong harm nobody. */
 #include "conform.h"
 
 #include <sys/time.h>

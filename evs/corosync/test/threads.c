@@ -1,4 +1,4 @@
-/* Threads that share a handle of libcpg. The suite "threads" is for Stampede alone. */
+/* Threads that share a handle of libcpg. */
 #include "conform.h"
 
 enum { MAX_SENDERS = 3, EACH = 2000 };

@@ -17,11 +17,18 @@ void trace_add(struct trace *t, const char *format, ...)
 	va_end(args);
 }
 
-const char *trace_next(struct trace *t)
+const char *trace_peek(struct trace *t)
 {
 	while (t->taken == t->written)
 		EQUAL(t->dispatch(t->handle, CS_DISPATCH_ONE), CS_OK);
-	return t->lines[t->taken++ % COUNT(t->lines)];
+	return t->lines[t->taken % COUNT(t->lines)];
+}
+
+const char *trace_next(struct trace *t)
+{
+	const char *line = trace_peek(t);
+	t->taken++;
+	return line;
 }
 
 struct text { char s[100]; };

@@ -231,7 +231,7 @@ func (c *cluster) run(program, suite string) {
 			select {
 			case s := <-steps:
 				if s.action == "" || i > 0 && s.action != action {
-					c.t.Fatalf("host %d is at step %q, and others at %q", s.host, s.action, action)
+					c.t.Fatalf("host %d has ended or is at step %q; the last step was %q", s.host, s.action, action)
 				}
 				action = s.action
 			case <-c.ctx.Done():

@@ -30,7 +30,6 @@ var builds sync.Map // of func() error, by command
 // once runs a command unless a test has done so, and fails the test if the command has failed.
 func once(t *testing.T, name string, arg ...string) {
 	t.Helper()
-	testenv.NeedLinux(t)
 	testenv.NeedCommand(t, name)
 	line := name + " " + strings.Join(arg, " ")
 	result, _ := builds.LoadOrStore(line, sync.OnceValue(func() error {
