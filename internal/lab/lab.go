@@ -83,7 +83,10 @@ func (h *Host) Command(ctx context.Context, name string, arg ...string) *exec.Cm
 func (l *Lab) Addresses(ip int) (all []netip.AddrPort, err error) {
 	const port = 7400
 	for _, h := range l.Hosts {
-		address := h.Links[0].Addr(ip)
+		address := h.IPv4
+		if ip == 6 {
+			address = h.IPv6
+		}
 		if !address.IsValid() {
 			return nil, errors.New("ip 6: the kernel has no IPv6")
 		}
