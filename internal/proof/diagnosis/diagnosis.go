@@ -56,7 +56,7 @@ var patterns = []struct {
 	{MulticastLost, regexp.MustCompile(`its multicast does not|repair the multicast`)},
 	{UnicastLost, regexp.MustCompile(`multicast arrives, but not`)},
 	{OneWay, regexp.MustCompile(`processor (\d+) do not hear each other|does not (?:hear|answer) this processor|others hear it`)},
-	{LinkFails, regexp.MustCompile(`link (\d) does not reach`)},
+	{LinkFails, regexp.MustCompile(`link (\d) (?:does not reach|loses (?:long )?datagrams of|works again for)`)},
 	{Connected, regexp.MustCompile(`the two networks are connected`)},
 	{Forgery, regexp.MustCompile(`Somebody forges datagrams|Only a host with the key`)},
 	{Damage, regexp.MustCompile(`was forged or damaged|have wrong checksums`)},
