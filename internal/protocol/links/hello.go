@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 
+	"stampede/batch"
 	"stampede/wire"
 )
 
@@ -32,7 +33,8 @@ type schedule struct {
 	needed     bool  // some member has several links
 	busy, idle int64 // intervals, in ns
 	sentAt     int64
-	next       int64
+	next       int64  // earliest time of the next Hello
+	slack      int64  // ns for which the next Hello may wait for another datagram, so that receivers wake up once for both
 	busyLeft   int    // number of Hellos that still follow at the busy interval
 	traffic    uint64 // the argument of the last Step
 	hello      wire.Hello
@@ -52,10 +54,10 @@ func newSchedule(now int64, members int, heartbeat int64, needed bool) schedule 
 
 // hurry makes the next Hello due soon, because a list has changed.
 func (s *schedule) hurry(now int64) {
-	s.next, s.busyLeft = min(s.next, max(now, s.sentAt+s.busy/4)), busyHellos
+	s.next, s.slack, s.busyLeft = min(s.next, max(now, s.sentAt+s.busy/4)), 0, busyHellos
 }
 
-// IdleInterval returns the longest time between two Hellos of a member, in ns, or 0 if members send none.
+// IdleInterval returns the time between two Hellos of an idle member, in ns, or 0 if members send none.
 func (t *Table) IdleInterval() int64 { return t.idle }
 
 // Deadline returns when the next Step is due if nothing arrives before.
@@ -64,9 +66,9 @@ func (t *Table) Deadline() int64 {
 		return math.MaxInt64
 	}
 	if len(t.pending) > 0 {
-		return min(t.next, t.judgeAt)
+		return min(t.next+t.slack, t.judgeAt)
 	}
-	return t.next
+	return t.next + t.slack
 }
 
 // Step judges the paths on which Hellos have arrived, and chooses the links for the data. It reports
@@ -76,7 +78,8 @@ func (t *Table) Deadline() int64 {
 func (t *Table) Step(now int64, traffic uint64, note func(now int64, member int, sent uint64, late int64, short bool)) (moved bool) {
 	if traffic != t.traffic {
 		// Not at once: the Hello would delay the message.
-		t.traffic, t.next, t.busyLeft = traffic, min(t.next, max(now+t.busy/2, t.sentAt+t.busy)), busyHellos
+		t.next = min(t.next+t.slack, max(now+t.busy/2, t.sentAt+t.busy))
+		t.traffic, t.slack, t.busyLeft = traffic, 0, busyHellos
 	}
 	t.pending = slices.DeleteFunc(t.pending, func(p *Peer) bool {
 		p.pending = !t.judge(now, p)
@@ -91,9 +94,10 @@ func (t *Table) Step(now int64, traffic uint64, note func(now int64, member int,
 	return t.choose()
 }
 
-// SendHellos calls send for each open link if a Hello is due. padded says that the Hello must fill a datagram.
-func (t *Table) SendHellos(now int64, send func(h *wire.Hello, padded bool)) {
-	if !t.needed || now < t.next {
+// SendHellos calls send for each open link if a Hello is due. out has the other datagrams of the step.
+// padded says that the Hello must fill a datagram.
+func (t *Table) SendHellos(now int64, out *batch.SendBatch, send func(h *wire.Hello, padded bool)) {
+	if !t.needed || now < t.next || len(out.Trains) == 0 && now < t.next+t.slack {
 		return
 	}
 	h := &t.hello
@@ -109,9 +113,9 @@ func (t *Table) SendHellos(now int64, send func(h *wire.Hello, padded bool)) {
 	for h.Link = range t.open.all() {
 		send(h, h.Number%padEvery == 0)
 	}
-	t.sentAt, t.next = now, now+t.idle
+	t.sentAt, t.next, t.slack = now, now+t.idle, t.idle/4
 	if t.busyLeft > 0 {
-		t.busyLeft, t.next = t.busyLeft-1, now+t.busy
+		t.busyLeft, t.next, t.slack = t.busyLeft-1, now+t.busy, 0
 	}
 }
 

@@ -93,11 +93,11 @@ func TestNothingIsSentOnAClosedLink(t *testing.T) {
 	r.wantPlaces(t, all, Place{Link: 1})
 	r.hear(1, 0b01, 1) // host 2 lists only the closed link
 	r.wantPlaces(t, all, Place{Link: 1})
-	r.SendHellos(r.now, func(h *wire.Hello, _ bool) {
-		if h.Link != 1 {
-			t.Errorf("a Hello is sent on link %d", h.Link)
-		}
-	})
+	var sent []uint8
+	r.SendHellos(r.now, new(batch.SendBatch), func(h *wire.Hello, _ bool) { sent = append(sent, h.Link) })
+	if !slices.Equal(sent, []uint8{1}) {
+		t.Errorf("Hellos are sent on the links %v, want 1", sent)
+	}
 	if j := (wire.Join{Addresses: r.Own()}); j.Parse(j.AppendTo(nil)) != wire.OK {
 		t.Errorf("a Join with the addresses %v is invalid", r.Own())
 	}
@@ -120,6 +120,16 @@ func TestSeedsTakeTheLinkOfTheirNetwork(t *testing.T) {
 	r.wantPlaces(t, far, Place{1, far})
 }
 
+func TestAPathAgainstTheRouteDoesNotHideTheRightOne(t *testing.T) {
+	table, p := New(addresses(1), true, nil), new(Peer)
+	table.SetAddresses(p, addresses(2))
+	table.Confirm(1, p, Place{0, address(1, 2)})
+	table.Confirm(1, p, Place{1, address(1, 2)})
+	if got, want := table.Unconfirmed(p), (Place{0, address(0, 2)}); !slices.Equal(got, []Place{want}) {
+		t.Errorf("Challenges go to %v, want %v", got, want)
+	}
+}
+
 func TestHellosAndDataAllocateNothing(t *testing.T) {
 	r := newRig(false)
 	var out batch.SendBatch
@@ -130,7 +140,7 @@ func TestHellosAndDataAllocateNothing(t *testing.T) {
 		out.Reset()
 		out.Add(netip.AddrPort{}, &d)
 		r.MarkRepairs(&out, func(*wire.Header) bool { return true })
-		r.SendHellos(r.now, func(h *wire.Hello, _ bool) { r.Add(&out, On(h.Link), netip.AddrPort{}, &d) })
+		r.SendHellos(r.now, &out, func(h *wire.Hello, _ bool) { r.Add(&out, On(h.Link), netip.AddrPort{}, &d) })
 		r.Spread(r.now, &out)
 	})
 	if n != 0 {

@@ -305,13 +305,18 @@ func (t *Table) Name(a netip.AddrPort) netip.AddrPort {
 	return a
 }
 
-// Unconfirmed returns the places at which a peer claims to be, on links that have no path to it.
+// Unconfirmed returns the places at which a peer claims to be and is not confirmed, on links that
+// have no other path to it. A path against the route does not count: Linux answers for all its
+// addresses on each interface, so such a path can be confirmed while the right link is closed.
 func (t *Table) Unconfirmed(p *Peer) (places []Place) {
 	for i, a := range p.addresses {
-		if a == closed || len(p.addresses) == 1 || p.links()&t.open == t.open || p.Has(a) {
+		if a == closed || len(p.addresses) == 1 || p.Has(a) {
 			continue
 		}
-		links := t.guess(a.Addr()) &^ p.links()
+		links := t.guess(a.Addr())
+		for _, x := range p.paths {
+			links &^= 1 << x.Link & t.guess(x.Address.Addr())
+		}
 		if links.has(uint8(i)) {
 			links = 1 << i
 		}

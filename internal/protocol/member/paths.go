@@ -116,7 +116,7 @@ func (m *Machine) stepOnLinks(now int64, q Source, out *batch.SendBatch) {
 	sent := s.Received(self)
 	s.Step(now, q, out)
 	m.table.MarkRepairs(out, func(h *wire.Header) bool { return h.Sender == self && h.Seq > sent })
-	m.table.SendHellos(now, func(h *wire.Hello, padded bool) { m.sendHello(h, padded, out) })
+	m.table.SendHellos(now, out, func(h *wire.Hello, padded bool) { m.sendHello(h, padded, out) })
 }
 
 // sendHello sends a Hello on its link. A padded one is as long as a full Stream datagram when both are sealed.
