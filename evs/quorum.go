@@ -13,8 +13,9 @@ import (
 )
 
 // Quorum says whether a configuration has enough votes to act for the whole cluster. Each processor in
-// Config.Expect has one vote, and more than half of them are needed. So two quorate configurations always
-// have a member in common. A daemon with a corosync.conf counts the votes as that file says.
+// Config.Expect has one vote, and more than half of them are needed. So two quorate configurations have a
+// member in common, if all processors expect the same IDs. If they expect only a Count, no more processors
+// than that may run. A daemon with a corosync.conf counts the votes as that file says.
 type Quorum struct {
 	// Config is the configuration that was counted.
 	Config  ConfigID `json:"config"`
@@ -52,8 +53,8 @@ func (p *Processor) Quorum() (Quorum, error) {
 // it after each Regular event. If the result has another Config than the event, a further Regular event
 // is on its way.
 //
-// A quorum device or an operator can change the result without an event. Where there are such, call
-// Quorum before each action, too.
+// SetExpected, a reload of the daemon and a quorum device can change the result without an event. If these
+// are in use, call Quorum before each action, too.
 func (h *Handle) Quorum(ctx context.Context) (Quorum, error) {
 	for pause := time.Millisecond; ; pause = min(2*pause, 100*time.Millisecond) {
 		if q, err := h.backend.quorum(ctx); err != nil || q.Config != (ConfigID{}) {

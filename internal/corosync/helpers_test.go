@@ -35,6 +35,7 @@ type host struct {
 
 func (h *host) Start(Host)      {}
 func (h *host) Configure()      { h.configured++ }
+func (h *host) CancelWait()     { h.configured++ }
 func (h *host) Enter(r Ring)    { h.rings = append(h.rings, r) }
 func (h *host) Undecided() bool { return h.undecided }
 func (h *host) Close(*Conn)     {}

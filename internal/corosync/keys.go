@@ -110,7 +110,7 @@ func (c *Conn) change(call abi.Record) (result uint32) {
 	}
 	s.keys.Set(key, after)
 	if affectsQuorum && after.Uint() != 0 {
-		s.quorum.Configure()
+		s.quorum.CancelWait()
 	}
 	return abi.OK
 }

@@ -52,8 +52,10 @@ type Ring struct {
 type Quorum interface {
 	// Start is called first.
 	Start(Host)
-	// Configure is called after a reload, and after a program has set CancelWaitKey.
+	// Configure is called after a reload.
 	Configure()
+	// CancelWait is called when a program has set CancelWaitKey.
+	CancelWait()
 	// Enter is called when a ring begins, and before the first Call.
 	Enter(Ring)
 	// Receive gets what the members of the ring, this host included, have passed to Host.Send, in the agreed order. A message

@@ -318,6 +318,9 @@ func (s *Server) Reload() (restart []string, err error) {
 		return nil, fmt.Errorf("reload: %w", errUnknown)
 	}
 	policy, restart, err := s.options.Reload()
+	if err == nil && policy.Corosync != nil && s.corosync != nil { // before SetExpected excludes hosts, whose votes must still be counted
+		s.corosync.Configure(*policy.Corosync)
+	}
 	if err == nil && policy.Expect != nil {
 		err = s.p.SetExpected(*policy.Expect)
 	}
@@ -326,9 +329,6 @@ func (s *Server) Reload() (restart []string, err error) {
 		return nil, fmt.Errorf("the settings have not changed: %w", err)
 	}
 	s.setPolicy(policy)
-	if policy.Corosync != nil && s.corosync != nil {
-		s.corosync.Configure(*policy.Corosync)
-	}
 	s.logger.Info("reloaded", "needs_restart", restart)
 	return restart, nil
 }

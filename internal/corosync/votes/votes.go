@@ -26,7 +26,7 @@ type Service struct {
 	ring      corosync.Ring
 	announced quorum.Result             // the last result that programs were notified of
 	known     map[uint32]quorum.Report  // the last report of each host that is or was a member
-	trackers  map[*corosync.Conn]uint64 // connections that track changes, with their contexts
+	trackers  map[*corosync.Conn]uint64 // connections that track changes, with the context of libvotequorum or the model of libquorum
 	device    string                    // name of the registered quorum device; empty = none
 	joined    bool                      // this host has been in a decided ring with another one
 	outdated  bool                      // the daemon is ending, because its config_version is too old
@@ -51,19 +51,15 @@ func (s *Service) expire() {
 
 // Configure implements corosync.Quorum.
 func (s *Service) Configure() {
-	if keys := s.host.Keys(); keyIsSet(keys, corosync.CancelWaitKey) {
-		keys.Set(corosync.CancelWaitKey, cmap.Uint8(0))
-		s.machine.CancelWait()
-	} else {
-		s.settings = s.host.Settings().Quorum
-		s.machine.Configure(s.settings)
-	}
+	s.settings = s.host.Settings().Quorum
+	s.machine.Configure(s.settings)
 	s.update()
 }
 
-func keyIsSet(keys *cmap.Map, key string) bool {
-	v, _ := keys.Get(key)
-	return v.Uint() != 0
+// CancelWait implements corosync.Quorum.
+func (s *Service) CancelWait() {
+	s.machine.CancelWait()
+	s.update()
 }
 
 // Enter implements corosync.Quorum. The members are announced at once, because a quorum device needs them for its vote.
@@ -158,7 +154,7 @@ func (s *Service) notifyMembers(c *corosync.Conn, context uint64, joined, left [
 		c.Notify(abi.Record{Code: abi.EventVotesNodes, Words: slices.Concat(words(context), ring, members)})
 		return
 	}
-	if context == 0 { // model 0 has no callback for this
+	if context == 0 { // libquorum passes its model as the context, and model 0 has no callback for this
 		return
 	}
 	counts := []uint32{uint32(len(members)), uint32(len(joined)), uint32(len(left))}

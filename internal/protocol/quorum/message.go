@@ -11,7 +11,8 @@ type Report struct {
 	Expected uint32
 	Version  uint64 // Settings.Version
 	Flags
-	ring Ring
+	ring       Ring
+	tieBreaker uint32
 }
 
 // Flags are the bits of a Report.
@@ -21,12 +22,13 @@ type Flags uint32
 const (
 	WaitsForAll Flags = 1 << iota // the host has not seen all hosts, nor met one that has
 	DeviceRegistered
-	DeviceAlive
-	DeviceVotes
-	MasterWins
-	awaitsDevice // the device is alive, but has not polled in this configuration
-	wasQuorate   // the host was quorate when this configuration began
-	lowered      // an operator has set Expected, and it is lower than the setting
+	DeviceAlive     // the device has polled in time
+	DeviceVotes     // the device votes for this configuration
+	MasterWins      // the vote of any member's device counts at this host
+	awaitsDevice    // the device is alive, but has not polled in this configuration
+	wasQuorate      // the host was quorate when this configuration began
+	expectedLowered // an operator has set Expected, and it is lower than the setting
+	tieDisputed     // hosts have had different tie breakers, and no majority has agreed on one since
 )
 
 // Has reports whether one of the flags in some is set.
@@ -40,13 +42,14 @@ func (f *Flags) set(some Flags, on bool) {
 
 // message is what hosts exchange, in little-endian order. Later versions may append fields, and add kinds.
 type message struct {
-	Kind     uint32
-	Node     uint32 // Ring.Node in a report, the host in setVotes
-	Seq      uint64
-	Votes    uint32
-	Expected uint32
-	Version  uint64
-	Flags    Flags
+	Kind       uint32
+	Node       uint32 // in a report, Ring.Node; in setVotes, the host that gets the votes
+	Seq        uint64
+	Votes      uint32
+	Expected   uint32
+	Version    uint64
+	TieBreaker uint32
+	Flags      Flags
 }
 
 // Kinds of messages.
@@ -68,7 +71,7 @@ func (m *Machine) Outgoing() []byte {
 	}
 	r := m.own
 	m.sent = r
-	return message{report, r.ring.Node, r.ring.Seq, r.Votes, r.Expected, r.Version, r.Flags}.bytes()
+	return message{report, r.ring.Node, r.ring.Seq, r.Votes, r.Expected, r.Version, r.tieBreaker, r.Flags}.bytes()
 }
 
 // SetExpected returns the message that makes all members expect so many votes. It returns nil if more
@@ -98,10 +101,10 @@ func (m *Machine) Receive(from uint32, b []byte) bool {
 	}
 	switch ring := (Ring{in.Node, in.Seq}); {
 	case in.Kind == report && from != m.self && ring == m.own.ring && slices.Contains(m.members, from):
-		m.reports[from] = Report{in.Votes, in.Expected, in.Version, in.Flags, ring}
+		m.reports[from] = Report{in.Votes, in.Expected, in.Version, in.Flags, ring, in.TieBreaker}
 	case in.Kind == setExpected:
-		m.own.Expected = in.Expected
-		m.own.set(lowered, in.Expected < m.settings.Expected)
+		m.own.Expected, m.obsolete = in.Expected, 0
+		m.own.set(expectedLowered, in.Expected < m.settings.Expected)
 	case in.Kind == setVotes && in.Node == m.self:
 		m.own.Votes = in.Votes
 	}

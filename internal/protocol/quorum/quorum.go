@@ -12,7 +12,11 @@
 //
 // Invariant: two hosts in configurations without a common member are never Decided and quorate at the same
 // time. It holds if the hosts have the same settings, and the arbiter votes for one part at a time.
-// TwoNode and SetExpected give it up on purpose.
+// TwoNode, SetExpected and SetVotes give it up on purpose.
+//
+// Hosts reload their settings at different times. So a host keeps the highest expected votes that it has
+// counted, also against its own reload while the absent hosts could be quorate with the old number. And if
+// members report different tie breakers, they use none until a majority agrees.
 package quorum
 
 import (
@@ -66,9 +70,9 @@ type Machine struct {
 	members  []uint32          // members of the configuration own.ring
 	reports  map[uint32]Report // latest reports of the other members in that configuration
 	deadline int64             // time at which the device counts as dead, if it is alive
-	replaced uint32            // expected votes that a reload has replaced in this configuration; others may still report them
+	obsolete uint32            // highest expected votes that a reload has replaced, and that some member still reports; 0 = none
 	result   Result
-	lowered  bool // result.Expected is what an operator has set
+	lowered  bool // some member had the flag expectedLowered when result was counted
 }
 
 // New returns the quorum of the host self, which is not quorate.
@@ -81,9 +85,10 @@ func New(self uint32, s Settings) *Machine {
 
 // Configure replaces the settings, and what SetExpected and SetVotes have changed.
 func (m *Machine) Configure(s Settings) {
-	m.settings, m.replaced = s, max(m.replaced, m.own.Expected)
-	m.own.Votes, m.own.Expected, m.own.Version = s.Votes, s.Expected, s.Version
-	m.own.set(lowered, false)
+	m.own.set(tieDisputed, m.own.Has(tieDisputed) || m.members != nil && s.TieBreaker != m.settings.TieBreaker)
+	m.settings, m.obsolete = s, max(m.obsolete, m.own.Expected)
+	m.own.Votes, m.own.Expected, m.own.Version, m.own.tieBreaker = s.Votes, s.Expected, s.Version, s.TieBreaker
+	m.own.set(expectedLowered, false)
 	m.own.set(WaitsForAll, m.own.Has(WaitsForAll) && s.WaitForAll)
 	m.count()
 }
@@ -91,13 +96,13 @@ func (m *Machine) Configure(s Settings) {
 // Change begins a configuration. The caller must not change members, which are sorted.
 func (m *Machine) Change(now int64, ring Ring, members []uint32) {
 	if m.Decided() {
-		if m.result.Expected > m.replaced || m.lowered { // a host that has seen a larger cluster keeps expecting it
-			m.own.Expected = m.result.Expected
-		}
-		m.own.set(lowered, m.lowered && m.own.Expected < m.settings.Expected)
+		m.own.Expected = m.result.Expected
+		m.own.set(expectedLowered, m.lowered && m.own.Expected < m.settings.Expected)
 		m.own.set(wasQuorate, m.result.Quorate)
+	} else {
+		m.own.Expected = max(m.own.Expected, m.result.Expected)
 	}
-	m.own.ring, m.members, m.replaced = ring, members, 0
+	m.own.ring, m.members = ring, members
 	clear(m.reports)
 	m.own.set(DeviceVotes, false)
 	if m.own.Has(DeviceAlive) && !m.own.Has(awaitsDevice) { // further changes do not prolong the wait
@@ -122,49 +127,72 @@ func (m *Machine) Report(id uint32) (Report, bool) {
 	return r, ok
 }
 
+// tally is the sum of the members' reports.
+type tally struct {
+	votes    uint32 // without the device
+	expected uint32
+	any, all Flags // flags that at least one member has, and that all have
+	sameTie  bool  // all members have the same tie breaker
+}
+
+func (m *Machine) sumReports() tally {
+	t := tally{all: ^Flags(0), sameTie: true}
+	var active uint32 // highest expected votes of the members that were quorate, or that have an operator's number
+	for _, id := range m.members {
+		r, _ := m.Report(id)
+		t.votes, t.expected = t.votes+r.Votes, max(t.expected, r.Expected)
+		t.any, t.all = t.any|r.Flags, t.all&r.Flags
+		t.sameTie = t.sameTie && r.tieBreaker == m.own.tieBreaker
+		if r.Has(expectedLowered | wasQuorate) {
+			active = max(active, r.Expected)
+		}
+	}
+	if t.any.Has(expectedLowered) { // a host that returns does not take away the quorum that an operator has given
+		t.expected = active
+	}
+	return t
+}
+
 // count updates the result, unless a report or a vote that could change it is still to come.
 func (m *Machine) count() {
 	if len(m.reports) != len(m.members)-1 {
 		return
 	}
-	s := &m.settings
-	r := Result{Ring: m.own.ring, Members: m.members}
-	var some Flags             // flags that at least one member has
-	var highest, active uint32 // highest expected votes of all members, and of those that could act before
-	for _, id := range m.members {
-		report, _ := m.Report(id)
-		r.Votes += report.Votes
-		some |= report.Flags
-		highest = max(highest, report.Expected)
-		if report.Has(lowered | wasQuorate) {
-			active = max(active, report.Expected)
-		}
-		if !report.Has(WaitsForAll) {
-			m.own.set(WaitsForAll, false)
-		}
-	}
-	if some&lowered != 0 { // a host that returns does not take away the quorum that an operator has given
-		highest = active
-	}
-	withDevice := r.Votes + s.DeviceVotes
-	if withDevice >= highest {
+	s, t := &m.settings, m.sumReports()
+	withDevice := t.votes + s.DeviceVotes
+	if !t.all.Has(WaitsForAll) || withDevice >= t.expected {
 		m.own.set(WaitsForAll, false)
 	}
 	device := m.own.Flags
 	if m.own.Has(MasterWins) {
-		device = some
+		device = t.any
 	}
-	if device&DeviceVotes != 0 {
+	r := Result{Ring: m.own.ring, Members: m.members, Votes: t.votes}
+	if device.Has(DeviceVotes) {
 		r.Votes = withDevice
 	}
-	r.Expected = max(highest, r.Votes)
+	r.Expected = max(t.expected, r.Votes)
+	m.own.set(tieDisputed, !t.sameTie || t.any.Has(tieDisputed) && r.Votes < Majority(r.Expected))
 	r.Needed = m.needed(r.Expected)
-	possible := !m.own.Has(WaitsForAll) && withDevice >= r.Needed
-	r.Quorate = s.Expected == 0 || possible && r.Votes >= r.Needed
-	if !r.Quorate && possible && device&awaitsDevice != 0 && !m.Decided() {
+	canWin := !m.own.Has(WaitsForAll) && withDevice >= r.Needed
+	r.Quorate = s.Expected == 0 || canWin && r.Votes >= r.Needed
+	if !r.Quorate && canWin && device.Has(awaitsDevice) && !m.Decided() {
 		return // an early "not quorate" would stop the services of a part that is about to win
 	}
-	m.result, m.lowered = r, some&lowered != 0
+	m.result, m.lowered = r, t.any.Has(expectedLowered)
+	m.dropObsolete()
+}
+
+// dropObsolete returns to the expected votes of a reload, as soon as the absent hosts cannot be quorate with the number before it.
+func (m *Machine) dropObsolete() {
+	s, r := &m.settings, &m.result
+	absentLose := r.Quorate || 2*r.Votes == r.Expected && s.TieBreaker == 0 && !m.own.Has(tieDisputed)
+	if r.Expected <= s.Expected {
+		m.obsolete = 0
+	} else if absentLose && s.Expected < m.own.Expected && m.own.Expected <= m.obsolete {
+		m.own.Expected = s.Expected
+		m.count()
+	}
 }
 
 // needed returns the votes with which the present members are quorate.
@@ -172,8 +200,8 @@ func (m *Machine) needed(expected uint32) uint32 {
 	switch s := &m.settings; {
 	case s.TwoNode && len(m.members) <= 2 && expected <= s.Expected:
 		return 1
-	case slices.Contains(m.members, s.TieBreaker):
-		return (expected + 1) / 2
+	case slices.Contains(m.members, s.TieBreaker) && !m.own.Has(tieDisputed):
+		return expected - expected/2
 	}
 	return Majority(expected)
 }

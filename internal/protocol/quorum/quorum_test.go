@@ -1,6 +1,10 @@
 package quorum
 
-import "testing"
+import (
+	"math"
+	"slices"
+	"testing"
+)
 
 // cluster has a machine for each host, and delivers their messages at once.
 type cluster struct {
@@ -100,6 +104,112 @@ func TestAReloadRemovesAHostThatRuns(t *testing.T) {
 	c.want(1, true, 1, 1)
 }
 
+// The hosts of a whole cluster reload some of their files, and then split in two, in all ways.
+func TestAPartialReloadLeavesOnePartQuorate(t *testing.T) {
+	for name, r := range map[string]struct {
+		hosts, listed uint32 // the new file lists the hosts from 1 to listed
+		old, next     Settings
+	}{
+		"two of five are removed":   {5, 3, Settings{Expected: 5}, Settings{Expected: 3}},
+		"two of three are removed":  {3, 1, Settings{Expected: 3}, Settings{Expected: 1}},
+		"two_node begins":           {3, 2, Settings{Expected: 3}, Settings{Expected: 2, TwoNode: true}},
+		"the tie breaker begins":    {5, 4, Settings{Expected: 5}, Settings{Expected: 4, TieBreaker: 1}},
+		"the tie breaker stays":     {4, 3, Settings{Expected: 4, TieBreaker: 1}, Settings{Expected: 3, TieBreaker: 1}},
+		"the tie breaker ends":      {4, 3, Settings{Expected: 4, TieBreaker: 1}, Settings{Expected: 3}},
+		"the tie breaker moves":     {4, 4, Settings{Expected: 4, TieBreaker: 1}, Settings{Expected: 4, TieBreaker: 4}},
+		"two hosts are added":       {3, 3, Settings{Expected: 3}, Settings{Expected: 5}},
+		"expected_votes is removed": {4, 4, Settings{Expected: 7}, Settings{Expected: 4}},
+	} {
+		r.next.Votes = 1
+		all := uint32(1)<<r.hosts - 1
+		for reloaded := range uint32(1) << r.listed {
+			for side := uint32(1); side < all; side++ {
+				c := newCluster(t, r.hosts, r.old)
+				c.form(idsOf(all)...)
+				for _, id := range idsOf(reloaded) {
+					c.hosts[id].Configure(r.next)
+				}
+				c.settle()
+				c.form(idsOf(side)...)
+				c.form(idsOf(all &^ side)...)
+				isQuorate := func(id uint32) bool { return c.hosts[id].Result().Quorate }
+				if slices.ContainsFunc(idsOf(side), isQuorate) && slices.ContainsFunc(idsOf(all&^side), isQuorate) {
+					t.Errorf("%s: when %v have reloaded, %v and the rest are quorate", name, idsOf(reloaded), idsOf(side))
+				}
+			}
+		}
+	}
+}
+
+// idsOf returns the IDs in a set whose lowest bit stands for host 1.
+func idsOf(set uint32) (ids []uint32) {
+	for id := uint32(1); set != 0; id, set = id+1, set>>1 {
+		if set&1 != 0 {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+func TestRemovedHostsThatRunKeepTheirQuorum(t *testing.T) {
+	c := newCluster(t, 5, Settings{Expected: 5})
+	next := Settings{Votes: 1, Expected: 3}
+	c.form(1, 2, 3, 4, 5)
+	c.hosts[1].Configure(next)
+	c.hosts[2].Configure(next)
+	c.form(1, 2)
+	c.want(1, false, 2, 5)
+	c.hosts[3].Configure(next)
+	c.form(1, 2, 3) // 4 and 5 are now a minority by their own file
+	c.want(1, true, 3, 3)
+	c.form(1, 2)
+	c.want(1, true, 2, 3)
+
+	c = newCluster(t, 3, Settings{Expected: 3})
+	c.form(1, 2, 3)
+	next.Expected = 1
+	c.hosts[1].Configure(next)
+	c.form(1)
+	c.want(1, false, 1, 3)
+	c.hosts[1].Configure(next) // the operator has stopped the others
+	c.want(1, true, 1, 1)
+
+	c = newCluster(t, 3, Settings{Expected: 3})
+	c.form(1, 2, 3)
+	c.hosts[1].Change(0, Ring{1, 9}, []uint32{1, 2, 3}) // the reload comes before the reports
+	c.hosts[1].Configure(next)
+	c.form(1)
+	c.want(1, false, 1, 3)
+}
+
+func TestAReloadOfAnOldFileDoesNotLowerExpected(t *testing.T) {
+	c := newCluster(t, 3, Settings{Expected: 3})
+	c.hosts[1].Configure(Settings{Votes: 3, Expected: 5})
+	c.form(1, 2, 3)
+	c.form(1, 2, 3)
+	c.hosts[2].Configure(c.hosts[2].settings)
+	c.hosts[3].Configure(c.hosts[3].settings)
+	c.form(2, 3)
+	c.want(2, false, 2, 5)
+}
+
+func TestTheTieBreakerReturnsWhenAMajorityAgrees(t *testing.T) {
+	c := newCluster(t, 4, Settings{Expected: 4, TieBreaker: 1})
+	next := Settings{Votes: 1, Expected: 4, TieBreaker: 4}
+	c.form(1, 2, 3, 4)
+	c.form(3, 4)
+	c.hosts[3].Configure(next)
+	c.hosts[4].Configure(next)
+	c.want(4, false, 2, 4)
+	c.hosts[4] = New(4, next)
+	c.form(3, 4)
+	c.want(4, false, 2, 4)
+	c.hosts[2].Configure(next)
+	c.form(2, 3, 4)
+	c.form(3, 4)
+	c.want(4, true, 2, 4)
+}
+
 func TestOperatorSetsVotes(t *testing.T) {
 	c := newCluster(t, 5, Settings{Expected: 5})
 	c.form(1)
@@ -151,15 +261,16 @@ func TestDevice(t *testing.T) {
 	c.want(1, false, 1, 3)
 }
 
-// Whatever another member sends, this host needs a majority of what is expected, and sums do not overflow.
+// Whatever another member sends, this host needs at least half of what is expected, and sums do not overflow.
 func FuzzReceive(f *testing.F) {
 	f.Add(message{Kind: report, Node: 1, Seq: 1, Votes: 1, Expected: 3}.bytes())
 	f.Add(message{Kind: setExpected, Expected: 2}.bytes())
+	f.Add(message{Kind: report, Node: 1, Seq: 1, Expected: math.MaxUint32, TieBreaker: 1}.bytes())
 	f.Fuzz(func(t *testing.T, b []byte) {
-		m := New(1, Settings{Votes: 1, Expected: 3})
+		m := New(1, Settings{Votes: 1, Expected: 3, TieBreaker: 1})
 		m.Change(0, Ring{1, 1}, []uint32{1, 2})
 		m.Receive(2, b)
-		if r := m.Result(); m.Decided() && (r.Votes < 1 || r.Votes > r.Expected || r.Quorate != (r.Votes > r.Expected/2)) {
+		if r := m.Result(); m.Decided() && (r.Votes < 1 || r.Votes > r.Expected || r.Quorate && 2*r.Votes < r.Expected || !r.Quorate && 2*r.Votes > r.Expected) {
 			t.Errorf("%+v", r)
 		}
 	})
