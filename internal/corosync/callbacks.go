@@ -13,8 +13,8 @@ import (
 // reasons has the value of cpg_reason_t for each reason of the processor.
 var reasons = [...]uint32{evs.JoinedGroup: 1, evs.LeftGroup: 2, evs.ProcessorFailed: 3, evs.ProcessorJoined: 4, evs.HandleClosed: 5, evs.ProcessorLeft: 5}
 
-// callbacks converts the events of a handle to those of libcpg. The processor's loop does that, so callbacks does not use the
-// service's lock.
+// callbacks is the state for converting the events of a handle to those of libcpg. The processor's loop converts them, and must
+// not wait for the service's lock.
 type callbacks struct {
 	seq atomic.Uint64 // Seq of the newest ring of which the program may know
 
@@ -22,11 +22,10 @@ type callbacks struct {
 	// memberships are those whose end was not delivered yet, oldest first. There are several if a program leaves and joins
 	// without waiting for its callbacks.
 	memberships []membership
-	ring        abi.Record // the event of the present ring; its Code is 0 before the first
-	stopping    bool       // the daemon has left the cluster
+	ring        []byte // the encoded event of the present ring; nil before the first
 }
 
-// membership is the time of a connection in a group.
+// membership lasts from a program's call of cpg_join until the change in which the program leaves.
 type membership struct {
 	key         evs.Group
 	name        string
@@ -35,78 +34,97 @@ type membership struct {
 	initialRing bool // the ring is still to be reported, after the first change of the group
 }
 
-// expect notes that the handle is about to join a group.
-func (k *callbacks) expect(m membership) {
+// encodedChange has the events of libcpg for a change of a group. They are the same for all members.
+type encodedChange struct {
+	change *evs.GroupChange
+	events []byte
+}
+
+// beginJoin notes that the handle is about to join a group.
+func (k *callbacks) beginJoin(m membership) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.memberships = append(k.memberships, m)
 }
 
-// retract undoes the last expect.
-func (k *callbacks) retract() {
+// cancelJoin undoes the last beginJoin.
+func (k *callbacks) cancelJoin() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.memberships = k.memberships[:len(k.memberships)-1]
 }
 
-// AppendEvent appends the records for an event of a CPG connection's handle that is not a message. There may be none, or several.
-// It does not block.
-func (c *Conn) AppendEvent(b []byte, e *evs.Event) []byte {
+// Convert returns the encoded events of libcpg for an event of the connection's handle that is not a message. There may be none, or
+// several, and the caller must not change them. Convert does not block.
+//
+// If end is set, the daemon has left the cluster, and the other hosts no longer count the program as a member. It must get no
+// further event or message, and learns of this by losing its connection.
+func (c *Conn) Convert(e *evs.Event) (events []byte, end bool) {
 	k := &c.callbacks
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if e.Config != nil { // a transitional configuration has the next epoch, and comes before the changes of groups
 		k.seq.Store(e.Config.ID.Epoch)
 	}
-	switch {
-	case k.stopping:
-	case e.Kind == evs.Regular:
-		return k.appendRing(b, e.Config)
-	case e.Kind == evs.GroupChanged && len(k.memberships) > 0 && e.GroupChange.Group == k.memberships[0].key:
-		return k.appendChange(b, e.GroupChange)
+	if e.Kind == evs.Regular {
+		return k.enterRing(e.Config), false
 	}
-	return b
-}
-
-// appendRing appends a new ring. A handle's first event is not a change, but the configuration in which it was opened.
-func (k *callbacks) appendRing(b []byte, c *evs.ConfigChange) []byte {
-	first, ids := k.ring.Code == 0, nodeIDs(c.Members)
-	k.ring = abi.Record{Code: abi.EventCPGRing, Words: append([]uint32{ids[0], uint32(c.ID.Epoch), uint32(c.ID.Epoch >> 32)}, ids...)}
-	if first {
-		return b
+	if e.Kind != evs.GroupChanged || len(k.memberships) == 0 || e.GroupChange.Group != k.memberships[0].key {
+		return nil, false
 	}
-	return appendEvent(b, k.ring)
-}
-
-func (k *callbacks) appendChange(b []byte, c *evs.GroupChange) []byte {
-	m := &k.memberships[0]
-	ends := slices.ContainsFunc(c.Left, func(x evs.GroupMember) bool { return x.Processor == m.self && x.Handle == m.handle })
-	if c.Reason == evs.ProcessorLeft {
-		// The programs of a daemon that stops end one after the other. They themselves only lose their connections.
-		k.stopping = ends
-		for i := 0; i < len(c.Left) && !ends; i++ {
-			b = appendEvent(b, changeEvent(m.name, c.Reason, slices.Concat(c.Members, c.Left[i+1:]), c.Left[i:i+1], nil))
-		}
-		return b
+	m, change := &k.memberships[0], e.GroupChange
+	leaves := slices.ContainsFunc(change.Left, func(x evs.GroupMember) bool { return x.Processor == m.self && x.Handle == m.handle })
+	if leaves && change.Reason == evs.ProcessorLeft {
+		return nil, true
 	}
-	b = appendEvent(b, changeEvent(m.name, c.Reason, c.Members, c.Left, c.Joined))
+	events = c.s.eventsOf(change, m.name)
 	if m.initialRing {
-		b, m.initialRing = appendEvent(b, k.ring), false
+		events, m.initialRing = slices.Concat(events, k.ring), false
 	}
-	if ends {
+	if leaves {
 		k.memberships = k.memberships[1:]
 	}
-	return b
+	return events, false
 }
 
-func changeEvent(name string, why evs.Reason, members, left, joined []evs.GroupMember) abi.Record {
-	members = sortedByPID(members)
+// enterRing returns the event of a new ring. It returns nil for a handle's first configuration, which is the one in which the handle
+// was opened, and not a change.
+func (k *callbacks) enterRing(c *evs.ConfigChange) []byte {
+	first, ids := k.ring == nil, nodeIDs(c.Members)
+	k.ring = appendEvent(nil, abi.Record{Code: abi.EventCPGRing, Words: append([]uint32{ids[0], uint32(c.ID.Epoch), uint32(c.ID.Epoch >> 32)}, ids...)})
+	if first {
+		return nil
+	}
+	return k.ring
+}
+
+// eventsOf encodes a change of a group once for all its members on this host. With hundreds of members, encoding it for each would
+// stop the processor's loop for longer than the failure timeout.
+func (s *Service) eventsOf(c *evs.GroupChange, name string) (events []byte) {
+	if last := s.lastChange.Load(); last != nil && last.change == c {
+		return last.events
+	}
+	if c.Reason == evs.ProcessorLeft { // as in Corosync, the programs of a daemon that stops end one after the other
+		members := sortedByPID(slices.Concat(c.Members, c.Left))
+		for i, gone := range c.Left {
+			members = slices.DeleteFunc(members, func(m evs.GroupMember) bool { return m.Handle == gone.Handle && m.Processor == gone.Processor })
+			events = appendChange(events, name, c.Reason, members, c.Left[i:i+1], nil)
+		}
+	} else {
+		events = appendChange(nil, name, c.Reason, sortedByPID(c.Members), c.Left, c.Joined)
+	}
+	s.lastChange.Store(&encodedChange{c, events})
+	return events
+}
+
+// appendChange appends an abi.EventCPGChange.
+func appendChange(b []byte, name string, why evs.Reason, members, left, joined []evs.GroupMember) []byte {
 	words := appendAddresses([]uint32{uint32(len(members)), uint32(len(left)), uint32(len(joined))}, members, 0)
 	words = appendAddresses(appendAddresses(words, left, reasons[why]), joined, reasons[why])
 	for _, m := range members {
 		words = append(words, uint32(m.Handle))
 	}
-	return abi.Record{Code: abi.EventCPGChange, Words: words, Data: []byte(name)}
+	return appendEvent(b, abi.Record{Code: abi.EventCPGChange, Words: words, Data: []byte(name)})
 }
 
 // sortedByPID returns a copy of members, sorted by nodeid and pid.
@@ -116,10 +134,10 @@ func sortedByPID(members []evs.GroupMember) []evs.GroupMember {
 	})
 }
 
-// appendAddresses appends three words for each member: nodeid, pid and last.
-func appendAddresses(words []uint32, members []evs.GroupMember, last uint32) []uint32 {
+// appendAddresses appends three words for each member: its nodeid, its pid, and third.
+func appendAddresses(words []uint32, members []evs.GroupMember, third uint32) []uint32 {
 	for _, m := range members {
-		words = append(words, uint32(m.Processor.ID), uint32(m.PID), last)
+		words = append(words, uint32(m.Processor.ID), uint32(m.PID), third)
 	}
 	return words
 }

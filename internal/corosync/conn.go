@@ -12,6 +12,9 @@ import (
 // Conn is the connection of a library. Call, Groups and Close must not run at the same time.
 type Conn struct {
 	Library abi.Library
+	// HasEnded reports whether the program has closed the connection, which may have requests left. For CPG, it must be set
+	// before the first Call. Any goroutine may call it.
+	HasEnded func() bool
 
 	s         *Service
 	pid       uint32 // process ID as the program sees it
@@ -39,7 +42,7 @@ func (s *Service) Allows(uid, gid uint32) bool {
 }
 
 // Open returns a connection, or nil if the service does not have that library. write passes an event to the program, and must not
-// block. CPG does not use it: its events come from AppendEvent.
+// block. CPG does not use it: its events come from Convert.
 func (s *Service) Open(library abi.Library, pid uint32, write func(event []byte)) *Conn {
 	c := &Conn{Library: library, s: s, pid: pid, write: write}
 	s.mu.Lock()

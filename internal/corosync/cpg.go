@@ -28,19 +28,20 @@ func (c *Conn) Groups() []evs.Group {
 // Programs such as pmxcfs rely on that: after a change of their group they exchange messages, and then act on the quorum.
 func (c *Conn) MustWait() bool { return c.callbacks.seq.Load() > c.s.decided.Load() }
 
-// Wait waits until MustWait is false, the service has ended, or done is closed.
-func (c *Conn) Wait(done <-chan struct{}) {
-	for c.MustWait() {
+// Wait waits until MustWait is false. It returns false if the service ends or done is closed before that.
+func (c *Conn) Wait(done <-chan struct{}) bool {
+	for {
 		var decision chan struct{}
-		if c.s.Do(func() { decision = c.s.decision }); !c.MustWait() {
-			return
+		c.s.Do(func() { decision = c.s.decision })
+		if !c.MustWait() {
+			return true
 		}
 		select {
 		case <-decision:
 		case <-c.s.ctx.Done():
-			return
+			return false
 		case <-done:
-			return
+			return false
 		}
 	}
 }
@@ -65,29 +66,35 @@ func (c *Conn) callCPG(h *evs.Handle, call abi.Record) abi.Record {
 
 func (c *Conn) join(h *evs.Handle, name []byte, initialRing bool) (result uint32) {
 	keys := keysOf(name)
-	if !c.claim(keys) {
-		return abi.ErrExist
+	if result := c.claim(keys); result != abi.OK {
+		return result
 	}
-	c.callbacks.expect(membership{key: keys[0], name: string(name), self: h.Self(), handle: h.ID(), initialRing: initialRing})
+	c.callbacks.beginJoin(membership{key: keys[0], name: string(name), self: h.Self(), handle: h.ID(), initialRing: initialRing})
 	err := h.Join(c.s.ctx, keys...)
 	if err != nil {
-		c.callbacks.retract()
+		c.callbacks.cancelJoin()
 		c.s.Do(func() { c.groups = nil })
 	}
 	return resultOf(err)
 }
 
 // claim sets c.groups, unless the connection has a group or its process is in this one. Programs tell members apart by their pids.
-func (c *Conn) claim(keys []evs.Group) bool {
+func (c *Conn) claim(keys []evs.Group) (result uint32) {
 	c.s.mu.Lock()
 	defer c.s.unlock()
+	if c.groups != nil {
+		return abi.ErrExist
+	}
 	for other := range c.s.conns {
-		if other.groups != nil && (other == c || other.pid == c.pid && other.groups[0] == keys[0]) {
-			return false
+		if other.pid == c.pid && other.groups != nil && other.groups[0] == keys[0] {
+			if other.HasEnded() { // it leaves when its last messages are sent
+				return abi.ErrTryAgain
+			}
+			return abi.ErrExist
 		}
 	}
 	c.groups = keys
-	return true
+	return abi.OK
 }
 
 // leave gives up the group only after its announcement is queued, so that a new join of the process is ordered behind it.

@@ -103,6 +103,37 @@ func TestChangesOfAGroup(t *testing.T) {
 	})
 }
 
+// A change may have more members than CPG_MEMBERS_MAX. All members on a host share its events.
+func TestLargeGroup(t *testing.T) {
+	const n = 200
+	s, change := new(Service), &evs.GroupChange{Reason: evs.ProcessorLeft}
+	for i := range n {
+		change.Members = append(change.Members, evs.GroupMember{Processor: evs.Member{ID: 1}, Handle: uint16(i), PID: n - i})
+		change.Left = append(change.Left, evs.GroupMember{Processor: evs.Member{ID: 2}, Handle: uint16(i), PID: n - i})
+	}
+	var first []byte
+	for i, m := range change.Members {
+		c := &Conn{s: s}
+		c.callbacks.beginJoin(membership{self: m.Processor, handle: m.Handle})
+		events, _ := c.Convert(&evs.Event{Kind: evs.GroupChanged, GroupChange: change})
+		if i == 0 {
+			first = events
+		} else if &events[0] != &first[0] {
+			t.Fatal("the change was encoded again")
+		}
+	}
+	p := &program{t: t}
+	p.record(first)
+	equal(t, "number of events", []int{len(p.events)}, n)
+	for i, e := range p.events {
+		c := changeOf(e)
+		equal(t, "left", c.left, address{2, uint32(n - i)})
+		if len(c.members) != 2*n-1-i || slices.Contains(c.members, c.left[0]) || !slices.IsSortedFunc(c.members, compareAddresses) {
+			t.Fatalf("event %d has the members %v", i, c.members)
+		}
+	}
+}
+
 func TestIterationHasNamesOfAllLengths(t *testing.T) {
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 		one := startHost(t, c, 1)
@@ -144,12 +175,12 @@ func TestMessagesWaitForTheQuorum(t *testing.T) {
 		c.Crash(2)
 		settle()
 		done := make(chan bool, 1)
-		go func() { p.Wait(nil); done <- true }()
+		go func() { done <- p.Wait(nil) }()
 		if synctest.Wait(); !p.MustWait() || len(done) > 0 {
 			t.Error("messages do not wait for the quorum of a new ring")
 		}
 		h.s.Do(func() { h.undecided = false })
-		<-done
+		equal(t, "result of Wait", []bool{<-done}, true)
 	})
 }
 

@@ -110,6 +110,7 @@ func (h *host) open(library abi.Library, pid uint32) *program {
 	if library != abi.LibraryCPG {
 		return p
 	}
+	p.HasEnded = func() bool { return false }
 	var err error
 	if p.handle, err = h.p.Handle(evs.HandleOptions{GroupChanges: true, PID: int(pid)}); err != nil {
 		h.t.Fatal(err)
@@ -119,7 +120,10 @@ func (h *host) open(library abi.Library, pid uint32) *program {
 			if err == nil && e.Kind == evs.Deliver {
 				p.record(appendEvent(nil, abi.Record{Code: eventMessage, Words: []uint32{uint32(e.Sender), uint32(e.SenderHandle)}, Data: e.Payload}))
 			} else if err == nil {
-				p.record(p.AppendEvent(nil, &e))
+				events, end := p.Convert(&e)
+				if p.record(events); end {
+					return
+				}
 			}
 		}
 	}()

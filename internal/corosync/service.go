@@ -99,6 +99,8 @@ type Service struct {
 	reloads chan struct{} // signaled when another host asks for a reload
 	decided atomic.Uint64 // Seq of the last ring of which programs know whether it is quorate
 
+	lastChange atomic.Pointer[encodedChange] // see eventsOf
+
 	mu       sync.Mutex
 	settings Settings
 	keys     cmap.Map

@@ -317,6 +317,8 @@ func (s *Server) Reload() (restart []string, err error) {
 	if s.options.Reload == nil {
 		return nil, fmt.Errorf("reload: %w", errUnknown)
 	}
+	s.reloading.Lock()
+	defer s.reloading.Unlock()
 	policy, restart, err := s.options.Reload()
 	if err == nil && policy.Corosync != nil && s.corosync != nil { // before SetExpected excludes hosts, whose votes must still be counted
 		s.corosync.Configure(*policy.Corosync)

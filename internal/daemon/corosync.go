@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 
@@ -8,6 +9,7 @@ import (
 	"stampede/internal/corosync"
 	"stampede/internal/corosync/abi"
 	"stampede/internal/daemon/ipc"
+	"stampede/internal/daemon/ipcio"
 )
 
 // This file connects clients to package corosync. A client of one of Corosync's libraries has an event socket, and makes calls.
@@ -39,6 +41,7 @@ func (c *client) openLibrary(r ipc.Request, hello ipc.Hello, policy *Policy) err
 		return refuse(ipc.StatusUnknownOp, "this daemon does not serve library %d", library)
 	}
 	if library == abi.LibraryCPG {
+		c.library.HasEnded = func() bool { return ipcio.HasEnded(c.conn) }
 		r.Flags = r.Flags&(ipc.FlagEventRing|ipc.FlagRequestRing) | ipc.FlagGroupChanges
 	} else {
 		r.Flags = 0
@@ -73,9 +76,13 @@ func (c *client) call(r *ipc.Request) {
 	}
 }
 
+// isCPG reports whether the client is libcpg.
+func (c *client) isCPG() bool { return c.library != nil && c.library.Library == abi.LibraryCPG }
+
+// awaitsQuorum reports whether the client's messages must wait; see corosync.Conn.MustWait.
 func (c *client) awaitsQuorum() bool { return c.library != nil && c.library.MustWait() }
 
-// closeLibrary may be called several times.
+// closeLibrary ends the client's connection to the service, if it still has one.
 func (c *client) closeLibrary() {
 	if c.library != nil {
 		c.library.Close()
@@ -93,20 +100,44 @@ func (c *client) mayUse(groups []evs.Group) error {
 
 var errReserved = fmt.Errorf("%w: groups whose keys begin with 0xff63 belong to Corosync's libraries", evs.ErrDenied)
 
-// routeToLibraries gives an event that is not a message to the clients of libcpg, each in its own form. It returns the other receivers.
+// routeToLibraries gives an event that is not a message to the clients of libcpg, in their form. It returns the other receivers.
 func (r *router) routeToLibraries(to []evs.Outlet, e *evs.Event) (others []evs.Outlet) {
-	isLibrary := func(o evs.Outlet) bool { return o.(*queue).library != nil }
-	if !slices.ContainsFunc(to, isLibrary) {
+	if !slices.ContainsFunc(to, func(o evs.Outlet) bool { return o.(*queue).library != nil }) {
 		return to
 	}
-	for i, o := range to {
-		if !isLibrary(o) {
+	var records []byte
+	var same []evs.Outlet // consecutive clients that get these records, which are stored once for all of them
+	for _, o := range to {
+		q := o.(*queue)
+		if q.library == nil {
 			others = append(others, o)
-		} else if records := o.(*queue).library.AppendEvent(nil, e); records != nil {
-			r.address(to[i : i+1])
-			b := r.batchOf(o.(*queue))
-			b.buf, b.events = append(b.buf, records...), b.events+1
+			continue
+		}
+		next, end := q.library.Convert(e)
+		if end {
+			r.address(nil) // the present batch may have q among its receivers
+			q.muted = true
+		}
+		if !bytes.Equal(next, records) {
+			r.addRecords(same, records)
+			same, records = same[:0], next
+		}
+		same = append(same, o)
+	}
+	r.addRecords(same, records)
+	return others
+}
+
+// addRecords adds encoded events for some receivers.
+func (r *router) addRecords(to []evs.Outlet, records []byte) {
+	if len(records) == 0 {
+		return
+	}
+	r.address(to)
+	for _, b := range []*batch{&r.runs, &r.singles} {
+		if len(b.queues) > 0 {
+			b.addPart(records)
+			b.events++
 		}
 	}
-	return others
 }

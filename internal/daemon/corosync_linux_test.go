@@ -4,13 +4,16 @@ import (
 	"bytes"
 	"errors"
 	"net"
+	"net/netip"
 	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -22,11 +25,20 @@ import (
 	"stampede/internal/proof/testenv"
 )
 
+// corosyncConfig returns the settings of a host. addresses has those of all hosts, and may be nil for a single one.
+func (r *rig) corosyncConfig(id evs.ProcessorID, addresses []netip.AddrPort) evs.Config {
+	c := evs.Config{ID: id, Cluster: r.socket, Peers: addresses, FailureTimeout: time.Minute, Expect: evs.Expected{Count: max(len(addresses), 1)}}
+	if c.Limits.MaxMessageBytes = corosync.MaxMessageBytes; addresses != nil {
+		c.Bind = addresses[id-1]
+	}
+	return c
+}
+
 // runCorosync runs a daemon that serves Corosync's libraries. The function returns the result of Run.
 func runCorosync(t *testing.T, o Options) (r *rig, wait func() error) {
 	r = &rig{t: t, socket: filepath.Join(t.TempDir(), "s")}
 	ready, done := make(chan struct{}), make(chan struct{})
-	o.Config = evs.Config{ID: 1, Cluster: r.socket, Limits: evs.Limits{MaxMessageBytes: corosync.MaxMessageBytes}, Expect: evs.Expected{Count: 1}}
+	o.Config = r.corosyncConfig(1, o.Config.Peers)
 	o.Socket, o.Mode, o.UID, o.GID, o.Ready = r.socket, 0o600, -1, -1, func() { close(ready) }
 	if o.Corosync == nil {
 		o.Corosync = &corosync.Options{}
@@ -67,14 +79,30 @@ func (x *library) close() {
 	x.events.Close()
 }
 
-// call makes a call that must succeed.
-func (x *library) call(code uint32, data string, words ...uint32) (answer abi.Record) {
+// try makes a call, and returns its answer.
+func (x *library) try(code uint32, data string, words ...uint32) (answer abi.Record) {
 	x.t.Helper()
 	x.request(ipc.Request{Op: ipc.OpCall}, abi.Record{Code: code, Words: words, Data: []byte(data)}.AppendTo(nil))
-	if a := x.readAnswer(); a.Status != ipc.StatusOK || !answer.Parse(a.Body) || answer.Code != abi.OK {
+	if a := x.readAnswer(); a.Status != ipc.StatusOK || !answer.Parse(a.Body) {
 		x.t.Fatalf("call %d: status %v, body %q", code, a.Status, a.Body)
 	}
 	return answer
+}
+
+// call makes a call that must succeed.
+func (x *library) call(code uint32, data string, words ...uint32) (answer abi.Record) {
+	x.t.Helper()
+	if answer = x.try(code, data, words...); answer.Code != abi.OK {
+		x.t.Fatalf("call %d: result %d", code, answer.Code)
+	}
+	return answer
+}
+
+// joinAndSend joins the group with the empty name, and sends a message. It returns when the daemon has seen both requests.
+func (x *library) joinAndSend(message string) {
+	join := abi.Record{Code: abi.CallCPGJoin}.AppendTo(nil)
+	x.conn.Write(ipc.AppendRequest(ipc.AppendRequest(nil, &ipc.Request{Op: ipc.OpCall}, join), &ipc.Request{Op: ipc.OpMcast}, []byte(message)))
+	x.readAnswer()
 }
 
 func (x *library) set(key string, v cmap.Value) {
@@ -160,9 +188,7 @@ func TestCPGMessagesWaitForTheQuorum(t *testing.T) {
 	q := new(undecided)
 	r, _ := runCorosync(t, Options{Corosync: &corosync.Options{Quorum: q}})
 	a := r.library(abi.LibraryCPG, 1)
-	join := abi.Record{Code: abi.CallCPGJoin}.AppendTo(nil)
-	a.conn.Write(ipc.AppendRequest(ipc.AppendRequest(nil, &ipc.Request{Op: ipc.OpCall}, join), &ipc.Request{Op: ipc.OpMcast}, []byte("waits")))
-	a.readAnswer() // it is written when the daemon has seen both requests
+	a.joinAndSend("waits")
 	r.library(abi.LibraryCPG, 2).call(abi.CallCPGJoin, "")
 	a.wantEvent(abi.EventCPGChange, 1)
 	a.wantEvent(abi.EventCPGChange, 2)
@@ -258,4 +284,148 @@ func (r *rig) asUserAndGroup(id int, f func()) {
 	r.as(id, f)
 	become(0)
 	runtime.UnlockOSThread()
+}
+
+// twoHosts runs a daemon and a processor without one. It returns a program of each, which are in the same CPG group.
+func twoHosts(t *testing.T, policy Policy) (r *rig, x *library, h *evs.Handle) {
+	addresses := testenv.FreePorts(t, "127.0.0.1", 2)
+	r, _ = runCorosync(t, Options{Config: evs.Config{Peers: addresses}, Policy: policy})
+	x = r.library(abi.LibraryCPG, 1)
+	x.call(abi.CallCPGJoin, "g")
+	x.request(ipc.Request{Op: ipc.OpMcast}, nil)
+	x.wantEvent(abi.EventCPGChange, 1)
+	key := evs.Group(x.wantMessage(nil).Groups[0])
+	p, err := evs.New(r.corosyncConfig(2, addresses))
+	testenv.Must(t, err)
+	t.Cleanup(func() { p.Leave(testContext(t)) })
+	h, err = p.Handle(evs.HandleOptions{GroupChanges: true, WhenFull: evs.OverflowBlock})
+	testenv.Must(t, err)
+	testenv.Must(t, h.Join(t.Context(), key))
+	testenv.Must(t, p.Start(t.Context()))
+	x.wantEvent(abi.EventCPGChange, 2)
+	x.wantEvent(abi.EventCPGRing)
+	eventually(t, "the hosts have met", func() bool { return len(p.Configuration().Members) == 2 })
+	return r, x, h
+}
+
+// A flood of twice the limit of a queue waits for a CPG program that is behind, but only for maxLibraryHold.
+func TestCPGProgramThatIsBehind(t *testing.T) {
+	const queueBytes, messageBytes = 32 << 20, 50_000
+	defer func(d time.Duration) { maxLibraryHold = d }(maxLibraryHold)
+	for _, maxLibraryHold = range []time.Duration{time.Hour, 10 * time.Millisecond} {
+		t.Run(maxLibraryHold.String(), func(t *testing.T) {
+			_, x, h := twoHosts(t, Policy{QueueBytes: queueBytes})
+			key, payload := h.Groups(), make([]byte, messageBytes)
+			testenv.Must(t, h.Leave(t.Context(), key...))
+			x.wantEvent(abi.EventCPGChange, 1)
+			go func() {
+				for range h.Events(t.Context()) {
+				}
+			}()
+			var sent atomic.Int64
+			var flood sync.WaitGroup
+			defer flood.Wait()
+			flood.Go(func() {
+				for sent.Load() < 2*queueBytes/messageBytes && h.McastGroups(testContext(t), evs.Agreed, key, payload) == nil {
+					sent.Add(1)
+				}
+			})
+			if maxLibraryHold < time.Hour {
+				if a := x.readAnswer(); a.Status != ipc.StatusSlow {
+					t.Errorf("the program that never reads gets %+v", a)
+				}
+				return
+			}
+			for last := int64(-1); last < queueBytes/4/messageBytes || last != sent.Load(); time.Sleep(100 * time.Millisecond) {
+				last = sent.Load() // until the sender waits
+			}
+			for range 2 * queueBytes / messageBytes {
+				x.wantMessage(payload)
+			}
+		})
+	}
+}
+
+// The programs of a daemon that stops get no message that the other hosts deliver after their PROCDOWN, because they are not told
+// of later changes.
+func TestCPGProgramOfADaemonThatStops(t *testing.T) {
+	r, x, h := twoHosts(t, Policy{})
+	go func() {
+		for h.McastJoined(t.Context(), evs.Agreed, nil) == nil {
+			runtime.Gosched()
+		}
+	}()
+	before := make(chan int, 1) // number of messages before the PROCDOWN
+	go func() {
+		n := 0
+		for e := range h.Events(t.Context()) {
+			if e.Kind == evs.Deliver {
+				n++
+			} else if e.Kind == evs.GroupChanged && len(e.GroupChange.Left) > 0 {
+				before <- n
+			}
+		}
+	}()
+	x.wantMessage(nil)
+	r.library(abi.LibraryCfg, 2).call(abi.CallCfgShutdown, "")
+	got := 1
+	for b, err := x.inbox.ReadRecord(x.events); err == nil; b, err = x.inbox.ReadRecord(x.events) {
+		if ipc.KindOf(b) == ipc.KindDeliver {
+			got++
+		}
+	}
+	if n := <-before; got > n {
+		t.Errorf("the program has got %d messages, and was a member for %d", got, n)
+	}
+}
+
+// A process that has finalized a handle, whose last message still waits, is told to try again if it joins the same group.
+func TestCPGJoinBeforeTheLastLeaveIsThrough(t *testing.T) {
+	q := new(undecided)
+	r, _ := runCorosync(t, Options{Corosync: &corosync.Options{Quorum: q}})
+	old, again := r.library(abi.LibraryCPG, 1), r.library(abi.LibraryCPG, 1)
+	old.call(abi.CallCPGJoin, "g")
+	old.request(ipc.Request{Op: ipc.OpMcast}, []byte("waits"))
+	if a := again.try(abi.CallCPGJoin, "g"); a.Code != abi.ErrExist {
+		t.Errorf("the result beside an open handle is %d", a.Code)
+	}
+	old.close()
+	if a := again.try(abi.CallCPGJoin, "g"); a.Code != abi.ErrTryAgain {
+		t.Errorf("the result after the handle was finalized is %d", a.Code)
+	}
+	q.host.Do(func() { q.decided.Store(true) })
+	eventually(t, "the join succeeds", func() bool { return again.try(abi.CallCPGJoin, "g").Code == abi.OK })
+	again.wantEvent(abi.EventCPGChange, 1, 0, 1)
+}
+
+// The end of a connection does not release a message that waits for the quorum.
+func TestCPGMessageOfADisconnectedProgramIsNotSentEarly(t *testing.T) {
+	r, _ := runCorosync(t, Options{Corosync: &corosync.Options{Quorum: new(undecided)}})
+	a, b := r.library(abi.LibraryCPG, 1), r.library(abi.LibraryCPG, 2)
+	b.call(abi.CallCPGJoin, "")
+	a.joinAndSend("waits")
+	operator := r.rawClient()
+	operator.hello(ipc.FlagControl)
+	operator.request(ipc.Request{Op: ipc.OpCommand}, []byte("disconnect 1"))
+	b.wantEvent(abi.EventCPGChange, 1, 0, 1)
+	b.wantEvent(abi.EventCPGChange, 2, 0, 1)
+	b.wantEvent(abi.EventCPGChange, 1, 1, 0)
+}
+
+// Reloads come from programs, other hosts, operators and signals. If they overlapped, the older settings could win.
+func TestReloadsDoNotOverlap(t *testing.T) {
+	var running atomic.Int32
+	r := newRig(t, ServerOptions{Reload: func() (Policy, []string, error) {
+		defer running.Add(-1)
+		if running.Add(1) > 1 {
+			t.Error("two reloads run at once")
+		}
+		time.Sleep(10 * time.Millisecond)
+		return Policy{}, nil, nil
+	}})
+	var reloads sync.WaitGroup
+	for range 3 {
+		reloads.Go(func() { r.s.Reload() })
+	}
+	reloads.Wait()
 }

@@ -160,7 +160,7 @@ func (c *client) open(r ipc.Request, hello ipc.Hello, policy *Policy) (err error
 	}
 	c.queueBytes = int(min(cmp.Or(hello.QueueBytes, uint64(policy.QueueBytes)), uint64(policy.MaxQueueBytes)))
 	c.account = c.s.memory.open(c.peer.UID, c.evict)
-	c.events = c.newQueue()
+	c.events = c.newQueue(policy)
 	a := ipc.Answer{ID: r.ID, Flags: ipc.AwaitsAttach}
 	var files []*os.File
 	if r.Flags&ipc.FlagAttach == 0 {
@@ -173,12 +173,12 @@ func (c *client) open(r ipc.Request, hello ipc.Hello, policy *Policy) (err error
 	}
 	o := evs.HandleOptions{AllGroups: c.allGroups, GroupChanges: r.Flags&ipc.FlagGroupChanges != 0, Name: c.name, PID: int(c.peer.PID)}
 	if c.library != nil {
-		if !o.GroupChanges { // only libcpg has a handle
+		if !c.isCPG() { // the other libraries have no handle
 			return c.welcome(a, files)
 		}
 		o.PID = int(r.ID)
 	}
-	if c.hold {
+	if c.events.holdBytes > 0 {
 		o.WhenFull = evs.OverflowBlock
 	}
 	h, wakeLoop, err := c.s.p.RoutedHandle(o, &c.s.router, c.events)
@@ -202,12 +202,14 @@ func (c *client) open(r ipc.Request, hello ipc.Hello, policy *Policy) (err error
 }
 
 // newQueue returns the client's queue, without a transport.
-func (c *client) newQueue() *queue {
+func (c *client) newQueue(policy *Policy) *queue {
 	q := &queue{s: c.s, account: c.account, maxBytes: c.queueBytes, hold: c.hold, onFailure: c.endEvents, library: c.library}
 	if c.hold {
 		history := c.s.p.Config().Limits.HistoryBytes
 		q.account = c.s.heldMemory.open(c.peer.UID, c.evict)
 		q.holdBytes, q.maxBytes = history/holdShare, min(history, math.MaxInt/maxHeldHistories)*maxHeldHistories
+	} else if c.isCPG() {
+		q.holdBytes = min(c.queueBytes, policy.MemoryBytes) / libraryHoldShare
 	}
 	return q
 }

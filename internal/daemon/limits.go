@@ -54,3 +54,10 @@ const (
 	// finishTimeout is the time that a disconnected client has to read its queue.
 	finishTimeout = time.Second
 )
+
+// Programs written for Corosync cannot ask for hold, and do not expect to be disconnected. So the cluster waits for a client of libcpg
+// whose queue exceeds its limit divided by libraryHoldShare. A program that is stopped or very slow must not halt the others, so
+// each wait ends after maxLibraryHold, counted from the program's last read before the wait. Tests change that time.
+const libraryHoldShare = 4
+
+var maxLibraryHold = 2 * time.Second

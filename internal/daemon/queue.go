@@ -17,11 +17,12 @@ type queue struct {
 	account   *account    // pays for the events that wait
 	runs      bool        // the transport is a ring, which takes runs of messages
 	maxBytes  int         // the program is disconnected if more bytes wait
-	hold      bool        // the cluster waits for the program
-	holdBytes int         // if hold is set, senders wait while the queue has more bytes than this
+	hold      bool        // senders wait without a time limit
+	holdBytes int         // senders wait while the queue has more bytes than this; 0 = they never wait
 	onFailure func(error) // is called once, when the queue drops its events; it must not block
 
 	library *corosync.Conn // converts the events that are not messages; nil unless the client is one of Corosync's libraries
+	muted   bool           // the router passes nothing more to the queue; only the router uses this field
 
 	mu        sync.Mutex
 	transport transport // nil until start
@@ -38,6 +39,7 @@ type queue struct {
 	progress atomic.Uint64  // total bytes that drain has written; if it grows, the program is probably reading
 	events   atomic.Uint64  // number of events that the router has passed to the queue
 	delayed  atomic.Uint64  // number of times that the router found the transport full
+	holdEnd  atomic.Int64   // unless hold is set, senders wait only until this time; ns since the variable epoch
 }
 
 var (
@@ -47,8 +49,11 @@ var (
 
 // Backlog implements evs.Outlet.
 func (q *queue) Backlog() (full bool, progress uint64) {
-	return q.hold && q.bytes.Load() > int64(q.holdBytes), q.progress.Load()
+	return q.isLong() && (q.hold || int64(time.Since(epoch)) < q.holdEnd.Load()), q.progress.Load()
 }
+
+// isLong reports whether the queue has enough bytes to make senders wait.
+func (q *queue) isLong() bool { return q.holdBytes > 0 && q.bytes.Load() > int64(q.holdBytes) }
 
 func (q *queue) setWakeLoop(f func()) {
 	q.mu.Lock()
@@ -118,7 +123,11 @@ func (q *queue) push(pieces []piece, taken int) {
 	if q.long == 0 && n > q.maxBytes {
 		q.long = n
 	}
+	wasLong := q.isLong()
 	q.account.setWaiting(int(q.bytes.Add(int64(n))), false)
+	if !wasLong {
+		q.holdEnd.Store(q.account.readAt.Load() + int64(maxLibraryHold))
+	}
 	q.account.setPieces(len(q.pieces))
 	q.consume(taken)
 	q.checkLimit()

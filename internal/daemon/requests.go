@@ -139,7 +139,9 @@ func (c *client) send(r *ipc.Request) (number uint64, err error) {
 	c.waitForReader()
 	if c.awaitsQuorum() {
 		c.flushAnswers()
-		c.library.Wait(c.disconnected)
+		if !c.library.Wait(c.disconnected) {
+			return 0, net.ErrClosed
+		}
 	}
 	g, groups := c.destination(r)
 	if c.library != nil && len(groups) == 0 {

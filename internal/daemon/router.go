@@ -103,17 +103,15 @@ func (r *router) address(to []evs.Outlet) {
 	r.pass(&r.singles)
 	r.to, r.groups = append(r.to[:0], to...), r.groups[:0]
 	r.runs.queues, r.singles.queues = r.runs.queues[:0], r.singles.queues[:0]
-	for _, q := range to {
-		b := r.batchOf(q.(*queue))
-		b.queues = append(b.queues, q.(*queue))
+	for _, o := range to {
+		switch q := o.(*queue); {
+		case q.muted:
+		case q.runs:
+			r.runs.queues = append(r.runs.queues, q)
+		default:
+			r.singles.queues = append(r.singles.queues, q)
+		}
 	}
-}
-
-func (r *router) batchOf(q *queue) *batch {
-	if q.runs {
-		return &r.runs
-	}
-	return &r.singles
 }
 
 // pass gives a batch to its queues, and empties it.

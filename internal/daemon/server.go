@@ -59,6 +59,7 @@ type Server struct {
 	clientEnded chan struct{} // signaled when a client has ended
 	writers     chan struct{} // semaphore that limits the queues writing at once; see queue.drain
 	querying    sync.Mutex    // serializes expensive queries, many of which at once would starve the processor's loop
+	reloading   sync.Mutex    // serializes reloads, so that older settings cannot replace newer ones
 	tickets     sync.Map      // for each valid ticket, the channel on which its client waits for the second connection
 
 	corosync   *corosync.Service // nil = Corosync's libraries cannot connect
