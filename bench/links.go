@@ -21,7 +21,7 @@ var linksLines = []string{
 	"size=64,1350 links=1,2",
 	"size=64 rate=1000 via=receive links=1,2",
 	"size=64 rate=1000 via=poll echo=true links=1,2",
-	"size=64 rate=1 senders=1 hosts=8,64 warmup=3s links=1,2",
+	"size=64 rate=1 senders=1 hosts=8 warmup=3s links=1,2",
 }
 
 // links returns the number of links of each host.
