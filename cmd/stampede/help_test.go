@@ -96,7 +96,9 @@ func TestManyFlagsAreInGroups(t *testing.T) {
 	}
 	for verb, names := range unknown {
 		// Verbs that take settings share their groups, and some have only a part of the flags.
-		names = slices.DeleteFunc(names, func(name string) bool { return name == "dev" || name == "corosync-conf" || strings.HasPrefix(name, "daemon-") })
+		names = slices.DeleteFunc(names, func(name string) bool {
+			return name == "dev" || name == "corosync-conf" || strings.HasPrefix(name, "daemon-")
+		})
 		if len(names) > 0 {
 			t.Errorf("%s has no flags %s", verb, names)
 		}

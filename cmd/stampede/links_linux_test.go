@@ -249,6 +249,10 @@ func TestSlowHostKeepsItsLinks(t *testing.T) {
 	t.Parallel()
 	c := newLinked(t)
 	epoch := c.startAll("--receive-buffer", "16384", "--gro", "off")
+	var begun [4]int // length of each log; at the start, a link may have had to wait for a host
+	for host := 1; host <= 3; host++ {
+		begun[host] = len(c.log(host))
+	}
 	send := program(t, "send", "--group", "news", "--lines", "--socket", c.socket(1))
 	lines, err := send.StdinPipe()
 	testenv.Must(t, cmp.Or(err, send.Start()))
@@ -264,7 +268,7 @@ func TestSlowHostKeepsItsLinks(t *testing.T) {
 	c.await(3, "dropped datagrams", func(*daemon.Status) bool { return c.verb(3, "stats", "sock_overruns") != "sock_overruns 0" })
 	for host := 1; host <= 3; host++ {
 		c.awaitLinks(host, "", "", 1)
-		if log := c.log(host); strings.Contains(log, "a link has failed") { // a link that was left is avoided for 10 s, and logged
+		if log := c.log(host)[begun[host]:]; strings.Contains(log, "a link has failed") { // a link that was left is avoided for 10 s, and logged
 			t.Errorf("host %d has blamed a link", host)
 		}
 	}
@@ -277,10 +281,7 @@ func TestHostsWithoutCommonLink(t *testing.T) {
 	c.startAll("--detect", "3s")
 	testenv.Must(t, cmp.Or(c.link(2, 1).Unplug(t.Context()), c.link(3, 2).Unplug(t.Context())))
 	c.await(1, "a configuration of two, and advice about both cables", func(s *daemon.Status) bool {
-		has := func(first, second string) bool {
-			return strings.Contains(s.Advice, first) && strings.Contains(s.Advice, second)
-		}
-		return s.Present == 2 && (has("link 1 does not reach 2", "processor 3 runs, its link 2") || has("link 2 does not reach 3", "processor 2 runs, its link 1"))
+		return s.Present == 2 && strings.Contains(s.Advice, "link 1 does not reach 2") && strings.Contains(s.Advice, "link 2 does not reach 3")
 	})
 	c.await(3, "advice about both cables", func(s *daemon.Status) bool {
 		return strings.Contains(s.Advice, "eth1 has no link") && strings.Contains(s.Advice, "2 runs, its link 1")
@@ -373,7 +374,15 @@ func TestCheckReachTestsEachLink(t *testing.T) {
 			t.Errorf("%+v", r)
 		}
 	}
-	testenv.Must(t, cmp.Or(c.link(3, 1).PlugInto(t.Context(), 2), c.link(3, 2).PlugInto(t.Context(), 1)))
+	for host := 1; host <= 3; host++ {
+		testenv.Must(t, c.link(host, 2).PlugInto(t.Context(), 1))
+	}
+	for _, r := range reachAll(t, []*exec.Cmd{c.command(2, "check", "--reach", "--json", "--for", "1m"), c.command(3, "check", "--reach", "--json", "--for", "1m")}) {
+		if wantAll(t, findings(&r, "reach", doctor.Better), "the two links are in one switch"); r.bad() != nil {
+			t.Errorf("one switch: %+v", r)
+		}
+	}
+	testenv.Must(t, cmp.Or(c.link(1, 2).Plug(t.Context()), c.link(3, 1).PlugInto(t.Context(), 2)))
 	for end := time.Now().Add(2 * time.Minute); ; { // on a busy machine, a test may end before the daemon has answered
 		r := reachAll(t, []*exec.Cmd{c.command(3, "check", "--reach", "--json", "--for", "1s")})[0]
 		if strings.Contains(findings(&r, "reach", doctor.Better), "the cables of a host are crossed") {

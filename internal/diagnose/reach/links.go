@@ -17,7 +17,6 @@ type linkedNetwork interface {
 // test has a run for each open link of a network. The runs know nothing of each other.
 type test struct {
 	network  Network
-	linked   linkedNetwork // nil with one link
 	runs     []*run
 	arrivals []batch.Received
 }
@@ -25,28 +24,20 @@ type test struct {
 func newTest(c Config, id uint64, guest bool) *test {
 	t := &test{network: c.Network, arrivals: make([]batch.Received, 64)}
 	links := []sock.LinkInfo{{Info: c.Network.Info()}}
+	var linked linkedNetwork
 	if n, ok := c.Network.(linkedNetwork); ok && len(n.Links()) > 1 {
-		t.linked, links = n, n.Links()
+		linked, links = n, n.Links()
 	}
 	for i := range links {
-		if t.linked != nil && !links[i].Local.IsValid() {
+		if linked != nil && !links[i].Local.IsValid() {
 			continue
 		}
 		r := newRun(c, id+uint64(i), i, links[i].Info)
-		r.guest, r.Peers = guest, slices.DeleteFunc(slices.Clone(c.Peers), func(a netip.AddrPort) bool { return t.linkTo(a, i) != i })
+		r.guest, r.linked = guest, linked
+		r.Peers = slices.DeleteFunc(slices.Clone(c.Peers), func(a netip.AddrPort) bool { return !r.leadsHere(a) })
 		t.runs = append(t.runs, r)
 	}
 	return t
-}
-
-// linkTo returns the link whose network or route leads to an address, or otherwise.
-func (t *test) linkTo(a netip.AddrPort, otherwise int) int {
-	if t.linked != nil {
-		if link, ok := t.linked.LinkTo(a.Addr()); ok {
-			return link
-		}
-	}
-	return otherwise
 }
 
 // each calls f for all runs until it fails.
@@ -82,16 +73,35 @@ func (t *test) receive(now int64) (more bool, err error) {
 
 func (t *test) results() (all []*Result) {
 	for _, r := range t.runs {
-		result := r.result()
-		if t.linked != nil {
-			result.Link = int(r.link) + 1
-			for i := range result.Hosts[1:] {
-				if h := &result.Hosts[i+1]; t.linkTo(h.Address, int(r.link)) != int(r.link) {
-					h.Stray = t.linkTo(h.Address, 0) + 1
-				}
-			}
-		}
-		all = append(all, result)
+		all = append(all, r.result())
 	}
 	return all
+}
+
+// Stray is a sender that was heard on one link, and whose address belongs to another one.
+type Stray struct {
+	Address netip.AddrPort `json:"address"`
+	Link    int            `json:"link"` // link of this host whose network or route leads to the address, from 1
+}
+
+// isStray reports whether a new sender belongs to another link, and remembers it if so. It takes no part in this run.
+func (r *run) isStray(from netip.AddrPort) bool {
+	if slices.ContainsFunc(r.strays, func(s Stray) bool { return s.Address == from }) {
+		return true
+	}
+	if len(r.strays) >= MaxHosts || r.leadsHere(from) {
+		return false
+	}
+	link, _ := r.linked.LinkTo(from.Addr())
+	r.strays = append(r.strays, Stray{from, link + 1})
+	return true
+}
+
+// leadsHere reports whether no other link than that of the run leads to an address.
+func (r *run) leadsHere(a netip.AddrPort) bool {
+	if r.linked == nil {
+		return true
+	}
+	link, ok := r.linked.LinkTo(a.Addr())
+	return !ok || link == int(r.link)
 }

@@ -88,7 +88,9 @@ type Counters struct {
 // run is the state of this host on one link.
 type run struct {
 	Config
-	link     uint8 // from 0
+	link     uint8         // from 0
+	linked   linkedNetwork // nil with one link
+	strays   []Stray
 	info     sock.Info
 	id       uint64
 	now      int64 // since the start, ns
@@ -386,7 +388,7 @@ func (r *run) isProcessor(b []byte) bool {
 
 // noteMute remembers a processor. If it is a Guest, it is soon heard as a host, too.
 func (r *run) noteMute(a netip.AddrPort) {
-	if a != r.info.Local && len(r.mute) < MaxHosts && !slices.Contains(r.mute, a) {
+	if a != r.info.Local && len(r.mute) < MaxHosts && !slices.Contains(r.mute, a) && !r.isStray(a) {
 		r.mute = append(r.mute, a)
 	}
 }
@@ -411,6 +413,8 @@ func (r *run) peer(m *message, a *batch.Received) *peer {
 		return h
 	case len(r.order) >= MaxHosts:
 		r.counters.Strangers++
+		return nil
+	case r.isStray(a.From):
 		return nil
 	}
 	h = &peer{id: m.Sender, name: m.name, address: a.From, guest: m.Guest, hears: map[uint64]entry{}, proof: rand.Int64() | 1<<62} // later than any time, so its echo is no round trip

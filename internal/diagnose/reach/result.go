@@ -25,6 +25,7 @@ type Result struct {
 	Links     []Link           `json:"links"`
 	Unheard   int              `json:"unheard"`        // hosts that others hear but this one does not
 	Mute      []netip.AddrPort `json:"mute,omitempty"` // processors that were heard and do not take part
+	Strays    []Stray          `json:"strays,omitempty"`
 	Counters  Counters         `json:"counters"`
 	Overruns  uint64           `json:"overruns"` // datagrams for which this host's receive buffer had no room
 	Damaged   uint64           `json:"damaged"`  // datagrams that came with a wrong checksum
@@ -34,7 +35,6 @@ type Result struct {
 type Host struct {
 	Name    string         `json:"name"`
 	Address netip.AddrPort `json:"address"`
-	Stray   int            `json:"stray,omitempty"` // the link, from 1, to whose network the address belongs, if the host was heard on another one
 }
 
 func (h *Host) String() string { return fmt.Sprintf("%s (%v)", h.Name, h.Address) }
@@ -140,6 +140,9 @@ func (r *run) result() *Result {
 		Datagram: r.info.DatagramBytes, Multicast: r.info.Multicast,
 		Hosts: []Host{{Name: printable(r.Name), Address: r.info.Local}}, Counters: r.counters, Overruns: stats.Overruns, Damaged: stats.DroppedDamaged,
 	}
+	if r.linked != nil {
+		out.Link, out.Strays = int(r.link)+1, r.strays
+	}
 	unheard := map[uint64]bool{}
 	for to, h := range r.order {
 		out.Hosts = append(out.Hosts, Host{Name: printable(h.name), Address: h.address})
@@ -239,9 +242,9 @@ func (r *Result) Judge(expect int) (all []doctor.Finding) {
 		}
 		all = append(all, f)
 	}
-	if i := slices.IndexFunc(r.Hosts, func(h Host) bool { return h.Stray != 0 }); i >= 0 {
+	if len(r.Strays) > 0 {
 		add(doctor.Better, "links that fail independently", "give each link a switch of its own, and plug the same link of all hosts into it",
-			"%s belongs to the network of link %d, and is heard here: the two links are in one switch, or the cables of a host are crossed", &r.Hosts[i], r.Hosts[i].Stray)
+			"%s belongs to the network of link %d, and is heard here: the two links are in one switch, or the cables of a host are crossed", r.Strays[0].Address, r.Strays[0].Link)
 	}
 	for _, a := range r.Mute {
 		add(doctor.Unknown, "", "stampede status there says whom it hears", "the processor at %v is heard, and takes no part in the test: its version is older, or it hears nothing of this host", a)
@@ -259,7 +262,7 @@ func (r *Result) Judge(expect int) (all []doctor.Finding) {
 	for i := range r.Links {
 		r.judge(&r.Links[i], add)
 	}
-	if len(r.Hosts) > 1 && (len(all) == 0 || len(r.Hosts)-1 < max(expect, 1) && len(all) == 1) {
+	if len(r.Hosts) > 1 && (len(all) == min(1, len(r.Strays)) || len(r.Hosts)-1 < max(expect, 1) && len(all) == 1) {
 		ways := "unicast"
 		if r.Multicast {
 			ways = "multicast and unicast"

@@ -107,7 +107,8 @@ func falseClaims(all []logged, done []Done, o *Options) []logged {
 		case diagnosis.HostNetwork:
 			return follows(l.host, Down, Cable, IfDown, Flap)
 		case diagnosis.LinkFails:
-			return follows(0, Pause, Down, Loss, Partition, OneWay, Link, Multicast) || slices.ContainsFunc(done, func(d Done) bool { return int64(d.On) == l.Number && earlier(d) })
+			return overloaded || follows(0, Pause, Down, Loss, Partition, OneWay, Link, Multicast) ||
+				slices.ContainsFunc(done, func(d Done) bool { return int64(d.On) == l.Number && earlier(d) })
 		case diagnosis.SlowProgram:
 			return overloaded || follows(l.host, Pause, Hang, Slow, Full)
 		case diagnosis.SmallMTU: // the user may have set more than the lab's network carries
