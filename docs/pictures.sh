@@ -1,17 +1,15 @@
 #!/usr/bin/env bash
-# Makes report.html and the pictures of the documents, in this directory or in the one that is given. Run it as root on a quiet
-# machine, with Chromium, Corosync and nftables. It takes some minutes. With "failover" as the second argument it makes only
-# that picture, in two minutes.
+# Records the main figures in a new directory of bench/results, and makes report.html and the pictures of the documents from them.
+# Run it as root on a quiet machine, with Chromium, Corosync, etcd and nftables. It takes about ten minutes.
 set -euo pipefail
-out=$(realpath "${1:-$(dirname "$0")}") only=${2:-}
 if [ -z "${PRIVATE:-}" ]; then
-	PRIVATE=1 exec unshare --mount "$0" "$out" $only # where its network namespaces have their names for themselves
+	PRIVATE=1 exec unshare --mount "$0" # where its network namespaces have their names for themselves
 fi
+out=$(realpath "$(dirname "$0")")
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
-cd "$(dirname "$0")/.."
+cd "$out/.."
 go build -o "$scratch/stampede" ./cmd/stampede
-cd "$scratch"
 export PATH=$scratch:$PATH
 
 picture() { # page, picture, size
@@ -19,30 +17,38 @@ picture() { # page, picture, size
 		--user-data-dir="$scratch/chromium" --window-size="$3" --screenshot="$out/$2" "file://$scratch/$1" 2>/dev/null
 }
 
+stampede bench --lab --suite overview --duration 1s --warmup 300ms --repeat 3 --record bench/results --report "$scratch/report.html"
+recording=$(printf '%s\n' "$PWD"/bench/results/2* | tail -n 1)
+cd "$scratch"
+picture report.html report.png 1000,760
+cp report.html "$out"
+
 # One host dies, of 3 and of 16: how long do the others receive nothing?
-for run in "3 100 12s" "16 10 40s"; do # hosts, messages/s of each, time
-	read -r hosts rate time <<<"$run"
-	stampede bench --lab --kill sequencer --hosts "$hosts" --rate "$rate" --duration "$time" --engine stampede,corosync-knet \
-		--csv "failover$hosts.csv"
+for run in "3 100" "16 10"; do # hosts, messages/s of each
+	read -r hosts rate <<<"$run"
+	failover=(stampede bench --lab --kill sequencer --hosts "$hosts" --rate "$rate" --duration 2s)
+	"${failover[@]}" --engine stampede,corosync-knet --detect 300ms --csv equal.csv
+	"${failover[@]}" --engine corosync-knet --csv default.csv
+	cat equal.csv default.csv >>"$recording/failover.csv"
 done
-cat failover3.csv failover16.csv | awk -F, '
+awk -F, '
 	function column(name) { return $(NF - last[name]) } # from the end, because the first ones may contain commas
 	$1 == "suite" { for (i = 1; i <= NF; i++) last[$i] = NF - i; next }
 	{ hosts[++n] = column("hosts"); engine[n] = column("engine"); s[n] = column("gap_ms") / 1000; most = s[n] > most ? s[n] : most }
 	END {
-		print "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"-8 0 760 150\" width=\"760\" height=\"150\" role=\"img\" aria-label=\"When a host dies: time in which the others receive nothing\">"
+		print "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"-8 0 760 200\" width=\"760\" height=\"200\" role=\"img\" aria-label=\"When a host dies: time in which the others receive nothing\">"
 		print "<style>\ntext { font: 13px system-ui, sans-serif; fill: #1f2328 }\n.t { font-weight: 600 }\n.stampede { fill: #0b7285 }\n.corosync-knet { fill: #adb5bd }"
 		print "@media (prefers-color-scheme: dark) { text { fill: #e6edf3 } .stampede { fill: #3bc9db } .corosync-knet { fill: #636c76 } }\n</style>"
 		print "<text class=\"t\" x=\"0\" y=\"26\">A host dies: seconds in which the others receive nothing</text>"
 		for (i = 1; i <= n; i++) {
-			y = 39 + 24 * (i - 1) + 12 * (i > 2); width = 500 * s[i] / most
-			printf "<text x=\"190\" y=\"%d\" text-anchor=\"end\">%s, %d hosts</text>", y + 13, engine[i] == "stampede" ? "Stampede" : "Corosync", hosts[i]
-			printf "<rect class=\"%s\" x=\"200\" y=\"%d\" width=\"%.0f\" height=\"18\" rx=\"2\"/>", engine[i], y, width
-			printf "<text x=\"%.0f\" y=\"%d\">%s</text>\n", 208 + width, y + 13, sprintf(s[i] < 1 ? "%.2f" : "%.1f", s[i])
+			y = 39 + 24 * (i - 1) + 12 * (i > 3); width = 420 * s[i] / most
+			printf "<text x=\"270\" y=\"%d\" text-anchor=\"end\">%d hosts, %s, %s</text>", y + 13, hosts[i],
+				engine[i] == "stampede" ? "Stampede" : "Corosync", i % 3 ? "timeout 0.3 s" : "default timeout"
+			printf "<rect class=\"%s\" x=\"280\" y=\"%d\" width=\"%.0f\" height=\"18\" rx=\"2\"/>", engine[i], y, width
+			printf "<text x=\"%.0f\" y=\"%d\">%s</text>\n", 288 + width, y + 13, sprintf(s[i] < 1 ? "%.2f" : "%.1f", s[i])
 		}
 		print "</svg>"
-	}' >"$out/failover.svg"
-[ "$only" != failover ] || exit 0
+	}' "$recording/failover.csv" >"$out/failover.svg"
 
 # Eight hosts, of which node7 loses 2 % of what arrives.
 mkdir -p /run/netns
@@ -66,7 +72,3 @@ ip netns exec node7 nft -f - <<-'END'
 END
 stampede network --on 'node[1-8]' --launch 'ip netns exec {host}' --report network.html || true # it finds node7
 picture network.html network.png 640,860
-
-stampede bench --lab --suite peers,failover --duration 1s --warmup 200ms --repeat 3 --report report.html
-picture report.html report.png 1000,760
-cp report.html "$out"
