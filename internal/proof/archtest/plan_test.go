@@ -102,7 +102,7 @@ var plan = []struct {
 	{"internal/proof/diagnosis", rules{}},
 	{"internal/proof/verify", rules{imports: []string{"internal/text/input", "internal/proof/trace"}}},
 	{"internal/proof/sim/agenda", rules{pure: true}},
-	{"internal/proof/sim", rules{imports: []string{"internal/proof/diagnosis", "internal/text/table", "internal/replication", "internal/replication/trial", "internal/protocol/groups", "internal/proof/sim/agenda", "internal/protocol/seal", "internal/protocol/core", "internal/protocol/member", "internal/proof/verify", "internal/proof/trace", "order", "batch", "wire", "perf"}}},
+	{"internal/proof/sim", rules{imports: []string{"internal/proof/diagnosis", "internal/text/table", "internal/replication", "internal/replication/trial", "internal/protocol/groups", "internal/proof/sim/agenda", "internal/protocol/seal", "internal/protocol/core", "internal/protocol/links", "internal/protocol/member", "internal/proof/verify", "internal/proof/trace", "order", "batch", "wire", "perf"}}},
 	{"internal/proof/sim/throughput", rules{imports: []string{"internal/proof/sim/agenda", "internal/protocol/core", "internal/protocol/member", "internal/lab", "evs", "sock", "order", "batch", "wire"}, modules: []string{xsys}}},
 	{"internal/proof/sim/mutants", rules{}},
 	{"internal/proof/linear", rules{modules: []string{porcupine, xsys}}},
