@@ -22,14 +22,14 @@ const shutdownTimeout = 5 * time.Second
 
 // shutdown is a request to shut down the daemon.
 type shutdown struct {
-	asked    map[*Conn]bool // the programs whose answers are missing
-	refused  bool
-	answered chan struct{} // closed when the last answer has come
+	asked    map[*Conn]bool // the programs that have not replied yet
+	refused  bool           // some program has replied no
+	answered chan struct{}  // closed when the last program has replied
 }
 
 func (c *Conn) callCfg(call abi.Record) abi.Record {
 	s := c.s
-	switch call.Code { // these calls take long, and lock for themselves
+	switch call.Code { // these calls may block, so they run without the lock
 	case abi.CallCfgShutdown:
 		return abi.Answer(c.tryShutdown(call.Word(0)))
 	case abi.CallCfgNodeStatus:
@@ -113,7 +113,7 @@ func (c *Conn) tryShutdown(flags uint32) (result uint32) {
 	return abi.OK
 }
 
-// reply counts a program's answer to the request to shut down, if it was asked. s.mu is held.
+// reply counts a program's reply to the request to shut down, if the program was asked. s.mu is held.
 func (s *Service) reply(c *Conn, yes bool) {
 	if r := s.shutdown; r != nil && r.asked[c] {
 		r.refused = r.refused || !yes
@@ -170,7 +170,7 @@ func (s *Service) nodeStatus(id uint32) abi.Record {
 	return a
 }
 
-// isConnected reports whether the link on which this host has an address works in both directions with another member.
+// isConnected reports whether the link with the local address own carries datagrams to and from a member. A single link always does.
 func isConnected(links []evs.LinkState, own netip.Addr, member uint32) bool {
 	return len(links) <= 1 || slices.ContainsFunc(links, func(l evs.LinkState) bool {
 		return l.Address.Addr().WithZone("") == own.WithZone("") &&

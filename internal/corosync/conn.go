@@ -23,8 +23,8 @@ type Conn struct {
 
 	// s.mu guards these fields.
 	groups         []evs.Group      // the keys of the CPG group that the program has joined; see keysOf
-	tracks         map[uint32]track // what the program tracks in the map, by its numbers
-	tracksShutdown bool
+	tracks         map[uint32]track // the program's tracks of keys, by the numbers that its library has chosen
+	tracksShutdown bool             // the program wants to be asked before a shutdown
 }
 
 // Allows reports whether a process with these effective IDs may use the libraries. Its other groups do not count.
@@ -64,7 +64,7 @@ func (c *Conn) Close() {
 	s.mu.Lock()
 	defer s.unlock()
 	delete(s.conns, c)
-	s.reply(c, true)
+	s.reply(c, true) // a program that has ended does not object to a shutdown
 	if c.isQuorum() {
 		s.quorum.Close(c)
 	}

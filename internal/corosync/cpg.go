@@ -78,7 +78,8 @@ func (c *Conn) join(h *evs.Handle, name []byte, initialRing bool) (result uint32
 	return resultOf(err)
 }
 
-// claim sets c.groups, unless the connection has a group or its process is in this one. Programs tell members apart by their pids.
+// claim sets c.groups, unless the connection has a group already. A process cannot be in a group twice either, because programs
+// identify members by their pids.
 func (c *Conn) claim(keys []evs.Group) (result uint32) {
 	c.s.mu.Lock()
 	defer c.s.unlock()
@@ -97,7 +98,7 @@ func (c *Conn) claim(keys []evs.Group) (result uint32) {
 	return abi.OK
 }
 
-// leave gives up the group only after its announcement is queued, so that a new join of the process is ordered behind it.
+// leave clears c.groups only after the leave is queued, so that a new join by the same process is ordered behind it.
 func (c *Conn) leave(h *evs.Handle) (result uint32) {
 	keys := h.Groups()
 	if len(keys) == 0 {
@@ -127,7 +128,7 @@ func (s *Service) membersOf(name []byte) []evs.GroupMember {
 	return sortedByPID(s.p.GroupMembers(keysOf(name)[0]))
 }
 
-// listGroups returns the entries of an iteration.
+// listGroups answers abi.CallCPGGroups.
 func (s *Service) listGroups(kind uint32, name []byte) abi.Record {
 	names := [][]byte{name}
 	switch kind {
@@ -139,7 +140,7 @@ func (s *Service) listGroups(kind uint32, name []byte) abi.Record {
 	}
 	a := abi.Answer(abi.OK)
 	for _, name := range names {
-		members := []evs.GroupMember{{}}
+		members := []evs.GroupMember{{}} // an entry for the name alone has nodeid and pid 0
 		if kind != iterateNames {
 			members = s.membersOf(name)
 		}

@@ -1,9 +1,9 @@
 // Package corosync is the daemon's side of Corosync's libraries (evs/corosync). A daemon has a Service if it was started with
 // a corosync.conf, and each connection of a library has a Conn. Package abi lists the calls and events.
 //
-// CPG adds no protocol. A closed process group is a group of the processor, and each CPG connection has a handle like any other
-// client. So the processor orders joins and leaves, exchanges the members when hosts meet, and routes the messages. This package
-// never sees a message; it converts names and events.
+// Closed process groups (CPG) need no protocol of their own. Each is a group of the processor, and each CPG connection has a handle
+// like any other client. So the processor orders joins and leaves, exchanges the members when hosts meet, and routes the messages.
+// This package never sees a message of a program; it converts names and events.
 //
 // The other libraries have no handle. They share the service's state under one lock. The services of all hosts are the members
 // of one more group, through which they agree on the quorum, and ask each other to reload or to end.

@@ -75,7 +75,7 @@ func (c *Conn) callCmap(call abi.Record) abi.Record {
 	return abi.Answer(abi.ErrNotSupported)
 }
 
-// change executes a call that changes a key.
+// change executes a call that sets, deletes, increments or decrements a key. s.mu is held.
 func (c *Conn) change(call abi.Record) (result uint32) {
 	s, name := c.s, call.Data
 	if call.Code == abi.CallCmapSet {

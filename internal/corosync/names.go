@@ -9,14 +9,14 @@ import (
 )
 
 // The name of a CPG group has up to 128 bytes, and the key of a processor's group has 32. A short name is its own key. The key of
-// a long one is a hash, and its members also join groups whose keys have the pieces of the name. Nothing is sent to those, but
-// every host can list the names without a protocol of its own.
+// a long one is a hash, and its members also join groups whose keys have the pieces of the name. Nothing is sent to those
+// groups. They exist so that every host can reconstruct the name for cpg_iteration_next.
 //
 //	short name   |0xff|'c'|length      |name, filled up with zeros        |
 //	long name    |0xff|'c'|length      |29 bytes of its SHA-256           |
 //	piece i      |0xff|'c'|pieceTag + i|8 bytes of that|21 bytes of name  |
 const (
-	keyPrefix  = "\xff" + "c" // not valid UTF-8, so no name of another program begins like this
+	keyPrefix  = "\xff" + "c" // not valid UTF-8, so the groups of other programs are unlikely to begin like this
 	tagAt      = len(keyPrefix)
 	nameAt     = tagAt + 1
 	shortBytes = len(evs.Group{}) - nameAt

@@ -97,7 +97,7 @@ type Service struct {
 	entered chan struct{} // closed when the first ring has begun
 	queued  chan struct{} // signaled when unsent is not empty
 	reloads chan struct{} // signaled when another host asks for a reload
-	decided atomic.Uint64 // Seq of the last ring of which programs know whether it is quorate
+	decided atomic.Uint64 // Seq of the last ring whose quorum was reported to the programs
 
 	lastChange atomic.Pointer[encodedChange] // see eventsOf
 
@@ -109,7 +109,7 @@ type Service struct {
 	decision chan struct{} // closed and replaced when decided changes
 	conns    map[*Conn]struct{}
 	unsent   []abi.Record // messages that were not given to the processor yet
-	shutdown *shutdown    // the request to shut down for which answers are missing; nil = none
+	shutdown *shutdown    // the request to shut down that waits for replies; nil = none
 }
 
 // The codes of messages among services, which have the form of an abi.Record. Unknown codes are ignored.
@@ -119,7 +119,7 @@ const (
 	messageReload
 )
 
-// maxUnsent is the number of unsent messages at which calls that may add one are refused.
+// maxUnsent limits Service.unsent: when it has this many messages, calls that could add one get ErrTryAgain.
 const maxUnsent = 256
 
 // New returns a service for a processor that was not started yet. It ends with the processor. It calls reload to make the daemon
@@ -193,7 +193,8 @@ func (s *Service) Do(f func()) {
 	f()
 }
 
-// unlock releases s.mu. It first lets the messages of CPG go on, if the holder of the lock has decided on the quorum.
+// unlock releases s.mu. Any holder of the lock may have made the Quorum decide, so unlock first checks whether the messages of CPG
+// can stop waiting; see Conn.MustWait.
 func (s *Service) unlock() {
 	if s.decided.Load() != s.ring.Seq && (s.quorum == nil || !s.quorum.Undecided()) {
 		s.decided.Store(s.ring.Seq)
@@ -215,6 +216,7 @@ func (s *Service) Configure(next Settings) {
 	s.setReloading(0)
 }
 
+// setSettings replaces the settings and their keys. s.mu is held.
 func (s *Service) setSettings(next Settings) {
 	for _, key := range slices.Sorted(maps.Keys(s.settings.Keys)) {
 		if _, stays := next.Keys[key]; !stays {
@@ -234,6 +236,7 @@ func (s *Service) send(message abi.Record) {
 	signal(s.queued)
 }
 
+// signal wakes the goroutine that waits for c, now or at its next wait.
 func signal(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -263,14 +266,14 @@ func (s *Service) transmit() {
 	}
 }
 
-// reloadOnRequest reloads for other hosts. That can take long, and must not delay the quorum.
+// reloadOnRequest reloads when another host has asked for it. A reload can take long, and must not delay receive.
 func (s *Service) reloadOnRequest() {
 	for s.await(s.reloads) {
 		s.reload() // the daemon logs the result
 	}
 }
 
-// receive follows the group of the services until the processor ends.
+// receive handles the events of servicesGroup until the processor or the service ends. In the latter case it ends the processor.
 func (s *Service) receive() {
 	defer s.cancel(nil)
 	var members []uint32 // hosts in servicesGroup

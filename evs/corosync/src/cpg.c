@@ -68,6 +68,7 @@ static uint32_t sender_pid(struct handle *h, const struct message *m)
 	return 0;
 }
 
+/* observe runs for each event in their order, under the receiver's lock. It returns false for a malformed one. */
 static bool observe(struct receiver *receiver, struct event *e)
 {
 	struct handle *h = (struct handle *)(void *)((char *)receiver - offsetof(struct handle, client.receiver));
@@ -101,6 +102,7 @@ static cs_error_t deliver(struct client *c, struct event *e)
 	const struct message *m = &e->message;
 	if (e->kind != IPC_KIND_DELIVER)
 		return deliver_change(h, e);
+	/* As in Corosync, a message is dropped unless the last change lists its sender. */
 	if (m->pid != 0 && h->model.cpg_deliver_fn != NULL)
 		h->model.cpg_deliver_fn(c->handle, &h->group, m->sender, m->pid, m->payload, m->length);
 	return CS_OK;
@@ -156,7 +158,19 @@ EXPORT cs_error_t cpg_fd_get(cpg_handle_t handle, int *fd) { return service_fd(h
 EXPORT cs_error_t cpg_dispatch(cpg_handle_t handle, cs_dispatch_flags_t mode) { return service_dispatch(handle, mode); }
 EXPORT cs_error_t cpg_context_get(cpg_handle_t handle, void **context) { return service_context(handle, context); }
 EXPORT cs_error_t cpg_context_set(cpg_handle_t handle, void *context) { return service_set_context(handle, context); }
-EXPORT cs_error_t cpg_local_get(cpg_handle_t handle, unsigned *nodeid) { return service_get_word(handle, ABI_CALL_NODE_ID, nodeid); }
+
+/* cpg_local_get makes no call, which would wait behind this handle's messages while the hosts change. */
+EXPORT cs_error_t cpg_local_get(cpg_handle_t handle, unsigned *nodeid)
+{
+	struct call c;
+	if (!call_begin(&c, handle))
+		return CS_ERR_BAD_HANDLE;
+	cs_error_t err = nodeid != NULL ? connection_check(&c.client->conn) : CS_ERR_INVALID_PARAM;
+	if (err == CS_OK)
+		*nodeid = c.client->conn.welcome.processor;
+	call_end(&c);
+	return err;
+}
 
 /* call_with_name makes a call whose arguments are one word and a group. */
 static cs_error_t call_with_name(cpg_handle_t handle, uint32_t code, uint32_t argument, const struct cpg_name *group, struct record *answer)
@@ -192,8 +206,8 @@ EXPORT cs_error_t cpg_membership_get(cpg_handle_t handle, struct cpg_name *group
 	return err;
 }
 
-/* refusal tells why client_mcast has found a message invalid. */
-static cs_error_t refusal(const struct iovec *pieces, unsigned cnt, size_t room)
+/* invalid_message returns the error for a message that client_mcast has found invalid: it is too long, or a pointer is NULL. */
+static cs_error_t invalid_message(const struct iovec *pieces, unsigned cnt, size_t room)
 {
 	for (unsigned i = 0; pieces != NULL && i < cnt; room -= pieces[i++].iov_len)
 		if (pieces[i].iov_len > room)
@@ -209,7 +223,7 @@ EXPORT cs_error_t cpg_mcast_joined(cpg_handle_t handle, cpg_guarantee_t guarante
 		return CS_ERR_BAD_HANDLE;
 	cs_error_t err = client_mcast(c.client, &s, NULL);
 	if (err == CS_ERR_INVALID_PARAM)
-		err = refusal(pieces, cnt, c.client->conn.welcome.max_message);
+		err = invalid_message(pieces, cnt, c.client->conn.welcome.max_message);
 	call_end(&c);
 	return err;
 }
@@ -257,16 +271,16 @@ struct iteration {
 /* add_iteration converts the answer to ABI_CALL_CPG_GROUPS. */
 static cs_error_t add_iteration(cpg_handle_t handle, const struct record *a, cpg_iteration_handle_t *id)
 {
-	size_t cnt = a->word_cnt / 3, bytes = sizeof(struct iteration) + cnt * sizeof(struct cpg_iteration_description_t);
+	size_t cnt = a->word_cnt / ADDRESS_WORDS, bytes = sizeof(struct iteration) + cnt * sizeof(struct cpg_iteration_description_t);
 	struct iteration *it = malloc(bytes);
 	if (it == NULL)
 		return CS_ERR_NO_MEMORY;
 	*it = (struct iteration){.cnt = cnt};
 	for (size_t i = 0, name_at = 0; i < cnt; i++) {
-		size_t length = MIN(word(a, 3 * i + 2), a->data_len - name_at);
+		size_t length = MIN(word(a, ADDRESS_WORDS * i + 2), a->data_len - name_at);
 		set_name(&it->entries[i].group, a->data + name_at, length);
-		it->entries[i].nodeid = word(a, 3 * i);
-		it->entries[i].pid = word(a, 3 * i + 1);
+		it->entries[i].nodeid = word(a, ADDRESS_WORDS * i);
+		it->entries[i].pid = word(a, ADDRESS_WORDS * i + 1);
 		name_at += length;
 	}
 	cs_error_t err = item_add(handle, ITERATION, it, bytes, id);

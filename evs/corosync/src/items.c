@@ -16,6 +16,11 @@ static struct {
 	uint32_t last_id;
 } items = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
+/* In the child of a fork, the thread that held the lock may not exist. The list is intact, since each change of it is one store. */
+static void reset_lock(void) { pthread_mutex_init(&items.lock, NULL); }
+
+__attribute__((constructor)) static void register_reset_lock(void) { pthread_atfork(NULL, NULL, reset_lock); }
+
 /* find_item returns the link that points to an item, or the end of the list. */
 static struct item **find_item(uint64_t handle, enum item_kind kind, uint64_t id)
 {
@@ -45,7 +50,7 @@ cs_error_t item_add(uint64_t handle, enum item_kind kind, const void *value, siz
 		*it = (struct item){items.first, handle, kind, items.last_id};
 		memcpy(it->value, value, bytes);
 		*id = it->id;
-		items.first = it;
+		store(&items.first, it);
 		pthread_mutex_unlock(&items.lock);
 	}
 	call_end(&c);

@@ -152,3 +152,40 @@ ROW(harm, invalid_arguments)
 	INVALID(corosync_cfg_try_shutdown(cfg.handle, (corosync_cfg_shutdown_flags_t)3));
 	OK(corosync_cfg_finalize(cfg.handle));
 }
+
+/* Callbacks ask for the node id, and must not wait behind messages that the daemon does not take. */
+ROW(harm, node_id_from_a_stopped_daemon)
+{
+	cpg_handle_t h;
+	unsigned nodeid;
+	OK(cpg_initialize(&h, NULL));
+	step("pause 1");
+	OK(cpg_local_get(h, &nodeid));
+	step("continue 1");
+	EQUAL(nodeid, host);
+	OK(cpg_finalize(h));
+}
+
+static bool forks_done;
+
+static void *use_items(void *unused)
+{
+	while (!__atomic_load_n(&forks_done, __ATOMIC_RELAXED))
+		EQUAL(cpg_iteration_finalize(1), CS_ERR_BAD_HANDLE);
+	return unused;
+}
+
+static void finalize_handle_of_parent(void) { OK(cpg_finalize(parent.handle)); }
+
+/* Freeing a handle, as exit does too, needs a lock that another thread of the parent may have held at the fork. */
+ROW(harm, fork_beside_a_thread)
+{
+	pthread_t other;
+	open_cpg(&parent, 0);
+	EQUAL(pthread_create(&other, NULL, use_items, NULL), 0);
+	for (int i = 0; i < 20; i++)
+		resume(spawn(finalize_handle_of_parent));
+	__atomic_store_n(&forks_done, true, __ATOMIC_RELAXED);
+	pthread_join(other, NULL);
+	OK(cpg_finalize(parent.handle));
+}
