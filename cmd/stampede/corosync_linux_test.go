@@ -34,7 +34,7 @@ func TestDaemonWithCorosyncConf(t *testing.T) {
 	second := watch(t, program(t, "daemon", "--corosync-conf", write("2.conf", "", 1, 2), "--id", "2", "--daemon-socket", dir+"/2"))
 	first.await(t, "is not in the list of the cluster's hosts")
 
-	for totem, want := range map[string]string{"token: soon": "1.conf:9: totem.token", "key: another secret key": "cannot change the authkey"} {
+	for totem, want := range map[string]string{"token: soon": "1.conf:9: totem.token", "crypto_cipher: none;crypto_hash: none": "cannot change the authkey"} {
 		write("1.conf", totem, 1, 2)
 		if o := run(t, "reload", "--socket", dir+"/1"); o.status == 0 || !strings.Contains(o.stderr, want) {
 			t.Errorf("%s: %+v", totem, o)

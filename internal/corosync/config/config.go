@@ -59,7 +59,7 @@ func Read(ctx context.Context, path string, h Host) (*File, error) {
 		if err != nil {
 			return nil, err
 		}
-		root.sections = append(root.sections, more.sections...)
+		root.sections = append(root.sections, more)
 	}
 	return interpret(ctx, root, h)
 }
@@ -88,6 +88,13 @@ func (r *reader) warn(e *entry, format string, args ...any) {
 	r.Warnings = append(r.Warnings, e.errorf(format, args...).Error())
 }
 
+// ignore says why a setting has no effect, if the file has it.
+func (r *reader) ignore(e *entry, reason string) {
+	if e.exists() {
+		r.warn(e, "it has no effect, because %s", reason)
+	}
+}
+
 // word returns the value of a key, which must be one of words. The first one is the default.
 func (r *reader) word(key string, words ...string) string {
 	e := r.root.get(key)
@@ -99,7 +106,7 @@ func (r *reader) word(key string, words ...string) string {
 
 func interpret(ctx context.Context, root *section, h Host) (*File, error) {
 	r := &reader{File: File{Path: root.place}, root: root, host: h}
-	for _, step := range []func(){r.readTotem, func() { r.readNodes(ctx) }, r.readQuorum, r.readSecret, r.readKeys, r.checkUnused} {
+	for _, step := range []func(){r.readTotem, func() { r.readNodes(ctx) }, r.readQuorum, r.readSecret, r.readKeys, r.checkUnused, r.checkRepeated} {
 		if step(); r.err != nil {
 			return nil, r.err
 		}
@@ -129,22 +136,24 @@ func (r *reader) readTotem() {
 
 // readSecret reads the key if the file asks for encryption or for authentication. Stampede then does both.
 func (r *reader) readSecret() {
-	ciphers, hashes := []string{"none", "aes256", "aes192", "aes128"}, []string{"none", "sha256", "md5", "sha1", "sha384", "sha512"}
-	if r.word("totem.secauth", "off", "on") == "on" {
-		ciphers[0], ciphers[1], hashes[0], hashes[1] = ciphers[1], ciphers[0], hashes[1], hashes[0]
+	secauth := r.word("totem.secauth", "off", "on") == "on"
+	isOn := func(key string, words ...string) bool { // secauth is the default
+		return r.word(key, words...) != "none" || secauth && !r.root.get(key).exists()
 	}
-	cipher, hash := r.word("totem.crypto_cipher", ciphers...), r.word("totem.crypto_hash", hashes...)
+	cipher, hash := isOn("totem.crypto_cipher", "none", "aes256", "aes192", "aes128"), isOn("totem.crypto_hash", "none", "sha256", "md5", "sha1", "sha384", "sha512")
+	r.ignore(r.root.get("totem.crypto_model"), "Stampede needs no library for its cipher")
 	e, inline := r.root.get("totem.keyfile"), r.root.get("totem.key")
 	switch {
 	case r.err != nil:
 		return
-	case cipher == "none" && hash == "none":
+	case !cipher && !hash:
 		r.warn(r.root.get("totem.crypto_cipher"), "datagrams are not encrypted, so everybody on the network can read and forge messages: "+
 			"run corosync-keygen, copy the authkey to all hosts, and set crypto_cipher: aes256 and crypto_hash: sha256")
 		return
 	case !e.exists() && inline.exists():
 		e, r.Secret = inline, []byte(inline.text)
 	default:
+		r.ignore(inline, "there is a keyfile")
 		path := cmp.Or(e.text, "/etc/corosync/authkey")
 		var err error
 		if r.Secret, err = r.host.ReadSecret(path); errors.Is(err, fs.ErrNotExist) {
@@ -159,15 +168,16 @@ func (r *reader) readSecret() {
 }
 
 var (
-	// forOthers matches the keys that programs read from cmap. The daemon has nothing to do with them.
-	forOthers = regexp.MustCompile(`^(quorum\.device\.|totem\.cluster_uuid$)`)
+	// forOthers matches the keys that programs, above all corosync-qdevice, read from cmap. The daemon has nothing to do with them.
+	forOthers = regexp.MustCompile(`^(totem\.cluster_uuid|quorum\.device\.(master_wins|heuristics\.(mode|(sync_)?timeout|interval|exec_[^.]*)|` +
+		`net\.(tls|host|port|algorithm|(keep_active_partition_)?tie_breaker|connect_timeout|force_ip_version)))$`)
 	// vital matches the keys that may bear on quorum or security, and their likely misspellings.
-	vital = regexp.MustCompile(`(?i)^(uidgid|resources)\.|quorum|provider|vote|two_node|wait_for_all|tie_breaker|crypt|cipher|secauth|key`)
+	vital = regexp.MustCompile(`(?i)quorum|provider|vote|two.?node|wait.?for|tie.?break|last.?man|downscale|config.?version|ring.*addr|` +
+		`crypt|cipher|hash|auth|key|unlisted|\b[ug]id|resources|watchdog`)
 )
 
 // checkUnused refuses or names the settings that have had no effect.
 func (r *reader) checkUnused() {
-	r.root.get("totem.crypto_model") // only chooses a library
 	var ignored []string
 	seen := map[string]bool{}
 	r.root.walk(func(s *section) {
@@ -184,6 +194,21 @@ func (r *reader) checkUnused() {
 	if ignored != nil {
 		r.Warnings = append(r.Warnings, fmt.Sprintf("%s: these settings have no effect on Stampede: %s", r.Path, strings.Join(ignored, ", ")))
 	}
+}
+
+// checkRepeated refuses or names the settings that a later line contradicts. The values are not shown, because one may be the key.
+func (r *reader) checkRepeated() {
+	r.root.walk(func(s *section) {
+		for _, e := range s.entries {
+			switch next := e.replacedBy; {
+			case next == nil || next.text == e.text:
+			case vital.MatchString(e.key):
+				r.fail(next, "%s has another value: remove one of the two lines", e.place)
+			default:
+				r.ignore(e, next.place+" has another value")
+			}
+		}
+	})
 }
 
 // CheckReload returns an error if a daemon that has started with old cannot change to f without

@@ -52,7 +52,7 @@ const (
 		`    interface {;        linknumber: 1;        mcastport: 6000;        knet_link_priority: 2;    };};;` +
 		`nodelist {;    node {;        ring0_addr: 10.0.0.1;        ring1_addr: 10.0.1.1;        name: a;        nodeid: 1;    };;` +
 		`    node {;        ring0_addr: 10.0.0.2;        ring1_addr: 10.0.1.2;        name: b;        nodeid: 2;    };};;` +
-		`quorum {;    provider: corosync_votequorum;;    device {;        model: net;        votes: 1;;        net {;            algorithm: ffsplit;            host: arbiter;        };` +
+		`quorum {;    provider: corosync_votequorum;;    device {;        model: net;        votes: 1;;        net {;            algorithm: ffsplit;            host: arbiter;            tie_breaker: lowest;        };` +
 		`        heuristics {;            exec_disk: /bin/sh -c "test -d ${HOME}";        };    };};;logging {;    to_syslog: yes;    timestamp: on;};`
 	// The layout of Proxmox: sorted sections, and two blanks.
 	likeProxmox = `logging {;  debug: off;};;nodelist {;  node {;    name: b;    nodeid: 7;    quorum_votes: 2;    ring0_addr: fd00::2;  };` +
@@ -91,7 +91,7 @@ func TestFilesOfTools(t *testing.T) {
 		keys                map[string]cmap.Value
 	}{
 		{likePCS, "web 2 [10.0.0.2:5405 10.0.1.2:6000] 3s sealed=true", "totem.interface.knet_link_priority, logging.to_syslog, logging.timestamp",
-			quorum.Settings{Votes: 1, Expected: 3, DeviceVotes: 1, DeviceTimeout: int64(10 * time.Second), DeviceSyncTimeout: int64(30 * time.Second)},
+			quorum.Settings{Votes: 1, Expected: 3, DeviceVotes: 1},
 			map[string]cmap.Value{
 				"nodelist.local_node_pos": cmap.Uint32(1), "nodelist.node.0.ring1_addr": cmap.String("10.0.1.1"), "totem.interface.1.mcastport": cmap.Uint16(6000),
 				"quorum.device.votes": cmap.Uint32(1), "quorum.device.heuristics.exec_disk": cmap.String(`/bin/sh -c "test -d ${HOME}"`),
@@ -102,6 +102,7 @@ func TestFilesOfTools(t *testing.T) {
 			map[string]cmap.Value{"quorum.two_node": cmap.Uint8(1), "nodelist.node.0.nodeid": cmap.Uint32(167772161)}},
 	} {
 		f := mustRead(t, c.text)
+		c.quorum.DeviceTimeout, c.quorum.DeviceSyncTimeout = int64(10*time.Second), int64(30*time.Second)
 		if got := describe(f); got != c.want || f.Quorum != c.quorum || !strings.HasSuffix(f.Warnings[len(f.Warnings)-1], "Stampede: "+c.ignored) {
 			t.Errorf("got %s, %+v, %q; want %s, %+v, %s", got, f.Quorum, f.Warnings, c.want, c.quorum, c.ignored)
 		}
@@ -153,7 +154,7 @@ func TestOwnNode(t *testing.T) {
 
 func TestAddressesOfNames(t *testing.T) {
 	text := strings.NewReplacer("10.0.0.1", "a", "10.0.0.2", "b").Replace(plain)
-	for line, want := range map[string]string{"": "fd00::2", "ip_version: ipv4-6": "10.0.0.2", "ip_version: ipv6": "fd00::2"} {
+	for line, want := range map[string]string{"": "fd00::2", "ip_version: ipv4-6": "10.0.0.2", "ip_version: ipv6": "fd00::2", "transport: udp": "10.0.0.2"} {
 		if got := mustRead(t, text+"totem {;"+line+";}").Self.Links[0].Addr().String(); got != want {
 			t.Errorf("%s: got %s, want %s", line, got, want)
 		}
@@ -167,36 +168,47 @@ func TestAddressesOfNames(t *testing.T) {
 // Each mistake is in the last line before the first } of its text.
 func TestErrorsNameTheLine(t *testing.T) {
 	for mistake, want := range map[string]string{
-		"totem {;token 5;}":                                                   "on a line of its own",
-		"totem {;token: 3000 # ms;}":                                          "is not a number",
-		"totem {;token: 5;}":                                                  "not within",
-		"totem {;crypto_cipher: aes;}":                                        "write one of none, aes256",
-		"totem {;crypto_hash:;}":                                              "write one of none",
-		"totem {;secauth: yes;}":                                              "write one of off, on",
-		"totem {;crypto_cypher: aes256;}":                                     "may bear on quorum or security",
-		"totem {;secauth: on;keyfile: /none;}":                                "corosync-keygen",
-		"totem {;secauth: on;key: short;}":                                    "only 5 bytes",
-		"totem {;two_node: 1;}":                                               "may bear on quorum",
-		"qourum {;provider: corosync_votequorum;}":                            "may bear on quorum",
-		"quorum {;wait_for_al: 1;}":                                           "may bear on quorum",
-		"quorum {;provider: other;}":                                          "write one of corosync_votequorum",
-		"quorum {;last_man_standing: 1;}":                                     "does not have this",
-		"quorum {;allow_downscale: 1;}":                                       "does not have this",
-		"quorum {;expected_votes_tracking: 1;}":                               "does not have this",
-		"quorum {;two_node: 256;}":                                            "from 0 to 255",
-		"quorum {;expected_votes: 9999999;}":                                  "at most",
-		"quorum {;auto_tie_breaker: 1;two_node: 1;}":                          "contradicts",
-		"quorum {;auto_tie_breaker: 1;auto_tie_breaker_node: 1 2;}":           "one nodeid",
-		"quorum {;two_node: 1;device {;model: net;};}":                        "contradicts",
-		"quorum {;expected_votes: 3;device {;model: net;};}":                  "needs a line with its votes",
-		"resources {;watchdog_device: /dev/watchdog;}":                        "no watchdog",
-		"uidgid {;gid: no such group;}":                                       "no account",
-		"nodelist {;node {;ring0_addr: 10.0.0.3;nodeid: 2;};}":                "a number of its own",
-		"nodelist {;node {;nodeid: 3;ring0_addr: 10.0.0.2;};}":                "node 2 has the address",
-		"nodelist {;node {;nodeid: 3;ring0_addr: debian;};}":                  "see /etc/hosts",
-		"nodelist {;node {;nodeid: 3;ring0_addr: c;};}":                       "no such host",
-		"nodelist {;node {;};}":                                               "add ring0_addr",
-		"nodelist {;node {;nodeid: 3;ring0_addr: 10.0.0.3;quorum_vote: 2;};}": "may bear on quorum",
+		"totem {;token 5;}":                                                         "on a line of its own",
+		"totem {;token: 3000 # ms;}":                                                "is not a number",
+		"totem {;token: 5;}":                                                        "not within",
+		"totem {;crypto_cipher: aes;}":                                              "write one of none, aes256",
+		"totem {;crypto_hash:;}":                                                    "write one of none",
+		"totem {;secauth: yes;}":                                                    "write one of off, on",
+		"totem {;crypto_cypher: aes256;}":                                           "may bear on quorum or security",
+		"totem {;secauth: on;keyfile: /none;}":                                      "corosync-keygen",
+		"totem {;secauth: on;key: short;}":                                          "only 5 bytes",
+		"totem {;two_node: 1;}":                                                     "may bear on quorum",
+		"qourum {;provider: corosync_votequorum;}":                                  "may bear on quorum",
+		"quorum {;wait_for_al: 1;}":                                                 "may bear on quorum",
+		"quorum {;provider: other;}":                                                "write one of corosync_votequorum",
+		"quorum {;last_man_standing: 1;}":                                           "does not have this",
+		"quorum {;allow_downscale: 1;}":                                             "does not have this",
+		"quorum {;expected_votes_tracking: 1;}":                                     "does not have this",
+		"quorum {;two_node: 256;}":                                                  "from 0 to 255",
+		"quorum {;expected_votes: 9999999;}":                                        "at most",
+		"quorum {;auto_tie_breaker: 1;two_node: 1;}":                                "contradicts",
+		"quorum {;auto_tie_breaker: 1;auto_tie_breaker_node: 1 2;}":                 "one nodeid",
+		"quorum {;two_node: 1;device {;model: net;};}":                              "contradicts",
+		"quorum {;expected_votes: 3;device {;model: net;};}":                        "needs a line with its votes",
+		"resources {;watchdog_device: /dev/watchdog;}":                              "no watchdog",
+		"uidgid {;gid: no such group;}":                                             "no account",
+		"nodelist {;node {;ring0_addr: 10.0.0.3;nodeid: 2;};}":                      "a number of its own",
+		"nodelist {;node {;nodeid: 3;ring0_addr: 10.0.0.2;};}":                      "node 2 has the address",
+		"nodelist {;node {;nodeid: 3;ring0_addr: debian;};}":                        "see /etc/hosts",
+		"nodelist {;node {;nodeid: 3;ring0_addr: c;};}":                             "no such host",
+		"nodelist {;node {;};}":                                                     "add ring0_addr",
+		"nodelist {;node {;nodeid: 3;ring0_addr: 10.0.0.3;quorum_vote: 2;};}":       "may bear on quorum",
+		"quorum {;device {;model: net;vote: 1;};}":                                  "may bear on quorum",
+		"quorum {;device {;net {;votes: 1;};};}":                                    "may bear on quorum",
+		"quorum {;device {;two_node: 1;};}":                                         "may bear on quorum",
+		"totem {;wait-for-all: 1;}":                                                 "may bear on quorum",
+		"totem {;last_man_standing: 1;}":                                            "may bear on quorum",
+		"totem {;sec_auth: on;}":                                                    "may bear on quorum",
+		"totem {;block_unlisted_ip: yes;}":                                          "may bear on quorum",
+		"nodelist {;Node {;ring0_addr: 10.0.0.3;};}":                                "may bear on quorum",
+		"nodelist {;node {;nodeid: 3;ring0_addr: 10.0.0.3;ring0_addr: 10.0.0.4;};}": "remove one of the two",
+		"totem {;secauth: on;secauth: off;}":                                        "remove one of the two",
+		"quorum {;wait_for_all: 1;wait_for_all: 0;}":                                "remove one of the two",
 		"totem {":                       "no end",
 		strings.Repeat("x {;", 9) + "}": "8 levels",
 	} {
@@ -208,6 +220,39 @@ func TestErrorsNameTheLine(t *testing.T) {
 	}
 	if _, err := read(totem+twoNodes+"quorum {;two_node: 1;}", testHost); err == nil || !strings.Contains(err.Error(), "need the line provider") {
 		t.Errorf("votes without a provider: %v", err)
+	}
+}
+
+func TestHostsNeedACommonLink(t *testing.T) {
+	const third = "nodelist {;node {;nodeid: 3;ring2_addr: 10.0.2.3;};}"
+	if _, err := read(plain+third, testHost); err == nil || !strings.Contains(err.Error(), "f:20: nodelist.node: the host has no link in common with node 1") {
+		t.Errorf("got %v", err)
+	}
+	both := strings.NewReplacer("name: a", "ring2_addr: 10.0.2.1", "name: b", "ring2_addr: 10.0.2.2").Replace(plain)
+	if got := describe(mustRead(t, both+third)); !strings.Contains(got, "[10.0.0.2:5405 10.0.2.2:5407]") {
+		t.Errorf("got %s", got)
+	}
+}
+
+// Corosync accepts these settings, too, and counts the same votes.
+func TestSettingsWithoutEffectAreNamed(t *testing.T) {
+	want := mustRead(t, plain).Quorum
+	for lines, warning := range map[string]string{
+		"quorum {;votes: 2;}":                    "f:20: quorum.votes: it has no effect",
+		"quorum {;auto_tie_breaker_node: 2;}":    "auto_tie_breaker is off",
+		"quorum {;last_man_standing_window: 1;}": "last_man_standing is off",
+		"quorum {;device {;votes: 1;};}":         "f:20: quorum.device: it has no votes",
+		"totem {;token: 1000;token: 2000;}":      "f:20: totem.token: it has no effect, because f:21 has",
+		"totem {;crypto_model: nss;}":            "totem.crypto_model: it has no effect",
+		"totem {;nodeid: 5;rrp_mode: passive;}":  "totem.nodeid, totem.rrp_mode",
+	} {
+		if f := mustRead(t, plain+lines); f.Quorum != want || !strings.Contains(fmt.Sprint(f.Warnings), warning) {
+			t.Errorf("%s: %+v, %q", lines, f.Quorum, f.Warnings)
+		}
+	}
+	f := mustRead(t, plain+"quorum {;two_node: 1;};nodelist {;node {;ring0_addr: 10.0.0.3;};}")
+	if f.Quorum.TwoNode || !f.Quorum.WaitForAll || !strings.Contains(f.Warnings[0], "the nodelist has 3 hosts") {
+		t.Errorf("two_node with three hosts: %+v, %q", f.Quorum, f.Warnings)
 	}
 }
 
@@ -243,6 +288,10 @@ func TestFilesBesideIt(t *testing.T) {
 			t.Errorf("%s: %v, secret %q", key, f.Keys, f.Secret)
 		}
 	}
+	write("uidgid.d/bare", "uid: 70004")
+	if _, err := Read(t.Context(), path, ThisHost(1)); err == nil || !strings.Contains(err.Error(), "bare:1: uid") {
+		t.Errorf("a line outside the section uidgid: %v", err)
+	}
 	if _, err := Read(t.Context(), write("long.conf", strings.Repeat("#", maxFileBytes+1)), testHost); err == nil || !strings.Contains(err.Error(), "longer than") {
 		t.Errorf("a long file: %v", err)
 	}
@@ -260,7 +309,7 @@ func FuzzRead(f *testing.F) {
 			}
 			return
 		}
-		if file.Self.ID == 0 || !slices.ContainsFunc(file.Self.Links[:], netip.AddrPort.IsValid) || file.Quorum.Votes > quorum.MaxVotes {
+		if file.Self.ID == 0 || file.Self.links() == 0 || file.Quorum.Votes > quorum.MaxVotes {
 			t.Errorf("%+v", file)
 		}
 		for key := range file.Keys {

@@ -28,7 +28,15 @@ type Node struct {
 	Links [maxLinks]netip.AddrPort // by the number of the link; not valid if the host has no such link
 }
 
-func (n *Node) hasLink() bool { return slices.ContainsFunc(n.Links[:], netip.AddrPort.IsValid) }
+// links returns a bit for each link that the host has.
+func (n *Node) links() (set uint8) {
+	for i, at := range n.Links {
+		if at.IsValid() {
+			set |= 1 << i
+		}
+	}
+	return set
+}
 
 // Host is what Read needs to know of the machine.
 type Host struct {
@@ -74,13 +82,16 @@ func (r *reader) ports() (ports [maxLinks]uint16) {
 func (r *reader) readNodes(ctx context.Context) {
 	sections := r.root.all("nodelist.node")
 	if len(sections) == 0 || len(sections) > maxNodes {
-		r.fail(r.root.get("nodelist"), "it needs a section node for each host, from 1 to %d", maxNodes)
+		r.fail(r.root.get("nodelist"), "it needs a section node for each host, with its ring0_addr and nodeid, and at most %d", maxNodes)
+		return
 	}
 	ports, family := r.ports(), r.word("totem.ip_version", "ipv6-4", "ipv4-6", "ipv4", "ipv6")
+	if r.root.get("totem.transport").text == "udp" && !r.root.get("totem.ip_version").exists() {
+		family = "ipv4"
+	}
 	positive := r.word("totem.clear_node_high_bit", "no", "yes") == "yes"
-	votes := r.votes(r.root.get("quorum.votes"), 1)
 	for _, s := range sections {
-		n := Node{Name: s.get("nodelist.node.name").text, Votes: r.votes(s.get("nodelist.node.quorum_votes"), votes)}
+		n := Node{Name: s.get("nodelist.node.name").text, Votes: r.votes(s.get("nodelist.node.quorum_votes"), 1)}
 		for i := range n.Links {
 			if e := s.get(fmt.Sprintf("nodelist.node.ring%d_addr", i)); e.exists() && r.err == nil {
 				n.Links[i] = netip.AddrPortFrom(r.resolve(ctx, e, family), ports[i])
@@ -95,7 +106,7 @@ func (r *reader) readNodes(ctx context.Context) {
 		}
 		id := s.get("nodelist.node.nodeid")
 		switch n.ID = uint32(id.number(uint64(derived))); {
-		case !n.hasLink():
+		case n.links() == 0:
 			r.fail(&s.entry, "the host has no address: add ring0_addr")
 		case n.ID == 0 || slices.ContainsFunc(r.Nodes, func(o Node) bool { return o.ID == n.ID }):
 			r.fail(id, "give each host a number of its own, from 1")
@@ -106,7 +117,12 @@ func (r *reader) readNodes(ctx context.Context) {
 		r.Nodes = append(r.Nodes, n)
 	}
 	r.keepOneVersion(sections)
-	r.findSelf()
+	for i := range r.Nodes {
+		if j := slices.IndexFunc(r.Nodes[:i], func(o Node) bool { return o.links()&r.Nodes[i].links() == 0 }); j >= 0 {
+			r.fail(&sections[i].entry, "the host has no link in common with node %d: give all hosts the same links", r.Nodes[j].ID)
+		}
+	}
+	r.findSelf(sections)
 }
 
 // keepOneVersion removes the links whose IP version is not that of the first one: a processor has only one.
@@ -117,7 +133,7 @@ func (r *reader) keepOneVersion(sections []*section) {
 			at := &r.Nodes[i].Links[link]
 			if first = cmp.Or(first, at.Addr()); at.IsValid() && at.Addr().Is4() != first.Is4() {
 				r.warn(sections[i].get(fmt.Sprintf("nodelist.node.ring%d_addr", link)), "it is not used: all links need the IP version of %v", first)
-				if *at = (netip.AddrPort{}); !r.Nodes[i].hasLink() {
+				if *at = (netip.AddrPort{}); r.Nodes[i].links() == 0 {
 					r.fail(&sections[i].entry, "the host needs an address with the IP version of %v", first)
 				}
 			}
@@ -167,7 +183,7 @@ func (r *reader) checkLink(e *entry, link int, at netip.AddrPort) {
 }
 
 // findSelf finds the own node: by the first rule that applies to exactly one.
-func (r *reader) findSelf() {
+func (r *reader) findSelf(sections []*section) {
 	h := &r.host
 	short := func(name string) string { name, _, _ = strings.Cut(name, "."); return name }
 	rules := []func(*Node) bool{
@@ -194,7 +210,5 @@ func (r *reader) findSelf() {
 			return
 		}
 	}
-	if r.err == nil {
-		r.fail(&r.root.all("nodelist.node")[0].entry, "%s", problem)
-	}
+	r.fail(&sections[0].entry, "%s", problem)
 }

@@ -26,11 +26,12 @@ type section struct {
 
 // entry is a line "name: value".
 type entry struct {
-	place string // "FILE:LINE"
-	key   string // the name, behind the path of its section
-	text  string
-	value cmap.Value // the text, or the number that it stands for; zero if the file has no such line
-	used  bool       // the setting has had its effect
+	place      string // "FILE:LINE"
+	key        string // the name, behind the path of its section
+	text       string
+	value      cmap.Value // the text, or the number that it stands for; zero if the file has no such line
+	used       bool       // the setting has had its effect
+	replacedBy *entry     // the next entry with this key that get has found; nil = none
 }
 
 func (e *entry) exists() bool { return e.value.Type != 0 }
@@ -142,6 +143,7 @@ func (s *section) get(key string) *entry {
 	s.walk(func(inner *section) {
 		for _, e := range inner.entries {
 			if e.key == key {
+				found.replacedBy = e
 				found, e.used = e, true
 			}
 		}

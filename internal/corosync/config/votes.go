@@ -21,29 +21,30 @@ func (r *reader) readQuorum() {
 		return
 	}
 	r.word("quorum.provider", "corosync_votequorum")
-	get("last_man_standing_window")
 	for _, name := range []string{"last_man_standing", "allow_downscale", "expected_votes_tracking"} {
 		if e := get(name); e.number(0) != 0 {
 			r.fail(e, "Stampede does not have this: remove the line on all hosts, and use a quorum device, or corosync-quorumtool -e when hosts are gone")
 		}
 	}
+	r.ignore(get("last_man_standing_window"), "last_man_standing is off")
+	r.ignore(get("votes"), "the nodelist gives the votes, by quorum_votes")
 	var ids []uint32
 	var sum uint32
 	for _, n := range r.Nodes {
 		ids, sum = append(ids, n.ID), sum+n.Votes
 	}
-	if q.TwoNode = get("two_node").number(0) != 0; q.TwoNode && len(ids) > 2 {
+	twoNode := get("two_node")
+	q.WaitForAll = get("wait_for_all").number(twoNode.number(0)) != 0
+	if q.TwoNode = twoNode.number(0) != 0; q.TwoNode && len(ids) > 2 {
 		q.TwoNode = false
-		r.warn(get("two_node"), "it is off, because the nodelist has %d hosts", len(ids))
+		r.warn(twoNode, "one vote is not enough, because the nodelist has %d hosts", len(ids))
 	}
-	wait := get("wait_for_all")
-	q.WaitForAll = wait.number(0) != 0 || !wait.exists() && q.TwoNode
 	if node := get("auto_tie_breaker_node"); get("auto_tie_breaker").number(0) != 0 {
 		r.readTieBreaker(node, ids)
+	} else {
+		r.ignore(node, "auto_tie_breaker is off")
 	}
-	if model := get("device.model"); model.text != "" {
-		r.readDevice(model)
-	}
+	r.readDevice()
 	e := get("expected_votes")
 	if q.Expected = r.votes(e, 0); q.Expected == 0 {
 		q.Expected = sum + q.DeviceVotes
@@ -71,15 +72,22 @@ func (r *reader) readTieBreaker(node *entry, ids []uint32) {
 	}
 }
 
-func (r *reader) readDevice(model *entry) {
-	q, votes := &r.Quorum, r.root.get("quorum.device.votes")
-	q.DeviceVotes = r.votes(votes, uint32(len(r.Nodes)-1))
-	q.DeviceTimeout = int64(r.root.get("quorum.device.timeout").number(10_000)) * int64(time.Millisecond)
-	q.DeviceSyncTimeout = int64(r.root.get("quorum.device.sync_timeout").number(30_000)) * int64(time.Millisecond)
+// readDevice reads the section device. A program can register a device without it, which then has no votes.
+func (r *reader) readDevice() {
+	get := func(name string) *entry { return r.root.get("quorum.device." + name) }
+	q, model, votes := &r.Quorum, get("model"), get("votes")
+	q.DeviceTimeout = int64(get("timeout").number(10_000)) * int64(time.Millisecond)
+	q.DeviceSyncTimeout = int64(get("sync_timeout").number(30_000)) * int64(time.Millisecond)
 	switch unequal := slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.Votes != 1 }); {
+	case model.text == "":
+		for _, s := range r.root.all("quorum.device") {
+			r.warn(&s.entry, "it has no votes without a model")
+		}
 	case q.TwoNode || q.TieBreaker != 0:
 		r.fail(model, "a quorum device contradicts two_node and auto_tie_breaker: remove them, or the device")
 	case !votes.exists() && (unequal || r.root.get("quorum.expected_votes").exists()):
 		r.fail(model, "with expected_votes or quorum_votes, the device needs a line with its votes")
+	default:
+		q.DeviceVotes = r.votes(votes, uint32(len(r.Nodes)-1))
 	}
 }
