@@ -45,8 +45,9 @@ func TestDaemonWithCorosyncConf(t *testing.T) {
 		t.Errorf("a new host: %+v", o)
 	}
 	first.await(t, `msg=quorate members="[1 2]" votes=2 needed=2`)
-	write("1.conf", "", 1)
+	write("1.conf", "token: 50000", 1)
 	first.signal(t, syscall.SIGHUP)
+	first.await(t, `only when the daemon is restarted" keys=[detect]`)
 	first.await(t, `msg=quorate members=[1] votes=1 needed=1`)
 	for _, w := range []*watched{first, second} {
 		w.signal(t, syscall.SIGTERM)

@@ -172,8 +172,8 @@ func (s *Service) nodeStatus(id uint32) abi.Record {
 
 // isConnected reports whether the link with the local address own carries datagrams to and from a member. A single link always does.
 func isConnected(links []evs.LinkState, own netip.Addr, member uint32) bool {
-	return len(links) <= 1 || slices.ContainsFunc(links, func(l evs.LinkState) bool {
-		return l.Address.Addr().WithZone("") == own.WithZone("") &&
-			slices.ContainsFunc(l.Members, func(m evs.LinkMember) bool { return uint32(m.ID) == member && m.Arrives && m.Reaches })
+	return slices.ContainsFunc(links, func(l evs.LinkState) bool {
+		return l.Address.Addr().WithZone("") == own.WithZone("") && (len(links) == 1 || // a single link lists no members
+			slices.ContainsFunc(l.Members, func(m evs.LinkMember) bool { return uint32(m.ID) == member && m.Arrives && m.Reaches }))
 	})
 }

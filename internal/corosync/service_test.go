@@ -76,6 +76,8 @@ func TestLinkIsConnectedInBothDirections(t *testing.T) {
 	}
 	equal(t, "connected", []bool{isConnected(links, first.Addr(), 2), isConnected(links, first.Addr(), 3), isConnected(links, second.Addr(), 2), isConnected(links, second.Addr(), 3)},
 		true, false, false, true)
+	single := []evs.LinkState{{Address: first}}
+	equal(t, "the only link, and one that a reload has added", []bool{isConnected(single, first.Addr(), 2), isConnected(single, second.Addr(), 2)}, true, false)
 }
 
 func TestShutdown(t *testing.T) {

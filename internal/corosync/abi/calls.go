@@ -26,6 +26,7 @@ const (
 	ErrNotExist     = 12
 	ErrNameTooLong  = 13
 	ErrExist        = 14
+	ErrNameNotFound = 17
 	ErrNoResources  = 18
 	ErrNotSupported = 19
 	ErrFailed       = 21

@@ -15,9 +15,6 @@ const (
 	trackChangesOnly
 )
 
-// errNameNotFound is CS_ERR_NAME_NOT_FOUND.
-const errNameNotFound = 17
-
 // Call implements corosync.Quorum.
 func (s *Service) Call(c *corosync.Conn, call abi.Record) abi.Record {
 	defer s.update()
@@ -41,7 +38,7 @@ func (s *Service) Call(c *corosync.Conn, call abi.Record) abi.Record {
 	case call.Code == abi.CallVotesSet:
 		id := cmp.Or(call.Word(0), s.host.NodeID())
 		if _, ok := s.known[id]; !ok {
-			return abi.Answer(errNameNotFound)
+			return abi.Answer(abi.ErrNameNotFound)
 		}
 		return s.send(s.machine.SetVotes(id, call.Word(1)), "node", id, "votes", call.Word(1))
 	case abi.CallDeviceRegister <= call.Code && call.Code <= abi.CallDeviceMasterWins:

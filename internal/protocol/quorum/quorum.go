@@ -78,18 +78,19 @@ type Machine struct {
 // New returns the quorum of the host self, which is not quorate.
 func New(self uint32, s Settings) *Machine {
 	m := &Machine{self: self, reports: map[uint32]Report{}}
-	m.own.set(WaitsForAll, s.WaitForAll)
 	m.Configure(s)
 	return m
 }
 
 // Configure replaces the settings, and what SetExpected and SetVotes have changed.
 func (m *Machine) Configure(s Settings) {
+	if s.WaitForAll != m.settings.WaitForAll { // a quorate host has nothing to wait for
+		m.own.set(WaitsForAll, s.WaitForAll && !m.result.Quorate)
+	}
 	m.own.set(tieDisputed, m.own.Has(tieDisputed) || m.members != nil && s.TieBreaker != m.settings.TieBreaker)
 	m.settings, m.obsolete = s, max(m.obsolete, m.own.Expected)
 	m.own.Votes, m.own.Expected, m.own.Version, m.own.tieBreaker = s.Votes, s.Expected, s.Version, s.TieBreaker
 	m.own.set(expectedLowered, false)
-	m.own.set(WaitsForAll, m.own.Has(WaitsForAll) && s.WaitForAll)
 	m.count()
 }
 

@@ -75,6 +75,19 @@ func TestWaitForAll(t *testing.T) {
 	c.want(2, true, 2, 3)
 }
 
+func TestAReloadTurnsOnWaitForAll(t *testing.T) {
+	c := newCluster(t, 3, Settings{Expected: 3})
+	twoNode := Settings{Votes: 1, Expected: 2, TwoNode: true, WaitForAll: true}
+	c.form(1)
+	c.hosts[1].Configure(twoNode)
+	c.want(1, false, 1, 2)
+
+	c.form(2, 3)
+	c.hosts[2].Configure(Settings{Votes: 1, Expected: 3, WaitForAll: true})
+	c.hosts[3].Configure(c.hosts[2].settings)
+	c.want(3, true, 2, 3)
+}
+
 func TestTwoNodeEndsWithAThirdHost(t *testing.T) {
 	c := newCluster(t, 3, Settings{Expected: 2, TwoNode: true})
 	c.form(1)
