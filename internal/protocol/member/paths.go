@@ -64,7 +64,8 @@ func (l *listener) awaitsPath(now int64, p *peer, j *wire.Join, at links.Place) 
 	case !p.paths.Has(at.Address) && (len(j.Addresses) <= 1 || !p.paths.Claims(at.Address)):
 		// If the address is new, a copy of this Join on a confirmed path will tell it.
 		return len(j.Addresses) > 1 && slices.ContainsFunc(j.Addresses, p.paths.Has) && l.neighbours.isHeard(p, now)
-	case l.challenges.isToken(now, j.Echo, at.Address, furtherPath+uint32(at.Link)):
+	case l.challenges.isToken(now, j.Echo, at.Address, furtherPath+uint32(at.Link)),
+		!p.paths.Has(at.Address) && l.challenges.confirms(now, nil, j, at.Address): // it was asked as a stranger on several links at once
 		l.neighbours.addPath(now, p, nil, at)
 		return false
 	}
@@ -74,7 +75,11 @@ func (l *listener) awaitsPath(now int64, p *peer, j *wire.Join, at links.Place) 
 
 // askAt sends a Challenge for a further path.
 func (c *challenges) askAt(now int64, p *peer, at links.Place) {
+	if c.large && c.recent.has(at.Address, now-c.cfg.BeaconInterval) {
+		return // see ask
+	}
 	if c.sent.take(now, c.joinInterval) {
+		c.recent.add(at.Address, now)
 		token := c.token(at.Address, furtherPath+uint32(at.Link), now/ms)
 		c.outbox.queue(reply{kind: wire.KindChallenge, to: at.Address, way: links.On(at.Link), token: token, key: p.keys.IDs[0]})
 	}
