@@ -240,7 +240,7 @@ func (c *client) endSlow(why string) {
 func (c *client) endEvents(err error) {
 	switch {
 	case err == errTooFar:
-		c.endSlow(fmt.Sprintf("more than %d bytes are waiting (client-queue)", c.events.maxBytes))
+		c.endSlow(fmt.Sprintf("more than %d bytes are waiting (client-queue, max-client-queue)", c.events.maxBytes))
 	case errors.Is(err, ipc.ErrRecord):
 		c.s.counters.Malformed.Add(1)
 		go c.disconnect(ipc.StatusMalformed, err.Error())

@@ -110,9 +110,13 @@ func (x *library) set(key string, v cmap.Value) {
 	x.call(abi.CallCmapSet, key+v.Bytes, uint32(v.Type), uint32(len(key)))
 }
 
+// next returns the next event that is not a ring. How many rings come when hosts meet depends on timing.
 func (x *library) next(kind ipc.Kind) []byte {
 	x.t.Helper()
 	b, err := x.inbox.ReadRecord(x.events)
+	if e := new(abi.Record); err == nil && ipc.KindOf(b) == ipc.KindLibrary && e.Parse(b[ipc.HeaderBytes:]) && e.Code == abi.EventCPGRing {
+		return x.next(kind)
+	}
 	if err != nil || ipc.KindOf(b) != kind {
 		x.t.Fatalf("event %.100x (%v), want one of kind %v", b, err, kind)
 	}
@@ -303,7 +307,6 @@ func twoHosts(t *testing.T, policy Policy) (r *rig, x *library, h *evs.Handle) {
 	testenv.Must(t, h.Join(t.Context(), key))
 	testenv.Must(t, p.Start(t.Context()))
 	x.wantEvent(abi.EventCPGChange, 2)
-	x.wantEvent(abi.EventCPGRing)
 	eventually(t, "the hosts have met", func() bool { return len(p.Configuration().Members) == 2 })
 	return r, x, h
 }

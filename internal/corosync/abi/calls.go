@@ -29,7 +29,6 @@ const (
 	ErrNameNotFound = 17
 	ErrNoResources  = 18
 	ErrNotSupported = 19
-	ErrFailed       = 21
 	ErrMessage      = 22
 	ErrNoSections   = 27
 )

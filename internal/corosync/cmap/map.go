@@ -65,14 +65,6 @@ func (m *Map) Next(prefix, after string) (key string, ok bool) {
 	return m.sorted[i], true
 }
 
-// Keys returns the keys with a prefix, sorted.
-func (m *Map) Keys(prefix string) (keys []string) {
-	for key, ok := m.Next(prefix, ""); ok; key, ok = m.Next(prefix, key) {
-		keys = append(keys, key)
-	}
-	return keys
-}
-
 // Bytes returns the sum of EntryBytes for all keys.
 func (m *Map) Bytes() int { return m.bytes }
 

@@ -44,9 +44,6 @@ func Uint8(n uint8) Value { return integer(TypeUint8, uint64(n)) }
 // Uint16 returns a value of TypeUint16.
 func Uint16(n uint16) Value { return integer(TypeUint16, uint64(n)) }
 
-// Int32 returns a value of TypeInt32.
-func Int32(n int32) Value { return integer(TypeInt32, uint64(n)) }
-
 // Uint32 returns a value of TypeUint32.
 func Uint32(n uint32) Value { return integer(TypeUint32, uint64(n)) }
 
@@ -80,14 +77,6 @@ func ParseValue(t Type, b []byte) (v Value, ok bool) {
 }
 
 func (v Value) isInteger() bool { return TypeInt8 <= v.Type && v.Type <= TypeUint64 }
-
-// Text returns a string without its zero byte, and "" for other types.
-func (v Value) Text() string {
-	if v.Type != TypeString {
-		return ""
-	}
-	return strings.TrimSuffix(v.Bytes, "\x00")
-}
 
 // Uint returns the bits of an integer, and 0 for other types.
 func (v Value) Uint() uint64 {
