@@ -394,8 +394,10 @@ func (s *Settings) Values() (all []Value) {
 	resolved := *s
 	resolved.Processor.Multicast = s.Multicast.Of(0)
 	resolved.Processor, _ = resolved.Processor.Resolve() // Check reports the error
-	if c, _ := s.Config(); len(s.Bind) == 0 && len(c.Links) == 0 {
-		c, _ = c.Resolve()
+	c, _ := s.Config()
+	c, _ = c.Resolve()
+	resolved.Processor.MTU = c.MTU // its default depends on the addresses
+	if len(s.Bind) == 0 && len(c.Links) == 0 {
 		resolved.Bind = PerLink[Address]{Address(c.Bind.String())}
 	}
 	for _, k := range keys {

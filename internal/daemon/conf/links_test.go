@@ -2,6 +2,7 @@ package conf
 
 import (
 	"bytes"
+	"fmt"
 	"net/netip"
 	"reflect"
 	"strings"
@@ -83,6 +84,22 @@ func TestWrongLinksNameTheCure(t *testing.T) {
 	} {
 		if _, err := parseLinks(t, text); err == nil || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("%s\n%v, want %s", text, err, want)
+		}
+	}
+}
+
+func TestShownLinksMeanTheSame(t *testing.T) {
+	for _, bind := range []string{"[]", "''", "'0.0.0.0:1'", "'10.0.0.1:1'", "'db:1'", "['10.0.0.1:1', 'db:1']"} {
+		for _, device := range []string{"[]", "' a,b'", "['a,b']", "['a', ' b']", "['a', 'b', 'c']"} {
+			for _, group := range []string{"''", "['239.1.1.1:1']", "['239.1.1.1:1', '10.0.0.1:1']", "['239.1.1.1:1', '239.1.1.2:1']"} {
+				for _, rest := range []string{"", "insecure = true", "transport = 'unicast'\npeers = ['127.0.0.1:2']"} {
+					s := New()
+					if err := s.parse("f", fmt.Appendf(nil, "id = 1\nbind = %s\ninterface = %s\nmulticast = %s\n%s", bind, device, group, rest)); err != nil {
+						t.Fatal(err)
+					}
+					checkShown(t, s)
+				}
+			}
 		}
 	}
 }
