@@ -230,6 +230,9 @@ func TestSuitesAreValid(t *testing.T) {
 	for _, lab := range []bool{false, true} {
 		for _, hosts := range []int{3, 5} {
 			for _, suite := range Suites {
+				if !lab && strings.HasPrefix(suite.Name, "cpg") {
+					continue // all its runs need a lab
+				}
 				p := planOf(t, func(q *Request) { q.Suites, q.Base.Hosts, q.Base.Lab = []string{suite.Name}, hosts, lab })
 				subjects := map[string]bool{}
 				for i := range p.Runs {

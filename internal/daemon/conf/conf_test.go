@@ -135,7 +135,7 @@ func TestEveryFieldHasItsKey(t *testing.T) {
 		v := reflect.ValueOf(settings)
 		for i := range v.NumField() {
 			name := v.Type().Field(i).Name
-			if v.Field(i).IsZero() && name != "Network" && name != "Logger" && name != "BindName" && name != "Links" && name != "Secret" {
+			if v.Field(i).IsZero() && name != "Network" && name != "Logger" && name != "BindName" && name != "Links" && name != "Secret" && name != "OnlyExpected" {
 				t.Errorf("no key sets %s.%s", v.Type(), name)
 			}
 		}
