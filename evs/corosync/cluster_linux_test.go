@@ -156,8 +156,9 @@ func (c *cluster) configure(version int) {
 	c.write("corosync.conf", fmt.Sprintf(configuration, version, c.quorum, list))
 }
 
+// start starts a daemon with a high priority. On a busy machine it could otherwise stand still for longer than the timeout.
 func (c *cluster) start(n *node) {
-	n.daemon = c.command(n, append(slices.Clip(c.daemon), "/run/corosync.conf")...)
+	n.daemon = c.command(n, slices.Concat([]string{"nice", "-n", "-15"}, c.daemon, []string{"/run/corosync.conf"})...)
 	n.daemon.Stdout, n.daemon.Stderr = n.log, n.log
 	testenv.Must(c.t, n.daemon.Start())
 }

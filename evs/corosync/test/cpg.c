@@ -224,7 +224,8 @@ ROW(one, cpg_listing)
 
 ROW(one, cpg_initial_ring)
 {
-	struct trace t, q;
+	struct trace t, q, quiet;
+	join_alone(&quiet, "quiet"); /* follows the changes of earlier rows: Corosync sends the ring at the next change of any group */
 	open_cpg(&t, CPG_MODEL_V1_DELIVER_INITIAL_TOTEM_CONF);
 	OK(cpg_join(t.handle, group("ring")));
 	EXPECT(&t, "ring(4) [1] -[] +[1/join]");
@@ -236,6 +237,7 @@ ROW(one, cpg_initial_ring)
 	trace_next(&q);
 	CHECK(t.seq > 0 && t.seq == q.seq);
 	OK(quorum_finalize(q.handle));
+	OK(cpg_finalize(quiet.handle));
 	OK(cpg_finalize(t.handle));
 
 	open_cpg(&t, WITH_RINGS);
