@@ -298,7 +298,7 @@ func (s *service) reload() (p daemon.Policy, restart []string, err error) {
 		}
 		p.Corosync = corosyncSettings(f)
 		restart = slices.DeleteFunc(restart, func(key string) bool { return key == "peers" }) // a new host knows the old ones, and finds them
-		if len(restart) > 0 {                                                                 // corosync-cfgtool -R does not show this
+		if len(restart) > 0 {
 			s.logger.Warn("some changes, such as those of links and token, take effect only when the daemon is restarted", "keys", restart)
 		}
 	}

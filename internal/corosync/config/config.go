@@ -29,7 +29,6 @@ import (
 type File struct {
 	Path     string
 	Cluster  string        // cluster_name; may be empty
-	Version  uint64        // config_version
 	Token    time.Duration // failure timeout
 	Nodes    []Node        // in the order of the file
 	Self     *Node
@@ -106,7 +105,7 @@ func (r *reader) word(key string, words ...string) string {
 
 func interpret(ctx context.Context, root *section, h Host) (*File, error) {
 	r := &reader{File: File{Path: root.place}, root: root, host: h}
-	for _, step := range []func(){r.readTotem, func() { r.readNodes(ctx) }, r.readQuorum, r.readSecret, r.readKeys, r.checkUnused, r.checkRepeated} {
+	for _, step := range []func(){r.readTotem, func() { r.readNodes(ctx) }, r.readQuorum, r.readSecret, r.readKeys, r.checkUnused} {
 		if step(); r.err != nil {
 			return nil, r.err
 		}
@@ -119,7 +118,6 @@ func (r *reader) readTotem() {
 		r.fail(e, "the section totem needs the line version: 2")
 	}
 	r.Cluster = r.root.get("totem.cluster_name").text
-	r.Version = r.root.get("totem.config_version").number(0)
 	token := r.root.get("totem.token")
 	r.Token = time.Duration(cmp.Or(token.number(0), 3000)) * time.Millisecond
 	if r.Token < 10*time.Millisecond || r.Token > 10*time.Minute {
@@ -176,13 +174,17 @@ var (
 		`crypt|cipher|hash|auth|key|unlisted|\b[ug]id|resources|watchdog`)
 )
 
-// checkUnused refuses or names the settings that have had no effect.
+// checkUnused refuses or names the settings that have had no effect. It shows no values, because one may be the key.
 func (r *reader) checkUnused() {
 	var ignored []string
 	seen := map[string]bool{}
 	r.root.walk(func(s *section) {
 		for _, e := range s.entries {
-			switch {
+			switch next := e.replacedBy; {
+			case next != nil && next.text != e.text && vital.MatchString(e.key):
+				r.fail(next, "%s has another value: remove one of the two lines", e.place)
+			case next != nil && next.text != e.text:
+				r.ignore(e, next.place+" has another value")
 			case e.used || seen[e.key] || forOthers.MatchString(e.key):
 			case vital.MatchString(e.key):
 				r.fail(e, "Stampede does not know this setting here, and it may bear on quorum or security: correct or remove the line")
@@ -194,21 +196,6 @@ func (r *reader) checkUnused() {
 	if ignored != nil {
 		r.Warnings = append(r.Warnings, fmt.Sprintf("%s: these settings have no effect on Stampede: %s", r.Path, strings.Join(ignored, ", ")))
 	}
-}
-
-// checkRepeated refuses or names the settings that a later line contradicts. The values are not shown, because one may be the key.
-func (r *reader) checkRepeated() {
-	r.root.walk(func(s *section) {
-		for _, e := range s.entries {
-			switch next := e.replacedBy; {
-			case next == nil || next.text == e.text:
-			case vital.MatchString(e.key):
-				r.fail(next, "%s has another value: remove one of the two lines", e.place)
-			default:
-				r.ignore(e, next.place+" has another value")
-			}
-		}
-	})
 }
 
 // CheckReload returns an error if a daemon that has started with old cannot change to f without

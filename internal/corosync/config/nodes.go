@@ -119,7 +119,7 @@ func (r *reader) readNodes(ctx context.Context) {
 	r.keepOneVersion(sections)
 	for i := range r.Nodes {
 		if j := slices.IndexFunc(r.Nodes[:i], func(o Node) bool { return o.links()&r.Nodes[i].links() == 0 }); j >= 0 {
-			r.fail(&sections[i].entry, "the host has no link in common with node %d: give all hosts the same links", r.Nodes[j].ID)
+			r.fail(&sections[i].entry, "the host has no link in common with node %d: give all hosts the same links, with one IP version", r.Nodes[j].ID)
 		}
 	}
 	r.findSelf(sections)
@@ -133,9 +133,7 @@ func (r *reader) keepOneVersion(sections []*section) {
 			at := &r.Nodes[i].Links[link]
 			if first = cmp.Or(first, at.Addr()); at.IsValid() && at.Addr().Is4() != first.Is4() {
 				r.warn(sections[i].get(fmt.Sprintf("nodelist.node.ring%d_addr", link)), "it is not used: all links need the IP version of %v", first)
-				if *at = (netip.AddrPort{}); r.Nodes[i].links() == 0 {
-					r.fail(&sections[i].entry, "the host needs an address with the IP version of %v", first)
-				}
+				*at = netip.AddrPort{}
 			}
 		}
 	}

@@ -10,7 +10,7 @@ import (
 func (r *reader) readQuorum() {
 	get := func(name string) *entry { return r.root.get("quorum." + name) }
 	q := &r.Quorum
-	q.Votes, q.Version = r.Self.Votes, r.Version
+	q.Votes, q.Version = r.Self.Votes, r.root.get("totem.config_version").number(0)
 	if provider := get("provider"); !provider.exists() {
 		for _, s := range r.root.all("quorum") {
 			if len(s.entries)+len(s.sections) > 0 {

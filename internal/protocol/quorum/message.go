@@ -7,12 +7,12 @@ import (
 
 // Report is the state of a host, as it tells the other members.
 type Report struct {
-	Votes    uint32
-	Expected uint32
-	Version  uint64 // Settings.Version
+	Ring       Ring
+	Votes      uint32
+	Expected   uint32
+	TieBreaker uint32
+	Version    uint64 // Settings.Version
 	Flags
-	ring       Ring
-	tieBreaker uint32
 }
 
 // Flags are the bits of a Report.
@@ -42,14 +42,9 @@ func (f *Flags) set(some Flags, on bool) {
 
 // message is what hosts exchange, in little-endian order. Later versions may append fields, and add kinds.
 type message struct {
-	Kind       uint32
-	Node       uint32 // in a report, Ring.Node; in setVotes, the host that gets the votes
-	Seq        uint64
-	Votes      uint32
-	Expected   uint32
-	Version    uint64
-	TieBreaker uint32
-	Flags      Flags
+	Kind   uint32
+	Node   uint32 // in setVotes, the host that gets the votes
+	Report        // setExpected and setVotes use one field of it
 }
 
 // Kinds of messages.
@@ -69,9 +64,8 @@ func (m *Machine) Outgoing() []byte {
 	if m.members == nil || m.own == m.sent {
 		return nil
 	}
-	r := m.own
-	m.sent = r
-	return message{report, r.ring.Node, r.ring.Seq, r.Votes, r.Expected, r.Version, r.tieBreaker, r.Flags}.bytes()
+	m.sent = m.own
+	return message{Kind: report, Report: m.own}.bytes()
 }
 
 // SetExpected returns the message that makes all members expect so many votes. It returns nil if more
@@ -80,7 +74,7 @@ func (m *Machine) SetExpected(expected uint32) []byte {
 	if r := &m.result; expected < max(r.Votes, 1) || expected > MaxVotes || r.Quorate && m.needed(expected) > r.Votes {
 		return nil
 	}
-	return message{Kind: setExpected, Expected: expected}.bytes()
+	return message{Kind: setExpected, Report: Report{Expected: expected}}.bytes()
 }
 
 // SetVotes returns the message that gives a member so many votes. It returns nil if there is no such
@@ -90,7 +84,7 @@ func (m *Machine) SetVotes(id, votes uint32) []byte {
 	if !known || votes > MaxVotes || m.result.Votes+votes < m.result.Needed+old.Votes {
 		return nil
 	}
-	return message{Kind: setVotes, Node: id, Votes: votes}.bytes()
+	return message{Kind: setVotes, Node: id, Report: Report{Votes: votes}}.bytes()
 }
 
 // Receive takes a message that a member has multicast. It returns false if the message is malformed.
@@ -99,9 +93,9 @@ func (m *Machine) Receive(from uint32, b []byte) bool {
 	if _, err := binary.Decode(b, binary.LittleEndian, &in); err != nil || in.Votes > MaxVotes {
 		return false
 	}
-	switch ring := (Ring{in.Node, in.Seq}); {
-	case in.Kind == report && from != m.self && ring == m.own.ring && slices.Contains(m.members, from):
-		m.reports[from] = Report{in.Votes, in.Expected, in.Version, in.Flags, ring, in.TieBreaker}
+	switch {
+	case in.Kind == report && from != m.self && in.Ring == m.own.Ring && slices.Contains(m.members, from):
+		m.reports[from] = in.Report
 	case in.Kind == setExpected:
 		m.own.Expected, m.obsolete = in.Expected, 0
 		m.own.set(expectedLowered, in.Expected < m.settings.Expected)

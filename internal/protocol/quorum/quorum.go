@@ -67,7 +67,7 @@ type Machine struct {
 	settings Settings
 	own      Report
 	sent     Report            // own, as Outgoing last returned it
-	members  []uint32          // members of the configuration own.ring
+	members  []uint32          // members of the configuration own.Ring
 	reports  map[uint32]Report // latest reports of the other members in that configuration
 	deadline int64             // time at which the device counts as dead, if it is alive
 	obsolete uint32            // highest expected votes that a reload has replaced, and that some member still reports; 0 = none
@@ -89,7 +89,7 @@ func (m *Machine) Configure(s Settings) {
 	}
 	m.own.set(tieDisputed, m.own.Has(tieDisputed) || m.members != nil && s.TieBreaker != m.settings.TieBreaker)
 	m.settings, m.obsolete = s, max(m.obsolete, m.own.Expected)
-	m.own.Votes, m.own.Expected, m.own.Version, m.own.tieBreaker = s.Votes, s.Expected, s.Version, s.TieBreaker
+	m.own.Votes, m.own.Expected, m.own.Version, m.own.TieBreaker = s.Votes, s.Expected, s.Version, s.TieBreaker
 	m.own.set(expectedLowered, false)
 	m.count()
 }
@@ -103,7 +103,7 @@ func (m *Machine) Change(now int64, ring Ring, members []uint32) {
 	} else {
 		m.own.Expected = max(m.own.Expected, m.result.Expected)
 	}
-	m.own.ring, m.members = ring, members
+	m.own.Ring, m.members = ring, members
 	clear(m.reports)
 	m.own.set(DeviceVotes, false)
 	if m.own.Has(DeviceAlive) && !m.own.Has(awaitsDevice) { // further changes do not prolong the wait
@@ -114,7 +114,7 @@ func (m *Machine) Change(now int64, ring Ring, members []uint32) {
 }
 
 // Decided reports whether Result is that of the latest configuration.
-func (m *Machine) Decided() bool { return m.members != nil && m.result.Ring == m.own.ring }
+func (m *Machine) Decided() bool { return m.members != nil && m.result.Ring == m.own.Ring }
 
 // Result returns the count of the last configuration that was decided.
 func (m *Machine) Result() Result { return m.result }
@@ -143,7 +143,7 @@ func (m *Machine) sumReports() tally {
 		r, _ := m.Report(id)
 		t.votes, t.expected = t.votes+r.Votes, max(t.expected, r.Expected)
 		t.any, t.all = t.any|r.Flags, t.all&r.Flags
-		t.sameTie = t.sameTie && r.tieBreaker == m.own.tieBreaker
+		t.sameTie = t.sameTie && r.TieBreaker == m.own.TieBreaker
 		if r.Has(expectedLowered | wasQuorate) {
 			active = max(active, r.Expected)
 		}
@@ -168,7 +168,7 @@ func (m *Machine) count() {
 	if m.own.Has(MasterWins) {
 		device = t.any
 	}
-	r := Result{Ring: m.own.ring, Members: m.members, Votes: t.votes}
+	r := Result{Ring: m.own.Ring, Members: m.members, Votes: t.votes}
 	if device.Has(DeviceVotes) {
 		r.Votes = withDevice
 	}
@@ -230,7 +230,7 @@ func (m *Machine) SetMasterWins(allow bool) {
 
 // Poll takes the answer of the registered device. It returns false if that is for another configuration.
 func (m *Machine) Poll(now int64, ring Ring, vote bool) bool {
-	if ring != m.own.ring {
+	if ring != m.own.Ring {
 		return false
 	}
 	m.own.set(DeviceAlive, true)

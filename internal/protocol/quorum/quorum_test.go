@@ -276,9 +276,9 @@ func TestDevice(t *testing.T) {
 
 // Whatever another member sends, this host needs at least half of what is expected, and sums do not overflow.
 func FuzzReceive(f *testing.F) {
-	f.Add(message{Kind: report, Node: 1, Seq: 1, Votes: 1, Expected: 3}.bytes())
-	f.Add(message{Kind: setExpected, Expected: 2}.bytes())
-	f.Add(message{Kind: report, Node: 1, Seq: 1, Expected: math.MaxUint32, TieBreaker: 1}.bytes())
+	f.Add(message{Kind: report, Report: Report{Ring: Ring{1, 1}, Votes: 1, Expected: 3}}.bytes())
+	f.Add(message{Kind: setExpected, Report: Report{Expected: 2}}.bytes())
+	f.Add(message{Kind: report, Report: Report{Ring: Ring{1, 1}, Expected: math.MaxUint32, TieBreaker: 1}}.bytes())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m := New(1, Settings{Votes: 1, Expected: 3, TieBreaker: 1})
 		m.Change(0, Ring{1, 1}, []uint32{1, 2})
