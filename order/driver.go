@@ -123,7 +123,7 @@ func (s *Session) Paused(now, d int64) {
 // ns longer than the one on which round trips were measured. If short is set, it loses full datagrams.
 func (s *Session) NoteLink(now int64, i int, sent uint64, late int64, short bool) {
 	m := &s.members[i]
-	m.linked, m.linkLate, m.linkTries = true, late, 0
+	m.linked, m.linkShort, m.linkLate, m.linkTries = true, short, late, 0
 	for short && m.linkTries < 2*wholeTries && s.answerBytes(m.linkTries) > pieceSizes[1] {
 		m.linkTries += wholeTries
 	}

@@ -124,7 +124,11 @@ func (r *repairs) reportPaths() {
 		return
 	}
 	for i := range r.members {
-		if p := &r.members[i].path; p.evidence >= enoughInPieces && !p.told {
+		m := &r.members[i]
+		if m.linked && !m.linkShort {
+			continue // pieces on one link can overtake the whole datagram on another
+		}
+		if p := &m.path; p.evidence >= enoughInPieces && !p.told {
 			p.told = true
 			r.audit.alarm = &Alarm{Member: r.ids[i], Longest: p.longest, What: fmt.Sprintf("its datagrams of %d bytes do not arrive here, "+
 				"those of %d bytes do: the path carries smaller packets than the interfaces (a tunnel, or different MTUs). "+

@@ -28,6 +28,7 @@ type member struct {
 
 	// From Session.NoteLink:
 	linked    bool  // the member sends Hellos, so datagrams may take several links
+	linkShort bool  // even the best link from the member loses full datagrams
 	linkLate  int64 // ns by which the link from the member is slower than the measured round trips suggest
 	linkTries uint8 // lowest wire.Range.Tries to send, because the link loses full datagrams
 }

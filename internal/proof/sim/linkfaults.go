@@ -7,6 +7,11 @@ import (
 	"time"
 )
 
+const (
+	longestPause   = 100 * time.Millisecond // that a failing link may cause, without the delay of the networks
+	rarestMessages = 40 * time.Millisecond  // longest interval of a processor that sends steadily
+)
+
 // linkGenerator writes a world in which networks fail, but never all that a pair of processors has; see steady.go.
 type linkGenerator struct {
 	*generator
@@ -32,7 +37,12 @@ func (g *generator) linkWorld() {
 	g.maybe(30, "set seal on")
 	g.maybe(20, "set poll on of ID")
 	g.line("network delay %v jitter %v", g.delay, g.delay/5)
-	g.maybe(20, "on %d network delay 1ms/5ms/10ms", 1+g.rng.IntN(l.networks))
+	slowest := g.delay
+	if g.chance(20) {
+		k, delay := g.rng.IntN(l.networks), pick[time.Duration](g, 1, 5, 10)*time.Millisecond
+		g.line("on %d network delay %v", k+1, delay)
+		slowest = max(slowest, delay)
+	}
 	g.maybe(20, "network loss 0.1%%/1%%")
 	g.maybe(20, "network duplicate 1%% reorder 2%%")
 	g.line("start all\nuntil all together within 1s")
@@ -50,7 +60,8 @@ func (g *generator) linkWorld() {
 	if g.chance(50) {
 		l.changeMembers(begin, end)
 	} else {
-		g.at(g.length, "require all counts events 0 and all counts gap 140ms")
+		// A message and then its stamp may each have to be requested three times.
+		g.at(g.length, "require all counts events 0 and all counts gap %v", longestPause+rarestMessages+12*slowest)
 	}
 	g.at(g.length, "require all together") // the faults still last
 }
@@ -75,7 +86,7 @@ func (l *linkGenerator) attach() {
 // traffic lets some processors send steadily, and others in bursts.
 func (l *linkGenerator) traffic(begin time.Duration) {
 	for _, id := range l.ids {
-		if every := pick[time.Duration](l.generator, 10, 20, 40) * time.Millisecond; l.chance(40) {
+		if every := rarestMessages / pick[time.Duration](l.generator, 4, 2, 1); l.chance(40) {
 			l.at(begin, "send %d any size 1..100/1..100/1..3000 times %d every %v", id, (l.length-begin)/every, every)
 		} else if l.chance(50) {
 			l.at(begin+time.Millisecond+l.within(l.length-begin), "send %d any size 1..3000 times 1/10/100", id)
