@@ -58,7 +58,7 @@ func TestDumpAsJSON(t *testing.T) {
 		}
 		kinds[d.Fields.Header.Kind]++
 	}
-	if o.status != 0 || len(kinds) != 15 {
+	if o.status != 0 || len(kinds) != 16 {
 		t.Errorf("status %d, kinds %v", o.status, kinds)
 	}
 }

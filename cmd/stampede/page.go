@@ -212,8 +212,8 @@ var flagGroups = map[string][]flagGroup{
 	"bench": {
 		{"What to measure", "suite smoke engine repeat hosts senders size rate echo duration warmup"},
 		{"Messages, and the programs that send them", "data guarantee via in-parts clients in-flight state follower"},
-		{"What happens meanwhile", "kill join during new-key forged loss seed"},
-		{"Where the hosts are", "lab cut on launch program network"},
+		{"What happens meanwhile", "kill detect join during new-key forged loss link-loss seed"},
+		{"Where the hosts are", "lab links cut on launch program network"},
 		{"Encryption, sockets and processors", "transport ip socket gso gro wait compress seal key check cpus busy-poll mtu receive-buffer"},
 		{"A test of the network", "fabric long limits against"},
 		{"Results", "wide json report csv benchstat hdr record"},
@@ -229,13 +229,13 @@ var flagGroups = map[string][]flagGroup{
 	"node": append(slices.Clip(settingGroups),
 		flagGroup{"What the processor does", "dial socket-only group rate size guarantee count deliver visits service voters change-voters version-file serve poll trace"}),
 	"sim": {
-		{"Random worlds", "seeds seed hosts long calm lies attacks replicas workers all shrink dir print"},
+		{"Random worlds", "seeds seed hosts links link-faults long calm lies attacks replicas workers all shrink dir print"},
 		{"Scripts", "rewrite verbose watch"},
 		{"Figures", "figures throughput senders size rate crash acquainted link shared-cores no-trains mtu costs slowdown jitter timed calibrate json"},
 	},
 	"lab": {
 		{"Faults", "duration faults rest overlap seed settle"},
-		{"The cluster", "hosts rate size guarantee transport ip socket poll detect"},
+		{"The cluster", "hosts links rate size guarantee transport ip socket poll detect"},
 		{"What runs on the hosts", "daemon service change-voters client older"},
 		{"Results", "figure times dir keep"},
 	},

@@ -288,7 +288,7 @@ func fakeDaemon(t *testing.T, status ipc.Status, text string) *running {
 
 // onDaemonVerbs are the verbs that need a daemon, each with valid arguments.
 var onDaemonVerbs = [][]string{
-	{"status"}, {"wait"}, {"members"}, {"groups"}, {"clients"}, {"stats"}, {"top"}, {"monitor"}, {"send", "-g", "x", "y"}, {"recv", "x"},
+	{"status"}, {"wait"}, {"members"}, {"links"}, {"groups"}, {"clients"}, {"stats"}, {"top"}, {"monitor"}, {"send", "-g", "x", "y"}, {"recv", "x"},
 	{"chat", "x"}, {"ping"}, {"disconnect", "1"}, {"leave"}, {"log-level", "info"}, {"log-level"}, {"reload"},
 	{"replica", "status", "kv"}, {"replica", "voters", "kv", "1"},
 	{"keys", "list"}, {"keys", "add", "x"}, {"keys", "use", "5fbf2c8a"}, {"keys", "drop", "5fbf2c8a"},

@@ -43,7 +43,7 @@ func TestOutputFitsOnATerminal(t *testing.T) {
 	d.awaitGroup(t, group)
 	colors := regexp.MustCompile("\x1b\\[[0-9]*[a-zA-Z]|\r")
 	for _, arg := range []string{
-		"status", "members", "groups", "clients", "stats", "stats " + group + " " + group, "ping -n 1", "top --once -i 10ms", "monitor -n 2 " + group,
+		"status", "members", "links", "groups", "clients", "stats", "stats " + group + " " + group, "ping -n 1", "top --once -i 10ms", "monitor -n 2 " + group,
 		"send -g " + group[:30] + ",g x", "keys list", "replica status " + group, "config check --config " + exampleFile, "check --config " + exampleFile,
 		"dump " + sampleCapture, "sim --seeds 1", "version", "restart", "help restart",
 	} {

@@ -650,7 +650,7 @@ func TestJSONIsDocumented(t *testing.T) {
 	d := startDaemon(t, daemon.ServerOptions{Reload: func() (daemon.Policy, []string, error) { return daemon.Policy{}, nil, nil }})
 	g := d.start(t, "recv", "news")
 	d.awaitGroup(t, "news")
-	for _, arg := range []string{"status", "members", "groups", "clients", "stats daemon_", "ping --count 1 --within 10m", "reload", "log-level", "send -g news x", "monitor --count 1", "top --once --interval 10ms", "recv --count 1"} {
+	for _, arg := range []string{"status", "members", "links", "groups", "clients", "stats daemon_", "ping --count 1 --within 10m", "reload", "log-level", "send -g news x", "monitor --count 1", "top --once --interval 10ms", "recv --count 1"} {
 		var printed string
 		if arg == "recv --count 1" {
 			printed = d.received(t, "more", []string{"x"}, "--count", "1", "--json").stdout
