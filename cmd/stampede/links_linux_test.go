@@ -374,12 +374,19 @@ func TestCheckReachTestsEachLink(t *testing.T) {
 			t.Errorf("%+v", r)
 		}
 	}
+}
+
+func TestCheckReachFindsWrongCables(t *testing.T) {
+	t.Parallel()
+	c := newLinked(t)
+	c.start(1)
+	c.await(1, "an answer", func(*daemon.Status) bool { return true })
 	for host := 1; host <= 3; host++ {
 		testenv.Must(t, c.link(host, 2).PlugInto(t.Context(), 1))
 	}
 	for _, r := range reachAll(t, []*exec.Cmd{c.command(2, "check", "--reach", "--json", "--for", "1m"), c.command(3, "check", "--reach", "--json", "--for", "1m")}) {
 		if wantAll(t, findings(&r, "reach", doctor.Better), "the two links are in one switch"); r.bad() != nil {
-			t.Errorf("one switch: %+v", r)
+			t.Errorf("one switch: %q", r.bad())
 		}
 	}
 	testenv.Must(t, cmp.Or(c.link(1, 2).Plug(t.Context()), c.link(3, 1).PlugInto(t.Context(), 2)))
