@@ -13,7 +13,7 @@
 //	err = h.Join(ctx, evs.GroupNamed("news")) // before Start: no message is missed
 //	err = p.Start(ctx)                        // returns when p is in a configuration
 //	err = h.McastJoined(ctx, evs.Agreed, []byte("hello"))
-//	for e, err := range h.Events(ctx) { … }   // own messages are received, too
+//	for e, err := range h.Events(ctx) { … }   // the sender receives its messages, too
 //	err = p.Leave(ctx)                        // waits until the others have all messages; Close does not
 //
 // The directory examples/hello has the whole program with its error handling. Without a key, it
@@ -21,7 +21,7 @@
 //
 // # Words
 //
-// A Processor is one participant: what others call a node or a server. It has a number, its
+// A Processor is one participant: what others call a node or a server. It has a numeric ID, its
 // own sockets, and one goroutine, the loop, that does the work. Two processors can be in one
 // program, or on one machine.
 //
@@ -73,8 +73,8 @@
 //
 // # State
 //
-// Package evs/replica keeps the same state on several machines, also on disk. This section is for
-// programs that do it by themselves.
+// Package evs/replica keeps the same state on several machines, in memory or on disk. This section is for
+// programs that replicate their state by themselves.
 //
 // A processor that starts later does not receive earlier messages, so it has no state. After a
 // partition, the two sides have different states. A Regular event does not tell which of these
@@ -82,7 +82,8 @@
 //
 //  1. Each one sends its state to the group as an Agreed message, with the ID of the
 //     configuration. A member that has just started sends an empty state.
-//  2. Until a member has received the states of all Members, it only keeps other messages.
+//  2. Until a member has received the states of all Members, it keeps other messages, and does
+//     not apply them yet.
 //  3. Then all have the same list of states. They choose one, or merge them, by a rule with
 //     the same result at each of them, and apply the messages that they have kept.
 //
@@ -93,7 +94,7 @@
 // Start: otherwise it misses the states of the others, and waits for ever. A program that joins
 // later, for instance through a daemon, asks for the state with an Agreed message instead, and
 // keeps the messages that it receives after its own. A member answers with the state that it has
-// when it receives the question.
+// when it receives the request.
 //
 // # Partitions and majorities
 //
@@ -101,7 +102,7 @@
 // small one. If an application must continue in only one part, it sets Config.Expect, calls
 // Handle.Quorum after each Regular event, and makes no changes unless the result is Quorate.
 //
-// It sends its changes as Safe messages: a processor applies them only when all Members have
+// The application sends its changes as Safe messages: a processor applies them only when all Members have
 // received them. This is weaker than a Raft log in three ways. Members notice a partition only
 // after Config.FailureTimeout, and what they read from their own state may be outdated until
 // then. The last changes before a partition may be delivered on one side only; the exchange of
@@ -132,9 +133,9 @@
 //
 // # Several networks
 //
-// With Config.Links, a processor has a link to each of several networks. While each two members share one that
-// works, the failure of a cable or a switch loses no message and changes no configuration. Stats.Links and
-// the log tell which link has failed.
+// With Config.Links, a processor has a link to each of several networks. As long as each pair of members
+// shares a network that works, the failure of a cable or a switch loses no message and changes no
+// configuration. Stats.Links and the log show which link has failed. docs/links.md has the details.
 //
 // # Errors
 //

@@ -1,5 +1,5 @@
-// Package lab makes hosts for tests: network namespaces, each with one interface, on a
-// bridge. The bridge has a namespace of its own, so that the lab cannot be reached from the
+// Package lab makes hosts for tests: network namespaces, each with an interface on one or several
+// bridges. The bridges have a namespace of their own, so that the lab cannot be reached from the
 // machine's own network.
 //
 //	namespace <name>-0          namespace <name>-1, <name>-2, …

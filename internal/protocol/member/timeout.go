@@ -9,7 +9,8 @@ package member
 //	false alarms   0 to 2   3        4         5 and more
 //	silence        300 ms   600 ms   1200 ms   2400 ms
 //
-// Each minute without a false alarm takes one back. The time only says when a member begins Gather.
+// The count falls by one for each minute without a false alarm.
+// The time only says when a member begins Gather.
 // There all use FailureTimeout, so that they agree on who is silent.
 
 // falseAlarms counts the false alarms about a processor.
