@@ -565,11 +565,19 @@ func TestBenchRoundTrip(t *testing.T) {
 	}
 }
 
+// compileQuickly makes gcc omit its optimizations, which take most of the time of a brief run: each compiles the library.
+func compileQuickly(t *testing.T) {
+	testenv.NeedCommand(t, "gcc")
+	dir := t.TempDir()
+	testenv.Must(t, os.WriteFile(filepath.Join(dir, "gcc"), []byte("#!/bin/sh\nPATH=${PATH#*:}\nexec gcc \"$@\" -O0\n"), 0o700))
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+}
+
 // Programs in Go and in C that use a daemon are checked alike.
 func TestBenchThroughADaemon(t *testing.T) {
 	testenv.Long(t)
 	testenv.NeedLinux(t)
-	testenv.NeedCommand(t, "gcc")
+	compileQuickly(t)
 	for _, arg := range []string{
 		"--via daemon --size 5 --clients 2",
 		"--via libevs --size 0 --clients 3 --senders 1",
@@ -686,6 +694,7 @@ func TestBenchOfOneRun(t *testing.T) {
 }
 
 func TestBenchRefusals(t *testing.T) {
+	t.Parallel()
 	key := keyFile(t)
 	wantRefused(t, "bench", wrongUsage, map[string]string{
 		"--hosts 0":                    "hosts 0 is not within",

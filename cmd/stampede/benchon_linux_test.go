@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"stampede/internal/lab"
 	"stampede/internal/proof/testenv"
@@ -41,7 +42,8 @@ func newSite(t *testing.T) *site {
 	if out, err := exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", s.path("key")).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	s.write(t, "config", "IdentityFile "+s.path("key"), "BatchMode yes", "StrictHostKeyChecking no", "UserKnownHostsFile /dev/null", "LogLevel ERROR", "ConnectTimeout 60")
+	s.write(t, "config", "IdentityFile "+s.path("key"), "BatchMode yes", "StrictHostKeyChecking no", "UserKnownHostsFile /dev/null", "LogLevel ERROR", "ConnectTimeout 60",
+		"KexAlgorithms curve25519-sha256") // the default takes many times as long
 	s.write(t, "sshd_config", "HostKey "+s.path("key"), "AuthorizedKeysFile "+s.path("key.pub"), "StrictModes no", "PermitRootLogin yes", "UsePAM no", "PidFile none", "LogLevel ERROR",
 		"SetEnv "+asProgram+"=1 TMPDIR="+s.mkdir(t, "tmp"))
 	os.Mkdir("/run/sshd", 0o755) // where Debian's sshd wants to be locked up
@@ -82,9 +84,10 @@ func (s *site) mkdir(t *testing.T, name string) string {
 	return s.path(name)
 }
 
-// bench returns a command that runs the verb on the fourth host.
+// bench returns a command that runs the verb on the fourth host. The others find the program where it is, because it is
+// long and they share the files; "--program=" has it copied.
 func (s *site) bench(t *testing.T, on string, arg ...string) *exec.Cmd {
-	cmd := s.Hosts[3].Command(t.Context(), program(t).Path, append(brief("--on", on, "--launch", s.launch), arg...)...)
+	cmd := s.Hosts[3].Command(t.Context(), program(t).Path, append(brief("--on", on, "--launch", s.launch, "--program", program(t).Path), arg...)...)
 	cmd.Env = append(os.Environ(), asProgram+"=1")
 	return cmd
 }
@@ -101,6 +104,7 @@ func (s *site) wantNothingLeft(t *testing.T) {
 			if t.Context().Err() != nil {
 				t.Fatalf("host %d still runs %s", i+1, out)
 			}
+			time.Sleep(50 * time.Millisecond)
 		}
 	}
 	if left, _ := filepath.Glob(s.path("tmp/*")); left != nil {
@@ -109,9 +113,11 @@ func (s *site) wantNothingLeft(t *testing.T) {
 }
 
 func TestBenchOnMachines(t *testing.T) {
+	testenv.NotShort(t)
+	t.Parallel()
 	s := newSite(t)
 	const all = "10.77.0.[1-3]"
-	for _, arg := range first(2, "--size 1350", "--rate 200",
+	for _, arg := range first(2, "--size 1350 --program=", "--rate 200",
 		"--size 64 --via daemon --clients 2",
 		"--size 64 --ip 6 --key "+keyFile(t),
 		"--size 64 --engine replica --clients 2") {
@@ -140,13 +146,14 @@ func TestBenchOnMachines(t *testing.T) {
 
 // A machine that dies is named, and nothing is left on the others. Nor is after Ctrl-C.
 func TestBenchLosesMachine(t *testing.T) {
+	testenv.NotShort(t)
 	t.Parallel()
 	s := newSite(t)
 	for _, c := range []struct{ how, engine, want string }{
 		{"ctrl-c", "replica", "interrupt"}, // which has data on disk
 		{"power", "stampede", "10.77.0.2"},
 	} {
-		cmd := s.bench(t, "10.77.0.[1-3]", "--size", "64", "--duration", "1h", "--engine", c.engine)
+		cmd := s.bench(t, "10.77.0.[1-3]", "--size", "64", "--rate", "100", "--duration", "1h", "--engine", c.engine)
 		progress, err := cmd.StderrPipe()
 		if err != nil {
 			t.Fatal(err)

@@ -94,6 +94,7 @@ func (l *long) end(t *testing.T) (status int, stderr string) {
 }
 
 func TestDeadHostIsTold(t *testing.T) {
+	t.Parallel()
 	l := startLong(t)
 	if err := syscall.Kill(l.hosts[1], syscall.SIGKILL); err != nil {
 		t.Fatal(err)
@@ -185,6 +186,7 @@ func workers(bench int) (n int) {
 
 // Only the bench itself may kill its sequencer, and only when it is time.
 func TestDeathBeforeItsTimeIsTold(t *testing.T) {
+	t.Parallel()
 	l := startLong(t, "--kill", "sequencer", "--warmup", "1h")
 	if err := syscall.Kill(l.hosts[0], syscall.SIGKILL); err != nil {
 		t.Fatal(err)
@@ -198,6 +200,7 @@ func TestDeathBeforeItsTimeIsTold(t *testing.T) {
 // Corosync's daemons and clients, and the mounts that they live among, end
 // with whoever started them.
 func TestPeersEndWithTheirBench(t *testing.T) {
+	testenv.Long(t) // each of the daemons fills hundreds of megabytes
 	t.Parallel()
 	needCorosync(t)
 	for _, signal := range []syscall.Signal{syscall.SIGKILL, syscall.SIGINT} {

@@ -14,6 +14,7 @@ import (
 // A key that cannot be used is refused by all verbs that need it, in one line that names the
 // setting and the file.
 func TestBadKeys(t *testing.T) {
+	t.Parallel()
 	key, dir := keyFile(t), t.TempDir()
 	text, err := os.ReadFile(key)
 	if err != nil {

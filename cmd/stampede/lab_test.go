@@ -6,6 +6,7 @@ import (
 )
 
 func TestLabRefusesWhatMakesNoSense(t *testing.T) {
+	t.Parallel()
 	wantRefused(t, "lab", wrongUsage, map[string]string{
 		"--hosts 1":                          "hosts",
 		"--hosts 251":                        "hosts",

@@ -26,6 +26,7 @@ import (
 const monitoring = "../../examples/prometheus/"
 
 func TestAlerts(t *testing.T) {
+	t.Parallel()
 	testenv.NeedCommand(t, "promtool")
 	for _, arg := range []string{"check config prometheus.yml", "test rules alerts_test.yml"} {
 		cmd := exec.CommandContext(t.Context(), "promtool", strings.Fields(arg)...)
@@ -178,6 +179,7 @@ func TestDashboard(t *testing.T) {
 			if strings.Contains(text, `"error"`) || time.Now().After(end) {
 				t.Fatalf("%s: %s", query, text)
 			}
+			time.Sleep(50 * time.Millisecond)
 		}
 	}
 	for end := time.Now().Add(5 * time.Minute); ; { // until each rule was evaluated
@@ -188,6 +190,7 @@ func TestDashboard(t *testing.T) {
 		if strings.Contains(text, `"health":"err"`) || time.Now().After(end) {
 			t.Fatalf("alerts: %s", text)
 		}
+		time.Sleep(50 * time.Millisecond)
 	}
 }
 

@@ -37,6 +37,7 @@ func TestErrorsOnATerminal(t *testing.T) {
 
 // Without flags for other formats, no verb prints a line that a terminal of 80 columns must wrap.
 func TestOutputFitsOnATerminal(t *testing.T) {
+	t.Parallel()
 	d := startDaemons(t, 2, daemon.ServerOptions{})[1]
 	group := strings.Repeat("g", 32)
 	d.start(t, "recv", group)
