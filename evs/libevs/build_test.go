@@ -16,7 +16,7 @@ import (
 type build struct {
 	cc, cxx  string
 	sanitize string // for -fsanitize
-	static   bool   // the programs are linked with libevs.a
+	static   bool   // the programs are linked with the libevs.a of plain
 
 	once sync.Once
 	dir  string
@@ -65,8 +65,11 @@ func (b *build) need(t testing.TB) {
 	for _, c := range []string{"make", b.cc} {
 		testenv.NeedCommand(t, c)
 	}
+	if b.static {
+		plain.need(t)
+	}
 	b.once.Do(func() {
-		if b.dir, b.err = scratch("build"); b.err == "" {
+		if b.dir, b.err = scratch("build"); b.err == "" && !b.static {
 			b.err = output("make", "-s", "-j2", "B="+b.dir, "CC="+b.cc, "SANITIZE="+b.sanitize)
 		}
 	})
@@ -104,7 +107,7 @@ func (b *build) flags(options ...string) []string {
 
 func (b *build) libs() []string {
 	if b.static {
-		return []string{filepath.Join(b.dir, "libevs.a"), filepath.Join(b.dir, "libcoroipcc.a")}
+		return []string{filepath.Join(plain.dir, "libevs.a"), filepath.Join(plain.dir, "libcoroipcc.a")}
 	}
 	// Programs for Corosync 1.x are linked with both.
 	return []string{"-L" + b.dir, "-Wl,-rpath," + b.dir, "-levs", "-lcoroipcc"}

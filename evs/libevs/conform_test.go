@@ -29,6 +29,18 @@ func runAll(t *testing.T, b *build, source, socket string) {
 	}
 }
 
+// runAllWithFakes is runAll for a program whose tests play the daemon themselves. They mostly wait, so they run side by side.
+func runAllWithFakes(t *testing.T, b *build, source string) {
+	t.Helper()
+	path := b.program(t, source)
+	for _, name := range strings.Fields(run(t, "", path, "list")) {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			run(t, "", path, name)
+		})
+	}
+}
+
 // eachTransport runs a test with programs that use the sockets, and with programs that ask for the rings.
 func eachTransport(t *testing.T, test func(t *testing.T)) {
 	t.Run("socket", test)
@@ -51,6 +63,9 @@ func TestConformOnThreeHosts(t *testing.T) {
 		startAll(t, b.program(t, "examples/witness.c"), hosts)
 		t.Setenv("CYCLES", "200")
 		t.Setenv("MEMBERS", "3")
+		if b != plain {
+			hosts = hosts[:2] // the third differs from the second only in its id
+		}
 		for _, h := range hosts {
 			t.Setenv("NODE", fmt.Sprint(h.id))
 			if h.id == 2 { // the later hosts use the rings
@@ -148,14 +163,15 @@ func TestThreadsSignalsForks(t *testing.T) {
 }
 
 func TestTrouble(t *testing.T) {
-	each(t, func(t *testing.T, b *build) { runAll(t, b, "test/trouble.c", "") })
+	t.Parallel()
+	each(t, func(t *testing.T, b *build) { runAllWithFakes(t, b, "test/trouble.c") }, plain, clang, asan, tsan)
 }
 
 func TestRings(t *testing.T) {
 	each(t, func(t *testing.T, b *build) {
 		runAll(t, b, "test/ring.c", serve(t, daemon.Policy{}))
-		runAll(t, b, "test/ring_protocol.c", "")
-	})
+		runAllWithFakes(t, b, "test/ring_protocol.c")
+	}, plain, clang, asan, tsan)
 }
 
 func TestExtra(t *testing.T) {

@@ -21,7 +21,7 @@ import (
 // stampede is the path of the program, which is built when it is first used.
 var stampede = sync.OnceValues(func() (path, err string) {
 	path = filepath.Join(scratchDir, "stampede")
-	return path, output("go", "build", "-o", path, "stampede/cmd/stampede")
+	return path, output("go", "build", "-ldflags=-s", "-o", path, "stampede/cmd/stampede")
 })
 
 func needStampede(t testing.TB) string {

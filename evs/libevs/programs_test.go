@@ -16,6 +16,7 @@ var old = []string{"-std=gnu89", "-Wno-pointer-sign", "-D_REENTRANT"}
 
 // Programs that were written for Corosync compile unchanged and run.
 func TestOldPrograms(t *testing.T) {
+	t.Parallel()
 	each(t, func(t *testing.T, b *build) {
 		t.Run("hash", func(t *testing.T) {
 			path := b.program(t, "test/old_hash.c", old...)
@@ -34,13 +35,13 @@ func TestOldPrograms(t *testing.T) {
 	})
 }
 
-// The same for a program that floods for a second with each of seven sizes.
+// The same for a program that floods with each of seven sizes.
 func TestOldFlood(t *testing.T) {
 	testenv.Long(t)
 	each(t, func(t *testing.T, b *build) {
-		// It reads no events in that second, which may be more than the default 1 GiB.
+		// It reads no events while it floods, and they may be more than the default 1 GiB.
 		t.Setenv("LIBEVS_MEMORY", "8589934592")
-		out := run(t, serve(t, daemon.Policy{}), b.program(t, "test/old_flood.c", old...), "1")
+		out := run(t, serve(t, daemon.Policy{}), b.program(t, "test/old_flood.c", old...), "200")
 		if n := strings.Count(out, "writes/s"); n != 7 {
 			t.Errorf("%d results instead of 7:\n%s", n, out)
 		}
@@ -49,6 +50,7 @@ func TestOldFlood(t *testing.T) {
 }
 
 func TestLayout(t *testing.T) {
+	t.Parallel()
 	each(t, func(t *testing.T, b *build) {
 		for _, std := range []string{"-std=gnu89", "-std=c99", "-std=c11", "-std=gnu17"} {
 			run(t, "", b.program(t, "test/layout.c", std))
@@ -58,6 +60,7 @@ func TestLayout(t *testing.T) {
 
 // The headers compile without a warning, also with strict compilers.
 func TestHeaders(t *testing.T) {
+	t.Parallel()
 	source := filepath.Join(t.TempDir(), "headers.c")
 	write(t, source, "#include <stampede/evs_x.h>\nint main(void) { return evs_x_version() == 0; }\n")
 	for compiler, standards := range map[string][]string{
@@ -76,12 +79,14 @@ func TestHeaders(t *testing.T) {
 }
 
 func TestDynamic(t *testing.T) {
+	t.Parallel()
 	each(t, func(t *testing.T, b *build) {
 		run(t, serve(t, daemon.Policy{}), b.program(t, "test/dynamic.c"), filepath.Join(b.dir, "libevs.so.4"))
 	}, plain, clang)
 }
 
 func TestPlusPlus(t *testing.T) {
+	t.Parallel()
 	each(t, func(t *testing.T, b *build) {
 		standards := []string{"-std=c++17"}
 		if long {

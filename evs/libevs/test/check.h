@@ -54,10 +54,17 @@ struct seen {
 	struct evs_ring_id ring;
 };
 
-static inline uint64_t hash_of(uint64_t h, const void *p, size_t n) /* FNV-1a, 64 bit */
+/* Like FNV-1a, but it takes eight bytes at a time, because the sanitizers make each access slow. */
+static inline uint64_t hash_of(uint64_t h, const void *p, size_t n)
 {
 	const unsigned char *b = (const unsigned char *)p;
-	for (size_t i = 0; i < n; i++)
+	size_t i = 0;
+	for (uint64_t word; i + sizeof word <= n; i += sizeof word) {
+		memcpy(&word, b + i, sizeof word);
+		h = (h ^ word) * 0x100000001b3u;
+		h ^= h >> 32; /* a product carries the high bits nowhere */
+	}
+	for (; i < n; i++)
 		h = (h ^ b[i]) * 0x100000001b3u;
 	return h;
 }

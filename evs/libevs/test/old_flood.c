@@ -52,14 +52,17 @@ static struct iovec iov = {
 	sizeof (buffer)
 };
 
-static void bench(evs_handle_t handle, int write_size, int seconds)
+static void bench(evs_handle_t handle, int write_size, int milliseconds)
 {
+	struct itimerval timer = { { 0, 0 }, { 0, 0 } };
 	struct timeval tv1, tv2;
 	evs_error_t result;
 	int write_count = 0;
 
 	alarm_notice = 0;
-	alarm(seconds);
+	timer.it_value.tv_sec = milliseconds / 1000;
+	timer.it_value.tv_usec = milliseconds % 1000 * 1000;
+	setitimer(ITIMER_REAL, &timer, NULL);
 	gettimeofday(&tv1, NULL);
 	do {
 		iov.iov_len = write_size;
@@ -92,7 +95,7 @@ static void sigalrm_handler(int num)
 int main(int argc, char **argv)
 {
 	unsigned int size;
-	int seconds = argc > 1 ? atoi(argv[1]) : 10;
+	int milliseconds = argc > 1 ? atoi(argv[1]) : 10000;
 	evs_error_t result;
 	evs_handle_t handle;
 
@@ -108,9 +111,9 @@ int main(int argc, char **argv)
 		exit(1);
 	}
 	for (size = 1; size < sizeof (buffer); size = size * 8 + 3) {
-		bench(handle, size, seconds);
+		bench(handle, size, milliseconds);
 	}
-	bench(handle, sizeof (buffer), seconds);
+	bench(handle, sizeof (buffer), milliseconds);
 	evs_finalize(handle);
 	return (0);
 }
