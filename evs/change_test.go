@@ -276,10 +276,11 @@ func differences(ds []*diary) (found []string) {
 		var from evs.ConfigID
 		p := &passage{owner: d.id}
 		for _, e := range entries {
+			text := e.String()
 			if e.guarantee >= evs.Agreed || e.group != nil || e.config != nil && e.config.Kind == evs.Transitional {
-				p.ordered = append(p.ordered, e.String())
+				p.ordered = append(p.ordered, text)
 			}
-			p.all = append(p.all, e.String())
+			p.all = append(p.all, text)
 			if c := e.config; c != nil && c.Kind == evs.Regular {
 				slices.Sort(p.all)
 				q := first[way{from, c.ID}]
@@ -391,6 +392,7 @@ func TestHandleBeforeStart(t *testing.T) {
 // TestCrash: when a member is gone, the others go on in a configuration without
 // it, having received the same, and nothing of theirs is lost or doubled.
 func TestCrash(t *testing.T) {
+	t.Parallel()
 	for _, tr := range []transport{multicast, unicast} {
 		for _, victim := range []int{0, 2} { // the sequencer, and another
 			t.Run(fmt.Sprintf("%s/%d", tr, victim+1), func(t *testing.T) {

@@ -59,6 +59,9 @@ var embeddedOnly = []string{
 	"TestNoSenderIsHeldUp.*", "TestIdleReaderHoldsUpNobody", "TestShortQueueIsNotSlow", "TestRoute.*", "TestLastKeyChangeWins", "TestQueuedKeyChangeLoses", "TestReplayByReleasedMember",
 	"TestHistoryInUse", "TestNoSilentGap", "TestManyWorkers",
 	"TestCloseAfterErrSlow", "TestHungPrograms", "TestLentMessageInUse", "TestWaitingForAnotherHandle", "TestBurstForASmallQueue",
+	"TestCrash", "TestJoinUnderLoad", "TestMissing", "TestPartitionAndMerge", "TestStalledApplication", "TestGroupChangesTogether",
+	"TestLoanOverChanges", "TestRetiredKey", "TestStartAfterFalseChange", "TestBlockingCallsDoNotProlongAStop", "TestCloseAtHungDaemon",
+	"TestLoopbackFollowsTheMembers", "TestFailedLinkIsReported", "TestLinkComesLateAndMoves",
 	"TestWouldBlock", "TestBlockedSender", "TestNotReceived", "TestCallsInServe", "TestCloseWakes", "TestCloseWhileReceiving", "TestUnreceivedReleases",
 }
 

@@ -79,6 +79,7 @@ func hubConfigs(t testing.TB, n int) (*testHub, []evs.Config) {
 // again when it heals; what is sent all the while arrives once, and at all that
 // were there.
 func TestPartitionAndMerge(t *testing.T) {
+	t.Parallel()
 	n, cs := hubConfigs(t, 4)
 	ds := diaries(t, cs)
 	untilMembers(t, ds, 1, 2, 3, 4)
@@ -100,6 +101,7 @@ func TestPartitionAndMerge(t *testing.T) {
 // TestStalledApplication: an application that receives nothing delays no
 // configuration of the others, and finds all in order when it does.
 func TestStalledApplication(t *testing.T) {
+	t.Parallel()
 	n, cs := hubConfigs(t, 4)
 	p, stalled := startWith(t, cs[3], evs.HandleOptions{GroupChanges: true}, testGroup)
 	ds := diaries(t, cs[:3])
@@ -208,6 +210,7 @@ func TestLateHandle(t *testing.T) {
 // network breaks and heals and one processor fails. All that go together from one configuration to
 // the next receive the same changes at the same places, and in the end all know the same members.
 func TestGroupChangesTogether(t *testing.T) {
+	t.Parallel()
 	n, cs := hubConfigs(t, 4)
 	ds := diaries(t, cs)
 	untilMembers(t, ds, 1, 2, 3, 4)

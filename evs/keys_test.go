@@ -193,6 +193,7 @@ func collectUntilEnds(t *testing.T, h *evs.Handle, n int) (got []received) {
 // TestChangeKeyRefused: each mistake in changing a key is refused with an error that says what
 // to do, and changes nothing.
 func TestChangeKeyRefused(t *testing.T) {
+	t.Parallel()
 	cs := configs(t, 3, multicast)
 	for i := range cs {
 		cs[i].Protocol.BeaconInterval = 20 * time.Millisecond // a refusal takes some of them
@@ -322,6 +323,7 @@ func TestSplitDuringChange(t *testing.T) {
 // TestRetiredKey: a host that was off while the others changed their key starts with the old key
 // file. Both sides say why they do not find each other.
 func TestRetiredKey(t *testing.T) {
+	t.Parallel()
 	_, cs := hubConfigs(t, 3)
 	old := sealed(t, cs)
 	logs := make([]logLines, len(cs))

@@ -16,6 +16,8 @@ import (
 	"stampede/internal/proof/testenv"
 )
 
+func TestMain(m *testing.M) { os.Exit(testenv.Run(m)) }
+
 var testContext = testenv.Context
 
 // cluster is a number of sites, each with a processor, a replica and a directory. They find each other over

@@ -140,6 +140,7 @@ func (m slowSnapshot) Snapshot(w io.Writer) error {
 
 // A service begins even if its replicas end again and again while they found it and take their first snapshots.
 func TestInterruptedFounding(t *testing.T) {
+	t.Parallel()
 	for round := range 8 {
 		evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 			dir, voters := t.TempDir(), ids{1, 2, 3}

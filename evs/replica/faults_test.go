@@ -75,6 +75,7 @@ func TestManyClients(t *testing.T) {
 
 // A replica that has ended by itself does not hold up the others, even if its program does not close it.
 func TestEndedReplicaIsNotClosed(t *testing.T) {
+	t.Parallel()
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 		o := replica.Options{Name: "counters", Voters: []evs.ProcessorID{1, 2, 3}}
 		open := func(id evs.ProcessorID, m replica.Machine) *replica.Replica {
@@ -244,6 +245,7 @@ func TestOnlyFounderForgets(t *testing.T) {
 
 // A stray replica with the name of a service runs while the service's own replicas start, one after the other. They wait for each other.
 func TestStrayWhileStarting(t *testing.T) {
+	t.Parallel()
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 		dir := t.TempDir()
 		open := func(id evs.ProcessorID, voters ...evs.ProcessorID) *replica.Replica {

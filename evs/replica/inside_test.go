@@ -40,6 +40,7 @@ func (s *site) dial() *evs.Handle {
 }
 
 func TestDaemon(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, replica.Options{Voters: []evs.ProcessorID{1, 2, 3}, Dir: t.TempDir()})
 	for _, s := range c.sites {
 		s.processor()

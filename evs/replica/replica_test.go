@@ -15,6 +15,7 @@ import (
 
 // Every replica takes commands, and reads what others have answered.
 func TestDo(t *testing.T) {
+	t.Parallel()
 	for _, dir := range []string{"", t.TempDir()} {
 		c := threeReplicas(t, dir)
 		for i := range 30 {
@@ -42,6 +43,7 @@ func manyCallers(c *cluster) {
 
 // After a power failure everywhere the service goes on with what is on the disks.
 func TestRestart(t *testing.T) {
+	t.Parallel()
 	c := threeReplicas(t, t.TempDir())
 	for i := range 10 {
 		c.sites[i%3].do("a", strconv.Itoa(i+1))
@@ -144,6 +146,7 @@ func TestSecondReplicaOfAProcessor(t *testing.T) {
 }
 
 func TestDifferentFounders(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, replica.Options{Voters: []evs.ProcessorID{1, 2, 3}})
 	c.sites[0].start()
 	c.options.Voters = []evs.ProcessorID{2, 3}
@@ -153,6 +156,7 @@ func TestDifferentFounders(t *testing.T) {
 
 // A directory of another history is refused, and does not disturb the service.
 func TestOtherHistory(t *testing.T) {
+	t.Parallel()
 	one, other := threeReplicas(t, t.TempDir()), threeReplicas(t, t.TempDir())
 	for i := range 3 {
 		one.sites[0].do("a", strconv.Itoa(i+1))

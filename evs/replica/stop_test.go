@@ -24,6 +24,7 @@ func (c thousands) Apply(name []byte) []byte {
 
 // StopAll ends all replicas after the same command, so that a version with other rules begins with equal states.
 func TestStopAll(t *testing.T) {
+	t.Parallel()
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 		var rs [4]*replica.Replica
 		dir := t.TempDir()
