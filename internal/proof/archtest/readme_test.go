@@ -109,7 +109,7 @@ func TestAnotherModuleUsesEvs(t *testing.T) {
 		{"mod", "init", "example.com/hello"},
 		{"mod", "edit", "-require=" + module + "@v0.1.0", "-replace=" + module + "=" + clone},
 		{"mod", "tidy"},
-		{"build", "-o", "hello"},
+		{"build", "-ldflags=-s", "-o", "hello"},
 	} {
 		cmd := exec.Command("go", args...)
 		cmd.Dir = dir

@@ -18,9 +18,9 @@ import (
 // with the present packages finds everything in this directory.
 func (r *release) testData(t *testing.T) {
 	dir := t.TempDir()
-	older, newer, data := filepath.Join(dir, "older"), filepath.Join(dir, "newer"), filepath.Join(dir, "data")
-	output(t, r.root, "go", "build", "-o", older, r.overlay(t, func(string) bool { return true }), "./examples/kv")
-	output(t, r.root, "go", "build", "-o", newer, r.overlay(t, func(path string) bool { return strings.HasPrefix(path, "examples/") }), "./examples/kv")
+	older, _ := r.buildKV(t)
+	newer, data := filepath.Join(dir, "newer"), filepath.Join(dir, "data")
+	output(t, r.root, "go", "build", "-ldflags=-s", "-o", newer, r.overlay(t, func(path string) bool { return strings.HasPrefix(path, "examples/") }), "./examples/kv")
 	run := func(program string) (*process, *bufio.ReadWriter) {
 		p := start(t, program, "-id", "1", "-voters", "1", "-data", data, "-bind", "127.0.0.1:0", "-listen", "127.0.0.1:0")
 		c, err := net.Dial("tcp", p.await(t, `clients can connect to (\S+)`))

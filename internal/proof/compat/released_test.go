@@ -67,9 +67,9 @@ func TestRelease(t *testing.T) {
 	testenv.Long(t)
 	releases := load(t)
 	first := releases[0]
-	output(t, first.root, "go", "build", "-o", first.newer, "./cmd/stampede")
+	output(t, first.root, "go", "build", "-ldflags=-s", "-o", first.newer, "./cmd/stampede")
 	for _, r := range releases { // the builds run one after the other, so that unchanged packages are compiled once
-		output(t, r.root, "go", "build", "-o", r.older, r.overlay(t, func(string) bool { return true }), "./cmd/stampede")
+		output(t, r.root, "go", "build", "-ldflags=-s", "-o", r.older, r.overlay(t, func(string) bool { return true }), "./cmd/stampede")
 	}
 	for name, test := range map[string]func(*release, *testing.T){
 		"exported Go API": (*release).testAPI,

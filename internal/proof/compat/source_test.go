@@ -16,7 +16,9 @@ import (
 // testAPI finds what a program can no longer use or has to write differently, in all packages that it can import.
 func (r *release) testAPI(t *testing.T) {
 	path, old := strings.TrimPrefix(module(t, r.dir), "module "), filepath.Join(t.TempDir(), "api")
-	apidiff := r.once("apidiff", func(to string) { output(t, r.root, "go", "build", "-o", to, "golang.org/x/exp/cmd/apidiff") })
+	apidiff := r.once("apidiff", func(to string) {
+		output(t, r.root, "go", "build", "-ldflags=-s", "-o", to, "golang.org/x/exp/cmd/apidiff")
+	})
 	now := r.once("api", func(to string) { output(t, r.root, apidiff, "-m", "-w", to, path) })
 	output(t, r.dir, apidiff, "-m", "-w", old, path)
 	var changes []string

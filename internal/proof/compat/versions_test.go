@@ -66,9 +66,9 @@ func (r *release) testVersions(t *testing.T) {
 // buildKV returns the released and the present program of examples/kv.
 func (r *release) buildKV(t *testing.T) (older, newer string) {
 	older = r.once("kv-"+r.version, func(path string) {
-		output(t, r.root, "go", "build", "-o", path, r.overlay(t, func(string) bool { return true }), "./examples/kv")
+		output(t, r.root, "go", "build", "-ldflags=-s", "-o", path, r.overlay(t, func(string) bool { return true }), "./examples/kv")
 	})
-	return older, r.once("kv", func(path string) { output(t, r.root, "go", "build", "-o", path, "./examples/kv") })
+	return older, r.once("kv", func(path string) { output(t, r.root, "go", "build", "-ldflags=-s", "-o", path, "./examples/kv") })
 }
 
 // kvService is four replicas of kv, of which the first three vote. At each of them, a client increments the same counter all the time.
