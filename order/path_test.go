@@ -3,6 +3,7 @@ package order
 import (
 	"testing"
 
+	"stampede/internal/proof/testenv"
 	"stampede/wire"
 )
 
@@ -143,7 +144,7 @@ func TestLostTrains(t *testing.T) {
 // TestLossIsNoProperty checks that datagrams that are lost by chance, or while a link fails for a
 // moment, are not taken for datagrams that the network never carries.
 func TestLossIsNoProperty(t *testing.T) {
-	for seed := range uint64(60) {
+	for seed := range testenv.Seeds(20, 60) {
 		w := newWorld(t, seed, shape{datagram: 1472})
 		w.fault.loss = 0.04 * float64(seed%10)
 		from, to := w.rng.IntN(3), w.rng.IntN(3)

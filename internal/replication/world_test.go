@@ -75,7 +75,7 @@ func TestWorlds(t *testing.T) {
 
 // TestHistoriesAreLinearizable lets another judge look at what the callers saw.
 func TestHistoriesAreLinearizable(t *testing.T) {
-	for seed := range uint64(30) {
+	for seed := range testenv.Seeds(8, 30) {
 		var calls []linear.Call
 		w := run(seed, false, false)
 		for _, c := range w.judge.History {

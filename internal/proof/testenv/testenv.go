@@ -46,6 +46,14 @@ func Long(t testing.TB) {
 	}
 }
 
+// Seeds returns how many seeds a test tries: all if LongTests is set, and otherwise few.
+func Seeds(few, all uint64) uint64 {
+	if os.Getenv(LongTests) == "1" {
+		return all
+	}
+	return few
+}
+
 // NotShort skips the test with the flag -short, which make check gives. CI gives it, too, when it runs packages again with
 // the race detector, other sockets or 32-bit words. So tests of those packages should do less instead of skipping.
 func NotShort(t testing.TB) {
@@ -115,6 +123,13 @@ func Must(t testing.TB, err error) {
 // at least six of them run at the same time, unless the flag -parallel is given.
 func Run(m *testing.M) (status int) {
 	flag.Set("test.parallel", strconv.Itoa(max(6, runtime.GOMAXPROCS(0))))
+	return m.Run()
+}
+
+// RunWorlds runs the tests of a package that simulate many small worlds, for its TestMain. They allocate much and keep
+// little, so the garbage collector would take a third of their time. Memory that is never touched makes it run less often.
+func RunWorlds(m *testing.M) (status int) {
+	defer runtime.KeepAlive(make([]byte, 32<<20))
 	return m.Run()
 }
 

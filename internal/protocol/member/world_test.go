@@ -173,7 +173,9 @@ func (w *world) run(limit int64, until func() bool) bool {
 		}
 		next := end
 		for _, f := range w.wire {
-			next = min(next, f.at)
+			if to := w.nodes[f.to]; to == nil || !to.asleep { // or it waits, however long it is due
+				next = min(next, f.at)
+			}
 		}
 		for _, n := range w.nodes {
 			if n != nil && !n.asleep {

@@ -1,0 +1,10 @@
+package member
+
+import (
+	"os"
+	"testing"
+
+	"stampede/internal/proof/testenv"
+)
+
+func TestMain(m *testing.M) { os.Exit(testenv.RunWorlds(m)) }
