@@ -103,6 +103,7 @@ func TestCheckAcceptsTheSame(t *testing.T) {
 // Every message swapped with its neighbour, dropped or doubled must be found,
 // wherever it stands and however little it carries.
 func TestCheckFindsEveryFault(t *testing.T) {
+	t.Parallel()
 	const seed = 2
 	for _, size := range []int{0, 64} {
 		events := sent(rand.New(rand.NewPCG(seed, uint64(size))), testSenders, testCount, size)

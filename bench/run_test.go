@@ -131,6 +131,7 @@ func (slots) report() client    { return client{Order: digest{Senders: make([]se
 
 // Clients that share a host, as goroutines or as processes in C, do not all send at once.
 func TestClientsTakeTurns(t *testing.T) {
+	t.Parallel()
 	for _, via := range []string{"daemon", "libevs"} {
 		s := short()
 		s.Via, s.Clients, s.Rate, s.Duration = via, 4, 100, 50*time.Millisecond
@@ -229,6 +230,7 @@ var wrongs = []struct {
 }
 
 func TestRunFindsWhatIsWrong(t *testing.T) {
+	t.Parallel()
 	for _, w := range wrongs {
 		for _, g := range guarantees {
 			t.Run(w.name+"/"+g.word, func(t *testing.T) {
@@ -421,6 +423,7 @@ func TestFirstRunOnMachinesFails(t *testing.T) {
 }
 
 func TestRunShowsRowsAndProgress(t *testing.T) {
+	t.Parallel()
 	s := short()
 	s.Duration = 600 * time.Millisecond // shorter runs show no progress
 	for _, live := range []bool{false, true} {

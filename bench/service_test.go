@@ -96,6 +96,7 @@ func (s *faultyService) Close() error { return nil }
 
 func TestWrongServicesAreNoticed(t *testing.T) {
 	testenv.NotShort(t)
+	t.Parallel()
 	var kept []byte
 	for name, c := range map[string]struct {
 		wrong func(n int, command []byte, apply func([]byte) []byte)
@@ -129,6 +130,7 @@ func TestWrongServicesAreNoticed(t *testing.T) {
 		}, "1 deliveries lost"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			s := short()
 			s.Engine, s.Senders = "replica-memory", 1
 			service := &faultyService{wrong: c.wrong, hosts: make([]*tally, s.Hosts)}

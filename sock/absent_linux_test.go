@@ -134,6 +134,7 @@ func TestAbsentPeerWithLargeBuffer(t *testing.T) {
 // Hosts die during a flood, one of them a gateway. A host that comes back gets the first datagram
 // after it has made itself known.
 func TestPeersDieAndComeBack(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, 3)
 	h, at := &l.Hosts[0], func(a string) netip.AddrPort { return netip.AddrPortFrom(netip.MustParseAddr(a), 5501) }
 	mustIP(t, h, "route add 10.99.0.0/24 via 10.77.0.200")

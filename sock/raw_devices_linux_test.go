@@ -18,6 +18,7 @@ const (
 // Raw sockets work on interfaces that the kernel makes from others. The other end has a
 // native socket, so both understand each other there.
 func TestRawOnVirtualInterfaces(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct{ name, commands string }{
 		{"macvlan", "link add link eth0 up0 type macvlan mode bridge"},
 		{"bridge", "link add up0 type bridge mcast_snooping 0|" + slave},

@@ -17,6 +17,7 @@ import (
 // TestHoldOverConfigurations: the cluster waits for a program of the daemon that does not read, while another processor
 // is restarted all the time. The daemon remains a member, and the program gets all messages.
 func TestHoldOverConfigurations(t *testing.T) {
+	t.Parallel()
 	config := func(id evs.ProcessorID) evs.Config {
 		return evs.Config{
 			ID: id, Logger: slog.New(slog.NewTextHandler(os.Stdout, nil)).With("p", id), Cluster: fmt.Sprintf("hold-%d", os.Getpid()), Expect: evs.Expected{Count: 3},

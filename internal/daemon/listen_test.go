@@ -45,6 +45,7 @@ func TestSocketHasItsMode(t *testing.T) {
 // TestSocketIsMadeAgain: after somebody has removed the directory of the socket, programs can
 // connect again, and those that were connected do not notice.
 func TestSocketIsMadeAgain(t *testing.T) {
+	t.Parallel()
 	ctx, stop := context.WithCancel(testContext(t))
 	socket := filepath.Join(t.TempDir(), "d", "s")
 	ended := running(t, ctx, socket)

@@ -176,6 +176,7 @@ func TestMachineEndsProcesses(t *testing.T) {
 
 // An agent that is reached by ssh outlives the connection. Whatever its processes write then, it removes its directories.
 func TestLostConnectionLeavesNoFiles(t *testing.T) {
+	t.Parallel()
 	testenv.NeedLinux(t)
 	testenv.NeedCommand(t, "setsid")
 	at := Launcher{"sh", "-c", `setsid "$0" | cat`}
@@ -201,8 +202,8 @@ func TestLostConnectionLeavesNoFiles(t *testing.T) {
 	}
 	m.link.Kill() // the agent cannot write any more
 	m.Close()     // and has nothing more to read
-	for agent := "/proc/" + strings.TrimSpace(string(pid)); ; {
-		if _, err := os.Stat(agent); err != nil {
+	for agent := "/proc/" + strings.TrimSpace(string(pid)); ; time.Sleep(10 * time.Millisecond) {
+		if stat, err := os.ReadFile(agent + "/stat"); err != nil || strings.Contains(string(stat), ") Z ") { // init may reap it late
 			break
 		}
 	}

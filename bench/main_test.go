@@ -1,0 +1,10 @@
+package bench
+
+import (
+	"os"
+	"testing"
+
+	"stampede/internal/proof/testenv"
+)
+
+func TestMain(m *testing.M) { os.Exit(testenv.Run(m)) }
