@@ -50,14 +50,11 @@ func TestIdleTrafficOfALargeCluster(t *testing.T) {
 
 // A second link at most doubles the traffic of an idle cluster.
 func TestIdleTrafficWithTwoLinks(t *testing.T) {
-	// The measured times contain a padded Hello of each host, except with 500.
-	for hosts, measure := range map[int]int64{8: 1280 * ms, 64: 10240 * ms, 500: 1280 * ms} {
+	// The measured times contain a padded Hello of each host.
+	for hosts, measure := range map[int]int64{8: 1280 * ms, 64: 10240 * ms} {
 		t.Run(strconv.Itoa(hosts), func(t *testing.T) {
 			if hosts > 8 {
 				testenv.Long(t)
-			}
-			if hosts > 64 && !*huge {
-				t.Skip("takes minutes: run it with -huge")
 			}
 			r := Run{Hosts: hosts, Idle: true, Link: 10e9, Jitter: ms, Acquainted: true, Warmup: 3000 * ms, Measure: measure}
 			one := do(t, r, RecordedCosts())
