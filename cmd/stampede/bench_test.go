@@ -503,7 +503,7 @@ func TestBenchInTheLab(t *testing.T) {
 
 // The raw sockets lose nothing, in whatever way they send.
 func TestBenchRaw(t *testing.T) {
-	for _, arg := range first(5,
+	for _, arg := range first(2,
 		"--size 64",
 		"--rate 200",
 		"--size 60000 --check off",
@@ -773,7 +773,7 @@ func TestBenchKeepsAFileUntilItHasBetter(t *testing.T) {
 // Sealed runs are as right as others, even if the key changes or somebody forges datagrams in
 // the middle of them.
 func TestBenchSealed(t *testing.T) {
-	for _, arg := range first(5,
+	for _, arg := range first(2,
 		"--seal on --size 1350 --new-key on --duration 1s",
 		"--seal on --size 1350 --forged member --duration 500ms",
 		"--seal on --size 64 --forged stranger --duration 500ms",

@@ -15,6 +15,7 @@ const exampleFile = "../../examples/stampede.toml"
 
 // config show prints a file with the same meaning, which config check accepts.
 func TestConfigShowPrintsAFile(t *testing.T) {
+	t.Parallel()
 	for name, arg := range map[string][]string{
 		"example":  {"--config", exampleFile},
 		"flags":    {"--config", "", "--id", "3", "--daemon-allow-users", "root,1", "--detect", "1s", "--cluster", "it's \"x\""},
@@ -78,6 +79,7 @@ func TestConfigShowTellsWhatIsWrong(t *testing.T) {
 }
 
 func TestConfigCheckTellsEachMistake(t *testing.T) {
+	t.Parallel()
 	for text, says := range map[string][]string{
 		"id = 1\ncolour = 2\n[daemon]\nbogus = 3\n":                  {`:2: unknown key "colour"`, `:4: unknown key "daemon.bogus"`},
 		"id = 1\nmtu = 10\n[daemon]\nmax-clients = 0\nsocket = ''\n": {":2: mtu: 10 is not within", ":5: daemon.socket: missing", ":4: daemon.max-clients: 0"},

@@ -8,10 +8,12 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/daemon"
+	"stampede/internal/proof/testenv"
 )
 
 // TestKeys changes the key of three daemons as docs/daemon.md says it.
 func TestKeys(t *testing.T) {
+	testenv.NotShort(t)
 	t.Parallel()
 	dir := t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }

@@ -26,7 +26,11 @@ func wantCleanDrill(t *testing.T, o outcome, dir string) {
 func TestClusterSurvives(t *testing.T) {
 	testenv.Long(t)
 	for _, k := range chaos.Default(true) {
-		for _, transport := range []string{"multicast", "unicast"} {
+		transports := []string{"multicast", "unicast"}
+		if k.NeedsService() { // a fault of a disk does not depend on the transport, so they take turns
+			transports = transports[k%2:][:1]
+		}
+		for _, transport := range transports {
 			t.Run(k.String()+"/"+transport, func(t *testing.T) {
 				t.Parallel()
 				args := []string{"--faults", k.String(), "--transport", transport, "--seed", "2"}

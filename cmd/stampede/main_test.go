@@ -81,6 +81,7 @@ func TestVersion(t *testing.T) {
 
 // Wrong usage has the same status in all verbs, and one line says what is wrong.
 func TestWrongUsage(t *testing.T) {
+	t.Parallel()
 	for _, arg := range [][]string{{"bensh"}, {"--x"}, {"version", "x"}, {"bench", "x"}, {"config", "bogus"}, {"config", "show", "--bogus"}, {"sim", "--x"}, {"lab", "--x"},
 		{"node", "--id", "x"}, {"verify", "--x"}, {"check", "x"}, {"daemon", "x"}} {
 		if o := run(t, arg...); o.status != wrongUsage || !strings.HasPrefix(o.stderr, "stampede: ") || strings.Count(o.stderr, "\n") != 1 || o.stdout != "" {

@@ -336,6 +336,7 @@ func TestExitStatusWhenNotAllowed(t *testing.T) {
 }
 
 func TestExitStatusWhenTimeRanOut(t *testing.T) {
+	testenv.NotShort(t)
 	t.Parallel()
 	d := fakeDaemon(t, ipc.StatusOK, "")
 	for _, arg := range onDaemonVerbs {
@@ -365,6 +366,7 @@ func TestExitStatusWhenTheDaemonSpeaksAnotherVersion(t *testing.T) {
 }
 
 func TestExitStatusOfWrongUsage(t *testing.T) {
+	t.Parallel()
 	for arg, reason := range map[string]string{
 		"status x":                          "unexpected argument",
 		"status --x":                        "unknown flag",

@@ -35,6 +35,7 @@ func TestThroughputIsComputed(t *testing.T) {
 }
 
 func TestThroughputWithCostsOfAFile(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "costs.json")
 	text, err := json.Marshal(throughput.RecordedCosts())
 	if err != nil {
@@ -66,6 +67,7 @@ func TestThroughputOfAnIdleClusterWithACrash(t *testing.T) {
 }
 
 func TestThroughputRefuses(t *testing.T) {
+	t.Parallel()
 	wantRefused(t, "sim", wrongUsage, map[string]string{
 		"--size=64":                                "--size needs --throughput",
 		"--calibrate":                              "--calibrate needs --throughput",

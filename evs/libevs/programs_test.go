@@ -86,6 +86,7 @@ func TestDynamic(t *testing.T) {
 }
 
 func TestPlusPlus(t *testing.T) {
+	testenv.NotShort(t)
 	t.Parallel()
 	each(t, func(t *testing.T, b *build) {
 		standards := []string{"-std=c++17"}

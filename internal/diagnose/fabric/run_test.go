@@ -96,6 +96,7 @@ func TestInterruptedBurnIn(t *testing.T) {
 
 // The test leaves out the ports that another program occupies on one host, and blames nobody.
 func TestOccupiedPorts(t *testing.T) {
+	testenv.NotShort(t)
 	all, o := loopback(t, 3)
 	o.Streams = 1
 	occupy := func(host int, port uint16) {

@@ -91,7 +91,7 @@ func TestScenarios(t *testing.T) { runScenarios(t, func(*Script) bool { return t
 
 // TestScenariosInLongForm runs the scenarios with processors that do not understand summaries.
 func TestScenariosInLongForm(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.Long(t)
 	runScenarios(t, func(s *Script) bool {
 		for id, set := range s.settings {
 			set.Version = cmp.Or(set.Version, 2)
