@@ -410,6 +410,28 @@ func mustSleep(t *testing.T, s *Socket) {
 	}
 }
 
+// An interface is down for so short a time that no check closes its link.
+func TestPacketSocketOutlastsAShortIfdown(t *testing.T) {
+	t.Parallel()
+	l := newLinkLab(t)
+	for _, w := range linkWays {
+		if w.kind == Native {
+			continue
+		}
+		a, b := l.open(w)
+		mustCarry(t, a, b, 0)
+		testenv.Must(t, l.Hosts[0].Links[0].Down(t.Context()))
+		mustSend(t, a, onLink(0, everyone, "lost"))
+		testenv.Must(t, l.Hosts[0].Links[0].Up(t.Context()))
+		mustCarry(t, a, b, 0)
+		if a.Info().Kind != w.kind {
+			t.Errorf("a %v socket has become a %v one: %v", w.kind, a.Info().Kind, a.Degradations())
+		}
+		a.Close()
+		b.Close()
+	}
+}
+
 // A link goes down, and comes back. The other one works all the time, and carries nothing of the first.
 func TestLinkGoesDown(t *testing.T) {
 	t.Parallel()

@@ -1,6 +1,7 @@
 package sock
 
 import (
+	"cmp"
 	"errors"
 	"net"
 	"net/netip"
@@ -16,6 +17,7 @@ type link struct {
 	socket   *Socket        // nil = the link is closed
 	err      error          // see LinkInfo.Err
 	local    netip.AddrPort // address of socket, or of the last one that the link had
+	device   string         // name of that socket's interface
 	networks []netip.Prefix // addresses of the interface when it was opened last
 }
 
@@ -76,7 +78,7 @@ func (l *linkedSocket) open(i int) link {
 	}
 	if k.err = err; err == nil {
 		k.socket.route = &route{apart: !has(p.ifi, p.ifAddr)} // without the peers, which may all be on other links
-		k.local, k.networks, k.err = k.socket.Local(), prefixes(p.ifi), k.socket.CheckHost()
+		k.local, k.device, k.networks, k.err = k.socket.Local(), p.ifi.Name, prefixes(p.ifi), k.socket.CheckHost()
 	}
 	return k
 }
@@ -186,7 +188,7 @@ func (l *linkedSocket) states() []LinkInfo {
 	defer l.guard.mu.Unlock()
 	all := make([]LinkInfo, len(l.links))
 	for i, k := range l.links {
-		all[i] = LinkInfo{Info{Interface: k.config.Interface, Group: k.config.Group}, k.err}
+		all[i] = LinkInfo{Info{Interface: cmp.Or(k.config.Interface, k.device), Group: k.config.Group}, k.err}
 		if e, ok := k.err.(*ConfigError); ok {
 			all[i].Err = e.Err
 		}

@@ -466,8 +466,8 @@ func (s *sender) handleError(fd int, errno syscall.Errno, o outgoing, tries int)
 	case unix.EBADF, unix.ENOTSOCK, unix.EFAULT, unix.ENOSYS:
 		return fail
 	}
-	// The ring stays in use while its interface is down, and works again afterwards.
-	if s.rawState != nil && (errno != unix.EMSGSIZE || o.isTrain()) && (errno != unix.ENETDOWN || s.bypass == nil) {
+	// The packet socket stays in use while its interface is down, and works again afterwards.
+	if s.rawState != nil && (errno != unix.EMSGSIZE || o.isTrain()) && errno != unix.ENETDOWN {
 		return useUDP
 	}
 	switch errno {
