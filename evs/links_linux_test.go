@@ -211,7 +211,7 @@ func TestProcessorFollowsItsLinks(t *testing.T) {
 	for _, tr := range []transport{multicast, unicast} {
 		t.Run(string(tr), func(t *testing.T) {
 			t.Parallel()
-			l, r := newLinkLab(t), linkRun{ip: 4, transport: tr, sealed: true}
+			l, r := newLinkLab(t), linkRun{ip: 4, transport: tr, sealed: true, poll: tr == multicast}
 			host := &l.Hosts[0]
 			must(t, host.Links[0].Down(t.Context()))
 			ps := r.open(t, l)

@@ -161,6 +161,35 @@ func TestLinkComesLateAndMoves(t *testing.T) {
 	})
 }
 
+// Processors 1 and 3 know only addresses of 2. When 3 appears, only the third link works for both.
+func TestPeersAreIntroducedOnALinkThatWorks(t *testing.T) {
+	onLinkedHub(t, func(t *testing.T, h *linkedHub) {
+		for host := 1; host <= 3; host++ {
+			h.setLinks(host, hubAddress(host, 1), hubAddress(host, 2), hubAddress(host, 3))
+		}
+		h.unplug(hubAddress(3, 1), hubAddress(3, 2), hubAddress(3, 3))
+		time.AfterFunc(time.Second, func() { h.unplug(hubAddress(1, 1), hubAddress(3, 2)) })
+		h.start()
+		h.wantOneConfiguration()
+	})
+}
+
+// The first link of 3 loses its address, and DHCP gives that to 2.
+func TestAddressMovesToAnotherHost(t *testing.T) {
+	onLinkedHub(t, func(t *testing.T, h *linkedHub) {
+		leased := hubAddress(103, 1)
+		h.setLinks(3, leased, hubAddress(3, 2))
+		h.start()
+		h.setLinks(3, netip.AddrPort{}, hubAddress(3, 2))
+		h.setLinks(2, leased, hubAddress(2, 2))
+		time.Sleep(5 * time.Second)
+		if o := h.ds[0].p.Stats().Others; o[0].Address != leased || o[1].Address != hubAddress(3, 2) {
+			t.Errorf("processor 2 is at %v, and 3 at %v", o[0].Address, o[1].Address)
+		}
+		h.wantOneConfiguration()
+	})
+}
+
 func TestLinkWithTunnelIsReported(t *testing.T) {
 	onLinkedHub(t, func(t *testing.T, h *linkedHub) {
 		h.lose(func(from, _ netip.AddrPort, datagram []byte) bool {

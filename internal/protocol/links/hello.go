@@ -28,9 +28,8 @@ const (
 	busyHellos = 4
 )
 
-// schedule says when this processor sends Hellos.
+// schedule says when this processor sends Hellos. With the zero value it sends none.
 type schedule struct {
-	needed     bool  // some member has several links
 	busy, idle int64 // intervals, in ns
 	sentAt     int64
 	next       int64  // earliest time of the next Hello
@@ -40,13 +39,10 @@ type schedule struct {
 	hello      wire.Hello
 }
 
-func newSchedule(now int64, members int, heartbeat int64, needed bool) schedule {
-	if !needed {
-		return schedule{}
-	}
+func newSchedule(now int64, members int, heartbeat int64) schedule {
 	n := int64(members)
 	return schedule{
-		needed: true, next: now, busyLeft: silentHellos, hello: wire.Hello{Lists: make([]byte, members)},
+		next: now, busyLeft: silentHellos, hello: wire.Hello{Lists: make([]byte, members)},
 		busy: min(shortestInterval*max(n, 8)/8, longestInterval),
 		idle: min(max(shortestInterval*max(n, 4), heartbeat), longestInterval),
 	}
@@ -62,7 +58,7 @@ func (t *Table) IdleInterval() int64 { return t.idle }
 
 // Deadline returns when the next Step is due if nothing arrives before.
 func (t *Table) Deadline() int64 {
-	if !t.needed {
+	if t.idle == 0 {
 		return math.MaxInt64
 	}
 	if len(t.pending) > 0 {
@@ -84,10 +80,10 @@ func (t *Table) Step(now int64, traffic uint64, note func(now int64, member int,
 	t.pending = slices.DeleteFunc(t.pending, func(p *Peer) bool {
 		p.pending = !t.judge(now, p)
 		best, sent := slices.MinFunc(p.paths, comparePaths), uint64(0)
-		if p.list == 0 { // otherwise the Hello may have overtaken the datagrams that it counts
+		if p.ownList == 0 { // otherwise the Hello may have overtaken the datagrams that it counts
 			sent = p.hellos.seq
 		}
-		note(now, p.index, sent, best.later, best.lostPadded >= shortHellos)
+		note(now, p.index, sent, best.lateness, best.lostPadded >= shortHellos)
 		return !p.pending
 	})
 	t.judgeAt = now + queueGap
@@ -97,7 +93,7 @@ func (t *Table) Step(now int64, traffic uint64, note func(now int64, member int,
 // SendHellos calls send for each open link if a Hello is due. out has the other datagrams of the step.
 // padded says that the Hello must fill a datagram.
 func (t *Table) SendHellos(now int64, out *batch.SendBatch, send func(h *wire.Hello, padded bool)) {
-	if !t.needed || now < t.next || len(out.Trains) == 0 && now < t.next+t.slack {
+	if t.idle == 0 || now < t.next || len(out.Trains) == 0 && now < t.next+t.slack {
 		return
 	}
 	h := &t.hello
@@ -106,7 +102,7 @@ func (t *Table) SendHellos(now int64, out *batch.SendBatch, send func(h *wire.He
 		if p == nil {
 			continue
 		}
-		if h.Lists[i] = byte(p.list); (p.list == 0 || p.asksAll) && now-p.hellos.newestAt <= 2*t.idle {
+		if h.Lists[i] = byte(p.ownList); (p.ownList == 0 || p.inDoubt) && now-p.hellos.newestAt <= 2*t.idle {
 			t.busyLeft = busyHellos // further Hellos settle the doubt
 		}
 	}
@@ -161,7 +157,7 @@ func (t *Table) Hello(now int64, p *Peer, at Place, h *wire.Hello, seq uint64) V
 	switch {
 	case !p.isMember || len(h.Lists) != len(t.members):
 		return Old
-	case x == nil || int(h.Link) >= len(p.addresses) || len(p.addresses) > 1 && p.addresses[h.Link] != withoutZone(at.Address):
+	case x == nil || int(h.Link) >= len(p.addresses) || len(p.addresses) > 1 && p.addresses[h.Link] != WithoutZone(at.Address):
 		return Misplaced
 	case h.Number <= p.hellos.newest && now-p.hellos.newestAt > numbersLife:
 		p.restartNumbers()
@@ -171,7 +167,7 @@ func (t *Table) Hello(now int64, p *Peer, at Place, h *wire.Hello, seq uint64) V
 		x.noteArrived(h.Number)
 		return Old
 	}
-	x.theirs, x.heard, t.heard[x.Link] = h.Link, now, now
+	x.peerLink, x.heard, t.heard[x.Link] = h.Link, now, now
 	x.noteHello(h.Number)
 	first := &p.hellos.first[h.Number%uint64(len(p.hellos.first))]
 	if h.Number > p.hellos.newest {
@@ -179,8 +175,8 @@ func (t *Table) Hello(now int64, p *Peer, at Place, h *wire.Hello, seq uint64) V
 		p.noteMissed(now, x)
 		t.readList(now, p, set(h.Lists[t.self]))
 	} else if first.number >= h.Number { // if it is higher, the path is at least that late
-		x.later += (now - first.at - x.later) / 4
-		first.path.later -= first.path.later / 4
+		x.lateness += (now - first.at - x.lateness) / 4
+		first.path.lateness -= first.path.lateness / 4
 	}
 	if !p.pending {
 		p.pending, t.pending = true, append(t.pending, p)
@@ -190,7 +186,7 @@ func (t *Table) Hello(now int64, p *Peer, at Place, h *wire.Hello, seq uint64) V
 
 // noteMissed notes that a new Hello has arrived on the path x, and not yet on the others.
 func (p *Peer) noteMissed(now int64, x *path) {
-	x.later -= x.later / 256 // without a second copy, the lateness cannot be measured any more
+	x.lateness -= x.lateness / 256 // without a second copy, the lateness cannot be measured any more
 	for _, y := range p.paths {
 		if y == x {
 			continue
@@ -204,11 +200,11 @@ func (p *Peer) noteMissed(now int64, x *path) {
 
 // readList notes which links a member asks this processor to use.
 func (t *Table) readList(now int64, p *Peer, list set) {
-	if asksAll := list == 0; asksAll != p.asksAll || !asksAll && list != p.listed {
-		if p.asksAll, t.stale = asksAll, true; asksAll {
-			t.hurry(now)
-		} else {
-			p.listed = list
-		}
+	switch {
+	case list == 0 && !p.inDoubt:
+		p.inDoubt, t.stale = true, true
+		t.hurry(now)
+	case list != 0 && (p.inDoubt || list != p.peerList):
+		p.inDoubt, p.peerList, t.stale = false, list, true
 	}
 }

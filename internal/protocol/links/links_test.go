@@ -67,7 +67,7 @@ func (r *rig) wantPlaces(t *testing.T, to netip.AddrPort, want ...Place) {
 func TestAMemberKeepsItsNameWhenItsAddressChanges(t *testing.T) {
 	r, name, moved := newRig(true), address(0, 2), Place{0, address(0, 77)}
 	r.hear(1, 0b11, 0, 1)
-	r.SetAddresses(r.other, []netip.AddrPort{closed, address(1, 2)})
+	r.SetAddresses(r.other, []netip.AddrPort{closedLink, address(1, 2)})
 	r.wantPlaces(t, name, Place{0, name}) // a link that is closed may open again
 	r.SetAddresses(r.other, []netip.AddrPort{moved.Address, address(1, 2)})
 	r.wantPlaces(t, name, Place{1, address(1, 2)})
@@ -145,5 +145,53 @@ func TestHellosAndDataAllocateNothing(t *testing.T) {
 	})
 	if n != 0 {
 		t.Errorf("%v allocations in a pass", n)
+	}
+}
+
+// A closed link keeps its paths, but DHCP may give its address to another host meanwhile.
+func TestAnAddressHasOneOwner(t *testing.T) {
+	r, third, taken := newRig(true), new(Peer), Place{0, address(0, 2)}
+	r.SetAddresses(r.other, []netip.AddrPort{closedLink, address(1, 2)})
+	r.SetAddresses(third, []netip.AddrPort{taken.Address, address(1, 3)})
+	r.Confirm(r.now, third, taken)
+	names := []netip.AddrPort{address(0, 1), third.Address(), r.other.Address()}
+	r.Begin(r.now, []*Peer{nil, third, r.other}, names, 20*ms)
+	if got, _ := r.Member(r.now, taken, batch.Unicast); got != names[1] || got == names[2] {
+		t.Errorf("the sender at %v is %v, and the members are %v", taken, got, names)
+	}
+
+	r = newRig(true)
+	r.SetOwn([]netip.AddrPort{taken.Address, address(1, 1)})
+	if r.other.Has(taken.Address) {
+		t.Error("a peer is still at this processor's address")
+	}
+}
+
+func TestFormerAddressesAreForgotten(t *testing.T) {
+	r := newRig(true)
+	for host := 3; host < 100; host++ {
+		r.SetAddresses(r.other, []netip.AddrPort{address(0, host), address(1, 2)})
+		r.Confirm(r.now, r.other, Place{0, address(0, host)})
+	}
+	if len(r.sources) != 2 || len(r.peers) != 2 || len(r.other.paths) != 2 {
+		t.Errorf("%d sources, %d addresses and %d paths, want 2 of each", len(r.sources), len(r.peers), len(r.other.paths))
+	}
+}
+
+// All links have the network fe80::/64, and Joins carry no zones. VLANs of one card even have the same address.
+func TestLinkLocalAddressesAreTriedOnEachLink(t *testing.T) {
+	at := func(ip string) netip.AddrPort { return netip.AddrPortFrom(netip.MustParseAddr(ip), 5501) }
+	for _, second := range []string{"fe80::a:3", "fe80::a:2"} {
+		table, p := New([]netip.AddrPort{at("fe80::a:1%eth0"), at("fe80::b:1%eth1")}, true, nil), new(Peer)
+		table.SetAddresses(p, []netip.AddrPort{at("fe80::a:2"), at(second)})
+		table.Confirm(1, p, Place{0, at("fe80::a:2%eth0")})
+		want := Place{1, at(second + "%eth1")}
+		if got := table.Unconfirmed(p); !slices.Equal(got, []Place{want}) {
+			t.Errorf("Challenges go to %v, want %v", got, want)
+		}
+		table.Confirm(1, p, want)
+		if got := table.Unconfirmed(p); got != nil {
+			t.Errorf("with both paths confirmed, Challenges go to %v", got)
+		}
 	}
 }

@@ -38,8 +38,8 @@ const (
 // path is a place of a peer, and what is known of the direction from there to this processor.
 type path struct {
 	Place
-	theirs uint8 // index of the peer's link that sends on the path
-	heard  int64 // time of the last arrival
+	peerLink uint8 // index of the peer's link that sends on the path
+	heard    int64 // time of the last arrival
 
 	newest       uint64                  // number of the newest Hello on the path; 0 = none in this configuration
 	missed       int                     // Hellos that have come on other paths since the last one on this path
@@ -47,7 +47,7 @@ type path struct {
 	overdueSince int64                   // time of the first Hello that overdue counts
 	lost         [lossWindow / 64]uint64 // bit n%lossWindow is set if Hello n was lost
 	lostPadded   int                     // number of padded Hellos that were lost in a row
-	later        int64                   // ns by which Hellos arrive later than on the fastest path, smoothed
+	lateness     int64                   // ns by which Hellos arrive later than on the fastest path, smoothed
 
 	fault   Fault
 	doubted bool
@@ -89,7 +89,7 @@ func (x *path) losses() (n int) {
 
 // isOverdue reports whether nothing has arrived for so many Hellos, and for so many ns.
 func (x *path) isOverdue(now int64, hellos int, wait int64) bool {
-	return x.overdue >= hellos && now-x.overdueSince >= wait+2*x.later
+	return x.overdue >= hellos && now-x.overdueSince >= wait+2*x.lateness
 }
 
 // sign returns the fault that a path of p shows at present. It is silent after wait ns.
@@ -141,10 +141,10 @@ func (t *Table) judge(now int64, p *Peer) (final bool) {
 		}
 		x.doubted = x.doubted || x.isOverdue(now, doubtHellos, doubtAfter)
 		// The doubt lasts until the member's list can tell whether the other direction has failed, too.
-		x.setFault(now, p.sign(now, x, silentAfter+2*slices.MinFunc(p.paths, comparePaths).later))
+		x.setFault(now, p.sign(now, x, silentAfter+2*slices.MinFunc(p.paths, comparePaths).lateness))
 	}
-	if list := p.bestLinks(); list != p.list {
-		p.list, t.stale = list, true
+	if list := p.bestLinks(); list != p.ownList {
+		p.ownList, t.stale = list, true
 		t.hurry(now)
 	}
 	return final
@@ -152,7 +152,7 @@ func (t *Table) judge(now int64, p *Peer) (final bool) {
 
 // comparePaths puts the path first from which a repair is expected soonest.
 func comparePaths(x, y *path) int {
-	return cmp.Or(cmp.Compare(x.rank(), y.rank()), cmp.Compare(x.later, y.later))
+	return cmp.Or(cmp.Compare(x.rank(), y.rank()), cmp.Compare(x.lateness, y.lateness))
 }
 
 // rank returns the fault of a path, or Silent if it is doubted.
@@ -176,7 +176,7 @@ func (p *Peer) bestLinks() (links set) {
 		if x.doubted {
 			return 0
 		}
-		links |= 1 << x.theirs
+		links |= 1 << x.peerLink
 	}
 	return links
 }

@@ -69,10 +69,10 @@ type choice struct {
 }
 
 // usable returns the open links that a member lists.
-func (t *Table) usable(p *Peer) set { return p.listed & t.open }
+func (t *Table) usable(p *Peer) set { return p.peerList & t.open }
 
 // isUnsure reports whether a member needs all paths: one side is in doubt, or the member has sent no usable list.
-func (t *Table) isUnsure(p *Peer) bool { return p.asksAll || p.list == 0 || t.usable(p) == 0 }
+func (t *Table) isUnsure(p *Peer) bool { return p.inDoubt || p.ownList == 0 || t.usable(p) == 0 }
 
 // choose takes the first of the links that most members list, and repeats that for the remaining
 // members. It reports whether the result has changed.
@@ -98,7 +98,7 @@ func (t *Table) choose() (changed bool) {
 	}
 	for p := range t.others() {
 		if t.isUnsure(p) {
-			c.extra |= (p.links() | p.listed) & t.open
+			c.extra |= (p.links() | p.peerList) & t.open
 		}
 	}
 	changed, t.choice = c.chosen|c.extra != t.chosen|t.extra, c

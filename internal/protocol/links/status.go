@@ -39,8 +39,8 @@ func (t *Table) Status(now int64, p *Peer, timeout int64) []Status {
 		return nil
 	}
 	expected := p.links()
-	for _, a := range p.addresses {
-		if a != closed && !p.Has(a) {
+	for i, a := range p.addresses {
+		if p.lacksPath(i) {
 			expected |= t.guess(a.Addr())
 		}
 	}
@@ -48,9 +48,9 @@ func (t *Table) Status(now int64, p *Peer, timeout int64) []Status {
 	for k := range list {
 		list[k] = Status{Fault: Silent, Absent: len(p.addresses) < len(t.own) && !expected.has(uint8(k))}
 	}
-	judged, data := p.isMember && p.listed != 0, t.dataPath(p)
+	judged, data := p.isMember && p.peerList != 0, t.dataPath(p)
 	for _, x := range p.paths {
-		s := Status{Address: x.Address, Fault: x.fault, Lost: float64(x.losses()) / lossWindow, Later: x.later, Heard: x.heard}
+		s := Status{Address: x.Address, Fault: x.fault, Lost: float64(x.losses()) / lossWindow, Later: x.lateness, Heard: x.heard}
 		if !judged {
 			if s.Fault = None; now-x.heard > timeout {
 				s.Fault = Silent

@@ -37,19 +37,31 @@ type Peer struct {
 	isMember    bool
 	index       int // index in Table.members, if the peer is a member
 
-	hellos  history
-	listed  set  // links of this processor in the peer's last list that was not empty; 0 = it has sent none
-	asksAll bool // the peer's last list was empty
-	list    set  // links of the peer that this processor lists; 0 = it is in doubt
-	pending bool // the peer is in Table.pending
+	hellos   history
+	peerList set  // links of this processor in the peer's last list that was not empty; 0 = it has sent none
+	inDoubt  bool // the peer's last list was empty
+	ownList  set  // links of the peer that this processor lists; 0 = this processor is in doubt
+	pending  bool // the peer is in Table.pending
 }
 
 // Address returns the address by which the protocol knows p. p must have a path.
 func (p *Peer) Address() netip.AddrPort { return p.paths[0].Address }
 
+// LiveAddress returns the address of a path on which p was heard at most timeout ns before its last
+// datagram on any path. As turn grows, each such path is chosen. p must have a path.
+func (p *Peer) LiveAddress(turn, timeout int64) netip.AddrPort {
+	best := p.paths[turn%int64(len(p.paths))]
+	for _, x := range p.paths {
+		if x.heard > best.heard+timeout {
+			best = x
+		}
+	}
+	return best.Address
+}
+
 // Has reports whether p is confirmed at an address, on any link.
 func (p *Peer) Has(a netip.AddrPort) bool {
-	return slices.ContainsFunc(p.paths, func(x *path) bool { return x.Address == a })
+	return slices.ContainsFunc(p.paths, func(x *path) bool { return x.leadsTo(a) })
 }
 
 // HasIP reports whether p is confirmed at an IP address, with any port.
@@ -61,7 +73,7 @@ func (p *Peer) HasIP(ip netip.Addr) bool {
 func (p *Peer) IsAt(at Place) bool { return p.find(at) != nil }
 
 // Claims reports whether p has named an address as one of its own.
-func (p *Peer) Claims(a netip.AddrPort) bool { return slices.Contains(p.addresses, withoutZone(a)) }
+func (p *Peer) Claims(a netip.AddrPort) bool { return slices.Contains(p.addresses, WithoutZone(a)) }
 
 func (p *Peer) find(at Place) *path {
 	if i := slices.IndexFunc(p.paths, func(x *path) bool { return x.Place == at }); i >= 0 {
@@ -78,13 +90,16 @@ func (p *Peer) links() (s set) {
 	return s
 }
 
-// withoutZone returns an address as Joins carry it.
-func withoutZone(a netip.AddrPort) netip.AddrPort {
+// leadsTo reports whether a path has an address. An address from a Join has no zone, and matches any.
+func (x *path) leadsTo(a netip.AddrPort) bool { return x.Address == a || WithoutZone(x.Address) == a }
+
+// WithoutZone returns an address as Joins carry it.
+func WithoutZone(a netip.AddrPort) netip.AddrPort {
 	return netip.AddrPortFrom(a.Addr().WithZone("").Unmap(), a.Port())
 }
 
-// closed stands for a closed link in a Join, which cannot carry an invalid address.
-var closed = netip.AddrPortFrom(netip.IPv4Unspecified(), 0)
+// closedLink stands for a closed link in a Join, which cannot carry an invalid address.
+var closedLink = netip.AddrPortFrom(netip.IPv4Unspecified(), 0)
 
 // Table knows the links of a processor, and its paths to the others. It is not safe for concurrent use.
 type Table struct {
@@ -137,8 +152,9 @@ func (t *Table) SetOwn(own []netip.AddrPort) {
 	for i, a := range own {
 		if a.IsValid() {
 			t.open |= 1 << i
+			t.drop(t.peers[a], a)
 		} else {
-			t.own[i] = closed
+			t.own[i] = closedLink
 		}
 	}
 	if len(own) <= 1 {
@@ -155,12 +171,16 @@ func (t *Table) Several() bool { return t.several }
 // maxPaths bounds the paths to a peer. If links share a network, there is one for each pair of links.
 const maxPaths = 16
 
-// Confirm adds a path, because a peer has answered a Challenge at a place.
+// Confirm adds a path, because a peer has answered a Challenge at a place. Another peer that had
+// the address loses it: its link is closed, and DHCP has given the address away.
 func (t *Table) Confirm(now int64, p *Peer, at Place) {
 	if p.IsAt(at) || len(p.paths) == maxPaths {
 		return
 	}
-	x := &path{Place: at, heard: now, theirs: uint8(max(slices.Index(p.addresses, withoutZone(at.Address)), 0))}
+	if former := t.peers[at.Address]; former != p {
+		t.drop(former, at.Address)
+	}
+	x := &path{Place: at, heard: now, peerLink: uint8(max(slices.Index(p.addresses, WithoutZone(at.Address)), 0))}
 	p.paths = append(p.paths, x)
 	slices.SortStableFunc(p.paths, func(a, b *path) int { return int(a.Link) - int(b.Link) })
 	t.peers[at.Address], t.stale, t.last = p, true, source{}
@@ -170,25 +190,32 @@ func (t *Table) Confirm(now int64, p *Peer, at Place) {
 }
 
 // SetAddresses notes the addresses in a peer's Join. If a link has a new address, the paths to its old one
-// end, but the peer keeps at least one path.
+// end. A closed link keeps its paths, and with them the record of its faults.
 func (t *Table) SetAddresses(p *Peer, list []netip.AddrPort) {
 	t.several = t.several || len(list) > 1
 	if len(list) != len(p.addresses) {
 		p.addresses = slices.Clone(list)
 	}
 	for i, a := range list {
-		old := p.addresses[i]
-		if a == old || a == closed {
-			continue
-		}
-		p.addresses[i] = a
-		for k := len(p.paths) - 1; k >= 0 && len(p.paths) > 1; k-- {
-			if x := p.paths[k]; withoutZone(x.Address) == old {
-				t.release(p, x)
-				p.paths, t.stale, t.last = slices.Delete(p.paths, k, k+1), true, source{}
-			}
+		if old := p.addresses[i]; a != old && a != closedLink {
+			p.addresses[i] = a
+			t.drop(p, old)
 		}
 	}
+}
+
+// drop ends the paths to an address of a peer, but never the peer's last path. p may be nil.
+func (t *Table) drop(p *Peer, a netip.AddrPort) {
+	if p == nil || !slices.ContainsFunc(p.paths, func(x *path) bool { return !x.leadsTo(a) }) {
+		return
+	}
+	for _, x := range p.paths {
+		if x.leadsTo(a) && t.release(p, x) {
+			delete(t.sources, x.Address)
+		}
+	}
+	p.paths = slices.DeleteFunc(p.paths, func(x *path) bool { return x.leadsTo(a) })
+	t.stale, t.last = true, source{}
 }
 
 // Forget notes that a peer has restarted or is forgotten, and returns its addresses. The paths of a
@@ -202,11 +229,13 @@ func (t *Table) Forget(p *Peer) (addresses []netip.AddrPort) {
 	return addresses
 }
 
-// release removes the address of a path from t.peers, unless another peer has taken it over.
-func (t *Table) release(p *Peer, x *path) {
-	if t.peers[x.Address] == p {
-		delete(t.peers, x.Address)
+// release removes the address of a path from t.peers. It returns false if the address is not p's any more.
+func (t *Table) release(p *Peer, x *path) bool {
+	if t.peers[x.Address] != p {
+		return false
 	}
+	delete(t.peers, x.Address)
+	return true
 }
 
 // Begin begins a configuration. members has nil in the place of this processor. names are the
@@ -216,21 +245,22 @@ func (t *Table) Begin(now int64, members []*Peer, names []netip.AddrPort, heartb
 		p.isMember, p.pending = false, false
 	}
 	t.members, t.names, t.sources = members, names, make(map[netip.AddrPort]int, len(members))
-	t.pending, t.stale, t.last = nil, true, source{}
-	needed := false
+	t.pending, t.stale, t.last, t.schedule = nil, true, source{}, schedule{}
 	for i, p := range members {
 		if p == nil {
 			t.self = i
 			continue
 		}
-		p.isMember, p.index, needed = true, i, needed || len(t.own) > 1 || len(p.addresses) > 1
+		if t.idle == 0 && (len(t.own) > 1 || len(p.addresses) > 1) {
+			t.schedule = newSchedule(now, len(members), heartbeat)
+		}
+		p.isMember, p.index = true, i
 		p.restartNumbers()
-		p.list = p.bestLinks()
+		p.ownList = p.bestLinks()
 		for _, x := range p.paths {
 			t.sources[x.Address] = i
 		}
 	}
-	t.schedule = newSchedule(now, len(members), heartbeat, needed)
 }
 
 // others returns the other members.
@@ -310,14 +340,16 @@ func (t *Table) Name(a netip.AddrPort) netip.AddrPort {
 // addresses on each interface, so such a path can be confirmed while the right link is closed.
 func (t *Table) Unconfirmed(p *Peer) (places []Place) {
 	for i, a := range p.addresses {
-		if a == closed || len(p.addresses) == 1 || p.Has(a) {
+		if len(p.addresses) == 1 || !p.lacksPath(i) {
 			continue
 		}
 		links := t.guess(a.Addr())
 		for _, x := range p.paths {
-			links &^= 1 << x.Link & t.guess(x.Address.Addr())
+			if t.guess(x.Address.Addr()).has(x.Link) {
+				links &^= 1 << x.Link
+			}
 		}
-		if links.has(uint8(i)) {
+		if links.has(uint8(i)) && !a.Addr().IsLinkLocalUnicast() { // hosts usually number their links alike
 			links = 1 << i
 		}
 		for k := range links.all() {
@@ -327,10 +359,17 @@ func (t *Table) Unconfirmed(p *Peer) (places []Place) {
 	return places
 }
 
+// lacksPath reports whether link i of p has an address, and no path leads to it.
+func (p *Peer) lacksPath(i int) bool {
+	a := p.addresses[i]
+	return a != closedLink && !slices.ContainsFunc(p.paths, func(x *path) bool { return x.leadsTo(a) && int(x.peerLink) == i })
+}
+
 // guess returns the links that may lead to an address at which no peer is confirmed. Without a
-// route, they are those whose own addresses share the longest prefix with it.
+// route, they are those whose own addresses share the longest prefix with it. A link-local IPv6
+// address without a zone may be on any link.
 func (t *Table) guess(a netip.Addr) (links set) {
-	if len(t.own) <= 1 {
+	if len(t.own) <= 1 || a.Is6() && a.IsLinkLocalUnicast() && a.Zone() == "" {
 		return t.open
 	}
 	if t.route != nil {
@@ -341,7 +380,7 @@ func (t *Table) guess(a netip.Addr) (links set) {
 	for length := a.Unmap().BitLen(); length >= 0 && links == 0; length-- {
 		network, _ := a.Unmap().Prefix(length) // the length is valid
 		for k := range t.open.all() {
-			if network.Contains(withoutZone(t.own[k]).Addr()) {
+			if own := t.own[k].Addr(); network.Contains(own.WithZone("").Unmap()) && (a.Zone() == "" || a.Zone() == own.Zone()) {
 				links |= 1 << k
 			}
 		}

@@ -56,7 +56,8 @@
 //	               outsiders.go      does the set rule want another membership?
 //	               startup.go        the first configuration, and who waits for it
 //	challenges     confirm.go        is a processor alive, and at this address?
-//	               paths.go          further links of a processor, and the Hellos on them
+//	               paths.go          confirms the further links of a processor
+//	               hello.go          sends and reads Hellos
 //	listener       listener.go       Joins and Beacons: which ones count, and what they say
 //	               flapping.go       processors that are lost and found again and again
 //	               filter.go         is unicast dropped while multicast arrives?

@@ -88,8 +88,8 @@ func (l *listener) learnRow(now int64, r *wire.Row) {
 		l.neighbours.restart(p, r.Incarnation, r.Address)
 	}
 	l.hearing.updateRow(now, p, r)
-	if l.cfg.Unicast && p.address.IsValid() && !p.confirmed {
-		p.multicast.asked = now
+	if l.cfg.Unicast && r.Address.IsValid() && !p.confirmed {
+		p.address, p.multicast.asked = r.Address, now // the link of an earlier row may have failed
 		l.challenges.ask(now, p, p.address, 0)
 	}
 }
@@ -148,7 +148,7 @@ func (h *hearing) sendJoin(now int64, k wire.Kind, echo uint64, flags wire.JoinF
 		Incarnation: h.cfg.Self.Incarnation, Echo: echo, Config: h.current.id, Seen: h.current.seen, Version: h.row.version,
 		MinVersion: wire.Version, MaxVersion: h.cfg.MaxVersion,
 		MTU: uint16(h.cfg.Datagram), Window: h.cfg.Window, History: h.cfg.History, MaxMessage: h.cfg.MaxMessage, Flags: flags, Keys: h.keys,
-		Addresses: h.cfg.Addresses, Rows: h.rowsToSend(relay),
+		Addresses: h.cfg.Addresses, Rows: h.rowsToSend(now, relay),
 	}
 	if h.phase.inAttempt() {
 		// Members that have installed the new configuration must ignore this Beacon (isNews).
@@ -169,7 +169,7 @@ func (h *hearing) sendJoin(now int64, k wire.Kind, echo uint64, flags wire.JoinF
 
 // rowsToSend returns this processor's row and as many of those to relay as there is room
 // for, ascending by owner. The next Join begins with those that were left out.
-func (h *hearing) rowsToSend(relay []*peer) []wire.Row {
+func (h *hearing) rowsToSend(now int64, relay []*peer) []wire.Row {
 	own := wire.Row{
 		Owner: h.cfg.Self.ID, Incarnation: h.cfg.Self.Incarnation, Version: h.row.version,
 		Config: h.current.id, Hears: h.row.hears,
@@ -184,6 +184,9 @@ func (h *hearing) rowsToSend(relay []*peer) []wire.Row {
 		r := wire.Row{
 			Owner: p.id, Incarnation: p.incarnation, Version: p.version,
 			Config: p.config, Address: p.address, Hears: p.hears,
+		}
+		if p.confirmed { // without multicast, others look for the peer only at this address
+			r.Address = p.paths.LiveAddress(now/h.cfg.BeaconInterval, h.neighbours.silenceLimit(p))
 		}
 		if room -= r.Size(); room < 0 {
 			h.nextRelay = (h.nextRelay + max(i, 1)) % len(relay) // skip a row that never fits

@@ -208,7 +208,7 @@ func (l *listener) noteSecond(now int64, p *peer, j *wire.Join, from netip.AddrP
 	l.Counters.Stale++
 	l.outbox.queue(reply{kind: wire.KindJoin, to: from, about: p})
 	switch o := &p.second; {
-	case o.address != from && (len(j.Addresses) <= 1 || !slices.Contains(j.Addresses, o.address)):
+	case o.address != from && (len(j.Addresses) <= 1 || !slices.Contains(j.Addresses, links.WithoutZone(o.address))):
 		o.address, o.since = from, now
 	case o.since != 0 && p.heard > o.since: // both are alive
 		o.since = 0
