@@ -6,8 +6,8 @@ import "slices"
 // order. The loop records one value of each in a pass: that of the oldest message. So a flood costs
 // no more than a single message. The lock of the outbox is held.
 type delays struct {
-	appended int64 // time since which a message has waited in the send queue; 0 = none waits
-	taken    int64 // value of appended when the loop took messages in this pass; 0 = it took none
+	appended int64 // time since which the oldest message in the send queue has waited; 0 = none waits
+	taken    int64 // time since which the oldest message that the loop took in this pass had waited; 0 = it took none
 
 	through uint64 // number of the last message that was sent
 	sent    []sent // one entry for each pass whose messages are not ordered yet

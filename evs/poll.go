@@ -63,7 +63,7 @@ type pollTimes struct {
 	polled   int64  // time of the last call of Poll
 	stepped  int64  // time of the last step
 	sent     int64  // time of the last step that sent messages of this processor
-	lastSent uint64 // number of the last message that this processor had sent at the time sent
+	lastSent uint64 // number of this processor's last sent message, by which a step notices that it has sent more
 	tidied   int64  // time of the last call of tidy
 	due      int64  // time at which the next step is due
 	advanced bool   // arrivals were delivered ahead of their step

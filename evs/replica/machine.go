@@ -24,14 +24,14 @@ type machine struct {
 	wake        chan struct{}
 	work        []work
 	applied     uint64
-	version     int // version of the service after the entry applied
+	version     int // version of the service after the last applied entry
 	afterSwitch switchSnapshot
 	saving      bool // a snapshot is being written
 	needed      bool // another replica, a backup or StopAll needs a snapshot
 
 	saved  atomic.Int64         // length of the last snapshot
 	logged atomic.Int64         // bytes of entries applied since the last snapshot was begun
-	next   int64                // value of logged at which the next snapshot is taken
+	next   int64                // bytes of entries to apply since the last snapshot before the next one is taken
 	states []replication.Digest // digests of the state that were not passed to the core yet
 	stop   bool                 // the entry of Replica.StopAll was applied, so no later one is
 }

@@ -59,8 +59,8 @@ var errNoVersions = errors.New("replica: outside clients need Options.MaxVersion
 
 // lag measures how far the machine is behind the log, without work for each entry.
 type lag struct {
-	index uint64 // last committed entry at the time since
-	since int64
+	index uint64 // index of the last entry that was committed when the measurement began
+	since int64  // time at which the measurement began
 }
 
 // behind reports whether an entry that was committed a second ago is not applied yet. The caller holds r.mu.

@@ -33,7 +33,7 @@ type File struct {
 	Nodes    []Node        // in the order of the file
 	Self     *Node
 	Unlisted bool   // hosts that are not in Nodes may join
-	Secret   []byte // contents of the authkey; nil = no encryption
+	Secret   []byte // key of the cluster, from the key file or from totem.key; nil = no encryption
 	Quorum   quorum.Settings
 	Keys     map[string]cmap.Value
 	Warnings []string

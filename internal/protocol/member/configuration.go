@@ -17,8 +17,8 @@ type configuration struct {
 	salts       []wire.Salt        // salt of each member, from which package seal derives its keys
 	addresses   []netip.AddrPort   // addresses of the other members
 	obligations []wire.ProcessorID // members whose last messages this processor must deliver, ascending; see sayHold
-	seen        wire.ConfigID      // the highest id that was proposed, answered or installed
-	seenBefore  wire.ConfigID      // the value of seen when the last attempt began
+	seen        wire.ConfigID      // highest configuration id that was proposed, answered or installed
+	seenBefore  wire.ConfigID      // highest configuration id seen before the last attempt to form a configuration began
 }
 
 // hasOthers reports whether this processor is not the only member.

@@ -53,7 +53,7 @@ func (u *user) precedes(o *user) bool {
 // there is none.
 type duplicate struct {
 	user
-	since         int64 // time at which the duplicate first answered a Challenge
+	since         int64 // time at which the duplicate first answered a Challenge, or was last reported as fatal
 	heard         int64 // time at which the duplicate last answered a Challenge; 0 = there is no duplicate
 	asked         int64 // time at which the duplicate was last challenged
 	heardByOthers int64 // time at which a third processor last relayed the duplicate's row

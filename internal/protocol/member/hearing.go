@@ -23,9 +23,9 @@ import (
 
 // ownRow is the row of this processor.
 type ownRow struct {
-	version   uint32 // version of the last row that this processor sent
+	version   uint32 // incremented each time this processor sends its row, the list of processors that it hears
 	hears     []wire.ProcessorID
-	truncated bool // there was no room for all processors that are heard
+	truncated bool // it was reported that a datagram has no room for all processors that are heard
 }
 
 // hearing knows who hears whom.

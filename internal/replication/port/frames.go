@@ -105,12 +105,12 @@ func parseSession(b []byte) Session      { return Session{le.Uint64(b), [16]byte
 // Hello is a client's first frame.
 type Hello struct {
 	Purpose Purpose
-	Service string // at most 255 bytes; empty matches any service
-	History uint64 // 0 matches any history
+	Service string // name of the service that the client expects, at most 255 bytes; empty matches any service
+	History uint64 // id of the service's history, which a restore or an override changes; 0 matches any history
 	Session Session
-	Number  uint64 // the last result received, or the follower's position
-	Sum     uint32
-	Topics  []uint64
+	Number  uint64   // number of the result (for Commands) or event (for Follow) after which the replica continues
+	Sum     uint32   // for Follow: checksum of all events up to Number; 0 = not checked
+	Topics  []uint64 // for Follow: topics whose events the client wants; empty = all that it may see
 }
 
 const magic = "STPR"
