@@ -11,7 +11,6 @@ import (
 
 // The report has a chart for each thing that can be compared, and names what was wrong.
 func TestReport(t *testing.T) {
-	b := newTestBench(nil)
 	var runs []Scenario
 	for _, size := range []int{64, 1350} {
 		for repetition := range 2 {
@@ -25,8 +24,8 @@ func TestReport(t *testing.T) {
 	runs = append(runs, s.named())
 	var results []Result
 	for _, s := range runs {
-		b.start = newHub(s.Hosts).start
-		results = append(results, b.run(t.Context(), &site{}, &s))
+		r := runMeasured(t, &s, func() starter { return newHub(s.Hosts).start })
+		results = append(results, r)
 	}
 	var page bytes.Buffer
 	if err := WriteReport(&page, results); err != nil {

@@ -30,6 +30,18 @@ func short() Scenario {
 	return s.named()
 }
 
+// runMeasured runs s on hosts from newStarter. A busy machine can keep a sender from running for all of a short run. Such a
+// run is repeated with twice the duration, unless it was wrong.
+func runMeasured(t *testing.T, s *Scenario, newStarter func() starter) Result {
+	for ; ; s.Duration *= 2 {
+		r := newTestBench(newStarter()).run(t.Context(), &site{}, s)
+		starved := r.DeliveredPerS == 0 || slices.ContainsFunc(r.PerHost, func(h HostResult) bool { return h.Host <= s.Senders && h.Sent == 0 })
+		if !starved || r.Wrong() != nil || s.Duration > 10*time.Second {
+			return r
+		}
+	}
+}
+
 func TestRunCountsAndAgrees(t *testing.T) {
 	for _, c := range []func(*Scenario){
 		func(s *Scenario) {},
@@ -51,7 +63,7 @@ func TestRunCountsAndAgrees(t *testing.T) {
 		s := short()
 		c(&s)
 		t.Run(fmt.Sprintf("%s, %d B, %s, %d of %d", s.Name, s.Size, s.Guarantee, s.Senders, s.Hosts), func(t *testing.T) {
-			r := newTestBench(newHub(s.Hosts).start).run(t.Context(), &site{}, &s)
+			r := runMeasured(t, &s, func() starter { return newHub(s.Hosts).start })
 			if err := r.Wrong(); err != nil {
 				t.Fatal(err)
 			}

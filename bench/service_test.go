@@ -22,7 +22,7 @@ func TestReplicas(t *testing.T) {
 		s := short()
 		change(&s)
 		t.Run(fmt.Sprintf("%s, %d senders, %g/s, join %d", s.Engine, s.Senders, s.Rate, s.Join), func(t *testing.T) {
-			r := newTestBench(goroutine(open)).run(t.Context(), &site{}, &s)
+			r := runMeasured(t, &s, func() starter { return goroutine(open) })
 			if err := r.Wrong(); err != nil {
 				t.Fatal(err)
 			}
@@ -132,7 +132,7 @@ func TestWrongServicesAreNoticed(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := short()
-			s.Engine, s.Senders = "replica-memory", 1
+			s.Engine, s.Senders, s.Rate = "replica-memory", 1, 500 // with a rate, a busy machine cannot lower the number of commands
 			service := &faultyService{wrong: c.wrong, hosts: make([]*tally, s.Hosts)}
 			b := newTestBench(goroutine(func(_ context.Context, a *assignment) (*system, error) {
 				state := func() *state { return nil }
