@@ -17,11 +17,11 @@ picture() { # page, picture, size
 		--user-data-dir="$scratch/chromium" --window-size="$3" --screenshot="$out/$2" "file://$scratch/$1" 2>/dev/null
 }
 
-stampede bench --lab --suite overview --duration 1s --warmup 300ms --repeat 3 --record bench/results --report "$scratch/report.html"
+stampede bench --lab --suite overview --duration 1s --warmup 300ms --repeat 3 --record bench/results --report docs/report.html
 recording=$(printf '%s\n' "$PWD"/bench/results/2* | tail -n 1)
+cp docs/report.html "$scratch"
 cd "$scratch"
-picture report.html report.png 1000,760
-cp report.html "$out"
+picture report.html report.png 1000,880
 
 # One host dies, of 3 and of 16: how long do the others receive nothing?
 for run in "3 100" "16 10"; do # hosts, messages/s of each
