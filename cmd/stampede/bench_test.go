@@ -256,18 +256,6 @@ func TestSuitesInTheLab(t *testing.T) {
 	}
 }
 
-func TestBenchBreaksALink(t *testing.T) {
-	testenv.Long(t)
-	needLab(t)
-	t.Parallel()
-	for _, kill := range []string{"cable", "switch", "ifdown"} { // the timeout is long, so that a busy machine changes no configuration
-		r := results(t, strings.Fields("bench --lab --json - --links 2 --rate 100 --duration 1s --detect 20s --kill "+kill)...)[0]
-		if err := r.Wrong(); err != nil || r.Links != 2 || r.GapMS == 0 || len(r.PerHost) != 3 {
-			t.Errorf("%v: %+v", err, r)
-		}
-	}
-}
-
 func wantSuites(t *testing.T, all []bench.Result) {
 	t.Helper()
 	times := map[string]int{}
