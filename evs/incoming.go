@@ -33,7 +33,7 @@ type incoming struct {
 	groups  []Group          // groups of the last message, in the memory of its record or in owned
 	owned   []Group
 	filter  *filter // filter with which groups were last compared
-	joined  bool    // cached result of comparing groups with filter: messages to groups are for this handle
+	joined  bool    // messages to groups are delivered: filter matches them, or the handle asks for changes of groups
 
 	// The end of a context ends a read by a deadline.
 	watched <-chan struct{}

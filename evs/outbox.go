@@ -91,7 +91,7 @@ type passResult struct {
 	ended   []*batch.Loan // loans that have ended, whose memory the lenders may use again
 	lent    bool          // some loans are still in use
 	more    bool          // datagrams that were held back can be sent now
-	waiting int           // goroutines that still wait
+	waiting int           // number of goroutines that are still blocked in a send or a flush
 
 	sendDelay, orderDelay int64 // longest waits in the send queue and for the order, in ns; -1 = no sample
 }

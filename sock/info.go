@@ -158,7 +158,7 @@ type Stats struct {
 	ReceivedPackets   uint64
 	ReceivedDatagrams uint64
 	ReceivedBytes     uint64 // bytes received, without headers
-	ReceiveRetries    uint64 // calls that were interrupted, or that reported the error of a sent datagram
+	ReceiveRetries    uint64 // receive calls that were interrupted, lacked kernel memory, or reported the error of a sent datagram
 	DroppedTruncated  uint64 // packets larger than SlotBytes
 	DroppedControl    uint64 // packets without their segment size, because the control data was truncated
 	DroppedDamaged    uint64 // packets with a wrong checksum or, for a Raw or Ring socket, a wrong header

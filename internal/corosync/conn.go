@@ -22,7 +22,7 @@ type Conn struct {
 	callbacks callbacks
 
 	// s.mu guards these fields.
-	groups         []evs.Group      // the keys of the CPG group that the program has joined; see keysOf
+	groups         []evs.Group      // processor groups that stand for the one CPG group that the program has joined; see keysOf
 	tracks         map[uint32]track // the program's tracks of keys, by the numbers that its library has chosen
 	tracksShutdown bool             // the program wants to be asked before a shutdown
 }

@@ -76,7 +76,7 @@ func (m *call) append(b []byte) []byte { return appendUints(appendExchange(b, m.
 // voters are enough.
 type state struct {
 	from     uint32 // the sender; not encoded in the message
-	lineage  uint64 // the sender's lineage, from the message's head
+	lineage  uint64 // ID of the service's history that the sender has, from the message's head; see newLineage
 	exchange exchangeName
 	life     uint64
 	Head
