@@ -12,7 +12,7 @@ import (
 //	configuration event without a start, a crash or a leave.
 //
 // So no configuration omits a member that runs. A configuration with the same members as the one before
-// is allowed once for each processor that has just ended, because an attempt may have counted on it.
+// is allowed once for each processor that is leaving or has just ended, because an attempt may have counted on it.
 // Nothing else is excused. A world that leaves a pair without a network fails, too.
 
 // steadiness is what the rule needs to know.
@@ -46,7 +46,13 @@ func (w *world) checkSteady(n *node, c *member.Change) {
 		return
 	}
 	recent, _ := slices.BinarySearch(s.ends, w.Now-int64(w.aftermath()))
-	if s.used[n] = max(s.used[n], recent) + 1; s.used[n] > len(s.ends) {
+	ends := len(s.ends)
+	for _, o := range w.nodes {
+		if o.up && o.leaving {
+			ends++
+		}
+	}
+	if s.used[n] = max(s.used[n], recent) + 1; s.used[n] > ends {
 		w.failf("steady", "%v enters %s again, although no processor has ended and each pair has a network that works", n, braces(c.Members))
 	}
 }

@@ -193,11 +193,12 @@ func (n *neighbours) KnowsAddress(a netip.Addr) bool {
 		slices.ContainsFunc(n.formers, func(f former) bool { return f.address.Addr() == a })
 }
 
-// HearsAddress reports whether valid datagrams come from an address at present.
+// HearsAddress reports whether valid datagrams come at present from an address, or from another link of the same processor.
 func (n *neighbours) HearsAddress(now int64, a netip.AddrPort) bool {
 	return slices.Contains(n.cfg.Addresses, a) || // some networks return what a processor sends
 		slices.ContainsFunc(n.list, func(p *peer) bool {
-			return p.name(a) == p.address && p.lastHeard != 0 && now-p.lastHeard <= n.silenceLimit(p)
+			isAt := p.name(a) == p.address || p.confirmed && p.paths.Claims(a)
+			return isAt && p.lastHeard != 0 && now-p.lastHeard <= n.silenceLimit(p)
 		}) ||
 		slices.ContainsFunc(n.strangers, func(s stranger) bool { return s.address == a && now-s.last <= n.cfg.rowLife() })
 }
