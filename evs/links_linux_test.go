@@ -45,6 +45,7 @@ type linkRun struct {
 }
 
 func newLinkLab(t *testing.T) *lab.Lab {
+	needLinkChecks(t)
 	testenv.NeedRoot(t)
 	testenv.NeedCommand(t, "ip")
 	l, err := lab.NewWithLinks(t.Context(), 3, 2)

@@ -34,6 +34,7 @@ func hubAddress(host, link int) netip.AddrPort {
 
 // onLinkedHub runs a test with and without multicast. The test must call start.
 func onLinkedHub(t *testing.T, test func(*testing.T, *linkedHub)) {
+	needLinkChecks(t)
 	for _, tr := range []transport{multicast, unicast} {
 		t.Run(string(tr), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -238,5 +239,13 @@ func TestWrongLinks(t *testing.T) {
 		change(&c)
 		_, err := evs.New(c)
 		mustFail(t, err, fmt.Sprint("Config.", field))
+	}
+}
+
+// needLinkChecks skips a test under EVS_TEST_SOCKETS, which turns off the periodic check of links. Tests of links choose their own
+// networks and sockets, so that variable would not vary them.
+func needLinkChecks(t *testing.T) {
+	if inLab != nil {
+		t.Skip("runs without EVS_TEST_SOCKETS")
 	}
 }
