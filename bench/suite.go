@@ -111,7 +111,9 @@ var Suites = []Suite{
 	}},
 }
 
-// These suites repeat runs of others or need a lab, so AllSuites leaves them out.
+// notInAll are the suites that AllSuites leaves out, because they repeat runs of others or need a lab.
+var notInAll = []string{gatewaySuite, overviewSuite, linksSuite, "cpg", "cpg-failover"}
+
 const (
 	gatewaySuite  = "gateway"
 	overviewSuite = "overview"
@@ -133,7 +135,7 @@ const AllSuites = "all"
 // FindSuite returns the suite of that name, or all of them.
 func FindSuite(name string) ([]Suite, error) {
 	if strings.EqualFold(name, AllSuites) {
-		return slices.DeleteFunc(slices.Clone(Suites[1:]), func(s Suite) bool { return s.Name == gatewaySuite || s.Name == overviewSuite || s.Name == linksSuite }), nil
+		return slices.DeleteFunc(slices.Clone(Suites[1:]), func(s Suite) bool { return slices.Contains(notInAll, s.Name) }), nil
 	}
 	var names []string
 	for _, s := range Suites {

@@ -166,7 +166,7 @@ func writeSuites(w io.Writer) {
 			entries = append(entries, entry{"", line})
 		}
 	}
-	writeEntries(w, append(entries, entry{bench.AllSuites, "all of them but " + bench.Suites[0].Name}))
+	writeEntries(w, append(entries, entry{bench.AllSuites, "all of them but " + bench.Suites[0].Name + " and those that repeat others or need --lab"}))
 	fmt.Fprintln(w, "\nA line is all combinations of its values; the rest is as the other flags say.")
 }
 
