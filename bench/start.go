@@ -136,7 +136,7 @@ func (b *bench) command(a *assignment, all []assignment, where *site) (command [
 // same client and the same corosync.conf.
 func (b *bench) withDaemon(a *assignment, all []assignment, where *site, client []string) ([]string, error) {
 	s := &a.Scenario
-	conf := cclient.Conf{Cluster: a.Cluster, Links: furtherAddresses(all), Encrypt: s.sealed(), Token: s.Detect}
+	conf := cclient.Config{Cluster: a.Cluster, Links: furtherAddresses(all), Encrypt: s.sealed(), Token: s.Detect}
 	for _, other := range all {
 		conf.Hosts = append(conf.Hosts, other.Bind.Addr())
 	}

@@ -68,8 +68,8 @@ func TestNoWarnings(t *testing.T) {
 
 func TestConfNamesEveryHost(t *testing.T) {
 	hosts := []netip.Addr{netip.MustParseAddr("10.77.0.1"), netip.MustParseAddr("10.77.0.2")}
-	udp := Conf{Cluster: "c", Hosts: hosts, Group: netip.MustParseAddr("239.255.1.2")}.String()
-	knet := Conf{Cluster: "c", Hosts: hosts, Token: 3 * time.Second}.String()
+	udp := Config{Cluster: "c", Hosts: hosts, Group: netip.MustParseAddr("239.255.1.2")}.String()
+	knet := Config{Cluster: "c", Hosts: hosts, Token: 3 * time.Second}.String()
 	if !strings.Contains(knet, "\ttoken: 3000\n\ttoken_coefficient: 0\n") || strings.Contains(udp, "token") {
 		t.Errorf("only the second should set the timeout:\n%s\n%s", udp, knet)
 	}
@@ -79,7 +79,7 @@ func TestConfNamesEveryHost(t *testing.T) {
 		}
 	}
 	secret := regexp.MustCompile(`crypto_cipher: aes256\n\tcrypto_hash: sha256\n\tkey: \w{128,}\n`)
-	if encrypted := (Conf{Cluster: "c", Hosts: hosts, Encrypt: true}).String(); !secret.MatchString(encrypted) {
+	if encrypted := (Config{Cluster: "c", Hosts: hosts, Encrypt: true}).String(); !secret.MatchString(encrypted) {
 		t.Errorf("not encrypted:\n%s", encrypted)
 	}
 	if !strings.Contains(udp, "mcastaddr: 239.255.1.2\n") || strings.Contains(knet, "mcastaddr") {

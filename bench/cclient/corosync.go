@@ -87,8 +87,8 @@ nodelist {
 %s}
 `
 
-// Conf is the configuration of a ring of hosts. All hosts have the same one and find themselves by their addresses.
-type Conf struct {
+// Config is the configuration of a ring of hosts. All hosts have the same one and find themselves by their addresses.
+type Config struct {
 	Cluster string
 	Hosts   []netip.Addr
 	Links   [][]netip.Addr // for each host its addresses on further links; only with kronosnet
@@ -97,8 +97,13 @@ type Conf struct {
 	Token   time.Duration  // token timeout for any number of hosts; 0 = the default, which grows with that number
 }
 
+// Conf returns the text of a Config with one link and the default timeout.
+func Conf(cluster string, hosts []netip.Addr, group netip.Addr, encrypt bool) string {
+	return Config{Cluster: cluster, Hosts: hosts, Group: group, Encrypt: encrypt}.String()
+}
+
 // String returns the text of corosync.conf(5).
-func (c Conf) String() string {
+func (c Config) String() string {
 	transport, more := "knet", ""
 	if c.Group.IsValid() {
 		transport, more = "udp", fmt.Sprintf("\tinterface {\n\t\tringnumber: 0\n\t\tmcastaddr: %s\n\t}\n", c.Group)

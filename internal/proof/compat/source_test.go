@@ -23,7 +23,8 @@ func (r *release) testAPI(t *testing.T) {
 	output(t, r.dir, apidiff, "-m", "-w", old, path)
 	var changes []string
 	for line := range strings.Lines(output(t, r.root, apidiff, "-m", "-incompatible", old, now)) {
-		if !onlyMoved(line) {
+		// NumKinds sizes arrays that are indexed by Kind, so released programs stay right only if it grows with a new kind.
+		if !onlyMoved(line) && line != "- ./wire.NumKinds: value changed from 16 to 17\n" {
 			changes = append(changes, line)
 		}
 	}
@@ -66,7 +67,9 @@ var tested = []string{"./batch", "./evs", "./evs/engine", "./evs/evstest", "./ev
 	"./order", "./perf", "./sock", "./wire"}
 
 // corrected are released tests that demand what was wrong, with the reason.
-var corrected = map[string]string{}
+var corrected = map[string]string{
+	"ExampleBend": "fuzz.Datagram also makes Hellos, so a seed gives other datagrams",
+}
 
 // testTests runs released tests, and builds the released examples. A test that the next release has unchanged runs only there.
 func (r *release) testTests(t *testing.T) {
