@@ -66,7 +66,7 @@ func TestOnlyMoved(t *testing.T) {
 var tested = []string{"./batch", "./evs", "./evs/engine", "./evs/evstest", "./evs/replica", "./examples/counter", "./examples/lock", "./fuzz",
 	"./order", "./perf", "./sock", "./wire"}
 
-// corrected are released tests that demand what was wrong, with the reason.
+// corrected are released tests that demand what was wrong or never promised, with the reason.
 var corrected = map[string]string{
 	"ExampleBend": "fuzz.Datagram also makes Hellos, so a seed gives other datagrams",
 }
