@@ -40,7 +40,7 @@ func FuzzOpen(f *testing.F) {
 		wire.ReadHeader(clear, &h)
 		h.Cluster, h.Flags, h.Length = v.Cluster, 0, uint16(len(clear))
 		h.Kind = max(h.Kind%wire.NumKinds, 1)
-		if h.Kind <= wire.KindNack {
+		if h.Kind <= wire.KindNack || h.Kind == wire.KindHello { // these have the key of a configuration
 			h.Config, h.Sender, h.Seq = v.Configuration.id().Tag(), 1+h.Sender%2, h.Seq%reach
 		}
 		wire.PutHeader(clear, &h)
