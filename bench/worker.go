@@ -78,7 +78,7 @@ type mark struct {
 	Delivered uint64 // to all clients
 	CPU       int64  // ns, of the process
 	CPUWait   int64  `json:",omitempty"` // ns in run queues, see cpuWait; only in an outcome
-	Datagrams uint64 `json:",omitempty"` // that the processor has received; only in the outcome of an idle run
+	Datagrams uint64 `json:",omitempty"` // number of datagrams that the processor has received; set only in an idle run
 	Complete  bool   // sending is over, and everything that was sent has been delivered
 }
 

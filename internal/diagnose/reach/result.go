@@ -18,7 +18,7 @@ import (
 
 // Result is what a host has learned.
 type Result struct {
-	Link      int              `json:"link,omitempty"` // of this host, from 1; 0 if it has only one
+	Link      int              `json:"link,omitempty"` // number of the tested link, from 1; 0 if this host has only one link
 	Datagram  int              `json:"datagram"`       // bytes of a full one
 	Multicast bool             `json:"multicast"`
 	Hosts     []Host           `json:"hosts"` // this one first

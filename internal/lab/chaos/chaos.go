@@ -135,8 +135,8 @@ type Result struct {
 	Done   []Done
 	// Excused is the number of configuration events during faults of one link that came after the machine had stopped a process.
 	Excused int
-	Report  *verify.Report // of all traces; nil if they could not be judged
-	Calls   *linear.Report // of the service; nil if there was none
+	Report  *verify.Report // the verdict on all traces; nil if they could not be judged
+	Calls   *linear.Report // the verdict on the calls of the service; nil if there was no service
 	// Outside is what the clients outside the cluster have seen of the service; nil if they never started.
 	Outside *ledger.Report
 }

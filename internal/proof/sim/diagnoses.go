@@ -36,7 +36,7 @@ type pairRecord struct {
 	// When a datagram was last dropped for how it was sent, or stopped by a rule of the script:
 	train, multicast, unicast, rule int64
 
-	mostLost int64 // when a path last lost half of the datagrams or more
+	mostLost int64 // time at which a path last lost half of the datagrams or more
 
 	lost     bool  // a path has been cut, or able to lose datagrams
 	damaged  bool  // a damaged datagram has arrived

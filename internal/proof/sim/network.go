@@ -84,7 +84,7 @@ type network struct {
 	i       int // index in world.nets
 	quality quality
 	paths   [][]path // [from][to], by index of the nodes
-	ports   []port   // by node
+	ports   []port   // the port of each node, in the order of the nodes
 	mirrors []mirror // repeat its datagrams on other networks
 }
 

@@ -61,7 +61,7 @@ type running struct {
 	inboxes  [][]parcel // the socket buffer of each link
 	overruns uint64     // datagrams that they had no room for
 	passAt   int64      // when the next pass is due
-	stepAt   int64      // when the step is due that deliverEarly has put off; 0 = there is none
+	stepAt   int64      // time of the step that deliverEarly has postponed; 0 = there is none
 	idle     int64      // passes in a row that did nothing and were due at once again
 
 	leaving      bool

@@ -71,7 +71,7 @@ type world struct {
 	payload []byte
 
 	copies    []byte         // memory for datagrams that are sent
-	validator wire.Validator // of what nodes send
+	validator wire.Validator // checks each datagram that a node sends
 
 	nodes    []*node
 	nets     []*network
