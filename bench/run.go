@@ -1,33 +1,3 @@
-// Package bench measures Stampede and checks, in the same run, that it delivered
-// what it promises. A run whose order was wrong has no figures.
-//
-// Each host of a run is a process of its own, a worker, so that hosts share nothing
-// but the network. With a daemon, a host has several: the daemon and its clients.
-// The process that runs the bench starts the workers (package hosts) and talks with
-// each of them in lines of JSON:
-//
-//	parent                                worker
-//	assignment  ───────────────────────▶  opens its system, joins the group
-//	            ◀───────────────────────  ready
-//	schedule    ───────────────────────▶  sends from start to end
-//	            ◀───────────────────────  progress, several times a second, until all is here
-//	collect     ───────────────────────▶  stops receiving
-//	            ◀───────────────────────  outcome: marks, order, latency
-//	end of input ──────────────────────▶  closes its system
-//
-// The parent: scenario.go describes a run, suite.go lists runs, and run.go runs them, with the
-// programs of build.go and the workers of start.go. retry.go decides which are repeated. site.go knows where the hosts are,
-// and links.go adds and breaks their links.
-// machines.go and fabric.go export packages fleet and network.
-//
-// Results: result.go judges a run, relations.go compares runs, and summary.go takes medians.
-// table.go and brief.go show them, with the remarks of notes.go. output.go replaces files, which formats.go and report.go fill.
-//
-// A worker: worker.go talks with the parent, system.go opens what is measured, load.go
-// sends and receives, with poll.go and echo.go, and check.go follows the order. service.go and gateway.go
-// call replicated services, from inside and outside the cluster, and tally.go is their machine. raw.go and bare.go
-// have the engines that are sockets alone, rawformat.go the datagrams of the first, and loss.go
-// loses datagrams. The load client in C (package cclient) is a worker too.
 package bench
 
 import (

@@ -1,5 +1,5 @@
 /*
- * Follows the deliveries of one client. This is check.go in C, step by step:
+ * Follows the deliveries of one client. This is worker_check.go in C, step by step:
  * clients in both languages that saw the same have the same digest.
  */
 #include <inttypes.h>

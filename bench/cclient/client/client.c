@@ -12,7 +12,7 @@
  * them the client speaks the lines of JSON that all workers of a run speak
  * (worker.go). It reads the schedule exactly as Go writes it.
  *
- * Messages and marker have the layout in check.go.
+ * Messages and marker have the layout in worker_check.go.
  */
 #define _GNU_SOURCE
 #include <errno.h>
@@ -119,7 +119,7 @@ void configured(size_t members)
 
 static int sends(void) { return host <= senders; }
 
-/* The shortest time between two slots, as in load.go. */
+/* The shortest time between two slots, as in worker_load.go. */
 enum { BURST_NS = 50 * 1000 };
 
 /* slot_of is when message n of a paced run is to be sent. */
