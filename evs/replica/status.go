@@ -107,8 +107,8 @@ func (r *Replica) status() Status {
 	if t := &r.callers.times; t.Count() > 0 {
 		s.AnswerP50, s.AnswerP99, s.AnswerP999 = time.Duration(t.Quantile(0.5)), time.Duration(t.Quantile(0.99)), time.Duration(t.Quantile(0.999))
 	}
-	if r.core.Lineage != 0 {
-		s.History = historyOf(r.core.Lineage)
+	if r.core.Head().Lineage != 0 {
+		s.History = historyOf(r.core.Head().Lineage)
 	}
 	if r.disk.busy != 0 {
 		s.DiskSeconds = int((r.now() - r.disk.busy) / int64(time.Second))

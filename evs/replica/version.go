@@ -67,7 +67,7 @@ type lag struct {
 func (r *Replica) behind() bool {
 	now := r.now()
 	if r.machine.applied >= r.lag.index {
-		r.lag = lag{r.core.Committed, now}
+		r.lag = lag{r.core.Head().Committed, now}
 	}
 	return now-r.lag.since > int64(time.Second)
 }
@@ -88,5 +88,5 @@ func (r *Replica) serving() (history string, err error) {
 	case !r.core.Follows() || r.behind():
 		return "", errors.New("replica: more than a second behind the others")
 	}
-	return historyOf(r.core.Lineage), nil
+	return historyOf(r.core.Head().Lineage), nil
 }

@@ -1,5 +1,7 @@
 package replication
 
+import "cmp"
+
 // disk knows what is on disk already, and what is on its way there.
 type disk struct {
 	tail   position // epoch and index of the last log entry that is on disk
@@ -19,46 +21,31 @@ type mark struct {
 	promised uint64
 }
 
-// write brings the present Head and the entries from index first on to disk, or only the Head if
-// first is 0. It joins the last write if that was not taken yet.
-func (c *Core) write(first uint64, entries ...Entry) {
-	d := &c.disk
+func (d *disk) begin(w Write) {
+	d.writes, d.marks, d.made = append(d.writes, w), append(d.marks, mark{}), d.made+1
+}
+
+// write queues a Write after which the log ends at tail. It joins the last write if that was not taken yet.
+func (d *disk) write(h Head, first uint64, entries []Entry, tail position) {
 	n := len(d.writes)
 	if n == 0 || first != 0 && d.writes[n-1].First != 0 && d.writes[n-1].First+uint64(len(d.writes[n-1].Entries)) != first {
-		d.writes = append(d.writes, Write{})
-		d.marks = append(d.marks, mark{})
-		d.made++
+		d.begin(Write{})
 		n++
 	}
 	w, m := &d.writes[n-1], &d.marks[len(d.marks)-1]
-	w.Head = c.Head
-	w.Promised = max(c.Promised, c.reserved)
-	if m.promised = 0; c.Counts {
-		m.promised = w.Promised
+	w.Head, w.First, w.Entries = h, cmp.Or(w.First, first), append(w.Entries, entries...)
+	if m.promised = 0; h.Counts {
+		m.promised = h.Promised
 	}
-	if w.First == 0 {
-		w.First = first
-	}
-	w.Entries = append(w.Entries, entries...)
 	size := entriesBytes(entries)
-	m.bytes += size
-	d.bytes += size
-	m.tail = c.log.last()
+	m.tail, m.bytes, d.bytes = tail, m.bytes+size, d.bytes+size
 }
 
-// Synced says how many writes have reached the disk since the program started.
-func (c *Core) Synced(now int64, writes uint64) {
-	c.now = now
-	c.disk.done(writes)
-}
-
-// forgetWrites takes all writes as done if nothing is kept on disk.
-func (c *Core) forgetWrites() {
-	if c.Memory {
-		c.disk.done(c.disk.made)
-		clear(c.disk.writes)
-		c.disk.writes = c.disk.writes[:0]
-	}
+// skip takes all writes as done, and hands none to the application.
+func (d *disk) skip() {
+	d.done(d.made)
+	clear(d.writes)
+	d.writes = d.writes[:0]
 }
 
 func (d *disk) done(writes uint64) {

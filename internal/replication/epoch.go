@@ -2,7 +2,6 @@ package replication
 
 import (
 	"bytes"
-	"fmt"
 	"slices"
 )
 
@@ -20,14 +19,32 @@ import (
 // When there is no gap between them the replica adopts. The write that adds the
 // fetched entries also removes x. So the disk never lacks an entry that this replica has reported as durable.
 type epoch struct {
-	number   uint64
+	env      *env
+	out      *outbox
+	stall    *stallTimer
+	ledger   *ledger
+	exchange *exchange
+
+	indexes
+	fetch fetch
+	parts []Part // for the next Output
+	// durables holds each peer's last Durable. Its epoch may not be open here yet, because it overtakes ordered messages.
+	durables map[uint32]durableReport
+}
+
+type durableReport struct {
+	position
+	lineage uint64
+}
+
+// indexes is how far this replica has come in the present epoch.
+type indexes struct {
 	opening  uint64 // log index of the epoch's first entry, which has the kind Open
 	next     uint64 // log index that the next delivered entry of the epoch will get
 	adopted  bool   // whether this replica's log matches the epoch's log, at least up to the epoch's first entry
 	follows  bool   // whether this replica appends new entries to its log at once, instead of buffering them while it catches up
 	reported uint64 // log index that this replica has last reported as being on its disk in this epoch; 0 = none
 	results  uint64 // log index of the last checksum of command results that this replica has reported in this epoch; 0 = none
-	turns    turns
 
 	verified uint64
 	located  bool // whether the last entry that this replica's log has in common with the epoch's log has been found
@@ -37,93 +54,72 @@ type epoch struct {
 	bytes    int    // bytes of all new entries together that are buffered during catch-up, including entryBytes of overhead for each
 }
 
-func (c *Core) open() {
-	x, e := &c.exchange, &c.epoch
-	if last := x.base.last; last.index < c.Committed || last.index == c.Committed && c.log.contradicts(last) {
-		c.forked(last.index)
-		return
-	}
-	c.phase, c.other = open, 0
-	c.since = c.now
-	c.fetch.tries = 0
+func (e *epoch) end() { e.indexes, e.fetch.waits = indexes{}, false }
+
+func (e *epoch) open() {
+	x := e.exchange
+	e.stall.restart()
+	e.fetch.tries = 0
 	e.opening = x.base.last.index + 1
 	e.next, e.from = e.opening, e.opening
-	e.verified = c.Committed
-	if c.log.last() == x.base.last {
+	e.verified = e.ledger.Committed
+	if e.ledger.log.last() == x.base.last {
 		e.verified = x.base.last.index
 	}
-	first := Entry{Epoch: e.number, Kind: Open}
+	first := Entry{Epoch: x.number, Kind: Open}
 	if x.base.last.index == 0 {
 		first.Body = foundation(x.lineage, x.sets[0].ids)
 	}
-	c.append(first)
-	c.adopt()
-	c.batches.submitAll(c)
-}
-
-// forked ends a replica whose committed entries are not all in the log of the epoch. That log has them unless replicas of a majority have lost
-// what they had on disk, and count nevertheless: their directories were put back from copies, or their disks have lied.
-func (c *Core) forked(index uint64) {
-	c.fail(fmt.Errorf("%w: the logs differ at entry %d or before, and %d are committed here. The directory of another replica was put back from a copy, "+
-		"or its disk has lost data. Keep this directory, which has answered commands that the others lack, and start with an empty one",
-		ErrForked, index, c.Committed))
+	e.append(first)
+	e.adopt()
 }
 
 // onCommand gives a command the next index if it was sent in this epoch. The submitting replica resends a command
-// that comes too late.
-func (c *Core) onCommand(from uint32, m command, body []byte) {
-	if c.phase != open || m.epoch != c.epoch.number {
-		return
+// that comes too late. own returns the memory of this replica's own batches, which need no copy.
+func (e *epoch) onCommand(from uint32, m command, body []byte, own func(batchHead) []byte) (valid bool) {
+	if !e.exchange.isOpen(m.epoch) {
+		return true
 	}
-	e := Entry{Epoch: m.epoch, Kind: m.kind, Body: body}
+	entry := Entry{Epoch: m.epoch, Kind: m.kind, Body: body}
 	switch {
-	case m.kind == Voters && e.voters() != nil:
-		e.Body = bytes.Clone(body)
+	case m.kind == Voters && entry.voters() != nil:
+		entry.Body = bytes.Clone(body)
 	case (m.kind == Commands || m.kind == NewClient) && len(body) >= BatchOverhead && Batch(body).head().origin == from:
-		if e.Body = c.batches.own(c, Batch(body).head()); e.Body == nil {
-			e.Body = bytes.Clone(body)
+		if entry.Body = own(Batch(body).head()); entry.Body == nil {
+			entry.Body = bytes.Clone(body)
 		}
 	default:
-		c.dropped++
-		return
+		return false
 	}
-	c.append(e)
+	e.append(entry)
+	return true
 }
 
 // append puts an entry of this epoch after the last one that was delivered.
-func (c *Core) append(entry Entry) {
-	e := &c.epoch
+func (e *epoch) append(entry Entry) {
 	index := e.next
 	e.next++
-	if e.follows && c.backlogBytes() > c.BacklogBytes { // the disk or the machine is slower than those of others
-		e.follows, e.verified, e.located, e.from = false, c.log.last().index, true, index
+	if e.follows && e.ledger.backlogBytes() > e.env.BacklogBytes { // the disk or the machine is slower than those of others
+		e.follows, e.verified, e.located, e.from = false, e.ledger.log.last().index, true, index
 	}
 	switch {
 	case !e.follows:
 		e.aside = append(e.aside, entry)
 		e.bytes += len(entry.Body) + entryBytes
-		if e.bytes > c.AsideBytes { // keep counting indexes, and fetch the dropped entries later
+		if e.bytes > e.env.AsideBytes { // keep counting indexes, and fetch the dropped entries later
 			e.aside, e.bytes, e.from = nil, 0, e.next
 		}
-	case index > c.log.last().index: // otherwise it came from another replica before
-		c.log.append(entry)
-		c.write(index, entry)
+	case index > e.ledger.log.last().index: // otherwise it came from another replica before
+		e.ledger.append(entry)
 	}
 }
 
 // reached is the index up to which this replica has the entries of the epoch without a gap.
 func (e *epoch) reached() uint64 { return e.verified + uint64(len(e.fetched)) }
 
-// backlogBytes is the length of the entries that wait only for the disk or the machine of this replica.
-func (c *Core) backlogBytes() int { return c.disk.bytes + c.backlog.bytes }
-
-// busy reports whether this replica should not ask for more entries now.
-func (c *Core) busy() bool { return c.backlogBytes() > c.BacklogBytes/2 }
-
 // adopt makes the log that of the epoch as soon as there is no gap. The same write removes the entries that
 // the log had in their place.
-func (c *Core) adopt() {
-	e := &c.epoch
+func (e *epoch) adopt() {
 	if e.follows || e.reached()+1 < e.from {
 		return
 	}
@@ -131,93 +127,82 @@ func (c *Core) adopt() {
 	if known := e.reached() + 1 - e.from; known < uint64(len(e.aside)) {
 		entries = append(entries, e.aside[known:]...)
 	}
-	c.log.cut(e.verified)
-	c.log.append(entries...)
 	e.adopted, e.follows, e.fetched, e.aside, e.bytes = true, true, nil, nil, 0
-	if n := min(c.exchange.settled, c.exchange.base.last.index); n > c.Committed { // perhaps only voters who have gone could say so again
-		c.advance(n)
-	}
-	c.Lineage, c.Counts, c.Promised = c.exchange.lineage, true, max(c.Promised, e.number)
-	c.write(e.verified+1, entries...)
-	c.fetch.end()
+	x := e.exchange
+	settled := min(x.settled, x.base.last.index) // perhaps only voters who have gone could say so again
+	e.ledger.replace(e.verified, entries, settled, x.lineage, x.number)
+	e.fetch.end()
 }
 
 // tellDurable reports the last entry on disk, once the disk has an entry of this epoch. Before that, a later
 // exchange could still replace the older entries: see TestOldEntryOnAMajority. The others also hear of new results.
-func (c *Core) tellDurable() {
-	e, tail := &c.epoch, c.disk.tail
-	results := c.results.last()
-	if c.phase != open || !e.adopted || tail.epoch != e.number || tail.index <= e.reported && results.Index <= e.results {
+func (e *epoch) tellDurable(results Digest) {
+	tail := e.ledger.disk.tail
+	if !e.adopted || !e.exchange.isOpen(tail.epoch) || tail.index <= e.reported && results.Index <= e.results {
 		return
 	}
 	e.reported, e.results = tail.index, results.Index
-	c.send(durableMessage, 0, &durable{position{e.number, tail.index}, results})
+	e.out.send(durableMessage, 0, &durable{tail, results})
 }
 
-func (c *Core) onDurable(from uint32, p *peer, m durable) {
-	if m.epoch > p.durable.epoch || m.epoch == p.durable.epoch && m.index > p.durable.index {
-		p.durable = m.position
-	}
-	if p.results.add(m.digest) {
-		p.results.compare(&c.results)
-		c.judgeResults()
+func (e *epoch) onDurable(from uint32, lineage uint64, m position) {
+	if last := e.durables[from]; m.epoch > last.epoch || m.epoch == last.epoch && m.index > last.index {
+		e.durables[from] = durableReport{m, lineage}
 	}
 }
+
+func (e *epoch) forget(peer uint32) { delete(e.durables, peer) }
 
 // accepted returns the index up to which a replica has said in this epoch that its disk has the log. It is 0
 // for one that has not adopted.
-func (c *Core) accepted(id uint32) uint64 {
-	if id == c.Self {
-		return c.epoch.reported
+func (e *epoch) accepted(id uint32) uint64 {
+	if id == e.env.Self {
+		return e.reported
 	}
-	if p := c.peers[id]; p != nil && p.durable.epoch == c.epoch.number && p.lineage == c.exchange.lineage {
-		return p.durable.index
+	if d := e.durables[id]; d.epoch == e.exchange.number && d.lineage == e.exchange.lineage {
+		return d.index
+	}
+	return 0
+}
+
+// onDisk is the last index of this epoch on the disk of this replica, or 0.
+func (e *epoch) onDisk() uint64 {
+	if e.ledger.disk.tail.epoch == e.exchange.number {
+		return e.ledger.disk.tail.index
 	}
 	return 0
 }
 
 // commit advances Committed to the last entry that a majority of the voters has on disk in this epoch. The old
 // voters commit a new set of voters; the new set commits the entries after it.
-func (c *Core) commit() {
-	if c.phase != open || !c.epoch.adopted {
+func (e *epoch) commit() {
+	if e.exchange.phase != open || !e.adopted {
 		return
 	}
 	for {
-		sets := c.log.sets
-		limit := c.log.last().index
+		sets := e.ledger.log.sets
+		limit := e.ledger.log.last().index
 		if len(sets) > 1 {
 			limit = sets[1].index
 		}
-		n := min(limit, c.acceptedByMajority(sets[0].ids))
-		if n <= c.Committed {
+		n := min(limit, e.acceptedByMajority(sets[0].ids))
+		if n <= e.ledger.Committed {
 			return
 		}
-		c.advance(n)
-		if len(sets) > 1 && n == limit && !c.Memory {
-			c.write(0) // after a restart, perhaps no old voter is left to say that the change is committed
+		e.ledger.commit(n)
+		if len(sets) > 1 && n == limit && !e.env.Memory {
+			e.ledger.write(0) // after a restart, perhaps no old voter is left to say that the change is committed
 		}
 	}
 }
 
 // acceptedByMajority returns the greatest index that more than half of the voters have accepted.
-func (c *Core) acceptedByMajority(voters []uint32) uint64 {
+func (e *epoch) acceptedByMajority(voters []uint32) uint64 {
 	var have [MaxVoters]uint64
 	for i, id := range voters {
-		have[i] = c.accepted(id)
+		have[i] = e.accepted(id)
 	}
 	list := have[:len(voters)]
 	slices.Sort(list)
 	return list[(len(list)-1)/2]
-}
-
-// advance notes that all entries up to n are committed.
-func (c *Core) advance(n uint64) {
-	for _, s := range c.log.sets {
-		if s.index > c.Committed && s.index <= n {
-			c.reads.changed(s)
-		}
-	}
-	c.Committed = n
-	c.log.commit(n)
-	c.stallTimer.reset(c.now, c.StallTimeout)
 }

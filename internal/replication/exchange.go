@@ -8,7 +8,32 @@ import (
 
 // exchange is how replicas agree on the log to go on with, and on the number of a new epoch.
 type exchange struct {
+	env    *env
+	out    *outbox
+	ledger *ledger
+
+	phase    phase
+	round             // the present exchange; a new one replaces it
+	calls    uint64   // number of Calls that this replica has sent
+	called   bool     // whether its first Call has been delivered
+	intruder uint64   // Config.Life of a second replica that was started later on this processor and will end; 0 = none
+	other    uint32   // a processor that runs another history, while no epoch is open here; 0 = none known
+	twins    []uint32 // members of the configuration that run another history with the same founders
+}
+
+type phase uint8
+
+const (
+	awaitingCall phase = iota // the replica ignores ordered messages until a Call or a new configuration starts an exchange of log states
+	collecting                // the replica collects the other replicas' log states, to choose the log for a new epoch
+	promising
+	open
+)
+
+// round is one exchange, and the epoch that it leads to.
+type round struct {
 	name         exchangeName
+	number       uint64     // number of the epoch; 0 until the exchange is decided
 	floor        uint64     // highest epoch promised by the replica that requested this exchange; 0 if a new configuration began the exchange
 	states       []state    // the replicas' reports of their logs, in the order of delivery, up to the one that decides the exchange
 	participants []uint32   // processor IDs of all replicas that have reported their logs in this exchange, even after its decision
@@ -22,58 +47,65 @@ type exchange struct {
 	foundersErr  error      // error that names replicas that were started with different lists of first voters; nil if all agree
 }
 
-// call begins a new exchange at all replicas, when it is delivered.
-func (c *Core) call() {
-	c.calls++
-	c.send(callMessage, 0, &call{exchangeName{called: true, number: c.calls, life: c.Life, replica: c.Self}, c.Promised})
-}
-
-func (c *Core) onCall(from uint32, m call) {
-	switch x := m.exchange; {
-	case from != c.Self:
-	case x.life == c.Life:
-		c.called = true
-	case c.called && x.number == 1:
-		c.intruder = x.life
+// enter changes the phase, and with it the lineage whose messages count. A new replica has that of the service from the
+// end of the exchange on, though it has nothing of the log yet: another service with the same name may have epochs with
+// the same numbers.
+func (x *exchange) enter(p phase) {
+	if x.phase = p; p == promising || p == open {
+		x.out.setLineage(x.lineage)
+	} else {
+		x.out.setLineage(x.ledger.Lineage)
 	}
-	c.begin(m.exchange, m.promised)
 }
 
-// begin ends the present epoch and starts a new exchange. It is called for each new configuration and each Call.
-// The State describes the log in memory, even if it is not on disk yet. A replica that loses entries in a crash
-// sends a new State when it restarts.
-func (c *Core) begin(name exchangeName, floor uint64) {
-	c.phase = collecting
-	c.exchange = exchange{name: name, floor: floor, states: c.exchange.states[:0]}
-	c.epoch = epoch{}
-	c.fetch.waits = false
-	c.trust.since = 0
-	c.reads.again()
-	c.since = c.now
-	c.tellState()
+// isOpen reports whether an epoch is open, and has this number.
+func (x *exchange) isOpen(epoch uint64) bool { return x.phase == open && x.number == epoch }
+
+// call begins a new exchange at all replicas, when it is delivered.
+func (x *exchange) call() {
+	x.calls++
+	x.out.send(callMessage, 0, &call{exchangeName{called: true, number: x.calls, life: x.env.Life, replica: x.env.Self}, x.ledger.Promised})
 }
 
-func (c *Core) tellState() {
-	c.send(stateMessage, 0, &state{exchange: c.exchange.name, life: c.Life, Head: c.Head, last: c.log.last(), sets: c.log.sets})
+func (x *exchange) onCall(from uint32, m call) {
+	switch name := m.exchange; {
+	case from != x.env.Self:
+	case name.life == x.env.Life:
+		x.called = true
+	case x.called && name.number == 1:
+		x.intruder = name.life
+	}
+}
+
+// begin starts a new exchange. The State describes the log in memory, even if it is not on disk yet. A replica that
+// loses entries in a crash sends a new State when it restarts.
+func (x *exchange) begin(name exchangeName, floor uint64) {
+	x.round = round{name: name, floor: floor, states: x.states[:0]}
+	x.enter(collecting)
+	x.tellState()
+}
+
+func (x *exchange) tellState() {
+	l := x.ledger
+	x.out.send(stateMessage, 0, &state{exchange: x.name, life: x.env.Life, Head: l.Head, last: l.log.last(), sets: l.log.sets})
 }
 
 // onState takes the States in the order of their delivery, until there is a majority. That is the same
 // State at all replicas, so they all come to the same result. Later States are ignored.
-func (c *Core) onState(m state) {
-	x := &c.exchange
+func (x *exchange) onState(m state) {
 	if m.exchange != x.name {
 		return
 	}
-	if m.from == c.Self && m.life != c.Life {
-		if c.called && m.life != c.intruder {
-			c.fail(fmt.Errorf("%w, %d: start only one there, and give two services different names", ErrSecond, c.Self))
+	if m.from == x.env.Self && m.life != x.env.Life {
+		if x.called && m.life != x.intruder {
+			x.out.fail(fmt.Errorf("%w, %d: start only one there, and give two services different names", ErrSecond, x.env.Self))
 		}
 		return
 	}
 	if !slices.Contains(x.participants, m.from) {
 		x.participants = append(x.participants, m.from)
 	}
-	if c.phase != collecting || slices.ContainsFunc(x.states, func(s state) bool { return s.from == m.from }) {
+	if x.phase != collecting || slices.ContainsFunc(x.states, func(s state) bool { return s.from == m.from }) {
 		return
 	}
 	if x.lineage == 0 {
@@ -83,7 +115,7 @@ func (c *Core) onState(m state) {
 	}
 	x.states = append(x.states, m)
 	if x.decide() {
-		c.promise()
+		x.promise()
 	}
 }
 
@@ -144,76 +176,62 @@ func (x *exchange) founders() []voterSet {
 
 // promise ends the exchange and chooses the new epoch: one more than any number promised before. A replica with
 // Counts set promises to join no lower epoch, and sends Promise when that is on disk. Any two majorities share a
-// replica, so no epoch is opened twice. The disk gets a greater number, so that the next epochs need not wait for it.
-func (c *Core) promise() {
-	x := &c.exchange
-	c.phase = promising
+// replica, so no epoch is opened twice.
+func (x *exchange) promise() {
+	l := x.ledger
 	number := x.floor
 	for _, s := range x.states {
 		number = max(number, s.Promised)
 	}
-	number++
-	c.epoch.number = number
+	x.number = number + 1
 	if x.lineage == 0 {
 		x.lineage = newLineage(0, x.base.life, sumOf(x.sets[0].ids))
 	}
-	if c.Lineage != 0 && c.Lineage != x.lineage { // the others found a service, though this replica has a log
-		c.phase = awaitingCall
+	if l.Lineage != 0 && l.Lineage != x.lineage { // the others found a service, though this replica has a log
+		x.enter(awaitingCall)
 		return
 	}
-	founder := x.founding && slices.Contains(x.sets[0].ids, c.Self)
-	if (c.Counts || founder) && c.Promised < number {
-		known := c.Counts && number <= c.reserved
-		c.Promised, c.Counts, c.Lineage, x.owesPromise = number, true, x.lineage, true
-		if !known {
-			c.reserved = number + c.Ahead - 1
-			c.write(0)
-		}
+	x.enter(promising)
+	founder := x.founding && slices.Contains(x.sets[0].ids, x.env.Self)
+	if (l.Counts || founder) && l.Promised < x.number {
+		x.owesPromise = true
+		l.promise(x.number, x.lineage)
 	}
 }
 
 // tellPromise sends Promise if the disk has a number so great that this replica cannot promise this one again after a restart.
-func (c *Core) tellPromise() {
-	x := &c.exchange
-	if c.phase == promising && x.owesPromise && c.disk.promised >= c.epoch.number {
+func (x *exchange) tellPromise() {
+	if x.phase == promising && x.owesPromise && x.ledger.disk.promised >= x.number {
 		x.owesPromise = false
-		c.send(promiseMessage, 0, &promise{x.name, c.epoch.number})
+		x.out.send(promiseMessage, 0, &promise{x.name, x.number})
 	}
 }
 
-// misled reports whether a message comes from another service with the same name, which this replica, if it is new, was not meant for.
-// It hears nothing of the other one then: all that take part in an exchange must count the same States.
-func (c *Core) misled(from uint32, lineage uint64) bool {
-	if c.Lineage != 0 || lineage == 0 || len(c.Founders) == 0 || sumOf(c.Founders) == lineage&0xffff {
+// onPromise opens the epoch with the Promise that makes a majority, at the same place in the order for all. It reports
+// whether it has done so.
+func (x *exchange) onPromise(from uint32, m promise) bool {
+	if x.phase != promising || m.exchange != x.name || slices.Contains(x.promised, from) {
 		return false
 	}
-	c.exchange.foundersErr = fmt.Errorf("%w: this one with %v, and a service with this name that began with other voters runs on processor %d: "+
-		"give two services different names; to join that one, start without a list of voters", ErrFounders, c.Founders, from)
-	return true
-}
-
-// onPromise opens the epoch with the Promise that makes a majority, at the same place in the order for all.
-func (c *Core) onPromise(from uint32, m promise) {
-	x := &c.exchange
-	if c.phase != promising || m.exchange != x.name || slices.Contains(x.promised, from) {
-		return
-	}
 	x.promised = append(x.promised, from)
-	if !majority(x.sets, func(id uint32) bool { return slices.Contains(x.promised, id) }) {
-		return
+	switch l, last := x.ledger, x.base.last; {
+	case !majority(x.sets, func(id uint32) bool { return slices.Contains(x.promised, id) }):
+	case l.Promised > x.number: // promised in another exchange: this replica cannot take part, so it calls for a higher epoch
+		x.enter(awaitingCall)
+		x.call()
+	case last.index < l.Committed || last.index == l.Committed && l.log.contradicts(last):
+		x.out.fail(l.forked(last.index))
+	default:
+		x.other = 0
+		x.enter(open)
 	}
-	if c.Promised > c.epoch.number { // promised in another exchange: this replica cannot take part, so it calls for a higher epoch
-		c.phase = awaitingCall
-		c.call()
-		return
-	}
-	c.open()
+	return x.phase == open
 }
 
 // voters returns the sets whose majorities an exchange needs, as far as they are known yet.
-func (x *exchange) voters(c *Core) []voterSet {
+func (x *exchange) voters() []voterSet {
 	if len(x.states) == 0 {
-		return c.log.sets
+		return x.ledger.log.sets
 	}
 	return x.sets
 }

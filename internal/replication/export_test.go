@@ -4,11 +4,14 @@ import "fmt"
 
 // OpenEpoch returns the number of the present epoch, or 0.
 func (c *Core) OpenEpoch() uint64 {
-	if c.phase != open {
+	if c.exchange.phase != open {
 		return 0
 	}
-	return c.epoch.number
+	return c.exchange.number
 }
 
 // OpenedWith returns what the epoch was opened with: the same at all replicas.
 func (c *Core) OpenedWith() string { return fmt.Sprint(c.exchange.name, c.exchange.base.last) }
+
+// SetPromised changes the promise in memory.
+func (c *Core) SetPromised(epoch uint64) { c.ledger.Promised = epoch }

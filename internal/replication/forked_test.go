@@ -46,7 +46,7 @@ func TestPutBackFromACopy(t *testing.T) {
 		}
 		w.boot(0)
 		w.form(a | b | c)
-		if w.hosts[0].Core.Committed <= common { // its disk does not say that more was committed
+		if w.hosts[0].Core.Head().Committed <= common { // its disk does not say that more was committed
 			w.hosts[0].Judge = judge
 			if w.quiet("with a log that may be dropped"); w.wrong != "" {
 				t.Fatalf("seed %d: %s", seed, w.wrong)

@@ -125,7 +125,7 @@ func (r *reader) command() command { return command{r.uint(), EntryKind(r.byte()
 
 func (m *command) append(b []byte) []byte { return append(appendUints(b, m.epoch), byte(m.kind)) }
 
-// turn is a Claim, or a Release: see change.go.
+// turn is a Claim, or a Release: see changes.go.
 type turn struct {
 	epoch   uint64
 	release bool
@@ -134,6 +134,13 @@ type turn struct {
 func (r *reader) turn() turn { return turn{r.uint(), r.bool()} }
 
 func (m *turn) append(b []byte) []byte { return appendBool(appendUints(b, m.epoch), m.release) }
+
+// hello is what a replica offers in an epoch, and the reading of its wall clock in ns since 1970.
+type hello struct {
+	epoch uint64
+	Versions
+	wall int64
+}
 
 func (r *reader) hello() hello {
 	return hello{epoch: r.uint(), Versions: Versions{r.version(), r.version()}, wall: int64(r.fixed())}

@@ -78,7 +78,7 @@ func TestMessagesAreReadAsWritten(t *testing.T) {
 // panic, and what they send must be messages.
 func FuzzDeliver(f *testing.F) {
 	message := func(k messageKind, m interface{ append([]byte) []byte }) []byte {
-		return m.append(new(Core).head(k))
+		return m.append(new(outbox).head(k))
 	}
 	all := samples(exchangeName{number: 1}) // the exchange and the epoch of phases
 	for k, m := range all {
@@ -108,7 +108,7 @@ func FuzzDeliver(f *testing.F) {
 				}
 			}
 			c.tellStates(1, 3) // 2 has said something else, perhaps
-			c.tellPromises(c.epoch.number)
+			c.tellPromises(c.exchange.number)
 			c.Take(&o)
 			c.Tick(1e18)
 			c.Take(&o)
@@ -119,14 +119,14 @@ func FuzzDeliver(f *testing.F) {
 // tellStates delivers the States of replicas that have the same log as c.
 func (c *Core) tellStates(from ...uint32) {
 	for _, id := range from {
-		s := state{exchange: exchangeName{number: 1}, life: uint64(id), Head: c.Head, last: c.log.last(), sets: c.log.sets}
-		c.Deliver(0, id, true, s.append(c.head(stateMessage)))
+		s := state{exchange: exchangeName{number: 1}, life: uint64(id), Head: c.ledger.Head, last: c.ledger.log.last(), sets: c.ledger.log.sets}
+		c.Deliver(0, id, true, s.append(c.out.head(stateMessage)))
 	}
 }
 
 func (c *Core) tellPromises(epoch uint64) {
 	for id := uint32(1); id < 4; id++ {
-		c.Deliver(0, id, true, (&promise{exchangeName{number: 1}, epoch}).append(c.head(promiseMessage)))
+		c.Deliver(0, id, true, (&promise{exchangeName{number: 1}, epoch}).append(c.out.head(promiseMessage)))
 	}
 }
 
@@ -149,9 +149,9 @@ func phases() (list []*Core) {
 		}
 		c.tellStates(1)
 		if n == 4 {
-			s := state{exchange: exchangeName{number: 1}, life: 2, Head: c.Head, last: c.log.last(), sets: c.log.sets}
+			s := state{exchange: exchangeName{number: 1}, life: 2, Head: c.ledger.Head, last: c.ledger.log.last(), sets: c.ledger.log.sets}
 			s.last.index++
-			c.Deliver(0, 2, true, s.append(c.head(stateMessage)))
+			c.Deliver(0, 2, true, s.append(c.out.head(stateMessage)))
 		}
 		c.tellStates(2, 3)
 		if n == 2 {
@@ -165,8 +165,8 @@ func phases() (list []*Core) {
 func TestPhases(t *testing.T) {
 	for i, c := range phases() {
 		want := []phase{awaitingCall, collecting, promising, open, open}[i]
-		if c.phase != want || c.epoch.adopted != (i == 3) {
-			t.Errorf("replica %d is in phase %d, adopted %v", i, c.phase, c.epoch.adopted)
+		if c.exchange.phase != want || c.epoch.adopted != (i == 3) {
+			t.Errorf("replica %d is in phase %d, adopted %v", i, c.exchange.phase, c.epoch.adopted)
 		}
 	}
 }
@@ -174,13 +174,13 @@ func TestPhases(t *testing.T) {
 // A replica says that more is committed than the newest log has. That cannot be, and must not end the program.
 func TestMoreCommittedThanThereIs(t *testing.T) {
 	c := phases()[1]
-	s := state{exchange: exchangeName{number: 1}, life: 2, Head: c.Head, last: position{1, 9}, sets: c.log.sets}
+	s := state{exchange: exchangeName{number: 1}, life: 2, Head: c.ledger.Head, last: position{1, 9}, sets: c.ledger.log.sets}
 	s.Committed = 9
-	c.Deliver(0, 2, true, s.append(c.head(stateMessage)))
+	c.Deliver(0, 2, true, s.append(c.out.head(stateMessage)))
 	c.tellStates(1, 3)
 	c.tellPromises(4)
 	var o Output
-	if c.Take(&o); c.Committed > 3 {
-		t.Errorf("%d entries are committed, and there were 3", c.Committed)
+	if c.Take(&o); c.ledger.Committed > 3 {
+		t.Errorf("%d entries are committed, and there were 3", c.ledger.Committed)
 	}
 }

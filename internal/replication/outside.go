@@ -47,25 +47,6 @@ type session struct {
 	stale   int      // bytes of the acknowledged results whose memory is not freed yet, including resultOverhead for each
 }
 
-// SubmitOpen asks for a new session: see Answer.Client.
-func (c *Core) SubmitOpen(now int64, secret [16]byte) (serial uint64) {
-	return c.submit(now, NewClient, 0, 0, make(Batch, BatchOverhead), note{kind: openNote, secret: secret})
-}
-
-// SubmitSession gives consecutive commands of a session, from number first on. The client has the results up to number acked.
-// b may be empty. Answer.Results has the results from number first on; with Answer.Err, some or all are missing.
-func (c *Core) SubmitSession(now int64, key SessionKey, first, acked uint64, b Batch) (serial uint64) {
-	if len(b) == 0 {
-		b = append(b, make([]byte, BatchOverhead)...)
-	}
-	return c.submit(now, Commands, key.ID, first, b, note{kind: sessionNote, secret: key.Secret, acked: acked})
-}
-
-// SubmitRetire closes a session: see Answer.Last.
-func (c *Core) SubmitRetire(now int64, key SessionKey) (serial uint64) {
-	return c.submit(now, Commands, key.ID, 0, make(Batch, BatchOverhead), note{kind: retireNote, secret: key.Secret})
-}
-
 // open opens a session, and returns its ID as a result.
 func (o *outside) open(key SessionKey) [][]byte {
 	o.add(&session{SessionKey: key})

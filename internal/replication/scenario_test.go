@@ -414,7 +414,8 @@ func TestFounderMeetsOneOther(t *testing.T) {
 // open a lower one. Then one Call of c must be enough.
 func TestPromiseThatWasNeverOpened(t *testing.T) {
 	play(t, 3, a|b|c, func(w *world) {
-		w.hosts[2].Core.Promised, w.hosts[2].Disk.Promised = 10, 10
+		w.hosts[2].Core.SetPromised(10)
+		w.hosts[2].Disk.Promised = 10
 		w.still = c
 		w.form(a | b | c)
 		w.run(nil)
@@ -538,7 +539,7 @@ func TestNewcomerBetweenServices(t *testing.T) {
 			if !w.move() && steps > 600 {
 				break
 			}
-			if w.hosts[4].Core.Lineage == w.hosts[2].Core.Lineage { // it has chosen, and has applied nothing yet
+			if w.hosts[4].Core.Head().Lineage == w.hosts[2].Core.Head().Lineage { // it has chosen, and has applied nothing yet
 				w.hosts[4].Judge = &w.other
 			}
 		}

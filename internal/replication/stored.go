@@ -1,5 +1,7 @@
 package replication
 
+import "fmt"
+
 // End returns the epoch and the index of the last entry, and the voters that are in force after it.
 func (s *Stored) End() (epoch, index uint64, voters []uint32) {
 	l := newLog(nil, s)
@@ -7,8 +9,23 @@ func (s *Stored) End() (epoch, index uint64, voters []uint32) {
 	return last.epoch, last.index, l.sets[len(l.sets)-1].ids
 }
 
-// CommittedLog returns the snapshot and the committed entries after it. With Config.Memory, a snapshot with 0 bytes does not exist.
-func (c *Core) CommittedLog() Stored {
-	s := c.log.snapshot
-	return Stored{Head: c.Head, Snapshot: s, Log: c.log.from(s.Index)[:c.Committed-s.Index]}
+// Override returns a Write that restarts the service from the directory of one replica, with new voters. All
+// entries in its log become committed. Use it only if a majority of the voters is lost for good: entries that
+// only they had are lost. Replicas with the old lineage fail with ErrLineage when they meet the new one.
+// random is any random number.
+func Override(s *Stored, voters []uint32, random uint64) (Write, error) {
+	voters, err := CheckVoters(voters)
+	if err != nil {
+		return Write{}, err
+	}
+	epoch, index, _ := s.End()
+	if index == 0 {
+		return Write{}, fmt.Errorf("there is no log in this directory: start the service with these voters instead")
+	}
+	epoch = max(epoch, s.Promised) + 1
+	return Write{
+		Head:    Head{Lineage: newLineage(generation(s.Lineage)+1, random, s.Lineage), Promised: epoch, Counts: true, Committed: index + 1},
+		First:   index + 1,
+		Entries: []Entry{{epoch, Voters, appendIDs(nil, voters)}},
+	}, nil
 }

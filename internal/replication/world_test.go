@@ -355,7 +355,7 @@ func (w *world) mayEnd(i int, err error) bool {
 	if w.strays.has(i) {
 		return w.alone != 0 && errors.Is(err, replication.ErrLineage)
 	}
-	return w.strays != 0 && w.hosts[i].Core.Lineage == 0 && errors.Is(err, replication.ErrFounders)
+	return w.strays != 0 && w.hosts[i].Core.Head().Lineage == 0 && errors.Is(err, replication.ErrFounders)
 }
 
 // issue lets a client, or a caller at one replica, give commands.

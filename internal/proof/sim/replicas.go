@@ -91,7 +91,7 @@ func (w *world) newReplica(n *node) {
 		}
 	}
 	n.replica.MayEnd = func(err error) bool { // a new replica may meet the other service only
-		return errors.Is(err, replication.ErrVersion) || w.script.stray != 0 && n.replica.Core.Lineage == 0 && errors.Is(err, replication.ErrFounders)
+		return errors.Is(err, replication.ErrVersion) || w.script.stray != 0 && n.replica.Core.Head().Lineage == 0 && errors.Is(err, replication.ErrFounders)
 	}
 }
 

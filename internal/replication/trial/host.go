@@ -474,7 +474,7 @@ func (h *Host) load(data []byte, info replication.SnapshotInfo) {
 // Counts reports whether the replica has forgotten nothing.
 func (h *Host) Counts() bool {
 	if h.Memory {
-		return h.Core != nil && h.Core.Counts
+		return h.Core != nil && h.Core.Head().Counts
 	}
 	return h.Disk.Counts
 }

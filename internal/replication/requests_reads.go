@@ -23,39 +23,26 @@ type question struct {
 // questions is the maximum number of unanswered questions. Further reads wait, and then share one question.
 const questions = 4
 
-// Read starts a read. Output.Reads has its ID when the state includes every command that any replica answered
-// before this call.
-func (c *Core) Read(now int64) (id uint64) {
-	c.now = now
-	if !c.waits() {
-		c.since = now
+func (r *requests) read() (id uint64) {
+	if !r.waits() {
+		r.stall.restart()
 	}
-	r := &c.reads
-	r.last++
-	r.new = append(r.new, r.last)
-	return r.last
+	r.reads.last++
+	r.reads.new = append(r.reads.new, r.reads.last)
+	return r.reads.last
 }
 
-func (r *reads) waiting() bool { return len(r.new)+len(r.asked) > 0 }
-
-// again makes all waiting reads ask anew, because their epoch has ended.
-func (r *reads) again() {
-	for i := len(r.asked) - 1; i >= 0; i-- {
-		r.new = append(r.asked[i].ids, r.new...)
+// endEpoch makes all waiting reads ask anew.
+func (r *requests) endEpoch() {
+	for _, q := range slices.Backward(r.reads.asked) {
+		r.reads.new = append(q.ids, r.reads.new...)
 	}
-	r.asked = nil
+	r.reads.asked = nil
 }
 
-// changed notes a set of voters that has come into force.
-func (r *reads) changed(s voterSet) {
-	for i := range r.asked {
-		r.asked[i].sets = append(r.asked[i].sets, s)
-	}
-}
-
-func (r *reads) answer(from uint32, m here) {
-	for i := range r.asked {
-		if q := &r.asked[i]; q.number <= m.number {
+func (r *requests) onHere(from uint32, m here) {
+	for i := range r.reads.asked {
+		if q := &r.reads.asked[i]; r.exchange.isOpen(m.epoch) && q.number <= m.number {
 			q.index = max(q.index, m.index)
 			if !slices.Contains(q.responders, from) {
 				q.responders = append(q.responders, from)
@@ -64,35 +51,32 @@ func (r *reads) answer(from uint32, m here) {
 	}
 }
 
-// onDisk is the last index of this epoch on the disk of this replica, or 0.
-func (c *Core) onDisk() uint64 {
-	if c.disk.tail.epoch == c.epoch.number {
-		return c.disk.tail.index
-	}
-	return 0
-}
-
 // answerReads sends a question for the new reads, and returns the reads that are ready. A read needs replies from a majority of each
 // set of voters that has been in force since its question. The highest index in the replies must be committed, and so must
 // the entry Open, which covers the commands that were answered in earlier epochs.
-func (c *Core) answerReads(ready []ReadReady) []ReadReady {
-	r := &c.reads
-	if c.phase != open || !c.epoch.adopted {
+func (r *requests) answerReads(ready []ReadReady) []ReadReady {
+	rs := &r.reads
+	for _, s := range r.ledger.takeNewSets() {
+		for i := range rs.asked {
+			rs.asked[i].sets = append(rs.asked[i].sets, s)
+		}
+	}
+	if r.exchange.phase != open || !r.epoch.adopted {
 		return ready
 	}
-	if len(r.new) > 0 && len(r.asked) < questions {
-		r.numbers++
-		q := question{number: r.numbers, responders: []uint32{c.Self}, index: c.onDisk(), ids: r.new}
-		if s := c.log.sets[0]; s.index <= c.Committed {
+	if len(rs.new) > 0 && len(rs.asked) < questions {
+		rs.numbers++
+		q := question{number: rs.numbers, responders: []uint32{r.env.Self}, index: r.epoch.onDisk(), ids: rs.new}
+		if s := r.ledger.log.sets[0]; s.index <= r.ledger.Committed {
 			q.sets = []voterSet{s}
 		}
-		r.asked = append(r.asked, q)
-		r.new = nil
-		c.send(askMessage, 0, &ask{c.epoch.number, r.numbers})
+		rs.asked = append(rs.asked, q)
+		rs.new = nil
+		r.out.send(askMessage, 0, &ask{r.exchange.number, rs.numbers})
 	}
-	r.asked = slices.DeleteFunc(r.asked, func(q question) bool {
-		index := max(q.index, c.epoch.opening)
-		if c.Committed < index || !majority(q.sets, func(id uint32) bool { return slices.Contains(q.responders, id) }) {
+	rs.asked = slices.DeleteFunc(rs.asked, func(q question) bool {
+		index := max(q.index, r.epoch.opening)
+		if r.ledger.Committed < index || !majority(q.sets, func(id uint32) bool { return slices.Contains(q.responders, id) }) {
 			return false
 		}
 		for _, id := range q.ids {

@@ -6,6 +6,8 @@ import (
 	"slices"
 )
 
+// changes holds this replica's pending changes of the voters.
+//
 // A Voters entry contains a whole set. If two replicas computed their sets from the same old one, the second entry would undo
 // the first. So replicas take turns, in the agreed order of their Claims:
 //
@@ -15,6 +17,18 @@ import (
 //	2 → all   Voters {1 2 3 4 5}, Release   2 has received the Release, so its log has the set of 1
 //
 // Claim and Release are no entries. Released versions ignore them, and log the same Voters entries as all others.
+type changes struct {
+	env      *env
+	ledger   *ledger
+	out      *outbox
+	exchange *exchange
+	epoch    *epoch
+	requests *requests
+	offers   *offers
+
+	list  []*Change // oldest first; only the first is being attempted
+	turns turns
+}
 
 // Change is a request to add and remove voters: see Core.ChangeVoters.
 type Change struct {
@@ -49,84 +63,84 @@ type turns struct {
 // changeTimeouts is how long a step of a Change may wait for other replicas, in units of Config.StallTimeout.
 const changeTimeouts = 4
 
-// ChangeVoters adds and removes voters, whatever other replicas add and remove at the same time. The change is refused unless each
-// added processor, and a majority of the resulting set, has a replica that has caught up. Take updates the result.
-func (c *Core) ChangeVoters(now int64, add, remove []uint32) *Change {
-	c.now = now
-	h := &Change{add: add, remove: remove}
-	c.changes = append(c.changes, h)
+// ErrNotReady means that the set of voters cannot be changed now. Try again later.
+var ErrNotReady = errors.New("the voters cannot be changed now")
+
+func (c *changes) add(h *Change) *Change {
+	c.list = append(c.list, h)
 	return h
 }
 
-// CancelChange ends the attempts for a change. It may take effect nevertheless.
-func (c *Core) CancelChange(h *Change) {
-	c.changes = slices.DeleteFunc(c.changes, func(other *Change) bool { return other == h })
+func (c *changes) cancel(h *Change) {
+	c.list = slices.DeleteFunc(c.list, func(other *Change) bool { return other == h })
 }
+
+func (c *changes) endEpoch() { c.turns = turns{} }
 
 // change returns the change that is being attempted in this epoch, or nil.
-func (c *Core) change() *Change {
-	if len(c.changes) == 0 || c.phase != open || c.changes[0].epoch != c.epoch.number {
+func (c *changes) change() *Change {
+	if len(c.list) == 0 || !c.exchange.isOpen(c.list[0].epoch) {
 		return nil
 	}
-	return c.changes[0]
+	return c.list[0]
 }
 
-// changeDeadline returns when advanceChange has something to do without any other input.
-func (c *Core) changeDeadline() (deadline int64, ok bool) {
-	if h := c.change(); h != nil && h.step <= claiming && c.now < h.deadline {
-		return h.deadline, true
+// deadline returns when advance has something to do without any other input.
+func (c *changes) deadline() int64 {
+	if h := c.change(); h != nil && h.step <= claiming && c.env.now < h.deadline {
+		return h.deadline
 	}
-	return 0, false
+	return never
 }
 
-// advanceChange does the next step of the first change.
-func (c *Core) advanceChange() {
-	t := &c.epoch.turns
-	if len(c.changes) == 0 && !t.claimed || c.phase != open || !c.epoch.follows {
+// advance does the next step of the first change.
+func (c *changes) advance() {
+	t := &c.turns
+	if len(c.list) == 0 && !t.claimed || c.exchange.phase != open || !c.epoch.follows {
 		return
 	}
 	h := c.change()
-	if h != nil && h.step == committing && c.Committed >= h.index {
-		h.Done, h, c.changes = true, nil, c.changes[1:]
+	if h != nil && h.step == committing && c.ledger.Committed >= h.index {
+		h.Done, h, c.list = true, nil, c.list[1:]
 	}
-	if h == nil && len(c.changes) > 0 {
+	if h == nil && len(c.list) > 0 {
 		// An old Durable does not prove that a replica still runs, so there must be a new entry to report.
-		h = c.changes[0]
-		h.step, h.epoch, h.index, h.deadline = probing, c.epoch.number, c.epoch.next, c.now+changeTimeouts*c.StallTimeout
-		c.Submit(c.now, make(Batch, BatchOverhead))
+		h = c.list[0]
+		h.step, h.epoch, h.index, h.deadline = probing, c.exchange.number, c.epoch.next, c.env.now+changeTimeouts*c.env.StallTimeout
+		c.requests.submit(Commands, 0, 0, nil, note{})
 	}
 	switch {
-	case t.claimed && !t.released && len(t.queue) > 0 && t.queue[0] == c.Self:
+	case t.claimed && !t.released && len(t.queue) > 0 && t.queue[0] == c.env.Self:
 		if h != nil && h.step == claiming { // otherwise the change was canceled
 			c.sendChange(h)
 		}
 		t.released = true
-		c.send(turnMessage, 0, &turn{c.epoch.number, true})
+		c.out.send(turnMessage, 0, &turn{c.exchange.number, true})
 	case h == nil:
 	case h.step == probing && !t.claimed:
-		if _, err := c.changed(h); !errors.Is(err, ErrNotReady) || c.now >= h.deadline {
-			t.claimed, h.step, h.deadline = true, claiming, c.now+changeTimeouts*c.StallTimeout
-			c.send(turnMessage, 0, &turn{c.epoch.number, false})
+		if _, err := c.changed(h); !errors.Is(err, ErrNotReady) || c.env.now >= h.deadline {
+			t.claimed, h.step, h.deadline = true, claiming, c.env.now+changeTimeouts*c.env.StallTimeout
+			c.out.send(turnMessage, 0, &turn{c.exchange.number, false})
 		}
-	case h.step <= claiming && c.now >= h.deadline: // a replica has ended in its turn; the next epoch has an empty queue
-		h.deadline = c.now + changeTimeouts*c.StallTimeout
-		c.call()
+	case h.step <= claiming && c.env.now >= h.deadline: // a replica has ended in its turn; the next epoch has an empty queue
+		h.deadline = c.env.now + changeTimeouts*c.env.StallTimeout
+		c.exchange.call()
 	}
 }
 
 // sendChange sends the entry for a change, or refuses it. It must be this replica's turn.
-func (c *Core) sendChange(h *Change) {
+func (c *changes) sendChange(h *Change) {
 	var ids []uint32
 	h.step = releasing
-	if ids, h.Err = c.changed(h); h.Err == nil && !slices.Equal(ids, c.log.voters()) {
+	if ids, h.Err = c.changed(h); h.Err == nil && !slices.Equal(ids, c.ledger.log.voters()) {
 		h.sent = true
-		c.sendVoters(ids)
+		c.requests.send(Voters, appendIDs(nil, ids))
 	}
 }
 
 // changed returns the last set of voters in the log with a change applied, or why the change is refused.
-func (c *Core) changed(h *Change) ([]uint32, error) {
-	old := c.log.voters()
+func (c *changes) changed(h *Change) ([]uint32, error) {
+	old := c.ledger.log.voters()
 	for _, id := range h.remove {
 		if !slices.Contains(old, id) && !h.sent {
 			return nil, fmt.Errorf("processor %d does not vote; the voters are %s", id, list(old))
@@ -138,14 +152,14 @@ func (c *Core) changed(h *Change) ([]uint32, error) {
 	if err != nil || slices.Equal(ids, old) {
 		return ids, err
 	}
-	behind := slices.DeleteFunc(slices.Clone(ids), func(id uint32) bool { return c.accepted(id) >= h.index })
+	behind := slices.DeleteFunc(slices.Clone(ids), func(id uint32) bool { return c.epoch.accepted(id) >= h.index })
 	for _, id := range behind {
 		if !slices.Contains(old, id) {
 			return nil, fmt.Errorf("%w: processor %d runs no replica that has caught up; check the ID, or start the replica and wait until it is ready", ErrNotReady, id)
 		}
 	}
 	for _, id := range ids {
-		if v := c.progress.Version; !slices.Contains(old, id) && c.offer(id).Max < v {
+		if v := c.ledger.progress.Version; !slices.Contains(old, id) && c.offers.offer(id).Max < v {
 			return nil, fmt.Errorf("%w: the replica on processor %d does not offer version %d of the service; upgrade its program", ErrNotReady, id, v)
 		}
 	}
@@ -156,11 +170,11 @@ func (c *Core) changed(h *Change) ([]uint32, error) {
 }
 
 // onTurn takes a Claim or a Release.
-func (c *Core) onTurn(from uint32, m turn) {
-	if c.phase != open || m.epoch != c.epoch.number {
+func (c *changes) onTurn(from uint32, m turn) {
+	if !c.exchange.isOpen(m.epoch) {
 		return
 	}
-	t := &c.epoch.turns
+	t := &c.turns
 	if !m.release {
 		if !slices.Contains(t.queue, from) {
 			t.queue = append(t.queue, from)
@@ -168,11 +182,21 @@ func (c *Core) onTurn(from uint32, m turn) {
 		return
 	}
 	t.queue = slices.DeleteFunc(t.queue, func(id uint32) bool { return id == from })
-	if from != c.Self {
+	if from != c.env.Self {
 		return
 	}
 	t.claimed, t.released = false, false
 	if h := c.change(); h != nil && h.step == releasing {
 		h.step, h.index = committing, c.epoch.next-1
 	}
+}
+
+// set sends a set of voters out of turn.
+func (c *changes) set(ids []uint32) error {
+	missing := slices.DeleteFunc(slices.Clone(ids), func(id uint32) bool { return c.epoch.accepted(id) >= c.epoch.opening })
+	if 2*len(missing) >= len(ids) {
+		return fmt.Errorf("%w: processors %v have not caught up, and a majority of the new voters must have", ErrNotReady, missing)
+	}
+	c.requests.send(Voters, appendIDs(nil, ids))
+	return nil
 }

@@ -8,9 +8,9 @@ import (
 // newWithThreeSources returns the Core of replica 1, which lacks the log that the replicas 2 to 4 have.
 func newWithThreeSources() *Core {
 	c := New(1, Config{Self: 1, Life: 1, Founders: []uint32{1, 2, 3, 4}})
-	c.members, c.phase, c.epoch.number = []uint32{1, 2, 3, 4}, open, 5
+	c.members, c.exchange.phase, c.exchange.number = []uint32{1, 2, 3, 4}, open, 5
 	for id := uint32(2); id <= 4; id++ {
-		c.peers[id] = &peer{durable: position{5, 1000}}
+		c.epoch.onDurable(id, 0, position{5, 1000})
 	}
 	return c
 }
@@ -18,7 +18,7 @@ func newWithThreeSources() *Core {
 // beginSnapshot delivers the first byte of the snapshot of a replica.
 func (c *Core) beginSnapshot(from uint32) SnapshotInfo {
 	s := SnapshotInfo{Index: 900 + uint64(from), Epoch: 4, Voters: c.Founders, Bytes: 10, Sum: uint64(from)}
-	c.onPart(from, part{epoch: 5, snapshot: s, last: true}, []byte("x"))
+	c.epoch.onPart(from, part{epoch: 5, snapshot: s, last: true}, []byte("x"))
 	return s
 }
 
@@ -28,7 +28,7 @@ func TestSourceAfterDamage(t *testing.T) {
 	var asked []uint32
 	now := int64(1)
 	for range 6 {
-		id := c.source()
+		id := c.epoch.source()
 		asked = append(asked, id)
 		c.PartsStored(now, c.beginSnapshot(id), 0)
 		now += c.StallTimeout
@@ -47,17 +47,17 @@ func TestSourceAfterSilence(t *testing.T) {
 	c := newWithThreeSources()
 	now, seen := int64(1), map[uint32]bool{}
 	for range 3 {
-		id := c.source()
+		id := c.epoch.source()
 		if seen[id] {
 			t.Fatalf("replica %d is asked again, after %v", id, seen)
 		}
 		seen[id] = true
 		c.PartsStored(now, c.beginSnapshot(id), 1)
 		for try := range 2 {
-			if next := c.source(); next != id {
+			if next := c.epoch.source(); next != id {
 				t.Fatalf("replica %d is asked at try %d, and the snapshot of %d arrives", next, try, id)
 			}
-			c.fetch.waits, c.fetch.since = true, now
+			c.epoch.fetch.waits, c.epoch.fetch.since = true, now
 			now += c.StallTimeout / 2
 			c.Tick(now)
 		}
@@ -65,14 +65,14 @@ func TestSourceAfterSilence(t *testing.T) {
 }
 
 func TestSnapshotAtTheFenceIsNotSent(t *testing.T) {
-	for epoch, want := range map[uint64]bool{3: true, 4: false} {
+	for epoch, needed := range map[uint64]bool{3: true, 4: false} {
 		c := newWithThreeSources()
-		c.log.restart(SnapshotInfo{Index: 5, Epoch: 3, Voters: c.Founders, Bytes: 10})
-		c.log.append(Entry{Epoch: epoch, Kind: Commands})
-		c.epoch.adopted, c.progress.Switched, c.messages = true, 6, nil
-		c.peers[2].want.epoch, c.peers[2].want.ends = 5, []position{{}}
-		if need := c.answerPeers(); need != want || need == (len(c.messages) > 0) {
-			t.Errorf("with a Switch in epoch %d, a new snapshot is needed: %v; %d parts are sent", epoch, need, len(c.messages))
+		c.ledger.log.restart(SnapshotInfo{Index: 5, Epoch: 3, Voters: c.Founders, Bytes: 10})
+		c.ledger.log.append(Entry{Epoch: epoch, Kind: Commands})
+		c.epoch.adopted, c.ledger.progress.Switched, c.out.messages = true, 6, nil
+		c.supplier.onWant(2, want{epoch: 5, ends: []position{{}}})
+		if need := c.supplier.answerPeers(); need != needed || need == (len(c.out.messages) > 0) {
+			t.Errorf("with a Switch in epoch %d, a new snapshot is needed: %v; %d parts are sent", epoch, need, len(c.out.messages))
 		}
 	}
 }

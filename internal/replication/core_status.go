@@ -38,28 +38,60 @@ type ReplicaStatus struct {
 	Durable uint64 // last log index that the replica has reported as being on its disk in this epoch; 0 = unknown
 }
 
+// Head returns the present Head. The copy on disk may lag, or have a higher Promised.
+func (c *Core) Head() Head { return c.ledger.Head }
+
 // Ready reports whether an epoch is open, so that what is submitted now is sent now, and whether this replica may answer.
-func (c *Core) Ready() bool { return c.phase == open && c.trust.given && !c.holds() }
+func (c *Core) Ready() bool {
+	return c.exchange.phase == open && c.comparison.trusted && !c.offers.holds()
+}
 
 // Follows reports whether this replica has all entries that were ordered in the open epoch.
-func (c *Core) Follows() bool { return c.phase == open && c.epoch.follows }
+func (c *Core) Follows() bool { return c.exchange.phase == open && c.epoch.follows }
+
+// Comparing reports whether an epoch is open and this replica only has to compare its state before it answers.
+func (c *Core) Comparing() bool {
+	return c.exchange.phase == open && !c.comparison.trusted && len(c.comparison.differing()) == 0
+}
+
+// VotersAre reports whether these voters are in force, and no change is under way. It is false as long as this replica may have
+// missed a change: until an entry of the present epoch is committed.
+func (c *Core) VotersAre(ids []uint32) bool {
+	return c.exchange.phase == open && c.epoch.follows && c.ledger.Committed >= c.epoch.opening && len(c.ledger.log.sets) == 1 && slices.Equal(c.ledger.voters(), ids)
+}
+
+// Votes reports whether this replica is one of the voters in force.
+func (c *Core) Votes() bool { return slices.Contains(c.ledger.voters(), c.Self) }
+
+// Receiving reports whether this replica wants more parts of a snapshot.
+func (c *Core) Receiving() bool { return c.epoch.fetch.coming.Index != 0 }
+
+// SnapshotInUse reports whether another replica has asked for a part of the present snapshot in the last five
+// seconds. It has to begin again if there is a new one.
+func (c *Core) SnapshotInUse(now int64) bool { return c.supplier.snapshotInUse(now) }
+
+// CommittedLog returns the snapshot and the committed entries after it. With Config.Memory, a snapshot with 0 bytes does not exist.
+func (c *Core) CommittedLog() Stored {
+	s := c.ledger.log.snapshot
+	return Stored{Head: c.ledger.Head, Snapshot: s, Log: c.ledger.log.from(s.Index)[:c.ledger.Committed-s.Index]}
+}
 
 // Status returns what an operator wants to know.
 func (c *Core) Status() Status {
 	s := Status{
-		Committed: c.Committed, Last: c.log.last().index, OnDisk: c.disk.tail.index, Snapshot: c.log.snapshot.Index,
-		Voters: slices.Clone(c.log.sets[0].ids), Problem: c.problem(), Dropped: c.dropped, State: c.states.last(),
-		ReceivedBytes: c.fetch.arrived, SnapshotBytes: c.fetch.coming.Bytes,
-		Progress: c.progress, HeldBackBy: c.holdingBack(), WrongClocks: c.wrongClocks(),
+		Committed: c.ledger.Committed, Last: c.ledger.log.last().index, OnDisk: c.ledger.disk.tail.index, Snapshot: c.ledger.log.snapshot.Index,
+		Voters: slices.Clone(c.ledger.voters()), Problem: c.problem(), Dropped: c.dropped, State: c.comparison.states.last(),
+		ReceivedBytes: c.epoch.fetch.arrived, SnapshotBytes: c.epoch.fetch.coming.Bytes,
+		Progress: c.ledger.progress, HeldBackBy: c.offers.holdingBack(), WrongClocks: c.clocks.wrongClocks(),
 	}
-	if c.phase == open {
-		s.Epoch, s.Ordered = c.epoch.number, c.epoch.next-1
+	if c.exchange.phase == open {
+		s.Epoch, s.Ordered = c.exchange.number, c.epoch.next-1
 		s.CatchingUp = !c.epoch.follows
 	}
 	ids := slices.Concat(c.members, s.Voters)
 	slices.Sort(ids)
 	for _, id := range slices.Compact(ids) {
-		s.Replicas = append(s.Replicas, ReplicaStatus{id, slices.Contains(s.Voters, id), slices.Contains(c.members, id), c.accepted(id)})
+		s.Replicas = append(s.Replicas, ReplicaStatus{id, slices.Contains(s.Voters, id), slices.Contains(c.members, id), c.epoch.accepted(id)})
 	}
 	return s
 }
@@ -67,8 +99,8 @@ func (c *Core) Status() Status {
 // problem says in words why nothing can be committed, or returns "".
 func (c *Core) problem() string {
 	text := c.lack()
-	if c.other != 0 && c.failed == nil {
-		text += fmt.Sprintf("; another history of the service, or another service with its name, runs on processor %d", c.other)
+	if c.exchange.other != 0 && c.out.failed == nil {
+		text += fmt.Sprintf("; another history of the service, or another service with its name, runs on processor %d", c.exchange.other)
 	}
 	return text
 }
@@ -77,31 +109,31 @@ func (c *Core) problem() string {
 func (c *Core) lack() string {
 	x := &c.exchange
 	switch {
-	case c.failed != nil:
-		return c.failed.Error()
+	case c.out.failed != nil:
+		return c.out.failed.Error()
 	case len(c.members) == 0:
 		return "the processor is in no configuration yet"
-	case c.phase == awaitingCall:
+	case c.exchange.phase == awaitingCall:
 		return "the replica has just started, and waits for the others"
-	case c.phase == promising:
-		return c.absent(x.sets, "have not written to disk yet that they begin a new epoch", func(id uint32) bool { return slices.Contains(x.promised, id) })
-	case c.phase == open:
-		s := c.absent(c.log.sets, "have not accepted the log of this epoch yet", func(id uint32) bool { return c.accepted(id) != 0 })
-		if s == "" && !c.trust.given {
-			return c.distrust()
+	case c.exchange.phase == promising:
+		return noMajority(x.sets, "have not written to disk yet that they begin a new epoch", func(id uint32) bool { return slices.Contains(x.promised, id) })
+	case c.exchange.phase == open:
+		s := noMajority(c.ledger.log.sets, "have not accepted the log of this epoch yet", func(id uint32) bool { return c.epoch.accepted(id) != 0 })
+		if s == "" && !c.comparison.trusted {
+			return c.comparison.distrust()
 		}
-		if s == "" && c.holds() {
-			return c.holdReason()
+		if s == "" && c.offers.holds() {
+			return c.offers.holdReason()
 		}
 		return s
 	case x.foundersErr != nil:
 		return x.foundersErr.Error()
 	}
-	sets := x.voters(c)
-	if s := c.absent(sets, "are not in the configuration", func(id uint32) bool { return slices.Contains(c.members, id) }); s != "" {
+	sets := x.voters()
+	if s := noMajority(sets, "are not in the configuration", func(id uint32) bool { return slices.Contains(c.members, id) }); s != "" {
 		return s
 	}
-	if s := c.absent(sets, "run no replica, or it does not answer", func(id uint32) bool { return x.state(id) != nil }); s != "" {
+	if s := noMajority(sets, "run no replica, or it does not answer", func(id uint32) bool { return x.state(id) != nil }); s != "" {
 		return s
 	}
 	if x.base.last.index == 0 {
@@ -111,7 +143,7 @@ func (c *Core) lack() string {
 	// Override discards data, so it is suggested only if the voters that have not answered could not help either.
 	mayCount := func(id uint32) bool { return x.state(id) == nil || x.state(id).Counts }
 	why := "have lost what they had on disk or in memory; if their directories are gone for good, see 'stampede replica override'"
-	if s := c.absent(sets, why, mayCount); s != "" {
+	if s := noMajority(sets, why, mayCount); s != "" {
 		return s
 	}
 	for _, s := range sets {
@@ -129,8 +161,8 @@ func list(ids []uint32) string {
 	return strings.Trim(strings.ReplaceAll(fmt.Sprint(ids), " ", ", "), "[]")
 }
 
-// absent names the voters that do not satisfy has, if these prevent a majority.
-func (c *Core) absent(sets []voterSet, why string, has func(id uint32) bool) string {
+// noMajority names the voters that do not satisfy has, if these prevent a majority.
+func noMajority(sets []voterSet, why string, has func(id uint32) bool) string {
 	for _, s := range sets {
 		if majority([]voterSet{s}, has) {
 			continue
@@ -142,25 +174,4 @@ func (c *Core) absent(sets []voterSet, why string, has func(id uint32) bool) str
 		return fmt.Sprintf("no majority of the %d voters: %s %s", len(s.ids), list(lacking), why)
 	}
 	return ""
-}
-
-// Override returns a Write that restarts the service from the directory of one replica, with new voters. All
-// entries in its log become committed. Use it only if a majority of the voters is lost for good: entries that
-// only they had are lost. Replicas with the old lineage fail with ErrLineage when they meet the new one.
-// random is any random number.
-func Override(s *Stored, voters []uint32, random uint64) (Write, error) {
-	voters, err := CheckVoters(voters)
-	if err != nil {
-		return Write{}, err
-	}
-	epoch, index, _ := s.End()
-	if index == 0 {
-		return Write{}, fmt.Errorf("there is no log in this directory: start the service with these voters instead")
-	}
-	epoch = max(epoch, s.Promised) + 1
-	return Write{
-		Head:    Head{Lineage: newLineage(generation(s.Lineage)+1, random, s.Lineage), Promised: epoch, Counts: true, Committed: index + 1},
-		First:   index + 1,
-		Entries: []Entry{{epoch, Voters, appendIDs(nil, voters)}},
-	}, nil
 }

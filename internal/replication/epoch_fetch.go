@@ -1,0 +1,223 @@
+package replication
+
+import (
+	"bytes"
+	"slices"
+)
+
+// fetch is the state of a replica that lacks entries of the epoch. The replica requests them from a peer that has adopted the epoch,
+// and requests more after each answer. If the peer no longer has the entries in memory, it sends its snapshot.
+type fetch struct {
+	waits bool  // whether the next request for missing data (a Want) is held back: until the last is answered, or after a damaged snapshot
+	since int64 // time (ns) of the last request for missing data (a Want), reply or damaged snapshot; the timeout counts from here
+	tries int   // number of consecutive unanswered requests for missing data (Wants), which selects the replica to ask next
+
+	coming   SnapshotInfo // snapshot whose parts are arriving from another replica; its Index is 0 if there is none
+	source   uint32       // processor ID of the replica that sends, or has sent, the latest incoming snapshot; 0 = none yet
+	damaged  []uint32     // processor IDs of the replicas whose snapshots arrived damaged or stopped arriving; others are asked first
+	arrived  int64        // number of bytes of the incoming snapshot that have arrived
+	stored   int64        // number of bytes of the incoming snapshot that the application has stored
+	received SnapshotInfo // snapshot that has arrived completely, but is not installed yet; its Index is 0 if there is none
+}
+
+// storing reports whether the application has to store parts of a snapshot before more can come.
+func (f *fetch) storing() bool {
+	return f.coming.Index != 0 && (f.stored < f.arrived || f.arrived == f.coming.Bytes)
+}
+
+func (f *fetch) end() { f.waits, f.coming, f.damaged = false, SnapshotInfo{}, nil }
+
+// silent handles the timeout of a Want. While a snapshot arrives, its source is asked twice before it is given up: any other replica would
+// send its own snapshot, from the beginning.
+func (f *fetch) silent() {
+	f.waits = false
+	f.tries++
+	if f.coming.Index != 0 && f.tries == 2 {
+		f.damaged = append(f.damaged, f.source)
+	}
+}
+
+func (s *SnapshotInfo) same(t *SnapshotInfo) bool {
+	return s.Index == t.Index && s.Sum == t.Sum && s.Bytes == t.Bytes
+}
+
+// want asks for what this replica lacks to follow the epoch.
+func (e *epoch) want() {
+	f := &e.fetch
+	if e.exchange.phase != open || e.follows || f.waits || e.ledger.busy() {
+		return
+	}
+	if f.coming.Index <= e.ledger.Committed {
+		f.coming = SnapshotInfo{}
+	}
+	if f.storing() {
+		return
+	}
+	to := e.source()
+	if to == 0 {
+		return // somebody will say soon that it has adopted
+	}
+	m := want{epoch: e.exchange.number, snapshot: f.coming.Index, sum: f.coming.Sum, offset: uint64(f.arrived)}
+	if n := len(e.fetched); n > 0 {
+		m.ends = []position{{e.fetched[n-1].Epoch, e.reached()}}
+	} else if m.ends = e.ledger.log.endsFrom(e.ledger.Committed); e.located {
+		m.ends = m.ends[:1+slices.IndexFunc(m.ends, func(p position) bool { return p.index >= e.verified })]
+		m.ends[len(m.ends)-1].index = e.verified
+	}
+	f.waits, f.since = true, e.env.now
+	if f.tries < 2 {
+		e.stall.restart()
+	}
+	e.out.send(wantMessage, to, &m)
+}
+
+// source chooses whom to ask: the one whose snapshot arrives already, the owner of the base, which
+// adopts the epoch at once, and then those who have said that they have adopted it.
+func (e *epoch) source() uint32 {
+	var list []uint32
+	for _, id := range append([]uint32{e.fetch.source, e.exchange.base.from}, e.env.members...) {
+		adopted := id == e.exchange.base.from || e.accepted(id) != 0
+		if id != e.env.Self && adopted && slices.Contains(e.env.members, id) && !slices.Contains(list, id) {
+			list = append(list, id)
+		}
+	}
+	if len(list) == 0 {
+		return 0
+	}
+	damaged := func(id uint32) bool { return slices.Contains(e.fetch.damaged, id) }
+	if good := slices.DeleteFunc(slices.Clone(list), damaged); len(good) > 0 {
+		list = good
+	} else {
+		e.fetch.damaged = nil // all are asked again
+	}
+	tries := e.fetch.tries
+	if e.fetch.coming.Index != 0 {
+		tries /= 2
+	}
+	return list[tries%len(list)]
+}
+
+// deadline returns when the last Want times out.
+func (e *epoch) deadline() int64 {
+	if !e.fetch.waits {
+		return never
+	}
+	return e.fetch.since + e.env.StallTimeout/2
+}
+
+func (e *epoch) tick() {
+	if e.fetch.waits && e.env.now >= e.deadline() {
+		e.fetch.silent()
+	}
+}
+
+func (e *epoch) take(o *Output) { o.Parts = drain(o.Parts, &e.parts) }
+
+// heard notes an answer to the last Want.
+func (e *epoch) heard(last bool) {
+	f := &e.fetch
+	f.since, f.waits, f.tries = e.env.now, f.waits && !last, 0
+	e.stall.restart()
+}
+
+// onPiece takes entries of the epoch. Those that are committed go into the log at once, and stay there whatever
+// comes. The others wait until there is no gap.
+func (e *epoch) onPiece(m piece) {
+	if !e.exchange.isOpen(m.epoch) || e.follows {
+		return
+	}
+	if m.after.index <= e.ledger.Committed && e.ledger.log.contradicts(m.after) {
+		e.out.fail(e.ledger.forked(m.after.index))
+		return
+	}
+	if !e.located && m.after.index >= e.verified && e.ledger.log.has(m.after) {
+		e.verified, e.located = m.after.index, true
+	}
+	if m.after.index > e.reached() {
+		return
+	}
+	for i, entry := range m.entries {
+		if m.after.index+uint64(i) == e.reached() {
+			entry.Body = bytes.Clone(entry.Body)
+			e.fetched = append(e.fetched, entry)
+		}
+	}
+	e.heard(m.last)
+	e.keepCommitted(min(m.committed, e.reached()))
+	e.adopt()
+}
+
+// keepCommitted puts the entries of the epoch up to k, which are committed, into the log. The log loses its own
+// end only from the first entry on that differs: entries after k may be accepted here, and committed by that.
+func (e *epoch) keepCommitted(k uint64) {
+	for len(e.fetched) > 0 && e.ledger.log.has(position{e.fetched[0].Epoch, e.verified + 1}) {
+		e.verified++
+		e.fetched = e.fetched[1:]
+	}
+	if k > e.verified {
+		n := k - e.verified
+		e.ledger.replace(e.verified, e.fetched[:n], k, e.exchange.lineage, 0)
+		e.verified, e.fetched = k, e.fetched[n:]
+	} else if k > e.ledger.Committed {
+		e.ledger.commit(k)
+	}
+}
+
+// onPart takes the next part of a snapshot.
+func (e *epoch) onPart(from uint32, m part, data []byte) {
+	f := &e.fetch
+	if !e.exchange.isOpen(m.epoch) || e.follows || m.snapshot.Index <= e.ledger.Committed {
+		return
+	}
+	if !m.snapshot.same(&f.coming) && m.offset == 0 {
+		f.coming, f.source, f.arrived, f.stored = m.snapshot, from, 0, 0
+	}
+	n := int64(len(data))
+	if !m.snapshot.same(&f.coming) || int64(m.offset) != f.arrived || n == 0 || n > f.coming.Bytes-f.arrived {
+		return
+	}
+	e.parts = append(e.parts, Part{f.coming, f.arrived, len(data), bytes.Clone(data)})
+	f.arrived += n
+	e.heard(m.last)
+}
+
+func (e *epoch) partsStored(s SnapshotInfo, bytes int64) {
+	if f := &e.fetch; s.same(&f.coming) {
+		f.stored = bytes
+		if bytes == 0 {
+			f.damaged = append(f.damaged, f.source)
+			f.coming, f.arrived = SnapshotInfo{}, 0
+			f.waits, f.since = true, e.env.now
+		}
+		e.stall.restart()
+	}
+}
+
+func (e *epoch) received(s SnapshotInfo) {
+	if s.same(&e.fetch.coming) {
+		e.fetch.received, e.fetch.coming = s, SnapshotInfo{}
+	}
+}
+
+// install puts a received snapshot in the place of the log up to there. What it has is committed, so this is
+// possible whenever an epoch is open here that this replica has not adopted. Before that, its log may be the
+// base. It returns the snapshot's index if the state is to be restored from it, and otherwise 0.
+func (e *epoch) install() (restored uint64) {
+	s := e.fetch.received
+	if s.Index == 0 || e.exchange.phase != open || e.follows {
+		return 0
+	}
+	e.fetch.received = SnapshotInfo{}
+	if s.Index <= e.ledger.Committed {
+		return 0
+	}
+	if e.ledger.log.has(position{s.Epoch, s.Index}) { // the snapshot's entries have arrived in the meantime
+		e.ledger.commit(s.Index)
+	} else {
+		e.ledger.install(s, e.exchange.lineage)
+		restored = s.Index
+	}
+	e.verified, e.located, e.fetched = s.Index, false, nil
+	e.adopt()
+	return restored
+}

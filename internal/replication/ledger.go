@@ -1,0 +1,152 @@
+package replication
+
+import "fmt"
+
+// ledger is the replica's log and Head, and how far the disk and the application have followed them.
+type ledger struct {
+	env   *env
+	stall *stallTimer
+
+	Head              // the copy on disk may lag, or have a higher Promised
+	log      log      // as it will be after all pending writes
+	reserved uint64   // highest epoch that the replica can promise without another write
+	handed   uint64   // last index that was given to the application, as an entry or within a snapshot
+	applied  uint64   // last index that the application has applied
+	progress Progress // as of the entry applied
+	disk     disk
+	backlog  backlog
+	restore  SnapshotInfo // for the next Output
+	newSets  []voterSet   // sets of voters that have come into force since takeNewSets
+}
+
+// load begins with what is on disk.
+func (l *ledger) load(s *Stored) {
+	l.Head, l.log, l.handed = s.Head, newLog(l.env.Founders, s), s.Snapshot.Index
+	l.Committed = max(l.Committed, s.Snapshot.Index)
+	if l.Promised > 0 { // it need not be on disk: the next start promises more
+		l.Promised = max(l.Promised, l.env.Started)
+	}
+	l.backlog.counted = l.log.last().index
+	l.disk.tail = l.log.last()
+	if l.reserved = s.Promised; l.Counts {
+		l.disk.promised = l.reserved
+	}
+}
+
+// voters returns the voters in force at the last committed entry.
+func (l *ledger) voters() []uint32 { return l.log.sets[0].ids }
+
+// promise records a promise. The disk gets a greater number, so that the next epochs need not wait for it.
+func (l *ledger) promise(epoch, lineage uint64) {
+	known := l.Counts && epoch <= l.reserved
+	l.Promised, l.Counts, l.Lineage = epoch, true, lineage
+	if !known {
+		l.reserved = epoch + l.env.Ahead - 1
+		l.write(0)
+	}
+}
+
+func (l *ledger) append(entry Entry) {
+	l.log.append(entry)
+	l.write(l.log.last().index, entry)
+}
+
+// replace puts entries in the place of all after index, and commits up to committed, in one write. If the replica
+// adopts an epoch with that, adopted is its number.
+func (l *ledger) replace(index uint64, entries []Entry, committed, lineage, adopted uint64) {
+	l.log.cut(index)
+	l.log.append(entries...)
+	l.commit(committed)
+	if l.Lineage = lineage; adopted != 0 {
+		l.Counts, l.Promised = true, max(l.Promised, adopted)
+	}
+	l.write(index+1, entries...)
+}
+
+// install puts the snapshot of another replica in the place of the whole log.
+func (l *ledger) install(s SnapshotInfo, lineage uint64) {
+	l.log.restart(s)
+	l.commit(s.Index)
+	l.Lineage, l.restore, l.handed = lineage, s, s.Index
+	l.disk.begin(Write{Snapshot: s})
+	l.write(s.Index + 1)
+}
+
+// commit notes that all entries up to n are committed.
+func (l *ledger) commit(n uint64) {
+	if n <= l.Committed {
+		return
+	}
+	for _, s := range l.log.sets {
+		if s.index > l.Committed && s.index <= n {
+			l.newSets = append(l.newSets, s)
+		}
+	}
+	l.Committed = n
+	l.log.commit(n)
+	l.stall.reset()
+}
+
+func (l *ledger) takeNewSets() []voterSet { return drain(nil, &l.newSets) }
+
+// write brings the present Head and the entries from index first on to disk, or only the Head if first is 0.
+func (l *ledger) write(first uint64, entries ...Entry) {
+	h := l.Head
+	h.Promised = max(l.Promised, l.reserved)
+	l.disk.write(h, first, entries, l.log.last())
+}
+
+// forgetWrites takes all writes as done if nothing is kept on disk.
+func (l *ledger) forgetWrites() {
+	if l.env.Memory {
+		l.disk.skip()
+	}
+}
+
+func (l *ledger) synced(writes uint64) { l.disk.done(writes) }
+func (l *ledger) stepped(p *Progress)  { l.progress = *p }
+
+func (l *ledger) setApplied(index uint64) {
+	l.applied = index
+	l.backlog.applied(index)
+}
+
+// backlogBytes is the length of the entries that wait only for the disk or the machine of this replica.
+func (l *ledger) backlogBytes() int { return l.disk.bytes + l.backlog.bytes }
+
+// busy reports whether this replica should not ask for more entries now.
+func (l *ledger) busy() bool { return l.backlogBytes() > l.env.BacklogBytes/2 }
+
+// take gives the writes and the committed entries to the application.
+func (l *ledger) take(o *Output) {
+	o.Writes = drain(o.Writes, &l.disk.writes)
+	o.Restore, l.restore = l.restore, SnapshotInfo{}
+	if l.handed == l.Committed {
+		return
+	}
+	o.First = l.handed + 1
+	o.Committed = l.log.from(l.handed)[:l.Committed-l.handed]
+	l.handed = l.Committed
+	l.backlog.handOut(o.First, o.Committed)
+}
+
+func (l *ledger) compact(s SnapshotInfo) {
+	trail := l.env.TrailBytes
+	if s.Index == 1 { // so a new replica always gets a snapshot, which replaces whatever its machine has kept
+		trail = 0
+	}
+	if k := l.progress.Switched; k > l.log.start.index && k <= min(s.Index, l.handed) { // a new replica may lack the earlier versions
+		trail = min(trail, entriesBytes(l.log.from(k)[:min(s.Index, l.handed)-k]))
+	}
+	if s.Index >= l.log.snapshot.Index && s.Index <= l.handed {
+		l.log.compact(s, trail)
+	}
+}
+
+// forked returns the error for a replica whose committed entries are not all in the log of the epoch. That log has them unless replicas of a majority have lost
+// what they had on disk, and count nevertheless: their directories were put back from copies, or their disks have lied.
+func (l *ledger) forked(index uint64) error {
+	return fmt.Errorf("%w: the logs differ at entry %d or before, and %d are committed here. The directory of another replica was put back from a copy, "+
+		"or its disk has lost data. Keep this directory, which has answered commands that the others lack, and start with an empty one",
+		ErrForked, index, l.Committed)
+}

@@ -1,0 +1,122 @@
+package replication
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// offers holds the versions that the replicas offer, and proposes Switches.
+//
+// A replica whose program has versions above 0 sends a Hello when an epoch opens, and then at intervals. The Hellos decide
+// when the version changes, and what time it is:
+//
+//	all → all   Hello{epoch 4, versions 0 to 1, wall clock}
+//	1 → all     fence, Switch{version 1, epoch 4, voters 1 2 3}    the first voter, when it has all offers
+//	2 → all     Batch{commands, time}                              the time that a majority of the voters' clocks has reached
+//	3 → all     Batch{time}                                        any voter that sees the alarm due, if the log is idle
+type offers struct {
+	env      *env
+	out      *outbox
+	ledger   *ledger
+	exchange *exchange
+	clocks   *clocks
+	requests *requests
+
+	hellos   map[uint32]offer // the last one of each replica, including this one
+	sent     int64            // time of this replica's last Hello
+	proposed proposal         // the last Switch that this replica has submitted
+}
+
+const helloInterval = 200e6 // in ns
+
+// offer is what a replica has offered in an epoch. A new replica may get it before it knows the lineage of its service.
+type offer struct {
+	Versions
+	epoch, lineage uint64
+}
+
+// proposal identifies a Switch that this replica has submitted.
+type proposal struct {
+	version int
+	epoch   uint64
+	voters  uint64 // log index of the entry that set the voters for which the version change was proposed
+}
+
+func (o *offers) onHello(from uint32, lineage uint64, m hello) {
+	if last := o.hellos[from]; o.env.Versions.Max > 0 && (m.epoch >= last.epoch || lineage != last.lineage) {
+		o.hellos[from] = offer{m.Versions, m.epoch, lineage}
+		o.clocks.onHello(from, lineage, m.wall)
+	}
+}
+
+func (o *offers) forgetAbsent() { maps.DeleteFunc(o.hellos, absent[offer](o.env)) }
+
+// tellHello sends a Hello if one is due. An epoch must be open.
+func (o *offers) tellHello() {
+	if o.hellos[o.env.Self].epoch != o.exchange.number || o.env.now >= o.sent+helloInterval {
+		m := hello{o.exchange.number, o.env.Versions, o.env.Wall()}
+		o.sent, o.hellos[o.env.Self] = o.env.now, offer{m.Versions, m.epoch, o.out.lineage}
+		o.clocks.onHello(o.env.Self, o.out.lineage, m.wall)
+		o.out.send(helloMessage, 0, &m)
+	}
+}
+
+// propose submits a Switch if all replicas offer a higher version. Only the first voter does, which must be present like all voters.
+// The fence of a second one would follow the Switch, and an old program's snapshot at that fence would hide the Switch.
+func (o *offers) propose() {
+	if o.env.Versions.Max <= o.ledger.progress.Version || len(o.ledger.log.sets) > 1 || o.ledger.log.voters()[0] != o.env.Self {
+		return
+	}
+	common := o.env.Versions
+	for _, ids := range [][]uint32{o.ledger.log.voters(), o.exchange.participants} {
+		for _, id := range ids {
+			v := o.offer(id)
+			common = Versions{max(common.Min, v.Min), min(common.Max, v.Max)}
+		}
+	}
+	p := proposal{common.Max, o.exchange.number, o.ledger.log.sets[0].index}
+	if p.version <= o.ledger.progress.Version || common.Min > common.Max || p == o.proposed || o.clocks.estimate() == 0 {
+		return
+	}
+	o.proposed = p
+	if o.ledger.progress.Version == 0 { // a separate entry, so that the snapshot of a replica that ends here does not hide the Switch
+		o.requests.submitOnce(stopNumber, note{kind: fenceNote})
+	}
+	o.requests.submitOnce(0, note{kind: switchNote, version: p.version, epoch: p.epoch, voters: o.ledger.log.voters()})
+}
+
+// offer returns the versions that a replica has offered in this epoch. Without a Hello, that is version 0 alone.
+func (o *offers) offer(id uint32) Versions {
+	if h := o.hellos[id]; h.epoch == o.exchange.number && h.lineage == o.out.lineage {
+		return h.Versions
+	}
+	return Versions{}
+}
+
+// holdingBack returns the voters and the other replicas of this epoch that keep the service below this program's highest version.
+func (o *offers) holdingBack() []uint32 {
+	if o.exchange.phase != open || o.env.Versions.Max <= o.ledger.progress.Version {
+		return nil
+	}
+	ids := slices.Concat(o.ledger.log.voters(), o.exchange.participants)
+	slices.Sort(ids)
+	return slices.DeleteFunc(slices.Compact(ids), func(id uint32) bool { return o.offer(id).Max >= o.env.Versions.Max })
+}
+
+// holds reports whether callers must wait for the version or for the time.
+func (o *offers) holds() bool {
+	return o.ledger.progress.Version < o.env.Versions.Min || o.ledger.progress.Version > 0 && o.clocks.estimate() == 0
+}
+
+// holdReason explains holds.
+func (o *offers) holdReason() string {
+	if o.ledger.progress.Version >= o.env.Versions.Min {
+		return "a majority of the voters has not reported its clocks in the last second"
+	}
+	text := fmt.Sprintf("the service is at version %d, and this program needs version %d", o.ledger.progress.Version, o.env.Versions.Min)
+	if ids := o.holdingBack(); len(ids) > 0 {
+		text += fmt.Sprintf("; processors %s run no replica that offers version %d", list(ids), o.env.Versions.Max)
+	}
+	return text
+}

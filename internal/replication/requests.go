@@ -1,0 +1,116 @@
+package replication
+
+// requests holds the batches and the reads for which this replica's application waits.
+//
+// It sends the batches again in each new epoch until they are known to be committed, because replicas ignore commands
+// that arrive after a transitional event. Sessions applies each batch once.
+type requests struct {
+	env      *env
+	out      *outbox
+	stall    *stallTimer
+	ledger   *ledger
+	exchange *exchange
+	epoch    *epoch
+	clocks   *clocks
+
+	first   uint64 // serial number of the oldest batch in the list; all earlier batches are committed or dropped
+	batches []submitted
+	dropped []uint64 // serial numbers of the abandoned batches that were dropped since the last Core.Take
+	reads   reads
+}
+
+type submitted struct {
+	kind      EntryKind
+	body      Batch // encoded batch of commands; nil once the batch is committed or dropped
+	abandoned bool  // whether nobody waits for the batch's results, so that the batch is not resent in a later epoch
+}
+
+// submit submits b, which may be empty, with a note.
+func (r *requests) submit(kind EntryKind, client, number uint64, b Batch, n note) (serial uint64) {
+	if len(b) == 0 {
+		b = append(b, make([]byte, BatchOverhead)...)
+	}
+	if n.kind != timeNote || r.ledger.progress.Version > 0 {
+		n.time = r.clocks.estimate()
+		b = n.append(b)
+	}
+	if !r.waits() {
+		r.stall.restart()
+	}
+	h := batchHead{r.env.Self, r.env.Life, r.first + uint64(len(r.batches)), r.first, client, number}
+	h.put(b)
+	r.batches = append(r.batches, submitted{kind: kind, body: b})
+	if r.exchange.phase == open {
+		r.send(kind, b)
+	}
+	return h.serial
+}
+
+// submitOnce submits a batch without commands that is not resent in a later epoch.
+func (r *requests) submitOnce(number uint64, n note) {
+	r.abandon(r.submit(Commands, 0, number, nil, n))
+}
+
+func (r *requests) send(kind EntryKind, body []byte) {
+	r.out.send(commandMessage, 0, &command{r.exchange.number, kind}).Body = body
+}
+
+func (r *requests) abandon(serial uint64) {
+	if s := r.find(batchHead{origin: r.env.Self, life: r.env.Life, serial: serial}); s != nil {
+		s.abandoned = true
+	}
+}
+
+// submitAll sends all batches in a new epoch, and drops those that were abandoned.
+func (r *requests) submitAll() {
+	for i := range r.batches {
+		switch s := &r.batches[i]; {
+		case s.body == nil:
+		case s.abandoned:
+			s.body = nil
+			r.dropped = append(r.dropped, r.first+uint64(i))
+		default:
+			r.send(s.kind, s.body)
+		}
+	}
+	r.trim()
+}
+
+// trim forgets the first batches if nothing is left to do for them.
+func (r *requests) trim() {
+	for len(r.batches) > 0 && r.batches[0].body == nil {
+		r.batches = r.batches[1:]
+		r.first++
+	}
+}
+
+func (r *requests) find(h batchHead) *submitted {
+	if h.origin != r.env.Self || h.life != r.env.Life || h.serial < r.first || h.serial >= r.first+uint64(len(r.batches)) {
+		return nil
+	}
+	return &r.batches[h.serial-r.first]
+}
+
+// own returns the memory of a delivered batch of this replica, so that it need not be copied.
+func (r *requests) own(h batchHead) []byte {
+	if s := r.find(h); s != nil {
+		return s.body
+	}
+	return nil
+}
+
+// take reports the dropped batches, and forgets those in o.Committed, which the application is about to apply.
+func (r *requests) take(o *Output) {
+	o.Dropped = drain(o.Dropped, &r.dropped)
+	for i := range o.Committed {
+		if e := &o.Committed[i]; (e.Kind == Commands || e.Kind == NewClient) && len(e.Body) >= BatchOverhead {
+			if s := r.find(Batch(e.Body).head()); s != nil {
+				s.body = nil
+			}
+		}
+	}
+	r.trim()
+}
+
+// waits reports whether the application waits for anything.
+func (r *requests) waits() bool { return len(r.batches)+len(r.reads.new)+len(r.reads.asked) > 0 }
