@@ -3,12 +3,16 @@ package compat
 import (
 	"encoding/json"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"stampede/evs"
+	"stampede/internal/lab"
 	"stampede/internal/proof/testenv"
 )
 
@@ -39,16 +43,76 @@ func (r *release) testSecondLink(t *testing.T) {
 		replace(i)
 	}
 	for _, m := range members {
-		r.awaitLinks(t, m)
+		r.awaitLinks(t, m, 2)
 	}
 	before := r.configurations(t, members[0])
 	testenv.Must(t, l.StopSwitch(t.Context(), 1))
 	for _, m := range members {
-		output(t, "", r.older, "send", "--group", "news", "--guarantee", "safe", "--wait", "--timeout", "3m", "--socket", m.socket, "by link 2")
+		r.sendSafe(t, m)
 	}
 	if n := r.configurations(t, members[0]) - before; n > 0 {
 		t.Errorf("%d configurations after the first switch has failed", n)
 	}
+}
+
+// testMixedLinks runs released and present daemons in one cluster with two links, and stops each switch in turn.
+// All of them must change to the other link without a new configuration.
+func (r *release) testMixedLinks(t *testing.T) {
+	r.since(t, "0.3.0")
+	testenv.NeedRoot(t)
+	var all sync.WaitGroup
+	for _, settings := range []string{"multicast", "peers", "corosync.conf"} {
+		all.Go(func() { t.Run(settings, func(t *testing.T) { r.failEachLink(t, settings) }) })
+	}
+	all.Wait()
+}
+
+func (r *release) failEachLink(t *testing.T, settings string) {
+	l, err := lab.NewWithLinks(t.Context(), 4, 2)
+	testenv.Must(t, err)
+	t.Cleanup(func() { l.Close() })
+	dir := t.TempDir()
+	var addresses []string
+	conf := "totem {\nversion: 2\ncluster_name: mixed\ntoken: 20000\n}\nquorum {\nprovider: corosync_votequorum\n}\nnodelist {\n"
+	for i, h := range l.Hosts {
+		addresses = append(addresses, fmt.Sprintf("%v:5501,%v:5501", h.IPv4, h.Links[1].IPv4))
+		conf += fmt.Sprintf("node {\nnodeid: %d\nname: host%[1]d\nring0_addr: %v\nring1_addr: %v\n}\n", i+1, h.IPv4, h.Links[1].IPv4)
+	}
+	testenv.Must(t, os.WriteFile(filepath.Join(dir, "corosync.conf"), []byte(conf+"}\n"), 0o600))
+	var members []*member
+	for i, program := range []string{r.older, r.newer, r.older, r.newer} {
+		m := &member{socket: filepath.Join(dir, fmt.Sprint("socket", i+1))}
+		common := []string{"--config=", "--insecure", "--detect", "20s", "--bind", addresses[i]}
+		flags := map[string][]string{
+			"multicast":     slices.Concat(common, []string{"--multicast", "239.192.7.1:5500"}),
+			"peers":         slices.Concat(common, []string{"--peers", strings.Join(addresses, ",")}),
+			"corosync.conf": {"--corosync-conf", filepath.Join(dir, "corosync.conf")},
+		}[settings]
+		m.daemon = start(t, slices.Concat(l.Hosts[i].Launcher(), []string{program, "daemon", "--id", fmt.Sprint(i + 1), "--daemon-socket", m.socket}, flags)...)
+		members = append(members, m)
+	}
+	for _, m := range members {
+		r.wait(t, m, "--members", "4")
+	}
+	before := r.configurations(t, members[0])
+	for link := 1; link <= 2; link++ {
+		for _, m := range members {
+			r.awaitLinks(t, m, 3)
+		}
+		testenv.Must(t, l.StopSwitch(t.Context(), link))
+		for _, m := range members {
+			r.sendSafe(t, m)
+		}
+		testenv.Must(t, l.StartSwitch(t.Context(), link))
+	}
+	if n := r.configurations(t, members[0]) - before; n > 0 {
+		t.Errorf("%d configurations after a switch has failed", n)
+	}
+}
+
+// sendSafe waits until all members have a message of this one.
+func (r *release) sendSafe(t *testing.T, m *member) {
+	output(t, "", r.older, "send", "--group", "news", "--guarantee", "safe", "--wait", "--timeout", "3m", "--socket", m.socket, "by the other link")
 }
 
 // configurations returns the number of configurations that the daemon of a member has been in.
@@ -59,13 +123,13 @@ func (r *release) configurations(t *testing.T, m *member) int {
 	return strings.Count(m.daemon.await(t, fmt.Sprintf(`(?s)^(.*%s[^\n]*%d)`, line, present.Epoch)), line)
 }
 
-// awaitLinks waits until both links of a member work with both other members.
-func (r *release) awaitLinks(t *testing.T, m *member) {
+// awaitLinks waits until both links of a member work with a number of other members.
+func (r *release) awaitLinks(t *testing.T, m *member, others int) {
 	for end := time.Now().Add(3 * time.Minute); ; time.Sleep(50 * time.Millisecond) {
 		var all struct{ Links []evs.LinkState }
 		text := output(t, "", r.newer, "links", "--json", "--socket", m.socket)
 		testenv.Must(t, json.Unmarshal([]byte(text), &all))
-		if len(all.Links) == 2 && !slices.ContainsFunc(all.Links, func(k evs.LinkState) bool { return k.Trouble != "" || len(k.Members) != 2 }) {
+		if len(all.Links) == 2 && !slices.ContainsFunc(all.Links, func(k evs.LinkState) bool { return k.Trouble != "" || len(k.Members) != others }) {
 			return
 		}
 		if time.Now().After(end) {

@@ -63,6 +63,15 @@ type release struct {
 	next    *release // nil for the newest
 }
 
+// since skips a test if the release is older than the one that first had its subject.
+func (r *release) since(t *testing.T, first string) {
+	for later := r.next; later != nil; later = later.next {
+		if later.version == first {
+			t.Skip("new in " + first)
+		}
+	}
+}
+
 // TestRelease uses each released version together with the present one.
 func TestRelease(t *testing.T) {
 	testenv.Long(t)
@@ -89,6 +98,12 @@ func TestRelease(t *testing.T) {
 		"Python":          (*release).testPython,
 		"versions":        (*release).testVersions,
 		"stored data":     (*release).testData,
+
+		"released Python":      (*release).testReleasedPython,
+		"port":                 (*release).testPort,
+		"stored service":       (*release).testStoredService,
+		"Corosync's libraries": (*release).testCorosyncLibraries,
+		"mixed links":          (*release).testMixedLinks,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -102,8 +102,8 @@ func TestOnlyMoved(t *testing.T) {
 }
 
 // tested are the packages with tests that use exported names only. Not every release has all of them.
-var tested = []string{"./batch", "./evs", "./evs/engine", "./evs/evstest", "./evs/replica", "./examples/counter", "./examples/lock", "./fuzz",
-	"./order", "./perf", "./sock", "./wire"}
+var tested = []string{"./batch", "./evs", "./evs/engine", "./evs/evstest", "./evs/replica", "./evs/replica/client",
+	"./examples/counter", "./examples/exchange", "./examples/lock", "./examples/reminders", "./fuzz", "./order", "./perf", "./sock", "./wire"}
 
 // corrected are released tests that demand what was wrong or never promised, with the reason.
 var corrected = map[string]string{
