@@ -200,7 +200,7 @@ func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
 		return err
 	}
 	all := evs.GroupNamed(replication.GroupOfAll(o.Name))
-	r.server.longFrames = make(chan struct{}, maxLongFrames)
+	r.server.init()
 	r.sender.init(all)
 	r.callers.init()
 	r.longest = r.handle.MaxMessageBytes() - replication.MessageOverhead - replication.BatchOverhead - replication.CommandOverhead

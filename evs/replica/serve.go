@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -20,11 +21,20 @@ type Access struct {
 	Command func(command []byte) bool
 	// Topic reports whether the connection may receive the events of a topic. If it is nil, the connection cannot follow.
 	Topic func(topic uint64) bool
+	// Query answers a query of a client.Reader, which writes nothing to the log. It runs inside Replica.Read, so it
+	// may read the state, and should be short. The function that it returns writes the answer while further commands
+	// are applied. So Query must copy what that function needs and commands change in place, as Freezer.Freeze does;
+	// the query itself stays valid until then. An answer can have any length, and a query can be run more than once.
+	//
+	// Returning nil refuses the query, and so does an error of write, whose text the client gets. If Query is nil,
+	// the connection cannot query.
+	Query func(query []byte) (write func(io.Writer) error)
 	// Backup allows backups. They contain the whole state, and the secrets of all sessions.
 	Backup bool
 }
 
-// AllowAll lets a connection do everything. Give it to Serve only if all who can reach the port are trusted.
+// AllowAll lets a connection do everything but queries, which need a function of the program: see Access.Query. Give it
+// to Serve only if all who can reach the port are trusted.
 func AllowAll(net.Conn) Access {
 	return Access{Command: func([]byte) bool { return true }, Topic: func(uint64) bool { return true }, Backup: true}
 }
@@ -34,6 +44,9 @@ const (
 	sessionsPerSecond = 100
 	// maxLongFrames is how many connections at a time may hold a command of more than port.BufferBytes that is not submitted yet.
 	maxLongFrames = 16
+	// maxLongAnswers is how many answers of more than port.BufferBytes are sent at a time. Each may hold a copy of
+	// the state.
+	maxLongAnswers = 4
 )
 
 // server holds the limits and counters that all connections of a replica share.
@@ -41,15 +54,21 @@ type server struct {
 	connections atomic.Int64
 	refused     atomic.Uint64
 	longFrames  chan struct{} // semaphore that limits how many connections may buffer a long command; see maxLongFrames
+	longAnswers chan struct{} // semaphore; see maxLongAnswers
+	refusals    refusalLog
 
 	mu       sync.Mutex
 	second   time.Time // start of the present one-second window of the rate limit on new sessions
 	sessions int
 }
 
+func (s *server) init() {
+	s.longFrames, s.longAnswers = make(chan struct{}, maxLongFrames), make(chan struct{}, maxLongAnswers)
+}
+
 // Serve serves clients outside the cluster on l: see package client, and docs/port.md. For TLS, wrap the listener with tls.NewListener.
-// Serve calls allow once for each connection, after the handshake, so allow can examine the client's certificate. Commands and events need
-// a service at version 1 or later; backups do not.
+// Serve calls allow once for each connection, after the handshake, so allow can examine the client's certificate. All but backups need
+// a service at version 1 or later. Options.Logger gets the reason when a client is refused.
 //
 // Serve returns when ctx or the replica ends, or l fails, and the error says which. It closes l and the connections first. A replica may
 // serve several listeners.
@@ -82,7 +101,7 @@ func (r *Replica) Serve(ctx context.Context, l net.Listener, allow func(net.Conn
 	}
 }
 
-// Dial returns a connection to this replica within the program, which may do everything. It ignores the address. With Dial as its
+// Dial returns a connection to this replica within the program, with the Access of AllowAll. It ignores the address. With Dial as its
 // Options.Dial, package client keeps many commands in flight, and follows events, without a port.
 func (r *Replica) Dial(ctx context.Context, address string) (net.Conn, error) {
 	if err := ctx.Err(); err != nil {

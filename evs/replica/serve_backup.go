@@ -7,10 +7,10 @@ import (
 	"stampede/internal/replication/port"
 )
 
-// servingBackup is like Replica.serving, for a service at any version. A backup that has begun no longer needs a majority.
+// servingBackup is like Replica.serving, for a service at any version.
 func (c *connection) servingBackup() (history string, err error) {
 	s := c.r.Status()
-	if s.Problem != "" && !c.backingUp.Load() {
+	if s.Problem != "" {
 		return "", errors.New(s.Problem)
 	}
 	return s.History, nil
@@ -33,7 +33,7 @@ type dataWriter struct {
 }
 
 func (w *dataWriter) Write(b []byte) (int, error) {
-	w.c.backingUp.Store(true)
+	w.c.streaming.Store(true)
 	for part := range slices.Chunk(b, port.BufferBytes/2) {
 		w.frame = port.AppendData(w.frame[:0], part)
 		if err := w.c.write(w.frame); err != nil {

@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"stampede/internal/replication"
@@ -21,7 +22,7 @@ import (
 
 const (
 	heartbeatInterval = 50 * time.Millisecond
-	// stallTimeout is how long a client may take for its hello, and to send or read port.BufferBytes.
+	// stallTimeout is how long a client may take to send or read port.BufferBytes.
 	stallTimeout = 5 * time.Second
 	// lingerTime and lingerBytes limit how much input is discarded after an error frame.
 	lingerTime  = time.Second
@@ -40,7 +41,8 @@ type connection struct {
 	end     context.CancelCauseFunc
 	running sync.WaitGroup
 
-	backingUp atomic.Bool // whether the connection has begun to send a backup to the client
+	streaming atomic.Bool // whether a backup or a long answer is being sent, which no longer needs a majority
+	idle      atomic.Bool // whether the connection waits for a query; its client then reads no heartbeats
 	panicked  bool        // whether a panic of an access-control callback was already logged for this connection
 
 	// writing is the lock for writes and for the fields below. A mutex that is held while a write waits would stop the time of package synctest.
@@ -56,8 +58,8 @@ func (c *connection) serve(allow func(net.Conn) Access, overLimit bool) error {
 	case err != nil:
 		return err
 	case overLimit:
-		c.r.server.refused.Add(1)
-		return port.Errorf(port.Unavailable, "the replica has %d connections, which is its limit: use another replica, or fewer clients", maxConnections)
+		return c.refuse(port.Errorf(port.Unavailable,
+			"the replica has %d connections, which is its limit: use another replica, or fewer clients", maxConnections))
 	case h.Service != "" && h.Service != c.r.name:
 		return port.Errorf(port.Invalid, "this is the port of the service %q, not of %q: correct the address or the name", c.r.name, h.Service)
 	}
@@ -77,6 +79,7 @@ func (c *connection) serve(allow func(net.Conn) Access, overLimit bool) error {
 	if h.History != 0 && h.History != c.history {
 		return port.Errorf(port.Conflict, "the history is %s, not %016x, as after a restore or an override: drop what the client knows, and begin anew", history, h.History)
 	}
+	c.idle.Store(h.Purpose == port.Queries)
 	c.running.Go(func() { c.end(c.heartbeats(available)) })
 	switch h.Purpose {
 	case port.Commands:
@@ -89,13 +92,15 @@ func (c *connection) serve(allow func(net.Conn) Access, overLimit bool) error {
 		return c.welcome(port.Welcome{Last: last})
 	case port.Follow:
 		return c.follow(&h)
+	case port.Queries:
+		return c.queries()
 	}
 	return c.backup()
 }
 
 // hello completes the TLS handshake, if any, and reads the first frame.
 func (c *connection) hello() (port.Hello, error) {
-	c.conn.SetDeadline(time.Now().Add(stallTimeout))
+	c.conn.SetDeadline(time.Now().Add(port.HelloTimeout))
 	defer c.conn.SetDeadline(time.Time{})
 	f, err := c.frames.Read(port.MaxHello)
 	if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && plain.Conn != nil {
@@ -103,10 +108,13 @@ func (c *connection) hello() (port.Hello, error) {
 		return port.Hello{}, port.Errorf(port.Invalid, "this port needs TLS: turn it on in the client (Options.TLS, or --tls-ca)")
 	}
 	switch {
-	case errors.As(err, new(*port.Error)), errors.Is(err, os.ErrDeadlineExceeded):
+	case errors.As(err, new(*port.Error)):
 		return port.Hello{}, port.ErrNoHello
-	case err != nil && err != io.EOF: // a failed handshake; EOF is a probe of the port
-		c.r.server.refused.Add(1)
+	case errors.Is(err, os.ErrDeadlineExceeded): // the client may have been paused
+		return port.Hello{}, c.refuse(port.Errorf(port.Unavailable,
+			"no hello has arrived within %v: connect again, and see docs/port.md", port.HelloTimeout))
+	case err != nil && err != io.EOF && !errors.Is(err, syscall.ECONNRESET): // these two are probes of the port
+		c.refuse(fmt.Errorf("the handshake has failed: %w", err))
 		fallthrough
 	case err != nil:
 		c.broken = err
@@ -135,6 +143,8 @@ func (c *connection) checkAccess(h *port.Hello) error {
 		what = "send commands: see Access.Command"
 	case h.Purpose == port.Backup && !a.Backup:
 		what = "take a backup: see Access.Backup"
+	case h.Purpose == port.Queries && a.Query == nil:
+		what = "send queries: see Access.Query"
 	case h.Purpose != port.Follow:
 		return nil
 	case a.Topic == nil:
@@ -161,7 +171,10 @@ func (c *connection) heartbeats(available func() (string, error)) error {
 		case <-c.ctx.Done():
 			return nil
 		}
-		_, err := available()
+		var err error
+		if !c.streaming.Load() && !c.idle.Load() {
+			_, err = available()
+		}
 		if err != nil && failed {
 			return err
 		}
@@ -169,8 +182,10 @@ func (c *connection) heartbeats(available func() (string, error)) error {
 			continue
 		}
 		c.writing <- struct{}{}
-		b = port.AppendHeartbeat(b[:0], c.position.Event, c.position.Sum)
-		err = c.writeLocked(b)
+		if !c.idle.Load() {
+			b = port.AppendHeartbeat(b[:0], c.position.Event, c.position.Sum)
+			err = c.writeLocked(b)
+		}
 		<-c.writing
 		if err != nil {
 			return err
@@ -213,16 +228,16 @@ func (c *connection) report(cause error) {
 	stalled := errors.Is(cause, os.ErrDeadlineExceeded)
 	switch {
 	case errors.Is(cause, errNoVersions):
-		e = &port.Error{Code: port.Invalid, Text: "the service is at version 0, which has no sessions or events: give its replicas a Stepper and Options.MaxVersion"}
+		e = &port.Error{Code: port.Invalid, Text: "the service is at version 0, which has no sessions, events or queries: give its replicas a Stepper and Options.MaxVersion"}
 	case errors.Is(cause, ErrForgotten):
 		e = &port.Error{Code: port.Forgotten, Text: "the session was retired or evicted, or its secret is wrong: unanswered commands may have been applied; open a new session"}
 	case stalled:
-		e = &port.Error{Code: port.Unavailable, Text: fmt.Sprintf("a frame has stalled for %v: send each frame whole", stallTimeout)}
+		e = &port.Error{Code: port.Unavailable, Text: fmt.Sprintf("a frame has stalled for %v: send each frame whole, and keep reading", stallTimeout)}
 	case !ok:
 		e = &port.Error{Code: port.Unavailable, Text: cause.Error()}
 	}
 	if e.Code != port.Unavailable || stalled {
-		c.r.server.refused.Add(1)
+		c.refuse(e)
 	}
 	if cause != context.Canceled && c.write(e.Append(nil)) != nil {
 		return

@@ -22,33 +22,35 @@ func Backup(ctx context.Context, o Options, w io.Writer) error {
 		if err != nil {
 			return err
 		}
-		if again, err := conn.backup(ctx, w); !again || welcomes == maxWelcomes {
+		_, again, err := conn.copyData(ctx, w, port.TypeData)
+		if conn.close(); !again || welcomes == maxWelcomes {
 			return err
 		}
 	}
 }
 
-// backup copies a backup to w, and closes the connection. It reports whether to connect again, which is possible until the first byte.
-func (c *conn) backup(ctx context.Context, w io.Writer) (again bool, err error) {
-	defer c.close()
+// copyData copies the data frames of a backup or an answer to w, and returns the frame that ends them, which has
+// the type end and no data. After an error, it reports whether to connect again, which is possible until the first byte.
+func (c *conn) copyData(ctx context.Context, w io.Writer, end port.Type) (_ port.Frame, again bool, err error) {
 	c.frames.Reuse = true
 	for begun := false; ; {
 		f, err := c.frames.Read(port.MaxFrame)
 		if f.Type == port.TypeError {
 			err = f.Err()
 		}
-		switch {
+		switch code := codeOf(err); {
+		case code > port.Unavailable:
+			return f, false, fmt.Errorf("%w: %v", errorOfCode[code], err)
 		case err != nil:
-			again = !begun && ctx.Err() == nil && codeOf(err) <= port.Unavailable
-			return again, fmt.Errorf("client: the backup is incomplete, so begin another: %w", cmp.Or(ctx.Err(), err))
-		case f.Type != port.TypeData:
-		case len(f.Body()) == 0:
-			return false, nil
-		default:
+			again = !begun && ctx.Err() == nil
+			return f, again, fmt.Errorf("client: the answer is incomplete, so request it again: %w", cmp.Or(ctx.Err(), err))
+		case f.Type == port.TypeData && len(f.Body()) > 0:
 			begun = true
 			if _, err := w.Write(f.Body()); err != nil {
-				return false, err
+				return f, false, err
 			}
+		case f.Type == end:
+			return f, false, nil
 		}
 	}
 }

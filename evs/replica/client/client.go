@@ -1,7 +1,9 @@
 // Package client uses a replicated service from outside its cluster, through the ports that its replicas serve.
 //
-// A [Client] keeps thousands of commands in flight. The service applies each once and in order, also when the serving replica fails: the
-// Client then moves to another one. [Follow] receives the events that the service emits, without gaps or duplicates.
+// A [Client] sends commands: [Client.Call] waits for the result, and [Client.Send] keeps thousands in flight. The
+// service applies each once and in order, also when the serving replica fails: the Client then moves to another one.
+// A [Reader] queries the state without a command. [Follow] receives the events that the service emits, without gaps or
+// duplicates.
 //
 // The package needs neither the cluster's key nor package evs. docs/port.md specifies the protocol.
 package client
@@ -12,11 +14,12 @@ import (
 	"fmt"
 	"iter"
 	"sync"
+	"time"
 
 	"stampede/internal/replication/port"
 )
 
-// Window is the most commands of a Client whose results were not yet taken from Results.
+// Window is the most commands of a Client whose results have not arrived, or were not yet taken from Results.
 const Window = port.Window
 
 const (
@@ -25,6 +28,8 @@ const (
 	// Without further commands, results are acknowledged after ackBytes of them, or after ackHeartbeats, which is a second.
 	ackBytes      = 1 << 20
 	ackHeartbeats = 20
+	// closeTimeout is how long Close waits for a connection that takes no more bytes.
+	closeTimeout = 100 * time.Millisecond
 )
 
 // Session identifies the commands of one Client. A program that stores it before sending can learn from Retire, after a crash, which
@@ -53,15 +58,23 @@ type Client struct {
 	stop    context.CancelFunc
 	running sync.WaitGroup
 
-	mu                    sync.Mutex
-	sent, received, taken uint64         // sequence numbers of the last command accepted by Send, result received, and result returned to the program
-	unanswered            bytes.Buffer   // encoded commands that have no result yet, kept to resend after a reconnect
-	written               int            // bytes of the unanswered commands that were already handed to the present connection
-	acked                 uint64         // sequence number of the last result that was acknowledged to the replica
-	unacked               int            // bytes of unacknowledged results, raised by heartbeats as time passes; reaching ackBytes forces an ack
-	results               [Window][]byte // results that the program has not taken yet, indexed by sequence number modulo Window
-	err                   error          // reason why the session has ended; nil while it is open
-	room, arrived, work   sync.Cond      // conditions that wake a blocked Send, a blocked Receive, and the writing goroutine
+	mu                  sync.Mutex
+	sent, received      uint64         // sequence numbers of the last command accepted, and of the last result received
+	queued, taken       uint64         // number of results that were put into the field results, and that Receive has returned
+	calls               []pendingCall  // unanswered commands of Call, oldest first
+	unanswered          bytes.Buffer   // encoded commands that have no result yet, kept to resend after a reconnect
+	written             int            // bytes of the unanswered commands that were already handed to the present connection
+	acked               uint64         // sequence number of the last result that was acknowledged to the replica
+	unacked             int            // bytes of unacknowledged results, raised by heartbeats as time passes; reaching ackBytes forces an ack
+	results             [Window]Result // ring of the results of Send that the program has not taken yet
+	err                 error          // reason why the session has ended; nil while it is open
+	room, arrived, work sync.Cond      // conditions that wake a blocked Send, a blocked Receive, and the writing goroutine
+}
+
+// pendingCall is a command whose result goes to a caller of Call.
+type pendingCall struct {
+	number uint64
+	result chan []byte // has room for the result, because the caller may have left; closed if the session ends
 }
 
 // Connect opens a session. It tries the addresses until one answers, the replicas refuse, or ctx ends. The Client outlives ctx.
@@ -77,8 +90,6 @@ func Connect(ctx context.Context, o Options) (*Client, error) {
 	c := &Client{dialer: d, welcome: conn.welcome}
 	c.room.L, c.arrived.L, c.work.L = &c.mu, &c.mu, &c.mu
 	ctx, c.stop = context.WithCancel(context.WithoutCancel(ctx))
-	conn.detach()
-	conn.detach = context.AfterFunc(ctx, func() { port.Close(conn.Conn) })
 	c.running.Go(func() { c.end(c.run(ctx, conn)) })
 	return c, nil
 }
@@ -88,26 +99,60 @@ func (c *Client) Session() Session {
 	return Session{formatHistory(c.welcome.History), c.welcome.Session.ID, c.welcome.Session.Secret}
 }
 
+// Call sends a command and waits for its result, which Receive and Results do not return. The calls of several
+// goroutines are in flight together. Call blocks like Send, and its command takes the next number.
+//
+// After an error other than ErrTooLarge, the command may have been applied. That of ctx leaves the session as it is, so
+// the command may also be applied later, but never after a later command of this Client.
+func (c *Client) Call(ctx context.Context, command []byte) ([]byte, error) {
+	result := make(chan []byte, 1)
+	if _, err := c.send(ctx, command, result); err != nil {
+		return nil, err
+	}
+	select {
+	case data, ok := <-result:
+		if !ok {
+			return nil, c.err // never changes once it is set
+		}
+		if len(data) < port.BufferBytes {
+			data = bytes.Clone(data) // a kept result must not keep the whole buffer in memory
+		}
+		return data, nil
+	case <-ctx.Done():
+		return nil, c.dialer.withProblem(ctx.Err())
+	}
+}
+
 // Send copies a command, and returns its number: 1, 2, 3, and so on. It does not wait for the network. It blocks while Window results
 // were not taken from Results, or 16 MiB of commands are unanswered. If it returns an error, the command is not sent and uses no number.
 func (c *Client) Send(ctx context.Context, command []byte) (number uint64, err error) {
+	return c.send(ctx, command, nil)
+}
+
+// send queues a command. Its result goes to the channel, or to Receive if that is nil.
+func (c *Client) send(ctx context.Context, command []byte, result chan []byte) (number uint64, err error) {
 	if uint64(len(command)) > uint64(c.welcome.MaxCommand) {
 		return 0, fmt.Errorf("%w: it has %d bytes, and can have %d; see Limits.MaxMessageBytes of the processors", ErrTooLarge, len(command), c.welcome.MaxCommand)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	err = c.wait(ctx, &c.room, func() bool { return c.err == nil && c.sent-c.taken < Window && c.unanswered.Len() < maxUnansweredBytes })
+	err = c.wait(ctx, &c.room, func() bool {
+		return c.err == nil && c.sent-c.received+c.queued-c.taken < Window && c.unanswered.Len() < maxUnansweredBytes
+	})
 	if err != nil {
 		return 0, err
 	}
 	c.sent++
+	if result != nil {
+		c.calls = append(c.calls, pendingCall{c.sent, result})
+	}
 	c.unanswered.Grow(4 + port.NumberedOverhead + len(command))
 	c.unanswered.Write(port.AppendNumbered(c.unanswered.AvailableBuffer(), port.TypeCommand, c.sent, command))
 	c.work.Signal()
 	return c.sent, nil
 }
 
-// Results returns the results in the order of their commands, and waits for further ones. Each result is returned once, so a loop may
+// Results returns the results of Send in the order of their commands, and waits for further ones. Each result is returned once, so a loop may
 // be left and begun again. Its body may call Send.
 //
 // An error is the last item. That of ctx leaves the session as it is. Any other has ended the session, and the commands without a
@@ -126,12 +171,12 @@ func (c *Client) Results(ctx context.Context) iter.Seq2[Result, error] {
 func (c *Client) Receive(ctx context.Context) (Result, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.wait(ctx, &c.arrived, func() bool { return c.taken < c.received }); err != nil {
+	if err := c.wait(ctx, &c.arrived, func() bool { return c.taken < c.queued }); err != nil {
 		return Result{}, err
 	}
+	result := c.results[c.taken%Window]
+	c.results[c.taken%Window] = Result{}
 	c.taken++
-	result := Result{c.taken, c.results[c.taken%Window]}
-	c.results[c.taken%Window] = nil
 	c.room.Broadcast()
 	return result, nil
 }
@@ -157,7 +202,8 @@ func (c *Client) wait(ctx context.Context, cond *sync.Cond, done func() bool) er
 	}
 }
 
-// Close ends the Client at once. Commands without a result may still be applied: Retire prevents that, and tells which were.
+// Close acknowledges the results that have arrived, so that the service frees them, and ends the Client without waiting
+// for the service. Commands without a result may still be applied: Retire prevents that, and tells which were.
 func (c *Client) Close() error {
 	c.end(ErrClosed)
 	c.running.Wait()
@@ -170,7 +216,12 @@ func (c *Client) end(err error) {
 	if c.err == nil {
 		c.err = err
 	}
+	for _, call := range c.calls {
+		close(call.result)
+	}
+	c.calls = nil
 	c.stop()
+	c.work.Signal()
 	c.room.Broadcast()
 	c.arrived.Broadcast()
 }
@@ -178,16 +229,7 @@ func (c *Client) end(err error) {
 // run uses one connection after another, and returns why the session has ended.
 func (c *Client) run(ctx context.Context, conn *conn) error {
 	for {
-		var writer sync.WaitGroup
-		closed := false
-		writer.Go(func() { c.write(conn, &closed) })
-		err := c.read(conn)
-		conn.close()
-		c.mu.Lock()
-		closed, c.written = true, 0
-		c.work.Signal()
-		c.mu.Unlock()
-		writer.Wait()
+		err := c.use(ctx, conn)
 		if code := codeOf(err); code > port.Unavailable {
 			return fmt.Errorf("%w: %v", errorOfCode[code], err)
 		}
@@ -198,12 +240,38 @@ func (c *Client) run(ctx context.Context, conn *conn) error {
 	}
 }
 
-// write sends acknowledgements and the unanswered commands, until a write fails or *closed, which c.mu guards, is set.
+// use writes to a connection and reads from it, until it fails or ctx ends. Then it closes the connection.
+func (c *Client) use(ctx context.Context, conn *conn) error {
+	closed, written := false, make(chan struct{})
+	go func() {
+		defer close(written)
+		c.write(conn, &closed)
+	}()
+	conn.detach()
+	conn.detach = context.AfterFunc(ctx, func() {
+		select {
+		case <-written: // with the last acknowledgement
+		case <-time.After(closeTimeout):
+		}
+		port.Close(conn.Conn)
+	})
+	err := c.read(conn)
+	conn.close()
+	c.mu.Lock()
+	closed, c.written = true, 0
+	c.work.Signal()
+	c.mu.Unlock()
+	<-written
+	return err
+}
+
+// write sends acknowledgements and the unanswered commands, until a write fails, the Client ends, or *closed, which c.mu
+// guards, is set.
 func (c *Client) write(conn *conn, closed *bool) {
 	var b []byte
-	for {
+	for last := false; !last; {
 		c.mu.Lock()
-		for !*closed && c.written == c.unanswered.Len() && c.unacked < ackBytes {
+		for !*closed && c.err == nil && c.written == c.unanswered.Len() && c.unacked < ackBytes {
 			c.work.Wait()
 		}
 		if *closed {
@@ -214,8 +282,10 @@ func (c *Client) write(conn *conn, closed *bool) {
 			c.acked, c.unacked = c.received, 0
 			b = port.AppendNumbered(b, port.TypeAck, c.acked, nil)
 		}
-		b = append(b, c.unanswered.Bytes()[c.written:]...)
-		c.written = c.unanswered.Len()
+		if last = c.err != nil; !last {
+			b = append(b, c.unanswered.Bytes()[c.written:]...)
+			c.written = c.unanswered.Len()
+		}
 		c.mu.Unlock()
 		if _, err := conn.Write(b); err != nil {
 			return // the reader fails too, after the frames that have arrived
@@ -262,10 +332,24 @@ func (c *Client) receive(frames *port.Reader) error {
 				return port.Errorf(port.Invalid, "the server sent result %d after %d, with %d commands sent", f.Number(), c.received, c.sent)
 			}
 			c.received++
-			c.results[c.received%Window] = f.Body()
+			c.deliver(Result{c.received, f.Body()})
 			c.written -= len(c.unanswered.Next(port.FrameBytes(c.unanswered.Bytes())))
 			c.unacked += len(f.Body())
 		}
+	}
+}
+
+// deliver gives a result to its Call, or queues it for Receive. The caller holds c.mu.
+func (c *Client) deliver(r Result) {
+	switch {
+	case c.err != nil: // closed
+	case len(c.calls) > 0 && c.calls[0].number == r.Number:
+		c.calls[0].result <- r.Data
+		c.calls[0] = pendingCall{}
+		c.calls = c.calls[1:]
+	default:
+		c.results[c.queued%Window] = r
+		c.queued++
 	}
 }
 

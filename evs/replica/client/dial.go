@@ -30,17 +30,21 @@ type Options struct {
 	// Timeout is how long a replica may be silent before the next one is tried. It also limits connecting, which takes up to three
 	// round trips. Replicas send a heartbeat every 50 ms, also during the first second in which their machine hangs. Default: 300 ms.
 	Timeout time.Duration
+	// Passed, if set, gets the position of Follow when that has passed events of other topics. A follower of a rare
+	// topic stores these positions like those of its events, so that it can resume after its last event was dropped.
+	// Follow calls it between the turns of its loop, on the same goroutine, up to 20 times a second.
+	Passed func(Position)
 }
 
 // Errors that a program can tell apart with errors.Is. The text of an error has the cause and the cure.
 var (
-	// ErrClosed means that the program has closed the Client.
+	// ErrClosed means that the program has closed the Client or Reader.
 	ErrClosed = errors.New("client: closed")
-	// ErrTooLarge means that a command is longer than the service allows. It was not sent, and the session continues.
-	ErrTooLarge = errors.New("client: the command is too long")
+	// ErrTooLarge means that a command or query is longer than the service allows. It was not sent, and the session continues.
+	ErrTooLarge = errors.New("client: the command or query is too long")
 	// ErrInvalid means that the options do not fit the service: its name, port or TLS settings differ, or it has no versions.
 	ErrInvalid = errors.New("client: cannot use the service")
-	// ErrDenied means that the replica refuses this client, a topic or a command. A refused command ends its session.
+	// ErrDenied means that the replica refuses this client, a topic, a query or a command. A refused command ends its session.
 	ErrDenied = errors.New("client: access denied")
 	// ErrConflict means that the service has another history, after a restore or an override, or other events up to the position.
 	ErrConflict = errors.New("client: the service has another history")
@@ -103,7 +107,7 @@ func (d *dialer) connect(ctx context.Context, hello port.Hello) (*conn, error) {
 			}
 			c, err := d.try(ctx, d.Addresses[i], &hello)
 			if err == nil {
-				d.welcomed = true
+				c.address, d.welcomed = i, true
 				d.problem.Store(nil)
 				return c, nil
 			}
@@ -120,8 +124,9 @@ func (d *dialer) connect(ctx context.Context, hello port.Hello) (*conn, error) {
 				d.problem.Store(new(strings.Join(reasons, "; ")))
 			}
 		}
-		// One wrong address must not end a working client while the other replicas restart.
-		if refusals == len(d.Addresses) || refusals > 0 && !unavailable && (!d.welcomed || worst >= port.Conflict) {
+		// One wrong address must not end a working client while the other replicas restart. Nor may one replica that
+		// is down keep a client waiting whose certificate has expired.
+		if refusals > 0 && !unavailable && (!d.welcomed || worst >= port.Conflict || 2*refusals > len(d.Addresses)) {
 			return nil, fmt.Errorf("%w: %s", errorOfCode[worst], *d.problem.Load())
 		}
 	}
@@ -138,6 +143,7 @@ func (d *dialer) withProblem(err error) error {
 // conn is a connection to a replica.
 type conn struct {
 	net.Conn
+	address int // index in Options.Addresses
 	timeout time.Duration
 	frames  port.Reader
 	welcome port.Welcome
@@ -148,6 +154,11 @@ type conn struct {
 func (c *conn) Read(b []byte) (int, error) {
 	c.SetReadDeadline(time.Now().Add(c.timeout))
 	return c.Conn.Read(b)
+}
+
+// attach makes the connection end with ctx.
+func (c *conn) attach(ctx context.Context) {
+	c.detach = context.AfterFunc(ctx, func() { port.Close(c.Conn) })
 }
 
 func (c *conn) close() {
@@ -162,6 +173,7 @@ func (d *dialer) try(ctx context.Context, address string, hello *port.Hello) (*c
 	if err := dialing.Err(); err != nil {
 		return nil, err
 	}
+	began := time.Now()
 	nc, err := d.Dial(dialing, address)
 	if err != nil {
 		return nil, d.explain(err)
@@ -172,10 +184,15 @@ func (d *dialer) try(ctx context.Context, address string, hello *port.Hello) (*c
 		config.ServerName = cmp.Or(config.ServerName, host, address)
 		nc = tls.Client(nc, config)
 	}
-	c := &conn{Conn: nc, timeout: d.Timeout, detach: context.AfterFunc(ctx, func() { port.Close(nc) })}
+	c := &conn{Conn: nc, timeout: d.Timeout}
+	c.attach(ctx)
 	c.frames.In = c
 	if err := c.greet(hello); err != nil {
 		c.close()
+		if codeOf(err) == port.Invalid && time.Since(began) >= port.HelloTimeout {
+			// Replicas up to 0.3.0 call a late hello invalid.
+			err = port.Errorf(port.Unavailable, "%v", err)
+		}
 		return nil, d.explain(err)
 	}
 	return c, nil
@@ -203,6 +220,10 @@ func (c *conn) greet(hello *port.Hello) error {
 	}
 }
 
+// alertInternalError is the TLS alert of a server that fails by itself, for example to load its certificate. Other
+// alerts refuse the client.
+const alertInternalError = 80
+
 // explain adds the cure to an error of connecting, and marks the errors that another attempt would repeat.
 func (d *dialer) explain(err error) error {
 	op, _ := errors.AsType[*net.OpError](err)
@@ -210,8 +231,8 @@ func (d *dialer) explain(err error) error {
 	case errors.As(err, new(tls.RecordHeaderError)):
 		return port.Errorf(port.Invalid, "the port does not speak TLS: connect without TLS, or give Replica.Serve a TLS listener")
 	case errors.As(err, new(*tls.CertificateVerificationError)):
-		return port.Errorf(port.Invalid, "%v: check the trusted authorities and the server name", err)
-	case op != nil && op.Op == "remote error": // a TLS alert
+		return port.Errorf(port.Invalid, "%v: check the replica's certificate, the trusted authorities and the server name", err)
+	case op != nil && op.Op == "remote error" && op.Err.Error() != tls.AlertError(alertInternalError).Error():
 		return port.Errorf(port.Denied, "%v: check the client's certificate", err)
 	case errors.As(err, new(*net.AddrError)):
 		return port.Errorf(port.Invalid, "%v: write an address as host:port", err)

@@ -27,19 +27,21 @@ type Event struct {
 
 // Follow returns the events after a position that have one of the topics, and waits for further ones. No topics means all that this client
 // may see. Follow moves to another replica when one fails, without gaps or duplicates. An error is the last item.
+// Its Event has only the Position at which to resume, which can be later than that of the last event: see Options.Passed.
 //
-// The service never waits for a follower, and keeps only its latest events. After ErrForgotten, ask the machine by a command for its
-// state and Step.Emitted, and follow from Position{History: c.Session().History, Event: emitted}.
+// The service never waits for a follower, and keeps only its latest events. After ErrForgotten, query the state with a
+// Reader, and follow from the position of the answer.
 func Follow(ctx context.Context, o Options, after Position, topics ...uint64) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
-		if err := follow(ctx, o, after, topics, yield); err != nil {
-			yield(Event{}, err)
+		at := after
+		if err := follow(ctx, o, &at, topics, yield); err != nil {
+			yield(Event{Position: at}, err)
 		}
 	}
 }
 
-// follow returns nil when yield returns false.
-func follow(ctx context.Context, o Options, at Position, topics []uint64, yield func(Event, error) bool) error {
+// follow advances the position. It returns nil when yield returns false.
+func follow(ctx context.Context, o Options, at *Position, topics []uint64, yield func(Event, error) bool) error {
 	if len(topics) > port.MaxTopics {
 		return fmt.Errorf("%w: %d topics, and at most %d are possible: follow all topics instead", ErrInvalid, len(topics), port.MaxTopics)
 	}
@@ -57,14 +59,14 @@ func follow(ctx context.Context, o Options, at Position, topics []uint64, yield 
 			return err
 		}
 		history, at.History = conn.welcome.History, formatHistory(conn.welcome.History)
-		if again, err := conn.events(ctx, &at, yield); !again {
+		if again, err := conn.events(ctx, at, o.Passed, yield); !again {
 			return err
 		}
 	}
 }
 
 // events yields events and advances the position until the connection fails, and closes it. It reports whether to connect again.
-func (c *conn) events(ctx context.Context, at *Position, yield func(Event, error) bool) (again bool, err error) {
+func (c *conn) events(ctx context.Context, at *Position, passed func(Position), yield func(Event, error) bool) (again bool, err error) {
 	defer c.close()
 	for {
 		f, err := c.frames.Read(port.MaxFrame)
@@ -78,6 +80,9 @@ func (c *conn) events(ctx context.Context, at *Position, yield func(Event, error
 			at.Event, at.Sum = f.Number(), f.Sum()
 			if f.Type == port.TypeEvent && !yield(Event{*at, f.Topic(), f.Body()}, nil) {
 				return false, nil
+			}
+			if f.Type == port.TypeHeartbeat && passed != nil {
+				passed(*at)
 			}
 		}
 	}

@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"context"
 	"iter"
 	"strings"
 	"testing"
@@ -53,6 +54,35 @@ func TestQuietTopic(t *testing.T) {
 		expect("b2")
 		_, err := first(client.Follow(t.Context(), s.at("2"), client.Position{Event: 1}))
 		wantError(t, err, client.ErrForgotten, "KeepBytes")
+	})
+}
+
+// A follower of a rare topic restarts after its last event was dropped. It resumes at the position from Passed, or at
+// that of its last error.
+func TestFollowerOfARareTopicResumes(t *testing.T) {
+	simulate(t, 1, func(t *testing.T, s *service) {
+		s.options.KeepBytes = keepBytes
+		s.startAll()
+		s.do(1, "a1")
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		var passed []client.Position
+		var last client.Position
+		o := s.at("1")
+		o.Passed = func(at client.Position) { passed = append(passed, at) }
+		for e, err := range client.Follow(ctx, o, client.Position{}, 'a') {
+			if last = e.Position; err == nil {
+				s.overflow(1)
+			}
+		}
+		if n := len(passed); last.Event != 13 || n == 0 || n > 12 || passed[n-1] != last {
+			t.Fatalf("the follower has ended at %+v, and passed %+v", last, passed)
+		}
+		s.do(1, "a2")
+		followed(t, client.Follow(t.Context(), s.at("1"), last, 'a'))("a2")
+		if e, err := first(client.Follow(t.Context(), client.Options{}, last)); err == nil || e.Position != last {
+			t.Errorf("a follower that never connects ends at %+v: %v", e.Position, err)
+		}
 	})
 }
 

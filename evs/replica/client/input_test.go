@@ -29,26 +29,30 @@ func lastWords(conn net.Conn) (text string) {
 // Each input ends its own connection, with a reason, while a client goes on.
 func TestBadInput(t *testing.T) {
 	hello := string((&port.Hello{Purpose: port.Commands}).Append(nil))
+	queries := string((&port.Hello{Purpose: port.Queries}).Append(nil))
 	frame := func(t port.Type, number uint64) string { return string(port.AppendNumbered(nil, t, number, nil)) }
 	long := port.AppendNumbered(nil, port.TypeCommand, 1, make([]byte, 300_000))
 	inputs := []struct{ name, input, want string }{
-		{"nothing", "", "does not begin with a hello"},
-		{"half a hello", hello[:20], "does not begin with a hello"},
+		{"nothing", "", "no hello has arrived"},
+		{"half a hello", hello[:20], "no hello has arrived"},
 		{"HTTP", "GET / HTTP/1.1\r\n\r\n", "does not begin with a hello"},
 		{"zeros", strings.Repeat("\x00", 1<<20), "does not begin with a hello"},
 		{"no hello", frame(port.TypeCommand, 1), "does not begin with a hello"},
 		{"a later protocol", strings.Replace(hello, "STPR\x01", "STPR\x02", 1), "version 2"},
-		{"an unknown purpose", string((&port.Hello{Purpose: 5}).Append(nil)), "unknown purpose"},
+		{"an unknown purpose", string((&port.Hello{Purpose: 6}).Append(nil)), "unknown purpose"},
 		{"a new session with results", string((&port.Hello{Purpose: port.Commands, Number: 1}).Append(nil)), "number 0"},
 		{"two hellos", hello + hello, "expected command 1"},
 		{"a gap", hello + frame(port.TypeCommand, 2), "expected command 1"},
 		{"an early acknowledgement", hello + frame(port.TypeAck, 1), "expected command 1"},
 		{"a short frame", hello + "\x01\x00\x00\x00\x02", "too short"},
 		{"an endless frame", hello + "\xff\xff\xff\xff" + strings.Repeat("x", 1<<20), "length 4294967295"},
+		{"a command among queries", queries + frame(port.TypeCommand, 1), "expected a query"},
+		{"a long query", queries + string(port.AppendQuery(nil, make([]byte, port.MaxQuery+1))), "1 to 65537"},
 		{"half a length", hello + "\x09", "stalled for 5s"},
 		{"half a long command", hello + string(long[:200_000]), "stalled for 5s"},
 	}
 	simulate(t, 1, func(t *testing.T, s *service) {
+		s.query = (*echo).query
 		s.startAll()
 		c := connect(t.Context(), t, s.at("1"))
 		done := make(chan bool, len(inputs))

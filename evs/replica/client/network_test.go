@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"log/slog"
 	"net"
 	"testing"
 	"time"
@@ -18,14 +19,16 @@ import (
 )
 
 // openAlone opens a service with one replica, in real time.
-func openAlone(t testing.TB) *replica.Replica {
+func openAlone(t testing.TB) *replica.Replica { return openLogging(t, slog.Default()) }
+
+func openLogging(t testing.TB, log *slog.Logger) *replica.Replica {
 	ports := testenv.FreePorts(t, "127.0.0.1", 1)
 	p, err := evs.New(evs.Config{Cluster: rand.Text(), ID: 1, Bind: ports[0], Peers: ports, FailureTimeout: 10 * time.Second})
 	testenv.Must(t, err)
 	t.Cleanup(func() { p.Close() })
 	h, err := p.Handle(evs.HandleOptions{})
 	testenv.Must(t, err)
-	r, err := replica.Open(testenv.Context(t), h, &echo{}, replica.Options{Name: "echo", Voters: []evs.ProcessorID{1}, MinVersion: 1, MaxVersion: 1})
+	r, err := replica.Open(testenv.Context(t), h, &echo{}, replica.Options{Name: "echo", Voters: []evs.ProcessorID{1}, MinVersion: 1, MaxVersion: 1, Logger: log})
 	testenv.Must(t, err)
 	t.Cleanup(func() { r.Close() })
 	testenv.Must(t, p.Start(testenv.Context(t)))
@@ -45,17 +48,22 @@ func listen(t testing.TB, r *replica.Replica, config *tls.Config, allow func(net
 	return client.Options{Addresses: []string{l.Addr().String()}, Timeout: time.Minute}
 }
 
-func TestTCPAndTLS(t *testing.T) {
-	t.Parallel()
+// certify returns a certificate for a name and for 127.0.0.1 that expires in an hour, and a pool that trusts it.
+func certify(t *testing.T, name string) (*x509.CertPool, []tls.Certificate) {
 	public, private, _ := ed25519.GenerateKey(nil)
-	template := &x509.Certificate{DNSNames: []string{"gateway"}, IPAddresses: []net.IP{{127, 0, 0, 1}}, NotAfter: time.Now().Add(time.Hour)}
+	template := &x509.Certificate{DNSNames: []string{name}, IPAddresses: []net.IP{{127, 0, 0, 1}}, NotAfter: time.Now().Add(time.Hour)}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
 	testenv.Must(t, err)
 	leaf, err := x509.ParseCertificate(der)
 	testenv.Must(t, err)
-	pool, own := x509.NewCertPool(), []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: private}}
+	pool := x509.NewCertPool()
 	pool.AddCert(leaf)
+	return pool, []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: private}}
+}
 
+func TestTCPAndTLS(t *testing.T) {
+	t.Parallel()
+	pool, own := certify(t, "gateway")
 	ctx, r := testenv.Context(t), openAlone(t)
 	plain := listen(t, r, nil, replica.AllowAll)
 	secure := listen(t, r, &tls.Config{Certificates: own, ClientCAs: pool, ClientAuth: tls.RequireAndVerifyClientCert}, func(c net.Conn) replica.Access {

@@ -35,12 +35,18 @@ type echo struct {
 // longResult is a command whose result has 1 MiB more.
 const longResult = "long"
 
+// mediumResult is a command whose result is just too short to be acknowledged at once.
+const mediumResult = "medium"
+
 func (m *echo) Apply(command []byte) []byte {
 	time.Sleep(m.slow)
 	m.count++
 	m.result = append(binary.LittleEndian.AppendUint64(m.result[:0], m.count), command...)
-	if string(command) == longResult {
+	switch string(command) {
+	case longResult:
 		m.result = append(m.result, make([]byte, 1<<20)...)
+	case mediumResult:
+		m.result = append(m.result, make([]byte, 1e6)...)
 	}
 	return m.result
 }
@@ -106,6 +112,7 @@ type service struct {
 	t       *testing.T
 	options replica.Options
 	allow   func(net.Conn) replica.Access
+	query   func(*echo, []byte) func(io.Writer) error // Access.Query of the hosts that are started next
 	hosts   [4]atomic.Pointer[host]
 }
 
@@ -130,7 +137,14 @@ func (s *service) start(id evs.ProcessorID, m *echo) {
 	s.t.Cleanup(func() { r.Close() })
 	h := &host{Replica: r, accept: make(chan net.Conn), closed: make(chan struct{})}
 	s.hosts[id].Store(h)
-	go r.Serve(s.t.Context(), h, s.allow)
+	allow, query := s.allow, s.query
+	go r.Serve(s.t.Context(), h, func(c net.Conn) replica.Access {
+		a := allow(c)
+		if query != nil {
+			a.Query = func(b []byte) func(io.Writer) error { return query(m, b) }
+		}
+		return a
+	})
 }
 
 func (s *service) host(id int) *host { return s.hosts[id].Load() }

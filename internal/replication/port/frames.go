@@ -4,6 +4,9 @@ package port
 import (
 	"encoding/binary"
 	"fmt"
+	"strings"
+	"time"
+	"unicode"
 )
 
 // Limits of the protocol. Those of frames apply to the length field.
@@ -12,6 +15,10 @@ const (
 	MaxHello = 4096    // maximum length in bytes of a frame during the handshake, up to and including the welcome
 	MaxFrame = 1 << 30 // maximum length in bytes of a frame that a replica sends after the handshake
 	Window   = 16384   // maximum number of unanswered commands in one client session
+	MaxQuery = 1 << 16 // maximum length in bytes of a query, without the type of its frame
+
+	// HelloTimeout is how long a replica waits for the TLS handshake and the hello.
+	HelloTimeout = 5 * time.Second
 
 	// NumberedOverhead is what a command or result adds to the length field.
 	NumberedOverhead = 9
@@ -31,10 +38,15 @@ const (
 	TypeEvent
 	TypeData
 	TypeError
+	TypeQuery
+	TypeEnd
 )
 
 // fixedBytes is the length of the fields of fixed size, by type.
-var fixedBytes = [...]int{TypeHello: 52, TypeCommand: 8, TypeAck: 8, TypeWelcome: 44, TypeHeartbeat: 12, TypeResult: 8, TypeEvent: 20, TypeError: 1}
+var fixedBytes = [...]int{
+	TypeHello: 52, TypeCommand: 8, TypeAck: 8, TypeWelcome: 44, TypeHeartbeat: 12, TypeResult: 8, TypeEvent: 20,
+	TypeError: 1, TypeEnd: 12,
+}
 
 // Frame is a frame that a Reader has returned. It has at least the fixed fields of its type.
 type Frame struct {
@@ -44,10 +56,10 @@ type Frame struct {
 
 var le = binary.LittleEndian
 
-// Number returns the number of a command, acknowledgement, heartbeat, result or event.
+// Number returns the number of a command, acknowledgement, heartbeat, result, event or end.
 func (f Frame) Number() uint64 { return le.Uint64(f.fields) }
 
-// Sum returns the checksum of a heartbeat or event.
+// Sum returns the checksum of a heartbeat, event or end.
 func (f Frame) Sum() uint32 { return le.Uint32(f.fields[8:]) }
 
 // Topic returns the topic of an event.
@@ -79,8 +91,18 @@ func AppendEvent(b []byte, number uint64, sum uint32, topic uint64, event []byte
 	return append(le.AppendUint64(b, topic), event...)
 }
 
-// AppendData appends a part of a backup. An empty part marks the end.
+// AppendData appends a part of an answer or a backup. An empty part marks the end of a backup.
 func AppendData(b, data []byte) []byte { return append(appendHead(b, TypeData, len(data)), data...) }
+
+// AppendQuery appends a query.
+func AppendQuery(b, query []byte) []byte {
+	return append(appendHead(b, TypeQuery, len(query)), query...)
+}
+
+// AppendEnd appends the end of an answer, with the position of the last event that the queried state includes.
+func AppendEnd(b []byte, number uint64, sum uint32) []byte {
+	return le.AppendUint32(le.AppendUint64(appendHead(b, TypeEnd, 0), number), sum)
+}
 
 // Purpose is what a connection is for.
 type Purpose uint8
@@ -91,6 +113,7 @@ const (
 	Retire
 	Follow
 	Backup
+	Queries
 )
 
 // Session identifies a session. The zero value asks for a new one.
@@ -144,7 +167,7 @@ func (f Frame) Hello() (Hello, error) {
 	}
 	h := Hello{Purpose: Purpose(b[6]), History: le.Uint64(b[8:]), Session: parseSession(b[16:]), Number: le.Uint64(b[40:]), Sum: le.Uint32(b[48:])}
 	n, rest := int(b[7]), f.Body()
-	if h.Purpose < Commands || h.Purpose > Backup || n > len(rest) || (len(rest)-n)%8 != 0 {
+	if h.Purpose < Commands || h.Purpose > Queries || n > len(rest) || (len(rest)-n)%8 != 0 {
 		return Hello{}, Errorf(Invalid, "the hello has an unknown purpose, or its length does not fit its fields: see docs/port.md")
 	}
 	for h.Service, rest = string(rest[:n]), rest[n:]; len(rest) > 0; rest = rest[8:] {
@@ -191,9 +214,15 @@ type Error struct {
 	Text string
 }
 
-// Errorf returns an *Error.
+// Errorf returns an *Error. The text may quote the peer, so characters that a terminal would not print are replaced.
 func Errorf(code Code, format string, args ...any) error {
-	return &Error{code, fmt.Sprintf(format, args...)}
+	printable := func(r rune) rune {
+		if unicode.IsPrint(r) {
+			return r
+		}
+		return unicode.ReplacementChar
+	}
+	return &Error{code, strings.Map(printable, fmt.Sprintf(format, args...))}
 }
 
 func (e *Error) Error() string { return e.Text }
@@ -210,5 +239,5 @@ func (f Frame) Err() error {
 	if code < Unavailable || code > Forgotten {
 		code = Invalid
 	}
-	return &Error{code, string(f.Body())}
+	return Errorf(code, "%s", f.Body()[:min(len(f.Body()), MaxHello)])
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"reflect"
+	"strings"
 	"testing"
 )
 
@@ -34,6 +35,8 @@ func allFrames() []byte {
 	b = AppendHeartbeat(b, 4, 5)
 	b = AppendEvent(b, 6, 7, 8, []byte("event"))
 	b = AppendData(b, []byte("data"))
+	b = AppendQuery(b, []byte("query"))
+	b = AppendEnd(b, 9, 10)
 	return (&Error{Denied, "no"}).Append(b)
 }
 
@@ -58,8 +61,15 @@ func encode(f Frame) []byte {
 		return AppendEvent(nil, f.Number(), f.Sum(), f.Topic(), f.Body())
 	case TypeData:
 		return AppendData(nil, f.Body())
+	case TypeQuery:
+		return AppendQuery(nil, f.Body())
+	case TypeEnd:
+		if len(f.Body()) == 0 {
+			return AppendEnd(nil, f.Number(), f.Sum())
+		}
 	case TypeError:
-		if e := f.Err().(*Error); byte(e.Code) == f.fields[0] && len(f.fields) < MaxHello {
+		e := f.Err().(*Error)
+		if byte(e.Code) == f.fields[0] && !strings.ContainsRune(e.Text, '\ufffd') && len(f.fields) < MaxHello {
 			return e.Append(nil)
 		}
 	}
