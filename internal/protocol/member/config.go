@@ -18,7 +18,7 @@ type Config struct {
 	Self    wire.Member
 	Cluster uint64
 	// Expect lists the processors that the cluster should have, including this one.
-	// ExpectCount is their number, which may be known without the list. See startup.go.
+	// ExpectCount is their number, which may be known without the list. See hearing_startup.go.
 	Expect        []wire.ProcessorID
 	ExpectCount   int
 	OnlyExpected  bool // whether processors that are missing from the list of expected ones (Expect) are refused
@@ -83,7 +83,7 @@ const never = math.MaxInt64
 
 const ms = 1_000_000 // one millisecond, in ns
 
-// base is what all parts of a processor read. Only change.go sets phase and since.
+// base is what all parts of a processor read. Only machine_change.go sets phase and since.
 type base struct {
 	cfg   Config
 	keys  wire.KeyState // IDs of the cluster's encryption keys that this processor has; zero without encryption

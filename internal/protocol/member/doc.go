@@ -41,63 +41,63 @@
 // arrivals to the parts, and changes the phase.
 //
 //	base           config.go         settings, phase and counters, which all parts read
-//	               pace.go           intervals and time limits, which large clusters make longer
+//	               base_pace.go           intervals and time limits, which large clusters make longer
 //	configuration  configuration.go  the current configuration
-//	outbox         send.go           writes datagrams, and keeps replies until the next step
+//	outbox         outbox.go           writes datagrams, and keeps replies until the next step
 //	neighbours     neighbours.go     who is there, at which address, and was heard when
-//	               suspect.go        which members have failed
-//	               forgotten.go      addresses of those that were forgotten
-//	               timeout.go        longer timeouts for members that are often silent although they are alive
-//	               status.go         what operators are told of other processors
+//	               neighbours_suspect.go        which members have failed
+//	               neighbours_forgotten.go      addresses of those that were forgotten
+//	               peer_liveness.go        longer timeouts for members that are often silent although they are alive
+//	               neighbours_status.go         what operators are told of other processors
 //	hearing        hearing.go        the rows: who hears whom
-//	               graph.go          the sets of processors that hear each other
-//	               parting.go        when healthy members may be parted
-//	               relay.go          the rows that others can only learn from this processor
-//	               outsiders.go      does the set rule want another membership?
-//	               startup.go        the first configuration, and who waits for it
-//	challenges     confirm.go        is a processor alive, and at this address?
-//	               paths.go          confirms the further links of a processor
-//	               hello.go          sends and reads Hellos
+//	               hearing_sets.go          the sets of processors that hear each other
+//	               hearing_parting.go        when healthy members may be parted
+//	               hearing_relay.go          the rows that others can only learn from this processor
+//	               hearing_outsiders.go      does the set rule want another membership?
+//	               hearing_startup.go        the first configuration, and who waits for it
+//	challenges     challenges.go        is a processor alive, and at this address?
+//	               neighbours_paths.go          confirms the further links of a processor
+//	               machine_hello.go          sends and reads Hellos
 //	listener       listener.go       Joins and Beacons: which ones count, and what they say
-//	               flapping.go       processors that are lost and found again and again
-//	               filter.go         is unicast dropped while multicast arrives?
-//	               keys.go           which keys the others have
+//	               listener_flapping.go       processors that are lost and found again and again
+//	               listener_filter.go         is unicast dropped while multicast arrives?
+//	               listener_keys.go           which keys the others have
 //	copies         copies.go         unicast copies where multicast fails
-//	ownID          duplicate.go      another processor with the id of this one
-//	pathSizes      pathsize.go       shorter datagrams, and longer ones again
-//	pauseDetector  pauses.go         was this processor itself not running?
+//	ownID          ownid.go      another processor with the id of this one
+//	pathSizes      pathsizes.go       shorter datagrams, and longer ones again
+//	pauseDetector  pausedetector.go         was this processor itself not running?
 //	formation      formation.go      the next configuration: attempts, their members and time limits
-//	               attempt.go        what is known in one attempt
-//	               commit.go         the proposal, and who accepts it
-//	               answers.go        what the members hold, and the result of it
-//	               summaries.go      combines answers, and splits summaries into datagrams
-//	               longform.go       Answers and States for older members
-//	               partset.go        collects a body that comes in several datagrams
-//	               settings.go       members whose settings differ
-//	               profile.go        what members tell those from other configurations
-//	               recovery.go       what members fetch from each other
-//	               divergence.go     members that hold different datagrams
+//	               formation_attempt.go        what is known in one attempt
+//	               formation_commit.go         the proposal, and who accepts it
+//	               formation_answers.go        what the members hold, and the result of it
+//	               formation_summaries.go      combines answers, and splits summaries into datagrams
+//	               formation_longform.go       Answers and States for older members
+//	               formation_partset.go        collects a body that comes in several datagrams
+//	               neighbours_settings.go       members whose settings differ
+//	               formation_profile.go        what members tell those from other configurations
+//	               formation_recovery.go       what members fetch from each other
+//	               formation_divergence.go     members that hold different datagrams
 //	               limit.go          how many members a configuration can have
-//	               version.go        which versions of the format the others understand
+//	               formation_version.go        which versions of the format the others understand
 //	application    application.go    what the application sees: configurations and deliveries
-//	leaving        leave.go          leaves the cluster
+//	leaving        leaving.go          leaves the cluster
 //
 // Package links chooses among the links of a processor. On each of them, the network may lose some
 // datagrams and let others pass. Several parts find ways around that:
 //
-//	send to all what may not arrive at one   askByAll (confirm.go), wayTo (formation.go)
-//	send to one what may not arrive at all   copies.go, sendProposal (commit.go)
-//	send shorter datagrams, and no trains    pathsize.go
+//	send to all what may not arrive at one   askByAll (challenges.go), wayTo (formation.go)
+//	send to one what may not arrive at all   copies.go, sendProposal (formation_commit.go)
+//	send shorter datagrams, and no trains    pathsizes.go
 //
 // The phases:
 //
-//	change.go       which event leads from one phase to the next
-//	gather.go       what Machine does in Gather
-//	commit.go       in Commit
-//	recovery.go     in Recovery
-//	install.go      when a configuration begins
-//	operational.go  while it is running
-//	isolate.go      when this processor may differ from the other members
+//	machine_change.go       which event leads from one phase to the next
+//	machine_gather.go       what Machine does in Gather
+//	formation_commit.go       in Commit
+//	formation_recovery.go     in Recovery
+//	machine_install.go      when a configuration begins
+//	machine_operational.go  while it is running
+//	machine_isolate.go      when this processor may differ from the other members
 //	invariants.go   what holds after each step, in each phase
 //
 // The protocol follows Totem (Amir, Moser, Melliar-Smith, Agarwal, Ciarfella,

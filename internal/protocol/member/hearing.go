@@ -39,7 +39,7 @@ type hearing struct {
 	startedAt   int64 // time (ns) at which this processor began to look for others, or began anew after a conflict over its id; 0 = not yet
 	changedAt   int64 // time (ns) at which the knowledge of who hears whom last changed, or a search for members last began
 	nextRelay   int   // round-robin index of the peer whose list of heard processors the next Join datagram relays first
-	begun       bool  // whether this processor has been in a configuration with others, or in any under StartTogether; see startup.go
+	begun       bool  // whether this processor has been in a configuration with others, or in any under StartTogether; see hearing_startup.go
 	latest      latestSet
 	graphMemory hearingGraph // slice that the method graph returned last, kept to reuse its memory
 	unheard     unheard

@@ -20,7 +20,7 @@ func MaxMembers(datagramBytes int) int { return maxMembers(datagramBytes, maxVer
 
 // maxMembers is MaxMembers for members that understand up to a version.
 //
-// All of them must be able to form the next configuration. In the long form (longform.go), each
+// All of them must be able to form the next configuration. In the long form (formation_longform.go), each
 // tells how much it has of the stream of each other one, and may have an obligation to each. So the
 // answers grow with the square of the number of members. All their parts must fit into a partSet,
 // and a request for missing ones has a bit for each part. Short datagrams keep this limit in

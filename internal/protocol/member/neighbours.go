@@ -13,7 +13,7 @@ import (
 type peer struct {
 	id wire.ProcessorID
 
-	// The peer's present life. A peer that is not confirmed (confirm.go) is only expected, or known from relayed rows.
+	// The peer's present life. A peer that is not confirmed (challenges.go) is only expected, or known from relayed rows.
 	incarnation uint64         // start time of the peer's current run, which distinguishes its restarts; 0 = the peer was never heard of
 	address     netip.AddrPort // address by which the peer is known, though it may have others on further links; invalid = unknown
 	paths       *links.Peer    // network paths on which the peer has answered a Challenge (liveness check) in its current run; nil = none
@@ -69,8 +69,8 @@ type peerJoin struct {
 	history       uint32
 	keys          wire.KeyState
 	leaving       bool // whether the peer has announced its departure, and has sent no Join or Beacon since
-	begun         bool // whether the peer has been in a configuration with others, or in any under StartTogether; see startup.go
-	waits         bool // whether the peer waits for more processors before it forms its first configuration; see startup.go
+	begun         bool // whether the peer has been in a configuration with others, or in any under StartTogether; see hearing_startup.go
+	waits         bool // whether the peer waits for more processors before it forms its first configuration; see hearing_startup.go
 }
 
 // neighbours are the other processors that were heard of.

@@ -15,7 +15,7 @@ import (
 // mutants that break it or scenarios and tests that notice that.
 var promises = map[string][2][]string{
 	"precedence": {
-		{"order/walk.go", "internal/protocol/member/recovery.go"},
+		{"order/walk.go", "internal/protocol/member/formation_recovery.go"},
 		{"installed-after-gather", "internal/proof/verify.TestBadTracesAreRejectedByTheirRule"},
 	},
 	"sent": {
@@ -35,7 +35,7 @@ var promises = map[string][2][]string{
 		{"unordered-twice", "sent-again-after-change"},
 	},
 	"one-configuration": {
-		{"order/end.go", "internal/protocol/member/commit.go"},
+		{"order/end.go", "internal/protocol/member/formation_commit.go"},
 		{"frozen-and-delivers", "union-of-what-is-held-now"},
 	},
 	"in-configuration": {
@@ -47,23 +47,23 @@ var promises = map[string][2][]string{
 		{"no-transitional-event", "transitional-event-per-member"},
 	},
 	"same-view": {
-		{"internal/protocol/member/commit.go"},
+		{"internal/protocol/member/formation_commit.go"},
 		{"equal-configid-accepted"},
 	},
 	"own-view": {
-		{"internal/protocol/member/commit.go"},
+		{"internal/protocol/member/formation_commit.go"},
 		{"equal-configid-accepted"},
 	},
 	"entered-once": {
-		{"internal/protocol/member/commit.go"},
+		{"internal/protocol/member/formation_commit.go"},
 		{"equal-configid-accepted", "configid-used-twice"},
 	},
 	"exact-change": {
-		{"internal/protocol/member/install.go"},
+		{"internal/protocol/member/machine_install.go"},
 		{"left-names-all-absent", "joined-omits-old-members"},
 	},
 	"same-end": {
-		{"internal/protocol/member/graph.go", "internal/protocol/member/gather.go"},
+		{"internal/protocol/member/hearing_sets.go", "internal/protocol/member/machine_gather.go"},
 		{"never-merge", "silent-members-not-suspected", "11-one-link-is-dead"},
 	},
 	"self-delivery": {
@@ -91,7 +91,7 @@ var promises = map[string][2][]string{
 		{"fifo-skips-gap", "walk-skips-missing", "06-a-hole"},
 	},
 	"safe": {
-		{"order/marks.go", "order/recovery.go", "internal/protocol/member/recovery.go"},
+		{"order/marks.go", "order/recovery.go", "internal/protocol/member/formation_recovery.go"},
 		{"safe-like-agreed", "safe-when-most-hold-it", "no-obligations", "07-an-obligation"},
 	},
 	"safe-entered": {
@@ -99,7 +99,7 @@ var promises = map[string][2][]string{
 		{"safe-one-datagram-early", "silent-member-not-counted", "08-a-partial-install"},
 	},
 	"same-members": {
-		{"internal/protocol/groups/table.go", "internal/protocol/groups/own.go", "internal/protocol/member/profile.go"},
+		{"internal/protocol/groups/table.go", "internal/protocol/groups/own.go", "internal/protocol/member/formation_profile.go"},
 		{"programs-of-the-gone-stay", "latest-profile", "programs-of-those-who-were-away-stay"},
 	},
 }

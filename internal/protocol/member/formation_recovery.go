@@ -15,7 +15,7 @@ import (
 // deliveries.
 //
 // Members that come from different configurations also fetch each other's
-// profiles (profile.go) before they say Hold.
+// profiles (formation_profile.go) before they say Hold.
 //
 // Why Hold, and not simply Install: a configuration must not begin at one member
 // before all others can end the old one in the same way. If the attempt fails
@@ -152,7 +152,7 @@ func (f *formation) sendHold(digest uint64, out *batch.SendBatch, to netip.AddrP
 
 // handleHold notes that a member holds its union. If the configuration is
 // installed already, the member has missed the Install, which is sent again.
-// The representative sends a Hold if most others hold something else (divergence.go).
+// The representative sends a Hold if most others hold something else (formation_divergence.go).
 func (m *Machine) handleHold(now int64, from wire.ProcessorID, body []byte, address netip.AddrPort) {
 	a := &m.formation.attempt
 	var h wire.Hold

@@ -9,7 +9,7 @@ import (
 	"stampede/wire"
 )
 
-// In Commit and Recovery, the processors of a set (graph.go) form a new
+// In Commit and Recovery, the processors of a set (hearing_sets.go) form a new
 // configuration. One try to do so is called an attempt. The processor with the
 // lowest id leads it: it is the representative. For example, 3 has crashed, and
 // 1 and 2 go on:
@@ -139,9 +139,9 @@ func (f *formation) assembleProposal(body []byte) bool {
 //   - it can work with the proposed sizes,
 //   - it is a member itself,
 //   - it and each other member hear each other,
-//   - no present member is omitted without a lasting reason (parting.go),
+//   - no present member is omitted without a lasting reason (hearing_parting.go),
 //   - and, if it has no configuration yet, the proposed one will do as the first
-//     (startup.go).
+//     (hearing_startup.go).
 //
 // The representative has checked the same, but it may know less: the last Joins
 // may have been lost.

@@ -60,7 +60,7 @@ type collected struct {
 // usesSummaries reports whether all members understand summaries.
 func (p *proposal) usesSummaries() bool { return p.version >= withSummaries }
 
-// isLarge reports whether the attempt has so many members that they must send less (pace.go).
+// isLarge reports whether the attempt has so many members that they must send less (base_pace.go).
 func (p *proposal) isLarge() bool { return len(p.members) > smallCluster }
 
 // has reports whether a processor takes part in the attempt.

@@ -9,7 +9,7 @@ import (
 )
 
 // A processor with several links lists their addresses in its Joins. Its first path is confirmed as
-// confirm.go describes. Each further one takes a Challenge of its own, and its address must be in a
+// challenges.go describes. Each further one takes a Challenge of its own, and its address must be in a
 // Join that has come on a confirmed path. So nobody can add an address to another processor, and a
 // second processor with the same id is not mistaken for a second link.
 //

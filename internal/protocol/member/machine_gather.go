@@ -6,7 +6,7 @@ import (
 )
 
 // In Gather, processors exchange Joins until all of them know who hears whom, and
-// then form sets (graph.go). If they did not wait, the sets would be too small. If
+// then form sets (hearing_sets.go). If they did not wait, the sets would be too small. If
 // they waited until nothing changes at all, they might wait for ever. So they wait
 // until nothing has changed for a JoinInterval, or for a round trip if that is longer.
 // They do not wait longer than settleLimit.

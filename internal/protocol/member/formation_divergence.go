@@ -5,7 +5,7 @@ import "slices"
 // If somebody forges datagrams, or a member has a bug, members can hold different datagrams under
 // one number. Then they would deliver different messages at the end of their old configuration. So
 // each member sends a digest of all that it holds of it, with its Hold. The digest that most
-// members of an old configuration have sent counts. The others isolate themselves (isolate.go). For
+// members of an old configuration have sent counts. The others isolate themselves (machine_isolate.go). For
 // example, 3 holds a forged datagram:
 //
 //	2 → 1   Hold, digest 5

@@ -6,7 +6,7 @@ import (
 	"stampede/wire"
 )
 
-// If a member of the attempt does not understand summaries (version.go), an answer names every
+// If a member of the attempt does not understand summaries (formation_version.go), an answer names every
 // stream, the representative passes on all answers as they are, and each member computes the
 // result itself:
 //

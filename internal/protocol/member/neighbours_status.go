@@ -12,7 +12,7 @@ import (
 )
 
 // Operators want to know which processors are missing, and why. A processor whose Joins arrive
-// but that answers no Challenge is never confirmed (confirm.go). Then one direction between the
+// but that answers no Challenge is never confirmed (challenges.go). Then one direction between the
 // two fails. So a processor remembers some strangers: others whose Joins do not count. Only the
 // status depends on them, because anybody can pretend to be one.
 

@@ -8,9 +8,9 @@ import (
 )
 
 // In Commit, each member answers the proposal with what it holds of its old configuration. The
-// representative collects the answers, and publishes their result (summaries.go) in datagrams of
+// representative collects the answers, and publishes their result (formation_summaries.go) in datagrams of
 // kind State. Both can be too long for one datagram, and then travel in numbered parts. With an
-// older member, both have another form (longform.go).
+// older member, both have another form (formation_longform.go).
 //
 // Invariant: once published, the result does not change. All members compute from it how their old
 // configuration ends. If it could change, some members would use the old one and some the new one,
