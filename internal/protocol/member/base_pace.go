@@ -84,3 +84,8 @@ func (c *Config) tolerance(members int) int64 {
 	}
 	return c.FailureTimeout / 2
 }
+
+// partingDelay returns how long, in ns, the set rule must omit a healthy member before rows can
+// confirm that. By then, a member that has paused for half of the failure timeout has sent its row,
+// and has relayed the last rows of processors that have crashed.
+func (b *base) partingDelay() int64 { return b.cfg.FailureTimeout/2 + 2*b.joinInterval }

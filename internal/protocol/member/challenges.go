@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"net/netip"
 
+	"stampede/internal/protocol/links"
 	"stampede/wire"
 )
 
@@ -75,15 +76,6 @@ func (c *challenges) isToken(now int64, token uint64, address netip.AddrPort, ch
 // that is not known.
 func (c *challenges) confirms(now int64, p *peer, j *wire.Join, from netip.AddrPort) bool {
 	return c.isToken(now, j.Echo, from, p.nextChallenge()) || c.isToken(now, j.Echo, from, p.nextChallenge()|askedAll)
-}
-
-// nextChallenge returns the number of the Challenge that the peer must answer next. p is nil for a
-// processor that is not known.
-func (p *peer) nextChallenge() uint32 {
-	if p == nil {
-		return 0
-	}
-	return p.challenge
 }
 
 // ask asks the processor at an address to confirm its Join. key is the ID of the cluster key that
@@ -160,42 +152,6 @@ func (c *challenges) askAll(now int64, p *peer, id wire.ProcessorID, from netip.
 	c.outbox.queue(reply{kind: wire.KindChallenge, asked: id, token: c.token(from, p.nextChallenge()|askedAll, now/ms), key: key})
 }
 
-// noteAnswer notes that a peer has answered a Challenge.
-func (l *listener) noteAnswer(now int64, p *peer, j *wire.Join) {
-	l.challenges.unanswered.since = 0
-	age := tokenAge(now, j.Echo)
-	if l.challenges.isToken(now, j.Echo, p.address, p.challenge|askedAll) {
-		l.noteMulticastAnswer(now, p)
-	}
-	p.challenge++ // answers to earlier Challenges no longer count
-	l.returns.noteRoundTrip(now, p, age)
-}
-
-// handleChallenge answers the Challenge of another processor. If that one is not known, it gets a
-// Challenge, too: its multicast may not arrive.
-func (m *Machine) handleChallenge(now int64, sender wire.ProcessorID, body []byte, from netip.AddrPort) {
-	var c wire.Challenge
-	if c.Parse(body) != wire.OK {
-		m.Counters.Unexpected++
-		return
-	}
-	if c.Asked != 0 {
-		if c.Asked != m.cfg.Self.ID {
-			return
-		}
-		from = multicast[0]
-	}
-	silent := m.phase == gathering && m.sitsOut() // as if it was not there
-	if silent || !m.challenges.answered.take(now, m.joinInterval) {
-		return
-	}
-	m.outbox.queue(reply{kind: wire.KindJoin, to: from, token: c.Token})
-	if p := m.neighbours.find(sender); c.Asked == 0 && !m.cfg.Unicast && (p == nil || !p.confirmed) && now >= m.challenges.nextBack {
-		m.challenges.nextBack = now + m.reviewInterval() // otherwise two that do not answer would challenge each other without end
-		m.challenges.ask(now, p, from, 0)
-	}
-}
-
 // budget limits how many datagrams others can make this processor send before they are confirmed.
 type budget struct {
 	since int64
@@ -213,4 +169,20 @@ func (b *budget) take(now, interval int64) bool {
 	}
 	b.used++
 	return b.used <= fullBudget
+}
+
+// furtherPath plus the link is the number of a Challenge for a further path. It does not count up
+// like peer.challenge, because several paths are confirmed at the same time.
+const furtherPath = 1 << 30
+
+// askAt sends a Challenge for a further path.
+func (c *challenges) askAt(now int64, p *peer, at links.Place) {
+	if c.large && c.recent.has(at.Address, now-c.cfg.BeaconInterval) {
+		return // see ask
+	}
+	if c.sent.take(now, c.joinInterval) {
+		c.recent.add(at.Address, now)
+		token := c.token(at.Address, furtherPath+uint32(at.Link), now/ms)
+		c.outbox.queue(reply{kind: wire.KindChallenge, to: at.Address, way: links.On(at.Link), token: token, key: p.keys.IDs[0]})
+	}
 }

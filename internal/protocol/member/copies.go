@@ -200,3 +200,18 @@ func (c *copies) reportMulticast(now int64, p *peer) {
 		"processor, and perhaps others do, too. The cluster works, but more slowly. Repair the multicast: a switch with IGMP snooping needs a "+
 		"querier, and a firewall must let the group pass. Or use peers instead of multicast"))
 }
+
+// askForPaths sends Challenges to the addresses that peers have named, and at which they are not
+// confirmed. Without multicast, nothing else may ever go there.
+func (c *copies) askForPaths(now int64) {
+	if !c.cfg.Unicast || !c.table.Several() {
+		return
+	}
+	for _, p := range c.neighbours.list {
+		if c.neighbours.isHeard(p, now) {
+			for _, at := range c.table.Unconfirmed(p.paths) {
+				c.challenges.askAt(now, p, at)
+			}
+		}
+	}
+}

@@ -56,7 +56,7 @@
 //	               hearing_outsiders.go      does the set rule want another membership?
 //	               hearing_startup.go        the first configuration, and who waits for it
 //	challenges     challenges.go        is a processor alive, and at this address?
-//	               neighbours_paths.go          confirms the further links of a processor
+//	               listener_paths.go          confirms the further links of a processor
 //	               machine_hello.go          sends and reads Hellos
 //	listener       listener.go       Joins and Beacons: which ones count, and what they say
 //	               listener_flapping.go       processors that are lost and found again and again
@@ -86,7 +86,7 @@
 // datagrams and let others pass. Several parts find ways around that:
 //
 //	send to all what may not arrive at one   askByAll (challenges.go), wayTo (formation.go)
-//	send to one what may not arrive at all   copies.go, sendProposal (formation_commit.go)
+//	send to one what may not arrive at all   copies.go, sendProposal (machine_commit.go)
 //	send shorter datagrams, and no trains    pathsizes.go
 //
 // The phases:

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"stampede/batch"
+	"stampede/order"
 	"stampede/wire"
 )
 
@@ -209,4 +210,56 @@ func (f *formation) wayTo(address netip.AddrPort) netip.AddrPort {
 		return multicast[0]
 	}
 	return address
+}
+
+// orderConfig returns the settings of the new configuration, which are the
+// lowest of all members.
+func (f *formation) orderConfig(members []wire.Member) order.Config {
+	a := &f.attempt
+	c := order.Config{
+		ID: a.id, Cluster: f.cfg.Cluster, Members: members,
+		Datagram: int(a.datagramBytes), MaxMessage: a.maxMessage,
+		NoCheck: f.cfg.NoCheck, FixedSequencer: f.cfg.FixedSequencer, Timers: f.cfg.Timers,
+	}
+	c.Timers.Heartbeat = f.cfg.heartbeat(len(members))
+	window, history := a.members[0].Window, a.members[0].History
+	for i := range a.members {
+		pm := &a.members[i]
+		c.Addresses = append(c.Addresses, f.neighbours.addressOf(pm))
+		if pm.ID == f.cfg.Self.ID {
+			c.Self = i
+		}
+		window, history = min(window, pm.Window), min(history, pm.History)
+	}
+	c.Window = int(min(window, 1<<20))
+	c.History = max(1, int(min(history, 1<<20))/len(a.members))
+	return c
+}
+
+// updatePeers notes what the installation proves: all members of the new
+// configuration hear each other. Members of the old one that are not in the new
+// one must be heard again before they count.
+func (f *formation) updatePeers(now int64) {
+	a := &f.attempt
+	all := make([]wire.ProcessorID, len(a.members))
+	for i := range a.members {
+		all[i] = a.members[i].ID
+	}
+	for _, p := range f.neighbours.list {
+		if a.incarnation(p.id) == p.incarnation && a.has(p.id) {
+			if p.excluded {
+				p.excluded = false
+				p.falseAlarms.noteFalseAlarm(now)
+			}
+			p.config, p.refreshed = a.id, now
+			p.hear(now)
+			if p.multicast.heard != 0 {
+				p.multicast.hear(now) // there were no Joins during the attempt
+			}
+			p.hears = mergeHears(p.hears, all, p.id)
+			p.challenge++ // an answer from before the installation no longer counts
+		} else if f.current.isMember(p) {
+			p.heard, p.excluded = 0, !p.leaving
+		}
+	}
 }

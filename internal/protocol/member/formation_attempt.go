@@ -82,3 +82,6 @@ func (a *attempt) incarnation(id wire.ProcessorID) uint64 {
 	}
 	return 0
 }
+
+// roomInParts returns the size of the body of a datagram that is sent in parts, for the attempt's datagram size.
+func (a *attempt) roomInParts() int { return roomInParts(int(a.datagramBytes)) }

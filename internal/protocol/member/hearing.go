@@ -60,41 +60,6 @@ func (h *hearing) updateRow(now int64, p *peer, r *wire.Row) {
 	p.hears = append(p.hears[:0], hears...)
 }
 
-// learnRow takes over a row that another processor has relayed, if its owner is
-// not heard directly and the row is newer than the one known.
-func (l *listener) learnRow(now int64, r *wire.Row) {
-	if r.Owner == l.cfg.Self.ID {
-		if r.Address.IsValid() && !slices.Contains(l.cfg.Addresses, r.Address) {
-			l.ownID.duplicate.heardByOthers = now
-			l.challenges.ask(now, nil, r.Address, 0) // another processor may have this id
-		}
-		return
-	}
-	p := l.neighbours.find(r.Owner)
-	switch {
-	case r.Incarnation == 0:
-		return
-	case p == nil:
-		if p = l.neighbours.add(r.Owner, false); p == nil {
-			return
-		}
-	case l.neighbours.isHeard(p, now), l.phase == operating && l.current.isMember(p):
-		return
-	case r.Incarnation == p.incarnation && r.Version <= p.version && now-p.refreshed <= l.cfg.memoryTime():
-		return // after that time, the version that is known must have been false
-	case r.Incarnation != p.incarnation && r.Incarnation <= max(p.incarnation, p.ended) && l.neighbours.isFresh(p, now):
-		return // r is from an earlier life, or the clock was set back between the two: wait until the known row expires
-	}
-	if r.Incarnation != p.incarnation {
-		l.neighbours.restart(p, r.Incarnation, r.Address)
-	}
-	l.hearing.updateRow(now, p, r)
-	if l.cfg.Unicast && r.Address.IsValid() && !p.confirmed {
-		p.address, p.multicast.asked = r.Address, now // the link of an earlier row may have failed
-		l.challenges.ask(now, p, p.address, 0)
-	}
-}
-
 // updateOwnRow brings this processor's row up to date. It returns true if the row has
 // changed.
 func (h *hearing) updateOwnRow(now int64) (changed bool) {
@@ -197,4 +162,32 @@ func (h *hearing) rowsToSend(now int64, relay []*peer) []wire.Row {
 	}
 	slices.SortFunc(rows, func(a, b wire.Row) int { return cmp.Compare(a.Owner, b.Owner) })
 	return rows
+}
+
+// mergeHears returns the ids of a row and of the members, without that of the row's owner. Usually
+// the row has them all, and is returned as it is.
+func mergeHears(row, members []wire.ProcessorID, owner wire.ProcessorID) []wire.ProcessorID {
+	common := 0
+	eachCommon(row, members, func(int) { common++ })
+	if common == len(members)-1 && !listed(row, owner) {
+		return row
+	}
+	out := slices.Concat(row, members)
+	slices.Sort(out)
+	return slices.DeleteFunc(slices.Compact(out), func(id wire.ProcessorID) bool { return id == owner })
+}
+
+// noteChange notes that someone began or ceased to hear someone.
+func (h *hearing) noteChange(now int64) { h.changedAt = now }
+
+// settledAt returns when to form the sets if no row changes any more. The others must have had time
+// to answer with Joins of their own. On a slow path, that takes longer than a JoinInterval.
+func (h *hearing) settledAt() int64 {
+	pause := h.joinInterval
+	for _, p := range h.neighbours.list {
+		if p.heard != 0 {
+			pause = max(pause, h.neighbours.roundTrip(p))
+		}
+	}
+	return min(h.changedAt+pause, h.since+h.settleLimit())
 }

@@ -42,13 +42,3 @@ func (h *hearing) membershipDiffers(now int64) bool {
 	w.pause = backoff.Grow(w.pause, 2, first, longest)
 	return true
 }
-
-// hasOutsiders reports whether any processor is known that is not a member.
-func (n *neighbours) hasOutsiders(now int64) bool {
-	for _, p := range n.list {
-		if n.isFresh(p, now) && !p.leaving && !n.current.isMember(p) {
-			return true
-		}
-	}
-	return false
-}

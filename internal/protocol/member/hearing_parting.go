@@ -22,17 +22,6 @@ import (
 // Nothing waits if the omitted member is silent, or says that it does not hear this processor. Only
 // a link that fails between two running processors makes a change take longer.
 
-// partingDelay returns how long, in ns, the set rule must omit a healthy member before rows can
-// confirm that. By then, a member that has paused for half of the failure timeout has sent its row,
-// and has relayed the last rows of processors that have crashed.
-func (b *base) partingDelay() int64 { return b.cfg.FailureTimeout/2 + 2*b.joinInterval }
-
-// isCompanion reports whether a peer is a member that wants to stay, and it and this processor hear
-// each other.
-func (n *neighbours) isCompanion(p *peer, now int64) bool {
-	return n.current.isMember(p) && !p.leaving && p.refused == "" && n.isHeard(p, now) && listed(p.hears, n.cfg.Self.ID)
-}
-
 // noteOmitted notes since when the set of this processor omits each companion. It reports whether
 // the set may be proposed.
 func (h *hearing) noteOmitted(now int64, set []candidate) (settled bool) {

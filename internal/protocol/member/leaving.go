@@ -93,26 +93,3 @@ func (l *leaving) finish(now int64, q Source) bool {
 	}
 	return true
 }
-
-// handleLeave handles the Leave of another processor.
-func (m *Machine) handleLeave(now int64, from wire.ProcessorID, body []byte) {
-	var l wire.Leave
-	if l.Parse(body) != wire.OK {
-		m.Counters.Unexpected++
-		return
-	}
-	p := m.neighbours.find(from)
-	if p == nil || p.incarnation != l.Incarnation || p.leaving {
-		m.Counters.Stale++
-		return
-	}
-	m.Counters.Leaves++
-	p.leaving = true
-	m.hearing.noteChange(now)
-	switch {
-	case m.phase == operating && m.current.isMember(p):
-		m.change(now, memberLost)
-	case m.phase.inAttempt() && m.formation.attempt.has(p.id):
-		m.fail(now)
-	}
-}

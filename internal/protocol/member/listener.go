@@ -153,25 +153,6 @@ func (l *listener) confirm(now int64, p *peer, id wire.ProcessorID, j *wire.Join
 	return p, restarted
 }
 
-// reactToJoin leaves the current phase if the Join or Beacon of a peer requires
-// it.
-func (m *Machine) reactToJoin(now int64, p *peer, k wire.Kind, restarted bool) {
-	switch m.phase {
-	case committing, recovering:
-		gaveUp := k == wire.KindJoin && p.seen.Compare(m.formation.attempt.id) >= 0
-		if m.formation.attempt.has(p.id) && (p.incarnation != m.formation.attempt.incarnation(p.id) || gaveUp) {
-			m.fail(now)
-		}
-	case operating:
-		if !restarted && !m.current.isMember(p) {
-			return // stepOperational decides whether it can become a member
-		}
-		if restarted || k == wire.KindJoin || p.config != m.current.id {
-			m.change(now, memberLost)
-		}
-	}
-}
-
 // compatible reports whether this processor can work with a peer. If not, it
 // reports the reason once.
 func (l *listener) compatible(now int64, p *peer, j *wire.Join, from netip.AddrPort) bool {
@@ -214,4 +195,50 @@ func (l *listener) noteSecond(now int64, p *peer, j *wire.Join, from netip.AddrP
 		o.since = 0
 		l.report(Problem{ID: p.id, Address: from, What: fmt.Sprintf("processor id %d is used at %v and at %v", p.id, p.address, from) + anotherID})
 	}
+}
+
+// learnRow takes over a row that another processor has relayed, if its owner is
+// not heard directly and the row is newer than the one known.
+func (l *listener) learnRow(now int64, r *wire.Row) {
+	if r.Owner == l.cfg.Self.ID {
+		if r.Address.IsValid() && !slices.Contains(l.cfg.Addresses, r.Address) {
+			l.ownID.duplicate.heardByOthers = now
+			l.challenges.ask(now, nil, r.Address, 0) // another processor may have this id
+		}
+		return
+	}
+	p := l.neighbours.find(r.Owner)
+	switch {
+	case r.Incarnation == 0:
+		return
+	case p == nil:
+		if p = l.neighbours.add(r.Owner, false); p == nil {
+			return
+		}
+	case l.neighbours.isHeard(p, now), l.phase == operating && l.current.isMember(p):
+		return
+	case r.Incarnation == p.incarnation && r.Version <= p.version && now-p.refreshed <= l.cfg.memoryTime():
+		return // after that time, the version that is known must have been false
+	case r.Incarnation != p.incarnation && r.Incarnation <= max(p.incarnation, p.ended) && l.neighbours.isFresh(p, now):
+		return // r is from an earlier life, or the clock was set back between the two: wait until the known row expires
+	}
+	if r.Incarnation != p.incarnation {
+		l.neighbours.restart(p, r.Incarnation, r.Address)
+	}
+	l.hearing.updateRow(now, p, r)
+	if l.cfg.Unicast && r.Address.IsValid() && !p.confirmed {
+		p.address, p.multicast.asked = r.Address, now // the link of an earlier row may have failed
+		l.challenges.ask(now, p, p.address, 0)
+	}
+}
+
+// noteAnswer notes that a peer has answered a Challenge.
+func (l *listener) noteAnswer(now int64, p *peer, j *wire.Join) {
+	l.challenges.unanswered.since = 0
+	age := tokenAge(now, j.Echo)
+	if l.challenges.isToken(now, j.Echo, p.address, p.challenge|askedAll) {
+		l.noteMulticastAnswer(now, p)
+	}
+	p.challenge++ // answers to earlier Challenges no longer count
+	l.returns.noteRoundTrip(now, p, age)
 }

@@ -33,9 +33,6 @@ const (
 	warningInterval   = 3_600_000 * ms // shortest interval between two warnings about the same problem, in ns
 )
 
-// countAsLost ignores a peer until it is heard again.
-func (p *peer) countAsLost() { p.heard, p.lost = 0, true }
-
 // note notes that a lost peer is alive.
 func (r *returns) note(now int64, p *peer) {
 	p.lost = false
@@ -65,23 +62,6 @@ func (r *returns) noteRoundTrip(now int64, p *peer, d int64) {
 		}
 		r.reportShortTimeout(now, p, p.delay.tooLate)
 	}
-}
-
-// roundTrip returns how long, in ns, datagrams take to a peer and back. For members, the session
-// measures it all the time.
-func (n *neighbours) roundTrip(p *peer) int64 {
-	if i := n.current.index(p); i >= 0 {
-		if d := n.current.session.Measured(i).RoundTrip; d > 0 {
-			return d
-		}
-	}
-	return p.delay.roundTrip
-}
-
-// seemsFar reports whether a peer's round trip must be measured again: the peer has answered late, but too
-// few times to be sure.
-func (p *peer) seemsFar() bool {
-	return p.delay.doubtful || 0 < p.delay.late && p.delay.late < enoughLateAnswers
 }
 
 func (r *returns) reportShortTimeout(now int64, p *peer, what string) {

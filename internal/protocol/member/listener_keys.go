@@ -9,12 +9,6 @@ import (
 // Joins and Beacons tell which cluster keys a processor has. This package does not use the keys:
 // it only passes on what it hears.
 
-// SetKeys tells the others which cluster keys this processor has.
-func (m *Machine) SetKeys(now int64, keys wire.KeyState) {
-	m.keys = keys
-	m.hurryBeacon(now)
-}
-
 // KeysOf returns the cluster keys of a processor, as far as this one knows.
 func (l *listener) KeysOf(id wire.ProcessorID) wire.KeyState {
 	if id == l.cfg.Self.ID {

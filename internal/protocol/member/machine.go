@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"io"
 	"net/netip"
 	"slices"
@@ -118,113 +119,6 @@ func (m *Machine) Received(tag uint64, id wire.ProcessorID) uint64 {
 	return m.current.session.Received(id)
 }
 
-// Receive takes a datagram that wire.Validator has accepted. j is its decoded body if it is a Join
-// or Beacon. at is the place that it came from. chunk is the memory of b if the machine may keep it, and
-// nil if it must copy what it keeps. cast is as in batch.Received.
-func (m *Machine) Receive(now int64, h *wire.Header, b []byte, j *wire.Join, at links.Place, chunk *batch.Chunk, cast batch.Cast) {
-	switch h.Kind {
-	case wire.KindStream, wire.KindAck, wire.KindNack, wire.KindPiece:
-		// The member at that place need not be the sender in the header: members repeat each other's datagrams.
-		from, ok := m.table.Member(now, at, cast)
-		if !ok {
-			from, ok = m.attemptMember(at.Address)
-		}
-		if !ok {
-			m.Counters.Stale++
-			return
-		}
-		if h.Kind == wire.KindAck {
-			m.copies.noteMulticast(now, m.neighbours.find(h.Sender), at.Address, cast)
-		}
-		m.receiveInConfig(now, h, b, from, chunk)
-	case wire.KindHello:
-		m.handleHello(now, h, b, at, cast)
-	default:
-		p := m.neighbours.find(h.Sender)
-		if (h.Kind == wire.KindJoin || h.Kind == wire.KindBeacon) && m.listener.awaitsPath(now, p, j, at) {
-			return
-		}
-		from, queued := p.name(at.Address), len(m.outbox.replies)
-		confirmed := p != nil && p.confirmed && m.table.Hear(now, p.paths, at, cast)
-		m.receiveMembership(now, h, b, j, from, at, cast)
-		if !confirmed && m.table.Several() {
-			m.outbox.replyAt(queued, from, at)
-		}
-	}
-}
-
-// receiveMembership handles a datagram with which processors find each other, or agree. from is the
-// address by which its sender is known. The other parameters are as in Receive.
-func (m *Machine) receiveMembership(now int64, h *wire.Header, b []byte, j *wire.Join, from netip.AddrPort, at links.Place, cast batch.Cast) {
-	body := b[wire.HeaderBytes:]
-	if h.Sender == m.cfg.Self.ID {
-		m.ownID.handleOwnID(now, h, body, from)
-		return
-	}
-	switch h.Kind {
-	case wire.KindJoin, wire.KindBeacon:
-		p, restarted := m.listener.handleJoin(now, h, j, from, at, cast)
-		m.requestSoon(now)
-		if p != nil {
-			m.reactToJoin(now, p, h.Kind, restarted)
-		}
-		return
-	case wire.KindChallenge:
-		m.handleChallenge(now, h.Sender, body, from)
-		return
-	}
-	if !m.neighbours.isFrom(h.Sender, from) {
-		m.Counters.Stale++
-		return
-	}
-	switch h.Kind {
-	case wire.KindPropose:
-		m.handleProposal(now, h.Sender, body, from)
-	case wire.KindAnswer:
-		m.formation.handleAnswer(now, h.Sender, body, from)
-	case wire.KindState:
-		if m.formation.handleState(now, h.Sender, body, from) {
-			m.beginRecovery(now)
-		}
-	case wire.KindProfile:
-		m.formation.handleProfile(now, h.Sender, body, from)
-	case wire.KindHold:
-		m.handleHold(now, h.Sender, body, from)
-	case wire.KindInstall:
-		m.handleInstall(now, h.Sender, body)
-	case wire.KindLeave:
-		m.handleLeave(now, h.Sender, body)
-	case wire.KindProbe:
-		m.pathSizes.handleProbe(now, h.Sender, body, from)
-	default:
-		m.Counters.Unexpected++
-	}
-}
-
-// receiveInConfig passes a datagram to the session of its configuration. If it
-// is of the configuration that this processor is waiting for, the Install was
-// lost, and the datagram proves that the others have installed it.
-func (m *Machine) receiveInConfig(now int64, h *wire.Header, b []byte, from netip.AddrPort, chunk *batch.Chunk) {
-	a := &m.formation.attempt
-	if m.phase == recovering && a.holdsUnion && h.Config == a.tag && !a.leads && a.has(h.Sender) {
-		m.install(now)
-	}
-	if m.current.session == nil || h.Config != m.current.session.Tag() {
-		m.Counters.Stale++
-		return
-	}
-	m.current.session.Receive(now, h, b, from, chunk)
-	m.checkAlarm(now, from)
-}
-
-// attemptMember returns the address by which the configuration that is about to be installed knows
-// its member at an address. ok is false if there is none.
-func (m *Machine) attemptMember(a netip.AddrPort) (name netip.AddrPort, ok bool) {
-	name = m.table.Name(a)
-	return name, m.phase == recovering &&
-		slices.ContainsFunc(m.formation.attempt.members, func(pm wire.ProposedMember) bool { return m.neighbours.isFrom(pm.ID, name) })
-}
-
 // Step does everything that is due, and appends the datagrams to send to out.
 // Their memory does not change before the next Step.
 func (m *Machine) Step(now int64, q Source, out *batch.SendBatch) {
@@ -292,4 +186,146 @@ type Source interface {
 	// not come from the present one. It describes the state after the last message that was
 	// taken completely, and has at most wire.MaxProfileBytes.
 	Profile() []byte
+}
+
+// SetKeys tells the others which cluster keys this processor has.
+func (m *Machine) SetKeys(now int64, keys wire.KeyState) {
+	m.keys = keys
+	m.hurryBeacon(now)
+}
+
+// Others returns the status of all other processors that are known or expected, ascending by
+// id. It uses the memory of list.
+func (m *Machine) Others(now int64, list []Status) []Status {
+	list = list[:0]
+	m.neighbours.noteTraffic()
+	for _, p := range m.neighbours.list {
+		s := Status{
+			ID: p.id, Address: p.address, LastHeard: p.lastHeard, Contact: m.neighbours.contact(now, p), Present: m.current.isMember(p),
+			Left: p.leaving, Waits: p.waits, Refused: p.refused,
+		}
+		if p.confirmed {
+			s.Links = m.table.Status(now, p.paths, m.neighbours.silenceLimit(p))
+		}
+		if i := m.current.index(p); i >= 0 {
+			s.Measured, s.Copies = m.current.session.Measured(i), m.copies.multicastFails(now, p)
+			s.Differs = p.differs
+		}
+		if m.current.session == nil {
+			s.Present = s.Contact == Sound && !s.Left && s.Refused == "" && !m.ownID.mustWait()
+		}
+		if !s.Present {
+			s.Refused = cmp.Or(s.Refused, p.delay.tooLate)
+		}
+		if !s.Present && s.Contact == Sound {
+			s.Apart = m.neighbours.apartFrom(now, p)
+			s.Refused = cmp.Or(s.Refused, m.neighbours.crowded(p))
+		}
+		list = append(list, s)
+	}
+	for i := range m.neighbours.strangers {
+		x := &m.neighbours.strangers[i]
+		if !x.isUnanswered(now) {
+			continue
+		}
+		k, known := slices.BinarySearchFunc(list, x.id, func(s Status, id wire.ProcessorID) int { return cmp.Compare(s.ID, id) })
+		if !known {
+			list = slices.Insert(list, k, Status{ID: x.id})
+		}
+		if s := &list[k]; s.Contact == Silent {
+			s.Contact, s.Address, s.LastHeard = Unanswered, x.address, x.last
+		}
+	}
+	return list
+}
+
+// sendReplies sends the replies since the last step.
+func (m *Machine) sendReplies(now int64, out *batch.SendBatch) {
+	var relay []*peer // peers whose lists of heard processors all replies relay; computed once, as that is slow in a large cluster
+	computed := false
+	for i := range m.outbox.replies {
+		r := &m.outbox.replies[i]
+		m.outbox.way = r.way
+		switch r.kind {
+		case wire.KindJoin, wire.KindBeacon:
+			if !computed {
+				relay, computed = m.hearing.rowsToRelay(now), true
+			}
+			m.sendRow(now, r, relay, out)
+		case wire.KindChallenge:
+			b := m.outbox.send(r.kind, &wire.Challenge{Token: r.token, Asked: r.asked}, out, r.to)
+			if r.key != 0 && m.keys.IDs[0] != 0 { // a datagram in the clear needs its checksum
+				wire.PutKey(b, r.key)
+			}
+			m.Counters.Challenges++
+		case wire.KindAnswer:
+			m.formation.sendAnswer(r.to, out)
+		case wire.KindState:
+			m.formation.sendPublished(r.part, out, r.to)
+		case wire.KindHold:
+			m.formation.sendHold(r.digest, out, r.to)
+		case wire.KindProfile:
+			m.formation.sendProfile(r.part, out, r.to)
+		case wire.KindInstall:
+			m.outbox.sendInstall(out, r.to)
+		case wire.KindProbe:
+			m.pathSizes.sendProbe(wire.Probe{Bytes: uint16(r.part)}, out, r.to)
+		}
+	}
+	m.outbox.replies, m.outbox.way = m.outbox.replies[:0], 0
+}
+
+// sendRow tells one processor what this one knows. In operation it sends a
+// Beacon, because a Join would mean that it has gone to Gather. It does so in an
+// attempt, too, but not to members of the attempt: they may have installed the
+// configuration, and an answer with the old one would end it. Only another
+// processor with this processor's id gets a Beacon in any phase.
+func (m *Machine) sendRow(now int64, r *reply, relay []*peer, out *batch.SendBatch) {
+	if r.about != nil && !slices.Contains(relay, r.about) {
+		relay = append([]*peer{r.about}, relay...)
+	}
+	kind := r.kind
+	switch {
+	case kind == wire.KindBeacon:
+	case m.phase == operating, m.phase.inAttempt() && !m.formation.reachesAttempt(r.to):
+		kind = wire.KindBeacon
+	case m.phase != gathering:
+		return
+	}
+	m.hearing.sendJoin(now, kind, r.token, 0, relay, out, r.to)
+}
+
+// stepDuplicate makes this processor wait for another one with its id, if it must.
+func (m *Machine) stepDuplicate(now int64) {
+	d := &m.ownID.duplicate
+	if d.heard == 0 || m.phase == gone {
+		return
+	}
+	waits := m.ownID.mustWait()
+	if now-d.heard > m.cfg.FailureTimeout {
+		d.heard = 0
+		if waits {
+			m.hearing.startedAt = now // listen for others first, like a processor that was just started
+			m.change(now, idFree)
+		}
+		return
+	}
+	if now-d.asked >= m.joinInterval && d.precedes(m.ownID.self()) {
+		d.asked = now
+		m.challenges.ask(now, nil, d.address, 0)
+	}
+	if !waits {
+		return
+	}
+	switch m.phase {
+	case operating:
+		m.current.session.Freeze()
+		m.change(now, idTaken)
+	case committing, recovering:
+		m.fail(now)
+	}
+	if d.heard-d.since >= duplicateTime && m.current.session == nil {
+		m.ownID.reportDuplicate(true)
+		d.since = now
+	}
 }

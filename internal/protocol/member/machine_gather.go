@@ -30,21 +30,6 @@ type gatherState struct {
 	lastDoubt    int64 // time (ns) at which the computed membership last omitted a healthy member for a reason not yet confirmed
 }
 
-// noteChange notes that someone began or ceased to hear someone.
-func (h *hearing) noteChange(now int64) { h.changedAt = now }
-
-// settledAt returns when to form the sets if no row changes any more. The others must have had time
-// to answer with Joins of their own. On a slow path, that takes longer than a JoinInterval.
-func (h *hearing) settledAt() int64 {
-	pause := h.joinInterval
-	for _, p := range h.neighbours.list {
-		if p.heard != 0 {
-			pause = max(pause, h.neighbours.roundTrip(p))
-		}
-	}
-	return min(h.changedAt+pause, h.since+h.settleLimit())
-}
-
 // stepGather sends Joins, and forms sets when no row changes any more. It returns when the next
 // step is due.
 func (m *Machine) stepGather(now int64, out *batch.SendBatch) int64 {

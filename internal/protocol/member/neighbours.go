@@ -9,70 +9,6 @@ import (
 	"stampede/wire"
 )
 
-// peer is what is known of another processor.
-type peer struct {
-	id wire.ProcessorID
-
-	// The peer's present life. A peer that is not confirmed (challenges.go) is only expected, or known from relayed rows.
-	incarnation uint64         // start time of the peer's current run, which distinguishes its restarts; 0 = the peer was never heard of
-	address     netip.AddrPort // address by which the peer is known, though it may have others on further links; invalid = unknown
-	paths       *links.Peer    // network paths on which the peer has answered a Challenge (liveness check) in its current run; nil = none
-	confirmed   bool
-	challenge   uint32 // sequence number of the peer's next Challenge (liveness check), so that answers to earlier ones do not count
-	ended       uint64 // highest incarnation (start time) among the peer's earlier runs; 0 if none is known
-
-	peerRow
-	peerJoin
-	omittedSince int64 // time (ns) since which the computed membership leaves out this peer, a healthy member; 0 = it is not left out
-
-	// From the peer's own datagrams, not from relayed rows:
-	lastHeard   int64 // time (ns) of the last sign of life from the peer itself, in this run or an earlier one; 0 = none
-	heard       int64 // time (ns) of the peer's last sign of life, plus local stalls since; 0 = it counts as unheard until its next one
-	lost        bool  // whether the peer was given up as failed, and has not been heard since
-	excluded    bool  // whether the peer was dropped from the configuration without having asked to leave, and is not back yet
-	falseAlarms falseAlarms
-	delay       delay
-	warnings
-	multicast multicastState
-	filter    filterState
-	probes    probes
-
-	second struct { // a second processor that uses the peer's id at another address; see noteSecond
-		address netip.AddrPort
-		since   int64 // time (ns) at which a second processor with the peer's id was first confirmed; 0 = none, or already reported
-	}
-}
-
-// warnings are the problems with a peer that were reported to operators.
-type warnings struct {
-	refused   string // reason why this processor cannot work with the peer; empty = it can
-	refusedAt int64  // time (ns) at which a Join or Beacon of the peer was last refused as incompatible
-	differs   string // warning about a timing setting in which the peer differs from this processor; empty = no difference is known
-}
-
-// peerRow is the latest row of a peer, which others may have relayed.
-type peerRow struct {
-	version   uint32
-	learned   int64 // time (ns) at which the peer's list of processors that it hears first arrived in its current run
-	renewed   int64 // time (ns) at which a newer version of the peer's list of processors that it hears last arrived
-	refreshed int64 // time (ns) at which the peer's list of processors that it hears last arrived; local stalls and installations advance it
-	hears     []wire.ProcessorID
-	config    wire.ConfigID
-}
-
-// peerJoin is what a peer has said of itself in its last Join.
-type peerJoin struct {
-	seen          wire.ConfigID
-	maxVersion    uint8 // highest version of the wire format that the peer understands; 0 = unknown
-	datagramBytes uint16
-	window        uint32
-	history       uint32
-	keys          wire.KeyState
-	leaving       bool // whether the peer has announced its departure, and has sent no Join or Beacon since
-	begun         bool // whether the peer has been in a configuration with others, or in any under StartTogether; see hearing_startup.go
-	waits         bool // whether the peer waits for more processors before it forms its first configuration; see hearing_startup.go
-}
-
 // neighbours are the other processors that were heard of.
 type neighbours struct {
 	*base
@@ -158,9 +94,6 @@ func (n *neighbours) restart(p *peer, incarnation uint64, address netip.AddrPort
 		warnings: warnings{refused: p.refused}, lastHeard: p.lastHeard,
 	}
 }
-
-// hear notes that the peer is alive.
-func (p *peer) hear(now int64) { p.heard, p.lastHeard = now, now }
 
 // SetExpected replaces Config.Expect and Config.ExpectCount. The caller must not change the slice
 // any more.
@@ -263,4 +196,90 @@ func (n *neighbours) noteTraffic() {
 			}
 		}
 	}
+}
+
+// everyone returns the addresses at which any processor may be: the seeds, and where others were
+// confirmed. An address that somebody has only claimed gets a few Challenges instead (learnRow).
+// Otherwise one datagram could make this processor send many to somebody else.
+func (n *neighbours) everyone() []netip.AddrPort {
+	if !n.cfg.Unicast {
+		return multicast
+	}
+	var list []netip.AddrPort
+	for _, seed := range n.cfg.Seeds {
+		list = append(list, n.table.Name(seed))
+	}
+	for _, p := range n.list {
+		if p.confirmed {
+			list = append(list, p.address)
+		}
+	}
+	slices.SortFunc(list, netip.AddrPort.Compare)
+	list = slices.Compact(list)
+	return slices.DeleteFunc(list, func(a netip.AddrPort) bool { return slices.Contains(n.cfg.Addresses, a) })
+}
+
+// addressOf returns the address of a member of the attempt: where it was heard,
+// or else what the representative says.
+func (n *neighbours) addressOf(pm *wire.ProposedMember) netip.AddrPort {
+	if p := n.find(pm.ID); p != nil && p.address.IsValid() {
+		return p.address
+	}
+	return pm.Address
+}
+
+// eachMember reports whether something is true of all other members.
+func (n *neighbours) eachMember(is func(*peer) bool) bool {
+	return !slices.ContainsFunc(n.list, func(p *peer) bool { return n.current.isMember(p) && !is(p) })
+}
+
+// roundTrip returns how long, in ns, datagrams take to a peer and back. For members, the session
+// measures it all the time.
+func (n *neighbours) roundTrip(p *peer) int64 {
+	if i := n.current.index(p); i >= 0 {
+		if d := n.current.session.Measured(i).RoundTrip; d > 0 {
+			return d
+		}
+	}
+	return p.delay.roundTrip
+}
+
+// isCompanion reports whether a peer is a member that wants to stay, and it and this processor hear
+// each other.
+func (n *neighbours) isCompanion(p *peer, now int64) bool {
+	return n.current.isMember(p) && !p.leaving && p.refused == "" && n.isHeard(p, now) && listed(p.hears, n.cfg.Self.ID)
+}
+
+// hasOutsiders reports whether any processor is known that is not a member.
+func (n *neighbours) hasOutsiders(now int64) bool {
+	for _, p := range n.list {
+		if n.isFresh(p, now) && !p.leaving && !n.current.isMember(p) {
+			return true
+		}
+	}
+	return false
+}
+
+// addPath confirms a peer at a place. addresses are those in its Join, if this is its first path.
+func (n *neighbours) addPath(now int64, p *peer, addresses []netip.AddrPort, at links.Place) {
+	if !p.confirmed {
+		p.paths, p.confirmed = new(links.Peer), true
+		n.table.SetAddresses(p.paths, addresses)
+	}
+	n.table.Confirm(now, p.paths, at)
+	p.address = p.paths.Address()
+	n.formers.drop(at.Address)
+}
+
+// pathsOf returns the paths to the members of a new configuration, with nil for this processor.
+func (n *neighbours) pathsOf(members []wire.Member) []*links.Peer {
+	list := make([]*links.Peer, len(members))
+	for i, mb := range members {
+		if p := n.find(mb.ID); p != nil && p.confirmed {
+			list[i] = p.paths
+		} else if mb.ID != n.cfg.Self.ID {
+			list[i] = new(links.Peer) // it has restarted since it answered, and will be missed
+		}
+	}
+	return list
 }

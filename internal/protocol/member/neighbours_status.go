@@ -80,51 +80,6 @@ type Status struct {
 	Links     []links.Status   // state of each local link toward the other processor; nil with only one link, or if it is unconfirmed
 }
 
-// Others returns the status of all other processors that are known or expected, ascending by
-// id. It uses the memory of list.
-func (m *Machine) Others(now int64, list []Status) []Status {
-	list = list[:0]
-	m.neighbours.noteTraffic()
-	for _, p := range m.neighbours.list {
-		s := Status{
-			ID: p.id, Address: p.address, LastHeard: p.lastHeard, Contact: m.neighbours.contact(now, p), Present: m.current.isMember(p),
-			Left: p.leaving, Waits: p.waits, Refused: p.refused,
-		}
-		if p.confirmed {
-			s.Links = m.table.Status(now, p.paths, m.neighbours.silenceLimit(p))
-		}
-		if i := m.current.index(p); i >= 0 {
-			s.Measured, s.Copies = m.current.session.Measured(i), m.copies.multicastFails(now, p)
-			s.Differs = p.differs
-		}
-		if m.current.session == nil {
-			s.Present = s.Contact == Sound && !s.Left && s.Refused == "" && !m.ownID.mustWait()
-		}
-		if !s.Present {
-			s.Refused = cmp.Or(s.Refused, p.delay.tooLate)
-		}
-		if !s.Present && s.Contact == Sound {
-			s.Apart = m.neighbours.apartFrom(now, p)
-			s.Refused = cmp.Or(s.Refused, m.neighbours.crowded(p))
-		}
-		list = append(list, s)
-	}
-	for i := range m.neighbours.strangers {
-		x := &m.neighbours.strangers[i]
-		if !x.isUnanswered(now) {
-			continue
-		}
-		k, known := slices.BinarySearchFunc(list, x.id, func(s Status, id wire.ProcessorID) int { return cmp.Compare(s.ID, id) })
-		if !known {
-			list = slices.Insert(list, k, Status{ID: x.id})
-		}
-		if s := &list[k]; s.Contact == Silent {
-			s.Contact, s.Address, s.LastHeard = Unanswered, x.address, x.last
-		}
-	}
-	return list
-}
-
 // crowded returns why this processor and a peer cannot be in one configuration: with all that are
 // with one of them, there would be too many members. It returns "" if there is room.
 func (n *neighbours) crowded(p *peer) string {

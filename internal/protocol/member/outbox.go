@@ -51,62 +51,6 @@ func (o *outbox) replyAt(n int, to netip.AddrPort, at links.Place) {
 	}
 }
 
-// sendReplies sends the replies since the last step.
-func (m *Machine) sendReplies(now int64, out *batch.SendBatch) {
-	var relay []*peer // peers whose lists of heard processors all replies relay; computed once, as that is slow in a large cluster
-	computed := false
-	for i := range m.outbox.replies {
-		r := &m.outbox.replies[i]
-		m.outbox.way = r.way
-		switch r.kind {
-		case wire.KindJoin, wire.KindBeacon:
-			if !computed {
-				relay, computed = m.hearing.rowsToRelay(now), true
-			}
-			m.sendRow(now, r, relay, out)
-		case wire.KindChallenge:
-			b := m.outbox.send(r.kind, &wire.Challenge{Token: r.token, Asked: r.asked}, out, r.to)
-			if r.key != 0 && m.keys.IDs[0] != 0 { // a datagram in the clear needs its checksum
-				wire.PutKey(b, r.key)
-			}
-			m.Counters.Challenges++
-		case wire.KindAnswer:
-			m.formation.sendAnswer(r.to, out)
-		case wire.KindState:
-			m.formation.sendPublished(r.part, out, r.to)
-		case wire.KindHold:
-			m.formation.sendHold(r.digest, out, r.to)
-		case wire.KindProfile:
-			m.formation.sendProfile(r.part, out, r.to)
-		case wire.KindInstall:
-			m.outbox.sendInstall(out, r.to)
-		case wire.KindProbe:
-			m.pathSizes.sendProbe(wire.Probe{Bytes: uint16(r.part)}, out, r.to)
-		}
-	}
-	m.outbox.replies, m.outbox.way = m.outbox.replies[:0], 0
-}
-
-// sendRow tells one processor what this one knows. In operation it sends a
-// Beacon, because a Join would mean that it has gone to Gather. It does so in an
-// attempt, too, but not to members of the attempt: they may have installed the
-// configuration, and an answer with the old one would end it. Only another
-// processor with this processor's id gets a Beacon in any phase.
-func (m *Machine) sendRow(now int64, r *reply, relay []*peer, out *batch.SendBatch) {
-	if r.about != nil && !slices.Contains(relay, r.about) {
-		relay = append([]*peer{r.about}, relay...)
-	}
-	kind := r.kind
-	switch {
-	case kind == wire.KindBeacon:
-	case m.phase == operating, m.phase.inAttempt() && !m.formation.reachesAttempt(r.to):
-		kind = wire.KindBeacon
-	case m.phase != gathering:
-		return
-	}
-	m.hearing.sendJoin(now, kind, r.token, 0, relay, out, r.to)
-}
-
 // shortDatagram is the size, in bytes, of the datagrams that form a configuration: sealed, and with
 // the headers of IPv6 and UDP, they are packets of 1,280 bytes. Every path carries those, so a
 // path that carries shorter packets than the interfaces cannot prevent a configuration. Only in a
@@ -116,9 +60,6 @@ const shortDatagram = 1192
 // roomInParts returns the size of the body of a datagram that is sent in parts, if full datagrams
 // have so many bytes.
 func roomInParts(datagramBytes int) int { return wire.MaxBodyBytes(min(datagramBytes, shortDatagram)) }
-
-// roomInParts returns the size of the body of a datagram that is sent in parts, for the attempt's datagram size.
-func (a *attempt) roomInParts() int { return roomInParts(int(a.datagramBytes)) }
 
 // body is what a datagram contains after its header.
 type body interface{ AppendTo([]byte) []byte }
@@ -159,32 +100,7 @@ func (o *outbox) encode(k wire.Kind, seq uint64, content body) []byte {
 // set.
 var multicast = []netip.AddrPort{{}}
 
-// everyone returns the addresses at which any processor may be: the seeds, and where others were
-// confirmed. An address that somebody has only claimed gets a few Challenges instead (learnRow).
-// Otherwise one datagram could make this processor send many to somebody else.
-func (n *neighbours) everyone() []netip.AddrPort {
-	if !n.cfg.Unicast {
-		return multicast
-	}
-	var list []netip.AddrPort
-	for _, seed := range n.cfg.Seeds {
-		list = append(list, n.table.Name(seed))
-	}
-	for _, p := range n.list {
-		if p.confirmed {
-			list = append(list, p.address)
-		}
-	}
-	slices.SortFunc(list, netip.AddrPort.Compare)
-	list = slices.Compact(list)
-	return slices.DeleteFunc(list, func(a netip.AddrPort) bool { return slices.Contains(n.cfg.Addresses, a) })
-}
-
-// addressOf returns the address of a member of the attempt: where it was heard,
-// or else what the representative says.
-func (n *neighbours) addressOf(pm *wire.ProposedMember) netip.AddrPort {
-	if p := n.find(pm.ID); p != nil && p.address.IsValid() {
-		return p.address
-	}
-	return pm.Address
+// sendInstall tells that the current configuration is installed.
+func (o *outbox) sendInstall(out *batch.SendBatch, to ...netip.AddrPort) {
+	o.send(wire.KindInstall, &wire.Install{Config: o.current.id}, out, to...)
 }

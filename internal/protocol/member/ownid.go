@@ -151,41 +151,6 @@ func (o *ownID) mustWait() bool {
 	return d.heard-d.since >= o.cfg.FailureTimeout && (!o.current.hasOthers() || d.heardByOthers >= d.since)
 }
 
-// stepDuplicate makes this processor wait for another one with its id, if it must.
-func (m *Machine) stepDuplicate(now int64) {
-	d := &m.ownID.duplicate
-	if d.heard == 0 || m.phase == gone {
-		return
-	}
-	waits := m.ownID.mustWait()
-	if now-d.heard > m.cfg.FailureTimeout {
-		d.heard = 0
-		if waits {
-			m.hearing.startedAt = now // listen for others first, like a processor that was just started
-			m.change(now, idFree)
-		}
-		return
-	}
-	if now-d.asked >= m.joinInterval && d.precedes(m.ownID.self()) {
-		d.asked = now
-		m.challenges.ask(now, nil, d.address, 0)
-	}
-	if !waits {
-		return
-	}
-	switch m.phase {
-	case operating:
-		m.current.session.Freeze()
-		m.change(now, idTaken)
-	case committing, recovering:
-		m.fail(now)
-	}
-	if d.heard-d.since >= duplicateTime && m.current.session == nil {
-		m.ownID.reportDuplicate(true)
-		d.since = now
-	}
-}
-
 // reportDuplicate reports the other processor with this processor's id.
 func (o *ownID) reportDuplicate(fatal bool) {
 	d, what := &o.duplicate, o.sharedID()

@@ -2,7 +2,6 @@ package member
 
 import (
 	"net/netip"
-	"slices"
 
 	"stampede/batch"
 	"stampede/internal/backoff"
@@ -115,11 +114,6 @@ func (s *pathSizes) canLengthen(now int64, out *batch.SendBatch, members []netip
 	}
 	used := s.current.session.DatagramBytes()
 	return s.cfg.Datagram > used && s.neighbours.eachMember(func(p *peer) bool { return int(p.datagramBytes) > used })
-}
-
-// eachMember reports whether something is true of all other members.
-func (n *neighbours) eachMember(is func(*peer) bool) bool {
-	return !slices.ContainsFunc(n.list, func(p *peer) bool { return n.current.isMember(p) && !is(p) })
 }
 
 func (s *pathSizes) sendProbe(pr wire.Probe, out *batch.SendBatch, to ...netip.AddrPort) {

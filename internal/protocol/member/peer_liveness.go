@@ -48,3 +48,9 @@ func (p *falseAlarms) limit(now, failureTimeout int64) int64 {
 	p.decay(now)
 	return max(failureTimeout, min(failureTimeout<<max(p.alarms-severalAlarms+1, 0), longestTimeout))
 }
+
+// hear notes that the peer is alive.
+func (p *peer) hear(now int64) { p.heard, p.lastHeard = now, now }
+
+// countAsLost ignores a peer until it is heard again.
+func (p *peer) countAsLost() { p.heard, p.lost = 0, true }

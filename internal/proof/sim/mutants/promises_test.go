@@ -15,11 +15,11 @@ import (
 // mutants that break it or scenarios and tests that notice that.
 var promises = map[string][2][]string{
 	"precedence": {
-		{"order/walk.go", "internal/protocol/member/formation_recovery.go"},
+		{"order/walk.go", "internal/protocol/member/machine_recovery.go"},
 		{"installed-after-gather", "internal/proof/verify.TestBadTracesAreRejectedByTheirRule"},
 	},
 	"sent": {
-		{"order/receive.go", "internal/protocol/member/machine.go"},
+		{"order/receive.go", "internal/protocol/member/machine_arrivals.go"},
 		{"positions-of-another-configuration", "internal/proof/verify.TestBadTracesAreRejectedByTheirRule"},
 	},
 	"sent-once": {
@@ -35,7 +35,7 @@ var promises = map[string][2][]string{
 		{"unordered-twice", "sent-again-after-change"},
 	},
 	"one-configuration": {
-		{"order/end.go", "internal/protocol/member/formation_commit.go"},
+		{"order/end.go", "internal/protocol/member/machine_commit.go"},
 		{"frozen-and-delivers", "union-of-what-is-held-now"},
 	},
 	"in-configuration": {
@@ -47,15 +47,15 @@ var promises = map[string][2][]string{
 		{"no-transitional-event", "transitional-event-per-member"},
 	},
 	"same-view": {
-		{"internal/protocol/member/formation_commit.go"},
+		{"internal/protocol/member/machine_commit.go"},
 		{"equal-configid-accepted"},
 	},
 	"own-view": {
-		{"internal/protocol/member/formation_commit.go"},
+		{"internal/protocol/member/machine_commit.go"},
 		{"equal-configid-accepted"},
 	},
 	"entered-once": {
-		{"internal/protocol/member/formation_commit.go"},
+		{"internal/protocol/member/machine_commit.go"},
 		{"equal-configid-accepted", "configid-used-twice"},
 	},
 	"exact-change": {
@@ -91,7 +91,7 @@ var promises = map[string][2][]string{
 		{"fifo-skips-gap", "walk-skips-missing", "06-a-hole"},
 	},
 	"safe": {
-		{"order/marks.go", "order/recovery.go", "internal/protocol/member/formation_recovery.go"},
+		{"order/marks.go", "order/recovery.go", "internal/protocol/member/machine_recovery.go"},
 		{"safe-like-agreed", "safe-when-most-hold-it", "no-obligations", "07-an-obligation"},
 	},
 	"safe-entered": {
