@@ -35,17 +35,17 @@ import (
 type challenges struct {
 	*base
 	outbox     *outbox
-	secret     [32]byte // random secret from which the unguessable tokens in Challenges (liveness checks) are computed
+	secret     [32]byte // random secret from which the unguessable tokens in Challenges are computed
 	sent       budget
-	answered   budget // rate limit on this processor's answers to Challenges (liveness checks)
+	answered   budget // rate limit on this processor's answers to Challenges
 	recent     challenged
 	unanswered unanswered
-	nextBack   int64 // earliest time (ns) at which an unconfirmed sender of a Challenge (liveness check) gets one in return
+	nextBack   int64 // earliest time (ns) at which an unconfirmed sender of a Challenge gets one in return
 }
 
 // The lowest bits of a token tell when it was made, in ms. So an answer shows how long a datagram
 // takes there and back.
-const tokenTime = 1 << 11 // ms for which the token in a Challenge (liveness check) stays valid; a power of two
+const tokenTime = 1 << 11 // ms for which the token in a Challenge stays valid; a power of two
 
 // token returns what the processor at an address must send back. challenge is the number of the
 // Challenge, see peer.challenge. at is the time in ms.
@@ -129,8 +129,8 @@ const askedAll = 1 << 31
 
 // unanswered tracks for how long no Challenge has been answered.
 type unanswered struct {
-	since int64 // time (ns) of the first Challenge (liveness check) to the sender of a Join since any was last answered; 0 = none since
-	next  int64 // earliest time (ns) at which a Challenge (liveness check) is next multicast because unicast ones go unanswered
+	since int64 // time (ns) of the first Challenge to the sender of a Join since any was last answered; 0 = none since
+	next  int64 // earliest time (ns) at which a Challenge is next multicast because unicast ones go unanswered
 }
 
 // askByAll asks the sender of a Join with a Challenge to all processors, if none was answered

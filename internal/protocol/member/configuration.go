@@ -44,13 +44,13 @@ func (c *configuration) index(p *peer) int {
 func compareID(mb wire.Member, id wire.ProcessorID) int { return cmp.Compare(mb.ID, id) }
 
 // consistsOf reports whether a set is the current membership.
-func (c *configuration) consistsOf(set []candidate) bool {
+func (c *configuration) consistsOf(set []wire.ProcessorID) bool {
 	members := c.session.Members()
 	if len(set) != len(members) {
 		return false
 	}
 	for i := range set {
-		if set[i].id != members[i].ID {
+		if set[i] != members[i].ID {
 			return false
 		}
 	}

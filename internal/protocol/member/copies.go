@@ -53,12 +53,19 @@ type multicastState struct {
 	// Arrival times of the first and the last unicast Join since the time in heard; 0 = none has arrived.
 	unicastSince, unicastLast int64
 	copied                    int   // number of the peer's Joins and Beacons that arrived as unicast copies since its multicast last counted as working
-	asked                     int64 // time (ns) at which the peer was last sent a Challenge (liveness check) because it was not heard directly
+	asked                     int64 // time (ns) at which the peer was last sent a Challenge because it was not heard directly
 }
 
 // hear notes that a multicast Join or Ack has arrived.
 func (s *multicastState) hear(now int64) {
 	s.heard, s.unicastSince, s.unicastLast, s.copied = now, 0, 0, 0
+}
+
+// excuseAttempt notes that no Joins were due during the attempt that has just ended.
+func (s *multicastState) excuseAttempt(now int64) {
+	if s.heard != 0 {
+		s.hear(now)
+	}
 }
 
 // noteMulticast notes how a Join or Ack has arrived. p is nil if its sender is not known.
@@ -70,9 +77,9 @@ func (c *copies) noteMulticast(now int64, p *peer, from netip.AddrPort, cast bat
 }
 
 // noteUnicast notes that a Join of a peer has arrived by unicast. The Join may ask for copies.
-func (l *listener) noteUnicast(now int64, p *peer, j *wire.Join) {
+func (c *copies) noteUnicast(now int64, p *peer, j *wire.Join) {
 	s := &p.multicast
-	needed := l.copies.needsCopies(p)
+	needed := c.needsCopies(p)
 	if s.heard == 0 {
 		s.heard = now // nothing is known of its multicast yet: count from now
 	}
@@ -83,11 +90,11 @@ func (l *listener) noteUnicast(now int64, p *peer, j *wire.Join) {
 	if j.Echo == 0 && j.Flags&wire.JoinCopies == 0 { // it went to all, too
 		s.copied++
 	}
-	if !needed && l.copies.needsCopies(p) { // ask at once
-		l.copies.urgent = true
+	if !needed && c.needsCopies(p) { // ask at once
+		c.urgent = true
 	}
 	if j.Flags&wire.JoinCopies != 0 {
-		l.table.SendCopies(p.paths, now+copiesTime)
+		c.table.SendCopies(p.paths, now+copiesTime)
 	}
 }
 
@@ -121,6 +128,12 @@ func (c *copies) askSilent(now int64) {
 			c.challenges.askAlways(now, p, p.address, p.keys.IDs[0])
 		}
 	}
+}
+
+// askRelayed sends a Challenge to a peer that is only known from a relayed row.
+func (c *copies) askRelayed(now int64, p *peer) {
+	p.multicast.asked = now
+	c.challenges.ask(now, p, p.address, 0)
 }
 
 // isSilentMember reports whether a peer is a member whose heartbeats are overdue.

@@ -35,70 +35,45 @@
 // installed. Its last messages are delivered while the new configuration is already
 // running, so a slow application does not delay an installation.
 //
+// # Terms
+//
+// docs/glossary.md has all terms. The names of datagrams begin with a capital letter:
+//
+//   - A Join, in Gather, and a Beacon, at other times, announce a processor to all. They carry its
+//     row: the list of the processors that it hears.
+//   - A Challenge checks that a processor is alive at an address. One that has answered is confirmed.
+//   - A Hello tests one link between two members.
+//
 // # Parts
 //
-// Each part is a type with one job. It has pointers to the parts that it uses. Machine passes
-// arrivals to the parts, and changes the phase.
+// Each part is a type with one job, and its methods are in the files that begin with its name. It has
+// pointers to the parts that it uses. Machine passes arrivals to the parts, and changes the phase.
 //
-//	base           config.go         settings, phase and counters, which all parts read
-//	               base_pace.go           intervals and time limits, which large clusters make longer
-//	configuration  configuration.go  the current configuration
-//	outbox         outbox.go           writes datagrams, and keeps replies until the next step
-//	neighbours     neighbours.go     who is there, at which address, and was heard when
-//	               neighbours_suspect.go        which members have failed
-//	               neighbours_forgotten.go      addresses of those that were forgotten
-//	               peer_liveness.go        longer timeouts for members that are often silent although they are alive
-//	               neighbours_status.go         what operators are told of other processors
-//	hearing        hearing.go        the rows: who hears whom
-//	               hearing_sets.go          the sets of processors that hear each other
-//	               hearing_parting.go        when healthy members may be parted
-//	               hearing_relay.go          the rows that others can only learn from this processor
-//	               hearing_outsiders.go      does the set rule want another membership?
-//	               hearing_startup.go        the first configuration, and who waits for it
-//	challenges     challenges.go        is a processor alive, and at this address?
-//	               listener_paths.go          confirms the further links of a processor
-//	               machine_hello.go          sends and reads Hellos
-//	listener       listener.go       Joins and Beacons: which ones count, and what they say
-//	               listener_flapping.go       processors that are lost and found again and again
-//	               listener_filter.go         is unicast dropped while multicast arrives?
-//	               listener_keys.go           which keys the others have
-//	copies         copies.go         unicast copies where multicast fails
-//	ownID          ownid.go      another processor with the id of this one
-//	pathSizes      pathsizes.go       shorter datagrams, and longer ones again
-//	pauseDetector  pausedetector.go         was this processor itself not running?
-//	formation      formation.go      the next configuration: attempts, their members and time limits
-//	               formation_attempt.go        what is known in one attempt
-//	               formation_commit.go         the proposal, and who accepts it
-//	               formation_answers.go        what the members hold, and the result of it
-//	               formation_summaries.go      combines answers, and splits summaries into datagrams
-//	               formation_longform.go       Answers and States for older members
-//	               formation_partset.go        collects a body that comes in several datagrams
-//	               neighbours_settings.go       members whose settings differ
-//	               formation_profile.go        what members tell those from other configurations
-//	               formation_recovery.go       what members fetch from each other
-//	               formation_divergence.go     members that hold different datagrams
-//	               limit.go          how many members a configuration can have
-//	               formation_version.go        which versions of the format the others understand
-//	application    application.go    what the application sees: configurations and deliveries
-//	leaving        leaving.go          leaves the cluster
+//	base           settings, phase, counters and intervals, which all parts read
+//	configuration  the current configuration
+//	outbox         writes datagrams, and keeps replies until the next step
+//	peer           what is known of one other processor; its comment says which part writes what
+//	neighbours     the peers: who is there, at which address, and who has failed
+//	hearing        the rows, and the sets that package setrule makes of them
+//	challenges     is a processor alive, and at this address?
+//	listener       Joins and Beacons: which ones count, and what they say
+//	copies         unicast copies where multicast fails
+//	ownID          another processor with the id of this one
+//	pathSizes      shorter datagrams, and longer ones again
+//	pauseDetector  was this processor itself not running?
+//	formation      the next configuration: attempts, proposals, answers and their result
+//	application    what the application sees: configurations and deliveries
+//	leaving        leaves the cluster
+//
+// Machine has a file for each phase. machine_change.go says which event leads from one phase to the
+// next, and invariants.go what holds after each step.
 //
 // Package links chooses among the links of a processor. On each of them, the network may lose some
 // datagrams and let others pass. Several parts find ways around that:
 //
-//	send to all what may not arrive at one   askByAll (challenges.go), wayTo (formation.go)
-//	send to one what may not arrive at all   copies.go, sendProposal (machine_commit.go)
-//	send shorter datagrams, and no trains    pathsizes.go
-//
-// The phases:
-//
-//	machine_change.go       which event leads from one phase to the next
-//	machine_gather.go       what Machine does in Gather
-//	formation_commit.go       in Commit
-//	formation_recovery.go     in Recovery
-//	machine_install.go      when a configuration begins
-//	machine_operational.go  while it is running
-//	machine_isolate.go      when this processor may differ from the other members
-//	invariants.go   what holds after each step, in each phase
+//	send to all what may not arrive at one   challenges.askByAll, formation.wayTo
+//	send to one what may not arrive at all   copies, formation.sendProposal
+//	send shorter datagrams, and no trains    pathSizes
 //
 // The protocol follows Totem (Amir, Moser, Melliar-Smith, Agarwal, Ciarfella,
 // "The Totem Single-Ring Ordering and Membership Protocol", ACM TOCS 1995), with

@@ -25,7 +25,7 @@ func (m *Machine) NumPeers() int                     { return len(m.neighbours.l
 // LongestRow returns the number of processors in the longest row that is kept.
 func (m *Machine) LongestRow() (n int) {
 	for _, p := range m.neighbours.list {
-		n = max(n, len(p.hears))
+		n = max(n, len(p.row.hears))
 	}
 	return n
 }
@@ -34,7 +34,7 @@ func (m *Machine) LongestRow() (n int) {
 // other hears it.
 func (m *Machine) Knows(now int64, id wire.ProcessorID) bool {
 	p := m.neighbours.find(id)
-	return p != nil && m.neighbours.isHeard(p, now) && listed(p.hears, m.cfg.Self.ID)
+	return p != nil && m.neighbours.isHeard(p, now) && listed(p.row.hears, m.cfg.Self.ID)
 }
 
 // Describe returns what a failed test shows of a processor.

@@ -74,7 +74,7 @@ func (f *formation) proposalTime() int64 { return f.settleLimit() + f.phaseTime(
 // noteAlive notes that a member of the attempt was heard.
 func (f *formation) noteAlive(now int64, id wire.ProcessorID) {
 	if p := f.neighbours.find(id); p != nil && p.incarnation == f.attempt.incarnation(id) {
-		p.hear(now)
+		p.liveness.hear(now)
 	}
 	if !f.attempt.leads && id == f.attempt.id.Rep {
 		f.attempt.progress = now // the representative decides when the attempt has failed
@@ -83,20 +83,20 @@ func (f *formation) noteAlive(now int64, id wire.ProcessorID) {
 
 // lead begins an attempt to make a set the next configuration, with this
 // processor as its representative.
-func (f *formation) lead(now int64, set []candidate) {
+func (f *formation) lead(now int64, set []wire.ProcessorID) {
 	f.attempt = attempt{proposal: proposal{
 		id:    f.newConfigID(now, set),
 		leads: true, datagramBytes: uint16(f.cfg.Datagram), maxMessage: f.cfg.MaxMessage,
 	}}
 	a := &f.attempt
-	for _, c := range set {
+	for _, id := range set {
 		pm := wire.ProposedMember{
 			ID: f.cfg.Self.ID, Incarnation: f.cfg.Self.Incarnation, Window: f.cfg.Window, History: f.cfg.History,
 		}
 		if len(f.cfg.Addresses) > 0 {
 			pm.Address = f.cfg.Addresses[0]
 		}
-		if p := c.peer; p != nil {
+		if p := f.neighbours.find(id); p != nil {
 			pm = wire.ProposedMember{ID: p.id, Incarnation: p.incarnation, Address: p.address, Window: p.window, History: p.history}
 			a.datagramBytes = min(a.datagramBytes, p.datagramBytes)
 		}
@@ -114,7 +114,7 @@ func (f *formation) begin() {
 	for i := range a.members {
 		a.profiles = append(a.profiles, new(profile))
 		if p := f.neighbours.find(a.members[i].ID); p != nil {
-			p.omittedSince = 0
+			f.hearing.forgetOmission(p)
 		}
 	}
 	f.current.seenBefore, f.current.seen = f.current.seen, a.id
@@ -131,12 +131,12 @@ func (f *formation) begin() {
 // higher epochs, if the clocks of other members were ahead. Part of the
 // incarnation is added so that the epochs differ in that case, too: traces name
 // a configuration by its epoch and representative alone.
-func (f *formation) newConfigID(now int64, set []candidate) wire.ConfigID {
+func (f *formation) newConfigID(now int64, set []wire.ProcessorID) wire.ConfigID {
 	epoch := max(f.cfg.Self.Incarnation, f.current.seen.Epoch)
 	const part = 1 << 16
-	for _, c := range set {
-		if c.peer != nil {
-			epoch = max(epoch, min(c.peer.seen.Epoch, f.maxEpoch(now)-2*part))
+	for _, id := range set {
+		if p := f.neighbours.find(id); p != nil {
+			epoch = max(epoch, min(p.seen.Epoch, f.maxEpoch(now)-2*part))
 		}
 	}
 	return wire.ConfigID{
@@ -247,19 +247,12 @@ func (f *formation) updatePeers(now int64) {
 	}
 	for _, p := range f.neighbours.list {
 		if a.incarnation(p.id) == p.incarnation && a.has(p.id) {
-			if p.excluded {
-				p.excluded = false
-				p.falseAlarms.noteFalseAlarm(now)
-			}
-			p.config, p.refreshed = a.id, now
-			p.hear(now)
-			if p.multicast.heard != 0 {
-				p.multicast.hear(now) // there were no Joins during the attempt
-			}
-			p.hears = mergeHears(p.hears, all, p.id)
-			p.challenge++ // an answer from before the installation no longer counts
+			p.liveness.include(now)
+			p.multicast.excuseAttempt(now)
+			p.retireChallenges()
+			f.hearing.noteMember(now, p, a.id, all)
 		} else if f.current.isMember(p) {
-			p.heard, p.excluded = 0, !p.leaving
+			p.liveness.exclude(p.leaving)
 		}
 	}
 }

@@ -33,7 +33,7 @@ type attempt struct {
 	profileDue  bool                 // whether this processor still has to send its list of programs and groups to members from other configurations
 	union       *order.Union         // datagrams of the old configuration that at least one of its surviving members holds
 	obligations []wire.ProcessorID   // senders whose last messages the old configuration's survivors have reported that they must deliver
-	holdsUnion  bool                 // whether this processor has recovered the old datagrams and the others' group lists, and so sends Hold (ready)
+	holdsUnion  bool                 // whether this processor has recovered the old datagrams and the others' group lists, and so sends Hold
 	digest      uint64               // hash of the old configuration's recovered datagrams, to compare among members; valid once recovery is complete
 }
 

@@ -87,7 +87,7 @@ func (f *formation) canUseSizes(p *wire.Proposal) bool {
 func (f *formation) canWorkWith(pm *wire.ProposedMember, now int64) bool {
 	p := f.neighbours.find(pm.ID)
 	return p != nil && p.incarnation == pm.Incarnation && !p.leaving && p.refused == "" &&
-		f.neighbours.isHeard(p, now) && listed(p.hears, f.cfg.Self.ID)
+		f.neighbours.isHeard(p, now) && listed(p.row.hears, f.cfg.Self.ID)
 }
 
 // sendProposal sends the proposal to all its members, in as many parts as

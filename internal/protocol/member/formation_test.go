@@ -17,7 +17,7 @@ func TestFormationSuitsAllMembers(t *testing.T) {
 	p.datagramBytes, p.window, p.history = 1000, 200, 60
 
 	now := int64(5000 * ms)
-	f.lead(now, []candidate{{id: 1}, {id: 2, peer: p}})
+	f.lead(now, []wire.ProcessorID{1, 2})
 	id := f.attempt.id
 	if id.Compare(p.seen) <= 0 {
 		t.Errorf("%v was proposed, but 2 has seen %v", id, p.seen)

@@ -7,12 +7,13 @@ import (
 	"slices"
 
 	"stampede/batch"
+	"stampede/internal/protocol/setrule"
 	"stampede/wire"
 )
 
 // Each processor tells the others whom it hears. This list is called its row. Joins and Beacons
 // contain the row of their sender, and the rows of processors that some of the receivers cannot
-// hear themselves. So all processors know the same rows, and compute the same hearingGraph from
+// hear themselves. So all processors know the same rows, and compute the same sets from
 // them.
 //
 // Invariant: only a processor itself changes its row. Each row that it sends has
@@ -35,29 +36,29 @@ type hearing struct {
 	outbox     *outbox
 	neighbours *neighbours
 
-	row         ownRow
-	startedAt   int64 // time (ns) at which this processor began to look for others, or began anew after a conflict over its id; 0 = not yet
-	changedAt   int64 // time (ns) at which the knowledge of who hears whom last changed, or a search for members last began
-	nextRelay   int   // round-robin index of the peer whose list of heard processors the next Join datagram relays first
-	begun       bool  // whether this processor has been in a configuration with others, or in any under StartTogether; see hearing_startup.go
-	latest      latestSet
-	graphMemory hearingGraph // slice that the method graph returned last, kept to reuse its memory
-	unheard     unheard
-	wanted      wanted
+	row       ownRow
+	startedAt int64 // time (ns) at which this processor began to look for others, or began anew after a conflict over its id; 0 = not yet
+	changedAt int64 // time (ns) at which the knowledge of who hears whom last changed, or a search for members last began
+	nextRelay int   // round-robin index of the peer whose list of heard processors the next Join datagram relays first
+	begun     bool  // whether this processor has been in a configuration with others, or in any under StartTogether; see hearing_startup.go
+	latest    latestSet
+	scratch   []setrule.Row // the last result of candidates, kept to reuse its memory
+	unheard   unheard
+	wanted    wanted
 }
 
 // updateRow takes over a row that its owner has sent. An honest one hears at most maxPeers others.
 // A longer list would take memory, and time in each step.
 func (h *hearing) updateRow(now int64, p *peer, r *wire.Row) {
 	hears := r.Hears[:min(len(r.Hears), maxPeers)]
-	if p.config != r.Config || !slices.Equal(p.hears, hears) || !h.neighbours.isFresh(p, now) {
+	if p.row.config != r.Config || !slices.Equal(p.row.hears, hears) || !h.neighbours.isFresh(p, now) {
 		h.noteChange(now)
 	}
-	if p.learned == 0 {
-		p.learned = now
+	if p.row.learned == 0 {
+		p.row.learned = now
 	}
-	p.version, p.renewed, p.refreshed, p.config = r.Version, now, now, r.Config
-	p.hears = append(p.hears[:0], hears...)
+	p.row.version, p.row.renewed, p.row.refreshed, p.row.config = r.Version, now, now, r.Config
+	p.row.hears = append(p.row.hears[:0], hears...)
 }
 
 // updateOwnRow brings this processor's row up to date. It returns true if the row has
@@ -148,8 +149,8 @@ func (h *hearing) rowsToSend(now int64, relay []*peer) []wire.Row {
 	for i := range relay {
 		p := relay[(h.nextRelay+i)%len(relay)]
 		r := wire.Row{
-			Owner: p.id, Incarnation: p.incarnation, Version: p.version,
-			Config: p.config, Address: p.address, Hears: p.hears,
+			Owner: p.id, Incarnation: p.incarnation, Version: p.row.version,
+			Config: p.row.config, Address: p.address, Hears: p.row.hears,
 		}
 		if p.confirmed { // without multicast, others look for the peer only at this address
 			r.Address = p.paths.LiveAddress(now/h.cfg.BeaconInterval, h.neighbours.silenceLimit(p))
@@ -162,6 +163,35 @@ func (h *hearing) rowsToSend(now int64, relay []*peer) []wire.Row {
 	}
 	slices.SortFunc(rows, func(a, b wire.Row) int { return cmp.Compare(a.Owner, b.Owner) })
 	return rows
+}
+
+// noteChange notes that someone began or ceased to hear someone.
+func (h *hearing) noteChange(now int64) { h.changedAt = now }
+
+// settledAt returns when to form the sets if no row changes any more. The others must have had time
+// to answer with Joins of their own. On a slow path, that takes longer than a JoinInterval.
+func (h *hearing) settledAt() int64 {
+	pause := h.joinInterval
+	for _, p := range h.neighbours.list {
+		if p.liveness.heard != 0 {
+			pause = max(pause, h.neighbours.roundTrip(p))
+		}
+	}
+	return min(h.changedAt+pause, h.since+h.settleLimit())
+}
+
+// noteVersion notes the version of a peer's own Join, which need not contain its row.
+func (h *hearing) noteVersion(p *peer, version uint32) { p.row.version = version }
+
+// noteMember notes that a peer has installed a configuration, and so hears all its members.
+func (h *hearing) noteMember(now int64, p *peer, config wire.ConfigID, members []wire.ProcessorID) {
+	p.row.config, p.row.refreshed = config, now
+	p.row.hears = mergeHears(p.row.hears, members, p.id)
+}
+
+// excusePause takes a pause of this processor, in ns, off the age of a peer's row.
+func (h *hearing) excusePause(now int64, p *peer, pause int64) {
+	p.row.refreshed = min(p.row.refreshed+pause, now)
 }
 
 // mergeHears returns the ids of a row and of the members, without that of the row's owner. Usually
@@ -177,17 +207,8 @@ func mergeHears(row, members []wire.ProcessorID, owner wire.ProcessorID) []wire.
 	return slices.DeleteFunc(slices.Compact(out), func(id wire.ProcessorID) bool { return id == owner })
 }
 
-// noteChange notes that someone began or ceased to hear someone.
-func (h *hearing) noteChange(now int64) { h.changedAt = now }
-
-// settledAt returns when to form the sets if no row changes any more. The others must have had time
-// to answer with Joins of their own. On a slow path, that takes longer than a JoinInterval.
-func (h *hearing) settledAt() int64 {
-	pause := h.joinInterval
-	for _, p := range h.neighbours.list {
-		if p.heard != 0 {
-			pause = max(pause, h.neighbours.roundTrip(p))
-		}
-	}
-	return min(h.changedAt+pause, h.since+h.settleLimit())
+// listed reports whether an id is in a list, which ascends.
+func listed(hears []wire.ProcessorID, id wire.ProcessorID) bool {
+	_, ok := slices.BinarySearch(hears, id)
+	return ok
 }

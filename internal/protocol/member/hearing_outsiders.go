@@ -4,13 +4,14 @@ import (
 	"slices"
 
 	"stampede/internal/backoff"
+	"stampede/wire"
 )
 
 // wanted is a membership that the set rule wants instead of the present one.
 type wanted struct {
-	set   []candidate // membership that the reports of who hears whom last called for instead of the current one; nil = none is wanted
-	since int64       // time (ns) since which the current membership differs from the one computed from who hears whom; 0 = it does not
-	pause int64       // backoff in ns before the current configuration is ended in favor of a newly computed membership
+	set   []wire.ProcessorID // membership that the reports of who hears whom last called for instead of the current one; nil = none is wanted
+	since int64              // time (ns) since which the current membership differs from the one computed from who hears whom; 0 = it does not
+	pause int64              // backoff in ns before the current configuration is ended in favor of a newly computed membership
 }
 
 // membershipDiffers reports whether the set rule has wanted another membership
@@ -21,7 +22,7 @@ type wanted struct {
 // wants {1, 2, 3}, and 2 forms {2, 3} again. Each time that the same membership was wanted in vain,
 // this processor waits twice as long.
 func (h *hearing) membershipDiffers(now int64) bool {
-	w, set := &h.wanted, []candidate(nil)
+	w, set := &h.wanted, []wire.ProcessorID(nil)
 	if h.neighbours.hasOutsiders(now) {
 		set = h.ownSet(now)
 	}
@@ -33,7 +34,7 @@ func (h *hearing) membershipDiffers(now int64) bool {
 		w.since = now
 	}
 	first, longest := 2*h.joinInterval, 64*h.joinInterval
-	if !slices.EqualFunc(w.set, set, func(a, b candidate) bool { return a.id == b.id }) {
+	if !slices.Equal(w.set, set) {
 		w.set, w.pause = set, first
 	}
 	if now-w.since < w.pause {
@@ -42,3 +43,6 @@ func (h *hearing) membershipDiffers(now int64) bool {
 	w.pause = backoff.Grow(w.pause, 2, first, longest)
 	return true
 }
+
+// restartWait lets membershipDiffers wait anew, because a configuration has begun.
+func (h *hearing) restartWait() { h.wanted.since = 0 }

@@ -6,7 +6,7 @@ import (
 	"stampede/wire"
 )
 
-// Members notice a crash at different times. Meanwhile their rows describe a broken link, and the
+// Members notice a crash at different times. Meanwhile their rows describe a lost contact, and the
 // set rule parts members that are healthy. For example, 1 has crashed, and only 3 has noticed:
 //
 //	row of 1   2 3     its last row, which has not expired
@@ -20,31 +20,32 @@ import (
 // suspects it, and then the set has all survivors.
 //
 // Nothing waits if the omitted member is silent, or says that it does not hear this processor. Only
-// a link that fails between two running processors makes a change take longer.
+// a contact that fails between two running processors makes a change take longer.
 
 // noteOmitted notes since when the set of this processor omits each companion. It reports whether
 // the set may be proposed.
-func (h *hearing) noteOmitted(now int64, set []candidate) (settled bool) {
+func (h *hearing) noteOmitted(now int64, set []wire.ProcessorID) (settled bool) {
 	var latest int64
 	for _, p := range h.neighbours.list {
-		if inSet(set, p.id) || !h.neighbours.isCompanion(p, now) {
-			p.omittedSince = 0
+		if listed(set, p.id) || !h.neighbours.isCompanion(p, now) {
+			p.row.omittedSince = 0
 			continue
 		}
-		if p.omittedSince == 0 {
-			p.omittedSince = now
+		if p.row.omittedSince == 0 {
+			p.row.omittedSince = now
 		}
-		latest = max(latest, p.omittedSince)
+		latest = max(latest, p.row.omittedSince)
 	}
 	return latest == 0 || h.confirmsParting(now, latest)
 }
 
 // confirmsParting reports whether partingDelay has passed since an omission began, and every processor
-// in the graph has renewed its row after that delay. It uses the graph of the last call of ownSet.
+// in the graph has renewed its row after that delay. It uses the result of the last call of ownSet.
 func (h *hearing) confirmsParting(now, since int64) bool {
 	due := since + h.partingDelay()
-	return now >= due && !slices.ContainsFunc(h.latest.graph.connected(), func(c candidate) bool {
-		return c.peer != nil && c.peer.renewed < due
+	return now >= due && !slices.ContainsFunc(h.latest.connected, func(id wire.ProcessorID) bool {
+		p := h.neighbours.find(id)
+		return p != nil && p.row.renewed < due
 	})
 }
 
@@ -65,6 +66,9 @@ func (f *formation) dividesMembers(now int64, representative wire.ProcessorID, p
 		return false
 	}
 	set := f.hearing.ownSet(now)
-	keeps := func(p *peer) bool { return omitted(p) && inSet(set, p.id) }
+	keeps := func(p *peer) bool { return omitted(p) && listed(set, p.id) }
 	return !f.hearing.noteOmitted(now, set) || slices.ContainsFunc(f.neighbours.list, keeps)
 }
+
+// forgetOmission notes that a peer takes part in an attempt of this processor.
+func (h *hearing) forgetOmission(p *peer) { p.row.omittedSince = 0 }

@@ -49,7 +49,7 @@ func countHearers(peers []*peer, list []wire.ProcessorID) []int {
 		ids[i] = p.id
 	}
 	eachCommon(list, ids, func(hearer int) {
-		eachCommon(peers[hearer].hears, ids, func(k int) { count[k]++ })
+		eachCommon(peers[hearer].row.hears, ids, func(k int) { count[k]++ })
 	})
 	return count
 }

@@ -47,7 +47,7 @@ func (h *hearing) waits() bool {
 	}
 	there := []wire.ProcessorID{h.cfg.Self.ID}
 	for _, id := range h.row.hears {
-		if p := h.neighbours.find(id); p != nil && listed(p.hears, h.cfg.Self.ID) {
+		if p := h.neighbours.find(id); p != nil && listed(p.row.hears, h.cfg.Self.ID) {
 			there = append(there, id)
 		}
 	}
@@ -61,19 +61,27 @@ func (h *hearing) leavesOut(p *peer) bool { return p.waits && !h.begun && !h.sta
 
 // mayFormFirst reports whether it is time to propose a set as the first configuration of this
 // processor.
-func (h *hearing) mayFormFirst(set []candidate, now int64) bool {
+func (h *hearing) mayFormFirst(set []wire.ProcessorID, now int64) bool {
 	if h.cfg.StartTogether {
-		ids := make([]wire.ProcessorID, len(set))
-		for i := range set {
-			ids[i] = set[i].id
-		}
-		return h.mayBegin(ids)
+		return h.mayBegin(set)
 	}
-	if slices.ContainsFunc(set, func(c candidate) bool { return c.config != wire.ConfigID{} }) {
+	hasConfiguration := func(id wire.ProcessorID) bool {
+		p := h.neighbours.find(id)
+		return p != nil && p.row.config != wire.ConfigID{}
+	}
+	if slices.ContainsFunc(set, hasConfiguration) {
 		return true // it exists already, and this processor only joins it
 	}
 	// Listen for a Beacon first, unless this processor has no way to find another.
 	isSomewhere := func(p *peer) bool { return p.address.IsValid() }
 	alone := h.cfg.Unicast && len(h.cfg.Seeds) == 0 && !h.cfg.SeedsFollow && !slices.ContainsFunc(h.neighbours.list, isSomewhere)
 	return alone || now >= h.startedAt+h.cfg.BeaconInterval+2*h.joinInterval
+}
+
+// start notes that this processor begins to look for others.
+func (h *hearing) start(now int64) { h.startedAt = now }
+
+// noteConfiguration notes that this processor has installed a configuration with so many members.
+func (h *hearing) noteConfiguration(members int) {
+	h.begun = h.begun || h.cfg.StartTogether || members > 1
 }

@@ -19,8 +19,8 @@ func TestWaitsForExpectedProcessors(t *testing.T) {
 		}
 		for _, id := range []wire.ProcessorID{2, 3} {
 			p := m.neighbours.find(id)
-			p.confirmed, p.begun, p.hears = true, begun, []wire.ProcessorID{1}
-			p.hear(now)
+			p.confirmed, p.begun, p.row.hears = true, begun, []wire.ProcessorID{1}
+			p.liveness.hear(now)
 			m.hearing.updateOwnRow(now)
 			if waits := id == 2 && !begun; m.hearing.waits() != waits {
 				t.Errorf("others up to %d are there, their cluster has begun: %v. It waits: %v", id, begun, !waits)

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"stampede/batch"
+	"stampede/internal/protocol/setrule"
 	"stampede/wire"
 )
 
@@ -78,20 +79,20 @@ func TestOldMembersGetFewParts(t *testing.T) {
 	}
 }
 
-// crowd returns n processors that hear each other. The first one is this one.
-func crowd(n int) (g hearingGraph) {
+// crowd returns the rows of n processors that hear each other.
+func crowd(n int) (rows []setrule.Row) {
 	all := make([]wire.ProcessorID, n)
 	for i := range all {
 		all[i] = wire.ProcessorID(i + 1)
+		rows = append(rows, setrule.Row{ID: all[i], Hears: all, DatagramBytes: 1472})
 	}
-	for i, id := range all {
-		c := candidate{id: id, hears: all, datagramBytes: 1472}
-		if i > 0 {
-			c.peer = &peer{id: id}
-		}
-		g = append(g, c)
-	}
-	return g.index()
+	return rows
+}
+
+// setOf returns the set of the processor in the row with an index.
+func setOf(rows []setrule.Row, i int) []wire.ProcessorID {
+	set, _ := setrule.Apply(rows[i].ID, rows, maxMembers)
+	return set
 }
 
 // TestSetsHaveRoom: more processors hear each other than one configuration can have. They form
@@ -101,13 +102,13 @@ func TestSetsHaveRoom(t *testing.T) {
 	g := crowd(most + 2)
 	for _, outsiders := range [][]int{{most, most + 1}, {0, most + 1}} { // by index
 		for i := range g {
-			g[i].config = wire.ConfigID{Epoch: 1}
+			g[i].Config = wire.ConfigID{Epoch: 1}
 			if slices.Contains(outsiders, i) {
-				g[i].config.Epoch = 2
+				g[i].Config.Epoch = 2
 			}
 		}
-		set, rest := g.firstSet()
-		if len(set) != most || len(rest) != 2 || rest[0].id != g[outsiders[0]].id || rest[1].id != g[outsiders[1]].id {
+		set, rest := setOf(g, 1), setOf(g, outsiders[0])
+		if len(set) != most || len(rest) != 2 || rest[1] != g[outsiders[1]].ID {
 			t.Errorf("outsiders %v: %d are together, %d are left over", outsiders, len(set), len(rest))
 		}
 	}
@@ -118,8 +119,8 @@ func TestSetsHaveRoom(t *testing.T) {
 func TestOlderMembersNeedSmallerSets(t *testing.T) {
 	for older, want := range map[int]int{0: 480, 479: 480, 480: 499, 499: 499} { // by index
 		g := crowd(500)
-		g[older].version = manyParts
-		if set, _ := g.firstSet(); len(set) != want {
+		g[older].Version = manyParts
+		if set := setOf(g, 0); len(set) != want {
 			t.Errorf("processor %d is older: %d are together, want %d", older+1, len(set), want)
 		}
 	}
@@ -130,15 +131,15 @@ func TestOlderMembersNeedSmallerSets(t *testing.T) {
 func TestShortDatagramsNeedSmallSets(t *testing.T) {
 	g := crowd(MaxMembers(548) + 1)
 	for i := range g {
-		g[i].config.Epoch = 1
+		g[i].Config.Epoch = 1
 	}
 	last := len(g) - 1
-	g[last].config, g[last].datagramBytes = wire.ConfigID{}, 548
-	if set, rest := g.firstSet(); len(rest) != 1 || rest[0].id != g[last].id {
+	g[last].Config, g[last].DatagramBytes = wire.ConfigID{}, 548
+	if set, rest := setOf(g, 0), setOf(g, last); len(set) != last || len(rest) != 1 {
 		t.Errorf("%d are together, %d are left over", len(set), len(rest))
 	}
 	g = g[1:]
-	if set, _ := g.firstSet(); len(set) != len(g) {
+	if set := setOf(g, 0); len(set) != len(g) {
 		t.Errorf("%d of %d are together", len(set), len(g))
 	}
 }
@@ -150,14 +151,14 @@ func TestCrowdedProcessorsAreExplained(t *testing.T) {
 	m := New(Config{Self: wire.Member{ID: 1, Incarnation: 5}, Datagram: 1472, MaxMessage: 1 << 20, Window: 1000, History: 1000}, nil, 1)
 	m.current.id = wire.ConfigID{Epoch: 1}
 	for _, c := range crowd(most)[1:] {
-		m.neighbours.list = append(m.neighbours.list, &peer{id: c.id, peerRow: peerRow{config: m.current.id}, peerJoin: peerJoin{datagramBytes: 1472}})
+		m.neighbours.list = append(m.neighbours.list, &peer{id: c.ID, row: peerRow{config: m.current.id}, peerJoin: peerJoin{datagramBytes: 1472}})
 	}
 	last := m.neighbours.list[len(m.neighbours.list)-1]
 	if got := m.neighbours.crowded(last); got != "" {
 		t.Errorf("the last member is told: it %s", got)
 	}
-	last.config = wire.ConfigID{Epoch: 2}
-	m.neighbours.list = append(m.neighbours.list, &peer{id: last.id + 1, peerRow: last.peerRow, peerJoin: last.peerJoin})
+	last.row.config = wire.ConfigID{Epoch: 2}
+	m.neighbours.list = append(m.neighbours.list, &peer{id: last.id + 1, row: last.row, peerJoin: last.peerJoin})
 	if got := m.neighbours.crowded(last); !strings.Contains(got, fmt.Sprint(most)) {
 		t.Errorf("an outsider is told: it %s", got)
 	}

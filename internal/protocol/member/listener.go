@@ -40,8 +40,7 @@ func (l *listener) handleJoin(now int64, h *wire.Header, j *wire.Join, from neti
 	if p == nil {
 		return nil, false
 	}
-	l.table.SetAddresses(p.paths, j.Addresses)
-	p.address = p.paths.Address()
+	l.neighbours.setAddresses(p, j.Addresses)
 	if p.seemsFar() {
 		l.challenges.ask(now, p, from, j.Keys.IDs[0])
 	}
@@ -93,12 +92,11 @@ func (l *listener) senderOf(now int64, p *peer, id wire.ProcessorID, j *wire.Joi
 
 // read takes over what a Join that counts says about its sender and about others.
 func (l *listener) read(now int64, p *peer, j *wire.Join, cast batch.Cast) {
-	if p.lost {
+	if wasLost := p.liveness.hearJoin(now); wasLost {
 		l.returns.note(now, p)
 	}
-	p.hear(now)
 	if cast == batch.Unicast && !l.cfg.Unicast {
-		l.noteUnicast(now, p, j)
+		l.copies.noteUnicast(now, p, j)
 	}
 	p.seen, p.leaving = j.Seen, false
 	if begun, waits := j.Flags&wire.JoinBegun != 0, j.Flags&wire.JoinWaits != 0; begun != p.begun || waits != p.waits {
@@ -113,14 +111,14 @@ func (l *listener) read(now int64, p *peer, j *wire.Join, cast batch.Cast) {
 			l.learnRow(now, r)
 		}
 	}
-	p.version = j.Version
+	l.hearing.noteVersion(p, j.Version)
 }
 
 // isNews reports whether a Join counts without a Challenge: its sender is
 // confirmed, it has a higher version than the one before, and it is not from
 // before the current configuration.
 func (l *listener) isNews(p *peer, j *wire.Join, from netip.AddrPort) bool {
-	return p != nil && p.confirmed && j.Incarnation == p.incarnation && from == p.address && j.Version > p.version &&
+	return p != nil && p.confirmed && j.Incarnation == p.incarnation && from == p.address && j.Version > p.row.version &&
 		!l.predatesConfiguration(p, j)
 }
 
@@ -167,14 +165,16 @@ func (l *listener) compatible(now int64, p *peer, j *wire.Join, from netip.AddrP
 	case j.MTU < batch.MinDatagram || j.Window == 0 || j.History == 0:
 		why = "has no room for datagrams"
 	case l.cfg.OnlyExpected && !l.neighbours.isExpected(p):
-		why, p.heard = "is not in the list of the cluster's hosts: give all the same list, and reload", 0
+		why = "is not in the list of the cluster's hosts: give all the same list, and reload"
+		p.liveness.ignore()
 	}
 	if why == "" {
 		p.refused = ""
 		return true
 	}
 	l.Counters.Refused++
-	p.refusedAt, p.lastHeard = now, now // it is remembered, so that it is not reported again
+	p.refusedAt = now // it is remembered, so that it is not reported again
+	p.liveness.hearRefused(now)
 	if p.refused != why {
 		p.refused = why
 		l.report(Problem{ID: p.id, Address: from, What: why})
@@ -191,7 +191,7 @@ func (l *listener) noteSecond(now int64, p *peer, j *wire.Join, from netip.AddrP
 	switch o := &p.second; {
 	case o.address != from && (len(j.Addresses) <= 1 || !slices.Contains(j.Addresses, links.WithoutZone(o.address))):
 		o.address, o.since = from, now
-	case o.since != 0 && p.heard > o.since: // both are alive
+	case o.since != 0 && p.liveness.heard > o.since: // both are alive
 		o.since = 0
 		l.report(Problem{ID: p.id, Address: from, What: fmt.Sprintf("processor id %d is used at %v and at %v", p.id, p.address, from) + anotherID})
 	}
@@ -217,7 +217,7 @@ func (l *listener) learnRow(now int64, r *wire.Row) {
 		}
 	case l.neighbours.isHeard(p, now), l.phase == operating && l.current.isMember(p):
 		return
-	case r.Incarnation == p.incarnation && r.Version <= p.version && now-p.refreshed <= l.cfg.memoryTime():
+	case r.Incarnation == p.incarnation && r.Version <= p.row.version && now-p.row.refreshed <= l.cfg.memoryTime():
 		return // after that time, the version that is known must have been false
 	case r.Incarnation != p.incarnation && r.Incarnation <= max(p.incarnation, p.ended) && l.neighbours.isFresh(p, now):
 		return // r is from an earlier life, or the clock was set back between the two: wait until the known row expires
@@ -227,8 +227,8 @@ func (l *listener) learnRow(now int64, r *wire.Row) {
 	}
 	l.hearing.updateRow(now, p, r)
 	if l.cfg.Unicast && r.Address.IsValid() && !p.confirmed {
-		p.address, p.multicast.asked = r.Address, now // the link of an earlier row may have failed
-		l.challenges.ask(now, p, p.address, 0)
+		l.neighbours.suggestAddress(p, r.Address) // the link of an earlier row may have failed
+		l.copies.askRelayed(now, p)
 	}
 }
 
@@ -239,6 +239,12 @@ func (l *listener) noteAnswer(now int64, p *peer, j *wire.Join) {
 	if l.challenges.isToken(now, j.Echo, p.address, p.challenge|askedAll) {
 		l.noteMulticastAnswer(now, p)
 	}
-	p.challenge++ // answers to earlier Challenges no longer count
+	p.retireChallenges()
 	l.returns.noteRoundTrip(now, p, age)
+}
+
+// noteLeave notes that a peer has announced its departure.
+func (l *listener) noteLeave(now int64, p *peer) {
+	p.leaving = true
+	l.hearing.noteChange(now)
 }

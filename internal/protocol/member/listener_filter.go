@@ -25,7 +25,7 @@ type filterTest struct {
 
 // filterState is the state of the test for one peer.
 type filterState struct {
-	evidence int    // multicast Challenges (liveness checks) that the peer answered since its last answer to a unicast one, or the last warning
+	evidence int    // multicast Challenges that the peer answered since its last answer to a unicast one, or the last warning
 	first    uint32 // sequence number of the Challenge whose answer first suggested that unicast to the peer is dropped
 }
 

@@ -20,7 +20,7 @@ type returns struct {
 
 // delay tracks how long a peer takes to answer Challenges.
 type delay struct {
-	roundTrip int64  // ns that the peer took to answer its last Challenge (liveness check)
+	roundTrip int64  // ns that the peer took to answer its last Challenge
 	doubtful  bool   // whether the peer's round trip time has grown suddenly, perhaps by a stall, and must be measured again
 	late      int    // number of consecutive liveness checks that the peer answered later than the failure timeout
 	tooLate   string // warning for operators that the peer's last 3 answers each took longer than the failure timeout; empty = they did not
@@ -35,7 +35,6 @@ const (
 
 // note notes that a lost peer is alive.
 func (r *returns) note(now int64, p *peer) {
-	p.lost = false
 	if now-r.since > returnsTime {
 		r.count, r.since = 0, now
 	}

@@ -38,5 +38,5 @@ func (l *listener) awaitsPath(now int64, p *peer, j *wire.Join, at links.Place) 
 // a forged version is the reason, no Join counts for a while, and then a Challenge corrects it.
 func (l *listener) isCopy(now int64, p *peer, j *wire.Join, from netip.AddrPort) bool {
 	return l.table.Several() && p != nil && p.confirmed && from == p.address && j.Incarnation == p.incarnation &&
-		j.Version <= p.version && now-p.renewed < l.cfg.BeaconInterval
+		j.Version <= p.row.version && now-p.row.renewed < l.cfg.BeaconInterval
 }

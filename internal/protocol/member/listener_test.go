@@ -28,7 +28,7 @@ func TestJoinsCountAfterAChallenge(t *testing.T) {
 		t.Fatalf("%d replies, want a Challenge", n)
 	}
 	p := join(2, l.outbox.replies[0].token)
-	if p == nil || !p.confirmed || !l.neighbours.isHeard(p, now) || !listed(p.hears, 1) {
+	if p == nil || !p.confirmed || !l.neighbours.isHeard(p, now) || !listed(p.row.hears, 1) {
 		t.Fatalf("the answer to the Challenge has confirmed %+v", p)
 	}
 	if join(3, 0) != p {

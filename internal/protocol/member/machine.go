@@ -65,7 +65,7 @@ func New(c Config, m *order.Memory, now int64) *Machine {
 			base: b, current: current, outbox: outbox, neighbours: neighbours, hearing: hearing, challenges: challenges, copies: copies, ownID: ownID,
 			returns: returns{base: b},
 		},
-		pauses:    &pauseDetector{base: b, current: current, neighbours: neighbours},
+		pauses:    &pauseDetector{base: b, current: current, neighbours: neighbours, hearing: hearing},
 		pathSizes: &pathSizes{base: b, current: current, outbox: outbox, neighbours: neighbours, length: lengthState{configured: c.Datagram}},
 		formation: &formation{base: b, current: current, outbox: outbox, neighbours: neighbours, hearing: hearing},
 		outbox:    outbox, application: application,
@@ -124,7 +124,8 @@ func (m *Machine) Received(tag uint64, id wire.ProcessorID) uint64 {
 func (m *Machine) Step(now int64, q Source, out *batch.SendBatch) {
 	m.outbox.scratch = m.outbox.scratch[:0]
 	if m.hearing.startedAt == 0 {
-		m.hearing.startedAt, m.runningSince = now, now
+		m.hearing.start(now)
+		m.runningSince = now
 		m.enter(now, gathering)
 	}
 	m.application.close()
@@ -201,7 +202,7 @@ func (m *Machine) Others(now int64, list []Status) []Status {
 	m.neighbours.noteTraffic()
 	for _, p := range m.neighbours.list {
 		s := Status{
-			ID: p.id, Address: p.address, LastHeard: p.lastHeard, Contact: m.neighbours.contact(now, p), Present: m.current.isMember(p),
+			ID: p.id, Address: p.address, LastHeard: p.liveness.lastHeard, Contact: m.neighbours.contact(now, p), Present: m.current.isMember(p),
 			Left: p.leaving, Waits: p.waits, Refused: p.refused,
 		}
 		if p.confirmed {
@@ -305,7 +306,7 @@ func (m *Machine) stepDuplicate(now int64) {
 	if now-d.heard > m.cfg.FailureTimeout {
 		d.heard = 0
 		if waits {
-			m.hearing.startedAt = now // listen for others first, like a processor that was just started
+			m.hearing.start(now) // listen for others first, like a processor that was just started
 			m.change(now, idFree)
 		}
 		return

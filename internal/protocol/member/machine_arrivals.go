@@ -129,7 +129,7 @@ func (m *Machine) reactToJoin(now int64, p *peer, k wire.Kind, restarted bool) {
 		if !restarted && !m.current.isMember(p) {
 			return // stepOperational decides whether it can become a member
 		}
-		if restarted || k == wire.KindJoin || p.config != m.current.id {
+		if restarted || k == wire.KindJoin || p.row.config != m.current.id {
 			m.change(now, memberLost)
 		}
 	}
@@ -173,8 +173,7 @@ func (m *Machine) handleLeave(now int64, from wire.ProcessorID, body []byte) {
 		return
 	}
 	m.Counters.Leaves++
-	p.leaving = true
-	m.hearing.noteChange(now)
+	m.listener.noteLeave(now, p)
 	switch {
 	case m.phase == operating && m.current.isMember(p):
 		m.change(now, memberLost)

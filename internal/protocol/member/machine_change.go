@@ -97,7 +97,8 @@ func (m *Machine) enter(now int64, p phase) {
 	case recovering:
 		a.progress, a.fetched, a.next = now, now, now+m.joinInterval
 	case operating:
-		b.last, b.next, m.hearing.wanted.since = now, now+m.joinInterval/2, 0
+		b.last, b.next = now, now+m.joinInterval/2
+		m.hearing.restartWait()
 		m.Counters.Configs++
 	case gone:
 		m.nextStep = never

@@ -39,8 +39,8 @@ func (m *Machine) fail(now int64) {
 	for i := range a.members {
 		// A silent newcomer counts as lost until its next Join. Members of the old configuration
 		// may be silent for the whole failure timeout, so that a short pause does not exclude them.
-		if p := m.neighbours.find(a.members[i].ID); p != nil && !m.current.isMember(p) && now-p.heard > m.formation.phaseTime()/2 {
-			p.countAsLost()
+		if p := m.neighbours.find(a.members[i].ID); p != nil && !m.current.isMember(p) && now-p.liveness.heard > m.formation.phaseTime()/2 {
+			p.liveness.giveUp()
 		}
 	}
 	m.change(now, attemptFails)

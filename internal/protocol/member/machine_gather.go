@@ -38,7 +38,7 @@ func (m *Machine) stepGather(now int64, out *batch.SendBatch) int64 {
 		return now + m.joinInterval
 	}
 	if m.isolation.wanted {
-		m.formation.lead(now, []candidate{{id: m.cfg.Self.ID, config: m.current.id}})
+		m.formation.lead(now, []wire.ProcessorID{m.cfg.Self.ID})
 		m.change(now, attemptBegins)
 		return now
 	}
@@ -98,7 +98,7 @@ func (m *Machine) decide(now int64) {
 		m.gather.lastDoubt = now
 		return
 	}
-	representative := set[0].peer
+	representative := m.neighbours.find(set[0])
 	if representative == nil {
 		if m.freeze(now) {
 			m.formation.lead(now, set)
@@ -107,8 +107,8 @@ func (m *Machine) decide(now int64) {
 		return
 	}
 	if now > max(m.hearing.changedAt, m.since, m.runningSince, m.gather.lastDoubt)+m.formation.proposalTime() {
-		if !m.current.isMember(representative) || representative.config != m.current.id || m.formation.failedAttempts > maxDisputes {
-			representative.countAsLost()
+		if !m.current.isMember(representative) || representative.row.config != m.current.id || m.formation.failedAttempts > maxDisputes {
+			representative.liveness.giveUp()
 		}
 		m.formation.failedAttempts++
 		m.change(now, noProposal)

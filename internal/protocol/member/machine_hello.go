@@ -42,7 +42,7 @@ func (m *Machine) sendHello(h *wire.Hello, padded bool, out *batch.SendBatch) {
 
 const (
 	helloBytes   = 12 // size of a Hello's (link probe's) body without its per-member lists and padding
-	counterBytes = 8  // bytes that encryption adds to a Hello (link probe) beyond what it adds to a data datagram
+	counterBytes = 8  // bytes that encryption adds to a Hello beyond what it adds to a data datagram
 	// enoughMisplaced is the number of Hellos on the wrong link, at most a second apart, after which
 	// operators are warned. A few arrive while a path is being confirmed.
 	enoughMisplaced = 100
@@ -50,10 +50,10 @@ const (
 
 // helloState is the state of reading Hellos.
 type helloState struct {
-	body        wire.Hello // reused buffer for decoding a received Hello (link probe)
-	misplaced   int        // number of Hellos (link probes) that arrived on the wrong link since the last second without one
-	misplacedAt int64      // time (ns) at which a Hello (link probe) last arrived on the wrong link
-	reported    int64      // time (ns) at which operators were last warned of Hellos (link probes) on the wrong link; 0 = never
+	body        wire.Hello // reused buffer for decoding a received Hello
+	misplaced   int        // number of Hellos that arrived on the wrong link since the last second without one
+	misplacedAt int64      // time (ns) at which a Hello last arrived on the wrong link
+	reported    int64      // time (ns) at which operators were last warned of Hellos on the wrong link; 0 = never
 }
 
 // handleHello passes a Hello of the current configuration to the table.

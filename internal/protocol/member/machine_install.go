@@ -19,7 +19,7 @@ func (m *Machine) install(now int64) {
 	begun := &Change{ID: a.id, From: m.current.id, Members: members, Joined: members, Datagram: int(a.datagramBytes)}
 	c := m.formation.orderConfig(members)
 	begun.MemberAddresses = slices.Concat(c.Addresses[:c.Self], c.Addresses[c.Self+1:])
-	m.hearing.begun = m.hearing.begun || m.cfg.StartTogether || len(members) > 1
+	m.hearing.noteConfiguration(len(members))
 	m.formation.updatePeers(now)
 	m.neighbours.compareSettings(a.selfReports)
 	m.application.end(begun, a.survivors, a.union)

@@ -10,7 +10,7 @@ import (
 
 // beaconState is the state of looking for other processors.
 type beaconState struct {
-	last int64 // time (ns) at which this processor last sent a Beacon (periodic announcement), or froze or installed a configuration
+	last int64 // time (ns) at which this processor last sent a Beacon, or froze or installed a configuration
 	next int64
 }
 

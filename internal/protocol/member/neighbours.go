@@ -14,7 +14,7 @@ type neighbours struct {
 	*base
 	current   *configuration
 	list      []*peer // all known peers, ascending by id
-	formers   formers // addresses of long-silent, forgotten peers, which still get occasional Beacons (discovery datagrams)
+	formers   formers // addresses of long-silent, forgotten peers, which still get occasional Beacons
 	strangers strangers
 }
 
@@ -71,7 +71,7 @@ func (n *neighbours) isExpected(p *peer) bool { return slices.Contains(n.cfg.Exp
 // forget removes the peers that were not heard of for a long time.
 func (n *neighbours) forget(now int64) {
 	n.list = slices.DeleteFunc(n.list, func(p *peer) bool {
-		if now-max(p.refreshed, p.heard, p.refusedAt) <= n.cfg.memoryTime() || n.current.isMember(p) || n.isExpected(p) {
+		if now-max(p.row.refreshed, p.liveness.heard, p.refusedAt) <= n.cfg.memoryTime() || n.current.isMember(p) || n.isExpected(p) {
 			return false
 		}
 		if p.confirmed {
@@ -91,7 +91,7 @@ func (n *neighbours) restart(p *peer, incarnation uint64, address netip.AddrPort
 	}
 	*p = peer{
 		id: p.id, incarnation: incarnation, address: address, ended: max(p.ended, p.incarnation), challenge: p.challenge,
-		warnings: warnings{refused: p.refused}, lastHeard: p.lastHeard,
+		refused: p.refused, liveness: liveness{lastHeard: p.liveness.lastHeard},
 	}
 }
 
@@ -131,7 +131,7 @@ func (n *neighbours) HearsAddress(now int64, a netip.AddrPort) bool {
 	return slices.Contains(n.cfg.Addresses, a) || // some networks return what a processor sends
 		slices.ContainsFunc(n.list, func(p *peer) bool {
 			isAt := p.name(a) == p.address || p.confirmed && p.paths.Claims(a)
-			return isAt && p.lastHeard != 0 && now-p.lastHeard <= n.silenceLimit(p)
+			return isAt && p.liveness.lastHeard != 0 && now-p.liveness.lastHeard <= n.silenceLimit(p)
 		}) ||
 		slices.ContainsFunc(n.strangers, func(s stranger) bool { return s.address == a && now-s.last <= n.cfg.rowLife() })
 }
@@ -156,12 +156,12 @@ func (n *neighbours) problemWith(id wire.ProcessorID, what string) Problem {
 
 // isFresh reports whether a peer's row still counts.
 func (n *neighbours) isFresh(p *peer, now int64) bool {
-	return p.incarnation != 0 && p.version != 0 && now-p.refreshed <= n.cfg.rowLife()
+	return p.incarnation != 0 && p.row.version != 0 && now-p.row.refreshed <= n.cfg.rowLife()
 }
 
 // isHeard reports whether this processor hears a peer.
 func (n *neighbours) isHeard(p *peer, now int64) bool {
-	return p.confirmed && p.heard != 0 && n.silence(p, now) <= n.silenceLimit(p)
+	return p.confirmed && p.liveness.heard != 0 && n.silence(p, now) <= n.silenceLimit(p)
 }
 
 // silenceLimit returns how long a peer may be silent and still count as heard.
@@ -179,9 +179,9 @@ func (n *neighbours) silenceLimit(p *peer) int64 {
 // during the pause may not have been read yet.
 func (n *neighbours) silence(p *peer, now int64) int64 {
 	if since := n.runningSince; now-since < n.cfg.FailureTimeout/2 {
-		return max(since-p.heard, 0)
+		return max(since-p.liveness.heard, 0)
 	}
-	return now - p.heard
+	return now - p.liveness.heard
 }
 
 // noteTraffic notes which members were heard in the current configuration.
@@ -190,9 +190,9 @@ func (n *neighbours) noteTraffic() {
 		return
 	}
 	for i, mb := range n.current.session.Members() {
-		if p := n.find(mb.ID); p != nil && p.incarnation == mb.Incarnation && p.heard != 0 {
-			if at := n.current.session.LastHeard(i); at > p.heard {
-				p.hear(at)
+		if p := n.find(mb.ID); p != nil && p.incarnation == mb.Incarnation && p.liveness.heard != 0 {
+			if at := n.current.session.LastHeard(i); at > p.liveness.heard {
+				p.liveness.hear(at)
 			}
 		}
 	}
@@ -247,7 +247,7 @@ func (n *neighbours) roundTrip(p *peer) int64 {
 // isCompanion reports whether a peer is a member that wants to stay, and it and this processor hear
 // each other.
 func (n *neighbours) isCompanion(p *peer, now int64) bool {
-	return n.current.isMember(p) && !p.leaving && p.refused == "" && n.isHeard(p, now) && listed(p.hears, n.cfg.Self.ID)
+	return n.current.isMember(p) && !p.leaving && p.refused == "" && n.isHeard(p, now) && listed(p.row.hears, n.cfg.Self.ID)
 }
 
 // hasOutsiders reports whether any processor is known that is not a member.
@@ -283,3 +283,12 @@ func (n *neighbours) pathsOf(members []wire.Member) []*links.Peer {
 	}
 	return list
 }
+
+// setAddresses notes the addresses that a confirmed peer has named in its Join.
+func (n *neighbours) setAddresses(p *peer, addresses []netip.AddrPort) {
+	n.table.SetAddresses(p.paths, addresses)
+	p.address = p.paths.Address()
+}
+
+// suggestAddress notes where others say that an unconfirmed peer is.
+func (n *neighbours) suggestAddress(p *peer, a netip.AddrPort) { p.address = a }

@@ -20,13 +20,13 @@ import (
 type former struct {
 	address   netip.AddrPort
 	forgotten int64 // time (ns) at which the long-silent peer was removed from the table of peers
-	next      int64 // earliest time (ns) at which the forgotten peer's address is sent another Beacon (discovery datagram)
+	next      int64 // earliest time (ns) at which the forgotten peer's address is sent another Beacon
 }
 
 const (
 	maxFormers     = maxPeers
-	formerTime     = 24 * 3600 * 1_000_000_000 // ns for which the address of a forgotten peer still gets Beacons (discovery datagrams)
-	formerInterval = 30 * 1_000_000_000        // longest interval between two Beacons (discovery datagrams) to a forgotten peer, in ns
+	formerTime     = 24 * 3600 * 1_000_000_000 // ns for which the address of a forgotten peer still gets Beacons
+	formerInterval = 30 * 1_000_000_000        // longest interval between two Beacons to a forgotten peer, in ns
 )
 
 // formers are the peers that were forgotten, the oldest first.

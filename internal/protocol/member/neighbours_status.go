@@ -59,7 +59,7 @@ const (
 	Silent     Contact = iota // no datagrams are known to arrive in either direction
 	Sound                     // the two processors hear each other
 	Deaf                      // this processor hears the other, but the other does not hear this one
-	Unanswered                // the other processor's Join datagrams arrive, but it answers no Challenge (liveness check)
+	Unanswered                // the other processor's Join datagrams arrive, but it answers no Challenge
 	Unheard                   // third processors relay that the other processor is up, but this one does not hear it
 )
 
@@ -89,7 +89,7 @@ func (n *neighbours) crowded(p *peer) string {
 	}
 	together, version, none := 1, n.cfg.MaxVersion, wire.ConfigID{}
 	for _, q := range n.list {
-		if q == p || q.config != none && (q.config == n.current.id || q.config == p.config) {
+		if q == p || q.row.config != none && (q.row.config == n.current.id || q.row.config == p.row.config) {
 			together, version = together+1, min(version, cmp.Or(q.maxVersion, version))
 		}
 	}
@@ -107,7 +107,7 @@ func (n *neighbours) crowded(p *peer) string {
 // 0 if there is none. A member that is silent here as well does not count: it may have crashed.
 func (n *neighbours) apartFrom(now int64, p *peer) wire.ProcessorID {
 	for _, q := range n.list {
-		if q != p && n.current.isMember(q) && now-q.lastHeard <= n.multicastTimeout() && !(listed(q.hears, p.id) && listed(p.hears, q.id)) {
+		if q != p && n.current.isMember(q) && now-q.liveness.lastHeard <= n.multicastTimeout() && !(listed(q.row.hears, p.id) && listed(p.row.hears, q.id)) {
 			return q.id
 		}
 	}
@@ -116,13 +116,13 @@ func (n *neighbours) apartFrom(now int64, p *peer) wire.ProcessorID {
 
 // contact returns which datagrams arrive between this processor and a peer.
 func (n *neighbours) contact(now int64, p *peer) Contact {
-	hearsSelf := listed(p.hears, n.cfg.Self.ID)
+	hearsSelf := listed(p.row.hears, n.cfg.Self.ID)
 	switch {
 	case n.isHeard(p, now) && hearsSelf:
 		return Sound
 	case n.isHeard(p, now):
 		return Deaf
-	case n.isFresh(p, now) && p.renewed-max(p.lastHeard, p.learned) > n.cfg.rowLife(): // its row still changes; the first one may be of a crashed peer
+	case n.isFresh(p, now) && p.row.renewed-max(p.liveness.lastHeard, p.row.learned) > n.cfg.rowLife(): // its row still changes; the first one may be of a crashed peer
 		return Unheard
 	}
 	return Silent

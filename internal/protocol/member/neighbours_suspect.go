@@ -29,9 +29,10 @@ func (n *neighbours) suspectMembers(now int64) (found bool) {
 			found = true
 			continue
 		}
-		limit := p.falseAlarms.limit(now, n.cfg.FailureTimeout)
+		limit := p.liveness.falseAlarms.limit(now, n.cfg.FailureTimeout)
 		if s := n.silence(p, now); s > limit {
-			found, p.lost = true, true
+			found = true
+			p.liveness.suspect()
 			n.Counters.Suspicions++
 			n.report(Problem{ID: p.id, Address: p.address, What: n.suspicion(s, limit)})
 		} else if now-n.current.session.LastHeard(i) > max(2*n.cfg.rowLife(), leastWithoutAcks, limit) {
@@ -48,14 +49,14 @@ func (n *neighbours) suspectMembers(now int64) (found bool) {
 // counted, so a busy processor would notice a crash much later than the others, who wait for it.
 func (n *neighbours) shareSuspicions(now int64) {
 	for _, p := range n.list {
-		if now-p.lastHeard <= n.cfg.FailureTimeout || !n.isHeard(p, now) || !n.current.isMember(p) {
+		if now-p.liveness.lastHeard <= n.cfg.FailureTimeout || !n.isHeard(p, now) || !n.current.isMember(p) {
 			continue
 		}
 		suspects := func(o *peer) bool {
-			return o != p && o.renewed > p.lastHeard && !listed(o.hears, p.id) && n.isCompanion(o, now)
+			return o != p && o.row.renewed > p.liveness.lastHeard && !listed(o.row.hears, p.id) && n.isCompanion(o, now)
 		}
 		if slices.ContainsFunc(n.list, suspects) {
-			p.countAsLost()
+			p.liveness.giveUp()
 		}
 	}
 }

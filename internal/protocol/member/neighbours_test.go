@@ -14,7 +14,7 @@ func TestNeighboursAreForgotten(t *testing.T) {
 	now := int64(5000 * ms)
 	p := n.add(2, true)
 	n.addPath(now, p, nil, links.Place{Address: there})
-	p.hear(now)
+	p.liveness.hear(now)
 	if !n.isHeard(p, now+n.silenceLimit(p)) || n.isHeard(p, now+n.silenceLimit(p)+1) {
 		t.Error("the processor does not count as heard exactly until silenceLimit has passed")
 	}
@@ -49,7 +49,7 @@ func TestPausesAreNoSilence(t *testing.T) {
 	now := int64(5000 * ms)
 	p := m.neighbours.add(2, true)
 	p.confirmed = true
-	p.hear(now)
+	p.liveness.hear(now)
 	m.pauses.expectedBy = now + 10*ms
 	now += 10_000 * ms
 	m.pauses.detect(now)

@@ -16,9 +16,9 @@ type reply struct {
 	to     netip.AddrPort
 	way    links.Way        // the single link on which to send, for an address that is not confirmed there; zero = all paths
 	part   int              // index of the part to send in a State reply, or of the first part in a Profile reply; for a Probe, its size in bytes
-	token  uint64           // unguessable value that a Challenge (liveness check) carries, or that the answer to one echoes
-	asked  wire.ProcessorID // processor that must answer a multicast Challenge (liveness check); 0 in a unicast Challenge
-	key    uint32           // ID of the cluster key with which to encrypt a Challenge (liveness check); 0 = the active key
+	token  uint64           // unguessable value that a Challenge carries, or that the answer to one echoes
+	asked  wire.ProcessorID // processor that must answer a multicast Challenge; 0 in a unicast Challenge
+	key    uint32           // ID of the cluster key with which to encrypt a Challenge; 0 = the active key
 	about  *peer            // peer whose address and list of heard processors the reply must include; nil = none
 	digest uint64           // prevailing hash of the old configuration's datagrams, for a Hold that tells a member that its own differs
 }

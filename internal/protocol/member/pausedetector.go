@@ -9,6 +9,7 @@ type pauseDetector struct {
 	*base
 	current    *configuration
 	neighbours *neighbours
+	hearing    *hearing
 	expectedBy int64 // time (ns) at which the next Step is due, so that a much later one shows a stall; 0 = due at once, and not measured
 
 	// The share of time by which this processor is late, in the current measuring period:
@@ -79,10 +80,8 @@ func (d *pauseDetector) detect(now int64) {
 	}
 	d.neighbours.noteTraffic() // before the session moves its times
 	for _, p := range d.neighbours.list {
-		if p.heard != 0 {
-			p.heard = min(p.heard+late, now)
-		}
-		p.refreshed = min(p.refreshed+late, now)
+		p.liveness.excusePause(now, late)
+		d.hearing.excusePause(now, p, late)
 	}
 	if d.current.session != nil {
 		d.current.session.Paused(now, late)

@@ -7,55 +7,48 @@ import (
 	"stampede/wire"
 )
 
-// peer is what is known of another processor.
+// peer is what is known of another processor. All parts read it, but each group of fields is written
+// only by the part that its comment names.
 type peer struct {
 	id wire.ProcessorID
 
-	// The peer's present life. A peer that is not confirmed (challenges.go) is only expected, or known from relayed rows.
-	incarnation uint64         // start time of the peer's current run, which distinguishes its restarts; 0 = the peer was never heard of
-	address     netip.AddrPort // address by which the peer is known, though it may have others on further links; invalid = unknown
-	paths       *links.Peer    // network paths on which the peer has answered a Challenge (liveness check) in its current run; nil = none
+	// The peer's present run (neighbours). A peer that is not confirmed is only expected, or known from relayed rows.
+	incarnation uint64         // start time of the run, which distinguishes restarts; 0 = the peer was never heard of
+	address     netip.AddrPort // address by which the peer is known, though it may have further ones; invalid = unknown
+	paths       *links.Peer    // paths on which the peer has answered a Challenge in this run; nil = none
 	confirmed   bool
-	challenge   uint32 // sequence number of the peer's next Challenge (liveness check), so that answers to earlier ones do not count
-	ended       uint64 // highest incarnation (start time) among the peer's earlier runs; 0 if none is known
+	ended       uint64 // highest incarnation among the peer's earlier runs; 0 if none is known
 
-	peerRow
+	// State that only its own methods change:
+	challenge uint32 // number of the peer's next Challenge, so that answers to earlier ones do not count
+	liveness  liveness
+
+	row       peerRow        // hearing
+	multicast multicastState // copies
+	probes    probes         // pathSizes
+	differs   string         // neighbours: warning about a timing setting in which the peer differs; empty = none
+
+	// From the peer's Joins and Beacons (listener):
 	peerJoin
-	omittedSince int64 // time (ns) since which the computed membership leaves out this peer, a healthy member; 0 = it is not left out
-
-	// From the peer's own datagrams, not from relayed rows:
-	lastHeard   int64 // time (ns) of the last sign of life from the peer itself, in this run or an earlier one; 0 = none
-	heard       int64 // time (ns) of the peer's last sign of life, plus local stalls since; 0 = it counts as unheard until its next one
-	lost        bool  // whether the peer was given up as failed, and has not been heard since
-	excluded    bool  // whether the peer was dropped from the configuration without having asked to leave, and is not back yet
-	falseAlarms falseAlarms
-	delay       delay
-	warnings
-	multicast multicastState
-	filter    filterState
-	probes    probes
-
-	second struct { // a second processor that uses the peer's id at another address; see noteSecond
-		address netip.AddrPort
-		since   int64 // time (ns) at which a second processor with the peer's id was first confirmed; 0 = none, or already reported
-	}
-}
-
-// warnings are the problems with a peer that were reported to operators.
-type warnings struct {
 	refused   string // reason why this processor cannot work with the peer; empty = it can
-	refusedAt int64  // time (ns) at which a Join or Beacon of the peer was last refused as incompatible
-	differs   string // warning about a timing setting in which the peer differs from this processor; empty = no difference is known
+	refusedAt int64  // time (ns) at which a Join or Beacon of the peer was last refused
+	delay     delay
+	filter    filterState
+	second    struct { // a second processor that uses the peer's id at another address; see noteSecond
+		address netip.AddrPort
+		since   int64 // time (ns) at which it was first confirmed; 0 = none, or already reported
+	}
 }
 
 // peerRow is the latest row of a peer, which others may have relayed.
 type peerRow struct {
-	version   uint32
-	learned   int64 // time (ns) at which the peer's list of processors that it hears first arrived in its current run
-	renewed   int64 // time (ns) at which a newer version of the peer's list of processors that it hears last arrived
-	refreshed int64 // time (ns) at which the peer's list of processors that it hears last arrived; local stalls and installations advance it
-	hears     []wire.ProcessorID
-	config    wire.ConfigID
+	version      uint32
+	learned      int64 // time (ns) at which a row of the peer's present run first arrived
+	renewed      int64 // time (ns) at which a newer version last arrived
+	refreshed    int64 // renewed, advanced by pauses of this processor and by installations
+	omittedSince int64 // time (ns) since which the set rule omits the peer, a healthy member; 0 = it does not
+	hears        []wire.ProcessorID
+	config       wire.ConfigID
 }
 
 // peerJoin is what a peer has said of itself in its last Join.
@@ -94,3 +87,6 @@ func (p *peer) nextChallenge() uint32 {
 func (p *peer) seemsFar() bool {
 	return p.delay.doubtful || 0 < p.delay.late && p.delay.late < enoughLateAnswers
 }
+
+// retireChallenges makes the answers to all earlier Challenges invalid.
+func (p *peer) retireChallenges() { p.challenge++ }

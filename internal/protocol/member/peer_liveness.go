@@ -1,5 +1,58 @@
 package member
 
+// liveness tracks whether a peer is alive. It counts only the peer's own datagrams, never relayed rows.
+// Only its methods change it.
+type liveness struct {
+	// lastHeard is the time (ns) of the last sign of life, in this run of the peer or an earlier one; 0 = none.
+	lastHeard int64
+	// heard is lastHeard plus the pauses of this processor since; 0 = unheard until the next sign of life.
+	heard       int64
+	lost        bool // whether the peer was given up as failed, and no Join of it has counted since
+	excluded    bool // whether the peer was dropped from the configuration against its will, and is not back yet
+	falseAlarms falseAlarms
+}
+
+// hear notes a sign of life.
+func (l *liveness) hear(now int64) { l.heard, l.lastHeard = now, now }
+
+// hearJoin notes a Join or Beacon that counts, and reports whether the peer had been given up.
+func (l *liveness) hearJoin(now int64) (wasLost bool) {
+	wasLost, l.lost = l.lost, false
+	l.hear(now)
+	return wasLost
+}
+
+// hearRefused notes a Join or Beacon that was refused. It does not make the peer heard.
+func (l *liveness) hearRefused(now int64) { l.lastHeard = now }
+
+// suspect notes that a member has been silent for too long.
+func (l *liveness) suspect() { l.lost = true }
+
+// ignore makes the peer unheard until its next sign of life.
+func (l *liveness) ignore() { l.heard = 0 }
+
+// giveUp suspects and ignores the peer.
+func (l *liveness) giveUp() { l.heard, l.lost = 0, true }
+
+// excusePause takes a pause of this processor, in ns, off the peer's silence.
+func (l *liveness) excusePause(now, pause int64) {
+	if l.heard != 0 {
+		l.heard = min(l.heard+pause, now)
+	}
+}
+
+// include notes that the peer is a member of a new configuration. If it was excluded, that was a false alarm.
+func (l *liveness) include(now int64) {
+	if l.excluded {
+		l.excluded = false
+		l.falseAlarms.noteFalseAlarm(now)
+	}
+	l.hear(now)
+}
+
+// exclude notes that a member is not in the new configuration. It must be heard again before it counts.
+func (l *liveness) exclude(hasLeft bool) { l.heard, l.excluded = 0, !hasLeft }
+
 // On a busy machine a processor can be silent for longer than FailureTimeout although it is alive.
 // Then the others continue without it, and take it in again when it is heard. If that happens again
 // and again, the configuration changes all the time. So after several such false alarms, the
@@ -48,9 +101,3 @@ func (p *falseAlarms) limit(now, failureTimeout int64) int64 {
 	p.decay(now)
 	return max(failureTimeout, min(failureTimeout<<max(p.alarms-severalAlarms+1, 0), longestTimeout))
 }
-
-// hear notes that the peer is alive.
-func (p *peer) hear(now int64) { p.heard, p.lastHeard = now, now }
-
-// countAsLost ignores a peer until it is heard again.
-func (p *peer) countAsLost() { p.heard, p.lost = 0, true }

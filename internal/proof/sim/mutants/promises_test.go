@@ -63,7 +63,7 @@ var promises = map[string][2][]string{
 		{"left-names-all-absent", "joined-omits-old-members"},
 	},
 	"same-end": {
-		{"internal/protocol/member/hearing_sets.go", "internal/protocol/member/machine_gather.go"},
+		{"internal/protocol/setrule/setrule.go", "internal/protocol/member/machine_gather.go"},
 		{"never-merge", "silent-members-not-suspected", "11-one-link-is-dead"},
 	},
 	"self-delivery": {

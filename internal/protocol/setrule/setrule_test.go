@@ -1,7 +1,8 @@
-package member
+package setrule
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -9,35 +10,28 @@ import (
 	"stampede/wire"
 )
 
-// graphOf makes a graph of n processors. Processor 1 is this one. hears[i] lists
-// whom processor i+1 hears, config[i] is the epoch of its configuration, 0 =
-// none.
-func graphOf(hears [][]wire.ProcessorID, config ...uint64) (g hearingGraph) {
-	for i, ids := range hears {
-		c := candidate{id: wire.ProcessorID(i + 1)}
-		if i > 0 {
-			c.peer = &peer{id: c.id}
-		}
-		c.hears = append(c.hears, ids...)
+// rowsOf makes the rows of processors 1, 2, and so on. hears[i] lists whom processor i+1 hears,
+// config[i] is the epoch of its configuration, 0 = none.
+func rowsOf(hears [][]wire.ProcessorID, config ...uint64) []Row {
+	rows := make([]Row, len(hears))
+	for i := range rows {
+		rows[i] = Row{ID: wire.ProcessorID(i + 1), Hears: hears[i]}
 		if i < len(config) {
-			c.config.Epoch = config[i]
+			rows[i].Config.Epoch = config[i]
 		}
-		g = append(g, c)
 	}
-	return g.index()
+	return rows
 }
 
-// sets returns all sets that the set rule makes.
-func (g hearingGraph) sets() string {
+func unlimited(int, uint8) int { return math.MaxInt }
+
+// sets returns all sets that the rule makes.
+func (g graph) sets() string {
 	var all [][]wire.ProcessorID
 	for len(g) > 0 {
-		var set []candidate
-		set, g = g.firstSet()
-		var ids []wire.ProcessorID
-		for _, c := range set {
-			ids = append(ids, c.id)
-		}
-		all = append(all, ids)
+		var set graph
+		set, g = g.firstSet(unlimited)
+		all = append(all, set.ids())
 	}
 	return fmt.Sprint(all)
 }
@@ -58,7 +52,7 @@ func TestSetRule(t *testing.T) {
 		{"of equal ones that with the lowest id", list{{2, 3}, {1, 4}, {1, 4}, {2, 3}}, []uint64{5, 5, 4, 4}, "[[1 2] [3 4]]"},
 		{"two halves", list{{2}, {1}, {4}, {3}}, nil, "[[1 2] [3 4]]"},
 	} {
-		if got := graphOf(test.hears, test.config...).sets(); got != test.want {
+		if got := newGraph(rowsOf(test.hears, test.config...)).sets(); got != test.want {
 			t.Errorf("%s: sets %s, want %s", test.name, got, test.want)
 		}
 	}
@@ -76,7 +70,7 @@ func TestOwnSetOmitsOthers(t *testing.T) {
 		{[][]wire.ProcessorID{{}}, 1},
 		{[][]wire.ProcessorID{{4}, {3}, {2}, {1}}, 2},
 	} {
-		if set := graphOf(test.hears).ownSet(); len(set) != test.want || set[0].peer != nil {
+		if set, _ := Apply(1, rowsOf(test.hears), unlimited); len(set) != test.want || set[0] != 1 {
 			t.Errorf("hearing %v: own set %v, want %d with processor 1", test.hears, set, test.want)
 		}
 	}
@@ -87,40 +81,33 @@ func TestOwnSetOmitsOthers(t *testing.T) {
 func TestIndexAgreesWithRows(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 100 {
-		g, percent := make(hearingGraph, 1+rng.IntN(140)), rng.IntN(101)
-		for i := range g {
-			g[i].id = wire.ProcessorID(2*i + 2)
-			for id := range wire.ProcessorID(2*len(g) + 3) {
+		rows, percent := make([]Row, 1+rng.IntN(140)), rng.IntN(101)
+		for i := range rows {
+			rows[i].ID = wire.ProcessorID(2*i + 2)
+			for id := range wire.ProcessorID(2*len(rows) + 3) {
 				if rng.IntN(100) < percent {
-					g[i].hears = append(g[i].hears, id+1)
+					rows[i].Hears = append(rows[i].Hears, id+1)
 				}
 			}
 		}
-		g.index()
+		g := newGraph(rows)
 		for i := range g {
 			for k := range g {
-				if want := listed(g[i].hears, g[k].id) && listed(g[k].hears, g[i].id); hearEachOther(&g[i], &g[k]) != want {
-					t.Fatalf("%d and %d hear each other: want %v", g[i].id, g[k].id, want)
+				if want := slices.Contains(g[i].Hears, g[k].ID) && slices.Contains(g[k].Hears, g[i].ID); hearEachOther(&g[i], &g[k]) != want {
+					t.Fatalf("%d and %d hear each other: want %v", g[i].ID, g[k].ID, want)
 				}
 			}
 		}
 	}
 }
 
-func BenchmarkOwnSet(b *testing.B) {
-	g := crowd(500)
+func BenchmarkApply(b *testing.B) {
+	var all []wire.ProcessorID
+	for id := range wire.ProcessorID(500) {
+		all = append(all, id+1)
+	}
+	rows := rowsOf(slices.Repeat([][]wire.ProcessorID{all}, len(all)))
 	for b.Loop() {
-		g.ownSet()
-	}
-}
-
-func TestCountHearers(t *testing.T) {
-	row := func(ids ...wire.ProcessorID) []wire.ProcessorID { return ids }
-	peers := []*peer{{id: 2, peerRow: peerRow{hears: row(1, 3)}}, {id: 3, peerRow: peerRow{hears: row(2, 5, 9)}}, {id: 5, peerRow: peerRow{hears: row(2, 3)}}}
-	if got, want := countHearers(peers, row(2, 3, 7)), []int{1, 1, 1}; !slices.Equal(got, want) {
-		t.Errorf("%v, want %v", got, want)
-	}
-	if got, want := countHearers(peers, row(5)), []int{1, 1, 0}; !slices.Equal(got, want) {
-		t.Errorf("%v, want %v", got, want)
+		Apply(1, rows, unlimited)
 	}
 }
