@@ -64,7 +64,7 @@ func (p *Processor) Keys(ctx context.Context) ([]MemberKeys, error) {
 // otherwise the processor does not have the key after a restart.
 func (p *Processor) AddKeys(ctx context.Context, file string) (added []string, err error) {
 	if p.cfg.Secret != nil {
-		return nil, errors.New("evs: the key is derived from a secret, such as Corosync's authkey: replace that on all hosts, and start them again")
+		return nil, errors.New("evs: the key is derived from a secret, such as Corosync's authkey: replace that on all hosts, and reload (Processor.SetSecret in Go)")
 	}
 	if p.cfg.KeyFile == "" {
 		return nil, errClear

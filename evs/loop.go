@@ -205,6 +205,7 @@ func (p *Processor) pass(now int64) (int, error) {
 // step lets the protocol act, and sends.
 func (p *Processor) step(now int64) error {
 	l, c := &p.loop, p.loop.core
+	p.noteStep(now)
 	p.beginLeaving(now)
 	l.released = p.givenBack()
 	membership := c.Counters.SentOwn
@@ -326,6 +327,7 @@ func (p *Processor) isLost(m wire.Member) bool {
 // begin makes e the current configuration. peers are the addresses of its other members.
 func (p *Processor) begin(e *ConfigChange, peers []netip.AddrPort) {
 	p.current, p.transition = e, nil
+	p.fresh.noteConfiguration()
 	p.addresses = p.addresses[:0]
 	for _, m := range e.Members {
 		at := p.net.Info().Local

@@ -124,7 +124,7 @@ func (p *Processor) needsLoop() bool { return p.polling.servers.Load() > 0 || p.
 // rest leaves the passes to Poll for as long as it is called.
 func (p *Processor) rest() {
 	g := &p.polling
-	interval := min(restInterval, p.cfg.FailureTimeout/30)
+	interval := min(restInterval, p.failureTimeout()/30)
 	timer := time.NewTimer(min(spinGap, interval)) // a program that polls only now and then must not stop the processor
 	defer timer.Stop()
 	p.loop.poll = pollTimes{}

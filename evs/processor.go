@@ -61,6 +61,8 @@ type Processor struct {
 	unsettled bool          // whether some member may lack this processor's messages after Leave; set before left is closed
 	done      chan struct{} // closed when the event loop has ended and everything is shut down
 
+	fresh     freshness
+	wantedKey atomic.Pointer[seal.Key] // key of the last call of SetSecret; nil if there was none
 	controls  controls
 	polling   polling
 	routing   routing
@@ -145,6 +147,7 @@ func newProcessor(c Config, network Network) (*Processor, error) {
 	if err := p.loop.init(p, mc); err != nil {
 		return nil, err
 	}
+	p.fresh.timeout.Store(int64(c.FailureTimeout))
 	p.controls.init(p)
 	p.polling.init(network)
 	p.routing.spinner.Serves = true

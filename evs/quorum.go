@@ -25,14 +25,17 @@ type Quorum struct {
 	Needed int `json:"needed"`
 }
 
-// Quorum counts the votes of the present configuration. Before the first one, it returns the zero value.
-// It returns an error if no processors are expected.
+// Quorum counts the votes of the present configuration. Before the first one, and while the processor is
+// Stalled, it returns the zero value. It returns an error if no processors are expected.
 func (p *Processor) Quorum() (Quorum, error) {
 	p.stats.mu.Lock()
 	expect := p.stats.expect
 	p.stats.mu.Unlock()
 	if expect.Count == 0 {
 		return Quorum{}, errors.New("evs: a quorum needs to know the processors of the cluster: set expect (Config.Expect in Go)")
+	}
+	if p.Stalled() {
+		return Quorum{}, nil
 	}
 	c := p.Configuration()
 	if c.Members == nil {
@@ -51,7 +54,8 @@ func (p *Processor) Quorum() (Quorum, error) {
 
 // Quorum returns the quorum of the processor's present configuration, and waits until that is known. Call
 // it after each Regular event. If the result has another Config than the event, a further Regular event
-// is on its way.
+// is on its way. Quorum also waits while the processor is stalled (Processor.Stalled); in a function that
+// Serve runs, it then returns ErrServing.
 //
 // SetExpected, a reload of the daemon and a quorum device can change the result without an event. If these
 // are in use, call Quorum before each action, too.
@@ -71,6 +75,9 @@ func (h *Handle) Quorum(ctx context.Context) (Quorum, error) {
 func (l *local) quorum(context.Context) (Quorum, error) {
 	if l.closed.Load() {
 		return Quorum{}, l.gone()
+	}
+	if l.p.Stalled() && l.p.onLoop() {
+		return Quorum{}, ErrServing
 	}
 	select {
 	case <-l.p.done:

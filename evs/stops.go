@@ -10,7 +10,7 @@ import "time"
 // stop, the monitor sleeps until the next timer of the program, or for 60 s. The loop's own timer is in
 // the kernel, so this function provides one that the runtime knows.
 func (p *Processor) boundStops() {
-	ticker := time.NewTicker(p.cfg.FailureTimeout / 4)
+	ticker := time.NewTicker(p.failureTimeout() / 4)
 	defer ticker.Stop()
 	p.stopTimer.Store(ticker)
 	for {
@@ -25,6 +25,6 @@ func (p *Processor) boundStops() {
 // postponeStopTimer keeps the timer of boundStops from waking threads while passes run anyway.
 func (p *Processor) postponeStopTimer() {
 	if ticker := p.stopTimer.Load(); ticker != nil {
-		ticker.Reset(p.cfg.FailureTimeout / 4)
+		ticker.Reset(p.failureTimeout() / 4)
 	}
 }

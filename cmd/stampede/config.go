@@ -68,7 +68,8 @@ func configCheckVerb() *cobra.Command {
 		Use:   "check",
 		Short: "Check the settings",
 		Long: `Check the settings of --config, of the environment and of the flags. Each
-mistake is reported with its file and line, variable or flag. Nothing is opened;
+mistake is reported with its file and line, variable or flag. If the daemon runs,
+a warning names each change that needs a restart. The network is not used;
 stampede check tells whether these settings will work on this machine.
 
 Only its owner can use a key file. The result names this user: the daemon must run
@@ -85,11 +86,12 @@ The exit status is 1 when something is wrong.`,
 			}
 			wrong, file := mistakes(err), s.path(c.Flags())
 			user := "" // who alone can use these settings
+			var restart []string
 			if err == nil {
-				user = keyfile.Owner(e.Processor.KeyFile)
+				user, restart = keyfile.Owner(e.Processor.KeyFile), askForRestart(c.Context(), e)
 			}
 			if asJSON {
-				if err := writeObject(c.OutOrStdout(), checkedSettings{file, len(wrong) == 0, wrong, user}); err != nil {
+				if err := writeObject(c.OutOrStdout(), checkedSettings{file, len(wrong) == 0, wrong, user, restart}); err != nil {
 					return err
 				}
 			}
@@ -102,6 +104,9 @@ The exit status is 1 when something is wrong.`,
 				}
 				for _, w := range e.Warnings() {
 					fmt.Fprintln(c.ErrOrStderr(), "warning:", w)
+				}
+				for _, key := range restart {
+					fmt.Fprintf(c.ErrOrStderr(), "warning: %s differs from the running daemon: the new value waits for a restart\n", key)
 				}
 				_, err = fmt.Fprintf(c.OutOrStdout(), "%s: good%s\n", cmp.Or(s.corosync, file, "settings without a file"), user)
 			}

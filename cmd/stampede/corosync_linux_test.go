@@ -34,7 +34,7 @@ func TestDaemonWithCorosyncConf(t *testing.T) {
 	second := watch(t, program(t, "daemon", "--corosync-conf", write("2.conf", "", 1, 2), "--id", "2", "--daemon-socket", dir+"/2"))
 	first.await(t, "is not in the list of the cluster's hosts")
 
-	for totem, want := range map[string]string{"token: soon": "1.conf:9: totem.token", "crypto_cipher: none;crypto_hash: none": "cannot change the authkey"} {
+	for totem, want := range map[string]string{"token: soon": "1.conf:9: totem.token", "crypto_cipher: none;crypto_hash: none": "cannot change insecure"} {
 		write("1.conf", totem, 1, 2)
 		if o := run(t, "reload", "--socket", dir+"/1"); o.status == 0 || !strings.Contains(o.stderr, want) {
 			t.Errorf("%s: %+v", totem, o)
@@ -47,7 +47,7 @@ func TestDaemonWithCorosyncConf(t *testing.T) {
 	first.await(t, `msg=quorate members="[1 2]" votes=2 needed=2`)
 	write("1.conf", "token: 50000", 1)
 	first.signal(t, syscall.SIGHUP)
-	first.await(t, `only when the daemon is restarted" keys=[detect]`)
+	first.await(t, `"failure timeout changed" detect=50s`)
 	first.await(t, `msg=quorate members=[1] votes=1 needed=1`)
 	for _, w := range []*watched{first, second} {
 		w.signal(t, syscall.SIGTERM)
@@ -59,4 +59,44 @@ func TestDaemonWithCorosyncConf(t *testing.T) {
 	if o := run(t, "config", "check", "--corosync-conf", file, "--id", "1", "--insecure"); o.status == 0 || !strings.Contains(o.stderr, "decides on insecure") {
 		t.Errorf("a flag against the file: %+v", o)
 	}
+}
+
+func TestReloadAppliesOrNamesEachChange(t *testing.T) {
+	t.Parallel()
+	dir, port := t.TempDir(), testenv.FreePorts(t, "127.0.0.1", 1)[0].Port()
+	write := func(id, totem string) (flags []string) {
+		text := fmt.Sprintf("totem {;version: 2;token: 60000;secauth: on;%s;interface {;mcastport: %d;};};nodelist {;"+
+			"node {;nodeid: 11;ring0_addr: 127.0.0.1;};node {;nodeid: 12;ring0_addr: 127.0.0.2;};}", totem, port)
+		testenv.Must(t, os.WriteFile(dir+"/"+id+".conf", []byte(strings.ReplaceAll(text, ";", "\n")), 0o600))
+		return []string{"--corosync-conf", dir + "/" + id + ".conf", "--id", id, "--daemon-socket", dir + "/" + id}
+	}
+	start := func(id, totem string) *watched {
+		return watch(t, program(t, append([]string{"daemon"}, write(id, totem)...)...))
+	}
+	want := func(o outcome, texts ...string) {
+		t.Helper()
+		for _, text := range texts {
+			if !strings.Contains(strings.Join(strings.Fields(o.stdout+o.stderr), " "), text) {
+				t.Errorf("no %q in %+v", text, o)
+			}
+		}
+	}
+	const oldKey, newKey = "key: 0123456789abcdef", "key: fedcba9876543210"
+	first, second := start("11", oldKey), start("12", oldKey)
+	first.await(t, "kind=regular", "members=2")
+
+	flags := write("11", newKey+";cluster_name: other")
+	want(run(t, append([]string{"config", "check"}, flags...)...), "cluster differs from the running daemon", "good")
+	want(run(t, "reload", "--socket", dir+"/11"), "cannot change cluster")
+	want(run(t, "status", "--socket", dir+"/11"), "needs restart cluster", "reload failed")
+
+	write("11", newKey)
+	run(t, "reload", "--socket", dir+"/11")
+	o := run(t, "status", "--socket", dir+"/11")
+	if want(o, "waits until all members have it"); strings.Contains(o.stdout, "restart") || strings.Contains(o.stdout, "failed") {
+		t.Errorf("after a good reload: %+v", o)
+	}
+	second.signal(t, syscall.SIGTERM)
+	second.end()
+	start("12", newKey).await(t, "kind=regular", "members=2")
 }

@@ -148,7 +148,8 @@ func (s *service) options() (o daemon.Options, err error) {
 	d := &s.start.Daemon
 	o = daemon.Options{
 		Socket: d.Socket, Mode: fs.FileMode(d.Mode), UID: d.Owner.Number(), GID: d.Group.Number(),
-		Policy: policyOf(d), FirstClients: d.FirstClients, HTTP: d.HTTP, Reload: s.reload, Level: &s.level, Logger: s.logger, Version: version(),
+		Policy: policyOf(d), FirstClients: d.FirstClients, HTTP: d.HTTP, Level: &s.level, Logger: s.logger, Version: version(),
+		Reload: s.reload, StartValues: startValues(s.start),
 	}
 	if o.Config, err = s.start.Config(); err != nil {
 		return o, err
@@ -265,44 +266,6 @@ func (s *service) serveHangups(ctx context.Context, ready <-chan struct{}, reloa
 		case reloads <- reloaded:
 		}
 	}
-}
-
-// liveKeys take effect with a reload. All other keys need a restart.
-var liveKeys = []string{"expect", "daemon.allow-users", "daemon.allow-groups", "daemon.replica-users", "daemon.replica-groups", "daemon.hold-users", "daemon.hold-groups",
-	"daemon.admin-users", "daemon.admin-groups", "daemon.max-clients", "daemon.max-user-clients", "daemon.client-memory",
-	"daemon.client-queue", "daemon.max-client-queue",
-	"daemon.raise-guarantees", "daemon.log-level"}
-
-// reload reads the settings again. It returns the keys that have changed since the start
-// and need a restart. If the settings are wrong, nothing changes.
-func (s *service) reload() (p daemon.Policy, restart []string, err error) {
-	defer func() { s.notifySystemd(s.serving(restart, err)) }()
-	e, err := s.load()
-	if err == nil && e.Corosync != nil {
-		err = e.Corosync.CheckReload(s.start.Corosync)
-	}
-	if err != nil {
-		return daemon.Policy{}, nil, fmt.Errorf("settings: %w", err)
-	}
-	s.level.Set(e.Daemon.LogLevel)
-	restart = slices.DeleteFunc(e.Changed(s.start), func(key string) bool { return slices.Contains(liveKeys, key) })
-	p = policyOf(&e.Daemon)
-	if e.Processor.ID == s.start.Processor.ID { // otherwise the list is that for the next start
-		p.Expect = &e.Processor.Expect
-	}
-	if f := e.Corosync; f != nil {
-		for _, w := range f.Warnings {
-			if !slices.Contains(s.start.Corosync.Warnings, w) {
-				s.logger.Warn(w)
-			}
-		}
-		p.Corosync = corosyncSettings(f)
-		restart = slices.DeleteFunc(restart, func(key string) bool { return key == "peers" }) // a new host knows the old ones, and finds them
-		if len(restart) > 0 {
-			s.logger.Warn("some changes, such as those of links and token, take effect only when the daemon is restarted", "keys", restart)
-		}
-	}
-	return p, restart, nil
 }
 
 // The rest of this file is what a service and systemd tell each other: sd_notify(3),

@@ -28,10 +28,11 @@ func statusVerb() *cobra.Command {
 		Short: "Print who is there, who is missing, and the state of the daemon",
 		Long: `Print who is there and who is missing of those that the setting expect names, the
 version and process of the daemon, its cluster and processor, the configuration
-that it is in, the number of its clients, and its network.
+that it is in, the number of its clients, its network, and the changed settings
+that the last reload could not apply.
 
-The exit status is 7 if the daemon is in no configuration yet, or if an expected
-processor is missing.`,
+The exit status is 7 if the daemon is in no configuration yet or is stalled, or if
+an expected processor is missing.`,
 		Example: `  stampede status
   stampede status > /dev/null || alert
   stampede status --json | jq .configuration.members[].id`,
@@ -57,6 +58,8 @@ processor is missing.`,
 // incomplete returns an error if a daemon is in no configuration, or members are missing.
 func incomplete(s *daemon.Status) error {
 	switch {
+	case s.Stalled:
+		return exitError{errors.New("the daemon is stalled"), membersMissing}
 	case len(s.Configuration.Members) == 0:
 		return exitError{errors.New("there is no configuration yet"), membersMissing}
 	case s.Present < s.Expected:
@@ -90,7 +93,7 @@ func (r *remote) printStatus(s *daemon.Status) error {
 	line("processor", "%d", s.Self.ID)
 	if len(c.Members) > 0 {
 		line("configuration", "%s", console.ConfigID(c.Epoch, c.Representative.ID))
-	} else {
+	} else if !s.Stalled {
 		line("configuration", "none yet")
 	}
 	line("clients", "%d", s.Clients)
@@ -108,6 +111,11 @@ func (r *remote) printStatus(s *daemon.Status) error {
 	} else {
 		line("encrypted", "no, datagrams are in the clear")
 	}
+	if s.Network.NextKey != "" {
+		line("next key", "%s waits until all members have it: see stampede keys list", s.Network.NextKey)
+	}
+	line("needs restart", "%s", strings.Join(s.Restart, ", "))
+	line("reload failed", "%s", s.ReloadError)
 	if s.LogLevel != "" {
 		line("log level", "%s", s.LogLevel)
 	}

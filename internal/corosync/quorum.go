@@ -2,10 +2,14 @@ package corosync
 
 import "stampede/evs"
 
-// Quorum is Processor.Quorum with the votes of corosync.conf. It returns the zero value while the present configuration is undecided.
+// Quorum is Processor.Quorum with the votes of corosync.conf. It returns the zero value while the present configuration is
+// undecided, or the processor is stalled.
 func (s *Service) Quorum() (evs.Quorum, error) {
 	if s.quorum == nil {
 		return s.p.Quorum()
+	}
+	if s.p.Stalled() {
+		return evs.Quorum{}, nil
 	}
 	present := s.p.Configuration().ID
 	s.mu.Lock()

@@ -8,7 +8,7 @@ import (
 
 // setConfigKeys writes the keys that follow from the settings. s.mu is held, as for all functions in this file.
 func (s *Service) setConfigKeys() {
-	s.keys.Set("runtime.config.totem.token", cmap.Uint32(uint32(s.p.Config().FailureTimeout.Milliseconds())))
+	s.keys.Set("runtime.config.totem.token", cmap.Uint32(uint32(s.settings.Token.Milliseconds())))
 	for _, id := range s.ring.Members {
 		s.setAddressKey(id)
 	}

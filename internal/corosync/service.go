@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"stampede/evs"
 	"stampede/internal/corosync/abi"
@@ -33,6 +34,7 @@ type Settings struct {
 	Keys   map[string]cmap.Value
 	Nodes  []Node
 	Quorum quorum.Settings
+	Token  time.Duration // failure timeout
 }
 
 // Node is an entry of the node list.

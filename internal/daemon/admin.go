@@ -38,6 +38,10 @@ type Status struct {
 	Others        []evs.OtherProcessor `json:"others,omitempty"`    // all other processors that are present or expected, or from which datagrams arrived lately
 	Advice        string               `json:"advice,omitempty"`    // advice on missing processors or programs, or failing multicast or links; absent if all is well
 	Links         []evs.LinkState      `json:"links,omitempty"`     // state of the processor's network links, one for each address in the setting "bind"
+
+	Stalled     bool     `json:"stalled,omitempty"`      // whether the daemon has stood still for longer than the failure timeout; it then lists no members
+	Restart     []string `json:"restart,omitempty"`      // names of the settings that a reload has found changed, and that wait for a restart
+	ReloadError string   `json:"reload_error,omitempty"` // why the last reload has failed, if it has
 }
 
 // Configuration is the latest regular configuration. It is the answer to the query
@@ -56,6 +60,8 @@ type Network struct {
 	Group    string `json:"group,omitempty"` // IP multicast address and port, if the processor uses multicast
 	Datagram int    `json:"datagram_bytes"`  // size in bytes of a full datagram, without the IP and UDP headers
 	Key      string `json:"key,omitempty"`   // ID of the key that encrypts datagrams, if there is one
+
+	NextKey string `json:"next_key,omitempty"` // ID of the key from the last reload, until all members have it
 }
 
 // Joined is a group that programs have joined. The answer to the query "groups" is a
@@ -110,11 +116,6 @@ type Stats struct {
 	Processor map[string]uint64 `json:"processor"` // metrics of the daemon's processor, by name; see ProcessorCounters
 }
 
-// Reloaded is the answer to the command "reload".
-type Reloaded struct {
-	Restart []string `json:"restart,omitempty"` // names of the changed settings that take effect only when the daemon restarts
-}
-
 // query answers a query with JSON.
 func (s *Server) query(what string) ([]byte, error) {
 	var v any
@@ -126,7 +127,9 @@ func (s *Server) query(what string) ([]byte, error) {
 	case "status":
 		v = s.status()
 	case "members":
-		v = s.configuration()
+		v = s.status().Configuration
+	case "start-values":
+		v = s.options.StartValues
 	case "quorum":
 		count := s.p.Quorum
 		if s.corosync != nil {
@@ -152,13 +155,21 @@ func (s *Server) query(what string) ([]byte, error) {
 }
 
 func (s *Server) status() Status {
-	info, stats := s.p.Info(), s.stats()
+	known := s.knowsMembers()
+	info, stats, unapplied := s.p.Info(), s.stats(), s.unapplied.Load()
 	st := Status{
 		Version: s.options.Version, PID: os.Getpid(), Started: byPresentClock(s.started), Now: time.Now(), Cluster: s.p.Config().Cluster,
 		Self: s.p.Self(), Configuration: s.configuration(), Clients: s.Clients(),
 		Network: Network{Local: info.Local.String(), Datagram: info.DatagramBytes, Key: stats.Key},
 		Summary: stats.Summary(), Expected: stats.Expected, Present: stats.Present, Missing: stats.Missing(), Others: stats.Others, Advice: stats.Advice,
-		HadMajority: s.hadMajority(), Links: stats.Links,
+		HadMajority: s.hadMajority(), Links: stats.Links, Restart: unapplied.restart, ReloadError: unapplied.failure,
+	}
+	if unapplied.key != stats.Key {
+		st.Network.NextKey = unapplied.key
+	}
+	if !known {
+		st.Stalled, st.Summary, st.Advice = true, errStalled.Error(), "if this lasts, restart the daemon"
+		st.Configuration, st.Present, st.Missing, st.Others, st.Links = Configuration{Members: []evs.Member{}}, 0, nil, nil, nil
 	}
 	if info.Group.IsValid() {
 		st.Network.Group = info.Group.String()
@@ -220,10 +231,12 @@ func (s *Server) joinedGroups() []Joined {
 			}
 		}
 	}
-	for _, g := range s.p.Groups() {
-		j := add(g)
-		for _, m := range s.p.GroupMembers(g) {
-			j.Members = append(j.Members, NewProgram(m))
+	if s.knowsMembers() {
+		for _, g := range s.p.Groups() {
+			j := add(g)
+			for _, m := range s.p.GroupMembers(g) {
+				j.Members = append(j.Members, NewProgram(m))
+			}
 		}
 	}
 	list := make([]Joined, 0, len(joined))
@@ -309,30 +322,6 @@ func (c *client) command(text string) ([]byte, error) {
 		return nil, nil
 	}
 	return nil, fmt.Errorf("command %.32q: %w", name, errUnknown)
-}
-
-// Reload reads the configuration again. The new policy applies to connections and
-// requests from now on.
-func (s *Server) Reload() (restart []string, err error) {
-	if s.options.Reload == nil {
-		return nil, fmt.Errorf("reload: %w", errUnknown)
-	}
-	s.reloading.Lock()
-	defer s.reloading.Unlock()
-	policy, restart, err := s.options.Reload()
-	if err == nil && policy.Corosync != nil && s.corosync != nil { // before SetExpected excludes hosts, whose votes must still be counted
-		s.corosync.Configure(*policy.Corosync)
-	}
-	if err == nil && policy.Expect != nil {
-		err = s.p.SetExpected(*policy.Expect)
-	}
-	if err != nil {
-		s.logger.Error("reload failed, the settings have not changed", "error", err)
-		return nil, fmt.Errorf("the settings have not changed: %w", err)
-	}
-	s.setPolicy(policy)
-	s.logger.Info("reloaded", "needs_restart", restart)
-	return restart, nil
 }
 
 func (s *Server) disconnectClient(id string, operator uint32) error {

@@ -64,6 +64,11 @@ func (c *client) call(r *ipc.Request) {
 		c.answer(r, 0, nil, fmt.Errorf("%v on the connection of a library: %w", r.Op, errUnknown))
 		return
 	}
+	// Calls wait as they would for a Corosync that hangs. Some programs give up after any error.
+	if !c.s.awaitMembers(func() bool { return ipcio.HasEnded(c.conn) }) {
+		c.answer(r, 0, nil, errStalled)
+		return
+	}
 	answer, stop := c.library.Call(c.handle, r.Body)
 	if c.handle != nil {
 		c.joined = c.library.Groups()

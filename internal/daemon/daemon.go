@@ -41,6 +41,8 @@ type Options struct {
 	// Reload reads the configuration again when an operator asks for it. It returns the
 	// new policy and the keys that changed and need a restart.
 	Reload func() (Policy, []string, error)
+	// StartValues are the settings that a reload cannot change, by key, for the query "start-values".
+	StartValues map[string]string
 	// Reloads makes the daemon reload its settings for each callback that arrives. The callback gets the result.
 	Reloads <-chan func(restart []string, err error)
 	Level   *slog.LevelVar // the logger's level, which operators can change at run time; nil if they cannot
@@ -106,7 +108,9 @@ func runOnce(ctx context.Context, o Options) error {
 		return stepError("join", err, adviceFor(err))
 	}
 	defer p.Close()
-	s := NewServer(p, ServerOptions{Policy: o.Policy, Reload: o.Reload, Level: o.Level, Logger: o.Logger, Version: o.Version, Stop: stop})
+	s := NewServer(p, ServerOptions{
+		Policy: o.Policy, Reload: o.Reload, StartValues: o.StartValues, Level: o.Level, Logger: o.Logger, Version: o.Version, Stop: stop,
+	})
 	if o.Corosync != nil {
 		if err := s.serveCorosync(*o.Corosync); err != nil {
 			return stepError("join", err, "")

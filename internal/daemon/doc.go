@@ -35,6 +35,7 @@
 //	admission.go   which programs must be there before the processor joins the cluster
 //	limits.go      sizes and times on the way of an event; records.go converts events to records
 //	admin.go       answers queries and commands; keys.go: those for the keys; control.go: the operator's side
+//	reload.go      applies new settings; stall.go withholds answers while the processor is stalled
 //	corosync.go    the clients of Corosync's libraries; only with a corosync.conf
 //	counters.go    what operators see; http.go, metrics.go, visitors.go: for monitoring; loglimit.go limits the log
 package daemon

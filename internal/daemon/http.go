@@ -93,6 +93,8 @@ func (s *Server) idle() string {
 	switch {
 	case s.stopping.Load():
 		return "the daemon is stopping"
+	case !s.knowsMembers():
+		return errStalled.Error()
 	case len(s.p.Configuration().Members) == 0:
 		return "there is no configuration yet: " + s.whoIsHere()
 	}

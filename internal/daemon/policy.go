@@ -6,6 +6,7 @@ import (
 	"os/user"
 	"slices"
 	"strconv"
+	"time"
 
 	"stampede/evs"
 	"stampede/internal/corosync"
@@ -29,8 +30,11 @@ type Policy struct {
 	// programs that rely on that.
 	RaiseGuarantees bool
 
-	Expect   *evs.Expected      // processors that the cluster should have; applied only by a reload; nil = unchanged
-	Corosync *corosync.Settings // settings from corosync.conf; applied only by a reload; nil = unchanged
+	// Only a reload applies these. A zero value means no change.
+	Expect         *evs.Expected // processors that the cluster should have
+	FailureTimeout time.Duration
+	Secret         []byte             // see evs.Config.Secret
+	Corosync       *corosync.Settings // settings from corosync.conf
 }
 
 // Defaults of a Policy.

@@ -239,6 +239,8 @@ func (c *client) execute(r *ipc.Request) {
 	case r.Op == ipc.OpFlush:
 		c.flush(r)
 		return
+	case r.Op == ipc.OpMembers && !c.s.knowsMembers():
+		err = errStalled
 	case r.Op == ipc.OpMembers:
 		now := c.s.p.Configuration()
 		body = changeRecord(&now).AppendTo(nil)

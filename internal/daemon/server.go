@@ -25,15 +25,18 @@ type ServerOptions struct {
 	Logger  *slog.Logger
 	Version string
 	Stop    func() // callback that stops the daemon at an operator's command
+
+	StartValues map[string]string // see Options.StartValues
 }
 
 // Server lets clients share a processor.
 type Server struct {
-	p       *evs.Processor
-	options ServerOptions
-	policy  atomic.Pointer[Policy]
-	logger  *slog.Logger
-	started time.Time
+	p         *evs.Processor
+	options   ServerOptions
+	policy    atomic.Pointer[Policy]
+	unapplied atomic.Pointer[unapplied]
+	logger    *slog.Logger
+	started   time.Time
 
 	ctx      context.Context // context of the clients' requests, which Server.Close cancels
 	cancel   context.CancelFunc
@@ -81,6 +84,7 @@ func NewServer(p *evs.Processor, o ServerOptions) *Server {
 	s := &Server{p: p, options: o, logger: logger, started: time.Now(), clients: map[*client]struct{}{}, users: map[uint32]userCount{}, clientEnded: make(chan struct{}, 1)}
 	s.writers = make(chan struct{}, runtime.GOMAXPROCS(0))
 	s.setPolicy(o.Policy)
+	s.unapplied.Store(new(unapplied))
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.router.ringPoller, s.router.counters, s.heldMemory.limit = &s.rings, &s.counters, math.MaxInt
 	var end context.CancelCauseFunc

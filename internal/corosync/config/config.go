@@ -203,25 +203,9 @@ func (r *reader) checkUnused() {
 	}
 }
 
-// CheckReload returns an error if a daemon that has started with old cannot change to f without
-// ignoring a setting that bears on quorum or security.
-func (f *File) CheckReload(old *File) error {
-	what := ""
-	switch {
-	case !slices.Equal(f.Secret, old.Secret):
-		what = "the authkey, or whether datagrams are encrypted"
-	case f.Cluster != old.Cluster:
-		what = "cluster_name"
-	case f.Self.ID != old.Self.ID:
-		what = "the nodeid of this host"
-	case f.Unlisted != old.Unlisted:
-		what = "block_unlisted_ips"
-	case (f.Quorum.Expected == 0) != (old.Quorum.Expected == 0):
-		what = "quorum.provider"
-	default:
-		return nil
-	}
-	return fmt.Errorf("%s: a reload cannot change %s: undo that, or restart the daemon", f.Path, what)
+// StartValues returns the settings that only the start of a daemon applies, and that have no key in stampede.toml.
+func (f *File) StartValues() map[string]string {
+	return map[string]string{"totem.block_unlisted_ips": fmt.Sprint(!f.Unlisted), "quorum.provider": f.Keys["quorum.provider"].Bytes}
 }
 
 // readSecret is Host.ReadSecret of this machine.

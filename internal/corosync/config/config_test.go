@@ -256,21 +256,6 @@ func TestSettingsWithoutEffectAreNamed(t *testing.T) {
 	}
 }
 
-func TestReloadKeepsSecurity(t *testing.T) {
-	old := mustRead(t, plain)
-	for text, refused := range map[string]bool{
-		plain + "nodelist {;node {;nodeid: 3;ring0_addr: 10.0.0.3;};}": false,
-		plain + "totem {;secauth: on;}":                                true,
-		plain + "totem {;cluster_name: other;}":                        true,
-		plain + "totem {;block_unlisted_ips: no;}":                     true,
-		totem + twoNodes: true,
-	} {
-		if err := mustRead(t, text).CheckReload(old); (err != nil) != refused {
-			t.Errorf("%s: %v", text, err)
-		}
-	}
-}
-
 func TestFilesBesideIt(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, text string) string {

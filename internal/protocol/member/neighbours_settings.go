@@ -60,3 +60,14 @@ func (n *neighbours) compareSettings(members []wire.SummaryMember) {
 	}
 	n.report(n.problemWith(news[0].id, what))
 }
+
+// SetTimes replaces Config.FailureTimeout and the intervals that depend on it. That of heartbeats applies from
+// the next configuration on.
+func (m *Machine) SetTimes(now, failureTimeout, heartbeat, join, beacon int64) {
+	c := &m.cfg
+	c.FailureTimeout, c.Timers.Heartbeat, c.JoinInterval, c.BeaconInterval = failureTimeout, min(heartbeat, beacon), join, beacon
+	for _, p := range m.neighbours.list {
+		p.differs = "" // the members tell their settings again in the next configuration
+	}
+	m.hurryBeacon(now)
+}

@@ -1,0 +1,52 @@
+package daemon
+
+import "fmt"
+
+// Reloaded is the answer to the command "reload".
+type Reloaded struct {
+	Restart []string `json:"restart,omitempty"` // names of the changed settings that take effect only when the daemon restarts
+}
+
+// unapplied is what the reloads have left without effect.
+type unapplied struct {
+	restart []string // settings that wait for a restart
+	failure string   // error of the last reload, if it has failed
+	key     string   // ID of the key that the last reload has asked for, if any; it waits until all members have it
+}
+
+// Reload reads the configuration again. The new policy applies to connections and
+// requests from now on.
+func (s *Server) Reload() (restart []string, err error) {
+	if s.options.Reload == nil {
+		return nil, fmt.Errorf("reload: %w", errUnknown)
+	}
+	s.reloading.Lock()
+	defer s.reloading.Unlock()
+	policy, restart, err := s.options.Reload()
+	next := *s.unapplied.Load()
+	defer s.unapplied.Store(&next)
+	if err == nil || restart != nil { // otherwise the settings could not be read
+		next.restart = restart
+	}
+	if err == nil && policy.Corosync != nil && s.corosync != nil { // before SetExpected excludes hosts, whose votes must still be counted
+		s.corosync.Configure(*policy.Corosync)
+	}
+	if err == nil && policy.Expect != nil {
+		err = s.p.SetExpected(*policy.Expect)
+	}
+	if err == nil && policy.FailureTimeout != 0 {
+		err = s.p.SetFailureTimeout(policy.FailureTimeout)
+	}
+	if err == nil && policy.Secret != nil {
+		next.key, err = s.p.SetSecret(policy.Secret)
+	}
+	if err != nil {
+		next.failure = err.Error()
+		s.logger.Error("reload failed, the settings have not changed", "error", err)
+		return nil, fmt.Errorf("the settings have not changed: %w", err)
+	}
+	next.failure = ""
+	s.setPolicy(policy)
+	s.logger.Info("reloaded", "needs_restart", restart)
+	return restart, nil
+}
