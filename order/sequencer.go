@@ -28,6 +28,7 @@ type stamper struct {
 
 	stamped     []uint64 // at the sequencer only: for each sender, the sequence number of its last datagram that was ordered (stamped)
 	handoffTo   int      // index of the member to which this processor is about to hand the sequencer's role; -1 = none
+	starved     bool     // whether the last attempt to hand over the role found no memory
 	lastHandoff uint64   // sequence number of the datagram with which this processor last gave up the sequencer's role; 0 = none
 	load        loadFollower
 	lateness    uint32  // percentage of the last half second in which this processor should have run but could not, from SetLate
@@ -106,11 +107,20 @@ func (p *stamper) handOff() {
 		return
 	}
 	b := wire.AppendHandoff(p.sender.scratch[:wire.HeaderBytes], p.ids[to], 0, nil)
-	if p.sender.appendOwn(b, wire.FrameHandoff) {
+	if p.starved = !p.sender.appendOwn(b, wire.FrameHandoff); !p.starved {
 		p.handoffTo = -1
 		p.lastHandoff = p.sender.next - 1
 		p.counters.HandOffs++
 	}
+}
+
+// canHandOff reports whether a planned hand-off lacks neither a slot nor memory.
+func (p *stamper) canHandOff() bool {
+	if p.handoffTo < 0 || !p.sender.slotFree() {
+		return false
+	}
+	free, _ := p.sender.control.Chunks()
+	return !p.starved || free > 0
 }
 
 // accept takes over the role of the sequencer: the walk has reached the HANDOFF

@@ -3,6 +3,7 @@ package order
 import (
 	"testing"
 
+	"stampede/batch"
 	"stampede/wire"
 )
 
@@ -166,5 +167,37 @@ func TestWhoGetsTheRole(t *testing.T) {
 		if p.handoffTo != c.handoffTo {
 			t.Errorf("%s: hands over to %d, want %d", c.name, p.handoffTo, c.handoffTo)
 		}
+	}
+}
+
+// A sequencer that has no memory for its HANDOFF does not ask for a step that could do nothing. It
+// hands over when there is memory again.
+func TestHandOffWithoutMemorySleeps(t *testing.T) {
+	w := quietWorld(t, shape{members: 2})
+	n := w.nodes[0]
+	var taken []*batch.Chunk
+	for _, size := range []int{1 << 15, 1 << 10, 8} {
+		for {
+			_, chunk := n.s.sender.control.Copy(make([]byte, size))
+			if chunk == nil {
+				break
+			}
+			taken = append(taken, chunk)
+		}
+	}
+	if !n.s.HandOff(20) {
+		t.Fatal("the first member is not the sequencer")
+	}
+	if n.pass(); n.s.Counters.NoControl == 0 || n.s.Deadline() <= w.now {
+		t.Fatalf("memory was lacking %d times, and the next step is due in %d ns", n.s.Counters.NoControl, n.s.Deadline()-w.now)
+	}
+	for _, chunk := range taken {
+		chunk.Release()
+	}
+	if n.s.Deadline() > w.now {
+		t.Error("there is memory again, but no step is due")
+	}
+	if n.pass(); n.s.Counters.HandOffs != 1 {
+		t.Errorf("%d hand-offs, want 1", n.s.Counters.HandOffs)
 	}
 }

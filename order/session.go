@@ -129,7 +129,7 @@ func (s *Session) Deadline() int64 {
 	// single member must look for itself: no acknowledgement will wake it.
 	canRelease := (s.sender.needsCredit || len(s.members) == 1) && s.marks.canRelease()
 	mustAck := s.acks.requested || s.acks.bodyChanged || s.owesStamps()
-	if canSend || canRelease || mustAck || s.stamper.handoffTo >= 0 && s.sender.slotFree() {
+	if canSend || canRelease || mustAck || s.stamper.canHandOff() {
 		return s.now
 	}
 	return min(s.acks.deadline(), s.requests.next, s.repairs.next)
