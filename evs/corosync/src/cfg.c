@@ -32,7 +32,7 @@ EXPORT cs_error_t corosync_cfg_initialize(corosync_cfg_handle_t *handle, const c
 }
 
 EXPORT cs_error_t corosync_cfg_finalize(corosync_cfg_handle_t handle) { return handle_close(handle); }
-EXPORT cs_error_t corosync_cfg_fd_get(corosync_cfg_handle_t handle, int32_t *fd) { return service_fd(handle, fd); }
+EXPORT cs_error_t corosync_cfg_fd_get(corosync_cfg_handle_t handle, int32_t *fd) { return handle_fd(handle, fd); }
 EXPORT cs_error_t corosync_cfg_dispatch(corosync_cfg_handle_t handle, cs_dispatch_flags_t mode) { return service_dispatch(handle, mode); }
 EXPORT cs_error_t corosync_cfg_local_get(corosync_cfg_handle_t handle, unsigned *nodeid) { return service_get_word(handle, ABI_CALL_NODE_ID, nodeid); }
 EXPORT cs_error_t corosync_cfg_trackstop(corosync_cfg_handle_t handle) { return CALL(handle, NULL, ABI_CALL_CFG_TRACK, WORDS(0)); }

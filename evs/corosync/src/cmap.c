@@ -46,10 +46,10 @@ EXPORT cs_error_t cmap_initialize_map(cmap_handle_t *handle, cmap_map_t map)
 
 EXPORT cs_error_t cmap_initialize(cmap_handle_t *handle) { return cmap_initialize_map(handle, CMAP_MAP_DEFAULT); }
 EXPORT cs_error_t cmap_finalize(cmap_handle_t handle) { return handle_close(handle); }
-EXPORT cs_error_t cmap_fd_get(cmap_handle_t handle, int *fd) { return service_fd(handle, fd); }
+EXPORT cs_error_t cmap_fd_get(cmap_handle_t handle, int *fd) { return handle_fd(handle, fd); }
 EXPORT cs_error_t cmap_dispatch(cmap_handle_t handle, cs_dispatch_flags_t mode) { return service_dispatch(handle, mode); }
-EXPORT cs_error_t cmap_context_get(cmap_handle_t handle, const void **context) { return service_context(handle, context); }
-EXPORT cs_error_t cmap_context_set(cmap_handle_t handle, const void *context) { return service_set_context(handle, context); }
+EXPORT cs_error_t cmap_context_get(cmap_handle_t handle, const void **context) { return handle_context(handle, context); }
+EXPORT cs_error_t cmap_context_set(cmap_handle_t handle, const void *context) { return handle_set_context(handle, context); }
 
 static cs_error_t check_key(const char *key)
 {

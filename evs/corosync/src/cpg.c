@@ -154,10 +154,10 @@ EXPORT cs_error_t cpg_finalize(cpg_handle_t handle)
 	return err == CS_OK ? state : err;
 }
 
-EXPORT cs_error_t cpg_fd_get(cpg_handle_t handle, int *fd) { return service_fd(handle, fd); }
+EXPORT cs_error_t cpg_fd_get(cpg_handle_t handle, int *fd) { return handle_fd(handle, fd); }
 EXPORT cs_error_t cpg_dispatch(cpg_handle_t handle, cs_dispatch_flags_t mode) { return service_dispatch(handle, mode); }
-EXPORT cs_error_t cpg_context_get(cpg_handle_t handle, void **context) { return service_context(handle, context); }
-EXPORT cs_error_t cpg_context_set(cpg_handle_t handle, void *context) { return service_set_context(handle, context); }
+EXPORT cs_error_t cpg_context_get(cpg_handle_t handle, void **context) { return handle_context(handle, context); }
+EXPORT cs_error_t cpg_context_set(cpg_handle_t handle, void *context) { return handle_set_context(handle, context); }
 
 /* cpg_local_get makes no call, which would wait behind this handle's messages while the hosts change. */
 EXPORT cs_error_t cpg_local_get(cpg_handle_t handle, unsigned *nodeid)

@@ -84,10 +84,10 @@ EXPORT cs_error_t quorum_initialize(quorum_handle_t *handle, quorum_callbacks_t 
 }
 
 EXPORT cs_error_t quorum_finalize(quorum_handle_t handle) { return handle_close(handle); }
-EXPORT cs_error_t quorum_fd_get(quorum_handle_t handle, int *fd) { return service_fd(handle, fd); }
+EXPORT cs_error_t quorum_fd_get(quorum_handle_t handle, int *fd) { return handle_fd(handle, fd); }
 EXPORT cs_error_t quorum_dispatch(quorum_handle_t handle, cs_dispatch_flags_t mode) { return service_dispatch(handle, mode); }
-EXPORT cs_error_t quorum_context_get(quorum_handle_t handle, const void **context) { return service_context(handle, context); }
-EXPORT cs_error_t quorum_context_set(quorum_handle_t handle, const void *context) { return service_set_context(handle, context); }
+EXPORT cs_error_t quorum_context_get(quorum_handle_t handle, const void **context) { return handle_context(handle, context); }
+EXPORT cs_error_t quorum_context_set(quorum_handle_t handle, const void *context) { return handle_set_context(handle, context); }
 EXPORT cs_error_t quorum_getquorate(quorum_handle_t handle, int *quorate) { return service_get_word(handle, ABI_CALL_QUORUM_GET, (uint32_t *)quorate); }
 EXPORT cs_error_t quorum_trackstop(quorum_handle_t handle) { return CALL(handle, NULL, ABI_CALL_QUORUM_UNTRACK); }
 

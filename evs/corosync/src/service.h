@@ -53,9 +53,6 @@ cs_error_t service_get_word(uint64_t handle, uint32_t code, uint32_t *value); /*
  */
 cs_error_t service_open(uint64_t *handle, const struct library *l, unsigned service, const void *callbacks, size_t bytes, const void *context);
 cs_error_t service_dispatch(uint64_t handle, cs_dispatch_flags_t mode);
-cs_error_t service_fd(uint64_t handle, int *fd);
-cs_error_t service_context(uint64_t handle, void *context); /* context points to a pointer */
-cs_error_t service_set_context(uint64_t handle, const void *context);
 cs_error_t service_check(uint64_t handle, cs_error_t result); /* result, unless the handle is invalid */
 
 #endif

@@ -40,10 +40,10 @@ EXPORT cs_error_t votequorum_initialize(votequorum_handle_t *handle, votequorum_
 }
 
 EXPORT cs_error_t votequorum_finalize(votequorum_handle_t handle) { return handle_close(handle); }
-EXPORT cs_error_t votequorum_fd_get(votequorum_handle_t handle, int *fd) { return service_fd(handle, fd); }
+EXPORT cs_error_t votequorum_fd_get(votequorum_handle_t handle, int *fd) { return handle_fd(handle, fd); }
 EXPORT cs_error_t votequorum_dispatch(votequorum_handle_t handle, cs_dispatch_flags_t mode) { return service_dispatch(handle, mode); }
-EXPORT cs_error_t votequorum_context_get(votequorum_handle_t handle, void **context) { return service_context(handle, context); }
-EXPORT cs_error_t votequorum_context_set(votequorum_handle_t handle, void *context) { return service_set_context(handle, context); }
+EXPORT cs_error_t votequorum_context_get(votequorum_handle_t handle, void **context) { return handle_context(handle, context); }
+EXPORT cs_error_t votequorum_context_set(votequorum_handle_t handle, void *context) { return handle_set_context(handle, context); }
 EXPORT cs_error_t votequorum_trackstop(votequorum_handle_t handle) { return CALL(handle, NULL, ABI_CALL_QUORUM_UNTRACK); }
 
 EXPORT cs_error_t votequorum_trackstart(votequorum_handle_t handle, uint64_t context, unsigned flags)

@@ -221,3 +221,35 @@ void call_end(struct call *c)
 	if (c->cancel_type != PTHREAD_CANCEL_DEFERRED)
 		pthread_setcanceltype(c->cancel_type, NULL);
 }
+
+cs_error_t handle_fd(uint64_t handle, int *fd)
+{
+	struct call c;
+	if (!call_begin(&c, handle))
+		return CS_ERR_BAD_HANDLE;
+	if (fd != NULL)
+		*fd = c.client->conn.event_fd;
+	call_end(&c);
+	return fd != NULL ? CS_OK : CS_ERR_INVALID_PARAM;
+}
+
+cs_error_t handle_context(uint64_t handle, void *context)
+{
+	struct call c;
+	if (!call_begin(&c, handle))
+		return CS_ERR_BAD_HANDLE;
+	if (context != NULL)
+		*(void **)context = load(&c.client->context);
+	call_end(&c);
+	return context != NULL ? CS_OK : CS_ERR_INVALID_PARAM;
+}
+
+cs_error_t handle_set_context(uint64_t handle, const void *context)
+{
+	struct call c;
+	if (!call_begin(&c, handle))
+		return CS_ERR_BAD_HANDLE;
+	store(&c.client->context, (void *)(uintptr_t)context);
+	call_end(&c);
+	return CS_OK;
+}

@@ -20,4 +20,9 @@ struct call {
 bool call_begin(struct call *c, uint64_t handle);
 void call_end(struct call *c);
 
+/* The functions *_fd_get, *_context_get and *_context_set of all libraries. */
+cs_error_t handle_fd(uint64_t handle, int *fd);
+cs_error_t handle_context(uint64_t handle, void *context); /* context points to a pointer */
+cs_error_t handle_set_context(uint64_t handle, const void *context);
+
 #endif

@@ -1,37 +1,9 @@
 /* What a handle knows, and what its daemon tells on request. */
 #include "internal.h"
 
-EXPORT cs_error_t evs_fd_get(evs_handle_t handle, int *fd)
-{
-	struct call c;
-	if (!call_begin(&c, handle))
-		return CS_ERR_BAD_HANDLE;
-	if (fd != NULL)
-		*fd = c.client->conn.event_fd;
-	call_end(&c);
-	return fd != NULL ? CS_OK : CS_ERR_INVALID_PARAM;
-}
-
-EXPORT cs_error_t evs_context_get(evs_handle_t handle, void **context)
-{
-	struct call c;
-	if (!call_begin(&c, handle))
-		return CS_ERR_BAD_HANDLE;
-	if (context != NULL)
-		*context = load(&c.client->context);
-	call_end(&c);
-	return context != NULL ? CS_OK : CS_ERR_INVALID_PARAM;
-}
-
-EXPORT cs_error_t evs_context_set(evs_handle_t handle, void *context)
-{
-	struct call c;
-	if (!call_begin(&c, handle))
-		return CS_ERR_BAD_HANDLE;
-	store(&c.client->context, context);
-	call_end(&c);
-	return CS_OK;
-}
+EXPORT cs_error_t evs_fd_get(evs_handle_t handle, int *fd) { return handle_fd(handle, fd); }
+EXPORT cs_error_t evs_context_get(evs_handle_t handle, void **context) { return handle_context(handle, context); }
+EXPORT cs_error_t evs_context_set(evs_handle_t handle, void *context) { return handle_set_context(handle, context); }
 
 /* copy_members copies the ids from the answer, which is a regular configuration. */
 static cs_error_t copy_members(const struct answer *a, unsigned int *list, size_t *cnt)
