@@ -13,10 +13,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"stampede/internal/corosync/cmap"
@@ -24,6 +22,7 @@ import (
 	"stampede/internal/protocol/quorum"
 	"stampede/internal/protocol/seal"
 	"stampede/internal/text/input"
+	"stampede/internal/text/lazyregexp"
 )
 
 // File is one reading of corosync.conf. It must not be changed.
@@ -168,15 +167,11 @@ func (r *reader) readSecret() {
 
 var (
 	// forOthers matches the keys that programs, above all corosync-qdevice, read from cmap. The daemon has nothing to do with them.
-	forOthers = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`^(totem\.cluster_uuid|quorum\.device\.(master_wins|heuristics\.(mode|(sync_)?timeout|interval|exec_[^.]*)|` +
-			`net\.(tls|host|port|algorithm|(keep_active_partition_)?tie_breaker|connect_timeout|force_ip_version)))$`)
-	})
+	forOthers = lazyregexp.New(`^(totem\.cluster_uuid|quorum\.device\.(master_wins|heuristics\.(mode|(sync_)?timeout|interval|exec_[^.]*)|` +
+		`net\.(tls|host|port|algorithm|(keep_active_partition_)?tie_breaker|connect_timeout|force_ip_version)))$`)
 	// vital matches the keys that may bear on quorum or security, and their likely misspellings.
-	vital = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`(?i)quorum|provider|vote|two.?node|wait.?for|tie.?break|last.?man|downscale|config.?version|ring.*addr|` +
-			`crypt|cipher|hash|auth|key|unlisted|\b[ug]id|resources|watchdog`)
-	})
+	vital = lazyregexp.New(`(?i)quorum|provider|vote|two.?node|wait.?for|tie.?break|last.?man|downscale|config.?version|ring.*addr|` +
+		`crypt|cipher|hash|auth|key|unlisted|\b[ug]id|resources|watchdog`)
 )
 
 // checkUnused refuses or names the settings that have had no effect. It shows no values, because one may be the key.

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+
+	"stampede/internal/text/lazyregexp"
 )
 
 // parseFile returns the hosts of a file that another program may have written. What follows a # is a
@@ -51,7 +53,7 @@ func parseFile(path, content string, custom bool) ([]string, error) {
 }
 
 // title matches the first line of a spreadsheet, or of the output of sinfo or kubectl.
-var title = lazyRegexp(`(?i)^(host_?names?|names?|nodelist|hosts|nodes)(,|$)|^(host|node),`)
+var title = lazyregexp.New(`(?i)^(host_?names?|names?|nodelist|hosts|nodes)(,|$)|^(host|node),`)
 
 // chooseFormat returns a function that gives the hosts of each line. It must be called for the lines in order.
 func chooseFormat(lines []line) func(text string) ([]string, error) {
@@ -70,10 +72,10 @@ type line struct {
 }
 
 // section matches the header of a section in Ansible's INI format.
-var section = lazyRegexp(`^\[[A-Za-z_][\w.-]*(:vars|:children|:hosts)?\]$`)
+var section = lazyregexp.New(`^\[[A-Za-z_][\w.-]*(:vars|:children|:hosts)?\]$`)
 
 // variables matches what follows a host in Ansible's INI format. Values may contain spaces in many ways.
-var variables = lazyRegexp(`\s+(\w+=|;).*`)
+var variables = lazyregexp.New(`\s+(\w+=|;).*`)
 
 // distinctLines returns each line that may name hosts once, without its comment. A backslash at the end
 // of a line continues it. Errors begin with the number of a line.
@@ -112,9 +114,9 @@ func distinctLines(content string) (lines []line, err error) {
 }
 
 var (
-	slurmNode    = lazyRegexp(`(?i)^NodeName\s*=\s*"?([^\s"\\]+)`)
-	slurmSetting = lazyRegexp(`^\w+\s*=`)
-	slurmState   = lazyRegexp(`(?i)\sState\s*=\s*"?(\w+)`)
+	slurmNode    = lazyregexp.New(`(?i)^NodeName\s*=\s*"?([^\s"\\]+)`)
+	slurmSetting = lazyregexp.New(`^\w+\s*=`)
+	slurmState   = lazyregexp.New(`(?i)\sState\s*=\s*"?(\w+)`)
 )
 
 // slurmConf reads the lines of slurm.conf.
@@ -141,11 +143,11 @@ func (c *slurmConf) hosts(text string) ([]string, error) {
 
 var (
 	// option matches a setting that follows a name, with what separates the two.
-	option     = lazyRegexp(`[\s:,]+[A-Za-z_][\w.-]*\s*=\s*("[^"]*"|'[^']*'|\S*)`)
-	gridEngine = lazyRegexp(`^(\S+)\s+\d+\s+\S+@\S+(\s+\S+)?$`)
-	torque     = lazyRegexp(`^(\S+)\s+np=\d+`)  // matches a line of Torque's nodes file; the words after np= are properties, not hosts
-	listHosts  = lazyRegexp(`^hosts \(\d+\):$`) // matches the heading that ansible --list-hosts prints
-	yaml       = lazyRegexp(`^---|^[\w.-]+:(\s|$)`)
+	option     = lazyregexp.New(`[\s:,]+[A-Za-z_][\w.-]*\s*=\s*("[^"]*"|'[^']*'|\S*)`)
+	gridEngine = lazyregexp.New(`^(\S+)\s+\d+\s+\S+@\S+(\s+\S+)?$`)
+	torque     = lazyregexp.New(`^(\S+)\s+np=\d+`)  // matches a line of Torque's nodes file; the words after np= are properties, not hosts
+	listHosts  = lazyregexp.New(`^hosts \(\d+\):$`) // matches the heading that ansible --list-hosts prints
+	yaml       = lazyregexp.New(`^---|^[\w.-]+:(\s|$)`)
 )
 
 // isEtcHostsLine reports whether words are an address followed by a name.
@@ -205,7 +207,7 @@ func newColumns(lines []line) *columns {
 }
 
 // heading matches the first word of a table's heading, or of a block in ssh_config or lsf.cluster.
-var heading = lazyRegexp(`(?i)^(host|host_?name|name|node|nodelist|begin|include)$`)
+var heading = lazyregexp.New(`(?i)^(host|host_?name|name|node|nodelist|begin|include)$`)
 
 // isRow reports whether words seem to be a host and its properties, as in "node1 rack1" and "node2 rack2".
 func (c *columns) isRow(words []string) bool {

@@ -7,13 +7,12 @@ import (
 	"io/fs"
 	"net/netip"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"unicode"
 
 	"stampede/internal/text/input"
+	"stampede/internal/text/lazyregexp"
 )
 
 // Limits of a list.
@@ -63,7 +62,7 @@ func List(ctx context.Context, text, way string) ([]string, error) {
 }
 
 // fileName matches a word that is much more likely the name of a list than of a host.
-var fileName = lazyRegexp(`(?i)^[^,\s\[@]*\.(txt|conf|cfg|ini|ya?ml|li?st|hosts|csv|json|toml)$|^((host|node|machine)(s|s?[_-]?(file|list))|inventory)$`)
+var fileName = lazyregexp.New(`(?i)^[^,\s\[@]*\.(txt|conf|cfg|ini|ya?ml|li?st|hosts|csv|json|toml)$|^((host|node|machine)(s|s?[_-]?(file|list))|inventory)$`)
 
 // list collects names in the order in which they first appear.
 type list struct {
@@ -112,7 +111,7 @@ func withoutCounts(words []string) []string {
 }
 
 // slots matches a name with a number of slots, as MPI ("node1:8") and LSF ("8*node1") write it.
-var slots = lazyRegexp(`^([^:]+|[^:]*\[.*\][^:]*):\d+$|^\d+\*(.+)$`)
+var slots = lazyregexp.New(`^([^:]+|[^:]*\[.*\][^:]*):\d+$|^\d+\*(.+)$`)
 
 // addWords adds the hosts of the words of one line, each of which may have commas and ranges.
 func (l *list) addWords(words []string) error {
@@ -180,9 +179,9 @@ func (l *list) add(name string) error {
 
 var (
 	// hostName matches the name of a host, container or pod, with an optional user, or a URL for ssh.
-	hostName = lazyRegexp(`^[\pL\pN_][\pL\pN_.@/+%\\-]*$|^ssh://[\w.@:%-]+$`)
+	hostName = lazyregexp.New(`^[\pL\pN_][\pL\pN_.@/+%\\-]*$|^ssh://[\w.@:%-]+$`)
 	// otherSyntax matches a word that is part of a setting, YAML, JSON, XML or a shell script.
-	otherSyntax = lazyRegexp(`[={}"'<>|&;$!*^]|:$`)
+	otherSyntax = lazyregexp.New(`[={}"'<>|&;$!*^]|:$`)
 )
 
 // isName reports whether a word can be a host. ssh would take one with a leading hyphen for an option.
@@ -204,9 +203,4 @@ func (l *list) isName(name string) bool {
 		return !otherSyntax().MatchString(name)
 	}
 	return hostName().MatchString(name)
-}
-
-// lazyRegexp compiles an expression at its first use, and not at every start of the program.
-func lazyRegexp(expression string) func() *regexp.Regexp {
-	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(expression) })
 }
