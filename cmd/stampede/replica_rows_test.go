@@ -32,6 +32,10 @@ func TestOneMoreFailure(t *testing.T) {
 			}
 			return all
 		}, "version  1; the earlier version is needed until there is a snapshot at 1\nclocks   more than a second off at 2\n\n"},
+		{"the time is ahead", func(all []replica.Status) []replica.Status {
+			all[1].MaxVersion, all[1].ClockProblem = 1, "the agreed time is 24h0m0s ahead"
+			return all
+		}, "\ntime     the agreed time is 24h0m0s ahead\n\n"},
 		{"two apply their logs after a restart", func(all []replica.Status) []replica.Status {
 			for i := range all {
 				all[i].Committed, all[i].Applied, all[i].MaxVersion, all[i].Problem = 965, 1, 1, "has just started"

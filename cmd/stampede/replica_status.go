@@ -331,6 +331,9 @@ func (s *serviceStatus) versionLines() (text string) {
 	if slices.Sort(wrong); len(wrong) > 0 {
 		text += fmt.Sprintf("\nclocks   more than a second off at %s", words(slices.Compact(wrong)))
 	}
+	if i := slices.IndexFunc(s.Replicas, func(r replica.Status) bool { return r.ClockProblem != "" }); i >= 0 {
+		text += "\ntime     " + printable.Line(s.Replicas[i].ClockProblem)
+	}
 	return text + "\n"
 }
 

@@ -69,7 +69,13 @@ type Status struct {
 	// Time is the agreed time of the last applied entry, from version 1 on.
 	Time time.Time `json:"time,omitzero"`
 	// WrongClocks are the voters whose clocks differ by more than a second from the time that a majority has reached.
+	// If no majority has the same time, they are all voters that this replica hears.
 	WrongClocks []evs.ProcessorID `json:"wrong_clocks,omitempty"`
+	// TimeAhead is how far the agreed time is ahead of the time that a majority of the clocks has reached, if that is
+	// more than a second. Then the agreed time runs 10% slower until the clocks have caught up.
+	TimeAhead time.Duration `json:"time_ahead_ns,omitempty"`
+	// ClockProblem says in words what is wrong with the clocks or the agreed time. The service answers nevertheless.
+	ClockProblem string `json:"clock_problem,omitempty"`
 }
 
 // Other is what a replica knows of another one.
@@ -99,7 +105,8 @@ func (r *Replica) status() Status {
 		Name: r.name, Processor: evs.ProcessorID(r.self), Epoch: c.Epoch, Applied: r.machine.applied, Committed: c.Committed, Last: c.Last, OnDisk: c.OnDisk, Snapshot: c.Snapshot, UpToDate: upToDate,
 		Problem: c.Problem + problem, CatchingUp: c.CatchingUp, ReceivedBytes: c.ReceivedBytes, SnapshotBytes: c.SnapshotBytes, Dropped: c.Dropped,
 		ChangesVoters: true, Voters: processors(c.Voters),
-		Version: c.Version, MaxVersion: r.core.Versions.Max, HeldBackBy: processors(c.HeldBackBy), SnapshotDue: c.Switched > c.Snapshot, WrongClocks: processors(c.WrongClocks),
+		Version: c.Version, MaxVersion: r.core.Versions.Max, HeldBackBy: processors(c.HeldBackBy), SnapshotDue: c.Switched > c.Snapshot,
+		WrongClocks: processors(c.WrongClocks), TimeAhead: c.TimeAhead, ClockProblem: c.ClockProblem,
 	}
 	if c.Time != 0 {
 		s.Time = time.Unix(0, c.Time).UTC()

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
 	"time"
 )
@@ -14,7 +15,7 @@ const warnAfterSeconds = 3
 func (r *Replica) watch(log *slog.Logger) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	hangs, wrong := false, 0
+	hangs, clocks := false, clockLog{}
 	for last, logged, seconds := "", "", 0; ; {
 		select {
 		case <-tick.C:
@@ -34,11 +35,7 @@ func (r *Replica) watch(log *slog.Logger) {
 				log.Info("the disk writes again")
 			}
 		}
-		if wrong++; len(s.WrongClocks) == 0 {
-			wrong = 0
-		} else if wrong == warnAfterSeconds {
-			log.Warn("some clocks differ by more than a second from the agreed time; synchronize the clocks of the voters", "processors", s.WrongClocks)
-		}
+		clocks.note(log, &s)
 		if seconds++; s.Problem != last {
 			last, seconds = s.Problem, 0
 		}
@@ -50,6 +47,36 @@ func (r *Replica) watch(log *slog.Logger) {
 			log.Warn("the service answers no commands", "why", s.Problem)
 			logged = s.Problem
 		}
+	}
+}
+
+// clockLog logs each problem of the clocks once, when it has lasted for some seconds, and logs its end.
+type clockLog struct {
+	last, logged string // what is wrong, without the figures, which change all the time
+	seconds      int
+}
+
+// note is called once a second.
+func (l *clockLog) note(log *slog.Logger, s *Status) {
+	var what string
+	if s.Problem != "" && s.ClockProblem == "" {
+		what = l.logged // the replica may hear too few clocks to tell
+	} else if s.ClockProblem != "" {
+		what = fmt.Sprint(s.WrongClocks, s.TimeAhead > 0)
+	}
+	if l.seconds++; what != l.last {
+		l.last, l.seconds = what, 1
+	}
+	if what == l.logged || l.seconds < warnAfterSeconds {
+		return
+	}
+	switch l.logged = what; {
+	case what == "":
+		log.Info("the clocks and the agreed time are within a second again")
+	case len(s.WrongClocks) == 0:
+		log.Warn("the agreed time is ahead of the clocks; timers take longer, and calendar deadlines come early", "why", s.ClockProblem)
+	default:
+		log.Warn("some clocks differ by more than a second; synchronize the clocks of the voters", "processors", s.WrongClocks, "why", s.ClockProblem)
 	}
 }
 

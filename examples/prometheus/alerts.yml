@@ -94,3 +94,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.service }} at {{ $labels.instance }} needs more than 100 ms for a write."
+
+      - alert: StampedeClocksWrong
+        expr: max by (service) (stampede_replica_wrong_clocks) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The clocks of the voters of {{ $labels.service }} differ by more than a second.
+
+      - alert: StampedeTimeAhead
+        expr: max by (service) (stampede_replica_time_ahead_seconds) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The agreed time of {{ $labels.service }} is {{ $value | humanizeDuration }} ahead of the clocks.

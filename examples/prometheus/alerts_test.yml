@@ -80,6 +80,10 @@ tests:
       - {series: 'stampede_replica_up_to_date_voters{service="kv", instance="c"}', values: "0x80"}
       - {series: 'stampede_replica_voters{service="lock", instance="a"}', values: "3x80"}
       - {series: 'stampede_replica_up_to_date_voters{service="lock", instance="a"}', values: "2x80"}
+      - {series: 'stampede_replica_wrong_clocks{service="kv", instance="a"}', values: "0x80"}
+      - {series: 'stampede_replica_wrong_clocks{service="lock", instance="a"}', values: "2x80"}
+      - {series: 'stampede_replica_time_ahead_seconds{service="kv", instance="a"}', values: "0x80"}
+      - {series: 'stampede_replica_time_ahead_seconds{service="lock", instance="a"}', values: "3600x80"}
       - {series: 'stampede_replica_unfinished_write_seconds{service="kv", instance="a"}', values: "0.01x80"}
       - {series: 'stampede_replica_unfinished_write_seconds{service="kv", instance="s"}', values: "9x80"}
       - {series: 'stampede_replica_write_duration_seconds_sum{service="kv", instance="a"}', values: "0+1x200"}
@@ -107,6 +111,16 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, service: lock}
             exp_annotations: {summary: Only 2 voters of lock have everything on disk.}
+      - alertname: StampedeClocksWrong
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, service: lock}
+            exp_annotations: {summary: The clocks of the voters of lock differ by more than a second.}
+      - alertname: StampedeTimeAhead
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, service: lock}
+            exp_annotations: {summary: The agreed time of lock is 1h 0m 0s ahead of the clocks.}
       - alertname: StampedeDiskHangs
         eval_time: 15m
         exp_alerts:

@@ -1,24 +1,38 @@
 package replication
 
 import (
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
+	"time"
 )
 
 const (
 	// readingLife is how long the reading of a clock counts, in ns. A wrong monotonic clock cannot advance it by more.
 	readingLife = 1e9
-	// clockTolerance is how far a clock may be from the agreed time before Status names it, in ns.
+	// clockTolerance is how far clocks and the agreed time may be apart without any consequence, in ns.
 	clockTolerance = 1e9
 )
 
 // clocks holds the readings of the replicas' wall clocks that come with their Hellos, and tells the time from them.
+//
+// The estimate is the latest time that a majority of the voters' clocks has reached. The agreed time never goes back,
+// so it is ahead of the estimate after that has fallen. Then the floor keeps the timers running: it continues the
+// agreed time a little slower than the clocks, until these have caught up.
 type clocks struct {
 	env    *env
 	out    *outbox
 	ledger *ledger
 
 	readings map[uint32]reading // by processor, including this one
+	offset   int64              // greatest difference of this replica's reading and its monotonic clock so far
+	jump     int64              // how far the wall clock is ahead of the reading that this replica reports
+	jumped   int64              // monotonic time at which it began to withhold that jump
+
+	floor   int64 // as of the last call of advance
+	highest int64 // greatest estimate since origin
+	origin  struct{ floor, estimate, now int64 }
 }
 
 type reading struct {
@@ -32,6 +46,25 @@ func (c *clocks) onHello(from uint32, lineage uint64, wall int64) {
 }
 
 func (c *clocks) forgetAbsent() { maps.DeleteFunc(c.readings, absent[reading](c.env)) }
+
+// read returns the wall clock for a Hello. If the clock has jumped ahead, it continues the earlier reading for
+// Config.JumpDelay, because a wrong jump of a majority could not be undone. A jump counts at once if it lands on the
+// time of the others, or undoes a jump back.
+func (c *clocks) read() int64 {
+	wall, now := c.env.Wall(), c.env.now
+	last, ok := c.readings[c.env.Self]
+	continued := last.wall + now - last.received
+	if c.jump == 0 {
+		c.jumped = now
+	}
+	if ok && wall > max(now+c.offset, c.stamp())+clockTolerance && now-c.jumped < c.env.JumpDelay {
+		c.jump = wall - continued
+	} else if c.jump = 0; !ok || wall-now > c.offset {
+		c.offset = wall - now
+	}
+	c.readings[c.env.Self] = reading{wall - c.jump, now, c.out.lineage}
+	return wall - c.jump
+}
 
 // reading returns what the wall clock of a replica shows now, if its last Hello is recent.
 func (c *clocks) reading(id uint32) (wall int64, ok bool) {
@@ -56,11 +89,102 @@ func (c *clocks) estimate() int64 {
 	return max(1, readings[len(readings)-1-len(voters)/2])
 }
 
-// wrongClocks returns the voters whose clocks are far from the estimate.
-func (c *clocks) wrongClocks() []uint32 {
-	t := c.estimate()
-	return slices.DeleteFunc(slices.Clone(c.ledger.voters()), func(id uint32) bool {
-		wall, ok := c.reading(id)
-		return t == 0 || !ok || max(wall-t, t-wall) <= clockTolerance
-	})
+// floorAt returns the present floor. It gains no more than the estimate, so one fast monotonic clock cannot drive the time.
+func (c *clocks) floorAt(estimate int64) int64 {
+	o := &c.origin
+	if o.floor == 0 {
+		return 0
+	}
+	gain := min(c.env.now-o.now, estimate-o.estimate)
+	return max(c.floor, o.floor+gain-gain/c.env.Slowdown)
 }
+
+// advance updates the floor, and counts anew from here if the agreed time has passed it or the estimate has fallen.
+// Differences within the tolerance are ignored: each new origin could add the jitter of the readings to the time.
+func (c *clocks) advance() {
+	estimate, agreed := c.estimate(), c.ledger.progress.Time
+	if estimate == 0 {
+		return
+	}
+	c.floor, c.highest = c.floorAt(estimate), max(c.highest, estimate)
+	if agreed-c.floor > clockTolerance || c.highest-estimate > clockTolerance {
+		c.floor, c.highest = max(c.floor, agreed), estimate
+		c.origin.floor, c.origin.estimate, c.origin.now = c.floor, estimate, c.env.now
+	}
+}
+
+// stamp returns the time for a batch, or 0 without an estimate.
+func (c *clocks) stamp() int64 {
+	if estimate := c.estimate(); estimate != 0 {
+		return max(estimate, c.floorAt(estimate))
+	}
+	return 0
+}
+
+// until returns how long it takes until an entry from here has at least the time t.
+func (c *clocks) until(t int64) (wait int64, ok bool) {
+	estimate := c.estimate()
+	if t <= c.ledger.progress.Time {
+		return 0, estimate != 0
+	}
+	slow := min(t-c.floorAt(estimate), never/2)
+	return min(t-estimate, slow+slow/(c.env.Slowdown-1)), estimate != 0
+}
+
+// ClockStatus is what a replica knows about the voters' clocks.
+type ClockStatus struct {
+	// TimeAhead is how far the agreed time is ahead of the estimate, if that is more than a second.
+	TimeAhead time.Duration
+	// WrongClocks are the voters whose clocks are more than a second from the estimate. If no majority is that close,
+	// they are all voters that are heard.
+	WrongClocks []uint32
+	// ClockProblem explains both, or is empty.
+	ClockProblem string
+}
+
+func (c *clocks) status() (s ClockStatus) {
+	estimate, voters := c.estimate(), c.ledger.voters()
+	if estimate == 0 {
+		return s
+	}
+	agreed := max(c.floorAt(estimate), c.ledger.progress.Time, estimate)
+	var heard []uint32
+	var offsets, problems []string
+	agreeing := 0
+	for _, id := range voters {
+		wall, ok := c.reading(id)
+		if !ok {
+			continue
+		}
+		if near(wall, estimate) {
+			agreeing++
+		}
+		if id == c.env.Self && c.jump != 0 {
+			wall += c.jump
+			problems = append(problems, fmt.Sprintf("the clock of processor %d has jumped %v ahead, which counts if it lasts for another %v",
+				id, rounded(c.jump), rounded(c.jumped+c.env.JumpDelay-c.env.now)))
+		}
+		if !near(wall, estimate) {
+			s.WrongClocks = append(s.WrongClocks, id)
+		}
+		heard, offsets = append(heard, id), append(offsets, fmt.Sprintf("%v at %d", rounded(wall-agreed), id))
+	}
+	if 2*agreeing <= len(voters) {
+		s.WrongClocks = heard
+		problems = append(problems, "no majority of the voters has the same time, so it is unknown which clock is right")
+	} else if len(s.WrongClocks) > 0 {
+		problems = append(problems, fmt.Sprintf("the clocks of processors %s differ from those of the majority", list(s.WrongClocks)))
+	}
+	if !near(agreed, estimate) {
+		s.TimeAhead = time.Duration(agreed - estimate)
+		problems = append(problems, fmt.Sprintf("the agreed time is %v ahead of what a majority of the clocks has reached, "+
+			"and runs %d%% slower until they have caught up", rounded(agreed-estimate), 100/c.env.Slowdown))
+	}
+	if len(problems) > 0 {
+		s.ClockProblem = strings.Join(problems, "; ") + "; clock minus agreed time: " + strings.Join(offsets, ", ")
+	}
+	return s
+}
+
+func near(a, b int64) bool           { return max(a-b, b-a) <= clockTolerance }
+func rounded(ns int64) time.Duration { return time.Duration(ns).Round(100 * time.Millisecond) }

@@ -55,6 +55,8 @@ func New(now int64, c Config) *Core {
 	c.AsideBytes = cmp.Or(c.AsideBytes, 32<<20)
 	c.BacklogBytes = cmp.Or(c.BacklogBytes, 64<<20)
 	c.TrailBytes = cmp.Or(c.TrailBytes, 16<<20)
+	c.JumpDelay = cmp.Or(c.JumpDelay, 300e9)
+	c.Slowdown = cmp.Or(c.Slowdown, 10)
 	c.Ahead = cmp.Or(c.Ahead, 1000)
 	c.Founders = slices.Sorted(slices.Values(c.Founders))
 	r := &Core{env: env{Config: c, now: now}, peers: map[uint32]uint64{}}
@@ -275,6 +277,7 @@ func (c *Core) advanceVersions() {
 		return
 	}
 	c.offers.tellHello()
+	c.clocks.advance()
 	if c.ledger.applied >= c.epoch.opening && c.upToDateVoter() {
 		c.offers.propose()
 	}
@@ -305,8 +308,7 @@ func (c *Core) untilAlarm() (wait int64, ok bool) {
 	if p.Alarm == 0 || len(c.requests.batches) > 0 || c.ledger.applied != c.ledger.log.last().index || !c.upToDateVoter() {
 		return 0, false
 	}
-	t := c.clocks.estimate()
-	return p.Alarm - max(t, p.Time), t != 0
+	return c.clocks.until(p.Alarm)
 }
 
 // Deadline is when Tick must be called next. math.MaxInt64 means never.

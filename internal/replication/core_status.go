@@ -25,9 +25,9 @@ type Status struct {
 	Dropped                      uint64 // received messages dropped as malformed, of an unknown kind or wrong guarantee, or from a new peer when too many are known
 	State                        Digest // latest checksum of the state machine's state, as passed to Core.StateIs
 
-	Progress             // the state machine's version, step count, agreed time and wake-up time, as of the last entry that this replica applied
-	HeldBackBy  []uint32 // IDs of the processors that hold the service below this program's highest version, by not offering it in this epoch
-	WrongClocks []uint32 // processor IDs of the voters whose clocks are more than a second from the majority's time
+	Progress            // the state machine's version, step count, agreed time and wake-up time, as of the last entry that this replica applied
+	HeldBackBy []uint32 // IDs of the processors that hold the service below this program's highest version, by not offering it in this epoch
+	ClockStatus
 }
 
 // ReplicaStatus is what this replica knows of a voter or member of the configuration.
@@ -82,7 +82,7 @@ func (c *Core) Status() Status {
 		Committed: c.ledger.Committed, Last: c.ledger.log.last().index, OnDisk: c.ledger.disk.tail.index, Snapshot: c.ledger.log.snapshot.Index,
 		Voters: slices.Clone(c.ledger.voters()), Problem: c.problem(), Dropped: c.dropped, State: c.comparison.states.last(),
 		ReceivedBytes: c.epoch.fetch.arrived, SnapshotBytes: c.epoch.fetch.coming.Bytes,
-		Progress: c.ledger.progress, HeldBackBy: c.offers.holdingBack(), WrongClocks: c.clocks.wrongClocks(),
+		Progress: c.ledger.progress, HeldBackBy: c.offers.holdingBack(), ClockStatus: c.clocks.status(),
 	}
 	if c.exchange.phase == open {
 		s.Epoch, s.Ordered = c.exchange.number, c.epoch.next-1

@@ -55,9 +55,8 @@ func (o *offers) forgetAbsent() { maps.DeleteFunc(o.hellos, absent[offer](o.env)
 // tellHello sends a Hello if one is due. An epoch must be open.
 func (o *offers) tellHello() {
 	if o.hellos[o.env.Self].epoch != o.exchange.number || o.env.now >= o.sent+helloInterval {
-		m := hello{o.exchange.number, o.env.Versions, o.env.Wall()}
+		m := hello{o.exchange.number, o.env.Versions, o.clocks.read()}
 		o.sent, o.hellos[o.env.Self] = o.env.now, offer{m.Versions, m.epoch, o.out.lineage}
-		o.clocks.onHello(o.env.Self, o.out.lineage, m.wall)
 		o.out.send(helloMessage, 0, &m)
 	}
 }

@@ -31,7 +31,7 @@ func (r *requests) submit(kind EntryKind, client, number uint64, b Batch, n note
 		b = append(b, make([]byte, BatchOverhead)...)
 	}
 	if n.kind != timeNote || r.ledger.progress.Version > 0 {
-		n.time = r.clocks.estimate()
+		n.time = r.clocks.stamp()
 		b = n.append(b)
 	}
 	if !r.waits() {

@@ -153,6 +153,10 @@ type Config struct {
 	// StallTimeout is how long the replica waits for the end of an exchange before it begins a new one, in
 	// nanoseconds. In an epoch it waits four times as long for something to be committed. Default: 1 s.
 	StallTimeout int64
+	// JumpDelay is how long the wall clock must stay ahead after a jump before it counts, in ns. Default: 5 minutes.
+	JumpDelay int64
+	// Slowdown is n if the agreed time loses one part in n while it is ahead of the clocks. Default: 10.
+	Slowdown int64
 	// Ahead is how many epochs this replica can promise with one write to disk. Default: 1000.
 	Ahead uint64
 	// PartBytes is the length of one part of a log or snapshot that is sent to a replica that lacks

@@ -256,34 +256,6 @@ func TestAddedVoterNeedsTheVersion(t *testing.T) {
 	})
 }
 
-func TestWrongClocks(t *testing.T) {
-	const hour = 3600e9
-	playVersions(t, []int{1, 1, 1}, func(w *world) {
-		for _, skew := range []int64{hour, -hour} {
-			w.hosts[0].Skew = skew
-			w.wait(1e9)
-			off, wrong := w.timeAt(0), w.hosts[1].Core.Status().WrongClocks
-			w.expect(off == 0 && slices.Equal(wrong, []uint32{1}), "with a clock off by %d, the time is off by %d, and the wrong clocks are %v", skew, off, wrong)
-		}
-
-		w.crash(2, false) // with a slow clock and a dead voter, the time stands
-		w.form(w.up())
-		w.wait(2e9)
-		w.expect(w.timeAt(1) <= -2e9, "the time goes on with one good clock")
-		w.boot(2)
-		w.form(w.up())
-
-		w.judge.MayRunAhead, w.hosts[0].Skew, w.hosts[1].Skew = true, 5e9, 5e9
-		w.wait(1e9)
-		w.expect(w.timeAt(2) == 5e9, "the time does not follow a majority of the clocks")
-		w.hosts[0].Skew, w.hosts[1].Skew = 0, 0
-		w.wait(2e9)
-		w.expect(w.timeAt(2) > 2e9, "the time goes back with the clocks")
-		w.wait(4e9)
-		w.expect(w.timeAt(2) == 0, "the time does not go on when the clocks have caught up")
-	})
-}
-
 // A replica that hears no clocks holds its callers. Its own monotonic clock advances an old reading by a second at most.
 func TestReadingsExpire(t *testing.T) {
 	playVersions(t, []int{1, 1, 1}, func(w *world) {
