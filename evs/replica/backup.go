@@ -90,12 +90,11 @@ type BackupInfo struct {
 // CheckBackup reads a whole backup, and returns an error unless it is complete and unchanged. Only a trial with RestoreBackup shows
 // that the Machine can read the state.
 func CheckBackup(backup io.Reader) (BackupInfo, error) {
-	service, stored, err := journal.ReadBackup(backup)
+	b, err := journal.CheckBackup(backup)
 	if err != nil {
 		return BackupInfo{}, fmt.Errorf("replica: %w", err)
 	}
-	_, last, _ := stored.End()
-	return BackupInfo{service, historyOf(stored.Lineage), last}, nil
+	return BackupInfo{b.Service, historyOf(b.Lineage), b.Last}, nil
 }
 
 // RestoreBackup fills a new or empty directory from a backup, for the replica of the service name on processor id. That replica is the

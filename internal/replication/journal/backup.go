@@ -11,6 +11,7 @@ import (
 	"hash/crc32"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"strings"
@@ -26,8 +27,10 @@ import (
 const (
 	backupMagic   = "stampede backup"
 	backupVersion = 1
-	// blockBytes is the length at which a block of entries ends. One entry can be longer.
+	// blockBytes is the length at which a block of entries ends. Each entry counts its body and one byte.
 	blockBytes = 1 << 20
+	// mostBlockBytes limits a block: blockBytes empty entries with the longest epoch, and the longest message.
+	mostBlockBytes = blockBytes*(binary.MaxVarintLen64+2) + 64<<20 + mostHeaderBytes
 	// mostHeaderBytes limits the header, which has a name and up to 64 voters.
 	mostHeaderBytes = 4 << 10
 )
@@ -149,51 +152,63 @@ func (r backupReader) header() (header, error) {
 	return h, nil
 }
 
-// entries reads all blocks of entries.
-func (r backupReader) entries() (log []replication.Entry, err error) {
+// entries passes the entries of each block to f.
+func (r backupReader) entries(f func([]replication.Entry)) error {
 	for {
-		b, err := r.block(1<<31 - 1)
+		b, err := r.block(mostBlockBytes)
 		if err != nil || len(b) == 0 {
-			return log, err
+			return err
 		}
-		d := decoder{rest: b}
-		if log = append(log, d.write().Entries...); d.err != nil || len(d.rest) > 0 {
-			return nil, errBackup
+		d := decoder{rest: b, mostEntries: blockBytes}
+		w := d.write()
+		if d.err != nil || len(d.rest) > 0 {
+			return errBackup
 		}
+		f(w.Entries)
 	}
 }
 
-// ReadBackup reads and checks a whole backup. It returns the name of the service, and what the directory had apart from the snapshot's data.
-func ReadBackup(r io.Reader) (service string, s replication.Stored, err error) {
-	return readBackup(r, func(replication.SnapshotInfo) (io.Writer, error) { return io.Discard, nil })
+// Backup describes a backup.
+type Backup struct {
+	Service string
+	replication.Head
+	Snapshot replication.SnapshotInfo
+	Last     uint64 // index of the last entry
 }
 
-// readBackup is ReadBackup. It copies the data of the snapshot to the writer that create returns.
-func readBackup(r io.Reader, create func(replication.SnapshotInfo) (io.Writer, error)) (service string, s replication.Stored, err error) {
+// CheckBackup reads and checks a whole backup. It holds one block at a time in memory.
+func CheckBackup(r io.Reader) (Backup, error) {
+	return readBackup(r, func(replication.SnapshotInfo) (io.Writer, error) { return io.Discard, nil }, io.Discard)
+}
+
+// readBackup is CheckBackup. It copies the data of the snapshot to the writer that create returns, and the blocks of
+// entries to log.
+func readBackup(r io.Reader, create func(replication.SnapshotInfo) (io.Writer, error), log io.Writer) (Backup, error) {
 	buffered, sum := bufio.NewReaderSize(r, 1<<16), sha256.New()
 	in := backupReader{io.TeeReader(buffered, sum)}
 	h, err := in.header()
 	if err != nil {
-		return "", s, err
+		return Backup{}, err
 	}
-	s.Head, s.Snapshot = h.state.Head, h.state.Snapshot
-	if s.Snapshot.Index > 0 {
-		w, err := create(s.Snapshot)
+	b := Backup{h.service, h.state.Head, h.state.Snapshot, h.state.Snapshot.Index}
+	if b.Snapshot.Index > 0 {
+		w, err := create(b.Snapshot)
 		if err != nil {
-			return "", s, err
+			return b, err
 		}
-		if good, err := copySnapshot(w, in, s.Snapshot); !good || err != nil {
-			return "", s, cmp.Or(err, errBackup)
+		if good, err := copySnapshot(w, in, b.Snapshot); !good || err != nil {
+			return b, cmp.Or(err, errBackup)
 		}
 	}
-	if s.Log, err = in.entries(); err != nil {
-		return "", s, err
+	err = backupReader{io.TeeReader(in, log)}.entries(func(list []replication.Entry) { b.Last += uint64(len(list)) })
+	if err != nil {
+		return b, err
 	}
 	rest, err := io.ReadAll(io.LimitReader(buffered, sha256.Size+1))
-	if err == nil && (!bytes.Equal(rest, sum.Sum(nil)) || s.Snapshot.Index == 0 && len(s.Log) == 0) {
+	if err == nil && (!bytes.Equal(rest, sum.Sum(nil)) || b.Last == 0) {
 		err = errBackup
 	}
-	return h.service, s, err
+	return b, err
 }
 
 // Restore fills a new or empty directory from a backup. The directory begins a new history of the service, with the replica on one
@@ -229,17 +244,30 @@ func Restore(backup io.Reader, path, service string, processor uint32, random ui
 // fill writes a backup to an empty journal. One record has the log and the new history, so a crash cannot leave a directory
 // with the old history, in which the replica would vote.
 func (j *Journal) fill(backup io.Reader, processor uint32, random uint64) error {
+	// The entries wait in a file until the checksum is known, so that a damaged backup cannot fill the memory.
+	const name = "entries" + incomplete
+	blocks, err := j.disk.Create(name)
+	if err != nil {
+		return err
+	}
+	defer j.disk.Remove(name)
+	defer blocks.Close()
 	var snapshot *SnapshotWriter
-	_, s, err := readBackup(backup, func(s replication.SnapshotInfo) (_ io.Writer, err error) {
+	b, err := readBackup(backup, func(s replication.SnapshotInfo) (_ io.Writer, err error) {
 		snapshot, err = j.CreateSnapshot(s.Index)
 		return snapshot, err
-	})
+	}, io.NewOffsetWriter(blocks, 0))
 	if snapshot != nil && err != nil {
 		snapshot.Abort()
 	} else if snapshot != nil {
 		err = snapshot.Finish()
 	}
 	if err != nil {
+		return err
+	}
+	s := replication.Stored{Head: b.Head, Snapshot: b.Snapshot}
+	in := backupReader{io.NewSectionReader(blocks, 0, math.MaxInt64)}
+	if err := in.entries(func(list []replication.Entry) { s.Log = append(s.Log, list...) }); err != nil {
 		return err
 	}
 	override, err := replication.Override(&s, []uint32{processor}, random)

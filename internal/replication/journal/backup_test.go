@@ -2,13 +2,19 @@ package journal
 
 import (
 	"bytes"
+	"encoding/binary"
+	"errors"
 	"hash/crc32"
+	"io"
 	"os"
 	"path/filepath"
 	"reflect"
+	"runtime"
 	"strings"
 	"testing"
+	"testing/iotest"
 
+	"stampede/internal/proof/testenv"
 	"stampede/internal/replication"
 )
 
@@ -31,14 +37,14 @@ func sampleBackup(t testing.TB) ([]byte, replication.Stored) {
 
 func TestDamagedBackup(t *testing.T) {
 	good, want := sampleBackup(t)
-	if service, got, err := ReadBackup(bytes.NewReader(good)); err != nil || service != "kv" || !reflect.DeepEqual(got, want) {
-		t.Fatalf("%s, %+v, %v", service, got, err)
+	if got, err := CheckBackup(bytes.NewReader(good)); err != nil || !reflect.DeepEqual(got, Backup{"kv", want.Head, want.Snapshot, 7}) {
+		t.Fatalf("%+v, %v", got, err)
 	}
 	for i := range good {
 		changed := bytes.Clone(good)
 		changed[i]++
 		for _, b := range [][]byte{changed, good[:i], append(bytes.Clone(good), 0)} {
-			_, _, err := ReadBackup(bytes.NewReader(b))
+			_, err := CheckBackup(bytes.NewReader(b))
 			if err == nil || i == len(backupMagic) && len(b) == len(good) && !strings.Contains(err.Error(), "version 2") {
 				t.Errorf("byte %d, of %d: %v", i, len(b), err)
 			}
@@ -50,6 +56,62 @@ func TestDamagedBackup(t *testing.T) {
 		if left, readErr := os.ReadDir(parent); err == nil || len(left) > 0 || readErr != nil {
 			t.Errorf("%s: %v; %v is left, %v", dir, err, left, readErr)
 		}
+	}
+}
+
+// watchedReader notes the most memory that is in use at the end of a part of its input.
+type watchedReader struct{ most *uint64 }
+
+func (r watchedReader) Read([]byte) (int, error) {
+	runtime.GC()
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	*r.most = max(*r.most, m.HeapAlloc)
+	return 0, io.EOF
+}
+
+// An empty entry takes 3 bytes in a backup, and 40 in memory.
+func TestDamagedBackupIsRefusedInBoundedMemory(t *testing.T) {
+	block := func(payload []byte) []byte {
+		return append(binary.LittleEndian.AppendUint32(nil, uint32(len(payload))), payload...)
+	}
+	head := append([]byte(backupMagic+"\x01\x00\x00\x00"), block((&header{service: "kv"}).append(nil))...)
+	entries := func(n int) []byte {
+		b := appendWrite(nil, &replication.Write{})
+		return block(append(binary.AppendUvarint(b[:len(b)-1], uint64(n)), make([]byte, 3*n)...))
+	}
+	voters := block(appendWrite(nil, &replication.Write{Snapshot: replication.SnapshotInfo{Index: 1, Voters: make([]uint32, 1000)}}))
+	for name, rest := range map[string][]byte{"many entries": entries(blockBytes + 1), "many voters": voters, "a long block": {0, 0, 0, 0x10}} {
+		further := iotest.ErrReader(errors.New("it was read on"))
+		if _, err := CheckBackup(io.MultiReader(bytes.NewReader(head), bytes.NewReader(rest), further)); err != errBackup {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	for name, read := range map[string]func(io.Reader) error{
+		"check":   func(r io.Reader) error { _, err := CheckBackup(r); return err },
+		"restore": func(r io.Reader) error { return Restore(r, t.TempDir(), "kv", 1, 1) },
+	} {
+		var before, after uint64
+		blocks := bytes.NewReader(bytes.Repeat(entries(10_000), 100))
+		err := read(io.MultiReader(bytes.NewReader(head), watchedReader{&before}, blocks, watchedReader{&after}))
+		if err != errBackup || after > before+10<<20 {
+			t.Errorf("%s of a million entries: the memory grows from %d to %d bytes: %v", name, before, after, err)
+		}
+	}
+}
+
+func TestBackupWithTheFullestBlocksIsRestored(t *testing.T) {
+	testenv.NotShort(t)
+	s := replication.Stored{Log: make([]replication.Entry, blockBytes+1)}
+	s.Log[blockBytes-1].Body = make([]byte, 1<<20)
+	var b bytes.Buffer
+	dir := t.TempDir()
+	testenv.Must(t, WriteBackup(&b, "kv", &s, nil))
+	testenv.Must(t, Restore(&b, dir, "kv", 1, 1))
+	_, got, err := Read(dir)
+	left, _ := filepath.Glob(filepath.Join(dir, "*"+incomplete))
+	if err != nil || len(got.Log) != len(s.Log)+1 || len(got.Log[blockBytes-1].Body) != 1<<20 || len(left) > 0 {
+		t.Errorf("%d entries, and the files %v: %v", len(got.Log), left, err)
 	}
 }
 
@@ -80,8 +142,8 @@ func TestBackupWhileWriting(t *testing.T) {
 		var b bytes.Buffer
 		if err := BackUpDirectory(&b, dir); err != nil {
 			t.Error(err)
-		} else if _, s, err := ReadBackup(&b); err != nil || uint64(len(s.Log)) < index {
-			t.Errorf("%d entries, want %d: %v", len(s.Log), index, err)
+		} else if s, err := CheckBackup(&b); err != nil || s.Last < index {
+			t.Errorf("%d entries, want %d: %v", s.Last, index, err)
 		}
 	}
 }
@@ -90,10 +152,8 @@ func FuzzReadBackup(f *testing.F) {
 	good, _ := sampleBackup(f)
 	f.Add(good)
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if _, s, err := ReadBackup(bytes.NewReader(b)); err == nil {
-			if _, last, _ := s.End(); last != s.Snapshot.Index+uint64(len(s.Log)) {
-				t.Errorf("the log ends at %d: %+v", last, s)
-			}
+		if s, err := CheckBackup(bytes.NewReader(b)); err == nil && (s.Last == 0 || s.Last < s.Snapshot.Index) {
+			t.Errorf("%+v", s)
 		}
 	})
 }

@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -128,8 +129,9 @@ func appendSnapshot(b []byte, s *replication.SnapshotInfo) []byte {
 
 // decoder reads what the functions above have appended. After an error all it returns is zero.
 type decoder struct {
-	rest []byte
-	err  error
+	rest        []byte
+	err         error
+	mostEntries int // limit of the entries of a write, which take far more memory decoded than encoded; 0 = none
 }
 
 var errFormat = errors.New("a record does not have the right format")
@@ -178,7 +180,9 @@ func (d *decoder) write() (w replication.Write) {
 	w.Counts = d.take(1)[0] != 0
 	w.Snapshot = d.snapshot()
 	w.First = d.number()
-	if n := d.count(); n > 0 {
+	if n := d.count(); n > cmp.Or(d.mostEntries, n) {
+		d.fail()
+	} else if n > 0 {
 		w.Entries = make([]replication.Entry, 0, 1+min(n, len(d.rest)/3)) // an entry has at least 3 bytes
 		for range n {
 			if d.err != nil {
@@ -197,7 +201,12 @@ func (d *decoder) snapshot() (s replication.SnapshotInfo) {
 	s.Epoch = d.number()
 	s.Bytes = int64(d.number())
 	s.Sum = binary.LittleEndian.Uint64(d.take(8))
-	for range d.count() {
+	n := d.count()
+	if n > replication.MaxVoters {
+		d.fail()
+		return s
+	}
+	for range n {
 		s.Voters = append(s.Voters, uint32(d.number()))
 	}
 	return s
