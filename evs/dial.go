@@ -420,7 +420,7 @@ func (c *conn) send(ctx context.Context, wait bool, r *ipc.Request, parts [][]by
 	case r.Guarantee > uint8(Safe.wire()):
 		return 0, ErrGuarantee
 	case len(r.Groups) > int(c.welcome.MaxGroups):
-		return 0, ErrTooManyGroups
+		return 0, tooManyGroups("message", len(r.Groups), int(c.welcome.MaxGroups))
 	case size > int(c.welcome.MaxMessageBytes):
 		return 0, tooLarge(parts, int(c.welcome.MaxMessageBytes))
 	case r.Flags&ipc.FlagConfirm != 0 && ctx.Err() != nil: // the answer would not be waited for

@@ -33,7 +33,7 @@ var (
 	// ErrStarted: Start was called before, or the processor is closed.
 	ErrStarted = errors.New("evs: the processor was started before, or is closed")
 	// ErrTooManyHandles: a processor has at most 32,768 open handles.
-	ErrTooManyHandles = errors.New("evs: the processor has too many handles")
+	ErrTooManyHandles = errors.New("evs: the processor has too many handles: the limit is 32,768")
 	// ErrServing: the call is not possible while a function runs that Serve calls.
 	ErrServing = errors.New("evs: the handle is in use by Serve")
 	// ErrUnconfirmed: the processor has left its cluster, but some member may not have
@@ -76,6 +76,11 @@ func tooLarge(parts [][]byte, most int) error {
 		size += len(b)
 	}
 	return fmt.Errorf("%w: %d bytes, Limits.MaxMessageBytes allows %d", ErrTooLarge, size, most)
+}
+
+// tooManyGroups returns ErrTooManyGroups for the groups of a message or a handle.
+func tooManyGroups(what string, n, most int) error {
+	return fmt.Errorf("%w: %d for one %s, and the limit is %d", ErrTooManyGroups, n, what, most)
 }
 
 // ConfigError is a setting that is not valid.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -214,8 +215,14 @@ func TestGroups(t *testing.T) {
 	if err := sender.McastJoined(ctx, evs.Agreed, nil); !errors.Is(err, evs.ErrNotJoined) {
 		t.Errorf("McastJoined without a group: %v", err)
 	}
-	if err := sender.McastGroups(ctx, evs.Agreed, make([]evs.Group, evs.MaxGroups+1)); !errors.Is(err, evs.ErrTooManyGroups) {
-		t.Errorf("too many groups: %v", err)
+	groups := make([]evs.Group, evs.MaxGroups+1)
+	for i := range groups {
+		groups[i] = evs.GroupNamed(fmt.Sprint(i))
+	}
+	for _, err := range []error{sender.McastGroups(ctx, evs.Agreed, groups), sender.Join(ctx, groups...)} {
+		if !errors.Is(err, evs.ErrTooManyGroups) || !strings.Contains(err.Error(), "the limit is 1024") {
+			t.Errorf("too many groups: %v", err)
+		}
 	}
 }
 

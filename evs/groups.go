@@ -127,7 +127,8 @@ func (h *local) join(ctx context.Context, next *filter) error {
 	return nil
 }
 
-var errRoomForGroups = fmt.Errorf("%w: the programs of this processor have joined as many as there is room for", ErrTooManyGroups)
+var errRoomForGroups = fmt.Errorf("%w: the programs of this processor have filled their room of %d KiB, in which each joined group takes %d bytes",
+	ErrTooManyGroups, wire.MaxProfileBytes>>10, wire.GroupBytes)
 
 // announce tells all members what the program h of this processor does, or that this processor
 // leaves. If the send queue is full, a program that joins groups waits. sent is false if no message

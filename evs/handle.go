@@ -145,7 +145,7 @@ func (h *Handle) change(ctx context.Context, f func([]Group) []Group) error {
 	before := h.filter.Load()
 	next := newFilter(before.all, f(slices.Clone(before.list)))
 	if len(next.list) > MaxGroups {
-		return ErrTooManyGroups
+		return tooManyGroups("handle", len(next.list), MaxGroups)
 	}
 	return h.backend.join(ctx, next)
 }

@@ -346,7 +346,7 @@ func (h *local) mcast(ctx context.Context, o options, g Guarantee, to []Group, p
 // lockSendQueue checks what the send queue does not, and takes its lock.
 func (h *local) lockSendQueue(to []Group) error {
 	if len(to) > MaxGroups {
-		return ErrTooManyGroups
+		return tooManyGroups("message", len(to), MaxGroups)
 	}
 	o := h.p.out
 	o.mu.Lock()

@@ -27,7 +27,7 @@ EXPORT const char *evs_x_strerror(cs_error_t error)
 	case CS_ERR_NOT_SUPPORTED:
 		return "CS_ERR_NOT_SUPPORTED: this daemon does not support the operation";
 	case CS_ERR_TOO_MANY_GROUPS:
-		return "CS_ERR_TOO_MANY_GROUPS: too many groups for one call, message or handle";
+		return "CS_ERR_TOO_MANY_GROUPS: more than 1024 groups for one call, message or handle, or the daemon has no room for more";
 	case CS_ERR_IN_SHUTDOWN:
 		return "CS_ERR_IN_SHUTDOWN: the daemon was stopped";
 	case CS_ERR_SECURITY:

@@ -78,7 +78,7 @@ func newDialer(o Options) (*dialer, error) {
 	case len(o.Addresses) == 0 && o.Dial == nil:
 		return nil, fmt.Errorf("%w: Options.Addresses is empty: name the ports of the replicas", ErrInvalid)
 	case len(o.Service) > 255 || o.Timeout < 0:
-		return nil, fmt.Errorf("%w: Options.Service is too long, or Options.Timeout is negative", ErrInvalid)
+		return nil, fmt.Errorf("%w: Options.Service has more than 255 bytes, or Options.Timeout is negative", ErrInvalid)
 	case len(o.Addresses) == 0:
 		o.Addresses = []string{"replica"}
 	case o.Dial == nil:
