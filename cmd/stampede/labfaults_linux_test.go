@@ -58,6 +58,17 @@ func TestClusterSurvivesOverlappingFaults(t *testing.T) {
 	wantCleanDrill(t, o, dir)
 }
 
+// Replicas that start while their clocks are a day ahead cannot know that, so the agreed time follows them.
+func TestTimersGoOnAfterClocksWereADayAhead(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	o, dir := drillHosts(t, strings.Fields("--service --change-voters 0 --faults clock,power --overlap --seed 2113 --rest 1s --duration 8s")...)
+	wantCleanDrill(t, o, dir)
+	if !strings.Contains(o.stdout, "clock of host 1,2 +86400 s") {
+		t.Errorf("the clocks were not ahead: %s", o.stdout)
+	}
+}
+
 func TestFaultsOfOneLinkChangeNothing(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()

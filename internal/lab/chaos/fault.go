@@ -27,7 +27,7 @@ const (
 	Multicast             // the switch drops the multicast packets that some hosts send
 	Power                 // SIGKILL to all processors, and their disks lose what was not synced
 	Link                  // packets from one host to one other are lost, while the opposite direction works
-	Clock                 // a host's wall clock jumps either way, by 1 to 10 s or an hour
+	Clock                 // the wall clocks of one, several or all hosts jump either way, by 1 to 10 s, an hour or a day
 	Full                  // a replica's disk is full; the replica and its processor end, and then start again
 	Hang                  // all writes and syncs on a replica's disk block
 	Slow                  // each sync of a replica's disk takes 5 to 500 ms longer
@@ -131,7 +131,7 @@ type Fault struct {
 	Groups  [][]int
 	On      int           // number of the network link that the fault hits, from 1; 0 = all links
 	Percent float64       // percentage of packets that a Loss or LinkLoss fault drops
-	Ahead   time.Duration // amount by which a Clock fault moves the wall clock forward; negative = backward
+	Ahead   time.Duration // amount by which a Clock fault moves the wall clocks forward; negative = backward
 	Delay   time.Duration // extra time that each disk sync takes during a Slow fault
 	Times   int           // number of times that the fault is injected: 1, or more for Restarts and Flap
 }
@@ -228,10 +228,8 @@ func draw(chance *rand.Rand, k Kind, hosts int) Fault {
 	case Link:
 		f.Hosts, f.Others = shuffled[:1], shuffled[1:2]
 	case Clock:
-		f.Hosts, f.Ahead = shuffled[:1], time.Hour
-		if chance.IntN(2) == 0 {
-			f.Ahead = time.Duration(1+chance.IntN(10)) * time.Second
-		}
+		f.Hosts = sorted(shuffled[:1+chance.IntN(hosts)])
+		f.Ahead = []time.Duration{time.Duration(1+chance.IntN(10)) * time.Second, time.Hour, 24 * time.Hour}[chance.IntN(3)]
 		if chance.IntN(2) == 0 {
 			f.Ahead = -f.Ahead
 		}

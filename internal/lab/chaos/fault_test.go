@@ -158,7 +158,7 @@ func wantPossible(t *testing.T, f *Fault, hosts int) {
 	case Kill, Leave, Pause, Down, Full, Hang, Forget, Cable, IfDown:
 		right = len(f.Hosts) == 1 && len(everybody) == 1
 	case Clock:
-		right = len(f.Hosts) == 1 && len(everybody) == 1 && f.Ahead != 0
+		right = len(f.Hosts) >= 1 && f.Ahead != 0
 	case Slow:
 		right = len(f.Hosts) == 1 && len(everybody) == 1 && f.Delay > 0
 	case Link:

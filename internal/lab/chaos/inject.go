@@ -84,7 +84,9 @@ func (c *cluster) step(ctx context.Context, f *Fault, begins bool) (err error) {
 			err = h.awaitLeave() // it would wait for the disk
 		}
 		c.setPresent(f, begins)
-		c.applyToHost(h)
+		for _, id := range f.Hosts {
+			c.applyToHost(c.hosts[id])
+		}
 	case Cable, Switch, IfDown, Flap:
 		c.setPresent(f, begins)
 		err = c.applyToLink(ctx, f)
@@ -229,7 +231,7 @@ func (c *cluster) disturbed(h *host, k Kind) bool {
 // clockAhead returns how far the clock of a host is ahead.
 func (c *cluster) clockAhead(h *host) (ahead time.Duration) {
 	for _, f := range c.present {
-		if f.Kind == Clock && f.Hosts[0] == h.id {
+		if f.Kind == Clock && slices.Contains(f.Hosts, h.id) {
 			ahead += f.Ahead
 		}
 	}

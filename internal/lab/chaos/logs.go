@@ -87,7 +87,7 @@ func judgeClaims(all []logged, done []Done, o *Options) error {
 func falseClaims(all []logged, done []Done, o *Options) []logged {
 	overloaded := slices.ContainsFunc(all, func(l logged) bool { return l.Kind == diagnosis.Stall || l.Kind == diagnosis.Starved })
 	return slices.DeleteFunc(slices.Clone(all), func(l logged) bool {
-		clockJumps := slices.ContainsFunc(done, func(d Done) bool { return d.Kind == Clock && d.Hosts[0] == l.host })
+		clockJumps := slices.ContainsFunc(done, func(d Done) bool { return d.Kind == Clock && slices.Contains(d.Hosts, l.host) })
 		earlier := func(d Done) bool { return clockJumps || d.Began <= l.at+int64(time.Millisecond) } // logs have milliseconds
 		// follows reports whether a fault of one of the kinds has begun before the claim, at a host or, for 0, anywhere.
 		follows := func(host int, kinds ...Kind) bool {

@@ -104,7 +104,9 @@ func clocksAhead(done []Done, at time.Time) bool {
 	hosts := map[int]bool{}
 	for _, d := range done {
 		if d.Kind == Clock && d.Ahead > 0 && d.Began <= at.UnixNano() && (d.Ended == 0 || d.Ended > at.Add(-time.Minute).UnixNano()) {
-			hosts[d.Hosts[0]] = true
+			for _, id := range d.Hosts {
+				hosts[id] = true
+			}
 		}
 	}
 	return len(hosts) > 1

@@ -10,7 +10,10 @@ func TestOnlySeveralClocksExplainATimeAhead(t *testing.T) {
 		return Done{Fault: Fault{Kind: Clock, Hosts: []int{host}, Ahead: ahead}, Began: int64(began), Ended: int64(began + time.Second)}
 	}
 	const at = time.Hour
+	both := clock(1, time.Hour, at-time.Second)
+	both.Hosts = []int{1, 2}
 	for other, want := range map[*Done]bool{
+		&both:                                     true,
 		new(clock(2, time.Hour, at-time.Second)):  true,
 		new(clock(1, time.Hour, at-time.Second)):  false,
 		new(clock(2, -time.Hour, at-time.Second)): false,

@@ -45,10 +45,10 @@ type Clients struct {
 
 	mu      sync.Mutex
 	judge   judge
-	sent    [clients + 1]uint64   // number of commands that each client has sent, indexed by client id
-	before  [clients + 1][]uint64 // number of the service's newest record at the time each unanswered command was sent, indexed by client id
-	aborted error                 // error that interrupted the last backup; nil if that backup was complete
-	working int                   // number of client goroutines that have yet to send their last command or restore their last backup
+	sent    [clients + 1]uint64    // number of commands that each client has sent, indexed by client id
+	pending [clients + 1][]sending // unanswered commands, indexed by client id
+	aborted error                  // error that interrupted the last backup; nil if that backup was complete
+	working int                    // number of client goroutines that have yet to send their last command or restore their last backup
 }
 
 // Start starts the clients. Stop must be called.
@@ -149,9 +149,9 @@ func (c *Clients) lags(id uint8) bool {
 	defer c.mu.Unlock()
 	j, unanswered := &c.judge, uint64(0)
 	oldest := j.newest.Event
-	for _, before := range c.before {
-		if unanswered += uint64(len(before)); len(before) > 0 {
-			oldest = min(oldest, before[0])
+	for _, pending := range c.pending {
+		if unanswered += uint64(len(pending)); len(pending) > 0 {
+			oldest = min(oldest, pending[0].newest)
 		}
 	}
 	for i, r := range j.followed {
@@ -165,7 +165,8 @@ func (c *Clients) lags(id uint8) bool {
 func (c *Clients) send(session *client.Client, q request) error {
 	c.mu.Lock()
 	c.sent[q.Client]++
-	c.before[q.Client], q.Number = append(c.before[q.Client], c.judge.newest.Event), c.sent[q.Client]
+	q.Number = c.sent[q.Client]
+	c.pending[q.Client] = append(c.pending[q.Client], sending{c.judge.newest.Event, time.Now()})
 	c.mu.Unlock()
 	_, err := session.Send(c.ctx, append(encode(&q), make([]byte, rand.N(200))...))
 	return err
@@ -177,12 +178,12 @@ func (c *Clients) receive(id uint8, session *client.Client) error {
 			return err
 		}
 		err = c.locked(func() error {
-			if len(c.before[id]) == 0 {
+			if len(c.pending[id]) == 0 {
 				return fmt.Errorf("result %d has no command", result.Number)
 			}
-			before := c.before[id][0]
-			c.before[id] = c.before[id][1:]
-			return c.judge.result(id, result, before)
+			sent := c.pending[id][0]
+			c.pending[id] = c.pending[id][1:]
+			return c.judge.result(id, result, sent)
 		})
 		if err != nil {
 			return err

@@ -20,13 +20,19 @@ type Report struct {
 	// Ahead is when the agreed time was first seen more than maxAhead ahead of this machine's clock; zero = never.
 	// Only a majority of wrong clocks may cause that.
 	Ahead time.Time
+	// Lead is the most by which the agreed time was ahead of this machine's clock.
+	Lead time.Duration
 }
 
 const maxAhead = 2 * time.Second
 
 func (r Report) String() string {
-	return fmt.Sprintf("%d commands once and in order, %d events without a gap, %d alarms, %d backups restored, version %d",
+	text := fmt.Sprintf("%d commands once and in order, %d events without a gap, %d alarms, %d backups restored, version %d",
 		r.Results, r.Events, r.Alarms, r.Backups, r.Version)
+	if r.Lead > maxAhead {
+		text += fmt.Sprintf(", the agreed time up to %v ahead", r.Lead.Round(time.Second))
+	}
+	return text
 }
 
 // judge checks each result, event and backup when it arrives, in constant memory.
@@ -37,6 +43,13 @@ type judge struct {
 	command  uint64              // highest number that any client has seen among the service's records of commands
 	answered [clients + 1]record // last result that each client has received, indexed by client id
 	followed [followers]record   // last event that each subscriber to the service's output has received
+	pace     pace
+}
+
+// sending is what the judge knew when a command was sent.
+type sending struct {
+	newest uint64 // number of the newest record
+	at     time.Time
 }
 
 // decode returns the record in a result or an event, after checking it.
@@ -67,26 +80,27 @@ func (j *judge) compare(r record) error {
 	if r.Cause == replica.Command {
 		j.command = max(j.command, r.Event)
 	}
-	if now := time.Now(); j.Ahead.IsZero() && r.Time > now.Add(maxAhead).UnixNano() {
+	now := time.Now()
+	if j.Lead = max(j.Lead, time.Unix(0, r.Time).Sub(now)); j.Ahead.IsZero() && j.Lead > maxAhead {
 		j.Ahead = now
 	}
 	return nil
 }
 
-// result checks a client's next result. before is the number of the newest record when the command was sent.
-func (j *judge) result(id uint8, result client.Result, before uint64) error {
+// result checks a client's next result.
+func (j *judge) result(id uint8, result client.Result, sent sending) error {
 	r, err := j.decode(result.Data)
 	switch last := j.answered[id]; {
 	case err != nil:
 		return err
 	case result.Number != last.Number+1 || r.Number != result.Number || r.Client != id:
 		return fmt.Errorf("the result of command %d is due, and result %d is %+v", last.Number+1, result.Number, r)
-	case r.Event <= before:
-		return fmt.Errorf("the command was sent after record %d was seen, and took effect before: %+v", before, r)
+	case r.Event <= sent.newest:
+		return fmt.Errorf("the command was sent after record %d was seen, and took effect before: %+v", sent.newest, r)
 	}
 	j.answered[id] = r
 	j.Results++
-	return nil
+	return j.pace.observe(sent.at, time.Now(), r.Time)
 }
 
 // event checks a follower's next event.
@@ -167,7 +181,7 @@ func (j *judge) missing(sent [clients + 1]uint64, version int) string {
 	switch {
 	case j.Version < version:
 		return fmt.Sprintf("the version is %d, and all replicas were told to offer %d", j.Version, version)
-	case j.newest.Alarm != 0 && j.Ahead.IsZero(): // otherwise the time may stand for an hour
+	case j.newest.Alarm != 0:
 		return fmt.Sprintf("the alarm has not fired: %+v", j.newest)
 	}
 	return ""

@@ -52,7 +52,7 @@ func (h *history) change(event uint64, f func(*record)) {
 func (h *history) verdict() string {
 	j := new(judge)
 	for i, r := range h.results {
-		if err := j.result(1, client.Result{Number: uint64(i + 1), Data: encode(&r)}, uint64(i)*h.sentAt); err != nil {
+		if err := j.result(1, client.Result{Number: uint64(i + 1), Data: encode(&r)}, sending{newest: uint64(i) * h.sentAt}); err != nil {
 			return err.Error()
 		}
 	}
@@ -105,6 +105,7 @@ func TestJudgeFindsEachWrongHistory(t *testing.T) {
 		"alarm twice":          {everywhere(4, func(r *record) { r.Cause, r.Version = replica.Alarm, 1 }), "fired twice"},
 		"alarm skipped":        {everywhere(4, func(r *record) { r.Alarm = 45 }), "did not fire"},
 		"last alarm missing":   {everywhere(5, func(r *record) { r.Alarm = 60 }), "has not fired"},
+		"no alarm in a lead":   {everywhere(5, func(r *record) { r.Time, r.Alarm = math.MaxInt64-1, math.MaxInt64 }), "has not fired"},
 		"version without step": {everywhere(5, func(r *record) { r.Version = 3 }), "version must rise"},
 		"upgrade twice":        {everywhere(4, func(r *record) { r.Version = 1 }), "version must rise"},
 		"upgrade missing":      {func(h *history) { h.version = 3 }, "told to offer 3"},
