@@ -1,0 +1,76 @@
+package networks
+
+import (
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"stampede/internal/proof/testenv"
+)
+
+// TestTwoReloadsMoveACluster adds a link, removes the old one, and switches the old network off. No host may see a new
+// configuration.
+func TestTwoReloadsMoveACluster(t *testing.T) {
+	prepare(t)
+	for _, l := range layouts {
+		for _, ip := range []int{4, 6} {
+			if l.oneSwitch || l.shared || !*all && (l.name != "flat" || ip != 4) {
+				continue
+			}
+			layers := []layer{corosync, withConf, withPeers}
+			if l.name == "flat" {
+				layers = append(layers, withMulticast)
+			}
+			t.Run(fmt.Sprintf("%s/IPv%d", l.name, ip), func(t *testing.T) {
+				t.Parallel()
+				var labs sync.WaitGroup
+				for _, layer := range layers {
+					labs.Go(func() {
+						t.Run(layer.name, func(t *testing.T) { newCluster(t, newNetwork(t, &l, ip), layer, 1).move() })
+					})
+				}
+				labs.Wait()
+			})
+		}
+	}
+}
+
+func (c *cluster) move() {
+	t := c.t
+	first, err := c.awaitHealth(1)
+	testenv.Must(t, err)
+	wantSame := func(when string, links ...int) {
+		if now, err := c.awaitHealth(links...); err != nil || now != first {
+			t.Fatalf("%s, the hosts have not stayed together (%s, then %s): %v", when, first, now, err)
+		}
+	}
+	c.reload(1, 2)
+	wantSame("with both links", 1, 2)
+	c.reload(2)
+	wantSame("without the old link", 2)
+	testenv.Must(t, c.lab.StopSwitch(t.Context(), 1))
+	time.Sleep(timeout * 5 / 2) // Corosync needs 2.2 timeouts for a new configuration
+	if !c.isCorosync() {
+		testenv.Must(t, c.deliver())
+	}
+	wantSame("without the old network", 2)
+}
+
+// reload gives the daemons other links. Those of Stampede reload host by host, with a pause in which an exclusion
+// would show.
+func (c *cluster) reload(links ...int) {
+	c.configure(links...)
+	if c.isCorosync() {
+		_, err := c.ask(1, "corosync-cfgtool", "-R")
+		testenv.Must(c.t, err)
+		return
+	}
+	for host := 1; host <= hosts; host++ {
+		_, err := c.ask(host, program, "reload")
+		testenv.Must(c.t, err)
+		if host < hosts {
+			time.Sleep(timeout * 5 / 4)
+		}
+	}
+}
