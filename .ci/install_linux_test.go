@@ -228,7 +228,7 @@ func (m machine) replaceCorosync(t *testing.T, install, remove string) {
 // startCorosync starts the unit that needs corosync.service, and checks which program corosync.service runs.
 func (m machine) startCorosync(t *testing.T, program string) {
 	t.Helper()
-	m.run(t, "systemctl start user; cat /proc/$(systemctl show --property MainPID --value corosync)/comm").wantOutput(t, program)
+	m.run(t, "systemctl start user; basename $(readlink /proc/$(pidof corosync)/exe)").wantOutput(t, program)
 }
 
 const (

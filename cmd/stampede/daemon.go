@@ -75,6 +75,10 @@ processor with the same id, and 1 when anything else fails.`,
 }
 
 func runDaemon(c *cobra.Command, f *settings) error {
+	var unnamed error
+	if f.corosync != "" && c.Context().Err() == nil { // exec would forget a signal
+		unnamed = takeCorosyncName()
+	}
 	// By default a panic ends the program with status 2, after which the systemd unit
 	// does not restart it.
 	debug.SetTraceback("crash")
@@ -117,6 +121,12 @@ func runDaemon(c *cobra.Command, f *settings) error {
 	s.logger.Info("settings", append([]any{"file", f.path(c.Flags())}, settings...)...)
 	for _, w := range e.Warnings() {
 		s.logger.Warn(w)
+	}
+	if unnamed != nil {
+		s.logger.Warn("tools that look for a process named corosync will not find this daemon", "error", unnamed)
+	}
+	if e.Corosync != nil {
+		protectProcess(e.Corosync.Nice, s.logger)
 	}
 	o, err := s.options()
 	if err != nil {

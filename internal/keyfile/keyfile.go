@@ -48,9 +48,18 @@ func Check(path string) error {
 	return err
 }
 
-// ReadSecret returns all bytes of a file with a secret in another format. Like Read, it refuses a
-// file that others could read or replace.
-func ReadSecret(path string) ([]byte, error) { return readPrivate(path, os.Geteuid()) }
+// ReadSecret returns all bytes of a file with a secret in another format. It accepts a file that others
+// could read or replace; exposed then says why Read would not.
+func ReadSecret(path string) (secret []byte, exposed, err error) {
+	if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) {
+		return nil, nil, err
+	}
+	secret, err = readFile(path, func(info os.FileInfo) error {
+		exposed = checkPrivate(info, os.Geteuid())
+		return nil
+	})
+	return secret, exposed, err
+}
 
 // anyUser stands for each user who may own a file.
 const anyUser = -1
@@ -60,7 +69,7 @@ func read(path string, user int) ([]seal.Key, error) {
 	if err := CheckPath("", path); err != nil {
 		return nil, err
 	}
-	text, err := readPrivate(path, user)
+	text, err := readFile(path, func(info os.FileInfo) error { return checkPrivate(info, user) })
 	var keys []seal.Key
 	if err == nil {
 		keys, err = Parse(text)
@@ -121,8 +130,8 @@ func CheckRestart(path string, valid []string) error {
 	return nil
 }
 
-// readPrivate returns the contents of a file that only a user and root can read.
-func readPrivate(path string, user int) ([]byte, error) {
+// readFile returns the contents of a regular file that check accepts.
+func readFile(path string, check func(os.FileInfo) error) ([]byte, error) {
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a pipe must not block
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, errors.New("there is no such file: copy it from another host, or make the first one with stampede keygen")
@@ -144,7 +153,7 @@ func readPrivate(path string, user int) ([]byte, error) {
 	case !info.Mode().IsRegular():
 		return nil, errors.New("it is not a regular file")
 	}
-	if err := checkPrivate(info, user); err != nil {
+	if err := check(info); err != nil {
 		return nil, err
 	}
 	text, err := io.ReadAll(io.LimitReader(f, maxBytes+1))

@@ -14,11 +14,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"stampede/internal/corosync/cmap"
-	"stampede/internal/keyfile"
 	"stampede/internal/protocol/quorum"
 	"stampede/internal/protocol/seal"
 	"stampede/internal/text/input"
@@ -34,6 +34,7 @@ type File struct {
 	Self     *Node
 	Unlisted bool   // whether hosts that are missing from the node list may join the cluster
 	Secret   []byte // key of the cluster, from the key file or from totem.key; nil = no encryption
+	Nice     int    // nice value of the daemon, from the section system; 0 = the one that it was started with
 	Quorum   quorum.Settings
 	Keys     map[string]cmap.Value
 	Warnings []string
@@ -105,7 +106,7 @@ func (r *reader) word(key string, words ...string) string {
 
 func interpret(ctx context.Context, root *section, h Host) (*File, error) {
 	r := &reader{File: File{Path: root.place}, root: root, host: h}
-	for _, step := range []func(){r.readTotem, func() { r.readNodes(ctx) }, r.readQuorum, r.readSecret, r.readKeys, r.checkUnused} {
+	for _, step := range []func(){r.readTotem, func() { r.readNodes(ctx) }, r.readQuorum, r.readSecret, r.readSystem, r.readKeys, r.checkUnused} {
 		if step(); r.err != nil {
 			return nil, r.err
 		}
@@ -130,11 +131,28 @@ func (r *reader) readTotem() {
 	if e := r.root.get("resources.watchdog_device"); e.text != "" && e.text != "off" {
 		r.fail(e, "Stampede feeds no watchdog: let sbd or systemd (RuntimeWatchdogSec) do that, and write off here")
 	}
+	r.ignore(r.root.get("resources.watchdog_timeout"), "Stampede feeds no watchdog")
+}
+
+// readSystem reads the priority. Where Corosync has a real-time one, the daemon has the highest of the normal ones.
+func (r *reader) readSystem() {
+	const highest, lowest = -20, 19
+	e := r.root.get("system.priority")
+	switch n, err := strconv.Atoi(e.text); {
+	case r.word("system.sched_rr", "yes", "no") == "yes" || e.text == "max":
+		r.Nice = highest
+	case e.text == "min":
+		r.Nice = lowest
+	case err == nil:
+		r.Nice = min(max(n, highest), lowest)
+	case e.exists():
+		r.fail(e, "write max, min, or a nice value from %d to %d", highest, lowest)
+	}
 }
 
 // readSecret reads the key if the file asks for encryption or for authentication. Stampede then does both.
 func (r *reader) readSecret() {
-	secauth := r.word("totem.secauth", "off", "on") == "on"
+	secauth := r.word("totem.secauth", "off", "on", "no") == "on"
 	isOn := func(key string, words ...string) bool { // secauth is the default
 		return r.word(key, words...) != "none" || secauth && !r.root.get(key).exists()
 	}
@@ -153,11 +171,13 @@ func (r *reader) readSecret() {
 	default:
 		r.ignore(inline, "there is a keyfile")
 		path := cmp.Or(e.text, "/etc/corosync/authkey")
-		var err error
-		if r.Secret, err = r.host.ReadSecret(path); errors.Is(err, fs.ErrNotExist) {
+		var exposed, err error
+		if r.Secret, exposed, err = r.host.ReadSecret(path); errors.Is(err, fs.ErrNotExist) {
 			r.fail(e, "there is no file %s: copy it from another host, or make the first one with corosync-keygen", path)
 		} else if err != nil {
 			r.fail(e, "%s: %w", path, err)
+		} else if exposed != nil {
+			r.warn(e, "%s: %w", path, exposed)
 		}
 	}
 	if len(r.Secret) < seal.MinSecretBytes {
@@ -200,13 +220,7 @@ func (r *reader) checkUnused() {
 
 // StartValues returns the settings that only the start of a daemon applies, and that have no key in stampede.toml.
 func (f *File) StartValues() map[string]string {
-	return map[string]string{"totem.block_unlisted_ips": fmt.Sprint(!f.Unlisted), "quorum.provider": f.Keys["quorum.provider"].Bytes}
-}
-
-// readSecret is Host.ReadSecret of this machine.
-func readSecret(path string) ([]byte, error) {
-	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
-		return nil, err
+	return map[string]string{
+		"totem.block_unlisted_ips": fmt.Sprint(!f.Unlisted), "quorum.provider": f.Keys["quorum.provider"].Bytes, "system.priority": fmt.Sprint(f.Nice),
 	}
-	return keyfile.ReadSecret(path)
 }

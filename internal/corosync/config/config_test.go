@@ -32,11 +32,11 @@ var testHost = Host{
 		}
 		return found, err
 	},
-	ReadSecret: func(path string) ([]byte, error) {
+	ReadSecret: func(path string) (secret []byte, exposed, err error) {
 		if path != "/etc/corosync/authkey" {
-			return nil, fs.ErrNotExist
+			return nil, nil, fs.ErrNotExist
 		}
-		return []byte(authkey), nil
+		return []byte(authkey), nil, nil
 	},
 }
 
@@ -209,8 +209,10 @@ func TestErrorsNameTheLine(t *testing.T) {
 		"nodelist {;node {;nodeid: 3;ring0_addr: 10.0.0.3;ring0_addr: 10.0.0.4;};}": "remove one of the two",
 		"totem {;secauth: on;secauth: off;}":                                        "remove one of the two",
 		"quorum {;wait_for_all: 1;wait_for_all: 0;}":                                "remove one of the two",
-		"totem {":                       "no end",
-		strings.Repeat("x {;", 9) + "}": "8 levels",
+		"totem {;interface.mcastport: 1;}":                                          "cannot contain a dot",
+		"system {;sched_rr: no;priority: high;}":                                    "write max, min",
+		"totem {":                                                                   "no end",
+		strings.Repeat("x {;", 9) + "}":                                             "8 levels",
 	} {
 		before, _, _ := strings.Cut(mistake, ";}")
 		place := fmt.Sprintf("f:%d: ", strings.Count(plain+before, ";")+1)
@@ -253,6 +255,42 @@ func TestSettingsWithoutEffectAreNamed(t *testing.T) {
 	f := mustRead(t, plain+"quorum {;two_node: 1;};nodelist {;node {;ring0_addr: 10.0.0.3;};}")
 	if f.Quorum.TwoNode || !f.Quorum.WaitForAll || !strings.Contains(f.Warnings[0], "the nodelist has 3 hosts") {
 		t.Errorf("two_node with three hosts: %+v, %q", f.Quorum, f.Warnings)
+	}
+}
+
+// Corosync 3.1.7 reads each pair alike.
+func TestOtherSpellingsMeanTheSame(t *testing.T) {
+	const text = plain + "totem {;token: 5000;secauth: off;}"
+	want := mustRead(t, text)
+	for _, c := range [][2]string{
+		{"totem {", "totem: {"}, {"node {", "node :{"}, {"quorum {", "quorum{"}, {"5000", "+5000"}, {"nodeid: 2", "nodeid :+2"}, {"off", "no"},
+	} {
+		if got := mustRead(t, strings.ReplaceAll(text, c[0], c[1])); describe(got) != describe(want) || !reflect.DeepEqual(got.Quorum, want.Quorum) {
+			t.Errorf("%s: got %s, want %s", c[1], describe(got), describe(want))
+		}
+	}
+}
+
+func TestSectionSystemSetsThePriority(t *testing.T) {
+	for lines, want := range map[string]int{
+		"": -20, "priority: 5": -20, "sched_rr: no": 0, "sched_rr: no;priority: max": -20, "sched_rr: no;priority: min": 19,
+		"sched_rr: no;priority: -7": -7, "sched_rr: no;priority: -99": -20,
+	} {
+		if f := mustRead(t, plain+"system {;"+lines+";}"); f.Nice != want || strings.Contains(fmt.Sprint(f.Warnings), "system") {
+			t.Errorf("%s: nice %d, want %d; warnings %q", lines, f.Nice, want, f.Warnings)
+		}
+	}
+}
+
+func TestAuthkeyThatOthersCanReadIsAcceptedWithAWarning(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "authkey")
+	testenv.Must(t, os.WriteFile(path, []byte(authkey), 0o600))
+	for mode, warns := range map[fs.FileMode]bool{0o400: false, 0o644: true, 0o666: true} {
+		testenv.Must(t, os.Chmod(path, mode))
+		f, err := read(plain+"totem {;secauth: on;keyfile: "+path+";}", ThisHost(1))
+		if err != nil || string(f.Secret) != authkey || strings.Contains(fmt.Sprint(f.Warnings), "chmod 600") != warns {
+			t.Errorf("mode %o: %+v, %v", mode, f, err)
+		}
 	}
 }
 

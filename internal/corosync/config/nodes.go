@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"stampede/internal/keyfile"
 	"stampede/internal/protocol/quorum"
 )
 
@@ -44,12 +45,12 @@ type Host struct {
 	Name       string
 	Addresses  []netip.Addr
 	LookUp     func(ctx context.Context, network, name string) ([]netip.Addr, error)
-	ReadSecret func(path string) ([]byte, error)
+	ReadSecret func(path string) (secret []byte, exposed, err error) // see keyfile.ReadSecret
 }
 
 // ThisHost describes the machine on which the program runs.
 func ThisHost(id uint32) Host {
-	h := Host{ID: id, LookUp: net.DefaultResolver.LookupNetIP, ReadSecret: readSecret}
+	h := Host{ID: id, LookUp: net.DefaultResolver.LookupNetIP, ReadSecret: keyfile.ReadSecret}
 	h.Name, _ = os.Hostname() // if these fail, Read says that it cannot find the node
 	own, _ := net.InterfaceAddrs()
 	for _, a := range own {

@@ -57,6 +57,8 @@ func parse(path string, text []byte) (*section, error) {
 		isSection := false
 		if !isEntry {
 			name, isSection = strings.CutSuffix(line, "{")
+		} else if strings.Trim(value, ": \t") == "{" { // a colon may follow the name of a section
+			isSection, value = true, ""
 		}
 		name = strings.TrimSpace(name)
 		e := entry{place: place, key: strings.TrimPrefix(s.key+"."+name, "."), text: strings.TrimSpace(value)}
@@ -66,6 +68,8 @@ func parse(path string, text []byte) (*section, error) {
 			return nil, fmt.Errorf("%s: this } closes no section: remove it", place)
 		case line == "}":
 			open = open[:len(open)-1]
+		case (isEntry || isSection) && strings.Contains(name, "."):
+			return nil, fmt.Errorf("%s: a name cannot contain a dot: write the setting into its section", place)
 		case !isEntry && !isSection || !validName.MatchString(name) || strings.ContainsRune(value, 0):
 			return nil, fmt.Errorf(`%s: write "name: value", "section {", "}" or a comment, each on a line of its own`, place)
 		case len(e.key) > cmap.MaxKeyBytes || len(open) > maxDepth:
@@ -113,7 +117,7 @@ func (e *entry) setValue() error {
 		if !kind.keys.MatchString(e.key) {
 			continue
 		}
-		n, err := strconv.ParseUint(e.text, 10, 64)
+		n, err := strconv.ParseUint(strings.TrimPrefix(e.text, "+"), 10, 64)
 		if err != nil || n > kind.most {
 			return e.errorf("%.40q is not a number from 0 to %d", e.text, kind.most)
 		}

@@ -1,0 +1,9 @@
+//go:build !linux
+
+package main
+
+import "log/slog"
+
+func takeCorosyncName() error { return nil }
+
+func protectProcess(int, *slog.Logger) {}
