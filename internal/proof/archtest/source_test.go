@@ -35,7 +35,7 @@ func sources(t *testing.T) (all []source) {
 		return parsed
 	}
 	for _, path := range files(t) {
-		if !strings.HasSuffix(path, ".go") || strings.HasPrefix(path, ".") { // as the pattern ./... does
+		if !strings.HasSuffix(path, ".go") || strings.HasPrefix(path, ".") || strings.Contains(path, "/testdata/") { // as ./... does
 			continue
 		}
 		text, err := os.ReadFile(root + path)
