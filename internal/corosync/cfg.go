@@ -149,22 +149,42 @@ func (s *Service) addresses(id uint32) abi.Record {
 	return a
 }
 
-// nodeStatus answers abi.CallCfgNodeStatus.
-func (s *Service) nodeStatus(id uint32) abi.Record {
+// linkState is the state of one link between this host and a node. The zero value means that one of them lacks the link.
+type linkState struct {
+	own, theirs netip.Addr
+	connected   bool
+	mtu         uint32
+}
+
+// linksTo returns the links to a node by their number, or nil if it is not in the node list.
+func (s *Service) linksTo(id uint32, states []evs.LinkState) (links []linkState, reachable bool) {
 	s.mu.Lock()
 	own, theirs, reachable := s.linksOf(s.NodeID()), s.linksOf(id), slices.Contains(s.ring.Members, id)
 	s.unlock()
 	if theirs == nil {
+		return nil, false
+	}
+	links = make([]linkState, abi.MaxLinks)
+	for i := range min(len(links), len(own), len(theirs)) {
+		if own[i].IsValid() && theirs[i].IsValid() {
+			connected := reachable && (id == s.NodeID() || isConnected(states, own[i], id))
+			links[i] = linkState{own[i], theirs[i], connected, uint32(s.p.Info().DatagramBytes)}
+		}
+	}
+	return links, reachable
+}
+
+// nodeStatus answers abi.CallCfgNodeStatus.
+func (s *Service) nodeStatus(id uint32) abi.Record {
+	links, reachable := s.linksTo(id, s.p.Stats().Links)
+	if links == nil {
 		return abi.Answer(abi.ErrNotExist)
 	}
-	a, states := abi.Answer(abi.OK, abi.Bool(reachable)), s.p.Stats().Links
-	for link := range abi.MaxLinks {
-		if link < min(len(own), len(theirs)) && own[link].IsValid() && theirs[link].IsValid() {
-			connected := reachable && (id == s.NodeID() || isConnected(states, own[link], id))
-			a.Words = append(a.Words, 1, abi.Bool(connected), uint32(s.p.Info().DatagramBytes))
-			a.Data = append(a.Data, own[link].String()+"\x00"+theirs[link].String()+"\x00"...)
-		} else {
-			a.Words, a.Data = append(a.Words, 0, 0, 0), append(a.Data, 0, 0)
+	a := abi.Answer(abi.OK, abi.Bool(reachable))
+	for _, l := range links {
+		a.Words = append(a.Words, abi.Bool(l.own.IsValid()), abi.Bool(l.connected), l.mtu)
+		for _, addr := range []netip.Addr{l.own, l.theirs} {
+			a.Data = append(addr.AppendTo(a.Data), 0)
 		}
 	}
 	return a

@@ -45,6 +45,10 @@ func (s *Service) Allows(uid, gid uint32) bool {
 // block. CPG does not use it: its events come from Convert.
 func (s *Service) Open(library abi.Library, pid uint32, write func(event []byte)) *Conn {
 	c := &Conn{Library: library, s: s, pid: pid, write: write}
+	if library == abi.LibraryCmapStats {
+		s.updateStats()
+		go c.watchStats()
+	}
 	s.mu.Lock()
 	defer s.unlock()
 	if library < abi.LibraryCPG || library > abi.LibraryCfg || c.isQuorum() && s.quorum == nil {

@@ -11,6 +11,6 @@
 //	service.go    start, settings, and the messages among services
 //	conn.go       who may connect; passes each call to its library
 //	cpg.go        joining, leaving and listing groups; names.go: their keys; callbacks.go: their events
-//	keys.go       the calls of libcmap; runtime.go: the keys that the service writes itself
+//	keys.go       the calls of libcmap; runtime.go: the keys that the service writes itself; stats.go: those of the links
 //	cfg.go        addresses, links, shutdown, kill and reload
 package corosync

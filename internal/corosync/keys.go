@@ -44,7 +44,7 @@ func (t track) matches(key string, change uint32) bool {
 func (c *Conn) callCmap(call abi.Record) abi.Record {
 	keys, text := &c.s.keys, string(call.Data)
 	if c.Library == abi.LibraryCmapStats {
-		keys = new(cmap.Map)
+		keys = &c.s.stats
 	}
 	switch call.Code {
 	case abi.CallCmapGet:
@@ -128,8 +128,8 @@ func (c *Conn) addTrack(number uint32, t track) (result uint32) {
 	return abi.OK
 }
 
-// notifyTrackers tells the programs that track a key of its change. s.mu is held.
-func (s *Service) notifyTrackers(key string, before, after cmap.Value) {
+// notifyTrackers tells the programs that track a key in the map of a library of its change. s.mu is held.
+func (s *Service) notifyTrackers(library abi.Library, key string, before, after cmap.Value) {
 	change := uint32(trackModify)
 	if before.Type == 0 {
 		change = trackAdd
@@ -143,7 +143,7 @@ func (s *Service) notifyTrackers(key string, before, after cmap.Value) {
 	}
 	data = append(append(data, key...), 0)
 	for c := range s.conns {
-		if c.Library != abi.LibraryCmap || len(c.tracks) == 0 {
+		if c.Library != library || len(c.tracks) == 0 {
 			continue
 		}
 		for _, number := range slices.Sorted(maps.Keys(c.tracks)) {

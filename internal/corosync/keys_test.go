@@ -2,6 +2,7 @@ package corosync
 
 import (
 	"fmt"
+	"net/netip"
 	"strings"
 	"testing"
 
@@ -68,7 +69,7 @@ func TestKeys(t *testing.T) {
 		p.wantValue("runtime.members.1.ip", cmap.String("r(0) ip(10.0.0.1) r(2) ip(fd00::1) "))
 
 		stats := h.open(abi.LibraryCmapStats, 1)
-		stats.want(abi.ErrNoSections, abi.CallCmapNext, "")
+		stats.want(abi.ErrNotExist, abi.CallCmapGet, "totem.cluster_name")
 		stats.set(abi.ErrNotSupported, "t.a", cmap.Uint8(1))
 
 		large, n := cmap.Value{Type: cmap.TypeBinary, Bytes: strings.Repeat("v", cmap.MaxValueBytes)}, 0
@@ -113,6 +114,31 @@ func TestTracksAndReload(t *testing.T) {
 			p.call(abi.CallCmapTrack, "", n, 0)
 		}
 		p.want(abi.ErrNoMemory, abi.CallCmapTrack, "", maxTracks, 0)
+	})
+}
+
+func TestTrackersOfStatisticsSeeLinksChange(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		h := startHosts(t, c, 2)[0]
+		settings := testSettings
+		settings.Nodes = []Node{{1, []netip.Addr{h.p.Info().Local.Addr()}}, testSettings.Nodes[1], testSettings.Nodes[2]}
+		h.s.Configure(settings)
+		p, other := h.open(abi.LibraryCmapStats, 1), h.open(abi.LibraryCmap, 2)
+		p.wantValue("stats.knet.node2.link0.connected", cmap.Uint8(1))
+		p.wantValue("stats.knet.node3.link0.connected", cmap.Uint8(0))
+		for _, x := range []*program{p, other} {
+			x.want(abi.OK, abi.CallCmapTrack, "stats.knet.", 1, trackPrefix|trackAdd|trackModify|trackDelete)
+		}
+		c.Partition(2)
+		settle()
+		c.Heal()
+		settle()
+		equal(t, "changes", p.changes(), "1: modify stats.knet.node2.link0.connected 1>0", "1: modify stats.knet.node2.link0.connected 0>1")
+		settings.Nodes = settings.Nodes[:2]
+		h.s.Configure(settings)
+		settle()
+		p.want(abi.ErrNotExist, abi.CallCmapGet, "stats.knet.node3.link0.connected")
+		equal(t, "changes in the other map", other.changes())
 	})
 }
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -103,9 +102,13 @@ type Service struct {
 
 	lastChange atomic.Pointer[encodedChange] // cache of the latest group change, encoded once for all local members of the group
 
+	updating sync.Mutex // serializes updateStats, so that an older state cannot replace a newer one
+
 	mu       sync.Mutex
 	settings Settings
 	keys     cmap.Map
+	stats    cmap.Map              // the map of statistics
+	linkKeys map[string]cmap.Value // the present content of stats
 	quorum   Quorum
 	ring     Ring
 	decision chan struct{} // closed and replaced each time the quorum of a new configuration has been decided
@@ -137,7 +140,8 @@ func New(p *evs.Processor, o Options, logger *slog.Logger, reload func() error) 
 	s := &Service{p: p, handle: h, logger: logger, reload: reload, conns: map[*Conn]struct{}{},
 		entered: make(chan struct{}), decision: make(chan struct{}), queued: make(chan struct{}, 1), reloads: make(chan struct{}, 1)}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
-	s.keys.OnChange = s.notifyTrackers
+	s.keys.OnChange = func(key string, before, after cmap.Value) { s.notifyTrackers(abi.LibraryCmap, key, before, after) }
+	s.stats.OnChange = func(key string, before, after cmap.Value) { s.notifyTrackers(abi.LibraryCmapStats, key, before, after) }
 	s.Do(func() {
 		s.setSettings(o.Settings)
 		if s.quorum = o.Quorum; s.quorum != nil {
@@ -220,14 +224,7 @@ func (s *Service) Configure(next Settings) {
 
 // setSettings replaces the settings and their keys. s.mu is held.
 func (s *Service) setSettings(next Settings) {
-	for _, key := range slices.Sorted(maps.Keys(s.settings.Keys)) {
-		if _, stays := next.Keys[key]; !stays {
-			s.keys.Delete(key)
-		}
-	}
-	for _, key := range slices.Sorted(maps.Keys(next.Keys)) {
-		s.keys.Set(key, next.Keys[key])
-	}
+	replaceKeys(&s.keys, s.settings.Keys, next.Keys)
 	s.settings = next
 	s.setConfigKeys()
 }

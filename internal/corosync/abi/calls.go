@@ -9,7 +9,7 @@ const (
 	LibraryQuorum
 	LibraryVotequorum
 	LibraryCmap
-	LibraryCmapStats // the library libcmap, opened on Corosync's map of statistics, which is empty here
+	LibraryCmapStats // the library libcmap, opened on Corosync's map of statistics
 	LibraryCfg
 )
 
