@@ -27,7 +27,7 @@ type Result struct {
 	DeliveredPerS float64 `json:"delivered_per_s"`
 	MBPerS        float64 `json:"mb_per_s"`
 
-	// Ratios has this run's throughput or, if it has a rate, median latency, divided by that of a run in
+	// Ratios has this run's throughput or, if it has a rate or queries, median latency, divided by that of a run in
 	// the same repetition that differs in one thing only. The key names the difference: see relations.
 	Ratios map[string]float64 `json:"ratios,omitempty"`
 

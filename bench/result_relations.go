@@ -16,6 +16,11 @@ var relations = []struct {
 			s.Clients, s.InFlight = min(s.InFlight, MaxClients), 0
 		}
 	}},
+	{"command", false, func(s *Scenario) { // a command that writes nothing to disk, in place of a query
+		if s.Queries {
+			s.Queries, s.Engine = false, "replica-memory"
+		}
+	}},
 	{"safe", true, func(s *Scenario) { // the same, held by all in place of a majority
 		if s.engine() == replicaInMemory {
 			s.Engine, s.Guarantee, s.Via = "stampede", "safe", "receive"
@@ -62,7 +67,8 @@ func same(a, b Scenario) bool {
 func relate(results []Result) {
 	for i := range results {
 		r := &results[i]
-		own, ok := r.figure()
+		byLatency := r.asked.Rate > 0 || r.asked.Queries
+		own, ok := r.figure(byLatency)
 		if e := r.asked.engine(); !ok || e.peer() || e.raw() {
 			continue
 		}
@@ -76,7 +82,7 @@ func relate(results []Result) {
 			if n < 0 {
 				continue
 			}
-			if base, ok := results[n].figure(); ok {
+			if base, ok := results[n].figure(byLatency); ok {
 				if r.Ratios == nil {
 					r.Ratios = map[string]float64{}
 				}
@@ -86,11 +92,11 @@ func relate(results []Result) {
 	}
 }
 
-// figure returns what a run is compared by. ok is false if it has no such figure.
-func (r *Result) figure() (v float64, ok bool) {
+// figure returns what a run is compared by: its throughput or median latency. ok is false if it has no such figure.
+func (r *Result) figure(latency bool) (v float64, ok bool) {
 	switch {
 	case r.Wrong() != nil:
-	case r.asked.Rate == 0:
+	case !latency:
 		v = r.DeliveredPerS
 	case r.LatencyUS != nil:
 		v = r.LatencyUS.P50
@@ -110,7 +116,7 @@ func saturation(results []Result, s *Scenario) (lowest float64) {
 		if r.asked.Load > 0 || r.asked.Rate > 0 || !same(flood(r.asked), flood(*s)) {
 			continue
 		}
-		if v, ok := r.figure(); ok && (lowest == 0 || v < lowest) {
+		if v, ok := r.figure(false); ok && (lowest == 0 || v < lowest) {
 			lowest = v
 		}
 	}

@@ -88,6 +88,7 @@ type Scenario struct {
 	State    int    `json:"state_mb,omitempty"`  // MB of state that the replicated service holds before its outside client begins
 	During   string `json:"during,omitempty"`    // what the replicated service undergoes mid-run: backup, version (an upgrade) or ""
 	Follower string `json:"follower,omitempty"`  // behaviour of a client that follows the service's output: reads, hangs or "" (no output)
+	Queries  bool   `json:"queries,omitempty"`   // whether the outside client sends queries instead of commands
 
 	Machines int `json:"machines,omitempty"` // number of machines available, one for each host; 0 = all hosts run on this machine
 }
@@ -121,6 +122,7 @@ func (s *Scenario) Flags(flags *pflag.FlagSet) {
 	flags.DurationVar(&s.Detect, "detect", s.Detect, "with --kill: failure timeout of Stampede, and token timeout of Corosync (default their own)")
 	flags.IntVar(&s.Join, "join", s.Join, "let the last host join a replicated service in the measured time, and get a state of so many MB")
 	flags.IntVar(&s.InFlight, "in-flight", s.InFlight, "let one client outside a replicated service, on a further host, keep so many commands in flight")
+	flags.BoolVar(&s.Queries, "queries", s.Queries, "with --in-flight 1: send queries instead of commands")
 	flags.IntVar(&s.State, "state", s.State, "with --in-flight: MB that the service holds")
 	flags.StringVar(&s.During, "during", s.During, "with --in-flight: take a backup or change the version in the measured time: "+duringBackup+"|"+duringVersion)
 	flags.StringVar(&s.Follower, "follower", s.Follower, "with --in-flight: emit each command, to a follower that "+followerReads+"|"+followerHangs)
@@ -386,6 +388,7 @@ const (
 
 func (s *Scenario) validateGateway(refuse func(bool, string, ...any)) {
 	s.During, s.Follower = strings.ToLower(s.During), strings.ToLower(s.Follower)
+	refuse(s.Queries && (s.InFlight != 1 || s.During != "" || s.Follower != ""), "queries need --in-flight 1, without during and follower")
 	if s.InFlight == 0 {
 		refuse(s.State != 0 || s.During != "" || s.Follower != "", "state, during and follower need --in-flight")
 		return
@@ -476,6 +479,9 @@ func (s Scenario) named() Scenario {
 	switch {
 	case s.hasGateway():
 		s.Name = fmt.Sprintf("%d in flight", s.InFlight)
+		if s.Queries {
+			s.Name += ", queries"
+		}
 		if s.State > 0 {
 			s.Name += fmt.Sprintf(", %d MB", s.State)
 		}

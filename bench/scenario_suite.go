@@ -83,7 +83,7 @@ var Suites = []Suite{
 		"size=64 senders=1 clients=8 engine=replica",
 		"size=64 senders=1 clients=8 hosts=4 join=1000 engine=replica",
 	}, gatewayLines...)},
-	{gatewaySuite, "a client outside the cluster, beside local callers; its pauses in a failover, a backup and a change of version, and with a follower that hangs", gatewayLines},
+	{gatewaySuite, "a client outside the cluster, beside local callers; its queries; its pauses in a failover, a backup and a change of version, and with a follower that hangs", gatewayLines},
 	{"compress", "codecs on data that can be compressed", []string{
 		"data=text size=64,1350,8000 compress=off,s2,zstd",
 	}},
@@ -123,6 +123,8 @@ const (
 var gatewayLines = []string{
 	"size=64 engine=replica senders=1 clients=1,1000",
 	"size=64 engine=replica in-flight=1,16384",
+	"size=64 engine=replica in-flight=1 queries=true",
+	"size=64 engine=replica-memory in-flight=1",
 	"size=64 engine=replica in-flight=100 kill=none,sequencer",
 	"size=64 engine=replica in-flight=100 during=version",
 	"size=64 engine=replica in-flight=100 follower=reads,hangs",

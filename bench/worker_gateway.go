@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -55,7 +56,11 @@ func (g *gateway) run(ctx context.Context, t *schedule) error {
 		go func() { cancel(fmt.Errorf("follower: %w", g.follow(ctx))) }()
 	}
 	time.Sleep(time.Duration(t.Start - now()))
-	if err := g.flood(ctx, t); err != nil && ctx.Err() == nil {
+	load := g.flood
+	if g.a.Scenario.Queries {
+		load = g.queries
+	}
+	if err := load(ctx, t); err != nil && ctx.Err() == nil {
 		return err
 	}
 	g.ended.Store(ctx.Err() == nil)
@@ -116,6 +121,56 @@ func (g *gateway) flood(ctx context.Context, t *schedule) error {
 		}
 	}
 	return ctx.Err()
+}
+
+// queries sends one command, and then a query for each answer, until the measured time is over.
+func (g *gateway) queries(ctx context.Context, t *schedule) error {
+	reader, err := outside.NewReader(g.options)
+	if err != nil {
+		return err
+	}
+	defer reader.Close()
+	command := g.command(0, 0)
+	call := func(number uint64, slot int64) error {
+		label(command, 1<<hostShift|number, slot)
+		g.tally.Apply(command)
+		_, err := g.client.Call(ctx, command)
+		return err
+	}
+	if err := call(1, 0); err != nil {
+		return err
+	}
+	g.Service = &queryService{Reader: reader, chain: g.tally.state.Chain}
+	if err := g.call(ctx, 0, t); err != nil {
+		return err
+	}
+	g.given.Store(1) // the replicas have applied the command, and none of the queries
+	return call(0, 1)
+}
+
+// queryService is a Service for one caller that sends each command as a query, and checks the answer.
+type queryService struct {
+	*outside.Reader
+	chain  uint64 // hash of the commands that were answered
+	answer bytes.Buffer
+}
+
+func (s *queryService) Do(ctx context.Context, _ int, query []byte) error {
+	s.answer.Reset()
+	_, err := s.Query(ctx, query, &s.answer)
+	if b := s.answer.Bytes(); err == nil && (len(b) != 16 || beginning(b) != beginning(query) || beginning(b[8:]) != s.chain) {
+		return fmt.Errorf("query %x has the answer %x, and the hash of the commands is %x", beginning(query), b, s.chain)
+	}
+	return err
+}
+
+// query is Access.Query. The answer is the beginning of the query, and the hash of all commands so far.
+func (t *tally) query(query []byte) func(io.Writer) error {
+	answer := binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, beginning(query)), t.state.Chain)
+	return func(w io.Writer) error {
+		_, err := w.Write(answer)
+		return err
+	}
 }
 
 // follow checks that event n is command n. A follower that hangs stops reading at its first event.

@@ -123,7 +123,7 @@ func (c *callers) call(ctx context.Context, caller int, t *schedule) error {
 			part := &peaks[(slot-t.Warm)*parts/(t.End-t.Warm)]
 			*part = max(*part, begin-slot)
 		}
-		if c.a.Scenario.disturbed() {
+		if c.a.Scenario.measuresGap() {
 			c.measureGap(begin, t)
 		}
 	}
@@ -255,7 +255,7 @@ func openReplica(ctx context.Context, a *assignment) (*system, error) {
 		err = c.fill(ctx, s.Join+s.State)
 	}
 	if err == nil && s.hasGateway() {
-		err = r.serve(ctx, a.Bind)
+		err = r.serve(ctx, a.Bind, t)
 	}
 	if err != nil {
 		return nil, errors.Join(err, x.close())
@@ -272,10 +272,12 @@ func (s *replicaService) Do(ctx context.Context, _ int, command []byte) error {
 }
 
 // serve serves clients at an address until ctx or the replica ends.
-func (s *replicaService) serve(ctx context.Context, address netip.AddrPort) error {
+func (s *replicaService) serve(ctx context.Context, address netip.AddrPort, t *tally) error {
 	l, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(address))
 	if err == nil {
-		go s.Serve(ctx, l, replica.AllowAll)
+		access := replica.AllowAll(nil)
+		access.Query = t.query
+		go s.Serve(ctx, l, func(net.Conn) replica.Access { return access })
 	}
 	return err
 }

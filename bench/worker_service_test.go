@@ -42,7 +42,7 @@ func TestReplicas(t *testing.T) {
 
 // A gateway checks each result, and its own order is compared with that of the replicas.
 func TestGateway(t *testing.T) {
-	for _, line := range []string{"in-flight=1 follower=hangs", "in-flight=50 follower=reads during=version", "in-flight=50 state=1 during=backup"} {
+	for _, line := range []string{"in-flight=1 follower=hangs", "in-flight=50 follower=reads during=version", "in-flight=50 state=1 during=backup", "in-flight=1 queries=true"} {
 		t.Run(line, func(t *testing.T) {
 			t.Parallel()
 			s := short()
@@ -55,7 +55,7 @@ func TestGateway(t *testing.T) {
 			b.stalled = time.Minute
 			r := b.run(testenv.Context(t), &site{}, &s)
 			testenv.Must(t, r.Wrong())
-			if g := r.PerHost[s.Hosts]; g.Sent == 0 || g.Delivered != g.Sent || g.Chain != r.PerHost[0].Chain || r.GapMS == 0 || (r.BackupS > 0) != (s.State > 0) {
+			if g := r.PerHost[s.Hosts]; g.Sent == 0 || g.Delivered == 0 || g.Delivered != g.Sent && !s.Queries || g.Chain != r.PerHost[0].Chain || r.GapMS == 0 || (r.BackupS > 0) != (s.State > 0) {
 				t.Errorf("gateway %+v, gap %g ms, backup %g s", g, r.GapMS, r.BackupS)
 			}
 		})
