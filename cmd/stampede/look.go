@@ -55,11 +55,13 @@ an expected processor is missing.`,
 	return c
 }
 
+var errStalled error = exitError{errors.New("the daemon is stalled, and does not know the members"), membersMissing}
+
 // incomplete returns an error if a daemon is in no configuration, or members are missing.
 func incomplete(s *daemon.Status) error {
 	switch {
 	case s.Stalled:
-		return exitError{errors.New("the daemon is stalled"), membersMissing}
+		return errStalled
 	case len(s.Configuration.Members) == 0:
 		return exitError{errors.New("there is no configuration yet"), membersMissing}
 	case s.Present < s.Expected:
@@ -140,8 +142,8 @@ docs/cli.md explains the columns.`,
 		Args: arguments(0, 0),
 	}, connectTimeout, func(ctx context.Context, _ []string) error {
 		var s daemon.Status
-		if err := r.query(ctx, "status", &s); err != nil {
-			return err
+		if err := r.query(ctx, "status", &s); err != nil || s.Stalled {
+			return cmp.Or(err, errStalled)
 		}
 		m := console.MembersOf(&s)
 		if r.json {
@@ -167,8 +169,8 @@ docs/links.md explains the states.`,
 		Args: arguments(0, 0),
 	}, connectTimeout, func(ctx context.Context, _ []string) error {
 		var s daemon.Status
-		if err := r.query(ctx, "status", &s); err != nil {
-			return err
+		if err := r.query(ctx, "status", &s); err != nil || s.Stalled {
+			return cmp.Or(err, errStalled)
 		}
 		l := console.LinksOf(&s)
 		if r.json {

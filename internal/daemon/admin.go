@@ -167,7 +167,7 @@ func (s *Server) status() Status {
 	if unapplied.key != stats.Key {
 		st.Network.NextKey = unapplied.key
 	}
-	if !known {
+	if !known || s.p.Stalled() { // a lock may have kept this goroutine until the loop ran again
 		st.Stalled, st.Summary, st.Advice = true, errStalled.Error(), "if this lasts, restart the daemon"
 		st.Configuration, st.Present, st.Missing, st.Others, st.Links = Configuration{Members: []evs.Member{}}, 0, nil, nil, nil
 	}
