@@ -334,6 +334,9 @@ func (s *serviceStatus) versionLines() (text string) {
 	if i := slices.IndexFunc(s.Replicas, func(r replica.Status) bool { return r.ClockProblem != "" }); i >= 0 {
 		text += "\ntime     " + printable.Line(s.Replicas[i].ClockProblem)
 	}
+	if s.Version > 0 && !slices.ContainsFunc(s.Replicas, func(r replica.Status) bool { return r.Revision > 0 }) {
+		text += "\nrevision 0: sessions follow the rules of Stampede 0.3.0 until the next version"
+	}
 	return text + "\n"
 }
 

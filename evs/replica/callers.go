@@ -42,6 +42,7 @@ type call struct {
 	kind           callKind
 	client, number uint64                  // ID of the client and its sequence number for the command; 0 except in calls of DoAs
 	session        *replication.SessionKey // key of the outside client's session that the call opens or retires; nil for other calls
+	identity       string                  // of the session that the call opens
 
 	began  int64
 	batch  *submittedBatch
@@ -333,7 +334,7 @@ func (r *Replica) give(list []*call) {
 	case stopAll:
 		g.serial = r.core.SubmitStop(r.now())
 	case openSession:
-		g.serial = r.core.SubmitOpen(r.now(), c.session.Secret)
+		g.serial = r.core.SubmitOpen(r.now(), c.session.Secret, c.identity)
 	case retireSession:
 		g.serial = r.core.SubmitRetire(r.now(), *c.session)
 	case doAs:

@@ -59,13 +59,25 @@ const (
 )
 
 // openSession opens a session for an outside client.
-func (r *Replica) openSession(ctx context.Context) (key replication.SessionKey, err error) {
+func (r *Replica) openSession(ctx context.Context, identity string) (key replication.SessionKey, err error) {
 	rand.Read(key.Secret[:])
-	result, err := r.call(ctx, call{kind: openSession, session: &key})
+	result, err := r.call(ctx, call{kind: openSession, session: &key, identity: identity})
 	if err != nil {
 		return replication.SessionKey{}, err
 	}
 	return replication.SessionKey{ID: binary.LittleEndian.Uint64(result), Secret: key.Secret}, nil
+}
+
+// sessionOwner returns the identity of a session. It is empty if there is no such session, which the log then refuses.
+func (r *Replica) sessionOwner(ctx context.Context, key replication.SessionKey) (identity string, err error) {
+	var known bool
+	look := func() { identity, known = r.machine.sessions.IdentityOf(key) }
+	if r.Peek(look); !known { // another replica may just have opened it
+		if _, err = r.answer(ctx, call{kind: read}); err == nil {
+			r.Peek(look)
+		}
+	}
+	return identity, err
 }
 
 // retireSession closes a session, and returns the number of its last applied command. It can be repeated.
@@ -234,7 +246,7 @@ func (p *pipeline) front() *segment {
 }
 
 // receive waits for the next results, the first of which has the number first. They must not be changed. An error is final: after
-// ErrForgotten the session is gone, and after any other the client must resend its unanswered commands.
+// ErrForgotten or ErrTooLong the session is gone, and after any other the client must resend its unanswered commands.
 func (p *pipeline) receive(ctx context.Context) (first uint64, results [][]byte, err error) {
 	p.r.mu.Lock()
 	defer p.r.mu.Unlock()

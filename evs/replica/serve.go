@@ -29,6 +29,11 @@ type Access struct {
 	// Returning nil refuses the query, and so does an error of write, whose text the client gets. If Query is nil,
 	// the connection cannot query.
 	Query func(query []byte) (write func(io.Writer) error)
+	// Identity says who the client is, in at most 255 bytes: usually a name from its verified certificate. A session
+	// keeps the identity with which it was opened, and the machine gets it in Step.Identity. Only connections with the
+	// same one can resume or retire the session, unless it is empty. When there are too many sessions, those of the
+	// identity with the most are evicted first.
+	Identity string
 	// Backup allows backups. They contain the whole state, and the secrets of all sessions.
 	Backup bool
 }

@@ -19,6 +19,19 @@ type commandStream struct {
 	progress    chan struct{} // signals that further results are being written to the client
 }
 
+// checkOwner returns an error if the hello resumes or retires the session of another identity.
+func (c *connection) checkOwner(h *port.Hello) error {
+	if h.Session.ID == 0 || h.Purpose != port.Commands && h.Purpose != port.Retire {
+		return nil
+	}
+	owner, err := c.r.sessionOwner(c.ctx, replication.SessionKey(h.Session))
+	if err == nil && owner != "" && owner != c.access.Identity {
+		return port.Errorf(port.Denied, "session %d was opened under another identity than %q: see Access.Identity in the service's program",
+			h.Session.ID, c.access.Identity)
+	}
+	return err
+}
+
 // commands opens or resumes a session, and serves it until the connection ends.
 func (c *connection) commands(h *port.Hello) (err error) {
 	key := replication.SessionKey(h.Session)
@@ -27,7 +40,7 @@ func (c *connection) commands(h *port.Hello) (err error) {
 			return port.Errorf(port.Invalid, "the hello for a new session must have the number 0: see docs/port.md")
 		}
 		if err = c.r.server.admitSession(c.ctx); err == nil {
-			key, err = c.r.openSession(c.ctx)
+			key, err = c.r.openSession(c.ctx, c.access.Identity)
 		}
 	}
 	if err == nil {

@@ -81,6 +81,9 @@ func (c *connection) serve(allow func(net.Conn) Access, overLimit bool) error {
 	}
 	c.idle.Store(h.Purpose == port.Queries)
 	c.running.Go(func() { c.end(c.heartbeats(available)) })
+	if err := c.checkOwner(&h); err != nil {
+		return err
+	}
 	switch h.Purpose {
 	case port.Commands:
 		return c.commands(&h)
@@ -139,6 +142,8 @@ func guarded[In, Out any](c *connection, f func(In) Out, in In) Out {
 func (c *connection) checkAccess(h *port.Hello) error {
 	var what string
 	switch a := &c.access; {
+	case len(a.Identity) > replication.MaxIdentity:
+		what = fmt.Sprintf("have an identity of %d bytes, because the limit is %d: see Access.Identity", len(a.Identity), replication.MaxIdentity)
 	case (h.Purpose == port.Commands || h.Purpose == port.Retire) && a.Command == nil:
 		what = "send commands: see Access.Command"
 	case h.Purpose == port.Backup && !a.Backup:
@@ -229,6 +234,8 @@ func (c *connection) report(cause error) {
 	switch {
 	case errors.Is(cause, errNoVersions):
 		e = &port.Error{Code: port.Invalid, Text: "the service is at version 0, which has no sessions, events or queries: give its replicas a Stepper and Options.MaxVersion"}
+	case errors.Is(cause, replication.ErrTooLong):
+		e = &port.Error{Code: port.Forgotten, Text: cause.Error() + ": the session has ended there; open a new one, and read long answers with a query"}
 	case errors.Is(cause, ErrForgotten):
 		e = &port.Error{Code: port.Forgotten, Text: "the session was retired or evicted, or its secret is wrong: unanswered commands may have been applied; open a new session"}
 	case stalled:

@@ -67,7 +67,7 @@ func TestPortReportsEviction(t *testing.T) {
 		for range 250 {
 			opening.Go(func() {
 				for range 10_000 / 250 {
-					if _, err := d.replicas[2].openSession(d.ctx); err != nil {
+					if _, err := d.replicas[2].openSession(d.ctx, ""); err != nil {
 						d.Error(err)
 					}
 				}

@@ -60,6 +60,10 @@ type Status struct {
 	ChangesVoters bool `json:"changes_voters,omitempty"`
 	// Version is the version of the service's rules after the last applied entry.
 	Version int `json:"version,omitempty"`
+	// Revision numbers Stampede's own rules for sessions, as Version numbers the machine's. It rises only together with
+	// Version, to the highest revision that all replicas have. Stampede 0.3.0 has revision 0. Revision 1 brings
+	// Step.Identity, Step.WatchSession, and limits under which one client's results do not end the sessions of others.
+	Revision int `json:"revision,omitempty"`
 	// MaxVersion is the highest version that this replica's program has.
 	MaxVersion int `json:"max_version,omitempty"`
 	// HeldBackBy are the processors that keep Version below MaxVersion: missing voters, and replicas whose programs lack that version.
@@ -105,7 +109,7 @@ func (r *Replica) status() Status {
 		Name: r.name, Processor: evs.ProcessorID(r.self), Epoch: c.Epoch, Applied: r.machine.applied, Committed: c.Committed, Last: c.Last, OnDisk: c.OnDisk, Snapshot: c.Snapshot, UpToDate: upToDate,
 		Problem: c.Problem + problem, CatchingUp: c.CatchingUp, ReceivedBytes: c.ReceivedBytes, SnapshotBytes: c.SnapshotBytes, Dropped: c.Dropped,
 		ChangesVoters: true, Voters: processors(c.Voters),
-		Version: c.Version, MaxVersion: r.core.Versions.Max, HeldBackBy: processors(c.HeldBackBy), SnapshotDue: c.Switched > c.Snapshot,
+		Version: c.Version, Revision: c.Revision, MaxVersion: r.core.Versions.Max, HeldBackBy: processors(c.HeldBackBy), SnapshotDue: c.Switched > c.Snapshot,
 		WrongClocks: processors(c.WrongClocks), TimeAhead: c.TimeAhead, ClockProblem: c.ClockProblem,
 	}
 	if c.Time != 0 {

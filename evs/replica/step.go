@@ -25,6 +25,8 @@ const (
 	Alarm
 	// Upgrade is the cause of the first step of a version, also in a new service. Versions may be skipped.
 	Upgrade
+	// Ended is the cause of the step that tells of the end of a session: see Step.WatchSession.
+	Ended
 )
 
 // Step describes one call of Stepper.Step.
@@ -34,12 +36,16 @@ type Step struct {
 	// Index counts the steps from 1, without gaps.
 	Index uint64
 	// Time is a time, in UTC, that the clocks of a majority of the voters have reached. It never goes back, and is the same for all steps
-	// of one entry of the log.
+	// of one entry of the log. If the clocks are set back, it goes on a little slower: see Status.TimeAhead.
 	Time time.Time
 	// Version is the version of the rules to apply. If the format of snapshots depends on it, keep it in the state.
 	Version int
-	// Client is the session or the client of DoAs that has given the command. It is 0 for Do, and for other causes.
+	// Client is the session or the client of DoAs that has given the command, or the session that has ended. It is 0
+	// for Do, and for other causes.
 	Client ClientID
+	// Identity is the Access.Identity with which that session was opened. It is empty without a session, and for sessions
+	// that were opened while Status.Revision was 0.
+	Identity string
 	// Emitted is the number of the last event.
 	Emitted uint64
 
@@ -69,12 +75,26 @@ func (s *Step) Emit(topic uint64, event []byte) {
 	}
 }
 
+// WatchSession asks for one Ended step when the session that has given this command ends: when it is retired, is evicted,
+// or gets a result that is too long. Neither the end of a connection nor Client.Close ends a session. To notice a crash,
+// let clients send heartbeat commands, and keep a timer for each.
+//
+// WatchSession does nothing without a session, and while Status.Revision is 0.
+func (s *Step) WatchSession() {
+	if s.sessions != nil {
+		s.sessions.Watch()
+	}
+}
+
 // stepFunc returns the function through which sessions calls m.
 func stepFunc(m Stepper, sessions *replication.Sessions) func(replication.Cause, uint64, []byte) []byte {
 	var s Step
 	return func(cause replication.Cause, client uint64, command []byte) []byte {
 		p := sessions.Progress()
-		s = Step{Cause(cause), p.Steps, time.Unix(0, p.Time).UTC(), p.Version, ClientID(client), sessions.Output().Last().Event, sessions}
+		s = Step{
+			Cause: Cause(cause), Index: p.Steps, Time: time.Unix(0, p.Time).UTC(), Version: p.Version,
+			Client: ClientID(client), Identity: sessions.Identity(), Emitted: sessions.Output().Last().Event, sessions: sessions,
+		}
 		return m.Step(&s, command)
 	}
 }

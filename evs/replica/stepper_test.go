@@ -145,7 +145,7 @@ func (d *diaries) steps(id int) (steps []Step) {
 
 func (d *diaries) session(id int) replication.SessionKey {
 	d.Helper()
-	key, err := d.replicas[id].openSession(d.ctx)
+	key, err := d.replicas[id].openSession(d.ctx, "")
 	d.check(err)
 	return key
 }

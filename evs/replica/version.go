@@ -23,7 +23,8 @@ func (m *machine) setRules(own Machine, o *Options) error {
 		return fmt.Errorf("Options.KeepBytes is %d: it cannot be negative", o.KeepBytes)
 	}
 	m.sessions.Rules = replication.Rules{
-		Versions: replication.Versions{Min: o.MinVersion, Max: o.MaxVersion}, KeepBytes: cmp.Or(o.KeepBytes, 64<<20), Step: stepFunc(stepper, &m.sessions),
+		Versions:  replication.Versions{Min: o.MinVersion, Max: o.MaxVersion, Revision: replication.Revision},
+		KeepBytes: cmp.Or(o.KeepBytes, 64<<20), Step: stepFunc(stepper, &m.sessions),
 	}
 	return nil
 }

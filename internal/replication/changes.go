@@ -162,6 +162,9 @@ func (c *changes) changed(h *Change) ([]uint32, error) {
 		if v := c.ledger.progress.Version; !slices.Contains(old, id) && c.offers.offer(id).Max < v {
 			return nil, fmt.Errorf("%w: the replica on processor %d does not offer version %d of the service; upgrade its program", ErrNotReady, id, v)
 		}
+		if r := c.ledger.progress.Revision; !slices.Contains(old, id) && c.exchange.revisions[id] < r {
+			return nil, fmt.Errorf("%w: the replica on processor %d lacks revision %d of Stampede's rules; build its program with a later release", ErrNotReady, id, r)
+		}
 	}
 	if 2*len(behind) >= len(ids) {
 		return nil, fmt.Errorf("%w: the voters %s would have no majority, because no replica is ready on %s", ErrNotReady, list(ids), list(behind))

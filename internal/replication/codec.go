@@ -103,6 +103,12 @@ func (r *reader) position() position { return position{r.uint(), r.uint()} }
 
 func (r *reader) bytes() []byte { return r.take(r.count(1)) }
 
+func (r *reader) identity() string {
+	b := r.bytes()
+	r.bad = r.bad || len(b) > MaxIdentity
+	return string(b)
+}
+
 func (r *reader) snapshot() SnapshotInfo {
 	s := SnapshotInfo{Index: r.uint(), Epoch: r.uint(), Voters: r.ids(), Bytes: int64(r.uint()), Sum: r.fixed()}
 	r.bad = r.bad || s.Bytes <= 0 || s.Index == 0 || len(s.Voters) == 0
@@ -137,6 +143,8 @@ func appendIDs(b []byte, ids []uint32) []byte {
 	}
 	return b
 }
+
+func appendText(b []byte, s string) []byte { return append(appendUints(b, uint64(len(s))), s...) }
 
 func appendPosition(b []byte, p position) []byte { return appendUints(b, p.epoch, p.index) }
 

@@ -134,7 +134,7 @@ func (c *Core) Deliver(now int64, from uint32, ordered bool, message []byte) {
 	known := kind != 0 && kind <= digestMessage
 	if isPrefixed(message) {
 		kind = messageKind(r.byte())
-		known = kind <= helloMessage
+		known = kind <= revisionMessage
 	}
 	lineage, own := r.fixed(), c.out.lineage
 	switch {
@@ -160,6 +160,10 @@ func (c *Core) deliverOrdered(from uint32, kind messageKind, lineage uint64, r *
 		if m := r.call(); c.valid(r) {
 			c.exchange.onCall(from, m)
 			c.begin(m.exchange, m.promised)
+		}
+	case revisionMessage:
+		if m := r.revisionOffer(); c.valid(r) {
+			c.exchange.onRevision(from, m)
 		}
 	case stateMessage:
 		if m := r.state(); c.valid(r) {

@@ -22,10 +22,10 @@ func (c *Core) SubmitNewClient(now int64) (serial uint64) {
 // SubmitStop gives a batch without commands, after which all replicas stop: see Answer.Stop.
 func (c *Core) SubmitStop(now int64) (serial uint64) { return c.SubmitFor(now, 0, stopNumber, nil) }
 
-// SubmitOpen asks for a new session: see Answer.Client.
-func (c *Core) SubmitOpen(now int64, secret [16]byte) (serial uint64) {
+// SubmitOpen asks for a new session: see Answer.Client. identity has at most MaxIdentity bytes.
+func (c *Core) SubmitOpen(now int64, secret [16]byte, identity string) (serial uint64) {
 	c.now = now
-	return c.requests.submit(NewClient, 0, 0, nil, note{kind: openNote, secret: secret})
+	return c.requests.submit(NewClient, 0, 0, nil, note{kind: openNote, secret: secret, identity: identity})
 }
 
 // SubmitSession gives consecutive commands of a session, from number first on. The client has the results up to number acked.

@@ -33,18 +33,19 @@ const (
 // round is one exchange, and the epoch that it leads to.
 type round struct {
 	name         exchangeName
-	number       uint64     // number of the epoch; 0 until the exchange is decided
-	floor        uint64     // highest epoch promised by the replica that requested this exchange; 0 if a new configuration began the exchange
-	states       []state    // the replicas' reports of their logs, in the order of delivery, up to the one that decides the exchange
-	participants []uint32   // processor IDs of all replicas that have reported their logs in this exchange, even after its decision
-	lineage      uint64     // ID of the service's history: the first that a replica reports in the exchange, or else a new one; 0 = none yet
-	sets         []voterSet // sets of voters, in each of which the exchange needs a majority
-	base         state      // report of the replica whose log the new epoch continues
-	settled      uint64     // highest committed log index in the replicas' reports, up to the one that decides the exchange
-	founding     bool       // whether the exchange creates the service: all first voters have reported, and no report has a log entry
-	promised     []uint32   // processor IDs of the replicas whose promise to join the new epoch has been delivered
-	owesPromise  bool       // whether this replica must still send its promise to join the new epoch, once the epoch's number is on disk
-	foundersErr  error      // error that names replicas that were started with different lists of first voters; nil if all agree
+	number       uint64         // number of the epoch; 0 until the exchange is decided
+	floor        uint64         // highest epoch promised by the replica that requested this exchange; 0 if a new configuration began the exchange
+	states       []state        // the replicas' reports of their logs, in the order of delivery, up to the one that decides the exchange
+	participants []uint32       // processor IDs of all replicas that have reported their logs in this exchange, even after its decision
+	revisions    map[uint32]int // highest revision of each replica that has offered one in this exchange
+	lineage      uint64         // ID of the service's history: the first that a replica reports in the exchange, or else a new one; 0 = none yet
+	sets         []voterSet     // sets of voters, in each of which the exchange needs a majority
+	base         state          // report of the replica whose log the new epoch continues
+	settled      uint64         // highest committed log index in the replicas' reports, up to the one that decides the exchange
+	founding     bool           // whether the exchange creates the service: all first voters have reported, and no report has a log entry
+	promised     []uint32       // processor IDs of the replicas whose promise to join the new epoch has been delivered
+	owesPromise  bool           // whether this replica must still send its promise to join the new epoch, once the epoch's number is on disk
+	foundersErr  error          // error that names replicas that were started with different lists of first voters; nil if all agree
 }
 
 // enter changes the phase, and with it the lineage whose messages count. A new replica has that of the service from the
@@ -80,9 +81,18 @@ func (x *exchange) onCall(from uint32, m call) {
 // begin starts a new exchange. The State describes the log in memory, even if it is not on disk yet. A replica that
 // loses entries in a crash sends a new State when it restarts.
 func (x *exchange) begin(name exchangeName, floor uint64) {
-	x.round = round{name: name, floor: floor, states: x.states[:0]}
+	x.round = round{name: name, floor: floor, states: x.states[:0], revisions: map[uint32]int{}}
 	x.enter(collecting)
+	if v := x.env.Versions; v.Max > 0 && v.Revision > 0 {
+		x.out.send(revisionMessage, 0, &revisionOffer{name, v.Revision})
+	}
 	x.tellState()
+}
+
+func (x *exchange) onRevision(from uint32, m revisionOffer) {
+	if m.exchange == x.name {
+		x.revisions[from] = m.revision
+	}
 }
 
 func (x *exchange) tellState() {

@@ -15,3 +15,10 @@ func (c *Core) OpenedWith() string { return fmt.Sprint(c.exchange.name, c.exchan
 
 // SetPromised changes the promise in memory.
 func (c *Core) SetPromised(epoch uint64) { c.ledger.Promised = epoch }
+
+// CarriesSwitch reports whether a message has a Switch as its entry.
+func CarriesSwitch(message []byte) bool {
+	r := reader{b: message}
+	kind, _, m := messageKind(r.byte()), r.fixed(), r.command()
+	return kind == commandMessage && (&Entry{Kind: m.kind, Body: r.b}).IsSwitch()
+}

@@ -31,13 +31,14 @@ const (
 	// Later kinds are sent after a zero byte, like a Question. Daemons of released versions then accept them only from replicas
 	// and operators, and their replicas ignore them.
 
-	turnMessage  = messageKind(firstPrefixed) // requests or ends the sender's turn to change the voters; sent in agreed order
-	helloMessage = turnMessage + 1            // reports the sender's supported service versions and wall clock; sent unordered
+	turnMessage     = messageKind(firstPrefixed) // requests or ends the sender's turn to change the voters; sent in agreed order
+	helloMessage    = turnMessage + 1            // reports the sender's supported service versions and wall clock; sent unordered
+	revisionMessage = turnMessage + 2            // reports the sender's highest revision, just before its State; sent in agreed order
 )
 
 func (k messageKind) guarantee() Guarantee {
 	switch {
-	case k <= commandMessage || k == turnMessage:
+	case k <= commandMessage || k == turnMessage || k == revisionMessage:
 		return Agreed
 	case k <= wantMessage || k == helloMessage:
 		return Unordered
@@ -106,6 +107,19 @@ func (m *state) append(b []byte) []byte {
 	return b
 }
 
+// revisionOffer is a message of its own, because Stampede 0.3.0 drops a State or a Hello with further fields. It precedes
+// the sender's State in the agreed order, so a State without it means revision 0.
+type revisionOffer struct {
+	exchange exchangeName
+	revision int
+}
+
+func (r *reader) revisionOffer() revisionOffer { return revisionOffer{r.exchange(), r.version()} }
+
+func (m *revisionOffer) append(b []byte) []byte {
+	return appendUints(appendExchange(b, m.exchange), uint64(m.revision))
+}
+
 type promise struct {
 	exchange exchangeName
 	epoch    uint64
@@ -143,7 +157,7 @@ type hello struct {
 }
 
 func (r *reader) hello() hello {
-	return hello{epoch: r.uint(), Versions: Versions{r.version(), r.version()}, wall: int64(r.fixed())}
+	return hello{epoch: r.uint(), Versions: Versions{Min: r.version(), Max: r.version()}, wall: int64(r.fixed())}
 }
 
 func (m *hello) append(b []byte) []byte {

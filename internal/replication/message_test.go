@@ -10,19 +10,20 @@ import (
 func samples(x exchangeName) map[messageKind]interface{ append([]byte) []byte } {
 	s := SnapshotInfo{Index: 9, Epoch: 3, Voters: []uint32{1, 2, 300}, Bytes: 1 << 40, Sum: 1 << 63}
 	return map[messageKind]interface{ append([]byte) []byte }{
-		callMessage:    &call{x, 5},
-		stateMessage:   &state{exchange: x, life: 8, Head: Head{Promised: 6, Counts: true, Committed: 20}, last: position{4, 21}, sets: []voterSet{{0, []uint32{1}}, {8, []uint32{1, 2}}}},
-		promiseMessage: &promise{x, 5},
-		commandMessage: &command{4, Commands},
-		durableMessage: &durable{position{4, 21}, Digest{64, 1 << 31}},
-		askMessage:     &ask{4, 9},
-		hereMessage:    &here{4, 9, 21},
-		wantMessage:    &want{4, []position{{1, 2}, {3, 9}}, 7, 1 << 62, 100},
-		pieceMessage:   &piece{4, position{2, 3}, 5, true, []Entry{{3, Commands, []byte("body")}, {4, Open, []byte{}}}},
-		partMessage:    &part{4, s, 100, true},
-		digestMessage:  &Digest{64, 1 << 63},
-		turnMessage:    &turn{4, true},
-		helloMessage:   &hello{epoch: 4, Versions: Versions{1, 300}, wall: 1e18},
+		callMessage:     &call{x, 5},
+		stateMessage:    &state{exchange: x, life: 8, Head: Head{Promised: 6, Counts: true, Committed: 20}, last: position{4, 21}, sets: []voterSet{{0, []uint32{1}}, {8, []uint32{1, 2}}}},
+		promiseMessage:  &promise{x, 5},
+		commandMessage:  &command{4, Commands},
+		durableMessage:  &durable{position{4, 21}, Digest{64, 1 << 31}},
+		askMessage:      &ask{4, 9},
+		hereMessage:     &here{4, 9, 21},
+		wantMessage:     &want{4, []position{{1, 2}, {3, 9}}, 7, 1 << 62, 100},
+		pieceMessage:    &piece{4, position{2, 3}, 5, true, []Entry{{3, Commands, []byte("body")}, {4, Open, []byte{}}}},
+		partMessage:     &part{4, s, 100, true},
+		digestMessage:   &Digest{64, 1 << 63},
+		turnMessage:     &turn{4, true},
+		helloMessage:    &hello{epoch: 4, Versions: Versions{Min: 1, Max: 300}, wall: 1e18},
+		revisionMessage: &revisionOffer{x, 300},
 	}
 }
 
@@ -43,6 +44,8 @@ func (r *reader) read(k messageKind) any {
 		return r.turn()
 	case helloMessage:
 		return r.hello()
+	case revisionMessage:
+		return r.revisionOffer()
 	case askMessage:
 		return r.ask()
 	case hereMessage:
@@ -88,7 +91,7 @@ func FuzzDeliver(f *testing.F) {
 	f.Fuzz(func(t *testing.T, first, second []byte) {
 		for _, c := range phases() {
 			var o Output
-			c.Versions, c.Wall = Versions{0, len(first) % 2}, func() int64 { return 1e18 }
+			c.Versions, c.Wall = Versions{0, len(first) % 2, Revision}, func() int64 { return 1e18 }
 			for _, b := range [][]byte{first, second} {
 				for _, ordered := range []bool{true, false} {
 					c.Deliver(1, 2, ordered, slices.Clone(b))

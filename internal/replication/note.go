@@ -7,16 +7,19 @@ import "encoding/binary"
 //	head | commands | noteMark | kind 1 | time 8 | fields of the kind
 //
 // Released versions stop reading at that length. So they log such a batch correctly, whereas they would give no index to a new kind of entry.
+// Stampede 0.3.0 reads notes, and ignores what follows the fields that it knows.
 type note struct {
 	kind noteKind
 	time int64 // the submitting replica's estimate of the service's agreed time, in ns since 1970; 0 = none
 
-	version int      // version to which the service switches; only in a switchNote
-	epoch   uint64   // epoch in which the replicas offered the new service version; only in a switchNote
-	voters  []uint32 // processor IDs of the voters that offered the new service version; only in a switchNote
+	version  int      // version to which the service switches; only in a switchNote
+	revision int      // revision that comes with that version; only in a switchNote
+	epoch    uint64   // epoch in which the replicas offered the new service version; only in a switchNote
+	voters   []uint32 // processor IDs of the voters that offered the new service version; only in a switchNote
 
-	secret [16]byte // secret that proves an outside client's right to its session; only in an openNote, sessionNote or retireNote
-	acked  uint64   // sequence number of the last result that the outside client has acknowledged; 0 unless this is a sessionNote
+	secret   [16]byte // secret that proves an outside client's right to its session; only in an openNote, sessionNote or retireNote
+	identity string   // who opens the session; only in an openNote
+	acked    uint64   // sequence number of the last result that the outside client has acknowledged; 0 unless this is a sessionNote
 }
 
 type noteKind uint8
@@ -40,9 +43,16 @@ func (n *note) append(b []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(append(append(b, noteMark...), byte(n.kind)), uint64(n.time))
 	switch n.kind {
 	case switchNote:
-		b = appendIDs(appendUints(b, uint64(n.version), n.epoch), n.voters)
+		if n.revision == 0 {
+			return appendIDs(appendUints(b, uint64(n.version), n.epoch), n.voters)
+		}
+		b = appendIDs(appendUints(b, revisedVersion, n.epoch), n.voters)
+		b = appendUints(b, uint64(n.version), uint64(n.revision))
 	case openNote, sessionNote, retireNote:
 		b = appendUints(append(b, n.secret[:]...), n.acked)
+	}
+	if n.identity != "" {
+		b = appendText(b, n.identity)
 	}
 	return b
 }
@@ -56,9 +66,14 @@ func readNote(b []byte) (n note) {
 	switch n.kind, n.time = noteKind(r.byte()), int64(r.fixed()); n.kind {
 	case switchNote:
 		n.version, n.epoch, n.voters = r.version(), r.uint(), r.ids()
+		if n.version == revisedVersion && len(r.b) > 0 {
+			n.version, n.revision = r.version(), r.version()
+		}
 	case openNote, sessionNote, retireNote:
 		copy(n.secret[:], r.take(len(n.secret)))
-		n.acked = r.uint()
+		if n.acked = r.uint(); n.kind == openNote && len(r.b) > 0 {
+			n.identity = r.identity()
+		}
 	}
 	if r.bad {
 		return note{}

@@ -61,17 +61,21 @@ func (o *offers) tellHello() {
 	}
 }
 
-// propose submits a Switch if all replicas offer a higher version. Only the first voter does, which must be present like all voters.
+// propose submits a Switch if all replicas offer a higher version, with the highest revision that they all have.
+// Only the first voter does, which must be present like all voters.
 // The fence of a second one would follow the Switch, and an old program's snapshot at that fence would hide the Switch.
 func (o *offers) propose() {
 	if o.env.Versions.Max <= o.ledger.progress.Version || len(o.ledger.log.sets) > 1 || o.ledger.log.voters()[0] != o.env.Self {
 		return
 	}
+	if slices.ContainsFunc(o.ledger.log.voters(), func(id uint32) bool { return !slices.Contains(o.exchange.participants, id) }) {
+		return // a Hello can overtake the offer of a revision
+	}
 	common := o.env.Versions
 	for _, ids := range [][]uint32{o.ledger.log.voters(), o.exchange.participants} {
 		for _, id := range ids {
 			v := o.offer(id)
-			common = Versions{max(common.Min, v.Min), min(common.Max, v.Max)}
+			common = Versions{max(common.Min, v.Min), min(common.Max, v.Max), min(common.Revision, o.exchange.revisions[id])}
 		}
 	}
 	p := proposal{common.Max, o.exchange.number, o.ledger.log.sets[0].index}
@@ -82,7 +86,7 @@ func (o *offers) propose() {
 	if o.ledger.progress.Version == 0 { // a separate entry, so that the snapshot of a replica that ends here does not hide the Switch
 		o.requests.submitOnce(stopNumber, note{kind: fenceNote})
 	}
-	o.requests.submitOnce(0, note{kind: switchNote, version: p.version, epoch: p.epoch, voters: o.ledger.log.voters()})
+	o.requests.submitOnce(0, note{kind: switchNote, version: p.version, revision: common.Revision, epoch: p.epoch, voters: o.ledger.log.voters()})
 }
 
 // offer returns the versions that a replica has offered in this epoch. Without a Hello, that is version 0 alone.

@@ -5,6 +5,7 @@ import (
 	linked "container/list"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"slices"
 )
 
@@ -23,7 +24,21 @@ const (
 	maxSessionBytes = 16 << 20  // bytes of unacknowledged results at which a session applies no more commands
 	maxResultBytes  = 256 << 20 // bytes of unacknowledged results in all sessions above which the least recently used session is evicted
 	resultOverhead  = 24        // bytes that each stored result counts toward the limits, in addition to its length
+
+	// From revision 1 on:
+
+	MaxIdentity = 255       // length of the longest identity of a session
+	maxResult   = 256 << 20 // length of the longest result that a session gets
+	// smallSession is how many bytes of results a session may hold without being evicted for them. maxSessions of that
+	// size fit into maxResultBytes.
+	smallSession = 16 << 10
+	// largeSession is the size above which sessions share a maxResultBytes of their own, so that one long result evicts
+	// no ordinary session. Only a result of more than maxSessionBytes makes a session that large.
+	largeSession = 2 * maxSessionBytes
 )
+
+// ErrTooLong means that a session has ended, because the result of its last command was dropped.
+var ErrTooLong = errors.New("the result is too long")
 
 // These errors mean that the rest of a batch had no effect, and that the client must resend its unanswered commands.
 var (
@@ -33,55 +48,165 @@ var (
 
 // outside holds the sessions of outside clients. They never expire by time, which would end all of them after an outage.
 type outside struct {
-	byID  map[uint64]*linked.Element
-	order *linked.List // all sessions of clients outside the cluster, least recently used first
-	bytes int          // bytes of the unacknowledged results of all sessions together, including resultOverhead for each result
+	byID      map[uint64]*linked.Element
+	order     *linked.List   // all sessions of clients outside the cluster, least recently used first
+	bytes     int            // bytes of the unacknowledged results of all sessions together, including resultOverhead for each result
+	large     int            // the part of bytes that belongs to sessions above largeSession
+	owners    map[string]int // number of sessions by identity
+	evictions uint64         // number of sessions that were evicted since revision 1
 }
 
 type session struct {
 	SessionKey
-	retired bool
-	last    uint64   // sequence number of the session's last applied command
-	results [][]byte // the session's unacknowledged results, oldest first, up to its last applied command; never overwritten
-	bytes   int      // bytes of the session's unacknowledged results together, including resultOverhead for each
-	stale   int      // bytes of the acknowledged results whose memory is not freed yet, including resultOverhead for each
+	identity string
+	retired  bool
+	watched  bool     // whether the machine is owed an EndedStep
+	dropped  uint64   // length of the last command's result if that was above maxResult; results has an empty one for it
+	last     uint64   // sequence number of the session's last applied command
+	results  [][]byte // the session's unacknowledged results, oldest first, up to its last applied command; never overwritten
+	bytes    int      // bytes of the session's unacknowledged results together, including resultOverhead for each
+	stale    int      // bytes of the acknowledged results whose memory is not freed yet, including resultOverhead for each
 }
 
-// open opens a session, and returns its ID as a result.
-func (o *outside) open(key SessionKey) [][]byte {
-	o.add(&session{SessionKey: key})
-	o.evict()
-	return [][]byte{binary.LittleEndian.AppendUint64(nil, key.ID)}
+// openSession opens a session, and returns its ID as a result.
+func (s *Sessions) openSession(n *note) [][]byte {
+	c := &session{SessionKey: SessionKey{s.last.index, n.secret}}
+	if s.progress.Revision > 0 {
+		c.identity = n.identity
+	}
+	s.outside.add(c)
+	s.evict()
+	return [][]byte{binary.LittleEndian.AppendUint64(nil, c.ID)}
 }
 
 func (o *outside) add(c *session) {
 	if o.byID == nil {
-		o.byID, o.order = map[uint64]*linked.Element{}, linked.New()
+		o.byID, o.order, o.owners = map[uint64]*linked.Element{}, linked.New(), map[string]int{}
 	}
 	o.byID[c.ID] = o.order.PushBack(c)
-	o.bytes += c.bytes
+	o.owners[c.identity]++
+	o.count(c, 1)
 }
 
-// evict removes the least recently used sessions beyond the limits, but never the last one.
-func (o *outside) evict() {
-	for o.order.Len() > maxSessions || o.bytes > maxResultBytes && o.order.Len() > 1 {
-		c := o.order.Remove(o.order.Front()).(*session)
-		delete(o.byID, c.ID)
-		o.bytes -= c.bytes
+func (o *outside) remove(c *session) {
+	o.order.Remove(o.byID[c.ID])
+	delete(o.byID, c.ID)
+	if o.owners[c.identity]--; o.owners[c.identity] == 0 {
+		delete(o.owners, c.identity)
 	}
+	o.count(c, -1)
+}
+
+// count adds the bytes of a session to the sums, or subtracts them if sign is -1.
+func (o *outside) count(c *session, sign int) {
+	if o.bytes += sign * c.bytes; c.bytes > largeSession {
+		o.large += sign * c.bytes
+	}
+}
+
+// find returns the session with a key, or nil.
+func (o *outside) find(key SessionKey) *session {
+	if e := o.byID[key.ID]; e != nil && e.Value.(*session).Secret == key.Secret {
+		return e.Value.(*session)
+	}
+	return nil
+}
+
+// oldest returns the least recently used session that satisfies f, or nil.
+func (o *outside) oldest(f func(*session) bool) *session {
+	for e := o.order.Front(); e != nil; e = e.Next() {
+		if c := e.Value.(*session); f(c) {
+			return c
+		}
+	}
+	return nil
+}
+
+// excess returns the next session to evict, or nil if all fit.
+func (o *outside) excess(revision int) *session {
+	switch {
+	case revision == 0:
+		if o.order.Len() > maxSessions || o.bytes > maxResultBytes && o.order.Len() > 1 {
+			return o.order.Front().Value.(*session)
+		}
+	case o.order.Len() > maxSessions:
+		if c := o.oldest((*session).ended); c != nil {
+			return c
+		}
+		most := 0
+		for _, n := range o.owners {
+			most = max(most, n)
+		}
+		return o.oldest(func(c *session) bool { return o.owners[c.identity] == most })
+	case o.bytes-o.large > maxResultBytes:
+		return o.oldest(func(c *session) bool { return c.bytes > smallSession && c.bytes <= largeSession })
+	case o.large > maxResultBytes: // a single one stays
+		return o.oldest(func(c *session) bool { return c.bytes > largeSession && c.bytes < o.large })
+	}
+	return nil
+}
+
+// evict removes the sessions that are beyond the limits.
+func (s *Sessions) evict() {
+	o, revision := &s.outside, s.progress.Revision
+	for c := o.excess(revision); c != nil; c = o.excess(revision) {
+		if o.remove(c); revision > 0 {
+			o.evictions++
+		}
+		s.tellEnd(c)
+	}
+}
+
+// tellEnd gives the machine the step for the end of a session, if it is owed one.
+func (s *Sessions) tellEnd(c *session) {
+	if c.watched {
+		s.current = c
+		s.step(EndedStep, c.ID, nil)
+		s.current, c.watched = nil, false
+	}
+}
+
+// Watch asks for an EndedStep for the session whose command the present step applies. Without such a session, and in
+// revision 0, it does nothing.
+func (s *Sessions) Watch() {
+	if s.current != nil && s.progress.Revision > 0 {
+		s.current.watched = true
+	}
+}
+
+// Identity returns that of the session for which the present step is, or "".
+func (s *Sessions) Identity() string {
+	if s.current == nil {
+		return ""
+	}
+	return s.current.identity
+}
+
+// IdentityOf returns the identity of a session, which never changes, and whether there is a session with this key.
+func (s *Sessions) IdentityOf(key SessionKey) (identity string, ok bool) {
+	if c := s.outside.find(key); c != nil {
+		return c.identity, true
+	}
+	return "", false
 }
 
 // applySession applies the batch of a session, which has count commands.
 func (s *Sessions) applySession(a *Answer, b Batch, count int, n *note, apply func([]byte) []byte) {
 	o, h := &s.outside, b.head()
-	e := o.byID[h.client]
-	if e == nil || e.Value.(*session).Secret != n.secret {
+	c := o.find(SessionKey{h.client, n.secret})
+	if c == nil {
 		a.Err = ErrForgotten
 		return
 	}
-	c := e.Value.(*session)
-	o.order.MoveToBack(e)
-	o.bytes -= c.bytes
+	limited := func(command []byte) []byte {
+		result := apply(command)
+		if len(result) > maxResult && s.progress.Revision > 0 {
+			c.dropped, result = uint64(len(result)), nil
+		}
+		return result
+	}
+	o.order.MoveToBack(o.byID[c.ID])
+	o.count(c, -1)
 	switch {
 	case n.kind == retireNote: // the record stays, so that the request can be repeated
 		c.retired, a.Last = true, c.last
@@ -90,26 +215,42 @@ func (s *Sessions) applySession(a *Answer, b Batch, count int, n *note, apply fu
 		a.Err = ErrForgotten
 	default:
 		if c.acknowledge(n.acked); count > 0 {
-			a.Results, a.Err = c.once(h.number, count, func(skip, room int) [][]byte { return s.run(b, count, skip, room, apply) })
+			s.current = c
+			a.Results, a.Err = c.once(h.number, count, func(skip, room int) [][]byte { return s.run(b, count, skip, room, limited) })
+			s.current = nil
 		}
 	}
-	o.bytes += c.bytes
-	o.evict()
+	if o.count(c, 1); c.ended() {
+		s.tellEnd(c)
+	}
+	s.evict()
+}
+
+// ended reports whether the session applies no more commands.
+func (c *session) ended() bool { return c.retired || c.dropped != 0 }
+
+func (c *session) tooLong() error {
+	return fmt.Errorf("%w: command %d was applied, but its result has %d bytes, and the limit is %d", ErrTooLong, c.last, c.dropped, maxResult)
 }
 
 // once takes count commands, numbered from first on. It runs those that were not applied before, and returns the results of all.
 func (c *session) once(first uint64, count int, run func(skip, room int) [][]byte) ([][]byte, error) {
 	switch {
+	case c.dropped != 0 && first >= c.last:
+		return nil, c.tooLong()
 	case first > c.last+1:
 		return nil, ErrGap
 	case first <= c.acked(): // a late batch of a connection that the client has left
 		return nil, ErrOldNumber
 	}
-	if applied := int(c.last + 1 - first); applied < count {
+	if applied := int(c.last + 1 - first); applied < count && c.dropped == 0 {
 		results := run(applied, maxSessionBytes-c.bytes)
 		c.results, c.last, c.bytes = append(c.results, results...), c.last+uint64(len(results)), c.bytes+sizeOf(results)
 	}
 	results := c.results[first-c.acked()-1:]
+	if c.dropped != 0 && len(results) <= count {
+		return slices.Clip(results[:len(results)-1]), c.tooLong()
+	}
 	if len(results) < count {
 		return slices.Clip(results), ErrFull
 	}
@@ -148,15 +289,21 @@ func sizeOf(results [][]byte) (n int) {
 	return n
 }
 
-func (c *session) append(b []byte) []byte {
+func (c *session) append(b []byte, revision int) []byte {
 	b = appendBool(append(appendUints(b, c.ID, c.last), c.Secret[:]...), c.retired)
+	if revision > 0 {
+		b = appendUints(appendBool(appendText(b, c.identity), c.watched), c.dropped)
+	}
 	return appendResults(b, c.results)
 }
 
-func (r *reader) session() *session {
+func (r *reader) session(revision int) *session {
 	c := &session{SessionKey: SessionKey{ID: r.uint()}, last: r.uint()}
 	copy(c.Secret[:], r.take(len(c.Secret)))
-	c.retired, c.results = r.bool(), r.results()
+	if c.retired = r.bool(); revision > 0 {
+		c.identity, c.watched, c.dropped = r.identity(), r.bool(), r.uint()
+	}
+	c.results = r.results()
 	c.bytes = sizeOf(c.results)
 	r.bad = r.bad || uint64(len(c.results)) > c.last || c.last > maxCounter
 	return c

@@ -13,6 +13,7 @@ import (
 //
 //	version 0   block: Sessions | machine
 //	later       VersionMark | block: Sessions, Progress | machine | tail | length of the tail 8
+//	revised     VersionMark | block: Sessions, Progress of revisedVersion | block: Progress, revision, evictions | machine | ...
 //	tail        block: numbers of sessions and chunks | a block for each session | a block for each chunk of the ring
 //
 // The tail can be long. It comes last, so that it can be written while later entries are applied.
@@ -44,15 +45,32 @@ func (s *Sessions) Save(w io.Writer) error {
 		b = appendResults(appendUints(b, c.id, c.number), c.results)
 	}
 	p := &s.progress
-	if p.Version > 0 {
-		b = appendUints(b, uint64(p.Version), p.Steps, uint64(p.Time), uint64(p.Alarm))
+	if p.Revision > 0 {
+		b = revisedProgress.append(b)
+	} else if p.Version > 0 {
+		b = p.append(b)
 	}
 	binary.LittleEndian.PutUint64(b, uint64(len(b)-8))
+	if p.Revision > 0 {
+		revised := appendUints(p.append(nil), uint64(p.Revision), s.outside.evictions)
+		b = append(appendFixed(b, uint64(len(revised))), revised...)
+	}
 	if p.Version > 0 {
 		b = append([]byte(VersionMark), b...)
 	}
 	_, err := w.Write(b)
 	return err
+}
+
+// revisedProgress stands in the place of the true Progress above revision 0. No true one has a version without a step.
+var revisedProgress = Progress{Version: revisedVersion}
+
+func (p *Progress) append(b []byte) []byte {
+	return appendUints(b, uint64(p.Version), p.Steps, uint64(p.Time), uint64(p.Alarm))
+}
+
+func (r *reader) progress() Progress {
+	return Progress{Version: r.version(), Steps: r.uint(), Time: int64(r.uint()), Alarm: int64(r.uint())}
 }
 
 func appendResults(b []byte, results [][]byte) []byte {
@@ -105,7 +123,17 @@ func (s *Sessions) Load(in io.Reader) error {
 		s.link(c)
 	}
 	if marked {
-		s.progress = Progress{Version: r.version(), Steps: r.uint(), Time: int64(r.uint()), Alarm: int64(r.uint())}
+		s.progress = r.progress()
+	}
+	if s.progress == revisedProgress && !r.bad && len(r.b) == 0 {
+		b, err = readBlock(in)
+		r = reader{b: b, bad: err != nil}
+		s.progress = r.progress()
+		s.progress.Revision, s.outside.evictions = r.version(), r.uint()
+		r.bad = r.bad || s.progress.Revision == 0 || s.progress.Version == 0
+		if s.progress.Revision > Revision {
+			r.b = nil // a later revision may have further fields, and Restore refuses it
+		}
 	}
 	if r.bad || len(r.b) > 0 || s.last.index > maxCounter {
 		return errSnapshot
@@ -143,7 +171,7 @@ func (s *Sessions) Tail() func(io.Writer) error {
 			sessions = append(sessions, *e.Value.(*session))
 		}
 	}
-	chunks := append(slices.Clone(s.ring.full), s.ring.tail)
+	chunks, revision := append(slices.Clone(s.ring.full), s.ring.tail), s.progress.Revision
 	return func(w io.Writer) (err error) {
 		b, total := make([]byte, 8), uint64(0)
 		write := func(block []byte) {
@@ -154,7 +182,7 @@ func (s *Sessions) Tail() func(io.Writer) error {
 		}
 		write(appendUints(b, uint64(len(sessions)), uint64(len(chunks))))
 		for i := range sessions {
-			write(sessions[i].append(b))
+			write(sessions[i].append(b, revision))
 		}
 		for i := range chunks {
 			write(chunks[i].append(b))
@@ -172,7 +200,7 @@ func (s *Sessions) Restore(snapshot *io.SectionReader) (machine io.Reader, err e
 	if err := s.Load(snapshot); err != nil {
 		return nil, err
 	}
-	if err := s.Rules.check(s.progress.Version, "the snapshot of entry", s.last.index); err != nil && s.last.index > 1 {
+	if err := s.Rules.check(s.progress.Version, s.progress.Revision, "the snapshot of entry", s.last.index); err != nil && s.last.index > 1 {
 		return nil, err
 	}
 	if s.progress.Version == 0 {
@@ -201,7 +229,7 @@ func (s *Sessions) loadTail(in io.Reader) bool {
 	next()
 	sessions, chunks := r.uint(), r.uint()
 	for ; sessions > 0 && next(); sessions-- {
-		c := r.session()
+		c := r.session(s.progress.Revision)
 		r.bad = r.bad || s.outside.byID[c.ID] != nil || c.ID > s.last.index
 		s.outside.add(c)
 	}

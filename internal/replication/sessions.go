@@ -35,7 +35,8 @@ type Sessions struct {
 	progress Progress
 	ring     Ring
 	outside  outside
-	scratch  [48]byte // scratch memory for the input of checksums; a local array would escape to the heap
+	current  *session // the session whose command or end the present step is for; nil for other steps
+	scratch  [80]byte // scratch memory for the input of checksums; a local array would escape to the heap
 }
 
 // program holds the kept results for one run of a replica's program.
@@ -79,7 +80,7 @@ type Answer struct {
 	Client  uint64 // ID of the new client or session, if the batch came from SubmitNewClient or SubmitOpen
 	Last    uint64 // sequence number of the session's last applied command, if the batch came from SubmitRetire
 	Results [][]byte
-	Err     error // reason why commands have no result and were not applied this time: ErrForgotten, ErrOldNumber, ErrGap or ErrFull
+	Err     error // reason why commands have no result and were not applied this time: ErrForgotten, ErrOldNumber, ErrGap, ErrFull or ErrTooLong
 	Stop    bool  // whether the batch tells the replica to save a snapshot of the present state and then end
 	Failed  error // ErrVersion if the program lacks the entry's version: the entry is not applied, and the replica must end without a snapshot
 }
@@ -107,7 +108,7 @@ func (s *Sessions) applyBatch(kind EntryKind, b Batch, apply func([]byte) []byte
 	h := b.head()
 	count, n := b.scan()
 	if count > 0 {
-		a.Failed = s.Rules.check(s.progress.Version, "the command in entry", s.last.index)
+		a.Failed = s.Rules.check(s.progress.Version, 0, "the command in entry", s.last.index)
 	}
 	if a.Failed == nil {
 		a.Failed = s.advance(s.last.epoch, &n)
@@ -123,7 +124,7 @@ func (s *Sessions) applyBatch(kind EntryKind, b Batch, apply func([]byte) []byte
 	run := func() [][]byte {
 		switch {
 		case kind == NewClient && stepping && n.kind == openNote:
-			return s.outside.open(SessionKey{s.last.index, n.secret})
+			return s.openSession(&n)
 		case kind == NewClient:
 			return s.newClient()
 		}
@@ -145,7 +146,7 @@ func (s *Sessions) applyBatch(kind EntryKind, b Batch, apply func([]byte) []byte
 	return a
 }
 
-// run applies the count commands of a batch, except the first skip, until the results fill room. The results are copied into one block
+// run applies the count commands of a batch, except the first skip, until the results fill room or the session ends. The results are copied into one block
 // of memory, because apply may return the same memory each time.
 func (s *Sessions) run(b Batch, count, skip, room int, apply func([]byte) []byte) (results [][]byte) {
 	results = make([][]byte, 0, count-skip)
@@ -154,7 +155,7 @@ func (s *Sessions) run(b Batch, count, skip, room int, apply func([]byte) []byte
 		if skip--; skip >= 0 {
 			continue
 		}
-		if len(all)+resultOverhead*len(results) >= room {
+		if len(all)+resultOverhead*len(results) >= room || s.current != nil && s.current.dropped != 0 {
 			break
 		}
 		r := apply(command)
@@ -162,14 +163,14 @@ func (s *Sessions) run(b Batch, count, skip, room int, apply func([]byte) []byte
 		all = append(all, r...)
 		results = append(results, r)
 	}
-	block := append([]byte{}, all...)
+	block := all
+	if s.buffer = nil; len(all) <= mostBuffer {
+		s.buffer, block = all, append([]byte{}, all...)
+	}
 	for i, r := range results {
 		if r != nil {
 			results[i], block = block[:len(r):len(r)], block[len(r):]
 		}
-	}
-	if s.buffer = all; len(all) > mostBuffer {
-		s.buffer = nil
 	}
 	return results
 }

@@ -9,17 +9,24 @@ import (
 
 // Versions is the range of versions of a service's rules that a program has. Every service begins at version 0, which has no
 // steps, time, output or sessions of outside clients.
-type Versions struct{ Min, Max int }
+type Versions struct {
+	Min, Max int
+	Revision int // highest revision that the program has; below the constant Revision only in tests
+}
 
 // ErrVersion ends a replica whose program lacks the version of a command, a Switch or a snapshot.
 var ErrVersion = errors.New("the program does not have the version of the service")
 
-// check returns an error unless version is in the range. what names the thing that has this version.
-func (v Versions) check(version int, what string, index uint64) error {
+// check returns an error unless the program has a version and a revision. what names the thing that needs them.
+func (v Versions) check(version, revision int, what string, index uint64) error {
 	cure := "start a program with a higher MaxVersion, which continues from this directory"
-	if version < v.Min {
+	switch {
+	case revision > v.Revision:
+		return fmt.Errorf("%w: %s %d needs revision %d of Stampede's rules, and the program has revision %d: "+
+			"build it with a later release of Stampede, which continues from this directory", ErrVersion, what, index, revision, v.Revision)
+	case version < v.Min:
 		cure = "start a program that has this version, and raise MinVersion only when the service has switched and no replica has a snapshot due"
-	} else if version <= v.Max {
+	case version <= v.Max:
 		return nil
 	}
 	return fmt.Errorf("%w: %s %d needs version %d, and the program has versions %d to %d: %s", ErrVersion, what, index, version, v.Min, v.Max, cure)
@@ -29,7 +36,7 @@ func (v Versions) check(version int, what string, index uint64) error {
 type Rules struct {
 	Versions
 	KeepBytes int64 // minimum bytes of the latest output events that a replica keeps for clients that follow the output
-	// Step takes the place of the function that Sessions.Apply is given. It may call Sessions.WakeAt and Sessions.Emit.
+	// Step takes the place of the function that Sessions.Apply is given. It may call WakeAt, Emit, Identity and Watch.
 	Step func(cause Cause, client uint64, command []byte) (result []byte)
 }
 
@@ -40,14 +47,16 @@ const (
 	CommandStep Cause = iota
 	AlarmStep
 	UpgradeStep
+	EndedStep
 )
 
 // Progress is what the steps so far have led to. Times are in ns since 1970.
 type Progress struct {
-	Version int
-	Steps   uint64 // number of steps (calls of the state machine) since the service left version 0, including the present one
-	Time    int64  // the replicas' agreed time in ns since 1970: the highest timestamp in the applied log entries; 0 at version 0
-	Alarm   int64  // agreed time in ns since 1970 at which the state machine wants to be woken; 0 = never
+	Version  int
+	Revision int
+	Steps    uint64 // number of steps (calls of the state machine) since the service left version 0, including the present one
+	Time     int64  // the replicas' agreed time in ns since 1970: the highest timestamp in the applied log entries; 0 at version 0
+	Alarm    int64  // agreed time in ns since 1970 at which the state machine wants to be woken; 0 = never
 	// Switched is the index of the Switch that began Version, or 0 if the state was restored from a snapshot after it.
 	Switched uint64
 }
@@ -69,7 +78,7 @@ func (s *Sessions) advance(epoch uint64, n *note) error {
 	// The offers of a version hold for one epoch, because a restart may change the program, and for the voters that have made them.
 	switches := n.kind == switchNote && n.version > p.Version && n.epoch == epoch && slices.Equal(n.voters, s.voters)
 	if switches {
-		if err := s.Rules.check(n.version, "the switch at entry", s.last.index); err != nil {
+		if err := s.Rules.check(n.version, n.revision, "the switch at entry", s.last.index); err != nil {
 			return err
 		}
 	} else if p.Version == 0 {
@@ -81,7 +90,7 @@ func (s *Sessions) advance(epoch uint64, n *note) error {
 		s.step(AlarmStep, 0, nil)
 	}
 	if switches {
-		p.Version, p.Switched = n.version, s.last.index
+		p.Version, p.Revision, p.Switched = n.version, max(p.Revision, n.revision), s.last.index
 		s.step(UpgradeStep, 0, nil)
 	}
 	return nil
@@ -91,5 +100,8 @@ func (s *Sessions) advance(epoch uint64, n *note) error {
 func (s *Sessions) digestProgress() {
 	p, out := &s.progress, s.ring.Last()
 	b := appendFixed(s.scratch[:0], uint64(p.Version), p.Steps, uint64(p.Time), uint64(p.Alarm), out.Event, uint64(out.Sum))
+	if o := &s.outside; p.Revision > 0 {
+		b = appendFixed(b, uint64(p.Revision), uint64(len(o.byID)), uint64(o.bytes), o.evictions)
+	}
 	s.digest = crc32.Update(s.digest, castagnoli, b)
 }

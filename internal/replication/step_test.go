@@ -16,13 +16,24 @@ type stepper struct {
 	Sessions
 	serial uint64
 	causes []Cause
-	result []byte // replaces the echo
+	result []byte   // replaces the echo
+	watch  bool     // whether each step calls Watch
+	ended  []string // identities of the sessions that have ended
 }
 
 func newStepper(v Versions) *stepper {
 	s := new(stepper)
 	s.Rules = Rules{v, 1000, func(cause Cause, _ uint64, command []byte) []byte {
 		s.causes = append(s.causes, cause)
+		if cause == EndedStep {
+			s.ended = append(s.ended, s.Identity())
+		}
+		if string(command) == "long" {
+			return tooLong()
+		}
+		if s.watch {
+			s.Watch()
+		}
 		if s.Emit(7, command); s.result != nil {
 			return s.result
 		}
@@ -33,7 +44,7 @@ func newStepper(v Versions) *stepper {
 }
 
 func switched() *stepper {
-	s := newStepper(Versions{0, 1})
+	s := newStepper(Versions{0, 1, Revision})
 	s.give(Commands, 0, 0, firstSwitch)
 	return s
 }
@@ -51,7 +62,11 @@ func (s *stepper) give(kind EntryKind, client, number uint64, n note, commands .
 	return s.Apply(s.entry(kind, client, number, n, commands...), func(c []byte) []byte { return c })
 }
 
-func (s *stepper) open() uint64 { return s.give(NewClient, 0, 0, note{kind: openNote}).Client }
+func (s *stepper) open() uint64 { return s.openAs("") }
+
+func (s *stepper) openAs(identity string) uint64 {
+	return s.give(NewClient, 0, 0, note{kind: openNote, identity: identity}).Client
+}
 
 func (s *stepper) send(id, first, acked uint64, commands ...string) Answer {
 	return s.give(Commands, id, first, note{kind: sessionNote, acked: acked}, commands...)
@@ -70,7 +85,7 @@ func (s *stepper) restore(b []byte) (io.Reader, error) {
 }
 
 func TestSwitchIsVoid(t *testing.T) {
-	s := newStepper(Versions{0, 1})
+	s := newStepper(Versions{0, 1, Revision})
 	plain := newStepper(Versions{})
 	otherEpoch, otherVoters := firstSwitch, firstSwitch
 	otherEpoch.epoch, otherVoters.voters = 2, []uint32{1}
@@ -94,16 +109,16 @@ func TestSwitchIsVoid(t *testing.T) {
 func TestProgramLacksTheVersion(t *testing.T) {
 	_, newer := newStepper(Versions{}).restore(switched().snapshot())
 	old := newStepper(Versions{})
-	if _, err := newStepper(Versions{1, 1}).restore(old.snapshot()); err != nil {
+	if _, err := newStepper(Versions{1, 1, Revision}).restore(old.snapshot()); err != nil {
 		t.Errorf("the snapshot of entry 1 is refused: %v", err)
 	}
 	old.give(Commands, 0, 0, note{}, "a")
-	_, older := newStepper(Versions{1, 1}).restore(old.snapshot())
+	_, older := newStepper(Versions{1, 1, Revision}).restore(old.snapshot())
 	for what, err := range map[string]error{
 		"a newer snapshot": newer, "an older snapshot": older,
 		"a newer switch":   newStepper(Versions{}).give(Commands, 0, 0, firstSwitch).Failed,
-		"an older switch":  newStepper(Versions{2, 2}).give(Commands, 0, 0, firstSwitch).Failed,
-		"an older command": newStepper(Versions{1, 1}).give(Commands, 0, 0, note{}, "a").Failed,
+		"an older switch":  newStepper(Versions{2, 2, Revision}).give(Commands, 0, 0, firstSwitch).Failed,
+		"an older command": newStepper(Versions{1, 1, Revision}).give(Commands, 0, 0, note{}, "a").Failed,
 	} {
 		if !errors.Is(err, ErrVersion) {
 			t.Errorf("%s gives the error %v", what, err)
@@ -113,7 +128,7 @@ func TestProgramLacksTheVersion(t *testing.T) {
 
 // A command cannot pose as a note.
 func TestNoteInACommand(t *testing.T) {
-	s := newStepper(Versions{0, 1})
+	s := newStepper(Versions{0, 1, Revision})
 	e := batchOf(Commands, batchHead{serial: 1}, string(firstSwitch.append(nil)))
 	if s.Apply(e, func([]byte) []byte { return nil }); s.progress.Version != 0 || e.IsSwitch() {
 		t.Error("a command has changed the version")
@@ -248,9 +263,10 @@ func TestRing(t *testing.T) {
 }
 
 // busySnapshot returns a state with all parts, and its snapshot.
-func busySnapshot() (*stepper, []byte) {
-	s := switched()
-	id := s.open()
+func busySnapshot() (*stepper, []byte) { return busy(revised()) }
+
+func busy(s *stepper) (*stepper, []byte) {
+	id := s.openAs("alice")
 	s.open()
 	for i := range uint64(20) {
 		s.send(id, i+1, i/2, "command")
@@ -260,8 +276,13 @@ func busySnapshot() (*stepper, []byte) {
 }
 
 func TestStepsAreSavedAndRestored(t *testing.T) {
-	s, saved := busySnapshot()
-	loaded := newStepper(Versions{1, 1})
+	testSavedAndRestored(t, switched())
+	testSavedAndRestored(t, revised())
+}
+
+func testSavedAndRestored(t *testing.T, s *stepper) {
+	s, saved := busy(s)
+	loaded := newStepper(Versions{1, 1, Revision})
 	in, err := loaded.restore(saved)
 	if err != nil {
 		t.Fatal(err)
@@ -294,7 +315,7 @@ func TestImpossibleSnapshotsAreRefused(t *testing.T) {
 	} {
 		s, _ := busySnapshot()
 		damage(s)
-		if _, err := newStepper(Versions{0, 1}).restore(s.snapshot()); err != errSnapshot {
+		if _, err := newStepper(Versions{0, 1, Revision}).restore(s.snapshot()); err != errSnapshot {
 			t.Errorf("a snapshot with %s is restored with the error %v", name, err)
 		}
 	}
@@ -303,11 +324,13 @@ func TestImpossibleSnapshotsAreRefused(t *testing.T) {
 // FuzzSteps restores any snapshot, and applies any batch to it.
 func FuzzSteps(f *testing.F) {
 	s, saved := busySnapshot()
-	for _, n := range []note{firstSwitch, {kind: sessionNote, acked: 15}, {kind: retireNote}, {kind: openNote}} {
+	for _, n := range []note{firstSwitch, revisedSwitch, {kind: sessionNote, acked: 15}, {kind: retireNote}, {kind: openNote, identity: "bob"}} {
+		_, earlier := busy(switched())
+		f.Add(earlier, s.entry(Commands, 3, 20, n).Body)
 		f.Add(saved, s.entry(Commands, 3, 20, n, "a", "b").Body)
 	}
 	f.Fuzz(func(t *testing.T, snapshot, body []byte) {
-		s := newStepper(Versions{0, 2})
+		s := newStepper(Versions{0, 2, Revision})
 		if _, err := s.restore(snapshot); err != nil {
 			s = switched()
 		}
@@ -319,7 +342,7 @@ func FuzzSteps(f *testing.F) {
 		for _, e := range s.outside.byID {
 			highest = max(highest, e.Value.(*session).last)
 		}
-		if _, err := newStepper(Versions{0, 2}).restore(s.snapshot()); err == errSnapshot && highest <= maxCounter {
+		if _, err := newStepper(Versions{0, 2, Revision}).restore(s.snapshot()); err == errSnapshot && highest <= maxCounter {
 			t.Errorf("the state cannot be restored: %v", err)
 		}
 	})

@@ -12,7 +12,7 @@ import (
 	"stampede/internal/replication/trial"
 )
 
-// TestVersionWorlds plays random worlds as TestWorlds does, in which programs are upgraded and downgraded, and one clock is wrong.
+// TestVersionWorlds plays random worlds as TestWorlds does, in which programs are upgraded and downgraded, also in their revision, and one clock is wrong.
 // Gateways keep commands in flight and move between replicas, followers read the output anywhere, and backups are restored.
 func TestVersionWorlds(t *testing.T) {
 	n := 100
@@ -32,11 +32,11 @@ func TestVersionWorlds(t *testing.T) {
 		c := w.judge.Counts
 		sum = trial.Counts{
 			Pipelined: sum.Pipelined + c.Pipelined, Followed: sum.Followed + c.Followed, Alarms: sum.Alarms + c.Alarms,
-			Switches: sum.Switches + c.Switches, Refusals: sum.Refusals + c.Refusals, Backups: sum.Backups + c.Backups,
+			Switches: sum.Switches + c.Switches, Refusals: sum.Refusals + c.Refusals, Backups: sum.Backups + c.Backups, Ends: sum.Ends + c.Ends,
 		}
 	}
 	t.Logf("%d worlds: %+v", n, sum)
-	if n >= 100 && min(sum.Pipelined, sum.Followed, sum.Alarms, sum.Switches, sum.Backups, 4*sum.Refusals) < n { // the seeds decide this
+	if n >= 100 && min(sum.Pipelined, sum.Followed, sum.Alarms, sum.Switches, sum.Backups, 4*sum.Refusals, 25*sum.Ends) < n { // the seeds decide this
 		t.Errorf("the worlds have become too quiet to find anything: %+v", sum)
 	}
 }
@@ -50,7 +50,7 @@ func newVersionWorld(seed uint64, memory, verbose bool, tops ...int) *world {
 	w.tight, w.judge.Time = 0, func() int64 { return trueTime + w.now }
 	for i, top := range tops {
 		w.hosts[i].MayEnd = func(err error) bool { return errors.Is(err, replication.ErrVersion) }
-		w.install(i, replication.Versions{Max: top})
+		w.install(i, replication.Versions{Max: top, Revision: replication.Revision})
 	}
 	return w
 }
@@ -100,6 +100,9 @@ func runVersions(seed uint64, verbose bool) *world {
 		tops[i] = min(r.upTo(7), 1+r.upTo(1))
 	}
 	w := newVersionWorld(seed, r.one(5), verbose, tops...)
+	if r.one(3) {
+		w.install(r.upTo(w.n-1), replication.Versions{Max: 1})
+	}
 	w.changes = !w.memory && r.one(3)
 	if skew := int64(r.upTo(2)-1) * 3600e9; !w.changes || skew < 0 { // a sole voter decides the time
 		w.hosts[r.upTo(w.n-1)].Skew = skew
@@ -131,7 +134,7 @@ func runVersions(seed uint64, verbose bool) *world {
 	}
 	for i := range w.n {
 		w.hosts[i].Skew = 0
-		w.install(i, replication.Versions{Max: trial.TopVersion})
+		w.install(i, trial.Latest)
 	}
 	w.settleVersions(gateways[:])
 	return w
@@ -161,10 +164,10 @@ func (w *world) use(h *trial.Host, g *trial.Gateway, f *trial.Follower) {
 	case k == 36 && w.changes:
 		w.changeVoters(i)
 	case k == 37 && h.Versions.Max < trial.TopVersion:
-		w.install(i, replication.Versions{Max: h.Versions.Max + 1})
+		w.install(i, replication.Versions{Max: h.Versions.Max + 1, Revision: min(1, w.r.upTo(3))})
 	case k == 38 && !w.memory && w.r.one(2):
 		top := w.r.upTo(trial.TopVersion)
-		w.install(i, replication.Versions{Min: w.r.upTo(top), Max: top})
+		w.install(i, replication.Versions{Min: w.r.upTo(top), Max: top, Revision: w.r.upTo(1)})
 	}
 }
 

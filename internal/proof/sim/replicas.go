@@ -119,8 +119,9 @@ func (w *world) startReplica(n *node) {
 	if r.Judge == &w.other {
 		c.Founders = []uint32{r.ID}
 	}
-	if r.Versions.Max = w.script.versions; r.Versions.Max > 0 && w.rng.IntN(6) == 0 {
-		r.Versions.Max = w.rng.IntN(r.Versions.Max)
+	r.Versions = replication.Versions{Max: w.script.versions, Revision: replication.Revision}
+	if r.Versions.Max > 0 && w.rng.IntN(6) == 0 {
+		r.Versions = replication.Versions{Max: w.rng.IntN(r.Versions.Max)}
 	}
 	r.Start(c)
 	w.serve(n)

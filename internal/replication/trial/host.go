@@ -138,7 +138,7 @@ type read struct {
 func (h *Host) Start(c replication.Config) {
 	h.Judge.numbers++
 	if h.Judge.calls == nil {
-		h.Judge.calls, h.Judge.offers = map[string]*Call{}, map[offer]int{}
+		h.Judge.calls, h.Judge.offers = map[string]*Call{}, map[offer]replication.Versions{}
 	}
 	if h.Memory {
 		h.Disk = Disk{}
@@ -192,7 +192,7 @@ func (h *Host) Take() {
 	}
 	c.Take(o)
 	if c.Versions.Max > 0 && len(o.Messages) > 0 {
-		h.Judge.offers[offer{h.ID, c.Status().Epoch}] = c.Versions.Max
+		h.Judge.offers[offer{h.ID, c.Status().Epoch}] = c.Versions
 	}
 	if h.MayEnd != nil && o.Failed != nil && h.MayEnd(o.Failed) {
 		h.Ended = o.Failed

@@ -30,20 +30,20 @@ type Judge struct {
 	History  []*Call
 	Counts
 
-	steps    []step           // all calls of the state machine from version 1 on, in order, each as the first replica to make it saw it
-	offers   map[offer]int    // highest service version that a replica's program supported, by replica and epoch
-	effects  []string         // texts of the commands, in the order in which they took effect
-	calls    map[string]*Call // record of each submitted command, by the command's text
-	revealed int              // highest count of applied commands that any caller has been told, by a command's result or by a read
+	steps    []step                         // all calls of the state machine from version 1 on, in order, each as the first replica to make it saw it
+	offers   map[offer]replication.Versions // what the programs had
+	effects  []string                       // texts of the commands, in the order in which they took effect
+	calls    map[string]*Call               // record of each submitted command, by the command's text
+	revealed int                            // highest count of applied commands that any caller has been told, by a command's result or by a read
 	numbers  uint64
 	moment   int
 }
 
 // Counts shows what has happened from version 1 on.
 type Counts struct {
-	Pipelined, Followed       int // numbers of results that all outside clients together have received, and of output events that all followers have read
-	Alarms, Switches, Backups int
-	Refusals                  int // number of times that a replica ended because its program lacked the service's version
+	Pipelined, Followed             int // numbers of results that all outside clients together have received, and of output events that all followers have read
+	Alarms, Switches, Backups, Ends int
+	Refusals                        int // number of times that a replica ended because its program lacked the service's version
 }
 
 // Call is a command or a read as its caller saw it. Begin and End count the beginnings and ends of all calls.

@@ -102,7 +102,7 @@ func (g *Gateway) request(h *Host, c *connection) {
 	c.waits = true
 	if !g.retiring {
 		secret := [16]byte{byte(h.number), 1}
-		h.outside[h.Core.SubmitOpen(h.Now(), secret)] = func(a *replication.Answer) {
+		h.outside[h.Core.SubmitOpen(h.Now(), secret, fmt.Sprint("user", h.ID))] = func(a *replication.Answer) {
 			if c.waits = false; g.conn == c {
 				g.key = replication.SessionKey{ID: a.Client, Secret: secret}
 			}
@@ -117,6 +117,9 @@ func (g *Gateway) request(h *Host, c *connection) {
 			if call.barred = true; a.Err != nil || (call.Value != 0) != (uint64(i) < a.Last) {
 				h.Judge.Fail("session %d is retired after command %d, error %v, and command %d has the effect %d", g.key.ID, a.Last, a.Err, i+1, call.Value)
 			}
+		}
+		if j := h.Judge; j.owesEnd(g.key.ID, uint64(len(j.steps))) {
+			j.Fail("session %d is retired, and the machine was not told", g.key.ID)
 		}
 		*g = Gateway{}
 	}

@@ -13,6 +13,9 @@ import (
 // TopVersion is the highest version that a program can have.
 const TopVersion = 2
 
+// Latest is the program that has all versions and revisions.
+var Latest = replication.Versions{Max: TopVersion, Revision: replication.Revision}
+
 // keepBytes is how much output each replica keeps. It is so little that followers miss events.
 const keepBytes = 400
 
@@ -43,11 +46,13 @@ func readState(b *bytes.Buffer) state {
 
 // step is one call of the machine from version 1 on.
 type step struct {
-	cause   replication.Cause
-	version int
-	time    int64
-	client  uint64
-	command string
+	cause    replication.Cause
+	version  int
+	revision int
+	identity string
+	time     int64
+	client   uint64
+	command  string
 }
 
 func (s step) event() []byte { return fmt.Append(nil, s) }
@@ -80,7 +85,7 @@ func (h *Host) command(command []byte) []byte {
 
 func (h *Host) step(cause replication.Cause, client uint64, command []byte) (result []byte) {
 	p, j := h.sessions.Progress(), h.Judge
-	s := step{cause, p.Version, p.Time, client, string(command)}
+	s := step{cause, p.Version, p.Revision, h.sessions.Identity(), p.Time, client, string(command)}
 	if h.steps++; p.Steps != h.steps {
 		j.Fail("%d gets step %d after step %d", h.ID, p.Steps, h.steps-1)
 		return nil
@@ -102,17 +107,18 @@ func (h *Host) step(cause replication.Cause, client uint64, command []byte) (res
 			h.alarm = s.time + 1 + int64(h.applied%5)*1e8
 			h.sessions.WakeAt(h.alarm)
 		}
+		h.sessions.Watch()
 	}
 	return result
 }
 
 // lacks ends a program that lacks a version. The next one has all versions.
 func (h *Host) lacks(err error) {
-	if !errors.Is(err, replication.ErrVersion) || h.sessions.Rules.Versions == (replication.Versions{Max: TopVersion}) {
+	if !errors.Is(err, replication.ErrVersion) || h.sessions.Rules.Versions == Latest {
 		h.Judge.Fail("%d: %v", h.ID, err)
 	}
 	h.Judge.Refusals++
-	h.Ended, h.work, h.Versions = err, nil, replication.Versions{Max: TopVersion}
+	h.Ended, h.work, h.Versions = err, nil, Latest
 }
 
 // step checks that the nth step is the same at all replicas. at describes the entry that has caused it.
@@ -133,17 +139,31 @@ func (j *Judge) step(id uint32, n uint64, s step, at replication.SnapshotInfo) {
 	switch j.steps = append(j.steps, s); s.cause {
 	case replication.AlarmStep:
 		j.Alarms++
+	case replication.EndedStep:
+		if j.Ends++; !j.owesEnd(s.client, n-1) {
+			j.Fail("session %d ends again, or was not watched", s.client)
+		}
 	case replication.UpgradeStep:
 		j.Switches++
 		for _, voter := range at.Voters {
-			if j.offers[offer{voter, at.Epoch}] < s.version {
-				j.Fail("the service switches to version %d in epoch %d, which voter %d did not have then", s.version, at.Epoch, voter)
+			if v := j.offers[offer{voter, at.Epoch}]; v.Max < s.version || v.Revision < s.revision {
+				j.Fail("the service switches to version %d and revision %d in epoch %d, and voter %d had %v", s.version, s.revision, at.Epoch, voter, v)
 			}
 		}
 		if n == 1 && !slices.ContainsFunc(j.Entries[:at.Index-1], func(e replication.Entry) bool { return e.Epoch == at.Epoch && stopsRelease(e) }) {
 			j.Fail("the first switch follows no fence in its epoch")
 		}
 	}
+}
+
+// owesEnd reports whether a session is watched after the first n steps. The machine watches at each command.
+func (j *Judge) owesEnd(session, n uint64) bool {
+	for _, s := range slices.Backward(j.steps[:n]) {
+		if s.client == session {
+			return s.cause == replication.CommandStep && s.revision > 0
+		}
+	}
+	return false
 }
 
 // stopsRelease reports whether a released version, which does not read notes, takes e as a stop mark.
@@ -173,7 +193,7 @@ func (h *Host) Backup() {
 	if err != nil {
 		return // there is no log yet
 	}
-	spare := Host{ID: h.ID, Judge: h.Judge, Versions: replication.Versions{Max: TopVersion}}
+	spare := Host{ID: h.ID, Judge: h.Judge, Versions: Latest}
 	if spare.sessions.Rules = spare.rules(); s.Snapshot.Index != 0 {
 		spare.load(h.Disk.data, s.Snapshot)
 	}

@@ -1,0 +1,16 @@
+package replication
+
+import "math"
+
+// A revision numbers the rules of this package that decide the replicated state, as a version numbers those of the
+// machine. It changes only with a Switch. Earlier revisions stay in the code, because old logs are applied again.
+//
+//	0   the rules of Stampede 0.3.0
+//	1   sessions have identities and can be watched, results have a limit, and eviction spares other clients
+
+// Revision is the latest revision.
+const Revision = 1
+
+// revisedVersion is the version that a Switch or a snapshot above revision 0 shows to replicas of Stampede 0.3.0. They
+// lack it, and end with ErrVersion. The true version follows in a place that they do not read.
+const revisedVersion = math.MaxInt32
