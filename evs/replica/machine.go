@@ -19,6 +19,7 @@ type machine struct {
 	origin   *origin
 	state    sync.RWMutex // guards the Machine's state; Read and Peek hold it for reading
 	sessions replication.Sessions
+	logBytes int64 // Options.LogBytes, or its default
 
 	// These fields are guarded by r.mu.
 	wake        chan struct{}

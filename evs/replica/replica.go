@@ -82,6 +82,9 @@ type Options struct {
 	// KeepBytes is how much of the latest output of Step.Emit is kept for followers, in memory and in snapshots. An event counts 16 bytes
 	// more than its length. Default: 64 MiB.
 	KeepBytes int64
+	// LogBytes is how much the log grows between two snapshots at least. The log is also in memory, where it takes up to
+	// twice as much, and half the size of the state. Default: 64 MiB.
+	LogBytes int64
 }
 
 // Errors that a program can tell apart with errors.Is.
@@ -196,6 +199,9 @@ func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
 	if err := checkName(o.Name); err != nil {
 		return fmt.Errorf("Options.Name: %w", err)
 	}
+	if o.LogBytes < 0 || o.LogBytes > 1<<40 {
+		return fmt.Errorf("Options.LogBytes is %d: it must be from 0 to 1 TiB", o.LogBytes)
+	}
 	if err := r.machine.setRules(m, o); err != nil {
 		return err
 	}
@@ -214,13 +220,14 @@ func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
 		}
 	}
 	r.disk.init(store)
+	r.machine.logBytes = cmp.Or(o.LogBytes, logBytes)
 	if err := r.machine.init(m, r, stored.Snapshot); err != nil {
 		store.Close()
 		return err
 	}
 	r.core = replication.New(r.now(), replication.Config{
 		Self: r.self, Life: r.life, Founders: voters, Memory: r.inMemory, Stored: stored,
-		PartBytes: min(partBytes, r.longest), TrailBytes: trailBytes, Started: uint64(r.began.UnixMilli()),
+		PartBytes: min(partBytes, r.longest), TrailBytes: int(min(int64(trailBytes), r.machine.logBytes/4+1)), Started: uint64(r.began.UnixMilli()),
 		Versions: r.machine.sessions.Rules.Versions, Wall: func() int64 { return time.Now().UnixNano() },
 	})
 	r.core.Stepped(r.machine.sessions.Progress())

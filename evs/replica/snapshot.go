@@ -22,9 +22,9 @@ var (
 // plan decides after how many bytes of log the next snapshot is taken, or, in memory, the log is dropped. A large state is saved less often, because each
 // time all of it is written. The random part keeps the replicas from doing it at the same time.
 func (m *machine) plan() {
-	n := logBytes + m.saved.Load()/4
+	n := m.logBytes + m.saved.Load()/4
 	m.logged.Store(0)
-	m.next = n + rand.Int64N(n/2)
+	m.next = n + rand.Int64N(n/2+1)
 }
 
 // wanted reports whether another replica is receiving the last snapshot. A new snapshot would restart that transfer, so

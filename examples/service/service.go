@@ -89,6 +89,9 @@ func (s *Service) Versions(oldest, newest int) {
 	})
 }
 
+// LogBytes sets replica.Options.LogBytes.
+func (s *Service) LogBytes(n int64) { s.options.LogBytes = n }
+
 func parseID(s string) (evs.ProcessorID, error) {
 	id, err := strconv.ParseUint(s, 10, 32)
 	return evs.ProcessorID(id), err
