@@ -107,7 +107,8 @@ var tested = []string{"./batch", "./evs", "./evs/engine", "./evs/evstest", "./ev
 
 // corrected are released tests that demand what was wrong or never promised, with the reason.
 var corrected = map[string]string{
-	"ExampleBend": "fuzz.Datagram also makes Hellos, so a seed gives other datagrams",
+	"ExampleBend":  "fuzz.Datagram also makes Hellos, so a seed gives other datagrams",
+	"TestBadInput": "it quotes the wording of refusals, and takes purpose 5 of a hello, which is now a query, for unknown",
 }
 
 // testTests runs released tests, and builds the released examples. A test that the next release has unchanged runs only there.
