@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"slices"
 	"time"
 
 	"stampede/internal/replication"
@@ -49,29 +50,38 @@ type Step struct {
 	// Emitted is the number of the last event.
 	Emitted uint64
 
+	// Effects go to one of these. Both are nil in a Step that a test has made without a Recorder.
 	sessions *replication.Sessions
+	recorder *Recorder
 }
 
 // WakeAt asks for an Alarm step as soon as the agreed time reaches t. There is one alarm: each call replaces it, and the zero time
-// cancels it. It survives restarts. For many timers, keep them in the state, and set the alarm to the earliest.
+// cancels it. It survives restarts. For many timers, use Timers instead.
 //
 // An alarm that is due runs before the commands of its entry of the log. If t has already passed, the alarm runs with the next entry,
 // after the remaining commands of this one.
 func (s *Step) WakeAt(t time.Time) {
-	switch epoch := time.Unix(0, 0); {
-	case s.sessions == nil: // a test of the machine has made this Step
+	switch {
+	case s.recorder != nil:
+		s.recorder.Alarm = t
+	case s.sessions == nil:
 	case t.IsZero():
 		s.sessions.WakeAt(0)
 	default:
-		s.sessions.WakeAt(max(1, int64(t.Sub(epoch)))) // Sub saturates, unlike UnixNano
+		s.sessions.WakeAt(alarmTime(t))
 	}
 }
+
+// alarmTime returns t in ns since 1970, and at least 1. Unlike UnixNano, it saturates.
+func alarmTime(t time.Time) int64 { return max(1, int64(t.Sub(time.Unix(0, 0)))) }
 
 // Emit copies an event to the output of the service, which clients can follow. Events count from 1. Emit never waits for a follower:
 // a replica keeps the last Options.KeepBytes.
 func (s *Step) Emit(topic uint64, event []byte) {
 	if s.Emitted++; s.sessions != nil {
 		s.sessions.Emit(topic, event)
+	} else if r := s.recorder; r != nil {
+		r.Events[topic] = append(r.Events[topic], slices.Clone(event))
 	}
 }
 
@@ -83,6 +93,8 @@ func (s *Step) Emit(topic uint64, event []byte) {
 func (s *Step) WatchSession() {
 	if s.sessions != nil {
 		s.sessions.Watch()
+	} else if r := s.recorder; r != nil && s.Cause == Command && s.Client != 0 && !slices.Contains(r.Watched, s.Client) {
+		r.Watched = append(r.Watched, s.Client)
 	}
 }
 
