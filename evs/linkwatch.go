@@ -72,7 +72,7 @@ func (p *Processor) watchLinks(addresses []netip.AddrPort) {
 		if now := p.linkAddresses(); !slices.Equal(now, addresses) {
 			addresses = now
 			p.log("links were opened or closed", "addresses", fmt.Sprint(now))
-			p.callInLoop(context.Background(), func() { p.loop.core.SetAddresses(now) })
+			p.callInLoop(context.Background(), func() { p.loop.core.SetAddresses(p.now(), now) })
 		}
 		for i, k := range p.Stats().Links {
 			// While the same members are affected, it is the same failure, also if its symptom changes.

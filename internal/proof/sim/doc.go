@@ -68,6 +68,8 @@
 //	cut A>B …, restore A>B …
 //	partition IDS | IDS …       processors that are not named are on the first side
 //	unplug IDS, plug IDS        their cables
+//	attach IDS [first]          add a link on the network, as their last or first one
+//	detach IDS                  remove that link, unless no other one reaches some member
 //	mirror N [spoofed] [delay D]
 //	                            repeats all datagrams on network N. spoofed: with the addresses
 //	                            that their senders have there

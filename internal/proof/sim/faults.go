@@ -55,6 +55,8 @@ func init() { // not a literal, because the command when refers to the table
 		"unplug":    cable{unplugged: true},
 		"plug":      cable{},
 		"mirror":    mirror{},
+		"attach":    attach{},
+		"detach":    detach{},
 		"on":        on{},
 		"drop":      rule{effect: "drop"},
 		"hold":      rule{effect: "hold"},

@@ -12,17 +12,18 @@ const (
 	rarestMessages = 40 * time.Millisecond  // longest interval between the messages of a simulated processor that sends steadily
 )
 
-// linkGenerator writes a world in which networks fail, but never all that a pair of processors has; see steady.go.
+// linkGenerator writes a world in which networks fail and links are added and removed, but never all that a pair of processors has; see steady.go.
 type linkGenerator struct {
 	*generator
 	attached map[int]uint8    // bit mask of the networks to which each processor is attached, by processor id
 	faulty   map[[2]int]uint8 // bit mask of the networks that have a fault between two processors, by their ids in ascending order
 	networks int
+	added    map[[2]int]time.Duration // time from which a link that was added counts as attached, by processor id and network
 }
 
 // linkWorld writes the rest of such a world. Its intervals are the product's defaults for its failure timeout.
 func (g *generator) linkWorld() {
-	l := linkGenerator{g, map[int]uint8{}, map[[2]int]uint8{}, max(g.shape.Links, 2)}
+	l := linkGenerator{g, map[int]uint8{}, map[[2]int]uint8{}, max(g.shape.Links, 2), map[[2]int]time.Duration{}}
 	if g.shape.Links == 0 && g.chance(30) {
 		l.networks = 3
 	}
@@ -55,7 +56,11 @@ func (g *generator) linkWorld() {
 	l.traffic(begin)
 	g.at(begin, "begin")
 	for t := begin; t < end; t += g.within((end - begin) / time.Duration(pick(g, 2, 4, 16))) {
-		l.changeNetwork(t)
+		if g.chance(25) {
+			l.changeLinks(t)
+		} else {
+			l.changeNetwork(t)
+		}
 	}
 	if g.chance(50) {
 		l.changeMembers(begin, end)
@@ -113,7 +118,7 @@ func (l *linkGenerator) changeNetwork(t time.Duration) {
 			if !hits(a, b) {
 				continue
 			}
-			if pairs = append(pairs, [2]int{a, b}); l.attached[a]&l.attached[b]&^l.faulty[[2]int{a, b}]&^(1<<k) == 0 {
+			if pairs = append(pairs, [2]int{a, b}); !l.hasSpare(t, a, b, k) {
 				return
 			}
 		}
@@ -122,6 +127,32 @@ func (l *linkGenerator) changeNetwork(t time.Duration) {
 		l.faulty[pair] |= 1 << k
 	}
 	l.at(t, "on %d %s", k+1, fault)
+}
+
+// changeLinks gives a processor a link, or removes one that leaves each pair another network.
+func (l *linkGenerator) changeLinks(t time.Duration) {
+	id, k := l.id(), l.rng.IntN(l.networks)
+	if l.attached[id]&(1<<k) == 0 {
+		l.at(t, "on %d attach %d%s", k+1, id, pick(l.generator, "", " first"))
+		l.attached[id] |= 1 << k
+		l.added[[2]int{id, k}] = t + 2*l.detect
+		return
+	}
+	if !slices.ContainsFunc(l.ids, func(other int) bool { return other != id && !l.hasSpare(t, min(id, other), max(id, other), k) }) {
+		l.at(t, "on %d detach %d", k+1, id)
+		l.attached[id] &^= 1 << k
+	}
+}
+
+// hasSpare reports whether another network than k works between two processors, a < b, at a time.
+func (l *linkGenerator) hasSpare(t time.Duration, a, b, k int) bool {
+	for spare := range l.networks {
+		if spare != k && l.attached[a]&l.attached[b]&^l.faulty[[2]int{a, b}]&(1<<spare) != 0 &&
+			t >= max(l.added[[2]int{a, spare}], l.added[[2]int{b, spare}]) {
+			return true
+		}
+	}
+	return false
 }
 
 // drawFault returns a command, and tells between which processors it has an effect.

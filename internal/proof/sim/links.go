@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -73,6 +74,67 @@ func (c cable) run(w *world) {
 			net.ports[w.node(id).i].unplugged = c.unplugged
 		}
 	}
+}
+
+// attach gives processors a link on the selected networks: on 2 attach all
+type attach struct {
+	IDs   []wire.ProcessorID
+	First bool `option:"first"` // whether the new link gets the number 1, instead of the last one
+}
+
+func (c attach) run(w *world) {
+	for _, net := range w.selected {
+		for _, id := range c.IDs {
+			switch n := w.node(id); {
+			case slices.Contains(n.links, net.i):
+			case c.First:
+				w.relink(n, slices.Concat(networkList{net.i}, n.links))
+			default:
+				w.relink(n, slices.Concat(n.links, networkList{net.i}))
+			}
+		}
+	}
+}
+
+// detach removes the links of processors on the selected networks: on 1 detach all
+type detach struct{ IDs []wire.ProcessorID }
+
+func (c detach) run(w *world) {
+	for _, net := range w.selected {
+		for _, id := range c.IDs {
+			n := w.node(id)
+			w.relink(n, slices.DeleteFunc(slices.Clone(n.links), func(i int) bool { return i == net.i }))
+		}
+	}
+}
+
+// relink changes the links of a node as package evs does. Datagrams that wait at a removed link are lost.
+func (w *world) relink(n *node, links networkList) {
+	inboxes, kept := make([][]parcel, len(links)), []int{}
+	for i, net := range links {
+		if k := slices.Index(n.links, net); k >= 0 && n.up {
+			inboxes[i], kept = n.inboxes[k], append(kept, k)
+		}
+	}
+	now := n.clock.at(w.Now)
+	if len(links) == 0 || n.up && len(kept) < len(n.links) && n.core.Unreached(now, kept) != nil {
+		w.log("%v keeps its links", n)
+		return
+	}
+	n.links, n.inboxes = links, inboxes
+	w.log("%v has links on the networks %03b", n, links.set())
+	if n.up {
+		n.core.SetAddresses(now, n.addresses())
+		w.wake(n, w.Now)
+	}
+}
+
+// addresses returns the address of a node on each of its links.
+func (n *node) addresses() (all []netip.AddrPort) {
+	for _, net := range n.links {
+		all = append(all, addressOn(net, n.id))
+	}
+	return all
 }
 
 // mirror repeats on another network whatever is sent, even if a fault then loses it: on 1 mirror 2 spoofed

@@ -232,15 +232,12 @@ func (w *world) protocolOf(n *node) member.Config {
 	s := &n.set
 	c := member.Config{
 		Self: n.who, Cluster: cluster, Unicast: s.Unicast, Random: w.secrets(n),
-		FixedSequencer: s.Fixed,
-		MaxVersion:     uint8(s.Version), FailureTimeout: int64(s.Detect), JoinInterval: int64(s.Join), BeaconInterval: int64(s.Beacon), ProbeInterval: int64(s.Probe),
+		FixedSequencer: s.Fixed, Addresses: n.addresses(),
+		MaxVersion: uint8(s.Version), FailureTimeout: int64(s.Detect), JoinInterval: int64(s.Join), BeaconInterval: int64(s.Beacon), ProbeInterval: int64(s.Probe),
 		Timers: order.Timers{
 			Grace: int64(s.Grace), Retry: int64(s.Retry), Ack: int64(s.Ack),
 			Heartbeat: int64(s.Heartbeat), RoundTrip: int64(s.RoundTrip),
 		},
-	}
-	for _, net := range n.links {
-		c.Addresses = append(c.Addresses, addressOn(net, n.id))
 	}
 	window := int(s.Window) * s.clearDatagram() // a script counts datagrams
 	core.Limits{

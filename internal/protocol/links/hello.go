@@ -2,6 +2,7 @@ package links
 
 import (
 	"math"
+	"net/netip"
 	"slices"
 
 	"stampede/batch"
@@ -37,6 +38,8 @@ type schedule struct {
 	busyLeft   int    // number of Hellos (link probes) still to be sent at the short interval, before the idle interval applies
 	traffic    uint64 // count of data datagrams sent and received as of the last Step; a change shows that data flows
 	hello      wire.Hello
+	directed   wire.Hello // reused for the directed Hellos
+	turn       int        // index of the member that has got the last directed Hellos
 }
 
 func newSchedule(now int64, members int, heartbeat int64) schedule {
@@ -45,6 +48,14 @@ func newSchedule(now int64, members int, heartbeat int64) schedule {
 		next: now, busyLeft: silentHellos, hello: wire.Hello{Lists: make([]byte, members)},
 		busy: min(shortestInterval*max(n, 8)/8, longestInterval),
 		idle: min(max(shortestInterval*max(n, 4), heartbeat), longestInterval),
+	}
+}
+
+// startHellos begins to send Hellos if this processor or the member p has several links. They go on until
+// the configuration ends.
+func (t *Table) startHellos(now int64, p *Peer) {
+	if t.idle == 0 && p.isMember && (len(t.own) > 1 || len(p.addresses) > 1) {
+		t.schedule = newSchedule(now, len(t.members), t.heartbeat)
 	}
 }
 
@@ -90,9 +101,9 @@ func (t *Table) Step(now int64, traffic uint64, note func(now int64, member int,
 	return t.choose()
 }
 
-// SendHellos calls send for each open link if a Hello is due. out has the other datagrams of the step.
-// padded says that the Hello must fill a datagram.
-func (t *Table) SendHellos(now int64, out *batch.SendBatch, send func(h *wire.Hello, padded bool)) {
+// SendHellos adds Hellos for each open link to out, if they are due. out has the other datagrams of the step.
+// encode returns the datagram of a Hello; padded says that it must be a full one.
+func (t *Table) SendHellos(now int64, out *batch.SendBatch, encode func(h *wire.Hello, padded bool) []byte) {
 	if t.idle == 0 || now < t.next || len(out.Trains) == 0 && now < t.next+t.slack {
 		return
 	}
@@ -107,7 +118,10 @@ func (t *Table) SendHellos(now int64, out *batch.SendBatch, send func(h *wire.He
 		}
 	}
 	for h.Link = range t.open.all() {
-		send(h, h.Number%padEvery == 0)
+		t.Add(out, On(h.Link), netip.AddrPort{}, &batch.Datagram{Bytes: encode(h, h.Number%padEvery == 0)})
+	}
+	if h.Number%directEvery == 1 {
+		t.sendDirected(out, encode)
 	}
 	t.sentAt, t.next, t.slack = now, now+t.idle, t.idle/4
 	if t.busyLeft > 0 {
@@ -120,6 +134,7 @@ type history struct {
 	newest   uint64 // highest sequence number among the member's Hellos (link probes); 0 = none in this configuration
 	newestAt int64
 	seq      uint64        // sequence number of the member's latest data datagram, as stated in its newest Hello (link probe)
+	directed [forms]uint64 // highest number among the member's directed Hellos of each form
 	first    [32]firstCopy // path and time of the first arrival of each recent Hello (link probe), indexed by its number modulo 32
 }
 
@@ -137,7 +152,7 @@ const numbersLife = 1 * second
 func (p *Peer) restartNumbers() {
 	p.hellos = history{}
 	for _, x := range p.paths {
-		x.newest = 0
+		x.newest, x.directed = 0, [forms]directedState{}
 	}
 }
 
@@ -155,10 +170,13 @@ const (
 func (t *Table) Hello(now int64, p *Peer, at Place, h *wire.Hello, seq uint64) Verdict {
 	x := p.find(at)
 	switch {
-	case !p.isMember || len(h.Lists) != len(t.members):
+	case !p.isMember || len(h.Lists) != len(t.members) && !isDirected(h):
 		return Old
 	case x == nil || int(h.Link) >= len(p.addresses) || len(p.addresses) > 1 && p.addresses[h.Link] != WithoutZone(at.Address):
 		return Misplaced
+	case isDirected(h):
+		p.noteDirected(x, h.Number)
+		return Accepted
 	case h.Number <= p.hellos.newest && now-p.hellos.newestAt > numbersLife:
 		p.restartNumbers()
 	case p.hellos.newest-min(h.Number, p.hellos.newest) >= lossWindow:
@@ -169,6 +187,9 @@ func (t *Table) Hello(now int64, p *Peer, at Place, h *wire.Hello, seq uint64) V
 	}
 	x.peerLink, x.heard, t.heard[x.Link] = h.Link, now, now
 	x.noteHello(h.Number)
+	if x.paired && !x.agreed {
+		t.agree(p, x)
+	}
 	first := &p.hellos.first[h.Number%uint64(len(p.hellos.first))]
 	if h.Number > p.hellos.newest {
 		p.hellos.newest, p.hellos.newestAt, p.hellos.seq, *first = h.Number, now, seq, firstCopy{h.Number, now, x}

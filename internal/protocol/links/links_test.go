@@ -94,7 +94,12 @@ func TestNothingIsSentOnAClosedLink(t *testing.T) {
 	r.hear(1, 0b01, 1) // host 2 lists only the closed link
 	r.wantPlaces(t, all, Place{Link: 1})
 	var sent []uint8
-	r.SendHellos(r.now, new(batch.SendBatch), func(h *wire.Hello, _ bool) { sent = append(sent, h.Link) })
+	r.SendHellos(r.now, new(batch.SendBatch), func(h *wire.Hello, _ bool) []byte {
+		if !isDirected(h) {
+			sent = append(sent, h.Link)
+		}
+		return make([]byte, wire.HeaderBytes)
+	})
 	if !slices.Equal(sent, []uint8{1}) {
 		t.Errorf("Hellos are sent on the links %v, want 1", sent)
 	}
@@ -140,7 +145,7 @@ func TestHellosAndDataAllocateNothing(t *testing.T) {
 		out.Reset()
 		out.Add(netip.AddrPort{}, &d)
 		r.MarkRepairs(&out, func(*wire.Header) bool { return true })
-		r.SendHellos(r.now, &out, func(h *wire.Hello, _ bool) { r.Add(&out, On(h.Link), netip.AddrPort{}, &d) })
+		r.SendHellos(r.now, &out, func(*wire.Hello, bool) []byte { return d.Bytes })
 		r.Spread(r.now, &out)
 	})
 	if n != 0 {
@@ -194,4 +199,66 @@ func TestLinkLocalAddressesAreTriedOnEachLink(t *testing.T) {
 			t.Errorf("with both paths confirmed, Challenges go to %v", got)
 		}
 	}
+}
+
+// anyLink is the route of a host whose kernel reaches each address from each link.
+func anyLink(netip.Addr) (int, bool) { return 0, false }
+
+func TestAddressesArePairedWithLinksOfTheirOwn(t *testing.T) {
+	always := func(link int) func(netip.Addr) (int, bool) { return func(netip.Addr) (int, bool) { return link, true } }
+	reversed := []netip.AddrPort{address(1, 2), address(0, 2)}
+	for name, c := range map[string]struct {
+		route func(netip.Addr) (int, bool)
+		list  []netip.AddrPort
+		want  []set
+	}{
+		"by network":              {nil, reversed, []set{0b10, 0b01}},
+		"by number":               {anyLink, reversed, []set{0b01, 0b10}},
+		"one route to both":       {always(0), addresses(2), []set{0b01, 0b10}},
+		"first link closed":       {anyLink, []netip.AddrPort{closedLink, address(1, 2)}, []set{0b01, 0b10}},
+		"a link too many":         {nil, append(addresses(2), address(2, 2)), []set{0b01, 0b10, 0}},
+		"on a link that it lacks": {always(wire.MaxAddresses), addresses(2), []set{0, 0}},
+	} {
+		table, p := New(addresses(1), true, c.route), new(Peer)
+		if table.SetAddresses(p, c.list); !slices.Equal(p.pairs, c.want) {
+			t.Errorf("%s: the links are %02b, want %02b", name, p.pairs, c.want)
+		}
+	}
+}
+
+func TestCrossedPathIsNoRedundancy(t *testing.T) {
+	r := &rig{Table: New(addresses(1), true, anyLink), other: new(Peer), now: second}
+	crossed, paired := Place{1, address(0, 2)}, Place{1, address(1, 2)}
+	r.SetAddresses(r.other, addresses(2))
+	r.Confirm(r.now, r.other, crossed)
+	r.Confirm(r.now, r.other, Place{0, address(0, 2)})
+	r.Begin(r.now, []*Peer{nil, r.other}, []netip.AddrPort{address(0, 1), address(0, 2)}, 20*ms)
+	if s := r.Status(r.now, r.other, second); !s[0].Arrives || s[1].Arrives || s[1].Absent {
+		t.Errorf("with two paths to the first address: %+v", s)
+	}
+	if got := r.Unconfirmed(r.other); !slices.Equal(got, []Place{paired}) {
+		t.Errorf("Challenges go to %v, want %v", got, paired)
+	}
+	if !r.Wants(r.other, Place{0, address(1, 2)}) {
+		t.Error("a crossed path is refused before the peer has used a paired one")
+	}
+	r.hear(1, 0b01, 0)
+	if r.other.IsAt(crossed) || r.Wants(r.other, crossed) {
+		t.Error("a crossed path is kept beside a paired one that both sides use")
+	}
+}
+
+func TestPathsFollowRenumberedLinks(t *testing.T) {
+	r, name := newRig(true), address(0, 2)
+	r.hear(1, 0b10, 0, 1)
+	r.SetOwn([]netip.AddrPort{address(2, 1), address(1, 1), address(0, 1)})
+	r.wantPlaces(t, name, Place{1, address(1, 2)}, Place{2, address(0, 2)}) // until the peer lists the new numbers
+	r.SetAddresses(r.other, []netip.AddrPort{address(1, 2), address(0, 2)})
+	if len(r.other.paths) != 2 {
+		t.Errorf("%d paths are left after the peer has reordered its links", len(r.other.paths))
+	}
+	r.SetAddresses(r.other, []netip.AddrPort{address(1, 2)})
+	r.wantPlaces(t, name, Place{1, address(1, 2)})
+	r.SetOwn([]netip.AddrPort{address(1, 1)})
+	r.wantPlaces(t, name, Place{0, address(1, 2)})
 }

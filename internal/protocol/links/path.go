@@ -43,6 +43,8 @@ type path struct {
 	Place
 	peerLink uint8 // index, among the peer's own network links, of the link from which it sends on this path
 	heard    int64 // time (ns) at which the last datagram arrived on this path
+	paired   bool  // whether the address is the one that the link is paired with; see pairing.go
+	agreed   bool  // whether the path is paired, and a Hello has shown that the peer uses it, too
 
 	newest       uint64                  // sequence number of the newest Hello (link probe) on this path; 0 = none in this configuration
 	missed       int                     // number of the peer's Hellos (link probes) on other paths since the last Hello on this path, at most longAbsent
@@ -51,6 +53,7 @@ type path struct {
 	lost         [lossWindow / 64]uint64 // bit n%lossWindow is set if Hello (link probe) n was lost; outages and full-size Hellos do not count
 	lostPadded   int                     // number of consecutive losses among the Hellos (link probes) that are padded to full datagram size
 	lateness     int64                   // smoothed delay of this path's Hellos (link probes) behind their copies on the fastest path, in ns
+	directed     [forms]directedState
 
 	fault   Fault
 	doubted bool
@@ -62,6 +65,7 @@ type path struct {
 func (x *path) noteHello(number uint64) {
 	if x.newest == 0 || x.fault == Silent { // an outage is not loss
 		x.newest, x.fault = number-1, min(x.fault, Recovering)
+		x.excuseDirected()
 	}
 	for n := number - min(number-x.newest-1, lossWindow-1); n != number; n++ {
 		if n%padEvery == 0 {
@@ -108,7 +112,7 @@ func (p *Peer) sign(now int64, x *path, wait int64) Fault {
 			return Lossy
 		}
 	}
-	return None
+	return x.directedFault()
 }
 
 // setFault notes the fault that a path shows. After a fault, the path is Recovering for a while.
@@ -141,6 +145,7 @@ func (t *Table) judge(now int64, p *Peer) (final bool) {
 		}
 		if excused {
 			silentAfter, x.lost, x.lostPadded = excusedSilentTime, [len(x.lost)]uint64{}, 0
+			x.excuseDirected()
 		}
 		x.doubted = x.doubted || x.isOverdue(now, doubtHellos, doubtAfter)
 		// The doubt lasts until the member's list can tell whether the other direction has failed, too.

@@ -164,10 +164,13 @@ func (t *Table) spread(out *batch.SendBatch, train batch.Train) {
 			p = t.members[i]
 		}
 		if p != nil {
+			if w == dataWay {
+				p.directedDue = silentHellos
+			}
 			t.sendTo(out, train, p)
 			return
 		}
-		links = t.guess(train.To.Addr())
+		links &= t.guess(train.To.Addr())
 	case t.unicast:
 		for p := range t.others() {
 			t.sendTo(out, train, p)

@@ -21,6 +21,14 @@ type set uint8
 
 func (s set) has(link uint8) bool { return s>>link&1 != 0 }
 
+// only returns s if it has one link, and otherwise the empty set.
+func (s set) only() set {
+	if s&(s-1) != 0 {
+		return 0
+	}
+	return s
+}
+
 // all returns the links in ascending order.
 func (s set) all() iter.Seq[uint8] {
 	return func(yield func(uint8) bool) {
@@ -33,15 +41,17 @@ func (s set) all() iter.Seq[uint8] {
 type Peer struct {
 	paths       []*path          // pairs of local link and peer address at which the peer has answered a Challenge, ascending by link
 	addresses   []netip.AddrPort // last known address of each of the peer's network links, indexed by the peer's link number
+	pairs       []set            // the local link that is paired with each of addresses, or none; see pairing.go
 	copiesUntil int64            // time (ns) until which the peer gets unicast copies of multicast datagrams
 	isMember    bool
 	index       int // index in Table.members, if the peer is a member
 
-	hellos   history
-	peerList set  // bit set of the local links that the peer last reported as the best, ignoring empty reports; 0 = no report yet
-	inDoubt  bool // whether the peer's last report named no working link, which means that it suspects a link failure
-	ownList  set  // bit set of the peer's links that this processor reports as the best; 0 = this processor suspects a link failure
-	pending  bool // whether the peer is queued in Table.pending to have the health of its paths judged
+	hellos      history
+	peerList    set  // bit set of the local links that the peer last reported as the best, ignoring empty reports; 0 = no report yet
+	inDoubt     bool // whether the peer's last report named no working link, which means that it suspects a link failure
+	ownList     set  // bit set of the peer's links that this processor reports as the best; 0 = this processor suspects a link failure
+	directedDue int  // rounds of directed Hellos that the peer gets before others, because it was sent other unicast
+	pending     bool // whether the peer is queued in Table.pending to have the health of its paths judged
 }
 
 // Address returns the address by which the protocol knows p. p must have a path.
@@ -98,25 +108,23 @@ func WithoutZone(a netip.AddrPort) netip.AddrPort {
 	return netip.AddrPortFrom(a.Addr().WithZone("").Unmap(), a.Port())
 }
 
-// closedLink stands for a closed link in a Join, which cannot carry an invalid address.
-var closedLink = netip.AddrPortFrom(netip.IPv4Unspecified(), 0)
-
 // Table knows the links of a processor, and its paths to the others. It is not safe for concurrent use.
 type Table struct {
 	own     []netip.AddrPort // this processor's address on each of its network links, as it advertises them; 0.0.0.0:0 = closed
 	open    set
 	unicast bool                         // whether multicast is unavailable on all links, so that each peer is sent its own copy
-	route   func(netip.Addr) (int, bool) // looks up the link that leads to an address at which no peer is confirmed; may be nil
+	route   func(netip.Addr) (int, bool) // looks up the link to which an address belongs; see New
 	several bool                         // whether this processor, or any peer that it has met, has more than one network link
 	peers   map[netip.AddrPort]*Peer     // peer that was last confirmed at each address
 	copies  []*Peer                      // peers that get unicast copies of multicast datagrams
 
 	// The current configuration:
-	members []*Peer                // members of the current configuration, ascending by id; the nil entry stands for this processor
-	self    int                    // index of this processor among the members of the current configuration
-	names   []netip.AddrPort       // the one address that identifies each member to the protocol, whatever link it uses; by member index
-	sources map[netip.AddrPort]int // member index for each confirmed address of the other members
-	last    source                 // cached lookup of the latest arrival's sender, because most arrivals come from the same link and address
+	members   []*Peer                // members of the current configuration, ascending by id; the nil entry stands for this processor
+	heartbeat int64                  // interval between the heartbeats of the current configuration, in ns
+	self      int                    // index of this processor among the members of the current configuration
+	names     []netip.AddrPort       // the one address that identifies each member to the protocol, whatever link it uses; by member index
+	sources   map[netip.AddrPort]int // member index for each confirmed address of the other members
+	last      source                 // cached lookup of the latest arrival's sender, because most arrivals come from the same link and address
 	schedule
 	choice
 
@@ -138,28 +146,12 @@ type source struct {
 	path *path // path on which the member's datagrams arrive; nil if the address is confirmed only on another link, or is this processor's
 }
 
-// New returns the table of a processor. own is as in SetOwn. route returns the link that leads to an address
-// at which no peer is confirmed. It may be nil.
+// New returns the table of a processor. own is as in SetOwn. route returns the link to which an address of
+// another processor belongs, if only one comes into question; a number that no link has means none. It may be nil.
 func New(own []netip.AddrPort, unicast bool, route func(netip.Addr) (int, bool)) *Table {
-	t := &Table{unicast: unicast, route: route, several: len(own) > 1, peers: map[netip.AddrPort]*Peer{}}
+	t := &Table{unicast: unicast, route: route, peers: map[netip.AddrPort]*Peer{}}
 	t.SetOwn(own)
 	return t
-}
-
-// SetOwn sets the address of this processor on each link. An invalid one means that the link is closed.
-func (t *Table) SetOwn(own []netip.AddrPort) {
-	t.own, t.open, t.stale, t.last = slices.Clone(own), 0, true, source{}
-	for i, a := range own {
-		if a.IsValid() {
-			t.open |= 1 << i
-			t.drop(t.peers[a], a)
-		} else {
-			t.own[i] = closedLink
-		}
-	}
-	if len(own) <= 1 {
-		t.open = 1
-	}
 }
 
 // Own returns the addresses for the Joins of this processor. The caller must not change them.
@@ -180,42 +172,33 @@ func (t *Table) Confirm(now int64, p *Peer, at Place) {
 	if former := t.peers[at.Address]; former != p {
 		t.drop(former, at.Address)
 	}
-	x := &path{Place: at, heard: now, peerLink: uint8(max(slices.Index(p.addresses, WithoutZone(at.Address)), 0))}
-	p.paths = append(p.paths, x)
-	slices.SortStableFunc(p.paths, func(a, b *path) int { return int(a.Link) - int(b.Link) })
-	t.peers[at.Address], t.stale, t.last = p, true, source{}
+	p.paths = append(p.paths, &path{Place: at, heard: now, peerLink: p.linkOf(at.Address)})
+	t.peers[at.Address] = p
+	t.pair(p)
 	if p.isMember {
 		t.sources[at.Address] = p.index
 	}
 }
 
-// SetAddresses notes the addresses in a peer's Join. If a link has a new address, the paths to its old one
-// end. A closed link keeps its paths, and with them the record of its faults.
-func (t *Table) SetAddresses(p *Peer, list []netip.AddrPort) {
-	t.several = t.several || len(list) > 1
-	if len(list) != len(p.addresses) {
-		p.addresses = slices.Clone(list)
-	}
-	for i, a := range list {
-		if old := p.addresses[i]; a != old && a != closedLink {
-			p.addresses[i] = a
-			t.drop(p, old)
-		}
+// drop ends the paths to an address of a peer. p may be nil.
+func (t *Table) drop(p *Peer, a netip.AddrPort) {
+	if p != nil {
+		t.dropPaths(p, func(x *path) bool { return x.leadsTo(a) })
 	}
 }
 
-// drop ends the paths to an address of a peer, but never the peer's last path. p may be nil.
-func (t *Table) drop(p *Peer, a netip.AddrPort) {
-	if p == nil || !slices.ContainsFunc(p.paths, func(x *path) bool { return !x.leadsTo(a) }) {
+// dropPaths ends the paths of a peer for which ends returns true, unless none would be left.
+func (t *Table) dropPaths(p *Peer, ends func(*path) bool) {
+	before, rest := p.paths, slices.DeleteFunc(slices.Clone(p.paths), ends)
+	if len(rest) == 0 {
 		return
 	}
-	for _, x := range p.paths {
-		if x.leadsTo(a) && t.release(p, x) {
+	p.paths, t.stale, t.last = rest, true, source{}
+	for _, x := range before {
+		if !p.Has(x.Address) && t.release(p, x) {
 			delete(t.sources, x.Address)
 		}
 	}
-	p.paths = slices.DeleteFunc(p.paths, func(x *path) bool { return x.leadsTo(a) })
-	t.stale, t.last = true, source{}
 }
 
 // Forget notes that a peer has restarted or is forgotten, and returns its addresses. The paths of a
@@ -245,16 +228,14 @@ func (t *Table) Begin(now int64, members []*Peer, names []netip.AddrPort, heartb
 		p.isMember, p.pending = false, false
 	}
 	t.members, t.names, t.sources = members, names, make(map[netip.AddrPort]int, len(members))
-	t.pending, t.stale, t.last, t.schedule = nil, true, source{}, schedule{}
+	t.pending, t.stale, t.last, t.schedule, t.heartbeat = nil, true, source{}, schedule{}, heartbeat
 	for i, p := range members {
 		if p == nil {
 			t.self = i
 			continue
 		}
-		if t.idle == 0 && (len(t.own) > 1 || len(p.addresses) > 1) {
-			t.schedule = newSchedule(now, len(members), heartbeat)
-		}
 		p.isMember, p.index = true, i
+		t.startHellos(now, p)
 		p.restartNumbers()
 		p.ownList = p.bestLinks()
 		for _, x := range p.paths {
@@ -333,57 +314,4 @@ func (t *Table) Name(a netip.AddrPort) netip.AddrPort {
 		return p.Address()
 	}
 	return a
-}
-
-// Unconfirmed returns the places at which a peer claims to be and is not confirmed, on links that
-// have no other path to it. A path against the route does not count: Linux answers for all its
-// addresses on each interface, so such a path can be confirmed while the right link is closed.
-func (t *Table) Unconfirmed(p *Peer) (places []Place) {
-	for i, a := range p.addresses {
-		if len(p.addresses) == 1 || !p.lacksPath(i) {
-			continue
-		}
-		links := t.guess(a.Addr())
-		for _, x := range p.paths {
-			if t.guess(x.Address.Addr()).has(x.Link) {
-				links &^= 1 << x.Link
-			}
-		}
-		if links.has(uint8(i)) && !a.Addr().IsLinkLocalUnicast() { // hosts usually number their links alike
-			links = 1 << i
-		}
-		for k := range links.all() {
-			places = append(places, Place{k, netip.AddrPortFrom(a.Addr().WithZone(t.own[k].Addr().Zone()), a.Port())})
-		}
-	}
-	return places
-}
-
-// lacksPath reports whether link i of p has an address, and no path leads to it.
-func (p *Peer) lacksPath(i int) bool {
-	a := p.addresses[i]
-	return a != closedLink && !slices.ContainsFunc(p.paths, func(x *path) bool { return x.leadsTo(a) && int(x.peerLink) == i })
-}
-
-// guess returns the links that may lead to an address at which no peer is confirmed. Without a
-// route, they are those whose own addresses share the longest prefix with it. A link-local IPv6
-// address without a zone may be on any link.
-func (t *Table) guess(a netip.Addr) (links set) {
-	if len(t.own) <= 1 || a.Is6() && a.IsLinkLocalUnicast() && a.Zone() == "" {
-		return t.open
-	}
-	if t.route != nil {
-		if link, ok := t.route(a); ok {
-			return 1 << link & t.open
-		}
-	}
-	for length := a.Unmap().BitLen(); length >= 0 && links == 0; length-- {
-		network, _ := a.Unmap().Prefix(length) // the length is valid
-		for k := range t.open.all() {
-			if own := t.own[k].Addr(); network.Contains(own.WithZone("").Unmap()) && (a.Zone() == "" || a.Zone() == own.Zone()) {
-				links |= 1 << k
-			}
-		}
-	}
-	return links
 }

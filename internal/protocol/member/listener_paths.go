@@ -18,13 +18,16 @@ import (
 // awaitsPath handles a Join or Beacon that may come from a further link of the peer p, which may be
 // nil. It reports whether the Join must be ignored, because that path is not confirmed yet.
 func (l *listener) awaitsPath(now int64, p *peer, j *wire.Join, at links.Place) bool {
-	if !l.table.Several() || p == nil || !p.confirmed || j.Incarnation != p.incarnation || p.paths.IsAt(at) {
+	several := l.table.Several() || len(j.Addresses) > 1 // the peer may just have got its second link
+	if !several || p == nil || !p.confirmed || j.Incarnation != p.incarnation || p.paths.IsAt(at) {
 		return false
 	}
 	switch {
 	case !p.paths.Has(at.Address) && (len(j.Addresses) <= 1 || !p.paths.Claims(at.Address)):
 		// If the address is new, a copy of this Join on a confirmed path will tell it.
 		return len(j.Addresses) > 1 && slices.ContainsFunc(j.Addresses, p.paths.Has) && l.neighbours.isHeard(p, now)
+	case !l.table.Wants(p.paths, at):
+		return !p.paths.Has(at.Address) && l.neighbours.isHeard(p, now)
 	case l.challenges.isToken(now, j.Echo, at.Address, furtherPath+uint32(at.Link)),
 		!p.paths.Has(at.Address) && l.challenges.confirms(now, nil, j, at.Address): // it was asked as a stranger on several links at once
 		l.neighbours.addPath(now, p, nil, at)

@@ -87,12 +87,16 @@ func (m *Machine) Session() *order.Session { return m.current.session }
 // not change the slice.
 func (m *Machine) MemberAddresses() []netip.AddrPort { return m.current.addresses }
 
-// SetAddresses replaces Config.Addresses by a list of the same length, because a link has opened,
-// closed or changed its address.
-func (m *Machine) SetAddresses(list []netip.AddrPort) {
+// SetAddresses replaces Config.Addresses, because a link was added or removed, or has opened, closed or
+// changed its address. The next Step tells the others.
+func (m *Machine) SetAddresses(now int64, list []netip.AddrPort) {
 	m.table.SetOwn(list)
 	m.cfg.Addresses = m.table.Own()
 	m.cfg.offer(m.cfg.Datagram)
+	for _, p := range m.neighbours.list {
+		m.neighbours.followPaths(p)
+	}
+	m.hurryBeacon(now)
 }
 
 // Table returns the table that must spread the trains of each Step.

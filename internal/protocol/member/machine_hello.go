@@ -24,11 +24,11 @@ func (m *Machine) stepOnLinks(now int64, q Source, out *batch.SendBatch) {
 	sent := s.Received(self)
 	s.Step(now, q, out)
 	m.table.MarkRepairs(out, func(h *wire.Header) bool { return h.Sender == self && h.Seq > sent })
-	m.table.SendHellos(now, out, func(h *wire.Hello, padded bool) { m.sendHello(h, padded, out) })
+	m.table.SendHellos(now, out, m.encodeHello)
 }
 
-// sendHello sends a Hello on its link. A padded one is as long as a full Stream datagram when both are sealed.
-func (m *Machine) sendHello(h *wire.Hello, padded bool, out *batch.SendBatch) {
+// encodeHello returns the datagram of a Hello. A padded one is as long as a full Stream datagram when both are sealed.
+func (m *Machine) encodeHello(h *wire.Hello, padded bool) []byte {
 	s := m.current.session
 	if h.Padding = 0; padded {
 		h.Padding = s.DatagramBytes() - wire.HeaderBytes - helloBytes - len(h.Lists)
@@ -36,8 +36,7 @@ func (m *Machine) sendHello(h *wire.Hello, padded bool, out *batch.SendBatch) {
 			h.Padding -= counterBytes
 		}
 	}
-	d := batch.Datagram{Bytes: m.outbox.encode(wire.KindHello, s.Received(m.cfg.Self.ID), h)}
-	m.table.Add(out, links.On(h.Link), multicast[0], &d)
+	return m.outbox.encode(wire.KindHello, s.Received(m.cfg.Self.ID), h)
 }
 
 const (
@@ -68,6 +67,7 @@ func (m *Machine) handleHello(now int64, h *wire.Header, b []byte, at links.Plac
 	}
 	switch m.table.Hello(now, p.paths, at, hello, h.Seq) {
 	case links.Accepted:
+		m.neighbours.followPaths(p) // a crossed path may have ended
 		m.copies.noteMulticast(now, p, at.Address, cast)
 	case links.Old:
 		m.Counters.Stale++
@@ -80,11 +80,11 @@ func (m *Machine) handleHello(now int64, h *wire.Header, b []byte, at links.Plac
 // noteMisplaced asks for a path that a Hello has revealed. It reports, once an hour, that the Hellos
 // of a confirmed address keep arriving where they do not belong.
 func (m *Machine) noteMisplaced(now int64, p *peer, h *wire.Hello, at links.Place) {
-	if h.Number%4 == 0 && !p.paths.IsAt(at) && p.paths.Claims(at.Address) {
+	if h.Number%4 == 0 && !p.paths.IsAt(at) && p.paths.Claims(at.Address) && m.table.Wants(p.paths, at) {
 		m.challenges.askAt(now, p, at)
 	}
 	s := &m.hellos
-	if !p.paths.Has(at.Address) {
+	if !p.paths.Has(at.Address) || m.cfg.Unicast { // unicast arrives on the link that it is addressed to
 		return
 	}
 	if now-s.misplacedAt > 1000*ms {

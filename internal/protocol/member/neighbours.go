@@ -292,3 +292,10 @@ func (n *neighbours) setAddresses(p *peer, addresses []netip.AddrPort) {
 
 // suggestAddress notes where others say that an unconfirmed peer is.
 func (n *neighbours) suggestAddress(p *peer, a netip.AddrPort) { p.address = a }
+
+// followPaths updates the address by which a peer is known, after the table may have ended or reordered its paths.
+func (n *neighbours) followPaths(p *peer) {
+	if p.confirmed {
+		p.address = p.paths.Address()
+	}
+}

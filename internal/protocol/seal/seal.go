@@ -147,19 +147,28 @@ func (s *Sealer) Seal(in, out *batch.SendBatch) {
 	s.buffer = s.buffer[:0]
 	for i := range in.Trains {
 		t := &in.Trains[i]
-		cutter := in.Cutter(t)
+		cutter, first := in.Cutter(t), len(out.Trains)
 		for range t.Count {
 			s.parts = cutter.Next(s.parts[:0])
 			switch b := s.seal(); {
 			case b == nil:
-			case t.Count == 1 || t.Link != 0:
+			case t.Count == 1 || t.Link != 0 && !isHello(s.parts[0]):
 				out.AddAlone(t.To, &batch.Datagram{Bytes: b})
-				out.Trains[len(out.Trains)-1].Link = t.Link
 			default:
 				out.Add(t.To, &batch.Datagram{Bytes: b})
 			}
 		}
+		for k := first; k < len(out.Trains); k++ {
+			out.Trains[k].Link = t.Link
+		}
 	}
+}
+
+// isHello reports whether a datagram is a Hello. A train of Hellos tests a link, so it must stay a train.
+func isHello(b []byte) bool {
+	var h wire.Header
+	wire.ReadHeader(b, &h)
+	return h.Kind == wire.KindHello
 }
 
 // seal seals the datagram in s.parts, and appends it to s.buffer. It returns nil if the
