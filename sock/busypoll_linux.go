@@ -59,7 +59,7 @@ func (s *nativeSocket) startBusyPoll() error {
 func (s *nativeSocket) pollInWait() (err error) {
 	switch {
 	case s.plan.linked:
-		return errors.New("the kernel can do this for one card only, and there are several links")
+		return errors.New("the kernel can do this for one fixed card only, and there are several links, or their addresses may come later")
 	case s.packet >= 0:
 		return errors.New("the kernel does not support this for raw sockets")
 	case s.status.info.GRO.Mode == ModeOn:

@@ -34,10 +34,14 @@ type Config struct {
 	// The socket's own address and duplicates are ignored. See SetPeers.
 	Peers []netip.AddrPort
 
-	// Links are further networks, at most MaxLinks-1. The fields above describe link 0, and Links[0] is link 1.
+	// Links are further local addresses, at most MaxLinks-1. The fields above describe link 0, and Links[0] is link 1.
 	// Each link needs an address or an interface, and all need the same IP version. A peer belongs to the link
 	// that leads to it. Links need Linux and a Kind other than Portable. The package comment has more.
 	Links []Link
+
+	// AwaitAddress makes Open succeed although the host does not have the address or the interface of any link
+	// yet. CheckLinks opens the links later, also if there is only one. Where Links are not possible, it has no effect.
+	AwaitAddress bool
 
 	// NoLoopback states that no other process of this host is in the group.
 	// Then the kernel does not copy sent datagrams back to the host. By default

@@ -102,13 +102,15 @@
 //
 // # Links
 //
-// With Config.Links, a Socket has these sockets for each of several networks, and one Wait for all. A train
+// With Config.Links, a Socket has these sockets for each of several local addresses, and one Wait for all. A train
 // goes only on the link in its field Link, and each received packet names its link. The caller decides which
 // link to use; the socket keeps a link that fails from disturbing the others:
 //
 //   - Open succeeds if one link opens. Call CheckLinks about once a second: it closes a link whose interface
 //     is down or has lost its address, and opens it again when that is possible. Send drops the trains of a closed link.
-//   - A link never sends through the interface of another one.
+//   - A link with a group sends only through its own interface. Without a group, the kernel's routes and rules
+//     for the link's address decide, so two links may share an interface.
+//   - PrepareLinks adds and removes links while the socket is in use.
 //   - If a link accepts nothing for 10 ms, Send stops waiting for it, and drops what it refuses.
 //   - Receive reads the link that Send has used last, and the links that Wait has found readable. Without
 //     Wait, it reads the others at intervals of 0.1 ms for each of them.

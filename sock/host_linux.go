@@ -5,8 +5,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"os"
-	"strings"
+	"slices"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -66,14 +65,12 @@ func transientAddresses(ifi *net.Interface) map[netip.Addr]bool {
 // send to own, an address of ifi. With strict rp_filter it does so if it would answer through
 // another interface. If others is empty, some addresses in the network of own stand in for them.
 func checkReversePath(ifi *net.Interface, own netip.Addr, others []netip.Addr) error {
-	if !own.Is4() || ifi.Flags&net.FlagLoopback != 0 || !filtersStrictly(ifi.Name) {
+	if !own.Is4() || ifi.Flags&net.FlagLoopback != 0 || netif.Setting(ifi.Name, "rp_filter") != "1" {
 		return nil
 	}
-	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_ROUTE)
-	if err != nil {
-		return nil
+	if slices.Contains(prefixes(ifi), netip.PrefixFrom(own, own.BitLen())) {
+		return nil // an address without a network, as on a dummy interface, is reached through any interface
 	}
-	defer unix.Close(fd)
 	who := "other processors"
 	if len(others) == 0 {
 		for _, p := range prefixes(ifi) {
@@ -87,7 +84,7 @@ func checkReversePath(ifi *net.Interface, own netip.Addr, others []netip.Addr) e
 	}
 	through := 0
 	for _, other := range others {
-		switch index := routeInterface(fd, own, other); index {
+		switch index := netif.Route(own, other).Interface; index {
 		case 0:
 		case ifi.Index:
 			return nil
@@ -101,33 +98,4 @@ func checkReversePath(ifi *net.Interface, own netip.Addr, others []netip.Addr) e
 	}
 	return fmt.Errorf("the kernel drops what %s send to %s, because it would answer through %s, and rp_filter is strict: sysctl -w net/ipv4/conf/%[2]s/rp_filter=2",
 		who, ifi.Name, way.Name) // with slashes: a name may have a dot
-}
-
-// filtersStrictly reports whether an interface has strict rp_filter: it drops datagrams whose answers
-// would leave through another interface.
-func filtersStrictly(device string) bool {
-	most := ""
-	for _, name := range []string{"all", device} { // the kernel uses the larger one
-		text, _ := os.ReadFile("/proc/sys/net/ipv4/conf/" + name + "/rp_filter")
-		most = max(most, strings.TrimSpace(string(text)))
-	}
-	return most == "1"
-}
-
-// routeInterface returns the index of the interface through which the kernel would send
-// from one address to another one, or 0 if there is no route or both belong to this host.
-func routeInterface(fd int, from, to netip.Addr) int {
-	const (
-		headBytes = unix.SizeofRtMsg
-		typeAt    = 7 // byte offset of the route's type (rtm_type) in struct rtmsg
-	)
-	head := make([]byte, headBytes)
-	head[0], head[1], head[2] = unix.AF_INET, 32, 32 // rtm_family, rtm_dst_len, rtm_src_len
-	answers, _ := netif.Request(fd, unix.RTM_GETROUTE, 0, head, netif.Attribute(unix.RTA_DST, to.AsSlice()), netif.Attribute(unix.RTA_SRC, from.AsSlice()))
-	for _, m := range answers {
-		if len(m.Data) >= headBytes && m.Data[typeAt] == unix.RTN_UNICAST {
-			return int(netif.Numbers(m.Data[headBytes:])[unix.RTA_OIF])
-		}
-	}
-	return 0
 }

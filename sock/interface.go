@@ -9,6 +9,9 @@ import (
 	"strings"
 )
 
+// working are the flags of an interface that is up and has a carrier.
+const working = net.FlagUp | net.FlagRunning
+
 // interfaceByName returns the interface with the name or the address s.
 func interfaceByName(s string) (*net.Interface, error) {
 	if a, err := netip.ParseAddr(s); err == nil {
@@ -21,13 +24,14 @@ func interfaceByName(s string) (*net.Interface, error) {
 	return ifi, nil
 }
 
-// interfaceByAddress returns the interface with the address a.
+// interfaceByAddress returns the interface with the address a. Of several, it prefers one that works.
 func interfaceByAddress(a netip.Addr) (*net.Interface, error) {
 	all, err := net.Interfaces()
 	if err != nil {
 		return nil, err
 	}
 	a = a.Unmap()
+	slices.SortStableFunc(all, func(x, y net.Interface) int { return int(y.Flags&working) - int(x.Flags&working) })
 	for i := range all {
 		if a.Zone() != "" && a.Zone() != all[i].Name {
 			continue

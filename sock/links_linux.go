@@ -9,9 +9,10 @@ import (
 	"unsafe"
 
 	"stampede/batch"
+	"stampede/internal/kernel/netif"
 )
 
-// linkedSocket implements a Socket with several links. Each link is a nativeSocket without a poller and
+// linkedSocket implements a Socket whose links open and close. Each link is a nativeSocket without a poller and
 // a waiter; the poller and waiter of the linkedSocket serve all links. In their sets of descriptors, source k of link i
 // has the index maxSources*i + k.
 //
@@ -24,7 +25,7 @@ type linkedSocket struct {
 	poller *poller
 	waiter *waiter
 
-	inUse   []*nativeSocket // sockets that the event loop uses now, indexed by link (network); nil for a closed link
+	inUse   []*nativeSocket // sockets that the event loop uses now, indexed by link; nil for a closed link
 	peers   []netip.AddrPort
 	retired Stats // summed counters of the links' closed sockets, and of datagrams dropped for closed links
 
@@ -35,7 +36,7 @@ type linkedSocket struct {
 	turn     int           // index of the link that a receive from all links reads first; it rotates for fairness
 
 	checking sync.Mutex // serializes calls of check, which opens and closes links outside the event loop
-	links    []link     // latest state of each link (network), by index; check changes it while holding both checking and guard.mu
+	links    []link     // latest state of each link, by index; check changes it while holding both checking and guard.mu
 	changed  bool       // whether check has opened or closed a link and the event loop has yet to switch to the new sockets
 	freeing  sync.WaitGroup
 }
@@ -76,7 +77,7 @@ func (l *linkedSocket) receive(dst []batch.Received) (n int, err error) {
 	}
 	l.poller.countReceive()
 	ready := l.ready
-	if l.ready = 0; ready == 0 {
+	if l.ready = 0; ready == 0 && len(l.inUse) > 1 {
 		now := time.Since(l.opened)
 		if now-l.scanned < scanInterval*time.Duration(len(l.inUse)-1) {
 			return l.receiveOn(l.dataLink, 0, dst)
@@ -147,14 +148,13 @@ func (l *linkedSocket) tryOrWait(d time.Duration, try func() bool) error {
 
 func (l *linkedSocket) wake() { l.waiter.bell.press() }
 
-// setPeers gives each peer to the link that leads to it.
+// setPeers gives each peer to the link that most likely leads to it.
 func (l *linkedSocket) setPeers(peers []netip.AddrPort) {
 	l.peers = slices.Clone(peers)
 	shares := make([][]netip.AddrPort, len(l.inUse))
 	for _, to := range peers {
-		if i, ok := linkTo(l.links, to.Addr().Unmap()); ok {
-			shares[i] = append(shares[i], to)
-		}
+		i, _ := linkTo(l.links, to.Addr().Unmap())
+		shares[i] = append(shares[i], to)
 	}
 	l.status.info.Peers = 0
 	for i, s := range l.inUse {
@@ -173,36 +173,33 @@ func (l *linkedSocket) linkTo(to netip.Addr) (int, bool) {
 	return linkTo(links, to)
 }
 
-// linkTo returns the link in whose network an address lies, or else the one on the route to it.
-func linkTo(links []link, to netip.Addr) (int, bool) {
-	i := nearest(links, to, true)
-	if i < 0 {
-		i = nearest(links, to, false) // a default route would lead the hosts of a closed link to another link
-	}
-	if i < 0 {
-		if from, err := localAddressTo(netip.AddrPortFrom(to, 9)); err == nil {
-			i = nearest(links, from, true)
+// linkTo implements Socket.LinkTo. Of several links, it returns the one whose address is most like to.
+func linkTo(links []link, to netip.Addr) (best int, ok bool) {
+	zone := to.Zone()
+	to = to.WithZone("")
+	var found []int
+	longest := 0
+	for i, k := range links {
+		if bits := k.network.Bits(); bits >= longest && k.network.Contains(to) && (zone == "" || zone == k.local.Addr().Zone()) {
+			if bits > longest {
+				found, longest = nil, bits
+			}
+			found = append(found, i)
 		}
 	}
-	return max(i, 0), i >= 0
-}
-
-// nearest returns the link that has a network with the address a, or -1. It considers only the open or only the closed links.
-// Of several such links it returns the one whose address has the longest prefix in common with a.
-func nearest(links []link, a netip.Addr, open bool) int {
-	best, longest, zone := -1, -1, a.Zone()
-	a = a.WithZone("")
-	for i := range links {
-		k := &links[i]
-		if (k.socket != nil) != open || zone != "" && zone != k.local.Addr().Zone() ||
-			!slices.ContainsFunc(k.networks, func(n netip.Prefix) bool { return n.Contains(a) }) {
-			continue
-		}
-		for netip.PrefixFrom(k.local.Addr(), longest+1).Contains(a) {
-			best, longest = i, longest+1
+	for i, k := range links {
+		// The route of a closed link is not known, and a default route would give its peers to another link.
+		if longest == 0 && (len(links) == 1 || k.socket == nil || netif.Route(k.local.Addr(), to).Interface == k.index) {
+			found = append(found, i)
 		}
 	}
-	return best
+	likeness := -1
+	for _, i := range found {
+		for netip.PrefixFrom(links[i].local.Addr(), likeness+1).Contains(to) {
+			best, likeness = i, likeness+1
+		}
+	}
+	return best, len(found) == 1 && (likeness >= 0 || len(links) == 1) || to.IsLoopback() && likeness >= 0
 }
 
 func (l *linkedSocket) updateStats() {
@@ -264,9 +261,7 @@ func (l *linkedSocket) close() {
 	l.waiter.bell.close(func() {
 		l.waiter.spinner.Close()
 		l.follow() // takes over the sockets that check has just opened
-		for i := range l.inUse {
-			l.replace(i, nil)
-		}
+		l.switchTo(make([]*nativeSocket, len(l.inUse)))
 		l.poller.close()
 		l.freeing.Wait()
 	})

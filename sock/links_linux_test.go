@@ -138,7 +138,7 @@ func TestWrongLinks(t *testing.T) {
 		{func(c *Config) { c.Bind = at("0.0.0.0:0") }, "Bind", "an address or an interface"},
 		{func(c *Config) { c.Links[0].Bind = everyone }, "Links[0].Bind", "an address or an interface"},
 		{func(c *Config) { c.Links[0].Bind = home6 }, "Links[0].Bind", "only IPv4 or only IPv6"},
-		{func(c *Config) { c.Links[0].Bind = at("127.0.0.1:9") }, "Links[0].Bind", "an address of its own"},
+		{func(c *Config) { c.Bind, c.Links[0].Bind = at("127.0.0.1:9"), at("127.0.0.1:9") }, "Links[0].Bind", "an address of its own"},
 		{func(c *Config) { c.Links[0].Group = groupFor() }, "Links[0].Group", "for all links, or for none"},
 		{func(c *Config) { c.Group, c.Links[0].Group = groupFor(), at("10.0.0.1:9") }, "Links[0].Group", "not a multicast address"},
 		{func(c *Config) { c.TTL = -1 }, "TTL", "not within"},
@@ -165,7 +165,7 @@ func wantTrouble(t testing.TB, s *Socket, link int, open bool, text string) {
 func TestTwoLinksWithOneGroupAndInterface(t *testing.T) {
 	c := twoHomes()
 	c.Group = groupFor()
-	wantTrouble(t, mustOpen(t, c), 1, false, "an interface of its own")
+	wantTrouble(t, mustOpen(t, c), 1, true, "")
 }
 
 func openLinked(t testing.TB, k *faulty, c Config) *Socket {
@@ -432,7 +432,7 @@ func TestPacketSocketOutlastsAShortIfdown(t *testing.T) {
 	}
 }
 
-// A link goes down, and comes back. The other one works all the time, and carries nothing of the first.
+// A link goes down, and comes back. The other one works all the time, and carries no multicast of the first.
 func TestLinkGoesDown(t *testing.T) {
 	testenv.NotShort(t)
 	t.Parallel()
@@ -452,7 +452,7 @@ func TestLinkGoesDown(t *testing.T) {
 			mustSend(t, a, onLink(0, everyone, "astray"))
 			mustSend(t, a, onLink(0, b.Local(), "astray"))
 			for _, got := range append(pass(t, a, 1, everyone, b, "after"), arrivals(t, b, 0)...) {
-				if got.text == "astray" {
+				if got.text == "astray" && w.multicast {
 					t.Errorf("%v has left through the other link", got)
 				}
 			}
@@ -501,7 +501,8 @@ func TestLinkIsMissingAndChanges(t *testing.T) {
 	l.await(a, true, "")
 
 	l.run("ip address flush dev eth0", "ip address add 10.77.1.101/24 dev eth0")
-	l.await(a, false, "give each link an IP network of its own")
+	l.await(a, false, "has 10.77.1.101 now")
+	l.await(a, true, "") // in the network of the second link
 
 	testenv.Must(t, l.Hosts[0].Replug(t.Context())) // both interfaces get new indexes
 	l.await(a, true, "")
@@ -622,5 +623,102 @@ func TestStuckPort(t *testing.T) {
 			t.Errorf("%v: Send has waited %d times", kind, st.SendWaits)
 		}
 		mustCarry(t, a, b, 1)
+	}
+}
+
+// changeLinks gives a socket other links, and returns the numbers that they had.
+func changeLinks(t *testing.T, s *Socket, c Config) []int {
+	t.Helper()
+	change, err := s.PrepareLinks(c)
+	testenv.Must(t, err)
+	testenv.Must(t, change.Apply())
+	s.CheckLinks()
+	return change.From
+}
+
+func TestLinksAreAddedAndRemoved(t *testing.T) {
+	before := openFiles(t)
+	a, b := mustOpen(t, Config{Bind: home4}), mustOpen(t, twoHomes())
+	first := a.Local()
+	mustSend(t, b, onLink(0, first, "waits"))
+	if from := changeLinks(t, a, Config{Bind: secondHome, Links: []Link{{Bind: home4}}}); !slices.Equal(from, []int{-1, 0}) {
+		t.Errorf("the links had the numbers %v", from)
+	}
+	if got := pass(t, b, 0, first, a, "later"); got[0] != (linkArrival{1, b.Local(), "waits"}) {
+		t.Errorf("the link that stays has brought %v", got)
+	}
+	second := a.Links()[0].Local
+	pass(t, a, 0, b.Links()[1].Local, b, "on the new link")
+
+	changeLinks(t, a, Config{Bind: secondHome})
+	if now := addressesOf(a); !slices.Equal(now, []netip.AddrPort{second}) || a.Local() != second {
+		t.Errorf("the links are %v, want %v", now, second)
+	}
+	pass(t, b, 1, second, a, "on the last link")
+	if _, err := a.PrepareLinks(Config{Bind: home6}); err == nil {
+		t.Error("the IP version can change")
+	}
+	go a.Wake()
+	mustWait(t, a, -1)
+	a.Close()
+	b.Close()
+	if after := openFiles(t); after > before {
+		t.Errorf("%d descriptors before, %d after", before, after)
+	}
+}
+
+func TestSocketAwaitsItsAddress(t *testing.T) {
+	t.Parallel()
+	l := newLinkLab(t)
+	late := netip.MustParseAddrPort("10.77.0.101:5501")
+	a := openAt(t, &l.Hosts[0], Config{Bind: late, AwaitAddress: true})
+	b := openAt(t, &l.Hosts[1], Config{Interface: "eth0"})
+	wantTrouble(t, a, 0, false, "no interface has the address 10.77.0.101")
+	if i := a.Info(); i.DatagramBytes != 1500-headersIPv4 || i.ReceiveBufferBytes == 0 || i.Loopback {
+		t.Errorf("without an address: %+v", i)
+	}
+	for range 2 {
+		l.run("ip address add 10.77.0.101/24 dev eth0")
+		l.await(a, true, "")
+		pass(t, b, 0, late, a, "there")
+		l.run("ip address del 10.77.0.101/24 dev eth0")
+		l.await(a, true, "10.77.0.101")
+	}
+	taken := Config{Bind: b.Local(), AwaitAddress: true}
+	testenv.Must(t, l.Hosts[1].Enter(func() {
+		if _, err := Open(taken); !errors.Is(err, unix.EADDRINUSE) {
+			t.Errorf("with a port that is in use: %v", err)
+		}
+	}))
+}
+
+// Links without multicast are open in each layout. LinkTo names a link only where the host's addresses and routes tell it.
+func TestLayoutsOfLinks(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		commands []string
+		second   string
+		links    map[string]int
+	}{
+		"one subnet": {[]string{"ip address add 10.77.0.11/24 dev eth1"}, "10.77.0.11", map[string]int{"10.77.0.12": -1}},
+		"one card":   {[]string{"ip address add 10.77.5.1/24 dev eth0"}, "10.77.5.1", map[string]int{"10.77.0.2": 0, "10.77.5.2": 1}},
+		"nested":     {[]string{"ip address add 10.77.0.129/25 dev eth1"}, "10.77.0.129", map[string]int{"10.77.0.2": 0, "10.77.0.130": 1}},
+		"rule": {
+			[]string{"ip route add default via 10.77.0.2", "ip route add default via 10.77.1.2 table 7", "ip rule add from 10.77.1.1 table 7"},
+			"10.77.1.1", map[string]int{"10.99.0.1": -1},
+		},
+	} {
+		l := newLinkLab(t)
+		l.run(c.commands...)
+		second := Link{Bind: netip.AddrPortFrom(netip.MustParseAddr(c.second), 0)}
+		s := openAt(t, &l.Hosts[0], Config{Bind: netip.MustParseAddrPort("10.77.0.1:0"), Links: []Link{second}})
+		wantTrouble(t, s, 1, true, "")
+		for to, want := range c.links {
+			testenv.Must(t, l.Hosts[0].Enter(func() {
+				if link, ok := s.LinkTo(netip.MustParseAddr(to)); ok != (want >= 0) || ok && link != want {
+					t.Errorf("%s: %s is on link %d (%v), want %d", name, to, link, ok, want)
+				}
+			}))
+		}
 	}
 }

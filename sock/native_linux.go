@@ -410,6 +410,7 @@ func (s *nativeSocket) pathMTU(to netip.AddrPort) (int, error) {
 		return 0, err
 	}
 	defer unix.Close(fd)
+	bind(fd, netip.AddrPortFrom(s.plan.ifAddr, 0), s.plan.v6, &s.zones) // rules may route by the source; openUnicast reports an error
 	if err := unix.Connect(fd, sockaddr(to, s.plan.v6, &s.zones)); err != nil {
 		return 0, os.NewSyscallError("connect", err)
 	}

@@ -10,8 +10,10 @@ import (
 
 func openNative(p *plan) (*Socket, error) { return openPortable(p) }
 
-func openLinks(Config) (*Socket, error) {
-	return nil, invalid("Links", "several links need Linux: use one")
+func openLinks(c Config) (*Socket, error) { return nil, c.allowsLinks() }
+
+func (s *Socket) prepareLinks(c Config, _ []Config, _ []int) (func() error, error) {
+	return nil, c.allowsLinks()
 }
 
 // Map returns zeroed memory for an arena. On this system it is part of the Go

@@ -67,15 +67,16 @@ func (s *nativeSocket) setCommonOptions(fd int) error {
 	return nil
 }
 
-// confine keeps a UDP socket of a link on the link's interface. Otherwise the kernel would send through
-// another link while the interface is down, and IPv6 would deliver a group's datagrams from all interfaces.
+// confine keeps a UDP socket of a link with multicast on the interface on which it has joined the group.
+// Otherwise IPv6 would deliver the group's datagrams from all interfaces, and unicast could take another way
+// than multicast. A link without multicast is left to the kernel's routes.
 func (p *plan) confine(fd int) error {
 	switch {
-	case !p.linked || p.loopback:
+	case !p.linked || !p.multicast() || p.loopback:
 		return nil
 	case p.v6: // IPV6_UNICAST_IF is only a preference
 		if err := unix.BindToDevice(fd, p.ifi.Name); err != nil {
-			return fmt.Errorf("several links with IPv6 need Linux 5.7 or CAP_NET_RAW: setsockopt SO_BINDTODEVICE: %w", err)
+			return fmt.Errorf("several links with IPv6 multicast need Linux 5.7 or CAP_NET_RAW: setsockopt SO_BINDTODEVICE: %w", err)
 		}
 		return nil
 	}

@@ -21,8 +21,9 @@ type plan struct {
 	ifi      *net.Interface
 	ifAddr   netip.Addr // local IP address that the socket binds to: that of Config.Bind, or else one of the chosen interface
 	loopback bool       // whether the chosen network interface is the loopback interface
-	linked   bool       // whether the socket serves one of several links (networks) of a Socket with Config.Links
-	link     uint8      // index of the link (network) that the socket serves, from 0; 0 if there is only one
+	linked   bool       // whether the socket is a link of a linkedSocket, which waits for it
+	several  bool       // whether the linkedSocket has other links, too
+	link     uint8      // number of the link in the linkedSocket, from 0
 }
 
 // newPlan checks c and replaces its defaults.
@@ -236,6 +237,7 @@ func (p *plan) chooseBind() error {
 	if p.ifAddr.Is6() && p.ifAddr.IsLinkLocalUnicast() && p.ifAddr.Zone() == "" {
 		p.ifAddr = p.ifAddr.WithZone(p.ifi.Name)
 	}
+	p.loopback = p.loopback && (p.multicast() || p.ifAddr.IsLoopback()) // routers lead to other addresses of lo
 	p.Bind = netip.AddrPortFrom(p.ifAddr, p.Bind.Port())
 	return nil
 }

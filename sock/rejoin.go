@@ -1,6 +1,7 @@
 package sock
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -33,9 +34,9 @@ var (
 // one that wraps ErrRejoin or ErrReopen, or another one while the interface is down, or has no link or no
 // address, or if the kernel drops all that others send to it. It takes some 100 µs.
 //
-// With several links, it returns nil if one of them worked at the last call of CheckLinks.
+// If CheckLinks looks after the links, it returns nil if one of them worked at the last call of CheckLinks.
 func (s *Socket) CheckHost() error {
-	if l, ok := s.impl.(severalLinks); ok {
+	if l, ok := s.several(); ok {
 		var problems []string
 		for i, link := range l.states() {
 			if link.Err == nil {
@@ -50,10 +51,19 @@ func (s *Socket) CheckHost() error {
 }
 
 // checkHost is CheckHost for one link. usable reports whether the socket's interface is up, and
-// has the same address and index as before.
+// has the same address as before, and the same index if that matters.
 func (s *Socket) checkHost() (usable bool, err error) {
 	i := s.Info()
 	ifi, err := s.presentInterface(&i)
+	if err == nil && i.isRouted() && !s.route.addressElsewhere && (s.route.linked || ifi.Index == i.InterfaceIndex) {
+		if ifi.Flags&working != working { // in a mesh, several interfaces have the address
+			holder, _ := interfaceByAddress(i.Local.Addr())
+			ifi = cmp.Or(holder, ifi)
+		}
+		if ifi.Flags&working == working && (s.route.linked || ifi.Index != i.InterfaceIndex) {
+			return true, nil
+		}
+	}
 	switch {
 	case err != nil:
 		return false, err
@@ -69,11 +79,16 @@ func (s *Socket) checkHost() (usable bool, err error) {
 	return false, fmt.Errorf("the interface %s is a new one: %w", ifi.Name, ErrRejoin)
 }
 
+// isRouted reports whether a socket depends only on its address, and not on an interface.
+func (i *Info) isRouted() bool {
+	return !i.Multicast && i.Kind != Ring && i.Local.Addr().Zone() == ""
+}
+
 // Rejoin makes the socket a member of the group on the interface that has its address now. After
 // an error the socket may receive nothing from the group; Rejoin can be called again. With several links
 // it is CheckLinks.
 func (s *Socket) Rejoin() error {
-	if l, ok := s.impl.(severalLinks); ok {
+	if l, ok := s.several(); ok {
 		l.check()
 		return nil
 	}
@@ -110,7 +125,8 @@ func (s *Socket) presentInterface(i *Info) (*net.Interface, error) {
 	case lost == nil:
 		return named, nil
 	}
-	if a, err := addressOf(named, own.Is6(), own.IsLinkLocalUnicast(), i.Group); err == nil && a.IsLinkLocalUnicast() == own.IsLinkLocalUnicast() {
+	if a, err := addressOf(named, own.Is6(), own.IsLinkLocalUnicast(), i.Group); err == nil && !s.route.fixed &&
+		a.IsLinkLocalUnicast() == own.IsLinkLocalUnicast() {
 		return nil, fmt.Errorf("%s had the address %v and has %v now: %w", named.Name, own, a, ErrReopen)
 	}
 	return nil, fmt.Errorf("%s has lost the address %v", named.Name, own)

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"syscall"
 	"time"
 )
 
@@ -13,98 +14,137 @@ import (
 
 // link is the state of one link of a linkedSocket.
 type link struct {
-	config   Config
-	socket   *Socket        // socket of the link (network); nil while the link is closed
-	err      error          // why the link (network) is closed, or did not work at the last check; nil = nothing is wrong
-	local    netip.AddrPort // local address of the link's socket; while the link is closed, that of its last socket
-	device   string         // name of the network interface on which the link's socket was last opened
-	networks []netip.Prefix // addresses and prefix lengths that the link's interface had when the link was last opened
+	config Config
+	socket *Socket // nil while the link is closed
+	err    error   // why the link is closed, or did not work at the last check; nil = nothing is wrong
+
+	// These describe the link's socket or, while the link is closed, its last one.
+	local   netip.AddrPort
+	network netip.Prefix // IP network of the local address
+	device  string       // name of the interface that had the local address
+	index   int          // index of that interface
+}
+
+// setSocket gives the link an open socket.
+func (k *link) setSocket(s *Socket, p *plan) {
+	s.route = &route{linked: true, addressElsewhere: !has(p.ifi, p.ifAddr)} // without the peers, which may all be on other links
+	k.socket, k.local, k.network, k.device, k.index = s, s.Local(), netip.Prefix{}, p.ifi.Name, p.ifi.Index
+	for _, network := range prefixes(p.ifi) {
+		if own := p.ifAddr.WithZone(""); network.Addr() == own || !k.network.IsValid() && network.Contains(own) {
+			k.network = network
+		}
+	}
+}
+
+// newLinkedSocket returns a socket without links. It waits as info says.
+func newLinkedSocket(k kernel, c Config, info Info) (l *linkedSocket, err error) {
+	l = &linkedSocket{kernel: k, status: &status{info: info}, opened: time.Now(), peers: slices.Clone(c.Peers)}
+	sources := slices.Repeat([]source{{fd: -1}}, maxSources*MaxLinks)
+	if l.poller, err = newPoller(slices.Repeat([]int{-1}, len(sources))); err != nil {
+		return nil, err
+	}
+	l.waiter = newWaiter(k, sources, l.poller, l.status)
+	if c.Kind == Ring {
+		l.waiter.peek = l.peek
+	}
+	return l, nil
 }
 
 func openLinks(c Config) (*Socket, error) { return openLinksOn(system{}, c) }
 
 func openLinksOn(k kernel, c Config) (*Socket, error) {
 	configs, err := c.linkConfigs()
+	if err = cmp.Or(c.allowsLinks(), err); err != nil {
+		return nil, err
+	}
+	links, failures := make([]link, len(configs)), make([]error, len(configs))
+	for i := range links {
+		links[i].config = configs[i]
+		links[i].open(k)
+		failures[i] = linkError(i, links[i].err)
+	}
+	var info Info
+	first := slices.IndexFunc(links, func(k link) bool { return k.socket != nil })
+	switch {
+	case first >= 0:
+		info = links[first].socket.Info()
+	case c.AwaitAddress && slices.ContainsFunc(links, func(k link) bool { return lacksAddress(k.err) }):
+		info, err = assumedInfo(k, configs[0])
+	default:
+		err = errors.Join(failures...)
+	}
+	var l *linkedSocket
+	if err == nil {
+		l, err = newLinkedSocket(k, c, info)
+	}
 	if err != nil {
-		return nil, err
-	}
-	l := &linkedSocket{kernel: k, status: new(status), opened: time.Now(), peers: slices.Clone(c.Peers), inUse: make([]*nativeSocket, len(configs))}
-	sources := slices.Repeat([]source{{fd: -1}}, maxSources*len(configs))
-	if l.poller, err = newPoller(slices.Repeat([]int{-1}, len(sources))); err != nil {
-		return nil, err
-	}
-	var failures []error
-	for i, c := range configs {
-		l.links = append(l.links, link{config: c})
-		if l.links[i] = l.open(i); l.links[i].socket == nil {
-			failures = append(failures, linkError(i, l.links[i].err))
-		} else if l.status.info.RingSlots == 0 {
-			l.status.info, l.dataLink = l.links[i].socket.Info(), i
+		for i := range links {
+			links[i].free()
 		}
+		return nil, err
 	}
-	if len(failures) == len(configs) {
-		l.poller.close()
-		return nil, errors.Join(failures...)
-	}
-	l.waiter = newWaiter(k, sources, l.poller, l.status)
-	if c.Kind == Ring {
-		l.waiter.peek = l.peek
-	}
-	l.follow()
-	for i := range l.links {
-		l.links[i].config.RingSlots = l.status.info.RingSlots // check must not ask the loop's arena for its size
-	}
+	l.setLinks(links)
+	l.dataLink = max(first, 0)
 	s := newSocket(l, l.status)
 	l.guard = s.guard
 	return s, nil
 }
 
-// open tries to open link i, and returns its new state.
-func (l *linkedSocket) open(i int) link {
-	k := l.links[i]
+// lacksAddress reports whether a link has failed to open only because its address or its interface is not there.
+func lacksAddress(err error) bool {
+	var errno syscall.Errno
+	e, ok := errors.AsType[*ConfigError](err)
+	return ok && (e.Field == "Bind" || e.Field == "Interface") && (!errors.As(err, &errno) || errno == syscall.EADDRNOTAVAIL)
+}
+
+// assumedInfo returns the Info of a socket none of whose links is open yet: what the kernel supports,
+// and datagrams that fit Ethernet.
+func assumedInfo(k kernel, c Config) (Info, error) {
+	const ethernetMTU = 1500
+	group, headers := c.Group, headersIPv4
+	if c.Bind.Addr().Is6() {
+		headers = headersIPv6
+	}
+	c.Bind, c.Group, c.Interface, c.Peers = netip.MustParseAddrPort("127.0.0.1:0"), netip.AddrPort{}, "", nil
+	c.Kind, c.BusyPoll, c.DatagramBytes = Native, 0, cmp.Or(c.DatagramBytes, ethernetMTU-headers)
+	model := link{config: c}
+	if model.open(k); model.socket == nil {
+		return Info{}, model.err
+	}
+	defer model.free()
+	i := model.socket.Info()
+	i.Local, i.Interface, i.InterfaceIndex, i.Loopback, i.Group, i.Multicast = netip.AddrPort{}, "", 0, false, group, group.IsValid()
+	return i, nil
+}
+
+// open tries to open the link.
+func (k *link) open(on kernel) {
 	p, err := newPlan(k.config)
 	if e, ok := errors.AsType[*ConfigError](err); ok && e.Field == "DatagramBytes" {
 		err = invalid(e.Field, "%w: raise it, or set an MTU that all links carry", e.Err)
 	}
-	if err == nil {
-		err = l.conflict(i, p)
+	if err == nil && p.ifAddr.IsLinkLocalUnicast() && k.local.IsValid() && !k.local.Addr().IsLinkLocalUnicast() {
+		err = invalid("Interface", "%s has only a link-local address", p.ifi.Name) // it comes first when an interface starts
 	}
+	var s *Socket
 	if err == nil {
 		if p.Bind.Port() == 0 { // a reopened link keeps its port, which the other hosts know
 			p.Bind = netip.AddrPortFrom(p.ifAddr, k.local.Port())
 		}
-		p.linked, p.link = true, uint8(i)
-		k.socket, err = openNativeOn(l.kernel, p)
+		p.linked = true
+		s, err = openNativeOn(on, p)
 	}
 	if k.err = err; err == nil {
-		k.socket.route = &route{addressElsewhere: !has(p.ifi, p.ifAddr)} // without the peers, which may all be on other links
-		k.local, k.device, k.networks, k.err = k.socket.Local(), p.ifi.Name, prefixes(p.ifi), k.socket.CheckHost()
+		k.setSocket(s, p)
+		k.err = s.CheckHost()
 	}
-	return k
 }
 
-// conflict returns why link i must not be opened as p says.
-func (l *linkedSocket) conflict(i int, p *plan) error {
-	linkLocal := p.ifAddr.IsLinkLocalUnicast()
-	if before := l.links[i].local; linkLocal && before.IsValid() && !before.Addr().IsLinkLocalUnicast() {
-		return invalid("Interface", "%s has only a link-local address", p.ifi.Name) // it comes first when an interface starts
+// free closes the socket of a link that the loop has never used.
+func (k *link) free() {
+	if k.socket != nil {
+		k.native().free()
 	}
-	for n, other := range l.links {
-		if other.socket == nil {
-			continue
-		}
-		if o := other.socket.Info(); p.multicast() && o.Group == p.Group && o.InterfaceIndex == p.ifi.Index {
-			return invalid("Interface", "link %d has the same group on %s: give each link an interface of its own", n+1, p.ifi.Name)
-		}
-		for _, network := range prefixes(p.ifi) {
-			// The kernel would route both links through one interface, and answer ARP for both on each.
-			if network.Addr() == p.ifAddr && network.Contains(other.local.Addr()) && !p.loopback && !linkLocal {
-				return invalid("Bind", "%v and %v of link %d are both in %v: give each link an IP network of its own",
-					p.ifAddr, other.local.Addr(), n+1, network.Masked())
-			}
-		}
-	}
-	return nil
 }
 
 func (l *linkedSocket) check() {
@@ -114,13 +154,24 @@ func (l *linkedSocket) check() {
 	idle := l.changed || l.guard.closed.Load() // the sockets that were given up still have their ports
 	l.guard.mu.Unlock()
 	for i := 0; i < len(l.links) && !idle; i++ {
-		k, usable := l.links[i], false
+		k := l.links[i]
 		if k.socket == nil {
-			k = l.open(i)
-		} else if usable, k.err = k.socket.checkHost(); !usable {
-			k.socket = nil
+			k.open(l.kernel)
+		} else {
+			k.check(len(l.links) == 1)
 		}
 		l.store(i, k)
+	}
+}
+
+// check gives up the socket of an open link if it cannot be used. The only link keeps a socket that will work
+// again by itself, because nothing bridges the time until a new one is open.
+func (k *link) check(only bool) {
+	s := k.socket
+	s.route.fixed = k.config.Bind.Addr() == k.local.Addr()
+	usable, err := s.checkHost()
+	if k.err = err; !usable && !(only && s.route.fixed && s.info().isRouted()) {
+		k.socket = nil
 	}
 }
 
@@ -130,9 +181,7 @@ func (l *linkedSocket) store(i int, k link) {
 	defer l.guard.mu.Unlock()
 	if k.socket != l.links[i].socket {
 		if l.guard.closed.Load() {
-			if k.socket != nil {
-				k.native().free()
-			}
+			k.free()
 			return
 		}
 		l.changed = true
@@ -149,37 +198,51 @@ func (k *link) native() *nativeSocket {
 	return k.socket.impl.(*nativeSocket)
 }
 
+// setLinks replaces l.links, and makes the loop use them.
+func (l *linkedSocket) setLinks(links []link) {
+	for i := range links {
+		links[i].config.RingSlots = l.status.info.RingSlots // check must not ask the loop's arena for its size
+	}
+	l.links, l.dataLink = links, 0
+	l.follow()
+}
+
 // follow makes the loop use the sockets in l.links.
 func (l *linkedSocket) follow() {
-	for i := range l.links {
-		l.replace(i, l.links[i].native())
+	sockets := make([]*nativeSocket, len(l.links))
+	for i := range sockets {
+		if sockets[i] = l.links[i].native(); sockets[i] != nil {
+			sockets[i].plan.link, sockets[i].plan.several = uint8(i), len(sockets) > 1
+		}
 	}
+	l.switchTo(sockets)
 	l.changed, l.ready = false, 0
 	l.setPeers(l.peers)
 	l.publish()
 }
 
-// replace makes s the socket that the loop uses for link i, and closes the one before.
-func (l *linkedSocket) replace(i int, s *nativeSocket) {
-	old := l.inUse[i]
-	if old == s {
-		return
-	}
-	l.inUse[i] = s
-	for k := range maxSources {
-		fd := -1
-		if s != nil && k < len(s.receiver.sources) {
-			fd = s.receiver.sources[k].fd
+// switchTo makes the loop use these sockets, by link, and closes all others.
+func (l *linkedSocket) switchTo(sockets []*nativeSocket) {
+	for i, old := range l.inUse {
+		for k := range maxSources {
+			l.poller.replace(maxSources*i+k, -1)
 		}
-		l.waiter.fds[maxSources*i+k].Fd = int32(fd)
-		if err := l.poller.replace(maxSources*i+k, fd); err != nil {
+		if old != nil && !slices.Contains(sockets, old) {
+			old.endReceiving()
+			l.retired.add(&old.status.stats)
+			l.freeing.Go(old.free)
+		}
+	}
+	l.inUse, l.waiter.fds = sockets, l.waiter.fds[:maxSources*len(sockets)]
+	for i := range l.waiter.fds {
+		s, fd := sockets[i/maxSources], -1
+		if s != nil && i%maxSources < len(s.receiver.sources) {
+			fd = s.receiver.sources[i%maxSources].fd
+		}
+		l.waiter.fds[i].Fd = int32(fd)
+		if err := l.poller.replace(i, fd); err != nil {
 			s.status.degrade("waking for arrivals", err)
 		}
-	}
-	if old != nil {
-		old.endReceiving()
-		l.retired.add(&old.status.stats)
-		l.freeing.Go(old.free)
 	}
 }
 

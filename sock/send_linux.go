@@ -152,7 +152,7 @@ func (s *sender) end() { s.batch, s.n, s.used = nil, 0, 0 }
 // addForAll adds t once for each destination.
 func (s *sender) addForAll(t *batch.Train) error {
 	switch {
-	case t.Count <= 0 || s.plan.linked && t.Link != s.plan.link:
+	case t.Count <= 0 || s.plan.several && t.Link != s.plan.link:
 		return nil
 	case t.To.IsValid() && t.To != s.plan.Group:
 		if t.To.Addr().IsMulticast() && s.group.size > 0 {
@@ -503,7 +503,7 @@ const (
 // isStuck reports whether a packet that the kernel has just refused must be dropped at once, so that
 // the other links need not wait. tries is the number of earlier failures for this packet.
 func (s *sender) isStuck(tries int) bool {
-	if !s.plan.linked {
+	if !s.plan.several {
 		return false
 	}
 	now := time.Now()
@@ -524,7 +524,7 @@ func (s *sender) waitWritable() bool {
 		s.status.stats.SendWaits++
 		s.pollFd[0] = unix.PollFd{Fd: int32(s.fd), Events: unix.POLLOUT}
 		start, limit := time.Now(), s.waitLeft
-		if s.plan.linked {
+		if s.plan.several {
 			limit = min(limit, stallLimit)
 		}
 		n, errno := s.kernel.poll(s.pollFd, limit)

@@ -20,6 +20,17 @@ type Socket struct {
 	route   *route
 	guard   *guard
 	attempt *attempt
+	config  Config // as given to Open
+
+	// current repeats impl and status for the methods that take no lock. Both are replaced when a socket
+	// that was opened with one link changes its links.
+	current atomic.Pointer[parts]
+}
+
+// parts are the implementation of a Socket and its status.
+type parts struct {
+	impl   implementation
+	status *status
 }
 
 // guard lets other goroutines use a socket beside the loop. Close locks both mutexes.
@@ -36,14 +47,26 @@ type guard struct {
 }
 
 func newSocket(impl implementation, st *status) *Socket {
-	st.publish()
-	s := &Socket{impl: impl, status: st, guard: new(guard)}
+	s := &Socket{guard: new(guard)}
 	s.attempt = newAttempt(s)
+	s.use(impl, st)
 	return s
 }
 
+// use sets the implementation of s.
+func (s *Socket) use(impl implementation, st *status) {
+	st.publish()
+	s.impl, s.status = impl, st
+	s.current.Store(&parts{impl, st})
+}
+
+// info returns the latest published Info, which must not be changed.
+func (s *Socket) info() *Info { return s.current.Load().status.published.Load() }
+
 // route has what CheckHost needs to find out whether datagrams still reach this socket.
 type route struct {
+	fixed            bool         // whether the settings of a link name its address, so that no other one can replace it
+	linked           bool         // whether the socket is a link of a linkedSocket
 	addressElsewhere bool         // whether the socket's IP address belongs to another interface than Config.Interface
 	others           []netip.Addr // IP addresses of Config.Peers at Open, for the check whether rp_filter drops their datagrams; nil with several links
 }
@@ -69,7 +92,15 @@ type implementation interface {
 // system, the error is a *ConfigError, or several of them joined by
 // errors.Join. Other errors name the system call that failed.
 func Open(c Config) (*Socket, error) {
-	if len(c.Links) > 0 {
+	s, err := openSocket(c)
+	if err == nil {
+		s.config = c
+	}
+	return s, err
+}
+
+func openSocket(c Config) (*Socket, error) {
+	if len(c.Links) > 0 || c.AwaitAddress && c.allowsLinks() == nil {
 		return openLinks(c)
 	}
 	p, err := newPlan(c)
@@ -94,7 +125,7 @@ func Open(c Config) (*Socket, error) {
 // NewBatch returns an empty batch whose trains are as long as this socket supports.
 // Reset it after each Send to use it again.
 func (s *Socket) NewBatch() *batch.SendBatch {
-	i := s.status.published.Load()
+	i := s.info()
 	return &batch.SendBatch{MaxSegments: i.MaxSegments, MaxBytes: i.MaxTrainBytes}
 }
 
@@ -163,7 +194,7 @@ func (s *Socket) Wait(d time.Duration) (err error) {
 // Wake ends the present Wait, or the next one if there is none. It does not end
 // ReceiveContext or ReceiveBefore. It may be called after Close. It makes a system call
 // only if the loop sleeps; otherwise it costs one or two atomic operations.
-func (s *Socket) Wake() { s.impl.wake() }
+func (s *Socket) Wake() { s.current.Load().impl.wake() }
 
 // SetPeers replaces Config.Peers. It copies the list. It ignores the socket's
 // own address, duplicates, and everything that is not a unicast address and
@@ -194,10 +225,10 @@ func filterPeers(peers []netip.AddrPort, own netip.AddrPort, v6 bool) []netip.Ad
 }
 
 // Local returns the address that datagrams are sent from, and received at.
-func (s *Socket) Local() netip.AddrPort { return s.status.published.Load().Local }
+func (s *Socket) Local() netip.AddrPort { return s.info().Local }
 
 // Info returns the settings that are in effect.
-func (s *Socket) Info() Info { return *s.status.published.Load() }
+func (s *Socket) Info() Info { return *s.info() }
 
 // Stats returns the counters, also after Close. It may make a system call, so do not
 // call it for every packet. perf.WritePrometheus writes them for Prometheus.
@@ -241,7 +272,7 @@ func (s *Socket) Close() error {
 	g := s.guard
 	g.closing.Do(func() {
 		g.closed.Store(true)
-		s.impl.wake()
+		s.Wake()
 		g.waiting.Lock()
 		defer g.waiting.Unlock()
 		g.mu.Lock()

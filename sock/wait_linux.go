@@ -230,7 +230,9 @@ func (p *poller) mute(on bool) {
 		if on {
 			e.Events = 0
 		}
-		unix.EpollCtl(p.fd, unix.EPOLL_CTL_MOD, fd, &e) // fails only if fd is -1
+		if fd >= 0 {
+			unix.EpollCtl(p.fd, unix.EPOLL_CTL_MOD, fd, &e)
+		}
 	}
 }
 

@@ -1,5 +1,14 @@
-// Package netif reads what the kernel tells about network interfaces.
+// Package netif reads what the kernel tells about network interfaces and routes.
 package netif
+
+import "net/netip"
+
+// Hop is the neighbour to which a route leads: the destination itself, or a gateway.
+// The zero Hop means that the route has no such neighbour.
+type Hop struct {
+	Interface int
+	Addr      netip.Addr
+}
 
 // Queue has the counters of the queues in which packets wait for a network card (tc(8)), since
 // they were set up. They include the packets of all programs.

@@ -10,13 +10,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Hop is the neighbour to which a route leads: the destination itself, or a gateway.
-// The zero Hop means that the route has no such neighbour.
-type Hop struct {
-	Interface int
-	Addr      netip.Addr
-}
-
 // Neighbour is an entry of the kernel's ARP or NDP table. The zero Neighbour means
 // that there is no entry.
 type Neighbour struct {
@@ -157,13 +150,28 @@ func (t *Tables) Neighbour(h Hop) Neighbour { return t.neighbours[h] }
 // interface of a link-local destination, or 0. The result is zero if there is no route, if the
 // destination is this host, or if the route encapsulates packets.
 func (t *Tables) NextHop(from, to netip.AddrPort, zone int) Hop {
+	return nextHop(t.requests, from, to, zone)
+}
+
+// Route is Tables.NextHop for a single question, in the network namespace of the calling thread.
+func Route(from, to netip.Addr) Hop {
+	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_ROUTE)
+	if err != nil {
+		return Hop{}
+	}
+	defer unix.Close(fd)
+	return nextHop(fd, netip.AddrPortFrom(from, 0), netip.AddrPortFrom(to, 0), 0)
+}
+
+// nextHop asks on the netlink socket fd.
+func nextHop(fd int, from, to netip.AddrPort, zone int) Hop {
 	head := make([]byte, unix.SizeofRtMsg)
 	head[0], head[1], head[2] = unix.AF_INET, 32, 32 // rtm_family, rtm_dst_len, rtm_src_len
 	if to.Addr().Is6() {
 		head[0], head[1], head[2] = unix.AF_INET6, 128, 128
 	}
 	port := func(a netip.AddrPort) []byte { return binary.BigEndian.AppendUint16(nil, a.Port()) }
-	answers, _ := Request(t.requests, unix.RTM_GETROUTE, 0, head, Attribute(unix.RTA_OIF, Number(zone)),
+	answers, _ := Request(fd, unix.RTM_GETROUTE, 0, head, Attribute(unix.RTA_OIF, Number(zone)),
 		Attribute(unix.RTA_SRC, from.Addr().AsSlice()), Attribute(unix.RTA_DST, to.Addr().AsSlice()),
 		Attribute(unix.RTA_IP_PROTO, []byte{unix.IPPROTO_UDP}), Attribute(unix.RTA_SPORT, port(from)), Attribute(unix.RTA_DPORT, port(to)))
 	if len(answers) == 0 {

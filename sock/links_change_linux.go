@@ -1,0 +1,79 @@
+package sock
+
+import (
+	"errors"
+	"net"
+)
+
+// prepareLinks returns LinkChange.Apply for the links with these configs. from is LinkChange.From.
+func (s *Socket) prepareLinks(c Config, configs []Config, from []int) (func() error, error) {
+	if n, ok := s.current.Load().impl.(*nativeSocket); ok && n.pollsCard {
+		return nil, invalid("BusyPoll", "a socket that polls its network card cannot change its links: start it again")
+	}
+	return func() error {
+		if err := s.makeLinked(c); err != nil {
+			return err
+		}
+		return s.impl.(*linkedSocket).change(configs, from)
+	}, nil
+}
+
+// makeLinked makes a nativeSocket the only link of a linkedSocket. Its descriptors stay open.
+func (s *Socket) makeLinked(c Config) error {
+	s.guard.waiting.Lock()
+	defer s.guard.waiting.Unlock()
+	s.guard.mu.Lock()
+	defer s.guard.mu.Unlock()
+	n, ok := s.impl.(*nativeSocket)
+	if !ok || s.guard.closed.Load() {
+		return nil
+	}
+	l, err := newLinkedSocket(n.kernel, c, n.status.info)
+	if err != nil {
+		return err
+	}
+	n.plan.linked = true
+	for _, fd := range []int{n.unicast, n.group, n.sender.fd} {
+		if fd >= 0 {
+			err = errors.Join(err, n.plan.confine(fd))
+		}
+	}
+	if err != nil {
+		n.plan.linked = false
+		l.poller.close()
+		return err
+	}
+	only := link{config: n.plan.Config}
+	only.setSocket(newSocket(n, n.status), n.plan)
+	l.guard, l.peers, n.status.info.Coalesce = s.guard, n.plan.Peers, false
+	l.setLinks([]link{only})
+	s.use(l, l.status)
+	l.wake() // in place of a Wake that has still found n
+	n.waiter.bell.close(func() {
+		n.waiter.spinner.Close()
+		n.poller.close()
+		n.poller = nil
+	})
+	return nil
+}
+
+// change gives l the links with these configs. from is LinkChange.From.
+func (l *linkedSocket) change(configs []Config, from []int) error {
+	l.checking.Lock()
+	defer l.checking.Unlock()
+	l.guard.mu.Lock()
+	defer l.guard.mu.Unlock()
+	if l.guard.closed.Load() {
+		return net.ErrClosed
+	}
+	l.follow() // so that the sockets that check has just opened are closed if their links go
+	links := make([]link, len(configs))
+	for i := range links {
+		if links[i].err = errors.New("it is being opened"); from[i] >= 0 {
+			links[i] = l.links[from[i]]
+		}
+		links[i].config = configs[i]
+	}
+	l.setLinks(links)
+	return nil
+}
