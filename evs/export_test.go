@@ -38,10 +38,12 @@ func (id ConfigID) Wire() wire.ConfigID { return id.wire() }
 
 func (p *Processor) Core() *core.Core            { return p.loop.core }
 func (p *Processor) MemberConfig() member.Config { return p.memberConfig() }
-func (p *Processor) HasWrongInterface() bool     { return p.hasWrongInterface(context.Background()) }
-func (p *Processor) GroupSets() int              { return p.out.queue.Sets() }
-func (p *Processor) Log(what string)             { p.log(what) }
-func (p *Processor) LostLogs() uint64            { return p.logs.Lost() }
+func (p *Processor) HasWrongInterface() bool {
+	return p.hasWrongInterface(context.Background(), &p.cfg)
+}
+func (p *Processor) GroupSets() int   { return p.out.queue.Sets() }
+func (p *Processor) Log(what string)  { p.log(what) }
+func (p *Processor) LostLogs() uint64 { return p.logs.Lost() }
 
 func (p *Processor) SocketStats() sock.Stats { return p.net.(*sock.Socket).Stats() }
 

@@ -25,44 +25,63 @@ type hostNetwork interface {
 	Rejoin() error
 }
 
-// watchHost follows changes of the host until the processor ends. If the address has changed, it
-// ends the processor: a new one can bind to the new address.
-func (p *Processor) watchHost(n hostNetwork) {
+// watchNetwork follows changes of the host until the processor ends.
+func (p *Processor) watchNetwork() {
 	ticker := time.NewTicker(hostInterval)
 	defer ticker.Stop()
-	before := ""        // problem found by the last check; empty if there was none
-	var since time.Time // time at which the present problem of the host's interface was first seen
+	defer p.links.close()
+	var problem hostProblem
+	p.links.mu.Lock()
+	p.checkLayout(&p.links.layout, p.Stats().Links) // at once, because the others are about to ask ARP
+	p.links.mu.Unlock()
 	for {
 		select {
 		case <-p.done:
 			return
 		case <-ticker.C:
 		}
-		err := n.CheckHost()
-		if errors.Is(err, sock.ErrRejoin) {
-			if p.callInLoop(context.Background(), func() { err = n.Rejoin() }) != nil {
-				return
-			}
-			if err == nil {
-				p.log("the network interface was made again: joined the group on the new one", "interface", p.net.Info().Interface)
-			}
+		p.links.mu.Lock()
+		if p.links.isWatched() {
+			p.checkLinks()
+		} else {
+			p.checkHost(p.net.(hostNetwork), &problem)
 		}
-		switch {
-		case err == nil && before != "":
-			p.log("the network interface works again")
-			before = ""
-			p.noteHost("")
-		case err == nil:
-		case err.Error() != before:
-			before, since = err.Error(), time.Now()
-			problem := "no other host can reach this processor: " + before
-			p.noteHost(problem)
-			p.warn(problem, "local", p.facts.Local)
-		case errors.Is(err, sock.ErrReopen) && time.Since(since) >= addressLimit:
-			err = fmt.Errorf("%w: start this processor again; if its setting bind has the old address, change that", err)
-			p.callInLoop(context.Background(), func() { p.loop.fatal = err })
+		p.links.mu.Unlock()
+	}
+}
+
+// hostProblem is what the last checks of the host have found. The zero value means that all is well.
+type hostProblem struct {
+	text  string
+	since time.Time
+}
+
+// checkHost checks the interface of a processor's only link. If the address has changed, it ends the
+// processor: a new one can bind to the new address.
+func (p *Processor) checkHost(n hostNetwork, before *hostProblem) {
+	err := n.CheckHost()
+	if errors.Is(err, sock.ErrRejoin) {
+		if p.callInLoop(context.Background(), func() { err = n.Rejoin() }) != nil {
 			return
 		}
+		if err == nil {
+			p.log("the network interface was made again: joined the group on the new one", "interface", p.net.Info().Interface)
+		}
+	}
+	switch {
+	case err == nil && before.text != "":
+		p.log("the network interface works again")
+		*before = hostProblem{}
+		p.noteHost("")
+	case err == nil:
+	case err.Error() != before.text:
+		*before = hostProblem{err.Error(), time.Now()}
+		problem := "no other host can reach this processor: " + before.text
+		p.noteHost(problem)
+		p.warn(problem, "local", p.facts.Local)
+	case errors.Is(err, sock.ErrReopen) && time.Since(before.since) >= addressLimit:
+		err = fmt.Errorf("%w: start this processor again; if its setting bind has the old address, change that", err)
+		p.callInLoop(context.Background(), func() { p.loop.fatal = err })
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 // MaxLinks is the greatest number of links of a processor, the first one included.
 const MaxLinks = sock.MaxLinks
 
-// Link is a further network of a processor. Its fields mean what those of Config mean for the first link.
+// Link is a further local address of a processor. Its fields mean what those of Config mean for the first link.
 type Link struct {
 	Bind      netip.AddrPort
 	BindName  string
@@ -27,20 +27,27 @@ func (c Config) onLink(k Link) *Config {
 	return &c
 }
 
-// socketLinks returns Links with the addresses of their names.
-func (c *Config) socketLinks() (all []sock.Link, err error) {
+// socketLinks returns the fields of a sock.Config that describe the links of c, with the addresses of their names.
+func (c Config) socketLinks() (all sock.Config, err error) {
+	if err := c.findBind(); err != nil {
+		return all, err
+	}
+	all = sock.Config{Bind: c.Bind, Group: c.Multicast, Interface: c.Interface}
+	if !c.Multicast.IsValid() {
+		all.Peers = c.Peers
+	}
 	for i, k := range c.Links {
 		one := c.onLink(k)
 		if err := one.findBind(); err != nil {
 			if e, ok := errors.AsType[*ConfigError](err); ok {
 				e.Field = fmt.Sprintf("Config.Links[%d].BindName", i)
 			}
-			return nil, err
+			return all, err
 		}
 		if !one.Bind.IsValid() && c.Bind.Addr().Unmap().Is6() {
 			one.Bind = netip.AddrPortFrom(netip.IPv6Unspecified(), 0)
 		}
-		all = append(all, sock.Link{Bind: one.Bind, Group: one.Multicast, Interface: k.Interface})
+		all.Links = append(all.Links, sock.Link{Bind: one.Bind, Group: one.Multicast, Interface: k.Interface})
 	}
 	return all, nil
 }
@@ -64,13 +71,17 @@ type LinkState struct {
 	Address netip.AddrPort `json:"address,omitzero"`
 	// Trouble says what is wrong with the link, such as "does not reach 3". It is empty if nothing is.
 	Trouble string `json:"trouble,omitempty"`
+	// Warning names another link that fails together with this one, because both leave the host by the same
+	// card or gateway. It is empty if there is none.
+	Warning string `json:"warning,omitempty"`
 	// Data is set if this processor sends its messages on the link.
 	Data bool `json:"data"`
 	// Members are the other members that have this link, ascending by ID. A processor with one link lists none.
 	Members []LinkMember `json:"members,omitempty"`
 
-	affected string // IDs of the processors with which this network link does not work, separated by spaces
-	advice   string // text for Stats.Advice: what is wrong with the link and how to repair it; empty if nothing is
+	affected   []ProcessorID // processors with which the link does not work
+	recovering bool          // whether its only trouble is that it has failed recently
+	advice     string        // text for Stats.Advice: what is wrong with the link and how to repair it; empty if nothing is
 }
 
 // LinkMember is the state of a link between this processor and another member.

@@ -14,6 +14,7 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/proof/hub"
+	"stampede/internal/proof/testenv"
 )
 
 // linkedHub is three processors with two links in simulated time.
@@ -253,4 +254,60 @@ func needLinkChecks(t *testing.T) {
 	if inLab != nil {
 		t.Skip("runs without EVS_TEST_SOCKETS")
 	}
+}
+
+// A link that fails again during its hold-down time, or soon after it, is reported again.
+func TestLastWordOnALinkIsTrue(t *testing.T) {
+	t.Parallel()
+	for _, works := range []time.Duration{5 * time.Second, 15 * time.Second} {
+		onLinkedHub(t, func(t *testing.T, h *linkedHub) {
+			h.start()
+			h.unplug(hubAddress(3, 1))
+			time.Sleep(500 * time.Millisecond)
+			h.unplug()
+			time.Sleep(works)
+			h.unplug(hubAddress(3, 1))
+			lastWord := func(want string) {
+				time.Sleep(5 * time.Second)
+				if lines := h.logs[0].with(" a link "); !strings.Contains(lines[len(lines)-1], want) {
+					t.Errorf("after %v the log ends with %q, want %q", works, lines, want)
+				}
+			}
+			lastWord("does not reach 3")
+			must(t, h.ds[2].p.Leave(t.Context()))
+			lastWord("no longer leads")
+		})
+	}
+}
+
+func TestLinksChangeWhileMessagesFlow(t *testing.T) {
+	t.Parallel()
+	needLinkChecks(t)
+	at := func(network, host int) netip.AddrPort {
+		return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, byte(network), byte(host)}), 0)
+	}
+	cs := configs(t, 3, unicast)
+	for i := range cs {
+		cs[i].FailureTimeout = time.Minute
+	}
+	ds := diaries(t, cs)
+	load := startSlowLoad(t, ds, 5*time.Millisecond)
+	set := func(i int, first netip.AddrPort, more ...evs.Link) error {
+		c := cs[i]
+		c.Bind, c.Links = first, more
+		return ds[i].p.SetLinks(t.Context(), c)
+	}
+	mustFail(t, set(0, at(1, 1)), "no other link works with the processors [2 3]")
+	for i, d := range ds {
+		must(t, set(i, d.p.Info().Local, evs.Link{Bind: at(1, i+1)}))
+	}
+	for i, d := range ds {
+		testenv.Retry(t, func() error { return set(i, at(1, i+1)) })
+		if links := d.p.Stats().Links; len(links) != 1 || links[0].Address.Addr() != at(1, i+1).Addr() {
+			t.Errorf("processor %d has the links %+v", d.id, links)
+		}
+	}
+	sent := load.stop()
+	(&linkedHub{t: t, ds: ds}).wantOneConfiguration()
+	checkOwn(t, ds, sent)
 }

@@ -215,7 +215,7 @@ func (p *Processor) step(now int64) error {
 		p.publishOthers(now) // before anybody learns of the configuration
 		if p.cfg.Multicast.IsValid() {
 			p.updateSoleOnHost(c.MemberAddresses())
-		} else if p.linked == nil { // with several links the protocol names each address
+		} else if !c.Table().Several() { // otherwise the protocol names each address
 			p.net.SetPeers(c.MemberAddresses())
 		}
 	}

@@ -243,7 +243,8 @@ func (a *absence) look(now time.Time, cause string) (warn, over bool) {
 // knowsNobody reports whether the settings name no way to other processors. A program that has not set
 // Config.Logger wants no warning then.
 func (p *Processor) knowsNobody() bool {
-	return !p.cfg.Multicast.IsValid() && len(p.cfg.Peers)+len(p.cfg.PeerNames) == 0
+	c := p.links.config.Load()
+	return !c.Multicast.IsValid() && len(c.Peers)+len(c.PeerNames) == 0
 }
 
 // reportMissing warns of missing processors until this one ends.

@@ -34,37 +34,52 @@ var lookUp = func(ctx context.Context, host string) ([]netip.Addr, error) {
 	return found, err
 }
 
-// followNames tells the protocol the addresses of Config.PeerNames until the processor ends.
+// followNames tells the protocol the addresses of the present PeerNames, until the processor ends or
+// followNames is called again.
 func (p *Processor) followNames() {
-	if len(p.cfg.PeerNames) == 0 {
+	c := p.links.config.Load()
+	ctx, cancel := context.WithCancel(context.Background())
+	if before := p.links.stopLookups.Swap(&cancel); before != nil {
+		(*before)()
+	}
+	if len(c.PeerNames) == 0 {
 		return
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	go func() { <-p.done; cancel() }()
-	found := make([][]netip.AddrPort, len(p.cfg.PeerNames)) // only the loop uses it
-	for i, name := range p.cfg.PeerNames {
+	go func() {
+		select {
+		case <-p.done:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	found := make([][]netip.AddrPort, len(c.PeerNames)) // only the loop uses it
+	for i, name := range c.PeerNames {
 		go p.followName(ctx, name, func(now []netip.AddrPort) {
-			found[i] = now
-			p.loop.core.SetSeeds(p.seeds(slices.Concat(append(found, p.cfg.Peers)...)))
+			if found[i] = now; ctx.Err() == nil {
+				p.loop.core.SetSeeds(p.seeds(slices.Concat(append(found, c.Peers)...)))
+			}
 		})
 	}
-	if _, ok := p.net.(hostNetwork); ok && p.cfg.namesChooseInterface() {
-		go p.watchRoute(ctx)
+	if _, ok := p.net.(hostNetwork); ok && c.namesChooseInterface() && !p.links.isWatched() {
+		go p.watchRoute(ctx, c)
 	}
 }
 
 // followName looks up one name again and again. After each success it lets the loop call found with
 // the addresses. After a failure it calls nothing, so the addresses found before stay in use.
 func (p *Processor) followName(ctx context.Context, name string, found func([]netip.AddrPort)) {
+	defer p.noteLookup(name, nil)
 	failed, pause, last := false, minLookupPause, ConfigID{}
 	for ctx.Err() == nil {
 		addresses, err := lookUpPeer(ctx, name, p.facts.Local.Addr().Is6())
-		p.noteLookup(name, err)
+		if p.noteLookup(name, err); ctx.Err() != nil {
+			break
+		}
 		if err == nil {
 			p.callInLoop(ctx, func() { found(addresses[:min(len(addresses), maxSeeds)]) })
 		} else if _, is := errors.AsType[*ipVersionError](err); is && !failed {
 			p.warn("cannot use a peer's name", "peer", name, "error", err)
-		} else if !failed && ctx.Err() == nil {
+		} else if !failed {
 			p.warn("cannot find a peer by its name: check the name and the name server; trying again", "peer", name, "error", err)
 		}
 		failed = err != nil

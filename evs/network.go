@@ -54,35 +54,27 @@ func Listen(c Config) (*sock.Socket, error) {
 	if err := c.validate(); err != nil {
 		return nil, err
 	}
-	if err := c.findBind(); err != nil {
-		return nil, err
-	}
-	links, err := c.socketLinks()
+	sc, err := c.socketLinks()
 	if err != nil {
 		return nil, err
 	}
-	datagram := 0
-	if c.MTU != 0 {
-		datagram = c.MTU - c.headers()
+	if c.Bind = sc.Bind; c.MTU != 0 {
+		sc.DatagramBytes = c.MTU - c.headers()
 	}
-	peers := c.Peers
 	var lookupErr error
-	switch {
-	case c.Multicast.IsValid():
-		peers = nil
-	case c.namesChooseInterface():
-		peers, lookupErr = c.LookUpPeers(context.Background())
-		peers = c.routePeers(peers, lookupErr == nil)
+	if c.namesChooseInterface() {
+		sc.Peers, lookupErr = c.LookUpPeers(context.Background())
+		sc.Peers = c.routePeers(sc.Peers, lookupErr == nil)
 	}
 	// Arrivals stay in the memory that they were received into. An idle link keeps its spare chunks, too.
-	arena, err := mapped.take(c.Limits.HistoryBytes + (spare+len(links))*core.SpareChunks*batch.ChunkBytes)
+	arena, err := mapped.take(c.Limits.HistoryBytes + (spare+len(c.Links))*core.SpareChunks*batch.ChunkBytes)
 	if err != nil {
 		return nil, err
 	}
 	o := &c.Socket
 	s, err := sock.Open(sock.Config{
-		Kind: sock.Kind(o.Kind), Bind: c.Bind, Group: c.Multicast, Interface: c.Interface, Peers: peers, Links: links,
-		TTL: o.TTL, DatagramBytes: datagram, ReceiveBufferBytes: o.ReceiveBufferBytes,
+		Kind: sock.Kind(o.Kind), Bind: sc.Bind, Group: sc.Group, Interface: sc.Interface, Peers: sc.Peers, Links: sc.Links,
+		AwaitAddress: c.AwaitAddress, TTL: o.TTL, DatagramBytes: sc.DatagramBytes, ReceiveBufferBytes: o.ReceiveBufferBytes,
 		Arena: batch.NewArena(arena),
 		GSO:   sock.Switch(o.GSO), GRO: sock.Switch(o.GRO), Runt: sock.Switch(o.Runt),
 		Batch: o.ReceiveBatch, Wait: sock.WaitMode(o.Wait), BusyPoll: o.BusyPoll,

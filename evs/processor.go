@@ -30,7 +30,7 @@ import (
 type Processor struct {
 	cfg           Config
 	net           Network
-	linked        LinkedNetwork // the processor's network if it has several redundant links; nil if it has one
+	links         linkSet
 	facts         sock.Info
 	self          Member
 	mem           *memory
@@ -108,10 +108,11 @@ func (p *Processor) Start(ctx context.Context) error {
 	if p.started.Swap(true) {
 		return ErrStarted
 	}
-	if p.linked != nil {
-		go p.watchLinks(p.loop.core.Config.Member.Addresses)
-	} else if n, ok := p.net.(hostNetwork); ok && !p.facts.Loopback {
-		go p.watchHost(n)
+	if !p.cfg.Multicast.IsValid() {
+		p.followNames()
+	}
+	if _, ok := p.net.(hostNetwork); p.links.isWatched() || ok && !p.facts.Loopback {
+		p.links.watch.Do(func() { go p.watchNetwork() })
 	}
 	go p.run()
 	if !p.polling.simulated {
@@ -120,15 +121,12 @@ func (p *Processor) Start(ctx context.Context) error {
 	if p.logs.Enabled(context.Background(), slog.LevelWarn) {
 		go p.reportMissing()
 	}
-	if !p.cfg.Multicast.IsValid() {
-		p.followNames()
-	}
 	return p.awaitFirst(ctx)
 }
 
 func newProcessor(c Config, network Network) (*Processor, error) {
 	p := &Processor{
-		cfg: c, net: network, linked: severalLinks(network), facts: network.Info(), start: time.Now(),
+		cfg: c, net: network, facts: network.Info(), start: time.Now(),
 		self:   Member{ID: c.ID, Incarnation: uint64(time.Now().UnixNano())},
 		logs:   logqueue.New(cmp.Or(c.Logger, slog.New(logqueue.Default)).Handler()),
 		formed: make(chan struct{}), failed: make(chan struct{}), left: make(chan struct{}), done: make(chan struct{}),
@@ -136,6 +134,7 @@ func newProcessor(c Config, network Network) (*Processor, error) {
 	if p.facts.DatagramBytes < 256 {
 		return nil, invalid("Config.Network", "datagrams of %d bytes are too small", p.facts.DatagramBytes)
 	}
+	p.links.init(&p.cfg, network)
 	var err error
 	if p.loop.sealer, err = newSealer(&c); err != nil {
 		return nil, err
@@ -159,10 +158,15 @@ func newProcessor(c Config, network Network) (*Processor, error) {
 	p.stats.key, p.stats.expect = p.loop.key(), c.Expect
 	p.publishOthers(p.now())
 	p.log("opened", "id", c.ID, "incarnation", p.self.Incarnation, "cluster", c.Cluster, "expect", c.Expect.Count, "start_together", c.StartTogether,
-		"local", p.facts.Local, "links", len(p.linkInfos()), "group", p.facts.Group, "peers", len(c.Peers)+len(c.PeerNames), "datagram", p.facts.DatagramBytes,
+		"local", p.facts.Local, "links", len(p.links.addresses), "group", p.facts.Group, "peers", len(c.Peers)+len(c.PeerNames), "datagram", p.facts.DatagramBytes,
 		"gso", p.facts.GSO, "gro", p.facts.GRO, "raw", p.facts.Kind == sock.Raw, "ring", p.facts.Kind == sock.Ring, "receive_buffer", p.facts.ReceiveBufferBytes,
 		"window", c.Limits.WindowBytes, "history", c.Limits.HistoryBytes, "max_message", c.Limits.MaxMessageBytes, "wait", p.facts.Wait,
 		"detect", c.FailureTimeout, "heartbeat", c.Protocol.HeartbeatInterval, "key", p.stats.key)
+	for i, k := range p.links.infos() {
+		if c.AwaitAddress && !k.Local.IsValid() {
+			p.warn("waiting for the address of a link", "link", i+1, "error", k.Err)
+		}
+	}
 	if c.Insecure && c.exposed() {
 		p.warn("insecure: everybody on the network can read and forge messages", "local", p.facts.Local)
 	}
@@ -205,10 +209,8 @@ func (p *Processor) memberConfig() member.Config {
 		Datagram: datagram, MaxMessage: c.Limits.MaxMessageBytes, Window: c.Limits.WindowBytes, History: c.Limits.HistoryBytes,
 		ReceiveBuffer: f.ReceiveBufferBytes, Charge: f.Charge.Datagram,
 	}.Apply(&mc)
-	if p.linked != nil {
-		mc.Addresses, mc.Route = p.linkAddresses(), p.linkTo
-	} else if f.Local.IsValid() {
-		mc.Addresses = []netip.AddrPort{f.Local}
+	if mc.Route = p.linkTo; p.links.isWatched() || f.Local.IsValid() {
+		mc.Addresses = p.links.addresses
 	}
 	return mc
 }

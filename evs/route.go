@@ -86,7 +86,7 @@ func (routeError) WrongInterface() {}
 
 // watchRoute ends the processor if it is alone, and Config.PeerNames now call for another interface. A new processor can
 // bind to the right address. Two checks in a row must fail, because the others may reach this processor all the same.
-func (p *Processor) watchRoute(ctx context.Context) {
+func (p *Processor) watchRoute(ctx context.Context, c *Config) {
 	ticker := time.NewTicker(routeInterval)
 	defer ticker.Stop()
 	for wrong := 0; ; {
@@ -95,11 +95,11 @@ func (p *Processor) watchRoute(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
-		if len(p.Configuration().Members) > 1 || !p.hasWrongInterface(ctx) {
+		if len(p.Configuration().Members) > 1 || !p.hasWrongInterface(ctx, c) {
 			wrong = 0
 		} else if wrong++; wrong >= 2 {
 			p.failIfAlone(ctx, routeError{fmt.Errorf("the peers %s are not reached through %s, whose address was taken before their names had these addresses: "+
-				"start this processor again, or set interface", strings.Join(p.cfg.PeerNames, ", "), p.facts.Interface)})
+				"start this processor again, or set interface", strings.Join(c.PeerNames, ", "), p.facts.Interface)})
 		}
 	}
 }
@@ -115,9 +115,9 @@ func (p *Processor) failIfAlone(ctx context.Context, err error) {
 }
 
 // hasWrongInterface reports whether there are routes to the peers, and the socket's interface is on none of them.
-func (p *Processor) hasWrongInterface(ctx context.Context) (wrong bool) {
-	found, err := p.cfg.LookUpPeers(ctx)
-	peers := p.cfg.routePeers(found, err == nil)
+func (p *Processor) hasWrongInterface(ctx context.Context, c *Config) (wrong bool) {
+	found, err := c.LookUpPeers(ctx)
+	peers := c.routePeers(found, err == nil)
 	if len(peers) == 0 || isLoopback(peers[0]) {
 		return len(peers) == 0 && err == nil && isLoopback(p.facts.Local)
 	}

@@ -61,7 +61,7 @@ type Stats struct {
 // Stats returns the present numbers. They are a few milliseconds old at most, or, if the
 // processor is idle, Protocol.HeartbeatInterval. While a busy program polls, they can be 30 ms old.
 func (p *Processor) Stats() Stats {
-	infos := p.linkInfos()
+	infos := p.links.infos()
 	p.stats.mu.Lock()
 	defer p.stats.mu.Unlock()
 	s := &p.stats.counters
@@ -78,10 +78,13 @@ func (p *Processor) Stats() Stats {
 		UnreceivedMessages: s.Queues.Events, UnreceivedBytes: s.Queues.EventBytes,
 	}
 	for i := range infos {
-		all.Links = append(all.Links, p.linkState(i, &infos[i]))
+		all.Links = append(all.Links, p.linkState(i, infos))
 	}
 	facts := p.facts
-	facts.Peers += len(p.cfg.PeerNames)
+	c := p.links.config.Load()
+	if facts.Peers += len(c.PeerNames); c != &p.cfg {
+		facts.Peers = len(c.Peers) + len(c.PeerNames)
+	}
 	h := p.stats.hints
 	h.isNew, h.noKey = time.Since(p.start) < settleTime, !p.cfg.sealed() && !p.cfg.Insecure
 	all.Advice = all.withLinkAdvice(all.advise(&facts, h))
@@ -228,9 +231,10 @@ type queueCounters struct {
 type published struct {
 	mu sync.Mutex
 	counters
-	key    string // ID of the key that encrypts datagrams; empty without encryption
-	expect Expected
-	others []member.Status
+	key      string // ID of the key that encrypts datagrams; empty without encryption
+	expect   Expected
+	others   []member.Status
+	together []string // LinkState.Warning of each link
 	hints
 	at int64 // time (ns) at which the status of the other processors was last copied here
 }
