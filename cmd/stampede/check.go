@@ -21,6 +21,7 @@ import (
 	"stampede/internal/daemon/conf"
 	"stampede/internal/diagnose/doctor"
 	"stampede/internal/diagnose/reach"
+	"stampede/internal/kernel/netif"
 	"stampede/internal/protocol/core"
 	"stampede/internal/text/printable"
 	"stampede/sock"
@@ -60,6 +61,7 @@ The exit status is 1 if something will not work, and 2 if the flags or the file
 are wrong.`,
 		Example: `  stampede check
   stampede check --config stampede.toml
+  stampede check --corosync-conf /etc/corosync/corosync.conf
   stampede check --reach --expect 3`,
 		Args: arguments(0, 0),
 		RunE: f.run,
@@ -70,6 +72,7 @@ are wrong.`,
 
 func (f *checkFlags) define(flags *pflag.FlagSet) {
 	f.settings.define(flags, processorFlags)
+	flags.StringVar(&f.settings.corosync, "corosync-conf", "", "take the cluster from this corosync.conf; "+systemFile+" is not read")
 	flags.BoolVar(&f.json, "json", false, "print the findings as one JSON object")
 	flags.BoolVar(&f.reach, "reach", false, "look for other hosts on which the same command runs")
 	flags.DurationVar(&f.length, "for", 5*time.Second, "with --reach: how long to look; 6m is enough to find switches that forget who listens to multicast")
@@ -160,25 +163,23 @@ func (f *checkFlags) config(flags *pflag.FlagSet) (*conf.Settings, evs.Config, e
 	if errors.Is(unix.Access(p.KeyFile, unix.R_OK), unix.EACCES) {
 		f.startErr = nil // the daemon may run as another user
 	}
-	p.KeyFile, p.Insecure = "", true // the key does not matter to the machine
+	p.KeyFile, p.Secret, p.Insecure = "", nil, true // the key does not matter to the machine
 	if err := s.CheckProcessor(); err != nil {
 		return nil, evs.Config{}, err
 	}
+	p.AwaitAddress = false // a missing address is a finding
 	f.others = max(p.Expect.Count, len(p.Expect.IDs), 1) - 1
 	c, err = s.Config()
 	c.Bind, c.Cluster, c.Limits.WindowBytes = resolved.Bind, resolved.Cluster, resolved.Limits.WindowBytes
 	return s, c, err
 }
 
-// checkMachine opens a socket as the processor would, but on other ports, and judges the
-// socket and the machine.
+// checkMachine judges the socket of a processor, and the machine.
 func checkMachine(settings *conf.Settings, c evs.Config) (*checked, error) {
 	need := doctor.Need{
 		WindowBytes: c.Limits.WindowBytes, Detect: cmp.Or(c.FailureTimeout, evs.DefaultFailureTimeout),
 		Wait: sock.WaitMode(c.Socket.Wait), Multicast: c.Multicast.IsValid(),
 	}
-	c = withPorts(c, func(a netip.AddrPort) netip.AddrPort { return netip.AddrPortFrom(a.Addr(), 0) },
-		func(a netip.AddrPort) netip.AddrPort { return shiftPort(a, 20_000) })
 	links := openLinks(settings, c)
 	r := &checked{}
 	var m *doctor.Machine
@@ -194,9 +195,11 @@ func checkMachine(settings *conf.Settings, c evs.Config) (*checked, error) {
 	return r, nil
 }
 
-// openLinks opens the socket of a processor for a moment, and returns what came of each link. If it
+// openLinks opens the socket of a processor for a moment, on other ports, and returns what came of each link. If it
 // cannot be opened at all, there is one link with the error.
 func openLinks(settings *conf.Settings, c evs.Config) (all []doctor.Link) {
+	c = withPorts(c, func(a netip.AddrPort) netip.AddrPort { return netip.AddrPortFrom(a.Addr(), 0) },
+		func(a netip.AddrPort) netip.AddrPort { return shiftPort(a, 20_000) })
 	s, err := evs.Listen(c)
 	if err != nil {
 		return []doctor.Link{{Socket: doctor.Socket{Err: settings.Locate(err)}}}
@@ -206,12 +209,52 @@ func openLinks(settings *conf.Settings, c evs.Config) (all []doctor.Link) {
 		return []doctor.Link{{Socket: doctor.Socket{Info: s.Info(), Degradations: s.Degradations(), Host: s.CheckHost()}}}
 	}
 	s.CheckLinks()
-	for _, k := range s.Links() {
+	layout := layoutOf(s, c)
+	together, sharesARP := netif.FailTogether(layout), netif.SharesARP(layout)
+	for i, k := range s.Links() {
 		opened := doctor.Socket{Info: k.Info, Degradations: s.Degradations(), Host: k.Err}
 		if !k.Local.IsValid() {
 			opened.Host, opened.Err = nil, k.Err
 		}
-		all = append(all, doctor.Link{Socket: opened})
+		all = append(all, doctor.Link{Socket: opened, Together: together[i], SharesARP: sharesARP})
+	}
+	return all
+}
+
+// layoutOf returns the links of a socket, each with the peers of c that it may talk to.
+func layoutOf(s *sock.Socket, c evs.Config) (layout []netif.Link) {
+	for _, k := range s.Links() {
+		layout = append(layout, netif.Link{Local: k.Local.Addr(), Device: k.Interface})
+	}
+	if c.Multicast.IsValid() {
+		return layout
+	}
+	peers, _ := c.LookUpPeers(context.Background()) // the names that are known will do
+	for _, to := range peers {
+		link, known := s.LinkTo(to.Addr())
+		if number, named := c.PeerLinks[to.Addr()]; named {
+			link, known = number-1, true
+		}
+		for i := range layout {
+			if !known || i == link {
+				layout[i].Peers = append(layout[i].Peers, to.Addr())
+			}
+		}
+	}
+	return layout
+}
+
+// layoutWarnings returns the links of valid settings that would fail together on this host.
+func layoutWarnings(settings *conf.Settings) (all []string) {
+	c, _ := settings.Config()
+	if len(c.Links) == 0 {
+		return nil
+	}
+	c.KeyFile, c.Secret, c.Insecure, c.Socket = "", nil, true, evs.Socket{}
+	for _, k := range openLinks(settings, c) {
+		if text := k.Together + ": " + netif.SeparateLinks; k.Together != "" && !slices.Contains(all, text) {
+			all = append(all, text)
+		}
 	}
 	return all
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -69,7 +70,8 @@ func configCheckVerb() *cobra.Command {
 		Short: "Check the settings",
 		Long: `Check the settings of --config, of the environment and of the flags. Each
 mistake is reported with its file and line, variable or flag. If the daemon runs,
-a warning names each change that needs a restart. The network is not used;
+a warning names each change that needs a restart. Another one names links that
+would fail together on this host. No processor is started;
 stampede check tells whether these settings will work on this machine.
 
 Only its owner can use a key file. The result names this user: the daemon must run
@@ -86,12 +88,13 @@ The exit status is 1 when something is wrong.`,
 			}
 			wrong, file := mistakes(err), s.path(c.Flags())
 			user := "" // who alone can use these settings
-			var restart []string
+			var restart, warnings []string
 			if err == nil {
 				user, restart = keyfile.Owner(e.Processor.KeyFile), askForRestart(c.Context(), e)
+				warnings = slices.Concat(e.Warnings(), layoutWarnings(e))
 			}
 			if asJSON {
-				if err := writeObject(c.OutOrStdout(), checkedSettings{file, len(wrong) == 0, wrong, user, restart}); err != nil {
+				if err := writeObject(c.OutOrStdout(), checkedSettings{file, len(wrong) == 0, wrong, user, restart, warnings}); err != nil {
 					return err
 				}
 			}
@@ -102,7 +105,7 @@ The exit status is 1 when something is wrong.`,
 				if user != "" {
 					user = " if the daemon runs as " + user + ", who owns the key file"
 				}
-				for _, w := range e.Warnings() {
+				for _, w := range warnings {
 					fmt.Fprintln(c.ErrOrStderr(), "warning:", w)
 				}
 				for _, key := range restart {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"strconv"
 	"strings"
 	"time"
@@ -28,14 +29,21 @@ func readCorosync(e *conf.Settings, path string) error {
 	}
 	var ids []evs.ProcessorID
 	var bind, peers []string
+	var numbers [len(f.Self.Links)]int // the processor's link for each ring, from 1; 0 = this host lacks the ring
+	for ring, at := range f.Self.Links {
+		if at.IsValid() {
+			bind = append(bind, at.String())
+			numbers[ring] = len(bind)
+		}
+	}
+	e.Processor.AwaitAddress, e.Processor.PeerLinks = true, map[netip.Addr]int{}
 	for _, n := range f.Nodes {
 		ids = append(ids, evs.ProcessorID(n.ID))
-		for i, at := range n.Links {
-			switch {
-			case !at.IsValid() || !f.Self.Links[i].IsValid():
-			case n.ID == f.Self.ID:
-				bind = append(bind, at.String())
-			default:
+		for ring, at := range n.Links {
+			if !at.IsValid() || n.ID == f.Self.ID {
+				continue
+			}
+			if e.Processor.PeerLinks[at.Addr()] = numbers[ring]; numbers[ring] > 0 {
 				peers = append(peers, at.String())
 			}
 		}

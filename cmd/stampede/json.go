@@ -33,7 +33,8 @@ type (
 		Wrong []string `json:"wrong"`          // an error message for each mistake in the settings
 		User  string   `json:"user,omitempty"` // the user who owns the key file, if nobody else can read it: the daemon must run as this user
 
-		Restart []string `json:"restart,omitempty"` // names of the settings in which the running daemon differs, and that a reload does not apply
+		Restart  []string `json:"restart,omitempty"`  // names of the settings in which the running daemon differs, and that a reload does not apply
+		Warnings []string `json:"warnings,omitempty"` // what is valid, but may be a mistake
 	}
 	serviceNames struct {
 		Services []string `json:"services"`

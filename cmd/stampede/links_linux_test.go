@@ -350,7 +350,8 @@ func TestCheckExaminesEachLink(t *testing.T) {
 	}{
 		{1, "", "links", doctor.Good, "0: each link has"},
 		{1, "", "multicast", doctor.Good, "2: joined"},
-		{1, "--bind 10.77.0.1:5501,10.77.0.99:5501", "links", doctor.Bad, "network"},
+		{1, "--bind 10.77.0.1:5501,10.77.0.99:5501 --transport unicast --peers 10.77.0.2:5501", "links", doctor.Better, "links 1 and 2 fail together"},
+		{1, "", "arp", doctor.Better, "answers ARP"},
 		{1, "--bind 10.77.0.1:5501,10.77.2.1:5501 --multicast 239.192.7.1:5500,239.192.7.2:5500", "links", doctor.Better, "both go through eth0"},
 		{2, "", "links", doctor.Better, "link 2 (eth1) of 1400"},
 		{3, "", "links", doctor.Bad, "eth1 is down"},

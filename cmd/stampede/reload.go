@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -21,6 +22,12 @@ var liveKeys = []string{"expect", "detect", "daemon.allow-users", "daemon.allow-
 	"daemon.hold-users", "daemon.hold-groups", "daemon.admin-users", "daemon.admin-groups", "daemon.max-clients", "daemon.max-user-clients",
 	"daemon.client-memory", "daemon.client-queue", "daemon.max-client-queue", "daemon.raise-guarantees", "daemon.log-level"}
 
+// linkKeys take effect with a reload, too, unless a key in linksDependOn waits for a restart.
+var (
+	linkKeys      = []string{"bind", "interface", "multicast", "peers"}
+	linksDependOn = []string{"transport", "id", "cluster", "key", "insecure", "socket"}
+)
+
 // vitalKeys bear on quorum or security. A reload of corosync.conf that changes one fails, instead of applying the rest.
 var vitalKeys = []string{"cluster", "id", "insecure", "totem.block_unlisted_ips", "quorum.provider"}
 
@@ -32,8 +39,10 @@ func startValues(e *conf.Settings) map[string]string {
 			values[key] = e.Text(key)
 		}
 	}
+	c, _ := e.Config() // Check has reported its errors
+	c, _ = c.Resolve()
+	values["transport"] = fmt.Sprintf("multicast %v, IPv6 %v", c.Multicast.IsValid(), c.Bind.Addr().Unmap().Is6())
 	if f := e.Corosync; f != nil {
-		delete(values, "peers") // a new host knows the old ones, and finds them
 		maps.Copy(values, f.StartValues())
 	}
 	return values
@@ -46,8 +55,17 @@ func awaitingRestart(e *conf.Settings, running map[string]string) (keys []string
 			keys = append(keys, key)
 		}
 	}
+	if canChangeLinks(e, keys) {
+		keys = slices.DeleteFunc(keys, func(key string) bool { return slices.Contains(linkKeys, key) })
+	}
 	slices.Sort(keys)
 	return keys
+}
+
+// canChangeLinks reports whether a reload applies the linkKeys of e, while the keys in restart wait for a restart.
+func canChangeLinks(e *conf.Settings, restart []string) bool {
+	return runtime.GOOS == "linux" && e.Processor.Socket.Kind != evs.SocketPortable &&
+		!slices.ContainsFunc(restart, func(key string) bool { return slices.Contains(linksDependOn, key) })
 }
 
 // askForRestart is awaitingRestart for the daemon at the socket of e. It returns nothing if none answers.
@@ -83,6 +101,9 @@ func (s *service) reload() (p daemon.Policy, restart []string, err error) {
 	p.FailureTimeout, p.Secret = cmp.Or(e.Processor.FailureTimeout, evs.DefaultFailureTimeout), e.Processor.Secret
 	if e.Processor.ID == s.start.Processor.ID { // otherwise the list is that for the next start
 		p.Expect = &e.Processor.Expect
+	}
+	if c, err := e.Config(); err == nil && canChangeLinks(e, restart) {
+		p.Links = &c
 	}
 	if f := e.Corosync; f != nil {
 		for _, w := range f.Warnings {

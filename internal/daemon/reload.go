@@ -1,6 +1,9 @@
 package daemon
 
-import "fmt"
+import (
+	"context"
+	"fmt"
+)
 
 // Reloaded is the answer to the command "reload".
 type Reloaded struct {
@@ -27,6 +30,9 @@ func (s *Server) Reload() (restart []string, err error) {
 	defer s.unapplied.Store(&next)
 	if err == nil || restart != nil { // otherwise the settings could not be read
 		next.restart = restart
+	}
+	if err == nil && policy.Links != nil { // first, because it may be refused
+		err = s.p.SetLinks(context.Background(), *policy.Links)
 	}
 	if err == nil && policy.Corosync != nil && s.corosync != nil { // before SetExpected excludes hosts, whose votes must still be counted
 		s.corosync.Configure(*policy.Corosync)

@@ -54,11 +54,15 @@ func (l *Links) Write(w io.Writer) error {
 	links.Row("LINK", "INTERFACE", "ADDRESS", "STATE")
 	head := []any{"MEMBER"}
 	var ids []evs.ProcessorID
+	var warnings []string
 	for i := range l.Links {
 		k := &l.Links[i]
 		address, _ := k.Address.MarshalText() // empty while the link is closed
 		links.Row(k.Link, cmp.Or(k.Interface, "-"), cmp.Or(string(address), "-"), LinkSummary(k))
 		head = append(head, fmt.Sprint("LINK ", k.Link))
+		if k.Warning != "" && !slices.Contains(warnings, k.Warning) {
+			warnings = append(warnings, k.Warning)
+		}
 		for _, m := range k.Members {
 			ids = append(ids, m.ID)
 		}
@@ -75,8 +79,10 @@ func (l *Links) Write(w io.Writer) error {
 		members.Row(row...)
 	}
 	parts := []string{links.String(), members.String(), ""}
-	for line := range printable.Wrap(l.Advice, printable.Columns) {
-		parts[2] += line + "\n"
+	for _, text := range append(warnings, l.Advice) {
+		for line := range printable.Wrap(text, printable.Columns) {
+			parts[2] += line + "\n"
+		}
 	}
 	_, err := io.WriteString(w, strings.Join(slices.DeleteFunc(parts, func(s string) bool { return s == "" }), "\n"))
 	return err

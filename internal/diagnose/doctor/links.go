@@ -3,12 +3,16 @@ package doctor
 import (
 	"reflect"
 	"slices"
+
+	"stampede/internal/kernel/netif"
 )
 
 // Link is a link of the processor: its socket, and the interface of that.
 type Link struct {
 	Socket
-	Card Card
+	Card      Card
+	Together  string // warning that the link fails together with another one; see netif.FailTogether
+	SharesARP bool   // see netif.SharesARP
 }
 
 // JudgeLinks calls Judge for each open link, with the link's card in place of m.Card, and then compares the
@@ -39,8 +43,7 @@ func JudgeLinks(m *Machine, links []Link, n *Need) []Finding {
 	return r.all
 }
 
-// links reports the links that are closed, such as one in the network of another. Of the open ones it
-// reports what they share, so that they would fail together, and how they differ.
+// links reports the links that are closed, those that would fail together, and how the open ones differ.
 func (r *report) links(links []Link) {
 	const topic = "links"
 	before, pairs := len(r.all), 0
@@ -48,16 +51,15 @@ func (r *report) links(links []Link) {
 		if err := links[i].Err; err != nil && len(links) > 1 {
 			r.add(Bad, topic, "%v", err).Link = i + 1
 		}
+		if text := links[i].Together; text != "" && slices.IndexFunc(links, func(k Link) bool { return k.Together == text }) == i {
+			r.add(Better, topic, "%s", text).change("one link works when the card or cable of the other one fails", netif.SeparateLinks)
+		}
 		for j := i + 1; j < len(links); j++ {
 			if links[i].Err != nil || links[j].Err != nil {
 				continue
 			}
 			pairs++
 			a, b := &links[i].Card, &links[j].Card
-			if shared := slices.IndexFunc(a.Ports, func(port string) bool { return slices.Contains(b.Ports, port) }); shared >= 0 {
-				r.add(Better, topic, "links %d (%s) and %d (%s) both go through %s", i+1, a.Name, j+1, b.Name, a.Ports[shared]).
-					change("one link works when the card or cable of the other one fails", "give each link a card, a cable and a switch of its own")
-			}
 			if a.MTU != b.MTU {
 				r.add(Better, topic, "link %d (%s) has an MTU of %d bytes, and link %d (%s) of %d: the smaller one holds for all links", i+1, a.Name, a.MTU, j+1, b.Name, b.MTU).
 					change("longer datagrams", "give both networks the same MTU, at all hosts and switches")
@@ -65,6 +67,10 @@ func (r *report) links(links []Link) {
 		}
 	}
 	if pairs > 0 && len(r.all) == before {
-		r.add(Good, topic, "each link has a network and a card of its own, and all have one MTU; check --reach shows whether they share a switch")
+		r.add(Good, topic, "each link has a card of its own, and all have one MTU; check --reach shows whether they share a switch")
+	}
+	if links[0].SharesARP {
+		r.add(Better, "arp", "each card answers ARP for the addresses of all links; a daemon corrects that only with CAP_NET_RAW").
+			change("if two links are in one switch, one pulled cable ends only one of them", netif.SeparateARP)
 	}
 }
