@@ -286,7 +286,7 @@ func TestRoomForGroups(t *testing.T) {
 				joined += each
 				continue
 			}
-			if !errors.Is(err, evs.ErrTooManyGroups) || strings.Count(err.Error(), "too many") != 1 {
+			if !errors.Is(err, evs.ErrTooManyGroups) || strings.Count(err.Error(), "too many") != 1 || !strings.Contains(err.Error(), " KiB") {
 				t.Errorf("%v", err)
 			}
 			break

@@ -263,8 +263,8 @@ func (c *client) join(groups []evs.Group) error {
 	if all := slices.Concat(c.joined, groups); len(c.s.servicesIn(all)) > 0 && !c.s.policy.Load().mayReplicate(c.peer) {
 		return fmt.Errorf("%w: uid %d may not run replicas (replica-users, replica-groups)", evs.ErrDenied, c.peer.UID)
 	}
-	if !c.s.reserveGroups(c, len(c.joined)+len(groups)) {
-		return fmt.Errorf("%w: the programs of uid %d have joined as many as one user may", evs.ErrTooManyGroups, c.peer.UID)
+	if err := c.s.reserveGroups(c, len(c.joined)+len(groups)); err != nil {
+		return err
 	}
 	err := evs.ErrWouldBlock
 	for err == evs.ErrWouldBlock {

@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"math"
 	"net"
@@ -157,7 +158,9 @@ func (s *Server) addClient(conn *net.UnixConn) {
 		conn.Close()
 	case full:
 		s.counters.Busy.Add(1)
-		c.sendBye(ipc.StatusTooManyClients, "this daemon has as many connections as it accepts in all (max-clients) or from one user (max-user-clients)")
+		p := s.policy.Load()
+		c.sendBye(ipc.StatusTooManyClients, fmt.Sprintf("this daemon has as many connections as it accepts "+
+			"for %d clients in all (max-clients), or for %d of one user (max-user-clients)", p.MaxClients, p.MaxUserClients))
 		conn.Close()
 	default:
 		go c.run()

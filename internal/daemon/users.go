@@ -1,8 +1,10 @@
 package daemon
 
 import (
+	"fmt"
 	"time"
 
+	"stampede/evs"
 	"stampede/internal/daemon/ipc"
 	"stampede/internal/daemon/ipcio"
 	"stampede/internal/protocol/groups"
@@ -71,11 +73,11 @@ func (s *Server) removeHandle(uid uint32) {
 }
 
 // reserveGroups reserves room for n groups that a client has joined, in place of what it had. It
-// returns false if its user may not have so much.
+// returns an error if its user may not have so much.
 //
 // All programs of a processor share this room, because it tells others of all of them in one profile.
 // One user gets half of it, or more if Policy.MaxUserClients is more than half of all clients.
-func (s *Server) reserveGroups(c *client, n int) bool {
+func (s *Server) reserveGroups(c *client, n int) error {
 	room := 0
 	if n > 0 {
 		room = groups.ProgramBytes + len(c.name) + n*wire.GroupBytes
@@ -85,9 +87,10 @@ func (s *Server) reserveGroups(c *client, n int) bool {
 	p, u := s.policy.Load(), s.users[c.peer.UID]
 	most := max(wire.MaxProfileBytes/2, wire.MaxProfileBytes/p.MaxClients*min(p.MaxUserClients, p.MaxClients))
 	if room > c.room && u.room+room-c.room > most {
-		return false
+		return fmt.Errorf("%w: the programs of uid %d have filled their room of %d KiB, in which each joined group takes %d bytes (max-user-clients)",
+			evs.ErrTooManyGroups, c.peer.UID, most>>10, wire.GroupBytes)
 	}
 	u.room += room - c.room
 	c.room, s.users[c.peer.UID] = room, u
-	return true
+	return nil
 }
