@@ -76,6 +76,9 @@ An argument with a slash is the directory of a stopped replica: ./data.`,
 		case err != nil:
 			return err
 		case len(arg) == 0:
+			if apart := r.apart(ctx); apart != "" {
+				fmt.Fprintln(printable.Stderr, "warning: services may be missing, because", apart)
+			}
 			return r.writeServices(list)
 		}
 		s, err := r.serviceStatus(ctx, list, arg[0])
@@ -129,16 +132,36 @@ func (r *remote) writeServices(list map[string][]evs.ProcessorID) error {
 	return nil
 }
 
-// present returns the processors with a replica of a service, or an error that names the other services.
-func present(list map[string][]evs.ProcessorID, name string) ([]evs.ProcessorID, error) {
-	if ids := list[name]; len(ids) > 0 {
-		return ids, nil
+// apart returns why the daemon may not see all replicas of its cluster, or "" if it has joined all processors.
+func (r *remote) apart(ctx context.Context) string {
+	var s daemon.Status
+	if r.query(ctx, "status", &s) != nil {
+		return ""
+	}
+	var text string
+	switch members := len(s.Configuration.Members); {
+	case members == 0:
+		text = fmt.Sprintf("this daemon has not joined cluster %q yet (%s)", s.Cluster, s.Summary)
+	case s.Present < s.Expected:
+		text = fmt.Sprintf("this daemon sees only a part of cluster %q (%s)", s.Cluster, s.Summary)
+	case members == 1 && s.Expected == 0:
+		text = fmt.Sprintf("this daemon is alone in cluster %q", s.Cluster)
+	default:
+		return ""
+	}
+	return printable.Line(strings.TrimSuffix(text+": "+s.Advice, ": "))
+}
+
+// notFound returns the error for a service of which the daemon sees no replica.
+func (r *remote) notFound(ctx context.Context, list map[string][]evs.ProcessorID, name string) error {
+	if apart := r.apart(ctx); apart != "" {
+		return fmt.Errorf("cannot tell whether a service %q runs, because %s", name, apart)
 	}
 	others := "there is no service at all"
 	if len(list) > 0 {
 		others = "the services there are " + strings.Join(slices.Sorted(maps.Keys(list)), ", ")
 	}
-	return nil, fmt.Errorf("no replica of a service %q runs in the cluster of this daemon: %s", name, others)
+	return fmt.Errorf("no replica of a service %q runs in the cluster of this daemon: %s", name, others)
 }
 
 // readyService returns the replicas of all services, and the status of one. It returns an error if that one does not answer
@@ -157,9 +180,9 @@ func (r *remote) readyService(ctx context.Context, name string) (map[string][]ev
 
 // serviceStatus asks the replicas of a service that are there.
 func (r *remote) serviceStatus(ctx context.Context, list map[string][]evs.ProcessorID, name string) (*serviceStatus, error) {
-	ids, err := present(list, name)
-	if err != nil {
-		return nil, err
+	ids := list[name]
+	if len(ids) == 0 {
+		return nil, r.notFound(ctx, list, name)
 	}
 	h, err := r.open(ctx, evs.HandleOptions{})
 	if err != nil {
@@ -172,7 +195,11 @@ func (r *remote) serviceStatus(ctx context.Context, list map[string][]evs.Proces
 	if err != nil && (ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded)) {
 		return nil, err
 	}
-	return newServiceStatus(name, ids, all), nil
+	s := newServiceStatus(name, ids, all)
+	if !s.Ready { // the replicas that this daemon does not see may have a majority
+		s.Problem = strings.TrimSuffix(s.Problem+"; "+r.apart(ctx), "; ")
+	}
+	return s, nil
 }
 
 // answerLimit is how long the replicas have to answer an operator, or a fifth of --timeout if that is longer.

@@ -85,6 +85,33 @@ func TestReplicaStatusAndVoters(t *testing.T) {
 	}
 }
 
+// The service runs, and the daemon that is asked cannot join its cluster, because it has another key.
+func TestReplicaStatusSaysWhyItsDaemonHasNotJoined(t *testing.T) {
+	t.Parallel()
+	key := func() string {
+		path := filepath.Join(t.TempDir(), "key")
+		if o := run(t, "keygen", path); o.status != 0 {
+			t.Fatalf("%+v", o)
+		}
+		return path
+	}
+	keys := []string{key(), key()}
+	ds := startDaemons(t, 2, daemon.ServerOptions{}, func(c *evs.Config) {
+		c.KeyFile, c.StartTogether, c.FailureTimeout = keys[c.ID-1], false, 0
+	})
+	count(t, ds[0].openReplica(t, "", 1), "1")
+	o := ds[1].run(t, "", "replica", "status", "kv")
+	for !strings.Contains(o.stderr, "same key file") && strings.Contains(o.stderr, "cannot tell") { // until it has heard the other one
+		o = ds[1].run(t, "", "replica", "status", "kv")
+	}
+	if o.status != failed {
+		t.Errorf("%+v", o)
+	}
+	wantParts(t, o.stderr, `cannot tell whether a service "kv" runs`, "1 of 2 members", "same key file")
+	ds[1].openReplica(t, "", 1)
+	wantParts(t, ds[1].run(t, "", "replica", "status", "kv").stderr, "sees only a part of cluster", "same key file")
+}
+
 // A majority is lost for good: one directory is the beginning of a new history.
 func TestReplicaOverride(t *testing.T) {
 	ds, dir := startDaemons(t, 2, daemon.ServerOptions{}), t.TempDir()
