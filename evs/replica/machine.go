@@ -34,7 +34,7 @@ type machine struct {
 	logged atomic.Int64         // bytes of log entries applied since a snapshot was last taken or restored, or the log in memory was dropped
 	next   int64                // bytes of newly applied log entries at which the next snapshot is due or, in memory, the log is dropped
 	states []replication.Digest // checksums of the Machine's state that were not passed to the replication protocol yet
-	stop   bool                 // whether the log entry of Replica.StopAll was applied; no later entry is applied then
+	stop   atomic.Bool          // whether the log entry of Replica.StopAll was applied; no later entry is applied then
 }
 
 // work is what one Output gives to the machine.
@@ -146,7 +146,7 @@ func (m *machine) do(w *work) error {
 	r.step()
 	needed, ended := m.needed, r.failed != nil
 	r.mu.Unlock()
-	if m.stop && !ended {
+	if m.stop.Load() && !ended {
 		return m.finishAll()
 	}
 	if ended || !needed && m.logged.Load() < m.next {
@@ -175,7 +175,8 @@ func (m *machine) run(entries []replication.Entry) (answers []replication.Answer
 		if a.Origin == m.r.self && a.Life == m.r.life {
 			answers = append(answers, a)
 		}
-		if m.stop = a.Stop; m.stop {
+		if a.Stop {
+			m.stop.Store(true)
 			break
 		}
 	}

@@ -57,6 +57,7 @@ func (m *machine) save() error {
 	}
 	if _, ok := m.m.(Freezer); ok {
 		m.plan()
+		d.paced = !r.inMemory
 		r.running.Go(func() { m.finish(d, m.write(d), limit) })
 		return nil
 	}
@@ -72,6 +73,7 @@ type draft struct {
 	head    bytes.Buffer          // part of the snapshot before the Machine's state, as replication.Sessions saves it
 	machine func(io.Writer) error // writes the Machine's state into the snapshot
 	tail    func(io.Writer) error // writes the snapshot's end, emitted events and clients' results; may run while further entries are applied
+	paced   bool                  // whether commands are answered from the same disk while the snapshot is written; see pacedWriter
 	file    *journal.SnapshotWriter
 	out     *bufio.Writer
 }
@@ -113,7 +115,11 @@ func (m *machine) write(d *draft) (err error) {
 	if d.file, err = m.r.disk.store.CreateSnapshot(d.info.Index); err != nil {
 		return err
 	}
-	d.out = bufio.NewWriterSize(stream{r: m.r, Writer: d.file}, 1<<20)
+	var w io.Writer = d.file
+	if d.paced {
+		w = &pacedWriter{m: m, file: d.file}
+	}
+	d.out = bufio.NewWriterSize(stream{r: m.r, Writer: w}, paceBytes)
 	d.out.Write(d.head.Bytes()) // Flush returns its error
 	if err := d.machine(d.out); err != nil {
 		return fmt.Errorf("the machine cannot write its state: %w", err)

@@ -43,6 +43,7 @@ type Journal struct {
 	zeros   int64 // offset up to which the log file that is being written is preallocated with zeros
 	buffer  []byte
 	failed  error
+	removed reclaimer
 	writers atomic.Uint64 // number of calls of CreateSnapshot so far, which makes the names of temporary files unique
 }
 
@@ -202,18 +203,13 @@ func (j *Journal) Compact(s replication.SnapshotInfo) error {
 }
 
 func (j *Journal) write(writes []replication.Write) error {
-	old := j.state.snapshot.Index
 	if j.failed == nil {
 		if err := j.record(writes); err != nil {
 			j.failed = fmt.Errorf("%s: %w", j.path, err)
 		}
 	}
 	if j.failed == nil && slices.ContainsFunc(writes, func(w replication.Write) bool { return w.Snapshot.Index > 0 }) {
-		// A removed file is freed when it is closed. That takes half a second for 1 GB, and the log need not wait for it.
-		if f, err := j.disk.Open(snapshotName(old)); err == nil {
-			defer func() { go f.Close() }()
-		}
-		j.removeUnneeded()
+		j.removed.remove(j.disk, j.unneeded())
 	}
 	return j.failed
 }
@@ -297,9 +293,16 @@ func (j *Journal) extend(end int64) error {
 
 var zeros = make([]byte, 1<<20)
 
-// removeUnneeded removes the files that the last snapshot has replaced. If that fails, the next call
-// tries again.
+// removeUnneeded removes the files that the last snapshot has replaced, and frees their space at once.
 func (j *Journal) removeUnneeded() {
+	for _, name := range j.unneeded() {
+		j.disk.Remove(name)
+	}
+}
+
+// unneeded forgets the files that the last snapshot has replaced, and returns those that exist. So if one cannot be
+// removed, the next call returns it again.
+func (j *Journal) unneeded() (unneeded []string) {
 	for len(j.files) > 1 && j.files[1].last <= j.state.snapshot.Index {
 		j.files = j.files[1:]
 	}
@@ -308,9 +311,10 @@ func (j *Journal) removeUnneeded() {
 		log, isLog := numbered(name, "log-")
 		snapshot, isSnapshot := numbered(name, "snapshot-")
 		if isLog && log < j.files[0].number || isSnapshot && snapshot < j.state.snapshot.Index {
-			j.disk.Remove(name)
+			unneeded = append(unneeded, name)
 		}
 	}
+	return unneeded
 }
 
 // removeIncomplete removes what was being written when the program ended, if its name begins with prefix.
@@ -355,6 +359,7 @@ func (j *Journal) Check() error {
 
 // Close ends the use of the directory.
 func (j *Journal) Close() error {
+	j.removed.close()
 	if j.inMemory() {
 		return nil
 	}

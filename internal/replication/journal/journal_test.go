@@ -480,7 +480,7 @@ func (d *slowDisk) Open(name string) (file, error) {
 }
 
 func (d *slowDisk) Remove(name string) error {
-	if _, isSnapshot := numbered(name, "snapshot-"); isSnapshot && !d.open[name] {
+	if !d.open[name] {
 		<-d.release
 	}
 	return d.crashDisk.Remove(name)

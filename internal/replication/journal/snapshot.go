@@ -50,6 +50,9 @@ func (w *SnapshotWriter) Write(b []byte) (int, error) {
 	return n, err
 }
 
+// Sync waits until the data so far are on disk.
+func (w *SnapshotWriter) Sync() error { return w.file.Sync() }
+
 // Written returns the length of the data so far, and their sum.
 func (w *SnapshotWriter) Written() (bytes int64, sum uint64) { return w.bytes, uint64(w.sum) }
 

@@ -1,0 +1,29 @@
+package journal
+
+import (
+	"os"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// syncData makes the data of f durable, but not its timestamps.
+func syncData(f *os.File) error {
+	for {
+		if err := syscall.Fdatasync(int(f.Fd())); err != syscall.EINTR {
+			return err
+		}
+	}
+}
+
+// sharing reports whether a file has no name and is open only as f, or else whether it is open elsewhere, in any process.
+// Both are false if it has a name, such as a hard link that an operator has made, or if the file system cannot tell.
+func sharing(f *os.File) (private, open bool) {
+	var s unix.Stat_t
+	if unix.Fstat(int(f.Fd()), &s) != nil || s.Nlink > 0 {
+		return false, false
+	}
+	_, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_WRLCK) // granted only to the sole opener
+	unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_UNLCK)
+	return err == nil, err == unix.EAGAIN
+}

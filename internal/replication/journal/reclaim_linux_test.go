@@ -1,0 +1,64 @@
+package journal
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"stampede/internal/proof/testenv"
+)
+
+// A removed file is emptied only when nobody can read it any more: a backup may have it open, in any process, and an
+// operator may have linked it.
+func TestRemovedFileIsShortenedOnlyWhenNobodyReadsIt(t *testing.T) {
+	const size = 3*reclaimBytes + 1
+	synctest.Test(t, func(t *testing.T) {
+		d, err := openDirectory(t.TempDir())
+		testenv.Must(t, err)
+		defer d.Close()
+		path := func(name string) string { return filepath.Join(d.path, name) }
+		// A descriptor with O_PATH shows the length of a file, and does not count as a reader.
+		create := func(name string) (length func() int64) {
+			testenv.Must(t, os.WriteFile(path(name), make([]byte, size), 0o600))
+			f, err := os.OpenFile(path(name), unix.O_PATH, 0)
+			testenv.Must(t, err)
+			t.Cleanup(func() { f.Close() })
+			return func() int64 {
+				info, err := f.Stat()
+				testenv.Must(t, err)
+				return info.Size()
+			}
+		}
+		alone, linked, read, abandoned := create("alone"), create("linked"), create("read"), create("abandoned")
+		testenv.Must(t, os.Link(path("linked"), path("copy")))
+		reader, err := os.Open(path("read"))
+		testenv.Must(t, err)
+		slowReader, err := os.Open(path("abandoned"))
+		testenv.Must(t, err)
+		defer slowReader.Close()
+		if _, err := unix.FcntlInt(reader.Fd(), unix.F_SETLEASE, unix.F_WRLCK); err != nil {
+			t.Skip("the file system has no leases: ", err)
+		}
+		unix.FcntlInt(reader.Fd(), unix.F_SETLEASE, unix.F_UNLCK)
+
+		var r reclaimer
+		defer r.close()
+		r.remove(d, []string{"alone", "linked", "read", "abandoned"})
+		if names, _ := d.List(); len(names) != 2 {
+			t.Errorf("the directory has %v, want the copy and the lock", names)
+		}
+		time.Sleep(time.Second)
+		if alone() != 0 || linked() != size || read() != size {
+			t.Errorf("the lengths are %d alone, %d with a link, and %d with a reader", alone(), linked(), read())
+		}
+		reader.Close()
+		r.running.Wait() // until readerTimeout
+		if read() != 0 || abandoned() != size {
+			t.Errorf("the lengths are %d after the reader has left, and %d while it stays", read(), abandoned())
+		}
+	})
+}
