@@ -324,43 +324,13 @@ func (c *conn) handleOwn(args [][]byte) {
 	case "hello":
 		c.hello(args)
 		return
-	case "client":
-		c.client(args)
-		return
 	case "select":
 		if string(args[1]) != "0" {
 			b.error("ERR DB index is out of range")
 			return
 		}
-	case "command": // redis-cli and libraries ask for a list, and do without
-		if len(args) > 1 && !slices.Contains([]string{"docs", "info", "list"}, name(args[1:])) {
-			b.error(unsupported(args))
-			return
-		}
-		ok = redcon.AppendArray(nil, 0)
-	case "config":
-		c.config(args)
-		return
+	case "client", "command", "config":
+		ok = c.subcommand(args)
 	}
 	b.answer(ok)
-}
-
-// config handles CONFIG GET, for the two settings that redis-benchmark shows. All settings of this program are flags.
-func (c *conn) config(args [][]byte) {
-	if name(args[1:]) != "get" {
-		c.batch.error(unsupported(args))
-		return
-	}
-	reply := c.appendPairs(nil, 0)
-	for setting, value := range map[string]string{"save": "", "appendonly": "yes"} {
-		if len(args) == 3 && name(args[2:]) == setting {
-			reply = redcon.AppendBulkString(redcon.AppendBulkString(c.appendPairs(nil, 1), setting), value)
-		}
-	}
-	c.batch.answer(reply)
-}
-
-// unsupported returns the error for a subcommand that this program does not have.
-func unsupported(args [][]byte) string {
-	return fmt.Sprintf("ERR unknown subcommand '%.128s' of '%s': this server does not support it, and has changed nothing", args[1], name(args))
 }

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"container/heap"
 	"context"
 	"errors"
 	"iter"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -14,7 +16,38 @@ import (
 // A short command can have a long reply, and every replica builds the replies to all commands in the log. So a server computes their
 // length before it submits a batch. It leaves out the commands whose replies would be too long, and waits while other clients use the
 // memory for replies. Values can grow while the batch is on its way, so from version 1 on each replica computes the length again. That
-// makes the estimate a part of the rules: see newestVersion.
+// makes the computation a part of the rules: see newestVersion.
+//
+// An estimate is quick, but can be far too high. So except at version 1, a batch that it refuses gets a trial, which is exact.
+
+// sizer returns an upper limit for the reply to the next command of a batch, which has size bytes.
+type sizer func(args [][]byte, size int) int
+
+// trial returns a sizer that runs the commands on a copy of the store. It copies only what they change.
+func (s *store) trial() sizer {
+	t := &run{store: &store{now: s.now, parts: s.parts, keys: s.keys, generation: -1}, now: s.now, dry: true}
+	var copied [parts]bool
+	return func(args [][]byte, _ int) int {
+		if commands[name(args)].kind >= removes {
+			for _, key := range keysOf(args) {
+				p := part(string(key))
+				if !copied[p] {
+					t.parts[p], copied[p] = maps.Clone(t.parts[p]), true
+				}
+				if v := t.parts[p][string(key)]; v != nil && v == s.parts[p][v.key] {
+					c := *v
+					t.parts[p][c.key], c.text = &c, slices.Clip(c.text)
+					if c.deadline != 0 {
+						heap.Push(&t.expiry, &c)
+					}
+				}
+			}
+		}
+		return t.measure((*run).one, args)
+	}
+}
+
+func (s *store) estimate() sizer { return (&estimate{dry: run{store: s, now: s.now, dry: true}}).next }
 
 // estimate computes upper limits for the replies to the commands of a batch, without changing the store.
 type estimate struct {
@@ -96,12 +129,11 @@ func returnsData(args [][]byte) bool {
 
 // fit returns the first commands of a batch whose replies have at most maxReply bytes together, and that number of bytes. It never
 // returns a part of a transaction.
-func (s *store) fit(b *batch) (first batch, replyBytes int) {
-	e := estimate{dry: run{store: s, now: s.now, dry: true}}
+func fit(b *batch, next sizer) (first batch, replyBytes int) {
 	first = batch{commands: b.commands[:clockBytes], kind: b.kind}
 	joined, count, end, total := b.joined, 0, clockBytes, 0
 	for args, size := range parse(b.commands[clockBytes:]) {
-		if total += e.next(args, size); total > maxReply {
+		if total += next(args, size); total > maxReply {
 			break
 		}
 		count, end = count+1, end+size
@@ -116,22 +148,22 @@ func (s *store) fit(b *batch) (first batch, replyBytes int) {
 }
 
 // fitsWhole returns the number of commands in a batch of the log, and whether their replies surely have at most maxReply bytes together.
-func (s *store) fitsWhole(commands []byte) (count int, fits bool) {
+func (s *store) fitsWhole(commands []byte, version int) (count int, fits bool) {
 	hasData := false
 	for args := range parse(commands) {
 		count++
 		hasData = hasData || returnsData(args)
 	}
-	if !hasData {
-		return count, true
-	}
-	e, total := estimate{dry: run{store: s, now: s.now, dry: true}}, 0
-	for args, size := range parse(commands) {
-		if total += e.next(args, size); total > maxReply {
-			return count, false
+	fitsBy := func(next sizer) bool {
+		total := 0
+		for args, size := range parse(commands) {
+			if total += next(args, size); total > maxReply {
+				return false
+			}
 		}
+		return true
 	}
-	return count, true
+	return count, !hasData || fitsBy(s.estimate()) || version >= 2 && fitsBy(s.trial())
 }
 
 // parse yields the words and the size in bytes of each command that batch.add has written.
@@ -197,7 +229,8 @@ func (s *server) admit(ctx context.Context, b *batch) (first batch, reserved int
 	if !b.returnsData {
 		return *b, 0, nil
 	}
-	measure := func() { first, reserved = s.store.fit(b) }
+	newSizer, exact := s.store.estimate, false
+	measure := func() { first, reserved = fit(b, newSizer()) }
 	for {
 		// This replica may lack long values that the client has written at another one. A transaction that writes must not be
 		// misjudged for that reason, so it pays for a round trip.
@@ -205,6 +238,10 @@ func (s *server) admit(ctx context.Context, b *batch) (first batch, reserved int
 			s.replica.Peek(measure)
 		} else if err := s.replica.Read(ctx, measure); err != nil {
 			return batch{}, 0, err
+		}
+		if first.count < b.count && !exact && s.replica.Status().Version != 1 {
+			newSizer, exact = s.store.trial, true
+			continue
 		}
 		freed := s.replies.take(reserved)
 		if freed == nil {

@@ -82,7 +82,7 @@ func TestBudgetForReplies(t *testing.T) {
 func TestNothingIsIgnored(t *testing.T) {
 	_, address := open(t, 1)
 	c := dial(t, address)
-	for _, command := range []string{"CONFIG SET requirepass x", "CONFIG REWRITE", "CONFIG RESETSTAT", "COMMAND GETKEYS GET a", "CLIENT SETNAME", "CLIENT SETNAME " + strings.Repeat("x", 2000)} {
+	for _, command := range []string{"CONFIG SET requirepass x", "CONFIG REWRITE", "CONFIG SET maxmemory 1", "CONFIG SET appendonly yes save", "CLIENT SETNAME", "CLIENT SETNAME " + strings.Repeat("x", 2000)} {
 		if got := c.do(t, strings.Fields(command)...); !strings.HasPrefix(got, "-ERR ") {
 			t.Errorf("%.40s: %q", command, got)
 		}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"fmt"
 	"strconv"
 	"strings"
 
@@ -34,7 +33,8 @@ func (c *conn) hello(args [][]byte) {
 			b.error("WRONGPASS invalid username-password pair or user is disabled.")
 			return
 		case option == "setname" && len(rest) > 1:
-			if !c.setName(rest[1]) {
+			if refusal := c.setName(rest[1]); refusal != nil {
+				b.answer(refusal)
 				return
 			}
 			rest = rest[2:]
@@ -65,6 +65,15 @@ func (c *conn) appendPairs(b []byte, n int) []byte {
 	return redcon.AppendArray(b, 2*n)
 }
 
+// appendSet adds the words of a text as a set.
+func (c *conn) appendSet(b []byte, text string) []byte {
+	words, at := strings.Fields(text), len(b)
+	if b = redcon.AppendArray(b, len(words)); c.version == 3 {
+		b[at] = '~'
+	}
+	return appendWords(b, words)
+}
+
 func (c *conn) appendNull(b []byte) []byte {
 	if c.version == 3 {
 		return append(b, "_\r\n"...)
@@ -93,35 +102,29 @@ func (c *conn) appendReply(b []byte, r redcon.RESP, pairs bool) []byte {
 	return b
 }
 
-// client handles CLIENT, with which libraries tell who they are.
-func (c *conn) client(args [][]byte) {
-	switch sub := strings.ToLower(string(args[1])); {
-	case sub == "setinfo" && len(args) != 4, sub == "setname" && len(args) != 3:
-		c.batch.error(fmt.Sprintf(errWrongNumber, "client|"+sub))
-	case sub == "setinfo": // only CLIENT LIST and CLIENT INFO would show it
-		c.batch.answer(redcon.AppendOK(nil))
-	case sub == "setname":
-		if c.setName(args[2]) {
-			c.batch.answer(redcon.AppendOK(nil))
-		}
+// client answers the subcommands of CLIENT, with which libraries tell who they are.
+func (c *conn) client(sub string, args [][]byte) []byte {
+	switch {
 	case sub == "getname" && c.name == "":
-		c.batch.answer(c.appendNull(nil))
+		return c.appendNull(nil)
 	case sub == "getname":
-		c.batch.answer(redcon.AppendBulkString(nil, c.name))
+		return redcon.AppendBulkString(nil, c.name)
 	case sub == "id":
-		c.batch.answer(redcon.AppendInt(nil, c.id))
-	default:
-		c.batch.error("ERR unknown subcommand '" + string(args[1]) + "'. Try CLIENT HELP.")
+		return redcon.AppendInt(nil, c.id)
+	case sub == "setname":
+		if refusal := c.setName(args[0]); refusal != nil {
+			return refusal
+		}
 	}
+	return redcon.AppendOK(nil) // also for SETINFO, which only CLIENT LIST and CLIENT INFO would show
 }
 
-// setName gives the connection a name. If that is too long, it replies with an error and returns false.
-func (c *conn) setName(name []byte) bool {
+// setName gives the connection a name, or returns the error reply.
+func (c *conn) setName(name []byte) (refusal []byte) {
 	const longest = 1024
 	if len(name) > longest {
-		c.batch.error(fmt.Sprintf("ERR a client name has at most %d bytes", longest))
-		return false
+		return failure("ERR a client name has at most %d bytes", longest)
 	}
 	c.name = string(name)
-	return true
+	return nil
 }

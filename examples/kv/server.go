@@ -20,20 +20,22 @@ import (
 
 // server answers the clients of one replica.
 type server struct {
-	replica *replica.Replica
-	store   *store
-	clock   service.Clock
-	timeout time.Duration // longest time that a command waits for a majority of the replicas
-	memory  int64         // approximate limit on the bytes of stored data and unfinished commands together; unsent replies have the same limit
-	full    atomic.Bool   // whether the memory limit was exceeded at the last check, so that commands that add data are refused
-	clients atomic.Int64
-	held    atomic.Int64 // sum of conn.held, the memory of unfinished commands and transactions, over all clients
-	web     atomic.Int64 // number of connections closed for sending an HTTP request, since that was last logged
-	opened  atomic.Int64 // number of client connections accepted since the server started
-	unsent  atomic.Int64 // bytes of replies that wait to be sent, summed over all clients
-	replies budget
-	down    atomic.Pointer[string] // why the service is unavailable, if it was so at the last two checks, a second apart; else nil
-	failing bool                   // whether the service was unavailable at the last check, a second ago
+	replica   *replica.Replica
+	store     *store
+	clock     service.Clock
+	timeout   time.Duration // longest time that a command waits for a majority of the replicas
+	memory    int64         // approximate limit on the bytes of stored data and unfinished commands together; unsent replies have the same limit
+	container int64         // limit on the memory of the process, in bytes
+	written   atomic.Int64  // bytes of the commands that have added data since the last check of the memory
+	full      atomic.Bool   // whether the memory limit was exceeded at the last check, so that commands that add data are refused
+	clients   atomic.Int64
+	held      atomic.Int64 // sum of conn.held, the memory of unfinished commands and transactions, over all clients
+	web       atomic.Int64 // number of connections closed for sending an HTTP request, since that was last logged
+	opened    atomic.Int64 // number of client connections accepted since the server started
+	unsent    atomic.Int64 // bytes of replies that wait to be sent, summed over all clients
+	replies   budget
+	down      atomic.Pointer[string] // why the service is unavailable, if it was so at the last two checks, a second apart; else nil
+	failing   bool                   // whether the service was unavailable at the last check, a second ago
 }
 
 var maxClients = int64(service.MaxClients())
@@ -97,7 +99,11 @@ func (s *server) do(ctx context.Context, b *batch, stale bool) (replies []byte, 
 		}
 	}
 	binary.LittleEndian.PutUint64(b.commands, uint64(now))
-	return s.replica.Do(ctx, b.commands)
+	replies, err = s.replica.Do(ctx, b.commands)
+	if b.kind == writes && s.written.Add(int64(len(b.commands))) > s.memory/256 { // a second is enough to write it all
+		s.checkMemory()
+	}
+	return replies, err
 }
 
 // errNoTime is the error of commands before any other replica has told the time. Most often there is no majority then.
@@ -136,12 +142,10 @@ func (s *server) look() {
 	if n := s.web.Swap(0); n > 0 {
 		log.Printf("%d connections are closed: HTTP requests have come, perhaps from a web page that tries to send commands", n)
 	}
+	s.limitHeap(s.checkMemory())
 	var expired bool
 	now := s.clock.Now().UnixMilli()
-	s.replica.Peek(func() {
-		expired = s.store.due(now)
-		s.full.Store(s.store.bytes+s.held.Load() > s.memory)
-	})
+	s.replica.Peek(func() { expired = s.store.due(now) })
 	if !expired || problem != "" {
 		return
 	}

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"container/heap"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
@@ -34,25 +35,29 @@ type store struct {
 	bytes  int64  // approximate memory of all keys and values, in bytes
 	sum    uint64 // sum of the checksums of all values, which the replicas compare; see Digest
 	expiry expiry
+	// generation counts the calls of Freeze. A hash of another generation may share its map with a snapshot or a trial.
+	generation int32
 }
 
 // value is the value of a key: a string, or a hash if it has fields.
 type value struct {
-	key      string
-	text     []byte
-	fields   map[string][]byte
-	bytes    int    // approximate memory of this key and its value, in bytes
-	deadline int64  // time at which the key expires, in milliseconds since 1970; 0 if it never does
-	place    int    // index of the value in the heap store.expiry; valid only if it has a deadline
-	hash     uint32 // CRC-32 of the key, which is mixed into the value's checksums
-	crc      uint32 // CRC-32C of the string value, kept so that APPEND can extend it
-	textSum  uint64 // contribution of the string value to the store's checksum
-	sum      uint64 // contribution of the whole value, with its fields and deadline, to the store's checksum
+	key        string
+	text       []byte
+	fields     map[string][]byte
+	bytes      int    // approximate memory of this key and its value, in bytes
+	deadline   int64  // time at which the key expires, in milliseconds since 1970; 0 if it never does
+	generation int32  // generation of the store in which the map of fields was made
+	place      int32  // index of the value in the heap store.expiry; valid only if it has a deadline
+	hash       uint32 // CRC-32 of the key, which is mixed into the value's checksums
+	crc        uint32 // CRC-32C of the string value, kept so that APPEND can extend it
+	textSum    uint64 // contribution of the string value to the store's checksum
+	sum        uint64 // contribution of the whole value, with its fields and deadline, to the store's checksum
 }
 
 const (
 	parts      = 4096
 	overhead   = 128 // approximate bytes of bookkeeping for each key or hash field, beyond its contents
+	mapBytes   = 256 // approximate bytes that even the map of a small hash takes beyond that
 	clockBytes = 8
 )
 
@@ -60,8 +65,9 @@ const (
 // command never change within a version. A change, and also a new command, needs a new version and a test of replica.Step.Version.
 //
 //	0  When the replies to a batch have passed maxReply, its remaining commands are refused, even within a transaction.
-//	1  A batch whose replies could pass maxReply is refused as a whole.
-const newestVersion = 1
+//	1  A batch whose replies could pass maxReply by an estimate is refused as a whole.
+//	2  A batch is refused only if its replies would really pass maxReply.
+const newestVersion = 2
 
 // Apply runs a batch of commands that one client has sent together, by the rules of version 0. The time comes first, then the commands
 // in the format of the Redis protocol. The result has their replies.
@@ -77,7 +83,7 @@ func (s *store) Step(step *replica.Step, batch []byte) []byte {
 		return nil
 	}
 	r, commands := s.begin(batch)
-	if count, fits := s.fitsWhole(commands); !fits {
+	if count, fits := s.fitsWhole(commands, step.Version); !fits {
 		return bytes.Repeat(redcon.AppendError(nil, errTooMuch), count)
 	}
 	r.all(commands)
@@ -111,7 +117,7 @@ func (s *store) add(key string) *value {
 	if *p == nil {
 		*p = map[string]*value{}
 	}
-	v := &value{key: key, hash: crc32.ChecksumIEEE([]byte(key))}
+	v := &value{key: key, generation: s.generation, hash: crc32.ChecksumIEEE([]byte(key))}
 	(*p)[key] = v
 	s.keys++
 	s.grow(v, len(key)+overhead)
@@ -158,6 +164,9 @@ func (s *store) setField(v *value, field string, text []byte) (added bool) {
 }
 
 func (s *store) removeField(v *value, field string) (removed bool) {
+	if v.generation != s.generation {
+		v.fields, v.generation = maps.Clone(v.fields), s.generation
+	}
 	old, removed := v.fields[field]
 	if removed {
 		s.grow(v, -len(field)-len(old)-overhead)
@@ -182,7 +191,7 @@ func (s *store) setDeadline(v *value, deadline int64) {
 // clearDeadline lets a value stay until it is removed.
 func (s *store) clearDeadline(v *value) {
 	if v.deadline != 0 {
-		heap.Remove(&s.expiry, v.place)
+		heap.Remove(&s.expiry, int(v.place))
 		s.count(v, -v.deadlineSum())
 		v.deadline = 0
 	}
@@ -195,10 +204,10 @@ func (e expiry) Len() int           { return len(e) }
 func (e expiry) Less(i, j int) bool { return e[i].deadline < e[j].deadline }
 func (e expiry) Swap(i, j int) {
 	e[i], e[j] = e[j], e[i]
-	e[i].place, e[j].place = i, j
+	e[i].place, e[j].place = int32(i), int32(j)
 }
 func (e *expiry) Push(v any) {
-	v.(*value).place = len(*e)
+	v.(*value).place = int32(len(*e))
 	*e = append(*e, v.(*value))
 }
 func (e *expiry) Pop() any {
@@ -212,22 +221,29 @@ func (e *expiry) Pop() any {
 // Snapshot writes the state. Package replica calls Freeze instead.
 func (s *store) Snapshot(w io.Writer) error { return s.Freeze()(w) }
 
-// Freeze returns a function that writes the state as it is now, while further commands are applied. Commands change values and the
-// maps of hashes in place, so it copies these. They never change the bytes of a text, but replace them or append to them.
+// frozen is what a snapshot needs of a value.
+type frozen struct {
+	key      string
+	text     []byte
+	fields   map[string][]byte
+	deadline int64
+}
+
+// Freeze returns a function that writes the state as it is now, while further commands are applied. These copy the map of a hash
+// before they change it. They never change the bytes of a text, but replace them or append to them.
 func (s *store) Freeze() (snapshot func(io.Writer) error) {
-	now, values := s.now, make([]value, 0, s.keys)
+	s.generation++
+	now, values := s.now, make([]frozen, 0, s.keys)
 	for _, part := range s.parts {
 		for _, v := range part {
-			c := *v
-			c.fields = maps.Clone(v.fields)
-			values = append(values, c)
+			values = append(values, frozen{v.key, v.text, v.fields, v.deadline})
 		}
 	}
 	return func(w io.Writer) error { return write(w, now, values) }
 }
 
 // write writes the clock, and commands that make the values.
-func write(w io.Writer, now int64, values []value) error {
+func write(w io.Writer, now int64, values []frozen) error {
 	err := binary.Write(w, binary.LittleEndian, now)
 	var b []byte
 	command := func(last []byte, words ...string) {
@@ -240,7 +256,8 @@ func write(w io.Writer, now int64, values []value) error {
 			_, err = w.Write(b)
 		}
 	}
-	for _, v := range values {
+	for i, v := range values {
+		values[i] = frozen{} // commands may have replaced the value, which is garbage then
 		if v.fields == nil {
 			command(v.text, "SET", v.key)
 		}
@@ -260,18 +277,23 @@ func (s *store) Restore(in io.Reader) error {
 	if err := binary.Read(in, binary.LittleEndian, &s.now); err != nil {
 		return err
 	}
-	commands := redcon.NewReader(bufio.NewReaderSize(in, 1<<20))
-	for {
-		c, err := commands.ReadCommand()
-		if err == io.EOF {
-			return nil
+	var args [][]byte
+	commands := bufio.NewScanner(in) // the Reader of redcon would keep all that it has read
+	commands.Buffer(make([]byte, 64<<10), maxText+2*maxCommand)
+	commands.Split(func(b []byte, atEnd bool) (int, []byte, error) {
+		complete, command, rest, problem := next(b, args)
+		if args = command; problem != "" || complete && len(args) == 0 || !complete && atEnd && len(b) > 0 {
+			return 0, nil, errors.New("the snapshot is damaged: it has a command that is not valid")
+		} else if !complete {
+			return 0, nil, nil
 		}
-		if err != nil {
-			return err
-		}
+		return len(b) - len(rest), b[:0], nil
+	})
+	for commands.Scan() {
 		r := run{store: s, now: s.now}
-		if r.one(c.Args); r.reply[0] == '-' {
+		if r.one(args); r.reply[0] == '-' {
 			return fmt.Errorf("the snapshot is damaged, or needs a newer program: %s", bytes.TrimSpace(r.reply[1:]))
 		}
 	}
+	return commands.Err()
 }

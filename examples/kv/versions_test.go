@@ -39,7 +39,7 @@ func randomCommands(r *rand.Rand) []byte {
 // The commands of a version and their rules never change. The checksum of version 0 was computed with release 0.2.0.
 // If this test fails, keep the old behavior, and give the new one a new version.
 func TestRulesAreFixed(t *testing.T) {
-	for version, want := range [newestVersion + 1]uint32{0xa4281fa3, 0xa4281fa3} {
+	for version, want := range [newestVersion + 1]uint32{0xa4281fa3, 0xa4281fa3, 0xa4281fa3} {
 		r := rand.New(rand.NewPCG(1, 2))
 		s, sum := &store{}, crc32.NewIEEE()
 		for _, name := range slices.Sorted(maps.Keys(commands)) {
@@ -58,14 +58,16 @@ func TestRulesAreFixed(t *testing.T) {
 
 // Another client makes a value longer after the server has admitted a transaction that reads it.
 func TestTransactionIsWholeWhenValuesGrow(t *testing.T) {
-	s := &store{}
-	transaction := slices.Concat(encode("SET", "from", "1"), bytes.Repeat(encode("GET", "k"), 80), encode("SET", "to", "1"))
-	if got := apply(s, 1, at(0, transaction)); bytes.Contains(got, []byte("-ERR")) || s.keys != 2 {
-		t.Fatalf("with a short value: %q", got)
-	}
-	apply(s, 1, at(0, slices.Concat(encode("FLUSHALL"), encode("SET", "k", strings.Repeat("x", 900_000)))))
-	if got := apply(s, 1, at(0, transaction)); string(got) != strings.Repeat("-"+errTooMuch+"\r\n", 82) || s.keys != 1 {
-		t.Errorf("with a long value, there are %d keys after the replies %.200q", s.keys, got)
+	for version := 1; version <= newestVersion; version++ {
+		s := &store{}
+		transaction := slices.Concat(encode("SET", "from", "1"), bytes.Repeat(encode("GET", "k"), 80), encode("SET", "to", "1"))
+		if got := apply(s, version, at(0, transaction)); bytes.Contains(got, []byte("-ERR")) || s.keys != 2 {
+			t.Fatalf("with a short value: %q", got)
+		}
+		apply(s, version, at(0, slices.Concat(encode("FLUSHALL"), encode("SET", "k", strings.Repeat("x", 900_000)))))
+		if got := apply(s, version, at(0, transaction)); string(got) != strings.Repeat("-"+errTooMuch+"\r\n", 82) || s.keys != 1 {
+			t.Errorf("with a long value, there are %d keys after the replies %.200q", s.keys, got)
+		}
 	}
 }
 
@@ -91,6 +93,51 @@ func TestEstimateIsAnUpperLimit(t *testing.T) {
 	s = &store{}
 	s.Apply(at(0, encode("MSET", "b", "", long, "")))
 	check(s, slices.Concat(encode("DEL", "b"), encode("SCAN", "0", "COUNT", "1"))) // without b, the scan reaches the long key
+}
+
+// A trial leaves the store as it is, and finds the very length of the replies.
+func TestTrialIsExact(t *testing.T) {
+	r, s := seeded(t), &store{}
+	for i := range int64(300) {
+		s.Apply(at(i*1_000_000, nil))
+		commands, before, digest := randomCommands(r), contents(s), s.Digest()
+		next, length := s.trial(), 0
+		for args, size := range parse(commands) {
+			length += next(args, size)
+		}
+		if after := contents(s); after != before || s.Digest() != digest {
+			t.Fatalf("the trial of %q has changed\n%s\nto\n%s", commands, before, after)
+		}
+		if got := s.Apply(at(0, commands)); len(got) != length {
+			t.Fatalf("%q: the replies have %d bytes, and in the trial %d", commands, len(got), length)
+		}
+	}
+}
+
+// Version 1 has refused these transactions, so it must do so for ever.
+func TestShortRepliesAboutLongValuesAreNotRefused(t *testing.T) {
+	_, address := open(t, 1)
+	long := strings.Repeat("x", 300_000)
+	set := encode("SET", "k", long)
+	for what, c := range map[string]struct{ first, often []byte }{
+		"a range":          {set, encode("GETRANGE", "k", "4", "7")},
+		"a replaced value": {slices.Concat(set, encode("SET", "k", "1")), encode("GET", "k")},
+		"a deleted value":  {slices.Concat(set, encode("DEL", "k")), encode("MGET", "k")},
+		"a refused value":  {encode("SET", "absent", long, "XX"), encode("GET", "absent")},
+		"the key":          {set, encode("KEYS", "k")},
+		"a field's name":   {encode("HSET", "h", "f", long), encode("HKEYS", "h")},
+		"another hash":     {encode("HSET", "h", "f", long), encode("HGET", "other", "f")},
+	} {
+		commands := slices.Concat(c.first, bytes.Repeat(c.often, 300))
+		if got := replies(t, address, "MULTI\r\n"+string(commands)+"EXEC\r\nQUIT\r\n"); strings.Contains(got, "-ERR") {
+			t.Errorf("%s: the server refuses the transaction", what)
+		}
+		for version := range newestVersion + 1 {
+			if got := apply(&store{}, version, at(0, commands)); bytes.Contains(got, []byte("-ERR")) != (version == 1) {
+				t.Errorf("%s, version %d: %.100q", what, version, got)
+			}
+		}
+	}
 }
 
 func TestSnapshotOfNewerProgramIsRefused(t *testing.T) {
