@@ -35,6 +35,21 @@ func (n *numberer) Step(s *replica.Step, command []byte) []byte {
 	return fmt.Appendf(nil, "%d %s", n.count, command)
 }
 
+// query answers with the number of commands and the text of the query. It refuses "forbidden".
+func (n *numberer) query(query []byte) func(io.Writer) error {
+	if string(query) == "forbidden" {
+		return nil
+	}
+	answer := fmt.Appendf(nil, "%d %s", n.count, query)
+	if string(query) == "long" {
+		answer = bytes.Repeat(answer, 1<<20)
+	}
+	return func(w io.Writer) error {
+		_, err := w.Write(answer)
+		return err
+	}
+}
+
 func (n *numberer) Apply([]byte) []byte        { return nil }
 func (n *numberer) Snapshot(w io.Writer) error { return json.NewEncoder(w).Encode(n.count) }
 func (n *numberer) Restore(r io.Reader) error  { return json.NewDecoder(r).Decode(&n.count) }
@@ -49,8 +64,9 @@ func runService() {
 		Certificate string
 	}
 	ports.Certificate = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: https.Certificate().Raw}))
-	allow := func(c net.Conn) replica.Access {
+	allow := func(m *numberer, c net.Conn) replica.Access {
 		a := replica.AllowAll(c)
+		a.Query = m.query
 		a.Command = func(command []byte) bool { return !bytes.Equal(command, []byte("forbidden")) }
 		return a
 	}
@@ -73,7 +89,9 @@ func runService() {
 		check(err)
 		h, err := p.Handle(evs.HandleOptions{})
 		check(err)
-		r, err := replica.Open(ctx, h, &numberer{}, replica.Options{Name: "numberer", Voters: voters, MinVersion: 1, MaxVersion: 1, KeepBytes: 12 << 20})
+		m := &numberer{}
+		allow := func(c net.Conn) replica.Access { return allow(m, c) }
+		r, err := replica.Open(ctx, h, m, replica.Options{Name: "numberer", Voters: voters, MinVersion: 1, MaxVersion: 1, KeepBytes: 12 << 20})
 		check(err)
 		starts.Go(func() { check(p.Start(ctx)) })
 		replicas[fmt.Sprint(i)] = r

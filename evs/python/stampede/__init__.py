@@ -1,12 +1,12 @@
 """Ordered group messages through a Stampede daemon, and clients of replicated services.
 
-Connection joins groups, sends and receives. Client submits commands to a service, and Follower
-receives its events. These classes block; stampede.aio has them for asyncio. Timeouts are seconds,
-and None waits without a limit. docs/python.md is the manual.
+Connection joins groups, sends and receives. Client submits commands to a service, Reader queries
+its state, and Follower receives its events. These classes block; stampede.aio has them for asyncio.
+Timeouts are seconds, and None waits without a limit. docs/python.md is the manual.
 """
 
 from . import aio
-from ._blocking import Client, Connection, Follower, Pending, retire
+from ._blocking import Client, Connection, Follower, Pending, Reader, retire
 from ._errors import (
     ClosedError,
     ConflictError,
@@ -19,9 +19,10 @@ from ._errors import (
     UnavailableError,
 )
 from ._groups import Configuration, GroupChange, GroupEvent, Guarantee, Member, Message, Program
-from ._services import Event, Position, Service, Session
+from ._services import Answer, Event, Position, Service, Session
 
 __all__ = [
+    "Answer",
     "Client",
     "ClosedError",
     "Configuration",
@@ -42,6 +43,7 @@ __all__ = [
     "Pending",
     "Position",
     "Program",
+    "Reader",
     "Service",
     "Session",
     "SlowError",

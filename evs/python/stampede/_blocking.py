@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import TypeVar
 
 from ._drivers import CLOSE_TIMEOUT, OPEN_TIMEOUT, Operation, ThreadDriver
 from ._errors import ClosedError, Error
 from ._groups import GroupEvent, Groups, GroupsView, Guarantee
-from ._services import Command, Commands, Event, Following, Position, Retirement, Service, Session
+from ._services import Answer, Command, Commands, Event, Following, Position, Querying, Retirement, Service, Session
 from ._stream import Bytes
 
 _T = TypeVar("_T")
@@ -33,9 +33,9 @@ class _Resource:
             if raised is None:
                 raise
 
-    def _next(self, receive: Operation[_T]) -> _T:
+    def _next(self, receive: Operation[_T], put_back: Callable[[_T], None]) -> _T:
         try:
-            return self._driver.run(receive, None)
+            return self._driver.run(receive, None, put_back)
         except ClosedError:
             raise StopIteration from None
 
@@ -85,13 +85,13 @@ class Connection(GroupsView, _Resource):
 
     def receive(self, timeout: float | None = None) -> GroupEvent:
         """Returns the next event. If the daemon ends the connection, the earlier events precede the exception."""
-        return self._driver.run(self._groups.receive(), timeout)
+        return self._driver.run(self._groups.receive(), timeout, self._groups.put_back)
 
     def __iter__(self) -> Connection:
         return self
 
     def __next__(self) -> GroupEvent:
-        return self._next(self._groups.receive())
+        return self._next(self._groups.receive(), self._groups.put_back)
 
 
 class Pending:
@@ -126,6 +126,18 @@ class Client(_Resource):
         return Pending(self, self._driver.run(self._commands.submit(command), timeout))
 
 
+class Reader(_Resource):
+    """Queries the state of a replicated service. It has no session, and writes nothing to the service's log."""
+
+    def __init__(self, service: Service | str, *, timeout: float | None = OPEN_TIMEOUT) -> None:
+        self._querying = Querying(service)
+        self._driver = ThreadDriver(self._querying, timeout)
+
+    def query(self, query: Bytes, timeout: float | None = None) -> Answer:
+        """Returns the answer from a state that includes every command that was answered anywhere before the call."""
+        return self._driver.run(self._querying.query(query), timeout)
+
+
 class Follower(_Resource):
     """The events of a replicated service after a position, without gaps or repetitions. It can be iterated over.
 
@@ -150,13 +162,13 @@ class Follower(_Resource):
 
     def receive(self, timeout: float | None = None) -> Event:
         """Returns the next event."""
-        return self._driver.run(self._following.receive(), timeout)
+        return self._driver.run(self._following.receive(), timeout, self._following.put_back)
 
     def __iter__(self) -> Follower:
         return self
 
     def __next__(self) -> Event:
-        return self._next(self._following.receive())
+        return self._next(self._following.receive(), self._following.put_back)
 
 
 def retire(service: Service | str, session: Session, *, timeout: float | None = OPEN_TIMEOUT) -> int:

@@ -3,6 +3,9 @@
 An operation of a protocol is a generator that changes buffers and yields when it must wait. It
 takes effect between two yields, so a timeout or a cancellation never leaves half of it done.
 A driver runs the operations and, in the background, calls Protocol.advance, which does all I/O.
+
+A signal handler can raise an exception anywhere in an operation. So an operation takes effect by
+one change of one buffer, from which all else is derived, or it undoes its changes.
 """
 
 from __future__ import annotations
@@ -17,6 +20,7 @@ import threading
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator
+from contextlib import suppress
 from typing import NoReturn, TypeVar
 
 from ._errors import ClosedError, DeadlineError, Error
@@ -38,6 +42,11 @@ class Protocol(ABC):
         self.error: Error | None = None  # why the connection has ended
         self.reported = False  # whether error has been raised
         self.trouble = ""  # recent failures, for the text of a timeout
+        self._pid = os.getpid()
+
+    def inherited(self) -> bool:
+        """Reports whether this is a forked child's copy, which must leave the connection to the parent."""
+        return os.getpid() != self._pid
 
     @abstractmethod
     def open(self) -> Operation[None]:
@@ -87,6 +96,9 @@ class Protocol(ABC):
         return DeadlineError(f"timed out: {waiting}" + (f" ({self.trouble})" if self.trouble else ""))
 
 
+_INHERITED = "this object was opened before a fork: open another one in this process"
+
+
 def _deadline(timeout: float | None) -> float:
     return math.inf if timeout is None else time.monotonic() + timeout
 
@@ -100,47 +112,57 @@ class ThreadDriver:
     """Runs operations on the calling threads, and I/O on a thread of its own, which no signal handler interrupts."""
 
     def __init__(self, protocol: Protocol, timeout: float | None) -> None:
-        self._protocol, self._pid = protocol, os.getpid()
+        self._protocol = protocol
         # A KeyboardInterrupt can leave a threading.Condition locked, so each waiting thread has a plain lock.
         self._lock = threading.RLock()  # guards the protocol
-        self._waiters: dict[threading.Lock, Callable[[], object]] = {}
+        self._waiters: dict[threading.Lock | None, Callable[[], object]] = {}
         self._pipe = os.pipe()
         self._woken = self._stopping = False
         protocol.wake = self._wake
         self._thread = threading.Thread(target=self._serve, name="stampede", daemon=True)
-        self._thread.start()
         try:
+            self._thread.start()
             self.run(protocol.open(), timeout)
         except BaseException:
             self._stop()
             raise
         atexit.register(self.close, CLOSE_TIMEOUT)
 
-    def run(self, operation: Operation[T], timeout: float | None) -> T:
-        if os.getpid() != self._pid:
-            raise RuntimeError("this object was opened before a fork: open another one in this process")
-        deadline = _deadline(timeout)
-        while True:
-            with self._lock:
-                try:
-                    condition, waiting = next(operation)
-                except StopIteration as done:
-                    result: T = done.value
-                    return result
-                if not _remaining(deadline):
-                    raise self._protocol.timed_out(waiting)
-                waiter = threading.Lock()
-                waiter.acquire()
-                self._waiters[waiter] = condition
-            try:
-                waiter.acquire(timeout=_remaining(deadline))
-            finally:
+    def run(self, operation: Operation[T], timeout: float | None, put_back: Callable[[T], None] | None = None) -> T:
+        """Runs an operation. If an exception comes between its end and the return, put_back gets the result."""
+        if self._protocol.inherited():
+            raise RuntimeError(_INHERITED)
+        deadline, waiter, result = _deadline(timeout), None, None
+        try:
+            while True:
                 with self._lock:
                     self._waiters.pop(waiter, None)
+                    try:
+                        condition, waiting = next(operation)
+                    except StopIteration as done:
+                        value: T = done.value
+                        result = value
+                        return value
+                    if not _remaining(deadline):
+                        raise self._protocol.timed_out(waiting)
+                    waiter = threading.Lock()
+                    waiter.acquire()
+                    self._waiters[waiter] = condition
+                waiter.acquire(timeout=_remaining(deadline))
+        except BaseException:
+            with suppress(RuntimeError):
+                self._lock.release()  # some versions of Python can be interrupted between a with and its lock
+            with self._lock:
+                self._wake()
+                self._waiters.pop(waiter, None)
+                operation.close()
+                if put_back and result is not None:
+                    put_back(result)
+            raise
 
     def close(self, timeout: float | None) -> None:
         atexit.unregister(self.close)
-        if os.getpid() == self._pid and not self._stopping:
+        if not self._protocol.inherited() and not self._stopping:
             try:
                 self.run(self._protocol.finish(), timeout)
             finally:
@@ -150,7 +172,8 @@ class ThreadDriver:
         with self._lock:
             self._wake()
             self._stopping = True
-        self._thread.join()
+        if self._thread.is_alive():
+            self._thread.join()
 
     def _wake(self) -> None:
         if not self._woken and not self._stopping:
@@ -166,7 +189,7 @@ class ThreadDriver:
                 if self._stopping:
                     self._protocol.abort(ClosedError("this object is closed"))
                 self._protocol.advance()
-                for waiter in [waiter for waiter, condition in self._waiters.items() if condition()]:
+                for waiter in [waiter for waiter, condition in self._waiters.items() if waiter and condition()]:
                     del self._waiters[waiter]
                     waiter.release()
                 if self._stopping:
@@ -203,6 +226,8 @@ class LoopDriver:
                 raise
 
     async def run(self, operation: Operation[T], timeout: float | None) -> T:
+        if self._protocol.inherited():
+            raise RuntimeError(_INHERITED)
         if self._loop is not asyncio.get_running_loop():
             raise RuntimeError("this object is not open in this event loop: use async with, or await the object first")
         deadline, expired = _deadline(timeout), False  # even without time, the loop gets a turn for I/O
@@ -213,12 +238,16 @@ class LoopDriver:
                 result: T = done.value
                 return result
             if expired:
+                operation.close()
                 raise self._protocol.timed_out(waiting)
             future = self._loop.create_future()
             self._waiters[future] = condition
             timer = None if timeout is None else self._loop.call_later(_remaining(deadline), self._resume, future)
             try:
                 await future
+            except asyncio.CancelledError:
+                operation.close()
+                raise
             finally:
                 del self._waiters[future]
                 if timer:
@@ -226,7 +255,7 @@ class LoopDriver:
             expired = not _remaining(deadline)
 
     async def close(self, timeout: float | None) -> None:
-        if self._loop and not isinstance(self._protocol.error, ClosedError):
+        if self._loop and not self._protocol.inherited() and not isinstance(self._protocol.error, ClosedError):
             try:
                 await self.run(self._protocol.finish(), timeout)
             finally:
@@ -237,9 +266,9 @@ class LoopDriver:
         if not future.done():
             future.set_result(None)
 
-    def _stop(self) -> None:
+    def _stop(self, error: Error | None = None) -> None:
         self._unwatch()
-        self._protocol.abort(ClosedError("this object is closed"))
+        self._protocol.abort(error or ClosedError("this object is closed"))
         for future in self._waiters:
             self._resume(future)
 
@@ -257,6 +286,14 @@ class LoopDriver:
             self._loop.remove_writer(self._watched.pop())
 
     def _advance(self) -> None:
+        try:
+            if not self._protocol.inherited():
+                self._advance_and_watch()
+        except BaseException as raised:  # bytes may have left the socket without reaching a buffer
+            self._stop(Error(f"{raised!r} has interrupted the I/O: connect again, and use loop.add_signal_handler"))
+            raise
+
+    def _advance_and_watch(self) -> None:
         assert self._loop
         self._woken = False
         self._unwatch()  # advance may close sockets

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
+from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import IntEnum
@@ -14,7 +15,7 @@ from typing import NamedTuple, Union
 
 from ._drivers import Operation, Protocol
 from ._errors import DeniedError, DisconnectedError, Error, SlowError, UnavailableError
-from ._stream import READ_AHEAD, Bytes, Stream, dial_daemon, to_bytes
+from ._stream import READ_AHEAD, Bytes, Stream, dial_daemon, printable, to_bytes
 
 _HELLO, _JOIN, _LEAVE, _MCAST, _FLUSH, _BYE = 1, 2, 3, 4, 5, 255
 _DELIVER, _TRANSITIONAL, _REGULAR, _GROUP = 1, 2, 3, 6
@@ -105,18 +106,20 @@ def _has_record(stream: Stream) -> bool:
     """Reports whether a whole record has arrived, and lets the stream read that far."""
     length = int.from_bytes(stream.incoming[:4], "little")
     if len(stream.incoming) < 8 or not 8 <= length <= _MAX_RECORD:
-        return len(stream.incoming) >= 8  # _take_record reports the invalid length
+        return len(stream.incoming) >= 8  # _first_record reports the invalid length
     stream.limit = max(READ_AHEAD, length + 8)
-    return len(stream.incoming) >= length + -length % 8
+    return len(stream.incoming) >= _padded(length)
 
 
-def _take_record(stream: Stream) -> bytes:
+def _first_record(stream: Stream) -> bytes:
     length = int.from_bytes(stream.incoming[:4], "little")
     if not 8 <= length <= _MAX_RECORD:
         raise Error(f"received a record of {length} bytes: check that the socket is that of a stampede daemon")
-    record = bytes(stream.incoming[:length])
-    del stream.incoming[: length + -length % 8]
-    return record
+    return bytes(stream.incoming[:length])
+
+
+def _padded(length: int) -> int:
+    return length + -length % 8
 
 
 def _configuration(record: bytes) -> Configuration:
@@ -133,7 +136,7 @@ def _group_change(record: bytes) -> GroupChange:
         incarnation, processor, pid, handle, length = unpack_from("<QIIHH4x", record, offset)
         name = record[offset + 24 : offset + 24 + length].decode(errors="replace")
         listed.append(Program(Member(processor, incarnation), handle, pid, name))
-        offset += 24 + length + -length % 8
+        offset += 24 + _padded(length)
     programs = tuple(listed)
     return GroupChange(_name(key), programs[:members], programs[members + joined :], programs[members:][:joined])
 
@@ -154,6 +157,7 @@ class Groups(Protocol):
         self.handle = self.max_message = self._max_groups = 0
         self._joined: set[str] = set()
         self._last_groups: tuple[str, ...] = ()  # groups of the last message received
+        self._put_back: deque[GroupEvent] = deque()  # events whose receive was interrupted
         self._answers: dict[int, list[bytes]] = {}  # for each unanswered request, the list that will get the answer
         self._last_id = 0
         self._sent = self._accepted = 0  # messages sent, and those of them that the daemon is known to have
@@ -171,7 +175,8 @@ class Groups(Protocol):
         if requests.passed and len(self.streams) == 1:
             self.streams.append(requests.passed)
         while _has_record(requests):
-            self._on_answer(_take_record(requests))
+            self._on_answer(record := _first_record(requests))
+            del requests.incoming[: _padded(len(record))]
         if requests.ended and not self.error:
             self._end(UnavailableError("the daemon has ended without notice: see its log, and connect again"))
         if requests.passed:
@@ -196,7 +201,7 @@ class Groups(Protocol):
     @staticmethod
     def _error_of(answer: bytes) -> Error:
         status = _ANSWER.unpack_from(answer)[1]
-        text = answer[_ANSWER.size :].decode(errors="replace") or "the daemon has ended the connection"
+        text = printable(answer[_ANSWER.size :]) or "the daemon has ended the connection"
         cure = {6: ": connect again", 7: ": receive while you send, or raise queue_bytes"}.get(status, "")
         return _ERRORS.get(status, Error)(text + cure)
 
@@ -210,7 +215,14 @@ class Groups(Protocol):
         length = _REQUEST.size + 32 * len(keys) + len(body)
         header = _REQUEST.pack(length, op, flags, guarantee, request, len(keys))
         self.wake()
-        self.streams[0].outgoing += b"".join((header, *keys, body, bytes(-length % 8)))
+        outgoing = self.streams[0].outgoing
+        unwritten, sent = len(outgoing), self._sent
+        try:
+            outgoing += b"".join((header, *keys, body, bytes(-length % 8)))
+            self._sent += op == _MCAST
+        except BaseException:
+            self._sent, outgoing[unwritten:] = sent, b""
+            raise
 
     def _keys(self, groups: Iterable[str]) -> list[bytes]:
         keys = [_key(group) for group in groups]
@@ -253,11 +265,10 @@ class Groups(Protocol):
         guarantee = Guarantee(guarantee)
         yield from self._writable("the daemon's send queue is full, and the message was not sent")
         self._write(_MCAST, keys, data, 0, guarantee, 0)
-        self._sent += 1
 
     def receive(self) -> Operation[GroupEvent]:
         def has_record() -> bool:
-            return bool(self.streams) and not self._closing and _has_record(self.streams[-1])
+            return bool(self.streams and not self._closing and (self._put_back or _has_record(self.streams[-1])))
 
         def has_ended() -> bool:  # the events before the end come first
             return not self.streams or bool(self.error and self.streams[-1].ended and not self._closing)
@@ -267,28 +278,44 @@ class Groups(Protocol):
                 if has_ended():
                     self.fail()
                 yield lambda: has_record() or has_ended(), "no event has arrived"
-            events = self.streams[-1]
-            if len(events.incoming) >= READ_AHEAD:  # reading may have paused
+            if self._put_back:
+                wanted = self._is_wanted(kept := self._put_back[0])
+                del self._put_back[0]  # unlike popleft, this gives signal handlers no turn
+                if wanted:
+                    return kept
+                continue
+            incoming = self.streams[-1].incoming
+            if len(incoming) >= READ_AHEAD:  # reading may have paused
                 self.wake()
+            record = _first_record(self.streams[-1])
             try:
-                if event := self._decode(_take_record(events)):
-                    return event
+                event = self._decode(record)
             except (struct_error, IndexError) as error:
+                del incoming[: _padded(len(record))]
                 raise Error(f"the daemon has sent a malformed event: {error}") from None
+            wanted = self._is_wanted(event)
+            del incoming[: _padded(len(record))]
+            if wanted and event is not None:
+                return event
+
+    def put_back(self, event: GroupEvent) -> None:
+        self._put_back.appendleft(event)
+
+    def _is_wanted(self, event: GroupEvent | None) -> bool:
+        # With group changes, the messages up to the program's own leave belong to it.
+        return not isinstance(event, Message) or self._group_changes or not self._joined.isdisjoint(event.groups)
 
     def _decode(self, record: bytes) -> GroupEvent | None:
-        """Returns None for records that the program does not get."""
+        """Returns None for a record of an unknown kind. It can be repeated for the same record."""
         if record[4] == _DELIVER:
             same_groups, guarantee, number, incarnation, sender, handle, count = _MESSAGE.unpack_from(record)
             if not same_groups & 1:
                 self._last_groups = tuple(_name(record[32 * i : 32 * i + 32]) for i in range(1, count + 1))
-            # With group changes, the messages up to the program's own leave belong to it.
-            if self._group_changes or not self._joined.isdisjoint(self._last_groups):
-                data, member = record[32 + 32 * count :], Member(sender, incarnation)
-                return Message(data, self._last_groups, member, handle, number, _GUARANTEES[guarantee])
-        elif record[4] in (_TRANSITIONAL, _REGULAR):
+            data, member = record[32 + 32 * count :], Member(sender, incarnation)
+            return Message(data, self._last_groups, member, handle, number, _GUARANTEES[guarantee])
+        if record[4] in (_TRANSITIONAL, _REGULAR):
             return _configuration(record)
-        elif record[4] == _GROUP:
+        if record[4] == _GROUP:
             return _group_change(record)
         return None
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import math
 import re
 import ssl
@@ -10,21 +11,25 @@ from abc import abstractmethod
 from collections import deque
 from collections.abc import Iterable
 from concurrent.futures import Future
+from contextlib import suppress
 from dataclasses import dataclass
 from struct import Struct, pack, unpack_from
 from typing import NamedTuple
 
 from ._drivers import Operation, Protocol
 from ._errors import ClosedError, ConflictError, DeniedError, Error, ForgottenError
-from ._stream import READ_AHEAD, Bytes, Stream, dial_replica, to_bytes
+from ._stream import READ_AHEAD, Bytes, Stream, dial_replica, printable, to_bytes
 
 _HELLO, _COMMAND, _ACKNOWLEDGEMENT, _WELCOME, _HEARTBEAT, _RESULT, _EVENT, _ERROR = 1, 2, 3, 4, 5, 6, 7, 9
-_COMMANDS, _RETIRE, _FOLLOW = 1, 2, 3
+_DATA, _QUERY, _END = 8, 10, 11
+_COMMANDS, _RETIRE, _FOLLOW, _QUERIES = 1, 2, 3, 5
 _FAILED, _UNAVAILABLE, _INVALID, _DENIED, _CONFLICT, _FORGOTTEN = range(6)  # _FAILED stands for no error frame
 _ERRORS = {_DENIED: DeniedError, _CONFLICT: ConflictError, _FORGOTTEN: ForgottenError}
 _NUMBERED = Struct("<IBQ")  # the beginning of a command or an acknowledgement
-_MAX_HELLO, _MAX_FRAME = 4096, 1 << 30
+_MAX_HELLO, _MAX_QUERY, _MAX_FRAME = 4096, 1 << 16, 1 << 30
+_HELLO_TIMEOUT = 5.0  # seconds that a replica waits for a hello
 _WINDOW, _WINDOW_BYTES = 16384, 8 << 20  # submit waits while this much is unanswered
+_EVENT_OVERHEAD = 512  # bytes of memory for an event beside its data
 
 
 class Session(NamedTuple):
@@ -53,11 +58,20 @@ class Event:
 
 
 @dataclass
+class Answer:
+    """The answer to a query. A follower that begins after position gets exactly the events that data lacks."""
+
+    data: bytes
+    position: Position
+
+
+@dataclass
 class Command:
     """A submitted command, and its result once that has arrived."""
 
     number: int
     data: bytes
+    end: int  # length of all commands of the session up to this one
     result: bytes | None = None
 
 
@@ -66,6 +80,13 @@ def _split(address: str) -> tuple[str, int]:
     if not match or not 0 < int(match[3]) < 65536:
         raise ValueError(f"{address!r} is not an address: write host:port, or [host]:port for IPv6")
     return match[1] or match[2] or "localhost", int(match[3])
+
+
+def _code_of(failure: str, otherwise: int) -> int:
+    """Returns the code for a failure of a connection. A TLS alert is a refusal, unless the server itself has failed."""
+    if "_ALERT_" not in failure:
+        return otherwise
+    return _FAILED if "_ALERT_INTERNAL_ERROR" in failure else _DENIED
 
 
 class Service:
@@ -97,7 +118,7 @@ class Port(Protocol):
         self._failures: list[tuple[int, str]] = []  # error code and text for each address of the present round
         self._heard = 0.0  # when a byte last arrived
         self._buffered = 0  # incoming bytes after the last step
-        self._dial_at = 0.0
+        self._dial_at = 0.0  # when the next attempt to connect is due, or when the present one began
         self.history = ""
         self.welcomed = False  # whether the present connection has had its welcome
         self.opened = False  # whether any connection has
@@ -143,6 +164,7 @@ class Port(Protocol):
 
     def dial(self, now: float) -> None:
         if not self._dialing and now >= self._dial_at:
+            self._dial_at = now
             self._dialing = dial_replica(
                 *self._service.addresses[self._index], self._service.tls, self._service.silence
             )
@@ -152,7 +174,7 @@ class Port(Protocol):
         dial, self._dialing = self._dialing, None
         error = dial.exception()
         if isinstance(error, ssl.SSLError) and error.errno == ssl.SSL_ERROR_SSL and "EOF" not in str(error):
-            self._move(_INVALID, f"{error}: check that the port has TLS, and the certificates")
+            self._move(_code_of(str(error), _INVALID), f"{error}: check that the port has TLS, and the certificates")
         elif error:
             self._move(_FAILED, str(error))
         else:
@@ -174,7 +196,7 @@ class Port(Protocol):
             kind, body = data[4], bytes(data[5 : 4 + length])
             del data[: 4 + length]
             if kind == _ERROR:
-                return self.on_error(body[0], body[1:].decode(errors="replace"))
+                return self.on_error(body[0], printable(body[1:]))
             if kind == _WELCOME and not self.welcomed:
                 self.history, self.trouble = f"{unpack_from('<Q', body)[0]:016x}", ""
                 self.on_frame(kind, body)
@@ -185,23 +207,30 @@ class Port(Protocol):
         self._buffered, stream.limit = len(data), max(READ_AHEAD, 4 + length)
         self.deadline = self._heard + self._service.silence
         if stream.ended:
-            return self._move(_DENIED if "_ALERT_" in stream.ended else _FAILED, stream.ended)
+            return self._move(_code_of(stream.ended, _FAILED), stream.ended)
         if now >= self.deadline:
             return self._move(_FAILED, f"silent for {self._service.silence} s: raise silence for a distant replica")
         return None
 
     def on_error(self, code: int, text: str) -> None:
-        self._move(code if code <= _FORGOTTEN else _UNAVAILABLE, text)
+        # Replicas of 0.3.0 and earlier call a late hello invalid.
+        late = code == _INVALID and time.monotonic() >= self._dial_at + _HELLO_TIMEOUT
+        self._move(_UNAVAILABLE if late or code > _FORGOTTEN else code, text)
+
+    def disconnect(self) -> None:
+        self.welcomed = False
+        while self.streams:
+            self.streams.pop().close()
 
     def _move(self, code: int, text: str) -> None:
         """Goes on to the next address, or gives up if the answers of a whole round are final."""
-        while self.streams:
-            self.streams.pop().close()
+        welcomed = self.welcomed
+        self.disconnect()
         host, port = self._service.addresses[self._index]
         self._index = (self._index + 1) % len(self._service.addresses)
         self._dial_at = 0.0 if self._index else time.monotonic() + 0.02
-        if self.welcomed:
-            self.welcomed, self.trouble = False, f"{host}:{port}: {text}"
+        if welcomed:
+            self.trouble = f"{host}:{port}: {text}"
             return
         self._failures.append((code, f"{host}:{port}: {text}"))
         codes = [code for code, _ in self._failures]
@@ -210,7 +239,8 @@ class Port(Protocol):
         if len(codes) == len(self._service.addresses):
             self._failures.clear()
             # One wrong address must not end a working client while the other replicas restart.
-            final = min(codes) >= _INVALID or max(codes) >= (_CONFLICT if self.opened else _INVALID)
+            most_refuse = 2 * sum(code >= _INVALID for code in codes) > len(codes)
+            final = most_refuse or max(codes) >= (_CONFLICT if self.opened else _INVALID)
             if final and _UNAVAILABLE not in codes:
                 raise _ERRORS.get(max(codes), Error)(self.trouble)
 
@@ -224,7 +254,7 @@ class Commands(Port):
         self.max_command = 0
         self._unsent: deque[Command] = deque()
         self._sent: deque[Command] = deque()  # commands that the present connection has sent, and that are unanswered
-        self._bytes = 0  # length of all unanswered commands
+        self._answered_bytes = 0  # length of all answered commands
         self._received = self._acknowledged = 0  # numbers of results
         self._kept = 0  # bytes of the results that are not acknowledged
         self._acknowledge_at = math.inf
@@ -243,7 +273,7 @@ class Commands(Port):
             if not self._sent or unpack_from("<Q", body)[0] != self._received + 1:
                 raise Error(f"a replica has sent a result out of order, after result {self._received}")
             command = self._sent.popleft()
-            self._received, self._bytes = command.number, self._bytes - len(command.data)
+            self._received, self._answered_bytes = command.number, command.end
             self._kept += len(body)
             command.data, command.result = b"", body[8:]
 
@@ -271,18 +301,22 @@ class Commands(Port):
     def _unanswered(self) -> int:
         return len(self._sent) + len(self._unsent)
 
+    def _submitted_bytes(self) -> int:
+        commands = self._unsent or self._sent
+        return commands[-1].end if commands else self._answered_bytes
+
     def submit(self, data: Bytes) -> Operation[Command]:
         def has_room() -> bool:
-            return not self.error and not self._closing and self._unanswered() < _WINDOW and self._bytes < _WINDOW_BYTES
+            full = self._unanswered() >= _WINDOW or self._submitted_bytes() - self._answered_bytes >= _WINDOW_BYTES
+            return not self.error and not self._closing and not full
 
         data = to_bytes(data)
         if len(data) > self.max_command:
             raise ValueError(f"a command has {len(data)} bytes, and the service allows {self.max_command}")
         yield from self.until(has_room, "too many commands are unanswered, and this one was not submitted")
         self.wake()
-        command = Command(self._received + self._unanswered() + 1, data)
+        command = Command(self._received + self._unanswered() + 1, data, self._submitted_bytes() + len(data))
         self._unsent.append(command)
-        self._bytes += len(data)
         return command
 
     def result(self, command: Command) -> Operation[bytes]:
@@ -325,16 +359,113 @@ class Retirement(Port):
             (self.last,) = unpack_from("<32xQ", body)
 
 
+@dataclass
+class _Query:
+    data: bytes
+    outcome: Answer | Error | None = None
+    abandoned: bool = False  # whether its caller no longer waits
+
+
+class Querying(Port):
+    """Sends queries one at a time. An answer is returned only whole, so any failure of a replica repeats the query."""
+
+    def __init__(self, service: Service | str) -> None:
+        super().__init__(service)
+        self._queries: deque[_Query] = deque()
+        self._answer: io.BytesIO | None = None  # None unless the first query is under way on the present connection
+
+    def hello(self) -> bytes:
+        self.history = ""  # each answer has its own
+        return self.encode_hello(_QUERIES, None, Position())
+
+    def on_frame(self, kind: int, body: bytes) -> None:
+        if self._answer and kind == _DATA:
+            self._answer.write(body)
+        elif self._answer and kind == _END:
+            answer = Answer(self._answer.getvalue(), Position(self.history, *unpack_from("<QI", body)))
+            self._queries.popleft().outcome, self._answer = answer, None
+
+    def on_error(self, code: int, text: str) -> None:
+        if self._answer and code in (_INVALID, _DENIED):
+            raise _ERRORS.get(code, Error)(text)
+        cure = ": replicas of Stampede 0.3.0 and earlier answer no queries" if "unknown purpose" in text else ""
+        super().on_error(code, text + cure)
+
+    def disconnect(self) -> None:
+        super().disconnect()
+        self._answer = None
+
+    def step(self, now: float) -> None:
+        if self.welcomed and not self._answer:  # a replica is silent between queries, and closes an idle connection
+            self._heard = now
+            if self.streams[0].ended:
+                self.disconnect()
+        while self._queries and self._queries[0].abandoned:
+            self._queries.popleft()
+            if self._answer:  # the rest of that answer may be long
+                self.disconnect()
+        try:
+            if self._queries or self.streams or self._dialing or not self.opened:
+                super().step(now)
+        except Error as error:
+            if not self.opened:
+                raise
+            self.disconnect()
+            self.deadline = now
+            if self._queries:
+                self._queries.popleft().outcome = error
+        if self.welcomed and self._queries and not self._answer:
+            data, self._answer = self._queries[0].data, io.BytesIO()
+            self.streams[0].outgoing += pack("<IB", 1 + len(data), _QUERY) + data
+        if not self._queries and self.opened and (self.welcomed or not (self.streams or self._dialing)):
+            self.deadline = math.inf
+
+    def query(self, data: Bytes) -> Operation[Answer]:
+        query = _Query(to_bytes(data))
+        if len(query.data) > _MAX_QUERY:
+            raise ValueError(f"a query has {len(query.data)} bytes, and can have {_MAX_QUERY}")
+        if self.error:
+            self.fail()
+        self.wake()
+        self.deadline = 0.0
+        try:
+            self._queries.append(query)
+            yield from self.until(lambda: query.outcome, "the query is unanswered")
+        finally:
+            query.abandoned = True
+        if isinstance(query.outcome, Error):
+            raise query.outcome
+        assert query.outcome
+        return query.outcome
+
+
+class _Unread(NamedTuple):
+    event: Event
+    after: Position  # the position from which a follower gets this event next
+    offset: int  # estimate of the memory of all earlier events
+
+
 class Following(Port):
     """A follower. Reading pauses while the program is behind. A new connection resumes after the last event read."""
 
     def __init__(self, service: Service | str, after: Position | None, topics: Iterable[int]) -> None:
         super().__init__(service)
         self._topics = tuple(topics)
-        self._read_to = self.position = Position(*after or ())
+        self._read_to = Position(*after or ())
         self.history = self._read_to.history
-        self._events: deque[Event] = deque()
-        self._bytes = 0  # estimate of the memory of _events
+        self._events: deque[_Unread] = deque()
+        self._all_bytes = 0  # estimate of the memory of all events so far
+
+    @property
+    def position(self) -> Position:
+        read_to = self._read_to  # first, because this takes no lock, and on_frame changes it last
+        with suppress(IndexError):
+            return self._events[0].after
+        return read_to
+
+    @property
+    def _bytes(self) -> int:
+        return self._all_bytes - self._events[0].offset if self._events else 0
 
     def hello(self) -> bytes:
         return self.encode_hello(_FOLLOW, None, self._read_to, self._topics)
@@ -347,12 +478,11 @@ class Following(Port):
             if kind == _EVENT:
                 if position.event <= self._read_to.event:
                     raise Error(f"a replica has sent event {position.event} after event {self._read_to.event}")
-                self._events.append(Event(body[20:], unpack_from("<12xQ", body)[0], position))
-                self._bytes += len(body) - 20 + 256
+                event = Event(body[20:], unpack_from("<12xQ", body)[0], position)
+                self._events.append(_Unread(event, self._read_to, self._all_bytes))
+                self._all_bytes += len(event.data) + _EVENT_OVERHEAD
             if position.event and position.event >= self._read_to.event:
                 self._read_to = position
-        if not self._events:
-            self.position = self._read_to
 
     def step(self, now: float) -> None:
         super().step(now)
@@ -361,14 +491,18 @@ class Following(Port):
 
     def receive(self) -> Operation[Event]:
         yield from self.until(lambda: self._events, "no event has arrived")
-        size = len(self._events[0].data) + 256
-        if self._bytes - size < READ_AHEAD <= self._bytes:  # reading can go on
+        event = self._events[0].event
+        if READ_AHEAD <= self._bytes < READ_AHEAD + len(event.data) + _EVENT_OVERHEAD:  # reading can go on
             self.wake()
-        event = self._events.popleft()
-        self.position, self._bytes = event.position, self._bytes - size
+        del self._events[0]  # unlike popleft, this gives signal handlers no turn
         return event
+
+    def put_back(self, event: Event) -> None:
+        offset = self._all_bytes - self._bytes - len(event.data) - _EVENT_OVERHEAD
+        self._events.appendleft(_Unread(event, Position(self.history, event.position.event - 1), offset))
 
     def abort(self, error: Error) -> None:
         super().abort(error)
         if isinstance(error, ClosedError):
+            self._read_to = self.position
             self._events.clear()

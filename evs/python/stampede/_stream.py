@@ -13,6 +13,7 @@ from concurrent.futures import Future
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Union
+from weakref import WeakSet
 
 from ._errors import DeniedError, UnavailableError
 
@@ -27,12 +28,18 @@ def to_bytes(data: Bytes) -> bytes:
     return data if isinstance(data, bytes) else memoryview(data).tobytes()
 
 
+def printable(text: bytes) -> str:
+    """Returns a peer's text without the control characters that could forge a log or command a terminal."""
+    return "".join(c if c.isprintable() else "\ufffd" for c in text.decode(errors="replace"))
+
+
 class Stream:
     """A socket with a buffer for each direction. The protocols use only the buffers."""
 
     def __init__(self, sock: socket.socket) -> None:
         sock.setblocking(False)
         self.socket = sock
+        _streams.add(self)
         self.incoming = bytearray()
         self.outgoing = bytearray()
         self.limit = READ_AHEAD  # reading pauses while incoming has this many bytes
@@ -83,6 +90,18 @@ class Stream:
         self.socket.close()
         if self.passed:
             self.passed.close()
+
+
+_streams: WeakSet[Stream] = WeakSet()
+
+
+def _close_inherited() -> None:
+    """Closes a forked child's copies of the sockets. They would hide the parent's death from the peers."""
+    for stream in _streams:
+        stream.socket.close()
+
+
+os.register_at_fork(after_in_child=_close_inherited)
 
 
 def _is_private(directory: Path) -> bool:

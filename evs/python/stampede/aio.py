@@ -13,10 +13,10 @@ from typing import TypeVar
 from ._drivers import CLOSE_TIMEOUT, OPEN_TIMEOUT, LoopDriver, Operation
 from ._errors import ClosedError, Error
 from ._groups import GroupEvent, Groups, GroupsView, Guarantee
-from ._services import Command, Commands, Event, Following, Position, Retirement, Service, Session
+from ._services import Answer, Command, Commands, Event, Following, Position, Querying, Retirement, Service, Session
 from ._stream import Bytes
 
-__all__ = ["Client", "Connection", "Follower", "Pending", "retire"]
+__all__ = ["Client", "Connection", "Follower", "Pending", "Reader", "retire"]
 
 _T = TypeVar("_T")
 _Self = TypeVar("_Self", bound="_Resource")
@@ -119,6 +119,17 @@ class Client(_Resource):
 
     async def submit(self, command: Bytes, timeout: float | None = None) -> Pending:
         return Pending(self, await self._driver.run(self._commands.submit(command), timeout))
+
+
+class Reader(_Resource):
+    """See stampede.Reader."""
+
+    def __init__(self, service: Service | str, *, timeout: float | None = OPEN_TIMEOUT) -> None:
+        self._querying = Querying(service)
+        self._driver = LoopDriver(self._querying, timeout)
+
+    async def query(self, query: Bytes, timeout: float | None = None) -> Answer:
+        return await self._driver.run(self._querying.query(query), timeout)
 
 
 class Follower(_Resource):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import dis
 import inspect
 import os
 import re
@@ -13,8 +14,9 @@ import tempfile
 import threading
 import time
 import unittest
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
+from types import FrameType
 
 import stampede
 
@@ -34,6 +36,62 @@ exec(PRELUDE, {})
 def wait_until(condition: Callable[[], object]) -> None:
     while not condition():
         time.sleep(0.005)
+
+
+def interruptions() -> Iterator[Callable[..., None]]:
+    """Yields functions that make a call, and interrupt it one instruction of the package later each time."""
+    turn, left = 0, -1
+
+    def trace(frame: FrameType, event: str, _: object) -> object:
+        nonlocal left
+        if not frame.f_globals["__name__"].startswith("stampede"):
+            return None
+        frame.f_trace_opcodes = True
+        is_nop = frame.f_code.co_code[frame.f_lasti] == dis.opmap["NOP"]  # it has no handlers, and checks no signals
+        if event == "opcode" and not is_nop and (left := left - 1) == -1:
+            raise KeyboardInterrupt
+        return trace
+
+    def attempt(call: Callable[..., object], *args: object) -> None:
+        sys.settrace(trace)
+        try:
+            call(*args)
+        except KeyboardInterrupt:
+            pass
+        finally:
+            sys.settrace(None)
+
+    sys._getframe().f_trace_opcodes = True  # Python 3.12 needs this before settrace
+    while left < 0:
+        turn = left = turn + 1
+        yield attempt
+    assert turn > 50
+
+
+def receive_under_signals(source: stampede.Connection | stampede.Follower, count: int) -> list[object]:
+    """Receives events while a signal handler often raises an exception."""
+    events, armed = [], False
+
+    def interrupt(*_: object) -> None:
+        nonlocal armed
+        if armed:
+            armed = False
+            raise KeyboardInterrupt
+
+    signal.signal(signal.SIGALRM, interrupt)
+    signal.setitimer(signal.ITIMER_REAL, 0.0001, 0.0001)
+    try:
+        while len(events) < count:
+            try:
+                armed = True
+                event = source.receive(LONG)
+                armed = False
+                events.append(event)
+            except KeyboardInterrupt:
+                pass
+    finally:
+        signal.setitimer(signal.ITIMER_REAL, 0)
+    return events
 
 
 class Blocked:

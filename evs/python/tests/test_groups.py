@@ -6,13 +6,17 @@ import random
 import signal
 import socket
 import struct
+import subprocess
+import sys
 import threading
+import unittest
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from unittest import mock
 
 import stampede
 from stampede import Configuration, DeadlineError, GroupChange, Guarantee, Member, Message, _groups
-from support import LONG, Blocked, Case
+from support import LONG, Blocked, Case, interruptions, receive_under_signals
 
 
 def messages(connection, count):
@@ -182,6 +186,66 @@ class Programs(WithDaemon):
                 c.send("g", bytes(c.max_message))"""
         self.assertIn("before a fork", self.python(program, STAMPEDE_SOCKET=str(self.path)))
         self.assertEqual(len(receiver.receive().data), receiver.max_message)
+
+    def test_a_killed_program_leaves_although_its_child_lives(self):
+        witness = self.joined("g", group_changes=True)
+        fork = "os.kill(os.getpid(), 9) if os.fork() else os.read(0, 1)"
+        for program in (
+            f"c = stampede.Connection(timeout=None); c.join('g'); {fork}",
+            f"async def main(): c = await stampede.aio.Connection(timeout=None); await c.join('g'); {fork}\n"
+            "asyncio.run(main())",
+        ):
+            command = [sys.executable, "-c", "import asyncio, os, stampede\n" + program]
+            with subprocess.Popen(
+                command, stdin=subprocess.PIPE, env={**os.environ, "STAMPEDE_SOCKET": str(self.path)}
+            ):
+                while not witness.receive(LONG).left:
+                    pass
+
+    def test_a_forked_child_does_not_close_the_connection_of_an_event_loop(self):
+        program = """if True:
+            import asyncio, os, stampede
+            async def main():
+                async with stampede.aio.Connection(timeout=None) as c:
+                    if os.fork() == 0:
+                        await c.close()
+                        os._exit(0)
+                    os.wait()
+                    await c.join("g")
+            asyncio.run(main())"""
+        self.python(program, STAMPEDE_SOCKET=str(self.path))
+
+    def test_interrupted_calls_leave_no_trace_or_take_effect_whole(self):
+        c = self.joined("a", "b")
+        for attempt in interruptions():
+            attempt(c.send, "a", b"whole")
+        c.send("a", b"end")
+        self.assertEqual(messages(c, c._groups._sent), [b"whole"] * (c._groups._sent - 1) + [b"end"])
+        for turn, attempt in enumerate(interruptions()):
+            group = "ab"[turn % 2]
+            for data in (b"first", b"second"):  # the record of the second one does not repeat the group
+                c.send(group, data)
+            c.flush()
+            attempt(c.receive)
+            while (message := c.receive()).data != b"second":
+                pass
+            self.assertEqual(message.groups, (group,))
+
+    @unittest.skipIf(sys.version_info < (3, 11), "signal handlers run between any two calls")
+    def test_signals_lose_no_event(self):
+        c, sent = self.joined("a", "b"), [(("ab"[i // 4 % 2],), b"%d" % i) for i in range(5000)]
+        for groups, data in sent:
+            c.send(groups, data)
+        self.assertEqual([(m.groups, m.data) for m in receive_under_signals(c, len(sent))], sent)
+
+    def test_interrupted_io_of_an_event_loop_ends_the_connection(self):
+        loop = asyncio.new_event_loop()
+        self.addCleanup(loop.close)
+        c = loop.run_until_complete(stampede.aio.Connection(self.path, timeout=LONG).__aenter__())
+        joined = loop.create_task(c.join("g"))
+        with mock.patch.object(_groups.Stream, "_receive", side_effect=KeyboardInterrupt):
+            self.assertRaises(KeyboardInterrupt, loop.run_until_complete, joined)
+        self.assertRaisesRegex(stampede.Error, "KeyboardInterrupt.*connect again", loop.run_until_complete, joined)
 
     def test_threads_share_a_connection(self):
         c = self.joined("g")

@@ -7,12 +7,16 @@ import socket
 import ssl
 import struct
 import subprocess
+import sys
 import threading
+import time
+import unittest
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 import stampede
 from stampede import DeadlineError, Position, Service, _services
-from support import LONG, Blocked, Case, wait_until
+from support import LONG, Blocked, Case, interruptions, receive_under_signals, wait_until
 
 
 class Proxy:
@@ -180,6 +184,29 @@ class Blocking(WithService):
         self.assertEqual(allowed.result(), b"1 a")
         self.assertRaises(stampede.DeniedError, client.submit, b"b")
 
+    def test_a_late_follower_queries_and_follows(self):
+        client, reader = self.open("Client", self.service), self.open("Reader", self.service)
+        client.call(b"a")
+        self.assertRaisesRegex(stampede.DeniedError, "refuses", reader.query, b"forbidden")
+        self.assertRaisesRegex(ValueError, "65536", reader.query, bytes(65537))
+        with suppress(DeadlineError):
+            reader.query(b"long", 0)
+        answer = reader.query(b"state")
+        self.assertEqual((answer.data, answer.position.event), (b"1 state", 1))
+        client.call(b"b")
+        self.assertEqual(self.open("Follower", self.service, answer.position).receive().data, b"b")
+        reader.close()
+        self.assertRaises(stampede.ClosedError, reader.query, b"")
+
+    def test_queries_survive_broken_connections(self):
+        proxy = Proxy(self, self.addresses[0])
+        proxy.cut_after = 1 << 20
+        reader = self.open("Reader", Service([proxy.address, self.addresses[1]], silence=LONG))
+        proxy.cut()  # as a replica does with an idle connection
+        wait_until(lambda: not reader._querying.streams)
+        self.assertEqual((reader.query(b"").data, reader._querying._index), (b"0 ", 0))
+        self.assertTrue(reader.query(b"long").data == b"0 long" * (1 << 20))
+
     def test_close_and_retire(self):
         client, other = self.open("Client", self.service), self.open("Client", self.service)
         pending = client.submit(b"a")
@@ -199,6 +226,8 @@ class Asyncio(WithService):
 
     api = Blocked(stampede.aio)
     test_connections_that_break_within_frames = Blocking.test_connections_that_break_within_frames
+    test_a_late_follower_queries_and_follows = Blocking.test_a_late_follower_queries_and_follows
+    test_queries_survive_broken_connections = Blocking.test_queries_survive_broken_connections
     test_tls = Blocking.test_tls
     test_close_and_retire = Blocking.test_close_and_retire
 
@@ -208,6 +237,34 @@ class Programs(WithService):
         for program, output in self.examples("Replicated services"):
             found = self.python(program.replace("node1:7000,node2:7000,node3:7000", ",".join(self.addresses)))
             self.assertEqual(found, output)
+
+    def test_interrupted_calls_leave_no_trace_or_take_effect_whole(self):
+        client, follower = self.open("Client", self.service), self.open("Follower", self.service)
+        reader = self.open("Reader", self.service)
+        for attempt in interruptions():
+            attempt(client.submit, b"x" * 100)
+        for attempt in interruptions():
+            attempt(reader.query, b"interrupted")
+            self.assertTrue(reader.query(b"next").data.endswith(b" next"))
+        count = int(client.call(b"").split()[0])
+        self.assertEqual(client._commands._submitted_bytes(), 100 * (count - 1))
+        for attempt in interruptions():
+            if follower.position.event == count:
+                count = int(client.call(b"").split()[0])
+            wait_until(lambda: follower._following._events)
+            before = follower.position.event
+            attempt(follower.receive)
+            self.assertIn(follower.position.event, (before, before + 1))
+            if follower.position.event == before:
+                self.assertEqual(follower.receive().position.event, before + 1)
+
+    @unittest.skipIf(sys.version_info < (3, 11), "signal handlers run between any two calls")
+    def test_signals_lose_no_event(self):
+        client, follower = self.open("Client", self.service), self.open("Follower", self.service)
+        commands = texts(3000)
+        for command in commands:
+            client.submit(command)
+        self.assertEqual([e.data for e in receive_under_signals(follower, len(commands))], commands)
 
     def test_tasks_share_a_client(self):
         async def main():
@@ -222,17 +279,57 @@ class Programs(WithService):
         asyncio.run(main())
 
 
+class Refusals(Case):
+    def outcome(self, *answers):
+        """Returns the error of a client that was welcomed once, after a round in which the replicas answer so."""
+        port = _services.Commands(Service([f"localhost:{1 + i}" for i in range(len(answers))]))
+        port.opened = True
+        try:
+            for code, seconds in answers:
+                port._dial_at = time.monotonic() - seconds
+                port.on_error(code, "cause") if code else port._move(code, "refused")
+        except stampede.Error as error:
+            self.assertIn("cause", str(error))
+            return type(error)
+        return None
+
+    def test_only_a_lasting_refusal_by_most_replicas_ends_a_client(self):
+        down, busy, invalid, denied, late = (0, 0), (1, 0), (2, -LONG), (3, 0), (2, 5)
+        self.assertIs(self.outcome(denied, down, denied), stampede.DeniedError)
+        self.assertIs(self.outcome(invalid), stampede.Error)
+        for answers in ((denied, down, down), (denied, down), (denied, busy, denied), (late,)):
+            self.assertIsNone(self.outcome(*answers), answers)
+
+    def test_what_servers_say_while_connecting(self):
+        error = b"\x09\x03no\x1b[2J\nway"
+        for tls, reply, raised, text in (
+            (None, struct.pack("<I", len(error)) + error, stampede.DeniedError, "no\ufffd.2J\ufffdway"),
+            (ssl.create_default_context(), b"\x15\x03\x03\x00\x02\x02\x2d", stampede.DeniedError, "EXPIRED"),
+        ):
+            internal_error = [b"\x15\x03\x03\x00\x02\x02\x50"] if tls else []
+            with socket.create_server(("127.0.0.1", 0)) as server, ThreadPoolExecutor() as pool:
+                service = Service(f"127.0.0.1:{server.getsockname()[1]}", tls=tls, silence=LONG)
+                opened = pool.submit(stampede.Client, service, timeout=LONG)
+                for data in (*internal_error, reply):
+                    with server.accept()[0] as peer:
+                        peer.sendall(data)
+                        while peer.recv(1 << 16):
+                            pass
+                self.assertRaisesRegex(raised, text, opened.result)
+
+
 class Fuzz(Case):
     def test_damaged_frames_raise_only_errors_of_the_package(self):
         chance, outcomes = random.Random(1), set()
         for _ in range(500):
             service = Service("localhost:1")
             port = chance.choice((_services.Commands(service), _services.Following(service, None, ())))
+            port = chance.choice((port, port, _services.Querying(service)))
             port.dial = lambda _: None
             ours, theirs = socket.socketpair()
             with ours, theirs:
                 port.streams.append(_services.Stream(ours))
-                for kind in (4, chance.randrange(11), chance.randrange(11)):
+                for kind in (4, chance.randrange(12), chance.randrange(12)):
                     body = bytes(chance.choice((0, 0, 1, 5, 255)) for _ in range(chance.randrange(80)))
                     theirs.send(struct.pack("<IB", chance.choice((len(body) + 1,) * 9 + (0, 1 << 31)), kind) + body)
                 port.advance()
