@@ -3,6 +3,9 @@ package main
 import (
 	"cmp"
 	"slices"
+	"time"
+
+	"stampede/evs/replica"
 )
 
 // side says whether an order buys or sells.
@@ -25,75 +28,54 @@ type order struct {
 	Expires  int64 // time at which the order expires, in ns since 1970 on the replicas' agreed clock
 }
 
+// rank orders the orders of one side, from the one that trades last to the one that trades first: by price, and then by age.
+func rank(a, b *order) int {
+	if a.Side == sell {
+		return cmp.Or(cmp.Compare(b.Price, a.Price), cmp.Compare(b.ID, a.ID))
+	}
+	return cmp.Or(cmp.Compare(a.Price, b.Price), cmp.Compare(b.ID, a.ID))
+}
+
 // book holds the orders that wait for a trade.
 type book struct {
 	orders map[uint64]*order
-	sides  [2]queue // open orders to buy and to sell, indexed by side, each with the best price first
-	expiry queue    // all open orders, with the one that expires soonest first
+	sides  [2][]*order    // indexed by side, and sorted by rank, because changes near the end of a slice move the fewest elements
+	expiry replica.Timers // the ids are those of the orders
 }
 
-func newBook() book {
-	return book{
-		orders: map[uint64]*order{},
-		sides: [2]queue{
-			buy:  {key: func(o *order) int64 { return -o.Price }},
-			sell: {key: func(o *order) int64 { return o.Price }},
-		},
-		expiry: queue{key: func(o *order) int64 { return o.Expires }},
-	}
+func newBook() book { return book{orders: map[uint64]*order{}} }
+
+func (b *book) add(s *replica.Step, o *order) {
+	i, _ := slices.BinarySearchFunc(b.sides[o.Side], o, rank)
+	b.orders[o.ID], b.sides[o.Side] = o, slices.Insert(b.sides[o.Side], i, o)
+	b.expiry.Set(s, o.ID, time.Unix(0, o.Expires))
 }
 
-func (b *book) add(o *order) {
-	b.orders[o.ID] = o
-	b.sides[o.Side].insert(o)
-	b.expiry.insert(o)
-}
-
-// reduce takes a quantity from an order in the book, and removes the order when nothing is left.
-func (b *book) reduce(o *order, quantity int64) {
+// take takes a quantity from an order in the book, publishes what is left, and removes the order if that is nothing.
+func (b *book) take(s *replica.Step, o *order, quantity int64) {
 	if o.Quantity -= quantity; o.Quantity == 0 {
+		i, _ := slices.BinarySearchFunc(b.sides[o.Side], o, rank)
+		b.sides[o.Side] = slices.Delete(b.sides[o.Side], i, i+1)
 		delete(b.orders, o.ID)
-		b.sides[o.Side].remove(o)
-		b.expiry.remove(o)
+		b.expiry.Set(s, o.ID, time.Time{})
 	}
+	s.Emit(feedTopic, describe(nil, o))
 }
 
 // match returns the order with which o trades next, or nil.
 func (b *book) match(o *order) *order {
-	other := &b.sides[1-o.Side]
-	if best := other.first(); best != nil && other.key(best) <= other.key(o) {
-		return best
+	if others := b.sides[1-o.Side]; len(others) > 0 {
+		if best := others[len(others)-1]; o.Side == buy && best.Price <= o.Price || o.Side == sell && best.Price >= o.Price {
+			return best
+		}
 	}
 	return nil
 }
 
-// list returns all orders: the buyers with the best price last, and then the sellers in the same way.
-func (b *book) list() []*order { return slices.Concat(b.sides[buy].orders, b.sides[sell].orders) }
-
-// queue holds orders sorted by a key. The ID breaks ties, so the oldest order comes first, also after a snapshot was restored.
-type queue struct {
-	key    func(*order) int64
-	orders []*order // the queue's orders from last to first, because changes near the end of a slice move the fewest elements
-}
-
-func (q *queue) first() *order {
-	if len(q.orders) == 0 {
-		return nil
+// list returns a copy of all orders: the buyers with the best price last, and then the sellers in the same way.
+func (b *book) list() (all []order) {
+	for _, o := range slices.Concat(b.sides[:]...) {
+		all = append(all, *o)
 	}
-	return q.orders[len(q.orders)-1]
-}
-
-func (q *queue) insert(o *order) { q.orders = slices.Insert(q.orders, q.index(o), o) }
-
-func (q *queue) remove(o *order) {
-	i := q.index(o)
-	q.orders = slices.Delete(q.orders, i, i+1)
-}
-
-// index returns the position at which an order is, or belongs.
-func (q *queue) index(o *order) int {
-	i, _ := slices.BinarySearchFunc(q.orders, o, func(x, y *order) int {
-		return cmp.Or(cmp.Compare(q.key(y), q.key(x)), cmp.Compare(y.ID, x.ID))
-	})
-	return i
+	return all
 }

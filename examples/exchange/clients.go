@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -45,15 +46,28 @@ func send(ctx context.Context, o client.Options, w io.Writer, commands ...string
 		func(_ int, result []byte) { fmt.Fprintf(w, "%s\n", result) })
 }
 
+// printBook prints the book, and returns the position of the last event that it includes.
+func printBook(ctx context.Context, o client.Options, w io.Writer) (after client.Position, err error) {
+	reader, err := client.NewReader(o)
+	if err != nil {
+		return after, err
+	}
+	defer reader.Close()
+	var book bytes.Buffer
+	if after, err = reader.Query(ctx, nil, &book); err == nil {
+		fmt.Fprintf(w, heading+"%s\n", after.Event, &book)
+	} else if errors.Is(err, client.ErrInvalid) { // replicas of Stampede 0.3.0 answer no queries
+		if err = send(ctx, o, io.MultiWriter(w, &book), "book"); err == nil {
+			_, err = fmt.Fscanf(&book, heading, &after.Event)
+		}
+	}
+	return after, err
+}
+
 // follow prints the book, and then all later events of a topic.
 func follow(ctx context.Context, o client.Options, w io.Writer, topic uint64) error {
-	var book bytes.Buffer
-	if err := send(ctx, o, &book, "book"); err != nil {
-		return err
-	}
-	w.Write(book.Bytes())
-	var after client.Position
-	if _, err := fmt.Fscanf(&book, "book after event %d", &after.Event); err != nil {
+	after, err := printBook(ctx, o, w)
+	if err != nil {
 		return err
 	}
 	for e, err := range client.Follow(ctx, o, after, topic) {

@@ -13,11 +13,14 @@ import (
 )
 
 const (
-	newestVersion = 2 // newest version of the exchange's rules; version 2 adds the command "reduce"
+	// Version 2 of the exchange's rules adds the command "reduce", and version 3 checks who has sent a command.
+	identityVersion, newestVersion = 3, 3
 
 	feedTopic = 0             // topic of the public market feed; each gateway's own events have its number as topic
 	maxOrders = 100_000       // most orders in the book; limits the memory, and the result of the command "book"
 	maxNumber = 1_000_000_000 // greatest gateway number, quantity, price or lifetime of an order, so that nothing overflows
+
+	heading = "book after event %d"
 )
 
 // exchange is the state that all replicas have: a replica.Stepper. README.md lists its commands and events.
@@ -28,7 +31,8 @@ func (x *exchange) Apply([]byte) []byte { return nil }
 
 // Step executes a command, or removes the orders that have expired. A refused command changes nothing.
 func (x *exchange) Step(s *replica.Step, command []byte) (result []byte) {
-	for o := x.expiry.first(); o != nil && o.Expires <= s.Time.UnixNano(); o = x.expiry.first() {
+	for id := range x.expiry.Due(s) {
+		o := x.orders[id]
 		s.Emit(o.Gateway, fmt.Appendf(nil, "expired %d", o.ID))
 		x.take(s, o, o.Quantity)
 	}
@@ -38,11 +42,6 @@ func (x *exchange) Step(s *replica.Step, command []byte) (result []byte) {
 			result = []byte("refused: " + err.Error())
 		}
 	}
-	var alarm time.Time
-	if o := x.expiry.first(); o != nil {
-		alarm = time.Unix(0, o.Expires)
-	}
-	s.WakeAt(alarm)
 	return result
 }
 
@@ -51,6 +50,8 @@ func (x *exchange) execute(s *replica.Step, command []byte) ([]byte, error) {
 	switch {
 	case err != nil:
 		return nil, err
+	case s.Version >= identityVersion && s.Identity != "" && len(n) > 0 && s.Identity != identityOf(uint64(n[0])):
+		return nil, fmt.Errorf("%q may not act for gateway %d", s.Identity, n[0])
 	case verb == "buy" && len(n) == 4:
 		return x.place(s, buy, n[0], n[1], n[2], n[3])
 	case verb == "sell" && len(n) == 4:
@@ -60,11 +61,7 @@ func (x *exchange) execute(s *replica.Step, command []byte) ([]byte, error) {
 	case verb == "reduce" && len(n) == 3 && s.Version >= 2:
 		return x.withdraw(s, n[0], n[1], n[2])
 	case verb == "book" && len(n) == 0:
-		result := fmt.Appendf(nil, "book after event %d", s.Emitted)
-		for _, o := range x.list() {
-			result = describe(append(result, '\n'), o)
-		}
-		return result, nil
+		return describeAll(fmt.Appendf(nil, heading, s.Emitted), x.list()), nil
 	}
 	return nil, fmt.Errorf("version %d has no command %q with %d numbers", s.Version, verb, len(n))
 }
@@ -104,7 +101,7 @@ func (x *exchange) place(s *replica.Step, side side, gateway, quantity, price, l
 		x.take(s, other, traded)
 	}
 	if o.Quantity > 0 {
-		x.add(o)
+		x.add(s, o)
 		s.Emit(feedTopic, describe(nil, o))
 	}
 	return describe(nil, o), nil
@@ -120,10 +117,21 @@ func (x *exchange) withdraw(s *replica.Step, gateway, id, quantity int64) ([]byt
 	return describe(nil, o), nil
 }
 
-// take reduces an order in the book, and publishes what is left.
-func (x *exchange) take(s *replica.Step, o *order, quantity int64) {
-	x.reduce(o, quantity)
-	s.Emit(feedTopic, describe(nil, o))
+// query answers every query with the orders of the book. Only the copy delays commands.
+func (x *exchange) query([]byte) func(io.Writer) error {
+	orders := x.list()
+	return func(w io.Writer) error {
+		_, err := w.Write(describeAll(nil, orders))
+		return err
+	}
+}
+
+// describeAll adds a newline and a description for each order.
+func describeAll(b []byte, orders []order) []byte {
+	for _, o := range orders {
+		b = describe(append(b, '\n'), &o)
+	}
+	return b
 }
 
 func describe(b []byte, o *order) []byte {
@@ -139,7 +147,7 @@ func (x *exchange) Restore(r io.Reader) error {
 	err := gob.NewDecoder(r).Decode(&orders)
 	x.book = newBook()
 	for _, o := range orders {
-		x.add(o)
+		x.add(nil, o)
 	}
 	return err
 }

@@ -5,10 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
+	"math/rand/v2"
 	"net"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -23,19 +26,45 @@ import (
 type cluster struct {
 	*evstest.Cluster
 	t        *testing.T
-	replicas chan [4]*replica.Replica // holds the replicas by id; clients read them while the test restarts one
+	replicas chan [4]*site // holds the replicas by id; clients read them while the test restarts one
 	options  client.Options
+}
+
+// site is a replica, and its listener for connections in memory.
+type site struct {
+	replica  *replica.Replica
+	incoming chan net.Conn
+	closed   chan struct{}
+	close    func()
+}
+
+func (s *site) Addr() net.Addr { return nil }
+func (s *site) Close() error   { s.close(); return nil }
+
+func (s *site) Accept() (net.Conn, error) {
+	select {
+	case c := <-s.incoming:
+		return c, nil
+	case <-s.closed:
+		return nil, net.ErrClosed
+	}
 }
 
 func simulate(t *testing.T, f func(c *cluster)) {
 	evstest.Run(t, func(t *testing.T, network *evstest.Cluster) {
-		c := &cluster{Cluster: network, t: t, replicas: make(chan [4]*replica.Replica, 1)}
-		c.replicas <- [4]*replica.Replica{}
-		c.options = client.Options{Addresses: []string{"1", "2", "3"}, Dial: func(ctx context.Context, address string) (net.Conn, error) {
+		c := &cluster{Cluster: network, t: t, replicas: make(chan [4]*site, 1)}
+		c.replicas <- [4]*site{}
+		c.options = client.Options{Addresses: []string{"1", "2", "3"}, Dial: func(_ context.Context, address string) (net.Conn, error) {
 			id, _ := strconv.Atoi(address)
 			replicas := <-c.replicas
 			c.replicas <- replicas
-			return replicas[id].Dial(ctx, address)
+			near, far := net.Pipe()
+			select {
+			case replicas[id].incoming <- far:
+				return near, nil
+			case <-replicas[id].closed:
+				return nil, net.ErrClosed
+			}
 		}}
 		for id := range evs.ProcessorID(3) {
 			c.start(id+1, 1)
@@ -50,13 +79,17 @@ func (c *cluster) start(id evs.ProcessorID, maxVersion int) {
 	defer func() { c.replicas <- replicas }()
 	if replicas[id] != nil {
 		c.Crash(id)
-		replicas[id].Close()
+		replicas[id].replica.Close()
 	}
-	r, err := replica.Open(c.t.Context(), c.Handle(id), &exchange{newBook()},
+	x := &exchange{newBook()}
+	r, err := replica.Open(c.t.Context(), c.Handle(id), x,
 		replica.Options{Name: "exchange", Voters: []evs.ProcessorID{1, 2, 3}, MinVersion: 1, MaxVersion: maxVersion})
 	testenv.Must(c.t, err)
 	c.t.Cleanup(func() { r.Close() })
-	replicas[id] = r
+	s := &site{replica: r, incoming: make(chan net.Conn), closed: make(chan struct{})}
+	s.close = sync.OnceFunc(func() { close(s.closed) })
+	go r.Serve(c.t.Context(), s, x.access)
+	replicas[id] = s
 }
 
 func (c *cluster) send(commands ...string) string {
@@ -158,27 +191,41 @@ func FuzzCommands(f *testing.F) {
 		for i, command := range strings.Split(commands, "\n") {
 			s := replica.Step{Cause: replica.Alarm, Index: uint64(i + 1), Time: time.UnixMilli(int64(i)), Version: newestVersion}
 			x.Step(&s, nil)
-			before := contents(x)
+			before := x.list()
 			s.Cause = replica.Command
-			if result := x.Step(&s, []byte(command)); bytes.HasPrefix(result, []byte("refused")) && !slices.Equal(before, contents(x)) {
+			if result := x.Step(&s, []byte(command)); bytes.HasPrefix(result, []byte("refused")) && !slices.Equal(before, x.list()) {
 				t.Fatalf("%q is refused, and changes the book", command)
 			}
-			if best := x.sides[buy].first(); best != nil && x.match(best) != nil {
+			if slices.ContainsFunc(x.sides[buy], func(o *order) bool { return x.match(o) != nil }) {
 				t.Fatalf("after %q, two orders in the book could trade", command)
 			}
 		}
 		restored := &exchange{}
 		testenv.Must(t, x.Snapshot(snapshot))
 		testenv.Must(t, restored.Restore(snapshot))
-		if !slices.Equal(contents(x), contents(restored)) || len(x.expiry.orders) != len(x.orders) {
-			t.Errorf("the book has %v, and its snapshot %v", contents(x), contents(restored))
+		if !slices.Equal(x.list(), restored.list()) {
+			t.Errorf("the book has %v, and its snapshot %v", x.list(), restored.list())
+		}
+		if restored.Step(&replica.Step{Cause: replica.Alarm, Time: time.Unix(1e9, 0)}, nil); len(restored.orders) > 0 {
+			t.Errorf("%v never expire", restored.list())
 		}
 	})
 }
 
-func contents(x *exchange) (orders []order) {
-	for _, o := range x.list() {
-		orders = append(orders, *o)
+// Replicas of different programs apply one log, so the results, events and alarms of a version never change. The
+// checksum was computed with the rules of release 0.3.0.
+func TestRulesAreFixed(t *testing.T) {
+	x, sum, chance := &exchange{newBook()}, crc32.NewIEEE(), rand.New(rand.NewPCG(1, 2))
+	var r replica.Recorder
+	for i := range 3000 {
+		command := fmt.Sprint([]string{"buy", "sell"}[chance.IntN(2)], " 1 ", 1+chance.IntN(9), " ", 95+chance.IntN(10), " ", 1+chance.IntN(20))
+		if i%3 == 0 {
+			command = []string{"book", fmt.Sprint("cancel 1 ", i-1), fmt.Sprint("reduce 1 ", i-3, " 2")}[chance.IntN(3)]
+		}
+		s := replica.Step{Time: time.UnixMilli(int64(1 + i/4)), Version: 1 + i/1500, Identity: "somebody"}
+		fmt.Fprintf(sum, "%s %d", r.Step(x, s, []byte(command)), r.Alarm.UnixMilli())
 	}
-	return orders
+	if fmt.Fprintf(sum, "%s%s", r.Events[feedTopic], r.Events[1]); sum.Sum32() != 0x55d036b0 {
+		t.Errorf("the checksum is %#x", sum.Sum32())
+	}
 }

@@ -1,6 +1,11 @@
 package main
 
 import (
+	"crypto/ed25519"
+	cryptorand "crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -94,11 +99,60 @@ func TestKills(t *testing.T) {
 	}))
 	want := map[uint64]string{}
 	for _, o := range model.list() {
-		update(want, string(describe(nil, o)))
+		update(want, string(describe(nil, &o)))
 	}
 	if got := <-fed; !maps.Equal(got, want) {
 		t.Errorf("the feed leads to a book of %d orders, which is not the book of %d", len(got), len(want))
 	}
+}
+
+// A client may trade and follow only as the gateway in its certificate.
+func TestCertificateDecidesForWhichGatewayAClientActs(t *testing.T) {
+	testenv.NotShort(t)
+	testenv.NeedLinux(t)
+	t.Parallel()
+	dir, port := t.TempDir(), testenv.FreePorts(t, "127.0.0.1", 1)[0]
+	address, ca := net.JoinHostPort("127.0.0.2", fmt.Sprint(port.Port())), certify(t, dir, "replica", "gateway-1", "")
+	command := func(name, verb string, args ...string) *exec.Cmd {
+		cmd := exec.CommandContext(testenv.Context(t), os.Args[0], append([]string{verb, "-tls-ca", ca, "-tls-cert", dir + "/" + name + ".pem"}, args...)...)
+		cmd.Env = append(os.Environ(), "EXCHANGE_MAIN=1")
+		return cmd
+	}
+	want := func(cmd *exec.Cmd, text string) {
+		t.Helper()
+		if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), text) {
+			t.Errorf("%v prints %q, want %q", cmd.Args[4:], out, text)
+		}
+	}
+	flags := []string{"-id", "1", "-voters", "1", "-bind", port.String(), "-peers", port.String(), "-listen", address}
+	want(command("replica", "replica", flags...), "TLS needs -max-version 3")
+	p, err := hosts.Start("exchange", command("replica", "replica", append(flags, "-max-version", "3")...))
+	testenv.Must(t, err)
+	t.Cleanup(p.Kill)
+	want(command("gateway-1", "send", "-replicas", address, "buy 1 5 100 1000000"), "buy 5 at 100")
+	want(command("gateway-1", "send", "-replicas", address, "sell 2 5 100 1000000"), "may not act for gateway 2")
+	want(command("", "send", "-replicas", address, "cancel 1 2"), "may not act for gateway 1")
+	want(command("gateway-1", "follow", "-replicas", address, "-gateway", "2"), "topic 2")
+}
+
+// certify writes NAME.pem, with a certificate and its key, for each name. It returns the file of their authority.
+func certify(t *testing.T, dir string, names ...string) (ca string) {
+	var all []byte
+	for _, name := range names {
+		public, private, _ := ed25519.GenerateKey(nil)
+		c := &x509.Certificate{
+			Subject: pkix.Name{CommonName: name, Organization: []string{"test"}}, IPAddresses: []net.IP{{127, 0, 0, 2}}, NotAfter: time.Now().Add(24 * time.Hour),
+		}
+		der, err := x509.CreateCertificate(cryptorand.Reader, c, c, public, private)
+		testenv.Must(t, err)
+		key, err := x509.MarshalPKCS8PrivateKey(private)
+		testenv.Must(t, err)
+		text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
+		all = append(all, text...)
+		testenv.Must(t, os.WriteFile(dir+"/"+name+".pem", append(text, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...), 0o600))
+	}
+	testenv.Must(t, os.WriteFile(dir+"/ca", all, 0o600))
+	return dir + "/ca"
 }
 
 // update applies a line of the market feed to a book.

@@ -3,16 +3,17 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/gob"
 	"fmt"
 	"io"
 	"log"
+	"maps"
 	"net"
 	"net/netip"
 	"os"
 	"slices"
-	"sort"
 	"strconv"
 	"strings"
 	"time"
@@ -28,34 +29,48 @@ type reminder struct {
 	Text  string
 }
 
-type reminders struct{ list []reminder } // the state, sorted by Due
+type reminders struct {
+	byTopic map[uint64]reminder
+	timers  replica.Timers // the ids are the topics
+}
 
 func (m *reminders) Step(s *replica.Step, command []byte) (result []byte) {
 	switch s.Cause {
 	case replica.Command:
 		word, text, _ := strings.Cut(string(command), " ")
 		delay, err := time.ParseDuration(word)
-		if err != nil || delay < 0 || len(text) > 1000 || len(m.list) >= 10_000 {
+		if err != nil || delay < 0 || len(text) > 1000 || len(m.byTopic) >= 10_000 {
 			return []byte("refused: a duration and a short text are needed, and room for them")
 		}
-		r := reminder{Due: s.Time.Add(delay), Topic: s.Index, Text: text}
-		m.list = slices.Insert(m.list, sort.Search(len(m.list), func(i int) bool { return m.list[i].Due.After(r.Due) }), r)
-		result = fmt.Appendf(nil, "topic %d after event %d", r.Topic, s.Emitted)
+		m.add(s, reminder{Due: s.Time.Add(delay), Topic: s.Index, Text: text})
+		return fmt.Appendf(nil, "topic %d after event %d", s.Index, s.Emitted)
 	case replica.Alarm:
-		for ; len(m.list) > 0 && !m.list[0].Due.After(s.Time); m.list = m.list[1:] {
-			s.Emit(m.list[0].Topic, []byte(m.list[0].Text))
+		for topic := range m.timers.Due(s) {
+			s.Emit(topic, []byte(m.byTopic[topic].Text))
+			delete(m.byTopic, topic)
 		}
 	}
-	if len(m.list) > 0 {
-		s.WakeAt(m.list[0].Due)
-	}
-	return result
+	return nil
 }
-func (m *reminders) Apply([]byte) []byte        { return nil } // only for version 0
-func (m *reminders) Snapshot(w io.Writer) error { return gob.NewEncoder(w).Encode(m.list) }
-func (m *reminders) Restore(r io.Reader) error {
-	m.list = nil
-	return gob.NewDecoder(r).Decode(&m.list)
+
+func (m *reminders) add(s *replica.Step, r reminder) {
+	m.byTopic[r.Topic] = r
+	m.timers.Set(s, r.Topic, r.Due)
+}
+
+func (m *reminders) Apply([]byte) []byte { return nil } // only for version 0
+func (m *reminders) Snapshot(w io.Writer) error {
+	byTime := func(a, b reminder) int { return cmp.Or(a.Due.Compare(b.Due), cmp.Compare(a.Topic, b.Topic)) }
+	return gob.NewEncoder(w).Encode(slices.SortedFunc(maps.Values(m.byTopic), byTime))
+}
+func (m *reminders) Restore(in io.Reader) error {
+	var list []reminder
+	err := gob.NewDecoder(in).Decode(&list)
+	*m = reminders{byTopic: map[uint64]reminder{}}
+	for _, r := range list {
+		m.add(nil, r)
+	}
+	return err
 }
 
 // serve runs one replica.
@@ -64,7 +79,7 @@ func serve(ctx context.Context, id int) {
 	check(err)
 	h, err := p.Handle(evs.HandleOptions{})
 	check(err)
-	r, err := replica.Open(ctx, h, &reminders{}, replica.Options{
+	r, err := replica.Open(ctx, h, &reminders{byTopic: map[uint64]reminder{}}, replica.Options{
 		Name: "reminders", Voters: []evs.ProcessorID{1, 2, 3}, Dir: fmt.Sprint("reminders-", id), MinVersion: 1, MaxVersion: 1,
 	})
 	check(err)
@@ -79,13 +94,11 @@ func remind(ctx context.Context, o client.Options, command string) string {
 	c, err := client.Connect(ctx, o)
 	check(err)
 	defer c.Close()
-	_, err = c.Send(ctx, []byte(command))
-	check(err)
-	result, err := c.Receive(ctx)
+	result, err := c.Call(ctx, []byte(command))
 	check(err)
 	topic, after := uint64(0), client.Position{History: c.Session().History}
-	if _, err := fmt.Sscanf(string(result.Data), "topic %d after event %d", &topic, &after.Event); err != nil {
-		return string(result.Data)
+	if _, err := fmt.Sscanf(string(result), "topic %d after event %d", &topic, &after.Event); err != nil {
+		return string(result)
 	}
 	for event, err := range client.Follow(ctx, o, after, topic) {
 		check(err)
