@@ -40,6 +40,8 @@ def wait_until(condition: Callable[[], object]) -> None:
 
 def interruptions() -> Iterator[Callable[..., None]]:
     """Yields functions that make a call, and interrupt it one instruction of the package later each time."""
+    if sys.version_info < (3, 11):
+        raise unittest.SkipTest("exceptions from a trace function can crash this interpreter")
     turn, left = 0, -1
 
     def trace(frame: FrameType, event: str, _: object) -> object:

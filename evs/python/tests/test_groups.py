@@ -195,7 +195,7 @@ class Programs(WithDaemon):
             f"async def main(): c = await stampede.aio.Connection(timeout=None); await c.join('g'); {fork}\n"
             "asyncio.run(main())",
         ):
-            command = [sys.executable, "-c", "import asyncio, os, stampede\n" + program]
+            command = [sys.executable, "-Wignore::DeprecationWarning", "-c", "import asyncio, os, stampede\n" + program]
             with subprocess.Popen(
                 command, stdin=subprocess.PIPE, env={**os.environ, "STAMPEDE_SOCKET": str(self.path)}
             ):
