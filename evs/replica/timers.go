@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
+	"slices"
 	"time"
 )
 
@@ -14,7 +16,7 @@ import (
 // Timers, and does not call Step.WakeAt itself. The zero value has no timers.
 //
 // Packages gob and json store a Timers like any other field. Assigning it copies no timers, so Freezer.Freeze must call
-// MarshalBinary before it returns.
+// Clone.
 type Timers struct {
 	queue timerQueue
 }
@@ -50,6 +52,11 @@ func (t *Timers) Due(s *Step) iter.Seq[uint64] {
 			}
 		}
 	}
+}
+
+// Clone returns a copy that later changes of t do not affect.
+func (t *Timers) Clone() Timers {
+	return Timers{timerQueue{slices.Clone(t.queue.list), maps.Clone(t.queue.index)}}
 }
 
 func (t *Timers) setAlarm(s *Step) {

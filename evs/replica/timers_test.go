@@ -68,7 +68,7 @@ func (m stepping) Step(s *replica.Step, _ []byte) []byte {
 	return nil
 }
 
-// The model is a map. A second copy is often restored from the first one, in each of the encodings.
+// The model is a map. A second copy is often restored from the first one, in each of the encodings, or cloned.
 func TestTimersFireByTimeAndThenID(t *testing.T) {
 	type state struct{ Timers replica.Timers }
 	var both [2]state
@@ -106,6 +106,8 @@ func TestTimersFireByTimeAndThenID(t *testing.T) {
 		switch i % 100 {
 		case 0:
 			testenv.Must(t, json.Unmarshal(text, &both[1]))
+		case 25:
+			both[1].Timers = both[0].Timers.Clone()
 		case 50:
 			var b bytes.Buffer
 			testenv.Must(t, gob.NewEncoder(&b).Encode(both[0]))
