@@ -44,7 +44,8 @@ func (p *Processor) failureTimeout() time.Duration { return time.Duration(p.fres
 // Stalled reports whether the processor has not run for longer than the failure timeout, for example because
 // a system call or a function of Serve blocks. The other members may then have gone on without it, so the results
 // of Configuration, GroupMembers and Stats may be out of date. When the processor runs again, it remains
-// stalled until it has a new configuration, or has kept the old one for two failure timeouts. Stalled never blocks.
+// stalled until it has a new configuration, or has kept the old one for two failure timeouts. A processor is also
+// stalled if many shorter pauses keep it from excluding a silent member. Stalled never blocks.
 func (p *Processor) Stalled() bool {
 	confirmed := p.fresh.confirmed.Load()
 	return confirmed != 0 && p.now()-confirmed > p.fresh.timeout.Load()
@@ -57,7 +58,7 @@ func (p *Processor) noteStep(now int64) {
 	if now-f.stepped > timeout && len(p.loop.core.MemberAddresses()) > 0 {
 		f.doubtUntil = now + 2*timeout
 	}
-	if f.stepped = now; now >= f.doubtUntil {
+	if f.stepped = now; now >= f.doubtUntil && !p.loop.core.ExcusesSilence(now) {
 		f.confirmed.Store(now)
 	}
 }

@@ -54,7 +54,8 @@ func TestNewFailureTimeoutTakesEffect(t *testing.T) {
 func TestStalledProcessorHasNoQuorum(t *testing.T) {
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 		p := startThree(t, c, nil)[2]
-		h := newHandle(t, p)
+		h, err := p.Handle(evs.HandleOptions{})
+		must(t, err)
 		if q, _ := p.Quorum(); !q.Quorate || p.Stalled() {
 			t.Fatalf("before the pause: %+v", q)
 		}
@@ -81,11 +82,31 @@ func TestStalledProcessorHasNoQuorum(t *testing.T) {
 func TestStallOfAllEndsInTheSameConfiguration(t *testing.T) {
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 		p := startThree(t, c, nil)[0]
+		h, err := p.Handle(evs.HandleOptions{})
+		must(t, err)
 		before, _ := p.Quorum()
 		c.Pause(time.Second, 1, 2, 3)
 		time.Sleep(time.Second / 2)
-		if q, err := newHandle(t, p).Quorum(t.Context()); q != before || err != nil {
+		if q, err := h.Quorum(t.Context()); q != before || err != nil {
 			t.Errorf("got %+v, %v; want %+v", q, err, before)
+		}
+	})
+}
+
+// Processor 3 pauses for half of the failure timeout again and again. It stays quorate until it is cut off.
+func TestCrawlingProcessorLosesTheQuorumInTime(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		const pause, cut = evs.DefaultFailureTimeout / 2, 10
+		p := startThree(t, c, nil)[2]
+		for i := range 30 {
+			if i == cut {
+				c.Partition(3)
+			}
+			c.Pause(pause, 3)
+			time.Sleep(pause + time.Millisecond)
+			if q, _ := p.Quorum(); i < cut && !q.Quorate || i > cut+2 && q.Quorate {
+				t.Fatalf("after pause %d: %+v", i, q)
+			}
 		}
 	})
 }
