@@ -101,6 +101,7 @@ func TestRelease(t *testing.T) {
 
 		"released Python":      (*release).testReleasedPython,
 		"port":                 (*release).testPort,
+		"revision":             (*release).testRevision,
 		"stored service":       (*release).testStoredService,
 		"Corosync's libraries": (*release).testCorosyncLibraries,
 		"mixed links":          (*release).testMixedLinks,

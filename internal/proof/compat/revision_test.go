@@ -1,0 +1,130 @@
+package compat
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"stampede/internal/proof/testenv"
+)
+
+// tallyService is three voters of testdata/tally, a replica that does not vote, and released clients in Go and Python,
+// which end at the first result or event that is lost, repeated or wrong.
+type tallyService struct {
+	t       *testing.T
+	older   string
+	voters  []*tallyReplica
+	other   *tallyReplica
+	clients []*process
+}
+
+func (r *release) startTally(t *testing.T, older string) *tallyService {
+	testenv.NeedCommand(t, "python3")
+	all := newTallyReplicas(t, 4)
+	s := &tallyService{t: t, older: older, voters: all[:3], other: all[3]}
+	for _, h := range all {
+		h.flags[slices.Index(h.flags, "-voters")+1] = "1,2,3"
+		h.start(t, older)
+	}
+	ports := strings.Join([]string{all[0].address, all[1].address, all[2].address}, ",")
+	s.clients = []*process{
+		start(t, older, "count", ports, "go"),
+		start(t, python(r.dir, "testdata/tally/count.py", ports, "py")...),
+	}
+	awaitCounts(t, s.clients...)
+	return s
+}
+
+func (s *tallyService) stop(h *tallyReplica) {
+	h.process.cmd.Process.Signal(syscall.SIGTERM)
+	<-h.process.ended
+}
+
+// replace restarts a replica with another program, and waits until it answers and the clients have gone on.
+func (s *tallyService) replace(h *tallyReplica, program string, flags ...string) {
+	s.t.Helper()
+	s.stop(h)
+	h.start(s.t, program, flags...)
+	s.awaitVersion(h, "")
+}
+
+// awaitVersion waits until a replica answers at a version, or at any.
+func (s *tallyService) awaitVersion(h *tallyReplica, version string) {
+	s.t.Helper()
+	for ctx := testenv.Context(s.t); ; {
+		testenv.Must(s.t, ctx.Err())
+		report := start(s.t, s.older, "report", h.address)
+		select {
+		case <-report.ended:
+		case <-h.process.ended:
+			s.t.Fatalf("the replica at %s has ended", h.address)
+		}
+		if strings.HasPrefix(report.await(s.t, `events, version (\d+)`), version) {
+			break
+		}
+	}
+	awaitCounts(s.t, s.clients...)
+}
+
+// testRevision upgrades a service of 0.3.0 host by host under load, and then to its next version, which brings
+// revision 1. Until that Switch there is a way back. After it, the released program ends wherever it meets the revision.
+func (r *release) testRevision(t *testing.T) {
+	if r.version != "0.3.0" {
+		t.Skip("only 0.3.0 has versions without revisions")
+	}
+	older, newer := r.buildTally(t)
+	next := []string{"-max-version", "2"}
+
+	t.Run("a released replica runs during the Switch", func(t *testing.T) {
+		s := r.startTally(t, older)
+		s.stop(s.other)
+		s.replace(s.voters[2], older, next...)
+		s.replace(s.voters[1], newer, next...)
+		s.replace(s.voters[0], newer, next...)
+		s.awaitVersion(s.voters[2], "2")
+		testenv.Must(t, os.RemoveAll(s.other.dir))
+		s.replace(s.other, older, next...)
+	})
+
+	s := r.startTally(t, older)
+	for _, h := range s.voters {
+		s.replace(h, newer)
+	}
+	s.replace(s.voters[0], older)
+	s.replace(s.voters[0], newer)
+	s.stop(s.other)
+	for _, h := range s.voters {
+		s.replace(h, newer, next...)
+	}
+	s.awaitVersion(s.voters[0], "2")
+
+	wantRefusal := func(what string) {
+		t.Helper()
+		s.other.start(t, older, next...)
+		s.other.process.await(t, what+` \d+ (needs version 2147483647)`)
+		<-s.other.process.ended
+	}
+	wantRefusal("the switch at entry")
+	s.replace(s.other, newer, next...)
+
+	testenv.Must(t, s.voters[0].process.cmd.Process.Signal(syscall.SIGUSR1)) // each replica ends with a snapshot
+	for _, h := range append(s.voters[:3:3], s.other) {
+		<-h.process.ended
+	}
+	for _, h := range s.voters {
+		h.start(t, newer, next...)
+	}
+	testenv.Must(t, os.RemoveAll(s.other.dir))
+	wantRefusal("the snapshot of entry")
+	s.replace(s.other, newer, next...)
+
+	backup := filepath.Join(t.TempDir(), "backup")
+	output(t, "", r.older, "replica", "backup", s.other.address, backup)
+	s.other = newTallyReplicas(t, 1)[0]
+	output(t, "", r.older, "replica", "restore", backup, s.other.dir, "--id", "1", "--yes")
+	wantRefusal("the snapshot of entry")
+	s.replace(s.other, newer, next...)
+}
