@@ -23,18 +23,25 @@ func (w *world) installAll(set sites, v replication.Versions) {
 	}
 }
 
-// The Hello of a slow voter may overtake its State.
-func TestNewProgramsSwitchToTheLatestRevision(t *testing.T) {
-	for seed := range uint64(100) {
-		w := newVersionWorld(seed, false, false, 0, 0, 0)
-		w.form(w.up())
-		w.run(nil)
-		w.installAll(a|b|c, replication.Versions{Max: 1, Revision: replication.Revision})
-		w.form(w.up())
-		if w.expectRules(0, 1, replication.Revision); w.wrong != "" {
-			t.Fatalf("seed %d: %s", seed, w.wrong)
-		}
-	}
+func TestHelloThatOvertakesItsStateLosesNoRevision(t *testing.T) {
+	playVersions(t, []int{1, 1, 0}, func(w *world) {
+		w.install(2, trial.Latest)
+		var held []*message
+		p, called := &w.procs[2], false
+		w.run(func() bool {
+			p.out = slices.DeleteFunc(p.out, func(m *message) bool {
+				if called && m.order == replication.Agreed {
+					held = append(held, m)
+				}
+				return slices.Contains(held, m)
+			})
+			called = called || len(p.in.flight[2]) > 0
+			return false
+		})
+		w.expect(w.hosts[0].Core.Ready() && len(w.hosts[0].Core.Status().HeldBackBy) == 0, "the Hello has not arrived")
+		p.out = held
+		w.expectRules(0, 1, replication.Revision)
+	})
 }
 
 func TestOldReplicaKeepsTheRevisionUntilALaterSwitch(t *testing.T) {
