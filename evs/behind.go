@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"stampede/batch"
+	"stampede/internal/daemon/ipcclient"
 	"stampede/order"
 )
 
@@ -179,7 +180,8 @@ func (h *local) backlog() (cost int, full, ok bool) {
 // endSlow closes the handle. The loop calls it.
 func (h *local) endSlow(reason string) {
 	h.p.warn("closed a handle that does not receive its events", "handle", h.id, "name", h.name, "pid", h.pid, "reason", reason)
-	h.slow.Store(&endError{fmt.Errorf("%w: %s", ErrSlow, reason)})
+	err := ipcclient.Ended(fmt.Errorf("%w: %s", ErrSlow, reason))
+	h.slow.Store(&err)
 	if h.hold() {
 		h.close()
 	}

@@ -102,15 +102,17 @@ func TestEndedContextAtSlowDaemon(t *testing.T) {
 	if _, err := h.McastZeroCopy(cancelled, Agreed, []Group{a}, [][]byte{[]byte("refused")}); err != context.Canceled {
 		t.Errorf("McastZeroCopy: %v", err)
 	}
-	o := &h.backend.(*conn).outgoing
-	for full := false; !full; {
-		err := h.TryMcastGroups(Agreed, []Group{a}) // a request to join is as long
-		if err != nil && err != ErrQueueFull {
+	// The first message is longer than the socket's buffer. A second one is accepted when the writer has taken
+	// the first, with which it waits for the daemon. So a queue that is full after that stays full.
+	for sent, part := 0, make([]byte, 1<<20); ; {
+		err := h.TryMcastGroups(Agreed, []Group{a}, part) // without a part, it is as long as a request to join
+		if err == nil {
+			sent, part = sent+1, nil
+		} else if err != ErrQueueFull {
 			t.Fatal(err)
+		} else if sent > 1 {
+			break
 		}
-		o.mu.Lock()
-		full = err != nil && o.spare == nil // the writer has taken the other buffer, and waits for the daemon
-		o.mu.Unlock()
 	}
 	cancel()
 	if err := <-ended; !errors.Is(err, context.Canceled) {
@@ -171,7 +173,7 @@ func TestClosedHandleIsGarbage(t *testing.T) {
 		gone := make(chan struct{})
 		func() {
 			h, d := dialSlowDaemon(t, HandleOptions{})
-			runtime.AddCleanup(h.backend.(*conn), func(c chan struct{}) { close(c) }, gone)
+			runtime.AddCleanup(h.backend.(*dialed).daemon, func(c chan struct{}) { close(c) }, gone)
 			ended := make(chan error)
 			go func() {
 				_, err := h.Receive(ctx, make([]Event, 1))

@@ -3,10 +3,9 @@ package evs
 import (
 	"errors"
 	"fmt"
-	"io/fs"
-	"net"
 	"strings"
 
+	"stampede/internal/daemon/ipcclient"
 	"stampede/sock"
 )
 
@@ -14,22 +13,22 @@ import (
 // of them has sent nothing. For settings that are not valid see ConfigError.
 var (
 	// ErrQueueFull: the send queue is full at the moment.
-	ErrQueueFull = errors.New("evs: the send queue is full, try again later")
+	ErrQueueFull = ipcclient.ErrQueueFull
 	// ErrWouldBlock: the call might block for ever, because this program has not received its
 	// events for 200 ms. Receive them, and try again. In a function that Serve runs, calls that
 	// would block return ErrWouldBlock at once.
-	ErrWouldBlock = errors.New("evs: the send queue is full, and this handle's events are not received: receive events, then try again")
+	ErrWouldBlock = ipcclient.ErrWouldBlock
 	// ErrTooLarge: the message is longer than Limits.MaxMessageBytes. The text of the error
 	// has both numbers.
-	ErrTooLarge = errors.New("evs: the message is too long")
+	ErrTooLarge = ipcclient.ErrTooLarge
 	// ErrNotJoined: the handle has not joined any group, which McastJoined needs.
-	ErrNotJoined = errors.New("evs: the handle has not joined a group: call Join first, or name the groups with McastGroups")
+	ErrNotJoined = ipcclient.ErrNotJoined
 	// ErrTooManyGroups: more than MaxGroups groups for one message or one handle, or the
 	// programs of this processor together have joined too many: there is room for at least
 	// 4,800 programs in one group each. Through a daemon, one user gets half of this room by default.
-	ErrTooManyGroups = errors.New("evs: too many groups")
+	ErrTooManyGroups = ipcclient.ErrTooManyGroups
 	// ErrGuarantee: the guarantee is not one of Unordered, FIFO, Agreed and Safe.
-	ErrGuarantee = errors.New("evs: the guarantee is not one of Unordered, FIFO, Agreed and Safe")
+	ErrGuarantee = ipcclient.ErrGuarantee
 	// ErrStarted: Start was called before, or the processor is closed.
 	ErrStarted = errors.New("evs: the processor was started before, or is closed")
 	// ErrTooManyHandles: a processor has at most 32,768 open handles.
@@ -45,29 +44,18 @@ var (
 	ErrDuplicateID = errors.New("evs: two processors with one id")
 	// ErrClosed: the handle or its processor is closed. If the program has not closed it,
 	// the text of the error has the reason. ErrClosed also matches net.ErrClosed.
-	ErrClosed error = errClosed{}
+	ErrClosed error = ipcclient.ErrClosed
 
 	// ErrSlow: the processor or the daemon has closed the handle, because this program did not receive
 	// its events in time. Overflow says when. The text of the error has the reason.
-	ErrSlow = errors.New("evs: the handle was closed, because its events were not received")
+	ErrSlow = ipcclient.ErrSlow
 	// ErrDisconnected: an operator has ended this program's connection to the daemon.
-	ErrDisconnected = errors.New("evs: disconnected by an operator")
+	ErrDisconnected = ipcclient.ErrDisconnected
 	// ErrDenied: the daemon does not allow it to this user.
-	ErrDenied = fs.ErrPermission
+	ErrDenied = ipcclient.ErrDenied
 	// ErrVersion: this program and the daemon have no common version of their protocol.
-	ErrVersion = errors.New("evs: the daemon speaks another version of the protocol")
+	ErrVersion = ipcclient.ErrVersion
 )
-
-type errClosed struct{}
-
-func (errClosed) Error() string        { return "evs: closed" }
-func (errClosed) Is(target error) bool { return target == net.ErrClosed }
-
-// endError is the reason why a processor or a connection has ended. It matches ErrClosed, too.
-type endError struct{ reason error }
-
-func (e endError) Error() string   { return e.reason.Error() }
-func (e endError) Unwrap() []error { return []error{e.reason, ErrClosed} }
 
 // tooLarge returns ErrTooLarge with the length of the message.
 func tooLarge(parts [][]byte, most int) error {

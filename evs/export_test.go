@@ -5,6 +5,7 @@ package evs
 import (
 	"context"
 
+	"stampede/internal/daemon/ipcclient"
 	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/groups"
 	"stampede/internal/protocol/member"
@@ -116,8 +117,8 @@ func (h *Handle) EndTryReceive() {
 	switch b := h.backend.(type) {
 	case *local:
 		b.drained()
-	case *conn:
-		b.updatePollset()
+	case *dialed:
+		b.daemon.Receive(context.Background(), false, func(*ipcclient.Records) (int, error) { return 0, nil })
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"iter"
+	"os"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"sync"
@@ -26,7 +28,7 @@ type Handle struct {
 }
 
 // backend is where the calls of a Handle go: to a *local, which is a processor in this
-// program, or to a *conn, a connection to a daemon.
+// program, or to a *dialed, a connection to a daemon.
 type backend interface {
 	self() Member
 	// join makes f the joined groups. The present ones are state.filter.
@@ -50,7 +52,7 @@ type state struct {
 	filter atomic.Pointer[filter]
 	closed atomic.Bool
 
-	received, batches, waits atomic.Uint64 // counts of received events, of receiving calls that returned some, and of waits for an event
+	received, batches atomic.Uint64 // counts of received events, and of receiving calls that returned some
 
 	spinner spin.Spinner // lets other goroutines run while Poll spins; not a field of Handle, as that type must stay comparable
 }
@@ -85,6 +87,16 @@ type HandleOptions struct {
 	PID int
 	// SocketOnly makes Dial do without memory that is shared with the daemon. That is slower, and saves up to 4.25 MiB.
 	SocketOnly bool
+}
+
+func (o *HandleOptions) validate() error {
+	if o.QueueBytes < 0 {
+		return invalid("HandleOptions.QueueBytes", "%d is negative; 0 stands for the default", o.QueueBytes)
+	}
+	if o.WhenFull > OverflowDisconnect {
+		return invalid("HandleOptions.WhenFull", "%d is not valid: use OverflowDefault, OverflowBlock or OverflowDisconnect", o.WhenFull)
+	}
+	return nil
 }
 
 // Overflow is what happens when a handle does not receive its events in time.
@@ -233,7 +245,7 @@ type options struct {
 // assume that the backend keeps parts, and would allocate that list for every message.
 func (h *Handle) mcast(ctx context.Context, o options, g Guarantee, to []Group, parts [][]byte) (uint64, error) {
 	touch(parts)
-	if c, ok := h.backend.(*conn); ok {
+	if c, ok := h.backend.(*dialed); ok {
 		return c.mcast(ctx, o, g, to, parts)
 	}
 	return h.backend.(*local).mcast(ctx, o, g, to, parts)
@@ -403,3 +415,5 @@ func (h *Handle) Close() error {
 	h.spinner.Close()
 	return err
 }
+
+func programName() string { return filepath.Base(os.Args[0]) }

@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"stampede/batch"
+	"stampede/internal/daemon/ipcio"
 	"stampede/internal/protocol/groups"
 	"stampede/order"
 	"stampede/wire"
@@ -39,8 +40,8 @@ type local struct {
 
 	receives atomic.Pointer[filter] // groups whose messages the handle receives; with GroupChanges, a Join or Leave counts only once it is ordered
 
-	slow  atomic.Pointer[endError] // error with which the event loop has closed the handle for being slow; nil if it has not
-	ended atomic.Bool              // whether the processor has ended after Leave, so that no events follow the queued ones
+	slow  atomic.Pointer[error] // error with which the event loop has closed the handle for being slow; nil if it has not
+	ended atomic.Bool           // whether the processor has ended after Leave, so that no events follow the queued ones
 
 	loopSide
 	eventQueue
@@ -51,9 +52,10 @@ type local struct {
 	reader  reader
 	held    holding // pinned memory of the events last returned, which the program may still be reading
 
-	wake chan struct{}
-	done atomic.Uint64 // number of the last delivery (run of messages) that the program has finished with, counted like loop.handed
-	full atomic.Bool   // whether the handle's receive queue has reached HandleOptions.QueueBytes or, with RoutedHandle, its Outlet is full
+	wake  chan struct{}
+	waits atomic.Uint64 // number of times that a receiving call had to wait
+	done  atomic.Uint64 // number of the last delivery (run of messages) that the program has finished with, counted like loop.handed
+	full  atomic.Bool   // whether the handle's receive queue has reached HandleOptions.QueueBytes or, with RoutedHandle, its Outlet is full
 
 	backlogUntil int64 // time (ns) until which Poll returns queued events without network I/O, after they filled its buffer; or 0
 
@@ -76,7 +78,7 @@ type eventQueue struct {
 	released int  // number of Released events (ends of zero-copy sends) that the program has not fetched yet
 	asleep   bool // whether the receiving goroutine is blocked, and must be woken for the next event
 	fetched  bool // whether the receiving goroutine has emptied the queue, but has not returned all of it as events yet
-	ready    *readiness
+	ready    *ipcio.Readiness
 	since    int64 // time (ns) at which the event loop first added to the receive queue since that was emptied; 0 if it has not
 	waited   int64 // ns that the oldest event had waited when the receive queue was last emptied; 0 once recorded as a metric
 }
@@ -115,11 +117,8 @@ func (it *item) event() Event {
 func (p *Processor) Handle(o HandleOptions) (*Handle, error) { return p.openHandle(o, nil) }
 
 func (p *Processor) openHandle(o HandleOptions, outlet Outlet) (*Handle, error) {
-	if o.QueueBytes < 0 {
-		return nil, invalid("HandleOptions.QueueBytes", "%d is negative; 0 stands for the default", o.QueueBytes)
-	}
-	if o.WhenFull > OverflowDisconnect {
-		return nil, invalid("HandleOptions.WhenFull", "%d is not valid: use OverflowDefault, OverflowBlock or OverflowDisconnect", o.WhenFull)
+	if err := o.validate(); err != nil {
+		return nil, err
 	}
 	if o.QueueBytes == 0 && o.WhenFull == OverflowDisconnect {
 		o.QueueBytes = disconnectQueue
@@ -151,7 +150,7 @@ func (h *local) close() error {
 	h.mu.Lock()
 	h.pending, h.bytes = nil, 0
 	if h.ready != nil {
-		h.ready.raise() // a program that polls then receives ErrClosed
+		h.ready.Raise() // a program that polls then receives ErrClosed
 	}
 	h.mu.Unlock()
 	h.rouse()
@@ -193,16 +192,16 @@ func (h *local) syscallConn() (syscall.RawConn, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.ready == nil {
-		r, err := newReadiness()
+		r, err := ipcio.NewReadiness()
 		if err != nil {
 			return nil, err
 		}
 		h.ready = r
 		if len(h.pending) > 0 || h.fetched || h.ended.Load() || h.closed.Load() {
-			r.raise()
+			r.Raise()
 		}
 	}
-	return h.ready.syscallConn()
+	return h.ready.SyscallConn()
 }
 
 // offer queues a run of messages if the handle wants one of them. The loop calls it.
@@ -309,7 +308,7 @@ func (h *local) announce() {
 	wake := h.asleep
 	h.asleep = false
 	if h.ready != nil {
-		h.ready.raise()
+		h.ready.Raise()
 	}
 	h.mu.Unlock()
 	if wake {

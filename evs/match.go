@@ -95,3 +95,13 @@ func (m *messageGroups) match(f *filter, groups []Group) bool {
 	}
 	return false
 }
+
+// without returns the groups of f that are not in other.
+func without(f, other *filter) (list []Group) {
+	for _, g := range f.list {
+		if _, ok := other.groups[g]; !ok {
+			list = append(list, g)
+		}
+	}
+	return list
+}

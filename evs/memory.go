@@ -2,6 +2,7 @@ package evs
 
 import (
 	"stampede/batch"
+	"stampede/internal/offheap"
 	"stampede/internal/protocol/core"
 	"stampede/order"
 	"stampede/wire"
@@ -24,7 +25,7 @@ func (p *Processor) growReassembly(members int) {
 	if need <= have {
 		return
 	}
-	b, err := obtain(p.mem, need-have)
+	b, err := offheap.AllocFor(p.mem, need-have)
 	if err != nil {
 		p.log("reassembly memory", "wanted", need, "have", have, "error", err)
 		return
@@ -48,18 +49,18 @@ func newMemory(c Config, datagram int) (*memory, error) {
 		{&m.Control, c.Limits.HistoryBytes / 3},
 	}
 	for _, a := range arenas {
-		b, err := obtain(m, a.bytes)
+		b, err := offheap.AllocFor(m, a.bytes)
 		if err != nil {
 			return nil, err
 		}
 		*a.slab = batch.NewSlab(batch.NewArena(b))
 	}
-	pool, err := obtain(m, c.Limits.ReassemblyBytes)
+	pool, err := offheap.AllocFor(m, c.Limits.ReassemblyBytes)
 	if err != nil {
 		return nil, err
 	}
 	m.Pool = batch.NewPool(pool, core.MessageBlockBytes(c.Limits.MaxMessageBytes))
 	m.Decoder = new(wire.Decoder)
-	m.send, err = obtain(m, batch.QueueMemory(c.queue(datagram))+c.Limits.HistoryBytes/2)
+	m.send, err = offheap.AllocFor(m, batch.QueueMemory(c.queue(datagram))+c.Limits.HistoryBytes/2)
 	return m, err
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"stampede/batch"
+	"stampede/internal/offheap"
 	"stampede/internal/protocol/core"
 	"stampede/sock"
 )
@@ -67,7 +68,7 @@ func Listen(c Config) (*sock.Socket, error) {
 		sc.Peers = c.routePeers(sc.Peers, lookupErr == nil)
 	}
 	// Arrivals stay in the memory that they were received into. An idle link keeps its spare chunks, too.
-	arena, err := mapped.take(c.Limits.HistoryBytes + (spare+len(c.Links))*core.SpareChunks*batch.ChunkBytes)
+	arena, err := offheap.Alloc(c.Limits.HistoryBytes + (spare+len(c.Links))*core.SpareChunks*batch.ChunkBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +81,7 @@ func Listen(c Config) (*sock.Socket, error) {
 		Batch: o.ReceiveBatch, Wait: sock.WaitMode(o.Wait), BusyPoll: o.BusyPoll,
 	})
 	if err != nil {
-		mapped.leave(arena)
+		offheap.Free(arena)
 		// A host with only one IP version has no interface for the other one.
 		version, wrongVersion := errors.AsType[*ipVersionError](lookupErr)
 		if about, ok := errors.AsType[*sock.ConfigError](err); ok && about.Field == "Interface" && wrongVersion {
@@ -88,6 +89,6 @@ func Listen(c Config) (*sock.Socket, error) {
 		}
 		return nil, socketError(err)
 	}
-	runtime.AddCleanup(s, mapped.leave, arena)
+	runtime.AddCleanup(s, offheap.Free, arena)
 	return s, nil
 }

@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"stampede/internal/daemon/ipcclient"
 	"stampede/internal/keyfile"
 	"stampede/internal/logqueue"
 	"stampede/internal/protocol/core"
@@ -292,7 +293,7 @@ func (p *Processor) gone() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.problem != nil {
-		return endError{p.problem}
+		return ipcclient.Ended(p.problem)
 	}
 	return ErrClosed
 }

@@ -2,13 +2,10 @@ package evs
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
-	"stampede/internal/daemon/ipc"
 	"stampede/internal/protocol/quorum"
 )
 
@@ -84,24 +81,5 @@ func (l *local) quorum(context.Context) (Quorum, error) {
 		return Quorum{}, l.p.gone()
 	default:
 		return l.p.Quorum()
-	}
-}
-
-func (c *conn) quorum(ctx context.Context) (q Quorum, err error) {
-	answer, err := c.outgoing.request(ctx, &ipc.Request{Op: ipc.OpQuery, Body: []byte("quorum")})
-	if err != nil {
-		return q, err
-	}
-	select {
-	case r := <-answer:
-		if r.err != nil {
-			return q, r.err
-		}
-		if err := json.Unmarshal(r.body, &q); err != nil {
-			return Quorum{}, fmt.Errorf("evs: the daemon's quorum: %w", err)
-		}
-		return q, nil
-	case <-ctx.Done():
-		return q, ctx.Err()
 	}
 }

@@ -103,7 +103,7 @@ func (h *local) drained() {
 	h.mu.Lock()
 	h.fetched = false
 	if h.ready != nil && len(h.pending) == 0 && !h.ended.Load() && !h.closed.Load() {
-		h.ready.lower()
+		h.ready.Lower()
 	}
 	h.mu.Unlock()
 }

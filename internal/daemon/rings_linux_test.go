@@ -341,35 +341,44 @@ func FuzzRings(f *testing.F) {
 	})
 }
 
-// TestLastEvents: what was received last can be looked at behind Close, and no
-// memory is left when nobody can any more.
+// TestLastEvents: what was received last can be looked at after Close. Yet Close gives up the shared memory at
+// once, and does not leave it to the garbage collector, which a program with a large heap runs seldom.
 func TestLastEvents(t *testing.T) {
 	r := newRig(t, ServerOptions{})
 	before := len(maps(t))
-	for range 20 {
+	var handles []*evs.Handle
+	for i := range 20 {
 		h := r.dial(evs.HandleOptions{})
-		b := bytes.Repeat([]byte("text"), 10_000)
-		if err := h.McastJoined(testContext(t), evs.Agreed, b); err != nil {
-			t.Fatal(err)
-		}
-		events := make([]evs.Event, 1)
-		for events[0].Kind != evs.Deliver {
-			if _, err := h.Receive(testContext(t), events); err != nil {
+		handles = append(handles, h)
+		b := bytes.Repeat([]byte("text"), []int{10_000, 10}[i%2]) // short messages come in runs
+		for range 3 {
+			if err := h.McastJoined(testContext(t), evs.Agreed, b); err != nil {
 				t.Fatal(err)
 			}
 		}
-		h.Close()
-		if !bytes.Equal(events[0].Payload, b) {
-			t.Error("it is not what it was")
+		events := make([]evs.Event, 1)
+		for messages := 0; messages <= i%3; {
+			if _, err := h.Receive(testContext(t), events); err != nil {
+				t.Fatal(err)
+			}
+			if events[0].Kind == evs.Deliver {
+				messages++
+			}
 		}
-		if _, err := h.Receive(testContext(t), events); !errors.Is(err, evs.ErrClosed) {
-			t.Error(err)
+		h.Close()
+		if e := &events[0]; !bytes.Equal(e.Payload, b) || !slices.Equal(e.Groups(), []evs.Group{group}) {
+			t.Errorf("handle %d: Close has changed the last event", i)
 		}
 	}
 	if r.s.counters.SharedBytes.Load() == 0 {
 		t.Error("no memory was shared")
 	}
 	eventually(t, "no map of shared memory", func() bool { return len(maps(t)) <= before })
+	for _, h := range handles {
+		if _, err := h.Receive(testContext(t), make([]evs.Event, 1)); !errors.Is(err, evs.ErrClosed) {
+			t.Error(err)
+		}
+	}
 }
 
 // maps returns the addresses of the shared memory in this process.

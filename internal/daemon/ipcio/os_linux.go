@@ -75,6 +75,25 @@ func unmap(mem []byte) {
 	} // otherwise the file stays mapped
 }
 
+// detach is Memory.Detach. If the system refuses, the file stays mapped.
+func detach(mem []byte, keep [][]byte) {
+	address, size := unsafe.Pointer(unsafe.SliceData(mem)), uintptr(len(mem))
+	private, err := unix.MmapPtr(-1, 0, nil, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
+	if err != nil {
+		return
+	}
+	replacement := unsafe.Slice((*byte)(private), size)
+	unix.Madvise(replacement, unix.MADV_NOHUGEPAGE) // a short payload must not take 2 MiB
+	for _, b := range keep {
+		if at := uintptr(unsafe.Pointer(unsafe.SliceData(b))) - uintptr(address); at < size {
+			copy(replacement[at:], b)
+		}
+	}
+	if _, err := unix.MremapPtr(private, size, address, size, unix.MREMAP_MAYMOVE|unix.MREMAP_FIXED); err != nil {
+		unix.MunmapPtr(private, size)
+	}
+}
+
 // addressPool has the addresses of freed memory, by size.
 type addressPool struct {
 	mu   sync.Mutex

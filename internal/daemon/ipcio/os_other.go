@@ -13,6 +13,8 @@ func mapSealed(*os.File) ([]byte, error) { return nil, errors.ErrUnsupported }
 
 func unmap([]byte) {}
 
+func detach([]byte, [][]byte) {}
+
 // Map returns memory for records that wait to be written. On this system it is part of the
 // Go heap.
 func Map(bytes int) ([]byte, error) { return make([]byte, bytes), nil }

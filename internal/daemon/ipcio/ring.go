@@ -89,6 +89,10 @@ func (m *Memory) Close() {
 	m.mem = nil
 }
 
+// Detach replaces the mapping by private memory, which has zeros except where the slices in keep point. So the
+// file can be freed while other goroutines read those. The rings must not be used afterwards, and Close is still due.
+func (m *Memory) Detach(keep ...[]byte) { detach(m.mem, keep) }
+
 // ProgramSide returns the ends of the rings that the program uses. An end is nil if there is no such ring.
 func (m *Memory) ProgramSide() (requests *RingWriter, events *RingReader) {
 	return m.requests.writer(), m.events.reader()

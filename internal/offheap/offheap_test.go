@@ -1,4 +1,4 @@
-package evs
+package offheap
 
 import (
 	"testing"
@@ -45,7 +45,7 @@ func TestForgottenMemory(t *testing.T) {
 	const each, n = collectAfter / 4, 40
 	before := len(mapped.all)
 	for range n {
-		if _, err := obtain(new([2]int), each); err != nil {
+		if _, err := AllocFor(new([2]int), each); err != nil {
 			t.Fatal(err)
 		}
 	}

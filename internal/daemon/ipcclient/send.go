@@ -1,4 +1,4 @@
-package evs
+package ipcclient
 
 import (
 	"context"
@@ -248,7 +248,7 @@ func (o *outgoing) wakeWriter() {
 
 // write is the writer. It returns when everything is written after close, or when the
 // connection fails.
-func (c *conn) write() {
+func (c *Conn) write() {
 	o := &c.outgoing
 	defer close(c.finished)
 	for range o.wakeup {
@@ -271,7 +271,7 @@ func (c *conn) write() {
 			o.spare = b[:0]
 			o.mu.Unlock()
 			if err != nil {
-				o.fail(c.gone())
+				o.fail(c.Err())
 				c.requests.Close() // close need not wait for an answer
 				return
 			}
@@ -318,13 +318,37 @@ func (o *outgoing) answer(a *ipc.Answer) (safe uint64) {
 	return 0
 }
 
-// await waits for an answer. If ctx ends before that, the daemon may still do what it was
-// asked for.
-func (o *outgoing) await(ctx context.Context, answer chan reply) (uint64, error) {
+// await waits for an answer, or for the end of ctx.
+func await(ctx context.Context, answer chan reply) reply {
 	select {
 	case r := <-answer:
-		return r.number, r.err
+		return r
 	case <-ctx.Done():
-		return 0, ctx.Err()
+		return reply{err: ctx.Err()}
 	}
+}
+
+// Mcast sends a message of size bytes. If there is no room, it waits or returns ErrQueueFull. If r asks
+// for a confirmation, Mcast waits for that, too, and returns the message's number.
+func (c *Conn) Mcast(ctx context.Context, wait bool, r *ipc.Request, parts [][]byte, size int) (number uint64, err error) {
+	answer, err := c.outgoing.mcast(ctx, wait, r, parts, ipc.RequestSize(len(r.Groups), size))
+	if answer == nil || err != nil {
+		return 0, err
+	}
+	a := await(ctx, answer)
+	return a.number, a.err
+}
+
+// Request sends a request, and returns the body of its answer. If ctx ends first, the daemon may still
+// do what it was asked for, except that a request to join is taken back.
+func (c *Conn) Request(ctx context.Context, r *ipc.Request) (body []byte, err error) {
+	answer, err := c.outgoing.request(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	a := await(ctx, answer)
+	if r.Op == ipc.OpJoin && a.err != nil && ctx.Err() != nil {
+		c.outgoing.request(ctx, &ipc.Request{Op: ipc.OpLeave, Groups: r.Groups})
+	}
+	return a.body, a.err
 }

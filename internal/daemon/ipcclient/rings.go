@@ -1,4 +1,4 @@
-package evs
+package ipcclient
 
 import (
 	"context"
@@ -6,7 +6,6 @@ import (
 	"math"
 	"os"
 	"runtime"
-	"sync"
 	"sync/atomic"
 	"syscall"
 
@@ -21,7 +20,7 @@ const canShare = runtime.GOOS == "linux"
 
 // mapRings maps the rings in the daemon's file. Each direction has a mapping of its own, because they end at
 // different times.
-func (c *conn) mapRings(f *os.File) error {
+func (c *Conn) mapRings(f *os.File) error {
 	sending, err := ipcio.MapMemory(f)
 	if err != nil {
 		return err
@@ -36,7 +35,7 @@ func (c *conn) mapRings(f *os.File) error {
 		return err
 	}
 	if _, ring := receiving.ProgramSide(); ring != nil {
-		c.incoming.ring = &eventRing{ring: ring, close: sync.OnceFunc(receiving.Close)}
+		c.incoming.ring = &eventRing{ring: ring, memory: receiving}
 		c.incoming.ring.asleep.Store(true) // a new ring already asks for a doorbell
 	} else {
 		receiving.Close()
@@ -94,7 +93,7 @@ func (o *outgoing) copyToRing() error {
 }
 
 // writeRing is the writer of a connection with a request ring; see write.
-func (c *conn) writeRing() {
+func (c *Conn) writeRing() {
 	o := &c.outgoing
 	defer close(c.finished)
 	defer o.ring.memory.Close() // no sender gets past outgoing.lock any more
@@ -117,22 +116,44 @@ func (c *conn) writeRing() {
 	}
 }
 
-// eventRing gives incoming its records in place of the socket. Only the receiving goroutine may use it, except where
-// a method says otherwise.
+// eventRing gives incoming its records in place of the socket. incoming.receiving guards it, except
+// where a method says otherwise.
 //
-// Records are read in place. One that is not there in one piece is copied to incoming.inbox.
+// Records are read in place. One that is not there in one piece is copied to Records.inbox.
 //
 // After it has asked for a doorbell, the receiver does not look at the ring until the doorbell has come. So none
 // arrives after its events were received, which would make the descriptor of SyscallConn readable for nothing.
 type eventRing struct {
 	ring  *ipcio.RingReader
-	block []byte        // bytes of the shared-memory ring that are ready to read, but not parsed yet
 	bell  *ipcio.Writer // wakes the daemon, through the event socket, when the shared-memory ring has room again
 	bells [8]byte       // scratch buffer for reading the daemon's wake-up bytes from the socket
 
 	asleep atomic.Bool // whether the daemon was asked to send a wake-up through the socket with its next events
-	used   atomic.Bool // whether a receiving call has ever begun, or Close has claimed the ring's memory to unmap it
-	close  func()      // unmaps the shared-memory ring, only once; any goroutine may call it
+
+	memory   *ipcio.Memory
+	returned [2][]byte // the bytes that the last events were made of: the rest of a run, and whole records
+}
+
+// free unmaps the ring. r may be nil.
+func (r *eventRing) free() {
+	if r != nil {
+		r.memory.Close()
+		r.returned = [2][]byte{}
+	}
+}
+
+// detachRing gives up the shared memory of a closed connection. The program may still be reading the last events.
+// So a private copy of these stays at their address, until Receive is called again or c is garbage collected.
+func (c *Conn) detachRing() {
+	c.incoming.receiving.Lock() // not for long, because the sockets are closed
+	defer c.incoming.receiving.Unlock()
+	switch r := c.incoming.ring; {
+	case r == nil || len(r.returned[0])+len(r.returned[1]) == 0:
+		r.free()
+	default:
+		r.memory.Detach(r.returned[:]...)
+		runtime.AddCleanup(c, (*ipcio.Memory).Close, r.memory)
+	}
 }
 
 // readRing is incoming.read for a connection with an event ring.
@@ -163,28 +184,28 @@ func (in *incoming) readRing(ctx context.Context, wait bool) (more bool, err err
 	return true, nil
 }
 
-// take gets more bytes for incoming.next, and reports whether there were any.
+// take gets more bytes for Records.Next, and reports whether there were any.
 func (in *incoming) take() (more bool, err error) {
 	r := in.ring
-	if len(r.block) > 0 {
+	if len(in.block) > 0 {
 		in.keepGroups()
-		n := min(len(r.block), in.inbox.Missing())
-		in.inbox.Advance(copy(in.inbox.Space(), r.block[:n]))
-		r.block = r.block[n:]
+		n := min(len(in.block), in.inbox.Missing())
+		in.inbox.Advance(copy(in.inbox.Space(), in.block[:n]))
+		in.block = in.block[n:]
 		return true, nil
 	}
-	in.release()
-	r.block, err = r.ring.Take(math.MaxInt)
-	return len(r.block) > 0, err
+	in.grant()
+	in.block, err = r.ring.Take(math.MaxInt)
+	return len(in.block) > 0, err
 }
 
-// release lets the daemon overwrite the records whose events were returned. It does so in large steps, so that a
+// grant lets the daemon overwrite the records whose events were returned. It does so in large steps, so that a
 // daemon that waits for room is seldom woken.
-func (in *incoming) release() {
+func (in *incoming) grant() {
 	r := in.ring
-	inUse := len(r.block)
-	if !in.run.Done() {
-		inUse += len(in.run.Rest()) + ipc.Padded(1) // with the most padding that can follow
+	inUse := len(in.block)
+	if !in.Run.Done() {
+		inUse += len(in.Run.Rest()) + ipc.Padded(1) // with the most padding that can follow
 	}
 	in.keepGroups()
 	if free := r.ring.Size() - inUse; free-r.ring.Granted() > r.ring.Size()/8 && r.ring.Grant(free) {

@@ -1,29 +1,37 @@
-package evs
+// Package offheap allocates the memory of processors outside the Go heap. Memory that is free is used
+// again and never unmapped: reading a payload that was kept for too long must not crash the program.
+package offheap
 
 import (
 	"cmp"
 	"errors"
 	"runtime"
 	"slices"
+	"strconv"
 	"sync"
 
 	"stampede/batch"
 	"stampede/sock"
 )
 
-// obtain returns memory that owner has until it is garbage collected.
-func obtain[T any](owner *T, n int) ([]byte, error) {
-	b, err := mapped.take(n)
+// Alloc returns n bytes, which must be passed to Free once.
+func Alloc(n int) ([]byte, error) { return mapped.take(n) }
+
+// Free makes the result of Alloc available again.
+func Free(b []byte) { mapped.leave(b) }
+
+// AllocFor returns n bytes, which are freed when owner is garbage collected.
+func AllocFor[T any](owner *T, n int) ([]byte, error) {
+	b, err := Alloc(n)
 	if err == nil {
-		runtime.AddCleanup(owner, mapped.leave, b)
+		runtime.AddCleanup(owner, Free, b)
 	}
 	return b, err
 }
 
 var mapped mappings // allocator of the memory outside the Go heap, shared by all processors of this program
 
-// mappings has the memory that was mapped. What is free is used again and never unmapped:
-// reading a payload that was kept for too long must not crash the program.
+// mappings has the memory that was mapped.
 type mappings struct {
 	mu    sync.Mutex
 	all   [][]byte
@@ -38,7 +46,7 @@ type part struct{ mapping, start, end int }
 func (p part) len() int { return p.end - p.start }
 
 // collectAfter is how many bytes may be taken without a garbage collection if none are free.
-const collectAfter = spare << 29
+const collectAfter = strconv.IntSize / 32 << 29
 
 var errCollect = errors.New("evs: much memory may wait for the garbage collector")
 
