@@ -5,7 +5,6 @@ import (
 	"sync/atomic"
 
 	"stampede/batch"
-	"stampede/evs"
 	"stampede/sock"
 )
 
@@ -13,27 +12,21 @@ import (
 // does, also in the middle of a train. A lost datagram keeps its place, but consists of zeros,
 // which a processor ignores.
 type lossy struct {
-	network
-	share   float64 // probability that an arriving datagram is dropped, 0 to 1
+	*sock.Socket
+	receive func([]batch.Received) (int, error) // that of the socket; tests replace it
+	share   float64                             // probability that an arriving datagram is dropped, 0 to 1
 	chance  *rand.Rand
 	dropped atomic.Uint64 // number of datagrams that were dropped on purpose
 }
 
-// network is what a *sock.Socket is to a processor, its counters included.
-type network interface {
-	evs.LinkedNetwork
-	Stats() sock.Stats
-	Degradations() []sock.Degradation
-}
-
 // newLossy loses a percentage of what n receives. Hosts with the same seed lose different
 // datagrams.
-func newLossy(n network, percent float64, seed uint64, host int) *lossy {
-	return &lossy{network: n, share: percent / 100, chance: rand.New(rand.NewPCG(seed, uint64(host)))}
+func newLossy(n *sock.Socket, percent float64, seed uint64, host int) *lossy {
+	return &lossy{Socket: n, receive: n.Receive, share: percent / 100, chance: rand.New(rand.NewPCG(seed, uint64(host)))}
 }
 
 func (l *lossy) Receive(dst []batch.Received) (int, error) {
-	n, err := l.network.Receive(dst)
+	n, err := l.receive(dst)
 	for i := range dst[:n] {
 		for rest := dst[i].Bytes; len(rest) > 0; {
 			var datagram []byte

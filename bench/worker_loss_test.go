@@ -10,9 +10,12 @@ import (
 )
 
 // trains is a network on which trains of 20 datagrams arrive, the last one of them short.
-type trains struct {
-	network
-	left int
+type trains struct{ left int }
+
+func lossyTrains(n *trains, percent float64, seed uint64, host int) *lossy {
+	l := newLossy(nil, percent, seed, host)
+	l.receive = n.Receive
+	return l
 }
 
 func (n *trains) Receive(dst []batch.Received) (int, error) {
@@ -52,7 +55,7 @@ func receiveAll(t *testing.T, l *lossy) (lost []bool) {
 func TestLossIsAsOftenAsAsked(t *testing.T) {
 	const count, seed = 2000, 11
 	for _, percent := range []float64{0, 0.5, 5, 50, 99} {
-		l := newLossy(&trains{left: count}, percent, seed, 1)
+		l := lossyTrains(&trains{left: count}, percent, seed, 1)
 		dropped := 0.0
 		for _, lost := range receiveAll(t, l) {
 			if lost {
@@ -72,7 +75,7 @@ func TestLossIsAsOftenAsAsked(t *testing.T) {
 
 func TestLossIsByHostAndSeed(t *testing.T) {
 	receive := func(seed uint64, host int) []bool {
-		return receiveAll(t, newLossy(&trains{left: 20}, 20, seed, host))
+		return receiveAll(t, lossyTrains(&trains{left: 20}, 20, seed, host))
 	}
 	if !slices.Equal(receive(1, 1), receive(1, 1)) {
 		t.Error("one seed, two losses")

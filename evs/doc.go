@@ -22,7 +22,7 @@
 // # Words
 //
 // A Processor is one participant: what others call a node or a server. It has a numeric ID, its
-// own sockets, and one goroutine, the loop, that does the work. Two processors can be in one
+// own sockets, and a goroutine, the loop, that does the work. Two processors can be in one
 // program, or on one machine.
 //
 // A cluster is all processors that can find each other and have the same Config.Cluster.

@@ -27,7 +27,7 @@ var (
 	LeastReassembly = core.LeastReassembly
 
 	// Tests change these:
-	HostInterval = &hostInterval
+	HostInterval = &watchInterval
 	ListenFunc   = &listen
 	LookUpFunc   = &lookUp
 	MinZeroCopy  = &minZeroCopy
@@ -37,34 +37,30 @@ func init() { minZeroCopy = 1 } // so that short messages are sent without a cop
 
 func (id ConfigID) Wire() wire.ConfigID { return id.wire() }
 
-func (p *Processor) Core() *core.Core            { return p.loop.core }
-func (p *Processor) MemberConfig() member.Config { return p.memberConfig() }
+func (p *Processor) Core() *core.Core            { return p.turn.loop.core }
+func (p *Processor) MemberConfig() member.Config { return p.turn.loop.core.Config.Member }
 func (p *Processor) HasWrongInterface() bool {
-	return p.hasWrongInterface(context.Background(), &p.cfg)
+	return p.watcher.hasWrongInterface(context.Background(), &p.cfg)
 }
 func (p *Processor) GroupSets() int   { return p.out.queue.Sets() }
-func (p *Processor) Log(what string)  { p.log(what) }
-func (p *Processor) LostLogs() uint64 { return p.logs.Lost() }
+func (p *Processor) Log(what string)  { p.log.info(what) }
+func (p *Processor) LostLogs() uint64 { return p.log.queue.Lost() }
 
-func (p *Processor) SocketStats() sock.Stats { return p.net.(*sock.Socket).Stats() }
+func (p *Processor) SocketStats() sock.Stats { return p.net.Network.(*sock.Socket).Stats() }
 
-func (p *Processor) FailIfAlone(ctx context.Context, err error) { p.failIfAlone(ctx, err) }
+func (p *Processor) FailIfAlone(ctx context.Context, err error) { p.watcher.failIfAlone(ctx, err) }
 
 // LoopRests reports whether the loop leaves the passes to Poll. Call it between two calls of Poll.
 func (p *Processor) LoopRests() bool {
-	if !p.polling.turn.TryLock() {
+	if !p.turn.mu.TryLock() {
 		return false
 	}
-	p.polling.turn.Unlock()
+	p.turn.mu.Unlock()
 	return true
 }
 
 // Counters returns what a processor has published.
-func (p *Processor) Counters() counters {
-	p.stats.mu.Lock()
-	defer p.stats.mu.Unlock()
-	return p.stats.counters
-}
+func (p *Processor) Counters() counters { return p.stats.copyOfCounters() }
 
 // LockCounters does what a reader does that stops in the middle.
 func (p *Processor) LockCounters() (unlock func()) {
@@ -75,8 +71,8 @@ func (p *Processor) LockCounters() (unlock func()) {
 // Ended returns the reason if the processor has ended.
 func (p *Processor) Ended() error {
 	select {
-	case <-p.done:
-		return p.gone()
+	case <-p.life.done:
+		return p.life.gone()
 	default:
 		return nil
 	}
@@ -84,7 +80,7 @@ func (p *Processor) Ended() error {
 
 // AnnounceEnd tells the others that all programs of this processor leave their groups, as Leave does.
 func (p *Processor) AnnounceEnd(ctx context.Context) error {
-	_, err := p.announce(ctx, nil, &groups.Announcement{Op: groups.EndAll})
+	_, err := p.own.announce(ctx, &groups.Announcement{Op: groups.EndAll})
 	return err
 }
 
@@ -93,23 +89,23 @@ func (p *Processor) ChangeKeys(ctx context.Context, number uint32, use, drop str
 	c := keyChange{number: number}
 	c.use, _ = parseKeyID(use)
 	c.drop, _ = parseKeyID(drop)
-	return p.agree(ctx, controlKeys, c.append(nil))
+	return p.controls.agree(ctx, p.own, controlKeys, c.append(nil))
 }
 
 // ReplayKeyChange does what released versions do when they deliver a superseded change to this key.
 func (p *Processor) ReplayKeyChange(ctx context.Context, use string) error {
 	id, _ := parseKeyID(use)
-	return p.callInLoop(ctx, func() { p.changeKeys(keyChange{use: id, number: p.loop.keyChange}.append(nil)) })
+	return p.turn.call(ctx, func(l *loop) { l.keys.change(keyChange{use: id, number: l.keys.number}.append(nil)) })
 }
 
 // KeyChange returns the number of the last change of keys.
 func (p *Processor) KeyChange(ctx context.Context) (n uint32, err error) {
-	err = p.callInLoop(ctx, func() { n = p.loop.keyChange })
+	err = p.turn.call(ctx, func(l *loop) { n = l.keys.number })
 	return n, err
 }
 
 func (p *Processor) SetKeyChange(ctx context.Context, n uint32) error {
-	return p.callInLoop(ctx, func() { p.setKeyChange(n) })
+	return p.turn.call(ctx, func(l *loop) { l.keys.noteChange(n) })
 }
 
 // EndTryReceive does what a TryReceive does that has found no event.

@@ -6,7 +6,6 @@ import (
 	"stampede/internal/daemon/ipc"
 	"stampede/internal/spin"
 	"stampede/order"
-	"stampede/sock"
 	"stampede/wire"
 )
 
@@ -33,20 +32,10 @@ type Outlet interface {
 	Backlog() (full bool, progress uint64)
 }
 
-// RoutedHandle opens a handle that only joins and sends: r takes its events, in parts as with HandleOptions.InParts.
-// All routed handles of a processor must have the same router. With OverflowBlock, senders wait while the outlet is
-// full. Call wake when it no longer is, and when Router.Poll would return true again.
-func (p *Processor) RoutedHandle(o HandleOptions, r Router, outlet Outlet) (h *Handle, wake func(), err error) {
-	p.routing.router.Store(&r)
-	o.InParts = true
-	h, err = p.openHandle(o, outlet)
-	return h, p.wakeIfRunning, err
-}
-
-// routing is the state for routed handles. p.mu guards all but router and spinner.
+// routing is the state for routed handles. fanout.mu guards all but router and spinner.
 type routing struct {
 	router  atomic.Pointer[Router] // takes the events of all handles from RoutedHandle, as the daemon does; nil until the first is opened
-	spinner spin.Spinner           // lets other goroutines run while the event loop spins on Router.Poll
+	spinner spin.Spinner           // lets other goroutines run while the loop spins on Router.Poll
 
 	to      []Outlet   // receivers of the event that the Router gets next, one Outlet for each handle
 	filters []*filter  // joined groups of each handle that gets the present run of messages, in the order of routing.to
@@ -133,42 +122,20 @@ func (g *routing) routeEvent(it item) {
 	}
 }
 
-// flush must follow routeMessages and routeEvent before p.mu is unlocked.
+// flush must follow routeMessages and routeEvent before fanout.mu is unlocked.
 func (g *routing) flush() {
 	if r := g.router.Load(); r != nil {
 		(*r).Flush()
 	}
 }
 
-// followOutlet lets a routed handle with OverflowBlock keep its deliveries while its outlet is full. The router has
-// copied them, but senders wait as they do for any handle that does not receive. The loop calls it.
-func (h *local) followOutlet() {
-	full, progress := h.outlet.Backlog()
-	h.full.Store(full)
-	h.received.Store(progress)
-	if !full {
-		h.done.Store(h.last)
-		h.mu.Lock()
-		h.released = 0
-		h.mu.Unlock()
-	}
+func (f *fanout) setRouter(r Router) { f.routing.router.Store(&r) }
+
+// pollRouter lets the router send the messages of programs. It reports whether there are programs that need that.
+func (f *fanout) pollRouter() bool {
+	r := f.routing.router.Load()
+	return r != nil && (*r).Poll()
 }
 
-// pollRouter lets the router send the messages of programs if the loop spins. It reports whether there are such programs.
-func (p *Processor) pollRouter() bool {
-	r := p.routing.router.Load()
-	pollsCard := p.facts.BusyPoll.Mode == sock.ModeOn // only Network.Wait does that
-	return p.facts.Wait == sock.Spin && !pollsCard && r != nil && (*r).Poll()
-}
-
-// spinForRouter replaces a pass and the wait after it, which would not notice what pollRouter looks for.
-func (p *Processor) spinForRouter() error {
-	err := p.pollOnce()
-	if p.polling.servers.Load() > 0 {
-		p.serve()
-	}
-	if p.loop.until != 0 { // there was nothing to do
-		p.routing.spinner.Yield()
-	}
-	return err
-}
+// yield lets other goroutines run while the loop spins on pollRouter.
+func (f *fanout) yield() { f.routing.spinner.Yield() }

@@ -42,7 +42,7 @@ func (f *filter) matches(groups []Group) bool {
 // matcher remembers which sets of groups match a filter. Messages refer to a set by its
 // number, so that most of them need no look at the groups.
 type matcher struct {
-	message *messageGroups // index of the current message's destination groups; nil unless the event loop uses this matcher
+	message *messageGroups // index of the current message's destination groups; nil unless the loop uses this matcher
 	filter  *filter
 	set     *order.Set // set of destination groups that was matched last; the result is cached in hit
 	hit     bool

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"stampede/internal/spin"
 )
@@ -417,3 +418,71 @@ func (h *Handle) Close() error {
 }
 
 func programName() string { return filepath.Base(os.Args[0]) }
+
+// Quorum returns the quorum of the processor's present configuration, and waits until that is known. Call
+// it after each Regular event. If the result has another Config than the event, a further Regular event
+// is on its way. Quorum also waits while the processor is stalled (Processor.Stalled); in a function that
+// Serve runs, it then returns ErrServing.
+//
+// SetExpected, a reload of the daemon and a quorum device can change the result without an event. If these
+// are in use, call Quorum before each action, too.
+func (h *Handle) Quorum(ctx context.Context) (Quorum, error) {
+	for pause := time.Millisecond; ; pause = min(2*pause, 100*time.Millisecond) {
+		if q, err := h.backend.quorum(ctx); err != nil || q.Config != (ConfigID{}) {
+			return q, err
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return Quorum{}, ctx.Err()
+		}
+	}
+}
+
+// serveHere is Handle.Serve on the calling goroutine.
+func serveHere(ctx context.Context, b backend, f func([]Event) error) error {
+	buf := make([]Event, ServeBatch)
+	for n := 0; ctx.Err() == nil; { // receive looks at ctx only if there are no events
+		var err error
+		if n, err = b.receive(ctx, buf, n < len(buf)); err == nil { // after a full batch, f learns whether there are more events
+			err = f(buf[:n])
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// Poll is TryReceive for a program that spins, and has the shortest delay. It does the work of the
+// processor on the calling goroutine: it sends what was queued, looks once at the network, and
+// returns the events, often none. It does not wait, and allocates nothing. As with Receive, payloads
+// and groups are valid until the next call of a receiving method.
+//
+// While a program polls, the processor's own goroutine rests. So call Poll again as soon as you have
+// handled the events or sent a message: until then nothing is sent, and other members may wait for the
+// order of the messages that Poll has returned. Nothing is lost if you do not. The processor's goroutine
+// resumes when a call blocks, such as Flush or Receive, and at most 20 ms after the last Poll. A program
+// that waits for the descriptor of SyscallConn should therefore call TryReceive, not Poll.
+//
+// Several handles of a processor may poll, also on different goroutines. While a handle of the processor
+// is in Serve, and through a daemon, Poll only takes the events that are waiting. A daemon's shared memory
+// needs no system call for that. In package evstest, Poll waits for events for up to a millisecond
+// of simulated time.
+//
+// If spinning goroutines occupy all of GOMAXPROCS, Poll lets the others run. See docs/latency.md.
+func (h *Handle) Poll(buf []Event) (n int, err error) {
+	l, embedded := h.backend.(*local)
+	switch {
+	case !embedded:
+		n, err = h.TryReceive(buf)
+	case l.turn.simulated:
+		return l.pollSimulated(buf)
+	default:
+		n, err = l.poll(buf)
+	}
+	if n == 0 && err == nil {
+		h.spinner.Yield()
+	}
+	return n, err
+}

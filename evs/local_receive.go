@@ -2,6 +2,7 @@ package evs
 
 import (
 	"context"
+	"time"
 
 	"stampede/wire"
 )
@@ -11,7 +12,7 @@ import (
 type reader struct {
 	items []item
 	next  int    // index in items of the first one that is not yet fully returned as events
-	done  uint64 // number of the last delivery (run of messages) that was fully returned as events
+	done  uint64 // number of the last delivery that was fully returned as events
 
 	before []item // entries taken from the receive queue before the present ones, kept while the program may use their events
 	held   bool   // whether the memory of the events last returned is pinned for the program; see local.holdUsed
@@ -31,7 +32,7 @@ func (h *local) receive(ctx context.Context, buf []Event, wait bool) (int, error
 		if n > 0 || err != nil || len(buf) == 0 || !wait {
 			return n, err
 		}
-		h.p.recallLoop()
+		h.turn.recall()
 		select {
 		case <-h.wake:
 		case <-ctx.Done():
@@ -93,9 +94,7 @@ func (h *local) giveBack() {
 		return
 	}
 	h.done.Store(h.reader.done)
-	if h.p.short.Load() {
-		h.p.wake()
-	}
+	h.mailbox.noteRelease()
 }
 
 // drained makes the descriptor of SyscallConn unreadable if no events are left.
@@ -132,7 +131,7 @@ func (h *local) fetch(wait, used bool) bool {
 	r.items, h.pending = h.pending, free[:0]
 	r.next = 0
 	if h.since != 0 {
-		h.waited, h.since = max(1, h.p.now()-h.since), 0
+		h.waited, h.since = max(1, h.clock.now()-h.since), 0
 	}
 	h.fetched = true
 	h.bytes, h.released = 0, 0
@@ -262,80 +261,40 @@ func (r *reader) set(it *item, set uint16) (groups []Group, ok bool) {
 	return fromWire(s.Keys), r.match.matches(it.filter, s)
 }
 
-// server is an application whose function runs on the loop.
-type server struct {
-	ctx  context.Context
-	f    func([]Event) error
-	buf  []Event
-	done chan error // gets the error of Serve's callback, or nil when the processor or the handle has ended
+// poll is Handle.Poll at an embedded processor.
+func (h *local) poll(buf []Event) (n int, err error) {
+	if h.turn.needsGoroutine() || h.closed.Load() {
+		return h.take(buf, false)
+	}
+	first := h.turn.notePoll()
+	// A pass for each bufferful would send short trains, and receive faster than the program reads.
+	if h.backlogUntil != 0 && h.clock.now() < h.backlogUntil {
+		if n, err = h.take(buf, false); n > 0 || err != nil {
+			return n, err
+		}
+	}
+	h.turn.tryPass(first, func() {
+		h.reading.Lock()
+		h.giveBack() // the events of the last call
+		h.reading.Unlock()
+	})
+	n, err = h.take(buf, false)
+	if h.backlogUntil = 0; n > 0 && n == len(buf) {
+		h.backlogUntil = h.clock.now() + backlogTime
+	}
+	return n, err
 }
 
-func (h *local) serve(ctx context.Context, f func([]Event) error) error {
-	if h.p.onLoop() { // in a function of another Serve
-		return ErrServing
+// pollSimulated is Handle.Poll in simulated time, which a goroutine that spins would stop.
+func (h *local) pollSimulated(buf []Event) (int, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
+	defer cancel()
+	if len(buf) == 0 {
+		<-ctx.Done()
 	}
-	s := &server{ctx: ctx, f: f, buf: make([]Event, ServeBatch), done: make(chan error, 1)}
-	if !h.server.CompareAndSwap(nil, s) {
-		return ErrServing
+	n, err := h.receive(ctx, buf, true)
+	if err == context.DeadlineExceeded {
+		err = nil
 	}
-	if h.closed.Load() && h.server.CompareAndSwap(s, nil) {
-		return h.gone() // close did not see the server
-	}
-	h.p.polling.servers.Add(1)
-	defer h.p.polling.servers.Add(-1)
-	h.p.wake()
-	h.p.recallLoop()
-	var err error
-	select {
-	case err = <-s.done:
-	case <-h.p.done:
-	case <-ctx.Done():
-		err = ctx.Err()
-	}
-	h.server.CompareAndSwap(s, nil)
-	h.p.awaitServed() // f may still be running
-	if err == nil {   // the loop or the handle has ended
-		err = serveHere(ctx, h, f)
-	}
-	return err
-}
-
-// serveHere is Handle.Serve on the calling goroutine.
-func serveHere(ctx context.Context, b backend, f func([]Event) error) error {
-	buf := make([]Event, ServeBatch)
-	for n := 0; ctx.Err() == nil; { // receive looks at ctx only if there are no events
-		var err error
-		if n, err = b.receive(ctx, buf, n < len(buf)); err == nil { // after a full batch, f learns whether there are more events
-			err = f(buf[:n])
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return ctx.Err()
-}
-
-// runServer calls the function of Serve with all events that are queued. The loop calls
-// it.
-func (h *local) runServer() {
-	s := h.server.Load()
-	if s == nil {
-		return
-	}
-	for more := false; s.ctx.Err() == nil; more = true {
-		n, err := h.take(s.buf, false)
-		if err == nil && (n > 0 || more) {
-			err = s.f(s.buf[:n])
-		}
-		if err != nil {
-			if h.server.CompareAndSwap(s, nil) {
-				s.done <- err
-			}
-			return
-		}
-		if n < len(s.buf) {
-			break
-		}
-	}
-	h.giveBack()
+	return n, err
 }

@@ -10,106 +10,15 @@ import (
 	"stampede/order"
 )
 
-// Messages that wait for a handle are in the memory of the transport. If the program does not receive them, this
-// memory fills up, and no member can send any more. So the loop looks after handles that are behind:
-//
-//   - When a configuration is over, it takes the memory of its messages out of the transport. Otherwise this processor
-//     could take part in only a few further ones. It copies what waits for the program. What the program is using must
-//     stay where it is, so the transport gets other memory instead: see holdUsed.
-//   - The same happens at any time with OverflowDisconnect, so that senders never wait for the handle.
-//   - It also happens when memory is needed and the handle's queue is not full. Memory is released in the order of delivery, so
-//     one message that a program has not released would otherwise keep all later ones, whatever their groups.
-//   - It closes a handle when senders have waited for it for 30 s, or when too many bytes wait for it.
-
-const (
-	lagInterval = 10 * time.Millisecond
-
-	// longestLook limits how much of the time between two checks counts against a handle: while the whole program was
-	// stopped, no handle could receive.
-	longestLook = time.Second
-
-	// slowHandleTimeout is how long senders wait for a handle with OverflowDefault before the loop closes it.
-	slowHandleTimeout = 30 * time.Second
-
-	// maxHistories limits what is copied for one handle, in units of Limits.HistoryBytes.
-	maxHistories = 8
-
-	// disconnectQueue is the default of HandleOptions.QueueBytes for OverflowDisconnect. A daemon has the same default.
-	disconnectQueue = 64 << 20
-
-	// maxBacklogItems limits the items in a queue that is not full. An item can take far more memory than its messages.
-	maxBacklogItems = 1 << 14
-
-	// itemCost is about the size of an item. It is charged against look.budget.
-	itemCost = 200
-)
-
 // lag is what the loop knows of a handle that is behind.
 type lag struct {
 	received uint64        // number of events that the handle had received at the last check for slow handles
 	idle     time.Duration // time for which the handle has had unreleased messages, but has received no event
 	waited   time.Duration // time for which senders were blocked by any slow program of the cluster while this handle received nothing
-	seen     uint64        // number of deliveries (runs of messages) that had been offered to the handles at the last check for slow handles
-	last     uint64        // number of the newest delivery (run of messages) that was queued for the handle before the last check for slow handles
+	seen     uint64        // number of deliveries that had been offered to the handles at the last check for slow handles
+	last     uint64        // number of the newest delivery that was queued for the handle before the last check for slow handles
 
-	kept uint64 // number of the last delivery (run of messages) that was copied or pinned for the handle, and so counts as released
-}
-
-// look is the state of one check for slow handles.
-type look struct {
-	session *order.Session
-	passed  time.Duration // time since the previous check for slow handles, at most longestLook
-	all     uint64        // number of deliveries (runs of messages) that were offered to the handles so far
-	back    uint64        // number of deliveries (runs of messages) that all handles have released
-	old     uint64        // number of deliveries (runs of messages) in configurations that have ended; 0 if all are released
-	short   bool          // whether the transport is short of memory, and needs the handles to release deliveries
-	lent    bool          // whether the memory of some zero-copy send is still in use
-	budget  int           // bytes that this check may still copy out of handle queues that are not full; keeps the check short
-
-	asked, waits, here bool
-}
-
-// sendersWait is order.Session.SendersWait.
-func (k *look) sendersWait() (waits, here bool) {
-	if !k.asked && k.session != nil {
-		k.waits, k.here = k.session.SendersWait()
-	}
-	k.asked = true
-	return k.waits, k.here
-}
-
-// lookAfterHandles does what is described above. The loop calls it in each pass.
-func (p *Processor) lookAfterHandles(now int64) {
-	l, e := &p.loop, p.loop.core
-	passed := time.Duration(now - l.looked)
-	if passed < lagInterval {
-		return
-	}
-	l.looked = now
-	k := look{
-		session: e.Session(), passed: min(passed, longestLook), all: l.handed, back: l.released, short: e.NeedsReleases(),
-		old:  min(e.OldDeliveries(), l.handed), // what is left for the next pass was not shown to any handle yet
-		lent: p.out.hasLoans(), budget: p.cfg.Limits.HistoryBytes / 8,
-	}
-	p.mu.Lock()
-	handles := p.handles
-	p.mu.Unlock()
-	for _, h := range handles {
-		if reason := h.lookAfter(&k); reason != "" {
-			h.endSlow(reason)
-		}
-	}
-	if l.held > 0 && k.session != nil {
-		p.growReassembly(len(k.session.Members()))
-	}
-}
-
-// nextLook returns when the loop must look after the handles again even if nothing else happens, or math.MaxInt64.
-func (p *Processor) nextLook() int64 {
-	if l := &p.loop; p.short.Load() && l.released < l.handed {
-		return l.looked + int64(lagInterval)
-	}
-	return math.MaxInt64
+	kept uint64 // number of the last delivery that was copied or pinned for the handle, and so counts as released
 }
 
 // lookAfter returns why the handle must be closed, or "".
@@ -122,19 +31,19 @@ func (h *local) lookAfter(k *look) string {
 	}
 	seen := g.seen
 	g.seen = k.all
-	upTo, limit := k.old, maxHistories*h.p.cfg.Limits.HistoryBytes
+	upTo, limit := k.old, maxHistories*h.limits.HistoryBytes
 	if h.whenFull == OverflowDisconnect {
 		upTo, limit = k.all, h.limit
 	}
 	if h.givenBack() < upTo && (g.idle > 0 || k.short || h.full.Load()) {
-		if waiting := h.keep(upTo, seen); waiting > limit {
+		if waiting := h.keep(upTo, seen, k.mem); waiting > limit {
 			return fmt.Sprintf("%d bytes of messages were waiting, and %d may", waiting, limit)
 		}
 	}
 	if (k.short || k.lent) && k.budget > 0 && h.givenBack() < g.last { // a prompt program causes no copies
 		if cost, full, ok := h.backlog(); ok && !full {
 			k.budget -= cost
-			h.keep(k.all, 0)
+			h.keep(k.all, 0, k.mem)
 		}
 	}
 	g.last = h.last
@@ -174,15 +83,14 @@ func (h *local) backlog() (cost int, full, ok bool) {
 	for i := range rest {
 		bytes += rest[i].size()
 	}
-	return bytes + items*itemCost, bytes > min(h.limit, h.p.cfg.Limits.HistoryBytes), true
+	return bytes + items*itemCost, bytes > min(h.limit, h.limits.HistoryBytes), true
 }
 
 // endSlow closes the handle. The loop calls it.
-func (h *local) endSlow(reason string) {
-	h.p.warn("closed a handle that does not receive its events", "handle", h.id, "name", h.name, "pid", h.pid, "reason", reason)
+func (h *local) endSlow(reason string, mem *memory) {
 	err := ipcclient.Ended(fmt.Errorf("%w: %s", ErrSlow, reason))
 	h.slow.Store(&err)
-	if h.hold() {
+	if h.hold(mem) {
 		h.close()
 	}
 }
@@ -196,19 +104,19 @@ type holding struct {
 
 // hold marks the handle as closed, and holds the events of the last call. It returns false if the handle was closed
 // before. The loop calls it.
-func (h *local) hold() bool {
+func (h *local) hold(mem *memory) bool {
 	h.reading.Lock()
 	defer h.reading.Unlock()
 	if h.closed.Swap(true) {
 		return false
 	}
-	h.holdUsed()
+	h.holdUsed(mem)
 	return true
 }
 
 // holdUsed makes the transport leave the events of the last call alone, and use other memory instead. The loop calls it
 // with h.reading held.
-func (h *local) holdUsed() {
+func (h *local) holdUsed(mem *memory) {
 	r := &h.reader
 	if r.held {
 		return
@@ -218,23 +126,22 @@ func (h *local) holdUsed() {
 	if r.inside {
 		using = r.items[:r.next+1]
 	}
-	out := h.p.out
-	out.mu.Lock() // own messages are in the memory of the send queue
-	defer out.mu.Unlock()
-	for _, list := range [][]item{r.before, using} {
-		for i := range list {
-			if it := &list[i]; it.done > h.done.Load() {
-				h.held.add(&it.run, &h.p.loop, h.p.mem.Pool)
+	h.out.changeChunks(func() { // own messages are in the memory of the send queue
+		for _, list := range [][]item{r.before, using} {
+			for i := range list {
+				if it := &list[i]; it.done > h.done.Load() {
+					h.held.add(&it.run, mem)
+				}
 			}
 		}
-	}
+	})
 }
 
 // Messages that a program has lent are longer than a datagram, so they are delivered from a buffer of the pool.
 const _ = uint(batch.DefaultMinLendBytes - 1<<16)
 
 // add holds the memory of a delivery.
-func (g *holding) add(d *order.Delivery, l *loop, pool *batch.Pool) {
+func (g *holding) add(d *order.Delivery, mem *memory) {
 	switch {
 	case d.Chunk == kept:
 	case d.Chunk != nil:
@@ -248,8 +155,8 @@ func (g *holding) add(d *order.Delivery, l *loop, pool *batch.Pool) {
 		if d.Frames != nil {
 			b = d.Frames
 		}
-		if pool.Retain(b) {
-			l.held += cap(b)
+		if mem.Pool.Retain(b) {
+			mem.held += cap(b)
 			g.buffers = append(g.buffers, b)
 		}
 	}
@@ -277,26 +184,7 @@ func (h *local) endHold() {
 		return
 	}
 	h.held = holding{}
-	h.p.requestCall(func() {
-		for _, b := range held.buffers {
-			h.p.loop.held -= cap(b)
-			h.p.mem.Pool.Put(b)
-		}
-		out := h.p.out
-		out.mu.Lock()
-		defer out.mu.Unlock()
-		for _, c := range held.chunks {
-			c.EndHold()
-		}
-	})
-}
-
-// gone returns why the handle is closed.
-func (h *local) gone() error {
-	if err := h.slow.Load(); err != nil {
-		return *err
-	}
-	return h.p.gone()
+	h.mailbox.post(func(l *loop) { l.endHold(held) })
 }
 
 // givenBack returns the number of deliveries whose memory the loop may use for others.
@@ -314,7 +202,7 @@ var kept = new(batch.Chunk)
 // keep takes deliveries up to number n out of the memory of the transport: it copies those that wait for the program, and
 // holds those that the program is using. It returns the bytes of the waiting deliveries up to number old: the program has not
 // had time to receive later ones. If the program is in a receiving call at this moment, keep does nothing.
-func (h *local) keep(n, old uint64) (waiting int) {
+func (h *local) keep(n, old uint64, mem *memory) (waiting int) {
 	if !h.reading.TryLock() {
 		return 0
 	}
@@ -322,7 +210,7 @@ func (h *local) keep(n, old uint64) (waiting int) {
 	if h.closed.Load() { // since the loop has listed the handles: nobody would end the hold
 		return 0
 	}
-	h.holdUsed()
+	h.holdUsed(mem)
 	h.lag.kept = n
 	h.mu.Lock()
 	defer h.mu.Unlock()

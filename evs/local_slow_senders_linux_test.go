@@ -21,7 +21,7 @@ func init() {
 	receiveWays = append(receiveWays, receiveWay{name: "SyscallConn", receive: spinWith(receiveIfReadable)})
 }
 
-// receiveIfReadable calls TryReceive only if the handle's descriptor is readable, as a program with an event loop does.
+// receiveIfReadable calls TryReceive only if the handle's descriptor is readable, as a program with an loop does.
 // It does not wait in poll, because the clock of evstest would stand still.
 func receiveIfReadable(h *evs.Handle, buf []evs.Event) (int, error) {
 	conn, err := h.SyscallConn()

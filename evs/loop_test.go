@@ -36,7 +36,7 @@ func TestOverrunsInTheSamePass(t *testing.T) {
 	network := &droppy{Socket: s, dropped: 5}
 	c.Network = network
 	p, pass := aloneByHand(t, c)
-	session := p.loop.core.Session()
+	session := p.turn.loop.core.Session()
 	for _, n := range []uint64{0, 1, 4} {
 		network.dropped = 5 + n
 		if pass(); session.Overruns() != n {
@@ -50,15 +50,15 @@ func aloneByHand(t *testing.T, c Config) (p *Processor, pass func()) {
 	p, err := New(c)
 	must(t, err)
 	t.Cleanup(func() { p.Close() })
-	now := p.now()
+	now := p.clock.now()
 	pass = func() {
 		t.Helper()
 		now += 1_000_000
-		_, err := p.pass(now)
+		_, err := p.turn.loop.pass(now)
 		must(t, err)
 	}
 	for range 10_000 {
-		if pass(); p.loop.core.Session() != nil {
+		if pass(); p.turn.loop.core.Session() != nil {
 			return p, pass
 		}
 	}
@@ -105,7 +105,7 @@ func TestCrowdedGroup(t *testing.T) {
 	p, pass := aloneByHand(t, Config{ID: 1, Expect: Expected{Count: 1}, StartTogether: true})
 	for i := range uint16(crowd) { // as if another processor had these programs
 		join := groups.Announcement{Op: groups.Join, Handle: 1000 + i, Groups: []wire.Group{wire.Group(testGroup)}}
-		p.table.Apply(p.loop.core.Self(), join.AppendTo(nil))
+		p.fanout.table.Apply(p.turn.loop.core.Self(), join.AppendTo(nil))
 	}
 	watcher, err := p.Handle(HandleOptions{GroupChanges: true})
 	must(t, err)
@@ -192,9 +192,7 @@ func TestCloseWhileReceiving(t *testing.T) {
 		if end == ^uint64(0) && l.closed.Load() {
 			end = p.Stats().Passes + 20
 		}
-		p.mu.Lock()
-		counts := slices.Contains(p.handles, l)
-		p.mu.Unlock()
+		counts := slices.Contains(p.fanout.list(), l)
 		if !counts || ctx.Err() != nil {
 			t.Fatal("the loop may use the memory again: ", !counts)
 		}
@@ -224,7 +222,7 @@ func TestHandleClosedDuringALook(t *testing.T) {
 	}
 	must(t, h.Close())
 	l := h.backend.(*local)
-	must(t, p.callInLoop(ctx, func() { l.keep(p.loop.handed, p.loop.handed) }))
+	must(t, p.turn.call(ctx, func(lp *loop) { l.keep(lp.handed, lp.handed, lp.mem) }))
 	if len(l.held.chunks)+len(l.held.buffers) > 0 {
 		t.Errorf("the loop holds %+v", l.held)
 	}

@@ -13,24 +13,7 @@ import (
 type memory struct {
 	order.Memory
 	send []byte
-}
-
-// growReassembly gives the reassembly pool what a configuration of so many members
-// needs. With less than a longest message for each of them their pieces could wait
-// for one another for ever. What programs hold counts twice, because there can be gaps
-// between it that are too short.
-func (p *Processor) growReassembly(members int) {
-	need := core.LeastReassembly(members, p.cfg.Limits.MaxMessageBytes) + 2*p.loop.held
-	have := p.mem.Pool.Len()
-	if need <= have {
-		return
-	}
-	b, err := offheap.AllocFor(p.mem, need-have)
-	if err != nil {
-		p.log("reassembly memory", "wanted", need, "have", have, "error", err)
-		return
-	}
-	p.mem.Pool.Grow(b)
+	held int // bytes of the reassembly pool that are pinned because programs may still read them; the loop owns it
 }
 
 // newMemory maps the memory of a processor. Pages that are not used cost nothing.

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"net/netip"
 	"runtime"
+	"slices"
 	"time"
 
 	"stampede/batch"
+	"stampede/internal/kernel/netif"
 	"stampede/internal/offheap"
 	"stampede/internal/protocol/core"
 	"stampede/sock"
@@ -21,9 +23,19 @@ import (
 // goroutine calls the methods, or in its place one caller of Handle.Poll at a time. Any goroutine may call
 // Wake and Info.
 //
-// A Network may also have the method Overruns() uint64, which returns how many arrivals
-// it has dropped since it was opened because it had no memory for them. The processor calls it
-// often, and lets the others send less while the number grows.
+// A processor looks once, in New, for these further methods of *sock.Socket, which describes them:
+//
+//	methods                 without them
+//	Overruns                the others do not send less when arrivals are dropped for lack of memory
+//	Stats                   Stats and Metrics count no datagrams
+//	Degradations            the log does not say when the socket falls back to a slower way
+//	CheckHost, Rejoin       changes of the host's interface are not noticed
+//	those of LinkedNetwork  there is one link
+//	PrepareLinks            Processor.SetLinks cannot change the links
+//
+// So a Network that wraps a socket should embed *sock.Socket, not this interface. New warns if one
+// with a network interface lacks some of them. A Network that runs in the simulated time of package
+// testing/synctest says so with a method Simulated(), which is never called.
 type Network interface {
 	// Send sends a whole burst. Datagrams that the network refuses are lost.
 	Send(b *batch.SendBatch) error
@@ -42,6 +54,86 @@ type Network interface {
 	// Info returns the properties of the network.
 	Info() sock.Info
 	Close() error
+}
+
+// network is a Network with its optional methods. No other code asks a Network for its type.
+type network struct {
+	Network
+	facts     sock.Info // result of Info when the processor was opened
+	simulated bool      // whether time passes only while all goroutines are blocked
+
+	// Each of these is nil if the Network lacks the methods.
+	overruns     interface{ Overruns() uint64 }
+	counters     interface{ Stats() sock.Stats }
+	degradations interface{ Degradations() []sock.Degradation }
+	host         hostNetwork
+	linked       LinkedNetwork
+	changing     changingNetwork
+}
+
+// hostNetwork is a Network that can follow changes of the host.
+type hostNetwork interface {
+	CheckHost() error
+	Rejoin() error
+}
+
+// changingNetwork is a Network whose links can be added and removed.
+type changingNetwork interface {
+	LinkedNetwork
+	PrepareLinks(sock.Config) (sock.LinkChange, error)
+}
+
+// newNetwork looks for the optional methods of n. lacking names those of a socket that it does not have.
+func newNetwork(n Network) (w *network, lacking []string) {
+	w = &network{Network: n, facts: n.Info()}
+	_, w.simulated = n.(interface{ Simulated() })
+	return w, slices.Concat(
+		findMethods(n, &w.overruns, "Overruns"),
+		findMethods(n, &w.counters, "Stats"),
+		findMethods(n, &w.degradations, "Degradations"),
+		findMethods(n, &w.host, "CheckHost", "Rejoin"),
+		findMethods(n, &w.linked, "Links", "LinkTo", "CheckLinks"),
+		findMethods(n, &w.changing, "PrepareLinks"),
+	)
+}
+
+// findMethods sets *as to n if that has the methods of T. Otherwise it returns their names.
+func findMethods[T any](n Network, as *T, names ...string) (lacking []string) {
+	var ok bool
+	if *as, ok = n.(T); ok {
+		return nil
+	}
+	return names
+}
+
+// droppedArrivals returns how many arrivals were dropped for lack of memory since the network was opened.
+func (n *network) droppedArrivals() uint64 {
+	if n.overruns == nil {
+		return 0
+	}
+	return n.overruns.Overruns()
+}
+
+// cardDrops returns what the queue of the network card has dropped since it was set up. The
+// kernel does not tell the sender of a datagram.
+func (n *network) cardDrops() uint64 {
+	if n.facts.Interface == "" { // Config.Network has none
+		return 0
+	}
+	q, _ := netif.ReadQueue(n.facts.Interface)
+	return q.Dropped
+}
+
+// seeds returns the addresses at which to look for these peers. A loopback address stands for this host, so
+// its processor may be bound to the same address as this one.
+func (n *network) seeds(peers []netip.AddrPort) []netip.AddrPort {
+	own, list := n.facts.Local, slices.Clip(peers)
+	for _, a := range peers {
+		if own.IsValid() && a.Port() != own.Port() && (isLoopback(a) && !isLoopback(own) || a.Addr() == debianHost) {
+			list = append(list, netip.AddrPortFrom(own.Addr(), a.Port()))
+		}
+	}
+	return list
 }
 
 // listen is Listen. Tests replace it to open sockets on other hosts.
@@ -91,4 +183,14 @@ func Listen(c Config) (*sock.Socket, error) {
 	}
 	runtime.AddCleanup(s, offheap.Free, arena)
 	return s, nil
+}
+
+// LinkedNetwork is a Network that can have several links. With Config.Links, Config.Network must be one, and
+// its links count. It sends each train on the link that the train names, and names the link of each arrival.
+// Any goroutine may call the methods below; sock.Socket describes them.
+type LinkedNetwork interface {
+	Network
+	Links() []sock.LinkInfo
+	LinkTo(to netip.Addr) (link int, ok bool)
+	CheckLinks()
 }

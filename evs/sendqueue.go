@@ -13,7 +13,12 @@ import (
 
 // sendQueue holds the messages that a processor has accepted, until they are sent. Senders pack their messages
 // into it, under its lock. The loop locks it twice in a pass: to take datagrams, and to release their memory.
+// Only its methods take the lock.
 type sendQueue struct {
+	clock           *clock
+	mailbox         *mailbox
+	maxMessageBytes int
+
 	mu      sync.Mutex
 	queue   *core.Queue
 	limit   int
@@ -43,12 +48,13 @@ type waiter struct {
 	since    int64
 }
 
-func newSendQueue(c batch.PackerConfig, memory []byte) (*sendQueue, error) {
-	q, err := core.NewQueue(c, batch.NewArena(memory))
+func newSendQueue(c *Config, datagramBytes int, memory []byte, clock *clock, m *mailbox) (*sendQueue, error) {
+	packer := c.queue(datagramBytes)
+	q, err := core.NewQueue(packer, batch.NewArena(memory))
 	if err != nil {
 		return nil, fmt.Errorf("evs: %w", err)
 	}
-	return &sendQueue{queue: q, limit: c.QueueBytes}, nil
+	return &sendQueue{clock: clock, mailbox: m, maxMessageBytes: c.Limits.MaxMessageBytes, queue: q, limit: packer.QueueBytes}, nil
 }
 
 // Take implements member.Source for the loop.
@@ -60,15 +66,6 @@ func (o *sendQueue) Take(dst []batch.Datagram) (n, backlog int) {
 	}
 	o.mu.Unlock()
 	return n, backlog
-}
-
-// noteAppended is core.Queue.NoteAppended. The lock is held.
-func (o *sendQueue) noteAppended(p *Processor) (wake bool) {
-	wake = o.queue.NoteAppended()
-	if wake {
-		o.delays.appended = p.now()
-	}
-	return wake
 }
 
 // Repack implements member.Source for the loop.
@@ -117,6 +114,21 @@ func (o *sendQueue) hasLoans() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.lent > 0
+}
+
+// changeChunks calls f, which changes the reference counts of chunks. Some of them may be the queue's.
+func (o *sendQueue) changeChunks(f func()) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	f()
+}
+
+// count fills in the counters of the send queue.
+func (o *sendQueue) count(q *queueCounters) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	q.Accepted, q.Full, q.Waiting, q.Lent = o.last, o.refused, len(o.waiting)+len(o.flushing), o.lent
+	q.Backlog, q.Bytes = o.queue.Backlog(), o.queue.Queued()
 }
 
 // loan returns a loan that is not in use. The lock is held.

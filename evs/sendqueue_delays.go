@@ -7,10 +7,10 @@ import "slices"
 // no more than a single message. sendQueue.mu guards the fields.
 type delays struct {
 	appended int64 // time (ns) since which the oldest message in the send queue has waited; 0 if none waits
-	taken    int64 // time (ns) at which the oldest message that this loop pass took for sending was queued; 0 if it took none
+	taken    int64 // time (ns) at which the oldest message that this pass took for sending was queued; 0 if it took none
 
 	through uint64 // sequence number of the last message that this processor has sent
-	sent    []sent // send times of this processor's messages that are not ordered yet; one entry for each pass of the event loop
+	sent    []sent // send times of this processor's messages that are not ordered yet; one entry for each pass of the loop
 }
 
 // sent says when the messages up to a number were sent.

@@ -5,70 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/member"
 	"stampede/sock"
 )
-
-// A host that is wrongly set up, or cut off, goes on alone. So the log has a warning when
-// processors are missing, with the likely cause and what to do.
-
-// others returns what the loop has last published of the other processors, and how many of the
-// expected ones are present. p.stats.mu is held.
-func (p *Processor) others() (list []OtherProcessor, present int) {
-	s := &p.stats
-	present = 1 // this processor
-	now := time.Now()
-	for i := range s.others {
-		k := &s.others[i]
-		o := OtherProcessor{ID: ProcessorID(k.ID), Present: k.Present, Address: k.Address, Trouble: troubleOf(k), link: k.Contact, refused: k.Refused, apart: k.Apart != 0, left: k.Left, copies: k.Copies, differs: k.Differs,
-			Measured: Measured{RoundTrip: time.Duration(k.Measured.RoundTrip), Datagrams: k.Measured.Datagrams, Lost: k.Measured.Lost, Lag: k.Measured.Lag}}
-		o.Expected = slices.Contains(s.expect.IDs, o.ID)
-		if k.LastHeard != 0 {
-			o.LastHeard = p.wallTime(now, k.LastHeard)
-		}
-		if o.Present && (o.Expected || len(s.expect.IDs) == 0) {
-			present++
-		}
-		list = append(list, o)
-	}
-	return list, present
-}
-
-// troubleOf returns why a processor is not a member, or what is wrong with a member, or "" if that is
-// not known.
-func troubleOf(s *member.Status) string {
-	switch {
-	case s.Copies:
-		return "its multicast does not arrive, so it sends copies"
-	case s.Differs != "":
-		return "it " + s.Differs
-	case s.Present:
-		return ""
-	case s.Refused != "":
-		return "it " + s.Refused
-	case s.Left:
-		return "it has left"
-	}
-	switch s.Contact {
-	case member.Sound:
-		switch {
-		case s.Waits:
-			return "it waits for more processors"
-		case s.Apart != 0:
-			return fmt.Sprintf("it and processor %d do not hear each other", s.Apart)
-		}
-	case member.Deaf:
-		return "it does not hear this processor"
-	case member.Unanswered:
-		return "it does not answer this processor"
-	case member.Unheard:
-		return "others hear it, this processor does not"
-	}
-	return ""
-}
 
 // hints say what is wrong at present, apart from single processors.
 type hints struct {
@@ -98,7 +39,7 @@ func (s *Stats) advise(f *sock.Info, h hints) string {
 	if i := slices.IndexFunc(s.Others, func(o OtherProcessor) bool { return o.refused != "" }); i >= 0 {
 		return fmt.Sprintf("processor %d at %v %s", s.Others[i].ID, s.Others[i].Address, s.Others[i].refused)
 	}
-	isCutOff := func(o OtherProcessor) bool { return o.link > member.Sound || o.apart }
+	isCutOff := func(o OtherProcessor) bool { return o.contact > member.Sound || o.apart }
 	switch {
 	case slices.ContainsFunc(s.Others, isCutOff):
 		return openFirewalls(f)
@@ -142,7 +83,7 @@ func (s *Stats) adviseSettings() string {
 // adviseStart says which processors to start, and what else may be wrong if they run.
 func (s *Stats) adviseStart(f *sock.Info, noKey bool) string {
 	who, left := s.toStart()
-	isReachable := func(o OtherProcessor) bool { return o.link != member.Silent }
+	isReachable := func(o OtherProcessor) bool { return o.contact != member.Silent }
 	alone, first, check := s.Present <= 1, "", ""
 	switch heard := slices.ContainsFunc(s.Others, wasHeard); {
 	case f.Loopback && noKey:
@@ -179,7 +120,7 @@ func (s *Stats) toStart() (who string, left bool) {
 	var ids []string
 	left = true
 	for _, o := range s.Missing() {
-		if o.Expected && o.link != member.Sound {
+		if o.Expected && o.contact != member.Sound {
 			ids, left = append(ids, fmt.Sprint(o.ID)), left && o.left
 		}
 	}
@@ -194,87 +135,4 @@ func (s *Stats) toStart() (who string, left bool) {
 		return fmt.Sprintf("%d more processors", s.Expected-s.Present), false
 	}
 	return processors(ids), left
-}
-
-// These are the times for warnings about missing processors.
-const (
-	lookInterval = time.Second
-	settleTime   = 2 * time.Second  // time for which the same processors must be missing before a warning
-	warnInterval = 10 * time.Second // shortest interval between two warnings about missing processors
-)
-
-// settleBeacons is the number of beacon intervals for which a problem must last before a warning. Who hears whom
-// spreads only with Beacons, so until then a sound link can seem broken.
-const settleBeacons = 4
-
-// settleJoins is the number of join intervals for which a problem must last before a warning. On a link
-// that loses datagrams, two processors can need many Joins to confirm each other.
-const settleJoins = 20
-
-// absence decides when to warn of missing processors: once for each cause, when it has lasted for
-// a while.
-type absence struct {
-	beacon, join time.Duration // the protocol's intervals between Beacon and between Join datagrams; longer ones delay a warning
-
-	cause  string // text that identifies the present problem, such as why processors are missing; empty if there is none
-	since  time.Time
-	warned string // problem that the last warning was about; empty if there was no warning, or the problem is over
-	at     time.Time
-}
-
-// look takes the present cause, and returns whether to warn of it, or whether the last one is over.
-func (a *absence) look(now time.Time, cause string) (warn, over bool) {
-	if cause != a.cause {
-		a.cause, a.since = cause, now
-	}
-	switch {
-	case cause == a.warned || now.Sub(a.since) < max(settleTime, settleBeacons*a.beacon, settleJoins*a.join):
-		return false, false
-	case cause == "":
-		a.warned = ""
-		return false, true
-	case now.Sub(a.at) < warnInterval:
-		return false, false
-	}
-	a.warned, a.at = cause, now
-	return true, false
-}
-
-// knowsNobody reports whether the settings name no way to other processors. A program that has not set
-// Config.Logger wants no warning then.
-func (p *Processor) knowsNobody() bool {
-	c := p.links.config.Load()
-	return !c.Multicast.IsValid() && len(c.Peers)+len(c.PeerNames) == 0
-}
-
-// reportMissing warns of missing processors until this one ends.
-func (p *Processor) reportMissing() {
-	ticker := time.NewTicker(lookInterval)
-	defer ticker.Stop()
-	a := absence{beacon: p.cfg.Protocol.BeaconInterval, join: p.cfg.Protocol.JoinInterval}
-	for {
-		select {
-		case <-p.done:
-			return
-		case now := <-ticker.C:
-			s := p.Stats()
-			cause := ""
-			if !s.isComplete() && !(p.cfg.Logger == nil && s.Expected == 0 && p.knowsNobody()) {
-				cause = s.Advice
-			}
-			for _, o := range s.Missing() {
-				cause += fmt.Sprint(o.ID, o.Trouble)
-			}
-			what := "processors are missing"
-			if s.Expected == 0 {
-				what = "this processor is alone"
-			}
-			switch warn, over := a.look(now, cause); {
-			case warn:
-				p.warn(what, "status", s.Summary(), "advice", s.Advice)
-			case over:
-				p.log("no processor is missing now", "status", s.Summary())
-			}
-		}
-	}
 }

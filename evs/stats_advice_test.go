@@ -17,7 +17,7 @@ func TestAdvice(t *testing.T) {
 	eth := sock.Info{Local: netip.MustParseAddrPort("10.0.0.1:5501"), Group: netip.MustParseAddrPort("239.192.7.1:5500")}
 	lo := sock.Info{Local: netip.MustParseAddrPort("127.0.0.1:5501"), Group: eth.Group, Loopback: true}
 	others := func(link member.Contact) Stats {
-		return Stats{Expected: 2, Present: 1, Others: []OtherProcessor{{ID: 2, Expected: true, link: link}}}
+		return Stats{Expected: 2, Present: 1, Others: []OtherProcessor{{ID: 2, Expected: true, contact: link}}}
 	}
 	foreign := hints{refusal: core.Refusal{Text: "10.0.0.2: it is foreign"}}
 	for name, c := range map[string]struct {
@@ -32,9 +32,9 @@ func TestAdvice(t *testing.T) {
 		"just started":              {Stats{}, eth, hints{isNew: true}, "wait a moment, because this processor has just started; then start the others"},
 		"nothing arrives":           {others(member.Silent), eth, hints{}, "UDP ports 5501 and 5500"},
 		"one way":                   {others(member.Deaf), eth, hints{}, "let UDP ports"},
-		"between others":            {Stats{Expected: 3, Present: 2, Others: []OtherProcessor{{ID: 2, Expected: true, link: member.Sound, apart: true}}}, eth, hints{}, "let UDP ports"},
+		"between others":            {Stats{Expected: 3, Present: 2, Others: []OtherProcessor{{ID: 2, Expected: true, contact: member.Sound, apart: true}}}, eth, hints{}, "let UDP ports"},
 		"it has left":               {Stats{Expected: 2, Present: 1, Others: []OtherProcessor{{ID: 2, Expected: true, left: true}}}, eth, hints{}, "start processor 2 again"},
-		"one of two waits":          {Stats{Expected: 3, Present: 1, Others: []OtherProcessor{{ID: 2, Expected: true, link: member.Sound}, {ID: 3, Expected: true}}}, eth, hints{}, "start processor 3;"},
+		"one of two waits":          {Stats{Expected: 3, Present: 1, Others: []OtherProcessor{{ID: 2, Expected: true, contact: member.Sound}, {ID: 3, Expected: true}}}, eth, hints{}, "start processor 3;"},
 		"other settings":            {Stats{Others: []OtherProcessor{{ID: 2, refused: "is strange"}}}, eth, hints{}, "processor 2 at invalid AddrPort is strange"},
 		"refused":                   {others(member.Silent), eth, foreign, "10.0.0.2: it is foreign"},
 		"a member with another key": {Stats{Expected: 2, Present: 1, Others: []OtherProcessor{{ID: 2, Expected: true, LastHeard: time.Unix(1, 0), left: true}}}, eth, hints{refusal: core.Refusal{Text: "it has another key", Ours: true}}, "it has another key"},
@@ -62,9 +62,8 @@ func TestLastHeardAfterTheClockWasSet(t *testing.T) {
 	if d := time.Now().Round(0).Sub(begin.Round(0)); d < time.Hour {
 		t.Fatalf("the clock was set by %v only: has time.Time another layout?", d)
 	}
-	p := &Processor{start: begin}
-	p.stats.others = []member.Status{{ID: 2, LastHeard: 1}}
-	others, _ := p.others()
+	s := &published{clock: &clock{begin}, others: []member.Status{{ID: 2, LastHeard: 1}}}
+	others, _ := s.otherProcessors()
 	if d := time.Now().Round(0).Sub(others[0].LastHeard.Round(0)).Abs(); d > time.Minute {
 		t.Errorf("by the present clock it was heard %v ago", d)
 	}

@@ -18,7 +18,7 @@ import (
 )
 
 // A program stops the world again and again while another goroutine enters system calls that return only
-// after the stop. Without Processor.boundStops, about one stop in a thousand lasts 60 s. The program is a
+// after the stop. Without stopTimer, about one stop in a thousand lasts 60 s. The program is a
 // process of its own, because any timer of another test would end such a stop.
 func TestBlockingCallsDoNotProlongAStop(t *testing.T) {
 	testenv.NotShort(t)

@@ -20,6 +20,7 @@ import (
 	"stampede/internal/corosync"
 	"stampede/internal/daemon/ipcio"
 	"stampede/internal/diagnose/reach"
+	"stampede/internal/kernel/netif"
 )
 
 // Options are the settings of a daemon.
@@ -70,8 +71,7 @@ func Run(ctx context.Context, o Options) error {
 	}
 	for {
 		err := runOnce(ctx, o)
-		var wrong interface{ WrongInterface() }
-		if !errors.As(err, &wrong) || o.Listener != nil || ctx.Err() != nil {
+		if !errors.Is(err, netif.ErrWrongInterface) || o.Listener != nil || ctx.Err() != nil {
 			return err
 		}
 		o.Logger.Info("starting again on the interface that leads to the peers")

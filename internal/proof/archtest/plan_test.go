@@ -121,7 +121,7 @@ var plan = []struct {
 	{"evs/libevs", rules{}},
 	{"evs/corosync", rules{imports: []string{"evs/libevs"}}},
 	{"evs/python", rules{}},
-	{"internal/daemon", rules{imports: []string{"internal/corosync", "internal/corosync/abi", "internal/diagnose/reach", "internal/text/openmetrics", "internal/replication", "internal/protocol/groups", "internal/logqueue", "internal/keyfile", "internal/daemon/ipcio", "evs", "internal/daemon/ipc", "perf", "wire"}, modules: []string{xnet, xsys}}},
+	{"internal/daemon", rules{imports: []string{"internal/kernel/netif", "internal/corosync", "internal/corosync/abi", "internal/diagnose/reach", "internal/text/openmetrics", "internal/replication", "internal/protocol/groups", "internal/logqueue", "internal/keyfile", "internal/daemon/ipcio", "evs", "internal/daemon/ipc", "perf", "wire"}, modules: []string{xnet, xsys}}},
 	{"internal/daemon/console", rules{imports: []string{"internal/text/table", "internal/text/printable", "internal/daemon", "evs"}, modules: []string{histogram, xterm}}},
 	{"bench/cclient", rules{imports: []string{"evs/corosync", "evs/libevs"}}},
 	{"internal/diagnose/fabric", rules{imports: []string{"internal/diagnose/probe", "internal/kernel/netif", "internal/text/printable", "internal/text/table", "internal/lab/hosts", "perf", "sock", "batch"}, modules: []string{ethtool}}},

@@ -1,0 +1,248 @@
+package evs
+
+import (
+	"net/netip"
+	"slices"
+	"sync"
+
+	"stampede/batch"
+	"stampede/internal/protocol/groups"
+	"stampede/internal/protocol/member"
+	"stampede/order"
+	"stampede/perf"
+)
+
+// fanout has the open handles of a processor, and gives each of them its events: through its own queue,
+// or through the Router. It knows the configuration and the groups as of the last of these events.
+//
+// Only its methods take the lock. Those between begin and end are for the loop, and any goroutine may call the others.
+type fanout struct {
+	life    *lifetime
+	routing routing
+
+	mu         sync.Mutex
+	handles    []*local         // replaced when a handle is removed, so that the result of list stays as it is
+	inParts    *bool            // order.Memory.InParts, which the protocol reads between begin and end
+	lastID     uint16           // ID of the handle that was opened last
+	self       Member           // this processor
+	current    *ConfigChange    // last regular configuration; nil before the first
+	transition *ConfigChange    // transitional configuration since the last regular one; nil if there is none
+	addresses  []netip.AddrPort // address of each member of current
+	view       *view
+	table      groups.Table  // which programs, at all members, have joined which groups
+	message    messageGroups // destination groups of the message that is being offered, indexed for matching
+}
+
+// view is a configuration as events refer to it.
+type view struct{ members []Member }
+
+// maxHandles is half of all possible handle IDs, so that a free ID is found quickly.
+const maxHandles = 1 << 15
+
+func newFanout(life *lifetime, self Member, inParts *bool) *fanout {
+	f := &fanout{life: life, self: self, inParts: inParts}
+	f.message.set = map[Group]struct{}{}
+	f.routing.spinner.Serves = true
+	return f
+}
+
+// add gives a handle its number and the present configuration.
+func (f *fanout) add(h *local) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.life.closing.Load() { // close would not see it
+		return f.life.gone()
+	}
+	if len(f.handles) >= maxHandles {
+		return ErrTooManyHandles
+	}
+	used := func(h *local) bool { return h.id == f.lastID }
+	for f.lastID++; f.lastID == 0 || slices.ContainsFunc(f.handles, used); f.lastID++ {
+	}
+	h.id, h.match.message = f.lastID, &f.message
+	f.handles = append(f.handles, h)
+	*f.inParts = *f.inParts || h.inParts
+	for _, c := range []*ConfigChange{f.current, f.transition} {
+		if c != nil {
+			f.push(h, item{config: c})
+		}
+	}
+	return nil
+}
+
+func (f *fanout) remove(h *local) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if i := slices.Index(f.handles, h); i >= 0 {
+		f.handles = append(f.handles[:i:i], f.handles[i+1:]...)
+		*f.inParts = slices.ContainsFunc(f.handles, func(h *local) bool { return h.inParts })
+	}
+}
+
+// list returns the open handles. The caller must not change the slice.
+func (f *fanout) list() []*local {
+	f.mu.Lock()
+	handles := f.handles
+	f.mu.Unlock()
+	return handles
+}
+
+// close ends all handles, after lifetime.closing was set.
+func (f *fanout) close() {
+	f.routing.spinner.Close()
+	for _, h := range f.list() {
+		h.conclude()
+	}
+}
+
+// configuration is Processor.Configuration.
+func (f *fanout) configuration() ConfigChange {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.current == nil {
+		return ConfigChange{}
+	}
+	return *f.current
+}
+
+// memberAddresses is Processor.Addresses.
+func (f *fanout) memberAddresses() map[Member]netip.AddrPort {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	all := make(map[Member]netip.AddrPort, len(f.addresses))
+	for i, a := range f.addresses {
+		all[f.current.Members[i]] = a
+	}
+	return all
+}
+
+// processor is Processor.Self.
+func (f *fanout) processor() Member {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.self
+}
+
+// release tells a handle that the memory of its message with a number is its own again.
+func (f *fanout) release(h *local, number uint64) {
+	if h.outlet != nil { // other handles need not wait for the loop
+		f.mu.Lock()
+		defer f.mu.Unlock()
+	}
+	f.push(h, item{released: number})
+}
+
+// endLoans is release for zero-copy sends that have finished.
+func (f *fanout) endLoans(loans []*batch.Loan) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, loan := range loans {
+		for _, h := range f.handles {
+			if uint32(h.id) == loan.Handle {
+				f.push(h, item{released: loan.Number})
+			}
+		}
+	}
+}
+
+// push gives a handle an item at once. For a routed handle, the lock is held.
+func (f *fanout) push(h *local, it item) {
+	if h.outlet == nil {
+		h.push(it)
+		return
+	}
+	if it.released != 0 && h.whenFull == OverflowBlock {
+		h.countRelease()
+	}
+	f.tell([]*local{h}, it)
+	f.routing.flush()
+}
+
+// givenBack returns how many of all deliveries so far every handle has given back. Only the loop calls it.
+func (f *fanout) givenBack(all uint64) uint64 {
+	f.mu.Lock()
+	for _, h := range f.handles {
+		if h.outlet != nil && h.whenFull == OverflowBlock {
+			h.followOutlet()
+		}
+		all = min(all, h.givenBack())
+	}
+	f.mu.Unlock()
+	return all
+}
+
+// count fills in the counters of the handles' queues.
+func (f *fanout) count(q *queueCounters) {
+	for _, h := range f.list() {
+		s := h.stats()
+		q.Events += s.Queued
+		q.EventBytes += s.Bytes
+		if h.full.Load() {
+			q.FullEvents++
+		}
+	}
+}
+
+// begin takes the lock for the events of one pass, and returns the number of handles. So a handle that is
+// opened meanwhile gets all of these events or none.
+func (f *fanout) begin() (handles int) {
+	f.mu.Lock()
+	return len(f.handles)
+}
+
+// enter hands a configuration to all handles. Deliveries after a transitional one still belong to the
+// configuration before it. self is this processor, and own its address.
+func (f *fanout) enter(c *member.Change, self Member, own netip.AddrPort) *ConfigChange {
+	e := &ConfigChange{
+		Kind: Regular, ID: configIDOf(c.ID), From: configIDOf(c.From),
+		Members: members(c.Members), Left: members(c.Left), Joined: members(c.Joined),
+	}
+	if c.Transitional {
+		e.Kind, f.transition = Transitional, e
+	} else {
+		f.self = self
+		f.tellGroups(f.table.Enter(c.Members, c.Joined, c.Profiles), order.Delivery{})
+		f.current, f.transition, f.view = e, nil, &view{members: e.Members}
+		i := slices.IndexFunc(e.Members, func(m Member) bool { return m.ID == self.ID })
+		f.addresses = slices.Concat(c.MemberAddresses[:i], []netip.AddrPort{own}, c.MemberAddresses[i:])
+	}
+	f.tell(f.handles, item{config: e})
+	return e
+}
+
+// offer hands a run of messages to the handles that want one of them. number counts the deliveries. offer returns
+// how much work it did beyond one offer for each handle; see offersPerPass.
+func (f *fanout) offer(d *order.Delivery, number uint64) (work int) {
+	f.message.groups = nil
+	for _, h := range f.handles {
+		switch joined := h.receives.Load(); {
+		case !joined.all && len(joined.groups) == 0 || !h.wants(joined, d):
+		case h.outlet != nil:
+			f.routing.offer(h, joined, number)
+		default:
+			h.offer(d, f.view, joined, number)
+		}
+	}
+	return f.routing.routeMessages(d, f.view)
+}
+
+// tell hands an item that is not a message to handles.
+func (f *fanout) tell(handles []*local, it item) {
+	for _, h := range handles {
+		if h.outlet != nil {
+			f.routing.to = append(f.routing.to, h.outlet)
+		} else {
+			h.burst = append(h.burst, it)
+		}
+	}
+	f.routing.routeEvent(it)
+}
+
+// end lets the programs have the events of the pass, and releases the lock. The parameters are those of local.handOver.
+func (f *fanout) end(began int64, delays *perf.Histogram) {
+	f.routing.flush()
+	for _, h := range f.handles {
+		h.handOver(began, delays)
+	}
+	f.mu.Unlock()
+}

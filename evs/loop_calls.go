@@ -1,0 +1,71 @@
+package evs
+
+import (
+	"net/netip"
+	"time"
+
+	"stampede/wire"
+)
+
+// These methods are for the functions that other goroutines give to turn.call or mailbox.post.
+
+// members returns those of the configuration that the handles know. Before the first one, that is this processor.
+func (l *loop) members() []Member {
+	if l.current == nil {
+		return []Member{memberOf(l.core.Self())}
+	}
+	return l.current.Members
+}
+
+// unreached returns the members that none of the links with these indexes reaches.
+func (l *loop) unreached(links []int) []wire.ProcessorID {
+	return l.core.Unreached(l.clock.now(), links)
+}
+
+// fail ends the processor after the present pass.
+func (l *loop) fail(err error) { l.fatal = err }
+
+// setPeers tells the protocol where to look for other processors.
+func (l *loop) setPeers(peers []netip.AddrPort) { l.core.SetSeeds(l.net.seeds(peers)) }
+
+// setAddresses tells the protocol the present addresses of the links.
+func (l *loop) setAddresses(addresses []netip.AddrPort) {
+	now := l.clock.now()
+	l.routesExpire = 0
+	l.core.SetAddresses(now, addresses)
+	l.stats.updateOthers(now, l.core)
+}
+
+// followExpected tells the protocol the argument of the last call of SetExpected.
+func (l *loop) followExpected() {
+	latest := l.stats.expected()
+	l.core.SetExpected(latest.wireIDs(), latest.Count)
+	l.stats.updateOthers(l.clock.now(), l.core)
+}
+
+// followTimeout tells the protocol the argument of the last call of SetFailureTimeout.
+func (l *loop) followTimeout() {
+	c, latest := l.cfg.Protocol, time.Duration(l.fresh.wanted.Load())
+	if l.fresh.timeout.Swap(int64(latest)) == int64(latest) {
+		return
+	}
+	if latest < l.cfg.FailureTimeout {
+		c.HeartbeatInterval, c.JoinInterval = min(c.HeartbeatInterval, latest/8), min(c.JoinInterval, latest/8)
+		c.BeaconInterval = min(c.BeaconInterval, latest/2)
+	}
+	l.core.SetTimes(l.clock.now(), int64(latest), int64(c.HeartbeatInterval), int64(c.JoinInterval), int64(c.BeaconInterval))
+	l.log.info("failure timeout changed", "detect", latest)
+}
+
+// endHold gives back memory that was held for a program.
+func (l *loop) endHold(held holding) {
+	for _, b := range held.buffers {
+		l.mem.held -= cap(b)
+		l.mem.Pool.Put(b)
+	}
+	l.out.changeChunks(func() {
+		for _, c := range held.chunks {
+			c.EndHold()
+		}
+	})
+}

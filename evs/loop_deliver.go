@@ -1,0 +1,118 @@
+package evs
+
+import (
+	"fmt"
+	"slices"
+
+	"stampede/internal/protocol/member"
+	"stampede/order"
+	"stampede/wire"
+)
+
+// offersPerPass bounds the work for handles in one pass: how often a delivery is offered to a handle. With 1,000
+// handles that join a busy group, a pass could take a second otherwise, and the other members would take this processor
+// for failed. A change of a group with 1,000 members counts like 1,000 offers.
+const offersPerPass = 1 << 12
+
+// distribute hands configurations and deliveries to all handles, in their order. What is left after offersPerPass
+// waits for the next pass.
+func (l *loop) distribute() {
+	for _, call := range l.mailbox.takeCalls() {
+		call(l)
+	}
+	if keys, ok := l.core.NewerKeys(); ok {
+		l.keys.follow(keys, l.members(), l.more)
+	}
+	handles := l.fanout.begin()
+	l.more = true
+	for offers := 0; offers < offersPerPass; offers += 1 + handles {
+		if len(l.rest) == 0 {
+			var change *member.Change
+			change, l.rest = l.core.Next()
+			if change != nil {
+				l.enter(change)
+				continue
+			}
+			if len(l.rest) == 0 {
+				l.more = false
+				break
+			}
+		}
+		d := &l.rest[0]
+		l.rest = l.rest[1:]
+		l.handed++
+		if d.Control() {
+			offers += l.act(d)
+		} else {
+			offers += l.fanout.offer(d, l.handed)
+		}
+	}
+	l.fanout.end(l.began, &l.counters.ReceiveDelay)
+	for _, pr := range l.core.Problems() {
+		if !pr.Fatal {
+			l.log.warn("problem", "processor", pr.ID, "address", pr.Address, "what", pr.What)
+		} else if l.fatal == nil {
+			l.fatal = fmt.Errorf("%w: %s", ErrDuplicateID, pr.What) // no other problem is fatal
+		}
+	}
+}
+
+// enter hands a configuration to the handles, and logs it.
+func (l *loop) enter(c *member.Change) {
+	e := l.fanout.enter(c, memberOf(l.core.Self()), l.net.Info().Local)
+	log, values := l.log.info, []any{
+		"kind", e.Kind.String(), "id", c.ID.String(), "from", c.From.String(), "members", len(c.Members),
+		"left", memberIDs(e.Left), "joined", memberIDs(e.Joined),
+	}
+	if !c.Transitional {
+		l.preferVoters()
+		l.fresh.noteConfiguration()
+		if l.current = e; !isClosed(l.life.formed) {
+			close(l.life.formed)
+		}
+		values = append(values, "datagram", c.Datagram)
+		if slices.ContainsFunc(c.Left, func(m wire.Member) bool { return !l.stats.hasLeft(m.ID) }) {
+			log = l.log.warn
+		}
+	}
+	log("configuration", values...)
+}
+
+func memberIDs(members []Member) []ProcessorID {
+	ids := make([]ProcessorID, len(members))
+	for i, m := range members {
+		ids[i] = m.ID
+	}
+	return ids
+}
+
+// act does what a control message says. It returns how much work that was, like a number of offers.
+func (l *loop) act(d *order.Delivery) (work int) {
+	m := d.Message
+	if controlKind(m[0]) == controlGroups {
+		work, otherVoters := l.fanout.applyGroups(d)
+		if otherVoters {
+			l.preferVoters()
+		}
+		return work
+	}
+	if len(m) < controlOverhead {
+		return 0
+	}
+	var err error
+	switch body := m[controlOverhead:]; controlKind(m[0]) {
+	case controlKeys:
+		err = l.keys.change(body)
+	}
+	if l.current.Members[d.Member] == memberOf(l.core.Self()) {
+		l.controls.finish(m, err)
+	}
+	return 0
+}
+
+// preferVoters keeps the sequencer at the voters of replicated services.
+func (l *loop) preferVoters() {
+	if s := l.core.Session(); s != nil {
+		s.Prefer(l.fanout.voters())
+	}
+}

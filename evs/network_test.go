@@ -1,0 +1,33 @@
+package evs_test
+
+import (
+	"bytes"
+	"log/slog"
+	"strings"
+	"testing"
+
+	"stampede/evs"
+	"stampede/sock"
+)
+
+// A wrapper that hides the counters and the checks of its socket is named in the log. One that embeds the socket is not.
+func TestWrapperThatHidesMethodsIsReported(t *testing.T) {
+	for _, hides := range []bool{true, false} {
+		var log bytes.Buffer
+		c := evs.Config{ID: 1, Logger: slog.New(slog.NewTextHandler(&log, nil))}
+		s, err := evs.Listen(c)
+		must(t, err)
+		c.Network = struct{ *sock.Socket }{s}
+		if hides {
+			c.Network = struct{ evs.Network }{s}
+		}
+		p, err := evs.New(c)
+		must(t, err)
+		must(t, p.Close()) // which waits for the log
+		for _, method := range []string{"Overruns", "Stats", "Degradations", "CheckHost", "LinkTo", "PrepareLinks"} {
+			if strings.Contains(log.String(), method) != hides {
+				t.Errorf("the wrapper hides %s: %v; the log has:\n%s", method, hides, &log)
+			}
+		}
+	}
+}

@@ -1,0 +1,120 @@
+package evs
+
+import (
+	"context"
+	"crypto/rand"
+	"net/netip"
+	"time"
+
+	"stampede/batch"
+	"stampede/internal/protocol/core"
+	"stampede/internal/protocol/member"
+	"stampede/internal/protocol/seal"
+	"stampede/sock"
+	"stampede/wire"
+)
+
+// newProcessor makes the parts of a processor, and connects them.
+func newProcessor(c Config, n Network) (*Processor, error) {
+	p := &Processor{
+		cfg: c, clock: &clock{time.Now()}, log: newLogger(c.Logger),
+		controls: &controls{waiting: map[uint32]chan error{}}, fresh: new(freshness), stopTimer: new(stopTimer),
+	}
+	var lacking []string
+	if p.net, lacking = newNetwork(n); p.net.facts.DatagramBytes < 256 {
+		return nil, invalid("Config.Network", "datagrams of %d bytes are too small", p.net.facts.DatagramBytes)
+	}
+	links := newLinkSet(&p.cfg, p.net)
+	addresses := links.presentAddresses()
+	p.life = newLifetime(p.log)
+	p.mailbox = &mailbox{net: n, done: p.life.done}
+	p.fresh.timeout.Store(int64(c.FailureTimeout))
+	p.stats = &published{clock: p.clock, links: links, expect: c.Expect}
+	if err := p.openLoop(links, addresses); err != nil {
+		return nil, err
+	}
+	p.own = p.newLocal()
+	p.watcher = &watcher{
+		net: p.net, links: links, turn: p.turn, mailbox: p.mailbox, fanout: p.fanout, stats: p.stats, log: p.log, addresses: addresses,
+	}
+	p.watcher.running, p.watcher.stop = context.WithCancel(context.Background())
+	p.droppedBefore = p.net.cardDrops()
+	p.logOpened(links.infos(), lacking)
+	return p, nil
+}
+
+// openLoop makes the loop with its memory, and the send queue and the fanout that use this memory. It leaves
+// the loop to p.turn. addresses are those of the links.
+func (p *Processor) openLoop(links *linkSet, addresses []netip.AddrPort) error {
+	c, f := &p.cfg, &p.net.facts
+	sealer, err := newSealer(c)
+	if err != nil {
+		return err
+	}
+	self := Member{ID: c.ID, Incarnation: uint64(time.Now().UnixNano())}
+	mc := memberConfig(c, p.net, self)
+	mem, err := newMemory(*c, mc.Datagram)
+	if err != nil {
+		return err
+	}
+	if p.out, err = newSendQueue(c, mc.Datagram, mem.send, p.clock, p.mailbox); err != nil {
+		return err
+	}
+	p.fanout = newFanout(p.life, self, &mem.InParts)
+	l := &loop{
+		cfg: c, clock: p.clock, log: p.log, life: p.life, net: p.net, links: links, mailbox: p.mailbox, out: p.out,
+		fanout: p.fanout, servers: new(servers), controls: p.controls, stats: p.stats, fresh: p.fresh, stopTimer: p.stopTimer,
+		mem: mem, arrivals: make([]batch.Received, core.ArrivalsPerPass),
+	}
+	if mc.Route = l.linkTo; links.isWatched() || f.Local.IsValid() {
+		mc.Addresses = addresses
+	}
+	l.core = core.New(core.Config{Member: mc, Sealer: sealer, MaxSegments: f.MaxSegments, MaxTrainBytes: f.MaxTrainBytes}, &mem.Memory, p.clock.now())
+	l.keys = newKeyring(c, p.clock, p.log, l.core, sealer)
+	p.stats.key = l.keys.inUse()
+	p.stats.updateOthers(p.clock.now(), l.core)
+	p.turn = newTurn(l)
+	return nil
+}
+
+// memberConfig returns what the protocol is told of a processor.
+func memberConfig(c *Config, n *network, self Member) member.Config {
+	f, datagram := &n.facts, n.facts.DatagramBytes
+	if c.sealed() {
+		datagram = seal.ClearDatagramBytes(datagram)
+	}
+	mc := member.Config{
+		Self: wire.Member{ID: wire.ProcessorID(c.ID), Incarnation: self.Incarnation}, Cluster: core.ClusterNumber(c.Cluster),
+		Unicast: !c.Multicast.IsValid(), Seeds: n.seeds(c.Peers), SeedsFollow: len(c.PeerNames) > 0, Random: rand.Reader,
+		Expect: c.Expect.wireIDs(), ExpectCount: c.Expect.Count, OnlyExpected: c.OnlyExpected, StartTogether: c.StartTogether,
+		NoCheck: c.Protocol.Checksum == SwitchOff, FixedSequencer: c.Protocol.MoveSequencer == SwitchOff,
+		FailureTimeout: int64(c.FailureTimeout), JoinInterval: int64(c.Protocol.JoinInterval), BeaconInterval: int64(c.Protocol.BeaconInterval), Timers: c.timers(),
+	}
+	core.Limits{
+		Datagram: datagram, MaxMessage: c.Limits.MaxMessageBytes, Window: c.Limits.WindowBytes, History: c.Limits.HistoryBytes,
+		ReceiveBuffer: f.ReceiveBufferBytes, Charge: f.Charge.Datagram,
+	}.Apply(&mc)
+	return mc
+}
+
+// logOpened logs the settings of a new processor, and warns of doubtful ones. lacking is from newNetwork.
+func (p *Processor) logOpened(links []sock.LinkInfo, lacking []string) {
+	c, f := &p.cfg, &p.net.facts
+	p.log.info("opened", "id", c.ID, "incarnation", p.Self().Incarnation, "cluster", c.Cluster, "expect", c.Expect.Count, "start_together", c.StartTogether,
+		"local", f.Local, "links", len(links), "group", f.Group, "peers", len(c.Peers)+len(c.PeerNames), "datagram", f.DatagramBytes,
+		"gso", f.GSO, "gro", f.GRO, "raw", f.Kind == sock.Raw, "ring", f.Kind == sock.Ring, "receive_buffer", f.ReceiveBufferBytes,
+		"window", c.Limits.WindowBytes, "history", c.Limits.HistoryBytes, "max_message", c.Limits.MaxMessageBytes, "wait", f.Wait,
+		"detect", c.FailureTimeout, "heartbeat", c.Protocol.HeartbeatInterval, "key", p.stats.key)
+	for i, k := range links {
+		if c.AwaitAddress && !k.Local.IsValid() {
+			p.log.warn("waiting for the address of a link", "link", i+1, "error", k.Err)
+		}
+	}
+	if c.Insecure && c.exposed() {
+		p.log.warn("insecure: everybody on the network can read and forge messages", "local", f.Local)
+	}
+	if f.Interface != "" && len(lacking) > 0 {
+		p.log.warn("Config.Network hides methods of its socket, so this processor goes without what they provide: embed *sock.Socket",
+			"lacking", lacking)
+	}
+}

@@ -1,0 +1,94 @@
+package evs
+
+import (
+	"errors"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	"stampede/internal/protocol/quorum"
+	"stampede/perf"
+	"stampede/sock"
+	"stampede/wire"
+)
+
+// Self returns this processor. The incarnation is final when Start has returned.
+func (p *Processor) Self() Member { return p.fanout.processor() }
+
+// Configuration returns the present configuration. Handles may not have received its
+// event yet. Before the first configuration it returns the zero value.
+func (p *Processor) Configuration() ConfigChange { return p.fanout.configuration() }
+
+// Addresses returns the addresses at which this processor finds the members of the
+// present configuration. The map is a copy.
+func (p *Processor) Addresses() map[Member]netip.AddrPort { return p.fanout.memberAddresses() }
+
+// Groups returns all groups of the present configuration that have members, sorted.
+func (p *Processor) Groups() []Group { return p.fanout.groups() }
+
+// GroupMembers returns the members of a group in the present configuration, at all processors,
+// sorted by processor and handle. The list can be newer than the last GroupChanged event that a
+// handle has received.
+func (p *Processor) GroupMembers(g Group) []GroupMember { return p.fanout.groupMembers(g) }
+
+// Stalled reports whether the processor has not run for longer than the failure timeout, for example because
+// a system call or a function of Serve blocks. The other members may then have gone on without it, so the results
+// of Configuration, GroupMembers and Stats may be out of date. When the processor runs again, it remains
+// stalled until it has a new configuration, or has kept the old one for two failure timeouts. A processor is also
+// stalled if many shorter pauses keep it from excluding a silent member. Stalled never blocks.
+func (p *Processor) Stalled() bool { return p.fresh.isStale(p.clock) }
+
+// Quorum counts the votes of the present configuration. Before the first one, and while the processor is
+// Stalled, it returns the zero value. It returns an error if no processors are expected.
+func (p *Processor) Quorum() (Quorum, error) {
+	expect := p.stats.expected()
+	if expect.Count == 0 {
+		return Quorum{}, errors.New("evs: a quorum needs to know the processors of the cluster: set expect (Config.Expect in Go)")
+	}
+	if p.Stalled() {
+		return Quorum{}, nil
+	}
+	c := p.Configuration()
+	if c.Members == nil {
+		return Quorum{}, nil
+	}
+	q := Quorum{Config: c.ID}
+	for _, m := range c.Members {
+		if len(expect.IDs) == 0 || slices.Contains(expect.IDs, m.ID) {
+			q.Votes++
+		}
+	}
+	q.Needed = int(quorum.Majority(uint32(max(expect.Count, q.Votes))))
+	q.Quorate = q.Votes >= q.Needed
+	return q, nil
+}
+
+// Config returns the settings of the processor, with the defaults filled in.
+func (p *Processor) Config() Config { return p.cfg }
+
+// Info returns the properties of the network, as far as the system has provided them.
+func (p *Processor) Info() sock.Info { return p.net.Info() }
+
+// Stats returns the present numbers. They are a few milliseconds old at most, or, if the
+// processor is idle, Protocol.HeartbeatInterval. While a busy program polls, they can be 30 ms old.
+func (p *Processor) Stats() Stats { return p.stats.stats() }
+
+// Metrics returns all numbers that the processor keeps about itself, always in the same
+// order. It is meant for monitoring and diagnosis, and takes some 100 µs.
+func (p *Processor) Metrics() []Metric {
+	all := p.stats.copyOfCounters()
+	all.Queues.CardDrops = max(p.net.cardDrops(), p.droppedBefore) - p.droppedBefore
+	var list []Metric
+	perf.Walk(&all, func(name string, value uint64) {
+		if number, ok := strings.CutPrefix(name, "loop_verdicts_"); ok { // by what the validator found
+			if n, err := strconv.Atoi(number); err == nil {
+				name = "loop_verdicts_" + wire.Verdict(n).String()
+			}
+		}
+		list = append(list, Metric{Name: name, Value: value})
+	}, func(name string, h *perf.Histogram) {
+		list = append(list, Metric{name, h.Count(), distributionOf(h)})
+	})
+	return list
+}

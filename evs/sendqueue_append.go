@@ -1,0 +1,124 @@
+package evs
+
+import (
+	"stampede/batch"
+	"stampede/internal/protocol/groups"
+)
+
+// The methods in this file are for handles. If one of them returns a waiter, the queue was full. The waiter was
+// registered under the same lock, so no wake-up is missed. The caller waits for it, and tries again.
+
+// append packs a message of h into the queue. If there is no room and wait is false, it returns ErrQueueFull.
+func (o *sendQueue) append(h *local, m *batch.Message, parts [][]byte, wait bool) (number uint64, w *waiter, err error) {
+	if err := o.lockFor(h, len(m.Keys)); err != nil {
+		return 0, nil, err
+	}
+	number, err = o.queue.Append(m, parts)
+	w, err = o.unlockAfter(h, number, err, wait, parts)
+	return number, w, err
+}
+
+// lend is append without a copy. copied is set if the message was so short that it was copied all the same.
+func (o *sendQueue) lend(h *local, m *batch.Message, parts [][]byte) (number uint64, copied bool, w *waiter, err error) {
+	if err := o.lockFor(h, len(m.Keys)); err != nil {
+		return 0, false, nil, err
+	}
+	loan := o.loan()
+	loan.Handle = uint32(h.id)
+	number, err = o.queue.Lend(m, parts, loan)
+	if copied = loan.Outstanding() == 0; copied {
+		o.loans = append(o.loans, loan)
+	} else {
+		o.lent++
+	}
+	w, err = o.unlockAfter(h, number, err, true, parts)
+	return number, copied, w, err
+}
+
+// flush returns a waiter whose wait ends when all messages so far have their place in the order.
+func (o *sendQueue) flush(h *local) (*waiter, error) {
+	if err := o.lockFor(h, 0); err != nil {
+		return nil, err
+	}
+	w := o.waiter(h)
+	w.number = o.last
+	o.flushing = append(o.flushing, w)
+	o.mu.Unlock()
+	o.mailbox.wake()
+	return w, nil
+}
+
+// announce queues an announcement of h. sent is false if no message was needed; see core.Queue.Announce.
+// A Join that runs at the same time as the closing of its handle is announced before the End, or refused.
+func (o *sendQueue) announce(h *local, a *groups.Announcement) (sent bool, w *waiter, err error) {
+	o.mu.Lock()
+	switch {
+	case o.closed, a.Op == groups.Join && h.closed.Load():
+		o.mu.Unlock()
+		return false, nil, h.gone()
+	case a.Op == groups.End && !h.announced:
+		o.mu.Unlock()
+		return false, nil, nil
+	}
+	sent, err = o.queue.Announce(a)
+	if err == nil && a.Op == groups.Join {
+		h.announced = true
+	}
+	wake := sent && o.noteAppended()
+	if err == batch.ErrFull {
+		w = o.wait(h)
+	}
+	o.mu.Unlock()
+	if wake {
+		o.mailbox.wake()
+	}
+	return sent, w, err
+}
+
+// lockFor checks what core.Queue does not of a message to so many groups, and takes the lock if all is well.
+func (o *sendQueue) lockFor(h *local, destinations int) error {
+	if destinations > MaxGroups {
+		return tooManyGroups("message", destinations, MaxGroups)
+	}
+	o.mu.Lock()
+	if o.closed || h.closed.Load() {
+		o.mu.Unlock()
+		return h.gone()
+	}
+	return nil
+}
+
+// unlockAfter releases the lock, and returns the error for what core.Queue has said. It wakes the loop only
+// if that has seen the queue empty.
+func (o *sendQueue) unlockAfter(h *local, number uint64, packed error, wait bool, parts [][]byte) (w *waiter, err error) {
+	wake := false
+	switch err = packed; err {
+	case nil:
+		o.last = number
+		wake = o.noteAppended()
+	case batch.ErrFull:
+		o.refused++
+		err = ErrQueueFull
+		if wait {
+			w = o.wait(h)
+		}
+	case batch.ErrTooLarge:
+		err = tooLarge(parts, o.maxMessageBytes)
+	case batch.ErrGuarantee:
+		err = ErrGuarantee
+	}
+	o.mu.Unlock()
+	if wake {
+		o.mailbox.wake()
+	}
+	return w, err
+}
+
+// noteAppended is core.Queue.NoteAppended. The lock is held.
+func (o *sendQueue) noteAppended() (wake bool) {
+	wake = o.queue.NoteAppended()
+	if wake {
+		o.delays.appended = o.clock.now()
+	}
+	return wake
+}

@@ -1,0 +1,128 @@
+package evs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"sync"
+	"time"
+
+	"stampede/sock"
+)
+
+// watchInterval is the time between two rounds of checks. Tests change it.
+var watchInterval = time.Second
+
+// watcher follows what changes around a processor: the host's interfaces, the links, the addresses of the peers'
+// names, and which processors are missing. It has goroutines of its own, because the kernel and name servers can
+// take too long for the loop.
+type watcher struct {
+	net     *network
+	links   *linkSet
+	turn    *turn
+	mailbox *mailbox
+	fanout  *fanout
+	stats   *published
+	log     *logger
+
+	running context.Context // ends when the processor has ended
+	stop    context.CancelFunc
+
+	mu          sync.Mutex // held during a check or a change; guards the fields below
+	stopLookups context.CancelFunc
+	addresses   []netip.AddrPort // address of each link as the protocol knows it; not valid for a closed link
+	failures    []linkFailure
+	layout      linkLayout
+	hostProblem hostProblem
+	missing     absence
+}
+
+// start starts the goroutines, which run until stop is called.
+func (w *watcher) start() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	c := w.links.opened
+	w.failures = make([]linkFailure, len(w.addresses))
+	w.missing = absence{beacon: c.Protocol.BeaconInterval, join: c.Protocol.JoinInterval}
+	w.stopLookups = func() {}
+	if !c.Multicast.IsValid() {
+		w.followNames()
+	}
+	go w.run()
+}
+
+// run makes a round of checks in each watchInterval.
+func (w *watcher) run() {
+	ticker := time.NewTicker(watchInterval)
+	defer ticker.Stop()
+	w.mu.Lock()
+	w.checkLayout(w.stats.stats().Links) // at once, because the others are about to ask ARP
+	w.mu.Unlock()
+	for w.running.Err() == nil {
+		select {
+		case now := <-ticker.C:
+			w.check(now)
+		case <-w.running.Done():
+		}
+	}
+	w.mu.Lock()
+	w.layout.arp.Close()
+	w.mu.Unlock()
+}
+
+func (w *watcher) check(now time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.links.isWatched() {
+		w.checkLinks()
+	} else if w.net.host != nil && !w.net.facts.Loopback {
+		w.checkHost()
+	}
+	if w.log.queue.Enabled(w.running, slog.LevelWarn) {
+		w.checkMissing(now)
+	}
+}
+
+// The interfaces of a host can change while a processor runs: the network service starts again,
+// DHCP gives another address, somebody pulls a cable.
+
+// addressLimit is how long the processor waits for its old address to return when the interface has got another one.
+const addressLimit = 5 * time.Second
+
+// hostProblem is what the last checks of the host have found. The zero value means that all is well.
+type hostProblem struct {
+	text  string
+	since time.Time
+}
+
+// checkHost checks the interface of a processor's only link. If the address has changed, it ends the
+// processor: a new one can bind to the new address.
+func (w *watcher) checkHost() {
+	n, before := w.net.host, &w.hostProblem
+	err := n.CheckHost()
+	if errors.Is(err, sock.ErrRejoin) {
+		if w.turn.call(context.Background(), func(l *loop) { err = n.Rejoin() }) != nil {
+			return
+		}
+		if err == nil {
+			w.log.info("the network interface was made again: joined the group on the new one", "interface", w.net.Info().Interface)
+		}
+	}
+	switch {
+	case err == nil && before.text != "":
+		w.log.info("the network interface works again")
+		*before = hostProblem{}
+		w.stats.setHostProblem("")
+	case err == nil:
+	case err.Error() != before.text:
+		*before = hostProblem{err.Error(), time.Now()}
+		problem := "no other host can reach this processor: " + before.text
+		w.stats.setHostProblem(problem)
+		w.log.warn(problem, "local", w.net.facts.Local)
+	case errors.Is(err, sock.ErrReopen) && time.Since(before.since) >= addressLimit:
+		err = fmt.Errorf("%w: start this processor again; if its setting bind has the old address, change that", err)
+		w.turn.call(context.Background(), func(l *loop) { l.fail(err) })
+	}
+}
