@@ -27,7 +27,7 @@ const (
 // earlyStamps are the stamps that the walk has followed, and that are not in the stream yet.
 type earlyStamps struct {
 	frames []byte
-	taken  [1]batch.Datagram // buffer for one datagram from the send queue, on which the sequencer may piggyback its stamps (ordering frames)
+	taken  [1]batch.Datagram // buffer for one datagram from the send queue, on which the sequencer may piggyback its stamps
 }
 
 // Advance gives positions to what has arrived, so that Deliver returns it before the next Step. It sends

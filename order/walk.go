@@ -28,10 +28,10 @@ type walk struct {
 	counters  *Counters
 
 	sequencer int              // index of the member that is the sequencer at the point up to which the agreed order has been read
-	inStamps  bool             // whether some, but not yet all, of the stamps (ordering frames) in the sequencer's next datagram have been followed
-	stamps    wire.FrameReader // reader of the remaining stamps (ordering frames) in the sequencer's next datagram; valid while inStamps is set
+	inStamps  bool             // whether some, but not yet all, of the stamps in the sequencer's next datagram have been followed
+	stamps    wire.FrameReader // reader of the remaining stamps in the sequencer's next datagram; valid while inStamps is set
 
-	stampedEarly uint64 // sequence number of this processor's last datagram whose stamps (ordering frames) it applied before sending; 0 = none
+	stampedEarly uint64 // sequence number of this processor's last datagram whose stamps it applied before sending; 0 = none
 
 	// The run being walked: runLeft datagrams of runMember from runNext on.
 	runMember int

@@ -7,7 +7,7 @@ package wire
 //	0       8     9  10     12
 //	|number |link |0 |lists |lists ...|zeros ...
 type Hello struct {
-	Number uint64 // sequence number of the Hello (link heartbeat) in the configuration, from 1; its copies on all links share it
+	Number uint64 // sequence number of the Hello in the configuration, from 1; its copies on all links share it
 	Link   uint8  // index, in the sender's Join.Addresses, of the network link that carries this Hello
 	// Lists has a byte for each member, ascending by id. Bit i is set if the sender receives well
 	// from that member's link i. 0 asks the member to use all its links. Lists aliases the datagram.

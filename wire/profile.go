@@ -12,7 +12,7 @@ type Profile struct {
 	Proposal    ConfigID // ID of the proposed configuration whose members exchange profiles; never zero
 	Request     bool
 	Part, Parts uint16 // index of this part of the profile, from 0, and the number of parts; in a request, the first missing part, and that plus 1
-	Bytes       []byte // this part of the sender's profile (its programs and groups); empty in a request; Parse aliases the datagram
+	Bytes       []byte // this part of the sender's profile; empty in a request; Parse aliases the datagram
 }
 
 const (

@@ -118,9 +118,9 @@ type events struct {
 	warnings []Event
 	ready    []Event          // events prepared for the program; it has taken those before index next
 	next     int              // index of the next prepared event that the program will take
-	rest     []order.Delivery // deliveries (runs of messages) from the protocol that were not turned into events yet
+	rest     []order.Delivery // deliveries from the protocol that were not turned into events yet
 	members  []Member         // members of the last regular configuration; the protocol names a message's sender by an index into it
-	released uint64           // number of deliveries (runs of messages) that were copied or skipped, so that the protocol may reuse their memory
+	released uint64           // number of deliveries that were copied or skipped, so that the protocol may reuse their memory
 	own      uint64           // number of this processor's own messages that were turned into Deliver events
 }
 

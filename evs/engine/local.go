@@ -23,7 +23,7 @@ type local struct {
 	wake     bool             // whether the send queue has new work, so that the next Step is due at once
 
 	time     time.Duration // latest time that the program has given to Step or Receive
-	reported uint64        // number of deliveries (runs of messages) that the last Step reported to the protocol as released
+	reported uint64        // number of deliveries that the last Step reported to the protocol as released
 
 	leaving     bool
 	leavingAt   int64 // time (ns) of the first Step after the call of Leave; 0 before that Step

@@ -30,7 +30,7 @@ type clientMemory struct {
 	used     int               // bytes that the rings, buffers and blocks of waiting events of all clients use together
 	buffers  int               // bytes that the rings and enlarged socket buffers of all clients use together; included in used
 	accounts map[*account]struct{}
-	pieces   atomic.Int64 // number of pieces (references into memory blocks) in the event queues of all clients together; see listBytes
+	pieces   atomic.Int64 // number of pieces in the event queues of all clients together; see listBytes
 }
 
 // account records how much of a clientMemory one client uses.
@@ -39,7 +39,7 @@ type account struct {
 	uid     uint32
 	waiting atomic.Int64 // bytes of events that wait for the client
 	readAt  atomic.Int64 // time (ns since the process started) at which the client's event queue last shrank, or ceased to be empty
-	pieces  atomic.Int64 // number of pieces (references into memory blocks) in the client's event queue
+	pieces  atomic.Int64 // number of pieces in the client's event queue
 	buffers int
 	hasRead atomic.Bool      // whether the client has ever read from its full socket or ring, making room for waiting events
 	onEvict func(why string) // callback that disconnects the client and frees its waiting events when memory runs out

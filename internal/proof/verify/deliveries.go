@@ -11,7 +11,7 @@ import (
 type configOrder struct {
 	config  *config
 	regular []int32 // indexes of the agreed and safe messages, in the order of their delivery in the regular configuration
-	longest *stay   // stay (time as a member) of the processor that delivered the most agreed and safe messages in the regular configuration
+	longest *stay   // stay of the processor that delivered the most agreed and safe messages in the regular configuration
 	safe    int     // length of the prefix of the regular configuration's order that ends with its last safe message; 0 if none
 	tails   []tail
 	graph   graph

@@ -25,7 +25,7 @@ type records struct {
 	processorOf  map[uint32]*processor
 	configOf     map[trace.Config]*config
 	transitionOf map[[2]*config]*transition
-	stayOf       map[stayKey]*stay // each processor's stay (time as a member) in each configuration; if it enters one twice, the first stay
+	stayOf       map[stayKey]*stay // each processor's stay in each configuration; if it enters one twice, the first stay
 	groupsOf     map[string]int32  // interned id, from 1, of each distinct list of names (groups or programs), by its encoding
 	key          []byte            // scratch buffer in which a list of names is encoded as a key of groupsOf
 }
@@ -82,7 +82,7 @@ type life struct {
 	phase     phase
 	events    []event
 	numbered  []int32 // indexes of this sender's messages, sorted by their sequence number
-	stay      *stay   // the processor's stay (time as a member) in the regular configuration that it entered last; nil before the first
+	stay      *stay   // the processor's stay in the regular configuration that it entered last; nil before the first
 	running   bool    // whether the processor is known to be still running at the end of its trace; see Checker.SetRunning
 	truncated bool    // whether the trace may lack the processor's last events; see Checker.SetTruncated
 	lastSent  int32   // index of the message with the highest sequence number that the processor has sent, or none

@@ -22,8 +22,8 @@ import (
 // sender. Such messages are the unplaced ones of a tail.
 type tail struct {
 	*transition
-	stay     *stay // stay (time as a member) of a processor that reached the next configuration, or else of the one that delivered the most
-	survivor *stay // stay (time as a member) of a processor that went on to the next regular configuration; nil if none did
+	stay     *stay // stay of a processor that reached the next configuration, or else of the one that delivered the most
+	survivor *stay // stay of a processor that went on to the next regular configuration; nil if none did
 	before   int32 // number of agreed and safe messages that each processor of this transition delivered in the regular configuration before it
 	messages []int32
 	unplaced int // index from which on the messages may have lost their place in the agreed order; see findUnplaced
@@ -155,7 +155,7 @@ type node struct {
 
 type edge struct {
 	from, to, next int32
-	stay           *stay // stay (time as a member) of the processor that delivered the edge's two messages in this order
+	stay           *stay // stay of the processor that delivered the edge's two messages in this order
 }
 
 // checkOrder checks that the order of the regular configuration and the tails fit into one

@@ -31,11 +31,11 @@ const (
 
 // schedule says when this processor sends Hellos, the datagrams that probe its links. With the zero value it sends none.
 type schedule struct {
-	busy, idle int64 // ns between two Hellos (link probes) while data flows or a link is in doubt, and otherwise; 0 = none are sent
+	busy, idle int64 // ns between two Hellos while data flows or a link is in doubt, and otherwise; 0 = none are sent
 	sentAt     int64
-	next       int64  // earliest time (ns) at which the next Hello (link probe) is sent
-	slack      int64  // ns for which a due Hello (link probe) may wait to go out with other datagrams, saving receivers a wakeup
-	busyLeft   int    // number of Hellos (link probes) still to be sent at the short interval, before the idle interval applies
+	next       int64  // earliest time (ns) at which the next Hello is sent
+	slack      int64  // ns for which a due Hello may wait to go out with other datagrams, saving receivers a wakeup
+	busyLeft   int    // number of Hellos still to be sent at the short interval, before the idle interval applies
 	traffic    uint64 // count of data datagrams sent and received as of the last Step; a change shows that data flows
 	hello      wire.Hello
 	directed   wire.Hello // reused for the directed Hellos
@@ -131,11 +131,11 @@ func (t *Table) SendHellos(now int64, out *batch.SendBatch, encode func(h *wire.
 
 // history is what is known of a member's Hellos on all paths together.
 type history struct {
-	newest   uint64 // highest sequence number among the member's Hellos (link probes); 0 = none in this configuration
+	newest   uint64 // highest sequence number among the member's Hellos; 0 = none in this configuration
 	newestAt int64
-	seq      uint64        // sequence number of the member's latest data datagram, as stated in its newest Hello (link probe)
+	seq      uint64        // sequence number of the member's latest data datagram, as stated in its newest Hello
 	directed [forms]uint64 // highest number among the member's directed Hellos of each form
-	first    [32]firstCopy // path and time of the first arrival of each recent Hello (link probe), indexed by its number modulo 32
+	first    [32]firstCopy // path and time of the first arrival of each recent Hello, indexed by its number modulo 32
 }
 
 // firstCopy says where and when a Hello arrived first.
@@ -162,8 +162,8 @@ type Verdict uint8
 // The values of a Verdict.
 const (
 	Accepted  Verdict = iota
-	Old               // the Hello (link probe) is a duplicate, is outdated, or does not fit the current configuration
-	Misplaced         // the Hello (link probe) did not arrive on a confirmed path from the link that it claims to be sent on
+	Old               // the Hello is a duplicate, is outdated, or does not fit the current configuration
+	Misplaced         // the Hello did not arrive on a confirmed path from the link that it claims to be sent on
 )
 
 // Hello takes a Hello of the current configuration that has come from a member at a place. seq is from its header.

@@ -46,13 +46,13 @@ type path struct {
 	paired   bool  // whether the address is the one that the link is paired with; see pairing.go
 	agreed   bool  // whether the path is paired, and a Hello has shown that the peer uses it, too
 
-	newest       uint64                  // sequence number of the newest Hello (link probe) on this path; 0 = none in this configuration
-	missed       int                     // number of the peer's Hellos (link probes) on other paths since the last Hello on this path, at most longAbsent
-	overdue      int                     // number of the peer's Hellos (link probes) on other paths since this path last showed life; see Table.hear
-	overdueSince int64                   // time (ns) at which a Hello (link probe) first arrived on another path after this path fell silent
-	lost         [lossWindow / 64]uint64 // bit n%lossWindow is set if Hello (link probe) n was lost; outages and full-size Hellos do not count
-	lostPadded   int                     // number of consecutive losses among the Hellos (link probes) that are padded to full datagram size
-	lateness     int64                   // smoothed delay of this path's Hellos (link probes) behind their copies on the fastest path, in ns
+	newest       uint64                  // sequence number of the newest Hello on this path; 0 = none in this configuration
+	missed       int                     // number of the peer's Hellos on other paths since the last Hello on this path, at most longAbsent
+	overdue      int                     // number of the peer's Hellos on other paths since this path last showed life; see Table.hear
+	overdueSince int64                   // time (ns) at which a Hello first arrived on another path after this path fell silent
+	lost         [lossWindow / 64]uint64 // bit n%lossWindow is set if Hello n was lost; outages and full-size Hellos do not count
+	lostPadded   int                     // number of consecutive losses among the Hellos that are padded to full datagram size
+	lateness     int64                   // smoothed delay of this path's Hellos behind their copies on the fastest path, in ns
 	directed     [forms]directedState
 
 	fault   Fault

@@ -9,7 +9,7 @@ type Fault uint8
 const (
 	None       Fault = iota
 	Recovering       // the path had a fault recently, and is avoided until its hold-down time ends
-	Lossy            // the path loses many more Hellos (link probes) than another path from the same peer
+	Lossy            // the path loses many more Hellos than another path from the same peer
 	NoTrains         // the path loses trains, and another path from the same peer does not
 	Short            // the path loses full-size datagrams, as with too small an MTU
 	NoUnicast        // the path loses unicast, and another path from the same peer does not
@@ -29,8 +29,8 @@ type Status struct {
 	Reaches bool           // whether the other processor reports good reception on this link; equal to Arrives if it has sent no report
 	Works   bool           // whether the link is open, and both sides have just found it to work
 	Data    bool           // whether this link currently carries this processor's data to the other processor
-	Lost    float64        // fraction (0 to 1) of the other processor's last 256 Hellos (link probes) that this link lost, without outages
-	Later   int64          // ns by which the other processor's Hellos (link probes) arrive later here than on the fastest link
+	Lost    float64        // fraction (0 to 1) of the other processor's last 256 Hellos that this link lost, without outages
+	Later   int64          // ns by which the other processor's Hellos arrive later here than on the fastest link
 	Heard   int64          // time (ns) at which the other processor's last datagram arrived on this link; 0 = it is not confirmed there
 }
 

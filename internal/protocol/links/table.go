@@ -128,7 +128,7 @@ type Table struct {
 	schedule
 	choice
 
-	pending      []*Peer                  // members whose Hellos (link probes) have arrived, and whose paths still have to be judged for faults
+	pending      []*Peer                  // members whose Hellos have arrived, and whose paths still have to be judged for faults
 	judgeAt      int64                    // time (ns) at which the paths that await judgement are checked for faults again, if nothing arrives before
 	heard        [wire.MaxAddresses]int64 // time (ns) at which a datagram last arrived on each local link from a confirmed address, by link index
 	excusedUntil int64                    // time (ns) until which losses are blamed on this host (overload or a pause), and not on a link

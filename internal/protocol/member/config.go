@@ -82,7 +82,7 @@ const never = math.MaxInt64
 
 const ms = 1_000_000 // one millisecond, in ns
 
-// Counters count received datagrams by what became of them, and events. Each field is a number in the
+// Counters count received datagrams by what became of them, and what the protocol did. Each field is a number in the
 // statistics.
 type Counters struct {
 	Joins, Beacons, Proposals, Answers, States, Holds, Installs, Leaves uint64 // valid datagrams received of each kind; a multi-part proposal counts once

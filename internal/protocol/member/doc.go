@@ -43,6 +43,7 @@
 //     row: the list of the processors that it hears.
 //   - A Challenge checks that a processor is alive at an address. One that has answered is confirmed.
 //   - A Hello tests one link between two members.
+//   - A Profile tells new members the programs and groups of a processor.
 //
 // # Parts
 //
@@ -65,7 +66,7 @@
 //	application    what the application sees: configurations and deliveries
 //	leaving        leaves the cluster
 //
-// Machine has a file for each phase. machine_change.go says which event leads from one phase to the
+// Machine has a file for each phase. machine_change.go says which trigger leads from one phase to the
 // next, and invariants.go what holds after each step.
 //
 // Package links chooses among the links of a processor. On each of them, the network may lose some

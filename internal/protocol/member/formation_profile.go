@@ -28,14 +28,14 @@ import (
 
 // profile is the profile of a member as it arrives.
 type profile struct {
-	digest uint64 // expected hash of the member's profile (its programs and groups); 0 = the profile is empty, or not known to be needed
+	digest uint64 // expected hash of the member's profile; 0 = the profile is empty, or not known to be needed
 	parts  partSet
-	whole  []byte // the member's reassembled profile (its programs and groups); nil until all parts have arrived
-	asked  int    // index of the first part named in the last request to retransmit the member's profile (programs and groups)
-	next   int64  // time (ns) of the next request for missing parts of the member's profile (programs and groups); 0 = not set yet
+	whole  []byte // the member's reassembled profile; nil until all parts have arrived
+	asked  int    // index of the first part named in the last request to retransmit the member's profile
+	next   int64  // time (ns) of the next request for missing parts of the member's profile; 0 = not set yet
 
-	size   int // bytes of the member's profile (its programs and groups) that each datagram carries
-	before int // number of parts of the member's profile (programs and groups) that had arrived when the latest recovery began
+	size   int // bytes of the member's profile that each datagram carries
+	before int // number of parts of the member's profile that had arrived when the latest recovery began
 }
 
 // profileWindow is the number of parts that a processor sends at once, so that they do not

@@ -2,7 +2,7 @@ package member
 
 import "stampede/batch"
 
-// A processor is always in one phase. This file is the only one that changes it: when an event
+// A processor is always in one phase. This file is the only one that changes it: when a trigger
 // happens, following tells which phase comes next, and enter begins it.
 
 // phase is described in the package documentation.
@@ -26,29 +26,29 @@ func (p phase) String() string { return phaseNames[p] }
 // inAttempt reports whether the phase is part of an attempt to form a configuration.
 func (p phase) inAttempt() bool { return p == committing || p == recovering }
 
-// event is a reason to change the phase.
-type event uint8
+// trigger is a reason to change the phase.
+type trigger uint8
 
 const (
 	// Towards the next configuration:
-	attemptBegins event = iota // event: this processor proposes a new configuration, or accepts another processor's proposal
-	allAnswered                // event: this processor has the answers of all members to the proposed configuration
-	installs                   // event: all members have recovered their old configurations' datagrams, so the new one begins
-	attemptFails               // event: forming a configuration has timed out, or a proposed member restarts, leaves or gives up
-	noProposal                 // event: the processor that should propose the next configuration has not done so in time
+	attemptBegins trigger = iota // this processor proposes a new configuration, or accepts another processor's proposal
+	allAnswered                  // this processor has the answers of all members to the proposed configuration
+	installs                     // all members have recovered their old configurations' datagrams, so the new one begins
+	attemptFails                 // forming a configuration has timed out, or a proposed member restarts, leaves or gives up
+	noProposal                   // the processor that should propose the next configuration has not done so in time
 
 	// Away from the present one:
-	memberLost    // event: a member is silent, restarts, leaves, or has begun to look for a new configuration
-	othersWanted  // event: the reports of who hears whom call for other members than the current ones
-	sizeChanges   // event: the datagram size must shrink or can grow again, which takes a new configuration
-	idTaken       // event: another processor uses this processor's id and has precedence, so this one must wait
-	idFree        // event: the other processor that used this processor's id has fallen silent
-	isolates      // event: this processor may have delivered other messages than the rest, so it forms a configuration alone
-	leavesCluster // event: this processor departs on request, because the others need nothing more from it
+	memberLost    // a member is silent, restarts, leaves, or has begun to look for a new configuration
+	othersWanted  // the reports of who hears whom call for other members than the current ones
+	sizeChanges   // the datagram size must shrink or can grow again, which takes a new configuration
+	idTaken       // another processor uses this processor's id and has precedence, so this one must wait
+	idFree        // the other processor that used this processor's id has fallen silent
+	isolates      // this processor may have delivered other messages than the rest, so it forms a configuration alone
+	leavesCluster // this processor departs on request, because the others need nothing more from it
 	numEvents
 )
 
-// following has the phase that follows when an event happens in a phase.
+// following has the phase that follows when a trigger happens in a phase.
 var following = [numEvents][numPhases]phase{
 	//              gathering   committing  recovering  operating   gone
 	attemptBegins: {committing, committing, committing, committing, stay},
@@ -66,14 +66,14 @@ var following = [numEvents][numPhases]phase{
 	leavesCluster: {gone, gone, gone, gone, stay},
 }
 
-// next returns the phase after an event. ok is false if the present one goes on.
-func next(p phase, e event) (_ phase, ok bool) {
+// next returns the phase after a trigger. ok is false if the present one goes on.
+func next(p phase, e trigger) (_ phase, ok bool) {
 	n := following[e][p]
 	return n, n != stay
 }
 
-// change begins the phase that follows an event, if one does.
-func (m *Machine) change(now int64, e event) {
+// change begins the phase that follows a trigger, if one does.
+func (m *Machine) change(now int64, e trigger) {
 	if p, ok := next(m.phase, e); ok {
 		m.enter(now, p)
 	}

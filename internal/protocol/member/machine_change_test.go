@@ -49,8 +49,8 @@ func TestPhasesEnd(t *testing.T) {
 	}
 }
 
-// TestEachEventMatters: each event leads to another phase from at least one phase.
-func TestEachEventMatters(t *testing.T) {
+// TestEachTriggerMatters: each trigger leads to another phase from at least one phase.
+func TestEachTriggerMatters(t *testing.T) {
 	for e := range numEvents {
 		changes := false
 		for p := range numPhases {
@@ -58,7 +58,7 @@ func TestEachEventMatters(t *testing.T) {
 			changes = changes || ok
 		}
 		if !changes {
-			t.Errorf("event %d changes no phase", e)
+			t.Errorf("trigger %d changes no phase", e)
 		}
 	}
 }

@@ -40,7 +40,7 @@ func (m *Machine) encodeHello(h *wire.Hello, padded bool) []byte {
 }
 
 const (
-	helloBytes   = 12 // size of a Hello's (link probe's) body without its per-member lists and padding
+	helloBytes   = 12 // size of a Hello's body without its per-member lists and padding
 	counterBytes = 8  // bytes that encryption adds to a Hello beyond what it adds to a data datagram
 	// enoughMisplaced is the number of Hellos on the wrong link, at most a second apart, after which
 	// operators are warned. A few arrive while a path is being confirmed.

@@ -69,7 +69,7 @@ func (l *liveness) exclude(hasLeft bool) { l.heard, l.excluded = 0, !hasLeft }
 // falseAlarms counts the false alarms about a processor.
 type falseAlarms struct {
 	alarms int
-	last   int64 // time (ns) at which the count of false alarms (wrong failure suspicions of the peer) last rose or fell
+	last   int64 // time (ns) at which the count of false alarms last rose or fell
 }
 
 const (
