@@ -26,6 +26,9 @@ var daemons = struct {
 func init() { dialHome = dialDaemon }
 
 func dialDaemon(t testing.TB, p *evs.Processor, o evs.HandleOptions) (*evs.Handle, error) {
+	if time.Now().Year() == 2000 { // as in package synctest
+		t.Skip("simulated time stands still while a goroutine waits for a socket")
+	}
 	daemons.Lock()
 	defer daemons.Unlock()
 	path := daemons.paths[p]
