@@ -49,26 +49,5 @@ func (h *hearing) confirmsParting(now, since int64) bool {
 	})
 }
 
-// maxDisputes is the number of failed attempts after which a processor accepts the set of another
-// member instead of its own. Version 0.2.0 and older have a simpler set rule, so members can
-// disagree although they know the same rows.
-const maxDisputes = 2
-
-// dividesMembers reports whether a proposal must be refused because it omits a companion: either the
-// set of this processor contains that companion, or the rows have not confirmed the omission yet.
-// The representative may be about to fail, or may have just started and heard only some members.
-func (f *formation) dividesMembers(now int64, representative wire.ProcessorID, proposed []wire.ProcessorID) bool {
-	omitted := func(p *peer) bool { return !listed(proposed, p.id) && f.neighbours.isCompanion(p, now) }
-	if !slices.ContainsFunc(f.neighbours.list, omitted) {
-		return false
-	}
-	if f.failedAttempts >= maxDisputes && f.current.isMember(f.neighbours.find(representative)) {
-		return false
-	}
-	set := f.hearing.ownSet(now)
-	keeps := func(p *peer) bool { return omitted(p) && listed(set, p.id) }
-	return !f.hearing.noteOmitted(now, set) || slices.ContainsFunc(f.neighbours.list, keeps)
-}
-
 // forgetOmission notes that a peer takes part in an attempt of this processor.
 func (h *hearing) forgetOmission(p *peer) { p.row.omittedSince = 0 }
