@@ -81,6 +81,7 @@ func (r *Reader) query(ctx context.Context, frame []byte, w io.Writer) (Position
 		return Position{}, fmt.Errorf("client: %w, while %d earlier queries wait for an answer", ctx.Err(), maxQueries)
 	}
 	d, c := r.take(ctx)
+	var unavailable *port.Error // the last reason that a replica has given after its welcome
 	for reused := c != nil; ; c, reused = nil, false {
 		var err error
 		if c == nil {
@@ -94,8 +95,12 @@ func (r *Reader) query(ctx context.Context, frame []byte, w io.Writer) (Position
 			return at, nil
 		}
 		if c.close(); !again {
+			if unavailable != nil && ctx.Err() != nil {
+				err = fmt.Errorf("%w; before that: %v", err, unavailable)
+			}
 			return Position{}, err
 		}
+		errors.As(err, &unavailable)
 		r.closeIdle() // they lead to the same replica, or were idle even longer
 		// A replica that has only closed an idle connection is tried again.
 		if reused && (codeOf(err) == port.Unavailable || errors.Is(err, os.ErrDeadlineExceeded)) {

@@ -257,6 +257,25 @@ func TestLongAnswersTakeTurns(t *testing.T) {
 	})
 }
 
+func TestQueryThatWaitsTooLongForItsTurnSaysWhy(t *testing.T) {
+	simulate(t, 1, func(t *testing.T, s *service) {
+		s.query = (*echo).query
+		s.startAll()
+		s.do(1, "a")
+		r := newReader(t, s.at("1"))
+		var queries sync.WaitGroup
+		defer queries.Wait()
+		for range 4 {
+			queries.Go(func() { r.Query(t.Context(), []byte(longQuery), &hookWriter{before: func() { time.Sleep(time.Second) }}) })
+		}
+		time.Sleep(time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), 6*time.Second)
+		defer cancel()
+		_, err := r.Query(ctx, []byte(longQuery), io.Discard)
+		wantError(t, err, context.DeadlineExceeded, "4 long answers")
+	})
+}
+
 func TestReaderLimitsAndReleasesItsConnections(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, s *service) {
 		s.query = (*echo).query
