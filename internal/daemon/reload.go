@@ -3,7 +3,11 @@ package daemon
 import (
 	"context"
 	"fmt"
+	"time"
 )
+
+// linksTimeout limits how long a change of the links waits for a loop that does not run.
+const linksTimeout = 10 * time.Second
 
 // Reloaded is the answer to the command "reload".
 type Reloaded struct {
@@ -32,7 +36,9 @@ func (s *Server) Reload() (restart []string, err error) {
 		next.restart = restart
 	}
 	if err == nil && policy.Links != nil { // first, because it may be refused
-		err = s.p.SetLinks(context.Background(), *policy.Links)
+		ctx, cancel := context.WithTimeout(context.Background(), linksTimeout)
+		defer cancel()
+		err = s.p.SetLinks(ctx, *policy.Links)
 	}
 	if err == nil && policy.Corosync != nil && s.corosync != nil { // before SetExpected excludes hosts, whose votes must still be counted
 		s.corosync.Configure(*policy.Corosync)
