@@ -91,7 +91,7 @@ func TestFilesOfTools(t *testing.T) {
 		keys                map[string]cmap.Value
 	}{
 		{likePCS, "web 2 [10.0.0.2:5405 10.0.1.2:6000] 3s sealed=true", "totem.interface.knet_link_priority, logging.to_syslog, logging.timestamp",
-			quorum.Settings{Votes: 1, Expected: 3, DeviceVotes: 1},
+			quorum.Settings{Votes: 1, Expected: 2, DeviceVotes: 1},
 			map[string]cmap.Value{
 				"nodelist.local_node_pos": cmap.Uint32(1), "nodelist.node.0.ring1_addr": cmap.String("10.0.1.1"), "totem.interface.1.mcastport": cmap.Uint16(6000),
 				"quorum.device.votes": cmap.Uint32(1), "quorum.device.heuristics.exec_disk": cmap.String(`/bin/sh -c "test -d ${HOME}"`),
@@ -186,7 +186,6 @@ func TestErrorsNameTheLine(t *testing.T) {
 		"quorum {;expected_votes_tracking: 1;}":                                     "does not have this",
 		"quorum {;two_node: 256;}":                                                  "from 0 to 255",
 		"quorum {;expected_votes: 9999999;}":                                        "at most",
-		"quorum {;auto_tie_breaker: 1;two_node: 1;}":                                "contradicts",
 		"quorum {;auto_tie_breaker: 1;auto_tie_breaker_node: 1 2;}":                 "one nodeid",
 		"quorum {;two_node: 1;device {;model: net;};}":                              "contradicts",
 		"quorum {;expected_votes: 3;device {;model: net;};}":                        "needs a line with its votes",
@@ -233,6 +232,29 @@ func TestHostsNeedACommonLink(t *testing.T) {
 	both := strings.NewReplacer("name: a", "ring2_addr: 10.0.2.1", "name: b", "ring2_addr: 10.0.2.2").Replace(plain)
 	if got := describe(mustRead(t, both+third)); !strings.Contains(got, "[10.0.0.2:5405 10.0.2.2:5407]") {
 		t.Errorf("got %s", got)
+	}
+}
+
+func TestDifferencesFromCorosyncsQuorumAreNamed(t *testing.T) {
+	const third = ";nodelist {;node {;ring0_addr: 10.0.0.3;};}"
+	const fourth = third + ";nodelist {;node {;ring0_addr: 10.0.0.4;};}"
+	for lines, warning := range map[string]string{
+		"quorum {;two_node: 1;expected_votes: 1;}":                          "",
+		"quorum {;two_node: 1;}" + third:                                    "one vote is not enough",
+		"quorum {;auto_tie_breaker: 1;}":                                    "",
+		"quorum {;auto_tie_breaker: 1;}" + third:                            "",
+		"quorum {;auto_tie_breaker: 1;wait_for_all: 1;}" + third:            "1 of 3 votes are never quorate",
+		"quorum {;auto_tie_breaker: 1;}" + fourth:                           "has restarted",
+		"quorum {;auto_tie_breaker: 1;auto_tie_breaker_node: 1;}" + fourth:  "",
+		"quorum {;device {;model: net;votes: 1;master_wins: 1;};}":          "",
+		"quorum {;device {;model: net;votes: 1;master_wins: 1;};}" + fourth: "needs a majority",
+		"quorum {;device {;model: net;votes: 1;};}" + third:                 "expects 4 votes",
+		"quorum {;device {;model: net;votes: 2;};}" + third:                 "",
+	} {
+		got := fmt.Sprint(mustRead(t, plain+lines).Warnings)
+		if !strings.Contains(got, warning) || strings.Contains(got, "unlike in Corosync") != (warning != "") {
+			t.Errorf("%s: %s", lines, got)
+		}
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"stampede/internal/protocol/quorum"
 )
 
 // readQuorum reads the section quorum. Without a provider, Quorum.Expected stays 0.
@@ -37,38 +39,73 @@ func (r *reader) readQuorum() {
 	q.WaitForAll = get("wait_for_all").number(twoNode.number(0)) != 0
 	if q.TwoNode = twoNode.number(0) != 0; q.TwoNode && len(ids) > 2 {
 		q.TwoNode = false
-		r.warn(twoNode, "one vote is not enough, because the nodelist has %d hosts", len(ids))
+		r.warn(twoNode, "unlike in Corosync, one vote is not enough, because the nodelist has %d hosts", len(ids))
 	}
 	if node := get("auto_tie_breaker_node"); get("auto_tie_breaker").number(0) != 0 {
-		r.readTieBreaker(node, ids)
+		r.readTieBreaker(node, ids, sum)
 	} else {
 		r.ignore(node, "auto_tie_breaker is off")
 	}
 	r.readDevice()
 	e := get("expected_votes")
-	if q.Expected = r.votes(e, 0); q.Expected == 0 {
-		q.Expected = sum + q.DeviceVotes
-	}
-	if q.Expected == 0 {
+	q.Expected = r.votes(e, 0)
+	switch all := sum + q.DeviceVotes; {
+	case q.Expected == 0 && all == 0:
 		r.fail(e, "no host has a vote: set quorum_votes")
-	} else if q.Expected < sum+q.DeviceVotes {
-		r.warn(e, "it is less than the %d votes in this file, so two parts of the cluster can be quorate", sum+q.DeviceVotes)
+	case q.Expected == 0:
+		q.Expected = r.expectedVotes(sum)
+	case q.Expected < all && !q.TwoNode:
+		r.warn(e, "it is less than the %d votes in this file, so two parts of the cluster can be quorate", all)
+	}
+	lacksVotes := func(n Node) bool { return n.Votes+q.DeviceVotes < quorum.Majority(max(q.Expected, sum+q.DeviceVotes)) }
+	if e := get("device.master_wins"); e.number(0) != 0 && slices.ContainsFunc(r.Nodes, lacksVotes) {
+		r.warn(e, "unlike in Corosync, the master's part needs a majority with the device's votes, because the rest can have one")
+	}
+	if q.BreakTies && q.Expected%2 != 0 {
+		r.warn(get("auto_tie_breaker"), "unlike in Corosync, %d of %d votes are never quorate, because the other %d can be",
+			q.Expected/2, q.Expected, quorum.Majority(q.Expected))
 	}
 }
 
-func (r *reader) readTieBreaker(node *entry, ids []uint32) {
-	q := &r.Quorum
+// expectedVotes returns the votes that a host expects when it starts, given the sum of the hosts' votes. If the quorum
+// device has a line with its votes, Corosync does not add them to the sum. Neither does Stampede, unless the smallest
+// part that is quorate without the device would leave enough votes for another one with it.
+func (r *reader) expectedVotes(sum uint32) uint32 {
+	e, device := r.root.get("quorum.device.votes"), r.Quorum.DeviceVotes
+	if !e.exists() || sum == 0 {
+		return sum + device
+	}
+	smallest := max(quorum.Majority(sum), device+1)
+	leavesHost := smallest < sum || smallest == sum && slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.Votes == 0 })
+	if !leavesHost || sum-smallest+device < quorum.Majority(sum) {
+		return sum
+	}
+	r.warn(e, "unlike in Corosync, a host expects %d votes from its start: with %d, two parts could be quorate", sum+device, sum)
+	return sum + device
+}
+
+// readTieBreaker reads auto_tie_breaker_node, given the IDs of the hosts and the sum of their votes.
+func (r *reader) readTieBreaker(node *entry, ids []uint32, sum uint32) {
+	q, e := &r.Quorum, r.root.get("quorum.auto_tie_breaker")
 	switch id, err := strconv.ParseUint(node.text, 10, 32); {
-	case q.TwoNode:
-		r.fail(r.root.get("quorum.two_node"), "it contradicts auto_tie_breaker: remove one of them")
 	case node.text == "" || node.text == "lowest":
-		q.TieBreaker = slices.Min(ids)
+		q.Tie.Lowest = true
 	case node.text == "highest":
-		q.TieBreaker = slices.Max(ids)
+		q.Tie.Highest = true
 	case err == nil && slices.Contains(ids, uint32(id)):
-		q.TieBreaker = uint32(id)
+		q.Tie.Host = uint32(id)
 	default:
 		r.fail(node, "write lowest, highest, or one nodeid of the nodelist")
+	}
+	if q.TwoNode {
+		q.TwoNode = false
+		r.ignore(r.root.get("quorum.two_node"), "auto_tie_breaker is on")
+	}
+	if q.BreakTies = sum%2 == 0 || q.WaitForAll; !q.BreakTies {
+		r.ignore(e, "the hosts have an odd number of votes, and wait_for_all is off")
+	} else if q.Tie.Host == 0 && len(ids) > 2 {
+		r.warn(e, "unlike in Corosync, half of the votes are not quorate if one of their hosts has restarted, or has missed "+
+			"a move of the tie breaker, since it was in a majority: auto_tie_breaker_node with a nodeid avoids that")
 	}
 }
 
@@ -83,7 +120,7 @@ func (r *reader) readDevice() {
 		for _, s := range r.root.all("quorum.device") {
 			r.warn(&s.entry, "it has no votes without a model")
 		}
-	case q.TwoNode || q.TieBreaker != 0:
+	case q.TwoNode || q.BreakTies:
 		r.fail(model, "a quorum device contradicts two_node and auto_tie_breaker: remove them, or the device")
 	case !votes.exists() && (unequal || r.root.get("quorum.expected_votes").exists()):
 		r.fail(model, "with expected_votes or quorum_votes, the device needs a line with its votes")

@@ -75,18 +75,18 @@ func (s *Service) send(message []byte, attributes ...any) abi.Record {
 }
 
 func (s *Service) info(id uint32) abi.Record {
-	node, ok := s.known[id]
-	if !ok {
+	if _, ok := s.known[id]; !ok {
 		return abi.Answer(abi.ErrNotExist)
 	}
+	node, _ := s.machine.Report(id)
 	r, flags := s.announced, uint32(0)
 	for bit, set := range []bool{ // in the order of the bits VOTEQUORUM_INFO_*
-		s.settings.TwoNode, r.Quorate, s.settings.WaitForAll, false, s.settings.TieBreaker != 0, false,
+		s.settings.TwoNode, r.Quorate, s.settings.WaitForAll, false, s.settings.BreakTies, false,
 		node.Has(quorum.DeviceRegistered), node.Has(quorum.DeviceAlive), node.Has(quorum.DeviceVotes), node.Has(quorum.MasterWins),
 	} {
 		flags |= abi.Bool(set) << bit
 	}
-	words := []uint32{id, nodeState(s.ring.Members, id), node.Votes, node.Expected, r.Expected, r.Votes, r.Needed, flags, s.settings.DeviceVotes}
+	words := []uint32{id, nodeState(s.ring.Members, id), node.Votes, node.Expected, r.Highest, r.Votes, r.Needed, flags, r.DeviceVotes}
 	return abi.Record{Code: abi.OK, Words: words, Data: []byte(s.device)}
 }
 

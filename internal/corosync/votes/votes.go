@@ -29,6 +29,7 @@ type Service struct {
 	trackers  map[*corosync.Conn]uint64 // connections subscribed to quorum changes, each with its callback context or libquorum model
 	device    string                    // name of the registered quorum device; empty = none
 	joined    bool                      // whether this host has ever been with another host in a configuration whose quorum was decided
+	heldBack  bool                      // whether the log has said that a reload is held back
 	outdated  bool                      // whether the daemon is stopping because another host has a newer config_version in corosync.conf
 }
 
@@ -58,8 +59,8 @@ func (s *Service) Configure() {
 
 // CancelWait implements corosync.Quorum.
 func (s *Service) CancelWait() {
-	s.machine.CancelWait()
-	s.update()
+	s.host.Send(s.machine.CancelWait())
+	s.host.Keys().Set(corosync.CancelWaitKey, cmap.Uint8(0))
 }
 
 // Enter implements corosync.Quorum. The members are announced at once, because a quorum device needs them for its vote.
@@ -118,6 +119,11 @@ func (s *Service) update() {
 	if s.machine.Decided() {
 		s.joined = s.joined || len(s.ring.Members) > 1
 		s.announce(s.machine.Result())
+		warned := s.heldBack
+		if s.heldBack = s.machine.HoldsBack(); s.heldBack && !warned {
+			s.host.Logger().Warn("the votes of the reload are held back, because the absent hosts could be quorate: " +
+				"let them return, or make sure that they are stopped and use corosync-quorumtool -e")
+		}
 	}
 }
 

@@ -134,6 +134,7 @@ var plan = []struct {
 	{"internal/proof/compat", rules{modules: []string{xexp}}},
 	{"internal/proof/networks", rules{}},
 	{"internal/proof/pacemaker", rules{}},
+	{"internal/proof/differential", rules{}},
 	{"internal/proof/archtest", rules{}},
 }
 

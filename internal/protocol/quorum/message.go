@@ -10,25 +10,37 @@ type Report struct {
 	Ring       Ring
 	Votes      uint32
 	Expected   uint32
-	TieBreaker uint32
+	TieBreaker uint32 // ID of the host that the last majority has chosen, as far as this host knows; 0 = none
 	Version    uint64 // version number of the reporting host's settings (config_version in corosync.conf)
 	Flags
+
+	// Version 0.3.0 does not send the following fields.
+
+	Configured   uint32 // expected votes in the host's settings
+	Candidate    uint32 // ID of the host that becomes the tie breaker if this configuration has a majority
+	Announcement uint32 // number of times that the host has renewed the flag wasQuorate
+	Revision     uint32 // number of reloads that have changed the expected votes while no other part could be quorate
+	Revised      uint32 // expected votes in the settings of the last such reload, or in those at the host's start
 }
+
+// isOld reports whether the host runs version 0.3.0.
+func (r Report) isOld() bool { return r.Announcement == 0 }
 
 // Flags are the bits of a Report.
 type Flags uint32
 
 // The flags.
 const (
-	WaitsForAll Flags = 1 << iota // the host withholds the quorum, because it has neither seen all hosts nor met a host that has
+	WaitsForAll Flags = 1 << iota // the host withholds the quorum until all votes are present, or it meets a quorate host
 	DeviceRegistered
-	DeviceAlive     // the host's quorum device has polled within its timeout
-	DeviceVotes     // the host's quorum device casts its vote for this configuration
-	MasterWins      // the vote of any member's quorum device counts at this host
-	awaitsDevice    // the host's quorum device is alive, but has not polled in this configuration yet
-	wasQuorate      // the host was quorate when this configuration began
-	expectedLowered // an operator has set the host's expected votes below the configured number
-	tieDisputed     // hosts have named different tie-breaker hosts, and no majority has agreed on one since
+	DeviceAlive       // the host's quorum device has polled within its timeout
+	DeviceVotes       // the host's quorum device casts its vote for this configuration
+	MasterWins        // the host shares the vote of its quorum device with the members that have this flag, too
+	awaitsDevice      // the host's quorum device is alive, but has not polled in this configuration yet
+	wasQuorate        // the host was quorate when this configuration began, or at a later reload or change of its device
+	expectedLowered   // an operator has lowered the host's expected votes below the configured number
+	tieUnknown        // the host does not know which tie breaker the other hosts use
+	reloadInterrupted // a configuration has ended before all its members had reloaded
 )
 
 // Has reports whether one of the flags in some is set.
@@ -43,15 +55,19 @@ func (f *Flags) set(some Flags, on bool) {
 // message is what hosts exchange, in little-endian order. Later versions may append fields, and add kinds.
 type message struct {
 	Kind   uint32
-	Node   uint32 // ID of the host whose votes a setVotes message changes; unused in other kinds
-	Report        // the sender's vote report; a setExpected message fills in only Expected, and a setVotes message only Votes, with the new value
+	Node   uint32 // ID of the host whose votes a command changes
+	Report        // the sender's report; a command has only new values of Expected and Votes here
 }
 
-// Kinds of messages.
+// The lengths of a message of version 0.3.0, and of the present version.
+const shortMessageBytes, messageBytes = 44, 64
+
+// Kinds of messages. All but the first are commands of an operator.
 const (
 	report = iota + 1
 	setExpected
 	setVotes
+	cancelWait
 )
 
 func (m message) bytes() []byte {
@@ -69,39 +85,95 @@ func (m *Machine) Outgoing() []byte {
 }
 
 // SetExpected returns the message that makes all members expect so many votes. It returns nil if more
-// are present, or if the configuration would lose its quorum.
+// are present, or if a quorate configuration would not have the needed votes then.
 func (m *Machine) SetExpected(expected uint32) []byte {
-	if r := &m.result; expected < max(r.Votes, 1) || expected > MaxVotes || r.Quorate && m.needed(expected) > r.Votes {
+	r := &m.result
+	if expected < max(r.Votes, 1) || expected > MaxVotes || r.Quorate && m.needed(expected, 0) > r.Votes {
 		return nil
 	}
 	return message{Kind: setExpected, Report: Report{Expected: expected}}.bytes()
 }
 
-// SetVotes returns the message that gives a member so many votes. It returns nil if there is no such
-// member, or if the configuration would not have the votes for a quorum then.
+// SetVotes returns the message that gives a host so many votes. It returns nil if the host has never been a member, if
+// the configuration would not have the needed votes then, or if these would be less than half of its votes.
 func (m *Machine) SetVotes(id, votes uint32) []byte {
 	old, known := m.Report(id)
-	if !known || votes > MaxVotes || m.result.Votes+votes < m.result.Needed+old.Votes {
+	total := m.result.Votes
+	if slices.Contains(m.members, id) {
+		total += votes - min(old.Votes, total)
+	}
+	if needed := m.needed(max(m.result.Highest, total), 0); !known || votes > MaxVotes || needed > total || needed < total/2 {
 		return nil
 	}
 	return message{Kind: setVotes, Node: id, Report: Report{Votes: votes}}.bytes()
 }
 
+// CancelWait returns the message that makes all members count once without waiting for all hosts. As in Corosync, it
+// also restores this host's votes, and the expected votes, from its settings.
+func (m *Machine) CancelWait() []byte {
+	c := message{Kind: cancelWait, Node: m.self, Report: Report{Votes: m.settings.Votes}}
+	if m.own.Expected != m.settings.Expected {
+		c.Expected = m.settings.Expected
+	}
+	if m.result.Quorate { // members that are not quorate take this number
+		c.Configured = m.settings.Expected
+	}
+	return c.bytes()
+}
+
 // Receive takes a message that a member has multicast. It returns false if the message is malformed.
 func (m *Machine) Receive(from uint32, b []byte) bool {
 	var in message
-	if _, err := binary.Decode(b, binary.LittleEndian, &in); err != nil || in.Votes > MaxVotes {
+	var padded [messageBytes]byte
+	copy(padded[:], b)
+	binary.Decode(padded[:], binary.LittleEndian, &in) // cannot fail with this length
+	if len(b) < shortMessageBytes || in.Votes > MaxVotes {
 		return false
 	}
 	switch {
 	case in.Kind == report && from != m.self && in.Ring == m.own.Ring && slices.Contains(m.members, from):
-		m.reports[from] = in.Report
-	case in.Kind == setExpected:
-		m.own.Expected, m.obsolete = in.Expected, 0
-		m.own.set(expectedLowered, in.Expected < m.settings.Expected)
-	case in.Kind == setVotes && in.Node == m.self:
-		m.own.Votes = in.Votes
+		m.takeReport(from, in.Report)
+	case setExpected <= in.Kind && in.Kind <= cancelWait:
+		m.execute(in)
+	}
+	return true
+}
+
+func (m *Machine) takeReport(from uint32, r Report) {
+	if r.isOld() {
+		r.Configured, r.Revised, r.Candidate = r.Expected, r.Expected, r.TieBreaker
+	}
+	old, quorate := m.reports[from], m.Decided() && m.result.Quorate
+	m.reports[from] = r
+	if r.Has(wasQuorate) && (r.Ring != old.Ring || r.Announcement != old.Announcement) {
+		m.offered = max(m.offered, r.Expected)
+		if r.Revision < m.own.Revision && !r.Has(expectedLowered) { // it has missed a reload
+			m.offered = max(m.offered, min(m.own.Revised, m.own.Expected))
+		}
 	}
 	m.count()
-	return true
+	m.reload.overtaken = !m.result.Quorate && (quorate || m.reload.overtaken)
+}
+
+// execute executes a command. It changes the members' reports, too, so that the next count need not wait for new ones.
+func (m *Machine) execute(c message) {
+	m.overrideReload()
+	m.reports[m.self] = m.own
+	for id, r := range m.reports {
+		if c.Expected != 0 && slices.Contains(m.members, id) {
+			r.Expected = c.Expected
+			r.set(expectedLowered, true)
+		}
+		if id == c.Node {
+			r.Votes = c.Votes
+		}
+		m.reports[id] = r
+	}
+	m.own = m.reports[m.self]
+	delete(m.reports, m.self)
+	if c.Kind == cancelWait {
+		m.offered = c.Configured
+		m.own.set(WaitsForAll, false)
+	}
+	m.count()
 }

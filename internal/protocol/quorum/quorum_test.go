@@ -1,10 +1,13 @@
 package quorum
 
 import (
+	"fmt"
 	"math"
 	"slices"
 	"testing"
 )
+
+var first, last, lowest = TieRule{Host: 1}, TieRule{Host: 4}, TieRule{Lowest: true}
 
 // cluster has a machine for each host, and delivers their messages at once.
 type cluster struct {
@@ -71,7 +74,7 @@ func TestWaitForAll(t *testing.T) {
 
 	c = newCluster(t, 3, Settings{Expected: 3, WaitForAll: true})
 	c.form(1, 2)
-	c.hosts[1].CancelWait()
+	c.send(1, c.hosts[1].CancelWait())
 	c.want(2, true, 2, 3)
 }
 
@@ -97,16 +100,85 @@ func TestTwoNodeEndsWithAThirdHost(t *testing.T) {
 	c.want(1, false, 1, 3)
 }
 
-func TestAnOldFileDoesNotLowerExpected(t *testing.T) {
+func TestAHostLearnsOfTheReloadThatItHasMissed(t *testing.T) {
 	c := newCluster(t, 3, Settings{Expected: 3})
-	c.hosts[3].Configure(Settings{Votes: 1, Expected: 5})
+	c.form(2, 3)
+	c.hosts[3].Configure(Settings{Votes: 3, Expected: 5})
+	c.want(3, true, 4, 5)
+	c.form(3)
+	c.want(3, true, 3, 5)
+	c.form(2)
+	c.form(1, 2) // neither is quorate, and only 2 has heard of the reload
+	c.want(1, false, 2, 5)
+}
+
+func TestAddedVotesWaitUntilNoOtherPartCanBeQuorate(t *testing.T) {
+	for name, next := range map[string]Settings{
+		"of the host":   {Votes: 3, Expected: 5},
+		"of the device": {Votes: 1, Expected: 5, DeviceVotes: 2, DeviceTimeout: 10},
+	} {
+		for _, noticed := range []bool{true, false} {
+			t.Run(fmt.Sprint(name, ", partition noticed: ", noticed), func(t *testing.T) {
+				c := newCluster(t, 3, Settings{Expected: 3})
+				m := c.hosts[3]
+				m.RegisterDevice(true)
+				form := func(members ...uint32) { c.form(members...); m.Poll(0, c.ring, true) }
+				if form(1, 2, 3); noticed {
+					form(3)
+				}
+				m.Configure(next)
+				m.Outgoing() // which reaches nobody
+				form(3)
+				m.Configure(next)
+				if c.want(3, false, 1, 5); !m.HoldsBack() {
+					t.Error("HoldsBack does not say so")
+				}
+				form(1, 2, 3)
+				c.want(3, true, 5, 5)
+				form(3)
+				c.want(3, true, 3, 5)
+			})
+		}
+	}
+}
+
+func TestAnOperatorReleasesAddedVotes(t *testing.T) {
+	c := newCluster(t, 3, Settings{Expected: 3})
+	c.form(3)
+	c.hosts[3].Configure(Settings{Votes: 3, Expected: 5})
+	c.send(3, c.hosts[3].SetExpected(5))
+	c.want(3, true, 3, 5)
+}
+
+// The first reload leaves 2 of 5 votes until the second one comes.
+func TestHostsThatReloadInTurnDoNotWaitForAll(t *testing.T) {
+	c := newCluster(t, 3, Settings{Expected: 3, WaitForAll: true})
 	c.form(1, 2, 3)
 	c.form(1, 2)
-	c.want(1, false, 2, 5)
-	c.hosts[1].Configure(c.hosts[1].settings) // a reload lowers it when all members have done it
-	c.want(1, false, 2, 5)
-	c.hosts[2].Configure(c.hosts[2].settings)
-	c.want(1, true, 2, 3)
+	c.hosts[1].Configure(Settings{Votes: 1, Expected: 5, WaitForAll: true})
+	c.want(2, false, 2, 5)
+	c.hosts[2].Configure(Settings{Votes: 3, Expected: 5, WaitForAll: true})
+	c.want(1, true, 4, 5)
+	c.want(2, true, 4, 5)
+}
+
+func TestAHostThatHasNotCountedTheLastMajorityBreaksNoTie(t *testing.T) {
+	c := newCluster(t, 4, Settings{Expected: 4, Tie: lowest, BreakTies: true})
+	c.form(1, 2, 3, 4)
+	members := []uint32{2, 3, 4}
+	c.ring = Ring{2, 2}
+	for _, id := range members {
+		c.hosts[id].Change(0, c.ring, members)
+	}
+	for _, from := range members {
+		report := c.hosts[from].Outgoing()
+		c.hosts[2].Receive(from, report)
+		c.hosts[3].Receive(from, report)
+	}
+	c.form(2, 3)
+	c.form(1, 4)
+	c.want(2, true, 2, 4)
+	c.want(1, false, 2, 4)
 }
 
 func TestAReloadRemovesAHostThatRuns(t *testing.T) {
@@ -126,10 +198,11 @@ func TestAPartialReloadLeavesOnePartQuorate(t *testing.T) {
 		"two of five are removed":   {5, 3, Settings{Expected: 5}, Settings{Expected: 3}},
 		"two of three are removed":  {3, 1, Settings{Expected: 3}, Settings{Expected: 1}},
 		"two_node begins":           {3, 2, Settings{Expected: 3}, Settings{Expected: 2, TwoNode: true}},
-		"the tie breaker begins":    {5, 4, Settings{Expected: 5}, Settings{Expected: 4, TieBreaker: 1}},
-		"the tie breaker stays":     {4, 3, Settings{Expected: 4, TieBreaker: 1}, Settings{Expected: 3, TieBreaker: 1}},
-		"the tie breaker ends":      {4, 3, Settings{Expected: 4, TieBreaker: 1}, Settings{Expected: 3}},
-		"the tie breaker moves":     {4, 4, Settings{Expected: 4, TieBreaker: 1}, Settings{Expected: 4, TieBreaker: 4}},
+		"the tie breaker begins":    {5, 4, Settings{Expected: 5}, Settings{Expected: 4, Tie: first, BreakTies: true}},
+		"the tie breaker stays":     {4, 3, Settings{Expected: 4, Tie: first, BreakTies: true}, Settings{Expected: 3, Tie: first, BreakTies: true}},
+		"the tie breaker ends":      {4, 3, Settings{Expected: 4, Tie: first, BreakTies: true}, Settings{Expected: 3}},
+		"the tie breaker moves":     {4, 4, Settings{Expected: 4, Tie: first, BreakTies: true}, Settings{Expected: 4, Tie: last, BreakTies: true}},
+		"the lowest begins":         {4, 4, Settings{Expected: 4, Tie: last, BreakTies: true}, Settings{Expected: 4, Tie: lowest, BreakTies: true}},
 		"two hosts are added":       {3, 3, Settings{Expected: 3}, Settings{Expected: 5}},
 		"expected_votes is removed": {4, 4, Settings{Expected: 7}, Settings{Expected: 4}},
 	} {
@@ -207,8 +280,8 @@ func TestAReloadOfAnOldFileDoesNotLowerExpected(t *testing.T) {
 }
 
 func TestTheTieBreakerReturnsWhenAMajorityAgrees(t *testing.T) {
-	c := newCluster(t, 4, Settings{Expected: 4, TieBreaker: 1})
-	next := Settings{Votes: 1, Expected: 4, TieBreaker: 4}
+	c := newCluster(t, 4, Settings{Expected: 4, Tie: first, BreakTies: true})
+	next := Settings{Votes: 1, Expected: 4, Tie: last, BreakTies: true}
 	c.form(1, 2, 3, 4)
 	c.form(3, 4)
 	c.hosts[3].Configure(next)
@@ -236,7 +309,7 @@ func TestOperatorSetsVotes(t *testing.T) {
 	c.send(1, c.hosts[1].SetVotes(2, 2))
 	c.want(1, true, 3, 5)
 	m := c.hosts[1]
-	for i, message := range [][]byte{m.SetExpected(0), m.SetExpected(2), m.SetExpected(6), m.SetVotes(2, 1), m.SetVotes(3, 1), m.SetVotes(1, MaxVotes+1)} {
+	for i, message := range [][]byte{m.SetExpected(0), m.SetExpected(2), m.SetExpected(6), m.SetVotes(2, 1), m.SetVotes(6, 1), m.SetVotes(1, MaxVotes+1)} {
 		if message != nil {
 			t.Errorf("change %d was not refused", i)
 		}
@@ -251,8 +324,6 @@ func TestDevice(t *testing.T) {
 	m.Poll(0, c.ring, true)
 	c.want(1, true, 3, 3)
 	c.want(2, true, 2, 3)
-	c.hosts[2].SetMasterWins(true)
-	c.want(2, true, 3, 3)
 
 	old := c.ring
 	c.form(1)
@@ -274,16 +345,28 @@ func TestDevice(t *testing.T) {
 	c.want(1, false, 1, 3)
 }
 
+func TestAMasterSharesTheVoteOfItsDevice(t *testing.T) {
+	c := newCluster(t, 4, Settings{Expected: 5, DeviceVotes: 1})
+	c.form(1, 2)
+	c.hosts[1].Poll(0, c.ring, true)
+	c.hosts[2].SetMasterWins(true)
+	c.want(2, false, 2, 5)
+	c.hosts[1].SetMasterWins(true)
+	c.want(2, true, 2, 5)
+}
+
 // Whatever another member sends, this host needs at least half of what is expected, and sums do not overflow.
 func FuzzReceive(f *testing.F) {
 	f.Add(message{Kind: report, Report: Report{Ring: Ring{1, 1}, Votes: 1, Expected: 3}}.bytes())
+	f.Add(message{Kind: report, Report: Report{Ring: Ring{1, 1}, Votes: 1, Expected: 3}}.bytes()[:shortMessageBytes])
+	f.Add(message{Kind: cancelWait, Node: 2, Report: Report{Votes: 1}}.bytes())
 	f.Add(message{Kind: setExpected, Report: Report{Expected: 2}}.bytes())
 	f.Add(message{Kind: report, Report: Report{Ring: Ring{1, 1}, Expected: math.MaxUint32, TieBreaker: 1}}.bytes())
 	f.Fuzz(func(t *testing.T, b []byte) {
-		m := New(1, Settings{Votes: 1, Expected: 3, TieBreaker: 1})
+		m := New(1, Settings{Votes: 1, Expected: 3, Tie: first, BreakTies: true})
 		m.Change(0, Ring{1, 1}, []uint32{1, 2})
 		m.Receive(2, b)
-		if r := m.Result(); m.Decided() && (r.Votes < 1 || r.Votes > r.Expected || r.Quorate && 2*r.Votes < r.Expected || !r.Quorate && 2*r.Votes > r.Expected) {
+		if r := m.Result(); m.Decided() && (r.Votes < 1 || r.Votes > r.Expected || r.Quorate && 2*r.Votes < r.Expected || !r.Quorate && 2*r.Votes > r.Highest) {
 			t.Errorf("%+v", r)
 		}
 	})

@@ -25,7 +25,8 @@ type world struct {
 	hosts      []*host
 	settings   Settings
 	masterWins bool
-	careless   bool // the arbiter votes for everybody
+	next       []uint32 // votes in the file that hosts reload, each at a time of its own; they never crash then
+	careless   bool     // the arbiter votes for everybody
 
 	random  *rand.Rand
 	now     time.Duration
@@ -72,6 +73,15 @@ func (w *world) start(t *testing.T, h *host) {
 	h.quorum, h.ring = New(h.id, s), Ring{}
 	h.quorum.RegisterDevice(w.settings.DeviceVotes > 0)
 	h.quorum.SetMasterWins(w.masterWins)
+}
+
+func (w *world) reload(h *host) {
+	s := w.settings
+	s.Votes, s.Expected = w.next[h.id-1], s.DeviceVotes
+	for _, votes := range w.next {
+		s.Expected += votes
+	}
+	h.quorum.Configure(s)
 }
 
 // ask is the arbiter. It votes for a ring unless a host may still hold its vote for another one.
@@ -158,7 +168,11 @@ func (w *world) check() error {
 func (w *world) fault(t *testing.T) {
 	switch h := w.hosts[w.random.IntN(len(w.hosts))]; w.random.IntN(8) {
 	case 0:
-		h.processor = nil
+		if w.next == nil {
+			h.processor = nil
+		} else {
+			w.reload(h)
+		}
 	case 1:
 		h.cutOff = !h.cutOff
 	case 2:
@@ -197,6 +211,9 @@ func (w *world) run(t *testing.T, votes []uint32, seed uint64) error {
 		}
 	}
 	heal()
+	for _, h := range w.hosts[:len(w.next)] {
+		w.reload(h)
+	}
 	for end := w.now + 10*time.Second; slices.ContainsFunc(w.hosts, func(h *host) bool { return !h.isQuorate() }); w.step(t) {
 		if w.now > end {
 			t.Fatalf("seed %d: some host is not quorate long after the last fault", seed)
@@ -220,13 +237,16 @@ func checkWorlds(t *testing.T, seeds uint64) {
 		votes    []uint32
 		minority bool // half of the hosts, or fewer, can be quorate
 	}{
-		"three hosts":       {world{settings: Settings{Expected: 3}}, []uint32{1, 1, 1}, false},
-		"wait for all":      {world{settings: Settings{Expected: 4, WaitForAll: true}}, []uint32{1, 1, 1, 1}, false},
-		"unequal votes":     {world{settings: Settings{Expected: 6}}, []uint32{3, 1, 1, 1}, true},
-		"tie breaker":       {world{settings: Settings{Expected: 4, TieBreaker: 1}}, []uint32{1, 1, 1, 1}, true},
-		"two and a device":  {world{settings: Settings{Expected: 3, DeviceVotes: 1}}, []uint32{1, 1}, true},
-		"device for a host": {world{settings: Settings{Expected: 5, DeviceVotes: 2}}, []uint32{1, 1, 1}, true},
-		"master wins":       {world{settings: Settings{Expected: 5, DeviceVotes: 1}, masterWins: true}, []uint32{1, 1, 1, 1}, true},
+		"three hosts":        {world{settings: Settings{Expected: 3}}, []uint32{1, 1, 1}, false},
+		"wait for all":       {world{settings: Settings{Expected: 4, WaitForAll: true}}, []uint32{1, 1, 1, 1}, false},
+		"unequal votes":      {world{settings: Settings{Expected: 6}}, []uint32{3, 1, 1, 1}, true},
+		"tie breaker":        {world{settings: Settings{Expected: 4, Tie: first, BreakTies: true}}, []uint32{1, 1, 1, 1}, true},
+		"moving tie breaker": {world{settings: Settings{Expected: 4, Tie: lowest, BreakTies: true}}, []uint32{1, 1, 1, 1}, true},
+		"two and a device":   {world{settings: Settings{Expected: 3, DeviceVotes: 1}}, []uint32{1, 1}, true},
+		"device for a host":  {world{settings: Settings{Expected: 5, DeviceVotes: 2}}, []uint32{1, 1, 1}, true},
+		"votes are added":    {world{settings: Settings{Expected: 3}, next: []uint32{1, 1, 3}}, []uint32{1, 1, 1}, true},
+		"votes move":         {world{settings: Settings{Expected: 6}, next: []uint32{1, 1, 1, 4}}, []uint32{3, 1, 1, 1}, true},
+		"master wins":        {world{settings: Settings{Expected: 5, DeviceVotes: 1}, masterWins: true}, []uint32{1, 1, 1, 1}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			minor := 0

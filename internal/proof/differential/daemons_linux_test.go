@@ -1,0 +1,253 @@
+package differential
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"stampede/internal/lab"
+	"stampede/internal/proof/testenv"
+)
+
+// layer is a daemon with its libraries.
+type layer struct {
+	command   []string // the path of corosync.conf is appended
+	libraries string   // "" = those of the system
+}
+
+var corosync = layer{command: []string{"corosync", "-f", "-c"}}
+
+// daemons is a cluster of real daemons on the hosts of a lab.
+type daemons struct {
+	t      *testing.T
+	ctx    context.Context
+	token  time.Duration
+	lab    *lab.Lab
+	layer  layer
+	probe  string // path of the program of testdata/probe.c
+	path   string // path of corosync.conf
+	serial int    // number of files that were written
+	hosts  map[int]*daemon
+	part   [maxHosts + 1]int
+}
+
+type daemon struct {
+	process, probe *exec.Cmd
+	in             io.Writer
+	out            *bufio.Reader
+	serial         int   // serial number of the file that the daemon must have read
+	muted          bool  // whether its device has stopped polling
+	rings          int   // number of rings that it had entered when it last settled
+	members        []int // members when it last settled; nil before the first time
+}
+
+// disturbance is the panic of a play that did not go as its story says, as happens on a busy machine.
+type disturbance string
+
+// playOnDaemons plays a story until no disturbance interferes, each time with a longer failure timeout.
+func playOnDaemons(t *testing.T, probe string, layer layer, s story) story {
+	for token := 1500 * time.Millisecond; token < 20*time.Second; token += token / 2 {
+		played, problem := tryOnDaemons(t, probe, layer, token, s)
+		if problem == "" {
+			return played
+		}
+		t.Logf("playing again, because %s", problem)
+	}
+	t.Fatalf("no play went as the story says:\n%v", s)
+	return s
+}
+
+func tryOnDaemons(t *testing.T, probe string, layer layer, token time.Duration, s story) (_ story, problem disturbance) {
+	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute) // ends a daemon or probe that hangs
+	hosts := 1
+	for _, step := range s.steps {
+		if h, ok := strings.CutPrefix(step.text, "start "); ok {
+			hosts = max(hosts, int(h[0]-'0'))
+		}
+	}
+	l, err := lab.New(ctx, hosts)
+	d := &daemons{t: t, ctx: ctx, lab: l, layer: layer, probe: probe, token: token, hosts: map[int]*daemon{}}
+	d.path = filepath.Join(t.TempDir(), "corosync.conf")
+	defer cancel()
+	testenv.Must(t, err)
+	defer func() {
+		for h := range d.hosts {
+			d.stop(h, true)
+		}
+		l.Close()
+		switch cause := recover().(type) {
+		case nil:
+		case disturbance:
+			problem = cause
+		default:
+			panic(cause)
+		}
+	}()
+	return play(d, s), ""
+}
+
+func (d *daemons) write(words []string) {
+	d.serial++
+	testenv.Must(d.t, os.WriteFile(d.path, []byte(conf(words, d.serial, d.token)), 0o644))
+}
+
+// start lets a daemon meet the others when it has settled alone. Otherwise chance would decide whether they get Corosync's
+// first report of votes before or after they send their own.
+func (d *daemons) start(host int) {
+	alone := d.part
+	alone[host] = maxHosts - 1
+	defer d.divide(d.part)
+	d.divide(alone)
+	const private = `for d in /run /dev/shm /var/lib; do mount -t tmpfs -o mode=755 none $d; done
+		mkdir /run/stampede /var/lib/corosync; echo; exec "$@"`
+	h := &daemon{serial: d.serial}
+	h.process = d.lab.Hosts[host-1].Command(d.ctx, "unshare",
+		slices.Concat([]string{"--mount", "sh", "-ec", private, "sh"}, d.layer.command, []string{d.path})...)
+	out, err := h.process.StdoutPipe()
+	testenv.Must(d.t, err)
+	testenv.Must(d.t, h.process.Start())
+	_, err = out.Read(make([]byte, 1))
+	testenv.Must(d.t, err)
+	d.hosts[host] = h
+
+	h.probe = d.beside(host, d.probe)
+	h.in, err = h.probe.StdinPipe()
+	testenv.Must(d.t, err)
+	out, err = h.probe.StdoutPipe()
+	testenv.Must(d.t, err)
+	h.out = bufio.NewReader(out)
+	testenv.Must(d.t, h.probe.Start())
+	d.settle([][]int{{host}})
+}
+
+// beside returns a command that runs in the namespaces of a daemon, with its libraries.
+func (d *daemons) beside(host int, command ...string) *exec.Cmd {
+	target := strconv.Itoa(d.hosts[host].process.Process.Pid)
+	cmd := exec.CommandContext(d.ctx, "nsenter", append([]string{"--target", target, "--mount", "--net"}, command...)...)
+	cmd.Env = append(os.Environ(), "LD_LIBRARY_PATH="+d.layer.libraries)
+	return cmd
+}
+
+func (d *daemons) stop(host int, kill bool) {
+	h := d.hosts[host]
+	delete(d.hosts, host)
+	h.probe.Process.Kill()
+	h.probe.Wait()
+	if kill {
+		h.process.Process.Kill()
+	} else {
+		h.process.Process.Signal(syscall.SIGTERM)
+	}
+	h.process.Wait()
+}
+
+// ask sends a line to the probe of a host, and returns the answer.
+func (d *daemons) ask(host int, line string) string {
+	fmt.Fprintln(d.hosts[host].in, line)
+	answer, err := d.hosts[host].out.ReadString('\n')
+	if err != nil || strings.Contains(answer, "error") {
+		panic(disturbance(fmt.Sprintf("the probe of host %d has ended at %q: %s", host, line, answer)))
+	}
+	return answer
+}
+
+func (d *daemons) command(verb string, host int, numbers ...int) bool {
+	var line string
+	switch h := d.hosts[host]; verb {
+	case "expect":
+		line = fmt.Sprint("corosync-quorumtool -e ", numbers[0])
+	case "votes":
+		line = fmt.Sprintf("corosync-quorumtool -n %d -v %d", numbers[0], numbers[1])
+	case "cancel":
+		line = "corosync-cmapctl -s quorum.cancel_wait_for_all u8 1"
+	case "reload":
+		line = "corosync-cfgtool -R"
+		for _, other := range h.members {
+			d.hosts[other].serial = d.serial
+		}
+	case "arbiter":
+		d.ask(host, fmt.Sprint("arbiter ", numbers[0]))
+		return true
+	default:
+		h.muted = verb == "mute" || verb == "master" && h.muted
+		d.ask(host, verb)
+		return true
+	}
+	return d.beside(host, strings.Fields(line)...).Run() == nil
+}
+
+func (d *daemons) divide(part [maxHosts + 1]int) {
+	d.part = part
+	groups := make([][]int, maxHosts)
+	for i := range d.lab.Hosts {
+		groups[part[i+1]] = append(groups[part[i+1]], i+1)
+	}
+	testenv.Must(d.t, d.lab.Cut(d.ctx, lab.Between(groups...)...))
+}
+
+// status returns what a host shows, and how many rings it has entered. It returns false until the host has the given
+// members, and the last step has had its effect there.
+func (d *daemons) status(host int, members []int) (s status, rings int, ready bool) {
+	var serial int
+	in := strings.NewReader(d.ask(host, "status"))
+	fmt.Fscan(in, &rings, &serial, &s.quorate, &s.expected, &s.highest, &s.total, &s.needed, &s.flags, &s.deviceVotes)
+	for m := (member{}); ; s.members = append(s.members, m) {
+		if _, err := fmt.Fscan(in, &m.id, &m.votes, &m.flags); err != nil {
+			break
+		}
+	}
+	slices.SortFunc(s.members, func(a, b member) int { return a.id - b.id })
+	h := d.hosts[host]
+	return s, rings, serial == h.serial && !(h.muted && s.flags&deviceAlive != 0) &&
+		slices.EqualFunc(s.members, members, func(m member, id int) bool { return m.id == id })
+}
+
+func (d *daemons) settle(parts [][]int) map[int]status {
+	answers := map[int]status{}
+	for _, part := range parts {
+		for last := ""; ; {
+			for _, h := range part {
+				answers[h] = d.await(h, part)
+			}
+			now := fmt.Sprint(answers)
+			if now == last {
+				break
+			}
+			last = now
+			for _, h := range slices.Concat(part, part) { // the second round delivers the first one everywhere
+				d.ask(h, "flush")
+			}
+		}
+	}
+	return answers
+}
+
+// await returns the status of a host as soon as it has the members, and checks that no other ring came between.
+func (d *daemons) await(host int, members []int) status {
+	h := d.hosts[host]
+	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(150 * time.Millisecond) {
+		s, rings, ready := d.status(host, members)
+		if !ready {
+			continue
+		}
+		if !slices.Equal(h.members, members) {
+			h.rings++
+		}
+		if h.members != nil && rings != h.rings {
+			panic(disturbance(fmt.Sprintf("host %d has had other rings between %v and %v", host, h.members, members)))
+		}
+		h.rings, h.members = rings, members
+		return s
+	}
+	panic(disturbance(fmt.Sprintf("host %d does not settle with the members %v: %s", host, members, d.ask(host, "status"))))
+}
