@@ -3,6 +3,7 @@ package replication
 import (
 	"bytes"
 	"errors"
+	"hash/crc32"
 	"slices"
 	"strings"
 	"sync"
@@ -164,5 +165,21 @@ func TestHighestVersionIsNoMarker(t *testing.T) {
 		if p := loaded.progress; err != nil || p.Version != revisedVersion || p.Revision != revision {
 			t.Errorf("at revision %d, the restored state has %+v, %v", revision, p, err)
 		}
+	}
+}
+
+// The constant is from Stampede 0.3.0. The snapshot has the sessions, the time and the checksum of all results.
+func TestLogOfRevision0GivesTheReleasedState(t *testing.T) {
+	s := switched()
+	first := s.open()
+	s.send(first, 1, 0, "a", "b")
+	s.send(s.open(), 1, 0, "idle")
+	s.give(Commands, s.open(), 0, note{kind: retireNote, time: 200})
+	s.send(first, 3, 1, "c")
+	for range maxSessions - 1 {
+		s.open()
+	}
+	if sum := crc32.ChecksumIEEE(s.snapshot()); sum != 0x7d0ef738 {
+		t.Errorf("the snapshot has the checksum %#x", sum)
 	}
 }
