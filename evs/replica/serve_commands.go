@@ -26,7 +26,8 @@ func (c *connection) checkOwner(h *port.Hello) error {
 	}
 	owner, err := c.r.sessionOwner(c.ctx, replication.SessionKey(h.Session))
 	if err == nil && owner != "" && owner != c.access.Identity {
-		return port.Errorf(port.Denied, "session %d was opened under another identity than %q: see Access.Identity in the service's program",
+		return port.Errorf(port.Denied,
+			"session %d was opened under another identity than %q: see Access.Identity in the service's program",
 			h.Session.ID, c.access.Identity)
 	}
 	return err

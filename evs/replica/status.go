@@ -109,7 +109,8 @@ func (r *Replica) status() Status {
 		Name: r.name, Processor: evs.ProcessorID(r.self), Epoch: c.Epoch, Applied: r.machine.applied, Committed: c.Committed, Last: c.Last, OnDisk: c.OnDisk, Snapshot: c.Snapshot, UpToDate: upToDate,
 		Problem: c.Problem + problem, CatchingUp: c.CatchingUp, ReceivedBytes: c.ReceivedBytes, SnapshotBytes: c.SnapshotBytes, Dropped: c.Dropped,
 		ChangesVoters: true, Voters: processors(c.Voters),
-		Version: c.Version, Revision: c.Revision, MaxVersion: r.core.Versions.Max, HeldBackBy: processors(c.HeldBackBy), SnapshotDue: c.Switched > c.Snapshot,
+		Version: c.Version, Revision: c.Revision, MaxVersion: r.core.Versions.Max,
+		HeldBackBy: processors(c.HeldBackBy), SnapshotDue: c.Switched > c.Snapshot,
 		WrongClocks: processors(c.WrongClocks), TimeAhead: c.TimeAhead, ClockProblem: c.ClockProblem,
 	}
 	if c.Time != 0 {

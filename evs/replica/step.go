@@ -44,8 +44,8 @@ type Step struct {
 	// Client is the session or the client of DoAs that has given the command, or the session that has ended. It is 0
 	// for Do, and for other causes.
 	Client ClientID
-	// Identity is the Access.Identity with which that session was opened. It is empty without a session, and for sessions
-	// that were opened while Status.Revision was 0.
+	// Identity is the Access.Identity with which that session was opened. It is empty without a session, and for
+	// sessions that were opened while Status.Revision was 0.
 	Identity string
 	// Emitted is the number of the last event.
 	Emitted uint64
@@ -85,9 +85,9 @@ func (s *Step) Emit(topic uint64, event []byte) {
 	}
 }
 
-// WatchSession asks for one Ended step when the session that has given this command ends: when it is retired, is evicted,
-// or gets a result that is too long. Neither the end of a connection nor Client.Close ends a session. To notice a crash,
-// let clients send heartbeat commands, and keep a timer for each.
+// WatchSession asks for one Ended step when the session that has given this command ends: when it is retired, is
+// evicted, or gets a result that is too long. Neither the end of a connection nor Client.Close ends a session. To
+// notice a crash, let clients send heartbeat commands, and keep a timer for each.
 //
 // WatchSession does nothing without a session, and while Status.Revision is 0.
 func (s *Step) WatchSession() {
@@ -105,7 +105,8 @@ func stepFunc(m Stepper, sessions *replication.Sessions) func(replication.Cause,
 		p := sessions.Progress()
 		s = Step{
 			Cause: Cause(cause), Index: p.Steps, Time: time.Unix(0, p.Time).UTC(), Version: p.Version,
-			Client: ClientID(client), Identity: sessions.Identity(), Emitted: sessions.Output().Last().Event, sessions: sessions,
+			Client: ClientID(client), Identity: sessions.Identity(), Emitted: sessions.Output().Last().Event,
+			sessions: sessions,
 		}
 		return m.Step(&s, command)
 	}

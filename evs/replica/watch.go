@@ -74,9 +74,11 @@ func (l *clockLog) note(log *slog.Logger, s *Status) {
 	case what == "":
 		log.Info("the clocks and the agreed time are within a second again")
 	case len(s.WrongClocks) == 0:
-		log.Warn("the agreed time is ahead of the clocks; timers take longer, and calendar deadlines come early", "why", s.ClockProblem)
+		log.Warn("the agreed time is ahead of the clocks; timers take longer, and calendar deadlines come early",
+			"why", s.ClockProblem)
 	default:
-		log.Warn("some clocks differ by more than a second; synchronize the clocks of the voters", "processors", s.WrongClocks, "why", s.ClockProblem)
+		log.Warn("some clocks differ by more than a second; synchronize the clocks of the voters",
+			"processors", s.WrongClocks, "why", s.ClockProblem)
 	}
 }
 

@@ -106,7 +106,8 @@ func (c *changes) advance() {
 	if h == nil && len(c.list) > 0 {
 		// An old Durable does not prove that a replica still runs, so there must be a new entry to report.
 		h = c.list[0]
-		h.step, h.epoch, h.index, h.deadline = probing, c.exchange.number, c.epoch.next, c.env.now+changeTimeouts*c.env.StallTimeout
+		h.step, h.epoch, h.index = probing, c.exchange.number, c.epoch.next
+		h.deadline = c.env.now + changeTimeouts*c.env.StallTimeout
 		c.requests.submit(Commands, 0, 0, nil, note{})
 	}
 	switch {
@@ -122,7 +123,8 @@ func (c *changes) advance() {
 			t.claimed, h.step, h.deadline = true, claiming, c.env.now+changeTimeouts*c.env.StallTimeout
 			c.out.send(turnMessage, 0, &turn{c.exchange.number, false})
 		}
-	case h.step <= claiming && c.env.now >= h.deadline: // a replica has ended in its turn; the next epoch has an empty queue
+	case h.step <= claiming && c.env.now >= h.deadline:
+		// A replica has ended in its turn; the next epoch has an empty queue.
 		h.deadline = c.env.now + changeTimeouts*c.env.StallTimeout
 		c.exchange.call()
 	}
@@ -163,7 +165,8 @@ func (c *changes) changed(h *Change) ([]uint32, error) {
 			return nil, fmt.Errorf("%w: the replica on processor %d does not offer version %d of the service; upgrade its program", ErrNotReady, id, v)
 		}
 		if r := c.ledger.progress.Revision; !slices.Contains(old, id) && c.exchange.revisions[id] < r {
-			return nil, fmt.Errorf("%w: the replica on processor %d lacks revision %d of Stampede's rules; build its program with a later release", ErrNotReady, id, r)
+			return nil, fmt.Errorf("%w: the replica on processor %d lacks revision %d of Stampede's rules; "+
+				"build its program with a later release", ErrNotReady, id, r)
 		}
 	}
 	if 2*len(behind) >= len(ids) {

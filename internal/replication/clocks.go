@@ -89,7 +89,7 @@ func (c *clocks) estimate() int64 {
 	return max(1, readings[len(readings)-1-len(voters)/2])
 }
 
-// floorAt returns the present floor. It gains no more than the estimate, so one fast monotonic clock cannot drive the time.
+// floorAt returns the present floor. It gains no more than the estimate, which one fast monotonic clock cannot move.
 func (c *clocks) floorAt(estimate int64) int64 {
 	o := &c.origin
 	if o.floor == 0 {
@@ -150,6 +150,7 @@ func (c *clocks) status() (s ClockStatus) {
 	agreed := max(c.floorAt(estimate), c.ledger.progress.Time, estimate)
 	var heard []uint32
 	var offsets, problems []string
+	add := func(format string, args ...any) { problems = append(problems, fmt.Sprintf(format, args...)) }
 	agreeing := 0
 	for _, id := range voters {
 		wall, ok := c.reading(id)
@@ -161,8 +162,8 @@ func (c *clocks) status() (s ClockStatus) {
 		}
 		if id == c.env.Self && c.jump != 0 {
 			wall += c.jump
-			problems = append(problems, fmt.Sprintf("the clock of processor %d has jumped %v ahead, which counts if it lasts for another %v",
-				id, rounded(c.jump), rounded(c.jumped+c.env.JumpDelay-c.env.now)))
+			add("the clock of processor %d has jumped %v ahead, which counts if it lasts for another %v",
+				id, rounded(c.jump), rounded(c.jumped+c.env.JumpDelay-c.env.now))
 		}
 		if !near(wall, estimate) {
 			s.WrongClocks = append(s.WrongClocks, id)
@@ -171,14 +172,14 @@ func (c *clocks) status() (s ClockStatus) {
 	}
 	if 2*agreeing <= len(voters) {
 		s.WrongClocks = heard
-		problems = append(problems, "no majority of the voters has the same time, so it is unknown which clock is right")
+		add("no majority of the voters has the same time, so it is unknown which clock is right")
 	} else if len(s.WrongClocks) > 0 {
-		problems = append(problems, fmt.Sprintf("the clocks of processors %s differ from those of the majority", list(s.WrongClocks)))
+		add("the clocks of processors %s differ from those of the majority", list(s.WrongClocks))
 	}
 	if !near(agreed, estimate) {
 		s.TimeAhead = time.Duration(agreed - estimate)
-		problems = append(problems, fmt.Sprintf("the agreed time is %v ahead of what a majority of the clocks has reached, "+
-			"and runs %d%% slower until they have caught up", rounded(agreed-estimate), 100/c.env.Slowdown))
+		add("the agreed time is %v ahead of what a majority of the clocks has reached, "+
+			"and runs %d%% slower until they have caught up", rounded(agreed-estimate), 100/c.env.Slowdown)
 	}
 	if len(problems) > 0 {
 		s.ClockProblem = strings.Join(problems, "; ") + "; clock minus agreed time: " + strings.Join(offsets, ", ")

@@ -146,10 +146,12 @@ func (c *comparison) judgeStates() {
 	advice := "the program is not the same version everywhere, Apply uses something other than the state and the command, or a disk has given back other data"
 	switch {
 	case 2*others > len(voters):
-		c.out.fail(fmt.Errorf("%w: that of %d of %d voters differs at entry %d or before: %s; start this replica with an empty directory",
+		c.out.fail(fmt.Errorf("%w: that of %d of %d voters differs at entry %d or before: %s; "+
+			"start this replica with an empty directory",
 			ErrOtherState, others, len(voters), c.states.last().Index, advice))
 	case others > 0 && 2*same <= len(voters) && silent == 0:
-		c.out.fail(fmt.Errorf("%w, at entry %d or before: %s; keep the directories, and see 'stampede replica override'", ErrNoState, c.states.last().Index, advice))
+		c.out.fail(fmt.Errorf("%w, at entry %d or before: %s; keep the directories, "+
+			"and see 'stampede replica override'", ErrNoState, c.states.last().Index, advice))
 	}
 }
 
@@ -165,7 +167,7 @@ func (c *comparison) deadline() int64 {
 	return c.trustDeadline()
 }
 
-// compareFirst gives trust if a majority of the voters has the same results and the same state from the entry opening on.
+// compareFirst gives trust if a majority of the voters has the same results and state from the entry opening on.
 func (c *comparison) compareFirst(opening uint64) {
 	if c.trusted || c.exchange.phase != open || c.results.last().Index < opening {
 		return
@@ -175,7 +177,8 @@ func (c *comparison) compareFirst(opening uint64) {
 	}
 	voters, same := c.ledger.voters(), 0
 	for _, id := range voters {
-		if p := c.peers[id]; id == c.env.Self || p != nil && p.results.sameSince(opening) && (c.states.last().Index < opening || p.state.sameSince(opening)) {
+		p, noState := c.peers[id], c.states.last().Index < opening
+		if id == c.env.Self || p != nil && p.results.sameSince(opening) && (noState || p.state.sameSince(opening)) {
 			same++
 		}
 	}

@@ -69,7 +69,9 @@ func New(now int64, c Config) *Core {
 	r.comparison = comparison{env: v, out: out, ledger: l, exchange: x, peers: map[uint32]*comparedPeer{}}
 	r.clocks = clocks{env: v, out: out, ledger: l, readings: map[uint32]reading{}}
 	r.requests = requests{env: v, out: out, stall: stall, ledger: l, exchange: x, epoch: e, clocks: &r.clocks, first: 1}
-	r.offers = offers{env: v, out: out, ledger: l, exchange: x, clocks: &r.clocks, requests: &r.requests, hellos: map[uint32]offer{}}
+	r.offers = offers{
+		env: v, out: out, ledger: l, exchange: x, clocks: &r.clocks, requests: &r.requests, hellos: map[uint32]offer{},
+	}
 	r.changes = changes{env: v, out: out, ledger: l, exchange: x, epoch: e, requests: &r.requests, offers: &r.offers}
 	l.load(&c.Stored)
 	r.Stored = Stored{}
@@ -242,7 +244,9 @@ func (c *Core) valid(r *reader) bool {
 
 // Take fills o with all that is to be done since the last Take. It reuses the slices of o.
 func (c *Core) Take(o *Output) {
-	*o = Output{Messages: o.Messages[:0], Writes: o.Writes[:0], Parts: o.Parts[:0], Reads: o.Reads[:0], Dropped: o.Dropped[:0]}
+	*o = Output{
+		Messages: o.Messages[:0], Writes: o.Writes[:0], Parts: o.Parts[:0], Reads: o.Reads[:0], Dropped: o.Dropped[:0],
+	}
 	if o.Failed = c.out.failed; o.Failed != nil {
 		return
 	}
@@ -308,11 +312,11 @@ func (c *Core) upToDateVoter() bool { return c.comparison.trusted && c.epoch.fol
 // untilAlarm returns how long it is until this replica must submit a batch for the alarm. It submits none while any entry is
 // under way or not applied, because that entry may run the alarm step.
 func (c *Core) untilAlarm() (wait int64, ok bool) {
-	p := &c.ledger.progress
-	if p.Alarm == 0 || len(c.requests.batches) > 0 || c.ledger.applied != c.ledger.log.last().index || !c.upToDateVoter() {
+	l := &c.ledger
+	if l.progress.Alarm == 0 || len(c.requests.batches) > 0 || l.applied != l.log.last().index || !c.upToDateVoter() {
 		return 0, false
 	}
-	return c.clocks.until(p.Alarm)
+	return c.clocks.until(l.progress.Alarm)
 }
 
 // Deadline is when Tick must be called next. math.MaxInt64 means never.

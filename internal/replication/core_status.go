@@ -57,7 +57,8 @@ func (c *Core) Comparing() bool {
 // VotersAre reports whether these voters are in force, and no change is under way. It is false as long as this replica may have
 // missed a change: until an entry of the present epoch is committed.
 func (c *Core) VotersAre(ids []uint32) bool {
-	return c.exchange.phase == open && c.epoch.follows && c.ledger.Committed >= c.epoch.opening && len(c.ledger.log.sets) == 1 && slices.Equal(c.ledger.voters(), ids)
+	return c.exchange.phase == open && c.epoch.follows && c.ledger.Committed >= c.epoch.opening &&
+		len(c.ledger.log.sets) == 1 && slices.Equal(c.ledger.voters(), ids)
 }
 
 // Votes reports whether this replica is one of the voters in force.
@@ -78,11 +79,12 @@ func (c *Core) CommittedLog() Stored {
 
 // Status returns what an operator wants to know.
 func (c *Core) Status() Status {
+	l := &c.ledger
 	s := Status{
-		Committed: c.ledger.Committed, Last: c.ledger.log.last().index, OnDisk: c.ledger.disk.tail.index, Snapshot: c.ledger.log.snapshot.Index,
-		Voters: slices.Clone(c.ledger.voters()), Problem: c.problem(), Dropped: c.dropped, State: c.comparison.states.last(),
+		Committed: l.Committed, Last: l.log.last().index, OnDisk: l.disk.tail.index, Snapshot: l.log.snapshot.Index,
+		Voters: slices.Clone(l.voters()), Problem: c.problem(), Dropped: c.dropped, State: c.comparison.states.last(),
 		ReceivedBytes: c.epoch.fetch.arrived, SnapshotBytes: c.epoch.fetch.coming.Bytes,
-		Progress: c.ledger.progress, HeldBackBy: c.offers.holdingBack(), ClockStatus: c.clocks.status(),
+		Progress: l.progress, HeldBackBy: c.offers.holdingBack(), ClockStatus: c.clocks.status(),
 	}
 	if c.exchange.phase == open {
 		s.Epoch, s.Ordered = c.exchange.number, c.epoch.next-1
@@ -91,7 +93,8 @@ func (c *Core) Status() Status {
 	ids := slices.Concat(c.members, s.Voters)
 	slices.Sort(ids)
 	for _, id := range slices.Compact(ids) {
-		s.Replicas = append(s.Replicas, ReplicaStatus{id, slices.Contains(s.Voters, id), slices.Contains(c.members, id), c.epoch.accepted(id)})
+		votes, present := slices.Contains(s.Voters, id), slices.Contains(c.members, id)
+		s.Replicas = append(s.Replicas, ReplicaStatus{id, votes, present, c.epoch.accepted(id)})
 	}
 	return s
 }
@@ -100,7 +103,8 @@ func (c *Core) Status() Status {
 func (c *Core) problem() string {
 	text := c.lack()
 	if c.exchange.other != 0 && c.out.failed == nil {
-		text += fmt.Sprintf("; another history of the service, or another service with its name, runs on processor %d", c.exchange.other)
+		text += fmt.Sprintf("; another history of the service, or another service with its name, "+
+			"runs on processor %d", c.exchange.other)
 	}
 	return text
 }

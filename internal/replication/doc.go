@@ -25,5 +25,6 @@
 // Core is the protocol. It is pure: it gets events, finished writes and the time, and returns messages, writes
 // and committed entries. Sessions applies the entries, so that a command that is in the log twice takes effect
 // once. From version 1 of a service's rules on, it also keeps the agreed time, the alarm, the output and the sessions
-// of outside clients: see offers.go, clocks.go and step.go. Package evs/replica gives both a network, a disk and goroutines.
+// of outside clients: see offers.go, clocks.go and step.go. Package evs/replica gives both a network, a disk and
+// goroutines.
 package replication

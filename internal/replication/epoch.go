@@ -28,7 +28,7 @@ type epoch struct {
 	indexes
 	fetch fetch
 	parts []Part // for the next Output
-	// durables holds each peer's last Durable. Its epoch may not be open here yet, because it overtakes ordered messages.
+	// durables holds each peer's last Durable. It can overtake the messages that open its epoch.
 	durables map[uint32]durableReport
 }
 
@@ -99,7 +99,8 @@ func (e *epoch) onCommand(from uint32, m command, body []byte, own func(batchHea
 func (e *epoch) append(entry Entry) {
 	index := e.next
 	e.next++
-	if e.follows && e.ledger.backlogBytes() > e.env.BacklogBytes { // the disk or the machine is slower than those of others
+	if e.follows && e.ledger.backlogBytes() > e.env.BacklogBytes {
+		// The disk or the machine is slower than those of others.
 		e.follows, e.verified, e.located, e.from = false, e.ledger.log.last().index, true, index
 	}
 	switch {

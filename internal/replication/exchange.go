@@ -65,7 +65,8 @@ func (x *exchange) isOpen(epoch uint64) bool { return x.phase == open && x.numbe
 // call begins a new exchange at all replicas, when it is delivered.
 func (x *exchange) call() {
 	x.calls++
-	x.out.send(callMessage, 0, &call{exchangeName{called: true, number: x.calls, life: x.env.Life, replica: x.env.Self}, x.ledger.Promised})
+	name := exchangeName{called: true, number: x.calls, life: x.env.Life, replica: x.env.Self}
+	x.out.send(callMessage, 0, &call{name, x.ledger.Promised})
 }
 
 func (x *exchange) onCall(from uint32, m call) {
@@ -108,7 +109,8 @@ func (x *exchange) onState(m state) {
 	}
 	if m.from == x.env.Self && m.life != x.env.Life {
 		if x.called && m.life != x.intruder {
-			x.out.fail(fmt.Errorf("%w, %d: start only one there, and give two services different names", ErrSecond, x.env.Self))
+			x.out.fail(fmt.Errorf("%w, %d: start only one there, and give two services different names", ErrSecond,
+				x.env.Self))
 		}
 		return
 	}
@@ -226,7 +228,8 @@ func (x *exchange) onPromise(from uint32, m promise) bool {
 	x.promised = append(x.promised, from)
 	switch l, last := x.ledger, x.base.last; {
 	case !majority(x.sets, func(id uint32) bool { return slices.Contains(x.promised, id) }):
-	case l.Promised > x.number: // promised in another exchange: this replica cannot take part, so it calls for a higher epoch
+	case l.Promised > x.number:
+		// Promised in another exchange: this replica cannot take part, so it calls for a higher epoch.
 		x.enter(awaitingCall)
 		x.call()
 	case last.index < l.Committed || last.index == l.Committed && l.log.contradicts(last):

@@ -23,7 +23,8 @@ func (x *exchange) stranger(from uint32, kind messageKind, lineage uint64, r *re
 	switch {
 	case again || related && (theirs > own || len(x.twins) > max(1, x.ownVoters())):
 		x.out.fail(fmt.Errorf("%w: the replica on processor %d has %016x, this one has %016x; to join the others, "+
-			"move the directory away, and start with an empty one and without a list of voters", ErrLineage, from, lineage, x.ledger.Lineage))
+			"move the directory away, and start with an empty one and without a list of voters", ErrLineage, from,
+			lineage, x.ledger.Lineage))
 	case isDurable && x.phase != open:
 		x.other = from
 	case kind == callMessage: // the sender asks who is there, and must learn of this history
@@ -58,8 +59,10 @@ func (x *exchange) misled(from uint32, lineage uint64) bool {
 	if x.ledger.Lineage != 0 || lineage == 0 || len(x.env.Founders) == 0 || sumOf(x.env.Founders) == lineage&0xffff {
 		return false
 	}
-	x.foundersErr = fmt.Errorf("%w: this one with %v, and a service with this name that began with other voters runs on processor %d: "+
-		"give two services different names; to join that one, start without a list of voters", ErrFounders, x.env.Founders, from)
+	x.foundersErr = fmt.Errorf("%w: this one with %v, "+
+		"and a service with this name that began with other voters runs on processor %d: "+
+		"give two services different names; to join that one, start without a list of voters", ErrFounders,
+		x.env.Founders, from)
 	return true
 }
 

@@ -135,7 +135,8 @@ func (l *ledger) compact(s SnapshotInfo) {
 	if s.Index == 1 { // so a new replica always gets a snapshot, which replaces whatever its machine has kept
 		trail = 0
 	}
-	if k := l.progress.Switched; k > l.log.start.index && k <= min(s.Index, l.handed) { // a new replica may lack the earlier versions
+	if k := l.progress.Switched; k > l.log.start.index && k <= min(s.Index, l.handed) {
+		// A new replica may lack the earlier versions.
 		trail = min(trail, entriesBytes(l.log.from(k)[:min(s.Index, l.handed)-k]))
 	}
 	if s.Index >= l.log.snapshot.Index && s.Index <= l.handed {
@@ -143,10 +144,12 @@ func (l *ledger) compact(s SnapshotInfo) {
 	}
 }
 
-// forked returns the error for a replica whose committed entries are not all in the log of the epoch. That log has them unless replicas of a majority have lost
-// what they had on disk, and count nevertheless: their directories were put back from copies, or their disks have lied.
+// forked returns the error for a replica whose committed entries are not all in the log of the epoch. That log has them
+// unless replicas of a majority have lost what they had on disk, and count nevertheless: their directories were put
+// back from copies, or their disks have lied.
 func (l *ledger) forked(index uint64) error {
-	return fmt.Errorf("%w: the logs differ at entry %d or before, and %d are committed here. The directory of another replica was put back from a copy, "+
+	return fmt.Errorf("%w: the logs differ at entry %d or before, "+
+		"and %d are committed here. The directory of another replica was put back from a copy, "+
 		"or its disk has lost data. Keep this directory, which has answered commands that the others lack, and start with an empty one",
 		ErrForked, index, l.Committed)
 }

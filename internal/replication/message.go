@@ -107,8 +107,8 @@ func (m *state) append(b []byte) []byte {
 	return b
 }
 
-// revisionOffer is a message of its own, because Stampede 0.3.0 drops a State or a Hello with further fields. It precedes
-// the sender's State in the agreed order, so a State without it means revision 0.
+// revisionOffer is a message of its own, because Stampede 0.3.0 drops a State or a Hello with further fields. It
+// precedes the sender's State in the agreed order, so a State without it means revision 0.
 type revisionOffer struct {
 	exchange exchangeName
 	revision int

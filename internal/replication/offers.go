@@ -65,28 +65,31 @@ func (o *offers) tellHello() {
 // Only the first voter does, which must be present like all voters.
 // The fence of a second one would follow the Switch, and an old program's snapshot at that fence would hide the Switch.
 func (o *offers) propose() {
-	if o.env.Versions.Max <= o.ledger.progress.Version || len(o.ledger.log.sets) > 1 || o.ledger.log.voters()[0] != o.env.Self {
+	l, voters := o.ledger, o.ledger.log.voters()
+	if o.env.Versions.Max <= l.progress.Version || len(l.log.sets) > 1 || voters[0] != o.env.Self {
 		return
 	}
-	if slices.ContainsFunc(o.ledger.log.voters(), func(id uint32) bool { return !slices.Contains(o.exchange.participants, id) }) {
+	if slices.ContainsFunc(voters, func(id uint32) bool { return !slices.Contains(o.exchange.participants, id) }) {
 		return // a Hello can overtake the offer of a revision
 	}
 	common := o.env.Versions
-	for _, ids := range [][]uint32{o.ledger.log.voters(), o.exchange.participants} {
+	for _, ids := range [][]uint32{voters, o.exchange.participants} {
 		for _, id := range ids {
 			v := o.offer(id)
 			common = Versions{max(common.Min, v.Min), min(common.Max, v.Max), min(common.Revision, o.exchange.revisions[id])}
 		}
 	}
-	p := proposal{common.Max, o.exchange.number, o.ledger.log.sets[0].index}
-	if p.version <= o.ledger.progress.Version || common.Min > common.Max || p == o.proposed || o.clocks.estimate() == 0 {
+	p := proposal{common.Max, o.exchange.number, l.log.sets[0].index}
+	if p.version <= l.progress.Version || common.Min > common.Max || p == o.proposed || o.clocks.estimate() == 0 {
 		return
 	}
 	o.proposed = p
-	if o.ledger.progress.Version == 0 { // a separate entry, so that the snapshot of a replica that ends here does not hide the Switch
+	if l.progress.Version == 0 {
+		// A separate entry, so that the snapshot of a replica that ends here does not hide the Switch.
 		o.requests.submitOnce(stopNumber, note{kind: fenceNote})
 	}
-	o.requests.submitOnce(0, note{kind: switchNote, version: p.version, revision: common.Revision, epoch: p.epoch, voters: o.ledger.log.voters()})
+	n := note{kind: switchNote, version: p.version, revision: common.Revision, epoch: p.epoch, voters: voters}
+	o.requests.submitOnce(0, n)
 }
 
 // offer returns the versions that a replica has offered in this epoch. Without a Hello, that is version 0 alone.
@@ -117,7 +120,8 @@ func (o *offers) holdReason() string {
 	if o.ledger.progress.Version >= o.env.Versions.Min {
 		return "a majority of the voters has not reported its clocks in the last second"
 	}
-	text := fmt.Sprintf("the service is at version %d, and this program needs version %d", o.ledger.progress.Version, o.env.Versions.Min)
+	text := fmt.Sprintf("the service is at version %d, and this program needs version %d",
+		o.ledger.progress.Version, o.env.Versions.Min)
 	if ids := o.holdingBack(); len(ids) > 0 {
 		text += fmt.Sprintf("; processors %s run no replica that offers version %d", list(ids), o.env.Versions.Max)
 	}

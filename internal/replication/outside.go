@@ -61,7 +61,7 @@ type session struct {
 	identity string
 	retired  bool
 	watched  bool     // whether the machine is owed an EndedStep
-	dropped  uint64   // length of the last command's result if that was above maxResult; results has an empty one for it
+	dropped  uint64   // length of the last result if that was above maxResult; results has an empty one for it
 	last     uint64   // sequence number of the session's last applied command
 	results  [][]byte // the session's unacknowledged results, oldest first, up to its last applied command; never overwritten
 	bytes    int      // bytes of the session's unacknowledged results together, including resultOverhead for each
@@ -230,7 +230,8 @@ func (s *Sessions) applySession(a *Answer, b Batch, count int, n *note, apply fu
 func (c *session) ended() bool { return c.retired || c.dropped != 0 }
 
 func (c *session) tooLong() error {
-	return fmt.Errorf("%w: command %d was applied, but its result has %d bytes, and the limit is %d", ErrTooLong, c.last, c.dropped, maxResult)
+	return fmt.Errorf("%w: command %d was applied, but its result has %d bytes, and the limit is %d", ErrTooLong,
+		c.last, c.dropped, maxResult)
 }
 
 // once takes count commands, numbered from first on. It runs those that were not applied before, and returns the results of all.

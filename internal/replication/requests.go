@@ -85,7 +85,8 @@ func (r *requests) trim() {
 }
 
 func (r *requests) find(h batchHead) *submitted {
-	if h.origin != r.env.Self || h.life != r.env.Life || h.serial < r.first || h.serial >= r.first+uint64(len(r.batches)) {
+	if h.origin != r.env.Self || h.life != r.env.Life || h.serial < r.first ||
+		h.serial >= r.first+uint64(len(r.batches)) {
 		return nil
 	}
 	return &r.batches[h.serial-r.first]

@@ -13,7 +13,7 @@ import (
 //
 //	version 0   block: Sessions | machine
 //	later       VersionMark | block: Sessions, Progress | machine | tail | length of the tail 8
-//	revised     VersionMark | block: Sessions, Progress of revisedVersion | block: Progress, revision, evictions | machine | ...
+//	revised     VersionMark | block: Sessions, Progress of revisedVersion | block: Progress, revision, evictions | ...
 //	tail        block: numbers of sessions and chunks | a block for each session | a block for each chunk of the ring
 //
 // The tail can be long. It comes last, so that it can be written while later entries are applied.
@@ -200,7 +200,8 @@ func (s *Sessions) Restore(snapshot *io.SectionReader) (machine io.Reader, err e
 	if err := s.Load(snapshot); err != nil {
 		return nil, err
 	}
-	if err := s.Rules.check(s.progress.Version, s.progress.Revision, "the snapshot of entry", s.last.index); err != nil && s.last.index > 1 {
+	err = s.Rules.check(s.progress.Version, s.progress.Revision, "the snapshot of entry", s.last.index)
+	if err != nil && s.last.index > 1 {
 		return nil, err
 	}
 	if s.progress.Version == 0 {

@@ -80,9 +80,11 @@ type Answer struct {
 	Client  uint64 // ID of the new client or session, if the batch came from SubmitNewClient or SubmitOpen
 	Last    uint64 // sequence number of the session's last applied command, if the batch came from SubmitRetire
 	Results [][]byte
-	Err     error // reason why commands have no result and were not applied this time: ErrForgotten, ErrOldNumber, ErrGap, ErrFull or ErrTooLong
-	Stop    bool  // whether the batch tells the replica to save a snapshot of the present state and then end
-	Failed  error // ErrVersion if the program lacks the entry's version: the entry is not applied, and the replica must end without a snapshot
+	// reason why commands have no result and were not applied this time: ErrForgotten, ErrOldNumber, ErrGap, ErrFull or
+	// ErrTooLong
+	Err    error
+	Stop   bool  // whether the batch tells the replica to save a snapshot of the present state and then end
+	Failed error // ErrVersion if the program lacks the entry's version: the entry is not applied, and the replica must end without a snapshot
 }
 
 // Apply applies the entry with the next index. It calls apply, or from version 1 on Rules.Step, for each command that takes effect,
@@ -146,8 +148,8 @@ func (s *Sessions) applyBatch(kind EntryKind, b Batch, apply func([]byte) []byte
 	return a
 }
 
-// run applies the count commands of a batch, except the first skip, until the results fill room or the session ends. The results are copied into one block
-// of memory, because apply may return the same memory each time.
+// run applies the count commands of a batch, except the first skip, until the results fill room or the session ends.
+// The results are copied into one block of memory, because apply may return the same memory each time.
 func (s *Sessions) run(b Batch, count, skip, room int, apply func([]byte) []byte) (results [][]byte) {
 	results = make([][]byte, 0, count-skip)
 	all := s.buffer[:0]

@@ -23,7 +23,8 @@ func (v Versions) check(version, revision int, what string, index uint64) error 
 	switch {
 	case revision > v.Revision:
 		return fmt.Errorf("%w: %s %d needs revision %d of Stampede's rules, and the program has revision %d: "+
-			"build it with a later release of Stampede, which continues from this directory", ErrVersion, what, index, revision, v.Revision)
+			"build it with a later release of Stampede, which continues from this directory", ErrVersion, what,
+			index, revision, v.Revision)
 	case version < v.Min:
 		cure = "start a program that has this version, and raise MinVersion only when the service has switched and no replica has a snapshot due"
 	case version <= v.Max:

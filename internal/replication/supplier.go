@@ -51,7 +51,8 @@ func (u *supplier) answerPeers() (need bool) {
 			p.ask = ask{}
 		}
 		if p.want.epoch == u.exchange.number {
-			if _, ok := u.ledger.log.match(p.want.ends); !ok && (u.ledger.log.snapshot.Bytes == 0 || u.snapshotHidesFence()) {
+			_, inLog := u.ledger.log.match(p.want.ends)
+			if !inLog && (u.ledger.log.snapshot.Bytes == 0 || u.snapshotHidesFence()) {
 				need = true
 			} else if u.answerWant(id, &p) {
 				p.want = want{}
@@ -106,7 +107,8 @@ func (u *supplier) sendParts(id uint32, d *demand, offset int64) {
 	for i := range window {
 		n := min(int64(u.env.PartBytes), s.Bytes-offset)
 		last := i == window-1 || offset+n == s.Bytes
-		u.out.send(partMessage, id, &part{u.exchange.number, s, uint64(offset), last}).Part = Part{Snapshot: s, Offset: offset, Bytes: int(n)}
+		m := u.out.send(partMessage, id, &part{u.exchange.number, s, uint64(offset), last})
+		m.Part = Part{Snapshot: s, Offset: offset, Bytes: int(n)}
 		if last {
 			return
 		}
