@@ -1,5 +1,15 @@
 package evs
 
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"stampede/internal/protocol/links"
+)
+
 // Stats are the numbers of a processor that an application may want to watch. Counters
 // begin with New, unless they say otherwise. Metrics has many more.
 type Stats struct {
@@ -41,4 +51,76 @@ type Stats struct {
 	Waiting            int    // number of goroutines that are blocked in McastJoined, Flush and the like
 	UnreceivedMessages int    // entries in the receive queues of all handles, each an event or a batch of messages
 	UnreceivedBytes    int    // bytes of the messages in the receive queues of all handles
+}
+
+// LinkState is what a processor knows of one of its links.
+type LinkState struct {
+	// Link is the number of the link: 1 for the first, 2 for Config.Links[0], and so on.
+	Link      int    `json:"link"`
+	Interface string `json:"interface,omitempty"`
+	// Address is the address of this processor on the link. It is not valid while the link is closed.
+	Address netip.AddrPort `json:"address,omitzero"`
+	// Trouble says what is wrong with the link, such as "does not reach 3". It is empty if nothing is.
+	Trouble string `json:"trouble,omitempty"`
+	// Warning names another link that fails together with this one, because both leave the host by the same
+	// card or gateway. It is empty if there is none.
+	Warning string `json:"warning,omitempty"`
+	// Data is set if this processor sends its messages on the link.
+	Data bool `json:"data"`
+	// Members are the other members that have this link, ascending by ID. A processor with one link lists none.
+	Members []LinkMember `json:"members,omitempty"`
+
+	affected   []ProcessorID // processors with which the link does not work
+	recovering bool          // whether its only trouble is that it has failed recently
+	advice     string        // text for Stats.Advice: what is wrong with the link and how to repair it; empty if nothing is
+}
+
+// LinkMember is the state of a link between this processor and another member.
+type LinkMember struct {
+	ID ProcessorID `json:"id"`
+	// Address is the address of the member on this link. It is not valid if the member was never found there.
+	Address netip.AddrPort `json:"address,omitzero"`
+	// Arrives is set if the link brings the member's datagrams well, and Reaches if the member says so
+	// of this processor's datagrams.
+	Arrives bool `json:"arrives"`
+	Reaches bool `json:"reaches"`
+	// Lost is the share of the member's recent datagrams that the link has lost, from 0 to 1.
+	Lost float64 `json:"lost"`
+	// Later is how much later the member's datagrams arrive on this link than on the fastest one.
+	Later time.Duration `json:"later_ns"`
+	// LastHeard is when the link last brought a datagram of the member. It is the zero time if it never has.
+	LastHeard time.Time `json:"last_heard,omitzero"`
+	// Data is set if this processor sends its messages to the member on this link.
+	Data bool `json:"data"`
+}
+
+// linkFaults has the words for what a link does to members, and the cure, most serious first.
+var linkFaults = []struct {
+	fault         links.Fault
+	trouble, cure string
+}{
+	{links.Silent, "does not reach %s", "look at the cables and the ports of the switch, here and there"},
+	{links.NoUnicast, "loses unicast of %s", "look for a firewall, or for a switch that isolates its ports"},
+	{links.Short, "loses long datagrams of %s", "give all hosts, switches and tunnels of this link the same MTU, or lower mtu"},
+	{links.NoTrains, "loses trains of %s", "turn off the segmentation offload of the cards, bridges and tunnels of this link, or set gso to off"},
+	{links.Lossy, "loses datagrams of %s", "look for a damaged cable, or for other traffic that fills this link"},
+	{links.Recovering, "works again for %s, and is not used yet", "wait until it has been stable for a while"},
+}
+
+// withLinkAdvice puts what to do about failed links before other advice.
+func (s *Stats) withLinkAdvice(other string) string {
+	var all, working, missing []string
+	for _, k := range s.Links {
+		if all = append(all, k.advice); k.advice == "" {
+			working = append(working, fmt.Sprint(k.Link))
+		}
+	}
+	for _, o := range s.Missing() {
+		missing = append(missing, fmt.Sprint(o.ID))
+	}
+	if len(missing) > 0 && len(working) > 0 && len(working) < len(s.Links) {
+		all = append(all, fmt.Sprintf("if processor %s runs, its link %s may have failed, too, so that two hosts have no link in common: look at that cable",
+			strings.Join(missing, " or "), strings.Join(working, " and ")))
+	}
+	return strings.Join(slices.DeleteFunc(append(all, other), func(a string) bool { return a == "" }), "; ")
 }
