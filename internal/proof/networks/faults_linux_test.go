@@ -15,7 +15,10 @@ import (
 	"stampede/internal/proof/testenv"
 )
 
-var all = flag.Bool("all", false, "run all rows of the table, not only the sample")
+var (
+	all   = flag.Bool("all", false, "run all rows of the table, not only the sample")
+	given = flag.String("program", "", "the absolute path of a stampede to test, in place of the present source")
+)
 
 var program string // the path of stampede
 
@@ -32,6 +35,9 @@ func TestMain(m *testing.M) {
 }
 
 var build = sync.OnceValue(func() error {
+	if *given != "" {
+		return os.Symlink(*given, program)
+	}
 	if out, err := exec.Command("go", "build", "-ldflags=-s", "-o", program, "stampede/cmd/stampede").CombinedOutput(); err != nil {
 		return fmt.Errorf("go build: %w\n%s", err, out)
 	}

@@ -2,6 +2,7 @@ package networks
 
 import (
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -55,6 +56,27 @@ func (c *cluster) move() {
 		testenv.Must(t, c.deliver())
 	}
 	wantSame("without the old network", 2)
+}
+
+// TestReloadKeepsTheLastWorkingLink tries to remove the old link while the new one does not reach host 3.
+func TestReloadKeepsTheLastWorkingLink(t *testing.T) {
+	prepare(t)
+	c := newCluster(t, newNetwork(t, &layouts[0], 4), withConf, 1, 2)
+	first, err := c.awaitHealth(1, 2)
+	testenv.Must(t, err)
+	testenv.Must(t, c.lab.Hosts[2].Links[1].Unplug(t.Context()))
+	testenv.Must(t, c.await(func() error { return c.checkLinks([]int{1, 2}, c.probe(t), true) }))
+	c.configure(2)
+	for host := 1; host <= hosts; host++ {
+		if _, err := c.ask(host, program, "reload"); err == nil || !strings.Contains(err.Error(), "no other link works") {
+			t.Errorf("the reload of host %d is not refused with the reason: %v", host, err)
+		}
+	}
+	testenv.Must(t, c.deliver())
+	testenv.Must(t, c.checkLinks([]int{1, 2}, c.probe(t), true))
+	if now, err := c.configuration(); now != first {
+		t.Errorf("the configuration was %s, and is %s: %v", first, now, err)
+	}
 }
 
 // reload gives the daemons other links. Those of Stampede reload host by host, with a pause in which an exclusion
