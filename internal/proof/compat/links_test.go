@@ -56,7 +56,8 @@ func (r *release) testSecondLink(t *testing.T) {
 }
 
 // testMixedLinks runs released and present daemons in one cluster with two links, and stops each switch in turn.
-// All of them must change to the other link without a new configuration.
+// All of them must change to the other link without a new configuration. With corosync.conf, the last host gets its
+// second link by a reload.
 func (r *release) testMixedLinks(t *testing.T) {
 	r.since(t, "0.3.0")
 	testenv.NeedRoot(t)
@@ -73,12 +74,16 @@ func (r *release) failEachLink(t *testing.T, settings string) {
 	t.Cleanup(func() { l.Close() })
 	dir := t.TempDir()
 	var addresses []string
-	conf := "totem {\nversion: 2\ncluster_name: mixed\ntoken: 20000\n}\nquorum {\nprovider: corosync_votequorum\n}\nnodelist {\n"
+	conf := "totem {\nversion: 2\ncluster_name: mixed\ntoken: 20000\n}\nsystem {\nsched_rr: no\n}\n" +
+		"quorum {\nprovider: corosync_votequorum\n}\nnodelist {\n"
 	for i, h := range l.Hosts {
 		addresses = append(addresses, fmt.Sprintf("%v:5501,%v:5501", h.IPv4, h.Links[1].IPv4))
 		conf += fmt.Sprintf("node {\nnodeid: %d\nname: host%[1]d\nring0_addr: %v\nring1_addr: %v\n}\n", i+1, h.IPv4, h.Links[1].IPv4)
 	}
-	testenv.Must(t, os.WriteFile(filepath.Join(dir, "corosync.conf"), []byte(conf+"}\n"), 0o600))
+	conf += "}\n"
+	files := []string{filepath.Join(dir, "corosync.conf"), filepath.Join(dir, "last.conf")}
+	testenv.Must(t, os.WriteFile(files[0], []byte(conf), 0o600))
+	testenv.Must(t, os.WriteFile(files[1], []byte(strings.ReplaceAll(conf, "ring1", "# ring1")), 0o600))
 	var members []*member
 	for i, program := range []string{r.older, r.newer, r.older, r.newer} {
 		m := &member{socket: filepath.Join(dir, fmt.Sprint("socket", i+1))}
@@ -86,7 +91,7 @@ func (r *release) failEachLink(t *testing.T, settings string) {
 		flags := map[string][]string{
 			"multicast":     slices.Concat(common, []string{"--multicast", "239.192.7.1:5500"}),
 			"peers":         slices.Concat(common, []string{"--peers", strings.Join(addresses, ",")}),
-			"corosync.conf": {"--corosync-conf", filepath.Join(dir, "corosync.conf")},
+			"corosync.conf": {"--corosync-conf", files[i/3]},
 		}[settings]
 		m.daemon = start(t, slices.Concat(l.Hosts[i].Launcher(), []string{program, "daemon", "--id", fmt.Sprint(i + 1), "--daemon-socket", m.socket}, flags)...)
 		members = append(members, m)
@@ -95,6 +100,10 @@ func (r *release) failEachLink(t *testing.T, settings string) {
 		r.wait(t, m, "--members", "4")
 	}
 	before := r.configurations(t, members[0])
+	if settings == "corosync.conf" {
+		testenv.Must(t, os.WriteFile(files[1], []byte(conf), 0o600))
+		output(t, "", r.older, "reload", "--timeout", "3m", "--socket", members[3].socket)
+	}
 	for link := 1; link <= 2; link++ {
 		for _, m := range members {
 			r.awaitLinks(t, m, 3)

@@ -101,9 +101,9 @@ type cluster struct {
 }
 
 // isolate gives a daemon a host name and its own directories for sockets, shared memory and state. Its priority is
-// high, so that a busy machine does not stop it for the length of the timeout.
+// raised, so that a busy machine does not stop it for the length of the timeout.
 const isolate = `hostname "$0" && for dir in /run /dev/shm /var/lib; do mount -t tmpfs -o mode=0755 networks $dir || exit; done &&
-mkdir /var/lib/corosync /run/stampede && exec nice -n -15 "$@"`
+mkdir /var/lib/corosync /run/stampede && exec nice -n -5 "$@"`
 
 // newCluster starts daemons with some of the links.
 func newCluster(t *testing.T, n *network, l layer, links ...int) *cluster {

@@ -57,8 +57,7 @@ func prepare(t *testing.T) {
 // sample has the rows that run without the flag -all.
 var sample = []string{
 	"routed by source/IPv4/switch",
-	"nested subnets/IPv4/ifdown",
-	"mesh/IPv6/cable",
+	"mesh/IPv6/ifdown",
 	"one card/IPv4/lost address",
 }
 
@@ -100,7 +99,11 @@ func compare(t *testing.T, l *layout, ip int, f fault) {
 		defer close(controlled)
 		t.Run(corosync.name, func(t *testing.T) { control = newCluster(t, newNetwork(t, l, ip), corosync, 1, 2).suffer(f) })
 	})
-	for _, stampede := range []layer{withConf, withPeers} {
+	layers := []layer{withConf}
+	if *all {
+		layers = append(layers, withPeers)
+	}
+	for _, stampede := range layers {
 		labs.Go(func() {
 			t.Run(stampede.name, func(t *testing.T) {
 				c := newCluster(t, newNetwork(t, l, ip), stampede, 1, 2)

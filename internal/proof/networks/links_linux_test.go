@@ -71,11 +71,11 @@ func (c *cluster) checkMembers(k *evs.LinkState, host, link int, works map[path]
 // the same card or gateway.
 func (c *cluster) checkSharing() error {
 	for host := 1; host <= hosts; host++ {
-		text, err := c.ask(host, program, "links")
+		text, err := c.ask(host, program, "links", "--json")
 		if err != nil {
 			return err
 		}
-		for _, text := range []string{strings.Join(strings.Fields(text), " "), c.log(host)} {
+		for _, text := range []string{text, c.log(host)} {
 			if said := strings.Contains(text, "fail together"); said != c.shared {
 				return fmt.Errorf("the links of host %d fail together: %v, but it says: %s", host, c.shared, text)
 			}

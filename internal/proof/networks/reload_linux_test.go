@@ -19,8 +19,11 @@ func TestTwoReloadsMoveACluster(t *testing.T) {
 			if l.oneSwitch || l.shared || !*all && (l.name != "flat" || ip != 4) {
 				continue
 			}
-			layers := []layer{corosync, withConf, withPeers}
-			if l.name == "flat" {
+			layers := []layer{withConf, withPeers}
+			if *all {
+				layers = append(layers, corosync)
+			}
+			if *all && l.name == "flat" {
 				layers = append(layers, withMulticast)
 			}
 			t.Run(fmt.Sprintf("%s/IPv%d", l.name, ip), func(t *testing.T) {
@@ -68,7 +71,7 @@ func TestReloadKeepsTheLastWorkingLink(t *testing.T) {
 	testenv.Must(t, c.await(func() error { return c.checkLinks([]int{1, 2}, c.probe(t), true) }))
 	c.configure(2)
 	for host := 1; host <= hosts; host++ {
-		if _, err := c.ask(host, program, "reload"); err == nil || !strings.Contains(err.Error(), "no other link works") {
+		if _, err := c.ask(host, program, "reload", "--timeout", "2m"); err == nil || !strings.Contains(err.Error(), "no other link works") {
 			t.Errorf("the reload of host %d is not refused with the reason: %v", host, err)
 		}
 	}
@@ -89,7 +92,7 @@ func (c *cluster) reload(links ...int) {
 		return
 	}
 	for host := 1; host <= hosts; host++ {
-		_, err := c.ask(host, program, "reload")
+		_, err := c.ask(host, program, "reload", "--timeout", "2m")
 		testenv.Must(c.t, err)
 		if host < hosts {
 			time.Sleep(timeout * 5 / 4)
