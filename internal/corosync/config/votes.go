@@ -57,13 +57,14 @@ func (r *reader) readQuorum() {
 	case q.Expected < all && !q.TwoNode:
 		r.warn(e, "it is less than the %d votes in this file, so two parts of the cluster can be quorate", all)
 	}
-	lacksVotes := func(n Node) bool { return n.Votes+q.DeviceVotes < quorum.Majority(max(q.Expected, sum+q.DeviceVotes)) }
+	needed := quorum.Majority(max(q.Expected, sum+q.DeviceVotes))
+	lacksVotes := func(n Node) bool { return n.Votes+q.DeviceVotes < needed }
 	if e := get("device.master_wins"); e.number(0) != 0 && slices.ContainsFunc(r.Nodes, lacksVotes) {
-		r.warn(e, "unlike in Corosync, the master's part needs a majority with the device's votes, because the rest can have one")
+		r.warn(e, "unlike in Corosync, the master's part needs a majority, counting the device's votes")
 	}
 	if q.BreakTies && q.Expected%2 != 0 {
-		r.warn(get("auto_tie_breaker"), "unlike in Corosync, %d of %d votes are never quorate, because the other %d can be",
-			q.Expected/2, q.Expected, quorum.Majority(q.Expected))
+		r.warn(get("auto_tie_breaker"), "unlike in Corosync, %d of %d votes are never quorate, because the rest can be",
+			q.Expected/2, q.Expected)
 	}
 }
 
@@ -76,11 +77,13 @@ func (r *reader) expectedVotes(sum uint32) uint32 {
 		return sum + device
 	}
 	smallest := max(quorum.Majority(sum), device+1)
-	leavesHost := smallest < sum || smallest == sum && slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.Votes == 0 })
+	hasNoVote := func(n Node) bool { return n.Votes == 0 }
+	leavesHost := smallest < sum || smallest == sum && slices.ContainsFunc(r.Nodes, hasNoVote)
 	if !leavesHost || sum-smallest+device < quorum.Majority(sum) {
 		return sum
 	}
-	r.warn(e, "unlike in Corosync, a host expects %d votes from its start: with %d, two parts could be quorate", sum+device, sum)
+	r.warn(e, "unlike in Corosync, a host expects %d votes from its start: with %d, two parts could be quorate",
+		sum+device, sum)
 	return sum + device
 }
 
@@ -104,8 +107,8 @@ func (r *reader) readTieBreaker(node *entry, ids []uint32, sum uint32) {
 	if q.BreakTies = sum%2 == 0 || q.WaitForAll; !q.BreakTies {
 		r.ignore(e, "the hosts have an odd number of votes, and wait_for_all is off")
 	} else if q.Tie.Host == 0 && len(ids) > 2 {
-		r.warn(e, "unlike in Corosync, half of the votes are not quorate if one of their hosts has restarted, or has missed "+
-			"a move of the tie breaker, since it was in a majority: auto_tie_breaker_node with a nodeid avoids that")
+		r.warn(e, "unlike in Corosync, half of the votes are not quorate if one of their hosts has restarted, "+
+			"or has missed a move of the tie breaker, since it was in a majority")
 	}
 }
 

@@ -67,7 +67,7 @@ func playOnDaemons(t *testing.T, probe string, layer layer, s story) story {
 	return s
 }
 
-func tryOnDaemons(t *testing.T, probe string, layer layer, token time.Duration, s story) (_ story, problem disturbance) {
+func tryOnDaemons(t *testing.T, probe string, layer layer, token time.Duration, s story) (_ story, why disturbance) {
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute) // ends a daemon or probe that hangs
 	hosts := 1
 	for _, step := range s.steps {
@@ -88,7 +88,7 @@ func tryOnDaemons(t *testing.T, probe string, layer layer, token time.Duration, 
 		switch cause := recover().(type) {
 		case nil:
 		case disturbance:
-			problem = cause
+			why = cause
 		default:
 			panic(cause)
 		}
@@ -101,8 +101,8 @@ func (d *daemons) write(words []string) {
 	testenv.Must(d.t, os.WriteFile(d.path, []byte(conf(words, d.serial, d.token)), 0o644))
 }
 
-// start lets a daemon meet the others when it has settled alone. Otherwise chance would decide whether they get Corosync's
-// first report of votes before or after they send their own.
+// start lets a daemon meet the others when it has settled alone. Otherwise chance would decide whether they get
+// Corosync's first report of votes before or after they send their own.
 func (d *daemons) start(host int) {
 	alone := d.part
 	alone[host] = maxHosts - 1
@@ -133,7 +133,8 @@ func (d *daemons) start(host int) {
 // beside returns a command that runs in the namespaces of a daemon, with its libraries.
 func (d *daemons) beside(host int, command ...string) *exec.Cmd {
 	target := strconv.Itoa(d.hosts[host].process.Process.Pid)
-	cmd := exec.CommandContext(d.ctx, "nsenter", append([]string{"--target", target, "--mount", "--net"}, command...)...)
+	arguments := append([]string{"--target", target, "--mount", "--net"}, command...)
+	cmd := exec.CommandContext(d.ctx, "nsenter", arguments...)
 	cmd.Env = append(os.Environ(), "LD_LIBRARY_PATH="+d.layer.libraries)
 	return cmd
 }
@@ -249,5 +250,5 @@ func (d *daemons) await(host int, members []int) status {
 		h.rings, h.members = rings, members
 		return s
 	}
-	panic(disturbance(fmt.Sprintf("host %d does not settle with the members %v: %s", host, members, d.ask(host, "status"))))
+	panic(disturbance(fmt.Sprintf("host %d does not settle with %v: %s", host, members, d.ask(host, "status"))))
 }

@@ -19,6 +19,10 @@ type answer struct {
 	votes                   int    // sum of the members' votes
 }
 
+func (a answer) has(text string) bool { return strings.Contains(a.line, text) }
+
+func isQuorate(a answer) bool { return a.quorate }
+
 func parse(line string) answer {
 	a := answer{line: line, quorate: strings.HasPrefix(line, "yes")}
 	fmt.Sscanf(line, "%s %d/%d need %d", new(string), &a.total, &a.expected, &a.needed)
@@ -47,7 +51,7 @@ func (m mismatch) verb() string { return strings.Fields(m.steps[len(m.steps)-1].
 var differences = map[string]func(m mismatch) bool{
 	"`two_node`, and more than two hosts": func(m mismatch) bool {
 		return strings.Contains(m.warnings, "one vote is not enough") &&
-			strings.Contains(m.theirs.line, "2Node") && !strings.Contains(m.ours.line, "2Node")
+			m.theirs.has("2Node") && !m.ours.has("2Node")
 	},
 	"A tie breaker, and an odd number": func(m mismatch) bool {
 		return m.breaksTie() && 2*m.theirs.total == m.theirs.expected-1
@@ -59,22 +63,24 @@ var differences = map[string]func(m mismatch) bool{
 		return strings.Contains(m.warnings, "votes from its start") && m.ours.expected > m.theirs.expected
 	},
 	"`master_wins`": func(m mismatch) bool {
-		return m.theirs.quorate && !m.ours.quorate && m.theirs.total < m.theirs.needed && strings.Contains(m.theirs.line, "VM")
+		return m.quorateWithFewVotes() && m.theirs.has("VM")
 	},
 	"Members with different expected votes": func(m mismatch) bool {
 		differ := func(stepsAgo int) bool {
 			return m.anyMember(stepsAgo, func(a answer) bool {
-				return strings.Contains(a.line, "highest") || m.anyMember(stepsAgo, func(b answer) bool { return a.expected != b.expected })
+				return a.has("highest") ||
+					m.anyMember(stepsAgo, func(b answer) bool { return a.expected != b.expected })
 			})
 		}
-		return differ(1) && differ(0) && m.anyMember(0, func(a answer) bool { return a.quorate })
+		return differ(1) && differ(0) && m.anyMember(0, isQuorate)
 	},
 	"A host waits for all": func(m mismatch) bool {
-		return !m.theirs.quorate && m.ours.quorate && m.theirs.total >= m.theirs.needed && strings.Contains(m.theirs.line, "WaitForAll") &&
-			strings.Contains(m.theirs.line, "device") && m.anyMember(0, func(a answer) bool { return a.quorate })
+		return !m.theirs.quorate && m.ours.quorate && m.theirs.total >= m.theirs.needed &&
+			m.theirs.has("WaitForAll") && m.theirs.has("device") && m.anyMember(0, isQuorate)
 	},
 	"A host has missed a reload": func(m mismatch) bool {
-		return m.ours.expected > m.theirs.expected && m.anyMember(0, func(a answer) bool { return a.expected == m.ours.expected }) &&
+		return m.ours.expected > m.theirs.expected &&
+			m.anyMember(0, func(a answer) bool { return a.expected == m.ours.expected }) &&
 			slices.ContainsFunc(m.steps, func(s step) bool {
 				words := strings.Fields(s.text)
 				if words[0] != "reload" {
@@ -86,7 +92,8 @@ var differences = map[string]func(m mismatch) bool{
 	},
 	"A reload adds votes": func(m mismatch) bool {
 		was := m.before(m.host)
-		return m.verb() == "reload" && 2*was.total <= was.expected && (m.ours.votes < m.theirs.votes || m.ours.total < m.theirs.total)
+		return m.verb() == "reload" && 2*was.total <= was.expected &&
+			(m.ours.votes < m.theirs.votes || m.ours.total < m.theirs.total)
 	},
 }
 
@@ -99,7 +106,11 @@ func (m mismatch) anyMember(stepsAgo int, holds func(answer) bool) bool {
 }
 
 func (m mismatch) breaksTie() bool {
-	return m.theirs.quorate && !m.ours.quorate && m.theirs.total < m.theirs.needed && strings.Contains(m.theirs.line, "AutoTieBreaker")
+	return m.quorateWithFewVotes() && m.theirs.has("AutoTieBreaker")
+}
+
+func (m mismatch) quorateWithFewVotes() bool {
+	return m.theirs.quorate && !m.ours.quorate && m.theirs.total < m.theirs.needed
 }
 
 // wereInLastMajority reports whether all members have run since they were in the last ring that had a majority.
@@ -137,7 +148,8 @@ func compare(t *testing.T, theirs, ours story) (agreed int, difference string, e
 				}
 			}
 		}
-		return i, "", fmt.Errorf("an unknown difference; Corosync answers:\n%vStampede answers:\n%v", story{theirs.name, m.steps}, got)
+		return i, "", fmt.Errorf("an unknown difference; Corosync answers:\n%vStampede answers:\n%v",
+			story{theirs.name, m.steps}, got)
 	}
 	return len(theirs.steps), "", nil
 }

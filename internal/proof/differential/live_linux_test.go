@@ -20,7 +20,8 @@ var (
 // build returns the present daemon with its libraries, and the path of the probe.
 func build(t *testing.T) (stampede layer, probe string) {
 	dir := t.TempDir()
-	cmd := exec.Command("sh", "-ec", `gcc -Wall -Wextra -Werror -o "$1/probe" testdata/probe.c -lcmap -lcpg -lquorum -lvotequorum
+	cmd := exec.Command("sh", "-ec", `
+		gcc -Wall -Wextra -Werror -o "$1/probe" testdata/probe.c -lcmap -lcpg -lquorum -lvotequorum
 		cd ../../..; CGO_ENABLED=0 go build -o "$1" ./cmd/stampede; make -s -C evs/corosync B="$1"`, "sh", dir)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)

@@ -53,7 +53,8 @@ type simulated struct {
 
 func newMachines(t *testing.T) *machines {
 	present := func(host int, s quorum.Settings) machine { return quorum.New(uint32(host), s) }
-	return &machines{t: t, new: present, files: map[string]*config.File{}, path: filepath.Join(t.TempDir(), "corosync.conf")}
+	path := filepath.Join(t.TempDir(), "corosync.conf")
+	return &machines{t: t, new: present, files: map[string]*config.File{}, path: path}
 }
 
 func (c *machines) write(words []string) {
@@ -69,7 +70,8 @@ func (c *machines) write(words []string) {
 
 func (c *machines) settings(host int) quorum.Settings {
 	s := c.file.Quorum
-	s.Votes = c.file.Nodes[slices.IndexFunc(c.file.Nodes, func(n config.Node) bool { return n.ID == uint32(host) })].Votes
+	i := slices.IndexFunc(c.file.Nodes, func(n config.Node) bool { return n.ID == uint32(host) })
+	s.Votes = c.file.Nodes[i].Votes
 	return s
 }
 
@@ -189,7 +191,8 @@ func (h *simulated) status() status {
 	s.flags = bits(h.settings.TwoNode, r.Quorate, h.settings.WaitForAll, false, h.settings.BreakTies)
 	for _, id := range r.Members {
 		m, _ := h.Report(id)
-		device := bits(m.Has(quorum.DeviceRegistered), m.Has(quorum.DeviceAlive), m.Has(quorum.DeviceVotes), m.Has(quorum.MasterWins))
+		device := bits(m.Has(quorum.DeviceRegistered), m.Has(quorum.DeviceAlive),
+			m.Has(quorum.DeviceVotes), m.Has(quorum.MasterWins))
 		s.members = append(s.members, member{int(id), int(m.Votes), device * deviceRegistered})
 	}
 	return s

@@ -20,7 +20,8 @@ type older struct {
 // releasedSettings returns what version 0.3.0 makes of the file.
 func releasedSettings(f *config.File, s quorum.Settings) released.Settings {
 	r := released.Settings{Votes: s.Votes, Expected: s.DeviceVotes, TwoNode: s.TwoNode, WaitForAll: s.WaitForAll,
-		TieBreaker: s.Tie.Host, DeviceVotes: s.DeviceVotes, DeviceTimeout: s.DeviceTimeout, DeviceSyncTimeout: s.DeviceSyncTimeout}
+		TieBreaker: s.Tie.Host, DeviceVotes: s.DeviceVotes,
+		DeviceTimeout: s.DeviceTimeout, DeviceSyncTimeout: s.DeviceSyncTimeout}
 	for _, n := range f.Nodes { // which stories list in ascending order
 		if r.Expected += n.Votes; s.Tie.Highest || s.Tie.Lowest && r.TieBreaker == 0 {
 			r.TieBreaker = n.ID
@@ -49,7 +50,8 @@ func (o older) CancelWait() []byte {
 
 func (o older) Result() quorum.Result {
 	r := o.Machine.Result()
-	return quorum.Result{Members: r.Members, Quorate: r.Quorate, Votes: r.Votes, Needed: r.Needed, Expected: r.Expected, Highest: r.Expected}
+	return quorum.Result{Members: r.Members, Quorate: r.Quorate, Votes: r.Votes, Needed: r.Needed,
+		Expected: r.Expected, Highest: r.Expected}
 }
 
 func (o older) Report(id uint32) (quorum.Report, bool) {
@@ -95,13 +97,14 @@ func TestMixedVersionsAddNoSecondQuoratePart(t *testing.T) {
 		if !strings.Contains(s.String(), "split") {
 			continue
 		}
-		if slices.ContainsFunc(slices.Concat(playMixed(c, s, 0, false).steps, playMixed(c, s, all, false).steps), hasTwoQuorateParts) {
+		alone := slices.Concat(playMixed(c, s, 0, false).steps, playMixed(c, s, all, false).steps)
+		if slices.ContainsFunc(alone, hasTwoQuorateParts) {
 			continue
 		}
 		for old := 1; old < 1<<len(c.file.Nodes); old++ {
 			mixed := playMixed(c, s, old, n%2 == 0)
 			if i := slices.IndexFunc(mixed.steps, hasTwoQuorateParts); i >= 0 {
-				t.Errorf("with version 0.3.0 on the hosts %05b, from the right:\n%v", old, story{s.name, mixed.steps[:i+1]})
+				t.Errorf("with 0.3.0 on the hosts %05b, from the right:\n%v", old, story{s.name, mixed.steps[:i+1]})
 				break
 			}
 		}

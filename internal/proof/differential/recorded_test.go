@@ -14,7 +14,7 @@ func TestMain(m *testing.M) { os.Exit(testenv.Run(m)) }
 // Each difference must occur in the recordings and have its row in the manual, so that neither list goes out of date.
 func TestQuorumGivesCorosyncsRecordedAnswers(t *testing.T) {
 	seen, c := map[string]int{}, newMachines(t)
-	for _, s := range slices.Concat(readStories(t, "testdata/chosen.txt"), readStories(t, "testdata/random.txt")) {
+	for _, s := range append(readStories(t, "testdata/chosen.txt"), readStories(t, "testdata/random.txt")...) {
 		c.hosts = [maxHosts + 1]*simulated{}
 		agreed, difference, err := compare(t, s, play(c, s))
 		seen[difference]++
@@ -22,7 +22,7 @@ func TestQuorumGivesCorosyncsRecordedAnswers(t *testing.T) {
 		case err != nil:
 			t.Error(err)
 		case agreed < len(s.steps) && agreed != known:
-			t.Errorf("%s: step %d, %s, is now the first that differs: %s", s.name, agreed+1, s.steps[agreed].text, difference)
+			t.Errorf("%s: now step %d, %s, differs first: %s", s.name, agreed+1, s.steps[agreed].text, difference)
 		case agreed == len(s.steps) && known >= 0:
 			t.Errorf("%s no longer differs: record it again", s.name)
 		}

@@ -97,11 +97,12 @@ const deviceRegistered, deviceAlive = 1 << 6, 1 << 7
 
 // String returns a line such as "yes 2/3 need 2 Quorate [1:1 2:1]": quorate, with two of three expected votes.
 func (s status) String() string {
-	text := fmt.Sprintf("%s %d/%d need %d ", map[bool]string{true: "yes", false: "no"}[s.quorate], s.total, s.expected, s.needed)
+	text := fmt.Sprintf("%s %d/%d need %d ", map[bool]string{true: "yes", false: "no"}[s.quorate],
+		s.total, s.expected, s.needed)
 	if s.highest != s.expected {
 		text += fmt.Sprintf("highest %d ", s.highest)
 	}
-	for bit, name := range []string{"2Node", "Quorate", "WaitForAll", "LastManStanding", "AutoTieBreaker", "AllowDownscale"} {
+	for bit, name := range []string{"2Node", "Quorate", "WaitForAll", "LastManStanding", "AutoTieBreaker"} {
 		if s.flags>>bit&1 != 0 {
 			text += name + " "
 		}
@@ -121,18 +122,20 @@ func (s status) String() string {
 	return text + fmt.Sprint(rows) + device
 }
 
-// conf returns the corosync.conf for the words of a step file or reload. The serial number tells the files of a story apart.
+// conf returns the corosync.conf for the words of a step file or reload. The serial number tells files apart.
 func conf(words []string, serial int, token time.Duration) string {
 	var nodes, settings string
+	device := fmt.Sprintf("device {\nmodel: net\ntimeout: %d\n", 2*token.Milliseconds())
 	for _, w := range words {
 		if id, votes, ok := strings.Cut(w, ":"); ok {
-			nodes += fmt.Sprintf("node {\nnodeid: %s\nname: host%[1]s\nring0_addr: 10.77.0.%[1]s\nquorum_votes: %s\n}\n", id, votes)
+			nodes += fmt.Sprintf("node {\nnodeid: %s\nname: host%[1]s\nring0_addr: 10.77.0.%[1]s\nquorum_votes: %s\n}\n",
+				id, votes)
 		} else if key, value, _ := strings.Cut(w, "="); key != "device" {
 			settings += key + ": " + value + "\n"
-		} else if settings += fmt.Sprintf("device {\nmodel: net\ntimeout: %d\n", 2*token.Milliseconds()); value == "default" {
-			settings += "}\n"
+		} else if value == "default" {
+			settings += device + "}\n"
 		} else {
-			settings += "votes: " + value + "\n}\n"
+			settings += device + "votes: " + value + "\n}\n"
 		}
 	}
 	return fmt.Sprintf(`system {
@@ -174,7 +177,8 @@ func pick[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choic
 
 // draw returns a file, the start of most hosts, and ten more steps.
 func draw(seed uint64) story {
-	a := author{Rand: rand.New(rand.NewPCG(seed, 0)), votes: map[int]int{}, settings: map[string]string{}, devices: map[int]bool{}}
+	a := author{Rand: rand.New(rand.NewPCG(seed, 0)), votes: map[int]int{},
+		settings: map[string]string{}, devices: map[int]bool{}}
 	a.name = fmt.Sprint("seed ", seed)
 	a.drawFile()
 	hosts := a.Perm(len(a.votes))
@@ -258,7 +262,8 @@ func (a *author) drawStep() {
 	}
 	verb, h, other := pick(a.Rand, strings.Fields(verbs)...), pick(a.Rand, a.up...), 1+a.IntN(5)
 	_, listed := a.votes[other]
-	down, equal := listed && !slices.Contains(a.up, other), a.settings["device"] == "default" // which needs one vote for each host
+	down := listed && !slices.Contains(a.up, other)
+	equal := a.settings["device"] == "default" // which needs one vote for each host
 	switch {
 	case verb == "start" && down:
 		a.start(other)

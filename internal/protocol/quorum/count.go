@@ -32,7 +32,7 @@ func (m *Machine) tally() Result {
 	return t
 }
 
-// needed returns the votes with which the present members are quorate: a majority of expected, and not fewer than least.
+// needed returns the votes with which the members are quorate: a majority of expected, and not fewer than least.
 func (m *Machine) needed(expected, least uint32) uint32 {
 	if m.settings.TwoNode && len(m.members) <= 2 && !m.outgrown {
 		return 1

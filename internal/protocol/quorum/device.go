@@ -54,7 +54,7 @@ func (m *Machine) setDevice(mask, flags Flags) {
 		return
 	}
 	if !m.own.Has(awaitsDevice) { // the first poll of a configuration belongs to the announcement at its beginning
-		m.announce()
+		m.announce(m.result.Quorate)
 	}
 	m.own.Flags = m.own.Flags&^mask | flags
 	m.count()

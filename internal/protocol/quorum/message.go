@@ -31,13 +31,13 @@ type Flags uint32
 
 // The flags.
 const (
-	WaitsForAll Flags = 1 << iota // the host withholds the quorum until all votes are present, or it meets a quorate host
+	WaitsForAll Flags = 1 << iota // the host withholds the quorum until all votes, or a quorate host, are present
 	DeviceRegistered
 	DeviceAlive       // the host's quorum device has polled within its timeout
 	DeviceVotes       // the host's quorum device casts its vote for this configuration
 	MasterWins        // the host shares the vote of its quorum device with the members that have this flag, too
 	awaitsDevice      // the host's quorum device is alive, but has not polled in this configuration yet
-	wasQuorate        // the host was quorate when this configuration began, or at a later reload or change of its device
+	wasQuorate        // the host was quorate at the last change of the configuration, its settings or its device
 	expectedLowered   // an operator has lowered the host's expected votes below the configured number
 	tieUnknown        // the host does not know which tie breaker the other hosts use
 	reloadInterrupted // a configuration has ended before all its members had reloaded
@@ -102,7 +102,8 @@ func (m *Machine) SetVotes(id, votes uint32) []byte {
 	if slices.Contains(m.members, id) {
 		total += votes - min(old.Votes, total)
 	}
-	if needed := m.needed(max(m.result.Highest, total), 0); !known || votes > MaxVotes || needed > total || needed < total/2 {
+	needed := m.needed(max(m.result.Highest, total), 0)
+	if !known || votes > MaxVotes || needed > total || needed < total/2 {
 		return nil
 	}
 	return message{Kind: setVotes, Node: id, Report: Report{Votes: votes}}.bytes()

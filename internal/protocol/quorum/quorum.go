@@ -88,7 +88,7 @@ func New(self uint32, s Settings) *Machine {
 	m.own.TieBreaker = s.Tie.Host
 	m.own.set(tieUnknown, s.Tie.Lowest || s.Tie.Highest)
 
-	// The count of this host alone makes the result the same whether or not its first configuration has other members.
+	// A host that is quorate alone says so in its first configuration, whether or not that has other members.
 	m.Change(0, Ring{}, []uint32{self})
 	m.members = nil
 	return m
@@ -99,14 +99,14 @@ func (m *Machine) Change(now int64, ring Ring, members []uint32) {
 	m.interruptReload()
 	m.nominate(members)
 	m.own.Ring, m.members, m.shrunk = ring, members, len(m.members)-len(members)
-	m.announce()
+	m.announce(m.result.Quorate)
 	m.awaitDevice(now)
 	m.count()
 }
 
 // announce makes the next report say whether this host is quorate, which members that are not quorate then act on.
-func (m *Machine) announce() {
-	m.own.set(wasQuorate, m.result.Quorate)
+func (m *Machine) announce(quorate bool) {
+	m.own.set(wasQuorate, quorate)
 	m.own.Announcement++
 }
 

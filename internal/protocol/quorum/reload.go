@@ -3,10 +3,11 @@ package quorum
 // Hosts reload their settings one after the other, and a partition can come between. So what makes the quorum harder to
 // get takes effect at once, and what makes it easier waits:
 //
-//   - More expected votes count at once. If no other part can be quorate, they become a Revision, which also raises the
-//     number of each host that has not reloaded, when it is or becomes a member.
+//   - More expected votes count at once. If no other part can be quorate, they become a Revision, which also raises
+//     the number of each host that has not reloaded, when it is or becomes a member.
 //   - Fewer expected votes count when all members have reloaded. If the configuration changes before that, as it does
-//     when the reload removes hosts that run, they count when the absent hosts cannot be quorate, or at the next reload.
+//     when the reload removes hosts that run, they count when the absent hosts cannot be quorate, or at the next
+//     reload.
 //   - Added votes count when the absent hosts cannot be quorate. They outlast the configuration when all members expect
 //     them.
 
@@ -32,13 +33,10 @@ type reload struct {
 // Configure replaces the settings, and what SetExpected and SetVotes have changed.
 func (m *Machine) Configure(s Settings) {
 	l := &m.reload
-	m.announce()
-	if l.overtaken {
-		m.own.set(wasQuorate, true)
-	}
-	m.own.set(WaitsForAll, s.WaitForAll && m.own.Has(WaitsForAll) && !l.overtaken ||
-		s.WaitForAll && !m.settings.WaitForAll && !m.result.Quorate)
-	if s.Tie != m.settings.Tie && m.members != nil {
+	quorate := m.result.Quorate || l.overtaken // or the order of the reloads could start a wait for all
+	m.announce(quorate)
+	m.own.set(WaitsForAll, s.WaitForAll && !quorate)
+	if s.Tie != m.settings.Tie {
 		m.own.set(tieUnknown, true)
 		m.own.Candidate = s.Tie.choose(m.members)
 	}
@@ -57,7 +55,7 @@ func (m *Machine) Configure(s Settings) {
 	m.count()
 }
 
-// HoldsBack reports whether the last count has not used the numbers of a reload, because the absent hosts could be quorate.
+// HoldsBack reports whether the numbers of a reload do not count yet, because the absent hosts could be quorate.
 func (m *Machine) HoldsBack() bool {
 	l := &m.reload
 	return !l.unrivalled && (l.holds || m.own.Has(reloadInterrupted) && m.own.Expected > m.settings.Expected)
@@ -123,11 +121,13 @@ func (m *Machine) takeRevision() {
 	latest := m.own
 	for _, id := range m.members {
 		r := m.reports[id]
-		if r.Revision > latest.Revision || r.Revision == latest.Revision && r.Revision > 0 && r.Revised > latest.Revised {
+		concurrent := r.Revision == latest.Revision && r.Revision > 0
+		if r.Revision > latest.Revision || concurrent && r.Revised > latest.Revised {
 			latest = r
 		}
 	}
-	if n := min(latest.Revised, latest.Expected); latest != m.own && n > m.own.Configured && !m.own.Has(expectedLowered) {
+	n := min(latest.Revised, latest.Expected)
+	if latest != m.own && n > m.own.Configured && !m.own.Has(expectedLowered) {
 		m.own.Expected, m.outgrown = max(m.own.Expected, n), true
 	}
 	m.own.Revision, m.own.Revised = latest.Revision, latest.Revised

@@ -17,6 +17,7 @@ type TieRule struct {
 
 func (t TieRule) choose(members []uint32) uint32 {
 	switch {
+	case members == nil:
 	case t.Lowest:
 		return members[0]
 	case t.Highest:

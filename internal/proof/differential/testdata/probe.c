@@ -1,5 +1,5 @@
-/* The probe runs beside each daemon. It reads what corosync-quorumtool -s shows, without that tool's cost of connecting each
- * time, and is the host's quorum device. It answers each line of its input with one line:
+/* The probe runs beside each daemon. It reads what corosync-quorumtool -s shows, without that tool's cost of
+ * connecting each time, and is the host's quorum device. It answers each input line with one line:
  *
  *	status       the number of rings so far, totem.cluster_uuid, and the quorum
  *	flush        returns when the daemon has delivered all that it has sent before
@@ -49,7 +49,8 @@ static void on_quorum(quorum_handle_t h, uint32_t is_quorate, uint64_t seq, uint
 	quorate = is_quorate, decided = seq;
 }
 
-static void on_message(cpg_handle_t h, const struct cpg_name *name, uint32_t from, uint32_t pid, void *data, size_t length)
+static void on_message(cpg_handle_t h, const struct cpg_name *name, uint32_t from, uint32_t pid, void *data,
+		       size_t length)
 {
 	(void)h, (void)name, (void)pid, (void)data, (void)length;
 	if (from == self)
@@ -60,7 +61,8 @@ static void on_message(cpg_handle_t h, const struct cpg_name *name, uint32_t fro
 static votequorum_ring_id_t device_ring;
 static uint32_t device_members; /* one bit for each */
 
-static void on_device_ring(votequorum_handle_t h, uint64_t context, votequorum_ring_id_t id, uint32_t count, uint32_t *list)
+static void on_device_ring(votequorum_handle_t h, uint64_t context, votequorum_ring_id_t id, uint32_t count,
+			   uint32_t *list)
 {
 	(void)h, (void)context;
 	device_ring = id, device_members = 0;
