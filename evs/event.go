@@ -260,19 +260,6 @@ func groupsOf(k wire.Keys) []Group {
 	return unsafe.Slice((*Group)(unsafe.Pointer(unsafe.SliceData(k))), len(k)/wire.GroupBytes)
 }
 
-// Quorum says whether a configuration has enough votes to act for the whole cluster. Each processor in
-// Config.Expect has one vote, and more than half of them are needed. So two quorate configurations have a
-// member in common, if all processors expect the same IDs. If they expect only a Count, no more processors
-// than that may run. A daemon with a corosync.conf counts the votes as that file says.
-type Quorum struct {
-	// Config is the configuration that was counted.
-	Config  ConfigID `json:"config"`
-	Quorate bool     `json:"quorate"`
-	// Votes are those that are present.
-	Votes  int `json:"votes"`
-	Needed int `json:"needed"`
-}
-
 // GroupMember is one handle that has joined a group, with the program that it belongs to.
 // Processor and Handle together identify it. A program that joins a group with two handles is two
 // members.

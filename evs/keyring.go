@@ -44,6 +44,9 @@ func (r *keyring) inUse() string {
 	return r.sealer.Keys()[0].String()
 }
 
+// own returns the keys of this processor, as it announces them.
+func (r *keyring) own() wire.KeyState { return r.core.KeysOf(wire.ProcessorID(r.cfg.ID)) }
+
 // ofMembers returns the keys of processors, as far as this one knows.
 func (r *keyring) ofMembers(members []Member) (list []memberKeys) {
 	for _, m := range members {

@@ -10,9 +10,8 @@ import (
 	"stampede/internal/protocol/groups"
 )
 
-// local is a handle at a processor in this program. The loop
-// puts items into its queue; the application's goroutine takes all of them
-// at once and turns them into events:
+// local is a handle at a processor in this program. The loop puts items into its queue; the
+// application's goroutine takes all of them at once and turns them into events:
 //
 //	loop: offer, tell ──> burst ──handOver──> pending ──fetch──> reader.items ──> events
 //
@@ -22,15 +21,15 @@ type local struct {
 	state
 
 	// The parts of the processor that the handle uses:
-	limits  *Limits
-	clock   *clock
-	life    *lifetime
-	mailbox *mailbox
-	turn    *turn
-	out     *sendQueue
-	fanout  *fanout
-	votes   func() (Quorum, error) // Processor.Quorum
-	fresh   *freshness
+	limits    *Limits
+	clock     *clock
+	life      *lifetime
+	mailbox   *mailbox
+	turn      *turn
+	out       *sendQueue
+	fanout    *fanout
+	published *published
+	fresh     *freshness
 
 	// These fields do not change after the handle is opened.
 	limit    int      // bytes of messages at which the handle's receive queue is full (HandleOptions.QueueBytes)
@@ -72,15 +71,16 @@ func (h *local) self() Member { return h.fanout.processor() }
 func (h *local) maxMessageBytes() int { return h.limits.MaxMessageBytes }
 
 func (h *local) quorum(context.Context) (Quorum, error) {
+	stalled := h.fresh.isStale(h.clock)
 	switch {
 	case h.closed.Load():
 		return Quorum{}, h.gone()
-	case h.fresh.isStale(h.clock) && h.turn.inServe():
+	case stalled && h.turn.inServe():
 		return Quorum{}, ErrServing
 	case isClosed(h.life.done):
 		return Quorum{}, h.life.gone()
 	}
-	return h.votes()
+	return countVotes(h.published.expected(), stalled, h.fanout)
 }
 
 // gone returns why the handle is closed.

@@ -225,6 +225,6 @@ func (p *Processor) openHandle(o HandleOptions, outlet Outlet) (*Handle, error) 
 func (p *Processor) newLocal() *local {
 	return &local{
 		limits: &p.cfg.Limits, clock: p.clock, life: p.life, mailbox: p.mailbox, turn: p.turn, out: p.out,
-		fanout: p.fanout, votes: p.Quorum, fresh: p.fresh, wake: make(chan struct{}, 1),
+		fanout: p.fanout, published: p.stats, fresh: p.fresh, wake: make(chan struct{}, 1),
 	}
 }

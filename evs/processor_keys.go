@@ -211,7 +211,7 @@ func (p *Processor) memberKeys(ctx context.Context) ([]memberKeys, wire.KeyState
 	var own wire.KeyState
 	err := p.turn.call(ctx, func(l *loop) {
 		list = l.keys.ofMembers(l.members())
-		own = l.core.KeysOf(wire.ProcessorID(p.cfg.ID))
+		own = l.keys.own()
 	})
 	if err != nil {
 		return nil, wire.KeyState{}, err

@@ -35,7 +35,8 @@ func newProcessor(c Config, n Network) (*Processor, error) {
 	}
 	p.own = p.newLocal()
 	p.watcher = &watcher{
-		net: p.net, links: links, turn: p.turn, mailbox: p.mailbox, fanout: p.fanout, stats: p.stats, log: p.log, addresses: addresses,
+		net: p.net, links: links, turn: p.turn, mailbox: p.mailbox, fanout: p.fanout, stats: p.stats, log: p.log,
+		addresses: addresses,
 	}
 	p.watcher.running, p.watcher.stop = context.WithCancel(context.Background())
 	p.droppedBefore = p.net.cardDrops()
@@ -69,7 +70,8 @@ func (p *Processor) openLoop(links *linkSet, addresses []netip.AddrPort) error {
 	if mc.Route = l.linkTo; links.isWatched() || f.Local.IsValid() {
 		mc.Addresses = addresses
 	}
-	l.core = core.New(core.Config{Member: mc, Sealer: sealer, MaxSegments: f.MaxSegments, MaxTrainBytes: f.MaxTrainBytes}, &mem.Memory, p.clock.now())
+	cc := core.Config{Member: mc, Sealer: sealer, MaxSegments: f.MaxSegments, MaxTrainBytes: f.MaxTrainBytes}
+	l.core = core.New(cc, &mem.Memory, p.clock.now())
 	l.keys = newKeyring(c, p.clock, p.log, l.core, sealer)
 	p.stats.key = l.keys.inUse()
 	p.stats.updateOthers(p.clock.now(), l.core)
@@ -114,7 +116,6 @@ func (p *Processor) logOpened(links []sock.LinkInfo, lacking []string) {
 		p.log.warn("insecure: everybody on the network can read and forge messages", "local", f.Local)
 	}
 	if f.Interface != "" && len(lacking) > 0 {
-		p.log.warn("Config.Network hides methods of its socket, so this processor goes without what they provide: embed *sock.Socket",
-			"lacking", lacking)
+		p.log.warn("Config.Network hides methods of its socket: embed *sock.Socket in it", "lacking", lacking)
 	}
 }

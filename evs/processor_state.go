@@ -3,14 +3,12 @@ package evs
 import (
 	"cmp"
 	"context"
-	"errors"
 	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"stampede/internal/protocol/quorum"
 	"stampede/perf"
 	"stampede/sock"
 	"stampede/wire"
@@ -45,26 +43,7 @@ func (p *Processor) Stalled() bool { return p.fresh.isStale(p.clock) }
 // Quorum counts the votes of the present configuration. Before the first one, and while the processor is
 // Stalled, it returns the zero value. It returns an error if no processors are expected.
 func (p *Processor) Quorum() (Quorum, error) {
-	expect := p.stats.expected()
-	if expect.Count == 0 {
-		return Quorum{}, errors.New("evs: a quorum needs to know the processors of the cluster: set expect (Config.Expect in Go)")
-	}
-	if p.Stalled() {
-		return Quorum{}, nil
-	}
-	c := p.Configuration()
-	if c.Members == nil {
-		return Quorum{}, nil
-	}
-	q := Quorum{Config: c.ID}
-	for _, m := range c.Members {
-		if len(expect.IDs) == 0 || slices.Contains(expect.IDs, m.ID) {
-			q.Votes++
-		}
-	}
-	q.Needed = int(quorum.Majority(uint32(max(expect.Count, q.Votes))))
-	q.Quorate = q.Votes >= q.Needed
-	return q, nil
+	return countVotes(p.stats.expected(), p.Stalled(), p.fanout)
 }
 
 // Config returns the settings of the processor, with the defaults filled in.
