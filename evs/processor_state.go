@@ -105,5 +105,5 @@ func (p *Processor) SetFailureTimeout(timeout time.Duration) error {
 //
 // SetLinks changes nothing and returns an error if a member would not be reached by any link that stays. So to
 // move a cluster to another network, add the new link at all processors, and then remove the old one. The IP
-// version, and whether there is multicast, cannot change. Before Start, SetLinks blocks.
+// version, and whether there is multicast, cannot change. A change waits for Start.
 func (p *Processor) SetLinks(ctx context.Context, c Config) error { return p.watcher.setLinks(ctx, c) }

@@ -122,27 +122,33 @@ func (w *watcher) checkLayout(states []LinkState) {
 
 // setLinks is Processor.SetLinks.
 func (w *watcher) setLinks(ctx context.Context, c Config) error {
-	if err := w.turn.call(ctx, func(*loop) {}); err != nil {
-		return err
-	}
 	s := w.links
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	before, next := s.config.Load(), *s.opened
+	next := *s.opened
 	next.Bind, next.BindName, next.Interface, next.Multicast, next.Links = c.Bind, c.BindName, c.Interface, c.Multicast, slices.Clone(c.Links)
 	next.Peers, next.PeerNames, next.PeerLinks = slices.Clone(c.Peers), slices.Clone(c.PeerNames), maps.Clone(c.PeerLinks)
 	next, err := next.Resolve()
 	if err != nil {
 		return err
 	}
+	samePeers := func(c *Config) bool {
+		return slices.Equal(c.Peers, next.Peers) && slices.Equal(c.PeerNames, next.PeerNames)
+	}
+	if c := s.config.Load(); slices.Equal(c.allLinks(), next.allLinks()) && samePeers(c) && maps.Equal(c.PeerLinks, next.PeerLinks) {
+		return nil
+	}
+	if err := w.turn.call(ctx, func(*loop) {}); err != nil {
+		return fmt.Errorf("evs: links and peers can change only while the processor runs: %w", err)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	before := s.config.Load()
 	changes := !slices.Equal(before.allLinks(), next.allLinks())
 	if changes {
 		err = w.changeLinks(ctx, &next)
 	} else {
 		s.config.Store(&next)
 	}
-	if err != nil || next.Multicast.IsValid() ||
-		!changes && slices.Equal(before.Peers, next.Peers) && slices.Equal(before.PeerNames, next.PeerNames) {
+	if err != nil || next.Multicast.IsValid() || !changes && samePeers(before) {
 		return err
 	}
 	w.mailbox.post(func(l *loop) { l.setPeers(next.Peers) })

@@ -238,6 +238,7 @@ func TestWrongLinks(t *testing.T) {
 		"Links: 9 links are too many": func(c *evs.Config) { c.Links = slices.Repeat(c.Links, evs.MaxLinks) },
 		"Network: it has only one":    func(c *evs.Config) { c.Network = struct{ evs.Network }{} },
 		"KeyFile: missing":            func(c *evs.Config) { c.Links[0].Bind = at("192.0.2.7:0") },
+		"PeerLinks[127.0.0.2]":        func(c *evs.Config) { c.PeerLinks = map[netip.Addr]int{at("127.0.0.2:1").Addr(): -1} },
 		"Links[0].BindName":           func(c *evs.Config) { c.Links[0].BindName, c.Insecure = "127.0.0.1", true },
 		"Links":                       func(c *evs.Config) { c.Socket.Kind = evs.SocketPortable },
 	} {
@@ -310,4 +311,13 @@ func TestLinksChangeWhileMessagesFlow(t *testing.T) {
 	sent := load.stop()
 	(&linkedHub{t: t, ds: ds}).wantOneConfiguration()
 	checkOwn(t, ds, sent)
+}
+
+// A daemon that waits for its first clients can reload its other settings.
+func TestUnchangedLinksDoNotWaitForStart(t *testing.T) {
+	c := configs(t, 1, unicast)[0]
+	p, err := evs.New(c)
+	must(t, err)
+	defer p.Close()
+	must(t, p.SetLinks(t.Context(), c))
 }

@@ -118,9 +118,9 @@ set it (admin-users).`,
 	return c
 }
 
-func reloadVerb() *cobra.Command {
+func reloadVerb() (c *cobra.Command) {
 	r := &remote{}
-	c := r.verb(&cobra.Command{
+	c = r.verb(&cobra.Command{
 		Use:   "reload",
 		Short: "Make the daemon read its settings again",
 		Long: `Make the daemon read its settings again, and say which keys have changed but
@@ -137,6 +137,13 @@ this verb prints why. The daemon's settings say who may do this (admin-users).`,
 		var reloaded daemon.Reloaded
 		if err := json.Unmarshal(answer, &reloaded); err != nil {
 			return fmt.Errorf("the daemon's answer: %w", err)
+		}
+		var status daemon.Status
+		r.query(ctx, "status", &status) // without an answer there is nothing to warn of
+		for _, k := range status.Links {
+			if !k.Address.IsValid() {
+				fmt.Fprintf(c.ErrOrStderr(), "warning: link %d is not open, and is tried every second: %s\n", k.Link, k.Trouble)
+			}
 		}
 		if r.json {
 			return r.object(reloadedSettings{append([]string{}, reloaded.Restart...)})
