@@ -1,8 +1,6 @@
 package sock
 
 import (
-	"errors"
-	"fmt"
 	"os"
 	"time"
 	"unsafe"
@@ -25,55 +23,6 @@ const (
 	// wait for it.
 	busyPollTime = time.Millisecond
 )
-
-// startBusyPoll makes Wait poll the network card while its interrupts are
-// suspended. If that is not possible, Receive polls the card. Without Config.BusyPoll it does nothing.
-func (s *nativeSocket) startBusyPoll() error {
-	if s.plan.BusyPoll == 0 {
-		return nil
-	}
-	i := &s.status.info
-	cause := s.pollInWait()
-	if cause == nil {
-		i.BusyPoll = State{Mode: ModeOn}
-		return nil
-	}
-	cause = fmt.Errorf("the interrupts of the network card are not suspended: %w", cause)
-	i.BusyPoll = State{ModeFallback, cause.Error()}
-	s.status.degrade("busy-poll", cause)
-	for _, fd := range []int{s.unicast, s.group} {
-		if fd < 0 {
-			continue
-		}
-		if err := s.set(fd, unix.SOL_SOCKET, unix.SO_BUSY_POLL, int(s.plan.BusyPoll/time.Microsecond), "SO_BUSY_POLL"); err != nil {
-			if errors.Is(err, unix.EPERM) {
-				err = fmt.Errorf("a value above net.core.busy_read needs CAP_NET_ADMIN: %w", err)
-			}
-			return invalid("BusyPoll", "%w", err)
-		}
-	}
-	return nil
-}
-
-// pollInWait makes Wait poll the network card, or returns why it cannot.
-func (s *nativeSocket) pollInWait() (err error) {
-	switch {
-	case s.plan.linked:
-		return errors.New("the kernel can do this for one fixed card only, and there are several links, or their addresses may come later")
-	case s.packet >= 0:
-		return errors.New("the kernel does not support this for raw sockets")
-	case s.status.info.GRO.Mode == ModeOn:
-		// While it polls, the kernel keeps each train until the next clock tick,
-		// because more datagrams could follow.
-		return errors.New("with gro, datagrams would arrive late")
-	}
-	if s.restoreInterrupts, err = suspendInterrupts(s.plan.ifi.Index); err != nil {
-		return err
-	}
-	err = s.poller.startBusyPoll(s.kernel, s.plan.BusyPoll)
-	s.pollsCard = err == nil
-	return err
-}
 
 // waitPolling is wait, but polls the network card first. While the card's
 // interrupts are suspended, nothing else takes datagrams from it. So each wait

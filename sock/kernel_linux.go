@@ -1,6 +1,7 @@
 package sock
 
 import (
+	"errors"
 	"os"
 	"syscall"
 	"time"
@@ -164,4 +165,17 @@ func (system) release() string {
 		return ""
 	}
 	return unix.ByteSliceToString(u.Release[:])
+}
+
+func (system) udpCounters(fd int) (c udpstat.Counters, err error) {
+	text := make([]byte, 16<<10)
+	n, err := unix.Pread(fd, text, 0)
+	if err != nil {
+		return c, os.NewSyscallError("pread", err)
+	}
+	c, ok := udpstat.Parse(string(text[:n]))
+	if !ok {
+		return c, errors.New("no counters of UDP datagrams")
+	}
+	return c, nil
 }

@@ -3,7 +3,6 @@ package sock
 import (
 	"os"
 	"sync/atomic"
-	"syscall"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -97,45 +96,4 @@ func (f *frames) countDrops(fd int) {
 		uintptr(unsafe.Pointer(&c)), uintptr(unsafe.Pointer(&size)), 0)
 	f.matched += uint64(c.Packets)
 	f.dropped += uint64(c.Drops)
-}
-
-// receiveFrames is recvmmsg for a source with frames: it receives up to want packets into the
-// slots from used on.
-func (r *receiver) receiveFrames(src *source, used, want int) (got int, errno syscall.Errno) {
-	f, losing := src.frames, false
-	for got < want && errno == 0 {
-		h, status := f.peek(0)
-		if status&unix.TP_STATUS_USER == 0 {
-			errno = unix.EAGAIN
-			break
-		}
-		losing = losing || status&unix.TP_STATUS_LOSING != 0
-		i, n := used+got, 1
-		switch {
-		case status&unix.TP_STATUS_COPY != 0:
-			n, errno = r.kernel.recvmmsg(src.fd, src.msgs[i:i+f.buffered(want-got)])
-			got += n
-			if errno == unix.EAGAIN { // the kernel has discarded the packet in a call that failed
-				f.dropped++
-				n = 1
-			}
-		case h.Snaplen < h.Len:
-			f.dropped++
-		default:
-			at := f.next + int(h.Mac)
-			packet := f.memory[at-atEthernet : at+int(h.Snaplen)]
-			head := copy(src.heads[i][:], packet)
-			src.msgs[i].Len = uint32(head + copy(r.ring.slot(i), packet[head:]))
-			src.msgs[i].Hdr.SetControllen(0)
-			got++
-		}
-		f.release(n)
-	}
-	if losing {
-		f.countDrops(src.fd)
-	}
-	if got > 0 {
-		return got, 0
-	}
-	return 0, errno
 }

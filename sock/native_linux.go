@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stampede/batch"
+	"stampede/internal/kernel/udpstat"
 )
 
 // nativeSocket implements a Socket with sendmmsg and recvmmsg. It has up to two
@@ -478,4 +479,19 @@ func Map(bytes int) ([]byte, error) {
 // the memory ends the program.
 func Unmap(b []byte) error {
 	return os.NewSyscallError("munmap", unix.Munmap(b))
+}
+
+// openDrops opens the counters of the network namespace that the sockets will
+// belong to.
+func (s *nativeSocket) openDrops() error {
+	name := udpstat.File4
+	if s.plan.v6 {
+		name = udpstat.File6
+	}
+	fd, err := unix.Open("/proc/thread-self/net/"+name, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err == nil {
+		s.drops.counters = fd
+		s.drops.last, _ = s.kernel.udpCounters(fd)
+	}
+	return nil // without them, each drop counts as an overrun
 }

@@ -18,16 +18,6 @@ const (
 	maxSendParts   = 2 * batch.MaxParts
 )
 
-// segmentControl is the control message that makes a packet a train:
-//
-//	0                    8          12         16          18
-//	|length (u64 or u32) |SOL_UDP   |SEGMENT   |u16 bytes  |
-type segmentControl struct {
-	header       unix.Cmsghdr
-	segmentBytes uint16
-	_            [6]byte // padding that makes the control message CMSG_SPACE(2) bytes long on 32-bit and 64-bit systems
-}
-
 // outgoing is a packet to be sent: a train or one of its datagrams, for one
 // destination.
 type outgoing struct {
@@ -110,100 +100,8 @@ func newSender(k kernel, fd int, p *plan, st *status, z *zones) *sender {
 	return s
 }
 
-func (s *sender) setPeers(peers []netip.AddrPort) {
-	s.peers, s.peerNames = peers, make([]address, len(peers))
-	for i, to := range peers {
-		s.peerNames[i].set(to, s.plan.v6, s.zones)
-	}
-}
-
-// send sends all trains of b with as few system calls as possible.
-func (s *sender) send(b *batch.SendBatch) (err error) {
-	s.batch, s.waitLeft = b, SendPatience
-	raw := s.raw
-	if raw != nil {
-		raw.batch, raw.waitLeft = b, SendPatience
-		if raw.bypass != nil {
-			raw.followTables()
-		}
-	}
-	for i := range b.Trains {
-		if err = s.addForAll(&b.Trains[i]); err != nil {
-			break
-		}
-	}
-	if err == nil && raw != nil {
-		err = raw.flush()
-	}
-	if err == nil {
-		err = s.flush()
-	}
-	s.inspect()
-	s.end()
-	if raw != nil {
-		raw.end()
-	}
-	return err
-}
-
 // end forgets the batch.
 func (s *sender) end() { s.batch, s.n, s.used = nil, 0, 0 }
-
-// addForAll adds t once for each destination.
-func (s *sender) addForAll(t *batch.Train) error {
-	switch {
-	case t.Count <= 0 || s.plan.several && t.Link != s.plan.link:
-		return nil
-	case t.To.IsValid() && t.To != s.plan.Group:
-		if t.To.Addr().IsMulticast() && s.group.size > 0 {
-			s.setLoopback(s.plan.loopsBack(s.batch.NoLoopback))
-		}
-		return s.addUnicast(outgoing{train: t, peer: toAddress}, t.To)
-	case s.group.size > 0:
-		return s.addMulticast(outgoing{train: t, peer: toGroup})
-	case len(s.peers) == 0:
-		s.status.stats.NoPeers += uint64(t.Count)
-	}
-	for i, to := range s.peers {
-		if err := s.addUnicast(outgoing{train: t, peer: int32(i)}, to); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// addMulticast adds a train for the group. Beside a packet socket, UDP carries only the copy
-// for this host.
-func (s *sender) addMulticast(o outgoing) error {
-	loopback := s.plan.loopsBack(s.batch.NoLoopback)
-	if s.raw == nil || loopback && s.raw.othersHere {
-		s.setLoopback(loopback)
-		if err := s.addTrain(o); err != nil || s.raw == nil {
-			return err
-		}
-	}
-	return s.raw.addTrain(o)
-}
-
-// addUnicast adds a train for one address, unless that host is absent.
-func (s *sender) addUnicast(o outgoing, to netip.AddrPort) error {
-	if s.destinations == nil {
-		return s.addTrain(o)
-	}
-	o.to = s.destinations.find(to)
-	n := s.destinations.admit(o.to, o.train.Count)
-	if n == o.train.Count {
-		if s.takesFrames(o.to) {
-			return s.raw.addTrain(o)
-		}
-		return s.addTrain(o)
-	}
-	s.status.stats.DroppedUnreachable += uint64(o.train.Count - n)
-	if n == 0 {
-		return nil
-	}
-	return s.add(o) // the first datagram is a probe
-}
 
 // addTrain adds a train as one packet if the kernel supports it, and otherwise
 // one packet for each datagram.
@@ -286,20 +184,6 @@ func (s *sender) addPart(b []byte) {
 	v.Base = unsafe.SliceData(b)
 	v.SetLen(len(b))
 	s.used++
-}
-
-// name returns the address for o, or nil if this socket cannot send to it.
-func (s *sender) name(o outgoing) *address {
-	switch o.peer {
-	case toGroup:
-		return &s.group
-	case toAddress:
-		if a := &s.names[s.n]; a.set(o.train.To, s.plan.v6, s.zones) {
-			return a
-		}
-		return nil
-	}
-	return &s.peerNames[o.peer]
 }
 
 // join copies a packet that has more parts than the kernel accepts.
@@ -598,3 +482,5 @@ func (s *sender) disableGSO(errno syscall.Errno) {
 	s.status.degrade("gso", cause)
 	s.status.publish()
 }
+
+func (o outgoing) unresolved() bool { return o.to != nil && o.to.unresolved }

@@ -1,9 +1,6 @@
 package sock
 
-import (
-	"errors"
-	"net"
-)
+import "errors"
 
 // prepareLinks returns LinkChange.Apply for the links with these configs. from is LinkChange.From.
 func (s *Socket) prepareLinks(c Config, configs []Config, from []int) (func() error, error) {
@@ -54,26 +51,5 @@ func (s *Socket) makeLinked(c Config) error {
 		n.poller.close()
 		n.poller = nil
 	})
-	return nil
-}
-
-// change gives l the links with these configs. from is LinkChange.From.
-func (l *linkedSocket) change(configs []Config, from []int) error {
-	l.checking.Lock()
-	defer l.checking.Unlock()
-	l.guard.mu.Lock()
-	defer l.guard.mu.Unlock()
-	if l.guard.closed.Load() {
-		return net.ErrClosed
-	}
-	l.follow() // so that the sockets that check has just opened are closed if their links go
-	links := make([]link, len(configs))
-	for i := range links {
-		if links[i].err = errors.New("it is being opened"); from[i] >= 0 {
-			links[i] = l.links[from[i]]
-		}
-		links[i].config = configs[i]
-	}
-	l.setLinks(links)
 	return nil
 }

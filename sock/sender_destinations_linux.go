@@ -4,8 +4,6 @@ import (
 	"net/netip"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"stampede/internal/kernel/netif"
 )
 
@@ -159,71 +157,5 @@ func (ds *destinations) degrade(cause error) {
 	if !ds.failed {
 		ds.failed = true
 		ds.status.degrade("isolation of absent hosts", cause)
-	}
-}
-
-// nextRun returns the socket for packet first, and the end of the packets that follow it on
-// the same socket.
-func (s *sender) nextRun(first int) (fd, end int) {
-	if s.outlets == nil || s.outlets.side < 0 {
-		return s.fd, s.n
-	}
-	aside := s.pending[first].unresolved()
-	for end = first + 1; end < s.n && s.pending[end].unresolved() == aside; {
-		end++
-	}
-	if aside {
-		return s.outlets.side, end
-	}
-	return s.fd, end
-}
-
-func (o outgoing) unresolved() bool { return o.to != nil && o.to.unresolved }
-
-// replaceIfClogged replaces the socket fd with an empty one if datagrams for absent hosts may occupy its buffer: the
-// side socket always, and s.fd if there is a new unresolved destination. It reports whether it has done so.
-func (s *sender) replaceIfClogged(fd int) bool {
-	o := s.outlets
-	if o == nil || fd == s.fd && (s.waitLeft <= 0 || !s.destinations.markUnresolved()) {
-		return false
-	}
-	var err error
-	if fd != s.fd || o.side < 0 {
-		o.side, err = o.replace(o.side, s.fd)
-	}
-	if fd == s.fd && err == nil {
-		s.fd, err = o.replace(s.fd, s.fd)
-	}
-	if err != nil {
-		s.destinations.degrade(err)
-	}
-	return err == nil
-}
-
-// inspect looks for absent hosts at intervals, before they fill the send buffer.
-func (s *sender) inspect() {
-	ds, sent := s.destinations, s.status.stats.SentBytes
-	if ds == nil || sent-ds.inspected < inspectInterval {
-		return
-	}
-	ds.inspected = sent
-	if m, err := s.kernel.memInfo(s.fd); err == nil && m[unix.SK_MEMINFO_WMEM_ALLOC] >= maxQueued/2 && len(ds.known) > 0 {
-		s.replaceIfClogged(s.fd)
-	}
-}
-
-// isolateAbsent makes s keep absent hosts from filling its send buffer. Its socket must
-// have been bound after reservePort.
-func (s *sender) isolateAbsent() {
-	s.destinations = &destinations{fd: s.fd, status: s.status, zones: s.zones, known: map[netip.AddrPort]*destination{}}
-	s.outlets = &outlets{plan: s.plan, status: s.status, zones: s.zones, first: s.fd, side: -1}
-}
-
-// close releases what isolateAbsent has added.
-func (s *sender) close() {
-	s.outlets.close(s.fd)
-	s.outlets.close(s.outlets.side)
-	if t := s.destinations.tables; t != nil {
-		t.Close()
 	}
 }

@@ -1,11 +1,7 @@
 package sock
 
 import (
-	"errors"
-	"os"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"stampede/internal/kernel/udpstat"
 )
@@ -96,22 +92,6 @@ func (r *receiver) askDrops() {
 	}
 }
 
-// askRingDrops is askDrops for a Ring socket. The filters of its UDP sockets drop the socket's own
-// packets, and each one that the packet socket has matched. The packet socket is asked last, so that
-// a packet on its way is not taken for lost.
-func (r *receiver) askRingDrops() {
-	ring, dropped := &r.sources[0], uint64(0)
-	for i := 1; i < len(r.sources); i++ {
-		src := &r.sources[i]
-		if m, err := r.kernel.memInfo(src.fd); err == nil {
-			src.updateDrops(m[memDrops])
-		}
-		dropped += src.dropped
-	}
-	ring.frames.countDrops(ring.fd)
-	r.bypass.lostUDP = max(r.bypass.lostUDP, dropped-min(dropped, ring.frames.matched+r.status.stats.OwnFiltered))
-}
-
 // lost returns how many packets the kernel has dropped at the UDP sockets, and
 // at the packet socket, which drops only what does not fit into its buffer.
 //
@@ -141,32 +121,4 @@ func (r *receiver) lost() (udp, packet uint64) {
 		}
 	}
 	return udp, packet
-}
-
-// openDrops opens the counters of the network namespace that the sockets will
-// belong to.
-func (s *nativeSocket) openDrops() error {
-	name := udpstat.File4
-	if s.plan.v6 {
-		name = udpstat.File6
-	}
-	fd, err := unix.Open("/proc/thread-self/net/"+name, unix.O_RDONLY|unix.O_CLOEXEC, 0)
-	if err == nil {
-		s.drops.counters = fd
-		s.drops.last, _ = s.kernel.udpCounters(fd)
-	}
-	return nil // without them, each drop counts as an overrun
-}
-
-func (system) udpCounters(fd int) (c udpstat.Counters, err error) {
-	text := make([]byte, 16<<10)
-	n, err := unix.Pread(fd, text, 0)
-	if err != nil {
-		return c, os.NewSyscallError("pread", err)
-	}
-	c, ok := udpstat.Parse(string(text[:n]))
-	if !ok {
-		return c, errors.New("no counters of UDP datagrams")
-	}
-	return c, nil
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 
@@ -36,14 +37,6 @@ type bypass struct {
 	mac          [6]byte
 	routeVersion uint64 // value of Tables.RouteVersion when the interface's MAC address and MTU were last read
 	sends        uint64 // number of Send calls so far, which identifies the current one
-}
-
-// framing is how a Ring socket sends to a destination.
-type framing struct {
-	version uint64 // value of Tables.Version when the destination's frame headers were built; a change forces a rebuild
-	usable  bool   // whether frames can be sent straight to the destination: its next hop has a known MAC on the socket's interface
-	head    head
-	lastUDP uint64 // number of the last Send call that used UDP for the destination; the rest of that call does too, to keep the order
 }
 
 // rearmAfter is the number of reads in a row that must find a UDP socket empty before it is
@@ -135,46 +128,59 @@ func (b *bypass) noteRead(i int, src *source, packets int) {
 	}
 }
 
-// followTables applies the changes of the kernel's tables. Each Send of a Ring socket begins with
-// this call, on the sender of the packet socket.
-func (s *sender) followTables() {
-	b := s.bypass
-	b.sends++
-	if events := len(b.monitor.fds) - 1; b.monitor.collect()&(1<<events) == 0 {
-		b.tables.Update()
-		b.monitor.arm(events)
+// receiveFrames is recvmmsg for a source with frames: it receives up to want packets into the
+// slots from used on.
+func (r *receiver) receiveFrames(src *source, used, want int) (got int, errno syscall.Errno) {
+	f, losing := src.frames, false
+	for got < want && errno == 0 {
+		h, status := f.peek(0)
+		if status&unix.TP_STATUS_USER == 0 {
+			errno = unix.EAGAIN
+			break
+		}
+		losing = losing || status&unix.TP_STATUS_LOSING != 0
+		i, n := used+got, 1
+		switch {
+		case status&unix.TP_STATUS_COPY != 0:
+			n, errno = r.kernel.recvmmsg(src.fd, src.msgs[i:i+f.buffered(want-got)])
+			got += n
+			if errno == unix.EAGAIN { // the kernel has discarded the packet in a call that failed
+				f.dropped++
+				n = 1
+			}
+		case h.Snaplen < h.Len:
+			f.dropped++
+		default:
+			at := f.next + int(h.Mac)
+			packet := f.memory[at-atEthernet : at+int(h.Snaplen)]
+			head := copy(src.heads[i][:], packet)
+			src.msgs[i].Len = uint32(head + copy(r.ring.slot(i), packet[head:]))
+			src.msgs[i].Hdr.SetControllen(0)
+			got++
+		}
+		f.release(n)
 	}
-	if b.routeVersion == b.tables.RouteVersion {
-		return
+	if losing {
+		f.countDrops(src.fd)
 	}
-	b.routeVersion = b.tables.RouteVersion
-	b.tables.Version++ // the heads of all destinations contain mac, so takesFrames must make them again
-	if name, _ := unix.Getsockname(s.fd); name != nil {
-		b.mac = [6]byte(name.(*unix.SockaddrLinklayer).Addr[:])
-		copy(s.template[atEthernet+6:], b.mac[:])
+	if got > 0 {
+		return got, 0
 	}
-	if request, err := unix.NewIfreq(s.plan.ifi.Name); err == nil && unix.IoctlIfreq(s.fd, unix.SIOCGIFMTU, request) == nil {
-		s.maxPayload = int(request.Uint32()) - headersIPv4
-	}
+	return 0, errno
 }
 
-// takesFrames reports whether the present Send writes whole frames to d. Once it has used UDP
-// for d, it continues to, so that the datagrams stay in order.
-func (s *sender) takesFrames(d *destination) bool {
-	if s.raw == nil || s.raw.bypass == nil || d == nil {
-		return false
-	}
-	b, f := s.raw.bypass, &d.framing
-	if f.version != b.tables.Version && d.address.Addr().Is4() {
-		n := s.destinations.neighbour(d)
-		f.version, f.usable = b.tables.Version, n.Ethernet && d.hop.Interface == s.plan.ifi.Index
-		f.head = newHead(b.mac, n.MAC, s.status.info.Local, d.address, b.ttl)
-		if n.Stale() { // one Send by UDP makes the kernel verify the address, which frames do not
-			f.lastUDP = b.sends
+// askRingDrops is askDrops for a Ring socket. The filters of its UDP sockets drop the socket's own
+// packets, and each one that the packet socket has matched. The packet socket is asked last, so that
+// a packet on its way is not taken for lost.
+func (r *receiver) askRingDrops() {
+	ring, dropped := &r.sources[0], uint64(0)
+	for i := 1; i < len(r.sources); i++ {
+		src := &r.sources[i]
+		if m, err := r.kernel.memInfo(src.fd); err == nil {
+			src.updateDrops(m[memDrops])
 		}
+		dropped += src.dropped
 	}
-	if !f.usable {
-		f.lastUDP = b.sends
-	}
-	return f.lastUDP != b.sends
+	ring.frames.countDrops(ring.fd)
+	r.bypass.lostUDP = max(r.bypass.lostUDP, dropped-min(dropped, ring.frames.matched+r.status.stats.OwnFiltered))
 }

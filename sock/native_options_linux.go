@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"os"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -118,17 +119,6 @@ func (s *nativeSocket) setMulticastOptions(fd int) error {
 // the field of their batch.
 func (p *plan) loopsBack(noLoopback bool) bool { return p.loopback || !p.NoLoopback && !noLoopback }
 
-// setLoopback sets whether the kernel copies the multicast datagrams of s for this host.
-func (s *sender) setLoopback(on bool) {
-	level, option := unix.IPPROTO_IP, unix.IP_MULTICAST_LOOP
-	if s.plan.v6 {
-		level, option = unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_LOOP
-	}
-	if on != s.loopback && s.kernel.setsockopt(s.fd, level, option, number(on)) == nil {
-		s.loopback = on
-	}
-}
-
 func setMulticastInterface(fd int, p *plan) error {
 	if p.v6 {
 		return os.NewSyscallError("setsockopt IPV6_MULTICAST_IF", unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_IF, p.ifi.Index))
@@ -208,4 +198,53 @@ func bufferBytes(fd uintptr, receive bool) (int, error) {
 		option = unix.SO_RCVBUF
 	}
 	return unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, option)
+}
+
+// startBusyPoll makes Wait poll the network card while its interrupts are
+// suspended. If that is not possible, Receive polls the card. Without Config.BusyPoll it does nothing.
+func (s *nativeSocket) startBusyPoll() error {
+	if s.plan.BusyPoll == 0 {
+		return nil
+	}
+	i := &s.status.info
+	cause := s.pollInWait()
+	if cause == nil {
+		i.BusyPoll = State{Mode: ModeOn}
+		return nil
+	}
+	cause = fmt.Errorf("the interrupts of the network card are not suspended: %w", cause)
+	i.BusyPoll = State{ModeFallback, cause.Error()}
+	s.status.degrade("busy-poll", cause)
+	for _, fd := range []int{s.unicast, s.group} {
+		if fd < 0 {
+			continue
+		}
+		if err := s.set(fd, unix.SOL_SOCKET, unix.SO_BUSY_POLL, int(s.plan.BusyPoll/time.Microsecond), "SO_BUSY_POLL"); err != nil {
+			if errors.Is(err, unix.EPERM) {
+				err = fmt.Errorf("a value above net.core.busy_read needs CAP_NET_ADMIN: %w", err)
+			}
+			return invalid("BusyPoll", "%w", err)
+		}
+	}
+	return nil
+}
+
+// pollInWait makes Wait poll the network card, or returns why it cannot.
+func (s *nativeSocket) pollInWait() (err error) {
+	switch {
+	case s.plan.linked:
+		return errors.New("the kernel can do this for one fixed card only, and there are several links, or their addresses may come later")
+	case s.packet >= 0:
+		return errors.New("the kernel does not support this for raw sockets")
+	case s.status.info.GRO.Mode == ModeOn:
+		// While it polls, the kernel keeps each train until the next clock tick,
+		// because more datagrams could follow.
+		return errors.New("with gro, datagrams would arrive late")
+	}
+	if s.restoreInterrupts, err = suspendInterrupts(s.plan.ifi.Index); err != nil {
+		return err
+	}
+	err = s.poller.startBusyPoll(s.kernel, s.plan.BusyPoll)
+	s.pollsCard = err == nil
+	return err
 }

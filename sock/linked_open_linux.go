@@ -263,3 +263,24 @@ func (l *linkedSocket) states() []LinkInfo {
 }
 
 func (l *linkedSocket) rejoin(*net.Interface) error { return nil } // Socket.Rejoin calls check instead
+
+// change gives l the links with these configs. from is LinkChange.From.
+func (l *linkedSocket) change(configs []Config, from []int) error {
+	l.checking.Lock()
+	defer l.checking.Unlock()
+	l.guard.mu.Lock()
+	defer l.guard.mu.Unlock()
+	if l.guard.closed.Load() {
+		return net.ErrClosed
+	}
+	l.follow() // so that the sockets that check has just opened are closed if their links go
+	links := make([]link, len(configs))
+	for i := range links {
+		if links[i].err = errors.New("it is being opened"); from[i] >= 0 {
+			links[i] = l.links[from[i]]
+		}
+		links[i].config = configs[i]
+	}
+	l.setLinks(links)
+	return nil
+}
