@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"stampede/batch"
+	"stampede/internal/kernel/poll"
 )
 
 // Mode is the present state of a feature that a Switch controls.
@@ -173,6 +174,9 @@ type Stats struct {
 	Wakes        uint64 // times that Wake, Close or a context interrupted the sleep of a waiting call
 	Degradations uint64
 }
+
+// setWaits copies the counters of a doorbell.
+func (s *Stats) setWaits(d *poll.Doorbell) { s.Wakes, s.Sleeps = d.Wakes.Load(), d.Sleeps.Load() }
 
 // status is what a socket reports about itself. guard.mu protects it, except
 // for published.

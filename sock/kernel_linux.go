@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stampede/internal/kernel/netif"
+	"stampede/internal/kernel/poll"
 	"stampede/internal/kernel/udpstat"
 )
 
@@ -32,7 +33,7 @@ type kernel interface {
 	udpCounters(fd int) (udpstat.Counters, error)
 	ethtool(fd int, device string, words []uint32) error
 	drivers(device string) []string
-	setEpollParams(fd int, p *epollParams) error
+	setEpollParams(fd int, p *poll.EpollParams) error
 	release() string
 }
 
@@ -152,7 +153,7 @@ func (system) drivers(device string) (names []string) {
 	return names
 }
 
-func (system) setEpollParams(fd int, p *epollParams) error {
+func (system) setEpollParams(fd int, p *poll.EpollParams) error {
 	if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), unix.EPIOCSPARAMS, uintptr(unsafe.Pointer(p))); errno != 0 {
 		return os.NewSyscallError("ioctl EPIOCSPARAMS", errno)
 	}

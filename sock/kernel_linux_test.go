@@ -8,6 +8,7 @@ import (
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
 
+	"stampede/internal/kernel/poll"
 	"stampede/internal/kernel/udpstat"
 )
 
@@ -31,7 +32,7 @@ type faulty struct {
 	onEthtool  func(words []uint32) error
 	onPacket   func() error
 	onDrivers  []string
-	onEpoll    func(p *epollParams) error
+	onEpoll    func(p *poll.EpollParams) error
 	version    string
 }
 
@@ -130,7 +131,7 @@ func (k *faulty) drivers(device string) []string {
 	return k.system.drivers(device)
 }
 
-func (k *faulty) setEpollParams(fd int, p *epollParams) error {
+func (k *faulty) setEpollParams(fd int, p *poll.EpollParams) error {
 	if k.onEpoll != nil {
 		if err := k.onEpoll(p); err != nil {
 			return err

@@ -10,20 +10,20 @@ import (
 
 	"stampede/batch"
 	"stampede/internal/kernel/netif"
+	"stampede/internal/kernel/poll"
 )
 
-// linkedSocket implements a Socket whose links open and close. Each link is a nativeSocket without a poller and
-// a waiter; the poller and waiter of the linkedSocket serve all links. In their sets of descriptors, source k of link i
+// linkedSocket implements a Socket whose links open and close. Each link is a nativeSocket without
+// a waiter; that of the linkedSocket serves all links. In its sets of descriptors, source k of link i
 // has the index maxSources*i + k.
 //
 // Opening and closing a link take milliseconds, so they happen beside the loop: check changes links,
-// and the next receive makes inUse follow. See reopen_linux.go.
+// and the next receive makes inUse follow. See linked_open_linux.go.
 type linkedSocket struct {
 	kernel kernel
 	guard  *guard
 	status *status
-	poller *poller
-	waiter *waiter
+	waiter *poll.Waiter
 
 	inUse   []*nativeSocket // sockets that the event loop uses now, indexed by link; nil for a closed link
 	peers   []netip.AddrPort
@@ -75,7 +75,7 @@ func (l *linkedSocket) receive(dst []batch.Received) (n int, err error) {
 	if l.changed {
 		l.follow()
 	}
-	l.poller.countReceive()
+	l.waiter.Poller.CountReceive()
 	ready := l.ready
 	if l.ready = 0; ready == 0 && len(l.inUse) > 1 {
 		now := time.Since(l.opened)
@@ -114,14 +114,14 @@ func (l *linkedSocket) wait(d time.Duration) (err error) {
 		}
 	}
 	w := l.waiter
-	looks := w.polls.Load() + w.bell.sleeps.Load()
-	if l.ready, err = w.wait(d); l.ready == 0 && w.polls.Load()+w.bell.sleeps.Load() != looks {
+	looks := w.Polls.Load() + w.Bell.Sleeps.Load()
+	if l.ready, err = w.Wait(d); l.ready == 0 && w.Polls.Load()+w.Bell.Sleeps.Load() != looks {
 		l.scanned = time.Since(l.opened)
 	}
 	return err
 }
 
-// peek is waiter.peek for all links.
+// peek is Waiter.Peek for all links.
 func (l *linkedSocket) peek() (ready int, complete bool) {
 	for i, s := range l.inUse {
 		if s == nil {
@@ -146,7 +146,7 @@ func (l *linkedSocket) tryOrWait(d time.Duration, try func() bool) error {
 	return l.wait(d)
 }
 
-func (l *linkedSocket) wake() { l.waiter.bell.press() }
+func (l *linkedSocket) wake() { l.waiter.Bell.Press() }
 
 // setPeers gives each peer to the link that most likely leads to it.
 func (l *linkedSocket) setPeers(peers []netip.AddrPort) {
@@ -211,8 +211,8 @@ func (l *linkedSocket) updateStats() {
 			all.add(&s.status.stats)
 		}
 	}
-	l.waiter.bell.report(all)
-	all.Polls = l.waiter.polls.Load()
+	all.setWaits(&l.waiter.Bell)
+	all.Polls = l.waiter.Polls.Load()
 }
 
 // add adds the counters of other to those of s.
@@ -258,11 +258,8 @@ func (l *linkedSocket) publish() {
 }
 
 func (l *linkedSocket) close() {
-	l.waiter.bell.close(func() {
-		l.waiter.spinner.Close()
-		l.follow() // takes over the sockets that check has just opened
-		l.switchTo(make([]*nativeSocket, len(l.inUse)))
-		l.poller.close()
-		l.freeing.Wait()
-	})
+	l.follow() // takes over the sockets that check has just opened
+	l.switchTo(make([]*nativeSocket, len(l.inUse)))
+	l.waiter.Close()
+	l.freeing.Wait()
 }

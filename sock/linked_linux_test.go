@@ -533,7 +533,7 @@ func TestLinksWithoutSleeping(t *testing.T) {
 	}
 	k := new(faulty)
 	c := recordCalls(k)
-	a.impl.(*linkedSocket).waiter.kernel = k
+	a.impl.(*linkedSocket).waiter.Poll = k.poll
 	if arrivals(t, a, time.Millisecond); c.polls != 0 {
 		t.Errorf("spinning on two rings has made %d system calls", c.polls)
 	}

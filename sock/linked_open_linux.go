@@ -39,13 +39,11 @@ func (k *link) setSocket(s *Socket, p *plan) {
 // newLinkedSocket returns a socket without links. It waits as info says.
 func newLinkedSocket(k kernel, c Config, info Info) (l *linkedSocket, err error) {
 	l = &linkedSocket{kernel: k, status: &status{info: info}, opened: time.Now(), peers: slices.Clone(c.Peers)}
-	sources := slices.Repeat([]source{{fd: -1}}, maxSources*MaxLinks)
-	if l.poller, err = newPoller(slices.Repeat([]int{-1}, len(sources))); err != nil {
+	if l.waiter, err = newWaiter(k, &info); err != nil {
 		return nil, err
 	}
-	l.waiter = newWaiter(k, sources, l.poller, l.status)
 	if c.Kind == Ring {
-		l.waiter.peek = l.peek
+		l.waiter.Peek = l.peek
 	}
 	return l, nil
 }
@@ -223,27 +221,23 @@ func (l *linkedSocket) follow() {
 
 // switchTo makes the loop use these sockets, by link, and closes all others.
 func (l *linkedSocket) switchTo(sockets []*nativeSocket) {
-	for i, old := range l.inUse {
-		for k := range maxSources {
-			l.poller.replace(maxSources*i+k, -1)
+	fds := slices.Repeat([]int{-1}, maxSources*len(sockets))
+	for i, s := range sockets {
+		if s != nil {
+			copy(fds[maxSources*i:], descriptors(s.receiver.sources))
 		}
+	}
+	if err := l.waiter.Watch(fds); err != nil {
+		l.status.degrade("waking for arrivals", err)
+	}
+	for _, old := range l.inUse {
 		if old != nil && !slices.Contains(sockets, old) {
 			old.endReceiving()
 			l.retired.add(&old.status.stats)
 			l.freeing.Go(old.free)
 		}
 	}
-	l.inUse, l.waiter.fds = sockets, l.waiter.fds[:maxSources*len(sockets)]
-	for i := range l.waiter.fds {
-		s, fd := sockets[i/maxSources], -1
-		if s != nil && i%maxSources < len(s.receiver.sources) {
-			fd = s.receiver.sources[i%maxSources].fd
-		}
-		l.waiter.fds[i].Fd = int32(fd)
-		if err := l.poller.replace(i, fd); err != nil {
-			s.status.degrade("waking for arrivals", err)
-		}
-	}
+	l.inUse = sockets
 }
 
 func (l *linkedSocket) states() []LinkInfo {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"stampede/internal/kernel/poll"
 	"stampede/internal/lab"
 )
 
@@ -35,8 +36,8 @@ func BenchmarkInterrupts(b *testing.B) {
 		{"suspended-10", 10, 20_000, 50 * time.Microsecond},
 	} {
 		here, peer := newCard(b), &lab.Host{Namespace: "peer"}
-		here.set(napiDefers, c.defers)
-		here.set(napiFlush, c.flush)
+		here.set(poll.NAPIDefers, c.defers)
+		here.set(poll.NAPIFlush, c.flush)
 		s := openAt(b, here.Host, Config{Group: rawGroup, Interface: "eth0", BusyPoll: c.poll, GRO: Off})
 		from := openAt(b, peer, Config{Group: rawGroup, Interface: "eth1"})
 		other := mustOpen(b, Config{Bind: netip.AddrPortFrom(s.Local().Addr(), 0), GRO: Off})
@@ -81,7 +82,7 @@ func newCard(b *testing.B) *polledHost {
 	if p.ifi, err = net.InterfaceByName("eth0"); err != nil {
 		b.Fatal(err)
 	}
-	if p.netdev, err = dialNetdev(); err != nil {
+	if p.netdev, err = poll.DialNetdev(); err != nil {
 		b.Fatal(err)
 	}
 	return p

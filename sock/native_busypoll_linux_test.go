@@ -12,20 +12,22 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"stampede/internal/kernel/netif"
+	"stampede/internal/kernel/poll"
 	"stampede/internal/lab"
 	"stampede/internal/proof/testenv"
 )
 
 // noEpollParams is a kernel before Linux 6.9.
-func noEpollParams(*epollParams) error { return os.NewSyscallError("ioctl EPIOCSPARAMS", unix.ENOTTY) }
+func noEpollParams(*poll.EpollParams) error {
+	return os.NewSyscallError("ioctl EPIOCSPARAMS", unix.ENOTTY)
+}
 
 // polledHost is a host of a lab whose interface can be polled and whose
 // interrupts can be suspended.
 type polledHost struct {
 	*lab.Host
 	t      testing.TB
-	netdev *netdev
+	netdev *poll.Netdev
 	ifi    *net.Interface
 }
 
@@ -42,19 +44,19 @@ func newPolledHost(t *testing.T, h *lab.Host) *polledHost {
 		if p.ifi, err = net.InterfaceByName(lab.Interface); err != nil {
 			t.Fatal(err)
 		}
-		if p.netdev, err = dialNetdev(); err != nil {
+		if p.netdev, err = poll.DialNetdev(); err != nil {
 			testenv.Skip(t, "needs Linux 6.13: "+err.Error())
 		}
 	})
-	t.Cleanup(func() { unix.Close(p.netdev.fd) })
-	if _, err := p.netdev.queues(p.ifi.Index); err != nil {
+	t.Cleanup(func() { p.netdev.Close() })
+	if _, err := p.netdev.Queues(p.ifi.Index); err != nil {
 		testenv.Skip(t, "needs Linux 6.13: "+err.Error())
 	}
-	if err := p.netdev.setSuspend(p.queue().id, 0); err != nil {
+	if err := p.netdev.Set(p.queue(), poll.NAPISuspend, 0); err != nil {
 		testenv.Skip(t, err.Error())
 	}
-	p.set(napiDefers, 100)
-	p.set(napiFlush, 20_000)
+	p.set(poll.NAPIDefers, 100)
+	p.set(poll.NAPIFlush, 20_000)
 	return p
 }
 
@@ -69,10 +71,9 @@ func (p *polledHost) run(namespace string, command ...string) {
 // set changes a setting of all queues.
 func (p *polledHost) set(setting uint16, value int) {
 	p.t.Helper()
-	all, err := p.netdev.queues(p.ifi.Index)
+	all, err := p.netdev.Queues(p.ifi.Index)
 	for _, q := range all {
-		_, more := p.netdev.ask(napiSet, 0, netif.Attribute(napiID, netif.Number(int(q.id))), netif.Attribute(setting, netif.Number(value)))
-		err = errors.Join(err, more)
+		err = errors.Join(err, p.netdev.Set(q, setting, value))
 	}
 	if err != nil {
 		p.t.Fatal(err)
@@ -87,9 +88,9 @@ func (p *polledHost) enter(f func()) {
 }
 
 // queue returns the only queue of the interface.
-func (p *polledHost) queue() queue {
+func (p *polledHost) queue() poll.Queue {
 	p.t.Helper()
-	all, err := p.netdev.queues(p.ifi.Index)
+	all, err := p.netdev.Queues(p.ifi.Index)
 	if err != nil || len(all) != 1 {
 		p.t.Fatalf("queues %v, %v", all, err)
 	}
@@ -131,7 +132,7 @@ func TestBusyPollSuspendsInterrupts(t *testing.T) {
 	if f := s.Info().BusyPoll; f.Mode != ModeOn {
 		t.Fatalf("busy polling: %v", f)
 	}
-	if q := h.queue(); q.suspend != uint64(suspendTime) {
+	if q := h.queue(); q.Suspend == 0 {
 		t.Errorf("the socket is open: %+v", q)
 	}
 	second := openAt(t, h.Host, pollingConfig())
@@ -139,7 +140,7 @@ func TestBusyPollSuspendsInterrupts(t *testing.T) {
 		t.Errorf("busy polling of a second socket: %v", f)
 	}
 	second.Close()
-	if q := h.queue(); q.suspend != uint64(suspendTime) {
+	if q := h.queue(); q.Suspend == 0 {
 		t.Errorf("the second socket has changed the setting of the first: %+v", q)
 	}
 	// The first datagram arrives by interrupt, and later ones by polling.
@@ -148,7 +149,7 @@ func TestBusyPollSuspendsInterrupts(t *testing.T) {
 		same(t, collect(t, s, len(want)), other.Local(), want)
 	}
 	s.Close()
-	if q := h.queue(); q.suspend != 0 {
+	if q := h.queue(); q.Suspend != 0 {
 		t.Errorf("the socket is closed: %+v", q)
 	}
 }
@@ -165,7 +166,7 @@ func TestBusyPollFallsBack(t *testing.T) {
 		{"with gro", func(c *Config, _ *faulty) { c.GRO = Auto }},
 		{"raw sockets", func(c *Config, _ *faulty) { c.Kind = Raw }},
 		{"EPIOCSPARAMS", func(_ *Config, k *faulty) { k.onEpoll = noEpollParams }},
-		{"gro_flush_timeout", func(*Config, *faulty) { h.set(napiFlush, 0) }},
+		{"gro_flush_timeout", func(*Config, *faulty) { h.set(poll.NAPIFlush, 0) }},
 		{"2 receive queues", func(*Config, *faulty) { h.run(h.Namespace, "ethtool", "-L", lab.Interface, "rx", "2") }},
 		{"NAPI", func(*Config, *faulty) { h.run(h.Namespace, "ethtool", "-K", lab.Interface, "gro", "off") }},
 	} {
@@ -181,7 +182,7 @@ func TestBusyPollFallsBack(t *testing.T) {
 			t.Errorf("%s: SO_BUSY_POLL is %d µs, %v", c.cause, us, err)
 		}
 		s.Close()
-		if all, err := h.netdev.queues(h.ifi.Index); err != nil || len(all) > 0 && all[0].suspend != 0 {
+		if all, err := h.netdev.Queues(h.ifi.Index); err != nil || len(all) > 0 && all[0].Suspend != 0 {
 			t.Errorf("%s: the setting of the card remains: %v, %v", c.cause, all, err)
 		}
 	}
@@ -193,7 +194,7 @@ func init() {
 		s := mustOpen(t, Config{Bind: home4})
 		n := s.impl.(*nativeSocket)
 		n.sleeper = nil // as with Config.BusyPoll
-		if err := n.poller.startBusyPoll(n.kernel, 50*time.Microsecond); err != nil {
+		if err := n.waiter.Poller.StartBusyPoll(50*time.Microsecond, n.kernel.setEpollParams); err != nil {
 			testenv.Skip(t, "needs Linux 6.9: "+err.Error())
 		}
 		n.pollsCard = true

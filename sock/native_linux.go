@@ -12,6 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stampede/batch"
+	"stampede/internal/kernel/packet"
+	"stampede/internal/kernel/poll"
 	"stampede/internal/kernel/udpstat"
 )
 
@@ -26,11 +28,10 @@ type nativeSocket struct {
 
 	unicast, group, packet int     // descriptors of the unicast UDP, multicast UDP and AF_PACKET sockets; -1 = not open
 	bypass                 *bypass // mapped receive ring and route tables with which Kind Ring bypasses the IP stack; nil for other kinds
-	poller                 *poller
 	sender                 *sender
 	receiver               *receiver
 	drops                  drops
-	waiter                 *waiter
+	waiter                 *poll.Waiter
 	sleeper                *sleeper // waits for packets in ReceiveContext and ReceiveBefore; nil with spinning, busy polling or several links
 	pollsCard              bool     // whether Wait busy-polls the network card; see startBusyPoll
 	restoreInterrupts      func()   // restores the network card's interrupt setting that busy polling has changed; nil = nothing to restore
@@ -169,11 +170,11 @@ func (s *nativeSocket) openGroup() (err error) {
 		}
 		i.Filter = true
 	} else if s.packet >= 0 {
-		if err = s.kernel.attachFilter(s.group, localFilter(i.Local)); err != nil {
+		if err = s.kernel.attachFilter(s.group, packet.LocalFilter(i.Local)); err != nil {
 			return os.NewSyscallError("setsockopt SO_ATTACH_FILTER", err)
 		}
 	} else if !p.NoLoopback || p.loopback {
-		if err = s.kernel.attachFilter(s.group, ownFilter(i.Local)); err != nil {
+		if err = s.kernel.attachFilter(s.group, packet.OwnFilter(i.Local)); err != nil {
 			s.status.degrade("filter", os.NewSyscallError("setsockopt SO_ATTACH_FILTER", err))
 		}
 		i.Filter = err == nil
@@ -210,7 +211,7 @@ func (s *nativeSocket) openArena() error {
 		i.SlotBytes = batch.ChunkBytes // the kernel does not split trains for a packet socket
 	}
 	if c := &i.Charge; s.bypass != nil {
-		c.Small, c.Datagram = max(c.Small, frameBytes), max(c.Datagram, frameBytes)
+		c.Small, c.Datagram = max(c.Small, packet.FrameBytes), max(c.Datagram, packet.FrameBytes)
 	}
 	chooseRing(i, p)
 	if p.Arena != nil {
@@ -231,7 +232,7 @@ func (s *nativeSocket) assemble() (err error) {
 	}
 	sources := make([]source, 0, maxSources)
 	if s.packet >= 0 {
-		sources = append(sources, source{fd: s.packet, heads: make([]head, st.info.RingSlots)})
+		sources = append(sources, source{fd: s.packet, heads: make([]packet.Head, st.info.RingSlots)})
 	}
 	if s.bypass != nil {
 		sources[0].frames = s.bypass.frames
@@ -248,33 +249,36 @@ func (s *nativeSocket) assemble() (err error) {
 	if s.packet >= 0 {
 		s.startRaw()
 	}
-	fds := make([]int, len(sources))
-	for i := range sources {
-		fds[i] = sources[i].fd
-	}
+	fds := descriptors(sources)
 	if s.bypass != nil {
 		s.startBypass(fds)
 	}
 	if p.linked { // linkedSocket waits for all links
 		return s.startBusyPoll()
 	}
-	if s.poller, err = newPoller(fds); err != nil {
-		s.poller = nil
+	if s.waiter, err = newWaiter(s.kernel, &st.info); err != nil {
 		return err
 	}
-	s.waiter = newWaiter(s.kernel, sources, s.poller, st)
+	if err = s.waiter.Watch(fds); err != nil {
+		return err
+	}
 	if s.bypass != nil {
-		s.waiter.peek = s.bypass.peek
+		s.waiter.Peek = s.bypass.peek
 	}
 	if st.info.Wait == Block && p.BusyPoll == 0 {
 		st.info.Coalesce = p.Coalesce != Off && st.info.ReceiveBufferBytes >= minPauseBuffer
-		s.sleeper = newSleeper(s.poller, &s.waiter.bell, s.receiver, st.info.Coalesce)
+		s.sleeper = newSleeper(s.waiter.Poller, &s.waiter.Bell, s.receiver, st.info.Coalesce)
 	}
 	if p.Coalesce == On && !st.info.Coalesce {
 		return invalid("Coalesce", "needs Wait: Block, no BusyPoll, and a receive buffer of %d bytes (net.core.rmem_max); it has %d",
 			minPauseBuffer/2, st.info.ReceiveBufferBytes/2)
 	}
 	return s.startBusyPoll()
+}
+
+// newWaiter returns a Waiter that waits as i says.
+func newWaiter(k kernel, i *Info) (*poll.Waiter, error) {
+	return poll.NewWaiter(k.poll, map[WaitMode]time.Duration{Spin: -1, Adaptive: i.Spin}[i.Wait])
 }
 
 // cores returns the number of goroutines that can run at once. GOMAXPROCS
@@ -342,7 +346,7 @@ func (s *nativeSocket) send(b *batch.SendBatch) error {
 
 func (s *nativeSocket) receive(dst []batch.Received) (int, error) {
 	if !s.pollsCard {
-		s.poller.countReceive()
+		s.waiter.Poller.CountReceive()
 	}
 	return s.receiver.receive(dst)
 }
@@ -350,9 +354,9 @@ func (s *nativeSocket) receive(dst []batch.Received) (int, error) {
 func (s *nativeSocket) wait(d time.Duration) (err error) {
 	s.receiver.misses = 0
 	if s.pollsCard {
-		s.receiver.ready, err = s.waiter.waitPolling(s.poller, d)
+		s.receiver.ready, err = s.waiter.WaitPolling(d)
 	} else {
-		s.receiver.ready, err = s.waiter.wait(d)
+		s.receiver.ready, err = s.waiter.Wait(d)
 	}
 	return err
 }
@@ -368,11 +372,11 @@ func (s *nativeSocket) tryOrWait(d time.Duration, try func() bool) error {
 	return s.wait(d)
 }
 
-func (s *nativeSocket) wake() { s.waiter.bell.press() }
+func (s *nativeSocket) wake() { s.waiter.Bell.Press() }
 
 func (s *nativeSocket) updateStats() {
-	s.waiter.bell.report(&s.status.stats)
-	s.status.stats.Polls = s.waiter.polls.Load()
+	s.status.stats.setWaits(&s.waiter.Bell)
+	s.status.stats.Polls = s.waiter.Polls.Load()
 	if !s.closed {
 		s.receiver.updateOverruns(true)
 	}
@@ -422,12 +426,9 @@ func (s *nativeSocket) pathMTU(to netip.AddrPort) (int, error) {
 }
 
 func (s *nativeSocket) close() {
-	s.waiter.bell.close(func() {
-		s.closed = true
-		s.waiter.spinner.Close()
-		s.endReceiving()
-		s.free()
-	})
+	s.closed = true
+	s.endReceiving()
+	s.free()
 }
 
 // endReceiving counts the last drops, and returns the receiver's chunks to a shared arena.
@@ -440,9 +441,8 @@ func (s *nativeSocket) endReceiving() {
 
 // free releases the descriptors that are in use.
 func (s *nativeSocket) free() {
-	if s.poller != nil {
-		s.poller.close()
-		s.poller = nil
+	if s.waiter != nil {
+		s.waiter.Close()
 	}
 	if s.sender != nil {
 		s.sender.close()

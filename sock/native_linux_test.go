@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stampede/batch"
+	"stampede/internal/kernel/poll"
 	"stampede/internal/lab"
 )
 
@@ -35,10 +36,10 @@ func recordCalls(k *faulty) *calls {
 // spinInVain receives in vain, for so long that the socket takes its caller for spinning.
 func spinInVain(t *testing.T, s *Socket) (receives int) {
 	t.Helper()
-	for range 2 * muteAfter {
+	for range 2 * poll.MuteAfter {
 		quiet(t, s)
 	}
-	return 2 * muteAfter
+	return 2 * poll.MuteAfter
 }
 
 // A caller that spins makes one system call for each look, and reads a single packet singly. It misses
@@ -127,5 +128,17 @@ func TestBatchWithoutLoopback(t *testing.T) {
 		for _, s := range []*Socket{s, near, far} {
 			s.Close()
 		}
+	}
+}
+
+// With two cores Adaptive becomes Block, and this is reported.
+func TestAdaptiveNeedsCores(t *testing.T) {
+	s := mustOpen(t, Config{Bind: home4, Wait: Adaptive})
+	few := cores() <= 2
+	if blocks := s.Info().Wait == Block; blocks != few {
+		t.Errorf("with %d cores it waits by %v", cores(), s.Info().Wait)
+	}
+	if told := find(s.Degradations(), "wait") != nil; told != few {
+		t.Errorf("with %d cores, told of it: %v", cores(), told)
 	}
 }

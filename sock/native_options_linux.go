@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"stampede/internal/kernel/poll"
 )
 
 // newUDP returns the descriptor of a new UDP socket that does not block.
@@ -241,10 +243,10 @@ func (s *nativeSocket) pollInWait() (err error) {
 		// because more datagrams could follow.
 		return errors.New("with gro, datagrams would arrive late")
 	}
-	if s.restoreInterrupts, err = suspendInterrupts(s.plan.ifi.Index); err != nil {
+	if s.restoreInterrupts, err = poll.SuspendInterrupts(s.plan.ifi.Index); err != nil {
 		return err
 	}
-	err = s.poller.startBusyPoll(s.kernel, s.plan.BusyPoll)
+	err = s.waiter.Poller.StartBusyPoll(s.plan.BusyPoll, s.kernel.setEpollParams)
 	s.pollsCard = err == nil
 	return err
 }

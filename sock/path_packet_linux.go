@@ -1,7 +1,6 @@
 package sock
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
@@ -11,6 +10,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"stampede/internal/kernel/packet"
 )
 
 // A Raw socket sends and receives the datagrams of the group through a packet
@@ -106,7 +107,7 @@ func (s *nativeSocket) bindPacket() (err error) {
 	} else if err = s.openBypass(granted); err != nil {
 		return err
 	} else {
-		granted = min(granted, len(s.bypass.frames.memory))
+		granted = min(granted, s.bypass.frames.Bytes())
 	}
 	i.ReceiveBufferBytes = min(i.ReceiveBufferBytes, granted)
 	return s.aimPacket()
@@ -114,9 +115,9 @@ func (s *nativeSocket) bindPacket() (err error) {
 
 // aimPacket binds the packet socket to the interface.
 func (s *nativeSocket) aimPacket() error {
-	program, protocol := groupFilter, ipProtocol
+	program, protocol := packet.GroupFilter, packet.IPProtocol
 	if s.bypass != nil {
-		program, protocol = ringFilter, allProtocols
+		program, protocol = packet.RingFilter, packet.AllProtocols
 	}
 	if err := s.kernel.attachFilter(s.packet, program(s.plan.ifi.Index, s.plan.Group, s.status.info.Local)); err != nil {
 		return os.NewSyscallError("setsockopt SO_ATTACH_FILTER", err)
@@ -132,13 +133,13 @@ func (s *nativeSocket) probeRawTrain() error {
 		return nil // missing support then shows when the first train is sent
 	}
 	here := netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), 9)
-	h := newHead([6]byte{}, groupMAC(here.Addr()), here, here, 1)
-	h.set(2, 1)
-	packet := append(h[:], 0, 0)
-	to := &unix.RawSockaddrLinklayer{Family: unix.AF_PACKET, Protocol: ipProtocol, Ifindex: int32(lo.Index)}
+	h := packet.NewHead([6]byte{}, packet.GroupMAC(here.Addr()), here, here, 1)
+	h.Set(2, 1)
+	train := append(h[:], 0, 0)
+	to := &unix.RawSockaddrLinklayer{Family: unix.AF_PACKET, Protocol: packet.IPProtocol, Ifindex: int32(lo.Index)}
 	msg := unix.Mmsghdr{Hdr: unix.Msghdr{Name: (*byte)(unsafe.Pointer(to)), Namelen: unix.SizeofSockaddrLinklayer}}
-	v := unix.Iovec{Base: &packet[0]}
-	v.SetLen(len(packet))
+	v := unix.Iovec{Base: &train[0]}
+	v.SetLen(len(train))
 	msg.Hdr.Iov = &v
 	msg.Hdr.SetIovlen(1)
 	if _, errno := s.kernel.sendmmsg(s.packet, []unix.Mmsghdr{msg}); errno == unix.EINVAL {
@@ -146,12 +147,6 @@ func (s *nativeSocket) probeRawTrain() error {
 	}
 	return nil
 }
-
-// These are ETH_P_IP and ETH_P_ALL in network byte order.
-var (
-	ipProtocol   = binary.NativeEndian.Uint16([]byte{unix.ETH_P_IP >> 8, unix.ETH_P_IP & 0xff})
-	allProtocols = binary.NativeEndian.Uint16([]byte{0, unix.ETH_P_ALL})
-)
 
 func (s *nativeSocket) closePacket() {
 	if s.bypass != nil {

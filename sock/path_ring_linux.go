@@ -3,12 +3,14 @@ package sock
 import (
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
-	"syscall"
 
 	"golang.org/x/sys/unix"
 
 	"stampede/internal/kernel/netif"
+	"stampede/internal/kernel/packet"
+	"stampede/internal/kernel/poll"
 )
 
 // A Ring socket is a Raw one that also uses its packet socket for unicast, and receives
@@ -27,11 +29,12 @@ import (
 
 // bypass is the state that a Ring socket needs beyond that of a Raw socket.
 type bypass struct {
-	frames  *frames
+	frames  *packet.Ring
 	tables  *netif.Tables
-	monitor monitor // tells without a system call whether the UDP sockets, or the netlink socket for route changes, are readable
+	monitor poll.Monitor // tells without a system call whether the UDP sockets, or the netlink socket for route changes, are readable
 
-	lostUDP uint64 // packets that the kernel has dropped at the UDP sockets beside the ring, without those that their filters dropped
+	monitored int    // number of descriptors of monitor
+	lostUDP   uint64 // packets that the kernel has dropped at the UDP sockets beside the ring, without those that their filters dropped
 
 	ttl          int // IP time to live for the unicast frames that the socket builds itself
 	mac          [6]byte
@@ -53,7 +56,13 @@ func (s *nativeSocket) openBypass(bufferBytes int) (err error) {
 	if b.tables, err = netif.OpenTables(s.unicast); err != nil {
 		return err
 	}
-	b.frames, err = s.mapFrames(bufferBytes)
+	if err = s.set(s.packet, unix.SOL_PACKET, unix.PACKET_VERSION, unix.TPACKET_V2, "PACKET_VERSION"); err != nil {
+		return err
+	}
+	if err = s.set(s.packet, unix.SOL_PACKET, unix.PACKET_COPY_THRESH, 1, "PACKET_COPY_THRESH"); err != nil {
+		return err
+	}
+	b.frames, err = packet.MapRing(s.packet, bufferBytes)
 	return err
 }
 
@@ -61,8 +70,8 @@ func (s *nativeSocket) openBypass(bufferBytes int) (err error) {
 func (s *nativeSocket) startBypass(fds []int) {
 	b := s.bypass
 	s.sender.destinations.tables = b.tables
-	s.receiver.bypass = b
-	if err := b.monitor.start(append(fds[1:len(fds):len(fds)], b.tables.Events())); err != nil {
+	s.receiver.bypass, b.monitored = b, len(fds)
+	if err := b.monitor.Start(append(fds[1:len(fds):len(fds)], b.tables.Events())); err != nil {
 		if errors.Is(err, unix.EAGAIN) {
 			err = fmt.Errorf("%w: raise fs.aio-max-nr", err)
 		}
@@ -72,21 +81,20 @@ func (s *nativeSocket) startBypass(fds []int) {
 
 // close releases what b has.
 func (b *bypass) close() {
-	b.monitor.stop()
+	b.monitor.Stop()
 	if b.tables != nil {
 		b.tables.Close()
 	}
 	if b.frames != nil {
-		unix.Munmap(b.frames.memory)
+		b.frames.Unmap()
 	}
 }
 
 // filterUDP makes the UDP sockets drop what the ring receives.
 func (s *nativeSocket) filterUDP() error {
-	inRing := fitsRing(s.plan.ifi.Index, socketIP)
-	err := s.kernel.attachFilter(s.unicast, filter(dropPacket, inRing))
+	err := s.kernel.attachFilter(s.unicast, packet.BesideRingFilter(s.plan.ifi.Index, netip.AddrPort{}))
 	if err == nil && s.group >= 0 {
-		err = s.kernel.attachFilter(s.group, filter(dropPacket, inRing, sentBy(s.status.info.Local)))
+		err = s.kernel.attachFilter(s.group, packet.BesideRingFilter(s.plan.ifi.Index, s.status.info.Local))
 	}
 	return os.NewSyscallError("setsockopt SO_ATTACH_FILTER", err)
 }
@@ -94,13 +102,13 @@ func (s *nativeSocket) filterUDP() error {
 // candidates returns the sources that may have packets, given the idle descriptors of the monitor.
 // Source 0 is the ring, and source i+1 is descriptor i of the monitor.
 func (b *bypass) candidates(idle int) int {
-	others := 1<<(len(b.monitor.fds)-1) - 1
-	return number(b.frames.waiting()) | (others&^idle)<<1
+	others := 1<<(b.monitored-1) - 1
+	return number(b.frames.Waiting()) | (others&^idle)<<1
 }
 
-// peek implements waiter.peek. The result is complete if no UDP socket is in doubt.
+// peek implements Waiter.Peek. The result is complete if no UDP socket is in doubt.
 func (b *bypass) peek() (ready int, complete bool) {
-	ready = b.candidates(b.monitor.idle())
+	ready = b.candidates(b.monitor.Idle())
 	return ready, ready <= 1
 }
 
@@ -112,7 +120,7 @@ func (r *receiver) pollUnreported() bool {
 		return false
 	}
 	if _, errno := r.kernel.poll(r.fds, 0); errno == 0 {
-		r.ready = readable(r.fds)
+		r.ready = poll.Readable(r.fds)
 	}
 	return r.ready != 0
 }
@@ -124,49 +132,8 @@ func (b *bypass) noteRead(i int, src *source, packets int) {
 		src.emptyReads = 0
 	} else if i > 0 && src.emptyReads >= rearmAfter {
 		src.emptyReads = 0
-		b.monitor.arm(i - 1)
+		b.monitor.Arm(i - 1)
 	}
-}
-
-// receiveFrames is recvmmsg for a source with frames: it receives up to want packets into the
-// slots from used on.
-func (r *receiver) receiveFrames(src *source, used, want int) (got int, errno syscall.Errno) {
-	f, losing := src.frames, false
-	for got < want && errno == 0 {
-		h, status := f.peek(0)
-		if status&unix.TP_STATUS_USER == 0 {
-			errno = unix.EAGAIN
-			break
-		}
-		losing = losing || status&unix.TP_STATUS_LOSING != 0
-		i, n := used+got, 1
-		switch {
-		case status&unix.TP_STATUS_COPY != 0:
-			n, errno = r.kernel.recvmmsg(src.fd, src.msgs[i:i+f.buffered(want-got)])
-			got += n
-			if errno == unix.EAGAIN { // the kernel has discarded the packet in a call that failed
-				f.dropped++
-				n = 1
-			}
-		case h.Snaplen < h.Len:
-			f.dropped++
-		default:
-			at := f.next + int(h.Mac)
-			packet := f.memory[at-atEthernet : at+int(h.Snaplen)]
-			head := copy(src.heads[i][:], packet)
-			src.msgs[i].Len = uint32(head + copy(r.ring.slot(i), packet[head:]))
-			src.msgs[i].Hdr.SetControllen(0)
-			got++
-		}
-		f.release(n)
-	}
-	if losing {
-		f.countDrops(src.fd)
-	}
-	if got > 0 {
-		return got, 0
-	}
-	return 0, errno
 }
 
 // askRingDrops is askDrops for a Ring socket. The filters of its UDP sockets drop the socket's own
@@ -181,6 +148,6 @@ func (r *receiver) askRingDrops() {
 		}
 		dropped += src.dropped
 	}
-	ring.frames.countDrops(ring.fd)
-	r.bypass.lostUDP = max(r.bypass.lostUDP, dropped-min(dropped, ring.frames.matched+r.status.stats.OwnFiltered))
+	ring.frames.CountDrops()
+	r.bypass.lostUDP = max(r.bypass.lostUDP, dropped-min(dropped, ring.frames.Matched+r.status.stats.OwnFiltered))
 }

@@ -15,6 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stampede/batch"
+	"stampede/internal/kernel/packet"
+	"stampede/internal/kernel/poll"
 	"stampede/internal/lab"
 	"stampede/internal/proof/testenv"
 )
@@ -134,11 +136,14 @@ func TestRingWithLateMonitor(t *testing.T) {
 	s, _ := openRing(t, &l.Hosts[0], Config{})
 	near := openAt(t, &l.Hosts[0], Config{Interface: lab.Interface})
 	mustSend(t, near, batchOf(s.Local(), run(1, 10, 0)...))
+	var idle [2]int // the monitor watches these instead, so the completion for the unicast socket never comes
+	must(t, unix.Pipe2(idle[:], unix.O_CLOEXEC))
+	defer unix.Close(idle[0])
+	defer unix.Close(idle[1])
 	m := &s.impl.(*nativeSocket).bypass.monitor
-	for m.collect()&1 != 0 {
-		time.Sleep(time.Millisecond)
-	}
-	m.armed.Or(1) // the completion for the unicast socket never comes
+	m.Stop()
+	*m = poll.Monitor{}
+	must(t, m.Start([]int{idle[0], idle[0]}))
 	if n, err := s.ReceiveBefore(time.Now().Add(testPatience), make([]batch.Received, 1)); n != 1 || err != nil {
 		t.Errorf("%d packets, %v", n, err)
 	}
@@ -216,7 +221,7 @@ func TestRingFollowsTables(t *testing.T) {
 	mustIP(t, h, "link set eth0 address 02:00:00:00:00:11", "link set eth0 mtu 1000")
 	transferUntilFramed(t, s, made, behind[2])
 	if f := s.impl.(*nativeSocket).sender.destinations.known[far].framing; net.HardwareAddr(f.head[atEthernet+6:][:6]).String() != "02:00:00:00:00:11" {
-		t.Errorf("the frames begin with % x", f.head[atEthernet:atIPv4])
+		t.Errorf("the frames begin with % x", f.head[atEthernet:atEthernet+frameIP])
 	}
 	mustSend(t, s, batchOf(far, run(3, 1200, 0)...))
 	mustIP(t, h, "route replace unreachable 10.99.0.1")
@@ -341,7 +346,7 @@ func TestRingChecksFrames(t *testing.T) {
 	be, sent := binary.BigEndian, run(1, 101, 0)
 	resum := func(f []byte) []byte {
 		be.PutUint16(f[frameIP+10:], 0)
-		be.PutUint16(f[frameIP+10:], ^sum16(0, f[frameIP:frameUDP]))
+		be.PutUint16(f[frameIP+10:], ^sum16(f[frameIP:frameUDP]))
 		return f
 	}
 	tag := func(id byte) func([]byte) []byte {
@@ -367,10 +372,10 @@ func TestRingChecksFrames(t *testing.T) {
 			return resum(f)
 		}, 0, 1},
 	} {
-		h := newHead([6]byte(interfaces[1].HardwareAddr), [6]byte(interfaces[0].HardwareAddr), other.Local(), s.Local(), 64)
-		h.set(len(sent[0].Bytes), 0)
+		h := packet.NewHead([6]byte(interfaces[1].HardwareAddr), [6]byte(interfaces[0].HardwareAddr), other.Local(), s.Local(), 64)
+		h.Set(len(sent[0].Bytes), 0)
 		frame := append(h[atEthernet:], sent[0].Bytes...)
-		be.PutUint16(frame[frameUDP+6:], ^sum16(0, frame[frameUDP:]))
+		be.PutUint16(frame[frameUDP+6:], ^sum16(frame[frameUDP:]))
 		before := s.Stats().DroppedDamaged
 		must(t, unix.Sendto(fd, c.change(frame), 0, &unix.SockaddrLinklayer{Ifindex: interfaces[1].Index}))
 		same(t, collect(t, s, c.arrives), other.Local(), sent[:c.arrives])
@@ -379,19 +384,6 @@ func TestRingChecksFrames(t *testing.T) {
 			t.Errorf("%s: %d damaged", c.name, n)
 		}
 	}
-}
-
-func FuzzFrameHead(f *testing.F) {
-	h := newHead([6]byte{}, [6]byte{}, netip.MustParseAddrPort("10.0.0.1:1"), netip.MustParseAddrPort("10.0.0.2:2"), 1)
-	h.set(3, 0)
-	f.Add(append(h[:], 1, 2, 3))
-	f.Fuzz(func(t *testing.T, packet []byte) {
-		var h head
-		data := packet[copy(h[:], packet):]
-		if _, n, _, ok := h.read(len(packet), data); ok && (n < 0 || n > len(data)) {
-			t.Errorf("%d bytes of %d", n, len(data))
-		}
-	})
 }
 
 // Where no ring is possible, the socket is a native one that works, and has the reason.
@@ -421,4 +413,16 @@ func TestRingFallsBack(t *testing.T) {
 		}
 		transfer(t, s, s, run(3, 100, 0))
 	}
+}
+
+// Offsets of the frame in a packet.Head, of the headers in a frame, and of two fields in the IP header.
+const atEthernet, frameIP, frameUDP, ipv4Fragment, ipv4Source = 10, 14, 34, 6, 12
+
+// sum16 is the sum of RFC 1071.
+func sum16(b []byte) uint16 {
+	sum := 0
+	for i, v := range b {
+		sum += int(v) << (8 - i%2*8)
+	}
+	return uint16((sum-1)%0xffff + 1)
 }

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/net/ipv6"
 
 	"stampede/batch"
+	"stampede/internal/kernel/poll"
 )
 
 const (
@@ -46,7 +47,7 @@ type portableSocket struct {
 	held    [][]byte  // buffers of the datagrams that the last receive returned or dropped; the next receive frees them for reuse
 	pending []arrival // at most one read result that wait took from the reader goroutines and that the next receive must return
 
-	bell    doorbell
+	bell    poll.Doorbell
 	woken   chan struct{} // receives a value when Wake or Close ends the sleep of the event loop
 	timer   *time.Timer
 	done    chan struct{} // closed when the socket is closed, to end the reader goroutines
@@ -272,7 +273,7 @@ func (s *portableSocket) start() {
 	for range buffers {
 		s.free <- make([]byte, i.SlotBytes+1) // one byte more: a datagram that fills it was truncated
 	}
-	s.bell.write = func() {
+	s.bell.Wake = func() {
 		select {
 		case s.woken <- struct{}{}:
 		default:
@@ -354,7 +355,7 @@ func (s *portableSocket) deliver(a arrival, dst []batch.Received, n int) int {
 }
 
 func (s *portableSocket) wait(d time.Duration) error {
-	if len(s.pending) > 0 || s.bell.reset() {
+	if len(s.pending) > 0 || s.bell.Reset() {
 		return nil
 	}
 	select {
@@ -363,10 +364,10 @@ func (s *portableSocket) wait(d time.Duration) error {
 		return nil
 	default:
 	}
-	if d == 0 || !s.bell.prepareSleep() {
+	if d == 0 || !s.bell.PrepareSleep() {
 		return nil
 	}
-	s.bell.sleeps.Add(1)
+	s.bell.Sleeps.Add(1)
 	var timeout <-chan time.Time
 	if d > 0 {
 		s.timer.Reset(d)
@@ -379,7 +380,7 @@ func (s *portableSocket) wait(d time.Duration) error {
 	case <-timeout:
 	}
 	s.timer.Stop()
-	s.bell.reset()
+	s.bell.Reset()
 	return nil
 }
 
@@ -390,12 +391,12 @@ func (s *portableSocket) tryOrWait(d time.Duration, try func() bool) error {
 	return s.wait(d)
 }
 
-func (s *portableSocket) wake() { s.bell.press() }
+func (s *portableSocket) wake() { s.bell.Press() }
 
 // overruns returns 0: package net does not report dropped datagrams.
 func (s *portableSocket) overruns() uint64 { return 0 }
 
-func (s *portableSocket) updateStats() { s.bell.report(&s.status.stats) }
+func (s *portableSocket) updateStats() { s.status.stats.setWaits(&s.bell) }
 
 func (s *portableSocket) setPeers(peers []netip.AddrPort) {
 	s.peers = filterPeers(peers, s.status.info.Local, s.plan.v6)
@@ -517,7 +518,7 @@ func isTooBig(err error) bool {
 }
 
 func (s *portableSocket) close() {
-	s.bell.close(func() {
+	s.bell.Close(func() {
 		close(s.done)
 		s.closeConns()
 		s.readers.Wait()

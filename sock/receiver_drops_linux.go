@@ -102,7 +102,7 @@ func (r *receiver) askDrops() {
 // never decreases.
 func (r *receiver) lost() (udp, packet uint64) {
 	if b := r.bypass; b != nil {
-		return b.lostUDP, b.frames.dropped
+		return b.lostUDP, b.frames.Dropped
 	}
 	for i := range r.sources {
 		src := &r.sources[i]

@@ -9,6 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stampede/batch"
+	"stampede/internal/kernel/packet"
+	"stampede/internal/kernel/poll"
 )
 
 // receiveTries limits the calls of one Receive that fail because of errors that
@@ -43,17 +45,24 @@ type source struct {
 	lost    uint64 // packets that the kernel dropped at the descriptor, less the Socket's own; unused for Ring, and for Raw's group socket
 	local   bool   // whether this UDP socket's filter drops what the AF_PACKET socket receives, so that its drops are not all losses
 	cast    batch.Cast
-	heads   []head // buffers for the virtio, Ethernet, IP and UDP headers of each packet of a receive; nil for a UDP socket
+	heads   []packet.Head // buffers for the virtio, Ethernet, IP and UDP headers of each packet of a receive; nil for a UDP socket
 
 	// Only a Ring socket uses frames and emptyReads.
-	frames     *frames // memory-mapped receive ring (PACKET_RX_RING) of the packet socket of Kind Ring; nil for other sockets
-	emptyReads int     // consecutive reads of the descriptor that found no packet; after rearmAfter, AIO monitors it again
+	frames     *packet.Ring // memory-mapped receive ring (PACKET_RX_RING) of the packet socket of Kind Ring; nil for other sockets
+	emptyReads int          // consecutive reads of the descriptor that found no packet; after rearmAfter, AIO monitors it again
 
 	msgs []unix.Mmsghdr // message headers for recvmmsg, indexed by packet slot; all UDP sockets of a receiver share one slice
 }
 
 // maxSources is the greatest number of sources of a receiver: the packet, group and unicast sockets.
-const maxSources = 3
+const maxSources = poll.MaxDescriptors / MaxLinks
+
+func descriptors(sources []source) (fds []int) {
+	for i := range sources {
+		fds = append(fds, sources[i].fd)
+	}
+	return fds
+}
 
 // receiver receives packets from one to three sources.
 type receiver struct {
@@ -108,9 +117,9 @@ func newReceiver(k kernel, sources []source, p *plan, st *status, z *zones) *rec
 		if heads := sources[i].heads; heads != nil {
 			sources[i].msgs = r.newHeaders(heads)
 		}
-		if len(sources) > 1 && p.BusyPoll == 0 { // with BusyPoll, it is the read that polls the card
-			r.fds = append(r.fds, unix.PollFd{Fd: int32(sources[i].fd), Events: unix.POLLIN})
-		}
+	}
+	if len(sources) > 1 && p.BusyPoll == 0 { // with BusyPoll, it is the read that polls the card
+		r.fds = poll.Set(descriptors(sources))
 	}
 	r.ring = newRing(p.Arena, i.RingSlots, i.SlotBytes, r.iovs)
 	return r
@@ -118,7 +127,7 @@ func newReceiver(k kernel, sources []source, p *plan, st *status, z *zones) *rec
 
 // newHeaders returns the message headers for a UDP socket, or for a packet socket with
 // these heads.
-func (r *receiver) newHeaders(heads []head) []unix.Mmsghdr {
+func (r *receiver) newHeaders(heads []packet.Head) []unix.Mmsghdr {
 	msgs := make([]unix.Mmsghdr, len(r.iovs))
 	for i := range msgs {
 		h, iovs := &msgs[i].Hdr, &r.iovs[i]
@@ -127,7 +136,7 @@ func (r *receiver) newHeaders(heads []head) []unix.Mmsghdr {
 			h.SetIovlen(1)
 		} else {
 			iovs[0].Base = &heads[i][0]
-			iovs[0].SetLen(headBytes)
+			iovs[0].SetLen(packet.HeadBytes)
 			h.Iov = &iovs[0]
 			h.SetIovlen(2)
 		}
@@ -202,18 +211,18 @@ func (r *receiver) spinning() bool {
 // are queuing up, it finds them with one system call, however many sources there are.
 func (r *receiver) candidates() int {
 	if b := r.bypass; b != nil {
-		if r.ready&1 != 0 && !b.frames.waiting() {
+		if r.ready&1 != 0 && !b.frames.Waiting() {
 			// The interface was down. The socket stays readable until this error is read.
 			r.kernel.getsockopt(r.sources[0].fd, unix.SOL_SOCKET, unix.SO_ERROR)
 		}
-		return r.ready | b.candidates(b.monitor.collect())
+		return r.ready | b.candidates(b.monitor.Collect())
 	}
 	if r.ready != 0 {
 		return r.ready
 	}
 	if r.fds != nil && r.last.packets <= 1 {
 		if _, errno := r.kernel.poll(r.fds, 0); errno == 0 {
-			return readable(r.fds)
+			return poll.Readable(r.fds)
 		}
 	}
 	return 1<<len(r.sources) - 1
@@ -247,7 +256,7 @@ func (r *receiver) call(src *source, used, limit int) (got, want int, err error)
 
 func (r *receiver) receiveFrom(src *source, used, want int) (int, unix.Errno) {
 	if src.frames != nil {
-		return r.receiveFrames(src, used, want)
+		return src.frames.Receive(src.msgs[used:used+want], r.kernel.recvmmsg)
 	}
 	return r.kernel.recvmmsg(src.fd, src.msgs[used:used+want])
 }
@@ -299,10 +308,10 @@ func (r *receiver) read(src *source, i int, last bool, m *batch.Received) bool {
 	cast := src.cast
 	if src.heads == nil {
 		from = r.names[i].get(r.zones)
-	} else if from, n, segmentBytes, ok = src.heads[i].read(n, slot); !ok {
+	} else if from, n, segmentBytes, ok = src.heads[i].Read(n, slot); !ok {
 		c.DroppedDamaged++
 		return false
-	} else if cast = src.heads[i].cast(); from == r.status.info.Local { // a switch has reflected it
+	} else if cast = src.heads[i].Cast(); from == r.status.info.Local { // a switch has reflected it
 		c.DroppedOwn++
 		return false
 	}

@@ -6,18 +6,19 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stampede/batch"
+	"stampede/internal/kernel/packet"
 )
 
 // rawState is the state that the sender of a packet socket needs beyond that of a UDP sender.
 type rawState struct {
-	udp        *sender          // sender of the ordinary UDP socket, which takes over if the packet socket fails
-	restore    func()           // restores the UDP socket's multicast TTL, which is 0 while the packet socket sends to the other hosts
-	bypass     *bypass          // mapped receive ring and route tables with which Kind Ring bypasses the IP stack; nil for Kind Raw
-	template   head             // prebuilt virtio, Ethernet, IP and UDP headers for packets to the multicast group
-	whole      [frameBytes]byte // buffer that joins headers and payload of a send call's first packet, if they fit, for a cheaper system call
-	heads      []head           // virtio, Ethernet, IP and UDP headers of each packet to send, indexed like sender.msgs
-	othersHere bool             // whether this host may have other multicast members, which need a copy by UDP; always true for Ring
-	maxPayload int              // largest UDP payload in bytes that the interface's MTU allows
+	udp        *sender                 // sender of the ordinary UDP socket, which takes over if the packet socket fails
+	restore    func()                  // restores the UDP socket's multicast TTL, which is 0 while the packet socket sends to the other hosts
+	bypass     *bypass                 // mapped receive ring and route tables with which Kind Ring bypasses the IP stack; nil for Kind Raw
+	template   packet.Head             // prebuilt virtio, Ethernet, IP and UDP headers for packets to the multicast group
+	whole      [packet.FrameBytes]byte // buffer that joins headers and payload of a send call's first packet, if they fit, for a cheaper system call
+	heads      []packet.Head           // virtio, Ethernet, IP and UDP headers of each packet to send, indexed like sender.msgs
+	othersHere bool                    // whether this host may have other multicast members, which need a copy by UDP; always true for Ring
+	maxPayload int                     // largest UDP payload in bytes that the interface's MTU allows
 }
 
 // refuses reports whether a train must be sent as single datagrams: the kernel refuses a datagram
@@ -31,14 +32,14 @@ func (s *nativeSocket) newRawSender() *sender {
 	ttl := func(n int) { s.trySet(s.sender.fd, unix.IPPROTO_IP, unix.IP_MULTICAST_TTL, n, "IP_MULTICAST_TTL") }
 	r.rawState = &rawState{
 		udp: s.sender, restore: func() { ttl(i.TTL) },
-		bypass: s.bypass, heads: make([]head, len(r.msgs)), maxPayload: p.ifi.MTU - headersIPv4,
+		bypass: s.bypass, heads: make([]packet.Head, len(r.msgs)), maxPayload: p.ifi.MTU - headersIPv4,
 		othersHere: s.othersHere || s.bypass != nil, // a Ring socket leaves the decision to NoLoopback
 	}
 	if s.bypass != nil {
 		s.bypass.routeVersion = 0 // makes followTables read the interface again
 	}
 	if p.multicast() {
-		r.template = newHead([6]byte(p.ifi.HardwareAddr), groupMAC(p.Group.Addr()), i.Local, p.Group, i.TTL)
+		r.template = packet.NewHead([6]byte(p.ifi.HardwareAddr), packet.GroupMAC(p.Group.Addr()), i.Local, p.Group, i.TTL)
 		ttl(0) // only for this host
 	}
 	return r
@@ -58,8 +59,8 @@ func (r *rawState) head(i int, o outgoing, parts [][]byte) ([]byte, [][]byte) {
 	if *h = r.template; o.to != nil {
 		*h = o.to.framing.head
 	}
-	h.set(bytes, segmentBytes)
-	if i > 0 || headBytes+bytes > len(r.whole) {
+	h.Set(bytes, segmentBytes)
+	if i > 0 || packet.HeadBytes+bytes > len(r.whole) {
 		return h[:], parts
 	}
 	whole := append(r.whole[:0], h[:]...)
@@ -96,7 +97,7 @@ func (s *sender) fallBack(done int, errno unix.Errno) error {
 type framing struct {
 	version uint64 // value of Tables.Version when the destination's frame headers were built; a change forces a rebuild
 	usable  bool   // whether frames can be sent straight to the destination: its next hop has a known MAC on the socket's interface
-	head    head
+	head    packet.Head
 	lastUDP uint64 // number of the last Send call that used UDP for the destination; the rest of that call does too, to keep the order
 }
 
@@ -105,9 +106,9 @@ type framing struct {
 func (s *sender) followTables() {
 	b := s.bypass
 	b.sends++
-	if events := len(b.monitor.fds) - 1; b.monitor.collect()&(1<<events) == 0 {
+	if events := b.monitored - 1; b.monitor.Collect()&(1<<events) == 0 {
 		b.tables.Update()
-		b.monitor.arm(events)
+		b.monitor.Arm(events)
 	}
 	if b.routeVersion == b.tables.RouteVersion {
 		return
@@ -116,7 +117,7 @@ func (s *sender) followTables() {
 	b.tables.Version++ // the heads of all destinations contain mac, so takesFrames must make them again
 	if name, _ := unix.Getsockname(s.fd); name != nil {
 		b.mac = [6]byte(name.(*unix.SockaddrLinklayer).Addr[:])
-		copy(s.template[atEthernet+6:], b.mac[:])
+		s.template.SetSource(b.mac)
 	}
 	if request, err := unix.NewIfreq(s.plan.ifi.Name); err == nil && unix.IoctlIfreq(s.fd, unix.SIOCGIFMTU, request) == nil {
 		s.maxPayload = int(request.Uint32()) - headersIPv4
@@ -133,7 +134,7 @@ func (s *sender) takesFrames(d *destination) bool {
 	if f.version != b.tables.Version && d.address.Addr().Is4() {
 		n := s.destinations.neighbour(d)
 		f.version, f.usable = b.tables.Version, n.Ethernet && d.hop.Interface == s.plan.ifi.Index
-		f.head = newHead(b.mac, n.MAC, s.status.info.Local, d.address, b.ttl)
+		f.head = packet.NewHead(b.mac, n.MAC, s.status.info.Local, d.address, b.ttl)
 		if n.Stale() { // one Send by UDP makes the kernel verify the address, which frames do not
 			f.lastUDP = b.sends
 		}

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"stampede/internal/kernel/poll"
 )
 
 // sleeper sleeps for ReceiveContext and ReceiveBefore.
@@ -15,8 +17,8 @@ import (
 // The runtime reports only new events. So a sleeper sleeps only if all sources are empty and
 // the timer has yet to expire.
 type sleeper struct {
-	poller   *poller
-	bell     *doorbell
+	poller   *poll.Poller
+	bell     *poll.Doorbell
 	receiver *receiver
 	coalesce bool
 	pacer    pacer
@@ -27,7 +29,7 @@ type sleeper struct {
 	try   func() bool
 }
 
-func newSleeper(p *poller, bell *doorbell, r *receiver, coalesce bool) *sleeper {
+func newSleeper(p *poll.Poller, bell *poll.Doorbell, r *receiver, coalesce bool) *sleeper {
 	s := &sleeper{poller: p, bell: bell, receiver: r, coalesce: coalesce}
 	s.done = s.check
 	return s
@@ -38,13 +40,13 @@ func (s *sleeper) sleep(d time.Duration, try func() bool) error {
 	if s.pacer.streaming() && s.pause(d, try) {
 		return nil
 	}
-	if !s.bell.prepareSleep() {
+	if !s.bell.PrepareSleep() {
 		try() // frequent calls of Wake must not keep datagrams waiting
 		return nil
 	}
 	s.limit, s.try = d, try
-	err := s.poller.sleepUntil(s.done)
-	s.bell.reset()
+	err := s.poller.SleepUntil(s.done)
+	s.bell.Reset()
 	return err
 }
 
@@ -56,8 +58,8 @@ func (s *sleeper) pause(d time.Duration, try func() bool) bool {
 	if s.pacer.sent(s.receiver.last.sends); !s.pacer.streaming() || d >= 0 && d < 2*pauseTime {
 		return false
 	}
-	s.poller.mute(true)
-	s.bell.sleeps.Add(1)
+	s.poller.Mute(true)
+	s.bell.Sleeps.Add(1)
 	t := unix.NsecToTimespec(int64(pauseTime))
 	unix.Nanosleep(&t, nil) // a signal only shortens it
 	done := try()
@@ -67,22 +69,15 @@ func (s *sleeper) pause(d time.Duration, try func() bool) bool {
 
 // check reports whether the sleep is over.
 func (s *sleeper) check(uintptr) bool {
-	s.poller.receives, s.receiver.misses = 0, 0 // the receives of a sleep are not spinning
-	if s.found() || s.receiver.pollUnreported() && s.found() {
+	s.receiver.misses = 0 // the receives of a sleep are not spinning
+	if s.found() || s.receiver.pollUnreported() && s.found() || s.poller.Expired(s.limit) {
 		return true
-	}
-	if p := s.poller; s.limit >= 0 {
-		if !p.expiry.IsZero() && time.Until(p.expiry) <= 0 {
-			p.expiry = time.Time{}
-			return true
-		}
-		p.setTimer(s.limit)
 	}
 	if s.coalesce {
 		s.pacer.slept(time.Now())
 		s.pacer.sent(s.receiver.last.sends)
 	}
-	s.bell.sleeps.Add(1)
+	s.bell.Sleeps.Add(1)
 	return false
 }
 

@@ -48,7 +48,7 @@ func TestSleepAfterPause(t *testing.T) {
 		native, dst := s.impl.(*nativeSocket), make([]batch.Received, 1)
 		native.sleeper.pacer.score = 2 * streamScore
 		native.sleeper.pause(-1, func() bool { return false })
-		if !native.poller.muted {
+		if s.Stats().Sleeps != 1 {
 			t.Fatal("there was no pause")
 		}
 		time.AfterFunc(2*time.Millisecond, func() { from.Send(batchOf(s.Local(), run(1, 10, 0)...)) })

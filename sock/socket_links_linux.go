@@ -37,7 +37,7 @@ func (s *Socket) makeLinked(c Config) error {
 	}
 	if err != nil {
 		n.plan.linked = false
-		l.poller.close()
+		l.waiter.Close()
 		return err
 	}
 	only := link{config: n.plan.Config}
@@ -46,10 +46,6 @@ func (s *Socket) makeLinked(c Config) error {
 	l.setLinks([]link{only})
 	s.use(l, l.status)
 	l.wake() // in place of a Wake that has still found n
-	n.waiter.bell.close(func() {
-		n.waiter.spinner.Close()
-		n.poller.close()
-		n.poller = nil
-	})
+	n.waiter.Close()
 	return nil
 }

@@ -1,4 +1,4 @@
-package sock
+package packet
 
 import (
 	"encoding/binary"
@@ -19,11 +19,15 @@ const (
 	atEthernet = 10
 	atIPv4     = atEthernet + 14
 	atUDP      = atIPv4 + 20
-	headBytes  = atUDP + 8
+
+	// HeadBytes is the size of a Head.
+	HeadBytes = atUDP + 8
+
+	headersIPv4 = HeadBytes - atIPv4
 )
 
-// head is what comes before the datagrams of a packet.
-type head [headBytes]byte
+// Head is what comes before the datagrams of a packet.
+type Head [HeadBytes]byte
 
 // Fields of struct virtio_net_hdr (linux/virtio_net.h), in the byte order of the
 // machine.
@@ -40,17 +44,17 @@ const (
 	gsoUDP        = 5 // GSO type in virtio_net_hdr of a packet with several UDP datagrams (VIRTIO_NET_HDR_GSO_UDP_L4)
 )
 
-// groupMAC returns the Ethernet address of a multicast group (RFC 1112, section 6.4).
-func groupMAC(group netip.Addr) [6]byte {
+// GroupMAC returns the Ethernet address of a multicast group (RFC 1112, section 6.4).
+func GroupMAC(group netip.Addr) [6]byte {
 	a := group.As4()
 	return [6]byte{0x01, 0x00, 0x5e, a[1] & 0x7f, a[2], a[3]}
 }
 
-// newHead returns the head of packets from one address to another. set completes it.
-func newHead(fromMAC, toMAC [6]byte, from, to netip.AddrPort, ttl int) (h head) {
+// NewHead returns the head of packets from one address to another. Set completes it.
+func NewHead(fromMAC, toMAC [6]byte, from, to netip.AddrPort, ttl int) (h Head) {
 	native, be := binary.NativeEndian, binary.BigEndian
 	h[virtioFlags] = needsChecksum
-	native.PutUint16(h[virtioHeadBytes:], headBytes-atEthernet)
+	native.PutUint16(h[virtioHeadBytes:], HeadBytes-atEthernet)
 	native.PutUint16(h[virtioSumFrom:], atUDP-atEthernet)
 	native.PutUint16(h[virtioSumAt:], 6)
 
@@ -72,16 +76,19 @@ func newHead(fromMAC, toMAC [6]byte, from, to netip.AddrPort, ttl int) (h head) 
 	return h
 }
 
-// set completes the head of a packet whose datagrams have the given total size. If there are
+// SetSource replaces the Ethernet address of the sender.
+func (h *Head) SetSource(mac [6]byte) { copy(h[atEthernet+6:], mac[:]) }
+
+// Set completes the head of a packet whose datagrams have the given total size. If there are
 // several, segmentBytes is the size of each but the last, otherwise 0.
-func (h *head) set(bytes, segmentBytes int) {
+func (h *Head) Set(bytes, segmentBytes int) {
 	h[virtioGSOType] = 0
 	if segmentBytes > 0 {
 		h[virtioGSOType] = gsoUDP
 	}
 	binary.NativeEndian.PutUint16(h[virtioGSOBytes:], uint16(segmentBytes))
 	be, ip, udp := binary.BigEndian, h[atIPv4:atUDP], h[atUDP:]
-	be.PutUint16(ip[2:], uint16(headBytes-atIPv4+bytes))
+	be.PutUint16(ip[2:], uint16(headersIPv4+bytes))
 	be.PutUint16(ip[10:], 0)
 	be.PutUint16(ip[10:], ^sum16(0, ip))
 	be.PutUint16(udp[4:], uint16(8+bytes))
@@ -106,12 +113,12 @@ func sum16(first uint32, b []byte) uint16 {
 	return uint16(sum)
 }
 
-// read returns the address and port that a packet came from, and the sizes of its
+// Read returns the address and port that a packet came from, and the sizes of its
 // datagrams together and of each but the last, 0 if there is one. n is the size of the
 // packet with its head, slot has the datagrams. ok is false if the packet is damaged.
-func (h *head) read(n int, slot []byte) (from netip.AddrPort, bytes, segmentBytes int, ok bool) {
+func (h *Head) Read(n int, slot []byte) (from netip.AddrPort, bytes, segmentBytes int, ok bool) {
 	be := binary.BigEndian
-	bytes = n - headBytes
+	bytes = n - HeadBytes
 	udp := int(be.Uint16(h[atUDP+4:])) - 8
 	ip := h[atIPv4:atUDP]
 	if total := int(be.Uint16(ip[2:])); udp < 0 || headersIPv4+udp > total || total > headersIPv4+bytes || sum16(0, ip) != 0xffff {
@@ -133,10 +140,16 @@ func (h *head) read(n int, slot []byte) (from netip.AddrPort, bytes, segmentByte
 	return netip.AddrPortFrom(source, be.Uint16(h[atUDP:])), bytes, segmentBytes, ok
 }
 
-// cast returns to whom a packet was sent.
-func (h *head) cast() batch.Cast {
+// Cast returns to whom a packet was sent.
+func (h *Head) Cast() batch.Cast {
 	if netip.AddrFrom4([4]byte(h[atIPv4+ipv4Destination:])).IsMulticast() {
 		return batch.Multicast
 	}
 	return batch.Unicast
 }
+
+// These are ETH_P_IP and ETH_P_ALL in network byte order.
+var (
+	IPProtocol   = binary.NativeEndian.Uint16([]byte{unix.ETH_P_IP >> 8, unix.ETH_P_IP & 0xff})
+	AllProtocols = binary.NativeEndian.Uint16([]byte{0, unix.ETH_P_ALL})
+)

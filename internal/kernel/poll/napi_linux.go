@@ -1,4 +1,4 @@
-package sock
+package poll
 
 import (
 	"errors"
@@ -19,7 +19,7 @@ import (
 // millisecond if nothing interrupts it.
 const suspendTime = 2 * time.Millisecond
 
-// suspendInterrupts lets the kernel switch off the interrupts of a network card
+// SuspendInterrupts lets the kernel switch off the interrupts of a network card
 // while the loop finds datagrams each time it polls the card. restore ends this;
 // it is nil if there is nothing to do.
 //
@@ -30,48 +30,48 @@ const suspendTime = 2 * time.Millisecond
 //     polls the card. So only the administrator sets them. Without them the
 //     kernel does not suspend interrupts.
 //   - irq-suspend-timeout has no effect unless a program polls the card.
-//     suspendInterrupts sets it if it is 0.
+//     SuspendInterrupts sets it if it is 0.
 //
 // The loop polls one queue at a time. Datagrams in another one would have to
 // wait for suspendTime. So the card must have only one queue, unless the
 // administrator has set irq-suspend-timeout.
-func suspendInterrupts(ifindex int) (restore func(), err error) {
-	c, err := dialNetdev()
+func SuspendInterrupts(ifindex int) (restore func(), err error) {
+	c, err := DialNetdev()
 	if err != nil {
 		return nil, err
 	}
-	queues, err := c.queues(ifindex)
+	queues, err := c.Queues(ifindex)
 	switch {
 	case err != nil:
 	case len(queues) == 0:
 		err = errors.New("the driver has no NAPI instance that can be polled")
-	case slices.ContainsFunc(queues, func(q queue) bool { return q.defers > 0 && q.flush > 0 && q.suspend > 0 }):
+	case slices.ContainsFunc(queues, func(q Queue) bool { return q.Defers > 0 && q.Flush > 0 && q.Suspend > 0 }):
 		// The administrator or another processor has set it.
 	case len(queues) > 1:
 		err = fmt.Errorf("the interface has %d receive queues, not one", len(queues))
-	case queues[0].defers == 0 || queues[0].flush == 0:
+	case queues[0].Defers == 0 || queues[0].Flush == 0:
 		err = errors.New("napi_defer_hard_irqs or gro_flush_timeout of the interface is 0")
 	default:
-		if err = c.setSuspend(queues[0].id, suspendTime); err == nil {
+		if err = c.Set(queues[0], NAPISuspend, int(suspendTime)); err == nil {
 			return func() {
-				c.setSuspend(queues[0].id, 0)
-				unix.Close(c.fd)
+				c.Set(queues[0], NAPISuspend, 0)
+				c.Close()
 			}, nil
 		}
 	}
-	unix.Close(c.fd)
+	c.Close()
 	return nil, err
 }
 
-// queue is a NAPI instance: the part of a driver that empties a receive queue.
-type queue struct {
+// Queue is a NAPI instance: the part of a driver that empties a receive queue.
+type Queue struct {
 	id                     uint32
-	defers, flush, suspend uint64 // a receive queue's NAPI settings: defer-hard-irqs (a count), gro-flush-timeout and irq-suspend-timeout (ns)
+	Defers, Flush, Suspend uint64 // a receive queue's NAPI settings: defer-hard-irqs (a count), gro-flush-timeout and irq-suspend-timeout (ns)
 }
 
-// netdev is a connection to the netlink family "netdev" of the kernel
+// Netdev is a connection to the netlink family "netdev" of the kernel
 // (Documentation/netlink/specs/netdev.yaml).
-type netdev struct {
+type Netdev struct {
 	fd     int
 	family uint16
 }
@@ -79,15 +79,16 @@ type netdev struct {
 // Commands and attributes of the family (linux/netdev.h).
 const (
 	napiGet, napiSet                                          = 11, 14
-	napiInterface, napiID, napiDefers, napiFlush, napiSuspend = 1, 2, 5, 6, 7
+	napiInterface, napiID, NAPIDefers, NAPIFlush, NAPISuspend = 1, 2, 5, 6, 7
 )
 
-func dialNetdev() (*netdev, error) {
+// DialNetdev opens a connection.
+func DialNetdev() (*Netdev, error) {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_GENERIC)
 	if err != nil {
 		return nil, os.NewSyscallError("socket", err)
 	}
-	c := &netdev{fd, unix.GENL_ID_CTRL}
+	c := &Netdev{fd, unix.GENL_ID_CTRL}
 	answers, err := c.ask(unix.CTRL_CMD_GETFAMILY, 0, netif.Attribute(unix.CTRL_ATTR_FAMILY_NAME, []byte("netdev\x00")))
 	if err != nil {
 		unix.Close(fd)
@@ -99,29 +100,33 @@ func dialNetdev() (*netdev, error) {
 	return c, nil
 }
 
-// queues returns the queues of an interface that can be polled.
-func (c *netdev) queues(ifindex int) (all []queue, err error) {
+// Queues returns the queues of an interface that can be polled.
+func (c *Netdev) Queues(ifindex int) (all []Queue, err error) {
 	answers, err := c.ask(napiGet, unix.NLM_F_DUMP, netif.Attribute(napiInterface, netif.Number(ifindex)))
 	if err != nil {
 		return nil, fmt.Errorf("netlink napi-get: %w", err)
 	}
 	for _, a := range answers {
-		all = append(all, queue{uint32(a[napiID]), a[napiDefers], a[napiFlush], a[napiSuspend]})
+		all = append(all, Queue{uint32(a[napiID]), a[NAPIDefers], a[NAPIFlush], a[NAPISuspend]})
 	}
 	return all, nil
 }
 
-func (c *netdev) setSuspend(id uint32, d time.Duration) error {
-	_, err := c.ask(napiSet, 0, netif.Attribute(napiID, netif.Number(int(id))), netif.Attribute(napiSuspend, netif.Number(int(d))))
+// Set changes one setting of a queue.
+func (c *Netdev) Set(q Queue, setting uint16, value int) error {
+	_, err := c.ask(napiSet, 0, netif.Attribute(napiID, netif.Number(int(q.id))), netif.Attribute(setting, netif.Number(value)))
 	if err != nil {
 		return fmt.Errorf("setting irq-suspend-timeout needs CAP_NET_ADMIN and Linux 6.13: %w", err)
 	}
 	return nil
 }
 
+// Close closes the connection.
+func (c *Netdev) Close() { unix.Close(c.fd) }
+
 // ask sends a request and returns the attributes of each answer that are
 // numbers.
-func (c *netdev) ask(command byte, flags int, attributes ...[]byte) (answers []map[uint16]uint64, err error) {
+func (c *Netdev) ask(command byte, flags int, attributes ...[]byte) (answers []map[uint16]uint64, err error) {
 	const headBytes = 4 // size of the generic netlink header (struct genlmsghdr) before the attributes
 	messages, err := netif.Request(c.fd, c.family, flags, append([][]byte{{command, 1, 0, 0}}, attributes...)...)
 	for _, m := range messages {

@@ -1,4 +1,4 @@
-package sock
+package packet
 
 import (
 	"encoding/binary"
@@ -83,12 +83,12 @@ func sentBy(own netip.AddrPort) []condition {
 	return hasAddress(own, socketUDP, socketIP+ipv4Source)
 }
 
-// ownFilter is for a UDP socket. It drops the datagrams from own.
-func ownFilter(own netip.AddrPort) []bpf.RawInstruction { return filter(dropPacket, sentBy(own)) }
+// OwnFilter is for a UDP socket. It drops the datagrams from own.
+func OwnFilter(own netip.AddrPort) []bpf.RawInstruction { return filter(dropPacket, sentBy(own)) }
 
-// localFilter is for the group's socket of a Raw socket. It keeps only the datagrams of
+// LocalFilter is for the group's socket of a Raw socket. It keeps only the datagrams of
 // this host, except those from own.
-func localFilter(own netip.AddrPort) []bpf.RawInstruction {
+func LocalFilter(own netip.AddrPort) []bpf.RawInstruction {
 	local := sentBy(own)
 	local[0].test = bpf.JumpNotEqual // the port
 	return filter(keepPacket, local)
@@ -106,9 +106,9 @@ func frameTo(to netip.AddrPort) []condition {
 	return append(hasAddress(to, frameUDP+2, frameIP+ipv4Destination), equal(frameIP+ipv4Protocol, 1, unix.IPPROTO_UDP))
 }
 
-// groupFilter is for the packet socket of a Raw socket. It keeps the UDP datagrams to
+// GroupFilter is for the packet socket of a Raw socket. It keeps the UDP datagrams to
 // group that arrive at an interface, except fragments and those from own.
-func groupFilter(ifindex int, group, own netip.AddrPort) []bpf.RawInstruction {
+func GroupFilter(ifindex int, group, own netip.AddrPort) []bpf.RawInstruction {
 	whole := condition{bpf.LoadAbsolute{Off: frameIP + ipv4Fragment, Size: 2}, bpf.JumpBitsNotSet, dontFragment - 1}
 	var alternatives [][]condition
 	for _, other := range hasAddress(own, frameUDP, frameIP+ipv4Source) {
@@ -128,9 +128,9 @@ func fitsRing(ifindex int, ip uint32) []condition {
 		equal(ip+ipv4Fragment, 2, dontFragment))
 }
 
-// ringFilter is for the packet socket of a Ring socket, which sees frames of all types, also
+// RingFilter is for the packet socket of a Ring socket, which sees frames of all types, also
 // those of VLANs. It keeps the datagrams to own and to the group, if there is one.
-func ringFilter(ifindex int, group, own netip.AddrPort) []bpf.RawInstruction {
+func RingFilter(ifindex int, group, own netip.AddrPort) []bpf.RawInstruction {
 	const vlanID = 0xfff // mask of the VLAN ID in an 802.1Q tag; a tag with ID 0 only states a priority
 	common := append(fitsRing(ifindex, frameIP),
 		condition{bpf.LoadExtension{Num: bpf.ExtProto}, bpf.JumpEqual, unix.ETH_P_IP},
@@ -140,4 +140,13 @@ func ringFilter(ifindex int, group, own netip.AddrPort) []bpf.RawInstruction {
 		alternatives = append(alternatives, append(frameTo(group), common...))
 	}
 	return filter(keepPacket, alternatives...)
+}
+
+// BesideRingFilter is for a UDP socket of a Ring socket. It drops what the ring receives, and the
+// datagrams from own if that is valid.
+func BesideRingFilter(ifindex int, own netip.AddrPort) []bpf.RawInstruction {
+	if !own.IsValid() {
+		return filter(dropPacket, fitsRing(ifindex, socketIP))
+	}
+	return filter(dropPacket, fitsRing(ifindex, socketIP), sentBy(own))
 }

@@ -1,4 +1,4 @@
-package sock
+package poll
 
 import (
 	"syscall"
@@ -15,10 +15,10 @@ type looks struct {
 	then  func() // at every look
 }
 
-func (l *looks) poll([]unix.PollFd, time.Duration) (int, syscall.Errno, bool) {
+func (l *looks) poll([]unix.PollFd, time.Duration) (int, syscall.Errno) {
 	l.spins++
 	l.also()
-	return 0, 0, true
+	return 0, 0
 }
 
 func (l *looks) sleep(d time.Duration) (int, error) {
@@ -33,19 +33,32 @@ func (l *looks) also() {
 	}
 }
 
-// spinner returns a socket that polls for the time spin, whatever the number of
-// cores is.
-func spinner(t *testing.T, spin time.Duration) (*Socket, *looks) {
-	k, l := &faulty{}, &looks{}
-	s := openOn(t, k, Config{Bind: home4})
-	w := s.impl.(*nativeSocket).waiter
-	w.spin, w.sleep = spin, l.sleep
-	k.onPoll = l.poll
-	return s, l
+// spinner returns a Waiter that polls for the time spin.
+func spinner(t *testing.T, spin time.Duration) (*Waiter, *looks) {
+	l := new(looks)
+	w, err := NewWaiter(l.poll, spin)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(w.Close)
+	w.sleep = l.sleep
+	return w, l
 }
 
-// Adaptive polls for a while and sleeps for the rest of the time.
-func TestAdaptiveSpinsThenSleeps(t *testing.T) {
+func mustWait(t *testing.T, w *Waiter, d time.Duration) {
+	t.Helper()
+	if _, err := w.Wait(d); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// hang ends the tests unless the function that it returns is called within a minute.
+func hang(t *testing.T) func() bool {
+	return time.AfterFunc(time.Minute, func() { panic(t.Name() + " hangs") }).Stop
+}
+
+// A Waiter polls for a while and sleeps for the rest of the time.
+func TestWaiterSpinsThenSleeps(t *testing.T) {
 	const spin = 50 * time.Microsecond
 	s, l := spinner(t, spin)
 	mustWait(t, s, time.Hour)
@@ -56,14 +69,14 @@ func TestAdaptiveSpinsThenSleeps(t *testing.T) {
 	if len(l.slept) != 2 || l.slept[1] >= 0 {
 		t.Errorf("slept %v, the second time to be without end", l.slept)
 	}
-	if st := s.Stats(); st.Sleeps != 2 {
-		t.Errorf("%d sleeps counted", st.Sleeps)
+	if n := s.Bell.Sleeps.Load(); n != 2 {
+		t.Errorf("%d sleeps counted", n)
 	}
 }
 
 // A wait that is shorter than the spinning time does not sleep, and a wait for
 // 0 polls once.
-func TestAdaptiveShortWaits(t *testing.T) {
+func TestShortWaitsDoNotSleep(t *testing.T) {
 	s, l := spinner(t, time.Hour)
 	mustWait(t, s, time.Microsecond)
 	if l.spins == 0 || l.slept != nil {
@@ -83,29 +96,17 @@ func TestSpinHearsWake(t *testing.T) {
 		s, l := spinner(t, spin)
 		l.then = func() {
 			if l.spins == 100 {
-				s.Wake()
+				s.Bell.Press()
 			}
 		}
 		mustWait(t, s, -1)
-		if l.slept != nil || s.Stats().Wakes != 0 {
-			t.Errorf("slept %v, %d system calls to wake", l.slept, s.Stats().Wakes)
+		if l.slept != nil || s.Bell.Wakes.Load() != 0 {
+			t.Errorf("slept %v, %d system calls to wake", l.slept, s.Bell.Wakes.Load())
 		}
 		l.then = nil
-		mustWait(t, s, 0) // the ring was taken: this one looks
+		mustWait(t, s, 0) // the wake-up was consumed: this one looks
 		if l.spins < 101 {
 			t.Errorf("%d looks", l.spins)
 		}
-	}
-}
-
-// With two cores Adaptive becomes Block, and this is reported.
-func TestAdaptiveNeedsCores(t *testing.T) {
-	s := mustOpen(t, Config{Bind: home4, Wait: Adaptive})
-	few := cores() <= 2
-	if blocks := s.Info().Wait == Block; blocks != few {
-		t.Errorf("with %d cores it waits by %v", cores(), s.Info().Wait)
-	}
-	if told := find(s.Degradations(), "wait") != nil; told != few {
-		t.Errorf("with %d cores, told of it: %v", cores(), told)
 	}
 }

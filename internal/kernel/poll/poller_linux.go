@@ -1,137 +1,19 @@
-package sock
+package poll
 
 import (
 	"errors"
 	"os"
-	"slices"
-	"sync/atomic"
 	"syscall"
 	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
-
-	"stampede/internal/spin"
 )
 
-// pollsPerClockRead is the number of times that a spinning wait polls the
-// sockets between two readings of the clock. A poll takes 0.3 µs, reading the
-// clock 0.06 µs.
-const pollsPerClockRead = 8
+// MaxDescriptors is the greatest number of descriptors of a Waiter. The Poller's own two follow them.
+const MaxDescriptors, timerIndex, eventIndex = 24, 24, 25
 
-// waiter implements Socket.Wait. It polls the sockets for a while, depending on
-// the WaitMode, and then sleeps until a socket is readable or the doorbell
-// wakes it.
-type waiter struct {
-	kernel  kernel
-	polls   atomic.Uint64 // number of checks for packets without sleeping; reported as Stats.Polls
-	bell    doorbell
-	fds     []unix.PollFd // poll set of the sockets to wait for, in the order of the receiver's sources
-	spin    time.Duration // time for which Wait polls before it sleeps; 0 = it sleeps at once, negative = it never sleeps
-	spinner spin.Spinner
-	sleep   func(d time.Duration) (ready int, err error)
-	// peek returns the readable sources of a Ring socket without a system call. It is nil for other kinds.
-	peek func() (ready int, complete bool)
-}
-
-func newWaiter(k kernel, sources []source, p *poller, st *status) *waiter {
-	w := &waiter{kernel: k, sleep: p.sleep, spinner: spin.Spinner{Serves: true}}
-	for i := range sources {
-		w.fds = append(w.fds, unix.PollFd{Fd: int32(sources[i].fd), Events: unix.POLLIN})
-	}
-	w.bell.write = p.wake
-	switch i := &st.info; i.Wait {
-	case Spin:
-		w.spin = -1
-	case Adaptive:
-		w.spin = i.Spin
-	}
-	return w
-}
-
-// wait returns the readable sources: bit i is set for source i. It returns 0 if
-// it was woken or d has passed.
-func (w *waiter) wait(d time.Duration) (ready int, err error) {
-	if w.bell.reset() {
-		return 0, nil
-	}
-	if d == 0 {
-		return w.poll()
-	}
-	if w.spin != 0 {
-		var spent time.Duration
-		ready, spent, err = w.spinFor(d)
-		if ready != 0 || err != nil || w.bell.reset() || d >= 0 && spent >= d {
-			return ready, err
-		}
-		if d > 0 {
-			d -= spent
-		}
-	}
-	if !w.bell.prepareSleep() {
-		return 0, nil
-	}
-	w.bell.sleeps.Add(1)
-	ready, err = w.sleep(d)
-	w.bell.reset()
-	return ready, err
-}
-
-// spinFor polls until a source is readable, press was called, or d or the
-// spinning time has passed. It does not change the state of the doorbell.
-func (w *waiter) spinFor(d time.Duration) (ready int, spent time.Duration, err error) {
-	limit := w.spin
-	if limit < 0 || d >= 0 && d < limit {
-		limit = d
-	}
-	start := time.Now()
-	for {
-		for range pollsPerClockRead {
-			ready, err = w.poll()
-			if ready != 0 || err != nil || w.bell.state.Load() != awake {
-				return ready, 0, err
-			}
-		}
-		w.spinner.Yield()
-		if spent = time.Since(start); limit >= 0 && spent >= limit {
-			return 0, spent, nil
-		}
-	}
-}
-
-// poll returns the sources that are readable now.
-func (w *waiter) poll() (ready int, err error) {
-	w.polls.Add(1)
-	if w.peek != nil {
-		if ready, complete := w.peek(); complete {
-			return ready, nil
-		}
-	}
-	n, errno := w.kernel.poll(w.fds, 0)
-	switch errno {
-	case 0:
-	case unix.EINTR, unix.EAGAIN, unix.ENOMEM:
-		return 0, nil // Wait may return early; its caller will call it again
-	default:
-		return 0, os.NewSyscallError("ppoll", errno)
-	}
-	if n <= 0 {
-		return 0, nil
-	}
-	return readable(w.fds), nil
-}
-
-// readable returns the result of a poll: bit i is set if fds[i] is readable.
-func readable(fds []unix.PollFd) (ready int) {
-	for i := range fds {
-		if fds[i].Revents != 0 { // also for an error, which the next receive consumes
-			ready |= 1 << i
-		}
-	}
-	return ready
-}
-
-// poller lets the loop sleep in the Go runtime's poller until a descriptor is
+// Poller lets the loop sleep in the Go runtime's poller until a descriptor is
 // readable, a time has passed, or another goroutine wakes it.
 //
 // A goroutine that sleeps in a system call of its own costs more. Its thread
@@ -146,7 +28,7 @@ func readable(fds []unix.PollFd) (ready int) {
 // milliseconds. So the descriptors are registered with an epoll descriptor,
 // together with a timerfd for shorter times, and the runtime waits for the
 // epoll descriptor.
-type poller struct {
+type Poller struct {
 	epoll    *os.File
 	conn     syscall.RawConn // RawConn of the epoll descriptor, through which a goroutine waits in the Go runtime's poller
 	fd       int             // descriptor of the epoll instance that watches the sockets and the timer
@@ -154,19 +36,19 @@ type poller struct {
 	expiry   time.Time       // time at which the timerfd that limits a sleep expires; zero = it is not set
 	fds      []int           // descriptors of the sockets that epoll watches; -1 = unused entry
 	muted    bool            // whether the sockets' epoll events are off, so that they wake no thread while the event loop is busy
-	receives int             // number of receives since the last sleep, capped at muteAfter, from which on the event loop counts as spinning
+	receives int             // number of receives since the last sleep, capped at MuteAfter, from which on the event loop counts as spinning
 	found    int             // bit mask of the sockets that epoll reported readable: bit i stands for fds[i]
 	check    func(fd uintptr) bool
-	events   [maxSources*MaxLinks + 2]unix.EpollEvent
+	events   [eventIndex + 1]unix.EpollEvent
 
 	// Only busy polling uses the following fields.
 	event    int         // descriptor of the eventfd that interrupts a busy poll; -1 without busy polling
-	params   epollParams // busy-poll parameters currently set on the epoll descriptor
+	params   EpollParams // busy-poll parameters currently set on the epoll descriptor
 	busyTime uint32      // duration of one busy poll of the network card, in µs
 }
 
-func newPoller(fds []int) (p *poller, err error) {
-	p = &poller{timer: -1, event: -1, fds: fds}
+func newPoller() (p *Poller, err error) {
+	p = &Poller{timer: -1, event: -1}
 	p.check = p.readEvents
 	defer func() {
 		if err != nil {
@@ -191,16 +73,11 @@ func newPoller(fds []int) (p *poller, err error) {
 	if p.timer, err = unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_CLOEXEC|unix.TFD_NONBLOCK); err != nil {
 		return p, os.NewSyscallError("timerfd_create", err)
 	}
-	for i, fd := range append(slices.Clip(fds), p.timer) {
-		if err = p.add(fd, i); err != nil {
-			return p, err
-		}
-	}
-	return p, nil
+	return p, p.add(p.timer, timerIndex)
 }
 
 // add registers a descriptor. Its events carry the number i.
-func (p *poller) add(fd, i int) error {
+func (p *Poller) add(fd, i int) error {
 	if fd < 0 {
 		return nil
 	}
@@ -208,19 +85,21 @@ func (p *poller) add(fd, i int) error {
 	return os.NewSyscallError("epoll_ctl", unix.EpollCtl(p.fd, unix.EPOLL_CTL_ADD, fd, &e))
 }
 
-// replace watches fd instead of descriptor i.
-func (p *poller) replace(i, fd int) error {
-	p.mute(false)
-	if old := p.fds[i]; old >= 0 {
+// watch replaces the descriptors of p.
+func (p *Poller) watch(fds []int) (err error) {
+	for _, old := range p.fds {
 		unix.EpollCtl(p.fd, unix.EPOLL_CTL_DEL, old, nil) // fails only if old is not registered
 	}
-	p.fds[i] = fd
-	return p.add(fd, i)
+	p.fds, p.muted = fds, false
+	for i, fd := range fds {
+		err = errors.Join(err, p.add(fd, i))
+	}
+	return err
 }
 
-// mute stops or resumes the events of the descriptors. While the loop does not sleep here, they
+// Mute stops or resumes the events of the descriptors. While the loop does not sleep here, they
 // would wake another thread that waits in the runtime's poller, for nothing.
-func (p *poller) mute(on bool) {
+func (p *Poller) Mute(on bool) {
 	if on == p.muted {
 		return
 	}
@@ -236,15 +115,15 @@ func (p *poller) mute(on bool) {
 	}
 }
 
-// muteAfter is the number of receives without a sleep after which the loop counts as spinning.
-const muteAfter = 256
+// MuteAfter is the number of receives without a sleep after which the loop counts as spinning.
+const MuteAfter = 256
 
-// countReceive mutes p if the loop spins.
-func (p *poller) countReceive() {
-	if p.receives < muteAfter {
+// CountReceive mutes p if the loop spins.
+func (p *Poller) CountReceive() {
+	if p.receives < MuteAfter {
 		p.receives++
 	} else {
-		p.mute(true)
+		p.Mute(true)
 	}
 }
 
@@ -252,19 +131,19 @@ func (p *poller) countReceive() {
 // i is set for descriptor i. It returns 0 if wake is called, or was called
 // since the last sleep, and when d has passed. It may return 0 earlier. If d is
 // negative, there is no time limit.
-func (p *poller) sleep(d time.Duration) (ready int, err error) {
+func (p *Poller) sleep(d time.Duration) (ready int, err error) {
 	if d >= 0 {
 		p.setTimer(d)
 	}
 	p.found = 0
-	err = p.sleepUntil(p.check)
+	err = p.SleepUntil(p.check)
 	return p.found, err
 }
 
-// sleepUntil calls done at once, and again after each new event, until it returns true or
+// SleepUntil calls done at once, and again after each new event, until it returns true or
 // wake is called.
-func (p *poller) sleepUntil(done func(fd uintptr) bool) error {
-	p.mute(false)
+func (p *Poller) SleepUntil(done func(fd uintptr) bool) error {
+	p.Mute(false)
 	p.receives = 0
 	err := p.conn.Read(done)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
@@ -273,9 +152,22 @@ func (p *poller) sleepUntil(done func(fd uintptr) bool) error {
 	return err
 }
 
+// Expired reports whether the timer has expired. If not, it makes it expire after d at the latest. If d is
+// negative, it returns false. It is for the function done of SleepUntil.
+func (p *Poller) Expired(d time.Duration) bool {
+	p.receives = 0 // the receives of a sleep are not spinning
+	if d >= 0 && !p.expiry.IsZero() && time.Until(p.expiry) <= 0 {
+		p.expiry = time.Time{}
+		return true
+	} else if d >= 0 {
+		p.setTimer(d)
+	}
+	return false
+}
+
 // setTimer sets the timer to expire after d, unless it expires earlier anyway.
 // This saves a system call for most sleeps.
-func (p *poller) setTimer(d time.Duration) {
+func (p *Poller) setTimer(d time.Duration) {
 	at := time.Now().Add(d)
 	if !p.expiry.IsZero() && p.expiry.Before(at) {
 		return
@@ -287,7 +179,7 @@ func (p *poller) setTimer(d time.Duration) {
 
 // readEvents asks epoll for the readable descriptors. If it returns false, the
 // runtime waits for the epoll descriptor and then calls it again.
-func (p *poller) readEvents(fd uintptr) bool {
+func (p *Poller) readEvents(fd uintptr) bool {
 	n, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, fd, uintptr(unsafe.Pointer(&p.events[0])), uintptr(len(p.events)), 0, 0, 0)
 	if errno != 0 {
 		return true // sleep may return early
@@ -297,14 +189,14 @@ func (p *poller) readEvents(fd uintptr) bool {
 }
 
 // take sets found, and makes the timer and the eventfd unreadable again.
-func (p *poller) take(events []unix.EpollEvent) {
+func (p *Poller) take(events []unix.EpollEvent) {
 	for i := range events {
 		fd := p.event
 		switch at := int(events[i].Fd); {
 		case at < len(p.fds):
 			p.found |= 1 << at
 			continue
-		case at == len(p.fds):
+		case at == timerIndex:
 			fd, p.expiry = p.timer, time.Time{}
 		}
 		var count uint64
@@ -315,7 +207,7 @@ func (p *poller) take(events []unix.EpollEvent) {
 // wake ends the present sleep, or the next one if there is none. A deadline in
 // the past does this without a system call, but does not end a busy poll. wake
 // is safe for concurrent use until close.
-func (p *poller) wake() {
+func (p *Poller) wake() {
 	if p.event >= 0 {
 		one := uint64(1)
 		unix.RawSyscall(unix.SYS_WRITE, uintptr(p.event), uintptr(unsafe.Pointer(&one)), unsafe.Sizeof(one))
@@ -325,7 +217,7 @@ func (p *poller) wake() {
 }
 
 // close closes the descriptors of p.
-func (p *poller) close() {
+func (p *Poller) close() {
 	if p.epoll != nil {
 		p.epoll.Close()
 	}
@@ -334,4 +226,69 @@ func (p *poller) close() {
 			unix.Close(fd)
 		}
 	}
+}
+
+// EpollParams is struct epoll_params (ioctl_eventpoll(2)).
+type EpollParams struct {
+	microseconds uint32 // how long one epoll_wait busy-polls the network card
+	budget       uint16 // most packets that one busy poll takes from the network card
+	prefer       uint8  // 1 = suspend the network card's interrupts while busy polls find packets (prefer_busy_poll)
+	_            uint8
+}
+
+const (
+	busyPollBudget = 64 // packets per busy poll of the network card: the largest budget that needs no privilege
+
+	// busyPollTime limits one call of busyPoll, because garbage collections
+	// wait for it.
+	busyPollTime = time.Millisecond
+)
+
+// StartBusyPoll prepares p for Waiter.WaitPolling. From now on wake ends a busy poll, too.
+func (p *Poller) StartBusyPoll(d time.Duration, setParams func(fd int, p *EpollParams) error) (err error) {
+	if p.event, err = unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK); err != nil {
+		return os.NewSyscallError("eventfd", err)
+	}
+	if err = p.add(p.event, eventIndex); err != nil {
+		return err
+	}
+	p.busyTime = uint32(min(d, busyPollTime) / time.Microsecond)
+	p.params = EpollParams{microseconds: p.busyTime, budget: busyPollBudget, prefer: 1}
+	return setParams(p.fd, &p.params)
+}
+
+// busyPoll polls the network card for busyTime, or once if d is 0. It
+// returns the readable descriptors as sleep does. ended is true if there is
+// one, if d has passed, or if wake was called.
+//
+// If it finds datagrams, the kernel suspends the card's interrupts. If it finds
+// nothing, the kernel switches them on again. So the loop must not sleep without
+// it: a datagram could wait for suspendTime.
+//
+// The kernel learns from received datagrams which queue of the card to poll,
+// and forgets it when a poll finds nothing. Then busyPoll returns at once until
+// an interrupt has brought the next datagram.
+func (p *Poller) busyPoll(d time.Duration) (ready int, ended bool, err error) {
+	microseconds := p.busyTime
+	if d == 0 {
+		microseconds = 0
+	} else if d > 0 {
+		p.setTimer(d)
+	}
+	if microseconds != p.params.microseconds {
+		p.params.microseconds = microseconds
+		unix.RawSyscall(unix.SYS_IOCTL, uintptr(p.fd), unix.EPIOCSPARAMS, uintptr(unsafe.Pointer(&p.params)))
+	}
+	p.found = 0
+	timeout := [2]int64{0, 1} // 1 ns: poll, but do not sleep
+	n, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT2, uintptr(p.fd), uintptr(unsafe.Pointer(&p.events[0])), uintptr(len(p.events)),
+		uintptr(unsafe.Pointer(&timeout)), 0, 0)
+	switch errno {
+	case 0:
+		p.take(p.events[:n])
+		return p.found, n > 0, nil
+	case unix.EINTR:
+		return 0, true, nil // Wait may return early
+	}
+	return 0, true, os.NewSyscallError("epoll_pwait2", errno)
 }

@@ -1,4 +1,4 @@
-package sock
+package poll
 
 import (
 	"testing"
@@ -9,13 +9,16 @@ import (
 
 // pipePoller returns a poller for the reading end of a pipe, and a function
 // that writes to the pipe.
-func pipePoller(t *testing.T) (p *poller, write func()) {
+func pipePoller(t *testing.T) (p *Poller, write func()) {
 	t.Helper()
 	var fds [2]int
 	if err := unix.Pipe2(fds[:], unix.O_CLOEXEC|unix.O_NONBLOCK); err != nil {
 		t.Fatal(err)
 	}
-	p, err := newPoller(fds[:1])
+	p, err := newPoller()
+	if err == nil {
+		err = p.watch(fds[:1])
+	}
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -31,7 +34,7 @@ func pipePoller(t *testing.T) (p *poller, write func()) {
 	}
 }
 
-func (p *poller) mustSleep(t *testing.T, d time.Duration) int {
+func (p *Poller) mustSleep(t *testing.T, d time.Duration) int {
 	t.Helper()
 	ready, err := p.sleep(d)
 	if err != nil {

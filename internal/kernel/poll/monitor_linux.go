@@ -1,4 +1,4 @@
-package sock
+package poll
 
 import (
 	"os"
@@ -8,10 +8,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// monitor tells without a system call that descriptors have not become readable. It submits
+// Monitor tells without a system call that descriptors have not become readable. It submits
 // a poll for each one (IOCB_CMD_POLL, io_submit(2)), and the kernel reports its completion in
-// memory that is mapped into this process. Sets of descriptors are bits: bit i stands for fds[i].
-type monitor struct {
+// memory that is mapped into this process.
+type Monitor struct {
 	fds     []int
 	context *completions  // the Linux AIO context with its completion ring; nil if unsupported, and then every descriptor counts as readable
 	armed   atomic.Uint32 // bit mask of the descriptors with a submitted AIO poll whose completion was not collected yet
@@ -45,20 +45,20 @@ const (
 	maxMonitored = 4
 )
 
-// start arms all descriptors. After an error m still works, but takes every descriptor for readable.
-func (m *monitor) start(fds []int) error {
+// Start arms all descriptors. After an error m still works, but takes every descriptor for readable.
+func (m *Monitor) Start(fds []int) error {
 	m.fds = fds
 	if _, _, errno := unix.Syscall(unix.SYS_IO_SETUP, maxMonitored, uintptr(unsafe.Pointer(&m.context)), 0); errno != 0 {
 		return os.NewSyscallError("io_setup", errno)
 	}
 	for i := range fds {
-		m.arm(i)
+		m.Arm(i)
 	}
 	return nil
 }
 
-// arm begins to monitor descriptor i again, after it was readable.
-func (m *monitor) arm(i int) {
+// Arm begins to monitor descriptor i again, after it was readable.
+func (m *Monitor) Arm(i int) {
 	if m.context == nil || m.armed.Load()&(1<<i) != 0 {
 		return
 	}
@@ -69,17 +69,17 @@ func (m *monitor) arm(i int) {
 	}
 }
 
-// idle returns descriptors that have not been readable since they were armed. It returns
+// Idle returns descriptors that have not been readable since they were armed. It returns
 // none while there are completions to collect. It may run beside the other methods.
-func (m *monitor) idle() int {
+func (m *Monitor) Idle() int {
 	if c := m.context; c == nil || c.head.Load() != c.tail.Load() {
 		return 0
 	}
 	return int(m.armed.Load())
 }
 
-// collect is idle, but collects the completions first.
-func (m *monitor) collect() int {
+// Collect is Idle, but collects the completions first.
+func (m *Monitor) Collect() int {
 	if c := m.context; c != nil && c.head.Load() != c.tail.Load() {
 		var done [maxMonitored]completion
 		n, _, errno := unix.RawSyscall6(unix.SYS_IO_GETEVENTS, uintptr(unsafe.Pointer(c)), 0, maxMonitored, uintptr(unsafe.Pointer(&done)), 0, 0)
@@ -87,11 +87,11 @@ func (m *monitor) collect() int {
 			m.armed.And(^(1 << done[i].data))
 		}
 	}
-	return m.idle()
+	return m.Idle()
 }
 
-// stop cancels the polls, which would keep the descriptors open.
-func (m *monitor) stop() {
+// Stop cancels the polls, which would keep the descriptors open.
+func (m *Monitor) Stop() {
 	if c := m.context; c != nil {
 		m.context = nil
 		unix.Syscall(unix.SYS_IO_DESTROY, uintptr(unsafe.Pointer(c)), 0, 0)
