@@ -117,7 +117,7 @@ type Config struct {
 const (
 	MinDatagram     = 512        // least value of Config.DatagramBytes: every IPv4 host accepts 576 bytes with headers (RFC 791)
 	MaxDatagram     = 65535 - 48 // greatest value of Config.DatagramBytes: the largest IP packet without its headers
-	MaxAutoDatagram = 9000 - 28  // greatest datagram size that is chosen by default: a jumbo frame; seven fit into one GSO packet
+	MaxAutoDatagram = 9000 - 28  // greatest datagram size that is chosen by default: a jumbo frame; seven fit into one train
 	MaxBatch        = 1024       // greatest value of Config.Batch: the kernel reads no more packets in one recvmmsg (UIO_MAXIOV)
 	MaxRingSlots    = 4096       // greatest value of Config.RingSlots, the packets of one Receive: 256 MiB of memory at 64 KiB each
 
@@ -128,7 +128,7 @@ const (
 // Defaults of the fields of Config.
 const (
 	defaultReceiveBuffer = 8 << 20 // default size of the kernel's receive buffer in bytes; it holds what arrives in 8 ms at 1 GB/s
-	defaultSendBuffer    = 4 << 20 // default size of the kernel's send buffer in bytes; it holds 64 GSO packets of full size
+	defaultSendBuffer    = 4 << 20 // default size of the kernel's send buffer in bytes; it holds 64 trains of full size
 )
 
 // SendPatience is the time that one Send waits for the kernel to accept

@@ -4,6 +4,13 @@
 // It is a building block of Stampede, but it does not look into datagrams: any
 // program can use it to move many datagrams with little CPU time.
 //
+// # Terms
+//
+// A train is several datagrams that pass through the kernel as one (GSO, GRO). A packet is a train or a single
+// datagram, and a frame is a packet with its Ethernet header. A slot is the memory for one received packet. The
+// ring is the memory that a Ring socket shares with the kernel; only Config.RingSlots and NIC.RxRing mean
+// something else by that word. A link is one of the local addresses of a socket.
+//
 // # Sending
 //
 // Add datagrams to a batch, and send it. A datagram is gathered from any number of

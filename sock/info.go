@@ -53,8 +53,8 @@ type Info struct {
 	Peers          int  // number of unicast peers that get a copy of each datagram to everyone, without the socket itself
 
 	DatagramBytes int // size in bytes of a full datagram, without IP and UDP headers
-	MaxSegments   int // most datagrams in a train (GSO packet); the value for batch.SendBatch.MaxSegments
-	MaxTrainBytes int // most bytes in a train (GSO packet); the value for batch.SendBatch.MaxBytes
+	MaxSegments   int // most datagrams in a train; the value for batch.SendBatch.MaxSegments
+	MaxTrainBytes int // most bytes in a train; the value for batch.SendBatch.MaxBytes
 
 	// Sizes of the kernel's buffers for each UDP socket. They include the
 	// kernel's own data, so the kernel reports twice the requested size
@@ -64,8 +64,8 @@ type Info struct {
 	Charge                              Charge
 
 	GSO, GRO   State
-	Runt       bool // whether a short datagram of zeros ends each GSO packet of equal datagrams, to avoid a kernel bug; see Config.Runt
-	SplitEqual bool // whether GSO packets of equal datagrams are sent as single datagrams, to avoid a kernel bug; see Config.Runt
+	Runt       bool // whether a short datagram of zeros ends each train of equal datagrams, to avoid a kernel bug; see Config.Runt
+	SplitEqual bool // whether trains of equal datagrams are sent as single datagrams, to avoid a kernel bug; see Config.Runt
 	Filter     bool // whether a BPF filter drops the socket's own looped-back multicast, as counted in Stats.OwnFiltered; false for Kind Raw
 
 	Batch     int // largest number of packets in one recvmmsg
@@ -85,8 +85,8 @@ type Info struct {
 type Charge struct {
 	Small      int  // bytes of the kernel's receive buffer that a datagram of one byte occupies
 	Datagram   int  // bytes of the kernel's receive buffer that a datagram of full size occupies
-	Train      int  // estimated receive-buffer bytes of a full train (GSO packet); without GRO or with a real card, the sum for its datagrams
-	TrainBytes int  // payload bytes of the full train (GSO packet) whose use of the receive buffer Charge.Train gives
+	Train      int  // estimated receive-buffer bytes of a full train; without GRO or with a real card, the sum for its datagrams
+	TrainBytes int  // payload bytes of the full train whose use of the receive buffer Charge.Train gives
 	Measured   bool // whether the receive-buffer costs Small and Datagram were measured; if false, they are calculated
 }
 
@@ -138,7 +138,7 @@ func (d Degradation) String() string { return fmt.Sprintf("%s: %v", d.What, d.Ca
 // Stats contains counters since Open. A packet is a train or a single datagram.
 type Stats struct {
 	SendCalls     uint64 // system calls that sent at least one packet
-	SentPackets   uint64 // packets sent, counted once for each destination address; a GSO packet of many datagrams counts as one
+	SentPackets   uint64 // packets sent, counted once for each destination address; a train of many datagrams counts as one
 	SentDatagrams uint64
 	SentBytes     uint64 // bytes sent, without IP and UDP headers, counted once for each destination address
 	PartialSends  uint64 // calls of sendmmsg that sent only some of their packets
@@ -164,9 +164,9 @@ type Stats struct {
 	DroppedControl    uint64 // received packets dropped because their control data, which has the GRO segment size, was truncated
 	DroppedDamaged    uint64 // received packets dropped for a wrong checksum or, with Kind Raw or Ring, a wrong header
 	DroppedOwn        uint64 // the socket's own packets, looped back or reflected by a switch, that no kernel filter caught and Receive dropped
-	Reserve           uint64 // packets received into the socket's small reserve buffer because the arena (buffer pool) had no free chunk
+	Reserve           uint64 // packets received into the socket's small reserve buffer because the arena had no free chunk
 
-	Overruns    uint64 // packets (each one datagram or a GRO train) that the kernel dropped for a full receive buffer; 0 for Kind Portable
+	Overruns    uint64 // packets that the kernel dropped for a full receive buffer; 0 for Kind Portable
 	OwnFiltered uint64 // the socket's own looped-back multicast packets that its kernel filter drops, as calculated when they are sent
 
 	Polls        uint64 // times that a wait checked for packets without sleeping

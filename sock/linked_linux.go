@@ -127,10 +127,7 @@ func (l *linkedSocket) peek() (ready int, complete bool) {
 		if s == nil {
 			continue
 		}
-		if s.bypass == nil {
-			return 0, false
-		}
-		sources, complete := s.bypass.peek()
+		sources, complete := s.path.peek()
 		if !complete {
 			return 0, false
 		}

@@ -42,9 +42,7 @@ func newLinkedSocket(k kernel, c Config, info Info) (l *linkedSocket, err error)
 	if l.waiter, err = newWaiter(k, &info); err != nil {
 		return nil, err
 	}
-	if c.Kind == Ring {
-		l.waiter.Peek = l.peek
-	}
+	l.waiter.Peek = l.peek
 	return l, nil
 }
 

@@ -1,6 +1,7 @@
 package sock
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -19,31 +20,26 @@ import (
 
 // nativeSocket implements a Socket with sendmmsg and recvmmsg. It has up to two
 // UDP sockets: unicast sends everything and receives unicast datagrams; group
-// only receives multicast datagrams.
+// only receives multicast datagrams. Its path may add a packet socket.
 type nativeSocket struct {
-	kernel kernel
-	plan   *plan
-	status *status
-	zones  zones
-
-	unicast, group, packet int     // descriptors of the unicast UDP, multicast UDP and AF_PACKET sockets; -1 = not open
-	bypass                 *bypass // mapped receive ring and route tables with which Kind Ring bypasses the IP stack; nil for other kinds
-	sender                 *sender
-	receiver               *receiver
-	drops                  drops
-	waiter                 *poll.Waiter
-	sleeper                *sleeper // waits for packets in ReceiveContext and ReceiveBefore; nil with spinning, busy polling or several links
-	pollsCard              bool     // whether Wait busy-polls the network card; see startBusyPoll
-	restoreInterrupts      func()   // restores the network card's interrupt setting that busy polling has changed; nil = nothing to restore
-	othersHere             bool     // whether other sockets of this host were in the multicast group when this Raw or Ring one joined
-	ownArena               bool     // whether the socket allocated its own arena (pool of receive buffers), because Config.Arena was nil
-	closed                 bool
+	*base
+	unicast, group    int // descriptors of the UDP sockets; -1 = not open
+	path              path
+	sender            *sender
+	receiver          *receiver
+	drops             drops
+	waiter            *poll.Waiter
+	sleeper           *sleeper // waits for packets in ReceiveContext and ReceiveBefore; nil with spinning, busy polling or several links
+	pollsCard         bool     // whether Wait busy-polls the network card; see startBusyPoll
+	restoreInterrupts func()   // restores the network card's interrupt setting that busy polling has changed; nil = nothing to restore
+	ownArena          bool     // whether the socket allocated its own arena, because Config.Arena was nil
+	closed            bool
 }
 
 func openNative(p *plan) (*Socket, error) { return openNativeOn(system{}, p) }
 
 func openNativeOn(k kernel, p *plan) (*Socket, error) {
-	s := &nativeSocket{kernel: k, plan: p, status: new(status), unicast: -1, group: -1, packet: -1, drops: drops{counters: -1}}
+	s := &nativeSocket{base: &base{kernel: k, plan: p, status: new(status)}, unicast: -1, group: -1, drops: drops{counters: -1}}
 	if err := s.open(); err != nil {
 		s.free()
 		return nil, err
@@ -62,7 +58,7 @@ func (s *nativeSocket) open() (err error) {
 		Kind: Native, Kernel: s.kernel.release(), Group: p.Group, Multicast: p.multicast(),
 		Interface: p.ifi.Name, InterfaceIndex: p.ifi.Index, Loopback: p.loopback, DatagramBytes: p.DatagramBytes, Wait: p.Wait,
 	}
-	for _, step := range []func() error{s.chooseTrains, s.openDrops, s.openUnicast, s.openPacket, s.openGroup, s.openArena, s.assemble} {
+	for _, step := range []func() error{s.chooseTrains, s.openDrops, s.openUnicast, s.openPath, s.openGroup, s.openArena, s.assemble} {
 		if err = step(); err != nil {
 			return err
 		}
@@ -146,6 +142,26 @@ func (s *nativeSocket) openUnicast() (err error) {
 	return nil
 }
 
+// openPath chooses the path. If a packet socket is not possible, the socket continues as a Native one.
+func (s *nativeSocket) openPath() error {
+	s.path = udpPath{s.base}
+	if s.plan.Kind != Raw && s.plan.Kind != Ring {
+		return nil
+	}
+	socket := &packetSocket{base: s.base, fd: -1}
+	var fast path = &rawPath{base: s.base, socket: socket}
+	if s.plan.Kind == Ring {
+		fast = &ringPath{base: s.base, socket: socket, unicast: s.unicast, group: -1}
+	}
+	if err := fast.open(); err != nil {
+		fast.close()
+		s.status.degrade(s.plan.Kind.String(), err)
+	} else {
+		s.path, s.status.info.Kind = fast, s.plan.Kind
+	}
+	return nil
+}
+
 // openGroup opens the socket that receives from the group. All processes of
 // this host that are in the group bind to the same address and port. With
 // SO_REUSEADDR, each receives a copy of every datagram.
@@ -164,20 +180,8 @@ func (s *nativeSocket) openGroup() (err error) {
 		return err
 	}
 	// The filter must be attached before the socket is bound and can receive.
-	if s.bypass != nil {
-		if err = s.filterUDP(); err != nil {
-			return err
-		}
-		i.Filter = true
-	} else if s.packet >= 0 {
-		if err = s.kernel.attachFilter(s.group, packet.LocalFilter(i.Local)); err != nil {
-			return os.NewSyscallError("setsockopt SO_ATTACH_FILTER", err)
-		}
-	} else if !p.NoLoopback || p.loopback {
-		if err = s.kernel.attachFilter(s.group, packet.OwnFilter(i.Local)); err != nil {
-			s.status.degrade("filter", os.NewSyscallError("setsockopt SO_ATTACH_FILTER", err))
-		}
-		i.Filter = err == nil
+	if err = s.path.filterGroup(s.group); err != nil {
+		return err
 	}
 	// By default a socket also receives from groups that other sockets on this
 	// host have joined, if they use the same address (ip(7), IP_MULTICAST_ALL).
@@ -194,26 +198,23 @@ func (s *nativeSocket) openGroup() (err error) {
 	if err = bind(s.group, at, p.v6, &s.zones); err != nil {
 		return invalid("Group", "%v: %w", at, err)
 	}
-	err = s.joinGroup()
-	// Of two sockets that join at the same time, at least one sees the other.
-	s.othersHere = s.packet >= 0 && othersInGroup(p.ifi.Name, p.Group.Addr())
-	return err
+	return s.joinGroup()
 }
 
-// openArena chooses the size of the receive ring. If there is no Config.Arena,
-// it allocates memory for the ring and as much again for datagrams that are kept.
+// openArena chooses the number of slots. If there is no Config.Arena,
+// it allocates memory for them and as much again for datagrams that are kept.
 // This is in the Go heap, because the loop may still read it after Close.
 func (s *nativeSocket) openArena() error {
 	p, i := s.plan, &s.status.info
 	i.NIC = probeNIC(s.kernel, s.unicast, p.ifi.Name)
 	i.Charge.estimate(p.DatagramBytes, i.GRO.Mode == ModeOn && i.NIC.RxRing == 0)
-	if s.packet >= 0 {
+	if i.Kind != Native {
 		i.SlotBytes = batch.ChunkBytes // the kernel does not split trains for a packet socket
 	}
-	if c := &i.Charge; s.bypass != nil {
+	if c := &i.Charge; i.Kind == Ring {
 		c.Small, c.Datagram = max(c.Small, packet.FrameBytes), max(c.Datagram, packet.FrameBytes)
 	}
-	chooseRing(i, p)
+	chooseSlots(i, p)
 	if p.Arena != nil {
 		return nil
 	}
@@ -230,41 +231,24 @@ func (s *nativeSocket) assemble() (err error) {
 		st.info.Wait = Block
 		st.degrade("wait", fmt.Errorf("%d cores are too few to spin: blocking", cores()))
 	}
-	sources := make([]source, 0, maxSources)
-	if s.packet >= 0 {
-		sources = append(sources, source{fd: s.packet, heads: make([]packet.Head, st.info.RingSlots)})
-	}
-	if s.bypass != nil {
-		sources[0].frames = s.bypass.frames
-	}
+	sources := []source{{fd: s.unicast, cast: batch.Unicast, read: s.kernel.recvmmsg}}
 	if s.group >= 0 {
-		sources = append(sources, source{fd: s.group, group: true, cast: batch.Multicast, filter: st.info.Filter, local: s.packet >= 0})
+		sources = slices.Insert(sources, 0, source{fd: s.group, group: true, cast: batch.Multicast, filter: st.info.Filter, read: s.kernel.recvmmsg})
 	}
-	sources = append(sources, source{fd: s.unicast, cast: batch.Unicast, local: s.bypass != nil})
-	s.sender = newSender(s.kernel, s.unicast, p, st, &s.zones)
-	s.sender.isolateAbsent()
-	s.setPeers(p.Peers)
-	s.receiver = newReceiver(s.kernel, sources, p, st, &s.zones)
+	s.sender, s.receiver = newSender(s.base, s.unicast), newReceiver(s.base, s.path, s.path.start(sources))
 	s.receiver.drops = &s.drops
-	if s.packet >= 0 {
-		s.startRaw()
-	}
-	fds := descriptors(sources)
-	if s.bypass != nil {
-		s.startBypass(fds)
-	}
+	s.path.attach(s.sender)
+	s.setPeers(p.Peers)
 	if p.linked { // linkedSocket waits for all links
 		return s.startBusyPoll()
 	}
 	if s.waiter, err = newWaiter(s.kernel, &st.info); err != nil {
 		return err
 	}
-	if err = s.waiter.Watch(fds); err != nil {
+	if err = s.waiter.Watch(descriptors(s.receiver.sources)); err != nil {
 		return err
 	}
-	if s.bypass != nil {
-		s.waiter.Peek = s.bypass.peek
-	}
+	s.waiter.Peek = s.path.peek
 	if st.info.Wait == Block && p.BusyPoll == 0 {
 		st.info.Coalesce = p.Coalesce != Off && st.info.ReceiveBufferBytes >= minPauseBuffer
 		s.sleeper = newSleeper(s.waiter.Poller, &s.waiter.Bell, s.receiver, st.info.Coalesce)
@@ -285,59 +269,33 @@ func newWaiter(k kernel, i *Info) (*poll.Waiter, error) {
 // follows the machine, the affinity mask and the CPU limit of the cgroup.
 func cores() int { return min(runtime.NumCPU(), runtime.GOMAXPROCS(0)) }
 
-// startRaw makes the packet socket send.
-func (s *nativeSocket) startRaw() {
-	s.sender.raw = s.newRawSender()
-	s.receiver.othersHere = &s.sender.raw.othersHere
-}
-
-// rejoin joins the group on an interface with another index.
+// rejoin follows the socket's address to an interface with another index.
 func (s *nativeSocket) rejoin(ifi *net.Interface) error {
 	p := s.plan
 	if s.pollsCard {
 		return fmt.Errorf("the interface %s is a new one, and this socket polls the old one: %w", ifi.Name, ErrReopen)
 	}
 	s.zones.known = nil
-	if !p.multicast() {
-		p.ifi = ifi
-		return s.rejoinPacket()
+	if p.multicast() {
+		s.leaveGroup()
 	}
-	s.leaveGroup()
 	p.ifi = ifi
-	if err := s.setMulticastOptions(s.sender.fd); err != nil {
-		return err
+	err := s.path.bind()
+	if err == nil && p.multicast() {
+		err = errors.Join(s.setMulticastOptions(s.sender.udp.fd), s.joinGroup())
+		s.sender.udp.loopback = p.loopsBack(false)
 	}
-	s.sender.loopback = p.loopsBack(false)
-	if err := s.rejoinPacket(); err != nil {
-		return err
+	if err == nil {
+		s.path.attach(s.sender)
 	}
-	return s.joinGroup()
-}
-
-// rejoinPacket moves the packet socket, if there is one, to the new interface.
-func (s *nativeSocket) rejoinPacket() error {
-	if s.packet < 0 {
-		return nil
-	}
-	if err := s.rawObstacle(); err != nil {
-		return fmt.Errorf("%w: %w", err, ErrReopen)
-	}
-	if err := s.aimPacket(); err != nil {
-		return err
-	}
-	s.startRaw()
-	s.status.info.Kind = s.plan.Kind
-	if s.bypass != nil {
-		return s.filterUDP()
-	}
-	return nil
+	return err
 }
 
 func (s *nativeSocket) setPeers(peers []netip.AddrPort) {
 	p, i := s.plan, &s.status.info
 	p.Peers = filterPeers(peers, i.Local, p.v6)
 	i.Peers = len(p.Peers)
-	s.sender.setPeers(p.Peers)
+	s.sender.udp.setPeers(p.Peers)
 }
 
 func (s *nativeSocket) send(b *batch.SendBatch) error {
@@ -435,7 +393,7 @@ func (s *nativeSocket) close() {
 func (s *nativeSocket) endReceiving() {
 	s.receiver.updateOverruns(true)
 	if !s.ownArena { // the loop may still read the socket's own arena, and nobody else needs its chunks
-		s.receiver.ring.release()
+		s.receiver.slots.release()
 	}
 }
 
@@ -445,13 +403,16 @@ func (s *nativeSocket) free() {
 		s.waiter.Close()
 	}
 	if s.sender != nil {
-		s.sender.close()
+		s.sender.udp.close()
 	}
 	if s.restoreInterrupts != nil {
 		s.restoreInterrupts()
 		s.restoreInterrupts = nil
 	}
-	s.closePacket()
+	if s.path != nil {
+		s.path.close()
+		s.path = nil
+	}
 	for _, fd := range []*int{&s.unicast, &s.group, &s.drops.counters} {
 		if *fd >= 0 {
 			unix.Close(*fd)

@@ -1,14 +1,11 @@
 package sock
 
 import (
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math"
 	"net/netip"
 	"os"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -88,17 +85,6 @@ func (p *plan) confine(fd int) error {
 	return os.NewSyscallError("setsockopt IP_UNICAST_IF", unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_UNICAST_IF, int(index)))
 }
 
-func (s *nativeSocket) set(fd, level, option, value int, name string) error {
-	return os.NewSyscallError("setsockopt "+name, s.kernel.setsockopt(fd, level, option, value))
-}
-
-// trySet sets an option that the socket can do without.
-func (s *nativeSocket) trySet(fd, level, option, value int, name string) {
-	if err := s.set(fd, level, option, value, name); err != nil {
-		s.status.degrade(strings.ToLower(name), err)
-	}
-}
-
 // setMulticastOptions sets where the socket fd sends multicast datagrams.
 func (s *nativeSocket) setMulticastOptions(fd int) error {
 	p, i := s.plan, &s.status.info
@@ -149,28 +135,6 @@ func (s *nativeSocket) setMembership(option4, option6 int) error {
 	}
 	return unix.SetsockoptIPMreqn(s.group, unix.IPPROTO_IP, option4,
 		&unix.IPMreqn{Multiaddr: p.Group.Addr().As4(), Address: p.ifAddr.As4(), Ifindex: int32(p.ifi.Index)})
-}
-
-func (s *nativeSocket) setReceiveBuffer(fd int) int {
-	return s.setBuffer(fd, "receive buffer", unix.SO_RCVBUFFORCE, unix.SO_RCVBUF, s.plan.ReceiveBufferBytes, defaultReceiveBuffer)
-}
-
-// setBuffer sets the size of a buffer, configured or else byDefault, and
-// returns the size that the kernel reports, which is twice the requested one
-// (socket(7)). Only a configured size that was not granted is a degradation.
-func (s *nativeSocket) setBuffer(fd int, what string, force, option, configured, byDefault int) int {
-	wanted := min(cmp.Or(configured, byDefault), math.MaxInt32/2) // the kernel doubles it
-	err := s.kernel.setsockopt(fd, unix.SOL_SOCKET, force, wanted)
-	if err != nil { // without CAP_NET_ADMIN the sysctls limit the size
-		err = s.kernel.setsockopt(fd, unix.SOL_SOCKET, option, wanted)
-	}
-	granted, readErr := s.kernel.getsockopt(fd, unix.SOL_SOCKET, option)
-	if err = errors.Join(err, readErr); err != nil {
-		s.status.degrade(what, err)
-	} else if configured != 0 && granted < 2*wanted {
-		s.status.degrade(what, fmt.Errorf("%d bytes granted of %d: raise net.core.rmem_max and wmem_max", granted/2, wanted))
-	}
-	return granted
 }
 
 // setPortableOptions sets optional socket options for a Portable socket:
@@ -236,7 +200,7 @@ func (s *nativeSocket) pollInWait() (err error) {
 	switch {
 	case s.plan.linked:
 		return errors.New("the kernel can do this for one fixed card only, and there are several links, or their addresses may come later")
-	case s.packet >= 0:
+	case s.status.info.Kind != Native:
 		return errors.New("the kernel does not support this for raw sockets")
 	case s.status.info.GRO.Mode == ModeOn:
 		// While it polls, the kernel keeps each train until the next clock tick,

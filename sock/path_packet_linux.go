@@ -9,51 +9,22 @@ import (
 	"strings"
 	"unsafe"
 
+	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
 
 	"stampede/internal/kernel/packet"
 )
 
-// A Raw socket sends and receives the datagrams of the group through a packet
-// socket (packet(7)), with Ethernet, IP and UDP headers of its own. The kernel
-// does not look for a route, a destination or a firewall rule on this way. The bytes
-// on the wire are those of a Native socket.
-//
-// A Raw socket also has the UDP sockets of a Native one:
-//
-//   - The unicast socket sends to single addresses, which would need routes and
-//     ARP here. It also sends to the group with TTL 0, which reaches the members on
-//     this host, if there are any: they do not hear what a packet socket sends.
-//   - The group's socket receives only from other members on this host, because a
-//     packet socket does not hear them. The kernel also needs it to announce the
-//     host's membership in the group, and to merge trains (UDP_GRO).
-
-// openPacket opens the packet socket of a Raw or Ring socket. If that is not possible, the
-// socket continues as a Native one.
-func (s *nativeSocket) openPacket() error {
-	p, i := s.plan, &s.status.info
-	if p.Kind != Raw && p.Kind != Ring {
-		return nil
-	}
-	err := s.rawObstacle()
-	if err == nil {
-		err = s.bindPacket()
-	}
-	if err != nil {
-		s.closePacket()
-		s.status.degrade(p.Kind.String(), err)
-		return nil
-	}
-	i.Kind = p.Kind
-	if s.bypass != nil {
-		return s.filterUDP()
-	}
-	return nil
+// packetSocket is the packet socket of a rawPath or a ringPath.
+type packetSocket struct {
+	*base
+	fd          int // -1 = not open
+	bufferBytes int // size of the receive buffer
 }
 
-// rawObstacle returns why a Raw or Ring socket is not possible here, as far as that is known
+// obstacle returns why a Raw or Ring socket is not possible here, as far as that is known
 // without a packet socket.
-func (s *nativeSocket) rawObstacle() error {
+func (s *packetSocket) obstacle() error {
 	p := s.plan
 	switch {
 	case !p.multicast() && p.Kind == Raw:
@@ -76,10 +47,13 @@ func leavesTags(device string) bool {
 	return strings.Contains(string(about), "REORDER_HDR: 0")
 }
 
-// bindPacket opens the packet socket and binds it to the interface.
-func (s *nativeSocket) bindPacket() (err error) {
+// open opens the socket, which receives nothing until bind.
+func (s *packetSocket) open() (err error) {
 	p, i := s.plan, &s.status.info
-	if s.packet, err = s.kernel.packetSocket(); err != nil {
+	if err = s.obstacle(); err != nil {
+		return err
+	}
+	if s.fd, err = s.kernel.packetSocket(); err != nil {
 		err = os.NewSyscallError("socket AF_PACKET", err)
 		switch {
 		case errors.Is(err, unix.EPERM):
@@ -93,41 +67,50 @@ func (s *nativeSocket) bindPacket() (err error) {
 		option int
 		name   string
 	}{{unix.PACKET_VNET_HDR, "PACKET_VNET_HDR"}, {unix.PACKET_IGNORE_OUTGOING, "PACKET_IGNORE_OUTGOING"}} {
-		if err = s.set(s.packet, unix.SOL_PACKET, o.option, 1, o.name); err != nil {
+		if err = s.set(s.fd, unix.SOL_PACKET, o.option, 1, o.name); err != nil {
 			return err
 		}
 	}
-	if err = s.probeRawTrain(); err != nil {
+	if err = s.probeTrain(); err != nil {
 		return err
 	}
-	s.setBuffer(s.packet, "send buffer", unix.SO_SNDBUFFORCE, unix.SO_SNDBUF, p.SendBufferBytes, defaultSendBuffer)
-	granted := s.setReceiveBuffer(s.packet)
-	if p.Kind == Raw {
-		s.trySet(s.packet, unix.SOL_SOCKET, unix.SO_RXQ_OVFL, 1, "SO_RXQ_OVFL")
-	} else if err = s.openBypass(granted); err != nil {
+	s.setBuffer(s.fd, "send buffer", unix.SO_SNDBUFFORCE, unix.SO_SNDBUF, p.SendBufferBytes, defaultSendBuffer)
+	s.bufferBytes = s.setReceiveBuffer(s.fd)
+	i.ReceiveBufferBytes = min(i.ReceiveBufferBytes, s.bufferBytes)
+	return nil
+}
+
+// bind makes the socket receive what the program keeps of one protocol's frames at the interface.
+func (s *packetSocket) bind(protocol uint16, program []bpf.RawInstruction) error {
+	if err := s.obstacle(); err != nil { // the interface may be a new one
+		return fmt.Errorf("%w: %w", err, ErrReopen)
+	}
+	if err := s.attachFilter(s.fd, program); err != nil {
 		return err
-	} else {
-		granted = min(granted, s.bypass.frames.Bytes())
 	}
-	i.ReceiveBufferBytes = min(i.ReceiveBufferBytes, granted)
-	return s.aimPacket()
+	return os.NewSyscallError("bind", unix.Bind(s.fd, &unix.SockaddrLinklayer{Protocol: protocol, Ifindex: s.plan.ifi.Index}))
 }
 
-// aimPacket binds the packet socket to the interface.
-func (s *nativeSocket) aimPacket() error {
-	program, protocol := packet.GroupFilter, packet.IPProtocol
-	if s.bypass != nil {
-		program, protocol = packet.RingFilter, packet.AllProtocols
-	}
-	if err := s.kernel.attachFilter(s.packet, program(s.plan.ifi.Index, s.plan.Group, s.status.info.Local)); err != nil {
-		return os.NewSyscallError("setsockopt SO_ATTACH_FILTER", err)
-	}
-	return os.NewSyscallError("bind", unix.Bind(s.packet, &unix.SockaddrLinklayer{Protocol: protocol, Ifindex: s.plan.ifi.Index}))
+// attach gives a sender a new packetSender, and returns that.
+func (s *packetSocket) attach(to *sender) *packetSender {
+	to.packet, s.status.info.Kind = newPacketSender(s.base, s.fd), s.plan.Kind
+	to.udp.setTTL(0)
+	return to.packet
 }
 
-// probeRawTrain finds out whether the kernel sends trains from packet sockets. It
+func (s *packetSocket) source() source {
+	return source{fd: s.fd, heads: make([]packet.Head, s.status.info.RingSlots), read: s.kernel.recvmmsg}
+}
+
+func (s *packetSocket) close() {
+	if s.fd >= 0 {
+		unix.Close(s.fd)
+	}
+}
+
+// probeTrain finds out whether the kernel sends trains from packet sockets. It
 // sends one to the loopback interface, where nothing receives it.
-func (s *nativeSocket) probeRawTrain() error {
+func (s *packetSocket) probeTrain() error {
 	lo, err := net.InterfaceByName("lo")
 	if err != nil {
 		return nil // missing support then shows when the first train is sent
@@ -142,19 +125,8 @@ func (s *nativeSocket) probeRawTrain() error {
 	v.SetLen(len(train))
 	msg.Hdr.Iov = &v
 	msg.Hdr.SetIovlen(1)
-	if _, errno := s.kernel.sendmmsg(s.packet, []unix.Mmsghdr{msg}); errno == unix.EINVAL {
+	if _, errno := s.kernel.sendmmsg(s.fd, []unix.Mmsghdr{msg}); errno == unix.EINVAL {
 		return errors.New("the kernel sends no trains from packet sockets: it needs Linux 6.2")
 	}
 	return nil
-}
-
-func (s *nativeSocket) closePacket() {
-	if s.bypass != nil {
-		s.bypass.close()
-		s.bypass = nil
-	}
-	if s.packet >= 0 {
-		unix.Close(s.packet)
-		s.packet = -1
-	}
 }

@@ -349,11 +349,17 @@ func TestRawFallsBackWhileSending(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 2)
 	native := openAt(t, &l.Hosts[1], rawConfig(Native))
-	raw := openAt(t, &l.Hosts[0], rawConfig(Raw))
+	var raw *Socket
+	k := new(faulty)
+	must(t, l.Hosts[0].Enter(func() { raw = openOn(t, k, rawConfig(Raw)) }))
 	mustBeRaw(t, raw)
 	meet(t, raw, native)
-	impl := raw.impl.(*nativeSocket)
-	impl.sender.raw.kernel = &faulty{onSend: func([]unix.Mmsghdr) (int, syscall.Errno) { return 0, unix.ENXIO }}
+	k.onSend = func(msgs []unix.Mmsghdr) (int, syscall.Errno) {
+		if msgs[0].Hdr.Name == nil {
+			return 0, unix.ENXIO
+		}
+		return 0, 0
+	}
 	datagrams := run(44, 1472, 0)
 	mustSend(t, raw, batchOf(everyone, datagrams...))
 	expectFrom(t, native, raw.Local(), datagrams, 0, 1)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 
@@ -16,8 +17,8 @@ import (
 // A Ring socket is a Raw one that also uses its packet socket for unicast, and receives
 // without system calls:
 //
-//	arrival ──> packet socket ──> frames, which Receive reads
-//	    └─────> IP ──> UDP socket, whose filter drops what is in the frames
+//	arrival ──> packet socket ──> ring, which Receive reads
+//	    └─────> IP ──> UDP socket, whose filter drops what is in the ring
 //
 // The packet socket is bound to all protocols, so it gets a frame before IP does. The UDP sockets
 // receive what it cannot: datagrams from this host, from other interfaces, and in fragments. A
@@ -27,127 +28,159 @@ import (
 // address on the socket's interface. All others get UDP, which makes the kernel ask for the
 // address. The monitor also tells when the tables change.
 
-// bypass is the state that a Ring socket needs beyond that of a Raw socket.
-type bypass struct {
-	frames  *packet.Ring
-	tables  *netif.Tables
-	monitor poll.Monitor // tells without a system call whether the UDP sockets, or the netlink socket for route changes, are readable
-
-	monitored int    // number of descriptors of monitor
-	lostUDP   uint64 // packets that the kernel has dropped at the UDP sockets beside the ring, without those that their filters dropped
-
-	ttl          int // IP time to live for the unicast frames that the socket builds itself
-	mac          [6]byte
-	routeVersion uint64 // value of Tables.RouteVersion when the interface's MAC address and MTU were last read
-	sends        uint64 // number of Send calls so far, which identifies the current one
+// ringPath is the path of the kind Ring. Its source 0 is the ring, and source i+1 is descriptor i of the monitor.
+type ringPath struct {
+	*base
+	socket         *packetSocket
+	ring           *packet.Ring
+	tables         *netif.Tables
+	monitor        poll.Monitor // watches the UDP sockets, and then tables.Events
+	udpSources     int
+	unicast, group int    // descriptors of the UDP sockets; -1 = not open
+	ttl            int    // time to live of unicast datagrams
+	lostUDP        uint64 // packets that the kernel has dropped at the UDP sockets, without those that their filters dropped
 }
 
 // rearmAfter is the number of reads in a row that must find a UDP socket empty before it is
 // monitored again. Monitoring costs two system calls for each arrival.
 const rearmAfter = 16
 
-// openBypass prepares the packet socket of a Ring socket before it is bound.
-func (s *nativeSocket) openBypass(bufferBytes int) (err error) {
-	b := new(bypass)
-	s.bypass = b
-	if b.ttl, err = s.kernel.getsockopt(s.unicast, unix.IPPROTO_IP, unix.IP_TTL); err != nil {
+func (p *ringPath) open() (err error) {
+	s, i := p.socket, &p.status.info
+	if err = s.open(); err != nil {
+		return err
+	}
+	if p.ttl, err = p.kernel.getsockopt(p.unicast, unix.IPPROTO_IP, unix.IP_TTL); err != nil {
 		return os.NewSyscallError("getsockopt IP_TTL", err)
 	}
-	if b.tables, err = netif.OpenTables(s.unicast); err != nil {
+	if p.tables, err = netif.OpenTables(p.unicast); err != nil {
 		return err
 	}
-	if err = s.set(s.packet, unix.SOL_PACKET, unix.PACKET_VERSION, unix.TPACKET_V2, "PACKET_VERSION"); err != nil {
+	if err = errors.Join(p.set(s.fd, unix.SOL_PACKET, unix.PACKET_VERSION, unix.TPACKET_V2, "PACKET_VERSION"),
+		p.set(s.fd, unix.SOL_PACKET, unix.PACKET_COPY_THRESH, 1, "PACKET_COPY_THRESH")); err != nil {
 		return err
 	}
-	if err = s.set(s.packet, unix.SOL_PACKET, unix.PACKET_COPY_THRESH, 1, "PACKET_COPY_THRESH"); err != nil {
+	if p.ring, err = packet.MapRing(s.fd, s.bufferBytes); err != nil {
 		return err
 	}
-	b.frames, err = packet.MapRing(s.packet, bufferBytes)
+	i.ReceiveBufferBytes = min(i.ReceiveBufferBytes, p.ring.Bytes())
+	return p.bind()
+}
+
+// bind also makes the UDP sockets drop what the ring receives.
+func (p *ringPath) bind() error {
+	index := p.plan.ifi.Index
+	err := p.socket.bind(packet.AllProtocols, packet.RingFilter(index, p.plan.Group, p.status.info.Local))
+	if err == nil {
+		err = p.attachFilter(p.unicast, packet.BesideRingFilter(index, netip.AddrPort{}))
+	}
+	if err == nil && p.group >= 0 {
+		err = p.filterGroup(p.group)
+	}
 	return err
 }
 
-// startBypass connects the parts of a Ring socket.
-func (s *nativeSocket) startBypass(fds []int) {
-	b := s.bypass
-	s.sender.destinations.tables = b.tables
-	s.receiver.bypass, b.monitored = b, len(fds)
-	if err := b.monitor.Start(append(fds[1:len(fds):len(fds)], b.tables.Events())); err != nil {
+func (p *ringPath) filterGroup(fd int) error {
+	p.group, p.status.info.Filter = fd, true
+	return p.attachFilter(fd, packet.BesideRingFilter(p.plan.ifi.Index, p.status.info.Local))
+}
+
+func (p *ringPath) start(udp []source) []source {
+	if err := p.monitor.Start(append(descriptors(udp), p.tables.Events())); err != nil {
 		if errors.Is(err, unix.EAGAIN) {
 			err = fmt.Errorf("%w: raise fs.aio-max-nr", err)
 		}
-		s.status.degrade("polling the ring without system calls", err)
+		p.status.degrade("polling the ring without system calls", err)
+	}
+	p.udpSources = len(udp)
+	for i := range udp {
+		udp[i].read = p.monitoredRead(i)
+	}
+	ring, recvmmsg := p.socket.source(), p.kernel.recvmmsg
+	ring.read = func(_ int, msgs []unix.Mmsghdr) (int, syscall.Errno) { return p.ring.Receive(msgs, recvmmsg) }
+	return append([]source{ring}, udp...)
+}
+
+// monitoredRead returns source.read for descriptor i of the monitor. It arms the monitor again once the socket is quiet.
+func (p *ringPath) monitoredRead(i int) func(int, []unix.Mmsghdr) (int, syscall.Errno) {
+	empty := 0
+	return func(fd int, msgs []unix.Mmsghdr) (int, syscall.Errno) {
+		n, errno := p.kernel.recvmmsg(fd, msgs)
+		if empty++; n > 0 {
+			empty = 0
+		} else if empty >= rearmAfter {
+			empty = 0
+			p.monitor.Arm(i)
+		}
+		return n, errno
 	}
 }
 
-// close releases what b has.
-func (b *bypass) close() {
-	b.monitor.Stop()
-	if b.tables != nil {
-		b.tables.Close()
-	}
-	if b.frames != nil {
-		b.frames.Unmap()
+func (p *ringPath) attach(s *sender) {
+	s.udp.destinations.tables = p.tables
+	frames := p.socket.attach(s)
+	frames.tables, frames.updateTables, frames.ttl = p.tables, p.updateTables, p.ttl
+	frames.othersHere = true // NoLoopback decides
+}
+
+// updateTables makes a system call only if the kernel's tables have changed.
+func (p *ringPath) updateTables() {
+	if events := p.udpSources; p.monitor.Collect()&(1<<events) == 0 {
+		p.tables.Update()
+		p.monitor.Arm(events)
 	}
 }
 
-// filterUDP makes the UDP sockets drop what the ring receives.
-func (s *nativeSocket) filterUDP() error {
-	err := s.kernel.attachFilter(s.unicast, packet.BesideRingFilter(s.plan.ifi.Index, netip.AddrPort{}))
-	if err == nil && s.group >= 0 {
-		err = s.kernel.attachFilter(s.group, packet.BesideRingFilter(s.plan.ifi.Index, s.status.info.Local))
+// candidates sets no limit: the ring shows without a system call whether more has arrived.
+func (p *ringPath) candidates(r *receiver) (sources, limit int) {
+	if r.ready&1 != 0 && !p.ring.Waiting() {
+		// The interface was down. The socket stays readable until this error is read.
+		p.kernel.getsockopt(p.socket.fd, unix.SOL_SOCKET, unix.SO_ERROR)
 	}
-	return os.NewSyscallError("setsockopt SO_ATTACH_FILTER", err)
+	return r.ready | p.busy(p.monitor.Collect()), MaxRingSlots
 }
 
-// candidates returns the sources that may have packets, given the idle descriptors of the monitor.
-// Source 0 is the ring, and source i+1 is descriptor i of the monitor.
-func (b *bypass) candidates(idle int) int {
-	others := 1<<(b.monitored-1) - 1
-	return number(b.frames.Waiting()) | (others&^idle)<<1
+// busy returns the sources that may have packets, given the idle descriptors of the monitor.
+func (p *ringPath) busy(idle int) int {
+	return number(p.ring.Waiting()) | ((1<<p.udpSources-1)&^idle)<<1
 }
 
-// peek implements Waiter.Peek. The result is complete if no UDP socket is in doubt.
-func (b *bypass) peek() (ready int, complete bool) {
-	ready = b.candidates(b.monitor.Idle())
+// peek has a complete result if no UDP socket is in doubt.
+func (p *ringPath) peek() (ready int, complete bool) {
+	ready = p.busy(p.monitor.Idle())
 	return ready, ready <= 1
 }
 
-// pollUnreported reports whether a Ring socket has a readable source after a receive has found
-// nothing, and makes the next receive read it. The monitor can be late: if a lock is busy, the kernel
-// leaves the completion to a worker thread. A sleep would then miss the only event for that packet.
-func (r *receiver) pollUnreported() bool {
-	if r.bypass == nil {
-		return false
+// unreported asks the kernel, because the monitor can be late: if a lock is busy, the kernel leaves the
+// completion to a worker thread. A sleep would then miss the only event for that packet.
+func (p *ringPath) unreported(r *receiver) int {
+	if _, errno := p.kernel.poll(r.fds, 0); errno != 0 {
+		return 0
 	}
-	if _, errno := r.kernel.poll(r.fds, 0); errno == 0 {
-		r.ready = poll.Readable(r.fds)
-	}
-	return r.ready != 0
+	return poll.Readable(r.fds)
 }
 
-// noteRead records how many packets a read of source i has found, and monitors a UDP socket again
-// once it is quiet.
-func (b *bypass) noteRead(i int, src *source, packets int) {
-	if src.emptyReads++; packets > 0 {
-		src.emptyReads = 0
-	} else if i > 0 && src.emptyReads >= rearmAfter {
-		src.emptyReads = 0
-		b.monitor.Arm(i - 1)
-	}
-}
-
-// askRingDrops is askDrops for a Ring socket. The filters of its UDP sockets drop the socket's own
-// packets, and each one that the packet socket has matched. The packet socket is asked last, so that
-// a packet on its way is not taken for lost.
-func (r *receiver) askRingDrops() {
-	ring, dropped := &r.sources[0], uint64(0)
-	for i := 1; i < len(r.sources); i++ {
-		src := &r.sources[i]
-		if m, err := r.kernel.memInfo(src.fd); err == nil {
-			src.updateDrops(m[memDrops])
+// lost subtracts what the filters of the UDP sockets drop: the socket's own packets, and each one that the packet
+// socket has matched. The packet socket is asked last, so that a packet on its way is not taken for lost.
+func (p *ringPath) lost(r *receiver, ask bool) (udp, packet uint64) {
+	if ask {
+		for i := 1; i < len(r.sources); i++ {
+			r.askDrops(&r.sources[i])
+			udp += r.sources[i].dropped
 		}
-		dropped += src.dropped
+		p.ring.CountDrops()
+		p.lostUDP = max(p.lostUDP, udp-min(udp, p.ring.Matched+p.status.stats.OwnFiltered))
 	}
-	ring.frames.CountDrops()
-	r.bypass.lostUDP = max(r.bypass.lostUDP, dropped-min(dropped, ring.frames.Matched+r.status.stats.OwnFiltered))
+	return p.lostUDP, p.ring.Dropped
+}
+
+func (p *ringPath) close() {
+	p.monitor.Stop()
+	if p.tables != nil {
+		p.tables.Close()
+	}
+	if p.ring != nil {
+		p.ring.Unmap()
+	}
+	p.socket.close()
 }

@@ -21,8 +21,8 @@ import (
 	"stampede/internal/proof/testenv"
 )
 
-// openRing opens a Ring socket on a host, and returns its system calls.
-func openRing(t *testing.T, h *lab.Host, c Config) (s *Socket, made *calls) {
+// ringAt opens a Ring socket on a host, and returns its system calls.
+func ringAt(t *testing.T, h *lab.Host, c Config) (s *Socket, made *calls) {
 	t.Helper()
 	k := new(faulty)
 	c.Kind, c.Interface = Ring, lab.Interface
@@ -102,8 +102,8 @@ func TestRingAndOthers(t *testing.T) {
 // Datagrams of this host are still found at once.
 func TestRingCosts(t *testing.T) {
 	l := newLab(t, 2)
-	a, made := openRing(t, &l.Hosts[0], Config{})
-	b, _ := openRing(t, &l.Hosts[1], Config{})
+	a, made := ringAt(t, &l.Hosts[0], Config{})
+	b, _ := ringAt(t, &l.Hosts[1], Config{})
 	near := openAt(t, &l.Hosts[0], Config{Interface: lab.Interface})
 	transferUntilFramed(t, a, made, b)
 	for range 2 {
@@ -133,14 +133,14 @@ func TestRingCosts(t *testing.T) {
 // A receive does not sleep beside a datagram that the monitor has yet to report.
 func TestRingWithLateMonitor(t *testing.T) {
 	l := newLab(t, 1)
-	s, _ := openRing(t, &l.Hosts[0], Config{})
+	s, _ := ringAt(t, &l.Hosts[0], Config{})
 	near := openAt(t, &l.Hosts[0], Config{Interface: lab.Interface})
 	mustSend(t, near, batchOf(s.Local(), run(1, 10, 0)...))
 	var idle [2]int // the monitor watches these instead, so the completion for the unicast socket never comes
 	must(t, unix.Pipe2(idle[:], unix.O_CLOEXEC))
 	defer unix.Close(idle[0])
 	defer unix.Close(idle[1])
-	m := &s.impl.(*nativeSocket).bypass.monitor
+	m := &s.impl.(*nativeSocket).path.(*ringPath).monitor
 	m.Stop()
 	*m = poll.Monitor{}
 	must(t, m.Start([]int{idle[0], idle[0]}))
@@ -196,7 +196,7 @@ func TestRingClosesWhileInUse(t *testing.T) {
 func TestRingFollowsTables(t *testing.T) {
 	l := newLab(t, 3)
 	h := &l.Hosts[0]
-	s, made := openRing(t, h, Config{})
+	s, made := ringAt(t, h, Config{})
 	far := netip.MustParseAddrPort("10.99.0.1:5501")
 	var behind [3]*Socket // hosts 1 and 2 both have the address far
 	for i := 1; i < 3; i++ {
@@ -220,7 +220,7 @@ func TestRingFollowsTables(t *testing.T) {
 
 	mustIP(t, h, "link set eth0 address 02:00:00:00:00:11", "link set eth0 mtu 1000")
 	transferUntilFramed(t, s, made, behind[2])
-	if f := s.impl.(*nativeSocket).sender.destinations.known[far].framing; net.HardwareAddr(f.head[atEthernet+6:][:6]).String() != "02:00:00:00:00:11" {
+	if f := s.impl.(*nativeSocket).sender.udp.destinations.known[far].framing; net.HardwareAddr(f.head[atEthernet+6:][:6]).String() != "02:00:00:00:00:11" {
 		t.Errorf("the frames begin with % x", f.head[atEthernet:atEthernet+frameIP])
 	}
 	mustSend(t, s, batchOf(far, run(3, 1200, 0)...))
@@ -238,7 +238,7 @@ func TestRingSurvivesItsInterface(t *testing.T) {
 	for _, group := range []netip.AddrPort{{}, rawGroup} {
 		l := newLab(t, 2)
 		h := &l.Hosts[0]
-		s, made := openRing(t, h, Config{Group: group})
+		s, made := ringAt(t, h, Config{Group: group})
 		other := openAt(t, &l.Hosts[1], Config{Group: group, Interface: lab.Interface})
 		s.SetPeers([]netip.AddrPort{other.Local()})
 		other.SetPeers([]netip.AddrPort{s.Local()})
@@ -260,7 +260,7 @@ func TestRingSurvivesItsInterface(t *testing.T) {
 		must(t, h.Down(t.Context()))
 		mustWait(t, s, time.Second)
 		quiet(t, s)
-		if n, _ := unix.Poll([]unix.PollFd{{Fd: int32(s.impl.(*nativeSocket).packet), Events: unix.POLLIN}}, 0); n > 0 {
+		if n, _ := unix.Poll([]unix.PollFd{{Fd: int32(s.impl.(*nativeSocket).sender.packet.fd), Events: unix.POLLIN}}, 0); n > 0 {
 			t.Error("the packet socket stays readable, so Wait never sleeps")
 		}
 		mustSend(t, s, batchOf(everyone, run(3, 100, 0)...))
@@ -282,7 +282,7 @@ func must(t *testing.T, err error) {
 // Each packet is received or counted, whether the ring, the buffer for long packets or the UDP socket was full.
 func TestRingCountsOverruns(t *testing.T) {
 	l := newLab(t, 2)
-	s, _ := openRing(t, &l.Hosts[0], Config{ReceiveBufferBytes: 64 << 10})
+	s, _ := ringAt(t, &l.Hosts[0], Config{ReceiveBufferBytes: 64 << 10})
 	far, near := openAt(t, &l.Hosts[1], Config{Interface: lab.Interface}), openAt(t, &l.Hosts[0], Config{Interface: lab.Interface})
 	transfer(t, far, s, run(1, 10, 0))
 	in, sent := make([]batch.Received, 64), uint64(1)
@@ -316,7 +316,7 @@ func TestRingChecksums(t *testing.T) {
 		switchFeature(t, &l.Hosts[i], "tx", "off")
 		switchFeature(t, &l.Hosts[i], "rx", "off")
 	}
-	s, made := openRing(t, &l.Hosts[0], Config{})
+	s, made := ringAt(t, &l.Hosts[0], Config{})
 	native := openAt(t, &l.Hosts[1], Config{Interface: lab.Interface})
 	transferUntilFramed(t, s, made, native)
 	for _, datagrams := range append(datagramsOfAllSizes(), run(1, 1471, 0), run(1, 0, 0)) {
@@ -329,7 +329,7 @@ func TestRingChecksums(t *testing.T) {
 // it cannot take arrives through UDP.
 func TestRingChecksFrames(t *testing.T) {
 	l := newLab(t, 2)
-	s, _ := openRing(t, &l.Hosts[0], Config{})
+	s, _ := ringAt(t, &l.Hosts[0], Config{})
 	other := openAt(t, &l.Hosts[1], Config{Interface: lab.Interface})
 	transfer(t, other, s, run(1, 10, 0))
 	var fd int

@@ -26,8 +26,7 @@ func (r *rescue) start(conn *net.UDPConn, p *plan, st *status) error {
 	}
 	return raw.Control(func(fd uintptr) { // fd is valid until stop
 		sharePort(int(fd), false)
-		r.sender = newSender(system{}, int(fd), p, st, new(zones))
-		r.sender.isolateAbsent()
+		r.sender = newSender(&base{kernel: system{}, plan: p, status: st}, int(fd))
 	})
 }
 
@@ -39,14 +38,14 @@ func (r *rescue) takes(to netip.AddrPort, n int) bool {
 	if r.active {
 		return true
 	}
-	s := r.sender
+	s := r.sender.udp
 	if !to.Addr().IsMulticast() {
 		s.destinations.find(to)
 	}
 	if r.room <= 0 {
 		if m, err := s.kernel.memInfo(s.fd); err == nil {
 			r.room = int(m[unix.SK_MEMINFO_SNDBUF]) - int(m[unix.SK_MEMINFO_WMEM_ALLOC])
-			s.waitLeft = SendPatience
+			s.vector.waitLeft = SendPatience
 			r.active = r.room <= 0 && s.replaceIfClogged(s.fd)
 		}
 	}
@@ -56,13 +55,13 @@ func (r *rescue) takes(to netip.AddrPort, n int) bool {
 
 func (r *rescue) send(b *batch.SendBatch) error { return r.sender.send(b) }
 
-func (r *rescue) setPeers(peers []netip.AddrPort) { r.sender.setPeers(peers) }
+func (r *rescue) setPeers(peers []netip.AddrPort) { r.sender.udp.setPeers(peers) }
 
 // rejoin follows the socket to another interface.
-func (r *rescue) rejoin() error { return setMulticastInterface(r.sender.fd, r.sender.plan) }
+func (r *rescue) rejoin() error { return setMulticastInterface(r.sender.udp.fd, r.sender.plan) }
 
 func (r *rescue) stop() {
 	if r.sender != nil {
-		r.sender.close()
+		r.sender.udp.close()
 	}
 }

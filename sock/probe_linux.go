@@ -95,9 +95,9 @@ func newProbe(k kernel, v6 bool) (_ *probe, err error) {
 		GSO: State{Mode: ModeOn}, MaxSegments: batch.SafeSegments, MaxTrainBytes: batch.MaxTrainBytes,
 		Batch: reserveChunks, RingSlots: reserveChunks, SlotBytes: batch.ChunkBytes,
 	}
-	pl := &plan{Config: Config{Arena: batch.NewArena(nil)}, v6: v6} // the ring's reserve is enough
-	p.sender = newSender(k, p.fds[0], pl, &p.status, z)
-	p.receiver = newReceiver(k, []source{{fd: p.fds[1]}}, pl, &p.status, z)
+	pl := &plan{Config: Config{Arena: batch.NewArena(nil)}, v6: v6} // the reserve is enough
+	b := &base{kernel: k, plan: pl, status: &p.status}
+	p.sender, p.receiver = newSender(b, p.fds[0]), newReceiver(b, udpPath{b}, []source{{fd: p.fds[1], read: k.recvmmsg}})
 	return p, nil
 }
 
@@ -210,7 +210,7 @@ func probeNIC(k kernel, fd int, device string) (n NIC) {
 	return n
 }
 
-// chooseRing sets the size of the receive ring and the spinning time. Values in
+// chooseSlots sets the number of slots and the spinning time. Values in
 // the configuration have priority.
 //
 //   - One system call receives as much as the kernel takes from the card at a
@@ -219,7 +219,7 @@ func probeNIC(k kernel, fd int, device string) (n NIC) {
 //   - One Receive empties the ring of the card. With GRO one such call is
 //     enough, because each slot holds dozens of packets.
 //   - Adaptive spins for two interrupt delays of the card.
-func chooseRing(i *Info, p *plan) {
+func chooseSlots(i *Info, p *plan) {
 	const napiWeight = 64
 	if i.Batch = p.Batch; i.Batch == 0 {
 		i.Batch = min(max(napiWeight, i.NIC.RxFrames), 4*napiWeight)

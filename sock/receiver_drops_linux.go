@@ -54,10 +54,7 @@ const (
 // it does so only if there are new drops, and not each time.
 func (r *receiver) updateOverruns(ask bool) {
 	d := r.drops
-	if ask {
-		r.askDrops()
-	}
-	lost, other := r.lost()
+	lost, other := r.path.lost(r, ask)
 	if lost > d.known || ask && !d.settled && d.undecided(lost) > 0 {
 		if begin := time.Now(); ask || !begin.Before(d.next) {
 			now, err := r.kernel.udpCounters(d.counters)
@@ -65,8 +62,7 @@ func (r *receiver) updateOverruns(ask bool) {
 				now = d.last
 				now.BufferErrors += lost
 			}
-			r.askDrops()
-			lost, other = r.lost()
+			lost, other = r.path.lost(r, true)
 			damaged := d.damaged
 			d.classify(lost, now)
 			r.status.stats.DroppedDamaged += d.damaged - damaged
@@ -77,48 +73,32 @@ func (r *receiver) updateOverruns(ask bool) {
 	r.status.stats.Overruns = d.overruns + other
 }
 
-// askDrops asks the kernel how many packets it has dropped.
-func (r *receiver) askDrops() {
-	if r.bypass != nil {
-		r.askRingDrops()
-		return
-	}
-	for i := range r.sources {
-		if src := &r.sources[i]; !src.local {
-			if m, err := r.kernel.memInfo(src.fd); err == nil {
-				src.updateDrops(m[memDrops])
-			}
-		}
+// askDrops asks the kernel how many packets it has dropped at a source.
+func (r *receiver) askDrops(src *source) {
+	if m, err := r.kernel.memInfo(src.fd); err == nil {
+		src.updateDrops(m[memDrops])
 	}
 }
 
-// lost returns how many packets the kernel has dropped at the UDP sockets, and
-// at the packet socket, which drops only what does not fit into its buffer.
+// lost returns how many packets the kernel has dropped at some sources. With ask, it first asks the kernel.
 //
 // It subtracts the socket's own packets. The kernel loops these back during the
 // send, so none is on its way now. If one was lost before it reached the filter,
 // the result is too small by one. If the kernel was not asked, it is too small by
 // those that this socket has sent since the last arrival. It is never too large and
 // never decreases.
-func (r *receiver) lost() (udp, packet uint64) {
-	if b := r.bypass; b != nil {
-		return b.lostUDP, b.frames.Dropped
-	}
-	for i := range r.sources {
-		src := &r.sources[i]
-		if src.local {
-			continue
+func (r *receiver) lost(sources []source, ask bool) (sum uint64) {
+	for i := range sources {
+		src := &sources[i]
+		if ask {
+			r.askDrops(src)
 		}
 		lost := src.dropped
 		if src.filter {
 			lost -= min(lost, r.status.stats.OwnFiltered)
 		}
 		src.lost = max(src.lost, lost)
-		if src.heads == nil {
-			udp += src.lost
-		} else {
-			packet += src.lost
-		}
+		sum += src.lost
 	}
-	return udp, packet
+	return sum
 }

@@ -3,6 +3,7 @@ package sock
 import (
 	"net/netip"
 	"os"
+	"syscall"
 	"time"
 	"unsafe"
 
@@ -42,16 +43,12 @@ type source struct {
 	filter  bool   // whether a BPF filter in the kernel drops the Socket's own looped-back packets at this descriptor
 	drops   uint32 // the kernel's drop counter for the descriptor (SO_RXQ_OVFL) as last read; it wraps around
 	dropped uint64 // packets that the kernel dropped at the descriptor, filtered ones included: SO_RXQ_OVFL extended to 64 bits
-	lost    uint64 // packets that the kernel dropped at the descriptor, less the Socket's own; unused for Ring, and for Raw's group socket
-	local   bool   // whether this UDP socket's filter drops what the AF_PACKET socket receives, so that its drops are not all losses
+	lost    uint64 // packets that the kernel dropped at the descriptor, less the Socket's own
 	cast    batch.Cast
 	heads   []packet.Head // buffers for the virtio, Ethernet, IP and UDP headers of each packet of a receive; nil for a UDP socket
 
-	// Only a Ring socket uses frames and emptyReads.
-	frames     *packet.Ring // memory-mapped receive ring (PACKET_RX_RING) of the packet socket of Kind Ring; nil for other sockets
-	emptyReads int          // consecutive reads of the descriptor that found no packet; after rearmAfter, AIO monitors it again
-
-	msgs []unix.Mmsghdr // message headers for recvmmsg, indexed by packet slot; all UDP sockets of a receiver share one slice
+	read func(fd int, msgs []unix.Mmsghdr) (int, syscall.Errno) // recvmmsg, or what a path puts in its place
+	msgs []unix.Mmsghdr                                         // message headers for recvmmsg, indexed by packet slot; all UDP sockets of a receiver share one slice
 }
 
 // maxSources is the greatest number of sources of a receiver: the packet, group and unicast sockets.
@@ -66,22 +63,19 @@ func descriptors(sources []source) (fds []int) {
 
 // receiver receives packets from one to three sources.
 type receiver struct {
-	kernel     kernel
-	status     *status
-	drops      *drops
-	bypass     *bypass // mapped receive ring and route tables with which Kind Ring bypasses the IP stack; nil for other kinds
-	zones      *zones
-	sources    []source
-	othersHere *bool // the AF_PACKET sender's flag that this host has other group members, set when UDP brings a packet; nil unless Raw or Ring
-	turn       int   // index of the socket that the last receive read first; it rotates for fairness
-	ready      int   // bit mask of the sockets that the last wait or poll found readable, by index in sources; 0 = unknown
-	misses     int   // consecutive receives that found nothing, without a wait between them, capped at spinMisses; detects a caller that spins
-	opened     time.Time
-	lastSpin   time.Duration // time of the receiver's last check of whether its caller spins, counted from the opening of the socket
-	fds        []unix.PollFd // poll set of the receiver's sockets, to find the readable ones in one call; nil with one socket or with busy polling
-	last       outcome
-	batch      int
-	ring       ring
+	*base
+	path     path
+	drops    *drops
+	sources  []source
+	turn     int // index of the socket that the last receive read first; it rotates for fairness
+	ready    int // bit mask of the sockets that the last wait or poll found readable, by index in sources; 0 = unknown
+	misses   int // consecutive receives that found nothing, without a wait between them, capped at spinMisses; detects a caller that spins
+	opened   time.Time
+	lastSpin time.Duration // time of the receiver's last check of whether its caller spins, counted from the opening of the socket
+	fds      []unix.PollFd // poll set of the receiver's sockets, to find the readable ones in one call; nil with one socket or with busy polling
+	last     outcome
+	batch    int
+	slots    slots
 
 	// Packet i uses element i of each slice.
 	names    []address
@@ -98,18 +92,18 @@ type outcome struct {
 }
 
 // packetIovs are the memory of a received packet: its head, if it comes from a packet
-// socket, and its slot in the ring.
+// socket, and its slot.
 type packetIovs [2]unix.Iovec
 
-func newReceiver(k kernel, sources []source, p *plan, st *status, z *zones) *receiver {
-	i := &st.info
+func newReceiver(b *base, way path, sources []source) *receiver {
+	p, i := b.plan, &b.status.info
 	r := &receiver{
-		kernel: k, status: st, zones: z, sources: sources, batch: i.Batch, opened: time.Now(),
+		base: b, path: way, sources: sources, batch: i.Batch, opened: time.Now(),
 		names:    make([]address, i.RingSlots),
 		controls: make([]control, i.RingSlots),
 		iovs:     make([]packetIovs, i.RingSlots),
 	}
-	r.own.set(i.Local, p.v6, z)
+	r.own.set(i.Local, p.v6, &b.zones)
 	r.own.size = 0
 	udp := r.newHeaders(nil)
 	for i := range sources {
@@ -121,7 +115,7 @@ func newReceiver(k kernel, sources []source, p *plan, st *status, z *zones) *rec
 	if len(sources) > 1 && p.BusyPoll == 0 { // with BusyPoll, it is the read that polls the card
 		r.fds = poll.Set(descriptors(sources))
 	}
-	r.ring = newRing(p.Arena, i.RingSlots, i.SlotBytes, r.iovs)
+	r.slots = newSlots(p.Arena, i.RingSlots, i.SlotBytes, r.iovs)
 	return r
 }
 
@@ -153,16 +147,13 @@ func resetHeader(h *unix.Msghdr) {
 	h.Flags = 0
 }
 
-// receive reads the sources in turn until dst or the ring is full or all
+// receive reads the sources in turn until dst or the slots are full, or all
 // sources are empty.
 func (r *receiver) receive(dst []batch.Received) (int, error) {
-	r.ring.reclaim()
-	limit := min(len(dst), r.ring.slots)
-	if r.bypass == nil && r.spinning() { // a ring shows without a system call whether more has arrived
-		limit = min(limit, 1)
-	}
+	r.slots.reclaim()
 	r.turn = (r.turn + 1) % len(r.sources)
-	open := r.candidates() // bit i is set if source i may have more
+	open, limit := r.path.candidates(r) // bit i is set if source i may have more
+	limit = min(limit, len(dst), r.slots.count)
 	r.ready = 0
 	out, used, empty := 0, 0, true
 	retries := r.status.stats.ReceiveRetries
@@ -173,9 +164,6 @@ func (r *receiver) receive(dst []batch.Received) (int, error) {
 		got, want, err := r.call(&r.sources[turn], used, limit)
 		if err != nil {
 			return out, err
-		}
-		if r.bypass != nil {
-			r.bypass.noteRead(turn, &r.sources[turn], got)
 		}
 		if got < want || want == 0 { // the source is empty, or there is no memory
 			open &^= 1 << turn
@@ -207,37 +195,39 @@ func (r *receiver) spinning() bool {
 	return r.lastSpin-before < spinGap
 }
 
-// candidates returns the sources that may have packets: bit i is set for source i. Unless packets
-// are queuing up, it finds them with one system call, however many sources there are.
-func (r *receiver) candidates() int {
-	if b := r.bypass; b != nil {
-		if r.ready&1 != 0 && !b.frames.Waiting() {
-			// The interface was down. The socket stays readable until this error is read.
-			r.kernel.getsockopt(r.sources[0].fd, unix.SOL_SOCKET, unix.SO_ERROR)
-		}
-		return r.ready | b.candidates(b.monitor.Collect())
+// pollSources implements path.candidates. Unless packets are queuing up, it needs one system call, however
+// many sources there are.
+func (r *receiver) pollSources() (sources, limit int) {
+	if limit = MaxRingSlots; r.spinning() {
+		limit = 1
 	}
 	if r.ready != 0 {
-		return r.ready
+		return r.ready, limit
 	}
 	if r.fds != nil && r.last.packets <= 1 {
 		if _, errno := r.kernel.poll(r.fds, 0); errno == 0 {
-			return poll.Readable(r.fds)
+			return poll.Readable(r.fds), limit
 		}
 	}
-	return 1<<len(r.sources) - 1
+	return 1<<len(r.sources) - 1, limit
+}
+
+// pollUnreported reports whether a source is readable although a receive has found nothing, and makes the next one read it.
+func (r *receiver) pollUnreported() bool {
+	r.ready = r.path.unreported(r)
+	return r.ready != 0
 }
 
 // call receives packets from src into the slots from used on. It returns the
 // number of packets, and the number that it has asked for.
 func (r *receiver) call(src *source, used, limit int) (got, want int, err error) {
-	want = r.ring.provide(used, min(r.batch, limit-used))
+	want = r.slots.provide(used, min(r.batch, limit-used))
 	if want == 0 {
 		return 0, 0, nil
 	}
 	c := &r.status.stats
 	for range receiveTries {
-		n, errno := r.receiveFrom(src, used, want)
+		n, errno := src.read(src.fd, src.msgs[used:used+want])
 		switch errno {
 		case 0:
 			return n, want, nil
@@ -254,13 +244,6 @@ func (r *receiver) call(src *source, used, limit int) (got, want int, err error)
 	return 0, want, nil
 }
 
-func (r *receiver) receiveFrom(src *source, used, want int) (int, unix.Errno) {
-	if src.frames != nil {
-		return src.frames.Receive(src.msgs[used:used+want], r.kernel.recvmmsg)
-	}
-	return r.kernel.recvmmsg(src.fd, src.msgs[used:used+want])
-}
-
 // deliver stores the packets from first to end in dst, from dst[out] on, and
 // returns the next out.
 func (r *receiver) deliver(src *source, first, end int, dst []batch.Received, out int) int {
@@ -269,14 +252,14 @@ func (r *receiver) deliver(src *source, first, end int, dst []batch.Received, ou
 	for i := first; i < end; i++ {
 		if r.read(src, i, i == end-1, &dst[out]) {
 			c.ReceivedPackets++
-			if r.ring.onReserve {
+			if r.slots.onReserve {
 				c.Reserve++
 			}
 			out++
 		}
 		resetHeader(&src.msgs[i].Hdr)
 	}
-	r.ring.used = end
+	r.slots.used = end
 	return out
 }
 
@@ -300,14 +283,11 @@ func (r *receiver) read(src *source, i int, last bool, m *batch.Received) bool {
 		c.DroppedOwn++
 		return false
 	}
-	if src.local && r.othersHere != nil {
-		*r.othersHere = true
-	}
-	slot := r.ring.slot(i)
+	slot := r.slots.slot(i)
 	var from netip.AddrPort
 	cast := src.cast
 	if src.heads == nil {
-		from = r.names[i].get(r.zones)
+		from = r.names[i].get(&r.zones)
 	} else if from, n, segmentBytes, ok = src.heads[i].Read(n, slot); !ok {
 		c.DroppedDamaged++
 		return false
@@ -315,7 +295,7 @@ func (r *receiver) read(src *source, i int, last bool, m *batch.Received) bool {
 		c.DroppedOwn++
 		return false
 	}
-	*m = batch.Received{Bytes: slot[:n:n], Chunk: r.ring.chunk(i), From: from, Cast: cast}
+	*m = batch.Received{Bytes: slot[:n:n], Chunk: r.slots.chunk(i), From: from, Cast: cast}
 	datagrams := 1
 	if segmentBytes > 0 && segmentBytes < n {
 		m.SegmentBytes = segmentBytes

@@ -6,40 +6,40 @@ import (
 	"stampede/batch"
 )
 
-// reserveChunks is the size of a ring's reserve in chunks.
+// reserveChunks is the size of the reserve in chunks.
 const reserveChunks = 4
 
-// ring is the memory that packets are received into. It consists of chunks,
+// slots is the memory that packets are received into. It consists of chunks,
 // which are divided into slots of equal size, one slot per packet. With GRO a
 // slot is a whole chunk. Slot i is slot i%perChunk of chunk i/perChunk.
 //
-// If the application has retained a chunk, the ring replaces it before the next
-// receive. So the memory changes its owner without a copy. The chunks that the
-// ring has come first, and the arena returns the chunk that was released last,
-// so under low load the ring uses few chunks, which stay in the CPU's
+// If the application has retained a chunk, reclaim replaces it before the next
+// receive. So the memory changes its owner without a copy. The chunks that are
+// present come first, and the arena returns the chunk that was released last,
+// so under low load few chunks are in use, which stay in the CPU's
 // cache.
 //
-// If the arena has no free chunk, the ring uses its reserve, whose memory the
+// If the arena has no free chunk, packets go into the reserve, whose memory the
 // application must copy. Without it the socket could not receive the
 // acknowledgements that allow the application to release memory.
-type ring struct {
+type slots struct {
 	arena     *batch.Arena
-	slots     int
+	count     int
 	slotBytes int
-	perChunk  int            // number of packet buffers (slots) into which one chunk of 64 KiB is divided
+	perChunk  int            // number of slots into which one chunk of 64 KiB is divided
 	chunks    []*batch.Chunk // the 64 KiB buffers that packets are received into; chunks[:ready] are present, the others are nil
 	ready     int
 	iovs      []packetIovs // iovecs for recvmmsg that point to each packet's header and payload buffers, indexed by slot
-	used      int          // number of packet buffers (slots), from the first, that the last receive has filled
+	used      int          // number of slots, from the first, that the last receive has filled
 	reserve   []byte
 	onReserve bool // whether packets are received into the private reserve buffer, because the arena has no free chunk
 }
 
-func newRing(arena *batch.Arena, slots, slotBytes int, iovs []packetIovs) ring {
+func newSlots(arena *batch.Arena, count, slotBytes int, iovs []packetIovs) slots {
 	perChunk := max(batch.ChunkBytes/slotBytes, 1)
-	return ring{
-		arena: arena, slots: slots, slotBytes: slotBytes, perChunk: perChunk, iovs: iovs,
-		chunks:  make([]*batch.Chunk, (slots+perChunk-1)/perChunk),
+	return slots{
+		arena: arena, count: count, slotBytes: slotBytes, perChunk: perChunk, iovs: iovs,
+		chunks:  make([]*batch.Chunk, (count+perChunk-1)/perChunk),
 		reserve: make([]byte, reserveChunks*batch.ChunkBytes),
 	}
 }
@@ -47,83 +47,83 @@ func newRing(arena *batch.Arena, slots, slotBytes int, iovs []packetIovs) ring {
 // reclaim replaces the chunks that the application has retained. If the arena
 // has no free chunk, the last chunk takes the place of a missing one. reclaim
 // begins with the last chunk, so that a chunk that moves was examined before.
-func (r *ring) reclaim() {
-	touched := (r.used + r.perChunk - 1) / r.perChunk
-	for i := min(touched, r.ready) - 1; i >= 0; i-- {
-		if !r.chunks[i].Shared() {
+func (s *slots) reclaim() {
+	touched := (s.used + s.perChunk - 1) / s.perChunk
+	for i := min(touched, s.ready) - 1; i >= 0; i-- {
+		if !s.chunks[i].Shared() {
 			continue
 		}
-		r.chunks[i].Release()
-		if c := r.arena.Take(); c != nil {
-			r.place(i, c)
+		s.chunks[i].Release()
+		if c := s.arena.Take(); c != nil {
+			s.place(i, c)
 			continue
 		}
-		r.ready--
-		if i != r.ready {
-			r.place(i, r.chunks[r.ready])
+		s.ready--
+		if i != s.ready {
+			s.place(i, s.chunks[s.ready])
 		}
-		r.chunks[r.ready] = nil
+		s.chunks[s.ready] = nil
 	}
-	r.used, r.onReserve = 0, false
+	s.used, s.onReserve = 0, false
 }
 
 // provide makes sure that want slots from used on have memory, as far as
 // possible, and returns their number.
-func (r *ring) provide(used, want int) int {
-	want = min(want, r.slots-used)
-	for r.ready*r.perChunk < used+want {
-		c := r.arena.Take()
+func (s *slots) provide(used, want int) int {
+	want = min(want, s.count-used)
+	for s.ready*s.perChunk < used+want {
+		c := s.arena.Take()
 		if c == nil {
 			break
 		}
-		r.ready++
-		r.place(r.ready-1, c)
+		s.ready++
+		s.place(s.ready-1, c)
 	}
-	if r.ready == 0 {
-		r.onReserve = true
-		want = min(want, len(r.reserve)/r.slotBytes-used)
+	if s.ready == 0 {
+		s.onReserve = true
+		want = min(want, len(s.reserve)/s.slotBytes-used)
 		for i := used; i < used+want; i++ {
-			r.setSlot(i, r.reserve[i*r.slotBytes:])
+			s.setSlot(i, s.reserve[i*s.slotBytes:])
 		}
 	} else {
-		want = min(want, r.ready*r.perChunk-used)
+		want = min(want, s.ready*s.perChunk-used)
 	}
 	return max(want, 0)
 }
 
-// place makes c chunk i of the ring.
-func (r *ring) place(i int, c *batch.Chunk) {
-	r.chunks[i] = c
-	for k := range r.perChunk {
-		if slot := i*r.perChunk + k; slot < r.slots {
-			r.setSlot(slot, c.Bytes[k*r.slotBytes:])
+// place makes c chunk i.
+func (s *slots) place(i int, c *batch.Chunk) {
+	s.chunks[i] = c
+	for k := range s.perChunk {
+		if slot := i*s.perChunk + k; slot < s.count {
+			s.setSlot(slot, c.Bytes[k*s.slotBytes:])
 		}
 	}
 }
 
 // setSlot sets the memory of slot i.
-func (r *ring) setSlot(i int, memory []byte) {
-	r.iovs[i][1].Base = &memory[0]
-	r.iovs[i][1].SetLen(r.slotBytes)
+func (s *slots) setSlot(i int, memory []byte) {
+	s.iovs[i][1].Base = &memory[0]
+	s.iovs[i][1].SetLen(s.slotBytes)
 }
 
 // slot returns the memory of slot i.
-func (r *ring) slot(i int) []byte { return unsafe.Slice(r.iovs[i][1].Base, r.slotBytes) }
+func (s *slots) slot(i int) []byte { return unsafe.Slice(s.iovs[i][1].Base, s.slotBytes) }
 
 // chunk returns the chunk that contains slot i, or nil if the slot is in the
 // reserve.
-func (r *ring) chunk(i int) *batch.Chunk {
-	if r.onReserve {
+func (s *slots) chunk(i int) *batch.Chunk {
+	if s.onReserve {
 		return nil
 	}
-	return r.chunks[i/r.perChunk]
+	return s.chunks[i/s.perChunk]
 }
 
 // release returns all chunks to the arena.
-func (r *ring) release() {
-	for _, c := range r.chunks[:r.ready] {
+func (s *slots) release() {
+	for _, c := range s.chunks[:s.ready] {
 		c.Release()
 	}
-	clear(r.chunks)
-	r.ready, r.used = 0, 0
+	clear(s.chunks)
+	s.ready, s.used = 0, 0
 }

@@ -12,7 +12,7 @@ import (
 // buffer, which stops the datagrams to all others. Nothing can take them back. So:
 //
 //  1. When the send buffer is full, the sender looks for destinations that are unresolved in
-//     the kernel's tables. If there is no new one, the link is congested, and the sender waits.
+//     the kernel's tables. If there is no new one, the network is congested, and the sender waits.
 //  2. Otherwise it continues on a new socket with the same address; see outlets.
 //  3. Datagrams to unresolved destinations go through a side socket, which is replaced whenever
 //     it is full. So a live host that has yet to answer loses nothing.
@@ -59,9 +59,8 @@ type destination struct {
 
 // destinations contains the addresses that a socket has sent to.
 type destinations struct {
+	*base
 	fd          int // descriptor of a socket in the network namespace whose route and neighbour tables are read
-	status      *status
-	zones       *zones
 	known       map[netip.AddrPort]*destination
 	lastCleared time.Time // time at which the map of known destinations was last cleared because it was full
 	inspected   uint64    // value of Stats.SentBytes at the last periodic check of how full the send buffer is

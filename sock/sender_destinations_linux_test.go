@@ -110,9 +110,9 @@ func TestNoOutletWithoutReservedPort(t *testing.T) {
 	fd, err := newUDP(false)
 	must(t, err)
 	defer syscall.Close(fd)
-	o := &outlets{plan: new(plan), status: new(status), zones: new(zones), first: fd, side: -1}
-	must(t, bind(fd, home4, false, o.zones))
-	o.status.info.Local, err = localAddress(fd, o.zones)
+	o := &outlets{base: &base{plan: new(plan), status: new(status)}, first: fd, side: -1}
+	must(t, bind(fd, home4, false, &o.zones))
+	o.status.info.Local, err = localAddress(fd, &o.zones)
 	must(t, err)
 	if other, err := o.replace(-1, fd); err == nil {
 		o.close(other)

@@ -2,55 +2,72 @@ package sock
 
 import (
 	"net/netip"
+	"os"
 
 	"stampede/batch"
 )
 
+// sender converts a batch.SendBatch to packets, and gives each one to the UDP socket or to the packet socket.
+type sender struct {
+	*base
+	udp    *udpSender
+	packet *packetSender // nil unless a packet socket is in use
+}
+
+func newSender(b *base, fd int) *sender { return &sender{base: b, udp: newUDPSender(b, fd)} }
+
 // send sends all trains of b with as few system calls as possible.
 func (s *sender) send(b *batch.SendBatch) (err error) {
-	s.batch, s.waitLeft = b, SendPatience
-	raw := s.raw
-	if raw != nil {
-		raw.batch, raw.waitLeft = b, SendPatience
-		if raw.bypass != nil {
-			raw.followTables()
-		}
+	udp, p := s.udp.vector, s.packet
+	udp.begin(b)
+	if p != nil {
+		p.begin(b)
 	}
-	for i := range b.Trains {
-		if err = s.addForAll(&b.Trains[i]); err != nil {
-			break
-		}
+	for i := 0; i < len(b.Trains) && err == nil; i++ {
+		err = s.addForAll(&b.Trains[i], b.NoLoopback)
 	}
-	if err == nil && raw != nil {
-		err = raw.flush()
+	if p != nil {
+		if err == nil {
+			err = p.vector.flush()
+		}
+		if p.vector.begin(nil); err == nil && len(p.vector.unsent) > 0 {
+			s.useUDP(os.NewSyscallError("sendmmsg", p.vector.failure))
+			err = udp.addAgain(p.vector.unsent)
+		}
 	}
 	if err == nil {
-		err = s.flush()
+		err = udp.flush()
 	}
-	s.inspect()
-	s.end()
-	if raw != nil {
-		raw.end()
-	}
+	s.udp.inspect()
+	udp.begin(nil)
 	return err
 }
 
-// addForAll adds t once for each destination.
-func (s *sender) addForAll(t *batch.Train) error {
+// useUDP gives up sending through the packet socket.
+func (s *sender) useUDP(cause error) {
+	s.packet = nil
+	s.udp.setTTL(s.status.info.TTL)
+	s.status.info.Kind = Native
+	s.status.degrade(s.plan.Kind.String(), cause)
+	s.status.publish()
+}
+
+// addForAll adds t once for each destination. noLoopback is the field of its batch.
+func (s *sender) addForAll(t *batch.Train, noLoopback bool) error {
 	switch {
 	case t.Count <= 0 || s.plan.several && t.Link != s.plan.link:
 		return nil
 	case t.To.IsValid() && t.To != s.plan.Group:
-		if t.To.Addr().IsMulticast() && s.group.size > 0 {
-			s.setLoopback(s.plan.loopsBack(s.batch.NoLoopback))
+		if t.To.Addr().IsMulticast() && s.plan.multicast() {
+			s.udp.setLoopback(s.plan.loopsBack(noLoopback))
 		}
 		return s.addUnicast(outgoing{train: t, peer: toAddress}, t.To)
-	case s.group.size > 0:
-		return s.addMulticast(outgoing{train: t, peer: toGroup})
-	case len(s.peers) == 0:
+	case s.plan.multicast():
+		return s.addMulticast(outgoing{train: t, peer: toGroup}, s.plan.loopsBack(noLoopback))
+	case len(s.udp.peers) == 0:
 		s.status.stats.NoPeers += uint64(t.Count)
 	}
-	for i, to := range s.peers {
+	for i, to := range s.udp.peers {
 		if err := s.addUnicast(outgoing{train: t, peer: int32(i)}, to); err != nil {
 			return err
 		}
@@ -60,33 +77,31 @@ func (s *sender) addForAll(t *batch.Train) error {
 
 // addMulticast adds a train for the group. Beside a packet socket, UDP carries only the copy
 // for this host.
-func (s *sender) addMulticast(o outgoing) error {
-	loopback := s.plan.loopsBack(s.batch.NoLoopback)
-	if s.raw == nil || loopback && s.raw.othersHere {
-		s.setLoopback(loopback)
-		if err := s.addTrain(o); err != nil || s.raw == nil {
+func (s *sender) addMulticast(o outgoing, loopback bool) error {
+	if s.packet != nil {
+		if err := s.packet.vector.addTrain(o); err != nil || !loopback || !s.packet.othersHere {
 			return err
 		}
+		o.local = true
 	}
-	return s.raw.addTrain(o)
+	s.udp.setLoopback(loopback)
+	return s.udp.vector.addTrain(o)
 }
 
 // addUnicast adds a train for one address, unless that host is absent.
 func (s *sender) addUnicast(o outgoing, to netip.AddrPort) error {
-	if s.destinations == nil {
-		return s.addTrain(o)
-	}
-	o.to = s.destinations.find(to)
-	n := s.destinations.admit(o.to, o.train.Count)
+	ds := &s.udp.destinations
+	o.to = ds.find(to)
+	n := ds.admit(o.to, o.train.Count)
 	if n == o.train.Count {
-		if s.takesFrames(o.to) {
-			return s.raw.addTrain(o)
+		if s.packet != nil && s.packet.reaches(o.to, ds) {
+			return s.packet.vector.addTrain(o)
 		}
-		return s.addTrain(o)
+		return s.udp.vector.addTrain(o)
 	}
 	s.status.stats.DroppedUnreachable += uint64(o.train.Count - n)
 	if n == 0 {
 		return nil
 	}
-	return s.add(o) // the first datagram is a probe
+	return s.udp.vector.add(o) // the first datagram is a probe
 }

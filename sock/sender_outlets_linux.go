@@ -13,11 +13,9 @@ import (
 // with a send buffer of its own. They form a group of SO_REUSEPORT whose program gives all
 // arrivals to the first socket (socket(7)).
 type outlets struct {
-	plan   *plan
-	status *status
-	zones  *zones
-	first  int // descriptor of the original unicast socket, which gets all arrivals of its SO_REUSEPORT group
-	side   int // descriptor of the extra socket that sends to hosts that have not answered ARP or NDP; -1 = none yet
+	*base
+	first int // descriptor of the original unicast socket, which gets all arrivals of its SO_REUSEPORT group
+	side  int // descriptor of the extra socket that sends to hosts that have not answered ARP or NDP; -1 = none yet
 }
 
 // reservePort makes a UDP socket that is not bound yet the first of a group. Such a socket cannot
@@ -86,7 +84,7 @@ func (o *outlets) replace(old, model int) (int, error) {
 	}
 	// If reservePort has failed, the kernel would spread the arrivals over sockets that nobody reads.
 	if err = errors.Join(p.confine(fd), sharePort(o.first, true), steerToFirst(o.first), sharePort(fd, true)); err == nil {
-		err = bind(fd, o.status.info.Local, p.v6, o.zones)
+		err = bind(fd, o.status.info.Local, p.v6, &o.zones)
 	}
 	if err != nil {
 		unix.Close(fd)

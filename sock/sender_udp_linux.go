@@ -2,6 +2,8 @@ package sock
 
 import (
 	"net/netip"
+	"syscall"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -16,29 +18,107 @@ type segmentControl struct {
 	_            [6]byte // padding that makes the control message CMSG_SPACE(2) bytes long on 32-bit and 64-bit systems
 }
 
-func (s *sender) setPeers(peers []netip.AddrPort) {
-	s.peers, s.peerNames = peers, make([]address, len(peers))
-	for i, to := range peers {
-		s.peerNames[i].set(to, s.plan.v6, s.zones)
+// udpSender is the carrier of a UDP socket.
+type udpSender struct {
+	*base
+	vector *sendVector
+	fd     int
+
+	group     address // socket address of the multicast group; its size is 0 without multicast
+	loopback  bool    // whether the kernel now loops sent multicast datagrams back to this host (IP_MULTICAST_LOOP)
+	peers     []netip.AddrPort
+	peerNames []address
+	names     [maxSendPackets]address        // by packet
+	controls  [maxSendPackets]segmentControl // by packet
+
+	// destinations and outlets keep absent hosts from filling the send buffer. The socket must have been bound after reservePort.
+	destinations destinations
+	outlets      outlets
+}
+
+func newUDPSender(b *base, fd int) *udpSender {
+	s := &udpSender{
+		base: b, fd: fd, loopback: b.plan.loopsBack(false), outlets: outlets{base: b, first: fd, side: -1},
+		destinations: destinations{base: b, fd: fd, known: map[netip.AddrPort]*destination{}},
+	}
+	s.vector = newSendVector(b, s)
+	for i := range s.controls {
+		c := &s.controls[i].header
+		c.Level, c.Type = unix.SOL_UDP, unix.UDP_SEGMENT
+		c.SetLen(unix.CmsgLen(2))
+	}
+	if p := b.plan; p.multicast() {
+		s.group.set(p.Group, p.v6, &b.zones)
+	}
+	return s
+}
+
+func (s *udpSender) address(i int, h *unix.Msghdr, o outgoing, parts [][]byte) ([]byte, [][]byte, bool) {
+	name := &s.names[i]
+	switch {
+	case o.peer == toGroup:
+		name = &s.group
+	case o.peer != toAddress:
+		name = &s.peerNames[o.peer]
+	case !name.set(o.train.To, s.plan.v6, &s.zones):
+		return nil, nil, false
+	}
+	h.Name, h.Namelen, h.Control, h.Controllen = name.pointer(), name.size, nil, 0
+	if o.isTrain() {
+		s.controls[i].segmentBytes = uint16(o.train.SegmentBytes)
+		h.Control = (*byte)(unsafe.Pointer(&s.controls[i]))
+		h.SetControllen(unix.CmsgSpace(2))
+	}
+	return nil, parts, true
+}
+
+func (s *udpSender) nextRun(packets []outgoing) (fd, n int) {
+	s.destinations.current = false
+	if s.outlets.side < 0 {
+		return s.fd, len(packets)
+	}
+	aside := packets[0].unresolved()
+	for n = 1; n < len(packets) && packets[n].unresolved() == aside; {
+		n++
+	}
+	if aside {
+		return s.outlets.side, n
+	}
+	return s.fd, n
+}
+
+func (s *udpSender) handleError(fd int, errno syscall.Errno, o outgoing, tries int) action {
+	switch {
+	case errno != unix.EAGAIN:
+	case tries < maxReplacements && s.replaceIfClogged(fd): // the limit ends the loop if new sockets are full, too
+		return retry
+	case fd != s.fd: // nobody waits for the side socket
+		s.status.stats.DroppedFull += o.datagrams()
+		return skip
+	}
+	return undecided
+}
+
+func (s *udpSender) count(packets []outgoing) {
+	for _, o := range packets {
+		if o.unresolved() {
+			o.to.queued = min(o.to.queued+int(o.bytes())+packetCharge, maxQueued)
+		}
+		if i := &s.status.info; o.peer == toGroup && i.Filter && s.loopback {
+			s.status.stats.OwnFiltered += o.filtered(i.GRO.Mode == ModeOn)
+		}
 	}
 }
 
-// name returns the address for o, or nil if this socket cannot send to it.
-func (s *sender) name(o outgoing) *address {
-	switch o.peer {
-	case toGroup:
-		return &s.group
-	case toAddress:
-		if a := &s.names[s.n]; a.set(o.train.To, s.plan.v6, s.zones) {
-			return a
-		}
-		return nil
+func (s *udpSender) setPeers(peers []netip.AddrPort) {
+	s.peers, s.peerNames = peers, make([]address, len(peers))
+	for i, to := range peers {
+		s.peerNames[i].set(to, s.plan.v6, &s.zones)
 	}
-	return &s.peerNames[o.peer]
 }
 
 // setLoopback sets whether the kernel copies the multicast datagrams of s for this host.
-func (s *sender) setLoopback(on bool) {
+func (s *udpSender) setLoopback(on bool) {
 	level, option := unix.IPPROTO_IP, unix.IP_MULTICAST_LOOP
 	if s.plan.v6 {
 		level, option = unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_LOOP
@@ -48,27 +128,11 @@ func (s *sender) setLoopback(on bool) {
 	}
 }
 
-// nextRun returns the socket for packet first, and the end of the packets that follow it on
-// the same socket.
-func (s *sender) nextRun(first int) (fd, end int) {
-	if s.outlets == nil || s.outlets.side < 0 {
-		return s.fd, s.n
-	}
-	aside := s.pending[first].unresolved()
-	for end = first + 1; end < s.n && s.pending[end].unresolved() == aside; {
-		end++
-	}
-	if aside {
-		return s.outlets.side, end
-	}
-	return s.fd, end
-}
-
 // replaceIfClogged replaces the socket fd with an empty one if datagrams for absent hosts may occupy its buffer: the
 // side socket always, and s.fd if there is a new unresolved destination. It reports whether it has done so.
-func (s *sender) replaceIfClogged(fd int) bool {
-	o := s.outlets
-	if o == nil || fd == s.fd && (s.waitLeft <= 0 || !s.destinations.markUnresolved()) {
+func (s *udpSender) replaceIfClogged(fd int) bool {
+	o := &s.outlets
+	if fd == s.fd && (s.vector.waitLeft <= 0 || !s.destinations.markUnresolved()) {
 		return false
 	}
 	var err error
@@ -85,9 +149,9 @@ func (s *sender) replaceIfClogged(fd int) bool {
 }
 
 // inspect looks for absent hosts at intervals, before they fill the send buffer.
-func (s *sender) inspect() {
-	ds, sent := s.destinations, s.status.stats.SentBytes
-	if ds == nil || sent-ds.inspected < inspectInterval {
+func (s *udpSender) inspect() {
+	ds, sent := &s.destinations, s.status.stats.SentBytes
+	if sent-ds.inspected < inspectInterval {
 		return
 	}
 	ds.inspected = sent
@@ -96,18 +160,32 @@ func (s *sender) inspect() {
 	}
 }
 
-// isolateAbsent makes s keep absent hosts from filling its send buffer. Its socket must
-// have been bound after reservePort.
-func (s *sender) isolateAbsent() {
-	s.destinations = &destinations{fd: s.fd, status: s.status, zones: s.zones, known: map[netip.AddrPort]*destination{}}
-	s.outlets = &outlets{plan: s.plan, status: s.status, zones: s.zones, first: s.fd, side: -1}
-}
-
-// close releases what isolateAbsent has added.
-func (s *sender) close() {
+// close releases what s has opened.
+func (s *udpSender) close() {
 	s.outlets.close(s.fd)
 	s.outlets.close(s.outlets.side)
 	if t := s.destinations.tables; t != nil {
 		t.Close()
+	}
+}
+
+// filtered returns how many packets the filter of this socket's own group
+// socket drops for o: one if that socket receives trains (gro), and otherwise
+// one for each datagram.
+func (o outgoing) filtered(gro bool) uint64 {
+	n := o.datagrams()
+	switch {
+	case gro:
+		return 1
+	case o.runt:
+		return n + 1
+	}
+	return n
+}
+
+// setTTL sets the time to live of IPv4 multicast. With 0, datagrams reach only this host.
+func (s *udpSender) setTTL(hops int) {
+	if s.plan.multicast() {
+		s.trySet(s.fd, unix.IPPROTO_IP, unix.IP_MULTICAST_TTL, hops, "IP_MULTICAST_TTL")
 	}
 }

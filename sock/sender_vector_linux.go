@@ -2,7 +2,7 @@ package sock
 
 import (
 	"fmt"
-	"net/netip"
+	"math"
 	"os"
 	"syscall"
 	"time"
@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	maxSendPackets = 256 // most packets in one sendmmsg: 64 GSO packets to each of 4 peers, or 4 times 64 single datagrams
+	maxSendPackets = 256 // most packets in one sendmmsg: 64 trains to each of 4 peers, or 4 times 64 single datagrams
 	maxSendParts   = 2 * batch.MaxParts
 )
 
@@ -23,9 +23,10 @@ const (
 type outgoing struct {
 	train    *batch.Train
 	to       *destination // route and ARP state of the packet's destination; nil for the socket's multicast group, and for an untracked address
-	datagram int32        // index of the one datagram to send from the train (GSO packet), or wholeTrain to send all as one packet
-	peer     int32        // where the packet goes: an index in sender.peers, toAddress (the train's own address) or toGroup (multicast)
-	runt     bool         // whether a short datagram of zeros is appended to the GSO packet, to avoid a kernel bug; see Config.Runt
+	datagram int32        // index of the one datagram to send from the train, or wholeTrain to send all as one packet
+	peer     int32        // where the packet goes: an index in udpSender.peers, toAddress (the train's own address) or toGroup (multicast)
+	runt     bool         // whether a runt is appended to the train
+	local    bool         // whether this is the copy for this host of a packet that a packet socket sends to the group
 }
 
 const (
@@ -34,170 +35,160 @@ const (
 	toGroup    int32 = -2
 )
 
-// sender converts a batch.SendBatch to packets and sends them. The memory that
-// the kernel reads is allocated in newSender and used for every call.
-type sender struct {
-	kernel kernel
-	fd     int
-	plan   *plan
-	status *status
-	zones  *zones
+// carrier is the part of sending that depends on the type of the kernel's socket.
+type carrier interface {
+	// address completes h, the header of packet i, for the destination of o. It returns the head that must
+	// precede the parts, if any, and the parts. ok is false if the socket cannot send there.
+	address(i int, h *unix.Msghdr, o outgoing, parts [][]byte) (head []byte, rest [][]byte, ok bool)
+	// nextRun returns the socket for the first of the packets, and how many of them in a row use it.
+	nextRun(packets []outgoing) (fd, n int)
+	// handleError comes before sendVector.handleError. It leaves the usual errors undecided.
+	handleError(fd int, errno syscall.Errno, o outgoing, tries int) action
+	// count notes packets that were sent.
+	count(packets []outgoing)
+}
 
-	group     address // socket address of the multicast group; its size is 0 without multicast
-	loopback  bool    // whether the kernel now loops sent multicast datagrams back to this host (IP_MULTICAST_LOOP)
-	peers     []netip.AddrPort
-	peerNames []address
-	raw       *sender // second sender, for the AF_PACKET socket of Kind Raw or Ring; nil for other kinds, after a failure, and in that sender
-	*rawState         // headers and other state for sending whole Ethernet frames; nil in the sender of a UDP socket
+// sendVector collects packets, and sends them with as few system calls as possible. It retries, waits for space,
+// and splits the trains that the kernel refuses. The memory that the kernel reads is used for every call.
+type sendVector struct {
+	*base
+	carrier    carrier
+	maxSegment int // size of the largest datagram in a train; the kernel checks only single frames against the MTU
 
-	// destinations and outlets keep absent hosts from filling the send buffer. Both are nil unless
-	// isolateAbsent was called.
-	destinations *destinations
-	outlets      *outlets
+	// Packet i uses element i of msgs and pending, and some of iovs[:used].
+	msgs    []unix.Mmsghdr
+	pending []outgoing
+	iovs    []unix.Iovec
+	n, used int
 
-	// Packet i uses element i of msgs, names, controls and pending, and some of
-	// iovs[:used].
-	msgs     []unix.Mmsghdr
-	names    []address
-	controls []segmentControl
-	pending  []outgoing
-	iovs     []unix.Iovec
-	n, used  int
+	unsent  []outgoing    // packets that were left because of the action giveUp; the owner must take them
+	failure syscall.Errno // cause of the last giveUp
 
 	firstRefusal time.Time // time at which the kernel first refused the current packet for lack of buffer space; see isStuck
 	stuckUntil   time.Time // time until which Send drops what the kernel refuses on this stalled link, instead of waiting
 
 	waitLeft time.Duration // time that the current Send may still wait for buffer space; it starts at SendPatience
 	batch    *batch.SendBatch
-	rest     []outgoing // scratch memory for the unsent packets while a refused GSO packet is resent as single datagrams
+	rest     []outgoing // scratch memory for the unsent packets while a refused train is resent as single datagrams
 	parts    [][]byte   // scratch memory for the slices of the packet being added
 	joined   []byte     // scratch memory into which a packet is copied if it has more slices than sendmsg accepts
-	zero     []byte     // payload of a runt: the datagram of zeros that is appended to a GSO packet to avoid a kernel bug
-	pollFd   []unix.PollFd
+	runt     [batch.RuntBytes]byte
+	pollFd   [1]unix.PollFd
 }
 
-func newSender(k kernel, fd int, p *plan, st *status, z *zones) *sender {
-	s := &sender{
-		kernel: k, fd: fd, plan: p, status: st, zones: z, loopback: p.loopsBack(false),
-		msgs:     make([]unix.Mmsghdr, maxSendPackets),
-		names:    make([]address, maxSendPackets),
-		controls: make([]segmentControl, maxSendPackets),
-		pending:  make([]outgoing, maxSendPackets),
-		iovs:     make([]unix.Iovec, maxSendParts),
-		rest:     make([]outgoing, 0, maxSendPackets),
-		parts:    make([][]byte, 0, 8),
-		zero:     make([]byte, batch.RuntBytes),
-		pollFd:   make([]unix.PollFd, 1),
+func newSendVector(b *base, c carrier) *sendVector {
+	return &sendVector{
+		base: b, carrier: c, maxSegment: math.MaxInt,
+		msgs:    make([]unix.Mmsghdr, maxSendPackets),
+		pending: make([]outgoing, maxSendPackets),
+		iovs:    make([]unix.Iovec, maxSendParts),
+		rest:    make([]outgoing, 0, maxSendPackets),
+		parts:   make([][]byte, 0, 8),
 	}
-	for i := range s.controls {
-		c := &s.controls[i].header
-		c.Level, c.Type = unix.SOL_UDP, unix.UDP_SEGMENT
-		c.SetLen(unix.CmsgLen(2))
-	}
-	if p.multicast() {
-		s.group.set(p.Group, p.v6, z)
-	}
-	return s
 }
 
-// end forgets the batch.
-func (s *sender) end() { s.batch, s.n, s.used = nil, 0, 0 }
+// begin starts a Send, or ends one if b is nil.
+func (v *sendVector) begin(b *batch.SendBatch) {
+	v.batch, v.waitLeft, v.n, v.used = b, SendPatience, 0, 0
+}
 
 // addTrain adds a train as one packet if the kernel supports it, and otherwise
 // one packet for each datagram.
-func (s *sender) addTrain(o outgoing) error {
-	t, i := o.train, &s.status.info
+func (v *sendVector) addTrain(o outgoing) error {
+	t, i := o.train, &v.status.info
 	uniform := t.Count > 1 && t.Bytes == t.Count*t.SegmentBytes
 	o.runt = i.Runt && uniform
 	if t.Count == 1 || i.GSO.Mode == ModeOn && t.Count <= i.MaxSegments && t.Bytes <= i.MaxTrainBytes &&
-		!(uniform && i.SplitEqual) && !(o.runt && t.SegmentBytes <= batch.RuntBytes) && !s.refuses(t) {
+		!(uniform && i.SplitEqual) && !(o.runt && t.SegmentBytes <= batch.RuntBytes) && t.SegmentBytes <= v.maxSegment {
 		o.datagram = wholeTrain
-		return s.add(o)
+		return v.add(o)
 	}
-	return s.addSplit(o)
+	return v.addSplit(o)
 }
 
 // addSplit adds one packet for each datagram of a train.
-func (s *sender) addSplit(o outgoing) error {
+func (v *sendVector) addSplit(o outgoing) error {
 	o.runt = false
 	for i := range o.train.Count {
 		o.datagram = int32(i)
-		if err := s.add(o); err != nil {
+		if err := v.add(o); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// addAgain adds packets that were added before, here or to another vector.
+func (v *sendVector) addAgain(packets []outgoing) (err error) {
+	for i := 0; i < len(packets) && err == nil; i++ {
+		if o := packets[i]; o.datagram == wholeTrain {
+			err = v.addTrain(o)
+		} else {
+			err = v.add(o)
+		}
+	}
+	return err
 }
 
 // add adds one packet. If there is no room, it sends the others first.
-func (s *sender) add(o outgoing) error {
-	parts := s.batch.Iov(o.train)
+func (v *sendVector) add(o outgoing) error {
+	parts := v.batch.Iov(o.train)
 	if o.datagram != wholeTrain {
-		s.parts = s.batch.Datagram(o.train, int(o.datagram), s.parts[:0])
-		parts = s.parts
+		v.parts = v.batch.Datagram(o.train, int(o.datagram), v.parts[:0])
+		parts = v.parts
 	}
 	if len(parts) >= batch.MaxParts { // >= because a runt needs one more
-		if err := s.flush(); err != nil { // an earlier packet may use s.joined
+		if err := v.flush(); err != nil { // an earlier packet may use v.joined
 			return err
 		}
-		parts = s.join(parts)
+		parts = v.join(parts)
 	}
-	if s.n == len(s.msgs) || s.used+len(parts)+2 > len(s.iovs) {
-		if err := s.flush(); err != nil {
+	if v.n == len(v.msgs) || v.used+len(parts)+2 > len(v.iovs) {
+		if err := v.flush(); err != nil {
 			return err
 		}
 	}
-	first, h := s.used, &s.msgs[s.n].Hdr
-	if s.rawState != nil { // the head has the address
-		var head []byte
-		head, parts = s.head(s.n, o, parts)
-		s.addPart(head)
-	} else if name := s.name(o); name != nil {
-		h.Name, h.Namelen = name.pointer(), name.size
-	} else {
-		s.drop(&s.status.stats.DroppedUnreachable, o)
+	first, h := v.used, &v.msgs[v.n].Hdr
+	head, parts, ok := v.carrier.address(v.n, h, o, parts)
+	if !ok {
+		v.drop(&v.status.stats.DroppedUnreachable, o)
 		return nil
 	}
+	if head != nil {
+		v.addPart(head)
+	}
 	for _, part := range parts {
-		s.addPart(part)
+		v.addPart(part)
 	}
 	if o.runt {
-		s.addPart(s.zero)
+		v.addPart(v.runt[:])
 	}
-	h.Iov = &s.iovs[first]
-	h.SetIovlen(s.used - first)
-	h.Control = nil
-	h.SetControllen(0)
-	if o.isTrain() && s.rawState == nil {
-		c := &s.controls[s.n]
-		c.segmentBytes = uint16(o.train.SegmentBytes)
-		h.Control = (*byte)(unsafe.Pointer(c))
-		h.SetControllen(unix.CmsgSpace(2))
-	}
-	s.pending[s.n] = o
-	s.n++
+	h.Iov = &v.iovs[first]
+	h.SetIovlen(v.used - first)
+	v.pending[v.n] = o
+	v.n++
 	return nil
 }
 
-func (s *sender) addPart(b []byte) {
-	v := &s.iovs[s.used]
-	v.Base = unsafe.SliceData(b)
-	v.SetLen(len(b))
-	s.used++
+func (v *sendVector) addPart(b []byte) {
+	iov := &v.iovs[v.used]
+	iov.Base = unsafe.SliceData(b)
+	iov.SetLen(len(b))
+	v.used++
 }
 
 // join copies a packet that has more parts than the kernel accepts.
-func (s *sender) join(parts [][]byte) [][]byte {
-	if s.joined == nil {
-		s.joined = make([]byte, 0, batch.ChunkBytes)
+func (v *sendVector) join(parts [][]byte) [][]byte {
+	if v.joined == nil {
+		v.joined = make([]byte, 0, batch.ChunkBytes)
 	}
-	s.joined = s.joined[:0]
+	v.joined = v.joined[:0]
 	for _, part := range parts {
-		s.joined = append(s.joined, part...)
+		v.joined = append(v.joined, part...)
 	}
-	s.parts = append(s.parts[:0], s.joined)
-	s.status.stats.Gathered++
-	return s.parts
+	v.parts = append(v.parts[:0], v.joined)
+	v.status.stats.Gathered++
+	return v.parts
 }
 
 // datagrams returns the number of datagrams in the packet, without the runt.
@@ -220,51 +211,49 @@ func (o outgoing) bytes() uint64 {
 // isTrain reports whether the packet has several datagrams.
 func (o outgoing) isTrain() bool { return o.datagram == wholeTrain && o.train.Count > 1 }
 
-func (s *sender) drop(counter *uint64, o outgoing) { *counter += o.datagrams() }
+func (v *sendVector) drop(counter *uint64, o outgoing) { *counter += o.datagrams() }
 
 // flush sends all packets that were added, and forgets them.
-func (s *sender) flush() error {
-	err := s.sendAll()
-	s.reset()
-	if s.destinations != nil {
-		s.destinations.current = false
-	}
+func (v *sendVector) flush() error {
+	err := v.sendAll()
+	v.reset()
 	return err
 }
 
-func (s *sender) reset() {
-	clear(s.iovs[:s.used])
-	s.n, s.used = 0, 0
+func (v *sendVector) reset() {
+	clear(v.iovs[:v.used])
+	v.n, v.used = 0, 0
 }
 
 // sendAll sends the packets. If a call fails, handleError decides about the
 // first packet that was not sent, and sendAll continues with the rest.
-func (s *sender) sendAll() error {
+func (v *sendVector) sendAll() error {
 	tries := 0 // failed calls that began with packet done
-	for done := 0; done < s.n; {
-		fd, end := s.nextRun(done)
-		sent, errno := s.kernel.sendmmsg(fd, s.msgs[done:end])
+	for done := 0; done < v.n; {
+		fd, n := v.carrier.nextRun(v.pending[done:v.n])
+		sent, errno := v.kernel.sendmmsg(fd, v.msgs[done:done+n])
 		if errno == 0 && sent > 0 {
-			s.count(s.pending[done:done+sent], done+sent < end)
+			v.count(v.pending[done:done+sent], sent < n)
 			done, tries = done+sent, 0
 			continue
 		}
 		if errno == 0 {
 			errno = unix.EAGAIN
 		}
-		switch s.handleError(fd, errno, s.pending[done], tries) {
+		switch v.handleError(fd, errno, v.pending[done], tries) {
 		case retry:
-			s.status.stats.SendRetries++
+			v.status.stats.SendRetries++
 			tries++
 		case skip:
 			done, tries = done+1, 0
 		case split:
-			if err := s.sendSplit(done, errno); err != nil {
+			if err := v.sendSplit(done, errno); err != nil {
 				return err
 			}
-			done, tries = 0, 0 // sendSplit has added the packets after the train again, as 0 to s.n
-		case useUDP:
-			return s.fallBack(done, errno)
+			done, tries = 0, 0 // sendSplit has added the packets after the train again, as 0 to v.n
+		case giveUp:
+			v.unsent, v.failure = append(v.unsent, v.pending[done:v.n]...), errno
+			return nil
 		case fail:
 			err := os.NewSyscallError("sendmmsg", errno)
 			if errno == unix.EFAULT {
@@ -277,39 +266,20 @@ func (s *sender) sendAll() error {
 }
 
 // count updates Stats after a call has sent packets.
-func (s *sender) count(packets []outgoing, partial bool) {
-	c, i := &s.status.stats, &s.status.info
+func (v *sendVector) count(packets []outgoing, partial bool) {
+	c := &v.status.stats
 	c.SendCalls++
 	if partial {
 		c.PartialSends++
 	}
 	for _, o := range packets {
-		if o.unresolved() {
-			o.to.queued = min(o.to.queued+int(o.bytes())+packetCharge, maxQueued)
-		}
-		if o.peer != toGroup || s.raw == nil { // otherwise it is the copy for this host
+		if !o.local {
 			c.SentPackets++
 			c.SentDatagrams += o.datagrams()
 			c.SentBytes += o.bytes()
 		}
-		if o.peer == toGroup && i.Filter && s.loopback && s.rawState == nil {
-			c.OwnFiltered += o.filtered(i.GRO.Mode == ModeOn)
-		}
 	}
-}
-
-// filtered returns how many packets the filter of this socket's own group
-// socket drops for o: one if that socket receives trains (gro), and otherwise
-// one for each datagram.
-func (o outgoing) filtered(gro bool) uint64 {
-	n := o.datagrams()
-	switch {
-	case gro:
-		return 1
-	case o.runt:
-		return n + 1
-	}
-	return n
+	v.carrier.count(packets)
 }
 
 // sendPause is how long Send waits if the device queue is full. It takes about
@@ -321,39 +291,38 @@ const sendPause = 100 * time.Microsecond
 type action uint8
 
 const (
-	retry  action = iota
-	skip          // after a failed send: go on with the next packet; the failed one was dropped and counted
-	split         // after a failed send: resend the datagrams of the GSO packet one by one
-	useUDP        // after a failed send: give up the AF_PACKET socket, and send by UDP from now on
-	fail          // after a failed send: return the error to the caller of Send
+	undecided action = iota
+	retry
+	skip   // go on with the next packet; the failed one was dropped and counted
+	split  // resend the datagrams of the train one by one
+	giveUp // leave this packet and the following ones in sendVector.unsent
+	fail   // return the error to the caller of Send
 )
 
 // handleError decides about the packet for which sendmmsg failed on the socket fd. tries
 // is the number of times that it has failed before for this packet.
-func (s *sender) handleError(fd int, errno syscall.Errno, o outgoing, tries int) action {
-	c := &s.status.stats
+func (v *sendVector) handleError(fd int, errno syscall.Errno, o outgoing, tries int) action {
+	if a := v.carrier.handleError(fd, errno, o, tries); a != undecided {
+		return a
+	}
+	c := &v.status.stats
 	switch errno {
 	case unix.EINTR:
 		return retry
 	case unix.EAGAIN:
-		// Nobody waits for the side socket. The limit ends the loop if new sockets are full, too.
-		if tries < maxReplacements && s.replaceIfClogged(fd) || fd == s.fd && !s.isStuck(tries) && s.waitWritable() {
+		if !v.isStuck(tries) && v.waitWritable(fd) {
 			return retry
 		}
-		s.drop(&c.DroppedFull, o)
+		v.drop(&c.DroppedFull, o)
 		return skip
 	case unix.ENOBUFS, unix.ENOMEM:
-		if !s.isStuck(tries) && s.pause() {
+		if !v.isStuck(tries) && v.pause() {
 			return retry
 		}
-		s.drop(&c.DroppedNoBuffers, o)
+		v.drop(&c.DroppedNoBuffers, o)
 		return skip
 	case unix.EBADF, unix.ENOTSOCK, unix.EFAULT, unix.ENOSYS:
 		return fail
-	}
-	// The packet socket stays in use while its interface is down, and works again afterwards.
-	if s.rawState != nil && (errno != unix.EMSGSIZE || o.isTrain()) && errno != unix.ENETDOWN {
-		return useUDP
 	}
 	switch errno {
 	case unix.EIO, unix.EINVAL, unix.EMSGSIZE, unix.ENOPROTOOPT, unix.EOPNOTSUPP:
@@ -363,7 +332,7 @@ func (s *sender) handleError(fd int, errno syscall.Errno, o outgoing, tries int)
 			return split
 		}
 		if errno == unix.EMSGSIZE {
-			s.drop(&c.DroppedTooBig, o)
+			v.drop(&c.DroppedTooBig, o)
 			return skip
 		}
 	}
@@ -373,7 +342,7 @@ func (s *sender) handleError(fd int, errno syscall.Errno, o outgoing, tries int)
 	if tries == 0 {
 		return retry
 	}
-	s.drop(&c.DroppedUnreachable, o)
+	v.drop(&c.DroppedUnreachable, o)
 	return skip
 }
 
@@ -386,39 +355,39 @@ const (
 
 // isStuck reports whether a packet that the kernel has just refused must be dropped at once, so that
 // the other links need not wait. tries is the number of earlier failures for this packet.
-func (s *sender) isStuck(tries int) bool {
-	if !s.plan.several {
+func (v *sendVector) isStuck(tries int) bool {
+	if !v.plan.several {
 		return false
 	}
 	now := time.Now()
 	if tries == 0 {
-		s.firstRefusal = now
+		v.firstRefusal = now
 	}
-	if now.After(s.stuckUntil) && now.Sub(s.firstRefusal) < stallLimit {
+	if now.After(v.stuckUntil) && now.Sub(v.firstRefusal) < stallLimit {
 		return false
 	}
-	s.stuckUntil, s.waitLeft = now.Add(stuckTime), 0
+	v.stuckUntil, v.waitLeft = now.Add(stuckTime), 0
 	return true
 }
 
 // waitWritable waits for space in the send buffer. It returns false if
 // SendPatience is over.
-func (s *sender) waitWritable() bool {
-	for s.waitLeft > 0 {
-		s.status.stats.SendWaits++
-		s.pollFd[0] = unix.PollFd{Fd: int32(s.fd), Events: unix.POLLOUT}
-		start, limit := time.Now(), s.waitLeft
-		if s.plan.several {
+func (v *sendVector) waitWritable(fd int) bool {
+	for v.waitLeft > 0 {
+		v.status.stats.SendWaits++
+		v.pollFd[0] = unix.PollFd{Fd: int32(fd), Events: unix.POLLOUT}
+		start, limit := time.Now(), v.waitLeft
+		if v.plan.several {
 			limit = min(limit, stallLimit)
 		}
-		n, errno := s.kernel.poll(s.pollFd, limit)
-		if errno == 0 && n == 0 && limit == s.waitLeft {
-			s.waitLeft = 0
+		n, errno := v.kernel.poll(v.pollFd[:], limit)
+		if errno == 0 && n == 0 && limit == v.waitLeft {
+			v.waitLeft = 0
 			return false
 		}
 		// Subtract at least sendPause: a socket may be writable but still
 		// refuse the packet, again and again.
-		s.waitLeft -= max(time.Since(start), sendPause)
+		v.waitLeft -= max(time.Since(start), sendPause)
 		if errno == 0 {
 			return true
 		}
@@ -428,13 +397,13 @@ func (s *sender) waitWritable() bool {
 
 // pause gives the device queue time to drain. It returns false if SendPatience
 // is over.
-func (s *sender) pause() bool {
-	if s.waitLeft <= 0 {
+func (v *sendVector) pause() bool {
+	if v.waitLeft <= 0 {
 		return false
 	}
-	s.status.stats.SendPauses++
-	s.waitLeft -= sendPause
-	s.kernel.poll(nil, sendPause)
+	v.status.stats.SendPauses++
+	v.waitLeft -= sendPause
+	v.kernel.poll(nil, sendPause)
 	return true
 }
 
@@ -442,45 +411,38 @@ func (s *sender) pause() bool {
 // adds the packets after it again. If this succeeds and no datagram was too
 // large, the kernel has refused the train as such, and the socket stops using
 // trains.
-func (s *sender) sendSplit(done int, errno syscall.Errno) error {
-	rest := append(s.rest[:0], s.pending[done:s.n]...)
-	s.rest = nil // flush may call sendSplit again
-	s.reset()
+func (v *sendVector) sendSplit(done int, errno syscall.Errno) error {
+	rest := append(v.rest[:0], v.pending[done:v.n]...)
+	v.rest = nil // flush may call sendSplit again
+	v.reset()
 
-	c := &s.status.stats
+	c := &v.status.stats
 	sent, tooBig := c.SentDatagrams, c.DroppedTooBig
-	err := s.addSplit(rest[0])
+	err := v.addSplit(rest[0])
 	if err == nil {
-		err = s.flush()
+		err = v.flush()
 	}
 	if c.SentDatagrams > sent && c.DroppedTooBig == tooBig {
-		s.disableGSO(errno)
+		v.disableGSO(errno)
 	}
-	for _, o := range rest[1:] {
-		if err != nil {
-			break
-		}
-		if o.datagram == wholeTrain {
-			err = s.addTrain(o)
-		} else {
-			err = s.add(o)
-		}
+	if err == nil {
+		err = v.addAgain(rest[1:])
 	}
 	clear(rest)
-	s.rest = rest[:0]
+	v.rest = rest[:0]
 	return err
 }
 
 // disableGSO makes the socket send all datagrams one by one from now on.
-func (s *sender) disableGSO(errno syscall.Errno) {
-	i := &s.status.info
+func (v *sendVector) disableGSO(errno syscall.Errno) {
+	i := &v.status.info
 	if i.GSO.Mode != ModeOn {
 		return
 	}
 	cause := os.NewSyscallError("sendmmsg with UDP_SEGMENT", errno)
 	i.GSO = State{ModeFallback, cause.Error()}
-	s.status.degrade("gso", cause)
-	s.status.publish()
+	v.status.degrade("gso", cause)
+	v.status.publish()
 }
 
 func (o outgoing) unresolved() bool { return o.to != nil && o.to.unresolved }

@@ -31,7 +31,7 @@ var (
 )
 
 // CheckHost returns an error if the socket does not fit the interfaces of this host any more:
-// one that wraps ErrRejoin or ErrReopen, or another one while the interface is down, or has no link or no
+// one that wraps ErrRejoin or ErrReopen, or another one while the interface is down, or has no carrier or no
 // address, or if the kernel drops all that others send to it. It takes some 100 µs.
 //
 // If CheckLinks looks after the links, it returns nil if one of them worked at the last call of CheckLinks.

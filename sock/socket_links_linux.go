@@ -30,7 +30,7 @@ func (s *Socket) makeLinked(c Config) error {
 		return err
 	}
 	n.plan.linked = true
-	for _, fd := range []int{n.unicast, n.group, n.sender.fd} {
+	for _, fd := range []int{n.unicast, n.group, n.sender.udp.fd} {
 		if fd >= 0 {
 			err = errors.Join(err, n.plan.confine(fd))
 		}

@@ -1,0 +1,58 @@
+package sock
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"strings"
+
+	"golang.org/x/net/bpf"
+	"golang.org/x/sys/unix"
+)
+
+// base is what all parts of a socket share.
+type base struct {
+	kernel kernel
+	plan   *plan
+	status *status
+	zones  zones
+}
+
+func (b *base) set(fd, level, option, value int, name string) error {
+	return os.NewSyscallError("setsockopt "+name, b.kernel.setsockopt(fd, level, option, value))
+}
+
+func (b *base) attachFilter(fd int, program []bpf.RawInstruction) error {
+	return os.NewSyscallError("setsockopt SO_ATTACH_FILTER", b.kernel.attachFilter(fd, program))
+}
+
+// trySet sets an option that the socket can do without.
+func (b *base) trySet(fd, level, option, value int, name string) {
+	if err := b.set(fd, level, option, value, name); err != nil {
+		b.status.degrade(strings.ToLower(name), err)
+	}
+}
+
+func (b *base) setReceiveBuffer(fd int) int {
+	return b.setBuffer(fd, "receive buffer", unix.SO_RCVBUFFORCE, unix.SO_RCVBUF, b.plan.ReceiveBufferBytes, defaultReceiveBuffer)
+}
+
+// setBuffer sets the size of a buffer, configured or else byDefault, and
+// returns the size that the kernel reports, which is twice the requested one
+// (socket(7)). Only a configured size that was not granted is a degradation.
+func (b *base) setBuffer(fd int, what string, force, option, configured, byDefault int) int {
+	wanted := min(cmp.Or(configured, byDefault), math.MaxInt32/2) // the kernel doubles it
+	err := b.kernel.setsockopt(fd, unix.SOL_SOCKET, force, wanted)
+	if err != nil { // without CAP_NET_ADMIN the sysctls limit the size
+		err = b.kernel.setsockopt(fd, unix.SOL_SOCKET, option, wanted)
+	}
+	granted, readErr := b.kernel.getsockopt(fd, unix.SOL_SOCKET, option)
+	if err = errors.Join(err, readErr); err != nil {
+		b.status.degrade(what, err)
+	} else if configured != 0 && granted < 2*wanted {
+		b.status.degrade(what, fmt.Errorf("%d bytes granted of %d: raise net.core.rmem_max and wmem_max", granted/2, wanted))
+	}
+	return granted
+}

@@ -1,0 +1,52 @@
+package sock
+
+import "stampede/internal/kernel/packet"
+
+// path is all that the kinds of a nativeSocket do differently. Open chooses a udpPath, a rawPath or a ringPath.
+// Sets of sources are bit masks, in which bit i stands for receiver.sources[i].
+type path interface {
+	open() error
+	// filterGroup attaches the filter of the group's UDP socket, before that is bound.
+	filterGroup(fd int) error
+	// start returns the receiver's sources, given those of the UDP sockets.
+	start(udp []source) []source
+	// bind ties the path to plan.ifi, and attach then connects it with the sender. open includes bind.
+	// Both are called again after the interface was made again.
+	bind() error
+	attach(s *sender)
+
+	// candidates returns the sources that may have packets, and how many packets r should ask for at most.
+	candidates(r *receiver) (sources, limit int)
+	// peek is poll.Waiter.Peek.
+	peek() (ready int, complete bool)
+	// unreported returns the readable sources that candidates has missed.
+	unreported(r *receiver) int
+	// lost returns how many packets the kernel has dropped at the UDP sockets, and at the packet socket, which
+	// drops only what does not fit into its buffer. With ask, it first asks the kernel. The numbers never decrease.
+	lost(r *receiver, ask bool) (udp, packet uint64)
+	close()
+}
+
+// udpPath is the path of the kind Native, which has only UDP sockets.
+type udpPath struct{ *base }
+
+func (p udpPath) filterGroup(fd int) error {
+	if !p.plan.loopsBack(false) {
+		return nil
+	}
+	err := p.attachFilter(fd, packet.OwnFilter(p.status.info.Local))
+	if p.status.info.Filter = err == nil; err != nil {
+		p.status.degrade("filter", err)
+	}
+	return nil
+}
+
+func (udpPath) open() error                                 { return nil }
+func (udpPath) start(udp []source) []source                 { return udp }
+func (udpPath) bind() error                                 { return nil }
+func (udpPath) attach(*sender)                              {}
+func (udpPath) candidates(r *receiver) (sources, limit int) { return r.pollSources() }
+func (udpPath) peek() (int, bool)                           { return 0, false }
+func (udpPath) unreported(*receiver) int                    { return 0 }
+func (udpPath) lost(r *receiver, ask bool) (uint64, uint64) { return r.lost(r.sources, ask), 0 }
+func (udpPath) close()                                      {}
