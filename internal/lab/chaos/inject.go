@@ -79,14 +79,17 @@ func (c *cluster) step(ctx context.Context, f *Fault, begins bool) (err error) {
 		err = c.setDown(ctx, h, begins)
 	case Full:
 		err = c.setFull(h, begins)
-	case Hang, Slow, Clock:
+	case Clock:
+		c.setPresent(f, begins)
+		for _, id := range f.Hosts {
+			err = errors.Join(err, c.moveClock(c.hosts[id]))
+		}
+	case Hang, Slow:
 		if begins && f.Kind == Hang {
 			err = h.awaitLeave() // it would wait for the disk
 		}
 		c.setPresent(f, begins)
-		for _, id := range f.Hosts {
-			c.applyToHost(c.hosts[id])
-		}
+		c.applyToHost(h)
 	case Cable, Switch, IfDown, Flap:
 		c.setPresent(f, begins)
 		err = c.applyToLink(ctx, f)
@@ -236,6 +239,18 @@ func (c *cluster) clockAhead(h *host) (ahead time.Duration) {
 		}
 	}
 	return ahead
+}
+
+// moveClock sets the clock of a host. The times of a trace count from one reading of that clock, and a processor that is
+// starting may take it before or after this jump. So it is killed, and started again.
+func (c *cluster) moveClock(h *host) error {
+	if h.run == nil || h.traced() {
+		c.applyToHost(h)
+		return nil
+	}
+	err := c.kill(h)
+	c.applyToHost(h)
+	return errors.Join(err, c.restart(h))
 }
 
 // applyToHost makes the disk and the clock of a host what the present faults make of them together.
