@@ -722,3 +722,16 @@ func TestLayoutsOfLinks(t *testing.T) {
 		}
 	}
 }
+
+// IPv4 keeps the address of an interface that is down, and routes it by another one in the same subnet.
+func TestLinkOutlastsItsInterfaceWhileItHasARoute(t *testing.T) {
+	t.Parallel()
+	l := newLinkLab(t)
+	l.run("ip address add 10.77.1.11/24 dev eth0")
+	at := netip.MustParseAddrPort
+	a := openAt(t, &l.Hosts[0], Config{Bind: at("10.77.1.11:0"), Links: []Link{{Bind: at("10.77.1.1:0")}}})
+	b := openAt(t, &l.Hosts[1], Config{Interface: "eth1"})
+	l.run("ip link set eth0 down")
+	l.await(a, true, "eth0 is down")
+	pass(t, a, 0, b.Local(), b, "by eth1")
+}

@@ -160,13 +160,18 @@ func (l *linkedSocket) check() {
 	}
 }
 
-// check gives up the socket of an open link if it cannot be used. The only link keeps a socket that will work
-// again by itself, because nothing bridges the time until a new one is open.
+// check gives up the socket of an open link if it cannot be used. A link that depends only on a fixed address keeps
+// its socket while the host has that address, because the kernel may route it by another interface. The only link
+// keeps it in any case, because nothing bridges the time until a new one is open.
 func (k *link) check(only bool) {
 	s := k.socket
 	s.route.fixed = k.config.Bind.Addr() == k.local.Addr()
 	usable, err := s.checkHost()
-	if k.err = err; !usable && !(only && s.route.fixed && s.info().isRouted()) {
+	if k.err = err; !usable && s.route.fixed && s.info().isRouted() {
+		_, lost := interfaceByAddress(k.local.Addr())
+		usable = only || lost == nil
+	}
+	if !usable {
 		k.socket = nil
 	}
 }
