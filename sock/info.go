@@ -179,12 +179,14 @@ type Stats struct {
 func (s *Stats) setWaits(d *poll.Doorbell) { s.Wakes, s.Sleeps = d.Wakes.Load(), d.Sleeps.Load() }
 
 // status is what a socket reports about itself. guard.mu protects it, except
-// for published.
+// for the atomic fields.
 type status struct {
 	info         Info
 	published    atomic.Pointer[Info] // latest snapshot of the socket's Info, which other goroutines read without a lock
 	stats        Stats
 	degradations []Degradation
+	loopedBack   uint64      // own multicast packets that the kernel has offered to the group's socket
+	addressLost  atomic.Bool // whether the last check has found that the host lacks the socket's address
 }
 
 // publish makes changes of info visible to other goroutines.

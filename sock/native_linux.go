@@ -283,7 +283,7 @@ func (s *nativeSocket) rejoin(ifi *net.Interface) error {
 	err := s.path.bind()
 	if err == nil && p.multicast() {
 		err = errors.Join(s.setMulticastOptions(s.sender.udp.fd), s.joinGroup())
-		s.sender.udp.loopback = p.loopsBack(false)
+		s.sender.udp.loopback, s.sender.udp.ttl = p.loopsBack(false), s.status.info.TTL
 	}
 	if err == nil {
 		s.path.attach(s.sender)

@@ -13,13 +13,27 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stampede/internal/kernel/packet"
+	"stampede/internal/kernel/poll"
 )
 
 // packetSocket is the packet socket of a rawPath or a ringPath.
 type packetSocket struct {
 	*base
-	fd          int // -1 = not open
-	bufferBytes int // size of the receive buffer
+	fd          int  // -1 = not open
+	bufferBytes int  // size of the receive buffer
+	trains      bool // whether the kernel passes trains through packet sockets
+	deaf        bool // whether the UDP sockets receive everything, and this one nothing
+	sender      *sender
+
+	// These are the results of the last call of checkArrivals.
+	seen     arrivalCounts
+	bypasses int // calls that have found a loss since this socket last received something
+}
+
+// arrivalCounts counts what has become of the packets that arrived.
+type arrivalCounts struct {
+	frames, all uint64 // packets that were read from the packet socket, and from all sockets
+	filtered    int64  // packets of others that the UDP sockets have dropped
 }
 
 // obstacle returns why a Raw or Ring socket is not possible here, as far as that is known
@@ -71,9 +85,7 @@ func (s *packetSocket) open() (err error) {
 			return err
 		}
 	}
-	if err = s.probeTrain(); err != nil {
-		return err
-	}
+	s.trains = s.probeTrain()
 	s.setBuffer(s.fd, "send buffer", unix.SO_SNDBUFFORCE, unix.SO_SNDBUF, p.SendBufferBytes, defaultSendBuffer)
 	s.bufferBytes = s.setReceiveBuffer(s.fd)
 	i.ReceiveBufferBytes = min(i.ReceiveBufferBytes, s.bufferBytes)
@@ -85,6 +97,9 @@ func (s *packetSocket) bind(protocol uint16, program []bpf.RawInstruction) error
 	if err := s.obstacle(); err != nil { // the interface may be a new one
 		return fmt.Errorf("%w: %w", err, ErrReopen)
 	}
+	if s.deaf {
+		program = packet.KeepNone
+	}
 	if err := s.attachFilter(s.fd, program); err != nil {
 		return err
 	}
@@ -94,8 +109,41 @@ func (s *packetSocket) bind(protocol uint16, program []bpf.RawInstruction) error
 // attach gives a sender a new packetSender, and returns that.
 func (s *packetSocket) attach(to *sender) *packetSender {
 	to.packet, s.status.info.Kind = newPacketSender(s.base, s.fd), s.plan.Kind
-	to.udp.setTTL(0)
+	s.sender, to.packet.trains = to, s.trains
 	return to.packet
+}
+
+// checkArrivals returns to UDP if the device gives arrivals to IP without showing them to the packet socket, as
+// ipvlan does in the mode l3s. Then the filters of the UDP sockets drop packets, and nothing can be received.
+// r must have asked the kernel for the drops. The caller must attach its filters again if the result is true.
+func (s *packetSocket) checkArrivals(r *receiver) (changed bool) {
+	const enough = 3 // one or two may have been on their way between the two sockets
+	now, before := arrivalCounts{frames: r.sources[0].packets, filtered: -int64(s.status.loopedBack)}, s.seen
+	for i := range r.sources {
+		if now.all += r.sources[i].packets; i > 0 {
+			now.filtered += int64(r.sources[i].dropped)
+		}
+	}
+	if s.seen = now; s.deaf || now.frames != before.frames {
+		s.bypasses = 0
+	} else if now.all == before.all && now.filtered > before.filtered {
+		if n, errno := s.kernel.poll(poll.Set(descriptors(r.sources)), 0); n == 0 && errno == 0 { // so no buffer is full
+			s.bypasses++
+		}
+	}
+	if s.bypasses < enough {
+		return false
+	}
+	s.deaf = true
+	s.sender.useUDP(fmt.Errorf("datagrams arrive at %s, but its driver does not show them to packet sockets", s.plan.ifi.Name))
+	return true
+}
+
+// complain reports a failure to change the filters.
+func (s *packetSocket) complain(err error) {
+	if err != nil {
+		s.status.degrade("filter", err)
+	}
 }
 
 func (s *packetSocket) source() source {
@@ -108,12 +156,12 @@ func (s *packetSocket) close() {
 	}
 }
 
-// probeTrain finds out whether the kernel sends trains from packet sockets. It
+// probeTrain reports whether the kernel sends trains from packet sockets. It
 // sends one to the loopback interface, where nothing receives it.
-func (s *packetSocket) probeTrain() error {
+func (s *packetSocket) probeTrain() bool {
 	lo, err := net.InterfaceByName("lo")
 	if err != nil {
-		return nil // missing support then shows when the first train is sent
+		return false
 	}
 	here := netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), 9)
 	h := packet.NewHead([6]byte{}, packet.GroupMAC(here.Addr()), here, here, 1)
@@ -125,8 +173,6 @@ func (s *packetSocket) probeTrain() error {
 	v.SetLen(len(train))
 	msg.Hdr.Iov = &v
 	msg.Hdr.SetIovlen(1)
-	if _, errno := s.kernel.sendmmsg(s.fd, []unix.Mmsghdr{msg}); errno == unix.EINVAL {
-		return errors.New("the kernel sends no trains from packet sockets: it needs Linux 6.2")
-	}
-	return nil
+	_, errno := s.kernel.sendmmsg(s.fd, []unix.Mmsghdr{msg})
+	return errno == 0
 }

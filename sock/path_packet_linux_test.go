@@ -4,9 +4,16 @@ import (
 	"net/netip"
 	"os/exec"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
+	"unsafe"
 
+	"golang.org/x/sys/unix"
+
+	"stampede/internal/kernel/packet"
 	"stampede/internal/lab"
+	"stampede/internal/proof/testenv"
 )
 
 const (
@@ -103,6 +110,122 @@ func mustIP(t *testing.T, h *lab.Host, commands ...string) {
 			t.Skipf("this kernel does not have it: ip %s", c)
 		case err != nil:
 			t.Fatalf("ip %s: %v: %s", c, err, out)
+		}
+	}
+}
+
+// before62 returns a kernel that refuses the probe for trains from packet sockets.
+func before62() *faulty {
+	return &faulty{onSend: func(msgs []unix.Mmsghdr) (int, syscall.Errno) {
+		if name := msgs[0].Hdr.Name; name != nil && (*unix.RawSockaddrLinklayer)(unsafe.Pointer(name)).Family == unix.AF_PACKET {
+			return 0, unix.EINVAL
+		}
+		return 0, 0
+	}}
+}
+
+// fastPair opens sockets of a kind on two hosts, which hear each other. made has the system calls of a.
+func fastPair(t *testing.T, kind Kind, kernel func() *faulty) (l *lab.Lab, a, b *Socket, made *calls) {
+	t.Helper()
+	l, k := newLab(t, 2), kernel()
+	must(t, l.Hosts[0].Enter(func() { a = openOn(t, k, rawConfig(kind)) }))
+	must(t, l.Hosts[1].Enter(func() { b = openOn(t, kernel(), rawConfig(kind)) }))
+	if a.Info().Kind != kind {
+		t.Fatal(a.Degradations())
+	}
+	made = recordCalls(k)
+	meet(t, a, b)
+	return l, a, b, made
+}
+
+func sound() *faulty { return new(faulty) }
+
+// framesRead returns how many packets s has read from its packet socket.
+func framesRead(s *Socket) uint64 { return s.impl.(*nativeSocket).receiver.sources[0].packets }
+
+func TestOldKernelLeavesOnlyTrainsToUDP(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []Kind{Raw, Ring} {
+		_, a, b, made := fastPair(t, kind, before62)
+		destinations := []netip.AddrPort{everyone}
+		if kind == Ring {
+			transferUntilFramed(t, a, made, b)
+			destinations = append(destinations, b.Local())
+		}
+		for _, to := range destinations {
+			for _, datagrams := range datagramsOfAllSizes() {
+				out, before, single := batchOf(to, datagrams...), framesRead(b), len(datagrams) == 1
+				out.NoLoopback = true
+				mustSend(t, a, out)
+				expectFrom(t, b, a.Local(), datagrams, 0, 1)
+				quiet(t, b)
+				if inRing := framesRead(b) > before; made.sentFrames() != single || inRing != (single && kind == Ring) {
+					t.Errorf("%v, %d datagrams to %v: sent as frames %v, received so %v", kind, len(datagrams), to, made.sentFrames(), inRing)
+				}
+			}
+		}
+		if st := b.Stats(); st.Overruns+st.Degradations > 0 {
+			t.Errorf("%v: %+v", kind, st)
+		}
+	}
+}
+
+// A packet socket that sees no arrivals, as on ipvlan in the mode l3s, gives way to UDP.
+func TestBypassedPacketSocketGivesWay(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []Kind{Raw, Ring} {
+		_, a, b, _ := fastPair(t, kind, sound)
+		must(t, system{}.attachFilter(b.impl.(*nativeSocket).sender.packet.fd, packet.KeepNone))
+		for end := time.Now().Add(testPatience); b.Stats().Degradations == 0 && time.Now().Before(end); time.Sleep(time.Millisecond) {
+			mustSend(t, a, batchOf(everyone, run(1, 10, 0)...))
+		}
+		if d := find(b.Degradations(), kind.String()); d == nil || b.Info().Kind != Native {
+			t.Fatalf("%v: the kind is %v: %v", kind, b.Info().Kind, d)
+		}
+		meet(t, a, b)
+		transfer(t, a, b, run(3, 100, 0))
+	}
+}
+
+func TestFilteredDestinationIsNotWaitedFor(t *testing.T) {
+	testenv.NeedCommand(t, "nft")
+	t.Parallel()
+	l, a, b, made := fastPair(t, Ring, sound)
+	transferUntilFramed(t, a, made, b)
+	nft := func(rules string) {
+		if out, err := l.Hosts[0].Command(t.Context(), "nft", rules).CombinedOutput(); err != nil {
+			testenv.Skip(t, "needs the hook egress: "+string(out))
+		}
+	}
+	nft("table netdev out { chain out { type filter hook egress device eth0 priority 0; ip daddr 239.255.77.1 drop; }; }")
+	for range 20 {
+		mustSend(t, a, batchOf(everyone, run(1, 10, 0)...))
+		transfer(t, a, b, run(1, 20, 0))
+	}
+	if st := a.Stats(); st.DroppedNoBuffers != 20 || st.SendPauses >= uint64(SendPatience/sendPause) {
+		t.Errorf("%d datagrams dropped after %d pauses", st.DroppedNoBuffers, st.SendPauses)
+	}
+	nft("delete table netdev out")
+	meet(t, a, b)
+}
+
+func TestNoFramesFromLostAddress(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []Kind{Raw, Ring} {
+		l, a, b, _ := fastPair(t, kind, sound)
+		a.route = new(route)
+		h, prefix := &l.Hosts[0], a.Local().Addr().String()+"/24 dev eth0"
+		mustIP(t, h, "-4 addr flush dev eth0")
+		var err error
+		must(t, h.Enter(func() { err = a.CheckHost() }))
+		mustSend(t, a, batchOf(everyone, run(1, 99, 0)...))
+		if st := a.Stats(); err == nil || st.DroppedUnreachable != 1 {
+			t.Errorf("%v: %v, %d datagrams dropped", kind, err, st.DroppedUnreachable)
+		}
+		mustIP(t, h, "addr add "+prefix)
+		must(t, h.Enter(func() { err = a.CheckHost() }))
+		if meet(t, a, b); err != nil || a.Info().Kind != kind {
+			t.Errorf("%v: %v, kind %v", kind, err, a.Info().Kind)
 		}
 	}
 }

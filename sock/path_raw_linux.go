@@ -2,6 +2,7 @@ package sock
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"net/netip"
 	"os"
@@ -38,6 +39,7 @@ func (p *rawPath) open() error {
 	if err := p.socket.open(); err != nil {
 		return err
 	}
+	p.socket.deaf = !p.socket.trains // the socket would drop them
 	p.trySet(p.socket.fd, unix.SOL_SOCKET, unix.SO_RXQ_OVFL, 1, "SO_RXQ_OVFL")
 	return p.bind()
 }
@@ -47,6 +49,10 @@ func (p *rawPath) bind() error {
 }
 
 func (p *rawPath) filterGroup(fd int) error {
+	if p.socket.deaf {
+		p.status.info.Filter = true
+		return p.attachFilter(fd, packet.OwnFilter(p.status.info.Local))
+	}
 	return p.attachFilter(fd, packet.LocalFilter(p.status.info.Local))
 }
 
@@ -65,8 +71,18 @@ func (p *rawPath) attach(s *sender) {
 	p.sender.othersHere = othersInGroup(p.plan.ifi.Name, p.plan.Group.Addr())
 }
 
-// lost leaves out the group's socket, whose filter drops what the packet socket receives.
+// lost leaves out the group's socket while its filter drops what the packet socket receives.
 func (p *rawPath) lost(r *receiver, ask bool) (udp, packet uint64) {
+	group := &r.sources[1]
+	if ask && !p.socket.deaf {
+		if r.askDrops(group); p.socket.checkArrivals(r) {
+			group.filter, group.dropped = true, 0
+			p.socket.complain(errors.Join(p.filterGroup(group.fd), p.bind()))
+		}
+	}
+	if p.socket.deaf {
+		return r.lost(r.sources[1:], ask), r.lost(r.sources[:1], ask)
+	}
 	return r.lost(r.sources[2:], ask), r.lost(r.sources[:1], ask)
 }
 

@@ -10,7 +10,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
 
@@ -286,12 +285,6 @@ func TestRawFallsBack(t *testing.T) {
 	l := newLab(t, 2)
 	addTunnel(t, &l.Hosts[0])
 	refused := func(errno error) *faulty { return &faulty{onPacket: func() error { return errno }} }
-	before62 := &faulty{onSend: func(msgs []unix.Mmsghdr) (int, syscall.Errno) {
-		if name := msgs[0].Hdr.Name; name != nil && (*unix.RawSockaddrLinklayer)(unsafe.Pointer(name)).Family == unix.AF_PACKET {
-			return 0, unix.EINVAL
-		}
-		return 0, 0
-	}}
 	ipv6 := Config{Group: netip.MustParseAddrPort("[ff12::77]:7400"), Bind: netip.AddrPortFrom(l.Hosts[0].IPv6, 0)}
 	for _, c := range []struct {
 		name, reason string
@@ -305,7 +298,6 @@ func TestRawFallsBack(t *testing.T) {
 		{"no right", "CAP_NET_RAW", refused(unix.EPERM), Config{Group: rawGroup, Interface: lab.Interface}},
 		{"a strict unit", "protocol: RestrictAddressFamilies", refused(unix.EAFNOSUPPORT), Config{Group: rawGroup, Interface: lab.Interface}},
 		{"no descriptors", "too many open files", refused(unix.EMFILE), Config{Group: rawGroup, Interface: lab.Interface}},
-		{"an old kernel", "Linux 6.2", before62, Config{Group: rawGroup, Interface: lab.Interface}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if c.name == "IPv6" && !l.Hosts[0].IPv6.IsValid() {

@@ -21,7 +21,8 @@ import (
 //	    └─────> IP ──> UDP socket, whose filter drops what is in the ring
 //
 // The packet socket is bound to all protocols, so it gets a frame before IP does. The UDP sockets
-// receive what it cannot: datagrams from this host, from other interfaces, and in fragments. A
+// receive what it cannot: datagrams from this host, from other interfaces, in fragments, and before
+// Linux 6.2 all but the single datagrams of other packet sockets. A
 // monitor tells when they have something.
 //
 // Send writes whole frames to the destinations for which the kernel's tables have an Ethernet
@@ -70,9 +71,11 @@ func (p *ringPath) open() (err error) {
 // bind also makes the UDP sockets drop what the ring receives.
 func (p *ringPath) bind() error {
 	index := p.plan.ifi.Index
-	err := p.socket.bind(packet.AllProtocols, packet.RingFilter(index, p.plan.Group, p.status.info.Local))
-	if err == nil {
-		err = p.attachFilter(p.unicast, packet.BesideRingFilter(index, netip.AddrPort{}))
+	err := p.socket.bind(packet.AllProtocols, packet.RingFilter(index, p.plan.Group, p.status.info.Local, p.socket.trains))
+	if err == nil && p.socket.deaf {
+		err = p.attachFilter(p.unicast, packet.KeepAll)
+	} else if err == nil {
+		err = p.attachFilter(p.unicast, packet.BesideRingFilter(index, netip.AddrPort{}, p.socket.trains))
 	}
 	if err == nil && p.group >= 0 {
 		err = p.filterGroup(p.group)
@@ -82,7 +85,10 @@ func (p *ringPath) bind() error {
 
 func (p *ringPath) filterGroup(fd int) error {
 	p.group, p.status.info.Filter = fd, true
-	return p.attachFilter(fd, packet.BesideRingFilter(p.plan.ifi.Index, p.status.info.Local))
+	if p.socket.deaf {
+		return p.attachFilter(fd, packet.OwnFilter(p.status.info.Local))
+	}
+	return p.attachFilter(fd, packet.BesideRingFilter(p.plan.ifi.Index, p.status.info.Local, p.socket.trains))
 }
 
 func (p *ringPath) start(udp []source) []source {
@@ -170,6 +176,9 @@ func (p *ringPath) lost(r *receiver, ask bool) (udp, packet uint64) {
 		}
 		p.ring.CountDrops()
 		p.lostUDP = max(p.lostUDP, udp-min(udp, p.ring.Matched+p.status.stats.OwnFiltered))
+		if p.socket.checkArrivals(r) {
+			p.socket.complain(p.bind())
+		}
 	}
 	return p.lostUDP, p.ring.Dropped
 }

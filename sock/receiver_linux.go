@@ -44,6 +44,7 @@ type source struct {
 	drops   uint32 // the kernel's drop counter for the descriptor (SO_RXQ_OVFL) as last read; it wraps around
 	dropped uint64 // packets that the kernel dropped at the descriptor, filtered ones included: SO_RXQ_OVFL extended to 64 bits
 	lost    uint64 // packets that the kernel dropped at the descriptor, less the Socket's own
+	packets uint64 // packets that were read, damaged ones included
 	cast    batch.Cast
 	heads   []packet.Head // buffers for the virtio, Ethernet, IP and UDP headers of each packet of a receive; nil for a UDP socket
 
@@ -249,6 +250,7 @@ func (r *receiver) call(src *source, used, limit int) (got, want int, err error)
 func (r *receiver) deliver(src *source, first, end int, dst []batch.Received, out int) int {
 	c := &r.status.stats
 	c.ReceiveCalls++
+	src.packets += uint64(end - first)
 	for i := first; i < end; i++ {
 		if r.read(src, i, i == end-1, &dst[out]) {
 			c.ReceivedPackets++

@@ -12,17 +12,19 @@ type sender struct {
 	*base
 	udp    *udpSender
 	packet *packetSender // nil unless a packet socket is in use
+	frames *packetSender // packet, or nil if the present Send must use UDP
 }
 
 func newSender(b *base, fd int) *sender { return &sender{base: b, udp: newUDPSender(b, fd)} }
 
 // send sends all trains of b with as few system calls as possible.
 func (s *sender) send(b *batch.SendBatch) (err error) {
-	udp, p := s.udp.vector, s.packet
-	udp.begin(b)
-	if p != nil {
-		p.begin(b)
+	if s.frames = nil; s.packet != nil && s.packet.carries(b) {
+		s.frames = s.packet
+		s.frames.begin(b)
 	}
+	udp, p := s.udp.vector, s.frames
+	udp.begin(b)
 	for i := 0; i < len(b.Trains) && err == nil; i++ {
 		err = s.addForAll(&b.Trains[i], b.NoLoopback)
 	}
@@ -31,6 +33,7 @@ func (s *sender) send(b *batch.SendBatch) (err error) {
 			err = p.vector.flush()
 		}
 		if p.vector.begin(nil); err == nil && len(p.vector.unsent) > 0 {
+			s.udp.setTTL(s.status.info.TTL)
 			s.useUDP(os.NewSyscallError("sendmmsg", p.vector.failure))
 			err = udp.addAgain(p.vector.unsent)
 		}
@@ -46,7 +49,6 @@ func (s *sender) send(b *batch.SendBatch) (err error) {
 // useUDP gives up sending through the packet socket.
 func (s *sender) useUDP(cause error) {
 	s.packet = nil
-	s.udp.setTTL(s.status.info.TTL)
 	s.status.info.Kind = Native
 	s.status.degrade(s.plan.Kind.String(), cause)
 	s.status.publish()
@@ -78,12 +80,14 @@ func (s *sender) addForAll(t *batch.Train, noLoopback bool) error {
 // addMulticast adds a train for the group. Beside a packet socket, UDP carries only the copy
 // for this host.
 func (s *sender) addMulticast(o outgoing, loopback bool) error {
-	if s.packet != nil {
-		if err := s.packet.vector.addTrain(o); err != nil || !loopback || !s.packet.othersHere {
+	ttl := s.status.info.TTL
+	if s.frames != nil {
+		if err := s.frames.vector.addTrain(o); err != nil || !loopback || !s.frames.othersHere {
 			return err
 		}
-		o.local = true
+		o.local, ttl = true, 0
 	}
+	s.udp.setTTL(ttl)
 	s.udp.setLoopback(loopback)
 	return s.udp.vector.addTrain(o)
 }
@@ -94,8 +98,8 @@ func (s *sender) addUnicast(o outgoing, to netip.AddrPort) error {
 	o.to = ds.find(to)
 	n := ds.admit(o.to, o.train.Count)
 	if n == o.train.Count {
-		if s.packet != nil && s.packet.reaches(o.to, ds) {
-			return s.packet.vector.addTrain(o)
+		if s.frames != nil && s.frames.reaches(o.to, ds) {
+			return s.frames.vector.addTrain(o)
 		}
 		return s.udp.vector.addTrain(o)
 	}

@@ -1,6 +1,7 @@
 package sock
 
 import (
+	"slices"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -15,12 +16,15 @@ type packetSender struct {
 	*base
 	vector *sendVector
 	fd     int
+	trains bool // whether the kernel takes trains from the socket
 
-	mac        [6]byte
-	template   packet.Head                 // head of the packets to the group
-	heads      [maxSendPackets]packet.Head // by packet
-	whole      [packet.FrameBytes]byte     // first packet of a system call with its head, if they fit
-	othersHere bool                        // whether this host may have other members of the group, which need a copy by UDP
+	mac          [6]byte
+	template     packet.Head                 // head of the packets to the group
+	heads        [maxSendPackets]packet.Head // by packet
+	whole        [packet.FrameBytes]byte     // first packet of a system call with its head, if they fit
+	wasEmpty     bool                        // whether the device had no packets of this socket at the last ENOBUFS
+	groupRefused bool                        // framing.refused for the group
+	othersHere   bool                        // whether this host may have other members of the group, which need a copy by UDP
 
 	// Only a Ring socket has tables, and with them sends unicast.
 	tables       *netif.Tables
@@ -32,6 +36,7 @@ type packetSender struct {
 
 // framing is how a Ring socket sends to a destination.
 type framing struct {
+	refused bool   // whether the last frame was dropped by a filter of this host, and not for a full queue
 	version uint64 // value of Tables.Version when the destination's frame headers were built; a change forces a rebuild
 	usable  bool   // whether frames can be sent straight to the destination: its next hop has a known MAC on the socket's interface
 	head    packet.Head
@@ -47,6 +52,12 @@ func newPacketSender(b *base, fd int) *packetSender {
 		s.template = packet.NewHead(s.mac, packet.GroupMAC(p.Group.Addr()), i.Local, p.Group, i.TTL)
 	}
 	return s
+}
+
+// carries reports whether frames may be used for b. A batch goes one way as a whole, so that it stays in order.
+func (s *packetSender) carries(b *batch.SendBatch) bool {
+	isTrain := func(t batch.Train) bool { return t.Count > 1 }
+	return !s.status.addressLost.Load() && (s.trains || s.status.info.GSO.Mode != ModeOn || !slices.ContainsFunc(b.Trains, isTrain))
 }
 
 // begin starts a Send. It applies the changes of the kernel's tables.
@@ -117,9 +128,19 @@ func (s *packetSender) address(i int, _ *unix.Msghdr, o outgoing, parts [][]byte
 func (s *packetSender) nextRun(packets []outgoing) (fd, n int) { return s.fd, len(packets) }
 
 // handleError gives up if the interface has changed, or refuses trains of this kind.
-func (s *packetSender) handleError(_ int, errno syscall.Errno, o outgoing, _ int) action {
+func (s *packetSender) handleError(_ int, errno syscall.Errno, o outgoing, tries int) action {
 	switch errno {
-	case unix.EINTR, unix.EAGAIN, unix.ENOBUFS, unix.ENOMEM, unix.EBADF, unix.ENOTSOCK, unix.EFAULT, unix.ENOSYS:
+	case unix.ENOBUFS:
+		// A full queue and an egress filter give the same error. If it comes again after all earlier
+		// packets have left, waiting does not help, and would only delay other destinations.
+		refused := s.refused(o)
+		if *refused = *refused || tries > 0 && s.wasEmpty; *refused {
+			s.status.stats.DroppedNoBuffers += o.datagrams()
+			return skip
+		}
+		m, err := s.kernel.memInfo(s.fd)
+		s.wasEmpty = err == nil && m[unix.SK_MEMINFO_WMEM_ALLOC] == 0
+	case unix.EINTR, unix.EAGAIN, unix.ENOMEM, unix.EBADF, unix.ENOTSOCK, unix.EFAULT, unix.ENOSYS:
 	case unix.ENETDOWN: // the socket works again when the interface is up
 	default:
 		if errno != unix.EMSGSIZE || o.isTrain() {
@@ -129,4 +150,15 @@ func (s *packetSender) handleError(_ int, errno syscall.Errno, o outgoing, _ int
 	return undecided
 }
 
-func (s *packetSender) count([]outgoing) {}
+func (s *packetSender) count(packets []outgoing) {
+	for _, o := range packets {
+		*s.refused(o) = false
+	}
+}
+
+func (s *packetSender) refused(o outgoing) *bool {
+	if o.to == nil {
+		return &s.groupRefused
+	}
+	return &o.to.framing.refused
+}

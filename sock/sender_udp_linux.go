@@ -26,6 +26,7 @@ type udpSender struct {
 
 	group     address // socket address of the multicast group; its size is 0 without multicast
 	loopback  bool    // whether the kernel now loops sent multicast datagrams back to this host (IP_MULTICAST_LOOP)
+	ttl       int     // present time to live of multicast datagrams
 	peers     []netip.AddrPort
 	peerNames []address
 	names     [maxSendPackets]address        // by packet
@@ -38,7 +39,7 @@ type udpSender struct {
 
 func newUDPSender(b *base, fd int) *udpSender {
 	s := &udpSender{
-		base: b, fd: fd, loopback: b.plan.loopsBack(false), outlets: outlets{base: b, first: fd, side: -1},
+		base: b, fd: fd, ttl: b.status.info.TTL, loopback: b.plan.loopsBack(false), outlets: outlets{base: b, first: fd, side: -1},
 		destinations: destinations{base: b, fd: fd, known: map[netip.AddrPort]*destination{}},
 	}
 	s.vector = newSendVector(b, s)
@@ -104,8 +105,11 @@ func (s *udpSender) count(packets []outgoing) {
 		if o.unresolved() {
 			o.to.queued = min(o.to.queued+int(o.bytes())+packetCharge, maxQueued)
 		}
-		if i := &s.status.info; o.peer == toGroup && i.Filter && s.loopback {
-			s.status.stats.OwnFiltered += o.filtered(i.GRO.Mode == ModeOn)
+		if st := s.status; o.peer == toGroup && s.loopback {
+			n := o.filtered(st.info.GRO.Mode == ModeOn)
+			if st.loopedBack += n; st.info.Filter {
+				st.stats.OwnFiltered += n
+			}
 		}
 	}
 }
@@ -185,7 +189,8 @@ func (o outgoing) filtered(gro bool) uint64 {
 
 // setTTL sets the time to live of IPv4 multicast. With 0, datagrams reach only this host.
 func (s *udpSender) setTTL(hops int) {
-	if s.plan.multicast() {
+	if hops != s.ttl {
+		s.ttl = hops
 		s.trySet(s.fd, unix.IPPROTO_IP, unix.IP_MULTICAST_TTL, hops, "IP_MULTICAST_TTL")
 	}
 }

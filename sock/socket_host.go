@@ -33,6 +33,7 @@ var (
 // CheckHost returns an error if the socket does not fit the interfaces of this host any more:
 // one that wraps ErrRejoin or ErrReopen, or another one while the interface is down, or has no carrier or no
 // address, or if the kernel drops all that others send to it. It takes some 100 µs.
+// From a call that misses the address until one that finds it, a Raw or Ring socket sends no more than a Native one can.
 //
 // If CheckLinks looks after the links, it returns nil if one of them worked at the last call of CheckLinks.
 func (s *Socket) CheckHost() error {
@@ -55,6 +56,7 @@ func (s *Socket) CheckHost() error {
 func (s *Socket) checkHost() (usable bool, err error) {
 	i := s.Info()
 	ifi, err := s.presentInterface(&i)
+	s.current.Load().status.addressLost.Store(err != nil)
 	if err == nil && i.isRouted() && !s.route.addressElsewhere && (s.route.linked || ifi.Index == i.InterfaceIndex) {
 		if ifi.Flags&working != working { // in a mesh, several interfaces have the address
 			holder, _ := interfaceByAddress(i.Local.Addr())

@@ -24,6 +24,8 @@ const (
 
 // Offsets and values in the IP header.
 const (
+	ipv4Length      = 2
+	ipv4ID          = 4
 	ipv4Fragment    = 6
 	ipv4Protocol    = 9
 	ipv4Source      = 12
@@ -42,13 +44,15 @@ const (
 
 // condition is something that is true of a packet: after load, the test holds for value.
 type condition struct {
-	load  bpf.Instruction
+	load  []bpf.Instruction
 	test  bpf.JumpTest
 	value uint32
 }
 
+func load(steps ...bpf.Instruction) []bpf.Instruction { return steps }
+
 func equal(offset uint32, size int, value uint32) condition {
-	return condition{bpf.LoadAbsolute{Off: offset, Size: size}, bpf.JumpEqual, value}
+	return condition{load(bpf.LoadAbsolute{Off: offset, Size: size}), bpf.JumpEqual, value}
 }
 
 // filter returns a program whose result is match if all conditions of one of the
@@ -56,10 +60,11 @@ func equal(offset uint32, size int, value uint32) condition {
 func filter(match uint32, alternatives ...[]condition) []bpf.RawInstruction {
 	var program []bpf.Instruction
 	for _, all := range alternatives {
-		for i, c := range all {
-			program = append(program, c.load, bpf.JumpIf{Cond: c.test, Val: c.value, SkipFalse: uint8(2*(len(all)-i) - 1)})
+		rest := []bpf.Instruction{bpf.RetConstant{Val: match}}
+		for _, c := range slices.Backward(all) {
+			rest = slices.Concat(c.load, load(bpf.JumpIf{Cond: c.test, Val: c.value, SkipFalse: uint8(len(rest))}), rest)
 		}
-		program = append(program, bpf.RetConstant{Val: match})
+		program = append(program, rest...)
 	}
 	raw, _ := bpf.Assemble(append(program, bpf.RetConstant{Val: ^match})) // fails only if an instruction is invalid
 	return raw
@@ -83,6 +88,9 @@ func sentBy(own netip.AddrPort) []condition {
 	return hasAddress(own, socketUDP, socketIP+ipv4Source)
 }
 
+// KeepAll and KeepNone are for any socket.
+var KeepAll, KeepNone = filter(dropPacket), filter(keepPacket)
+
 // OwnFilter is for a UDP socket. It drops the datagrams from own.
 func OwnFilter(own netip.AddrPort) []bpf.RawInstruction { return filter(dropPacket, sentBy(own)) }
 
@@ -98,7 +106,7 @@ func LocalFilter(own netip.AddrPort) []bpf.RawInstruction {
 // header at the offset ip and without options. The kernel also passes what arrives for the
 // VLANs of the interface.
 func arrivesAt(ifindex int, ip uint32) []condition {
-	return []condition{{bpf.LoadExtension{Num: bpf.ExtInterfaceIndex}, bpf.JumpEqual, uint32(ifindex)}, equal(ip, 1, withoutOptions)}
+	return []condition{{load(bpf.LoadExtension{Num: bpf.ExtInterfaceIndex}), bpf.JumpEqual, uint32(ifindex)}, equal(ip, 1, withoutOptions)}
 }
 
 // frameTo returns the conditions that a frame with an IPv4 packet has a UDP datagram for to.
@@ -109,7 +117,7 @@ func frameTo(to netip.AddrPort) []condition {
 // GroupFilter is for the packet socket of a Raw socket. It keeps the UDP datagrams to
 // group that arrive at an interface, except fragments and those from own.
 func GroupFilter(ifindex int, group, own netip.AddrPort) []bpf.RawInstruction {
-	whole := condition{bpf.LoadAbsolute{Off: frameIP + ipv4Fragment, Size: 2}, bpf.JumpBitsNotSet, dontFragment - 1}
+	whole := condition{load(bpf.LoadAbsolute{Off: frameIP + ipv4Fragment, Size: 2}), bpf.JumpBitsNotSet, dontFragment - 1}
 	var alternatives [][]condition
 	for _, other := range hasAddress(own, frameUDP, frameIP+ipv4Source) {
 		other.test = bpf.JumpNotEqual
@@ -119,22 +127,28 @@ func GroupFilter(ifindex int, group, own netip.AddrPort) []bpf.RawInstruction {
 }
 
 // fitsRing returns the conditions under which the ring of a Ring socket takes a datagram. Its
-// UDP sockets take all others, so both filters are made from these conditions.
-func fitsRing(ifindex int, ip uint32) []condition {
-	return append(arrivesAt(ifindex, ip),
+// UDP sockets take all others, so both filters are made from these conditions. Without trains, the ring
+// takes only the datagrams that have singleMark.
+func fitsRing(ifindex int, ip uint32, trains bool) []condition {
+	all := arrivesAt(ifindex, ip)
+	if !trains {
+		all = append(all, condition{load(bpf.LoadAbsolute{Off: ip + ipv4Length, Size: 2}, bpf.TAX{},
+			bpf.LoadAbsolute{Off: ip + ipv4ID, Size: 2}, bpf.ALUOpX{Op: bpf.ALUOpSub}), bpf.JumpEqual, singleMark})
+	}
+	return append(all,
 		// This excludes frames for other Ethernet addresses, and the copies of this host's multicast.
-		condition{bpf.LoadExtension{Num: bpf.ExtType}, bpf.JumpLessOrEqual, unix.PACKET_MULTICAST},
+		condition{load(bpf.LoadExtension{Num: bpf.ExtType}), bpf.JumpLessOrEqual, unix.PACKET_MULTICAST},
 		// Only this flag tells a UDP socket that a datagram has not arrived in fragments.
 		equal(ip+ipv4Fragment, 2, dontFragment))
 }
 
 // RingFilter is for the packet socket of a Ring socket, which sees frames of all types, also
 // those of VLANs. It keeps the datagrams to own and to the group, if there is one.
-func RingFilter(ifindex int, group, own netip.AddrPort) []bpf.RawInstruction {
+func RingFilter(ifindex int, group, own netip.AddrPort, trains bool) []bpf.RawInstruction {
 	const vlanID = 0xfff // mask of the VLAN ID in an 802.1Q tag; a tag with ID 0 only states a priority
-	common := append(fitsRing(ifindex, frameIP),
-		condition{bpf.LoadExtension{Num: bpf.ExtProto}, bpf.JumpEqual, unix.ETH_P_IP},
-		condition{bpf.LoadExtension{Num: bpf.ExtVLANTag}, bpf.JumpBitsNotSet, vlanID})
+	common := append(fitsRing(ifindex, frameIP, trains),
+		condition{load(bpf.LoadExtension{Num: bpf.ExtProto}), bpf.JumpEqual, unix.ETH_P_IP},
+		condition{load(bpf.LoadExtension{Num: bpf.ExtVLANTag}), bpf.JumpBitsNotSet, vlanID})
 	alternatives := [][]condition{append(frameTo(own), common...)}
 	if group.IsValid() {
 		alternatives = append(alternatives, append(frameTo(group), common...))
@@ -144,9 +158,9 @@ func RingFilter(ifindex int, group, own netip.AddrPort) []bpf.RawInstruction {
 
 // BesideRingFilter is for a UDP socket of a Ring socket. It drops what the ring receives, and the
 // datagrams from own if that is valid.
-func BesideRingFilter(ifindex int, own netip.AddrPort) []bpf.RawInstruction {
+func BesideRingFilter(ifindex int, own netip.AddrPort, trains bool) []bpf.RawInstruction {
 	if !own.IsValid() {
-		return filter(dropPacket, fitsRing(ifindex, socketIP))
+		return filter(dropPacket, fitsRing(ifindex, socketIP, trains))
 	}
-	return filter(dropPacket, fitsRing(ifindex, socketIP), sentBy(own))
+	return filter(dropPacket, fitsRing(ifindex, socketIP, trains), sentBy(own))
 }

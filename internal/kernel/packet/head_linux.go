@@ -44,6 +44,11 @@ const (
 	gsoUDP        = 5 // GSO type in virtio_net_hdr of a packet with several UDP datagrams (VIRTIO_NET_HDR_GSO_UDP_L4)
 )
 
+// Before Linux 6.2, a packet socket drops the trains that arrive, and a filter cannot ask whether a packet is one.
+// So a single datagram has a mark: its IP identification is its length plus singleMark. The field is free, because
+// the datagram must not be fragmented (RFC 6864). If GRO merges such datagrams, the length changes, and the mark is void.
+const singleMark = 1 << 15
+
 // GroupMAC returns the Ethernet address of a multicast group (RFC 1112, section 6.4).
 func GroupMAC(group netip.Addr) [6]byte {
 	a := group.As4()
@@ -82,13 +87,14 @@ func (h *Head) SetSource(mac [6]byte) { copy(h[atEthernet+6:], mac[:]) }
 // Set completes the head of a packet whose datagrams have the given total size. If there are
 // several, segmentBytes is the size of each but the last, otherwise 0.
 func (h *Head) Set(bytes, segmentBytes int) {
-	h[virtioGSOType] = 0
-	if segmentBytes > 0 {
-		h[virtioGSOType] = gsoUDP
+	id := singleMark + headersIPv4 + bytes
+	if h[virtioGSOType] = 0; segmentBytes > 0 {
+		h[virtioGSOType], id = gsoUDP, 0
 	}
 	binary.NativeEndian.PutUint16(h[virtioGSOBytes:], uint16(segmentBytes))
 	be, ip, udp := binary.BigEndian, h[atIPv4:atUDP], h[atUDP:]
-	be.PutUint16(ip[2:], uint16(headersIPv4+bytes))
+	be.PutUint16(ip[ipv4Length:], uint16(headersIPv4+bytes))
+	be.PutUint16(ip[ipv4ID:], uint16(id))
 	be.PutUint16(ip[10:], 0)
 	be.PutUint16(ip[10:], ^sum16(0, ip))
 	be.PutUint16(udp[4:], uint16(8+bytes))
