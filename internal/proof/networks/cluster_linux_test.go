@@ -117,8 +117,8 @@ func newCluster(t *testing.T, n *network, l layer, links ...int) *cluster {
 		log, err := os.Create(c.file("log", host))
 		testenv.Must(t, err)
 		defer log.Close()
-		daemon := n.lab.Hosts[host-1].Command(t.Context(), "unshare",
-			slices.Concat([]string{"--mount", "--uts", "sh", "-c", isolate, fmt.Sprint("host", host)}, command, []string{c.file("settings", host)})...)
+		isolated := []string{"--mount", "--uts", "sh", "-c", isolate, fmt.Sprint("host", host)}
+		daemon := n.lab.Hosts[host-1].Command(t.Context(), "unshare", slices.Concat(isolated, command, []string{c.file("settings", host)})...)
 		daemon.Stdout, daemon.Stderr = log, log
 		testenv.Must(t, daemon.Start())
 		c.daemons = append(c.daemons, daemon)
