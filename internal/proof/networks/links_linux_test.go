@@ -4,10 +4,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 
 	"stampede/evs"
+	"stampede/internal/proof/testenv"
 )
 
 // checkLinks compares what stampede links says on each host with the paths that work. links are those in the settings.
@@ -61,10 +63,19 @@ func (c *cluster) checkMembers(k *evs.LinkState, host, link int, works map[path]
 		}
 		broken = broken || !works[p]
 	}
-	if together && broken != (k.Trouble != "") {
+	// A card that is down is rightly reported, also if the kernel routes its address by the other card.
+	if together && broken != (k.Trouble != "") && (broken || !c.isDown(host, k.Interface)) {
 		err = errors.Join(err, fmt.Errorf("link %d of host %d is broken: %v, but its trouble is %q", link, host, broken, k.Trouble))
 	}
 	return err
+}
+
+func (c *cluster) isDown(host int, card string) (down bool) {
+	testenv.Must(c.t, c.lab.Hosts[host-1].Enter(func() {
+		ifi, err := net.InterfaceByName(card)
+		down = err == nil && ifi.Flags&net.FlagUp == 0
+	}))
+	return down
 }
 
 // checkSharing checks that stampede links and the log say that the links fail together, if and only if they leave by
