@@ -22,7 +22,8 @@ func (c *connection) refuse(why error) error {
 		key.code = e.Code
 	}
 	if c.r.server.refusals.admit(key) {
-		c.r.log.Warn("a client was refused; similar refusals are only counted for a minute", "client", address, "why", why)
+		c.r.log.Warn("a client was refused; similar refusals are only counted for a minute",
+			"client", address, "why", why)
 	}
 	return why
 }

@@ -30,7 +30,7 @@ func Backup(ctx context.Context, o Options, w io.Writer) error {
 }
 
 // copyData copies the data frames of a backup or an answer to w, and returns the frame that ends them, which has
-// the type end and no data. After an error, it reports whether to connect again, which is possible until the first byte.
+// the type end and no data. After an error, it reports whether to connect again: that is possible until the first byte.
 func (c *conn) copyData(ctx context.Context, w io.Writer, end port.Type) (_ port.Frame, again bool, err error) {
 	c.frames.Reuse = true
 	for begun := false; ; {
@@ -42,8 +42,8 @@ func (c *conn) copyData(ctx context.Context, w io.Writer, end port.Type) (_ port
 		case code > port.Unavailable:
 			return f, false, fmt.Errorf("%w: %v", errorOfCode[code], err)
 		case err != nil:
-			again = !begun && ctx.Err() == nil
-			return f, again, fmt.Errorf("client: the answer is incomplete, so request it again: %w", cmp.Or(ctx.Err(), err))
+			err = fmt.Errorf("client: the answer is incomplete, so request it again: %w", cmp.Or(ctx.Err(), err))
+			return f, !begun && ctx.Err() == nil, err
 		case f.Type == port.TypeData && len(f.Body()) > 0:
 			begun = true
 			if _, err := w.Write(f.Body()); err != nil {

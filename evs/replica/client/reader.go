@@ -46,9 +46,9 @@ func NewReader(o Options) (*Reader, error) {
 // that was answered anywhere before the call. Query returns the position of the last event in that state, so Follow
 // continues from there without a gap, if the replicas keep the events of the time that the answer takes.
 //
-// Query moves to other replicas until the first byte is written, the replicas refuse, or ctx ends. After the first byte,
-// a failure of the replica is an error, and so is a write to w that blocks for 5 s. What was written is then incomplete.
-// No error ends the Reader.
+// Query moves to other replicas until the first byte is written, the replicas refuse, or ctx ends. After the first
+// byte, a failure of the replica is an error, and so is a write to w that blocks for 5 s. What was written is then
+// incomplete. No error ends the Reader.
 func (r *Reader) Query(ctx context.Context, query []byte, w io.Writer) (Position, error) {
 	if len(query) > port.MaxQuery {
 		return Position{}, fmt.Errorf("%w: it has %d bytes, and can have %d", ErrTooLarge, len(query), port.MaxQuery)

@@ -16,7 +16,7 @@ func syncData(f *os.File) error {
 	}
 }
 
-// sharing reports whether a file has no name and is open only as f, or else whether it is open elsewhere, in any process.
+// sharing reports whether a file has no name and is open only as f, or else whether any process has it open, too.
 // Both are false if it has a name, such as a hard link that an operator has made, or if the file system cannot tell.
 func sharing(f *os.File) (private, open bool) {
 	var s unix.Stat_t

@@ -60,7 +60,7 @@ func (r *reclaimer) close() {
 	r.running.Wait()
 }
 
-// shrink empties a removed file, unless somebody else can still read it. It leaves the disk to the log half of the time.
+// shrink empties a removed file, unless somebody can still read it. It leaves the disk to the log half of the time.
 func shrink(ctx context.Context, f osFile) {
 	for began := time.Now(); ; sleep(ctx, 100*time.Millisecond) {
 		private, open := sharing(f.File)
