@@ -61,7 +61,7 @@ func playOnDaemons(t *testing.T, probe string, layer layer, s story) story {
 		if problem == "" {
 			return played
 		}
-		t.Logf("playing again, because %s", problem)
+		t.Logf("playing again on %s, because %s", filepath.Base(layer.command[0]), problem)
 	}
 	t.Fatalf("no play went as the story says:\n%v", s)
 	return s
