@@ -72,7 +72,7 @@ var differences = map[string]func(m mismatch) bool{
 					m.anyMember(stepsAgo, func(b answer) bool { return a.expected != b.expected })
 			})
 		}
-		return differ(1) && differ(0) && m.anyMember(0, isQuorate)
+		return differ(1) && differ(0) && (m.anyMember(1, isQuorate) || m.anyMember(0, isQuorate))
 	},
 	"A host waits for all": func(m mismatch) bool {
 		return !m.theirs.quorate && m.ours.quorate && m.theirs.total >= m.theirs.needed &&
