@@ -3,6 +3,7 @@ package evs
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -144,7 +145,10 @@ func (w *watcher) setLinks(ctx context.Context, c Config) error {
 	before := s.config.Load()
 	changes := !slices.Equal(before.allLinks(), next.allLinks())
 	if changes {
-		err = w.changeLinks(ctx, &next)
+		wasOpen := slices.ContainsFunc(w.addresses, netip.AddrPort.IsValid)
+		if err = w.changeLinks(ctx, &next); err == nil && wasOpen && !slices.ContainsFunc(w.addresses, netip.AddrPort.IsValid) {
+			err = errors.Join(fmt.Errorf("evs: none of the new links can be opened: %w", s.infos()[0].Err), w.changeLinks(ctx, before))
+		}
 	} else {
 		s.config.Store(&next)
 	}

@@ -321,3 +321,18 @@ func TestUnchangedLinksDoNotWaitForStart(t *testing.T) {
 	defer p.Close()
 	must(t, p.SetLinks(t.Context(), c))
 }
+
+func TestProcessorKeepsItsLinkIfNoNewOneOpens(t *testing.T) {
+	needLinkChecks(t)
+	c, other := configs(t, 1, unicast)[0], open(t, configs(t, 1, unicast))[0]
+	p, own := open(t, []evs.Config{c})[0], c.Bind
+	c.Bind = other.Info().Local
+	mustFail(t, p.SetLinks(t.Context(), c), "address already in use")
+	testenv.Retry(t, func() error {
+		if got := p.Stats().Links[0]; got.Address != own {
+			time.Sleep(50 * time.Millisecond)
+			return fmt.Errorf("the link is %+v, want it at %v", got, own)
+		}
+		return nil
+	})
+}

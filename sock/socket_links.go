@@ -46,8 +46,8 @@ func (s *Socket) Links() []LinkInfo {
 }
 
 // LinkTo returns the number of the link whose network has an address, or else of the link from whose address
-// the route leaves by its own interface. A closed link keeps the network that it had. ok is false unless
-// there is exactly one such link. A socket with one link always returns that link.
+// the route leaves by its own interface. A closed link keeps its network until the links are changed. ok is
+// false unless there is exactly one such link. A socket with one link always returns that link.
 func (s *Socket) LinkTo(to netip.Addr) (link int, ok bool) {
 	if l, ok := s.several(); ok {
 		return l.linkTo(to.Unmap())
@@ -55,9 +55,9 @@ func (s *Socket) LinkTo(to netip.Addr) (link int, ok bool) {
 	return 0, true
 }
 
-// CheckLinks closes each link whose interface is down or gone, or has lost the link's address, and tries
-// to open the links that were closed before. This can take milliseconds, so call it beside the loop, about
-// once a second. The loop follows in its next receive. If the socket was opened with one link and without
+// CheckLinks closes each link that has lost its address, or that needs its interface while that is down or gone,
+// and tries to open the links that were closed before. This can take milliseconds, so call it beside the loop,
+// about once a second. The loop follows in its next receive. If the socket was opened with one link and without
 // Config.AwaitAddress, CheckLinks does nothing until its links are changed: use CheckHost.
 func (s *Socket) CheckLinks() {
 	if l, ok := s.several(); ok {

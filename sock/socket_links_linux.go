@@ -1,6 +1,9 @@
 package sock
 
-import "errors"
+import (
+	"errors"
+	"net"
+)
 
 // prepareLinks returns LinkChange.Apply for the links with these configs. from is LinkChange.From.
 func (s *Socket) prepareLinks(c Config, configs []Config, from []int) (func() error, error) {
@@ -22,7 +25,10 @@ func (s *Socket) makeLinked(c Config) error {
 	s.guard.mu.Lock()
 	defer s.guard.mu.Unlock()
 	n, ok := s.impl.(*nativeSocket)
-	if !ok || s.guard.closed.Load() {
+	if s.guard.closed.Load() {
+		return net.ErrClosed
+	}
+	if !ok {
 		return nil
 	}
 	l, err := newLinkedSocket(n.kernel, c, n.status.info)

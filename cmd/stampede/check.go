@@ -230,15 +230,25 @@ func layoutOf(s *sock.Socket, c evs.Config) (layout []netif.Link) {
 		return layout
 	}
 	peers, _ := c.LookUpPeers(context.Background()) // the names that are known will do
+	var unsure []netip.Addr
 	for _, to := range peers {
 		link, known := s.LinkTo(to.Addr())
 		if number, named := c.PeerLinks[to.Addr()]; named {
 			link, known = number-1, true
 		}
-		for i := range layout {
-			if !known || i == link {
-				layout[i].Peers = append(layout[i].Peers, to.Addr())
-			}
+		if !known {
+			unsure = append(unsure, to.Addr())
+		} else if link >= 0 {
+			layout[link].Peers = append(layout[link].Peers, to.Addr())
+		}
+	}
+	for i := range layout { // only a running processor knows whose these peers are, which matters unless all take one way
+		ways := map[int]bool{}
+		for _, to := range unsure {
+			ways[netif.Route(layout[i].Local, to).Interface] = true
+		}
+		if delete(ways, 0); len(ways) == 1 {
+			layout[i].Peers = append(layout[i].Peers, unsure...)
 		}
 	}
 	return layout

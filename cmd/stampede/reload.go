@@ -25,11 +25,11 @@ var liveKeys = []string{"expect", "detect", "daemon.allow-users", "daemon.allow-
 // linkKeys take effect with a reload, too, unless a key in linksDependOn waits for a restart.
 var (
 	linkKeys      = []string{"bind", "interface", "multicast", "peers"}
-	linksDependOn = []string{"transport", "id", "cluster", "key", "insecure", "socket"}
+	linksDependOn = []string{"transport", "IP version", "id", "cluster", "key", "insecure", "socket"}
 )
 
 // vitalKeys bear on quorum or security. A reload of corosync.conf that changes one fails, instead of applying the rest.
-var vitalKeys = []string{"cluster", "id", "insecure", "totem.block_unlisted_ips", "quorum.provider"}
+var vitalKeys = []string{"cluster", "id", "insecure", "IP version", "totem.block_unlisted_ips", "quorum.provider"}
 
 // startValues returns the settings that only the start of a daemon applies, by key.
 func startValues(e *conf.Settings) map[string]string {
@@ -41,7 +41,8 @@ func startValues(e *conf.Settings) map[string]string {
 	}
 	c, _ := e.Config() // Check has reported its errors
 	c, _ = c.Resolve()
-	values["transport"] = fmt.Sprintf("multicast %v, IPv6 %v", c.Multicast.IsValid(), c.Bind.Addr().Unmap().Is6())
+	values["transport"] = fmt.Sprint("multicast ", c.Multicast.IsValid())
+	values["IP version"] = fmt.Sprint("IPv6 ", c.Bind.Addr().Unmap().Is6())
 	if f := e.Corosync; f != nil {
 		maps.Copy(values, f.StartValues())
 	}
@@ -96,8 +97,8 @@ func (s *service) reload() (p daemon.Policy, restart []string, err error) {
 	if e.Corosync != nil && len(vital) > 0 {
 		return p, restart, fmt.Errorf("%s: a reload cannot change %s: undo that, or restart the daemon", e.Corosync.Path, strings.Join(vital, ", "))
 	}
-	s.level.Set(e.Daemon.LogLevel)
 	p = policyOf(&e.Daemon)
+	p.LogLevel = &e.Daemon.LogLevel
 	p.FailureTimeout, p.Secret = cmp.Or(e.Processor.FailureTimeout, evs.DefaultFailureTimeout), e.Processor.Secret
 	if e.Processor.ID == s.start.Processor.ID { // otherwise the list is that for the next start
 		p.Expect = &e.Processor.Expect

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"cmp"
+	"log/slog"
 	"os"
 	"os/user"
 	"slices"
@@ -33,6 +34,7 @@ type Policy struct {
 	// Only a reload applies these. A zero value means no change.
 	Expect         *evs.Expected // processors that the cluster should have
 	Links          *evs.Config   // see evs.Processor.SetLinks
+	LogLevel       *slog.Level
 	FailureTimeout time.Duration
 	Secret         []byte             // see evs.Config.Secret
 	Corosync       *corosync.Settings // settings from corosync.conf

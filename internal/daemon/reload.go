@@ -58,6 +58,9 @@ func (s *Server) Reload() (restart []string, err error) {
 		return nil, fmt.Errorf("the settings have not changed: %w", err)
 	}
 	next.failure = ""
+	if policy.LogLevel != nil && s.options.Level != nil {
+		s.options.Level.Set(*policy.LogLevel)
+	}
 	s.setPolicy(policy)
 	s.logger.Info("reloaded", "needs_restart", restart)
 	return restart, nil

@@ -19,7 +19,7 @@ import (
 
 // ARPGuard announces the addresses of links when it starts, and whenever the wrong card is asked for one.
 type ARPGuard struct {
-	cards []card
+	links []Link
 	file  *os.File // packet socket for ARP on all interfaces
 	seen  atomic.Pointer[string]
 }
@@ -77,8 +77,8 @@ func GuardARP(links []Link) (*ARPGuard, error) {
 	if err != nil {
 		return nil, os.NewSyscallError("socket AF_PACKET", err)
 	}
-	g := &ARPGuard{cards: cardsOf(links), file: os.NewFile(uintptr(fd), "arp")}
-	for _, c := range g.cards {
+	g := &ARPGuard{links: links, file: os.NewFile(uintptr(fd), "arp")}
+	for _, c := range cardsOf(links) {
 		c.announce(fd, [8]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff})
 	}
 	conn, _ := g.file.SyscallConn()      // fails only for a nil file
@@ -99,16 +99,20 @@ func GuardARP(links []Link) (*ARPGuard, error) {
 
 // correct follows the kernel's answer to a request with an announcement, if the wrong card has got the request.
 func (g *ARPGuard) correct(fd int, from *unix.SockaddrLinklayer, sender, target netip.Addr) {
-	asked := slices.IndexFunc(g.cards, func(c card) bool { return c.Index == from.Ifindex })
-	right := slices.IndexFunc(g.cards, func(c card) bool { return c.own == target })
-	if asked < 0 || right < 0 || g.cards[right].Index == from.Ifindex || from.Pkttype == unix.PACKET_OTHERHOST {
+	if !slices.ContainsFunc(g.links, func(k Link) bool { return k.Local == target }) {
+		return
+	}
+	cards := cardsOf(g.links) // an interface may have been made again, or have got another Ethernet address
+	asked := slices.IndexFunc(cards, func(c card) bool { return c.Index == from.Ifindex })
+	right := slices.IndexFunc(cards, func(c card) bool { return c.own == target })
+	if asked < 0 || right < 0 || cards[right].Index == from.Ifindex || from.Pkttype == unix.PACKET_OTHERHOST {
 		return
 	}
 	if sender != target { // otherwise it is an announcement, which nobody answers
-		g.cards[right].announce(fd, from.Addr)
+		cards[right].announce(fd, from.Addr)
 	}
 	if g.seen.Load() == nil {
-		g.seen.Store(new(fmt.Sprintf("%s answers ARP for %v of %s", g.cards[asked].Name, target, g.cards[right].Name)))
+		g.seen.Store(new(fmt.Sprintf("%s answers ARP for %v of %s", cards[asked].Name, target, cards[right].Name)))
 	}
 }
 

@@ -12,7 +12,8 @@ import (
 // closedLink stands for a closed link in a Join, which cannot carry an invalid address.
 var closedLink = netip.AddrPortFrom(netip.IPv4Unspecified(), 0)
 
-// successor returns the number in the list after of link i in the list before, or -1 if the link was removed.
+// successor returns the new number of link i when a list of addresses changes, or -1 if the link was removed.
+// A link is known by its address. If only its address has changed, or it is closed, it is known by its place.
 func successor(before, after []netip.AddrPort, i int) int {
 	isNew := func(a netip.AddrPort) bool { return a == closedLink || !slices.Contains(before, a) }
 	moved := slices.Index(after, before[i])
@@ -26,7 +27,8 @@ func successor(before, after []netip.AddrPort, i int) int {
 }
 
 // SetOwn sets the address of this processor on each link. An invalid one means that the link is closed.
-func (t *Table) SetOwn(own []netip.AddrPort) {
+// peers must include all that have paths and are not members.
+func (t *Table) SetOwn(own []netip.AddrPort, peers ...*Peer) {
 	before := t.own
 	t.own, t.open, t.stale, t.last = slices.Clone(own), 0, true, source{}
 	t.several = t.several || len(own) > 1
@@ -41,16 +43,14 @@ func (t *Table) SetOwn(own []netip.AddrPort) {
 	if len(own) <= 1 {
 		t.open = 1
 	}
-	all := map[*Peer]bool{}
-	for _, p := range t.peers {
-		all[p] = true
+	for _, p := range peers {
+		if !p.isMember {
+			t.renumber(p, before)
+		}
 	}
 	for p := range t.others() {
-		all[p] = true
-		t.startHellos(0, p)
-	}
-	for p := range all {
 		t.renumber(p, before)
+		t.startHellos(0, p)
 	}
 }
 

@@ -262,3 +262,15 @@ func TestPathsFollowRenumberedLinks(t *testing.T) {
 	r.SetOwn([]netip.AddrPort{address(1, 1)})
 	r.wantPlaces(t, name, Place{0, address(1, 2)})
 }
+
+// A peer keeps its last path although another processor has taken its addresses.
+func TestFormerPeerFollowsRemovedLinks(t *testing.T) {
+	table, former, next := New(append(addresses(1), address(2, 1)), true, nil), new(Peer), new(Peer)
+	for _, p := range []*Peer{former, next} {
+		table.Confirm(1, p, Place{2, address(2, 2)})
+	}
+	table.SetOwn(addresses(1), former, next)
+	if got := table.Status(1, former, second); len(got) != 2 {
+		t.Errorf("the status is %+v", got)
+	}
+}

@@ -23,16 +23,16 @@ func (t *Table) pair(p *Peer) {
 	for i, a := range p.addresses {
 		guesses[i] = t.guess(a.Addr())
 	}
-	for _, choose := range []func(guess, same set) set{
-		func(guess, same set) set { return guess.only() & same },
-		func(guess, _ set) set { return guess.only() },
-		func(_, same set) set { return same },
-		func(guess, _ set) set { return guess },
+	for _, choose := range []func(guess, same set) set{ // in each round, an address takes one of these links if it is free
+		func(guess, same set) set { return guess.only() & same }, // assigned, and has the same number
+		func(guess, _ set) set { return guess.only() },           // assigned
+		func(_, same set) set { return same },                    // has the same number
+		func(guess, _ set) set { return guess },                  // may lead to the address
 		func(_, _ set) set { return free },
 	} {
 		for i, guess := range guesses {
 			if links := choose(guess, 1<<i) & free; p.pairs[i] == 0 && guess != 0 {
-				p.pairs[i] = links & -links
+				p.pairs[i] = links & -links // the first
 				free &^= p.pairs[i]
 			}
 		}

@@ -90,7 +90,13 @@ func (m *Machine) MemberAddresses() []netip.AddrPort { return m.current.addresse
 // SetAddresses replaces Config.Addresses, because a link was added or removed, or has opened, closed or
 // changed its address. The next Step tells the others.
 func (m *Machine) SetAddresses(now int64, list []netip.AddrPort) {
-	m.table.SetOwn(list)
+	var peers []*links.Peer
+	for _, p := range m.neighbours.list {
+		if p.paths != nil {
+			peers = append(peers, p.paths)
+		}
+	}
+	m.table.SetOwn(list, peers...)
 	m.cfg.Addresses = m.table.Own()
 	m.cfg.offer(m.cfg.Datagram)
 	for _, p := range m.neighbours.list {
