@@ -266,7 +266,9 @@ func TestQueryThatWaitsTooLongForItsTurnSaysWhy(t *testing.T) {
 		var queries sync.WaitGroup
 		defer queries.Wait()
 		for range 4 {
-			queries.Go(func() { r.Query(t.Context(), []byte(longQuery), &hookWriter{before: func() { time.Sleep(time.Second) }}) })
+			queries.Go(func() {
+				r.Query(t.Context(), []byte(longQuery), &hookWriter{before: func() { time.Sleep(time.Second) }})
+			})
 		}
 		time.Sleep(time.Second)
 		ctx, cancel := context.WithTimeout(t.Context(), 6*time.Second)
