@@ -313,7 +313,8 @@ class Commands(Port):
         data = to_bytes(data)
         if len(data) > self.max_command:
             raise ValueError(f"a command has {len(data)} bytes, and the service allows {self.max_command}")
-        yield from self.until(has_room, "too many commands are unanswered, and this one was not submitted")
+        limit = f"the limit is {_WINDOW} commands or {_WINDOW_BYTES >> 20} MiB"
+        yield from self.until(has_room, f"too many commands are unanswered, and this one was not submitted: {limit}")
         self.wake()
         command = Command(self._received + self._unanswered() + 1, data, self._submitted_bytes() + len(data))
         self._unsent.append(command)
