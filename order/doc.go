@@ -67,7 +67,7 @@
 //	sender     sender.go        numbers the datagrams of this processor, and writes headers
 //	walk       walk.go          reads the agreed order: which datagram has which position (positions.go)
 //	stamper    sequencer.go     writes it: stamps, and hands over the role; handover.go: when it does, and to whom;
-//	                            early.go: positions ahead of their stamps
+//	                            early.go: positions ahead of their stamps; prefer.go: among which members
 //	delivery   deliver.go       which messages are due: cursors, by guarantee; unordered.go, fragments and
 //	                            compression (reassembly.go, parts.go), group sets (set.go)
 //	marks      marks.go         what is released, stable and freed
@@ -79,13 +79,15 @@
 //	requests   request.go       requests missing datagrams; pieces.go: joins those that come in pieces
 //	repairs    repair.go        retransmits datagrams for others; path.go: in which way
 //	           evidence.go      finds out which datagrams the network never carries
-//	recovery   recovery.go      fetches what others hold of a configuration that ends; Union (union.go) is all of it
+//	recovery   recovery.go      fetches what others hold of a configuration that ends; Union (union.go) is all of it;
+//	                            summary.go: its short form for many members
 //	ending     end.go           the last deliveries of a configuration
 //	audit      audit.go         whether somebody lies: two versions, standstills, digests (digest.go)
 //
 // session.go makes them, and has Step and Deliver. Receive is in receive.go, and what else drivers
 // ask and tell in driver.go. The parts share setup (config.go), which does not change, and progress
-// (marks.go). invariants.go states what holds after each step.
+// (marks.go). member.go has what else is known of each member, and counters.go the counters.
+// invariants.go states what holds after each step.
 //
 // docs/protocol.md describes the protocol.
 package order
