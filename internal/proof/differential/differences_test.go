@@ -17,6 +17,7 @@ type answer struct {
 	total, expected, needed int
 	members                 string // one digit for each
 	votes                   int    // sum of the members' votes
+	deviceVotes             int
 }
 
 func (a answer) has(text string) bool { return strings.Contains(a.line, text) }
@@ -27,7 +28,8 @@ func parse(line string) answer {
 	a := answer{line: line, quorate: strings.HasPrefix(line, "yes")}
 	fmt.Sscanf(line, "%s %d/%d need %d", new(string), &a.total, &a.expected, &a.needed)
 	_, rows, _ := strings.Cut(line, "[")
-	rows, _, _ = strings.Cut(rows, "]")
+	rows, device, _ := strings.Cut(rows, "]")
+	fmt.Sscanf(device, " device %d", &a.deviceVotes)
 	for _, row := range strings.Fields(rows) {
 		a.members, a.votes = a.members+row[:1], a.votes+int(row[2]-'0')
 	}
@@ -69,7 +71,7 @@ var differences = map[string]func(m mismatch) bool{
 		differ := func(stepsAgo int) bool {
 			return m.anyMember(stepsAgo, func(a answer) bool {
 				return a.has("highest") ||
-					m.anyMember(stepsAgo, func(b answer) bool { return a.expected != b.expected })
+					m.anyMember(stepsAgo, func(b answer) bool { return a.expected != b.expected || a.needed != b.needed })
 			})
 		}
 		return differ(1) && differ(0) && (m.anyMember(1, isQuorate) || m.anyMember(0, isQuorate))
@@ -93,7 +95,7 @@ var differences = map[string]func(m mismatch) bool{
 	"A reload adds votes": func(m mismatch) bool {
 		was := m.before(m.host)
 		return m.verb() == "reload" && 2*was.total <= was.expected &&
-			(m.ours.votes < m.theirs.votes || m.ours.total < m.theirs.total)
+			(m.ours.votes < m.theirs.votes || m.ours.deviceVotes < m.theirs.deviceVotes)
 	},
 }
 
