@@ -1,3 +1,5 @@
+//go:build !exported
+
 package evs_test
 
 import (
