@@ -52,6 +52,9 @@ type SendBatch struct {
 	// NoLoopback states that no other socket on the sender's host needs the multicast datagrams
 	// of this batch, so the kernel need not copy them. Reset does not change it.
 	NoLoopback bool
+	// PreferUDP makes a socket of the kind Raw or Ring send this batch as a Native one does, unless a firewall of
+	// its host refuses that. Not every device carries what a packet socket sends. Reset does not change it.
+	PreferUDP bool
 
 	iov   [][]byte
 	parts [][]byte // scratch memory for the slices of the datagram that is being added

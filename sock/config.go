@@ -153,14 +153,16 @@ const (
 	// goroutine per UDP socket. Received datagrams must be copied to keep them.
 	Portable
 	// Raw is Native, but sends datagrams to the group, and receives them, through a
-	// packet socket (packet(7), Linux 6.2). It needs CAP_NET_RAW, IPv4, a Group, and
+	// packet socket (packet(7)). It needs CAP_NET_RAW, IPv4, a Group, and
 	// an Ethernet interface. Otherwise the socket is a Native one, and Degradations
-	// has the reason. Firewall rules of this host do not apply to it.
+	// has the reason. Firewall rules of this host do not apply to the packet socket.
+	// Before Linux 6.2 it only sends, and only batches without trains.
 	Raw
 	// Ring is Raw with the shortest delay, and needs no Group. It receives in a ring that it
 	// shares with the kernel, without system calls, and also sends unicast datagrams as whole
 	// frames. Their Ethernet addresses come from the kernel's tables. No firewall rule, NAT or
-	// IPsec policy of this host applies to it, not even at the hook ingress.
+	// IPsec policy of this host applies to it, not even at the hook ingress. Before Linux 6.2, the
+	// ring takes only the single datagrams that Raw and Ring sockets send, and UDP takes the rest.
 	Ring
 )
 

@@ -138,12 +138,15 @@
 //	a partial send, EINTR                       Send continues with the rest
 //	a full send buffer                          Send waits up to SendPatience, then drops
 //	hosts that do not answer ARP or NDP         see below
-//	a full device queue                         likewise if Kind is Raw or Ring; otherwise Linux drops without an error
+//	a packet socket that is shown no arrivals   the socket becomes Native; calls of Stats find this out
+//	an egress filter that drops frames          Send drops them, and does not wait
+//	a full device queue                         as a full send buffer if Kind is Raw or Ring; otherwise Linux drops without an error
 //	ECONNREFUSED and similar errors             Send tries once more, then drops
 //	a datagram that exceeds the interface's MTU Send drops it
 //	the zero address without a group or peers   Send drops the datagram
 //
-// A dropped datagram is lost, as any datagram in a network can be.
+// A dropped datagram is lost, as any datagram in a network can be. The socket cannot tell whether a device
+// loses its frames. A protocol with answers can, and then sets SendBatch.PreferUDP.
 //
 // # Absent hosts
 //

@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stampede/batch"
-	"stampede/internal/kernel/packet"
 	"stampede/internal/kernel/poll"
 	"stampede/internal/kernel/udpstat"
 )
@@ -210,9 +209,6 @@ func (s *nativeSocket) openArena() error {
 	i.Charge.estimate(p.DatagramBytes, i.GRO.Mode == ModeOn && i.NIC.RxRing == 0)
 	if i.Kind != Native {
 		i.SlotBytes = batch.ChunkBytes // the kernel does not split trains for a packet socket
-	}
-	if c := &i.Charge; i.Kind == Ring {
-		c.Small, c.Datagram = max(c.Small, packet.FrameBytes), max(c.Datagram, packet.FrameBytes)
 	}
 	chooseSlots(i, p)
 	if p.Arena != nil {

@@ -229,3 +229,22 @@ func TestNoFramesFromLostAddress(t *testing.T) {
 		}
 	}
 }
+
+func TestPreferUDPUnlessTheFirewallRefuses(t *testing.T) {
+	testenv.NeedCommand(t, "nft")
+	t.Parallel()
+	l, a, b, made := fastPair(t, Raw, sound)
+	datagrams := run(1, 99, 0)
+	out := batchOf(everyone, datagrams...)
+	out.PreferUDP, out.NoLoopback = true, true
+	for _, refused := range []bool{false, true} {
+		if refused {
+			must(t, l.Hosts[0].Command(t.Context(), "nft", "table ip f { chain o { type filter hook output priority 0; policy drop; }; }").Run())
+			mustSend(t, a, out)
+		}
+		mustSend(t, a, out)
+		if expectFrom(t, b, a.Local(), datagrams, 0, 1); made.sentFrames() != refused {
+			t.Errorf("the firewall refuses UDP: %v; frames were sent: %v", refused, !refused)
+		}
+	}
+}

@@ -36,6 +36,7 @@ type ringPath struct {
 	ring           *packet.Ring
 	tables         *netif.Tables
 	monitor        poll.Monitor // watches the UDP sockets, and then tables.Events
+	frameCharge    int          // share of Info.ReceiveBufferBytes that one frame stands for
 	udpSources     int
 	unicast, group int    // descriptors of the UDP sockets; -1 = not open
 	ttl            int    // time to live of unicast datagrams
@@ -61,10 +62,12 @@ func (p *ringPath) open() (err error) {
 		p.set(s.fd, unix.SOL_PACKET, unix.PACKET_COPY_THRESH, 1, "PACKET_COPY_THRESH")); err != nil {
 		return err
 	}
-	if p.ring, err = packet.MapRing(s.fd, s.bufferBytes); err != nil {
+	if p.ring, err = packet.MapRing(s.fd, s.bufferBytes, p.plan.DatagramBytes); err != nil {
 		return err
 	}
-	i.ReceiveBufferBytes = min(i.ReceiveBufferBytes, p.ring.Bytes())
+	bytes, frames := p.ring.Size()
+	i.ReceiveBufferBytes = min(i.ReceiveBufferBytes, bytes)
+	p.frameCharge = max(i.ReceiveBufferBytes/frames, packet.FrameBytes)
 	return p.bind()
 }
 
@@ -99,6 +102,8 @@ func (p *ringPath) start(udp []source) []source {
 		p.status.degrade("polling the ring without system calls", err)
 	}
 	p.udpSources = len(udp)
+	c := &p.status.info.Charge
+	c.Small, c.Datagram = max(c.Small, p.frameCharge), max(c.Datagram, p.frameCharge)
 	for i := range udp {
 		udp[i].read = p.monitoredRead(i)
 	}

@@ -426,3 +426,32 @@ func sum16(b []byte) uint16 {
 	}
 	return uint16((sum-1)%0xffff + 1)
 }
+
+func TestJumboFramesNeedNoSystemCall(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 1)
+	h := &l.Hosts[0]
+	mustIP(t, h, "link add near mtu 9000 up type veth peer far mtu 9000", "link set far up", "addr add 10.88.0.1/24 dev near")
+	k, fd := new(faulty), -1
+	var s *Socket
+	var near, far *net.Interface
+	must(t, h.Enter(func() {
+		s = openOn(t, k, Config{Kind: Ring, Interface: "near"})
+		fd, _ = system{}.packetSocket()
+		near, _ = net.InterfaceByName("near")
+		far, _ = net.InterfaceByName("far")
+	}))
+	defer unix.Close(fd)
+	made, from, sent := recordCalls(k), netip.MustParseAddrPort("10.88.0.2:1"), run(1, 8972, 0)
+	head := packet.NewHead([6]byte(far.HardwareAddr), [6]byte(near.HardwareAddr), from, s.Local(), 64)
+	head.Set(len(sent[0].Bytes), 0)
+	frame := append(head[atEthernet:], sent[0].Bytes...)
+	binary.BigEndian.PutUint16(frame[frameUDP+6:], ^sum16(frame[frameUDP:]))
+	for range 20 {
+		must(t, unix.Sendto(fd, frame, 0, &unix.SockaddrLinklayer{Ifindex: far.Index}))
+		same(t, collect(t, s, 1), from, sent)
+	}
+	if len(made.receives) > 0 {
+		t.Errorf("%d reads", len(made.receives))
+	}
+}

@@ -46,7 +46,7 @@ func (r *rescue) takes(to netip.AddrPort, n int) bool {
 		if m, err := s.kernel.memInfo(s.fd); err == nil {
 			r.room = int(m[unix.SK_MEMINFO_SNDBUF]) - int(m[unix.SK_MEMINFO_WMEM_ALLOC])
 			s.vector.waitLeft = SendPatience
-			r.active = r.room <= 0 && s.replaceIfClogged(s.fd)
+			r.active = r.room <= 0 && s.replaceIfClogged(s.fd, true)
 		}
 	}
 	r.room = min(r.room, maxQueued/4) - datagramCharge(n) // the size of the buffer may change

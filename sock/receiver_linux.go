@@ -26,9 +26,9 @@ const (
 	spinGap    = 50 * time.Microsecond
 )
 
-// controlBytes is the space for the two control messages that the kernel adds
-// to a packet: SO_RXQ_OVFL (u32) and UDP_GRO (int), each with a header.
-const controlBytes = 2 * 24 // room for two control messages of a packet; CMSG_SPACE(4) is 24 on 64-bit systems and 16 on 32-bit systems
+// controlBytes is the space for the two control messages that the kernel adds to a packet, each with a
+// header: SO_RXQ_OVFL, and UDP_GRO or PACKET_AUXDATA.
+const controlBytes = 24 + 40
 
 // control has the alignment of struct cmsghdr.
 type control struct {
@@ -270,7 +270,7 @@ func (r *receiver) deliver(src *source, first, end int, dst []batch.Received, ou
 func (r *receiver) read(src *source, i int, last bool, m *batch.Received) bool {
 	c, ok := &r.status.stats, true
 	h, n := &src.msgs[i].Hdr, int(src.msgs[i].Len)
-	segmentBytes, drops, hasDrops := readControl(r.controls[i].bytes[:min(int(h.Controllen), controlBytes)])
+	segmentBytes, status, drops, hasDrops := readControl(r.controls[i].bytes[:min(int(h.Controllen), controlBytes)])
 	if last && hasDrops {
 		src.updateDrops(drops)
 	}
@@ -288,6 +288,9 @@ func (r *receiver) read(src *source, i int, last bool, m *batch.Received) bool {
 	slot := r.slots.slot(i)
 	var from netip.AddrPort
 	cast := src.cast
+	if status != 0 && src.heads != nil {
+		src.heads[i].NoteStatus(status)
+	}
 	if src.heads == nil {
 		from = r.names[i].get(&r.zones)
 	} else if from, n, segmentBytes, ok = src.heads[i].Read(n, slot); !ok {
@@ -309,8 +312,8 @@ func (r *receiver) read(src *source, i int, last bool, m *batch.Received) bool {
 }
 
 // readControl reads the control messages of a packet: the size of its
-// segments, 0 if it is a single datagram, and the drop counter of the socket.
-func readControl(b []byte) (segmentBytes int, drops uint32, hasDrops bool) {
+// segments, 0 if it is a single datagram, its tp_status, and the drop counter of the socket.
+func readControl(b []byte) (segmentBytes int, status, drops uint32, hasDrops bool) {
 	for len(b) >= unix.SizeofCmsghdr {
 		h := (*unix.Cmsghdr)(unsafe.Pointer(&b[0]))
 		length := int(h.Len)
@@ -321,6 +324,8 @@ func readControl(b []byte) (segmentBytes int, drops uint32, hasDrops bool) {
 		switch {
 		case h.Level == unix.SOL_UDP && h.Type == unix.UDP_GRO:
 			segmentBytes = int(int32(value))
+		case h.Level == unix.SOL_PACKET && h.Type == unix.PACKET_AUXDATA:
+			status = value
 		case h.Level == unix.SOL_SOCKET && h.Type == unix.SO_RXQ_OVFL:
 			drops, hasDrops = value, true
 		}

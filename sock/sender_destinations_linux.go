@@ -45,14 +45,15 @@ const (
 
 // destination is what the sender knows about a unicast address.
 type destination struct {
-	address      netip.AddrPort
-	hop          netif.Hop
-	routeVersion uint64 // value of Tables.RouteVersion when the destination's next hop was looked up; a change forces a new lookup
+	address netip.AddrPort
+	way     netif.Way
+	used    bool // whether something was sent to the destination since the kernel was last asked for its neighbour
 
-	unresolved bool      // whether the destination's next hop was found not to answer ARP or NDP; looked for only when the send buffer fills up
-	queued     int       // estimated send-buffer bytes used for the destination since it was found not to answer ARP or NDP; capped at maxQueued
-	probes     int       // datagrams that may still be sent in this second to a destination that does not answer ARP or NDP
-	nextProbes time.Time // time at which a destination that does not answer ARP or NDP gets a new allowance of probe datagrams
+	unresolved    bool      // whether the destination's next hop was found not to answer ARP or NDP; looked for only when the send buffer fills up
+	unresolvedHop netif.Hop // the next hop at that time
+	queued        int       // estimated send-buffer bytes used for the destination since it was found not to answer ARP or NDP; capped at maxQueued
+	probes        int       // datagrams that may still be sent in this second to a destination that does not answer ARP or NDP
+	nextProbes    time.Time // time at which a destination that does not answer ARP or NDP gets a new allowance of probe datagrams
 
 	framing framing
 }
@@ -67,7 +68,7 @@ type destinations struct {
 
 	tables  *netif.Tables // the kernel's route and neighbour tables; nil until they are needed
 	failed  bool          // whether a failure to keep unanswering hosts out of the send buffer was reported; that is done only once
-	current bool          // whether the copy of the kernel's tables and the cached time were refreshed since packets were last sent
+	current bool          // whether the copy of the kernel's tables and the cached time were refreshed in the present Send
 	now     time.Time
 }
 
@@ -75,6 +76,7 @@ type destinations struct {
 func (ds *destinations) find(to netip.AddrPort) *destination {
 	d := ds.known[to]
 	if d != nil {
+		d.used = true
 		return d
 	}
 	if len(ds.known) >= maxDestinations {
@@ -84,19 +86,22 @@ func (ds *destinations) find(to netip.AddrPort) *destination {
 		clear(ds.known)
 		ds.lastCleared = time.Now()
 	}
-	d = &destination{address: unmap(to)}
+	d = &destination{address: unmap(to), used: true}
 	ds.known[to] = d
 	return d
 }
 
-// neighbour returns the kernel's entry for the next hop to d.
-func (ds *destinations) neighbour(d *destination) netif.Neighbour {
-	if t := ds.tables; d.routeVersion != t.RouteVersion {
-		hop := t.NextHop(ds.status.info.Local, d.address, int(ds.zones.index(d.address.Addr())))
-		d.unresolved = d.unresolved && hop == d.hop
-		d.hop, d.routeVersion = hop, t.RouteVersion
+// neighbour returns the kernel's entry for the next hop to d. If the route may have changed, current is
+// false, and the kernel is asked.
+func (ds *destinations) neighbour(d *destination) (n netif.Neighbour, current bool) {
+	if n, current = ds.tables.Neighbour(&d.way); !current {
+		ds.ask(d)
 	}
-	return ds.tables.Neighbour(d.hop)
+	return n, current
+}
+
+func (ds *destinations) ask(d *destination) bool {
+	return ds.tables.Ask(&d.way, ds.status.info.Local, d.address, int(ds.zones.index(d.address.Addr())))
 }
 
 // admit returns how many of count datagrams are to be sent to d.
@@ -108,7 +113,7 @@ func (ds *destinations) admit(d *destination, count int) int {
 		ds.tables.Update()
 		ds.current, ds.now = true, time.Now()
 	}
-	if ds.neighbour(d).Resolved() {
+	if n, _ := ds.neighbour(d); n.Resolved() || d.way.Hop != d.unresolvedHop {
 		d.unresolved = false
 	}
 	if !d.unresolved || d.queued < maxQueued {
@@ -125,30 +130,26 @@ func (ds *destinations) admit(d *destination, count int) int {
 }
 
 // markUnresolved marks the destinations for which the kernel keeps datagrams. It reports
-// whether there is a new one.
-func (ds *destinations) markUnresolved() (found bool) {
+// whether there is a new one, and whether the kernel has yet to answer about some.
+func (ds *destinations) markUnresolved() (found, waiting bool) {
 	if ds.tables == nil {
 		var err error
 		if ds.tables, err = netif.OpenTables(ds.fd); err != nil {
 			ds.degrade(err)
-			return false
+			return false, false
 		}
 	}
-	ds.tables.Update()
-	reloaded := false
+	waiting = !ds.tables.Update()
 	for _, d := range ds.known {
-		if d.unresolved || ds.neighbour(d).Resolved() || d.hop == (netif.Hop{}) {
-			continue
-		}
-		if !reloaded {
-			ds.tables.Reload()
-			reloaded = true
-		}
-		if ds.neighbour(d).Unanswered() {
-			d.unresolved, d.queued, found = true, 0, true
+		switch n, current := ds.tables.Neighbour(&d.way); {
+		case d.unresolved || current && (n.Resolved() || d.way.Hop == netif.Hop{}):
+		case current && n.Unanswered():
+			d.unresolved, d.unresolvedHop, d.queued, found = true, d.way.Hop, 0, true
+		case d.used: // the kernel forgets the neighbours of the others
+			d.used, waiting = !ds.ask(d), true
 		}
 	}
-	return found
+	return found, waiting
 }
 
 // degrade reports, once, that absent hosts can fill the send buffer.

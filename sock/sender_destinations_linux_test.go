@@ -198,3 +198,21 @@ func TestAbsentPeersKeepBackPressure(t *testing.T) {
 	}
 	collect(t, live, 2000-int(s.Stats().DroppedFull)) // a busy machine may exceed SendPatience
 }
+
+// The kernel forgets unused neighbours. That must not make the sender ask for them again and again.
+func TestForgottenNeighbourIsNotAskedFor(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 2)
+	s, other := openAt(t, &l.Hosts[0], Config{Interface: lab.Interface}), openAt(t, &l.Hosts[1], Config{Interface: lab.Interface})
+	transfer(t, s, other, run(1, 10, 0))
+	mustIP(t, &l.Hosts[0], "neigh flush dev eth0")
+	ds := &s.impl.(*nativeSocket).sender.udp.destinations
+	for _, waiting := ds.markUnresolved(); waiting; _, waiting = ds.markUnresolved() {
+		time.Sleep(time.Millisecond)
+	}
+	for range 10 {
+		if found, waiting := ds.markUnresolved(); found || waiting {
+			t.Fatalf("unresolved: %v, asked: %v", found, waiting)
+		}
+	}
+}

@@ -19,12 +19,13 @@ func newSender(b *base, fd int) *sender { return &sender{base: b, udp: newUDPSen
 
 // send sends all trains of b with as few system calls as possible.
 func (s *sender) send(b *batch.SendBatch) (err error) {
-	if s.frames = nil; s.packet != nil && s.packet.carries(b) {
+	if s.frames = nil; s.packet != nil && (!b.PreferUDP || s.udp.groupDenied) && s.packet.carries(b) {
 		s.frames = s.packet
 		s.frames.begin(b)
 	}
 	udp, p := s.udp.vector, s.frames
 	udp.begin(b)
+	s.udp.destinations.current = false
 	for i := 0; i < len(b.Trains) && err == nil; i++ {
 		err = s.addForAll(&b.Trains[i], b.NoLoopback)
 	}

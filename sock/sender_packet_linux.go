@@ -88,8 +88,8 @@ func (s *packetSender) reaches(d *destination, ds *destinations) bool {
 	}
 	f := &d.framing
 	if f.version != s.tables.Version && d.address.Addr().Is4() {
-		n := ds.neighbour(d)
-		f.version, f.usable = s.tables.Version, n.Ethernet && d.hop.Interface == s.plan.ifi.Index
+		n, current := ds.neighbour(d)
+		f.version, f.usable = s.tables.Version, current && n.Ethernet && d.way.Hop.Interface == s.plan.ifi.Index
 		f.head = packet.NewHead(s.mac, n.MAC, s.status.info.Local, d.address, s.ttl)
 		if n.Stale() { // one Send by UDP makes the kernel verify the address, which frames do not
 			f.lastUDP = s.sends

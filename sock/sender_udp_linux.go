@@ -3,6 +3,7 @@ package sock
 import (
 	"net/netip"
 	"syscall"
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -24,13 +25,14 @@ type udpSender struct {
 	vector *sendVector
 	fd     int
 
-	group     address // socket address of the multicast group; its size is 0 without multicast
-	loopback  bool    // whether the kernel now loops sent multicast datagrams back to this host (IP_MULTICAST_LOOP)
-	ttl       int     // present time to live of multicast datagrams
-	peers     []netip.AddrPort
-	peerNames []address
-	names     [maxSendPackets]address        // by packet
-	controls  [maxSendPackets]segmentControl // by packet
+	group       address // socket address of the multicast group; its size is 0 without multicast
+	loopback    bool    // whether the kernel now loops sent multicast datagrams back to this host (IP_MULTICAST_LOOP)
+	ttl         int     // present time to live of multicast datagrams
+	groupDenied bool    // whether a firewall of this host has refused a datagram to the group
+	peers       []netip.AddrPort
+	peerNames   []address
+	names       [maxSendPackets]address        // by packet
+	controls    [maxSendPackets]segmentControl // by packet
 
 	// destinations and outlets keep absent hosts from filling the send buffer. The socket must have been bound after reservePort.
 	destinations destinations
@@ -74,7 +76,6 @@ func (s *udpSender) address(i int, h *unix.Msghdr, o outgoing, parts [][]byte) (
 }
 
 func (s *udpSender) nextRun(packets []outgoing) (fd, n int) {
-	s.destinations.current = false
 	if s.outlets.side < 0 {
 		return s.fd, len(packets)
 	}
@@ -90,8 +91,10 @@ func (s *udpSender) nextRun(packets []outgoing) (fd, n int) {
 
 func (s *udpSender) handleError(fd int, errno syscall.Errno, o outgoing, tries int) action {
 	switch {
+	case errno == unix.EPERM && o.peer == toGroup:
+		s.groupDenied = true
 	case errno != unix.EAGAIN:
-	case tries < maxReplacements && s.replaceIfClogged(fd): // the limit ends the loop if new sockets are full, too
+	case tries < maxReplacements && s.replaceIfClogged(fd, true): // the limit ends the loop if new sockets are full, too
 		return retry
 	case fd != s.fd: // nobody waits for the side socket
 		s.status.stats.DroppedFull += o.datagrams()
@@ -102,6 +105,10 @@ func (s *udpSender) handleError(fd int, errno syscall.Errno, o outgoing, tries i
 
 func (s *udpSender) count(packets []outgoing) {
 	for _, o := range packets {
+		s.groupDenied = s.groupDenied && o.peer != toGroup
+		if o.to != nil {
+			o.to.used = true
+		}
 		if o.unresolved() {
 			o.to.queued = min(o.to.queued+int(o.bytes())+packetCharge, maxQueued)
 		}
@@ -134,9 +141,9 @@ func (s *udpSender) setLoopback(on bool) {
 
 // replaceIfClogged replaces the socket fd with an empty one if datagrams for absent hosts may occupy its buffer: the
 // side socket always, and s.fd if there is a new unresolved destination. It reports whether it has done so.
-func (s *udpSender) replaceIfClogged(fd int) bool {
+func (s *udpSender) replaceIfClogged(fd int, isFull bool) bool {
 	o := &s.outlets
-	if fd == s.fd && (s.vector.waitLeft <= 0 || !s.destinations.markUnresolved()) {
+	if fd == s.fd && (s.vector.waitLeft <= 0 || !s.findUnresolved(isFull)) {
 		return false
 	}
 	var err error
@@ -152,6 +159,24 @@ func (s *udpSender) replaceIfClogged(fd int) bool {
 	return err == nil
 }
 
+// findUnresolved reports whether there is a new unresolved destination. While the send buffer is full, Send must
+// wait anyway, and so the kernel has time to answer.
+func (s *udpSender) findUnresolved(isFull bool) (found bool) {
+	v, start := s.vector, time.Now()
+	for {
+		more, waiting := s.destinations.markUnresolved()
+		stalls := s.plan.several && (start.Before(v.stuckUntil) || time.Since(start) >= stallLimit)
+		if found = found || more; !waiting || !isFull || stalls || v.waitLeft <= sendPause {
+			return found
+		}
+		v.waitLeft -= sendPause
+		v.pollFd[0] = unix.PollFd{Fd: int32(s.fd), Events: unix.POLLOUT}
+		if n, _ := s.kernel.poll(v.pollFd[:], sendPause); n > 0 {
+			return found
+		}
+	}
+}
+
 // inspect looks for absent hosts at intervals, before they fill the send buffer.
 func (s *udpSender) inspect() {
 	ds, sent := &s.destinations, s.status.stats.SentBytes
@@ -160,7 +185,7 @@ func (s *udpSender) inspect() {
 	}
 	ds.inspected = sent
 	if m, err := s.kernel.memInfo(s.fd); err == nil && m[unix.SK_MEMINFO_WMEM_ALLOC] >= maxQueued/2 && len(ds.known) > 0 {
-		s.replaceIfClogged(s.fd)
+		s.replaceIfClogged(s.fd, false)
 	}
 }
 

@@ -12,12 +12,7 @@ import (
 // header of the family and the attributes (netlink(7)). fd is the descriptor of a
 // netlink socket.
 func Request(fd int, kind uint16, flags int, body ...[]byte) (answers []syscall.NetlinkMessage, err error) {
-	all := slices.Concat(body...)
-	b := binary.NativeEndian.AppendUint32(nil, uint32(unix.SizeofNlMsghdr+len(all)))
-	b = binary.NativeEndian.AppendUint16(b, kind)
-	b = binary.NativeEndian.AppendUint16(b, uint16(unix.NLM_F_REQUEST|unix.NLM_F_ACK|flags))
-	b = append(b, make([]byte, 8)...) // sequence number and port: there is one request at a time
-	if err = unix.Sendto(fd, append(b, all...), 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
+	if err = send(fd, kind, flags, body...); err != nil {
 		return nil, err
 	}
 	var buffer [32 << 10]byte
@@ -46,6 +41,16 @@ func Request(fd int, kind uint16, flags int, body ...[]byte) (answers []syscall.
 			answers = append(answers, m)
 		}
 	}
+}
+
+// send is Request without reading the answers.
+func send(fd int, kind uint16, flags int, body ...[]byte) error {
+	all := slices.Concat(body...)
+	b := binary.NativeEndian.AppendUint32(nil, uint32(unix.SizeofNlMsghdr+len(all)))
+	b = binary.NativeEndian.AppendUint16(b, kind)
+	b = binary.NativeEndian.AppendUint16(b, uint16(unix.NLM_F_REQUEST|unix.NLM_F_ACK|flags))
+	b = append(b, make([]byte, 8)...) // sequence number and port: there is one request at a time
+	return unix.Sendto(fd, append(b, all...), 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK})
 }
 
 // Number returns the value of an attribute with 4 bytes.

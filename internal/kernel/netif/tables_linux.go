@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"os"
 	"runtime"
+	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -31,20 +33,50 @@ func (n Neighbour) Stale() bool { return n.state&unix.NUD_STALE != 0 }
 
 // Tables follows the routes and neighbours of a network namespace (rtnetlink(7)). It needs
 // no privilege, and is not safe for concurrent use.
+//
+// Only Close waits. The kernel may answer a request only after another program has reset a network card, so a
+// goroutine makes the requests. The kernel sends the neighbours to the socket of its notifications,
+// which keeps both in order.
 type Tables struct {
 	// Version grows with each change. RouteVersion grows with each change of a route, rule,
 	// address or interface. Neither is ever 0.
 	Version, RouteVersion uint64
 
-	requests, events int // descriptors of two netlink sockets: one for queries, one for the kernel's notifications of changes
+	requests, events int // descriptors of two netlink sockets: one for routes, one for neighbours and notifications
 	neighbours       map[Hop]Neighbour
-	incomplete       bool // whether netlink notifications were lost or a reload failed, so that the neighbour table must be read again
 	buffer           []byte
+
+	questions, answers chan question
+	open               int          // questions whose answers Update has yet to take
+	unsent             atomic.Int32 // questions whose neighbour the goroutine has yet to request
+	asking             sync.WaitGroup
 }
 
-// OpenTables reads the tables of the network namespace that the socket fd belongs to.
+// Way is the route to one destination, as far as Tables knows it.
+type Way struct {
+	// Hop is zero if there is no route, if the destination is this host, or if the route encapsulates packets.
+	Hop     Hop
+	version uint64 // RouteVersion when Hop was requested; 0 = never
+	asked   bool   // whether an answer is awaited
+}
+
+// question asks for the route of UDP datagrams between two addresses.
+type question struct {
+	way      *Way
+	from, to netip.AddrPort
+	zone     int
+	answer   Way
+}
+
+// maxQuestions limits the open questions, so that their answers fit into the socket's buffer.
+const maxQuestions = 64
+
+// OpenTables follows the tables of the network namespace that the socket fd belongs to.
 func OpenTables(fd int) (*Tables, error) {
-	t := &Tables{RouteVersion: 1, requests: -1, events: -1, neighbours: map[Hop]Neighbour{}, buffer: make([]byte, 32<<10)}
+	t := &Tables{
+		Version: 1, RouteVersion: 1, requests: -1, events: -1, neighbours: map[Hop]Neighbour{}, buffer: make([]byte, 32<<10),
+		questions: make(chan question, maxQuestions), answers: make(chan question, maxQuestions),
+	}
 	var groups uint32
 	for _, g := range []int{
 		unix.RTNLGRP_NEIGH, unix.RTNLGRP_LINK, unix.RTNLGRP_NEXTHOP, unix.RTNLGRP_IPV4_IFADDR,
@@ -59,18 +91,20 @@ func OpenTables(fd int) (*Tables, error) {
 	if err == nil {
 		err = unix.Bind(t.events, &unix.SockaddrNetlink{Family: unix.AF_NETLINK, Groups: groups})
 	}
-	if err == nil {
-		err = t.Reload()
-	}
 	if err != nil {
 		t.Close()
 		return nil, os.NewSyscallError("netlink", err)
 	}
+	t.asking.Go(t.answer)
 	return t, nil
 }
 
 // Close closes the sockets of t. It may be called twice.
 func (t *Tables) Close() {
+	if t.requests >= 0 {
+		close(t.questions)
+		t.asking.Wait()
+	}
 	for _, fd := range []int{t.requests, t.events} {
 		if fd >= 0 {
 			unix.Close(fd)
@@ -82,46 +116,80 @@ func (t *Tables) Close() {
 // Events returns a descriptor that is readable while Update has something to do.
 func (t *Tables) Events() int { return t.events }
 
-// Update applies the changes that the kernel has announced. It does not block. The kernel does
-// not announce that it begins to ask for an address; only Reload finds that out.
-func (t *Tables) Update() {
+// Update applies the answers, and the changes that the kernel has announced. It reports whether all
+// questions are answered.
+func (t *Tables) Update() (complete bool) {
+	complete = t.unsent.Load() == 0
 	for {
 		n, err := unix.Read(t.events, t.buffer)
 		if err != nil && err != unix.ENOBUFS {
 			break
 		}
 		messages, err := syscall.ParseNetlinkMessage(t.buffer[:max(n, 0)])
-		if n < 0 || err != nil {
-			t.incomplete = true
+		if n < 0 || err != nil { // notifications were lost
+			clear(t.neighbours)
 			t.RouteVersion++
 		}
 		t.apply(messages)
 	}
-	if t.incomplete {
-		t.Reload()
+	for len(t.answers) > 0 {
+		q := <-t.answers
+		*q.way = q.answer
+		t.open--
+		t.Version++
 	}
-}
-
-// Reload reads all neighbours. After an error t has none, and the next Update tries again.
-func (t *Tables) Reload() error {
-	messages, err := Request(t.requests, unix.RTM_GETNEIGH, unix.NLM_F_DUMP, make([]byte, unix.SizeofNdMsg))
-	clear(t.neighbours)
-	t.apply(messages)
-	t.incomplete = err != nil
-	return err
+	return complete
 }
 
 func (t *Tables) apply(messages []syscall.NetlinkMessage) {
 	t.Version++
 	for _, m := range messages {
-		kind := m.Header.Type
-		if kind != unix.RTM_NEWNEIGH && kind != unix.RTM_DELNEIGH && kind != unix.RTM_GETNEIGH {
+		switch kind := m.Header.Type; kind {
+		case unix.NLMSG_ERROR: // ends an answer
+		case unix.RTM_NEWNEIGH, unix.RTM_DELNEIGH, unix.RTM_GETNEIGH:
+			if hop, n, ok := parseNeighbour(m.Data); ok && kind == unix.RTM_DELNEIGH {
+				delete(t.neighbours, hop)
+			} else if ok {
+				t.neighbours[hop] = n
+			}
+		default:
 			t.RouteVersion++
-		} else if hop, n, ok := parseNeighbour(m.Data); ok && kind == unix.RTM_DELNEIGH {
-			delete(t.neighbours, hop)
-		} else if ok {
-			t.neighbours[hop] = n
 		}
+	}
+}
+
+// Neighbour returns the entry for the next hop of w. current is false if w may be out of date.
+func (t *Tables) Neighbour(w *Way) (n Neighbour, current bool) {
+	return t.neighbours[w.Hop], w.version == t.RouteVersion
+}
+
+// Ask requests the route between two addresses, and its neighbour; a later Update sets w. zone is the interface of
+// a link-local destination, or 0. Ask returns false if too many questions are open.
+//
+// The kernel does not announce that it begins to ask for an Ethernet address; only Ask finds that out.
+func (t *Tables) Ask(w *Way, from, to netip.AddrPort, zone int) bool {
+	if !w.asked && t.open < maxQuestions {
+		w.asked = true
+		t.open++
+		t.unsent.Add(1)
+		t.questions <- question{w, from, to, zone, Way{version: t.RouteVersion}}
+	}
+	return w.asked
+}
+
+// answer answers the questions until Close.
+func (t *Tables) answer() {
+	for q := range t.questions {
+		hop := nextHop(t.requests, q.from, q.to, q.zone)
+		q.answer.Hop = hop
+		t.answers <- q
+		family := byte(unix.AF_INET)
+		if hop.Addr.Is6() {
+			family = unix.AF_INET6
+		}
+		// Without a hop, the reply is an error, which makes Events readable all the same.
+		send(t.events, unix.RTM_GETNEIGH, 0, []byte{family, 0, 0, 0}, Number(hop.Interface), Number(0), Attribute(unix.NDA_DST, hop.Addr.AsSlice()))
+		t.unsent.Add(-1)
 	}
 }
 
@@ -143,17 +211,7 @@ func parseNeighbour(b []byte) (hop Hop, n Neighbour, ok bool) {
 	return hop, n, hop.Addr.IsValid()
 }
 
-// Neighbour returns the entry of a hop.
-func (t *Tables) Neighbour(h Hop) Neighbour { return t.neighbours[h] }
-
-// NextHop asks the kernel for the route of UDP datagrams between two addresses. zone is the
-// interface of a link-local destination, or 0. The result is zero if there is no route, if the
-// destination is this host, or if the route encapsulates packets.
-func (t *Tables) NextHop(from, to netip.AddrPort, zone int) Hop {
-	return nextHop(t.requests, from, to, zone)
-}
-
-// Route is Tables.NextHop for a single question, in the network namespace of the calling thread.
+// Route returns Way.Hop for two addresses, and waits for it. It asks in the network namespace of the calling thread.
 func Route(from, to netip.Addr) Hop {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_ROUTE)
 	if err != nil {

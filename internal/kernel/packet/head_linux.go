@@ -146,6 +146,14 @@ func (h *Head) Read(n int, slot []byte) (from netip.AddrPort, bytes, segmentByte
 	return netip.AddrPortFrom(source, be.Uint16(h[atUDP:])), bytes, segmentBytes, ok
 }
 
+// NoteStatus takes the packet's tp_status. Only that tells if the kernel has verified the checksum with the help
+// of a card that sums all bytes (CHECKSUM_COMPLETE).
+func (h *Head) NoteStatus(status uint32) {
+	if status&unix.TP_STATUS_CSUM_VALID != 0 {
+		h[virtioFlags] |= checksumValid
+	}
+}
+
 // Cast returns to whom a packet was sent.
 func (h *Head) Cast() batch.Cast {
 	if netip.AddrFrom4([4]byte(h[atIPv4+ipv4Destination:])).IsMulticast() {

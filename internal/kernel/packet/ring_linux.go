@@ -16,25 +16,31 @@ import (
 // The ring has version 2. Version 3 hands over a block of frames only when it is full, or after
 // a millisecond.
 type Ring struct {
-	fd     int
-	memory []byte
-	next   int // byte offset of the next frame to read in the memory-mapped receive ring
+	fd                 int
+	memory             []byte
+	frameBytes, frames int
+	next               int // byte offset of the next frame to read in the memory-mapped receive ring
 
 	Matched uint64 // packets that the packet socket's BPF filter had accepted at the last CountDrops, including those that found no room
 	Dropped uint64 // received packets lost because the memory-mapped ring or the socket's buffer had no room
 }
 
 const (
-	FrameBytes    = 2048     // size of one frame of the memory-mapped receive ring; it holds a packet of 1500 bytes with all headers
+	FrameBytes    = 2048     // size of the smallest frame of a ring; it holds a packet of 1500 bytes with all headers
+	frameOverhead = 128      // bytes of a frame that precede the datagram, at most
+	enoughFrames  = 1024     // number of frames up to which a ring grows for long datagrams
 	blockBytes    = 64 << 10 // size of the blocks, of whole pages, in which the kernel allocates the memory-mapped receive ring
 	maxFrameBytes = 64 << 20 // size limit of the whole memory-mapped receive ring, whose memory cannot be swapped
 )
 
-// MapRing gives the packet socket fd a ring of about bufferBytes. The socket must have the options
-// PACKET_VERSION (2) and PACKET_COPY_THRESH.
-func MapRing(fd, bufferBytes int) (*Ring, error) {
-	blocks := (min(max(bufferBytes, 1), maxFrameBytes) + blockBytes - 1) / blockBytes
-	size := unix.TpacketReq{Block_size: blockBytes, Block_nr: uint32(blocks), Frame_size: FrameBytes, Frame_nr: uint32(blocks * blockBytes / FrameBytes)}
+// MapRing gives the packet socket fd a ring of about bufferBytes, whose frames hold a datagram of
+// datagramBytes. The socket must have the options PACKET_VERSION (2) and PACKET_COPY_THRESH.
+func MapRing(fd, bufferBytes, datagramBytes int) (*Ring, error) {
+	frameBytes := min(max(FrameBytes, (datagramBytes+frameOverhead+63)&^63), blockBytes)
+	perBlock := blockBytes / frameBytes
+	frames := max(bufferBytes/frameBytes, min(bufferBytes/FrameBytes, enoughFrames), 1)
+	blocks := min((frames+perBlock-1)/perBlock, maxFrameBytes/blockBytes)
+	size := unix.TpacketReq{Block_size: blockBytes, Block_nr: uint32(blocks), Frame_size: uint32(frameBytes), Frame_nr: uint32(blocks * perBlock)}
 	if err := unix.SetsockoptTpacketReq(fd, unix.SOL_PACKET, unix.PACKET_RX_RING, &size); err != nil {
 		return nil, os.NewSyscallError("setsockopt PACKET_RX_RING", err)
 	}
@@ -42,39 +48,48 @@ func MapRing(fd, bufferBytes int) (*Ring, error) {
 	if err != nil {
 		return nil, os.NewSyscallError("mmap", err)
 	}
-	return &Ring{fd: fd, memory: memory}, nil
+	return &Ring{fd: fd, memory: memory, frameBytes: frameBytes, frames: blocks * perBlock}, nil
 }
 
-// Bytes returns the size of the ring.
-func (r *Ring) Bytes() int { return len(r.memory) }
+// Size returns the size of the ring in bytes and in frames.
+func (r *Ring) Size() (bytes, frames int) { return len(r.memory), r.frames }
 
 // Unmap releases the ring.
 func (r *Ring) Unmap() { unix.Munmap(r.memory) }
 
-// peek returns the header of the frame i places after the next one, and its status.
-func (r *Ring) peek(i int) (*unix.Tpacket2Hdr, uint32) {
-	at := r.next + i*FrameBytes
-	if at >= len(r.memory) {
-		at -= len(r.memory)
-	}
+// frame returns the header of the frame at an offset, and its status.
+func (r *Ring) frame(at int) (*unix.Tpacket2Hdr, uint32) {
 	h := (*unix.Tpacket2Hdr)(unsafe.Pointer(&r.memory[at]))
 	return h, atomic.LoadUint32(&h.Status)
 }
 
+// after returns the offset of the frame that follows the one at an offset. No frame crosses the end of a block.
+func (r *Ring) after(at int) int {
+	end := at - at%blockBytes + blockBytes
+	switch at += r.frameBytes; {
+	case at+r.frameBytes <= end:
+		return at
+	case end == len(r.memory):
+		return 0
+	}
+	return end
+}
+
 // Waiting reports whether there is a frame to read.
 func (r *Ring) Waiting() bool {
-	_, status := r.peek(0)
+	_, status := r.frame(r.next)
 	return status&unix.TP_STATUS_USER != 0
 }
 
-// release gives the next n frames back to the kernel.
-func (r *Ring) release(n int) {
-	for range n {
-		h, _ := r.peek(0)
-		atomic.StoreUint32(&h.Status, unix.TP_STATUS_KERNEL)
-		if r.next += FrameBytes; r.next == len(r.memory) {
-			r.next = 0
+// release gives the next n frames back to the kernel. read has the packets that were read for them.
+func (r *Ring) release(read []unix.Mmsghdr, n int) {
+	for i := range n {
+		h, status := r.frame(r.next)
+		if i < len(read) {
+			(*Head)(unsafe.Pointer(read[i].Hdr.Iov.Base)).NoteStatus(status)
 		}
+		atomic.StoreUint32(&h.Status, unix.TP_STATUS_KERNEL)
+		r.next = r.after(r.next)
 	}
 }
 
@@ -82,8 +97,8 @@ func (r *Ring) release(n int) {
 // buffer, at most limit.
 func (r *Ring) buffered(limit int) (n int) {
 	const both = unix.TP_STATUS_USER | unix.TP_STATUS_COPY
-	for limit = min(limit, len(r.memory)/FrameBytes); n < limit; n++ {
-		if _, status := r.peek(n); status&both != both {
+	for at := r.next; n < min(limit, r.frames); at, n = r.after(at), n+1 {
+		if _, status := r.frame(at); status&both != both {
 			break
 		}
 	}
@@ -106,13 +121,13 @@ func (r *Ring) CountDrops() {
 func (r *Ring) Receive(msgs []unix.Mmsghdr, recvmmsg func(int, []unix.Mmsghdr) (int, syscall.Errno)) (got int, errno syscall.Errno) {
 	losing := false
 	for got < len(msgs) && errno == 0 {
-		h, status := r.peek(0)
+		h, status := r.frame(r.next)
 		if status&unix.TP_STATUS_USER == 0 {
 			errno = unix.EAGAIN
 			break
 		}
 		losing = losing || status&unix.TP_STATUS_LOSING != 0
-		m, n := &msgs[got], 1
+		m, first, n := &msgs[got], got, 1
 		switch {
 		case status&unix.TP_STATUS_COPY != 0:
 			n, errno = recvmmsg(r.fd, msgs[got:got+r.buffered(len(msgs)-got)])
@@ -131,7 +146,7 @@ func (r *Ring) Receive(msgs []unix.Mmsghdr, recvmmsg func(int, []unix.Mmsghdr) (
 			m.Hdr.SetControllen(0)
 			got++
 		}
-		r.release(n)
+		r.release(msgs[first:got], n)
 	}
 	if losing {
 		r.CountDrops()
