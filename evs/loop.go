@@ -55,6 +55,9 @@ type loop struct {
 	until     int64 // deadline (ns) of the last wait, until the next pass begins; 0 if the loop did not wait
 	poll      pollTimes
 
+	frames        frameProof
+	framesFinding string // what operators were last told of frames
+
 	// soleOnHost is set if multicast needs no loopback copy: no other member runs on this host, and the
 	// interface is not loopback.
 	soleOnHost   bool
@@ -152,7 +155,7 @@ func (l *loop) step(now int64) error {
 	l.fresh.noteStep(now, c)
 	l.beginLeaving(now)
 	l.released = l.fanout.givenBack(l.handed)
-	membership := c.Counters.SentOwn
+	membership, beacons := c.Counters.SentOwn, c.SentBeacons()
 	out, begun := c.Step(now, core.Input{Queue: l.out, Overruns: l.net.droppedArrivals(), ReleasedDeliveries: l.released})
 	if begun {
 		l.growReassembly()
@@ -166,7 +169,9 @@ func (l *loop) step(now int64) error {
 	if len(out.Trains) == 0 {
 		return nil
 	}
-	out.NoLoopback = l.soleOnHost && c.Counters.SentOwn == membership // the step has sent no membership datagram
+	membership, beacons = c.Counters.SentOwn-membership, c.SentBeacons()-beacons
+	out.NoLoopback = l.soleOnHost && membership == 0
+	out.PreferUDP = l.prefersUDP(now, out, beacons > 0) || membership > beacons
 	return l.net.Send(out)
 }
 
@@ -255,9 +260,5 @@ func (l *loop) publish(now int64) {
 		return // the next pass tries again
 	}
 	l.published = now
-	if l.net.degradations != nil {
-		for _, d := range l.net.degradations.Degradations() {
-			l.log.info("degraded", "what", d.What, "cause", d.Cause)
-		}
-	}
+	l.reportSocket()
 }

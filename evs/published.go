@@ -3,6 +3,7 @@ package evs
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -29,6 +30,7 @@ type published struct {
 	othersAt int64    // time (ns) at which others was copied
 	together []string // LinkState.Warning of each link
 	hints    hints
+	socket   map[string]string // text for Stats.Advice about each feature of the socket that was asked for and does not work
 }
 
 // stats is Processor.Stats.
@@ -59,7 +61,7 @@ func (s *published) stats() Stats {
 	}
 	h := s.hints
 	h.isNew, h.noKey = time.Since(s.clock.start) < settleTime, !s.links.opened.sealed() && !s.links.opened.Insecure
-	all.Advice = all.withLinkAdvice(all.advise(&facts, h))
+	all.Advice = all.withLinkAdvice(append([]string{all.advise(&facts, h)}, slices.Sorted(maps.Values(s.socket))...)...)
 	return all
 }
 
@@ -140,6 +142,16 @@ func (s *published) setHostProblem(problem string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.hints.host = problem
+}
+
+// setSocketProblem notes why a feature of the socket does not work; "" if it does.
+func (s *published) setSocketProblem(feature, problem string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.socket == nil {
+		s.socket = map[string]string{}
+	}
+	s.socket[feature] = problem
 }
 
 func (s *published) setLinkWarnings(warnings []string) {

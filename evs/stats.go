@@ -108,7 +108,7 @@ var linkFaults = []struct {
 }
 
 // withLinkAdvice puts what to do about failed links before other advice.
-func (s *Stats) withLinkAdvice(other string) string {
+func (s *Stats) withLinkAdvice(other ...string) string {
 	var all, working, missing []string
 	for _, k := range s.Links {
 		if all = append(all, k.advice); k.advice == "" {
@@ -122,5 +122,5 @@ func (s *Stats) withLinkAdvice(other string) string {
 		all = append(all, fmt.Sprintf("if processor %s runs, its link %s may have failed, too, so that two hosts have no link in common: look at that cable",
 			strings.Join(missing, " or "), strings.Join(working, " and ")))
 	}
-	return strings.Join(slices.DeleteFunc(append(all, other), func(a string) bool { return a == "" }), "; ")
+	return strings.Join(slices.DeleteFunc(append(all, other...), func(a string) bool { return a == "" }), "; ")
 }

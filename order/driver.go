@@ -110,6 +110,9 @@ func (s *Session) ReportOverruns(now int64, n uint64) {
 // Overruns returns the highest count that was passed to ReportOverruns.
 func (s *Session) Overruns() uint64 { return s.overload.overruns }
 
+// LostTrains returns how many trains of this processor in a row have arrived only as single datagrams.
+func (s *Session) LostTrains() int { return s.repairs.trains.lost }
+
 // LastHeard returns when a member last proved that it is alive.
 func (s *Session) LastHeard(i int) int64 { return s.members[i].lastHeard }
 

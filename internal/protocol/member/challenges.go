@@ -38,6 +38,7 @@ type challenges struct {
 	secret     [32]byte // random secret from which the unguessable tokens in Challenges are computed
 	sent       budget
 	answered   budget // rate limit on this processor's answers to Challenges
+	doubts     uint64 // see Machine.Doubts
 	recent     challenged
 	unanswered unanswered
 	nextBack   int64 // earliest time (ns) at which an unconfirmed sender of a Challenge gets one in return

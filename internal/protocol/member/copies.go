@@ -44,6 +44,7 @@ type copies struct {
 	asked     int64 // time (ns) at which this processor last requested unicast copies of multicast datagrams; 0 = never
 	reported  int64 // time (ns) at which operators were last warned that a peer's multicast does not arrive; 0 = never
 	knowsCast bool  // whether the network layer reports if a datagram arrived by multicast or by unicast
+	always    bool  // see Machine.ChallengeSilentMembers
 	urgent    bool  // whether unicast copies must be requested at once, because a peer's multicast was just found to fail
 }
 
@@ -123,7 +124,7 @@ func (c *copies) multicastFails(now int64, p *peer) bool {
 func (c *copies) askSilent(now int64) {
 	for _, p := range c.neighbours.list {
 		s := &p.multicast
-		if c.mustAsk(now, p) || s.heard != 0 && c.phase == operating && c.isSilentMember(now, p) {
+		if c.mustAsk(now, p) || (s.heard != 0 || c.always) && c.phase == operating && c.isSilentMember(now, p) {
 			s.asked = now
 			c.challenges.askAlways(now, p, p.address, p.keys.IDs[0])
 		}

@@ -154,11 +154,19 @@ func (m *Machine) handleChallenge(now int64, sender wire.ProcessorID, body []byt
 		return
 	}
 	m.outbox.queue(reply{kind: wire.KindJoin, to: from, token: c.Token})
-	if p := m.neighbours.find(sender); c.Asked == 0 && !m.cfg.Unicast && (p == nil || !p.confirmed) && now >= m.challenges.nextBack {
+	p := m.neighbours.find(sender)
+	if m.phase == operating && m.current.isMember(p) {
+		m.challenges.doubts++
+	}
+	if c.Asked == 0 && !m.cfg.Unicast && (p == nil || !p.confirmed) && now >= m.challenges.nextBack {
 		m.challenges.nextBack = now + m.reviewInterval() // otherwise two that do not answer would challenge each other without end
 		m.challenges.ask(now, p, from, 0)
 	}
 }
+
+// Doubts returns the number of Challenges that members of a running configuration have sent to this processor.
+// They do so when its heartbeats are overdue.
+func (m *Machine) Doubts() uint64 { return m.challenges.doubts }
 
 // handleLeave handles the Leave of another processor.
 func (m *Machine) handleLeave(now int64, from wire.ProcessorID, body []byte) {

@@ -33,7 +33,9 @@ func (m *Machine) stepOperational(now int64, out *batch.SendBatch) int64 {
 	}
 	if now >= b.next {
 		b.last, b.next = now, now+m.cfg.BeaconInterval
+		before := m.Counters.SentOwn
 		m.copies.sendToAll(now, wire.KindBeacon, out)
+		m.outbox.beacons += m.Counters.SentOwn - before
 		if len(m.current.session.Members()) > smallCluster {
 			m.current.session.NoteBeacon(now)
 		}
@@ -65,3 +67,10 @@ func (m *Machine) hurryBeacon(now int64) {
 		m.beacons.next, m.nextStep = now, now
 	}
 }
+
+// SentBeacons returns how many of Counters.SentOwn were the regular Beacons of a running configuration.
+func (m *Machine) SentBeacons() uint64 { return m.outbox.beacons }
+
+// ChallengeSilentMembers makes this processor send Challenges to members whose heartbeats are overdue even
+// without multicast. That tells them of the loss; see Doubts.
+func (m *Machine) ChallengeSilentMembers() { m.copies.always = true }

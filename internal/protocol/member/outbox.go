@@ -30,6 +30,7 @@ const maxReplies = 1024
 type outbox struct {
 	*base
 	current *configuration
+	beacons uint64    // see Machine.SentBeacons
 	replies []reply   // membership datagrams, mostly replies, that are queued for the next step to send
 	way     links.Way // link on which the reply that is being encoded must go out; zero = all paths
 	scratch []byte    // buffer in which the membership datagrams of the current step are encoded
