@@ -162,14 +162,14 @@ func (s *udpSender) replaceIfClogged(fd int, isFull bool) bool {
 // findUnresolved reports whether there is a new unresolved destination. While the send buffer is full, Send must
 // wait anyway, and so the kernel has time to answer.
 func (s *udpSender) findUnresolved(isFull bool) (found bool) {
-	v, start := s.vector, time.Now()
+	v := s.vector
 	for {
 		more, waiting := s.destinations.markUnresolved()
-		stalls := s.plan.several && (start.Before(v.stuckUntil) || time.Since(start) >= stallLimit)
+		stalls := s.plan.several && (time.Now().Before(v.stuckUntil) || v.waited >= stallLimit)
 		if found = found || more; !waiting || !isFull || stalls || v.waitLeft <= sendPause {
 			return found
 		}
-		v.waitLeft -= sendPause
+		v.waitLeft, v.waited = v.waitLeft-sendPause, v.waited+sendPause
 		v.pollFd[0] = unix.PollFd{Fd: int32(s.fd), Events: unix.POLLOUT}
 		if n, _ := s.kernel.poll(v.pollFd[:], sendPause); n > 0 {
 			return found

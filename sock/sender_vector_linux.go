@@ -68,6 +68,7 @@ type sendVector struct {
 	stuckUntil   time.Time // time until which Send drops what the kernel refuses on this stalled link, instead of waiting
 
 	waitLeft time.Duration // time that the current Send may still wait for buffer space; it starts at SendPatience
+	waited   time.Duration // part of stallLimit that the carrier has used up since the last waitWritable
 	batch    *batch.SendBatch
 	rest     []outgoing // scratch memory for the unsent packets while a refused train is resent as single datagrams
 	parts    [][]byte   // scratch memory for the slices of the packet being added
@@ -89,7 +90,7 @@ func newSendVector(b *base, c carrier) *sendVector {
 
 // begin starts a Send, or ends one if b is nil.
 func (v *sendVector) begin(b *batch.SendBatch) {
-	v.batch, v.waitLeft, v.n, v.used = b, SendPatience, 0, 0
+	v.batch, v.waitLeft, v.waited, v.n, v.used = b, SendPatience, 0, 0, 0
 }
 
 // addTrain adds a train as one packet if the kernel supports it, and otherwise
@@ -378,7 +379,7 @@ func (v *sendVector) waitWritable(fd int) bool {
 		v.pollFd[0] = unix.PollFd{Fd: int32(fd), Events: unix.POLLOUT}
 		start, limit := time.Now(), v.waitLeft
 		if v.plan.several {
-			limit = min(limit, stallLimit)
+			limit, v.waited = min(limit, max(stallLimit-v.waited, 0)), 0
 		}
 		n, errno := v.kernel.poll(v.pollFd[:], limit)
 		if errno == 0 && n == 0 && limit == v.waitLeft {
