@@ -34,7 +34,9 @@ import (
 //	those of LinkedNetwork  there is one link
 //	PrepareLinks            Processor.SetLinks cannot change the links
 //
-// So a Network that wraps a socket should embed *sock.Socket, not this interface. New warns if one
+// Other goroutines call CheckHost, CheckLinks, Links and PrepareLinks, while the processor sends and receives.
+//
+// A Network that wraps a socket should embed *sock.Socket, not this interface. New warns if one
 // with a network interface lacks some of them. A Network that runs in the simulated time of package
 // testing/synctest says so with a method Simulated(), which is never called.
 type Network interface {

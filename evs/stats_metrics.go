@@ -56,7 +56,7 @@ type counters struct {
 }
 
 // loopCounters measure the loop. Times are in ns, between the readings of the clock at the
-// beginning of passes: the loop reads it only there.
+// beginning of passes: the loop reads it only there. A new field must be copied in update, or Metrics reports 0.
 type loopCounters struct {
 	Passes      uint64
 	Waits       uint64
@@ -65,7 +65,7 @@ type loopCounters struct {
 
 	DatagramsPerArrival perf.Histogram // datagrams in each received packet: 1, or more if GRO has merged them
 	DatagramsPerReceive perf.Histogram // datagrams received in each pass, not counting passes that received none
-	DatagramsPerTrain   perf.Histogram // datagrams in each train (GSO packet) that the protocol sent; a single datagram counts as a train of 1
+	DatagramsPerTrain   perf.Histogram // datagrams in each train that the protocol sent; a single datagram counts as a train of 1
 
 	// TurnTime is the time from one pass to the next, including the wait between them.
 	TurnTime perf.Histogram

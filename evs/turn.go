@@ -25,7 +25,7 @@ import (
 // blocked in these for the same handle.
 
 // turn decides who runs the passes: the loop's goroutine, or callers of Poll. Only turn has the loop, and hands
-// it to one goroutine at a time. Any goroutine may call its methods, except run.
+// it to one goroutine at a time. Any goroutine may call its methods, except run and rest.
 //
 //	goroutine runs ──── Poll sets polled ────> goroutine rests, and Poll runs the passes
 //	               <─── polled stays clear ───

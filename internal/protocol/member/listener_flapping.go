@@ -22,7 +22,7 @@ type returns struct {
 type delay struct {
 	roundTrip int64  // ns that the peer took to answer its last Challenge
 	doubtful  bool   // whether the peer's round trip time has grown suddenly, perhaps by a stall, and must be measured again
-	late      int    // number of consecutive liveness checks that the peer answered later than the failure timeout
+	late      int    // number of consecutive Challenges that the peer answered later than the failure timeout
 	tooLate   string // warning for operators that the peer's last 3 answers each took longer than the failure timeout; empty = they did not
 }
 

@@ -25,7 +25,7 @@ type stranger struct {
 
 const (
 	strangersKept = 16
-	strangerTime  = 1_000_000_000 // ns that suffice for a processor to answer a liveness check, even if some datagrams are lost
+	strangerTime  = 1_000_000_000 // ns that suffice for a processor to answer a Challenge, even if some datagrams are lost
 )
 
 // strangers lists the recent senders of Joins that did not count, the most recent one last.

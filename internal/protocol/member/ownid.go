@@ -54,7 +54,7 @@ func (u *user) precedes(o *user) bool {
 type duplicate struct {
 	user
 	since         int64 // time (ns) at which another processor with this one's id was first confirmed, or was last reported as fatal
-	heard         int64 // time (ns) at which another processor with this one's id last answered a liveness check; 0 = there is none
+	heard         int64 // time (ns) at which another processor with this one's id last answered a Challenge; 0 = there is none
 	asked         int64 // time (ns) of the last periodic Challenge to the other processor with this one's id
 	heardByOthers int64 // time (ns) at which a third processor last relayed news of another processor with this one's id
 }
