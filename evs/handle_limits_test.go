@@ -207,6 +207,7 @@ func TestCloseWhileCopying(t *testing.T) {
 
 // TestDefaultLog: a program that sets no Logger learns of problems, and of nothing else.
 func TestDefaultLog(t *testing.T) {
+	needLinkChecks(t)
 	before := slog.Default()
 	defer slog.SetDefault(before)
 	group := netip.MustParseAddrPort("239.192.7.1:5500")

@@ -30,6 +30,7 @@ func TestSummary(t *testing.T) {
 
 // TestMembersInTheLog: the log warns of missing and lost processors, and not of those that leave.
 func TestMembersInTheLog(t *testing.T) {
+	needLinkChecks(t)
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 		cs := []evs.Config{c.Config(1), c.Config(2), c.Config(3)}
 		var log logLines
