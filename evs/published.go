@@ -17,7 +17,7 @@ import (
 )
 
 // published is what Stats and Metrics report: the loop's latest copy of its counters, and the findings of the
-// watcher. Any goroutine may call the methods.
+// watcher. Any goroutine may call the methods, except that tryUpdate and updateOthers are the loop's.
 type published struct {
 	clock *clock
 	links *linkSet
@@ -55,6 +55,9 @@ func (s *published) stats() Stats {
 		all.Links = append(all.Links, s.linkState(i, infos))
 	}
 	facts := s.links.net.facts
+	if i := slices.IndexFunc(infos, func(k sock.LinkInfo) bool { return k.Local.IsValid() }); i >= 0 { // links may have changed
+		facts.Local, facts.Group, facts.Interface, facts.Loopback = infos[i].Local, infos[i].Group, infos[i].Interface, infos[i].Loopback
+	}
 	present := s.links.config.Load()
 	if facts.Peers += len(present.PeerNames); present != s.links.opened {
 		facts.Peers = len(present.Peers) + len(present.PeerNames)
@@ -203,7 +206,7 @@ func (s *published) linkState(i int, infos []sock.LinkInfo) LinkState {
 		return k
 	case info.Err != nil:
 		k.Trouble = info.Err.Error()
-	case info.DatagramBytes < s.links.net.facts.DatagramBytes:
+	case len(infos) > 1 && info.DatagramBytes < s.links.net.facts.DatagramBytes: // with one link, the members shorten their datagrams
 		k.Trouble = fmt.Sprintf("%s carries datagrams of %d bytes, and the other links have begun with %d: give all links the same MTU, or set mtu",
 			info.Interface, info.DatagramBytes, s.links.net.facts.DatagramBytes)
 	}

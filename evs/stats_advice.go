@@ -86,6 +86,8 @@ func (s *Stats) adviseStart(f *sock.Info, noKey bool) string {
 	isReachable := func(o OtherProcessor) bool { return o.contact != member.Silent }
 	alone, first, check := s.Present <= 1, "", ""
 	switch heard := slices.ContainsFunc(s.Others, wasHeard); {
+	case !f.Local.IsValid() && f.Kernel != "": // a socket none of whose links has opened yet
+		return "give this host the address of a link"
 	case f.Loopback && noKey:
 		return fmt.Sprintf("start %s; without a key, processors find each other on one host only: "+
 			"to use several hosts, make a key with stampede keygen, and set key (Config.KeyFile in Go) on all of them", who)
