@@ -5,7 +5,7 @@
 
 void expect_address(corosync_cfg_handle_t h, unsigned nodeid, unsigned want)
 {
-	corosync_cfg_node_address_t addresses[CFG_MAX_LINKS];
+	corosync_cfg_node_address_t addresses[CFG_MAX_LINKS] = {0}; /* Corosync leaves the port as it was */
 	struct sockaddr_in a;
 	int cnt;
 	OK(corosync_cfg_get_node_addrs(h, nodeid, COUNT(addresses), &cnt, addresses));

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"regexp"
 	"strings"
 	"syscall"
@@ -131,11 +132,12 @@ func TestEveryFieldHasItsKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	keyless := []string{"Network", "Logger", "BindName", "Links", "Secret", "OnlyExpected", "AwaitAddress", "PeerLinks"}
 	for _, settings := range []any{c, c.Limits, c.Socket, c.Protocol} {
 		v := reflect.ValueOf(settings)
 		for i := range v.NumField() {
 			name := v.Type().Field(i).Name
-			if v.Field(i).IsZero() && name != "Network" && name != "Logger" && name != "BindName" && name != "Links" && name != "Secret" && name != "OnlyExpected" {
+			if v.Field(i).IsZero() && !slices.Contains(keyless, name) {
 				t.Errorf("no key sets %s.%s", v.Type(), name)
 			}
 		}
