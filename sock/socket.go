@@ -20,7 +20,7 @@ type Socket struct {
 	route   *route
 	guard   *guard
 	attempt *attempt
-	config  Config // as given to Open
+	config  *Config // as given to Open; a pointer keeps the type comparable
 
 	// current repeats impl and status for the methods that take no lock. Both are replaced when a socket
 	// that was opened with one link changes its links.
@@ -94,7 +94,7 @@ type implementation interface {
 func Open(c Config) (*Socket, error) {
 	s, err := openSocket(c)
 	if err == nil {
-		s.config = c
+		s.config = &c
 	}
 	return s, err
 }

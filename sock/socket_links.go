@@ -79,7 +79,7 @@ type LinkChange struct {
 // Peers count; Peers only for the choice of an interface and of the size of datagrams. A link that stays goes on without losing a packet.
 // The IP version, and whether there is multicast, cannot change.
 func (s *Socket) PrepareLinks(to Config) (change LinkChange, err error) {
-	c := s.config
+	c := *s.config
 	c.Bind, c.Group, c.Interface, c.Links, c.Peers = to.Bind, to.Group, to.Interface, to.Links, to.Peers
 	configs, err := c.linkConfigs()
 	if err != nil {
