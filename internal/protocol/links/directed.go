@@ -10,8 +10,8 @@ import (
 // unicast, such as acknowledgements, come first. Version 0.3.0 ignores a directed Hello, because it does not
 // have a list for each member.
 
-// directEvery is the number of usual Hellos for each round of directed ones.
-const directEvery = 4
+// These are the numbers of usual Hellos for each round of directed ones, while data moves and otherwise.
+const directEvery, directEveryIdle = 4, 64
 
 // The forms in which a directed Hello is sent. The form is its number modulo forms.
 const (
@@ -28,10 +28,16 @@ type directedState struct {
 
 func isDirected(h *wire.Hello) bool { return len(h.Lists) == 1 }
 
+// isDirectedDue reports whether directed Hellos go with the present Hello.
+func (t *Table) isDirectedDue() bool {
+	n := t.hello.Number
+	return n%directEveryIdle == 1 || n%directEvery == 1 && t.directedLeft > 0
+}
+
 // sendDirected adds a round of directed Hellos to out. encode is as in SendHellos.
 func (t *Table) sendDirected(out *batch.SendBatch, encode func(*wire.Hello, bool) []byte) {
 	p, h := t.nextDirected(), &t.directed
-	h.Lists = append(h.Lists[:0], 0)
+	h.Lists, t.directedLeft = append(h.Lists[:0], 0), max(t.directedLeft-1, 0)
 	segments := out.MaxSegments
 	out.MaxSegments = 2 // also while the data avoids trains
 	for _, x := range p.paths {

@@ -31,15 +31,16 @@ const (
 
 // schedule says when this processor sends Hellos, the datagrams that probe its links. With the zero value it sends none.
 type schedule struct {
-	busy, idle int64 // ns between two Hellos while data flows or a link is in doubt, and otherwise; 0 = none are sent
-	sentAt     int64
-	next       int64  // earliest time (ns) at which the next Hello is sent
-	slack      int64  // ns for which a due Hello may wait to go out with other datagrams, saving receivers a wakeup
-	busyLeft   int    // number of Hellos still to be sent at the short interval, before the idle interval applies
-	traffic    uint64 // count of data datagrams sent and received as of the last Step; a change shows that data flows
-	hello      wire.Hello
-	directed   wire.Hello // reused for the directed Hellos
-	turn       int        // index of the member that has got the last directed Hellos
+	busy, idle   int64 // ns between two Hellos while data flows or a link is in doubt, and otherwise; 0 = none are sent
+	sentAt       int64
+	next         int64  // earliest time (ns) at which the next Hello is sent
+	slack        int64  // ns for which a due Hello may wait to go out with other datagrams, saving receivers a wakeup
+	busyLeft     int    // number of Hellos still to be sent at the short interval, before the idle interval applies
+	traffic      uint64 // count of data datagrams sent and received as of the last Step; a change shows that data flows
+	hello        wire.Hello
+	directed     wire.Hello // reused for the directed Hellos
+	directedLeft int        // rounds of directed Hellos still to be sent at the short interval, because data has moved
+	turn         int        // index of the member that has got the last directed Hellos
 }
 
 func newSchedule(now int64, members int, heartbeat int64) schedule {
@@ -86,7 +87,7 @@ func (t *Table) Step(now int64, traffic uint64, note func(now int64, member int,
 	if traffic != t.traffic {
 		// Not at once: the Hello would delay the message.
 		t.next = min(t.next+t.slack, max(now+t.busy/2, t.sentAt+t.busy))
-		t.traffic, t.slack, t.busyLeft = traffic, 0, busyHellos
+		t.traffic, t.slack, t.busyLeft, t.directedLeft = traffic, 0, busyHellos, silentHellos
 	}
 	t.pending = slices.DeleteFunc(t.pending, func(p *Peer) bool {
 		p.pending = !t.judge(now, p)
@@ -120,7 +121,7 @@ func (t *Table) SendHellos(now int64, out *batch.SendBatch, encode func(h *wire.
 	for h.Link = range t.open.all() {
 		t.Add(out, On(h.Link), netip.AddrPort{}, &batch.Datagram{Bytes: encode(h, h.Number%padEvery == 0)})
 	}
-	if h.Number%directEvery == 1 {
+	if t.isDirectedDue() {
 		t.sendDirected(out, encode)
 	}
 	t.sentAt, t.next, t.slack = now, now+t.idle, t.idle/4
