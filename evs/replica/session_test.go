@@ -240,9 +240,12 @@ func TestRestoredBackupKeepsRevisionAndTimeAndRunsItsTimers(t *testing.T) {
 			alarms int
 		}{{9900 * time.Millisecond, 0}, {200 * time.Millisecond, 1}} {
 			time.Sleep(at.sleep)
-			if synctest.Wait(); book.Alarms != at.alarms || len(book.Ended) > 0 {
-				t.Errorf("the state is %+v, want the alarm after 10 s, and no end of a session", book)
-			}
+			synctest.Wait()
+			testenv.Must(t, r.Read(t.Context(), func() {
+				if book.Alarms != at.alarms || len(book.Ended) > 0 {
+					t.Errorf("the state is %+v, want the alarm after 10 s, and no end of a session", book)
+				}
+			}))
 		}
 		if s := r.Status(); s.Revision != 1 || s.Time.Before(agreed) || s.TimeAhead < 24*time.Hour || s.ClockProblem == "" || s.Problem != "" {
 			t.Errorf("the status is %+v", s)

@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"cmp"
 	"os"
 	"syscall"
 
@@ -9,11 +10,16 @@ import (
 
 // syncData makes the data of f durable, but not its timestamps.
 func syncData(f *os.File) error {
-	for {
-		if err := syscall.Fdatasync(int(f.Fd())); err != syscall.EINTR {
-			return err
-		}
+	conn, err := f.SyscallConn()
+	if err != nil {
+		return err
 	}
+	closed := conn.Control(func(fd uintptr) { // unlike f.Fd, this is safe beside Close
+		for err = syscall.EINTR; err == syscall.EINTR; {
+			err = syscall.Fdatasync(int(fd))
+		}
+	})
+	return cmp.Or(closed, err)
 }
 
 // sharing reports whether a file has no name and is open only as f, or else whether any process has it open, too.

@@ -145,8 +145,9 @@ func (j *Judge) step(id uint32, n uint64, s step, at replication.SnapshotInfo) {
 		}
 	case replication.UpgradeStep:
 		j.Switches++
+		rises := n == 1 || s.revision > j.steps[n-2].revision // a voter that lacks the present revision ends by itself
 		for _, voter := range at.Voters {
-			if v := j.offers[offer{voter, at.Epoch}]; v.Max < s.version || v.Revision < s.revision {
+			if v := j.offers[offer{voter, at.Epoch}]; v.Max < s.version || rises && v.Revision < s.revision {
 				j.Fail("the service switches to version %d and revision %d in epoch %d, and voter %d had %v", s.version, s.revision, at.Epoch, voter, v)
 			}
 		}
