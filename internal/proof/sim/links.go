@@ -122,6 +122,9 @@ func (w *world) relink(n *node, links networkList) {
 		return
 	}
 	n.links, n.inboxes = links, inboxes
+	for _, o := range w.nodes {
+		clear(w.pairRecord(o, n).linksFailing[:]) // it counts by the old numbers
+	}
 	w.log("%v has links on the networks %03b", n, links.set())
 	if n.up {
 		n.core.SetAddresses(now, n.addresses())
