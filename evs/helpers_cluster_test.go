@@ -265,3 +265,11 @@ func openAt(t testing.TB, p *evs.Processor, o evs.HandleOptions) *evs.Handle {
 	}
 	return h
 }
+
+// needLinkChecks skips a test under EVS_TEST_SOCKETS, which turns off the periodic check of links. Tests of links choose their own
+// networks and sockets, so that variable would not vary them.
+func needLinkChecks(t *testing.T) {
+	if inLab != nil {
+		t.Skip("runs without EVS_TEST_SOCKETS")
+	}
+}

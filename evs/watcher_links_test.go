@@ -249,14 +249,6 @@ func TestWrongLinks(t *testing.T) {
 	}
 }
 
-// needLinkChecks skips a test under EVS_TEST_SOCKETS, which turns off the periodic check of links. Tests of links choose their own
-// networks and sockets, so that variable would not vary them.
-func needLinkChecks(t *testing.T) {
-	if inLab != nil {
-		t.Skip("runs without EVS_TEST_SOCKETS")
-	}
-}
-
 // A link that fails again during its hold-down time, or soon after it, is reported again.
 func TestLastWordOnALinkIsTrue(t *testing.T) {
 	t.Parallel()

@@ -60,7 +60,7 @@ func newMachines(t *testing.T) *machines {
 func (c *machines) write(words []string) {
 	text := conf(words, 1, time.Second)
 	if c.files[text] == nil {
-	os.Remove(c.path) // ext4 writes a file that was truncated to the disk, which takes long on a busy machine
+		os.Remove(c.path) // ext4 writes a file that was truncated to the disk, which takes long on a busy machine
 		testenv.Must(c.t, os.WriteFile(c.path, []byte(text), 0o644))
 		f, err := config.Read(c.t.Context(), c.path, config.Host{ID: 1})
 		testenv.Must(c.t, err)
