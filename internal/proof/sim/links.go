@@ -123,7 +123,8 @@ func (w *world) relink(n *node, links networkList) {
 	}
 	n.links, n.inboxes = links, inboxes
 	for _, o := range w.nodes {
-		clear(w.pairRecord(o, n).linksFailing[:]) // it counts by the old numbers
+		clear(w.pairRecord(o, n).linksFailing[:]) // they were counted with the old links
+		clear(w.pairRecord(n, o).linksFailing[:])
 	}
 	w.log("%v has links on the networks %03b", n, links.set())
 	if n.up {
