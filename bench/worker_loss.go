@@ -13,7 +13,7 @@ import (
 // which a processor ignores.
 type lossy struct {
 	*sock.Socket
-	receive func([]batch.Received) (int, error) // that of the socket; tests replace it
+	receive func([]batch.Received) (int, error) // the socket's Receive; tests replace it
 	share   float64                             // probability that an arriving datagram is dropped, 0 to 1
 	chance  *rand.Rand
 	dropped atomic.Uint64 // number of datagrams that were dropped on purpose

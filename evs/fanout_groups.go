@@ -54,7 +54,7 @@ func (f *fanout) tellGroups(changes []groups.Change, cause order.Delivery) {
 	}
 	self := wire.Member{ID: wire.ProcessorID(f.self.ID), Incarnation: f.self.Incarnation}
 	ofGroup := map[Group][]int{}                                   // changes of a group
-	joining, leaving := map[uint16][]Group{}, map[uint16][]Group{} // by handle
+	joining, leaving := map[uint16][]Group{}, map[uint16][]Group{} // groups that each handle joins and leaves
 	for i := range changes {
 		c := &changes[i]
 		g := Group(c.Group)

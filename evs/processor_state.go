@@ -84,7 +84,7 @@ func (p *Processor) SetExpected(e Expected) error {
 	}
 	e.IDs = slices.Clone(e.IDs)
 	p.stats.setExpected(e)
-	p.mailbox.post((*loop).followExpected) // of several calls at the same time, one wins
+	p.mailbox.post((*loop).followExpected) // it applies the latest value, so one of concurrent calls wins
 	return nil
 }
 
@@ -95,7 +95,7 @@ func (p *Processor) SetFailureTimeout(timeout time.Duration) error {
 		return err
 	}
 	p.fresh.wanted.Store(int64(timeout))
-	p.mailbox.post((*loop).followTimeout) // of several calls at the same time, one wins
+	p.mailbox.post((*loop).followTimeout) // it applies the latest value, so one of concurrent calls wins
 	return nil
 }
 

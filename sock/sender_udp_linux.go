@@ -32,7 +32,7 @@ type udpSender struct {
 	peers       []netip.AddrPort
 	peerNames   []address
 	names       [maxSendPackets]address        // by packet
-	controls    [maxSendPackets]segmentControl // by packet
+	controls    [maxSendPackets]segmentControl // control message of each packet
 
 	// destinations and outlets keep absent hosts from filling the send buffer. The socket must have been bound after reservePort.
 	destinations destinations

@@ -18,7 +18,7 @@ func (s *Service) Quorum() (evs.Quorum, error) {
 	if r.Ring.Seq != present.Epoch {
 		return evs.Quorum{}, nil
 	}
-	if r.Quorate { // by the tie breaker, or by the device of another host
+	if r.Quorate { // the tie breaker, or the device of another host, has made it quorate
 		r.Needed = min(r.Needed, r.Votes)
 	}
 	return evs.Quorum{Config: present, Quorate: r.Quorate, Votes: int(r.Votes), Needed: int(r.Needed)}, nil

@@ -32,7 +32,7 @@ func (r *requests) read() (id uint64) {
 	return r.reads.last
 }
 
-// endEpoch makes all waiting reads ask anew.
+// endEpoch makes all waiting reads repeat their requests.
 func (r *requests) endEpoch() {
 	for _, q := range slices.Backward(r.reads.asked) {
 		r.reads.new = append(q.ids, r.reads.new...)

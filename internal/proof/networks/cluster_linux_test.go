@@ -24,7 +24,7 @@ const timeout = 3 * time.Second
 type layer struct {
 	name     string
 	settings func(n *network, host int, links []int) string
-	flags    []string // of stampede daemon, before the path of the settings; nil for Corosync
+	flags    []string // flags of stampede daemon that precede the path of the settings; nil for Corosync
 }
 
 var (

@@ -44,5 +44,5 @@ func (h *hearing) membershipDiffers(now int64) bool {
 	return true
 }
 
-// restartWait lets membershipDiffers wait anew, because a configuration has begun.
+// restartWait restarts the wait of membershipDiffers, because a configuration has begun.
 func (h *hearing) restartWait() { h.wanted.since = 0 }
