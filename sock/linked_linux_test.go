@@ -603,7 +603,7 @@ func TestWrongCables(t *testing.T) {
 	}
 }
 
-// The queue of the first link does not move. Send waits for it once, and the second link loses nothing.
+// The queue of the first link does not move. Send soon stops waiting for it, and the second link loses nothing.
 func TestStuckPort(t *testing.T) {
 	t.Parallel()
 	l := newLinkLab(t)
@@ -619,8 +619,9 @@ func TestStuckPort(t *testing.T) {
 				t.Fatalf("%v: %+v", kind, a.Stats())
 			}
 		}
-		if st, most := a.Stats(), 2*(1+uint64(time.Since(begin)/stuckTime)); st.SendWaits > most {
-			t.Errorf("%v: Send has waited %d times", kind, st.SendWaits)
+		// A signal divides a wait into several, so their exact number is unknown.
+		if st := a.Stats(); st.SendWaits > st.DroppedFull/4 {
+			t.Errorf("%v: Send has waited %d times for %d drops", kind, st.SendWaits, st.DroppedFull)
 		}
 		mustCarry(t, a, b, 1)
 	}
