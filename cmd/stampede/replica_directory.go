@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -115,7 +116,7 @@ func override(out io.Writer, path string, yes bool) error {
 
 // beginHistory makes the directory of a replica the beginning of a new history, with that replica as the only voter.
 func beginHistory(path, name string, self uint32) error {
-	j, stored, err := journal.Open(path, name)
+	j, stored, err := journal.Open(context.Background(), path, name)
 	if err != nil {
 		return err
 	}

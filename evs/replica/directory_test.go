@@ -1,6 +1,7 @@
 package replica_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -170,4 +171,43 @@ func TestInterruptedFounding(t *testing.T) {
 			}
 		})
 	}
+}
+
+// interrupted is a Machine that ends the context of Open when it is restored, and then reads on.
+type interrupted struct {
+	counters
+	cancel func()
+	read   *error
+}
+
+func (m interrupted) Restore(r io.Reader) error {
+	m.cancel()
+	time.Sleep(time.Second)
+	_, *m.read = r.Read(make([]byte, 1))
+	return *m.read
+}
+
+func TestOpenStopsReadingWhenItsContextEnds(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		o := alone(t.TempDir())
+		r := openAt(t, c, 1, o)
+		countA(t, r, "1")
+		r.Close()
+
+		ctx, cancel := context.WithCancel(t.Context())
+		var read error
+		_, err := replica.Open(ctx, c.Handle(1), interrupted{counters{}, cancel, &read}, o)
+		if !errors.Is(err, context.Canceled) || read != context.Canceled {
+			t.Errorf("in the snapshot: Open returns %v, and the machine's read %v", err, read)
+		}
+		read = nil
+		_, err = replica.Open(ctx, c.Handle(1), interrupted{counters{}, cancel, &read}, o)
+		if !errors.Is(err, context.Canceled) || read != nil {
+			t.Errorf("in the log: Open returns %v, and the machine's read %v", err, read)
+		}
+
+		r = openAt(t, c, 1, o)
+		defer r.Close()
+		countA(t, r, "2")
+	})
 }

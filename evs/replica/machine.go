@@ -200,7 +200,7 @@ func (m *machine) apply(e replication.Entry) replication.Answer {
 func (m *machine) restore(s *journal.Snapshot) (err error) {
 	defer recoverMachine(&err)
 	defer s.Close()
-	if err := s.Check(); err != nil {
+	if err := s.Check(m.r.stopped); err != nil {
 		return m.r.diskError(err)
 	}
 	m.origin.keep(m.m)

@@ -162,7 +162,7 @@ type Replica struct {
 // Open opens a replica of a service on the processor of h. It reads the directory, but does not wait for other replicas: a new
 // service has begun when the first Do has returned. The processor may run already, or start later. The handle belongs to the
 // replica from now on, and is closed if Open fails. A service can have one replica on each processor; a second one ends with an
-// error, see Wait.
+// error, see Wait. If ctx ends first, Open stops reading and returns its error; an open replica outlives ctx.
 //
 // m is the state before the first command, usually an empty one. It must be the same at all replicas and at every start, because
 // the log is applied to it again. So change data only by commands, also at the beginning. To open a replica again in the same program,
@@ -213,17 +213,19 @@ func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
 	if r.handle.MaxMessageBytes() < 4096 {
 		return fmt.Errorf("Limits.MaxMessageBytes of the processors is %d: at least 4096 are needed", r.handle.MaxMessageBytes())
 	}
+	detach := context.AfterFunc(ctx, r.stop) // which ends the reading of a snapshot
+	defer detach()
 	store, stored := journal.InMemory(), replication.Stored{}
 	if o.Dir != "" {
-		if store, stored, err = journal.Open(o.Dir, r.address(r.self)); err != nil {
-			return r.diskError(err)
+		if store, stored, err = journal.Open(ctx, o.Dir, r.address(r.self)); err != nil {
+			return cmp.Or(ctx.Err(), r.diskError(err))
 		}
 	}
 	r.disk.init(store)
 	r.machine.logBytes = cmp.Or(o.LogBytes, logBytes)
-	if err := r.machine.init(m, r, stored.Snapshot); err != nil {
+	if err := r.machine.init(m, r, stored.Snapshot); !detach() || err != nil {
 		store.Close()
-		return err
+		return cmp.Or(ctx.Err(), err)
 	}
 	r.core = replication.New(r.now(), replication.Config{
 		Self: r.self, Life: r.life, Founders: voters, Memory: r.inMemory, Stored: stored,

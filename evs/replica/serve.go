@@ -107,7 +107,8 @@ func (r *Replica) Serve(ctx context.Context, l net.Listener, allow func(net.Conn
 }
 
 // Dial returns a connection to this replica within the program, with the Access of AllowAll. It ignores the address. With Dial as its
-// Options.Dial, package client keeps many commands in flight, and follows events, without a port.
+// Options.Dial, package client keeps many commands in flight, and follows events, without a port. A client.Reader is refused,
+// because only Serve gets a function that answers queries: within the program, call Read.
 func (r *Replica) Dial(ctx context.Context, address string) (net.Conn, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
+	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -222,7 +223,7 @@ func Restore(backup io.Reader, path, service string, processor uint32, random ui
 	case len(names) > 1 || len(names) == 1 && names[0].Name() != "lost+found":
 		return fmt.Errorf("%s is not empty: move it away, or name another directory", path)
 	}
-	j, _, err := Open(path, replication.GroupOf(service, processor))
+	j, _, err := Open(context.Background(), path, replication.GroupOf(service, processor))
 	if err != nil {
 		return err
 	}

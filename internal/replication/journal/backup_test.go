@@ -2,6 +2,7 @@ package journal
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
@@ -118,7 +119,7 @@ func TestBackupWithTheFullestBlocksIsRestored(t *testing.T) {
 // Each backup of a directory that is being written has all entries that were durable when it began.
 func TestBackupWhileWriting(t *testing.T) {
 	dir := t.TempDir()
-	j, _, err := Open(dir, "kv#1")
+	j, _, err := Open(context.Background(), dir, "kv#1")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 	"testing"
@@ -10,7 +11,7 @@ import (
 
 // formatOf returns the highest format of the log files in a directory. Released versions refuse all but the first.
 func formatOf(t *testing.T, dir string) uint32 {
-	c, err := load(&directory{path: dir})
+	c, err := load(context.Background(), &directory{path: dir})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,7 +29,7 @@ func TestSwitchBeginsTheSecondFormat(t *testing.T) {
 	}
 	for _, snapshot := range []bool{false, true} {
 		dir := t.TempDir()
-		j, _, err := Open(dir, "service")
+		j, _, err := Open(context.Background(), dir, "service")
 		check(err)
 		check(j.Write([]replication.Write{{First: 1, Entries: []replication.Entry{{Epoch: 1, Kind: replication.Commands, Body: body[:len(body)-1]}}}}))
 		if f := formatOf(t, dir); f != plainFormat {
@@ -54,7 +55,7 @@ func TestSwitchBeginsTheSecondFormat(t *testing.T) {
 		check(err)
 		b[len(magic)] = plainFormat
 		check(os.WriteFile(name, b, 0o600))
-		j, _, err = Open(dir, "service")
+		j, _, err = Open(context.Background(), dir, "service")
 		check(err)
 		check(j.Close())
 		if f := formatOf(t, dir); f != versionedFormat {

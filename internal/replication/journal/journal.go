@@ -15,6 +15,7 @@ package journal
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -49,13 +50,13 @@ type Journal struct {
 
 // Open opens the directory, which is made if it does not exist, and returns what it has. No other
 // program can use the directory until the journal is closed. If service is empty, the directory may
-// be that of any service, but must have one.
-func Open(path, service string) (*Journal, replication.Stored, error) {
+// be that of any service, but must have one. Reading the log ends with ctx.
+func Open(ctx context.Context, path, service string) (*Journal, replication.Stored, error) {
 	d, err := openDirectory(path)
 	if err != nil {
 		return nil, replication.Stored{}, fmt.Errorf("%s: %w", path, err)
 	}
-	j, stored, err := open(d, path, service)
+	j, stored, err := open(ctx, d, path, service)
 	if err != nil {
 		d.Close()
 		return nil, replication.Stored{}, fmt.Errorf("%s: %w", path, err)
@@ -68,7 +69,7 @@ func Open(path, service string) (*Journal, replication.Stored, error) {
 func Read(path string) (service string, stored replication.Stored, err error) {
 	for range 3 { // files may go while they are read
 		var c *contents
-		if c, err = load(&directory{path: path}); err == nil && c.service == "" {
+		if c, err = load(context.Background(), &directory{path: path}); err == nil && c.service == "" {
 			err = errNoReplica
 		}
 		if err == nil {
@@ -80,8 +81,8 @@ func Read(path string) (service string, stored replication.Stored, err error) {
 
 var errNoReplica = errors.New("there is no replica in this directory")
 
-func open(d disk, path, service string) (*Journal, replication.Stored, error) {
-	c, err := load(d)
+func open(ctx context.Context, d disk, path, service string) (*Journal, replication.Stored, error) {
+	c, err := load(ctx, d)
 	if err != nil {
 		return nil, replication.Stored{}, err
 	}

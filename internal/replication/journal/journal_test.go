@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -38,7 +39,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 
 // open opens the journal, and returns an error if it has anything else than it should.
 func (w *world) open(also ...replication.Stored) error {
-	j, got, err := open(w.disk, "dir", "service")
+	j, got, err := open(context.Background(), w.disk, "dir", "service")
 	if err != nil {
 		return err
 	}
@@ -61,7 +62,7 @@ func (w *world) checkSnapshot() error {
 		return err
 	}
 	defer s.Close()
-	return s.Check()
+	return s.Check(context.Background())
 }
 
 func equal(a, b replication.Stored) bool {
@@ -232,7 +233,7 @@ func TestTornEnd(t *testing.T) {
 
 func mustOpen(t *testing.T, dir string, want replication.Stored) *Journal {
 	t.Helper()
-	j, got, err := Open(dir, "service")
+	j, got, err := Open(context.Background(), dir, "service")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -264,7 +265,7 @@ func TestFlippedBits(t *testing.T) {
 		for i := range f.data {
 			d := w.disk.restart(func() bool { return true })
 			d.names[name].data[i] ^= 1 << w.r.IntN(8)
-			_, got, err := open(d, "dir", "service")
+			_, got, err := open(context.Background(), d, "dir", "service")
 			switch {
 			case name == last && i >= int(w.j.offset): // zeros
 				if err != nil || !equal(got, w.want) {
@@ -308,14 +309,14 @@ func TestDamagedSnapshot(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := s.Check(); err != nil {
+		if err := s.Check(context.Background()); err != nil {
 			t.Error(err)
 		}
 		if b, err := io.ReadAll(s.Reader()); err != nil || len(b) != 3*len(data) {
 			t.Errorf("%d bytes, %v", len(b), err)
 		}
 		s.Info.Sum++
-		if err := s.Check(); err == nil {
+		if err := s.Check(context.Background()); err == nil {
 			t.Error("a damaged snapshot was not noticed")
 		}
 	}
@@ -396,7 +397,7 @@ func TestRelativeDirectory(t *testing.T) {
 
 func expect(t *testing.T, dir, service, text string) {
 	t.Helper()
-	j, _, err := Open(dir, service)
+	j, _, err := Open(context.Background(), dir, service)
 	if err == nil {
 		j.Close()
 	}
@@ -407,7 +408,7 @@ func expect(t *testing.T, dir, service, text string) {
 
 func FuzzLoad(f *testing.F) {
 	dir := f.TempDir()
-	j, _, err := Open(dir, "service")
+	j, _, err := Open(context.Background(), dir, "service")
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -430,7 +431,7 @@ func FuzzLoad(f *testing.F) {
 		for _, data := range [][]byte{file, valid} {
 			d := newCrashDisk()
 			d.names["log-1"] = &crashFile{disk: d, data: data}
-			if c, err := load(d); err == nil && c.snapshot.Index+uint64(len(c.log)) != c.last {
+			if c, err := load(context.Background(), d); err == nil && c.snapshot.Index+uint64(len(c.log)) != c.last {
 				t.Errorf("%d entries after %d, but the last one is %d", len(c.log), c.snapshot.Index, c.last)
 			}
 		}
@@ -455,7 +456,7 @@ func TestSnapshotThatFillsTheDisk(t *testing.T) {
 	if _, err := w.j.CreateSnapshot(1); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := open(fullDisk{w.disk}, "dir", "service"); err != nil {
+	if _, _, err := open(context.Background(), fullDisk{w.disk}, "dir", "service"); err != nil {
 		t.Error(err)
 	}
 }
@@ -521,7 +522,7 @@ func TestOldSnapshotIsFreedLater(t *testing.T) {
 func TestManyKills(t *testing.T) {
 	dir := t.TempDir()
 	for i := range 20 {
-		j, _, err := Open(dir, "service")
+		j, _, err := Open(context.Background(), dir, "service")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -566,7 +567,7 @@ func TestMakeDirectory(t *testing.T) {
 // An error names the file as it is called in the directory.
 func TestErrorNamesTheFile(t *testing.T) {
 	dir := t.TempDir()
-	j, _, err := Open(dir, "service")
+	j, _, err := Open(context.Background(), dir, "service")
 	if err != nil {
 		t.Fatal(err)
 	}

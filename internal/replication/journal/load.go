@@ -2,6 +2,7 @@ package journal
 
 import (
 	"cmp"
+	"context"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -76,14 +77,14 @@ func (c *contents) add(w *replication.Write) error {
 }
 
 // load reads all log files. It writes nothing.
-func load(d disk) (*contents, error) {
+func load(ctx context.Context, d disk) (*contents, error) {
 	files, err := logFiles(d)
 	if err != nil {
 		return nil, err
 	}
 	c := new(contents)
 	for _, f := range files {
-		if err := c.load(d, f); err != nil {
+		if err := c.load(ctx, d, f); err != nil {
 			return nil, err
 		}
 	}
@@ -97,7 +98,7 @@ func (c *contents) stored() replication.Stored {
 	return replication.Stored{Head: c.Head, Snapshot: c.snapshot, Log: c.log}
 }
 
-func (c *contents) load(d disk, l logFile) (err error) {
+func (c *contents) load(ctx context.Context, d disk, l logFile) (err error) {
 	f, err := d.Open(l.name())
 	if err != nil {
 		return err
@@ -120,7 +121,7 @@ func (c *contents) load(d disk, l logFile) (err error) {
 	}
 	for {
 		writes, err := r.next()
-		if err != nil {
+		if err = cmp.Or(ctx.Err(), err); err != nil {
 			return err
 		}
 		if writes == nil {

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -109,14 +110,25 @@ func (j *Journal) OpenSnapshot(s replication.SnapshotInfo) (*Snapshot, error) {
 	return &Snapshot{s, f}, nil
 }
 
-// Check reads all of the snapshot, and returns an error if it is damaged.
-func (s *Snapshot) Check() error {
+// Check reads all of the snapshot, and returns an error if it is damaged, or ctx ends.
+func (s *Snapshot) Check(ctx context.Context) error {
 	sum := crc32.New(castagnoli)
-	n, err := io.CopyBuffer(sum, s.Reader(), make([]byte, 1<<20))
-	if err == nil && (n != s.Info.Bytes || uint64(sum.Sum32()) != s.Info.Sum) {
-		err = fmt.Errorf("%s is damaged%s", snapshotName(s.Info.Index), advice)
+	in, buffer := s.Reader(), make([]byte, 1<<20)
+	var bytes int64
+	for ctx.Err() == nil {
+		n, err := in.Read(buffer)
+		sum.Write(buffer[:n])
+		bytes += int64(n)
+		switch {
+		case err == io.EOF && bytes == s.Info.Bytes && uint64(sum.Sum32()) == s.Info.Sum:
+			return nil
+		case err == io.EOF:
+			return fmt.Errorf("%s is damaged%s", snapshotName(s.Info.Index), advice)
+		case err != nil:
+			return err
+		}
 	}
-	return err
+	return ctx.Err()
 }
 
 // Reader returns a reader of all of the data.
