@@ -78,15 +78,19 @@ func (c *cluster) isDown(host int, card string) (down bool) {
 	return down
 }
 
-// checkSharing checks that stampede links and the log say that the links fail together, if and only if they leave by
-// the same card or gateway.
+// checkSharing checks that the log, stampede links, check and config check say that the links fail together, if and
+// only if they leave by the same card or gateway.
 func (c *cluster) checkSharing() error {
 	for host := 1; host <= hosts; host++ {
-		text, err := c.ask(host, program, "links", "--json")
-		if err != nil {
-			return err
+		texts, file := []string{c.log(host)}, c.file("settings", host)
+		for _, verb := range [][]string{{"links", "--json"}, {"check", c.flags[0], file}, {"config", "check", c.flags[0], file}} {
+			text, err := c.ask(host, append([]string{"sh", "-c", `"$0" "$@" 2>&1`, program}, verb...)...)
+			if err != nil {
+				return err
+			}
+			texts = append(texts, text)
 		}
-		for _, text := range []string{text, c.log(host)} {
+		for _, text := range texts {
 			if said := strings.Contains(text, "fail together"); said != c.shared {
 				return fmt.Errorf("the links of host %d fail together: %v, but it says: %s", host, c.shared, text)
 			}

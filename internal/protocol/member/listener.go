@@ -188,10 +188,14 @@ func (l *listener) compatible(now int64, p *peer, j *wire.Join, from netip.AddrP
 func (l *listener) noteSecond(now int64, p *peer, j *wire.Join, from netip.AddrPort) {
 	l.Counters.Stale++
 	l.outbox.queue(reply{kind: wire.KindJoin, to: from, about: p})
+	var overlap int64 // for how long both must be heard
+	if j.Incarnation == p.incarnation {
+		overlap = l.cfg.FailureTimeout // the peer itself may have moved, while datagrams from its old address are in flight
+	}
 	switch o := &p.second; {
 	case o.address != from && (len(j.Addresses) <= 1 || !slices.Contains(j.Addresses, links.WithoutZone(o.address))):
 		o.address, o.since = from, now
-	case o.since != 0 && p.liveness.heard > o.since: // both are alive
+	case o.since != 0 && p.liveness.heard > o.since+overlap: // both are alive
 		o.since = 0
 		l.report(Problem{ID: p.id, Address: from, What: fmt.Sprintf("processor id %d is used at %v and at %v", p.id, p.address, from) + anotherID})
 	}

@@ -23,7 +23,7 @@ func (l *listener) awaitsPath(now int64, p *peer, j *wire.Join, at links.Place) 
 		return false
 	}
 	switch {
-	case !p.paths.Has(at.Address) && (len(j.Addresses) <= 1 || !p.paths.Claims(at.Address)):
+	case !p.paths.Has(at.Address) && !p.paths.Claims(at.Address):
 		// If the address is new, a copy of this Join on a confirmed path will tell it.
 		return len(j.Addresses) > 1 && slices.ContainsFunc(j.Addresses, p.paths.Has) && l.neighbours.isHeard(p, now)
 	case !l.table.Wants(p.paths, at):
