@@ -238,9 +238,11 @@ class Port(Protocol):
             self.trouble = "; ".join(text for _, text in self._failures)
         if len(codes) == len(self._service.addresses):
             self._failures.clear()
-            # One wrong address must not end a working client while the other replicas restart.
-            most_refuse = 2 * sum(code >= _INVALID for code in codes) > len(codes)
-            final = most_refuse or max(codes) >= (_CONFLICT if self.opened else _INVALID)
+            # One wrong address must not end a working client while the other replicas restart. But the cause of a
+            # denial is in the client, such as an expired certificate, so one of two is enough.
+            needed = (len(codes) + 1) // 2 if _DENIED in codes else len(codes) // 2 + 1
+            enough = sum(code >= _INVALID for code in codes) >= needed
+            final = enough or max(codes) >= (_CONFLICT if self.opened else _INVALID)
             if final and _UNAVAILABLE not in codes:
                 raise _ERRORS.get(max(codes), Error)(self.trouble)
 

@@ -293,11 +293,12 @@ class Refusals(Case):
             return type(error)
         return None
 
-    def test_only_a_lasting_refusal_by_most_replicas_ends_a_client(self):
+    def test_only_a_lasting_refusal_by_enough_replicas_ends_a_client(self):
         down, busy, invalid, denied, late = (0, 0), (1, 0), (2, -LONG), (3, 0), (2, 5)
         self.assertIs(self.outcome(denied, down, denied), stampede.DeniedError)
+        self.assertIs(self.outcome(denied, down), stampede.DeniedError)
         self.assertIs(self.outcome(invalid), stampede.Error)
-        for answers in ((denied, down, down), (denied, down), (denied, busy, denied), (late,)):
+        for answers in ((denied, down, down), (invalid, down), (denied, busy, denied), (late,)):
             self.assertIsNone(self.outcome(*answers), answers)
 
     def test_what_servers_say_while_connecting(self):

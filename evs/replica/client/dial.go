@@ -124,12 +124,21 @@ func (d *dialer) connect(ctx context.Context, hello port.Hello) (*conn, error) {
 				d.problem.Store(new(strings.Join(reasons, "; ")))
 			}
 		}
-		// One wrong address must not end a working client while the other replicas restart. Nor may one replica that
-		// is down keep a client waiting whose certificate has expired.
-		if refusals > 0 && !unavailable && (!d.welcomed || worst >= port.Conflict || 2*refusals > len(d.Addresses)) {
+		if !unavailable && d.isFinal(worst, refusals) {
 			return nil, fmt.Errorf("%w: %s", errorOfCode[worst], *d.problem.Load())
 		}
 	}
+}
+
+// isFinal reports whether the refusals of a round, of which worst has the highest code, end the client.
+func (d *dialer) isFinal(worst port.Code, refusals int) bool {
+	switch {
+	case !d.welcomed || worst >= port.Conflict:
+		return refusals > 0
+	case worst == port.Denied: // the cause is in the client, such as an expired certificate, so one of two is enough
+		return 2*refusals >= len(d.Addresses)
+	}
+	return 2*refusals > len(d.Addresses) // one wrong address must not end a working client while the others restart
 }
 
 // withProblem adds to the error of a context why no address answers, if that is so.

@@ -64,6 +64,7 @@ func (r *Reader) Query(ctx context.Context, query []byte, w io.Writer) (Position
 	case err != nil && r.open.Err() != nil:
 		err = ErrClosed
 	case errors.Is(err, ErrInvalid) && strings.Contains(err.Error(), "unknown purpose"):
+		// Those replicas use one code for all that is invalid, so only their text tells this case.
 		err = fmt.Errorf("%w; replicas of Stampede 0.3.0 and earlier answer no queries: upgrade them", err)
 	}
 	return at, err

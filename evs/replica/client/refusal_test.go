@@ -69,6 +69,41 @@ func TestExpiredCertificateEndsAClientWhileOneReplicaIsDown(t *testing.T) {
 	}
 }
 
+func TestWelcomedClientEndsOnlyWhenEnoughAddressesRefuse(t *testing.T) {
+	for addresses, want := range map[string]error{
+		"denied down":          client.ErrDenied,
+		"down denied denied":   client.ErrDenied,
+		"invalid invalid down": client.ErrInvalid,
+		"invalid down":         context.DeadlineExceeded,
+		"denied down down":     context.DeadlineExceeded,
+		"denied denied busy":   context.DeadlineExceeded,
+	} {
+		t.Run(addresses, func(t *testing.T) {
+			simulate(t, 1, func(t *testing.T, s *service) {
+				s.startAll()
+				s.do(1, "a")
+				codes := map[string]port.Code{"busy": port.Unavailable, "invalid": port.Invalid, "denied": port.Denied}
+				first, _ := s.dial(t.Context(), "1")
+				var dialed atomic.Bool
+				dial := func(_ context.Context, address string) (net.Conn, error) {
+					if !dialed.Swap(true) {
+						return first, nil
+					} else if address == "down" {
+						return nil, net.ErrClosed
+					}
+					return refusing(&port.Error{Code: codes[address], Text: "the cause"}), nil
+				}
+				session := connect(t.Context(), t, client.Options{Addresses: strings.Fields(addresses), Dial: dial})
+				first.Close()
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				_, err := session.Call(ctx, nil)
+				wantError(t, err, want, "the cause")
+			})
+		})
+	}
+}
+
 func TestClientOutlastsAServerThatCannotLoadItsCertificate(t *testing.T) {
 	t.Parallel()
 	pool, own := certify(t, "gateway")
