@@ -28,13 +28,11 @@ type order struct {
 	Expires  int64 // time at which the order expires, in ns since 1970 on the replicas' agreed clock
 }
 
-// rank orders the orders of one side, from the one that trades last to the one that trades first: by price, and then by age.
-func rank(a, b *order) int {
-	if a.Side == sell {
-		return cmp.Or(cmp.Compare(b.Price, a.Price), cmp.Compare(b.ID, a.ID))
-	}
-	return cmp.Or(cmp.Compare(a.Price, b.Price), cmp.Compare(b.ID, a.ID))
-}
+// cost is the price of an order for the one that trades with it, which is negative if that one sells.
+func (o *order) cost() int64 { return [...]int64{buy: -o.Price, sell: o.Price}[o.Side] }
+
+// rank sorts the orders of one side so that the one that trades first is last: by price, and then by age.
+func rank(a, b *order) int { return cmp.Or(cmp.Compare(b.cost(), a.cost()), cmp.Compare(b.ID, a.ID)) }
 
 // book holds the orders that wait for a trade.
 type book struct {
@@ -64,18 +62,11 @@ func (b *book) take(s *replica.Step, o *order, quantity int64) {
 
 // match returns the order with which o trades next, or nil.
 func (b *book) match(o *order) *order {
-	if others := b.sides[1-o.Side]; len(others) > 0 {
-		if best := others[len(others)-1]; o.Side == buy && best.Price <= o.Price || o.Side == sell && best.Price >= o.Price {
-			return best
-		}
+	if others := b.sides[1-o.Side]; len(others) > 0 && others[len(others)-1].cost()+o.cost() <= 0 {
+		return others[len(others)-1]
 	}
 	return nil
 }
 
-// list returns a copy of all orders: the buyers with the best price last, and then the sellers in the same way.
-func (b *book) list() (all []order) {
-	for _, o := range slices.Concat(b.sides[:]...) {
-		all = append(all, *o)
-	}
-	return all
-}
+// list returns all orders: the buyers with the best price last, and then the sellers in the same way.
+func (b *book) list() []*order { return slices.Concat(b.sides[:]...) }

@@ -30,28 +30,21 @@ type exchange struct{ book }
 func (x *exchange) Apply([]byte) []byte { return nil }
 
 // Step executes a command, or removes the orders that have expired. A refused command changes nothing.
-func (x *exchange) Step(s *replica.Step, command []byte) (result []byte) {
+func (x *exchange) Step(s *replica.Step, command []byte) []byte {
 	for id := range x.expiry.Due(s) {
 		o := x.orders[id]
 		s.Emit(o.Gateway, fmt.Appendf(nil, "expired %d", o.ID))
 		x.take(s, o, o.Quantity)
 	}
-	if s.Cause == replica.Command {
-		var err error
-		if result, err = x.execute(s, command); err != nil {
-			result = []byte("refused: " + err.Error())
-		}
+	if s.Cause != replica.Command {
+		return nil
 	}
-	return result
-}
-
-func (x *exchange) execute(s *replica.Step, command []byte) ([]byte, error) {
 	verb, n, err := parse(command)
 	switch {
 	case err != nil:
-		return nil, err
+		return refuse("%v", err)
 	case s.Version >= identityVersion && s.Identity != "" && len(n) > 0 && s.Identity != identityOf(uint64(n[0])):
-		return nil, fmt.Errorf("%q may not act for gateway %d", s.Identity, n[0])
+		return refuse("%q may not act for gateway %d", s.Identity, n[0])
 	case verb == "buy" && len(n) == 4:
 		return x.place(s, buy, n[0], n[1], n[2], n[3])
 	case verb == "sell" && len(n) == 4:
@@ -61,10 +54,14 @@ func (x *exchange) execute(s *replica.Step, command []byte) ([]byte, error) {
 	case verb == "reduce" && len(n) == 3 && s.Version >= 2:
 		return x.withdraw(s, n[0], n[1], n[2])
 	case verb == "book" && len(n) == 0:
-		return describeAll(fmt.Appendf(nil, heading, s.Emitted), x.list()), nil
+		return x.describeAll(fmt.Appendf(nil, heading, s.Emitted))
 	}
-	return nil, fmt.Errorf("version %d has no command %q with %d numbers", s.Version, verb, len(n))
+	return refuse("version %d has no command %q with %d numbers", s.Version, verb, len(n))
 }
+
+func refuse(format string, a ...any) []byte { return fmt.Appendf([]byte("refused: "), format, a...) }
+
+func identityOf(gateway uint64) string { return fmt.Sprint("CN=gateway-", gateway) }
 
 // parse splits a command into its verb and its numbers, which are all positive.
 func parse(command []byte) (verb string, numbers []int64, err error) {
@@ -83,14 +80,14 @@ func parse(command []byte) (verb string, numbers []int64, err error) {
 }
 
 // place trades a new order at the prices of those in the book, and adds what is left of it. The lifetime is in milliseconds.
-func (x *exchange) place(s *replica.Step, side side, gateway, quantity, price, lifetime int64) ([]byte, error) {
+func (x *exchange) place(s *replica.Step, side side, gateway, quantity, price, lifetime int64) []byte {
 	if max(gateway, quantity, price, lifetime) > maxNumber {
-		return nil, fmt.Errorf("the numbers of an order are at most %d", maxNumber)
+		return refuse("the numbers of an order are at most %d", maxNumber)
 	}
 	expires := s.Time.Add(time.Duration(lifetime) * time.Millisecond)
 	o := &order{ID: s.Index, Gateway: uint64(gateway), Side: side, Quantity: quantity, Price: price, Expires: expires.UnixNano()}
 	if len(x.orders) >= maxOrders && x.match(o) == nil { // an order that trades never makes the book longer
-		return nil, fmt.Errorf("the book is full with %d orders", maxOrders)
+		return refuse("the book is full with %d orders", maxOrders)
 	}
 	for other := x.match(o); other != nil && o.Quantity > 0; other = x.match(o) {
 		traded := min(o.Quantity, other.Quantity)
@@ -104,32 +101,29 @@ func (x *exchange) place(s *replica.Step, side side, gateway, quantity, price, l
 		x.add(s, o)
 		s.Emit(feedTopic, describe(nil, o))
 	}
-	return describe(nil, o), nil
+	return describe(nil, o)
 }
 
 // withdraw takes up to a quantity from an order of a gateway. The rest keeps its place in the book.
-func (x *exchange) withdraw(s *replica.Step, gateway, id, quantity int64) ([]byte, error) {
+func (x *exchange) withdraw(s *replica.Step, gateway, id, quantity int64) []byte {
 	o := x.orders[uint64(id)]
 	if o == nil || o.Gateway != uint64(gateway) {
-		return nil, fmt.Errorf("gateway %d has no order %d in the book", gateway, id)
+		return refuse("gateway %d has no order %d in the book", gateway, id)
 	}
 	x.take(s, o, min(quantity, o.Quantity))
-	return describe(nil, o), nil
+	return describe(nil, o)
 }
 
-// query answers every query with the orders of the book. Only the copy delays commands.
+// query answers every query with the orders of the book.
 func (x *exchange) query([]byte) func(io.Writer) error {
-	orders := x.list()
-	return func(w io.Writer) error {
-		_, err := w.Write(describeAll(nil, orders))
-		return err
-	}
+	orders := x.describeAll(nil)
+	return func(w io.Writer) error { _, err := w.Write(orders); return err }
 }
 
 // describeAll adds a newline and a description for each order.
-func describeAll(b []byte, orders []order) []byte {
-	for _, o := range orders {
-		b = describe(append(b, '\n'), &o)
+func (x *exchange) describeAll(b []byte) []byte {
+	for _, o := range x.list() {
+		b = describe(append(b, '\n'), o)
 	}
 	return b
 }

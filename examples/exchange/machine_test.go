@@ -182,6 +182,14 @@ func TestLoad(t *testing.T) {
 	})
 }
 
+// values returns a copy of the orders in the book.
+func values(x *exchange) (all []order) {
+	for _, o := range x.list() {
+		all = append(all, *o)
+	}
+	return all
+}
+
 // No commands panic the machine, cross the book or make it differ from its snapshot. A refused one changes nothing.
 func FuzzCommands(f *testing.F) {
 	f.Add("buy 1 5 100 9\nsell 2 9 99 20\nsell 2 9 99 1\nreduce 2 2 3\nbook\ncancel 2 2\nbuy 1 1 98 50")
@@ -191,9 +199,9 @@ func FuzzCommands(f *testing.F) {
 		for i, command := range strings.Split(commands, "\n") {
 			s := replica.Step{Cause: replica.Alarm, Index: uint64(i + 1), Time: time.UnixMilli(int64(i)), Version: newestVersion}
 			x.Step(&s, nil)
-			before := x.list()
+			before := values(x)
 			s.Cause = replica.Command
-			if result := x.Step(&s, []byte(command)); bytes.HasPrefix(result, []byte("refused")) && !slices.Equal(before, x.list()) {
+			if result := x.Step(&s, []byte(command)); bytes.HasPrefix(result, []byte("refused")) && !slices.Equal(before, values(x)) {
 				t.Fatalf("%q is refused, and changes the book", command)
 			}
 			if slices.ContainsFunc(x.sides[buy], func(o *order) bool { return x.match(o) != nil }) {
@@ -203,11 +211,11 @@ func FuzzCommands(f *testing.F) {
 		restored := &exchange{}
 		testenv.Must(t, x.Snapshot(snapshot))
 		testenv.Must(t, restored.Restore(snapshot))
-		if !slices.Equal(x.list(), restored.list()) {
-			t.Errorf("the book has %v, and its snapshot %v", x.list(), restored.list())
+		if !slices.Equal(values(x), values(restored)) {
+			t.Errorf("the book has %v, and its snapshot %v", values(x), values(restored))
 		}
 		if restored.Step(&replica.Step{Cause: replica.Alarm, Time: time.Unix(1e9, 0)}, nil); len(restored.orders) > 0 {
-			t.Errorf("%v never expire", restored.list())
+			t.Errorf("%v never expire", values(restored))
 		}
 	})
 }

@@ -78,7 +78,17 @@ func TestKills(t *testing.T) {
 	}
 	commands = append(commands, fmt.Sprint("buy 1 1 1 ", maxNumber))
 	model, first := &exchange{newBook()}, uint64(0)
-	testenv.Must(t, pipeline(ctx, o, orders, 500, func(i int) []byte { return []byte(commands[i]) }, func(i int, result []byte) {
+	c, err := client.Connect(ctx, o)
+	testenv.Must(t, err)
+	defer c.Close()
+	for i, sent := 0, 0; i < orders; i++ {
+		for ; sent < min(orders, i+500); sent++ {
+			_, err := c.Send(ctx, []byte(commands[sent]))
+			testenv.Must(t, err)
+		}
+		r, err := c.Receive(ctx)
+		testenv.Must(t, err)
+		result := r.Data
 		if i == 0 {
 			fmt.Sscanf(string(result), "order %d:", &first)
 		}
@@ -96,10 +106,10 @@ func TestKills(t *testing.T) {
 				start(killed)
 			}
 		}
-	}))
+	}
 	want := map[uint64]string{}
 	for _, o := range model.list() {
-		update(want, string(describe(nil, &o)))
+		update(want, string(describe(nil, o)))
 	}
 	if got := <-fed; !maps.Equal(got, want) {
 		t.Errorf("the feed leads to a book of %d orders, which is not the book of %d", len(got), len(want))

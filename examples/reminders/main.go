@@ -34,28 +34,22 @@ type reminders struct {
 	timers  replica.Timers // the ids are the topics
 }
 
-func (m *reminders) Step(s *replica.Step, command []byte) (result []byte) {
-	switch s.Cause {
-	case replica.Command:
-		word, text, _ := strings.Cut(string(command), " ")
-		delay, err := time.ParseDuration(word)
-		if err != nil || delay < 0 || len(text) > 1000 || len(m.byTopic) >= 10_000 {
-			return []byte("refused: a duration and a short text are needed, and room for them")
-		}
-		m.add(s, reminder{Due: s.Time.Add(delay), Topic: s.Index, Text: text})
-		return fmt.Appendf(nil, "topic %d after event %d", s.Index, s.Emitted)
-	case replica.Alarm:
+func (m *reminders) Step(s *replica.Step, command []byte) []byte {
+	if s.Cause != replica.Command {
 		for topic := range m.timers.Due(s) {
 			s.Emit(topic, []byte(m.byTopic[topic].Text))
 			delete(m.byTopic, topic)
 		}
+		return nil
 	}
-	return nil
-}
-
-func (m *reminders) add(s *replica.Step, r reminder) {
-	m.byTopic[r.Topic] = r
-	m.timers.Set(s, r.Topic, r.Due)
+	word, text, _ := strings.Cut(string(command), " ")
+	delay, err := time.ParseDuration(word)
+	if err != nil || delay < 0 || len(text) > 1000 || len(m.byTopic) >= 10_000 {
+		return []byte("refused: a duration and a short text are needed, and room for them")
+	}
+	m.byTopic[s.Index] = reminder{Due: s.Time.Add(delay), Topic: s.Index, Text: text}
+	m.timers.Set(s, s.Index, s.Time.Add(delay))
+	return fmt.Appendf(nil, "topic %d after event %d", s.Index, s.Emitted)
 }
 
 func (m *reminders) Apply([]byte) []byte { return nil } // only for version 0
@@ -68,57 +62,49 @@ func (m *reminders) Restore(in io.Reader) error {
 	err := gob.NewDecoder(in).Decode(&list)
 	*m = reminders{byTopic: map[uint64]reminder{}}
 	for _, r := range list {
-		m.add(nil, r)
+		m.byTopic[r.Topic] = r
+		m.timers.Set(nil, r.Topic, r.Due)
 	}
 	return err
 }
 
-// serve runs one replica.
-func serve(ctx context.Context, id int) {
-	p, err := evs.New(evs.Config{ID: evs.ProcessorID(id), Multicast: netip.MustParseAddrPort("239.192.7.6:5500")})
-	check(err)
-	h, err := p.Handle(evs.HandleOptions{})
-	check(err)
-	r, err := replica.Open(ctx, h, &reminders{byTopic: map[uint64]reminder{}}, replica.Options{
+// serve runs one replica, until it fails.
+func serve(ctx context.Context, id int) error {
+	p := must(evs.New(evs.Config{ID: evs.ProcessorID(id), Multicast: netip.MustParseAddrPort("239.192.7.6:5500")}))
+	h := must(p.Handle(evs.HandleOptions{}))
+	r := must(replica.Open(ctx, h, &reminders{byTopic: map[uint64]reminder{}}, replica.Options{
 		Name: "reminders", Voters: []evs.ProcessorID{1, 2, 3}, Dir: fmt.Sprint("reminders-", id), MinVersion: 1, MaxVersion: 1,
-	})
-	check(err)
-	check(p.Start(ctx))
-	l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", 7200+id))
-	check(err)
-	check(r.Serve(ctx, l, replica.AllowAll))
+	}))
+	must(p, p.Start(ctx))
+	return r.Serve(ctx, must(net.Listen("tcp", fmt.Sprint("127.0.0.1:", 7200+id))), replica.AllowAll)
 }
 
 // remind sends a command, and waits for the event of its reminder.
 func remind(ctx context.Context, o client.Options, command string) string {
-	c, err := client.Connect(ctx, o)
-	check(err)
+	c := must(client.Connect(ctx, o))
 	defer c.Close()
-	result, err := c.Call(ctx, []byte(command))
-	check(err)
+	result := string(must(c.Call(ctx, []byte(command))))
 	topic, after := uint64(0), client.Position{History: c.Session().History}
-	if _, err := fmt.Sscanf(string(result), "topic %d after event %d", &topic, &after.Event); err != nil {
-		return string(result)
+	if _, err := fmt.Sscanf(result, "topic %d after event %d", &topic, &after.Event); err == nil {
+		for event, err := range client.Follow(ctx, o, after, topic) {
+			return string(must(event, err).Data)
+		}
 	}
-	for event, err := range client.Follow(ctx, o, after, topic) {
-		check(err)
-		return string(event.Data)
-	}
-	return ""
+	return result
 }
 
 func main() {
 	argument := strings.Join(os.Args[1:], " ")
 	if id, err := strconv.Atoi(argument); err == nil {
-		serve(context.Background(), id)
-		return
+		log.Fatal(serve(context.Background(), id))
 	}
 	o := client.Options{Addresses: []string{"127.0.0.1:7201", "127.0.0.1:7202", "127.0.0.1:7203"}}
 	fmt.Println(remind(context.Background(), o, argument))
 }
 
-func check(err error) {
+func must[T any](value T, err error) T {
 	if err != nil {
 		log.Fatal(err)
 	}
+	return value
 }

@@ -131,7 +131,9 @@ func (s *Service) Run(m replica.Machine, serve func(*replica.Replica) error) err
 		return err
 	}
 	r, err := replica.Open(ctx, h, m, s.options)
-	if err != nil {
+	if errors.Is(err, context.Canceled) { // by a signal
+		return nil
+	} else if err != nil {
 		return err
 	}
 	defer r.Close()
