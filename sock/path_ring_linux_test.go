@@ -455,3 +455,34 @@ func TestJumboFramesNeedNoSystemCall(t *testing.T) {
 		t.Errorf("%d reads", len(made.receives))
 	}
 }
+
+// A lone datagram for the only peer takes a shorter way. It is counted, survives an error, and follows SetPeers.
+func TestRingSendsLoneDatagramsToItsPeer(t *testing.T) {
+	l := newLab(t, 3)
+	s, made := ringAt(t, &l.Hosts[0], Config{})
+	k := s.impl.(*nativeSocket).kernel.(*faulty)
+	for _, h := range l.Hosts[1:] {
+		peer := openAt(t, &h, Config{Interface: lab.Interface})
+		s.SetPeers([]netip.AddrPort{peer.Local()})
+		transferUntilFramed(t, s, made, peer)
+		for _, bytes := range []int{1, 100, 1400} {
+			for failures := range 2 {
+				record := k.onSend
+				k.onSend = func(msgs []unix.Mmsghdr) (int, unix.Errno) {
+					if failures--; failures >= 0 {
+						return 0, unix.EINTR
+					}
+					return record(msgs)
+				}
+				before, datagrams := s.Stats(), run(1, bytes, 0)
+				mustSend(t, s, batchOf(everyone, datagrams...))
+				same(t, collect(t, peer, 1), s.Local(), datagrams)
+				quiet(t, peer)
+				k.onSend = record
+				if st := s.Stats(); st.SentDatagrams != before.SentDatagrams+1 || st.SentBytes != before.SentBytes+uint64(bytes) {
+					t.Errorf("after %d bytes: %+v", bytes, st)
+				}
+			}
+		}
+	}
+}

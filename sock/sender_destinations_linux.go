@@ -63,8 +63,9 @@ type destinations struct {
 	*base
 	fd          int // descriptor of a socket in the network namespace whose route and neighbour tables are read
 	known       map[netip.AddrPort]*destination
-	lastCleared time.Time // time at which the map of known destinations was last cleared because it was full
-	inspected   uint64    // value of Stats.SentBytes at the last periodic check of how full the send buffer is
+	last        *destination // result of the last lookup in known, which the next one often repeats
+	lastCleared time.Time    // time at which the map of known destinations was last cleared because it was full
+	inspected   uint64       // value of Stats.SentBytes at the last periodic check of how full the send buffer is
 
 	tables  *netif.Tables // the kernel's route and neighbour tables; nil until they are needed
 	failed  bool          // whether a failure to keep unanswering hosts out of the send buffer was reported; that is done only once
@@ -74,8 +75,11 @@ type destinations struct {
 
 // find returns the entry of an address, or nil if there is no room for it.
 func (ds *destinations) find(to netip.AddrPort) *destination {
-	d := ds.known[to]
-	if d != nil {
+	d := ds.last
+	if d == nil || d.address != to {
+		d = ds.known[to]
+	}
+	if ds.last = d; d != nil {
 		d.used = true
 		return d
 	}

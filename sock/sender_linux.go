@@ -21,7 +21,9 @@ func newSender(b *base, fd int) *sender { return &sender{base: b, udp: newUDPSen
 func (s *sender) send(b *batch.SendBatch) (err error) {
 	if s.frames = nil; s.packet != nil && (!b.PreferUDP || s.udp.groupDenied) && s.packet.carries(b) {
 		s.frames = s.packet
-		s.frames.begin(b)
+		if s.frames.begin(b); s.sendLone(b) {
+			return nil
+		}
 	}
 	udp, p := s.udp.vector, s.frames
 	udp.begin(b)
@@ -45,6 +47,21 @@ func (s *sender) send(b *batch.SendBatch) (err error) {
 	s.udp.inspect()
 	udp.begin(nil)
 	return err
+}
+
+// sendLone sends b as a frame if it is one short datagram for the only peer, and reports whether it has. That
+// touches little code and memory, which matters when neither is in the CPU's caches. After a failure nothing was
+// sent, and the usual way handles the error.
+func (s *sender) sendLone(b *batch.SendBatch) bool {
+	if len(b.Trains) != 1 || len(s.udp.peers) != 1 || s.plan.several || s.plan.multicast() {
+		return false
+	}
+	t, ds := &b.Trains[0], &s.udp.destinations
+	if t.Count != 1 || t.To.IsValid() {
+		return false
+	}
+	d := ds.find(s.udp.peers[0])
+	return s.frames.reaches(d, ds) && !d.unresolved && s.frames.sendShort(d, b.Iov(t), t.Bytes)
 }
 
 // useUDP gives up sending through the packet socket.

@@ -22,6 +22,8 @@ type packetSender struct {
 	template     packet.Head                 // head of the packets to the group
 	heads        [maxSendPackets]packet.Head // by packet
 	whole        [packet.FrameBytes]byte     // first packet of a system call with its head, if they fit
+	short        [1]unix.Mmsghdr             // header of sendShort
+	shortPart    unix.Iovec                  // the only part of short, in whole
 	wasEmpty     bool                        // whether the device had no packets of this socket at the last ENOBUFS
 	groupRefused bool                        // framing.refused for the group
 	othersHere   bool                        // whether this host may have other members of the group, which need a copy by UDP
@@ -47,6 +49,8 @@ func newPacketSender(b *base, fd int) *packetSender {
 	p, i := b.plan, &b.status.info
 	s := &packetSender{base: b, fd: fd, mac: [6]byte(p.ifi.HardwareAddr)}
 	s.vector = newSendVector(b, s)
+	s.shortPart.Base, s.short[0].Hdr.Iov = &s.whole[0], &s.shortPart
+	s.short[0].Hdr.SetIovlen(1)
 	s.vector.maxSegment = p.ifi.MTU - headersIPv4
 	if p.multicast() {
 		s.template = packet.NewHead(s.mac, packet.GroupMAC(p.Group.Addr()), i.Local, p.Group, i.TTL)
@@ -123,6 +127,29 @@ func (s *packetSender) address(i int, _ *unix.Msghdr, o outgoing, parts [][]byte
 		whole = append(whole, part...)
 	}
 	return whole, nil, true
+}
+
+// sendShort tries once to send a datagram to d without the vector, and reports whether it has. That ends the Send.
+func (s *packetSender) sendShort(d *destination, parts [][]byte, bytes int) bool {
+	if packet.HeadBytes+bytes > len(s.whole) || d.framing.refused {
+		return false
+	}
+	frame := append(s.whole[:0], d.framing.head[:]...)
+	(*packet.Head)(frame).Set(bytes, 0)
+	for _, part := range parts {
+		frame = append(frame, part...)
+	}
+	s.shortPart.SetLen(len(frame))
+	if n, _ := s.kernel.sendmmsg(s.fd, s.short[:]); n != 1 {
+		return false
+	}
+	s.vector.begin(nil)
+	c := &s.status.stats
+	c.SendCalls++
+	c.SentPackets++
+	c.SentDatagrams++
+	c.SentBytes += uint64(bytes)
+	return true
 }
 
 func (s *packetSender) nextRun(packets []outgoing) (fd, n int) { return s.fd, len(packets) }
