@@ -6,10 +6,11 @@ import "stampede/batch"
 type pollTimes struct {
 	polled     int64  // time (ns) at which Poll, or the loop that spins for a Router, last looked at the network
 	stepped    int64  // time (ns) at which Poll last ran a protocol step, which handles timers and sends
-	sent       int64  // time (ns) at which a protocol step run by Poll last sent messages of this processor
+	sent       int64  // time (ns) at which Poll last sent messages of this processor
 	lastSent   uint64 // sequence number of this processor's last sent message, to notice when a protocol step has sent more
 	maintained int64  // time (ns) at which Poll last checked for slow handles and published the counters
 	due        int64  // time (ns) at which Poll must run the next protocol step even if nothing arrives
+	deadline   int64  // time (ns) at which the last protocol step wanted the next one
 	advanced   bool   // whether messages were delivered since the last protocol step, so that the step that acknowledges them is still due
 }
 
@@ -22,6 +23,8 @@ const (
 	// stepHold is how long after a message the next step waits for another one. In a quick
 	// succession of messages, that saves the datagrams that would have stamps only.
 	stepHold = 15_000
+	// stepLimit is for how long after a step Poll may send messages without another one.
+	stepLimit = 100_000
 	// quietTime is how long nothing must have happened before Poll does work that can wait.
 	quietTime = 100_000
 	// warmInterval is how often an idle Poll runs a step that is not due. That keeps the step's code and data
@@ -41,7 +44,7 @@ func (l *loop) restartPolling() { l.poll = pollTimes{} }
 // pollOnce is pass in another order, for callers that spin. It reports whether there was nothing to do.
 //
 //	pass      receive, step and send, deliver
-//	pollOnce  step and send, receive, deliver
+//	pollOnce  send, receive, deliver; step if it is due
 //
 // It sends what the program has queued before it receives, and delivers a few arrivals before their step. So
 // a reply carries the stamp and the acknowledgement for its request.
@@ -52,7 +55,7 @@ func (l *loop) pollOnce() (idle bool, err error) {
 	t.polled = now
 	if spinning && (l.mailbox.woken.Load() || t.advanced && now >= t.due) {
 		l.beginPass(now)
-		if err := l.stepForPoll(now); err != nil {
+		if err := l.emit(now); err != nil {
 			return false, err
 		}
 		now = l.clock.now()
@@ -84,6 +87,32 @@ func areFew(arrivals []batch.Received) bool {
 	return len(arrivals) > 0
 }
 
+// emit sends what the program has queued. The step comes after that, and in a quick succession of messages
+// only now and then.
+func (l *loop) emit(now int64) error {
+	t := &l.poll
+	if !l.mailbox.woken.Swap(false) || l.mailbox.short.Load() {
+		return l.stepForPoll(now)
+	}
+	out, stepCanWait := l.core.Emit(now, l.out)
+	if len(out.Trains) > 0 {
+		out.NoLoopback, out.PreferUDP = l.soleOnHost, l.frames.prefersUDP(now, out)
+		if err := l.net.Send(out); err != nil {
+			return err
+		}
+	}
+	// A step that is due soon is better run now, while the other members work, than when their answer arrives.
+	due := min(t.deadline, t.stepped+stepLimit)
+	if !stepCanWait || now+stepHold >= due {
+		return l.stepForPoll(now)
+	}
+	l.distribute()
+	l.collect(now)
+	t.advanced, t.due = false, due
+	t.sent, t.lastSent = now, l.core.Session().LastSent()
+	return l.fatal
+}
+
 // stepForPoll is the part of a pass from the step on.
 func (l *loop) stepForPoll(now int64) error {
 	t := &l.poll
@@ -95,6 +124,7 @@ func (l *loop) stepForPoll(now int64) error {
 	l.distribute()
 	l.collect(now)
 	t.stepped, t.advanced, t.due = now, false, l.deadline(now)
+	t.deadline = t.due
 	if s := l.core.Session(); s != nil && s.LastSent() != t.lastSent {
 		t.sent, t.lastSent = now, s.LastSent()
 	}

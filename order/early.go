@@ -15,7 +15,7 @@ import (
 // To the other members, an early stamp is a stamp that the network has delayed.
 //
 // Invariant: no datagram tells of these positions before the stamps are in the sequencer's stream, and
-// nothing else enters that stream before the stamps. So Step and Freeze write them first.
+// nothing else enters that stream before the stamps. So Step, Emit and Freeze write them first.
 
 const (
 	// maxEarlyStamps is how many stamps may wait. They fit into the smallest datagram.
@@ -47,6 +47,24 @@ func (s *Session) Advance(now int64) bool {
 		}
 	}
 	return s.phase == running && s.lastSafe <= s.stable // all members wait for the acknowledgement of a SAFE message
+}
+
+// Emit is the part of Step that sends what is in the queue, with the early stamps. It runs no timer and
+// frees nothing, so its headers may acknowledge less than those of a Step, which must follow soon. If Emit
+// returns false, that Step is due at once. The datagrams must be sent before it.
+func (s *Session) Emit(now int64, q Source, out *batch.SendBatch) (stepCanWait bool) {
+	if s.phase != running || s.audit.isolated || s.lastSafe > s.stable {
+		return false
+	}
+	s.now = now
+	backlog := s.numberWaiting(now, q)
+	if s.sender.next == s.sender.stepFirst {
+		return false
+	}
+	s.advanceWalk()
+	s.sender.sendNumbered(backlog, out)
+	s.acks.noteAcked(now)
+	return backlog == 0 && s.lastSafe <= s.stable && !s.audit.isolated
 }
 
 // stampEarly walks what has arrived of a stream without a gap, and notes the stamp for it. It returns

@@ -124,3 +124,50 @@ func TestEarlyStampsFitTheDatagram(t *testing.T) {
 		w.within(hour)
 	}
 }
+
+// emit calls Emit at a node, and sends the datagrams.
+func (n *node) emit() (sent int, stepCanWait bool) {
+	n.out.Reset()
+	stepCanWait = n.s.Emit(n.w.now, queue{n.packer}, &n.out)
+	for to, b := range datagrams(&n.out) {
+		n.w.route(n.i, to, b)
+		sent++
+	}
+	return sent, stepCanWait
+}
+
+func TestEmitSendsTheReplyWithItsStamp(t *testing.T) {
+	w := quietWorld(t, shape{members: 2})
+	n, other := w.nodes[0], w.nodes[1]
+	w.request(wire.Agreed)
+	n.send(wire.Agreed, payload(20, 0))
+	if sent, stepCanWait := n.emit(); sent != 1 || !stepCanWait {
+		t.Fatalf("Emit sends %d datagrams, and returns %t", sent, stepCanWait)
+	}
+	before := other.given
+	w.now += w.fault.delay
+	w.arrivals()
+	if other.pass(); other.given != before+2 {
+		t.Errorf("the other member delivers %d messages", other.given-before)
+	}
+	w.within(hour)
+}
+
+func TestEmitTellsWhenTheStepCannotWait(t *testing.T) {
+	for name, queue := range map[string]func(*node){
+		"nothing to send": func(*node) {},
+		"SAFE":            func(n *node) { n.send(wire.Safe, nil) },
+		"no credit": func(n *node) {
+			for range 5 {
+				n.send(wire.Agreed, payload(150, 0))
+			}
+		},
+	} {
+		w := quietWorld(t, shape{members: 2, history: 4, datagram: 256})
+		queue(w.nodes[0])
+		if _, stepCanWait := w.nodes[0].emit(); stepCanWait {
+			t.Errorf("%s: Emit lets the step wait", name)
+		}
+		w.within(hour)
+	}
+}

@@ -16,7 +16,7 @@ type Session struct {
 	Counters Counters
 
 	mem *Memory
-	now int64 // time in ns that was passed to the latest Step, Advance or Fetch
+	now int64 // time in ns that was passed to the latest Step, Advance, Emit or Fetch
 
 	members []member
 	streams []stream // datagrams held of each member, in the order of Config.Members
@@ -147,11 +147,7 @@ func (s *Session) Step(now int64, q Source, out *batch.SendBatch) {
 		return
 	}
 	s.marks.update()
-	s.sender.stepFirst = s.sender.next
-	if s.owesStamps() {
-		s.numberEarlyStamps(now, q)
-	}
-	backlog := s.numberDatagrams(now, q)
+	backlog := s.numberWaiting(now, q)
 	s.stamper.run(now)
 	if s.sender.next > s.sender.stepFirst {
 		s.advanceWalk()
@@ -176,6 +172,16 @@ func (s *Session) Step(now int64, q Source, out *batch.SendBatch) {
 	if batch.Invariants {
 		s.assertInvariants()
 	}
+}
+
+// numberWaiting appends the early stamps and then the queue to the stream. It returns how many datagrams are
+// still in the queue.
+func (s *Session) numberWaiting(now int64, q Source) (backlog int) {
+	s.sender.stepFirst = s.sender.next
+	if s.owesStamps() {
+		s.numberEarlyStamps(now, q)
+	}
+	return s.numberDatagrams(now, q)
 }
 
 // numberDatagrams takes datagrams from the queue and appends them to the

@@ -320,6 +320,10 @@ func (w *world) pass(n *node) {
 	n.passAt = never
 	now := n.clock.at(w.Now)
 	busy := n.hasArrivals()
+	if n.set.Poll && n.crashAfter < 0 && w.emit(n, now) && !busy && !n.stepIsDue(w.Now) {
+		w.postponeStep(n)
+		return
+	}
 	w.receive(n, now)
 	if w.failure != nil {
 		return

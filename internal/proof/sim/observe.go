@@ -310,6 +310,7 @@ type Coverage struct {
 	Messages, Overruns, Replays              uint64
 	Switches                                 uint64 // number of times that a processor has stopped sending its data on one of its networks (failovers)
 	Advances                                 uint64 // number of times that a polling processor delivered arrivals before running its protocol step
+	Emits                                    uint64 // number of times that a polling processor sent messages before running its protocol step
 	Congested                                uint64 // number of datagrams dropped because the queue of a switch port was full
 	Diagnoses                                uint64 // number of distinct kinds of problems that a processor has diagnosed, summed over all runs of all processors
 	Lies                                     uint64

@@ -23,7 +23,8 @@
 // The next pass is due at once if again is true or ArrivalsPerPass have arrived. Otherwise it is
 // due at c.Deadline(), when something arrives, or when Queue.NoteAppended returns true.
 //
-// Between Receive and Step, a driver may call c.Advance, and take events if that returns true.
+// Between Receive and Step, a driver may call c.Advance, and take events if that returns true. After that,
+// or after Step, it may call c.Emit, which sends the queue sooner than a Step does.
 package core
 
 import (

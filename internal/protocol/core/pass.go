@@ -84,14 +84,32 @@ func (c *Core) Step(now int64, in Input) (out *batch.SendBatch, begun bool) {
 		c.Table().Excuse(now)
 	}
 	c.Release(in.ReleasedDeliveries)
-	out = &c.out
+	c.Machine.Step(now, in.Queue, c.beginBatch(now))
+	begun = c.noteConfiguration(in.Overruns) || begun
+	return c.finishBatch(now), begun
+}
+
+// Emit is a Step that only sends what is in the queue; see order.Session.Emit.
+func (c *Core) Emit(now int64, q member.Source) (out *batch.SendBatch, stepCanWait bool) {
+	out = c.beginBatch(now)
+	stepCanWait = c.Session() == c.session && c.Machine.Emit(now, q, out) // Step must report a new configuration first
+	return c.finishBatch(now), stepCanWait
+}
+
+// beginBatch returns the empty batch to which the protocol adds its datagrams.
+func (c *Core) beginBatch(now int64) *batch.SendBatch {
+	out := &c.out
 	out.Reset()
 	out.MaxSegments = c.Config.MaxSegments
 	if c.AvoidsTrains(now) {
 		out.MaxSegments = 1
 	}
-	c.Machine.Step(now, in.Queue, out)
-	begun = c.noteConfiguration(in.Overruns) || begun
+	return out
+}
+
+// finishBatch returns the protocol's datagrams as the network must send them.
+func (c *Core) finishBatch(now int64) *batch.SendBatch {
+	out := &c.out
 	for i := range out.Trains {
 		c.Stats.DatagramsPerTrain.Record(int64(out.Trains[i].Count))
 	}
@@ -101,7 +119,7 @@ func (c *Core) Step(now int64, in Input) (out *batch.SendBatch, begun bool) {
 		c.Config.Sealer.Seal(&c.out, out)
 	}
 	c.Table().Spread(now, out)
-	return out, begun
+	return out
 }
 
 // noteConfiguration reports whether a configuration has begun since the last call. Its flow control

@@ -169,6 +169,12 @@ func (m *Machine) Advance(now int64) bool {
 	return m.phase == operating && len(m.old) == 0 && m.current.session.Advance(now)
 }
 
+// Emit is order.Session.Emit, unless the configuration is changing or the datagrams need a choice of links.
+func (m *Machine) Emit(now int64, q Source, out *batch.SendBatch) (stepCanWait bool) {
+	steady := m.phase == operating && len(m.old) == 0 && m.repack == 0 && !m.leaving.requested
+	return steady && !m.table.Several() && m.current.session.Emit(now, q, out)
+}
+
 // Deadline returns when the next Step is due if nothing arrives before.
 func (m *Machine) Deadline() int64 {
 	d := min(m.nextStep, m.leaving.next)
