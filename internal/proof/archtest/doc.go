@@ -5,7 +5,8 @@
 //     not allow;
 //   - a pure package uses a clock, a goroutine, a socket or the like;
 //   - a program that imports stampede/evs would need more modules than before;
-//   - the examples or links in the documents do not work.
+//   - the examples or links in the documents do not work;
+//   - the figures in the documents are not those of the recording.
 //
 // Add a new package to the plan. Then -update adds it to docs/architecture.md:
 //
