@@ -170,6 +170,9 @@ func writeConditions(w io.Writer, s *Scenario) {
 	if s.Cut {
 		fmt.Fprintln(w, "trains are cut into packets before the link")
 	}
+	if s.Rejoin {
+		fmt.Fprintln(w, "the receivers join the packets into trains again")
+	}
 	if s.Links > 1 {
 		fmt.Fprintf(w, "every host has %d links\n", s.Links)
 	}

@@ -178,7 +178,10 @@ func (b *bench) runAll(ctx context.Context, runs []Scenario) (results []Result, 
 			}
 		}
 		if s.Cut {
-			if err = where.lab.CutTrains(ctx); err != nil {
+			if err = where.lab.CutTrains(ctx); err == nil && s.Rejoin {
+				err = where.lab.RejoinTrains(ctx)
+			}
+			if err != nil {
 				return results, errors.Join(err, where.lab.Close())
 			}
 		}

@@ -80,6 +80,7 @@ type Scenario struct {
 	Seed   uint64  `json:"seed"`              // seed of the random choice of the datagrams that are dropped on purpose
 	Lab    bool    `json:"lab"`               // whether the hosts run in network namespaces of this machine, joined by a bridge
 	Cut    bool    `json:"cut,omitempty"`     // whether GSO trains of datagrams are split into packets before the virtual link
+	Rejoin bool    `json:"rejoin,omitempty"`  // whether the receiving hosts join those packets into trains again (GRO)
 
 	Links    int     `json:"links,omitempty"`             // number of redundant networks to which each host is attached; 0 means 1
 	LinkLoss float64 `json:"link_loss_percent,omitempty"` // percent of the packets that the bridge of the first network drops
@@ -145,6 +146,7 @@ func (s *Scenario) Flags(flags *pflag.FlagSet) {
 	flags.Uint64Var(&s.Seed, "seed", s.Seed, "decides which datagrams are lost (default random)")
 	flags.BoolVar(&s.Lab, "lab", s.Lab, "run in network namespaces on a bridge (needs root)")
 	flags.BoolVar(&s.Cut, "cut", s.Cut, "with --lab: cut trains into packets before the link, as a cable does")
+	flags.BoolVar(&s.Rejoin, "rejoin", s.Rejoin, "with --cut: join the packets again at the receivers, as the drivers of real cards do")
 	flags.IntVar(&s.Links, "links", s.Links, "number of networks of each host (default 1)")
 	flags.Float64Var(&s.LinkLoss, "link-loss", s.LinkLoss, "with --lab and --links 2: percent of the packets that the first link loses")
 }
@@ -369,6 +371,7 @@ func (s *Scenario) validateNetwork(refuse func(bool, string, ...any)) {
 	refuse(s.Lab && s.MTU > lab.MTU, "mtu %d is more than the lab's %d bytes", s.MTU, lab.MTU)
 	refuse(s.Socket == "ring" && !s.networked(), "socket ring needs lab or on: the loopback interface does not support it")
 	refuse(s.Cut && !s.Lab, "cut without lab: only the lab's links can be changed")
+	refuse(s.Rejoin && !s.Cut, "rejoin without cut: only trains that were cut can be joined")
 }
 
 func (s *Scenario) validateEcho(refuse func(bool, string, ...any)) {

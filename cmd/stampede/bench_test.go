@@ -190,6 +190,7 @@ func TestBenchEcho(t *testing.T) {
 	wantRefused(t, "bench", wrongUsage, map[string]string{
 		"--echo --hosts 3": "one asks", "--echo --rate 0": "rate 0", "--echo --engine raw": "only stampede and roundtrip",
 		"--echo --via libevs": "in Go", "--echo --kill sequencer": "takes three", "--cut": "cut without lab",
+		"--rejoin":             "rejoin without cut",
 		"--echo --socket ring": "ring needs lab",
 	})
 }
@@ -210,6 +211,16 @@ func TestBenchNamesAFallback(t *testing.T) {
 	r := results(t, brief("--echo", "--socket", "raw")...)[0] // which needs multicast
 	if r.Socket != "udp" || r.SocketFallback == "" || strings.Contains(r.SocketFallback, "during the run") {
 		t.Errorf("socket %s: %q", r.Socket, r.SocketFallback)
+	}
+}
+
+func TestBenchRejoinsTrains(t *testing.T) {
+	testenv.NeedRoot(t)
+	testenv.NeedCommand(t, "ip")
+	testenv.NeedCommand(t, "ethtool")
+	r := results(t, brief("--lab", "--cut", "--rejoin", "--size", "1350", "--hosts", "2", "--via", "poll")...)[0]
+	if r.DatagramsPerTrain <= 1 {
+		t.Errorf("%g datagrams arrived as one", r.DatagramsPerTrain)
 	}
 }
 

@@ -111,6 +111,24 @@ func (l *Lab) CutTrains(ctx context.Context) error {
 	return nil
 }
 
+// RejoinTrains makes the hosts join arriving packets into trains again (GRO), as the drivers of real cards do. It
+// needs the command ethtool.
+func (l *Lab) RejoinTrains(ctx context.Context) error {
+	for _, h := range l.Hosts {
+		for _, k := range h.Links {
+			// A veth interface joins only packets from a peer that cannot send trains of TCP.
+			for _, c := range [][4]string{{k.onHost(), k.Interface, "gro", "on"}, {k.onBridge(), k.port(), "tso", "off"}} {
+				out, err := exec.CommandContext(ctx, l.ip, "netns", "exec", c[0], "ethtool", "-K", c[1], c[2], c[3]).CombinedOutput()
+				if err != nil {
+					return fmt.Errorf("lab: ethtool -K %s (Debian package ethtool): %w: %s",
+						strings.Join(c[1:], " "), err, strings.TrimSpace(string(out)))
+				}
+			}
+		}
+	}
+	return nil
+}
+
 // namePrefix begins the names of all namespaces of labs. The maker's process id, the number
 // of the lab and of the host follow.
 const namePrefix = "stampede-"

@@ -88,6 +88,9 @@ func (l *Lab) build(ctx context.Context, hosts, links int) error {
 	if err := l.run(ctx, l.names[0], onBridges...); err != nil {
 		return err
 	}
+	if err := l.bypassNetfilter(); err != nil {
+		return err
+	}
 	for _, h := range l.Hosts {
 		commands := []string{"link set lo up"}
 		for _, k := range h.Links {
@@ -98,6 +101,18 @@ func (l *Lab) build(ctx context.Context, hosts, links int) error {
 		}
 	}
 	return nil
+}
+
+// bypassNetfilter keeps the bridges from passing each frame to the netfilter of IP and ARP, which takes time
+// that no switch needs. The settings belong to the bridges' namespace. They are missing without the module
+// br_netfilter, and read-only in some containers. The lab works all the same, so errors of writing are ignored.
+func (l *Lab) bypassNetfilter() error {
+	bridges := Host{Namespace: l.names[0]}
+	return bridges.Enter(func() {
+		for _, family := range []string{"ip", "ip6", "arp"} {
+			os.WriteFile("/proc/sys/net/bridge/bridge-nf-call-"+family+"tables", []byte("0"), 0)
+		}
+	})
 }
 
 // Replug deletes the host's interfaces and makes them again, with the same addresses. For the

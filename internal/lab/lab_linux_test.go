@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"stampede/internal/proof/testenv"
 )
 
@@ -213,5 +215,19 @@ func TestNewRemovesLabsOfTheDead(t *testing.T) {
 	}
 	if !exists(foreign) || !exists(other.names[0]) {
 		t.Error("removed what was not a dead maker's lab")
+	}
+}
+
+func TestBridgesBypassNetfilter(t *testing.T) {
+	const setting = "/proc/sys/net/bridge/bridge-nf-call-iptables"
+	before, err := os.ReadFile(setting)
+	if err != nil || unix.Access(setting, unix.W_OK) != nil {
+		t.Skip("the bridges' netfilter is missing, or cannot be changed")
+	}
+	bridges := Host{Namespace: newLab(t, 1).names[0]}
+	var inLab []byte
+	must(t, bridges.Enter(func() { inLab, _ = os.ReadFile(setting) }))
+	if after, _ := os.ReadFile(setting); string(inLab) != "0\n" || string(after) != string(before) {
+		t.Errorf("the lab has %q; the machine had %q, and has %q", inLab, before, after)
 	}
 }
