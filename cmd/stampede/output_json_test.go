@@ -24,7 +24,7 @@ import (
 	"stampede/internal/proof/testenv"
 )
 
-// jsonObject is a type that has a table in docs/cli.md.
+// jsonObject is a type that has a section in docs/cli.md.
 type jsonObject struct {
 	title string
 	value any
@@ -80,19 +80,29 @@ var jsonObjects = []jsonObject{
 	{"Finding", doctor.Finding{}},
 }
 
-// docs/cli.md has a table for each JSON object, with the comments of its fields.
+// docs/cli.md lists the fields of each JSON object, with their comments.
 func TestJSONInTheManual(t *testing.T) {
 	var tables strings.Builder
 	for _, o := range jsonObjects {
-		fmt.Fprintf(&tables, "\n### %s\n\n| Field | Type | |\n|---|---|---|\n", o.title)
+		fmt.Fprintf(&tables, "\n### %s\n", o.title)
+		var plain []string // fields whose name says enough
+		rows := ""
 		fields := jsonFields(t, reflect.TypeOf(o.value))
 		for _, f := range fields {
 			kind := jsonType(t, f.Type)
 			if f.optional {
 				kind += ", optional"
 			}
-			fmt.Fprintf(&tables, "| `%s` | %s | %s |\n", f.name, kind, f.meaning(fields))
+			if f.comment == "" {
+				plain = append(plain, fmt.Sprintf("`%s` (%s)", f.name, kind))
+			} else {
+				rows += fmt.Sprintf("- `%s` (%s): %s\n", f.name, kind, f.meaning(fields))
+			}
 		}
+		if len(plain) > 0 {
+			rows = "- " + strings.Join(plain, ", ") + "\n" + rows
+		}
+		tables.WriteString("\n" + rows)
 	}
 	const command = "go test ./cmd/stampede -run TestJSONInTheManual -update"
 	doctest.Generated(t, "../../docs/cli.md", command, tables.String()+"\n", *update)
@@ -162,9 +172,11 @@ var (
 	goName     = regexp.MustCompile(`(\w+\.)?\b[A-Z]\w*[a-z]\b`)
 )
 
-// meaning returns the comment of f, in which the fields of its object have their JSON names.
+// meaning returns the comment of f, in which the fields of its object have their JSON names. It does not repeat the
+// name of f.
 func (f jsonField) meaning(all []jsonField) string {
-	return goName.ReplaceAllStringFunc(quotedWord.ReplaceAllString(f.comment, "`$1`"), func(word string) string {
+	comment := regexp.MustCompile(`^`+f.Name+` (is |are )?`).ReplaceAllString(f.comment, "")
+	return goName.ReplaceAllStringFunc(quotedWord.ReplaceAllString(comment, "`$1`"), func(word string) string {
 		if i := slices.IndexFunc(all, func(o jsonField) bool { return o.Name == word }); i >= 0 {
 			return "`" + all[i].name + "`"
 		}
@@ -172,7 +184,7 @@ func (f jsonField) meaning(all []jsonField) string {
 	})
 }
 
-// jsonType says what a value of type v is in JSON. An object is a link to its table.
+// jsonType says what a value of type v is in JSON. An object is a link to its section.
 func jsonType(t *testing.T, v reflect.Type) string {
 	switch {
 	case v == reflect.TypeFor[time.Time]():

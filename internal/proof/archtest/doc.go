@@ -8,7 +8,7 @@
 //   - the examples or links in the documents do not work;
 //   - the figures in the documents are not those of the recording.
 //
-// Add a new package to the plan. Then -update adds it to docs/architecture.md:
+// Add a new package to the plan. Then -update adds a public one to docs/architecture.md:
 //
 //	go test ./internal/proof/archtest -run TestPackageList -update
 package archtest

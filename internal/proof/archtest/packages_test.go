@@ -17,8 +17,8 @@ import (
 
 var update = flag.Bool("update", false, "write the generated parts of documents")
 
-// docs/architecture.md lists the packages of the plan and the other modules, each with the first
-// sentence of its comment.
+// docs/architecture.md lists the public packages of the plan and the other modules, each with the first
+// sentence of its comment. Internal packages need a comment, too.
 func TestPackageList(t *testing.T) {
 	var rows []string
 	add := func(path, note string) {
@@ -43,16 +43,10 @@ func TestPackageList(t *testing.T) {
 	slices.SortFunc(rows, func(a, b string) int {
 		return strings.Compare(strings.Replace(a, "]", " ", 1), strings.Replace(b, "]", " ", 1))
 	})
-	public, internal := "\n| package | |\n|---|---|\n", "\n| internal package | |\n|---|---|\n"
-	for _, row := range rows {
-		if strings.HasPrefix(row, "| [internal/") {
-			internal += row
-		} else {
-			public += row
-		}
-	}
+	rows = slices.DeleteFunc(rows, func(row string) bool { return strings.HasPrefix(row, "| [internal/") })
+	table := "\n| package | |\n|---|---|\n" + strings.Join(rows, "") + "\n"
 	const command = "go test ./internal/proof/archtest -run TestPackageList -update"
-	doctest.Generated(t, root+"docs/architecture.md", command, public+internal+"\n", *update)
+	doctest.Generated(t, root+"docs/architecture.md", command, table, *update)
 }
 
 // synopsis returns the first sentence of a package's comment, after "Package name".

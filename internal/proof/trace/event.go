@@ -84,7 +84,7 @@ type Config struct {
 func (c Config) String() string { return fmt.Sprint(c.Epoch, ".", c.Rep) }
 
 // Event is one line of a trace. Time, Who and Kind are set in every event;
-// docs/traces.md lists the other fields of each kind.
+// docs/lab.md lists the other fields of each kind.
 type Event struct {
 	Time int64 // time of the event in ns, on any clock
 	Who  Processor

@@ -32,7 +32,7 @@ var life = []Event{
 // documented returns the example lines of the documentation.
 func documented(t *testing.T) []string {
 	t.Helper()
-	text, err := os.ReadFile("../../../docs/traces.md")
+	text, err := os.ReadFile("../../../docs/lab.md")
 	if err != nil {
 		t.Fatal(err)
 	}
