@@ -61,20 +61,27 @@ func (c *client) endRequests(err error) {
 // a check of rights, or a wait. It returns nil if there is none. It never blocks.
 func (c *client) sendBuffered() (other []byte, err error) {
 	var r ipc.Request
+	var g evs.Guarantee
+	var groups []evs.Group
 	messages, bytes := 0, 0
 	for {
 		other, err = c.requests.Next()
-		if other == nil || c.handle == nil || r.Parse(other) != nil ||
-			r.Op != ipc.OpMcast || r.Flags&(ipc.FlagConfirm|ipc.FlagLend) != 0 || r.Withdrawn || c.isFarBehind() {
-			break
+		body, isNext := ipc.NextBody(other, r.Guarantee)
+		if !isNext || messages == 0 || r.Flags&ipc.FlagJoined != 0 { // otherwise g and groups are those of the last message
+			if other == nil || c.handle == nil || r.Parse(other) != nil ||
+				r.Op != ipc.OpMcast || r.Flags&(ipc.FlagConfirm|ipc.FlagLend) != 0 || r.Withdrawn {
+				break
+			}
+			if g, groups = c.destination(&r); len(groups) == 0 || c.mayUse(groups) != nil {
+				break
+			}
+			body = r.Body
 		}
-		g, groups := c.destination(&r)
-		if len(groups) == 0 || isForService(groups, r.Body) || c.mayUse(groups) != nil || c.awaitsQuorum() ||
-			c.handle.TryMcastGroups(g, groups, r.Body) != nil {
+		if c.isFarBehind() || isForService(groups, body) || c.awaitsQuorum() || c.handle.TryMcastGroups(g, groups, body) != nil {
 			break
 		}
 		c.unconfirmed.Add(1)
-		messages, bytes = messages+1, bytes+len(r.Body)
+		messages, bytes = messages+1, bytes+len(body)
 	}
 	if messages > 0 {
 		c.countSent(messages, bytes)

@@ -448,3 +448,25 @@ func withByte(b []byte, at int, v byte) []byte {
 	b[at] = v
 	return b
 }
+
+// The short ways for a message to the same groups agree with the general ones.
+func TestNextIsAnOrdinaryRequest(t *testing.T) {
+	for n := range 20 {
+		r := Request{Op: OpMcast, Flags: FlagSameGroups, Guarantee: 2, Body: bytes.Repeat([]byte{7}, n)}
+		b := bytes.Repeat([]byte{0xff}, RequestSize(0, n))
+		if PutNext(b, 2, r.Body); !bytes.Equal(b, AppendRequest(nil, &r)) {
+			t.Errorf("%d bytes: % x", n, b)
+		}
+		b = b[:requestBytes+n]
+		if body, ok := NextBody(b, 2); !ok || !bytes.Equal(body, r.Body) {
+			t.Errorf("%d bytes: % x, %t", n, body, ok)
+		}
+		for _, at := range []int{4, 5, 6, 12, 13} { // operation, flags, guarantee, number of groups
+			other := bytes.Clone(b)
+			other[at] ^= 1
+			if _, ok := NextBody(other, 2); ok {
+				t.Errorf("% x is taken for a plain message", other)
+			}
+		}
+	}
+}

@@ -116,6 +116,29 @@ func (r *Request) Parse(b []byte) error {
 	return nil
 }
 
+// NextBody returns the body of a record from a Buffer if that is a message as PutNext writes it, with
+// the given guarantee. It is quicker than Parse.
+func NextBody(b []byte, guarantee uint8) (body []byte, ok bool) {
+	if len(b) < requestBytes || le.Uint32(b[4:]) != nextWord(guarantee) || le.Uint16(b[12:]) != 0 {
+		return nil, false
+	}
+	return b[requestBytes:], true
+}
+
+// PutNext is AppendRequest for the commonest request: a message to the groups of the one before, without other
+// flags. b must have the length RequestSize(0, len(body)).
+func PutNext(b []byte, guarantee uint8, body []byte) {
+	le.PutUint64(b[len(b)-align:], 0) // the padding
+	le.PutUint64(b, uint64(requestBytes+len(body))|uint64(nextWord(guarantee))<<32)
+	le.PutUint64(b[8:], 0)
+	copy(b[requestBytes:], body)
+}
+
+// nextWord returns the bytes 4 to 7 of a record from PutNext.
+func nextWord(guarantee uint8) uint32 {
+	return uint32(OpMcast) | FlagSameGroups<<8 | uint32(guarantee)<<16
+}
+
 // RequestSize returns the length of a request with padding.
 func RequestSize(groups, bodyBytes int) int {
 	return Padded(requestBytes + groups*wire.GroupBytes + bodyBytes)

@@ -6,11 +6,13 @@ import (
 	"math"
 	"os"
 	"runtime"
+	"slices"
 	"sync/atomic"
 	"syscall"
 
 	"stampede/internal/daemon/ipc"
 	"stampede/internal/daemon/ipcio"
+	"stampede/wire"
 )
 
 // This file has a connection's side of the rings that it shares with the daemon; see ipcio.Memory.
@@ -73,6 +75,26 @@ func (o *outgoing) appendToRing(r *ipc.Request, parts [][]byte, size int) {
 	if o.copyToRing(); o.writing {
 		o.wakeWriter()
 	}
+}
+
+// TryNext is Mcast for an unconfirmed message to the groups of the one before, if it can go straight to the
+// ring. It returns false if nothing was sent. The caller must have checked the message.
+func (c *Conn) TryNext(guarantee uint8, groups []wire.Group, body []byte) (sent bool) {
+	o := &c.outgoing
+	if o.ring == nil {
+		return false
+	}
+	o.mu.Lock()
+	if o.err == nil && !o.closed && !o.writing && len(groups) > 0 && slices.Equal(groups, o.groups) {
+		if b := o.ring.Reserve(ipc.RequestSize(0, len(body))); b != nil {
+			ipc.PutNext(b, guarantee, body)
+			o.unconfirmed++
+			o.publish()
+			sent = true
+		}
+	}
+	o.mu.Unlock()
+	return sent
 }
 
 func (o *outgoing) publish() {
