@@ -19,6 +19,7 @@ export PATH=$scratch:$PATH
 status=0
 measure() {
 	echo "$1: stampede bench --lab ${*:2}" | sed "s|$scratch/||g" | tee -a "$scratch/commands.txt"
+	rm -f "$scratch/new.csv" # a command that is refused leaves it as it is
 	stampede bench --lab "${@:2}" --csv "$scratch/new.csv" >>"$scratch/log" 2>&1 || status=1
 	[ -e "$scratch/new.csv" ] || return 0
 	[ -e "$scratch/runs.csv" ] || head -n 1 "$scratch/new.csv" >"$scratch/runs.csv"

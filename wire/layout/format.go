@@ -3,7 +3,7 @@
 // package is for tools that must know every byte: it prints them, changes one at a time, or
 // explains the format to programs in other languages.
 //
-// The format is a text, Format, which docs/protocol.md contains, too.
+// The format is a text, Format, which section 18 of docs/protocol.md explains.
 package layout
 
 import (

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/proof/doctest"
 	"stampede/wire"
 )
 
@@ -55,10 +54,4 @@ func TestErrorsNameThePlace(t *testing.T) {
 			t.Errorf("%v, want %s", err, c.want)
 		}
 	}
-}
-
-// docs/protocol.md contains the format as it is.
-func TestFormatIsDocumented(t *testing.T) {
-	const command = "go test ./wire/layout -run TestFormatIsDocumented -update"
-	doctest.Generated(t, "../../docs/protocol.md", command, "```\n"+Format+"```\n", *update)
 }

@@ -1,12 +1,11 @@
 """Decodes datagrams in the clear: a second implementation of section 18 of docs/protocol.md.
 
-python3 decode.py protocol.md vectors.json checks every datagram in the vectors. The layout of
-the records is read from the page; the rules are written here. No other module is needed. The
+python3 decode.py format.txt vectors.json checks every datagram in the vectors. The layout of
+the records is read from that file; the rules are written here. No other module is needed. The
 verdict "refused" stands for any but "ok".
 """
 import ipaddress
 import json
-import re
 import struct
 import sys
 
@@ -26,11 +25,10 @@ def require(ok, verdict="bad_body"):
         raise Refused(verdict)
 
 
-def read_format(page):
+def read_format(text):
     """Returns the fields of each record: lists of name and type."""
-    block = re.search(r"^## 18\..*?^```\n(.*?)^```", page, re.M | re.S).group(1)
     records = {}
-    for line in block.splitlines():
+    for line in text.splitlines():
         if line and line[0] != " ":
             fields = records[line.strip()] = []
         elif line:
@@ -316,8 +314,8 @@ def decode(records, b, cluster):
     return {"header": h, name: body}
 
 
-def main(page, vectors):
-    with open(page, encoding="utf-8") as f:
+def main(layout, vectors):
+    with open(layout, encoding="utf-8") as f:
         records = read_format(f.read())
     with open(vectors, encoding="utf-8") as f:
         v = json.load(f)
