@@ -18,10 +18,10 @@ const (
 // but the last may be shorter.
 type Train struct {
 	To           netip.AddrPort // destination of the datagrams; the zero AddrPort means the socket's multicast group, or all its peers
-	SegmentBytes int            // size in bytes of each datagram of the train (GSO packet) but the last, which may be shorter
-	Count        int            // number of datagrams in the train (GSO packet), at least 1
-	Bytes        int            // total size of all datagrams in the train (GSO packet)
-	Link         uint8          // index of the link (network) on which the datagrams are sent; Add and AddParts choose link 0
+	SegmentBytes int            // size in bytes of each datagram of the train but the last, which may be shorter
+	Count        int            // number of datagrams in the train, at least 1
+	Bytes        int            // total size of all datagrams in the train
+	Link         uint8          // index of the link on which the datagrams are sent; Add and AddParts choose link 0
 
 	alone      bool // whether the datagram must be sent by itself, so that no other may join its GSO packet; see AddAlone
 	first, end int  // bounds of the slices that hold the train's datagrams: SendBatch.iov[first:end]
@@ -45,9 +45,9 @@ func IsRunt(b []byte) bool {
 // must not change until Send has returned. Send does not empty the batch: call
 // Reset. A SendBatch is not safe for concurrent use.
 type SendBatch struct {
-	Trains      []Train // the datagrams to send, grouped into trains (GSO packets), in the order in which they were added
-	MaxSegments int     // most datagrams in one train (GSO packet); 0 = the constant MaxSegments, 1 = each datagram goes alone
-	MaxBytes    int     // most bytes in one train (GSO packet); 0 = MaxTrainBytes
+	Trains      []Train // the datagrams to send, grouped into trains, in the order in which they were added
+	MaxSegments int     // most datagrams in one train; 0 = the constant MaxSegments, 1 = each datagram goes alone
+	MaxBytes    int     // most bytes in one train; 0 = MaxTrainBytes
 
 	// NoLoopback states that no other socket on the sender's host needs the multicast datagrams
 	// of this batch, so the kernel need not copy them. Reset does not change it.
@@ -238,9 +238,9 @@ func (b *SendBatch) Datagram(t *Train, i int, dst [][]byte) [][]byte {
 // Cutter cuts a train into its datagrams, one after the other. For long trains it is
 // faster than SendBatch.Datagram.
 type Cutter struct {
-	parts   [][]byte // slices of the train (GSO packet) that are not yet completely cut into datagrams
+	parts   [][]byte // slices of the train that are not yet completely cut into datagrams
 	at      int      // bytes at the start of parts[0] that were already returned as datagrams
-	left    int      // bytes of the train (GSO packet) that were not yet returned as datagrams
+	left    int      // bytes of the train that were not yet returned as datagrams
 	segment int
 }
 
@@ -285,7 +285,7 @@ type Received struct {
 	From         netip.AddrPort // source address of the received packet; it can be forged
 	Chunk        *Chunk         // reference-counted buffer that holds Bytes: retain it to keep Bytes; if nil, copy Bytes instead
 	Cast         Cast           // how the received packet was addressed: Unicast, Multicast or UnknownCast
-	Link         uint8          // index of the link (network) on which the packet arrived, from 0
+	Link         uint8          // index of the link on which the packet arrived, from 0
 }
 
 // Datagrams returns the datagrams of r in order. They are slices of r.Bytes.

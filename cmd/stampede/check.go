@@ -84,7 +84,7 @@ type checked struct {
 	Interface  string           `json:"interface"`
 	Kernel     string           `json:"kernel"`
 	Findings   []doctor.Finding `json:"findings"`
-	Reach      *reach.Result    `json:"reach,omitempty"`       // who hears whom on the first open link (network); only with --reach
+	Reach      *reach.Result    `json:"reach,omitempty"`       // who hears whom on the first open link; only with --reach
 	ReachLinks []*reach.Result  `json:"reach_links,omitempty"` // who hears whom on each open link; only with --reach and several links
 
 	interfaces []string // name of the network interface of each link, indexed by link

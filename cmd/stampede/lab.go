@@ -65,7 +65,7 @@ func (f *labFlags) define(flags *pflag.FlagSet) {
 	flags.IntVar(&o.Size, "size", 64, "bytes of a message")
 	flags.Var(newList(&f.guarantees, parseGuarantee), "guarantee", "several are taken in turn: "+conf.GuaranteeWords+" (default agreed)")
 	flags.StringVar(&o.Transport, "transport", "multicast", "multicast|unicast")
-	flags.StringVar(&o.Socket, "socket", "udp", "udp|portable|raw|ring")
+	flags.StringVar(&o.Socket, "socket", "udp", conf.SocketWords)
 	flags.IntVar(&o.IP, "ip", 4, "version of IP: 4|6")
 	flags.BoolVar(&o.Daemon, "daemon", false, "run each processor in a daemon, which a program on its host uses, by rings or by socket; faults hit the daemon")
 	flags.BoolVar(&o.Poll, "poll", false, "let the programs receive with Handle.Poll; each of them spins")

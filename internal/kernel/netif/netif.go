@@ -13,7 +13,7 @@ type Hop struct {
 // Queue has the counters of the queues in which packets wait for a network card (tc(8)), since
 // they were set up. They include the packets of all programs.
 type Queue struct {
-	// Sent counts each datagram of a train (GSO packet), but Dropped counts a dropped train only once.
+	// Sent counts each datagram of a train, but Dropped counts a dropped train only once.
 	// So the share of lost datagrams cannot be computed from the two.
 	Sent, Dropped uint64
 	Fullest       string // name of the interface whose transmit queue has dropped the most packets; "" = none has dropped any

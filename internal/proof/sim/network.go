@@ -25,7 +25,7 @@ type parcel struct {
 	forged     bool  // whether the datagram was injected: a forgery, an attacker's replay, or a copy from another network
 	cast       batch.Cast
 	unicast    bool // whether the datagram was addressed to one receiver rather than to all
-	train      bool // whether the datagram was sent in a train (several datagrams batched by GSO)
+	train      bool // whether the datagram was sent in a train
 }
 
 // quality is what a path does to datagrams; chances are in percent.
@@ -39,7 +39,7 @@ type quality struct {
 	Jitter    time.Duration `option:"jitter"` // largest random delay that is added to a datagram's base delay
 
 	Longest int64 `option:"longest" range:"0..65535"`   // size in bytes above which the path drops datagrams; 0 = no limit
-	Trains  bool  `option:"trains" choice:"pass lost"`  // whether the path drops trains (datagrams batched by GSO), but not single datagrams
+	Trains  bool  `option:"trains" choice:"pass lost"`  // whether the path drops trains, but not single datagrams
 	Unicast bool  `option:"unicast" choice:"pass lost"` // whether the path drops all datagrams that are addressed to one receiver
 
 	Multicast bool `option:"multicast" choice:"pass lost"` // whether the path drops all multicast datagrams

@@ -88,7 +88,7 @@ type world struct {
 	outsider   *node       // attacker outside the cluster, which sends forgeries and replays and runs no protocol
 	recorded   []parcel    // datagrams that the attacker has recorded for replays
 	lied       bool        // whether a forged datagram has been sent that receivers cannot tell from a genuine one
-	relayed    bool        // whether a processor has accepted a Challenge (a handshake datagram) from the attacker's address
+	relayed    bool        // whether a processor has accepted a Challenge from the attacker's address
 	judge      trial.Judge // checks what the simulated replicated service tells its callers
 	other      trial.Judge // checks a second, unrelated replicated service that has the same name as the first
 	companions map[passage]companion

@@ -87,7 +87,7 @@ type Stats struct {
 	NotRetained         uint64                   // number of received packets whose buffer the protocol may not keep, so that it copies what it needs
 	DatagramsPerArrival perf.Histogram           // datagrams in each received packet: 1, or more if the kernel coalesced them (GRO)
 	DatagramsPerReceive perf.Histogram           // datagrams received in each turn of the loop, leaving out turns in which none arrived
-	DatagramsPerTrain   perf.Histogram           // datagrams in each train (GSO packet) that the protocol sends, before encryption; 1 = a lone one
+	DatagramsPerTrain   perf.Histogram           // datagrams in each train that the protocol sends, before encryption; 1 = a lone one
 }
 
 // New returns the core of a processor that begins to look for others.

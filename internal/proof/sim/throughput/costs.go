@@ -33,9 +33,9 @@ type Step int
 const (
 	Wake    Step = iota // work of putting the processor's loop to sleep and waking it
 	Call                // work of one recvmmsg call that returns something
-	Send                // kernel work to take a train (datagrams batched by GSO) from sendmmsg to the link
-	Forward             // kernel work to take a train (datagrams batched by GSO) from the link to one receiver's socket buffer
-	Receive             // kernel work to take a train (datagrams batched by GRO) from the socket buffer to the program
+	Send                // kernel work to take a train from sendmmsg to the link
+	Forward             // kernel work to take a train from the link to one receiver's socket buffer
+	Receive             // kernel work to take a train from the socket buffer to the program
 	Judge               // work of validating a received data datagram, including its CRC, and of placing it in the order
 	Frame               // work of validating one message in a received datagram
 	Ack                 // work of handling an acknowledgement, or another datagram without data
