@@ -6,7 +6,7 @@ import (
 )
 
 // What the verbs with short answers print with --json. The comments of all such fields become
-// the tables in docs/cli.md.
+// the lists in docs/cli.md.
 type (
 	sentMessages struct {
 		Sent uint64 `json:"sent"` // number of messages that were sent
