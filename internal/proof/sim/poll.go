@@ -16,6 +16,9 @@ func (w *world) deliverEarly(n *node, now int64) bool {
 
 // emit sends what is in the queue ahead of the step, as evs.Handle.Poll does, and reports whether the step can wait.
 func (w *world) emit(n *node, now int64) bool {
+	if n.queue.Backlog() == 0 { // Poll, too, emits only after the program has sent
+		return false
+	}
 	out, stepCanWait := n.core.Emit(now, n.queue)
 	if len(out.Trains) > 0 {
 		w.coverage.Emits++
