@@ -59,7 +59,7 @@ func (f *fanout) add(h *local) error {
 	used := func(h *local) bool { return h.id == f.lastID }
 	for f.lastID++; f.lastID == 0 || slices.ContainsFunc(f.handles, used); f.lastID++ {
 	}
-	h.id, h.match.message = f.lastID, &f.message
+	h.id, h.inLoop.match.message = f.lastID, &f.message
 	f.handles = append(f.handles, h)
 	*f.inParts = *f.inParts || h.inParts
 	for _, c := range []*ConfigChange{f.current, f.transition} {
@@ -232,7 +232,7 @@ func (f *fanout) tell(handles []*local, it item) {
 		if h.outlet != nil {
 			f.routing.to = append(f.routing.to, h.outlet)
 		} else {
-			h.burst = append(h.burst, it)
+			h.inLoop.burst = append(h.inLoop.burst, it)
 		}
 	}
 	f.routing.routeEvent(it)

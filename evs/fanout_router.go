@@ -46,9 +46,9 @@ type routing struct {
 
 // offer notes that a routed handle wants some message of the delivery that has the number done.
 func (g *routing) offer(h *local, f *filter, done uint64) {
-	g.to, g.filters, g.matcher = append(g.to, h.outlet), append(g.filters, f), append(g.matcher, &h.match)
+	g.to, g.filters, g.matcher = append(g.to, h.outlet), append(g.filters, f), append(g.matcher, &h.inLoop.match)
 	if h.whenFull == OverflowBlock {
-		h.last = done
+		h.inLoop.last = done
 	}
 }
 

@@ -47,8 +47,8 @@ type local struct {
 	slow  atomic.Pointer[error] // error with which the loop has closed the handle for being slow; nil if it has not
 	ended atomic.Bool           // whether the processor has ended after Leave, so that no events follow the queued ones
 
-	loopSide
-	eventQueue
+	inLoop loopSide
+	queue  eventQueue
 
 	// reading guards reader and held, and is locked while messages are turned into events. close locks it
 	// before the loop may reuse their memory: otherwise their frames would change while they are read.
@@ -99,12 +99,12 @@ func (h *local) close() error {
 	h.turn.recall()
 	h.reading.Unlock()
 	h.endCalls()
-	h.mu.Lock()
-	h.pending, h.bytes = nil, 0
-	if h.ready != nil {
-		h.ready.Raise() // a program that polls then receives ErrClosed
+	h.queue.mu.Lock()
+	h.queue.pending, h.queue.bytes = nil, 0
+	if h.queue.ready != nil {
+		h.queue.ready.Raise() // a program that polls then receives ErrClosed
 	}
-	h.mu.Unlock()
+	h.queue.mu.Unlock()
 	h.rouse()
 	return nil
 }
@@ -132,26 +132,26 @@ func (h *local) endCalls() {
 }
 
 func (h *local) stats() HandleStats {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+	h.queue.mu.Lock()
+	defer h.queue.mu.Unlock()
 	return HandleStats{
 		Events: h.received.Load(), Batches: h.batches.Load(), Waits: h.waits.Load(),
-		Queued: len(h.pending), Bytes: h.bytes,
+		Queued: len(h.queue.pending), Bytes: h.queue.bytes,
 	}
 }
 
 func (h *local) syscallConn() (syscall.RawConn, error) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.ready == nil {
+	h.queue.mu.Lock()
+	defer h.queue.mu.Unlock()
+	if h.queue.ready == nil {
 		r, err := ipcio.NewReadiness()
 		if err != nil {
 			return nil, err
 		}
-		h.ready = r
-		if len(h.pending) > 0 || h.fetched || h.ended.Load() || h.closed.Load() {
+		h.queue.ready = r
+		if len(h.queue.pending) > 0 || h.queue.fetched || h.ended.Load() || h.closed.Load() {
 			r.Raise()
 		}
 	}
-	return h.ready.SyscallConn()
+	return h.queue.ready.SyscallConn()
 }

@@ -64,9 +64,9 @@ func (h *local) offer(d *order.Delivery, v *view, f *filter, done uint64) {
 	if !h.inParts {
 		d.Join()
 	}
-	h.last = done
-	h.burst = append(h.burst, item{})
-	it := &h.burst[len(h.burst)-1] // a literal would be built elsewhere and copied
+	h.inLoop.last = done
+	h.inLoop.burst = append(h.inLoop.burst, item{})
+	it := &h.inLoop.burst[len(h.inLoop.burst)-1] // a literal would be built elsewhere and copied
 	it.run, it.view, it.filter, it.done = *d, v, f, done
 }
 
@@ -76,9 +76,9 @@ func (h *local) wants(f *filter, d *order.Delivery) bool {
 	switch {
 	case d.Frames == nil && d.Inline:
 		keys, _, _ := wire.SplitInline(d.Set, d.Message)
-		return h.match.message.match(f, groupsOf(keys))
+		return h.inLoop.match.message.match(f, groupsOf(keys))
 	case d.Frames == nil || d.OneSet:
-		return h.match.matches(f, d.Sets[d.Set])
+		return h.inLoop.match.matches(f, d.Sets[d.Set])
 	}
 	it := wire.NewFrameReader(d.Frames, d.Number)
 	var fr wire.Frame
@@ -86,7 +86,8 @@ func (h *local) wants(f *filter, d *order.Delivery) bool {
 		if fr.Type != wire.FrameMessage {
 			continue
 		}
-		if fr.Inline && h.match.message.match(f, groupsOf(fr.Keys())) || !fr.Inline && h.match.matches(f, d.Sets[fr.Set]) {
+		if fr.Inline && h.inLoop.match.message.match(f, groupsOf(fr.Keys())) ||
+			!fr.Inline && h.inLoop.match.matches(f, d.Sets[fr.Set]) {
 			return true
 		}
 	}
@@ -96,51 +97,51 @@ func (h *local) wants(f *filter, d *order.Delivery) bool {
 // handOver gives the reader what the pass that began at a time has queued, and records in delays how long
 // the reader's last events had waited. The loop calls it.
 func (h *local) handOver(began int64, delays *perf.Histogram) {
-	if len(h.burst) == 0 {
+	if len(h.inLoop.burst) == 0 {
 		return
 	}
-	h.mu.Lock()
-	if h.since == 0 {
-		h.since = began
+	h.queue.mu.Lock()
+	if h.queue.since == 0 {
+		h.queue.since = began
 	}
-	if h.waited > 0 {
-		delays.Record(h.waited)
-		h.waited = 0
+	if h.queue.waited > 0 {
+		delays.Record(h.queue.waited)
+		h.queue.waited = 0
 	}
-	for i := range h.burst {
-		h.bytes += h.burst[i].size()
+	for i := range h.inLoop.burst {
+		h.queue.bytes += h.inLoop.burst[i].size()
 	}
-	if len(h.pending) == 0 {
-		h.pending, h.burst = h.burst, h.pending
+	if len(h.queue.pending) == 0 {
+		h.queue.pending, h.inLoop.burst = h.inLoop.burst, h.queue.pending
 	} else {
-		h.pending = append(h.pending, h.burst...)
+		h.queue.pending = append(h.queue.pending, h.inLoop.burst...)
 	}
-	h.mu.Unlock()
-	h.burst = h.burst[:0]
+	h.queue.mu.Unlock()
+	h.inLoop.burst = h.inLoop.burst[:0]
 	h.notify()
 }
 
 // push queues an item at once, and wakes the reader. Any goroutine may call it.
 func (h *local) push(it item) {
-	h.mu.Lock()
+	h.queue.mu.Lock()
 	if it.released != 0 {
-		h.released++
+		h.queue.released++
 	}
-	h.pending = append(h.pending, it)
-	h.mu.Unlock()
+	h.queue.pending = append(h.queue.pending, it)
+	h.queue.mu.Unlock()
 	h.notify()
 }
 
 // notify wakes the reader, if it waits, for what was queued.
 func (h *local) notify() {
-	h.mu.Lock()
-	h.full.Store(h.bytes >= h.limit)
-	wake := h.asleep
-	h.asleep = false
-	if h.ready != nil {
-		h.ready.Raise()
+	h.queue.mu.Lock()
+	h.full.Store(h.queue.bytes >= h.limit)
+	wake := h.queue.asleep
+	h.queue.asleep = false
+	if h.queue.ready != nil {
+		h.queue.ready.Raise()
 	}
-	h.mu.Unlock()
+	h.queue.mu.Unlock()
 	if wake {
 		h.rouse()
 	}
@@ -161,16 +162,16 @@ func (h *local) followOutlet() {
 	h.full.Store(full)
 	h.received.Store(progress)
 	if !full {
-		h.done.Store(h.last)
-		h.mu.Lock()
-		h.released = 0
-		h.mu.Unlock()
+		h.done.Store(h.inLoop.last)
+		h.queue.mu.Lock()
+		h.queue.released = 0
+		h.queue.mu.Unlock()
 	}
 }
 
 // countRelease notes that the outlet of such a handle has got a Released event.
 func (h *local) countRelease() {
-	h.mu.Lock()
-	h.released++
-	h.mu.Unlock()
+	h.queue.mu.Lock()
+	h.queue.released++
+	h.queue.mu.Unlock()
 }

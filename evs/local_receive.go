@@ -99,23 +99,23 @@ func (h *local) giveBack() {
 
 // drained makes the descriptor of SyscallConn unreadable if no events are left.
 func (h *local) drained() {
-	h.mu.Lock()
-	h.fetched = false
-	if h.ready != nil && len(h.pending) == 0 && !h.ended.Load() && !h.closed.Load() {
-		h.ready.Lower()
+	h.queue.mu.Lock()
+	h.queue.fetched = false
+	if h.queue.ready != nil && len(h.queue.pending) == 0 && !h.ended.Load() && !h.closed.Load() {
+		h.queue.ready.Lower()
 	}
-	h.mu.Unlock()
+	h.queue.mu.Unlock()
 }
 
 // fetch takes all items from the queue, and reports whether there were any. If used is set, the present call returns
 // events of the items before them.
 func (h *local) fetch(wait, used bool) bool {
 	r := &h.reader
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if len(h.pending) == 0 {
+	h.queue.mu.Lock()
+	defer h.queue.mu.Unlock()
+	if len(h.queue.pending) == 0 {
 		if wait {
-			h.asleep = true
+			h.queue.asleep = true
 			h.waits.Add(1)
 		}
 		return false
@@ -128,13 +128,13 @@ func (h *local) fetch(wait, used bool) bool {
 		r.copies--
 		clear(free)
 	}
-	r.items, h.pending = h.pending, free[:0]
+	r.items, h.queue.pending = h.queue.pending, free[:0]
 	r.next = 0
-	if h.since != 0 {
-		h.waited, h.since = max(1, h.clock.now()-h.since), 0
+	if h.queue.since != 0 {
+		h.queue.waited, h.queue.since = max(1, h.clock.now()-h.queue.since), 0
 	}
-	h.fetched = true
-	h.bytes, h.released = 0, 0
+	h.queue.fetched = true
+	h.queue.bytes, h.queue.released = 0, 0
 	h.full.Store(false)
 	return true
 }

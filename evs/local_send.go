@@ -28,9 +28,9 @@ const maxReleased = 1 << 16
 
 func (h *local) mcastZeroCopy(ctx context.Context, g Guarantee, to []Group, parts [][]byte) (uint64, error) {
 	for {
-		h.mu.Lock()
-		unreceived := h.released
-		h.mu.Unlock()
+		h.queue.mu.Lock()
+		unreceived := h.queue.released
+		h.queue.mu.Unlock()
 		if unreceived >= maxReleased {
 			return 0, ErrWouldBlock
 		}

@@ -23,8 +23,8 @@ type lag struct {
 
 // lookAfter returns why the handle must be closed, or "".
 func (h *local) lookAfter(k *look) string {
-	g, received := &h.lag, h.received.Load()
-	if received != g.received || h.done.Load() >= h.last {
+	g, received := &h.inLoop.lag, h.received.Load()
+	if received != g.received || h.done.Load() >= h.inLoop.last {
 		g.received, g.idle, g.waited = received, 0, 0
 	} else {
 		g.idle += k.passed
@@ -46,7 +46,7 @@ func (h *local) lookAfter(k *look) string {
 			h.keep(k.all, 0, k.mem)
 		}
 	}
-	g.last = h.last
+	g.last = h.inLoop.last
 	if g.idle == 0 || h.whenFull != OverflowDefault {
 		return ""
 	}
@@ -73,10 +73,10 @@ func (h *local) backlog() (cost int, full, ok bool) {
 		return 0, false, false
 	}
 	defer h.reading.Unlock()
-	h.mu.Lock()
+	h.queue.mu.Lock()
 	rest := h.reader.items[h.reader.next:]
-	items, bytes := len(rest)+len(h.pending), h.bytes
-	h.mu.Unlock()
+	items, bytes := len(rest)+len(h.queue.pending), h.queue.bytes
+	h.queue.mu.Unlock()
 	if items > maxBacklogItems {
 		return 0, true, true
 	}
@@ -189,8 +189,8 @@ func (h *local) endHold() {
 
 // givenBack returns the number of deliveries whose memory the loop may use for others.
 func (h *local) givenBack() uint64 {
-	n := max(h.done.Load(), h.lag.kept)
-	if n >= h.last {
+	n := max(h.done.Load(), h.inLoop.lag.kept)
+	if n >= h.inLoop.last {
 		return math.MaxUint64
 	}
 	return n
@@ -211,16 +211,16 @@ func (h *local) keep(n, old uint64, mem *memory) (waiting int) {
 		return 0
 	}
 	h.holdUsed(mem)
-	h.lag.kept = n
-	h.mu.Lock()
-	defer h.mu.Unlock()
+	h.inLoop.lag.kept = n
+	h.queue.mu.Lock()
+	defer h.queue.mu.Unlock()
 	r := &h.reader
 	if r.inside && r.items[r.next].done <= n { // it is copied below: what is left becomes an item of its own
 		it := &r.items[r.next]
 		it.run.Frames, it.run.Number, r.inside = r.frames.Rest(), r.frames.Number(), false
 	}
 	size := 0
-	for _, list := range [][]item{r.items[r.next:], h.pending} {
+	for _, list := range [][]item{r.items[r.next:], h.queue.pending} {
 		for i := range list {
 			it := &list[i]
 			if it.done <= min(n, old) {
@@ -231,7 +231,7 @@ func (h *local) keep(n, old uint64, mem *memory) (waiting int) {
 			}
 		}
 	}
-	r.copies = 2 // r.items and h.pending
+	r.copies = 2 // r.items and h.queue.pending
 	memory := make([]byte, 0, size)
 	move := func(parts ...[]byte) []byte {
 		at := len(memory)
@@ -240,7 +240,7 @@ func (h *local) keep(n, old uint64, mem *memory) (waiting int) {
 		}
 		return memory[at:len(memory):len(memory)]
 	}
-	for _, list := range [][]item{r.items[r.next:], h.pending} {
+	for _, list := range [][]item{r.items[r.next:], h.queue.pending} {
 		for i := range list {
 			it := &list[i]
 			if it.run.Chunk == kept || it.done > n {

@@ -256,6 +256,18 @@ func (m *Machine) Others(now int64, list []Status) []Status {
 	return list
 }
 
+// Unreached returns the members that none of some links reaches in both directions, so that the other links
+// must not be removed. kept has their numbers.
+func (m *Machine) Unreached(now int64, kept []int) (ids []wire.ProcessorID) {
+	for _, s := range m.Others(now, nil) {
+		works := func(link int) bool { return s.Links == nil || s.Links[link].Works }
+		if s.Present && !slices.ContainsFunc(kept, works) {
+			ids = append(ids, s.ID)
+		}
+	}
+	return ids
+}
+
 // sendReplies sends the replies since the last step.
 func (m *Machine) sendReplies(now int64, out *batch.SendBatch) {
 	var relay []*peer // peers whose lists of heard processors all replies relay; computed once, as that is slow in a large cluster

@@ -127,15 +127,3 @@ func (n *neighbours) contact(now int64, p *peer) Contact {
 	}
 	return Silent
 }
-
-// Unreached returns the members that none of some links reaches in both directions, so that the other links
-// must not be removed. kept has their numbers.
-func (m *Machine) Unreached(now int64, kept []int) (ids []wire.ProcessorID) {
-	for _, s := range m.Others(now, nil) {
-		works := func(link int) bool { return s.Links == nil || s.Links[link].Works }
-		if s.Present && !slices.ContainsFunc(kept, works) {
-			ids = append(ids, s.ID)
-		}
-	}
-	return ids
-}
