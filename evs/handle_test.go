@@ -518,7 +518,7 @@ func TestEventsAfterLeave(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		collect(t, hs[2], n) // the others have them, too: each delivery goes to the handles in their order
+		collect(t, hs[2], n)                                                       // the others have them, too: each delivery goes to the handles in their order
 		if err := ps[0].Leave(leave); err != nil && !errors.Is(err, leave.Err()) { // a lone processor may finish first
 			t.Fatal(err)
 		}
