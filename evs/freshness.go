@@ -13,6 +13,7 @@ type freshness struct {
 	timeout   atomic.Int64 // failure timeout in force, in ns
 	wanted    atomic.Int64 // argument of the last call of SetFailureTimeout, in ns
 	confirmed atomic.Int64 // time (ns) of the last step at which the configuration was not in doubt; 0 before Start
+	resting   atomic.Bool  // whether the processor sent rare heartbeats at the last step
 
 	// The loop owns these.
 	stepped    int64 // time (ns) of the last step
@@ -21,17 +22,30 @@ type freshness struct {
 
 func (f *freshness) failureTimeout() time.Duration { return time.Duration(f.timeout.Load()) }
 
-// isStale reports whether the last step at which the members were not in doubt is longer ago than the failure timeout.
+// limit returns how long after a step the others cannot have excluded this processor, in ns. They count from its last
+// heartbeat.
+func (f *freshness) limit() int64 {
+	timeout := f.timeout.Load()
+	if f.resting.Load() {
+		return timeout - timeout/8
+	}
+	return timeout
+}
+
+// isStale reports whether the last step at which the members were not in doubt is longer ago than the limit.
 func (f *freshness) isStale(c *clock) bool {
 	confirmed := f.confirmed.Load()
-	return confirmed != 0 && c.now()-confirmed > f.timeout.Load()
+	return confirmed != 0 && c.now()-confirmed > f.limit()
 }
 
 // noteStep records that the protocol runs. What the loop receives after a stall may have waited in the socket since
 // the stall began. So the members stay in doubt until the failure detector has had time to exclude them.
 func (f *freshness) noteStep(now int64, c *core.Core) {
-	if timeout := f.timeout.Load(); now-f.stepped > timeout && len(c.MemberAddresses()) > 0 {
-		f.doubtUntil = now + 2*timeout
+	if now-f.stepped > f.limit() && len(c.MemberAddresses()) > 0 {
+		f.doubtUntil = now + 2*f.timeout.Load()
+	}
+	if rests := c.Rests(); rests != f.resting.Load() {
+		f.resting.Store(rests)
 	}
 	if f.stepped = now; now >= f.doubtUntil && !c.ExcusesSilence(now) {
 		f.confirmed.Store(now)

@@ -111,6 +111,9 @@ func (l *loop) deadline(now int64) int64 {
 	if l.waiting > 0 {
 		d = min(d, now+wouldBlockTimeout)
 	}
+	if l.published != now && l.core.Rests() {
+		d = min(d, now+int64(l.cfg.Protocol.HeartbeatInterval)) // Stats must not wait for the next heartbeat
+	}
 	if l.more || l.mailbox.short.Load() && l.fanout.givenBack(l.handed) > l.released {
 		d = now // there is something to hand out, or memory to give back
 	}

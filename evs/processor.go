@@ -43,6 +43,7 @@ type Processor struct {
 //
 // If a setting is not valid, the error is a *ConfigError.
 func New(c Config) (*Processor, error) {
+	fixedIntervals := c.Protocol.HeartbeatInterval != 0 || c.Protocol.BeaconInterval != 0
 	c, err := c.Resolve()
 	if err != nil {
 		return nil, err
@@ -55,7 +56,7 @@ func New(c Config) (*Processor, error) {
 		}
 		network = s
 	}
-	p, err := newProcessor(c, network)
+	p, err := newProcessor(c, network, fixedIntervals)
 	if err != nil {
 		network.Close()
 		return nil, err

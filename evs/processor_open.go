@@ -14,8 +14,8 @@ import (
 	"stampede/wire"
 )
 
-// newProcessor makes the parts of a processor, and connects them.
-func newProcessor(c Config, n Network) (*Processor, error) {
+// newProcessor makes the parts of a processor, and connects them. fixedIntervals is as in member.Config.
+func newProcessor(c Config, n Network, fixedIntervals bool) (*Processor, error) {
 	p := &Processor{
 		cfg: c, clock: &clock{time.Now()}, log: newLogger(c.Logger),
 		controls: &controls{waiting: map[uint32]chan error{}}, fresh: new(freshness), stopTimer: new(stopTimer),
@@ -30,7 +30,7 @@ func newProcessor(c Config, n Network) (*Processor, error) {
 	p.mailbox = &mailbox{net: n, done: p.life.done}
 	p.fresh.timeout.Store(int64(c.FailureTimeout))
 	p.stats = &published{clock: p.clock, links: links, expect: c.Expect}
-	if err := p.openLoop(links, addresses); err != nil {
+	if err := p.openLoop(links, addresses, fixedIntervals); err != nil {
 		return nil, err
 	}
 	p.own = p.newLocal()
@@ -46,7 +46,7 @@ func newProcessor(c Config, n Network) (*Processor, error) {
 
 // openLoop makes the loop with its memory, and the send queue and the fanout that use this memory. It leaves
 // the loop to p.turn. addresses are those of the links.
-func (p *Processor) openLoop(links *linkSet, addresses []netip.AddrPort) error {
+func (p *Processor) openLoop(links *linkSet, addresses []netip.AddrPort, fixedIntervals bool) error {
 	c, f := &p.cfg, &p.net.facts
 	sealer, err := newSealer(c)
 	if err != nil {
@@ -54,6 +54,7 @@ func (p *Processor) openLoop(links *linkSet, addresses []netip.AddrPort) error {
 	}
 	self := Member{ID: c.ID, Incarnation: uint64(time.Now().UnixNano())}
 	mc := memberConfig(c, p.net, self)
+	mc.FixedIntervals = fixedIntervals
 	mem, err := newMemory(*c, mc.Datagram)
 	if err != nil {
 		return err

@@ -53,7 +53,7 @@ func (p *Processor) Config() Config { return p.cfg }
 func (p *Processor) Info() sock.Info { return p.net.Info() }
 
 // Stats returns the present numbers. They are a few milliseconds old at most, or, if the
-// processor is idle, Protocol.HeartbeatInterval. While a busy program polls, they can be 30 ms old.
+// processor is idle, as old as its last heartbeat. While a busy program polls, they can be 30 ms old.
 func (p *Processor) Stats() Stats { return p.stats.stats() }
 
 // Metrics returns all numbers that the processor keeps about itself, always in the same

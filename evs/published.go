@@ -114,7 +114,7 @@ func (s *published) tryUpdate(now int64, c *core.Core, key string, write func(*c
 		return false
 	}
 	defer s.mu.Unlock()
-	if now-s.othersAt >= othersInterval {
+	if now-s.othersAt >= othersInterval || c.Rests() { // at rest, the next pass is far off
 		s.copyOthers(now, c)
 	}
 	s.key = key

@@ -295,3 +295,23 @@ func (a *acks) announceNewest(now int64) {
 func (s *Session) NoteBeacon(now int64) {
 	s.acks.lastAckAt = max(s.acks.lastAckAt, now)
 }
+
+// SendHeartbeat makes the next Step send an acknowledgement to all members.
+func (s *Session) SendHeartbeat(now int64) { s.acks.lastAckAt = now - s.timers.Heartbeat }
+
+// SetHeartbeat replaces Timers.Heartbeat. The first new interval begins now. A Step must follow.
+func (s *Session) SetHeartbeat(now, interval int64) {
+	s.timers.Heartbeat = Timers{Heartbeat: interval}.withDefaults().Heartbeat
+	s.acks.lastAckAt, s.acks.digestSentAt, s.acks.body.sharesSentAt = now, now, now
+}
+
+// Settled reports whether no member waits for another: all hold the same datagrams, know that, and have nothing to
+// send. Until that changes, heartbeats repair nothing.
+func (s *Session) Settled() bool {
+	for i := range s.members {
+		if m := &s.members[i]; i != s.cfg.Self && (m.backlog > 0 || m.lastReport.aru != s.aru || m.lastReport.stable != s.aru || s.streams[i].high > s.streams[i].placed) {
+			return false
+		}
+	}
+	return s.stable == s.aru && !s.sender.needsCredit && !s.acks.newestUnconfirmed()
+}

@@ -112,7 +112,7 @@ type Memory struct {
 	InParts bool
 }
 
-// setup is a configuration as it was agreed on, and what follows from that. It does not change.
+// setup is a configuration as it was agreed on, and what follows from that. Only SetHeartbeat changes it.
 type setup struct {
 	cfg    Config
 	tag    uint64             // hash of the configuration's ID, which datagram headers carry

@@ -47,6 +47,7 @@ type echo struct {
 // that one was false. So no false claim counts for longer than two datagrams.
 type memberReport struct {
 	aru, released, newest uint64
+	stable                uint64
 	overloads             uint32
 	echo                  int64 // this processor's timestamp (ns) that the member echoed most recently; 0 = none yet
 }

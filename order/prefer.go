@@ -100,20 +100,21 @@ func (p *stamper) followPreferred() bool {
 }
 
 // leastTrip is the shortest round trip to a member in the last one or two seconds. Unlike the smoothed one, it does not grow with
-// the load, so the role does not move because of queues.
+// the load, so the role does not move because of queues. Where heartbeats are rare, it covers more time.
 type leastTrip struct {
 	present, previous int64 // shortest round trips of the current and the previous interval, in ns; 0 = no sample
 	until             int64 // time (ns) at which the current interval of round trip samples ends
+	samples           int   // number of samples in the current interval
 }
 
 func (l *leastTrip) sample(now, trip int64) {
-	const interval = 1_000_000_000
+	const interval, leastSamples = 1_000_000_000, 8
 	switch {
 	case trip <= 0:
-	case now >= l.until:
-		l.present, l.previous, l.until = trip, l.present, now+interval
+	case l.present == 0 || now >= l.until && l.samples >= leastSamples:
+		*l = leastTrip{present: trip, previous: l.present, until: now + interval, samples: 1}
 	default:
-		l.present = min(l.present, trip)
+		l.present, l.samples = min(l.present, trip), l.samples+1
 	}
 }
 

@@ -51,7 +51,7 @@ func (s *Session) Receive(now int64, h *wire.Header, b []byte, from netip.AddrPo
 		s.handleAck(now, i, h, b[wire.HeaderBytes:])
 		if fresh {
 			if s.requests.dropUnsent(&s.streams[i], h.Seq) {
-				s.acks.lastAckAt = now - s.timers.Heartbeat // makes a heartbeat due, so that the acknowledgement goes to all members, not only to the sequencer
+				s.SendHeartbeat(now)
 			}
 			if h.Aru > s.aru {
 				s.audit.checkOrderUnknown(now, s.walk.sequencer, s.advanceWalk)
@@ -83,7 +83,7 @@ func (s *Session) updateMember(now int64, i int, h *wire.Header, mayBeRepair boo
 			s.audit.isolate(s.cfg.Self, notSent)
 		}
 		m.aru, m.released = max(m.lastReport.aru, aru), max(m.lastReport.released, released)
-		m.lastReport.aru, m.lastReport.released = aru, released
+		m.lastReport.aru, m.lastReport.released, m.lastReport.stable = aru, released, h.Stable
 	}
 	m.backlog = h.Backlog
 	if h.Backlog > 0 {

@@ -68,6 +68,18 @@ const (
 	JoinCopies
 )
 
+// Bits 4 to 6 of the flags are a number of idleUnit ns.
+const idleShift, idleMask, idleUnit = 4, 7, 125_000_000
+
+// JoinIdle returns the flags by which a processor accepts that idle members send a heartbeat only once in
+// interval ns. It rounds down to a multiple of 125 ms, at most 875 ms.
+func JoinIdle(interval int64) JoinFlags {
+	return JoinFlags(min(max(interval/idleUnit, 0), idleMask)) << idleShift
+}
+
+// IdleInterval returns the interval of JoinIdle, in ns. It is 0 if members must keep their usual heartbeats.
+func (f JoinFlags) IdleInterval() int64 { return int64(f>>idleShift&idleMask) * idleUnit }
+
 // Row lists the processors that one processor hears. The row with the highest
 // version is valid.
 type Row struct {

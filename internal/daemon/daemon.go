@@ -86,7 +86,10 @@ func runOnce(ctx context.Context, o Options) error {
 			"run it on Linux, macOS or FreeBSD, or give each program a processor of its own with evs.New")
 	}
 	var err error
-	if o.Config, err = o.Config.Resolve(); err != nil {
+	protocol := o.Config.Protocol
+	o.Config, err = o.Config.Resolve()
+	o.Config.Protocol = protocol // evs.New must see which intervals were set
+	if err != nil {
 		return stepError("settings", err, "")
 	}
 	ctx, stop := context.WithCancel(ctx)

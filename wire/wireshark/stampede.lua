@@ -120,7 +120,7 @@ join
   window            u32      datagrams that its receive buffer holds
   history           u32      datagrams that it can keep, of all members together
   max_message       u32      bytes
-  flags             x8       0 its configuration has other members, 1 its cluster has begun, 2 it waits, 3 it needs copies
+  flags             x8       0 its configuration has other members, 1 its cluster has begun, 2 it waits, 3 it needs copies, 4 to 6 the idle interval that it accepts, in units of 125 ms
   address_count     u8       at most 8
   row_count         u16
   key_changes       u32      time of the last change of the cluster key that it knows of, in s since 1970; 0: none

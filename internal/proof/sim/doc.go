@@ -137,6 +137,7 @@
 // (multicast comes back to its sender); ring off|on (the protocol can keep the memory of
 // arrivals); seal off|on (datagrams are encrypted, with one key for all processors);
 // poll off|on (arrivals are delivered ahead of their step, which follows after the duration think);
+// intervals resting|fixed (with detect 1s or more, idle processors send fewer heartbeats, or not);
 // compress off|s2|zstd; version, up to which a processor understands the format; datagram,
 // message and queue in bytes; window, history and buffer in datagrams; pool, the number of
 // longest messages that can be reassembled at a time, times the number of processors; spare,

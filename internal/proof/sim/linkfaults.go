@@ -27,9 +27,9 @@ func (g *generator) linkWorld() {
 	if g.shape.Links == 0 && g.chance(30) {
 		l.networks = 3
 	}
-	g.detect = pick[time.Duration](g, 300, 300, 300, 150, 100) * time.Millisecond
+	g.detect = pick[time.Duration](g, 300, 300, 1000, 150, 100) * time.Millisecond
 	g.delay = pick[time.Duration](g, 20, 100, 100, 500, 2000) * time.Microsecond
-	g.line("set detect %v\nset beacon %v\nset join %v\nset heartbeat %[3]v", g.detect, g.detect/2, min(g.detect/8, 20*time.Millisecond))
+	g.line("set detect %v\nset beacon %v\nset join %v\nset heartbeat %[3]v", g.detect, min(g.detect/2, 150*time.Millisecond), min(g.detect/8, 20*time.Millisecond))
 	g.line("set datagram 600/1472")
 	g.line("set window 16/64/256")
 	g.line("set history 64/256")

@@ -20,6 +20,7 @@ type settings struct {
 	Ring     bool       `option:"ring" choice:"off on"`               // whether the protocol may retain received datagrams in place instead of copying them
 	Seal     bool       `option:"seal" choice:"off on"`               // whether datagrams are encrypted
 	Poll     bool       `option:"poll" choice:"off on"`               // whether the processor delivers arrivals before its protocol step, as evs.Handle.Poll does
+	Awake    bool       `option:"intervals" choice:"resting fixed"`   // whether idle processors keep their intervals, as up to 0.3.0
 	Compress wire.Codec `option:"compress"`
 	Version  int64      `option:"version" range:"0..255"` // highest version of the wire format that the processor understands; 0 = the newest
 

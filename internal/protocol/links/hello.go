@@ -35,6 +35,7 @@ type schedule struct {
 	sentAt       int64
 	next         int64  // earliest time (ns) at which the next Hello is sent
 	slack        int64  // ns for which a due Hello may wait to go out with other datagrams, saving receivers a wakeup
+	delay        int64  // ns that are added to a slack that is not 0; see DelayIdleHellos
 	busyLeft     int    // number of Hellos still to be sent at the short interval, before the idle interval applies
 	traffic      uint64 // count of data datagrams sent and received as of the last Step; a change shows that data flows
 	hello        wire.Hello
@@ -65,6 +66,17 @@ func (s *schedule) hurry(now int64) {
 	s.next, s.slack, s.busyLeft = min(s.next, max(now, s.sentAt+s.busy/4)), 0, busyHellos
 }
 
+// DelayIdleHellos lets the Hellos of an idle member wait so many ns longer for other datagrams.
+func (t *Table) DelayIdleHellos(delay int64) { t.delay = delay }
+
+// latest returns when the next Hello is sent even without other datagrams.
+func (s *schedule) latest() int64 {
+	if s.slack == 0 {
+		return s.next
+	}
+	return s.next + s.slack + s.delay
+}
+
 // IdleInterval returns the time between two Hellos of an idle member, in ns, or 0 if members send none.
 func (t *Table) IdleInterval() int64 { return t.idle }
 
@@ -74,9 +86,9 @@ func (t *Table) Deadline() int64 {
 		return math.MaxInt64
 	}
 	if len(t.pending) > 0 {
-		return min(t.next+t.slack, t.judgeAt)
+		return min(t.latest(), t.judgeAt)
 	}
-	return t.next + t.slack
+	return t.latest()
 }
 
 // Step judges the paths on which Hellos have arrived, and chooses the links for the data. It reports
@@ -86,7 +98,7 @@ func (t *Table) Deadline() int64 {
 func (t *Table) Step(now int64, traffic uint64, note func(now int64, member int, sent uint64, late int64, short bool)) (moved bool) {
 	if traffic != t.traffic {
 		// Not at once: the Hello would delay the message.
-		t.next = min(t.next+t.slack, max(now+t.busy/2, t.sentAt+t.busy))
+		t.next = min(t.latest(), max(now+t.busy/2, t.sentAt+t.busy))
 		t.traffic, t.slack, t.busyLeft, t.directedLeft = traffic, 0, busyHellos, silentHellos
 	}
 	t.pending = slices.DeleteFunc(t.pending, func(p *Peer) bool {
@@ -105,7 +117,7 @@ func (t *Table) Step(now int64, traffic uint64, note func(now int64, member int,
 // SendHellos adds Hellos for each open link to out, if they are due. out has the other datagrams of the step.
 // encode returns the datagram of a Hello; padded says that it must be a full one.
 func (t *Table) SendHellos(now int64, out *batch.SendBatch, encode func(h *wire.Hello, padded bool) []byte) {
-	if t.idle == 0 || now < t.next || len(out.Trains) == 0 && now < t.next+t.slack {
+	if t.idle == 0 || now < t.next || len(out.Trains) == 0 && now < t.latest() {
 		return
 	}
 	h := &t.hello

@@ -53,6 +53,8 @@ type Config struct {
 	BeaconInterval int64 // ns between two Beacons, with which a member of a running configuration announces itself to others; 0 = 150 ms
 	ProbeInterval  int64 // ns between two tests of whether full-size datagrams arrive again, after the size was reduced; 0 = 10 s
 	Timers         order.Timers
+	// FixedIntervals is set if heartbeats and Beacons keep their intervals when all members are idle; see machine_rest.go.
+	FixedIntervals bool
 
 	joinRoom int // bytes that a Join datagram has for the lists of who hears whom (rows)
 }

@@ -124,7 +124,8 @@ func (c *copies) multicastFails(now int64, p *peer) bool {
 func (c *copies) askSilent(now int64) {
 	for _, p := range c.neighbours.list {
 		s := &p.multicast
-		if c.mustAsk(now, p) || (s.heard != 0 || c.always) && c.phase == operating && c.isSilentMember(now, p) {
+		mayAsk := s.heard != 0 || c.always || p.idleInterval > 0 // the few heartbeats of a member at rest may all be lost
+		if c.mustAsk(now, p) || mayAsk && c.phase == operating && c.isSilentMember(now, p) {
 			s.asked = now
 			c.challenges.askAlways(now, p, p.address, p.keys.IDs[0])
 		}
@@ -160,7 +161,11 @@ func (c *copies) mustAsk(now int64, p *peer) bool {
 	case c.needsCopies(p) && c.neighbours.isHeard(p, now):
 		return false // its copies are answer enough
 	}
-	return s.heard != 0 && now-s.heard > c.multicastTimeout()
+	timeout := c.multicastTimeout()
+	if now-c.rest.settledAt <= timeout && c.phase == operating { // otherwise no member rests
+		timeout = max(timeout, min(p.idleInterval, c.cfg.idleInterval())*5/2)
+	}
+	return s.heard != 0 && now-s.heard > timeout
 }
 
 // lacksJoins reports whether a peer answers in Gather, but its multicast Joins do not arrive. It is

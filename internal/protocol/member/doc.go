@@ -67,7 +67,7 @@
 //	leaving        leaves the cluster
 //
 // Machine has a file for each phase. machine_change.go says which trigger leads from one phase to the
-// next, and invariants.go what holds after each step.
+// next, machine_rest.go what an idle processor leaves out, and invariants.go what holds after each step.
 //
 // Package links chooses among the links of a processor. On each of them, the network may lose some
 // datagrams and let others pass. Several parts find ways around that:

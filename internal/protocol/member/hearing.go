@@ -122,6 +122,7 @@ func (h *hearing) sendJoin(now int64, k wire.Kind, echo uint64, flags wire.JoinF
 		// Otherwise its old ConfigID would end that configuration.
 		j.Seen = h.current.seenBefore
 	}
+	j.Flags |= wire.JoinIdle(h.cfg.idleInterval())
 	if h.current.hasOthers() {
 		j.Flags |= wire.JoinNotAlone
 	}

@@ -103,6 +103,10 @@ func (l *listener) read(now int64, p *peer, j *wire.Join, cast batch.Cast) {
 		p.begun, p.waits = begun, waits
 		l.hearing.noteChange(now)
 	}
+	if idle := j.Flags.IdleInterval(); idle != p.idleInterval {
+		p.idleInterval = idle
+		l.hearing.noteChange(now)
+	}
 	p.maxVersion, p.datagramBytes, p.window, p.history, p.keys = j.MaxVersion, j.MTU, j.Window, j.History, j.Keys
 	for i := range j.Rows {
 		if r := &j.Rows[i]; r.Owner == p.id {

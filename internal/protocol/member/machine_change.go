@@ -84,6 +84,7 @@ func (m *Machine) enter(now int64, p phase) {
 	if p == committing && !m.phase.inAttempt() {
 		m.beacons.last = now // the acknowledgements of the old configuration end here
 	}
+	m.wake(now)
 	m.phase, m.since, m.nextStep = p, now, now
 	a, b, g := &m.formation.attempt, &m.beacons, &m.gather
 	switch p {

@@ -17,7 +17,10 @@ type beaconState struct {
 // stepOperational looks for members that are silent, and for others that would
 // change the membership. It returns when the next step is due.
 func (m *Machine) stepOperational(now int64, out *batch.SendBatch) int64 {
-	if now < m.nextStep {
+	if m.Rests() {
+		m.watchActivity(now)
+	}
+	if now < m.nextStep && !m.heartbeatMayGo(now) {
 		return m.nextStep
 	}
 	m.neighbours.noteTraffic()
@@ -25,10 +28,14 @@ func (m *Machine) stepOperational(now int64, out *batch.SendBatch) int64 {
 		m.change(now, memberLost)
 		return now
 	}
+	changed := m.hearing.updateOwnRow(now)
+	m.considerRest(now)
 	m.copies.askSilent(now)
 	m.listener.testFilter(now)
 	b := &m.beacons
-	if m.hearing.updateOwnRow(now) {
+	if m.Rests() {
+		m.heartbeatAtRest(now)
+	} else if changed {
 		b.next = min(b.next, b.last+m.joinInterval)
 	}
 	if now >= b.next {
@@ -48,6 +55,8 @@ func (m *Machine) stepOperational(now int64, out *batch.SendBatch) int64 {
 	case m.pathSizes.canLengthen(now, out, m.formation.attemptAddresses()):
 		m.change(now, sizeChanges)
 		return now
+	case m.Rests():
+		return now + m.rest.interval
 	}
 	return min(b.next, now+max(min(m.joinInterval, m.cfg.FailureTimeout/8), 1))
 }
@@ -64,6 +73,7 @@ func (m *Machine) requestSoon(now int64) {
 // hurryBeacon makes the next step send a Beacon, if this processor is operational.
 func (m *Machine) hurryBeacon(now int64) {
 	if m.phase == operating {
+		m.wake(now)
 		m.beacons.next, m.nextStep = now, now
 	}
 }

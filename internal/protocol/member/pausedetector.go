@@ -81,6 +81,11 @@ func (d *pauseDetector) detect(now int64) {
 		d.report(d.neighbours.problemWith(d.cfg.Self.ID, fmt.Sprintf("this processor stood still for %d ms, and the others have probably gone on without it: "+
 			"its host or container is overloaded, or was suspended", late/ms)))
 	}
+	d.excuse(now, late)
+}
+
+// excuse takes so many ns off the silence of all peers.
+func (d *pauseDetector) excuse(now, late int64) {
 	d.neighbours.noteTraffic() // before the session moves its times
 	for _, p := range d.neighbours.list {
 		p.liveness.excusePause(now, late)

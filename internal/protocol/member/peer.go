@@ -59,9 +59,10 @@ type peerJoin struct {
 	window        uint32
 	history       uint32
 	keys          wire.KeyState
-	leaving       bool // whether the peer has announced its departure, and has sent no Join or Beacon since
-	begun         bool // whether the peer has been in a configuration with others, or in any under StartTogether; see hearing_startup.go
-	waits         bool // whether the peer waits for more processors before it forms its first configuration; see hearing_startup.go
+	idleInterval  int64 // longest interval between heartbeats that the peer accepts, in ns; 0 = members must not rest
+	leaving       bool  // whether the peer has announced its departure, and has sent no Join or Beacon since
+	begun         bool  // whether the peer has been in a configuration with others, or in any under StartTogether; see hearing_startup.go
+	waits         bool  // whether the peer waits for more processors before it forms its first configuration; see hearing_startup.go
 }
 
 // name returns the address by which a peer is known, if it is confirmed at the address a. Otherwise it
