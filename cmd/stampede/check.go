@@ -230,8 +230,14 @@ func layoutOf(s *sock.Socket, c evs.Config) (layout []netif.Link) {
 		return layout
 	}
 	peers, _ := c.LookUpPeers(context.Background()) // the names that are known will do
-	var unsure []netip.Addr
+	var remote, unsure []netip.Addr
+	listed := make([]bool, len(layout)) // whether the peers include the link's own address
 	for _, to := range peers {
+		if own := slices.IndexFunc(layout, func(k netif.Link) bool { return k.Local == to.Addr() }); own >= 0 {
+			listed[own] = true
+			continue
+		}
+		remote = append(remote, to.Addr())
 		link, known := s.LinkTo(to.Addr())
 		if number, named := c.PeerLinks[to.Addr()]; named {
 			link, known = number-1, true
@@ -243,12 +249,15 @@ func layoutOf(s *sock.Socket, c evs.Config) (layout []netif.Link) {
 		}
 	}
 	for i := range layout { // only a running processor knows whose these peers are, which matters unless all take one way
-		ways := map[int]bool{}
-		for _, to := range unsure {
+		maybe, ways := unsure, map[int]bool{}
+		if listed[i] && len(layout[i].Peers)+len(unsure) == 0 {
+			maybe = remote // the list has this link's peers, too, so the routes have given them to another link
+		}
+		for _, to := range maybe {
 			ways[netif.Route(layout[i].Local, to).Interface] = true
 		}
 		if delete(ways, 0); len(ways) == 1 {
-			layout[i].Peers = append(layout[i].Peers, unsure...)
+			layout[i].Peers = append(layout[i].Peers, maybe...)
 		}
 	}
 	return layout

@@ -30,12 +30,16 @@ type card struct {
 	own netip.Addr
 }
 
-// cardsOf returns the cards of the IPv4 links that are reached through the interface that has their address.
+// cardsOf returns the cards of the IPv4 links that are reached through the interface that has their address. If two
+// cards are in one subnet, the host sends by one of them, but receives by both unless rp_filter is strict.
 func cardsOf(links []Link) (cards []card) {
 	for _, k := range links {
 		ifi, err := net.InterfaceByName(k.Device)
-		if err == nil && k.Local.Is4() && len(ifi.HardwareAddr) == 6 &&
-			(Route(k.Local, k.Local.Next()).Interface == ifi.Index || Route(k.Local, k.Local.Prev()).Interface == ifi.Index) {
+		if err != nil || !k.Local.Is4() || len(ifi.HardwareAddr) != 6 {
+			continue
+		}
+		sends := Route(k.Local, k.Local.Next()).Interface == ifi.Index || Route(k.Local, k.Local.Prev()).Interface == ifi.Index
+		if sends || k.hasNetwork(ifi) && Setting(ifi.Name, "rp_filter") != "1" {
 			cards = append(cards, card{ifi, k.Local})
 		}
 	}

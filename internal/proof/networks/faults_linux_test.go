@@ -133,6 +133,9 @@ func (c *cluster) suffer(f fault) (o outcome) {
 		p := place{c.network, link, link}
 		testenv.Must(t, f.begin(t.Context(), p))
 		time.Sleep(timeout * 3 / 2) // a change that has begun by then shows in the next configuration
+		if c.isCorosync() {
+			time.Sleep(timeout * 3 / 2) // it excludes a host only after a further timeout, for consensus
+		}
 		works := c.probe(t)
 		if cut = append(cut, len(paths(1, 2))-len(works)); cut[link-1] == 0 && c.survives(f) {
 			t.Errorf("the fault of link %d has cut no path", link)
