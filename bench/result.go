@@ -150,7 +150,10 @@ func newResult(s *Scenario, e Environment) Result {
 	}
 	engine := s.engine()
 	if engine.raw() || engine.service() {
-		r.Guarantee, r.Via, r.InParts = none, none, false
+		r.Guarantee, r.InParts = none, false
+		if engine.raw() || s.via() != viaPoll {
+			r.Via = none
+		}
 	}
 	if engine.peer() || engine.cpg() {
 		r.Via, r.Socket, r.Compress, r.Check, r.InParts = none, none, none, none, false

@@ -382,7 +382,9 @@ func (s Scenario) normal() Scenario {
 			d := Default()
 			s.Transport, s.Socket, s.GSO, s.GRO, s.Compress, s.Seal, s.Check = d.Transport, d.Socket, d.GSO, d.GRO, d.Compress, d.Seal, d.Check
 		}
-		s.Via = "auto"
+		if s.Via != "poll" || e != replicaOnDisk && e != replicaInMemory {
+			s.Via = "auto"
+		}
 		if e.raw() { // peers refuse a guarantee that they do not have
 			s.Guarantee = "agreed"
 		}

@@ -14,6 +14,7 @@ import (
 
 	"stampede/evs"
 	"stampede/evs/replica"
+	"stampede/internal/spin"
 )
 
 // Service is a replicated service, as one host sees it.
@@ -96,6 +97,17 @@ func (c *callers) call(ctx context.Context, caller int, t *schedule) error {
 	if err := alarm.await(first); err != nil {
 		return err
 	}
+	await := alarm.await
+	if s := &c.a.Scenario; s.spins() && s.clients() == 1 { // like the sender of an echo
+		var spinner spin.Spinner
+		defer spinner.Close()
+		await = func(t int64) error {
+			for now() < t {
+				spinner.Yield()
+			}
+			return nil
+		}
+	}
 	command := c.command(0, 0)
 	latency := hdrhistogram.New(1000, int64(time.Minute), 2) // small, because there may be a thousand of them
 	peaks := make([]int64, parts)
@@ -104,7 +116,7 @@ func (c *callers) call(ctx context.Context, caller int, t *schedule) error {
 		slot := begin
 		if t.Interval > 0 {
 			if slot = slotAt(first, t.Interval, n); slot > begin && slot < t.End {
-				if err := alarm.await(slot); err != nil {
+				if err := await(slot); err != nil {
 					return err
 				}
 			}
@@ -210,7 +222,7 @@ func openReplica(ctx context.Context, a *assignment) (*system, error) {
 		return nil, errors.Join(err, p.Close())
 	}
 	s, t := &a.Scenario, newTally(&a.Scenario)
-	o := replica.Options{Name: "bench", Dir: a.Directory}
+	o := replica.Options{Name: "bench", Dir: a.Directory, Spin: s.via() == viaPoll}
 	for n := range s.Hosts - s.joining() {
 		o.Voters = append(o.Voters, evs.ProcessorID(n+1))
 	}

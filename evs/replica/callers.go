@@ -25,6 +25,7 @@ type callers struct {
 	reads     []*call                    // calls of Read that were not passed to the replication protocol yet
 	asked     map[uint64][]*call
 	pipelines pipelines
+	spinner   *spinner       // nil without Options.Spin
 	times     perf.Histogram // latency of commands from call to result, in ns
 	idle      sync.Pool      // unused *call values; not global, because package synctest forbids sharing channels between tests
 }
@@ -178,12 +179,17 @@ func (r *Replica) answer(ctx context.Context, what call) ([]byte, error) {
 		r.mu.Unlock()
 		return nil, err
 	}
+	// Spinning would take a core from other callers, or from the goroutine that writes to disk.
+	spins := r.spinner != nil && (r.inMemory || c.kind == read) && !r.callers.any()
 	r.callers.add(c)
 	if r.callers.due() {
 		r.step()
 	}
 	r.mu.Unlock()
 
+	if spins {
+		r.spinner.await(c)
+	}
 	select {
 	case <-c.done:
 	case <-ctx.Done():
@@ -233,7 +239,8 @@ func (r *Replica) withProblem(err error) error {
 	return err
 }
 
-func (l *callers) init() {
+func (l *callers) init(s *spinner) {
+	l.spinner = s
 	l.inFlight, l.asked = map[uint64]*submittedBatch{}, map[uint64][]*call{}
 	l.pipelines.inFlight = map[uint64]*segment{}
 	l.idle.New = func() any { return &call{done: make(chan struct{}, 1)} }
@@ -252,6 +259,16 @@ func (l *callers) pending() int {
 		n += len(list)
 	}
 	return n
+}
+
+// any reports whether something that was submitted waits for an answer.
+func (l *callers) any() bool { return len(l.inFlight)+len(l.asked)+len(l.pipelines.inFlight) > 0 }
+
+// hasCallers is callers.any for those who do not hold r.mu.
+func (r *Replica) hasCallers() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.callers.any()
 }
 
 func (l *callers) add(c *call) {
@@ -380,14 +397,22 @@ func (l *callers) answer(now int64, a *replication.Answer) {
 		case i < len(a.Results):
 			c.result = a.Results[i]
 		}
-		c.done <- struct{}{}
+		l.finish(c)
 	}
+}
+
+// finish lets a call return. The caller holds r.mu.
+func (l *callers) finish(c *call) {
+	if l.spinner != nil {
+		l.spinner.noteAnswer(c)
+	}
+	c.done <- struct{}{}
 }
 
 // ready lets the reads of one question go on. The caller holds r.mu.
 func (l *callers) ready(id uint64) {
 	for _, c := range l.asked[id] {
-		c.done <- struct{}{}
+		l.finish(c)
 	}
 	delete(l.asked, id)
 }
@@ -398,7 +423,7 @@ func (r *Replica) giveUp(err error) {
 	for serial := range r.callers.inFlight {
 		for _, c := range r.callers.take(serial) {
 			c.err = fmt.Errorf("%w: %v", ErrUnknown, err) // not ErrClosed or ErrNoQuorum: these mean that there is no effect
-			c.done <- struct{}{}
+			r.callers.finish(c)
 		}
 		r.core.Abandon(serial)
 	}
@@ -415,7 +440,7 @@ func (l *callers) refuse(err error) {
 	for _, list := range lists {
 		for _, c := range list {
 			c.err = err
-			c.done <- struct{}{}
+			l.finish(c)
 		}
 	}
 }

@@ -89,6 +89,9 @@ func (r *Replica) apply() {
 	m := &r.machine
 	defer m.origin.busy.Unlock()
 	for {
+		if r.spinner != nil {
+			r.spinner.poll()
+		}
 		select {
 		case <-m.wake:
 		case <-r.stopped.Done():
@@ -144,8 +147,12 @@ func (m *machine) do(w *work) error {
 	}
 	m.states = m.states[:0]
 	r.step()
-	needed, ended := m.needed, r.failed != nil
+	needed, ended, direct := m.needed, r.failed != nil, r.callers.pipelines.direct
+	r.callers.pipelines.direct = nil
 	r.mu.Unlock()
+	if direct != nil {
+		direct.writeNow()
+	}
 	if m.stop.Load() && !ended {
 		return m.finishAll()
 	}

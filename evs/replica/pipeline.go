@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"stampede/internal/replication"
+	"stampede/internal/replication/port"
 )
 
 // pipeline carries the commands of one connection of an outside client to the log, and their results back in order. As with Do,
@@ -27,6 +28,9 @@ type pipeline struct {
 	err       error      // reason why the client's pipeline takes no more commands; nil while it does
 
 	room, answered chan struct{} // signals that wake a send that waits for room, and a receive that waits for results
+	receiving      bool          // whether receive waits, so that the client has been sent all earlier results
+	// writeNow, unless it is nil, sends results to the client without blocking: see takeShort. It is called without r.mu.
+	writeNow func()
 }
 
 // segment is one batch of a pipeline.
@@ -49,6 +53,9 @@ type pipelines struct {
 	queue    []*pipeline         // client connections that have a batch to submit, served round-robin
 	inFlight map[uint64]*segment // batches of outside clients that were submitted and have no answer yet, by serial number
 	bytes    int                 // total bytes of the outside clients' batches that were submitted and have no answer yet
+	// direct is the pipeline whose writeNow the machine calls after the present answers. Only one is served so: the
+	// goroutines of the others write at the same time.
+	direct *pipeline
 }
 
 const (
@@ -227,7 +234,11 @@ func (l *pipelines) finish(now int64, serial uint64, results [][]byte, err error
 	p.r.ended.commands.Add(uint64(len(results)))
 	p.underWay -= min(1, s.count)
 	p.enqueue()
-	rouse(p.answered)
+	if err == nil && p.writeNow != nil && (l.direct == nil || l.direct == p) {
+		l.direct = p
+	} else {
+		rouse(p.answered)
+	}
 }
 
 // front returns the first segment if it has results to return. After a state transfer, later segments can be answered before it.
@@ -252,16 +263,42 @@ func (p *pipeline) receive(ctx context.Context) (first uint64, results [][]byte,
 	defer p.r.mu.Unlock()
 	for err == nil {
 		if s := p.front(); s != nil {
-			results, s.results = s.results, nil
-			p.delivered = s.first + uint64(len(results)) - 1
-			p.front() // makes room for the sender
-			return s.first, results, nil
+			return s.first, p.take(s), nil
 		}
 		if err = p.refusal(); err == nil {
+			p.receiving = true
 			err = p.wait(ctx, p.answered)
+			p.receiving = false
 		}
 	}
 	return 0, nil, err
+}
+
+// takeShort returns the next results in place of a receive that waits, if their frames have at most limit bytes. It
+// leaves all others to receive.
+func (p *pipeline) takeShort(limit int) (first uint64, results [][]byte) {
+	p.r.mu.Lock()
+	defer p.r.mu.Unlock()
+	if s := p.front(); s != nil && p.receiving {
+		for _, result := range s.results {
+			limit -= len(result) + port.NumberedOverhead
+		}
+		if limit >= 0 {
+			first, results = s.first, p.take(s)
+		}
+	}
+	if p.front() != nil {
+		rouse(p.answered)
+	}
+	return first, results
+}
+
+// take returns the results of the first segment, and drops it.
+func (p *pipeline) take(s *segment) (results [][]byte) {
+	results, s.results = s.results, nil
+	p.delivered = s.first + uint64(len(results)) - 1
+	p.front() // makes room for the sender
+	return results
 }
 
 // close ends the pipeline. Its unanswered commands may still take effect.

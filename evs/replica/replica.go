@@ -85,6 +85,10 @@ type Options struct {
 	// LogBytes is how much the log grows between two snapshots at least. The log is also in memory, where it takes up to
 	// twice as much, and half the size of the state. Default: 64 MiB.
 	LogBytes int64
+	// Spin makes the replica occupy a core, to answer sooner: one goroutine calls [evs.Handle.Poll], and acknowledges,
+	// applies and answers commands without waking another thread. Nothing else changes, also if the Machine is slow.
+	// Each replica can choose for itself. See docs/latency.md.
+	Spin bool
 }
 
 // Errors that a program can tell apart with errors.Is.
@@ -125,6 +129,7 @@ type Replica struct {
 	// One goroutine receives events, which is the processor's own if it is embedded; one writes to disk; one
 	// applies commands; and one sends what did not fit into the send queue. They share the protocol's core under
 	// one lock, which is never held while waiting. So neither a slow Machine nor a slow disk stops the processor.
+	// With Options.Spin, the goroutine that applies also receives: see spinner.
 
 	name     string
 	noWait   bool
@@ -137,6 +142,7 @@ type Replica struct {
 	longest  int // length in bytes of the longest command that fits into a message
 	began    time.Time
 	server   server
+	spinner  *spinner // nil without Options.Spin
 
 	mu       sync.Mutex
 	core     *replication.Core
@@ -208,7 +214,10 @@ func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
 	all := evs.GroupNamed(replication.GroupOfAll(o.Name))
 	r.server.init()
 	r.sender.init(all)
-	r.callers.init()
+	if o.Spin {
+		r.spinner = newSpinner(r)
+	}
+	r.callers.init(r.spinner)
 	r.longest = r.handle.MaxMessageBytes() - replication.MessageOverhead - replication.BatchOverhead - replication.CommandOverhead
 	if r.handle.MaxMessageBytes() < 4096 {
 		return fmt.Errorf("Limits.MaxMessageBytes of the processors is %d: at least 4096 are needed", r.handle.MaxMessageBytes())
@@ -272,17 +281,25 @@ func (r *Replica) now() int64 { return int64(time.Since(r.began)) + 1 }
 // receive takes events until the replica or its handle ends. Then it closes the handle, because the cluster would wait
 // for a handle that nobody receives from.
 func (r *Replica) receive() {
-	err := r.handle.Serve(r.stopped, r.events)
+	if r.spinner != nil {
+		r.spinner.standBy()
+	} else {
+		r.endReceiving(r.handle.Serve(r.stopped, r.events))
+	}
+	r.handle.Close()
+}
+
+// endReceiving ends the replica with the error of a receiving call.
+func (r *Replica) endReceiving(err error) {
 	if err == evs.ErrClosed { // the program has closed the processor
 		err = nil
 	}
 	r.mu.Lock()
+	defer r.mu.Unlock()
 	r.fail(err)
-	r.mu.Unlock()
-	r.handle.Close()
 }
 
-// events runs on the processor's own goroutine if that is embedded.
+// events gives events to the core. It must not block: the processor does nothing else meanwhile, if it is embedded.
 func (r *Replica) events(events []evs.Event) error {
 	if len(events) == 0 {
 		return nil

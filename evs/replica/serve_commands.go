@@ -2,7 +2,9 @@ package replica
 
 import (
 	"context"
+	"net"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"stampede/internal/replication"
@@ -17,6 +19,9 @@ type commandStream struct {
 	last, acked uint64        // sequence numbers of the last command read from the client, and of the last result it has acknowledged
 	answered    atomic.Uint64 // sequence number of the last result that was written to the client, or is about to be
 	progress    chan struct{} // signals that further results are being written to the client
+
+	socket syscall.RawConn // of the connection; nil unless writeNow is used
+	direct []byte          // buffer of writeNow, guarded by connection.writing
 }
 
 // checkOwner returns an error if the hello resumes or retires the session of another identity.
@@ -53,6 +58,12 @@ func (c *connection) commands(h *port.Hello) (err error) {
 	s := &commandStream{connection: c, pipeline: c.r.newPipeline(key, h.Number), last: h.Number, acked: h.Number, progress: make(chan struct{}, 1)}
 	defer s.pipeline.close()
 	s.answered.Store(h.Number)
+	if tcp, ok := c.conn.(*net.TCPConn); ok && c.r.spinner != nil { // any other type may change the bytes, as TLS does
+		if s.socket, err = tcp.SyscallConn(); err != nil {
+			return err
+		}
+		s.pipeline.writeNow = s.writeNow
+	}
 	c.running.Go(func() {
 		c.end(s.writeResults())
 		c.conn.SetReadDeadline(time.Now()) // interrupts readCommands
@@ -160,4 +171,38 @@ func (s *commandStream) writeResults() error {
 			}
 		}
 	}
+}
+
+// writeNow sends a few results on the goroutine that has applied their commands, so that writeResults need not be
+// woken. It never waits for the client.
+func (s *commandStream) writeNow() {
+	select {
+	case s.writing <- struct{}{}:
+	default:
+		rouse(s.pipeline.answered)
+		return
+	}
+	first, results := s.pipeline.takeShort(port.BufferBytes)
+	s.direct = s.direct[:0]
+	for i, result := range results {
+		s.direct = port.AppendNumbered(s.direct, port.TypeResult, first+uint64(i), result)
+	}
+	rest := s.direct
+	if len(results) > 0 {
+		s.answered.Store(first + uint64(len(results)) - 1)
+		rouse(s.progress)
+		if s.broken == nil {
+			rest = rest[writeReady(s.socket, rest):]
+		}
+	}
+	if len(rest) == 0 {
+		<-s.writing
+		return
+	}
+	go func() { // keeps the lock, so that nothing overtakes the rest
+		defer func() { <-s.writing }()
+		if err := s.writeLocked(rest); err != nil {
+			s.end(err)
+		}
+	}()
 }

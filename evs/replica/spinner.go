@@ -1,0 +1,145 @@
+package replica
+
+import (
+	"context"
+	"runtime"
+	"sync/atomic"
+	"time"
+
+	"stampede/evs"
+)
+
+// spinner is the state of Options.Spin. The goroutine that applies commands does not sleep then: it polls the handle
+// until there is work. So one goroutine receives, appends, acknowledges, applies and answers.
+//
+// The goroutine that receives without Options.Spin stands by. If the Machine is slow, it serves the handle until the
+// other one has nothing left to apply. So the processor and the protocol go on as they do without Options.Spin.
+type spinner struct {
+	r      *Replica
+	events []evs.Event
+
+	receiving chan struct{}                      // full while one of the two goroutines takes the handle's events
+	turns     atomic.Uint64                      // number of times that the polling goroutine has left to apply
+	recall    atomic.Pointer[context.CancelFunc] // ends the latest call of Serve
+
+	spareP  atomic.Bool          // whether GOMAXPROCS lets a caller run beside the polling goroutine
+	waiter  atomic.Pointer[call] // the call that spins for its answer; nil if there is none
+	blocked atomic.Bool          // whether a blocked caller was answered since the polling goroutine last yielded
+}
+
+const (
+	// standbyInterval is how often the standby looks whether the Machine is slow. It takes over at the second look.
+	standbyInterval = time.Millisecond
+	// callerSpin is how long a caller spins before it blocks: some round trips of a local network.
+	callerSpin = 200 * time.Microsecond
+	// callerChecks ends that spin in package synctest, where no time passes meanwhile.
+	callerChecks = 1 << 14
+)
+
+func newSpinner(r *Replica) *spinner {
+	return &spinner{r: r, events: make([]evs.Event, evs.ServeBatch), receiving: make(chan struct{}, 1)}
+}
+
+// poll takes events until the machine has work or the replica ends.
+func (s *spinner) poll() {
+	r := s.r
+	s.yield()
+	select {
+	case s.receiving <- struct{}{}:
+	default:
+		if len(r.machine.wake) > 0 { // two goroutines do more than one while the machine is behind
+			return
+		}
+		if recall := s.recall.Load(); recall != nil {
+			(*recall)()
+		}
+		s.receiving <- struct{}{}
+	}
+	defer func() {
+		s.turns.Add(1)
+		<-s.receiving
+	}()
+	for r.stopped.Err() == nil {
+		// What the events make this replica say leaves with the next Poll. That comes before the commands are
+		// applied, unless callers wait here: each replica serves first those who wait for it.
+		due := len(r.machine.wake) > 0
+		n, err := r.handle.Poll(s.events)
+		if err == nil {
+			err = r.events(s.events[:n])
+		}
+		if err != nil {
+			r.endReceiving(err)
+		}
+		if due || len(r.machine.wake) > 0 && r.hasCallers() {
+			return
+		}
+		s.yield()
+	}
+}
+
+// yield lets callers that were answered run on this thread, which is quicker than waking another.
+func (s *spinner) yield() {
+	if s.blocked.Load() {
+		s.blocked.Store(false)
+		runtime.Gosched()
+	}
+}
+
+// standBy serves the handle whenever the machine is slow. It returns when the replica has ended, and nobody polls.
+func (s *spinner) standBy() {
+	r := s.r
+	tick := time.NewTicker(standbyInterval)
+	defer tick.Stop()
+	for last := uint64(0); ; {
+		select {
+		case <-tick.C:
+		case <-r.stopped.Done():
+			s.receiving <- struct{}{}
+			<-s.receiving
+			return
+		}
+		s.spareP.Store(runtime.GOMAXPROCS(0) > 1)
+		if turns := s.turns.Load(); turns != last {
+			last = turns
+		} else if len(s.receiving) == 0 {
+			s.serve()
+		}
+	}
+}
+
+// serve takes events until poll recalls it.
+func (s *spinner) serve() {
+	ctx, recall := context.WithCancel(s.r.stopped)
+	defer recall()
+	s.recall.Store(&recall) // before poll can find the handle taken
+	select {
+	case s.receiving <- struct{}{}:
+	default:
+		return
+	}
+	if err := s.r.handle.Serve(ctx, s.r.events); err != ctx.Err() {
+		s.r.endReceiving(err)
+	}
+	<-s.receiving
+}
+
+// await spins for a short time until c has its answer, so that no thread must be woken for it. At most one caller
+// does so, and only beside the polling goroutine.
+func (s *spinner) await(c *call) {
+	if !s.spareP.Load() || !s.waiter.CompareAndSwap(nil, c) {
+		return
+	}
+	defer s.waiter.Store(nil)
+	for range callerChecks {
+		if len(c.done) > 0 || s.r.now()-c.began > int64(callerSpin) {
+			return
+		}
+	}
+}
+
+// noteAnswer is called before c gets its answer.
+func (s *spinner) noteAnswer(c *call) {
+	if s.waiter.Load() != c {
+		s.blocked.Store(true)
+	}
+}
