@@ -20,7 +20,7 @@ type commandStream struct {
 	answered    atomic.Uint64 // sequence number of the last result that was written to the client, or is about to be
 	progress    chan struct{} // signals that further results are being written to the client
 
-	socket syscall.RawConn // of the connection; nil unless writeNow is used
+	socket syscall.RawConn // of the connection; nil unless that is plain TCP
 	direct []byte          // buffer of writeNow, guarded by connection.writing
 }
 
@@ -58,7 +58,7 @@ func (c *connection) commands(h *port.Hello) (err error) {
 	s := &commandStream{connection: c, pipeline: c.r.newPipeline(key, h.Number), last: h.Number, acked: h.Number, progress: make(chan struct{}, 1)}
 	defer s.pipeline.close()
 	s.answered.Store(h.Number)
-	if tcp, ok := c.conn.(*net.TCPConn); ok && c.r.spinner != nil { // any other type may change the bytes, as TLS does
+	if tcp, ok := c.conn.(*net.TCPConn); ok { // any other type may change the bytes, as TLS does
 		if s.socket, err = tcp.SyscallConn(); err != nil {
 			return err
 		}
