@@ -112,6 +112,7 @@ func (n *node) serveVersion(ctx context.Context, version int) error {
 	s := &service{state: m.Counters, voters: n.o.Voters, record: record}
 	s.Replica, err = replica.Open(ctx, h, m, replica.Options{
 		Name: "counters", Voters: n.o.Voters, Dir: filepath.Join(n.o.Service, DataDir), MaxVersion: version, KeepBytes: ledger.KeepBytes,
+		Spin: n.o.Poll,
 	})
 	if err != nil {
 		return err
