@@ -211,6 +211,28 @@ func (m *Machine) SetKeys(now int64, keys wire.KeyState) {
 	m.hurryBeacon(now)
 }
 
+// SetTimes replaces Config.FailureTimeout and the intervals that depend on it.
+func (m *Machine) SetTimes(now, failureTimeout, heartbeat, join, beacon int64) {
+	c, idle := &m.cfg, m.cfg.idleInterval()
+	c.FailureTimeout, c.Timers.Heartbeat, c.JoinInterval, c.BeaconInterval = failureTimeout, min(heartbeat, beacon), join, beacon
+	for _, p := range m.neighbours.list {
+		p.differs = "" // the members tell their settings again in the next configuration
+	}
+	if m.current.session != nil {
+		m.pauses.excuse(now, max(idle-c.idleInterval(), 0)) // members at rest do not know of a shorter timeout yet
+		m.setRest(now, 0)
+	}
+	m.hurryBeacon(now)
+}
+
+// ExcusesSilence reports whether a recent pause of this processor keeps it from suspecting a silent member, or delays
+// a change of the configuration. If it pauses again and again, that can last for many failure timeouts.
+func (m *Machine) ExcusesSilence(now int64) bool {
+	timeout, n := m.cfg.FailureTimeout, m.neighbours
+	isSilent := func(p *peer) bool { return m.current.isMember(p) && now-p.liveness.lastHeard > timeout/2 }
+	return m.lastPause > 0 && now-m.runningSince < timeout && (m.phase != operating || slices.ContainsFunc(n.list, isSilent))
+}
+
 // Others returns the status of all other processors that are known or expected, ascending by
 // id. It uses the memory of list.
 func (m *Machine) Others(now int64, list []Status) []Status {

@@ -60,17 +60,3 @@ func (n *neighbours) compareSettings(members []wire.SummaryMember) {
 	}
 	n.report(n.problemWith(news[0].id, what))
 }
-
-// SetTimes replaces Config.FailureTimeout and the intervals that depend on it.
-func (m *Machine) SetTimes(now, failureTimeout, heartbeat, join, beacon int64) {
-	c, idle := &m.cfg, m.cfg.idleInterval()
-	c.FailureTimeout, c.Timers.Heartbeat, c.JoinInterval, c.BeaconInterval = failureTimeout, min(heartbeat, beacon), join, beacon
-	for _, p := range m.neighbours.list {
-		p.differs = "" // the members tell their settings again in the next configuration
-	}
-	if m.current.session != nil {
-		m.pauses.excuse(now, max(idle-c.idleInterval(), 0)) // members at rest do not know of a shorter timeout yet
-		m.setRest(now, 0)
-	}
-	m.hurryBeacon(now)
-}

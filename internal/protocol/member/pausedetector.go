@@ -2,7 +2,6 @@ package member
 
 import (
 	"fmt"
-	"slices"
 )
 
 // pauseDetector finds out when this processor itself was not running: the
@@ -94,12 +93,4 @@ func (d *pauseDetector) excuse(now, late int64) {
 	if d.current.session != nil {
 		d.current.session.Paused(now, late)
 	}
-}
-
-// ExcusesSilence reports whether a recent pause of this processor keeps it from suspecting a silent member, or delays
-// a change of the configuration. If it pauses again and again, that can last for many failure timeouts.
-func (m *Machine) ExcusesSilence(now int64) bool {
-	timeout, n := m.cfg.FailureTimeout, m.neighbours
-	isSilent := func(p *peer) bool { return m.current.isMember(p) && now-p.liveness.lastHeard > timeout/2 }
-	return m.lastPause > 0 && now-m.runningSince < timeout && (m.phase != operating || slices.ContainsFunc(n.list, isSilent))
 }
