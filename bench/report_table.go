@@ -167,6 +167,9 @@ func writeConditions(w io.Writer, s *Scenario) {
 	if s.sealed() {
 		fmt.Fprintln(w, "datagrams are encrypted and authenticated")
 	}
+	if s.KeepWarm {
+		fmt.Fprintln(w, "acknowledgements between the messages keep the caches warm")
+	}
 	if s.Cut {
 		fmt.Fprintln(w, "trains are cut into packets before the link")
 	}

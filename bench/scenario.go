@@ -68,6 +68,7 @@ type Scenario struct {
 	MTU       int           `json:"mtu,omitempty"`          // largest IP packet in bytes; 0 = the MTU of the interface, or 1500 on loopback
 	CPUs      string        `json:"cpus,omitempty"`         // CPU numbers, such as "0,1"; the hosts' event loops are pinned to them in turn
 	BusyPoll  time.Duration `json:"busy_poll,omitempty"`    // time to poll the network card without waiting for its interrupt; 0 = off
+	KeepWarm  bool          `json:"keep_warm,omitempty"`    // whether hosts that poll send acknowledgements to keep the caches warm
 	Buffer    int           `json:"buffer_asked,omitempty"` // socket receive buffer to request, in bytes; 0 = as much as the kernel grants
 
 	Detect time.Duration `json:"detect_ns,omitempty"` // failure timeout (in Corosync the token timeout) in a run with Kill; 0 = the measured system's default
@@ -145,6 +146,7 @@ func (s *Scenario) Flags(flags *pflag.FlagSet) {
 	flags.Float64Var(&s.Loss, "loss", s.Loss, "percent of the arriving datagrams that every host drops")
 	flags.Uint64Var(&s.Seed, "seed", s.Seed, "decides which datagrams are lost (default random)")
 	flags.BoolVar(&s.Lab, "lab", s.Lab, "run in network namespaces on a bridge (needs root)")
+	flags.BoolVar(&s.KeepWarm, "keep-warm", s.KeepWarm, "with --via poll: send acknowledgements between messages, to keep the caches warm")
 	flags.BoolVar(&s.Cut, "cut", s.Cut, "with --lab: cut trains into packets before the link, as a cable does")
 	flags.BoolVar(&s.Rejoin, "rejoin", s.Rejoin, "with --cut: join the packets again at the receivers, as the drivers of real cards do")
 	flags.IntVar(&s.Links, "links", s.Links, "number of networks of each host (default 1)")
@@ -371,6 +373,7 @@ func (s *Scenario) validateNetwork(refuse func(bool, string, ...any)) {
 	refuse(s.Lab && s.MTU > lab.MTU, "mtu %d is more than the lab's %d bytes", s.MTU, lab.MTU)
 	refuse(s.Socket == "ring" && !s.networked(), "socket ring needs lab or on: the loopback interface does not support it")
 	refuse(s.Cut && !s.Lab, "cut without lab: only the lab's links can be changed")
+	refuse(s.KeepWarm && !s.via().polls(), "keep-warm without via poll: only a program that polls sends the acknowledgements")
 	refuse(s.Rejoin && !s.Cut, "rejoin without cut: only trains that were cut can be joined")
 }
 
@@ -427,6 +430,7 @@ func (s *Scenario) validateEngine(refuse func(bool, string, ...any)) {
 	}
 	if !own {
 		without(s.CPUs != "" && !s.spins(), "cpus", s.CPUs, "only Stampede's loops and a spinning round trip can be pinned")
+		without(s.KeepWarm, "keep-warm", s.KeepWarm, "only Stampede has it")
 		without(s.BusyPoll != 0, "busy-poll", s.BusyPoll, "only Stampede has it")
 		without(killings.of(s.Kill) && !e.cpg(), "kill", s.Kill, "only Stampede and Corosync go on without a host")
 	}

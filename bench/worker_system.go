@@ -166,6 +166,7 @@ func configOf(a *assignment) evs.Config {
 			ReceiveBufferBytes: s.Buffer, Wait: waits.of(s.Wait), BusyPoll: s.BusyPoll,
 		},
 	}
+	c.Protocol.KeepWarm = s.KeepWarm
 	if !checks.of(s.Check) {
 		c.Protocol.Checksum = evs.SwitchOff
 	}

@@ -11,6 +11,7 @@ type pollTimes struct {
 	maintained int64  // time (ns) at which Poll last checked for slow handles and published the counters
 	due        int64  // time (ns) at which Poll must run the next protocol step even if nothing arrives
 	deadline   int64  // time (ns) at which the last protocol step wanted the next one
+	warmed     int64  // time (ns) at which Poll last sent an acknowledgement for Protocol.KeepWarm
 	advanced   bool   // whether messages were delivered since the last protocol step, so that the step that acknowledges them is still due
 }
 
@@ -30,6 +31,9 @@ const (
 	// warmInterval is how often an idle Poll runs a step that is not due. That keeps the step's code and data
 	// in the CPU's caches, which a shared core loses within a millisecond.
 	warmInterval = 50_000
+	// With Protocol.KeepWarm, an idle Poll sends an acknowledgement for warmTime after its last message. The
+	// interval is warmAckInterval for each other member, so that the packets do not grow with the cluster.
+	warmAckInterval, warmTime = 150_000, 20_000_000
 	// maintenanceLimit is the longest time for which Poll postpones maintain if there is no quiet moment.
 	maintenanceLimit = 30_000_000
 )
@@ -144,11 +148,20 @@ func (l *loop) idle(now int64) (err error) {
 	switch {
 	case l.began > t.maintained && now-l.began >= quietTime && now-t.maintained >= publishInterval:
 		l.maintain(now)
+	case l.cfg.Protocol.KeepWarm && t.warmAckDue(now, len(l.core.MemberAddresses())) && l.core.Session() != nil:
+		t.warmed = now
+		l.core.Session().Acknowledge()
+		err = l.stepForPoll(now)
 	case now-max(t.stepped, l.began) >= warmInterval:
 		err = l.stepForPoll(now)
 	}
 	l.until = t.due
 	return err
+}
+
+// warmAckDue reports whether Protocol.KeepWarm calls for an acknowledgement to so many other members.
+func (t *pollTimes) warmAckDue(now int64, others int) bool {
+	return others > 0 && t.sent != 0 && now-t.sent < warmTime && now-max(t.sent, t.warmed) >= int64(others)*warmAckInterval
 }
 
 // maintain does the part of a pass that can wait. That takes longer than a round trip, so Poll postpones it.

@@ -279,3 +279,23 @@ func TestSpinningLoopYields(t *testing.T) {
 		return nil
 	})
 }
+
+// Of two members that send alike, the one with the setting sends far more acknowledgements.
+func TestKeepWarmSendsAcknowledgements(t *testing.T) {
+	if *home == "daemon" {
+		t.Skip("the daemon does not poll")
+	}
+	cs := configs(t, 2, unicast)
+	cs[0].Protocol.KeepWarm = true
+	ps := open(t, cs)
+	warm, plain := newHandle(t, ps[0], testGroup), newHandle(t, ps[1], testGroup)
+	acks := func(i int) uint64 { return ps[i].Counters().Order.SentAcks }
+	ctx := testContext(t)
+	for before := [2]uint64{acks(0), acks(1)}; acks(0)-before[0] < acks(1)-before[1]+300; must(t, ctx.Err()) {
+		roundTrips(t, plain, warm, 1)
+		for end := time.Now().Add(5 * time.Millisecond); time.Now().Before(end); {
+			_, err := warm.Poll(nil)
+			must(t, err)
+		}
+	}
+}

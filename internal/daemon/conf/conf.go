@@ -75,6 +75,7 @@ var keys = []key{
 	{"compress", "Processor.Compress"},
 	{"no-check", "NoCheck"},
 	{"fixed-sequencer", "FixedSequencer"},
+	{"keep-warm", "Processor.Protocol.KeepWarm"},
 	{"detect", "Processor.FailureTimeout"},
 	{"join-interval", "Processor.Protocol.JoinInterval"},
 	{"heartbeat", "Processor.Protocol.HeartbeatInterval"},

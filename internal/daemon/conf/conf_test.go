@@ -62,6 +62,7 @@ send-queue = 12
 compress = "zstd"
 no-check = true
 fixed-sequencer = true
+keep-warm = true
 detect = "2m"
 join-interval = "13ms"
 heartbeat = "1m"
@@ -114,7 +115,7 @@ func TestEveryKeyHasItsField(t *testing.T) {
 		},
 		Protocol: evs.Protocol{
 			JoinInterval: 13 * time.Millisecond, HeartbeatInterval: time.Minute, BeaconInterval: 15 * time.Millisecond,
-			Checksum: evs.SwitchOff, MoveSequencer: evs.SwitchOff,
+			Checksum: evs.SwitchOff, MoveSequencer: evs.SwitchOff, KeepWarm: true,
 		},
 	}
 	if !reflect.DeepEqual(got, want) {
