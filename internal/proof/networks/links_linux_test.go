@@ -63,7 +63,7 @@ func (c *cluster) checkMembers(k *evs.LinkState, host, link int, works map[path]
 		}
 		broken = broken || !works[p]
 	}
-	// A card that is down is rightly reported, also if the kernel routes its address by the other card.
+	// A card that is down or unplugged is rightly reported, also if the kernel routes its address by the other card.
 	if together && broken != (k.Trouble != "") && (broken || !c.isDown(host, k.Interface)) {
 		err = errors.Join(err, fmt.Errorf("link %d of host %d is broken: %v, but its trouble is %q", link, host, broken, k.Trouble))
 	}
@@ -73,7 +73,7 @@ func (c *cluster) checkMembers(k *evs.LinkState, host, link int, works map[path]
 func (c *cluster) isDown(host int, card string) (down bool) {
 	testenv.Must(c.t, c.lab.Hosts[host-1].Enter(func() {
 		ifi, err := net.InterfaceByName(card)
-		down = err == nil && ifi.Flags&net.FlagUp == 0
+		down = err == nil && ifi.Flags&net.FlagRunning == 0
 	}))
 	return down
 }
