@@ -134,6 +134,7 @@ var plan = []struct {
 	{"fuzz", rules{imports: []string{"wire/layout", "wire"}}},
 	{"cmd/stampede", rules{imports: []string{"internal/corosync", "internal/corosync/votes", "internal/corosync/config", "evs/replica/client", "internal/text/outfile", "internal/protocol/core", "internal/text/table", "internal/text/spelling", "internal/text/input", "internal/text/printable", "fuzz", "internal/diagnose/capture", "wire/layout", "evs/replica", "internal/replication/journal", "internal/replication", "bench", "internal/diagnose/fabric", "internal/logqueue", "internal/kernel/netif", "internal/keyfile", "internal/lab/node", "internal/daemon/conf", "internal/daemon/console", "internal/daemon", "internal/daemon/ipc", "internal/daemon/ipcio", "evs", "sock", "batch", "internal/lab", "internal/lab/chaos", "internal/proof/sim", "internal/proof/sim/throughput", "internal/proof/trace", "internal/proof/verify", "perf", "internal/diagnose/doctor", "internal/diagnose/reach", "wire"}, modules: []string{cobra, pflag, histogram, systemd, xsys}}},
 	{"internal/proof/compat", rules{modules: []string{xexp}}},
+	{"internal/proof/machines", rules{}},
 	{"internal/proof/networks", rules{}},
 	{"internal/proof/pacemaker", rules{}},
 	{"internal/proof/differential", rules{}},
