@@ -11,7 +11,6 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,6 +19,7 @@ import (
 	"stampede/evs/replica"
 	"stampede/internal/lab/ledger"
 	"stampede/internal/proof/linear"
+	"stampede/internal/replication"
 )
 
 // A node can also run a replica of a service of counters (Options.Service). Callers add to the counters and read
@@ -68,7 +68,7 @@ func (n *node) serve(ctx context.Context) error {
 		}
 		err = n.serveVersion(ctx, version)
 		// The voters change the version without a replica that is absent and no voter. That one must end when it returns.
-		outdated := errors.Is(err, replica.ErrConflict) && strings.Contains(err.Error(), "MaxVersion")
+		outdated := errors.Is(err, replication.ErrVersion)
 		if newest, _ := n.version(); err != nil && !(outdated && newest > version) {
 			return err
 		}

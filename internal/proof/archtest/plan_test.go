@@ -115,7 +115,7 @@ var plan = []struct {
 	{"internal/proof/sim/mutants", rules{}},
 	{"internal/proof/linear", rules{modules: []string{porcupine, xsys}}},
 	{"internal/lab/ledger", rules{imports: []string{"evs", "evs/replica", "evs/replica/client"}}},
-	{"internal/lab/node", rules{imports: []string{"evs", "evs/replica", "internal/lab/ledger", "internal/proof/linear", "internal/proof/trace"}}},
+	{"internal/lab/node", rules{imports: []string{"evs", "evs/replica", "internal/lab/ledger", "internal/proof/linear", "internal/proof/trace", "internal/replication"}}},
 	{"internal/lab/chaos", rules{imports: []string{"internal/proof/diagnosis", "evs", "evs/replica/client", "internal/text/table", "internal/proof/linear", "internal/lab/ledger", "internal/lab/node", "internal/keyfile", "internal/lab/hosts", "internal/lab", "internal/proof/trace", "internal/proof/verify"}}},
 	{"internal/corosync/votes", rules{imports: []string{"internal/corosync", "internal/corosync/abi", "internal/corosync/cmap", "internal/protocol/quorum"}}},
 	{"internal/corosync/config", rules{imports: []string{"internal/text/lazyregexp", "internal/corosync/cmap", "internal/text/input", "internal/keyfile", "internal/protocol/quorum", "internal/protocol/seal"}}},
