@@ -12,9 +12,13 @@ import (
 
 // loop runs the passes of a processor. It owns the sockets and the protocol's state, and has no lock.
 //
-// Who may call what: only the holder of the turn has a *loop, and then may call any method. turn itself calls
-// runOnce, pollOnce and restartPolling. All other code gets the loop as the argument of a function that it gives to
-// turn.call or mailbox.post, and calls only the methods in loop_calls.go and those of keys.
+// Its methods run only under turn.mu: on the loop's goroutine, or on that of a caller of Poll. Who may call what:
+//
+//   - turn calls runOnce and restartPolling on the loop's goroutine, and pollOnce for Poll.
+//   - The protocol calls linkTo, as member.Config.Route.
+//   - All other code gets the loop as the argument of a function that it gives to turn.call or mailbox.post. That
+//     function calls only the methods in loop_calls.go, and those of keys and of the network.
+//   - Only the loop itself calls the remaining methods.
 type loop struct {
 	// Parts that other goroutines use, too:
 	cfg       *Config

@@ -8,7 +8,8 @@ import (
 )
 
 // These methods are for the functions that other goroutines give to turn.call or mailbox.post.
-// Such a function runs in distribute, on the goroutine that holds the turn, so it must not wait for the loop.
+// Such a function runs in distribute, on the goroutine that holds the turn. So it must not wait for the loop, nor
+// take watcher.mu or Handle.joining, whose holders do.
 
 // members returns those of the configuration that the handles know. Before the first one, that is this processor.
 func (l *loop) members() []Member {

@@ -33,7 +33,7 @@ type Stats struct {
 	Advice string
 	// Configurations counts the regular configurations that this processor was in.
 	Configurations uint64
-	// Passes counts the turns of the processor's loop. It grows at least once a second
+	// Passes counts the passes of the processor's loop. It grows at least once a second
 	// unless the processor hangs.
 	Passes uint64
 

@@ -2,7 +2,9 @@ package sock
 
 import "stampede/internal/kernel/packet"
 
-// path is all that the kinds of a nativeSocket do differently. Open chooses a udpPath, a rawPath or a ringPath.
+// path is what the kinds of a nativeSocket do differently. openPath chooses a udpPath, a rawPath or a ringPath.
+// Outside the paths, the kind matters to packetSocket.obstacle, openArena, pollInWait and Info.isRouted.
+//
 // Sets of sources are bit masks, in which bit i stands for receiver.sources[i].
 type path interface {
 	open() error

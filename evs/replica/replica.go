@@ -126,7 +126,7 @@ func (c conflict) Unwrap() error        { return c.error }
 
 // Replica is one of the replicas of a service. Any goroutine may call its methods.
 type Replica struct {
-	// One goroutine receives events, which is the processor's own if it is embedded; one writes to disk; one
+	// One goroutine receives from the handle, and is the processor's own if it is embedded; one writes to disk; one
 	// applies commands; and one sends what did not fit into the send queue. They share the protocol's core under
 	// one lock, which is never held while waiting. So neither a slow Machine nor a slow disk stops the processor.
 	// With Options.Spin, the goroutine that applies also receives: see spinner.
@@ -278,8 +278,8 @@ func (r *Replica) start() {
 
 func (r *Replica) now() int64 { return int64(time.Since(r.began)) + 1 }
 
-// receive takes events until the replica or its handle ends. Then it closes the handle, because the cluster would wait
-// for a handle that nobody receives from.
+// receive takes the handle's events until the replica or the handle ends. Then it closes the handle, because the
+// cluster would wait for a handle that nobody receives from.
 func (r *Replica) receive() {
 	if r.spinner != nil {
 		r.spinner.standBy()
@@ -299,7 +299,8 @@ func (r *Replica) endReceiving(err error) {
 	r.fail(err)
 }
 
-// events gives events to the core. It must not block: the processor does nothing else meanwhile, if it is embedded.
+// events gives the handle's events to the core. It must not block: the processor does nothing else meanwhile, if it
+// is embedded.
 func (r *Replica) events(events []evs.Event) error {
 	if len(events) == 0 {
 		return nil

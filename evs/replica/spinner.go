@@ -40,7 +40,7 @@ func newSpinner(r *Replica) *spinner {
 	return &spinner{r: r, events: make([]evs.Event, evs.ServeBatch), receiving: make(chan struct{}, 1)}
 }
 
-// poll takes events until the machine has work or the replica ends.
+// poll takes the handle's events until the machine has work or the replica ends.
 func (s *spinner) poll() {
 	r := s.r
 	s.yield()
@@ -107,7 +107,7 @@ func (s *spinner) standBy() {
 	}
 }
 
-// serve takes events until poll recalls it.
+// serve takes the handle's events until poll recalls it.
 func (s *spinner) serve() {
 	ctx, recall := context.WithCancel(s.r.stopped)
 	defer recall()

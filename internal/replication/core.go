@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// Core is the protocol of one replica. It is a pure machine: events, finished writes and the time
+// Core is the protocol of one replica. It is a pure machine: messages, configurations, finished writes and the time
 // go in; Take returns what is to be done. Any number of inputs may come before a Take, and one Take
 // for many inputs is cheaper. Times are in nanoseconds of any monotonic clock. It is not safe for
 // concurrent use. The fields of Config are for reading only.
@@ -87,8 +87,8 @@ type ConfigID struct {
 	RepIncarnation uint64
 }
 
-// Regular says that a regular configuration begins, and which processors are in it. The first event
-// of a handle may tell of one that began before.
+// Regular says that a regular configuration begins, and which processors are in it. The first call
+// may tell of one that began before the handle was opened.
 func (c *Core) Regular(now int64, id ConfigID, members []uint32) {
 	c.now = now
 	began := c.uncertain

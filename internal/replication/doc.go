@@ -22,9 +22,9 @@
 // entry 21. Replica 1 finds no majority, and waits. When it is back, all three open epoch 6, and it fetches
 // what it lacks.
 //
-// Core is the protocol. It is pure: it gets events, finished writes and the time, and returns messages, writes
-// and committed entries. Sessions applies the entries, so that a command that is in the log twice takes effect
-// once. From version 1 of a service's rules on, it also keeps the agreed time, the alarm, the output and the sessions
-// of outside clients: see offers.go, clocks.go and step.go. Package evs/replica gives both a network, a disk and
-// goroutines.
+// Core is the protocol. It is pure: it gets messages, configurations, finished writes and the time, and returns
+// messages, writes and committed entries. Sessions applies the entries, so that a command that is in the log twice
+// takes effect once. From version 1 of a service's rules on, it also keeps the agreed time, the alarm, the output and
+// the sessions of outside clients: see offers.go, clocks.go and step.go. An event is an item of that output. Package
+// evs/replica gives both a network, a disk and goroutines.
 package replication

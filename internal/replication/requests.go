@@ -3,7 +3,7 @@ package replication
 // requests holds the batches and the reads for which this replica's application waits.
 //
 // It sends the batches again in each new epoch until they are known to be committed, because replicas ignore commands
-// that arrive after a transitional event. Sessions applies each batch once.
+// that arrive in a transitional configuration. Sessions applies each batch once.
 type requests struct {
 	env      *env
 	out      *outbox
