@@ -45,11 +45,11 @@ const (
 	idFree        // the other processor that used this processor's id has fallen silent
 	isolates      // this processor may have delivered other messages than the rest, so it forms a configuration alone
 	leavesCluster // this processor departs on request, because the others need nothing more from it
-	numEvents
+	numTriggers
 )
 
 // following has the phase that follows when a trigger happens in a phase.
-var following = [numEvents][numPhases]phase{
+var following = [numTriggers][numPhases]phase{
 	//              gathering   committing  recovering  operating   gone
 	attemptBegins: {committing, committing, committing, committing, stay},
 	allAnswered:   {stay, recovering, stay, stay, stay},

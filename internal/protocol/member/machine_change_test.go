@@ -12,7 +12,7 @@ func reachable(p phase, avoid ...phase) map[phase]bool {
 	for again := true; again; {
 		again = false
 		for from, ok := range found {
-			for e := range numEvents {
+			for e := range numTriggers {
 				if to, changes := next(from, e); ok && changes {
 					if _, known := found[to]; !known {
 						found[to], again = true, true
@@ -51,7 +51,7 @@ func TestPhasesEnd(t *testing.T) {
 
 // TestEachTriggerMatters: each trigger leads to another phase from at least one phase.
 func TestEachTriggerMatters(t *testing.T) {
-	for e := range numEvents {
+	for e := range numTriggers {
 		changes := false
 		for p := range numPhases {
 			_, ok := next(p, e)
