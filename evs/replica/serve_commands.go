@@ -162,8 +162,7 @@ func (s *commandStream) writeResults() error {
 			number := first + uint64(i)
 			b = port.AppendNumbered(b, port.TypeResult, number, result)
 			if len(b) >= port.BufferBytes || i == len(results)-1 {
-				s.answered.Store(number)
-				rouse(s.progress)
+				s.noteAnswered(number)
 				if err := s.write(b); err != nil {
 					return err
 				}
@@ -171,6 +170,14 @@ func (s *commandStream) writeResults() error {
 			}
 		}
 	}
+}
+
+// noteAnswered raises the number of the last result that was sent. writeResults and writeNow may call it out of order.
+func (s *commandStream) noteAnswered(number uint64) {
+	for old := s.answered.Load(); old < number && !s.answered.CompareAndSwap(old, number); {
+		old = s.answered.Load()
+	}
+	rouse(s.progress)
 }
 
 // writeNow sends a few results on the goroutine that has applied their commands, so that writeResults need not be
@@ -189,8 +196,7 @@ func (s *commandStream) writeNow() {
 	}
 	rest := s.direct
 	if len(results) > 0 {
-		s.answered.Store(first + uint64(len(results)) - 1)
-		rouse(s.progress)
+		s.noteAnswered(first + uint64(len(results)) - 1)
 		if s.broken == nil {
 			rest = rest[writeReady(s.socket, rest):]
 		}

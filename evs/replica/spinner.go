@@ -90,7 +90,7 @@ func (s *spinner) standBy() {
 	r := s.r
 	tick := time.NewTicker(standbyInterval)
 	defer tick.Stop()
-	for last := uint64(0); ; {
+	for last, served := uint64(0), false; ; {
 		select {
 		case <-tick.C:
 		case <-r.stopped.Done():
@@ -100,8 +100,9 @@ func (s *spinner) standBy() {
 		}
 		s.spareP.Store(runtime.GOMAXPROCS(0) > 1)
 		if turns := s.turns.Load(); turns != last {
-			last = turns
-		} else if len(s.receiving) == 0 {
+			last, served = turns, false
+		} else if !served && len(s.receiving) == 0 {
+			served = true // poll recalls only once, so a second Serve in the same turn would never end
 			s.serve()
 		}
 	}

@@ -60,6 +60,9 @@ func (m *Machine) wake(now int64) {
 		m.rest.settledAt, m.nextStep = now, now
 		m.beacons.next = min(m.beacons.next, now+m.joinInterval)
 		m.setRest(now, 0)
+		if now-m.rest.heartbeatAt > m.cfg.Timers.Heartbeat { // a processor that is awake was heard a short while ago
+			m.current.session.SendHeartbeat(now)
+		}
 	}
 }
 
