@@ -171,7 +171,7 @@ func (a *audit) end() {
 // growing.
 type standstill struct {
 	aru         uint64
-	since, last int64 // times (ns) of the first and the latest in a series of signs that this processor is stuck
+	since, last int64 // times (ns) of the first and the latest in a series of signs that this processor is stuck; 0 = none
 }
 
 const (
@@ -185,7 +185,7 @@ const (
 // sign takes a sign into account, and reports whether the standstill has lasted for stuckAfter. One
 // sign can be false. silence is the longest time between two datagrams of a member.
 func (x *standstill) sign(now int64, aru uint64, silence int64) (stuck bool) {
-	if x.aru != aru || now > x.last+silence+signDelay {
+	if x.last == 0 || x.aru != aru || now > x.last+silence+signDelay {
 		*x = standstill{aru: aru, since: now}
 	}
 	x.last = now

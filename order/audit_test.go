@@ -97,3 +97,15 @@ func TestStandstill(t *testing.T) {
 		}
 	}
 }
+
+// A processor's clock begins near 0, and the heartbeats of members at rest are seconds apart.
+func TestFirstSignIsNoStandstill(t *testing.T) {
+	const silence = 5 * stuckAfter
+	var x standstill
+	if x.sign(2*stuckAfter, 0, silence) {
+		t.Error("one sign counts as a standstill")
+	}
+	if !x.sign(3*stuckAfter, 0, silence) {
+		t.Error("two signs that are stuckAfter apart do not")
+	}
+}
