@@ -29,6 +29,7 @@ type linked struct {
 	*lab.Lab
 	t       *testing.T
 	dir     string
+	env     []string // further variables of the daemons
 	daemons [4]*exec.Cmd
 }
 
@@ -84,7 +85,7 @@ func (c *linked) start(host int, arg ...string) {
 	testenv.Must(c.t, err)
 	defer log.Close()
 	c.daemons[host] = c.command(host, "daemon", append([]string{"--detect", "20s"}, arg...)...)
-	c.daemons[host].Stderr = log
+	c.daemons[host].Env, c.daemons[host].Stderr = append(c.daemons[host].Env, c.env...), log
 	testenv.Must(c.t, c.daemons[host].Start())
 }
 
@@ -237,6 +238,7 @@ func TestFaultsOfLinks(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := newLinked(t)
+			c.env = []string{"STAMPEDE_HEARTBEAT=20ms"} // members at rest send too few Hellos to measure loss in minutes
 			epoch := c.startAll()
 			test(t.Context(), t, c)
 			c.wantUnchanged(epoch)
