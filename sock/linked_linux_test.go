@@ -534,9 +534,13 @@ func TestLinksWithoutSleeping(t *testing.T) {
 	k := new(faulty)
 	c := recordCalls(k)
 	a.impl.(*linkedSocket).waiter.Poll = k.poll
-	if arrivals(t, a, time.Millisecond); c.polls != 0 {
-		t.Errorf("spinning on two rings has made %d system calls", c.polls)
-	}
+	testenv.Retry(t, func() error { // the UDP sockets are polled for a while after they have received something
+		c.polls = 0
+		if arrivals(t, a, time.Millisecond); c.polls != 0 {
+			return fmt.Errorf("spinning on two rings has made %d system calls", c.polls)
+		}
+		return nil
+	})
 }
 
 // Processors on one host hear each other on each link, although their sockets are confined to its interface.
