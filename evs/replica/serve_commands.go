@@ -20,7 +20,7 @@ type commandStream struct {
 	answered    atomic.Uint64 // sequence number of the last result that was written to the client, or is about to be
 	progress    chan struct{} // signals that further results are being written to the client
 
-	socket syscall.RawConn // of the connection; nil unless that is plain TCP
+	socket syscall.RawConn // lets writeNow write without blocking; nil unless the connection is plain TCP
 	direct []byte          // buffer of writeNow, guarded by connection.writing
 }
 

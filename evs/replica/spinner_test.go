@@ -36,7 +36,7 @@ func TestSpinningReplicasWorkBesideOneThatSleeps(t *testing.T) {
 // Both replicas are needed for a majority, and the Machine of one takes far longer than the failure timeout.
 func TestSpinningReplicaAcknowledgesWhileItsMachineIsSlow(t *testing.T) {
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
-		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second) // in simulated time
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second) // evstest simulates time, so a busy host cannot exceed this
 		defer cancel()
 		release := make(chan struct{})
 		slow := wrong{counters{}, func(command []byte) []byte {

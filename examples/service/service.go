@@ -131,7 +131,7 @@ func (s *Service) Run(m replica.Machine, serve func(*replica.Replica) error) err
 		return err
 	}
 	r, err := replica.Open(ctx, h, m, s.options)
-	if errors.Is(err, context.Canceled) { // by a signal
+	if errors.Is(err, context.Canceled) { // a signal has stopped the program while the replica was opening
 		return nil
 	} else if err != nil {
 		return err

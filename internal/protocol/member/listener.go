@@ -192,7 +192,7 @@ func (l *listener) compatible(now int64, p *peer, j *wire.Join, from netip.AddrP
 func (l *listener) noteSecond(now int64, p *peer, j *wire.Join, from netip.AddrPort) {
 	l.Counters.Stale++
 	l.outbox.queue(reply{kind: wire.KindJoin, to: from, about: p})
-	var overlap int64 // for how long both must be heard
+	var overlap int64 // ns for which both addresses must be heard before a duplicate id is reported
 	if j.Incarnation == p.incarnation {
 		overlap = l.cfg.FailureTimeout // the peer itself may have moved, while datagrams from its old address are in flight
 	}

@@ -70,7 +70,8 @@ func (m *Machine) wake(now int64) {
 func (m *Machine) setRest(now, interval int64) {
 	s := m.current.session
 	m.rest.interval = interval
-	s.SetHeartbeat(now, max(3*interval, m.cfg.heartbeat(len(s.Members())))) // at rest, heartbeatAtRest comes first
+	// At rest, heartbeatAtRest sends the heartbeats, so the session's own timer must not expire before that.
+	s.SetHeartbeat(now, max(3*interval, m.cfg.heartbeat(len(s.Members()))))
 	m.table.DelayIdleHellos(2 * interval)
 }
 
