@@ -6,6 +6,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"maps"
 	"path/filepath"
 	"reflect"
 	"regexp"
@@ -83,9 +84,11 @@ var jsonObjects = []jsonObject{
 // docs/cli.md lists the fields of each JSON object, with their comments.
 func TestJSONInTheManual(t *testing.T) {
 	var tables strings.Builder
+	describedIn := map[string]reflect.Type{} // the first object that has a row
 	for _, o := range jsonObjects {
 		fmt.Fprintf(&tables, "\n### %s\n", o.title)
-		var plain []string // fields whose name says enough
+		var plain []string                // fields whose name says enough
+		repeated := map[string][]string{} // fields that an earlier section describes, by the link to that section
 		rows := ""
 		fields := jsonFields(t, reflect.TypeOf(o.value))
 		for _, f := range fields {
@@ -93,11 +96,23 @@ func TestJSONInTheManual(t *testing.T) {
 			if f.optional {
 				kind += ", optional"
 			}
-			if f.comment == "" {
-				plain = append(plain, fmt.Sprintf("`%s` (%s)", f.name, kind))
-			} else {
-				rows += fmt.Sprintf("- `%s` (%s): %s\n", f.name, kind, f.meaning(fields))
+			name := fmt.Sprintf("`%s` (%s)", f.name, kind)
+			row := fmt.Sprintf("- %s: %s\n", name, f.meaning(fields))
+			switch first := describedIn[row]; {
+			case f.comment == "":
+				plain = append(plain, name)
+			case first != nil:
+				link := jsonType(t, first)
+				repeated[link] = append(repeated[link], name)
+			default:
+				rows += row
+				if !strings.HasPrefix(o.title, "`") { // the titles of verbs are no unique anchors
+					describedIn[row] = reflect.TypeOf(o.value)
+				}
 			}
+		}
+		for _, link := range slices.Sorted(maps.Keys(repeated)) {
+			rows += fmt.Sprintf("- %s: as in %s\n", strings.Join(repeated[link], ", "), link)
 		}
 		if len(plain) > 0 {
 			rows = "- " + strings.Join(plain, ", ") + "\n" + rows
