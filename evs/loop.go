@@ -64,10 +64,10 @@ type loop struct {
 
 	// soleOnHost is set if multicast needs no loopback copy: no other member runs on this host, and the
 	// interface is not loopback.
-	soleOnHost   bool
-	lastMembers  []netip.AddrPort   // addresses of the other members when soleOnHost was last set
-	routes       map[netip.Addr]int // cached index of the link that leads to each address; -1 if none does
-	routesExpire int64              // time (ns) at which routes is emptied
+	soleOnHost  bool
+	lastMembers []netip.AddrPort // addresses of the other members at the last call of updateSoleOnHost
+	routes      map[netip.Addr]route
+	routesKept  int64 // time (ns) before which routes is not emptied
 }
 
 // runOnce is one round of the loop's goroutine: a pass, and the wait for the next one.

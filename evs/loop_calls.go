@@ -2,6 +2,7 @@ package evs
 
 import (
 	"net/netip"
+	"slices"
 	"time"
 
 	"stampede/wire"
@@ -33,9 +34,28 @@ func (l *loop) setPeers(peers []netip.AddrPort) { l.core.SetSeeds(l.net.seeds(pe
 // setAddresses tells the protocol the present addresses of the links.
 func (l *loop) setAddresses(addresses []netip.AddrPort) {
 	now := l.clock.now()
-	l.routesExpire = 0
+	for to, r := range l.routes {
+		l.routes[to] = route{link: r.link}
+	}
 	l.core.SetAddresses(now, addresses)
 	l.stats.updateOthers(now, l.core)
+}
+
+// setRoute tells the protocol which link leads to an address.
+func (l *loop) setRoute(to netip.Addr, link int) {
+	if r, ok := l.routes[to]; ok && r.link != link {
+		l.routes[to] = route{link, r.expires}
+		l.core.FollowRoutes(l.clock.now())
+	}
+}
+
+// renumberRoutes follows a change of the links. from is sock.LinkChange.From.
+func (l *loop) renumberRoutes(from []int) {
+	for to, r := range l.routes {
+		if r.link != anyLink && r.link != noLink {
+			l.routes[to] = route{link: slices.Index(from, r.link)} // anyLink if the link is gone
+		}
+	}
 }
 
 // followExpected tells the protocol the argument of the last call of SetExpected.

@@ -28,30 +28,56 @@ func anyOnThisHost(addresses []netip.AddrPort, own netip.Addr) bool {
 	})
 }
 
-// updateSoleOnHost sets soleOnHost for the addresses of a new configuration's other members. It asks the
-// kernel only if the answer can have changed, so that a failover does not wait for that.
+// updateSoleOnHost sets soleOnHost for the addresses of a new configuration's other members. If the answer can
+// have changed, a goroutine asks the kernel, and datagrams loop back meanwhile.
 func (l *loop) updateSoleOnHost(members []netip.AddrPort) {
 	isNew := func(a netip.AddrPort) bool { return !slices.Contains(l.lastMembers, a) }
-	if !l.soleOnHost || slices.ContainsFunc(members, isNew) {
-		l.soleOnHost = !l.net.facts.Loopback && !anyOnThisHost(members, l.net.facts.Local.Addr())
-	}
+	l.soleOnHost = l.soleOnHost && !slices.ContainsFunc(members, isNew)
 	l.lastMembers = members
+	if f, mailbox := &l.net.facts, l.mailbox; !l.soleOnHost && !f.Loopback {
+		go func() {
+			if !anyOnThisHost(members, f.Local.Addr()) {
+				mailbox.post(func(l *loop) { l.soleOnHost = l.soleOnHost || slices.Equal(members, l.lastMembers) })
+			}
+		}()
+	}
 }
 
-// linkTo is LinkedNetwork.LinkTo for the protocol, which must not ask the kernel for each datagram.
+// route is the last result of network.linkTo for an address.
+type route struct {
+	link    int
+	expires int64 // time (ns) from which a use of the route makes the watcher look it up again
+}
+
+const (
+	anyLink = -1       // the host's addresses and routes do not tell the link
+	noLink  = MaxLinks // nothing is sent to the address
+
+	// Addresses may come from the network. A full table of routes ignores new ones, and is emptied once a minute at most.
+	maxRoutes = 4 * maxSeeds
+)
+
+// linkTo is LinkedNetwork.LinkTo for the protocol. The kernel can take long to answer, so it asks the watcher, and
+// returns the last answer. Before the first one it returns noLink, because a guess could open a path on a wrong link.
 func (l *loop) linkTo(to netip.Addr) (int, bool) {
 	if link, ok := l.links.config.Load().PeerLinks[to]; ok {
-		return cmp.Or(link, MaxLinks+1) - 1, true
+		return cmp.Or(link, noLink+1) - 1, true
 	}
-	if l.began >= l.routesExpire || len(l.routes) >= 4*maxSeeds { // routes change, and addresses may come from the network
-		l.routes, l.routesExpire = map[netip.Addr]int{}, l.began+int64(time.Second)
-	}
-	link, known := l.routes[to]
+	r, known := l.routes[to]
 	if !known {
-		if link, known = l.net.linked.LinkTo(to); !known {
-			link = -1
+		if r.link = noLink; len(l.routes) >= maxRoutes {
+			if l.began < l.routesKept {
+				return 0, false
+			}
+			l.routes, l.routesKept = map[netip.Addr]route{}, l.began+int64(time.Minute)
 		}
-		l.routes[to] = link
 	}
-	return max(link, 0), link >= 0
+	if l.began >= r.expires {
+		select {
+		case l.links.questions <- to:
+			l.routes[to] = route{r.link, l.began + int64(time.Second)}
+		default:
+		}
+	}
+	return max(r.link, 0), r.link != anyLink
 }

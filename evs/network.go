@@ -34,7 +34,8 @@ import (
 //	those of LinkedNetwork  there is one link
 //	PrepareLinks            Processor.SetLinks cannot change the links
 //
-// Other goroutines call CheckHost, CheckLinks, Links and PrepareLinks, while the processor sends and receives.
+// Other goroutines call CheckHost, Rejoin, CheckLinks, Links, LinkTo and PrepareLinks, while the processor sends
+// and receives.
 //
 // A Network that wraps a socket should embed *sock.Socket, not this interface. New warns if one
 // with a network interface lacks some of them. A Network that runs in the simulated time of package
@@ -115,6 +116,14 @@ func (n *network) droppedArrivals() uint64 {
 		return 0
 	}
 	return n.overruns.Overruns()
+}
+
+// linkTo returns the link that leads to an address, or anyLink. It can wait for the kernel.
+func (n *network) linkTo(to netip.Addr) int {
+	if link, ok := n.linked.LinkTo(to); ok {
+		return link
+	}
+	return anyLink
 }
 
 // cardDrops returns what the queue of the network card has dropped since it was set up. The
@@ -207,10 +216,12 @@ type linkSet struct {
 	// watched is set if the network opens and closes the links. Otherwise there is one link, and the
 	// processor ends if that gets another address.
 	watched atomic.Bool
+
+	questions chan netip.Addr // addresses whose link the loop wants the watcher to find
 }
 
 func newLinkSet(c *Config, n *network) *linkSet {
-	s := &linkSet{net: n, opened: c}
+	s := &linkSet{net: n, opened: c, questions: make(chan netip.Addr, maxSeeds)}
 	s.config.Store(c)
 	s.watched.Store(n.linked != nil && (c.AwaitAddress || len(n.linked.Links()) > 1))
 	return s

@@ -66,7 +66,12 @@ func (p *Processor) openLoop(links *linkSet, addresses []netip.AddrPort, fixedIn
 	l := &loop{
 		cfg: c, clock: p.clock, log: p.log, life: p.life, net: p.net, links: links, mailbox: p.mailbox, out: p.out,
 		fanout: p.fanout, servers: new(servers), controls: p.controls, stats: p.stats, fresh: p.fresh, stopTimer: p.stopTimer,
-		mem: mem, arrivals: make([]batch.Received, core.ArrivalsPerPass),
+		mem: mem, arrivals: make([]batch.Received, core.ArrivalsPerPass), routes: map[netip.Addr]route{},
+	}
+	if len(addresses) > 1 { // so that the first Joins need not wait for the watcher
+		for _, to := range mc.Seeds {
+			l.routes[to.Addr()] = route{link: p.net.linkTo(to.Addr())}
+		}
 	}
 	if mc.Route = l.linkTo; links.isWatched() || f.Local.IsValid() {
 		mc.Addresses = addresses

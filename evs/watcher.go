@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/netip"
 	"sync"
 	"time"
@@ -51,6 +52,22 @@ func (w *watcher) start() {
 		w.followNames()
 	}
 	go w.run()
+	if w.net.linked != nil {
+		go w.findRoutes()
+	}
+}
+
+// findRoutes answers the loop's questions for the link to an address.
+func (w *watcher) findRoutes() {
+	for {
+		select {
+		case to := <-w.links.questions:
+			link := w.net.linkTo(to)
+			w.mailbox.post(func(l *loop) { l.setRoute(to, link) })
+		case <-w.running.Done():
+			return
+		}
+	}
 }
 
 // run makes a round of checks in each watchInterval.
@@ -103,7 +120,7 @@ func (w *watcher) checkHost() {
 	n, before := w.net.host, &w.hostProblem
 	err := n.CheckHost()
 	if errors.Is(err, sock.ErrRejoin) {
-		if w.turn.call(context.Background(), func(l *loop) { err = n.Rejoin() }) != nil {
+		if err = n.Rejoin(); w.running.Err() != nil || errors.Is(err, net.ErrClosed) {
 			return
 		}
 		if err == nil {

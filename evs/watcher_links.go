@@ -188,6 +188,7 @@ func (w *watcher) changeLinks(ctx context.Context, c *Config) error {
 			s.watched.Store(true)
 			s.config.Store(c)
 			addresses = s.presentAddresses()
+			l.renumberRoutes(change.From)
 			l.setAddresses(addresses)
 		}
 	})

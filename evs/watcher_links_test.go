@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"stampede/evs"
 	"stampede/internal/proof/hub"
 	"stampede/internal/proof/testenv"
+	"stampede/sock"
 )
 
 // linkedHub is three processors with two links in simulated time.
@@ -326,5 +328,70 @@ func TestProcessorKeepsItsLinkIfNoNewOneOpens(t *testing.T) {
 			return fmt.Errorf("the link is %+v, want it at %v", got, own)
 		}
 		return nil
+	})
+}
+
+// slowHost is a network on a host whose kernel answers late, as it does while a card is reset.
+type slowHost struct {
+	*hub.Port
+	ended   <-chan struct{}
+	answers atomic.Int32
+	moved   atomic.Bool // whether the interface was made again since the last call of CheckHost
+}
+
+const kernelDelay = 2 * time.Second
+
+func (h *slowHost) wait() {
+	select {
+	case <-time.After(kernelDelay):
+		h.answers.Add(1)
+	case <-h.ended:
+	}
+}
+
+func (h *slowHost) LinkTo(to netip.Addr) (int, bool) { h.wait(); return h.Port.LinkTo(to) }
+func (h *slowHost) Rejoin() error                    { h.wait(); return nil }
+
+func (h *slowHost) CheckHost() error {
+	if h.moved.Swap(false) {
+		return sock.ErrRejoin
+	}
+	return nil
+}
+
+func (h *slowHost) Info() sock.Info {
+	i := h.Port.Info()
+	i.Loopback = false // otherwise the host is not checked
+	return i
+}
+
+// Processor 1 rejoins on its only link, and processor 3 looks up routes. Without multicast it needs them to find the
+// second path to processor 2, because it has its links in the other order.
+func TestLoopDoesNotWaitForTheKernel(t *testing.T) {
+	t.Parallel()
+	onLinkedHub(t, func(t *testing.T, h *linkedHub) {
+		slow := func(c *evs.Config) *slowHost {
+			host := &slowHost{Port: c.Network.(*hub.Port), ended: t.Context().Done()}
+			c.Network, c.Insecure = host, true
+			return host
+		}
+		networks := []int{1, 2}
+		if h.setLinks(1, hubAddress(1, 1)); !h.cs[2].Multicast.IsValid() {
+			networks, h.cs[2].Peers = []int{2, 1}, []netip.AddrPort{hubAddress(2, 1)}
+			h.setLinks(3, hubAddress(3, 2), hubAddress(3, 1))
+		}
+		rejoining, routing := slow(&h.cs[0]), slow(&h.cs[2])
+		h.start()
+		rejoining.moved.Store(true)
+		time.Sleep(10 * kernelDelay)
+		if rejoining.answers.Load() == 0 || routing.answers.Load() == 0 {
+			t.Error("the kernel was not asked")
+		}
+		for i, k := range h.ds[2].p.Stats().Links {
+			if !slices.ContainsFunc(k.Members, func(m evs.LinkMember) bool { return m.Address == hubAddress(2, networks[i]) && m.Reaches }) {
+				t.Errorf("link %d of processor 3: %+v", i+1, k)
+			}
+		}
+		h.wantOneConfiguration()
 	})
 }

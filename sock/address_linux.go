@@ -1,7 +1,6 @@
 package sock
 
 import (
-	"net"
 	"net/netip"
 	"os"
 	"strconv"
@@ -64,7 +63,7 @@ func (a *address) get(zones *zones) netip.AddrPort {
 }
 
 // zones remembers the names and indexes of interfaces, which are the zones of
-// IPv6 addresses. Package net allocates and makes system calls to look them up.
+// IPv6 addresses. Package net would ask netlink, which can wait for the reset of a card.
 type zones struct {
 	known []zone
 }
@@ -85,8 +84,8 @@ func (z *zones) name(index uint32) string {
 		}
 	}
 	name := strconv.FormatUint(uint64(index), 10)
-	if ifi, err := net.InterfaceByIndex(int(index)); err == nil {
-		name = ifi.Name
+	if answer, ok := askInterface(unix.SIOCGIFNAME, "", index); ok {
+		name = answer.Name()
 	}
 	z.add(index, name)
 	return name
@@ -106,11 +105,25 @@ func (z *zones) index(ip netip.Addr) uint32 {
 	var index uint32
 	if n, err := strconv.ParseUint(name, 10, 32); err == nil {
 		index = uint32(n)
-	} else if ifi, err := net.InterfaceByName(name); err == nil {
-		index = uint32(ifi.Index)
+	} else if answer, ok := askInterface(unix.SIOCGIFINDEX, name, 0); ok {
+		index = answer.Uint32()
 	}
 	z.add(index, name)
 	return index
+}
+
+// askInterface makes an ioctl of netdevice(7). Those that only read a name or an index do not take the RTNL lock.
+func askInterface(request uint, name string, index uint32) (answer *unix.Ifreq, ok bool) {
+	fd, err := newUDP(true)
+	if err != nil {
+		return nil, false
+	}
+	defer unix.Close(fd)
+	if answer, err = unix.NewIfreq(name); err != nil {
+		return nil, false
+	}
+	answer.SetUint32(index)
+	return answer, unix.IoctlIfreq(fd, request, answer) == nil
 }
 
 func (z *zones) add(index uint32, name string) {

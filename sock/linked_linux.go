@@ -29,6 +29,10 @@ type linkedSocket struct {
 	peers   []netip.AddrPort
 	retired Stats // summed counters of the links' closed sockets, and of datagrams dropped for closed links
 
+	// routes has the results of fitsLink for the peers, because the loop must not wait for netlink.
+	routes      map[linkRoute]bool
+	staleRoutes bool // whether routes lacks an entry, or a link has opened or closed since it was filled
+
 	dataLink int           // index of the link that carried the last batch sent on one link only; receive reads it most often
 	ready    int           // bit mask of the descriptors of all links that the last wait found readable; 0 = unknown
 	opened   time.Time     // time at which the socket was opened; the field scanned counts from it
@@ -40,6 +44,15 @@ type linkedSocket struct {
 	changed  bool       // whether check has opened or closed a link and the event loop has yet to switch to the new sockets
 	freeing  sync.WaitGroup
 }
+
+// linkRoute is the route from a link's address to another one, and the link's interface.
+type linkRoute struct {
+	from, to netip.Addr
+	index    int
+}
+
+// fitsLink asks the kernel whether the route leaves by the link's interface.
+func (r linkRoute) fitsLink() bool { return netif.Route(r.from, r.to).Interface == r.index }
 
 // scanInterval is the time for which receive reads only the data link, for each other link that there is.
 // Otherwise idle links would cost a system call in each pass of a loop that spins.
@@ -150,7 +163,11 @@ func (l *linkedSocket) setPeers(peers []netip.AddrPort) {
 	l.peers = slices.Clone(peers)
 	shares := make([][]netip.AddrPort, len(l.inUse))
 	for _, to := range peers {
-		i, _ := linkTo(l.links, to.Addr().Unmap())
+		i, _ := linkTo(l.links, to.Addr().Unmap(), func(r linkRoute) bool {
+			leads, known := l.routes[r]
+			l.staleRoutes = l.staleRoutes || !known
+			return leads || !known
+		})
 		shares[i] = append(shares[i], to)
 	}
 	l.status.info.Peers = 0
@@ -163,15 +180,32 @@ func (l *linkedSocket) setPeers(peers []netip.AddrPort) {
 	}
 }
 
-func (l *linkedSocket) linkTo(to netip.Addr) (int, bool) {
+// findRoutes fills l.routes for these peers.
+func (l *linkedSocket) findRoutes(peers []netip.AddrPort) {
+	links, routes := l.copyOfLinks(), map[linkRoute]bool{}
+	for _, to := range peers {
+		linkTo(links, to.Addr().Unmap(), func(r linkRoute) bool {
+			routes[r] = r.fitsLink()
+			return routes[r]
+		})
+	}
 	l.guard.mu.Lock()
-	links := slices.Clone(l.links)
-	l.guard.mu.Unlock()
-	return linkTo(links, to)
+	defer l.guard.mu.Unlock()
+	l.routes = routes
+}
+
+func (l *linkedSocket) copyOfLinks() []link {
+	l.guard.mu.Lock()
+	defer l.guard.mu.Unlock()
+	return slices.Clone(l.links)
+}
+
+func (l *linkedSocket) linkTo(to netip.Addr) (int, bool) {
+	return linkTo(l.copyOfLinks(), to, linkRoute.fitsLink)
 }
 
 // linkTo implements Socket.LinkTo. Of several links, it returns the one whose address is most like to.
-func linkTo(links []link, to netip.Addr) (best int, ok bool) {
+func linkTo(links []link, to netip.Addr, fitsLink func(linkRoute) bool) (best int, ok bool) {
 	zone := to.Zone()
 	to = to.WithZone("")
 	var found []int
@@ -186,7 +220,7 @@ func linkTo(links []link, to netip.Addr) (best int, ok bool) {
 	}
 	for i, k := range links {
 		// The route of a closed link is not known, and a default route would give its peers to another link.
-		if longest == 0 && (len(links) == 1 || k.socket == nil || netif.Route(k.local.Addr(), to).Interface == k.index) {
+		if longest == 0 && (len(links) == 1 || k.socket == nil || fitsLink(linkRoute{k.local.Addr(), to, k.index})) {
 			found = append(found, i)
 		}
 	}

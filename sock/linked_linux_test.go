@@ -740,3 +740,27 @@ func TestLinkOutlastsItsInterfaceWhileItHasARoute(t *testing.T) {
 	l.await(a, true, "eth0 is down")
 	pass(t, a, 0, b.Local(), b, "by eth1")
 }
+
+// The loop runs in another network namespace than the socket's, where netlink would give it wrong answers.
+func TestLoopFollowsLinksWithoutNetlink(t *testing.T) {
+	t.Parallel()
+	l := newLinkLab(t)
+	l.run("ip route add 10.99.0.0/16 via 10.77.1.2")
+	at, h := netip.MustParseAddrPort, &l.Hosts[0]
+	c := Config{Bind: at("10.77.0.1:0"), Peers: []netip.AddrPort{at("10.77.0.2:5501"), at("10.99.0.1:5501")}}
+	s := openAt(t, h, c)
+	c.Links = []Link{{Bind: at("10.77.1.1:0")}}
+	change, err := LinkChange{}, error(nil)
+	testenv.Must(t, errors.Join(h.Enter(func() { change, err = s.PrepareLinks(c) }), err))
+	testenv.Must(t, change.Apply())
+	testenv.Must(t, h.Enter(s.CheckLinks))
+	arrivals(t, s, 0)
+	if link, ok := s.LinkTo(c.Peers[0].Addr()); link != 0 || !ok {
+		t.Errorf("the network of the first link is on link %d (%v)", link, ok)
+	}
+	for i, k := range s.Links() {
+		if k.Peers != 1 {
+			t.Errorf("link %d has %d peers, want 1", i+1, k.Peers)
+		}
+	}
+}

@@ -25,11 +25,12 @@ type link struct {
 	index   int          // index of that interface
 }
 
-// setSocket gives the link an open socket.
-func (k *link) setSocket(s *Socket, p *plan) {
-	s.route = &route{linked: true, addressElsewhere: !has(p.ifi, p.ifAddr)} // without the peers, which may all be on other links
+// setSocket gives the link an open socket. addresses are those of its interface.
+func (k *link) setSocket(s *Socket, p *plan, addresses []netip.Prefix) {
+	// The route has no peers, because they may all be on other links.
+	s.route = &route{linked: true, addressElsewhere: !hasAmong(addresses, p.ifi, p.ifAddr)}
 	k.socket, k.local, k.network, k.device, k.index = s, s.Local(), netip.Prefix{}, p.ifi.Name, p.ifi.Index
-	for _, network := range prefixes(p.ifi) {
+	for _, network := range addresses {
 		if own := p.ifAddr.WithZone(""); network.Addr() == own || !k.network.IsValid() && network.Contains(own) {
 			k.network = network
 		}
@@ -83,6 +84,7 @@ func openLinksOn(k kernel, c Config) (*Socket, error) {
 	l.dataLink = max(first, 0)
 	s := newSocket(l, l.status)
 	l.guard = s.guard
+	l.followRoutes()
 	return s, nil
 }
 
@@ -131,7 +133,7 @@ func (k *link) open(on kernel) {
 		s, err = openNativeOn(on, p)
 	}
 	if k.err = err; err == nil {
-		k.setSocket(s, p)
+		k.setSocket(s, p, prefixes(p.ifi))
 		k.err = s.CheckHost()
 	}
 }
@@ -157,6 +159,25 @@ func (l *linkedSocket) check() {
 			k.check(len(l.links) == 1)
 		}
 		l.store(i, k)
+	}
+	l.followRoutes()
+}
+
+// followRoutes gives the peers to the links again, if the routes to them are out of date.
+func (l *linkedSocket) followRoutes() {
+	l.guard.mu.Lock()
+	peers, stale := l.peers, l.staleRoutes && !l.status.info.Multicast
+	l.staleRoutes = false
+	l.guard.mu.Unlock()
+	if !stale {
+		return
+	}
+	l.findRoutes(peers)
+	l.guard.mu.Lock()
+	defer l.guard.mu.Unlock()
+	if !l.guard.closed.Load() {
+		l.setPeers(l.peers)
+		l.status.publish()
 	}
 }
 
@@ -185,7 +206,7 @@ func (l *linkedSocket) store(i int, k link) {
 			k.free()
 			return
 		}
-		l.changed = true
+		l.changed, l.staleRoutes = true, true
 		l.wake()
 	}
 	l.links[i] = k
@@ -259,7 +280,9 @@ func (l *linkedSocket) states() []LinkInfo {
 	return all
 }
 
-func (l *linkedSocket) rejoin(*net.Interface) error { return nil } // Socket.Rejoin calls check instead
+// Socket.Rejoin calls check instead of these.
+func (l *linkedSocket) moveMembership(*net.Interface) error { return nil }
+func (l *linkedSocket) rejoin(*net.Interface) error         { return nil }
 
 // change gives l the links with these configs. from is LinkChange.From.
 func (l *linkedSocket) change(configs []Config, from []int) error {

@@ -1,7 +1,6 @@
 package sock
 
 import (
-	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -197,7 +196,7 @@ func (s *nativeSocket) openGroup() (err error) {
 	if err = bind(s.group, at, p.v6, &s.zones); err != nil {
 		return invalid("Group", "%v: %w", at, err)
 	}
-	return s.joinGroup()
+	return s.joinGroup(p.ifi)
 }
 
 // openArena chooses the number of slots. If there is no Config.Arena,
@@ -272,13 +271,10 @@ func (s *nativeSocket) rejoin(ifi *net.Interface) error {
 		return fmt.Errorf("the interface %s is a new one, and this socket polls the old one: %w", ifi.Name, ErrReopen)
 	}
 	s.zones.known = nil
-	if p.multicast() {
-		s.leaveGroup()
-	}
 	p.ifi = ifi
 	err := s.path.bind()
 	if err == nil && p.multicast() {
-		err = errors.Join(s.setMulticastOptions(s.sender.udp.fd), s.joinGroup())
+		err = s.setMulticastOptions(s.sender.udp.fd)
 		s.sender.udp.loopback, s.sender.udp.ttl = p.loopsBack(false), s.status.info.TTL
 	}
 	if err == nil {

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"os"
 	"time"
@@ -116,25 +117,31 @@ func setMulticastInterface(fd int, p *plan) error {
 }
 
 // joinGroup makes the group's socket a member of the group.
-func (s *nativeSocket) joinGroup() error {
-	if err := s.setMembership(unix.IP_ADD_MEMBERSHIP, unix.IPV6_JOIN_GROUP); err != nil {
-		return invalid("Group", "joining %v on %s: %w", s.plan.Group, s.plan.ifi.Name, err)
+func (s *nativeSocket) joinGroup(ifi *net.Interface) error {
+	if err := s.setMembership(ifi, unix.IP_ADD_MEMBERSHIP, unix.IPV6_JOIN_GROUP); err != nil {
+		return invalid("Group", "joining %v on %s: %w", s.plan.Group, ifi.Name, err)
 	}
 	return nil
 }
 
-// leaveGroup ends the membership. The interface may be gone: then the kernel only frees the
+// moveMembership also leaves the group on an interface that is gone. Then the kernel only frees the
 // entry in the socket's list of memberships, which holds 20 (igmp_max_memberships).
-func (s *nativeSocket) leaveGroup() { s.setMembership(unix.IP_DROP_MEMBERSHIP, unix.IPV6_LEAVE_GROUP) }
+func (s *nativeSocket) moveMembership(ifi *net.Interface) error {
+	if s.pollsCard {
+		return nil // rejoin refuses
+	}
+	s.setMembership(s.plan.ifi, unix.IP_DROP_MEMBERSHIP, unix.IPV6_LEAVE_GROUP)
+	return s.joinGroup(ifi)
+}
 
-func (s *nativeSocket) setMembership(option4, option6 int) error {
+func (s *nativeSocket) setMembership(ifi *net.Interface, option4, option6 int) error {
 	p := s.plan
 	if p.v6 {
 		return unix.SetsockoptIPv6Mreq(s.group, unix.IPPROTO_IPV6, option6,
-			&unix.IPv6Mreq{Multiaddr: p.Group.Addr().As16(), Interface: uint32(p.ifi.Index)})
+			&unix.IPv6Mreq{Multiaddr: p.Group.Addr().As16(), Interface: uint32(ifi.Index)})
 	}
 	return unix.SetsockoptIPMreqn(s.group, unix.IPPROTO_IP, option4,
-		&unix.IPMreqn{Multiaddr: p.Group.Addr().As4(), Address: p.ifAddr.As4(), Ifindex: int32(p.ifi.Index)})
+		&unix.IPMreqn{Multiaddr: p.Group.Addr().As4(), Address: p.ifAddr.As4(), Ifindex: int32(ifi.Index)})
 }
 
 // setPortableOptions sets optional socket options for a Portable socket:

@@ -486,3 +486,18 @@ func TestRingSendsLoneDatagramsToItsPeer(t *testing.T) {
 		}
 	}
 }
+
+func TestEachKindRejoinsTheGroup(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 2)
+	h, c := &l.Hosts[0], Config{Group: rawGroup, Interface: lab.Interface}
+	other := openAt(t, &l.Hosts[1], c)
+	for _, c.Kind = range []Kind{Native, Raw, Portable} {
+		s := openAt(t, h, c)
+		must(t, h.Replug(t.Context()))
+		must(t, h.Enter(func() { must(t, s.Rejoin()) }))
+		pass(t, other, 0, everyone, s, "there")
+		pass(t, s, 0, everyone, other, "back")
+		s.Close()
+	}
+}

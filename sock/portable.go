@@ -186,15 +186,14 @@ func (s *portableSocket) openGroup() (err error) {
 		return invalid("Group", "%w", err)
 	}
 	i.ReceiveBufferBytes = min(i.ReceiveBufferBytes, s.setReceiveBuffer(s.group))
-	return s.joinGroup()
+	return s.joinGroup(p.ifi)
 }
 
 // joinGroup makes the group's socket a member of the group.
-func (s *portableSocket) joinGroup() error {
-	p := s.plan
+func (s *portableSocket) joinGroup(ifi *net.Interface) error {
 	conn, group := s.groupConn()
-	if err := conn.JoinGroup(p.ifi, group); err != nil {
-		return invalid("Group", "joining %v on %s: %w", p.Group, p.ifi.Name, err)
+	if err := conn.JoinGroup(ifi, group); err != nil {
+		return invalid("Group", "joining %v on %s: %w", s.plan.Group, ifi.Name, err)
 	}
 	return nil
 }
@@ -211,19 +210,19 @@ func (s *portableSocket) groupConn() (conn interface {
 	return ipv4.NewPacketConn(s.group), group
 }
 
-// rejoin joins the group on an interface with another index.
+func (s *portableSocket) moveMembership(ifi *net.Interface) error {
+	conn, group := s.groupConn()
+	conn.LeaveGroup(s.plan.ifi, group) // fails if the interface is gone
+	return s.joinGroup(ifi)
+}
+
+// rejoin sends to the group on an interface with another index.
 func (s *portableSocket) rejoin(ifi *net.Interface) error {
-	old := s.plan.ifi
 	s.plan.ifi = ifi
 	if s.group == nil {
 		return nil
 	}
-	conn, group := s.groupConn()
-	conn.LeaveGroup(old, group) // fails if the interface is gone
-	if err := errors.Join(s.setMulticastOptions(), s.rescue.rejoin()); err != nil {
-		return err
-	}
-	return s.joinGroup()
+	return errors.Join(s.setMulticastOptions(), s.rescue.rejoin())
 }
 
 func (s *portableSocket) setReceiveBuffer(conn *net.UDPConn) int {

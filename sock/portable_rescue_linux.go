@@ -11,11 +11,11 @@ import (
 
 // rescue keeps absent hosts from stopping a Portable socket, whose writes would wait for the
 // send buffer. It watches that buffer. Once absent hosts have filled it, the sender of a Native
-// socket takes over.
+// socket takes over. It also does for a destination with a zone.
 type rescue struct {
 	sender *sender
 	room   int  // bytes that may be sent before the free space in the kernel's send buffer is queried again
-	active bool // whether the Linux sender has taken over from package net, after unanswering hosts filled the send buffer
+	active bool // whether the Linux sender has taken over from package net
 }
 
 // start must be called after conn was bound.
@@ -35,7 +35,8 @@ func (*rescue) prepare(fd uintptr) { reservePort(int(fd)) }
 
 // takes reports whether a datagram of n bytes, and all later ones, must be given to send.
 func (r *rescue) takes(to netip.AddrPort, n int) bool {
-	if r.active {
+	// Package net asks netlink for the index of a zone, once a minute.
+	if r.active = r.active || to.Addr().Zone() != ""; r.active {
 		return true
 	}
 	s := r.sender.udp
@@ -58,7 +59,10 @@ func (r *rescue) send(b *batch.SendBatch) error { return r.sender.send(b) }
 func (r *rescue) setPeers(peers []netip.AddrPort) { r.sender.udp.setPeers(peers) }
 
 // rejoin follows the socket to another interface.
-func (r *rescue) rejoin() error { return setMulticastInterface(r.sender.udp.fd, r.sender.plan) }
+func (r *rescue) rejoin() error {
+	r.sender.zones.known = nil
+	return setMulticastInterface(r.sender.udp.fd, r.sender.plan)
+}
 
 func (r *rescue) stop() {
 	if r.sender != nil {

@@ -33,8 +33,9 @@ type parts struct {
 	status *status
 }
 
-// guard lets other goroutines use a socket beside the loop. Close locks both mutexes.
+// guard lets other goroutines use a socket beside the loop. Close locks all mutexes, in this order.
 type guard struct {
+	joining sync.Mutex // held by Rejoin, which keeps the descriptors open without mu while it waits for the kernel
 	waiting sync.Mutex // held while the event loop waits for packets, so that Close can await it; the wait uses nothing that mu protects
 	mu      sync.Mutex // protects the socket's implementation and its status (Info, Stats, degradations)
 	closing sync.Once
@@ -72,7 +73,7 @@ type route struct {
 }
 
 // implementation is the part of a Socket that depends on its Kind. Only wait,
-// tryOrWait and wake run beside other calls. After close, only wake and updateStats are called.
+// tryOrWait, wake and moveMembership run beside other calls. After close, only wake and updateStats are called.
 type implementation interface {
 	send(b *batch.SendBatch) error
 	receive(dst []batch.Received) (int, error)
@@ -82,6 +83,8 @@ type implementation interface {
 	tryOrWait(d time.Duration, try func() bool) error
 	wake()
 	setPeers(peers []netip.AddrPort)
+	// moveMembership leaves the group, and joins it on ifi, which takes the RTNL lock. rejoin does the rest.
+	moveMembership(ifi *net.Interface) error
 	rejoin(ifi *net.Interface) error
 	updateStats() // updates the counters that are not updated when something happens
 	overruns() uint64
@@ -199,8 +202,11 @@ func (s *Socket) Wake() { s.current.Load().impl.wake() }
 // SetPeers replaces Config.Peers. It copies the list. It ignores the socket's
 // own address, duplicates, and everything that is not a unicast address and
 // port of the socket's address family, so the list may come from the network.
-// It has no effect if there is a Group.
+// It has no effect if there is a Group. With several links it can wait as LinkTo does.
 func (s *Socket) SetPeers(peers []netip.AddrPort) {
+	if l, ok := s.several(); ok && !s.info().Multicast {
+		l.findRoutes(peers)
+	}
 	s.guard.mu.Lock()
 	defer s.guard.mu.Unlock()
 	if !s.status.info.Multicast && !s.guard.closed.Load() {
@@ -273,6 +279,8 @@ func (s *Socket) Close() error {
 	g.closing.Do(func() {
 		g.closed.Store(true)
 		s.Wake()
+		g.joining.Lock()
+		defer g.joining.Unlock()
 		g.waiting.Lock()
 		defer g.waiting.Unlock()
 		g.mu.Lock()

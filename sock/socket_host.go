@@ -88,22 +88,27 @@ func (i *Info) isRouted() bool {
 
 // Rejoin makes the socket a member of the group on the interface that has its address now. After
 // an error the socket may receive nothing from the group; Rejoin can be called again. With several links
-// it is CheckLinks.
+// it is CheckLinks. It can wait for the kernel, for example while a card is reset, so call it beside the loop.
 func (s *Socket) Rejoin() error {
+	s.guard.joining.Lock()
+	defer s.guard.joining.Unlock()
 	if l, ok := s.several(); ok {
 		l.check()
 		return nil
 	}
-	s.guard.mu.Lock()
-	defer s.guard.mu.Unlock()
 	if s.guard.closed.Load() {
 		return net.ErrClosed
 	}
 	i := s.Info()
 	ifi, err := s.presentInterface(&i)
+	if err == nil && i.Multicast {
+		err = s.impl.moveMembership(ifi)
+	}
 	if err != nil {
 		return err
 	}
+	s.guard.mu.Lock()
+	defer s.guard.mu.Unlock()
 	if err = s.impl.rejoin(ifi); err == nil {
 		s.status.info.Interface, s.status.info.InterfaceIndex = ifi.Name, ifi.Index
 		s.status.publish()
@@ -136,9 +141,12 @@ func (s *Socket) presentInterface(i *Info) (*net.Interface, error) {
 
 // has reports whether an interface has an address. The loopback interface has all addresses
 // of its networks, for example 127.0.0.2.
-func has(ifi *net.Interface, a netip.Addr) bool {
+func has(ifi *net.Interface, a netip.Addr) bool { return hasAmong(prefixes(ifi), ifi, a) }
+
+// hasAmong is has for an interface with the given addresses.
+func hasAmong(addresses []netip.Prefix, ifi *net.Interface, a netip.Addr) bool {
 	a = a.WithZone("")
-	return slices.ContainsFunc(prefixes(ifi), func(own netip.Prefix) bool {
+	return slices.ContainsFunc(addresses, func(own netip.Prefix) bool {
 		return own.Addr() == a || ifi.Flags&net.FlagLoopback != 0 && own.Contains(a)
 	})
 }

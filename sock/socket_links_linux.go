@@ -3,23 +3,31 @@ package sock
 import (
 	"errors"
 	"net"
+	"net/netip"
 )
 
 // prepareLinks returns LinkChange.Apply for the links with these configs. from is LinkChange.From.
 func (s *Socket) prepareLinks(c Config, configs []Config, from []int) (func() error, error) {
-	if n, ok := s.current.Load().impl.(*nativeSocket); ok && n.pollsCard {
-		return nil, invalid("BusyPoll", "a socket that polls its network card cannot change its links: start it again")
+	var own []netip.Prefix
+	if n, ok := s.current.Load().impl.(*nativeSocket); ok {
+		if n.pollsCard {
+			return nil, invalid("BusyPoll", "a socket that polls its network card cannot change its links: start it again")
+		}
+		own = prefixes(&net.Interface{Index: s.info().InterfaceIndex}) // here, because the loop must not wait for netlink
 	}
 	return func() error {
-		if err := s.makeLinked(c); err != nil {
+		if err := s.makeLinked(c, own); err != nil {
 			return err
 		}
 		return s.impl.(*linkedSocket).change(configs, from)
 	}, nil
 }
 
-// makeLinked makes a nativeSocket the only link of a linkedSocket. Its descriptors stay open.
-func (s *Socket) makeLinked(c Config) error {
+// makeLinked makes a nativeSocket the only link of a linkedSocket. Its descriptors stay open. own is as in
+// link.setSocket.
+func (s *Socket) makeLinked(c Config, own []netip.Prefix) error {
+	s.guard.joining.Lock()
+	defer s.guard.joining.Unlock()
 	s.guard.waiting.Lock()
 	defer s.guard.waiting.Unlock()
 	s.guard.mu.Lock()
@@ -47,7 +55,7 @@ func (s *Socket) makeLinked(c Config) error {
 		return err
 	}
 	only := link{config: n.plan.Config}
-	only.setSocket(newSocket(n, n.status), n.plan)
+	only.setSocket(newSocket(n, n.status), n.plan, own)
 	l.guard, l.peers, n.status.info.Coalesce = s.guard, n.plan.Peers, false
 	l.setLinks([]link{only})
 	s.use(l, l.status)

@@ -16,6 +16,9 @@ import (
 // paired the links differently, or its paired path may not work. But once both sides use the paired path, the
 // crossed ones that share its link or its address end.
 
+// PairAgain pairs the addresses of a peer with links, after the routes have changed.
+func (t *Table) PairAgain(p *Peer) { t.pair(p) }
+
 // pair pairs the addresses of a peer with links, after its paths or any addresses have changed.
 func (t *Table) pair(p *Peer) {
 	p.pairs = make([]set, len(p.addresses))

@@ -105,6 +105,17 @@ func (m *Machine) SetAddresses(now int64, list []netip.AddrPort) {
 	m.hurryBeacon(now)
 }
 
+// FollowRoutes must be called when Config.Route has another result for an address than before.
+func (m *Machine) FollowRoutes(now int64) {
+	for _, p := range m.neighbours.list {
+		if p.paths != nil {
+			m.table.PairAgain(p.paths)
+			m.neighbours.followPaths(p)
+		}
+	}
+	m.hurryBeacon(now)
+}
+
 // Table returns the table that must spread the trains of each Step.
 func (m *Machine) Table() *links.Table { return m.table }
 
