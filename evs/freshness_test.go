@@ -110,3 +110,28 @@ func TestCrawlingProcessorLosesTheQuorumInTime(t *testing.T) {
 		}
 	})
 }
+
+// The last heartbeat of a member that rests can be an eighth of the failure timeout older than its last step. So its
+// answers are stale that much sooner.
+func TestRestingProcessorIsStalledSooner(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		const timeout = 8 * time.Second
+		ps := startThree(t, c, nil)
+		for _, p := range ps {
+			must(t, p.SetFailureTimeout(timeout))
+		}
+		time.Sleep(2 * timeout)
+		p := ps[2]
+		must(t, p.SetFailureTimeout(timeout)) // makes it take a step, and does not end the rest
+		time.Sleep(10 * time.Millisecond)
+		c.Pause(2*timeout, 3)
+		time.Sleep(timeout * 13 / 16)
+		if q, _ := p.Quorum(); !q.Quorate || p.Stalled() {
+			t.Errorf("after 13/16 of the timeout: %+v", q)
+		}
+		time.Sleep(timeout * 2 / 16)
+		if q, _ := p.Quorum(); q.Quorate || !p.Stalled() {
+			t.Errorf("after 15/16 of the timeout: %+v", q)
+		}
+	})
+}
