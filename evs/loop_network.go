@@ -53,7 +53,8 @@ const (
 	anyLink = -1       // the host's addresses and routes do not tell the link
 	noLink  = MaxLinks // nothing is sent to the address
 
-	// Addresses may come from the network. A full table of routes ignores new ones, and is emptied once a minute at most.
+	// Addresses may come from the network. A full table of routes ignores new ones, and is emptied at most
+	// once a minute.
 	maxRoutes = 4 * maxSeeds
 )
 
