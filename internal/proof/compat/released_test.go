@@ -7,6 +7,7 @@
 package compat
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"io/fs"
@@ -125,7 +126,7 @@ func load(t *testing.T) (releases []*release) {
 	testenv.Must(t, err)
 	p := &present{root: root, scratch: t.TempDir(), built: map[string]bool{}}
 	p.newer = filepath.Join(p.scratch, "newer")
-	for _, v := range versions {
+	for i, v := range versions {
 		dir := t.TempDir()
 		r := &release{present: p, version: v.name, dir: filepath.Join(dir, "released"), older: filepath.Join(dir, "older")}
 		git := exec.Command("sh", "-c", `mkdir "$1" && git archive --output="$1.tar" "$0" && tar -x -C "$1" -f "$1.tar"`, v.commit, r.dir)
@@ -136,12 +137,26 @@ func load(t *testing.T) (releases []*release) {
 		if module(t, r.dir) != module(t, root) {
 			t.Skip("a fork has another module path until its first release")
 		}
+		r.movePorts(t, 77+i)
 		if len(releases) > 0 {
 			releases[len(releases)-1].next = r
 		}
 		releases = append(releases, r)
 	}
 	return releases
+}
+
+// movePorts changes the ports of the released examples from 76xx to another hundred. The examples of all releases and
+// the present ones run at the same time, and would take each other's ports.
+func (r *release) movePorts(t *testing.T, hundred int) {
+	for _, path := range files(t, r.dir) {
+		if strings.HasSuffix(path, "example_test.go") {
+			text, err := os.ReadFile(filepath.Join(r.dir, path))
+			testenv.Must(t, err)
+			text = bytes.ReplaceAll(text, []byte("127.0.0.1:76"), fmt.Append(nil, "127.0.0.1:", hundred))
+			testenv.Must(t, os.WriteFile(filepath.Join(r.dir, path), text, 0o600))
+		}
+	}
 }
 
 func TestEveryReleaseIsTested(t *testing.T) {
