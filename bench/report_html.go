@@ -73,7 +73,9 @@ func sectionOf(results []Result) webpage.Section {
 		}
 	}
 	t := webpage.Table{Title: "Runs", Text: aboutMedians(rows)}
-	columns := summaryColumns(rows)
+	// The median of the repetitions' ratios is not the quotient of the medians, and would seem to contradict them.
+	repeated := slices.ContainsFunc(rows, func(r row) bool { return r.runs > 1 })
+	columns := summaryColumns(rows, !repeated)
 	for _, c := range columns {
 		t.Head = append(t.Head, c.head)
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/csv"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -49,6 +50,19 @@ func TestReport(t *testing.T) {
 	page.Reset()
 	if err := WriteReport(&page, results); err != nil || !strings.Contains(page.String(), "1 of 5 runs were wrong") || !strings.Contains(page.String(), "host 2 died") {
 		t.Errorf("%v: the wrong run is not named", err)
+	}
+}
+
+func TestReportHasOnlyRatiosThatAreQuotientsOfItsFigures(t *testing.T) {
+	results := []Result{
+		floodOf("stampede", 1, 300), floodOf("raw", 1, 1000), floodOf("stampede", 2, 300), floodOf("raw", 2, 600),
+	}
+	relate(results)
+	for runs, want := range map[int]bool{2: true, 4: false} {
+		head := sectionOf(results[:runs]).Tables[0].Head
+		if slices.Contains(head, "÷raw") != want {
+			t.Errorf("%d runs have the columns %q", runs, head)
+		}
 	}
 }
 

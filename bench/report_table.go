@@ -218,7 +218,7 @@ func (t *runTable) row(r *Result) {
 }
 
 // summaryColumns returns the columns of a table of medians. Some are left out if no row has a value for them.
-func summaryColumns(rows []row) []column {
+func summaryColumns(rows []row, withRatios bool) []column {
 	var names []string
 	for i := range rows {
 		names = append(names, rows[i].Name)
@@ -240,7 +240,7 @@ func summaryColumns(rows []row) []column {
 	}
 	for _, relation := range relations {
 		of := func(r *row) float64 { return r.Ratios[relation.name] }
-		if some(of) {
+		if withRatios && some(of) {
 			columns = append(columns, figure("÷"+relation.name, len(relation.name)+1, hundredths, of))
 		}
 	}
@@ -257,7 +257,7 @@ func writeSummary(w io.Writer, results []Result, wide bool) {
 	rows := summarize(results)
 	columns := briefSummaryColumns(rows)
 	if wide {
-		columns = summaryColumns(rows)
+		columns = summaryColumns(rows, true)
 	}
 	fmt.Fprintln(w)
 	writeWrapped(w, "", aboutMedians(rows)+"; ÷ is by that run's throughput or, with a rate, by its p50, in the same repetition")
