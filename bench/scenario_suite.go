@@ -94,10 +94,12 @@ var Suites = []Suite{
 	}},
 	{overviewSuite, "the main figures: floods in the clear, encrypted, with cut trains and with loss, latency, and services, beside their peers", []string{
 		"size=64,1350,8000,60000 engine=stampede,raw,corosync-knet",
+		"size=64,8000 engine=stampede-cpg",
 		"size=64,1350 seal=on engine=stampede,corosync-knet",
 		"size=64,1350 cut=true seal=off,on",
 		"size=64,1350 loss=1,5",
 		"size=64 rate=100,1000 engine=stampede,roundtrip,corosync-knet",
+		"size=64 rate=1000 engine=stampede-cpg",
 		"size=64 rate=100,1000 guarantee=safe",
 		"size=64 senders=1 clients=1,64,1000 engine=replica-memory,replica,raft,etcd",
 	}},

@@ -29,10 +29,6 @@ measure() {
 # The speed of a machine drifts, so what is compared runs in many short rounds.
 brief=(--warmup 200ms --duration 400ms)
 measure overview --suite overview --repeat "$rounds" "${brief[@]}" --record "$scratch/recording" --report "$scratch/report.html"
-for load in "--size 64" "--size 8000" "--rate 1000"; do
-	# shellcheck disable=SC2086 # a flag and its value
-	measure overview --engine stampede-cpg $load --repeat "$rounds" "${brief[@]}"
-done
 for size in 64 1350; do
 	measure rejoin-$size --size $size --cut --rejoin --seal on --repeat "$rounds" "${brief[@]}"
 	for _ in $(seq "$rounds"); do
