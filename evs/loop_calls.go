@@ -45,9 +45,12 @@ func (l *loop) setAddresses(addresses []netip.AddrPort) {
 func (l *loop) setRoute(to netip.Addr, link int) {
 	if r, ok := l.routes[to]; ok && r.link != link {
 		l.routes[to] = route{link, r.expires}
-		l.core.FollowRoutes(l.clock.now())
+		l.followRoutes()
 	}
 }
+
+// followRoutes tells the protocol that linkTo has other results than before.
+func (l *loop) followRoutes() { l.core.FollowRoutes(l.clock.now()) }
 
 // renumberRoutes follows a change of the links. from is sock.LinkChange.From.
 func (l *loop) renumberRoutes(from []int) {

@@ -53,8 +53,8 @@ const (
 	anyLink = -1       // the host's addresses and routes do not tell the link
 	noLink  = MaxLinks // nothing is sent to the address
 
-	// Addresses may come from the network. A full table of routes ignores new ones, and is emptied at most
-	// once a minute.
+	// Addresses may come from the network. A full table of routes is emptied at most once a minute. Until then,
+	// new addresses get anyLink, so that a flood of them cannot keep a processor out.
 	maxRoutes = 4 * maxSeeds
 )
 

@@ -151,6 +151,7 @@ func (w *watcher) setLinks(ctx context.Context, c Config) error {
 		}
 	} else {
 		s.config.Store(&next)
+		w.mailbox.post((*loop).followRoutes) // PeerLinks may have changed
 	}
 	if err != nil || next.Multicast.IsValid() || !changes && samePeers(before) {
 		return err

@@ -395,3 +395,34 @@ func TestLoopDoesNotWaitForTheKernel(t *testing.T) {
 		h.wantOneConfiguration()
 	})
 }
+
+// Processors 1 and 3 begin with crossed links. Then only PeerLinks changes, and the routes decide.
+func TestChangeOfPeerLinksPairsTheLinksAgain(t *testing.T) {
+	t.Parallel()
+	onLinkedHub(t, func(t *testing.T, h *linkedHub) {
+		if h.cs[0].Multicast.IsValid() {
+			t.Skip("links are paired only without multicast")
+		}
+		crossed := func(host int) map[netip.Addr]int {
+			return map[netip.Addr]int{hubAddress(host, 1).Addr(): 2, hubAddress(host, 2).Addr(): 1}
+		}
+		wantNetworks := func(networks ...int) {
+			t.Helper()
+			time.Sleep(5 * time.Second)
+			for i, k := range h.ds[2].p.Stats().Links {
+				if !slices.ContainsFunc(k.Members, func(m evs.LinkMember) bool { return m.Address == hubAddress(1, networks[i]) && m.Reaches }) {
+					t.Errorf("link %d of processor 3 does not reach network %d: %+v", i+1, networks[i], k.Members)
+				}
+			}
+		}
+		h.cs[0].PeerLinks, h.cs[2].PeerLinks = crossed(3), crossed(1)
+		h.start()
+		wantNetworks(2, 1)
+		for _, i := range []int{0, 2} {
+			h.cs[i].PeerLinks = nil
+			must(t, h.ds[i].p.SetLinks(t.Context(), h.cs[i]))
+		}
+		wantNetworks(1, 2)
+		h.wantOneConfiguration()
+	})
+}
