@@ -47,8 +47,10 @@ func TestDaemonWithCorosyncConf(t *testing.T) {
 	first.await(t, `msg=quorate members="[1 2]" votes=2 needed=2`)
 	write("1.conf", "token: 50000", 1)
 	first.signal(t, syscall.SIGHUP)
-	first.await(t, `"failure timeout changed" detect=50s`)
 	first.await(t, `msg=quorate members=[1] votes=1 needed=1`)
+	if changed := `"failure timeout changed" detect=50s`; !strings.Contains(first.log.String(), changed) {
+		first.await(t, changed) // the two lines can come in either order
+	}
 	for _, w := range []*watched{first, second} {
 		w.signal(t, syscall.SIGTERM)
 		if log, err := w.end(); err != nil || strings.Contains(log, "0123456789abcdef") {

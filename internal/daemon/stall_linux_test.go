@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -39,8 +40,9 @@ func TestStalledDaemonTellsNoMembers(t *testing.T) {
 	defer resume()
 	h, err := p.Handle(evs.HandleOptions{})
 	testenv.Must(t, err)
-	go h.Serve(t.Context(), func([]evs.Event) error { <-hung.Done(); return nil })
-	eventually(t, "the stall", p.Stalled)
+	var hangs atomic.Bool // a busy machine can cause an earlier stall, which ends by itself
+	go h.Serve(t.Context(), func([]evs.Event) error { hangs.Store(true); <-hung.Done(); return nil })
+	eventually(t, "the stall", func() bool { return hangs.Load() && p.Stalled() })
 
 	member := abi.Record{Code: abi.CallCmapGet, Data: []byte("runtime.members.1.status")}
 	x.request(ipc.Request{Op: ipc.OpCall}, member.AppendTo(nil))
