@@ -24,7 +24,14 @@ type calls struct {
 
 func recordCalls(k *faulty) *calls {
 	c := new(calls)
-	k.onPoll = func([]unix.PollFd, time.Duration) (int, syscall.Errno, bool) { c.polls++; return 0, 0, false }
+	k.onPoll = func(fds []unix.PollFd, d time.Duration) (int, syscall.Errno, bool) {
+		c.polls++
+		for { // the runtime's signals interrupt a poll at random, and the socket would answer that with further calls
+			if ready, errno := k.system.poll(fds, d); errno != unix.EINTR {
+				return ready, errno, true
+			}
+		}
+	}
 	k.onReceive = func(msgs []unix.Mmsghdr) syscall.Errno { c.receives = append(c.receives, len(msgs)); return 0 }
 	k.onSend = func(msgs []unix.Mmsghdr) (int, syscall.Errno) {
 		c.sends = append(c.sends, slices.Clone(msgs))

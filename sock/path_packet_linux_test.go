@@ -1,6 +1,7 @@
 package sock
 
 import (
+	"fmt"
 	"net/netip"
 	"os/exec"
 	"strings"
@@ -154,14 +155,17 @@ func TestOldKernelLeavesOnlyTrainsToUDP(t *testing.T) {
 		}
 		for _, to := range destinations {
 			for _, datagrams := range datagramsOfAllSizes() {
-				out, before, single := batchOf(to, datagrams...), framesRead(b), len(datagrams) == 1
-				out.NoLoopback = true
-				mustSend(t, a, out)
-				expectFrom(t, b, a.Local(), datagrams, 0, 1)
-				quiet(t, b)
-				if inRing := framesRead(b) > before; made.sentFrames() != single || inRing != (single && kind == Ring) {
-					t.Errorf("%v, %d datagrams to %v: sent as frames %v, received so %v", kind, len(datagrams), to, made.sentFrames(), inRing)
-				}
+				testenv.Retry(t, func() error { // after a change of the kernel's tables, UDP is used until the new route is known
+					out, before, single := batchOf(to, datagrams...), framesRead(b), len(datagrams) == 1
+					out.NoLoopback = true
+					mustSend(t, a, out)
+					expectFrom(t, b, a.Local(), datagrams, 0, 1)
+					quiet(t, b)
+					if inRing := framesRead(b) > before; made.sentFrames() != single || inRing != (single && kind == Ring) {
+						return fmt.Errorf("%v, %d datagrams to %v: sent as frames %v, received so %v", kind, len(datagrams), to, made.sentFrames(), inRing)
+					}
+					return nil
+				})
 			}
 		}
 		if st := b.Stats(); st.Overruns+st.Degradations > 0 {
@@ -175,9 +179,15 @@ func TestBypassedPacketSocketGivesWay(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []Kind{Raw, Ring} {
 		_, a, b, _ := fastPair(t, kind, sound)
-		must(t, system{}.attachFilter(b.impl.(*nativeSocket).sender.packet.fd, packet.KeepNone))
+		frames := b.impl.(*nativeSocket).sender.packet
+		if kind == Raw && !frames.trains {
+			continue // before Linux 6.2, it only sends
+		}
+		must(t, system{}.attachFilter(frames.fd, packet.KeepNone))
 		for end := time.Now().Add(testPatience); b.Stats().Degradations == 0 && time.Now().Before(end); time.Sleep(time.Millisecond) {
-			mustSend(t, a, batchOf(everyone, run(1, 10, 0)...))
+			out := batchOf(everyone, run(1, 10, 0)...)
+			out.NoLoopback = true
+			mustSend(t, a, out)
 		}
 		if d := find(b.Degradations(), kind.String()); d == nil || b.Info().Kind != Native {
 			t.Fatalf("%v: the kind is %v: %v", kind, b.Info().Kind, d)

@@ -353,7 +353,12 @@ func TestRawFallsBackWhileSending(t *testing.T) {
 		return 0, 0
 	}
 	datagrams := run(44, 1472, 0)
-	mustSend(t, raw, batchOf(everyone, datagrams...))
+	if !raw.impl.(*nativeSocket).sender.packet.trains { // before Linux 6.2
+		datagrams = datagrams[:1]
+	}
+	out := batchOf(everyone, datagrams...)
+	out.NoLoopback = true // the copy for this host would become a duplicate
+	mustSend(t, raw, out)
 	expectFrom(t, native, raw.Local(), datagrams, 0, 1)
 	d := raw.Degradations()
 	if raw.Info().Kind != Native || len(d) != 1 || !errors.Is(d[0].Cause, unix.ENXIO) {

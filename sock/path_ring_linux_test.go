@@ -239,7 +239,7 @@ func TestRingSurvivesItsInterface(t *testing.T) {
 		l := newLab(t, 2)
 		h := &l.Hosts[0]
 		s, made := ringAt(t, h, Config{Group: group})
-		other := openAt(t, &l.Hosts[1], Config{Group: group, Interface: lab.Interface})
+		other, _ := ringAt(t, &l.Hosts[1], Config{Group: group}) // before Linux 6.2, a ring receives only from packet sockets
 		s.SetPeers([]netip.AddrPort{other.Local()})
 		other.SetPeers([]netip.AddrPort{s.Local()})
 		works := func() {

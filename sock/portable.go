@@ -53,7 +53,8 @@ type portableSocket struct {
 	done    chan struct{} // closed when the socket is closed, to end the reader goroutines
 	readers sync.WaitGroup
 
-	sendBufferFull bool            // whether the current Send has used up its time (SendPatience) to wait for space in the send buffer
+	patience       time.Duration   // SendPatience; tests lengthen it
+	sendBufferFull bool            // whether the current Send has used up its time to wait for space in the send buffer
 	rest           batch.SendBatch // unsent datagrams of the current Send, for the native sender if it takes over from package net
 	parts          [][]byte        // scratch memory for the slices of the datagram being sent
 	joined         []byte          // scratch memory in which the slices of a datagram are joined for one write
@@ -77,7 +78,7 @@ func openPortable(p *plan) (*Socket, error) {
 	if p.BusyPoll > 0 {
 		return nil, invalid("BusyPoll", "%w", errPortable)
 	}
-	s := &portableSocket{plan: p, status: new(status), done: make(chan struct{})}
+	s := &portableSocket{plan: p, status: new(status), done: make(chan struct{}), patience: SendPatience}
 	if err := s.open(); err != nil {
 		s.closeConns()
 		return nil, err
@@ -408,7 +409,7 @@ func (s *portableSocket) send(b *batch.SendBatch) error {
 		return s.rescue.send(b)
 	}
 	s.sendBufferFull = false
-	if err := s.conn.SetWriteDeadline(time.Now().Add(SendPatience)); err != nil {
+	if err := s.conn.SetWriteDeadline(time.Now().Add(s.patience)); err != nil {
 		return err
 	}
 	for i := range b.Trains {
@@ -476,13 +477,14 @@ func (s *portableSocket) write(datagram []byte, to netip.AddrPort) error {
 	switch {
 	case err == nil, isTooBig(err), errors.Is(err, net.ErrClosed):
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		// The time may be over because this process did not run, while the
-		// buffer has space. So the first datagram after the deadline gets
-		// another millisecond.
+		// The time may be over because this process did not run, while the buffer has space. So the first
+		// datagram after the deadline gets another millisecond. The process may miss that too, but hardly five times.
 		if !s.sendBufferFull {
 			c.SendWaits++
-			s.conn.SetWriteDeadline(time.Now().Add(time.Millisecond))
-			_, err = s.conn.WriteToUDPAddrPort(datagram, to)
+			for try := 0; try < 5 && errors.Is(err, os.ErrDeadlineExceeded); try++ {
+				s.conn.SetWriteDeadline(time.Now().Add(time.Millisecond))
+				_, err = s.conn.WriteToUDPAddrPort(datagram, to)
+			}
 			s.sendBufferFull = errors.Is(err, os.ErrDeadlineExceeded)
 		}
 	default:

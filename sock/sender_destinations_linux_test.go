@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"stampede/batch"
 	"stampede/internal/lab"
 	"stampede/internal/proof/testenv"
@@ -29,10 +31,30 @@ func absentPeers(t *testing.T, h *lab.Host, v6 bool, n int) (peers []netip.AddrP
 	return peers
 }
 
+// lengthenPauses gives the kernel seconds instead of SendPatience to tell s which hosts are absent, as a slow or busy
+// machine needs. The sender counts its pauses, and does not measure them.
+func lengthenPauses(s *Socket) {
+	k := new(faulty)
+	k.onPoll = func(fds []unix.PollFd, d time.Duration) (int, syscall.Errno, bool) {
+		if d == sendPause {
+			d = 20 * time.Millisecond
+		}
+		ready, errno := k.system.poll(fds, d)
+		return ready, errno, true
+	}
+	switch impl := s.impl.(type) {
+	case *nativeSocket:
+		impl.sender.udp.kernel = k
+	case *portableSocket:
+		impl.rescue.sender.udp.kernel, impl.patience = k, testPatience
+	}
+}
+
 // flood sends rounds of datagrams to everyone. Each receiver must get them all, in order, and
 // the sender must never wait.
 func flood(t *testing.T, from *Socket, rounds int, datagrams []*batch.Datagram, to ...*Socket) {
 	t.Helper()
+	lengthenPauses(from)
 	for range rounds {
 		mustSend(t, from, batchOf(everyone, datagrams...))
 		if st := from.Stats(); st.SendWaits+st.DroppedFull > 0 {

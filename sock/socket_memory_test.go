@@ -235,6 +235,9 @@ func TestNoAllocations(t *testing.T) {
 			if !c.Group.IsValid() {
 				to = receiver.Local()
 			}
+			if p, ok := sender.impl.(*portableSocket); ok {
+				p.patience = testPatience // package net allocates an error for a deadline that a slow machine misses
+			}
 			b := batchOf(to, mixture()...)
 			count := len(mixture())
 			dst := make([]batch.Received, 64)

@@ -131,7 +131,7 @@ func (h *Host) Replug(ctx context.Context) error {
 
 // Enter calls f on a thread that is on the host. Sockets that f opens stay there, whatever
 // thread uses them.
-func (h *Host) Enter(f func()) error {
+func (h *Host) Enter(f func()) (err error) {
 	runtime.LockOSThread()
 	home, err := os.Open("/proc/thread-self/ns/net")
 	if err != nil {
@@ -147,10 +147,11 @@ func (h *Host) Enter(f func()) error {
 		runtime.UnlockOSThread()
 		return os.NewSyscallError("setns", err)
 	}
+	defer func() { // also if f ends its goroutine, as t.Skip does: Close would kill a process that is still on the host
+		if err = os.NewSyscallError("setns", unix.Setns(int(home.Fd()), unix.CLONE_NEWNET)); err == nil {
+			runtime.UnlockOSThread() // otherwise the thread ends with its goroutine
+		}
+	}()
 	f()
-	if err := unix.Setns(int(home.Fd()), unix.CLONE_NEWNET); err != nil {
-		return os.NewSyscallError("setns", err) // the thread ends with its goroutine
-	}
-	runtime.UnlockOSThread()
 	return nil
 }
