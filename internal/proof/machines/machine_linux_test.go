@@ -59,6 +59,7 @@ func makeShare(t *testing.T) string {
 	host(t, "../../..", `export CGO_ENABLED=0
 		go build -o "$1/share/" ./cmd/stampede ./examples/kv
 		go test -c -o "$1/share/" ./sock
+		"$1/share/stampede" keygen "$1/share/key"
 		make -s -C evs/corosync B="$1/build"
 		cp -a "$1/build/lib" internal/proof/machines/testdata/* "$1/share"
 		mke2fs -q -t ext4 -d "$1/share" "$1/share.img" 256M`, dir)
@@ -81,6 +82,7 @@ func newSite(t *testing.T, kernel, image, share string) *site {
 	s := &site{kernel: kernel, image: image, share: share, dir: t.TempDir(), switches: &l.Hosts[0]}
 	commands := "link add sw0 up type bridge mcast_snooping 0\n"
 	commands += strings.Replace(commands, "sw0", "sw1", 1) + strings.Replace(commands, "sw0", "sw2", 1)
+	commands += "address add 10.0.0.254/24 dev sw0\n" // for clients outside the machines
 	for i := range s.machines {
 		m := &s.machines[i]
 		m.site, m.id = s, i+1
@@ -89,7 +91,8 @@ func newSite(t *testing.T, kernel, image, share string) *site {
 			commands += fmt.Sprintf("tuntap add tap%d%d mode tap vnet_hdr\nlink set tap%[1]d%d up master %s\n", m.id, n, card.bridge)
 		}
 	}
-	host(t, s.dir, `ip -n "$1" -batch - <<<"$2"; truncate -s 256M shared.img data{1,2,3}.img`, s.switches.Namespace, commands)
+	host(t, s.dir, `ip -n "$1" -batch - <<<"$2"; truncate -s 256M shared.img
+		for id in 1 2 3; do mke2fs -q -t ext4 data$id.img 256M; done`, s.switches.Namespace, commands)
 	return s
 }
 

@@ -34,12 +34,16 @@ func TestOnMachines(t *testing.T) {
 				t.Run("bond-"+kind, func(t *testing.T) { s.bondSurvivesItsActiveCard(t, kind) })
 			}
 			t.Run("sock", s.sockTestsPass)
+			t.Run("power-cut", s.replicasSurviveAPowerCut)
+			t.Run("gfs2-death", s.gfs2SurvivesALockHolder)
+			t.Run("gfs2-cable", s.gfs2SurvivesACable)
+			t.Run("sbd", s.sbdResetsOnlyAHungHost)
 		})
 	}
 }
 
 func (s *site) sockTestsPass(t *testing.T) {
-	s.use(t, 1)[0].run(t, "sock.test")
+	s.use(t, 1)[0].run(t, "modprobe tun; sock.test")
 }
 
 // exchange sends short and long messages from all machines, and checks that all receive them in one order.
@@ -57,7 +61,7 @@ func (s *site) daemonsUseTheirSocket(t *testing.T, card, kind string) {
 	all := s.use(t, 3)
 	run(t, all, "address "+card+"; daemon "+kind)
 	exchange(t, all)
-	const pings = 50
+	const pings = 200
 	var sent, received int
 	_, err := fmt.Sscan(all[1].run(t, fmt.Sprintf(`out=$(counter UdpOutDatagrams) in=$(counter UdpInDatagrams)
 		stampede ping --count %d --guarantee agreed --interval 40ms --within 1m >/dev/null

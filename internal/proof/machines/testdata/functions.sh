@@ -40,13 +40,45 @@ stop() {
 clean_up() {
 	local device
 	stop
+	if mountpoint -q /data; then umount /data; fi
 	for device in $(ls /sys/class/net | grep -vE '^(lo|eth.|bonding_masters)$'); do ip link delete "$device" || true; done
 	for device in eth{0,1,2,3}; do ip link set $device down; ip address flush $device; done
 	rm -f /run/log/*
 }
 
-# daemon KIND: starts a daemon with that kind of socket at 10.0.0.ID, and waits for the other two.
+# daemon KIND: starts a daemon with that kind of socket at 10.0.0.ID, and waits for the other two. An emulated machine
+# often stands still for longer than a few of the default heartbeats, which would make the others doubt its frames.
 daemon() {
-	spawn stampede daemon --id "$ID" --insecure --detect 20s --socket "$1" --bind "10.0.0.$ID:5501" --multicast 239.192.7.1:5500
+	STAMPEDE_HEARTBEAT=200ms STAMPEDE_BEACON=3s spawn stampede daemon --id "$ID" --insecure --detect 20s --socket "$1" \
+		--bind "10.0.0.$ID:5501" --multicast 239.192.7.1:5500
 	stampede wait --members 3 --timeout 5m
+}
+
+# redis WORD...: prints the first line of the reply of this machine's kv to a command.
+redis() {
+	local reply
+	{ echo "$*" >&3 && read -r reply <&3; } 3<>"/dev/tcp/10.0.0.$ID/6379" && echo "${reply%$'\r'}"
+}
+
+# cluster LAYER: starts stampede or corosync with two links, and waits until all three hosts are members.
+cluster() {
+	address eth0
+	address eth2 1
+	cp /share/corosync.conf /etc/corosync
+	if [ "$1" = stampede ]; then
+		echo /share/lib >/etc/ld.so.conf.d/0-stampede.conf && ldconfig
+		spawn stampede daemon --corosync-conf /etc/corosync/corosync.conf
+	else
+		spawn corosync -f
+	fi
+	await prints '^Nodes: +3' corosync-quorumtool -s
+}
+
+# dlm FLAG...: starts dlm_controld without fencing. The links in /dev/misc are udev's work on other machines.
+dlm() {
+	modprobe -a dlm gfs2 sctp
+	mount -t configfs configfs /sys/kernel/config
+	mkdir /dev/misc && ln -s /dev/dlm{-control,-monitor,_plock} /dev/misc
+	spawn dlm_controld --daemon_debug --enable_fencing 0 "$@"
+	await prints 'quorate 1' dlm_tool status
 }
