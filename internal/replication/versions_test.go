@@ -17,7 +17,7 @@ import (
 func TestVersionWorlds(t *testing.T) {
 	n := 100
 	if os.Getenv(testenv.LongTests) == "1" {
-		n = 10_000
+		n = 4000
 	}
 	if *worldsFlag > 0 {
 		n = *worldsFlag

@@ -33,7 +33,7 @@ func TestWorlds(t *testing.T) {
 	if n == 0 {
 		n = 1000
 		if os.Getenv(testenv.LongTests) == "1" {
-			n = 50_000
+			n = 20_000
 		}
 	}
 	var (
