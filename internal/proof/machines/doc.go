@@ -1,5 +1,5 @@
 // Package machines tests Stampede on whole virtual machines, with Debian's kernels 6.1 and 6.12, their drivers and
-// their default settings. It has only tests. They take long, and run only with a flag:
+// their default settings. It has only tests. They take about 25 minutes for each kernel, and run only with a flag:
 //
 //	go test ./internal/proof/machines -v -timeout 2h -kernels 6.1,6.12
 //
