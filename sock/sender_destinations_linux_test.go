@@ -32,7 +32,7 @@ func absentPeers(t *testing.T, h *lab.Host, v6 bool, n int) (peers []netip.AddrP
 }
 
 // lengthenPauses gives the kernel seconds instead of SendPatience to tell s which hosts are absent, as a slow or busy
-// machine needs. The sender counts its pauses, and does not measure them.
+// machine needs. That works because the sender subtracts sendPause from its patience, however long a pause lasts.
 func lengthenPauses(s *Socket) {
 	k := new(faulty)
 	k.onPoll = func(fds []unix.PollFd, d time.Duration) (int, syscall.Errno, bool) {
@@ -46,7 +46,8 @@ func lengthenPauses(s *Socket) {
 	case *nativeSocket:
 		impl.sender.udp.kernel = k
 	case *portableSocket:
-		impl.rescue.sender.udp.kernel, impl.patience = k, testPatience
+		impl.rescue.sender.udp.kernel = k
+		impl.patience = 2 * time.Second // the kernel keeps datagrams for absent hosts longer, so a wait for those still counts
 	}
 }
 
