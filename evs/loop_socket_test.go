@@ -28,7 +28,7 @@ func (s badCard) Send(b *batch.SendBatch) error {
 	return s.Port.Send(b)
 }
 
-// The time is simulated, because a pause of the machine looks like a loss of UDP, and the proof then begins again.
+// The time is simulated. A pause of the machine would look as if UDP were lost too, and the processor would then not blame its frames.
 func TestLostFramesLeadToUDP(t *testing.T) {
 	t.Parallel()
 	for advice, onlyTrains := range map[string]bool{"sends by UDP": false, "sends trains by UDP": true} {

@@ -478,7 +478,7 @@ func (s *portableSocket) write(datagram []byte, to netip.AddrPort) error {
 	case err == nil, isTooBig(err), errors.Is(err, net.ErrClosed):
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		// The time may be over because this process did not run, while the buffer has space. So the first
-		// datagram after the deadline gets another millisecond. The process may miss that too, but hardly five times.
+		// datagram after the deadline gets another millisecond. It gets up to five tries, because the process can be delayed again.
 		if !s.sendBufferFull {
 			c.SendWaits++
 			for try := 0; try < 5 && errors.Is(err, os.ErrDeadlineExceeded); try++ {
