@@ -1,12 +1,16 @@
 package lab
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -100,7 +104,33 @@ func (l *Lab) build(ctx context.Context, hosts, links int) error {
 			return err
 		}
 	}
+	for _, name := range l.names {
+		if err := awaitCarriers(ctx, name); err != nil {
+			return err
+		}
+	}
 	return nil
+}
+
+// awaitCarriers waits until the kernel has noticed the carrier of each interface in a namespace. A worker thread does
+// that, late on a busy machine, and until then the interface drops what is sent.
+func awaitCarriers(ctx context.Context, namespace string) error {
+	isLate := func(i net.Interface) bool { return i.Flags&(net.FlagUp|net.FlagRunning) == net.FlagUp }
+	h := Host{Namespace: namespace}
+	for end := time.Now().Add(time.Minute); ctx.Err() == nil; time.Sleep(time.Millisecond) {
+		var all []net.Interface
+		var unreadable error
+		err := h.Enter(func() { all, unreadable = net.Interfaces() })
+		if err = cmp.Or(err, unreadable); err != nil {
+			return fmt.Errorf("lab: %w", err)
+		}
+		if i := slices.IndexFunc(all, isLate); i < 0 {
+			return nil
+		} else if time.Now().After(end) {
+			return fmt.Errorf("lab: %s in the namespace %s gets no carrier", all[i].Name, namespace)
+		}
+	}
+	return context.Cause(ctx)
 }
 
 // bypassNetfilter keeps the bridges from passing each frame to the netfilter of IP and ARP, which takes time

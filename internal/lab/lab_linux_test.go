@@ -9,8 +9,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -42,7 +42,8 @@ func TestMain(m *testing.M) {
 		os.Exit(1)
 	}
 	fmt.Println(strings.Join(l.names, " "))
-	syscall.Pause()
+	time.Sleep(time.Hour)
+	l.Close()
 }
 
 func needLab(t *testing.T) {
@@ -197,16 +198,15 @@ func startMaker(t *testing.T) (out io.Reader, names []string) {
 func TestNewRemovesLabsOfTheDead(t *testing.T) {
 	needLab(t)
 	dead := exec.Command("true")
-	if err := dead.Run(); err != nil {
-		t.Fatal(err)
-	}
-	stale := namespace(dead.ProcessState.Pid(), 1, 0)
+	must(t, dead.Start())
+	stale := namespace(dead.Process.Pid, 1, 0)
 	foreign := "not-" + stale
 	for _, name := range []string{stale, foreign} {
 		if out, err := exec.Command("ip", "netns", "add", name).CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
 	}
+	must(t, dead.Wait()) // not earlier: the tests of other packages would remove the namespace while it is being made
 	t.Cleanup(func() { exec.Command("ip", "netns", "del", foreign).Run() })
 	other := newLab(t, 1) // of a live maker
 	newLab(t, 1)
