@@ -76,7 +76,9 @@ func Connect(ctx context.Context, name string, at Launcher, program Program, clo
 	// Until the login has succeeded there is nothing to clean up, and ssh may wait for a long time.
 	stop := context.AfterFunc(ctx, link.Kill)
 	system, architecture, err := m.greet()
-	stop()
+	if !stop() { // the shell is about to be killed, so it must not make a file
+		err = context.Cause(ctx)
+	}
 	grace := endTimeout
 	end := func() { Stop(grace, link) } // a shell that is killed could leave the file
 	stop = context.AfterFunc(ctx, end)
