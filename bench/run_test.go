@@ -35,7 +35,8 @@ func short() Scenario {
 func runMeasured(t *testing.T, s *Scenario, newStarter func() starter) Result {
 	for ; ; s.Duration *= 2 {
 		r := newTestBench(newStarter()).run(t.Context(), &site{}, s)
-		starved := r.DeliveredPerS == 0 || slices.ContainsFunc(r.PerHost, func(h HostResult) bool { return h.Host <= s.Senders && h.Sent == 0 })
+		silent := func(h HostResult) bool { return h.Host <= s.Senders && h.Sent == 0 && !s.hasGateway() }
+		starved := r.DeliveredPerS == 0 || slices.ContainsFunc(r.PerHost, silent) || s.measuresGap() && r.GapMS == 0
 		if !starved || r.Wrong() != nil || s.Duration > 10*time.Second {
 			return r
 		}
@@ -342,7 +343,7 @@ func TestRunTellsHowAHostFailed(t *testing.T) {
 	}{
 		{"dies", script("echo out of luck >&2; kill -9 $$"), "host 2 died: signal: killed: out of luck"},
 		{"ends", script("exit 0"), "host 2 died: it exited too early"},
-		{"babbles", script("echo hello; cat"), "host 2 wrote something that is not a report"},
+		{"babbles", script("head -c 1 >/dev/null; echo hello; cat"), "host 2 wrote something that is not a report"},
 		{"does not start", func(string, hosts.Launcher, *Scenario, []string) (*hosts.Process, error) {
 			return nil, errors.New("host 2: no such file")
 		}, "host 2: no such file"},
@@ -489,7 +490,13 @@ func TestKilledHostIsMissedByNobody(t *testing.T) {
 				}
 				return []evs.Event{e}
 			}
-			r := newTestBench(h.start).run(t.Context(), &site{}, &s)
+			var r Result
+			for ; ; s.Duration *= 2 { // on a busy machine a host may be killed before it has sent, or stand still until the end
+				r = newTestBench(h.start).run(t.Context(), &site{}, &s)
+				if starved := fine && r.GapMS == 0 || !fine && lost == 0; !starved || r.Wrong() != nil || s.Duration > 10*time.Second {
+					break
+				}
+			}
 			if (r.Wrong() == nil) != fine || r.Error != "" || !fine && lost == 0 {
 				t.Fatalf("%v, lost %d", r.Wrong(), lost)
 			}

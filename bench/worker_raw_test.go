@@ -2,6 +2,7 @@ package bench
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"sync"
@@ -208,16 +209,19 @@ func TestManyMessagesShareASlot(t *testing.T) {
 func TestLostDatagramsAreSentAgain(t *testing.T) {
 	t.Parallel()
 	for _, interval := range []float64{0, 5e6} {
-		n, count := newRawNet(3), 0
-		n.lose = func(to int, b []byte) bool { // of every kind
+		count := 0
+		lose := func(to int, b []byte) bool { // of every kind
 			count++
 			return to != 1 && count%17 == 0
 		}
-		reports := play(t, n, Scenario{Engine: "raw", Senders: 2, Size: 1350}, interval)
-		wantAll(t, reports, 2)
-		if n.repairs == 0 {
-			t.Error("nothing was repaired")
-		}
+		testenv.Retry(t, func() error { // on a busy machine host 1 may send too little to lose any
+			n := newRawNet(3)
+			n.lose = lose
+			if wantAll(t, play(t, n, Scenario{Engine: "raw", Senders: 2, Size: 1350}, interval), 2); n.repairs == 0 {
+				return errors.New("nothing was repaired")
+			}
+			return nil
+		})
 	}
 }
 
@@ -252,8 +256,10 @@ func TestPingPongAwaitsItsAnswers(t *testing.T) {
 			}
 			reports := play(t, n, Scenario{Engine: "roundtrip", Senders: 2, Size: size}, interval)
 			sent := wantAll(t, reports, 2)
-			if own := reports[0].Own.count() + reports[1].Own.count(); own != int64(sent) && sent > 2 { // these two may have been late
-				t.Errorf("%d of %d were timed", own, sent)
+			for _, r := range reports {
+				if own := r.Own.count(); own != int64(r.Sent) && r.Sent > 1 { // a single one may have been late
+					t.Errorf("%d of %d were timed", own, r.Sent)
+				}
 			}
 			if most := uint64(2 * 50); interval > 0 && sent > most {
 				t.Errorf("%d messages at %d slots", sent, most)

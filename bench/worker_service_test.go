@@ -51,9 +51,7 @@ func TestGateway(t *testing.T) {
 				testenv.Must(t, s.set(a.flag, a.values[0]))
 			}
 			testenv.Must(t, s.Validate())
-			b := newTestBench(goroutine(open))
-			b.stalled = time.Minute
-			r := b.run(testenv.Context(t), &site{}, &s)
+			r := runMeasured(t, &s, func() starter { return goroutine(open) })
 			testenv.Must(t, r.Wrong())
 			if g := r.PerHost[s.Hosts]; g.Sent == 0 || g.Delivered == 0 || g.Delivered != g.Sent && !s.Queries || g.Chain != r.PerHost[0].Chain || r.GapMS == 0 || (r.BackupS > 0) != (s.State > 0) {
 				t.Errorf("gateway %+v, gap %g ms, backup %g s", g, r.GapMS, r.BackupS)
