@@ -76,7 +76,7 @@ func TestReloadKeepsTheLastWorkingLink(t *testing.T) {
 		}
 	}
 	testenv.Must(t, c.deliver())
-	testenv.Must(t, c.checkLinks([]int{1, 2}, c.probe(t), true))
+	testenv.Must(t, c.await(func() error { return c.checkLinks([]int{1, 2}, c.probe(t), true) }))
 	if now, err := c.configuration(); now != first {
 		t.Errorf("the configuration was %s, and is %s: %v", first, now, err)
 	}
