@@ -3,7 +3,6 @@ package sock
 import (
 	"bytes"
 	"fmt"
-	"math/rand/v2"
 	"net/netip"
 	"os"
 	"testing"
@@ -13,13 +12,32 @@ import (
 	"stampede/internal/proof/testenv"
 )
 
-func TestMain(m *testing.M) { os.Exit(testenv.RunWithBallast(m)) }
+func TestMain(m *testing.M) {
+	var all allTests
+	groupPort = testenv.FreePorts(&all, "127.0.0.1", 1)[0].Port()
+	status := testenv.RunWithBallast(m)
+	all.cleanup()
+	os.Exit(status)
+}
+
+// allTests stands for a test in testenv.FreePorts, which reserves one port until cleanup is called.
+type allTests struct {
+	testing.TB
+	cleanup func()
+}
+
+func (*allTests) Helper()            {}
+func (*allTests) Fatal(args ...any)  { panic(fmt.Sprint(args...)) }
+func (a *allTests) Cleanup(f func()) { a.cleanup = f }
+
+// groupPort is the port of all groups. A Portable socket binds it on every address, so no other socket may have it.
+var groupPort uint16
 
 // testPatience ends a test that hangs. Other tests need far less time.
 const testPatience = time.Minute
 
 var (
-	home4    = netip.MustParseAddrPort("127.0.0.1:0")
+	home4    = netip.MustParseAddrPort(homeHost + ":0")
 	home6    = netip.MustParseAddrPort("[::1]:0")
 	everyone = netip.AddrPort{}
 )
@@ -27,10 +45,9 @@ var (
 // groupFor returns a multicast group that no other test of this process uses.
 var groupFor = func() func() netip.AddrPort {
 	n := byte(0)
-	port := uint16(20000 + rand.IntN(20000)) // other test processes run on this host
 	return func() netip.AddrPort {
 		n++
-		return netip.AddrPortFrom(netip.AddrFrom4([4]byte{239, 255, 77, n}), port)
+		return netip.AddrPortFrom(netip.AddrFrom4([4]byte{239, 255, 77, n}), groupPort)
 	}
 }()
 

@@ -28,6 +28,18 @@ func ip(t *testing.T, h *lab.Host, commands string) {
 	}
 }
 
+// awaitCarrier waits until the kernel reports the carrier of a new interface, which may take seconds.
+func awaitCarrier(t *testing.T, h *lab.Host, name string) {
+	t.Helper()
+	must(t, h.Enter(func() {
+		for end := time.Now().Add(testPatience); time.Now().Before(end); time.Sleep(time.Millisecond) {
+			if ifi, err := net.InterfaceByName(name); err != nil || ifi.Flags&net.FlagRunning != 0 {
+				return
+			}
+		}
+	}))
+}
+
 // addKeepalived adds an address to eth0 as keepalived does: with its mark. Old versions of ip(8) cannot.
 func addKeepalived(t *testing.T, address string) {
 	t.Helper()
@@ -83,12 +95,8 @@ func TestChosenAddress(t *testing.T) {
 		t.Errorf("keepalived was first, and its address has a network: %v", s.Local())
 	}
 	ip(t, h, "addr flush dev eth0\nroute flush table main\naddr add 10.7.0.1/24 dev eth0\nlink add eth1 type veth peer name eth2\naddr add 10.8.0.1/24 dev eth1\nlink set eth1 up\nlink set eth2 up")
+	awaitCarrier(t, h, "eth1")
 	if err := h.Enter(func() {
-		for end := time.Now().Add(testPatience); time.Now().Before(end); time.Sleep(time.Millisecond) {
-			if eth1, err := net.InterfaceByName("eth1"); err != nil || eth1.Flags&net.FlagRunning != 0 {
-				break // the kernel reports a link up to a second late
-			}
-		}
 		_, err := Open(group)
 		var wrong *ConfigError
 		if !errors.As(err, &wrong) || !strings.Contains(err.Error(), "eth0, eth1") {
@@ -113,6 +121,7 @@ func TestStrictReverseFilter(t *testing.T) {
 		}
 	}
 	ip(t, h, "link add eth1 type veth peer name eth2\nlink set eth1 up\nlink set eth2 up\naddr add 10.77.0.11/24 dev eth1")
+	awaitCarrier(t, h, "eth1")
 	run("sysctl -w net/ipv4/conf/all/rp_filter=1 net/ipv4/conf/eth1/rp_filter=1")
 	near := Config{Bind: netip.MustParseAddrPort("10.77.0.11:0"), Group: rawGroup}
 	far := near

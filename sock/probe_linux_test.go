@@ -372,7 +372,7 @@ func TestLoopbackStaysOnHost(t *testing.T) {
 			t.Errorf("IP_MULTICAST_TTL %d, %v", n, err)
 		}
 		a, err := unix.GetsockoptInet4Addr(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_IF)
-		if err != nil || a != [4]byte{127, 0, 0, 1} {
+		if err != nil || a != home4.Addr().As4() {
 			t.Errorf("IP_MULTICAST_IF %v, %v", a, err)
 		}
 	}

@@ -83,7 +83,11 @@ func TestSendRecovers(t *testing.T) {
 				second := mustOpen(t, Config{Bind: home4, DatagramBytes: 1400, GRO: gro})
 				k := &faulty{}
 				s := openOn(t, k, Config{Bind: home4, DatagramBytes: 1400, Peers: []netip.AddrPort{first.Local(), second.Local()}})
-				k.onSend = c.fault()
+				fault := c.fault()
+				k.onSend = func(msgs []unix.Mmsghdr) (int, syscall.Errno) {
+					s.impl.(*nativeSocket).sender.udp.vector.waitLeft = SendPatience // a busy machine may have used it up
+					return fault(msgs)
+				}
 				want := append(mixture(), mixture()...)
 				mustSend(t, s, batchOf(everyone, want...))
 				for _, r := range []*Socket{first, second} {

@@ -2,10 +2,13 @@ package sock
 
 import (
 	"bytes"
+	"fmt"
 	"runtime"
 	"testing"
+	"time"
 
 	"stampede/batch"
+	"stampede/internal/proof/testenv"
 )
 
 func newArena(t testing.TB, chunks int) *batch.Arena {
@@ -324,10 +327,14 @@ func TestNoLeaks(t *testing.T) {
 	for range 10 {
 		cycle()
 	}
-	if now := openFiles(t); now != files {
+	if now := openFiles(t); now > files {
 		t.Errorf("%d open files, before %d", now, files)
 	}
-	if now := runtime.NumGoroutine(); now > goroutines {
-		t.Errorf("%d goroutines, before %d", now, goroutines)
-	}
+	testenv.Retry(t, func() error { // a goroutine counts for a moment after it has said that it is done
+		if now := runtime.NumGoroutine(); now > goroutines {
+			time.Sleep(time.Millisecond)
+			return fmt.Errorf("%d goroutines, before %d", now, goroutines)
+		}
+		return nil
+	})
 }

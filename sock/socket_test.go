@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"stampede/batch"
+	"stampede/internal/proof/testenv"
 )
 
 // way is a combination of settings for a socket.
@@ -153,9 +154,7 @@ func TestAllPeers(t *testing.T) {
 			t.Run(fmt.Sprint(home, w), func(t *testing.T) {
 				first := mustOpen(t, Config{Bind: home, DatagramBytes: 1400})
 				second := mustOpen(t, Config{Bind: home, DatagramBytes: 1400})
-				free := mustOpen(t, Config{Bind: home})
-				own := free.Local()
-				free.Close()
+				own := testenv.FreePorts(t, home.Addr().String(), 1)[0]
 				sender := mustOpen(t, w.config(Config{Bind: own, DatagramBytes: 1400,
 					Peers: []netip.AddrPort{first.Local(), own, second.Local(), first.Local()}}))
 				if n := sender.Info().Peers; n != 2 {
