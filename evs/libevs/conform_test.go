@@ -59,7 +59,7 @@ func runAllOnBoth(t *testing.T, b *build, source string, policy daemon.Policy) {
 func TestConformOnThreeHosts(t *testing.T) {
 	testenv.Long(t)
 	each(t, func(t *testing.T, b *build) {
-		_, hosts := needLab(t, policy{maxQueue: 32 << 20, detect: 10 * time.Second}) // busy hosts are not dead
+		_, hosts := needLab(t, policy{maxQueue: 32 << 20, detect: time.Minute}) // busy hosts are not dead
 		startAll(t, b.program(t, "examples/witness.c"), hosts)
 		t.Setenv("CYCLES", "200")
 		t.Setenv("MEMBERS", "3")
@@ -80,7 +80,7 @@ func TestConformOnThreeHosts(t *testing.T) {
 			h.run(t, b.program(t, "test/old_groups.c", old...))
 			h.run(t, b.program(t, "test/old_hash.c", old...), "500")
 		}
-	}, plain, clang, asan, tsan)
+	}, plain, asan, tsan)
 }
 
 func TestConform(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"stampede/evs"
 	"stampede/internal/daemon"
@@ -34,6 +35,7 @@ func serve(t testing.TB, policy daemon.Policy) string {
 
 func serveAt(t testing.TB, c evs.Config, policy daemon.Policy) string {
 	t.Helper()
+	c.FailureTimeout = time.Minute // after a longer pause of a busy machine, the daemon would tell no members
 	p, err := evs.New(c)
 	if err == nil {
 		err = p.Start(t.Context())

@@ -23,12 +23,19 @@ static inline void check_is(const char *file, int line, const char *what, long l
 	exit(1);
 }
 
+/*
+ * The id of the test's first process is a part of each group. Otherwise a test could receive the last messages of the one
+ * before it, which the daemon may deliver after that has ended.
+ */
+static pid_t test_pid;
+
 static inline struct evs_group group(const char *name)
 {
 	struct evs_group g;
 	memset(&g, 0, sizeof g);
 	for (size_t i = 0; i < sizeof g.key && name[i] != 0; i++)
 		g.key[i] = name[i];
+	memcpy(g.key + sizeof g.key - 1 - sizeof test_pid, &test_pid, sizeof test_pid);
 	return g;
 }
 
@@ -182,7 +189,8 @@ struct test {
 
 static inline int run_tests(const struct test *tests, int argc, char **argv)
 {
-	alarm(argc > 2 ? (unsigned)atoi(argv[2]) : 120);
+	alarm(argc > 2 ? (unsigned)atoi(argv[2]) : 600);
+	test_pid = getpid();
 	for (const struct test *t = tests; t->name != NULL; t++) {
 		if (argc < 2 || strcmp(argv[1], "list") == 0)
 			puts(t->name);

@@ -336,6 +336,8 @@ static void exit_at_once(int n)
 static void fork_at_once(int n)
 {
 	(void)n;
+	if (alarms >= 100) /* if a fork takes longer than the timer's interval, only this handler runs */
+		return;
 	pid_t child = fork();
 	if (child == 0)
 		_exit(0);
