@@ -2,15 +2,15 @@ package daemon
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"net"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"stampede/evs"
+	"stampede/internal/proof/testenv"
 )
 
 // TestExpectedClients: the daemon waits until all listed programs are connected at the same time.
@@ -62,7 +62,7 @@ func TestFirstClientsWhoCannotCome(t *testing.T) {
 	}
 	l.Close()
 	o := Options{Listener: l, FirstClients: []string{"a"},
-		Config: evs.Config{ID: 1, Cluster: fmt.Sprintf("daemon-%d-%s", os.Getpid(), t.Name())}}
+		Config: testConfig(t)}
 	if err := Run(testContext(t), o); err == nil || !strings.Contains(err.Error(), "accept") {
 		t.Error(err)
 	}
@@ -72,7 +72,7 @@ func TestFirstClientsWhoCannotCome(t *testing.T) {
 func TestFirstClients(t *testing.T) {
 	ctx, stop := context.WithCancel(testContext(t))
 	o := Options{Socket: filepath.Join(t.TempDir(), "s"), Mode: 0o600, UID: -1, GID: -1, FirstClients: []string{"a", "b"},
-		Config: evs.Config{ID: 1, Cluster: fmt.Sprintf("daemon-%d-%s", os.Getpid(), t.Name())}}
+		Config: testConfig(t)}
 	ended := make(chan error, 1)
 	go func() { ended <- Run(ctx, o) }()
 	defer func() {
@@ -125,14 +125,18 @@ func TestFirstClients(t *testing.T) {
 // programs wait for their handles.
 func TestWaitForProcessors(t *testing.T) {
 	ctx, stop := context.WithCancel(testContext(t))
-	cluster, both := fmt.Sprintf("daemon-%d-%s", os.Getpid(), t.Name()), evs.Expected{Count: 2}
-	other, err := evs.New(evs.Config{ID: 2, Cluster: cluster, Expect: both, StartTogether: true, Peers: []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:9")}})
+	config := func(id evs.ProcessorID, peer netip.AddrPort) evs.Config {
+		c := testConfig(t)
+		c.ID, c.Expect.Count, c.StartTogether, c.Peers = id, 2, true, []netip.AddrPort{peer}
+		return c
+	}
+	other, err := evs.New(config(2, testenv.FreePorts(t, "127.0.0.1", 1)[0]))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer other.Close()
 	o := Options{Socket: filepath.Join(t.TempDir(), "s"), Mode: 0o600, UID: -1, GID: -1,
-		Config: evs.Config{ID: 1, Cluster: cluster, Expect: both, StartTogether: true, Peers: []netip.AddrPort{other.Info().Local}}}
+		Config: config(1, other.Info().Local)}
 	ended := make(chan error, 1)
 	go func() { ended <- Run(ctx, o) }()
 	defer func() {
@@ -175,7 +179,7 @@ func TestWaitForProcessors(t *testing.T) {
 	go dial(ctx, accepted)
 	eventually(t, "two programs", func() bool { return connections() == 3 })
 	giveUp()
-	if err := <-gone; err != context.Canceled {
+	if err := <-gone; !errors.Is(err, context.Canceled) {
 		t.Errorf("the program that gave up: %v", err)
 	}
 	eventually(t, "the end of one program", func() bool { return connections() == 2 })

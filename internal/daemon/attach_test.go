@@ -23,7 +23,6 @@ func (r *rig) attach(number uint64) (*rawClient, ipc.Answer) {
 
 // TestAttach: a second connection becomes the event socket, if it has the ticket, is of the same user, and is the first.
 func TestAttach(t *testing.T) {
-	longHelloTimeout(t)
 	r := newRig(t, ServerOptions{})
 	before := countResources(t)
 	s := r.rawClient()
@@ -63,18 +62,9 @@ func TestAttach(t *testing.T) {
 	before.checkRestored(t)
 }
 
-// longHelloTimeout keeps a busy machine from ending a handshake.
-func longHelloTimeout(t *testing.T) {
-	before := helloTimeout
-	helloTimeout = time.Hour
-	t.Cleanup(func() { helloTimeout = before })
-}
-
 // TestNoAttach: a client whose second connection does not come is disconnected, and its ticket is void.
 func TestNoAttach(t *testing.T) {
-	before := helloTimeout
-	t.Cleanup(func() { helloTimeout = before })
-	for helloTimeout = 20 * time.Millisecond; ; helloTimeout *= 2 { // until the hello itself is in time
+	for setUntilEnd(t, &helloTimeout, 20*time.Millisecond); ; helloTimeout *= 2 { // until the hello itself is in time
 		r := newRig(t, ServerOptions{})
 		s := r.rawClient()
 		if s.hello(ipc.FlagAttach).Op == ipc.OpHello {

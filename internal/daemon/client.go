@@ -62,10 +62,11 @@ type client struct {
 	unconfirmed     atomic.Uint64 // number of accepted messages for which the client asked for no confirmation
 }
 
+var byeTimeout = time.Second // time limit for writing the last answer to a client; tests change it
+
 const (
-	byeTimeout    = time.Second // time limit for writing the last answer to a client
-	maxFlushes    = 64          // maximum number of one client's Flush requests that wait concurrently
-	keptAnswerCap = 1 << 20     // largest buffer for answers that is kept for reuse, in bytes
+	maxFlushes    = 64      // maximum number of one client's Flush requests that wait concurrently
+	keptAnswerCap = 1 << 20 // largest buffer for answers that is kept for reuse, in bytes
 )
 
 func newClient(s *Server, conn *net.UnixConn) *client {

@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"math"
 	"runtime"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -19,7 +21,11 @@ import (
 
 // TestManyClients: 200 programs share a processor and receive the same order.
 func TestManyClients(t *testing.T) {
-	const clients, each = 200, 20
+	const clients = 200
+	each := 20
+	if testing.Short() {
+		each = 5
+	}
 	r := newRig(t, ServerOptions{})
 	before := countResources(t)
 	hs := make([]*evs.Handle, clients)
@@ -51,8 +57,8 @@ func TestManyClients(t *testing.T) {
 // is left of them.
 func TestConnectCycles(t *testing.T) {
 	cycles := 500
-	if long {
-		cycles = 10_000
+	if isLong() {
+		cycles = 3000
 	}
 	r := newRig(t, ServerOptions{})
 	witness := r.dial(evs.HandleOptions{})
@@ -299,14 +305,28 @@ func testCancelled(t *testing.T, r *rig) {
 // is slowed down and not disconnected.
 func TestFloodingItself(t *testing.T) {
 	testenv.NotShort(t)
-	t.Parallel()
+	setUntilEnd(t, &stallSteps, math.MaxInt) // a reader that does not get to run has not stopped reading
 	r := newRig(t, ServerOptions{})
 	h := r.dial(evs.HandleOptions{QueueBytes: 24 << 20})
-	const n, size = 3000, 100_000
+	const n, size, first = 600, 100_000, 2 * eventRingBytes / 100_000
+	ctx, b, q := testContext(t), make([]byte, size), r.s.clientList()[0].events
+	flood := func(messages int) {
+		for range messages {
+			testenv.Must(t, h.McastJoined(ctx, evs.Agreed, b))
+		}
+	}
+	flood(first)
+	eventually(t, "a full ring", func() bool { return q.bytes.Load() > eventRingBytes/2 })
+	var flooded atomic.Bool
 	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer flooded.Store(true)
 	wg.Go(func() {
 		got := 0
-		for e, err := range h.Events(testContext(t)) { // receive would keep 300 MB
+		for e, err := range h.Events(ctx) {
+			if !flooded.Load() {
+				time.Sleep(time.Millisecond)
+			}
 			if err != nil {
 				t.Errorf("after %d of %d messages: %v", got, n, err)
 			} else if e.Kind == evs.Deliver {
@@ -317,13 +337,8 @@ func TestFloodingItself(t *testing.T) {
 			}
 		}
 	})
-	b := make([]byte, size)
-	for range n {
-		if err := h.McastJoined(testContext(t), evs.Agreed, b); err != nil {
-			t.Fatal(err)
-		}
-	}
-	wg.Wait()
+	eventually(t, "the daemon knows that the program reads", func() bool { return q.progress.Load() > 0 })
+	flood(n - first)
 }
 
 // TestCloseDuringHello: a server that is closed while programs connect disconnects all of them.

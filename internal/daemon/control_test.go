@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"stampede/evs"
 	"stampede/internal/daemon"
@@ -19,7 +20,7 @@ import (
 // controlled returns a server with a processor of its own, and the path of its socket.
 func controlled(t *testing.T, o daemon.ServerOptions) (*daemon.Server, string) {
 	t.Helper()
-	p, err := evs.New(evs.Config{Cluster: fmt.Sprintf("test-%016x", rand.Uint64()), ID: 1})
+	p, err := evs.New(evs.Config{Cluster: fmt.Sprintf("test-%016x", rand.Uint64()), ID: 1, FailureTimeout: time.Minute})
 	if err == nil {
 		err = p.Start(t.Context())
 	}

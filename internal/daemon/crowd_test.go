@@ -18,7 +18,7 @@ func TestCrowd(t *testing.T) {
 	testenv.NotShort(t)
 	const size = 10_000
 	clients, limit := 100, 16<<20
-	if long {
+	if isLong() {
 		clients, limit = 1000, 128<<20
 	}
 	r := newRig(t, ServerOptions{Policy: Policy{MaxUserClients: clients + 2, MemoryBytes: limit}})
@@ -259,6 +259,7 @@ func TestNoSystemMemory(t *testing.T) {
 			break // it is disconnected
 		}
 	}
+	eventually(t, "its end", func() bool { return r.s.counters.Slow.Load() > 0 }) // if it read now, no event might have to wait
 	if _, err := drain(t, h); !errors.Is(err, evs.ErrSlow) || !strings.Contains(err.Error(), "no memory") {
 		t.Error(err)
 	}

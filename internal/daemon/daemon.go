@@ -159,7 +159,9 @@ func runOnce(ctx context.Context, o Options) error {
 	}
 	go s.handleReloads(ctx, o.Reloads)
 	if o.Listener == nil && !strings.HasPrefix(o.Socket, "@") {
-		go s.keepSocket(ctx, &o)
+		var keeper sync.WaitGroup
+		keeper.Go(func() { s.keepSocket(ctx, &o) })
+		defer func() { stop(); keeper.Wait() }() // otherwise it could make the socket again after the daemon's end
 	}
 	return s.waitAndStop(ctx, served)
 }

@@ -60,6 +60,9 @@ func (c *client) handshake() (err error) {
 		}
 	}
 	c.conn.SetReadDeadline(time.Now().Add(helloTimeout))
+	if c.s.stopping.Load() { // that may have replaced the deadline of stopAccepting
+		return refuse(ipc.StatusClosed, "%v", errEnded)
+	}
 	r, hello, err := c.readHello()
 	if err == io.EOF {
 		return err

@@ -25,16 +25,36 @@ type rig struct {
 	socketOnly bool // no client of dial asks for rings
 }
 
+// No pause of a busy machine ends a handshake, or costs a client the reason for its end.
+func init() { helloTimeout, byeTimeout = time.Hour, time.Minute }
+
+// setUntilEnd changes a limit of the package for a test that is not parallel. Call it before a server exists.
+func setUntilEnd[T any](t *testing.T, limit *T, value T) {
+	before := *limit
+	*limit = value
+	t.Cleanup(func() { *limit = before })
+}
+
+// testConfig returns the settings of a processor that no pause of a busy machine makes stalled. It has the heartbeats of
+// the default failure timeout, so that its statistics are as recent.
+func testConfig(t testing.TB) evs.Config {
+	return evs.Config{
+		ID: 1, Cluster: fmt.Sprintf("daemon-%d-%s", os.Getpid(), t.Name()),
+		FailureTimeout: time.Minute, Protocol: evs.Protocol{HeartbeatInterval: 20 * time.Millisecond},
+	}
+}
+
+func startProcessor(t testing.TB, c evs.Config) *evs.Processor {
+	t.Helper()
+	p, err := evs.New(c)
+	testenv.Must(t, err)
+	testenv.Must(t, p.Start(testContext(t)))
+	return p
+}
+
 func newRig(t testing.TB, o ServerOptions) *rig {
 	t.Helper()
-	p, err := evs.New(evs.Config{ID: 1, Cluster: fmt.Sprintf("daemon-%d-%s", os.Getpid(), t.Name())})
-	if err == nil {
-		err = p.Start(testContext(t))
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return serve(t, p, o)
+	return serve(t, startProcessor(t, testConfig(t)), o)
 }
 
 // withBothTransports runs a test with clients that have rings, and with clients that have none.
@@ -92,8 +112,8 @@ func testContext(t testing.TB) context.Context {
 
 var group = evs.Group{'g'}
 
-// long reports whether the tests that take long are to run.
-var long = os.Getenv(testenv.LongTests) == "1"
+// isLong reports whether tests are to have their full size. CI gives -short when it runs them again with the race detector.
+func isLong() bool { return os.Getenv(testenv.LongTests) == "1" && !testing.Short() }
 
 // dial opens a client that has joined the group.
 func (r *rig) dial(o evs.HandleOptions) *evs.Handle {
@@ -113,8 +133,9 @@ func (r *rig) dial(o evs.HandleOptions) *evs.Handle {
 // send sends n messages with the handle and their index.
 func send(t testing.TB, h *evs.Handle, n int) {
 	t.Helper()
+	ctx := testContext(t)
 	for k := range n {
-		if err := h.McastJoined(testContext(t), evs.Agreed, fmt.Appendf(nil, "%d %d", h.ID(), k)); err != nil {
+		if err := h.McastJoined(ctx, evs.Agreed, fmt.Appendf(nil, "%d %d", h.ID(), k)); err != nil {
 			t.Error(err)
 			return
 		}
@@ -233,7 +254,7 @@ func countResources(t testing.TB) resources {
 func (c resources) checkRestored(t testing.TB) {
 	t.Helper()
 	var now resources
-	for end := time.Now().Add(5 * time.Minute); time.Now().Before(end); runtime.Gosched() {
+	for end := time.Now().Add(5 * time.Minute); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		if now = countResources(t); now.descriptors <= c.descriptors && now.goroutines <= c.goroutines {
 			return
 		}

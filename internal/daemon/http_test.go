@@ -50,7 +50,7 @@ func TestHTTPStatusIsThatOfTheQuery(t *testing.T) {
 
 // A daemon that waits for others is healthy, and not ready. One whose loop hangs is unhealthy.
 func TestHealth(t *testing.T) {
-	p, err := evs.New(evs.Config{ID: 1, Cluster: t.Name()})
+	p, err := evs.New(testConfig(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -101,6 +101,7 @@ func TestServingWithoutAll(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+		testenv.Must(t, p.SetFailureTimeout(time.Minute)) // a pause must not make it stalled; Start would have waited that long
 		serving, ready := s.get(t, "/servingz"), s.get(t, "/readyz")
 		if (serving.Code == 200) == together || ready.Code != 503 || !strings.Contains(ready.Body.String(), "missing 2") {
 			t.Errorf("together %v: serving %d %s, ready %d %s", together, serving.Code, serving.Body, ready.Code, ready.Body)
@@ -120,6 +121,7 @@ func TestMetrics(t *testing.T) {
 	h := r.dial(evs.HandleOptions{})
 	send(t, h, 3)
 	receive(t, h, 3)
+	eventually(t, "the count of the messages", func() bool { return r.s.counters.Messages.Load() == 3 }) // it follows the sending
 	known := ProcessorCounters(r.p.Metrics())
 	for name := range r.s.counters.byName() {
 		known["server_"+name] = 0

@@ -8,10 +8,12 @@ import (
 	"time"
 )
 
+var socketCheckInterval = time.Second // time between two looks for the socket; tests change it
+
 // keepSocket makes the socket again if somebody has removed it, such as a program that cleans
 // directories. Otherwise no program could connect until the daemon is restarted.
 func (s *Server) keepSocket(ctx context.Context, o *Options) {
-	tick := time.NewTicker(time.Second)
+	tick := time.NewTicker(socketCheckInterval)
 	defer tick.Stop()
 	for failed := false; ; {
 		select {

@@ -48,12 +48,13 @@ const (
 	// a while in each new configuration, so the queue can still grow, up to maxHeldHistories times the history.
 	holdShare        = 8
 	maxHeldHistories = 8
-	// stallSteps is how long the messages of a client wait until it reads events, in steps of a millisecond. Steps are
-	// counted, so that a busy machine gives the client more time.
-	stallSteps = 50
 	// finishTimeout is the time that a disconnected client has to read its queue.
 	finishTimeout = time.Second
 )
+
+// stallSteps is how long the messages of a client wait until it reads events, in steps of a millisecond. Steps are
+// counted, so that a busy machine gives the client more time. Tests change it.
+var stallSteps = 50
 
 // Programs written for Corosync cannot ask for hold, and do not expect to be disconnected. So the cluster waits for a client of libcpg
 // whose queue exceeds its limit divided by libraryHoldShare. A program that is stopped or very slow must not halt the others, so

@@ -8,9 +8,9 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+	"time"
 
 	"stampede/evs"
-	"stampede/internal/proof/testenv"
 )
 
 // TestSocketHasItsMode: the socket has its permissions from the first moment on.
@@ -45,19 +45,21 @@ func TestSocketHasItsMode(t *testing.T) {
 
 // TestSocketIsMadeAgain: after somebody has removed the directory of the socket, programs can
 // connect again, and those that were connected do not notice.
+//
+// No parallel test may call listen: the umask that it sets for a moment would spoil the directories of other tests.
 func TestSocketIsMadeAgain(t *testing.T) {
-	testenv.NotShort(t)
-	t.Parallel()
+	setUntilEnd(t, &socketCheckInterval, 10*time.Millisecond)
 	ctx, stop := context.WithCancel(testContext(t))
 	socket := filepath.Join(t.TempDir(), "d", "s")
+	removed := []string{filepath.Join(t.TempDir(), "d"), filepath.Join(t.TempDir(), "d")}
 	ended := running(t, ctx, socket)
 	before, err := evs.Dial(testContext(t), socket, evs.HandleOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer before.Close()
-	for range 2 {
-		if err := os.RemoveAll(filepath.Dir(socket)); err != nil {
+	for _, to := range removed {
+		if err := os.Rename(filepath.Dir(socket), to); err != nil { // RemoveAll could meet the new socket
 			t.Fatal(err)
 		}
 		var after *evs.Handle

@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-	"time"
 
 	"stampede/evs"
 	"stampede/internal/daemon/ipcio"
@@ -64,12 +63,12 @@ func listen(o *Options) (*net.UnixListener, error) {
 
 // checkUnused returns an error if a process listens at path.
 func checkUnused(path string) error {
-	c, err := net.DialTimeout("unix", path, time.Second)
+	c, err := net.Dial("unix", path) // it never waits
 	if err == nil {
 		defer c.Close()
 		return stepError("socket", fmt.Errorf("%s: another daemon listens on it", path), "stop it, "+listener(c)+", or choose another socket and processor id")
 	}
-	if errors.Is(err, syscall.EAGAIN) || os.IsTimeout(err) { // its backlog is full
+	if errors.Is(err, syscall.EAGAIN) { // its backlog is full
 		return stepError("socket", fmt.Errorf("%s: another daemon listens on it and does not answer", path), "stop it")
 	}
 	return nil
@@ -103,7 +102,7 @@ func lockID(c *evs.Config) (unlock func(), err error) {
 	l, err := net.Listen("unix", name)
 	if errors.Is(err, syscall.EADDRINUSE) {
 		by := "another process" // with a full backlog
-		if to, err := net.DialTimeout("unix", name, time.Second); err == nil {
+		if to, err := net.Dial("unix", name); err == nil {
 			defer to.Close()
 			by = listener(to)
 		}

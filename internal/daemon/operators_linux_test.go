@@ -6,7 +6,6 @@ import (
 	"runtime"
 	"syscall"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -51,7 +50,6 @@ func (r *rig) openToAll() {
 // connections that say nothing.
 func TestPlacesForOthers(t *testing.T) {
 	testenv.NeedRoot(t)
-	setHelloTimeout(t, time.Hour)
 	r := newRig(t, ServerOptions{Policy: Policy{MaxClients: 8}})
 	r.openToAll()
 	const greedy, modest = 65533, 65534

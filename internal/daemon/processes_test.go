@@ -98,26 +98,27 @@ func start(t *testing.T, role, socket string) *exec.Cmd {
 // a gap up to some point, and nothing is left of them in the daemon.
 func TestKilledClients(t *testing.T) {
 	rounds := 4
-	if long {
+	if isLong() {
 		rounds = 20
 	}
 	r := newRig(t, ServerOptions{})
-	witness := r.dial(evs.HandleOptions{QueueBytes: 64 << 20})
+	witness := r.dial(evs.HandleOptions{WhenFull: evs.OverflowBlock}) // a flood lasts until this test gets to kill it
 	before := countResources(t)
-	ctx, stop := context.WithCancel(testContext(t))
+	ctx := testContext(t)
 	seen := map[string]int{} // messages of each origin
 	taken := make(chan struct{})
 	go func() {
 		defer close(taken)
 		for e, err := range witness.Events(ctx) {
 			if err != nil {
-				if ctx.Err() == nil {
-					t.Error(err)
-				}
+				t.Error(err)
 				return
 			}
 			if e.Kind != evs.Deliver {
 				continue
+			}
+			if len(e.Payload) == 0 { // the last one
+				return
 			}
 			origin, number, _ := strings.Cut(string(e.Payload), " ")
 			if number != fmt.Sprint(seen[origin]) {
@@ -132,10 +133,9 @@ func TestKilledClients(t *testing.T) {
 		c.Wait()
 	}
 	eventually(t, "one client", func() bool { return r.s.Clients() == 1 })
-	if err := witness.Flush(ctx); err != nil {
+	if err := witness.McastJoined(ctx, evs.Agreed, nil); err != nil {
 		t.Error(err)
 	}
-	stop()
 	<-taken
 	if len(seen) != rounds {
 		t.Errorf("%d programs were heard of, not %d", len(seen), rounds)
@@ -251,6 +251,9 @@ func TestKeptPayloads(t *testing.T) {
 		d.Wait()
 		if !bytes.Equal(last, want) {
 			t.Error("a payload changed before the next receiving call")
+		}
+		if err := h.Flush(testContext(t)); !errors.Is(err, evs.ErrClosed) { // Close would wait only a second to learn that
+			t.Errorf("the daemon was killed: %v", err)
 		}
 		if err := h.Close(); err == nil {
 			t.Error("the daemon was killed, and Close does not say that messages may be lost")

@@ -3,7 +3,6 @@ package daemon
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"net"
@@ -167,14 +166,9 @@ func TestNoWait(t *testing.T) {
 
 // TestAnswersBeforeWaiting: a request that waits for space in the send queue does not hold back the answers to earlier ones.
 func TestAnswersBeforeWaiting(t *testing.T) {
-	p, err := evs.New(evs.Config{ID: 1, Cluster: fmt.Sprintf("daemon-%d-%s", os.Getpid(), t.Name()),
-		Limits: evs.Limits{HistoryBytes: 8 << 20, SendQueueBytes: 1 << 20, MaxMessageBytes: 1 << 16}})
-	if err == nil {
-		err = p.Start(testContext(t))
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := testConfig(t)
+	c.Limits = evs.Limits{HistoryBytes: 8 << 20, SendQueueBytes: 1 << 20, MaxMessageBytes: 1 << 16}
+	p := startProcessor(t, c)
 	r := serve(t, p, ServerOptions{})
 	h, err := p.Handle(evs.HandleOptions{}) // it receives nothing, so the history fills up
 	if err == nil {
@@ -283,16 +277,9 @@ func TestTooManyClients(t *testing.T) {
 	r.dial(evs.HandleOptions{})
 }
 
-// setHelloTimeout changes helloTimeout until the test ends.
-func setHelloTimeout(t *testing.T, d time.Duration) {
-	old := helloTimeout
-	helloTimeout = d
-	t.Cleanup(func() { helloTimeout = old })
-}
-
 // TestSilentClient: a program that does not say hello in time is disconnected.
 func TestSilentClient(t *testing.T) {
-	setHelloTimeout(t, time.Millisecond)
+	setUntilEnd(t, &helloTimeout, time.Millisecond)
 	r := newRig(t, ServerOptions{})
 	if a := r.rawClient().readAnswer(); a.Op != ipc.Bye || a.Status != ipc.StatusMalformed || string(a.Body) != "no hello within 1ms" {
 		t.Errorf("%+v, %q", a, a.Body)
@@ -312,9 +299,7 @@ func TestGoneBeforeHello(t *testing.T) {
 // TestFailuresToAccept: while the daemon can accept no connections, for example because it has no file descriptors left, it says so
 // once, and not twenty times a second.
 func TestFailuresToAccept(t *testing.T) {
-	old := acceptPause
-	acceptPause = 0
-	t.Cleanup(func() { acceptPause = old })
+	setUntilEnd(t, &acceptPause, 0)
 	told := make(chan string, 1000)
 	r := newRig(t, ServerOptions{Logger: slog.New(slog.NewTextHandler(lines(told), nil))})
 	r.dial(evs.HandleOptions{}).Close()
@@ -347,7 +332,6 @@ func (l lines) Write(b []byte) (int, error) {
 // TestTooManyConnections: one connection more than the limit is refused, and accepted when
 // others have closed theirs.
 func TestTooManyConnections(t *testing.T) {
-	setHelloTimeout(t, time.Hour)
 	r := newRig(t, ServerOptions{Policy: Policy{MaxClients: 1, MaxUserClients: 1 + extraConnections}})
 	var silent []net.Conn
 	for range 1 + 2*extraConnections { // this user is an operator

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
-	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -57,14 +56,14 @@ func TestFallingBehind(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for k := uint64(0); !done.Load(); k++ {
+	for k, ctx := uint64(0), testContext(t); !done.Load(); k++ {
 		// The clients must not be disconnected. Those without a queue read nothing until more messages come.
-		for k%64 == 0 && r.queuedBytes() > 8<<20 {
-			runtime.Gosched()
+		if k%64 == 0 {
+			eventually(t, "short queues", func() bool { return r.queuedBytes() <= 8<<20 })
 		}
 		b := make([]byte, 1000)
 		binary.LittleEndian.PutUint64(b, k/groups)
-		if err := sender.McastGroups(testContext(t), evs.Agreed, []evs.Group{numberedGroup(int(k % groups))}, b); err != nil {
+		if err := sender.McastGroups(ctx, evs.Agreed, []evs.Group{numberedGroup(int(k % groups))}, b); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -79,15 +79,9 @@ func mcastRequest(to evs.Group, payload []byte) []byte {
 
 // spinningRig returns a rig whose processor spins, and so polls the request rings.
 func spinningRig(t testing.TB) *rig {
-	c := evs.Config{ID: 1, Cluster: fmt.Sprintf("daemon-%d-%s", os.Getpid(), t.Name())}
+	c := testConfig(t)
 	c.Socket.Wait = evs.WaitSpin
-	p, err := evs.New(c)
-	if err == nil {
-		err = p.Start(testContext(t))
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	p := startProcessor(t, c)
 	r := serve(t, p, ServerOptions{})
 	if p.Info().Wait != sock.Spin {
 		t.Skip("this machine has too few cores for spinning")

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"net"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -26,7 +27,7 @@ func TestStalledDaemonTellsNoMembers(t *testing.T) {
 	s := NewServer(p, ServerOptions{})
 	defer s.Close()
 	testenv.Must(t, s.serveCorosync(corosync.Options{}))
-	l, err := listen(&Options{Socket: r.socket, Mode: 0o600, UID: -1, GID: -1})
+	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: r.socket, Net: "unix"})
 	testenv.Must(t, err)
 	go s.Serve(l)
 	testenv.Must(t, p.Start(t.Context()))

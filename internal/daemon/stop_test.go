@@ -106,9 +106,11 @@ func TestStopOfAFlood(t *testing.T) {
 	done := running(t, ctx, socket)
 	var all sync.WaitGroup
 	flowing := make(chan struct{})
-	ahead := make(chan struct{}, 1000) // messages: what is behind the end is soon taken
-	ended := make(chan struct{})
-	counts := make([]int, 2)
+	// The rings hold all unread messages. Those in a queue would be lost to a reader that does not run for finishTimeout.
+	ahead := []chan struct{}{make(chan struct{}, 1000), make(chan struct{}, 1000)}
+	reading, endReading := context.WithCancel(t.Context())
+	defer endReading()
+	counts := make([]int, len(ahead))
 	var handles []*evs.Handle
 	for i := range counts {
 		h, err := evs.Dial(testContext(t), socket, evs.HandleOptions{})
@@ -121,9 +123,7 @@ func TestStopOfAFlood(t *testing.T) {
 		defer h.Close()
 		handles = append(handles, h)
 		all.Go(func() {
-			if i == 1 {
-				defer close(ended)
-			}
+			defer endReading()
 			for e, err := range h.Events(context.Background()) {
 				if err != nil {
 					if !errors.Is(err, evs.ErrClosed) || errors.Is(err, evs.ErrSlow) {
@@ -136,18 +136,19 @@ func TestStopOfAFlood(t *testing.T) {
 				}
 				if counts[i]++; i == 0 && counts[i] == 5000 {
 					close(flowing)
-				} else if i == 1 {
-					<-ahead
 				}
+				<-ahead[i]
 			}
 		})
 	}
 	all.Go(func() {
 		for {
-			select {
-			case ahead <- struct{}{}:
-			case <-ended:
-				return
+			for _, a := range ahead {
+				select {
+				case a <- struct{}{}:
+				case <-reading.Done():
+					return
+				}
 			}
 			if err := handles[0].McastJoined(context.Background(), evs.Agreed, make([]byte, 1000)); err != nil {
 				return

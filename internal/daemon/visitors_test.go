@@ -44,6 +44,11 @@ func TestVisitors(t *testing.T) {
 		if _, err := c.Read(make([]byte, 1000)); err != nil {
 			t.Errorf("connection %d gets no answer: %v", i, err)
 		}
+		eventually(t, "only one request in progress", func() bool { // the server reports the end of one after its answer
+			v.mu.Lock()
+			defer v.mu.Unlock()
+			return v.all-len(v.idle) == 1
+		})
 	}
 	close(end)
 	if err := <-long; err != nil {
