@@ -14,6 +14,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"stampede/internal/lab"
 	"stampede/internal/proof/testenv"
@@ -86,7 +87,9 @@ func newCluster(t *testing.T, l layer, s shape) *cluster {
 	for _, name := range []string{"ip", "nft", "unshare", "nsenter"} {
 		testenv.NeedCommand(t, name)
 	}
-	c := &cluster{t: t, ctx: testenv.Context(t), layer: l, shape: s}
+	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Minute) // for a whole suite
+	t.Cleanup(cancel)
+	c := &cluster{t: t, ctx: ctx, layer: l, shape: s}
 	var err error
 	c.lab, err = lab.New(c.ctx, s.hosts)
 	testenv.Must(t, err)

@@ -62,7 +62,9 @@ func run(t *testing.T, path string, command ...string) {
 	t.Helper()
 	self, err := os.Executable()
 	testenv.Must(t, err)
-	c := exec.CommandContext(testenv.Context(t), command[0], command[1:]...)
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute) // for a whole file of tests
+	defer cancel()
+	c := exec.CommandContext(ctx, command[0], command[1:]...)
 	c.Dir = "tests"
 	c.Env = append(os.Environ(), "TEST_PROGRAM="+self, "PYTHONPATH="+path, "PYTHONDONTWRITEBYTECODE=1")
 	if out, err := c.CombinedOutput(); err != nil {
