@@ -57,7 +57,8 @@ func showsTooLittle(r bench.Result) bool {
 	switch r.Engine {
 	case "stampede":
 		return r.Loss > 0 && (r.Dropped == 0 || r.Retransmits == 0) || r.Forged != "" && r.Refused == 0 || r.Hosts > 1 && r.DatagramsPerTrain < 1 ||
-			r.Rate > 0 && r.LatencyUS == nil && r.Wrong() == nil
+			r.Rate > 0 && r.LatencyUS == nil && r.Wrong() == nil || r.Kill != "" && r.GapMS == 0 ||
+			slices.ContainsFunc(r.PerHost[:min(1, len(r.PerHost))], func(h bench.HostResult) bool { return h.Delays != nil && h.Delays.Receiver.Max == 0 })
 	case "roundtrip":
 		return r.LatencyUS == nil
 	}
@@ -558,8 +559,8 @@ func TestBenchRoundTrip(t *testing.T) {
 			if err := r.Wrong(); err != nil || r.Engine != "roundtrip" || r.PerHost[0].Delivered == 0 || r.LatencyUS == nil {
 				t.Fatalf("%v: %+v", err, r)
 			}
-			// Nothing is sent before the message before it was answered.
-			if most := r.DurationS * 1e6 / r.LatencyUS.P50; float64(r.LatencyUS.Count) > 2*most*float64(r.Senders) {
+			// Nothing is sent before the message before it was answered. A late host measures less than the 100 ms of sending.
+			if most := max(r.DurationS, 0.1) * 1e6 / r.LatencyUS.P50; float64(r.LatencyUS.Count) > 2*most*float64(r.Senders) {
 				t.Errorf("%d round trips of %g µs in %g s", r.LatencyUS.Count, r.LatencyUS.P50, r.DurationS)
 			}
 		})

@@ -347,8 +347,7 @@ func (f *checkFlags) tryReach(ctx context.Context, r *checked, c evs.Config, dae
 // askWhoIsHeard returns what the daemon of this host knows of the other processors. It returns nil if there is none that
 // answers.
 func askWhoIsHeard(ctx context.Context, socket string) (all []doctor.Finding) {
-	const limit = 2 * time.Second
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, heardTimeout)
 	defer cancel()
 	var s daemon.Status
 	if err := (&remote{socket: socket}).query(ctx, "status", &s); err != nil {

@@ -119,7 +119,7 @@ func TestCheckReachWithDaemons(t *testing.T) {
 		}
 	}
 	for i := range 2 {
-		watch(t, on(i, "daemon")).await(t, "msg=configuration", "members=2"[:8*i])
+		watch(t, on(i, "daemon", "--detect", "20s")).await(t, "msg=configuration", fmt.Sprint("members=", i+1))
 	}
 	check := func(i int) (r reached) {
 		t.Helper()

@@ -24,8 +24,15 @@ import (
 	"stampede/internal/text/printable"
 )
 
-// connectTimeout is the longest time to wait for a daemon to accept a connection, unless --timeout is set.
-const connectTimeout = 10 * time.Second
+// Time limits that suit a person who waits. Tests lengthen them, because they run on busy machines.
+var (
+	connectTimeout    = 10 * time.Second // for a daemon to accept a connection, unless --timeout is set
+	waitTimeout       = 30 * time.Second // default of --timeout in verbs that wait for the cluster
+	completionTimeout = time.Second      // for a daemon to give words to a shell
+	restartTimeout    = 3 * time.Second  // for a daemon to say with which settings it was started
+	heardTimeout      = 2 * time.Second  // for a daemon to say whom it hears
+	logTimeout        = time.Second      // for the last lines of a daemon's log to be written
+)
 
 // maxSocketPath is the longest path in sockaddr_un, unix(7).
 const maxSocketPath = 107
@@ -250,9 +257,6 @@ func parseGroups(names []string) (groups []evs.Group, err error) {
 	}
 	return groups, nil
 }
-
-// completionTimeout is the longest time that a shell waits for words from a daemon.
-const completionTimeout = time.Second
 
 type completer = func(c *cobra.Command, arg []string, begin string) ([]cobra.Completion, cobra.ShellCompDirective)
 

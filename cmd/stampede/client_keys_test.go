@@ -93,7 +93,7 @@ func TestKeys(t *testing.T) {
 	if ds[0].object(t, &k, "keys", "list"); !strings.Contains(k.Problem, "it lacks key "+second) || len(k.Members) != 3 {
 		t.Errorf("%+v", k)
 	}
-	if text := ds[0].completes(t, second, "keys", "use", ""); !strings.HasPrefix(text, second+"\n:") {
+	if text := ds[0].completes(t, "keys", "use", ""); !strings.HasPrefix(text, second+"\n:") {
 		t.Errorf("completed to %q", text)
 	}
 	for _, arg := range []string{"keys foo", "keys use", "keys drop a b", "keys add a b", "keys list x"} {

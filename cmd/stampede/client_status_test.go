@@ -51,7 +51,7 @@ func TestBeforeTheFirstConfiguration(t *testing.T) {
 	}
 	t.Cleanup(func() { p.Close() })
 	d := serveProcessor(t, p, daemon.ServerOptions{})
-	for arg, want := range map[string]string{"--timeout=9s": "configuration  none yet\n", "--json": `"members": []`} {
+	for arg, want := range map[string]string{"--timeout=5m": "configuration  none yet\n", "--json": `"members": []`} {
 		if o := d.run(t, "", "status", arg); o.status != membersMissing || !strings.Contains(o.stdout, want) {
 			t.Errorf("%+v", o)
 		}
@@ -388,11 +388,11 @@ func TestChat(t *testing.T) {
 		expect(g, `[2] bob: how are you?\x1b[2J`)
 	}
 	ds[0].prints(t, "send", "-g", "news", "by send")
+	expect(alice, "[1] by send")
 	bob.in.Close()
 	if o := bob.end(t); o.status != 0 || o.stderr != "" {
 		t.Errorf("%+v", o)
 	}
-	expect(alice, "[1] by send")
 	expect(alice, "* bob (2): ended")
 	alice.in.Close()
 	if o := alice.end(t); o.status != 0 || o.stdout != "" || o.stderr != "" {
@@ -494,6 +494,8 @@ func TestTop(t *testing.T) {
 	}
 	var lines []string
 	for slow := true; slow; { // on a busy machine a round trip can take longer than top waits
+		for len(d.connected(t)) > 0 { // the connection of the one before ends a moment later
+		}
 		lines = strings.Split(strings.TrimSpace(d.prints(t, "top", "--json", "--count", "5", "--interval", "10ms")), "\n")
 		slow = slices.ContainsFunc(lines, func(line string) bool { return !strings.Contains(line, `"safe_ns"`) })
 	}
@@ -603,14 +605,10 @@ func TestLeaveWaits(t *testing.T) {
 	}
 }
 
-// completes returns what a shell would get. On a busy machine, the daemon may need longer than the second that a shell
-// waits for it. So it tries again if it misses something.
-func (d *running) completes(t *testing.T, want string, arg ...string) (text string) {
+// completes returns what a shell would get.
+func (d *running) completes(t *testing.T, arg ...string) string {
 	t.Helper()
-	for tries := 0; tries < 10 && !strings.Contains(text, want); tries++ {
-		text = d.run(t, "", append([]string{"__complete"}, arg...)...).stdout
-	}
-	return text
+	return d.run(t, "", append([]string{"__complete"}, arg...)...).stdout
 }
 
 func TestCompletion(t *testing.T) {
@@ -630,7 +628,7 @@ func TestCompletion(t *testing.T) {
 		"completion ":          "powershell",
 		"recv --socket /none ": ":4\n",
 	} {
-		if text := d.completes(t, want, strings.Split(arg, " ")...); !strings.Contains(text, want) {
+		if text := d.completes(t, strings.Split(arg, " ")...); !strings.Contains(text, want) {
 			t.Errorf("%s: %q, want %q", arg, text, want)
 		}
 	}
@@ -701,9 +699,7 @@ func TestWaitForAClientHere(t *testing.T) {
 			t.Fatal("the other daemon does not know the group")
 		}
 	}
-	if o := all[1].run(t, "", "wait", "news", "--timeout", "1s"); o.status != timedOut || !strings.Contains(o.stderr, "no client of this daemon has joined news") {
-		t.Errorf("%+v", o)
-	}
+	all[1].timesOut(t, "no client of this daemon has joined news", "wait", "news")
 }
 
 // A daemon that ends between a question and its answer is waited for like one that does not run.
@@ -727,7 +723,5 @@ func TestWaitOutlivesADaemon(t *testing.T) {
 			c.Close()
 		}
 	}()
-	if o := d.run(t, "", "wait", "--timeout", "1s"); o.status != timedOut || !strings.Contains(o.stderr, "no daemon any more") {
-		t.Errorf("%+v", o)
-	}
+	d.timesOut(t, "no daemon any more", "wait")
 }

@@ -115,6 +115,20 @@ func (d *running) prints(t *testing.T, arg ...string) string {
 	return o.stdout
 }
 
+// timesOut runs a verb that must time out for a reason. The timeout grows until the verb had the time to learn the reason.
+func (d *running) timesOut(t *testing.T, reason string, arg ...string) {
+	t.Helper()
+	for timeout := 100 * time.Millisecond; ; timeout *= 2 {
+		o := d.run(t, "", append(arg, "--timeout", timeout.String())...)
+		if o.status == timedOut && strings.Contains(o.stderr, reason) {
+			return
+		}
+		if o.status != timedOut || timeout > time.Minute {
+			t.Fatalf("%q: want a timeout with %q: %+v", arg, reason, o)
+		}
+	}
+}
+
 // object runs a verb with --json and decodes its output.
 func (d *running) object(t *testing.T, into any, arg ...string) {
 	t.Helper()
@@ -210,7 +224,7 @@ func (d *running) awaitGroup(t *testing.T, name string) uint64 {
 		var list []daemon.Joined
 		d.asked(t, "groups", &list)
 		for i := range list {
-			if list[i].Name == name && len(list[i].Clients) > 0 {
+			if list[i].Name == name && len(list[i].Clients) > 0 && len(list[i].Members) > 0 {
 				return list[i].Clients[0]
 			}
 		}

@@ -30,7 +30,7 @@ failed since. After --timeout the exit status is 5.`,
 		Example: `  stampede daemon --dev & stampede wait
   stampede recv news --count 1 & stampede wait news
   stampede wait --members 3 --timeout 1m`,
-	}, 30*time.Second, func(ctx context.Context, arg []string) error {
+	}, waitTimeout, func(ctx context.Context, arg []string) error {
 		groups, err := parseGroups(arg)
 		if err != nil {
 			return err

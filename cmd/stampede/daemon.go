@@ -15,7 +15,6 @@ import (
 	"strings"
 	"sync"
 	"syscall"
-	"time"
 
 	systemd "github.com/coreos/go-systemd/v22/daemon"
 	"github.com/spf13/cobra"
@@ -112,7 +111,7 @@ func runDaemon(c *cobra.Command, f *settings) error {
 	}
 	s := &service{load: load, start: e, dev: f.dev, hangups: make(chan os.Signal, 1)}
 	logs := logqueue.New(s.newLogHandler(c.ErrOrStderr()))
-	defer logs.Wait(time.Second)
+	defer logs.Wait(logTimeout)
 	s.logger = slog.New(logs)
 	var settings []any
 	for _, key := range e.Changed(conf.New()) {

@@ -259,7 +259,9 @@ func TestSlowHostKeepsItsLinks(t *testing.T) {
 	send := program(t, "send", "--group", "news", "--lines", "--socket", c.socket(1))
 	lines, err := send.StdinPipe()
 	testenv.Must(t, cmp.Or(err, send.Start()))
-	for range 3 {
+	// On a busy machine, send may be too late for a standstill.
+	for round, ctx := 0, testenv.Context(t); round < 3 || c.verb(3, "stats", "sock_overruns") == "sock_overruns 0"; round++ {
+		testenv.Must(t, ctx.Err())
 		testenv.Must(t, c.daemons[3].Process.Signal(syscall.SIGSTOP))
 		lines.Write([]byte(strings.Repeat(strings.Repeat("x", 999)+"\n", 50)))
 		time.Sleep(400 * time.Millisecond)
@@ -268,7 +270,6 @@ func TestSlowHostKeepsItsLinks(t *testing.T) {
 	}
 	lines.Close()
 	testenv.Must(t, send.Wait())
-	c.await(3, "dropped datagrams", func(*daemon.Status) bool { return c.verb(3, "stats", "sock_overruns") != "sock_overruns 0" })
 	for host := 1; host <= 3; host++ {
 		c.awaitLinks(host, "", "", 1)
 		if log := c.log(host)[begun[host]:]; strings.Contains(log, "a link has failed") { // a link that was left is avoided for 10 s, and logged

@@ -306,13 +306,7 @@ func TestDaemonThatWaitsForOthers(t *testing.T) {
 	}
 	for _, arg := range [][]string{{"wait"}, {"recv", "news"}} { // which waits for its handle
 		const why = ": timed out: there is no configuration yet: 1 of 2 members, missing 2 (never heard)\n"
-		o := run(t, append(arg, "--socket", socket, "--timeout", "100ms")...)
-		for tries := 0; tries < 20 && !strings.HasSuffix(o.stderr, why); tries++ { // on a busy machine it may not even hear why
-			o = run(t, append(arg, "--socket", socket, "--timeout", "1s")...)
-		}
-		if o.status != timedOut || o.stderr != "stampede: "+arg[0]+why {
-			t.Errorf("%+v", o)
-		}
+		(&running{socket: socket}).timesOut(t, "stampede: "+arg[0]+why, arg...)
 	}
 	w.signal(t, syscall.SIGHUP)
 	w.signal(t, syscall.SIGTERM)

@@ -97,6 +97,7 @@ func monitored(t *testing.T) (addresses, sockets []string) {
 func TestStatusByHTTP(t *testing.T) {
 	addresses, sockets := monitored(t)
 	for i, address := range addresses {
+		(&running{socket: sockets[i]}).prints(t, "wait", "--members", "2")
 		if a, text := get(t, "http://"+address+"/readyz"); a.StatusCode != http.StatusOK {
 			t.Errorf("%s: %s", a.Status, text)
 		}

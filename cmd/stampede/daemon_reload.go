@@ -10,7 +10,6 @@ import (
 	"runtime"
 	"slices"
 	"strings"
-	"time"
 
 	"stampede/evs"
 	"stampede/internal/daemon"
@@ -75,7 +74,7 @@ func askForRestart(ctx context.Context, e *conf.Settings) []string {
 	if sockets, err := os.ReadFile("/proc/net/unix"); err == nil && !bytes.Contains(sockets, []byte(" @stampede/")) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, restartTimeout)
 	defer cancel()
 	var running map[string]string
 	if (&remote{socket: e.Daemon.Socket}).query(ctx, "start-values", &running) != nil {

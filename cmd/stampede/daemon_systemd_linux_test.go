@@ -76,6 +76,8 @@ func (s *inSystemd) give(t *testing.T) {
 	// What make install and the archive bring
 	s.does(t, "install stampede /usr/local/bin; install -D -m 644 examples/stampede.toml /usr/local/share/doc/stampede/host.toml")
 	s.does(t, "install -D -m 644 -t "+installedUnits+" examples/systemd/stampede.*")
+	// A busy machine may not start the daemon often enough within the unit's interval to reach its limit.
+	s.does(t, "sed -i 's/^TriggerLimitIntervalSec=.*/TriggerLimitIntervalSec=1h/' "+installedUnits+"/stampede.socket")
 }
 
 // installedUnits is a directory of the machine.
@@ -120,6 +122,14 @@ func (s *inSystemd) is(t *testing.T, want map[string]string) {
 		if all[key] != value {
 			t.Errorf("%s=%s, want %s\n%s", key, all[key], value, s.Journal())
 		}
+	}
+}
+
+// awaitLog waits until a command prints all of the texts. The journal gets a line some time after it was written.
+func (s *inSystemd) awaitLog(t *testing.T, command string, texts ...string) {
+	t.Helper()
+	for _, text := range texts {
+		s.Await(t, command+" prints "+text, func() bool { return strings.Contains(s.does(t, command), text) })
 	}
 }
 
@@ -213,9 +223,7 @@ func (s *inSystemd) watchdog(t *testing.T) {
 		return now["MainPID"] != before["MainPID"] && now["ActiveState"] == "active"
 	})
 	s.is(t, map[string]string{"NRestarts": "1"})
-	if log := s.does(t, "journalctl --no-pager --unit stampede.service"); !strings.Contains(log, "Watchdog timeout") {
-		t.Errorf("the journal does not say why: %s", log)
-	}
+	s.awaitLog(t, "journalctl --no-pager --unit stampede.service", "Watchdog timeout")
 	if got := s.does(t, as("alice", members)); got != "1\n2\n" {
 		t.Errorf("%q", got)
 	}
@@ -241,7 +249,8 @@ func (s *inSystemd) activation(t *testing.T) {
 	})
 	s.is(t, map[string]string{"ActiveState": "inactive"})
 	s.does(t, as("alice", "stampede send --group news --wait hello"))
-	s.is(t, map[string]string{"ActiveState": "active"})
+	// The daemon admits clients before it tells systemd that it is ready.
+	s.Await(t, "it is active", func() bool { return s.properties(t)["ActiveState"] == "active" })
 	if err := other.Wait(); err != nil || !strings.Contains(got.String(), `"sender":1,`) || !strings.Contains(got.String(), `"text":"hello"`) {
 		t.Errorf("%v: %s", err, &got)
 	}
@@ -259,9 +268,7 @@ func (s *inSystemd) badSettings(t *testing.T) {
 		t.Errorf("%s %s %s %s", all["ActiveState"], all["ExecMainStatus"], all["NRestarts"], all["StatusText"])
 	}
 	for _, command := range []string{"systemctl status stampede.service || true", "journalctl --no-pager --unit stampede.service -p err --lines 20"} {
-		if got := s.does(t, command); !strings.Contains(got, why) {
-			t.Errorf("%s does not say why: %s", command, got)
-		}
+		s.awaitLog(t, command, why)
 	}
 	// A program that connects starts it again, but not for ever.
 	if o := s.run(t, "stampede status"); o.status != noDaemon || !strings.Contains(o.stderr, "systemctl status stampede") {
@@ -299,16 +306,12 @@ func (s *inSystemd) ownSocket(t *testing.T) {
 func (s *inSystemd) rawSocket(t *testing.T) {
 	s.does(t, `ip link add va type veth peer name vb; ip link set vb up; ip link set va up; ip address add 10.9.0.1/24 dev va
 printf 'cluster = "raw"\nid = 1\nbind = "10.9.0.1:5501"\nmulticast = "239.192.7.9:5501"\nsocket = "raw"\nkey = "/etc/stampede/key"\n' > /etc/stampede/stampede.toml`)
-	start := func() string {
+	start := func(logs ...string) {
 		t.Helper()
 		s.does(t, "systemctl daemon-reload; systemctl restart stampede.service")
-		return s.does(t, "journalctl --no-pager _SYSTEMD_INVOCATION_ID=$(systemctl show --value --property InvocationID stampede.service)")
+		s.awaitLog(t, "journalctl --no-pager _SYSTEMD_INVOCATION_ID=$(systemctl show --value --property InvocationID stampede.service)", logs...)
 	}
-	if log := start(); !strings.Contains(log, "raw=false") || !strings.Contains(log, "RestrictAddressFamilies") {
-		t.Errorf("the log does not say what the unit forbids: %s", log)
-	}
+	start("raw=false", "RestrictAddressFamilies")
 	s.does(t, `sed -i -E 's/^#([A-Za-z]+=)/\1/' `+installedUnits+`/stampede.service`)
-	if log := start(); !strings.Contains(log, "raw=true") {
-		t.Errorf("no raw socket: %s", log)
-	}
+	start("raw=true")
 }

@@ -32,7 +32,7 @@ func TestInstallBySSH(t *testing.T) {
 		}
 		config := "HostKey /mnt/key\nAuthorizedKeysFile /mnt/key.pub\nStrictModes no\nPermitRootLogin yes\nUsePAM no\nPidFile none\nSetEnv " + asProgram + "=1\n"
 		testenv.Must(t, os.WriteFile(filepath.Join(m.given, "sshd_config"), []byte(config), 0o600))
-		m.does(t, "mkdir -p /run/sshd; systemctl set-environment "+asProgram+"=1; systemd-run --quiet /usr/sbin/sshd -D -f /mnt/sshd_config")
+		m.does(t, "mkdir -p /run/sshd; systemctl set-environment STAMPEDE_DETECT=20s "+asProgram+"=1; systemd-run --quiet /usr/sbin/sshd -D -f /mnt/sshd_config")
 	}
 	testenv.Must(t, os.CopyFS(filepath.Join(first.given, "examples"), os.DirFS("../../examples")))
 	program, err := os.ReadFile(os.Args[0])
@@ -44,10 +44,8 @@ func TestInstallBySSH(t *testing.T) {
 	const install = "sh examples/ssh/install.sh "
 	first.does(t, install+"node1 node2")
 	first.does(t, install+"node1 node2 node3") // an upgrade, and another host
-	for i, m := range machines {
-		if got := m.does(t, members); got != "1\n2\n3\n" {
-			t.Errorf("node%d has the members %q", i+1, got)
-		}
+	for _, m := range machines {
+		m.Await(t, "it has all members", func() bool { return m.does(t, members) == "1\n2\n3\n" })
 	}
 	machines[1].does(t, "echo >>/etc/stampede/stampede.toml")
 	if o := first.run(t, install+"node2"); o.status != 1 || !strings.Contains(o.stderr, "other settings") {

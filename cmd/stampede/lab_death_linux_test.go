@@ -252,6 +252,10 @@ func roomsOf(t *testing.T, pid int) map[string]bool {
 				}
 				if room := all[daemon]; room != "" && room != all[pid] {
 					rooms[room] = true
+					// While it is open, no namespace of another test gets its number.
+					held, err := os.Open(fmt.Sprintf("/proc/%d/ns/mnt", daemon))
+					testenv.Must(t, err)
+					t.Cleanup(func() { held.Close() })
 				}
 			}
 		}

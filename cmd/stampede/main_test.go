@@ -13,14 +13,21 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 )
 
 // asProgram names the variable that makes this test binary behave as the program. bench
-// starts it for its hosts, and tests start it to kill it.
+// starts it for its hosts, and tests start it to kill it. Its default timeouts are so long
+// that no busy machine exceeds them.
 const asProgram = "TEST_AS_STAMPEDE"
 
 func TestMain(m *testing.M) {
 	if os.Getenv(asProgram) == "1" {
+		for _, limit := range []*time.Duration{
+			&connectTimeout, &waitTimeout, &completionTimeout, &restartTimeout, &heardTimeout, &logTimeout,
+		} {
+			*limit = 4 * time.Minute
+		}
 		main()
 		return
 	}

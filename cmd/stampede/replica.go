@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -55,7 +54,7 @@ it has ended, run stampede replica status DIRECTORY. Only if its snapshot has
 fewer entries than the answer names, start it with an empty directory.`,
 		Example: `  stampede replica stop kv`,
 		Args:    arguments(1, 1),
-	}, 30*time.Second, func(ctx context.Context, arg []string) error {
+	}, waitTimeout, func(ctx context.Context, arg []string) error {
 		list, before, err := r.readyService(ctx, arg[0])
 		if err != nil {
 			return err

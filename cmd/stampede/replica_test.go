@@ -20,6 +20,7 @@ import (
 	"stampede/evs/replica"
 	"stampede/internal/daemon"
 	"stampede/internal/proof/testenv"
+	"stampede/internal/replication"
 )
 
 // counter is a machine that counts commands.
@@ -57,6 +58,13 @@ func TestReplicaStatusAndVoters(t *testing.T) {
 	a, b := ds[0].openReplica(t, "", 1, 2), ds[1].openReplica(t, "", 1, 2)
 	count(t, a, "1")
 	count(t, b, "2")
+	awaitReplicas := func(d *running, n int) { // a daemon may hear of a replica later than the others
+		for ctx := testenv.Context(t); len(d.processor.GroupMembers(evs.GroupNamed(replication.GroupOfAll("kv")))) != n; {
+			testenv.Must(t, ctx.Err())
+			time.Sleep(time.Millisecond)
+		}
+	}
+	awaitReplicas(ds[2], 2)
 	if names := ds[2].prints(t, "replica", "status"); names != "kv\n" {
 		t.Errorf("%q", names)
 	}
@@ -73,10 +81,8 @@ func TestReplicaStatusAndVoters(t *testing.T) {
 	}
 
 	a.Close()
+	awaitReplicas(ds[1], 2)
 	o := ds[1].run(t, "", "replica", "status", "kv")
-	for o.status == 0 { // the other daemon may hear of it a moment later
-		o = ds[1].run(t, "", "replica", "status", "kv")
-	}
 	if o.status != membersMissing || !strings.Contains(o.stdout, "missing") || !strings.Contains(o.stderr, "no majority of the 2 voters: 1 ") {
 		t.Errorf("%+v", o)
 	}

@@ -8,7 +8,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -36,7 +35,7 @@ fewer. Without a terminal, it only prints a warning.`,
 		Example: `  stampede replica voters kv --add 4 --remove 3
   stampede replica voters kv 1 2 4`,
 		Args: arguments(1, anyNumber),
-	}, 30*time.Second, func(ctx context.Context, arg []string) error {
+	}, waitTimeout, func(ctx context.Context, arg []string) error {
 		if (len(arg) > 1) == (len(add)+len(remove) > 0) {
 			return badUsage(errors.New("list all voters, or use --add and --remove"))
 		}

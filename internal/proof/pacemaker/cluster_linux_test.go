@@ -298,7 +298,7 @@ func (h *host) command(ctx context.Context, script string) *exec.Cmd {
 	if h.c.layer == stampede {
 		cmd.Env = append(cmd.Env, "LD_LIBRARY_PATH=/run/libraries")
 	}
-	cmd.WaitDelay = time.Second
+	cmd.WaitDelay = 20 * time.Second // also limits the copying of the output after a success
 	return cmd
 }
 
