@@ -17,6 +17,7 @@ func TestDaemonWithCorosyncConf(t *testing.T) {
 	dir, ports := t.TempDir(), testenv.FreePorts(t, "127.0.0.1", 2)
 	write := func(name, totem string, ids ...int) string {
 		text := fmt.Sprintf("quorum {;provider: corosync_votequorum;};totem {;version: 2;token: 60000;secauth: on;key: 0123456789abcdef;%s;", totem)
+		text += fmt.Sprintf("cluster_name: c%d;", ports[0].Port()) // the name and the id are a lock for the whole host
 		for i, at := range ports {
 			text += fmt.Sprintf("interface {;linknumber: %d;mcastport: %d;};", i, at.Port())
 		}
@@ -67,6 +68,9 @@ func TestReloadAppliesOrNamesEachChange(t *testing.T) {
 	t.Parallel()
 	dir, port := t.TempDir(), testenv.FreePorts(t, "127.0.0.1", 1)[0].Port()
 	write := func(id, totem string) (flags []string) {
+		if !strings.Contains(totem, "cluster_name") {
+			totem += fmt.Sprint(";cluster_name: c", port)
+		}
 		text := fmt.Sprintf("totem {;version: 2;token: 60000;secauth: on;%s;interface {;mcastport: %d;};};nodelist {;"+
 			"node {;nodeid: 11;ring0_addr: 127.0.0.1;};node {;nodeid: 12;ring0_addr: 127.0.0.2;};}", totem, port)
 		testenv.Must(t, os.WriteFile(dir+"/"+id+".conf", []byte(strings.ReplaceAll(text, ";", "\n")), 0o600))

@@ -32,6 +32,7 @@ func watch(t *testing.T, cmd *exec.Cmd) *watched {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(func() { cmd.Process.Kill() }) // the context's kill is asynchronous, and the test binary may end before it
 	return &watched{cmd: cmd, lines: bufio.NewReader(pipe)}
 }
 
