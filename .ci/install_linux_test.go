@@ -91,6 +91,8 @@ func (s *site) formCluster(t *testing.T) {
 	for i, m := range []machine{s.second, s.third} {
 		m.run(t, fmt.Sprintf("umask 077; echo '%s' | base64 -d >/etc/stampede/key; echo STAMPEDE_ID=%d >/etc/default/stampede", key, i+2))
 	}
+	// If a busy machine parted them for a moment, messages would be lost.
+	s.onAll(t, `echo 'detect = "20s"' >>/etc/stampede/stampede.toml`)
 	s.onAll(t, "systemctl enable --quiet --now stampede")
 	s.onAll(t, "stampede wait --members 3 --timeout 5m")
 }
