@@ -80,7 +80,7 @@ func Example() {
 }
 
 // Three goroutines run one processor each, with channels as their network. Each sends 100 messages.
-// Processor 3 crashes when it has delivered all 300. The others notice that, and then leave.
+// Processor 3 leaves when it has delivered all 300. The others notice that, and then leave, too.
 func Example_channels() {
 	type arrival struct {
 		from  netip.AddrPort
@@ -96,7 +96,7 @@ func Example_channels() {
 
 	run := func(id engine.ID, self netip.AddrPort) (delivered []string) {
 		p, err := engine.New(engine.Config{
-			ID: id, Address: self, Peers: addresses, Expect: 3, StartTogether: true, FailureTimeout: time.Second,
+			ID: id, Address: self, Peers: addresses, Expect: 3, StartTogether: true, FailureTimeout: time.Minute,
 		})
 		if err != nil {
 			log.Fatal(err)
@@ -117,12 +117,14 @@ func Example_channels() {
 			for e := range p.Events() {
 				switch {
 				case e.Kind == engine.Deliver:
-					delivered = append(delivered, string(e.Payload))
+					if delivered = append(delivered, string(e.Payload)); id == 3 && len(delivered) == 300 {
+						p.Leave()
+					}
 				case e.Kind == engine.Regular && len(e.Config.Left) > 0:
 					p.Leave()
 				}
 			}
-			if err := p.Err(); errors.Is(err, engine.ErrLeft) || id == 3 && len(delivered) == 300 {
+			if err := p.Err(); errors.Is(err, engine.ErrLeft) || errors.Is(err, engine.ErrUnconfirmed) {
 				return delivered
 			} else if err != nil {
 				log.Fatal(err)
