@@ -414,9 +414,15 @@ func TestCrash(t *testing.T) {
 			t.Run(fmt.Sprintf("%s/%d", tr, victim+1), func(t *testing.T) {
 				t.Parallel() // only with each other: the load of other tests would look like a crash
 				cs := configs(t, 3, tr)
+				for i := range cs {
+					cs[i].FailureTimeout = time.Minute // a member that is excluded by mistake would miss message 20
+				}
 				ds := diaries(t, cs)
 				l := startLoad(t, ds)
 				untilReceived(t, ds, "20", 1, 2, 3)
+				for _, d := range ds {
+					must(t, d.p.SetFailureTimeout(evs.DefaultFailureTimeout))
+				}
 				ds[victim].p.Close()
 				rest := slices.Delete(slices.Clone(ds), victim, victim+1)
 				untilMembers(t, rest, rest[0].id, rest[1].id)
@@ -484,6 +490,7 @@ func TestLeaveNeedsNoTimeOut(t *testing.T) {
 		if err := ds[leaver].p.Leave(testContext(t)); err != nil {
 			t.Errorf("Leave: %v", err)
 		}
+		<-ds[leaver].ended // its diary is complete
 		rest := slices.Delete(slices.Clone(ds), leaver, leaver+1)
 		untilMembers(t, rest, rest[0].id, rest[1].id)
 		sent := l.stop()

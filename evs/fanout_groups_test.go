@@ -151,9 +151,15 @@ func TestManyPrograms(t *testing.T) {
 	const programs = 1000
 	cs := configs(t, 3, multicast)
 	for i := range cs {
-		cs[i].StartTogether = false
+		cs[i].StartTogether, cs[i].FailureTimeout = false, time.Minute // a busy machine is no failure
 	}
 	ps := open(t, cs[:2])
+	awaitMembers := func(n int) {
+		for len(ps[0].Configuration().Members) < n || len(ps[1].Configuration().Members) < n {
+			time.Sleep(time.Millisecond)
+		}
+	}
+	awaitMembers(2) // each may have begun alone
 	hs := handles(t, ps)
 	last, longest := time.Now(), time.Duration(0)
 	stop, stopped := make(chan struct{}), make(chan struct{})
@@ -190,9 +196,7 @@ func TestManyPrograms(t *testing.T) {
 	if err := third.Start(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
-	for len(ps[0].Configuration().Members) < 3 || len(ps[1].Configuration().Members) < 3 {
-		time.Sleep(time.Millisecond)
-	}
+	awaitMembers(3)
 	for i := range programs {
 		for _, p := range ps {
 			g := evs.GroupNamed(fmt.Sprint("group ", i))

@@ -122,7 +122,7 @@ func measure(t *testing.T, hs []*evs.Handle, receive receiveForm, count, each in
 	round := func() {
 		target := received.count.Load() + uint64(count*len(hs))
 		for range count {
-			if err := send(hs[0]); err != nil {
+			if err := untilAccepted(func() error { return send(hs[0]) }); err != nil {
 				t.Error(err)
 				return
 			}

@@ -194,6 +194,16 @@ func collect(t testing.TB, h *evs.Handle, n int) []received {
 	return got
 }
 
+// untilAccepted repeats send while it returns ErrWouldBlock. On a busy machine, the goroutine that receives the
+// handle's events may not run for a while.
+func untilAccepted(send func() error) error {
+	for {
+		if err := send(); err != evs.ErrWouldBlock {
+			return err
+		}
+	}
+}
+
 // exchangeAlone sends to oneself.
 func exchangeAlone(t *testing.T, h *evs.Handle) {
 	t.Helper()

@@ -124,13 +124,16 @@ func TestChangeKeyInFlood(t *testing.T) {
 	got := make([][]received, len(hs))
 	for i, h := range hs {
 		senders.Go(func() {
+			send := func(g evs.Guarantee, b []byte) error {
+				return untilAccepted(func() error { return h.McastJoined(testContext(t), g, b) })
+			}
 			for n := 0; !stop.Load(); n++ {
-				if err := h.McastJoined(testContext(t), evs.Guarantee(3+n%2), fmt.Appendf(nil, "%d of %d", n, i)); err != nil {
+				if err := send(evs.Guarantee(3+n%2), fmt.Appendf(nil, "%d of %d", n, i)); err != nil {
 					t.Error(err)
 					return
 				}
 			}
-			if err := h.McastJoined(testContext(t), evs.Agreed, []byte("end")); err != nil {
+			if err := send(evs.Agreed, []byte("end")); err != nil {
 				t.Error(err)
 			}
 		})

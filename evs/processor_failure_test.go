@@ -250,7 +250,7 @@ func TestSlowHeartbeat(t *testing.T) {
 	exchangeAlone(t, h)
 	go func() {
 		for range 3000 {
-			h.McastJoined(context.Background(), evs.Agreed, make([]byte, 10_000))
+			untilAccepted(func() error { return h.McastJoined(context.Background(), evs.Agreed, make([]byte, 10_000)) })
 		}
 	}()
 	collect(t, h, 3000)

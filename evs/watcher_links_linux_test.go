@@ -70,6 +70,7 @@ func (r linkRun) open(t *testing.T, l *lab.Lab) []*evs.Processor {
 		c := evs.Config{
 			ID: evs.ProcessorID(i + 1), Expect: evs.Expected{Count: len(cs)}, StartTogether: true, Logger: quiet, Insecure: !r.sealed,
 			Bind: bind, Interface: "eth0", Links: []evs.Link{{Bind: bind, Interface: "eth1"}}, Multicast: group, Socket: evs.Socket{Kind: r.kind},
+			FailureTimeout: time.Minute, // a busy machine is no failure
 		}
 		if r.sealed {
 			c.Secret = make([]byte, 128)
@@ -174,6 +175,9 @@ func (r linkRun) transmit(t *testing.T, ps []*evs.Processor, fault func()) {
 	fault()
 	over.Store(true)
 	wg.Wait()
+	for _, h := range hs {
+		h.Close() // or later messages would wait for it
+	}
 	for i, order := range orders {
 		if !slices.Equal(order, orders[0]) {
 			t.Errorf("processors 1 and %d have other orders of %d and %d messages", i+1, len(orders[0]), len(order))

@@ -69,7 +69,7 @@ func TestPeerNames(t *testing.T) {
 	for i := range 3 {
 		cs = append(cs, evs.Config{
 			ID: evs.ProcessorID(i + 1), Bind: netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, byte(i + 1)}), port),
-			PeerNames: []string{"silent.test:1", fmt.Sprint("service.test:", port)},
+			PeerNames: []string{"silent.test:1", fmt.Sprint("service.test:", port)}, FailureTimeout: time.Minute,
 		})
 	}
 	ds := diaries(t, cs)
