@@ -83,10 +83,11 @@ func TestNoMajority(t *testing.T) {
 	t.Parallel()
 	c := threeReplicas(t, t.TempDir())
 	c.sites[0].do("a", "1")
+	c.sites[1].read("a") // a replica that leaves before its first write would not count after its restart
 	c.sites[1].leave()
 	c.sites[2].leave()
 	r := c.sites[0].r
-	for !strings.Contains(r.Status().Problem, "2, 3") { // until it has heard of that
+	for !strings.Contains(r.Status().Problem, "no majority of the 3 voters: 2, 3") { // until it has heard of that
 		time.Sleep(time.Millisecond)
 	}
 	for _, noWait := range []bool{false, true} {

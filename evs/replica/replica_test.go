@@ -165,7 +165,7 @@ func TestOtherHistory(t *testing.T) {
 	one, other := threeReplicas(t, t.TempDir()), threeReplicas(t, t.TempDir())
 	for i := range 3 {
 		one.sites[0].do("a", strconv.Itoa(i+1))
-		other.sites[0].do("b", strconv.Itoa(i+1))
+		other.sites[i].do("b", strconv.Itoa(i+1)) // so each directory has the history
 	}
 	one.sites[2].leave()
 	other.sites[2].leave()

@@ -64,10 +64,12 @@ func TestLostDisk(t *testing.T) {
 	}
 	c.sites[0].leave()
 	n := 102
-	for ; len(openSnapshots(t)) > 0 && n < 5000; n++ { // otherwise a removed one would occupy the disk
+	names := openSnapshots(t)
+	for ; len(names) > 0 && n < 5000; n++ { // otherwise a removed one would occupy the disk
 		c.sites[2].do(text, strconv.Itoa(n))
+		names = openSnapshots(t)
 	}
-	if names := openSnapshots(t); len(names) > 0 {
+	if len(names) > 0 {
 		t.Errorf("%v are open, though nobody receives a snapshot", names)
 	}
 	c.sites[2].do(text, strconv.Itoa(n))
@@ -110,14 +112,12 @@ func (f freezing) Freeze() func(io.Writer) error { return maps.Clone(f.counters)
 func TestDamagedSnapshotOfAnother(t *testing.T) {
 	testenv.NotShort(t)
 	c, text := lostDisk(t)
+	c.options.LogBytes = 1 << 30 // no new snapshot replaces the one that is to be damaged
 	c.sites[0].start()
 	c.sites[1].start()
-	var names []string
-	for len(names) != 1 { // it may be writing the next one
-		names, _ = filepath.Glob(filepath.Join(c.sites[1].dir(), "snapshot-*"))
-		if t.Context().Err() != nil {
-			t.Fatal(names)
-		}
+	names, _ := filepath.Glob(filepath.Join(c.sites[1].dir(), "snapshot-*"))
+	if len(names) != 1 {
+		t.Fatalf("the snapshots are %v", names)
 	}
 	b, err := os.ReadFile(names[0])
 	if err != nil {
@@ -212,6 +212,8 @@ func TestSetVoters(t *testing.T) {
 	if err := c.sites[0].r.SetVoters(testContext(t), 3, 4, 5); err != nil {
 		t.Fatal(err)
 	}
+	c.sites[3].read(text) // SetVoters waits only for a majority of the new voters
+	c.sites[4].read(text)
 	c.sites[0].leave()
 	c.sites[1].leave()
 	c.sites[2].leave()
@@ -290,11 +292,12 @@ func startAlone(t *testing.T) *site {
 // If a replica has received a part of a snapshot and no longer needs it, it removes the part.
 func TestAbandonedSnapshot(t *testing.T) {
 	s := startAlone(t)
+	s.do("a", "2") // the write of the first snapshot, whose end would remove the part, is over now
 	err := s.r.StorePart(replication.Part{Snapshot: replication.SnapshotInfo{Index: 100, Bytes: 2}, Data: []byte("x")})
 	if err != nil || len(incompleteSnapshots(t, s.dir())) == 0 {
 		t.Fatal("nothing was stored: ", err)
 	}
-	for n := 2; n < 1000 && len(incompleteSnapshots(t, s.dir())) > 0; n++ {
+	for n := 3; n < 1000 && len(incompleteSnapshots(t, s.dir())) > 0; n++ {
 		s.do("a", strconv.Itoa(n))
 	}
 	if names := incompleteSnapshots(t, s.dir()); len(names) > 0 {
