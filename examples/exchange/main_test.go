@@ -56,6 +56,11 @@ func TestKills(t *testing.T) {
 	for i := range replicas {
 		start(i)
 	}
+	for _, address := range o.Addresses { // a voter that is killed before its first write does not count after its restart
+		c, err := client.Connect(ctx, client.Options{Addresses: []string{address}, Timeout: o.Timeout})
+		testenv.Must(t, err)
+		c.Close()
+	}
 
 	const orders = 5000
 	fed := make(chan map[uint64]string, 1)

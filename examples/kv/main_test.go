@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"stampede/internal/lab/hosts"
 	"stampede/internal/proof/testenv"
@@ -81,18 +82,25 @@ func TestKill(t *testing.T) {
 		return start(t, "-id", id, "-voters", "1,2,3", "-bind", ports[i], "-peers", strings.Join(ports, ","), "-data", dir+"/"+id)
 	}
 	replicas := []*process{begin(0), begin(1), begin(2)}
-	count := 0
+	ctx, count := testenv.Context(t), 0
 	countAt := func(i int) {
 		t.Helper()
 		c := dial(t, replicas[i].address)
 		for range 10 {
 			count++
-			if got, want := c.do(t, "INCR", "n"), fmt.Sprintf(":%d\r\n", count); got != want {
+			got := c.do(t, "INCR", "n")
+			// A replica that has been alone since its start refuses commands.
+			for ; strings.HasPrefix(got, "-"+noEffect) && ctx.Err() == nil; got = c.do(t, "INCR", "n") {
+				time.Sleep(10 * time.Millisecond)
+			}
+			if want := fmt.Sprintf(":%d\r\n", count); got != want {
 				t.Fatalf("replica %d: %q, want %q", i+1, got, want)
 			}
 		}
 	}
-	countAt(0) // a service begins when all its voters are there
+	for i := range replicas { // a voter counts toward a majority only once it has taken part
+		countAt(i)
+	}
 	for killed := range replicas {
 		replicas[killed].Kill()
 		countAt((killed + 1) % 3)

@@ -1,11 +1,13 @@
 package main
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -241,10 +243,14 @@ func TestDeadline(t *testing.T) {
 	web.Config.ReadTimeout = 200 * time.Millisecond
 	web.Start()
 	defer web.Close()
-	slow, body := io.Pipe()
-	defer body.Close()
-	go io.WriteString(body, "{")
-	if r, err := http.Post(web.URL, "", slow); err == nil && r.StatusCode != http.StatusBadRequest {
+	// If the header is late, too, the server closes without a reply. http.Post would then wait for the body for ever.
+	slow, err := net.Dial("tcp", web.Listener.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer slow.Close()
+	io.WriteString(slow, "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n{")
+	if r, err := http.ReadResponse(bufio.NewReader(slow), nil); err == nil && r.StatusCode != http.StatusBadRequest {
 		t.Errorf("a body that does not end: %v", r.Status)
 	}
 	for status := 0; status != http.StatusOK; { // on a busy machine, a short request may be late, too
