@@ -22,7 +22,8 @@ func (r *release) testData(t *testing.T) {
 	newer, data := filepath.Join(dir, "newer"), filepath.Join(dir, "data")
 	output(t, r.root, "go", "build", "-ldflags=-s", "-o", newer, r.overlay(t, func(path string) bool { return strings.HasPrefix(path, "examples/") }), "./examples/kv")
 	run := func(program string) (*process, *bufio.ReadWriter) {
-		p := start(t, program, "-id", "1", "-voters", "1", "-data", data, "-bind", "127.0.0.1:0", "-listen", "127.0.0.1:0")
+		p := start(t, program, "-id", "1", "-voters", "1", "-data", data, "-bind", "127.0.0.1:0", "-listen", "127.0.0.1:0",
+			"-timeout", "5m")
 		c, err := net.Dial("tcp", p.await(t, `clients can connect to (\S+)`))
 		testenv.Must(t, err)
 		t.Cleanup(func() { c.Close() })

@@ -34,6 +34,10 @@ func (r *release) testPort(t *testing.T) {
 				start(t, c.client, "count", ports, "go"),
 				start(t, python(c.source, "testdata/tally/count.py", ports, "py")...),
 			}
+			awaitCounts(t, clients...)
+			for _, h := range replicas { // a voter counts toward a majority only once it has taken part
+				output(t, "", c.client, "report", h.address)
+			}
 			for _, h := range replicas {
 				awaitCounts(t, clients...)
 				h.process.kill()

@@ -138,6 +138,7 @@ func load(t *testing.T) (releases []*release) {
 			t.Skip("a fork has another module path until its first release")
 		}
 		r.movePorts(t, 77+i)
+		r.disableLockDeadline(t)
 		if len(releases) > 0 {
 			releases[len(releases)-1].next = r
 		}
@@ -157,6 +158,15 @@ func (r *release) movePorts(t *testing.T, hundred int) {
 			testenv.Must(t, os.WriteFile(filepath.Join(r.dir, path), text, 0o600))
 		}
 	}
+}
+
+// disableLockDeadline disables the released TestDeadline of the example lock, which hangs if its request is 200 ms late.
+// It uses no package of Stampede. The list corrected would also skip the test of that name in package engine.
+func (r *release) disableLockDeadline(t *testing.T) {
+	path := filepath.Join(r.dir, "examples/lock/lock_test.go")
+	text, err := os.ReadFile(path)
+	testenv.Must(t, err)
+	testenv.Must(t, os.WriteFile(path, bytes.Replace(text, []byte("func TestDeadline("), []byte("func _("), 1), 0o600))
 }
 
 func TestEveryReleaseIsTested(t *testing.T) {

@@ -27,6 +27,7 @@ func (r *release) startTally(t *testing.T, older string) *tallyService {
 	s := &tallyService{t: t, older: older, voters: all[:3], other: all[3]}
 	for _, h := range all {
 		h.flags[slices.Index(h.flags, "-voters")+1] = "1,2,3"
+		h.flags = append(h.flags, "-detect", "20s") // a replica that is excluded during StopAll would never end
 		h.start(t, older)
 	}
 	ports := strings.Join([]string{all[0].address, all[1].address, all[2].address}, ",")
@@ -107,7 +108,7 @@ func (r *release) testRevision(t *testing.T) {
 		s.other.process.await(t, what+` \d+ (needs version 2147483647)`)
 		<-s.other.process.ended
 	}
-	wantRefusal("the switch at entry")
+	wantRefusal("(?:the switch at|the snapshot of) entry") // the voters take a snapshot at a random time after a Switch
 	s.replace(s.other, newer, next...)
 
 	testenv.Must(t, s.voters[0].process.cmd.Process.Signal(syscall.SIGUSR1)) // each replica ends with a snapshot

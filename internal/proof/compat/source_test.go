@@ -116,7 +116,7 @@ func (r *release) testTests(t *testing.T) {
 	old := r.overlay(t, func(path string) bool {
 		return strings.HasSuffix(path, "_test.go") || strings.HasPrefix(path, "examples/") || strings.HasPrefix(path, "internal/testenv/")
 	})
-	output(t, r.root, "go", "build", "-ldflags=-s", old, "./examples/...")
+	output(t, r.root, "go", "list", "-export", old, "./examples/...") // compiles them, and saves the time of linking
 	skip := slices.Sorted(maps.Keys(corrected))
 	own, packages := r.tests(t)
 	if r.next != nil {
