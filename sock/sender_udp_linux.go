@@ -169,9 +169,8 @@ func (s *udpSender) findUnresolved(isFull bool) (found bool) {
 		if found = found || more; !waiting || !isFull || stalls || v.waitLeft <= sendPause {
 			return found
 		}
-		v.waitLeft, v.waited = v.waitLeft-sendPause, v.waited+sendPause
-		v.pollFd[0] = unix.PollFd{Fd: int32(s.fd), Events: unix.POLLOUT}
-		if n, _ := s.kernel.poll(v.pollFd[:], sendPause); n > 0 {
+		v.waitLeft -= sendPause
+		if n, _ := v.poll(s.fd, sendPause); n > 0 {
 			return found
 		}
 	}

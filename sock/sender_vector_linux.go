@@ -64,11 +64,10 @@ type sendVector struct {
 	unsent  []outgoing    // packets that were left because of the action giveUp; the owner must take them
 	failure syscall.Errno // cause of the last giveUp
 
-	firstRefusal time.Time // time at which the kernel first refused the current packet for lack of buffer space; see isStuck
-	stuckUntil   time.Time // time until which Send drops what the kernel refuses on this stalled link, instead of waiting
+	waited     time.Duration // time that Send has waited for the kernel to accept the current packet; see isStuck
+	stuckUntil time.Time     // time until which Send drops what the kernel refuses on this stalled link, instead of waiting
 
 	waitLeft time.Duration // time that the current Send may still wait for buffer space; it starts at SendPatience
-	waited   time.Duration // part of stallLimit that the carrier has used up since the last waitWritable
 	batch    *batch.SendBatch
 	rest     []outgoing // scratch memory for the unsent packets while a refused train is resent as single datagrams
 	parts    [][]byte   // scratch memory for the slices of the packet being added
@@ -90,7 +89,7 @@ func newSendVector(b *base, c carrier) *sendVector {
 
 // begin starts a Send, or ends one if b is nil.
 func (v *sendVector) begin(b *batch.SendBatch) {
-	v.batch, v.waitLeft, v.waited, v.n, v.used = b, SendPatience, 0, 0, 0
+	v.batch, v.waitLeft, v.n, v.used = b, SendPatience, 0, 0
 }
 
 // addTrain adds a train as one packet if the kernel supports it, and otherwise
@@ -303,6 +302,9 @@ const (
 // handleError decides about the packet for which sendmmsg failed on the socket fd. tries
 // is the number of times that it has failed before for this packet.
 func (v *sendVector) handleError(fd int, errno syscall.Errno, o outgoing, tries int) action {
+	if tries == 0 {
+		v.waited = 0
+	}
 	if a := v.carrier.handleError(fd, errno, o, tries); a != undecided {
 		return a
 	}
@@ -361,10 +363,7 @@ func (v *sendVector) isStuck(tries int) bool {
 		return false
 	}
 	now := time.Now()
-	if tries == 0 {
-		v.firstRefusal = now
-	}
-	if now.After(v.stuckUntil) && now.Sub(v.firstRefusal) < stallLimit {
+	if now.After(v.stuckUntil) && (tries == 0 || v.waited < stallLimit) {
 		return false
 	}
 	v.stuckUntil, v.waitLeft = now.Add(stuckTime), 0
@@ -376,20 +375,16 @@ func (v *sendVector) isStuck(tries int) bool {
 func (v *sendVector) waitWritable(fd int) bool {
 	for v.waitLeft > 0 {
 		v.status.stats.SendWaits++
-		v.pollFd[0] = unix.PollFd{Fd: int32(fd), Events: unix.POLLOUT}
-		start, limit := time.Now(), v.waitLeft
+		before, limit := v.waited, v.waitLeft
 		if v.plan.several {
-			limit, v.waited = min(limit, max(stallLimit-v.waited, 0)), 0
+			limit = min(limit, max(stallLimit-v.waited, 0))
 		}
-		n, errno := v.kernel.poll(v.pollFd[:], limit)
+		n, errno := v.poll(fd, limit)
 		if errno == 0 && n == 0 && limit == v.waitLeft {
 			v.waitLeft = 0
 			return false
 		}
-		// Subtract at least sendPause: a socket may be writable but still
-		// refuse the packet, again and again.
-		v.waitLeft -= max(time.Since(start), sendPause)
-		if errno == 0 {
+		if v.waitLeft -= v.waited - before; errno == 0 {
 			return true
 		}
 	}
@@ -404,8 +399,22 @@ func (v *sendVector) pause() bool {
 	}
 	v.status.stats.SendPauses++
 	v.waitLeft -= sendPause
-	v.kernel.poll(nil, sendPause)
+	v.poll(-1, sendPause)
 	return true
+}
+
+// poll waits until the socket fd is writable, for at most d, and adds the time to v.waited. With a negative
+// fd it only sleeps. It adds at least sendPause: a socket may be writable but still refuse the packet, again and again.
+func (v *sendVector) poll(fd int, d time.Duration) (ready int, errno syscall.Errno) {
+	var fds []unix.PollFd
+	if fd >= 0 {
+		v.pollFd[0] = unix.PollFd{Fd: int32(fd), Events: unix.POLLOUT}
+		fds = v.pollFd[:]
+	}
+	start := time.Now()
+	ready, errno = v.kernel.poll(fds, d)
+	v.waited += max(time.Since(start), sendPause)
+	return ready, errno
 }
 
 // sendSplit sends the datagrams of the train in packet done one by one, and
