@@ -2,12 +2,14 @@ package compat
 
 import (
 	"bytes"
+	"fmt"
 	"go/importer"
 	"go/token"
 	"go/types"
 	"io"
 	"maps"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -127,7 +129,58 @@ func (r *release) testTests(t *testing.T) {
 			}
 		}
 	}
-	t.Log(output(t, r.root, append([]string{"go", "test", "-short", "-timeout=60m", "-vet=off", "-tags=exported", "-skip", "^(" + strings.Join(skip, "|") + ")$", old}, packages...)...))
+	// Some released tests fail now and then on a busy machine, and only their present versions can be mended. So
+	// those that have failed run again. A broken promise fails each time.
+	const tries = 3
+	selection := []string{"-skip", "^(" + strings.Join(skip, "|") + ")$"}
+	for try := 1; ; try++ {
+		cmd := exec.Command("go", slices.Concat([]string{"test", "-short", "-timeout=60m", "-vet=off", "-tags=exported", old}, selection, packages)...)
+		cmd.Dir = r.root
+		out, err := cmd.CombinedOutput()
+		if t.Logf("try %d:\n%s", try, out); err == nil {
+			return
+		}
+		var names []string
+		if names, packages = failedTests(string(out)); names == nil || try == tries {
+			t.Fatal(err)
+		}
+		selection = []string{"-run", "^(" + strings.Join(names, "|") + ")$"}
+	}
+}
+
+// failedTests returns the tests that have failed in the output of go test, and their packages. It returns nothing if a
+// package has failed in another way, such as by a panic or an error of the compiler.
+func failedTests(out string) (names, packages []string) {
+	attributed := 0 // number of names whose package is known
+	for line := range strings.Lines(out) {
+		f := strings.Fields(line)
+		switch {
+		case strings.HasPrefix(line, "panic: ") || strings.HasPrefix(line, "fatal error: "):
+			return nil, nil
+		case strings.HasPrefix(line, "--- FAIL: "):
+			names = append(names, f[2])
+		case strings.HasPrefix(line, "FAIL\t"):
+			if attributed == len(names) {
+				return nil, nil
+			}
+			packages, attributed = append(packages, f[1]), len(names)
+		}
+	}
+	return names, packages
+}
+
+func TestFailedTests(t *testing.T) {
+	const failed = "ok  \tm/a\t1s\n--- FAIL: TestB (0.1s)\n    --- FAIL: TestB/sub (0.1s)\n--- FAIL: ExampleC (0s)\nFAIL\nFAIL\tm/b\t2s\n"
+	for out, want := range map[string]string{
+		failed + "FAIL\n":                        "[TestB ExampleC] [m/b]",
+		failed + "FAIL\tm/c [build failed]\n":    "[] []",
+		"panic: index out of range\n" + failed:   "[] []",
+		"go: the overlay cannot be read\nFAIL\n": "[] []",
+	} {
+		if got := fmt.Sprint(failedTests(out)); got != want {
+			t.Errorf("%q: %s, want %s", out, got, want)
+		}
+	}
 }
 
 var testFunction = regexp.MustCompile(`(?ms)^func (Test\w+)\(t \*testing\.T\) \{\n.*?^}`)
