@@ -65,12 +65,8 @@ start the daemon again.`,
 			return err
 		}
 		defer c.Close()
-		_, err = c.Command(ctx, "stop")
-		if err == nil {
+		if _, err = c.Command(ctx, "stop"); err == nil || errors.Is(err, daemon.ErrAbsent) { // its bye may come instead of the answer
 			err = c.WaitEnd(ctx)
-		}
-		if errors.Is(err, daemon.ErrAbsent) {
-			err = nil // it ended before it could answer
 		}
 		if err != nil || !r.json {
 			return err

@@ -52,6 +52,7 @@ type client struct {
 	room      int            // bytes reserved for the client in the processor's announcement of programs and groups; guarded by s.mu
 	stalled   uint64         // value of queue.progress when the client last stopped reading; its messages are not delayed until that value changes
 	library   *corosync.Conn // state of a client that is one of Corosync's libraries; nil for other clients
+	keptOpen  bool           // whether keepOpenUntilReleased has duplicated the socket
 
 	writing        sync.Mutex    // lock that serializes the writing of answers to the client's socket
 	flushes        chan struct{} // semaphore that limits the client's goroutines waiting in Handle.Flush

@@ -78,17 +78,16 @@ func (c *Control) Command(ctx context.Context, text string) ([]byte, error) {
 
 // WaitEnd waits until the daemon has ended.
 func (c *Control) WaitEnd(ctx context.Context) error {
-	err := c.withContext(ctx, func() error {
+	return c.withContext(ctx, func() error {
 		for {
-			if _, err := c.readAnswer(); err != nil {
+			if _, err := c.readAnswer(); errors.Is(err, ErrAbsent) {
+				io.Copy(io.Discard, c.conn) // the connection of a stop outlasts its bye
+				return nil
+			} else if err != nil {
 				return err
 			}
 		}
 	})
-	if errors.Is(err, ErrAbsent) {
-		return nil
-	}
-	return err
 }
 
 // ask sends a request and returns a copy of the answer's body.

@@ -92,6 +92,8 @@ func runOnce(ctx context.Context, o Options) error {
 	if err != nil {
 		return stepError("settings", err, "")
 	}
+	released, release := context.WithCancel(context.Background())
+	defer release()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	unlock, err := lockID(&o.Config)
@@ -112,7 +114,8 @@ func runOnce(ctx context.Context, o Options) error {
 	}
 	defer p.Close()
 	s := NewServer(p, ServerOptions{
-		Policy: o.Policy, Reload: o.Reload, StartValues: o.StartValues, Level: o.Level, Logger: o.Logger, Version: o.Version, Stop: stop,
+		Policy: o.Policy, Reload: o.Reload, StartValues: o.StartValues, Level: o.Level, Logger: o.Logger, Version: o.Version,
+		Stop: stop, Released: released,
 	})
 	if o.Corosync != nil {
 		if err := s.serveCorosync(*o.Corosync); err != nil {

@@ -317,6 +317,22 @@ func TestStop(t *testing.T) {
 	}
 }
 
+// When the operator's connection has ended, the daemon has freed its id and its socket.
+func TestStartAfterStopCommand(t *testing.T) {
+	socket := filepath.Join(t.TempDir(), "s")
+	for range 20 {
+		done := running(t, t.Context(), socket)
+		defer func() { testenv.Must(t, <-done) }()
+		c, err := DialControl(testContext(t), socket, "test")
+		testenv.Must(t, err)
+		defer c.Close()
+		if _, err := c.Command(testContext(t), "stop"); !errors.Is(err, ErrAbsent) {
+			testenv.Must(t, err)
+		}
+		testenv.Must(t, c.WaitEnd(testContext(t)))
+	}
+}
+
 // TestStarts: the error of a daemon that cannot start names the step and gives advice. An unused
 // socket is replaced.
 func TestStarts(t *testing.T) {

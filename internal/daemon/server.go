@@ -26,6 +26,8 @@ type ServerOptions struct {
 	Logger  *slog.Logger
 	Version string
 	Stop    func() // callback that stops the daemon at an operator's command
+	// Released ends when the daemon has left the cluster and closed its sockets, so that another one can start.
+	Released context.Context
 
 	StartValues map[string]string // see Options.StartValues
 }
