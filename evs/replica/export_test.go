@@ -2,7 +2,11 @@
 
 package replica
 
-import "stampede/internal/replication"
+import (
+	"time"
+
+	"stampede/internal/replication"
+)
 
 // The tests in package replica_test use replicas as programs do. A file there that needs more of
 // them finds it here, and has the build constraint !exported, as in package evs.
@@ -24,13 +28,25 @@ func (r *Replica) SetNoWait(noWait bool) {
 }
 
 // BreakDisk makes each later write fail.
-func (r *Replica) BreakDisk() { r.disk.store.Close() }
-
-// StorePart stores a part of a snapshot now.
-func (r *Replica) StorePart(p replication.Part) error {
-	r.mu.Lock()
+func (r *Replica) BreakDisk() {
+	r.lockIdleDisk()
 	defer r.mu.Unlock()
-	return r.disk.append(&p)
+	r.disk.store.Close()
+}
+
+// StorePart stores a part of a snapshot now. It calls stored before the replica can remove the part.
+func (r *Replica) StorePart(p replication.Part, stored func(error)) {
+	r.lockIdleDisk()
+	defer r.mu.Unlock()
+	stored(r.disk.append(&p))
+}
+
+// lockIdleDisk locks r.mu at a moment when the goroutine that writes does not use the journal.
+func (r *Replica) lockIdleDisk() {
+	for r.mu.Lock(); r.disk.busy != 0; r.mu.Lock() {
+		r.mu.Unlock()
+		time.Sleep(time.Millisecond)
+	}
 }
 
 // ReceivePart does what a replica does that has received a part of a snapshot.

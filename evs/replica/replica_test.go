@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"stampede/evs"
+	"stampede/evs/evstest"
 	"stampede/evs/replica"
 	"stampede/internal/proof/testenv"
 )
@@ -149,14 +150,21 @@ func TestSecondReplicaOfAProcessor(t *testing.T) {
 	c.sites[0].do("a", "2")
 }
 
+// Time is simulated, because after a pause one replica can end while the other begins a new exchange, and then waits alone.
 func TestDifferentFounders(t *testing.T) {
-	testenv.NotShort(t)
 	t.Parallel()
-	c := newCluster(t, 3, replica.Options{Voters: []evs.ProcessorID{1, 2, 3}})
-	c.sites[0].start()
-	c.options.Voters = []evs.ProcessorID{2, 3}
-	c.sites[1].start()
-	ended(t, c.sites[0].r, "different lists of voters")
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		var rs []*replica.Replica
+		for _, voters := range [][]evs.ProcessorID{{1, 2, 3}, {2, 3}} {
+			r, err := replica.Open(t.Context(), c.Handle(voters[0]), counters{}, replica.Options{Name: "c", Voters: voters})
+			testenv.Must(t, err)
+			defer r.Close()
+			rs = append(rs, r)
+		}
+		for _, r := range rs {
+			ended(t, r, "different lists of voters")
+		}
+	})
 }
 
 // A directory of another history is refused, and does not disturb the service.

@@ -143,6 +143,13 @@ func TestNewReplicaInMemory(t *testing.T) {
 	for i := range n {
 		c.sites[i%3].do(text, strconv.Itoa(i+1))
 	}
+	ctx := testContext(t)
+	for _, s := range c.sites[:3] { // each drops its log in the background, and could send that until then
+		for s.r.Status().Snapshot <= 1 {
+			testenv.Must(t, ctx.Err())
+			time.Sleep(time.Millisecond)
+		}
+	}
 	restored := false
 	c.machine = func() replica.Machine { return &restoring{counters{}, &restored} }
 	c.sites[3].start()
@@ -292,12 +299,13 @@ func startAlone(t *testing.T) *site {
 // If a replica has received a part of a snapshot and no longer needs it, it removes the part.
 func TestAbandonedSnapshot(t *testing.T) {
 	s := startAlone(t)
-	s.do("a", "2") // the write of the first snapshot, whose end would remove the part, is over now
-	err := s.r.StorePart(replication.Part{Snapshot: replication.SnapshotInfo{Index: 100, Bytes: 2}, Data: []byte("x")})
-	if err != nil || len(incompleteSnapshots(t, s.dir())) == 0 {
-		t.Fatal("nothing was stored: ", err)
-	}
-	for n := 3; n < 1000 && len(incompleteSnapshots(t, s.dir())) > 0; n++ {
+	part := replication.Part{Snapshot: replication.SnapshotInfo{Index: 100, Bytes: 2}, Data: []byte("x")}
+	s.r.StorePart(part, func(err error) {
+		if err != nil || len(incompleteSnapshots(t, s.dir())) == 0 {
+			t.Fatal("nothing was stored: ", err)
+		}
+	})
+	for n := 2; n < 1000 && len(incompleteSnapshots(t, s.dir())) > 0; n++ {
 		s.do("a", strconv.Itoa(n))
 	}
 	if names := incompleteSnapshots(t, s.dir()); len(names) > 0 {

@@ -56,13 +56,26 @@ func TestExpiredCertificateEndsAClientWhileOneReplicaIsDown(t *testing.T) {
 			for range 2 {
 				o.Addresses = append(o.Addresses, listen(t, r, server, replica.AllowAll).Addresses...)
 			}
+			// The client must begin at the first port, and must not meet another test there when it is closed.
+			var closed atomic.Bool
+			o.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+				if isFirst := address == l.Addr().String(); isFirst == closed.Load() {
+					return nil, errors.New("connection refused")
+				}
+				return new(net.Dialer).DialContext(ctx, "tcp", address)
+			}
 			session := connect(ctx, t, o)
 			ahead.Store(int64(2 * time.Hour))
+			closed.Store(true)
 			l.Close()
 			<-served
 			_, err = session.Call(ctx, nil)
 			wantError(t, err, x.kind, "expired")
-			if line := <-log; !strings.Contains(line, x.logged) || !strings.Contains(line, "127.0.0.1") {
+			line := <-log
+			if strings.Contains(line, "no hello") { // the machine has paused during a handshake
+				line = <-log
+			}
+			if !strings.Contains(line, x.logged) || !strings.Contains(line, "127.0.0.1") {
 				t.Errorf("the replica logs %s", line)
 			}
 		})
