@@ -224,6 +224,10 @@ func TestCloseAtHungDaemon(t *testing.T) {
 		}
 		if c.killed {
 			d.conn.Close()
+			// Close takes the daemon for hung if the handle does not notice the end within a second.
+			if err := h.Flush(testenv.Context(t)); !errors.Is(err, ErrClosed) {
+				t.Fatalf("%+v: Flush returns %v", c, err)
+			}
 		}
 		if err := h.Close(); errors.Is(err, ErrClosed) != c.lost {
 			t.Errorf("%+v: Close returns %v", c, err)

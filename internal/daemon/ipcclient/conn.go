@@ -268,7 +268,10 @@ func (c *Conn) Close() error {
 	select {
 	case <-c.finished:
 	case <-time.After(time.Until(deadline)):
-		c.requests.Close() // also ends a wait for room in the ring
+		// The deadline ends a write to the socket. A writer that is only late has lost nothing.
+		if c.outgoing.ring != nil {
+			c.requests.Close() // ends a wait for room in the ring
+		}
 		<-c.finished
 	}
 	c.requests.CloseWrite()
