@@ -196,55 +196,55 @@ func collectUntilEnds(t *testing.T, h *evs.Handle, n int) (got []received) {
 // TestChangeKeyRefused: each mistake in changing a key is refused with an error that says what
 // to do, and changes nothing.
 func TestChangeKeyRefused(t *testing.T) {
-	testenv.NotShort(t)
-	t.Parallel()
-	cs := configs(t, 3, multicast)
-	for i := range cs {
-		cs[i].Protocol.BeaconInterval = 20 * time.Millisecond // a refusal takes some of them
-	}
-	old := sealed(t, cs)
-	ps := open(t, cs)
-	ctx := testContext(t)
-	path, id := newKey(t)
+	onHub(t, 3, func(t *testing.T, _ *testHub, cs []evs.Config) {
+		for i := range cs {
+			cs[i].StartTogether = true
+		}
+		old := sealed(t, cs)
+		ps := open(t, cs)
+		ctx := testContext(t)
+		path, id := newKey(t)
 
-	mustFail(t, ps[0].UseKey(ctx, "secret"), "not the ID of a key")
-	mustFail(t, ps[0].UseKey(ctx, id), "missing at processors 1, 2 and 3")
-	_, err := ps[0].AddKeys(ctx, path)
-	must(t, err)
-	_, err = ps[1].AddKeys(ctx, path)
-	must(t, err)
-	for !slices.Contains(keysOf(t, ps[0], 2), id) { // until it has heard of that
-		time.Sleep(time.Millisecond)
-	}
-	mustFail(t, ps[0].UseKey(ctx, id), "missing at processor 3: add it")
-	mustFail(t, ps[2].DropKey(ctx, old), "in use at processors 1, 2 and 3")
-	mustFail(t, ps[2].DropKey(ctx, "00000001"), "no member has a key 00000001")
-	another, _ := newKey(t)
-	_, err = ps[0].AddKeys(ctx, another)
-	mustFail(t, err, "drop one first")
-	_, err = ps[0].AddKeys(ctx, t.TempDir())
-	mustFail(t, err, "directory")
-	again, err := ps[0].AddKeys(ctx, path)
-	if err != nil || len(again) > 0 {
-		t.Errorf("a valid key was added again: %v, %v", again, err)
-	}
-	if got := keysOf(t, ps[0], 3); !slices.Equal(got, []string{old}) {
-		t.Errorf("processor 3 has keys %v", got)
-	}
+		mustFail(t, ps[0].UseKey(ctx, "secret"), "not the ID of a key")
+		mustFail(t, ps[0].UseKey(ctx, id), "missing at processors 1, 2 and 3")
+		_, err := ps[0].AddKeys(ctx, path)
+		must(t, err)
+		_, err = ps[1].AddKeys(ctx, path)
+		must(t, err)
+		for !slices.Contains(keysOf(t, ps[0], 2), id) { // until it has heard of that
+			time.Sleep(time.Millisecond)
+		}
+		mustFail(t, ps[0].UseKey(ctx, id), "missing at processor 3: add it")
+		mustFail(t, ps[2].DropKey(ctx, old), "in use at processors 1, 2 and 3")
+		mustFail(t, ps[2].DropKey(ctx, "00000001"), "no member has a key 00000001")
+		another, _ := newKey(t)
+		_, err = ps[0].AddKeys(ctx, another)
+		mustFail(t, err, "drop one first")
+		_, err = ps[0].AddKeys(ctx, t.TempDir())
+		mustFail(t, err, "directory")
+		again, err := ps[0].AddKeys(ctx, path)
+		if err != nil || len(again) > 0 {
+			t.Errorf("a valid key was added again: %v, %v", again, err)
+		}
+		if got := keysOf(t, ps[0], 3); !slices.Equal(got, []string{old}) {
+			t.Errorf("processor 3 has keys %v", got)
+		}
 
-	drop(t, ps[2], id) // everywhere, though this one never had it
-	keysAre(t, ps[2:], old)
+		drop(t, ps[2], id) // everywhere, though this one never had it
+		keysAre(t, ps[2:], old)
 
-	clear := open(t, configs(t, 1, multicast))[0]
-	_, err = clear.Keys(ctx)
-	mustFail(t, err, "Config.KeyFile")
-	mustFail(t, clear.UseKey(ctx, id), "Config.KeyFile")
-	_, err = clear.AddKeys(ctx, path)
-	mustFail(t, err, "Config.KeyFile")
-	must(t, clear.Close())
-	if err := clear.UseKey(ctx, id); err != evs.ErrClosed {
-		t.Errorf("%v after Close", err)
-	}
+		_, cs = hubConfigs(t, 1)
+		clear := open(t, cs)[0]
+		_, err = clear.Keys(ctx)
+		mustFail(t, err, "Config.KeyFile")
+		mustFail(t, clear.UseKey(ctx, id), "Config.KeyFile")
+		_, err = clear.AddKeys(ctx, path)
+		mustFail(t, err, "Config.KeyFile")
+		must(t, clear.Close())
+		if err := clear.UseKey(ctx, id); err != evs.ErrClosed {
+			t.Errorf("%v after Close", err)
+		}
+	})
 }
 
 // keysOf returns the keys of a member.

@@ -194,6 +194,7 @@ func TestLateHandle(t *testing.T) {
 	ds := diaries(t, cs)
 	untilMembers(t, ds, 1, 2)
 	n.part(cs[:1], cs[1:])
+	mark(t, ds[:1], "apart") // so the diary is past a false alarm and a merge from before the partition
 	untilMembers(t, ds[:1], 1)
 	h := newHandle(t, ds[0].p, testGroup)
 	n.part()
