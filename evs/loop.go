@@ -254,10 +254,12 @@ func (l *loop) publish(now int64) {
 	l.out.count(&queues)
 	l.fanout.count(&queues)
 	copied := l.stats.tryUpdate(now, l.core, l.keys.inUse(), func(c *counters) {
-		c.Queues, c.Member = queues, l.core.Counters
+		c.Queues = queues
+		copyCounters(&c.Member, &l.core.Counters)
 		c.Loop.update(&l.counters, &l.core.Stats)
 		if session := l.core.Session(); session != nil {
-			c.Order, c.Sequencer = session.Counters, ProcessorID(session.Sequencer())
+			c.Sequencer = ProcessorID(session.Sequencer())
+			copyCounters(&c.Order, &session.Counters)
 		}
 		if l.net.counters != nil {
 			c.Sock = l.net.counters.Stats()
