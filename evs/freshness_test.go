@@ -25,7 +25,7 @@ func startThree(t *testing.T, c *evstest.Cluster, secret []byte) (ps []*evs.Proc
 }
 
 func TestNewFailureTimeoutTakesEffect(t *testing.T) {
-	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+	simulate(t, func(t *testing.T, c *evstest.Cluster) {
 		ps := startThree(t, c, nil)
 		mustFail(t, ps[0].SetFailureTimeout(time.Millisecond), "not within")
 		before := ps[0].Configuration().ID
@@ -52,7 +52,7 @@ func TestNewFailureTimeoutTakesEffect(t *testing.T) {
 
 // Processor 3 stands still, and is cut off when it runs again. From one failure timeout on, it never claims the quorum.
 func TestStalledProcessorHasNoQuorum(t *testing.T) {
-	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+	simulate(t, func(t *testing.T, c *evstest.Cluster) {
 		p := startThree(t, c, nil)[2]
 		h, err := p.Handle(evs.HandleOptions{})
 		must(t, err)
@@ -80,7 +80,7 @@ func TestStalledProcessorHasNoQuorum(t *testing.T) {
 }
 
 func TestStallOfAllEndsInTheSameConfiguration(t *testing.T) {
-	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+	simulate(t, func(t *testing.T, c *evstest.Cluster) {
 		p := startThree(t, c, nil)[0]
 		h, err := p.Handle(evs.HandleOptions{})
 		must(t, err)
@@ -95,7 +95,7 @@ func TestStallOfAllEndsInTheSameConfiguration(t *testing.T) {
 
 // Processor 3 pauses for half of the failure timeout again and again. It stays quorate until it is cut off.
 func TestCrawlingProcessorLosesTheQuorumInTime(t *testing.T) {
-	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+	simulate(t, func(t *testing.T, c *evstest.Cluster) {
 		const pause, cut = evs.DefaultFailureTimeout / 2, 10
 		p := startThree(t, c, nil)[2]
 		for i := range 30 {
@@ -114,7 +114,7 @@ func TestCrawlingProcessorLosesTheQuorumInTime(t *testing.T) {
 // The last heartbeat of a member that rests can be an eighth of the failure timeout older than its last step. So its
 // answers are stale that much sooner.
 func TestRestingProcessorIsStalledSooner(t *testing.T) {
-	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+	simulate(t, func(t *testing.T, c *evstest.Cluster) {
 		const timeout = 8 * time.Second
 		ps := startThree(t, c, nil)
 		for _, p := range ps {

@@ -25,7 +25,7 @@ func setSecret(t *testing.T, n int, ps ...*evs.Processor) (id string) {
 }
 
 func TestSecretChangesWhenAllMembersHaveIt(t *testing.T) {
-	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+	simulate(t, func(t *testing.T, c *evstest.Cluster) {
 		ps := startThree(t, c, secret(0))
 		before, old := ps[0].Configuration().ID, ps[0].Stats().Key
 		_, err := ps[0].SetSecret([]byte("short"))
@@ -48,7 +48,7 @@ func TestSecretChangesWhenAllMembersHaveIt(t *testing.T) {
 }
 
 func TestProcessorThatMissedASecretReturnsWithIt(t *testing.T) {
-	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+	simulate(t, func(t *testing.T, c *evstest.Cluster) {
 		ps := startThree(t, c, secret(0))
 		c.Partition(3)
 		setSecret(t, 1, ps[:2]...)
@@ -66,9 +66,9 @@ func TestProcessorThatMissedASecretReturnsWithIt(t *testing.T) {
 
 // Secrets change again before the last change is complete.
 func TestLastSecretWins(t *testing.T) {
-	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+	simulate(t, func(t *testing.T, c *evstest.Cluster) {
 		ps, random := startThree(t, c, secret(0)), rand.New(rand.NewPCG(1, 2))
-		for n := 1; n <= 60; n++ {
+		for n := 1; n <= fewer(60, 12); n++ {
 			var id string
 			for _, i := range random.Perm(3) {
 				id = setSecret(t, n, ps[i])

@@ -264,7 +264,7 @@ func TestNoSenderIsHeldUp(t *testing.T) {
 	t.Parallel()
 	for i := range some(0, 1, 2, 3, 4, 5) {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
-			evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+			simulate(t, func(t *testing.T, c *evstest.Cluster) {
 				r := rand.New(rand.NewPCG(c.Rand.Uint64(), uint64(i)))
 				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second) // a world needs 3 s
 				defer cancel()
@@ -311,7 +311,7 @@ func TestNoSenderIsHeldUpByPoll(t *testing.T) {
 // Then they flood again. Its handle is not closed, because its queue is not full.
 func TestShortQueueIsNotSlow(t *testing.T) {
 	t.Parallel()
-	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+	simulate(t, func(t *testing.T, c *evstest.Cluster) {
 		sender, lazy := c.Handle(1, news), c.Handle(2, rare)
 		c.Handle(3, news) // never receives
 		go drain(sender)
@@ -331,7 +331,7 @@ func TestShortQueueIsNotSlow(t *testing.T) {
 // group is then as quick as before: it does not even wait until the processor looks after its handles.
 func TestIdleReaderHoldsUpNobody(t *testing.T) {
 	t.Parallel()
-	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+	simulate(t, func(t *testing.T, c *evstest.Cluster) {
 		go drain(c.Handle(1, rare))
 		sender := c.Handle(2)
 		send := func(to evs.Group, messages int) time.Duration {

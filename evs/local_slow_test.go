@@ -45,6 +45,23 @@ func some[T any](list ...T) []T {
 	return list
 }
 
+// fewer returns all, and with -short, for the race detector, few.
+func fewer(all, few int) int {
+	if testing.Short() {
+		return few
+	}
+	return all
+}
+
+// simulate is evstest.Run. It skips the test under EVS_TEST_SOCKETS, because a simulated network has no sockets to vary.
+func simulate(t *testing.T, f func(*testing.T, *evstest.Cluster)) {
+	t.Helper()
+	if inLab != nil {
+		t.Skip("runs without EVS_TEST_SOCKETS")
+	}
+	evstest.Run(t, f)
+}
+
 // drain receives all events until the handle ends.
 func drain(h *evs.Handle) {
 	for range h.Events(context.Background()) {
@@ -96,7 +113,7 @@ func TestBusyProgramMissesNothing(t *testing.T) {
 		for _, message := range some(message{5_000, true}, message{5_000, false}, message{10, false}) { // several datagrams each, and several in a datagram
 			t.Run(fmt.Sprintf("%s, %+v", busy.name, message), func(t *testing.T) {
 				size := message.bytes
-				evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+				simulate(t, func(t *testing.T, c *evstest.Cluster) {
 					one := c.Handle(1, news)
 					c.Handle(2)
 					h := openHandle(t, c, 3, evs.HandleOptions{InParts: message.inParts})
@@ -149,7 +166,7 @@ func TestBusyProgramMissesNothing(t *testing.T) {
 // They do not change.
 func TestCompressedMessagesInUse(t *testing.T) {
 	t.Parallel()
-	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+	simulate(t, func(t *testing.T, c *evstest.Cluster) {
 		config := c.Config(1)
 		config.Compress = evs.CompressS2
 		p, err := evs.New(config)
@@ -241,7 +258,7 @@ func TestSilentProgram(t *testing.T) {
 	for _, size := range some(10_000, 1000) {
 		run := func(name string, o evs.HandleOptions, f func(t *testing.T, sender, silent *evs.Handle)) {
 			t.Run(fmt.Sprintf("%s, %d bytes", name, size), func(t *testing.T) {
-				evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+				simulate(t, func(t *testing.T, c *evstest.Cluster) {
 					one, two := c.Handle(1, news), c.Handle(2, news)
 					silent := openHandle(t, c, 3, o)
 					go drain(one)
@@ -307,9 +324,9 @@ func TestSilentPrograms(t *testing.T) {
 	testenv.NotShort(t)
 	t.Parallel()
 	for _, size := range some(1<<20, 1000) {
-		for _, late := range []int{0, 1 << 20} {
+		for _, late := range some(1<<20, 0) {
 			t.Run(fmt.Sprintf("%d bytes, %d later", size, late), func(t *testing.T) {
-				evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+				simulate(t, func(t *testing.T, c *evstest.Cluster) {
 					one, two, three := c.Handle(1, news), c.Handle(2, news), c.Handle(3, news)
 					go drain(one)
 					ctx, stop := context.WithTimeout(t.Context(), 35*time.Second)
@@ -341,7 +358,7 @@ func TestSilentPrograms(t *testing.T) {
 // is not closed.
 func TestBurstForASmallQueue(t *testing.T) {
 	t.Parallel()
-	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+	simulate(t, func(t *testing.T, c *evstest.Cluster) {
 		const messages = 200
 		one, h := c.Handle(1, news), openHandle(t, c, 2, evs.HandleOptions{WhenFull: evs.OverflowDisconnect, QueueBytes: 4096})
 		go drain(one)
@@ -374,7 +391,7 @@ func TestBurstForASmallQueue(t *testing.T) {
 func TestEventsOfAClosedHandle(t *testing.T) {
 	t.Parallel()
 	for _, size := range some(5_000, 100) {
-		evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		simulate(t, func(t *testing.T, c *evstest.Cluster) {
 			one := c.Handle(1, news)
 			go drain(one)
 			handles := []*evs.Handle{c.Handle(2, news), c.Handle(2, news), c.Handle(2, news)}
@@ -422,7 +439,7 @@ func TestHungPrograms(t *testing.T) {
 	testenv.NotShort(t)
 	t.Parallel()
 	for _, size := range some(1000, 10_000) {
-		evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		simulate(t, func(t *testing.T, c *evstest.Cluster) {
 			one := c.Handle(1, news)
 			go drain(one)
 			config := c.Config(2)
@@ -432,7 +449,7 @@ func TestHungPrograms(t *testing.T) {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Second) // until both are in one configuration
-			for i := range 4 {
+			for i := range fewer(4, 2) {
 				h, err := p.Handle(evs.HandleOptions{})
 				if err = errors.Join(err, h.Join(t.Context(), news)); err != nil {
 					t.Fatal(err)
@@ -459,7 +476,7 @@ func TestHungPrograms(t *testing.T) {
 // configurations begin and end, and the lender writes to its memory when it has that back.
 func TestLentMessageInUse(t *testing.T) {
 	t.Parallel()
-	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+	simulate(t, func(t *testing.T, c *evstest.Cluster) {
 		lender, user := c.Handle(1, news), c.Handle(1, news)
 		page := numbered(7, 100_000)
 		number, err := lender.McastZeroCopy(t.Context(), evs.Agreed, []evs.Group{news}, [][]byte{page})
@@ -501,14 +518,10 @@ func TestLentMessageInUse(t *testing.T) {
 // another one, several times. That costs its processor no memory.
 func TestCloseAfterErrSlow(t *testing.T) {
 	t.Parallel()
-	handles := 8
-	if testing.Short() {
-		handles = 2
-	}
-	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+	simulate(t, func(t *testing.T, c *evstest.Cluster) {
 		one := c.Handle(1, news)
 		go drain(one)
-		for i := range handles {
+		for i := range fewer(8, 2) {
 			h := c.Handle(2, news)
 			if i == 0 {
 				time.Sleep(time.Second) // until both are in one configuration
@@ -531,8 +544,8 @@ func TestCloseAfterErrSlow(t *testing.T) {
 // one message in that time. It is not closed, because nobody waits for it.
 func TestWaitingForAnotherHandle(t *testing.T) {
 	t.Parallel()
-	for _, o := range []evs.Overflow{evs.OverflowDefault, evs.OverflowDisconnect} {
-		evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+	for _, o := range some(evs.OverflowDefault, evs.OverflowDisconnect) {
+		simulate(t, func(t *testing.T, c *evstest.Cluster) {
 			one := c.Handle(1, news)
 			go drain(one)
 			p, err := evs.New(c.Config(2))
@@ -573,7 +586,7 @@ func TestWaitingForAnotherHandle(t *testing.T) {
 // receives a few events a minute.
 func TestIdleProgramIsNotSlow(t *testing.T) {
 	t.Parallel()
-	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+	simulate(t, func(t *testing.T, c *evstest.Cluster) {
 		one, idle, slow := c.Handle(1, news), c.Handle(2, news), c.Handle(3, news)
 		go drain(one)
 		for range 32 {
@@ -594,7 +607,7 @@ func TestIdleProgramIsNotSlow(t *testing.T) {
 // TestSlowProgramMaySend: a program that receives all the time, but slowly, can wait for room in the send queue.
 func TestSlowProgramMaySend(t *testing.T) {
 	t.Parallel()
-	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+	simulate(t, func(t *testing.T, c *evstest.Cluster) {
 		h := c.Handle(1, news)
 		ctx, stop := context.WithTimeout(t.Context(), 10*time.Second)
 		defer stop()
@@ -618,7 +631,7 @@ func TestSlowProgramMaySend(t *testing.T) {
 func TestHistoryInUse(t *testing.T) {
 	testenv.NotShort(t)
 	t.Parallel()
-	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+	simulate(t, func(t *testing.T, c *evstest.Cluster) {
 		const size = 1000
 		sent := map[evs.ProcessorID]int{}
 		senders := map[evs.ProcessorID]*evs.Handle{}
@@ -651,7 +664,7 @@ func TestHistoryInUse(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for range 2 {
+		for range fewer(2, 1) {
 			send()
 			c.Crash(2)
 			time.Sleep(time.Second)
@@ -685,7 +698,7 @@ func TestHistoryInUse(t *testing.T) {
 func TestManyWorkers(t *testing.T) {
 	t.Parallel()
 	for _, size := range some(5_000, 100) {
-		evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		simulate(t, func(t *testing.T, c *evstest.Cluster) {
 			one := c.Handle(1, news)
 			go drain(one)
 			p, err := evs.New(c.Config(3))
@@ -765,10 +778,10 @@ func TestNoSilentGap(t *testing.T) {
 	t.Parallel()
 	for _, seed := range some[uint64](0, 1) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+			simulate(t, func(t *testing.T, c *evstest.Cluster) {
 				r := rand.New(rand.NewPCG(seed, 0))
 				upTo := func(r *rand.Rand, d time.Duration) { time.Sleep(time.Duration(r.Int64N(int64(d)))) }
-				const messages = 1500
+				messages := fewer(1500, 500)
 				one := c.Handle(1, news)
 				c.Handle(2)
 				go drain(one)

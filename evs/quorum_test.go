@@ -54,7 +54,7 @@ func startExpecting(t *testing.T, c *evstest.Cluster, id evs.ProcessorID, only b
 }
 
 func TestQuorumCountsExpectedMembers(t *testing.T) {
-	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+	simulate(t, func(t *testing.T, c *evstest.Cluster) {
 		var all []*evs.Processor
 		for id := range evs.ProcessorID(3) {
 			all = append(all, startExpecting(t, c, id+1, false, 1, 2, 3))
@@ -101,7 +101,7 @@ func TestQuorumInServe(t *testing.T) {
 func TestOnlyExpectedExcludesAndAdmits(t *testing.T) {
 	ids := []evs.ProcessorID{1, 2, 3}
 	for _, removed := range []evs.ProcessorID{1, 3} {
-		evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		simulate(t, func(t *testing.T, c *evstest.Cluster) {
 			all := map[evs.ProcessorID]*evs.Processor{}
 			for _, id := range ids {
 				all[id] = startExpecting(t, c, id, true, ids...)

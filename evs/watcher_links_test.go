@@ -38,7 +38,7 @@ func hubAddress(host, link int) netip.AddrPort {
 // onLinkedHub runs a test with and without multicast. The test must call start.
 func onLinkedHub(t *testing.T, test func(*testing.T, *linkedHub)) {
 	needLinkChecks(t)
-	for _, tr := range []transport{multicast, unicast} {
+	for _, tr := range some(unicast, multicast) {
 		t.Run(string(tr), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				h := &linkedHub{testHub: &testHub{latency: 100 * time.Microsecond}, t: t}
@@ -254,7 +254,7 @@ func TestWrongLinks(t *testing.T) {
 // A link that fails again during its hold-down time, or soon after it, is reported again.
 func TestLastWordOnALinkIsTrue(t *testing.T) {
 	t.Parallel()
-	for _, works := range []time.Duration{5 * time.Second, 15 * time.Second} {
+	for _, works := range some(5*time.Second, 15*time.Second) {
 		onLinkedHub(t, func(t *testing.T, h *linkedHub) {
 			h.start()
 			h.unplug(hubAddress(3, 1))
