@@ -254,12 +254,10 @@ func (l *loop) publish(now int64) {
 	l.out.count(&queues)
 	l.fanout.count(&queues)
 	copied := l.stats.tryUpdate(now, l.core, l.keys.inUse(), func(c *counters) {
-		c.Queues = queues
-		copyCounters(&c.Member, &l.core.Counters)
+		c.Queues, c.Member = queues, l.core.Counters
 		c.Loop.update(&l.counters, &l.core.Stats)
 		if session := l.core.Session(); session != nil {
-			c.Sequencer = ProcessorID(session.Sequencer())
-			copyCounters(&c.Order, &session.Counters)
+			c.Order, c.Sequencer = session.Counters, ProcessorID(session.Sequencer())
 		}
 		if l.net.counters != nil {
 			c.Sock = l.net.counters.Stats()

@@ -92,16 +92,10 @@ func (c *loopCounters) update(l *loopCounters, e *core.Stats) {
 		{&c.SendDelay, &l.SendDelay}, {&c.OrderDelay, &l.OrderDelay}, {&c.ReceiveDelay, &l.ReceiveDelay},
 	} {
 		if h.to.Count() != h.from.Count() {
-			copyCounters(h.to, h.from)
+			*h.to = *h.from
 		}
 	}
 }
-
-// copyCounters copies counters that contain histograms. Checking each bucket would take the race detector a third of
-// an idle processor's time. It checks the small counters beside them, which have the same owner and lock.
-//
-//go:norace
-func copyCounters[T any](to, from *T) { *to = *from }
 
 // queueCounters are about the send queue, and the event queues of all handles.
 type queueCounters struct {

@@ -79,10 +79,6 @@ func (mk *marks) freeMemory() {
 
 // awaited returns the last position that all applications must have released before each member can
 // send. It returns 0 if no member waits for that.
-//
-// It reads the whole history in each check for slow programs, which is too slow with the race detector.
-//
-//go:norace
 func (mk *marks) awaited() uint64 {
 	if mk.aru < mk.leastReleased+uint64(mk.cfg.History) {
 		return 0
