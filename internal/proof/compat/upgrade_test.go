@@ -50,8 +50,8 @@ func (m *member) configure(t *testing.T, bind string) {
 }
 
 // testUpgrade replaces the daemons of a cluster one after the other: first by the present version,
-// and then by the released one again. Released programs on the other hosts send as fast as all of
-// them can receive, and lose no message.
+// and then by the released one again. Released programs on the other hosts send all the time,
+// and lose no message.
 func (r *release) testUpgrade(t *testing.T) {
 	_, members := r.newCluster(t, 5, 1)
 	for _, program := range []string{r.newer, r.older} {
@@ -139,6 +139,9 @@ type flood struct {
 const (
 	messageBytes = 100
 	floodAhead   = 1 << 20 // bytes
+
+	// burstPause is the time between two bursts of a sender. Without it, the senders take all CPUs.
+	burstPause = 25 * time.Millisecond
 )
 
 // isAhead reports whether the senders must wait.
@@ -165,8 +168,7 @@ func (r *release) send(ctx context.Context, m *member, f *flood) sender {
 		err = cmd.Start()
 	}
 	for err == nil && ctx.Err() == nil {
-		if f.isAhead() {
-			time.Sleep(time.Millisecond)
+		if time.Sleep(burstPause); f.isAhead() {
 			continue
 		}
 		var lines []byte

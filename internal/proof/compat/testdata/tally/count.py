@@ -18,4 +18,4 @@ for n, event in enumerate((e for e in follower if e.data.startswith(name + b" ")
     pending.append(client.submit(name))
     if n % WINDOW == 0:
         print(n, flush=True)
-        time.sleep(0.02)
+        time.sleep(0.1)
