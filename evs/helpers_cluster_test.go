@@ -283,3 +283,10 @@ func needLinkChecks(t *testing.T) {
 		t.Skip("runs without EVS_TEST_SOCKETS")
 	}
 }
+
+// usesNoSockets skips a test on a network in memory under EVS_TEST_SOCKETS, which would only repeat it.
+func usesNoSockets(t *testing.T) {
+	if inLab != nil {
+		t.Skip("runs without EVS_TEST_SOCKETS")
+	}
+}

@@ -53,12 +53,10 @@ func fewer(all, few int) int {
 	return all
 }
 
-// simulate is evstest.Run. It skips the test under EVS_TEST_SOCKETS, because a simulated network has no sockets to vary.
+// simulate is evstest.Run after usesNoSockets.
 func simulate(t *testing.T, f func(*testing.T, *evstest.Cluster)) {
 	t.Helper()
-	if inLab != nil {
-		t.Skip("runs without EVS_TEST_SOCKETS")
-	}
+	usesNoSockets(t)
 	evstest.Run(t, f)
 }
 

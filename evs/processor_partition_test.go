@@ -79,6 +79,7 @@ func hubConfigs(t testing.TB, n int) (*testHub, []evs.Config) {
 
 // onHub runs a test with hubConfigs in simulated time, beside other tests.
 func onHub(t *testing.T, n int, test func(t *testing.T, hub *testHub, cs []evs.Config)) {
+	usesNoSockets(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		hub, cs := hubConfigs(t, n)
@@ -91,6 +92,7 @@ func onHub(t *testing.T, n int, test func(t *testing.T, hub *testHub, cs []evs.C
 // again when it heals; what is sent all the while arrives once, and at all that
 // were there.
 func TestPartitionAndMerge(t *testing.T) {
+	usesNoSockets(t)
 	t.Parallel()
 	n, cs := hubConfigs(t, 4)
 	ds := diaries(t, cs)
@@ -233,7 +235,7 @@ func TestGroupChangesTogether(t *testing.T) {
 		for i, d := range ds {
 			wg.Go(func() { visit(t, d.p, i, stop) })
 		}
-		for range 3 {
+		for range fewer(3, 1) {
 			n.part(cs[:2], cs[2:])
 			untilMembers(t, ds[:2], 1, 2)
 			untilMembers(t, ds[2:], 3, 4)
