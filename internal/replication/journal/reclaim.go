@@ -3,7 +3,6 @@ package journal
 import (
 	"context"
 	"runtime"
-	"sync"
 	"time"
 )
 
@@ -11,8 +10,13 @@ import (
 // That takes half a second for 1 GB, and if it discards the blocks, the disk finishes no sync meanwhile. So the
 // reclaimer keeps the files open, and shortens them in steps.
 type reclaimer struct {
-	hurry   context.CancelFunc // makes the latest goroutine close its files at once; nil before the first
-	running sync.WaitGroup
+	older, latest *removal // nil before the second and the first removal
+}
+
+// removal is a goroutine that frees the files of one call of remove, after those of the call before.
+type removal struct {
+	hurry context.CancelFunc // makes it close its files at once
+	done  chan struct{}
 }
 
 const (
@@ -22,8 +26,8 @@ const (
 	readerTimeout = time.Minute
 )
 
-// remove removes files, and begins to free them. What is left of earlier ones is freed at once, so that the space that
-// waits to be freed is bounded.
+// remove removes files, and begins to free them. One earlier removal may be unfinished, because a snapshot often ends
+// while the files of the last one are being freed. Older files are freed at once, which bounds the space that waits.
 func (r *reclaimer) remove(d disk, names []string) {
 	var files []file
 	for _, name := range names {
@@ -34,10 +38,17 @@ func (r *reclaimer) remove(d disk, names []string) {
 		}
 		d.Remove(name)
 	}
-	r.stop()
+	if r.older != nil {
+		r.older.hurry()
+	}
 	ctx, hurry := context.WithCancel(context.Background())
-	r.hurry = hurry
-	r.running.Go(func() {
+	older, latest := r.latest, &removal{hurry, make(chan struct{})}
+	r.older, r.latest = older, latest
+	go func() {
+		defer close(latest.done)
+		if older != nil {
+			<-older.done
+		}
 		for _, f := range files {
 			// If a power failure undid the removal, the next start would find a damaged file.
 			if f, ok := f.(osFile); ok && ctx.Err() == nil && d.Sync() == nil {
@@ -45,19 +56,18 @@ func (r *reclaimer) remove(d disk, names []string) {
 			}
 			f.Close()
 		}
-	})
-}
-
-func (r *reclaimer) stop() {
-	if r.hurry != nil {
-		r.hurry()
-	}
+	}()
 }
 
 // close returns when all files are closed.
 func (r *reclaimer) close() {
-	r.stop()
-	r.running.Wait()
+	if r.older != nil {
+		r.older.hurry()
+	}
+	if r.latest != nil {
+		r.latest.hurry()
+		<-r.latest.done
+	}
 }
 
 // shrink empties a removed file, unless somebody can still read it. It leaves the disk to the log half of the time.

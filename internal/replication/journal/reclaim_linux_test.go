@@ -56,9 +56,45 @@ func TestRemovedFileIsShortenedOnlyWhenNobodyReadsIt(t *testing.T) {
 			t.Errorf("the lengths are %d alone, %d with a link, and %d with a reader", alone(), linked(), read())
 		}
 		reader.Close()
-		r.running.Wait() // until readerTimeout
+		<-r.latest.done // until readerTimeout
 		if read() != 0 || abandoned() != size {
 			t.Errorf("the lengths are %d after the reader has left, and %d while it stays", read(), abandoned())
+		}
+	})
+}
+
+// The files of a removal are freed at once only when two later removals wait.
+func TestAtMostTwoRemovalsWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, err := openDirectory(t.TempDir())
+		testenv.Must(t, err)
+		defer d.Close()
+		path := filepath.Join(d.path, "read")
+		testenv.Must(t, os.WriteFile(path, []byte("data"), 0o600))
+		reader, err := os.Open(path) // keeps the first removal waiting
+		testenv.Must(t, err)
+		defer reader.Close()
+		if _, err := unix.FcntlInt(reader.Fd(), unix.F_SETLEASE, unix.F_RDLCK); err != nil {
+			t.Skip("the file system has no leases: ", err)
+		}
+		unix.FcntlInt(reader.Fd(), unix.F_SETLEASE, unix.F_UNLCK)
+
+		var r reclaimer
+		defer r.close()
+		r.remove(d, []string{"read"})
+		first := r.latest
+		for i, want := range []bool{false, true} {
+			r.remove(d, nil)
+			synctest.Wait()
+			finished := false
+			select {
+			case <-first.done:
+				finished = true
+			default:
+			}
+			if finished != want {
+				t.Errorf("with %d later removals, the first has finished: %v", i+1, finished)
+			}
 		}
 	})
 }
