@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"stampede/evs"
 	"stampede/internal/proof/testenv"
@@ -22,16 +24,27 @@ func TestFailoverWithTwoChangesIsKept(t *testing.T) {
 			s := short()
 			s.Kill, s.Rate, s.Duration = "sequencer", 200, minAfterKill
 			h := newHub(s.Hosts)
+			var changed, lost atomic.Bool
 			h.wrong = func(host, _ int, e evs.Event) []evs.Event {
 				switch {
 				case e.Sender == 2 && e.Number == 10:
+					changed.Store(true)
 					return []evs.Event{{Kind: evs.Regular}, {Kind: evs.Regular}, e}
 				case missed && host == 3 && e.Sender == 1 && e.Number == 1:
+					lost.Store(true)
 					return nil
 				}
 				return []evs.Event{e}
 			}
-			r := newTestBench(h.start).run(t.Context(), &site{}, &s)
+			var r Result
+			for ; ; s.Duration *= 2 { // on a busy machine a host may be killed before it has sent, or stand still until the end
+				r = newTestBench(h.start).run(t.Context(), &site{}, &s)
+				isChanged, isLost := changed.Swap(false), lost.Swap(false)
+				starved := r.GapMS == 0 || !isChanged || isLost != missed
+				if !starved || !isLost && r.Wrong() != nil || s.Duration > 10*time.Second {
+					break
+				}
+			}
 			if (r.Wrong() != nil) != missed || r.Tries != 0 || r.Changes != 2 || r.GapMS == 0 {
 				t.Errorf("%v at try %d, %d changes, a gap of %g ms", r.Wrong(), r.Tries, r.Changes, r.GapMS)
 			}
