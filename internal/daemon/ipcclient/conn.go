@@ -268,9 +268,9 @@ func (c *Conn) Close() error {
 	select {
 	case <-c.finished:
 	case <-time.After(time.Until(deadline)):
-		// The deadline ends a write to the socket. A writer that is only late has lost nothing.
-		if c.outgoing.ring != nil {
-			c.requests.Close() // ends a wait for room in the ring
+		// The deadline ends a write to the socket. A late writer with nothing left to write has lost nothing.
+		if c.outgoing.waitsForRing() {
+			c.requests.Close()
 		}
 		<-c.finished
 	}

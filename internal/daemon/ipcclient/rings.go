@@ -114,6 +114,13 @@ func (o *outgoing) copyToRing() error {
 	return err
 }
 
+// waitsForRing reports whether there are requests for which the ring has had no room.
+func (o *outgoing) waitsForRing() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.ring != nil && o.writing
+}
+
 // writeRing is the writer of a connection with a request ring; see write.
 func (c *Conn) writeRing() {
 	o := &c.outgoing
