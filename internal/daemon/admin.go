@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"cmp"
-	"context"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
@@ -322,22 +321,10 @@ func (c *client) command(text string) ([]byte, error) {
 	case name == "keys":
 		return s.keys(argument)
 	case name == "stop" && s.options.Stop != nil:
-		c.keepOpenUntilReleased()
 		s.options.Stop()
 		return nil, nil
 	}
 	return nil, fmt.Errorf("command %.32q: %w", name, errUnknown)
-}
-
-// keepOpenUntilReleased delays the end of the connection, which tells the operator that the stop is complete. The bye
-// comes when the stop begins.
-func (c *client) keepOpenUntilReleased() {
-	if released := c.s.options.Released; released != nil && !c.keptOpen {
-		if duplicate, err := c.conn.File(); err == nil {
-			c.keptOpen = true
-			context.AfterFunc(released, func() { duplicate.Close() })
-		}
-	}
 }
 
 func (s *Server) disconnectClient(id string, operator uint32) error {

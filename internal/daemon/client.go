@@ -52,7 +52,6 @@ type client struct {
 	room      int            // bytes reserved for the client in the processor's announcement of programs and groups; guarded by s.mu
 	stalled   uint64         // value of queue.progress when the client last stopped reading; its messages are not delayed until that value changes
 	library   *corosync.Conn // state of a client that is one of Corosync's libraries; nil for other clients
-	keptOpen  bool           // whether keepOpenUntilReleased has duplicated the socket
 
 	writing        sync.Mutex    // lock that serializes the writing of answers to the client's socket
 	flushes        chan struct{} // semaphore that limits the client's goroutines waiting in Handle.Flush
@@ -209,6 +208,9 @@ func (c *client) disconnect(status ipc.Status, text string) {
 	c.disconnectOnce.Do(func() {
 		c.sendBye(status, text)
 		close(c.disconnected)
+		if c.s.stopping.Load() && c.welcomed.Load() && c.events == nil {
+			c.keepOpenUntilReleased()
+		}
 		c.conn.Close() // also ends a handshake
 		if !c.welcomed.Load() || c.events == nil {
 			return
@@ -219,6 +221,16 @@ func (c *client) disconnect(status ipc.Status, text string) {
 			c.events.finish(0)
 		}
 	})
+}
+
+// keepOpenUntilReleased delays the end of a control connection, which tells the operator that the stop is complete.
+// The bye comes when the stop begins.
+func (c *client) keepOpenUntilReleased() {
+	if released := c.s.options.Released; released != nil {
+		if duplicate, err := c.conn.File(); err == nil {
+			context.AfterFunc(released, func() { duplicate.Close() })
+		}
+	}
 }
 
 func (c *client) isDisconnected() bool {

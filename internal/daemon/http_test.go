@@ -101,7 +101,7 @@ func TestServingWithoutAll(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		testenv.Must(t, p.SetFailureTimeout(time.Minute)) // a pause must not make it stalled; Start would have waited that long
+		testenv.Must(t, p.SetFailureTimeout(time.Minute)) // a pause must not make it stalled
 		serving, ready := s.get(t, "/servingz"), s.get(t, "/readyz")
 		if (serving.Code == 200) == together || ready.Code != 503 || !strings.Contains(ready.Body.String(), "missing 2") {
 			t.Errorf("together %v: serving %d %s, ready %d %s", together, serving.Code, serving.Body, ready.Code, ready.Body)

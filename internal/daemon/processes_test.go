@@ -321,8 +321,9 @@ func TestStop(t *testing.T) {
 func TestStartAfterStopCommand(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "s")
 	for range 20 {
-		done := running(t, t.Context(), socket)
-		defer func() { testenv.Must(t, <-done) }()
+		ctx, stop := context.WithCancel(t.Context())
+		done := running(t, ctx, socket)
+		defer func() { stop(); testenv.Must(t, <-done) }()
 		c, err := DialControl(testContext(t), socket, "test")
 		testenv.Must(t, err)
 		defer c.Close()

@@ -10,7 +10,7 @@ import (
 // That takes half a second for 1 GB, and if it discards the blocks, the disk finishes no sync meanwhile. So the
 // reclaimer keeps the files open, and shortens them in steps.
 type reclaimer struct {
-	older, latest *removal // nil before the second and the first removal
+	older, latest *removal // the last two removals; nil if there were fewer
 }
 
 // removal is a goroutine that frees the files of one call of remove, after those of the call before.
