@@ -147,7 +147,7 @@ func (c *cluster) handleMessage(m *message) error {
 		return fmt.Errorf("%s: %s", w.Name(), m.Failed.Reason)
 	case m.Progress != nil:
 		c.show(w, m.Progress)
-		if m.Progress.Complete && w.stage == ready && w.host != c.scenario.killed() { // a late kill is waited for
+		if m.Progress.Complete && w.stage == ready && w.host != c.scenario.killed() { // the run waits until that host is killed
 			w.stage = complete
 		}
 		return nil

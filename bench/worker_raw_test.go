@@ -210,7 +210,7 @@ func TestLostDatagramsAreSentAgain(t *testing.T) {
 	t.Parallel()
 	for _, interval := range []float64{0, 5e6} {
 		count := 0
-		lose := func(to int, b []byte) bool { // of every kind
+		lose := func(to int, b []byte) bool { // drops every 17th datagram, of whatever kind, unless its receiver is 1
 			count++
 			return to != 1 && count%17 == 0
 		}
@@ -257,7 +257,7 @@ func TestPingPongAwaitsItsAnswers(t *testing.T) {
 			reports := play(t, n, Scenario{Engine: "roundtrip", Senders: 2, Size: size}, interval)
 			sent := wantAll(t, reports, 2)
 			for _, r := range reports {
-				if own := r.Own.count(); own != int64(r.Sent) && r.Sent > 1 { // a single one may have been late
+				if own := r.Own.count(); own != int64(r.Sent) && r.Sent > 1 { // a sender that is late may send only one message
 					t.Errorf("%d of %d were timed", own, r.Sent)
 				}
 			}

@@ -377,7 +377,7 @@ func TestHandleBeforeStart(t *testing.T) {
 	ds := make([]*diary, len(cs))
 	var wg sync.WaitGroup
 	for i, c := range cs {
-		c.FailureTimeout = 10 * time.Second // a busy machine is no failure
+		c.FailureTimeout = 10 * time.Second // a pause of a busy machine must not exclude a member
 		wg.Go(func() {
 			if ds[i] = keepDiary(t, c); ds[i] == nil {
 				return

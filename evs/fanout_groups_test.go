@@ -151,7 +151,7 @@ func TestManyPrograms(t *testing.T) {
 	const programs = 1000
 	cs := configs(t, 3, multicast)
 	for i := range cs {
-		cs[i].StartTogether, cs[i].FailureTimeout = false, time.Minute // a busy machine is no failure
+		cs[i].StartTogether, cs[i].FailureTimeout = false, time.Minute // a pause of a busy machine must not exclude a member
 	}
 	ps := open(t, cs[:2])
 	awaitMembers := func(n int) {

@@ -70,7 +70,7 @@ func (r linkRun) open(t *testing.T, l *lab.Lab) []*evs.Processor {
 		c := evs.Config{
 			ID: evs.ProcessorID(i + 1), Expect: evs.Expected{Count: len(cs)}, StartTogether: true, Logger: quiet, Insecure: !r.sealed,
 			Bind: bind, Interface: "eth0", Links: []evs.Link{{Bind: bind, Interface: "eth1"}}, Multicast: group, Socket: evs.Socket{Kind: r.kind},
-			FailureTimeout: time.Minute, // a busy machine is no failure
+			FailureTimeout: time.Minute, // a pause of a busy machine must not exclude a member
 		}
 		if r.sealed {
 			c.Secret = make([]byte, 128)

@@ -65,7 +65,7 @@ start the daemon again.`,
 			return err
 		}
 		defer c.Close()
-		if _, err = c.Command(ctx, "stop"); err == nil || errors.Is(err, daemon.ErrAbsent) { // its bye may come instead of the answer
+		if _, err = c.Command(ctx, "stop"); err == nil || errors.Is(err, daemon.ErrAbsent) { // the daemon may say bye before it answers
 			err = c.WaitEnd(ctx)
 		}
 		if err != nil || !r.json {

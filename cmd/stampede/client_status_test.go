@@ -494,7 +494,7 @@ func TestTop(t *testing.T) {
 	}
 	var lines []string
 	for slow := true; slow; { // on a busy machine a round trip can take longer than top waits
-		for len(d.connected(t)) > 0 { // the connection of the one before ends a moment later
+		for len(d.connected(t)) > 0 { // the previous client's connection ends a moment later
 		}
 		lines = strings.Split(strings.TrimSpace(d.prints(t, "top", "--json", "--count", "5", "--interval", "10ms")), "\n")
 		slow = slices.ContainsFunc(lines, func(line string) bool { return !strings.Contains(line, `"safe_ns"`) })

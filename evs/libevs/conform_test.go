@@ -59,7 +59,7 @@ func runAllOnBoth(t *testing.T, b *build, source string, policy daemon.Policy) {
 func TestConformOnThreeHosts(t *testing.T) {
 	testenv.Long(t)
 	each(t, func(t *testing.T, b *build) {
-		_, hosts := needLab(t, policy{maxQueue: 32 << 20, detect: time.Minute}) // busy hosts are not dead
+		_, hosts := needLab(t, policy{maxQueue: 32 << 20, detect: time.Minute}) // a busy host must not be excluded
 		startAll(t, b.program(t, "examples/witness.c"), hosts)
 		t.Setenv("CYCLES", "200")
 		t.Setenv("MEMBERS", "3")

@@ -81,7 +81,7 @@ func (c *Control) WaitEnd(ctx context.Context) error {
 	return c.withContext(ctx, func() error {
 		for {
 			if _, err := c.readAnswer(); errors.Is(err, ErrAbsent) {
-				io.Copy(io.Discard, c.conn) // a daemon that stops closes the connection last
+				io.Copy(io.Discard, c.conn) // a stopping daemon closes this connection after its other sockets
 				return nil
 			} else if err != nil {
 				return err

@@ -164,7 +164,7 @@ func runOnce(ctx context.Context, o Options) error {
 	if o.Listener == nil && !strings.HasPrefix(o.Socket, "@") {
 		var keeper sync.WaitGroup
 		keeper.Go(func() { s.keepSocket(ctx, &o) })
-		defer func() { stop(); keeper.Wait() }() // otherwise it could make the socket again after the daemon's end
+		defer func() { stop(); keeper.Wait() }() // keepSocket must not recreate the socket after Run has returned
 	}
 	return s.waitAndStop(ctx, served)
 }

@@ -60,7 +60,7 @@ func (c *client) handshake() (err error) {
 		}
 	}
 	c.conn.SetReadDeadline(time.Now().Add(helloTimeout))
-	if c.s.stopping.Load() { // that may have replaced the deadline of stopAccepting
+	if c.s.stopping.Load() { // the new read deadline may have replaced the one by which stopAccepting ends all reads
 		return refuse(ipc.StatusClosed, "%v", errEnded)
 	}
 	r, hello, err := c.readHello()

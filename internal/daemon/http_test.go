@@ -121,7 +121,7 @@ func TestMetrics(t *testing.T) {
 	h := r.dial(evs.HandleOptions{})
 	send(t, h, 3)
 	receive(t, h, 3)
-	eventually(t, "the count of the messages", func() bool { return r.s.counters.Messages.Load() == 3 }) // it follows the sending
+	eventually(t, "the count of the messages", func() bool { return r.s.counters.Messages.Load() == 3 }) // the daemon counts a message after sending it
 	known := ProcessorCounters(r.p.Metrics())
 	for name := range r.s.counters.byName() {
 		known["server_"+name] = 0

@@ -63,7 +63,7 @@ func listen(o *Options) (*net.UnixListener, error) {
 
 // checkUnused returns an error if a process listens at path.
 func checkUnused(path string) error {
-	c, err := net.Dial("unix", path) // it never waits
+	c, err := net.Dial("unix", path) // connecting to a Unix socket never blocks
 	if err == nil {
 		defer c.Close()
 		return stepError("socket", fmt.Errorf("%s: another daemon listens on it", path), "stop it, "+listener(c)+", or choose another socket and processor id")

@@ -15,7 +15,7 @@ type reclaimer struct {
 
 // removal is a goroutine that frees the files of one call of remove, after those of the call before.
 type removal struct {
-	hurry context.CancelFunc // makes it close its files at once
+	hurry context.CancelFunc // makes the goroutine close its files at once
 	done  chan struct{}
 }
 
