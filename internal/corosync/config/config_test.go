@@ -103,7 +103,11 @@ func TestFilesOfTools(t *testing.T) {
 	} {
 		f := mustRead(t, c.text)
 		c.quorum.DeviceTimeout, c.quorum.DeviceSyncTimeout = int64(10*time.Second), int64(30*time.Second)
-		if got := describe(f); got != c.want || f.Quorum != c.quorum || !strings.HasSuffix(f.Warnings[len(f.Warnings)-1], "Stampede: "+c.ignored) {
+		c.quorum.HostVotes = map[uint32]uint32{}
+		for _, n := range f.Nodes {
+			c.quorum.HostVotes[n.ID] = n.Votes
+		}
+		if got := describe(f); got != c.want || !reflect.DeepEqual(f.Quorum, c.quorum) || !strings.HasSuffix(f.Warnings[len(f.Warnings)-1], "Stampede: "+c.ignored) {
 			t.Errorf("got %s, %+v, %q; want %s, %+v, %s", got, f.Quorum, f.Warnings, c.want, c.quorum, c.ignored)
 		}
 		for key, want := range c.keys {
@@ -270,7 +274,7 @@ func TestSettingsWithoutEffectAreNamed(t *testing.T) {
 		"totem {;crypto_model: nss;}":            "totem.crypto_model: it has no effect",
 		"totem {;nodeid: 5;rrp_mode: passive;}":  "totem.nodeid, totem.rrp_mode",
 	} {
-		if f := mustRead(t, plain+lines); f.Quorum != want || !strings.Contains(fmt.Sprint(f.Warnings), warning) {
+		if f := mustRead(t, plain+lines); !reflect.DeepEqual(f.Quorum, want) || !strings.Contains(fmt.Sprint(f.Warnings), warning) {
 			t.Errorf("%s: %+v, %q", lines, f.Quorum, f.Warnings)
 		}
 	}

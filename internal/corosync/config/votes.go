@@ -32,8 +32,9 @@ func (r *reader) readQuorum() {
 	r.ignore(get("votes"), "the nodelist gives the votes, by quorum_votes")
 	var ids []uint32
 	var sum uint32
+	q.HostVotes = map[uint32]uint32{}
 	for _, n := range r.Nodes {
-		ids, sum = append(ids, n.ID), sum+n.Votes
+		ids, sum, q.HostVotes[n.ID] = append(ids, n.ID), sum+n.Votes, n.Votes
 	}
 	twoNode := get("two_node")
 	q.WaitForAll = get("wait_for_all").number(twoNode.number(0)) != 0

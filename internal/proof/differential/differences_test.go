@@ -97,6 +97,28 @@ var differences = map[string]func(m mismatch) bool{
 		return m.verb() == "reload" && 2*was.total <= was.expected &&
 			(m.ours.votes < m.theirs.votes || m.ours.deviceVotes < m.theirs.deviceVotes)
 	},
+	"A reload moves votes": func(m mismatch) bool {
+		return m.lowersVotes() && (m.ours.votes < m.theirs.votes || m.ours.deviceVotes < m.theirs.deviceVotes)
+	},
+}
+
+// lowersVotes reports whether a reload has given some host fewer votes than an earlier file.
+func (m mismatch) lowersVotes() bool {
+	most := map[string]string{} // votes have one digit
+	for _, s := range m.steps {
+		if !strings.HasPrefix(s.text, "file ") && !strings.HasPrefix(s.text, "reload ") {
+			continue
+		}
+		for _, word := range strings.Fields(s.text) {
+			if host, votes, ok := strings.Cut(word, ":"); ok {
+				if votes < most[host] {
+					return true
+				}
+				most[host] = votes
+			}
+		}
+	}
+	return false
 }
 
 // anyMember reports whether Corosync's answer at some member, after a step, meets a condition. The last step is 0.

@@ -142,6 +142,32 @@ func TestAddedVotesWaitUntilNoOtherPartCanBeQuorate(t *testing.T) {
 	}
 }
 
+// While host 1 has not reloaded, the cluster has 9 votes, and no file expects more than 7.
+func TestMovedVotesWaitForTheHostThatGivesThemUp(t *testing.T) {
+	file := func(id, expected uint32, votes ...uint32) Settings {
+		return Settings{Votes: votes[id-1], Expected: expected, HostVotes: byID(votes)}
+	}
+	c := newCluster(t, 4, Settings{})
+	for id := range c.hosts {
+		c.hosts[id] = New(id, file(id, 6, 3, 1, 1, 1))
+	}
+	c.form(1, 4)
+	c.hosts[4].Configure(file(4, 7, 1, 1, 1, 4))
+	c.want(4, true, 7, 7)
+	c.form(4)
+	c.form(1, 2, 3)
+	c.want(1, true, 5, 7)
+	c.want(4, false, 1, 7)
+
+	c.form(1, 2, 3, 4)
+	for id := range uint32(3) {
+		c.hosts[id+1].Configure(file(id+1, 7, 1, 1, 1, 4))
+		c.settle()
+	}
+	c.form(4)
+	c.want(4, true, 4, 7)
+}
+
 func TestAnOperatorReleasesAddedVotes(t *testing.T) {
 	c := newCluster(t, 3, Settings{Expected: 3})
 	c.form(3)

@@ -1,5 +1,7 @@
 package quorum
 
+import "slices"
+
 // Hosts reload their settings one after the other, and a partition can come between. So what makes the quorum harder to
 // get takes effect at once, and what makes it easier waits:
 //
@@ -9,7 +11,8 @@ package quorum
 //     when the reload removes hosts that run, they count when the absent hosts cannot be quorate, or at the next
 //     reload.
 //   - Added votes count when the absent hosts cannot be quorate. They outlast the configuration when all members expect
-//     them.
+//     them, and each host from which the reload takes votes has given these up. Until then, the cluster has more votes
+//     than any file expects.
 
 // reload is the progress of the last reload.
 type reload struct {
@@ -23,6 +26,8 @@ type reload struct {
 	// numbers before the reload.
 	holds                        bool
 	votes, deviceVotes, expected uint32
+	// lowered has the hosts whose votes a reload has lowered, and which have not reported that yet.
+	lowered []uint32
 
 	// unrivalled is true if a count of the present configuration has shown that the absent hosts cannot be quorate.
 	unrivalled bool
@@ -48,6 +53,11 @@ func (m *Machine) Configure(s Settings) {
 	}
 	l.votes, l.deviceVotes = min(l.votes, s.Votes), min(l.deviceVotes, s.DeviceVotes)
 	l.holds = l.votes < s.Votes || l.deviceVotes < s.DeviceVotes
+	for id, votes := range s.HostVotes {
+		if votes < m.settings.HostVotes[id] && !slices.Contains(l.lowered, id) {
+			l.lowered = append(l.lowered, id)
+		}
+	}
 	l.active, l.unpublished, l.done, l.overtaken = true, true, false, false
 	m.settings, m.own.Votes, m.deviceVotes = s, l.votes, l.deviceVotes
 	m.own.Expected, m.own.Configured, m.own.Version = max(m.own.Expected, s.Expected), s.Expected, s.Version
@@ -65,7 +75,7 @@ func (m *Machine) HoldsBack() bool {
 func (m *Machine) interruptReload() {
 	l := &m.reload
 	m.leastNeeded = m.result.Needed
-	l.active = l.active && !l.done
+	l.active = l.active && (!l.done || len(l.lowered) > 0)
 	l.unrivalled, l.overtaken = false, false
 	m.own.set(reloadInterrupted, l.active)
 	if l.unpublished = l.holds; l.holds {
@@ -102,9 +112,15 @@ func (m *Machine) continueReload() {
 			m.own.Revision, m.own.Revised = m.own.Revision+1, s.Expected
 		}
 	}
+	l.lowered = slices.DeleteFunc(l.lowered, func(id uint32) bool {
+		r, _ := m.Report(id)
+		votes, isListed := s.HostVotes[id]
+		return !isListed || slices.Contains(m.members, id) && r.Votes <= votes
+	})
 	if l.holds && (l.unrivalled || s.TwoNode && !m.outgrown) {
 		m.own.Votes, m.deviceVotes, m.own.Expected = s.Votes, s.DeviceVotes, max(m.own.Expected, s.Expected)
-		l.holds = l.unrivalled && m.any(func(r Report) bool { return min(r.Expected, r.Revised) < s.Expected })
+		expectsFewer := func(r Report) bool { return min(r.Expected, r.Revised) < s.Expected }
+		l.holds = l.unrivalled && (len(l.lowered) > 0 || m.any(expectsFewer))
 	}
 	l.done = l.active && m.all(func(r Report) bool {
 		return r.Configured <= s.Expected && (l.unrivalled || !r.Has(reloadInterrupted))

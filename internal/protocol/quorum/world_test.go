@@ -77,11 +77,19 @@ func (w *world) start(t *testing.T, h *host) {
 
 func (w *world) reload(h *host) {
 	s := w.settings
-	s.Votes, s.Expected = w.next[h.id-1], s.DeviceVotes
+	s.Votes, s.Expected, s.HostVotes = w.next[h.id-1], s.DeviceVotes, byID(w.next)
 	for _, votes := range w.next {
 		s.Expected += votes
 	}
 	h.quorum.Configure(s)
+}
+
+func byID(votes []uint32) map[uint32]uint32 {
+	m := map[uint32]uint32{}
+	for i, v := range votes {
+		m[uint32(i+1)] = v
+	}
+	return m
 }
 
 // ask is the arbiter. It votes for a ring unless a host may still hold its vote for another one.
@@ -191,6 +199,7 @@ func (w *world) fault(t *testing.T) {
 func (w *world) run(t *testing.T, votes []uint32, seed uint64) error {
 	w.random = rand.New(rand.NewPCG(seed, 0))
 	w.settings.DeviceTimeout, w.settings.DeviceSyncTimeout = int64(deviceTimeout), int64(3*deviceTimeout)
+	w.settings.HostVotes = byID(votes)
 	for i := range votes {
 		w.hosts = append(w.hosts, &host{id: uint32(i + 1), votes: votes[i]})
 	}
