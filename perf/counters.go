@@ -51,8 +51,10 @@ func (w *walker) walk(name string, v reflect.Value) {
 			w.walk(name, v.Elem())
 		}
 	case reflect.Struct:
-		if h, ok := v.Interface().(Histogram); ok {
-			w.histogram(name, &h)
+		if v.Type() == reflect.TypeFor[Histogram]() { // v.Interface would copy each struct, with all histograms in it
+			h := reflect.New(v.Type())
+			h.Elem().Set(v)
+			w.histogram(name, h.Interface().(*Histogram))
 			return
 		}
 		w.walkFields(name, v)
