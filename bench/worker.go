@@ -203,6 +203,7 @@ type worker struct {
 	out       *json.Encoder
 	system    *system
 	idle      bool // whether all hosts together send at most one message a second, to show the cost of an idle cluster
+	hosts     int
 	warm, end mark
 	stages    [2]stages // the processor's histograms of delays, read at the start and at the end of the measured time
 }
@@ -230,7 +231,7 @@ func (w *worker) work(ctx context.Context, open func(context.Context, *assignmen
 		return err
 	}
 	defer w.system.close()
-	w.idle = o.Assignment.Scenario.idle()
+	w.idle, w.hosts = o.Assignment.Scenario.idle(), o.Assignment.Scenario.Hosts
 	if err := w.out.Encode(report{Ready: true}); err != nil {
 		return err
 	}
@@ -292,7 +293,7 @@ func (w *worker) measure(ctx context.Context, t *schedule, ended <-chan error) e
 	}
 	due := time.NewTimer(time.Duration(warm - now())) // the next mark
 	defer due.Stop()
-	ticks := time.NewTicker(progressEvery)
+	ticks := time.NewTicker(progressEvery * time.Duration(max(1, w.hosts/8))) // many reports would load the machine
 	defer ticks.Stop()
 	if w.system.spins { // each report interrupts the spinning, here and wherever the parent runs
 		ticks.Reset(time.Second)
