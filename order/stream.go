@@ -78,8 +78,9 @@ func (st *stream) init(member, limit int) {
 }
 
 // firstSlots is the number of slots at the beginning. Few members ever need slots for their whole
-// history, which take 0.8 MB each with default settings.
-const firstSlots = 64
+// history, which take 0.8 MB each with default settings. And all members wait while a new
+// configuration is allocated.
+const firstSlots = 8
 
 // reach adds slots until each sequence number in the range [from, seq] has its own slot. Pointers to
 // slots are invalid afterwards.

@@ -33,6 +33,13 @@ func (b *base) setPace(late int64, known int) {
 	}
 }
 
+// joinRepeatInterval returns the time until a Join is repeated by a processor that hears so many others. Repeats only
+// repair loss, and must not keep the others from reading the Joins that have news. So each processor reads about one
+// repeat in a millisecond, unless heartbeats are more frequent than that.
+func (b *base) joinRepeatInterval(others int) int64 {
+	return max(b.joinInterval, min(int64(others)*ms, b.cfg.heartbeat(others+1)))
+}
+
 // reviewInterval returns the interval between two checks whose cost grows with the cluster.
 func (b *base) reviewInterval() int64 {
 	if b.large {

@@ -46,6 +46,30 @@ func TestHeartbeats(t *testing.T) {
 	}
 }
 
+// TestJoinsWithoutNewsAreRare: 29 members wait for the proposal of a sleeping one. Their Joins are their only heartbeats.
+func TestJoinsWithoutNewsAreRare(t *testing.T) {
+	w, _ := together(t, 31)
+	w.nodes[30] = nil
+	w.run(1000*ms, func() bool { return w.nodes[3].Phase() == "gather" })
+	w.nodes[0].asleep = true
+	w.run(50*ms, nil)
+	if sent := w.count(3, 6*29*ms); sent[wire.KindJoin] != 6 || sent[wire.KindAck] > 1 {
+		t.Errorf("sent %v, want 6 Joins, and at most the Ack with the digest", sent)
+	}
+}
+
+// TestSurvivorsThatAgreeDoNotWait: the proposal follows the last survivor's Join at once.
+func TestSurvivorsThatAgreeDoNotWait(t *testing.T) {
+	for _, n := range []int{3, 12} {
+		w, _ := together(t, n)
+		w.nodes[n-1] = nil
+		w.run(1000*ms, func() bool { return w.nodes[0].Phase() == "gather" })
+		if sent := w.count(0, 15*ms); sent[wire.KindPropose] == 0 {
+			t.Errorf("%d members: sent %v within the join interval", n, sent)
+		}
+	}
+}
+
 // TestSilentMembersAreChallenged: in a large configuration, a member gets Challenges when two of its
 // heartbeats are missing, and not before.
 func TestSilentMembersAreChallenged(t *testing.T) {

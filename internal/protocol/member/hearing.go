@@ -181,6 +181,26 @@ func (h *hearing) settledAt() int64 {
 	return min(h.changedAt+pause, h.since+h.settleLimit())
 }
 
+// survivorsAgree reports whether members are lost, this processor is the first of the rest, and each of the rest has
+// said since Gather began that it hears exactly these. Then no row is outstanding.
+func (h *hearing) survivorsAgree() bool {
+	others, self := h.row.hears, h.cfg.Self.ID
+	if h.current.session == nil || len(others) == 0 || others[0] < self || len(others)+1 >= len(h.current.session.Members()) {
+		return false
+	}
+	for i, id := range others {
+		p := h.neighbours.find(id)
+		if p == nil || !h.current.isMember(p) || p.row.config != h.current.id || p.row.renewed < h.since {
+			return false
+		}
+		r := p.row.hears
+		if len(r) != len(others) || r[0] != self || !slices.Equal(r[1:i+1], others[:i]) || !slices.Equal(r[i+1:], others[i+1:]) {
+			return false
+		}
+	}
+	return true
+}
+
 // noteVersion notes the version of a peer's own Join, which need not contain its row.
 func (h *hearing) noteVersion(p *peer, version uint32) { p.row.version = version }
 

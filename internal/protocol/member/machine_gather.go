@@ -17,6 +17,9 @@ import (
 //	 40 ms  nothing has changed since 20 ms: 1, 2 and 3 hear each other
 //	        1, which has the lowest id, proposes {1, 2, 3}; 2 and 3 wait for that
 //
+// After the loss of a member, the first survivor does not wait if all others have said that they hear exactly the
+// survivors.
+//
 // If no proposal comes, because 1 sees another set, the others stop waiting after
 // proposalTime and gather again. They give up 1 until its next Join; if it is in their
 // configuration, only after several such failures.
@@ -50,7 +53,8 @@ func (m *Machine) stepGather(now int64, out *batch.SendBatch) int64 {
 	if now >= g.nextJoin {
 		m.copies.sendToAll(now, wire.KindJoin, out)
 		m.copies.askSilent(now)
-		g.lastJoin, g.nextJoin = now, now+m.joinInterval
+		g.lastJoin, g.nextJoin = now, now+m.joinRepeatInterval(len(m.hearing.row.hears))
+		m.postponeHeartbeat(now)
 	}
 	at := m.formation.fetch(now, out) // others may still ask for datagrams of the old configuration
 	m.decide(now)
@@ -80,10 +84,14 @@ func (m *Machine) sitsOut() bool {
 
 // nextDecision returns when decide is due.
 func (m *Machine) nextDecision() int64 {
-	return max(m.hearing.settledAt(), m.gather.lastDecision+m.reviewInterval())
+	earliest := m.gather.lastDecision + m.reviewInterval()
+	if m.formation.failedAttempts == 0 && m.hearing.survivorsAgree() {
+		return earliest
+	}
+	return max(m.hearing.settledAt(), earliest)
 }
 
-// decide forms the sets when it is time (settledAt). The representative of this processor's
+// decide forms the sets when it is time (nextDecision). The representative of this processor's
 // set proposes it as the next configuration. The others wait for the proposal.
 func (m *Machine) decide(now int64) {
 	if now < m.nextDecision() {

@@ -43,9 +43,7 @@ func (m *Machine) stepOperational(now int64, out *batch.SendBatch) int64 {
 		before := m.Counters.SentOwn
 		m.copies.sendToAll(now, wire.KindBeacon, out)
 		m.outbox.beacons += m.Counters.SentOwn - before
-		if len(m.current.session.Members()) > smallCluster {
-			m.current.session.NoteBeacon(now)
-		}
+		m.postponeHeartbeat(now)
 		m.neighbours.forget(now)
 	}
 	switch {
@@ -59,6 +57,13 @@ func (m *Machine) stepOperational(now int64, out *batch.SendBatch) int64 {
 		return now + m.rest.interval
 	}
 	return min(b.next, now+max(min(m.joinInterval, m.cfg.FailureTimeout/8), 1))
+}
+
+// postponeHeartbeat lets a Join or Beacon to all take the place of a heartbeat, if the configuration is large.
+func (m *Machine) postponeHeartbeat(now int64) {
+	if s := m.current.session; s != nil && len(s.Members()) > smallCluster {
+		s.NoteBeacon(now)
+	}
 }
 
 // requestSoon makes the next step ask for copies, if this is urgent.
