@@ -211,6 +211,9 @@ func (c *check) deliver(e *evs.Event) bool {
 	if e.Number < l.last() && c.scope != scopeNone {
 		c.disordered++
 	}
+	if l.ahead >= orderedWindow && c.scope != scopeNone {
+		l.giveUp(l.highest + 1)
+	}
 	isNew := l.see(e.Number)
 	p := e.Payload
 	first := beginning(p)
@@ -281,6 +284,10 @@ func (l *ledger) distinct() uint64 { return l.next - 1 - l.missing + l.ahead }
 // numbers. It is more than a processor's history holds. What falls out of it stays
 // missing.
 const window = 1 << 24
+
+// orderedWindow is the number of later messages after which a missing number is given up if messages are ordered. Joins
+// take numbers, too, and such a gap must not keep the rest of the run from the short way in deliver.
+const orderedWindow = 1 << 10
 
 // see notes a number and reports whether it is new.
 func (l *ledger) see(number uint64) bool {

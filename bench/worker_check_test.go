@@ -87,6 +87,22 @@ func TestCheckOfAKilledSender(t *testing.T) {
 	}
 }
 
+// Behind a daemon, the first number of each sender is that of its join.
+func TestCheckPassesAGapAtTheBeginning(t *testing.T) {
+	const count = 2 * orderedWindow
+	events := sent(rand.New(rand.NewPCG(1, 0)), 1, count, 64)
+	for lost, complete := range []bool{true, false} {
+		c := newCheck(64, 1, 1, evs.Agreed)
+		for _, e := range events[lost:] {
+			e.Number++
+			c.deliver(&e)
+		}
+		if l := c.ledgers[0]; c.complete() != complete || l.ahead != 0 || l.distinct() != uint64(count+1-lost) {
+			t.Errorf("%d lost: complete %v, %d ahead, %d distinct", lost, c.complete(), l.ahead, l.distinct())
+		}
+	}
+}
+
 func TestCheckAcceptsTheSame(t *testing.T) {
 	const seed = 1
 	for _, size := range []int{0, 1, 8, 15, 16, 17, 24, 64, 1350} {

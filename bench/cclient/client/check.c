@@ -10,6 +10,7 @@
 
 /* How far beyond the first missing number a ledger remembers single numbers. */
 #define WINDOW (UINT64_C(1) << 24)
+#define ORDERED_WINDOW 1024 /* see orderedWindow in worker_check.go */
 
 /* What was seen of one sender. */
 struct ledger {
@@ -128,6 +129,8 @@ int check_message(uint64_t sender, uint64_t number, const uint8_t *b, size_t len
 	struct ledger *l = &ledgers[sender - 1];
 	if (number < last(l) && scope != NOTHING)
 		disordered++;
+	if (l->ahead >= ORDERED_WINDOW && scope != NOTHING)
+		slide(l, l->highest + 1);
 	int fresh = see(l, number);
 	uint64_t first = get(b, length);
 	note(l, sender, number, length, first);
