@@ -60,6 +60,20 @@ func TestPollerReadable(t *testing.T) {
 	}
 }
 
+// What arrives while the poller is muted ends the next sleep.
+func TestPollerMuted(t *testing.T) {
+	defer hang(t)()
+	p, write := pipePoller(t)
+	p.Mute(true)
+	write()
+	if p.readEvents(uintptr(p.fd)) {
+		t.Error("epoll has an event of a muted descriptor")
+	}
+	if ready := p.mustSleep(t, -1); ready != 1 {
+		t.Errorf("readable: %b", ready)
+	}
+}
+
 // A wake ends the present sleep or the next one, and only that one.
 func TestPollerWake(t *testing.T) {
 	defer hang(t)()
