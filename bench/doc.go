@@ -10,7 +10,7 @@
 //	assignment  ───────────────────────▶  opens its system, joins the group
 //	            ◀───────────────────────  ready
 //	schedule    ───────────────────────▶  sends from start to end
-//	            ◀───────────────────────  progress, several times a second, until all is here
+//	            ◀───────────────────────  progress, at short intervals, until all is here
 //	collect     ───────────────────────▶  stops receiving
 //	            ◀───────────────────────  outcome: marks, order, latency
 //	end of input ──────────────────────▶  closes its system

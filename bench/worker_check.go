@@ -285,8 +285,8 @@ func (l *ledger) distinct() uint64 { return l.next - 1 - l.missing + l.ahead }
 // missing.
 const window = 1 << 24
 
-// orderedWindow is the number of later messages after which a missing number is given up if messages are ordered. Joins
-// take numbers, too, and such a gap must not keep the rest of the run from the short way in deliver.
+// orderedWindow is the number of later messages after which a missing number is given up if messages are ordered. Joining
+// a group takes a number, too, and that gap must not keep the rest of the run from the short way in deliver.
 const orderedWindow = 1 << 10
 
 // see notes a number and reports whether it is new.

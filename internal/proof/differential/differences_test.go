@@ -94,11 +94,8 @@ var differences = map[string]func(m mismatch) bool{
 	},
 	"A reload adds votes": func(m mismatch) bool {
 		was := m.before(m.host)
-		return m.verb() == "reload" && 2*was.total <= was.expected &&
+		return (m.verb() == "reload" && 2*was.total <= was.expected || m.lowersVotes()) &&
 			(m.ours.votes < m.theirs.votes || m.ours.deviceVotes < m.theirs.deviceVotes)
-	},
-	"A reload moves votes": func(m mismatch) bool {
-		return m.lowersVotes() && (m.ours.votes < m.theirs.votes || m.ours.deviceVotes < m.theirs.deviceVotes)
 	},
 }
 

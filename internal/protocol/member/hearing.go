@@ -181,8 +181,8 @@ func (h *hearing) settledAt() int64 {
 	return min(h.changedAt+pause, h.since+h.settleLimit())
 }
 
-// survivorsAgree reports whether members are lost, this processor is the first of the rest, and each of the rest has
-// said since Gather began that it hears exactly these. Then no row is outstanding.
+// survivorsAgree reports whether members are lost, this processor has the lowest id of the survivors, and each other
+// survivor has said since Gather began that it hears all survivors and nobody else. Then no row is outstanding.
 func (h *hearing) survivorsAgree() bool {
 	others, self := h.row.hears, h.cfg.Self.ID
 	if h.current.session == nil || len(others) == 0 || others[0] < self || len(others)+1 >= len(h.current.session.Members()) {

@@ -34,7 +34,7 @@ type Settings struct {
 	BreakTies  bool   // whether the half with the host that Tie chooses is quorate
 	Version    uint64 // version number of the settings, which other hosts are told; it does not affect the count
 
-	HostVotes map[uint32]uint32 // votes of all listed hosts, by ID, which tell a reload who gives votes up
+	HostVotes map[uint32]uint32 // votes of each listed host, by ID; Configure compares them with the earlier ones
 
 	DeviceVotes       uint32
 	DeviceTimeout     int64 // ns for which the quorum device's vote stays valid after each poll

@@ -160,12 +160,26 @@ func TestMovedVotesWaitForTheHostThatGivesThemUp(t *testing.T) {
 	c.want(4, false, 1, 7)
 
 	c.form(1, 2, 3, 4)
-	for id := range uint32(3) {
+	for id := range uint32(4) {
 		c.hosts[id+1].Configure(file(id+1, 7, 1, 1, 1, 4))
 		c.settle()
 	}
 	c.form(4)
 	c.want(4, true, 4, 7)
+}
+
+// Owners take the votes from a dead host and leave it in the list. That must not hold back later reloads.
+func TestADeadHostWithoutVotesHoldsNothingBack(t *testing.T) {
+	c := newCluster(t, 3, Settings{Expected: 3, HostVotes: byID([]uint32{1, 1, 1})})
+	c.form(2, 3)
+	for _, votes := range [][]uint32{{0, 1, 1}, {0, 2, 1}} {
+		for _, id := range []uint32{2, 3} {
+			c.hosts[id].Configure(Settings{Votes: votes[id-1], Expected: votes[1] + votes[2], HostVotes: byID(votes)})
+			c.settle()
+		}
+	}
+	c.form(2)
+	c.want(2, true, 2, 3)
 }
 
 func TestAnOperatorReleasesAddedVotes(t *testing.T) {

@@ -26,7 +26,7 @@ type reload struct {
 	// numbers before the reload.
 	holds                        bool
 	votes, deviceVotes, expected uint32
-	// lowered has the hosts whose votes a reload has lowered, and which have not reported that yet.
+	// lowered has the hosts from which the same reload takes votes, and which have not reported that yet.
 	lowered []uint32
 
 	// unrivalled is true if a count of the present configuration has shown that the absent hosts cannot be quorate.
@@ -46,16 +46,18 @@ func (m *Machine) Configure(s Settings) {
 		m.own.Candidate = s.Tie.choose(m.members)
 	}
 	if !l.holds {
-		l.votes, l.deviceVotes, l.expected = m.own.Votes, m.deviceVotes, m.own.Expected
+		l.votes, l.deviceVotes, l.expected, l.lowered = m.own.Votes, m.deviceVotes, m.own.Expected, nil
 		if l.expected == s.Expected { // a member that has reloaded first may have raised it
 			l.expected = min(l.expected, m.settings.Expected)
 		}
 	}
 	l.votes, l.deviceVotes = min(l.votes, s.Votes), min(l.deviceVotes, s.DeviceVotes)
 	l.holds = l.votes < s.Votes || l.deviceVotes < s.DeviceVotes
-	for id, votes := range s.HostVotes {
-		if votes < m.settings.HostVotes[id] && !slices.Contains(l.lowered, id) {
-			l.lowered = append(l.lowered, id)
+	if l.holds {
+		for id, votes := range s.HostVotes {
+			if votes < m.settings.HostVotes[id] && !slices.Contains(l.lowered, id) {
+				l.lowered = append(l.lowered, id)
+			}
 		}
 	}
 	l.active, l.unpublished, l.done, l.overtaken = true, true, false, false
@@ -75,7 +77,7 @@ func (m *Machine) HoldsBack() bool {
 func (m *Machine) interruptReload() {
 	l := &m.reload
 	m.leastNeeded = m.result.Needed
-	l.active = l.active && (!l.done || len(l.lowered) > 0)
+	l.active = l.active && !l.done
 	l.unrivalled, l.overtaken = false, false
 	m.own.set(reloadInterrupted, l.active)
 	if l.unpublished = l.holds; l.holds {
@@ -115,7 +117,7 @@ func (m *Machine) continueReload() {
 	l.lowered = slices.DeleteFunc(l.lowered, func(id uint32) bool {
 		r, _ := m.Report(id)
 		votes, isListed := s.HostVotes[id]
-		return !isListed || slices.Contains(m.members, id) && r.Votes <= votes
+		return !isListed || slices.Contains(m.members, id) && r.Votes <= votes && r.Configured == s.Expected
 	})
 	if l.holds && (l.unrivalled || s.TwoNode && !m.outgrown) {
 		m.own.Votes, m.deviceVotes, m.own.Expected = s.Votes, s.DeviceVotes, max(m.own.Expected, s.Expected)
