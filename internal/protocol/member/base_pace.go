@@ -18,7 +18,7 @@ const smallCluster = 8
 type pace struct {
 	large        bool  // whether the cluster counts as large: more than smallCluster processors are known or expected
 	lag          int64 // smoothed delay of this processor's protocol steps behind their deadlines, in ns
-	joinInterval int64 // effective ns between two Join datagrams: the configured interval, or longer if a large cluster lags
+	joinInterval int64 // effective Config.JoinInterval in ns, which is longer if a large cluster lags
 }
 
 // setPace adapts the pace to a step that is late by so many ns. late is negative if an arrival has
@@ -34,8 +34,8 @@ func (b *base) setPace(late int64, known int) {
 }
 
 // joinRepeatInterval returns the time until a Join is repeated by a processor that hears so many others. Repeats only
-// repair loss, and must not keep the others from reading the Joins that have news. So each processor reads about one
-// repeat in a millisecond, unless heartbeats are more frequent than that.
+// repair loss, and must not keep the others from reading the Joins that have news. So the interval grows by a
+// millisecond for each processor, up to that of the heartbeats.
 func (b *base) joinRepeatInterval(others int) int64 {
 	return max(b.joinInterval, min(int64(others)*ms, b.cfg.heartbeat(others+1)))
 }

@@ -169,12 +169,12 @@ func (c *copies) mustAsk(now int64, p *peer) bool {
 }
 
 // lacksJoins reports whether a peer answers in Gather, but its multicast Joins do not arrive. It is
-// then asked in each JoinInterval. If a processor does not know whom the others hear, it refuses
+// then asked with each Join. If a processor does not know whom the others hear, it refuses
 // the configuration that is proposed.
 func (c *copies) lacksJoins(now int64, p *peer) bool {
 	s := &p.multicast
 	return c.phase == gathering && s.unicastSince != 0 && c.neighbours.isHeard(p, now) &&
-		now-max(s.heard, c.since) >= 2*c.joinInterval
+		now-max(s.heard, c.since) >= 2*c.joinRepeatInterval(len(c.hearing.row.hears))
 }
 
 // sendToAll sends a Join or Beacon to all. Before that, it asks for the copies that this processor
