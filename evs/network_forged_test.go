@@ -262,7 +262,7 @@ func (f *forger) together(members []*diary, payload string) {
 // TestForgedDatagram sends a cluster what a stranger could send who knows its addresses and
 // numbers. Each attack is one datagram, or as few as it needs.
 func TestForgedDatagram(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.Long(t)
 	if raceEnabled {
 		t.Skip("it takes minutes, and has nothing that other tests do not race with")
 	}

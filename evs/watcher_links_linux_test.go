@@ -187,6 +187,7 @@ func (r linkRun) transmit(t *testing.T, ps []*evs.Processor, fault func()) {
 
 // A cable is pulled while messages flow. Without LONG_TESTS, each kind of network runs in one of its four variants.
 func TestPulledCableLosesNothing(t *testing.T) {
+	testenv.Long(t)
 	if testing.Short() { // unlike with testenv.NotShort, CI's further runs of this package skip it, too
 		t.Skip("takes seconds: run it without -short")
 	}

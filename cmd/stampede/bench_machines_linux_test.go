@@ -113,7 +113,7 @@ func (s *site) wantNothingLeft(t *testing.T) {
 }
 
 func TestBenchOnMachines(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.Long(t)
 	t.Parallel()
 	s := newSite(t)
 	const all = "10.77.0.[1-3]"

@@ -63,7 +63,7 @@ func files(t *testing.T, dir string) (all []string) {
 
 // Build needs only a compiler, and the object it makes is the whole library.
 func TestBuildOfOneObject(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.Long(t)
 	t.Parallel()
 	testenv.NeedLinux(t)
 	testenv.NeedCommand(t, "gcc")
