@@ -15,6 +15,7 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/daemon"
+	"stampede/internal/proof/testenv"
 )
 
 // daemons are those of the processors of the tests that run.
@@ -80,6 +81,7 @@ var embeddedOnly = []string{
 // TestDaemonHome runs the tests of this package again, with handles that come
 // from Dial.
 func TestDaemonHome(t *testing.T) {
+	testenv.Long(t)
 	if *home != "embedded" {
 		t.Skip("this is that run")
 	}

@@ -112,7 +112,7 @@ func keysAre(t testing.TB, ps []*evs.Processor, want ...string) {
 // without a pause. Each message arrives, in the same order everywhere, and the configuration
 // stays.
 func TestChangeKeyInFlood(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.Long(t)
 	cs := configs(t, 3, multicast)
 	old := sealed(t, cs)
 	ps, changes := open(t, cs), 5

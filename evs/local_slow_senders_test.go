@@ -18,6 +18,7 @@ import (
 	"stampede/evs"
 	"stampede/evs/evstest"
 	"stampede/evs/replica"
+	"stampede/internal/proof/testenv"
 )
 
 // longestHoldUp is the bound that docs/promises.md gives for a sender's wait.
@@ -261,6 +262,7 @@ func (w *holdUpWorld) openReplica(open func(evs.HandleOptions) (*evs.Handle, err
 // TestNoSenderIsHeldUp checks that no sender waits longer than longestHoldUp while no handle has a full queue. Each run is
 // a random world: go test -count=1000 tries more of them.
 func TestNoSenderIsHeldUp(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	for i := range some(0, 1, 2, 3, 4, 5) {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {

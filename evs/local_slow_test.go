@@ -319,7 +319,7 @@ func TestSilentProgram(t *testing.T) {
 // TestSilentPrograms: programs of two processors stop receiving, one of them later. The others wait for both at the same
 // time.
 func TestSilentPrograms(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.Long(t)
 	t.Parallel()
 	for _, size := range some(1<<20, 1000) {
 		for _, late := range some(1<<20, 0) {

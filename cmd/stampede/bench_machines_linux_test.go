@@ -146,7 +146,7 @@ func TestBenchOnMachines(t *testing.T) {
 
 // A machine that dies is named, and nothing is left on the others. Nor is after Ctrl-C.
 func TestBenchLosesMachine(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.Long(t)
 	t.Parallel()
 	s := newSite(t)
 	for _, c := range []struct{ how, engine, want string }{

@@ -159,7 +159,7 @@ func TestInstallWhereSpacesAre(t *testing.T) {
 
 // The examples compile and run with what was installed and nothing else.
 func TestExamples(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.Long(t)
 	testenv.NeedCommand(t, "pkg-config")
 	lib := filepath.Join(plain.install(t, t.TempDir()), "lib")
 	t.Setenv("LD_LIBRARY_PATH", lib)

@@ -18,7 +18,7 @@ import (
 // TestHoldOverConfigurations: the cluster waits for a program of the daemon that does not read, while another processor
 // is restarted all the time. The daemon remains a member, and the program gets all messages.
 func TestHoldOverConfigurations(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.Long(t)
 	t.Parallel()
 	config := func(id evs.ProcessorID) evs.Config {
 		return evs.Config{

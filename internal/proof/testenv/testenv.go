@@ -39,7 +39,7 @@ func Skip(t testing.TB, reason string) {
 const LongTests = "LONG_TESTS"
 
 // Long skips the test unless LongTests is set. Call it first in every test that
-// takes more than two seconds of CPU time, or waits for more than ten.
+// takes seconds of CPU time, or waits for ten seconds.
 func Long(t testing.TB) {
 	t.Helper()
 	if os.Getenv(LongTests) != "1" {
