@@ -325,7 +325,9 @@ func (m *Machine) sendReplies(now int64, out *batch.SendBatch) {
 		case wire.KindState:
 			m.formation.sendPublished(r.part, out, r.to)
 		case wire.KindHold:
-			m.formation.sendHold(r.digest, out, r.to)
+			if m.formation.attempt.id != (wire.ConfigID{}) { // the attempt may have failed since
+				m.formation.sendHold(r.digest, out, r.to)
+			}
 		case wire.KindProfile:
 			m.formation.sendProfile(r.part, out, r.to)
 		case wire.KindInstall:
