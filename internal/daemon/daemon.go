@@ -157,28 +157,26 @@ func runOnce(ctx context.Context, o Options) error {
 		s.corosync.AwaitRing()
 	}
 	admit()
-	if o.Ready != nil {
-		o.Ready()
-	}
 	go s.handleReloads(ctx, o.Reloads)
 	if o.Listener == nil && !strings.HasPrefix(o.Socket, "@") {
 		var keeper sync.WaitGroup
 		keeper.Go(func() { s.keepSocket(ctx, &o) })
 		defer func() { stop(); keeper.Wait() }() // keepSocket must not recreate the socket after Run has returned
 	}
+	if o.Ready != nil {
+		o.Ready() // last, so that the caller sees a daemon whose goroutines have all been started
+	}
 	return s.waitAndStop(ctx, served)
 }
 
 // waitAndStop waits until the daemon fails or ctx is done, and then stops it.
 func (s *Server) waitAndStop(ctx context.Context, served <-chan error) error {
-	failed := make(chan error, 1)
-	go func() { failed <- s.p.Wait(ctx) }()
 	select {
 	case err := <-served:
 		s.Close()
 		return stepError("accept", err, "")
-	case err := <-failed:
-		if ctx.Err() == nil {
+	case <-s.ended.Done():
+		if err := context.Cause(s.ended); ctx.Err() == nil {
 			s.Close()
 			if s.corosync != nil && s.corosync.Err() != nil {
 				return stepError("processor", s.corosync.Err(), "")

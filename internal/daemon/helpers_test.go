@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"runtime/pprof"
+	"strings"
 	"testing"
 	"time"
 
@@ -259,5 +261,7 @@ func (c resources) checkRestored(t testing.TB) {
 			return
 		}
 	}
-	t.Errorf("%+v, were %+v", now, c)
+	var stacks strings.Builder
+	pprof.Lookup("goroutine").WriteTo(&stacks, 1)
+	t.Errorf("%+v, were %+v\n%s", now, c, &stacks)
 }
