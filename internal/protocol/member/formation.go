@@ -81,13 +81,22 @@ func (f *formation) noteAlive(now int64, id wire.ProcessorID) {
 	}
 }
 
+// replaceAttempt ends the attempt, and begins one for p unless p is zero. It drops the replies that the old attempt owes,
+// because their contents would be taken from the new one when they are sent.
+func (f *formation) replaceAttempt(p proposal) {
+	f.attempt = attempt{proposal: p}
+	f.outbox.replies = slices.DeleteFunc(f.outbox.replies, func(r reply) bool {
+		return r.kind == wire.KindAnswer || r.kind == wire.KindState || r.kind == wire.KindHold || r.kind == wire.KindProfile
+	})
+}
+
 // lead begins an attempt to make a set the next configuration, with this
 // processor as its representative.
 func (f *formation) lead(now int64, set []wire.ProcessorID) {
-	f.attempt = attempt{proposal: proposal{
+	f.replaceAttempt(proposal{
 		id:    f.newConfigID(now, set),
 		leads: true, datagramBytes: uint16(f.cfg.Datagram), maxMessage: f.cfg.MaxMessage,
-	}}
+	})
 	a := &f.attempt
 	for _, id := range set {
 		pm := wire.ProposedMember{

@@ -145,9 +145,6 @@ func (a *attempt) result(self wire.ProcessorID) (_ []wire.Summary, ok bool) {
 
 // sendPublished sends one part of the State.
 func (f *formation) sendPublished(part int, out *batch.SendBatch, to ...netip.AddrPort) {
-	if part >= len(f.attempt.published.bodies) {
-		return // it was asked for in an attempt that is over
-	}
 	f.outbox.send(wire.KindState, encoded(f.attempt.published.bodies[part]), out, to...)
 }
 

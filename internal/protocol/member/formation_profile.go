@@ -53,7 +53,7 @@ func (a *attempt) profileParts(n int) int { return max((n+a.partBytes()-1)/a.par
 func (f *formation) sendProfile(from int, out *batch.SendBatch, to ...netip.AddrPort) {
 	a := &f.attempt
 	if len(a.profile) == 0 {
-		return // it was asked for in an attempt that is over
+		return // it would have one empty part
 	}
 	size, parts := a.partBytes(), a.profileParts(len(a.profile))
 	for i := from; i < min(from+profileWindow, parts); i++ {

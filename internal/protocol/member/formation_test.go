@@ -11,7 +11,7 @@ import (
 func TestFormationSuitsAllMembers(t *testing.T) {
 	b := &base{phase: committing, cfg: Config{Self: wire.Member{ID: 1, Incarnation: 5}, Datagram: 1400, Window: 100, History: 80}.withDefaults()}
 	current := new(configuration)
-	f := &formation{base: b, current: current, neighbours: &neighbours{base: b, current: current}}
+	f := &formation{base: b, current: current, outbox: new(outbox), neighbours: &neighbours{base: b, current: current}}
 	p := f.neighbours.add(2, true)
 	p.incarnation, p.address, p.seen = 7, there, wire.ConfigID{Epoch: 90}
 	p.datagramBytes, p.window, p.history = 1000, 200, 60

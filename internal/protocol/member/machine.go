@@ -325,9 +325,7 @@ func (m *Machine) sendReplies(now int64, out *batch.SendBatch) {
 		case wire.KindState:
 			m.formation.sendPublished(r.part, out, r.to)
 		case wire.KindHold:
-			if m.formation.attempt.id != (wire.ConfigID{}) { // the attempt may have failed since
-				m.formation.sendHold(r.digest, out, r.to)
-			}
+			m.formation.sendHold(r.digest, out, r.to)
 		case wire.KindProfile:
 			m.formation.sendProfile(r.part, out, r.to)
 		case wire.KindInstall:

@@ -89,7 +89,7 @@ func (m *Machine) enter(now int64, p phase) {
 	a, b, g := &m.formation.attempt, &m.beacons, &m.gather
 	switch p {
 	case gathering:
-		m.formation.attempt = attempt{}
+		m.formation.replaceAttempt(proposal{})
 		m.hearing.changedAt, g.nextJoin = now, now
 		m.Counters.Gathers++
 	case committing:

@@ -95,7 +95,7 @@ func (m *Machine) handleProposal(now int64, from wire.ProcessorID, body []byte, 
 		m.Counters.Refused++
 		return
 	}
-	m.formation.attempt = attempt{proposal: proposal{id: p.Config, representativeAddress: address, datagramBytes: p.MTU, maxMessage: p.MaxMessage, members: slices.Clone(p.Members)}}
+	m.formation.replaceAttempt(proposal{id: p.Config, representativeAddress: address, datagramBytes: p.MTU, maxMessage: p.MaxMessage, members: slices.Clone(p.Members)})
 	m.formation.begin()
 	m.change(now, attemptBegins)
 	m.formation.noteAlive(now, from)
