@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"stampede/evs"
 	"stampede/internal/proof/testenv"
@@ -36,15 +35,10 @@ func TestFailoverWithTwoChangesIsKept(t *testing.T) {
 				}
 				return []evs.Event{e}
 			}
-			var r Result
-			for ; ; s.Duration *= 2 { // on a busy machine a host may be killed before it has sent, or stand still until the end
-				r = newTestBench(h.start).run(t.Context(), &site{}, &s)
+			r := runWhile(t, &s, func() starter { return h.start }, func(r *Result) bool {
 				isChanged, isLost := changed.Swap(false), lost.Swap(false)
-				starved := r.GapMS == 0 || !isChanged || isLost != missed
-				if !starved || !isLost && r.Wrong() != nil || s.Duration > 10*time.Second {
-					break
-				}
-			}
+				return (isLost || r.Wrong() == nil) && (r.GapMS == 0 || !isChanged || isLost != missed)
+			})
 			if (r.Wrong() != nil) != missed || r.Tries != 0 || r.Changes != 2 || r.GapMS == 0 {
 				t.Errorf("%v at try %d, %d changes, a gap of %g ms", r.Wrong(), r.Tries, r.Changes, r.GapMS)
 			}

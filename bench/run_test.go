@@ -30,17 +30,23 @@ func short() Scenario {
 	return s.named()
 }
 
-// runMeasured runs s on hosts from newStarter. A busy machine can keep a sender from running for all of a short run. Such a
-// run is repeated with twice the duration, unless it was wrong.
-func runMeasured(t *testing.T, s *Scenario, newStarter func() starter) Result {
+// runWhile runs s on hosts from newStarter, and again with twice the duration while a run is starved: a busy machine can
+// keep a host from running for all of a short run. A run that was wrong must not count as starved.
+func runWhile(t *testing.T, s *Scenario, newStarter func() starter, starved func(*Result) bool) Result {
 	for ; ; s.Duration *= 2 {
 		r := newTestBench(newStarter()).run(t.Context(), &site{}, s)
-		silent := func(h HostResult) bool { return h.Host <= s.Senders && h.Sent == 0 && !s.hasGateway() }
-		starved := r.DeliveredPerS == 0 || slices.ContainsFunc(r.PerHost, silent) || s.measuresGap() && r.GapMS == 0
-		if !starved || r.Wrong() != nil || s.Duration > 10*time.Second {
+		if !starved(&r) || s.Duration > 10*time.Second {
 			return r
 		}
 	}
+}
+
+// runMeasured runs s until every sender has sent, and all that s measures has a figure.
+func runMeasured(t *testing.T, s *Scenario, newStarter func() starter) Result {
+	silent := func(h HostResult) bool { return h.Host <= s.Senders && h.Sent == 0 && !s.hasGateway() }
+	return runWhile(t, s, newStarter, func(r *Result) bool {
+		return r.Wrong() == nil && (r.DeliveredPerS == 0 || slices.ContainsFunc(r.PerHost, silent) || s.measuresGap() && r.GapMS == 0)
+	})
 }
 
 func TestRunCountsAndAgrees(t *testing.T) {
@@ -490,13 +496,9 @@ func TestKilledHostIsMissedByNobody(t *testing.T) {
 				}
 				return []evs.Event{e}
 			}
-			var r Result
-			for ; ; s.Duration *= 2 { // on a busy machine a host may be killed before it has sent, or stand still until the end
-				r = newTestBench(h.start).run(t.Context(), &site{}, &s)
-				if starved := fine && r.GapMS == 0 || !fine && lost == 0; !starved || r.Wrong() != nil || s.Duration > 10*time.Second {
-					break
-				}
-			}
+			r := runWhile(t, &s, func() starter { return h.start }, func(r *Result) bool {
+				return r.Wrong() == nil && (fine && r.GapMS == 0 || !fine && lost == 0)
+			})
 			if (r.Wrong() == nil) != fine || r.Error != "" || !fine && lost == 0 {
 				t.Fatalf("%v, lost %d", r.Wrong(), lost)
 			}
