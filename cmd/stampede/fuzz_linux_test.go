@@ -18,7 +18,7 @@ func TestFuzzRefusesOtherAddresses(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ arg, want string }{
 		{"--target 127.0.0.1", "name the address and port of a processor"},
-		{"--target 192.0.2.1:5500", "192.0.2.1 is neither a loopback address nor one of a lab"},
+		{"--target 203.0.113.1:5500", "203.0.113.1 is neither a loopback address nor one of a lab"},
 		{"--target [2001:db8::1]:5500", "2001:db8::1 is neither a loopback address nor one of a lab"},
 		{"--target 127.0.0.1:5500 ./wire", "name either a package or --target"},
 		{"--key none", "--key without --target"},

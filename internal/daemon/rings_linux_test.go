@@ -355,13 +355,13 @@ func TestLastEvents(t *testing.T) {
 			if _, err := h.Receive(testContext(t), events); err != nil {
 				t.Fatal(err)
 			}
-			if events[0].Kind == evs.Deliver {
+			if events[0].Kind == evs.Deliver && events[0].SenderHandle == h.ID() { // the previous handle's may come first
 				messages++
 			}
 		}
 		h.Close()
 		if e := &events[0]; !bytes.Equal(e.Payload, b) || !slices.Equal(e.Groups(), []evs.Group{group}) {
-			t.Errorf("handle %d: Close has changed the last event", i)
+			t.Errorf("handle %d: after Close, the last event has %d bytes, %.8q, for %v", i, len(e.Payload), e.Payload, e.Groups())
 		}
 	}
 	if r.s.counters.SharedBytes.Load() == 0 {
