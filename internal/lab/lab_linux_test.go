@@ -137,6 +137,34 @@ func TestCloseKillsAndRemoves(t *testing.T) {
 	}
 }
 
+func TestCloseKillsWhatIsForkedMeanwhile(t *testing.T) {
+	needLab(t)
+	l := newLab(t, 1)
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	parent := l.Hosts[0].Command(t.Context(), "sh", "-c", "for i in $(seq 500); do sleep 120 & echo; done; wait")
+	parent.Stdout = w
+	err = parent.Start()
+	w.Close()
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.SetReadDeadline(time.Now().Add(time.Minute))
+	if _, err := r.Read(make([]byte, 1)); err != nil {
+		t.Fatal(err)
+	}
+	if err := l.Close(); err != nil {
+		t.Error(err)
+	}
+	if _, err := io.ReadAll(r); err != nil { // each child holds the pipe open
+		t.Errorf("a child outlived the lab: %v", err)
+	}
+	parent.Wait()
+}
+
 func TestCancelledNewLeavesNothing(t *testing.T) {
 	needLab(t)
 	ctx, cancel := context.WithCancel(t.Context())

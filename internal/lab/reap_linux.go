@@ -13,13 +13,26 @@ import (
 // namespaces is where ip keeps the names of network namespaces.
 const namespaces = "/var/run/netns/"
 
-// reap removes namespaces. Its arguments are the path of ip and their names. First it kills
-// what runs in them, since a process keeps its namespace alive.
+// reap removes namespaces. Its arguments are the path of ip and their names. It kills what runs in them,
+// since a process keeps its namespace alive. The name goes first, so that a command that is just starting
+// fails instead of entering after the search. The search is repeated until it finds no new process,
+// because one can fork before it is killed.
 const reap = `ip=$1; shift
-for name in "$@"; do
-	for pid in $("$ip" netns pids "$name" 2>/dev/null); do kill -9 "$pid" 2>/dev/null; done
-	"$ip" netns del "$name" 2>/dev/null
-done
+for name in "$@"; do (
+	exec 3<"` + namespaces + `$name"
+	"$ip" netns del "$name"
+	killed=' ' before=
+	while [ "$killed" != "$before" ]; do
+		before=$killed
+		for process in /proc/[0-9]*; do
+			[ "$process/ns/net" -ef /proc/self/fd/3 ] || continue
+			pid=${process#/proc/}
+			case $killed in *" $pid "*) continue; esac
+			kill -9 "$pid"
+			killed="$killed$pid "
+		done
+	done
+) 2>/dev/null; done
 true`
 
 // reaper waits for the end of its standard input before it reaps. It ignores signals that are
