@@ -29,6 +29,7 @@ var versions = []struct{ name, commit string }{
 	{"0.1.0", "c80a8ebb9baac1657dea2a38b9b94460153d7aaa"},
 	{"0.2.0", "1d393d0ae7c4be1f587461e278518ee225dad35f"},
 	{"0.3.0", "75f9197abbeaf6d52faafc47d4b80d4edbd55874"},
+	{"0.4.0", "5de4fafa4659444bc125a02b02d66566bc46128c"},
 }
 
 func TestMain(m *testing.M) { os.Exit(testenv.Run(m)) }
