@@ -96,7 +96,7 @@ func spoil(chance *rand.Rand, events []evs.Event) []evs.Event {
 
 // Clients in Go and in C that saw the same tell the same, whatever that was.
 func TestChecksInGoAndCAgree(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	path := deliverer(t)
 	for seed := range uint64(100) {
@@ -124,7 +124,7 @@ func TestChecksInGoAndCAgree(t *testing.T) {
 
 // Latencies that were put into bars in C have the quantiles that they have in Go.
 func TestHistogramsInGoAndCAgree(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	path := deliverer(t)
 	const seed = 5

@@ -93,7 +93,7 @@ func (s *faultyService) Do(_ context.Context, _ int, command []byte) error {
 func (s *faultyService) Close() error { return nil }
 
 func TestWrongServicesAreNoticed(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	var kept []byte
 	for name, c := range map[string]struct {

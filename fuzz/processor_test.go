@@ -138,7 +138,7 @@ func TestConversationReplays(t *testing.T) {
 // The memory of a processor does not grow if it receives damaged datagrams for
 // a long time.
 func TestDamagedTrafficDoesNotGrow(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Run("bytes", func(t *testing.T) {
 		damagedTraffic(t, func(rng *rand.Rand, b []byte) []byte {
 			b = bytes.Clone(b)

@@ -113,7 +113,7 @@ func (s *site) wantNothingLeft(t *testing.T) {
 }
 
 func TestBenchOnMachines(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	s := newSite(t)
 	const all = "10.77.0.[1-3]"
@@ -146,7 +146,7 @@ func TestBenchOnMachines(t *testing.T) {
 
 // A machine that dies is named, and nothing is left on the others. Nor is after Ctrl-C.
 func TestBenchLosesMachine(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	s := newSite(t)
 	for _, c := range []struct{ how, engine, want string }{

@@ -175,7 +175,7 @@ func TestBenchTellsItsSettings(t *testing.T) {
 }
 
 func TestBenchEcho(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	for _, via := range []string{"serve", "poll"} {
 		all := results(t, brief("--echo", "--via", via, "--seal", "on", "--engine", "stampede,roundtrip")...)
 		if len(all) != 2 || all[0].Ratios["roundtrip"] <= 0 || all[0].Seal != "on" || all[1].Seal != "off" || (all[1].Wait == "spin") != (via == "poll") {
@@ -199,7 +199,7 @@ func TestBenchEcho(t *testing.T) {
 
 // A crash causes one configuration change, or more if a host paused, which on a busy machine cannot be excluded.
 func TestBenchCountsTheChangesOfAFailover(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	for _, r := range results(t, "bench", "--kill", "sequencer", "--rate", "100", "--warmup", "0s", "--duration", "1s", "--engine", "stampede,replica-memory", "--json", "-") {
 		if r.Changes == 0 || r.Changes > 1 && r.CPUWaitPercent < 1 {
 			t.Errorf("%s: %d configuration changes", r.Engine, r.Changes)
@@ -236,7 +236,7 @@ func TestBenchCutsTrains(t *testing.T) {
 }
 
 func TestBenchWithoutSizeAndRateIsASuite(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	all := results(t, "bench", "--smoke", "--hosts", "2", "--json", "-")
 	if len(all) < 5 || !all[len(all)-1].Echo {
 		t.Errorf("%d results", len(all))
@@ -312,7 +312,7 @@ func TestSuitesAreListed(t *testing.T) {
 var benchLine = regexp.MustCompile(`^Benchmark[A-Z][^\s]*-\d+ \d+( [0-9.e+-]+ [^\s\d][^\s]*)+$`)
 
 func TestBenchRecords(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	var dir, lines, hdr, below string
 	var o outcome
 	for tries := 0; tries < 5; tries++ { // see results
@@ -538,7 +538,7 @@ func TestBenchRaw(t *testing.T) {
 }
 
 func TestBenchTellsTheShareOfRaw(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	all := results(t, brief("--size", "1350", "--engine", "stampede,raw", "--repeat", "2")...)
 	if len(all) != 4 {
 		t.Fatalf("%d results", len(all))
@@ -794,7 +794,7 @@ func TestBenchKeepsAFileUntilItHasBetter(t *testing.T) {
 // Sealed runs are as right as others, even if the key changes or somebody forges datagrams in
 // the middle of them.
 func TestBenchSealed(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	for _, arg := range first(2,
 		"--seal on --size 1350 --new-key on --duration 1s",
 		"--seal on --size 1350 --forged member --duration 500ms",

@@ -155,7 +155,7 @@ func reachInLab(t *testing.T, l *lab.Lab, arg string) []reached {
 
 // In a lab: all hosts hear each other; then one host does not hear another.
 func TestCheckReachInTheLab(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	l := newLab(t, 3)
 	defer l.Close()
@@ -179,7 +179,7 @@ func TestCheckReachInTheLab(t *testing.T) {
 }
 
 func TestCheckReachFindsASmallerMTU(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	l := newLab(t, 3)
 	defer l.Close()

@@ -13,7 +13,7 @@ import (
 
 // TestKeys changes the key of three daemons as docs/daemon.md says it.
 func TestKeys(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	dir := t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }

@@ -139,7 +139,7 @@ func TestDaemonsFindEachOtherByName(t *testing.T) {
 // Each host has its own name at 127.0.1.1, and a default route that does not lead to the others. Their names become known
 // only when the daemons run.
 func TestDaemonsFindTheirInterfaceByLateNames(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	l := newLab(t, 2)
 	defer l.Close()

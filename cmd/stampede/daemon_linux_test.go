@@ -386,7 +386,7 @@ func TestDaemonRefusals(t *testing.T) {
 // If another processor has the id of the daemon, the daemon ends with the status that
 // prevents a restart.
 func TestDaemonWhoseIDIsTaken(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	all := ports(t, 2)
 	cluster := fmt.Sprintf("test-%016x", rand.Uint64())

@@ -26,7 +26,7 @@ import (
 const monitoring = "../../examples/prometheus/"
 
 func TestAlerts(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	testenv.NeedCommand(t, "promtool")
 	for _, arg := range []string{"check config prometheus.yml", "test rules alerts_test.yml"} {
@@ -147,7 +147,7 @@ func monitoredService(t *testing.T, sockets []string) string {
 // Prometheus, with the example of its settings, reads the daemons, and has an answer to each
 // query of the dashboard.
 func TestDashboard(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	testenv.NeedCommand(t, "prometheus")
 	addresses, sockets := monitored(t)

@@ -110,7 +110,7 @@ func inNamespace(t *testing.T, script string, arg ...string) string {
 // Three processors survive changed datagrams. When two of them are stopped, the third delivers nothing
 // together with others, and the last datagrams are kept.
 func TestFuzzOfARunningGroup(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	kept := filepath.Join(t.TempDir(), "kept")
 	script := `
@@ -138,7 +138,7 @@ done
 
 // A member with the key lies to another one, in the name of the third. They survive it, also over IPv6.
 func TestFuzzOfASealedGroup(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	key := filepath.Join(t.TempDir(), "key")
 	if o := run(t, "keygen", key); o.status != 0 {

@@ -151,7 +151,7 @@ func TestLabEndsWithItsMaker(t *testing.T) {
 // A host that the bench itself has killed is missed by nobody: the others end
 // like any.
 func TestFailoverEndsWithItsBench(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	testenv.NeedRoot(t)
 	testenv.NeedCommand(t, "ip")

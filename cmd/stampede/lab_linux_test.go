@@ -65,7 +65,7 @@ func TestNodeThatEndsByItselfIsTold(t *testing.T) {
 }
 
 func TestDrillKeepsWhatItIsToldTo(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "new")
 	if o, _ := drillHosts(t, "--faults", "loss", "--dir", dir); o.status != 0 {

@@ -28,7 +28,7 @@ func networkLab(t *testing.T) (l *lab.Lab, names, arg []string) {
 // A host that cannot be reached is the first finding, but no bad host, and the others are tested. Both verbs say so,
 // each with its exit status.
 func TestNetworkWithDeadHost(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	_, names, arg := networkLab(t)
 	arg = append(arg, "no-such-namespace,"+names[0]+","+names[1])
@@ -89,7 +89,7 @@ func TestNetworkNamesTheHost(t *testing.T) {
 
 // The address is on a bridge, as on a host of virtual machines, and a guest starts and stops all the time.
 func TestNetworkIgnoresGuests(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	l, names, arg := networkLab(t)
 	host := &l.Hosts[1]

@@ -113,7 +113,7 @@ func loopbackPeers(t *testing.T, n int) func(int) []string {
 const everyGuarantee = "agreed,unordered,fifo,safe"
 
 func TestNodesTracesKeepThePromises(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	for name, own := range map[string]func(int) []string{"multicast": loopbackGroup(t), "unicast": loopbackPeers(t, 3)} {
 		for _, size := range []string{"0", "100", "5000"} {

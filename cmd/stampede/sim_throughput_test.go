@@ -12,7 +12,7 @@ import (
 )
 
 func TestThroughputIsComputed(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	o := run(t, "sim", "--throughput", "--hosts", "1,4", "--senders", "3,all", "--size", "1350", "--link", "25G", "--json")
 	var got struct {

@@ -33,7 +33,7 @@ var interfaces = []struct{ name, version, node, prefix, functions string }{
 
 // Each library exports its functions in its version node and nothing else, and needs no other library of the project.
 func TestSymbols(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	for _, l := range interfaces {
 		soname := "lib" + l.name + ".so." + l.version
@@ -70,7 +70,7 @@ func TestSymbols(t *testing.T) {
 
 // The installed headers have the right numbers and layouts, and pkg-config finds them and the libraries.
 func TestInstall(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	testenv.NeedCommand(t, "pkg-config")
 	libraries(t, plain)

@@ -80,7 +80,7 @@ func tell(t *testing.T) []string {
 
 // TestRunIsRepeatable: with the same seed everything happens again at the same nanosecond.
 func TestRunIsRepeatable(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	var before []string
 	for seed := range 3 {
 		t.Setenv(seedVariable, fmt.Sprint(seed))

@@ -159,12 +159,12 @@ func testCycles(t *testing.T) {
 }
 
 func TestThreadsSignalsForks(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	each(t, func(t *testing.T, b *build) { runAllOnBoth(t, b, "test/process.c", daemon.Policy{}) })
 }
 
 func TestTrouble(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	each(t, func(t *testing.T, b *build) { runAllWithFakes(t, b, "test/trouble.c") }, plain, clang, asan, tsan)
 }

@@ -63,7 +63,7 @@ func files(t *testing.T, dir string) (all []string) {
 
 // Build needs only a compiler, and the object it makes is the whole library.
 func TestBuildOfOneObject(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	testenv.NeedLinux(t)
 	testenv.NeedCommand(t, "gcc")
@@ -159,7 +159,7 @@ func TestInstallWhereSpacesAre(t *testing.T) {
 
 // The examples compile and run with what was installed and nothing else.
 func TestExamples(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	testenv.NeedCommand(t, "pkg-config")
 	lib := filepath.Join(plain.install(t, t.TempDir()), "lib")
 	t.Setenv("LD_LIBRARY_PATH", lib)

@@ -16,7 +16,7 @@ var old = []string{"-std=gnu89", "-Wno-pointer-sign", "-D_REENTRANT"}
 
 // Programs that were written for Corosync compile unchanged and run.
 func TestOldPrograms(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	each(t, func(t *testing.T, b *build) {
 		t.Run("hash", func(t *testing.T) {
@@ -61,7 +61,7 @@ func TestLayout(t *testing.T) {
 
 // The headers compile without a warning, also with strict compilers.
 func TestHeaders(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	source := filepath.Join(t.TempDir(), "headers.c")
 	write(t, source, "#include <stampede/evs_x.h>\nint main(void) { return evs_x_version() == 0; }\n")
@@ -81,7 +81,7 @@ func TestHeaders(t *testing.T) {
 }
 
 func TestDynamic(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	each(t, func(t *testing.T, b *build) {
 		run(t, serve(t, daemon.Policy{}), b.program(t, "test/dynamic.c"), filepath.Join(b.dir, "libevs.so.4"))
@@ -89,7 +89,7 @@ func TestDynamic(t *testing.T) {
 }
 
 func TestPlusPlus(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	each(t, func(t *testing.T, b *build) {
 		standards := []string{"-std=c++17"}

@@ -44,7 +44,7 @@ func loopback(t *testing.T, n int) (all []Host, o Options) {
 // All tests are made. Hosts that are absent, do not start, or die meanwhile are named first, and the
 // others are tested.
 func TestRunOverLoopback(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	all, o := loopback(t, 7)
 	all[0].Process, all[0].Absent = nil, errors.New("host1 cannot be reached")

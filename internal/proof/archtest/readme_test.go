@@ -91,7 +91,7 @@ func TestDocumentsShowTheExamples(t *testing.T) {
 // A program in a module of its own uses package evs the way docs/start.md says. Three
 // of it form a cluster, and each receives the messages of all.
 func TestAnotherModuleUsesEvs(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	dir := t.TempDir()
 	clone, err := filepath.Abs(root)
 	if err != nil {

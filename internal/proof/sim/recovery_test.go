@@ -60,7 +60,7 @@ func (e *tried) with(before, after string) *Runner {
 
 // TestEveryLossInARecovery loses every datagram of the recovery, and pairs of them.
 func TestEveryLossInARecovery(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	e := tried{t: t}
 	e.with("drop times 1 skip 100000", "until 1 2 3 together\nstop")
 	last := 100_000 - e.r.w.rules[0].Skip

@@ -28,7 +28,7 @@ func BenchmarkSock(b *testing.B) {
 }
 
 func TestEveryWayDelivers(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	s, err := sock.Open(sock.Config{Bind: home, GSO: sock.On, GRO: sock.On})
 	if err != nil {
 		testenv.Skip(t, "needs a kernel with trains: "+err.Error())

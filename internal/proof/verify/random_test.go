@@ -297,7 +297,7 @@ var mutants = []struct {
 }
 
 func TestMutantWorldsAreCaught(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	seed, _ := seeds(t, 0)
 	for _, m := range mutants {
 		caught := map[string]int{}

@@ -142,7 +142,7 @@ func TestMalformedProfile(t *testing.T) {
 
 // TestTooMany: a processor refuses an announcement exactly before the others would ignore it.
 func TestTooMany(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	var own Own
 	var others Table
 	one := processorNumber(1)

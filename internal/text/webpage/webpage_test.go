@@ -51,7 +51,7 @@ func TestPageNeedsNoNetwork(t *testing.T) {
 
 // A browser draws each chart.
 func TestBrowserDraws(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	testenv.NeedCommand(t, "chromium")
 	path := filepath.Join(t.TempDir(), "page.html")
 	file, err := os.Create(path)

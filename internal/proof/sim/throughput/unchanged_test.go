@@ -16,7 +16,7 @@ var update = flag.Bool("update", false, "write testdata/small.txt")
 // What is done for large configurations must not change small ones. If a change of the protocol is
 // meant to, compare the figures and run this test with -update.
 func TestResultsOfSmallClustersStay(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	if runtime.GOARCH != "amd64" {
 		t.Skip("other processors round the costs differently")
 	}
