@@ -289,6 +289,8 @@ func (s *serviceStatus) rows() (rows []replicaRow) {
 			row.State = "catches up"
 		case x.DiskSeconds > 1:
 			row.State = fmt.Sprintf("waits for its disk: %d s", x.DiskSeconds)
+		case len(x.DiffersFrom) > 0:
+			row.State = "differs from " + words(x.DiffersFrom)
 		case x.Problem != "":
 			row.State = "waits"
 		}
@@ -361,8 +363,13 @@ func (s *serviceStatus) versionLines() (text string) {
 	if i := slices.IndexFunc(s.Replicas, func(r replica.Status) bool { return r.ClockProblem != "" }); i >= 0 {
 		text += "\ntime     " + printable.Line(s.Replicas[i].ClockProblem)
 	}
-	if s.Version > 0 && !slices.ContainsFunc(s.Replicas, func(r replica.Status) bool { return r.Revision > 0 }) {
-		text += "\nrevision 0: sessions follow the rules of Stampede 0.3.0 until the next version"
+	revision := 0
+	for i := range s.Replicas {
+		revision = max(revision, s.Replicas[i].Revision)
+	}
+	if releases := []string{"0.3.0", "0.4.0"}; s.Version > 0 && revision < len(releases) {
+		text += fmt.Sprintf("\nrevision %d: sessions follow the rules of Stampede %s until the next version",
+			revision, releases[revision])
 	}
 	return text + "\n"
 }

@@ -29,7 +29,7 @@ func TestOneMoreFailure(t *testing.T) {
 		{"after a switch", func(all []replica.Status) []replica.Status {
 			for i := range all {
 				all[i].Version, all[i].MaxVersion, all[i].SnapshotDue, all[i].WrongClocks = 1, 1, i == 0, ids[1:2]
-				all[i].Revision = 1
+				all[i].Revision = 2
 			}
 			return all
 		}, "version  1; the earlier version is needed until there is a snapshot at 1\nclocks   more than a second off at 2\n\n"},
@@ -44,6 +44,13 @@ func TestOneMoreFailure(t *testing.T) {
 			all[0].Committed, all[0].Applied, all[0].Version, all[0].Problem = 963, 963, 1, ""
 			return all
 		}, "ready, but one more failure stops the service\nepoch    3\nversion  1\nrevision 0: sessions follow"},
+		{"an earlier revision", func(all []replica.Status) []replica.Status {
+			for i := range all {
+				all[i].Version, all[i].MaxVersion, all[i].Revision = 1, 1, 1
+			}
+			return all
+		}, "revision 1: sessions follow the rules of Stampede 0.4.0"},
+		{"a dispute", func(all []replica.Status) []replica.Status { all[0].DiffersFrom = ids[1:2]; return all }, "differs from 2\n"},
 		{"a long log", func(all []replica.Status) []replica.Status { all[0].Applied = 1234567; return all }, " 1234567 "},
 		{"one is missing", func(all []replica.Status) []replica.Status { return all[:2] }, "one more failure stops the service\n"},
 		{"a disk hangs", func(all []replica.Status) []replica.Status { all[2].DiskSeconds = 9; return all }, "waits for its disk: 9 s\n"},

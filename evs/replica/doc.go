@@ -87,7 +87,8 @@
 //
 // All replicas must come to the same state. So Apply must not use a clock, random numbers or the order of a map: put such values
 // into the command. Keep numbers as int64 rather than int, which has 32 bits on some machines. Replicas compare their results after
-// every 64 entries of the log, and one that differs from most others ends with an error. If the Machine is a [Digester], they compare
+// every 64 entries of the log, and one that differs from a majority ends with an error. While they differ and no
+// majority agrees, they answer nothing: see Status.DiffersFrom. If the Machine is a [Digester], they compare
 // their states, too. After a start, a replica answers only when it has compared its state with the others.
 //
 // A replica applies the end of its log again when it starts. So a new program must not change what Apply does for a command that exists.

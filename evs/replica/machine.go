@@ -42,6 +42,7 @@ type work struct {
 	restore *journal.Snapshot // snapshot to restore before the log entries are applied; nil if there is none
 	entries []replication.Entry
 	reads   []replication.ReadReady
+	digest  bool // whether to compare the results and the state after the entries
 }
 
 func (m *machine) init(own Machine, r *Replica, s replication.SnapshotInfo) error {
@@ -60,7 +61,7 @@ func (m *machine) init(own Machine, r *Replica, s replication.SnapshotInfo) erro
 
 // add takes the committed entries in o, and the reads that they make possible. The caller holds r.mu.
 func (m *machine) add(o *replication.Output) {
-	w := work{entries: o.Committed}
+	w := work{entries: o.Committed, digest: o.NeedDigest}
 	if o.Restore.Index != 0 {
 		// The snapshot is opened now, because a later one may replace it before the machine restores it.
 		var err error
@@ -78,7 +79,7 @@ func (m *machine) add(o *replication.Output) {
 	}
 	need := o.NeedSnapshot && !m.needed && !m.saving
 	m.needed = m.needed || need
-	if need || w.restore != nil || len(w.entries)+len(w.reads) > 0 {
+	if need || w.digest || w.restore != nil || len(w.entries)+len(w.reads) > 0 {
 		m.work = append(m.work, w)
 		rouse(m.wake)
 	}
@@ -126,6 +127,12 @@ func (m *machine) do(w *work) error {
 	if err != nil {
 		return err
 	}
+	digest := m.sessions.Digest()
+	if w.digest || m.stop.Load() {
+		if digest, err = m.digestNow(); err != nil {
+			return err
+		}
+	}
 	r := m.r
 	if m.sessions.Progress().Version > 0 {
 		r.output.publish(m.sessions.Output())
@@ -141,7 +148,7 @@ func (m *machine) do(w *work) error {
 	}
 	m.version = m.sessions.Progress().Version
 	r.core.Stepped(m.sessions.Progress())
-	r.core.Applied(now, m.applied, m.sessions.Digest())
+	r.core.Applied(now, m.applied, digest)
 	for _, d := range m.states {
 		r.core.StateIs(now, d)
 	}
@@ -195,12 +202,26 @@ func (m *machine) apply(e replication.Entry) replication.Answer {
 	defer m.state.Unlock()
 	m.logged.Add(int64(len(e.Body)))
 	a := m.sessions.Apply(e, m.m.Apply)
-	if index := m.sessions.Info().Index; m.sessions.Digest().Index == index {
-		if d, ok := m.m.(Digester); ok {
-			m.states = append(m.states, replication.Digest{Index: index, Sum: d.Digest()})
-		}
+	if m.sessions.Digest().Index == m.sessions.Info().Index {
+		m.digestState()
 	}
 	return a
+}
+
+// digestState notes the checksum of a Digester's state. The caller holds m.state.
+func (m *machine) digestState() {
+	if d, ok := m.m.(Digester); ok {
+		m.states = append(m.states, replication.Digest{Index: m.sessions.Info().Index, Sum: d.Digest()})
+	}
+}
+
+// digestNow notes the checksum of the present state, and returns that of all results so far.
+func (m *machine) digestNow() (_ replication.Digest, err error) {
+	defer recoverMachine(&err)
+	m.state.Lock()
+	defer m.state.Unlock()
+	m.digestState()
+	return m.sessions.DigestNow(), nil
 }
 
 // restore replaces the state by that of a snapshot, and closes it.

@@ -49,8 +49,9 @@ type Freezer interface {
 type Digester interface {
 	Machine
 	// Digest returns a checksum of the state. Equal states have equal checksums, whatever has led to them, on any host. It is called
-	// after every 64 entries of the log, and when replicas have found each other again, while callers wait. So if the state is large, keep the
-	// sum up to date in Apply: for example, add a checksum of each key with its value, and subtract it when the value goes.
+	// after every 64 entries of the log, for snapshots, and when replicas have found each other again, while callers
+	// wait. So if the state is large, keep the sum up to date in Apply: for example, add a checksum of each key
+	// with its value, and subtract it when the value goes.
 	Digest() uint64
 }
 

@@ -247,7 +247,7 @@ func TestRestoredBackupKeepsRevisionAndTimeAndRunsItsTimers(t *testing.T) {
 				}
 			}))
 		}
-		if s := r.Status(); s.Revision != 1 || s.Time.Before(agreed) || s.TimeAhead < 24*time.Hour || s.ClockProblem == "" || s.Problem != "" {
+		if s := r.Status(); s.Revision < 2 || s.Time.Before(agreed) || s.TimeAhead < 24*time.Hour || s.ClockProblem == "" || s.Problem != "" {
 			t.Errorf("the status is %+v", s)
 		}
 		var metrics strings.Builder

@@ -39,7 +39,7 @@ func (m *machine) save() error {
 	r, limit, info := m.r, 4*m.next, m.sessions.Info()
 	r.mu.Lock()
 	switch {
-	case m.saving || !m.needed && m.wanted(limit):
+	case m.saving || !m.needed && (m.wanted(limit) || r.core.Disputed()):
 		r.mu.Unlock()
 		return nil
 	case r.inMemory && !m.needed:
@@ -50,6 +50,8 @@ func (m *machine) save() error {
 		return nil
 	}
 	m.saving = true
+	r.core.Confirm(info.Index)
+	r.step()
 	r.mu.Unlock()
 	d, err := m.capture()
 	if err != nil {
@@ -141,10 +143,39 @@ func (m *machine) complete(d *draft, err error) error {
 	return m.r.diskError(err)
 }
 
+// confirmTimeout is how long a snapshot waits for the checksums of voters that are slow, or of an older release.
+const confirmTimeout = 3 * time.Second
+
+// awaitConfirmation waits until the snapshot at index may replace the log on disk. If it stored a difference between
+// the replicas, a corrected program could not remove that by applying the log again.
+func (m *machine) awaitConfirmation(index uint64) error {
+	r := m.r
+	for pause, waited := time.Millisecond, time.Duration(0); ; pause = min(2*pause, 100*time.Millisecond) {
+		r.mu.Lock()
+		if r.core.Disputed() {
+			waited = 0
+		} else if r.core.Ready() || m.needed { // otherwise the log does not grow, and nobody waits
+			waited += pause
+		}
+		done, err := r.core.Confirmed(index) || waited > confirmTimeout, r.failed
+		r.mu.Unlock()
+		if done || err != nil {
+			return err
+		}
+		select {
+		case <-time.After(pause):
+		case <-r.stopped.Done():
+		}
+	}
+}
+
 // finish makes a snapshot durable, and lets it replace the log.
 func (m *machine) finish(d *draft, err error, limit int64) {
-	err = m.complete(d, err)
 	r := m.r
+	if err == nil && !r.inMemory {
+		err = m.awaitConfirmation(d.info.Index)
+	}
+	err = m.complete(d, err)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for err == nil && r.failed == nil && m.wanted(limit) {

@@ -65,6 +65,8 @@ var metrics = []struct {
 		func(s *Stats) float64 { return float64(len(s.Voters)) }},
 	{"stampede_replica_up_to_date_voters", "Voters that have everything on disk, other than the entries of the last seconds.",
 		func(s *Stats) float64 { return float64(len(s.UpToDate)) }},
+	{"stampede_replica_differing_voters", "Voters with other results or another state, while no majority agrees.",
+		func(s *Stats) float64 { return float64(len(s.DiffersFrom)) }},
 	{"stampede_replica_committed_entries_total", "Entries of the log that are on the disks of a majority. An entry has the commands of many callers.",
 		func(s *Stats) float64 { return float64(s.Committed) }},
 	{"stampede_replica_applied_entries_total", "Those of them that this replica has applied.",

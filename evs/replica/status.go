@@ -40,6 +40,9 @@ type Status struct {
 	Others []Other `json:"others"`
 	// Problem says why no command can be answered at the moment. It is empty if there is no problem.
 	Problem string `json:"problem,omitempty"`
+	// DiffersFrom are the voters whose results or state differ from this replica's, while no majority agrees with either
+	// side. The replica takes no commands or reads meanwhile.
+	DiffersFrom []evs.ProcessorID `json:"differs_from,omitempty"`
 	// CatchingUp is set while this replica lacks a part of the log. If it receives the state of another one, it has
 	// ReceivedBytes of SnapshotBytes.
 	CatchingUp    bool  `json:"catching_up,omitempty"`
@@ -63,6 +66,7 @@ type Status struct {
 	// Revision numbers Stampede's own rules for sessions, as Version numbers the machine's. It rises only together with
 	// Version, to the highest revision that all replicas have. Stampede 0.3.0 has revision 0. Revision 1 brings
 	// Step.Identity, Step.WatchSession, and limits under which one client's results do not end the sessions of others.
+	// From revision 2 on, new sessions do not evict retired ones.
 	Revision int `json:"revision,omitempty"`
 	// MaxVersion is the highest version that this replica's program has.
 	MaxVersion int `json:"max_version,omitempty"`
@@ -108,7 +112,7 @@ func (r *Replica) status() Status {
 	s := Status{
 		Name: r.name, Processor: evs.ProcessorID(r.self), Epoch: c.Epoch, Applied: r.machine.applied, Committed: c.Committed, Last: c.Last, OnDisk: c.OnDisk, Snapshot: c.Snapshot, UpToDate: upToDate,
 		Problem: c.Problem + problem, CatchingUp: c.CatchingUp, ReceivedBytes: c.ReceivedBytes, SnapshotBytes: c.SnapshotBytes, Dropped: c.Dropped,
-		ChangesVoters: true, Voters: processors(c.Voters),
+		ChangesVoters: true, Voters: processors(c.Voters), DiffersFrom: processors(c.DiffersFrom),
 		Version: c.Version, Revision: c.Revision, MaxVersion: r.core.Versions.Max,
 		HeldBackBy: processors(c.HeldBackBy), SnapshotDue: c.Switched > c.Snapshot,
 		WrongClocks: processors(c.WrongClocks), TimeAhead: c.TimeAhead, ClockProblem: c.ClockProblem,

@@ -50,7 +50,8 @@ func (r *Replica) snapshotAfterSwitch(s *replication.Status) {
 		plan.switched, plan.due = s.Switched, r.now()+rand.Int64N(int64(time.Minute))
 	}
 	_, freezes := m.m.(Freezer)
-	if s.Switched > s.Snapshot && r.now() >= plan.due && (freezes || idle || m.saved.Load()+m.logged.Load() <= smallState) {
+	due := s.Switched > s.Snapshot && r.now() >= plan.due && r.core.Ready()
+	if due && (freezes || idle || m.saved.Load()+m.logged.Load() <= smallState) {
 		m.add(&replication.Output{NeedSnapshot: true})
 	}
 }

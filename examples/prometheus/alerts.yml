@@ -68,6 +68,13 @@ groups:
         annotations:
           summary: The service {{ $labels.service }} answers no commands.
 
+      - alert: StampedeReplicasDiffer
+        expr: max by (service) (stampede_replica_differing_voters) > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: The replicas of {{ $labels.service }} have different results or states, and no majority agrees.
+
       - alert: StampedeReplicaCutOff
         expr: stampede_replica_ready == 0 and on (service) max by (service) (stampede_replica_ready) == 1
         for: 1m

@@ -75,6 +75,8 @@ tests:
       - {series: 'stampede_replica_ready{service="kv", instance="a"}', values: "1x80"}
       - {series: 'stampede_replica_ready{service="kv", instance="c"}', values: "0x80"}
       - {series: 'stampede_replica_ready{service="lock", instance="a"}', values: "0x80"}
+      - {series: 'stampede_replica_differing_voters{service="kv", instance="a"}', values: "0x80"}
+      - {series: 'stampede_replica_differing_voters{service="lock", instance="a"}', values: "1x80"}
       - {series: 'stampede_replica_voters{service="kv", instance="a"}', values: "3x80"}
       - {series: 'stampede_replica_up_to_date_voters{service="kv", instance="a"}', values: "3x80"}
       - {series: 'stampede_replica_up_to_date_voters{service="kv", instance="c"}', values: "0x80"}
@@ -101,6 +103,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, service: lock}
             exp_annotations: {summary: The service lock answers no commands.}
+      - alertname: StampedeReplicasDiffer
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: critical, service: lock}
+            exp_annotations: {summary: "The replicas of lock have different results or states, and no majority agrees."}
       - alertname: StampedeReplicaCutOff
         eval_time: 15m
         exp_alerts:

@@ -5,154 +5,83 @@ import (
 	"slices"
 )
 
-// comparison compares this replica's digests with those of the others, and decides whether it may answer. The state
-// that it has read from its disk may be wrong: perhaps its last program ended for that reason. So it first compares its
-// state after the first entry of an epoch.
+// comparison compares this replica's digests with those of the voters, and decides whether it may answer:
+//
+//	a majority has the same digest     it answers, and a snapshot up to there may replace the log
+//	a majority shares another digest   it ends
+//	neither, and a voter differs       a dispute: it answers nothing until one of the above holds
+//
+// The state that a replica has read from its disk may be wrong: perhaps its last program ended for that reason. So it
+// first compares its state after the first entry of an epoch.
 type comparison struct {
 	env      *env
 	out      *outbox
 	ledger   *ledger
 	exchange *exchange
 
-	results, states digests
+	results, states tally
 	sentDigest      uint64 // index of the last digest of the state that was sent
-	peers           map[uint32]*comparedPeer
-	trusted         bool  // whether this replica may answer
-	since           int64 // time at which it began to wait for the others' digests; 0 = it has not waited in this epoch
+	snapshot        uint64 // index of the latest snapshot, which a majority must confirm
+	reported        uint64 // highest index for which any replica has reported its results
+	requested       uint64 // index at which Output.NeedDigest was last set
+	trusted         bool   // whether the first comparison after the start is over
+	since           int64  // time at which it began to wait for that comparison; 0 = it has not waited in this epoch
 }
 
-type comparedPeer struct{ results, state peerDigests }
-
-// Digest is a checksum of all results up to an index, or of the state there. See Sessions.Digest and Core.StateIs.
-type Digest struct{ Index, Sum uint64 }
-
-// digests holds a replica's most recent Digests, the latest first.
-type digests [16]Digest
-
-func (d *digests) last() Digest { return d[0] }
-
-// add records x if it is later than all recorded digests, and reports whether it is.
-func (d *digests) add(x Digest) bool {
-	if x.Index <= d[0].Index {
-		return false
-	}
-	copy(d[1:], d[:])
-	d[0] = x
-	return true
+func (c *comparison) forget(peer uint32) {
+	delete(c.results.replicas, peer)
+	delete(c.states.replicas, peer)
 }
 
-// peerDigests holds the digests that another replica has reported, and how they compare with this replica's.
-type peerDigests struct {
-	digests
-	compared uint64 // log index at which this replica's checksum and the peer's were last compared; 0 = none yet
-	differs  bool   // whether this replica's checksum and the peer's differed at their last comparison
-}
+func (c *comparison) endEpoch()            { c.since = 0 }
+func (c *comparison) trust()               { c.trusted = true }
+func (c *comparison) confirm(index uint64) { c.snapshot = index }
+func (c *comparison) dispute() uint64      { return max(c.results.dispute, c.states.dispute) }
+func (c *comparison) mayAnswer() bool      { return c.trusted && c.dispute() == 0 }
 
-// sameSince reports whether the last comparison was at the index first or later, and found equal digests.
-func (t *peerDigests) sameSince(first uint64) bool { return t.compared >= first && !t.differs }
-
-func (t *peerDigests) compare(own *digests) {
-	for _, d := range own {
-		for _, e := range t.digests {
-			if d.Index == e.Index && d.Index != 0 {
-				t.compared, t.differs = d.Index, d.Sum != e.Sum
-				return
-			}
-		}
-	}
-}
-
-func (c *comparison) peer(id uint32) *comparedPeer {
-	if c.peers[id] == nil {
-		c.peers[id] = &comparedPeer{}
-	}
-	return c.peers[id]
-}
-
-func (c *comparison) forget(peer uint32) { delete(c.peers, peer) }
-func (c *comparison) endEpoch()          { c.since = 0 }
-func (c *comparison) trust()             { c.trusted = true }
-
+// onResults takes a digest of the results of any replica, including this one.
 func (c *comparison) onResults(from uint32, d Digest) {
-	if p := c.peer(from); p.results.add(d) {
-		p.results.compare(&c.results)
-		c.judgeResults()
+	c.reported = max(c.reported, d.Index)
+	if index := c.results.add(from, d, c.ledger.voters()); index != 0 {
+		c.out.fail(fmt.Errorf("%w, at entry %d or before: find out why Apply gives different results, "+
+			"then start this replica with an empty directory", ErrDiverged, index))
 	}
 }
 
+// onState takes a digest of the state of any replica, including this one.
 func (c *comparison) onState(from uint32, d Digest) {
-	if p := c.peer(from); p.state.add(d) {
-		p.state.compare(&c.states)
-		c.judgeStates()
-	}
-}
-
-func (c *comparison) addResults(d Digest) {
-	if c.results.add(d) {
-		for _, p := range c.peers {
-			p.results.compare(&c.results)
-		}
-		c.judgeResults()
-	}
-}
-
-func (c *comparison) addState(d Digest) {
-	if c.states.add(d) {
-		for _, p := range c.peers {
-			p.state.compare(&c.states)
-		}
-		c.judgeStates()
-	}
-}
-
-func (c *comparison) judgeResults() {
-	others := 0
-	voters := c.ledger.voters()
-	for _, id := range voters {
-		if p := c.peers[id]; p != nil && p.results.differs {
-			others++
-		}
-	}
-	if 2*others > len(voters) {
-		c.out.fail(fmt.Errorf("%w: %d of %d voters have another result in the %d entries up to %d: "+
-			"find out why Apply gives different results, then start this replica with an empty directory; if most replicas have ended for this reason, keep their directories, and see 'stampede replica override'",
-			ErrDiverged, others, len(voters), DigestEntries, c.results.last().Index))
+	if index := c.states.add(from, d, c.ledger.voters()); index != 0 {
+		c.out.fail(fmt.Errorf("%w, at entry %d or before: the program is not the same version everywhere, "+
+			"Apply uses something other than the state and the command, or a disk has given back other data; "+
+			"start this replica with an empty directory", ErrOtherState, index))
 	}
 }
 
 // tellDigest sends the latest digest of the state to the other replicas. It skips earlier ones, because after a start
 // the digests of the whole log are computed at once.
 func (c *comparison) tellDigest() {
-	if c.states.last().Index > c.sentDigest {
-		d := c.states.last() // it escapes to the heap
+	if c.states.last.Index > c.sentDigest {
+		d := c.states.last // it escapes to the heap
 		c.sentDigest = d.Index
 		c.out.send(digestMessage, 0, &d)
 	}
 }
 
-func (c *comparison) judgeStates() {
-	voters := c.ledger.voters()
-	same, others, silent := 0, 0, 0
-	for _, id := range voters {
-		switch p := c.peers[id]; {
-		case id == c.env.Self || p != nil && p.state.sameSince(1):
-			same++
-		case p != nil && p.state.differs:
-			others++
-		case slices.Contains(c.env.members, id):
-			silent++
-		}
+// confirmed reports whether a majority of the voters had this replica's results and state at an index or later.
+func (c *comparison) confirmed(index uint64) bool {
+	return c.results.agreed >= index && (c.states.last.Index < index || c.states.agreed >= index)
+}
+
+// needDigest reports whether to compare at the end of the log, because the next regular comparison may never come.
+// A replica does so for a snapshot or a dispute, and the others follow when they get its digest.
+func (c *comparison) needDigest() bool {
+	index := c.ledger.applied
+	if c.reported != index && c.dispute() == 0 && c.confirmed(c.snapshot) ||
+		index != c.ledger.log.last().index || index <= max(c.requested, c.results.last.Index) {
+		return false
 	}
-	advice := "the program is not the same version everywhere, Apply uses something other than the state and the command, or a disk has given back other data"
-	switch {
-	case 2*others > len(voters):
-		c.out.fail(fmt.Errorf("%w: that of %d of %d voters differs at entry %d or before: %s; "+
-			"start this replica with an empty directory",
-			ErrOtherState, others, len(voters), c.states.last().Index, advice))
-	case others > 0 && 2*same <= len(voters) && silent == 0:
-		c.out.fail(fmt.Errorf("%w, at entry %d or before: %s; keep the directories, "+
-			"and see 'stampede replica override'", ErrNoState, c.states.last().Index, advice))
-	}
+	c.requested = index
+	return true
 }
 
 // trustDeadline returns when the wait for the others' checksums times out. Replicas of earlier releases do not report checksums at
@@ -169,34 +98,30 @@ func (c *comparison) deadline() int64 {
 
 // compareFirst gives trust if a majority of the voters has the same results and state from the entry opening on.
 func (c *comparison) compareFirst(opening uint64) {
-	if c.trusted || c.exchange.phase != open || c.results.last().Index < opening {
+	if c.trusted || c.exchange.phase != open || c.results.last.Index < opening {
 		return
 	}
 	if c.since == 0 {
 		c.since = max(1, c.env.now)
 	}
-	voters, same := c.ledger.voters(), 0
-	for _, id := range voters {
-		p, noState := c.peers[id], c.states.last().Index < opening
-		if id == c.env.Self || p != nil && p.results.sameSince(opening) && (noState || p.state.sameSince(opening)) {
-			same++
-		}
-	}
-	c.trusted = 2*same > len(voters) || c.env.now >= c.trustDeadline() && len(c.differing()) == 0
+	c.trusted = c.confirmed(opening) || c.env.now >= c.trustDeadline() && c.dispute() == 0
 }
 
-// differing returns the voters with other results or another state.
+// differing returns the voters with which this replica has a dispute.
 func (c *comparison) differing() []uint32 {
-	return slices.DeleteFunc(slices.Clone(c.ledger.voters()), func(id uint32) bool {
-		p := c.peers[id]
-		return p == nil || !p.results.differs && !p.state.differs
-	})
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(c.results.differing, c.states.differing))))
 }
 
 // distrust says in words why the replica may not answer.
 func (c *comparison) distrust() string {
-	if ids := c.differing(); len(ids) > 0 {
-		return fmt.Sprintf("the state here is not that of processors %s, and no majority of the voters is there to tell which one is right", list(ids))
+	what := "the results here differ from those"
+	switch {
+	case c.dispute() == 0:
+		return "the replica has just started, applies its log, and compares its state with the others"
+	case c.results.dispute == 0:
+		what = "the state here is not that"
 	}
-	return "the replica has just started, applies its log, and compares its state with the others"
+	return fmt.Sprintf("%s of processors %s, at entry %d or before, and no majority of the voters agrees: "+
+		"keep the directories, and start the voters that are down, or a corrected program",
+		what, list(c.differing()), c.dispute())
 }

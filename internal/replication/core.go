@@ -66,7 +66,7 @@ func New(now int64, c Config) *Core {
 	r.exchange = exchange{env: v, out: out, ledger: l}
 	r.epoch = epoch{env: v, out: out, stall: stall, ledger: l, exchange: x, durables: map[uint32]durableReport{}}
 	r.supplier = supplier{env: v, out: out, ledger: l, exchange: x, epoch: e, peers: map[uint32]demand{}}
-	r.comparison = comparison{env: v, out: out, ledger: l, exchange: x, peers: map[uint32]*comparedPeer{}}
+	r.comparison = comparison{env: v, out: out, ledger: l, exchange: x, results: newTally(c.Self), states: newTally(c.Self)}
 	r.clocks = clocks{env: v, out: out, ledger: l, readings: map[uint32]reading{}}
 	r.requests = requests{env: v, out: out, stall: stall, ledger: l, exchange: x, epoch: e, clocks: &r.clocks, first: 1}
 	r.offers = offers{
@@ -146,7 +146,7 @@ func (c *Core) Deliver(now int64, from uint32, ordered bool, message []byte) {
 	case ordered && (c.uncertain || c.exchange.phase == awaitingCall && kind != callMessage):
 	case lineage != 0 && own != 0 && lineage != own:
 		if c.exchange.stranger(from, kind, lineage, &r) && c.epoch.reported > 0 {
-			c.out.send(durableMessage, 0, &durable{c.ledger.disk.tail, c.comparison.results.last()})
+			c.out.send(durableMessage, 0, &durable{c.ledger.disk.tail, c.comparison.results.last})
 		}
 	case c.exchange.misled(from, lineage):
 	case ordered:
@@ -264,11 +264,12 @@ func (c *Core) Take(o *Output) {
 	}
 	c.ledger.forgetWrites()
 	c.exchange.tellPromise()
-	c.epoch.tellDurable(c.comparison.results.last())
+	c.epoch.tellDurable(c.comparison.results.last)
 	c.comparison.tellDigest()
 	c.epoch.commit()
 	c.changes.advance()
 	c.comparison.compareFirst(c.epoch.opening)
+	o.NeedDigest = c.comparison.needDigest()
 	c.advanceVersions()
 	o.NeedSnapshot = c.supplier.answerPeers()
 	c.epoch.want()
@@ -307,7 +308,7 @@ func (c *Core) versionsDeadline() int64 {
 }
 
 // upToDateVoter reports whether this replica is a voter that has the log and may answer. Only those submit Switches and batches for the alarm.
-func (c *Core) upToDateVoter() bool { return c.comparison.trusted && c.epoch.follows && c.Votes() }
+func (c *Core) upToDateVoter() bool { return c.comparison.mayAnswer() && c.epoch.follows && c.Votes() }
 
 // untilAlarm returns how long it is until this replica must submit a batch for the alarm. It submits none while any entry is
 // under way or not applied, because that entry may run the alarm step.

@@ -87,20 +87,23 @@ func (c *Core) Synced(now int64, writes uint64) {
 func (c *Core) Stepped(p *Progress) { c.ledger.stepped(p) }
 
 // Applied says that the machine has all entries up to index, and gives the Core the present Digest of
-// Sessions, which Durable carries to the others. If the results of this replica differ from those of more than half of
-// the voters, it ends with ErrDiverged.
+// Sessions, which Durable carries to the others. If a majority of the voters agrees on other results, the replica
+// ends with ErrDiverged.
 func (c *Core) Applied(now int64, index uint64, d Digest) {
 	c.now = now
 	c.ledger.setApplied(index)
-	c.comparison.addResults(d)
+	c.comparison.onResults(c.Self, d)
 }
 
 // StateIs gives the Core a checksum of the machine's state after each entry for which Sessions has a new Digest. The others hear of it. A replica
-// with another state than more than half of the voters ends with ErrOtherState. If no majority has the same state, all end.
+// ends with ErrOtherState if a majority of the voters agrees on another state.
 func (c *Core) StateIs(now int64, d Digest) {
 	c.now = now
-	c.comparison.addState(d)
+	c.comparison.onState(c.Self, d)
 }
+
+// Confirm asks for a comparison that covers a snapshot at index, even if no further entry comes. See Confirmed.
+func (c *Core) Confirm(index uint64) { c.comparison.confirm(index) }
 
 // PartsStored says that the application has stored the first bytes of the snapshot s, and can take more. 0 bytes
 // mean that the snapshot was damaged. Then another replica is asked. If the snapshots of all were damaged, they are asked

@@ -18,6 +18,8 @@ type Status struct {
 	Replicas  []ReplicaStatus
 	// Problem says why nothing can be committed now, or is empty.
 	Problem string
+	// DiffersFrom are the voters with other results or another state, while Core.Disputed holds.
+	DiffersFrom []uint32
 	// CatchingUp is set while this replica lacks entries of the epoch. Of a snapshot that it receives, it has
 	// ReceivedBytes of SnapshotBytes.
 	CatchingUp                   bool
@@ -43,7 +45,7 @@ func (c *Core) Head() Head { return c.ledger.Head }
 
 // Ready reports whether an epoch is open, so that what is submitted now is sent now, and whether this replica may answer.
 func (c *Core) Ready() bool {
-	return c.exchange.phase == open && c.comparison.trusted && !c.offers.holds()
+	return c.exchange.phase == open && c.comparison.mayAnswer() && !c.offers.holds()
 }
 
 // Follows reports whether this replica has all entries that were ordered in the open epoch.
@@ -51,8 +53,14 @@ func (c *Core) Follows() bool { return c.exchange.phase == open && c.epoch.follo
 
 // Comparing reports whether an epoch is open and this replica only has to compare its state before it answers.
 func (c *Core) Comparing() bool {
-	return c.exchange.phase == open && !c.comparison.trusted && len(c.comparison.differing()) == 0
+	return c.exchange.phase == open && !c.comparison.trusted && !c.Disputed()
 }
+
+// Disputed reports whether a voter has other results or another state, and no majority has decided who is right.
+func (c *Core) Disputed() bool { return c.comparison.dispute() != 0 }
+
+// Confirmed reports whether a majority of the voters had this replica's results and state at an index or later.
+func (c *Core) Confirmed(index uint64) bool { return c.comparison.confirmed(index) }
 
 // VotersAre reports whether these voters are in force, and no change is under way. It is false as long as this replica may have
 // missed a change: until an entry of the present epoch is committed.
@@ -82,8 +90,8 @@ func (c *Core) Status() Status {
 	l := &c.ledger
 	s := Status{
 		Committed: l.Committed, Last: l.log.last().index, OnDisk: l.disk.tail.index, Snapshot: l.log.snapshot.Index,
-		Voters: slices.Clone(l.voters()), Problem: c.problem(), Dropped: c.dropped, State: c.comparison.states.last(),
-		ReceivedBytes: c.epoch.fetch.arrived, SnapshotBytes: c.epoch.fetch.coming.Bytes,
+		Voters: slices.Clone(l.voters()), Problem: c.problem(), Dropped: c.dropped, State: c.comparison.states.last,
+		ReceivedBytes: c.epoch.fetch.arrived, SnapshotBytes: c.epoch.fetch.coming.Bytes, DiffersFrom: c.comparison.differing(),
 		Progress: l.progress, HeldBackBy: c.offers.holdingBack(), ClockStatus: c.clocks.status(),
 	}
 	if c.exchange.phase == open {
@@ -123,7 +131,7 @@ func (c *Core) lack() string {
 		return noMajority(x.sets, "have not written to disk yet that they begin a new epoch", func(id uint32) bool { return slices.Contains(x.promised, id) })
 	case c.exchange.phase == open:
 		s := noMajority(c.ledger.log.sets, "have not accepted the log of this epoch yet", func(id uint32) bool { return c.epoch.accepted(id) != 0 })
-		if s == "" && !c.comparison.trusted {
+		if s == "" && !c.comparison.mayAnswer() {
 			return c.comparison.distrust()
 		}
 		if s == "" && c.offers.holds() {

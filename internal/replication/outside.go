@@ -52,7 +52,8 @@ type outside struct {
 	order     *linked.List   // all sessions of clients outside the cluster, least recently used first
 	bytes     int            // bytes of the unacknowledged results of all sessions together, including resultOverhead for each result
 	large     int            // the part of bytes that belongs to sessions above largeSession
-	owners    map[string]int // number of sessions by identity
+	owners    map[string]int // number of sessions by identity, without the retired ones
+	retired   int            // number of retired sessions
 	evictions uint64         // number of sessions that were evicted since revision 1
 }
 
@@ -84,17 +85,24 @@ func (o *outside) add(c *session) {
 		o.byID, o.order, o.owners = map[uint64]*linked.Element{}, linked.New(), map[string]int{}
 	}
 	o.byID[c.ID] = o.order.PushBack(c)
-	o.owners[c.identity]++
+	o.countOwner(c, 1)
 	o.count(c, 1)
 }
 
 func (o *outside) remove(c *session) {
 	o.order.Remove(o.byID[c.ID])
 	delete(o.byID, c.ID)
-	if o.owners[c.identity]--; o.owners[c.identity] == 0 {
+	o.countOwner(c, -1)
+	o.count(c, -1)
+}
+
+// countOwner counts a session for its identity, or as retired. A sign of -1 undoes that.
+func (o *outside) countOwner(c *session, sign int) {
+	if c.retired {
+		o.retired += sign
+	} else if o.owners[c.identity] += sign; o.owners[c.identity] == 0 {
 		delete(o.owners, c.identity)
 	}
-	o.count(c, -1)
 }
 
 // count adds the bytes of a session to the sums, or subtracts them if sign is -1.
@@ -129,15 +137,16 @@ func (o *outside) excess(revision int) *session {
 		if o.order.Len() > maxSessions || o.bytes > maxResultBytes && o.order.Len() > 1 {
 			return o.order.Front().Value.(*session)
 		}
-	case o.order.Len() > maxSessions:
-		if c := o.oldest((*session).ended); c != nil {
-			return c
-		}
+	case revision == 1 && o.order.Len() > maxSessions && o.oldest((*session).ended) != nil:
+		return o.oldest((*session).ended)
+	case o.retired > maxSessions:
+		return o.oldest(func(c *session) bool { return c.retired })
+	case o.order.Len()-o.retired > maxSessions:
 		most := 0
 		for _, n := range o.owners {
 			most = max(most, n)
 		}
-		return o.oldest(func(c *session) bool { return o.owners[c.identity] == most })
+		return o.oldest(func(c *session) bool { return !c.retired && o.owners[c.identity] == most })
 	case o.bytes-o.large > maxResultBytes:
 		return o.oldest(func(c *session) bool { return c.bytes > smallSession && c.bytes <= largeSession })
 	case o.large > maxResultBytes: // a single one stays
@@ -209,7 +218,9 @@ func (s *Sessions) applySession(a *Answer, b Batch, count int, n *note, apply fu
 	o.count(c, -1)
 	switch {
 	case n.kind == retireNote: // the record stays, so that the request can be repeated
+		o.countOwner(c, -1)
 		c.retired, a.Last = true, c.last
+		o.countOwner(c, 1)
 		c.acknowledge(c.last)
 	case c.retired:
 		a.Err = ErrForgotten

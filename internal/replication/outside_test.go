@@ -119,6 +119,31 @@ func TestClientWithMostSessionsIsEvictedFirst(t *testing.T) {
 	}
 }
 
+func TestRetiredAndOpenSessionsDoNotEvictEachOther(t *testing.T) {
+	s := revised()
+	retire := func(id uint64) uint64 { return s.give(Commands, id, 0, note{kind: retireNote}).Last }
+	retired, idle, first := s.openAs("bob"), s.openAs("alice"), s.openAs("bob")
+	s.send(retired, 1, 0, "a", "b")
+	retire(retired)
+	s.send(first, 1, 0)
+	s.progress.Revision = 2
+	for range maxSessions - 1 {
+		retire(s.openAs("alice"))
+	}
+	s = s.restored(t)
+	for range maxSessions - 2 {
+		s.openAs("bob")
+	}
+	s.wantSessions(t, "at both limits", []uint64{retired, idle, first}, nil)
+	last := s.openAs("bob")
+	s.wantSessions(t, "after a further session", []uint64{retired, idle}, []uint64{first})
+	if n := s.restored(t).give(Commands, retired, 0, note{kind: retireNote}).Last; n != 2 {
+		t.Errorf("a repeated request gets %d as the last command, want 2", n)
+	}
+	retire(last)
+	s.wantSessions(t, "after a further retired one", []uint64{idle, last}, []uint64{retired})
+}
+
 func TestWatchedSessionEndsOnce(t *testing.T) {
 	s := revised()
 	id := s.openAs("alice")

@@ -53,7 +53,7 @@ func TestOldReplicaKeepsTheRevisionUntilALaterSwitch(t *testing.T) {
 			w.install(old, replication.Versions{Max: 1, Revision: 1})
 			w.expectRules(1, 1, 0)
 			w.install(old, trial.Latest)
-			w.expectRules(1, 2, 1)
+			w.expectRules(1, 2, replication.Revision)
 		})
 	}
 }
@@ -64,7 +64,7 @@ func TestOldReplicaEndsAtARevisedSwitchOrSnapshot(t *testing.T) {
 			w.crash(3, false)
 			w.installAll(a|b|c, trial.Latest)
 			w.form(w.up())
-			w.expectRules(0, 2, 1)
+			w.expectRules(0, 2, replication.Revision)
 			if w.ask(20, 0); snapshot {
 				for i := range 3 {
 					w.hosts[i].Snapshot()
@@ -74,10 +74,10 @@ func TestOldReplicaEndsAtARevisedSwitchOrSnapshot(t *testing.T) {
 			w.hosts[3].Versions = replication.Versions{Max: 2}
 			w.boot(3)
 			w.form(w.up())
-			w.expectRules(3, 2, 1) // the next program has resumed the directory
+			w.expectRules(3, 2, replication.Revision) // the next program has resumed the directory
 			where := map[bool]string{false: "the switch at entry", true: "the snapshot of entry"}[snapshot]
 			w.expect(slices.ContainsFunc(w.lines, func(l string) bool {
-				return strings.Contains(l, "d ends") && strings.Contains(l, where) && strings.Contains(l, "needs revision 1")
+				return strings.Contains(l, "d ends") && strings.Contains(l, where) && strings.Contains(l, "needs revision 2")
 			}), "the old replica has not ended at %s", where)
 		})
 	}
@@ -98,10 +98,10 @@ func TestSwitchOfAnEndedEpochIsNotResent(t *testing.T) {
 			return false
 		})
 		w.expect(w.judge.Version() == 1, "the Switch was not held up")
-		w.hosts[3].Versions = replication.Versions{Max: 1, Revision: 1}
+		w.hosts[3].Versions = replication.Versions{Max: 1, Revision: replication.Revision}
 		w.boot(3)
 		w.form(w.up())
-		w.expectRules(0, 1, 1)
+		w.expectRules(0, 1, replication.Revision)
 	})
 }
 
@@ -114,6 +114,6 @@ func TestAddedVoterNeedsTheRevision(t *testing.T) {
 		change := w.hosts[0].Core.ChangeVoters(w.now, []uint32{4}, nil)
 		w.touched(0)
 		w.wait(5e9)
-		w.expect(change.Err != nil && strings.Contains(change.Err.Error(), "processor 4 lacks revision 1"), "the change ends with %v", change.Err)
+		w.expect(change.Err != nil && strings.Contains(change.Err.Error(), "processor 4 lacks revision 2"), "the change ends with %v", change.Err)
 	})
 }

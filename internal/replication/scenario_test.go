@@ -225,14 +225,28 @@ func TestWrongStateEnds(t *testing.T) {
 	oneEnds(t, replication.ErrOtherState, func(h *trial.Host) { h.Wrong = true })
 }
 
-// TestTwoStatesEnd: a and b have different states, and c, which could tell which one is right, is away.
-func TestTwoStatesEnd(t *testing.T) {
-	ends(t, replication.ErrNoState, func(w *world) {
-		w.crash(2, false)
-		w.form(a | b | d)
-		w.hosts[1].Wrong = true
-		w.ask(70, 0)
-	})
+// a and b differ, and c, which can tell which one is right, is away at first.
+func TestTwoThatDifferWaitForTheThird(t *testing.T) {
+	for _, want := range []error{replication.ErrDiverged, replication.ErrOtherState} {
+		ends(t, want, func(w *world) {
+			w.crash(2, false)
+			w.form(a | b | d)
+			w.run(nil)
+			w.hosts[1].Random, w.hosts[1].Wrong = want == replication.ErrDiverged, want == replication.ErrOtherState
+			w.ask(70, 0)
+			for _, i := range []int{0, 1, 3} {
+				core := w.hosts[i].Core
+				if p := core.Status().Problem; core.Ready() || !strings.Contains(p, "no majority of the voters agrees") {
+					t.Errorf("%s is ready: %v, with the problem %q", name(i), core.Ready(), p)
+				}
+			}
+			w.boot(2)
+			w.form(a | b | c | d)
+			if w.run(nil); !strings.HasPrefix(w.wrong, "replica 2 ") {
+				t.Errorf("want the end of replica 2, got %q", w.wrong)
+			}
+		})
+	}
 }
 
 // TestWrongStateAtStart: a replica with a wrong state never says that it may answer.

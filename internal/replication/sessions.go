@@ -101,7 +101,7 @@ func (s *Sessions) Apply(e Entry, apply func(command []byte) (result []byte)) (a
 		s.digestProgress()
 	}
 	if s.last.index%DigestEntries == 0 || e.Kind == Open {
-		s.compared = Digest{s.last.index, uint64(s.digest)}
+		s.compared = s.DigestNow()
 	}
 	return a
 }
@@ -284,3 +284,6 @@ func (s *Sessions) Info() SnapshotInfo {
 
 // Digest returns a checksum of all results up to an index that is the same at all replicas.
 func (s *Sessions) Digest() Digest { return s.compared }
+
+// DigestNow returns a checksum of all results so far.
+func (s *Sessions) DigestNow() Digest { return Digest{s.last.index, uint64(s.digest)} }

@@ -111,6 +111,9 @@ type Output struct {
 	// NeedSnapshot is set while another replica waits for a snapshot and there is no suitable one: take one, and call
 	// Core.Compact with it.
 	NeedSnapshot bool
+	// NeedDigest asks for a comparison between the regular ones: call Core.Applied with Sessions.DigestNow, and
+	// Core.StateIs.
+	NeedDigest bool
 	// Restore, if its Index is not 0, is a snapshot that was given to Core.Received. When everything of
 	// earlier Outputs is applied, the machine and the Sessions are to be restored from it. Then comes
 	// Committed.
@@ -132,7 +135,6 @@ var (
 	ErrFounders   = errors.New("the replicas were started with different lists of voters")
 	ErrDiverged   = errors.New("the machine gives other results here than on most of the replicas")
 	ErrOtherState = errors.New("the machine has another state here than on most of the replicas")
-	ErrNoState    = errors.New("the replicas have different states, and no majority has the same one")
 	ErrForked     = errors.New("the other replicas have gone on without an entry that was committed here")
 )
 

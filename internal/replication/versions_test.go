@@ -164,10 +164,10 @@ func (w *world) use(h *trial.Host, g *trial.Gateway, f *trial.Follower) {
 	case k == 36 && w.changes:
 		w.changeVoters(i)
 	case k == 37 && h.Versions.Max < trial.TopVersion:
-		w.install(i, replication.Versions{Max: h.Versions.Max + 1, Revision: min(1, w.r.upTo(3))})
+		w.install(i, replication.Versions{Max: h.Versions.Max + 1, Revision: min(replication.Revision, w.r.upTo(3))})
 	case k == 38 && !w.memory && w.r.one(2):
 		top := w.r.upTo(trial.TopVersion)
-		w.install(i, replication.Versions{Min: w.r.upTo(top), Max: top, Revision: w.r.upTo(1)})
+		w.install(i, replication.Versions{Min: w.r.upTo(top), Max: top, Revision: w.r.upTo(replication.Revision)})
 	}
 }
 

@@ -111,6 +111,8 @@ var tested = []string{"./batch", "./evs", "./evs/engine", "./evs/evstest", "./ev
 var corrected = map[string]string{
 	"ExampleBend":  "fuzz.Datagram also makes Hellos, so a seed gives other datagrams",
 	"TestBadInput": "it quotes the wording of refusals, and takes purpose 5 of a hello, which is now a query, for unknown",
+
+	"TestRestoredBackupKeepsRevisionAndTimeAndRunsItsTimers": "it takes revision 1 for the latest, which a new service gets",
 }
 
 // testTests runs released tests, and builds the released examples. A test that the next release has unchanged runs only there.

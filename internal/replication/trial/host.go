@@ -209,6 +209,9 @@ func (h *Host) Take() {
 		h.saving = true
 		h.work = append(h.work, func() { h.saving = false; h.snapshot(true) })
 	}
+	if o.NeedDigest && !h.Old {
+		h.work = append(h.work, func() { h.report(h.sessions.Info().Index, h.sessions.DigestNow()) })
+	}
 	if h.Memory && len(o.Writes) > 0 {
 		h.Judge.Fail("replica %d writes %v, and has no disk", h.ID, o.Writes)
 	}
@@ -304,14 +307,7 @@ func (h *Host) apply(index uint64, e replication.Entry) {
 	if h.Old && d.Index%replication.DigestEntries != 0 {
 		d = replication.Digest{}
 	}
-	h.Core.Applied(h.Now(), index, d)
-	if d.Index == index {
-		state := uint64(h.applied)
-		if h.Wrong {
-			state = ^state
-		}
-		h.Core.StateIs(h.Now(), replication.Digest{Index: index, Sum: state})
-	}
+	h.report(index, d)
 	if o := h.asked[a.Serial]; o != nil && a.Origin == h.ID && a.Life == h.number {
 		delete(h.asked, a.Serial)
 		h.answer(o, &a)
@@ -319,6 +315,18 @@ func (h *Host) apply(index uint64, e replication.Entry) {
 	if receive := h.outside[a.Serial]; receive != nil && a.Origin == h.ID && a.Life == h.number {
 		delete(h.outside, a.Serial)
 		receive(&a)
+	}
+}
+
+// report tells the Core how far the machine is, and its checksums.
+func (h *Host) report(index uint64, d replication.Digest) {
+	h.Core.Applied(h.Now(), index, d)
+	if d.Index == index {
+		state := uint64(h.applied)
+		if h.Wrong {
+			state = ^state
+		}
+		h.Core.StateIs(h.Now(), replication.Digest{Index: index, Sum: state})
 	}
 }
 
@@ -434,6 +442,7 @@ func (h *Host) snapshot(needed bool) {
 		c.Compact(info)
 		return
 	}
+	c.Confirm(info.Index)
 	var b bytes.Buffer
 	h.sessions.Save(&b)
 	b.Write(h.state.append(nil))
