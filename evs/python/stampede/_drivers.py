@@ -19,16 +19,23 @@ import struct
 import threading
 import time
 from abc import ABC, abstractmethod
+from collections import OrderedDict
 from collections.abc import Callable, Generator
 from contextlib import suppress
-from typing import NoReturn, TypeVar
+from functools import partial
+from itertools import islice
+from typing import NoReturn, TypeVar, Union
 
 from ._errors import ClosedError, DeadlineError, Error
 from ._stream import Stream
 
 T = TypeVar("T")
-# An operation yields the condition that it waits for, and the text for a timeout. It may be resumed early.
-Operation = Generator[tuple[Callable[[], object], str], None, T]
+Condition = Callable[[], object]
+# What an operation waits for: the answer to the request with a number, or one of the three below.
+Subject = Union[int, str]
+ROOM, EVENT, OPEN_OR_CLOSE = _SHARED_SUBJECTS = "room", "event", "open or close"
+# An operation yields what it waits for, and the text for a timeout. It may be resumed early.
+Operation = Generator[tuple[Subject, Condition, str], None, T]
 OPEN_TIMEOUT = CLOSE_TIMEOUT = 10.0
 
 
@@ -42,6 +49,7 @@ class Protocol(ABC):
         self.error: Error | None = None  # why the connection has ended
         self.reported = False  # whether error has been raised
         self.trouble = ""  # recent failures, for the text of a timeout
+        self.answered: list[int] = []  # numbers of the answered requests whose operations have yet to be resumed
         self._pid = os.getpid()
 
     def inherited(self) -> bool:
@@ -85,15 +93,54 @@ class Protocol(ABC):
         self.reported = True
         raise type(self.error)(*self.error.args)
 
-    def until(self, condition: Callable[[], object], waiting: str) -> Operation[None]:
+    def until(self, subject: Subject, condition: Condition, waiting: str) -> Operation[None]:
         """Waits for a condition, and raises if the connection ends first."""
         while not condition():
             if self.error:
                 self.fail()
-            yield lambda: self.error or condition(), waiting
+            yield subject, lambda: self.error or condition(), waiting
 
     def timed_out(self, waiting: str) -> DeadlineError:
         return DeadlineError(f"timed out: {waiting}" + (f" ({self.trouble})" if self.trouble else ""))
+
+
+class _Waiters:
+    """The waiting operations, in one queue for each subject. The work for each does not grow with their number."""
+
+    _BATCH = 16  # operations that are resumed together to compete for room or for events
+
+    def __init__(self, protocol: Protocol) -> None:
+        self._protocol = protocol
+        self._subjects: dict[object, Subject] = {}
+        self._queues: dict[Subject, OrderedDict[object, tuple[Condition, Callable[[], None]]]] = {}
+
+    def add(self, operation: object, subject: Subject, condition: Condition, resume: Callable[[], None]) -> None:
+        """Queues an operation. It keeps its place if it waits for the same subject again."""
+        if self._subjects.get(operation) != subject:
+            self.remove(operation)
+            self._subjects[operation] = subject
+        self._queues.setdefault(subject, OrderedDict())[operation] = condition, resume
+
+    def remove(self, operation: object) -> None:
+        """Removes an operation if it is queued. It can be repeated after an interruption."""
+        if (subject := self._subjects.get(operation)) in self._queues:
+            self._queues[subject].pop(operation, None)
+            if self._queues[subject]:
+                self._protocol.wake()  # the next ones may be able to proceed, too
+            else:
+                del self._queues[subject]
+        self._subjects.pop(operation, None)
+
+    def resume(self) -> None:
+        """Resumes operations whose conditions hold."""
+        ended = self._protocol.error
+        for subject in tuple(self._queues) if ended else (*self._protocol.answered, *_SHARED_SUBJECTS):
+            if queue := self._queues.get(subject):
+                limit = self._BATCH if subject in (ROOM, EVENT) and not ended else None
+                for condition, resume in islice(queue.values(), limit):
+                    if condition():
+                        resume()
+        self._protocol.answered.clear()
 
 
 _INHERITED = "this object was opened before a fork: open another one in this process"
@@ -115,7 +162,7 @@ class ThreadDriver:
         self._protocol = protocol
         # A KeyboardInterrupt can leave a threading.Condition locked, so each waiting thread has a plain lock.
         self._lock = threading.RLock()  # guards the protocol
-        self._waiters: dict[threading.Lock | None, Callable[[], object]] = {}
+        self._waiters = _Waiters(protocol)
         self._pipe = os.pipe()
         self._woken = self._stopping = False
         protocol.wake = self._wake
@@ -132,29 +179,29 @@ class ThreadDriver:
         """Runs an operation. If an exception comes between its end and the return, put_back gets the result."""
         if self._protocol.inherited():
             raise RuntimeError(_INHERITED)
-        deadline, waiter, result = _deadline(timeout), None, None
+        deadline, result = _deadline(timeout), None
         try:
             while True:
                 with self._lock:
-                    self._waiters.pop(waiter, None)
                     try:
-                        condition, waiting = next(operation)
+                        subject, condition, waiting = next(operation)
                     except StopIteration as done:
                         value: T = done.value
                         result = value
+                        self._waiters.remove(operation)
                         return value
                     if not _remaining(deadline):
                         raise self._protocol.timed_out(waiting)
                     waiter = threading.Lock()
                     waiter.acquire()
-                    self._waiters[waiter] = condition
+                    self._waiters.add(operation, subject, condition, partial(self._resume, waiter))
                 waiter.acquire(timeout=_remaining(deadline))
         except BaseException:
             with suppress(RuntimeError):
                 self._lock.release()  # some versions of Python can be interrupted between a with and its lock
             with self._lock:
                 self._wake()
-                self._waiters.pop(waiter, None)
+                self._waiters.remove(operation)
                 operation.close()
                 if put_back and result is not None:
                     put_back(result)
@@ -167,6 +214,11 @@ class ThreadDriver:
                 self.run(self._protocol.finish(), timeout)
             finally:
                 self._stop()
+
+    @staticmethod
+    def _resume(waiter: threading.Lock) -> None:
+        if waiter.locked():
+            waiter.release()
 
     def _stop(self) -> None:
         with self._lock:
@@ -189,9 +241,7 @@ class ThreadDriver:
                 if self._stopping:
                     self._protocol.abort(ClosedError("this object is closed"))
                 self._protocol.advance()
-                for waiter in [waiter for waiter, condition in self._waiters.items() if waiter and condition()]:
-                    del self._waiters[waiter]
-                    waiter.release()
+                self._waiters.resume()
                 if self._stopping:
                     break
                 for stream in self._protocol.streams:
@@ -210,7 +260,7 @@ class LoopDriver:
     def __init__(self, protocol: Protocol, timeout: float | None) -> None:
         self._protocol, self._timeout = protocol, timeout
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._waiters: dict[asyncio.Future[None], Callable[[], object]] = {}  # in the order of their arrival
+        self._waiters = _Waiters(protocol)
         self._watched: list[int] = []
         self._timer: asyncio.Handle | None = None
         self._woken = False
@@ -231,28 +281,26 @@ class LoopDriver:
         if self._loop is not asyncio.get_running_loop():
             raise RuntimeError("this object is not open in this event loop: use async with, or await the object first")
         deadline, expired = _deadline(timeout), False  # even without time, the loop gets a turn for I/O
-        while True:
-            try:
-                condition, waiting = next(operation)
-            except StopIteration as done:
-                result: T = done.value
-                return result
-            if expired:
-                operation.close()
-                raise self._protocol.timed_out(waiting)
-            future = self._loop.create_future()
-            self._waiters[future] = condition
-            timer = None if timeout is None else self._loop.call_later(_remaining(deadline), self._resume, future)
-            try:
-                await future
-            except asyncio.CancelledError:
-                operation.close()
-                raise
-            finally:
-                del self._waiters[future]
-                if timer:
-                    timer.cancel()
-            expired = not _remaining(deadline)
+        try:
+            while True:
+                subject, condition, waiting = next(operation)
+                if expired:
+                    raise self._protocol.timed_out(waiting)
+                future = self._loop.create_future()
+                self._waiters.add(operation, subject, condition, resume := partial(self._resume, future))
+                timer = None if timeout is None else self._loop.call_later(_remaining(deadline), resume)
+                try:
+                    await future
+                finally:
+                    if timer:
+                        timer.cancel()
+                expired = not _remaining(deadline)
+        except StopIteration as done:
+            result: T = done.value
+            return result
+        finally:
+            self._waiters.remove(operation)
+            operation.close()
 
     async def close(self, timeout: float | None) -> None:
         if self._loop and not self._protocol.inherited() and not isinstance(self._protocol.error, ClosedError):
@@ -269,11 +317,10 @@ class LoopDriver:
     def _stop(self, error: Error | None = None) -> None:
         self._unwatch()
         self._protocol.abort(error or ClosedError("this object is closed"))
-        for future in self._waiters:
-            self._resume(future)
+        self._waiters.resume()
 
     def _wake(self) -> None:
-        if self._loop and not self._woken:
+        if self._loop and not self._woken and not self._loop.is_closed():
             self._woken = True
             self._loop.call_soon(self._advance)
 
@@ -306,6 +353,4 @@ class LoopDriver:
                 self._loop.add_writer(self._watched[-1], self._advance)
         if self._protocol.deadline < math.inf:
             self._timer = self._loop.call_later(_remaining(self._protocol.deadline), self._advance)
-        for future, condition in self._waiters.items():
-            if condition():
-                self._resume(future)
+        self._waiters.resume()

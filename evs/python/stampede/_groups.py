@@ -13,7 +13,7 @@ from struct import Struct, pack, unpack_from
 from struct import error as struct_error
 from typing import NamedTuple, Union
 
-from ._drivers import Operation, Protocol
+from ._drivers import EVENT, OPEN_OR_CLOSE, ROOM, Operation, Protocol
 from ._errors import DeniedError, DisconnectedError, Error, SlowError, UnavailableError
 from ._stream import READ_AHEAD, Bytes, Stream, dial_daemon, printable, to_bytes
 
@@ -193,6 +193,7 @@ class Groups(Protocol):
             raise Error("the daemon's welcome is incomplete: check this process's limit of open files")
         elif request in self._answers:
             self._answers.pop(request).append(record)
+            self.answered.append(request)
 
     def _end(self, error: Error) -> None:
         lost = self._sent - self._accepted
@@ -209,7 +210,7 @@ class Groups(Protocol):
         def has_room() -> bool:
             return not self.error and not self._closing and len(self.streams[0].outgoing) < _WRITE_BEHIND
 
-        return self.until(has_room, waiting)
+        return self.until(ROOM, has_room, waiting)
 
     def _write(self, op: int, keys: list[bytes], body: bytes, flags: int, guarantee: int, request: int) -> None:
         length = _REQUEST.size + 32 * len(keys) + len(body)
@@ -242,7 +243,7 @@ class Groups(Protocol):
         self._last_id = self._last_id % 0xFFFFFFFF + 1
         answer = self._answers[self._last_id] = []
         self._write(op, keys, body, flags, 0, self._last_id)
-        yield from self.until(lambda: answer, waiting)
+        yield from self.until(self._last_id, lambda: answer, waiting)
         if _ANSWER.unpack_from(answer[0])[1]:
             raise self._error_of(answer[0])
         return answer[0][_ANSWER.size :]
@@ -277,7 +278,7 @@ class Groups(Protocol):
             while not has_record():
                 if has_ended():
                     self.fail()
-                yield lambda: has_record() or has_ended(), "no event has arrived"
+                yield EVENT, lambda: has_record() or has_ended(), "no event has arrived"
             if self._put_back:
                 wanted = self._is_wanted(kept := self._put_back[0])
                 del self._put_back[0]  # unlike popleft, this gives signal handlers no turn
@@ -325,7 +326,7 @@ class Groups(Protocol):
             self.streams[0].shutdown = True  # the daemon answers with a bye that counts the messages
             self.wake()
             waiting = "the daemon has not accepted all messages, so the last ones may be lost"
-            yield from self.until(lambda: self.error, waiting)
+            yield from self.until(OPEN_OR_CLOSE, lambda: self.error, waiting)
         if self._accepted < self._sent and not self.reported:
             self.fail()
 

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from struct import Struct, pack, unpack_from
 from typing import NamedTuple
 
-from ._drivers import Operation, Protocol
+from ._drivers import EVENT, OPEN_OR_CLOSE, ROOM, Operation, Protocol
 from ._errors import ClosedError, ConflictError, DeniedError, Error, ForgottenError
 from ._stream import READ_AHEAD, Bytes, Stream, dial_replica, printable, to_bytes
 
@@ -148,7 +148,7 @@ class Port(Protocol):
         self.hello()  # raises for wrong arguments
         self.deadline = 0.0
         self.wake()
-        yield from self.until(lambda: self.opened, "no replica has accepted the connection")
+        yield from self.until(OPEN_OR_CLOSE, lambda: self.opened, "no replica has accepted the connection")
 
     def abort(self, error: Error) -> None:
         super().abort(error)
@@ -278,6 +278,7 @@ class Commands(Port):
             self._received, self._answered_bytes = command.number, command.end
             self._kept += len(body)
             command.data, command.result = b"", body[8:]
+            self.answered.append(command.number)
 
     def on_error(self, code: int, text: str) -> None:
         if self.welcomed and _INVALID <= code <= _FORGOTTEN:
@@ -316,7 +317,8 @@ class Commands(Port):
         if len(data) > self.max_command:
             raise ValueError(f"a command has {len(data)} bytes, and the service allows {self.max_command}")
         limit = f"the limit is {_WINDOW} commands or {_WINDOW_BYTES >> 20} MiB"
-        yield from self.until(has_room, f"too many commands are unanswered, and this one was not submitted: {limit}")
+        waiting = f"too many commands are unanswered, and this one was not submitted: {limit}"
+        yield from self.until(ROOM, has_room, waiting)
         self.wake()
         command = Command(self._received + self._unanswered() + 1, data, self._submitted_bytes() + len(data))
         self._unsent.append(command)
@@ -324,7 +326,7 @@ class Commands(Port):
 
     def result(self, command: Command) -> Operation[bytes]:
         waiting = f"command {command.number} is unanswered and can still be applied, so do not submit it again"
-        yield from self.until(lambda: command.result is not None, waiting)
+        yield from self.until(command.number, lambda: command.result is not None, waiting)
         return command.result or b""
 
     def call(self, data: Bytes) -> Operation[bytes]:
@@ -334,9 +336,11 @@ class Commands(Port):
         self._closing = True
         if not self.reported:
             waiting = "commands are unanswered: retire the session to learn which of them were applied"
-            yield from self.until(lambda: not self._unanswered(), waiting)
+            yield from self.until(OPEN_OR_CLOSE, lambda: not self._unanswered(), waiting)
         self.wake()
-        yield from self.until(lambda: self.error or not self.welcomed or self._acknowledged == self._received, "")
+        yield from self.until(
+            OPEN_OR_CLOSE, lambda: self.error or not self.welcomed or self._acknowledged == self._received, ""
+        )
 
 
 class Retirement(Port):
@@ -385,8 +389,11 @@ class Querying(Port):
         if self._answer and kind == _DATA:
             self._answer.write(body)
         elif self._answer and kind == _END:
-            answer = Answer(self._answer.getvalue(), Position(self.history, *unpack_from("<QI", body)))
-            self._queries.popleft().outcome, self._answer = answer, None
+            self._complete(Answer(self._answer.getvalue(), Position(self.history, *unpack_from("<QI", body))))
+
+    def _complete(self, outcome: Answer | Error) -> None:
+        self.answered.append(id(self._queries[0]))
+        self._queries.popleft().outcome, self._answer = outcome, None
 
     def on_error(self, code: int, text: str) -> None:
         if self._answer and code in (_INVALID, _DENIED):
@@ -416,7 +423,7 @@ class Querying(Port):
             self.disconnect()
             self.deadline = now
             if self._queries:
-                self._queries.popleft().outcome = error
+                self._complete(error)
         if self.welcomed and self._queries and not self._answer:
             data, self._answer = self._queries[0].data, io.BytesIO()
             self.streams[0].outgoing += pack("<IB", 1 + len(data), _QUERY) + data
@@ -433,7 +440,7 @@ class Querying(Port):
         self.deadline = 0.0
         try:
             self._queries.append(query)
-            yield from self.until(lambda: query.outcome, "the query is unanswered")
+            yield from self.until(id(query), lambda: query.outcome, "the query is unanswered")
         finally:
             query.abandoned = True
         if isinstance(query.outcome, Error):
@@ -493,7 +500,7 @@ class Following(Port):
             self.streams[0].limit = 0
 
     def receive(self) -> Operation[Event]:
-        yield from self.until(lambda: self._events, "no event has arrived")
+        yield from self.until(EVENT, lambda: self._events, "no event has arrived")
         event = self._events[0].event
         if READ_AHEAD <= self._bytes < READ_AHEAD + len(event.data) + _EVENT_OVERHEAD:  # reading can go on
             self.wake()

@@ -6,8 +6,11 @@ method. Cancelling a call has the same effect as its timeout.
 
 from __future__ import annotations
 
+import asyncio
 import os
+import sys
 from collections.abc import Generator, Iterable
+from contextlib import suppress
 from typing import TypeVar
 
 from ._drivers import CLOSE_TIMEOUT, OPEN_TIMEOUT, LoopDriver, Operation
@@ -20,13 +23,19 @@ __all__ = ["Client", "Connection", "Follower", "Pending", "Reader", "retire"]
 
 _T = TypeVar("_T")
 _Self = TypeVar("_Self", bound="_Resource")
+_CANCELLED_CLOSE_TIMEOUT = 0.1
 
 
 class _Resource:
     _driver: LoopDriver
 
     async def close(self, timeout: float | None = CLOSE_TIMEOUT) -> None:
-        await self._driver.close(timeout)
+        """While its task handles a cancellation, close without a timeout waits only briefly, and raises no Error."""
+        if timeout is CLOSE_TIMEOUT and isinstance(sys.exc_info()[1], asyncio.CancelledError):
+            with suppress(Error):  # it would replace the cancellation
+                await self._driver.close(_CANCELLED_CLOSE_TIMEOUT)
+        else:
+            await self._driver.close(timeout)
 
     def __await__(self: _Self) -> Generator[object, None, _Self]:
         return self.__aenter__().__await__()

@@ -27,7 +27,7 @@ LONG = 600  # seconds that are enough on a busy machine
 # Without this, the end of a with statement or of the program would wait for only some seconds.
 PRELUDE = """
 from stampede import _blocking, _drivers, aio as _aio
-_drivers.CLOSE_TIMEOUT = None
+_drivers.CLOSE_TIMEOUT = _aio.CLOSE_TIMEOUT = None
 _blocking._Resource.close.__defaults__ = _aio._Resource.close.__defaults__ = (None,)
 """
 exec(PRELUDE, {})

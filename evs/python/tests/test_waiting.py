@@ -1,0 +1,120 @@
+"""Cancellation, and the cost of many waiting tasks."""
+
+from __future__ import annotations
+
+import asyncio
+import cProfile
+import struct
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
+from unittest.mock import patch
+
+from stampede import DeadlineError, Service, _services, aio
+from support import LONG, Case
+
+
+@asynccontextmanager
+async def mock_service() -> AsyncIterator[Service]:
+    """Answers one request in each turn of the event loop, and none that ends with b"ignore"."""
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        welcome, end = struct.pack("<BQQ16sQI", 4, 1, 1, b"s" * 16, 0, 1000), b"\x0b" + bytes(12)
+        with closing(writer), suppress(EOFError, OSError, asyncio.CancelledError):
+            while True:
+                frame = await reader.readexactly(int.from_bytes(await reader.readexactly(4), "little"))
+                answer = {1: welcome, 2: b"\x06" + frame[1:], 10: end}.get(frame[0])
+                if answer and not frame.endswith(b"ignore"):
+                    writer.write(struct.pack("<I", len(answer)) + answer)
+                await asyncio.sleep(0)
+
+    async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
+        yield Service(f"127.0.0.1:{server.sockets[0].getsockname()[1]}", silence=LONG)
+
+
+class Cancellation(Case):
+    """In tests, close has no default limit, so a task that waited for its peer would never end."""
+
+    async def assert_cancellable(self, job: Awaitable[None], raised: type = asyncio.CancelledError) -> None:
+        task = asyncio.ensure_future(job)
+        await asyncio.sleep(0)
+        task.cancel()
+        await asyncio.wait([task], timeout=LONG)
+        self.assertRaises(raised, task.result)
+
+    def test_a_cancelled_task_does_not_wait_for_results(self) -> None:
+        async def in_with(client: aio.Client) -> None:
+            async with client:
+                await client.call(b"ignore")
+
+        async def in_stack(client: aio.Client) -> None:
+            async with AsyncExitStack() as stack:
+                await (await stack.enter_async_context(client)).call(b"ignore")
+
+        async def in_finally(client: aio.Client, *timeout: float) -> None:
+            try:
+                await client.call(b"ignore")
+            finally:
+                await client.close(*timeout)
+
+        async def while_closing(client: aio.Client) -> None:
+            async with client:
+                await client.submit(b"ignore")
+
+        async def main() -> None:
+            async with mock_service() as service:
+                for job in in_with, in_stack, in_finally, while_closing:
+                    await self.assert_cancellable(job(await aio.Client(service, timeout=LONG)))
+                await self.assert_cancellable(in_finally(await aio.Client(service, timeout=LONG), 0), DeadlineError)
+
+        asyncio.run(main())
+
+    def test_a_cancelled_task_does_not_wait_for_the_daemon(self) -> None:
+        async def job(connection: aio.Connection) -> None:
+            async with connection:
+                self.pause_daemon()
+                await connection.send("g", b"")
+                await connection.flush()
+
+        async def main() -> None:
+            await self.assert_cancellable(job(await aio.Connection(self.path, timeout=LONG)))
+
+        self.start_daemon()
+        asyncio.run(main())
+
+
+class Growth(Case):
+    async def assert_linear(self, call: Callable[[], Awaitable[object]]) -> None:
+        """Compares the numbers of function calls for each of few and of many concurrent tasks."""
+        costs = []
+        for tasks in 60, 600:
+            with cProfile.Profile() as profile:
+                await asyncio.gather(*(call() for _ in range(tasks)))
+            costs.append(sum(entry.callcount for entry in profile.getstats()) / tasks)
+        self.assertLess(costs[1], 2 * costs[0])
+
+    def test_the_work_for_a_request_does_not_grow_with_the_waiting_tasks(self) -> None:
+        async def main() -> None:
+            async with mock_service() as service:
+                async with aio.Reader(service, timeout=LONG) as reader:
+                    await self.assert_linear(lambda: reader.query(b""))
+                async with aio.Client(service, timeout=LONG) as client:
+                    await self.assert_linear(lambda: client.call(b""))
+                    with patch.object(_services, "_WINDOW", 4):
+                        await self.assert_linear(lambda: client.call(b""))
+
+        asyncio.run(main())
+
+    def test_each_of_many_receivers_gets_an_event_in_turn(self) -> None:
+        async def main() -> None:
+            async with aio.Connection(self.path, timeout=LONG) as connection:
+                await connection.receive()
+                await connection.join("g")
+                tasks = [asyncio.ensure_future(connection.receive()) for _ in range(200)]
+                await asyncio.sleep(0)
+                for i in range(100):
+                    await connection.send("g", bytes([i]))
+                    tasks[i].cancel()
+                self.assertEqual([m.data[0] for m in await asyncio.gather(*tasks[100:])], list(range(100)))
+
+        self.start_daemon()
+        asyncio.run(main())
