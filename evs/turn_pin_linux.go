@@ -5,27 +5,40 @@ import (
 	"os"
 	"runtime"
 	"strconv"
-	"sync"
 
 	"golang.org/x/sys/unix"
 )
 
-// allowedCPUs returns the CPUs that this process may use. It asks the system only once,
-// before any thread is pinned: the answer is that of the first thread.
-var allowedCPUs = sync.OnceValues(func() (*unix.CPUSet, error) {
-	set := new(unix.CPUSet)
-	if err := unix.SchedGetaffinity(os.Getpid(), set); err != nil {
-		return nil, fmt.Errorf("sched_getaffinity: %w", err)
+// allowedCPUs returns the CPUs of the calling thread, and those of cpus to which the kernel lets it move. The
+// inherited mask is no limit: it lacks the CPUs that isolcpus reserves for threads that ask for them.
+func allowedCPUs(cpus []int) (allowed unix.CPUSet, err error) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	err = unix.SchedGetaffinity(0, &allowed)
+	before := allowed
+	for _, n := range cpus {
+		if n >= 0 {
+			allowed.Set(n)
+		}
 	}
-	return set, nil
-})
+	if err != nil || allowed == before {
+		return allowed, os.NewSyscallError("sched_getaffinity", err)
+	}
+	if err := unix.SchedSetaffinity(0, &allowed); err != nil { // it silently leaves out the CPUs that it refuses
+		return allowed, os.NewSyscallError("sched_setaffinity", err)
+	}
+	defer unix.SchedSetaffinity(0, &before)
+	allowed.Zero() // the kernel fills only as much of the mask as the host has CPUs
+	err = unix.SchedGetaffinity(0, &allowed)
+	return allowed, os.NewSyscallError("sched_getaffinity", err)
+}
 
 // checkCPUs returns an error if the process may not use one of the CPUs.
 func checkCPUs(cpus []int) error {
 	if len(cpus) == 0 {
 		return nil
 	}
-	allowed, err := allowedCPUs()
+	allowed, err := allowedCPUs(cpus)
 	if err != nil {
 		return err
 	}
@@ -36,7 +49,7 @@ func checkCPUs(cpus []int) error {
 		if _, err := os.Stat("/sys/devices/system/cpu/cpu" + strconv.Itoa(n)); n < 0 || os.IsNotExist(err) {
 			return fmt.Errorf("there is no CPU %d", n)
 		}
-		return fmt.Errorf("this process may not use CPU %d: its affinity mask or cpuset leaves it out", n)
+		return fmt.Errorf("this process may not use CPU %d: it is offline, or outside the cpuset of the process", n)
 	}
 	return nil
 }

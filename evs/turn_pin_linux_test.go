@@ -1,13 +1,12 @@
 package evs
 
 import (
-	"os"
 	"strings"
 	"testing"
 )
 
 func TestCPUsThatCannotBe(t *testing.T) {
-	allowed, err := allowedCPUs()
+	allowed, err := allowedCPUs(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,15 +26,22 @@ func TestCPUsThatCannotBe(t *testing.T) {
 			t.Errorf("CPU %d: %v", c.cpu, err)
 		}
 	}
-	if _, err := os.Stat("/sys/devices/system/cpu/cpu1"); err != nil || !allowed.IsSet(0) || !allowed.IsSet(1) {
+}
+
+// With isolcpus=1, each thread inherits a mask without CPU 1.
+func TestCPUOutsideTheInheritedMaskIsAccepted(t *testing.T) {
+	if allowed, _ := allowedCPUs(nil); !allowed.IsSet(0) || !allowed.IsSet(1) {
 		t.Skip("takes two CPUs")
 	}
-	narrow := *allowed
-	narrow.Clear(1)
-	was := *allowed
-	*allowed = narrow
-	defer func() { *allowed = was }()
-	if err := checkCPUs([]int{0, 1}); err == nil || !strings.HasPrefix(err.Error(), "this process may not use CPU 1") {
+	unpin, err := pin([]int{0})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unpin()
+	if err := checkCPUs([]int{1}); err != nil {
 		t.Error(err)
+	}
+	if allowed, err := allowedCPUs([]int{1023}); err != nil || allowed.Count() != 1 {
+		t.Errorf("the thread has kept CPU 1, or has got one that does not exist: %x, %v", allowed, err)
 	}
 }
