@@ -148,7 +148,9 @@ func RingFilter(ifindex int, group, own netip.AddrPort, trains bool) []bpf.RawIn
 	const vlanID = 0xfff // mask of the VLAN ID in an 802.1Q tag; a tag with ID 0 only states a priority
 	common := append(fitsRing(ifindex, frameIP, trains),
 		condition{load(bpf.LoadExtension{Num: bpf.ExtProto}), bpf.JumpEqual, unix.ETH_P_IP},
-		condition{load(bpf.LoadExtension{Num: bpf.ExtVLANTag}), bpf.JumpBitsNotSet, vlanID})
+		// From Linux 5.0 to 6.1, a packet keeps the value of a tag that a VLAN interface has removed.
+		condition{load(bpf.LoadExtension{Num: bpf.ExtVLANTagPresent}, bpf.TAX{},
+			bpf.LoadExtension{Num: bpf.ExtVLANTag}, bpf.ALUOpX{Op: bpf.ALUOpMul}), bpf.JumpBitsNotSet, vlanID})
 	alternatives := [][]condition{append(frameTo(own), common...)}
 	if group.IsValid() {
 		alternatives = append(alternatives, append(frameTo(group), common...))

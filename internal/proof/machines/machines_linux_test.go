@@ -61,6 +61,13 @@ func (s *site) daemonsUseTheirSocket(t *testing.T, card, kind string) {
 	all := s.use(t, 3)
 	run(t, all, "address "+card+"; daemon "+kind)
 	exchange(t, all)
+	wantSocket(t, all, kind)
+}
+
+// wantSocket checks by the kernel's counters and by the daemons' status that they use a kind of socket.
+func wantSocket(t *testing.T, all []*machine, kind string) {
+	t.Helper()
+	run(t, all, "has_socket stampede "+kind)
 	const pings = 200
 	var sent, received int
 	_, err := fmt.Sscan(all[1].run(t, fmt.Sprintf(`out=$(counter UdpOutDatagrams) in=$(counter UdpInDatagrams)
@@ -72,7 +79,7 @@ func (s *site) daemonsUseTheirSocket(t *testing.T, card, kind string) {
 	if kind == "ring" && max(sent, received) > pings/5 || kind == "udp" && min(sent, received) <= pings/5 {
 		t.Errorf("that does not fit socket = %q", kind)
 	}
-	run(t, all, "if stampede status | grep -A3 'not in effect'; then false; fi")
+	run(t, all, "if prints 'not in effect|by UDP' stampede status --json; then false; fi")
 }
 
 func (s *site) bondSurvivesItsActiveCard(t *testing.T, kind string) {
@@ -85,12 +92,14 @@ func (s *site) bondSurvivesItsActiveCard(t *testing.T, kind string) {
 		link add vlan5 link bridge0 type vlan id 5'
 		address vlan5; daemon `+kind)
 	exchange(t, all)
+	wantSocket(t, all, kind)
 	const configuration, activeCard = "stampede status | grep ^configuration", "cat /sys/class/net/bond/bonding/active_slave"
 	before, active := all[0].run(t, configuration), all[0].run(t, activeCard)
 	all[0].plug(t, active, false)
 	defer all[0].plug(t, active, true)
 	all[0].run(t, "await prints 'eth[^"+active[3:]+"]' "+activeCard)
 	exchange(t, all)
+	wantSocket(t, all, kind)
 	if after := all[0].run(t, configuration); after != before {
 		t.Errorf("the members have changed: %s, then %s", before, after)
 	}

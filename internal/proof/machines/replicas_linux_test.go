@@ -19,7 +19,7 @@ func startReplicas(t *testing.T, all []*machine) {
 	run(t, all, `address eth0; mount /dev/vdc /data
 		spawn kv -id $ID -voters 1,2,3 -data /data/kv -detect 20s -timeout 1m -key /share/key \
 			-bind 10.0.0.$ID:5501 -multicast 239.192.7.1:5500 -listen 10.0.0.$ID:6379
-		await prints '^:' redis DBSIZE`)
+		await prints '^:' redis DBSIZE; has_socket kv udp`)
 }
 
 func (s *site) replicasSurviveAPowerCut(t *testing.T) {

@@ -54,6 +54,12 @@ daemon() {
 	stampede wait --members 3 --timeout 5m
 }
 
+# has_socket PROGRAM KIND: succeeds if the log of a program says that it has opened that kind of socket.
+has_socket() {
+	local -A logged=([udp]='raw=false ring=false' [raw]='raw=true ring=false' [ring]='raw=false ring=true')
+	prints "${logged[$2]}" grep opened "/run/log/$1"
+}
+
 # redis WORD...: prints the first line of the reply of this machine's kv to a command.
 redis() {
 	local reply
@@ -68,6 +74,7 @@ cluster() {
 	if [ "$1" = stampede ]; then
 		echo /share/lib >/etc/ld.so.conf.d/0-stampede.conf && ldconfig
 		spawn stampede daemon --corosync-conf /etc/corosync/corosync.conf
+		await has_socket stampede udp
 	else
 		spawn corosync -f
 	fi
