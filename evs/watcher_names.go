@@ -116,11 +116,11 @@ func (w *watcher) hasWrongInterface(ctx context.Context, c *Config) (wrong bool)
 	if len(peers) == 0 || isLoopback(peers[0]) {
 		return len(peers) == 0 && err == nil && isLoopback(w.net.facts.Local)
 	}
-	ifi, err := net.InterfaceByName(w.net.Info().Interface)
+	ifi, err := netif.ByName(w.net.Info().Interface)
 	if err != nil {
 		return false // checkHost reports it
 	}
-	own, _ := ifi.Addrs()
+	own := netif.Addresses(ifi)
 	for _, a := range peers[:min(len(peers), maxSeeds)] {
 		conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(a)) // sends nothing
 		if err != nil {
@@ -128,7 +128,7 @@ func (w *watcher) hasWrongInterface(ctx context.Context, c *Config) (wrong bool)
 		}
 		from := conn.LocalAddr().(*net.UDPAddr).IP
 		conn.Close()
-		if hasIP(own, from) {
+		if slices.ContainsFunc(own, func(a netif.Address) bool { return from.Equal(a.Addr().AsSlice()) }) {
 			return false
 		}
 		wrong = true

@@ -7,6 +7,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"stampede/internal/kernel/netif"
 )
 
 // working are the flags of an interface that is up and has a carrier.
@@ -17,7 +19,7 @@ func interfaceByName(s string) (*net.Interface, error) {
 	if a, err := netip.ParseAddr(s); err == nil {
 		return interfaceByAddress(a)
 	}
-	ifi, err := net.InterfaceByName(s)
+	ifi, err := netif.ByName(s)
 	if err != nil {
 		return nil, errors.New("there is no interface " + s)
 	}
@@ -26,11 +28,11 @@ func interfaceByName(s string) (*net.Interface, error) {
 
 // interfaceByAddress returns the interface with the address a. Of several, it prefers one that works.
 func interfaceByAddress(a netip.Addr) (*net.Interface, error) {
-	all, err := net.Interfaces()
+	a = a.Unmap()
+	all, err := netif.Candidates(a)
 	if err != nil {
 		return nil, err
 	}
-	a = a.Unmap()
 	slices.SortStableFunc(all, func(x, y net.Interface) int { return int(y.Flags&working) - int(x.Flags&working) })
 	for i := range all {
 		if a.Zone() != "" && a.Zone() != all[i].Name {
@@ -51,15 +53,17 @@ func addressOf(ifi *net.Interface, v6, linkLocal bool, to netip.AddrPort) (best 
 	if to.IsValid() {
 		usual, _ = localAddressTo(to)
 	}
-	transient := transientAddresses(ifi)
+	all := netif.Addresses(ifi)
+	hasNetwork := slices.ContainsFunc(all, func(own netif.Address) bool { return own.Addr().Is4() && !own.IsSingleIP() })
 	most := -1
-	for _, own := range prefixes(ifi) {
+	for _, own := range all {
 		a := own.Addr()
 		if a.Is6() != v6 {
 			continue
 		}
-		rank := 0 // a bit for each criterion, the most important one first
-		for _, fits := range []bool{!v6 || a.IsLinkLocalUnicast() == linkLocal, !transient[a], a == usual, own.Contains(to.Addr())} {
+		transient := own.Transient || !v6 && hasNetwork && own.IsSingleIP() // keepalived adds addresses as /32
+		rank := 0                                                           // a bit for each criterion, the most important one first
+		for _, fits := range []bool{!v6 || a.IsLinkLocalUnicast() == linkLocal, !transient, a == usual, own.Contains(to.Addr())} {
 			rank *= 2
 			if fits {
 				rank++
@@ -103,17 +107,11 @@ func (p *plan) onlyInterface() (*net.Interface, error) {
 	return nil, fmt.Errorf("%d interfaces could be used (%s), not one: set interface, or set bind to the address of an interface", len(all), names)
 }
 
-func prefixes(ifi *net.Interface) []netip.Prefix {
-	addrs, _ := ifi.Addrs() // fails if the interface has disappeared
-	out := make([]netip.Prefix, 0, len(addrs))
-	for _, a := range addrs {
-		if n, ok := a.(*net.IPNet); ok {
-			addr, _ := netip.AddrFromSlice(n.IP)
-			bits, _ := n.Mask.Size()
-			out = append(out, netip.PrefixFrom(addr.Unmap(), bits))
-		}
+func prefixes(ifi *net.Interface) (all []netip.Prefix) {
+	for _, own := range netif.Addresses(ifi) {
+		all = append(all, own.Prefix)
 	}
-	return out
+	return all
 }
 
 // localAddressTo returns this host's address on the route to the address to. It

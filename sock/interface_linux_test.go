@@ -52,10 +52,11 @@ func addKeepalived(t *testing.T, address string) {
 		t.Fatal(err)
 	}
 	defer unix.Close(fd)
+	const ifaProto = 11
 	a := netip.MustParseAddr(address).AsSlice()
 	head := append([]byte{unix.AF_INET, 24, 0, 0}, netif.Number(ifi.Index)...) // struct ifaddrmsg
 	if _, err := netif.Request(fd, unix.RTM_NEWADDR, unix.NLM_F_CREATE, head, netif.Attribute(unix.IFA_LOCAL, a), netif.Attribute(unix.IFA_ADDRESS, a),
-		netif.Attribute(ifaProto, []byte{keepalived})); err != nil {
+		netif.Attribute(ifaProto, []byte{unix.RTPROT_KEEPALIVED})); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stampede/batch"
+	"stampede/internal/kernel/netif"
 	"stampede/internal/kernel/poll"
 	"stampede/internal/kernel/udpstat"
 )
@@ -342,7 +343,7 @@ func (s *nativeSocket) overruns() uint64 {
 // and at most MaxAutoDatagram.
 func (s *nativeSocket) pathDatagramBytes() (int, error) {
 	p := s.plan
-	ifi, err := net.InterfaceByIndex(p.ifi.Index)
+	ifi, err := netif.ByIndex(p.ifi.Index)
 	if err != nil {
 		return 0, err
 	}

@@ -28,7 +28,4 @@ func Map(bytes int) ([]byte, error) {
 // Unmap releases memory from Map. It must not be used any more.
 func Unmap([]byte) error { return nil }
 
-// transientAddresses returns nil: this system does not report which addresses are temporary.
-func transientAddresses(*net.Interface) map[netip.Addr]bool { return nil }
-
 func checkReversePath(*net.Interface, netip.Addr, []netip.Addr) error { return nil }

@@ -3,7 +3,6 @@ package sock
 import (
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"os"
 	"strings"
@@ -12,6 +11,7 @@ import (
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
 
+	"stampede/internal/kernel/netif"
 	"stampede/internal/kernel/packet"
 	"stampede/internal/kernel/poll"
 )
@@ -159,7 +159,7 @@ func (s *packetSocket) close() {
 // probeTrain reports whether the kernel sends trains from packet sockets. It
 // sends one to the loopback interface, where nothing receives it.
 func (s *packetSocket) probeTrain() bool {
-	lo, err := net.InterfaceByName("lo")
+	lo, err := netif.ByName("lo")
 	if err != nil {
 		return false
 	}

@@ -8,6 +8,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"stampede/internal/kernel/netif"
 )
 
 // The host can change while a socket is open. For example, a restart of the network service
@@ -119,7 +121,7 @@ func (s *Socket) Rejoin() error {
 // presentInterface returns the interface that the socket would use if it was opened now.
 func (s *Socket) presentInterface(i *Info) (*net.Interface, error) {
 	own := i.Local.Addr()
-	named, gone := net.InterfaceByName(i.Interface)
+	named, gone := netif.ByName(i.Interface)
 	if gone == nil && has(named, own) {
 		return named, nil // almost always
 	}

@@ -34,7 +34,7 @@ type card struct {
 // cards are in one subnet, the host sends by one of them, but receives by both unless rp_filter is strict.
 func cardsOf(links []Link) (cards []card) {
 	for _, k := range links {
-		ifi, err := net.InterfaceByName(k.Device)
+		ifi, err := ByName(k.Device)
 		if err != nil || !k.Local.Is4() || len(ifi.HardwareAddr) != 6 {
 			continue
 		}

@@ -19,13 +19,13 @@ func (k *Link) exits() (names []string) {
 	add := func(ifi *net.Interface) { names = appendNew(names, append(System.Ports(ifi.Name), ifi.Name)) }
 	for _, to := range k.Peers {
 		hop := Route(k.Local, to)
-		if ifi, err := net.InterfaceByIndex(hop.Interface); err == nil && to.Zone() == "" {
+		if ifi, err := ByIndex(hop.Interface); err == nil && to.Zone() == "" {
 			if add(ifi); hop.Addr != to && !hop.Addr.IsLinkLocalUnicast() {
 				names = appendNew(names, []string{"the gateway " + hop.Addr.String()})
 			}
 		}
 	}
-	if ifi, err := net.InterfaceByName(k.Device); names == nil && err == nil && k.hasNetwork(ifi) {
+	if ifi, err := ByName(k.Device); names == nil && err == nil && k.hasNetwork(ifi) {
 		add(ifi)
 	}
 	return names
@@ -33,9 +33,7 @@ func (k *Link) exits() (names []string) {
 
 // hasNetwork reports whether other hosts are in the network of the link's address. That of a dummy interface has none.
 func (k *Link) hasNetwork(ifi *net.Interface) bool {
-	all, _ := ifi.Addrs()
-	return ifi.Flags&net.FlagLoopback == 0 && slices.ContainsFunc(all, func(a net.Addr) bool {
-		own, _ := netip.ParsePrefix(a.String())
+	return ifi.Flags&net.FlagLoopback == 0 && slices.ContainsFunc(Addresses(ifi), func(own Address) bool {
 		return own.Addr() == k.Local.WithZone("") && !own.IsSingleIP()
 	})
 }

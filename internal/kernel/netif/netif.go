@@ -3,6 +3,15 @@ package netif
 
 import "net/netip"
 
+// Address is an address of an interface, with the length of its network's prefix.
+type Address struct {
+	netip.Prefix
+	// Transient is set if the address may soon belong to another host, or to none: a floating one of
+	// keepalived, a temporary one of IPv6, one that is being replaced. Only Linux tells.
+	Transient bool
+	Interface int
+}
+
 // Hop is the neighbour to which a route leads: the destination itself, or a gateway.
 // The zero Hop means that the route has no such neighbour.
 type Hop struct {

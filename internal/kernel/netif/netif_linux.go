@@ -3,7 +3,6 @@ package netif
 import (
 	"encoding/binary"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 
@@ -32,7 +31,7 @@ func ReadQueue(device string) (q Queue, err error) {
 	}
 	most := uint64(0)
 	for _, name := range Stack(device) {
-		if i, err := net.InterfaceByName(name); err == nil {
+		if i, err := ByName(name); err == nil {
 			q.Sent = max(q.Sent, queues[i.Index].Sent) // a datagram may pass through several of them
 			dropped := queues[i.Index].Dropped
 			if q.Dropped += dropped; dropped > most {
@@ -63,12 +62,7 @@ const (
 
 // readQueues returns the counters of the queues of all interfaces, by their index.
 func readQueues() (map[int]Queue, error) {
-	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_ROUTE)
-	if err != nil {
-		return nil, os.NewSyscallError("socket AF_NETLINK", err)
-	}
-	defer unix.Close(fd)
-	answers, err := Request(fd, unix.RTM_GETQDISC, unix.NLM_F_DUMP, make([]byte, binary.Size(tcmsg{})))
+	answers, err := query(unix.RTM_GETQDISC, unix.NLM_F_DUMP, make([]byte, binary.Size(tcmsg{})))
 	if err != nil {
 		return nil, fmt.Errorf("netlink RTM_GETQDISC: %w", err)
 	}

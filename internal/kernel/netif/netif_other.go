@@ -2,7 +2,30 @@
 
 package netif
 
-import "net/netip"
+import (
+	"net"
+	"net/netip"
+)
+
+// ByName is net.InterfaceByName.
+func ByName(name string) (*net.Interface, error) { return net.InterfaceByName(name) }
+
+// ByIndex is net.InterfaceByIndex.
+func ByIndex(index int) (*net.Interface, error) { return net.InterfaceByIndex(index) }
+
+// Candidates returns the interfaces that may have an address, which are all.
+func Candidates(netip.Addr) ([]net.Interface, error) { return net.Interfaces() }
+
+// Addresses returns the addresses of an interface. It has none if it has disappeared.
+func Addresses(ifi *net.Interface) (all []Address) {
+	listed, _ := ifi.Addrs()
+	for _, a := range listed {
+		if p, err := netip.ParsePrefix(a.String()); err == nil {
+			all = append(all, Address{Prefix: p, Interface: ifi.Index})
+		}
+	}
+	return all
+}
 
 // ReadQueue returns no counters: they are known on Linux only.
 func ReadQueue(device string) (q Queue, err error) { return q, nil }

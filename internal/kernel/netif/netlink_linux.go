@@ -2,6 +2,7 @@ package netif
 
 import (
 	"encoding/binary"
+	"os"
 	"slices"
 	"syscall"
 
@@ -41,6 +42,17 @@ func Request(fd int, kind uint16, flags int, body ...[]byte) (answers []syscall.
 			answers = append(answers, m)
 		}
 	}
+}
+
+// query is Request on a new socket for rtnetlink(7), in the network namespace of the calling thread.
+func query(kind uint16, flags int, body ...[]byte) ([]syscall.NetlinkMessage, error) {
+	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_ROUTE)
+	if err != nil {
+		return nil, os.NewSyscallError("socket AF_NETLINK", err)
+	}
+	defer unix.Close(fd)
+	unix.SetsockoptInt(fd, unix.SOL_NETLINK, unix.NETLINK_GET_STRICT_CHK, 1) // without it, a dump ignores filters
+	return Request(fd, kind, flags, body...)
 }
 
 // send is Request without reading the answers.

@@ -8,13 +8,25 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"time"
 )
 
 // Tree is a directory like /sys/class/net, with a directory for each interface.
-type Tree struct{ fs.FS }
+type Tree struct {
+	fs.FS
+	bridges *sync.Map // the cachedUplinks of each bridge, by name; nil = no cache
+}
+
+// cachedUplinks is the result of lower for a bridge. It is valid for a time in proportion to the bridge's ports,
+// so that periodic callers do no more work on a host with many guests.
+type cachedUplinks struct {
+	names   []string
+	expires time.Time
+}
 
 // System is the interfaces of this process's network namespace. It is empty except on Linux.
-var System = Tree{os.DirFS("/sys/class/net")}
+var System = Tree{os.DirFS("/sys/class/net"), new(sync.Map)}
 
 // Text returns an attribute of an interface, or "" if it has none.
 func (t Tree) Text(device, attribute string) string {
@@ -48,6 +60,11 @@ func (t Tree) Physical(device string) bool {
 // lower returns the interfaces directly below one, through which it reaches other hosts. The ports by
 // which guests are attached to a bridge are left out: they come and go, and say nothing of the network.
 func (t Tree) lower(device string) (names []string) {
+	if t.bridges != nil {
+		if c, ok := t.bridges.Load(device); ok && time.Now().Before(c.(cachedUplinks).expires) {
+			return c.(cachedUplinks).names
+		}
+	}
 	entries, _ := fs.ReadDir(t, device)
 	for _, e := range entries {
 		if name, ok := strings.CutPrefix(e.Name(), "lower_"); ok {
@@ -57,6 +74,15 @@ func (t Tree) lower(device string) (names []string) {
 	if !t.has(device, "bridge") {
 		return names
 	}
+	uplinks := t.uplinks(names)
+	if t.bridges != nil {
+		t.bridges.Store(device, cachedUplinks{uplinks, time.Now().Add(time.Duration(len(names)) * time.Second / 2)})
+	}
+	return uplinks
+}
+
+// uplinks returns those ports of a bridge that lead to other hosts.
+func (t Tree) uplinks(names []string) []string {
 	// A bridge inside a container has no physical port, so only the name identifies its uplink.
 	for _, isUplink := range []func(string) bool{t.Physical, cardName.MatchString} {
 		uplinks := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !slices.ContainsFunc(t.Ports(name), isUplink) })

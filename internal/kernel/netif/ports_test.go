@@ -1,9 +1,13 @@
 package netif
 
 import (
+	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"testing/fstest"
+	"testing/synctest"
+	"time"
 )
 
 func TestPorts(t *testing.T) {
@@ -20,7 +24,7 @@ func TestPorts(t *testing.T) {
 		name, text, _ := strings.Cut(entry, "=")
 		files[name] = &fstest.MapFile{Data: []byte(text + "\n")}
 	}
-	tree := Tree{files}
+	tree := Tree{FS: files}
 	for _, c := range []struct {
 		device, ports, stack string
 		mbps                 uint64
@@ -39,4 +43,21 @@ func TestPorts(t *testing.T) {
 			t.Errorf("%s: ports %q, stack %q, %d Mb/s", c.device, ports, stack, mbps)
 		}
 	}
+}
+
+func TestBridgeWithManyGuestsIsReadRarely(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		files := fstest.MapFS{"br0/bridge": {}, "br0/lower_eth0": {}}
+		for i := range 100 {
+			files[fmt.Sprint("br0/lower_tap", i)] = &fstest.MapFile{}
+		}
+		tree := Tree{files, new(sync.Map)}
+		for i, want := range []string{"eth0", "eth0", "eth0 eth1"} {
+			if got := strings.Join(tree.Ports("br0"), " "); got != want {
+				t.Errorf("call %d: got %q, want %q", i, got, want)
+			}
+			files["br0/lower_eth1"] = &fstest.MapFile{}
+			time.Sleep(30 * time.Second)
+		}
+	})
 }

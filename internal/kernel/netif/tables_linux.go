@@ -183,10 +183,7 @@ func (t *Tables) answer() {
 		hop := nextHop(t.requests, q.from, q.to, q.zone)
 		q.answer.Hop = hop
 		t.answers <- q
-		family := byte(unix.AF_INET)
-		if hop.Addr.Is6() {
-			family = unix.AF_INET6
-		}
+		family := familyOf(hop.Addr)
 		// Without a hop, the reply is an error, which makes Events readable all the same.
 		send(t.events, unix.RTM_GETNEIGH, 0, []byte{family, 0, 0, 0}, Number(hop.Interface), Number(0), Attribute(unix.NDA_DST, hop.Addr.AsSlice()))
 		t.unsent.Add(-1)
