@@ -88,12 +88,18 @@ const (
 	// Agreed messages. If a new configuration causes the change, the event comes directly
 	// before the Regular event.
 	GroupChanged
+	// QuorumKnown tells a function of Serve that Handle.Quorum has an answer again. It follows only
+	// if Quorum has returned the zero value to that function, and is no part of the agreed order.
+	QuorumKnown
 )
 
 // String returns the name of the kind in lower case.
 func (k Kind) String() string { return nameOf(kindNames[:], int(k), "kind") }
 
-var kindNames = [...]string{Deliver: "deliver", Transitional: "transitional", Regular: "regular", Released: "released", GroupChanged: "group changed"}
+var kindNames = [...]string{
+	Deliver: "deliver", Transitional: "transitional", Regular: "regular", Released: "released",
+	GroupChanged: "group changed", QuorumKnown: "quorum known",
+}
 
 // ConfigChange describes a configuration. Members, Left and Joined are sorted by ID.
 type ConfigChange struct {

@@ -421,8 +421,10 @@ func programName() string { return filepath.Base(os.Args[0]) }
 
 // Quorum returns the quorum of the processor's present configuration, and waits until that is known. Call
 // it after each Regular event. If the result has another Config than the event, a further Regular event
-// is on its way. Quorum also waits while the processor is stalled (Processor.Stalled); in a function that
-// Serve runs, it then returns ErrServing.
+// is on its way. Quorum also waits while the processor is stalled (Processor.Stalled).
+//
+// A function that Serve runs at an embedded processor cannot wait. It gets the zero value instead, which is
+// not quorate, and later a QuorumKnown event. So call Quorum after that event, too.
 //
 // SetExpected, a reload of the daemon and a quorum device can change the result without an event. If these
 // are in use, call Quorum before each action, too.
@@ -430,6 +432,10 @@ func (h *Handle) Quorum(ctx context.Context) (Quorum, error) {
 	for pause := time.Millisecond; ; pause = min(2*pause, 100*time.Millisecond) {
 		if q, err := h.backend.quorum(ctx); err != nil || q.Config != (ConfigID{}) {
 			return q, err
+		}
+		if l, ok := h.backend.(*local); ok && l.turn.inServe() {
+			l.turn.servers.current.awaitsQuorum = true
+			return Quorum{}, nil
 		}
 		select {
 		case <-time.After(pause):

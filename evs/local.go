@@ -63,7 +63,8 @@ type local struct {
 
 	backlogUntil int64 // time (ns) until which Poll returns queued events without network I/O, after they filled its buffer; or 0
 
-	server atomic.Pointer[server]
+	server       atomic.Pointer[server]
+	awaitsQuorum bool // whether the function of Serve is due a QuorumKnown event; only the loop uses it
 }
 
 func (h *local) self() Member { return h.fanout.processor() }
@@ -71,16 +72,13 @@ func (h *local) self() Member { return h.fanout.processor() }
 func (h *local) maxMessageBytes() int { return h.limits.MaxMessageBytes }
 
 func (h *local) quorum(context.Context) (Quorum, error) {
-	stalled := h.fresh.isStale(h.clock)
 	switch {
 	case h.closed.Load():
 		return Quorum{}, h.gone()
-	case stalled && h.turn.inServe():
-		return Quorum{}, ErrServing
 	case isClosed(h.life.done):
 		return Quorum{}, h.life.gone()
 	}
-	return countVotes(h.published.expected(), stalled, h.fanout)
+	return countVotes(h.published.expected(), h.fresh.isStale(h.clock), h.fanout)
 }
 
 // gone returns why the handle is closed.

@@ -346,6 +346,10 @@ func (h *local) runServer() {
 	}
 	for more := false; s.ctx.Err() == nil; more = true {
 		n, err := h.take(s.buf, false)
+		if h.awaitsQuorum && n < len(s.buf) && !h.fresh.isStale(h.clock) {
+			h.awaitsQuorum, s.buf[n] = false, Event{Kind: QuorumKnown}
+			n++
+		}
 		if err == nil && (n > 0 || more) {
 			err = s.f(s.buf[:n])
 		}

@@ -173,6 +173,7 @@ type servers struct {
 	count     atomic.Int32 // number of running calls of Serve
 	running   sync.Mutex   // held while one of the functions runs
 	goroutine atomic.Value // ID of the loop's goroutine, as a string
+	current   *local       // handle whose function runs; guarded by running
 }
 
 // run calls the function of each handle that is in Serve. Only the loop calls it.
@@ -183,7 +184,9 @@ func (s *servers) run(f *fanout) {
 	for _, h := range f.list() {
 		if h.server.Load() != nil {
 			s.running.Lock()
+			s.current = h
 			h.runServer()
+			s.current = nil
 			s.running.Unlock()
 		}
 	}
