@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"io/fs"
 	"math"
 	"os"
@@ -39,10 +40,13 @@ func containerLimit(root fs.FS) int64 {
 	return lowest
 }
 
+// processBytes returns the memory that the process needs for so many bytes of data.
+func processBytes(data int64) int64 { return max(leastNeed, min(data, math.MaxInt64/4)/2*5) }
+
 // limitHeap makes Go collect garbage before the process needs more than it should. The data exceeds s.memory if other
 // replicas have a higher limit. GOMEMLIMIT takes precedence.
 func (s *server) limitHeap(data int64) {
-	need := max(leastNeed, min(max(s.memory, data), math.MaxInt64/4)/2*5) + s.unsent.Load()
+	need := processBytes(max(s.memory, data)) + s.unsent.Load()
 	if os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(max(outsideHeap/2, min(need, s.container)-outsideHeap))
 	}
@@ -56,4 +60,16 @@ func (s *server) checkMemory() (data int64) {
 		s.full.Store(data+s.held.Load() > s.memory)
 	})
 	return data
+}
+
+// adviseMemory returns which -memory the data needs, with a quarter to spare. It returns "" while the limit or the
+// last advice is enough. A replica can be full from its start, because older versions counted less for the same data.
+func (s *server) adviseMemory(data int64) string {
+	if data <= max(s.memory, s.advised) {
+		return ""
+	}
+	s.advised = data + data/4
+	return fmt.Sprintf("the data has %d bytes and the limit is %d, so commands that add data get OOM: "+
+		"start with -memory %d, in a host or container with at least %d MiB",
+		data, s.memory, s.advised, processBytes(s.advised)>>20+1)
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"log"
 	"math"
 	"runtime"
 	"strconv"
@@ -44,6 +45,23 @@ func TestFastWriterIsStoppedAtTheLimit(t *testing.T) {
 	}
 	if stored < 10 || stored > 11 {
 		t.Errorf("%d values of 100 kB are stored in 1 MiB", stored)
+	}
+}
+
+func TestFullStoreSaysOnceWhichMemoryItNeeds(t *testing.T) {
+	t.Setenv("GOMEMLIMIT", "off") // so that look leaves the heap of the tests alone
+	s, address := openWith(t, 1000, 1)
+	var text strings.Builder
+	before := log.Writer()
+	log.SetOutput(&text)
+	s.look()
+	dial(t, address).do(t, "HSET", "key", "field", strings.Repeat("x", 1000))
+	s.look()
+	s.look()
+	log.SetOutput(before)
+	want := "-memory " + strconv.FormatInt(s.checkMemory()*5/4, 10) + ","
+	if got := text.String(); strings.Count(got, "-memory") != 1 || !strings.Contains(got, want) {
+		t.Errorf("got %q, want %q once", got, want)
 	}
 }
 

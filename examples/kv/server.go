@@ -26,6 +26,7 @@ type server struct {
 	timeout   time.Duration // longest time that a command waits for a majority of the replicas
 	memory    int64         // approximate limit on the bytes of stored data and unfinished commands together; unsent replies have the same limit
 	container int64         // limit on the memory of the process, in bytes
+	advised   int64         // value of -memory that the log has last asked for
 	written   atomic.Int64  // bytes of the commands that have added data since the last check of the memory
 	full      atomic.Bool   // whether the memory limit was exceeded at the last check, so that commands that add data are refused
 	clients   atomic.Int64
@@ -142,7 +143,11 @@ func (s *server) look() {
 	if n := s.web.Swap(0); n > 0 {
 		log.Printf("%d connections are closed: HTTP requests have come, perhaps from a web page that tries to send commands", n)
 	}
-	s.limitHeap(s.checkMemory())
+	data := s.checkMemory()
+	s.limitHeap(data)
+	if advice := s.adviseMemory(data); advice != "" {
+		log.Print(advice)
+	}
 	var expired bool
 	now := s.clock.Now().UnixMilli()
 	s.replica.Peek(func() { expired = s.store.due(now) })
