@@ -105,6 +105,9 @@ func (r *remote) printStatus(s *daemon.Status) error {
 			line(fmt.Sprint("link ", k.Link), "%s", strings.TrimPrefix(k.Interface+", "+console.LinkSummary(k), ", "))
 		}
 	}
+	for _, link := range s.UnusedLinks {
+		line("link not used", "%s: its IP version is not that of the first link", link)
+	}
 	if s.Network.Group != "" {
 		line("multicast", "%s", s.Network.Group)
 	}

@@ -88,13 +88,13 @@ The exit status is 1 when something is wrong.`,
 			}
 			wrong, file := mistakes(err), s.path(c.Flags())
 			user := "" // who alone can use these settings
-			var restart, warnings []string
+			var restart, warnings, notes []string
 			if err == nil {
 				user, restart = keyfile.Owner(e.Processor.KeyFile), askForRestart(c.Context(), e)
-				warnings = slices.Concat(e.Warnings(), layoutWarnings(e))
+				warnings, notes = slices.Concat(e.Warnings(), layoutWarnings(e)), e.Notes()
 			}
 			if asJSON {
-				if err := writeObject(c.OutOrStdout(), checkedSettings{file, len(wrong) == 0, wrong, user, restart, warnings}); err != nil {
+				if err := writeObject(c.OutOrStdout(), checkedSettings{file, len(wrong) == 0, wrong, user, restart, warnings, notes}); err != nil {
 					return err
 				}
 			}
@@ -107,6 +107,9 @@ The exit status is 1 when something is wrong.`,
 				}
 				for _, w := range warnings {
 					fmt.Fprintln(c.ErrOrStderr(), "warning:", w)
+				}
+				for _, note := range notes {
+					fmt.Fprintln(c.ErrOrStderr(), "note:", note)
 				}
 				for _, key := range restart {
 					fmt.Fprintf(c.ErrOrStderr(), "warning: %s differs from the running daemon: the new value waits for a restart\n", key)

@@ -121,6 +121,9 @@ func runDaemon(c *cobra.Command, f *settings) error {
 	for _, w := range e.Warnings() {
 		s.logger.Warn(w)
 	}
+	for _, note := range e.Notes() {
+		s.logger.Info(note)
+	}
 	if unnamed != nil {
 		s.logger.Warn("tools that look for a process named corosync will not find this daemon", "error", unnamed)
 	}
@@ -165,6 +168,7 @@ func (s *service) options() (o daemon.Options, err error) {
 	}
 	if f := s.start.Corosync; f != nil {
 		o.Corosync = &corosync.Options{Settings: *corosyncSettings(f), Quorum: new(votes.Service)}
+		o.Policy.UnusedLinks = f.UnusedLinks
 	}
 	if o.Listener, err = passedSocket(); err != nil {
 		return o, fmt.Errorf("daemon: socket activation: %w", err)

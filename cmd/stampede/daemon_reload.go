@@ -111,7 +111,7 @@ func (s *service) reload() (p daemon.Policy, restart []string, err error) {
 				s.logger.Warn(w)
 			}
 		}
-		p.Corosync = corosyncSettings(f)
+		p.Corosync, p.UnusedLinks = corosyncSettings(f), f.UnusedLinks
 		if len(restart) > 0 {
 			s.logger.Warn("some changes take effect only when the daemon is restarted", "keys", restart)
 		}

@@ -35,6 +35,7 @@ type (
 
 		Restart  []string `json:"restart,omitempty"`  // names of the settings in which the running daemon differs, and that a reload does not apply
 		Warnings []string `json:"warnings,omitempty"` // what is valid, but may be a mistake
+		Notes    []string `json:"notes,omitempty"`    // what is worth knowing even if the settings are as intended
 	}
 	serviceNames struct {
 		Services []string `json:"services"`

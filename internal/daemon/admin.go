@@ -42,6 +42,7 @@ type Status struct {
 	Stalled     bool     `json:"stalled,omitempty"`      // whether the daemon has stood still for longer than the failure timeout; it then lists no members
 	Restart     []string `json:"restart,omitempty"`      // names of the settings that a reload has found changed, and that wait for a restart
 	ReloadError string   `json:"reload_error,omitempty"` // why the last reload has failed, if it has
+	UnusedLinks []string `json:"unused_links,omitempty"` // links of corosync.conf with the wrong IP version
 }
 
 // Configuration is the latest regular configuration. It is the answer to the query
@@ -163,6 +164,7 @@ func (s *Server) status() Status {
 		Network: Network{Local: info.Local.String(), Datagram: info.DatagramBytes, Key: stats.Key},
 		Summary: stats.Summary(), Expected: stats.Expected, Present: stats.Present, Missing: stats.Missing(), Others: stats.Others, Advice: stats.Advice,
 		HadMajority: s.hadMajority(), Links: stats.Links, Restart: unapplied.restart, ReloadError: unapplied.failure,
+		UnusedLinks: s.policy.Load().UnusedLinks,
 	}
 	if unapplied.key != stats.Key {
 		st.Network.NextKey = unapplied.key

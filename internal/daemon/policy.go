@@ -30,6 +30,8 @@ type Policy struct {
 	// RaiseGuarantees sends UNORDERED and FIFO messages as AGREED, as Corosync did, for
 	// programs that rely on that.
 	RaiseGuarantees bool
+	// UnusedLinks names the links of corosync.conf that the processor cannot use. A reload that adds one fails.
+	UnusedLinks []string
 
 	// Only a reload applies these. A zero value means no change.
 	Expect         *evs.Expected // processors that the cluster should have

@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -34,6 +35,11 @@ func (s *Server) Reload() (restart []string, err error) {
 	defer s.unapplied.Store(&next)
 	if err == nil || restart != nil { // otherwise the settings could not be read
 		next.restart = restart
+	}
+	for _, link := range policy.UnusedLinks {
+		if !slices.Contains(s.policy.Load().UnusedLinks, link) {
+			err = fmt.Errorf("cannot add %s: give it the IP version of the other links, or remove it", link)
+		}
 	}
 	if err == nil && policy.Links != nil { // first, because it may be refused
 		ctx, cancel := context.WithTimeout(context.Background(), linksTimeout)

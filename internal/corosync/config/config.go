@@ -2,7 +2,7 @@
 //
 // Each setting has its effect, or is named in a warning, or makes Read fail: those that bear on quorum
 // or security are never ignored. syntax.go parses the text, nodes.go finds the hosts and their links,
-// votes.go reads the quorum, and keys.go names all values as cmap has them.
+// votes.go reads the quorum, pause.go compares timeouts, and keys.go names all values as cmap has them.
 package config
 
 import (
@@ -25,6 +25,8 @@ import (
 	"stampede/internal/text/lazyregexp"
 )
 
+const maxToken = 10 * time.Minute
+
 // File is one reading of corosync.conf. It must not be changed.
 type File struct {
 	Path     string
@@ -38,6 +40,9 @@ type File struct {
 	Quorum   quorum.Settings
 	Keys     map[string]cmap.Value
 	Warnings []string
+
+	UnusedLinks []string // keys such as ring1_addr of the links that are left out because of their IP version
+	PauseNote   string   // compares the pauses that a host survives with Corosync and here; "" if these are no shorter
 }
 
 // Read reads the file at path for a host. Errors name the file and the line.
@@ -106,7 +111,10 @@ func (r *reader) word(key string, words ...string) string {
 
 func interpret(ctx context.Context, root *section, h Host) (*File, error) {
 	r := &reader{File: File{Path: root.place}, root: root, host: h}
-	for _, step := range []func(){r.readTotem, func() { r.readNodes(ctx) }, r.readQuorum, r.readSecret, r.readSystem, r.readKeys, r.checkUnused} {
+	for _, step := range []func(){
+		r.readTotem, func() { r.readNodes(ctx) }, r.readQuorum, r.readSecret, r.readSystem, r.readKeys, r.checkUnused,
+		r.comparePauses, // last, because the settings that it reads have no effect
+	} {
 		if step(); r.err != nil {
 			return nil, r.err
 		}
@@ -121,7 +129,7 @@ func (r *reader) readTotem() {
 	r.Cluster = r.root.get("totem.cluster_name").text
 	token := r.root.get("totem.token")
 	r.Token = time.Duration(cmp.Or(token.number(0), 3000)) * time.Millisecond
-	if r.Token < 10*time.Millisecond || r.Token > 10*time.Minute {
+	if r.Token < 10*time.Millisecond || r.Token > maxToken {
 		r.fail(token, "%v is not within 10ms to 10m", r.Token)
 	}
 	if r.word("totem.transport", "knet", "udpu", "udp") == "udp" {

@@ -170,6 +170,27 @@ func TestAddressesOfNames(t *testing.T) {
 }
 
 // Each mistake is in the last line before the first } of its text.
+// The first five are files with which docs/corosync.md has measured Corosync.
+func TestPauseThatCorosyncSurvivesIsNamed(t *testing.T) {
+	const third = "nodelist {;node {;nodeid: 3;ring0_addr: 10.0.0.3;};};"
+	for _, c := range []struct {
+		lines        string
+		pause, token int
+	}{
+		{"", 4500, 5142},
+		{third, 5476, 6258},
+		{"totem {;token: 2000;consensus: 6000;}", 6600, 7542},
+		{"totem {;transport: udpu;}", 6000, 6857},
+		{"totem {;interface {;knet_ping_interval: 200;knet_ping_timeout: 1000;};}", 5600, 6400},
+		{third + "totem {;token_coefficient: 0;interface {;knet_pong_count: 0;};}", 4500, 5142},
+	} {
+		note := mustRead(t, plain+c.lines).PauseNote
+		if !strings.Contains(note, fmt.Sprint("about ", c.pause)) || !strings.Contains(note, fmt.Sprint("token: ", c.token)) {
+			t.Errorf("%+v: %s", c, note)
+		}
+	}
+}
+
 func TestErrorsNameTheLine(t *testing.T) {
 	for mistake, want := range map[string]string{
 		"totem {;token 5;}":                                                         "on a line of its own",

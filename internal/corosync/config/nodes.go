@@ -130,11 +130,12 @@ func (r *reader) readNodes(ctx context.Context) {
 func (r *reader) keepOneVersion(sections []*section) {
 	var first netip.Addr
 	for link := range maxLinks {
+		key := fmt.Sprintf("ring%d_addr", link)
 		for i := range r.Nodes {
 			at := &r.Nodes[i].Links[link]
 			if first = cmp.Or(first, at.Addr()); at.IsValid() && at.Addr().Is4() != first.Is4() {
-				r.warn(sections[i].get(fmt.Sprintf("nodelist.node.ring%d_addr", link)), "it is not used: all links need the IP version of %v", first)
-				*at = netip.AddrPort{}
+				r.warn(sections[i].get("nodelist.node."+key), "it is not used: all links need the IP version of %v", first)
+				*at, r.UnusedLinks = netip.AddrPort{}, slices.Compact(append(r.UnusedLinks, key))
 			}
 		}
 	}

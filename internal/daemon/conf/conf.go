@@ -241,6 +241,14 @@ func Variable(name string) string {
 // ofKubernetes matches the variables that Kubernetes sets in all containers for a service whose name begins with stampede.
 var ofKubernetes = regexp.MustCompile(`^STAMPEDE_([A-Z0-9_]+_)?(SERVICE_HOST=|SERVICE_PORT(_[A-Z0-9_]+)?=|PORT=[a-z]+://|PORT_[0-9]+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?=)`)
 
+// Notes returns what an operator should know even if the settings are as intended.
+func (s *Settings) Notes() []string {
+	if s.Corosync == nil || s.Corosync.PauseNote == "" {
+		return nil
+	}
+	return []string{s.Corosync.PauseNote}
+}
+
 // Warnings returns what is valid, but may be a mistake.
 func (s *Settings) Warnings() []string {
 	all := s.warnings

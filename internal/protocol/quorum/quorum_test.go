@@ -84,6 +84,8 @@ func TestAReloadTurnsOnWaitForAll(t *testing.T) {
 	c.form(1)
 	c.hosts[1].Configure(twoNode)
 	c.want(1, false, 1, 2)
+	c.send(1, c.hosts[1].CancelWait())
+	c.want(1, true, 1, 2)
 
 	c.form(2, 3)
 	c.hosts[2].Configure(Settings{Votes: 1, Expected: 3, WaitForAll: true})
