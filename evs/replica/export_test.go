@@ -3,6 +3,10 @@
 package replica
 
 import (
+	"context"
+	"net"
+	"sync"
+	"testing"
 	"time"
 
 	"stampede/internal/replication"
@@ -61,4 +65,18 @@ func (r *Replica) HangDisk() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.disk.busy = 1
+}
+
+// DialWith returns a function like Dial, with the Access of allow. The end of the test waits for its connections.
+func (r *Replica) DialWith(t *testing.T, allow func(net.Conn) Access) func(context.Context, string) (net.Conn, error) {
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	return func(context.Context, string) (net.Conn, error) {
+		if err := r.stopped.Err(); err != nil {
+			return nil, err
+		}
+		near, far := net.Pipe()
+		running.Go(r.admit(r.stopped, far, allow))
+		return near, nil
+	}
 }

@@ -49,7 +49,7 @@ func (m *machine) init(own Machine, r *Replica, s replication.SnapshotInfo) erro
 	m.r, m.m, m.wake = r, own, make(chan struct{}, 1)
 	if s.Index == 0 {
 		m.plan()
-		return m.origin.restore(own)
+		return m.origin.restore(r.stopped, own)
 	}
 	m.applied = s.Index
 	snapshot, err := r.disk.store.OpenSnapshot(s)
@@ -172,7 +172,7 @@ func (m *machine) do(w *work) error {
 // run applies entries, and returns the answers for callers at this replica.
 func (m *machine) run(entries []replication.Entry) (answers []replication.Answer, err error) {
 	defer recoverMachine(&err)
-	m.origin.keep(m.m)
+	m.origin.keep(m.m, &m.r.running)
 	for _, e := range entries {
 		if m.r.stopped.Err() != nil { // Close waits for this
 			break
@@ -231,8 +231,13 @@ func (m *machine) restore(s *journal.Snapshot) (err error) {
 	if err := s.Check(m.r.stopped); err != nil {
 		return m.r.diskError(err)
 	}
-	m.origin.keep(m.m)
-	m.state.Lock()
+	m.origin.keep(m.m, &m.r.running)
+	for m.state.Lock(); m.origin.views.any(); m.state.Lock() {
+		m.state.Unlock() // Peek goes on meanwhile, and a query that was under way may open another view
+		if err := m.origin.views.wait(m.r.stopped); err != nil {
+			return err
+		}
+	}
 	defer m.state.Unlock()
 	in, err := m.sessions.Restore(s.Reader())
 	if errors.Is(err, replication.ErrVersion) {

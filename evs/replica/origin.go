@@ -20,11 +20,11 @@ type origin struct {
 	copied bool            // whether the Machine has no address to recognize it by, as when passed by value; its initial state is then not kept
 	user   context.Context // context of the last replica that was given the Machine; ends with that replica
 	busy   sync.Mutex      // held while a replica may call the Machine
+	views  views
 
 	known bool
 	state bytes.Buffer
-	err   error          // reason why the Machine's initial state could not be saved; nil if it could
-	saved sync.WaitGroup // waits for the goroutine that saves the initial state of a Machine that is a Freezer
+	err   error // reason why the Machine's initial state could not be saved; nil if it could
 }
 
 // origins has an origin for each Machine that a replica of this program has used, as long as the Machine is in memory.
@@ -77,8 +77,8 @@ func (o *origin) take(ctx context.Context) error {
 	return nil
 }
 
-// keep notes the state of a Machine that is about to change.
-func (o *origin) keep(m Machine) {
+// keep notes the state of a Machine that is about to change. The function of a Freezer joins running.
+func (o *origin) keep(m Machine, running *sync.WaitGroup) {
 	if o.known || o.copied {
 		return
 	}
@@ -90,7 +90,9 @@ func (o *origin) keep(m Machine) {
 		return
 	}
 	write := f.Freeze()
-	o.saved.Go(func() {
+	o.views.add()
+	running.Go(func() {
+		defer o.views.done()
 		defer recoverMachine(&o.err)
 		o.save(write)
 	})
@@ -113,9 +115,9 @@ func (o *origin) Write(b []byte) (int, error) {
 }
 
 // restore gives a Machine that was used before the state that it had at first.
-func (o *origin) restore(m Machine) (err error) {
-	if o.saved.Wait(); !o.known {
-		return nil
+func (o *origin) restore(ctx context.Context, m Machine) (err error) {
+	if err := o.views.wait(ctx); err != nil || !o.known {
+		return err
 	}
 	if o.err != nil {
 		return fmt.Errorf("a replica has used this Machine before, and the state that it had at first is not known: %w; give Open a new Machine", o.err)

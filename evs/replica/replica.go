@@ -19,7 +19,8 @@ import (
 )
 
 // Machine is the state of a service. All replicas apply the same commands in the same order, and so
-// have the same state. Calls never overlap, and none of them may use the Replica.
+// have the same state. Calls never overlap, and none of them may use the Replica. docs/services.md has a table of what
+// can run at the same time as them.
 type Machine interface {
 	// Apply changes the state as the command says, and returns the result for the caller of Do.
 	// Both may depend on nothing but the state and the command: not on the time, on chance, on
@@ -41,7 +42,8 @@ type Freezer interface {
 	// Freeze is called instead of Snapshot. It returns a function that writes the state as it is now, in the
 	// same format. That function runs on another goroutine, at the same time as Apply. So Freeze must copy
 	// everything that Apply changes in place. For example, if the state is a map and Apply only replaces its
-	// values, copy the map but not the values.
+	// values, copy the map but not the values. The function is called once, and has returned before Restore
+	// begins and before Replica.Close returns.
 	Freeze() (snapshot func(w io.Writer) error)
 }
 

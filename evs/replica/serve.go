@@ -25,6 +25,7 @@ type Access struct {
 	// may read the state, and should be short. The function that it returns writes the answer while further commands
 	// are applied. So Query must copy what that function needs and commands change in place, as Freezer.Freeze does;
 	// the query itself stays valid until then. An answer can have any length, and a query can be run more than once.
+	// Machine.Restore waits for write, whose writer fails if that takes more than 30 s.
 	//
 	// Returning nil refuses the query, and so does an error of write, whose text the client gets. If Query is nil,
 	// the connection cannot query.

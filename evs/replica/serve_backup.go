@@ -33,7 +33,7 @@ type dataWriter struct {
 }
 
 func (w *dataWriter) Write(b []byte) (int, error) {
-	w.c.streaming.Store(true)
+	w.c.answering.Store(true)
 	for part := range slices.Chunk(b, port.BufferBytes/2) {
 		w.frame = port.AppendData(w.frame[:0], part)
 		if err := w.c.write(w.frame); err != nil {

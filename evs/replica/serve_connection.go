@@ -41,7 +41,8 @@ type connection struct {
 	end     context.CancelCauseFunc
 	running sync.WaitGroup
 
-	streaming atomic.Bool // whether a backup or a long answer is being sent, which no longer needs a majority
+	admitted  atomic.Bool // whether the program has allowed what the hello asks for
+	answering atomic.Bool // whether a backup or a query has its state, and so no longer needs the service
 	idle      atomic.Bool // whether the connection waits for a query; its client then reads no heartbeats
 	panicked  bool        // whether a panic of an access-control callback was already logged for this connection
 
@@ -63,14 +64,16 @@ func (c *connection) serve(allow func(net.Conn) Access, overLimit bool) error {
 	case h.Service != "" && h.Service != c.r.name:
 		return port.Errorf(port.Invalid, "this is the port of the service %q, not of %q: correct the address or the name", c.r.name, h.Service)
 	}
-	c.access = guarded(c, allow, c.conn)
-	if err := c.checkAccess(&h); err != nil {
-		return err
-	}
 	available := c.r.serving
 	if h.Purpose == port.Backup {
 		available = c.servingBackup
 	}
+	c.running.Go(func() { c.end(c.heartbeats(available)) }) // the client would repeat a slow call of allow for ever
+	c.access = guarded(c, allow, c.conn)
+	if err := c.checkAccess(&h); err != nil {
+		return err
+	}
+	c.admitted.Store(true)
 	history, err := available()
 	if err != nil {
 		return err
@@ -80,7 +83,6 @@ func (c *connection) serve(allow func(net.Conn) Access, overLimit bool) error {
 		return port.Errorf(port.Conflict, "the history is %s, not %016x, as after a restore or an override: drop what the client knows, and begin anew", history, h.History)
 	}
 	c.idle.Store(h.Purpose == port.Queries)
-	c.running.Go(func() { c.end(c.heartbeats(available)) })
 	if err := c.checkOwner(&h); err != nil {
 		return err
 	}
@@ -170,14 +172,18 @@ func (c *connection) heartbeats(available func() (string, error)) error {
 	ticker := time.NewTicker(heartbeatInterval)
 	defer ticker.Stop()
 	var b []byte
-	for failed := false; ; {
+	for failed, began := false, time.Now(); ; {
 		select {
 		case <-ticker.C:
 		case <-c.ctx.Done():
 			return nil
 		}
 		var err error
-		if !c.streaming.Load() && !c.idle.Load() {
+		switch admitted := c.admitted.Load(); {
+		case !admitted && time.Since(began) > port.HelloTimeout:
+			return c.refuse(port.Errorf(port.Unavailable,
+				"the service's program has not decided about the client's access within %v", port.HelloTimeout))
+		case admitted && !c.answering.Load() && !c.idle.Load():
 			_, err = available()
 		}
 		if err != nil && failed {

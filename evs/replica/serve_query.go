@@ -11,8 +11,12 @@ import (
 	"stampede/internal/replication/port"
 )
 
-// idleTimeout is how long a connection is kept for its next query.
-const idleTimeout = 30 * time.Second
+const (
+	// idleTimeout is how long a connection is kept for its next query.
+	idleTimeout = 30 * time.Second
+	// restoreTimeout is how long an answer may keep the replica from restoring a snapshot.
+	restoreTimeout = 30 * time.Second
+)
 
 // queries answers one query after another, until the connection ends.
 func (c *connection) queries() error {
@@ -53,7 +57,7 @@ var errNoSlot = port.Errorf(port.Unavailable,
 func (w *answerWriter) answer(query []byte) error {
 	c := w.c
 	defer func() {
-		if c.streaming.Store(false); w.long {
+		if w.long {
 			<-c.r.server.longAnswers
 			w.long = false
 		}
@@ -77,14 +81,21 @@ func (w *answerWriter) run(query []byte) error {
 	c := w.c
 	var write func(io.Writer) error
 	var at replication.Position
+	views := &c.r.machine.origin.views
+	c.answering.Store(false)
 	err := c.r.Read(c.ctx, func() {
-		write, at = guarded(c, c.access.Query, query), c.r.machine.sessions.Output().Last()
+		// Commands wait for a slow query. If that ended its connection, it would stall one replica after the other.
+		if c.answering.Store(true); c.ctx.Err() == nil {
+			write, at = guarded(c, c.access.Query, query), c.r.machine.sessions.Output().Last()
+		}
+		views.add()
 	})
 	if err != nil {
 		return err
 	}
 	w.part, w.err = w.part[:0], nil
 	returned := write != nil && guarded(c, func(w io.Writer) bool { err = write(w); return true }, io.Writer(w))
+	views.done()
 	switch {
 	case w.err != nil:
 		return w.err
@@ -122,7 +133,10 @@ func (w *answerWriter) flush() error {
 			return errNoSlot
 		}
 	}
-	w.c.streaming.Store(true)
+	if w.c.r.machine.origin.views.awaitedFor(restoreTimeout) {
+		return port.Errorf(port.Unavailable, "the replica must restore a snapshot, and has waited %v for this answer: "+
+			"use another replica", restoreTimeout)
+	}
 	w.frames, w.part = port.AppendData(w.frames[:0], w.part), w.part[:0]
 	return w.c.write(w.frames)
 }

@@ -80,13 +80,15 @@ type draft struct {
 	out     *bufio.Writer
 }
 
-// capture begins a snapshot of the present state. Unless the Machine is a Freezer, write must be called before the next entry is applied.
+// capture begins a snapshot of the present state. Then write must be called: before the next entry is applied, unless
+// the Machine is a Freezer.
 func (m *machine) capture() (d *draft, err error) {
 	defer recoverMachine(&err)
 	d = &draft{info: m.sessions.Info(), machine: m.m.Snapshot, tail: m.sessions.Tail()}
 	if f, ok := m.m.(Freezer); ok {
 		d.machine = f.Freeze()
 	}
+	m.origin.views.add()
 	return d, m.sessions.Save(&d.head)
 }
 
@@ -114,7 +116,9 @@ func (s stream) Write(b []byte) (int, error) {
 // write writes a snapshot up to the end of the state of the machine.
 func (m *machine) write(d *draft) (err error) {
 	defer recoverMachine(&err)
+	defer m.origin.views.done()
 	if d.file, err = m.r.disk.store.CreateSnapshot(d.info.Index); err != nil {
+		d.machine(io.Discard) // only this function closes what Freeze has opened
 		return err
 	}
 	var w io.Writer = d.file
@@ -149,24 +153,17 @@ const confirmTimeout = 3 * time.Second
 // awaitConfirmation waits until the snapshot at index may replace the log on disk. If it stored a difference between
 // the replicas, a corrected program could not remove that by applying the log again.
 func (m *machine) awaitConfirmation(index uint64) error {
-	r := m.r
-	for pause, waited := time.Millisecond, time.Duration(0); ; pause = min(2*pause, 100*time.Millisecond) {
+	r, waited := m.r, time.Duration(0)
+	return pollUntil(r.stopped, func(pause time.Duration) bool {
 		r.mu.Lock()
+		defer r.mu.Unlock()
 		if r.core.Disputed() {
 			waited = 0
 		} else if r.core.Ready() || m.needed { // otherwise the log does not grow, and nobody waits
 			waited += pause
 		}
-		done, err := r.core.Confirmed(index) || waited > confirmTimeout, r.failed
-		r.mu.Unlock()
-		if done || err != nil {
-			return err
-		}
-		select {
-		case <-time.After(pause):
-		case <-r.stopped.Done():
-		}
-	}
+		return r.core.Confirmed(index) || waited > confirmTimeout && r.failed == nil
+	})
 }
 
 // finish makes a snapshot durable, and lets it replace the log.

@@ -54,5 +54,5 @@ func (w *pacedWriter) mayRest(n int) bool {
 	logged := w.m.logged.Load()
 	w.debt = min(max(0, w.debt+4*(logged-w.logged)-int64(n)), maxDebt)
 	w.logged = logged
-	return w.debt == 0 && !w.m.stop.Load()
+	return w.debt == 0 && !w.m.stop.Load() && !w.m.origin.views.awaitedFor(0)
 }

@@ -4,7 +4,7 @@ import "testing"
 
 // The log is kept in memory until the snapshot is complete, so the snapshot rests only while the log grows slowly.
 func TestSnapshotHurriesWhileTheLogGrowsFast(t *testing.T) {
-	w := &pacedWriter{m: new(machine)}
+	w := &pacedWriter{m: &machine{origin: new(origin)}}
 	rests := func(steps int, loggedPerStep int64) (n int) {
 		for range steps {
 			if w.m.logged.Add(loggedPerStep); w.mayRest(paceBytes) {

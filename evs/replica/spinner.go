@@ -21,6 +21,7 @@ type spinner struct {
 	receiving chan struct{}                      // full while one of the two goroutines takes the handle's events
 	turns     atomic.Uint64                      // number of times that the polling goroutine has left to apply
 	recall    atomic.Pointer[context.CancelFunc] // ends the latest call of Serve
+	recalling atomic.Bool                        // whether the polling goroutine waits for the handle
 
 	spareP  atomic.Bool          // whether GOMAXPROCS lets a caller run beside the polling goroutine
 	waiter  atomic.Pointer[call] // the call that spins for its answer; nil if there is none
@@ -50,10 +51,13 @@ func (s *spinner) poll() {
 		if len(r.machine.wake) > 0 { // two goroutines do more than one while the machine is behind
 			return
 		}
+		// serve sets recall before it reads recalling. So either it does not begin, or this call ends it.
+		s.recalling.Store(true)
 		if recall := s.recall.Load(); recall != nil {
 			(*recall)()
 		}
 		s.receiving <- struct{}{}
+		s.recalling.Store(false)
 	}
 	defer func() {
 		s.turns.Add(1)
@@ -90,7 +94,7 @@ func (s *spinner) standBy() {
 	r := s.r
 	tick := time.NewTicker(standbyInterval)
 	defer tick.Stop()
-	for last, served := uint64(0), false; ; {
+	for last := uint64(0); ; {
 		select {
 		case <-tick.C:
 		case <-r.stopped.Done():
@@ -100,9 +104,8 @@ func (s *spinner) standBy() {
 		}
 		s.spareP.Store(runtime.GOMAXPROCS(0) > 1)
 		if turns := s.turns.Load(); turns != last {
-			last, served = turns, false
-		} else if !served && len(s.receiving) == 0 {
-			served = true // poll recalls only once, so a second Serve in the same turn would never end
+			last = turns
+		} else if len(s.receiving) == 0 {
 			s.serve()
 		}
 	}
@@ -112,16 +115,19 @@ func (s *spinner) standBy() {
 func (s *spinner) serve() {
 	ctx, recall := context.WithCancel(s.r.stopped)
 	defer recall()
-	s.recall.Store(&recall) // before poll can find the handle taken
+	s.recall.Store(&recall)
 	select {
 	case s.receiving <- struct{}{}:
 	default:
 		return
 	}
+	defer func() { <-s.receiving }()
+	if s.recalling.Load() {
+		return
+	}
 	if err := s.r.handle.Serve(ctx, s.r.events); err != ctx.Err() {
 		s.r.endReceiving(err)
 	}
-	<-s.receiving
 }
 
 // await spins for a short time until c has its answer, so that no thread must be woken for it. At most one caller

@@ -11,9 +11,9 @@ import (
 	"stampede/evs/evstest"
 )
 
-// The test acts as a polling goroutine that is slow to take the handle after its recall. It recalls only once, so
-// it would wait for ever if the standby took the handle again.
-func TestRecalledStandbyLeavesTheHandleUntilTheNextTurn(t *testing.T) {
+// The polling goroutine is delayed after its recall, and the standby tries to serve again meanwhile. Nobody would
+// recall it a second time.
+func TestStandbyDoesNotServeAgainAfterItsRecall(t *testing.T) {
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 		h := c.Handle(1)
 		time.Sleep(time.Second)
@@ -27,16 +27,18 @@ func TestRecalledStandbyLeavesTheHandleUntilTheNextTurn(t *testing.T) {
 		stopped, stop := context.WithCancel(t.Context())
 		defer stop()
 		s := newSpinner(&Replica{handle: h, stopped: stopped})
-		go s.standBy()
-		for turn := range 2 {
-			if time.Sleep(10 * standbyInterval); len(s.receiving) == 0 {
-				t.Fatalf("in turn %d the standby does not serve", turn)
+		go s.serve()
+		time.Sleep(standbyInterval)
+		recall := *s.recall.Load()
+		s.recall.Store(new(context.CancelFunc(func() {
+			recall()
+			time.Sleep(standbyInterval)
+			go s.serve()
+			if time.Sleep(standbyInterval); len(s.receiving) != 0 {
+				t.Error("the standby serves after its recall")
 			}
-			(*s.recall.Load())()
-			if time.Sleep(10 * standbyInterval); len(s.receiving) != 0 {
-				t.Fatalf("in turn %d the standby serves after its recall", turn)
-			}
-			s.turns.Add(1)
-		}
+			stop()
+		})))
+		s.poll()
 	})
 }

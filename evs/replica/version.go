@@ -88,7 +88,7 @@ func (r *Replica) serving() (history string, err error) {
 	case r.machine.version == 0:
 		return "", fmt.Errorf("replica: the service is still at version 0, held back by processors %v", r.core.Status().HeldBackBy)
 	case !r.core.Follows() || r.behind():
-		return "", errors.New("replica: more than a second behind the others")
+		return "", errors.New("replica: more than a second behind the others: use another replica")
 	}
 	return historyOf(r.core.Head().Lineage), nil
 }

@@ -46,7 +46,8 @@ type faultyWorld struct {
 	c       *evstest.Cluster
 	options replica.Options
 	dir     string
-	pause   time.Duration // between the calls of one caller
+	wrap    func(counters) replica.Machine // nil for plain counters
+	pause   time.Duration                  // between the calls of one caller
 	mu      sync.Mutex
 	rs      [4]*replica.Replica
 	ms      [4]counters
@@ -55,7 +56,8 @@ type faultyWorld struct {
 	answered, unknown atomic.Int64 // commands
 }
 
-func (w *faultyWorld) run() {
+// run causes the given faults, and then random ones.
+func (w *faultyWorld) run(faults ...func()) {
 	finished := make(chan struct{})
 	for id := 1; id <= 3; id++ {
 		w.start(id)
@@ -71,6 +73,9 @@ func (w *faultyWorld) run() {
 			}
 			finished <- struct{}{}
 		}()
+	}
+	for _, fault := range faults {
+		fault()
 	}
 	for range 10 {
 		w.disturb()
@@ -106,9 +111,16 @@ func (w *faultyWorld) start(id int) {
 		o.Dir = fmt.Sprint(w.dir, "/", id)
 	}
 	m := counters{}
-	r, err := replica.Open(w.t.Context(), w.c.Handle(evs.ProcessorID(id)), m, o)
+	var machine replica.Machine = m
+	if w.wrap != nil {
+		machine = w.wrap(m)
+	}
+	r, err := replica.Open(w.t.Context(), w.c.Handle(evs.ProcessorID(id)), machine, o)
 	if err != nil {
 		w.t.Fatal(err)
+	}
+	if s, ok := machine.(*strict); ok {
+		s.query(r)
 	}
 	w.mu.Lock()
 	w.rs[id], w.ms[id] = r, m
@@ -127,14 +139,18 @@ func (w *faultyWorld) disturb() {
 	case 3:
 		w.c.Pause(500*time.Millisecond, evs.ProcessorID(id))
 	case 4:
-		if w.dir == "" { // in memory a majority must go on, until the others have caught up
-			w.c.Heal()
-			time.Sleep(2 * time.Second)
-		}
-		w.c.Crash(evs.ProcessorID(id))
-		w.rs[id].Close()
-		w.start(id)
+		w.restart(id)
 	}
+}
+
+func (w *faultyWorld) restart(id int) {
+	if w.dir == "" { // in memory a majority must go on, until the others have caught up
+		w.c.Heal()
+		time.Sleep(2 * time.Second)
+	}
+	w.c.Crash(evs.ProcessorID(id))
+	w.rs[id].Close()
+	w.start(id)
 }
 
 // call gives a command or reads, and checks the answer.

@@ -16,6 +16,9 @@ import (
 // maxQueries is how many queries of a Reader are in flight. Each takes one of the 1,024 connections of a replica.
 const maxQueries = 16
 
+// maxStalls is how often a replica may stall during a query before the query is given up.
+const maxStalls = 3
+
 // Reader queries the state of a service: see replica.Access.Query. It has no session, and its queries write nothing to
 // the log. Any goroutine may call its methods. Up to 16 queries are in flight, each on a connection that is kept for
 // later ones; further queries wait.
@@ -48,7 +51,8 @@ func NewReader(o Options) (*Reader, error) {
 //
 // Query moves to other replicas until the first byte is written, the replicas refuse, or ctx ends. After the first
 // byte, a failure of the replica is an error, and so is a write to w that blocks for 5 s. What was written is then
-// incomplete. No error ends the Reader.
+// incomplete. Query also fails if three replicas in turn accept the query and then stall, because it may be the cause.
+// No error ends the Reader.
 func (r *Reader) Query(ctx context.Context, query []byte, w io.Writer) (Position, error) {
 	if len(query) > port.MaxQuery {
 		return Position{}, fmt.Errorf("%w: it has %d bytes, and can have %d", ErrTooLarge, len(query), port.MaxQuery)
@@ -83,6 +87,7 @@ func (r *Reader) query(ctx context.Context, frame []byte, w io.Writer) (Position
 	}
 	d, c := r.take(ctx)
 	var unavailable *port.Error // the last reason that a replica has given after its welcome
+	stalls := 0
 	for reused := c != nil; ; c, reused = nil, false {
 		var err error
 		if c == nil {
@@ -90,6 +95,7 @@ func (r *Reader) query(ctx context.Context, frame []byte, w io.Writer) (Position
 				return Position{}, err
 			}
 		}
+		began := time.Now()
 		at, again, err := c.query(ctx, frame, w)
 		if err == nil {
 			r.keep(c)
@@ -101,6 +107,12 @@ func (r *Reader) query(ctx context.Context, frame []byte, w io.Writer) (Position
 			}
 			return Position{}, err
 		}
+		if !reused && time.Since(began) >= c.timeout && mayHaveRun(err) {
+			if stalls++; stalls == maxStalls {
+				return Position{}, fmt.Errorf("client: replicas have stalled %d times during this query: "+
+					"make it cheaper, raise Options.Timeout, or upgrade those of Stampede 0.4.0: %w", stalls, err)
+			}
+		}
 		errors.As(err, &unavailable)
 		r.closeIdle() // they lead to the same replica, or were idle even longer
 		// A replica that has only closed an idle connection is tried again.
@@ -108,6 +120,12 @@ func (r *Reader) query(ctx context.Context, frame []byte, w io.Writer) (Position
 			d.attempts = c.address + 1
 		}
 	}
+}
+
+// mayHaveRun reports whether a query can have caused the failure of its connection. A replica that gives a reason has
+// not stalled on it, except that Stampede 0.4.0 ends a slow query with this text.
+func mayHaveRun(err error) bool {
+	return codeOf(err) == 0 || strings.HasSuffix(err.Error(), "more than a second behind the others")
 }
 
 // take returns a dialer for one query, and an idle connection that ends with ctx, or nil.

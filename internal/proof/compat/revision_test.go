@@ -70,11 +70,13 @@ func (s *tallyService) awaitVersion(h *tallyReplica, version string) {
 	awaitCounts(s.t, s.clients...)
 }
 
-// testRevision upgrades a service of 0.3.0 host by host under load, and then to its next version, which brings
-// revision 1. Until that Switch there is a way back. After it, the released program ends wherever it meets the revision.
+// testRevision upgrades a released service host by host under load, and then to its next version, which brings the
+// latest revision. Until that Switch there is a way back. After it, the released program ends wherever it meets the
+// revision.
 func (r *release) testRevision(t *testing.T) {
-	if r.version != "0.3.0" {
-		t.Skip("only 0.3.0 has versions without revisions")
+	refusal := map[string]string{"0.3.0": "needs version 2147483647", "0.4.0": "needs revision 2"}[r.version]
+	if refusal == "" {
+		t.Skip("the release has no versions, or the latest revision")
 	}
 	older, newer := r.buildTally(t)
 	next := []string{"-max-version", "2"}
@@ -105,7 +107,7 @@ func (r *release) testRevision(t *testing.T) {
 	wantRefusal := func(what string) {
 		t.Helper()
 		s.other.start(t, older, next...)
-		s.other.process.await(t, what+` \d+ (needs version 2147483647)`)
+		s.other.process.await(t, what+` \d+ (`+refusal+`)`)
 		<-s.other.process.ended
 	}
 	wantRefusal("(?:the switch at|the snapshot of) entry") // the voters take a snapshot at a random time after a Switch
