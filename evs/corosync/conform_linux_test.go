@@ -3,6 +3,7 @@ package corosync
 import (
 	"testing"
 
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -15,7 +16,7 @@ var suites = map[string]shape{
 	"users":  {3, 3, "two_node: 0"},
 }
 
-func conformAll(t *testing.T, newLayer func(*testing.T) layer) {
+func conformAll(t *testing.T, newLayer func(*testing.T) rig.Layer) {
 	testenv.Long(t)
 	testenv.NeedRoot(t)
 	t.Parallel()
@@ -29,7 +30,7 @@ func conformAll(t *testing.T, newLayer func(*testing.T) layer) {
 }
 
 func TestConformance(t *testing.T) {
-	conformAll(t, func(t *testing.T) layer { return stampede(t, asan) })
+	conformAll(t, func(t *testing.T) rig.Layer { return stampede(t, asan) })
 }
 
 // The same binary passes on Corosync, so it tests the behaviour of the original.

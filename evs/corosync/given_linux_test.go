@@ -3,6 +3,8 @@ package corosync
 import (
 	"flag"
 	"testing"
+
+	"stampede/internal/proof/rig"
 )
 
 var (
@@ -17,6 +19,6 @@ func TestGivenProgram(t *testing.T) {
 	if *givenProgram == "" {
 		t.Skip("needs the flag -program")
 	}
-	l := layer{[]string{*givenDaemon, "daemon", "--corosync-conf"}, *givenLibraries}
+	l := rig.AsCorosync(*givenDaemon, *givenLibraries)
 	newCluster(t, l, suites[*givenSuite]).run(*givenProgram, *givenSuite)
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -104,8 +105,8 @@ func TestHeaders(t *testing.T) {
 	t.Parallel()
 	headers, _ := filepath.Glob("include/corosync/*.h")
 	flags := slices.Concat([]string{"-fsyntax-only", "-Wall", "-Wextra", "-Werror", "-pedantic"}, ownHeaders)
-	once(t, "gcc", slices.Concat(flags, []string{"-std=c99"}, headers)...)
-	once(t, "g++", slices.Concat(flags, []string{"-xc++"}, headers)...)
+	rig.Build(t, "gcc", slices.Concat(flags, []string{"-std=c99"}, headers)...)
+	rig.Build(t, "g++", slices.Concat(flags, []string{"-xc++"}, headers)...)
 }
 
 // The conformance test, with its numbers and layouts, also compiles with Corosync's headers.
@@ -117,5 +118,5 @@ func TestHeadersOfCorosync(t *testing.T) {
 		testenv.Skip(t, "Corosync's headers are missing")
 	}
 	sources, _ := filepath.Glob("test/*.c")
-	once(t, "gcc", slices.Concat(cFlags, []string{"-fsyntax-only"}, sources)...)
+	rig.Build(t, "gcc", slices.Concat(cFlags, []string{"-fsyntax-only"}, sources)...)
 }

@@ -31,8 +31,8 @@ var tools = []struct{ command, want string }{
 // checkTools runs Corosync's tools while dlm_controld's groups exist.
 func (c *cluster) checkTools() {
 	for _, tool := range tools {
-		cmd := c.command(c.nodes[1], strings.Fields(tool.command)...)
-		if c.libraries != "" { // the tools cannot load libraries with sanitizers
+		cmd := c.Hosts[1].Command(strings.Fields(tool.command)...)
+		if c.Layer.Libraries != "" { // the tools cannot load libraries with sanitizers
 			cmd.Env = append(cmd.Env, "LD_LIBRARY_PATH="+libraries(c.t, plain))
 		}
 		out, err := cmd.CombinedOutput()

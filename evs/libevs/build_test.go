@@ -6,9 +6,9 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -17,10 +17,6 @@ type build struct {
 	cc, cxx  string
 	sanitize string // for -fsanitize
 	static   bool   // the programs are linked with the libevs.a of plain
-
-	once sync.Once
-	dir  string
-	err  string
 }
 
 var (
@@ -67,29 +63,17 @@ func (b *build) need(t testing.TB) {
 	}
 	if b.static {
 		plain.need(t)
+		testenv.Must(t, os.MkdirAll(b.dir(), 0o700))
+		return
 	}
-	b.once.Do(func() {
-		if b.dir, b.err = scratch("build"); b.err == "" && !b.static {
-			arg := []string{"-s", "-j2", "B=" + b.dir, "CC=" + b.cc}
-			if b.sanitize != "" { // the Makefile's CFLAGS would take three times as long
-				arg = append(arg, "SANITIZE="+b.sanitize, "CFLAGS=-O1 -g1")
-			}
-			b.err = output("make", arg...)
-		}
-	})
-	if b.err != "" {
-		t.Fatalf("make, %v: %s", b, b.err)
+	arg := []string{"-s", "-j2", "B=" + b.dir(), "CC=" + b.cc}
+	if b.sanitize != "" { // the Makefile's CFLAGS would take three times as long
+		arg = append(arg, "SANITIZE="+b.sanitize, "CFLAGS=-O1 -g1")
 	}
+	rig.Build(t, "make", arg...)
 }
 
-// scratch creates a directory that TestMain removes.
-func scratch(name string) (dir, err string) {
-	dir, e := os.MkdirTemp(scratchDir, name)
-	if e != nil {
-		return "", e.Error()
-	}
-	return dir, ""
-}
+func (b *build) dir() string { return rig.Scratch(b.String()) }
 
 // output runs a command. It returns "" if the command succeeds, and otherwise what it printed.
 func output(name string, arg ...string) string {
@@ -112,13 +96,11 @@ func (b *build) flags(options ...string) []string {
 
 func (b *build) libs() []string {
 	if b.static {
-		return []string{filepath.Join(plain.dir, "libevs.a"), filepath.Join(plain.dir, "libcoroipcc.a")}
+		return []string{filepath.Join(plain.dir(), "libevs.a"), filepath.Join(plain.dir(), "libcoroipcc.a")}
 	}
 	// Programs for Corosync 1.x are linked with both.
-	return []string{"-L" + b.dir, "-Wl,-rpath," + b.dir, "-levs", "-lcoroipcc"}
+	return []string{"-L" + b.dir(), "-Wl,-rpath," + b.dir(), "-levs", "-lcoroipcc"}
 }
-
-var compiled sync.Map // programs by path, each compiled once
 
 // program compiles a source file and returns the path of the program.
 func (b *build) program(t testing.TB, source string, options ...string) string {
@@ -130,13 +112,8 @@ func (b *build) program(t testing.TB, source string, options ...string) string {
 		compiler = b.cxx
 	}
 	name := strings.TrimSuffix(filepath.Base(source), filepath.Ext(source))
-	path := filepath.Join(b.dir, name+strings.ReplaceAll(strings.Join(options, ""), "/", "_"))
-	once, _ := compiled.LoadOrStore(path, sync.OnceValue(func() string {
-		return output(compiler, append(append(b.flags(options...), "-o", path, source), b.libs()...)...)
-	}))
-	if err := once.(func() string)(); err != "" {
-		t.Fatal(err)
-	}
+	path := filepath.Join(b.dir(), name+strings.ReplaceAll(strings.Join(options, ""), "/", "_"))
+	rig.Build(t, compiler, append(append(b.flags(options...), "-o", path, source), b.libs()...)...)
 	return path
 }
 
@@ -158,6 +135,14 @@ func command(t testing.TB, socket, path string, arg ...string) (*exec.Cmd, *byte
 		"UBSAN_OPTIONS=halt_on_error=1:print_stacktrace=1:exitcode=66", "TSAN_OPTIONS=halt_on_error=1:second_deadlock_stack=1")
 	c.Stdout, c.Stderr = out, out
 	return c, out
+}
+
+// commandOn is command for a program that runs on a host, with the host's daemon.
+func commandOn(t testing.TB, h *rig.Host, path string, arg ...string) (*exec.Cmd, *bytes.Buffer) {
+	c, out := command(t, h.Socket, path, arg...)
+	on := h.Command(c.Args...)
+	on.Env, on.Stdout, on.Stderr = c.Env, out, out
+	return on, out
 }
 
 // run runs a program and returns what it printed. It fails the test if the program fails.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"stampede/internal/lab"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 	"stampede/internal/proof/verify"
 )
@@ -17,9 +18,8 @@ import (
 // checked as with `stampede verify`. Visitors are killed, and records_test.go checks them. All
 // of them send.
 type site struct {
+	*rig.Cluster
 	t         *testing.T
-	lab       *lab.Lab // nil: all is on this machine
-	hosts     []*labHost
 	program   string
 	dir       string
 	residents []*witness
@@ -39,9 +39,7 @@ func TestClusterOnThreeHosts(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, b *build) {
 		t.Parallel()
-		l, hosts := needLab(t, policy{`"witness", "witness"`, 64 << 20, 300 * time.Millisecond})
-		s := newSite(t, b, hosts)
-		s.lab = l
+		s := newSite(t, b, rig.Lab(t, 3, 1), 300*time.Millisecond)
 		s.open()
 		s.throughDaemonsDeath(0)
 		talk := s.listen(b)
@@ -58,41 +56,49 @@ func TestClusterOnThreeHosts(t *testing.T) {
 func TestClusterOnOneHost(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
-	s := newSite(t, plain, onThisMachine(t, policy{`"witness", "witness"`, 64 << 20, time.Second}))
+	s := newSite(t, plain, nil, time.Second)
 	s.open()
 	s.each((*site).throughDaemonsDeath)
 	s.each((*site).throughVisitorsDeath)
 	s.close()
 }
 
-func newSite(t *testing.T, b *build, hosts []*labHost) *site {
-	return &site{t: t, hosts: hosts, program: b.installed(t, "examples/witness.c"), dir: t.TempDir(), visitors: make([][]*witness, len(hosts))}
+// queues returns the settings of a daemon whose clients have queues of this size.
+func queues(size int) string {
+	return fmt.Sprintf("client-queue = %d\nmax-client-queue = %[1]d\n", size)
+}
+
+func newSite(t *testing.T, b *build, l *lab.Lab, detect time.Duration) *site {
+	s := &site{t: t, program: b.installed(t, "examples/witness.c"), dir: t.TempDir(), visitors: make([][]*witness, 3)}
+	settings := queues(64<<20) + `first-clients = ["witness", "witness"]`
+	s.Cluster = rig.New(t, rig.Options{Lab: l, Hosts: 3, Detect: detect, Daemon: settings})
+	return s
 }
 
 // each calls do for each host.
 func (s *site) each(do func(*site, int)) {
 	s.t.Helper()
-	for i := range s.hosts {
+	for i := range s.Hosts {
 		do(s, i)
 	}
 }
 
 // open starts the programs and then the daemons.
 func (s *site) open() {
-	for i, h := range s.hosts {
-		name := fmt.Sprint("resident", h.id)
-		c, said := h.command(s.t, s.program, "--again", "--rate", perSecond, "--size", "300", "--guarantee", "agreed,safe,fifo,unordered")
+	for i, h := range s.Hosts {
+		name := fmt.Sprint("resident", h.ID)
+		c, said := commandOn(s.t, h, s.program, "--again", "--rate", perSecond, "--size", "300", "--guarantee", "agreed,safe,fifo,unordered")
 		s.residents = append(s.residents, startWitness(s.t, name, s.dir, c, said))
 		s.visit(i)
-		h.start(s.t)
+		h.StartDaemon()
 	}
 	s.all(1, 2, 3)
 }
 
 func (s *site) visit(i int) {
 	n := len(s.visitors[i])
-	name := fmt.Sprintf("visitor%d-%d", s.hosts[i].id, n+1)
-	c, said := s.hosts[i].command(s.t, s.program, "--again", "--rate", perSecond, "--size", "1000", "--guarantee", "agreed,safe",
+	name := fmt.Sprintf("visitor%d-%d", s.Hosts[i].ID, n+1)
+	c, said := commandOn(s.t, s.Hosts[i], s.program, "--again", "--rate", perSecond, "--size", "1000", "--guarantee", "agreed,safe",
 		"--group", "visitors", "--first", fmt.Sprint(1+n*visitorMessages))
 	s.visitors[i] = append(s.visitors[i], startWitness(s.t, name, s.dir, c, said))
 }
@@ -111,21 +117,22 @@ func (s *site) visitor(i int) *witness { return s.visitors[i][len(s.visitors[i])
 
 // others returns the ids of all hosts but one.
 func (s *site) others(i int) []uint32 {
-	return slices.DeleteFunc([]uint32{1, 2, 3}, func(id uint32) bool { return id == s.hosts[i].id })
+	return slices.DeleteFunc([]uint32{1, 2, 3}, func(id uint32) bool { return int(id) == s.Hosts[i].ID })
 }
 
 func (s *site) throughDaemonsDeath(i int) {
 	s.t.Helper()
-	s.hosts[i].kill()
+	testenv.Must(s.t, s.Hosts[i].Daemon.Kill())
+	s.Hosts[i].Daemon.Wait(s.t)
 	s.all(s.others(i)...)
-	s.hosts[i].start(s.t)
+	s.Hosts[i].StartDaemon()
 	s.all(1, 2, 3)
 }
 
 func (s *site) throughVisitorsDeath(i int) {
 	s.t.Helper()
 	s.visitor(i).kill()
-	for k := range s.hosts {
+	for k := range s.Hosts {
 		s.residents[k].more(s.t, 50)
 	}
 	s.visit(i)
@@ -134,13 +141,13 @@ func (s *site) throughVisitorsDeath(i int) {
 
 func (s *site) throughPartition(i int) {
 	s.t.Helper()
-	id := s.hosts[i].id
-	if err := s.lab.Cut(s.t.Context(), lab.Between([]int{int(id)}, ints(s.others(i)))...); err != nil {
+	id := s.Hosts[i].ID
+	if err := s.Lab.Cut(s.t.Context(), lab.Between([]int{id}, ints(s.others(i)))...); err != nil {
 		s.t.Fatal(err)
 	}
 	s.all(s.others(i)...)
-	s.all(id)
-	if err := s.lab.Heal(s.t.Context()); err != nil {
+	s.all(uint32(id))
+	if err := s.Lab.Heal(s.t.Context()); err != nil {
 		s.t.Fatal(err)
 	}
 	s.all(1, 2, 3)
@@ -156,14 +163,14 @@ func ints(ids []uint32) (all []int) {
 // close ends the programs and checks their traces.
 func (s *site) close() {
 	var paths []string
-	for i := range s.hosts {
+	for i := range s.Hosts {
 		s.visitor(i).stop(s.t)
 	}
-	for i := range s.hosts {
+	for i := range s.Hosts {
 		s.residents[i].stop(s.t)
 		paths = append(paths, s.residents[i].path)
 		if lives := s.residents[i].at.lives; lives != 2 {
-			s.t.Errorf("host %d: lives: %d; its daemon was killed once", s.hosts[i].id, lives)
+			s.t.Errorf("host %d: lives: %d; its daemon was killed once", s.Hosts[i].ID, lives)
 		}
 	}
 	report, err := verify.Files(s.t.Context(), paths, verify.Options{})

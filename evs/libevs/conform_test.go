@@ -13,6 +13,7 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/daemon"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -59,28 +60,35 @@ func runAllOnBoth(t *testing.T, b *build, source string, policy daemon.Policy) {
 func TestConformOnThreeHosts(t *testing.T) {
 	testenv.Long(t)
 	each(t, func(t *testing.T, b *build) {
-		_, hosts := needLab(t, policy{maxQueue: 32 << 20, detect: time.Minute}) // a busy host must not be excluded
-		startAll(t, b.program(t, "examples/witness.c"), hosts)
+		hosts := rig.Start(t, rig.Options{Lab: rig.Lab(t, 3, 1), Daemon: queues(32 << 20)}).Hosts
 		t.Setenv("CYCLES", "200")
 		t.Setenv("MEMBERS", "3")
 		if b != plain {
 			hosts = hosts[:2] // the third differs from the second only in its id
 		}
 		for _, h := range hosts {
-			t.Setenv("NODE", fmt.Sprint(h.id))
-			if h.id == 2 { // the later hosts use the rings
+			t.Setenv("NODE", fmt.Sprint(h.ID))
+			if h.ID == 2 { // the later hosts use the rings
 				t.Setenv("LIBEVS_RING", "1")
 			}
 			for _, source := range []string{"test/conform.c", "test/extra.c"} {
 				path := b.program(t, source)
 				for _, name := range strings.Fields(run(t, "", path, "list")) {
-					t.Run(fmt.Sprint("host", h.id, "/", name), func(t *testing.T) { h.run(t, path, name) })
+					t.Run(fmt.Sprint("host", h.ID, "/", name), func(t *testing.T) { runOn(t, h, path, name) })
 				}
 			}
-			h.run(t, b.program(t, "test/old_groups.c", old...))
-			h.run(t, b.program(t, "test/old_hash.c", old...), "500")
+			runOn(t, h, b.program(t, "test/old_groups.c", old...))
+			runOn(t, h, b.program(t, "test/old_hash.c", old...), "500")
 		}
 	}, plain, asan, tsan)
+}
+
+// runOn runs a program on a host. It fails the test if the program fails.
+func runOn(t *testing.T, h *rig.Host, path string, arg ...string) {
+	t.Helper()
+	if c, out := commandOn(t, h, path, arg...); c.Run() != nil {
+		t.Fatalf("%s: %v\n%s", c, c.ProcessState, out)
+	}
 }
 
 func TestConform(t *testing.T) {

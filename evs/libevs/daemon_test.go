@@ -1,7 +1,6 @@
 package libevs
 
 import (
-	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -10,21 +9,13 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/daemon"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
-var scratchDir string
-
 func TestMain(m *testing.M) {
-	dir, err := os.MkdirTemp("", "libevs")
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
-	scratchDir = dir
-	code := testenv.Run(m)
-	os.RemoveAll(dir)
-	os.Exit(code)
+	testenv.RealPackage()
+	os.Exit(rig.Run(m))
 }
 
 // serve runs a daemon in this process and returns the path of its socket.

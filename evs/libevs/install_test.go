@@ -18,7 +18,7 @@ func (b *build) install(t testing.TB, dir string) (prefix string) {
 	t.Helper()
 	b.need(t)
 	prefix = filepath.Join(dir, "opt")
-	must(t, "make", "-s", "install", "PREFIX="+prefix, "B="+b.dir, "CC="+b.cc, "SANITIZE="+b.sanitize, "LDCONFIG=true")
+	must(t, "make", "-s", "install", "PREFIX="+prefix, "B="+b.dir(), "CC="+b.cc, "SANITIZE="+b.sanitize, "LDCONFIG=true")
 	return prefix
 }
 
@@ -75,7 +75,7 @@ func TestBuildOfOneObject(t *testing.T) {
 	must(t, "gcc", "-I"+filepath.Join(dir, "include"), "-o", program, "test/conform.c", filepath.Join(dir, Object), "-pthread")
 	run(t, serve(t, daemon.Policy{}), program, "sizes")
 	plain.need(t)
-	if _, err := os.Stat(filepath.Join(plain.dir, "libevs.so."+version())); err != nil {
+	if _, err := os.Stat(filepath.Join(plain.dir(), "libevs.so."+version())); err != nil {
 		t.Errorf("version %s is not the Makefile's: %v", version(), err)
 	}
 	if err := Build(t.Context(), "false", t.TempDir()); err == nil || !strings.Contains(err.Error(), "libevs: false: ") {
@@ -109,13 +109,13 @@ func TestInstallAndUninstall(t *testing.T) {
 	}
 	// Installed files do not contain DESTDIR.
 	dest := t.TempDir()
-	must(t, "make", "-s", "install", "PREFIX=/usr", "DESTDIR="+dest, "B="+plain.dir)
+	must(t, "make", "-s", "install", "PREFIX=/usr", "DESTDIR="+dest, "B="+plain.dir())
 	pc, err := os.ReadFile(filepath.Join(dest, "usr/lib/pkgconfig/libevs.pc"))
 	if err != nil || strings.Contains(string(pc), dest) || !strings.Contains(string(pc), "prefix=/usr\n") {
 		t.Errorf("%v\n%s", err, pc)
 	}
-	must(t, "make", "-s", "uninstall", "PREFIX=/usr", "DESTDIR="+dest, "B="+plain.dir)
-	must(t, "make", "-s", "uninstall", "PREFIX="+prefix, "B="+plain.dir)
+	must(t, "make", "-s", "uninstall", "PREFIX=/usr", "DESTDIR="+dest, "B="+plain.dir())
+	must(t, "make", "-s", "uninstall", "PREFIX="+prefix, "B="+plain.dir())
 	if left := append(files(t, prefix), files(t, dest)...); len(left) > 0 {
 		t.Errorf("left behind: %v", left)
 	}
@@ -151,7 +151,7 @@ func TestInstallWhereSpacesAre(t *testing.T) {
 	if err := c.Run(); err != nil {
 		t.Errorf("%v\n%s", err, text)
 	}
-	must(t, "make", "-s", "uninstall", "PREFIX="+prefix, "B="+plain.dir)
+	must(t, "make", "-s", "uninstall", "PREFIX="+prefix, "B="+plain.dir())
 	if left := files(t, prefix); len(left) > 0 {
 		t.Errorf("left behind: %v", left)
 	}
@@ -197,7 +197,7 @@ func TestExamples(t *testing.T) {
 // The manual describes each function and its errors, and the formatter has no warnings.
 func TestManual(t *testing.T) {
 	plain.need(t)
-	symbols := readelf(t, "--dyn-syms", filepath.Join(plain.dir, "libevs.so.4"))
+	symbols := readelf(t, "--dyn-syms", filepath.Join(plain.dir(), "libevs.so.4"))
 	for _, f := range strings.Fields(symbols) {
 		name, _, _ := strings.Cut(f, "@")
 		if !strings.HasPrefix(name, "evs_") {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -26,7 +27,7 @@ func TestLab(t *testing.T) {
 		t.Run(b.String(), func(t *testing.T) {
 			t.Parallel()
 			needRootAndFaults(t)
-			out := run(t, "", "env", "LIBEVS_RING="+ring[b], needStampede(t), "lab", "--daemon", "--client", b.installed(t, "examples/witness.c"), "--hosts", "3",
+			out := run(t, "", "env", "LIBEVS_RING="+ring[b], rig.Program(t), "lab", "--daemon", "--client", b.installed(t, "examples/witness.c"), "--hosts", "3",
 				"--duration", "8s", "--rest", "200ms", "--settle", "3m", "--seed", seed, "--size", "700", "--guarantee", "agreed,safe,fifo,unordered",
 				"--faults", "kill,sequencer,restarts,leave,pause,partition,down,loss", "--overlap")
 			wantKept(t, out)

@@ -20,7 +20,7 @@ func TestLayers(t *testing.T) {
 	}
 	usedBy := map[string]string{} // symbols that the earlier files use and do not define
 	for _, name := range layers {
-		object, err := elf.Open(filepath.Join(plain.dir, name+".o"))
+		object, err := elf.Open(filepath.Join(plain.dir(), name+".o"))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -84,7 +84,7 @@ func TestDynamic(t *testing.T) {
 	testenv.NotShort(t)
 	t.Parallel()
 	each(t, func(t *testing.T, b *build) {
-		run(t, serve(t, daemon.Policy{}), b.program(t, "test/dynamic.c"), filepath.Join(b.dir, "libevs.so.4"))
+		run(t, serve(t, daemon.Policy{}), b.program(t, "test/dynamic.c"), filepath.Join(b.dir(), "libevs.so.4"))
 	}, plain, clang)
 }
 
@@ -113,7 +113,7 @@ var added = []string{"dispatch_timed", "flush", "info_get", "initialize", "keep"
 // The library has the symbols, versions and soname that programs linked with Corosync need.
 func TestBinaryInterface(t *testing.T) {
 	plain.need(t)
-	library := filepath.Join(plain.dir, "libevs.so.4.0.0")
+	library := filepath.Join(plain.dir(), "libevs.so.4.0.0")
 	var got []string
 	for _, line := range strings.Split(readelf(t, "--dyn-syms", library), "\n") {
 		f := strings.Fields(line)
@@ -134,7 +134,7 @@ func TestBinaryInterface(t *testing.T) {
 		t.Errorf("libevs.so.4 has\n%s\ninstead of\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 	for file, name := range map[string]string{"libevs": "libevs.so.4", "libcoroipcc": "libcoroipcc.so.4"} {
-		if d := readelf(t, "-d", filepath.Join(plain.dir, file+".so")); !strings.Contains(d, "soname: ["+name+"]") {
+		if d := readelf(t, "-d", filepath.Join(plain.dir(), file+".so")); !strings.Contains(d, "soname: ["+name+"]") {
 			t.Errorf("%s is not the soname of %s:\n%s", name, file, d)
 		}
 	}
@@ -151,7 +151,7 @@ func TestBinaryInterface(t *testing.T) {
 func TestArchive(t *testing.T) {
 	testenv.NeedCommand(t, "nm")
 	plain.need(t)
-	out, err := exec.Command("nm", "--defined-only", "--extern-only", "--format=posix", filepath.Join(plain.dir, "libevs.a")).Output()
+	out, err := exec.Command("nm", "--defined-only", "--extern-only", "--format=posix", filepath.Join(plain.dir(), "libevs.a")).Output()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -161,7 +161,7 @@ func TestArchive(t *testing.T) {
 		switch {
 		case strings.HasPrefix(name, "evs_"):
 			count++
-		case isSymbol && !strings.HasPrefix(line, filepath.Join(plain.dir, "libevs.a")):
+		case isSymbol && !strings.HasPrefix(line, filepath.Join(plain.dir(), "libevs.a")):
 			t.Errorf("libevs.a has %s", name)
 		}
 	}
@@ -197,7 +197,7 @@ func TestLinkedLongAgo(t *testing.T) {
 	program := filepath.Join(dir, "program")
 	must(t, "gcc", "-Iinclude", "-pthread", "-o", program, "test/old_groups.c", original)
 	c, out := command(t, serve(t, daemon.Policy{}), program)
-	c.Env = append(c.Env, "LD_LIBRARY_PATH="+plain.dir, "LD_BIND_NOW=1")
+	c.Env = append(c.Env, "LD_LIBRARY_PATH="+plain.dir(), "LD_BIND_NOW=1")
 	if err := c.Run(); err != nil || strings.Contains(out.String(), "version information") {
 		t.Errorf("%v\n%s", err, out)
 	}

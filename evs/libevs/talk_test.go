@@ -26,7 +26,7 @@ type talk struct {
 // listen starts a talk process at the first host.
 func (s *site) listen(b *build) *talk {
 	s.t.Helper()
-	c, out := s.hosts[0].command(s.t, b.installed(s.t, "examples/talk.c"), "talk")
+	c, out := commandOn(s.t, s.Hosts[0], b.installed(s.t, "examples/talk.c"), "talk")
 	stdin, err := c.StdinPipe()
 	if err == nil {
 		err = c.Start()

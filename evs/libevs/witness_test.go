@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/trace"
 )
 
@@ -111,14 +112,15 @@ func (p *place) take(e *trace.Event) {
 // await waits until a condition holds for the witness, or until it ends.
 func (w *witness) await(t testing.TB, what string, there func(*place) bool) {
 	t.Helper()
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for !there(&w.at) {
-		if w.ended {
+	rig.Until(t, what+" ("+w.name+")", func() bool {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		holds := there(&w.at)
+		if !holds && w.ended {
 			t.Fatalf("%s ended before %s: %v\n%s", w.name, what, w.err, w.said)
 		}
-		w.grown.Wait()
-	}
+		return holds
+	})
 }
 
 // among waits until the witness is in a configuration of these members and has received a number

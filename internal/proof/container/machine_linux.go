@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -140,14 +141,17 @@ func (m *Machine) Command(script string) *exec.Cmd {
 // Await repeats a check until it succeeds, for at most five minutes.
 func (m *Machine) Await(t *testing.T, what string, check func() bool) {
 	t.Helper()
-	for deadline := time.After(5 * time.Minute); !check(); {
-		select {
-		case <-m.life.Done():
-			t.Fatalf("waiting until %s: %v", what, context.Cause(m.life))
-		case <-deadline:
-			t.Fatalf("waiting until %s: five minutes have passed\n%s", what, m.Journal())
-		case <-time.After(100 * time.Millisecond): // most checks start several processes
+	err := rig.Poll(5*time.Minute, func() error {
+		if check() {
+			return nil
 		}
+		if m.life.Err() != nil {
+			t.Fatalf("waiting until %s: %v", what, context.Cause(m.life))
+		}
+		return os.ErrDeadlineExceeded
+	})
+	if err != nil {
+		t.Fatalf("waiting until %s: five minutes have passed\n%s", what, m.Journal())
 	}
 }
 

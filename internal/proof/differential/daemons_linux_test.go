@@ -2,89 +2,72 @@ package differential
 
 import (
 	"bufio"
-	"context"
 	"fmt"
 	"io"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"stampede/internal/lab"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
-// layer is a daemon with its libraries.
-type layer struct {
-	command   []string // the path of corosync.conf is appended
-	libraries string   // "" = those of the system
-}
-
-var corosync = layer{command: []string{"corosync", "-f", "-c"}}
-
 // daemons is a cluster of real daemons on the hosts of a lab.
 type daemons struct {
+	*rig.Cluster
 	t      *testing.T
-	ctx    context.Context
 	token  time.Duration
-	lab    *lab.Lab
-	layer  layer
 	probe  string // path of the program of testdata/probe.c
-	path   string // path of corosync.conf
 	serial int    // number of files that were written
 	hosts  map[int]*daemon
 	part   [maxHosts + 1]int
 }
 
 type daemon struct {
-	process, probe *exec.Cmd
-	in             io.Writer
-	out            *bufio.Reader
-	serial         int   // serial number of the file that the daemon must have read
-	muted          bool  // whether its device has stopped polling
-	rings          int   // number of rings that it had entered when it last settled
-	members        []int // members when it last settled; nil before the first time
+	probe   *exec.Cmd
+	in      io.Writer
+	out     *bufio.Reader
+	serial  int   // serial number of the file that the daemon must have read
+	muted   bool  // whether its device has stopped polling
+	rings   int   // number of rings that it had entered when it last settled
+	members []int // members when it last settled; nil before the first time
 }
 
 // disturbance is the panic of a play that did not go as its story says, as happens on a busy machine.
 type disturbance string
 
 // playOnDaemons plays a story until no disturbance interferes, each time with a longer failure timeout.
-func playOnDaemons(t *testing.T, probe string, layer layer, s story) story {
-	for token := 1500 * time.Millisecond; token < 20*time.Second; token += token / 2 {
+func playOnDaemons(t *testing.T, probe string, layer rig.Layer, s story) story {
+	const tries = 7
+	for try, token := 1, 1500*time.Millisecond; try <= tries; try, token = try+1, token*3/2 {
 		played, problem := tryOnDaemons(t, probe, layer, token, s)
 		if problem == "" {
 			return played
 		}
-		t.Logf("playing again on %s, because %s", filepath.Base(layer.command[0]), problem)
+		testenv.LogFailedTry(t, try, tries, fmt.Sprintf("on %s, %s", filepath.Base(layer.Daemon[0]), problem))
 	}
 	t.Fatalf("no play went as the story says:\n%v", s)
 	return s
 }
 
-func tryOnDaemons(t *testing.T, probe string, layer layer, token time.Duration, s story) (_ story, why disturbance) {
-	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute) // ends a daemon or probe that hangs
+func tryOnDaemons(t *testing.T, probe string, layer rig.Layer, token time.Duration, s story) (_ story, why disturbance) {
 	hosts := 1
 	for _, step := range s.steps {
 		if h, ok := strings.CutPrefix(step.text, "start "); ok {
 			hosts = max(hosts, int(h[0]-'0'))
 		}
 	}
-	l, err := lab.New(ctx, hosts)
-	d := &daemons{t: t, ctx: ctx, lab: l, layer: layer, probe: probe, token: token, hosts: map[int]*daemon{}}
-	d.path = filepath.Join(t.TempDir(), "corosync.conf")
-	defer cancel()
-	testenv.Must(t, err)
+	c := rig.New(t, rig.Options{Lab: rig.Lab(t, hosts, 1), Layer: layer})
+	d := &daemons{Cluster: c, t: t, probe: probe, token: token, hosts: map[int]*daemon{}}
 	defer func() {
 		for h := range d.hosts {
 			d.stop(h, true)
 		}
-		l.Close()
 		switch cause := recover().(type) {
 		case nil:
 		case disturbance:
@@ -98,7 +81,7 @@ func tryOnDaemons(t *testing.T, probe string, layer layer, token time.Duration, 
 
 func (d *daemons) write(words []string) {
 	d.serial++
-	testenv.Must(d.t, os.WriteFile(d.path, []byte(conf(words, d.serial, d.token)), 0o644))
+	d.Configure(conf(words, d.serial, d.token))
 }
 
 // start lets a daemon meet the others when it has settled alone. Otherwise chance would decide whether they get
@@ -108,35 +91,11 @@ func (d *daemons) start(host int) {
 	alone[host] = maxHosts - 1
 	defer d.divide(d.part)
 	d.divide(alone)
-	const private = `for d in /run /dev/shm /var/lib; do mount -t tmpfs -o mode=755 none $d; done
-		mkdir /run/stampede /var/lib/corosync; echo; exec "$@"`
-	h := &daemon{serial: d.serial}
-	h.process = d.lab.Hosts[host-1].Command(d.ctx, "unshare",
-		slices.Concat([]string{"--mount", "sh", "-ec", private, "sh"}, d.layer.command, []string{d.path})...)
-	out, err := h.process.StdoutPipe()
-	testenv.Must(d.t, err)
-	testenv.Must(d.t, h.process.Start())
-	_, err = out.Read(make([]byte, 1))
-	testenv.Must(d.t, err)
+	d.Hosts[host-1].StartDaemon()
+	h := &daemon{serial: d.serial, probe: d.Hosts[host-1].Command(d.probe)}
+	h.in, h.out = rig.Pipes(d.t, h.probe)
 	d.hosts[host] = h
-
-	h.probe = d.beside(host, d.probe)
-	h.in, err = h.probe.StdinPipe()
-	testenv.Must(d.t, err)
-	out, err = h.probe.StdoutPipe()
-	testenv.Must(d.t, err)
-	h.out = bufio.NewReader(out)
-	testenv.Must(d.t, h.probe.Start())
 	d.settle([][]int{{host}})
-}
-
-// beside returns a command that runs in the namespaces of a daemon, with its libraries.
-func (d *daemons) beside(host int, command ...string) *exec.Cmd {
-	target := strconv.Itoa(d.hosts[host].process.Process.Pid)
-	arguments := append([]string{"--target", target, "--mount", "--net"}, command...)
-	cmd := exec.CommandContext(d.ctx, "nsenter", arguments...)
-	cmd.Env = append(os.Environ(), "LD_LIBRARY_PATH="+d.layer.libraries)
-	return cmd
 }
 
 func (d *daemons) stop(host int, kill bool) {
@@ -144,12 +103,13 @@ func (d *daemons) stop(host int, kill bool) {
 	delete(d.hosts, host)
 	h.probe.Process.Kill()
 	h.probe.Wait()
-	if kill {
-		h.process.Process.Kill()
-	} else {
-		h.process.Process.Signal(syscall.SIGTERM)
+	machine := d.Hosts[host-1]
+	if !kill {
+		machine.Daemon.Signal(syscall.SIGTERM)
+		machine.Daemon.Wait(d.t)
 	}
-	h.process.Wait()
+	machine.PowerOff() // the next daemon finds no state of this one
+	machine.Boot()
 }
 
 // ask sends a line to the probe of a host, and returns the answer.
@@ -184,16 +144,16 @@ func (d *daemons) command(verb string, host int, numbers ...int) bool {
 		d.ask(host, verb)
 		return true
 	}
-	return d.beside(host, strings.Fields(line)...).Run() == nil
+	return d.Hosts[host-1].Command(strings.Fields(line)...).Run() == nil
 }
 
 func (d *daemons) divide(part [maxHosts + 1]int) {
 	d.part = part
 	groups := make([][]int, maxHosts)
-	for i := range d.lab.Hosts {
+	for i := range d.Hosts {
 		groups[part[i+1]] = append(groups[part[i+1]], i+1)
 	}
-	testenv.Must(d.t, d.lab.Cut(d.ctx, lab.Between(groups...)...))
+	testenv.Must(d.t, d.Lab.Cut(d.t.Context(), lab.Between(groups...)...))
 }
 
 // status returns what a host shows, and how many rings it has entered. It returns false until the host has the given
@@ -234,21 +194,24 @@ func (d *daemons) settle(parts [][]int) map[int]status {
 }
 
 // await returns the status of a host as soon as it has the members, and checks that no other ring came between.
-func (d *daemons) await(host int, members []int) status {
-	h := d.hosts[host]
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(150 * time.Millisecond) {
-		s, rings, ready := d.status(host, members)
-		if !ready {
-			continue
+func (d *daemons) await(host int, members []int) (s status) {
+	var rings int
+	if err := rig.Poll(time.Minute, func() error {
+		var ready bool
+		if s, rings, ready = d.status(host, members); !ready {
+			return fmt.Errorf("host %d does not settle with %v: %v", host, members, s)
 		}
-		if !slices.Equal(h.members, members) {
-			h.rings++
-		}
-		if h.members != nil && rings != h.rings {
-			panic(disturbance(fmt.Sprintf("host %d has had other rings between %v and %v", host, h.members, members)))
-		}
-		h.rings, h.members = rings, members
-		return s
+		return nil
+	}); err != nil {
+		panic(disturbance(err.Error()))
 	}
-	panic(disturbance(fmt.Sprintf("host %d does not settle with %v: %s", host, members, d.ask(host, "status"))))
+	h := d.hosts[host]
+	if !slices.Equal(h.members, members) {
+		h.rings++
+	}
+	if h.members != nil && rings != h.rings {
+		panic(disturbance(fmt.Sprintf("host %d has had other rings between %v and %v", host, h.members, members)))
+	}
+	h.rings, h.members = rings, members
+	return s
 }

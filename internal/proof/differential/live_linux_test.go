@@ -4,10 +4,10 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"sync"
 	"testing"
 
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -16,18 +16,6 @@ var (
 	stories = flag.String("stories", "", "play the stories of this file instead")
 	record  = flag.String("record", "", "append Corosync's answers to this file")
 )
-
-// build returns the present daemon with its libraries, and the path of the probe.
-func build(t *testing.T) (stampede layer, probe string) {
-	dir := t.TempDir()
-	cmd := exec.Command("sh", "-ec", `
-		gcc -Wall -Wextra -Werror -o "$1/probe" testdata/probe.c -lcmap -lcpg -lquorum -lvotequorum
-		cd ../../..; CGO_ENABLED=0 go build -o "$1" ./cmd/stampede; make -s -C evs/corosync B="$1"`, "sh", dir)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	return layer{[]string{dir + "/stampede", "daemon", "--corosync-conf"}, dir + "/lib"}, dir + "/probe"
-}
 
 func chosenStories(t *testing.T) (list []story) {
 	if *stories != "" {
@@ -46,10 +34,10 @@ func chosenStories(t *testing.T) (list []story) {
 func TestDaemonsGiveCorosyncsAnswers(t *testing.T) {
 	testenv.Long(t)
 	testenv.NeedRoot(t)
-	for _, name := range []string{"ip", "nft", "make", "gcc", "nsenter", "corosync"} {
-		testenv.NeedCommand(t, name)
-	}
-	stampede, probe := build(t)
+	corosync, stampede := rig.Corosync(t), rig.AsCorosync(rig.Program(t), rig.Libraries(t))
+	probe := rig.Scratch("probe")
+	rig.Build(t, "gcc", "-Wall", "-Wextra", "-Werror", "-o", probe, "testdata/probe.c",
+		"-lcmap", "-lcpg", "-lquorum", "-lvotequorum")
 	var mu sync.Mutex // for the recording
 	for _, s := range chosenStories(t) {
 		t.Run(s.name, func(t *testing.T) {

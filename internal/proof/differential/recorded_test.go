@@ -6,10 +6,11 @@ import (
 	"strings"
 	"testing"
 
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
-func TestMain(m *testing.M) { os.Exit(testenv.Run(m)) }
+func TestMain(m *testing.M) { os.Exit(rig.Run(m)) }
 
 // Each difference must occur in the recordings and have its row in the manual, so that neither list goes out of date.
 func TestQuorumGivesCorosyncsRecordedAnswers(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -138,28 +139,8 @@ func conf(words []string, serial int, token time.Duration) string {
 			settings += device + "votes: " + value + "\n}\n"
 		}
 	}
-	return fmt.Sprintf(`system {
-sched_rr: no
-move_to_root_cgroup: no
-}
-logging {
-to_stderr: yes
-to_syslog: no
-}
-totem {
-version: 2
-cluster_name: differential
-cluster_uuid: %d
-transport: udpu
-token: %d
-token_coefficient: 0
-}
-quorum {
-provider: corosync_votequorum
-%s}
-nodelist {
-%s}
-`, serial, token.Milliseconds(), settings, nodes)
+	const totem = "cluster_name: differential\ncluster_uuid: %d\ntransport: udpu\ntoken: %d\ntoken_coefficient: 0"
+	return rig.CorosyncConf(fmt.Sprintf(totem, serial, token.Milliseconds()), settings, nodes)
 }
 
 // author draws a story.

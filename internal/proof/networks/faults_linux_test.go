@@ -4,54 +4,27 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
-var (
-	all   = flag.Bool("all", false, "run all rows of the table, not only the sample")
-	given = flag.String("program", "", "the absolute path of a stampede to test, in place of the present source")
-)
+var all = flag.Bool("all", false, "run all rows of the table, not only the sample")
 
-var program string // the path of stampede
-
-func TestMain(m *testing.M) {
-	dir, err := os.MkdirTemp("", "networks")
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
-	program = filepath.Join(dir, "stampede")
-	status := testenv.Run(m)
-	os.RemoveAll(dir)
-	os.Exit(status)
-}
-
-var build = sync.OnceValue(func() error {
-	if *given != "" {
-		return os.Symlink(*given, program)
-	}
-	if out, err := exec.Command("go", "build", "-ldflags=-s", "-o", program, "stampede/cmd/stampede").CombinedOutput(); err != nil {
-		return fmt.Errorf("go build: %w\n%s", err, out)
-	}
-	return nil
-})
+func TestMain(m *testing.M) { os.Exit(rig.Run(m)) }
 
 func prepare(t *testing.T) {
 	testenv.Long(t)
 	testenv.NeedRoot(t)
-	for _, name := range []string{"ip", "unshare", "nsenter", "corosync", "corosync-cfgtool", "corosync-quorumtool"} {
+	for _, name := range []string{"corosync", "corosync-cfgtool", "corosync-quorumtool"} {
 		testenv.NeedCommand(t, name)
 	}
 	t.Parallel()
-	testenv.Must(t, build())
 }
 
 // sample has the rows that run without the flag -all.
@@ -143,7 +116,7 @@ func (c *cluster) suffer(f fault) (o outcome) {
 		if !c.isCorosync() {
 			testenv.Must(t, c.deliver())
 			if err := c.await(func() error {
-				_, split := c.configuration()
+				_, split := c.Configuration()
 				return c.checkLinks([]int{1, 2}, c.probe(t), split == nil)
 			}); err != nil {
 				t.Errorf("during the fault of link %d: %v", link, err)

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"stampede/evs"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -16,7 +17,7 @@ import (
 // If the hosts are not together, a working path may be missing, because only members are shown.
 func (c *cluster) checkLinks(links []int, works map[path]bool, together bool) error {
 	for host := 1; host <= hosts; host++ {
-		text, err := c.ask(host, program, "links", "--json")
+		text, err := c.ask(host, rig.Program(c.t), "links", "--json")
 		if err != nil {
 			return err
 		}
@@ -82,9 +83,9 @@ func (c *cluster) isDown(host int, card string) (down bool) {
 // only if they leave by the same card or gateway.
 func (c *cluster) checkSharing() error {
 	for host := 1; host <= hosts; host++ {
-		texts, file := []string{c.log(host)}, c.file("settings", host)
+		texts, file := []string{c.log(host)}, c.Hosts[host-1].Settings
 		for _, verb := range [][]string{{"links", "--json"}, {"check", c.flags[0], file}, {"config", "check", c.flags[0], file}} {
-			text, err := c.ask(host, append([]string{"sh", "-c", `"$0" "$@" 2>&1`, program}, verb...)...)
+			text, err := c.ask(host, append([]string{"sh", "-c", `"$0" "$@" 2>&1`, rig.Program(c.t)}, verb...)...)
 			if err != nil {
 				return err
 			}

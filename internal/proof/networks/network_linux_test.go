@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"stampede/internal/lab"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -49,11 +50,7 @@ func newNetwork(t *testing.T, l *layout, ip int) *network {
 	if l.router != "" {
 		machines++
 	}
-	n := &network{layout: l, ip: ip}
-	var err error
-	n.lab, err = lab.NewWithLinks(ctx, machines, cards)
-	testenv.Must(t, err)
-	t.Cleanup(func() { n.lab.Close() })
+	n := &network{layout: l, lab: rig.Lab(t, machines, cards), ip: ip}
 	if ip == 6 && !n.lab.Hosts[0].IPv6.IsValid() {
 		testenv.Skip(t, "the kernel has no IPv6")
 	}

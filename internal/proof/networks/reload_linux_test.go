@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -71,13 +72,13 @@ func TestReloadKeepsTheLastWorkingLink(t *testing.T) {
 	testenv.Must(t, c.await(func() error { return c.checkLinks([]int{1, 2}, c.probe(t), true) }))
 	c.configure(2)
 	for host := 1; host <= hosts; host++ {
-		if _, err := c.ask(host, program, "reload", "--timeout", "2m"); err == nil || !strings.Contains(err.Error(), "no other link works") {
+		if _, err := c.ask(host, rig.Program(c.t), "reload", "--timeout", "2m"); err == nil || !strings.Contains(err.Error(), "no other link works") {
 			t.Errorf("the reload of host %d is not refused with the reason: %v", host, err)
 		}
 	}
 	testenv.Must(t, c.deliver())
 	testenv.Must(t, c.await(func() error { return c.checkLinks([]int{1, 2}, c.probe(t), true) }))
-	if now, err := c.configuration(); now != first {
+	if now, err := c.Configuration(); now != first {
 		t.Errorf("the configuration was %s, and is %s: %v", first, now, err)
 	}
 }
@@ -92,7 +93,7 @@ func (c *cluster) reload(links ...int) {
 		return
 	}
 	for host := 1; host <= hosts; host++ {
-		_, err := c.ask(host, program, "reload", "--timeout", "2m")
+		_, err := c.ask(host, rig.Program(c.t), "reload", "--timeout", "2m")
 		testenv.Must(c.t, err)
 		if host < hosts {
 			time.Sleep(timeout * 5 / 4)

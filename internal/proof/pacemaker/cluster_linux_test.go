@@ -1,8 +1,6 @@
 package pacemaker
 
 import (
-	"bufio"
-	"context"
 	"crypto/rand"
 	"flag"
 	"fmt"
@@ -11,11 +9,10 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
-	"stampede/internal/lab"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -24,35 +21,12 @@ const stampede, corosync = "stampede", "corosync"
 
 var layer = flag.String("layer", "", "run the tests, on stampede or on corosync")
 
-// built is the directory of the program stampede, and of the libraries in lib.
-var built string
-
-func TestMain(m *testing.M) {
-	var err error
-	if built, err = os.MkdirTemp("", "stampede-pacemaker-"); err != nil {
-		panic(err)
-	}
-	defer os.RemoveAll(built)
-	testenv.Run(m)
-}
-
-var build = sync.OnceValue(func() error {
-	if *layer == corosync {
-		return os.Mkdir(built+"/lib", 0o755)
-	}
-	script := `CGO_ENABLED=0 go build -o "$1" ./cmd/stampede && make -s -C evs/corosync B="$1" && chmod -R a+rX "$1/lib"`
-	cmd := exec.Command("sh", "-c", script, "sh", built)
-	cmd.Dir = "../../.."
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("%w: %s", err, out)
-	}
-	return nil
-})
+func TestMain(m *testing.M) { os.Exit(rig.Run(m)) }
 
 // cluster is a Pacemaker cluster with one resource, which is described in testdata/cib.xml.
 type cluster struct {
 	*testing.T
-	lab    *lab.Lab
+	*rig.Cluster
 	shared string  // directory that all hosts see
 	nodes  []*host // hosts that run Pacemaker
 	qnetd  *host   // nil without a quorum device
@@ -62,13 +36,10 @@ type cluster struct {
 
 // host is a host of the lab with its own processes and files: see testdata/boot.sh.
 type host struct {
-	*lab.Host
-	c        *cluster
-	name     string
-	disk     string
-	pid      string               // of its process 1; "" while it is off
-	powerOff func()               // ends all its processes
-	daemons  map[string]*exec.Cmd // by the name of the program
+	*rig.Host
+	c       *cluster
+	disk    string
+	daemons map[string]*rig.Process // by the name of the program
 }
 
 // newCluster boots the hosts of a cluster, and starts no daemon.
@@ -81,16 +52,13 @@ func newCluster(t *testing.T, nodes int, qdevice bool, token time.Duration) *clu
 		t.Fatalf("-layer %s is neither stampede nor corosync", *layer)
 	}
 	testenv.NeedRoot(t)
-	for _, name := range []string{"ip", "nft", "make", "gcc", "nsenter", "corosync", "pacemakerd", "crm_mon", "corosync-qdevice", "corosync-qnetd"} {
+	for _, name := range []string{"pacemakerd", "crm_mon", "corosync-qdevice", "corosync-qnetd"} {
 		testenv.NeedCommand(t, name)
 	}
 	t.Parallel()
-	testenv.Must(t, build())
-	l, err := lab.New(t.Context(), nodes+1)
-	testenv.Must(t, err)
-	t.Cleanup(func() { l.Close() })
-
-	c := &cluster{T: t, lab: l, shared: t.TempDir(), layer: *layer, begun: time.Now()}
+	c := &cluster{T: t, shared: t.TempDir(), begun: time.Now()}
+	c.Cluster = rig.New(t, rig.Options{Lab: rig.Lab(t, nodes+1, 1), OwnProcesses: true, Layer: rig.Corosync(t)})
+	c.use(*layer)
 	for i := range nodes {
 		c.nodes = append(c.nodes, c.newHost(i))
 	}
@@ -108,17 +76,24 @@ func newCluster(t *testing.T, nodes int, qdevice bool, token time.Duration) *clu
 	write("cib.xml", c.read("testdata/cib.xml"), 0o600)
 	write("history", "", 0o644)
 	for _, h := range c.hosts() {
-		h.boot()
+		h.mountFiles()
 	}
 	return c
 }
 
+// use chooses the layer.
+func (c *cluster) use(layer string) {
+	if c.layer, c.Layer = layer, rig.Corosync(c); layer == stampede {
+		c.Layer = rig.AsCorosync(rig.Program(c), "/run/libraries")
+	}
+}
+
 func (c *cluster) newHost(index int) *host {
-	h := &host{Host: &c.lab.Hosts[index], c: c, name: fmt.Sprint("host", index+1), disk: c.TempDir(), powerOff: func() {}}
+	h := &host{Host: c.Hosts[index], c: c, disk: c.TempDir(), daemons: map[string]*rig.Process{}}
 	c.Cleanup(func() {
-		if h.powerOff(); c.Failed() {
-			out, _ := exec.Command("sh", "-c", `tail -n 60 "$1"/log/*.out "$1"/log/pacemaker/*.log`, "sh", h.disk).Output()
-			c.Logf("logs of %s:\n%s", h.name, out)
+		if h.PowerOff(); c.Failed() {
+			out, _ := exec.Command("sh", "-c", `tail -n 60 "$1"/log/pacemaker/*.log`, "sh", h.disk).Output()
+			c.Logf("Pacemaker's log on %s:\n%s\nthe history of the resource:\n%s", h.Name, out, c.history())
 		}
 	})
 	return h
@@ -131,39 +106,17 @@ func (c *cluster) hosts() []*host {
 	return append(slices.Clone(c.nodes), c.qnetd)
 }
 
-// conf returns the text of corosync.conf. The section system keeps Corosync from changing the machine's scheduling.
+// conf returns the text of corosync.conf.
 func (c *cluster) conf(token time.Duration) string {
 	var nodes, device string
-	for i, h := range c.nodes {
-		nodes += fmt.Sprintf("node {\n nodeid: %d\n name: %s\n ring0_addr: %s\n}\n", i+1, h.name, h.IPv4)
+	for _, h := range c.nodes {
+		nodes += rig.CorosyncNode(h.ID, "ring0_addr: %v", h.IPv4)
 	}
 	if c.qnetd != nil {
 		device = fmt.Sprintf("device {\n model: net\n votes: 1\n net {\n host: %s\n tls: off\n algorithm: ffsplit\n}\n}\n", c.qnetd.IPv4)
 	}
-	return fmt.Sprintf(`totem {
- version: 2
- cluster_name: test
- transport: knet
- token: %d
- crypto_cipher: aes256
- crypto_hash: sha256
-}
-nodelist {
-%s}
-quorum {
- provider: corosync_votequorum
-%s}
-logging {
- to_stderr: yes
- to_syslog: no
- timestamp: hires
-}
-system {
- sched_rr: no
- move_to_root_cgroup: no
- allow_knet_handle_fallback: yes
-}
-`, token.Milliseconds(), nodes, device)
+	const totem = "cluster_name: test\ntransport: knet\ncrypto_cipher: aes256\ncrypto_hash: sha256\ntoken: %d"
+	return rig.CorosyncConf(fmt.Sprintf(totem, token.Milliseconds()), device, nodes)
 }
 
 func (c *cluster) read(path string) string {
@@ -172,14 +125,10 @@ func (c *cluster) read(path string) string {
 	return string(text)
 }
 
-// until waits for a condition. The time limit only ends a test that hangs.
+// until waits for a condition, and logs when it has come true.
 func (c *cluster) until(what string, holds func() bool) {
 	c.Helper()
-	for start := time.Now(); !holds(); time.Sleep(min(100*time.Millisecond+time.Since(start)/4, time.Second)) {
-		if time.Since(start) > 4*time.Minute {
-			c.Fatalf("waited in vain until %s; the history of the resource:\n%s", what, c.history())
-		}
-	}
+	rig.Until(c, what, holds)
 	c.Logf("%5.1f s: %s", time.Since(c.begun).Seconds(), what)
 }
 
@@ -192,10 +141,10 @@ func (c *cluster) settle() (owner *host) {
 	c.Helper()
 	online := "Online: ["
 	for _, h := range c.nodes {
-		online += " " + h.name
+		online += " " + h.Name
 	}
 	for _, h := range c.nodes {
-		c.until(h.name+" sees all nodes online", func() bool { return h.prints("crm_mon -1", online+" ]", "partition with quorum") })
+		c.until(h.Name+" sees all nodes online", func() bool { return h.prints("crm_mon -1", online+" ]", "partition with quorum") })
 	}
 	c.until("the resource runs on one node, and Pacemaker is idle", func() bool {
 		owners := slices.DeleteFunc(slices.Clone(c.nodes), func(h *host) bool { return !h.hasResource() })
@@ -203,7 +152,7 @@ func (c *cluster) settle() (owner *host) {
 			return false
 		}
 		owner = owners[0]
-		return owner.prints("crm_resource --wait --timeout 2s") && owner.prints("crm_resource --resource resource --locate", "running on: "+owner.name)
+		return owner.prints("crm_resource --wait --timeout 2s") && owner.prints("crm_resource --resource resource --locate", "running on: "+owner.Name)
 	})
 	return owner
 }
@@ -211,115 +160,72 @@ func (c *cluster) settle() (owner *host) {
 // awaitTakeover waits until the resource runs on another node than the given one.
 func (c *cluster) awaitTakeover(from *host) {
 	c.Helper()
-	c.until("another node has taken over from "+from.name, func() bool {
+	c.until("another node has taken over from "+from.Name, func() bool {
 		return slices.ContainsFunc(c.nodes, func(h *host) bool { return h != from && h.hasResource() })
 	})
 }
 
-func (h *host) boot() {
-	cmd := h.Command(context.Background(), "unshare", "--mount", "--pid", "--uts", "--ipc", "--fork", "--kill-child",
-		"sh", "testdata/boot.sh", h.name, h.disk, h.c.shared, built+"/lib")
-	cmd.Stderr = os.Stderr
-	power, err := cmd.StdinPipe()
+// mountFiles gives a host that has just booted the files that Pacemaker needs.
+func (h *host) mountFiles() {
+	_, err := h.Output("sh", "testdata/boot.sh", h.disk, h.c.shared, rig.Libraries(h.c))
 	testenv.Must(h.c, err)
-	out, err := cmd.StdoutPipe()
-	testenv.Must(h.c, err)
-	testenv.Must(h.c, cmd.Start())
-	h.daemons = map[string]*exec.Cmd{}
-	h.powerOff = sync.OnceFunc(func() {
-		power.Close()
-		cmd.Wait()
-		for _, d := range h.daemons {
-			d.Wait()
-		}
-		h.pid = ""
-	})
-	line, err := bufio.NewReader(out).ReadString('\n')
-	if err != nil {
-		h.c.Fatalf("%s did not boot: %v", h.name, err)
-	}
-	h.pid = strings.TrimSpace(line)
 }
 
 // crash makes the host fall silent. Its interface goes down first, or the kernel would close its connections.
 func (h *host) crash() {
 	testenv.Must(h.c, h.Down(h.c.Context()))
-	h.powerOff()
+	h.PowerOff()
 }
 
 // reboot boots a host that has crashed, and starts its daemons.
 func (h *host) reboot() {
 	testenv.Must(h.c, h.Up(h.c.Context()))
-	h.boot()
+	h.Boot()
+	h.mountFiles()
 	h.start()
 }
 
 // start starts the daemons of a host in the order of their units.
 func (h *host) start() {
 	if h == h.c.qnetd {
-		h.spawn("corosync-qnetd", "-f -s off")
+		h.spawn("corosync-qnetd", "corosync-qnetd -f -s off")
 		return
 	}
-	if h.c.layer == stampede {
-		h.spawn(stampede, "daemon --corosync-conf /etc/corosync/corosync.conf")
-	} else {
-		h.spawn(corosync, "-f")
-	}
-	h.c.until(h.c.layer+" runs on "+h.name, func() bool { return h.prints("corosync-cmapctl -g totem.cluster_name", "test") })
+	h.spawn(h.c.layer, strings.Join(h.c.Layer.Daemon, " ")+" /etc/corosync/corosync.conf")
+	h.c.until(h.c.layer+" runs on "+h.Name, func() bool { return h.prints("corosync-cmapctl -g totem.cluster_name", "test") })
 	if h.c.qnetd != nil {
-		h.spawn("corosync-qdevice", "-f")
+		h.spawn("corosync-qdevice", "corosync-qdevice -f")
 	}
-	h.spawn("pacemakerd", "")
+	h.spawn("pacemakerd", "pacemakerd")
 }
 
 // spawn starts a daemon.
-func (h *host) spawn(program, arguments string) {
-	cmd := h.command(context.Background(), fmt.Sprintf("echo $$ >/run/%s.id; exec %[1]s %s >>/var/log/%[1]s.out 2>&1", program, arguments))
-	testenv.Must(h.c, cmd.Start())
-	h.daemons[program] = cmd
+func (h *host) spawn(program, command string) {
+	h.daemons[program] = h.Spawn("sh", "-c", "echo $$ >/run/"+program+".id; PCMK_logfacility=none exec "+command)
 }
 
 // signal sends a signal to a daemon, and returns how the daemon ends.
 func (h *host) signal(program, signal string) error {
 	h.c.Helper()
 	h.run(fmt.Sprintf("kill -%s $(cat /run/%s.id)", signal, program))
-	ended := make(chan error, 1)
-	cmd := h.daemons[program]
-	delete(h.daemons, program)
-	go func() { ended <- cmd.Wait() }()
-	h.c.until(program+" has ended on "+h.name, func() bool { return len(ended) > 0 })
-	return <-ended
-}
-
-// command returns a command that runs a shell script on the host, with the libraries of the cluster's layer.
-func (h *host) command(ctx context.Context, script string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, "nsenter", "--target", h.pid, "--mount", "--pid", "--uts", "--ipc", "--net", "sh", "-c", script)
-	cmd.Env = []string{"PATH=" + built + ":/usr/sbin:/usr/bin:/sbin:/bin", "PCMK_logfacility=none"}
-	if h.c.layer == stampede {
-		cmd.Env = append(cmd.Env, "LD_LIBRARY_PATH=/run/libraries")
-	}
-	cmd.WaitDelay = 20 * time.Second // also limits the copying of the output after a success
-	return cmd
+	return h.daemons[program].Wait(h.c)
 }
 
 // prints reports whether a script succeeds, and prints all the given texts.
 func (h *host) prints(script string, texts ...string) bool {
-	ctx, cancel := context.WithTimeout(h.c.Context(), time.Minute)
-	defer cancel()
-	out, err := h.command(ctx, script).Output()
-	return err == nil && !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(string(out), text) })
+	out, err := h.Output("timeout", "-s", "KILL", "1m", "sh", "-c", script)
+	return err == nil && !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(out, text) })
 }
 
 // run runs a script that must succeed.
 func (h *host) run(script string) {
 	h.c.Helper()
-	if out, err := h.command(testenv.Context(h.c), script).CombinedOutput(); err != nil {
-		h.c.Fatalf("%s: %s: %v: %s", h.name, script, err, out)
-	}
+	_, err := h.Output("timeout", "-s", "KILL", "4m", "sh", "-c", script)
+	testenv.Must(h.c, err)
 }
 
 // hasResource reports whether the resource runs on the host, whatever Pacemaker believes.
 func (h *host) hasResource() bool {
-	_, err := os.Stat(filepath.Join("/proc", h.pid, "root", "run", "resource"))
-	return h.pid != "" && err == nil
+	_, err := os.Stat(h.Path("/run/resource"))
+	return err == nil
 }

@@ -30,9 +30,9 @@ func (c *cluster) startAll() *host {
 // standby moves the resource by a change of the configuration, which needs a working cluster.
 func (c *cluster) standby(owner *host) {
 	c.Helper()
-	owner.run("crm_attribute --node " + owner.name + " --name standby --update on")
+	owner.run("crm_attribute --node " + owner.Name + " --name standby --update on")
 	c.awaitTakeover(owner)
-	owner.run("crm_attribute --node " + owner.name + " --name standby --delete")
+	owner.run("crm_attribute --node " + owner.Name + " --name standby --delete")
 }
 
 func TestThreeHosts(t *testing.T) {
@@ -51,10 +51,10 @@ func TestThreeHosts(t *testing.T) {
 
 	owner = c.settle()
 	cut := []int{slices.Index(c.nodes, owner) + 1}
-	testenv.Must(t, c.lab.Cut(t.Context(), lab.Between(cut, []int{cut[0]%3 + 1, (cut[0]+1)%3 + 1})...))
+	testenv.Must(t, c.Lab.Cut(t.Context(), lab.Between(cut, []int{cut[0]%3 + 1, (cut[0]+1)%3 + 1})...))
 	c.awaitTakeover(owner)
-	c.until(owner.name+" has stopped the resource for lack of quorum", func() bool { return !owner.hasResource() })
-	testenv.Must(t, c.lab.Heal(t.Context()))
+	c.until(owner.Name+" has stopped the resource for lack of quorum", func() bool { return !owner.hasResource() })
+	testenv.Must(t, c.Lab.Heal(t.Context()))
 
 	owner = c.settle()
 	owner.signal(c.layer, "KILL")
@@ -69,7 +69,7 @@ func TestQuorumDevice(t *testing.T) {
 	c := newCluster(t, 2, true, token)
 	votes := func(total string) {
 		for _, h := range c.nodes {
-			c.until(h.name+" is quorate with "+total+" votes", func() bool {
+			c.until(h.Name+" is quorate with "+total+" votes", func() bool {
 				return h.prints("corosync-quorumtool -s | tr -s ' '", "Quorate: Yes", "Expected votes: 3", "Total votes: "+total)
 			})
 		}
@@ -94,7 +94,7 @@ func TestQuorumDevice(t *testing.T) {
 // The steps are those of docs/corosync.md. The choice of libraries and daemon stands for the package.
 func TestMoveFromCorosyncAndBack(t *testing.T) {
 	c := newCluster(t, 3, false, 10*time.Second) // no host may seem to fail, however busy the machine is
-	c.layer = corosync
+	c.use(corosync)
 	owner := c.startAll()
 	before := c.history()
 	for _, next := range []string{*layer, corosync} {
@@ -104,7 +104,7 @@ func TestMoveFromCorosyncAndBack(t *testing.T) {
 			testenv.Must(t, h.signal("pacemakerd", "TERM"))
 			testenv.Must(t, h.signal(c.layer, "TERM"))
 		}
-		c.layer = next
+		c.use(next)
 		c.startAll()
 		owner.run("crm_attribute --name maintenance-mode --delete")
 		if c.settle() != owner || c.history() != before {

@@ -31,7 +31,7 @@ func Skip(t testing.TB, reason string) {
 	if os.Getenv(RequireAll) == "1" {
 		t.Fatalf("%s, and %s=1 allows no skip", reason, RequireAll)
 	}
-	t.Skip(reason)
+	postponed.skip(t, reason)
 }
 
 // LongTests names the environment variable that, set to 1, runs the tests that
@@ -39,11 +39,14 @@ func Skip(t testing.TB, reason string) {
 const LongTests = "LONG_TESTS"
 
 // Long skips the test unless LongTests is set. Call it first in every test that
-// takes seconds of CPU time, or waits for ten seconds.
+// takes more than ten seconds of CPU time, or waits for half a minute.
 func Long(t testing.TB) {
 	t.Helper()
 	if os.Getenv(LongTests) != "1" {
 		t.Skip("takes long: run it with " + LongTests + "=1")
+	}
+	if postponed.long {
+		postponed.skip(t, "takes long, and "+PostponeLong+"=1")
 	}
 }
 
@@ -73,10 +76,11 @@ func NeedLinux(t testing.TB) {
 	}
 }
 
-// NeedRoot skips the test unless the process may make network namespaces.
+// NeedRoot skips the test unless the process may make network namespaces. It implies Real.
 func NeedRoot(t testing.TB) {
 	t.Helper()
 	NeedLinux(t)
+	Real(t)
 	if os.Geteuid() != 0 {
 		Skip(t, "needs root")
 	}
@@ -95,22 +99,6 @@ func Context(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), 4*time.Minute)
 	t.Cleanup(cancel)
 	return ctx
-}
-
-// Retry calls try until it returns nil, and ends the test with its last error when Context has ended. It is for a cost
-// that the code keeps only while the machine does not preempt it, such as a number of system calls. Other checks
-// in try must fail the test at once.
-func Retry(t testing.TB, try func() error) {
-	t.Helper()
-	for ctx := Context(t); ; {
-		err := try()
-		if err == nil {
-			return
-		}
-		if ctx.Err() != nil || t.Failed() {
-			t.Fatal(err)
-		}
-	}
 }
 
 // Must ends the test if there is an error.

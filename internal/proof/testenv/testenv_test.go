@@ -1,8 +1,13 @@
 package testenv
 
 import (
+	"errors"
+	"os"
+	"path/filepath"
 	"runtime"
+	"strings"
 	"testing"
+	"testing/synctest"
 )
 
 // record is a testing.TB that notes how a test ended.
@@ -17,6 +22,8 @@ func (r *record) Fatalf(string, ...any) { r.failed = true; runtime.Goexit() }
 
 // outcome runs need the way a test would.
 func outcome(t *testing.T, need func(testing.TB)) *record {
+	defer func(b *backlog) { postponed = b }(postponed)
+	postponed = new(backlog) // the skip is not that of t
 	r := &record{TB: t}
 	done := make(chan struct{})
 	go func() {
@@ -55,4 +62,26 @@ func TestFreePortsAreReserved(t *testing.T) {
 			t.Errorf("%v was given out twice", a)
 		}
 	})
+}
+
+func TestRetryLogsEachFailureAndGivesUp(t *testing.T) {
+	for _, failures := range []int{0, 7, 8} {
+		log := filepath.Join(t.TempDir(), "log")
+		t.Setenv(RetryLog, log)
+		synctest.Test(t, func(t *testing.T) {
+			tries := 0
+			r := outcome(t, func(t testing.TB) {
+				Retry(t, func() error {
+					if tries++; tries <= failures {
+						return errors.New("too slow")
+					}
+					return nil
+				})
+			})
+			text, _ := os.ReadFile(log)
+			if r.failed != (failures == 8) || strings.Count(string(text), "of 8 has failed: too slow\n") != failures {
+				t.Errorf("with %d failures, the test has failed: %v; the log:\n%s", failures, r.failed, text)
+			}
+		})
+	}
 }

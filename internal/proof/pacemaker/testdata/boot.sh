@@ -1,26 +1,18 @@
-# Process 1 of a host, in new mount, pid, uts and ipc namespaces. It gives the host its own files, prints its process
-# id as the machine knows it, and runs until its standard input ends.
+# Gives a host that has just booted the files that Pacemaker needs.
 #
-#	sh boot.sh NAME DISK SHARED LIBRARIES
+#	sh boot.sh DISK SHARED LIBRARIES
 #
 # DISK keeps the host's files across boots. SHARED is the same directory for all hosts of a cluster.
 set -eu
-read -r pid _ </proc/self/stat
-mount -t proc proc /proc
-echo "$1" >/proc/sys/kernel/hostname
-for dir in /run /dev/shm; do
-	mount -t tmpfs tmpfs $dir
-done
 mkdir -p /run/crm /run/resource-agents /run/corosync-qdevice /run/corosync-qnetd /run/shared /run/libraries
-mount --bind "$3" /run/shared
-mount --bind "$4" /run/libraries # where user hacluster can read them
-mount --bind "$3/etc" /etc/corosync
-mount --bind "$3/agents" /usr/lib/ocf/resource.d
+mount --bind "$2" /run/shared
+mount --bind "$3" /run/libraries # where user hacluster can read them
+chmod -R a+rX /run/libraries
+mount --bind "$2/etc" /etc/corosync
+mount --bind "$2/agents" /usr/lib/ocf/resource.d
 
-mkdir -p "$2/lib/corosync" "$2/lib/pacemaker/cib" "$2/lib/pacemaker/cores" "$2/lib/pacemaker/pengine" "$2/log/pacemaker"
-[ -e "$2/lib/pacemaker/cib/cib.xml" ] || cp "$3/cib.xml" "$2/lib/pacemaker/cib"
-chown -R hacluster:haclient /run/crm "$2/lib/pacemaker" "$2/log/pacemaker"
-mount --bind "$2/log" /var/log
-mount --bind "$2/lib" /var/lib
-echo "$pid"
-cat # while the shell waits for it, the shell reaps orphans
+mkdir -p "$1/lib/corosync" "$1/lib/pacemaker/cib" "$1/lib/pacemaker/cores" "$1/lib/pacemaker/pengine" "$1/log/pacemaker"
+[ -e "$1/lib/pacemaker/cib/cib.xml" ] || cp "$2/cib.xml" "$1/lib/pacemaker/cib"
+chown -R hacluster:haclient /run/crm "$1/lib/pacemaker" "$1/log/pacemaker"
+mount --bind "$1/log" /var/log
+mount --bind "$1/lib" /var/lib
