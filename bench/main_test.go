@@ -7,4 +7,7 @@ import (
 	"stampede/internal/proof/testenv"
 )
 
-func TestMain(m *testing.M) { os.Exit(testenv.Run(m)) }
+func TestMain(m *testing.M) {
+	testenv.RealPackage()
+	os.Exit(testenv.Run(m))
+}

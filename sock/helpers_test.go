@@ -13,6 +13,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	testenv.RealPackage()
 	var all allTests
 	groupPort = testenv.FreePorts(&all, "127.0.0.1", 1)[0].Port()
 	status := testenv.RunWithBallast(m)

@@ -18,6 +18,7 @@ import (
 
 	"stampede/batch"
 	"stampede/internal/lab"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -186,11 +187,9 @@ func TestIdleLinkCosts(t *testing.T) {
 		t.Errorf("%d looks in %d intervals: %d polls, %d reads", looks, scans, c.polls, len(c.receives))
 	}
 	mustSend(t, other, onLink(1, s.Links()[1].Local, "idle"))
-	testenv.Retry(t, func() error {
-		if n, _ := s.Receive(in); n != 1 || in[0].Link != 1 {
-			return errors.New("nothing arrives on the idle link")
-		}
-		return nil
+	rig.Until(t, "a datagram arrives on the idle link", func() bool {
+		n, _ := s.Receive(in)
+		return n == 1 && in[0].Link == 1
 	})
 	*c = calls{}
 	mustSend(t, other, onLink(0, s.Local(), "data"))
@@ -326,11 +325,7 @@ type linkLab struct {
 }
 
 func newLinkLab(t *testing.T) linkLab {
-	testenv.NeedRoot(t)
-	testenv.NeedCommand(t, "ip")
-	l, err := lab.NewWithLinks(t.Context(), 2, 2)
-	testenv.Must(t, err)
-	t.Cleanup(func() { l.Close() })
+	l := rig.Lab(t, 2, 2)
 	return linkLab{l, t}
 }
 
@@ -384,13 +379,12 @@ func (l linkLab) introduce(a, b *Socket) {
 // await checks the links of a socket of the first host until its first link is open or closed, and has an error with a text.
 func (l linkLab) await(s *Socket, open bool, text string) {
 	l.t.Helper()
-	testenv.Retry(l.t, func() error {
+	rig.Await(l.t, "the link is as wanted", func() error {
 		testenv.Must(l.t, l.Hosts[0].Enter(func() {
 			s.CheckLinks()
 			s.Receive(make([]batch.Received, 64))
 		}))
 		if k := s.Links()[0]; k.Local.IsValid() != open || (k.Err == nil) != (text == "") || !strings.Contains(fmt.Sprint(k.Err), text) {
-			time.Sleep(10 * time.Millisecond)
 			return fmt.Errorf("the address is %v and the error %v, want %q", k.Local, k.Err, text)
 		}
 		return nil
@@ -506,7 +500,7 @@ func TestLinkIsMissingAndChanges(t *testing.T) {
 
 	testenv.Must(t, l.Hosts[0].Replug(t.Context())) // both interfaces get new indexes
 	l.await(a, true, "")
-	testenv.Retry(t, func() error {
+	rig.Await(t, "the second link works", func() error {
 		testenv.Must(t, l.Hosts[0].Enter(a.CheckLinks))
 		arrivals(t, a, 10*time.Millisecond)
 		return a.Links()[1].Err

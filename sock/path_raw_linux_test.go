@@ -15,20 +15,14 @@ import (
 
 	"stampede/batch"
 	"stampede/internal/lab"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
 var rawGroup = netip.MustParseAddrPort("239.255.77.1:7400")
 
 func newLab(t testing.TB, hosts int) *lab.Lab {
-	testenv.NeedRoot(t)
-	testenv.NeedCommand(t, "ip")
-	l, err := lab.New(t.Context(), hosts)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { l.Close() })
-	return l
+	return rig.Lab(t, hosts, 1)
 }
 
 // openAt opens a socket on a host of the lab.

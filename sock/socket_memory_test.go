@@ -5,10 +5,9 @@ import (
 	"fmt"
 	"runtime"
 	"testing"
-	"time"
 
 	"stampede/batch"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/proof/rig"
 )
 
 func newArena(t testing.TB, chunks int) *batch.Arena {
@@ -330,9 +329,9 @@ func TestNoLeaks(t *testing.T) {
 	if now := openFiles(t); now > files {
 		t.Errorf("%d open files, before %d", now, files)
 	}
-	testenv.Retry(t, func() error { // a goroutine counts for a moment after it has said that it is done
+	// A goroutine counts for a moment after it has said that it is done.
+	rig.Await(t, "the goroutines have ended", func() error {
 		if now := runtime.NumGoroutine(); now > goroutines {
-			time.Sleep(time.Millisecond)
 			return fmt.Errorf("%d goroutines, before %d", now, goroutines)
 		}
 		return nil

@@ -3,14 +3,15 @@ package main
 import (
 	"bufio"
 	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"stampede/internal/lab"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -32,11 +33,7 @@ func newSite(t *testing.T) *site {
 	if err != nil {
 		testenv.Skip(t, "needs sshd (Debian package openssh-server)")
 	}
-	l, err := lab.New(t.Context(), 4)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { l.Close() })
+	l := rig.Lab(t, 4, 1)
 	s := &site{Lab: l, dir: t.TempDir()}
 	s.launch = "ssh -F " + s.path("config") + " {host}"
 	if out, err := exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", s.path("key")).CombinedOutput(); err != nil {
@@ -96,16 +93,13 @@ func (s *site) bench(t *testing.T, on string, arg ...string) *exec.Cmd {
 func (s *site) wantNothingLeft(t *testing.T) {
 	t.Helper()
 	for i := range s.Hosts {
-		for {
+		rig.Await(t, "the workers have ended", func() error {
 			out, err := exec.Command("sh", "-c", `for pid in $(ip netns pids "$1"); do tr '\0' ' ' </proc/$pid/cmdline; echo; done 2>/dev/null | grep bench-`, "sh", s.Hosts[i].Namespace).Output()
 			if err != nil { // grep found nothing
-				break
+				return nil
 			}
-			if t.Context().Err() != nil {
-				t.Fatalf("host %d still runs %s", i+1, out)
-			}
-			time.Sleep(50 * time.Millisecond)
-		}
+			return fmt.Errorf("host %d still runs %s", i+1, out)
+		})
 	}
 	if left, _ := filepath.Glob(s.path("tmp/*")); left != nil {
 		t.Errorf("left behind: %q", left)

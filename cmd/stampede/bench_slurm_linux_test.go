@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/lab"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -39,11 +39,7 @@ func TestBenchInSlurm(t *testing.T) {
 	for _, command := range []string{"slurmctld", "slurmd", "salloc", "munged"} {
 		testenv.NeedCommand(t, command)
 	}
-	l, err := lab.New(t.Context(), 3)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
+	l := rig.Lab(t, 3, 1)
 	dir := t.TempDir()
 	write := func(name, text string) {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {

@@ -103,7 +103,6 @@ func TestCheckReachWithDaemons(t *testing.T) {
 	t.Parallel()
 	testenv.NeedCommand(t, "nft")
 	l := newLab(t, 3)
-	defer l.Close()
 	dir := t.TempDir()
 	on := func(i int, verb string, arg ...string) *exec.Cmd {
 		h := &l.Hosts[i]
@@ -158,7 +157,6 @@ func TestCheckReachInTheLab(t *testing.T) {
 	testenv.NotShort(t)
 	t.Parallel()
 	l := newLab(t, 3)
-	defer l.Close()
 	for i, r := range reachInLab(t, l, "--expect 3 --for 1m") {
 		if r.status != 0 || r.bad() != nil || len(r.Reach.Links) != 6 {
 			t.Errorf("host %d: %+v", i+1, r)
@@ -182,7 +180,6 @@ func TestCheckReachFindsASmallerMTU(t *testing.T) {
 	testenv.NotShort(t)
 	t.Parallel()
 	l := newLab(t, 3)
-	defer l.Close()
 	if out, err := l.Hosts[2].Command(t.Context(), "ip", "link", "set", lab.Interface, "mtu", "1400").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}

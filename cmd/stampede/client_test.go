@@ -23,6 +23,7 @@ import (
 	"stampede/internal/daemon"
 	"stampede/internal/daemon/ipc"
 	"stampede/internal/daemon/ipcio"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -218,20 +219,20 @@ func (d *running) asked(t *testing.T, what string, into any) {
 }
 
 // awaitGroup waits until a client has joined a group, and returns its number.
-func (d *running) awaitGroup(t *testing.T, name string) uint64 {
+func (d *running) awaitGroup(t *testing.T, name string) (client uint64) {
 	t.Helper()
-	for t.Context().Err() == nil {
+	rig.Until(t, "a program has joined "+name, func() bool {
 		var list []daemon.Joined
 		d.asked(t, "groups", &list)
 		for i := range list {
 			if list[i].Name == name && len(list[i].Clients) > 0 && len(list[i].Members) > 0 {
-				return list[i].Clients[0]
+				client = list[i].Clients[0]
+				return true
 			}
 		}
-		time.Sleep(2 * time.Millisecond)
-	}
-	t.Fatalf("nobody joined %s", name)
-	return 0
+		return false
+	})
+	return client
 }
 
 // member returns a handle of this process that has joined a group.

@@ -9,8 +9,7 @@ import (
 	"testing"
 
 	"stampede/evs"
-	"stampede/internal/lab"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/proof/rig"
 )
 
 // A user can try Stampede with three commands and no settings.
@@ -104,13 +103,7 @@ func TestDevDaemonRefusals(t *testing.T) {
 
 // Five lines and a key are enough for a cluster of several hosts. docs/start.md shows them.
 func TestThreeHostsWithFiveLines(t *testing.T) {
-	testenv.NeedRoot(t)
-	testenv.NeedCommand(t, "ip")
-	l, err := lab.New(t.Context(), 3)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
+	l := rig.Lab(t, 3, 1)
 	key := keyFile(t)
 	var daemons []*watched
 	var sockets []string

@@ -34,7 +34,6 @@ func startBehind(t *testing.T, h *lab.Host, words []string, id string, arg ...st
 func TestDaemonJoinsAgainOnANewInterface(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 2)
-	defer l.Close()
 	for i, socket := range []string{"udp", "raw", "portable", "ring"} {
 		var all []*watched
 		var sockets []string
@@ -72,7 +71,6 @@ func TestDaemonJoinsAgainOnANewInterface(t *testing.T) {
 func TestDaemonEndsWhenItsAddressChanges(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)
-	defer l.Close()
 	w := startIn(t, &l.Hosts[0], "1", "--multicast", "239.192.7.1:5500")
 	w.await(t, "msg=ready")
 	for _, change := range []string{"del 10.77.0.1/24", "add 10.77.0.99/24"} {
@@ -90,7 +88,6 @@ func TestDaemonEndsWhenItsAddressChanges(t *testing.T) {
 func TestDaemonWithoutLink(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)
-	defer l.Close()
 	h := &l.Hosts[0]
 	ip := func(arg string) {
 		t.Helper()
@@ -114,7 +111,6 @@ func TestDaemonWithoutLink(t *testing.T) {
 func TestDaemonsFindEachOtherByName(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 3)
-	defer l.Close()
 	hosts, text := filepath.Join(t.TempDir(), "hosts"), ""
 	for i := range l.Hosts {
 		text += fmt.Sprintf("%v db%d cluster.test\n", l.Hosts[i].IPv4, i+1)
@@ -142,7 +138,6 @@ func TestDaemonsFindTheirInterfaceByLateNames(t *testing.T) {
 	testenv.NotShort(t)
 	t.Parallel()
 	l := newLab(t, 2)
-	defer l.Close()
 	var all []*watched
 	var learn []func()
 	for i := range l.Hosts {

@@ -21,6 +21,7 @@ import (
 	"stampede/internal/diagnose/doctor"
 	"stampede/internal/keyfile"
 	"stampede/internal/lab"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -36,8 +37,7 @@ type linked struct {
 func newLinked(t *testing.T) *linked {
 	t.Helper()
 	needLab(t)
-	l, err := lab.NewWithLinks(t.Context(), 3, 2)
-	testenv.Must(t, err)
+	l := rig.Lab(t, 3, 2)
 	c := &linked{Lab: l, t: t, dir: t.TempDir()}
 	t.Cleanup(func() {
 		l.Close()
@@ -47,7 +47,7 @@ func newLinked(t *testing.T) *linked {
 			}
 		}
 	})
-	_, err = keyfile.Create(filepath.Join(c.dir, "key"))
+	_, err := keyfile.Create(filepath.Join(c.dir, "key"))
 	testenv.Must(t, err)
 	return c
 }
@@ -106,16 +106,15 @@ func (c *linked) startAll(arg ...string) (epoch uint64) {
 // await returns the status of a host's daemon as soon as it meets a condition.
 func (c *linked) await(host int, what string, met func(*daemon.Status) bool) *daemon.Status {
 	c.t.Helper()
-	for end := time.Now().Add(2 * time.Minute); ; time.Sleep(50 * time.Millisecond) {
-		var s daemon.Status
-		err := (&remote{socket: c.socket(host)}).query(c.t.Context(), "status", &s)
-		if err == nil && met(&s) {
-			return &s
+	var s *daemon.Status
+	rig.Await(c.t, fmt.Sprintf("host %d comes to %s", host, what), func() error {
+		s = new(daemon.Status)
+		if err := (&remote{socket: c.socket(host)}).query(c.t.Context(), "status", s); err != nil || met(s) {
+			return err
 		}
-		if time.Now().After(end) {
-			c.t.Fatalf("host %d does not come to %s: %v\n%+v", host, what, err, s)
-		}
-	}
+		return fmt.Errorf("%+v", s)
+	})
+	return s
 }
 
 // hasLinks reports whether the troubles of the two links begin with the given words, "" meaning none, and only one link has the data.

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"stampede/internal/lab"
+	"stampede/internal/proof/rig"
 )
 
 // TestWarningsOfMissingMembers: each of two daemons that do not find each other warns, and names
@@ -26,11 +27,7 @@ func TestWarningsOfMissingMembers(t *testing.T) {
 		{"no checksums", [2]string{"NO_CHECK=true", "NO_CHECK=false"}, [2]string{"let UDP", "the same no-check"}},
 		{"longer messages", [2]string{"MAX_MESSAGE=2000000", "EXPECT=2"}, [2]string{"the same max-message", "the same max-message"}},
 	}
-	l, err := lab.New(t.Context(), 2*len(pairs))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
+	l := rig.Lab(t, 2*len(pairs), 1)
 	if err := l.Cut(t.Context(), slices.Concat(lab.Between([]int{1}, []int{2}), lab.OneWay([]int{3}, []int{4}))...); err != nil {
 		t.Fatal(err)
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -20,6 +21,7 @@ import (
 	"stampede/evs"
 	"stampede/evs/replica"
 	"stampede/internal/daemon"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -101,7 +103,7 @@ func TestStatusByHTTP(t *testing.T) {
 		if a, text := get(t, "http://"+address+"/readyz"); a.StatusCode != http.StatusOK {
 			t.Errorf("%s: %s", a.Status, text)
 		}
-		for end := time.Now().Add(5 * time.Minute); ; { // the sequencer may change between the two
+		rig.Await(t, "both agree", func() error { // the sequencer may change between the two
 			_, text := get(t, "http://"+address+"/status")
 			var byHTTP, printed daemon.Status
 			decode(t, text, &byHTTP)
@@ -112,12 +114,10 @@ func TestStatusByHTTP(t *testing.T) {
 			}
 			a, b := fmt.Sprintf("%+v", byHTTP), fmt.Sprintf("%+v", printed)
 			if a == b && byHTTP.Self.ID == evs.ProcessorID(i+1) {
-				break
+				return nil
 			}
-			if time.Now().After(end) {
-				t.Fatalf("by HTTP %s\nprinted %s", a, b)
-			}
-		}
+			return fmt.Errorf("by HTTP %s\nprinted %s", a, b)
+		})
 	}
 	// A connection with a long request is closed, and the answer may be lost with it.
 	if a, err := http.Get("http://" + addresses[0] + "/status?" + strings.Repeat("x", 20<<10)); err == nil {
@@ -173,27 +173,27 @@ func TestDashboard(t *testing.T) {
 
 	for _, query := range dashboardQueries(t) {
 		query = strings.NewReplacer("$__rate_interval", "5s", "$instance", ".*", "$service", ".*").Replace(query)
-		for end := time.Now().Add(5 * time.Minute); ; {
+		rig.Await(t, query+" has a value", func() error {
 			_, text := get(t, base+"/api/v1/query?query="+url.QueryEscape(query))
 			if strings.Contains(text, `"value":[`) && !strings.Contains(text, `"NaN"`) {
-				break
+				return nil
 			}
-			if strings.Contains(text, `"error"`) || time.Now().After(end) {
+			if strings.Contains(text, `"error"`) {
 				t.Fatalf("%s: %s", query, text)
 			}
-			time.Sleep(50 * time.Millisecond)
-		}
+			return errors.New(text)
+		})
 	}
-	for end := time.Now().Add(5 * time.Minute); ; { // until each rule was evaluated
+	rig.Await(t, "each rule has been evaluated", func() error {
 		_, text := get(t, base+"/api/v1/rules")
 		if strings.Count(text, `"health":"ok"`) == alerts {
-			break
+			return nil
 		}
-		if strings.Contains(text, `"health":"err"`) || time.Now().After(end) {
+		if strings.Contains(text, `"health":"err"`) {
 			t.Fatalf("alerts: %s", text)
 		}
-		time.Sleep(50 * time.Millisecond)
-	}
+		return errors.New(text)
+	})
 }
 
 func dashboardQueries(t *testing.T) (all []string) {

@@ -13,9 +13,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"stampede/bench"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -219,21 +219,14 @@ func TestPeersEndWithTheirBench(t *testing.T) {
 		}
 		wantEnd(t, l, signal)
 		wantNoLabs(t, l.cmd.Process.Pid)
-		for end := time.Now().Add(5 * time.Minute); ; { // processes that were killed need a moment on a busy machine
-			left := 0
+		rig.Await(t, "the killed processes have ended", func() error {
 			for pid, room := range mountNamespaces() {
 				if rooms[room] {
-					left = pid
+					return fmt.Errorf("process %d still lives in a host's mounts", pid)
 				}
 			}
-			if left == 0 {
-				break
-			}
-			if time.Now().After(end) {
-				t.Fatalf("process %d still lives in a host's mounts", left)
-			}
-			time.Sleep(10 * time.Millisecond)
-		}
+			return nil
+		})
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"stampede/internal/lab"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -18,15 +19,11 @@ func needLab(t *testing.T) {
 	testenv.NeedCommand(t, "nft")
 }
 
-// newLab returns a lab, which the caller must close.
+// newLab returns a lab in which faults can be caused.
 func newLab(t *testing.T, hosts int) *lab.Lab {
 	t.Helper()
 	needLab(t)
-	l, err := lab.New(t.Context(), hosts)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return l
+	return rig.Lab(t, hosts, 1)
 }
 
 // drillHosts runs three processors under load of all guarantees, through some

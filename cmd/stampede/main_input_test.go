@@ -5,10 +5,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"stampede/evs"
 	"stampede/internal/daemon"
+	"stampede/internal/proof/rig"
 )
 
 // Texts of others cannot give commands to a terminal, nor look like lines of this program.
@@ -23,9 +23,7 @@ func TestTextsOfOthers(t *testing.T) {
 	for _, arg := range [][]string{{}, {"--json"}} {
 		got := make(chan outcome)
 		go func() { got <- run(t, append([]string{"recv", "--socket", d.socket, "--count", "1", "g"}, arg...)...) }()
-		for joined := false; !joined; time.Sleep(time.Millisecond) {
-			joined = run(t, "wait", "--socket", d.socket, "g").status == 0
-		}
+		rig.Until(t, "recv has joined", func() bool { return run(t, "wait", "--socket", d.socket, "g").status == 0 })
 		if _, err := h.McastConfirmed(t.Context(), evs.Agreed, []evs.Group{evs.GroupNamed("g")}, []byte(hostile)); err != nil {
 			t.Fatal(err)
 		}

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"stampede/internal/proof/testenv"
 )
 
 // asProgram names the variable that makes this test binary behave as the program. bench
@@ -31,6 +33,7 @@ func TestMain(m *testing.M) {
 		main()
 		return
 	}
+	testenv.RealPackage()
 	// Most parallel tests wait for timeouts, some for 20 s, so twice as many run at a time as with testenv.Run.
 	flag.Set("test.parallel", strconv.Itoa(max(12, runtime.GOMAXPROCS(0))))
 	m.Run()

@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -80,9 +80,7 @@ func TestInterruptEndsLogins(t *testing.T) {
 		launch, called := fakeLogin(t, "exec sleep 3600")
 		cmd := program(t, append(verb, "--on", "node[1-50]", "--launch", launch, "--program", "/none")...)
 		testenv.Must(t, cmd.Start())
-		for len(called()) < atOnce {
-			time.Sleep(10 * time.Millisecond)
-		}
+		rig.Until(t, "the logins have begun", func() bool { return len(called()) >= atOnce })
 		testenv.Must(t, cmd.Process.Signal(os.Interrupt))
 		if cmd.Wait(); cmd.ProcessState.ExitCode() != failed || len(called()) != atOnce {
 			t.Errorf("%s: %v after %d logins", verb[0], cmd.ProcessState, len(called()))

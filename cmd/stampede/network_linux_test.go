@@ -10,15 +10,14 @@ import (
 
 	"stampede/internal/diagnose/fabric"
 	"stampede/internal/lab"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
 // networkLab returns a lab of four hosts, and the arguments that name them.
 func networkLab(t *testing.T) (l *lab.Lab, names, arg []string) {
 	needLab(t)
-	l, err := lab.New(t.Context(), 4)
-	testenv.Must(t, err)
-	t.Cleanup(func() { l.Close() })
+	l = rig.Lab(t, 4, 1)
 	for _, h := range l.Hosts {
 		names = append(names, h.Namespace)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"stampede/internal/daemon/conf"
 	"stampede/internal/lab"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 	"stampede/internal/proof/verify"
 )
@@ -236,11 +237,7 @@ func TestNodesInALabThatLoses(t *testing.T) {
 	testenv.NeedRoot(t)
 	testenv.NeedCommand(t, "ip")
 	testenv.NeedCommand(t, "nft")
-	l, err := lab.New(t.Context(), 3)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { l.Close() })
+	l := rig.Lab(t, 3, 1)
 	for i := range l.Hosts {
 		lose(t, &l.Hosts[i], 5)
 	}

@@ -19,6 +19,7 @@ import (
 	"stampede/evs"
 	"stampede/evs/replica"
 	"stampede/internal/daemon"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 	"stampede/internal/replication"
 )
@@ -59,10 +60,9 @@ func TestReplicaStatusAndVoters(t *testing.T) {
 	count(t, a, "1")
 	count(t, b, "2")
 	awaitReplicas := func(d *running, n int) { // a daemon may hear of a replica later than the others
-		for ctx := testenv.Context(t); len(d.processor.GroupMembers(evs.GroupNamed(replication.GroupOfAll("kv")))) != n; {
-			testenv.Must(t, ctx.Err())
-			time.Sleep(time.Millisecond)
-		}
+		rig.Until(t, "the daemon knows the replicas", func() bool {
+			return len(d.processor.GroupMembers(evs.GroupNamed(replication.GroupOfAll("kv")))) == n
+		})
 	}
 	awaitReplicas(ds[2], 2)
 	if names := ds[2].prints(t, "replica", "status"); names != "kv\n" {

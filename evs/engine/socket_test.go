@@ -10,12 +10,14 @@ import (
 	"stampede/batch"
 	"stampede/evs"
 	"stampede/evs/engine"
+	"stampede/internal/proof/testenv"
 	"stampede/sock"
 )
 
 // A processor on a socket of package sock needs no copies, and speaks the protocol of package evs.
 // It does not deliver the control messages of that package.
 func TestBatchesWithEvs(t *testing.T) {
+	testenv.Real(t)
 	check := func(err error) {
 		t.Helper()
 		if err != nil {

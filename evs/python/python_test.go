@@ -28,6 +28,7 @@ func TestMain(m *testing.M) {
 	case "service":
 		runService()
 	default:
+		testenv.RealPackage()
 		os.Exit(testenv.Run(m))
 	}
 }

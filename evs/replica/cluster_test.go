@@ -43,6 +43,7 @@ type site struct {
 
 // newCluster has n sites, on which nothing runs yet.
 func newCluster(t testing.TB, n int, o replica.Options) *cluster {
+	testenv.Real(t)
 	c := &cluster{t: t, options: o, machine: func() replica.Machine { return counters{} }, name: fmt.Sprintf("test-%d-%d", os.Getpid(), rand.Uint64())}
 	if c.options.Name == "" {
 		c.options.Name = "counters"

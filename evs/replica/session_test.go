@@ -207,6 +207,7 @@ func TestOversizedResultHitsOnlyItsClient(t *testing.T) {
 
 // The real clock plays one that was ahead, and that of evstest, in the year 2000, the corrected one.
 func TestRestoredBackupKeepsRevisionAndTimeAndRunsItsTimers(t *testing.T) {
+	testenv.Real(t)
 	o := replica.Options{Name: "guests", Voters: []evs.ProcessorID{1}, Dir: t.TempDir(), MinVersion: 1, MaxVersion: 1, Logger: slog.New(slog.DiscardHandler)}
 	p, err := evs.New(evs.Config{ID: 1, Bind: netip.MustParseAddrPort("127.0.0.1:0"), Logger: o.Logger})
 	testenv.Must(t, err)

@@ -9,6 +9,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/loader"
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -19,8 +20,8 @@ func TestComposeFormsACluster(t *testing.T) {
 	testenv.Must(t, err)
 	project, err := loader.LoadWithContext(t.Context(), types.ConfigDetails{WorkingDir: ".", ConfigFiles: []types.ConfigFile{{Filename: "compose.yaml", Content: text}}})
 	testenv.Must(t, err)
-	l := newLab(t, len(project.Services))
-	program := image(t)
+	l := rig.Lab(t, len(project.Services), 1)
+	program := rig.Program(t)
 	services := slices.Sorted(slices.Values(project.ServiceNames()))
 	names := ""
 	for i, name := range services {

@@ -10,12 +10,11 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"stampede/internal/lab"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -28,22 +27,7 @@ type container struct {
 	started *exec.Cmd
 }
 
-// building lets the second of two parallel tests use what the first has compiled.
-var building sync.Mutex
-
-// image builds the program as it is in the image: without libraries.
-func image(t *testing.T) (program string) {
-	t.Helper()
-	building.Lock()
-	defer building.Unlock()
-	program = filepath.Join(t.TempDir(), "stampede")
-	build := exec.Command("go", "build", "-o", program, "./cmd/stampede")
-	build.Dir, build.Env = "../..", append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	return program
-}
+func TestMain(m *testing.M) { os.Exit(rig.Run(m)) }
 
 // entrypoint returns the program that the image starts, with its first arguments.
 func entrypoint(t *testing.T) (words []string) {
@@ -142,30 +126,13 @@ func (c *container) output(t *testing.T, words ...string) (string, error) {
 	return string(out), err
 }
 
-// await calls f until it returns no error.
-func await(t *testing.T, what string, f func() error) {
-	t.Helper()
-	ctx := testenv.Context(t)
-	for {
-		err := f()
-		if err == nil {
-			return
-		}
-		select {
-		case <-ctx.Done():
-			t.Fatalf("%s: %v", what, err)
-		case <-time.After(50 * time.Millisecond):
-		}
-	}
-}
-
 // checkReadiness takes three running containers whose names do not resolve yet through the life of a cluster.
 // ready is the probe of a container, and names are those that the name server learns.
 func checkReadiness(t *testing.T, all []*container, names string, ready func(*container) error) {
 	t.Helper()
 	members := func(c *container, n int) {
 		t.Helper()
-		await(t, "the daemon has its members", func() error {
+		rig.Await(t, "the daemon has its members", func() error {
 			out, _ := c.output(t, "stampede", "status") // it fails while members are missing
 			if !strings.Contains(out, fmt.Sprintf(" %d of 3 members", n)) || strings.Contains(out, "none yet") {
 				return errors.New(out)
@@ -177,7 +144,7 @@ func checkReadiness(t *testing.T, all []*container, names string, ready func(*co
 		t.Helper()
 		for _, c := range containers {
 			if want {
-				await(t, when, func() error { return ready(c) })
+				rig.Await(t, when, func() error { return ready(c) })
 			} else if members(c, 1); ready(c) == nil {
 				t.Fatalf("%s: %s is ready as a cluster of one", when, c.host.Namespace)
 			}
@@ -207,14 +174,4 @@ func checkReadiness(t *testing.T, all []*container, names string, ready func(*co
 	wantReady("after a restart without the others", false, all[0])
 	restart(all[1])
 	wantReady("after the restart of a majority", true, all[:2]...)
-}
-
-func newLab(t *testing.T, hosts int) *lab.Lab {
-	t.Helper()
-	testenv.NeedRoot(t)
-	testenv.NeedCommand(t, "ip")
-	l, err := lab.New(t.Context(), hosts)
-	testenv.Must(t, err)
-	t.Cleanup(func() { l.Close() })
-	return l
 }

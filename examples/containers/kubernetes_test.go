@@ -20,6 +20,7 @@ import (
 	policy "k8s.io/api/policy/v1"
 	"sigs.k8s.io/yaml"
 
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -143,8 +144,8 @@ func (p *pod) probe(probe *core.Probe) error {
 func TestPodsFormACluster(t *testing.T) {
 	t.Parallel()
 	m := read(t)
-	l := newLab(t, int(*m.set.Spec.Replicas))
-	program := image(t)
+	l := rig.Lab(t, int(*m.set.Spec.Replicas), 1)
+	program := rig.Program(t)
 	key := filepath.Join(t.TempDir(), "key")
 	if out, err := exec.Command(program, "keygen", key).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
@@ -163,7 +164,7 @@ func TestPodsFormACluster(t *testing.T) {
 	}
 	checkReadiness(t, all, names, func(c *container) error {
 		p := pods[c]
-		await(t, "the pod is not restarted", func() error { return p.probe(p.spec.LivenessProbe) })
+		rig.Await(t, "the pod is not restarted", func() error { return p.probe(p.spec.LivenessProbe) })
 		return p.probe(p.spec.ReadinessProbe)
 	})
 }

@@ -34,6 +34,7 @@ func TestMain(m *testing.M) {
 // Each replica in turn is killed while orders are in flight, and then all at once. Every order has the result that it has
 // without a failure, and the market feed, followed all the time, leads to the same book.
 func TestKills(t *testing.T) {
+	testenv.Real(t)
 	testenv.NotShort(t)
 	testenv.NeedLinux(t)
 	ctx, dir := testenv.Context(t), t.TempDir()
@@ -123,6 +124,7 @@ func TestKills(t *testing.T) {
 
 // A client may trade and follow only as the gateway in its certificate.
 func TestCertificateDecidesForWhichGatewayAClientActs(t *testing.T) {
+	testenv.Real(t)
 	testenv.NotShort(t)
 	testenv.NeedLinux(t)
 	t.Parallel()

@@ -25,6 +25,7 @@ func open(t *testing.T, voters ...evs.ProcessorID) (s *server, address string) {
 // openWith does the same with a limit for the memory.
 func openWith(t *testing.T, memory int64, voters ...evs.ProcessorID) (s *server, address string) {
 	t.Helper()
+	testenv.Real(t)
 	p, err := evs.New(evs.Config{Cluster: t.Name(), ID: 1, Bind: netip.MustParseAddrPort("127.0.0.1:0")})
 	if err != nil {
 		t.Fatal(err)

@@ -34,6 +34,7 @@ type process struct {
 // start starts the command and waits until it takes clients.
 func start(t *testing.T, args ...string) *process {
 	t.Helper()
+	testenv.Real(t)
 	cmd := exec.Command(os.Args[0], append(args, "-listen", "127.0.0.1:0", "-timeout", "10m")...)
 	cmd.Env = append(os.Environ(), "KV_MAIN=1")
 	log, w := io.Pipe()

@@ -19,6 +19,7 @@ import (
 	"stampede/evs"
 	"stampede/evs/replica"
 	"stampede/internal/proof/doctest"
+	"stampede/internal/proof/testenv"
 )
 
 // hold waits for the lock at url and calls work with its token. If the lock is lost, ctx ends before anybody else has it.
@@ -68,6 +69,7 @@ func (s *storage) write(token int, text string) error {
 }
 
 func TestClient(t *testing.T) {
+	testenv.Real(t)
 	p, err := evs.New(evs.Config{Cluster: t.Name(), ID: 1, Bind: netip.MustParseAddrPort("127.0.0.1:0")})
 	if err != nil {
 		t.Fatal(err)

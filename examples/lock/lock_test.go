@@ -17,6 +17,7 @@ import (
 	"stampede/evs"
 	"stampede/evs/evstest"
 	"stampede/evs/replica"
+	"stampede/internal/proof/testenv"
 )
 
 // Two replicas apply the same random commands. One of them is often restored from a snapshot of the other.
@@ -233,6 +234,7 @@ func TestOtherSite(t *testing.T) {
 
 // A request has to arrive in time. Who waits for the reply has no deadline.
 func TestDeadline(t *testing.T) {
+	testenv.Real(t)
 	web := httptest.NewUnstartedServer(complete(http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
 		select {
 		case <-q.Context().Done():

@@ -26,6 +26,7 @@ func clockMain() {
 
 // A program has the clock of its host from its start on. Its monotonic clock stays right.
 func TestClock(t *testing.T) {
+	testenv.Real(t)
 	needLab(t)
 	l := newLab(t, 1)
 	var c Clock

@@ -9,11 +9,14 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"stampede/internal/proof/testenv"
 )
 
 // Spinners that occupy the only P let a goroutine run that a channel, a timer or a descriptor wakes. The test counts
 // the spinner's turns until then, which a busy machine does not increase.
 func TestOtherGoroutinesRun(t *testing.T) {
+	testenv.Real(t)
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	r, w, err := os.Pipe()
 	if err != nil {

@@ -22,6 +22,7 @@ import (
 func openAlone(t testing.TB) *replica.Replica { return openLogging(t, slog.Default()) }
 
 func openLogging(t testing.TB, log *slog.Logger) *replica.Replica {
+	testenv.Real(t)
 	ports := testenv.FreePorts(t, "127.0.0.1", 1)
 	p, err := evs.New(evs.Config{Cluster: rand.Text(), ID: 1, Bind: ports[0], Peers: ports, FailureTimeout: 10 * time.Second})
 	testenv.Must(t, err)

@@ -14,6 +14,7 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/daemon"
+	"stampede/internal/proof/testenv"
 	"stampede/internal/text/printable"
 )
 
@@ -107,6 +108,7 @@ func TestRecordOfGroupChange(t *testing.T) {
 
 // The names of counters do not change, because scripts use them.
 func TestCounters(t *testing.T) {
+	testenv.Real(t)
 	s := daemon.Stats{Server: map[string]uint64{"slow": 2, "busy": 1}, Clients: 3}
 	p, err := evs.New(evs.Config{ID: 1})
 	if err != nil {

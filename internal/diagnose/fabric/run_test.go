@@ -30,6 +30,7 @@ func init() { networks.Store(rand.Uint32N(250)) }
 
 // loopback returns probers in this process, and options for them.
 func loopback(t *testing.T, n int) (all []Host, o Options) {
+	testenv.Real(t)
 	testenv.NeedLinux(t)
 	network := byte(1 + networks.Add(1)%250)
 	for i := range n {

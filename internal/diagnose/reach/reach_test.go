@@ -241,6 +241,7 @@ func FuzzTake(f *testing.F) {
 
 // Three hosts find each other by a multicast group on the loopback interface.
 func TestOverLoopback(t *testing.T) {
+	testenv.Real(t)
 	testenv.NotShort(t)
 	group := netip.AddrPortFrom(netip.MustParseAddr("239.255.79.1"), uint16(20000+rand.IntN(20000)))
 	results, errs := make([][]*Result, 3), make([]error, 3)

@@ -5,12 +5,15 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"stampede/internal/proof/testenv"
 )
 
 // pipePoller returns a poller for the reading end of a pipe, and a function
 // that writes to the pipe.
 func pipePoller(t *testing.T) (p *Poller, write func()) {
 	t.Helper()
+	testenv.Real(t)
 	var fds [2]int
 	if err := unix.Pipe2(fds[:], unix.O_CLOEXEC|unix.O_NONBLOCK); err != nil {
 		t.Fatal(err)

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"stampede/internal/proof/testenv"
 )
 
 // looks records the polls of a wait. The kernel reports nothing readable.
@@ -35,6 +37,7 @@ func (l *looks) also() {
 
 // spinner returns a Waiter that polls for the time spin.
 func spinner(t *testing.T, spin time.Duration) (*Waiter, *looks) {
+	testenv.Real(t)
 	l := new(looks)
 	w, err := NewWaiter(l.poll, spin)
 	if err != nil {

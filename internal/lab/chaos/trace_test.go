@@ -219,6 +219,7 @@ func TestStrictestGuarantee(t *testing.T) {
 // starting returns a host with a process that does not handle signals yet, and has an empty trace.
 func starting(t *testing.T) (*host, *process) {
 	t.Helper()
+	testenv.Real(t)
 	h := &host{id: 1, tail: tail{path: filepath.Join(t.TempDir(), "trace")}}
 	if err := os.WriteFile(h.tail.path, nil, 0o600); err != nil {
 		t.Fatal(err)

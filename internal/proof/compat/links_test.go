@@ -2,6 +2,7 @@ package compat
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -9,10 +10,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"stampede/evs"
-	"stampede/internal/lab"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -69,9 +69,7 @@ func (r *release) testMixedLinks(t *testing.T) {
 }
 
 func (r *release) failEachLink(t *testing.T, settings string) {
-	l, err := lab.NewWithLinks(t.Context(), 4, 2)
-	testenv.Must(t, err)
-	t.Cleanup(func() { l.Close() })
+	l := rig.Lab(t, 4, 2)
 	dir := t.TempDir()
 	var addresses []string
 	conf := "totem {\nversion: 2\ncluster_name: mixed\ntoken: 20000\n}\nsystem {\nsched_rr: no\n}\n" +
@@ -134,15 +132,13 @@ func (r *release) configurations(t *testing.T, m *member) int {
 
 // awaitLinks waits until both links of a member work with a number of other members.
 func (r *release) awaitLinks(t *testing.T, m *member, others int) {
-	for end := time.Now().Add(3 * time.Minute); ; time.Sleep(50 * time.Millisecond) {
+	rig.Await(t, fmt.Sprint("both links work at host ", m.id), func() error {
 		var all struct{ Links []evs.LinkState }
 		text := output(t, "", r.newer, "links", "--json", "--socket", m.socket)
 		testenv.Must(t, json.Unmarshal([]byte(text), &all))
 		if len(all.Links) == 2 && !slices.ContainsFunc(all.Links, func(k evs.LinkState) bool { return k.Trouble != "" || len(k.Members) != others }) {
-			return
+			return nil
 		}
-		if time.Now().After(end) {
-			t.Fatal(text)
-		}
-	}
+		return errors.New(text)
+	})
 }

@@ -18,8 +18,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -77,6 +77,7 @@ func (r *release) since(t *testing.T, first string) {
 // TestRelease uses each released version together with the present one.
 func TestRelease(t *testing.T) {
 	testenv.Long(t)
+	testenv.Real(t)
 	releases := load(t)
 	first := releases[0]
 	output(t, first.root, "go", "build", "-ldflags=-s", "-o", first.newer, "./cmd/stampede")
@@ -285,22 +286,27 @@ func (p *process) kill() {
 	<-p.ended
 }
 
+func (p *process) hasEnded() bool {
+	select {
+	case <-p.ended:
+		return true
+	default:
+		return false
+	}
+}
+
 // await waits until the process has written a text, and returns the part of it in parentheses.
 func (p *process) await(t *testing.T, text string) string {
 	t.Helper()
-	for ended := false; ; {
+	var match [][]byte
+	rig.Until(t, fmt.Sprintf("%s writes %s", p.cmd, text), func() bool {
+		ended := p.hasEnded()
 		b, err := os.ReadFile(p.log)
 		testenv.Must(t, err)
-		if m := regexp.MustCompile(text).FindSubmatch(b); m != nil {
-			return string(m[1])
-		}
-		if ended {
+		if match = regexp.MustCompile(text).FindSubmatch(b); match == nil && ended {
 			t.Fatalf("%s has ended without %s", p.cmd, text)
 		}
-		select {
-		case <-p.ended:
-			ended = true
-		case <-time.After(10 * time.Millisecond):
-		}
-	}
+		return match != nil
+	})
+	return string(match[1])
 }

@@ -146,6 +146,7 @@ func (r *release) testTests(t *testing.T) {
 		if names, packages = failedTests(string(out)); names == nil || try == tries {
 			t.Fatal(err)
 		}
+		testenv.LogFailedTry(t, try, tries, names)
 		selection = []string{"-run", "^(" + strings.Join(names, "|") + ")$"}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"stampede/internal/lab"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -28,10 +29,7 @@ type member struct {
 
 // newCluster starts a released daemon on each host of a lab. They use only the first link.
 func (r *release) newCluster(t *testing.T, hosts, links int) (l *lab.Lab, members []*member) {
-	testenv.NeedRoot(t)
-	l, err := lab.NewWithLinks(t.Context(), hosts, links)
-	testenv.Must(t, err)
-	t.Cleanup(func() { l.Close() })
+	l = rig.Lab(t, hosts, links)
 	dir := t.TempDir()
 	output(t, dir, r.older, "keygen", "key")
 	for i := range l.Hosts {

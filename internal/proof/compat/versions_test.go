@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -200,11 +201,7 @@ func (s *kvService) awaitAnswers(hosts ...*kvHost) {
 
 func (s *kvService) await(what string, done func() bool) {
 	s.t.Helper()
-	for ctx := testenv.Context(s.t); !done(); time.Sleep(5 * time.Millisecond) {
-		if ctx.Err() != nil {
-			s.t.Fatalf("still waiting for %s", what)
-		}
-	}
+	rig.Until(s.t, "the test has seen "+what, done)
 }
 
 func (s *kvService) answersOf(h *kvHost) int {
@@ -228,11 +225,4 @@ func (s *kvService) version(h *kvHost) string {
 	return ""
 }
 
-func (h *kvHost) hasEnded() bool {
-	select {
-	case <-h.process.ended:
-		return true
-	default:
-		return false
-	}
-}
+func (h *kvHost) hasEnded() bool { return h.process.hasEnded() }

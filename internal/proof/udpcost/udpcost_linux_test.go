@@ -16,6 +16,7 @@ var others = []Way{Trains, Batches, Conn}
 
 func TestMain(m *testing.M) {
 	Serve(slices.Concat(others, []Way{Sock}, slices.Collect(maps.Values(spoiled)))...)
+	testenv.RealPackage()
 	os.Exit(m.Run())
 }
 
