@@ -248,10 +248,14 @@ static cs_error_t send_one(void)
 /* send_time returns when the message with this index is to be sent, in ns after the first one. */
 static uint64_t send_time(uint64_t sent) { return (uint64_t)((double)sent * 1e9 / my.rate); }
 
-/* send_due sends all messages whose time has come, until the send queue is full. */
+/* send_due sends messages whose time has come, until the send queue is full. It sends only a few at a time, so that a
+ * program that cannot keep its rate still receives. */
 static cs_error_t send_due(uint64_t began)
 {
-	while (now.waits || (!stopped && my.rate > 0 && clock_ns(CLOCK_MONOTONIC) - began >= send_time(now.out))) {
+	for (int burst = 0; burst < 16; burst++) {
+		int due = !stopped && my.rate > 0 && clock_ns(CLOCK_MONOTONIC) - began >= send_time(now.out);
+		if (!due && !now.waits)
+			break;
 		cs_error_t error = send_one();
 		if (error != CS_OK)
 			return error == CS_ERR_TRY_AGAIN ? CS_OK : error;
