@@ -28,6 +28,7 @@ _ERRORS = {_DENIED: DeniedError, _CONFLICT: ConflictError, _FORGOTTEN: Forgotten
 _NUMBERED = Struct("<IBQ")  # the beginning of a command or an acknowledgement
 _MAX_HELLO, _MAX_QUERY, _MAX_FRAME = 4096, 1 << 16, 1 << 30
 _HELLO_TIMEOUT = 5.0  # seconds that a replica waits for a hello
+_MAX_STALLS = 3  # how often a replica may stall during a query before the query is given up
 _WINDOW, _WINDOW_BYTES = 16384, 8 << 20  # submit waits while this much is unanswered
 _EVENT_OVERHEAD = 512  # bytes of memory for an event beside its data
 
@@ -371,6 +372,8 @@ class _Query:
     data: bytes
     outcome: Answer | Error | None = None
     abandoned: bool = False  # whether its caller no longer waits
+    sent: float = 0.0  # when it was last sent
+    stalls: int = 0
 
 
 class Querying(Port):
@@ -401,6 +404,19 @@ class Querying(Port):
         cure = ": replicas of Stampede 0.3.0 and earlier answer no queries" if "unknown purpose" in text else ""
         super().on_error(code, text + cure)
 
+    def _move(self, code: int, text: str) -> None:
+        query = self._queries[0] if self._answer else None
+        super()._move(code, text)
+        # The query may be the cause if the replica gives no reason, or that with which 0.4.0 ends a slow query.
+        suspect = code == _FAILED or text.endswith("more than a second behind the others")
+        if query and suspect and time.monotonic() >= query.sent + self._service.silence:
+            query.stalls += 1
+            if query.stalls == _MAX_STALLS:
+                raise Error(
+                    f"replicas have stalled {query.stalls} times during this query: "
+                    f"make it cheaper, raise silence, or upgrade those of Stampede 0.4.0: {text}"
+                )
+
     def disconnect(self) -> None:
         super().disconnect()
         self._answer = None
@@ -427,6 +443,7 @@ class Querying(Port):
         if self.welcomed and self._queries and not self._answer:
             data, self._answer = self._queries[0].data, io.BytesIO()
             self.streams[0].outgoing += pack("<IB", 1 + len(data), _QUERY) + data
+            self._queries[0].sent = now
         if not self._queries and self.opened and (self.welcomed or not (self.streams or self._dialing)):
             self.deadline = math.inf
 

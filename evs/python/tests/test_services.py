@@ -51,7 +51,7 @@ class Proxy:
         with suppress(OSError), replica.makefile("rb") as frames:
             while room > 0 and (frame := frames.read(4)):
                 frame += frames.read(int.from_bytes(frame, "little"))
-                muted = muted or (self.mute and frame[4:5] == b"\x06")  # from the first result on
+                muted = muted or (self.mute and frame[4:5] in (b"\x06", b"\x08"))  # from a result or an answer on
                 if not muted:
                     client.sendall(frame[:room])
                     room -= len(frame)
@@ -206,6 +206,15 @@ class Blocking(WithService):
         wait_until(lambda: not reader._querying.streams)
         self.assertEqual((reader.query(b"").data, reader._querying._index), (b"0 ", 0))
         self.assertTrue(reader.query(b"long").data == b"0 long" * (1 << 20))
+
+    def test_a_query_that_stalls_each_replica_is_given_up(self):
+        proxy = Proxy(self, self.addresses[0])
+        service = Service(proxy.address)
+        reader = self.open("Reader", service)
+        proxy.mute = True
+        self.assertRaisesRegex(stampede.Error, "stalled 3 times", reader.query, b"")
+        proxy.mute, service.silence = False, LONG
+        self.assertEqual(reader.query(b"").data, b"0 ")
 
     def test_close_and_retire(self):
         client, other = self.open("Client", self.service), self.open("Client", self.service)

@@ -107,7 +107,7 @@ func (r *Reader) query(ctx context.Context, frame []byte, w io.Writer) (Position
 			}
 			return Position{}, err
 		}
-		if !reused && time.Since(began) >= c.timeout && mayHaveRun(err) {
+		if time.Since(began) >= c.timeout && mayHaveRun(err) {
 			if stalls++; stalls == maxStalls {
 				return Position{}, fmt.Errorf("client: replicas have stalled %d times during this query: "+
 					"make it cheaper, raise Options.Timeout, or upgrade those of Stampede 0.4.0: %w", stalls, err)
