@@ -373,37 +373,39 @@ func checkOwn(t *testing.T, ds []*diary, sent []uint64) {
 // TestHandleBeforeStart: whoever opens with a handle misses nothing, from the first
 // configuration on.
 func TestHandleBeforeStart(t *testing.T) {
-	cs := configs(t, 3, multicast)
-	ds := make([]*diary, len(cs))
-	var wg sync.WaitGroup
-	for i, c := range cs {
-		c.FailureTimeout = 10 * time.Second // a pause of a busy machine must not exclude a member
-		wg.Go(func() {
-			if ds[i] = keepDiary(t, c); ds[i] == nil {
-				return
-			}
-			for k := range 100 {
-				if err := ds[i].h.McastJoined(testContext(t), evs.Agreed, fmt.Append(nil, k)); err != nil {
-					t.Error(err)
+	inBubble(t, func(t *testing.T) {
+		cs := configs(t, 3, multicast)
+		ds := make([]*diary, len(cs))
+		var wg sync.WaitGroup
+		for i, c := range cs {
+			c.FailureTimeout = failureTimeout(t, 10*time.Second)
+			wg.Go(func() {
+				if ds[i] = keepDiary(t, c); ds[i] == nil {
+					return
 				}
-			}
-		})
-	}
-	wg.Wait()
-	mark(t, ds, "end")
-	judge(t, ds)
-	checkOwn(t, ds, []uint64{101, 101, 101})
-	for _, d := range ds {
-		if n := len(d.all()); len(d.p.Configuration().Members) == 3 && n < 304 {
-			t.Errorf("processor %d received %d events", d.id, n)
+				for k := range 100 {
+					if err := ds[i].h.McastJoined(testContext(t), evs.Agreed, fmt.Append(nil, k)); err != nil {
+						t.Error(err)
+					}
+				}
+			})
 		}
-	}
-	if _, err := ds[0].p.Handle(evs.HandleOptions{QueueBytes: -1}); err == nil {
-		t.Error("a negative QueueBytes was accepted")
-	}
-	if err := ds[0].h.Join(testContext(t), make([]evs.Group, 2*evs.MaxGroups)...); err != nil {
-		t.Errorf("one group many times: %v", err)
-	}
+		wg.Wait()
+		mark(t, ds, "end")
+		judge(t, ds)
+		checkOwn(t, ds, []uint64{101, 101, 101})
+		for _, d := range ds {
+			if n := len(d.all()); len(d.p.Configuration().Members) == 3 && n < 304 {
+				t.Errorf("processor %d received %d events", d.id, n)
+			}
+		}
+		if _, err := ds[0].p.Handle(evs.HandleOptions{QueueBytes: -1}); err == nil {
+			t.Error("a negative QueueBytes was accepted")
+		}
+		if err := ds[0].h.Join(testContext(t), make([]evs.Group, 2*evs.MaxGroups)...); err != nil {
+			t.Errorf("one group many times: %v", err)
+		}
+	})
 }
 
 // TestCrash: when a member is gone, the others go on in a configuration without
@@ -412,38 +414,40 @@ func TestCrash(t *testing.T) {
 	for _, tr := range []transport{multicast, unicast} {
 		for _, victim := range []int{0, 2} { // the sequencer, and another
 			t.Run(fmt.Sprintf("%s/%d", tr, victim+1), func(t *testing.T) {
-				t.Parallel() // only with each other: the load of other tests would look like a crash
-				cs := configs(t, 3, tr)
-				for i := range cs {
-					cs[i].FailureTimeout = time.Minute // a member that is excluded by mistake would miss message 20
-				}
-				ds := diaries(t, cs)
-				l := startLoad(t, ds)
-				untilReceived(t, ds, "20", 1, 2, 3)
-				for _, d := range ds {
-					must(t, d.p.SetFailureTimeout(evs.DefaultFailureTimeout))
-				}
-				ds[victim].p.Close()
-				rest := slices.Delete(slices.Clone(ds), victim, victim+1)
-				untilMembers(t, rest, rest[0].id, rest[1].id)
-				err := evs.ErrWouldBlock
-				for err == evs.ErrWouldBlock { // as in mark
-					err = rest[0].h.Flush(testContext(t))
-				}
-				if err != nil {
-					t.Errorf("Flush after the change: %v", err)
-				}
-				sent := l.stop()
-				mark(t, rest, "end")
-				judge(t, ds)
-				checkOwn(t, rest, sent)
-				for _, d := range rest {
-					if !slices.ContainsFunc(d.all(), func(e entry) bool {
-						return e.config != nil && e.config.Kind == evs.Regular && slices.Contains(e.config.Left, ds[victim].p.Self())
-					}) {
-						t.Errorf("processor %d was not told who left\n%s", d.id, d.outline())
+				t.Parallel() // only with each other: on real sockets, the load of other tests would look like a crash
+				inBubble(t, func(t *testing.T) {
+					cs := configs(t, 3, tr)
+					for i := range cs {
+						cs[i].FailureTimeout = failureTimeout(t, time.Minute)
 					}
-				}
+					ds := diaries(t, cs)
+					l := startLoad(t, ds)
+					untilReceived(t, ds, "20", 1, 2, 3)
+					for _, d := range ds {
+						must(t, d.p.SetFailureTimeout(evs.DefaultFailureTimeout))
+					}
+					ds[victim].p.Close()
+					rest := slices.Delete(slices.Clone(ds), victim, victim+1)
+					untilMembers(t, rest, rest[0].id, rest[1].id)
+					err := evs.ErrWouldBlock
+					for err == evs.ErrWouldBlock { // as in mark
+						err = rest[0].h.Flush(testContext(t))
+					}
+					if err != nil {
+						t.Errorf("Flush after the change: %v", err)
+					}
+					sent := l.stop()
+					mark(t, rest, "end")
+					judge(t, ds)
+					checkOwn(t, rest, sent)
+					for _, d := range rest {
+						if !slices.ContainsFunc(d.all(), func(e entry) bool {
+							return e.config != nil && e.config.Kind == evs.Regular && slices.Contains(e.config.Left, ds[victim].p.Self())
+						}) {
+							t.Errorf("processor %d was not told who left\n%s", d.id, d.outline())
+						}
+					}
+				})
 			})
 		}
 	}
@@ -454,24 +458,26 @@ func TestCrash(t *testing.T) {
 func TestJoinUnderLoad(t *testing.T) {
 	for _, tr := range []transport{multicast, unicast} {
 		t.Run(string(tr), func(t *testing.T) {
-			cs := configs(t, 3, tr)
-			for i := range cs {
-				cs[i].Expect.IDs = cs[i].Expect.IDs[:2]
-				cs[i].FailureTimeout = 10 * time.Second // on a busy machine, each would take the others for failed again and again
-			}
-			cs[2].Expect, cs[2].StartTogether = evs.Expected{}, false
-			if tr == unicast {
-				cs[0].Peers, cs[1].Peers, cs[2].Peers = cs[0].Peers[:2], cs[1].Peers[:2], cs[2].Peers[:1]
-			}
-			ds := diaries(t, cs[:2])
-			l := startLoad(t, ds)
-			untilReceived(t, ds, "20", 1, 2)
-			ds = append(ds, keepDiary(t, cs[2]))
-			untilMembers(t, ds, 1, 2, 3)
-			sent := l.stop()
-			mark(t, ds, "end")
-			judge(t, ds)
-			checkOwn(t, ds[:2], sent)
+			inBubble(t, func(t *testing.T) {
+				cs := configs(t, 3, tr)
+				for i := range cs {
+					cs[i].Expect.IDs = cs[i].Expect.IDs[:2]
+					cs[i].FailureTimeout = failureTimeout(t, 10*time.Second)
+				}
+				cs[2].Expect, cs[2].StartTogether = evs.Expected{}, false
+				if tr == unicast {
+					cs[0].Peers, cs[1].Peers, cs[2].Peers = cs[0].Peers[:2], cs[1].Peers[:2], cs[2].Peers[:1]
+				}
+				ds := diaries(t, cs[:2])
+				l := startLoad(t, ds)
+				untilReceived(t, ds, "20", 1, 2)
+				ds = append(ds, keepDiary(t, cs[2]))
+				untilMembers(t, ds, 1, 2, 3)
+				sent := l.stop()
+				mark(t, ds, "end")
+				judge(t, ds)
+				checkOwn(t, ds[:2], sent)
+			})
 		})
 	}
 }
@@ -479,23 +485,25 @@ func TestJoinUnderLoad(t *testing.T) {
 // TestLeaveNeedsNoTimeOut: who leaves is missed at once, though silence would be
 // noticed only after minutes, and what it sent has arrived.
 func TestLeaveNeedsNoTimeOut(t *testing.T) {
-	for _, leaver := range []int{0, 2} { // the sequencer, and another
-		cs := configs(t, 3, multicast)
-		for i := range cs {
-			cs[i].FailureTimeout, cs[i].Protocol.HeartbeatInterval = 5*time.Minute, 20*time.Millisecond
+	inBubble(t, func(t *testing.T) {
+		for _, leaver := range []int{0, 2} { // the sequencer, and another
+			cs := configs(t, 3, multicast)
+			for i := range cs {
+				cs[i].FailureTimeout, cs[i].Protocol.HeartbeatInterval = 5*time.Minute, 20*time.Millisecond
+			}
+			ds := diaries(t, cs)
+			l := startLoad(t, ds)
+			untilReceived(t, ds, "20", 1, 2, 3)
+			if err := ds[leaver].p.Leave(testContext(t)); err != nil {
+				t.Errorf("Leave: %v", err)
+			}
+			<-ds[leaver].ended // its diary is complete
+			rest := slices.Delete(slices.Clone(ds), leaver, leaver+1)
+			untilMembers(t, rest, rest[0].id, rest[1].id)
+			sent := l.stop()
+			mark(t, rest, "end")
+			judge(t, ds)
+			checkOwn(t, ds, sent)
 		}
-		ds := diaries(t, cs)
-		l := startLoad(t, ds)
-		untilReceived(t, ds, "20", 1, 2, 3)
-		if err := ds[leaver].p.Leave(testContext(t)); err != nil {
-			t.Errorf("Leave: %v", err)
-		}
-		<-ds[leaver].ended // its diary is complete
-		rest := slices.Delete(slices.Clone(ds), leaver, leaver+1)
-		untilMembers(t, rest, rest[0].id, rest[1].id)
-		sent := l.stop()
-		mark(t, rest, "end")
-		judge(t, ds)
-		checkOwn(t, ds, sent)
-	}
+	})
 }

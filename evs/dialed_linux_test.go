@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"net"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -13,29 +12,26 @@ import (
 
 	"stampede/internal/daemon/ipc"
 	"stampede/internal/daemon/ipcio"
+	"stampede/internal/proof/bubble"
 	"stampede/internal/proof/testenv"
 )
 
 // slowDaemon accepts one client. It reads and answers only what a test tells it to.
 type slowDaemon struct {
 	t      *testing.T
-	conn   *net.UnixConn
+	conn   ipcio.Conn
 	in     *ipc.Buffer
-	events *net.UnixConn
+	events ipcio.Conn
 }
 
 func dialSlowDaemon(t *testing.T, o HandleOptions) (*Handle, *slowDaemon) {
 	path := filepath.Join(t.TempDir(), "s")
-	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
+	l := bubble.Listen(t, path)
 	d, accepted := &slowDaemon{t: t}, make(chan bool)
 	go func() {
 		defer close(accepted)
-		conn, err := l.AcceptUnix()
-		if d.conn = conn; err != nil {
+		conn, err := l.Accept()
+		if d.conn, _ = conn.(ipcio.Conn); err != nil {
 			t.Error(err)
 			return
 		}
@@ -50,17 +46,15 @@ func dialSlowDaemon(t *testing.T, o HandleOptions) (*Handle, *slowDaemon) {
 			t.Error(err)
 			return
 		}
-		d.events = own
-		t.Cleanup(func() { own.Close() })
+		d.events = ipcio.WrapLike(d.conn, own)
+		t.Cleanup(func() { d.events.Close() })
 		defer theirs.Close()
 		a := ipc.Answer{Op: ipc.OpHello, Body: w.AppendTo(nil)}
 		d.conn.WriteMsgUnix(a.AppendTo(nil), ipcio.Rights([]*os.File{theirs}), nil)
 	}()
-	h, err := Dial(testenv.Context(t), path, o)
+	h, err := Dial(bubble.Context(t), path, o)
 	<-accepted
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { d.conn.Close() }) // without h, which a test may want to be collected
 	return h, d
 }
@@ -85,89 +79,92 @@ func (d *slowDaemon) accept(r ipc.Request) {
 // TestEndedContextAtSlowDaemon: a daemon that is slow hears of every group that a program has left, even if
 // the program did not wait for it. And it gets no message for which the program has got an error.
 func TestEndedContextAtSlowDaemon(t *testing.T) {
-	h, d := dialSlowDaemon(t, HandleOptions{Name: strings.Repeat("long", 5000)})
-	a, b, ended := Group{'a'}, Group{'b'}, make(chan error)
-	go func() { ended <- h.Join(testenv.Context(t), a) }()
-	d.accept(d.read())
-	if err := <-ended; err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(testenv.Context(t))
-	go func() { ended <- h.Join(ctx, b) }()
-	if r := d.read(); r.Op != ipc.OpJoin {
-		t.Fatalf("%v, want a join", r.Op)
-	}
-	cancelled, end := context.WithCancel(ctx)
-	end()
-	if _, err := h.McastZeroCopy(cancelled, Agreed, []Group{a}, [][]byte{[]byte("refused")}); err != context.Canceled {
-		t.Errorf("McastZeroCopy: %v", err)
-	}
-	// The first message is longer than the socket's buffer. A second one is accepted when the writer has taken
-	// the first, with which it waits for the daemon. So a queue that is full after that stays full.
-	for sent, part := 0, make([]byte, 1<<20); ; {
-		err := h.TryMcastGroups(Agreed, []Group{a}, part) // without a part, it is as long as a request to join
-		if err == nil {
-			sent, part = sent+1, nil
-		} else if err != ErrQueueFull {
-			t.Fatal(err)
-		} else if sent > 1 {
-			break
+	bubble.Run(t, func(t *testing.T) {
+		h, d := dialSlowDaemon(t, HandleOptions{Name: strings.Repeat("long", 5000)})
+		a, b, ended := Group{'a'}, Group{'b'}, make(chan error)
+		go func() { ended <- h.Join(testenv.Context(t), a) }()
+		d.accept(d.read())
+		must(t, <-ended)
+		ctx, cancel := context.WithCancel(testenv.Context(t))
+		go func() { ended <- h.Join(ctx, b) }()
+		if r := d.read(); r.Op != ipc.OpJoin {
+			t.Fatalf("%v, want a join", r.Op)
 		}
-	}
-	cancel()
-	if err := <-ended; !errors.Is(err, context.Canceled) {
-		t.Errorf("Join: %v", err)
-	}
-	if err := h.Leave(ctx, a); !errors.Is(err, context.Canceled) {
-		t.Errorf("Leave: %v", err)
-	}
-	if err := h.Join(ctx, b); !errors.Is(err, context.Canceled) { // if there is room, it is sent and taken back
-		t.Errorf("Join: %v", err)
-	}
-	go h.Close()
-	joined := map[Group]bool{a: true, b: true} // as the daemon knows it
-	for r := d.read(); r.Op != 0; r = d.read() {
-		switch {
-		case r.Op == ipc.OpJoin, r.Op == ipc.OpLeave:
-			for _, g := range fromWire(r.Groups) {
-				joined[g] = r.Op == ipc.OpJoin
+		cancelled, end := context.WithCancel(ctx)
+		end()
+		if _, err := h.McastZeroCopy(cancelled, Agreed, []Group{a}, [][]byte{[]byte("refused")}); err != context.Canceled {
+			t.Errorf("McastZeroCopy: %v", err)
+		}
+		// The first message is longer than the socket's buffer. A second one is accepted when the writer has taken
+		// the first, with which it waits for the daemon. So a queue that is full after that stays full.
+		for sent, part := 0, make([]byte, 1<<20); ; {
+			err := h.TryMcastGroups(Agreed, []Group{a}, part) // without a part, it is as long as a request to join
+			if err == nil {
+				sent, part = sent+1, nil
+			} else if err != ErrQueueFull {
+				t.Fatal(err)
+			} else if sent > 1 {
+				break
 			}
-		case r.Op != ipc.OpMcast || string(r.Body) == "refused":
-			t.Errorf("%v %.10q", r.Op, r.Body)
 		}
-	}
-	if joined[a] || joined[b] {
-		t.Errorf("the daemon has not heard that the program left: %v", joined)
-	}
+		cancel()
+		if err := <-ended; !errors.Is(err, context.Canceled) {
+			t.Errorf("Join: %v", err)
+		}
+		if err := h.Leave(ctx, a); !errors.Is(err, context.Canceled) {
+			t.Errorf("Leave: %v", err)
+		}
+		if err := h.Join(ctx, b); !errors.Is(err, context.Canceled) { // if there is room, it is sent and taken back
+			t.Errorf("Join: %v", err)
+		}
+		go h.Close()
+		joined := map[Group]bool{a: true, b: true} // as the daemon knows it
+		for r := d.read(); r.Op != 0; r = d.read() {
+			switch {
+			case r.Op == ipc.OpJoin, r.Op == ipc.OpLeave:
+				for _, g := range fromWire(r.Groups) {
+					joined[g] = r.Op == ipc.OpJoin
+				}
+			case r.Op != ipc.OpMcast || string(r.Body) == "refused":
+				t.Errorf("%v %.10q", r.Op, r.Body)
+			}
+		}
+		if joined[a] || joined[b] {
+			t.Errorf("the daemon has not heard that the program left: %v", joined)
+		}
+	})
 }
 
 // TestServeAfterFullBatch: Serve tells its function that no more events are available, even if the last call had as many as
 // a call can have. Programs send what they have gathered then.
 func TestServeAfterFullBatch(t *testing.T) {
-	h, d := dialSlowDaemon(t, HandleOptions{})
-	defer h.Close()
-	var records []byte
-	for i := range ServeBatch {
-		records = ipc.AppendReleased(records, uint64(i+1))
-	}
-	if _, err := d.events.Write(records); err != nil {
-		t.Fatal(err)
-	}
-	seen, over := 0, errors.New("no more events")
-	err := h.Serve(testenv.Context(t), func(events []Event) error {
-		if seen += len(events); seen == ServeBatch && len(events) < ServeBatch {
-			return over
+	bubble.Run(t, func(t *testing.T) {
+		h, d := dialSlowDaemon(t, HandleOptions{})
+		defer h.Close()
+		var records []byte
+		for i := range ServeBatch {
+			records = ipc.AppendReleased(records, uint64(i+1))
 		}
-		return nil
+		if _, err := d.events.Write(records); err != nil {
+			t.Fatal(err)
+		}
+		seen, over := 0, errors.New("no more events")
+		err := h.Serve(testenv.Context(t), func(events []Event) error {
+			if seen += len(events); seen == ServeBatch && len(events) < ServeBatch {
+				return over
+			}
+			return nil
+		})
+		if err != over {
+			t.Errorf("Serve: %v after %d events", err, seen)
+		}
 	})
-	if err != over {
-		t.Errorf("Serve: %v after %d events", err, seen)
-	}
 }
 
 // TestClosedHandleIsGarbage: the memory of a closed handle can be collected although its context is still in use, whether a
 // call was receiving when it was closed or not.
 func TestClosedHandleIsGarbage(t *testing.T) {
+	testenv.Real(t)
 	ctx := testenv.Context(t)
 	for _, receiving := range []bool{true, false} {
 		gone := make(chan struct{})
@@ -210,46 +207,44 @@ func TestClosedHandleIsGarbage(t *testing.T) {
 
 // TestCloseAtHungDaemon: Close tells that messages may be lost. Those in the socket are not, unless the daemon was killed.
 func TestCloseAtHungDaemon(t *testing.T) {
-	testenv.NotShort(t)
-	t.Parallel()
-	for _, c := range []struct {
-		messages     int
-		killed, lost bool
-	}{{1, false, false}, {1, true, true}, {20, false, true}, {20, true, true}} {
-		h, d := dialSlowDaemon(t, HandleOptions{})
-		for range c.messages {
-			if err := h.TryMcastGroups(Agreed, []Group{{'a'}}, make([]byte, 100_000)); err != nil && err != ErrQueueFull {
-				t.Fatal(err)
+	bubble.Run(t, func(t *testing.T) {
+		for _, c := range []struct {
+			messages     int
+			killed, lost bool
+		}{{1, false, false}, {1, true, true}, {20, false, true}, {20, true, true}} {
+			h, d := dialSlowDaemon(t, HandleOptions{})
+			for range c.messages {
+				if err := h.TryMcastGroups(Agreed, []Group{{'a'}}, make([]byte, 100_000)); err != nil && err != ErrQueueFull {
+					t.Fatal(err)
+				}
+			}
+			if c.killed {
+				d.conn.Close()
+				// Close takes the daemon for hung if the handle does not notice the end within a second.
+				if err := h.Flush(testenv.Context(t)); !errors.Is(err, ErrClosed) {
+					t.Fatalf("%+v: Flush returns %v", c, err)
+				}
+			}
+			if err := h.Close(); errors.Is(err, ErrClosed) != c.lost {
+				t.Errorf("%+v: Close returns %v", c, err)
 			}
 		}
-		if c.killed {
-			d.conn.Close()
-			// Close takes the daemon for hung if the handle does not notice the end within a second.
-			if err := h.Flush(testenv.Context(t)); !errors.Is(err, ErrClosed) {
-				t.Fatalf("%+v: Flush returns %v", c, err)
-			}
-		}
-		if err := h.Close(); errors.Is(err, ErrClosed) != c.lost {
-			t.Errorf("%+v: Close returns %v", c, err)
-		}
-	}
+	})
 }
 
 // TestCloseAfterFlush: the daemon is killed, but before that it has said that all messages are ordered.
 func TestCloseAfterFlush(t *testing.T) {
-	h, d := dialSlowDaemon(t, HandleOptions{})
-	if err := h.TryMcastGroups(Agreed, []Group{{'a'}}, nil); err != nil {
-		t.Fatal(err)
-	}
-	flushed := make(chan error)
-	go func() { flushed <- h.Flush(testenv.Context(t)) }()
-	d.read()
-	d.accept(d.read())
-	if err := <-flushed; err != nil {
-		t.Fatal(err)
-	}
-	d.conn.Close()
-	if err := h.Close(); err != nil {
-		t.Error(err)
-	}
+	bubble.Run(t, func(t *testing.T) {
+		h, d := dialSlowDaemon(t, HandleOptions{})
+		must(t, h.TryMcastGroups(Agreed, []Group{{'a'}}, nil))
+		flushed := make(chan error)
+		go func() { flushed <- h.Flush(testenv.Context(t)) }()
+		d.read()
+		d.accept(d.read())
+		must(t, <-flushed)
+		d.conn.Close()
+		if err := h.Close(); err != nil {
+			t.Error(err)
+		}
+	})
 }

@@ -26,14 +26,8 @@ var (
 	ClusterKey      = core.ClusterNumber
 	LeastReassembly = core.LeastReassembly
 
-	// Tests change these:
-	HostInterval = &watchInterval
-	ListenFunc   = &listen
-	LookUpFunc   = &lookUp
-	MinZeroCopy  = &minZeroCopy
+	LookUpFunc = &lookUp
 )
-
-func init() { minZeroCopy = 1 } // so that short messages are sent without a copy, too
 
 func (id ConfigID) Wire() wire.ConfigID { return id.wire() }
 

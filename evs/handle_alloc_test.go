@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"stampede/batch"
 	"stampede/evs"
 	"stampede/internal/keyfile"
 	"stampede/internal/proof/testenv"
@@ -21,80 +22,83 @@ import (
 // Events allocates the payload. It counts the allocations of the whole process over many
 // messages, after a warm-up of as many.
 func TestNoAllocations(t *testing.T) {
-	if raceEnabled {
-		t.Skip("the race detector allocates")
-	}
-	payload := make([]byte, 100)
-	large := make([]byte, 20000)
-	ctx := context.Background()
-	to := []evs.Group{testGroup}
-	many := []evs.Group{testGroup, {1}, {2}, {3}}
-	lent, lentLarge := [][]byte{large[:700], large[700:1300]}, [][]byte{large}
-	forms := []struct {
-		name  string
-		count int
-		send  func(h *evs.Handle) error
-	}{
-		{"McastJoined", 100_000, func(h *evs.Handle) error { err := h.McastJoined(ctx, evs.Agreed, payload); return err }},
-		{"McastJoined/parts", 100_000, func(h *evs.Handle) error {
-			err := h.McastJoined(ctx, evs.Agreed, payload[:10], payload[10:])
-			return err
-		}},
-		{"McastGroups", 100_000, func(h *evs.Handle) error {
-			err := h.McastGroups(ctx, evs.Safe, many, payload[:50], payload[50:])
-			return err
-		}},
-		{"McastGroups/large", 5000, func(h *evs.Handle) error { err := h.McastGroups(ctx, evs.Agreed, to, large, payload); return err }},
-		{"Unordered", 100_000, func(h *evs.Handle) error { err := h.McastGroups(ctx, evs.Unordered, to, payload); return err }},
-		{"FIFO", 100_000, func(h *evs.Handle) error { err := h.McastGroups(ctx, evs.FIFO, to, payload); return err }},
-		{"TryMcastJoined", 100_000, func(h *evs.Handle) error {
-			for {
-				if err := h.TryMcastJoined(evs.Agreed, payload); err != evs.ErrQueueFull {
-					return err
-				}
-				runtime.Gosched()
-			}
-		}},
-		{"TryMcastGroups", 100_000, func(h *evs.Handle) error {
-			for {
-				if err := h.TryMcastGroups(evs.Agreed, to, payload, payload); err != evs.ErrQueueFull {
-					return err
-				}
-				runtime.Gosched()
-			}
-		}},
-		{"McastZeroCopy", 20_000, func(h *evs.Handle) error { _, err := h.McastZeroCopy(ctx, evs.Agreed, to, lent); return err }},
-		{"McastZeroCopy/large", 5000, func(h *evs.Handle) error { _, err := h.McastZeroCopy(ctx, evs.Agreed, to, lentLarge); return err }},
-	}
-	hs := joined(t, configs(t, 2, multicast))
-	for _, f := range forms {
-		if *home == "daemon" && strings.HasPrefix(f.name, "McastZeroCopy") {
-			continue // it waits for an answer, and the daemon keeps a copy
+	testenv.Real(t)
+	withBothHandles(t, func(t *testing.T) {
+		if raceEnabled {
+			t.Skip("the race detector allocates")
 		}
-		t.Run(f.name, func(t *testing.T) {
-			measure(t, hs, receiveForms["Receive"], f.count, 0, f.send)
+		payload := make([]byte, 100)
+		large := make([]byte, 20000)
+		ctx := context.Background()
+		to := []evs.Group{testGroup}
+		many := []evs.Group{testGroup, {1}, {2}, {3}}
+		lent, lentLarge := [][]byte{large[:700], large[700:1300]}, [][]byte{make([]byte, batch.DefaultMinLendBytes)}
+		forms := []struct {
+			name  string
+			count int
+			send  func(h *evs.Handle) error
+		}{
+			{"McastJoined", 100_000, func(h *evs.Handle) error { err := h.McastJoined(ctx, evs.Agreed, payload); return err }},
+			{"McastJoined/parts", 100_000, func(h *evs.Handle) error {
+				err := h.McastJoined(ctx, evs.Agreed, payload[:10], payload[10:])
+				return err
+			}},
+			{"McastGroups", 100_000, func(h *evs.Handle) error {
+				err := h.McastGroups(ctx, evs.Safe, many, payload[:50], payload[50:])
+				return err
+			}},
+			{"McastGroups/large", 5000, func(h *evs.Handle) error { err := h.McastGroups(ctx, evs.Agreed, to, large, payload); return err }},
+			{"Unordered", 100_000, func(h *evs.Handle) error { err := h.McastGroups(ctx, evs.Unordered, to, payload); return err }},
+			{"FIFO", 100_000, func(h *evs.Handle) error { err := h.McastGroups(ctx, evs.FIFO, to, payload); return err }},
+			{"TryMcastJoined", 100_000, func(h *evs.Handle) error {
+				for {
+					if err := h.TryMcastJoined(evs.Agreed, payload); err != evs.ErrQueueFull {
+						return err
+					}
+					runtime.Gosched()
+				}
+			}},
+			{"TryMcastGroups", 100_000, func(h *evs.Handle) error {
+				for {
+					if err := h.TryMcastGroups(evs.Agreed, to, payload, payload); err != evs.ErrQueueFull {
+						return err
+					}
+					runtime.Gosched()
+				}
+			}},
+			{"McastZeroCopy", 20_000, func(h *evs.Handle) error { _, err := h.McastZeroCopy(ctx, evs.Agreed, to, lent); return err }},
+			{"McastZeroCopy/large", 5000, func(h *evs.Handle) error { _, err := h.McastZeroCopy(ctx, evs.Agreed, to, lentLarge); return err }},
+		}
+		hs := joined(t, configs(t, 2, multicast))
+		for _, f := range forms {
+			if throughDaemon(t) && strings.HasPrefix(f.name, "McastZeroCopy") {
+				continue // it waits for an answer, and the daemon keeps a copy
+			}
+			t.Run(f.name, func(t *testing.T) {
+				measure(t, hs, receiveForms["Receive"], f.count, 0, f.send)
+			})
+		}
+		t.Run("sealed", func(t *testing.T) {
+			path := filepath.Join(t.TempDir(), "key")
+			if _, err := keyfile.Create(path); err != nil {
+				t.Fatal(err)
+			}
+			cs := configs(t, 2, multicast)
+			for i := range cs {
+				cs[i].KeyFile, cs[i].Insecure = path, false
+			}
+			measure(t, joined(t, cs), receiveForms["Receive"], 100_000, 0, forms[0].send)
 		})
-	}
-	t.Run("sealed", func(t *testing.T) {
-		path := filepath.Join(t.TempDir(), "key")
-		if _, err := keyfile.Create(path); err != nil {
-			t.Fatal(err)
+		for name, receive := range receiveForms {
+			t.Run("to "+name, func(t *testing.T) {
+				each := 0
+				if name == "Events" {
+					each = len(hs) // the payload that each receiver may keep
+				}
+				measure(t, hs, receive, 100_000, each, forms[0].send)
+			})
 		}
-		cs := configs(t, 2, multicast)
-		for i := range cs {
-			cs[i].KeyFile, cs[i].Insecure = path, false
-		}
-		measure(t, joined(t, cs), receiveForms["Receive"], 100_000, 0, forms[0].send)
 	})
-	for name, receive := range receiveForms {
-		t.Run("to "+name, func(t *testing.T) {
-			each := 0
-			if name == "Events" {
-				each = len(hs) // the payload that each receiver may keep
-			}
-			measure(t, hs, receive, 100_000, each, forms[0].send)
-		})
-	}
 }
 
 // joined returns a handle of each of some processors, which has joined testGroup.

@@ -3,7 +3,6 @@ package evs_test
 import (
 	"cmp"
 	"context"
-	"flag"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -16,12 +15,13 @@ import (
 	"time"
 
 	"stampede/evs"
+	"stampede/internal/proof/bubble"
 	"stampede/internal/proof/testenv"
 )
 
 func TestMain(m *testing.M) { os.Exit(testenv.RunWithBallast(m)) }
 
-var testContext, must = testenv.Context, testenv.Must
+var testContext, must = bubble.Context, testenv.Must
 
 // transport says how the processors of a test cluster reach each other.
 type transport string
@@ -36,8 +36,8 @@ const (
 // unless the tests are to run there.
 var inLab func(t testing.TB, n int) []evs.Config
 
-// listen opens the sockets of a processor, also in the lab.
-var listen = evs.Listen
+// labSocket opens the socket for one of the configs of inLab. It returns nil for other configs.
+var labSocket func(t testing.TB, c evs.Config) evs.Network
 
 // quiet is the log of processors whose warnings do not matter to a test.
 var quiet = slog.New(slog.DiscardHandler)
@@ -70,6 +70,27 @@ func configs(t testing.TB, n int, tr transport) []evs.Config {
 	return cs
 }
 
+// withNetwork returns c for one start of a processor: on the network of the bubble or the lab, if the test is in one.
+func withNetwork(t testing.TB, c evs.Config) evs.Config {
+	switch {
+	case c.Network != nil:
+	case bubble.Inside(t):
+		c.Network = bubble.Port(t, c.Bind)
+	case inLab != nil:
+		c.Network = labSocket(t, c)
+	}
+	return c
+}
+
+// failureTimeout returns the default in a bubble. In real time it returns long, so that no pause of a busy machine
+// excludes a member.
+func failureTimeout(t testing.TB, long time.Duration) time.Duration {
+	if bubble.Inside(t) {
+		return evs.DefaultFailureTimeout
+	}
+	return long
+}
+
 // start returns a processor in its first configuration.
 func start(ctx context.Context, c evs.Config) (*evs.Processor, error) {
 	p, err := evs.New(c)
@@ -87,36 +108,28 @@ func startHandle(t testing.TB, c evs.Config, groups ...evs.Group) (*evs.Processo
 
 func startWith(t testing.TB, c evs.Config, o evs.HandleOptions, groups ...evs.Group) (*evs.Processor, *evs.Handle) {
 	t.Helper()
-	p, err := evs.New(c)
-	if err != nil {
-		t.Fatal(err)
-	}
+	p, err := evs.New(withNetwork(t, c))
+	must(t, err)
 	t.Cleanup(func() { p.Close() })
 	h, err := p.Handle(o)
-	if err == nil {
-		err = h.Join(testContext(t), groups...)
-	}
-	if err == nil {
-		err = p.Start(testContext(t))
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
+	must(t, h.Join(testContext(t), groups...))
+	must(t, p.Start(testContext(t)))
 	return p, h
 }
 
-// open opens a cluster and closes it with the test. On a busy machine no processor is taken
-// for failed.
+// open opens a cluster and closes it with the test.
 func open(t testing.TB, cs []evs.Config) []*evs.Processor {
 	t.Helper()
 	for i := range cs {
-		cs[i].FailureTimeout = cmp.Or(cs[i].FailureTimeout, 10*time.Second)
+		cs[i].FailureTimeout = cmp.Or(cs[i].FailureTimeout, failureTimeout(t, 10*time.Second))
 	}
 	ps := make([]*evs.Processor, len(cs))
 	errs := make([]error, len(cs))
 	var wg sync.WaitGroup
 	for i := range cs {
-		wg.Go(func() { ps[i], errs[i] = start(testContext(t), cs[i]) })
+		c := withNetwork(t, cs[i])
+		wg.Go(func() { ps[i], errs[i] = start(testContext(t), c) })
 	}
 	wg.Wait()
 	for i, err := range errs {
@@ -150,13 +163,11 @@ func cluster(t testing.TB, n int, tr transport) ([]*evs.Processor, []*evs.Handle
 	return ps, handles(t, ps)
 }
 
-// newHandle opens one handle more, in the home that is tested.
+// newHandle opens one more handle with openAt, and joins groups.
 func newHandle(t testing.TB, p *evs.Processor, groups ...evs.Group) *evs.Handle {
 	t.Helper()
 	h := openAt(t, p, evs.HandleOptions{})
-	if err := h.Join(testContext(t), groups...); err != nil {
-		t.Fatal(err)
-	}
+	must(t, h.Join(testContext(t), groups...))
 	return h
 }
 
@@ -208,9 +219,7 @@ func untilAccepted(send func() error) error {
 func exchangeAlone(t *testing.T, h *evs.Handle) {
 	t.Helper()
 	for i := range 100 {
-		if err := h.McastJoined(testContext(t), evs.Safe, []byte{byte(i)}); err != nil {
-			t.Fatal(err)
-		}
+		must(t, h.McastJoined(testContext(t), evs.Safe, []byte{byte(i)}))
 	}
 	for i, m := range collect(t, h, 100) {
 		if m.payload != string([]byte{byte(i)}) {
@@ -257,35 +266,47 @@ func mustFail(t testing.TB, err error, words ...string) {
 	}
 }
 
-// home is where the handles of the tests live.
-var home = flag.String("home", "embedded", "where the tests' handles live: embedded, or daemon")
+// inBubble runs a test in simulated time. Under EVS_TEST_SOCKETS it runs the test in real time, on real sockets.
+func inBubble(t *testing.T, test func(*testing.T)) {
+	if inLab != nil {
+		test(t)
+	} else {
+		bubble.Run(t, test)
+	}
+}
 
-// dialHome opens a handle at a processor by way of a daemon.
-var dialHome func(t testing.TB, p *evs.Processor, o evs.HandleOptions) (*evs.Handle, error)
+// withBothHandlesInBubble is inBubble in the subtests of withBothHandles.
+func withBothHandlesInBubble(t *testing.T, test func(*testing.T)) {
+	withBothHandles(t, func(t *testing.T) { inBubble(t, test) })
+}
 
+// withBothHandles runs the subtests "embedded" and "daemon". In the second one, openAt connects to a daemon.
+// EVS_TEST_SOCKETS leaves that one out, because the way to a daemon does not depend on the processor's sockets.
+func withBothHandles(t *testing.T, test func(*testing.T)) {
+	t.Run("embedded", test)
+	if dialDaemon != nil && inLab == nil {
+		t.Run("daemon", test)
+	}
+}
+
+func throughDaemon(t testing.TB) bool { return slices.Contains(strings.Split(t.Name(), "/"), "daemon") }
+
+// dialDaemon opens a handle at a processor by way of a daemon. It is nil with the build tag exported.
+var dialDaemon func(t testing.TB, p *evs.Processor, o evs.HandleOptions) *evs.Handle
+
+// openAt opens a handle of the kind that is tested.
 func openAt(t testing.TB, p *evs.Processor, o evs.HandleOptions) *evs.Handle {
 	t.Helper()
-	open := p.Handle
-	if *home == "daemon" {
-		open = func(o evs.HandleOptions) (*evs.Handle, error) { return dialHome(t, p, o) }
+	if throughDaemon(t) {
+		return dialDaemon(t, p, o)
 	}
-	h, err := open(o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	h, err := p.Handle(o)
+	must(t, err)
 	return h
 }
 
-// needLinkChecks skips a test under EVS_TEST_SOCKETS, which turns off the periodic check of links. Tests of links choose their own
-// networks and sockets, so that variable would not vary them.
-func needLinkChecks(t *testing.T) {
-	if inLab != nil {
-		t.Skip("runs without EVS_TEST_SOCKETS")
-	}
-}
-
-// usesNoSockets skips a test on a network in memory under EVS_TEST_SOCKETS, which would only repeat it.
-func usesNoSockets(t *testing.T) {
+// hasOwnNetwork skips a test that chooses its own network under EVS_TEST_SOCKETS, which would only repeat it.
+func hasOwnNetwork(t *testing.T) {
 	if inLab != nil {
 		t.Skip("runs without EVS_TEST_SOCKETS")
 	}

@@ -4,14 +4,12 @@ package evs_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
 	"os"
 	"sync"
 	"testing"
-	"time"
 
 	"stampede/evs"
 	"stampede/internal/lab"
@@ -27,11 +25,11 @@ func init() {
 		return
 	}
 	const hosts = 8
+	// The lab is removed when the process ends.
+	sharedLab := sync.OnceValues(func() (*lab.Lab, error) { return lab.New(context.Background(), hosts) })
 	inLab = func(t testing.TB, n int) []evs.Config {
-		l, err := rawLab(hosts)
-		if err != nil {
-			t.Fatal(err)
-		}
+		l, err := sharedLab()
+		must(t, err)
 		cs := make([]evs.Config, n)
 		var start []evs.ProcessorID
 		group := netip.AddrPortFrom(netip.AddrFrom4([4]byte{239, 77, 1, 1}), uint16(20000+rand.IntN(20000)))
@@ -42,7 +40,7 @@ func init() {
 		for i := range cs {
 			cs[i] = evs.Config{
 				Cluster: cluster, ID: evs.ProcessorID(i + 1), Expect: evs.Expected{IDs: start}, StartTogether: true, Insecure: true, Multicast: group,
-				Bind: netip.AddrPortFrom(l.Hosts[i%hosts].IPv4, 0), Socket: evs.Socket{Kind: kind},
+				Bind: netip.AddrPortFrom(l.Hosts[i%hosts].IPv4, 0), Socket: evs.Socket{Kind: kind}, Logger: quiet,
 			}
 			if i%3 == 2 {
 				cs[i].Socket.Kind = evs.SocketNative
@@ -50,36 +48,44 @@ func init() {
 		}
 		return cs
 	}
-	*evs.HostInterval = time.Hour // this process is on another host than its sockets
-	listen = func(c evs.Config) (s *sock.Socket, err error) {
-		l, err := rawLab(hosts)
-		if err != nil {
-			return nil, err
-		}
+	labSocket = func(t testing.TB, c evs.Config) evs.Network {
+		l, err := sharedLab()
+		must(t, err)
 		for i := range l.Hosts {
-			if l.Hosts[i].IPv4 != c.Bind.Addr() {
-				continue
+			if l.Hosts[i].IPv4 == c.Bind.Addr() {
+				return listenOn(t, &l.Hosts[i], c)
 			}
-			if failed := l.Hosts[i].Enter(func() { s, err = evs.Listen(c) }); failed != nil || err != nil {
-				return nil, errors.Join(failed, err)
-			}
-			if c.Socket.Kind == kind && s.Info().Kind != sock.Kind(kind) {
-				return nil, fmt.Errorf("no %v socket: %v", kind, s.Degradations())
-			}
-			return s, nil
 		}
-		return evs.Listen(c)
+		return nil
 	}
-	*evs.ListenFunc = listen
 }
 
-// rawLab returns the lab of this test process. It is removed when the process ends.
-var rawLab = func() func(hosts int) (*lab.Lab, error) {
-	var once sync.Once
-	var l *lab.Lab
-	var err error
-	return func(hosts int) (*lab.Lab, error) {
-		once.Do(func() { l, err = lab.New(context.Background(), hosts) })
-		return l, err
+// hostSocket is a socket on a host of a lab. This process is on another host, so each question about
+// interfaces and routes must be asked there.
+type hostSocket struct {
+	*sock.Socket
+	host *lab.Host
+}
+
+// listenOn opens the socket for c, and checks that it has not fallen back to another kind.
+func listenOn(t testing.TB, host *lab.Host, c evs.Config) hostSocket {
+	s, err := hostSocket{host: host}, error(nil)
+	must(t, host.Enter(func() { s.Socket, err = evs.Listen(c) }))
+	must(t, err)
+	if s.Info().Kind != sock.Kind(c.Socket.Kind) {
+		t.Errorf("no %v socket: %v", c.Socket.Kind, s.Degradations())
 	}
-}()
+	return s
+}
+
+func (s hostSocket) CheckLinks() { s.host.Enter(s.Socket.CheckLinks) }
+
+func (s hostSocket) CheckHost() (err error) {
+	s.host.Enter(func() { err = s.Socket.CheckHost() })
+	return err
+}
+
+func (s hostSocket) LinkTo(to netip.Addr) (link int, ok bool) {
+	s.host.Enter(func() { link, ok = s.Socket.LinkTo(to) })
+	return link, ok
+}

@@ -112,7 +112,8 @@ func keysAre(t testing.TB, ps []*evs.Processor, want ...string) {
 // without a pause. Each message arrives, in the same order everywhere, and the configuration
 // stays.
 func TestChangeKeyInFlood(t *testing.T) {
-	testenv.Long(t)
+	testenv.Real(t)
+	testenv.NotShort(t)
 	cs := configs(t, 3, multicast)
 	old := sealed(t, cs)
 	ps, changes := open(t, cs), 5
@@ -262,23 +263,25 @@ func keysOf(t testing.TB, p *evs.Processor, id evs.ProcessorID) []string {
 // TestUseTwoKeysAtOnce: two commands to use different keys come at the same time. The agreed
 // order decides, so all members seal with the same key afterwards.
 func TestUseTwoKeysAtOnce(t *testing.T) {
-	cs := configs(t, 3, multicast)
-	old := sealed(t, cs)
-	ps := open(t, cs)
-	path, id := newKey(t)
-	addEverywhere(t, ps, path)
-	for range 3 {
-		var both sync.WaitGroup
-		errs := make([]error, 2)
-		both.Go(func() { errs[0] = ps[0].UseKey(testContext(t), old) })
-		both.Go(func() { errs[1] = ps[1].UseKey(testContext(t), id) })
-		both.Wait()
-		if errs[0] != nil && errs[1] != nil {
-			t.Fatalf("%v; %v", errs[0], errs[1])
+	inBubble(t, func(t *testing.T) {
+		cs := configs(t, 3, multicast)
+		old := sealed(t, cs)
+		ps := open(t, cs)
+		path, id := newKey(t)
+		addEverywhere(t, ps, path)
+		for range 3 {
+			var both sync.WaitGroup
+			errs := make([]error, 2)
+			both.Go(func() { errs[0] = ps[0].UseKey(testContext(t), old) })
+			both.Go(func() { errs[1] = ps[1].UseKey(testContext(t), id) })
+			both.Wait()
+			if errs[0] != nil && errs[1] != nil {
+				t.Fatalf("%v; %v", errs[0], errs[1])
+			}
+			// UseKey itself checks that all seal with the same key.
+			use(t, ps[2], keysOf(t, ps[2], 3)[0])
 		}
-		// UseKey itself checks that all seal with the same key.
-		use(t, ps[2], keysOf(t, ps[2], 3)[0])
-	}
+	})
 }
 
 // TestDropKeyWhileApart: while one processor is cut off, the others change their key and drop
@@ -459,36 +462,38 @@ func TestStartWithDroppedKey(t *testing.T) {
 // TestChangeKeyLog: each processor logs each change once, although it also hears of the change from
 // others. A processor that starts later logs none.
 func TestChangeKeyLog(t *testing.T) {
-	cs := configs(t, 3, multicast)
-	old := sealed(t, cs)
-	logs := make([]logLines, len(cs))
-	for i := range cs {
-		cs[i].Logger = slog.New(&logs[i])
-	}
-	ps := open(t, cs)
-	const changes = 5
-	for i := range changes {
-		path, id := newKey(t)
-		addEverywhere(t, ps, path)
-		use(t, ps[i%len(ps)], id)
-		drop(t, ps[i%len(ps)], old)
-		old, cs[2].KeyFile = id, path
-	}
-	must(t, ps[2].Leave(testContext(t)))
-	var later logLines
-	cs[2].Logger = slog.New(&later)
-	if keys := keysOf(t, open(t, cs[2:])[0], 3); !slices.Equal(keys, []string{old}) {
-		t.Errorf("processor 3 has keys %v", keys)
-	}
-	if lines := later.with("keys changed"); len(lines) > 0 {
-		t.Errorf("after its start, processor 3 logs %q", lines)
-	}
-	for i, p := range ps {
-		must(t, p.Close())
-		if n := len(logs[i].with("keys changed")); n != 2*changes {
-			t.Errorf("processor %d logs %d changes, not %d", i+1, n, 2*changes)
+	inBubble(t, func(t *testing.T) {
+		cs := configs(t, 3, multicast)
+		old := sealed(t, cs)
+		logs := make([]logLines, len(cs))
+		for i := range cs {
+			cs[i].Logger = slog.New(&logs[i])
 		}
-	}
+		ps := open(t, cs)
+		const changes = 5
+		for i := range changes {
+			path, id := newKey(t)
+			addEverywhere(t, ps, path)
+			use(t, ps[i%len(ps)], id)
+			drop(t, ps[i%len(ps)], old)
+			old, cs[2].KeyFile = id, path
+		}
+		must(t, ps[2].Leave(testContext(t)))
+		var later logLines
+		cs[2].Logger = slog.New(&later)
+		if keys := keysOf(t, open(t, cs[2:])[0], 3); !slices.Equal(keys, []string{old}) {
+			t.Errorf("processor 3 has keys %v", keys)
+		}
+		if lines := later.with("keys changed"); len(lines) > 0 {
+			t.Errorf("after its start, processor 3 logs %q", lines)
+		}
+		for i, p := range ps {
+			must(t, p.Close())
+			if n := len(logs[i].with("keys changed")); n != 2*changes {
+				t.Errorf("processor %d logs %d changes, not %d", i+1, n, 2*changes)
+			}
+		}
+	})
 }
 
 // TestChangeKeyAfterRestart: a processor is restarted while it is cut off, and changes its key. The others follow. They know

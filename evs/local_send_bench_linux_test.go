@@ -10,7 +10,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"stampede/batch"
 	"stampede/evs"
 )
 
@@ -20,8 +19,6 @@ import (
 //
 //	go test ./evs -run - -bench Lend -benchtime 60x
 func BenchmarkLend(b *testing.B) {
-	defer func(n int) { *evs.MinZeroCopy = n }(*evs.MinZeroCopy)
-	*evs.MinZeroCopy = batch.DefaultMinLendBytes // as in programs
 	for _, size := range []int{8000, 64_000, 128 << 10, 256 << 10, 512 << 10, 1 << 20} {
 		b.Run(fmt.Sprintf("clear/%dB", size), func(b *testing.B) { benchmarkLend(b, configs(b, 2, multicast), size) })
 		b.Run(fmt.Sprintf("sealed/%dB", size), func(b *testing.B) {

@@ -5,16 +5,11 @@ package evs_test
 import (
 	"fmt"
 	"math/rand/v2"
-	"net"
-	"net/netip"
-	"path/filepath"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
 	"stampede/evs"
-	"stampede/internal/daemon"
-	"stampede/internal/proof/hub"
 )
 
 func init() {
@@ -36,35 +31,24 @@ func receiveIfReadable(h *evs.Handle, buf []evs.Event) (int, error) {
 	return h.TryReceive(buf)
 }
 
-// TestNoSenderIsHeldUpByADaemon is TestNoSenderIsHeldUp with all programs behind a daemon. Sockets need real time, so it checks no
-// bound. A sender that is held up waits for ever here: the daemon's handles have OverflowBlock.
+// TestNoSenderIsHeldUpByADaemon is TestNoSenderIsHeldUp with all programs behind a daemon.
 func TestNoSenderIsHeldUpByADaemon(t *testing.T) {
+	hasOwnNetwork(t)
 	for _, seed := range some[uint64](1, 2, 3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			ctx := testContext(t)
-			address := netip.MustParseAddrPort("10.0.0.1:5500")
-			p, err := evs.New(evs.Config{
-				ID: 1, Insecure: true, Bind: address, Peers: []netip.AddrPort{address}, Network: new(hub.Hub).Open(address, nil),
-				Limits: evs.Limits{HistoryBytes: holdUpHistory},
-			})
-			must(t, err)
-			must(t, p.Start(ctx))
-			socket := filepath.Join(t.TempDir(), "s")
-			l, err := net.ListenUnix("unix", &net.UnixAddr{Name: socket, Net: "unix"})
-			must(t, err)
-			server := daemon.NewServer(p, daemon.ServerOptions{})
-			go server.Serve(l)
-			t.Cleanup(func() { server.Close(); p.Close() })
-
-			open := func(o evs.HandleOptions) (*evs.Handle, error) { return evs.Dial(ctx, socket, o) }
-			w := newHoldUpWorld(ctx, t, rand.New(rand.NewPCG(seed, 0)), 0)
-			w.addReaders(receiveWays, open)
-			service := w.openReplica(open, []evs.ProcessorID{1})
-			sender, err := open(evs.HandleOptions{})
-			must(t, err)
-			defer sender.Close()
-			w.run(sender, func() {
-				w.promptly("Replica.Do", func() error { _, err := service.Do(ctx, []byte("x")); return err })
+			inBubble(t, func(t *testing.T) {
+				ctx := testContext(t)
+				p := open(t, []evs.Config{{ID: 1, Limits: evs.Limits{HistoryBytes: holdUpHistory}}})[0]
+				open := func(o evs.HandleOptions) (*evs.Handle, error) { return dialDaemon(t, p, o), nil }
+				w := newHoldUpWorld(ctx, t, rand.New(rand.NewPCG(seed, 0)), longestHoldUp)
+				w.addReaders(receiveWays, open)
+				service := w.openReplica(open, []evs.ProcessorID{1})
+				sender, err := open(evs.HandleOptions{})
+				must(t, err)
+				defer sender.Close()
+				w.run(sender, func() {
+					w.promptly("Replica.Do", func() error { _, err := service.Do(ctx, []byte("x")); return err })
+				})
 			})
 		})
 	}

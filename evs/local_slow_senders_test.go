@@ -262,7 +262,7 @@ func (w *holdUpWorld) openReplica(open func(evs.HandleOptions) (*evs.Handle, err
 // TestNoSenderIsHeldUp checks that no sender waits longer than longestHoldUp while no handle has a full queue. Each run is
 // a random world: go test -count=1000 tries more of them.
 func TestNoSenderIsHeldUp(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	for i := range some(0, 1, 2, 3, 4, 5) {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
@@ -299,6 +299,7 @@ func TestNoSenderIsHeldUp(t *testing.T) {
 // TestNoSenderIsHeldUpByPoll is TestNoSenderIsHeldUp in real time and without Serve, because only then does Poll do the work of the
 // loop. It checks no bound: a sender that is held up by a handle with OverflowBlock waits for ever.
 func TestNoSenderIsHeldUpByPoll(t *testing.T) {
+	testenv.Real(t)
 	config := configs(t, 1, unicast)[0]
 	config.Limits.HistoryBytes = holdUpHistory
 	p := open(t, []evs.Config{config})[0]

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"stampede/batch"
 	"stampede/evs"
 	"stampede/evs/evstest"
 	"stampede/internal/proof/testenv"
@@ -53,10 +54,10 @@ func fewer(all, few int) int {
 	return all
 }
 
-// simulate is evstest.Run after usesNoSockets.
+// simulate is evstest.Run after hasOwnNetwork.
 func simulate(t *testing.T, f func(*testing.T, *evstest.Cluster)) {
 	t.Helper()
-	usesNoSockets(t)
+	hasOwnNetwork(t)
 	evstest.Run(t, f)
 }
 
@@ -319,7 +320,7 @@ func TestSilentProgram(t *testing.T) {
 // TestSilentPrograms: programs of two processors stop receiving, one of them later. The others wait for both at the same
 // time.
 func TestSilentPrograms(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	t.Parallel()
 	for _, size := range some(1<<20, 1000) {
 		for _, late := range some(1<<20, 0) {
@@ -476,7 +477,7 @@ func TestLentMessageInUse(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T, c *evstest.Cluster) {
 		lender, user := c.Handle(1, news), c.Handle(1, news)
-		page := numbered(7, 100_000)
+		page := numbered(7, batch.DefaultMinLendBytes)
 		number, err := lender.McastZeroCopy(t.Context(), evs.Agreed, []evs.Group{news}, [][]byte{page})
 		if err != nil {
 			t.Fatal(err)

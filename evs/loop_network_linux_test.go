@@ -41,13 +41,12 @@ func (c *loopbackCounter) Send(b *batch.SendBatch) error {
 // Messages loop back only while another member is on the sender's host. Such a member is found
 // although they do not.
 func TestLoopbackFollowsTheMembers(t *testing.T) {
+	testenv.Real(t)
 	testenv.NeedRoot(t)
 	testenv.NeedCommand(t, "ip")
 	t.Parallel()
 	l, err := lab.New(t.Context(), 2)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { l.Close() })
 	ctx := testContext(t)
 	join := func(id evs.ProcessorID, host *lab.Host) (*evs.Processor, *evs.Handle, *loopbackCounter) {
@@ -67,9 +66,7 @@ func TestLoopbackFollowsTheMembers(t *testing.T) {
 	_, h, counter := join(1, &l.Hosts[0])
 	await := func(members int) {
 		for e, err := range h.Events(ctx) {
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			if e.Kind == evs.Regular && len(e.Config.Members) == members {
 				break
 			}
@@ -79,12 +76,8 @@ func TestLoopbackFollowsTheMembers(t *testing.T) {
 	send := func() int64 {
 		before := counter.without[wire.KindStream].Load()
 		for range 50 {
-			if err := h.McastGroups(ctx, evs.Safe, []evs.Group{testGroup}, []byte("x")); err != nil {
-				t.Fatal(err)
-			}
-			if err := h.Flush(ctx); err != nil {
-				t.Fatal(err)
-			}
+			must(t, h.McastGroups(ctx, evs.Safe, []evs.Group{testGroup}, []byte("x")))
+			must(t, h.Flush(ctx))
 		}
 		return counter.without[wire.KindStream].Load() - before
 	}
@@ -105,9 +98,7 @@ func TestLoopbackFollowsTheMembers(t *testing.T) {
 	if n := send(); n > 0 {
 		t.Errorf("%d datagrams do not reach the member on the same host", n)
 	}
-	if err := near.Leave(ctx); err != nil {
-		t.Fatal(err)
-	}
+	must(t, near.Leave(ctx))
 	await(2)
 	sendUntilNoLoopback()
 	if n := counter.without[wire.KindJoin].Load() + counter.without[wire.KindBeacon].Load(); n > 0 || counter.with[wire.KindJoin].Load() == 0 {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"stampede/evs"
+	"stampede/internal/proof/testenv"
 )
 
 // eventfds returns how many eventfd descriptors the process has.
@@ -28,6 +29,7 @@ func eventfds(t *testing.T) (n int) {
 // Spinning on the only P opens a descriptor. Close must not leave it to the garbage collector, which
 // seldom runs in a program that allocates little.
 func TestSpinningLeavesNoDescriptor(t *testing.T) {
+	testenv.Real(t)
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	before := eventfds(t)

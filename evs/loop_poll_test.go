@@ -39,7 +39,7 @@ func pollUntil(t testing.TB, h *evs.Handle, f func(messages []evs.Event) bool) {
 
 // takeOver polls until Poll runs the passes. It takes no events.
 func takeOver(t testing.TB, p *evs.Processor, h *evs.Handle) {
-	for ctx := testContext(t); *home != "daemon" && !p.LoopRests(); must(t, ctx.Err()) {
+	for ctx := testContext(t); !throughDaemon(t) && !p.LoopRests(); must(t, ctx.Err()) {
 		_, err := h.Poll(nil)
 		must(t, err)
 	}
@@ -48,91 +48,98 @@ func takeOver(t testing.TB, p *evs.Processor, h *evs.Handle) {
 // Programs poll, send messages of all sizes, block in between, and stop polling for a while. Two of them
 // share a processor.
 func TestPollKeepsTheOrder(t *testing.T) {
-	const each = 400
-	ps, hs := cluster(t, 3, multicast)
-	hs = append(hs, newHandle(t, ps[0], testGroup))
-	orders := make([][]received, len(hs))
-	var wg sync.WaitGroup
-	for i, h := range hs {
-		wg.Go(func() {
-			sent := 0
-			pollUntil(t, h, func(messages []evs.Event) bool {
-				for _, e := range messages {
-					orders[i] = append(orders[i], received{e.Sender, e.Number, e.Guarantee, string(e.Payload)})
-				}
-				if sent < each && sent <= len(orders[i])/len(hs)+8 {
-					g := evs.Agreed
-					if sent%50 == 7 {
-						g = evs.Safe
+	testenv.Real(t)
+	withBothHandles(t, func(t *testing.T) {
+		const each = 400
+		ps, hs := cluster(t, 3, multicast)
+		hs = append(hs, newHandle(t, ps[0], testGroup))
+		orders := make([][]received, len(hs))
+		var wg sync.WaitGroup
+		for i, h := range hs {
+			wg.Go(func() {
+				sent := 0
+				pollUntil(t, h, func(messages []evs.Event) bool {
+					for _, e := range messages {
+						orders[i] = append(orders[i], received{e.Sender, e.Number, e.Guarantee, string(e.Payload)})
 					}
-					err := h.McastJoined(t.Context(), g, slices.Repeat([]byte{byte(sent)}, 1+sent*7%1700))
-					switch sent++; sent % 200 {
-					case 50 + i:
-						err = errors.Join(err, h.Flush(t.Context()))
-					case 150 + i:
-						time.Sleep(30 * time.Millisecond)
+					if sent < each && sent <= len(orders[i])/len(hs)+8 {
+						g := evs.Agreed
+						if sent%50 == 7 {
+							g = evs.Safe
+						}
+						err := h.McastJoined(t.Context(), g, slices.Repeat([]byte{byte(sent)}, 1+sent*7%1700))
+						switch sent++; sent % 200 {
+						case 50 + i:
+							err = errors.Join(err, h.Flush(t.Context()))
+						case 150 + i:
+							time.Sleep(30 * time.Millisecond)
+						}
+						if err != nil {
+							t.Error(err)
+						}
 					}
-					if err != nil {
-						t.Error(err)
-					}
-				}
-				return len(orders[i]) == each*len(hs)
+					return len(orders[i]) == each*len(hs)
+				})
 			})
-		})
-	}
-	wg.Wait()
-	for i := range hs {
-		if !slices.Equal(orders[i], orders[0]) {
-			t.Errorf("handle %d has received other messages than the first", i+1)
 		}
-	}
+		wg.Wait()
+		for i := range hs {
+			if !slices.Equal(orders[i], orders[0]) {
+				t.Errorf("handle %d has received other messages than the first", i+1)
+			}
+		}
+	})
 }
 
 // What a program does after its last Poll has its effect.
 func TestAfterTheLastPoll(t *testing.T) {
-	for name, then := range map[string]func(context.Context, *evs.Processor, *evs.Handle) error{
-		"nothing": func(context.Context, *evs.Processor, *evs.Handle) error { return nil },
-		"Flush":   func(ctx context.Context, _ *evs.Processor, h *evs.Handle) error { return h.Flush(ctx) },
-		"Leave": func(ctx context.Context, p *evs.Processor, h *evs.Handle) error {
-			return errors.Join(h.Flush(ctx), p.Leave(ctx))
-		},
-		"Receive": func(ctx context.Context, _ *evs.Processor, h *evs.Handle) error {
-			_, err := h.Receive(ctx, make([]evs.Event, 1))
-			return err
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			ps, hs := cluster(t, 2, unicast)
-			takeOver(t, ps[0], hs[0])
-			must(t, hs[1].TryMcastJoined(evs.Agreed, []byte("request")))
-			pollUntil(t, hs[0], func(messages []evs.Event) bool { return len(messages) > 0 })
-			must(t, hs[0].TryMcastJoined(evs.Agreed, []byte("reply")))
-			must(t, then(testContext(t), ps[0], hs[0]))
-			if got := collect(t, hs[1], 2); got[0].payload != "request" || got[1].payload != "reply" {
-				t.Errorf("the other member has received %v", got)
-			}
-		})
-	}
+	testenv.Real(t)
+	withBothHandles(t, func(t *testing.T) {
+		for name, then := range map[string]func(context.Context, *evs.Processor, *evs.Handle) error{
+			"nothing": func(context.Context, *evs.Processor, *evs.Handle) error { return nil },
+			"Flush":   func(ctx context.Context, _ *evs.Processor, h *evs.Handle) error { return h.Flush(ctx) },
+			"Leave": func(ctx context.Context, p *evs.Processor, h *evs.Handle) error {
+				return errors.Join(h.Flush(ctx), p.Leave(ctx))
+			},
+			"Receive": func(ctx context.Context, _ *evs.Processor, h *evs.Handle) error {
+				_, err := h.Receive(ctx, make([]evs.Event, 1))
+				return err
+			},
+		} {
+			t.Run(name, func(t *testing.T) {
+				ps, hs := cluster(t, 2, unicast)
+				takeOver(t, ps[0], hs[0])
+				must(t, hs[1].TryMcastJoined(evs.Agreed, []byte("request")))
+				pollUntil(t, hs[0], func(messages []evs.Event) bool { return len(messages) > 0 })
+				must(t, hs[0].TryMcastJoined(evs.Agreed, []byte("reply")))
+				must(t, then(testContext(t), ps[0], hs[0]))
+				if got := collect(t, hs[1], 2); got[0].payload != "request" || got[1].payload != "reply" {
+					t.Errorf("the other member has received %v", got)
+				}
+			})
+		}
+	})
 }
 
 func TestCloseWhilePolling(t *testing.T) {
-	ps, hs := cluster(t, 1, unicast)
-	takeOver(t, ps[0], hs[0])
-	go ps[0].Close()
-	var err error
-	for ctx, buf := testContext(t), make([]evs.Event, 8); err == nil && ctx.Err() == nil; {
-		_, err = hs[0].Poll(buf)
-	}
-	if !errors.Is(err, evs.ErrClosed) {
-		t.Errorf("Poll returns %v", err)
-	}
+	testenv.Real(t)
+	withBothHandles(t, func(t *testing.T) {
+		ps, hs := cluster(t, 1, unicast)
+		takeOver(t, ps[0], hs[0])
+		go ps[0].Close()
+		var err error
+		for ctx, buf := testContext(t), make([]evs.Event, 8); err == nil && ctx.Err() == nil; {
+			_, err = hs[0].Poll(buf)
+		}
+		if !errors.Is(err, evs.ErrClosed) {
+			t.Errorf("Poll returns %v", err)
+		}
+	})
 }
 
 // The function of Serve runs on the loop's goroutine, also while another handle polls.
 func TestServeBesidePoll(t *testing.T) {
-	if *home == "daemon" {
-		t.Skip("through a daemon, the function may block")
-	}
+	testenv.Real(t)
 	ps, hs := cluster(t, 1, unicast)
 	served := newHandle(t, ps[0], testGroup)
 	takeOver(t, ps[0], hs[0])
@@ -185,9 +192,7 @@ func roundTrips(t testing.TB, client, server *evs.Handle, n int) {
 // The sequencer answers a request with one datagram, and a round trip allocates nothing. The loop's
 // statistics go on.
 func TestPolledRoundTrips(t *testing.T) {
-	if *home == "daemon" {
-		t.Skip("the daemon does not poll")
-	}
+	testenv.Real(t)
 	const n = 200
 	ps, hs := cluster(t, 2, unicast)
 	replies := uint64(0)
@@ -217,9 +222,7 @@ func TestPolledRoundTrips(t *testing.T) {
 
 // In a flood, a pass for each bufferful of events would send short trains.
 func TestPollTakesABacklogWithoutPasses(t *testing.T) {
-	if *home == "daemon" {
-		t.Skip("the daemon does not poll")
-	}
+	testenv.Real(t)
 	const n = 4000
 	ps, hs := cluster(t, 2, unicast)
 	testenv.Retry(t, func() error {
@@ -260,31 +263,32 @@ func TestPollInSimulatedTime(t *testing.T) {
 
 // A loop that spins on the only P lets the program run.
 func TestSpinningLoopYields(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	const n = 20
-	cs := configs(t, 1, unicast)
-	cs[0].Socket.Wait = evs.WaitSpin
-	p := open(t, cs)[0]
-	h := newHandle(t, p, testGroup)
-	polls := func() uint64 { return p.SocketStats().Polls }
-	testenv.Retry(t, func() error {
-		before := polls()
-		for range n {
-			must(t, h.McastJoined(testContext(t), evs.Agreed))
-			collect(t, h, 1)
-		}
-		if each := (polls() - before) / n; each > 3000 { // a poller that never yields polls about 10,000 times before the runtime preempts it
-			return fmt.Errorf("%d polls for each message", each)
-		}
-		return nil
+	testenv.Real(t)
+	withBothHandles(t, func(t *testing.T) {
+		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+		const n = 20
+		cs := configs(t, 1, unicast)
+		cs[0].Socket.Wait = evs.WaitSpin
+		p := open(t, cs)[0]
+		h := newHandle(t, p, testGroup)
+		polls := func() uint64 { return p.SocketStats().Polls }
+		testenv.Retry(t, func() error {
+			before := polls()
+			for range n {
+				must(t, h.McastJoined(testContext(t), evs.Agreed))
+				collect(t, h, 1)
+			}
+			if each := (polls() - before) / n; each > 3000 { // a poller that never yields polls about 10,000 times before the runtime preempts it
+				return fmt.Errorf("%d polls for each message", each)
+			}
+			return nil
+		})
 	})
 }
 
 // Of two members that send alike, the one with the setting sends far more acknowledgements.
 func TestKeepWarmSendsAcknowledgements(t *testing.T) {
-	if *home == "daemon" {
-		t.Skip("the daemon does not poll")
-	}
+	testenv.Real(t)
 	cs := configs(t, 2, unicast)
 	cs[0].Protocol.KeepWarm = true
 	ps := open(t, cs)

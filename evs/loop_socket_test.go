@@ -68,6 +68,7 @@ func TestLostFramesLeadToUDP(t *testing.T) {
 
 // The loopback interface has no ring.
 func TestAdviceNamesASocketThatIsNotInEffect(t *testing.T) {
+	testenv.Real(t)
 	t.Parallel()
 	cs := configs(t, 1, unicast)
 	cs[0].Socket.Kind = evs.SocketRing

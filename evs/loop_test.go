@@ -2,10 +2,12 @@ package evs
 
 import (
 	"math/rand/v2"
+	"net/netip"
 	"slices"
 	"strconv"
 	"testing"
 
+	"stampede/internal/proof/bubble"
 	"stampede/internal/proof/testenv"
 	"stampede/internal/protocol/groups"
 	"stampede/sock"
@@ -176,6 +178,7 @@ func TestMessagesToManyGroups(t *testing.T) {
 // TestCloseWhileReceiving: while a receiving call turns messages into events, Close of another
 // goroutine does not give back their memory.
 func TestCloseWhileReceiving(t *testing.T) {
+	testenv.Real(t)
 	p, err := New(Config{ID: 1})
 	must(t, err)
 	defer p.Close()
@@ -207,23 +210,25 @@ func TestCloseWhileReceiving(t *testing.T) {
 // TestHandleClosedDuringALook: a program closes its handle after the loop has listed the handles, and before it looks at this
 // one. The loop holds no memory for it, because nobody would give that back.
 func TestHandleClosedDuringALook(t *testing.T) {
-	p, err := New(Config{ID: 1})
-	must(t, err)
-	defer p.Close()
-	h, err := p.Handle(HandleOptions{})
-	must(t, err)
-	ctx := testenv.Context(t)
-	must(t, h.Join(ctx, testGroup))
-	must(t, p.Start(ctx))
-	must(t, h.McastJoined(ctx, Agreed, []byte("x")))
-	for buf := make([]Event, 1); buf[0].Kind != Deliver; {
-		_, err := h.Receive(ctx, buf)
+	bubble.Run(t, func(t *testing.T) {
+		p, err := New(Config{ID: 1, Network: bubble.Port(t, netip.AddrPort{})})
 		must(t, err)
-	}
-	must(t, h.Close())
-	l := h.backend.(*local)
-	must(t, p.turn.call(ctx, func(lp *loop) { l.keep(lp.handed, lp.handed, lp.mem) }))
-	if len(l.held.chunks)+len(l.held.buffers) > 0 {
-		t.Errorf("the loop holds %+v", l.held)
-	}
+		defer p.Close()
+		h, err := p.Handle(HandleOptions{})
+		must(t, err)
+		ctx := testenv.Context(t)
+		must(t, h.Join(ctx, testGroup))
+		must(t, p.Start(ctx))
+		must(t, h.McastJoined(ctx, Agreed, []byte("x")))
+		for buf := make([]Event, 1); buf[0].Kind != Deliver; {
+			_, err := h.Receive(ctx, buf)
+			must(t, err)
+		}
+		must(t, h.Close())
+		l := h.backend.(*local)
+		must(t, p.turn.call(ctx, func(lp *loop) { l.keep(lp.handed, lp.handed, lp.mem) }))
+		if len(l.held.chunks)+len(l.held.buffers) > 0 {
+			t.Errorf("the loop holds %+v", l.held)
+		}
+	})
 }

@@ -148,9 +148,6 @@ func (n *network) seeds(peers []netip.AddrPort) []netip.AddrPort {
 	return list
 }
 
-// listen is Listen. Tests replace it to open sockets on other hosts.
-var listen = Listen
-
 // Listen opens the socket for c, for programs that put a Network of their own around
 // it. New does this by itself if c.Network is nil. The caller must close the socket,
 // unless New has taken it over.

@@ -57,7 +57,6 @@ type forger struct {
 func newForger(t *testing.T, sealed bool) *forger {
 	hub, cs := hubConfigs(t, 3)
 	f := &forger{t: t, hub: hub, cs: cs, log: &logLines{}}
-	hub.latency = 100 * time.Microsecond
 	hub.underway = f.pass
 	path := ""
 	if sealed {
@@ -262,7 +261,7 @@ func (f *forger) together(members []*diary, payload string) {
 // TestForgedDatagram sends a cluster what a stranger could send who knows its addresses and
 // numbers. Each attack is one datagram, or as few as it needs.
 func TestForgedDatagram(t *testing.T) {
-	testenv.Long(t)
+	testenv.NotShort(t)
 	if raceEnabled {
 		t.Skip("it takes minutes, and has nothing that other tests do not race with")
 	}

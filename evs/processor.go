@@ -50,7 +50,7 @@ func New(c Config) (*Processor, error) {
 	}
 	network := c.Network
 	if network == nil {
-		s, err := listen(c)
+		s, err := Listen(c)
 		if err != nil {
 			return nil, err
 		}

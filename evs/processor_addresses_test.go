@@ -6,11 +6,13 @@ import (
 	"testing"
 
 	"stampede/evs"
+	"stampede/internal/proof/testenv"
 )
 
 // Every member finds every other where that one's datagrams come from, and
 // forgets who has left.
 func TestAddresses(t *testing.T) {
+	testenv.Real(t)
 	for _, tr := range []transport{multicast, unicast, unicast6} {
 		t.Run(string(tr), func(t *testing.T) {
 			ps, hs := cluster(t, 3, tr)
@@ -24,14 +26,10 @@ func TestAddresses(t *testing.T) {
 				}
 			}
 			gone := ps[2].Self()
-			if err := ps[2].Leave(testContext(t)); err != nil {
-				t.Fatal(err)
-			}
+			must(t, ps[2].Leave(testContext(t)))
 			delete(want, gone)
 			for e, err := range hs[0].Events(testContext(t)) {
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 				if e.Kind == evs.Regular && len(e.Config.Members) == 2 {
 					break
 				}

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stampede/evs"
+	"stampede/internal/proof/testenv"
 )
 
 // ofThread is what the calling thread may run on.
@@ -35,6 +36,7 @@ func firstOf(set *unix.CPUSet) int {
 // What is served runs on the loop's thread: it is on the one CPU that was given,
 // at every event, and nothing else of the process is tied to it afterwards.
 func TestTheLoopStaysOnItsCPU(t *testing.T) {
+	testenv.Real(t)
 	allowed := ofThread(t)
 	cpu := firstOf(&allowed)
 	p, h := startHandle(t, evs.Config{ID: 1, Socket: evs.Socket{CPUs: []int{cpu}}}, evs.Group{1})
@@ -87,25 +89,18 @@ func readable(t *testing.T, conn syscall.RawConn, ms int) (yes bool) {
 
 // TestManyDial: Dial waits when more programs are connecting than the system lets wait.
 func TestManyDial(t *testing.T) {
+	testenv.Real(t)
 	path := filepath.Join(t.TempDir(), "s")
 	fd, err := syscall.Socket(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
-	if err == nil {
-		err = errors.Join(syscall.Bind(fd, &syscall.SockaddrUnix{Name: path}), syscall.Listen(fd, 0))
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
+	must(t, errors.Join(syscall.Bind(fd, &syscall.SockaddrUnix{Name: path}), syscall.Listen(fd, 0)))
 	f := os.NewFile(uintptr(fd), path)
 	l, err := net.FileListener(f)
 	f.Close()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer l.Close()
 	first, err := net.Dial("unix", path) // nobody else can wait now
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer first.Close()
 	ctx, cancel := context.WithTimeout(testContext(t), 10*time.Millisecond)
 	defer cancel()
@@ -125,9 +120,7 @@ func TestManyDial(t *testing.T) {
 	}
 	for range n {
 		c, err := l.Accept()
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		c.Close()
 		if err := <-refused; !errors.Is(err, evs.ErrClosed) { // the daemon has ended the connection
 			t.Fatal(err)

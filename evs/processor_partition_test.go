@@ -10,10 +10,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"stampede/batch"
 	"stampede/evs"
+	"stampede/internal/proof/bubble"
 	"stampede/internal/proof/hub"
 	"stampede/internal/proof/testenv"
 )
@@ -63,7 +64,7 @@ func (n *testHub) forge(from, to netip.AddrPort, datagram []byte) {
 // hubConfigs are those of n processors on a network in memory. Nobody is named
 // in Start.
 func hubConfigs(t testing.TB, n int) (*testHub, []evs.Config) {
-	h := &testHub{}
+	h := &testHub{latency: 100 * time.Microsecond}
 	h.Carry = h.carry
 	cs := configs(t, n, unicast)
 	var all []netip.AddrPort
@@ -79,11 +80,10 @@ func hubConfigs(t testing.TB, n int) (*testHub, []evs.Config) {
 
 // onHub runs a test with hubConfigs in simulated time, beside other tests.
 func onHub(t *testing.T, n int, test func(t *testing.T, hub *testHub, cs []evs.Config)) {
-	usesNoSockets(t)
+	hasOwnNetwork(t)
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		hub, cs := hubConfigs(t, n)
-		hub.latency = 100 * time.Microsecond
 		test(t, hub, cs)
 	})
 }
@@ -92,24 +92,23 @@ func onHub(t *testing.T, n int, test func(t *testing.T, hub *testHub, cs []evs.C
 // again when it heals; what is sent all the while arrives once, and at all that
 // were there.
 func TestPartitionAndMerge(t *testing.T) {
-	usesNoSockets(t)
-	t.Parallel()
-	n, cs := hubConfigs(t, 4)
-	ds := diaries(t, cs)
-	untilMembers(t, ds, 1, 2, 3, 4)
-	l := startLoad(t, ds)
-	for round := range 3 {
-		mark(t, ds, fmt.Sprint("together ", round))
-		n.part(cs[:2], cs[2:])
-		untilMembers(t, ds[:2], 1, 2)
-		untilMembers(t, ds[2:], 3, 4)
-		n.part()
+	onHub(t, 4, func(t *testing.T, n *testHub, cs []evs.Config) {
+		ds := diaries(t, cs)
 		untilMembers(t, ds, 1, 2, 3, 4)
-	}
-	sent := l.stop()
-	mark(t, ds, "end")
-	judge(t, ds)
-	checkOwn(t, ds, sent)
+		l := startLoad(t, ds)
+		for round := range 3 {
+			mark(t, ds, fmt.Sprint("together ", round))
+			n.part(cs[:2], cs[2:])
+			untilMembers(t, ds[:2], 1, 2)
+			untilMembers(t, ds[2:], 3, 4)
+			n.part()
+			untilMembers(t, ds, 1, 2, 3, 4)
+		}
+		sent := l.stop()
+		mark(t, ds, "end")
+		judge(t, ds)
+		checkOwn(t, ds, sent)
+	})
 }
 
 // TestStalledApplication: an application that receives nothing delays no
@@ -144,81 +143,80 @@ func TestStalledApplication(t *testing.T) {
 // configuration changed with the message on its way. It can come back before the message is
 // delivered, if that was copied.
 func TestLoanOverChanges(t *testing.T) {
-	n, cs := hubConfigs(t, 3)
-	ds := diaries(t, cs[1:])
-	_, h := startHandle(t, cs[0], testGroup)
-	untilMembers(t, ds, 1, 2, 3)
-	const loans = 60
-	lent, sent := map[uint64][]byte{}, map[uint64]string{}
-	for i := range loans {
-		if i == loans/3 {
-			n.part(cs[:1], cs[1:])
+	onHub(t, 3, func(t *testing.T, n *testHub, cs []evs.Config) {
+		for i := range cs {
+			cs[i].Limits.HistoryBytes = 64 << 20 // room for all loans
 		}
-		b := []byte(strings.Repeat(fmt.Sprintf("%3d", i), 2000))
-		number, err := h.McastZeroCopy(testContext(t), evs.Guarantee(1+i%4), []evs.Group{testGroup}, [][]byte{b[:100], b[100:]})
-		if err != nil {
-			t.Fatal(err)
-		}
-		lent[number], sent[number] = b, string(b)
-		if i == loans/2 {
-			n.part()
-		}
-	}
-	buf := make([]evs.Event, 16)
-	for len(lent)+len(sent) > 0 {
-		k, err := h.Receive(testContext(t), buf)
-		if err != nil {
-			t.Fatalf("%v; of %d loans, %d are out, and %d not delivered", err, loans, len(lent), len(sent))
-		}
-		for _, e := range buf[:k] {
-			switch e.Kind {
-			case evs.Deliver:
-				if string(e.Payload) != sent[e.Number] {
-					t.Errorf("message %d came twice, or with other bytes", e.Number)
-				}
-				delete(sent, e.Number)
-			case evs.Released:
-				if lent[e.Number] == nil {
-					t.Errorf("message %d was released twice", e.Number)
-				}
-				clear(lent[e.Number]) // the processor must not need it any more
-				delete(lent, e.Number)
+		ds := diaries(t, cs[1:])
+		_, h := startHandle(t, cs[0], testGroup)
+		untilMembers(t, ds, 1, 2, 3)
+		const loans = 60
+		lent, sent := map[uint64][]byte{}, map[uint64]string{}
+		for i := range loans {
+			if time.Sleep(100 * time.Microsecond); i == loans/3 {
+				n.part(cs[:1], cs[1:])
+			}
+			b := []byte(strings.Repeat(fmt.Sprintf("%3d", i), batch.DefaultMinLendBytes/3+1))
+			number, err := h.McastZeroCopy(testContext(t), evs.Guarantee(1+i%4), []evs.Group{testGroup}, [][]byte{b[:100], b[100:]})
+			must(t, err)
+			lent[number], sent[number] = b, string(b)
+			if i == loans/2 {
+				untilMembers(t, ds, 2, 3)
+				n.part()
 			}
 		}
-	}
-	judge(t, ds)
+		buf := make([]evs.Event, 16)
+		for len(lent)+len(sent) > 0 {
+			k, err := h.Receive(testContext(t), buf)
+			if err != nil {
+				t.Fatalf("%v; of %d loans, %d are out, and %d not delivered", err, loans, len(lent), len(sent))
+			}
+			for _, e := range buf[:k] {
+				switch e.Kind {
+				case evs.Deliver:
+					if string(e.Payload) != sent[e.Number] {
+						t.Errorf("message %d came twice, or with other bytes", e.Number)
+					}
+					delete(sent, e.Number)
+				case evs.Released:
+					if lent[e.Number] == nil {
+						t.Errorf("message %d was released twice", e.Number)
+					}
+					clear(lent[e.Number]) // the processor must not need it any more
+					delete(lent, e.Number)
+				}
+			}
+		}
+		judge(t, ds)
+	})
 }
 
 // TestLateHandle: a handle that is opened later begins with the present
 // configuration and sees the next ones.
 func TestLateHandle(t *testing.T) {
-	n, cs := hubConfigs(t, 2)
-	ds := diaries(t, cs)
-	untilMembers(t, ds, 1, 2)
-	n.part(cs[:1], cs[1:])
-	mark(t, ds[:1], "apart") // so the diary is past a false alarm and a merge from before the partition
-	untilMembers(t, ds[:1], 1)
-	h := newHandle(t, ds[0].p, testGroup)
-	n.part()
-	untilMembers(t, ds, 1, 2)
-	var seen []string
-	for e, err := range h.Events(testContext(t)) {
-		if err != nil {
-			t.Fatal(err)
+	withBothHandlesInBubble(t, func(t *testing.T) {
+		hasOwnNetwork(t)
+		n, cs := hubConfigs(t, 2)
+		ds := diaries(t, cs)
+		untilMembers(t, ds, 1, 2)
+		n.part(cs[:1], cs[1:])
+		untilMembers(t, ds[:1], 1)
+		h := newHandle(t, ds[0].p, testGroup)
+		n.part()
+		untilMembers(t, ds, 1, 2)
+		var seen []string
+		for e, err := range h.Events(testContext(t)) {
+			must(t, err)
+			seen = append(seen, fmt.Sprint(e.Kind, " of ", len(e.Config.Members)))
+			if len(e.Config.Members) == 2 {
+				break
+			}
 		}
-		seen = append(seen, fmt.Sprint(e.Kind, " of ", len(e.Config.Members)))
-		if len(e.Config.Members) == 2 {
-			break
+		want := []string{"regular of 1", "transitional of 1", "regular of 2"}
+		if !slices.Equal(seen, want) {
+			t.Errorf("events %q, want %q", seen, want)
 		}
-	}
-	// On a busy machine, the first attempt to come together can fail. Then it is alone once more.
-	want := []string{"regular of 1", "transitional of 1", "regular of 2"}
-	for len(want) < len(seen) {
-		want = slices.Insert(want, 1, "transitional of 1", "regular of 1")
-	}
-	if !slices.Equal(seen, want) {
-		t.Errorf("events %q, want %q", seen, want)
-	}
+	})
 }
 
 // TestGroupChangesTogether: programs join, leave and end at all processors, under load, while the

@@ -77,24 +77,26 @@ func TestQuorumCountsExpectedMembers(t *testing.T) {
 }
 
 func TestQuorumInServe(t *testing.T) {
-	p, h, _ := member(evs.Config{ID: 1}, evs.GroupNamed("g"))
-	defer p.Close()
-	if _, err := h.Quorum(t.Context()); err == nil {
-		t.Error("there is a quorum although nothing is expected")
-	}
-	p.SetExpected(evs.Expected{Count: 1})
-	var q evs.Quorum
-	err := h.Serve(t.Context(), func([]evs.Event) error {
-		q, _ = h.Quorum(t.Context())
-		return context.Canceled
+	inBubble(t, func(t *testing.T) {
+		p, h, _ := member(withNetwork(t, evs.Config{ID: 1}), evs.GroupNamed("g"))
+		defer p.Close()
+		if _, err := h.Quorum(t.Context()); err == nil {
+			t.Error("there is a quorum although nothing is expected")
+		}
+		p.SetExpected(evs.Expected{Count: 1})
+		var q evs.Quorum
+		err := h.Serve(t.Context(), func([]evs.Event) error {
+			q, _ = h.Quorum(t.Context())
+			return context.Canceled
+		})
+		if !q.Quorate {
+			t.Errorf("got %+v, %v", q, err)
+		}
+		h.Close()
+		if _, err := h.Quorum(t.Context()); err == nil {
+			t.Error("a closed handle has a quorum")
+		}
 	})
-	if !q.Quorate {
-		t.Errorf("got %+v, %v", q, err)
-	}
-	h.Close()
-	if _, err := h.Quorum(t.Context()); err == nil {
-		t.Error("a closed handle has a quorum")
-	}
 }
 
 // The representative, which has the lowest ID, is removed like any other member.

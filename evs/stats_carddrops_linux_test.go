@@ -11,6 +11,7 @@ import (
 
 // What the queue of the network card drops is in the counters, from New on.
 func TestCardDrops(t *testing.T) {
+	testenv.Real(t)
 	testenv.SlowCard(t)
 	fill := func() {
 		c, err := net.Dial("udp", "10.9.0.2:9")

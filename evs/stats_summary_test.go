@@ -30,7 +30,7 @@ func TestSummary(t *testing.T) {
 
 // TestMembersInTheLog: the log warns of missing and lost processors, and not of those that leave.
 func TestMembersInTheLog(t *testing.T) {
-	needLinkChecks(t)
+	hasOwnNetwork(t)
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 		cs := []evs.Config{c.Config(1), c.Config(2), c.Config(3)}
 		var log logLines
@@ -63,46 +63,50 @@ func TestMembersInTheLog(t *testing.T) {
 
 // The advice follows what arrives: here the datagrams of a cluster with another name.
 func TestAdviceNamesRefusals(t *testing.T) {
-	cs := configs(t, 2, multicast)
-	for i := range cs {
-		cs[i].Cluster += fmt.Sprint(i)
-		cs[i].Expect, cs[i].StartTogether = evs.Expected{}, false
-	}
-	p := open(t, cs[:1])[0]
-	open(t, cs[1:]) // the configuration of the first one does not change
-	for ctx := testContext(t); !strings.Contains(p.Stats().Advice, "another name"); time.Sleep(time.Millisecond) {
-		if ctx.Err() != nil {
-			t.Fatal(p.Stats().Advice)
+	inBubble(t, func(t *testing.T) {
+		cs := configs(t, 2, multicast)
+		for i := range cs {
+			cs[i].Cluster += fmt.Sprint(i)
+			cs[i].Expect, cs[i].StartTogether = evs.Expected{}, false
 		}
-	}
+		p := open(t, cs[:1])[0]
+		open(t, cs[1:]) // the configuration of the first one does not change
+		for ctx := testContext(t); !strings.Contains(p.Stats().Advice, "another name"); time.Sleep(time.Millisecond) {
+			if ctx.Err() != nil {
+				t.Fatal(p.Stats().Advice)
+			}
+		}
+	})
 }
 
 // TestSetExpected: a cluster that waits for a processor which will not come begins without it. Later
 // it gets another one.
 func TestSetExpected(t *testing.T) {
-	p, err := evs.New(configs(t, 2, unicast)[0])
-	must(t, err)
-	defer p.Close()
-	started := make(chan error, 1)
-	go func() { started <- p.Start(testContext(t)) }()
-	must(t, p.SetExpected(evs.Expected{IDs: []evs.ProcessorID{1}}))
-	must(t, <-started)
-	says := func(want string) {
-		t.Helper()
-		for ctx := testContext(t); ; time.Sleep(time.Millisecond) {
-			s := p.Stats()
-			got := s.Summary()
-			if got == want {
-				return
-			}
-			if ctx.Err() != nil {
-				t.Fatalf("%q, want %q", got, want)
+	inBubble(t, func(t *testing.T) {
+		p, err := evs.New(withNetwork(t, configs(t, 2, unicast)[0]))
+		must(t, err)
+		defer p.Close()
+		started := make(chan error, 1)
+		go func() { started <- p.Start(testContext(t)) }()
+		must(t, p.SetExpected(evs.Expected{IDs: []evs.ProcessorID{1}}))
+		must(t, <-started)
+		says := func(want string) {
+			t.Helper()
+			for ctx := testContext(t); ; time.Sleep(time.Millisecond) {
+				s := p.Stats()
+				got := s.Summary()
+				if got == want {
+					return
+				}
+				if ctx.Err() != nil {
+					t.Fatalf("%q, want %q", got, want)
+				}
 			}
 		}
-	}
-	says("1 of 1 members")
-	must(t, p.SetExpected(evs.Expected{IDs: []evs.ProcessorID{1, 7}}))
-	says("1 of 2 members, missing 7 (never heard)")
-	mustFail(t, p.SetExpected(evs.Expected{IDs: []evs.ProcessorID{7}}), "this processor, 1, is missing")
-	says("1 of 2 members, missing 7 (never heard)")
+		says("1 of 1 members")
+		must(t, p.SetExpected(evs.Expected{IDs: []evs.ProcessorID{1, 7}}))
+		says("1 of 2 members, missing 7 (never heard)")
+		mustFail(t, p.SetExpected(evs.Expected{IDs: []evs.ProcessorID{7}}), "this processor, 1, is missing")
+		says("1 of 2 members, missing 7 (never heard)")
+	})
 }

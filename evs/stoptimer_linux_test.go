@@ -21,6 +21,7 @@ import (
 // after the stop. Without stopTimer, about one stop in a thousand lasts 60 s. The program is a
 // process of its own, because any timer of another test would end such a stop.
 func TestBlockingCallsDoNotProlongAStop(t *testing.T) {
+	testenv.Real(t)
 	testenv.NotShort(t)
 	const inChild = "EVS_TEST_STOPS"
 	if os.Getenv(inChild) == "" {

@@ -13,8 +13,8 @@ import (
 	"stampede/sock"
 )
 
-// watchInterval is the time between two rounds of checks. Tests change it.
-var watchInterval = time.Second
+// watchInterval is the time between two rounds of checks.
+const watchInterval = time.Second
 
 // watcher follows what changes around a processor: the host's interfaces, the links, the addresses of the peers'
 // names, and which processors are missing. It has goroutines of its own, because the kernel and name servers can

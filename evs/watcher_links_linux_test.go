@@ -18,22 +18,7 @@ import (
 	"stampede/evs"
 	"stampede/internal/lab"
 	"stampede/internal/proof/testenv"
-	"stampede/sock"
 )
-
-// hostSocket is a socket on a host of a lab. This process is on another host, so each question about
-// interfaces and routes must be asked there.
-type hostSocket struct {
-	*sock.Socket
-	host *lab.Host
-}
-
-func (s hostSocket) CheckLinks() { s.host.Enter(s.Socket.CheckLinks) }
-
-func (s hostSocket) LinkTo(to netip.Addr) (link int, ok bool) {
-	s.host.Enter(func() { link, ok = s.Socket.LinkTo(to) })
-	return link, ok
-}
 
 // linkRun is a way to run processors with two links.
 type linkRun struct {
@@ -45,7 +30,7 @@ type linkRun struct {
 }
 
 func newLinkLab(t *testing.T) *lab.Lab {
-	needLinkChecks(t)
+	hasOwnNetwork(t)
 	testenv.NeedRoot(t)
 	testenv.NeedCommand(t, "ip")
 	l, err := lab.NewWithLinks(t.Context(), 3, 2)
@@ -81,12 +66,7 @@ func (r linkRun) open(t *testing.T, l *lab.Lab) []*evs.Processor {
 				c.Peers = append(c.Peers, netip.AddrPortFrom(k.Addr(r.ip), bind.Port()))
 			}
 		}
-		s, err := hostSocket{host: &l.Hosts[i]}, error(nil)
-		must(t, errors.Join(s.host.Enter(func() { s.Socket, err = evs.Listen(c) }), err))
-		if s.Info().Kind != sock.Kind(r.kind) {
-			t.Errorf("no %v socket: %v", r.kind, s.Degradations())
-		}
-		c.Network = s
+		c.Network = listenOn(t, &l.Hosts[i], c)
 		cs[i] = c
 	}
 	return open(t, cs)
@@ -187,96 +167,111 @@ func (r linkRun) transmit(t *testing.T, ps []*evs.Processor, fault func()) {
 
 // A cable is pulled while messages flow. Without LONG_TESTS, each kind of network runs in one of its four variants.
 func TestPulledCableLosesNothing(t *testing.T) {
-	testenv.Long(t)
+	testenv.Real(t)
 	if testing.Short() { // unlike with testenv.NotShort, CI's further runs of this package skip it, too
 		t.Skip("takes seconds: run it without -short")
 	}
 	t.Parallel()
-	l := newLinkLab(t)
-	for i, r := range []linkRun{
-		{kind: evs.SocketNative, ip: 4, transport: multicast}, {kind: evs.SocketNative, ip: 4, transport: unicast},
-		{kind: evs.SocketNative, ip: 6, transport: multicast}, {kind: evs.SocketNative, ip: 6, transport: unicast},
-		{kind: evs.SocketRaw, ip: 4, transport: multicast}, {kind: evs.SocketRing, ip: 4, transport: multicast}, {kind: evs.SocketRing, ip: 4, transport: unicast},
-	} {
-		for variant := range 4 {
-			r.sealed, r.poll = variant&1 != 0, variant&2 != 0
-			t.Run(fmt.Sprintf("%v IPv%d %s sealed %v poll %v", r.kind, r.ip, r.transport, r.sealed, r.poll), func(t *testing.T) {
-				if variant != i%4 {
-					testenv.Long(t)
-				}
-				ps, cable := r.open(t, l), &l.Hosts[(i+variant)%3].Links[0]
-				awaitLinks(t, ps, 0, true)
-				awaitLinks(t, ps, 1, false)
-				defer cable.Plug(t.Context())
-				r.transmit(t, ps, func() { must(t, cable.Unplug(t.Context())) })
-				awaitLinks(t, ps, 1, true)
-			})
+	withBothHandles(t, func(t *testing.T) {
+		t.Parallel()
+		l := newLinkLab(t)
+		for i, r := range []linkRun{
+			{kind: evs.SocketNative, ip: 4, transport: multicast}, {kind: evs.SocketNative, ip: 4, transport: unicast},
+			{kind: evs.SocketNative, ip: 6, transport: multicast}, {kind: evs.SocketNative, ip: 6, transport: unicast},
+			{kind: evs.SocketRaw, ip: 4, transport: multicast}, {kind: evs.SocketRing, ip: 4, transport: multicast}, {kind: evs.SocketRing, ip: 4, transport: unicast},
+		} {
+			for variant := range 4 {
+				r.sealed, r.poll = variant&1 != 0, variant&2 != 0
+				t.Run(fmt.Sprintf("%v IPv%d %s sealed %v poll %v", r.kind, r.ip, r.transport, r.sealed, r.poll), func(t *testing.T) {
+					if variant != i%4 {
+						testenv.Long(t)
+					}
+					ps, cable := r.open(t, l), &l.Hosts[(i+variant)%3].Links[0]
+					awaitLinks(t, ps, 0, true)
+					awaitLinks(t, ps, 1, false)
+					defer cable.Plug(t.Context())
+					r.transmit(t, ps, func() { must(t, cable.Unplug(t.Context())) })
+					awaitLinks(t, ps, 1, true)
+				})
+			}
 		}
-	}
+	})
 }
 
 // A host starts without its first link. The link comes, gets another address and goes down, while messages flow.
 func TestProcessorFollowsItsLinks(t *testing.T) {
+	testenv.Real(t)
 	testenv.Long(t)
 	t.Parallel()
-	for _, tr := range []transport{multicast, unicast} {
-		t.Run(string(tr), func(t *testing.T) {
-			t.Parallel()
-			l, r := newLinkLab(t), linkRun{ip: 4, transport: tr, sealed: true, poll: tr == multicast}
-			host := &l.Hosts[0]
-			must(t, host.Links[0].Down(t.Context()))
-			ps := r.open(t, l)
-			awaitLinks(t, ps, 1, true)
-			must(t, host.Links[0].Up(t.Context()))
-			awaitLinks(t, ps, 0, true)
-			r.transmit(t, ps, func() {
-				must(t, host.Command(t.Context(), "sh", "-c", "ip -4 address flush dev eth0 && ip address add 10.77.0.101/24 dev eth0").Run())
-			})
-			testenv.Retry(t, func() error {
-				time.Sleep(50 * time.Millisecond)
-				if m := ps[1].Stats().Links[0].Members[0]; m.Address.Addr().String() != "10.77.0.101" {
-					return fmt.Errorf("%+v", m)
+	withBothHandles(t, func(t *testing.T) {
+		t.Parallel()
+		for _, tr := range []transport{multicast, unicast} {
+			t.Run(string(tr), func(t *testing.T) {
+				t.Parallel()
+				l, r := newLinkLab(t), linkRun{ip: 4, transport: tr, sealed: true, poll: tr == multicast}
+				host := &l.Hosts[0]
+				must(t, host.Links[0].Down(t.Context()))
+				ps := r.open(t, l)
+				awaitLinks(t, ps, 1, true)
+				must(t, host.Links[0].Up(t.Context()))
+				awaitLinks(t, ps, 0, true)
+				r.transmit(t, ps, func() {
+					must(t, host.Command(t.Context(), "sh", "-c", "ip -4 address flush dev eth0 && ip address add 10.77.0.101/24 dev eth0").Run())
+				})
+				testenv.Retry(t, func() error {
+					time.Sleep(50 * time.Millisecond)
+					if m := ps[1].Stats().Links[0].Members[0]; m.Address.Addr().String() != "10.77.0.101" {
+						return fmt.Errorf("%+v", m)
+					}
+					return nil
+				})
+				awaitLinks(t, ps, 0, true)
+				r.transmit(t, ps, func() { must(t, host.Links[0].Down(t.Context())) })
+				for _, p := range ps {
+					if n := p.Stats().Configurations; n != 1 {
+						t.Errorf("processor %d was in %d configurations", p.Self().ID, n)
+					}
 				}
-				return nil
 			})
-			awaitLinks(t, ps, 0, true)
-			r.transmit(t, ps, func() { must(t, host.Links[0].Down(t.Context())) })
-			for _, p := range ps {
-				if n := p.Stats().Configurations; n != 1 {
-					t.Errorf("processor %d was in %d configurations", p.Self().ID, n)
-				}
-			}
-		})
-	}
+		}
+	})
 }
 
 // The queue of a switch port stops, so that the first link of a host accepts nothing.
 func TestStuckPortLosesNothing(t *testing.T) {
+	testenv.Real(t)
 	testenv.Long(t)
 	testenv.NeedCommand(t, "tc")
 	t.Parallel()
-	l, r := newLinkLab(t), linkRun{ip: 4, transport: multicast}
-	ps := r.open(t, l)
-	awaitLinks(t, ps, 1, false)
-	r.transmit(t, ps, func() {
-		must(t, l.Hosts[0].Command(t.Context(), "tc", strings.Fields("qdisc add dev eth0 root tbf rate 8bit burst 2kb limit 16mb")...).Run())
+	withBothHandles(t, func(t *testing.T) {
+		t.Parallel()
+		l, r := newLinkLab(t), linkRun{ip: 4, transport: multicast}
+		ps := r.open(t, l)
+		awaitLinks(t, ps, 1, false)
+		r.transmit(t, ps, func() {
+			must(t, l.Hosts[0].Command(t.Context(), "tc", strings.Fields("qdisc add dev eth0 root tbf rate 8bit burst 2kb limit 16mb")...).Run())
+		})
 	})
 }
 
 func TestClusterWorksWithWrongCables(t *testing.T) {
+	testenv.Real(t)
 	testenv.Long(t)
 	t.Parallel()
-	for name, switches := range map[string][3][2]int{"crossed": {{2, 1}, {1, 2}, {1, 2}}, "one switch": {{1, 1}, {1, 1}, {1, 1}}} {
-		for _, tr := range []transport{multicast, unicast} {
-			t.Run(name+" "+string(tr), func(t *testing.T) {
-				l, r := newLinkLab(t), linkRun{ip: 4, transport: tr, sealed: true}
-				for i := range l.Hosts {
-					h := &l.Hosts[i]
-					must(t, errors.Join(h.Links[0].PlugInto(t.Context(), switches[i][0]), h.Links[1].PlugInto(t.Context(), switches[i][1]),
-						h.Command(t.Context(), "sh", "-c", "echo 2 > /proc/sys/net/ipv4/conf/all/rp_filter").Run())) // a strict filter is inherited
-				}
-				r.transmit(t, r.open(t, l), func() {})
-			})
+	withBothHandles(t, func(t *testing.T) {
+		t.Parallel()
+		for name, switches := range map[string][3][2]int{"crossed": {{2, 1}, {1, 2}, {1, 2}}, "one switch": {{1, 1}, {1, 1}, {1, 1}}} {
+			for _, tr := range []transport{multicast, unicast} {
+				t.Run(name+" "+string(tr), func(t *testing.T) {
+					l, r := newLinkLab(t), linkRun{ip: 4, transport: tr, sealed: true}
+					for i := range l.Hosts {
+						h := &l.Hosts[i]
+						must(t, errors.Join(h.Links[0].PlugInto(t.Context(), switches[i][0]), h.Links[1].PlugInto(t.Context(), switches[i][1]),
+							h.Command(t.Context(), "sh", "-c", "echo 2 > /proc/sys/net/ipv4/conf/all/rp_filter").Run())) // a strict filter is inherited
+					}
+					r.transmit(t, r.open(t, l), func() {})
+				})
+			}
 		}
-	}
+	})
 }

@@ -37,7 +37,7 @@ func hubAddress(host, link int) netip.AddrPort {
 
 // onLinkedHub runs a test with and without multicast. The test must call start.
 func onLinkedHub(t *testing.T, test func(*testing.T, *linkedHub)) {
-	needLinkChecks(t)
+	hasOwnNetwork(t)
 	for _, tr := range some(unicast, multicast) {
 		t.Run(string(tr), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -228,10 +228,12 @@ func TestNoCommonLinkIsReported(t *testing.T) {
 }
 
 func TestOneLinkIsListed(t *testing.T) {
-	p := open(t, configs(t, 1, unicast))[0]
-	if got := p.Stats().Links; len(got) != 1 || got[0].Link != 1 || got[0].Address != p.Info().Local || !got[0].Data || got[0].Trouble != "" {
-		t.Errorf("%+v", got)
-	}
+	inBubble(t, func(t *testing.T) {
+		p := open(t, configs(t, 1, unicast))[0]
+		if got := p.Stats().Links; len(got) != 1 || got[0].Link != 1 || got[0].Address != p.Info().Local || !got[0].Data || got[0].Trouble != "" {
+			t.Errorf("%+v", got)
+		}
+	})
 }
 
 func TestWrongLinks(t *testing.T) {
@@ -276,8 +278,9 @@ func TestLastWordOnALinkIsTrue(t *testing.T) {
 }
 
 func TestLinksChangeWhileMessagesFlow(t *testing.T) {
+	testenv.Real(t)
 	t.Parallel()
-	needLinkChecks(t)
+	hasOwnNetwork(t)
 	at := func(network, host int) netip.AddrPort {
 		return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, byte(network), byte(host)}), 0)
 	}
@@ -317,7 +320,8 @@ func TestUnchangedLinksDoNotWaitForStart(t *testing.T) {
 }
 
 func TestProcessorKeepsItsLinkIfNoNewOneOpens(t *testing.T) {
-	needLinkChecks(t)
+	testenv.Real(t)
+	hasOwnNetwork(t)
 	c, other := configs(t, 1, unicast)[0], open(t, configs(t, 1, unicast))[0]
 	p, own := open(t, []evs.Config{c})[0], c.Bind
 	c.Bind = other.Info().Local

@@ -86,6 +86,7 @@ func TestRouteToNamedPeers(t *testing.T) {
 
 // TestRouteOnOneHost: processors of one host find each other by the name of the host, although that has a loopback address.
 func TestRouteOnOneHost(t *testing.T) {
+	testenv.Real(t)
 	testenv.NotShort(t)
 	for _, peers := range []string{"127.0.1.1 127.0.1.1/5502", "127.0.0.1", "127.0.0.1 127.0.0.1/5502", "localhost"} {
 		t.Run(peers, func(t *testing.T) {
@@ -130,17 +131,19 @@ func TestRouteChanges(t *testing.T) {
 
 // A wrong route ends only a processor that is still alone when the lookup returns.
 func TestRouteSparesAMember(t *testing.T) {
-	ctx, wrong := testContext(t), errors.New("wrong route")
-	member := open(t, configs(t, 2, unicast))[0]
-	member.FailIfAlone(ctx, wrong)
-	if _, err := member.KeyChange(ctx); err != nil { // needs another pass
-		t.Errorf("a member has ended: %v", err)
-	}
-	alone := open(t, configs(t, 1, unicast))[0]
-	alone.FailIfAlone(ctx, wrong)
-	if err := alone.Wait(ctx); !errors.Is(err, wrong) {
-		t.Errorf("a processor that is alone: %v", err)
-	}
+	inBubble(t, func(t *testing.T) {
+		ctx, wrong := testContext(t), errors.New("wrong route")
+		member := open(t, configs(t, 2, unicast))[0]
+		member.FailIfAlone(ctx, wrong)
+		if _, err := member.KeyChange(ctx); err != nil { // needs another pass
+			t.Errorf("a member has ended: %v", err)
+		}
+		alone := open(t, configs(t, 1, unicast))[0]
+		alone.FailIfAlone(ctx, wrong)
+		if err := alone.Wait(ctx); !errors.Is(err, wrong) {
+			t.Errorf("a processor that is alone: %v", err)
+		}
+	})
 }
 
 // On a host without IPv4, the error names the IP version of the peers, not the missing interface.

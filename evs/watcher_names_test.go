@@ -58,6 +58,7 @@ func setName(host string, addresses ...string) {
 // Processors that know one name find each other as soon as it stands for their addresses. Another
 // name, whose server does not answer, does not delay that.
 func TestPeerNames(t *testing.T) {
+	testenv.Real(t)
 	testenv.NotShort(t)
 	t.Parallel()
 	if runtime.GOOS != "linux" {
@@ -142,6 +143,7 @@ func TestBindName(t *testing.T) {
 
 // The advice names a peer that cannot be looked up, as long as this is so.
 func TestAdviceNamesUnknownPeer(t *testing.T) {
+	testenv.Real(t)
 	testenv.NotShort(t)
 	t.Parallel()
 	setName("new.test")

@@ -24,32 +24,31 @@ func TestTimesAfterTheClockWasSet(t *testing.T) {
 
 // TestLongAnswers: the daemon makes one long answer at a time. It answers the query status also meanwhile.
 func TestLongAnswers(t *testing.T) {
-	r := newRig(t, ServerOptions{})
-	ask := func(what string) (answered chan error) {
-		answered = make(chan error, 1)
-		c, err := DialControl(testContext(t), r.socket, "test")
-		if err != nil {
-			t.Fatal(err)
+	withRig(t, func(t *testing.T, r *rig) {
+		ask := func(what string) (answered chan error) {
+			answered = make(chan error, 1)
+			c, err := DialControl(testContext(t), r.socket, "test")
+			must(t, err)
+			t.Cleanup(func() { c.Close() })
+			go func() {
+				var answer any
+				answered <- c.Query(testContext(t), what, &answer)
+			}()
+			return answered
 		}
-		t.Cleanup(func() { c.Close() })
-		go func() {
-			var answer any
-			answered <- c.Query(testContext(t), what, &answer)
-		}()
-		return answered
-	}
-	r.s.querying.Lock() // as if another client waited for a long answer
-	groups := ask("groups")
-	if err := <-ask("status"); err != nil {
-		t.Error(err)
-	}
-	select {
-	case err := <-groups:
-		t.Errorf("two long answers at a time: %v", err)
-	default:
-	}
-	r.s.querying.Unlock()
-	if err := <-groups; err != nil {
-		t.Error(err)
-	}
+		r.s.querying.Lock() // as if another client waited for a long answer
+		groups := ask("groups")
+		if err := <-ask("status"); err != nil {
+			t.Error(err)
+		}
+		select {
+		case err := <-groups:
+			t.Errorf("two long answers at a time: %v", err)
+		default:
+		}
+		r.s.querying.Unlock()
+		if err := <-groups; err != nil {
+			t.Error(err)
+		}
+	})
 }

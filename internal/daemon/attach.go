@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"stampede/internal/daemon/ipc"
+	"stampede/internal/daemon/ipcio"
 )
 
 // A program that cannot receive a descriptor makes a second connection, which becomes its event socket. It shows the
@@ -23,10 +24,10 @@ type ticket struct {
 var errAttached = errors.New("daemon: the connection is an event socket now")
 
 // awaitAttach calls welcome with the number of a new ticket, and returns the connection that shows it.
-func (c *client) awaitAttach(welcome func(number uint64) error) (*net.UnixConn, error) {
+func (c *client) awaitAttach(welcome func(number uint64) error) (ipcio.Conn, error) {
 	var random [ipc.TicketBytes]byte
 	rand.Read(random[:])
-	t, attached := ticket{c.peer.UID, binary.LittleEndian.Uint64(random[:])}, make(chan *net.UnixConn, 1)
+	t, attached := ticket{c.peer.UID, binary.LittleEndian.Uint64(random[:])}, make(chan ipcio.Conn, 1)
 	c.s.tickets.Store(t, attached)
 	err := welcome(t.number)
 	if err == nil {
@@ -59,6 +60,6 @@ func (c *client) attach(r *ipc.Request) error {
 		c.write(a.AppendTo(nil))
 		c.conn.SetWriteBuffer(smallSendBuffer)
 	})
-	attached.(chan *net.UnixConn) <- c.conn
+	attached.(chan ipcio.Conn) <- c.conn
 	return errAttached
 }

@@ -4,13 +4,13 @@ package daemon
 
 import (
 	"encoding/binary"
-	"net"
 	"strings"
 	"testing"
 	"time"
 
 	"stampede/evs"
 	"stampede/internal/daemon/ipc"
+	"stampede/internal/daemon/ipcio"
 	"stampede/wire"
 )
 
@@ -23,58 +23,56 @@ func (r *rig) attach(number uint64) (*rawClient, ipc.Answer) {
 
 // TestAttach: a second connection becomes the event socket, if it has the ticket, is of the same user, and is the first.
 func TestAttach(t *testing.T) {
-	r := newRig(t, ServerOptions{})
-	before := countResources(t)
-	s := r.rawClient()
-	welcome := s.hello(ipc.FlagAttach | ipc.FlagEventRing)
-	if welcome.Flags != ipc.Trailers|ipc.AwaitsAttach {
-		t.Fatalf("%+v", welcome)
-	}
-	const foreign = 7 // the number of a ticket of another user
-	r.s.tickets.Store(ticket{r.s.clientList()[0].peer.UID + 1, foreign}, make(chan *net.UnixConn, 1))
-	refused := func(what string, number uint64) {
-		other, a := r.attach(number)
-		if a.Op != ipc.Bye || a.Status != ipc.StatusDenied {
-			t.Errorf("%s ticket: %+v", what, a)
+	withRig(t, func(t *testing.T, r *rig) {
+		before := countResources(t)
+		s := r.rawClient()
+		welcome := s.hello(ipc.FlagAttach | ipc.FlagEventRing)
+		if welcome.Flags != ipc.Trailers|ipc.AwaitsAttach {
+			t.Fatalf("%+v", welcome)
 		}
-		other.conn.Close()
-	}
-	refused("a wrong", welcome.Number+1)
-	refused("another user's", foreign)
-	events, a := r.attach(welcome.Number)
-	if a.Op != ipc.OpAttach || a.Status != ipc.StatusOK {
-		t.Fatalf("%+v", a)
-	}
-	refused("a used", welcome.Number)
-	s.ask(ipc.Request{Op: ipc.OpJoin, Groups: []wire.Group{wire.Group(group)}})
-	const size = 500_000 // more than the socket holds
-	s.request(ipc.Request{Op: ipc.OpMcast, Flags: ipc.FlagJoined, Guarantee: uint8(evs.Agreed)}, make([]byte, size))
-	for _, want := range []ipc.Kind{ipc.KindRegular, ipc.KindDeliver} {
-		if b, err := events.in.ReadRecord(events.conn); err != nil || ipc.KindOf(b) != want || want == ipc.KindDeliver && len(b) < size {
-			t.Fatalf("%d bytes, want %v: %v", len(b), want, err)
+		const foreign = 7 // the number of a ticket of another user
+		r.s.tickets.Store(ticket{r.s.clientList()[0].peer.UID + 1, foreign}, make(chan ipcio.Conn, 1))
+		refused := func(what string, number uint64) {
+			other, a := r.attach(number)
+			if a.Op != ipc.Bye || a.Status != ipc.StatusDenied {
+				t.Errorf("%s ticket: %+v", what, a)
+			}
+			other.conn.Close()
 		}
-	}
-	s.conn.Close()
-	if a := events.readAnswer(); a.Status != ended {
-		t.Errorf("after the end: %+v", a)
-	}
-	events.conn.Close()
-	before.checkRestored(t)
+		refused("a wrong", welcome.Number+1)
+		refused("another user's", foreign)
+		events, a := r.attach(welcome.Number)
+		if a.Op != ipc.OpAttach || a.Status != ipc.StatusOK {
+			t.Fatalf("%+v", a)
+		}
+		refused("a used", welcome.Number)
+		s.ask(ipc.Request{Op: ipc.OpJoin, Groups: []wire.Group{wire.Group(group)}})
+		const size = 500_000 // more than the socket holds
+		s.request(ipc.Request{Op: ipc.OpMcast, Flags: ipc.FlagJoined, Guarantee: uint8(evs.Agreed)}, make([]byte, size))
+		for _, want := range []ipc.Kind{ipc.KindRegular, ipc.KindDeliver} {
+			if b, err := events.in.ReadRecord(events.conn); err != nil || ipc.KindOf(b) != want || want == ipc.KindDeliver && len(b) < size {
+				t.Fatalf("%d bytes, want %v: %v", len(b), want, err)
+			}
+		}
+		s.conn.Close()
+		if a := events.readAnswer(); a.Status != ended {
+			t.Errorf("after the end: %+v", a)
+		}
+		events.conn.Close()
+		before.checkRestored(t)
+	})
 }
 
 // TestNoAttach: a client whose second connection does not come is disconnected, and its ticket is void.
 func TestNoAttach(t *testing.T) {
-	for setUntilEnd(t, &helloTimeout, 20*time.Millisecond); ; helloTimeout *= 2 { // until the hello itself is in time
-		r := newRig(t, ServerOptions{})
-		s := r.rawClient()
-		if s.hello(ipc.FlagAttach).Op == ipc.OpHello {
-			if a := s.readAnswer(); a.Status != ipc.StatusMalformed || !strings.Contains(string(a.Body), "second connection") {
-				t.Errorf("%v: %s", a.Status, a.Body)
-			}
-			eventually(t, "no client", func() bool { return r.s.Clients() == 0 })
-			r.s.tickets.Range(func(ticket, _ any) bool { t.Errorf("ticket %v is valid", ticket); return true })
-			return
+	withRig(t, func(t *testing.T, r *rig) {
+		s, began := r.rawClient(), time.Now()
+		s.hello(ipc.FlagAttach)
+		if a := s.readAnswer(); a.Status != ipc.StatusMalformed || !strings.Contains(string(a.Body), "second connection") {
+			t.Errorf("%v: %s", a.Status, a.Body)
 		}
-		r.s.Close()
-	}
+		wantElapsed(t, began, 5*time.Second)
+		eventually(t, "no client", func() bool { return r.s.Clients() == 0 })
+		r.s.tickets.Range(func(ticket, _ any) bool { t.Errorf("ticket %v is valid", ticket); return true })
+	})
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,7 +21,7 @@ import (
 type client struct {
 	s     *Server
 	id    uint64
-	conn  *net.UnixConn // socket on which the client sends requests and receives answers
+	conn  ipcio.Conn // socket on which the client sends requests and receives answers
 	peer  ipcio.Credentials
 	name  string
 	since time.Time
@@ -62,14 +61,14 @@ type client struct {
 	unconfirmed     atomic.Uint64 // number of accepted messages for which the client asked for no confirmation
 }
 
-var byeTimeout = time.Second // time limit for writing the last answer to a client; tests change it
+const byeTimeout = time.Second // time limit for writing the last answer to a client
 
 const (
 	maxFlushes    = 64      // maximum number of one client's Flush requests that wait concurrently
 	keptAnswerCap = 1 << 20 // largest buffer for answers that is kept for reuse, in bytes
 )
 
-func newClient(s *Server, conn *net.UnixConn) *client {
+func newClient(s *Server, conn ipcio.Conn) *client {
 	peer, _ := ipcio.PeerCredentials(conn) // handshake reports the error
 	return &client{s: s, conn: conn, peer: peer, since: time.Now(), disconnected: make(chan struct{}), flushes: make(chan struct{}, maxFlushes)}
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"math"
 	"runtime"
 	"slices"
 	"strings"
@@ -16,99 +15,102 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/daemon/ipcio"
+	"stampede/internal/proof/bubble"
 	"stampede/internal/proof/testenv"
 )
 
 // TestManyClients: 200 programs share a processor and receive the same order.
 func TestManyClients(t *testing.T) {
-	const clients = 200
-	each := 20
-	if testing.Short() {
-		each = 5
-	}
-	r := newRig(t, ServerOptions{})
-	before := countResources(t)
-	hs := make([]*evs.Handle, clients)
-	for i := range hs {
-		hs[i] = r.dial(evs.HandleOptions{SocketOnly: i%2 == 0})
-	}
-	if n := r.s.Clients(); n != clients {
-		t.Errorf("%d clients", n)
-	}
-	var wg sync.WaitGroup
-	got := make([][]string, clients)
-	for i, h := range hs {
-		wg.Go(func() { send(t, h, each) })
-		wg.Go(func() { got[i] = receive(t, h, clients*each) })
-	}
-	wg.Wait()
-	for i := range got {
-		if !slices.Equal(got[i], got[0]) {
-			t.Fatalf("clients %d and 0 saw different sequences", i)
+	bubble.Run(t, func(t *testing.T) {
+		const clients = 200
+		each := 20
+		if testing.Short() {
+			each = 5
 		}
-	}
-	for _, h := range hs {
-		h.Close()
-	}
-	before.checkRestored(t)
+		r := newRig(t, ServerOptions{})
+		before := countResources(t)
+		hs := make([]*evs.Handle, clients)
+		for i := range hs {
+			hs[i] = r.dial(evs.HandleOptions{SocketOnly: i%2 == 0})
+		}
+		if n := r.s.Clients(); n != clients {
+			t.Errorf("%d clients", n)
+		}
+		var wg sync.WaitGroup
+		got := make([][]string, clients)
+		for i, h := range hs {
+			wg.Go(func() { send(t, h, each) })
+			wg.Go(func() { got[i] = receive(t, h, clients*each) })
+		}
+		wg.Wait()
+		for i := range got {
+			if !slices.Equal(got[i], got[0]) {
+				t.Fatalf("clients %d and 0 saw different sequences", i)
+			}
+		}
+		for _, h := range hs {
+			h.Close()
+		}
+		before.checkRestored(t)
+	})
 }
 
 // TestConnectCycles: many programs connect and disconnect while another one works. Nothing
 // is left of them.
 func TestConnectCycles(t *testing.T) {
-	cycles := 500
-	if isLong() {
-		cycles = 3000
-	}
-	r := newRig(t, ServerOptions{})
-	witness := r.dial(evs.HandleOptions{})
-	cycle := func() {
-		h, err := evs.Dial(t.Context(), r.socket, evs.HandleOptions{})
-		if err == nil {
-			err = h.Join(t.Context(), group)
+	bubble.Run(t, func(t *testing.T) {
+		cycles := 500
+		if isLong() {
+			cycles = 3000
 		}
-		if err == nil {
-			err = h.McastJoined(t.Context(), evs.Agreed, []byte("hello"))
+		r := newRig(t, ServerOptions{})
+		witness := r.dial(evs.HandleOptions{})
+		ctx := testContext(t)
+		cycle := func() {
+			h, err := evs.Dial(ctx, r.socket, evs.HandleOptions{})
+			if err == nil {
+				err = h.Join(ctx, group)
+			}
+			must(t, err)
+			must(t, h.McastJoined(ctx, evs.Agreed, []byte("hello")))
+			h.Close()
 		}
-		if err != nil {
-			t.Fatal(err)
+		for range 50 {
+			cycle()
 		}
-		h.Close()
-	}
-	for range 50 {
-		cycle()
-	}
-	receive(t, witness, 50)
-	eventually(t, "one client", func() bool { return r.s.Clients() == 1 })
-	before, heap := countResources(t), heapNow()
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		if got := receive(t, witness, cycles); slices.ContainsFunc(got, func(m string) bool { return m != "hello" }) {
-			t.Error("a message that nobody sent")
+		receive(t, witness, 50)
+		eventually(t, "one client", func() bool { return r.s.Clients() == 1 })
+		before, heap := countResources(t), heapNow()
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			if got := receive(t, witness, cycles); slices.ContainsFunc(got, func(m string) bool { return m != "hello" }) {
+				t.Error("a message that nobody sent")
+			}
+		})
+		for range cycles {
+			cycle()
+		}
+		wg.Wait()
+		eventually(t, "one client", func() bool { return r.s.Clients() == 1 })
+		before.checkRestored(t)
+		if now := heapNow(); now > heap+4<<20 {
+			t.Errorf("the heap grew from %d to %d bytes", heap, now)
 		}
 	})
-	for range cycles {
-		cycle()
-	}
-	wg.Wait()
-	eventually(t, "one client", func() bool { return r.s.Clients() == 1 })
-	before.checkRestored(t)
-	if now := heapNow(); now > heap+4<<20 {
-		t.Errorf("the heap grew from %d to %d bytes", heap, now)
-	}
 }
 
 // TestBriefClients: nothing is left of programs that disconnect before they receive an event.
 func TestBriefClients(t *testing.T) {
-	r := newRig(t, ServerOptions{})
-	before := countResources(t)
-	for range 1000 {
-		s := r.rawClient()
-		s.hello(0)
-		s.conn.Close()
-	}
-	eventually(t, "no client", func() bool { return r.s.Clients() == 0 })
-	before.checkRestored(t)
+	withRig(t, func(t *testing.T, r *rig) {
+		before := countResources(t)
+		for range 1000 {
+			s := r.rawClient()
+			s.hello(0)
+			s.conn.Close()
+		}
+		eventually(t, "no client", func() bool { return r.s.Clients() == 0 })
+		before.checkRestored(t)
+	})
 }
 
 func heapNow() uint64 {
@@ -140,9 +142,7 @@ func testStuckClient(t *testing.T, r *rig) {
 		}
 	}
 	for range n - sent { // what the stuck one could not send any more, and the rest
-		if err := other.McastJoined(testContext(t), evs.Agreed, make([]byte, size)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, other.McastJoined(testContext(t), evs.Agreed, make([]byte, size)))
 	}
 	eventually(t, "the end of the stuck client", func() bool { return r.s.counters.Slow.Load() == 1 })
 	var err error
@@ -185,22 +185,19 @@ func testSlowClient(t *testing.T, r *rig) {
 // TestMessageLongerThanQueue: a program that reads receives a message that is longer than its limit for waiting events, and those
 // that come at the same time.
 func TestMessageLongerThanQueue(t *testing.T) {
-	p, err := evs.New(evs.Config{ID: 1, Limits: evs.Limits{MaxMessageBytes: 4 << 20}})
-	if err == nil {
-		err = p.Start(testContext(t))
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := serve(t, p, ServerOptions{})
-	h := r.dial(evs.HandleOptions{QueueBytes: 1 << 20})
-	sizes := []int{100_000, 4 << 20, 100_000}
-	for _, n := range sizes {
-		if _, err := h.McastConfirmed(testContext(t), evs.Agreed, []evs.Group{group}, make([]byte, n)); err != nil {
-			t.Fatal(err)
+	bubble.Run(t, func(t *testing.T) {
+		c := testConfig(t)
+		c.Limits.MaxMessageBytes = 4 << 20
+		r := serve(t, startProcessor(t, c), ServerOptions{})
+		h := r.dial(evs.HandleOptions{QueueBytes: 1 << 20})
+		sizes := []int{100_000, 4 << 20, 100_000}
+		for _, n := range sizes {
+			if _, err := h.McastConfirmed(testContext(t), evs.Agreed, []evs.Group{group}, make([]byte, n)); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	receive(t, h, len(sizes))
+		receive(t, h, len(sizes))
+	})
 }
 
 // TestHoldGroup: the group waits for a program that may hold it, and no message is lost.
@@ -254,9 +251,7 @@ func testSizes(t *testing.T, r *rig) {
 		}
 		for _, size := range []int{0, 1, 7, 8, 9, 1350, 64 << 10, 256<<10 - 17, 256 << 10, 1 << 20} {
 			b := bytes.Repeat([]byte("abcdefg"), size/7+1)[:size]
-			if err := send(testContext(t), evs.Agreed, []evs.Group{group}, b[:size/3], nil, b[size/3:]); err != nil {
-				t.Fatal(err)
-			}
+			must(t, send(testContext(t), evs.Agreed, []evs.Group{group}, b[:size/3], nil, b[size/3:]))
 			if got := receive(t, h, 1); len(got) != 1 || got[0] != string(b) {
 				t.Errorf("%d bytes came back as %d", size, len(got[0]))
 			}
@@ -292,9 +287,7 @@ func testCancelled(t *testing.T, r *rig) {
 			t.Fatalf("%d, %v", n, err)
 		}
 		number, err := h.McastConfirmed(testContext(t), evs.Safe, []evs.Group{group}, []byte("x"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if n, err := h.Receive(testContext(t), buf); n != 1 || err != nil || buf[0].Number != number || buf[0].SenderHandle != h.ID() || buf[0].Sender != h.Self().ID {
 			t.Fatalf("%d, %v, %+v", n, err, buf[0])
 		}
@@ -305,68 +298,71 @@ func testCancelled(t *testing.T, r *rig) {
 // is slowed down and not disconnected.
 func TestFloodingItself(t *testing.T) {
 	testenv.NotShort(t)
-	setUntilEnd(t, &stallSteps, math.MaxInt) // a reader that does not get to run has not stopped reading
-	r := newRig(t, ServerOptions{})
-	h := r.dial(evs.HandleOptions{QueueBytes: 24 << 20})
-	const n, size, first = 600, 100_000, 2 * eventRingBytes / 100_000
-	ctx, b, q := testContext(t), make([]byte, size), r.s.clientList()[0].events
-	flood := func(messages int) {
-		for range messages {
-			testenv.Must(t, h.McastJoined(ctx, evs.Agreed, b))
-		}
-	}
-	flood(first)
-	eventually(t, "a full ring", func() bool { return q.bytes.Load() > eventRingBytes/2 })
-	var flooded atomic.Bool
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	defer flooded.Store(true)
-	wg.Go(func() {
-		got := 0
-		for e, err := range h.Events(ctx) {
-			if !flooded.Load() {
-				time.Sleep(time.Millisecond)
-			}
-			if err != nil {
-				t.Errorf("after %d of %d messages: %v", got, n, err)
-			} else if e.Kind == evs.Deliver {
-				got++
-			}
-			if err != nil || got == n {
-				return
+	withRig(t, func(t *testing.T, r *rig) {
+		h := r.dial(evs.HandleOptions{QueueBytes: 24 << 20})
+		const n, size, first = 600, 100_000, 2 * eventRingBytes / 100_000
+		ctx, b, q := testContext(t), make([]byte, size), r.s.clientList()[0].events
+		flood := func(messages int) {
+			for range messages {
+				testenv.Must(t, h.McastJoined(ctx, evs.Agreed, b))
 			}
 		}
+		flood(first)
+		eventually(t, "a full ring", func() bool { return q.bytes.Load() > eventRingBytes/2 })
+		var flooded atomic.Bool
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		defer flooded.Store(true)
+		wg.Go(func() {
+			got := 0
+			for e, err := range h.Events(ctx) {
+				if !flooded.Load() {
+					time.Sleep(time.Millisecond)
+				}
+				if err != nil {
+					t.Errorf("after %d of %d messages: %v", got, n, err)
+				} else if e.Kind == evs.Deliver {
+					got++
+				}
+				if err != nil || got == n {
+					return
+				}
+			}
+		})
+		eventually(t, "the daemon knows that the program reads", func() bool { return q.progress.Load() > 0 })
+		flood(n - first)
 	})
-	eventually(t, "the daemon knows that the program reads", func() bool { return q.progress.Load() > 0 })
-	flood(n - first)
 }
 
 // TestCloseDuringHello: a server that is closed while programs connect disconnects all of them.
 func TestCloseDuringHello(t *testing.T) {
 	for range 20 {
 		t.Run("", func(t *testing.T) {
-			r := newRig(t, ServerOptions{})
-			var wg sync.WaitGroup
-			for range 10 {
-				wg.Go(func() {
-					h, err := evs.Dial(testContext(t), r.socket, evs.HandleOptions{})
-					if err != nil {
-						return
-					}
-					defer h.Close()
-					for _, err := range h.Events(testContext(t)) {
+			withRig(t, func(t *testing.T, r *rig) {
+				var wg sync.WaitGroup
+				for range 10 {
+					wg.Go(func() {
+						h, err := evs.Dial(testContext(t), r.socket, evs.HandleOptions{})
 						if err != nil {
-							if !errors.Is(err, evs.ErrClosed) {
-								t.Error(err)
-							}
 							return
 						}
-					}
-				})
-			}
-			eventually(t, "a client", func() bool { return r.s.counters.Connected.Load() > 0 })
-			r.s.Close()
-			wg.Wait()
+						defer h.Close()
+						for _, err := range h.Events(testContext(t)) {
+							if err != nil {
+								if !errors.Is(err, evs.ErrClosed) {
+									t.Error(err)
+								}
+								return
+							}
+						}
+					})
+				}
+				for r.s.counters.Connected.Load() == 0 {
+					runtime.Gosched() // a sleep would last until all handshakes are over
+				}
+				r.s.Close()
+				wg.Wait()
+			})
 		})
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/daemon/ipc"
+	"stampede/internal/daemon/ipcio"
 )
 
 // ErrAbsent means that no daemon listens on the socket, or that it has ended.
@@ -25,7 +26,7 @@ var ErrAbsent = errors.New("no daemon")
 // error of the context. After the last one the connection cannot be used any more. All
 // other errors have the daemon's text.
 type Control struct {
-	conn    *net.UnixConn
+	conn    ipcio.Conn
 	address string
 	answers *ipc.Buffer
 	lastID  uint32
@@ -34,12 +35,11 @@ type Control struct {
 // DialControl connects to the daemon that listens on a unix socket. Operators see the
 // name in the list of clients.
 func DialControl(ctx context.Context, address, name string) (*Control, error) {
-	var d net.Dialer
-	conn, err := d.DialContext(ctx, "unix", address)
+	conn, err := ipcio.Dial(ctx, address)
 	if err != nil {
 		return nil, Explain(address, err)
 	}
-	c := &Control{conn: conn.(*net.UnixConn), address: address, answers: ipc.NewBuffer(ipc.MaxAnswerBytes)}
+	c := &Control{conn: conn, address: address, answers: ipc.NewBuffer(ipc.MaxAnswerBytes)}
 	hello := ipc.Hello{MinVersion: ipc.Version, MaxVersion: ipc.Version, Name: name}
 	body, err := c.ask(ctx, &ipc.Request{Op: ipc.OpHello, Flags: ipc.FlagControl, Body: hello.AppendTo(nil)})
 	var w ipc.Welcome

@@ -5,28 +5,26 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
+	"net/netip"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"stampede/evs"
 	"stampede/internal/daemon"
 	"stampede/internal/daemon/ipc"
+	"stampede/internal/daemon/ipcio"
+	"stampede/internal/proof/bubble"
+	"stampede/internal/proof/testenv"
 )
 
 // controlled returns a server with a processor of its own, and the path of its socket.
 func controlled(t *testing.T, o daemon.ServerOptions) (*daemon.Server, string) {
 	t.Helper()
-	p, err := evs.New(evs.Config{Cluster: fmt.Sprintf("test-%016x", rand.Uint64()), ID: 1, FailureTimeout: time.Minute})
-	if err == nil {
-		err = p.Start(t.Context())
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	p, err := evs.New(evs.Config{ID: 1, Network: bubble.Port(t, netip.AddrPort{})})
+	testenv.Must(t, err)
+	testenv.Must(t, p.Start(t.Context()))
 	t.Cleanup(func() { p.Close() })
 	l, path := listenUnix(t)
 	s := daemon.NewServer(p, o)
@@ -35,15 +33,10 @@ func controlled(t *testing.T, o daemon.ServerOptions) (*daemon.Server, string) {
 	return s, path
 }
 
-func listenUnix(t *testing.T) (*net.UnixListener, string) {
+func listenUnix(t *testing.T) (ipcio.Listener, string) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "s")
-	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { l.Close() })
-	return l, path
+	return bubble.Listen(t, path), path
 }
 
 // answering returns the socket of a fake daemon that answers every request with the result of
@@ -91,7 +84,7 @@ func welcome(r *ipc.Request, version uint16) []byte {
 
 func dialControl(t *testing.T, path string) *daemon.Control {
 	t.Helper()
-	c, err := daemon.DialControl(t.Context(), path, "test")
+	c, err := daemon.DialControl(bubble.Context(t), path, "test")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,55 +93,61 @@ func dialControl(t *testing.T, path string) *daemon.Control {
 }
 
 func TestControlAsksEverything(t *testing.T) {
-	_, path := controlled(t, daemon.ServerOptions{Version: "v"})
-	c := dialControl(t, path)
-	var status daemon.Status
-	var members daemon.Configuration
-	var groups []daemon.Joined
-	var clients []daemon.Client
-	var stats daemon.Stats
-	for what, into := range map[string]any{"status": &status, "members": &members, "groups": &groups, "clients": &clients, "stats": &stats} {
-		if err := c.Query(t.Context(), what, into); err != nil {
-			t.Errorf("%s: %v", what, err)
+	bubble.Run(t, func(t *testing.T) {
+		_, path := controlled(t, daemon.ServerOptions{Version: "v"})
+		c := dialControl(t, path)
+		var status daemon.Status
+		var members daemon.Configuration
+		var groups []daemon.Joined
+		var clients []daemon.Client
+		var stats daemon.Stats
+		for what, into := range map[string]any{"status": &status, "members": &members, "groups": &groups, "clients": &clients, "stats": &stats} {
+			if err := c.Query(t.Context(), what, into); err != nil {
+				t.Errorf("%s: %v", what, err)
+			}
 		}
-	}
-	if status.Version != "v" || len(members.Members) != 1 || groups == nil || len(clients) != 1 || !clients[0].Control || clients[0].Name != "test" || stats.Server["connected"] != 1 {
-		t.Errorf("%+v %+v %+v %+v", status, members, groups, clients)
-	}
-	if err := c.Query(t.Context(), "weather", &status); err == nil || !strings.Contains(err.Error(), "unknown operation") {
-		t.Error(err)
-	}
-	if err := c.Query(t.Context(), "status", &groups); err == nil || !strings.Contains(err.Error(), `answer to "status"`) {
-		t.Error(err)
-	}
+		if status.Version != "v" || len(members.Members) != 1 || groups == nil || len(clients) != 1 || !clients[0].Control || clients[0].Name != "test" || stats.Server["connected"] != 1 {
+			t.Errorf("%+v %+v %+v %+v", status, members, groups, clients)
+		}
+		if err := c.Query(t.Context(), "weather", &status); err == nil || !strings.Contains(err.Error(), "unknown operation") {
+			t.Error(err)
+		}
+		if err := c.Query(t.Context(), "status", &groups); err == nil || !strings.Contains(err.Error(), `answer to "status"`) {
+			t.Error(err)
+		}
+	})
 }
 
 func TestControlCommands(t *testing.T) {
-	_, path := controlled(t, daemon.ServerOptions{Reload: func() (daemon.Policy, []string, error) { return daemon.Policy{}, []string{"mtu"}, nil }})
-	c := dialControl(t, path)
-	if b, err := c.Command(t.Context(), "reload"); err != nil || string(b) != `{"restart":["mtu"]}` {
-		t.Errorf("%s %v", b, err)
-	}
-	for _, text := range []string{"stop", "log-level info", "dance"} {
-		if _, err := c.Command(t.Context(), text); err == nil || !strings.Contains(err.Error(), "unknown operation") || errors.Is(err, daemon.ErrAbsent) {
-			t.Errorf("%s: %v", text, err)
+	bubble.Run(t, func(t *testing.T) {
+		_, path := controlled(t, daemon.ServerOptions{Reload: func() (daemon.Policy, []string, error) { return daemon.Policy{}, []string{"mtu"}, nil }})
+		c := dialControl(t, path)
+		if b, err := c.Command(t.Context(), "reload"); err != nil || string(b) != `{"restart":["mtu"]}` {
+			t.Errorf("%s %v", b, err)
 		}
-	}
+		for _, text := range []string{"stop", "log-level info", "dance"} {
+			if _, err := c.Command(t.Context(), text); err == nil || !strings.Contains(err.Error(), "unknown operation") || errors.Is(err, daemon.ErrAbsent) {
+				t.Errorf("%s: %v", text, err)
+			}
+		}
+	})
 }
 
 func TestControlEnded(t *testing.T) {
-	s, path := controlled(t, daemon.ServerOptions{})
-	c, other := dialControl(t, path), dialControl(t, path)
-	ended := make(chan error)
-	go func() { ended <- c.WaitEnd(t.Context()) }()
-	s.Close()
-	if err := <-ended; err != nil {
-		t.Error(err)
-	}
-	var v any
-	if err := other.Query(t.Context(), "status", &v); !errors.Is(err, daemon.ErrAbsent) || !strings.Contains(err.Error(), "the daemon has ended") {
-		t.Error(err)
-	}
+	bubble.Run(t, func(t *testing.T) {
+		s, path := controlled(t, daemon.ServerOptions{})
+		c, other := dialControl(t, path), dialControl(t, path)
+		ended := make(chan error)
+		go func() { ended <- c.WaitEnd(t.Context()) }()
+		s.Close()
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+		var v any
+		if err := other.Query(t.Context(), "status", &v); !errors.Is(err, daemon.ErrAbsent) || !strings.Contains(err.Error(), "the daemon has ended") {
+			t.Error(err)
+		}
+	})
 }
 
 func TestControlErrors(t *testing.T) {
@@ -176,52 +175,58 @@ func TestControlErrors(t *testing.T) {
 		{"short", func(*ipc.Request) []byte { return []byte{16, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0} }, ipc.ErrRecord, "too short"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			control, err := daemon.DialControl(t.Context(), answering(t, c.answer), "test")
-			if control != nil || err == nil || c.is != nil && !errors.Is(err, c.is) || !strings.Contains(err.Error(), c.text) {
-				t.Errorf("%v", err)
-			}
+			bubble.Run(t, func(t *testing.T) {
+				control, err := daemon.DialControl(bubble.Context(t), answering(t, c.answer), "test")
+				if control != nil || err == nil || c.is != nil && !errors.Is(err, c.is) || !strings.Contains(err.Error(), c.text) {
+					t.Errorf("%v", err)
+				}
+			})
 		})
 	}
-	if _, err := daemon.DialControl(t.Context(), filepath.Join(t.TempDir(), "none"), "test"); !errors.Is(err, daemon.ErrAbsent) {
+	if _, err := daemon.DialControl(bubble.Context(t), filepath.Join(t.TempDir(), "none"), "test"); !errors.Is(err, daemon.ErrAbsent) {
 		t.Error(err)
 	}
 }
 
 // The late answer to an earlier request is not taken for the answer to this one.
 func TestControlSkipsOtherAnswers(t *testing.T) {
-	c := dialControl(t, answering(t, func(r *ipc.Request) []byte {
-		if r.Op == ipc.OpHello {
-			return welcome(r, ipc.Version)
+	bubble.Run(t, func(t *testing.T) {
+		c := dialControl(t, answering(t, func(r *ipc.Request) []byte {
+			if r.Op == ipc.OpHello {
+				return welcome(r, ipc.Version)
+			}
+			other := ipc.Answer{Op: r.Op, ID: r.ID + 1, Body: []byte(`"other"`)}
+			own := ipc.Answer{Op: r.Op, ID: r.ID, Body: []byte(`"own"`)}
+			return own.AppendTo(other.AppendTo(nil))
+		}))
+		var text string
+		if err := c.Query(t.Context(), "x", &text); err != nil || text != "own" {
+			t.Error(text, err)
 		}
-		other := ipc.Answer{Op: r.Op, ID: r.ID + 1, Body: []byte(`"other"`)}
-		own := ipc.Answer{Op: r.Op, ID: r.ID, Body: []byte(`"own"`)}
-		return own.AppendTo(other.AppendTo(nil))
-	}))
-	var text string
-	if err := c.Query(t.Context(), "x", &text); err != nil || text != "own" {
-		t.Error(text, err)
-	}
+	})
 }
 
 func TestControlEndsWithItsContext(t *testing.T) {
-	ctx, cancel := context.WithCancel(t.Context())
-	c := dialControl(t, answering(t, func(r *ipc.Request) []byte {
-		if r.Op == ipc.OpHello {
-			return welcome(r, ipc.Version)
+	bubble.Run(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		c := dialControl(t, answering(t, func(r *ipc.Request) []byte {
+			if r.Op == ipc.OpHello {
+				return welcome(r, ipc.Version)
+			}
+			cancel() // and no answer
+			return []byte{}
+		}))
+		var v any
+		if err := c.Query(ctx, "x", &v); !errors.Is(err, context.Canceled) || errors.Is(err, daemon.ErrAbsent) {
+			t.Error(err)
 		}
-		cancel() // and no answer
-		return []byte{}
-	}))
-	var v any
-	if err := c.Query(ctx, "x", &v); !errors.Is(err, context.Canceled) || errors.Is(err, daemon.ErrAbsent) {
-		t.Error(err)
-	}
-	if err := c.Query(t.Context(), "x", &v); err == nil {
-		t.Error("a connection with an answer on its way was used again")
-	}
-	if _, err := daemon.DialControl(ctx, "nowhere", "test"); !errors.Is(err, context.Canceled) {
-		t.Error(err)
-	}
+		if err := c.Query(t.Context(), "x", &v); err == nil {
+			t.Error("a connection with an answer on its way was used again")
+		}
+		if _, err := daemon.DialControl(ctx, "nowhere", "test"); !errors.Is(err, context.Canceled) {
+			t.Error(err)
+		}
+	})
 }
 
 func TestExplain(t *testing.T) {

@@ -2,8 +2,8 @@ package daemon
 
 import (
 	"bytes"
+	"context"
 	"errors"
-	"net"
 	"net/netip"
 	"path/filepath"
 	"runtime"
@@ -22,15 +22,18 @@ import (
 	"stampede/internal/corosync/abi"
 	"stampede/internal/corosync/cmap"
 	"stampede/internal/daemon/ipc"
+	"stampede/internal/daemon/ipcio"
+	"stampede/internal/proof/bubble"
 	"stampede/internal/proof/testenv"
 )
 
 // corosyncConfig returns the settings of a host. addresses has those of all hosts, and may be nil for a single one.
 func (r *rig) corosyncConfig(id evs.ProcessorID, addresses []netip.AddrPort) evs.Config {
-	c := evs.Config{ID: id, Cluster: r.socket, Peers: addresses, FailureTimeout: time.Minute, Expect: evs.Expected{Count: max(len(addresses), 1)}}
+	c := evs.Config{ID: id, Cluster: r.socket, Peers: addresses, Expect: evs.Expected{Count: max(len(addresses), 1)}}
 	if c.Limits.MaxMessageBytes = corosync.MaxMessageBytes; addresses != nil {
 		c.Bind = addresses[id-1]
 	}
+	c.Network = bubble.Port(r.t, c.Bind)
 	return c
 }
 
@@ -44,20 +47,21 @@ func runCorosync(t *testing.T, o Options) (r *rig, wait func() error) {
 		o.Corosync = &corosync.Options{}
 	}
 	var err error
-	go func() { err = Run(t.Context(), o); close(done) }()
+	ctx, stop := context.WithCancel(testContext(t))
+	t.Cleanup(func() { stop(); <-done })
+	go func() { err = Run(ctx, o); close(done) }()
 	select {
 	case <-ready:
 	case <-done:
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { <-done })
 	return r, func() error { <-done; return err }
 }
 
 // library is a client that does what one of Corosync's libraries does.
 type library struct {
 	*rawClient
-	events *net.UnixConn
+	events ipcio.Conn
 	inbox  *ipc.Buffer
 }
 
@@ -141,40 +145,42 @@ func (x *library) wantMessage(payload []byte) (m ipc.Message) {
 }
 
 func TestCPGClients(t *testing.T) {
-	r, _ := runCorosync(t, Options{})
-	other := r.dial(evs.HandleOptions{GroupChanges: true})
-	a, b, mcast := r.library(abi.LibraryCPG, 20), r.library(abi.LibraryCPG, 10), ipc.Request{Op: ipc.OpMcast, Flags: ipc.FlagJoined}
-	name := strings.Repeat("n", abi.MaxCPGName)
-	a.request(mcast, []byte("dropped"))
-	a.call(abi.CallCPGJoin, name)
-	a.request(mcast, nil)
-	a.wantEvent(abi.EventCPGChange, 1, 0, 1, 1, 20, 0, 1, 20, 1)
-	key := evs.Group(a.wantMessage(nil).Groups[0])
-	b.call(abi.CallCPGJoin, name)
-	large := bytes.Repeat([]byte("0123456789"), 2_000_000)
-	b.request(mcast, large)
-	for _, x := range []*library{a, b} {
-		x.wantEvent(abi.EventCPGChange, 2, 0, 1, 1, 10, 0, 1, 20, 0, 1, 10, 1)
-		x.wantMessage(large)
-	}
-
-	// Neither kind of client can use the groups of the other.
-	if _, err := other.McastConfirmed(t.Context(), evs.Agreed, []evs.Group{key}, nil); !errors.Is(err, evs.ErrDenied) {
-		t.Errorf("another program sends to a CPG group: %v", err)
-	}
-	if err := other.Join(t.Context(), key); !errors.Is(err, evs.ErrDenied) {
-		t.Errorf("another program joins a CPG group: %v", err)
-	}
-	for _, op := range []ipc.Op{ipc.OpJoin, ipc.OpQuery, ipc.OpCommand} {
-		if b.request(ipc.Request{Op: op}, nil); b.readAnswer().Status != ipc.StatusUnknownOp {
-			t.Errorf("a library may use %v", op)
+	bubble.Run(t, func(t *testing.T) {
+		r, _ := runCorosync(t, Options{})
+		other := r.dial(evs.HandleOptions{GroupChanges: true})
+		a, b, mcast := r.library(abi.LibraryCPG, 20), r.library(abi.LibraryCPG, 10), ipc.Request{Op: ipc.OpMcast, Flags: ipc.FlagJoined}
+		name := strings.Repeat("n", abi.MaxCPGName)
+		a.request(mcast, []byte("dropped"))
+		a.call(abi.CallCPGJoin, name)
+		a.request(mcast, nil)
+		a.wantEvent(abi.EventCPGChange, 1, 0, 1, 1, 20, 0, 1, 20, 1)
+		key := evs.Group(a.wantMessage(nil).Groups[0])
+		b.call(abi.CallCPGJoin, name)
+		large := bytes.Repeat([]byte("0123456789"), 2_000_000)
+		b.request(mcast, large)
+		for _, x := range []*library{a, b} {
+			x.wantEvent(abi.EventCPGChange, 2, 0, 1, 1, 10, 0, 1, 20, 0, 1, 10, 1)
+			x.wantMessage(large)
 		}
-	}
 
-	b.close()
-	a.wantEvent(abi.EventCPGChange, 1, 1, 0, 1, 20, 0, 1, 10, 5)
-	send(t, other, 1)
-	receive(t, other, 1)
+		// Neither kind of client can use the groups of the other.
+		if _, err := other.McastConfirmed(t.Context(), evs.Agreed, []evs.Group{key}, nil); !errors.Is(err, evs.ErrDenied) {
+			t.Errorf("another program sends to a CPG group: %v", err)
+		}
+		if err := other.Join(t.Context(), key); !errors.Is(err, evs.ErrDenied) {
+			t.Errorf("another program joins a CPG group: %v", err)
+		}
+		for _, op := range []ipc.Op{ipc.OpJoin, ipc.OpQuery, ipc.OpCommand} {
+			if b.request(ipc.Request{Op: op}, nil); b.readAnswer().Status != ipc.StatusUnknownOp {
+				t.Errorf("a library may use %v", op)
+			}
+		}
+
+		b.close()
+		a.wantEvent(abi.EventCPGChange, 1, 1, 0, 1, 20, 0, 1, 10, 5)
+		send(t, other, 1)
+		receive(t, other, 1)
+	})
 }
 
 // undecided is a quorum that a test decides.
@@ -189,90 +195,102 @@ func (q *undecided) Enter(corosync.Ring)   {}
 func (q *undecided) Undecided() bool       { return !q.decided.Load() }
 
 func TestCPGMessagesWaitForTheQuorum(t *testing.T) {
-	q := new(undecided)
-	r, _ := runCorosync(t, Options{Corosync: &corosync.Options{Quorum: q}})
-	a := r.library(abi.LibraryCPG, 1)
-	a.joinAndSend("waits")
-	r.library(abi.LibraryCPG, 2).call(abi.CallCPGJoin, "")
-	a.wantEvent(abi.EventCPGChange, 1)
-	a.wantEvent(abi.EventCPGChange, 2)
-	q.host.Do(func() { q.decided.Store(true) })
-	a.wantMessage([]byte("waits"))
+	bubble.Run(t, func(t *testing.T) {
+		q := new(undecided)
+		r, _ := runCorosync(t, Options{Corosync: &corosync.Options{Quorum: q}})
+		a := r.library(abi.LibraryCPG, 1)
+		a.joinAndSend("waits")
+		r.library(abi.LibraryCPG, 2).call(abi.CallCPGJoin, "")
+		a.wantEvent(abi.EventCPGChange, 1)
+		a.wantEvent(abi.EventCPGChange, 2)
+		q.host.Do(func() { q.decided.Store(true) })
+		a.wantMessage([]byte("waits"))
+	})
 }
 
 // A program that tracks keys and never reads loses its connection. Connections leave nothing behind.
 func TestLibraryThatDoesNotRead(t *testing.T) {
-	r, _ := runCorosync(t, Options{Policy: Policy{QueueBytes: 64 << 10}})
-	writer := r.library(abi.LibraryCmap, 1)
-	before := countResources(t)
-	stopped, reader := r.library(abi.LibraryCmap, 2), r.library(abi.LibraryCmap, 3)
-	stopped.call(abi.CallCmapTrack, "key", 7, 6)
-	reader.call(abi.CallCmapTrack, "key", 7, 6)
-	for i := range 20 {
-		writer.set("key", cmap.String(strings.Repeat("v", 10_000+i)))
-		reader.wantEvent(abi.EventCmapChange, 7)
-	}
-	if a := stopped.readAnswer(); a.Op != ipc.Bye || a.Status != ipc.StatusSlow {
-		t.Errorf("the program that does not read gets %+v", a)
-	}
-	stopped.close()
-	reader.close()
-	before.checkRestored(t)
+	bubble.Run(t, func(t *testing.T) {
+		r, _ := runCorosync(t, Options{Policy: Policy{QueueBytes: 64 << 10}})
+		writer := r.library(abi.LibraryCmap, 1)
+		before := countResources(t)
+		stopped, reader := r.library(abi.LibraryCmap, 2), r.library(abi.LibraryCmap, 3)
+		stopped.call(abi.CallCmapTrack, "key", 7, 6)
+		reader.call(abi.CallCmapTrack, "key", 7, 6)
+		for i := range 20 {
+			writer.set("key", cmap.String(strings.Repeat("v", 10_000+i)))
+			reader.wantEvent(abi.EventCmapChange, 7)
+		}
+		if a := stopped.readAnswer(); a.Op != ipc.Bye || a.Status != ipc.StatusSlow {
+			t.Errorf("the program that does not read gets %+v", a)
+		}
+		stopped.close()
+		reader.close()
+		before.checkRestored(t)
+	})
 }
 
 func TestLibrariesEndTheDaemon(t *testing.T) {
-	r, wait := runCorosync(t, Options{})
-	idle := r.library(abi.LibraryCmap, 1)
-	r.library(abi.LibraryCfg, 2).call(abi.CallCfgShutdown, "")
-	if a, err := idle.readAnswer(), wait(); a.Status != ipc.StatusClosed || err != nil {
-		t.Errorf("after a shutdown, a program gets %+v, and the daemon returns %v", a, err)
-	}
+	bubble.Run(t, func(t *testing.T) {
+		r, wait := runCorosync(t, Options{})
+		idle := r.library(abi.LibraryCmap, 1)
+		r.library(abi.LibraryCfg, 2).call(abi.CallCfgShutdown, "")
+		if a, err := idle.readAnswer(), wait(); a.Status != ipc.StatusClosed || err != nil {
+			t.Errorf("after a shutdown, a program gets %+v, and the daemon returns %v", a, err)
+		}
 
-	r, wait = runCorosync(t, Options{})
-	r.library(abi.LibraryCfg, 2).request(ipc.Request{Op: ipc.OpCall}, abi.Record{Code: abi.CallCfgKill, Words: []uint32{1}, Data: []byte("a reason")}.AppendTo(nil))
-	if err := wait(); err == nil || !strings.Contains(err.Error(), "a reason") {
-		t.Errorf("a daemon that was killed returns %v", err)
-	}
+		r, wait = runCorosync(t, Options{})
+		r.library(abi.LibraryCfg, 2).request(ipc.Request{Op: ipc.OpCall}, abi.Record{Code: abi.CallCfgKill, Words: []uint32{1}, Data: []byte("a reason")}.AppendTo(nil))
+		if err := wait(); err == nil || !strings.Contains(err.Error(), "a reason") {
+			t.Errorf("a daemon that was killed returns %v", err)
+		}
+	})
 }
 
 func TestReloadChangesKeys(t *testing.T) {
-	next := corosync.Settings{Keys: map[string]cmap.Value{"totem.config_version": cmap.String("2")}}
-	r, _ := runCorosync(t, Options{Reload: func() (Policy, []string, error) { return Policy{Corosync: &next}, nil, nil }})
-	r.library(abi.LibraryCfg, 1).call(abi.CallCfgReload, "")
-	if a := r.library(abi.LibraryCmap, 1).call(abi.CallCmapGet, "totem.config_version"); string(a.Data) != "2\x00" {
-		t.Errorf("the key is %q", a.Data)
-	}
+	bubble.Run(t, func(t *testing.T) {
+		next := corosync.Settings{Keys: map[string]cmap.Value{"totem.config_version": cmap.String("2")}}
+		r, _ := runCorosync(t, Options{Reload: func() (Policy, []string, error) { return Policy{Corosync: &next}, nil, nil }})
+		r.library(abi.LibraryCfg, 1).call(abi.CallCfgReload, "")
+		if a := r.library(abi.LibraryCmap, 1).call(abi.CallCmapGet, "totem.config_version"); string(a.Data) != "2\x00" {
+			t.Errorf("the key is %q", a.Data)
+		}
+	})
 }
 
 func TestLibraryNeedsCorosyncConf(t *testing.T) {
-	s := newRig(t, ServerOptions{}).rawClient()
-	s.helloAs(abi.LibraryCmap, 1)
-	if a := s.readAnswer(); a.Op != ipc.Bye || !strings.Contains(string(a.Body), "--corosync-conf") {
-		t.Errorf("the answer is %+v", a)
-	}
+	bubble.Run(t, func(t *testing.T) {
+		s := newRig(t, ServerOptions{}).rawClient()
+		s.helloAs(abi.LibraryCmap, 1)
+		if a := s.readAnswer(); a.Op != ipc.Bye || !strings.Contains(string(a.Body), "--corosync-conf") {
+			t.Errorf("the answer is %+v", a)
+		}
+	})
 }
 
 // The keys uidgid.* open the libraries to a user, and nothing else.
 func TestUsersOfLibraries(t *testing.T) {
 	testenv.NeedRoot(t)
-	r, _ := runCorosync(t, Options{Policy: Policy{Allow: Accounts{UIDs: []uint32{servant}}}})
-	r.openToAll()
-	connect := func(uid int) (s *rawClient) {
-		r.asUserAndGroup(uid, func() { s = r.rawClient() })
-		return s
-	}
-	check := func(uid int, asLibrary, asOther ipc.Status) {
-		t.Helper()
-		s := connect(uid)
-		s.helloAs(abi.LibraryCPG, 1)
-		if a, b := s.readAnswer().Status, connect(uid).hello(ipc.FlagControl).Status; a != asLibrary || b != asOther {
-			t.Errorf("uid %d gets %v as a library, and %v as another client", uid, a, b)
+	bubble.Run(t, func(t *testing.T) {
+		r, _ := runCorosync(t, Options{Policy: Policy{Allow: Accounts{UIDs: []uint32{servant}}}})
+		r.openToAll()
+		connect := func(uid int) (s *rawClient) {
+			r.asUserAndGroup(uid, func() { s = r.rawClient() })
+			return s
 		}
-	}
-	check(stranger, ipc.StatusDenied, ipc.StatusDenied)
-	r.library(abi.LibraryCmap, 1).set("uidgid.gid.65534", cmap.Uint8(1))
-	check(stranger, ipc.StatusOK, ipc.StatusDenied)
-	check(servant, ipc.StatusDenied, ipc.StatusOK)
+		check := func(uid int, asLibrary, asOther ipc.Status) {
+			t.Helper()
+			s := connect(uid)
+			s.helloAs(abi.LibraryCPG, 1)
+			if a, b := s.readAnswer().Status, connect(uid).hello(ipc.FlagControl).Status; a != asLibrary || b != asOther {
+				t.Errorf("uid %d gets %v as a library, and %v as another client", uid, a, b)
+			}
+		}
+		check(stranger, ipc.StatusDenied, ipc.StatusDenied)
+		r.library(abi.LibraryCmap, 1).set("uidgid.gid.65534", cmap.Uint8(1))
+		check(stranger, ipc.StatusOK, ipc.StatusDenied)
+		check(servant, ipc.StatusDenied, ipc.StatusOK)
+	})
 }
 
 // asUserAndGroup is like as, and also takes the group with the user's number.
@@ -315,37 +333,36 @@ func twoHosts(t *testing.T, policy Policy) (r *rig, x *library, h *evs.Handle) {
 func TestCPGProgramThatIsBehind(t *testing.T) {
 	testenv.NotShort(t)
 	const queueBytes, messageBytes = 32 << 20, 50_000
-	defer func(d time.Duration) { maxLibraryHold = d }(maxLibraryHold)
-	for _, maxLibraryHold = range []time.Duration{time.Hour, 10 * time.Millisecond} {
-		t.Run(maxLibraryHold.String(), func(t *testing.T) {
-			_, x, h := twoHosts(t, Policy{QueueBytes: queueBytes})
-			key, payload := h.Groups(), make([]byte, messageBytes)
-			testenv.Must(t, h.Leave(t.Context(), key...))
-			x.wantEvent(abi.EventCPGChange, 1)
-			go func() {
-				for range h.Events(t.Context()) {
+	for name, reads := range map[string]bool{"reads late": true, "never reads": false} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Run(t, func(t *testing.T) {
+				_, x, h := twoHosts(t, Policy{QueueBytes: queueBytes})
+				key, payload := h.Groups(), make([]byte, messageBytes)
+				testenv.Must(t, h.Leave(t.Context(), key...))
+				x.wantEvent(abi.EventCPGChange, 1)
+				go func() {
+					for range h.Events(t.Context()) {
+					}
+				}()
+				began := time.Now()
+				var flood sync.WaitGroup
+				defer flood.Wait()
+				flood.Go(func() {
+					for range 2 * queueBytes / messageBytes {
+						must(t, h.McastGroups(testContext(t), evs.Agreed, key, payload))
+					}
+				})
+				if !reads {
+					if a := x.readAnswer(); a.Status != ipc.StatusSlow || time.Since(began).Truncate(time.Second) != 2*time.Second {
+						t.Errorf("the program that never reads gets %+v after %v", a, time.Since(began))
+					}
+					return
 				}
-			}()
-			var sent atomic.Int64
-			var flood sync.WaitGroup
-			defer flood.Wait()
-			flood.Go(func() {
-				for sent.Load() < 2*queueBytes/messageBytes && h.McastGroups(testContext(t), evs.Agreed, key, payload) == nil {
-					sent.Add(1)
+				time.Sleep(1900 * time.Millisecond)
+				for range 2 * queueBytes / messageBytes {
+					x.wantMessage(payload)
 				}
 			})
-			if maxLibraryHold < time.Hour {
-				if a := x.readAnswer(); a.Status != ipc.StatusSlow {
-					t.Errorf("the program that never reads gets %+v", a)
-				}
-				return
-			}
-			for last := int64(-1); last < queueBytes/4/messageBytes || last != sent.Load(); time.Sleep(100 * time.Millisecond) {
-				last = sent.Load() // until the sender waits
-			}
-			for range 2 * queueBytes / messageBytes {
-				x.wantMessage(payload)
-			}
 		})
 	}
 }
@@ -353,71 +370,78 @@ func TestCPGProgramThatIsBehind(t *testing.T) {
 // The programs of a daemon that stops get no message that the other hosts deliver after their PROCDOWN, because they are not told
 // of later changes.
 func TestCPGProgramOfADaemonThatStops(t *testing.T) {
-	r, x, h := twoHosts(t, Policy{})
-	go func() {
-		for h.McastJoined(t.Context(), evs.Agreed, nil) == nil {
-			runtime.Gosched()
-		}
-	}()
-	before := make(chan int, 1) // number of messages before the PROCDOWN
-	go func() {
-		n := 0
-		for e := range h.Events(t.Context()) {
-			if e.Kind == evs.Deliver {
-				n++
-			} else if e.Kind == evs.GroupChanged && len(e.GroupChange.Left) > 0 {
-				before <- n
+	bubble.Run(t, func(t *testing.T) {
+		r, x, h := twoHosts(t, Policy{})
+		go func() {
+			for h.McastJoined(t.Context(), evs.Agreed, nil) == nil {
+				time.Sleep(5 * time.Microsecond) // several messages for each pass
+			}
+		}()
+		before := make(chan int, 1) // number of messages before the PROCDOWN
+		go func() {
+			n := 0
+			for e := range h.Events(t.Context()) {
+				if e.Kind == evs.Deliver {
+					n++
+				} else if e.Kind == evs.GroupChanged && len(e.GroupChange.Left) > 0 {
+					before <- n
+				}
+			}
+		}()
+		x.wantMessage(nil)
+		r.library(abi.LibraryCfg, 2).call(abi.CallCfgShutdown, "")
+		got := 1
+		for b, err := x.inbox.ReadRecord(x.events); err == nil; b, err = x.inbox.ReadRecord(x.events) {
+			if ipc.KindOf(b) == ipc.KindDeliver {
+				got++
 			}
 		}
-	}()
-	x.wantMessage(nil)
-	r.library(abi.LibraryCfg, 2).call(abi.CallCfgShutdown, "")
-	got := 1
-	for b, err := x.inbox.ReadRecord(x.events); err == nil; b, err = x.inbox.ReadRecord(x.events) {
-		if ipc.KindOf(b) == ipc.KindDeliver {
-			got++
+		if n := <-before; got > n {
+			t.Errorf("the program has got %d messages, and was a member for %d", got, n)
 		}
-	}
-	if n := <-before; got > n {
-		t.Errorf("the program has got %d messages, and was a member for %d", got, n)
-	}
+	})
 }
 
 // A process that has finalized a handle, whose last message still waits, is told to try again if it joins the same group.
 func TestCPGJoinBeforeTheLastLeaveIsThrough(t *testing.T) {
-	q := new(undecided)
-	r, _ := runCorosync(t, Options{Corosync: &corosync.Options{Quorum: q}})
-	old, again := r.library(abi.LibraryCPG, 1), r.library(abi.LibraryCPG, 1)
-	old.call(abi.CallCPGJoin, "g")
-	old.request(ipc.Request{Op: ipc.OpMcast}, []byte("waits"))
-	if a := again.try(abi.CallCPGJoin, "g"); a.Code != abi.ErrExist {
-		t.Errorf("the result beside an open handle is %d", a.Code)
-	}
-	old.close()
-	if a := again.try(abi.CallCPGJoin, "g"); a.Code != abi.ErrTryAgain {
-		t.Errorf("the result after the handle was finalized is %d", a.Code)
-	}
-	q.host.Do(func() { q.decided.Store(true) })
-	eventually(t, "the join succeeds", func() bool { return again.try(abi.CallCPGJoin, "g").Code == abi.OK })
-	again.wantEvent(abi.EventCPGChange, 1, 0, 1)
+	bubble.Run(t, func(t *testing.T) {
+		q := new(undecided)
+		r, _ := runCorosync(t, Options{Corosync: &corosync.Options{Quorum: q}})
+		old, again := r.library(abi.LibraryCPG, 1), r.library(abi.LibraryCPG, 1)
+		old.call(abi.CallCPGJoin, "g")
+		old.request(ipc.Request{Op: ipc.OpMcast}, []byte("waits"))
+		if a := again.try(abi.CallCPGJoin, "g"); a.Code != abi.ErrExist {
+			t.Errorf("the result beside an open handle is %d", a.Code)
+		}
+		old.close()
+		if a := again.try(abi.CallCPGJoin, "g"); a.Code != abi.ErrTryAgain {
+			t.Errorf("the result after the handle was finalized is %d", a.Code)
+		}
+		q.host.Do(func() { q.decided.Store(true) })
+		eventually(t, "the join succeeds", func() bool { return again.try(abi.CallCPGJoin, "g").Code == abi.OK })
+		again.wantEvent(abi.EventCPGChange, 1, 0, 1)
+	})
 }
 
 // The end of a connection does not release a message that waits for the quorum.
 func TestCPGMessageOfADisconnectedProgramIsNotSentEarly(t *testing.T) {
-	r, _ := runCorosync(t, Options{Corosync: &corosync.Options{Quorum: new(undecided)}})
-	a, b := r.library(abi.LibraryCPG, 1), r.library(abi.LibraryCPG, 2)
-	b.call(abi.CallCPGJoin, "")
-	a.joinAndSend("waits")
-	operator := r.rawClient()
-	operator.hello(ipc.FlagControl)
-	operator.request(ipc.Request{Op: ipc.OpCommand}, []byte("disconnect 1"))
-	b.wantEvent(abi.EventCPGChange, 1, 0, 1)
-	b.wantEvent(abi.EventCPGChange, 2, 0, 1)
-	b.wantEvent(abi.EventCPGChange, 1, 1, 0)
+	bubble.Run(t, func(t *testing.T) {
+		r, _ := runCorosync(t, Options{Corosync: &corosync.Options{Quorum: new(undecided)}})
+		a, b := r.library(abi.LibraryCPG, 1), r.library(abi.LibraryCPG, 2)
+		b.call(abi.CallCPGJoin, "")
+		a.joinAndSend("waits")
+		operator := r.rawClient()
+		operator.hello(ipc.FlagControl)
+		operator.request(ipc.Request{Op: ipc.OpCommand}, []byte("disconnect 1"))
+		b.wantEvent(abi.EventCPGChange, 1, 0, 1)
+		b.wantEvent(abi.EventCPGChange, 2, 0, 1)
+		b.wantEvent(abi.EventCPGChange, 1, 1, 0)
+	})
 }
 
 // Reloads come from programs, other hosts, operators and signals. If they overlapped, the older settings could win.
 func TestReloadsDoNotOverlap(t *testing.T) {
+	testenv.Real(t) // simulated time stands still while a goroutine waits for a mutex
 	var running atomic.Int32
 	r := newRig(t, ServerOptions{Reload: func() (Policy, []string, error) {
 		defer running.Add(-1)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"stampede/evs"
+	"stampede/internal/proof/bubble"
 	"stampede/internal/proof/testenv"
 	"stampede/wire"
 )
@@ -16,83 +17,79 @@ import (
 // what waits for all of them has its limit, and nothing is left of it when they have gone.
 func TestCrowd(t *testing.T) {
 	testenv.NotShort(t)
-	const size = 10_000
-	clients, limit := 100, 16<<20
-	if isLong() {
-		clients, limit = 1000, 128<<20
-	}
-	r := newRig(t, ServerOptions{Policy: Policy{MaxUserClients: clients + 2, MemoryBytes: limit}})
-	var before, now runtime.MemStats
-	runtime.ReadMemStats(&before)
-	var handles []*evs.Handle
-	for range clients {
-		handles = append(handles, r.dial(evs.HandleOptions{}))
-	}
-	reader, sender := r.dial(evs.HandleOptions{}), r.dial(evs.HandleOptions{})
-	if err := sender.Leave(testContext(t), group); err != nil {
-		t.Fatal(err)
-	}
-	handles = append(handles, reader, sender)
-	// Before the crowd gets anything, the daemon learns that the reader reads.
-	private := evs.Group{'p'}
-	if _, err := reader.Receive(testContext(t), make([]evs.Event, 1)); err != nil {
-		t.Fatal(err)
-	}
-	if err := errors.Join(reader.Join(testContext(t), private), sender.McastGroups(testContext(t), evs.Agreed, []evs.Group{private}, nil)); err != nil {
-		t.Fatal(err)
-	}
-	receive(t, reader, 1)
-	received := make(chan int, 1)
-	// The sender is at most five messages ahead. Otherwise a busy machine can make the reader the slowest.
-	ahead := make(chan struct{}, 5)
-	go func() { // until the empty message
-		n := 0
-		for e, err := range reader.Events(testContext(t)) {
-			if err != nil {
-				t.Error(err)
-			}
-			if err != nil || e.Kind == evs.Deliver && len(e.Payload) == 0 {
-				break
-			}
-			if e.Kind == evs.Deliver {
-				n++
-				<-ahead
-			}
+	bubble.Run(t, func(t *testing.T) {
+		const size = 10_000
+		clients, limit := 100, 16<<20
+		if isLong() {
+			clients, limit = 1000, 128<<20
 		}
-		received <- n
-	}()
-	send := func(b []byte) {
-		if err := sender.McastGroups(testContext(t), evs.Agreed, []evs.Group{group}, b); err != nil {
+		r := newRig(t, ServerOptions{Policy: Policy{MaxUserClients: clients + 2, MemoryBytes: limit}})
+		var before, now runtime.MemStats
+		runtime.ReadMemStats(&before)
+		var handles []*evs.Handle
+		for range clients {
+			handles = append(handles, r.dial(evs.HandleOptions{}))
+		}
+		reader, sender := r.dial(evs.HandleOptions{}), r.dial(evs.HandleOptions{})
+		must(t, sender.Leave(testContext(t), group))
+		handles = append(handles, reader, sender)
+		// Before the crowd gets anything, the daemon learns that the reader reads.
+		private := evs.Group{'p'}
+		if _, err := reader.Receive(testContext(t), make([]evs.Event, 1)); err != nil {
 			t.Fatal(err)
 		}
-	}
-	sent := 0
-	for ; r.s.counters.Slow.Load() < uint64(clients/2); sent++ {
-		select {
-		case ahead <- struct{}{}:
-		case n := <-received:
-			t.Fatalf("the reader has ended after %d of %d messages", n, sent)
+		must(t, errors.Join(reader.Join(testContext(t), private), sender.McastGroups(testContext(t), evs.Agreed, []evs.Group{private}, nil)))
+		receive(t, reader, 1)
+		received := make(chan int, 1)
+		// The sender is at most five messages ahead. Otherwise a busy machine can make the reader the slowest.
+		ahead := make(chan struct{}, 5)
+		go func() { // until the empty message
+			n := 0
+			for e, err := range reader.Events(testContext(t)) {
+				if err != nil {
+					t.Error(err)
+				}
+				if err != nil || e.Kind == evs.Deliver && len(e.Payload) == 0 {
+					break
+				}
+				if e.Kind == evs.Deliver {
+					n++
+					<-ahead
+				}
+			}
+			received <- n
+		}()
+		send := func(b []byte) {
+			must(t, sender.McastGroups(testContext(t), evs.Agreed, []evs.Group{group}, b))
 		}
-		send(make([]byte, size))
-		if used, limit := r.s.memory.status(); used > limit {
-			t.Fatalf("%d bytes are in use, the limit is %d", used, limit)
+		sent := 0
+		for ; r.s.counters.Slow.Load() < uint64(clients/2); sent++ {
+			select {
+			case ahead <- struct{}{}:
+			case n := <-received:
+				t.Fatalf("the reader has ended after %d of %d messages", n, sent)
+			}
+			send(make([]byte, size))
+			if used, limit := r.s.memory.status(); used > limit {
+				t.Fatalf("%d bytes are in use, the limit is %d", used, limit)
+			}
 		}
-	}
-	send(nil)
-	if got := <-received; got != sent {
-		t.Errorf("%d of %d messages", got, sent)
-	}
-	for _, h := range handles {
-		h.Close()
-	}
-	eventually(t, "the end of all clients", func() bool { return r.s.Clients() == 0 })
-	eventually(t, "the collection of their memory", func() bool {
-		runtime.ReadMemStats(&now)
-		return now.NumForcedGC >= before.NumForcedGC+2
+		send(nil)
+		if got := <-received; got != sent {
+			t.Errorf("%d of %d messages", got, sent)
+		}
+		for _, h := range handles {
+			h.Close()
+		}
+		eventually(t, "the end of all clients", func() bool { return r.s.Clients() == 0 })
+		eventually(t, "the collection of their memory", func() bool {
+			runtime.ReadMemStats(&now)
+			return now.NumForcedGC >= before.NumForcedGC+2
+		})
+		if used, _ := r.s.memory.status(); used != 0 || len(r.s.memory.blocks.slabs) > 0 {
+			t.Errorf("%d bytes and %d slabs are in use", used, len(r.s.memory.blocks.slabs))
+		}
 	})
-	if used, _ := r.s.memory.status(); used != 0 || len(r.s.memory.blocks.slabs) > 0 {
-		t.Errorf("%d bytes and %d slabs are in use", used, len(r.s.memory.blocks.slabs))
-	}
 }
 
 // TestWhoMustGo: when the memory for all clients is used up, the user who takes most loses the
@@ -251,57 +248,58 @@ func (m *storedEvents) end() {
 // TestNoSystemMemory: if the system has no memory for events that wait, the program is disconnected. Otherwise it would miss them and
 // not know it.
 func TestNoSystemMemory(t *testing.T) {
-	r := newRig(t, ServerOptions{})
-	r.s.memory.blocks.obtain = func(int) ([]byte, error) { return nil, errors.New("no memory") }
-	h := r.dial(evs.HandleOptions{})
-	for range 100 {
-		if h.McastJoined(testContext(t), evs.Agreed, make([]byte, 100_000)) != nil {
-			break // it is disconnected
+	withRig(t, func(t *testing.T, r *rig) {
+		r.s.memory.blocks.obtain = func(int) ([]byte, error) { return nil, errors.New("no memory") }
+		h := r.dial(evs.HandleOptions{})
+		for range 100 {
+			if h.McastJoined(testContext(t), evs.Agreed, make([]byte, 100_000)) != nil {
+				break // it is disconnected
+			}
 		}
-	}
-	eventually(t, "its end", func() bool { return r.s.counters.Slow.Load() > 0 }) // if it read now, no event might have to wait
-	if _, err := drain(t, h); !errors.Is(err, evs.ErrSlow) || !strings.Contains(err.Error(), "no memory") {
-		t.Error(err)
-	}
+		eventually(t, "its end", func() bool { return r.s.counters.Slow.Load() > 0 }) // if it read now, no event might have to wait
+		if _, err := drain(t, h); !errors.Is(err, evs.ErrSlow) || !strings.Contains(err.Error(), "no memory") {
+			t.Error(err)
+		}
+	})
 }
 
 // TestRoomForGroups: the programs of one user leave room for the groups of others, unless the settings
 // give one user all clients. The room is free again when the programs have ended.
 func TestRoomForGroups(t *testing.T) {
-	const each, room = 1000, wire.MaxProfileBytes / wire.GroupBytes
-	for _, c := range []struct{ userClients, least, most int }{{0, room/2 - 2*each, room / 2}, {DefaultMaxClients, room - 2*each, room}} {
-		r := newRig(t, ServerOptions{Policy: Policy{MaxUserClients: c.userClients}})
-		var handles []*evs.Handle
-		joined := 0
-		for k := 0; ; k++ {
-			h, err := evs.Dial(testContext(t), r.socket, evs.HandleOptions{})
-			if err != nil {
-				t.Fatal(err)
+	bubble.Run(t, func(t *testing.T) {
+		const each, room = 1000, wire.MaxProfileBytes / wire.GroupBytes
+		for _, c := range []struct{ userClients, least, most int }{{0, room/2 - 2*each, room / 2}, {DefaultMaxClients, room - 2*each, room}} {
+			r := newRig(t, ServerOptions{Policy: Policy{MaxUserClients: c.userClients}})
+			var handles []*evs.Handle
+			joined := 0
+			for k := 0; ; k++ {
+				h, err := evs.Dial(testContext(t), r.socket, evs.HandleOptions{})
+				must(t, err)
+				handles = append(handles, h)
+				list := make([]evs.Group, each)
+				for i := range list {
+					list[i] = evs.GroupNamed(fmt.Sprint(k, " ", i))
+				}
+				if err = h.Join(testContext(t), list...); err == nil {
+					joined += each
+					continue
+				}
+				if !errors.Is(err, evs.ErrTooManyGroups) || strings.Count(err.Error(), "too many") != 1 || !strings.Contains(err.Error(), " KiB") {
+					t.Errorf("%v", err)
+				}
+				break
 			}
-			handles = append(handles, h)
-			list := make([]evs.Group, each)
-			for i := range list {
-				list[i] = evs.GroupNamed(fmt.Sprint(k, " ", i))
+			if joined < c.least || joined > c.most {
+				t.Errorf("max-user-clients %d: one user has joined %d groups, want %d to %d", c.userClients, joined, c.least, c.most)
 			}
-			if err = h.Join(testContext(t), list...); err == nil {
-				joined += each
-				continue
+			for _, h := range handles {
+				h.Close()
 			}
-			if !errors.Is(err, evs.ErrTooManyGroups) || strings.Count(err.Error(), "too many") != 1 || !strings.Contains(err.Error(), " KiB") {
-				t.Errorf("%v", err)
-			}
-			break
+			eventually(t, "no user has anything", func() bool {
+				r.s.mu.Lock()
+				defer r.s.mu.Unlock()
+				return len(r.s.users) == 0
+			})
 		}
-		if joined < c.least || joined > c.most {
-			t.Errorf("max-user-clients %d: one user has joined %d groups, want %d to %d", c.userClients, joined, c.least, c.most)
-		}
-		for _, h := range handles {
-			h.Close()
-		}
-		eventually(t, "no user has anything", func() bool {
-			r.s.mu.Lock()
-			defer r.s.mu.Unlock()
-			return len(r.s.users) == 0
-		})
-	}
+	})
 }

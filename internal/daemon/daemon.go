@@ -101,12 +101,13 @@ func runOnce(ctx context.Context, o Options) error {
 		return err
 	}
 	defer unlock()
-	l := o.Listener
-	if l == nil {
-		if l, err = listen(&o); err != nil {
+	socket := o.Listener
+	if socket == nil {
+		if socket, err = listen(&o); err != nil {
 			return err
 		}
 	}
+	l := ipcio.WrapListener(ctx, socket)
 	defer l.Close()
 	p, err := open(o.Config)
 	if err != nil {

@@ -166,13 +166,11 @@ func FuzzClient(f *testing.F) {
 }
 
 // passed reads a welcome and returns the files that come with it. memory may be nil.
-func passed(t testing.TB, c *net.UnixConn) (events *net.UnixConn, memory *os.File) {
+func passed(t testing.TB, c ipcio.Conn) (events ipcio.Conn, memory *os.File) {
 	t.Helper()
 	oob := make([]byte, 100)
 	_, n, _, _, err := c.ReadMsgUnix(make([]byte, 1000), oob)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	messages, err := syscall.ParseSocketControlMessage(oob[:n])
 	if err != nil || len(messages) != 1 {
 		t.Fatal(messages, err)
@@ -184,12 +182,11 @@ func passed(t testing.TB, c *net.UnixConn) (events *net.UnixConn, memory *os.Fil
 	f := os.NewFile(uintptr(fds[0]), "events")
 	defer f.Close()
 	conn, err := net.FileConn(f)
-	if err != nil {
-		t.Fatal(err)
-	}
-	conn.SetDeadline(time.Now().Add(5 * time.Minute))
+	must(t, err)
+	events = ipcio.WrapLike(c, conn.(*net.UnixConn))
+	events.SetDeadline(time.Now().Add(5 * time.Minute))
 	if len(fds) > 1 {
 		memory = os.NewFile(uintptr(fds[1]), "memory")
 	}
-	return conn.(*net.UnixConn), memory
+	return events, memory
 }

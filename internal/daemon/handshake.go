@@ -14,7 +14,7 @@ import (
 	"stampede/internal/daemon/ipcio"
 )
 
-var helloTimeout = 5 * time.Second // time limit for a client's first request; tests change it
+const helloTimeout = 5 * time.Second // time limit for a client's first request
 
 // refusal is the reason why a client gets no welcome.
 type refusal struct {
@@ -224,7 +224,7 @@ func (c *client) openTransport(asked uint8) (granted uint8, files []*os.File, er
 	if err != nil {
 		return 0, nil, err
 	}
-	files, socket := []*os.File{theirs}, newEventSocket(own)
+	files, socket := []*os.File{theirs}, newEventSocket(ipcio.WrapLike(c.conn, own))
 	var t transport = &socketTransport{eventSocket: socket, account: c.account}
 	if file := c.createRings(asked); file != nil {
 		files = append(files, file)

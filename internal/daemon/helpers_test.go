@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -15,6 +14,8 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/daemon/ipc"
+	"stampede/internal/daemon/ipcio"
+	"stampede/internal/proof/bubble"
 	"stampede/internal/proof/testenv"
 )
 
@@ -27,23 +28,19 @@ type rig struct {
 	socketOnly bool // no client of dial asks for rings
 }
 
-// No pause of a busy machine ends a handshake, or costs a client the reason for its end.
-func init() { helloTimeout, byeTimeout = time.Hour, time.Minute }
+var testContext, must = bubble.Context, testenv.Must
 
-// setUntilEnd changes a limit of the package for a test that is not parallel. Call it before a server exists.
-func setUntilEnd[T any](t *testing.T, limit *T, value T) {
-	before := *limit
-	*limit = value
-	t.Cleanup(func() { *limit = before })
-}
-
-// testConfig returns the settings of a processor that no pause of a busy machine makes stalled. It has the heartbeats of
-// the default failure timeout, so that its statistics are as recent.
+// testConfig returns the settings for one start of a processor. In real time, no pause of a busy machine makes it
+// stalled, and it has the heartbeats of the default failure timeout, so that its statistics are as recent.
 func testConfig(t testing.TB) evs.Config {
-	return evs.Config{
-		ID: 1, Cluster: fmt.Sprintf("daemon-%d-%s", os.Getpid(), t.Name()),
-		FailureTimeout: time.Minute, Protocol: evs.Protocol{HeartbeatInterval: 20 * time.Millisecond},
+	c := evs.Config{ID: 1, Cluster: fmt.Sprintf("daemon-%d-%s", os.Getpid(), t.Name())}
+	if bubble.Inside(t) {
+		c.Network = bubble.Port(t, c.Bind)
+	} else {
+		testenv.Real(t)
+		c.FailureTimeout, c.Protocol.HeartbeatInterval = time.Minute, 20*time.Millisecond
 	}
+	return c
 }
 
 func startProcessor(t testing.TB, c evs.Config) *evs.Processor {
@@ -59,13 +56,19 @@ func newRig(t testing.TB, o ServerOptions) *rig {
 	return serve(t, startProcessor(t, testConfig(t)), o)
 }
 
-// withBothTransports runs a test with clients that have rings, and with clients that have none.
+// withRig runs a test in simulated time, with a server that has the default options.
+func withRig(t *testing.T, test func(*testing.T, *rig)) {
+	bubble.Run(t, func(t *testing.T) { test(t, newRig(t, ServerOptions{})) })
+}
+
+// withBothTransports is withRig with clients that have rings, and with clients that have none.
 func withBothTransports(t *testing.T, test func(*testing.T, *rig)) {
 	for _, name := range []string{"rings", "socket"} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t, ServerOptions{})
-			r.socketOnly = name == "socket"
-			test(t, r)
+			withRig(t, func(t *testing.T, r *rig) {
+				r.socketOnly = name == "socket"
+				test(t, r)
+			})
 		})
 	}
 }
@@ -74,11 +77,7 @@ func withBothTransports(t *testing.T, test func(*testing.T, *rig)) {
 func serve(t testing.TB, p *evs.Processor, o ServerOptions) *rig {
 	t.Helper()
 	r := &rig{t: t, p: p, s: NewServer(p, o), socket: filepath.Join(t.TempDir(), "s")}
-	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: r.socket, Net: "unix"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	served := make(chan error, 1)
+	l, served := bubble.Listen(t, r.socket), make(chan error, 1)
 	go func() { served <- r.s.Serve(l) }()
 	t.Cleanup(func() {
 		r.s.Close()
@@ -95,7 +94,7 @@ func running(t testing.TB, ctx context.Context, socket string) (done <-chan erro
 	t.Helper()
 	ready, end := make(chan struct{}), make(chan error, 1)
 	go func() {
-		end <- Run(ctx, Options{Config: evs.Config{ID: 1, Cluster: socket}, Socket: socket, Mode: 0o600, UID: -1, GID: -1, Ready: func() { close(ready) }})
+		end <- Run(ctx, Options{Config: testConfig(t), Socket: socket, Mode: 0o600, UID: -1, GID: -1, Ready: func() { close(ready) }})
 	}()
 	select {
 	case <-ready:
@@ -103,13 +102,6 @@ func running(t testing.TB, ctx context.Context, socket string) (done <-chan erro
 		t.Fatal(err)
 	}
 	return end
-}
-
-// testContext returns a context that ends a test that hangs.
-func testContext(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
-	t.Cleanup(cancel)
-	return ctx
 }
 
 var group = evs.Group{'g'}
@@ -122,13 +114,9 @@ func (r *rig) dial(o evs.HandleOptions) *evs.Handle {
 	r.t.Helper()
 	o.SocketOnly = o.SocketOnly || r.socketOnly
 	h, err := evs.Dial(testContext(r.t), r.socket, o)
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	must(r.t, err)
 	r.t.Cleanup(func() { h.Close() })
-	if err := h.Join(testContext(r.t), group); err != nil {
-		r.t.Fatal(err)
-	}
+	must(r.t, h.Join(testContext(r.t), group))
 	return h
 }
 
@@ -165,16 +153,14 @@ func receive(t testing.TB, h *evs.Handle, n int) (got []string) {
 // rawClient is a connection on which tests write requests and read answers themselves.
 type rawClient struct {
 	t    testing.TB
-	conn *net.UnixConn
+	conn ipcio.Conn
 	in   *ipc.Buffer
 }
 
 func (r *rig) rawClient() *rawClient {
 	r.t.Helper()
-	c, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: r.socket, Net: "unix"})
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	c, err := ipcio.Dial(testContext(r.t), r.socket)
+	must(r.t, err)
 	r.t.Cleanup(func() { c.Close() })
 	c.SetDeadline(time.Now().Add(5 * time.Minute))
 	return &rawClient{r.t, c, ipc.NewBuffer(1 << 20)}
@@ -204,25 +190,28 @@ func (s *rawClient) readAnswer() (a ipc.Answer) {
 	case err != nil:
 		return ipc.Answer{Status: ended}
 	}
-	if err := a.Parse(b); err != nil {
-		s.t.Fatal(err)
-	}
+	must(s.t, a.Parse(b))
 	a.Body = append([]byte(nil), a.Body...)
 	return a
 }
 
 const ended ipc.Status = 0xffff
 
-// eventually waits until a condition holds that can only be polled. For the first 10 ms it polls without a
-// pause, so that a test can act at the very moment.
+// eventually waits until a condition holds that can only be polled.
 func eventually(t testing.TB, what string, holds func() bool) {
 	t.Helper()
-	for began := time.Now(); !holds(); runtime.Gosched() {
-		if waited := time.Since(began); waited > 5*time.Minute {
+	for began := time.Now(); !holds(); time.Sleep(time.Millisecond) {
+		if time.Since(began) > 5*time.Minute {
 			t.Fatalf("%s did not come true", what)
-		} else if waited > 10*time.Millisecond {
-			time.Sleep(time.Millisecond)
 		}
+	}
+}
+
+// wantElapsed checks how much simulated time has passed.
+func wantElapsed(t *testing.T, since time.Time, want time.Duration) {
+	t.Helper()
+	if got := time.Since(since); got != want {
+		t.Errorf("%v have passed, want %v", got, want)
 	}
 }
 

@@ -6,9 +6,11 @@ import (
 	"io/fs"
 	"os"
 	"time"
+
+	"stampede/internal/daemon/ipcio"
 )
 
-var socketCheckInterval = time.Second // time between two looks for the socket; tests change it
+const socketCheckInterval = time.Second // time between two looks for the socket
 
 // keepSocket makes the socket again if somebody has removed it, such as a program that cleans
 // directories. Otherwise no program could connect until the daemon is restarted.
@@ -40,7 +42,7 @@ func (s *Server) keepSocket(ctx context.Context, o *Options) {
 			old = l // the daemon stops
 		} else {
 			old.SetUnlinkOnClose(false) // closing it would remove the new socket
-			s.listener = l
+			s.listener = ipcio.WrapListener(ctx, l)
 		}
 		s.mu.Unlock()
 		old.Close()

@@ -53,12 +53,12 @@ const (
 )
 
 // stallSteps is how long the messages of a client wait until it reads events, in steps of a millisecond. Steps are
-// counted, so that a busy machine gives the client more time. Tests change it.
-var stallSteps = 50
+// counted, so that a busy machine gives the client more time.
+const stallSteps = 50
 
 // Programs written for Corosync cannot ask for hold, and do not expect to be disconnected. So the cluster waits for a client of libcpg
 // whose queue exceeds its limit divided by libraryHoldShare. A program that is stopped or very slow must not halt the others, so
-// each wait ends after maxLibraryHold, counted from the program's last read before the wait. Tests change that time.
+// each wait ends after maxLibraryHold, counted from the program's last read before the wait.
 const libraryHoldShare = 4
 
-var maxLibraryHold = 2 * time.Second
+const maxLibraryHold = 2 * time.Second

@@ -8,13 +8,17 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"stampede/evs"
+	"stampede/internal/proof/bubble"
+	"stampede/internal/proof/testenv"
 )
 
 // TestSocketHasItsMode: the socket has its permissions from the first moment on.
 func TestSocketHasItsMode(t *testing.T) {
+	testenv.Real(t)
 	const mode = 0o640
 	path := filepath.Join(t.TempDir(), "s")
 	stop := make(chan struct{})
@@ -34,9 +38,7 @@ func TestSocketHasItsMode(t *testing.T) {
 	})
 	for range 1000 {
 		l, err := listen(&Options{Socket: path, Mode: mode, UID: -1, GID: -1})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		l.Close()
 	}
 	close(stop)
@@ -48,37 +50,37 @@ func TestSocketHasItsMode(t *testing.T) {
 //
 // No parallel test may call listen: the umask that it sets for a moment would spoil the directories of other tests.
 func TestSocketIsMadeAgain(t *testing.T) {
-	setUntilEnd(t, &socketCheckInterval, 10*time.Millisecond)
-	ctx, stop := context.WithCancel(testContext(t))
-	socket := filepath.Join(t.TempDir(), "d", "s")
-	removed := []string{filepath.Join(t.TempDir(), "d"), filepath.Join(t.TempDir(), "d")}
-	ended := running(t, ctx, socket)
-	before, err := evs.Dial(testContext(t), socket, evs.HandleOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer before.Close()
-	for _, to := range removed {
-		if err := os.Rename(filepath.Dir(socket), to); err != nil { // RemoveAll could meet the new socket
-			t.Fatal(err)
-		}
-		var after *evs.Handle
-		eventually(t, "a new socket", func() bool { // the file is there a moment before the daemon listens
-			after, err = evs.Dial(testContext(t), socket, evs.HandleOptions{})
-			return err == nil
-		})
-		for _, h := range []*evs.Handle{before, after} {
-			if err := h.Join(testContext(t), group); err != nil {
-				t.Error(err)
+	bubble.Run(t, func(t *testing.T) {
+		ctx, stop := context.WithCancel(testContext(t))
+		socket := filepath.Join(t.TempDir(), "d", "s")
+		removed := []string{filepath.Join(t.TempDir(), "d"), filepath.Join(t.TempDir(), "d")}
+		ended := running(t, ctx, socket)
+		before, err := evs.Dial(testContext(t), socket, evs.HandleOptions{})
+		must(t, err)
+		defer before.Close()
+		for _, to := range removed {
+			must(t, os.Rename(filepath.Dir(socket), to))
+			time.Sleep(time.Second - 1)
+			if _, err := os.Lstat(socket); err == nil {
+				t.Error("the daemon looks for its socket more than once a second")
 			}
+			time.Sleep(1)
+			synctest.Wait()
+			after, err := evs.Dial(testContext(t), socket, evs.HandleOptions{})
+			must(t, err)
+			for _, h := range []*evs.Handle{before, after} {
+				if err := h.Join(testContext(t), group); err != nil {
+					t.Error(err)
+				}
+			}
+			after.Close()
 		}
-		after.Close()
-	}
-	stop()
-	if err := <-ended; err != nil {
-		t.Error(err)
-	}
-	if _, err := os.Lstat(socket); err == nil {
-		t.Error("the socket is left over")
-	}
+		stop()
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+		if _, err := os.Lstat(socket); err == nil {
+			t.Error("the socket is left over")
+		}
+	})
 }

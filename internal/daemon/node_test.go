@@ -11,6 +11,7 @@ import (
 
 // The client for Node.js cannot receive a descriptor, so it gets its events on a second connection.
 func TestNodeClient(t *testing.T) {
+	testenv.Real(t)
 	testenv.NeedCommand(t, "node")
 	t.Parallel()
 	const client = "../../examples/node/stampede.js"

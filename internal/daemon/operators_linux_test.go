@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stampede/internal/daemon/ipc"
+	"stampede/internal/proof/bubble"
 	"stampede/internal/proof/testenv"
 )
 
@@ -50,48 +51,52 @@ func (r *rig) openToAll() {
 // connections that say nothing.
 func TestPlacesForOthers(t *testing.T) {
 	testenv.NeedRoot(t)
-	r := newRig(t, ServerOptions{Policy: Policy{MaxClients: 8}})
-	r.openToAll()
-	const greedy, modest = 65533, 65534
-	for i := range 5 {
-		want := ipc.StatusOK
-		if i == 4 {
-			want = ipc.StatusTooManyClients
+	bubble.Run(t, func(t *testing.T) {
+		r := newRig(t, ServerOptions{Policy: Policy{MaxClients: 8}})
+		r.openToAll()
+		const greedy, modest = 65533, 65534
+		for i := range 5 {
+			want := ipc.StatusOK
+			if i == 4 {
+				want = ipc.StatusTooManyClients
+			}
+			if a := r.rawClientOf(greedy).hello(0); a.Status != want {
+				t.Fatalf("client %d: %v, %s", i, a.Status, a.Body)
+			}
 		}
-		if a := r.rawClientOf(greedy).hello(0); a.Status != want {
-			t.Fatalf("client %d: %v, %s", i, a.Status, a.Body)
+		refused := r.s.counters.Busy.Load()
+		for r.s.counters.Busy.Load() == refused {
+			r.rawClientOf(greedy)
 		}
-	}
-	refused := r.s.counters.Busy.Load()
-	for r.s.counters.Busy.Load() == refused {
-		r.rawClientOf(greedy)
-	}
-	for i := range 4 {
-		if a := r.rawClientOf(modest).hello(0); a.Status != ipc.StatusOK {
-			t.Fatalf("client %d of another user: %v, %s", i, a.Status, a.Body)
+		for i := range 4 {
+			if a := r.rawClientOf(modest).hello(0); a.Status != ipc.StatusOK {
+				t.Fatalf("client %d of another user: %v, %s", i, a.Status, a.Body)
+			}
 		}
-	}
+	})
 }
 
 // TestOperatorsCanConnect: operators can connect when other users have all connections.
 func TestOperatorsCanConnect(t *testing.T) {
 	testenv.NeedRoot(t)
-	r := newRig(t, ServerOptions{Policy: Policy{MaxClients: 1, MaxUserClients: 1 + extraConnections}})
-	r.openToAll()
-	for i := range 1 + extraConnections {
-		if a := r.rawClientOf(65534).hello(ipc.FlagControl); a.Status != ipc.StatusOK {
-			t.Fatalf("connection %d: %+v", i, a)
+	bubble.Run(t, func(t *testing.T) {
+		r := newRig(t, ServerOptions{Policy: Policy{MaxClients: 1, MaxUserClients: 1 + extraConnections}})
+		r.openToAll()
+		for i := range 1 + extraConnections {
+			if a := r.rawClientOf(65534).hello(ipc.FlagControl); a.Status != ipc.StatusOK {
+				t.Fatalf("connection %d: %+v", i, a)
+			}
 		}
-	}
-	if a := r.rawClientOf(65534).readAnswer(); a.Status != ipc.StatusTooManyClients {
-		t.Errorf("one too many: %+v", a)
-	}
-	for i := range extraConnections {
-		if a := r.rawClient().hello(ipc.FlagControl); a.Status != ipc.StatusOK {
-			t.Fatalf("operator %d: %+v", i, a)
+		if a := r.rawClientOf(65534).readAnswer(); a.Status != ipc.StatusTooManyClients {
+			t.Errorf("one too many: %+v", a)
 		}
-	}
-	if a := r.rawClient().readAnswer(); a.Status != ipc.StatusTooManyClients {
-		t.Errorf("one operator too many: %+v", a)
-	}
+		for i := range extraConnections {
+			if a := r.rawClient().hello(ipc.FlagControl); a.Status != ipc.StatusOK {
+				t.Fatalf("operator %d: %+v", i, a)
+			}
+		}
+		if a := r.rawClient().readAnswer(); a.Status != ipc.StatusTooManyClients {
+			t.Errorf("one operator too many: %+v", a)
+		}
+	})
 }

@@ -22,6 +22,7 @@ import (
 	"testing"
 
 	"stampede/evs"
+	"stampede/internal/proof/bubble"
 	"stampede/internal/proof/testenv"
 )
 
@@ -97,6 +98,7 @@ func start(t *testing.T, role, socket string) *exec.Cmd {
 // TestKilledClients: of programs that are killed while they flood, the messages arrive without
 // a gap up to some point, and nothing is left of them in the daemon.
 func TestKilledClients(t *testing.T) {
+	testenv.Real(t)
 	rounds := 4
 	if isLong() {
 		rounds = 20
@@ -146,17 +148,14 @@ func TestKilledClients(t *testing.T) {
 // TestKilledDaemon: when the daemon is killed, all calls of its clients return at once. They can
 // connect to the next daemon.
 func TestKilledDaemon(t *testing.T) {
+	testenv.Real(t)
 	socket := filepath.Join(t.TempDir(), "s")
 	first := start(t, "daemon", socket)
 	var hs []*evs.Handle
 	for range 4 {
 		h, err := evs.Dial(testContext(t), socket, evs.HandleOptions{})
-		if err == nil {
-			err = h.Join(testContext(t), group)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
+		must(t, h.Join(testContext(t), group))
 		hs = append(hs, h)
 	}
 	flowing := make(chan struct{})
@@ -207,12 +206,8 @@ func TestKilledDaemon(t *testing.T) {
 	for _, old := range hs {
 		old.Close()
 		h, err := evs.Dial(testContext(t), socket, evs.HandleOptions{})
-		if err == nil {
-			err = h.Join(testContext(t), group)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
+		must(t, h.Join(testContext(t), group))
 		defer h.Close()
 	}
 }
@@ -220,6 +215,7 @@ func TestKilledDaemon(t *testing.T) {
 // TestKeptPayloads: a program that keeps payloads for too long may read other bytes, and never
 // crashes: not when the daemon is killed, nor when the handle is closed and collected.
 func TestKeptPayloads(t *testing.T) {
+	testenv.Real(t)
 	socket := filepath.Join(t.TempDir(), "s")
 	d := start(t, "daemon", socket)
 	want := bytes.Repeat([]byte("text"), 10_000)
@@ -227,21 +223,13 @@ func TestKeptPayloads(t *testing.T) {
 	closed := make(chan struct{})
 	func() {
 		h, err := evs.Dial(testContext(t), socket, evs.HandleOptions{})
-		if err == nil {
-			err = h.Join(testContext(t), group)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
+		must(t, h.Join(testContext(t), group))
 		events := make([]evs.Event, 4)
 		for range 100 { // more than the shared memory holds
-			if err := h.McastJoined(testContext(t), evs.Agreed, want); err != nil {
-				t.Fatal(err)
-			}
+			must(t, h.McastJoined(testContext(t), evs.Agreed, want))
 			n, err := h.Receive(testContext(t), events)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			for _, e := range events[:n] {
 				kept = append(kept, e.Payload)
 			}
@@ -274,76 +262,75 @@ func TestKeptPayloads(t *testing.T) {
 // TestStop: a daemon that stops sends the accepted messages, tells its clients, and removes its
 // socket.
 func TestStop(t *testing.T) {
-	socket := filepath.Join(t.TempDir(), "s")
-	ctx, stop := context.WithCancel(t.Context())
-	done := running(t, ctx, socket)
-	h, err := evs.Dial(testContext(t), socket, evs.HandleOptions{})
-	if err == nil {
-		err = h.Join(testContext(t), group)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	const n = 500
-	for k := range n {
-		if _, err := h.McastConfirmed(testContext(t), evs.Safe, []evs.Group{group}, []byte{byte(k)}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	stop()
-	if err := <-done; err != nil {
-		t.Error(err)
-	}
-	got := 0
-	for e, err := range h.Events(testContext(t)) {
-		if err != nil {
-			if !errors.Is(err, evs.ErrClosed) || !strings.Contains(err.Error(), "the daemon has ended") {
-				t.Error(err)
+	bubble.Run(t, func(t *testing.T) {
+		socket := filepath.Join(t.TempDir(), "s")
+		ctx, stop := context.WithCancel(testContext(t))
+		done := running(t, ctx, socket)
+		h, err := evs.Dial(testContext(t), socket, evs.HandleOptions{})
+		must(t, err)
+		must(t, h.Join(testContext(t), group))
+		const n = 500
+		for k := range n {
+			if _, err := h.McastConfirmed(testContext(t), evs.Safe, []evs.Group{group}, []byte{byte(k)}); err != nil {
+				t.Fatal(err)
 			}
-			break
 		}
-		if e.Kind == evs.Deliver {
-			got++
+		stop()
+		if err := <-done; err != nil {
+			t.Error(err)
 		}
-	}
-	if got != n {
-		t.Errorf("%d of %d messages", got, n)
-	}
-	if _, err := os.Lstat(socket); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("the socket: %v", err)
-	}
-	if _, err := evs.Dial(testContext(t), socket, evs.HandleOptions{}); err == nil {
-		t.Error("somebody answers")
-	}
+		got := 0
+		for e, err := range h.Events(testContext(t)) {
+			if err != nil {
+				if !errors.Is(err, evs.ErrClosed) || !strings.Contains(err.Error(), "the daemon has ended") {
+					t.Error(err)
+				}
+				break
+			}
+			if e.Kind == evs.Deliver {
+				got++
+			}
+		}
+		if got != n {
+			t.Errorf("%d of %d messages", got, n)
+		}
+		if _, err := os.Lstat(socket); !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("the socket: %v", err)
+		}
+		if _, err := evs.Dial(testContext(t), socket, evs.HandleOptions{}); err == nil {
+			t.Error("somebody answers")
+		}
+	})
 }
 
 // When the operator's connection has ended, the daemon has freed its id and its socket.
 func TestStartAfterStopCommand(t *testing.T) {
-	socket := filepath.Join(t.TempDir(), "s")
-	for range 20 {
-		ctx, stop := context.WithCancel(t.Context())
-		done := running(t, ctx, socket)
-		defer func() { stop(); testenv.Must(t, <-done) }()
-		c, err := DialControl(testContext(t), socket, "test")
-		testenv.Must(t, err)
-		defer c.Close()
-		if _, err := c.Command(testContext(t), "stop"); !errors.Is(err, ErrAbsent) {
+	bubble.Run(t, func(t *testing.T) {
+		socket := filepath.Join(t.TempDir(), "s")
+		for range 20 {
+			ctx, stop := context.WithCancel(testContext(t))
+			done := running(t, ctx, socket)
+			defer func() { stop(); testenv.Must(t, <-done) }()
+			c, err := DialControl(testContext(t), socket, "test")
 			testenv.Must(t, err)
+			defer c.Close()
+			if _, err := c.Command(testContext(t), "stop"); !errors.Is(err, ErrAbsent) {
+				testenv.Must(t, err)
+			}
+			testenv.Must(t, c.WaitEnd(testContext(t)))
 		}
-		testenv.Must(t, c.WaitEnd(testContext(t)))
-	}
+	})
 }
 
 // TestStarts: the error of a daemon that cannot start names the step and gives advice. An unused
 // socket is replaced.
 func TestStarts(t *testing.T) {
+	testenv.Real(t)
 	dir := t.TempDir()
 	socket := filepath.Join(dir, "s")
 	start(t, "daemon", socket)
 	file := filepath.Join(dir, "file")
-	if err := os.WriteFile(file, []byte("precious"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(file, []byte("precious"), 0o600))
 	run := func(o Options) error {
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
@@ -378,9 +365,7 @@ func TestStarts(t *testing.T) {
 	}
 	stale := filepath.Join(dir, "stale")
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: stale, Net: "unix"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	l.SetUnlinkOnClose(false)
 	l.Close()
 	if err := run(Options{Socket: stale, Config: evs.Config{ID: 2}}); err != nil {
@@ -390,6 +375,7 @@ func TestStarts(t *testing.T) {
 
 // TestForeignUsers: users who may not connect get an error, from the kernel or the daemon.
 func TestForeignUsers(t *testing.T) {
+	testenv.Real(t)
 	if os.Geteuid() != 0 {
 		testenv.Skip(t, "needs root, to run a program as another user")
 	}
@@ -400,28 +386,20 @@ func TestForeignUsers(t *testing.T) {
 		}
 	}
 	program, err := os.ReadFile(os.Args[0])
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	own := filepath.Join(filepath.Dir(r.socket), "program") // where others may run it
-	if err := os.WriteFile(own, program, 0o755); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(own, program, 0o755))
 	rawClient := func(uid uint32) string {
 		c := exec.Command(own)
 		c.Env = append(os.Environ(), roleVariable+"=flood:"+r.socket)
 		c.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uid, Gid: uid}}
 		var out strings.Builder
 		c.Stdout, c.Stderr = &out, &out
-		if err := c.Start(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, c.Start())
 		c.Wait()
 		return out.String()
 	}
-	if err := os.Chmod(r.socket, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Chmod(r.socket, 0o600))
 	if s := rawClient(1); !strings.Contains(s, "permission denied") {
 		t.Errorf("a socket that is the owner's alone: %q", s)
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"stampede/evs"
+	"stampede/internal/proof/bubble"
 )
 
 // queuedBytes returns how much waits in the queues of the clients with these handles, or of all.
@@ -25,134 +26,120 @@ func (r *rig) queuedBytes(handles ...*evs.Handle) (n int64) {
 // TestFallingBehind: clients stop reading until events wait in their queues, and read on. Meanwhile they join and leave
 // groups and lend messages. Each misses no event, and receives them in order.
 func TestFallingBehind(t *testing.T) {
-	const groups, clients, rounds = 4, 12, 5
-	seed := rand.Uint64()
-	t.Log("seed", seed)
-	r := newRig(t, ServerOptions{})
-	before := countResources(t)
-	var done atomic.Bool
-	var wg sync.WaitGroup
-	for k := range clients {
-		wg.Go(func() {
-			c := pausingClient{t: t, r: r, rand: rand.New(rand.NewPCG(seed, uint64(k))), next: map[evs.Group]uint64{}, gaps: map[evs.Group]int{}, changes: k%2 == 0}
-			h, err := evs.Dial(testContext(t), r.socket, evs.HandleOptions{GroupChanges: c.changes, AllGroups: k == 1, SocketOnly: k%3 == 0})
-			if err != nil {
-				t.Error(err)
-				return
-			}
-			defer h.Close()
-			c.h, c.all = h, k == 1
-			for range rounds {
-				c.change()
-				eventually(t, "a queue", func() bool { return r.queuedBytes(h) > 0 })
-				c.change()
-				c.lend()
-				c.read(func() bool { return r.queuedBytes(h) == 0 && len(c.lent) == 0 })
-			}
-		})
-	}
-	go func() { wg.Wait(); done.Store(true) }()
-	sender, err := r.p.Handle(evs.HandleOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for k, ctx := uint64(0), testContext(t); !done.Load(); k++ {
-		// The clients must not be disconnected. Those without a queue read nothing until more messages come.
-		if k%64 == 0 {
-			eventually(t, "short queues", func() bool { return r.queuedBytes() <= 8<<20 })
+	bubble.Run(t, func(t *testing.T) {
+		const groups, clients, rounds = 4, 12, 5
+		seed := rand.Uint64()
+		t.Log("seed", seed)
+		r := newRig(t, ServerOptions{})
+		before := countResources(t)
+		var done atomic.Bool
+		var wg sync.WaitGroup
+		for k := range clients {
+			wg.Go(func() {
+				c := pausingClient{t: t, r: r, rand: rand.New(rand.NewPCG(seed, uint64(k))), next: map[evs.Group]uint64{}, gaps: map[evs.Group]int{}, changes: k%2 == 0}
+				h, err := evs.Dial(testContext(t), r.socket, evs.HandleOptions{GroupChanges: c.changes, AllGroups: k == 1, SocketOnly: k%3 == 0})
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				defer h.Close()
+				c.h, c.all = h, k == 1
+				for range rounds {
+					c.change()
+					eventually(t, "a queue", func() bool { return r.queuedBytes(h) > 0 })
+					c.change()
+					c.lend()
+					c.read(func() bool { return r.queuedBytes(h) == 0 && len(c.lent) == 0 })
+				}
+			})
 		}
-		b := make([]byte, 1000)
-		binary.LittleEndian.PutUint64(b, k/groups)
-		if err := sender.McastGroups(ctx, evs.Agreed, []evs.Group{numberedGroup(int(k % groups))}, b); err != nil {
-			t.Fatal(err)
+		go func() { wg.Wait(); done.Store(true) }()
+		sender, err := r.p.Handle(evs.HandleOptions{})
+		must(t, err)
+		for k, ctx := uint64(0), testContext(t); !done.Load(); k++ {
+			// The clients must not be disconnected. Those without a queue read nothing until more messages come.
+			if k%64 == 0 {
+				eventually(t, "short queues", func() bool { return r.queuedBytes() <= 8<<20 })
+			}
+			b := make([]byte, 1000)
+			binary.LittleEndian.PutUint64(b, k/groups)
+			must(t, sender.McastGroups(ctx, evs.Agreed, []evs.Group{numberedGroup(int(k % groups))}, b))
 		}
-	}
-	sender.Close()
-	before.checkRestored(t)
+		sender.Close()
+		before.checkRestored(t)
+	})
 }
 
 // TestHoldInACrowd: if the cluster is to wait for programs, they get their events in order, too.
 func TestHoldInACrowd(t *testing.T) {
-	r := newRig(t, ServerOptions{})
-	const clients, n, size = 4, 5000, 5000
-	var wg sync.WaitGroup
-	for i := range clients {
-		h := r.dial(evs.HandleOptions{WhenFull: evs.OverflowBlock, SocketOnly: i%2 == 0})
-		wg.Go(func() {
-			k := uint64(0)
-			for e, err := range h.Events(testContext(t)) {
-				if err != nil {
-					t.Errorf("after %d messages: %v", k, err)
-					return
+	withRig(t, func(t *testing.T, r *rig) {
+		const clients, n, size = 4, 5000, 5000
+		var wg sync.WaitGroup
+		for i := range clients {
+			h := r.dial(evs.HandleOptions{WhenFull: evs.OverflowBlock, SocketOnly: i%2 == 0})
+			wg.Go(func() {
+				k := uint64(0)
+				for e, err := range h.Events(testContext(t)) {
+					if err != nil {
+						t.Errorf("after %d messages: %v", k, err)
+						return
+					}
+					if e.Kind != evs.Deliver {
+						continue
+					}
+					if got := binary.LittleEndian.Uint64(e.Payload); got != k {
+						t.Errorf("message %d came as %d", got, k)
+						return
+					}
+					if k++; k == n {
+						return
+					}
 				}
-				if e.Kind != evs.Deliver {
-					continue
-				}
-				if got := binary.LittleEndian.Uint64(e.Payload); got != k {
-					t.Errorf("message %d came as %d", got, k)
-					return
-				}
-				if k++; k == n {
-					return
-				}
-			}
-		})
-	}
-	sender, err := r.p.Handle(evs.HandleOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for k := range uint64(n) {
-		b := make([]byte, size)
-		binary.LittleEndian.PutUint64(b, k)
-		if err := sender.McastGroups(testContext(t), evs.Agreed, []evs.Group{group}, b); err != nil {
-			t.Fatal(err)
+			})
 		}
-	}
-	wg.Wait()
+		sender, err := r.p.Handle(evs.HandleOptions{})
+		must(t, err)
+		for k := range uint64(n) {
+			b := make([]byte, size)
+			binary.LittleEndian.PutUint64(b, k)
+			must(t, sender.McastGroups(testContext(t), evs.Agreed, []evs.Group{group}, b))
+		}
+		wg.Wait()
+	})
 }
 
 // TestChangesOfJoinedGroups: a client that receives the messages to all groups gets only the changes of groups that it has
 // joined, also when another client gets those of another group.
 func TestChangesOfJoinedGroups(t *testing.T) {
-	r := newRig(t, ServerOptions{})
-	h, other := r.dial(evs.HandleOptions{AllGroups: true, GroupChanges: true}), r.dial(evs.HandleOptions{GroupChanges: true})
-	if err := other.Join(testContext(t), numberedGroup(0)); err != nil {
-		t.Fatal(err)
-	}
-	sender, err := r.p.Handle(evs.HandleOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	mcast := func(b []byte) {
-		if err := sender.McastGroups(testContext(t), evs.Agreed, []evs.Group{group}, b); err != nil {
-			t.Fatal(err)
+	withRig(t, func(t *testing.T, r *rig) {
+		h, other := r.dial(evs.HandleOptions{AllGroups: true, GroupChanges: true}), r.dial(evs.HandleOptions{GroupChanges: true})
+		must(t, other.Join(testContext(t), numberedGroup(0)))
+		sender, err := r.p.Handle(evs.HandleOptions{})
+		must(t, err)
+		mcast := func(b []byte) {
+			must(t, sender.McastGroups(testContext(t), evs.Agreed, []evs.Group{group}, b))
 		}
-	}
-	for r.queuedBytes(h) == 0 || r.queuedBytes(other) == 0 {
-		mcast(make([]byte, 1000))
-	}
-	for _, g := range []evs.Group{numberedGroup(0), group} {
-		if err := sender.Join(testContext(t), g); err != nil {
-			t.Fatal(err)
+		for r.queuedBytes(h) == 0 || r.queuedBytes(other) == 0 {
+			mcast(make([]byte, 1000))
 		}
-	}
-	mcast([]byte("last"))
-	var changed []evs.Group
-	for e, err := range h.Events(testContext(t)) {
-		if err != nil {
-			t.Fatal(err)
+		for _, g := range []evs.Group{numberedGroup(0), group} {
+			must(t, sender.Join(testContext(t), g))
 		}
-		if e.Kind == evs.GroupChanged {
-			changed = append(changed, e.GroupChange.Group)
+		mcast([]byte("last"))
+		var changed []evs.Group
+		for e, err := range h.Events(testContext(t)) {
+			must(t, err)
+			if e.Kind == evs.GroupChanged {
+				changed = append(changed, e.GroupChange.Group)
+			}
+			if string(e.Payload) == "last" {
+				break
+			}
 		}
-		if string(e.Payload) == "last" {
-			break
+		if !slices.Equal(changed, []evs.Group{group, group, group}) { // h, the other client and the sender have joined it
+			t.Errorf("changes of %q", changed)
 		}
-	}
-	if !slices.Equal(changed, []evs.Group{group, group, group}) { // h, the other client and the sender have joined it
-		t.Errorf("changes of %q", changed)
-	}
+	})
 }
 
 // TestMixedDatagrams: of messages that share datagrams, each client gets exactly those to its groups, with their own
@@ -180,9 +167,7 @@ func TestMixedDatagrams(t *testing.T) {
 			h, payload := senders[random.IntN(2)], make([]byte, random.IntN(3)*random.IntN(200))
 			g := evs.Agreed + evs.Guarantee(random.IntN(2))
 			number, err := h.McastConfirmed(ctx, g, to, payload)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			for i := range want {
 				if to[0] == numberedGroup(i) {
 					want[i] = append(want[i], describe(number, g, h.ID(), to, payload))
@@ -191,9 +176,7 @@ func TestMixedDatagrams(t *testing.T) {
 		}
 		for i, h := range clients {
 			for e, err := range h.Events(ctx) {
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 				if e.Kind != evs.Deliver {
 					continue
 				}

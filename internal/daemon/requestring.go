@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"io"
-	"net"
 	"os"
 	"slices"
 	"sync"
@@ -29,7 +28,7 @@ type requestRing struct {
 	blocked bool      // whether a message had to wait for room in the send queue in the present interval of rate measurement
 }
 
-func newRequestRing(r *ipcio.RingReader, conn *net.UnixConn) *requestRing {
+func newRequestRing(r *ipcio.RingReader, conn ipcio.Conn) *requestRing {
 	raw, _ := conn.SyscallConn() // fails only for a nil connection
 	return &requestRing{RingReader: r, in: ipcio.NewWaitingReader(raw), out: ipcio.NewWriter(raw), window: r.Size(), since: time.Now()}
 }

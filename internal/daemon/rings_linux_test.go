@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"runtime"
 	"runtime/debug"
@@ -25,6 +24,8 @@ import (
 	"stampede/evs"
 	"stampede/internal/daemon/ipc"
 	"stampede/internal/daemon/ipcio"
+	"stampede/internal/proof/bubble"
+	"stampede/internal/proof/testenv"
 	"stampede/sock"
 	"stampede/wire"
 )
@@ -32,7 +33,7 @@ import (
 // ringClient is a rawClient with both rings, which it reads and writes as a file.
 type ringClient struct {
 	*rawClient
-	events *net.UnixConn
+	events ipcio.Conn
 	memory *os.File
 	head   uint32 // bytes written to the request ring, which never wraps
 }
@@ -91,7 +92,7 @@ func spinningRig(t testing.TB) *rig {
 
 // withBothWaits runs a test with a daemon that sleeps, and with one that spins.
 func withBothWaits(t *testing.T, test func(*testing.T, *rig)) {
-	t.Run("sleeping", func(t *testing.T) { test(t, newRig(t, ServerOptions{})) })
+	t.Run("sleeping", func(t *testing.T) { withRig(t, test) })
 	t.Run("spinning", func(t *testing.T) { test(t, spinningRig(t)) })
 }
 
@@ -165,6 +166,7 @@ func TestHalfARequest(t *testing.T) {
 // TestSpinning: with a daemon that spins, a program that polls gets its messages back in order, whatever their
 // length, among requests that the loop leaves to the client's goroutine.
 func TestSpinning(t *testing.T) {
+	testenv.Real(t)
 	r := spinningRig(t)
 	h, ctx := r.dial(evs.HandleOptions{}), testContext(t)
 	eventually(t, "a loop that polls", r.s.rings.spinning.Load)
@@ -207,12 +209,11 @@ func TestSpinning(t *testing.T) {
 // TestDescriptorOfAFullRing: a program that waits for its descriptor gets all events, even if one call takes
 // all that the ring holds.
 func TestDescriptorOfAFullRing(t *testing.T) {
+	testenv.Real(t)
 	r := newRig(t, ServerOptions{})
 	h, ctx := r.dial(evs.HandleOptions{}), testContext(t)
 	raw, err := h.SyscallConn()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if _, err := h.Receive(ctx, make([]evs.Event, 1)); err != nil {
 		t.Fatal(err)
 	}
@@ -238,33 +239,36 @@ func TestDescriptorOfAFullRing(t *testing.T) {
 
 // TestNoDoorbellWhileAwake: a program that does not ask for doorbells gets only the first one.
 func TestNoDoorbellWhileAwake(t *testing.T) {
-	r := newRig(t, ServerOptions{})
-	witness, x := r.dial(evs.HandleOptions{}), r.ringClient()
-	x.publish(ipc.AppendRequest(nil, &ipc.Request{Op: ipc.OpJoin, Groups: []wire.Group{wire.Group(group)}}))
-	x.readAnswer()
-	for range 20 {
-		send(t, witness, 1)
-		receive(t, witness, 1)
-	}
-	x.conn.Close()
-	if b, err := io.ReadAll(x.events); len(b) != 1 || err != nil && !errors.Is(err, unix.ECONNRESET) {
-		t.Errorf("%d doorbells, %v", len(b), err)
-	}
+	withRig(t, func(t *testing.T, r *rig) {
+		witness, x := r.dial(evs.HandleOptions{}), r.ringClient()
+		x.publish(ipc.AppendRequest(nil, &ipc.Request{Op: ipc.OpJoin, Groups: []wire.Group{wire.Group(group)}}))
+		x.readAnswer()
+		for range 20 {
+			send(t, witness, 1)
+			receive(t, witness, 1)
+		}
+		x.conn.Close()
+		if b, err := io.ReadAll(x.events); len(b) != 1 || err != nil && !errors.Is(err, unix.ECONNRESET) {
+			t.Errorf("%d doorbells, %v", len(b), err)
+		}
+	})
 }
 
 // TestRingsCountAsMemory: rings take at most a quarter of the memory for clients. Further programs use the sockets.
 func TestRingsCountAsMemory(t *testing.T) {
-	const each = ipc.RingDataAt + requestRingBytes + smallRingBytes
-	r := newRig(t, ServerOptions{Policy: Policy{MemoryBytes: 4 * 2 * each}})
-	var last *evs.Handle
-	for range 4 {
-		last = r.dial(evs.HandleOptions{})
-	}
-	if used, _ := r.s.memory.status(); used != 2*each {
-		t.Errorf("%d bytes are in use, want %d", used, 2*each)
-	}
-	send(t, last, 10)
-	receive(t, last, 10)
+	bubble.Run(t, func(t *testing.T) {
+		const each = ipc.RingDataAt + requestRingBytes + smallRingBytes
+		r := newRig(t, ServerOptions{Policy: Policy{MemoryBytes: 4 * 2 * each}})
+		var last *evs.Handle
+		for range 4 {
+			last = r.dial(evs.HandleOptions{})
+		}
+		if used, _ := r.s.memory.status(); used != 2*each {
+			t.Errorf("%d bytes are in use, want %d", used, 2*each)
+		}
+		send(t, last, 10)
+		receive(t, last, 10)
+	})
 }
 
 // TestRequestWindow: the room in the request ring follows the rate of a cluster that is slower than the program.
@@ -338,41 +342,40 @@ func FuzzRings(f *testing.F) {
 // TestLastEvents: what was received last can be looked at after Close. Yet Close gives up the shared memory at
 // once, and does not leave it to the garbage collector, which a program with a large heap runs seldom.
 func TestLastEvents(t *testing.T) {
-	r := newRig(t, ServerOptions{})
-	before := len(maps(t))
-	var handles []*evs.Handle
-	for i := range 20 {
-		h := r.dial(evs.HandleOptions{})
-		handles = append(handles, h)
-		b := bytes.Repeat([]byte("text"), []int{10_000, 10}[i%2]) // short messages come in runs
-		for range 3 {
-			if err := h.McastJoined(testContext(t), evs.Agreed, b); err != nil {
-				t.Fatal(err)
+	withRig(t, func(t *testing.T, r *rig) {
+		before := len(maps(t))
+		var handles []*evs.Handle
+		for i := range 20 {
+			h := r.dial(evs.HandleOptions{})
+			handles = append(handles, h)
+			b := bytes.Repeat([]byte("text"), []int{10_000, 10}[i%2]) // short messages come in runs
+			for range 3 {
+				must(t, h.McastJoined(testContext(t), evs.Agreed, b))
+			}
+			events := make([]evs.Event, 1)
+			for messages := 0; messages <= i%3; {
+				if _, err := h.Receive(testContext(t), events); err != nil {
+					t.Fatal(err)
+				}
+				if events[0].Kind == evs.Deliver && events[0].SenderHandle == h.ID() { // the previous handle's may come first
+					messages++
+				}
+			}
+			h.Close()
+			if e := &events[0]; !bytes.Equal(e.Payload, b) || !slices.Equal(e.Groups(), []evs.Group{group}) {
+				t.Errorf("handle %d: after Close, the last event has %d bytes, %.8q, for %v", i, len(e.Payload), e.Payload, e.Groups())
 			}
 		}
-		events := make([]evs.Event, 1)
-		for messages := 0; messages <= i%3; {
-			if _, err := h.Receive(testContext(t), events); err != nil {
-				t.Fatal(err)
+		if r.s.counters.SharedBytes.Load() == 0 {
+			t.Error("no memory was shared")
+		}
+		eventually(t, "no map of shared memory", func() bool { return len(maps(t)) <= before })
+		for _, h := range handles {
+			if _, err := h.Receive(testContext(t), make([]evs.Event, 1)); !errors.Is(err, evs.ErrClosed) {
+				t.Error(err)
 			}
-			if events[0].Kind == evs.Deliver && events[0].SenderHandle == h.ID() { // the previous handle's may come first
-				messages++
-			}
 		}
-		h.Close()
-		if e := &events[0]; !bytes.Equal(e.Payload, b) || !slices.Equal(e.Groups(), []evs.Group{group}) {
-			t.Errorf("handle %d: after Close, the last event has %d bytes, %.8q, for %v", i, len(e.Payload), e.Payload, e.Groups())
-		}
-	}
-	if r.s.counters.SharedBytes.Load() == 0 {
-		t.Error("no memory was shared")
-	}
-	eventually(t, "no map of shared memory", func() bool { return len(maps(t)) <= before })
-	for _, h := range handles {
-		if _, err := h.Receive(testContext(t), make([]evs.Event, 1)); !errors.Is(err, evs.ErrClosed) {
-			t.Error(err)
-		}
-	}
+	})
 }
 
 // maps returns the addresses of the shared memory in this process.
@@ -405,22 +408,17 @@ func isShared(t *testing.T, b []byte) bool {
 // TestEventsBehindTheDaemonsEnd: they can be looked at until the next receiving
 // call, whoever holds the handle; that call gives their memory back.
 func TestEventsBehindTheDaemonsEnd(t *testing.T) {
+	testenv.Real(t)
 	r := newRig(t, ServerOptions{})
 	want := bytes.Repeat([]byte("text"), 10_000)
 	events := make([]evs.Event, 1)
 	gone := make(chan struct{})
 	take := func() *evs.Handle {
 		h, err := evs.Dial(testContext(t), r.socket, evs.HandleOptions{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := h.Join(testContext(t), group); err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
+		must(t, h.Join(testContext(t), group))
 		for { // a message at the end of the ring is copied
-			if err := h.McastJoined(testContext(t), evs.Agreed, want); err != nil {
-				t.Fatal(err)
-			}
+			must(t, h.McastJoined(testContext(t), evs.Agreed, want))
 			for events[0] = (evs.Event{}); events[0].Kind != evs.Deliver; {
 				if _, err := h.Receive(context.Background(), events); err != nil {
 					t.Fatal(err)

@@ -15,6 +15,7 @@ import (
 	"stampede/evs"
 	"stampede/internal/corosync"
 	"stampede/internal/daemon/ipc"
+	"stampede/internal/daemon/ipcio"
 	"stampede/internal/logqueue"
 )
 
@@ -51,7 +52,7 @@ type Server struct {
 	admitted chan struct{}             // closed when connecting clients may open their handles; nil if they need not wait
 
 	mu          sync.Mutex // guards the listener and the server's tables and counts of clients, up to the next empty line
-	listener    *net.UnixListener
+	listener    ipcio.Listener
 	closed      bool
 	clients     map[*client]struct{}
 	lastID      uint64
@@ -102,10 +103,10 @@ func (s *Server) setPolicy(p Policy) {
 	s.memory.setLimit(p.MemoryBytes)
 }
 
-var acceptPause = 50 * time.Millisecond // delay before the daemon accepts connections again after a failure; tests change it
+const acceptPause = 50 * time.Millisecond // delay before the daemon accepts connections again after a failure
 
 // Serve accepts clients until the server is closed or the listener fails.
-func (s *Server) Serve(l *net.UnixListener) error {
+func (s *Server) Serve(l ipcio.Listener) error {
 	s.mu.Lock()
 	s.listener = l
 	closed := s.closed
@@ -114,10 +115,10 @@ func (s *Server) Serve(l *net.UnixListener) error {
 		l.Close()
 	}
 	for failing := false; ; {
-		conn, err := l.AcceptUnix()
+		conn, err := l.Accept()
 		if err == nil {
 			failing = false
-			s.addClient(conn)
+			s.addClient(conn.(ipcio.Conn))
 			continue
 		}
 		s.mu.Lock()
@@ -142,7 +143,7 @@ func (s *Server) Serve(l *net.UnixListener) error {
 }
 
 // addClient serves a connection, or refuses it if there are too many.
-func (s *Server) addClient(conn *net.UnixConn) {
+func (s *Server) addClient(conn ipcio.Conn) {
 	s.counters.Connected.Add(1)
 	c := newClient(s, conn)
 	s.mu.Lock()

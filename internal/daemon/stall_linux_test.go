@@ -2,11 +2,9 @@ package daemon
 
 import (
 	"context"
-	"net"
 	"path/filepath"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -14,74 +12,74 @@ import (
 	"stampede/internal/corosync"
 	"stampede/internal/corosync/abi"
 	"stampede/internal/daemon/ipc"
+	"stampede/internal/proof/bubble"
 	"stampede/internal/proof/testenv"
 )
 
 func TestStalledDaemonTellsNoMembers(t *testing.T) {
-	testenv.NotShort(t)
-	t.Parallel()
-	r := &rig{t: t, socket: filepath.Join(t.TempDir(), "s")}
-	p, err := evs.New(evs.Config{ID: 1, Cluster: r.socket, Expect: evs.Expected{Count: 1}})
-	testenv.Must(t, err)
-	defer p.Close()
-	s := NewServer(p, ServerOptions{})
-	defer s.Close()
-	testenv.Must(t, s.serveCorosync(corosync.Options{}))
-	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: r.socket, Net: "unix"})
-	testenv.Must(t, err)
-	go s.Serve(l)
-	testenv.Must(t, p.Start(t.Context()))
-	s.corosync.AwaitRing()
-	x := r.library(abi.LibraryCmap, 1)
-	control, err := DialControl(t.Context(), r.socket, "test")
-	testenv.Must(t, err)
-	defer control.Close()
+	bubble.Run(t, func(t *testing.T) {
+		r := &rig{t: t, socket: filepath.Join(t.TempDir(), "s")}
+		c := testConfig(t)
+		c.Expect.Count = 1
+		p, err := evs.New(c)
+		testenv.Must(t, err)
+		defer p.Close()
+		s := NewServer(p, ServerOptions{})
+		defer s.Close()
+		testenv.Must(t, s.serveCorosync(corosync.Options{}))
+		go s.Serve(bubble.Listen(t, r.socket))
+		testenv.Must(t, p.Start(t.Context()))
+		s.corosync.AwaitRing()
+		x := r.library(abi.LibraryCmap, 1)
+		control, err := DialControl(testContext(t), r.socket, "test")
+		testenv.Must(t, err)
+		defer control.Close()
 
-	hung, resume := context.WithCancel(t.Context())
-	defer resume()
-	h, err := p.Handle(evs.HandleOptions{})
-	testenv.Must(t, err)
-	var hangs atomic.Bool // a busy machine can cause an earlier stall, which ends by itself
-	go h.Serve(t.Context(), func([]evs.Event) error { hangs.Store(true); <-hung.Done(); return nil })
-	eventually(t, "the stall", func() bool { return hangs.Load() && p.Stalled() })
+		hung, resume := context.WithCancel(t.Context())
+		defer resume()
+		h, err := p.Handle(evs.HandleOptions{})
+		testenv.Must(t, err)
+		go h.Serve(t.Context(), func([]evs.Event) error { <-hung.Done(); return nil })
+		eventually(t, "the stall", p.Stalled)
 
-	member := abi.Record{Code: abi.CallCmapGet, Data: []byte("runtime.members.1.status")}
-	x.request(ipc.Request{Op: ipc.OpCall}, member.AppendTo(nil))
-	var askers sync.WaitGroup
-	for _, path := range []string{"/servingz", "/majorityz", "/readyz"} {
-		askers.Go(func() {
-			if a := s.get(t, path); a.Code != 503 {
-				t.Errorf("%s: %d %s", path, a.Code, a.Body)
-			}
-		})
-	}
-	for path, want := range map[string]string{"/status": `"members": []`, "/metrics": "\nstampede_members 0\n"} {
-		askers.Go(func() {
-			if a := s.get(t, path); !strings.Contains(a.Body.String(), want) {
-				t.Errorf("%s lacks %q: %s", path, want, a.Body)
-			}
-		})
-	}
-	for what, want := range map[string]string{"status": `"stalled":true`, "members": `"members":[]`, "quorum": `"quorate":false`, "groups": "[]"} {
-		askers.Go(func() {
-			if a, err := s.query(what); err != nil || !strings.Contains(string(a), want) {
-				t.Errorf("%s lacks %s: %s, %v", what, want, a, err)
-			}
-		})
-	}
-	if a, err := control.ask(t.Context(), &ipc.Request{Op: ipc.OpMembers}); err == nil || err.Error() != errStalled.Error() {
-		t.Errorf("the request for the members: %x, %v", a, err)
-	}
-	askers.Wait()
-	x.conn.SetReadDeadline(time.Now().Add(time.Millisecond))
-	if n, _ := x.conn.Read(make([]byte, 1)); n > 0 {
-		t.Fatal("a library has got an answer")
-	}
-	x.conn.SetReadDeadline(time.Time{})
+		member := abi.Record{Code: abi.CallCmapGet, Data: []byte("runtime.members.1.status")}
+		x.request(ipc.Request{Op: ipc.OpCall}, member.AppendTo(nil))
+		var askers sync.WaitGroup
+		for _, path := range []string{"/servingz", "/majorityz", "/readyz"} {
+			askers.Go(func() {
+				if a := s.get(t, path); a.Code != 503 {
+					t.Errorf("%s: %d %s", path, a.Code, a.Body)
+				}
+			})
+		}
+		for path, want := range map[string]string{"/status": `"members": []`, "/metrics": "\nstampede_members 0\n"} {
+			askers.Go(func() {
+				if a := s.get(t, path); !strings.Contains(a.Body.String(), want) {
+					t.Errorf("%s lacks %q: %s", path, want, a.Body)
+				}
+			})
+		}
+		for what, want := range map[string]string{"status": `"stalled":true`, "members": `"members":[]`, "quorum": `"quorate":false`, "groups": "[]"} {
+			askers.Go(func() {
+				if a, err := s.query(what); err != nil || !strings.Contains(string(a), want) {
+					t.Errorf("%s lacks %s: %s, %v", what, want, a, err)
+				}
+			})
+		}
+		if a, err := control.ask(t.Context(), &ipc.Request{Op: ipc.OpMembers}); err == nil || err.Error() != errStalled.Error() {
+			t.Errorf("the request for the members: %x, %v", a, err)
+		}
+		askers.Wait()
+		x.conn.SetReadDeadline(time.Now().Add(time.Millisecond))
+		if n, _ := x.conn.Read(make([]byte, 1)); n > 0 {
+			t.Fatal("a library has got an answer")
+		}
+		x.conn.SetReadDeadline(time.Time{})
 
-	resume()
-	if a := x.readAnswer(); !strings.Contains(string(a.Body), "joined") {
-		t.Errorf("the library's answer after the stall: %+v", a)
-	}
-	eventually(t, "readiness", func() bool { return s.get(t, "/readyz").Code == 200 })
+		resume()
+		if a := x.readAnswer(); !strings.Contains(string(a.Body), "joined") {
+			t.Errorf("the library's answer after the stall: %+v", a)
+		}
+		eventually(t, "readiness", func() bool { return s.get(t, "/readyz").Code == 200 })
+	})
 }

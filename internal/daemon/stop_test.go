@@ -5,19 +5,21 @@ package daemon
 import (
 	"context"
 	"errors"
-	"net"
+	"os"
 	"path/filepath"
 	"sync"
 	"testing"
+	"time"
 
 	"stampede/evs"
 	"stampede/internal/daemon/ipc"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/daemon/ipcio"
+	"stampede/internal/proof/bubble"
 	"stampede/wire"
 )
 
 // holder returns a client that has joined group, and for which the group waits. It does not read the event socket.
-func (r *rig) holder() (s *rawClient, events *net.UnixConn) {
+func (r *rig) holder() (s *rawClient, events ipcio.Conn) {
 	r.t.Helper()
 	s = r.rawClient()
 	h := ipc.Hello{MinVersion: ipc.Version, MaxVersion: ipc.Version, Name: "holder"}
@@ -32,188 +34,179 @@ func (r *rig) holder() (s *rawClient, events *net.UnixConn) {
 // TestEndOfAHolder: a client for which the group waits is removed when it closes the request
 // socket, though its event socket is open and full.
 func TestEndOfAHolder(t *testing.T) {
-	t.Parallel()
-	r := newRig(t, ServerOptions{})
-	s, events := r.holder()
-	defer events.Close()
-	other, err := evs.Dial(testContext(t), r.socket, evs.HandleOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer other.Close()
-	ctx, stop := context.WithCancel(testContext(t))
-	flooded := make(chan struct{})
-	go func() {
-		defer close(flooded)
-		for ctx.Err() == nil {
-			other.McastGroups(ctx, evs.Agreed, []evs.Group{group}, make([]byte, 50_000))
-		}
-	}()
-	eventually(t, "a full socket", func() bool { return r.s.counters.Behind.Load() > 0 })
-	s.conn.Close()
-	eventually(t, "one client", func() bool { return r.s.Clients() == 1 })
-	stop()
-	<-flooded
+	withRig(t, func(t *testing.T, r *rig) {
+		s, events := r.holder()
+		defer events.Close()
+		other, err := evs.Dial(testContext(t), r.socket, evs.HandleOptions{})
+		must(t, err)
+		defer other.Close()
+		ctx, stop := context.WithCancel(testContext(t))
+		flooded := make(chan struct{})
+		go func() {
+			defer close(flooded)
+			for ctx.Err() == nil {
+				other.McastGroups(ctx, evs.Agreed, []evs.Group{group}, make([]byte, 50_000))
+				time.Sleep(10 * time.Millisecond)
+			}
+		}()
+		eventually(t, "a full socket", func() bool { return r.s.counters.Behind.Load() > 0 })
+		s.conn.Close()
+		eventually(t, "one client", func() bool { return r.s.Clients() == 1 })
+		stop()
+		<-flooded
+	})
 }
 
 // TestEndOfASendingHolder: the same if its own message waits for it.
 func TestEndOfASendingHolder(t *testing.T) {
-	testenv.NotShort(t)
-	t.Parallel()
-	r := newRig(t, ServerOptions{})
-	s, events := r.holder()
-	defer events.Close()
-	flooded := make(chan struct{})
-	go func() {
-		defer close(flooded)
-		m := ipc.AppendRequest(nil, &ipc.Request{Op: ipc.OpMcast, Guarantee: uint8(evs.Agreed), Groups: []wire.Group{wire.Group(group)}}, make([]byte, 50_000))
-		for err := error(nil); err == nil; {
-			_, err = s.conn.Write(m)
-		}
-	}()
-	eventually(t, "a message that waits", func() bool { return ProcessorCounters(r.p.Metrics())["queues_waiting"] > 0 })
-	s.conn.Close()
-	<-flooded
-	eventually(t, "the end of the client", func() bool { return r.s.Clients() == 0 })
+	withRig(t, func(t *testing.T, r *rig) {
+		s, events := r.holder()
+		defer events.Close()
+		flooded := make(chan struct{})
+		go func() {
+			defer close(flooded)
+			m := ipc.AppendRequest(nil, &ipc.Request{Op: ipc.OpMcast, Guarantee: uint8(evs.Agreed), Groups: []wire.Group{wire.Group(group)}}, make([]byte, 50_000))
+			for err := error(nil); err == nil; {
+				_, err = s.conn.Write(m)
+			}
+		}()
+		eventually(t, "a message that waits", func() bool { return ProcessorCounters(r.p.Metrics())["queues_waiting"] > 0 })
+		s.conn.Close()
+		<-flooded
+		eventually(t, "the end of the client", func() bool { return r.s.Clients() == 0 })
+	})
 }
 
 // TestNoWriteAfterClose: when Close returns, no goroutine writes events any more.
 func TestNoWriteAfterClose(t *testing.T) {
-	testenv.NotShort(t)
-	t.Parallel()
-	r := newRig(t, ServerOptions{})
-	slow := r.dial(evs.HandleOptions{Name: "slow"})
-	o := r.s.clientList()[0].events
-	for o.bytes.Load() < 4<<20 {
-		if err := slow.McastJoined(testContext(t), evs.Agreed, make([]byte, 50_000)); err != nil {
-			t.Fatal(err)
+	withRig(t, func(t *testing.T, r *rig) {
+		slow := r.dial(evs.HandleOptions{Name: "slow"})
+		o := r.s.clientList()[0].events
+		for o.bytes.Load() < 4<<20 {
+			must(t, slow.McastJoined(testContext(t), evs.Agreed, make([]byte, 50_000)))
 		}
-	}
-	r.s.Close()
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.draining {
-		t.Errorf("%d bytes wait still", o.bytes.Load())
-	}
+		r.s.Close()
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		if o.draining {
+			t.Errorf("%d bytes wait still", o.bytes.Load())
+		}
+	})
 }
 
 // TestStopOfAFlood: when the daemon is stopped, a program that is sending receives the same
 // messages as the others.
 func TestStopOfAFlood(t *testing.T) {
-	socket := filepath.Join(t.TempDir(), "s")
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
-	done := running(t, ctx, socket)
-	var all sync.WaitGroup
-	flowing := make(chan struct{})
-	// The rings hold all unread messages. Those in a queue would be lost to a reader that does not run for finishTimeout.
-	ahead := []chan struct{}{make(chan struct{}, 1000), make(chan struct{}, 1000)}
-	reading, endReading := context.WithCancel(t.Context())
-	defer endReading()
-	counts := make([]int, len(ahead))
-	var handles []*evs.Handle
-	for i := range counts {
-		h, err := evs.Dial(testContext(t), socket, evs.HandleOptions{})
-		if err == nil {
-			err = h.Join(testContext(t), group)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer h.Close()
-		handles = append(handles, h)
-		all.Go(func() {
-			defer endReading()
-			for e, err := range h.Events(context.Background()) {
-				if err != nil {
-					if !errors.Is(err, evs.ErrClosed) || errors.Is(err, evs.ErrSlow) {
-						t.Error(err)
+	bubble.Run(t, func(t *testing.T) {
+		socket := filepath.Join(t.TempDir(), "s")
+		ctx, stop := context.WithCancel(testContext(t))
+		defer stop()
+		done := running(t, ctx, socket)
+		var all sync.WaitGroup
+		flowing := make(chan struct{})
+		// The rings hold all unread messages. Those in a queue would be lost to a reader that does not run for finishTimeout.
+		ahead := []chan struct{}{make(chan struct{}, 1000), make(chan struct{}, 1000)}
+		reading, endReading := context.WithCancel(t.Context())
+		defer endReading()
+		counts := make([]int, len(ahead))
+		var handles []*evs.Handle
+		for i := range counts {
+			h, err := evs.Dial(testContext(t), socket, evs.HandleOptions{})
+			must(t, err)
+			must(t, h.Join(testContext(t), group))
+			defer h.Close()
+			handles = append(handles, h)
+			all.Go(func() {
+				defer endReading()
+				for e, err := range h.Events(context.Background()) {
+					if err != nil {
+						if !errors.Is(err, evs.ErrClosed) || errors.Is(err, evs.ErrSlow) {
+							t.Error(err)
+						}
+						return
 					}
+					if e.Kind != evs.Deliver {
+						continue
+					}
+					if counts[i]++; i == 0 && counts[i] == 5000 {
+						close(flowing)
+					}
+					<-ahead[i]
+				}
+			})
+		}
+		all.Go(func() {
+			for {
+				for _, a := range ahead {
+					select {
+					case a <- struct{}{}:
+					case <-reading.Done():
+						return
+					}
+				}
+				if err := handles[0].McastJoined(context.Background(), evs.Agreed, make([]byte, 1000)); err != nil {
 					return
 				}
-				if e.Kind != evs.Deliver {
-					continue
-				}
-				if counts[i]++; i == 0 && counts[i] == 5000 {
-					close(flowing)
-				}
-				<-ahead[i]
 			}
 		})
-	}
-	all.Go(func() {
-		for {
-			for _, a := range ahead {
-				select {
-				case a <- struct{}{}:
-				case <-reading.Done():
-					return
-				}
-			}
-			if err := handles[0].McastJoined(context.Background(), evs.Agreed, make([]byte, 1000)); err != nil {
-				return
-			}
+		<-flowing
+		stop()
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+		all.Wait()
+		if counts[0] != counts[1] {
+			t.Errorf("the one that sent was given %d messages, the other %d", counts[0], counts[1])
 		}
 	})
-	<-flowing
-	stop()
-	if err := <-done; err != nil {
-		t.Error(err)
-	}
-	all.Wait()
-	if counts[0] != counts[1] {
-		t.Errorf("the one that sent was given %d messages, the other %d", counts[0], counts[1])
-	}
 }
 
 // TestLossAtTheEnd: if the daemon ends before it has taken all messages of a program, Close tells the program. Otherwise it does not.
 func TestLossAtTheEnd(t *testing.T) {
-	r := newRig(t, ServerOptions{})
-	lively, quiet, early, late := r.dial(evs.HandleOptions{}), r.dial(evs.HandleOptions{}), r.dial(evs.HandleOptions{}), r.dial(evs.HandleOptions{})
-	send(t, lively, 100)
-	if err := lively.Close(); err != nil {
-		t.Errorf("while the daemon runs: %v", err)
-	}
-	eventually(t, "100 messages", func() bool { return r.s.counters.Messages.Load() == 100 })
-	send(t, quiet, 1)
-	if err := quiet.Flush(testContext(t)); err != nil {
-		t.Fatal(err)
-	}
-	r.s.stopAccepting()
-	for _, h := range []*evs.Handle{early, late} {
-		for range 3 { // more than the daemon reads at once
-			if err := h.McastJoined(testContext(t), evs.Agreed, make([]byte, 100_000)); err != nil {
-				t.Fatal(err)
+	withRig(t, func(t *testing.T, r *rig) {
+		lively, quiet, early, late := r.dial(evs.HandleOptions{}), r.dial(evs.HandleOptions{}), r.dial(evs.HandleOptions{}), r.dial(evs.HandleOptions{})
+		send(t, lively, 100)
+		if err := lively.Close(); err != nil {
+			t.Errorf("while the daemon runs: %v", err)
+		}
+		eventually(t, "100 messages", func() bool { return r.s.counters.Messages.Load() == 100 })
+		send(t, quiet, 1)
+		must(t, quiet.Flush(testContext(t)))
+		r.s.stopAccepting()
+		for _, h := range []*evs.Handle{early, late} {
+			for range 3 { // more than the daemon reads at once
+				must(t, h.McastJoined(testContext(t), evs.Agreed, make([]byte, 100_000)))
 			}
 		}
-	}
-	closed := make(chan error)
-	go func() { closed <- early.Close() }()
-	r.s.Close()
-	if err := <-closed; err == nil {
-		t.Error("Close does not tell of the loss while the daemon stops")
-	}
-	if err := late.Close(); err == nil {
-		t.Error("Close does not tell of the loss after the daemon has stopped")
-	}
-	if err := quiet.Close(); err != nil {
-		t.Errorf("the daemon had taken all messages: %v", err)
-	}
+		closed := make(chan error)
+		go func() { closed <- early.Close() }()
+		r.s.Close()
+		if err := <-closed; err == nil {
+			t.Error("Close does not tell of the loss while the daemon stops")
+		}
+		if err := late.Close(); err == nil {
+			t.Error("Close does not tell of the loss after the daemon has stopped")
+		}
+		if err := quiet.Close(); err != nil {
+			t.Errorf("the daemon had taken all messages: %v", err)
+		}
+	})
 }
 
 // TestConnectAtTheEnd: a program that connects while the daemon stops is told so. It can connect to the next daemon then.
 func TestConnectAtTheEnd(t *testing.T) {
-	r := newRig(t, ServerOptions{})
-	s := r.rawClient()
-	eventually(t, "the connection", func() bool { return len(r.s.clientList()) == 1 })
-	r.p.Close()
-	if h, err := evs.Dial(testContext(t), r.socket, evs.HandleOptions{}); !errors.Is(err, evs.ErrClosed) {
-		t.Errorf("after the end of the processor: %v, %v", h, err)
-	}
-	r.s.stopAccepting()
-	if a := s.readAnswer(); a.Status != ipc.StatusClosed {
-		t.Errorf("before the hello: %v, %s", a.Status, a.Body)
-	}
+	withRig(t, func(t *testing.T, r *rig) {
+		s := r.rawClient()
+		eventually(t, "the connection", func() bool { return len(r.s.clientList()) == 1 })
+		r.p.Close()
+		if h, err := evs.Dial(testContext(t), r.socket, evs.HandleOptions{}); !errors.Is(err, evs.ErrClosed) {
+			t.Errorf("after the end of the processor: %v, %v", h, err)
+		}
+		r.s.stopAccepting()
+		if a := s.readAnswer(); a.Status != ipc.StatusClosed {
+			t.Errorf("before the hello: %v, %s", a.Status, a.Body)
+		}
+	})
 }
 
 // TestLastEventsOfTheProcessor: a client gets all events of a processor that has left, and then the end.
@@ -229,5 +222,19 @@ func TestLastEventsOfTheProcessor(t *testing.T) {
 		if _, err := drain(t, h); !errors.Is(err, evs.ErrClosed) {
 			t.Error(err)
 		}
+	})
+}
+
+func TestCloseWaitsASecondForAClientThatReadsNoAnswers(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		r.rawClient().hello(ipc.FlagControl)
+		conn := r.s.clientList()[0].conn
+		conn.SetWriteDeadline(time.Now().Add(time.Millisecond))
+		if _, err := conn.Write(make([]byte, 16<<20)); !os.IsTimeout(err) {
+			t.Fatalf("the socket is not full: %v", err)
+		}
+		began := time.Now()
+		r.s.Close()
+		wantElapsed(t, began, time.Second)
 	})
 }

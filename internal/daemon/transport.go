@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"errors"
-	"net"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -25,11 +24,11 @@ type transport interface {
 
 // eventSocket is the daemon's end of a program's event socket.
 type eventSocket struct {
-	conn   *net.UnixConn
+	conn   ipcio.Conn
 	direct *ipcio.Writer // writes to the client's event socket without blocking
 }
 
-func newEventSocket(conn *net.UnixConn) eventSocket {
+func newEventSocket(conn ipcio.Conn) eventSocket {
 	raw, _ := conn.SyscallConn() // fails only for a nil connection
 	return eventSocket{conn, ipcio.NewWriter(raw)}
 }
@@ -40,7 +39,8 @@ func (s eventSocket) close() { s.conn.Close() }
 // the other's end.
 type ringTransport struct {
 	eventSocket
-	ring *ipcio.RingWriter
+	ring  *ipcio.RingWriter
+	bells [64]byte // scratch memory into which doorbells are read
 }
 
 func (t *ringTransport) write(parts [][]byte) (n int, full bool, err error) {
@@ -57,7 +57,7 @@ func (t *ringTransport) write(parts [][]byte) (n int, full bool, err error) {
 
 func (t *ringTransport) wait() (err error) {
 	for err == nil && t.ring.PrepareSleep() {
-		_, err = t.conn.Read(make([]byte, 64))
+		_, err = t.conn.Read(t.bells[:])
 	}
 	return err
 }

@@ -6,10 +6,13 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+
+	"stampede/internal/proof/testenv"
 )
 
 // Connections without a request, or between two requests, do not keep others out. One that waits for its answer stays.
 func TestVisitors(t *testing.T) {
+	testenv.Real(t)
 	began, end := make(chan struct{}), make(chan struct{})
 	web := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
 		if q.URL.Path == "/long" {
@@ -33,9 +36,7 @@ func TestVisitors(t *testing.T) {
 	<-began
 	for i := range 20 {
 		c, err := net.Dial("tcp", web.Listener.Addr().String())
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer c.Close()
 		if i%2 == 0 {
 			continue

@@ -27,8 +27,8 @@ import (
 // Any goroutine may call the methods, but only one at a time may call Receive.
 type Conn struct {
 	welcome  ipc.Welcome
-	requests *net.UnixConn
-	events   *net.UnixConn
+	requests ipcio.Conn
+	events   ipcio.Conn
 
 	rawRequests, rawEvents syscall.RawConn
 
@@ -55,11 +55,10 @@ type Options struct {
 
 // Dial connects to the daemon at the path of a unix socket, and waits for its welcome.
 func Dial(ctx context.Context, address string, o Options) (*Conn, error) {
-	var d net.Dialer
-	s, err := d.DialContext(ctx, "unix", address)
+	s, err := ipcio.Dial(ctx, address)
 	for errors.Is(err, syscall.EAGAIN) { // more programs are connecting than the system lets wait
 		time.Sleep(time.Millisecond)
-		s, err = d.DialContext(ctx, "unix", address)
+		s, err = ipcio.Dial(ctx, address)
 	}
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED) {
 		return nil, fmt.Errorf("evs: no daemon listens at %s: start one, for instance with stampede daemon --dev: %w", address, err)
@@ -67,7 +66,7 @@ func Dial(ctx context.Context, address string, o Options) (*Conn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("evs: daemon: %w", err)
 	}
-	c := &Conn{requests: s.(*net.UnixConn)}
+	c := &Conn{requests: s}
 	stop := context.AfterFunc(ctx, func() { s.SetDeadline(past) }) // a daemon may never answer
 	err = c.greet(&o)
 	if !stop() {
@@ -143,7 +142,7 @@ func (g *greeting) Read(b []byte) (int, error) {
 			g.err = g.c.mapRings(f)
 		}
 		if g.files == 1 && err == nil {
-			g.c.events, err = connOf(f)
+			g.c.events, err = g.connOf(f)
 		}
 		f.Close()
 	}
@@ -151,7 +150,7 @@ func (g *greeting) Read(b []byte) (int, error) {
 }
 
 // connOf returns the connection for a file.
-func connOf(f *os.File) (*net.UnixConn, error) {
+func (g *greeting) connOf(f *os.File) (ipcio.Conn, error) {
 	c, err := net.FileConn(f) // a duplicate
 	if err != nil {
 		return nil, err
@@ -161,7 +160,7 @@ func connOf(f *os.File) (*net.UnixConn, error) {
 		c.Close()
 		return nil, errors.New("the event socket is not a unix socket")
 	}
-	return u, nil
+	return ipcio.WrapLike(g.c.requests, u), nil
 }
 
 // start starts the goroutines of a connection that the daemon has accepted.

@@ -3,7 +3,6 @@ package ipcio
 import (
 	"errors"
 	"math"
-	"net"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -186,7 +185,7 @@ const KnowsPeers = true
 
 // PeerCredentials returns the process, user and groups that connected to a unix
 // socket, as the kernel recorded them then (SO_PEERCRED, unix(7), and SO_PEERGROUPS).
-func PeerCredentials(c *net.UnixConn) (Credentials, error) {
+func PeerCredentials(c Conn) (Credentials, error) {
 	raw, err := c.SyscallConn()
 	if err != nil {
 		return Credentials{}, err

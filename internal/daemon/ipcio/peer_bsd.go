@@ -3,7 +3,6 @@
 package ipcio
 
 import (
-	"net"
 	"os"
 
 	"golang.org/x/sys/unix"
@@ -14,7 +13,7 @@ const KnowsPeers = true
 
 // PeerCredentials returns the user and groups that connected to a unix socket, as the kernel recorded
 // them then (LOCAL_PEERCRED, unix(4)). The process is not known.
-func PeerCredentials(c *net.UnixConn) (Credentials, error) {
+func PeerCredentials(c Conn) (Credentials, error) {
 	raw, err := c.SyscallConn()
 	if err != nil {
 		return Credentials{}, err

@@ -4,13 +4,12 @@ package ipcio
 
 import (
 	"errors"
-	"net"
 )
 
 // KnowsPeers is true if PeerCredentials works on this system.
 const KnowsPeers = false
 
 // PeerCredentials is not supported on this system.
-func PeerCredentials(*net.UnixConn) (Credentials, error) {
+func PeerCredentials(Conn) (Credentials, error) {
 	return Credentials{}, errors.ErrUnsupported
 }

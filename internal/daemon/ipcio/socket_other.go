@@ -40,7 +40,7 @@ func (*Writer) Wake() {}
 func SocketPair(int) (*net.UnixConn, *os.File, error) { return nil, nil, errors.ErrUnsupported }
 
 // HasEnded is supported on unix only.
-func HasEnded(*net.UnixConn) bool { return false }
+func HasEnded(Conn) bool { return false }
 
 // Rights is supported on unix only.
 func Rights([]*os.File) []byte { return nil }
@@ -52,6 +52,6 @@ func ownedPrivately(string) bool { return false }
 func writable(string) bool { return true }
 
 // ReadWithFiles is supported on Unix only.
-func ReadWithFiles(*net.UnixConn, []byte) (int, []*os.File, error) {
+func ReadWithFiles(Conn, []byte) (int, []*os.File, error) {
 	return 0, nil, errors.ErrUnsupported
 }

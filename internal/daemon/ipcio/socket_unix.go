@@ -133,7 +133,7 @@ func SocketPair(sendBytes int) (*net.UnixConn, *os.File, error) {
 }
 
 // HasEnded reports whether the peer has closed a socket, even if this process has not read all that came before.
-func HasEnded(c *net.UnixConn) bool {
+func HasEnded(c Conn) bool {
 	ended := true // if this process has closed it
 	if raw, err := c.SyscallConn(); err == nil {
 		raw.Control(func(fd uintptr) {
@@ -159,7 +159,7 @@ const maxFiles = 2
 
 // ReadWithFiles reads from s, and receives files that the peer has passed with the
 // bytes. The caller closes them, even when there is an error.
-func ReadWithFiles(s *net.UnixConn, b []byte) (n int, files []*os.File, err error) {
+func ReadWithFiles(s Conn, b []byte) (n int, files []*os.File, err error) {
 	oob := make([]byte, syscall.CmsgSpace(4*maxFiles))
 	n, oobn, flags, _, err := s.ReadMsgUnix(b, oob)
 	switch {

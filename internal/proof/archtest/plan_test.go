@@ -106,6 +106,7 @@ var plan = []struct {
 	{"internal/lab", rules{imports: []string{"internal/lab/hosts"}, modules: []string{gofuse, xsys}}},
 	{"internal/lab/fleet", rules{imports: []string{"internal/lab/hosts", "internal/text/input", "internal/text/printable"}, modules: []string{pflag, xsys}}},
 	{"internal/proof/rig", rules{imports: []string{"internal/proof/testenv", "internal/lab"}}},
+	{"internal/proof/bubble", rules{imports: []string{"internal/daemon/ipcio", "internal/proof/hub", "internal/proof/testenv"}, modules: []string{xsys}}},
 	{"internal/proof/container", rules{imports: []string{"internal/proof/testenv", "internal/proof/rig"}}},
 	{"internal/proof/trace", rules{}},
 	{"internal/proof/diagnosis", rules{}},

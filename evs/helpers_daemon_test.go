@@ -1,0 +1,30 @@
+//go:build !exported
+
+package evs_test
+
+import (
+	"path/filepath"
+	"sync"
+	"testing"
+
+	"stampede/evs"
+	"stampede/internal/daemon"
+	"stampede/internal/proof/bubble"
+)
+
+func init() {
+	var sockets sync.Map // the path of each processor's daemon
+	dialDaemon = func(t testing.TB, p *evs.Processor, o evs.HandleOptions) *evs.Handle {
+		path, ok := sockets.Load(p)
+		if !ok {
+			path = filepath.Join(t.TempDir(), "s")
+			s := daemon.NewServer(p, daemon.ServerOptions{Version: "test"})
+			go s.Serve(bubble.Listen(t, path.(string)))
+			sockets.Store(p, path)
+			t.Cleanup(func() { s.Close(); sockets.Delete(p) })
+		}
+		h, err := evs.Dial(testContext(t), path.(string), o)
+		must(t, err)
+		return h
+	}
+}
