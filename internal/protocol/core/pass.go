@@ -44,6 +44,9 @@ func (c *Core) receiveOne(now int64, a *batch.Received) (datagrams int64) {
 			continue
 		}
 		c.Stats.Verdicts[v]++
+		if len(c.refusals.sources) > 0 && (v == wire.OK || v == wire.BadConfig) {
+			c.clearSuspicions(a.From)
+		}
 		if v != wire.OK {
 			c.noteRefused(now, v, arrived, a.From)
 			continue

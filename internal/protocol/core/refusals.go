@@ -64,6 +64,7 @@ type source struct {
 	known     bool      // whether the address was that of a known or forgotten processor, or of a seed, when the source was recorded
 	heard     int64     // time (ns) at which the source's latest refused datagram arrived
 	suspected suspicion // wrong version, key or cluster name that the source's last examined datagram suggests; zero = none
+	port      uint16    // port from which the datagram came that raised the current suspicion
 	sum       uint32    // checksum of the refused datagram that first raised the current suspicion, to recognize its duplicates
 	copies    int       // number of consecutive examined datagrams, duplicates included, that suggest the same misconfiguration of their sender
 	Refusal             // explanation for operators of why a recent datagram from the address was refused
@@ -90,13 +91,26 @@ func suspicionOf(v wire.Verdict, h *wire.Header, b []byte) suspicion {
 
 // confirms notes what a refused datagram suggests, and reports whether the previous datagram suggested the
 // same cause. sum identifies the datagram: a network can deliver a damaged one several times.
-func (s *source) confirms(latest suspicion, sum uint32) bool {
+func (s *source) confirms(latest suspicion, port uint16, sum uint32) bool {
 	if s.suspected != latest {
-		s.suspected, s.sum, s.copies = latest, sum, 1
+		s.suspected, s.port, s.sum, s.copies = latest, port, sum, 1
 		return false
 	}
 	s.copies++
 	return sum != s.sum || s.copies > maxCopies
+}
+
+// clearSuspicions notes that a datagram with the right version, key and cluster name has come from an address.
+// It may be of another configuration, and then does not make its sender heard.
+func (c *Core) clearSuspicions(from netip.AddrPort) {
+	if c.Table().IsMember(from) {
+		return // members are heard, and send too much for a search
+	}
+	for i := range c.refusals.sources {
+		if s := &c.refusals.sources[i]; s.port == from.Port() && s.address == from.Addr() {
+			s.suspected = suspicion{}
+		}
+	}
 }
 
 // noteRefused notes that the datagram b was refused. Its header is unchanged.
@@ -133,7 +147,7 @@ func (c *Core) noteRefused(now int64, v wire.Verdict, b []byte, from netip.AddrP
 		if s == nil {
 			s = r.add(now, fresh)
 		}
-		if !s.confirms(suspicionOf(v, &h, b), crc32.ChecksumIEEE(b)) {
+		if !s.confirms(suspicionOf(v, &h, b), from.Port(), crc32.ChecksumIEEE(b)) {
 			return
 		}
 	}
