@@ -56,6 +56,7 @@ func (w *world) converge() {
 	}
 	w.convergence = w.Now - healed
 	w.checkQuiet(changes)
+	w.drainReplicas()
 	w.checkPrograms() // only now have all delivered the last announcement, not just its sender
 }
 

@@ -29,6 +29,9 @@ import (
 // intervals or twenty join intervals are longer.
 const statusTime = int64(2 * time.Second)
 
+// statusInterval is the time between two checks of a status.
+const statusInterval = statusTime / 4
+
 // pairRecord is what has happened to the datagrams from one processor to another. Times are the world's; 0 means never.
 type pairRecord struct {
 	longest int64 // lowest size limit, in bytes, by which the path has dropped a datagram; 0 = none was dropped for its size
@@ -143,7 +146,7 @@ func (w *world) checkDiagnoses(n *node, problems []member.Problem) {
 	}
 	r.lastPass = w.Now
 	if w.Now >= r.nextStatus && !w.lied {
-		r.nextStatus = w.Now + statusTime/4
+		r.nextStatus = w.Now + statusInterval
 		w.checkStatus(n)
 	}
 }
@@ -155,6 +158,7 @@ func (w *world) checkStatus(n *node) {
 	for _, c := range diagnosis.Claims(refusal + n.core.Duplicate()) {
 		w.judgeClaim(n, 0, c, refusal+n.core.Duplicate())
 	}
+	logDelay := max(statusTime, 4*int64(n.set.Beacon), 20*int64(n.set.Join))
 	for _, s := range n.core.Others(now, nil) {
 		if s.Copies {
 			w.judgeClaim(n, s.ID, diagnosis.Claim{Kind: diagnosis.MulticastLost}, "its status says that its multicast does not arrive")
@@ -164,16 +168,20 @@ func (w *world) checkStatus(n *node) {
 			state = linkState{s.Contact, s.Apart}
 		}
 		for i, link := range s.Links {
+			grace := int64(time.Second)
+			if !link.Address.IsValid() { // it takes a Beacon and a Challenge to confirm a path
+				grace = logDelay
+			}
 			if l.linksFailing[i]++; !s.Present || !fails(link) {
 				l.linksFailing[i] = 0
-			} else if l.linksFailing[i] > 2 { // for a second
+			} else if int64(l.linksFailing[i])*statusInterval > grace {
 				w.judgeClaim(n, s.ID, diagnosis.Claim{Kind: diagnosis.LinkFails, Number: int64(i + 1)}, fmt.Sprintf("its status of link %d is %+v", i+1, link))
 			}
 		}
 		if state != l.state {
 			l.state, l.stateSince = state, w.Now
 		}
-		if state != (linkState{}) && w.Now-l.stateSince >= max(statusTime, 4*int64(n.set.Beacon), 20*int64(n.set.Join)) {
+		if state != (linkState{}) && w.Now-l.stateSince >= logDelay {
 			w.judgeClaim(n, s.ID, diagnosis.Claim{Kind: diagnosis.OneWay, Number: int64(s.Apart)}, fmt.Sprintf("its status is %+v", state))
 		}
 	}

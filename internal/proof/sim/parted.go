@@ -32,6 +32,11 @@ type reception struct {
 // period is a span of the world's time.
 type period struct{ from, to int64 }
 
+// isWithin reports whether one period of a list contains all of p.
+func (p period) isWithin(list []period) bool {
+	return slices.ContainsFunc(list, func(o period) bool { return o.from <= p.from && p.to <= o.to })
+}
+
 // shortestTimeout returns the shortest failure timeout of all processors.
 func (w *world) shortestTimeout() int64 {
 	least := w.nodes[0].set.Detect
@@ -117,26 +122,20 @@ func (n *node) wasBehind(since int64) bool {
 	return n.app.pace != prompt || n.promptSince > max(since, 0)
 }
 
-// keepsOnly reports whether a processor still worked with one processor when it had lost another
-// for longer than tolerated.
+// keepsOnly reports whether a processor still worked with one processor when it had lost another.
+//
+// The loss must have lasted for most of the failure timeout, and somebody must still have heard the third processor
+// then. Otherwise it has failed. It has lost both processors if one outage with kept lasted as long, and began at most
+// half a failure timeout later. A later outage is noticed only after the members have parted.
 func (w *world) keepsOnly(third, kept, lost *node, since int64) bool {
 	broken, filtered := w.outagesBetween(third, lost, since)
-	others, _ := w.outagesBetween(third, kept, 0)
-	works := func(t int64) bool {
-		return !slices.ContainsFunc(others, func(o period) bool { return o.from <= t && t <= o.to })
-	}
-	if filtered {
-		return true
-	}
-	step := w.timeout / 8
-	for _, o := range broken {
-		for t := max(o.from+w.timeout*3/4, since); t < o.to-step; t += step {
-			if works(t) {
-				return true
-			}
-		}
-	}
-	return false
+	withKept, _ := w.outagesBetween(third, kept, since)
+	return filtered || slices.ContainsFunc(broken, func(o period) bool {
+		lasting := period{max(o.from+w.timeout*3/4, since), o.to - w.timeout/8}
+		hearsThird := func(n *node) bool { return n != third && !lasting.isWithin(w.outages(third, n)) }
+		lostBoth := period{max(o.from+w.timeout/2, since), lasting.to}.isWithin(withKept)
+		return lasting.from < lasting.to && !lostBoth && slices.ContainsFunc(w.nodes, hearsThird)
+	})
 }
 
 // unevenFailure writes a failure that the other processors notice at different times. A second

@@ -80,6 +80,9 @@ func (w *world) newReplica(n *node) {
 	n.replica = &replica{Host: trial.Host{
 		ID: uint32(n.id), Judge: &w.judge, Now: func() int64 { return n.clock.at(w.Now) },
 		Send: func(m *replication.Message, data []byte) {
+			if w.draining {
+				return
+			}
 			n.waiting = append(n.waiting, message{
 				size: len(data), guarantee: wire.Guarantee(m.Guarantee - replication.Unordered), payload: data, to: wire.ProcessorID(m.To),
 			})
@@ -263,6 +266,15 @@ func (w *world) askAsClient(n *node) {
 		w.judge.NewOp(c, 1+w.rng.IntN(2))
 	}
 	n.replica.Submit(c.Op)
+}
+
+// drainReplicas stops the replicas from sending, and gives their last messages time to arrive. Replicas without a
+// majority never fall silent, and the checker takes a message that is in flight at the end for lost.
+func (w *world) drainReplicas() {
+	if len(w.script.voters) > 0 {
+		w.draining = true
+		w.advance(w.Now + int64(w.drainTime(w.waiting()+len(w.nodes))))
+	}
 }
 
 // missingAnswers returns what a replica still waits for, if all processors are there.

@@ -100,6 +100,7 @@ type world struct {
 	datagrams   int
 	changes     int            // number of regular configurations entered, summed over all processors
 	converged   bool           // whether the final phase has begun, in which all faults have ended and the cluster must recover
+	draining    bool           // whether the run is about to end, so that replicas must send nothing more
 	steady      *steadiness    // state of the check that link faults cause no configuration change; nil unless the script has enabled it
 	stopped     bool           // whether the script has ended with the command stop, which skips the final recovery
 	convergence int64          // ns that the cluster took to recover after the faults ended; becomes Result.Convergence
