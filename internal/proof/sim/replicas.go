@@ -268,8 +268,8 @@ func (w *world) askAsClient(n *node) {
 	n.replica.Submit(c.Op)
 }
 
-// drainReplicas stops the replicas from sending, and gives their last messages time to arrive. Replicas without a
-// majority never fall silent, and the checker takes a message that is in flight at the end for lost.
+// drainReplicas stops the replicas from sending, and gives their last messages time to arrive. Replicas may send
+// at any time, and the checker takes a message that is in flight at the end for lost.
 func (w *world) drainReplicas() {
 	if len(w.script.voters) > 0 {
 		w.draining = true

@@ -1,10 +1,6 @@
 package links
 
-import (
-	"cmp"
-	"net/netip"
-	"slices"
-)
+import "net/netip"
 
 // Fault is what a receiver finds wrong with a path. A higher value is worse.
 type Fault uint8
@@ -40,8 +36,7 @@ type Status struct {
 
 // Status returns the status of each link with regard to a peer, or nil if this processor has one
 // link. A peer that sends no Hellos, such as one in another configuration, is judged by other
-// datagrams: a path is silent after timeout ns without one. For a member, that time ends with its last
-// datagram on any path, because a member that has crashed says nothing about the links.
+// datagrams: a path is silent after timeout ns without one.
 func (t *Table) Status(now int64, p *Peer, timeout int64) []Status {
 	if len(t.own) <= 1 {
 		return nil
@@ -56,10 +51,6 @@ func (t *Table) Status(now int64, p *Peer, timeout int64) []Status {
 	for k := range list {
 		list[k] = Status{Fault: Silent, Absent: !expected.has(uint8(k))}
 	}
-	end := now
-	if p.isMember {
-		end = slices.MaxFunc(p.paths, func(x, y *path) int { return cmp.Compare(x.heard, y.heard) }).heard
-	}
 	judged, data := p.isMember && p.peerList != 0, t.dataPath(p)
 	for _, x := range p.paths {
 		if t.unicast && p.isSpare(x) {
@@ -67,7 +58,7 @@ func (t *Table) Status(now int64, p *Peer, timeout int64) []Status {
 		}
 		s := Status{Address: x.Address, Fault: x.fault, Lost: float64(x.losses()) / lossWindow, Later: x.lateness, Heard: x.heard}
 		if !judged {
-			if s.Fault = None; end-x.heard > timeout {
+			if s.Fault = None; now-x.heard > timeout {
 				s.Fault = Silent
 			}
 		}

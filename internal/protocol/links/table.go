@@ -69,6 +69,14 @@ func (p *Peer) LiveAddress(turn, timeout int64) netip.AddrPort {
 	return best.Address
 }
 
+// LastHeard returns when the last datagram of p arrived on any path.
+func (p *Peer) LastHeard() (at int64) {
+	for _, x := range p.paths {
+		at = max(at, x.heard)
+	}
+	return at
+}
+
 // Has reports whether p is confirmed at an address, on any link.
 func (p *Peer) Has(a netip.AddrPort) bool {
 	return slices.ContainsFunc(p.paths, func(x *path) bool { return x.leadsTo(a) })

@@ -34,14 +34,15 @@ import (
 // challenges sends Challenges, which check that another processor is alive at an address, and verifies the answers.
 type challenges struct {
 	*base
-	outbox     *outbox
-	secret     [32]byte // random secret from which the unguessable tokens in Challenges are computed
-	sent       budget
-	answered   budget // rate limit on this processor's answers to Challenges
-	doubts     uint64 // see Machine.Doubts
-	recent     challenged
-	unanswered unanswered
-	nextBack   int64 // earliest time (ns) at which an unconfirmed sender of a Challenge gets one in return
+	outbox      *outbox
+	secret      [32]byte // random secret from which the unguessable tokens in Challenges are computed
+	sent        budget
+	answered    budget // rate limit on this processor's answers to Challenges
+	doubts      uint64 // see Machine.Doubts
+	recent      challenged
+	recentPaths challenged // for further paths, which an answer to another Challenge does not confirm
+	unanswered  unanswered
+	nextBack    int64 // earliest time (ns) at which an unconfirmed sender of a Challenge gets one in return
 }
 
 // The lowest bits of a token tell when it was made, in ms. So an answer shows how long a datagram
@@ -178,11 +179,11 @@ const furtherPath = 1 << 30
 
 // askAt sends a Challenge for a further path.
 func (c *challenges) askAt(now int64, p *peer, at links.Place) {
-	if c.large && c.recent.has(at.Address, now-c.cfg.BeaconInterval) {
+	if c.large && c.recentPaths.has(at.Address, now-c.cfg.BeaconInterval) {
 		return // see ask
 	}
 	if c.sent.take(now, c.joinInterval) {
-		c.recent.add(at.Address, now)
+		c.recentPaths.add(at.Address, now)
 		token := c.token(at.Address, furtherPath+uint32(at.Link), now/ms)
 		c.outbox.queue(reply{kind: wire.KindChallenge, to: at.Address, way: links.On(at.Link), token: token, key: p.keys.IDs[0]})
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"stampede/batch"
+	"stampede/internal/protocol/setrule"
 	"stampede/wire"
 )
 
@@ -126,9 +127,21 @@ func (f *formation) sendProposal(out *batch.SendBatch) {
 	}
 }
 
-// maxDisputes is the number of failed attempts after which a processor accepts the set of another
-// member instead of its own. Version 0.2.0 and older have a simpler set rule, so members can
-// disagree although they know the same rows.
+// isOutdated reports whether the representative should withdraw its proposal: answers have stopped coming, and
+// its set now has a processor that the proposal lacks. The missing members probably knew of that processor
+// earlier, and will never answer. The wait grows with each failure, so that newcomers cannot end every attempt.
+func (f *formation) isOutdated(now int64) bool {
+	a := &f.attempt
+	if !a.leads || now < a.next || now-a.progress < int64(2+f.failedAttempts)*f.joinInterval {
+		return false
+	}
+	f.hearing.updateOwnRow(now)
+	return slices.ContainsFunc(f.hearing.ownSet(now), func(id wire.ProcessorID) bool { return !a.has(id) })
+}
+
+// maxDisputes is the number of failed attempts after which a processor also accepts the set that
+// version 0.2.0 and older compute. They have a simpler set rule, so members can disagree although
+// they know the same rows.
 const maxDisputes = 2
 
 // dividesMembers reports whether a proposal must be refused because it omits a companion: either the
@@ -139,10 +152,16 @@ func (f *formation) dividesMembers(now int64, representative wire.ProcessorID, p
 	if !slices.ContainsFunc(f.neighbours.list, omitted) {
 		return false
 	}
-	if f.failedAttempts >= maxDisputes && f.current.isMember(f.neighbours.find(representative)) {
-		return false
+	keepsOmitted := func(set []wire.ProcessorID) bool {
+		return slices.ContainsFunc(f.neighbours.list, func(p *peer) bool { return omitted(p) && listed(set, p.id) })
 	}
 	set := f.hearing.ownSet(now)
-	keeps := func(p *peer) bool { return omitted(p) && listed(set, p.id) }
-	return !f.hearing.noteOmitted(now, set) || slices.ContainsFunc(f.neighbours.list, keeps)
+	if !f.hearing.noteOmitted(now, set) {
+		return true
+	}
+	disputed := f.failedAttempts >= maxDisputes && f.current.isMember(f.neighbours.find(representative))
+	if disputed && keepsOmitted(set) {
+		set = setrule.ApplyOld(f.cfg.Self.ID, f.hearing.candidates(now), maxMembers)
+	}
+	return keepsOmitted(set)
 }

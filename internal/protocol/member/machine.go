@@ -254,15 +254,19 @@ func (m *Machine) Others(now int64, list []Status) []Status {
 			ID: p.id, Address: p.address, LastHeard: p.liveness.lastHeard, Contact: m.neighbours.contact(now, p), Present: m.current.isMember(p),
 			Left: p.leaving, Waits: p.waits, Refused: p.refused,
 		}
-		if p.confirmed {
-			s.Links = m.table.Status(now, p.paths, m.neighbours.silenceLimit(p))
-		}
 		if i := m.current.index(p); i >= 0 {
 			s.Measured, s.Copies = m.current.session.Measured(i), m.copies.multicastFails(now, p)
 			s.Differs = p.differs
 		}
 		if m.current.session == nil {
 			s.Present = s.Contact == Sound && !s.Left && s.Refused == "" && !m.ownID.mustWait()
+		}
+		if p.confirmed {
+			at := now
+			if s.Present { // its silence on all links is no fault of a link: it may have crashed
+				at = p.paths.LastHeard()
+			}
+			s.Links = m.table.Status(at, p.paths, m.neighbours.silenceLimit(p))
 		}
 		if !s.Present {
 			s.Refused = cmp.Or(s.Refused, p.delay.tooLate)
@@ -339,8 +343,9 @@ func (m *Machine) sendReplies(now int64, out *batch.SendBatch) {
 
 // sendRow tells one processor what this one knows. In operation it sends a
 // Beacon, because a Join would mean that it has gone to Gather. It does so in an
-// attempt, too, but not to members of the attempt: they may have installed the
-// configuration, and an answer with the old one would end it. Only another
+// attempt, too, because a member cannot accept the proposal before it has confirmed
+// this processor. But in Recovery it sends none to members of the attempt: they may have
+// installed the configuration, and an answer with the old one would end it. Only another
 // processor with this processor's id gets a Beacon in any phase.
 func (m *Machine) sendRow(now int64, r *reply, relay []*peer, out *batch.SendBatch) {
 	if r.about != nil && !slices.Contains(relay, r.about) {
@@ -349,7 +354,7 @@ func (m *Machine) sendRow(now int64, r *reply, relay []*peer, out *batch.SendBat
 	kind := r.kind
 	switch {
 	case kind == wire.KindBeacon:
-	case m.phase == operating, m.phase.inAttempt() && !m.formation.reachesAttempt(r.to):
+	case m.phase == operating, m.phase == committing, m.phase == recovering && !m.formation.reachesAttempt(r.to):
 		kind = wire.KindBeacon
 	case m.phase != gathering:
 		return
@@ -380,8 +385,10 @@ func (m *Machine) stepDuplicate(now int64) {
 		return
 	}
 	switch m.phase {
-	case operating:
-		m.current.session.Freeze()
+	case operating, gathering:
+		if m.current.session != nil {
+			m.current.session.Freeze() // while its members get Acks, they do not turn to the other processor
+		}
 		m.change(now, idTaken)
 	case committing, recovering:
 		m.fail(now)

@@ -89,6 +89,7 @@ func (m *Machine) handleProposal(now int64, from wire.ProcessorID, body []byte, 
 	if !m.formation.accepts(now, from) {
 		m.Counters.Refused++
 		m.outbox.queue(reply{kind: wire.KindJoin, to: m.formation.wayTo(address)}) // it tells the representative whom this processor hears
+		m.askUnheardMembers(now)
 		return
 	}
 	if !m.freeze(now) {
@@ -99,6 +100,20 @@ func (m *Machine) handleProposal(now int64, from wire.ProcessorID, body []byte, 
 	m.formation.begin()
 	m.change(now, attemptBegins)
 	m.formation.noteAlive(now, from)
+}
+
+// askUnheardMembers sends Challenges to the proposed members with which this processor knows of no contact.
+// Their last Joins may be lost, and those that have accepted the proposal do not repeat them.
+func (m *Machine) askUnheardMembers(now int64) {
+	members := m.formation.propose.Members
+	if !slices.ContainsFunc(members, func(pm wire.ProposedMember) bool { return pm.ID == m.cfg.Self.ID }) {
+		return
+	}
+	for i := range members {
+		if p := m.neighbours.find(members[i].ID); p != nil && p.confirmed && !m.formation.canWorkWith(&members[i], now) {
+			m.challenges.ask(now, p, p.address, p.keys.IDs[0])
+		}
+	}
 }
 
 // stepCommit repeats what the next phase waits for: the representative its
@@ -115,7 +130,7 @@ func (m *Machine) stepCommit(now int64, q Source, out *batch.SendBatch) int64 {
 		return now
 	}
 	at := m.formation.fetch(now, out)
-	if m.formation.timedOut(now) || m.formation.lacksMember(now) {
+	if m.formation.timedOut(now) || m.formation.lacksMember(now) || m.formation.isOutdated(now) {
 		m.fail(now)
 		return now
 	}

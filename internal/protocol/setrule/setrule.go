@@ -49,12 +49,22 @@ type Limit func(datagramBytes int, version uint8) int
 func Apply(self wire.ProcessorID, rows []Row, limit Limit) (set, connected []wire.ProcessorID) {
 	g := newGraph(rows).connected(self).countLostContacts()
 	connected = g.ids()
+	return g.setOf(self, limit), connected
+}
+
+// ApplyOld returns the set of the processor self without step 3, as version 0.2.0 and older compute it.
+func ApplyOld(self wire.ProcessorID, rows []Row, limit Limit) []wire.ProcessorID {
+	return newGraph(rows).connected(self).setOf(self, limit) // step 3 changes nothing unless lost contacts are counted
+}
+
+// setOf returns the set that a processor is in. It may reorder g.
+func (g graph) setOf(self wire.ProcessorID, limit Limit) (set []wire.ProcessorID) {
 	for !slices.Contains(set, self) { // each round removes some
 		var first graph
 		first, g = g.firstSet(limit)
 		set = first.ids()
 	}
-	return set, connected
+	return set
 }
 
 // graph tells who hears whom.

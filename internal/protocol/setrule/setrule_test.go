@@ -111,3 +111,12 @@ func BenchmarkApply(b *testing.B) {
 		Apply(1, rows, unlimited)
 	}
 }
+
+// 1 has lost 3 and 4. Only step 3 keeps the other three together.
+func TestOldRuleLacksStep3(t *testing.T) {
+	rows := rowsOf([][]wire.ProcessorID{{2}, {1, 3, 4}, {2, 4}, {2, 3}}, 7, 7, 7, 7)
+	set, _ := Apply(4, rows, unlimited)
+	if got, want := fmt.Sprint(set, ApplyOld(4, rows, unlimited)), "[2 3 4] [3 4]"; got != want {
+		t.Errorf("the present and the old set are %s, want %s", got, want)
+	}
+}
