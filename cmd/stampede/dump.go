@@ -37,9 +37,12 @@ would refuse begins with the reason, for example bad_checksum.
 
 A FILE is a capture (pcap or pcapng, from tcpdump, dumpcap or Wireshark), text
 with one datagram in hexadecimal digits on each line, or an input that go test
--fuzz has kept. Without FILE, or with -, it is the standard input. --live prints
-what a network interface carries, and needs root. Packets of other protocols are
-left out, and counted at the end.
+-fuzz or libFuzzer has kept. Without FILE, or with -, it is the standard input.
+Datagrams are found on any port, and inside tunnels that do not encrypt. Packets
+of other protocols are left out, and counted at the end.
+
+--live prints what a network interface carries, and needs root. If packets come
+faster than they are printed, it says how many it has missed.
 
 A FILE may be compressed with gzip or zstd. It may then expand to 64 MiB plus 200
 times its size.
@@ -172,7 +175,20 @@ func (d *dumper) count(r *capture.Reader) {
 // follow prints what comes until the context ends.
 func (d *dumper) follow(ctx context.Context, r *capture.Reader, out *bufio.Writer) error {
 	defer d.count(r)
+	dropped, checked := 0, time.Now()
+	reportDrops := func() {
+		if n := r.Dropped(); n > dropped {
+			d.note("--live", fmt.Errorf("missed %d packets so far, because they came faster than they were printed: "+
+				"record with tcpdump -w, and dump the file", n))
+			dropped = n
+		}
+		checked = time.Now()
+	}
+	defer reportDrops()
 	for {
+		if time.Since(checked) > time.Second {
+			reportDrops()
+		}
 		x, _, err := r.Next()
 		if ctx.Err() != nil {
 			return nil

@@ -302,6 +302,7 @@ seal
 
 local proto = Proto("stampede", "Stampede")
 local HEADER, CLEAR = 72, 40 -- bytes of the header, and of what a sealed datagram has of it in the clear
+local RUNT = 64 -- bytes of the longest runt
 local kinds = {"stream", "ack", "nack", "join", "beacon", "propose", "answer", "state", "hold",
 	"install", "leave", "probe", "piece", "challenge", "profile", "hello"}
 local frames = {[0] = "padding", "message", "fragment", "group_set", "stamp", "handoff", "accept"}
@@ -325,6 +326,7 @@ local all = {
 	ipv6 = ProtoField.ipv6("stampede.address.ip6", "ip"),
 	encrypted = ProtoField.bytes("stampede.encrypted", "encrypted"),
 	padding = ProtoField.bytes("stampede.padding", "padding"),
+	runt = ProtoField.bytes("stampede.runt", "runt"),
 	rest = ProtoField.bytes("stampede.rest", "rest"),
 }
 for line in format:gmatch("[^\n]+") do
@@ -358,7 +360,7 @@ end
 local leb128, read
 
 -- read adds the fields of a record to tree, from the offset at on, and returns where it ends. A
--- datagram that ends too early causes an error, which proto.dissector shows.
+-- datagram that ends too early causes an error, which read_train shows.
 function read(tvb, at, stop, tree, name)
 	local values = {}
 	for _, f in ipairs(records[name]) do
@@ -455,12 +457,22 @@ local function length(tvb, at)
 	return n
 end
 
-function proto.dissector(tvb, pinfo, root)
+-- is_runt reports whether only a runt follows an offset: the zeros that end a train with gso-runt.
+local function is_runt(tvb, at)
+	return at < tvb:len() and tvb:reported_len() - at <= RUNT and tvb(at):bytes():raw() == string.rep("\0", tvb:len() - at)
+end
+
+local function read_train(tvb, pinfo, root)
 	pinfo.cols.protocol = "Stampede"
 	local at, infos = 0, {}
 	while at < tvb:len() do -- a packet train can be captured as one packet
 		local n = length(tvb, at)
-		if not n then
+		if is_runt(tvb, at) then
+			root:add(proto, tvb(at), "Stampede, runt"):add(all.runt, tvb(at))
+			infos[1] = infos[1] or "runt"
+			break
+		elseif not n then
+			infos[1] = infos[1] or "invalid"
 			root:add(proto, tvb(at)):add_proto_expert_info(invalid, "not a datagram of this version")
 			break
 		end
@@ -482,11 +494,56 @@ function proto.dissector(tvb, pinfo, root)
 		at = stop
 	end
 	pinfo.cols.info = infos[1] .. (#infos > 1 and string.format(" (and %d more)", #infos - 1) or "")
-	return at
+	return tvb:len()
+end
+
+-- Wireshark gives a packet to the protocol that is registered for its port before it tries heuristics. So this
+-- plugin claims such a port when it has seen a datagram there, and passes other packets on to the former owner.
+local ports, owners = DissectorTable.get("udp.port"), {}
+
+local function claim(port)
+	local owner = ports:get_dissector(port)
+	if owner and not owners[port] and tostring(owner):lower() ~= "stampede" then
+		owners[port] = owner
+		ports:add(port, proto)
+	end
+end
+
+function proto.dissector(tvb, pinfo, root)
+	local owner = owners[pinfo.match_uint]
+	if owner and not length(tvb, 0) and not is_runt(tvb, 0) then return owner:call(tvb, pinfo, root) end
+	return read_train(tvb, pinfo, root)
+end
+
+-- is_tunnel reports whether a datagram follows 8 bytes of VXLAN or Geneve, and headers of Ethernet, IP and UDP.
+local function is_tunnel(tvb)
+	local at = tvb:len() > HEADER and ({[0x0800] = 50, [0x86dd] = 70})[tvb(20, 2):uint()]
+	return at and length(tvb, at)
 end
 
 proto:register_heuristic("udp", function(tvb, pinfo, root)
-	if not length(tvb, 0) then return false end
-	proto.dissector(tvb, pinfo, root)
-	return true
+	if length(tvb, 0) then return read_train(tvb, pinfo, root) > 0 end
+	if is_tunnel(tvb) then return Dissector.get("eth_withoutfcs"):call(tvb(8):tvb(), pinfo, root) > 0 end
+	return false
 end)
+
+-- finder runs after all other dissectors, and shows the datagrams that one of them has taken for its own.
+local finder = Proto("stampede_ports", "Stampede on the ports of other protocols")
+local payloads, shown = Field.new("udp.payload"), Field.new("stampede.header.kind")
+
+function finder.dissector(_, pinfo, root)
+	if shown() then return end
+	for _, payload in ipairs({payloads()}) do
+		local tvb = payload.range:tvb()
+		local n = length(tvb, 0)
+		if n and (n == tvb:len() or length(tvb, n) or is_runt(tvb, n)) then
+			claim(pinfo.src_port)
+			claim(pinfo.dst_port)
+			read_train(tvb, pinfo, root)
+			return
+		end
+	end
+end
+
+register_postdissector(finder)
+claim(5405) -- Corosync's port, which a daemon uses in its place

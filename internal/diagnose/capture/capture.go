@@ -4,6 +4,8 @@ package capture
 
 import (
 	"bufio"
+	"bytes"
+	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -15,7 +17,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/gopacket/gopacket"
-	"github.com/gopacket/gopacket/layers"
 	"github.com/gopacket/gopacket/pcapgo"
 
 	"stampede/internal/text/input"
@@ -38,10 +39,19 @@ type Reader struct {
 	next    func() ([]Datagram, error)
 	waiting []Datagram              // datagrams of the latest captured packet that Next has not returned yet
 	ours    map[netip.AddrPort]bool // destination addresses to which Stampede datagrams have been seen to go
+	dropped func() int              // implements Dropped; nil for a file
+}
+
+// Dropped returns how many packets the kernel has dropped so far, because Next was not called in time.
+func (r *Reader) Dropped() int {
+	if r.dropped == nil {
+		return 0
+	}
+	return r.dropped()
 }
 
 // NewReader returns a reader of a capture file (pcap or pcapng), of hexadecimal digits, or of an
-// input that "go test -fuzz" has kept. Text has one datagram on each line, which may contain
+// input that "go test -fuzz" or libFuzzer has kept. Text has one datagram on each line, which may contain
 // spaces and colons. It may follow a name that ends with a colon and a space; # begins a comment.
 func NewReader(r io.Reader) (*Reader, error) {
 	b, err := decompress(bufio.NewReader(r))
@@ -73,11 +83,41 @@ func NewReader(r io.Reader) (*Reader, error) {
 	if err := refuseOtherFormat(b); err != nil {
 		return nil, err
 	}
+	// Only what is buffered decides, so that text from a pipe is not delayed.
+	if start, _ := b.Peek(min(b.Buffered(), wire.HeaderBytes)); bytes.ContainsFunc(input.Text(start), isBinary) {
+		b = bufio.NewReaderSize(b, maxBare+1)
+		if all, err := b.Peek(maxBare + 1); err == io.EOF {
+			return &Reader{waiting: splitBare(all), next: func() ([]Datagram, error) { return nil, io.EOF }}, nil
+		}
+	}
 	text, err := input.TextReader(b)
 	if err != nil {
 		return nil, err
 	}
 	return newText(text), nil
+}
+
+// maxBare is the size of the longest binary file that is taken for the input of a fuzzer.
+const maxBare = 1 << 16
+
+// splitBare returns the datagrams in the input of a fuzzer. A target with several arguments, or with a script,
+// has other bytes around them. If no header is found, the whole input is one damaged datagram.
+func splitBare(b []byte) (all []Datagram) {
+	if plausible(b) && b[0] == wire.Version && b[2]&^wire.FlagSealed == 0 {
+		return cut(Datagram{Bytes: b})
+	}
+	for rest := b; len(rest) >= wire.HeaderBytes; {
+		n := int(binary.LittleEndian.Uint16(rest[4:]))
+		if plausible(rest) && rest[0] == wire.Version && n <= len(rest) {
+			all, rest = append(all, Datagram{Bytes: rest[:n:n]}), rest[n:]
+		} else {
+			rest = rest[1:]
+		}
+	}
+	if all == nil {
+		return []Datagram{{Bytes: b}}
+	}
+	return all
 }
 
 // Next returns the next datagram, and io.EOF at the end. After any other error, reading can go on
@@ -156,7 +196,7 @@ func newText(r io.Reader) *Reader {
 	}}
 }
 
-func isBinary(r rune) bool { return r < ' ' && r != '\t' && r != '\r' }
+func isBinary(r rune) bool { return r < ' ' && r != '\t' && r != '\r' && r != '\n' }
 
 // parseLine returns the datagram in a line, nil if there is none.
 func parseLine(text string, corpus bool) ([]byte, error) {
@@ -183,117 +223,4 @@ func parseLine(text string, corpus bool) ([]byte, error) {
 		return nil, fmt.Errorf("this is neither a capture (pcap, pcapng) nor hexadecimal digits: %w", err)
 	}
 	return b, nil
-}
-
-// newPackets returns a reader of packets. link returns the type of their first layer.
-func newPackets(source gopacket.PacketDataSource, link func() layers.LinkType) *Reader {
-	r := &Reader{Foreign: map[string]int{}, ours: map[netip.AddrPort]bool{}}
-	number := 0
-	r.next = func() ([]Datagram, error) {
-		data, info, err := source.ReadPacketData()
-		number++
-		switch {
-		case err == io.EOF:
-			return nil, io.EOF
-		case errors.Is(err, io.ErrUnexpectedEOF):
-			return nil, fmt.Errorf("the file ends within packet %d: it was cut off, or is still being written", number)
-		case err != nil:
-			return nil, fmt.Errorf("packet %d cannot be read, nor what follows it: %w", number, err)
-		}
-		layer := link()
-		if len(info.AncillaryData) > 0 { // a pcapng file with several interfaces
-			if l, ok := info.AncillaryData[0].(layers.LinkType); ok {
-				layer = l
-			}
-		}
-		return r.packet(gopacket.NewPacket(data, layer, gopacket.NoCopy), info), nil
-	}
-	return r
-}
-
-// packet returns the datagrams in a packet. It may be in a tunnel: then the last layers count.
-func (r *Reader) packet(p gopacket.Packet, info gopacket.CaptureInfo) []Datagram {
-	var ip, last gopacket.NetworkLayer
-	var udp *layers.UDP
-	for _, l := range p.Layers() {
-		switch l := l.(type) {
-		case gopacket.NetworkLayer:
-			last = l
-		case *layers.UDP:
-			udp, ip = l, last
-		}
-	}
-	missing := max(info.Length-info.CaptureLength, 0)
-	if missing > 0 && endsTooEarly(p, udp) {
-		r.Foreign[fmt.Sprintf(cutPackets, info.CaptureLength)]++
-		return nil
-	}
-	if udp == nil {
-		r.Foreign[nameOf(p)]++
-		return nil
-	}
-	d := Datagram{Bytes: udp.Payload, Time: info.Timestamp, Missing: missing}
-	if ip != nil {
-		from, _ := netip.AddrFromSlice(ip.NetworkFlow().Src().Raw())
-		to, _ := netip.AddrFromSlice(ip.NetworkFlow().Dst().Raw())
-		d.From, d.To = netip.AddrPortFrom(from, uint16(udp.SrcPort)), netip.AddrPortFrom(to, uint16(udp.DstPort))
-	}
-	if !r.ours[d.To] && !plausible(d.Bytes) {
-		r.Foreign["UDP datagrams of other protocols"]++
-		return nil
-	}
-	r.ours[d.To] = true
-	return cut(d)
-}
-
-// cutPackets is the key in Reader.Foreign for a snap length.
-const cutPackets = "packets cut after %d bytes, too early to recognize a datagram: the snap length is too short, record with tcpdump -s 0"
-
-// endsTooEarly reports whether a packet that was not recorded completely may have carried a datagram
-// whose header is incomplete. udp is nil if no UDP header was found.
-func endsTooEarly(p gopacket.Packet, udp *layers.UDP) bool {
-	if udp != nil {
-		return len(udp.Payload) < wire.HeaderBytes
-	}
-	return p.TransportLayer() == nil && (p.ErrorLayer() != nil || p.ApplicationLayer() == nil)
-}
-
-// nameOf says what a packet without UDP is.
-func nameOf(p gopacket.Packet) string {
-	all := p.Layers()
-	if ip, ok := p.NetworkLayer().(*layers.IPv4); ok && ip.FragOffset > 0 {
-		return "fragments of IP packets, which are not joined"
-	}
-	for i := len(all) - 1; i >= 0; i-- {
-		if t := all[i].LayerType(); t != gopacket.LayerTypePayload && t != gopacket.LayerTypeDecodeFailure {
-			return t.String() + " packets"
-		}
-	}
-	return "packets that cannot be read"
-}
-
-// plausible reports whether b may begin with the header of a processor's datagram, of any version.
-func plausible(b []byte) bool {
-	var h wire.Header
-	return wire.ReadHeader(b, &h) == wire.OK && b[0] != 0 && b[3] == 0 &&
-		h.Kind != 0 && h.Kind < 2*wire.NumKinds && h.Length >= wire.HeaderBytes && h.Sender != 0 && h.Cluster != 0
-}
-
-// cut returns the datagrams in d. One captured packet can hold several: the kernel or the network card may split
-// packets after the capture, or merge them before it. Then each is as long as its header says, and is followed by
-// another one of the same cluster.
-func cut(d Datagram) (all []Datagram) {
-	for {
-		var h, next wire.Header
-		wire.ReadHeader(d.Bytes, &h)
-		n := int(h.Length)
-		if n < wire.HeaderBytes || n >= len(d.Bytes) || !plausible(d.Bytes[n:]) ||
-			wire.ReadHeader(d.Bytes[n:], &next) != wire.OK || next.Cluster != h.Cluster || d.Bytes[0] != d.Bytes[n] {
-			return append(all, d)
-		}
-		first := d
-		first.Bytes, first.Missing = d.Bytes[:n:n], 0
-		all = append(all, first)
-		d.Bytes = d.Bytes[n:]
-	}
 }

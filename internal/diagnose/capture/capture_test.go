@@ -128,6 +128,8 @@ func TestText(t *testing.T) {
 func FuzzReader(f *testing.F) {
 	file := readSample(f)
 	f.Add(file)
+	f.Add([]byte(firstDatagram(f)))
+	f.Add(captureOf(f, forms(firstDatagram(f))...))
 	f.Add([]byte("01 02\n"))
 	f.Add([]byte("go test fuzz v1\n[]byte(\"\\x01\")"))
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -95,6 +95,7 @@ var otherFormats = []struct {
 	{0, "7z\xbc\xaf\x27\x1c", "a 7z archive", "extract the capture first"},
 	{0, "Rar!\x1a\x07", "a rar archive", "extract the capture first"},
 	{257, "ustar", "a tar archive", "extract the capture first"},
+	{0, "\x7fELF", "the binary data of a program", "name the input that the fuzzer has saved"},
 	{0, "snoop\x00\x00\x00", "a capture of snoop", convertCapture},
 	{0, "GMBU", "a capture of Network Monitor", convertCapture},
 	{0, "\x34\xcd\xb2\xa1", "a capture in the modified pcap format", convertCapture},

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"sync"
 
 	"github.com/gopacket/gopacket/layers"
 	"github.com/gopacket/gopacket/pcapgo"
@@ -30,8 +31,22 @@ func Live(ctx context.Context, name string) (*Reader, error) {
 	} else if err == nil && len(i.HardwareAddr) != 6 { // a tunnel: its packets begin with the IP header
 		link = layers.LinkTypeRaw
 	}
-	context.AfterFunc(ctx, func() { source.Close() })
-	return newPackets(source, func() layers.LinkType { return link }), nil
+	r := newPackets(source, func() layers.LinkType { return link })
+	var mu sync.Mutex
+	dropped := 0
+	r.dropped = func() int {
+		mu.Lock()
+		defer mu.Unlock()
+		if stats, err := source.Stats(); err == nil { // reading resets the kernel's counter
+			dropped += int(stats.Drops)
+		}
+		return dropped
+	}
+	context.AfterFunc(ctx, func() {
+		r.dropped() // a closed socket has no counter
+		source.Close()
+	})
+	return r, nil
 }
 
 // incoming accepts the packets that were received. A loopback interface shows each packet twice:

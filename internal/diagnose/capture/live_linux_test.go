@@ -2,6 +2,7 @@ package capture
 
 import (
 	"bytes"
+	"context"
 	"net"
 	"os/exec"
 	"testing"
@@ -39,5 +40,28 @@ func TestLiveTunnel(t *testing.T) {
 	testenv.Must(t, err)
 	if d, _, err := r.Next(); err != nil || !bytes.Equal(d.Bytes, all[0].Bytes) || d.To.String() != "10.79.0.2:5501" {
 		t.Errorf("%+v, %v; left out %v", d, err, r.Foreign)
+	}
+}
+
+func TestLiveCountsDroppedPackets(t *testing.T) {
+	testenv.Namespace(t, "ip link set lo up")
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	r, err := Live(ctx, "lo")
+	testenv.Must(t, err)
+	c, err := net.ListenPacket("udp", "127.0.0.1:0")
+	testenv.Must(t, err)
+	defer c.Close()
+	d, sent := []byte(firstDatagram(t)), 0
+	for ; r.Dropped() < 10 && sent < 1e6; sent++ {
+		_, err = c.WriteTo(d, c.LocalAddr())
+		testenv.Must(t, err)
+	}
+	cancel()
+	for err == nil {
+		_, _, err = r.Next()
+	}
+	if n := r.Dropped(); n < 10 || n >= sent {
+		t.Errorf("%d of %d packets were dropped", n, sent)
 	}
 }
