@@ -9,9 +9,7 @@ target() { # package, function, the directory of its seeds if it is not the usua
 	name=$(tr / _ <<<"$1")_$2
 	compile_native_go_fuzzer_v2 "$(go list -m)/$1" "$2" "$name"
 	[ -s "$OUT/$name" ] # the program above succeeds also if it finds no target
-	if [ -d "$seeds" ]; then
-		addStdLibCorpusToFuzzer -dir "$seeds" -fuzzer_name "$name"
-	fi
+	addStdLibCorpusToFuzzer -dir "$seeds" -fuzzer_name "$name" # libFuzzer ignores F.Add
 }
 : "${OUT:?is set in the image: run this only there, because it removes tests}"
 # The tests of a package are built as a part of it, which does not work with those of package x_test.

@@ -49,11 +49,13 @@ func (r *rig) sent(k wire.Kind, id wire.ProcessorID) []byte {
 	return nil
 }
 
+var installed = wire.ConfigID{Epoch: 1 << 40, Rep: 1, RepIncarnation: 7}
+
 // install makes processor 2 join a configuration, if it accepts the proposal.
 // window and history are those of all members.
 func (r *rig) install(window, history uint32) wire.ConfigID {
 	p := wire.Proposal{
-		Config: wire.ConfigID{Epoch: 1 << 40, Rep: 1, RepIncarnation: 7},
+		Config: installed,
 		MTU:    datagram, MaxMessage: maxMessage,
 	}
 	for id, incarnation := range []uint64{7, 200, 7} {

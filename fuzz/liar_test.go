@@ -155,7 +155,7 @@ func (g *group) lie(script []byte) {
 		var h wire.Header
 		wire.ReadHeader(b, &h)
 		h.Length, h.Cluster, h.Flags = uint16(len(b)), cluster, 0
-		h.Sender = 1 + h.Sender%members
+		h.Sender = 1 + (h.Sender-1)%members
 		if s := g.nodes[0].Session(); s != nil && h.Config != 0 {
 			h.Config = s.Tag()
 		}
@@ -173,8 +173,7 @@ func (g *group) lie(script []byte) {
 // Whatever one of three processors says, the group delivers again within 3 s, and needs no
 // more memory for it than a bound.
 func FuzzLiar(f *testing.F) {
-	for _, file := range seedFiles(f, "../wire/testdata/fuzz/FuzzCheck/*-*") { // real traffic
-		_, b := readSeed(f, file)
+	for _, b := range liarDatagrams(f) {
 		f.Add(wire.Kind(b[1]) == wire.KindHello || wire.Kind(b[1]) == wire.KindJoin, appendRecord(nil, 7, 0, b))
 	}
 	f.Fuzz(func(t *testing.T, twoLinks bool, script []byte) {

@@ -3,6 +3,7 @@ package fuzz
 import (
 	"bytes"
 	"encoding/binary"
+	"hash/crc32"
 	"math/rand/v2"
 	"runtime"
 	"strings"
@@ -24,12 +25,12 @@ import (
 const recordBytes = 5
 
 // bendBy changes b with Bend. bits is the seed, from 1 to 31; 0 leaves b unchanged. So the fuzzer can change one
-// field deep in a known datagram by flipping one bit.
+// field deep in a known datagram by flipping one bit, and each other change of b gives 31 new choices.
 func bendBy(bits byte, b []byte) []byte {
 	if bits == 0 {
 		return b
 	}
-	b, _ = Bend(rand.New(rand.NewPCG(uint64(bits), uint64(len(b)))), b)
+	b, _ = Bend(rand.New(rand.NewPCG(uint64(bits), uint64(crc32.ChecksumIEEE(b)))), b)
 	return b
 }
 

@@ -16,6 +16,7 @@ import (
 	"strings"
 	"testing"
 
+	"stampede/internal/proof/testenv"
 	"stampede/wire"
 )
 
@@ -28,7 +29,10 @@ func TestSeeds(t *testing.T) {
 		return
 	}
 	if *update {
-		writeSeeds(t, processorSeeds(t))
+		writeSeeds(t, append(processorSeeds(t), kindSeeds(t)...))
+		for _, b := range rareDatagrams() {
+			testenv.Must(t, WriteSeed("../wire/testdata/fuzz/FuzzCheck", b))
+		}
 	}
 	delivered, refused := 0, 0
 	for _, file := range seedFiles(t, processorSeedFiles) {

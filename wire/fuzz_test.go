@@ -5,9 +5,18 @@ import (
 	"flag"
 	"math/rand/v2"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/klauspost/compress/s2"
+	"github.com/klauspost/compress/zstd"
+
+	"stampede/internal/proof/boundary"
 )
+
+// These are for FuzzFields, which needs package layout and so cannot be in this package.
+var FuzzSeeds, WithValidHeader, CheckDatagram = seeds, withValidHeader, checkDatagram
 
 // sameChance returns the source of random seeds for fuzz targets. A worker must begin with the same seeds as the
 // process that started it.
@@ -23,6 +32,8 @@ func seeds() [][]byte {
 			all = append(all, finish(b, Header{Kind: k, Config: 5, Seq: 3, First: first}))
 		}
 	}
+	request := State{Proposal: someConfig(r), Request: true, Parts: 11, Missing: []byte{1, 2}}
+	all = append(all, finish(request.AppendTo(make([]byte, HeaderBytes)), Header{Kind: KindState}))
 	return append(all, datagramOf(KindAnswer, someSummaries(r)), datagramOf(KindState, someSummaries(r)))
 }
 
@@ -36,9 +47,17 @@ func FuzzCheck(f *testing.F) {
 		if s := Dump(b); s == "" || strings.ContainsAny(s, "\n\r") {
 			t.Errorf("dump is %q", s)
 		}
-		if len(b) >= HeaderBytes {
+		check := func(b []byte) {
+			if f := flag.Lookup("test.v"); f != nil && f.Value.String() == "true" { // testing.Verbose panics in libFuzzer
+				t.Logf("datagram %x", b)
+			}
+			b = slices.Clip(b) // so that reading beyond its end panics
 			checkDatagram(t, b)
-			checkDatagram(t, withValidHeader(b))
+		}
+		if check(b); len(b) >= HeaderBytes {
+			b = withValidHeader(b)
+			check(b)
+			checkIntegrity(t, b)
 		}
 	})
 }
@@ -48,7 +67,7 @@ func FuzzCheck(f *testing.F) {
 func withValidHeader(b []byte) []byte {
 	var h Header
 	ReadHeader(b, &h)
-	h.Kind = 1 + h.Kind%(NumKinds-1)
+	h.Kind = 1 + (h.Kind-1)%(NumKinds-1)
 	h.Flags = 0
 	h.Config, h.Seq = max(h.Config, 1), max(h.Seq, 1)
 	if h.Kind != KindStream {
@@ -59,10 +78,7 @@ func withValidHeader(b []byte) []byte {
 
 // checkDatagram validates b without its checksum, and checks what must be true
 // for this verdict.
-func checkDatagram(t *testing.T, b []byte) {
-	if f := flag.Lookup("test.v"); f != nil && f.Value.String() == "true" { // testing.Verbose panics in libFuzzer
-		t.Logf("datagram %x", b)
-	}
+func checkDatagram(t *testing.T, b []byte) Verdict {
 	var h Header
 	ReadHeader(b, &h)
 	before := bytes.Clone(b)
@@ -74,6 +90,22 @@ func checkDatagram(t *testing.T, b []byte) {
 	if !sameHeader(b, &h, v) {
 		t.Error("the header is not what was read from it")
 	}
+	if want := wantVerdict(b, false); v != want {
+		t.Fatalf("the verdict is %q, want %q", v, want)
+	}
+	if got, want := ReadSealed(b, new(Header), d.Cluster), wantVerdict(b, true); got != want {
+		t.Errorf("as a sealed datagram, the verdict is %q, want %q", got, want)
+	}
+	if v == Short {
+		return v
+	}
+	if n := longestList(&d.bodies); n > len(b) {
+		t.Errorf("memory was allocated for %d entries", n)
+	}
+	if want := hasSummaries(b[HeaderBytes:]); IsSummaries(b[HeaderBytes:]) != want {
+		t.Errorf("IsSummaries is not %v", want)
+	}
+	checkReader(t, b[HeaderBytes:])
 	if v != OK {
 		readInvalid(t, b[HeaderBytes:], h.First)
 	} else if h.Kind == KindStream {
@@ -82,6 +114,53 @@ func checkDatagram(t *testing.T, b []byte) {
 		t.Errorf("a checked %v is not parsed", h.Kind)
 	} else if got := body.AppendTo(nil); !bytes.Equal(got, b[HeaderBytes:]) {
 		t.Errorf("%v comes back as\n%x, was\n%x", h.Kind, got, b[HeaderBytes:])
+	}
+	return v
+}
+
+// checkIntegrity checks that b, whose header is valid, is refused by another cluster and with another checksum.
+func checkIntegrity(t *testing.T, b []byte) {
+	if len(b) > MaxDatagramBytes {
+		return
+	}
+	var h Header
+	ReadHeader(b, &h)
+	own, other := Validator{Cluster: h.Cluster}, Validator{Cluster: h.Cluster + 1}
+	got := []Verdict{own.Check(b, &h), other.Check(b, &h), ReadSealed(b, &h, other.Cluster)}
+	want := []Verdict{wantVerdict(b, false), BadCluster, BadCluster, BadChecksum}
+	b[len(b)-1]++
+	if got = append(got, own.Check(b, &h)); !slices.Equal(got, want) {
+		t.Errorf("the verdicts are %q, want %q", got, want)
+	}
+}
+
+// longestList returns the largest number of entries that parsing has made room for.
+func longestList(s *bodies) int {
+	n := max(len(s.ack.Echoes), len(s.ack.Shares), len(s.nack.Ranges), len(s.join.Rows), len(s.join.hears),
+		len(s.proposal.Members), len(s.answer.Streams), len(s.answer.spans), len(s.answer.Obligations),
+		len(s.state.Answers), len(s.summaries.List))
+	for _, x := range s.summaries.List {
+		n = max(n, len(x.Members), len(x.Runs), len(x.Obligations))
+	}
+	return n
+}
+
+// checkReader checks that a FrameReader returns the frames of known types, up to the first one that is not readable.
+func checkReader(t *testing.T, b []byte) {
+	frames, rest := splitFrames(b)
+	r, done := NewFrameReader(b, 1), isZero(rest)
+	var fr Frame
+	for i, f := range frames {
+		if !f.readable() {
+			done = false
+			break
+		}
+		if f.typ < NumFrameTypes && (!r.Next(&fr) || fr.Type != f.typ || !bytes.HasSuffix(f.body, fr.Body)) {
+			t.Fatalf("frame %d is read as %+v", i, fr)
+		}
+	}
+	if more := r.Next(&fr); more || r.Done() != done {
+		t.Fatalf("after the readable frames, Next is %v and Done is %v", more, r.Done())
 	}
 }
 
@@ -128,6 +207,11 @@ func sameMessages(t *testing.T, b []byte, first uint64) {
 		want := Message{fr.Body, fr.Number, fr.Set, fr.Origin, fr.Guarantee, fr.Inline}
 		if !wholes.NextMessage(&m) || !reflect.DeepEqual(m, want) {
 			t.Fatalf("a whole message is %+v, want %+v", m, want)
+		}
+		if m := a; read && alikes.at+8+len(a.Body) == fr.End && bytes.HasPrefix(b[alikes.at:], b[alikes.at-8-len(a.Body):][:8]) {
+			if copied := alikes; !copied.NextAlike(&m) {
+				t.Fatalf("NextAlike refuses %+v after %+v", want, a)
+			}
 		}
 		if read = read && alikes.NextAlike(&a) || alikes.NextMessage(&a); !read || !reflect.DeepEqual(a, want) || alikes.at != wholes.at || alikes.number != wholes.number {
 			t.Fatalf("with NextAlike, a message is %+v, want %+v", a, want)
@@ -265,6 +349,7 @@ func FuzzDecode(f *testing.F) {
 			}
 			return
 		}
+		checkCodedHeader(t, &d, b, c)
 		coded := e.Encode(nil, b, c)
 		plain := make([]byte, len(b))
 		if n, err := d.Decode(plain, coded, c); err != nil || !bytes.Equal(plain[:n], b) || len(coded) > MaxEncodedLen(len(b)) {
@@ -273,27 +358,62 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// FuzzBatch checks that a valid batch consists of the right number of messages
-// of one guarantee.
+// checkCodedHeader checks that Decode refuses exactly the wrong lengths, at the boundary values of the header of b.
+func checkCodedHeader(t *testing.T, d *Decoder, b []byte, c Codec) {
+	const headerBytes, limit = 20, 500
+	dst := make([]byte, limit+1)
+	boundary.Explore(b[:min(len(b), headerBytes)], boundary.Guess, func(b []byte) bool {
+		claimed, ok := DecodedLen(b)
+		if ok != (len(b) > 4) {
+			t.Fatalf("DecodedLen(%x) is %v", b, ok)
+		} else if !ok {
+			return false
+		}
+		n, err := s2.DecodedLen(b[4:])
+		agrees := err == nil && n == claimed
+		if c == CodecZstd {
+			var h zstd.Header
+			agrees = h.Decode(b[4:]) == nil && h.SingleSegment && b[8]&31 == 0 && h.FrameContentSize == uint64(claimed)
+		}
+		for _, room := range []int{max(min(claimed, limit)-1, 0), min(claimed, limit)} {
+			if _, err := d.Decode(dst[:room], b, c); (err != ErrDecodedBytes) != (agrees && claimed <= room) {
+				t.Fatalf("%x into %d bytes: %v", b, room, err)
+			}
+		}
+		return agrees
+	})
+}
+
+// FuzzBatch checks that a batch is valid exactly if it consists of the right number of messages of one guarantee.
 func FuzzBatch(f *testing.F) {
 	f.Add(append(message(Agreed, 1, "a"), inline(Agreed, 1, "b")...), uint8(Agreed), uint16(2))
 	f.Add(message(FIFO, 3, ""), uint8(FIFO), uint16(1))
 	f.Fuzz(func(t *testing.T, b []byte, guarantee uint8, count uint16) {
 		g := Guarantee(guarantee % NumGuarantees)
-		if CheckBatch(b, g, count) != OK {
-			return
-		}
-		it := NewFrameReader(b, 1)
-		var fr Frame
-		n := uint16(0)
-		for it.Next(&fr) {
-			if fr.Type != FrameMessage || fr.Guarantee != g {
-				t.Errorf("frame %d is %+v", n, fr)
+		boundary.Explore(b, batchFields, func(b []byte) bool {
+			frames, rest := splitFrames(b)
+			valid := len(b) <= 64<<10 && len(rest) == 0 && len(frames) == int(count) && count > 0
+			for _, f := range frames {
+				valid = valid && f.typ == FrameMessage && f.flags&^FlagInline == byte(g) && f.readable() && f.validValues()
 			}
-			n++
-		}
-		if n != count || !it.Done() {
-			t.Errorf("%d messages of %d, done %v", n, count, it.Done())
-		}
+			if v := CheckBatch(b, g, count); (v == OK) != valid {
+				t.Fatalf("%v for the %d bytes %.200x", v, len(b), b)
+			}
+			return valid
+		})
 	})
+}
+
+// batchFields returns the numbers in a batch, and the size of its first message.
+func batchFields(b []byte) []boundary.Field {
+	frames, _ := splitFrames(b)
+	if frames == nil {
+		return boundary.Guess(b)
+	}
+	size := boundary.Size(frames[0].body, 1<<16-1)
+	body := size.With
+	size.With = func(v uint64) []byte {
+		return slices.Concat(b[:2], le.AppendUint16(nil, uint16(v)), body(v), b[4+size.Value:])
+	}
+	return append(boundary.Guess(b), size)
 }

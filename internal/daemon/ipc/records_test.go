@@ -294,9 +294,9 @@ func TestBufferShrinks(t *testing.T) {
 	}
 }
 
-func seedRecords(f *testing.F) {
+func seedRecords(f *testing.F, rounds int) {
 	r := rand.New(rand.NewPCG(1, 2))
-	for range 20 {
+	for range rounds {
 		q, m, c := someRequest(r), someMessage(r), someChange(r)
 		f.Add(AppendRequest(nil, &q))
 		f.Add(m.AppendTo(nil))
@@ -314,7 +314,7 @@ func seedRecords(f *testing.F) {
 // FuzzRecords: any bytes are split into records without a panic. A record that can be parsed is
 // appended as it was, except for ignored bytes.
 func FuzzRecords(f *testing.F) {
-	seedRecords(f)
+	seedRecords(f, 20)
 	f.Fuzz(func(t *testing.T, stream []byte) {
 		in := NewBuffer(1 << 12)
 		for len(stream) > 0 {

@@ -43,6 +43,7 @@ var plan = []struct {
 }{
 	{"internal/crc32c", rules{pure: true, modules: []string{xsys}}},
 	{"internal/backoff", rules{pure: true}},
+	{"internal/proof/boundary", rules{}},
 	{"wire", rules{pure: true, imports: []string{"internal/crc32c"}, modules: []string{compress}}},
 	{"wire/layout", rules{imports: []string{"wire"}}},
 	{"wire/wireshark", rules{modules: []string{gopacket}}},
@@ -134,7 +135,8 @@ var plan = []struct {
 	{"bench", rules{imports: []string{"internal/spin", "internal/diagnose/network", "internal/lab/fleet", "internal/text/outfile", "internal/text/table", "internal/text/spelling", "internal/text/input", "internal/text/printable", "internal/crc32c", "internal/diagnose/fabric", "internal/text/webpage", "bench/cclient", "evs/replica", "evs/replica/client", "evs", "internal/protocol/core", "internal/daemon", "sock", "batch", "internal/lab/hosts", "internal/keyfile", "internal/lab"}, modules: []string{histogram, pflag, xsys}}},
 	{"internal/diagnose/capture", rules{imports: []string{"internal/text/input", "internal/protocol/seal", "batch", "wire"}, modules: []string{compress, gopacket, xnet, xsys}}},
 	{"fuzz", rules{imports: []string{"wire/layout", "wire"}}},
-	{"cmd/stampede", rules{imports: []string{"internal/corosync", "internal/corosync/votes", "internal/corosync/config", "evs/replica/client", "internal/text/outfile", "internal/protocol/core", "internal/text/table", "internal/text/spelling", "internal/text/input", "internal/text/printable", "fuzz", "internal/diagnose/capture", "wire/layout", "evs/replica", "internal/replication/journal", "internal/replication", "bench", "internal/diagnose/fabric", "internal/logqueue", "internal/kernel/netif", "internal/keyfile", "internal/lab/node", "internal/daemon/conf", "internal/daemon/console", "internal/daemon", "internal/daemon/ipc", "internal/daemon/ipcio", "evs", "sock", "batch", "internal/lab", "internal/lab/chaos", "internal/proof/sim", "internal/proof/sim/throughput", "internal/proof/trace", "internal/proof/verify", "perf", "internal/diagnose/doctor", "internal/diagnose/reach", "wire"}, modules: []string{cobra, pflag, histogram, systemd, xsys}}},
+	{"internal/proof/fuzzer", rules{imports: []string{"internal/text/table", "wire/layout"}}},
+	{"cmd/stampede", rules{imports: []string{"internal/proof/fuzzer", "internal/corosync", "internal/corosync/votes", "internal/corosync/config", "evs/replica/client", "internal/text/outfile", "internal/protocol/core", "internal/text/table", "internal/text/spelling", "internal/text/input", "internal/text/printable", "fuzz", "internal/diagnose/capture", "wire/layout", "evs/replica", "internal/replication/journal", "internal/replication", "bench", "internal/diagnose/fabric", "internal/logqueue", "internal/kernel/netif", "internal/keyfile", "internal/lab/node", "internal/daemon/conf", "internal/daemon/console", "internal/daemon", "internal/daemon/ipc", "internal/daemon/ipcio", "evs", "sock", "batch", "internal/lab", "internal/lab/chaos", "internal/proof/sim", "internal/proof/sim/throughput", "internal/proof/trace", "internal/proof/verify", "perf", "internal/diagnose/doctor", "internal/diagnose/reach", "wire"}, modules: []string{cobra, pflag, histogram, systemd, xsys}}},
 	{"internal/proof/compat", rules{modules: []string{xexp}}},
 	{"internal/proof/machines", rules{}},
 	{"internal/proof/networks", rules{}},
