@@ -2,12 +2,10 @@ package main
 
 import (
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -77,24 +75,6 @@ func FuzzWrong(f *testing.F) {
 	}
 }
 
-// What a target prints is shown while it runs.
-func TestFuzzProgress(t *testing.T) {
-	output := `fuzz: elapsed: 0s, gathering baseline coverage: 0/9 completed
-2026-12-23 17:14:39.1 DEBUG finished processing input corpus, entries: 9, initial coverage bits: 123
-fuzz: elapsed: 3s, execs: 456 (152/sec), new interesting: 1 (total: 10)
-`
-	var got []string
-	log := fuzzLog{show: func(l *fuzzLog) { got = append(got, fmt.Sprint(l.elapsed, l.inputs, l.coverage)) }}
-	for line := range strings.Lines(output) { // as os/exec does
-		if _, err := io.Copy(&log, strings.NewReader(line)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if want := []string{"0s0 0", "0s0 123", "3s456 123"}; !slices.Equal(got, want) || string(log.text) != output {
-		t.Errorf("%q, want %q", got, want)
-	}
-}
-
 // inNamespace runs a script in a network namespace of its own, with this program as $0. It returns what the script prints.
 func inNamespace(t *testing.T, script string, arg ...string) string {
 	testenv.NeedRoot(t)
@@ -108,7 +88,7 @@ func inNamespace(t *testing.T, script string, arg ...string) string {
 }
 
 // Three processors survive changed datagrams. When two of them are stopped, the third delivers nothing
-// together with others, and the last datagrams are kept.
+// together with others, so the command stops and keeps the last datagrams. They can be sent to a new group.
 func TestFuzzOfARunningGroup(t *testing.T) {
 	testenv.NotShort(t)
 	t.Parallel()
@@ -120,16 +100,24 @@ node 1 & one=$!
 node 2 &
 node 3 & three=$!
 "$0" fuzz --target 127.0.0.1:5502 --time 2s --patience 2m --keep "$1" || exit
-"$0" fuzz --target 127.0.0.1:5502 --time 10s --patience 10s --keep "$1" | while read -r line; do
+"$0" fuzz --target 127.0.0.1:5502 --time 1h --patience 10s --keep "$1" | while read -r line; do
 	echo "$line"
 	sleep 1 # the changes begin after the first line, and some should be kept
 	kill -9 $one $three 2>/dev/null
 done
+node 1 & node 3 &
+tail -n 20 "$1" >"$1.last"
+"$0" fuzz --target 127.0.0.1:5502 --patience 2m --replay "$1.last"
 `
 	text := inNamespace(t, script, kept)
-	if strings.Count(text, "changed datagrams were sent\n") != 2 || strings.Count(text, "the group delivers messages\n") != 1 ||
+	if strings.Count(text, "changed datagrams were sent\n") != 3 || strings.Count(text, "the group delivers messages\n") != 2 ||
 		!strings.Contains(text, "did not deliver messages together for 10s; the last datagrams are in "+kept) {
 		t.Fatal(text)
+	}
+	last, err := os.ReadFile(kept + ".last")
+	want := fmt.Sprintf("\n%d changed datagrams were sent\nthe group delivers messages\n", strings.Count(string(last), "\n"))
+	if err != nil || !strings.HasSuffix(text, want) {
+		t.Errorf("--replay: %v\n%s", err, text)
 	}
 	if o := run(t, "dump", kept); o.status != 0 || strings.Count(o.stdout, " from ") == 0 {
 		t.Errorf("%+v", o)

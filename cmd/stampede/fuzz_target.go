@@ -1,0 +1,308 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"stampede/fuzz"
+	"stampede/internal/diagnose/capture"
+	"stampede/internal/lab"
+	"stampede/internal/text/input"
+	"stampede/internal/text/outfile"
+	"stampede/wire"
+)
+
+// aim sets the target. It accepts only addresses of loopback and of a lab, so that no cluster in production is hit.
+func (x *attack) aim(target string) (err error) {
+	if x.target, err = netip.ParseAddrPort(target); err != nil {
+		return fmt.Errorf("%w: name the address and port of a processor", err)
+	}
+	a := x.target.Addr()
+	has := func(p netip.Prefix) bool { return p.Contains(a) }
+	if !a.IsLoopback() && !slices.ContainsFunc(lab.Networks, has) || a.Is4In6() {
+		return fmt.Errorf("%v is neither a loopback address nor one of a lab (%v)", a, lab.Networks)
+	}
+	return nil
+}
+
+// attack fuzzes one running processor: it sends it mutated copies of the datagrams that it receives.
+type attack struct {
+	target          netip.AddrPort
+	live, keep      string
+	seed            uint64
+	recoveryTimeout time.Duration
+	rng             *rand.Rand
+	opener          *capture.Opener // decrypts captured datagrams and encrypts the mutated ones; nil without --key
+	replay          [][]byte        // datagrams of --replay that are still to be sent; nil without that flag
+
+	count     int             // number of mutated datagrams that were sent to the target
+	sent      map[uint32]bool // set of the CRC-32s of the recently sent mutated datagrams, to ignore them when the capture shows them
+	last      []string        // a line of text for each recently sent mutated datagram, written to the --keep file after a failure
+	positions map[netip.AddrPort]position
+	peers     map[wire.ProcessorID]netip.AddrPort // addresses of the processors other than the target
+	openErr   error                               // latest reason why a datagram of the fuzzed processor could not be read, such as a wrong key; nil if none
+}
+
+// position is what a processor has last said about the agreed order.
+type position struct {
+	config, stable uint64
+	lastProgress   time.Time // time at which the processor last reported that all members have received more
+}
+
+const (
+	keptDatagrams    = 1000    // least number of recently sent mutated datagrams that are kept for the report of a failure
+	maxUnanswered    = 32      // most datagrams that are sent while the target is silent
+	maxReplayed      = 10_000  // most datagrams in the file of --replay
+	maxSentChecksums = 100_000 // most checksums of sent datagrams to keep; each is needed only until the capture shows the datagram
+)
+
+func (x *attack) run(ctx context.Context, duration time.Duration, out io.Writer) error {
+	source, err := capture.Live(ctx, x.live)
+	if err != nil {
+		return err
+	}
+	injector, err := capture.NewInjector(x.target)
+	if err != nil {
+		return err
+	}
+	defer injector.Close()
+	x.sent, x.positions = map[uint32]bool{}, map[netip.AddrPort]position{}
+	x.peers = map[wire.ProcessorID]netip.AddrPort{}
+	x.rng = rand.New(rand.NewPCG(x.seed, 0))
+	datagrams := make(chan capture.Datagram, 1000)
+	go func() {
+		for {
+			d, _, err := source.Next()
+			if err != nil {
+				close(datagrams)
+				return
+			}
+			datagrams <- d
+		}
+	}()
+	if err := x.watch(ctx, datagrams); ctx.Err() != nil {
+		return errInterrupted
+	} else if err != nil {
+		if x.openErr == nil || x.positions[x.target].config != 0 {
+			err = fmt.Errorf("%w: send messages all the time, for example with stampede node --rate", err)
+		}
+		return fmt.Errorf("before the first change, %w", err)
+	}
+	fmt.Fprintf(out, "seed %d\n", x.seed)
+	for end := time.Now().Add(duration); ; {
+		if err := x.round(ctx, datagrams, injector, end); err != nil {
+			return err
+		}
+		err := x.watch(ctx, datagrams)
+		if ctx.Err() != nil {
+			return errInterrupted
+		}
+		if err == nil && (len(x.replay) > 0 || x.replay == nil && time.Now().Before(end)) {
+			continue
+		}
+		fmt.Fprintf(out, "%d changed datagrams were sent\n", x.count)
+		if err != nil {
+			return x.failure(err)
+		}
+		fmt.Fprintln(out, "the group delivers messages")
+		return nil
+	}
+}
+
+// round sends datagrams for up to a second. It ends early if the target falls silent, and before it would
+// displace the kept datagrams of the round before.
+func (x *attack) round(ctx context.Context, datagrams <-chan capture.Datagram, to *capture.Injector, end time.Time) error {
+	duration := time.Second
+	if x.replay == nil {
+		duration = min(duration, time.Until(end))
+	}
+	timeout := time.After(duration)
+	for first, heard := x.count, x.count; x.count-first < keptDatagrams/2 && x.count-heard < maxUnanswered; {
+		select {
+		case <-ctx.Done():
+			return errInterrupted
+		case <-timeout:
+			return nil
+		case d, ok := <-datagrams:
+			switch {
+			case !ok:
+				return unreadable(ctx)
+			case !x.observe(&d):
+			case d.From == x.target:
+				heard = x.count
+			case d.To != x.target && !d.To.Addr().IsMulticast():
+			case x.replay == nil:
+				b, what := fuzz.Bend(x.rng, d.Bytes)
+				x.send(to, d.From, b, what)
+			case len(x.replay) > 0:
+				x.resend(to, &d)
+			}
+		}
+	}
+	return nil
+}
+
+// load reads the datagrams for --replay.
+func (x *attack) load(ctx context.Context, path string) error {
+	file, err := input.Open(ctx, path)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	r, err := capture.NewReader(file)
+	for err == nil && len(x.replay) <= maxReplayed {
+		var d capture.Datagram
+		if d, _, err = r.Next(); err == nil {
+			x.replay = append(x.replay, d.Bytes)
+		}
+	}
+	if err != nil && err != io.EOF {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	if len(x.replay) == 0 || len(x.replay) > maxReplayed {
+		return fmt.Errorf("%s must have 1 to %d datagrams: name a file that --keep has written", path, maxReplayed)
+	}
+	return nil
+}
+
+// resend sends the next datagram of --replay. One of an unknown sender gets the address of the datagram seen.
+func (x *attack) resend(injector *capture.Injector, seen *capture.Datagram) {
+	b := x.replay[0]
+	x.replay = x.replay[1:]
+	var h wire.Header
+	if wire.ReadHeader(b, &h) == wire.OK && h.Config != 0 { // the target would ignore an earlier configuration
+		const configOffset = 24
+		binary.LittleEndian.PutUint64(b[configOffset:], x.positions[x.target].config)
+		fuzz.Repair(b)
+	}
+	x.send(injector, cmp.Or(x.peers[h.Sender], seen.From), b, "replayed")
+}
+
+var errInterrupted = errors.New("interrupted")
+
+// unreadable says why no more datagrams come.
+func unreadable(ctx context.Context) error {
+	if ctx.Err() != nil {
+		return errInterrupted
+	}
+	return errors.New("the interface cannot be read any more")
+}
+
+// send sends the target a datagram, and keeps it with a description of its change.
+func (x *attack) send(injector *capture.Injector, from netip.AddrPort, b []byte, what string) {
+	plain := b
+	if x.opener != nil {
+		var err error
+		if b, err = x.opener.Seal(b); err != nil {
+			return // the change was in the configuration or the sender, so that there is no key
+		}
+	}
+	if len(x.sent) == maxSentChecksums {
+		x.sent = map[uint32]bool{}
+	}
+	x.sent[crc32.ChecksumIEEE(b)] = true
+	if injector.Send(from, b) != nil {
+		return // too long for the network
+	}
+	x.count++
+	x.last = append(x.last, fmt.Sprintf("%x # from %v, %s\n", plain, from, what))
+	if len(x.last) > 2*keptDatagrams {
+		x.last = slices.Delete(x.last, 0, keptDatagrams)
+	}
+}
+
+// observe opens a datagram, and notes what its sender says about its position. It returns false if the datagram is one
+// of our own, or cannot be opened.
+func (x *attack) observe(d *capture.Datagram) bool {
+	var h wire.Header
+	if wire.ReadHeader(d.Bytes, &h) != wire.OK || x.sent[crc32.ChecksumIEEE(d.Bytes)] {
+		return false
+	}
+	if sealed := h.Flags&wire.FlagSealed != 0; sealed || x.opener != nil {
+		var err error
+		switch {
+		case !sealed:
+			err = errors.New("its datagrams are not encrypted: leave out --key")
+		case x.opener == nil:
+			err = errors.New("its datagrams are encrypted: name the key file with --key")
+		default:
+			if d.Bytes, err = x.opener.Open(d.Bytes); err != nil {
+				err = fmt.Errorf("%w: if --key is right, restart one of the processors while this command runs", err)
+			}
+		}
+		if err != nil {
+			if d.From == x.target {
+				x.openErr = err
+			}
+			return false
+		}
+		wire.ReadHeader(d.Bytes, &h) // the positions were encrypted
+	}
+	if h.Kind == wire.KindAck && d.From != x.target {
+		x.peers[h.Sender] = d.From
+	}
+	if h.Kind != wire.KindStream && h.Kind != wire.KindAck {
+		return true
+	}
+	p := x.positions[d.From]
+	if p.config != h.Config {
+		p = position{config: h.Config, stable: h.Stable}
+	} else if h.Stable > p.stable {
+		p.stable, p.lastProgress = h.Stable, d.Time
+	}
+	x.positions[d.From] = p
+	return true
+}
+
+// watch returns when the stable position of the target grows, and that of another processor in the
+// same configuration. A position is stable when all members have everything up to it.
+func (x *attack) watch(ctx context.Context, datagrams <-chan capture.Datagram) error {
+	begin := time.Now()
+	for end := time.After(x.recoveryTimeout); ; {
+		select {
+		case <-ctx.Done():
+			return errInterrupted
+		case <-end:
+			switch {
+			case x.positions[x.target].config != 0:
+			case x.openErr != nil:
+				return fmt.Errorf("no message of %v could be read for %v: %w", x.target, x.recoveryTimeout, x.openErr)
+			default:
+				return fmt.Errorf("%v was in no configuration for %v", x.target, x.recoveryTimeout)
+			}
+			return fmt.Errorf("%v and another processor did not deliver messages together for %v", x.target, x.recoveryTimeout)
+		case d, ok := <-datagrams:
+			if !ok {
+				return unreadable(ctx)
+			}
+			x.observe(&d)
+			target := x.positions[x.target]
+			for from, p := range x.positions {
+				if from != x.target && p.config == target.config && p.lastProgress.After(begin) && target.lastProgress.After(begin) {
+					return nil
+				}
+			}
+		}
+	}
+}
+
+// failure writes the last mutated datagrams to the --keep file, and adds its path to the error.
+func (x *attack) failure(cause error) error {
+	if x.replay != nil {
+		return cause
+	}
+	if err := outfile.WriteFile(x.keep, []byte(strings.Join(x.last, ""))); err != nil {
+		return errors.Join(cause, err)
+	}
+	return fmt.Errorf("%w; the last datagrams are in %s", cause, x.keep)
+}

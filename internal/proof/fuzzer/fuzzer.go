@@ -1,0 +1,136 @@
+// Package fuzzer runs the fuzz targets of a module for stampede fuzz. It adds to "go test -fuzz" what an
+// unattended run needs: hangs, dead workers and runaway memory are findings, and a busy machine causes none.
+//
+// Its tests plant bugs in the decoders, to show that the targets find them.
+package fuzzer
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"stampede/internal/text/table"
+)
+
+// fuzzer runs fuzz targets in turn.
+type fuzzer struct {
+	out      io.Writer
+	live     io.Writer // terminal on which the line of progress is shown, or nil
+	scratch  string    // temporary directory for the test binary and its files
+	cache    string    // directory in which "go test -fuzz" caches interesting inputs
+	env      []string  // additional environment of the test binary
+	hang     effort    // what one input may take before it counts as a hang
+	findings int
+}
+
+var (
+	widths      = table.Widths{-36, 11, 9, 8, 8}
+	defaultHang = effort{cpu: 5 * time.Second, idle: 30 * time.Second}
+)
+
+// Run fuzzes the targets in turn, for duration together, and prints a report to out. If live is not nil, it is
+// a terminal for a line of progress. Run returns an error if a target fails.
+func Run(ctx context.Context, out, live io.Writer, duration time.Duration, targets []Target) error {
+	f := fuzzer{out: out, live: live, hang: defaultHang}
+	cache, err := exec.CommandContext(ctx, "go", "env", "GOCACHE").Output()
+	if err != nil {
+		return fmt.Errorf("go env: %w", err)
+	}
+	f.cache = filepath.Join(strings.TrimSpace(string(cache)), "fuzz")
+	if f.scratch, err = os.MkdirTemp("", "stampede-fuzz-"); err != nil {
+		return err
+	}
+	defer os.RemoveAll(f.scratch)
+	each := max(duration/time.Duration(len(targets)), time.Second).Round(time.Second)
+	fmt.Fprintf(out, "targets: %d, %v each\n\n%s", len(targets), each,
+		widths.Line("target", "inputs", "inputs/s", "coverage", "findings"))
+	var reached coverage
+	for i := range targets {
+		t := &targets[i]
+		var buildFlags, runFlags []string
+		if decodersOf(t.pkg) != nil {
+			buildFlags = []string{"-cover"}
+			runFlags = []string{"-test.gocoverdir=" + f.scratch, "-test.coverprofile=" + f.path("profile")}
+		}
+		if i == 0 || t.pkg != targets[i-1].pkg {
+			if err := f.build(ctx, t, append(buildFlags, "-fuzz=.")...); err != nil {
+				return err
+			}
+		}
+		if err := f.fuzz(ctx, t, budget{wall: each}, runFlags...); err != nil {
+			return err
+		}
+		if err := reached.add(t, f.path("profile")); err != nil {
+			return err
+		}
+	}
+	reached.print(out)
+	if f.findings > 0 {
+		return fmt.Errorf("%d of %d targets failed", f.findings, len(targets))
+	}
+	return nil
+}
+
+func (f *fuzzer) path(name string) string { return filepath.Join(f.scratch, name) }
+
+// build compiles the tests of a target's package.
+func (f *fuzzer) build(ctx context.Context, t *Target, flags ...string) error {
+	f.say("%s: building", t.name)
+	defer f.say("")
+	if err := os.WriteFile(f.path("test"), []byte(launcher), 0o700); err != nil {
+		return err
+	}
+	// Vetting and debugging information would only cost time.
+	args := slices.Concat([]string{"test", "-c", "-vet=off", "-ldflags=-s -w", "-o", f.path("test.exe")}, flags)
+	build := exec.CommandContext(ctx, "go", append(args, t.pkg)...)
+	if text, err := build.CombinedOutput(); err != nil {
+		return fmt.Errorf("go test -c %s: %w\n%s", t.pkg, err, text)
+	}
+	return nil
+}
+
+// maxAttempts limits how often a target is started if its workers are stopped for no fault of an input.
+const maxAttempts = 10
+
+// fuzz runs one target, and prints a line about it.
+func (f *fuzzer) fuzz(ctx context.Context, t *Target, b budget, flags ...string) error {
+	inputs, cpu := 0, time.Duration(0)
+	for attempt := 1; ; attempt++ {
+		begin := time.Now()
+		log, err := f.search(ctx, t, b, flags...)
+		if err != nil {
+			return err
+		}
+		inputs, cpu = inputs+log.inputs, cpu+log.cpu
+		report, starved := f.examine(ctx, t, log)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if starved && attempt < maxAttempts {
+			b = budget{b.wall - time.Since(begin), b.cpu - log.cpu}
+			continue
+		}
+		count, rate := "?", "?" // a target that fails at once does not say how many there were
+		if inputs > 0 {
+			count, rate = strconv.Itoa(inputs), fmt.Sprintf("%.0f", float64(inputs)/cpu.Seconds())
+		}
+		failed := min(len(report), 1)
+		f.findings += failed
+		fmt.Fprint(f.out, widths.Line(t, count, rate, log.coverage, failed), report)
+		return nil
+	}
+}
+
+// say replaces the last line of the terminal. The text must fit into one line there: of a longer one, only the end would be replaced.
+func (f *fuzzer) say(format string, arg ...any) {
+	if f.live != nil {
+		fmt.Fprintf(f.live, "\r\x1b[K"+format, arg...)
+	}
+}
