@@ -205,10 +205,7 @@ func mark(t *testing.T, ds []*diary, payload string) {
 	for attempt := 1; ; attempt++ {
 		text := fmt.Sprint(payload, attempt)
 		for _, d := range ds {
-			err := evs.ErrWouldBlock
-			for err == evs.ErrWouldBlock { // on a busy machine, the diary may not be written for a while
-				err = d.h.McastJoined(testContext(t), evs.Safe, []byte(text))
-			}
+			err := untilAccepted(func() error { return d.h.McastJoined(testContext(t), evs.Safe, []byte(text)) })
 			must(t, err)
 		}
 		if attempt == 20 || haveAll(ds, text, 2*time.Second) {
@@ -429,10 +426,7 @@ func TestCrash(t *testing.T) {
 					ds[victim].p.Close()
 					rest := slices.Delete(slices.Clone(ds), victim, victim+1)
 					untilMembers(t, rest, rest[0].id, rest[1].id)
-					err := evs.ErrWouldBlock
-					for err == evs.ErrWouldBlock { // as in mark
-						err = rest[0].h.Flush(testContext(t))
-					}
+					err := untilAccepted(func() error { return rest[0].h.Flush(testContext(t)) })
 					if err != nil {
 						t.Errorf("Flush after the change: %v", err)
 					}

@@ -26,9 +26,7 @@ func checkGroupChange(t *testing.T, id evs.ProcessorID, c *evs.GroupChange) {
 func nextChange(t *testing.T, h *evs.Handle) *evs.GroupChange {
 	t.Helper()
 	for e, err := range h.Events(testContext(t)) {
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if e.Kind == evs.GroupChanged {
 			return e.GroupChange
 		}

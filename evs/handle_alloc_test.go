@@ -105,9 +105,7 @@ func TestNoAllocations(t *testing.T) {
 func joined(t *testing.T, cs []evs.Config) (hs []*evs.Handle) {
 	for _, p := range open(t, cs) {
 		h := openAt(t, p, evs.HandleOptions{WhenFull: evs.OverflowBlock})
-		if err := h.Join(t.Context(), testGroup); err != nil {
-			t.Fatal(err)
-		}
+		must(t, h.Join(t.Context(), testGroup))
 		hs = append(hs, h)
 	}
 	return hs

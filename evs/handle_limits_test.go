@@ -16,13 +16,15 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/proof/hub"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
 // TestMoreMembersThanExpected: a configuration of more members than memory was
 // provided for works, even when all send their longest messages at once.
 func TestMoreMembersThanExpected(t *testing.T) {
-	withBothHandlesInBubble(t, func(t *testing.T) {
+	testenv.Real(t) // the network in memory needs several times the CPU time for this much multicast
+	withBothHandles(t, func(t *testing.T) {
 		cs := configs(t, 7, multicast)
 		for i := range cs {
 			cs[i].Expect, cs[i].StartTogether, cs[i].Limits.MaxMessageBytes = evs.Expected{Count: 1}, false, 64<<10
@@ -30,9 +32,7 @@ func TestMoreMembersThanExpected(t *testing.T) {
 		}
 		ps := open(t, cs)
 		for _, p := range ps {
-			for len(p.Configuration().Members) < len(ps) {
-				time.Sleep(time.Millisecond)
-			}
+			rig.Until(t, "all are members", func() bool { return len(p.Configuration().Members) == len(ps) })
 		}
 		hs := handles(t, ps)
 		const each = 40
@@ -40,10 +40,7 @@ func TestMoreMembersThanExpected(t *testing.T) {
 		for _, h := range hs {
 			wg.Go(func() {
 				for range each {
-					err := evs.ErrWouldBlock
-					for err == evs.ErrWouldBlock { // as in mark
-						err = h.McastJoined(testContext(t), evs.Agreed, make([]byte, 64<<10))
-					}
+					err := untilAccepted(func() error { return h.McastJoined(testContext(t), evs.Agreed, make([]byte, 64<<10)) })
 					if err != nil {
 						t.Error(err)
 						return

@@ -123,10 +123,7 @@ func exchange(t *testing.T, hs []*evs.Handle, each, size int) {
 		wg.Go(func() {
 			for k := range each {
 				b := bytes.Repeat([]byte{byte(i), byte(k), byte(k >> 8)}, 1+k%(size/3))
-				err := evs.ErrWouldBlock
-				for err == evs.ErrWouldBlock { // on a busy machine, collect may not run for a while
-					err = h.McastJoined(ctx, evs.Guarantee(1+k%4), b)
-				}
+				err := untilAccepted(func() error { return h.McastJoined(ctx, evs.Guarantee(1+k%4), b) })
 				if err != nil {
 					t.Error(err)
 					return

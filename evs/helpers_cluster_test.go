@@ -16,6 +16,7 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/proof/bubble"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -256,6 +257,28 @@ func (l *logLines) with(text string) []string {
 	return slices.DeleteFunc(slices.Clone(l.lines), func(line string) bool { return !strings.Contains(line, text) })
 }
 
+// await waits for a line that contains a text.
+func (l *logLines) await(t testing.TB, text string) {
+	t.Helper()
+	awaitText(t, text, func() string { return strings.Join(l.with(""), "\n") })
+}
+
+func awaitAdvice(t testing.TB, p *evs.Processor, text string) {
+	t.Helper()
+	awaitText(t, text, func() string { return p.Stats().Advice })
+}
+
+// awaitText waits until the result of get contains a text.
+func awaitText(t testing.TB, text string, get func() string) {
+	t.Helper()
+	rig.Await(t, "there is the text "+text, func() error {
+		if got := get(); !strings.Contains(got, text) {
+			return fmt.Errorf("got %s", got)
+		}
+		return nil
+	})
+}
+
 // mustFail checks that err has all the words.
 func mustFail(t testing.TB, err error, words ...string) {
 	t.Helper()
@@ -275,7 +298,7 @@ func inBubble(t *testing.T, test func(*testing.T)) {
 	}
 }
 
-// withBothHandlesInBubble is inBubble in the subtests of withBothHandles.
+// withBothHandlesInBubble runs both subtests of withBothHandles with inBubble.
 func withBothHandlesInBubble(t *testing.T, test func(*testing.T)) {
 	withBothHandles(t, func(t *testing.T) { inBubble(t, test) })
 }

@@ -12,7 +12,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -21,6 +20,7 @@ import (
 	"stampede/evs"
 	"stampede/evs/evstest"
 	"stampede/internal/keyfile"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 	"stampede/wire"
 )
@@ -30,9 +30,7 @@ func newKey(t testing.TB) (path, id string) {
 	t.Helper()
 	path = filepath.Join(t.TempDir(), "key")
 	k, err := keyfile.Create(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return path, k.String()
 }
 
@@ -70,14 +68,11 @@ func addEverywhere(t testing.TB, ps []*evs.Processor, path string) {
 // DropKey wait for a moment only, which can be too short on a busy machine.
 func awaitKeys(t testing.TB, p *evs.Processor, right func(keys []string) bool) {
 	t.Helper()
-	for ctx := testContext(t); ; {
-		members, err := p.Keys(ctx)
+	rig.Until(t, "all members have the right keys", func() bool {
+		members, err := p.Keys(testContext(t))
 		must(t, err)
-		if !slices.ContainsFunc(members, func(m evs.MemberKeys) bool { return !right(m.Keys) }) {
-			return
-		}
-		time.Sleep(time.Millisecond)
-	}
+		return !slices.ContainsFunc(members, func(m evs.MemberKeys) bool { return !right(m.Keys) })
+	})
 }
 
 // use makes all members seal with a key that they have.
@@ -345,16 +340,9 @@ func TestRetiredKey(t *testing.T) {
 		use(t, ds[0].p, id)
 		drop(t, ds[0].p, old)
 		keepDiary(t, cs[2])
-		for i, want := range []string{
-			"address=10.0.0.3:1 what=it seals datagrams of this cluster with key " + old + ", and this processor has " + id + ": give all processors the same key file",
-			2: "what=it seals datagrams of this cluster with key " + id + ", and this processor has " + old,
-		} {
-			for ctx := testContext(t); want != "" && len(logs[i].with(want)) == 0; time.Sleep(time.Millisecond) {
-				if ctx.Err() != nil {
-					t.Fatalf("processor %d does not log %q:\n%s", i+1, want, strings.Join(logs[i].with(""), "\n"))
-				}
-			}
-		}
+		const seals = "what=it seals datagrams of this cluster with key %s, and this processor has %s"
+		logs[0].await(t, fmt.Sprintf("address=10.0.0.3:1 "+seals+": give all processors the same key file", old, id))
+		logs[2].await(t, fmt.Sprintf(seals, id, old))
 	})
 }
 

@@ -25,16 +25,10 @@ var news = evs.GroupNamed("news")
 func openHandle(t *testing.T, c *evstest.Cluster, id evs.ProcessorID, o evs.HandleOptions) *evs.Handle {
 	t.Helper()
 	p, err := evs.New(c.Config(id))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	h, err := p.Handle(o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := errors.Join(h.Join(t.Context(), news), p.Start(t.Context())); err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
+	must(t, errors.Join(h.Join(t.Context(), news), p.Start(t.Context())))
 	return h
 }
 
@@ -88,9 +82,7 @@ func TestBusyProgramMissesNothing(t *testing.T) {
 		ctx, stop := context.WithTimeout(t.Context(), 10*time.Second) // a message may be missing
 		defer stop()
 		n, err := h.Receive(ctx, buf)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return buf[:n]
 	}
 	for _, busy := range []struct {
@@ -120,9 +112,7 @@ func TestBusyProgramMissesNothing(t *testing.T) {
 					sent := 0
 					send := func(messages int) {
 						for range messages {
-							if err := one.McastJoined(t.Context(), evs.Agreed, numbered(sent, size)); err != nil {
-								t.Fatal(err)
-							}
+							must(t, one.McastJoined(t.Context(), evs.Agreed, numbered(sent, size)))
 							sent++
 						}
 						time.Sleep(100 * time.Millisecond)
@@ -169,13 +159,9 @@ func TestCompressedMessagesInUse(t *testing.T) {
 		config := c.Config(1)
 		config.Compress = evs.CompressS2
 		p, err := evs.New(config)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		one, err := p.Handle(evs.HandleOptions{})
-		if err = errors.Join(err, one.Join(t.Context(), news), p.Start(t.Context())); err != nil {
-			t.Fatal(err)
-		}
+		must(t, errors.Join(err, one.Join(t.Context(), news), p.Start(t.Context())))
 		go drain(one)
 		h := c.Handle(3, news)
 		time.Sleep(time.Second)
@@ -183,9 +169,7 @@ func TestCompressedMessagesInUse(t *testing.T) {
 		payload := func(n int) []byte { return fmt.Appendf(nil, "message %06d, which can be compressed", n) }
 		send := func() {
 			for range 500 {
-				if err := one.McastJoined(t.Context(), evs.Agreed, payload(sent)); err != nil {
-					t.Fatal(err)
-				}
+				must(t, one.McastJoined(t.Context(), evs.Agreed, payload(sent)))
 				sent++
 			}
 			time.Sleep(time.Millisecond)
@@ -193,9 +177,7 @@ func TestCompressedMessagesInUse(t *testing.T) {
 		receive := func(most int) []evs.Event {
 			events := make([]evs.Event, most)
 			n, err := h.TryReceive(events)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			return events[:n]
 		}
 		check := func(events []evs.Event) {
@@ -395,9 +377,7 @@ func TestEventsOfAClosedHandle(t *testing.T) {
 			go drain(one)
 			handles := []*evs.Handle{c.Handle(2, news), c.Handle(2, news), c.Handle(2, news)}
 			for i := range 100 {
-				if err := one.McastJoined(t.Context(), evs.Agreed, numbered(i, size)); err != nil {
-					t.Fatal(err)
-				}
+				must(t, one.McastJoined(t.Context(), evs.Agreed, numbered(i, size)))
 			}
 			time.Sleep(time.Second)
 			events := make([][]evs.Event, len(handles))
@@ -444,15 +424,11 @@ func TestHungPrograms(t *testing.T) {
 			config := c.Config(2)
 			config.Limits = evs.Limits{HistoryBytes: 8 << 20, ReassemblyBytes: 32 << 20} // the least
 			p, err := evs.New(config)
-			if err = errors.Join(err, p.Start(t.Context())); err != nil {
-				t.Fatal(err)
-			}
+			must(t, errors.Join(err, p.Start(t.Context())))
 			time.Sleep(time.Second) // until both are in one configuration
 			for i := range fewer(4, 2) {
 				h, err := p.Handle(evs.HandleOptions{})
-				if err = errors.Join(err, h.Join(t.Context(), news)); err != nil {
-					t.Fatal(err)
-				}
+				must(t, errors.Join(err, h.Join(t.Context(), news)))
 				if sendUntilBlocked(t, one, size, 12<<20) == 12<<20 {
 					t.Fatal("nobody waits for the program")
 				}
@@ -479,9 +455,7 @@ func TestLentMessageInUse(t *testing.T) {
 		lender, user := c.Handle(1, news), c.Handle(1, news)
 		page := numbered(7, batch.DefaultMinLendBytes)
 		number, err := lender.McastZeroCopy(t.Context(), evs.Agreed, []evs.Group{news}, [][]byte{page})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		released := make(chan struct{})
 		go func() {
 			for e := range lender.Events(t.Context()) {
@@ -548,14 +522,10 @@ func TestWaitingForAnotherHandle(t *testing.T) {
 			one := c.Handle(1, news)
 			go drain(one)
 			p, err := evs.New(c.Config(2))
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			silent, err1 := p.Handle(evs.HandleOptions{WhenFull: evs.OverflowBlock})
 			busy, err2 := p.Handle(evs.HandleOptions{WhenFull: o})
-			if err := errors.Join(err1, err2, silent.Join(t.Context(), news), busy.Join(t.Context(), news), p.Start(t.Context())); err != nil {
-				t.Fatal(err)
-			}
+			must(t, errors.Join(err1, err2, silent.Join(t.Context(), news), busy.Join(t.Context(), news), p.Start(t.Context())))
 			ended := make(chan error, 1)
 			go func() {
 				for buf := make([]evs.Event, 1); ; {
@@ -653,16 +623,12 @@ func TestHistoryInUse(t *testing.T) {
 				}
 			}
 		}
-		if err := senders[1].McastJoined(t.Context(), evs.Agreed, numbered(0, size)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, senders[1].McastJoined(t.Context(), evs.Agreed, numbered(0, size)))
 		sent[1]++
 		time.Sleep(time.Second)
 		buf := make([]evs.Event, 3) // for the configuration and the message
 		n, err := h.Receive(t.Context(), buf)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for range fewer(2, 1) {
 			send()
 			c.Crash(2)
@@ -701,27 +667,19 @@ func TestManyWorkers(t *testing.T) {
 			one := c.Handle(1, news)
 			go drain(one)
 			p, err := evs.New(c.Config(3))
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			const workers = 12
 			var hs []*evs.Handle
 			for range workers {
 				h, err := p.Handle(evs.HandleOptions{WhenFull: evs.OverflowBlock})
-				if err = errors.Join(err, h.Join(t.Context(), news)); err != nil {
-					t.Fatal(err)
-				}
+				must(t, errors.Join(err, h.Join(t.Context(), news)))
 				hs = append(hs, h)
 			}
-			if err := p.Start(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+			must(t, p.Start(t.Context()))
 			sent := 0
 			send := func() {
 				for range 3 {
-					if err := one.McastJoined(t.Context(), evs.Agreed, numbered(sent, size)); err != nil {
-						t.Fatal(err)
-					}
+					must(t, one.McastJoined(t.Context(), evs.Agreed, numbered(sent, size)))
 					sent++
 				}
 				time.Sleep(100 * time.Millisecond)
@@ -785,15 +743,11 @@ func TestNoSilentGap(t *testing.T) {
 				c.Handle(2)
 				go drain(one)
 				p, err := evs.New(c.Config(3))
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 				programs := sync.WaitGroup{}
 				for _, o := range []evs.Overflow{evs.OverflowDefault, evs.OverflowBlock, evs.OverflowDisconnect, evs.OverflowDefault} {
 					h, err := p.Handle(evs.HandleOptions{WhenFull: o, QueueBytes: 10 << 20})
-					if err = errors.Join(err, h.Join(t.Context(), news)); err != nil {
-						t.Fatal(err)
-					}
+					must(t, errors.Join(err, h.Join(t.Context(), news)))
 					r := rand.New(rand.NewPCG(seed, uint64(h.ID())))
 					pause, buf := time.Duration(r.IntN(8)+1)*time.Second, make([]evs.Event, 1+r.IntN(200))
 					programs.Go(func() {
@@ -824,9 +778,7 @@ func TestNoSilentGap(t *testing.T) {
 						}
 					})
 				}
-				if err := p.Start(t.Context()); err != nil {
-					t.Fatal(err)
-				}
+				must(t, p.Start(t.Context()))
 				stop := make(chan struct{})
 				restarts := sync.WaitGroup{}
 				restarts.Go(func() {
@@ -843,9 +795,7 @@ func TestNoSilentGap(t *testing.T) {
 					}
 				})
 				for i := range messages {
-					if err := one.McastJoined(t.Context(), evs.Agreed, numbered(i, 4+r.IntN(1<<r.IntN(18)))); err != nil {
-						t.Fatal(err)
-					}
+					must(t, one.McastJoined(t.Context(), evs.Agreed, numbered(i, 4+r.IntN(1<<r.IntN(18)))))
 					if r.IntN(100) == 0 {
 						upTo(r, 5*time.Second)
 					}

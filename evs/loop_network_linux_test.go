@@ -3,7 +3,6 @@
 package evs_test
 
 import (
-	"errors"
 	"net/netip"
 	"sync/atomic"
 	"testing"
@@ -12,6 +11,7 @@ import (
 	"stampede/batch"
 	"stampede/evs"
 	"stampede/internal/lab"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 	"stampede/sock"
 	"stampede/wire"
@@ -83,12 +83,7 @@ func TestLoopbackFollowsTheMembers(t *testing.T) {
 	}
 	sendUntilNoLoopback := func() {
 		t.Helper()
-		testenv.Retry(t, func() error {
-			if send() == 0 {
-				return errors.New("all messages loop back, although the other member is on another host")
-			}
-			return nil
-		})
+		rig.Until(t, "messages for another host do not loop back", func() bool { return send() > 0 })
 	}
 	join(2, &l.Hosts[1])
 	await(2)

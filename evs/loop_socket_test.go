@@ -1,16 +1,14 @@
 package evs_test
 
 import (
-	"fmt"
-	"net/netip"
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"stampede/batch"
 	"stampede/evs"
+	"stampede/internal/proof/bubble"
 	"stampede/internal/proof/hub"
 	"stampede/internal/proof/testenv"
 )
@@ -33,17 +31,10 @@ func TestLostFramesLeadToUDP(t *testing.T) {
 	t.Parallel()
 	for advice, onlyTrains := range map[string]bool{"sends by UDP": false, "sends trains by UDP": true} {
 		t.Run(advice, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				network := new(hub.Hub)
-				addresses := []netip.AddrPort{netip.MustParseAddrPort("10.0.0.1:1"), netip.MustParseAddrPort("10.0.0.2:1")}
-				cs := make([]evs.Config, len(addresses))
-				for i, own := range addresses {
-					port := network.Open(own, func() time.Duration { return 50 * time.Microsecond })
-					cs[i] = evs.Config{
-						ID: evs.ProcessorID(i + 1), Expect: evs.Expected{Count: 2}, StartTogether: true, Logger: quiet,
-						Network: badCard{port, onlyTrains}, Peers: addresses, Socket: evs.Socket{Kind: evs.SocketRing},
-						FailureTimeout: 400 * time.Millisecond,
-					}
+			bubble.Run(t, func(t *testing.T) {
+				cs := configs(t, 2, unicast)
+				for i := range cs {
+					cs[i].Network, cs[i].Socket.Kind = badCard{bubble.Port(t, cs[i].Bind), onlyTrains}, evs.SocketRing
 				}
 				ps := open(t, cs)
 				p, hs := ps[0], handles(t, ps)
@@ -72,12 +63,5 @@ func TestAdviceNamesASocketThatIsNotInEffect(t *testing.T) {
 	t.Parallel()
 	cs := configs(t, 1, unicast)
 	cs[0].Socket.Kind = evs.SocketRing
-	p := open(t, cs)[0]
-	testenv.Retry(t, func() error {
-		if advice := p.Stats().Advice; !strings.Contains(advice, `socket = "ring" is not in effect`) {
-			time.Sleep(time.Millisecond)
-			return fmt.Errorf("the advice is %q", advice)
-		}
-		return nil
-	})
+	awaitAdvice(t, open(t, cs)[0], `socket = "ring" is not in effect`)
 }

@@ -32,9 +32,7 @@ func (d *droppy) Overruns() uint64 { return d.dropped }
 func TestOverrunsInTheSamePass(t *testing.T) {
 	c := Config{ID: 1, Expect: Expected{Count: 1}, StartTogether: true}
 	s, err := Listen(c)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	network := &droppy{Socket: s, dropped: 5}
 	c.Network = network
 	p, pass := aloneByHand(t, c)

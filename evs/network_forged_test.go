@@ -62,9 +62,7 @@ func newForger(t *testing.T, sealed bool) *forger {
 	if sealed {
 		f.key = &seal.Key{1}
 		path = filepath.Join(t.TempDir(), "key")
-		if err := os.WriteFile(path, keyfile.Format(*f.key), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(path, keyfile.Format(*f.key), 0o600))
 	}
 	for i := range cs {
 		cs[i].Logger, cs[i].KeyFile, cs[i].Insecure = slog.New(f.log), path, false
@@ -154,9 +152,7 @@ func (f *forger) seal(b []byte) []byte {
 // newSealer returns a sealer for the configuration that f has learned.
 func (f *forger) newSealer() *seal.Sealer {
 	s, err := seal.New(evs.ClusterKey(f.cs[0].Cluster), rand.Reader, *f.key)
-	if err != nil {
-		f.t.Fatal(err)
-	}
+	must(f.t, err)
 	s.Salts = func(uint64) (wire.ConfigID, []wire.Salt) { return f.config, f.salts }
 	return s
 }
@@ -384,13 +380,9 @@ func (f *forger) loseSome(victim evs.ProcessorID) {
 func (f *forger) flood() time.Duration {
 	begin, text := time.Now(), fmt.Sprint("flood ", time.Now().UnixNano())
 	for range 500 {
-		if err := f.ds[2].h.McastJoined(testContext(f.t), evs.Agreed, make([]byte, 1000)); err != nil {
-			f.t.Fatal(err)
-		}
+		must(f.t, f.ds[2].h.McastJoined(testContext(f.t), evs.Agreed, make([]byte, 1000)))
 	}
-	if err := f.ds[2].h.McastJoined(testContext(f.t), evs.Agreed, []byte(text)); err != nil {
-		f.t.Fatal(err)
-	}
+	must(f.t, f.ds[2].h.McastJoined(testContext(f.t), evs.Agreed, []byte(text)))
 	untilReceived(f.t, f.ds, text, 3)
 	return time.Since(begin)
 }
@@ -426,9 +418,7 @@ func (f *forger) lieInPieces(n int) {
 		return f.datagram(lie, firstPiece(h.Seq)) // the same bytes whenever it is repeated
 	})
 	for range n {
-		if err := f.ds[1].h.McastJoined(testContext(f.t), evs.Agreed, make([]byte, 1300)); err != nil {
-			f.t.Fatal(err)
-		}
+		must(f.t, f.ds[1].h.McastJoined(testContext(f.t), evs.Agreed, make([]byte, 1300)))
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"stampede/batch"
 	"stampede/evs"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 	"stampede/sock"
 )
@@ -123,11 +124,7 @@ func TestCloseWakes(t *testing.T) {
 			}
 		}()
 		flusher := newHandle(t, ps[0])
-		for ctx := testContext(t); hs[1].Stats().Bytes < 300_000; time.Sleep(time.Millisecond) {
-			if ctx.Err() != nil {
-				t.Fatal("nothing arrives")
-			}
-		}
+		rig.Until(t, "messages wait", func() bool { return hs[1].Stats().Bytes >= 300_000 })
 		go func() {
 			var err error
 			for err == nil {

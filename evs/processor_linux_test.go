@@ -19,9 +19,7 @@ import (
 // ofThread is what the calling thread may run on.
 func ofThread(t *testing.T) (set unix.CPUSet) {
 	t.Helper()
-	if err := unix.SchedGetaffinity(0, &set); err != nil {
-		t.Fatal(err)
-	}
+	must(t, unix.SchedGetaffinity(0, &set))
 	return set
 }
 
@@ -81,9 +79,7 @@ func readable(t *testing.T, conn syscall.RawConn, ms int) (yes bool) {
 		}
 		yes = n == 1
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return yes
 }
 

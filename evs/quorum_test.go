@@ -47,9 +47,7 @@ func startExpecting(t *testing.T, c *evstest.Cluster, id evs.ProcessorID, only b
 		t.Cleanup(func() { p.Close() })
 		err = p.Start(t.Context())
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return p
 }
 
@@ -111,9 +109,7 @@ func TestOnlyExpectedExcludesAndAdmits(t *testing.T) {
 			rest := slices.DeleteFunc(slices.Clone(ids), func(id evs.ProcessorID) bool { return id == removed })
 			for _, list := range [][]evs.ProcessorID{ids, rest, ids} {
 				for _, id := range rest {
-					if err := all[id].SetExpected(evs.Expected{IDs: list}); err != nil {
-						t.Fatal(err)
-					}
+					must(t, all[id].SetExpected(evs.Expected{IDs: list}))
 				}
 				time.Sleep(2 * time.Second)
 				settled := all[2].Configuration()

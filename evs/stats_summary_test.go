@@ -4,12 +4,12 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
-	"strings"
 	"testing"
 	"time"
 
 	"stampede/evs"
 	"stampede/evs/evstest"
+	"stampede/internal/proof/rig"
 )
 
 func TestSummary(t *testing.T) {
@@ -38,26 +38,18 @@ func TestMembersInTheLog(t *testing.T) {
 			cs[i].Expect.IDs, cs[i].FailureTimeout = []evs.ProcessorID{1, 2, 3}, 5*time.Second
 		}
 		cs[0].Logger = slog.New(&log)
-		await := func(text string) {
-			t.Helper()
-			for ctx := testContext(t); len(log.with(text)) == 0; time.Sleep(time.Millisecond) {
-				if ctx.Err() != nil {
-					t.Fatalf("%q is not in the log:\n%s", text, strings.Join(log.with(""), "\n"))
-				}
-			}
-		}
 		open(t, cs[:1])
-		await("WARN processors are missing status=1 of 3 members, missing 2 (never heard), 3 (never heard) advice=start processors 2 and 3")
+		log.await(t, "WARN processors are missing status=1 of 3 members, missing 2 (never heard), 3 (never heard) advice=start processors 2 and 3")
 		others := open(t, cs[1:])
-		await("INFO no processor is missing now status=3 of 3 members")
+		log.await(t, "INFO no processor is missing now status=3 of 3 members")
 		must(t, others[0].Leave(testContext(t)))
-		await("left=[2]")
+		log.await(t, "left=[2]")
 		if lost := log.with("WARN configuration"); len(lost) > 0 {
 			t.Errorf("%q, but nobody was lost", lost)
 		}
 		must(t, others[1].Close())
-		await("left=[3]")
-		await("WARN configuration")
+		log.await(t, "left=[3]")
+		log.await(t, "WARN configuration")
 	})
 }
 
@@ -71,11 +63,7 @@ func TestAdviceNamesRefusals(t *testing.T) {
 		}
 		p := open(t, cs[:1])[0]
 		open(t, cs[1:]) // the configuration of the first one does not change
-		for ctx := testContext(t); !strings.Contains(p.Stats().Advice, "another name"); time.Sleep(time.Millisecond) {
-			if ctx.Err() != nil {
-				t.Fatal(p.Stats().Advice)
-			}
-		}
+		awaitAdvice(t, p, "another name")
 	})
 }
 
@@ -92,16 +80,7 @@ func TestSetExpected(t *testing.T) {
 		must(t, <-started)
 		says := func(want string) {
 			t.Helper()
-			for ctx := testContext(t); ; time.Sleep(time.Millisecond) {
-				s := p.Stats()
-				got := s.Summary()
-				if got == want {
-					return
-				}
-				if ctx.Err() != nil {
-					t.Fatalf("%q, want %q", got, want)
-				}
-			}
+			rig.Until(t, "the summary is "+want, func() bool { s := p.Stats(); return s.Summary() == want })
 		}
 		says("1 of 1 members")
 		must(t, p.SetExpected(evs.Expected{IDs: []evs.ProcessorID{1, 7}}))

@@ -17,6 +17,7 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/lab"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -76,9 +77,8 @@ func (r linkRun) open(t *testing.T, l *lab.Lab) []*evs.Processor {
 func awaitLinks(t *testing.T, ps []*evs.Processor, link int, data bool) {
 	t.Helper()
 	for _, p := range ps {
-		testenv.Retry(t, func() error {
+		rig.Await(t, "the link works", func() error {
 			if all := p.Stats().Links; all[link].Trouble != "" || len(all[link].Members) != len(ps)-1 || data && !all[link].Data {
-				time.Sleep(5 * time.Millisecond)
 				return fmt.Errorf("processor %d: %+v", p.Self().ID, all)
 			}
 			return nil
@@ -218,8 +218,7 @@ func TestProcessorFollowsItsLinks(t *testing.T) {
 				r.transmit(t, ps, func() {
 					must(t, host.Command(t.Context(), "sh", "-c", "ip -4 address flush dev eth0 && ip address add 10.77.0.101/24 dev eth0").Run())
 				})
-				testenv.Retry(t, func() error {
-					time.Sleep(50 * time.Millisecond)
+				rig.Await(t, "the new address is known", func() error {
 					if m := ps[1].Stats().Links[0].Members[0]; m.Address.Addr().String() != "10.77.0.101" {
 						return fmt.Errorf("%+v", m)
 					}

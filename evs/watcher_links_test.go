@@ -15,6 +15,7 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/proof/hub"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 	"stampede/sock"
 )
@@ -300,7 +301,7 @@ func TestLinksChangeWhileMessagesFlow(t *testing.T) {
 		must(t, set(i, d.p.Info().Local, evs.Link{Bind: at(1, i+1)}))
 	}
 	for i, d := range ds {
-		testenv.Retry(t, func() error { return set(i, at(1, i+1)) })
+		rig.Await(t, "the first link can be removed", func() error { return set(i, at(1, i+1)) })
 		if links := d.p.Stats().Links; len(links) != 1 || links[0].Address.Addr() != at(1, i+1).Addr() {
 			t.Errorf("processor %d has the links %+v", d.id, links)
 		}
@@ -326,13 +327,7 @@ func TestProcessorKeepsItsLinkIfNoNewOneOpens(t *testing.T) {
 	p, own := open(t, []evs.Config{c})[0], c.Bind
 	c.Bind = other.Info().Local
 	mustFail(t, p.SetLinks(t.Context(), c), "address already in use")
-	testenv.Retry(t, func() error {
-		if got := p.Stats().Links[0]; got.Address != own {
-			time.Sleep(50 * time.Millisecond)
-			return fmt.Errorf("the link is %+v, want it at %v", got, own)
-		}
-		return nil
-	})
+	awaitText(t, own.String(), func() string { return p.Stats().Links[0].Address.String() })
 }
 
 // slowHost is a network on a host whose kernel answers late, as it does while a card is reset.

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"stampede/evs"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -120,9 +121,7 @@ func TestBindName(t *testing.T) {
 		t.Error(err)
 	}
 	own, err := net.InterfaceAddrs()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for _, a := range own {
 		a, _ := netip.ParsePrefix(a.String())
 		if !a.Addr().Is4() || a.Addr().IsLoopback() {
@@ -130,9 +129,7 @@ func TestBindName(t *testing.T) {
 		}
 		setName("own.test", "127.0.1.1", "2001:db8::1", a.Addr().String())
 		p, err := evs.New(evs.Config{ID: 1, BindName: "own.test", Insecure: true})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if got := p.Info().Local.Addr(); got != a.Addr() {
 			t.Errorf("bound to %v, not %v", got, a.Addr())
 		}
@@ -150,17 +147,9 @@ func TestAdviceNamesUnknownPeer(t *testing.T) {
 	c := configs(t, 1, unicast)[0]
 	c.PeerNames, c.Expect, c.StartTogether = []string{"new.test:1"}, evs.Expected{Count: 2}, false
 	p := open(t, []evs.Config{c})[0]
-	await := func(advice string, want bool) {
-		t.Helper()
-		for ctx := testContext(t); strings.Contains(p.Stats().Advice, advice) != want; time.Sleep(time.Millisecond) {
-			if ctx.Err() != nil {
-				t.Fatal(p.Stats().Advice)
-			}
-		}
-	}
-	await("correct new.test:1 in peers", true)
+	awaitAdvice(t, p, "correct new.test:1 in peers")
 	setName("new.test", "::1")
-	await("new.test has only IPv6 addresses", true)
+	awaitAdvice(t, p, "new.test has only IPv6 addresses")
 	setName("new.test", "127.0.0.1")
-	await("new.test", false)
+	rig.Until(t, "the advice is gone", func() bool { return !strings.Contains(p.Stats().Advice, "new.test") })
 }

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"stampede/evs"
 	"stampede/internal/proof/bubble"
@@ -80,14 +81,9 @@ func TestFirstClients(t *testing.T) {
 				t.Error(err)
 			}
 		}()
-		eventually(t, "the daemon's socket", func() bool {
-			h, err := evs.Dial(ctx, o.Socket, evs.HandleOptions{Name: "stampede"})
-			if err == nil {
-				t.Cleanup(func() { h.Close() })
-				err = h.Join(testContext(t), group)
-			}
-			return err == nil
-		})
+		synctest.Wait() // until the daemon listens
+		r := &rig{t: t, socket: o.Socket}
+		r.dial(evs.HandleOptions{Name: "stampede"})
 		control, err := DialControl(ctx, o.Socket, "test")
 		must(t, err)
 		defer control.Close()
@@ -97,11 +93,7 @@ func TestFirstClients(t *testing.T) {
 			if err := control.Query(ctx, "members", &c); err != nil || len(c.Members) > 0 {
 				t.Errorf("before %s is there: %+v, %v", name, c, err)
 			}
-			h, err := evs.Dial(ctx, o.Socket, evs.HandleOptions{Name: name})
-			must(t, err)
-			defer h.Close()
-			must(t, h.Join(testContext(t), group))
-			all = append(all, h)
+			all = append(all, r.dial(evs.HandleOptions{Name: name}))
 		}
 		for _, h := range all {
 			events := make([]evs.Event, 1)
@@ -138,11 +130,9 @@ func TestWaitForProcessors(t *testing.T) {
 				t.Error(err)
 			}
 		}()
-		var control *Control
-		eventually(t, "the daemon's socket", func() (ok bool) {
-			control, err = DialControl(ctx, o.Socket, "test")
-			return err == nil
-		})
+		synctest.Wait() // until the daemon listens
+		control, err := DialControl(ctx, o.Socket, "test")
+		must(t, err)
 		defer control.Close()
 		eventually(t, "the missing processor", func() bool {
 			var s Status

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -68,10 +67,8 @@ func TestConnectCycles(t *testing.T) {
 		ctx := testContext(t)
 		cycle := func() {
 			h, err := evs.Dial(ctx, r.socket, evs.HandleOptions{})
-			if err == nil {
-				err = h.Join(ctx, group)
-			}
 			must(t, err)
+			must(t, h.Join(ctx, group))
 			must(t, h.McastJoined(ctx, evs.Agreed, []byte("hello")))
 			h.Close()
 		}
@@ -304,21 +301,17 @@ func TestFloodingItself(t *testing.T) {
 		ctx, b, q := testContext(t), make([]byte, size), r.s.clientList()[0].events
 		flood := func(messages int) {
 			for range messages {
-				testenv.Must(t, h.McastJoined(ctx, evs.Agreed, b))
+				must(t, h.McastJoined(ctx, evs.Agreed, b))
 			}
 		}
 		flood(first)
 		eventually(t, "a full ring", func() bool { return q.bytes.Load() > eventRingBytes/2 })
-		var flooded atomic.Bool
 		var wg sync.WaitGroup
 		defer wg.Wait()
-		defer flooded.Store(true)
 		wg.Go(func() {
 			got := 0
 			for e, err := range h.Events(ctx) {
-				if !flooded.Load() {
-					time.Sleep(time.Millisecond)
-				}
+				time.Sleep(time.Millisecond)
 				if err != nil {
 					t.Errorf("after %d of %d messages: %v", got, n, err)
 				} else if e.Kind == evs.Deliver {
@@ -375,9 +368,7 @@ func (noBuffers) Write(func(fd uintptr) bool) error { return syscall.ENOBUFS }
 // TestNoBuffers: events wait if the system has no memory for a write.
 func TestNoBuffers(t *testing.T) {
 	own, file, err := ipcio.SocketPair(smallSendBuffer)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer own.Close()
 	defer file.Close()
 	s := &socketTransport{eventSocket: eventSocket{own, ipcio.NewWriter(noBuffers{})}}

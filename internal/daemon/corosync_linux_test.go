@@ -318,12 +318,12 @@ func twoHosts(t *testing.T, policy Policy) (r *rig, x *library, h *evs.Handle) {
 	x.wantEvent(abi.EventCPGChange, 1)
 	key := evs.Group(x.wantMessage(nil).Groups[0])
 	p, err := evs.New(r.corosyncConfig(2, addresses))
-	testenv.Must(t, err)
+	must(t, err)
 	t.Cleanup(func() { p.Leave(testContext(t)) })
 	h, err = p.Handle(evs.HandleOptions{GroupChanges: true, WhenFull: evs.OverflowBlock})
-	testenv.Must(t, err)
-	testenv.Must(t, h.Join(t.Context(), key))
-	testenv.Must(t, p.Start(t.Context()))
+	must(t, err)
+	must(t, h.Join(t.Context(), key))
+	must(t, p.Start(t.Context()))
 	x.wantEvent(abi.EventCPGChange, 2)
 	eventually(t, "the hosts have met", func() bool { return len(p.Configuration().Members) == 2 })
 	return r, x, h
@@ -338,7 +338,7 @@ func TestCPGProgramThatIsBehind(t *testing.T) {
 			bubble.Run(t, func(t *testing.T) {
 				_, x, h := twoHosts(t, Policy{QueueBytes: queueBytes})
 				key, payload := h.Groups(), make([]byte, messageBytes)
-				testenv.Must(t, h.Leave(t.Context(), key...))
+				must(t, h.Leave(t.Context(), key...))
 				x.wantEvent(abi.EventCPGChange, 1)
 				go func() {
 					for range h.Events(t.Context()) {

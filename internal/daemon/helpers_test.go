@@ -46,8 +46,8 @@ func testConfig(t testing.TB) evs.Config {
 func startProcessor(t testing.TB, c evs.Config) *evs.Processor {
 	t.Helper()
 	p, err := evs.New(c)
-	testenv.Must(t, err)
-	testenv.Must(t, p.Start(testContext(t)))
+	must(t, err)
+	must(t, p.Start(testContext(t)))
 	return p
 }
 

@@ -34,10 +34,8 @@ func TestHTTPStatusIsThatOfTheQuery(t *testing.T) {
 		eventually(t, "the sequencer in Stats", func() bool { return r.p.Stats().Sequencer != 0 })
 		var byHTTP, queried Status
 		answer, err := r.s.query("status")
-		if err == nil {
-			err = json.Unmarshal(answer, &queried)
-		}
 		must(t, err)
+		must(t, json.Unmarshal(answer, &queried))
 		must(t, json.Unmarshal(r.s.get(t, "/status").Body.Bytes(), &byHTTP))
 		byHTTP.Now = queried.Now
 		a, _ := json.Marshal(byHTTP)

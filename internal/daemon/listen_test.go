@@ -53,13 +53,12 @@ func TestSocketIsMadeAgain(t *testing.T) {
 	bubble.Run(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(testContext(t))
 		socket := filepath.Join(t.TempDir(), "d", "s")
-		removed := []string{filepath.Join(t.TempDir(), "d"), filepath.Join(t.TempDir(), "d")}
 		ended := running(t, ctx, socket)
 		before, err := evs.Dial(testContext(t), socket, evs.HandleOptions{})
 		must(t, err)
 		defer before.Close()
-		for _, to := range removed {
-			must(t, os.Rename(filepath.Dir(socket), to))
+		for range 2 {
+			must(t, os.RemoveAll(filepath.Dir(socket)))
 			time.Sleep(time.Second - 1)
 			if _, err := os.Lstat(socket); err == nil {
 				t.Error("the daemon looks for its socket more than once a second")

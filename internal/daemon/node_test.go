@@ -16,7 +16,7 @@ func TestNodeClient(t *testing.T) {
 	t.Parallel()
 	const client = "../../examples/node/stampede.js"
 	_, err := os.Stat(client) // so that the cache of go test notices a change
-	testenv.Must(t, err)
+	must(t, err)
 	node := func(socket string, args ...string) (string, error) {
 		c := exec.CommandContext(testenv.Context(t), "node", args...)
 		c.Env = append(os.Environ(), "STAMPEDE_SOCKET="+socket)

@@ -41,9 +41,7 @@ func (r *rig) as(uid int, f func()) {
 func (r *rig) openToAll() {
 	dir := filepath.Dir(r.socket)
 	for path, mode := range map[string]os.FileMode{r.socket: 0o666, dir: 0o755, filepath.Dir(dir): 0o755} {
-		if err := os.Chmod(path, mode); err != nil {
-			r.t.Fatal(err)
-		}
+		must(r.t, os.Chmod(path, mode))
 	}
 }
 

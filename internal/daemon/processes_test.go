@@ -80,12 +80,8 @@ func start(t *testing.T, role, socket string) *exec.Cmd {
 	c.Env = append(os.Environ(), roleVariable+"="+role+":"+socket)
 	c.Stderr = os.Stderr
 	out, err := c.StdoutPipe()
-	if err == nil {
-		err = c.Start()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
+	must(t, c.Start())
 	t.Cleanup(func() { c.Process.Kill(); c.Wait() })
 	line, err := bufio.NewReader(out).ReadString('\n')
 	if err != nil || line != "ready\n" {
@@ -151,12 +147,10 @@ func TestKilledDaemon(t *testing.T) {
 	testenv.Real(t)
 	socket := filepath.Join(t.TempDir(), "s")
 	first := start(t, "daemon", socket)
+	r := &rig{t: t, socket: socket}
 	var hs []*evs.Handle
 	for range 4 {
-		h, err := evs.Dial(testContext(t), socket, evs.HandleOptions{})
-		must(t, err)
-		must(t, h.Join(testContext(t), group))
-		hs = append(hs, h)
+		hs = append(hs, r.dial(evs.HandleOptions{}))
 	}
 	flowing := make(chan struct{})
 	var once sync.Once
@@ -205,10 +199,7 @@ func TestKilledDaemon(t *testing.T) {
 	start(t, "daemon", socket)
 	for _, old := range hs {
 		old.Close()
-		h, err := evs.Dial(testContext(t), socket, evs.HandleOptions{})
-		must(t, err)
-		must(t, h.Join(testContext(t), group))
-		defer h.Close()
+		r.dial(evs.HandleOptions{})
 	}
 }
 
@@ -266,9 +257,7 @@ func TestStop(t *testing.T) {
 		socket := filepath.Join(t.TempDir(), "s")
 		ctx, stop := context.WithCancel(testContext(t))
 		done := running(t, ctx, socket)
-		h, err := evs.Dial(testContext(t), socket, evs.HandleOptions{})
-		must(t, err)
-		must(t, h.Join(testContext(t), group))
+		h := (&rig{t: t, socket: socket}).dial(evs.HandleOptions{})
 		const n = 500
 		for k := range n {
 			if _, err := h.McastConfirmed(testContext(t), evs.Safe, []evs.Group{group}, []byte{byte(k)}); err != nil {
@@ -310,14 +299,14 @@ func TestStartAfterStopCommand(t *testing.T) {
 		for range 20 {
 			ctx, stop := context.WithCancel(testContext(t))
 			done := running(t, ctx, socket)
-			defer func() { stop(); testenv.Must(t, <-done) }()
+			defer func() { stop(); must(t, <-done) }()
 			c, err := DialControl(testContext(t), socket, "test")
-			testenv.Must(t, err)
+			must(t, err)
 			defer c.Close()
 			if _, err := c.Command(testContext(t), "stop"); !errors.Is(err, ErrAbsent) {
-				testenv.Must(t, err)
+				must(t, err)
 			}
-			testenv.Must(t, c.WaitEnd(testContext(t)))
+			must(t, c.WaitEnd(testContext(t)))
 		}
 	})
 }

@@ -58,9 +58,7 @@ func (x *ringClient) close() {
 // store sets a control word, and sends both doorbells.
 func (x *ringClient) store(at int64, v uint32) {
 	mem, err := unix.Mmap(int(x.memory.Fd()), 0, ipc.RingDataAt, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
-	if err != nil {
-		x.t.Fatal(err)
-	}
+	must(x.t, err)
 	defer unix.Munmap(mem)
 	(*atomic.Uint32)(unsafe.Pointer(&mem[at])).Store(v)
 	x.conn.Write([]byte{1})
@@ -274,9 +272,7 @@ func TestRingsCountAsMemory(t *testing.T) {
 // TestRequestWindow: the room in the request ring follows the rate of a cluster that is slower than the program.
 func TestRequestWindow(t *testing.T) {
 	memory, file, err := ipcio.CreateMemory(requestRingBytes, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer memory.Close()
 	defer file.Close()
 	reader, _ := memory.DaemonSide()
@@ -382,9 +378,7 @@ func TestLastEvents(t *testing.T) {
 func maps(t *testing.T) (list []uintptr) {
 	t.Helper()
 	b, err := os.ReadFile("/proc/self/maps")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for line := range bytes.Lines(b) {
 		if !bytes.Contains(line, []byte("stampede-rings")) {
 			continue

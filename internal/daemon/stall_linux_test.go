@@ -13,7 +13,6 @@ import (
 	"stampede/internal/corosync/abi"
 	"stampede/internal/daemon/ipc"
 	"stampede/internal/proof/bubble"
-	"stampede/internal/proof/testenv"
 )
 
 func TestStalledDaemonTellsNoMembers(t *testing.T) {
@@ -22,23 +21,23 @@ func TestStalledDaemonTellsNoMembers(t *testing.T) {
 		c := testConfig(t)
 		c.Expect.Count = 1
 		p, err := evs.New(c)
-		testenv.Must(t, err)
+		must(t, err)
 		defer p.Close()
 		s := NewServer(p, ServerOptions{})
 		defer s.Close()
-		testenv.Must(t, s.serveCorosync(corosync.Options{}))
+		must(t, s.serveCorosync(corosync.Options{}))
 		go s.Serve(bubble.Listen(t, r.socket))
-		testenv.Must(t, p.Start(t.Context()))
+		must(t, p.Start(t.Context()))
 		s.corosync.AwaitRing()
 		x := r.library(abi.LibraryCmap, 1)
 		control, err := DialControl(testContext(t), r.socket, "test")
-		testenv.Must(t, err)
+		must(t, err)
 		defer control.Close()
 
 		hung, resume := context.WithCancel(t.Context())
 		defer resume()
 		h, err := p.Handle(evs.HandleOptions{})
-		testenv.Must(t, err)
+		must(t, err)
 		go h.Serve(t.Context(), func([]evs.Event) error { <-hung.Done(); return nil })
 		eventually(t, "the stall", p.Stalled)
 

@@ -111,10 +111,7 @@ func TestStopOfAFlood(t *testing.T) {
 		counts := make([]int, len(ahead))
 		var handles []*evs.Handle
 		for i := range counts {
-			h, err := evs.Dial(testContext(t), socket, evs.HandleOptions{})
-			must(t, err)
-			must(t, h.Join(testContext(t), group))
-			defer h.Close()
+			h := (&rig{t: t, socket: socket}).dial(evs.HandleOptions{})
 			handles = append(handles, h)
 			all.Go(func() {
 				defer endReading()
@@ -215,9 +212,7 @@ func TestLastEventsOfTheProcessor(t *testing.T) {
 		const messages = 10 // the transports take them, however late the client reads
 		h := r.dial(evs.HandleOptions{})
 		send(t, h, messages)
-		if err := errors.Join(h.Flush(testContext(t)), r.p.Leave(testContext(t))); err != nil {
-			t.Fatal(err)
-		}
+		must(t, errors.Join(h.Flush(testContext(t)), r.p.Leave(testContext(t))))
 		receive(t, h, messages)
 		if _, err := drain(t, h); !errors.Is(err, evs.ErrClosed) {
 			t.Error(err)
