@@ -27,6 +27,7 @@ measure() {
 }
 
 # The speed of a machine drifts, so what is compared runs in many short rounds.
+# README.md and docs/performance.md state these durations outside their generated parts.
 brief=(--warmup 200ms --duration 400ms)
 measure overview --suite overview --repeat "$rounds" "${brief[@]}" --record "$scratch/recording" --report "$scratch/report.html"
 for size in 64 1350; do
