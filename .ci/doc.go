@@ -2,5 +2,5 @@
 // one of them runs "go test ./..." itself. That pattern leaves out directories whose names begin with a dot, so run them
 // by the name of their step:
 //
-//	.ci/run packages systems fork readme
+//	.ci/run packages systems fork readme runner
 package ci

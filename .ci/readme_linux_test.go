@@ -19,6 +19,7 @@ import (
 )
 
 // TestREADME pastes the commands of the README and the first steps into a shell, as an ordinary user in an empty directory.
+// Its go test includes the long tests, and leaves those that run in real time or need root to TestPostponed.
 func TestREADME(t *testing.T) {
 	testenv.NeedRoot(t)
 	r := newReader(t)
@@ -54,37 +55,56 @@ const nobody = "65534"
 type reader struct {
 	scratch string   // holds the home directory, and what the reader may only read
 	env     []string // the reader's environment
+	mounts  string   // the path of the reader's mount namespace
 }
 
 func (r *reader) path(name string) string { return filepath.Join(r.scratch, name) }
 
-// newReader makes a reader's home directory. It moves the calling goroutine to a mount namespace of its own.
+// scratch returns the directory that the steps of one run share.
+func scratch(t *testing.T) string {
+	dir := os.Getenv("CI_SCRATCH")
+	if dir == "" {
+		t.Fatal("run this test with .ci/run readme")
+	}
+	return dir
+}
+
+// newReader makes a reader's home directory, unless an earlier step has done so. It moves the calling goroutine to a
+// mount namespace of its own.
 func newReader(t *testing.T) *reader {
-	scratch, err := os.MkdirTemp("", "ci") // t.TempDir would make the paths of sockets too long
-	testenv.Must(t, err)
-	t.Cleanup(func() { os.RemoveAll(scratch) })
-	testenv.Must(t, os.Chmod(scratch, 0o755))
-	r := &reader{scratch: scratch}
-	run(t, scratch, "mkdir", "-p", "proxy", "built", "work", "home/tmp", "home/reader", "home/cache")
-	repository := r.path("home/git/stampede")
-	run(t, root, "git", "init", "-q", "--bare", "--initial-branch", "main", repository)
-	run(t, root, "git", "push", "-q", repository, cmp.Or(run(t, root, "git", "stash", "create"), "HEAD")+":refs/heads/main")
+	r := &reader{scratch: scratch(t)}
+	run(t, r.scratch, "mkdir", "-p", "proxy", "built", "work", "home/tmp", "home/reader", "home/cache")
 
 	// The reader's build cache begins with all that was built here, which saves minutes if GOFLAGS has -trimpath.
 	runtime.LockOSThread() // never unlocked, so that the thread ends with the goroutine
 	testenv.Must(t, syscall.Unshare(syscall.CLONE_NEWNS))
+	r.mounts = fmt.Sprintf("/proc/%d/task/%d/ns/mnt", os.Getpid(), syscall.Gettid())
 	run(t, "/", "mount", "--make-rprivate", "/")
 	goEnv := func(name string) string { return run(t, root, "go", "env", name) }
 	mount(t, r.path("home/cache"), "-t", "overlay", "overlay", "-o",
 		"metacopy=on,lowerdir="+goEnv("GOCACHE")+",upperdir="+r.path("built")+",workdir="+r.path("work"))
 	mount(t, r.path("proxy"), "--bind", "-o", "ro", filepath.Join(goEnv("GOMODCACHE"), "cache/download"))
-	run(t, scratch, "chown", "-R", nobody+":"+nobody, "home")
+	repository := r.path("home/git/stampede")
+	if _, err := os.Stat(repository); err != nil {
+		commit := cmp.Or(run(t, root, "git", "stash", "create"), "HEAD")
+		run(t, root, "git", "init", "-q", "--bare", "--initial-branch", "main", repository)
+		run(t, root, "git", "push", "-q", repository, commit+":refs/heads/main")
+		run(t, r.scratch, "chown", "-R", nobody+":"+nobody, "home")
+	}
 
-	r.env = append(os.Environ(), testenv.RequireAll+"=", testenv.LongTests+"=",
+	r.env = append(os.Environ(), testenv.RequireAll+"=",
+		testenv.PostponeReal+"=1", testenv.PostponeTo+"="+r.path("postponed"),
+		"GOFLAGS="+goEnv("GOFLAGS")+" -count=1 -timeout=60m -skip=^TestRelease$", // that test is the step compat
 		"HOME="+r.path("home"), "TMPDIR="+r.path("home/tmp"), "PATH="+r.path("home/go/bin")+":"+os.Getenv("PATH"),
 		"GOPATH="+r.path("home/go"), "GOMODCACHE=", "GOCACHE="+r.path("home/cache"), "GOPROXY=file://"+r.path("proxy")+","+goEnv("GOPROXY"),
 		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url.file://"+r.path("home/git")+"/.insteadOf", "GIT_CONFIG_VALUE_0=https://git.example.com/you/")
 	return r
+}
+
+// launcher returns the words that run a command as the reader, in a directory.
+func (r *reader) launcher(dir string) []string {
+	return []string{"nsenter", "--mount=" + r.mounts,
+		"setpriv", "--reuid=" + nobody, "--regid=" + nobody, "--clear-groups", "--no-new-privs", "env", "-C", dir}
 }
 
 // mount mounts a file system at dir until the test ends.
@@ -102,14 +122,14 @@ func (r *reader) paste(t *testing.T, dir string, commands []string) {
 	defer cancel()
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	shell := exec.CommandContext(ctx, "setpriv", "--reuid="+nobody, "--regid="+nobody, "--clear-groups", "--no-new-privs", "bash", "-euv", script)
-	shell.Dir, shell.Env = filepath.Join(r.path("home/reader"), dir), r.env
-	shell.Stdout, shell.Stderr = os.Stdout, os.Stdout
+	command := append(r.launcher(filepath.Join(r.path("home/reader"), dir)), "bash", "-euv", script)
+	shell := exec.CommandContext(ctx, command[0], command[1:]...)
+	shell.Env, shell.Stdout, shell.Stderr = r.env, os.Stdout, os.Stdout
 	shell.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	shell.Cancel = func() error { return syscall.Kill(-shell.Process.Pid, syscall.SIGKILL) }
 	testenv.Must(t, shell.Start())
 	defer shell.Cancel() // ends what the commands have left running
 	if err := shell.Wait(); err != nil {
-		t.Fatalf("the last command above has failed: %v", cmp.Or(ctx.Err(), err))
+		t.Errorf("the last command above has failed: %v", cmp.Or(ctx.Err(), err))
 	}
 }

@@ -1,0 +1,140 @@
+package ci
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"stampede/internal/proof/testenv"
+)
+
+// slowest are the packages that start first, so that none of them runs alone at the end.
+var slowest = []string{"cmd/stampede", "evs/libevs", "evs", "internal/proof/pacemaker", "evs/corosync",
+	"internal/proof/differential", "internal/proof/networks", "sock", "internal/daemon"}
+
+// TestPostponed runs the tests that earlier steps have postponed, from the binaries that those have compiled. The
+// README's tests run as its reader, except for those that take long or need root.
+func TestPostponed(t *testing.T) {
+	testenv.NeedRoot(t)
+	top, err := filepath.Abs(root)
+	testenv.Must(t, err)
+	var r *reader
+	jobs := map[string][]testenv.Job{} // by package
+	for _, job := range testenv.Jobs(t, filepath.Join(scratch(t), "postponed")) {
+		clone := top
+		if job.User != 0 {
+			if r == nil {
+				r = newReader(t)
+			}
+			clone = r.path("home/reader/stampede")
+		}
+		pkg, err := filepath.Rel(clone, job.Dir)
+		testenv.Must(t, err)
+		jobs[pkg] = append(jobs[pkg], job)
+	}
+
+	var running sync.WaitGroup
+	slots := make(chan struct{}, 2*runtime.NumCPU()) // these tests wait for about half of the time
+	for _, pkg := range slices.Concat(slowest, slices.Sorted(maps.Keys(jobs))) {
+		list := jobs[pkg]
+		delete(jobs, pkg)
+		slots <- struct{}{}
+		running.Go(func() {
+			defer func() { <-slots }()
+			for _, job := range list { // one after the other, because examples use fixed ports
+				if job.User == 0 {
+					runJob(t, pkg, job)
+					continue
+				}
+				for _, rest := range r.runJob(t, pkg, job) {
+					rest.User, rest.Dir, rest.Env = 0, filepath.Join(top, pkg), nil
+					runJob(t, pkg, rest)
+				}
+			}
+		})
+	}
+	running.Wait()
+}
+
+// runJob runs a job as the reader, and returns what is left for root.
+func (r *reader) runJob(t *testing.T, pkg string, job testenv.Job) []testenv.Job {
+	rest := filepath.Join(filepath.Dir(job.Program), "rest")
+	testenv.Must(t, errors.Join(os.Mkdir(rest, 0o755), os.Chown(rest, job.User, -1)))
+	job.Env = append(job.Env, testenv.PostponeLong+"=1", testenv.PostponeTo+"="+rest)
+	runJob(t, pkg, job, r.launcher(job.Dir)...)
+	return testenv.Jobs(t, rest)
+}
+
+// runJob runs a job, and prints its result as go test would.
+func runJob(t *testing.T, pkg string, job testenv.Job, launcher ...string) {
+	start, verdict := time.Now(), "ok  "
+	out, err := outputOf(job, launcher...)
+	if err != nil {
+		t.Fail()
+		verdict = fmt.Sprintf("%s%v\nFAIL", withoutPassed(out), err)
+	}
+	step := "readme"
+	for _, v := range job.Env {
+		if name, ok := strings.CutPrefix(v, "CI_STEP="); ok {
+			step = name
+		}
+	}
+	fmt.Printf("%s\t%s\t%.1fs\t%d passed, as user %d, for step %s\n",
+		verdict, pkg, time.Since(start).Seconds(), strings.Count(out, "\n--- PASS"), job.User, step)
+}
+
+// outputOf runs a job, and returns its verbose output. It is an error if one of the job's tests does not run.
+func outputOf(job testenv.Job, launcher ...string) (string, error) {
+	var patterns []string
+	for _, name := range job.Tests {
+		patterns = append(patterns, "^"+strings.ReplaceAll(regexp.QuoteMeta(name), "/", "$/^")+"$")
+	}
+	command := slices.Concat(launcher, []string{job.Program}, job.Args, []string{"-test.v"})
+	if patterns != nil {
+		command = append(command, "-test.run="+strings.Join(patterns, "|"))
+	}
+	cmd := exec.CommandContext(untilSignal(), command[0], command[1:]...)
+	cmd.Dir, cmd.Env, cmd.WaitDelay = job.Dir, job.Env, time.Minute
+	text, err := cmd.CombinedOutput()
+	out := string(text)
+	for _, name := range job.Tests {
+		if !strings.Contains(out, "=== RUN   "+name+"\n") {
+			err = cmp.Or(err, fmt.Errorf("--- FAIL: %s was postponed, and has not run: does its name change?", name))
+		}
+	}
+	return out, err
+}
+
+var notFailed = regexp.MustCompile(`--- (?:PASS|SKIP): (\S+)`)
+
+// withoutPassed removes the tests that have not failed from verbose output.
+func withoutPassed(out string) string {
+	passed := map[string]bool{}
+	for _, m := range notFailed.FindAllStringSubmatch(out, -1) {
+		passed[m[1]] = true
+	}
+	var kept strings.Builder
+	test := "" // to which the line belongs
+	for line := range strings.Lines(out) {
+		if f := strings.Fields(line); len(f) >= 3 && (f[0] == "===" || f[0] == "---") {
+			test = f[2]
+		} else if !strings.HasPrefix(line, "    ") {
+			test = ""
+		}
+		if !passed[test] {
+			kept.WriteString(line)
+		}
+	}
+	return kept.String()
+}

@@ -1,0 +1,36 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+jobs:
+  ci:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    container:
+      image: golang:1.26-bookworm
+      # The tests make namespaces and cgroups, and mount overlays, which need a real file system below them.
+      options: --privileged --init --volume /tmp --volume /var/lib/containers
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # the step compat takes the releases from the history
+      - uses: astral-sh/ruff-action@v3
+        with:
+          args: --version # only installs it
+      - run: git config --global --add safe.directory '*'
+      - run: .ci/run
+
+  vulnerabilities:
+    runs-on: ubuntu-latest
+    container: golang:1.26-bookworm
+    steps:
+      - uses: actions/checkout@v5
+      - run: go run golang.org/x/vuln/cmd/govulncheck@latest ./...
+        env:
+          GOFLAGS: -buildvcs=false
