@@ -44,19 +44,25 @@ func TestREADMEHasTwoCommands(t *testing.T) {
 
 const example = "examples/hello/main.go"
 
-// The README's code is an excerpt, so it is checked against the program that it comes from.
-func TestREADMEQuotesTheExample(t *testing.T) {
-	program, err := os.ReadFile(root + example)
-	testenv.Must(t, err)
-	excerpts := blocks(t, "README.md", "go")
-	if len(excerpts) != 1 {
-		t.Fatalf("README.md has %d blocks of Go, want 1", len(excerpts))
-	}
-	rest := string(program)
-	for line := range strings.Lines(excerpts[0]) {
-		var found bool
-		if _, rest, found = strings.Cut(rest, strings.TrimSpace(line)); !found {
-			t.Fatalf("%s does not have %q at that place", example, line)
+// An excerpt cannot be compiled, so it is checked against the program that it comes from.
+func TestDocumentsQuoteTheExamples(t *testing.T) {
+	for document, path := range map[string]string{
+		"README.md":        example,
+		"docs/services.md": "examples/reminders/main.go",
+		"docs/latency.md":  "examples/echo/main.go",
+	} {
+		program, err := os.ReadFile(root + path)
+		testenv.Must(t, err)
+		excerpts := blocks(t, document, "go")
+		if len(excerpts) != 1 {
+			t.Fatalf("%s has %d blocks of Go, want 1", document, len(excerpts))
+		}
+		rest := string(program)
+		for line := range strings.Lines(excerpts[0]) {
+			var found bool
+			if _, rest, found = strings.Cut(rest, strings.TrimSpace(line)); !found {
+				t.Fatalf("%s quotes %q, which %s does not have at that place", document, line, path)
+			}
 		}
 	}
 }
@@ -68,8 +74,6 @@ func TestDocumentsShowTheExamples(t *testing.T) {
 		programs           []string
 	}{
 		{"docs/start.md", "go", []string{example, "examples/counter/main.go"}},
-		{"docs/services.md", "go", []string{"examples/reminders/main.go"}},
-		{"docs/latency.md", "go", []string{"examples/echo/main.go"}},
 		{"docs/libevs.md", "c", []string{"evs/libevs/examples/hello.c"}},
 	} {
 		var want []string
