@@ -292,6 +292,7 @@ func mustFail(t testing.TB, err error, words ...string) {
 // inBubble runs a test in simulated time. Under EVS_TEST_SOCKETS it runs the test in real time, on real sockets.
 func inBubble(t *testing.T, test func(*testing.T)) {
 	if inLab != nil {
+		testenv.Real(t)
 		test(t)
 	} else {
 		bubble.Run(t, test)
