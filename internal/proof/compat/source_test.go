@@ -122,14 +122,24 @@ func (r *release) testTests(t *testing.T) {
 	})
 	output(t, r.root, "go", "list", "-export", old, "./examples/...") // compiles them, and saves the time of linking
 	skip := slices.Sorted(maps.Keys(corrected))
-	own, packages := r.tests(t)
+	own, packagesOf := r.tests(t)
+	var later map[string]string
 	if r.next != nil {
-		later, _ := r.next.tests(t)
-		for name, text := range own {
-			if later[name] == text {
-				skip = append(skip, name)
+		later, _ = r.next.tests(t)
+	}
+	needed := map[string]bool{} // the other packages are not even linked
+	for name, text := range own {
+		if later[name] == text {
+			skip = append(skip, name)
+		} else if corrected[name] == "" {
+			for _, p := range packagesOf[name] {
+				needed[p] = true
 			}
 		}
+	}
+	packages := slices.Sorted(maps.Keys(needed))
+	if len(packages) == 0 {
+		return
 	}
 	// Some released tests fail now and then on a busy machine, and only their present versions can be mended. So
 	// those that have failed run again. A broken promise fails each time.
@@ -186,13 +196,21 @@ func TestFailedTests(t *testing.T) {
 	}
 }
 
-var testFunction = regexp.MustCompile(`(?ms)^func (Test\w+)\(t \*testing\.T\) \{\n.*?^}`)
+var testFunction = regexp.MustCompile(`(?ms)^func ((?:Test|Fuzz|Example)\w*)\((?:\w+ \*testing\.[TF])?\) \{(?:[^\n]*}$|.*?^})`)
 
-// tests returns the source of the release's tests by name, and the packages that have tests. The sources of tests with
-// the same name are joined. That of an example's test includes the version, because each release has its own examples.
-func (r *release) tests(t *testing.T) (source map[string]string, packages []string) {
-	source = map[string]string{}
+// movedPort matches what movePorts has changed.
+var movedPort = regexp.MustCompile(`127\.0\.0\.1:\d\d`)
+
+// tests returns the source of the release's tests and their packages, both by name. The sources of tests with
+// the same name are joined. That of an example's test includes the example's source, which it runs.
+func (r *release) tests(t *testing.T) (source map[string]string, packages map[string][]string) {
+	source, packages = map[string]string{}, map[string][]string{}
 	for _, p := range tested {
+		var example string
+		if strings.HasPrefix(p, "./examples/") {
+			example = output(t, r.dir, "find", ".", "-path", p+"/*.go", "!", "-name", "*_test.go", "-exec", "cksum", "{}", "+")
+			example = fmt.Sprint(slices.Sorted(strings.Lines(example)))
+		}
 		paths, err := filepath.Glob(filepath.Join(r.dir, p, "*_test.go"))
 		testenv.Must(t, err)
 		for _, path := range paths {
@@ -201,13 +219,12 @@ func (r *release) tests(t *testing.T) (source map[string]string, packages []stri
 			if !outside.Match(text) || bytes.HasPrefix(text, []byte("//go:build !exported")) {
 				continue
 			}
-			packages = append(packages, p)
 			for _, m := range testFunction.FindAllSubmatch(text, -1) {
-				if source[string(m[1])] += string(m[0]); strings.HasPrefix(p, "./examples/") {
-					source[string(m[1])] += r.version
-				}
+				name := string(m[1])
+				source[name] += example + movedPort.ReplaceAllString(string(m[0]), "")
+				packages[name] = append(packages[name], p)
 			}
 		}
 	}
-	return source, slices.Compact(packages)
+	return source, packages
 }
