@@ -349,7 +349,7 @@ static void arguments(int argc, char **argv)
 int main(int argc, char **argv)
 {
 	arguments(argc, argv);
-	struct sigaction end = {.sa_handler = stop};
+	struct sigaction end = {.sa_handler = stop, .sa_flags = SA_RESTART}; /* or a write to a full pipe would fail */
 	sigaction(SIGTERM, &end, NULL);
 	sigaction(SIGINT, &end, NULL);
 	now.next = my.first;
