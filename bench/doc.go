@@ -18,6 +18,7 @@
 // The names of the files begin with their subject:
 //
 //	scenario  what a run is, and the suites that list runs
+//	engine    the table of the systems that can be measured, and a file for each kind
 //	run       the parent: builds programs, starts the workers on their hosts, and repeats disturbed runs
 //	worker    a worker: opens what is measured, sends and receives, and checks the order
 //	result    judges a run, compares runs, and takes medians

@@ -21,9 +21,9 @@ func (s *Scenario) about() string {
 		text += " " + s.Guarantee
 	}
 	switch {
-	case s.Echo && s.Engine == "roundtrip":
+	case s.Echo && s.engine().baseline:
 		text += " bare UDP"
-	case s.Engine != "stampede":
+	case s.Engine != Default().Engine:
 		text += " " + s.Engine
 	}
 	return text
@@ -145,7 +145,7 @@ func (t *runTable) beginBrief(s *Scenario, runs []Scenario, e Environment) {
 }
 
 // showsOrder reports whether the order of a run can be seen, and so was checked.
-func (r *Result) showsOrder() bool { return r.asked.engine() != etcd }
+func (r *Result) showsOrder() bool { return !r.engine().hidesOrder }
 
 // writeChecked says what was checked, and that it held.
 func writeChecked(w io.Writer, results []Result) {

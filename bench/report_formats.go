@@ -112,7 +112,7 @@ func (r *Result) path() string {
 	switch {
 	case s.killed() > 0:
 		kind = "Failover"
-	case s.Rate > 0 || s.Load > 0 || s.engine() == roundTrip:
+	case s.Rate > 0 || s.Load > 0 || s.engine().pingPong:
 		kind = "Latency"
 	}
 	path := fmt.Sprintf("%s/engine=%s/hosts=%d/senders=%d/size=%d/guarantee=%s", kind, s.Engine, s.Hosts, s.Senders, s.Size, s.Guarantee)

@@ -171,7 +171,7 @@ func (r *Result) label() string {
 
 // percentileChart shows how many messages took how long, at fixed rates.
 func percentileChart(results []Result) *webpage.Chart {
-	some := timed(results, func(r *Result) bool { return r.Rate > 0 || r.asked.engine() == roundTrip })
+	some := timed(results, func(r *Result) bool { return r.Rate > 0 || r.asked.engine().pingPong })
 	if some == nil {
 		return nil
 	}

@@ -148,19 +148,8 @@ func newResult(s *Scenario, e Environment) Result {
 	if s.sealed() {
 		r.Check = none
 	}
-	engine := s.engine()
-	if engine.raw() || engine.service() {
-		r.Guarantee, r.InParts = none, false
-		if engine.raw() || s.via() != viaPoll {
-			r.Via = none
-		}
-	}
-	if engine.peer() || engine.cpg() {
-		r.Via, r.Socket, r.Compress, r.Check, r.InParts = none, none, none, none, false
-		r.GSO, r.GRO, r.Wait = "off", "off", "block"
-		if engine != corosyncUDP {
-			r.Transport = "unicast"
-		}
+	if e := s.engine(); e.describe != nil {
+		e.describe(&r.Scenario)
 	}
 	return r
 }
@@ -211,10 +200,7 @@ func (r *Result) delivered() uint64 {
 }
 
 // Peer reports whether the result is another project's.
-func (r *Result) Peer() bool {
-	e, ok := engines.find(r.Engine)
-	return ok && e.peer()
-}
+func (r *Result) Peer() bool { return r.engine().peer }
 
 // add adds the outcomes of the workers of each host, and what the machine has done. A host
 // that was killed has no outcomes.
@@ -240,7 +226,7 @@ func (r *Result) add(hosts [][]*outcome, machine machineTime) {
 		}
 		answers += h.DeliveredPerS
 	}
-	if r.asked.engine().service() {
+	if r.asked.engine().service {
 		r.DeliveredPerS = answers
 	}
 	r.MBPerS = r.DeliveredPerS * float64(r.Size) / 1e6
@@ -254,7 +240,7 @@ func (r *Result) add(hosts [][]*outcome, machine machineTime) {
 		r.LatencyAllUS = quantiles(sum.everyone)
 	}
 	r.addShortage(&sum, machine)
-	if e := r.asked.engine(); r.idle() && r.Kill == "" && e == stampede {
+	if e := r.asked.engine(); r.idle() && r.Kill == "" && e.embedded() && !e.service {
 		seconds := float64(sum.measured) / 1e9 * float64(len(hosts)) / float64(sum.workers) // of all hosts together
 		r.IdleCPUPercent, r.IdleDatagramsPerS = ratio(float64(sum.cpu)/1e7, seconds), ratio(float64(sum.datagrams), seconds)
 	}
@@ -266,7 +252,7 @@ func (r *Result) add(hosts [][]*outcome, machine machineTime) {
 
 // addShortage records whether the hosts lacked CPU time.
 func (r *Result) addShortage(sum *totals, machine machineTime) {
-	if e := r.asked.engine(); e.peer() || e.cpg() || r.Forged != "" { // their processes would count as other programs
+	if r.engine().external() || r.Forged != "" { // their processes would count as other programs
 		return
 	}
 	r.CPUWaitPercent = min(100, 100*ratio(float64(sum.cpuWait), float64(sum.measured)))

@@ -22,7 +22,7 @@ var relations = []struct {
 		}
 	}},
 	{"safe", true, func(s *Scenario) { // the same, held by all in place of a majority
-		if s.engine() == replicaInMemory {
+		if s.Engine == "replica-memory" {
 			s.Engine, s.Guarantee, s.Via = "stampede", "safe", "receive"
 		}
 	}},
@@ -52,7 +52,7 @@ var relations = []struct {
 
 // ofService replaces the engine of s, if it is Stampede's replicated service on disk.
 func ofService(s *Scenario, engine string) {
-	if s.engine() == replicaOnDisk {
+	if s.Engine == "replica" {
 		s.Engine = engine
 	}
 }
@@ -69,7 +69,7 @@ func relate(results []Result) {
 		r := &results[i]
 		byLatency := r.asked.Rate > 0 || r.asked.Queries
 		own, ok := r.figure(byLatency)
-		if e := r.asked.engine(); !ok || e.peer() || e.raw() {
+		if e := r.asked.engine(); !ok || e.peer || e.baseline {
 			continue
 		}
 		for _, relation := range relations {

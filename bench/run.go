@@ -72,7 +72,7 @@ func Run(ctx context.Context, o Options) (results []Result, err error) {
 	}
 	runs, err := b.build(ctx, b.withAddresses(o.Runs))
 	// Scripts measure Corosync where it is installed, and rely on success where it is not.
-	needed := func(s Scenario) bool { e := s.engine(); return !e.cpg() || !e.peer() }
+	needed := func(s Scenario) bool { e := s.engine(); return e.service || !e.peer }
 	if err == nil && len(runs) == 0 && slices.ContainsFunc(o.Runs, needed) {
 		o.Outputs.abandon()
 		if err = errors.New("nothing was measured, because all runs are left out: see above"); o.Outputs.JSON == "-" {
@@ -214,7 +214,7 @@ func (b *bench) try(ctx context.Context, where *site, s *Scenario, r *Result) er
 	if err != nil {
 		return err
 	}
-	if s.engine().stores() {
+	if s.engine().stores {
 		remove, err := where.directories(assignments)
 		defer remove()
 		if err != nil {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
 
 	"stampede/bench/cclient"
 )
@@ -13,11 +12,9 @@ import (
 // asks for it. Both are empty if the client is in Go.
 func (s *Scenario) library() (l cclient.Library, flag string) {
 	switch {
-	case s.engine().peer() && s.engine().service():
-		return consensus, "engine " + s.Engine
-	case s.engine().cpg():
-		return cclient.CPG, "engine " + s.Engine
-	case s.engine() == stampede && vias.of(s.Via).inC():
+	case s.engine().external():
+		return s.engine().client, "engine " + s.Engine
+	case vias.of(s.Via).inC():
 		return cclient.EVS, "via " + s.Via
 	}
 	return "", ""
@@ -48,13 +45,8 @@ func (b *bench) build(ctx context.Context, runs []Scenario) (possible []Scenario
 
 // compile compiles the client of a run, unless another run has the same one.
 func (b *bench) compile(ctx context.Context, l cclient.Library, s *Scenario) (err error) {
-	if s.engine() == etcd && s.Machines == 0 { // its client is also that of raft
-		if _, err := exec.LookPath("etcd"); err != nil {
-			return fmt.Errorf("the program etcd is %w (Debian package etcd-server)", cclient.ErrMissing)
-		}
-	}
-	if s.engine() == stampedeCPG && b.libcpg == "" {
-		if b.libcpg, err = cclient.BuildLibcpg(ctx); err != nil {
+	if prepare := s.engine().prepare; prepare != nil {
+		if err := prepare(ctx, b); err != nil {
 			return err
 		}
 	}

@@ -191,7 +191,7 @@ func (c *cluster) delivers(host int) bool {
 	switch s := c.scenario; {
 	case s.hasGateway():
 		return host > s.Hosts
-	case s.engine().service():
+	case s.engine().service:
 		return host <= s.Senders
 	}
 	return host <= c.scenario.Hosts
@@ -201,10 +201,7 @@ func (c *cluster) delivers(host int) bool {
 // seconds, and later with many hosts or on a busy machine.
 func (c *cluster) ready(ctx context.Context) error {
 	store := time.Duration(c.scenario.Join+c.scenario.State) * 100 * time.Millisecond // the state
-	timeout := time.Minute + store
-	if c.scenario.engine().cpg() {
-		timeout += time.Duration(c.scenario.Hosts) * 4 * time.Second
-	}
+	timeout := time.Minute + store + time.Duration(c.scenario.Hosts)*c.scenario.engine().startPerHost
 	return c.await(ctx, ready, timeout, nil)
 }
 
@@ -215,7 +212,7 @@ func (c *cluster) complete(ctx context.Context, t *schedule, stalled time.Durati
 	const drain = time.Minute // longest wait for deliveries after sending has ended, even if they still trickle in
 	end := time.Now().Add(time.Duration(t.End - now()))
 	c.lastDelivery = end
-	if s := c.scenario; s.killed() > 0 && (s.engine().peer() || s.Detect > 0) { // the more hosts Corosync has, the longer they stand still
+	if s := c.scenario; s.killed() > 0 && (s.engine().peer || s.Detect > 0) { // the more hosts Corosync has, the longer they stand still
 		stalled = drain
 	}
 	err := c.await(ctx, complete, time.Until(end)+drain+20*time.Second, func() bool {
@@ -252,7 +249,7 @@ func (c *cluster) collect(ctx context.Context) ([][]*outcome, error) {
 			continue
 		}
 		for _, client := range w.outcome.Clients {
-			if n := len(client.Order.Senders); n != c.scenario.Senders && c.scenario.engine() != etcd {
+			if n := len(client.Order.Senders); n != c.scenario.Senders && !c.scenario.engine().hidesOrder {
 				return nil, fmt.Errorf("%s: an outcome of %d senders, not %d", w.Name(), n, c.scenario.Senders)
 			}
 		}

@@ -36,12 +36,11 @@ func (s *Scenario) breaksLink() bool {
 func (s *Scenario) idle() bool { return s.Rate > 0 && s.Rate*float64(s.Senders) <= 1 }
 
 func (s *Scenario) validateLinks(refuse func(bool, string, ...any)) {
-	e, several := s.engine(), s.Links > 1
+	several := s.Links > 1
 	refuse(s.Links < 0 || s.Links > lab.MaxLinks, "links %d is not within 1 to %d", s.Links, lab.MaxLinks)
 	refuse(several && (s.Machines > 0 || s.IP == 6 && !s.Lab), "links %d needs lab, or IPv4 on the loopback interface", s.Links)
 	refuse(several && s.Socket == "portable", "links %d with socket portable: it has one link", s.Links)
 	refuse(several && s.strangers() > 0, "links %d with forged or in-flight: the further host has one link", s.Links)
-	refuse(several && (e.raw() || e.peer() && e != corosyncKnet), "links %d with engine %s: only Stampede and Corosync knet have several", s.Links, s.Engine)
 	refuse(s.breaksLink() && !(several && s.Lab), "kill %s needs --lab and --links 2", s.Kill)
 	refuse(s.breaksLink() && s.Hosts < 2, "kill %s with one host: there is nobody to reach", s.Kill)
 	refuse(s.breaksLink() && (s.Join > 0 || s.changesKey()), "kill %s with join or new-key: choose one", s.Kill)

@@ -44,13 +44,13 @@ func (b *bench) run(ctx context.Context, where *site, s *Scenario) (r Result) {
 func reasonToRepeat(r *Result, err error) (reason string) {
 	s, wrong := &r.asked, r.Wrong()
 	switch {
-	case errors.Is(err, errAddressTaken), err != nil && s.engine().peer():
+	case errors.Is(err, errAddressTaken), err != nil && s.engine().peer:
 		return fmt.Sprintf("%v; there was no order to check", err)
 	case err != nil, s.killed() > 0:
 		return ""
-	case wrong != nil && s.engine().peer() && r.Changes > 0:
+	case wrong != nil && s.engine().peer && r.Changes > 0:
 		reason = wrong.Error()
-	case wrong == nil && (r.DeliveredPerS == 0 || r.LatencyUS == nil && (s.Rate > 0 || s.engine() == roundTrip)):
+	case wrong == nil && (r.DeliveredPerS == 0 || r.LatencyUS == nil && (s.Rate > 0 || s.engine().pingPong)):
 		reason = "nothing was delivered or timed in the measured time"
 		if r.showsOrder() {
 			reason += "; the order was right"

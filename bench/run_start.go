@@ -19,7 +19,7 @@ import (
 // startWorker starts a worker on this machine.
 func startWorker(name string, at hosts.Launcher, s *Scenario, command []string) (*hosts.Process, error) {
 	cmd := at.Command(command[0], command[1:]...)
-	if !s.engine().service() || s.Rate > 0 { // floods of a service come from many goroutines
+	if !s.engine().service || s.Rate > 0 { // floods of a service come from many goroutines
 		hosts.ShareCores(cmd, s.Hosts)
 	}
 	return hosts.Start(name, cmd)
@@ -127,32 +127,9 @@ func (b *bench) command(a *assignment, all []assignment, where *site) (command [
 	if library == cclient.EVS {
 		command = append([]string{"env", "STAMPEDE_SOCKET=" + a.Socket, "LIBEVS_RING=" + ring}, command...)
 	} else {
-		command, err = b.withDaemon(a, all, where, command)
+		command, err = s.engine().withDaemon(b, where, a, corosyncConf(all), command)
 	}
 	return command, newPayload(s.Size, fillers.of(s.Data)), s.clients(), err
-}
-
-// withDaemon returns a command that runs a client of libcpg, and beside it the daemon of Corosync or Stampede. Both get the
-// same client and the same corosync.conf.
-func (b *bench) withDaemon(a *assignment, all []assignment, where *site, client []string) ([]string, error) {
-	s := &a.Scenario
-	conf := cclient.Config{Cluster: a.Cluster, Links: furtherAddresses(all), Encrypt: s.sealed(), Token: s.Detect}
-	for _, other := range all {
-		conf.Hosts = append(conf.Hosts, other.Bind.Addr())
-	}
-	if s.engine() == corosyncUDP {
-		conf.Group = a.Multicast.Addr()
-	}
-	if s.engine() != stampedeCPG {
-		return cclient.WithCorosync(conf.String(), client...)
-	}
-	program, err := where.file(a.Host, b.Worker[0])
-	if err != nil {
-		return nil, err
-	}
-	library, err := where.file(a.Host, b.libcpg)
-	fixed := fmt.Sprint("STAMPEDE_FIXED_SEQUENCER=", s.killed() > 0) // so that the host that is killed has it
-	return append([]string{"env", fixed}, cclient.WithStampede(program, library, conf.String(), client...)...), err
 }
 
 // assign gives each host of a run its addresses. Strangers come last.
@@ -168,7 +145,7 @@ func assign(s *Scenario, where *site) ([]assignment, error) {
 	if s.multicast() {
 		common.Multicast = netip.AddrPortFrom(group, groupPort)
 	}
-	if !s.multicast() || s.engine().peer() {
+	if !s.multicast() || s.engine().peer {
 		common.Peers = own
 	}
 	if s.hasGateway() {

@@ -646,7 +646,7 @@ func TestMissingPeersAreLeftOut(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, s := range possible {
-		if s.engine().peer() {
+		if s.engine().peer {
 			t.Errorf("%s is to be run", s.Engine)
 		}
 	}

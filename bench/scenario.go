@@ -9,7 +9,6 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"stampede/bench/cclient"
 	"stampede/evs"
 	outside "stampede/evs/replica/client"
 	"stampede/internal/lab"
@@ -153,6 +152,22 @@ func (s *Scenario) Flags(flags *pflag.FlagSet) {
 	flags.Float64Var(&s.LinkLoss, "link-loss", s.LinkLoss, "with --lab and --links 2: percent of the packets that the first link loses")
 }
 
+// changedFlags returns the flags whose values in s differ from the defaults.
+func (s Scenario) changedFlags() (changed []*pflag.Flag) {
+	if s.Links == 1 {
+		s.Links = 0
+	}
+	var own, defaults pflag.FlagSet
+	s.Flags(&own)
+	new(Default()).Flags(&defaults)
+	own.VisitAll(func(f *pflag.Flag) {
+		if f.DefValue != defaults.Lookup(f.Name).DefValue {
+			changed = append(changed, f)
+		}
+	})
+	return changed
+}
+
 // set sets one setting by the name of its flag. Suites also set the engine and the
 // load, which are not flags of a single run.
 func (s *Scenario) set(flag, value string) (err error) {
@@ -200,39 +215,6 @@ func (v Via) polls() bool { return v == viaPoll || v == viaDaemonPoll }
 // inC reports whether these programs are written in C.
 func (v Via) inC() bool { return v >= viaLibevs }
 
-// Engine is the kind of system that is measured.
-type Engine uint8
-
-const (
-	stampede Engine = iota
-	replicaOnDisk
-	replicaInMemory
-	rawSockets
-	roundTrip   // UDP sockets without the ordering protocol, with one message in flight at a time
-	stampedeCPG // the load client for Corosync, run on Stampede's libcpg and daemon
-	corosyncUDP
-	corosyncKnet
-	raft
-	etcd
-)
-
-// raw reports whether an engine is sockets and nothing else.
-func (e Engine) raw() bool { return e == rawSockets || e == roundTrip }
-
-// peer reports whether an engine is another project's.
-func (e Engine) peer() bool { return e >= corosyncUDP }
-
-// cpg reports whether an engine is used through libcpg, and configured by a corosync.conf.
-func (e Engine) cpg() bool { return e == stampedeCPG || e == corosyncUDP || e == corosyncKnet }
-
-// service reports whether an engine is a replicated service.
-func (e Engine) service() bool {
-	return e == replicaOnDisk || e == replicaInMemory || e == raft || e == etcd
-}
-
-// stores reports whether an engine needs a directory on each host.
-func (e Engine) stores() bool { return e.service() && e != replicaInMemory }
-
 var (
 	guarantees = choices[evs.Guarantee]{{"agreed", evs.Agreed}, {"unordered", evs.Unordered}, {"fifo", evs.FIFO}, {"safe", evs.Safe}}
 	transports = choices[string]{{"auto", "auto"}, {"multicast", "multicast"}, {"unicast", "unicast"}}
@@ -245,15 +227,9 @@ var (
 	killings   = choices[bool]{{"none", false}, {"sequencer", true}, {killCable, false}, {killSwitch, false}, {killIfDown, false}} // values of --kill; true = a host is killed
 	forgeries  = choices[forgeryTarget]{{"none", noForgeries}, {"member", toMember}, {"stranger", toStranger}}
 	fillers    = choices[filler]{{"letters", letters}, {"text", prose}, {"random", noise}}
-	engines    = choices[Engine]{{"stampede", stampede}, {"replica", replicaOnDisk}, {"replica-memory", replicaInMemory},
-		{"raw", rawSockets}, {"roundtrip", roundTrip}, {"stampede-cpg", stampedeCPG}, {"corosync-udp", corosyncUDP}, {"corosync-knet", corosyncKnet},
-		{"raft", raft}, {"etcd", etcd}}
-	vias = choices[Via]{{"auto", viaAuto}, {"receive", viaReceive}, {"serve", viaServe}, {"poll", viaPoll},
+	vias       = choices[Via]{{"auto", viaAuto}, {"receive", viaReceive}, {"serve", viaServe}, {"poll", viaPoll},
 		{"daemon", viaDaemon}, {"daemon-poll", viaDaemonPoll}, {"libevs", viaLibevs}, {"libevs-each", viaLibevsEach}, {"libevs-ring", viaLibevsRing}}
 )
-
-// EngineWords are the words of engines, for the description of a flag.
-var EngineWords = engines.String()
 
 func (c choices[T]) find(word string) (meaning T, ok bool) {
 	for _, o := range c {
@@ -281,8 +257,6 @@ func (c choices[T]) String() string {
 	}
 	return strings.Join(words, "|")
 }
-
-func (s *Scenario) engine() Engine { return engines.of(s.Engine) }
 
 // minAfterKill is the shortest measured time in which a busy machine notices a
 // death (evs.Config.FailureTimeout) and recovers from it.
@@ -347,7 +321,7 @@ func (s *Scenario) validateLoad(refuse func(bool, string, ...any)) {
 	refuse(s.Rate > 0 && s.Size < stampEnd, "size %d is too small for a rate: a message that is timed carries its send time in %d bytes", s.Size, stampEnd)
 	refuse(s.Clients < 0 || s.Clients > MaxClients, "clients %d is not within 1 to %d", s.Clients, MaxClients)
 	refuse(s.InParts && daemon, "in-parts with via %s: a daemon gives its programs each message in one part", s.Via)
-	refuse(s.Clients > 1 && !daemon && !s.engine().service(), "clients %d with via %s: only a daemon or a replicated service has several", s.Clients, s.Via)
+	refuse(s.Clients > 1 && !daemon && !s.engine().service, "clients %d with via %s: only a daemon or a replicated service has several", s.Clients, s.Via)
 	refuse(!(s.Load >= 0 && s.Load <= 100), "load %g is not within 0 to 100 percent", s.Load)
 	refuse(kill && s.Hosts < 3, "kill %s with %d hosts: it takes three, so that two survive and can be compared", s.Kill, s.Hosts)
 	refuse(kill && s.Senders < 2 && !s.hasGateway(), "kill %s with one sender: it is the one that dies", s.Kill)
@@ -358,6 +332,11 @@ func (s *Scenario) validateLoad(refuse func(bool, string, ...any)) {
 	refuse(s.changesKey() && s.Duration < minAfterKill, "new-key on with a duration of %v: it takes %v to see what follows", s.Duration, minAfterKill)
 	refuse(s.changesKey() && daemon, "new-key on with via %s: the processor is measured, not a daemon", s.Via)
 	refuse(kill && daemon, "kill %s with via %s: the processor is measured, not a daemon", s.Kill, s.Via)
+	if s.Join != 0 && s.engine().service {
+		refuse(s.Join < 0 || s.Join > maxStateMB, "join %d is not within 0 to %d MB", s.Join, maxStateMB)
+		refuse(s.Senders >= s.Hosts, "join %d with %d senders of %d hosts: the last one has no callers", s.Join, s.Senders, s.Hosts)
+		refuse(kill, "join %d with kill %s: choose one", s.Join, s.Kill)
+	}
 }
 
 func (s *Scenario) validateNetwork(refuse func(bool, string, ...any)) {
@@ -375,15 +354,18 @@ func (s *Scenario) validateNetwork(refuse func(bool, string, ...any)) {
 	refuse(s.Cut && !s.Lab, "cut without lab: only the lab's links can be changed")
 	refuse(s.KeepWarm && !s.via().polls(), "keep-warm without via poll: only a program that polls sends the acknowledgements")
 	refuse(s.Rejoin && !s.Cut, "rejoin without cut: only trains that were cut can be joined")
+	refuse(s.sealed() && !checks.of(s.Check), "check off with seal on: encrypted datagrams have no CRC")
+	refuse(s.BusyPoll != 0 && (s.BusyPoll < time.Microsecond || s.BusyPoll > time.Second), "busy-poll %v is not within 1µs to 1s", s.BusyPoll)
+	refuse(s.BusyPoll > 0 && !s.networked(), "busy-poll %v without lab or on: the loopback interface has no network card", s.BusyPoll)
 }
 
 func (s *Scenario) validateEcho(refuse func(bool, string, ...any)) {
 	e := s.engine()
-	refuse(e != stampede && e != roundTrip, "echo with engine %s: only stampede and roundtrip answer", s.Engine)
+	refuse(!e.echoes, "echo with engine %s: only stampede and roundtrip answer", s.Engine)
 	refuse(s.Hosts != 2 || s.Senders != 2, "echo with %d hosts, %d sending: one asks, and one answers", s.Hosts, s.Senders)
 	refuse(s.Rate == 0, "echo with rate 0: requests are timed from when they were due")
 	refuse(vias.of(s.Via).inC() || s.Clients > 1, "echo with via %s and %d clients: each host has one program, in Go", s.Via, s.clients())
-	refuse(e == roundTrip && s.Size > sock.MaxDatagram, "size %d with echo and engine roundtrip: a datagram has at most %d bytes", s.Size, sock.MaxDatagram)
+	refuse(e.baseline && s.Size > sock.MaxDatagram, "size %d with echo and engine roundtrip: a datagram has at most %d bytes", s.Size, sock.MaxDatagram)
 }
 
 // The values of During and Follower.
@@ -400,7 +382,6 @@ func (s *Scenario) validateGateway(refuse func(bool, string, ...any)) {
 		return
 	}
 	refuse(s.InFlight < 0 || s.InFlight > outside.Window, "in-flight %d is not within 1 to %d", s.InFlight, outside.Window)
-	refuse(s.engine() != replicaOnDisk && s.engine() != replicaInMemory, "in-flight %d with engine %s: add --engine replica", s.InFlight, s.Engine)
 	refuse(s.Senders > 1 || s.Clients > 1 || s.Rate > 0 || s.Join > 0 || s.Forged != none, "in-flight %d with senders, clients, rate, join or forged: "+
 		"one client sends a command for each answer", s.InFlight)
 	refuse(s.State < 0 || s.State > maxStateMB, "state %d is not within 0 to %d MB", s.State, maxStateMB)
@@ -408,61 +389,6 @@ func (s *Scenario) validateGateway(refuse func(bool, string, ...any)) {
 	refuse(!slices.Contains([]string{"", followerReads, followerHangs}, s.Follower), "follower %q is none of %s, %s", s.Follower, followerReads, followerHangs)
 	refuse(s.During != "" && s.killed() > 0, "during %s with kill %s: choose one", s.During, s.Kill)
 	refuse(s.During == duringVersion && s.Hosts < 3, "during %s with %d hosts: it takes three, so that a majority runs while one is upgraded", s.During, s.Hosts)
-}
-
-// validateEngine refuses what an engine does not have.
-func (s *Scenario) validateEngine(refuse func(bool, string, ...any)) {
-	e := s.engine()
-	without := func(wrong bool, flag string, value any, why string) {
-		refuse(wrong, "%s %v with engine %s: %s", flag, value, s.Engine, why)
-	}
-	if e.service() {
-		without(s.Guarantee != "agreed", "guarantee", s.Guarantee, "a command takes effect once, at one place in the order")
-		without(s.Size < stampEnd, "size", s.Size, fmt.Sprintf("it needs %d bytes", stampEnd))
-		without(s.Load > 0, "load", s.Load, "its callers wait for answers")
-	}
-	own := e == stampede || e == replicaOnDisk || e == replicaInMemory
-	if s.Join != 0 {
-		without(!own || !e.service(), "join", s.Join, "only a service of package evs/replica can be joined")
-		refuse(s.Join < 0 || s.Join > maxStateMB, "join %d is not within 0 to %d MB", s.Join, maxStateMB)
-		refuse(s.Senders >= s.Hosts, "join %d with %d senders of %d hosts: the last one has no callers", s.Join, s.Senders, s.Hosts)
-		refuse(killings.of(s.Kill), "join %d with kill %s: choose one", s.Join, s.Kill)
-	}
-	if !own {
-		without(s.CPUs != "" && !s.spins(), "cpus", s.CPUs, "only Stampede's loops and a spinning round trip can be pinned")
-		without(s.KeepWarm, "keep-warm", s.KeepWarm, "only Stampede has it")
-		without(s.BusyPoll != 0, "busy-poll", s.BusyPoll, "only Stampede has it")
-		without(killings.of(s.Kill) && !e.cpg(), "kill", s.Kill, "only Stampede and Corosync go on without a host")
-	}
-	if e != stampede {
-		without(s.changesKey(), "new-key", s.NewKey, "only Stampede is told to")
-		without(forgeries.of(s.Forged) != noForgeries, "forged", s.Forged, "the datagrams are Stampede's")
-	}
-	refuse(s.sealed() && !checks.of(s.Check), "check off with seal on: encrypted datagrams have no CRC")
-	refuse(s.BusyPoll < 0 || s.BusyPoll > time.Second || s.BusyPoll > 0 && s.BusyPoll < time.Microsecond, "busy-poll %v is not within 1µs to 1s", s.BusyPoll)
-	refuse(s.BusyPoll > 0 && !s.networked(), "busy-poll %v without lab or on: the loopback interface has no network card", s.BusyPoll)
-	if e.raw() {
-		without(s.Loss > 0, "loss", s.Loss, "it repairs slowly, since it is meant for networks without loss")
-		without(s.Load > 0, "load", s.Load, "with a rate it sends one message at a time, which would be the limit")
-		without(s.Compress != "off" && !s.Echo, "compress", s.Compress, "it moves the bytes as they are")
-		without(s.sealed() && !s.Echo, "seal", s.Seal, "it moves the bytes as they are")
-	}
-	if e == roundTrip {
-		without(s.Hosts < 2, "hosts", s.Hosts, "there is no other host to answer")
-		without(s.Size < stampEnd, "size", s.Size, fmt.Sprintf("it needs %d bytes", stampEnd))
-	}
-	if e.peer() || e.cpg() {
-		refuse(!s.networked(), "engine %s needs lab or on: each of its hosts wants an address of its own", s.Engine)
-		without(e.service() && s.Senders != 1, "senders", s.Senders, "its callers are where the leader is, on one host")
-		without(s.Guarantee != "agreed", "guarantee", s.Guarantee, "agreed is all that its groups have")
-		without(s.Size > cclient.MaxMessage, "size", s.Size, fmt.Sprintf("its messages have at most %d bytes", cclient.MaxMessage))
-		without(s.Transport != "auto", "transport", s.Transport, "the engine's name says which")
-		without(s.IP != 4, "ip", s.IP, "it is run over IPv4")
-		without(s.MTU != 0, "mtu", s.MTU, "it takes the interface's")
-		without(s.Buffer != 0, "receive-buffer", s.Buffer, "it chooses its own")
-		without(s.Loss > 0, "loss", s.Loss, "datagrams are dropped behind Stampede's own sockets")
-		without(s.sealed() && e != corosyncKnet && e != stampedeCPG, "seal", s.Seal, "only knet encrypts")
-	}
 }
 
 // cpus returns the numbers in CPUs.
@@ -504,7 +430,7 @@ func (s Scenario) named() Scenario {
 		s.Name = fmt.Sprintf("latency at %g %%", s.Load)
 	case s.Rate > 0:
 		s.Name = fmt.Sprintf("latency %g/s", s.Rate)
-	case s.Engine == "roundtrip":
+	case s.engine().pingPong:
 		s.Name = "latency"
 	}
 	if s.breaksLink() {
@@ -542,7 +468,7 @@ func (s *Scenario) via() Via {
 
 // spins reports whether each host needs a CPU of its own, because it never sleeps.
 func (s *Scenario) spins() bool {
-	return s.via().polls() || s.Wait == "spin" && !s.via().daemon() && (s.Echo || s.engine() == roundTrip)
+	return s.via().polls() || s.Wait == "spin" && !s.via().daemon() && (s.Echo || s.engine().pingPong)
 }
 
 // sealed reports whether datagrams are encrypted and authenticated.

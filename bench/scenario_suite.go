@@ -376,20 +376,8 @@ func (s Scenario) normal() Scenario {
 	if s.Links == 1 {
 		s.Links = 0
 	}
-	if e, ok := engines.find(s.Engine); ok && e != stampede {
-		if e.raw() && s.Via == "poll" {
-			s.Wait = "spin"
-		}
-		if e == roundTrip && s.Echo { // see bareEcho
-			d := Default()
-			s.Transport, s.Socket, s.GSO, s.GRO, s.Compress, s.Seal, s.Check = d.Transport, d.Socket, d.GSO, d.GRO, d.Compress, d.Seal, d.Check
-		}
-		if s.Via != "poll" || e != replicaOnDisk && e != replicaInMemory {
-			s.Via = "auto"
-		}
-		if e.raw() { // peers refuse a guarantee that they do not have
-			s.Guarantee = "agreed"
-		}
+	if e := s.engine(); e.normalize != nil {
+		e.normalize(&s)
 	}
 	return s
 }

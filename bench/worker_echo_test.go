@@ -84,7 +84,7 @@ func TestEchoSuiteComparesWithinARound(t *testing.T) {
 	var results []Result
 	for _, s := range planOf(t, func(q *Request) { q.Suites, q.Repeat, q.Base.Lab = []string{"echo"}, 3, true }).Runs {
 		p50 := s.Rate * float64(s.Repetition)
-		if s.engine() == stampede {
+		if s.Engine == "stampede" {
 			p50 *= 1.5
 		} else if !s.spins() {
 			t.Errorf("%s does not spin", s.about())

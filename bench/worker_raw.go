@@ -94,7 +94,7 @@ func newRawHost(a *assignment, n evs.Network) (*rawHost, error) {
 	run := fnv.New64()
 	run.Write([]byte(a.Cluster))
 	h := &rawHost{
-		assignment: a, net: n, runID: run.Sum64(), checksum: checks.of(s.Check), pingPong: s.engine() == roundTrip,
+		assignment: a, net: n, runID: run.Sum64(), checksum: checks.of(s.Check), pingPong: s.engine().pingPong,
 		window: windowOf(&info, s), train: uint64(max(1, min(info.MaxSegments, info.MaxTrainBytes/info.DatagramBytes))),
 		burst: batch.SendBatch{MaxSegments: info.MaxSegments, MaxBytes: info.MaxTrainBytes},
 		acked: make([]uint64, s.Hosts), sources: make([]source, s.Senders), check: newCheck(s.Size, s.Senders, 1, evs.Unordered),

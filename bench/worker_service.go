@@ -318,7 +318,7 @@ func WorkFor(ctx context.Context, in io.Reader, out io.Writer, open func(context
 			h.Addresses = append(h.Addresses, p.Addr())
 		}
 		h.Apply = t.Apply
-		if a.Scenario.engine() == etcd {
+		if a.Scenario.engine().hidesOrder {
 			t = nil
 		}
 		s, err := open(ctx, &h)

@@ -22,12 +22,13 @@ func open(ctx context.Context, a *assignment) (*system, error) {
 		return openGateway(ctx, a)
 	case a.isStranger():
 		return openStranger(a)
-	case a.Scenario.engine().raw() && a.Scenario.Echo:
-		return openBareEcho(a)
-	case a.Scenario.engine().raw():
-		return openRaw(a)
-	case a.Scenario.engine().service():
-		return openReplica(ctx, a)
+	}
+	return a.Scenario.engine().open(ctx, a)
+}
+
+// openStampede opens a processor with one client, or a daemon, or the clients of a daemon.
+func openStampede(ctx context.Context, a *assignment) (*system, error) {
+	switch {
 	case a.Daemon:
 		return openDaemon(ctx, a)
 	case a.Socket != "":
@@ -227,25 +228,4 @@ func openClients(ctx context.Context, a *assignment) (*system, error) {
 		x.clients = append(x.clients, newLoad(h, a))
 	}
 	return x, nil
-}
-
-// openRaw opens the socket that a processor would have, without the processor.
-func openRaw(a *assignment) (*system, error) {
-	c := configOf(a)
-	if a.Scenario.engine() == roundTrip && c.Socket.Wait == evs.WaitAdaptive {
-		c.Socket.Wait = evs.WaitBlock // the round trip with which others are compared
-	}
-	socket, err := evs.Listen(c)
-	if err != nil {
-		return nil, err
-	}
-	h, err := newRawHost(a, socket)
-	if err != nil {
-		return nil, errors.Join(err, socket.Close())
-	}
-	return &system{clients: []runner{h}, close: socket.Close, state: func() *state {
-		s := socketState(a, socket.Info(), socket.Stats())
-		s.Retransmits = h.repairs
-		return s
-	}}, nil
 }

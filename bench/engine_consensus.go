@@ -14,6 +14,33 @@ import (
 // dependencies, and is compiled when it is needed.
 const consensus cclient.Library = "consensus"
 
+func consensusEngine(name string) *engine {
+	return &engine{
+		name: name, peer: true, service: true, stores: true, timedUntil: untilAnswered, client: consensus,
+		lacks: lackedByExternal.and("kill", cannotSurvive).and("seal", cannotSeal).and("links", hasOneLink),
+		validate: func(s *Scenario, refuse refuseFlag) {
+			refuse(s.Senders != 1, "senders", s.Senders, "its callers are where the leader is, on one host")
+		},
+		normalize: ignoreVia,
+		describe: func(s *Scenario) {
+			describeExternal(s)
+			s.Guarantee = none
+		},
+	}
+}
+
+func etcdEngine() *engine {
+	e := consensusEngine("etcd")
+	e.hidesOrder = true
+	e.prepare = func(_ context.Context, b *bench) error {
+		if _, err := exec.LookPath("etcd"); err != nil && b.machines == nil {
+			return fmt.Errorf("the program etcd is %w (Debian package etcd-server)", cclient.ErrMissing)
+		}
+		return nil
+	}
+	return e
+}
+
 func buildConsensus(ctx context.Context) (path string, err error) {
 	source := filepath.Join("bench", "consensus")
 	if _, err := os.Stat(filepath.Join(source, "go.mod")); err != nil {

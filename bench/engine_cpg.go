@@ -1,0 +1,66 @@
+package bench
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"stampede/bench/cclient"
+)
+
+// These engines are used through libcpg. All get the same client in C, and the same corosync.conf.
+
+func corosyncKnetEngine() *engine {
+	return &engine{
+		name: "corosync-knet", peer: true, timedUntil: untilDelivered, startPerHost: 4 * time.Second,
+		lacks: lackedByExternal, normalize: ignoreVia, describe: describeExternal, client: cclient.CPG,
+		withDaemon: func(_ *bench, _ *site, _ *assignment, conf cclient.Config, client []string) ([]string, error) {
+			return cclient.WithCorosync(conf.String(), client...)
+		},
+	}
+}
+
+func corosyncUDPEngine() *engine {
+	e := corosyncKnetEngine()
+	e.name, e.lacks = "corosync-udp", e.lacks.and("seal", cannotSeal).and("links", hasOneLink)
+	e.describe = func(s *Scenario) {
+		describeExternal(s)
+		s.Transport = "multicast"
+	}
+	e.withDaemon = func(_ *bench, _ *site, a *assignment, conf cclient.Config, client []string) ([]string, error) {
+		conf.Group = a.Multicast.Addr()
+		return cclient.WithCorosync(conf.String(), client...)
+	}
+	return e
+}
+
+func stampedeCPGEngine() *engine {
+	e := corosyncKnetEngine()
+	e.name, e.peer = "stampede-cpg", false
+	e.prepare = func(ctx context.Context, b *bench) (err error) {
+		if b.libcpg == "" {
+			b.libcpg, err = cclient.BuildLibcpg(ctx)
+		}
+		return err
+	}
+	e.withDaemon = func(b *bench, where *site, a *assignment, conf cclient.Config, client []string) ([]string, error) {
+		program, err := where.file(a.Host, b.Worker[0])
+		if err != nil {
+			return nil, err
+		}
+		library, err := where.file(a.Host, b.libcpg)
+		fixed := fmt.Sprint("STAMPEDE_FIXED_SEQUENCER=", a.Scenario.killed() > 0) // so that the killed host has it
+		return append([]string{"env", fixed}, cclient.WithStampede(program, library, conf.String(), client...)...), err
+	}
+	return e
+}
+
+// corosyncConf returns the configuration that all hosts share.
+func corosyncConf(all []assignment) cclient.Config {
+	s := &all[0].Scenario
+	conf := cclient.Config{Cluster: all[0].Cluster, Links: furtherAddresses(all), Encrypt: s.sealed(), Token: s.Detect}
+	for _, a := range all {
+		conf.Hosts = append(conf.Hosts, a.Bind.Addr())
+	}
+	return conf
+}

@@ -1,0 +1,34 @@
+package bench
+
+// Values of engine.timedUntil.
+const (
+	untilDelivered = "its delivery at the sender"
+	untilAnswered  = "the answer"
+)
+
+// stampedeEngine is package evs, embedded in the worker or in a daemon.
+func stampedeEngine() *engine {
+	return &engine{
+		name: "stampede", echoes: true, timedUntil: untilDelivered, open: openStampede,
+		lacks: reasons{}.and("join in-flight", needsReplica),
+	}
+}
+
+// replicaEngine is package evs/replica.
+func replicaEngine(name string, stores bool) *engine {
+	return &engine{
+		name: name, service: true, stores: stores, timedUntil: untilAnswered, open: openReplica,
+		lacks: reasons{"guarantee": "a command takes effect once, at one place in the order"}.
+			and("new-key forged", "only the engine stampede has it"),
+		normalize: func(s *Scenario) {
+			if s.Via != "poll" {
+				ignoreVia(s)
+			}
+		},
+		describe: func(s *Scenario) {
+			if s.Guarantee, s.InParts = none, false; s.Via != "poll" {
+				s.Via = none
+			}
+		},
+	}
+}
