@@ -31,7 +31,7 @@ func (s *Scenario) about() string {
 
 // briefSubject returns the columns that describe the runs, and leaves room for others.
 func briefSubject(runs []Scenario, others ...column) []column {
-	longest, size := 0, len("size")
+	longest, size := othersWidth, len("size")
 	for i := range runs {
 		longest, size = max(longest, utf8.RuneCountInString(runs[i].about())), max(size, len(bytesOf(&runs[i])))
 	}
@@ -51,8 +51,8 @@ func briefSubject(runs []Scenario, others ...column) []column {
 func bytesOf(s *Scenario) string { return strconv.Itoa(s.Size) + " B" }
 
 var (
-	briefP50 = figure("p50", 7, span, latency(func(l *Latency) float64 { return l.P50 }))
-	briefP99 = figure("p99", 7, span, latency(func(l *Latency) float64 { return l.P99 }))
+	briefP50 = figure("p50", 7, span, latency((*Latency).p50))
+	briefP99 = figure("p99", 7, span, latency((*Latency).p99))
 	briefGap = figure("gap", 7, span, func(r *row) float64 { return r.GapMS * 1e3 })
 )
 
@@ -71,7 +71,7 @@ func span(us float64) string {
 }
 
 func briefColumns(runs []Scenario) []column {
-	others := []column{briefP50, briefP99}
+	others := []column{briefP50, briefP99, timedColumn}
 	if slices.ContainsFunc(runs, func(s Scenario) bool { return s.measuresGap() }) {
 		others = append(others, briefGap)
 	}
@@ -134,13 +134,13 @@ func (t *runTable) beginBrief(s *Scenario, runs []Scenario, e Environment) {
 			floods++
 		}
 	}
-	if len(runs) > 1 {
+	if len(runs) > 1 && !hasLoadSuite(runs) {
 		fmt.Fprintf(t.w, "%d runs, about %.3g s\n", len(runs), length.Seconds())
 	}
 	if floods > 0 && floods < len(runs) {
 		fmt.Fprintln(t.w, "In a flood all send as fast as they can, so that messages wait in queues.")
 	}
-	writeEchoMethod(t.w, runs)
+	writeWrapped(t.w, "", whatIsTimed(runs))
 	fmt.Fprintln(t.w)
 }
 

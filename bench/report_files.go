@@ -97,7 +97,7 @@ func (o *Outputs) add(flag, path string, write func(io.Writer, []Result) error) 
 
 // openRecord makes a directory that keeps the runs of b for others to look at:
 //
-//	YYYY-MM-DD-HHMM/
+//	YYYY-MM-DD-HHMM/   further ones of a minute end in -02, -03, …
 //	  environment.txt  the command, the machine and the versions
 //	  table.txt        the table that was shown
 //	  benchstat.txt    see WriteBenchstat
@@ -110,10 +110,13 @@ func (o *Outputs) openRecord(ctx context.Context, b *Options, where *site) error
 	if err := os.MkdirAll(o.Record, 0o777); err != nil {
 		return fmt.Errorf("record: %w", err)
 	}
-	dir := filepath.Join(o.Record, time.Now().Format("2006-01-02-1504"))
-	if err := os.Mkdir(dir, 0o777); errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("record: %s exists; a minute later the directory has another name", dir)
-	} else if err != nil {
+	minute := filepath.Join(o.Record, time.Now().Format("2006-01-02-1504"))
+	dir, err := minute, os.Mkdir(minute, 0o777)
+	for n := 2; errors.Is(err, fs.ErrExist); n++ {
+		dir = fmt.Sprintf("%s-%02d", minute, n)
+		err = os.Mkdir(dir, 0o777)
+	}
+	if err != nil {
 		return fmt.Errorf("record: %w", err)
 	}
 	o.dir = dir
@@ -125,7 +128,7 @@ func (o *Outputs) openRecord(ctx context.Context, b *Options, where *site) error
 		o.add("record", filepath.Join(dir, "benchstat.txt"), WriteBenchstat),
 		o.add("record", filepath.Join(dir, "details.tar.gz"), writeDetails),
 		o.add("record", filepath.Join(dir, "environment.txt"), func(w io.Writer, results []Result) error {
-			_, err := fmt.Fprintf(w, "%s\nruns      %d of %d\n", &environment, len(results), len(b.Runs))
+			_, err := fmt.Fprintf(w, "%s\nruns      %d of %d\n", &environment, len(results), max(len(results), len(b.Runs)))
 			return err
 		}))
 }

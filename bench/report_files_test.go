@@ -46,3 +46,15 @@ func TestResultsIntoPipe(t *testing.T) {
 		t.Errorf("%q, %v", text, err)
 	}
 }
+
+func TestEachRecordHasItsOwnDirectory(t *testing.T) {
+	dir := t.TempDir()
+	for range 3 {
+		o := Outputs{Record: dir}
+		testenv.Must(t, o.open(t.Context(), &Options{Plan: &Plan{}, Table: io.Discard}, &site{}))
+		testenv.Must(t, o.commit(nil, true))
+	}
+	if all, err := os.ReadDir(dir); len(all) != 3 {
+		t.Error(all, err)
+	}
+}

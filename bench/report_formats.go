@@ -15,8 +15,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/pflag"
-
 	"stampede/internal/text/printable"
 	"stampede/internal/text/table"
 )
@@ -36,28 +34,30 @@ func WriteJSON(w io.Writer, results []Result) error {
 // Repetitions of a run have the same name. An op is a delivery at one host.
 // Comments name the runs that were wrong, repeated or left out.
 func WriteBenchstat(w io.Writer, results []Result) error {
+	results = restored(results)
 	var b strings.Builder
 	fmt.Fprintf(&b, "goos: %s\ngoarch: %s\npkg: stampede/bench\n", runtime.GOOS, runtime.GOARCH)
 	if len(results) > 0 {
 		fmt.Fprintf(&b, "kernel: %s\nversion: %s\n", results[0].Kernel, results[0].Version)
 	}
 	b.WriteString("Unit msg/s better=higher\nUnit MB/s better=higher\n")
-	for _, unit := range []string{"p50-ns", "p99-ns", "max-ns", "gap-ns", "cpu-ns/msg", "changes"} {
+	for _, unit := range []string{"p50-ns", "p99-ns", "max-ns", "others-p50-ns", "others-p99-ns", "gap-ns", "cpu-ns/msg", "changes"} {
 		fmt.Fprintf(&b, "Unit %s better=lower\n", unit)
 	}
 	comment := func(text string) { fmt.Fprintf(&b, "# %s\n", printable.Line(text)) } // readers ignore such lines
+	comment("to compare two files: benchstat -ignore version,kernel OLD NEW")
 	for i := range results {
 		r := &results[i]
 		for _, text := range r.missing {
 			comment(text)
 		}
 		for _, note := range r.remarks() {
-			comment(r.path() + ": " + note)
+			comment(r.asked.path() + ": " + note)
 		}
 		if !r.hasGap() || r.DeliveredPerS+r.GapMS == 0 {
 			continue
 		}
-		fmt.Fprintf(&b, "Benchmark%s-%d %d", r.path(), r.Cores, max(1, r.delivered()))
+		fmt.Fprintf(&b, "Benchmark%s-%d %d", r.asked.path(), r.Cores, max(1, r.delivered()))
 		add := func(unit string, v float64) {
 			if v > 0 {
 				fmt.Fprintf(&b, " %.6g %s", v, unit)
@@ -66,10 +66,12 @@ func WriteBenchstat(w io.Writer, results []Result) error {
 		add("ns/op", ratio(1e9, r.DeliveredPerS))
 		add("msg/s", r.DeliveredPerS)
 		add("MB/s", r.MBPerS)
-		if l := r.LatencyUS; l != nil {
+		if l := r.LatencyUS; l != nil && !r.RateNotReached {
 			add("p50-ns", l.P50*1e3)
-			add("p99-ns", l.P99*1e3)
+			add("p99-ns", l.p99()*1e3)
 			add("max-ns", l.Max*1e3)
+			add("others-p50-ns", r.LatencyOthersUS.p50()*1e3)
+			add("others-p99-ns", r.LatencyOthersUS.p99()*1e3)
 		}
 		add("gap-ns", r.GapMS*1e6)
 		add("cpu-ns/msg", r.CPUNsPerDelivery)
@@ -88,7 +90,8 @@ func WriteCSV(w io.Writer, results []Result) error {
 	var t table.Table
 	t.Row("suite", "scenario", "engine", "repetition", "hosts", "senders", "size", "guarantee", "rate",
 		"delivered_per_s", "mb_per_s", "p50_us", "p99_us", "max_us", "gap_ms", "cpu_ns_per_delivery", "error",
-		"configuration_changes", "tries", "repeated", "lacked_cpu", "socket_fallback")
+		"configuration_changes", "tries", "repeated", "lacked_cpu", "socket_fallback",
+		"timed", "rate_not_reached", "others_p50_us", "others_p99_us", "clock_uncertainty_us")
 	for i := range results {
 		r := &results[i]
 		l, reason := cmp.Or(r.LatencyUS, &Latency{}), ""
@@ -99,15 +102,15 @@ func WriteCSV(w io.Writer, results []Result) error {
 		for _, v := range []float64{r.Rate, r.DeliveredPerS, r.MBPerS, l.P50, l.P99, l.Max, r.GapMS, r.CPUNsPerDelivery} {
 			line = append(line, strconv.FormatFloat(v, 'g', 6, 64))
 		}
-		t.Row(append(line, reason, r.Changes, max(1, r.Tries), strings.Join(r.Repeated, " | "), r.LackedCPU, r.SocketFallback)...)
+		t.Row(append(line, reason, r.Changes, max(1, r.Tries), strings.Join(r.Repeated, " | "), r.LackedCPU, r.SocketFallback,
+			l.Count, r.RateNotReached, r.LatencyOthersUS.p50(), r.LatencyOthersUS.p99(), r.ClockUncertaintyUS)...)
 	}
 	return t.WriteCSV(w)
 }
 
 // path names a run, whatever its repetition, with all settings that do not have
 // their defaults: Flood/engine=raw/hosts=3/….
-func (r *Result) path() string {
-	s, usual := r.subject(), Default()
+func (s Scenario) path() string {
 	kind := "Flood"
 	switch {
 	case s.killed() > 0:
@@ -118,18 +121,21 @@ func (r *Result) path() string {
 	path := fmt.Sprintf("%s/engine=%s/hosts=%d/senders=%d/size=%d/guarantee=%s", kind, s.Engine, s.Hosts, s.Senders, s.Size, s.Guarantee)
 	if s.Load > 0 {
 		path += fmt.Sprintf("/load=%g", s.Load)
+		s.Rate = 0 // each repetition has another
 	}
-	named := []string{"hosts", "senders", "size", "guarantee", "kill", "lab", "duration", "warmup", "seed"}
-	var asked, defaults pflag.FlagSet
-	s.Flags(&asked)
-	usual.Flags(&defaults)
-	asked.VisitAll(func(f *pflag.Flag) {
-		if v := f.Value.String(); v != defaults.Lookup(f.Name).Value.String() && !slices.Contains(named, f.Name) {
-			path += "/" + f.Name + "=" + v
+	named := []string{"hosts", "senders", "size", "guarantee", "lab", "duration", "warmup", "seed"}
+	if s.killed() > 0 {
+		named = append(named, "kill")
+	}
+	for _, f := range s.changedFlags() {
+		if !slices.Contains(named, f.Name) {
+			path += "/" + f.Name + "=" + strings.ReplaceAll(f.Value.String(), " ", "")
 		}
-	})
+	}
 	if s.Lab {
 		path += "/place=lab"
+	} else if s.Machines > 0 {
+		path += "/place=machines"
 	}
 	return path
 }
@@ -143,7 +149,7 @@ func eachHdr(results []Result, write func(name string, text []byte) error) error
 		if r.latency == nil {
 			continue
 		}
-		name := strings.NewReplacer("/", "_", "=", "-").Replace(r.path())
+		name := strings.NewReplacer("/", "_", "=", "-").Replace(r.asked.path())
 		if r.Repetition > 0 {
 			name += fmt.Sprintf("_run-%d", r.Repetition)
 		}

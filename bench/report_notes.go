@@ -12,6 +12,20 @@ import (
 
 // notes returns what a reader must know beside the figures of a run. Every output for people has them.
 func (r *Result) notes() (notes []string) {
+	if r.RateNotReached {
+		unit, offered := r.unit()
+		reached := offered * ratio(r.DeliveredPerS, r.OfferedPerS)
+		notes = append(notes, fmt.Sprintf("rate not reached: %s of %s %s/s", grouped(reached), grouped(offered), unit))
+	}
+	if h := r.mostPaused(); r.pausesExplainTail() {
+		notes = append(notes, fmt.Sprintf("pauses explain the p99: %s stood still for up to %s, %s in all",
+			h.label(), span(h.LongestPauseMS*1e3), span(h.PausedMS*1e3)))
+	}
+	if i := slices.IndexFunc(r.PerHost, HostResult.storesInMemory); i >= 0 {
+		notes = append(notes, fmt.Sprintf("not on disk: %s has its data on %s; set TMPDIR to a directory on a disk",
+			r.PerHost[i].label(), r.PerHost[i].FileSystem))
+	}
+	notes = append(notes, r.linkNotes()...)
 	for i, reason := range r.Repeated {
 		notes = append(notes, fmt.Sprintf("try %d was repeated: %s", i+1, reason))
 	}
@@ -27,6 +41,41 @@ func (r *Result) notes() (notes []string) {
 		notes = append(notes, r.LackedCPU)
 	}
 	return notes
+}
+
+func (h HostResult) storesInMemory() bool { return h.FileSystem == "tmpfs" || h.FileSystem == "ramfs" }
+
+func (r *Result) linkNotes() (notes []string) {
+	if k := r.Link; k != nil {
+		share := fmt.Sprintf("%.0f %% of the link", k.SharePercent)
+		if r.BulkTCP > 0 {
+			share += fmt.Sprintf(", TCP %.0f %%", k.TCPPercent)
+		}
+		notes = append(notes, fmt.Sprintf("%s; %s packets dropped, %.1f %% at the worst port",
+			share, grouped(float64(k.Dropped)), k.DroppedPercent))
+	}
+	what, l := "small message", r.ProbeUS
+	if l == nil {
+		what, l = "bare datagram", r.ProbeUDPUS
+	}
+	if l != nil {
+		p99 := briefP99.cell(&row{Result: &Result{LatencyUS: l}})
+		notes = append(notes, fmt.Sprintf("a %s beside it: p50 %s, p99 %s, %d timed", what, span(l.P50), p99, l.Count))
+	}
+	return notes
+}
+
+// fileSystems returns the types of the file systems on which services had their data.
+func fileSystems(results []Result) string {
+	var names []string
+	for i := range results {
+		for _, h := range results[i].PerHost {
+			if h.FileSystem != "" && !slices.Contains(names, h.FileSystem) {
+				names = append(names, h.FileSystem)
+			}
+		}
+	}
+	return strings.Join(names, ", ")
 }
 
 // fault names what Kill has done.
@@ -70,6 +119,9 @@ func (w *row) notesOfAll() (notes []string) {
 			crashes[r.Changes]++
 		}
 	}
+	if missed := missedRates(w.repetitions); missed > 0 {
+		notes = append(notes, fmt.Sprintf("rate not reached in %d of %d runs", missed, w.runs))
+	}
 	var counts []string
 	for _, changes := range slices.Sorted(maps.Keys(crashes)) {
 		counts = append(counts, fmt.Sprintf("%d in %d of %d runs", changes, crashes[changes], w.runs))
@@ -89,22 +141,33 @@ func (w *row) notesOfAll() (notes []string) {
 
 // caveats returns a sentence for each reason to distrust the figures of all runs.
 func caveats(results []Result) (sentences []string) {
-	repeated, lacked := 0, 0
-	for i := range results {
-		repeated += min(1, len(results[i].Repeated))
-		lacked += min(1, len(results[i].LackedCPU))
+	add := func(text string, applies func(*Result) bool) {
+		n := 0
+		for i := range results {
+			if applies(&results[i]) {
+				n++
+			}
+		}
+		if n > 0 {
+			sentences = append(sentences, fmt.Sprintf(text, n, len(results)))
+		}
 	}
-	if repeated > 0 {
-		sentences = append(sentences, fmt.Sprintf("%d of %d runs took more than one try. The figures are those of the last try.", repeated, len(results)))
-	}
-	if lacked > 0 {
-		sentences = append(sentences, fmt.Sprintf("In %d of %d runs the hosts lacked CPU time, which makes the figures worse. "+
-			"Stop other programs, or lift limits on CPU time, and measure again.", lacked, len(results)))
-	}
+	add("%d of %d runs took more than one try. The figures are those of the last try.",
+		func(r *Result) bool { return len(r.Repeated) > 0 })
+	add("In %d of %d runs the hosts lacked CPU time, which makes the figures worse. "+
+		"Stop other programs, or lift limits on CPU time, and measure again.", func(r *Result) bool { return r.LackedCPU != "" })
+	add("In %d of %d runs the rate was not reached. Their latency is left out, because it only grows with --duration.",
+		func(r *Result) bool { return r.RateNotReached && r.Suite != loadSuite })
+	add("In %d of %d runs the p99 comes from pauses of the hosts.", (*Result).pausesExplainTail)
+	add("In %d of %d runs the data of a service was in memory, not on disk.",
+		func(r *Result) bool { return slices.ContainsFunc(r.PerHost, HostResult.storesInMemory) })
 	return sentences
 }
 
 func writeCaveats(w io.Writer, results []Result) {
+	if names := fileSystems(results); names != "" {
+		writeWrapped(w, "", "The services had their data on "+names+".")
+	}
 	if sentences := caveats(results); sentences != nil {
 		fmt.Fprintln(w)
 		writeWrapped(w, "", sentences...)

@@ -5,6 +5,7 @@ import (
 	"io"
 	"slices"
 	"strconv"
+	"strings"
 	"unicode/utf8"
 
 	"stampede/internal/text/printable"
@@ -27,15 +28,41 @@ type column struct {
 	cell  func(*row) string
 }
 
-// formatRow returns the line of r, or the head if r is nil.
-func formatRow(columns []column, r *row) string {
-	widths, cells := make(table.Widths, len(columns)), make([]any, len(columns))
+// cells returns the cells of r and, if it has a latency at the other hosts, those of a second line for that.
+func (r *row) cells(columns []column) [][]any {
+	own, others := make([]any, len(columns)), slices.Repeat([]any{""}, len(columns))
 	for i, c := range columns {
-		if widths[i], cells[i] = c.width, c.head; r != nil {
-			cells[i] = c.cell(r)
+		if own[i] = c.cell(r); slices.Contains(latencyHeads, c.head) {
+			others[i] = c.cell(&row{Result: &Result{LatencyUS: r.LatencyOthersUS}})
 		}
 	}
-	return widths.Line(cells...)
+	if r.LatencyOthersUS.count() == 0 || r.RateNotReached {
+		return [][]any{own}
+	}
+	if others[0] = "  other hosts"; r.ClockUncertaintyUS > 0 {
+		others[0] = "  other hosts ±" + span(r.ClockUncertaintyUS)
+	}
+	return [][]any{own, others}
+}
+
+var latencyHeads = []string{p50.head, p99.head, maxColumn.head, briefP50.head, briefP99.head, timedColumn.head}
+
+// othersWidth is the room for the first cell of the second line.
+const othersWidth = 22
+
+// formatRow returns the lines of r, or the head if r is nil.
+func formatRow(columns []column, r *row) (text string) {
+	widths, heads := make(table.Widths, len(columns)), make([]any, len(columns))
+	for i, c := range columns {
+		widths[i], heads[i] = c.width, c.head
+	}
+	if r == nil {
+		return widths.Line(heads...)
+	}
+	for _, cells := range r.cells(columns) {
+		text += widths.Line(cells...)
+	}
+	return text
 }
 
 // figure returns a column for a figure. A dash stands for 0, and so for what Result.withhold has removed.
@@ -60,9 +87,20 @@ func grouped(v float64) string {
 	return digits
 }
 
+// abbreviated writes a count in at most five characters.
+func abbreviated(v float64) string {
+	switch {
+	case v < 1e4:
+		return grouped(v)
+	case v < 999_500:
+		return fmt.Sprintf("%.0fk", v/1e3)
+	}
+	return fmt.Sprintf("%.3gM", v/1e6)
+}
+
 func latency(of func(*Latency) float64) func(*row) float64 {
 	return func(r *row) float64 {
-		if r.LatencyUS == nil {
+		if r.LatencyUS == nil || r.RateNotReached {
 			return 0
 		}
 		return of(r.LatencyUS)
@@ -71,7 +109,7 @@ func latency(of func(*Latency) float64) func(*row) float64 {
 
 // subjectColumns describe the run.
 func subjectColumns(names []string) []column {
-	width := 20
+	width := othersWidth
 	for _, n := range names {
 		width = max(width, utf8.RuneCountInString(n))
 	}
@@ -86,8 +124,10 @@ func subjectColumns(names []string) []column {
 
 var (
 	megabytes   = figure("MB/s", 7, decimal, func(r *row) float64 { return r.MBPerS })
-	p50         = figure("p50 µs", 9, decimal, latency(func(l *Latency) float64 { return l.P50 }))
-	p99         = figure("p99 µs", 9, decimal, latency(func(l *Latency) float64 { return l.P99 }))
+	p50         = figure("p50 µs", 9, decimal, latency((*Latency).p50))
+	p99         = figure("p99 µs", 9, decimal, latency((*Latency).p99))
+	maxColumn   = figure("max µs", 9, decimal, latency(func(l *Latency) float64 { return l.Max }))
+	timedColumn = figure("timed", 5, abbreviated, latency(func(l *Latency) float64 { return float64(l.Count) }))
 	gap         = figure("gap ms", 8, decimal, func(r *row) float64 { return r.GapMS })
 	join        = figure("join s", 6, decimal, func(r *row) float64 { return r.JoinS })
 	orderColumn = column{"order", -5, func(r *row) string {
@@ -122,8 +162,7 @@ func newRunTable(w io.Writer, runs []Scenario, wide bool) *runTable {
 			cpu = "CPU ns, all"
 		}
 	}
-	columns := append(subjectColumns(names), megabytes, p50, p99,
-		figure("max µs", 9, decimal, latency(func(l *Latency) float64 { return l.Max })))
+	columns := append(subjectColumns(names), megabytes, p50, p99, maxColumn, timedColumn)
 	if withGap {
 		columns = append(columns, gap)
 	}
@@ -155,8 +194,8 @@ func (t *runTable) begin(s *Scenario, runs []Scenario, e Environment) {
 	fmt.Fprintf(t.w, "Stampede %s: %d hosts, %d sending, IPv%d %s over %s, %s sockets; kernel %s, %d cores\n",
 		e.Version, s.Hosts, s.Senders, s.IP, r.Transport, place, s.Socket, e.Kernel, e.Cores)
 	writeConditions(t.w, s)
-	writeEchoMethod(t.w, runs)
-	if len(runs) > 1 {
+	writeWrapped(t.w, "", whatIsTimed(runs))
+	if len(runs) > 1 && !hasLoadSuite(runs) {
 		fmt.Fprintf(t.w, "%d runs of %v and more\n", len(runs), s.Warmup+s.Duration)
 	}
 	fmt.Fprintf(t.w, "figures are of the slowest host; a train is datagrams received as one;\nCPU is the processor time of one delivery at one host, %s\n\n", cpu)
@@ -176,6 +215,12 @@ func writeConditions(w io.Writer, s *Scenario) {
 	if s.Rejoin {
 		fmt.Fprintln(w, "the receivers join the packets into trains again")
 	}
+	if s.LinkRate > 0 {
+		fmt.Fprintf(w, "links carry %g Mbit/s, and each port of the switch buffers %d kB\n", s.LinkRate, s.portBuffer())
+	}
+	if s.SlowPort > 0 {
+		fmt.Fprintf(w, "the link of the last host carries %g Mbit/s\n", s.SlowPort)
+	}
 	if s.Links > 1 {
 		fmt.Fprintf(w, "every host has %d links\n", s.Links)
 	}
@@ -187,11 +232,36 @@ func writeConditions(w io.Writer, s *Scenario) {
 	}
 }
 
-func writeEchoMethod(w io.Writer, runs []Scenario) {
-	if slices.ContainsFunc(runs, func(s Scenario) bool { return s.Echo }) {
-		fmt.Fprintln(w, "An echo is the round trip between two hosts, from when a request was due.")
+// whatIsTimed says what the latency of runs means.
+func whatIsTimed(runs []Scenario) string {
+	until := func(s Scenario) string {
+		if s.Echo {
+			return "its echo from the other host"
+		}
+		return s.engine().timedUntil
 	}
+	var ends []string
+	for _, alike := range groupBy(runs, until) {
+		end, names := until(alike[0]), []string{}
+		for _, same := range groupBy(alike, func(s Scenario) string { return s.Engine }) {
+			names = append(names, same[0].Engine)
+		}
+		if !alike[0].Echo && end != untilDelivered {
+			end += " (" + strings.Join(names, ", ") + ")"
+		}
+		ends = append(ends, end)
+	}
+	text := "A message is timed from when it was due until " + strings.Join(ends, ", or ") + "."
+	if slices.ContainsFunc(runs, Scenario.timesOthers) {
+		if text += " A second line has its delivery at the other hosts."; runs[0].Machines > 0 {
+			text += " ± is the uncertainty of their clocks."
+		}
+	}
+	return text
 }
+
+// timesOthers reports whether messages are also timed at the hosts other than their sender.
+func (s Scenario) timesOthers() bool { return !s.Echo && !s.engine().service && s.Hosts > 1 }
 
 // suite writes the name of a suite that begins.
 func (t *runTable) suite(name string) {
@@ -231,7 +301,7 @@ func summaryColumns(rows []row, withRatios bool) []column {
 			return "-"
 		}
 		return grouped(r.min) + " … " + grouped(r.max)
-	}}, megabytes, p50, p99)
+	}}, megabytes, p50, p99, timedColumn)
 	if some(func(r *row) float64 { return r.GapMS }) {
 		columns = append(columns, gap, figure("max", 8, decimal, func(r *row) float64 { return r.maxGap }))
 	}
@@ -251,7 +321,9 @@ var rightColumn = column{"right", 5, func(r *row) string { return fmt.Sprintf("%
 
 // writeSummary writes the medians if there is something to compare.
 func writeSummary(w io.Writer, results []Result, wide bool) {
-	if !slices.ContainsFunc(results, func(r Result) bool { return r.Repetition > 0 || r.Engine != results[0].Engine || r.Ratios != nil }) {
+	if !slices.ContainsFunc(results, func(r Result) bool {
+		return r.Repetition > 0 || r.Engine != results[0].Engine && r.Suite != loadSuite || r.Ratios != nil
+	}) {
 		return
 	}
 	rows := summarize(results)

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -45,6 +46,24 @@ type Result struct {
 	// null if no message was timed.
 	LatencyUS    *Latency `json:"latency_us"`
 	LatencyAllUS *Latency `json:"latency_all_us"`
+	// LatencyOthersUS ends at the hosts other than the sender. Unlike LatencyAllUS it is also set for machines, whose
+	// clocks may make it wrong by ClockUncertaintyUS. Echoes and services have none, because they time an answer.
+	LatencyOthersUS    *Latency `json:"latency_others_us,omitempty"`
+	ClockUncertaintyUS float64  `json:"clock_uncertainty_us,omitempty"`
+
+	// OfferedPerS is the DeliveredPerS that the rate asks for. If the rate was not reached, the latency grows with
+	// the duration of the run, and says nothing about the engine.
+	OfferedPerS    float64 `json:"offered_per_s,omitempty"`
+	RateNotReached bool    `json:"rate_not_reached,omitempty"`
+	// P99BoundUS is set in the runs of a sweep. Knee marks the highest rate of each repetition that stayed below it.
+	P99BoundUS float64 `json:"p99_bound_us,omitempty"`
+	Knee       bool    `json:"knee,omitempty"`
+
+	// Link is set if the links have a limit. A flood then also has the latency of small messages beside it: of agreed
+	// ones at the slowest host (ProbeUS), or of bare datagrams if the engine cannot send those (ProbeUDPUS).
+	Link       *LinkUse `json:"link,omitempty"`
+	ProbeUS    *Latency `json:"probe_us,omitempty"`
+	ProbeUDPUS *Latency `json:"probe_udp_us,omitempty"`
 
 	OrderOK     bool   `json:"order_ok"`
 	OrderFault  string `json:"order_fault,omitempty"`
@@ -87,7 +106,12 @@ type Result struct {
 
 	missing []string // lines that say which planned runs have no result, and why; set only in the first result that Run returns
 
+	comparison *comparison // with the results of a Gate; also set only in the first result
+
+	timedFromSending bool // whether an earlier release has left out the time for which messages were overdue
+
 	asked   Scenario
+	others  *hdrhistogram.Histogram // like latency, at the other hosts
 	latency *hdrhistogram.Histogram // latencies of messages at their senders, in ns; nil if no message was timed or the run was wrong
 	peaks   [parts]int64            // highest latency of any message at its own sender, in each hundredth of the measured time, in ns; 0 = none was timed
 }
@@ -115,6 +139,11 @@ type HostResult struct {
 	Delays        *Delays `json:"delays_us,omitempty"` // delays of messages by stage; only with a fixed rate, the engine stampede and no daemon
 
 	Pinned string `json:"pinned_cpus,omitempty"` // CPUs to which a busy-waiting host is pinned, such as "0,1"
+
+	CPUWaitPercent float64 `json:"cpu_wait_percent,omitempty"` // as in Result, of the worker that waited most
+	LongestPauseMS float64 `json:"longest_pause_ms,omitempty"` // longest time in which a worker did not run
+	PausedMS       float64 `json:"paused_ms,omitempty"`        // sum of the pauses of the worker that paused most
+	FileSystem     string  `json:"file_system,omitempty"`      // type of the one on which a service has its data
 
 	Machine *Environment `json:"machine,omitempty"`
 }
@@ -205,7 +234,7 @@ func (r *Result) Peer() bool { return r.engine().peer }
 // add adds the outcomes of the workers of each host, and what the machine has done. A host
 // that was killed has no outcomes.
 func (r *Result) add(hosts [][]*outcome, machine machineTime) {
-	sum := totals{own: newHistogram(), everyone: newHistogram()}
+	sum := totals{own: newHistogram(), everyone: newHistogram(), others: newHistogram()}
 	sent := slices.Repeat([]uint64{unknown}, r.Senders)
 	r.DeliveredPerS = math.Inf(1)
 	answers := 0. // each is at one host only
@@ -235,10 +264,14 @@ func (r *Result) add(hosts [][]*outcome, machine machineTime) {
 	if sum.own.TotalCount() > 0 {
 		r.latency, r.LatencyUS = sum.own, quantiles(sum.own)
 	}
-	// Machines have clocks of their own: only the sender can time a message.
+	if sum.others.TotalCount() > 0 && r.timesOthers() {
+		r.others, r.LatencyOthersUS = sum.others, quantiles(sum.others)
+	}
 	if sum.everyone.TotalCount() > 0 && r.Machines == 0 && !r.Echo {
 		r.LatencyAllUS = quantiles(sum.everyone)
 	}
+	r.addProbes(sum.probes)
+	r.judgeRate(sum.queued)
 	r.addShortage(&sum, machine)
 	if e := r.asked.engine(); r.idle() && r.Kill == "" && e.embedded() && !e.service {
 		seconds := float64(sum.measured) / 1e9 * float64(len(hosts)) / float64(sum.workers) // of all hosts together
@@ -248,6 +281,22 @@ func (r *Result) add(hosts [][]*outcome, machine machineTime) {
 		sum.cpu, r.CPUSource = machine.spent(sum.cpu, r.Lab)
 		r.CPUNsPerDelivery = ratio(float64(sum.cpu), sum.deliveries)
 	}
+}
+
+// addProbes checks the small messages beside a flood, and takes the latency of the slowest host.
+func (r *Result) addProbes(probes []*client) {
+	digests, hosts, sent := make([]digest, len(probes)), make([]int, len(probes)), make([]uint64, len(probes))
+	for i, p := range probes {
+		digests[i], hosts[i], sent[i] = p.Order, i+1, p.Sent
+		h := newHistogram()
+		p.All.addTo(h)
+		if l := quantiles(h); l.p50() > r.ProbeUS.p50() {
+			r.ProbeUS = l
+		}
+	}
+	v := judge(digests, hosts, sent)
+	r.OrderOK, r.OrderFault = r.OrderOK && v.Fault == "", cmp.Or(r.OrderFault, v.Fault)
+	r.Lost, r.Duplicates = r.Lost+v.Lost, r.Duplicates+v.Duplicates
 }
 
 // addShortage records whether the hosts lacked CPU time.
@@ -266,6 +315,9 @@ func (r *Result) addShortage(sum *totals, machine machineTime) {
 // totals has the measurements of a run, summed over all hosts.
 type totals struct {
 	own, everyone *hdrhistogram.Histogram // latencies in ns: of messages at their senders, and of messages at all hosts
+	others        *hdrhistogram.Histogram // latencies in ns of messages at the hosts other than their senders
+	queued        int64                   // highest bars.queued of any client
+	probes        []*client               // result of each host's probe, if the run has them
 	digests       []digest                // result of the order check of each client on all hosts
 	hosts         []int                   // host number of each client, indexed like the clients' digests
 	deliveries    float64                 // deliveries in the measured time, summed over hosts; a host counts the average of its clients
@@ -289,6 +341,13 @@ func (r *Result) addHost(host int, workers []*outcome, sum *totals) HostResult {
 		sum.datagrams += w.End.Datagrams - w.Warm.Datagrams
 		h.CPUS += float64(w.End.CPU-w.Warm.CPU) / 1e9
 		r.addState(w.State)
+		waited := ratio(float64(w.End.CPUWait-w.Warm.CPUWait), float64(w.End.At-w.Warm.At))
+		h.CPUWaitPercent, h.FileSystem = max(h.CPUWaitPercent, min(100, 100*waited)), w.FileSystem
+		h.LongestPauseMS = max(h.LongestPauseMS, float64(w.Pauses.Longest)/1e6)
+		h.PausedMS = max(h.PausedMS, float64(w.Pauses.Total)/1e6)
+		if w.Probe != nil {
+			sum.probes = append(sum.probes, w.Probe)
+		}
 		h.Pinned = strings.ReplaceAll(strings.Trim(fmt.Sprint(w.Pinned), "[]"), " ", ",")
 		for _, c := range w.Clients {
 			clients++
@@ -310,6 +369,9 @@ func (r *Result) addHost(host int, workers []*outcome, sum *totals) HostResult {
 			}
 			c.Own.addTo(sum.own)
 			c.All.addTo(sum.everyone)
+			others := c.All.without(c.Own)
+			others.addTo(sum.others)
+			sum.queued = max(sum.queued, c.Own.queued(), others.queued())
 			for i := range min(len(c.Peaks), parts) {
 				r.peaks[i] = max(r.peaks[i], c.Peaks[i])
 			}
@@ -368,6 +430,7 @@ func (r *Result) withhold() {
 	r.DeliveredPerS, r.MBPerS, r.CPUNsPerDelivery, r.JoinS, r.BackupS = 0, 0, 0, 0, 0
 	r.IdleCPUPercent, r.IdleDatagramsPerS = 0, 0
 	r.LatencyUS, r.LatencyAllUS, r.latency = nil, nil, nil
+	r.LatencyOthersUS, r.others, r.Link, r.ProbeUS, r.ProbeUDPUS, r.RateNotReached = nil, nil, nil, nil, nil, false
 	for i := range r.PerHost {
 		r.PerHost[i].DeliveredPerS, r.PerHost[i].CPUS, r.PerHost[i].Delays = 0, 0, nil
 	}
@@ -380,7 +443,11 @@ func ratio(a, b float64) float64 {
 	return a / b
 }
 
+// quantiles returns nil for an empty histogram.
 func quantiles(h *hdrhistogram.Histogram) *Latency {
+	if h.TotalCount() == 0 {
+		return nil
+	}
 	at := func(q float64) float64 { return float64(h.ValueAtQuantile(q)) / 1e3 }
 	return &Latency{P50: at(50), P90: at(90), P99: at(99), P999: at(99.9), Max: float64(h.Max()) / 1e3, Count: h.TotalCount()}
 }

@@ -95,7 +95,7 @@ func relate(results []Result) {
 // figure returns what a run is compared by: its throughput or median latency. ok is false if it has no such figure.
 func (r *Result) figure(latency bool) (v float64, ok bool) {
 	switch {
-	case r.Wrong() != nil:
+	case r.Wrong() != nil, r.RateNotReached:
 	case !latency:
 		v = r.DeliveredPerS
 	case r.LatencyUS != nil:

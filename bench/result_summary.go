@@ -17,17 +17,8 @@ func (r *Result) subject() Scenario {
 
 // summarize returns a row of medians for all repetitions of each run.
 func summarize(results []Result) (rows []row) {
-	var subjects []Scenario
-	for i := range results {
-		r := &results[i]
-		n := slices.Index(subjects, r.subject())
-		if n < 0 {
-			n = len(rows)
-			subjects, rows = append(subjects, r.subject()), append(rows, row{})
-		}
-		rows[n].repetitions = append(rows[n].repetitions, r)
-	}
-	for n := range rows {
+	for n, repetitions := range groupBy(pointers(results), (*Result).subject) {
+		rows = append(rows, row{repetitions: repetitions})
 		rows[n].takeMedians()
 	}
 	return rows
@@ -54,10 +45,18 @@ func (w *row) takeMedians() {
 	r.JoinS = median(func(r *Result) float64 { return r.JoinS })
 	r.IdleCPUPercent = median(func(r *Result) float64 { return r.IdleCPUPercent })
 	r.IdleDatagramsPerS = median(func(r *Result) float64 { return r.IdleDatagramsPerS })
-	r.LatencyUS = &Latency{
-		P50: median(func(r *Result) float64 { return cmp.Or(r.LatencyUS, &Latency{}).P50 }),
-		P99: median(func(r *Result) float64 { return cmp.Or(r.LatencyUS, &Latency{}).P99 }),
+	latency := func(of func(*Result) *Latency) *Latency {
+		return &Latency{
+			P50:   median(func(r *Result) float64 { return of(r).p50() }),
+			P99:   median(func(r *Result) float64 { return of(r).p99() }),
+			Count: int64(median(func(r *Result) float64 { return float64(of(r).count()) })),
+		}
 	}
+	r.LatencyUS = latency(func(r *Result) *Latency { return r.LatencyUS })
+	r.LatencyOthersUS = latency(func(r *Result) *Latency { return r.LatencyOthersUS })
+	_, _, r.ClockUncertaintyUS = spread(right, func(r *Result) float64 { return r.ClockUncertaintyUS })
+	r.OfferedPerS = median(func(r *Result) float64 { return r.OfferedPerS })
+	r.RateNotReached = 2*missedRates(right) >= max(1, len(right)) // then a median would come from such a run
 	r.Ratios = map[string]float64{}
 	for _, relation := range relations {
 		r.Ratios[relation.name] = median(func(r *Result) float64 { return r.Ratios[relation.name] })
@@ -78,4 +77,29 @@ func spread(results []*Result, of func(*Result) float64) (min, middle, max float
 	}
 	slices.Sort(all)
 	return all[0], (all[(n-1)/2] + all[n/2]) / 2, all[n-1]
+}
+
+// missedRates returns the number of results whose rate was not reached.
+func missedRates(results []*Result) int {
+	return len(slices.DeleteFunc(slices.Clone(results), func(r *Result) bool { return !r.RateNotReached }))
+}
+
+// groupBy returns the elements that have the same key, in the order in which the keys first appear.
+func groupBy[T any, K comparable](all []T, key func(T) K) (groups [][]T) {
+	index := map[K]int{}
+	for i := range all {
+		k := key(all[i])
+		if _, ok := index[k]; !ok {
+			index[k], groups = len(groups), append(groups, nil)
+		}
+		groups[index[k]] = append(groups[index[k]], all[i])
+	}
+	return groups
+}
+
+func pointers[T any](all []T) (p []*T) {
+	for i := range all {
+		p = append(p, &all[i])
+	}
+	return p
 }

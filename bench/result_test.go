@@ -193,7 +193,7 @@ func resultOf(s Scenario, rate, p50 float64) Result {
 	r := newResult(&s, Environment{})
 	r.DeliveredPerS, r.MBPerS, r.OrderOK = rate, rate*float64(s.Size)/1e6, true
 	if p50 > 0 {
-		r.LatencyUS = &Latency{P50: p50}
+		r.LatencyUS = &Latency{P50: p50, Count: 1000}
 	}
 	return r
 }
@@ -314,7 +314,7 @@ func TestSummaryHasMediansOfWhatWasRight(t *testing.T) {
 	writeSummary(&table, results, true)
 	lines := strings.Split(strings.TrimSpace(table.String()), "\n")
 	fields := strings.Fields(lines[len(lines)-1])
-	if got := strings.Join(fields, " "); got != "flood stampede 1000 agreed 200 100 … 300 0.2 - - 3/4" {
+	if got := strings.Join(fields, " "); got != "flood stampede 1000 agreed 200 100 … 300 0.2 - - - 3/4" {
 		t.Errorf("%s", got)
 	}
 	table.Reset()

@@ -26,6 +26,8 @@ type Options struct {
 	// that.
 	Worker  []string
 	Outputs Outputs
+	// Gate compares the results with earlier ones, if it is set. Run returns an error for a regression.
+	Gate *Gate
 	// KeyFile is the key file whose first key seals datagrams. Default: a new key.
 	KeyFile string
 	// Machines are the hosts, if Machines.On is set. Agent are the arguments with which this
@@ -89,7 +91,7 @@ func Run(ctx context.Context, o Options) (results []Result, err error) {
 		results, err = b.runAll(ctx, runs)
 	}
 	if err != nil {
-		err = fmt.Errorf("after %d of %d runs: %w", len(results), len(o.Runs), err)
+		err = fmt.Errorf("after %d of %d runs: %w", len(results), max(len(results), len(o.Runs)), err)
 		b.missing = append(b.missing, "stopped "+err.Error())
 	}
 	if len(results) > 0 {
@@ -99,7 +101,13 @@ func Run(ctx context.Context, o Options) (results []Result, err error) {
 		o.Outputs.abandon()
 		return nil, err
 	}
-	return results, errors.Join(err, o.Outputs.commit(results, err == nil))
+	var regression error
+	if o.Gate != nil && len(results) > 0 {
+		c := o.Gate.compare(results)
+		c.write(b.Table)
+		results[0].comparison, regression = c, c.err()
+	}
+	return results, errors.Join(err, regression, o.Outputs.commit(results, err == nil))
 }
 
 // note says in the table which runs are left out, and keeps that for the other outputs.
@@ -142,6 +150,7 @@ type bench struct {
 	start   func(name string, at hosts.Launcher, s *Scenario, command []string) (*hosts.Process, error)
 	newLab  func(ctx context.Context, hosts, links int) (*lab.Lab, error)
 	lead    time.Duration // time from sending the schedule to the start of a run, so that all workers can read the schedule
+	grace   time.Duration // see schedule.Grace
 	stalled time.Duration // timeout that ends a run if sending is over and nothing has been delivered for this long
 }
 
@@ -149,6 +158,7 @@ func newBench(o Options) *bench {
 	return &bench{
 		Options: o, env: newEnvironment(o.Version), progress: newProgress(o.Progress, o.Live), programs: map[cclient.Library]string{},
 		start: startWorker, newLab: lab.NewWithLinks, lead: 100 * time.Millisecond, stalled: 10 * time.Second,
+		grace: time.Second,
 	}
 }
 
@@ -156,11 +166,13 @@ func newBench(o Options) *bench {
 func (b *bench) runAll(ctx context.Context, runs []Scenario) (results []Result, err error) {
 	defer func() {
 		relate(results)
+		markKnees(results)
 		writeSummary(b.Table, results, b.Wide)
 		if !b.Wide {
 			writeChecked(b.Table, results)
 		}
 		writeCaveats(b.Table, results)
+		writeKnees(b.Table, results)
 	}()
 	rows := newRunTable(b.Table, runs, b.Wide)
 	for i, s := range runs {
@@ -171,38 +183,45 @@ func (b *bench) runAll(ctx context.Context, runs []Scenario) (results []Result, 
 		if s.Load > 0 {
 			s.Rate = min(MaxRate, saturation(results, &s)*s.Load/100/float64(s.Senders))
 		}
-		where := site{machines: b.machines[:min(len(b.machines), s.Hosts+s.strangers())]}
-		if s.Lab {
-			if where.lab, err = b.newLab(ctx, s.Hosts+s.strangers(), s.links()); err != nil {
+		for first, more := len(results), true; more; s, more = b.nextStep(results[first:]) {
+			r, err := b.runAtSite(ctx, &s)
+			if r == nil {
+				return results, err
+			}
+			r.P99BoundUS = b.boundOf(&s)
+			results = append(results, *r)
+			rows.row(r)
+			if len(results) == 1 && s.Machines > 0 && r.Error != "" && !r.Peer() && len(runs) > 1 {
+				err = cmp.Or(err, errors.New("the others would fail in the same way"))
+			}
+			if err != nil {
 				return results, err
 			}
 		}
-		if s.Cut {
-			if err = where.lab.CutTrains(ctx); err == nil && s.Rejoin {
-				err = where.lab.RejoinTrains(ctx)
-			}
-			if err != nil {
-				return results, errors.Join(err, where.lab.Close())
-			}
-		}
-		result := b.run(ctx, &where, &s)
-		b.progress.Clear()
-		if err = where.lost(); where.lab != nil {
-			err = where.lab.Close()
-		}
-		if ctx.Err() != nil {
-			return results, errors.Join(context.Cause(ctx), err)
-		}
-		results = append(results, result)
-		rows.row(&result)
-		if i == 0 && s.Machines > 0 && result.Error != "" && !result.Peer() && len(runs) > 1 {
-			err = cmp.Or(err, errors.New("the others would fail in the same way"))
-		}
-		if err != nil {
-			return results, err
-		}
 	}
 	return results, nil
+}
+
+// runAtSite runs a scenario on the machines, or in a lab of its own. An error means that no further run should be
+// made. The result is nil if this one was not finished.
+func (b *bench) runAtSite(ctx context.Context, s *Scenario) (r *Result, err error) {
+	hosts := s.Hosts + s.strangers()
+	where := site{machines: b.machines[:min(len(b.machines), hosts)]}
+	if s.Lab {
+		if where.lab, err = b.newLab(ctx, hosts+min(1, s.BulkTCP), s.links()); err != nil {
+			return nil, err
+		}
+		defer func() { err = errors.Join(err, where.lab.Close()) }()
+		if err := shapeLinks(ctx, where.lab, s); err != nil {
+			return nil, err
+		}
+	}
+	result := b.run(ctx, &where, s)
+	b.progress.Clear()
+	if ctx.Err() != nil {
+		return nil, errors.Join(context.Cause(ctx), where.lost())
+	}
+	return &result, where.lost()
 }
 
 // distantLead is added to the lead if schedules travel to other machines.
@@ -234,10 +253,14 @@ func (b *bench) try(ctx context.Context, where *site, s *Scenario, r *Result) er
 	if s.Rate > 0 {
 		t.Interval = 1e9 / s.Rate * float64(s.clients())
 	}
+	if t.Grace = int64(b.grace); s.disturbed() { // the messages that wait for the recovery belong to the figures
+		t.Grace += int64(maxDetect)
+	}
+	offsets, uncertainty := where.clocks(len(assignments))
 	started := make([]int, len(assignments)+1) // clients of each host that are processes
 	for _, w := range c.workers {              // hosts take turns, and so do their clients
 		own := t
-		own.Start, own.Warm, own.End = where.clock(w.host, t.Start), where.clock(w.host, t.Warm), where.clock(w.host, t.End)
+		own.Offset = offsets[w.host-1]
 		own.First = own.Start + int64(t.Interval*float64(w.host-1)/float64(s.Senders*s.clients()))
 		w.start = own.Start
 		if err := w.Send(order{Schedule: own.of(started[w.host], s.clients())}); err != nil {
@@ -250,6 +273,8 @@ func (b *bench) try(ctx context.Context, where *site, s *Scenario, r *Result) er
 	if killed := s.killed(); killed > 0 {
 		defer time.AfterFunc(time.Duration(killTime(&t)-now()), c.workers[killed-1].kill).Stop()
 	}
+	links := watchLinks(ctx, where.lab, s, &t)
+	defer links.stop()
 	machine := watchMachine(&t, where.readMachine)
 	repair := where.disturbLink(ctx, s, killTime(&t))
 	if err := errors.Join(c.complete(ctx, &t, b.stalled), repair()); err != nil {
@@ -260,6 +285,7 @@ func (b *bench) try(ctx context.Context, where *site, s *Scenario, r *Result) er
 		return err
 	}
 	r.add(outcomes, <-machine)
+	r.ClockUncertaintyUS = float64(uncertainty()) / 1e3
 	for i := range r.PerHost {
 		if h := &r.PerHost[i]; where.machines != nil {
 			m := where.machines[h.Host-1]
@@ -268,7 +294,8 @@ func (b *bench) try(ctx context.Context, where *site, s *Scenario, r *Result) er
 		}
 	}
 	r.Refused += c.strangers
-	return nil
+	r.addStarved()
+	return links.addTo(r)
 }
 
 // killTime returns when the sequencer or a link is killed: at most a second into the measured

@@ -31,7 +31,7 @@ type process struct {
 	host     int // number of the host on which the worker runs, from 1
 	isDaemon bool
 	killed   atomic.Bool // whether the bench has killed the worker process on purpose
-	start    int64       // time at which the worker starts to send, in ns of its host's clock
+	start    int64       // time at which the worker starts to send, in ns
 	stage    stage       // how far the worker has come in the run, according to its reports
 	last     mark
 	rate     float64 // messages/s that the worker delivered between its last two progress reports; -1 = not known
@@ -205,18 +205,25 @@ func (c *cluster) ready(ctx context.Context) error {
 	return c.await(ctx, ready, timeout, nil)
 }
 
+// maxDrain is the longest wait for deliveries that still arrive after sending has ended. The run then fails, because
+// nobody can tell whether the rest is lost.
+const maxDrain = 10 * time.Minute
+
 // complete waits until everything that was sent has been delivered, or until
 // nothing has come for so long that it will not come any more. What is missing then
 // is found by comparison with what the senders sent.
 func (c *cluster) complete(ctx context.Context, t *schedule, stalled time.Duration) error {
-	const drain = time.Minute // longest wait for deliveries after sending has ended, even if they still trickle in
 	end := time.Now().Add(time.Duration(t.End - now()))
 	c.lastDelivery = end
-	if s := c.scenario; s.killed() > 0 && (s.engine().peer || s.Detect > 0) { // the more hosts Corosync has, the longer they stand still
-		stalled = drain
+	// The more hosts Corosync has, the longer they stand still after a crash. Congestion can stop any engine for long.
+	if s := c.scenario; s.killed() > 0 && (s.engine().peer || s.Detect > 0) || s.LinkRate > 0 || s.Machines > 0 {
+		stalled = time.Minute
 	}
-	err := c.await(ctx, complete, time.Until(end)+drain+20*time.Second, func() bool {
-		return time.Since(c.lastDelivery) > stalled && time.Since(end) > stalled || time.Since(end) > drain
+	if s := c.scenario; s.LinkRate > 0 { // a single long message may need that much
+		stalled += time.Duration(float64(s.Size*s.Senders) * 8e3 / s.capacity(!s.multicast()))
+	}
+	err := c.await(ctx, complete, time.Until(end)+maxDrain, func() bool {
+		return time.Since(c.lastDelivery) > stalled && time.Since(end) > stalled
 	})
 	if err == nil && c.scenario.killed() > 0 && c.workers[c.scenario.killed()-1].stage != gone {
 		return errors.New("the host that was killed still runs")

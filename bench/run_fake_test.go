@@ -183,6 +183,6 @@ func goroutine(open func(context.Context, *assignment) (*system, error)) starter
 // newTestBench runs scenarios on workers that start starts.
 func newTestBench(start starter) *bench {
 	b := newBench(Options{Plan: &Plan{Base: Default()}, Version: "test", Table: io.Discard})
-	b.start, b.lead, b.stalled = start, 10*time.Millisecond, time.Minute
+	b.start, b.lead, b.stalled, b.grace = start, 10*time.Millisecond, time.Minute, time.Minute
 	return b
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
+	"slices"
 	"sync"
 
 	"stampede/internal/lab"
@@ -56,12 +57,21 @@ func (x *site) name(host int) string {
 	return fmt.Sprint("host ", host)
 }
 
-// clock converts a time of this machine's clock to the clock of a host.
-func (x *site) clock(host int, at int64) int64 {
-	if x.machines != nil {
-		return x.machines[host-1].Clock(at)
+// clocks returns by how many ns the clock of each machine is ahead of this one's. uncertainty, which is called after
+// the run, returns the largest error of a time between two machines that use these offsets. It includes their drift.
+func (x *site) clocks(hosts int) (offsets []int64, uncertainty func() int64) {
+	offsets, limits := make([]int64, hosts), make([]int64, max(2, hosts))
+	for i, m := range x.machines {
+		offsets[i], limits[i] = m.ClockOffset()
 	}
-	return at
+	return offsets, func() int64 {
+		for i, m := range x.machines {
+			offset, limit := m.ClockOffset()
+			limits[i] = max(limits[i], limit+max(offset-offsets[i], offsets[i]-offset))
+		}
+		slices.Sort(limits)
+		return limits[len(limits)-1] + limits[len(limits)-2]
+	}
 }
 
 // file returns the path on a host of a file of this machine's.

@@ -85,6 +85,11 @@ type Scenario struct {
 	Links    int     `json:"links,omitempty"`             // number of redundant networks to which each host is attached; 0 means 1
 	LinkLoss float64 `json:"link_loss_percent,omitempty"` // percent of the packets that the bridge of the first network drops
 
+	LinkRate   float64 `json:"link_rate_mbit,omitempty"` // Mbit/s of each card and port in a lab; 0 = no limit
+	SlowPort   float64 `json:"slow_port_mbit,omitempty"` // Mbit/s of the last host's card and port; 0 = LinkRate
+	PortBuffer int     `json:"port_buffer_kb,omitempty"` // kB that may wait at each port of the switch; 0 = 128
+	BulkTCP    int     `json:"bulk_tcp,omitempty"`       // number of TCP streams from a further host to the last one
+
 	InFlight int    `json:"in_flight,omitempty"` // commands that a client outside the cluster keeps unanswered; 0 = no such client
 	State    int    `json:"state_mb,omitempty"`  // MB of state that the replicated service holds before its outside client begins
 	During   string `json:"during,omitempty"`    // what the replicated service undergoes mid-run: backup, version (an upgrade) or ""
@@ -150,12 +155,19 @@ func (s *Scenario) Flags(flags *pflag.FlagSet) {
 	flags.BoolVar(&s.Rejoin, "rejoin", s.Rejoin, "with --cut: join the packets again at the receivers, as the drivers of real cards do")
 	flags.IntVar(&s.Links, "links", s.Links, "number of networks of each host (default 1)")
 	flags.Float64Var(&s.LinkLoss, "link-loss", s.LinkLoss, "with --lab and --links 2: percent of the packets that the first link loses")
+	flags.Float64Var(&s.LinkRate, "link-rate", s.LinkRate, "with --lab: Mbit/s of each card and port (default no limit)")
+	flags.IntVar(&s.PortBuffer, "port-buffer", s.PortBuffer,
+		fmt.Sprintf("with --link-rate: kB that may wait at each port of the switch (default %d)", defaultPortBuffer))
+	flags.Float64Var(&s.SlowPort, "slow-port", s.SlowPort, "with --link-rate: Mbit/s of the last host's link")
+	flags.IntVar(&s.BulkTCP, "bulk-tcp", s.BulkTCP, "with --link-rate: TCP streams to the last host, beside the run")
 }
 
 // changedFlags returns the flags whose values in s differ from the defaults.
 func (s Scenario) changedFlags() (changed []*pflag.Flag) {
-	if s.Links == 1 {
-		s.Links = 0
+	for value, usual := range map[*int]int{&s.Links: 1, &s.Clients: 1, &s.PortBuffer: defaultPortBuffer} {
+		if *value == usual {
+			*value = 0
+		}
 	}
 	var own, defaults pflag.FlagSet
 	s.Flags(&own)
@@ -288,6 +300,7 @@ func (s *Scenario) Validate() error {
 	s.validateLoad(refuse)
 	s.validateNetwork(refuse)
 	s.validateLinks(refuse)
+	s.validateLimits(refuse)
 	s.validateEngine(refuse)
 	s.validateGateway(refuse)
 	if s.Echo {
@@ -475,7 +488,7 @@ func (s *Scenario) spins() bool {
 func (s *Scenario) sealed() bool { return seals.of(s.Seal) }
 
 // changesKey reports whether the hosts change their key in the middle of the measured time.
-func (s *Scenario) changesKey() bool { return seals.of(s.NewKey) }
+func (s *Scenario) changesKey() bool { return s.NewKey == "on" }
 
 // event says what happens in the measured time that could interrupt the deliveries, or is "".
 func (s *Scenario) event() string {
@@ -524,7 +537,7 @@ func (s *Scenario) clients() int { return max(1, s.Clients) }
 // killed returns the host that is killed, or 0. It is the first, which has the
 // sequencer.
 func (s *Scenario) killed() int {
-	if killings.of(s.Kill) {
+	if killed, _ := killings.find(s.Kill); killed {
 		return 1
 	}
 	return 0

@@ -40,6 +40,7 @@ var Suites = []Suite{
 		"size=64 rate=100,1000 senders=1 guarantee=agreed,safe via=receive",
 		"size=64 guarantee=agreed,safe via=receive,serve load=0,10,50,80",
 	}},
+	{loadSuite, "raises the rate of messages, round trips and commands until it is not reached; see --p99", loadLines},
 	{"echo", "round trips with Poll beside bare spinning UDP; alone, in 14 short rounds", []string{
 		"size=64 echo=true rate=1000 via=poll engine=roundtrip",
 		"size=64 echo=true rate=1000 via=poll socket=udp,ring seal=off,on",
@@ -114,7 +115,7 @@ var Suites = []Suite{
 }
 
 // notInAll are the suites that AllSuites leaves out, because they repeat runs of others or need a lab.
-var notInAll = []string{gatewaySuite, overviewSuite, linksSuite, "cpg", "cpg-failover"}
+var notInAll = []string{loadSuite, gatewaySuite, overviewSuite, linksSuite, "cpg", "cpg-failover"}
 
 const (
 	gatewaySuite  = "gateway"
@@ -159,6 +160,11 @@ type Request struct {
 	Repeat  int      // number of times that each run is made
 	Smoke   bool     // whether to make only a few very short runs, as a smoke test
 
+	// Sizes and Rates, if they have several values, replace those of Base: there is a run for each combination.
+	Sizes []int
+	Rates []float64
+	Bound time.Duration // p99 below which a rate of a sweep counts; 0 = DefaultBound
+
 	Given func(flag string) bool // reports whether the user gave a flag; a suite that sets the same flag is then refused
 }
 
@@ -167,6 +173,9 @@ type Plan struct {
 	Base    Scenario // settings that all runs share, except for those that a run's name lists
 	Runs    []Scenario
 	LeftOut []string // lines that say how many runs were left out as impossible, and why
+
+	bound              time.Duration
+	smoke, ratesListed bool
 }
 
 // MaxRepeat is enough for any statistics.
@@ -193,13 +202,13 @@ func (q *Request) Plan() (*Plan, error) {
 			if slices.ContainsFunc(suites, func(o Suite) bool { return o.Name == s.Name }) {
 				return nil, fmt.Errorf("suite %s is named twice", s.Name)
 			}
-			if err := s.conflict(q.Given); err != nil {
+			if err := s.conflict(q.Given); err != nil && s.Name != loadSuite {
 				return nil, err
 			}
 			suites = append(suites, s)
 		}
 	}
-	p := &Plan{Base: q.Base.withSenders()}
+	p := &Plan{Base: q.Base.withSenders(), bound: q.Bound, smoke: q.Smoke, ratesListed: len(q.Rates) > 1}
 	var refused []error
 	for _, suite := range suites {
 		runs, errs := q.runs(&suite)
@@ -214,7 +223,7 @@ func (q *Request) Plan() (*Plan, error) {
 			}
 		}
 	}
-	if len(p.Runs) == 0 {
+	if len(p.Runs) == 0 || len(q.Suites) == 0 && refused != nil && len(q.lists()) > 0 {
 		return nil, refused[0]
 	}
 	return p, nil
@@ -254,8 +263,12 @@ func (s *Suite) conflict(given func(flag string) bool) error {
 
 // runs returns the runs of a suite, and why others are impossible.
 func (q *Request) runs(suite *Suite) (runs []Scenario, refused []error) {
+	expand := q.expand
+	if suite.Name == loadSuite {
+		expand = q.expandLoad
+	}
 	for _, line := range suite.Lines {
-		for _, s := range q.expand(line) {
+		for _, s := range expand(line) {
 			if q.Smoke {
 				s.Warmup, s.Duration = 20*time.Millisecond, 100*time.Millisecond
 				if s.disturbed() && s.During == "" { // a gateway goes on until a backup or a change of version has ended
@@ -302,6 +315,7 @@ func (q *Request) expand(line string) (runs []Scenario) {
 			}
 		}
 	}
+	axes = append(q.lists(), axes...)
 	if !slices.ContainsFunc(axes, func(a axis) bool { return a.flag == "engine" }) {
 		axes = append(axes, axis{flag: "engine", values: q.Engines})
 	}
@@ -332,6 +346,13 @@ func (q *Request) expand(line string) (runs []Scenario) {
 		runs[i] = s
 	}
 	return runs
+}
+
+// lists returns Sizes and Rates, if they have several values.
+func (q *Request) lists() []axis {
+	words := func(list any) []string { return strings.Fields(strings.Trim(fmt.Sprint(list), "[]")) }
+	all := []axis{{"size", words(q.Sizes), true}, {"rate", words(q.Rates), true}}
+	return slices.DeleteFunc(all, func(a axis) bool { return len(a.values) < 2 })
 }
 
 func parseLine(line string, hosts int) (axes []axis) {

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"io"
 	"net/netip"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -56,7 +58,15 @@ type schedule struct {
 	Start, Warm, End int64   // times in ns: hosts send from Start to End, and measure from Warm to End
 	First            int64   // time at which the worker's first message is due, in ns
 	Interval         float64 // ns between the scheduled send times of a client's messages; 0 = as fast as possible
+	Grace            int64   // ns after End for which a sender may still catch up with its schedule
+	Offset           int64   // ns by which the clock of the worker's machine is ahead of the shared clock
 }
+
+// clockOffset is the Offset of this worker's schedule. The shared clock is that of the parent.
+var clockOffset atomic.Int64
+
+// over reports whether a sender stops instead of sending the message that is due at slot.
+func (t *schedule) over(slot, present int64) bool { return slot >= t.End || present >= t.End+t.Grace }
 
 // of returns the schedule of one of a host's clients, which count from 0. The clients send in turn.
 func (t schedule) of(client, clients int) *schedule {
@@ -94,6 +104,10 @@ type outcome struct {
 	Clients   []client
 	State     *state // properties and counters of the worker's processor or socket; nil if it has none
 	Pinned    []int  `json:",omitempty"` // numbers of the CPUs to which the worker process was pinned; nil if it was not
+
+	Pauses     pauses
+	FileSystem string  `json:",omitempty"` // type of the file system on which a service has its data
+	Probe      *client `json:",omitempty"` // result of system.probe
 }
 
 // client is the result of one client.
@@ -132,6 +146,7 @@ type state struct {
 // system is what a worker measures.
 type system struct {
 	clients []runner
+	probe   *probe // small messages beside a flood; nil = none
 	state   func() *state
 	stages  func() stages // returns the processor's histograms of delays by stage; nil unless the worker has the processor of the engine stampede
 	spins   bool          // whether the host busy-waits, and so needs a CPU of its own
@@ -231,6 +246,7 @@ func (w *worker) work(ctx context.Context, open func(context.Context, *assignmen
 		return err
 	}
 	defer w.system.close()
+	storedOn := fileSystem(o.Assignment.Directory)
 	w.idle, w.hosts = o.Assignment.Scenario.idle(), o.Assignment.Scenario.Hosts
 	if err := w.out.Encode(report{Ready: true}); err != nil {
 		return err
@@ -241,16 +257,25 @@ func (w *worker) work(ctx context.Context, open func(context.Context, *assignmen
 	if o.Schedule == nil {
 		return errOutOfTurn
 	}
+	clockOffset.Store(o.Schedule.Offset)
 	running, stop := context.WithCancel(ctx)
 	defer stop()
-	ended, disturbed := make(chan error, len(w.system.clients)), make(chan error, 1)
+	ended, disturbed := make(chan error, len(w.system.clients)+1), make(chan error, 1)
 	if w.system.disturb == nil {
 		disturbed <- nil
 	} else {
 		time.AfterFunc(time.Duration(killTime(o.Schedule)-now()), func() { disturbed <- w.system.disturb(running) })
 	}
+	var all sync.WaitGroup
 	for i, c := range w.system.clients {
-		go func() { ended <- c.run(running, o.Schedule.of(i, len(w.system.clients))) }()
+		all.Go(func() { ended <- c.run(running, o.Schedule.of(i, len(w.system.clients))) })
+	}
+	if p := w.system.probe; p != nil {
+		all.Go(func() { ended <- p.run(running, o.Schedule) })
+	}
+	var paused pauses
+	if !w.idle { // the wake-ups would be most of the CPU time
+		all.Go(func() { paused = watchPauses(running, o.Schedule, pausePeriod*time.Duration(max(1, w.hosts/8))) })
 	}
 	if err := w.measure(ctx, o.Schedule, ended); err != nil {
 		return err
@@ -259,10 +284,12 @@ func (w *worker) work(ctx context.Context, open func(context.Context, *assignmen
 		return err
 	}
 	stop()
-	for range w.system.clients {
-		<-ended
-	}
+	all.Wait()
 	result := outcome{Warm: w.warm, End: w.end, State: w.system.state(), Pinned: w.system.pinned}
+	result.Pauses, result.FileSystem = paused, storedOn
+	if p := w.system.probe; p != nil {
+		result.Probe = new(p.report())
+	}
 	if w.system.stages != nil && w.end.At != 0 {
 		result.State.Delays = w.stages[1].since(w.stages[0])
 	}
@@ -351,7 +378,7 @@ func (w *worker) noteStages(i int) {
 }
 
 func (w *worker) mark() mark {
-	m := mark{At: now(), CPU: cpuTime(), Complete: w.end.At != 0}
+	m := mark{At: now(), CPU: cpuTime(), Complete: w.end.At != 0 && (w.system.probe == nil || w.system.probe.complete())}
 	for _, c := range w.system.clients {
 		m.Delivered += c.delivered()
 		m.Complete = m.Complete && c.complete()

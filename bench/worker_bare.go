@@ -23,11 +23,11 @@ type bareEcho struct {
 	window  uint64 // limit on unanswered requests, chosen so that they fit the smallest usual receive buffer
 
 	t         *schedule
-	total     uint64 // number of requests that are sent in the whole run
+	total     uint64 // number of requests that are due in the whole run
 	sent      uint64
+	ended     atomic.Bool   // whether the last request has been sent
 	next      uint64        // one more than the highest sequence number received
 	got       atomic.Uint64 // number of datagrams of the right length that were received
-	all       atomic.Bool   // whether as many datagrams have been received as the run has requests
 	order     digest
 	roundTrip *hdrhistogram.Histogram
 }
@@ -58,12 +58,14 @@ func openBareEcho(a *assignment) (*system, error) {
 
 // delivered counts requests and answers, as the other engines do.
 func (h *bareEcho) delivered() uint64 { return 2 * h.got.Load() }
-func (h *bareEcho) complete() bool    { return h.all.Load() }
+func (h *bareEcho) complete() bool {
+	return h.Host == answerer || h.ended.Load() && h.got.Load() == h.sent
+}
 
 func (h *bareEcho) report() client {
 	got := seen{Distinct: h.got.Load()}
 	h.order.Senders = []seen{got, got}
-	return client{Sent: h.total, Delivered: h.delivered(), Order: h.order, Own: barsOf(h.roundTrip)}
+	return client{Sent: h.sent, Delivered: h.delivered(), Order: h.order, Own: barsOf(h.roundTrip)}
 }
 
 func (h *bareEcho) run(ctx context.Context, t *schedule) error {
@@ -119,7 +121,7 @@ func (h *bareEcho) askAll(ctx context.Context) error {
 		return err
 	}
 	defer a.Close()
-	for err == nil && h.sent < h.total && ctx.Err() == nil {
+	for err == nil && !h.ended.Load() && ctx.Err() == nil {
 		switch present := now(); {
 		case h.due() > present:
 			err = a.await(h.due())
@@ -133,16 +135,18 @@ func (h *bareEcho) askAll(ctx context.Context) error {
 }
 
 func (h *bareEcho) due() int64   { return h.t.First + int64(float64(h.sent)*h.t.Interval) }
-func (h *bareEcho) mayAsk() bool { return h.sent < min(h.total, h.got.Load()+h.window) }
+func (h *bareEcho) mayAsk() bool { return !h.ended.Load() && h.sent < h.got.Load()+h.window }
 
 func (h *bareEcho) ask() error {
 	label(h.payload, h.sent, h.due())
-	h.sent++
-	return h.send(h.payload)
+	err := h.send(h.payload)
+	h.ended.Store(h.sent == h.total || now() >= h.t.End+h.t.Grace)
+	return err
 }
 
 // send sends a datagram. It waits only if the send buffer is full.
 func (h *bareEcho) send(b []byte) error {
+	h.sent++
 	_, err := writeNow(h.fd, b)
 	if err == syscall.EAGAIN {
 		_, err = h.conn.Write(b)
@@ -166,8 +170,6 @@ func (h *bareEcho) take(b []byte) (err error) {
 	} else {
 		h.next = sequence + 1
 	}
-	if h.got.Add(1) == h.total {
-		h.all.Store(true)
-	}
+	h.got.Add(1)
 	return err
 }

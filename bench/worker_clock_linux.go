@@ -22,7 +22,7 @@ func calibrate() (time.Time, int64) {
 }
 
 // now returns the shared clock in ns.
-func now() int64 { return epoch + int64(time.Since(began)) }
+func now() int64 { return epoch + int64(time.Since(began)) - clockOffset.Load() }
 
 // alarm wakes a goroutine at a time of the shared clock. It is a timer of the kernel that
 // Go's poller waits for. time.Sleep is up to 1 ms late. A system call that sleeps occupies
@@ -44,7 +44,7 @@ func newAlarm() (*alarm, error) {
 // await returns at t or some microseconds later, or at once if t is past.
 func (a *alarm) await(t int64) error {
 	var expirations [8]byte
-	spec := unix.ItimerSpec{Value: unix.NsecToTimespec(max(1, t))}
+	spec := unix.ItimerSpec{Value: unix.NsecToTimespec(max(1, t+clockOffset.Load()))}
 	if err := unix.TimerfdSettime(a.fd, unix.TFD_TIMER_ABSTIME, &spec, nil); err != nil {
 		return fmt.Errorf("bench: timerfd_settime: %w", err)
 	}

@@ -10,7 +10,7 @@ var began = time.Now()
 var epoch = began.UnixNano()
 
 // now returns the shared clock in ns.
-func now() int64 { return epoch + int64(time.Since(began)) }
+func now() int64 { return epoch + int64(time.Since(began)) - clockOffset.Load() }
 
 // cpuTime is not known here.
 func cpuTime() int64 { return 0 }

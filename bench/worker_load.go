@@ -164,7 +164,7 @@ func (l *load) nextSlot() int64 {
 
 // sendAll sends until the end of the schedule: one message every interval, or as fast as
 // messages are accepted. A late message is sent at once, and the time that it waited is
-// part of its latency. The clock is read once for all messages that are due.
+// part of its latency. A sender that is behind reads the clock no more often than a flood.
 func (l *load) sendAll(ctx context.Context, t *schedule) error {
 	a, err := newAlarm()
 	if err != nil {
@@ -173,7 +173,7 @@ func (l *load) sendAll(ctx context.Context, t *schedule) error {
 	defer a.Close()
 	present, slot := int64(0), t.First
 	for {
-		if slot > present {
+		if slot > present || t.Interval > 0 && l.sequence%l.timed == 0 {
 			if present = now(); slot > present {
 				if err := a.await(slot); err != nil {
 					return err
@@ -184,7 +184,7 @@ func (l *load) sendAll(ctx context.Context, t *schedule) error {
 		if t.Interval == 0 {
 			slot = l.nextSlot()
 		}
-		if slot >= t.End && l.sequence > 0 { // however late it begins, it sends one message
+		if t.over(slot, present) && l.sequence > 0 { // however late it begins, it sends one message
 			return nil
 		}
 		label(l.payload, l.sequence, slot)
@@ -369,4 +369,35 @@ func (b bars) addTo(h *hdrhistogram.Histogram) {
 	for _, bar := range b {
 		h.RecordValues(min(max(1, bar[0]), maxLatency), bar[1])
 	}
+}
+
+// without returns b less a part of its values.
+func (b bars) without(part bars) (rest bars) {
+	for _, bar := range b {
+		if len(part) > 0 && part[0][0] == bar[0] {
+			bar[1], part = bar[1]-part[0][1], part[1:]
+		}
+		if bar[1] > 0 {
+			rest = append(rest, bar)
+		}
+	}
+	return rest
+}
+
+func (b bars) count() (n int64) {
+	for _, bar := range b {
+		n += bar[1]
+	}
+	return n
+}
+
+// queued returns by how much the median exceeds the lowest value.
+func (b bars) queued() int64 {
+	below := b.count() / 2
+	for _, bar := range b {
+		if below -= bar[1]; below < 0 {
+			return bar[0] - b[0][0]
+		}
+	}
+	return 0
 }

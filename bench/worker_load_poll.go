@@ -42,7 +42,7 @@ func (l *load) sendDue(t *schedule, present int64) error {
 	}
 	for range pumpMessages {
 		slot := l.pacedSlot(t)
-		if slot >= t.End && l.sequence > 0 {
+		if t.over(slot, present) && l.sequence > 0 {
 			return l.tryMarker()
 		}
 		if slot > present {

@@ -45,7 +45,7 @@ type rawHost struct {
 	net      evs.Network
 	runID    uint64 // identifier of the run, sent in every datagram; datagrams with another one are ignored
 	checksum bool   // whether a CRC-32C is written into every datagram, and checked on arrival
-	pingPong bool   // whether a message is sent only after the previous one was acknowledged, and is timed from then
+	pingPong bool   // whether a message is sent only after the previous one was acknowledged
 	window   uint64 // limit on the data datagrams that are sent and not yet acknowledged by all hosts
 	train    uint64 // number of datagrams in a full train, which the kernel sends as one packet (GSO)
 	ring     *ring
@@ -59,7 +59,7 @@ type rawHost struct {
 	progress int64    // time in ns at which the timeout for acks was last restarted; 0 makes the timeout expire at once
 	slots    []slot   // send times of this host's timed messages that some host has not acknowledged yet, oldest first
 	messages uint64   // number of messages that this host has sent; counted only with a fixed rate or in ping-pong mode
-	begun    int64    // time in ns at which the latest message was sent; only in ping-pong mode
+	begun    int64    // time in ns at which the latest message was sent; only in ping-pong mode without a rate
 	over     bool     // whether this host has finished sending new datagrams
 
 	lastAsk  int64  // serial number of the latest request for acks; an ack with another number causes no retransmission
@@ -319,13 +319,13 @@ func (h *rawHost) flood(last uint64) {
 // window allows. Their last datagram asks for an ack.
 func (h *rawHost) sendMessage(at int64) {
 	due := slotAt(h.t.First, h.t.Interval, h.messages)
-	if h.pingPong { // the wait of a missed slot is not counted
+	if h.t.Interval == 0 { // without a rate, a message is due when the previous one is acknowledged
 		if h.sent%h.ring.len() == 0 {
 			h.begun = max(due, at)
 		}
 		due = h.begun
 	}
-	if due >= h.t.End && h.messages > 0 { // however late it begins, it sends one message
+	if h.t.over(due, at) && h.messages > 0 && h.sent%h.ring.slot == 0 { // however late it begins, it sends one message
 		h.finish()
 		return
 	}

@@ -121,7 +121,7 @@ func play(t *testing.T, n *rawNet, s Scenario, interval float64) []client {
 		}
 		hosts[i] = h
 		go func() {
-			ended <- h.run(ctx, &schedule{Start: start, Warm: start, End: start + int64(100*time.Millisecond), First: start, Interval: interval})
+			ended <- h.run(ctx, &schedule{Start: start, Warm: start, End: start + int64(100*time.Millisecond), First: start, Interval: interval, Grace: int64(time.Minute)})
 		}()
 	}
 	for _, h := range hosts {
@@ -146,12 +146,6 @@ func play(t *testing.T, n *rawNet, s Scenario, interval float64) []client {
 }
 
 // count returns the number of latencies.
-func (b bars) count() (n int64) {
-	for _, bar := range b {
-		n += bar[1]
-	}
-	return n
-}
 
 // wantAll checks that everybody has all that was sent, and returns how much
 // that is.

@@ -121,7 +121,7 @@ func (c *callers) call(ctx context.Context, caller int, t *schedule) error {
 				}
 			}
 		}
-		if slot >= t.End {
+		if t.over(slot, begin) {
 			break
 		}
 		label(command, uint64(c.a.Host)<<hostShift|c.given.Add(1), slot)
@@ -206,7 +206,7 @@ func (c *callers) fill(ctx context.Context, mb int) error {
 
 // openReplica opens a replica of package evs/replica on a processor of its own.
 func openReplica(ctx context.Context, a *assignment) (*system, error) {
-	p, err := newProcessor(a)
+	p, err := newProcessor(ctx, a)
 	if err != nil {
 		return nil, err
 	}
@@ -243,7 +243,7 @@ func openReplica(ctx context.Context, a *assignment) (*system, error) {
 		}
 		return err
 	}
-	x := &system{clients: []runner{c}, state: p.state, close: func() error { return errors.Join(r.Close(), p.Close()) }}
+	x := &system{clients: []runner{c}, probe: p.probe, state: p.state, close: func() error { return errors.Join(r.Close(), p.Close()) }}
 	if a.Host > len(o.Voters) {
 		x.disturb = func(ctx context.Context) error {
 			began := now()

@@ -34,7 +34,7 @@ func openStampede(ctx context.Context, a *assignment) (*system, error) {
 	case a.Socket != "":
 		return openClients(ctx, a)
 	}
-	p, err := newProcessor(a)
+	p, err := newProcessor(ctx, a)
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +48,7 @@ func openStampede(ctx context.Context, a *assignment) (*system, error) {
 	if err != nil {
 		return nil, errors.Join(err, p.Close())
 	}
-	x := &system{clients: []runner{newLoad(h, a)}, state: p.state, stages: p.stages, close: p.Close}
+	x := &system{clients: []runner{newLoad(h, a)}, probe: p.probe, state: p.state, stages: p.stages, close: p.Close}
 	if a.NewKey != "" {
 		x.disturb = func(ctx context.Context) error { return p.changeKey(ctx, a) }
 	}
@@ -60,11 +60,12 @@ var benchGroup = evs.GroupNamed("bench")
 type processor struct {
 	*evs.Processor
 	a     *assignment
+	probe *probe
 	lossy *lossy // network wrapper that drops arriving datagrams on purpose; nil if the run simulates no loss
 }
 
 // newProcessor opens a processor. Its Start waits for those of all other hosts.
-func newProcessor(a *assignment) (*processor, error) {
+func newProcessor(ctx context.Context, a *assignment) (*processor, error) {
 	c := configOf(a)
 	p := &processor{a: a}
 	if s := &a.Scenario; s.Loss > 0 {
@@ -82,6 +83,9 @@ func newProcessor(a *assignment) (*processor, error) {
 			p.lossy.Close()
 		}
 		return nil, err
+	}
+	if p.probe, err = openProbe(ctx, p.Processor, *a); err != nil {
+		return nil, errors.Join(err, p.Close())
 	}
 	return p, nil
 }
@@ -189,7 +193,7 @@ func configOf(a *assignment) evs.Config {
 
 // openDaemon serves a processor to other workers of its host.
 func openDaemon(ctx context.Context, a *assignment) (*system, error) {
-	p, err := newProcessor(a)
+	p, err := newProcessor(ctx, a)
 	if err != nil {
 		return nil, err
 	}
@@ -202,7 +206,7 @@ func openDaemon(ctx context.Context, a *assignment) (*system, error) {
 	}
 	s := daemon.NewServer(p.Processor, daemon.ServerOptions{})
 	go s.Serve(socket)
-	return &system{state: p.state, stages: p.stages, close: func() error { s.Close(); return p.Close() }}, nil
+	return &system{probe: p.probe, state: p.state, stages: p.stages, close: func() error { s.Close(); return p.Close() }}, nil
 }
 
 // openClients connects clients to their host's daemon. The group waits for them:

@@ -66,9 +66,9 @@ func Build(ctx context.Context, l Library) (path string, err error) {
 		if err := libevs.Build(ctx, compiler, dir); err != nil {
 			return "", explain(ctx, err)
 		}
-		flags = []string{"-Iinclude", libevs.Object, "-pthread"}
+		flags = []string{"-Iinclude", libevs.Object}
 	}
-	arg := []string{"-O2", "-o", "program", "client/client.c", "client/check.c", "client/histogram.c", "client/" + string(l) + ".c"}
+	arg := []string{"-O2", "-pthread", "-o", "program", "client/client.c", "client/check.c", "client/histogram.c", "client/" + string(l) + ".c"}
 	cmd := exec.CommandContext(ctx, compiler, append(arg, flags...)...)
 	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), "LC_ALL=C")

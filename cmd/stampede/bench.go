@@ -27,6 +27,7 @@ type benchFlags struct {
 	machines bench.Machines
 	fabric   bench.Fabric
 	outputs  bench.Outputs
+	gate     bench.Gate
 	wide     bool
 	key      string // path of the file with the encryption key, from --key; "" if the flag is not given
 }
@@ -43,6 +44,11 @@ Without --size, --rate, --echo, --kill, --join and --in-flight, bench runs the
 suite quick: floods of several message sizes, latency at two rates, and a round
 trip. --size runs one flood of that size. --rate runs every sender at so many
 messages a second. --suite runs other suites by name; --suite list shows them.
+
+--size and --rate take lists, such as --rate 1000,2000,4000. --suite load raises
+the rate until it is not reached. Both end with the highest rate whose p99 stayed
+below --p99. --against compares with the --json of an earlier bench; give both
+--repeat 10.
 
 --echo times round trips: host 2 answers each message of host 1. With --via poll,
 the hosts spin, each on a core of its own. With --echo, the engine roundtrip is
@@ -70,11 +76,13 @@ special rights.
 
 If the order was wrong, a message was lost or delivered twice, or a host died, the
 run has no figures, and the exit status is 1. Failures of Corosync, Raft and etcd
-do not change the exit status.`,
+do not change the exit status, nor does a rate that was not reached. With
+--against, it is also 1 for a regression, or if nothing could be compared.`,
 		Example: `  stampede bench
   stampede bench --size 1350 --hosts 2 --duration 10s
   stampede bench --echo --via poll --engine stampede,roundtrip
   stampede bench --on 'node[1-16]'
+  stampede bench --suite load --p99 5ms --report load.html
   stampede bench --lab --engine stampede,raw,corosync-knet --repeat 3`,
 		Args: benchArguments,
 		RunE: f.run,
@@ -135,9 +143,14 @@ func (f *benchFlags) define(flags *pflag.FlagSet) {
 	flags.IntVar(&q.Repeat, "repeat", 1, fmt.Sprintf("how often to run everything, 1 to %d times", bench.MaxRepeat))
 	s.Senders = 0 // all
 	s.Flags(flags)
+	takeList(flags.Lookup("size"), &s.Size, &q.Sizes)
+	takeList(flags.Lookup("rate"), &s.Rate, &q.Rates)
+	flags.DurationVar(&q.Bound, "p99", bench.DefaultBound, "with --suite load or several rates: the bound for the p99")
 	flags.StringVar(&f.key, "key", "", "encrypt with the first key in this file; implies --seal on (default a new key)")
 	f.machines.Flags(flags)
 	f.fabric.Flags(flags)
+	flags.Lookup("against").Usage = "compare with the --json of an earlier bench, or of a test with --fabric"
+	flags.Float64Var(&f.gate.Tolerance, "tolerance", 20, "with --against: percent by which a run may be slower")
 	flags.BoolVar(&f.wide, "wide", false, "print all figures, in lines of up to 170 characters; implied by --record")
 	flags.StringVar(&o.JSON, "json", "", "write the results to this file; - means standard output, and moves the table to standard error")
 	flags.StringVar(&o.Report, "report", "", "write the results to this file as a page with charts (HTML)")
@@ -145,6 +158,32 @@ func (f *benchFlags) define(flags *pflag.FlagSet) {
 	flags.StringVar(&o.Benchstat, "benchstat", "", "write the results to this file in the format of benchstat")
 	flags.StringVar(&o.Hdr, "hdr", "", "write the latency percentiles of every run into this directory (HdrHistogram's .hgrm)")
 	flags.StringVar(&o.Record, "record", "", "keep everything, with a description of the machine, in a new directory below this one")
+}
+
+// numberList is the value of a flag that takes numbers with commas between them.
+type numberList[T any] struct {
+	pflag.Value // parses one number into *last
+	last        *T
+	all         *[]T
+}
+
+// takeList lets the flag for *last take a list, which it stores in *all.
+func takeList[T any](f *pflag.Flag, last *T, all *[]T) {
+	f.Value, f.Usage = numberList[T]{f.Value, last, all}, "one value or a list: "+f.Usage
+}
+
+func (l numberList[T]) Set(text string) error {
+	*l.all = nil
+	for i, word := range strings.Split(text, ",") {
+		if i > 0 && len(word) == 3 && word[0] == '0' && word[1] != '.' {
+			return errors.New("a comma separates the values of a list: write thousands without one")
+		}
+		if err := l.Value.Set(strings.TrimSpace(word)); err != nil {
+			return err
+		}
+		*l.all = append(*l.all, *l.last)
+	}
+	return nil
 }
 
 // listSuites is what --suite takes instead of a name.
@@ -203,6 +242,9 @@ func (f *benchFlags) options(c *cobra.Command, plan *bench.Plan, worker ...strin
 		Table: c.OutOrStdout(), Progress: printable.Raw(c.ErrOrStderr()), Live: printable.IsTerminal(os.Stderr),
 		Wide: f.wide || f.outputs.Record != "",
 	}
+	if f.fabric.Against != "" {
+		o.Gate = &f.gate
+	}
 	if f.outputs.JSON == "-" {
 		o.Table = c.ErrOrStderr()
 	}
@@ -226,7 +268,14 @@ func (f *benchFlags) testFabric(c *cobra.Command) error {
 // plan validates the flags, and returns the runs that they ask for.
 func (f *benchFlags) plan(ctx context.Context, flags *pflag.FlagSet) (*bench.Plan, error) {
 	q, s := &f.request, &f.request.Base
+	load := slices.ContainsFunc(q.Suites, func(name string) bool { return strings.EqualFold(name, "load") })
 	switch {
+	case q.Bound <= 0:
+		return nil, fmt.Errorf("p99 %v is not positive", q.Bound)
+	case flags.Changed("p99") && !load && len(q.Rates) < 2:
+		return nil, errors.New("p99 without --suite load or a list for --rate")
+	case load && slices.Contains(q.Rates, 0):
+		return nil, errors.New("rate 0 with suite load: it is the rate of the first run")
 	case flags.Changed("senders") && s.Senders == 0:
 		return nil, errors.New("senders 0: at least one must send")
 	case q.Smoke && (flags.Changed("duration") || flags.Changed("warmup")):
@@ -236,7 +285,7 @@ func (f *benchFlags) plan(ctx context.Context, flags *pflag.FlagSet) (*bench.Pla
 	case flags.Changed("suite") && len(q.Suites) == 0:
 		return nil, errors.New("suite: none is named")
 	}
-	if err := errors.Join(needs(flags, "fabric", "long", "limits", "against"), f.readMachines(ctx, flags)); err != nil {
+	if err := errors.Join(needs(flags, "fabric", "long", "limits"), f.readMachines(ctx, flags), f.readGate(ctx, flags)); err != nil {
 		return nil, err
 	}
 	if flags.Changed("key") {
@@ -252,6 +301,9 @@ func (f *benchFlags) plan(ctx context.Context, flags *pflag.FlagSet) (*bench.Pla
 		s.Seed = rand.Uint64()
 	}
 	f.setEchoDefaults(flags)
+	if load && len(q.Suites) == 1 && !flags.Changed("duration") { // a sweep has about fifteen runs
+		s.Duration = time.Second
+	}
 	if len(q.Suites) == 0 && !s.Echo && !slices.ContainsFunc([]string{"size", "rate", "kill", "join", "in-flight"}, flags.Changed) {
 		q.Suites = []string{bench.Suites[0].Name}
 	}
@@ -279,6 +331,20 @@ func (f *benchFlags) setEchoDefaults(flags *pflag.FlagSet) {
 	if !flags.Changed("duration") {
 		s.Duration = 400 * time.Millisecond
 	}
+}
+
+// readGate reads the earlier results, before --json may replace them.
+func (f *benchFlags) readGate(ctx context.Context, flags *pflag.FlagSet) error {
+	if !flags.Changed("against") {
+		return needs(flags, "against", "tolerance")
+	}
+	if !(f.gate.Tolerance >= 0) {
+		return fmt.Errorf("tolerance %g is not a percentage of 0 or more", f.gate.Tolerance)
+	}
+	if err := f.gate.Read(ctx, f.fabric.Against); err != nil {
+		return fmt.Errorf("against: %w", err)
+	}
+	return nil
 }
 
 // readMachines reads the flags that say where the hosts are. By default each machine is one host.

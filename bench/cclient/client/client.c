@@ -18,6 +18,7 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <poll.h>
+#include <pthread.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -34,7 +35,7 @@ size_t size;
 static int hosts, senders, clients;
 static uint8_t *payload;
 
-static int64_t start_at, warm_at, end_at, first_at;
+static int64_t start_at, warm_at, end_at, first_at, grace, clock_offset;
 static double gap;
 static struct mark {
 	int64_t at; /* 0: not taken yet */
@@ -76,7 +77,28 @@ static int64_t read_clock(clockid_t clock)
 	return t.tv_sec * INT64_C(1000000000) + t.tv_nsec;
 }
 
-static int64_t now(void) { return read_clock(CLOCK_MONOTONIC); }
+static int64_t now(void) { return read_clock(CLOCK_MONOTONIC) - clock_offset; }
+
+/* A thread that only sleeps, and notes how late it wakes, as in worker_pauses.go. */
+static _Atomic int64_t longest_pause, all_pauses;
+
+static void *watch_pauses(void *unused)
+{
+	enum { PERIOD_NS = 10 * 1000 * 1000, MIN_PAUSE_NS = 2 * 1000 * 1000 };
+	struct timespec period = {.tv_nsec = PERIOD_NS * (hosts < 8 ? 1 : hosts / 8)};
+	for (int64_t t = now(); t < end_at;) {
+		int64_t due = t + period.tv_nsec;
+		nanosleep(&period, NULL);
+		t = now();
+		int64_t late = t - (due > warm_at ? due : warm_at);
+		if (late < MIN_PAUSE_NS)
+			continue;
+		all_pauses += late;
+		if (late > longest_pause)
+			longest_pause = late;
+	}
+	return unused;
+}
 
 void deliver(uint64_t sender, int mine, uint64_t number, const void *msg, size_t length)
 {
@@ -180,7 +202,7 @@ static int64_t pace(void)
 	int64_t t = now();
 	for (uint64_t i = 0, burst = bus_burst(); i < burst; i++) {
 		int64_t at = slot_of(sequence), next = slot_of(sequence + 1);
-		if (at >= end_at)
+		if (at >= end_at || t >= end_at + grace)
 			return finish();
 		if (t < at)
 			return at - t;
@@ -229,6 +251,7 @@ static void tell_outcome(void)
 	printf("{\"Outcome\":{");
 	print_mark("Warm", &warm);
 	print_mark("End", &end);
+	printf("\"Pauses\":{\"Longest\":%" PRId64 ",\"Total\":%" PRId64 "},", longest_pause, all_pauses);
 	printf("\"Clients\":[{\"Sent\":%" PRIu64 ",\"Delivered\":%" PRIu64 ",\"Changes\":%" PRIu64 ",\"Gap\":%" PRId64 ",\"Order\":",
 	       sends() ? sequence + 1 : 0, delivered, changes, standstill);
 	check_print();
@@ -242,6 +265,9 @@ static void tell_outcome(void)
 /* In a paced run the client may not wake up 50 us late, as the kernel allows itself by default. */
 static void begin(void)
 {
+	pthread_t watcher;
+	if ((errno = pthread_create(&watcher, NULL, watch_pauses, NULL)))
+		fail("pthread_create: %s", strerror(errno));
 	going = 1;
 	if (gap > 0)
 		prctl(PR_SET_TIMERSLACK, 1UL);
@@ -259,8 +285,9 @@ static void obey(void)
 	line[length] = 0;
 	for (char *end; (end = strchr(line, '\n'));) {
 		*end = 0;
-		if (sscanf(line, "{\"Schedule\":{\"Start\":%" SCNd64 ",\"Warm\":%" SCNd64 ",\"End\":%" SCNd64 ",\"First\":%" SCNd64 ",\"Interval\":%lf",
-			   &start_at, &warm_at, &end_at, &first_at, &gap) == 5)
+		if (sscanf(line, "{\"Schedule\":{\"Start\":%" SCNd64 ",\"Warm\":%" SCNd64 ",\"End\":%" SCNd64 ",\"First\":%" SCNd64 ",\"Interval\":%lf"
+			   ",\"Grace\":%" SCNd64 ",\"Offset\":%" SCNd64,
+			   &start_at, &warm_at, &end_at, &first_at, &gap, &grace, &clock_offset) >= 5)
 			begin();
 		else if (!strcmp(line, "{\"Collect\":true}"))
 			tell_outcome();

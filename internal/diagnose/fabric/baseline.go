@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 
 	"stampede/internal/lab/hosts"
@@ -176,7 +177,8 @@ func (r *Result) Against(old *Result, limits *Limits) []Finding {
 }
 
 // Compare returns a finding for each host of r that receives or sends much more slowly than in the
-// earlier test. If the network is not the limit, it adds a note to r instead.
+// earlier test. If the network is not the limit, it adds a note to r instead. Notes also name the hosts that only
+// one of the tests has.
 func (old Baseline) Compare(r *Result, limits *Limits) []Finding {
 	j := newJudge(r, limits)
 	for _, in := range []bool{true, false} {
@@ -205,6 +207,19 @@ func (old Baseline) Compare(r *Result, limits *Limits) []Finding {
 		for n, host := range worse {
 			j.add("worse", []int{host}, texts[n], "look at what has changed")
 		}
+	}
+	var added []int
+	gone := maps.Clone(old)
+	for i, h := range r.Hosts {
+		if delete(gone, h.Name); old[h.Name] == (Traffic{}) {
+			added = append(added, i)
+		}
+	}
+	if added != nil {
+		j.note("against", added, "not compared, because the earlier test has no rates of them: %s", list(j.names(added)))
+	}
+	if len(gone) > 0 {
+		j.note("against", nil, "not compared, because only the earlier test has them: %s", list(slices.Sorted(maps.Keys(gone))))
 	}
 	r.Notes = append(r.Notes, j.notes...)
 	return j.findings

@@ -113,3 +113,12 @@ func FuzzBaseline(f *testing.F) {
 		}
 	})
 }
+
+func TestHostsThatWereNotComparedAreNamed(t *testing.T) {
+	r := resultOf(2, rand.New(rand.NewPCG(1, 0)), func(Test, int, int) (float64, float64) { return 0, 1 })
+	Baseline{"node1": {In: 1, Out: 1}, "node2.cluster": {In: 1, Out: 1}}.Compare(r, new(DefaultLimits()))
+	notes := strings.Join(r.NoteLines(), "\n")
+	if !strings.Contains(notes, ": node2\n") || !strings.HasSuffix(notes, ": node2.cluster") || strings.Contains(r.Verdict(), "fine") {
+		t.Errorf("%s\n%s", notes, r.Verdict())
+	}
+}

@@ -194,7 +194,7 @@ func (r *Result) timelineLines() string {
 func (r *Result) NoteLines() []string { return abridge(r.Notes) }
 
 // doubts are the topics of notes behind which a fault may hide.
-var doubts = []string{"rare", "traffic", "cpu", "slow"}
+var doubts = []string{"rare", "traffic", "cpu", "slow", "against"}
 
 // Verdict returns the findings in a bounded number of lines, or says that there are none.
 func (r *Result) Verdict() string {

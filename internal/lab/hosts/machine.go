@@ -309,11 +309,11 @@ func (p *distant) end(e *ending) {
 	close(p.ended)
 }
 
-// Clock converts a time of this machine's clock to the clock of m. The error is at most half a round trip.
-func (m *Machine) Clock(at int64) int64 {
+// ClockOffset returns by how many ns the clock of m is ahead of this machine's, and the largest error of that.
+func (m *Machine) ClockOffset() (offset, uncertainty int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return at + m.offset
+	return m.offset, m.roundTrip / 2
 }
 
 // Start starts a process on the machine. If that fails, Receive returns the error.

@@ -76,7 +76,7 @@ func TestMachineRunsProcesses(t *testing.T) {
 	if left, _ := filepath.Glob(os.Getenv("TMPDIR") + "/*"); string(m.About) != `"a machine"` || left != nil {
 		t.Errorf("it is %s, and has files %q", m.About, left)
 	}
-	if at := m.Clock(5); at != dayApart+5 {
+	if at, _ := m.ClockOffset(); at != dayApart {
 		t.Errorf("its clock shows %d", at)
 	}
 	p, err := m.Start("host 7", "sh", "-c", `read line; echo "[$line]"; read line; echo no luck >&2; exit 3`)

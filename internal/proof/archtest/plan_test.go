@@ -31,6 +31,7 @@ const (
 	xcrypto   = "golang.org/x/crypto"
 	xexp      = "golang.org/x/exp"
 	xnet      = "golang.org/x/net"
+	xperf     = "golang.org/x/perf"
 	xsys      = "golang.org/x/sys"
 	xterm     = "golang.org/x/term"
 )
@@ -132,7 +133,7 @@ var plan = []struct {
 	{"internal/diagnose/fabric", rules{imports: []string{"internal/diagnose/probe", "internal/kernel/netif", "internal/text/printable", "internal/text/table", "internal/lab/hosts", "perf", "sock", "batch"}, modules: []string{ethtool}}},
 	{"internal/text/webpage", rules{}},
 	{"internal/diagnose/network", rules{imports: []string{"internal/diagnose/fabric", "internal/lab", "internal/lab/fleet", "internal/lab/hosts", "internal/text/input", "internal/text/outfile", "internal/text/printable", "internal/text/webpage"}, modules: []string{pflag, toml}}},
-	{"bench", rules{imports: []string{"internal/spin", "internal/diagnose/network", "internal/lab/fleet", "internal/text/outfile", "internal/text/table", "internal/text/spelling", "internal/text/input", "internal/text/printable", "internal/crc32c", "internal/diagnose/fabric", "internal/text/webpage", "bench/cclient", "evs/replica", "evs/replica/client", "evs", "internal/protocol/core", "internal/daemon", "sock", "batch", "internal/lab/hosts", "internal/keyfile", "internal/lab"}, modules: []string{histogram, pflag, xsys}}},
+	{"bench", rules{imports: []string{"internal/spin", "internal/diagnose/network", "internal/lab/fleet", "internal/text/outfile", "internal/text/table", "internal/text/spelling", "internal/text/input", "internal/text/printable", "internal/crc32c", "internal/diagnose/fabric", "internal/text/webpage", "bench/cclient", "evs/replica", "evs/replica/client", "evs", "internal/protocol/core", "internal/daemon", "sock", "batch", "internal/lab/hosts", "internal/keyfile", "internal/lab"}, modules: []string{histogram, pflag, xperf, xsys}}},
 	{"internal/diagnose/capture", rules{imports: []string{"internal/text/input", "internal/protocol/seal", "batch", "wire"}, modules: []string{compress, gopacket, xnet, xsys}}},
 	{"fuzz", rules{imports: []string{"wire/layout", "wire"}}},
 	{"internal/proof/fuzzer", rules{imports: []string{"internal/text/table", "wire/layout"}}},

@@ -13,15 +13,23 @@ function short(v) {
 	return "" + +v.toPrecision(3);
 }
 
+// duration writes a time in µs with its unit.
+function duration(us) {
+	if (us == null) return "";
+	const [size, unit] = us >= 999500 ? [1e6, "s"] : us >= 999.5 ? [1e3, "ms"] : [1, "µs"];
+	return +(us / size).toPrecision(3) + " " + unit;
+}
+
 function draw(place) {
 	const c = JSON.parse(place.dataset.chart);
 	const css = getComputedStyle(document.documentElement), colour = name => css.getPropertyValue(name).trim();
 	const named = v => c.X.Names ? c.X.Names[c.At.indexOf(v)] ?? "" : short(v);
+	const format = c.Y.Microseconds ? duration : short;
 	const data = [c.At], bands = [], series = [{ label: c.X.Label, value: (_, v) => v == null ? "" : named(v) }];
 	c.Lines.forEach((line, i) => {
 		const own = colours[i % colours.length], dash = i < colours.length ? undefined : [6, 4];
 		data.push(line.Values);
-		series.push({ label: line.Name, stroke: own, width: 2, dash, value: (_, v) => short(v), spanGaps: true, points: { show: c.At.length < 30, size: 6, fill: own } });
+		series.push({ label: line.Name, stroke: own, width: 2, dash, value: (_, v) => format(v), spanGaps: true, points: { show: c.At.length < 30, size: 6, fill: own } });
 		const edgeOf = series.length - 1;
 		if (!line.High) return;
 		// The edges are lines that are not drawn, and follow the line when it is switched off.
@@ -46,17 +54,36 @@ function draw(place) {
 			ctx.stroke();
 			ctx.fillText(m.Text, x + 6, plot.bbox.top + 14 * devicePixelRatio);
 		}
+		if (c.Limit) {
+			const y = plot.valToPos(c.Limit, "y", true);
+			ctx.lineWidth = devicePixelRatio;
+			ctx.setLineDash([6, 4]);
+			ctx.beginPath();
+			ctx.moveTo(plot.bbox.left, y);
+			ctx.lineTo(plot.bbox.left + plot.bbox.width, y);
+			ctx.stroke();
+			ctx.fillText("bound: " + format(c.Limit), plot.bbox.left + 6, y - 9 * devicePixelRatio);
+		}
+		ctx.textAlign = "center";
+		ctx.font = "bold " + 18 * devicePixelRatio + "px system-ui, sans-serif";
+		c.Lines.forEach((line, i) => {
+			ctx.fillStyle = colours[i % colours.length];
+			const y = plot.bbox.top + (10 * i - 6) * devicePixelRatio;
+			for (const at of line.Failed ?? []) ctx.fillText("×", plot.valToPos(at, "x", true), y);
+		});
 		ctx.restore();
 	};
 	const x = axis(c.X), y = axis(c.Y);
 	y.size = 60;
-	y.values = (_, all) => all.map(v => v == null ? "" : short(v));
+	y.values = (_, all) => all.map(format);
 	x.values = (_, all) => all.map(v => v == null ? "" : named(v));
 	if (c.X.Names) x.splits = () => c.At;
+	const logRange = (_, low, high) =>
+		uPlot.rangeLog(Math.min(low ?? 1, c.Limit || Infinity), Math.max(high ?? 10, c.Limit), 10, true);
 	place.replaceChildren();
 	new uPlot({
 		width: place.clientWidth, height: 320, series, bands, axes: [x, y],
-		scales: { x: { time: false, distr: c.X.Log ? 3 : 1 }, y: { distr: c.Y.Log ? 3 : 1, range: c.Y.Log ? undefined : (_, low, high) => [0, high * 1.05 || 1] } },
+		scales: { x: { time: false, distr: c.X.Log ? 3 : 1 }, y: { distr: c.Y.Log ? 3 : 1, range: c.Y.Log ? logRange : (_, low, high) => [0, high * 1.05 || 1] } },
 		hooks: {
 			draw: [marks],
 			setSeries: [(plot, i, change) => {

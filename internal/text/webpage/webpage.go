@@ -10,6 +10,7 @@ import (
 	"encoding/json"
 	"html/template"
 	"io"
+	"slices"
 	"sync"
 )
 
@@ -18,6 +19,7 @@ type Page struct {
 	Title    string
 	Summary  string // the main result in a few words, shown at the top of the page
 	Bad      bool   // whether the page's summary reports a problem, and so is shown in red
+	Warnings []string
 	Facts    []Fact
 	Sections []Section
 }
@@ -39,6 +41,19 @@ type Chart struct {
 	At          []float64 // X coordinates of the chart's data points, ascending; all its lines share them
 	Lines       []Line
 	Marks       []Mark
+	Limit       float64 // Y coordinate of a dashed horizontal line; 0 = none
+}
+
+// MaxLines is the number of colours that a chart has for its lines.
+const MaxLines = 8
+
+// Split divides the lines of a chart among as many charts as give each line a colour of its own.
+func (c Chart) Split() (parts []Chart) {
+	for lines := range slices.Chunk(c.Lines, MaxLines) {
+		c.Lines = lines
+		parts = append(parts, c)
+	}
+	return parts
 }
 
 // Axis is an axis of a chart.
@@ -46,6 +61,8 @@ type Axis struct {
 	Label string
 	Log   bool
 	Names []string // tick labels shown in place of numbers on the X axis, indexed like Chart.At; nil = show numbers
+
+	Microseconds bool // whether the values are times in µs, which are shown with a unit that fits; only for the Y axis
 }
 
 // Line is a line of a chart. Its slices have a value for each position; nil is a gap.
@@ -53,6 +70,7 @@ type Line struct {
 	Name      string
 	Values    []*float64
 	Low, High []*float64 // lower and upper edge of a band around the chart's line, for each X coordinate; nil = no band
+	Failed    []float64  // X coordinates that get a cross above the chart
 }
 
 // Mark is a vertical line with a text.

@@ -2,9 +2,6 @@ package webpage
 
 import (
 	"bytes"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -52,26 +49,9 @@ func TestPageNeedsNoNetwork(t *testing.T) {
 // A browser draws each chart.
 func TestBrowserDraws(t *testing.T) {
 	testenv.NotShort(t)
-	testenv.NeedCommand(t, "chromium")
-	path := filepath.Join(t.TempDir(), "page.html")
-	file, err := os.Create(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := sample().Write(file); err != nil {
-		t.Fatal(err)
-	}
-	file.Close()
-	arg := []string{"--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update",
-		"--disable-sync", "--user-data-dir=" + t.TempDir(), "--dump-dom", "file://" + path}
-	if os.Geteuid() == 0 {
-		arg = append([]string{"--no-sandbox"}, arg...) // without it Chromium does not start as root
-	}
-	out, err := exec.CommandContext(t.Context(), "chromium", arg...).Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	page := string(out)
+	var b bytes.Buffer
+	testenv.Must(t, sample().Write(&b))
+	page := testenv.Browse(t, b.Bytes())
 	if n := strings.Count(page, "<canvas"); n != 2 {
 		t.Errorf("%d charts are drawn, not 2", n)
 	}

@@ -1,0 +1,92 @@
+package bench
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+)
+
+// This file finds the figures that would mislead although the order was right.
+
+// hasPercentile reports whether at least one of count samples lies beyond a percentile.
+func hasPercentile(count int64, percentile float64) bool {
+	return float64(count) >= math.Round(100/(100-percentile))
+}
+
+func (l *Latency) count() int64 { return cmp.Or(l, &Latency{}).Count }
+func (l *Latency) p50() float64 { return cmp.Or(l, &Latency{}).P50 }
+
+// p99 returns 0 if the samples are too few.
+func (l *Latency) p99() float64 {
+	if !hasPercentile(l.count(), 99) {
+		return 0
+	}
+	return l.P99
+}
+
+// slower returns a percentile at the sender or at the other hosts, whichever is higher.
+func (r *Result) slower(percentile func(*Latency) float64) float64 {
+	return max(percentile(r.LatencyUS), percentile(r.LatencyOthersUS))
+}
+
+// offered returns the messages/s that each host should deliver, from the senders that survive.
+func (s *Scenario) offered() float64 { return s.Rate * float64(s.Senders-min(1, s.killed())) }
+
+// judgeRate decides whether the rate was reached. queued is the highest bars.queued of any client.
+//
+// It was not if senders gave up, or if the deliveries fell behind steadily. A pause near the end of the run leaves a
+// backlog too, but only a steady one delays the median message, by at least half of the final backlog.
+func (r *Result) judgeRate(queued int64) {
+	if r.OfferedPerS = r.asked.offered(); r.OfferedPerS == 0 {
+		return
+	}
+	seconds, timed := r.asked.Duration.Seconds(), float64(r.LatencyUS.count())
+	if r.Echo {
+		timed *= 2 // a request and its answer
+	} else if !r.engine().service {
+		timed /= float64(r.clients()) // each of them times all messages of its host
+	}
+	slack := seconds/100 + 1/r.Rate
+	unsent, backlog := seconds-timed/r.OfferedPerS, seconds*(1-r.DeliveredPerS/r.OfferedPerS)
+	pause := max(r.GapMS, r.mostPaused().LongestPauseMS) / 1e3
+	r.RateNotReached = unsent > slack || backlog > slack+pause && float64(queued)/1e9 > backlog/4
+}
+
+// mostPaused returns the host with the longest pause.
+func (r *Result) mostPaused() (most HostResult) {
+	for _, h := range r.PerHost {
+		if h.LongestPauseMS > most.LongestPauseMS {
+			most = h
+		}
+	}
+	return most
+}
+
+// pausesExplainTail reports whether the hosts paused long and often enough to cause a p99 far above the median.
+func (r *Result) pausesExplainTail() bool {
+	total, p99 := 0., r.slower((*Latency).p99)
+	for _, h := range r.PerHost {
+		total += h.PausedMS / 1e3
+	}
+	// A pause is measured too short by the rest of the sleep in which it began, so half of each limit is enough.
+	return !r.RateNotReached && p99 > 3*r.slower((*Latency).p50) &&
+		r.mostPaused().LongestPauseMS*1e3 >= p99/2 && total >= r.DurationS/200
+}
+
+// addStarved names the hosts that lacked far more CPU time than most, which the average of all would hide.
+func (r *Result) addStarved() {
+	var lacked []float64
+	for _, h := range r.PerHost {
+		lacked = append(lacked, max(h.CPUWaitPercent, min(100, ratio(h.PausedMS/10, h.DurationS))))
+	}
+	usual := slices.Sorted(slices.Values(lacked))[(len(lacked)-1)/2]
+	for i, percent := range lacked {
+		if percent >= max(20, 3*usual) {
+			r.LackedCPU = fmt.Sprintf("%s; %s could not run for %.0f %% of the time",
+				cmp.Or(r.LackedCPU, "lacked CPU time"), r.PerHost[i].label(), percent)
+		}
+	}
+}
+
+func (h HostResult) label() string { return cmp.Or(h.Name, fmt.Sprint("host ", h.Host)) }

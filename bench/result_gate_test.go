@@ -1,0 +1,132 @@
+package bench
+
+import (
+	"bytes"
+	"encoding/json"
+	"io"
+	"math"
+	"math/rand/v2"
+	"regexp"
+	"strings"
+	"testing"
+
+	"stampede/internal/proof/testenv"
+)
+
+// gateOf passes results through their JSON.
+func gateOf(t *testing.T, results []Result) *Gate {
+	var b bytes.Buffer
+	testenv.Must(t, WriteJSON(&b, results))
+	earlier, err := parseResults(b.Bytes())
+	testenv.Must(t, err)
+	return &Gate{Tolerance: 20, earlier: earlier}
+}
+
+func TestGateTellsASlowdownFromNoise(t *testing.T) {
+	chance := rand.New(rand.NewPCG(1, 2))
+	plan := planOf(t, func(q *Request) { q.Suites, q.Repeat = []string{"quick"}, 10 })
+	measure := func(slowdown, noise float64) (results []Result) {
+		for _, s := range plan.Runs {
+			factor := slowdown * math.Exp(noise*chance.NormFloat64())
+			results = append(results, resultOf(s, 1e6/factor, 100*factor))
+		}
+		return results
+	}
+	for _, c := range []struct{ slowdown, noise, least, most float64 }{
+		{1, 0.5, 0, 2}, {1.1, 0.02, 0, 0}, {0.5, 0.1, 0, 0}, {4. / 3, 0.1, 20, 20},
+	} {
+		alarms := 0.
+		for range 20 {
+			if gateOf(t, measure(1, c.noise)).compare(measure(c.slowdown, c.noise)).err() != nil {
+				alarms++
+			}
+		}
+		if alarms < c.least || alarms > c.most {
+			t.Errorf("%+v: %g alarms in 20 tries", c, alarms)
+		}
+	}
+}
+
+func TestGateSaysWhatItCannotJudge(t *testing.T) {
+	flood := func(rate float64) []Result { return []Result{floodOf("stampede", 0, rate)} }
+	sealed := flood(100)
+	sealed[0].Seal = "on"
+	paced := planOf(t, func(q *Request) { q.Base.Rate = 1000 })
+	for want, c := range map[string]struct {
+		before, after []Result
+		fails         bool
+	}{
+		"--repeat 10":              {flood(100), flood(70), false},
+		"SLOWER":                   {flood(100), flood(40), true},
+		"it has seal=on":           {flood(100), sealed, true},
+		"only in the earlier file": {append(flood(100), sealed...), flood(100), false},
+		"not judged":               {[]Result{floodOf("etcd", 0, 100)}, []Result{floodOf("etcd", 0, 1)}, false},
+		"RATE NOT REACHED":         {modelled(paced, 2000), modelled(paced, 900), true},
+		"knee":                     {modelled(loadPlan(t, 5), 9000), modelled(loadPlan(t, 5), 6000), true},
+	} {
+		var b strings.Builder
+		found := gateOf(t, c.before).compare(c.after)
+		if found.write(&b); !strings.Contains(b.String(), want) || (found.err() != nil) != c.fails {
+			t.Errorf("want %q: %v%s", want, found.err(), &b)
+		}
+	}
+}
+
+func TestResultsOfReleasesAreComparedAndRendered(t *testing.T) {
+	s := Default()
+	s.Engine, s.Rate = "raw", 500
+	r := resultOf(s.named(), 1500, 100)
+	r.addState(&state{GSO: "on", GRO: "on", Wait: "block"})
+	for _, path := range []string{"testdata/0.1.0.json", "testdata/0.4.0.json"} {
+		var g Gate
+		testenv.Must(t, g.Read(t.Context(), path))
+		testenv.Must(t, g.compare([]Result{r}).err())
+		var decoded []Result
+		testenv.Must(t, json.Unmarshal([]byte(fileText(path)), &decoded))
+		for i, write := range []func(io.Writer, []Result) error{WriteReport, WriteBenchstat, WriteCSV} {
+			var b strings.Builder
+			if err := write(&b, decoded); err != nil || !strings.Contains(b.String(), "replica") {
+				t.Errorf("%s, output %d lacks the last run: %v", path, i, err)
+			}
+		}
+	}
+}
+
+func FuzzParseResults(f *testing.F) {
+	f.Add([]byte(fileText("testdata/0.1.0.json")))
+	f.Add([]byte(`[{"engine":"x","hosts":1,"suite":"load","p99_bound_us":1,"rate":-1,"kill":"y","order_ok":true}]`))
+	f.Fuzz(func(t *testing.T, text []byte) {
+		if results, err := parseResults(text); err == nil {
+			if c := (&Gate{earlier: results}).compare(results); c.regressions > 0 {
+				t.Errorf("slower than itself: %q", c.rows)
+			}
+		}
+	})
+}
+
+func TestDifferentRunsHaveDifferentNames(t *testing.T) {
+	names := map[string]bool{}
+	for _, s := range ask(func(*Request) {}).expand("kill=none,sequencer,cable,switch link-rate=0,100") {
+		names[s.path()] = true
+		s.Machines = 3
+		names[s.path()] = true
+	}
+	if len(names) != 16 {
+		t.Error(names)
+	}
+}
+
+// benchstat compares only files whose lines of configuration are equal, or ignored.
+func TestDocumentedBenchstatIgnoresWhatDiffers(t *testing.T) {
+	r := floodOf("stampede", 0, 1)
+	r.Environment = Environment{Kernel: "differs", Version: "differs"}
+	r.PerHost = []HostResult{{}}
+	var b strings.Builder
+	testenv.Must(t, WriteBenchstat(&b, []Result{r}))
+	command := regexp.MustCompile(`-ignore \S+ OLD`).FindString(fileText("results/README.md"))
+	for line := range strings.Lines(b.String()) {
+		if key, ok := strings.CutSuffix(line, ": differs\n"); ok && !strings.Contains(command, key) {
+			t.Errorf("%q lacks %s", command, key)
+		}
+	}
+}

@@ -1,0 +1,195 @@
+package bench
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// A sweep is a series of runs that differ only in their rate. Its knee is the highest rate that was reached with a p99
+// below a bound. The rates are a list of the user's, or the suite load finds them.
+
+const loadSuite = "load"
+
+// DefaultBound is the default of Request.Bound.
+const DefaultBound = 10 * time.Millisecond
+
+// loadLines are the first runs of the suite load. Unlike in other suites, the user's flags replace their words.
+var loadLines = []string{"rate=1000", "rate=1000 echo=true", serviceLoadLine}
+
+const serviceLoadLine = "rate=1000 senders=1 clients=256 engine=replica"
+
+// expandLoad returns the runs of one of loadLines, for the engines that fit it.
+func (q *Request) expandLoad(line string) []Scenario {
+	words := slices.DeleteFunc(strings.Fields(line), func(word string) bool {
+		flag, _, _ := strings.Cut(word, "=")
+		return q.Given(flag)
+	})
+	return slices.DeleteFunc(q.expand(strings.Join(words, " ")), func(s Scenario) bool {
+		return s.Validate() == nil && s.engine().service != (line == serviceLoadLine) || s.Echo && !s.engine().echoes
+	})
+}
+
+// hasLoadSuite reports whether further runs may follow from the results.
+func hasLoadSuite(runs []Scenario) bool {
+	return slices.ContainsFunc(runs, func(s Scenario) bool { return s.Suite == loadSuite })
+}
+
+// boundOf returns the bound for the p99 in µs, or 0 if s is not part of a sweep.
+func (p *Plan) boundOf(s *Scenario) float64 {
+	if s.Rate == 0 || s.Suite != loadSuite && !p.ratesListed {
+		return 0
+	}
+	return float64(cmp.Or(p.bound, DefaultBound)) / 1e3
+}
+
+func (r *Result) carried() bool { return r.Wrong() == nil && !r.RateNotReached }
+
+func (r *Result) withinBound() bool {
+	p99 := r.slower((*Latency).p99)
+	return r.carried() && p99 > 0 && p99 < r.P99BoundUS
+}
+
+// nextStep returns the run that follows the steps of a sweep, if the suite load has one.
+func (p *Plan) nextStep(steps []Result) (s Scenario, ok bool) {
+	last := &steps[len(steps)-1]
+	if s = last.asked; s.Suite != loadSuite || s.Rate == 0 || p.smoke || p.ratesListed || last.Error != "" {
+		return s, false
+	}
+	s.Rate = nextRate(steps)
+	s.Name = rateInName.ReplaceAllString(s.Name, "$1 "+strconv.FormatFloat(s.Rate, 'f', -1, 64)+"/s")
+	return s, s.Rate > 0
+}
+
+// nextRate doubles the rate until it is not carried, and then bisects until the knee is known within an eighth. While
+// no rate is within the bound, it halves the lowest, as long as that gives a p99. It returns 0 at the end.
+func nextRate(steps []Result) float64 {
+	knee, above, allCarried := 0., math.Inf(1), true
+	for i := range steps {
+		if allCarried = allCarried && steps[i].carried(); steps[i].withinBound() {
+			knee = max(knee, steps[i].Rate)
+		}
+	}
+	for i := range steps {
+		if steps[i].Rate > knee {
+			above = min(above, steps[i].Rate)
+		}
+	}
+	switch last := &steps[len(steps)-1]; {
+	case allCarried && last.Rate == steps[0].Rate*math.Exp2(float64(len(steps)-1)) && 2*last.Rate <= MaxRate:
+		return 2 * last.Rate
+	case above > MaxRate, above <= knee*9/8, knee == 0 && !hasPercentile(int64(above/2*last.asked.Duration.Seconds()), 99):
+		return 0
+	}
+	return (knee + above) / 2
+}
+
+// rateInName matches what Scenario.named writes for a rate.
+var rateInName = regexp.MustCompile(`(latency|echo) (\S+/s|at \S+ %)`)
+
+// series returns what the runs of a sweep have in common, in all repetitions.
+func (r *Result) series() Scenario {
+	s := r.subject()
+	s.Name, s.Rate, s.Load = "", 0, 0
+	return s
+}
+
+// seriesLabel names the sweep of a run.
+func (r *Result) seriesLabel() string {
+	return fmt.Sprintf("%s %d B", r.Engine, r.Size) + r.details()
+}
+
+// details returns what the name and the guarantee say beyond the rate, after a space.
+func (r *Result) details() string {
+	s := r.Scenario
+	s.Name, s.Engine = rateInName.ReplaceAllString(s.Name, ""), Default().Engine
+	return strings.TrimRight(" "+strings.Trim(s.about(), " ,"), " ")
+}
+
+// unit returns what the load of a run consists of, and how many of them are offered each second.
+func (r *Result) unit() (name string, perSecond float64) {
+	switch {
+	case r.Echo:
+		return "round trips", r.Rate
+	case r.engine().service:
+		return "commands", r.OfferedPerS
+	}
+	return "messages", r.OfferedPerS
+}
+
+func (r *Result) load() float64 {
+	_, perSecond := r.unit()
+	return perSecond
+}
+
+// sweep is the runs of a sweep, in all repetitions.
+type sweep []*Result
+
+func sweeps(results []Result) (all []sweep) {
+	for _, runs := range groupBy(pointers(results), (*Result).series) {
+		if runs = slices.DeleteFunc(runs, func(r *Result) bool { return r.P99BoundUS == 0 }); len(runs) > 0 {
+			all = append(all, runs)
+		}
+	}
+	return all
+}
+
+// knees returns the knee of each repetition. It is an empty result if there is none.
+func (s sweep) knees() (knees []*Result) {
+	for _, round := range groupBy(s, func(r *Result) int { return r.Repetition }) {
+		knee := &Result{}
+		for _, r := range round {
+			if r.withinBound() && r.Rate > knee.Rate {
+				knee = r
+			}
+		}
+		knees = append(knees, knee)
+	}
+	return knees
+}
+
+func markKnees(results []Result) {
+	for _, s := range sweeps(results) {
+		for _, r := range s.knees() {
+			r.Knee = true
+		}
+	}
+}
+
+// describeKnee returns the median knee in words.
+func (s sweep) describeKnee() string {
+	unit, _ := s[0].unit()
+	low, middle, high := spread(s.knees(), (*Result).load)
+	text := fmt.Sprintf("%s %s/s", grouped(middle), unit)
+	switch _, _, top := spread(s, (*Result).load); {
+	case high == 0:
+		text = unit + " at none of the rates"
+	case middle == top:
+		text = "at least " + text
+	}
+	if low < high {
+		text += fmt.Sprintf(" (%s … %s)", grouped(low), grouped(high))
+	}
+	if slices.ContainsFunc(s, func(r *Result) bool { return r.load() > middle && !r.withinBound() && r.pausesExplainTail() }) {
+		text += "; limited by pauses"
+	}
+	return text
+}
+
+func (s sweep) title() string { return "Highest rate with a p99 below " + span(s[0].P99BoundUS) }
+
+// writeKnees writes a line for each sweep.
+func writeKnees(w io.Writer, results []Result) {
+	for i, s := range sweeps(results) {
+		if i == 0 {
+			fmt.Fprintf(w, "\n%s, of all senders together:\n", s.title())
+		}
+		fmt.Fprintf(w, "  %s: %s\n", s[0].seriesLabel(), s.describeKnee())
+	}
+}
