@@ -19,9 +19,9 @@
 //
 //	scenario  what a run is, and the suites that list runs
 //	engine    the table of the systems that can be measured, and a file for each kind
-//	run       the parent: builds programs, starts the workers on their hosts, and repeats disturbed runs
+//	run       the parent: builds programs, starts the workers on their hosts, repeats disturbed runs, and sweeps rates
 //	worker    a worker: opens what is measured, sends and receives, and checks the order
-//	result    judges a run, compares runs, and takes medians
+//	result    judges a run, compares it with other and earlier runs, and takes medians
 //	report    shows results as tables and pages, and writes them to files
 //
 // The load client in C (package cclient) is a worker, too.

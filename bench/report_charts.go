@@ -84,9 +84,7 @@ func (r *Result) label() string {
 // loadCharts show p50 and p99 against the offered load, with a line for all rows that differ only in their rate.
 func loadCharts(rows []row) (charts []*webpage.Chart) {
 	paced := slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return r.right == 0 || r.Rate == 0 })
-	slices.SortStableFunc(paced, func(a, b row) int { return cmp.Compare(a.Rate, b.Rate) })
 	lines := slices.DeleteFunc(groupBy(pointers(paced), (*row).series), func(line []*row) bool { return len(line) < 2 })
-	slices.SortStableFunc(lines, func(a, b []*row) int { return cmp.Compare(b[0].Engine, a[0].Engine) })
 	for _, unit := range []string{"messages", "round trips", "commands"} {
 		some := slices.DeleteFunc(slices.Clone(lines), func(line []*row) bool { u, _ := line[0].unit(); return u != unit })
 		if len(some) > 0 {

@@ -49,8 +49,11 @@ func (r *Result) judgeRate(queued int64) {
 	}
 	slack := seconds/100 + 1/r.Rate
 	unsent, backlog := seconds-timed/r.OfferedPerS, seconds*(1-r.DeliveredPerS/r.OfferedPerS)
-	pause := max(r.GapMS, r.mostPaused().LongestPauseMS) / 1e3
-	r.RateNotReached = unsent > slack || backlog > slack+pause && float64(queued)/1e9 > backlog/4
+	waited, excused := float64(queued)/1e9, r.GapMS/1e3
+	if pause := r.mostPaused().LongestPauseMS / 1e3; pause > waited { // in a short run, it can delay the median too
+		excused = max(excused, pause)
+	}
+	r.RateNotReached = unsent > slack || backlog > slack+excused && waited > backlog/3
 }
 
 // mostPaused returns the host with the longest pause.

@@ -21,7 +21,17 @@ func summarize(results []Result) (rows []row) {
 		rows = append(rows, row{repetitions: repetitions})
 		rows[n].takeMedians()
 	}
-	return rows
+	// The suite load makes its runs in no useful order.
+	groups := groupBy(rows, func(r row) Scenario {
+		if r.Suite == loadSuite {
+			return r.series()
+		}
+		return r.subject()
+	})
+	for _, g := range groups {
+		slices.SortFunc(g, func(a, b row) int { return cmp.Compare(a.Rate, b.Rate) })
+	}
+	return slices.Concat(groups...)
 }
 
 // takeMedians fills a row from its repetitions.

@@ -32,7 +32,7 @@ func (q *Request) expandLoad(line string) []Scenario {
 		return q.Given(flag)
 	})
 	return slices.DeleteFunc(q.expand(strings.Join(words, " ")), func(s Scenario) bool {
-		return s.Validate() == nil && s.engine().service != (line == serviceLoadLine) || s.Echo && !s.engine().echoes
+		return s.engine().service != (line == serviceLoadLine) || s.Echo && !s.engine().echoes
 	})
 }
 
@@ -70,9 +70,9 @@ func (p *Plan) nextStep(steps []Result) (s Scenario, ok bool) {
 // nextRate doubles the rate until it is not carried, and then bisects until the knee is known within an eighth. While
 // no rate is within the bound, it halves the lowest, as long as that gives a p99. It returns 0 at the end.
 func nextRate(steps []Result) float64 {
-	knee, above, allCarried := 0., math.Inf(1), true
+	knee, above := 0., math.Inf(1)
 	for i := range steps {
-		if allCarried = allCarried && steps[i].carried(); steps[i].withinBound() {
+		if steps[i].withinBound() {
 			knee = max(knee, steps[i].Rate)
 		}
 	}
@@ -81,8 +81,11 @@ func nextRate(steps []Result) float64 {
 			above = min(above, steps[i].Rate)
 		}
 	}
-	switch last := &steps[len(steps)-1]; {
-	case allCarried && last.Rate == steps[0].Rate*math.Exp2(float64(len(steps)-1)) && 2*last.Rate <= MaxRate:
+	last := &steps[len(steps)-1]
+	doubling := last.Rate == steps[0].Rate*math.Exp2(float64(len(steps)-1))
+	nearly := last.DeliveredPerS > 0.9*last.OfferedPerS // a narrow miss may be chance
+	switch {
+	case doubling && (last.carried() || nearly) && 2*last.Rate <= MaxRate:
 		return 2 * last.Rate
 	case above > MaxRate, above <= knee*9/8, knee == 0 && !hasPercentile(int64(above/2*last.asked.Duration.Seconds()), 99):
 		return 0

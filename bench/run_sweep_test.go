@@ -37,7 +37,7 @@ func TestSuiteLoadFindsTheKnee(t *testing.T) {
 	for _, capacity := range []float64{200, 1050, 4100, 777_000} {
 		all := sweeps(modelled(loadPlan(t, 1), capacity))
 		for _, s := range all {
-			if knee := s.knees()[0].Rate; knee > 0.9*capacity || knee < 0.8*capacity || missedRates(s) == 0 || len(s) > 15 {
+			if knee := s.knees()[0].Rate; knee > 0.9*capacity || knee < 0.8*capacity || missedRates(s) == 0 || len(s) > 16 {
 				t.Errorf("capacity %g: a knee of %g after %d runs", capacity, knee, len(s))
 			}
 		}

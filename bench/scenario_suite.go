@@ -223,6 +223,9 @@ func (q *Request) Plan() (*Plan, error) {
 			}
 		}
 	}
+	if len(p.Runs)+len(refused) == 0 {
+		return nil, errors.New("suite: none of its runs fits these engines")
+	}
 	if len(p.Runs) == 0 || len(q.Suites) == 0 && refused != nil && len(q.lists()) > 0 {
 		return nil, refused[0]
 	}
@@ -245,6 +248,7 @@ func (q *Request) validate() error {
 		if err := s.Validate(); err != nil {
 			return err
 		}
+		q.Engines[i] = s.Engine // in the right letter case
 	}
 	return nil
 }

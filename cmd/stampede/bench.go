@@ -169,8 +169,10 @@ type numberList[T any] struct {
 
 // takeList lets the flag for *last take a list, which it stores in *all.
 func takeList[T any](f *pflag.Flag, last *T, all *[]T) {
-	f.Value, f.Usage = numberList[T]{f.Value, last, all}, "one value or a list: "+f.Usage
+	f.Value, f.Usage = numberList[T]{spelled{Value: f.Value}, last, all}, "one or more: "+f.Usage
 }
+
+func (l numberList[T]) Type() string { return "numbers" }
 
 func (l numberList[T]) Set(text string) error {
 	*l.all = nil

@@ -58,7 +58,7 @@ func TestBenchFailsForARegression(t *testing.T) {
 func TestBenchRefusesImpossibleSweepsGatesAndLimits(t *testing.T) {
 	wantRefused(t, "bench", wrongUsage, map[string]string{
 		"--rate 1,000":                        "write thousands without one",
-		"--rate 100 --size 8,64":              "size 8 is too small",
+		"--rate 100 --size 8,1k":              "size 8 is too small",
 		"--p99 1ms":                           "p99 without --suite load",
 		"--suite load --rate 0":               "rate 0 with suite load",
 		"--tolerance 5":                       "tolerance without --against",

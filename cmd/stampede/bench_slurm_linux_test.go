@@ -39,8 +39,8 @@ func TestBenchInSlurm(t *testing.T) {
 	for _, command := range []string{"slurmctld", "slurmd", "salloc", "munged"} {
 		testenv.NeedCommand(t, command)
 	}
+	dir := t.TempDir() // before the lab, so that it is removed after the daemons have ended
 	l := rig.Lab(t, 3, 1)
-	dir := t.TempDir()
 	write := func(name, text string) {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)

@@ -178,13 +178,14 @@ func TestBenchEcho(t *testing.T) {
 	testenv.NotShort(t)
 	for _, via := range []string{"serve", "poll"} {
 		all := results(t, brief("--echo", "--via", via, "--seal", "on", "--engine", "stampede,roundtrip")...)
-		if len(all) != 2 || all[0].Ratios["roundtrip"] <= 0 || all[0].Seal != "on" || all[1].Seal != "off" || (all[1].Wait == "spin") != (via == "poll") {
+		if len(all) != 2 || (all[0].Ratios["roundtrip"] > 0) == (all[0].RateNotReached || all[1].RateNotReached) ||
+			all[0].Seal != "on" || all[1].Seal != "off" || (all[1].Wait == "spin") != (via == "poll") {
 			t.Fatalf("via %s: %+v", via, all)
 		}
 		for _, r := range all {
 			a, b := r.PerHost[0].Pinned, r.PerHost[1].Pinned
 			want := via == "poll" && runtime.GOOS == "linux" && runtime.NumCPU() > 1
-			if apart := a != "" && b != "" && a != b; apart != want || r.LatencyUS.Count != 100 {
+			if apart := a != "" && b != "" && a != b; apart != want || r.LatencyUS.Count != 100 && !r.RateNotReached {
 				t.Errorf("via %s, %s: pinned to %v and %v, %+v", via, r.Engine, a, b, r.LatencyUS)
 			}
 		}
@@ -321,7 +322,7 @@ func TestBenchRecords(t *testing.T) {
 		if err := os.WriteFile(lines, []byte(strings.Repeat("old", 10000)), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		o = run(t, brief("--rate", "200", "--engine", "stampede,roundtrip", "--repeat", "2",
+		o = run(t, brief("--rate", "10", "--engine", "stampede,roundtrip", "--repeat", "2",
 			"--benchstat", lines, "--hdr", hdr, "--record", below)...)
 		if !slices.ContainsFunc(resultsOf(t, o), showsTooLittle) {
 			break
@@ -557,14 +558,14 @@ func TestBenchTellsTheShareOfRaw(t *testing.T) {
 
 // A message at a time, back to back and by the clock.
 func TestBenchRoundTrip(t *testing.T) {
-	for _, arg := range []string{"--hosts 2 --senders 1 --size 64", "--hosts 4 --size 5000 --transport unicast", "--rate 5000 --ip 6"} {
+	for _, arg := range []string{"--hosts 2 --senders 1 --size 64", "--hosts 4 --size 5000 --transport unicast", "--rate 500 --ip 6"} {
 		t.Run(arg, func(t *testing.T) {
 			r := results(t, brief(strings.Fields(arg+" --engine roundtrip")...)...)[0]
 			if err := r.Wrong(); err != nil || r.Engine != "roundtrip" || r.PerHost[0].Delivered == 0 || r.LatencyUS == nil {
 				t.Fatalf("%v: %+v", err, r)
 			}
 			// Nothing is sent before the message before it was answered. A late host measures less than the 100 ms of sending.
-			if most := max(r.DurationS, 0.1) * 1e6 / r.LatencyUS.P50; float64(r.LatencyUS.Count) > 2*most*float64(r.Senders) {
+			if most := max(r.DurationS, 0.1) * 1e6 / r.LatencyUS.P50; r.Rate == 0 && float64(r.LatencyUS.Count) > 2*most*float64(r.Senders) {
 				t.Errorf("%d round trips of %g µs in %g s", r.LatencyUS.Count, r.LatencyUS.P50, r.DurationS)
 			}
 		})

@@ -74,7 +74,8 @@ function draw(place) {
 		ctx.restore();
 	};
 	const x = axis(c.X), y = axis(c.Y);
-	y.size = 60;
+	y.size = 70;
+	if (c.X.Log) x.filter = (_, all) => all.map(v => /^[125]/.test(v.toExponential()) ? v : null);
 	y.values = (_, all) => all.map(format);
 	x.values = (_, all) => all.map(v => v == null ? "" : named(v));
 	if (c.X.Names) x.splits = () => c.At;
