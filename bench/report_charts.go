@@ -18,7 +18,8 @@ func throughputChart(rows []row) *webpage.Chart {
 	for _, r := range rows {
 		bySize[r.Size], byHosts[r.Hosts] = true, true
 	}
-	c := &webpage.Chart{Title: "Throughput", Text: "the band is from the slowest to the fastest repetition", X: webpage.Axis{Label: "bytes of a message"}, Y: webpage.Axis{Label: "MB/s at each host"}}
+	c := &webpage.Chart{Title: "Throughput", Text: "the band is from the slowest to the fastest repetition",
+		X: webpage.Axis{Label: "bytes of a message"}, Y: webpage.Axis{Label: "MB/s at each host"}}
 	at := func(r *row) int { return r.Size }
 	if len(byHosts) > len(bySize) {
 		c.X.Label, at = "hosts", func(r *row) int { return r.Hosts }
@@ -70,7 +71,8 @@ func throughputChart(rows []row) *webpage.Chart {
 // Of the suite load, it returns only the knees.
 func timed(results []Result, is func(r *Result) bool) (some []*Result) {
 	for i := range results {
-		if r := &results[i]; r.latency != nil && r.Repetition <= 1 && !r.RateNotReached && (r.Suite != loadSuite || r.Knee) && is(r) {
+		if r := &results[i]; r.latency != nil && r.Repetition <= 1 && !r.RateNotReached &&
+			(r.Suite != loadSuite || r.Knee) && is(r) {
 			some = append(some, r)
 		}
 	}
@@ -114,7 +116,9 @@ func loadChart(name, unit string, lines [][]*row, percentile func(*Latency) floa
 		gaps := func() []*float64 { return make([]*float64, len(c.At)) }
 		l := webpage.Line{Name: line[0].seriesLabel(), Values: gaps(), Low: gaps(), High: gaps()}
 		for _, r := range line {
-			low, middle, high := spread(r.repetitions, func(r *Result) float64 { return cmp.Or(r.slower(percentile), math.NaN()) })
+			low, middle, high := spread(r.repetitions, func(r *Result) float64 {
+				return cmp.Or(r.slower(percentile), math.NaN())
+			})
 			if i := slices.Index(c.At, r.load()); r.RateNotReached {
 				l.Failed = append(l.Failed, r.load())
 			} else if middle > 0 {
@@ -143,7 +147,8 @@ func percentileCharts(results []Result) (charts []*webpage.Chart) {
 	shares := []float64{10, 25, 50, 75, 90, 95, 99, 99.5, 99.9, 99.99, 99.999}
 	for _, some := range byRate(timed(results, func(r *Result) bool { return r.Rate > 0 || r.engine().pingPong })) {
 		c := &webpage.Chart{Title: "Latency", X: webpage.Axis{Label: "percent of the messages"}, Y: latencyAxis,
-			Text: "at the sender or at the other hosts, whichever is slower; of the first repetition, as far as its samples go"}
+			Text: "at the sender or at the other hosts, whichever is slower; " +
+				"of the first repetition, as far as its samples go"}
 		for i, share := range shares {
 			c.At, c.X.Names = append(c.At, float64(i)), append(c.X.Names, fmt.Sprint(share))
 		}
@@ -180,8 +185,9 @@ func timeCharts(results []Result) (charts []*webpage.Chart) {
 }
 
 func timeChart(event string, some []*Result) *webpage.Chart {
-	c := &webpage.Chart{Title: "Latency over time", Text: "the highest at the sender in each hundredth of the measured time; of the first repetition",
-		X: webpage.Axis{Label: "seconds"}, Y: latencyAxis}
+	c := &webpage.Chart{Title: "Latency over time",
+		Text: "the highest at the sender in each hundredth of the measured time; of the first repetition",
+		X:    webpage.Axis{Label: "seconds"}, Y: latencyAxis}
 	if event != "" {
 		t := schedule{End: int64(some[0].asked.Duration)}
 		c.Marks = []webpage.Mark{{At: float64(killTime(&t)) / 1e9, Text: event}}

@@ -41,7 +41,8 @@ func WriteBenchstat(w io.Writer, results []Result) error {
 		fmt.Fprintf(&b, "kernel: %s\nversion: %s\n", results[0].Kernel, results[0].Version)
 	}
 	b.WriteString("Unit msg/s better=higher\nUnit MB/s better=higher\n")
-	for _, unit := range []string{"p50-ns", "p99-ns", "max-ns", "others-p50-ns", "others-p99-ns", "gap-ns", "cpu-ns/msg", "changes"} {
+	for _, unit := range []string{"p50-ns", "p99-ns", "max-ns", "others-p50-ns", "others-p99-ns",
+		"gap-ns", "cpu-ns/msg", "changes"} {
 		fmt.Fprintf(&b, "Unit %s better=lower\n", unit)
 	}
 	comment := func(text string) { fmt.Fprintf(&b, "# %s\n", printable.Line(text)) } // readers ignore such lines

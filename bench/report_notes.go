@@ -155,7 +155,8 @@ func caveats(results []Result) (sentences []string) {
 	add("%d of %d runs took more than one try. The figures are those of the last try.",
 		func(r *Result) bool { return len(r.Repeated) > 0 })
 	add("In %d of %d runs the hosts lacked CPU time, which makes the figures worse. "+
-		"Stop other programs, or lift limits on CPU time, and measure again.", func(r *Result) bool { return r.LackedCPU != "" })
+		"Stop other programs, or lift limits on CPU time, and measure again.",
+		func(r *Result) bool { return r.LackedCPU != "" })
 	add("In %d of %d runs the rate was not reached. Their latency is left out, because it only grows with --duration.",
 		func(r *Result) bool { return r.RateNotReached && r.Suite != loadSuite })
 	add("In %d of %d runs the p99 comes from pauses of the hosts.", (*Result).pausesExplainTail)

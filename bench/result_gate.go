@@ -156,6 +156,9 @@ func (g *Gate) compare(results []Result) *comparison {
 	for _, p := range pairs {
 		c.add(p[0], p[1], alpha, 1+g.Tolerance/100)
 	}
+	if slices.ContainsFunc(g.earlier, func(r Result) bool { return r.LackedCPU != "" }) {
+		c.notes = append(c.notes, "Some of the earlier runs lacked CPU time, which may hide a regression.")
+	}
 	if c.tooFew {
 		c.notes = append(c.notes, "The repetitions are too few for any confidence, so that a figure fails "+
 			"only if it is twice as slow. Run both benches with --repeat 10.")

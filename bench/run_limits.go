@@ -25,7 +25,8 @@ func (s *Scenario) portBuffer() int { return cmp.Or(s.PortBuffer, defaultPortBuf
 
 func (s *Scenario) validateLimits(refuse func(bool, string, ...any)) {
 	if s.LinkRate == 0 {
-		refuse(s.SlowPort != 0 || s.PortBuffer != 0 || s.BulkTCP != 0, "slow-port, port-buffer and bulk-tcp need --link-rate")
+		refuse(s.SlowPort != 0 || s.PortBuffer != 0 || s.BulkTCP != 0,
+			"slow-port, port-buffer and bulk-tcp need --link-rate")
 		return
 	}
 	refuse(!s.Lab || s.Hosts < 2, "link-rate %g needs --lab, and at least two hosts", s.LinkRate)

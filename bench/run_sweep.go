@@ -179,7 +179,9 @@ func (s sweep) describeKnee() string {
 	if low < high {
 		text += fmt.Sprintf(" (%s … %s)", grouped(low), grouped(high))
 	}
-	if slices.ContainsFunc(s, func(r *Result) bool { return r.load() > middle && !r.withinBound() && r.pausesExplainTail() }) {
+	if slices.ContainsFunc(s, func(r *Result) bool {
+		return r.load() > middle && !r.withinBound() && r.pausesExplainTail()
+	}) {
 		text += "; limited by pauses"
 	}
 	return text

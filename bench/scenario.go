@@ -347,7 +347,8 @@ func (s *Scenario) validateLoad(refuse func(bool, string, ...any)) {
 	refuse(kill && daemon, "kill %s with via %s: the processor is measured, not a daemon", s.Kill, s.Via)
 	if s.Join != 0 && s.engine().service {
 		refuse(s.Join < 0 || s.Join > maxStateMB, "join %d is not within 0 to %d MB", s.Join, maxStateMB)
-		refuse(s.Senders >= s.Hosts, "join %d with %d senders of %d hosts: the last one has no callers", s.Join, s.Senders, s.Hosts)
+		refuse(s.Senders >= s.Hosts,
+			"join %d with %d senders of %d hosts: the last one has no callers", s.Join, s.Senders, s.Hosts)
 		refuse(kill, "join %d with kill %s: choose one", s.Join, s.Kill)
 	}
 }
@@ -368,8 +369,10 @@ func (s *Scenario) validateNetwork(refuse func(bool, string, ...any)) {
 	refuse(s.KeepWarm && !s.via().polls(), "keep-warm without via poll: only a program that polls sends the acknowledgements")
 	refuse(s.Rejoin && !s.Cut, "rejoin without cut: only trains that were cut can be joined")
 	refuse(s.sealed() && !checks.of(s.Check), "check off with seal on: encrypted datagrams have no CRC")
-	refuse(s.BusyPoll != 0 && (s.BusyPoll < time.Microsecond || s.BusyPoll > time.Second), "busy-poll %v is not within 1µs to 1s", s.BusyPoll)
-	refuse(s.BusyPoll > 0 && !s.networked(), "busy-poll %v without lab or on: the loopback interface has no network card", s.BusyPoll)
+	refuse(s.BusyPoll != 0 && (s.BusyPoll < time.Microsecond || s.BusyPoll > time.Second),
+		"busy-poll %v is not within 1µs to 1s", s.BusyPoll)
+	refuse(s.BusyPoll > 0 && !s.networked(),
+		"busy-poll %v without lab or on: the loopback interface has no network card", s.BusyPoll)
 }
 
 func (s *Scenario) validateEcho(refuse func(bool, string, ...any)) {

@@ -121,7 +121,8 @@ func play(t *testing.T, n *rawNet, s Scenario, interval float64) []client {
 		}
 		hosts[i] = h
 		go func() {
-			ended <- h.run(ctx, &schedule{Start: start, Warm: start, End: start + int64(100*time.Millisecond), First: start, Interval: interval, Grace: int64(time.Minute)})
+			ended <- h.run(ctx, &schedule{Start: start, Warm: start, End: start + int64(100*time.Millisecond), First: start,
+				Interval: interval, Grace: int64(time.Minute)})
 		}()
 	}
 	for _, h := range hosts {

@@ -243,7 +243,8 @@ func openReplica(ctx context.Context, a *assignment) (*system, error) {
 		}
 		return err
 	}
-	x := &system{clients: []runner{c}, probe: p.probe, state: p.state, close: func() error { return errors.Join(r.Close(), p.Close()) }}
+	x := &system{clients: []runner{c}, probe: p.probe, state: p.state,
+		close: func() error { return errors.Join(r.Close(), p.Close()) }}
 	if a.Host > len(o.Voters) {
 		x.disturb = func(ctx context.Context) error {
 			began := now()

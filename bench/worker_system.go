@@ -206,7 +206,8 @@ func openDaemon(ctx context.Context, a *assignment) (*system, error) {
 	}
 	s := daemon.NewServer(p.Processor, daemon.ServerOptions{})
 	go s.Serve(socket)
-	return &system{probe: p.probe, state: p.state, stages: p.stages, close: func() error { s.Close(); return p.Close() }}, nil
+	return &system{probe: p.probe, state: p.state, stages: p.stages,
+		close: func() error { s.Close(); return p.Close() }}, nil
 }
 
 // openClients connects clients to their host's daemon. The group waits for them:

@@ -287,7 +287,8 @@ func (f *benchFlags) plan(ctx context.Context, flags *pflag.FlagSet) (*bench.Pla
 	case flags.Changed("suite") && len(q.Suites) == 0:
 		return nil, errors.New("suite: none is named")
 	}
-	if err := errors.Join(needs(flags, "fabric", "long", "limits"), f.readMachines(ctx, flags), f.readGate(ctx, flags)); err != nil {
+	err := errors.Join(needs(flags, "fabric", "long", "limits"), f.readMachines(ctx, flags), f.readGate(ctx, flags))
+	if err != nil {
 		return nil, err
 	}
 	if flags.Changed("key") {

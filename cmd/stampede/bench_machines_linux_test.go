@@ -118,7 +118,8 @@ func TestBenchOnMachines(t *testing.T) {
 		all := resultsOf(t, runWith(t, s.bench(t, all, strings.Fields(arg)...)))
 		r := &all[0]
 		// With a wrong offset, the host whose clock is a day ahead would time only its own messages.
-		if own, others := r.LatencyUS, r.LatencyOthersUS; r.Rate > 0 && own != nil && (others.Count != 2*own.Count || r.ClockUncertaintyUS <= 0) {
+		if own, others := r.LatencyUS, r.LatencyOthersUS; r.Rate > 0 && own != nil &&
+			(others.Count != 2*own.Count || r.ClockUncertaintyUS <= 0) {
 			t.Errorf("%+v at the senders, and %+v ± %g at the others", own, others, r.ClockUncertaintyUS)
 		}
 		if len(r.PerHost) != 3 || r.PerHost[1].Name != "10.77.0.2" || r.LatencyAllUS != nil {

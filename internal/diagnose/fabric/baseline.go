@@ -219,7 +219,8 @@ func (old Baseline) Compare(r *Result, limits *Limits) []Finding {
 		j.note("against", added, "not compared, because the earlier test has no rates of them: %s", list(j.names(added)))
 	}
 	if len(gone) > 0 {
-		j.note("against", nil, "not compared, because only the earlier test has them: %s", list(slices.Sorted(maps.Keys(gone))))
+		j.note("against", nil, "not compared, because only the earlier test has them: %s",
+			list(slices.Sorted(maps.Keys(gone))))
 	}
 	r.Notes = append(r.Notes, j.notes...)
 	return j.findings

@@ -40,6 +40,7 @@ function draw(place) {
 		}
 	});
 	const axis = a => ({ label: a.Label, stroke: colour("--soft"), grid: { stroke: colour("--line"), width: 1 }, ticks: { stroke: colour("--line") } });
+	const failing = c.Lines.filter(line => line.Failed); // each has a row of crosses above the chart
 	const marks = plot => {
 		const ctx = plot.ctx;
 		ctx.save();
@@ -66,10 +67,10 @@ function draw(place) {
 		}
 		ctx.textAlign = "center";
 		ctx.font = "bold " + 18 * devicePixelRatio + "px system-ui, sans-serif";
-		c.Lines.forEach((line, i) => {
-			ctx.fillStyle = colours[i % colours.length];
-			const y = plot.bbox.top + (10 * i - 6) * devicePixelRatio;
-			for (const at of line.Failed ?? []) ctx.fillText("×", plot.valToPos(at, "x", true), y);
+		failing.forEach((line, i) => {
+			ctx.fillStyle = colours[c.Lines.indexOf(line) % colours.length];
+			const y = plot.bbox.top - (10 * i + 8) * devicePixelRatio;
+			for (const at of line.Failed) ctx.fillText("×", plot.valToPos(at, "x", true), y);
 		});
 		ctx.restore();
 	};
@@ -84,6 +85,7 @@ function draw(place) {
 	place.replaceChildren();
 	new uPlot({
 		width: place.clientWidth, height: 320, series, bands, axes: [x, y],
+		padding: [16 + 10 * failing.length, null, null, null],
 		scales: { x: { time: false, distr: c.X.Log ? 3 : 1 }, y: { distr: c.Y.Log ? 3 : 1, range: c.Y.Log ? logRange : (_, low, high) => [0, high * 1.05 || 1] } },
 		hooks: {
 			draw: [marks],
