@@ -218,13 +218,13 @@ type flagGroup struct{ title, names string }
 // flagGroups are the flags of verbs that have many.
 var flagGroups = map[string][]flagGroup{
 	"bench": {
-		{"What to measure", "suite smoke engine repeat hosts senders size rate echo duration warmup"},
+		{"What to measure", "suite smoke engine repeat hosts senders size rate p99 echo duration warmup"},
 		{"Messages, and the programs that send them", "data guarantee via in-parts clients in-flight queries state follower"},
-		{"What happens meanwhile", "kill detect join during new-key forged loss link-loss seed"},
-		{"Where the hosts are", "lab links cut rejoin on launch program network"},
+		{"What happens meanwhile", "kill detect join during new-key forged loss link-loss bulk-tcp seed"},
+		{"Where the hosts are", "lab links cut rejoin link-rate port-buffer slow-port on launch program network"},
 		{"Encryption, sockets and processors", "transport ip socket gso gro wait compress seal key check cpus busy-poll keep-warm mtu receive-buffer"},
-		{"A test of the network", "fabric long limits against"},
-		{"Results", "wide json report csv benchstat hdr record"},
+		{"A test of the network", "fabric long limits"},
+		{"Results", "wide json report csv benchstat hdr record against tolerance"},
 	},
 	"network": {
 		{"The hosts", "on launch program network ip port lab hosts"},
