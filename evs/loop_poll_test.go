@@ -194,8 +194,18 @@ func roundTrips(t testing.TB, client, server *evs.Handle, n int) {
 func TestPolledRoundTrips(t *testing.T) {
 	testenv.Real(t)
 	const n = 200
-	ps, hs := cluster(t, 2, unicast)
-	replies := uint64(0)
+	cs := configs(t, 2, unicast)
+	for i := range cs { // the membership's periodic work allocates, which adds up on a slow machine
+		cs[i].Protocol.BeaconInterval, cs[i].Protocol.JoinInterval = 4*time.Second, 400*time.Millisecond
+	}
+	ps := open(t, cs)
+	hs := handles(t, ps)
+	roundTrips(t, hs[1], hs[0], n) // the first messages allocate tables
+	replies := uint64(n)
+	awaitCounters := func() {
+		pollUntil(t, hs[0], func([]evs.Event) bool { return ps[0].Counters().Order.SentData >= replies })
+	}
+	awaitCounters()
 	testenv.Retry(t, func() error {
 		before := ps[0].Counters()
 		var start, end runtime.MemStats
@@ -203,7 +213,7 @@ func TestPolledRoundTrips(t *testing.T) {
 		roundTrips(t, hs[1], hs[0], n)
 		runtime.ReadMemStats(&end)
 		replies += n
-		pollUntil(t, hs[0], func([]evs.Event) bool { return ps[0].Counters().Order.SentData >= replies })
+		awaitCounters()
 		after := ps[0].Counters()
 		if allocated := end.Mallocs - start.Mallocs; allocated > n/4 && !raceEnabled {
 			return fmt.Errorf("%d allocations in %d round trips", allocated, n)

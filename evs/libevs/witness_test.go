@@ -26,7 +26,7 @@ type witness struct {
 	said *bytes.Buffer // on standard error
 
 	mu     sync.Mutex
-	grown  sync.Cond
+	ending sync.Cond
 	events []trace.Event
 	at     place
 	ended  bool
@@ -47,7 +47,7 @@ type place struct {
 func startWitness(t testing.TB, name, dir string, c *exec.Cmd, said *bytes.Buffer) *witness {
 	t.Helper()
 	w := &witness{name: name, path: filepath.Join(dir, name+".jsonl"), cmd: c, said: said}
-	w.grown.L = &w.mu
+	w.ending.L = &w.mu
 	c.Stdout = nil
 	out, err := c.StdoutPipe()
 	if err != nil {
@@ -66,7 +66,7 @@ func startWitness(t testing.TB, name, dir string, c *exec.Cmd, said *bytes.Buffe
 		defer w.mu.Unlock()
 		w.err = errors.Join(err, f.Close(), c.Wait())
 		w.ended = true
-		w.grown.Broadcast()
+		w.ending.Broadcast()
 	}()
 	t.Cleanup(func() {
 		w.kill()
@@ -90,7 +90,6 @@ func (w *witness) read(from io.Reader) error {
 		w.mu.Lock()
 		w.events = append(w.events, e)
 		w.at.take(&e)
-		w.grown.Broadcast()
 		w.mu.Unlock()
 	}
 }
@@ -171,7 +170,7 @@ func (w *witness) end() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for !w.ended {
-		w.grown.Wait()
+		w.ending.Wait()
 	}
 	return w.err
 }
