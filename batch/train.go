@@ -286,6 +286,7 @@ type Received struct {
 	Chunk        *Chunk         // reference-counted buffer that holds Bytes: retain it to keep Bytes; if nil, copy Bytes instead
 	Cast         Cast           // how the received packet was addressed: Unicast, Multicast or UnknownCast
 	Link         uint8          // index of the link on which the packet arrived, from 0
+	Time         int64          // when the packet arrived at the host, in ns since 1970; 0 = unknown
 }
 
 // Datagrams returns the datagrams of r in order. They are slices of r.Bytes.

@@ -80,6 +80,9 @@ type Config struct {
 	// chosen for the network card; see Info.
 	Batch, RingSlots int
 
+	// Timestamps sets Received.Time to the time at which the kernel got each packet. Portable ignores it.
+	Timestamps bool
+
 	// Wait selects how Socket.Wait waits.
 	Wait WaitMode
 

@@ -54,6 +54,7 @@ func (s *nativeSocket) setCommonOptions(fd int) error {
 		s.trySet(fd, unix.IPPROTO_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_PROBE, "IP_MTU_DISCOVER")
 	}
 	s.trySet(fd, unix.SOL_SOCKET, unix.SO_RXQ_OVFL, 1, "SO_RXQ_OVFL")
+	s.requestTimestamps(fd)
 	if i.GRO.Mode != ModeOn {
 		return nil
 	}
@@ -66,6 +67,13 @@ func (s *nativeSocket) setCommonOptions(fd int) error {
 		return invalid("GRO", "%w", err)
 	}
 	return nil
+}
+
+// requestTimestamps makes the kernel report when each packet arrived, if Config.Timestamps is set.
+func (b *base) requestTimestamps(fd int) {
+	if b.plan.Timestamps {
+		b.trySet(fd, unix.SOL_SOCKET, unix.SO_TIMESTAMPNS, 1, "SO_TIMESTAMPNS")
+	}
 }
 
 // confine keeps a UDP socket of a link with multicast on the interface on which it has joined the group.

@@ -41,6 +41,7 @@ func (p *rawPath) open() error {
 	}
 	p.socket.deaf = !p.socket.trains // the socket would drop them
 	p.trySet(p.socket.fd, unix.SOL_SOCKET, unix.SO_RXQ_OVFL, 1, "SO_RXQ_OVFL")
+	p.requestTimestamps(p.socket.fd)
 	p.trySet(p.socket.fd, unix.SOL_PACKET, unix.PACKET_AUXDATA, 1, "PACKET_AUXDATA")
 	return p.bind()
 }

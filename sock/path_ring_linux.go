@@ -65,6 +65,8 @@ func (p *ringPath) open() (err error) {
 	if p.ring, err = packet.MapRing(s.fd, s.bufferBytes, p.plan.DatagramBytes); err != nil {
 		return err
 	}
+	p.requestTimestamps(s.fd)
+	p.ring.Timestamps = p.plan.Timestamps
 	bytes, frames := p.ring.Size()
 	i.ReceiveBufferBytes = min(i.ReceiveBufferBytes, bytes)
 	p.frameCharge = max(i.ReceiveBufferBytes/frames, packet.FrameBytes)

@@ -26,9 +26,9 @@ const (
 	spinGap    = 50 * time.Microsecond
 )
 
-// controlBytes is the space for the two control messages that the kernel adds to a packet, each with a
-// header: SO_RXQ_OVFL, and UDP_GRO or PACKET_AUXDATA.
-const controlBytes = 24 + 40
+// controlBytes is the space for the control messages that the kernel adds to a packet, each with a
+// header: SO_RXQ_OVFL, SO_TIMESTAMPNS, and UDP_GRO or PACKET_AUXDATA.
+const controlBytes = 24 + 32 + 40
 
 // control has the alignment of struct cmsghdr.
 type control struct {
@@ -270,7 +270,7 @@ func (r *receiver) deliver(src *source, first, end int, dst []batch.Received, ou
 func (r *receiver) read(src *source, i int, last bool, m *batch.Received) bool {
 	c, ok := &r.status.stats, true
 	h, n := &src.msgs[i].Hdr, int(src.msgs[i].Len)
-	segmentBytes, status, drops, hasDrops := readControl(r.controls[i].bytes[:min(int(h.Controllen), controlBytes)])
+	segmentBytes, status, drops, hasDrops, arrived := readControl(r.controls[i].bytes[:min(int(h.Controllen), controlBytes)])
 	if last && hasDrops {
 		src.updateDrops(drops)
 	}
@@ -300,7 +300,7 @@ func (r *receiver) read(src *source, i int, last bool, m *batch.Received) bool {
 		c.DroppedOwn++
 		return false
 	}
-	*m = batch.Received{Bytes: slot[:n:n], Chunk: r.slots.chunk(i), From: from, Cast: cast}
+	*m = batch.Received{Bytes: slot[:n:n], Chunk: r.slots.chunk(i), From: from, Cast: cast, Time: arrived}
 	datagrams := 1
 	if segmentBytes > 0 && segmentBytes < n {
 		m.SegmentBytes = segmentBytes
@@ -312,8 +312,8 @@ func (r *receiver) read(src *source, i int, last bool, m *batch.Received) bool {
 }
 
 // readControl reads the control messages of a packet: the size of its
-// segments, 0 if it is a single datagram, its tp_status, and the drop counter of the socket.
-func readControl(b []byte) (segmentBytes int, status, drops uint32, hasDrops bool) {
+// segments, 0 if it is a single datagram, its tp_status, the drop counter of the socket, and the time of its arrival.
+func readControl(b []byte) (segmentBytes int, status, drops uint32, hasDrops bool, arrived int64) {
 	for len(b) >= unix.SizeofCmsghdr {
 		h := (*unix.Cmsghdr)(unsafe.Pointer(&b[0]))
 		length := int(h.Len)
@@ -328,6 +328,8 @@ func readControl(b []byte) (segmentBytes int, status, drops uint32, hasDrops boo
 			status = value
 		case h.Level == unix.SOL_SOCKET && h.Type == unix.SO_RXQ_OVFL:
 			drops, hasDrops = value, true
+		case h.Level == unix.SOL_SOCKET && h.Type == unix.SCM_TIMESTAMPNS && length >= unix.CmsgLen(int(unsafe.Sizeof(unix.Timespec{}))):
+			arrived = (*unix.Timespec)(unsafe.Pointer(&b[unix.CmsgLen(0)])).Nano()
 		}
 		b = b[min(unix.CmsgSpace(length-unix.CmsgLen(0)), len(b)):]
 	}

@@ -21,6 +21,8 @@ type Ring struct {
 	frameBytes, frames int
 	next               int // byte offset of the next frame to read in the memory-mapped receive ring
 
+	Timestamps bool // whether Receive adds the control message of SO_TIMESTAMPNS to what it reads from frames
+
 	Matched uint64 // packets that the packet socket's BPF filter had accepted at the last CountDrops, including those that found no room
 	Dropped uint64 // received packets lost because the memory-mapped ring or the socket's buffer had no room
 }
@@ -116,6 +118,20 @@ func (r *Ring) CountDrops() {
 	r.Dropped += uint64(c.Drops)
 }
 
+// putTimestamp sets the control messages of a packet that was read from a frame.
+func (r *Ring) putTimestamp(m *unix.Msghdr, frame *unix.Tpacket2Hdr) {
+	length := unix.CmsgLen(int(unsafe.Sizeof(unix.Timespec{})))
+	if !r.Timestamps || int(m.Controllen) < length {
+		m.SetControllen(0)
+		return
+	}
+	h := (*unix.Cmsghdr)(unsafe.Pointer(m.Control))
+	h.Level, h.Type = unix.SOL_SOCKET, unix.SCM_TIMESTAMPNS
+	h.SetLen(length)
+	*(*unix.Timespec)(unsafe.Add(unsafe.Pointer(h), unix.CmsgLen(0))) = unix.NsecToTimespec(int64(frame.Sec)*1e9 + int64(frame.Nsec))
+	m.SetControllen(length)
+}
+
 // Receive is recvmmsg for the ring's socket. Each of msgs has two buffers: a Head, and one that holds
 // at least a frame. For the packets in the socket's buffer it calls recvmmsg.
 func (r *Ring) Receive(msgs []unix.Mmsghdr, recvmmsg func(int, []unix.Mmsghdr) (int, syscall.Errno)) (got int, errno syscall.Errno) {
@@ -143,7 +159,7 @@ func (r *Ring) Receive(msgs []unix.Mmsghdr, recvmmsg func(int, []unix.Mmsghdr) (
 			packet, to := r.memory[at-atEthernet:at+int(h.Snaplen)], unsafe.Slice(m.Hdr.Iov, 2)
 			head := copy(unsafe.Slice(to[0].Base, HeadBytes), packet)
 			m.Len = uint32(head + copy(unsafe.Slice(to[1].Base, to[1].Len), packet[head:]))
-			m.Hdr.SetControllen(0)
+			r.putTimestamp(&m.Hdr, h)
 			got++
 		}
 		r.release(msgs[first:got], n)
