@@ -17,6 +17,27 @@ type Ack struct {
 	Overloads     uint32 // number of times that the sender could not keep up with arriving datagrams
 	Echoes        []Echo
 	Shares        []Share
+	Congestion    Congestion // follows the shares, unless it is zero
+}
+
+// Congestion is the part of an Ack that serves congestion control. Only processors of version 4 accept it.
+//
+//	0      2       4      8      12     20       24         28      32       36
+//	|probe |answer |lost  |gaps  |echo  |window  |interval  |delay  |member  |
+type Congestion struct {
+	Probe  uint16 // from the sequencer: number of a measurement that each member must answer; 0 = none
+	Answer uint16 // Probe that this Ack answers; 0 = none
+
+	// In an answer:
+	Lost uint32 // datagrams that the sender has lost in this configuration
+	Gaps uint32 // runs of consecutive datagrams among them
+	Echo int64  // Ack.Sent of the probe, plus the ns from its arrival at the host until this answer; 0 = unknown
+
+	// From the sequencer, while the network limits the senders:
+	Window   uint32      // datagrams that all waiting senders may have in flight
+	Interval uint32      // ns between two datagrams of one sender; 0 = no pacing
+	Delay    uint32      // queueing delay of the worst path, in µs
+	Member   ProcessorID // member whose path has last reduced the window
 }
 
 // Echo sends a member's timestamp back, so that the member can measure the round trip.
@@ -27,8 +48,9 @@ type Echo struct {
 }
 
 const (
-	AckBytes  = 32 // encoded size in bytes of an Ack without its lists of echoes and shares
-	EchoBytes = 16
+	AckBytes        = 32 // encoded size in bytes of an Ack without its lists of echoes and shares
+	EchoBytes       = 16
+	CongestionBytes = 36
 )
 
 // AppendTo appends the encoded body to dst.
@@ -45,7 +67,15 @@ func (a *Ack) AppendTo(dst []byte) []byte {
 		dst = le.AppendUint32(dst, e.Held)
 		dst = le.AppendUint64(dst, uint64(e.Sent))
 	}
-	return appendShares(dst, a.Shares)
+	dst = appendShares(dst, a.Shares)
+	if c := &a.Congestion; *c != (Congestion{}) {
+		dst = le.AppendUint16(le.AppendUint16(dst, c.Probe), c.Answer)
+		dst = le.AppendUint32(le.AppendUint32(dst, c.Lost), c.Gaps)
+		dst = le.AppendUint64(dst, uint64(c.Echo))
+		dst = le.AppendUint32(le.AppendUint32(dst, c.Window), c.Interval)
+		dst = le.AppendUint32(le.AppendUint32(dst, c.Delay), uint32(c.Member))
+	}
+	return dst
 }
 
 // AckSent returns Ack.Sent of the valid datagram b, whose kind is KindAck.
@@ -60,12 +90,20 @@ func (a *Ack) Parse(b []byte) Verdict {
 	a.LeastReleased = r.u64()
 	echoes, shares := int(r.u16()), int(r.u16())
 	a.Overloads = r.u32()
-	r.require(len(r.b) == echoes*EchoBytes+shares*ShareBytes)
+	rest := len(r.b) - echoes*EchoBytes - shares*ShareBytes
+	r.require(rest == 0 || rest == CongestionBytes)
 	a.Echoes = resize(a.Echoes, r.checkCount(echoes, EchoBytes))
 	var last ProcessorID
 	for i := range a.Echoes {
 		a.Echoes[i] = Echo{Member: r.nextProcessor(&last), Held: r.u32(), Sent: int64(r.u64())}
 	}
 	a.Shares = r.shares(a.Shares, r.checkCount(shares, ShareBytes))
+	if a.Congestion = (Congestion{}); rest == CongestionBytes {
+		a.Congestion = Congestion{
+			Probe: r.u16(), Answer: r.u16(), Lost: r.u32(), Gaps: r.u32(), Echo: int64(r.u64()),
+			Window: r.u32(), Interval: r.u32(), Delay: r.u32(), Member: ProcessorID(r.u32()),
+		}
+		r.require(a.Congestion != Congestion{})
+	}
 	return r.verdict()
 }

@@ -66,7 +66,7 @@ func TestBodiesOfWrongLength(t *testing.T) {
 			got := newBody(k)
 			for n := range b {
 				v := got.Parse(b[:n])
-				if step := open[k]; step != 0 && (len(b)-n)%step == 0 {
+				if step := open[k]; step != 0 && (len(b)-n)%step == 0 || k == KindAck && len(b)-n == CongestionBytes {
 					continue
 				}
 				if v != BadBody {
@@ -100,6 +100,7 @@ func TestBodySizes(t *testing.T) {
 		want int
 	}{
 		{"ack", &Ack{}, AckBytes},
+		{"ack with a probe", &Ack{Congestion: Congestion{Probe: 1}}, AckBytes + CongestionBytes},
 		{"ack of 2 echoes, 3 shares", &Ack{Echoes: make([]Echo, 2), Shares: make([]Share, 3)}, AckBytes + 2*EchoBytes + 3*ShareBytes},
 		{"nack", &Nack{make([]Range, 3)}, 3 * RangeBytes},
 		{"join", &Join{}, joinBytes},
@@ -179,6 +180,8 @@ func TestBodiesRefused(t *testing.T) {
 		b    []byte
 	}{
 		{"echoes that do not ascend", KindAck, (&Ack{Echoes: []Echo{{2, 0, 0}, {2, 0, 0}}}).AppendTo(nil)},
+		{"empty congestion record", KindAck, append((&Ack{}).AppendTo(nil), make([]byte, CongestionBytes)...)},
+		{"short congestion record", KindAck, (&Ack{Congestion: Congestion{Probe: 1}}).AppendTo(nil)[:AckBytes+CongestionBytes-1]},
 		{"share of processor 0", KindAck, (&Ack{Shares: []Share{{0, 1}}}).AppendTo(nil)},
 		{"shares that do not ascend", KindAck, (&Ack{Shares: []Share{{2, 1}, {1, 1}}}).AppendTo(nil)},
 		{"more echoes than bytes", KindAck, good(func(b []byte) { b[24], b[25] = 255, 255 }, &Ack{})},

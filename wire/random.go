@@ -90,6 +90,9 @@ func someBody(r *rand.Rand, k Kind) body {
 	switch k {
 	case KindAck:
 		a := &Ack{Sent: r.Int64() - r.Int64(), Digest: r.Uint32(), Late: r.Uint32(), LeastReleased: r.Uint64(), Overloads: r.Uint32(), Shares: someShares(r)}
+		if d := a.Digest; d%2 == 0 { // from the other fields, so that a seed gives the same later datagrams in all releases
+			a.Congestion = Congestion{uint16(d >> 1 & 3), uint16(d >> 3 & 3), d >> 24, d >> 28, a.Sent, a.Late >> (d >> 5 & 31), a.Overloads, d, ProcessorID(d >> 10 & 3)}
+		}
 		for _, id := range someIDs(r) {
 			a.Echoes = append(a.Echoes, Echo{id, r.Uint32(), r.Int64()})
 		}

@@ -129,6 +129,9 @@ func (c *cursor) body(k Kind) {
 		_, echoes, shares, _ := c.take(24), c.number(2), c.number(2), c.take(4)
 		c.ascending(echoes, func() { c.take(12) })
 		c.ascending(shares, func() { c.take(4) })
+		if c.left() > 0 {
+			c.rule(!isZero(c.take(36)))
+		}
 	case KindNack:
 		c.list(max(c.left()/20, 1), func() {
 			stream, _, first, count, _ := c.number(4), c.take(4), c.number(8), c.number(2), c.take(1)

@@ -86,6 +86,18 @@ ack
   overloads         u32      how often the sender was overloaded
   echoes            echo*echo_count
   shares            share*share_count
+  congestion        congestion*  at most one, from version 4 on; not all of its fields are 0
+
+congestion
+  probe             u16      from the sequencer: number of a measurement that each member must answer; 0: none
+  answer            u16      probe that this ack answers; 0: none
+  lost              u32      in an answer: datagrams that the sender has lost in this configuration
+  gaps              u32      runs of consecutive datagrams among them
+  echo              i64      sent of the probe, plus the ns from its arrival at the host until this answer; 0: unknown
+  window            u32      from the sequencer: datagrams that all waiting senders may have in flight; 0: no limit
+  interval          u32      ns between two datagrams of one sender; 0: no pacing
+  delay             u32      queueing delay of the worst path in µs
+  member            u32      whose path has last reduced the window
 
 echo
   member            u32      not 0, ascending
