@@ -34,10 +34,13 @@ type acks struct {
 	stamper  *stamper
 	sender   *sender
 	overload *overload
+	window   *window
 	rtt      *timing
 	counters *Counters
 	body     ackBody
 	pace     pace
+
+	backlog int // datagrams in the send queue after the last step
 
 	requested   bool // whether the next step must send an acknowledgement, even if no timer is due
 	bodyChanged bool // whether this processor's overload count or its rating as a sequencer (member.late) has changed and must be reported
@@ -93,7 +96,7 @@ func (a *acks) deadline() int64 {
 		return min(d, a.pace.next)
 	}
 	if a.unackedSince != never {
-		d = min(d, a.unackedSince+a.timers.Ack)
+		d = min(d, a.unackedSince+a.delay())
 	}
 	return d
 }
@@ -109,9 +112,10 @@ func (a *acks) acknowledge(now int64, backlog int, out *batch.SendBatch) {
 	if a.unackedSince == never && (a.hasUnacked() || a.walk.isSequencer() && a.stable > a.acked.stable) {
 		a.unackedSince = now
 	}
+	a.backlog = backlog
 	repeat := a.repeatDue(now)
 	heartbeat := now >= a.lastAckAt+a.timers.Heartbeat || now >= a.digestSentAt+digestInterval*a.timers.Heartbeat
-	delayed := a.unackedSince != never && now >= a.unackedSince+a.timers.Ack
+	delayed := a.unackedSince != never && now >= a.unackedSince+a.delay()
 	due := a.pace.owed || a.requested || a.bodyChanged || repeat || heartbeat || delayed || a.urgent(now, backlog)
 	switch {
 	case !due:
@@ -123,6 +127,12 @@ func (a *acks) acknowledge(now int64, backlog int, out *batch.SendBatch) {
 	default:
 		a.pace.owed = true
 	}
+}
+
+// delay returns how long, in ns, an acknowledgement that is not urgent waits.
+func (a *acks) delay() int64 {
+	_, wait := a.window.batch()
+	return wait
 }
 
 // urgent reports whether an acknowledgement must not wait for Timers.Ack.
@@ -137,6 +147,13 @@ func (a *acks) urgent(now int64, backlog int) bool {
 	// Senders must hear of progress well before their share or history is used
 	// up.
 	muchReceived := a.aru-a.acked.aru >= uint64(max(1, a.leastShare()/4))
+	if a.window.isLimited() {
+		n, _ := a.window.batch()
+		if a.sender.needsCredit {
+			n *= 2 // its next data will acknowledge soon
+		}
+		muchReceived = a.aru-a.acked.aru >= min(n, 3*a.muchProgress(now))
+	}
 	muchReleased := a.released-a.acked.released >= uint64(max(1, a.cfg.History/4))
 	return holdsSafe || muchReceived || muchReleased
 }
@@ -152,7 +169,10 @@ func (a *acks) leastShare() int {
 // repeatDue reports whether an acknowledgement must be repeated.
 func (a *acks) repeatDue(now int64) bool {
 	r, first, longest := &a.repeats, a.firstRepeat(), a.timers.RetryMax
-	if a.acksOnlyToSequencer() {
+	if a.window.isLimited() && r.progress != a.stable+a.leastReleased {
+		r.newest.stop() // with a small window, the newest datagram is often the only one that could reveal a loss
+	}
+	if a.acksOnlyToSequencer() || a.window.isLimited() {
 		r.restart(a.stable + a.leastReleased)
 	}
 	newest := r.newest.due(now, a.newestUnconfirmed(), first, longest)
@@ -216,9 +236,16 @@ func (a *acks) send(now int64, nth, to, backlog int, out *batch.SendBatch) {
 	b.Digest, b.Late = a.digest, a.members[a.cfg.Self].late
 	b.Echoes, b.Shares = b.Echoes[:0], b.Shares[:0]
 	room := wire.MaxBodyBytes(a.cfg.Datagram) - wire.AckBytes
+	if b.Congestion, a.body.probe = a.body.probe, (wire.Congestion{}); a.cfg.Congestion {
+		room -= wire.CongestionBytes
+	}
 	if a.walk.isSequencer() {
+		a.window.announceLimit(&b.Congestion)
 		a.body.sharesSentAt = now
 		room -= a.body.appendShares(b, room*3/4) // the rest is for echoes
+	}
+	if a.window.isLimited() && a.stable < a.aru {
+		room = min(room, wire.EchoBytes) // they would take the link from data
 	}
 	a.body.appendEchoes(now, b, to, room)
 	if to < 0 || to == a.walk.sequencer {
@@ -230,6 +257,14 @@ func (a *acks) send(now int64, nth, to, backlog int, out *batch.SendBatch) {
 	a.body.scratch[nth] = b.AppendTo(a.body.scratch[nth][:wire.HeaderBytes])
 	a.sender.sendUnnumbered(wire.KindAck, to, a.body.scratch[nth], backlog, out)
 	a.counters.SentAcks++
+}
+
+// sendProbe sends an acknowledgement with a probe to all members, or one with an answer to the sequencer.
+func (a *acks) sendProbe(now int64, to int, c wire.Congestion, out *batch.SendBatch) {
+	a.body.probe = c
+	if a.send(now, 2, to, a.backlog, out); to < 0 {
+		a.noteAcked(now)
+	}
 }
 
 // answer handles a member's acknowledgement. If it shows that the member waits for progress that this
@@ -247,6 +282,9 @@ func (a *acks) answer(now int64, m *member, h *wire.Header, leastReleased uint64
 	}
 	if a.isLarge() { // the member has no use for the positions of the sequencer itself
 		waitsForCredit = h.Backlog > 0 && (leastReleased < a.leastReleased || h.Stable < a.stable)
+	}
+	if a.window.isLimited() && now < a.lastAckAt+a.firstRepeat()/2 {
+		waitsForCredit = false // the last acknowledgement may still be in a queue
 	}
 	if waitsForCredit && m.creditReminder.due(now, h.Stable+leastReleased+a.aru+a.released, a.rtt.smoothed, a.timers.RetryMax) {
 		a.requested = true

@@ -110,7 +110,7 @@ func newAcks(n int) *acks {
 	w := newWalk(n)
 	a := &acks{
 		setup: w.setup, progress: w.progress, members: w.audit.members, walk: w, sender: newSender(w), stamper: new(stamper),
-		overload: new(overload), rtt: newTiming(w), counters: w.counters,
+		window: &window{setup: w.setup}, overload: new(overload), rtt: newTiming(w), counters: w.counters,
 	}
 	for i := range a.members {
 		a.members[i].share = 40

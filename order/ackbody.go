@@ -12,10 +12,11 @@ type ackBody struct {
 	members []member
 
 	ack          wire.Ack
-	nextEcho     int       // index of the member whose timestamp the next acknowledgement to all echoes first
-	nextShare    int       // index of the member whose share of the send window the next acknowledgement lists first
-	sharesSentAt int64     // time (ns) at which this processor, as the sequencer, last announced the members' shares of the send window
-	scratch      [2][]byte // buffers for encoding the one or two acknowledgements that a step sends
+	probe        wire.Congestion // probe or answer for the next acknowledgement
+	nextEcho     int             // index of the member whose timestamp the next acknowledgement to all echoes first
+	nextShare    int             // index of the member whose share of the send window the next acknowledgement lists first
+	sharesSentAt int64           // time (ns) at which this processor, as the sequencer, last announced the members' shares of the send window
+	scratch      [3][]byte       // buffers for encoding the acknowledgements that a step sends
 }
 
 // appendEchoes appends the echoes for the receivers of an acknowledgement: for the member to or, if

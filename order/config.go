@@ -27,6 +27,11 @@ type Config struct {
 	NoCheck        bool   // whether datagrams are sent without checksums
 	FixedSequencer bool   // whether the sequencer keeps its role whatever the load or delays; it still hands off on request, as when it leaves
 	Timers         Timers
+
+	// Congestion turns congestion control on. It must be the same at all members, which must accept wire.Congestion.
+	Congestion bool
+	// FixedWindow keeps this processor from limiting the window for the network's sake while it is the sequencer.
+	FixedWindow bool
 }
 
 // maxDatagrams is the greatest Config.Window and Config.History.

@@ -74,6 +74,7 @@
 //	acks       ack.go           decides when to acknowledge the marks; ackBody (ackbody.go) writes them;
 //	                            large.go: with many members
 //	window     flow.go          how much all members may send, and the share of each
+//	prober     probe.go         measures the network for congestion control; pacer.go: paces this processor
 //	overload   overload.go      whether this processor cannot keep up
 //	timing     timing.go        the round trip, and how long to wait for answers
 //	requests   request.go       requests missing datagrams; pieces.go: joins those that come in pieces

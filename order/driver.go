@@ -1,6 +1,8 @@
 package order
 
 import (
+	"cmp"
+
 	"stampede/batch"
 	"stampede/wire"
 )
@@ -22,6 +24,45 @@ func (s *Session) Measured(i int) Measured {
 	m, l := &s.members[i], Measured{Datagrams: s.streams[i].high}
 	l.RoundTrip, l.Lost, l.Lag = m.rtt.smoothed, m.lost, s.aru-min(s.aru, m.released)
 	return l
+}
+
+// NoteArrival tells the session when the Ack of the next Receive arrived at the host, on the session's clock; 0 = unknown.
+// Without these times, congestion control reacts to loss only.
+func (s *Session) NoteArrival(at int64) { s.prober.arrival = at }
+
+// InheritLimit makes a new session begin with the limit under which the senders of the last one were waiting. Otherwise
+// they would overfill the network after each change of the configuration.
+func (s *Session) InheritLimit(now int64, last *Session) {
+	if last.Flow().Bottleneck != 0 && s.cfg.Congestion && len(s.members) > 1 {
+		var c wire.Congestion
+		last.window.announceLimit(&c)
+		c.Interval = 0
+		s.window.applyLimit(&c)
+		s.window.divide(now)
+	}
+}
+
+// Flow is the state of flow and congestion control.
+type Flow struct {
+	WindowBytes int // data that all senders together may have in flight
+	ShareBytes  int // data that this processor may have in flight
+
+	// While senders wait for the network:
+	Bottleneck wire.ProcessorID // member whose path from or to the sequencer has last reduced the window
+	Delay      int64            // queueing delay of the worst path, in ns
+}
+
+// bottleneckMemory is how long, in ns, Flow names the bottleneck after the last sender has waited.
+const bottleneckMemory = 1_000_000_000
+
+// Flow returns the state of flow and congestion control, as the sequencer has last announced it.
+func (s *Session) Flow() Flow {
+	l := &s.window.limit
+	f := Flow{WindowBytes: cmp.Or(l.Window, s.cfg.Window) * s.cfg.Datagram, ShareBytes: s.members[s.cfg.Self].share * s.cfg.Datagram}
+	if s.window.isLimited() && s.now < s.window.waitedUntil+bottleneckMemory {
+		f.Bottleneck, f.Delay = s.ids[l.Member], l.Delay
+	}
+	return f
 }
 
 // Tag returns the hash of the ConfigID that datagram headers carry.

@@ -2,6 +2,7 @@ package order
 
 import (
 	"stampede/batch"
+	"stampede/internal/protocol/congestion"
 	"stampede/wire"
 )
 
@@ -45,6 +46,9 @@ type window struct {
 	members []member
 	rtt     *timing
 
+	limit       congestion.Limit // what the network carries, as the sequencer has last announced it
+	waitedUntil int64            // time (ns) until which the last backlog of any member counts
+
 	scale      int   // at the sequencer only: fraction of Config.Window that all senders together may use now, in units of 1/fullScale
 	shrunkAt   int64 // time (ns) at which this processor, as the sequencer, last shrank the send window
 	nextReview int64 // time (ns) at which the sequencer next divides the send window among the members
@@ -64,7 +68,7 @@ func (w *window) size() int {
 // divide divides the window into shares. It returns true if any share has changed.
 func (w *window) divide(now int64) (changed bool) {
 	n, size := len(w.members), w.size()
-	active := 0
+	active, waiting := 0, w.waiting(now)
 	for i := range w.members {
 		if w.members[i].isActive(now) {
 			active++
@@ -79,7 +83,7 @@ func (w *window) divide(now int64) (changed bool) {
 		case w.members[i].isActive(now):
 			share += size / (2 * active)
 		}
-		share = max(1, min(share, w.cfg.History))
+		share = max(1, min(share, w.cfg.History, w.networkShare(&w.members[i], now, waiting)))
 		// Whole trains cost less: what is left over would be sent as a short train of its own.
 		if rest := share % train; share >= 4*train && rest < train/2 {
 			share -= rest
@@ -88,6 +92,70 @@ func (w *window) divide(now int64) (changed bool) {
 		w.members[i].share = share
 	}
 	return changed
+}
+
+// isLimited reports whether the network limits the window.
+func (w *window) isLimited() bool { return w.limit.Window > 0 }
+
+// quietShare is the least share of a member that does not wait, so that it can send a few messages at once.
+const quietShare = 4
+
+// networkShare returns a member's part of the network's limit, if so many members wait.
+func (w *window) networkShare(m *member, now int64, waiting int) int {
+	switch {
+	case !w.isLimited():
+		return w.cfg.Window
+	case now < m.waitsUntil:
+		return (w.limit.Window + waiting/2) / waiting
+	}
+	return max(w.limit.Window/len(w.members), quietShare)
+}
+
+// noteWaiting notes that a member has data in its send queue.
+func (w *window) noteWaiting(now int64, m *member, backlog int) {
+	m.lastActive, w.waitedUntil = now, now+idleAfter+2*w.rtt.smoothed
+	if backlog > 1 { // otherwise its messages still fit into one datagram, and a larger share would stay unused
+		m.waitsUntil = w.waitedUntil
+	}
+}
+
+// waiting returns the number of members that had data in their send queues lately.
+func (w *window) waiting(now int64) (n int) {
+	for i := range w.members {
+		if now < w.members[i].waitsUntil {
+			n++
+		}
+	}
+	return n
+}
+
+// batch returns how many datagrams are worth a stamp or an acknowledgement while the network limits the window, and for
+// how long, in ns, fewer wait for more. One for each datagram would take a tenth of the link.
+func (w *window) batch() (datagrams uint64, wait int64) {
+	return uint64(max(w.limit.Window*2/5, 1)), max(w.timers.Ack, min(w.limit.Delay, w.timers.Heartbeat)/2)
+}
+
+// stampLead returns by how many ns a stamp can arrive before its datagrams, which wait in other queues.
+func (w *window) stampLead() int64 {
+	if !w.isLimited() {
+		return 0
+	}
+	return min(2*w.rtt.smoothed, w.timers.RetryMax)
+}
+
+// announceLimit writes the limit to an Ack of the sequencer.
+func (w *window) announceLimit(c *wire.Congestion) {
+	if l := w.limit; w.isLimited() {
+		c.Window, c.Interval, c.Delay, c.Member = uint32(l.Window), uint32(l.Interval), uint32(l.Delay/1000), w.ids[l.Member]
+	}
+}
+
+// applyLimit adopts the limit that the sequencer has announced.
+func (w *window) applyLimit(c *wire.Congestion) {
+	w.limit = congestion.Limit{
+		Window: int(min(c.Window, uint32(w.cfg.Window))), Interval: min(int64(c.Interval), congestion.MaxInterval),
+		Delay: int64(c.Delay) * 1000, Member: max(w.index(c.Member), 0),
+	}
 }
 
 // isActive reports whether a member had something to send lately.

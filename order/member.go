@@ -13,6 +13,10 @@ type member struct {
 	lastActive    int64        // time (ns) at which the member was last seen to send a new datagram or to have data waiting; 0 = not yet
 	lastHeard     int64        // time (ns) at which the member last proved alive or the configuration began, plus this processor's pauses since
 
+	waitsUntil int64  // time (ns) until which the member counts as waiting for credit
+	answered   uint16 // last probe that the member has answered
+	losses     losses // as in that answer
+
 	newestAck int64 // timestamp (ns, the member's clock) of its newest acknowledgement, to tell new ones from replays
 	echo      echo
 

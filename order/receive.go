@@ -47,7 +47,6 @@ func (s *Session) Receive(now int64, h *wire.Header, b []byte, from netip.AddrPo
 		}
 	case wire.KindAck:
 		s.Counters.Acks++
-		s.requests.noteExisting(now, &s.streams[i], h.Seq)
 		s.handleAck(now, i, h, b[wire.HeaderBytes:])
 		if fresh {
 			if s.requests.dropUnsent(&s.streams[i], h.Seq) {
@@ -87,7 +86,7 @@ func (s *Session) updateMember(now int64, i int, h *wire.Header, mayBeRepair boo
 	}
 	m.backlog = h.Backlog
 	if h.Backlog > 0 {
-		m.lastActive = now
+		s.window.noteWaiting(now, m, int(h.Backlog))
 	}
 	if s.walk.speaksForAll(i) {
 		s.stable = max(s.stable, min(h.Stable, s.aru))
@@ -105,6 +104,9 @@ func (s *Session) handleAck(now int64, i int, h *wire.Header, body []byte) {
 		s.Counters.Invalid++
 		return
 	}
+	if b.Congestion.Answer == 0 { // an answer is unicast, and overtakes the data in the multicast socket
+		s.requests.noteExisting(now, &s.streams[i], h.Seq)
+	}
 	m := &s.members[i]
 	m.echo.time, m.echo.received, m.echo.sent, m.echo.own = b.Sent, now, false, 0
 	for _, e := range b.Echoes {
@@ -113,6 +115,7 @@ func (s *Session) handleAck(now int64, i int, h *wire.Header, body []byte) {
 			trip := now - e.Sent - int64(e.Held)*1000
 			s.rtt.sample(trip)
 			m.leastTrip.sample(now, trip)
+			s.prober.controller.NoteBound(i, trip)
 			if s.isLarge() { // a member echoes this processor only now and then
 				m.rtt.sampleRare(trip)
 			} else {
@@ -132,7 +135,15 @@ func (s *Session) handleAck(now int64, i int, h *wire.Header, body []byte) {
 	if i == s.walk.sequencer {
 		s.window.applyShares(b.Shares)
 	}
-	s.acks.answer(now, m, h, b.LeastReleased)
+	if s.cfg.Congestion {
+		fromSequencer := i == s.walk.sequencer
+		if s.prober.handleAck(i, b, fromSequencer); fromSequencer {
+			s.window.applyLimit(&b.Congestion)
+		}
+	}
+	if b.Congestion.Probe == 0 && b.Congestion.Answer == 0 { // these are no sign that their sender is stuck
+		s.acks.answer(now, m, h, b.LeastReleased)
+	}
 }
 
 // handleStream stores a datagram of a stream if it is new.
@@ -189,7 +200,7 @@ func (s *Session) store(st *stream, h *wire.Header, b []byte, chunk *batch.Chunk
 // advanceWalk walks as far as the datagrams are held, and notes what must exist after that.
 func (s *Session) advanceWalk() {
 	if st, last := s.walk.advance(); st != nil {
-		s.requests.noteExisting(s.now, st, last)
+		s.requests.noteExisting(s.now+s.window.stampLead(), st, last)
 	}
 }
 

@@ -32,6 +32,7 @@ type requests struct {
 	streams  []stream
 	walk     *walk
 	sender   *sender
+	window   *window
 	rtt      *timing
 	audit    *audit
 	counters *Counters
@@ -41,6 +42,7 @@ type requests struct {
 	body     wire.Nack
 	scratch  []byte
 	partials partials
+	losses   losses
 }
 
 // maxRanges is the number of ranges that fit a datagram of the smallest size.
@@ -134,6 +136,10 @@ func (r *requests) requestOriginal(now int64, out *batch.SendBatch) {
 // request, as far as it has room, and sets the time for the others.
 func (r *requests) collectMissing(now int64, st *stream) {
 	left := r.members[st.member].path.requestLimit()
+	if r.window.isLimited() { // repairs must fit the network, too
+		left = min(left, max(r.members[st.member].share, quietShare))
+	}
+	r.losses.count(now, st)
 	for d := st.prefix + 1; d <= st.high; d++ {
 		sl := st.slot(d)
 		if sl.holds(d) {
@@ -170,6 +176,9 @@ func (r *requests) noteExisting(now int64, st *stream, high uint64) {
 	}
 	st.reach(st.freedSeq, high)
 	due := now + r.rtt.grace()
+	if trip := r.members[st.member].leastTrip.get(); r.cfg.Congestion && trip != never && r.counters.Duplicates > 0 {
+		due = max(due, now+min(trip, r.timers.RetryMax)/4) // the reordering window of RACK (RFC 8985)
+	}
 	for d := st.high + 1; d <= high; d++ {
 		sl := st.slot(d)
 		if sl.holds(d) {

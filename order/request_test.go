@@ -17,7 +17,7 @@ func TestRequests(t *testing.T) {
 	w.sequencer = 2
 	r := requests{
 		setup: w.setup, members: w.audit.members, streams: w.streams, walk: w, sender: newSender(w), rtt: newTiming(w),
-		audit: w.audit, counters: w.counters, next: never,
+		window: new(window), audit: w.audit, counters: w.counters, next: never,
 	}
 	lost := &w.streams[3]
 	r.noteExisting(0, lost, 1)

@@ -30,6 +30,7 @@ type stamper struct {
 	handoffTo   int      // index of the member to which this processor is about to hand the sequencer's role; -1 = none
 	starved     bool     // whether the last attempt to hand over the role found no memory
 	lastHandoff uint64   // sequence number of the datagram with which this processor last gave up the sequencer's role; 0 = none
+	postponed   int64    // time (ns) until which stamps wait for more datagrams; never = they do not
 	load        loadFollower
 	lateness    uint32  // percentage of the last half second in which this processor should have run but could not, from SetLate
 	preferred   []int   // indexes of the members that are preferred as the sequencer; empty = no preference
@@ -41,6 +42,7 @@ func (s *Session) Sequencer() wire.ProcessorID { return s.ids[s.walk.sequencer] 
 
 // run does the work of the sequencer, if this processor has that role.
 func (p *stamper) run(now int64) {
+	p.postponed = never
 	if !p.walk.isSequencer() || p.walk.awaitingAccept && !p.accept() {
 		return
 	}
@@ -57,6 +59,9 @@ func (p *stamper) run(now int64) {
 // ascending member. The stamps are a datagram of their own after the data of
 // this step: the last and shorter one of its packet train.
 func (p *stamper) stamp(now int64) {
+	if p.postpone(now) {
+		return
+	}
 	oldest := int64(never)
 	for from := 0; from < len(p.streams) && p.sender.slotFree(); {
 		b, to := p.stampDatagram(from)
@@ -71,6 +76,30 @@ func (p *stamper) stamp(now int64) {
 	if oldest != never {
 		p.counters.StampDelay.Record(now - oldest)
 	}
+}
+
+// postpone reports whether the stamps should wait for more datagrams. They do so only on a full link, and only for
+// senders whose next messages wait anyway.
+func (p *stamper) postpone(now int64) bool {
+	if !p.window.isLimited() || p.handoffTo >= 0 {
+		return false
+	}
+	enough, wait := p.window.batch()
+	count, oldest := uint64(0), now
+	for i := range p.streams {
+		if st := &p.streams[i]; st != p.sender.self && st.prefix > p.stamped[i] {
+			if p.members[i].backlog == 0 {
+				return false
+			}
+			count, oldest = count+st.prefix-p.stamped[i], min(oldest, st.unstampedSince)
+		}
+	}
+	due := oldest + min(wait, p.window.limit.Delay)/2
+	if count == 0 || count >= enough || now >= due {
+		return false
+	}
+	p.postponed = due
+	return true
 }
 
 // stampDatagram returns a datagram with the stamps for the members from the

@@ -2,6 +2,7 @@ package order
 
 import (
 	"stampede/batch"
+	"stampede/internal/protocol/congestion"
 	"stampede/wire"
 )
 
@@ -29,6 +30,8 @@ type Session struct {
 	marks    marks
 	acks     acks
 	window   window
+	prober   prober
+	pacer    pacer
 	overload overload
 	rtt      timing
 	requests requests
@@ -74,7 +77,7 @@ func (s *Session) connect() {
 	s.walk = walk{setup: c, progress: p, streams: s.streams, audit: &s.audit, counters: n}
 	s.stamper = stamper{
 		setup: c, progress: p, streams: s.streams, members: s.members, walk: &s.walk, sender: &s.sender, window: &s.window, counters: n,
-		stamped: make([]uint64, len(s.members)), handoffTo: -1,
+		stamped: make([]uint64, len(s.members)), handoffTo: -1, postponed: never,
 	}
 	s.delivery = delivery{
 		setup: c, progress: p, streams: s.streams, positions: &s.walk.positions, audit: &s.audit, mem: s.mem, counters: n,
@@ -86,14 +89,18 @@ func (s *Session) connect() {
 	}
 	s.acks = acks{
 		setup: c, progress: p, members: s.members, walk: &s.walk, stamper: &s.stamper, sender: &s.sender, overload: &s.overload,
-		rtt: &s.rtt, counters: n,
+		window: &s.window, rtt: &s.rtt, counters: n,
 	}
 	s.rtt = timing{setup: c, roundTrip: roundTrip{s.timers.RoundTrip}}
 	s.window = window{setup: c, members: s.members, rtt: &s.rtt, scale: fullScale}
+	s.prober = prober{
+		setup: c, progress: p, members: s.members, window: &s.window, losses: &s.requests.losses, rtt: &s.rtt, counters: n,
+		controller: congestion.New(len(s.members), s.cfg.Window),
+	}
 	s.overload = overload{rtt: &s.rtt, counters: n}
 	s.requests = requests{
 		setup: c, members: s.members, streams: s.streams, walk: &s.walk, sender: &s.sender, rtt: &s.rtt, audit: &s.audit,
-		counters: n, next: never,
+		window: &s.window, counters: n, next: never,
 	}
 	s.repairs = repairs{
 		setup: c, progress: p, members: s.members, streams: s.streams, sender: &s.sender, rtt: &s.rtt, audit: &s.audit, counters: n,
@@ -129,10 +136,14 @@ func (s *Session) Deadline() int64 {
 	// single member must look for itself: no acknowledgement will wake it.
 	canRelease := (s.sender.needsCredit || len(s.members) == 1) && s.marks.canRelease()
 	mustAck := s.acks.requested || s.acks.bodyChanged || s.owesStamps()
-	if canSend || canRelease || mustAck || s.stamper.canHandOff() {
+	if canSend || canRelease || mustAck || s.stamper.canHandOff() || s.prober.deferred {
 		return s.now
 	}
-	return min(s.acks.deadline(), s.requests.next, s.repairs.next)
+	d := min(s.acks.deadline(), s.requests.next, s.repairs.next, s.stamper.postponed)
+	if s.sender.needsCredit && s.tokens() <= 0 {
+		d = min(d, s.pacer.deadline(s.window.limit.Interval))
+	}
+	return d
 }
 
 // Step does everything that is due, and appends the datagrams to send to out.
@@ -147,6 +158,7 @@ func (s *Session) Step(now int64, q Source, out *batch.SendBatch) {
 		return
 	}
 	s.marks.update()
+	s.probe(now, out)
 	backlog := s.numberWaiting(now, q)
 	s.stamper.run(now)
 	if s.sender.next > s.sender.stepFirst {
@@ -161,7 +173,7 @@ func (s *Session) Step(now int64, q Source, out *batch.SendBatch) {
 		s.reportOverload(now)
 	}
 	if backlog > 0 {
-		s.members[s.cfg.Self].lastActive = now
+		s.window.noteWaiting(now, &s.members[s.cfg.Self], backlog)
 	}
 	if s.walk.isSequencer() && s.window.review(now, s.acks.body.sharesSentAt) {
 		s.acks.requested = true
@@ -171,6 +183,20 @@ func (s *Session) Step(now int64, q Source, out *batch.SendBatch) {
 	s.Counters.WalkLag.Record(int64(s.Counters.Kept + s.Counters.Sent - s.Counters.Positions))
 	if batch.Invariants {
 		s.assertInvariants()
+	}
+}
+
+// probe sends the probe or the answer that congestion control needs, if one is due.
+func (s *Session) probe(now int64, out *batch.SendBatch) {
+	if !s.cfg.Congestion || len(s.members) == 1 || s.owesStamps() { // early stamps must be sent first
+		return
+	}
+	sending := 0
+	if now < s.members[s.cfg.Self].waitsUntil {
+		sending = max(s.credit(), 0)
+	}
+	if c, to, due := s.prober.step(now, s.walk.isSequencer(), sending); due {
+		s.acks.sendProbe(now, to, c, out)
 	}
 }
 
@@ -239,7 +265,14 @@ func (s *Session) reportOverload(now int64) {
 }
 
 // credit returns how many data datagrams this processor may send now. It may be negative.
-func (s *Session) credit() int { return s.sender.credit(s.members[s.cfg.Self].share) }
+func (s *Session) credit() int {
+	return min(s.sender.credit(s.members[s.cfg.Self].share), s.tokens())
+}
+
+// tokens returns how many datagrams the pacing allows now.
+func (s *Session) tokens() int {
+	return s.pacer.credit(s.now, s.window.limit.Interval, s.sender.data+s.Counters.Retransmits)
+}
 
 // Deliver returns what can be delivered since the last call, in the order of
 // delivery. The slice is valid until the next call.

@@ -22,7 +22,8 @@ type stream struct {
 	// freedSeq <= prefix <= high. Everything up to prefix was received, everything
 	// up to freedSeq was freed again. high is the newest datagram known to exist.
 	freedSeq, prefix, high uint64
-	gapSeenAt              int64 // time (ns) at which a datagram beyond a gap in the sequence numbers last arrived, or was found to exist
+	gapSeenAt              int64  // time (ns) at which a datagram beyond a gap in the sequence numbers last arrived, or was found to exist
+	judged                 uint64 // sequence number up to which losses have been counted
 
 	placed         uint64 // sequence number of the member's last datagram that has a position in the agreed order
 	unstampedSince int64  // at the sequencer only: time (ns) since which the member's arrivals have waited to be ordered (stamped); 0 = none

@@ -125,7 +125,7 @@ func newWorld(t *testing.T, seed uint64, sh shape) *world {
 	cfg := Config{
 		ID: wire.ConfigID{Epoch: 7, Rep: 1, RepIncarnation: 9}, Cluster: 5,
 		Datagram: datagram, MaxMessage: uint32(maxMessage), Window: cmp.Or(sh.window, 96), History: cmp.Or(sh.history, 256),
-		Timers: Timers{Heartbeat: sh.heartbeat},
+		Timers: Timers{Heartbeat: sh.heartbeat}, Congestion: true,
 	}
 	for i := range cmp.Or(sh.members, 3) {
 		cfg.Members = append(cfg.Members, wire.Member{ID: wire.ProcessorID(10 * (i + 1)), Incarnation: uint64(i + 1)})
@@ -404,6 +404,7 @@ func (w *world) run(limit int64, until func() bool) bool {
 func (w *world) arrivals() {
 	for _, f := range w.wire.TakeDue(w.now) {
 		n := w.nodes[f.to]
+		n.s.NoteArrival(w.now)
 		n.s.Receive(w.now, f.h, f.b, f.from, nil)
 		n.due = true
 	}

@@ -427,7 +427,7 @@ func (w *world) receiveOn(n *node, link uint8, arrivals []parcel, now int64) {
 		before, kept := n.core.Stats.Verdicts, n.kept()
 		// What comes on a path that is not confirmed must not use up the counter of its copy on another.
 		counts := !n.core.Table().Several() || n.core.Table().IsMember(p.source)
-		n.core.Receive(now, []batch.Received{{Bytes: b, From: p.source, Link: link, Chunk: chunk, Cast: p.cast}})
+		n.core.Receive(now, []batch.Received{{Bytes: b, From: p.source, Link: link, Chunk: chunk, Cast: p.cast, Time: now}})
 		v := newVerdict(&before, &n.core.Stats.Verdicts)
 		if counts {
 			w.checkReplay(n, p, v)

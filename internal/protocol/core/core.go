@@ -70,6 +70,9 @@ type Core struct {
 	Config Config // the processor's settings, which do not change after New
 	Stats  Stats
 
+	// Epoch is the batch.Received.Time at which the driver's clock was 0. The driver updates it, as the host's clock can be set.
+	Epoch int64
+
 	validator wire.Validator
 	header    wire.Header
 	refusals  refusals

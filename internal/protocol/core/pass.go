@@ -51,9 +51,20 @@ func (c *Core) receiveOne(now int64, a *batch.Received) (datagrams int64) {
 			c.noteRefused(now, v, arrived, a.From)
 			continue
 		}
+		if c.header.Kind == wire.KindAck && c.session != nil {
+			c.session.NoteArrival(c.arrivalTime(a))
+		}
 		c.Machine.Receive(now, &c.header, b, c.validator.Join(), links.Place{Link: a.Link, Address: a.From}, chunk, a.Cast)
 	}
 	return datagrams
+}
+
+// arrivalTime returns the time of an arrival on the driver's clock, or 0 if it is unknown.
+func (c *Core) arrivalTime(a *batch.Received) int64 {
+	if a.Time == 0 {
+		return 0
+	}
+	return a.Time - c.Epoch
 }
 
 // open opens a sealed datagram. A copy of an Ack may come from an address that is not confirmed yet.

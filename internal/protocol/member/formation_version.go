@@ -24,10 +24,11 @@ package member
 
 // The versions of the wire format, named by the feature that each one adds.
 const (
-	manyParts     = 2 // first wire format version that accepts the members' combined answers in more than maxPartsBefore datagrams
-	withSummaries = 3 // first wire format version with the compact encoding of members' answers (wire.Summaries)
+	manyParts      = 2 // first wire format version that accepts the members' combined answers in more than maxPartsBefore datagrams
+	withSummaries  = 3 // first wire format version with the compact encoding of members' answers (wire.Summaries)
+	withCongestion = 4 // first wire format version with congestion control (wire.Congestion)
 
-	maxVersion     = withSummaries // highest wire format version that this release understands
+	maxVersion     = withCongestion // highest wire format version that this release understands
 	maxPartsBefore = 4096
 )
 

@@ -22,11 +22,15 @@ func (m *Machine) install(now int64) {
 	m.hearing.noteConfiguration(len(members))
 	m.formation.updatePeers(now)
 	m.neighbours.compareSettings(a.selfReports)
+	last := m.current.session
 	m.application.end(begun, a.survivors, a.union)
 	for _, mb := range begun.Joined {
 		begun.Profiles = append(begun.Profiles, m.formation.profileOf(mb.ID))
 	}
 	m.current.session = order.New(c, m.mem, now)
+	if last != nil {
+		m.current.session.InheritLimit(now, last)
+	}
 	m.current.session.PauseUnordered() // until the application has seen its event
 	m.current.id, m.current.salts, m.current.addresses = a.id, a.salts, begun.MemberAddresses
 	m.table.Begin(now, m.neighbours.pathsOf(members), c.Addresses, c.Timers.Heartbeat)

@@ -23,6 +23,7 @@ type host struct {
 	crashed   bool
 
 	sends       bool
+	rate        float64 // messages per second; 0 = as many as possible
 	nextMessage int64   // time in ns at which the next message is due, if the host sends at a fixed rate
 	filledAt    int64   // time in ns at which the host last queued its due messages; any still due then met a full queue
 	dueTimes    []int64 // times (ns) at which the host's own undelivered messages were due, if it sends at a fixed rate
@@ -34,7 +35,8 @@ type host struct {
 	more   bool  // whether the send queue has work for the next pass of the loop
 
 	linkOut, linkIn int64 // times in ns until which the host's outgoing and incoming link are busy
-	inbox           []*train
+	policed         int64 // time in ns up to which the host has used the policer's tokens
+	inbox           []arrival
 	buffered        int // bytes in the socket's receive buffer, including the kernel's overhead
 
 	accepted, delivered int64 // numbers of messages that the host has queued for sending, and has delivered from all senders
@@ -48,6 +50,12 @@ type host struct {
 	tally      tally   // the host's counters since the current measurement began
 }
 
+// arrival is a train in a socket's buffer.
+type arrival struct {
+	*train
+	at int64
+}
+
 // tally is what a host did in some time.
 type tally struct {
 	totals
@@ -55,6 +63,9 @@ type tally struct {
 	busy                 int64   // CPU time in ns that the host's loop has used
 	sent, received, acks int64   // numbers of datagrams sent, of datagrams received, and of acknowledgements among those received
 	latencies            []int64 // ns from the due time of each of the host's messages to its local delivery; only at a fixed rate
+	port, policer        drops
+	bulk                 int64 // ns for which the bulk flow has used the host's link
+	payload, own         int64 // bytes delivered from all senders, and messages delivered from the host itself
 	nanos                [NumSteps]int64
 }
 
@@ -85,7 +96,7 @@ func (w *world) start(h *host) {
 		Self: wire.Member{ID: h.id, Incarnation: 1}, Cluster: 3,
 		Addresses: h.addresses, NoCheck: w.stopwatch == nil && !w.Timed,
 		FailureTimeout: w.failureTimeout(), JoinInterval: 20 * ms, BeaconInterval: 150 * ms,
-		Timers: order.Timers{Heartbeat: 20 * ms},
+		Timers: order.Timers{Heartbeat: 20 * ms}, FixedWindow: w.FixedWindow,
 	}
 	for id := range w.Hosts {
 		c.Expect, c.StartTogether = append(c.Expect, wire.ProcessorID(id+1)), true
@@ -109,7 +120,7 @@ func (w *world) start(h *host) {
 
 // deadline returns when the host has something to do if nothing arrives.
 func (w *world) deadline(h *host) int64 {
-	if w.Rate > 0 && h.sends && !w.draining && h.nextMessage > h.filledAt {
+	if h.rate > 0 && h.sends && !w.draining && h.nextMessage > h.filledAt {
 		return min(h.core.Deadline(), h.nextMessage)
 	}
 	return h.core.Deadline()
@@ -168,7 +179,8 @@ func (w *world) receive(h *host) {
 		h.todo.add(Call, 1, 0)
 	}
 	for _, t := range h.inbox[:n] {
-		a := &t.arrival
+		a := t.arrival
+		a.Time = t.at
 		h.buffered -= charge(len(a.Bytes), t.count)
 		h.todo.add(Receive, 1, len(a.Bytes))
 		step := Judge
@@ -178,7 +190,7 @@ func (w *world) receive(h *host) {
 			step = w.countDatagram(h, b)
 		}
 		w.lap(h, NumSteps)
-		h.core.Receive(w.Now, []batch.Received{*a})
+		h.core.Receive(w.Now, []batch.Received{a})
 		w.lap(h, step)
 		t.release()
 	}
@@ -231,6 +243,7 @@ func (w *world) deliver(h *host) {
 func (h *host) read(now int64, d *order.Delivery) {
 	for f := range d.Messages {
 		h.delivered++
+		h.tally.payload += int64(len(f.Body))
 		h.todo.add(Take, 1, len(f.Body))
 		if d.Member == h.member {
 			h.noteOwn(now)
@@ -245,6 +258,7 @@ func (h *host) read(now int64, d *order.Delivery) {
 // noteOwn notes that the host has delivered one of its own messages.
 func (h *host) noteOwn(now int64) {
 	h.deliveredOwn++
+	h.tally.own++
 	if len(h.dueTimes) > 0 {
 		h.tally.latencies = append(h.tally.latencies, now-h.dueTimes[0])
 		h.dueTimes = h.dueTimes[1:]
@@ -271,9 +285,9 @@ func (w *world) fillQueue(h *host) {
 			break
 		}
 		h.accepted++
-		if w.Rate > 0 {
+		if h.rate > 0 {
 			h.dueTimes = append(h.dueTimes, h.nextMessage)
-			h.nextMessage += int64(1e9 / w.Rate)
+			h.nextMessage += int64(1e9 / h.rate)
 		}
 		h.more = h.queue.NoteAppended() || h.more
 		h.todo.add(Pack, 1, len(h.body))

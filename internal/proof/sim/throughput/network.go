@@ -40,7 +40,7 @@ func newWorld(r Run, c *Costs, stopwatch func() int64, tick int64) *world {
 	w.wires = batch.NewArena(w.memory(wireBytes))
 	shared := &cores{free: r.Shared}
 	for i := range r.Hosts {
-		h := &host{id: wire.ProcessorID(i + 1), cores: &cores{free: 1}, body: make([]byte, r.Size)}
+		h := &host{id: wire.ProcessorID(i + 1), cores: &cores{free: 1}}
 		for link := range max(r.Links, 1) {
 			h.addresses = append(h.addresses, netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, byte(link), byte(i >> 8), byte(i)}), 7000))
 		}
@@ -202,20 +202,27 @@ func (w *world) send(h *host) {
 		if w.Lone {
 			each = 1
 		}
-		for first := 0; first < t.Count; first += each {
-			tr := w.copyTrain(h, t, first, each)
-			at += w.paySend(h, tr)
-			h.tally.sent += int64(tr.count)
-			start := max(int64(at), h.linkOut)
-			h.linkOut = start + tr.wire
-			w.At(start+w.delay(), func() { w.forward(h, tr) })
+		destinations := []netip.AddrPort{t.To}
+		if w.Unicast && !t.To.IsValid() && h.inOne(len(w.hosts)) {
+			destinations = h.core.MemberAddresses()
+		}
+		for _, to := range destinations {
+			for first := 0; first < t.Count; first += each {
+				tr := w.copyTrain(h, t, first, each)
+				tr.to = to
+				at += w.paySend(h, tr)
+				h.tally.sent += int64(tr.count)
+				start := max(int64(at), h.linkOut)
+				h.linkOut = start + tr.wire
+				w.At(start+w.delay(), func() { w.forward(h, tr) })
+			}
 		}
 	}
 }
 
 // copyTrain copies datagrams of a train, as the kernel does.
 func (w *world) copyTrain(h *host, t *batch.Train, first, count int) *train {
-	tr := &train{count: count, to: t.To}
+	tr := &train{count: count}
 	var b []byte
 	if c := w.wires.Take(); c != nil {
 		tr.arrival.Chunk, b = c, c.Bytes[:0]
@@ -259,21 +266,27 @@ func (w *world) delay() int64 {
 	if w.Shared > 0 {
 		return 0
 	}
-	return linkDelay
+	if w.Reorder > 0 {
+		return linkDelay + w.Delay + w.rng.Int64N(w.Reorder)
+	}
+	return linkDelay + w.Delay
 }
 
 // forward takes a train from the switch to its receivers, over the link of each. The
 // switch does not wait for the end of a train.
 func (w *world) forward(from *host, t *train) {
+	if !w.police(from, t) {
+		t.release()
+		return
+	}
 	for _, r := range w.hosts {
 		if r == from || t.to.IsValid() && t.to != r.addresses[t.arrival.Link] {
 			continue
 		}
-		if w.Port > 0 && float64(r.linkIn-w.Now)*w.Link/8e9 > float64(w.Port) {
-			continue // the port's queue is full
+		if !w.enqueue(r, t.count, t.wire) || w.Loss > 0 && w.rng.Float64() < w.Loss {
+			continue
 		}
 		t.receivers++
-		r.linkIn = max(w.Now, r.linkIn) + t.wire
 		w.At(r.linkIn, func() { w.arrive(r, t) })
 	}
 	if t.receivers == 0 {
@@ -297,7 +310,7 @@ func (w *world) arrive(h *host, t *train) {
 		return
 	}
 	h.buffered += size
-	h.inbox = append(h.inbox, t)
+	h.inbox = append(h.inbox, arrival{t, w.Now})
 	w.wake(h)
 }
 

@@ -26,6 +26,10 @@ type Result struct {
 	AcksMost      float64 `json:"acks_received_per_s_most"` // acknowledgements received per second by the host that receives the most
 	Latency       int64   `json:"latency_ns,omitempty"`     // median ns until a sender delivers its own message; only if senders have a fixed rate
 
+	Dropped  float64 `json:"dropped_share"` // fraction of its packets that the worst port or policer has dropped
+	Fairness float64 `json:"-"`             // rate of the slowest sender, divided by that of the fastest
+	BulkLink float64 `json:"-"`             // fraction of the link that the flow of Conditions.Bulk has used
+
 	Shares map[string]float64 `json:"cpu_by_step"` // fraction of all hosts' CPU time that each kind of work takes, by its name
 
 	Start      Change  `json:"start"`
@@ -45,13 +49,17 @@ type Change struct {
 func (r Run) result(o outcome, c *Costs) Result {
 	out := Result{Run: r, Start: o.start, AfterCrash: o.crash}
 	seconds, n := float64(r.Measure)/1e9, float64(r.Hosts)
-	least := int64(math.MaxInt64)
+	least, payload := int64(math.MaxInt64), int64(math.MaxInt64)
+	var own []int64
 	var all tally
 	for i := range o.tallies {
 		t := &o.tallies[i]
 		all.latencies = append(all.latencies, t.latencies...)
 		out.AcksMost = max(out.AcksMost, float64(t.acks)/seconds)
-		least = min(least, t.delivered)
+		least, payload = min(least, t.delivered), min(payload, t.payload)
+		own = append(own, t.own)
+		out.Dropped = max(out.Dropped, t.port.share(), t.policer.share())
+		out.BulkLink += float64(t.bulk) / float64(r.Measure)
 		all.work.addAll(&t.work)
 		all.busy += t.busy
 		all.sent += t.sent
@@ -69,7 +77,8 @@ func (r Run) result(o outcome, c *Costs) Result {
 	}
 	ratio := func(a, b int64) float64 { return float64(a) / float64(max(b, 1)) }
 	out.Delivered = float64(least) / seconds
-	out.Megabytes = out.Delivered * float64(r.Size) / 1e6
+	out.Megabytes = float64(payload) / seconds / 1e6
+	out.Fairness = ratio(slices.Min(own[:r.Senders]), slices.Max(own[:r.Senders]))
 	out.Sent, out.Received = float64(all.sent)/n/seconds, float64(all.received)/n/seconds
 	out.CPU = float64(all.busy) / n / float64(r.Measure)
 	out.AckShare = ratio(all.acks, all.received)

@@ -59,6 +59,11 @@ type Run struct {
 	// Links is the number of networks; 0 = 1. The links of a host share one rate and one socket buffer.
 	Links int `json:"links,omitempty"`
 
+	Conditions `json:"-"`
+
+	// FixedWindow turns congestion control off.
+	FixedWindow bool `json:"-"`
+
 	// The load is a flood of AGREED messages, unless:
 	Idle bool    `json:"idle,omitempty"`       // whether the cluster is idle: no host sends messages
 	Rate float64 `json:"rate_per_s,omitempty"` // messages per second that each sender sends; 0 = as many as possible
@@ -107,7 +112,7 @@ func (r Run) withDefaults() Run {
 
 // failureTimeout is evs's default. A plain flood has more, since it may fill a slow link.
 func (r Run) failureTimeout() int64 {
-	if r.Idle || r.Rate > 0 || r.Crash {
+	if r.Idle || r.Rate > 0 || r.Crash || r.Quiet {
 		return int64(evs.DefaultFailureTimeout)
 	}
 	return 3_000 * ms
@@ -188,8 +193,15 @@ func (r Run) do(ctx context.Context, c *Costs, stopwatch func() int64, tick int6
 	}
 	if !w.Idle {
 		for _, h := range w.hosts[:w.Senders] {
-			w.At(w.Now+w.rng.Int64N(ms), func() { h.sends, h.nextMessage = true, w.Now; w.wake(h) })
+			w.beginSending(h, w.Size, w.Rate)
 		}
+	}
+	last := w.hosts[w.Hosts-1]
+	if w.Quiet {
+		w.beginSending(last, 64, 100)
+	}
+	if w.Bulk {
+		(&bulkFlow{to: last, window: 10}).send(w)
 	}
 	w.advance(ctx, w.Warmup, nil)
 	for _, h := range w.hosts {
@@ -206,6 +218,12 @@ func (r Run) do(ctx context.Context, c *Costs, stopwatch func() int64, tick int6
 	}
 	w.drain(ctx)
 	return o, w.failure
+}
+
+// beginSending lets a host send messages of a size, at a rate or, if that is 0, as a flood.
+func (w *world) beginSending(h *host, size int, rate float64) {
+	h.body, h.rate = make([]byte, size), rate
+	w.At(w.Now+w.rng.Int64N(ms), func() { h.sends, h.nextMessage = true, w.Now; w.wake(h) })
 }
 
 // form lets time pass until all hosts are in one configuration.

@@ -61,7 +61,7 @@ func TestSizesAndNumbersOfHosts(t *testing.T) {
 
 func TestASlowLinkIsTheLimit(t *testing.T) {
 	r := short(3, 1, 1350)
-	r.Link, r.Measure, r.Warmup = 100e6, 200*ms, 200*ms
+	r.Link, r.Measure, r.Warmup = 100e6, 200*ms, 400*ms
 	res := do(t, r, RecordedCosts())
 	most := r.Link / 8 / (1472 + headers + frame) // full datagrams a second
 	if res.Limit != "link" || res.Delivered > most*1.01 || res.Delivered < most*0.9 {

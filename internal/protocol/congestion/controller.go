@@ -1,0 +1,212 @@
+// Package congestion limits the data that all senders of a configuration have in flight to what the network carries.
+//
+// One Controller serves all senders, and works in rounds. In each round the sequencer measures the round trip to every
+// member, without the time that datagrams wait for a CPU, and learns what each member has lost. The worst path decides:
+//
+//   - The window is unlimited until the network shows a standing queue or loss.
+//   - If the queueing delay stays above its target, the window falls in proportion to the excess, as the fabric window
+//     of Swift does. The target is the time for a few datagrams, as in TCP Vegas, so it scales with the rate.
+//   - Loss reduces the window, too, unless it does not fall when the rate does (loss.go).
+//   - If the smallest window still causes loss, as behind a policer, the senders are paced.
+//   - Now and then the window is nearly closed, as in BBR's ProbeRTT. Delay that remains is not of our making: it is a
+//     longer path, or a queue that TCP fills. Then the target rises, so that we keep a part of that queue.
+package congestion
+
+const (
+	ms = 1_000_000 // all times are in ns
+
+	// queueTarget is the number of our datagrams that may stand in the queues of a path.
+	queueTarget = 24
+	// minTarget and maxTarget bound the queueing delay that follows from it. Below minTarget, interrupt moderation and the
+	// sender's own work would look like a queue.
+	minTarget, maxTarget = ms / 2, 5 * ms / 2
+	// minWindow is the smallest window, in datagrams. With less, acknowledgements and stamps take much of the link.
+	minWindow = 16
+	// MaxInterval is the longest time between two paced datagrams of a sender. So one bad path cannot stop the cluster.
+	MaxInterval = 10 * ms
+
+	// settleRounds is the number of rounds until the effect of a change has been measured.
+	settleRounds = 3
+	// Between two drains of the queue lie at least drainInterval and drainRounds.
+	drainInterval, drainRounds = 2000 * ms, 24
+)
+
+// Limit is what a Controller allows. The zero value is no limit.
+type Limit struct {
+	Window   int   // datagrams that the waiting senders may have in flight together
+	Interval int64 // ns between two datagrams of one sender; 0 = no pacing
+	Delay    int64 // queueing delay in ns of the worst path
+	Member   int   // index of the member whose path has last reduced the window
+}
+
+// Round is what the sequencer itself has seen in a round.
+type Round struct {
+	Nanos     int64 // duration
+	Datagrams int   // new datagrams of all senders
+	Waiting   int   // number of senders that had more to send
+}
+
+// Controller computes a Limit from measurements.
+type Controller struct {
+	paths []path
+	loss  lossJudge
+
+	window, maxWindow float64
+	pace              float64 // datagrams per ns of all senders; 0 = no pacing
+	firstPace         float64 // pace with which the pacing began
+	datagrams, nanos  float64 // decaying sums over the rounds, whose quotient is the rate
+	calm              int     // rounds since the last decrease or drain
+	decreasedAt       int64
+	bottleneck        int
+
+	drainAt int64 // earliest time of the next drain
+	drainIn int   // rounds until the next drain; negative while one is under way
+}
+
+// New returns a Controller for so many members, which never allows more than maxWindow datagrams.
+func New(members, maxWindow int) *Controller {
+	c := &Controller{paths: make([]path, members), maxWindow: float64(maxWindow)}
+	c.Resume(Limit{})
+	return c
+}
+
+// Resume continues with the window that a former sequencer has set.
+func (c *Controller) Resume(l Limit) {
+	c.window, c.pace, c.bottleneck = c.maxWindow, 0, l.Member
+	c.calm, c.drainIn, c.loss = 0, settleRounds, lossJudge{losses: make([]losses, len(c.paths))}
+	if l.Window > 0 {
+		c.window = min(max(float64(l.Window), minWindow), c.maxWindow)
+	}
+	for i := range c.paths {
+		c.paths[i].samples = 0
+	}
+}
+
+// NoteBound takes a round trip to a member that may include waiting for a CPU.
+func (c *Controller) NoteBound(member int, trip int64) { c.paths[member].noteBound(trip) }
+
+// NoteTrip takes a round trip through the network to a member.
+func (c *Controller) NoteTrip(member int, trip int64) { c.paths[member].noteTrip(trip) }
+
+// NoteLoss takes the number of datagrams that a member has newly lost, and the number of gaps that they form.
+func (c *Controller) NoteLoss(member, lost, gaps int) {
+	c.paths[member].lost += lost
+	c.loss.note(member, lost, gaps)
+}
+
+// EndRound adapts the limit to what was noted since the last call.
+func (c *Controller) EndRound(now int64, r Round) Limit {
+	c.datagrams = c.datagrams*3/4 + float64(max(r.Datagrams, 1))
+	c.nanos = c.nanos*3/4 + float64(max(r.Nanos, 1))
+	c.calm++
+	s := survey(c.paths, c.target())
+	if congested := c.loss.judge(now, r); c.drainIn >= 0 {
+		c.adapt(now, r, s, congested)
+	}
+	if c.window >= c.maxWindow && c.pace == 0 {
+		c.drainIn = settleRounds
+		return Limit{}
+	}
+	l := Limit{Window: int(c.window), Delay: s.delay, Member: c.bottleneck}
+	if c.drain(now, s) {
+		l.Window = min(l.Window, max(int(c.rate()*float64(s.distance)*3/4), minWindow/2))
+	}
+	if c.pace > 0 {
+		l.Interval = min(int64(float64(max(r.Waiting, 1))/c.pace), MaxInterval)
+	}
+	return l
+}
+
+// rate returns the recent datagrams per ns of all senders.
+func (c *Controller) rate() float64 { return c.datagrams / c.nanos }
+
+// target returns the queueing delay that our datagrams may cause on a short path.
+func (c *Controller) target() int64 {
+	return min(max(minTarget, int64(queueTarget/c.rate())), maxTarget)
+}
+
+// efficientWindow returns the window below which delay is no reason to go. Each member acknowledges a few times for each
+// window, and that would take too much of the link.
+func (c *Controller) efficientWindow(waiting int) float64 {
+	return float64(max(minWindow, 4*len(c.paths), 12+6*min(waiting, 8)))
+}
+
+// adapt changes the window or the pace by at most one step.
+func (c *Controller) adapt(now int64, r Round, s summary, congested bool) {
+	toEfficient := c.efficientWindow(r.Waiting) / c.window
+	if !congested && now < c.loss.until {
+		c.pace = 0
+	}
+	if c.loss.isRandom(now) {
+		toEfficient *= 2 // a repair takes another round trip, in which the link must stay busy
+	}
+	byDelay := max(s.factor, toEfficient)
+	growth := max(s.growth, toEfficient-1)
+	if congested {
+		growth = min(growth, c.growthAfterLoss(now, r))
+	}
+	switch {
+	case c.calm < settleRounds:
+	case congested && s.lost > 0:
+		factor := min(max(1-float64(s.lost)/float64(r.Datagrams+1), 0.5), 0.85)
+		if c.window <= minWindow {
+			c.slowDown(now)
+		}
+		c.decrease(now, min(factor, byDelay), s.lossiest)
+	case byDelay < 0.99:
+		c.decrease(now, byDelay, s.slowest)
+	case c.pace > 0:
+		if c.pace *= 1 + growth; c.pace > 2*c.rate() {
+			c.pace = 0
+		}
+	default:
+		if c.window < c.maxWindow && c.window*(1+growth) >= c.maxWindow {
+			c.loss.congested = false
+		}
+		c.window = min(c.window*(1+growth), c.maxWindow)
+	}
+}
+
+// growthAfterLoss returns the fraction by which the limit may grow in a round, where no delay announces the next loss. As in
+// CUBIC it begins slowly and speeds up, and long rounds are not at a disadvantage.
+func (c *Controller) growthAfterLoss(now int64, r Round) float64 {
+	const rounds, nanos = 45, 300 * ms // after either of these, the limit has grown by about two thirds
+	return max(float64(c.calm)/rounds/rounds, float64(now-c.decreasedAt)/nanos*float64(r.Nanos)/nanos)
+}
+
+// slowDown begins to pace the senders at the rate that has arrived, or lowers the pace. A policer would let half of that
+// rate pass, so loss that goes on below it is random.
+func (c *Controller) slowDown(now int64) {
+	if c.pace == 0 {
+		c.pace, c.firstPace = c.rate(), c.rate()
+	}
+	if c.pace *= 0.9; c.pace < c.firstPace/2 {
+		c.loss.tolerate(now, 0)
+	}
+}
+
+func (c *Controller) decrease(now int64, factor float64, member int) {
+	c.window, c.bottleneck = min(max(c.window*factor, minWindow), c.maxWindow), member
+	c.calm, c.decreasedAt = 0, now
+	for i := range c.paths {
+		c.paths[i].samples = 0
+	}
+}
+
+// drain reports whether our datagrams must leave the queues in the next round. At the end of a drain, the round trips
+// show what others have put there.
+func (c *Controller) drain(now int64, s summary) bool {
+	switch {
+	case c.drainIn > 0:
+		c.drainIn--
+	case c.drainIn == 0 && (now < c.drainAt || s.delay < minTarget):
+	case c.drainIn > -settleRounds:
+		c.drainIn--
+	default:
+		for i := range c.paths {
+			c.paths[i].rebase(c.target())
+		}
+		c.drainAt, c.drainIn, c.calm = now+drainInterval, drainRounds, 0
+	}
+	return c.drainIn < 0
+}

@@ -1,0 +1,101 @@
+package congestion
+
+import "testing"
+
+// link is a fluid model of the path to member 2 of three.
+type link struct {
+	c       *Controller
+	now     int64
+	limit   Limit
+	service int64   // ns for one datagram
+	trip    int64   // ns without a queue
+	loss    float64 // share of the datagrams that is lost at random
+}
+
+const testWindow = 1000
+
+func newLink(service, trip int64) *link {
+	l := &link{c: New(3, testWindow), service: service, trip: trip}
+	l.c.NoteBound(2, trip)
+	return l
+}
+
+// run lets a time pass, and returns the mean window of its second half.
+func (l *link) run(d int64) int {
+	var sum, rounds int
+	for end := l.now + d; l.now < end; {
+		window := l.limit.Window
+		if window == 0 {
+			window = testWindow
+		}
+		trip, lost := max(l.trip, int64(window)*l.service), int(l.loss*float64(window)+0.5)
+		l.c.NoteTrip(1, 1000)
+		l.c.NoteTrip(2, trip)
+		l.c.NoteLoss(2, lost, lost)
+		round := max(trip, int64(window)*l.limit.Interval)
+		if l.now += round; l.now > end-d/2 {
+			sum, rounds = sum+window, rounds+1
+		}
+		l.limit = l.c.EndRound(l.now, Round{Nanos: round, Datagrams: window, Waiting: 1})
+	}
+	return sum / rounds
+}
+
+func TestTheLimitFollowsTheLink(t *testing.T) {
+	l := newLink(ms/10, ms/10)
+	if w := l.run(1500 * ms); w < 20 || w > 30 || l.limit.Member != 2 || l.limit.Delay < ms {
+		t.Errorf("slow link: window %d, %+v", w, l.limit)
+	}
+	l.trip = 20 * ms
+	if w := l.run(8000 * ms); w < 200 || w > 350 {
+		t.Errorf("window %d, after the path has become 200 datagrams long", w)
+	}
+	l.service, l.trip = 1, ms
+	if l.run(100 * ms); l.limit != (Limit{}) {
+		t.Errorf("free link: %+v", l.limit)
+	}
+}
+
+func TestTwoLateAnswersAreNoQueue(t *testing.T) {
+	l := newLink(1, ms)
+	for range 10 {
+		l.run(ms)
+		l.trip = 50 * ms
+		if l.run(100 * ms); l.limit != (Limit{}) {
+			t.Fatalf("%+v", l.limit)
+		}
+		l.trip = ms
+	}
+}
+
+func TestRandomLossKeepsTheWindow(t *testing.T) {
+	for _, loss := range []float64{0.002, 0.01, 0.05, 0.3} {
+		l := newLink(1, ms)
+		l.loss = loss
+		if w := l.run(30_000 * ms); w < testWindow*95/100 {
+			t.Errorf("loss %v: window %d", loss, w)
+		}
+	}
+}
+
+func TestRandomLossDoesNotThrottleASmallWindow(t *testing.T) {
+	c, paced := New(3, minWindow), 0
+	for round := range int64(1000) {
+		c.NoteLoss(2, 5, 5)
+		if c.EndRound(round*10*ms, Round{Nanos: 10 * ms, Datagrams: 16, Waiting: 1}).Interval > 0 {
+			paced++
+		}
+	}
+	if paced == 0 || paced > 30 {
+		t.Errorf("%d of 1000 rounds were paced, want one short experiment", paced)
+	}
+}
+
+func TestResumeKeepsTheLimit(t *testing.T) {
+	c, want := New(3, testWindow), Limit{Window: 16, Member: 2}
+	c.Resume(want)
+	got := c.EndRound(ms, Round{Nanos: ms, Datagrams: 15, Waiting: 2})
+	if got.Window != want.Window || got.Member != want.Member {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}

@@ -1,0 +1,74 @@
+package congestion
+
+import "slices"
+
+// lossJudge tells congestion from random loss by experiment. It first takes loss for congestion, so that the senders slow
+// down. If the rate then falls and the share of lost datagrams does not, it tolerates that much loss for a while.
+type lossJudge struct {
+	// The sample that is being taken:
+	losses    []losses // of each member
+	datagrams int
+	nanos     int64
+
+	congested bool
+	share     float64 // share of lost datagrams that slowing down is expected to halve
+	rate      float64 // most datagrams per ns that arrived in a sample of the experiment
+
+	tolerated float64 // share of lost datagrams that counts as random
+	until     int64   // time at which tolerated expires
+}
+
+type losses struct{ datagrams, gaps int }
+
+const (
+	// sampleGaps is the size of a sample. Gaps count, not datagrams, because one accident can lose a whole train.
+	sampleGaps = 16
+	// harmlessLoss is the share of lost datagrams that starts no experiment.
+	harmlessLoss = 0.02
+	// lossMemory is how long a sample or a verdict counts.
+	lossMemory = 10_000 * ms
+)
+
+func (j *lossJudge) note(member, datagrams, gaps int) {
+	j.losses[member].datagrams += datagrams
+	j.losses[member].gaps += gaps
+}
+
+// judge takes a round into account, and reports whether loss counts as congestion now.
+func (j *lossJudge) judge(now int64, r Round) bool {
+	worst := slices.MaxFunc(j.losses, func(a, b losses) int { return a.datagrams - b.datagrams })
+	if worst.gaps == 0 && !j.congested {
+		return false // a sample begins with a loss
+	}
+	j.datagrams, j.nanos = j.datagrams+r.Datagrams, j.nanos+r.Nanos
+	if worst.gaps < sampleGaps && j.nanos < lossMemory {
+		return j.congested
+	}
+	share := float64(worst.datagrams) / float64(max(j.datagrams, worst.datagrams, 1))
+	rate := float64(j.datagrams) / float64(max(j.nanos, 1))
+	if now >= j.until {
+		j.tolerated = harmlessLoss
+	}
+	switch {
+	case !j.congested || worst.gaps == 0:
+		j.congested, j.share, j.rate = worst.gaps >= sampleGaps && share > j.tolerated, share, 0
+	case share < j.share/2:
+		j.share = share
+	case rate < j.rate*max(0.9-share, 0.3):
+		j.tolerate(now, share)
+	}
+	clear(j.losses)
+	j.datagrams, j.nanos, j.rate = 0, 0, max(j.rate, rate*(1-share))
+	return j.congested
+}
+
+// tolerate ends the experiment: its loss, or share if that is more, is random. The margin allows for small samples.
+func (j *lossJudge) tolerate(now int64, share float64) {
+	share = max(share, j.share)
+	j.congested, j.tolerated, j.until = false, max(min(3*share, share+0.15), harmlessLoss), now+lossMemory
+}
+
+// isRandom reports whether an experiment has lately shown much loss to be random.
+func (j *lossJudge) isRandom(now int64) bool {
+	return !j.congested && now < j.until && j.tolerated > harmlessLoss
+}

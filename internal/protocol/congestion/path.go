@@ -1,0 +1,80 @@
+package congestion
+
+import "slices"
+
+// path is what has been measured of the way to a member and back.
+type path struct {
+	least int64 // shortest round trip ever; 0 = unknown
+	base  int64 // shortest round trip since the last drain, which includes the queues of other traffic
+
+	trips   [settleRounds]int64 // the latest round trips, the newest first
+	samples int                 // number of round trips since the last decrease
+	fresh   int                 // rounds for which the newest round trip still counts
+
+	lost int // datagrams that the member has lost in this round
+}
+
+func (p *path) noteBound(trip int64) {
+	switch {
+	case trip <= 0:
+	case p.least == 0:
+		p.least, p.base = trip, trip
+	default:
+		p.least, p.base = min(p.least, trip), min(p.base, trip)
+	}
+}
+
+func (p *path) noteTrip(trip int64) {
+	if trip > 0 {
+		p.noteBound(trip)
+		copy(p.trips[1:], p.trips[:])
+		p.trips[0], p.fresh = trip, settleRounds
+		p.samples++
+	}
+}
+
+// standing returns the shortest recent round trip. A burst, or a host that was preempted, does not raise it.
+func (p *path) standing() int64 { return max(slices.Min(p.trips[:]), p.least) }
+
+// rebase takes the delay after a drain for that of other traffic, unless it is within the target.
+func (p *path) rebase(target int64) {
+	if p.base = p.standing(); p.base <= p.least+target {
+		p.base = p.least
+	}
+}
+
+// summary has the worst values of all paths in a round.
+type summary struct {
+	delay    int64 // standing queueing delay, including that of other traffic
+	distance int64 // round trip without queues
+
+	factor  float64 // by which the window must be multiplied to meet the target; at most 1
+	slowest int     // member that sets factor
+	growth  float64 // fraction by which the window may grow
+
+	lost     int
+	lossiest int // member that has lost these datagrams
+}
+
+// survey summarizes a round, and begins the next. target is the least queueing delay that each path may have.
+func survey(paths []path, target int64) summary {
+	s := summary{factor: 1, growth: 1}
+	for i := range paths {
+		p := &paths[i]
+		if p.lost > s.lost {
+			s.lost, s.lossiest = p.lost, i
+		}
+		s.distance, s.delay = max(s.distance, p.least), max(s.delay, p.standing()-p.least)
+		if p.fresh > 0 {
+			allowed := max(target, p.least/2+(p.base-p.least)*3/4)
+			room := max(1-float64(max(p.trips[0], p.trips[1])-p.base)/float64(allowed), 0)
+			s.growth = min(s.growth, room*room*room*3/4+room/4) // doubles at an empty queue, and nears the target slowly
+			factor := float64(p.base+allowed) / float64(p.standing())
+			if factor < s.factor && p.samples >= len(p.trips) {
+				s.factor, s.slowest = factor, i
+			}
+		}
+		p.lost, p.fresh = 0, max(p.fresh-1, 0)
+	}
+	return s
+}
