@@ -24,7 +24,7 @@ type throughputFlags struct {
 	sizes                         []int
 	senders                       []string
 	link, costs                   string
-	sharedCores, mtu              int
+	sharedCores, mtu, portBuffer  int
 
 	base   throughput.Run // template for each simulated run, with the parameters that flags set directly
 	jitter time.Duration
@@ -32,7 +32,7 @@ type throughputFlags struct {
 
 // These flags are valid only with --throughput, or only without it.
 var (
-	throughputOnly = []string{"senders", "size", "link", "shared-cores", "no-trains", "mtu", "costs", "calibrate", "json",
+	throughputOnly = []string{"senders", "size", "link", "port-buffer", "shared-cores", "no-trains", "mtu", "costs", "calibrate", "json",
 		"rate", "crash", "acquainted", "slowdown", "jitter", "timed"}
 	worldsOnly = []string{"seeds", "long", "calm", "lies", "attacks", "replicas", "link-faults", "workers", "all", "shrink", "dir", "rewrite", "print", "verbose", "watch", "figures"}
 )
@@ -45,6 +45,7 @@ func (f *throughputFlags) define(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.base.Crash, "crash", false, "crash the sequencer at the end, and print how long the start and the crash took")
 	flags.BoolVar(&f.base.Acquainted, "acquainted", false, "the hosts know each other when they start")
 	flags.StringVar(&f.link, "link", "10G", "rate of each host's link in bits/s, such as 10G, or none for no limit")
+	flags.IntVar(&f.portBuffer, "port-buffer", 0, "kB that may wait at each port of the switch (default no limit)")
 	flags.IntVar(&f.sharedCores, "shared-cores", 0, "all hosts share this number of cores and a bridge, as in a lab (default one core and one link for each host)")
 	flags.BoolVar(&f.noTrains, "no-trains", false, "hosts send and receive each datagram alone, as without UDP_SEGMENT and UDP_GRO")
 	flags.IntVar(&f.mtu, "mtu", 1500, "bytes of an IP packet")
@@ -136,6 +137,12 @@ func (f *throughputFlags) runs(hosts []int, seed uint64) (runs []throughput.Run,
 			return nil, err
 		}
 	}
+	switch base.Port = 1000 * f.portBuffer; {
+	case f.portBuffer < 0 || f.portBuffer > 1e6:
+		return nil, fmt.Errorf("--port-buffer %d: not within 0 to 1000000 kB", f.portBuffer)
+	case f.portBuffer > 0 && base.Link == 0:
+		return nil, errors.New("--port-buffer needs a --link with a rate: otherwise nothing waits at a port")
+	}
 	for _, base.Size = range f.sizes {
 		for _, senders := range f.senders {
 			for _, base.Hosts = range hosts {
@@ -195,6 +202,9 @@ func printThroughput(out io.Writer, c *throughput.Costs, results []throughput.Re
 	if results[0].Crash {
 		head = append(head, "start ms", "failed", "crash ms", "failed")
 	}
+	if results[0].Port > 0 {
+		head = append(head, "dropped %")
+	}
 	t.Row(head...)
 	round := func(v float64, decimals int) string { return fmt.Sprintf("%.*f", decimals, v) }
 	for _, r := range results {
@@ -205,6 +215,9 @@ func printThroughput(out io.Writer, c *throughput.Costs, results []throughput.Re
 			for _, c := range []*throughput.Change{&r.Start, r.AfterCrash} {
 				row = append(row, round(float64(c.Nanos)/1e6, 0), c.FailedAttempts)
 			}
+		}
+		if r.Port > 0 {
+			row = append(row, round(100*r.Dropped, 1))
 		}
 		t.Row(row...)
 	}

@@ -67,6 +67,18 @@ func TestThroughputOfAnIdleClusterWithACrash(t *testing.T) {
 	}
 }
 
+func TestThroughputWithSmallPortsReportsDrops(t *testing.T) {
+	t.Parallel()
+	o := run(t, "sim", "--throughput", "--hosts=4", "--senders=all", "--size=1350", "--link=1G", "--port-buffer=32", "--json")
+	var got struct{ Runs []throughput.Result }
+	if err := json.Unmarshal([]byte(o.stdout), &got); err != nil || len(got.Runs) != 1 {
+		t.Fatalf("%v: %+v", err, o)
+	}
+	if r := got.Runs[0]; r.Port != 32_000 || r.Dropped == 0 {
+		t.Errorf("%+v", r)
+	}
+}
+
 func TestThroughputRefuses(t *testing.T) {
 	t.Parallel()
 	wantRefused(t, "sim", wrongUsage, map[string]string{
@@ -75,6 +87,8 @@ func TestThroughputRefuses(t *testing.T) {
 		"--hosts=3,4":                              "takes several numbers only with --throughput",
 		"--throughput --seeds=3":                   "--seeds cannot be used with --throughput",
 		"--throughput --replicas":                  "--replicas cannot be used with --throughput",
+		"--throughput --port-buffer=-1":            "not within 0 to",
+		"--throughput --port-buffer=9 --link=none": "needs a --link",
 		"--throughput x.sim":                       "takes no files",
 		"--throughput --calibrate --hosts=3":       "--hosts cannot be used with --calibrate",
 		"--throughput --link=10G --shared-cores=2": "the bridge of a lab has no rate",
