@@ -40,7 +40,8 @@ type local struct {
 	name     string
 	outlet   Outlet // takes the place of the queue if the handle is from RoutedHandle; otherwise nil
 
-	announced bool // whether the handle has ever joined a group, so that its closing must be announced; guarded by sendQueue.mu
+	announced  bool   // whether the handle has ever joined a group, so that its closing must be announced; guarded by sendQueue.mu
+	lastQueued uint64 // number of the handle's newest message; guarded by sendQueue.mu
 
 	receives atomic.Pointer[filter] // groups whose messages the handle receives; with GroupChanges, a Join or Leave counts only once it is ordered
 

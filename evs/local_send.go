@@ -11,13 +11,13 @@ import (
 
 // mcast packs a message into the send queue. If there is no room it waits, if it may.
 func (h *local) mcast(ctx context.Context, o options, g Guarantee, to []Group, parts [][]byte) (uint64, error) {
-	for {
+	for yield := o.wait; ; {
 		m := batch.Message{Guarantee: g.wire(), Origin: h.id, Keys: toWire(to)}
-		number, w, err := h.out.append(h, &m, parts, o.wait)
+		number, w, err := h.out.append(h, &m, parts, o.wait, yield)
 		if w == nil {
 			return number, err
 		}
-		if err := h.await(ctx, w); err != nil {
+		if yield, err = h.awaitRoom(ctx, w); err != nil {
 			return 0, err
 		}
 	}
@@ -27,7 +27,7 @@ func (h *local) mcast(ctx context.Context, o options, g Guarantee, to []Group, p
 const maxReleased = 1 << 16
 
 func (h *local) mcastZeroCopy(ctx context.Context, g Guarantee, to []Group, parts [][]byte) (uint64, error) {
-	for {
+	for yield := true; ; {
 		h.queue.mu.Lock()
 		unreceived := h.queue.released
 		h.queue.mu.Unlock()
@@ -35,14 +35,14 @@ func (h *local) mcastZeroCopy(ctx context.Context, g Guarantee, to []Group, part
 			return 0, ErrWouldBlock
 		}
 		m := batch.Message{Guarantee: g.wire(), Origin: h.id, Keys: toWire(to)}
-		number, copied, w, err := h.out.lend(h, &m, parts)
+		number, copied, w, err := h.out.lend(h, &m, parts, yield)
 		if w == nil {
 			if err == nil && copied {
 				h.fanout.release(h, number)
 			}
 			return number, err
 		}
-		if err := h.await(ctx, w); err != nil {
+		if yield, err = h.awaitRoom(ctx, w); err != nil {
 			return 0, err
 		}
 	}
@@ -54,6 +54,16 @@ func (h *local) flush(ctx context.Context) error {
 		return err
 	}
 	return h.await(ctx, w)
+}
+
+// awaitRoom is await for a sender, and reports whether that may yield at its next try. A sender yields once, and gets
+// no error from it: if it cannot wait, its message takes the room that there is.
+func (h *local) awaitRoom(ctx context.Context, w *waiter) (yield bool, err error) {
+	if w.yields {
+		h.await(ctx, w)
+		return false, nil
+	}
+	return true, h.await(ctx, w)
 }
 
 // await blocks until the loop wakes the waiter, or ctx ends.

@@ -186,7 +186,7 @@ func (l *loop) step(now int64) error {
 // goroutines that wait for that memory.
 func (l *loop) collect(now int64) {
 	e := l.core
-	r := l.out.afterPass(now, e.Returned(), e.Ordered(), l.blockedByApp(), l.loans)
+	r := l.out.afterPass(now, e.Returned(), e.Ordered(), l.blockedByApp(), l.usefulBacklog(), l.loans)
 	l.loans, l.waiting = r.ended, r.waiting
 	if r.sendDelay >= 0 {
 		l.counters.SendDelay.Record(r.sendDelay)
@@ -202,6 +202,16 @@ func (l *loop) collect(now int64) {
 		l.mailbox.wake() // the next pass can send again
 	}
 	l.endLeaving()
+}
+
+// usefulBacklog returns how many bytes in the send queue keep the network busy, or 0 if the network is not the limit.
+func (l *loop) usefulBacklog() int {
+	if s := l.core.Session(); s != nil {
+		if f := s.Flow(); f.Bottleneck != 0 {
+			return max(f.ShareBytes*3/2, 16*s.DatagramBytes())
+		}
+	}
+	return 0
 }
 
 // blockedByApp reports whether messages of this processor may be waiting for its own
@@ -249,6 +259,7 @@ func (l *loop) publish(now int64) {
 	if l.published != 0 && now-l.published < l.publishPeriod() {
 		return
 	}
+	l.core.Epoch = l.clock.epoch()
 	l.stopTimer.postpone(l.fresh.failureTimeout())
 	queues := queueCounters{LostLogs: l.log.queue.Lost()}
 	l.out.count(&queues)
@@ -258,6 +269,7 @@ func (l *loop) publish(now int64) {
 		c.Loop.update(&l.counters, &l.core.Stats)
 		if session := l.core.Session(); session != nil {
 			c.Order, c.Sequencer = session.Counters, ProcessorID(session.Sequencer())
+			c.Flow = session.Flow()
 		}
 		if l.net.counters != nil {
 			c.Sock = l.net.counters.Stats()

@@ -180,6 +180,7 @@ func Listen(c Config) (*sock.Socket, error) {
 		Arena: batch.NewArena(arena),
 		GSO:   sock.Switch(o.GSO), GRO: sock.Switch(o.GRO), Runt: sock.Switch(o.Runt),
 		Batch: o.ReceiveBatch, Wait: sock.WaitMode(o.Wait), BusyPoll: o.BusyPoll,
+		Timestamps: c.Protocol.CongestionControl != SwitchOff,
 	})
 	if err != nil {
 		offheap.Free(arena)

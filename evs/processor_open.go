@@ -96,6 +96,7 @@ func memberConfig(c *Config, n *network, self Member) member.Config {
 		Unicast: !c.Multicast.IsValid(), Seeds: n.seeds(c.Peers), SeedsFollow: len(c.PeerNames) > 0, Random: rand.Reader,
 		Expect: c.Expect.wireIDs(), ExpectCount: c.Expect.Count, OnlyExpected: c.OnlyExpected, StartTogether: c.StartTogether,
 		NoCheck: c.Protocol.Checksum == SwitchOff, FixedSequencer: c.Protocol.MoveSequencer == SwitchOff,
+		FixedWindow:    c.Protocol.CongestionControl == SwitchOff,
 		FailureTimeout: int64(c.FailureTimeout), JoinInterval: int64(c.Protocol.JoinInterval), BeaconInterval: int64(c.Protocol.BeaconInterval), Timers: c.timers(),
 	}
 	core.Limits{

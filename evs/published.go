@@ -43,6 +43,7 @@ func (s *published) stats() Stats {
 	all := Stats{
 		Sequencer: c.Sequencer, Key: s.key, Expected: s.expect.Count, Present: members, Others: others,
 		Configurations: c.Member.Configs, Passes: c.Loop.Passes,
+		WindowBytes: c.Flow.WindowBytes, Bottleneck: ProcessorID(c.Flow.Bottleneck), QueueDelay: time.Duration(c.Flow.Delay),
 		MessagesSent:  c.Queues.Accepted,
 		DatagramsSent: c.Sock.SentDatagrams, BytesSent: c.Sock.SentBytes,
 		DatagramsReceived: c.Sock.ReceivedDatagrams, BytesReceived: c.Sock.ReceivedBytes,

@@ -22,6 +22,7 @@ type sendQueue struct {
 	mu      sync.Mutex
 	queue   *core.Queue
 	limit   int
+	useful  int // bytes in the queue that keep a congested network busy; 0 = it is not congested. See yields
 	closed  bool
 	last    uint64 // sequence number of the newest message that the send queue has accepted from a handle
 	refused uint64 // number of attempts to send that found the send queue full
@@ -40,6 +41,7 @@ type sendQueue struct {
 type waiter struct {
 	ch     chan error // gets the result of the blocked call's wait: nil to go on, or the error to return
 	handle *local
+	yields bool   // whether the sender waits although the queue has room
 	number uint64 // sequence number of the message whose place in the order a Flush waits for; 0 for other calls
 
 	// received is the handle's count of received events at the loop's last check. since is the time (ns) from which
@@ -97,13 +99,16 @@ type passResult struct {
 // Goroutines that may be waiting for themselves get ErrWouldBlock: see isStuck.
 //
 // previous are the loans that the last call returned as ended. They go back to the free list.
-func (o *sendQueue) afterPass(now int64, returned []batch.Datagram, ordered uint64, blockedByApp bool, previous []*batch.Loan) (r passResult) {
+func (o *sendQueue) afterPass(now int64, returned []batch.Datagram, ordered uint64, blockedByApp bool, useful int, previous []*batch.Loan) (r passResult) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.loans = append(o.loans, previous...)
 	r.ended, r.more = o.queue.Release(returned, previous[:0])
 	o.lent -= len(r.ended)
 	r.lent = o.lent > 0
+	if o.useful = useful; blockedByApp || o.queue.HoldsBack() {
+		o.useful = 0
+	}
 	r.waiting = o.wakeWaiting(now, ordered, blockedByApp || o.queue.HoldsBack())
 	r.sendDelay, r.orderDelay = o.delays.afterPass(now, o.queue.Sent(), ordered, o.queue.Backlog() > 0)
 	return r
@@ -160,7 +165,7 @@ func (o *sendQueue) waiter(h *local) *waiter {
 	}
 	w := o.idle[n-1]
 	o.idle = o.idle[:n-1]
-	w.handle, w.since, w.number = h, 0, 0
+	w.handle, w.since, w.number, w.yields = h, 0, 0, false
 	return w
 }
 
@@ -212,7 +217,7 @@ func (o *sendQueue) wakeWaiting(now int64, ordered uint64, blocked bool) int {
 	}
 	room := o.queue.Queued() <= o.limit/2
 	o.waiting = endWaits(o.waiting, func(w *waiter) (error, bool) {
-		if room {
+		if w.yields && !o.yields(w.handle, o.useful*2/3) || !w.yields && room {
 			return nil, true
 		}
 		return ErrWouldBlock, w.isStuck(now, blocked)

@@ -9,9 +9,12 @@ import (
 // registered under the same lock, so no wake-up is missed. The caller waits for it, and tries again.
 
 // append packs a message of h into the queue. If there is no room and wait is false, it returns ErrQueueFull.
-func (o *sendQueue) append(h *local, m *batch.Message, parts [][]byte, wait bool) (number uint64, w *waiter, err error) {
+func (o *sendQueue) append(h *local, m *batch.Message, parts [][]byte, wait, yield bool) (number uint64, w *waiter, err error) {
 	if err := o.lockFor(h, len(m.Keys)); err != nil {
 		return 0, nil, err
+	}
+	if yield && o.yields(h, o.useful) {
+		return 0, o.unlockYielding(h), nil
 	}
 	number, err = o.queue.Append(m, parts)
 	w, err = o.unlockAfter(h, number, err, wait, parts)
@@ -19,9 +22,12 @@ func (o *sendQueue) append(h *local, m *batch.Message, parts [][]byte, wait bool
 }
 
 // lend is append without a copy. copied is set if the message was so short that it was copied all the same.
-func (o *sendQueue) lend(h *local, m *batch.Message, parts [][]byte) (number uint64, copied bool, w *waiter, err error) {
+func (o *sendQueue) lend(h *local, m *batch.Message, parts [][]byte, yield bool) (number uint64, copied bool, w *waiter, err error) {
 	if err := o.lockFor(h, len(m.Keys)); err != nil {
 		return 0, false, nil, err
+	}
+	if yield && o.yields(h, o.useful) {
+		return 0, false, o.unlockYielding(h), nil
 	}
 	loan := o.loan()
 	loan.Handle = uint32(h.id)
@@ -33,6 +39,21 @@ func (o *sendQueue) lend(h *local, m *batch.Message, parts [][]byte) (number uin
 	}
 	w, err = o.unlockAfter(h, number, err, true, parts)
 	return number, copied, w, err
+}
+
+// yields reports whether a blocking send of h should wait although the queue has room. On a congested network, more than
+// limit bytes would only delay the messages of other handles. A handle with nothing in the queue never yields, and neither
+// does one that must receive first. The lock is held.
+func (o *sendQueue) yields(h *local, limit int) bool {
+	return limit > 0 && o.queue.Queued() > limit && h.lastQueued > o.queue.Sent() && !h.full.Load()
+}
+
+// unlockYielding registers a sender that yields, and releases the lock.
+func (o *sendQueue) unlockYielding(h *local) *waiter {
+	defer o.mu.Unlock()
+	w := o.wait(h)
+	w.yields = true
+	return w
 }
 
 // flush returns a waiter whose wait ends when all messages so far have their place in the order.
@@ -94,7 +115,7 @@ func (o *sendQueue) unlockAfter(h *local, number uint64, packed error, wait bool
 	wake := false
 	switch err = packed; err {
 	case nil:
-		o.last = number
+		o.last, h.lastQueued = number, number
 		wake = o.noteAppended()
 	case batch.ErrFull:
 		o.refused++

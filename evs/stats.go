@@ -37,6 +37,13 @@ type Stats struct {
 	// unless the processor hangs.
 	Passes uint64
 
+	// WindowBytes is the data that all senders together may have in flight now.
+	WindowBytes int
+	// Bottleneck is the member whose network path to or from the sequencer limits the senders, and QueueDelay is how long
+	// datagrams wait in the queues of the worst path. Both are 0 unless senders wait for the network.
+	Bottleneck ProcessorID
+	QueueDelay time.Duration
+
 	MessagesSent       uint64 // messages accepted for sending from all handles; also counts some of the processor's control messages
 	DatagramsSent      uint64
 	BytesSent          uint64 // bytes of the datagrams that this processor has sent, without IP and UDP headers

@@ -12,7 +12,7 @@ import (
 // Metric is a counter, a present value, or a distribution of measured values.
 type Metric struct {
 	// Name is in snake_case and begins with the part that it is about: "loop", "queues",
-	// "member" (the configurations), "order" (since the present configuration began) or
+	// "member" (the configurations), "order" (since the present configuration began), "flow" or
 	// "sock". Names may change between versions.
 	Name string
 	// Value is the number. If there is a Distribution, it is the number of its values.
@@ -52,6 +52,7 @@ type counters struct {
 	Queues    queueCounters
 	Member    member.Counters
 	Order     order.Counters
+	Flow      order.Flow
 	Sock      sock.Stats // counters of the sockets; zero if Config.Network keeps none
 }
 

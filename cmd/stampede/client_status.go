@@ -100,6 +100,10 @@ func (r *remote) printStatus(s *daemon.Status) error {
 	}
 	line("clients", "%d", s.Clients)
 	line("network", "%s, datagrams of %d bytes", s.Network.Local, s.Network.Datagram)
+	if n := &s.Network; n.Bottleneck != 0 {
+		line("congestion", "the path of processor %d limits the window to %d KiB; queueing delay %.1f ms",
+			n.Bottleneck, n.Window>>10, 1000*n.QueueDelay.Seconds())
+	}
 	for i := range s.Links {
 		if k := &s.Links[i]; len(s.Links) > 1 {
 			line(fmt.Sprint("link ", k.Link), "%s", strings.TrimPrefix(k.Interface+", "+console.LinkSummary(k), ", "))

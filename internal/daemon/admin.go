@@ -63,6 +63,10 @@ type Network struct {
 	Key      string `json:"key,omitempty"`   // ID of the key that encrypts datagrams, if there is one
 
 	NextKey string `json:"next_key,omitempty"` // ID of the key from the last reload, until all members have it
+
+	Window     int             `json:"window_bytes,omitempty"`   // data that all senders together may have in flight now
+	Bottleneck evs.ProcessorID `json:"bottleneck,omitempty"`     // member whose path limits the senders, while they wait for the network
+	QueueDelay time.Duration   `json:"queue_delay_ns,omitempty"` // time that datagrams then wait in the queues of the worst path
 }
 
 // Joined is a group that programs have joined. The answer to the query "groups" is a
@@ -166,6 +170,7 @@ func (s *Server) status() Status {
 		HadMajority: s.hadMajority(), Links: stats.Links, Restart: unapplied.restart, ReloadError: unapplied.failure,
 		UnusedLinks: s.policy.Load().UnusedLinks,
 	}
+	st.Network.Window, st.Network.Bottleneck, st.Network.QueueDelay = stats.WindowBytes, stats.Bottleneck, stats.QueueDelay
 	if unapplied.key != stats.Key {
 		st.Network.NextKey = unapplied.key
 	}

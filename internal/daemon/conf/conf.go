@@ -30,6 +30,7 @@ type Settings struct {
 	Transport      Transport
 	NoCheck        bool
 	FixedSequencer bool
+	FixedWindow    bool
 	Daemon         Daemon
 	Corosync       *config.File // parsed corosync.conf from which settings were taken; nil = none
 
@@ -75,6 +76,7 @@ var keys = []key{
 	{"compress", "Processor.Compress"},
 	{"no-check", "NoCheck"},
 	{"fixed-sequencer", "FixedSequencer"},
+	{"fixed-window", "FixedWindow"},
 	{"keep-warm", "Processor.Protocol.KeepWarm"},
 	{"detect", "Processor.FailureTimeout"},
 	{"join-interval", "Processor.Protocol.JoinInterval"},
@@ -307,6 +309,9 @@ func (s *Settings) Config() (evs.Config, error) {
 	}
 	if s.NoCheck {
 		c.Protocol.Checksum = evs.SwitchOff
+	}
+	if s.FixedWindow {
+		c.Protocol.CongestionControl = evs.SwitchOff
 	}
 	if s.FixedSequencer {
 		c.Protocol.MoveSequencer = evs.SwitchOff

@@ -62,6 +62,7 @@ send-queue = 12
 compress = "zstd"
 no-check = true
 fixed-sequencer = true
+fixed-window = true
 keep-warm = true
 detect = "2m"
 join-interval = "13ms"
@@ -115,7 +116,7 @@ func TestEveryKeyHasItsField(t *testing.T) {
 		},
 		Protocol: evs.Protocol{
 			JoinInterval: 13 * time.Millisecond, HeartbeatInterval: time.Minute, BeaconInterval: 15 * time.Millisecond,
-			Checksum: evs.SwitchOff, MoveSequencer: evs.SwitchOff, KeepWarm: true,
+			Checksum: evs.SwitchOff, MoveSequencer: evs.SwitchOff, CongestionControl: evs.SwitchOff, KeepWarm: true,
 		},
 	}
 	if !reflect.DeepEqual(got, want) {

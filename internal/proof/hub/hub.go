@@ -183,6 +183,7 @@ func (p *Port) Receive(dst []batch.Received) (int, error) {
 	n, now := 0, time.Now().UnixNano()
 	for n < min(len(dst), len(p.queue)) && p.queue[n].at <= now {
 		dst[n] = p.queue[n].Received
+		dst[n].Time = p.queue[n].at
 		n++
 	}
 	p.queue = slices.Delete(p.queue, 0, n) // keeps the memory for the next arrivals
