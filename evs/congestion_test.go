@@ -75,3 +75,19 @@ func TestSendsThatCannotWaitUseTheWholeQueue(t *testing.T) {
 		}
 	})
 }
+
+func TestSmallSendsDoNotWaitForALongMessage(t *testing.T) {
+	hasOwnNetwork(t)
+	bubble.Run(t, func(t *testing.T) {
+		p, to := floodSlowPort(t, evs.SwitchAuto)[0], []evs.Group{testGroup}
+		long, small := newHandle(t, p), newHandle(t, p)
+		must(t, long.McastGroups(t.Context(), evs.Agreed, to, make([]byte, 300<<10)))
+		began := time.Now()
+		for range 50 {
+			must(t, small.McastGroups(t.Context(), evs.Agreed, to, make([]byte, 64)))
+		}
+		if d := time.Since(began); d > 0 {
+			t.Errorf("they waited %v", d)
+		}
+	})
+}

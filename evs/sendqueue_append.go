@@ -42,10 +42,23 @@ func (o *sendQueue) lend(h *local, m *batch.Message, parts [][]byte, yield bool)
 }
 
 // yields reports whether a blocking send of h should wait although the queue has room. On a congested network, more than
-// limit bytes would only delay the messages of other handles. A handle with nothing in the queue never yields, and neither
+// limit bytes would only delay the messages of other handles. A handle with little in the queue never yields, and neither
 // does one that must receive first. The lock is held.
 func (o *sendQueue) yields(h *local, limit int) bool {
-	return limit > 0 && o.queue.Queued() > limit && h.lastQueued > o.queue.Sent() && !h.full.Load()
+	return limit > 0 && min(int64(o.queue.Queued()), h.burstBytes) > int64(limit) && h.lastQueued > o.queue.Sent() && !h.full.Load()
+}
+
+// noteQueued notes that the queue has accepted a message of h. The lock is held.
+func (o *sendQueue) noteQueued(h *local, number uint64, parts [][]byte) {
+	if o.useful > 0 {
+		if h.lastQueued <= o.queue.Sent() {
+			h.burstBytes = 0
+		}
+		for _, part := range parts {
+			h.burstBytes += int64(len(part))
+		}
+	}
+	o.last, h.lastQueued = number, number
 }
 
 // unlockYielding registers a sender that yields, and releases the lock.
@@ -115,7 +128,7 @@ func (o *sendQueue) unlockAfter(h *local, number uint64, packed error, wait bool
 	wake := false
 	switch err = packed; err {
 	case nil:
-		o.last, h.lastQueued = number, number
+		o.noteQueued(h, number, parts)
 		wake = o.noteAppended()
 	case batch.ErrFull:
 		o.refused++
