@@ -16,6 +16,7 @@ type member struct {
 	waitsUntil int64  // time (ns) until which the member counts as waiting for credit
 	answered   uint16 // last probe that the member has answered
 	losses     losses // as in that answer
+	hasLosses  bool   // whether losses is recent enough to compare the next answer with
 
 	newestAck int64 // timestamp (ns, the member's clock) of its newest acknowledgement, to tell new ones from replays
 	echo      echo

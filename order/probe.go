@@ -12,7 +12,7 @@ import (
 //	member → sequencer  answer 7: t0 + the time from the probe's arrival in the kernel until now; datagrams lost so far
 //
 // The arrival of the answer in the sequencer's kernel, less that sum, is the round trip through the network alone. Both
-// Acks are the first datagram of their step, so that they measure the standing queue and not their sender's next burst.
+// Acks are the first datagram of their step, so that they do not wait while the kernel sends the others.
 type prober struct {
 	*setup
 	*progress
@@ -36,7 +36,8 @@ type prober struct {
 	round     uint16
 	began     int64  // time (ns) at which the round began; 0 = there is none
 	datagrams uint64 // result of carried when the round began
-	timed     bool   // whether the probe left without delay
+	timed     uint64 // bit n is set if the probe of n rounds ago left without delay
+	ended     int64  // time (ns) at which the last round ended, or this processor became the sequencer
 	missing   int    // number of members that have not answered
 }
 
@@ -47,6 +48,8 @@ const (
 	limitedRound, freeRound = 1_000_000, 4_000_000
 	// datagramsPerAnswer keeps the answers a small part of the traffic.
 	datagramsPerAnswer = 8
+	// limitMemory is how long, in ns, a limit lasts without a round that confirms it.
+	limitMemory = 5_000_000_000
 	// quickStep is the most datagrams that a step may receive and send if its time is to count as the time of sending.
 	quickStep = 32
 )
@@ -62,7 +65,8 @@ func (p *prober) step(now int64, isSequencer bool, sending int) (c wire.Congesti
 	p.received = p.counters.Received
 	if isSequencer && !p.leads {
 		p.controller.Resume(p.window.limit)
-		p.began = 0
+		p.began, p.ended = 0, now
+		p.forgetLosses()
 	}
 	if p.leads = isSequencer; isSequencer {
 		due = p.endRound(now) && p.isBusy(now)
@@ -73,8 +77,7 @@ func (p *prober) step(now int64, isSequencer bool, sending int) (c wire.Congesti
 		return c, 0, false
 	}
 	if isSequencer {
-		p.round = max(p.round+1, 1)
-		p.began, p.datagrams, p.timed, p.missing = now, p.carried(), quick, len(p.members)-1
+		p.beginRound(now, quick)
 		return wire.Congestion{Probe: p.round}, -1, true
 	}
 	c, p.answer = p.answer, wire.Congestion{}
@@ -84,6 +87,23 @@ func (p *prober) step(now int64, isSequencer bool, sending int) (c wire.Congesti
 		c.Echo = 0
 	}
 	return c, p.answerTo, true
+}
+
+func (p *prober) beginRound(now int64, quick bool) {
+	if now-p.ended > p.timers.RetryMax {
+		p.forgetLosses()
+	}
+	p.round, p.began, p.datagrams, p.missing = max(p.round+1, 1), now, p.carried(), len(p.members)-1
+	if p.timed <<= 1; quick {
+		p.timed |= 1
+	}
+}
+
+// forgetLosses makes each member's next counts a baseline. What was lost while no round ran belongs to no round.
+func (p *prober) forgetLosses() {
+	for i := range p.members {
+		p.members[i].hasLosses = false
+	}
 }
 
 // endRound ends the round if it is over, and reports whether another one may begin.
@@ -101,7 +121,11 @@ func (p *prober) endRound(now int64) bool {
 		p.noteLosses(p.cfg.Self, *p.losses)
 		p.window.limit = p.controller.EndRound(now, r)
 		p.window.divide(now)
-		p.began = 0
+		p.began, p.ended = 0, now
+	}
+	if p.window.isLimited() && now-p.ended > limitMemory {
+		p.window.limit = congestion.Limit{}
+		p.controller.Resume(p.window.limit)
 	}
 	return true
 }
@@ -134,7 +158,7 @@ func (p *prober) handleAck(i int, a *wire.Ack, fromSequencer bool) {
 		if m.answered = c.Answer; c.Answer == p.round {
 			p.missing--
 		}
-		if c.Echo != 0 && p.arrival != 0 && p.timed {
+		if c.Echo != 0 && p.arrival != 0 && p.timed>>(p.round-c.Answer)&1 != 0 {
 			p.controller.NoteTrip(i, p.arrival-c.Echo)
 		}
 		p.noteLosses(i, losses{c.Lost, c.Gaps})
@@ -143,11 +167,12 @@ func (p *prober) handleAck(i int, a *wire.Ack, fromSequencer bool) {
 
 // noteLosses tells the controller by how much the counts of member i have grown.
 func (p *prober) noteLosses(i int, l losses) {
-	known := &p.members[i].losses
-	if lost, gaps := l.datagrams-known.datagrams, l.gaps-known.gaps; gaps <= lost && lost <= uint32(p.cfg.Window) {
+	m := &p.members[i]
+	lost, gaps := l.datagrams-m.losses.datagrams, l.gaps-m.losses.gaps
+	if m.hasLosses && gaps <= lost && lost <= uint32(p.cfg.Window) {
 		p.controller.NoteLoss(i, int(lost), int(gaps))
 	}
-	*known = l
+	m.losses, m.hasLosses = l, true
 }
 
 // losses counts the datagrams that a member has lost in a configuration. The counts wrap around.

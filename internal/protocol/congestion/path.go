@@ -60,13 +60,17 @@ type summary struct {
 func survey(paths []path, target int64) summary {
 	s := summary{factor: 1, growth: 1}
 	for i := range paths {
+		// A queue of other traffic raises the target of all paths, because the window that it needs leaves in bursts.
+		target = max(target, (paths[i].base-paths[i].least)*3/4)
+	}
+	for i := range paths {
 		p := &paths[i]
 		if p.lost > s.lost {
 			s.lost, s.lossiest = p.lost, i
 		}
 		s.distance, s.delay = max(s.distance, p.least), max(s.delay, p.standing()-p.least)
 		if p.fresh > 0 {
-			allowed := max(target, p.least/2+(p.base-p.least)*3/4)
+			allowed := max(target, p.least/2)
 			room := max(1-float64(max(p.trips[0], p.trips[1])-p.base)/float64(allowed), 0)
 			s.growth = min(s.growth, room*room*room*3/4+room/4) // doubles at an empty queue, and nears the target slowly
 			factor := float64(p.base+allowed) / float64(p.standing())
