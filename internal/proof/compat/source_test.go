@@ -123,6 +123,9 @@ func (r *release) testTests(t *testing.T) {
 	output(t, r.root, "go", "list", "-export", old, "./examples/...") // compiles them, and saves the time of linking
 	skip := slices.Sorted(maps.Keys(corrected))
 	own, packagesOf := r.tests(t)
+	if r.version == "0.2.0" || r.version == "0.3.0" {
+		skip = append(skip, "Example_channels") // it can hang after a pause of a second; that of 0.4.0 does not
+	}
 	var later map[string]string
 	if r.next != nil {
 		later, _ = r.next.tests(t)
@@ -131,7 +134,7 @@ func (r *release) testTests(t *testing.T) {
 	for name, text := range own {
 		if later[name] == text {
 			skip = append(skip, name)
-		} else if corrected[name] == "" {
+		} else if !slices.Contains(skip, name) {
 			for _, p := range packagesOf[name] {
 				needed[p] = true
 			}
