@@ -58,6 +58,8 @@ func (o *Socket) settingFor(feature string) string {
 		return fmt.Sprintf("socket = %q", feature)
 	case feature == "gso" && o.GSO == SwitchOn, feature == "gro" && o.GRO == SwitchOn:
 		return feature + ` = "on"`
+	case feature == "dscp":
+		return feature
 	case feature == "receive buffer" && o.ReceiveBufferBytes != 0:
 		return "receive-buffer"
 	case feature == "busy-poll" && o.Kind == SocketRing: // other kinds still poll the card, only less well

@@ -177,8 +177,8 @@ func Listen(c Config) (*sock.Socket, error) {
 	s, err := sock.Open(sock.Config{
 		Kind: sock.Kind(o.Kind), Bind: sc.Bind, Group: sc.Group, Interface: sc.Interface, Peers: sc.Peers, Links: sc.Links,
 		AwaitAddress: c.AwaitAddress, TTL: o.TTL, DatagramBytes: sc.DatagramBytes, ReceiveBufferBytes: o.ReceiveBufferBytes,
-		Arena: batch.NewArena(arena),
-		GSO:   sock.Switch(o.GSO), GRO: sock.Switch(o.GRO), Runt: sock.Switch(o.Runt),
+		Arena: batch.NewArena(arena), DSCP: o.DSCP,
+		GSO: sock.Switch(o.GSO), GRO: sock.Switch(o.GRO), Runt: sock.Switch(o.Runt),
 		Batch: o.ReceiveBatch, Wait: sock.WaitMode(o.Wait), BusyPoll: o.BusyPoll,
 		Timestamps: c.Protocol.CongestionControl != SwitchOff,
 	})

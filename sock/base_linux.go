@@ -35,6 +35,29 @@ func (b *base) trySet(fd, level, option, value int, name string) {
 	}
 }
 
+// mark applies Config.DSCP to a socket of an address family. A packet socket gets only the priority, because
+// its sender writes the IP headers.
+func (b *base) mark(fd, family int) {
+	var err error
+	switch {
+	case b.plan.DSCP == 0:
+		return
+	case family == unix.AF_INET:
+		err = b.set(fd, unix.IPPROTO_IP, unix.IP_TOS, b.plan.trafficClass(), "IP_TOS")
+	case family == unix.AF_INET6:
+		err = b.set(fd, unix.IPPROTO_IPV6, unix.IPV6_TCLASS, b.plan.trafficClass(), "IPV6_TCLASS")
+	}
+	const lowerEffort, bulkClass = 1, 1 // a code point (RFC 8622), and the upper three bits of CS1 and AF1x (RFC 4594)
+	priority := 6                       // TC_PRIO_INTERACTIVE, the highest that needs no privilege
+	if b.plan.DSCP == lowerEffort || b.plan.DSCP>>3 == bulkClass {
+		priority = 0
+	}
+	// This comes last, because IP_TOS sets a priority by the obsolete meaning of its bits.
+	if err = errors.Join(err, b.set(fd, unix.SOL_SOCKET, unix.SO_PRIORITY, priority, "SO_PRIORITY")); err != nil {
+		b.status.degrade("dscp", err)
+	}
+}
+
 func (b *base) setReceiveBuffer(fd int) int {
 	return b.setBuffer(fd, "receive buffer", unix.SO_RCVBUFFORCE, unix.SO_RCVBUF, b.plan.ReceiveBufferBytes, defaultReceiveBuffer)
 }

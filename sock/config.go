@@ -54,6 +54,11 @@ type Config struct {
 	// zero, they stay in the local network (1 hop).
 	TTL int
 
+	// DSCP is the code point (RFC 2474) in the IP header of all datagrams, 0 to 63. On Linux,
+	// marked datagrams also get the priority "interactive" in this host's queues (tc-prio(8)),
+	// unless the code point is one for bulk data: 1, or 8 to 15.
+	DSCP int
+
 	// DatagramBytes is the size of a full datagram without IP and UDP headers.
 	// If it is zero, it is the largest size that the interface and the known
 	// paths to Peers carry in one packet, but at most MaxAutoDatagram.

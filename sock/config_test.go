@@ -37,6 +37,7 @@ func TestConfigNamesTheWrongField(t *testing.T) {
 		{"GRO", Config{Bind: home4, GRO: On, Kind: Portable}},
 		{"Runt", Config{Bind: home4, Runt: On, Kind: Portable}},
 		{"Wait", Config{Bind: home4, Wait: 9}},
+		{"DSCP", Config{Bind: home4, DSCP: 64}},
 		{"TTL", Config{Bind: home4, TTL: 256}},
 		{"TTL", Config{Bind: home4, TTL: -1}},
 		{"DatagramBytes", Config{Bind: home4, DatagramBytes: MinDatagram - 1}},

@@ -148,6 +148,13 @@
 // A dropped datagram is lost, as any datagram in a network can be. The socket cannot tell whether a device
 // loses its frames. A protocol with answers can, and then sets SendBatch.PreferUDP.
 //
+// # Narrow paths
+//
+// Datagrams are never fragmented, so a router drops those that exceed the MTU of its next link. If it says so by
+// ICMP, a Degradation "path mtu" names the destination and the size that fits. Calls of Degradations and Stats find
+// this out, at most ten times a second, for unicast on Linux. Info.DatagramBytes stays as it is, because ICMP
+// can be forged: the program decides whether to send shorter datagrams.
+//
 // # Absent hosts
 //
 // Linux keeps datagrams for a host that is switched off for seconds, in the sender's buffer.

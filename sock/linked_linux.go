@@ -246,6 +246,17 @@ func (l *linkedSocket) updateStats() {
 	all.Polls = l.waiter.Polls.Load()
 }
 
+func (l *linkedSocket) checkPaths() {
+	for _, s := range l.inUse {
+		if s == nil {
+			continue
+		}
+		if s.checkPaths(); len(s.status.degradations) > 0 {
+			l.publish()
+		}
+	}
+}
+
 // add adds the counters of other to those of s.
 func (s *Stats) add(other *Stats) {
 	type counters [unsafe.Sizeof(Stats{}) / 8]uint64 // a test checks that Stats has only such fields

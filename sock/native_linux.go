@@ -128,6 +128,7 @@ func (s *nativeSocket) openUnicast() (err error) {
 			return err
 		}
 	}
+	s.mark(s.unicast, addressFamily(p.v6))
 	reservePort(s.unicast)
 	if err = bind(s.unicast, p.Bind, p.v6, &s.zones); err != nil {
 		return invalid("Bind", "%v: %w", p.Bind, err)
@@ -347,9 +348,14 @@ func (s *nativeSocket) pathDatagramBytes() (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	here, err := newUDP(p.v6)
+	if err != nil {
+		return 0, err
+	}
+	defer unix.Close(here)
 	mtu := ifi.MTU
 	for _, to := range p.Peers {
-		path, err := s.pathMTU(to)
+		path, err := s.pathMTU(here, to)
 		if err != nil {
 			continue // there is no route at present
 		}
@@ -358,23 +364,7 @@ func (s *nativeSocket) pathDatagramBytes() (int, error) {
 	return max(min(mtu-p.headerBytes(), MaxAutoDatagram), MinDatagram), nil
 }
 
-// pathMTU returns the MTU that the kernel knows for the path to one address. It
-// sends nothing.
-func (s *nativeSocket) pathMTU(to netip.AddrPort) (int, error) {
-	fd, err := newUDP(s.plan.v6)
-	if err != nil {
-		return 0, err
-	}
-	defer unix.Close(fd)
-	bind(fd, netip.AddrPortFrom(s.plan.ifAddr, 0), s.plan.v6, &s.zones) // rules may route by the source; openUnicast reports an error
-	if err := unix.Connect(fd, sockaddr(to, s.plan.v6, &s.zones)); err != nil {
-		return 0, os.NewSyscallError("connect", err)
-	}
-	if s.plan.v6 {
-		return s.kernel.getsockopt(fd, unix.IPPROTO_IPV6, unix.IPV6_MTU)
-	}
-	return s.kernel.getsockopt(fd, unix.IPPROTO_IP, unix.IP_MTU)
-}
+func (s *nativeSocket) checkPaths() { s.sender.udp.destinations.checkPaths() }
 
 func (s *nativeSocket) close() {
 	s.closed = true

@@ -14,13 +14,16 @@ import (
 	"stampede/internal/kernel/poll"
 )
 
+func addressFamily(v6 bool) int {
+	if v6 {
+		return unix.AF_INET6
+	}
+	return unix.AF_INET
+}
+
 // newUDP returns the descriptor of a new UDP socket that does not block.
 func newUDP(v6 bool) (int, error) {
-	family := unix.AF_INET
-	if v6 {
-		family = unix.AF_INET6
-	}
-	fd, err := unix.Socket(family, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.IPPROTO_UDP)
+	fd, err := unix.Socket(addressFamily(v6), unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.IPPROTO_UDP)
 	if err != nil {
 		return -1, os.NewSyscallError("socket", err)
 	}
@@ -170,6 +173,13 @@ func setPortableOptions(fd uintptr, v6 bool) error {
 	return errors.Join(broadcast,
 		set(unix.IPPROTO_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_PROBE, "IP_MTU_DISCOVER"),
 		set(unix.IPPROTO_IP, unix.IP_MULTICAST_ALL, 0, "IP_MULTICAST_ALL"))
+}
+
+// mark applies Config.DSCP.
+func (s *portableSocket) mark() {
+	b := base{kernel: system{}, plan: s.plan, status: s.status}
+	raw, _ := s.conn.SyscallConn() // fails only without a connection
+	raw.Control(func(fd uintptr) { b.mark(int(fd), addressFamily(s.plan.v6)) })
 }
 
 // bufferBytes returns the size of a socket's buffer.

@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+
+	"golang.org/x/net/ipv4"
+	"golang.org/x/net/ipv6"
 )
 
 func openNative(p *plan) (*Socket, error) { return openPortable(p) }
@@ -14,6 +17,17 @@ func openLinks(c Config) (*Socket, error) { return nil, c.allowsLinks() }
 
 func (s *Socket) prepareLinks(c Config, _ []Config, _ []int) (func() error, error) {
 	return nil, c.allowsLinks()
+}
+
+// mark applies Config.DSCP.
+func (s *portableSocket) mark() {
+	set := ipv4.NewConn(s.conn).SetTOS
+	if s.plan.v6 {
+		set = ipv6.NewConn(s.conn).SetTrafficClass
+	}
+	if err := set(s.plan.trafficClass()); err != nil {
+		s.status.degrade("dscp", err)
+	}
 }
 
 // Map returns zeroed memory for an arena. On this system it is part of the Go

@@ -85,6 +85,7 @@ func (s *packetSocket) open() (err error) {
 			return err
 		}
 	}
+	s.mark(s.fd, unix.AF_PACKET)
 	s.trains = s.probeTrain()
 	s.setBuffer(s.fd, "send buffer", unix.SO_SNDBUFFORCE, unix.SO_SNDBUF, p.SendBufferBytes, defaultSendBuffer)
 	s.bufferBytes = s.setReceiveBuffer(s.fd)

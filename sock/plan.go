@@ -41,6 +41,9 @@ func newPlan(c Config) (*plan, error) {
 
 func (p *plan) multicast() bool { return p.Group.IsValid() }
 
+// trafficClass returns the byte of the IP header that has the DSCP, and below it two bits for ECN.
+func (p *plan) trafficClass() int { return p.DSCP << 2 }
+
 // headerBytes returns the size of the IP and UDP headers.
 func (p *plan) headerBytes() int {
 	if p.v6 {
@@ -58,6 +61,7 @@ func (p *plan) checkNumbers() error {
 		within("Coalesce", int(p.Coalesce), 0, int(On)),
 		within("Wait", int(p.Wait), 0, int(Adaptive)),
 		within("TTL", p.TTL, 1, 255),
+		within("DSCP", p.DSCP, 0, 63),
 		within("DatagramBytes", p.DatagramBytes, MinDatagram, MaxDatagram),
 		within("ReceiveBufferBytes", p.ReceiveBufferBytes, 1, maxBufferBytes),
 		within("SendBufferBytes", p.SendBufferBytes, 1, maxBufferBytes),

@@ -163,6 +163,9 @@ func (s *portableSocket) openUnicast() (err error) {
 			return invalid("Interface", "%s: %w", p.ifi.Name, err)
 		}
 	}
+	if p.DSCP != 0 {
+		s.mark()
+	}
 	i.SendBufferBytes = s.setBuffer(s.conn, "send buffer", s.conn.SetWriteBuffer, false, p.SendBufferBytes, defaultSendBuffer)
 	i.ReceiveBufferBytes = s.setReceiveBuffer(s.conn)
 	return s.rescue.start(s.conn, p, s.status)
@@ -397,6 +400,8 @@ func (s *portableSocket) wake() { s.bell.Press() }
 func (s *portableSocket) overruns() uint64 { return 0 }
 
 func (s *portableSocket) updateStats() { s.status.stats.setWaits(&s.bell) }
+
+func (s *portableSocket) checkPaths() { s.rescue.checkPaths() }
 
 func (s *portableSocket) setPeers(peers []netip.AddrPort) {
 	s.peers = filterPeers(peers, s.status.info.Local, s.plan.v6)

@@ -41,7 +41,7 @@ func (r *rescue) takes(to netip.AddrPort, n int) bool {
 	}
 	s := r.sender.udp
 	if !to.Addr().IsMulticast() {
-		s.destinations.find(to)
+		s.destinations.noteSize(s.destinations.find(to), n)
 	}
 	if r.room <= 0 {
 		if m, err := s.kernel.memInfo(s.fd); err == nil {
@@ -53,6 +53,8 @@ func (r *rescue) takes(to netip.AddrPort, n int) bool {
 	r.room = min(r.room, maxQueued/4) - datagramCharge(n) // the size of the buffer may change
 	return r.active
 }
+
+func (r *rescue) checkPaths() { r.sender.udp.destinations.checkPaths() }
 
 func (r *rescue) send(b *batch.SendBatch) error { return r.sender.send(b) }
 

@@ -19,4 +19,5 @@ func (*rescue) takes(netip.AddrPort, int) bool           { return false }
 func (*rescue) send(*batch.SendBatch) error              { return errors.ErrUnsupported }
 func (*rescue) setPeers([]netip.AddrPort)                {}
 func (*rescue) rejoin() error                            { return nil }
+func (*rescue) checkPaths()                              {}
 func (*rescue) stop()                                    {}

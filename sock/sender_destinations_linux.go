@@ -56,6 +56,7 @@ type destination struct {
 	nextProbes    time.Time // time at which a destination that does not answer ARP or NDP gets a new allowance of probe datagrams
 
 	framing framing
+	sizes   sentSizes
 }
 
 // destinations contains the addresses that a socket has sent to.
@@ -71,6 +72,9 @@ type destinations struct {
 	failed  bool          // whether a failure to keep unanswering hosts out of the send buffer was reported; that is done only once
 	current bool          // whether the copy of the kernel's tables and the cached time were refreshed in the present Send
 	now     time.Time
+
+	uncheckedPaths bool // whether some destination may have sizes for checkPaths
+	nextPathCheck  time.Time
 }
 
 // find returns the entry of an address, or nil if there is no room for it.

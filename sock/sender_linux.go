@@ -61,6 +61,7 @@ func (s *sender) sendLone(b *batch.SendBatch) bool {
 		return false
 	}
 	d := ds.find(s.udp.peers[0])
+	ds.noteSize(d, t.Bytes)
 	return s.frames.reaches(d, ds) && !d.unresolved && s.frames.sendShort(d, b.Iov(t), t.Bytes)
 }
 
@@ -114,6 +115,7 @@ func (s *sender) addMulticast(o outgoing, loopback bool) error {
 func (s *sender) addUnicast(o outgoing, to netip.AddrPort) error {
 	ds := &s.udp.destinations
 	o.to = ds.find(to)
+	ds.noteSize(o.to, o.train.SegmentBytes)
 	n := ds.admit(o.to, o.train.Count)
 	if n == o.train.Count {
 		if s.frames != nil && s.frames.reaches(o.to, ds) {

@@ -74,6 +74,7 @@ func (o *outlets) replace(old, model int) (int, error) {
 	for _, option := range options {
 		inherit(level, option)
 	}
+	o.mark(fd, family)
 	inherit(unix.IPPROTO_UDP, unix.UDP_GRO) // the kernel asks any socket of the group whether to merge arrivals
 	if size, err := unix.GetsockoptInt(model, unix.SOL_SOCKET, unix.SO_SNDBUF); err == nil &&
 		unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, size/2) != nil {

@@ -54,6 +54,7 @@ func newPacketSender(b *base, fd int) *packetSender {
 	s.vector.maxSegment = p.ifi.MTU - headersIPv4
 	if p.multicast() {
 		s.template = packet.NewHead(s.mac, packet.GroupMAC(p.Group.Addr()), i.Local, p.Group, i.TTL)
+		s.template.SetTOS(p.trafficClass())
 	}
 	return s
 }
@@ -95,6 +96,7 @@ func (s *packetSender) reaches(d *destination, ds *destinations) bool {
 		n, current := ds.neighbour(d)
 		f.version, f.usable = s.tables.Version, current && n.Ethernet && d.way.Hop.Interface == s.plan.ifi.Index
 		f.head = packet.NewHead(s.mac, n.MAC, s.status.info.Local, d.address, s.ttl)
+		f.head.SetTOS(s.plan.trafficClass())
 		if n.Stale() { // one Send by UDP makes the kernel verify the address, which frames do not
 			f.lastUDP = s.sends
 		}

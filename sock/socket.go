@@ -87,6 +87,7 @@ type implementation interface {
 	moveMembership(ifi *net.Interface) error
 	rejoin(ifi *net.Interface) error
 	updateStats() // updates the counters that are not updated when something happens
+	checkPaths()  // adds a Degradation for each path that is too narrow
 	overruns() uint64
 	close()
 }
@@ -241,6 +242,9 @@ func (s *Socket) Info() Info { return *s.info() }
 func (s *Socket) Stats() Stats {
 	s.guard.mu.Lock()
 	defer s.guard.mu.Unlock()
+	if !s.guard.closed.Load() {
+		s.impl.checkPaths()
+	}
 	s.impl.updateStats()
 	return s.status.stats
 }
@@ -258,10 +262,14 @@ func (s *Socket) Overruns() uint64 {
 }
 
 // Degradations returns the features that stopped working since the last call,
-// and after Open those that do not work on this system.
+// and after Open those that do not work on this system. It also names paths that
+// are too narrow for the datagrams; see the package comment.
 func (s *Socket) Degradations() []Degradation {
 	s.guard.mu.Lock()
 	defer s.guard.mu.Unlock()
+	if !s.guard.closed.Load() {
+		s.impl.checkPaths()
+	}
 	d := s.status.degradations
 	s.status.degradations = nil
 	return d

@@ -48,10 +48,14 @@ func readCorosync(e *conf.Settings, path string) error {
 			}
 		}
 	}
-	for _, k := range [][2]string{
+	decided := [][2]string{
 		{"cluster", f.Cluster}, {"expect", strconv.Itoa(len(ids))}, {"bind", strings.Join(bind, ",")}, {"peers", strings.Join(peers, ",")},
 		{"multicast", ""}, {"key", ""}, {"insecure", strconv.FormatBool(f.Secret == nil)}, {"detect", f.Token.String()},
-	} {
+	}
+	if f.DSCP != 0 {
+		decided = append(decided, [2]string{"dscp", strconv.Itoa(f.DSCP)})
+	}
+	for _, k := range decided {
 		if origin := e.Origin(k[0]); origin != conf.FromDefault {
 			err = errors.Join(err, fmt.Errorf("%s: with %s, %s decides on %s: remove this setting", origin, corosyncFlag, path, k[0]))
 		} else if k[1] != "" {
@@ -63,7 +67,10 @@ func readCorosync(e *conf.Settings, path string) error {
 	err = errors.Join(err, e.Set("id", fmt.Sprint(f.Self.ID), path))
 
 	// Everybody can open the socket: uidgid says who may use Corosync's libraries, and allow-users who may use the others.
-	defaults := [][2]string{{"daemon.socket-mode", "0666"}, {"max-message", strconv.Itoa(corosync.MaxMessageBytes)}}
+	defaults := [][2]string{
+		{"daemon.socket-mode", "0666"}, {"max-message", strconv.Itoa(corosync.MaxMessageBytes)},
+		{"dscp", "4"}, // the bit "low delay" of the former type of service, which knet sets
+	}
 	if len(e.Daemon.AllowUsers)+len(e.Daemon.AllowGroups) == 0 {
 		defaults = append(defaults, [2]string{"daemon.allow-users", "0"})
 	}

@@ -37,6 +37,7 @@ type File struct {
 	Unlisted bool   // whether hosts that are missing from the node list may join the cluster
 	Secret   []byte // key of the cluster, from the key file or from totem.key; nil = no encryption
 	Nice     int    // nice value of the daemon, from the section system; 0 = the one that it was started with
+	DSCP     int    // code point from totem.ip_dscp; 0 = none
 	Quorum   quorum.Settings
 	Keys     map[string]cmap.Value
 	Warnings []string
@@ -135,11 +136,32 @@ func (r *reader) readTotem() {
 	if r.word("totem.transport", "knet", "udpu", "udp") == "udp" {
 		r.warn(r.root.get("totem.transport"), "multicast is not used: datagrams go to each host of the nodelist")
 	}
+	r.readDSCP()
 	r.Unlisted = r.word("totem.block_unlisted_ips", "yes", "no") == "no"
 	if e := r.root.get("resources.watchdog_device"); e.text != "" && e.text != "off" {
 		r.fail(e, "Stampede feeds no watchdog: let sbd or systemd (RuntimeWatchdogSec) do that, and write off here")
 	}
 	r.ignore(r.root.get("resources.watchdog_timeout"), "Stampede feeds no watchdog")
+}
+
+// codePoints are the names of DSCPs, from RFC 2474, 2597 and 3246.
+var codePoints = map[string]uint64{
+	"cs0": 0, "cs1": 8, "cs2": 16, "cs3": 24, "cs4": 32, "cs5": 40, "cs6": 48, "cs7": 56, "ef": 46,
+	"af11": 10, "af12": 12, "af13": 14, "af21": 18, "af22": 20, "af23": 22,
+	"af31": 26, "af32": 28, "af33": 30, "af41": 34, "af42": 36, "af43": 38,
+}
+
+// readDSCP only warns of a wrong value, because daemons that ignore this setting start with such a file.
+func (r *reader) readDSCP() {
+	e := r.root.get("totem.ip_dscp")
+	n, err := strconv.ParseUint(strings.TrimPrefix(e.text, "+"), 0, 6)
+	if named, ok := codePoints[strings.ToLower(e.text)]; ok {
+		n = named
+	} else if err != nil {
+		r.ignore(e, "it is neither a number from 0 to 63 nor a name such as cs6, af41 or ef")
+		return
+	}
+	r.DSCP, e.value = int(n), cmap.Uint8(uint8(n))
 }
 
 // readSystem reads the priority. Where Corosync has a real-time one, the daemon has the highest of the normal ones.

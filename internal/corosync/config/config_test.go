@@ -191,6 +191,15 @@ func TestPauseThatCorosyncSurvivesIsNamed(t *testing.T) {
 	}
 }
 
+func TestDSCPIsANumberOrAName(t *testing.T) {
+	for text, want := range map[string]int{"63": 63, "0x28": 40, "ef": 46, "AF41": 34, "64": 0, "-1": 0, "af51": 0} {
+		f := mustRead(t, plain+"totem {;ip_dscp: "+text+";}")
+		if f.DSCP != want || strings.Contains(fmt.Sprint(f.Warnings), "ip_dscp") != (want == 0) {
+			t.Errorf("%s: got %d and %q, want %d", text, f.DSCP, f.Warnings, want)
+		}
+	}
+}
+
 func TestErrorsNameTheLine(t *testing.T) {
 	for mistake, want := range map[string]string{
 		"totem {;token 5;}":                                                         "on a line of its own",

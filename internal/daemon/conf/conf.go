@@ -55,6 +55,7 @@ var keys = []key{
 	{"multicast", "Multicast"},
 	{"interface", "Interface"},
 	{"ttl", "Processor.Socket.TTL"},
+	{"dscp", "Processor.Socket.DSCP"},
 	{"peers", "Peers"},
 	{"key", "Processor.KeyFile"},
 	{"insecure", "Processor.Insecure"},

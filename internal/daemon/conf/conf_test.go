@@ -41,6 +41,7 @@ transport = "multicast"
 multicast = "239.1.2.3:4"
 interface = "eth0"
 ttl = 3
+dscp = 46
 peers = ["10.0.0.8:1", "[fd00::1]:2", "db9.example.org:3"]
 key = "/etc/stampede/key"
 insecure = true
@@ -111,7 +112,7 @@ func TestEveryKeyHasItsField(t *testing.T) {
 		KeyFile: "/etc/stampede/key", Insecure: true, MTU: 1400, Compress: evs.CompressZstd, FailureTimeout: 2 * time.Minute,
 		Limits: evs.Limits{MaxMessageBytes: 8, HistoryBytes: 9, ReassemblyBytes: 10, WindowBytes: 11, SendQueueBytes: 12},
 		Socket: evs.Socket{
-			Kind: evs.SocketPortable, GSO: evs.SwitchOff, GRO: evs.SwitchOff, Runt: evs.SwitchOn, TTL: 3, ReceiveBatch: 5, ReceiveBufferBytes: 6,
+			Kind: evs.SocketPortable, GSO: evs.SwitchOff, GRO: evs.SwitchOff, Runt: evs.SwitchOn, TTL: 3, DSCP: 46, ReceiveBatch: 5, ReceiveBufferBytes: 6,
 			Wait: evs.WaitSpin, BusyPoll: 50 * time.Microsecond, CPUs: []int{1, 3},
 		},
 		Protocol: evs.Protocol{

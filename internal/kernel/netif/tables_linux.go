@@ -45,6 +45,7 @@ type Tables struct {
 	requests, events int // descriptors of two netlink sockets: one for routes, one for neighbours and notifications
 	neighbours       map[Hop]Neighbour
 	buffer           []byte
+	tos              int // IP_TOS of the socket whose routes are wanted, because rules may route by it
 
 	questions, answers chan question
 	open               int          // questions whose answers Update has yet to take
@@ -77,6 +78,7 @@ func OpenTables(fd int) (*Tables, error) {
 		Version: 1, RouteVersion: 1, requests: -1, events: -1, neighbours: map[Hop]Neighbour{}, buffer: make([]byte, 32<<10),
 		questions: make(chan question, maxQuestions), answers: make(chan question, maxQuestions),
 	}
+	t.tos, _ = unix.GetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_TOS)
 	var groups uint32
 	for _, g := range []int{
 		unix.RTNLGRP_NEIGH, unix.RTNLGRP_LINK, unix.RTNLGRP_NEXTHOP, unix.RTNLGRP_IPV4_IFADDR,
@@ -180,7 +182,7 @@ func (t *Tables) Ask(w *Way, from, to netip.AddrPort, zone int) bool {
 // answer answers the questions until Close.
 func (t *Tables) answer() {
 	for q := range t.questions {
-		hop := nextHop(t.requests, q.from, q.to, q.zone)
+		hop := nextHop(t.requests, q.from, q.to, q.zone, t.tos)
 		q.answer.Hop = hop
 		t.answers <- q
 		family := familyOf(hop.Addr)
@@ -215,13 +217,13 @@ func Route(from, to netip.Addr) Hop {
 		return Hop{}
 	}
 	defer unix.Close(fd)
-	return nextHop(fd, netip.AddrPortFrom(from, 0), netip.AddrPortFrom(to, 0), 0)
+	return nextHop(fd, netip.AddrPortFrom(from, 0), netip.AddrPortFrom(to, 0), 0, 0)
 }
 
 // nextHop asks on the netlink socket fd.
-func nextHop(fd int, from, to netip.AddrPort, zone int) Hop {
+func nextHop(fd int, from, to netip.AddrPort, zone, tos int) Hop {
 	head := make([]byte, unix.SizeofRtMsg)
-	head[0], head[1], head[2] = unix.AF_INET, 32, 32 // rtm_family, rtm_dst_len, rtm_src_len
+	head[0], head[1], head[2], head[3] = unix.AF_INET, 32, 32, byte(tos) // rtm_family, _dst_len, _src_len, _tos
 	if to.Addr().Is6() {
 		head[0], head[1], head[2] = unix.AF_INET6, 128, 128
 	}

@@ -84,6 +84,9 @@ func NewHead(fromMAC, toMAC [6]byte, from, to netip.AddrPort, ttl int) (h Head) 
 // SetSource replaces the Ethernet address of the sender.
 func (h *Head) SetSource(mac [6]byte) { copy(h[atEthernet+6:], mac[:]) }
 
+// SetTOS sets the byte of the IP header that has the DSCP.
+func (h *Head) SetTOS(tos int) { h[atIPv4+1] = byte(tos) }
+
 // Set completes the head of a packet whose datagrams have the given total size. If there are
 // several, segmentBytes is the size of each but the last, otherwise 0.
 func (h *Head) Set(bytes, segmentBytes int) {

@@ -1,0 +1,84 @@
+package sock
+
+import (
+	"fmt"
+	"net/netip"
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"stampede/internal/kernel/netif"
+)
+
+// A router drops a datagram that exceeds the MTU of its next link, and says so by ICMP. The kernel notes that MTU, but
+// tells only sockets with IP_RECVERR, which would let every ICMP error wake the loop and fill the receive buffer. So
+// the sender notes the sizes that it sends, and checkPaths compares them with what the kernel has noted.
+
+// The time between two checks grows with the paths, so that the checks take about a thousandth of it.
+const (
+	pathCheckInterval = 100 * time.Millisecond
+	intervalPerPath   = 10 * time.Millisecond
+)
+
+// sentSizes has the sizes of the datagrams to one destination.
+type sentSizes struct {
+	longest     int // since the last check
+	earlier     int // longest before the last check, which may have come before the ICMP message
+	reportedMTU int // path MTU in the last Degradation, while it lasts; otherwise 0
+}
+
+// noteSize records that a datagram is sent to d, which may be nil.
+func (ds *destinations) noteSize(d *destination, bytes int) {
+	if bytes > MinDatagram && d != nil {
+		d.sizes.longest, ds.uncheckedPaths = max(d.sizes.longest, bytes), true
+	}
+}
+
+// checkPaths reports each destination whose path is too narrow for what was sent to it lately.
+func (ds *destinations) checkPaths() {
+	if !ds.uncheckedPaths || ds.plan.loopback || time.Now().Before(ds.nextPathCheck) {
+		return
+	}
+	ds.uncheckedPaths, ds.nextPathCheck = false, time.Now().Add(pathCheckInterval)
+	for _, d := range ds.known {
+		s := &d.sizes
+		sent := max(s.longest, s.earlier)
+		if sent == 0 || d.address.Addr().Is6() != ds.plan.v6 {
+			continue
+		}
+		s.earlier, s.longest = s.longest, 0
+		ds.uncheckedPaths, ds.nextPathCheck = true, ds.nextPathCheck.Add(intervalPerPath)
+		mtu, err := ds.pathMTU(ds.fd, d.address)
+		switch fits := mtu - ds.plan.headerBytes(); {
+		case err != nil || mtu >= ds.plan.ifi.MTU: // Send counts what has no route, or exceeds the interface's MTU
+			s.reportedMTU = 0
+		case sent > fits && mtu != s.reportedMTU:
+			s.reportedMTU = mtu
+			ds.status.degrade("path mtu", fmt.Errorf("datagrams of %d bytes do not fit the path to %v, whose MTU is %d: "+
+				"send at most %d bytes", sent, d.address, mtu, fits))
+		}
+	}
+}
+
+// pathMTU returns the MTU that the kernel knows for the path to one address, in the network namespace of the socket
+// beside. It sends nothing.
+func (b *base) pathMTU(beside int, to netip.AddrPort) (int, error) {
+	p := b.plan
+	fd, err := netif.SocketBeside(beside, addressFamily(p.v6), unix.SOCK_DGRAM, unix.IPPROTO_UDP)
+	if err != nil {
+		return 0, os.NewSyscallError("socket", err)
+	}
+	defer unix.Close(fd)
+	level, class, mtu := unix.IPPROTO_IP, unix.IP_TOS, unix.IP_MTU
+	if p.v6 {
+		level, class, mtu = unix.IPPROTO_IPV6, unix.IPV6_TCLASS, unix.IPV6_MTU
+	}
+	// Rules may route by the mark and by the source. Open reports it if these cannot be set.
+	unix.SetsockoptInt(fd, level, class, p.trafficClass())
+	bind(fd, netip.AddrPortFrom(p.ifAddr, 0), p.v6, &b.zones)
+	if err := unix.Connect(fd, sockaddr(to, p.v6, &b.zones)); err != nil {
+		return 0, os.NewSyscallError("connect", err)
+	}
+	return b.kernel.getsockopt(fd, level, mtu)
+}
