@@ -57,6 +57,7 @@ type path struct {
 
 	fault   Fault
 	doubted bool
+	excused bool  // whether this host may have dropped the Hellos after the newest one; see Excuse
 	hold    int64 // hold-down time: ns for which the path is avoided after its last fault
 	goodAt  int64 // time (ns) at which the path's hold-down after a fault ends, so that it may be used again
 }
@@ -66,6 +67,9 @@ func (x *path) noteHello(number uint64) {
 	if x.newest == 0 || x.fault == Silent { // an outage is not loss
 		x.newest, x.fault = number-1, min(x.fault, Recovering)
 		x.excuseDirected()
+	}
+	if x.excused { // if the sender has paused, the gap shows only after excuseTime
+		x.newest, x.excused = number-1, false
 	}
 	for n := number - min(number-x.newest-1, lossWindow-1); n != number; n++ {
 		if n%padEvery == 0 {
@@ -145,6 +149,7 @@ func (t *Table) judge(now int64, p *Peer) (final bool) {
 		}
 		if excused {
 			silentAfter, x.lost, x.lostPadded = excusedSilentTime, [len(x.lost)]uint64{}, 0
+			x.excused = true
 			x.excuseDirected()
 		}
 		x.doubted = x.doubted || x.isOverdue(now, doubtHellos, doubtAfter)
