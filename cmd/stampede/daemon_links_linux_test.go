@@ -394,15 +394,14 @@ func TestCheckReachFindsWrongCables(t *testing.T) {
 		}
 	}
 	testenv.Must(t, cmp.Or(c.link(1, 2).Plug(t.Context()), c.link(3, 1).PlugInto(t.Context(), 2)))
-	for end := time.Now().Add(2 * time.Minute); ; { // on a busy machine, a test may end before the daemon has answered
+	// On a busy machine, a check may end before the daemon has answered.
+	rig.Await(t, "check finds the crossed cables", func() error {
 		r := reachAll(t, []*exec.Cmd{c.command(3, "check", "--reach", "--json", "--for", "1s")})[0]
 		if strings.Contains(findings(&r, "reach", doctor.Better), "the cables of a host are crossed") {
-			break
+			return nil
 		}
-		if time.Now().After(end) {
-			t.Fatalf("crossed cables: %+v", r)
-		}
-	}
+		return fmt.Errorf("%+v", r)
+	})
 }
 
 func TestBenchBreaksALink(t *testing.T) {
