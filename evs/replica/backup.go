@@ -40,20 +40,19 @@ func (r *Replica) Backup(ctx context.Context, w io.Writer) error {
 func (r *Replica) committed(ctx context.Context) (replication.Stored, *journal.Snapshot, error) {
 	const interval = 20 * time.Millisecond
 	for {
-		r.mu.Lock()
-		s, err := r.core.CommittedLog(), r.failed
+		var s replication.Stored
+		err := r.driver.inspect(func(c *replication.Core) { s = c.CommittedLog() })
 		dropped := s.Snapshot.Index > 0 && s.Snapshot.Bytes == 0 // in memory, without a snapshot
 		if dropped {
-			r.machine.add(&replication.Output{NeedSnapshot: true})
+			r.machine.queue.requestSnapshot()
 		}
-		r.mu.Unlock()
 		if err != nil || s.Snapshot.Index == 0 {
 			return s, nil, err
 		}
 		if !dropped {
-			snapshot, err := r.disk.store.OpenSnapshot(s.Snapshot)
+			snapshot, err := r.store.OpenSnapshot(s.Snapshot)
 			if !errors.Is(err, fs.ErrNotExist) { // otherwise a later snapshot is replacing it
-				return s, snapshot, r.diskError(err)
+				return s, snapshot, r.store.explain(err)
 			}
 		}
 		select {

@@ -1,10 +1,9 @@
 package replica
 
 import (
-	"cmp"
 	"errors"
-	"fmt"
-	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"stampede/internal/replication"
@@ -12,173 +11,154 @@ import (
 	"stampede/perf"
 )
 
-// disk is what the goroutine that writes has to do. Everything that waits is written together, with one fsync.
+// diskQueue is what the disk has to do.
+type diskQueue struct {
+	wake      chan struct{} // shared by the three queues
+	writes    queue[replication.Write]
+	parts     queue[replication.Part]
+	snapshots queue[replication.SnapshotInfo] // this replica's own, which are to replace the log up to their index
+}
+
+func newDiskQueue() *diskQueue {
+	q := &diskQueue{wake: make(chan struct{}, 1)}
+	q.writes.wake, q.parts.wake, q.snapshots.wake = q.wake, q.wake, q.wake
+	return q
+}
+
+// disk is the goroutine that writes to the journal. Everything that waits is written together, with one fsync.
 type disk struct {
-	store     *journal.Journal
-	wake      chan struct{}
-	writes    []replication.Write
-	made      uint64 // total number of writes to the log (replication.Write) that the protocol has requested
-	parts     []replication.Part
-	compact   replication.SnapshotInfo // new snapshot that is to replace the log up to its index; Index is 0 if there is none
-	compacted chan struct{}            // gets a value when a new snapshot has replaced the log on disk
-	busy      int64                    // time (ns) at which the current disk operation began; 0 if none is in progress
-	times     perf.Histogram           // durations of the finished writes of the log to disk, in ns
+	*lifetime
+	driver    *driver
+	store     *store
+	queue     *diskQueue
+	compacted chan struct{}     // gets a value when a new snapshot has replaced the log on disk
+	injected  chan func() error // further operations, with which tests cause faults
+	busy      atomic.Int64      // time at which the present operation began; 0 if there is none
 
-	// incoming is the snapshot whose parts are arriving. Only the goroutine of write uses it.
-	incoming *journal.SnapshotWriter
+	writes   []replication.Write     // memory for the queue
+	written  uint64                  // number of finished writes
+	incoming *journal.SnapshotWriter // the snapshot whose parts are arriving
+
+	mu    sync.Mutex
+	times perf.Histogram // durations of the finished writes, in ns
 }
 
-func (d *disk) init(store *journal.Journal) {
-	d.store, d.wake, d.compacted = store, make(chan struct{}, 1), make(chan struct{}, 1)
-}
+// compact lets a snapshot replace the log up to its index.
+func (d *disk) compact(s replication.SnapshotInfo) { d.queue.snapshots.add(s) }
 
-// diskError adds the replica, its directory and the cure to an error of the journal. It returns nil for nil.
-func (r *Replica) diskError(err error) error {
-	if err == nil {
-		return nil
+// busySeconds returns how long the present operation has taken.
+func (d *disk) busySeconds() int {
+	if began := d.busy.Load(); began != 0 {
+		return int((d.now() - began) / int64(time.Second))
 	}
-	if !strings.Contains(err.Error(), r.dir) {
-		err = fmt.Errorf("%s: %w", r.dir, err)
-	}
-	return fmt.Errorf("service %s on processor %d: %w", r.name, r.self, journal.WithCure(err))
+	return 0
 }
 
-// add takes the writes in o. The caller holds r.mu.
-func (d *disk) add(o *replication.Output) {
-	if len(o.Writes)+len(o.Parts) > 0 {
-		d.writes = append(d.writes, o.Writes...)
-		d.made += uint64(len(o.Writes))
-		d.parts = append(d.parts, o.Parts...)
-		rouse(d.wake)
-	}
+func (d *disk) writeTimes() *perf.Histogram {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return new(d.times)
 }
 
-// rouse ends the present or next wait of a goroutine for work.
-func rouse(wake chan struct{}) {
-	select {
-	case wake <- struct{}{}:
-	default:
-	}
-}
-
-// write writes until the replica ends.
-func (r *Replica) write() {
-	d := &r.disk
-	defer func() {
-		if d.incoming != nil {
-			d.incoming.Abort()
-		}
-	}()
-	var writes []replication.Write
+// run writes until the replica ends.
+func (d *disk) run() {
+	defer d.dropIncoming()
 	check := time.NewTicker(time.Second)
 	defer check.Stop()
 	for {
+		operation := d.write
 		select {
-		case <-d.wake:
-		case <-check.C:
-			r.checkDirectory()
-			continue
-		case <-r.stopped.Done():
+		case <-d.queue.wake:
+		case <-check.C: // otherwise an idle replica would go on reporting files that somebody has removed
+			operation = d.store.Check
+		case operation = <-d.injected:
+		case <-d.stopped.Done():
 			return
 		}
-		r.mu.Lock()
-		writes, d.writes = d.writes, writes[:0]
-		parts, compact, made := d.parts, d.compact, d.made
-		d.parts, d.compact = nil, replication.SnapshotInfo{}
-		began := r.now()
-		d.busy = began
-		r.mu.Unlock()
-
-		var err error
-		if len(writes) > 0 {
-			err = d.store.Write(writes)
-		}
-		took := r.now() - began
-		if err == nil && compact.Index != 0 {
-			if err = d.store.Compact(compact); err == nil {
-				rouse(d.compacted)
-			}
-		}
-		r.mu.Lock()
-		if len(writes) > 0 {
-			d.times.Record(took)
-		}
+		d.busy.Store(d.now())
+		err := operation()
+		d.busy.Store(0)
 		if err != nil {
-			r.fail(r.diskError(err))
-		} else {
-			r.core.Synced(r.now(), made)
-			if compact.Index != 0 {
-				r.core.Compact(compact)
-			}
-			r.step()
+			d.driver.end(d.store.explain(err))
+			return
 		}
-		abandoned := false
-		if !r.core.Receiving() { // what has come of a snapshot is no longer needed
-			parts, abandoned = nil, d.incoming != nil
-		}
-		r.mu.Unlock()
-		if abandoned {
-			d.incoming.Abort()
-			d.incoming = nil
-		}
-		for i := range parts {
-			r.storePart(&parts[i])
-		}
-		r.mu.Lock()
-		d.busy = 0
-		r.mu.Unlock()
-		clear(writes)
 	}
 }
 
-// checkDirectory ends the replica if somebody has removed its files. Otherwise an idle replica would go on reporting that it has them.
-func (r *Replica) checkDirectory() {
-	d := &r.disk
-	r.mu.Lock()
-	began := r.now()
-	d.busy = cmp.Or(d.busy, began) // the check hangs if the disk does
-	r.mu.Unlock()
-	err := d.store.Check()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if d.busy == began {
-		d.busy = 0
+// write does all that is queued.
+func (d *disk) write() error {
+	// The writes are taken last, so that they include all that were queued before a snapshot or a part.
+	snapshots, parts := d.queue.snapshots.take(nil), d.queue.parts.take(nil)
+	if d.writes = d.queue.writes.take(d.writes); len(d.writes) > 0 {
+		began := d.now()
+		if err := d.store.Write(d.writes); err != nil {
+			return err
+		}
+		d.written += uint64(len(d.writes))
+		clear(d.writes)
+		d.mu.Lock()
+		d.times.Record(d.now() - began)
+		d.mu.Unlock()
 	}
-	if err != nil {
-		r.fail(r.diskError(err))
+	if n := len(snapshots); n > 0 {
+		if err := d.store.Compact(snapshots[n-1]); err != nil {
+			return err
+		}
+		notify(d.compacted)
+	}
+	var receiving bool
+	d.driver.update(func(c *replication.Core, now int64) {
+		c.Synced(now, d.written)
+		if n := len(snapshots); n > 0 {
+			c.Compact(snapshots[n-1])
+		}
+	})
+	if len(parts) > 0 || d.incoming != nil {
+		d.driver.inspect(func(c *replication.Core) { receiving = c.Receiving() })
+	}
+	if !receiving {
+		d.dropIncoming()
+		return nil
+	}
+	for i := range parts {
+		if err := d.storePart(&parts[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// dropIncoming removes what has arrived of a snapshot.
+func (d *disk) dropIncoming() {
+	if d.incoming != nil {
+		d.incoming.Abort()
+		d.incoming = nil
 	}
 }
 
 // storePart stores a part of another replica's snapshot.
-func (r *Replica) storePart(p *replication.Part) {
-	d := &r.disk
-	complete := false
-	err := d.append(p)
-	if err == nil && p.Offset+int64(len(p.Data)) == p.Snapshot.Bytes {
+func (d *disk) storePart(p *replication.Part) error {
+	stored, err := p.Offset+int64(len(p.Data)), d.append(p)
+	if err == nil && stored == p.Snapshot.Bytes {
 		err = d.incoming.Accept(p.Snapshot)
-		d.incoming, complete = nil, err == nil
+		d.incoming = nil
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	switch {
-	case errors.Is(err, journal.ErrDamaged):
-		r.core.PartsStored(r.now(), p.Snapshot, 0)
-	case err != nil:
-		r.fail(r.diskError(err))
-	default:
-		r.core.PartsStored(r.now(), p.Snapshot, p.Offset+int64(len(p.Data)))
+	if errors.Is(err, journal.ErrDamaged) {
+		stored = 0
+	} else if err != nil {
+		return err
 	}
-	if complete {
-		r.core.Received(r.now(), p.Snapshot)
-	}
-	r.step()
+	d.driver.update(func(c *replication.Core, now int64) {
+		if c.PartsStored(now, p.Snapshot, stored); stored == p.Snapshot.Bytes {
+			c.Received(now, p.Snapshot)
+		}
+	})
+	return nil
 }
 
 func (d *disk) append(p *replication.Part) (err error) {
 	if p.Offset == 0 {
-		if d.incoming != nil {
-			d.incoming.Abort()
-		}
+		d.dropIncoming()
 		if d.incoming, err = d.store.CreateSnapshot(p.Snapshot.Index); err != nil {
 			return err
 		}

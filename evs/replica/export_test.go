@@ -7,7 +7,6 @@ import (
 	"net"
 	"sync"
 	"testing"
-	"time"
 
 	"stampede/internal/replication"
 )
@@ -22,49 +21,44 @@ var (
 )
 
 // LongestCommand returns how many bytes a command can have.
-func (r *Replica) LongestCommand() int { return r.longest }
+func (r *Replica) LongestCommand() int { return r.longestCommand() }
 
 // SetNoWait changes Options.NoWait.
 func (r *Replica) SetNoWait(noWait bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.noWait = noWait
+	r.driver.mu.Lock()
+	defer r.driver.mu.Unlock()
+	r.driver.noWait = noWait
+	r.driver.step() // a replica that was opened with the option has judged after each input
+}
+
+// onDisk calls f on the goroutine that writes, and waits for it.
+func (r *Replica) onDisk(f func()) {
+	done := make(chan struct{})
+	r.disk.injected <- func() error {
+		defer close(done)
+		f()
+		return nil
+	}
+	<-done
 }
 
 // BreakDisk makes each later write fail.
-func (r *Replica) BreakDisk() {
-	r.lockIdleDisk()
-	defer r.mu.Unlock()
-	r.disk.store.Close()
-}
+func (r *Replica) BreakDisk() { r.onDisk(func() { r.store.Close() }) }
 
 // StorePart stores a part of a snapshot now. It calls stored before the replica can remove the part.
 func (r *Replica) StorePart(p replication.Part, stored func(error)) {
-	r.lockIdleDisk()
-	defer r.mu.Unlock()
-	stored(r.disk.append(&p))
-}
-
-// lockIdleDisk locks r.mu at a moment when the goroutine that writes does not use the journal.
-func (r *Replica) lockIdleDisk() {
-	for r.mu.Lock(); r.disk.busy != 0; r.mu.Lock() {
-		r.mu.Unlock()
-		time.Sleep(time.Millisecond)
-	}
+	r.onDisk(func() { stored(r.disk.append(&p)) })
 }
 
 // ReceivePart does what a replica does that has received a part of a snapshot.
-func (r *Replica) ReceivePart(p replication.Part) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.disk.add(&replication.Output{Parts: []replication.Part{p}})
-}
+func (r *Replica) ReceivePart(p replication.Part) { r.disk.queue.parts.add(p) }
 
-// HangDisk makes it look as if the disk had not finished a write since the replica was opened, until the next write.
+// HangDisk makes the disk hang until it gets more to do.
 func (r *Replica) HangDisk() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.disk.busy = 1
+	r.disk.injected <- func() error {
+		<-r.disk.queue.wake
+		return r.disk.write()
+	}
 }
 
 // DialWith returns a function like Dial, with the Access of allow. The end of the test waits for its connections.

@@ -6,7 +6,6 @@ package replica
 // saveInitial takes the snapshot of entry 1, which founds the service and has no commands. It returns when that snapshot is durable, or
 // the replica has ended.
 func (m *machine) saveInitial() error {
-	r := m.r
 	d, err := m.capture()
 	if err == nil {
 		err = m.complete(d, m.write(d))
@@ -15,18 +14,15 @@ func (m *machine) saveInitial() error {
 		return err
 	}
 	if err != nil { // a Machine in memory needs no snapshot until its log is long
-		if r.stopped.Err() == nil {
-			r.log.Warn("the first snapshot has failed; if the machine keeps its state in a file, remove that file before each start", "why", err)
+		if m.stopped.Err() == nil {
+			m.log.Warn("the first snapshot has failed; if the machine keeps its state in a file, remove that file before each start", "why", err)
 		}
 		return nil
 	}
-	r.mu.Lock()
-	r.disk.compact = d.info
-	rouse(r.disk.wake)
-	r.mu.Unlock()
+	m.disk.compact(d.info)
 	select {
-	case <-r.disk.compacted:
-	case <-r.stopped.Done():
+	case <-m.disk.compacted:
+	case <-m.stopped.Done():
 	}
 	return nil
 }

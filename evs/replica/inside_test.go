@@ -87,7 +87,7 @@ func TestNoMajority(t *testing.T) {
 	c.sites[1].leave()
 	c.sites[2].leave()
 	r := c.sites[0].r
-	for !strings.Contains(r.Status().Problem, "no majority of the 3 voters: 2, 3") { // until it has heard of that
+	for !strings.Contains(r.Status().Problem, "no majority of the 3 voters: 2, 3 are not in the configuration") {
 		time.Sleep(time.Millisecond)
 	}
 	for _, noWait := range []bool{false, true} {

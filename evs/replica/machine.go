@@ -14,21 +14,22 @@ import (
 
 // machine is the goroutine that applies commands, with the Machine and the Sessions. Only it changes them.
 type machine struct {
-	r        *Replica
+	*lifetime
+	driver *driver
+	store  *store
+	disk   *disk
+	queue  *workQueue
+	self   uint32
+	life   uint64 // with self, it identifies the batches of this replica
+
 	m        Machine
 	origin   *origin
 	state    sync.RWMutex // guards the Machine's state; Read and Peek hold it for reading
 	sessions replication.Sessions
 	logBytes int64 // Options.LogBytes, or its default
-
-	// These fields are guarded by r.mu.
-	wake        chan struct{}
-	work        []work
-	applied     uint64
-	version     int // version of the service's rules that is in force after the last applied log entry
-	afterSwitch switchSnapshot
-	saving      bool // whether a snapshot is being written
-	needed      bool // whether another replica, a backup, a new version or StopAll needs a snapshot
+	output   output
+	list     []work               // memory for the queue
+	answers  []replication.Answer // for the batches of this replica in the present piece of work
 
 	saved  atomic.Int64         // size in bytes of the snapshot last taken or restored, except one by saveInitial; 0 if there is none
 	logged atomic.Int64         // bytes of log entries applied since a snapshot was last taken or restored, or the log in memory was dropped
@@ -45,75 +46,49 @@ type work struct {
 	digest  bool // whether to compare the results and the state after the entries
 }
 
-func (m *machine) init(own Machine, r *Replica, s replication.SnapshotInfo) error {
-	m.r, m.m, m.wake = r, own, make(chan struct{}, 1)
+// workQueue is what the machine has to do.
+type workQueue struct {
+	queue[work]
+	needed atomic.Bool // whether another replica, a backup, a new version or StopAll needs a snapshot
+	saving atomic.Bool // whether a snapshot is being written
+}
+
+func newWorkQueue() *workQueue { return &workQueue{queue: queue[work]{wake: make(chan struct{}, 1)}} }
+
+// requestSnapshot makes the machine take a snapshot, unless it is taking one.
+func (q *workQueue) requestSnapshot() {
+	if !q.saving.Load() && !q.needed.Swap(true) {
+		q.add(work{})
+	}
+}
+
+// load gives the Machine the state with which the log begins.
+func (m *machine) load(s replication.SnapshotInfo) error {
 	if s.Index == 0 {
 		m.plan()
-		return m.origin.restore(r.stopped, own)
+		return m.origin.restore(m.stopped, m.m)
 	}
-	m.applied = s.Index
-	snapshot, err := r.disk.store.OpenSnapshot(s)
+	snapshot, err := m.store.OpenSnapshot(s)
 	if err != nil {
-		return r.diskError(err)
+		return m.store.explain(err)
 	}
 	return m.restore(snapshot)
 }
 
-// add takes the committed entries in o, and the reads that they make possible. The caller holds r.mu.
-func (m *machine) add(o *replication.Output) {
-	w := work{entries: o.Committed, digest: o.NeedDigest}
-	if o.Restore.Index != 0 {
-		// The snapshot is opened now, because a later one may replace it before the machine restores it.
-		var err error
-		if w.restore, err = m.r.disk.store.OpenSnapshot(o.Restore); err != nil {
-			m.r.fail(m.r.diskError(err))
-			return
+// work waits for work, and does all that is queued. After an error, the replica must end.
+func (m *machine) work() error {
+	select {
+	case <-m.queue.wake:
+	case <-m.stopped.Done():
+	}
+	m.list = m.queue.take(m.list)
+	defer clear(m.list)
+	for i := 0; i < len(m.list) && m.stopped.Err() == nil; i++ {
+		if err := m.do(&m.list[i]); err != nil {
+			return err
 		}
 	}
-	for _, read := range o.Reads {
-		if read.Index <= m.applied {
-			m.r.callers.ready(read.ID)
-		} else {
-			w.reads = append(w.reads, read)
-		}
-	}
-	need := o.NeedSnapshot && !m.needed && !m.saving
-	m.needed = m.needed || need
-	if need || w.digest || w.restore != nil || len(w.entries)+len(w.reads) > 0 {
-		m.work = append(m.work, w)
-		rouse(m.wake)
-	}
-}
-
-// apply applies entries until the replica ends.
-func (r *Replica) apply() {
-	m := &r.machine
-	defer m.origin.busy.Unlock()
-	for {
-		if r.spinner != nil {
-			r.spinner.poll()
-		}
-		select {
-		case <-m.wake:
-		case <-r.stopped.Done():
-			return
-		}
-		r.mu.Lock()
-		list := m.work
-		m.work = nil
-		r.mu.Unlock()
-		for i := range list {
-			if r.stopped.Err() != nil {
-				return
-			}
-			if err := m.do(&list[i]); err != nil {
-				r.mu.Lock()
-				r.fail(err)
-				r.mu.Unlock()
-				return
-			}
-		}
-	}
+	return m.stopped.Err()
 }
 
 // do applies one piece of work, and answers those who wait for it.
@@ -123,7 +98,7 @@ func (m *machine) do(w *work) error {
 			return err
 		}
 	}
-	answers, err := m.run(w.entries)
+	err := m.run(w.entries)
 	if err != nil {
 		return err
 	}
@@ -133,68 +108,55 @@ func (m *machine) do(w *work) error {
 			return err
 		}
 	}
-	r := m.r
 	if m.sessions.Progress().Version > 0 {
-		r.output.publish(m.sessions.Output())
+		m.output.publish(m.sessions.Output())
 	}
-	r.mu.Lock()
-	now := r.now()
-	for i := range answers {
-		r.callers.answer(now, &answers[i])
-	}
-	m.applied = m.sessions.Info().Index
-	for _, read := range w.reads {
-		r.callers.ready(read.ID)
-	}
-	m.version = m.sessions.Progress().Version
-	r.core.Stepped(m.sessions.Progress())
-	r.core.Applied(now, m.applied, digest)
-	for _, d := range m.states {
-		r.core.StateIs(now, d)
-	}
-	m.states = m.states[:0]
-	r.step()
-	needed, ended, direct := m.needed, r.failed != nil, r.callers.pipelines.direct
-	r.callers.pipelines.direct = nil
-	r.mu.Unlock()
+	direct, err := m.driver.finish(&outcome{
+		applied: m.sessions.Info().Index, progress: m.sessions.Progress(),
+		answers: m.answers, reads: w.reads, results: digest, states: m.states,
+	})
+	clear(m.answers)
+	m.answers, m.states = m.answers[:0], m.states[:0]
 	if direct != nil {
 		direct.writeNow()
 	}
-	if m.stop.Load() && !ended {
+	switch {
+	case err != nil:
+		return err
+	case m.stop.Load():
 		return m.finishAll()
-	}
-	if ended || !needed && m.logged.Load() < m.next {
+	case !m.queue.needed.Load() && m.logged.Load() < m.next:
 		return nil
 	}
 	return m.save()
 }
 
-// run applies entries, and returns the answers for callers at this replica.
-func (m *machine) run(entries []replication.Entry) (answers []replication.Answer, err error) {
+// run applies entries, and collects the answers for callers at this replica.
+func (m *machine) run(entries []replication.Entry) (err error) {
 	defer recoverMachine(&err)
-	m.origin.keep(m.m, &m.r.running)
+	m.origin.keep(m.m, &m.running)
 	for _, e := range entries {
-		if m.r.stopped.Err() != nil { // Close waits for this
+		if m.stopped.Err() != nil { // Close waits for this
 			break
 		}
 		a := m.apply(e)
 		if a.Failed != nil {
-			return nil, conflict{a.Failed}
+			return conflict{a.Failed}
 		}
-		if !m.r.inMemory && m.sessions.Info().Index == 1 {
+		if !m.store.inMemory() && m.sessions.Info().Index == 1 {
 			if err := m.saveInitial(); err != nil {
-				return nil, err
+				return err
 			}
 		}
-		if a.Origin == m.r.self && a.Life == m.r.life {
-			answers = append(answers, a)
+		if a.Origin == m.self && a.Life == m.life {
+			m.answers = append(m.answers, a)
 		}
 		if a.Stop {
 			m.stop.Store(true)
 			break
 		}
 	}
-	return answers, nil
+	return nil
 }
 
 func (m *machine) apply(e replication.Entry) replication.Answer {
@@ -228,13 +190,13 @@ func (m *machine) digestNow() (_ replication.Digest, err error) {
 func (m *machine) restore(s *journal.Snapshot) (err error) {
 	defer recoverMachine(&err)
 	defer s.Close()
-	if err := s.Check(m.r.stopped); err != nil {
-		return m.r.diskError(err)
+	if err := s.Check(m.stopped); err != nil {
+		return m.store.explain(err)
 	}
-	m.origin.keep(m.m, &m.r.running)
+	m.origin.keep(m.m, &m.running)
 	for m.state.Lock(); m.origin.views.any(); m.state.Lock() {
 		m.state.Unlock() // Peek goes on meanwhile, and a query that was under way may open another view
-		if err := m.origin.views.wait(m.r.stopped); err != nil {
+		if err := m.origin.views.wait(m.stopped); err != nil {
 			return err
 		}
 	}
@@ -245,7 +207,7 @@ func (m *machine) restore(s *journal.Snapshot) (err error) {
 	} else if err != nil {
 		return err
 	}
-	if err := m.m.Restore(bufio.NewReaderSize(stream{r: m.r, Reader: in}, 1<<16)); err != nil {
+	if err := m.m.Restore(bufio.NewReaderSize(stream{stopped: m.stopped, Reader: in}, 1<<16)); err != nil {
 		return fmt.Errorf("the machine cannot restore its state: %w", err)
 	}
 	m.saved.Store(s.Info.Bytes)

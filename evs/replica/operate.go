@@ -38,7 +38,7 @@ type change struct {
 	Remove []evs.ProcessorID `json:"remove"`
 }
 
-// answerQuestion answers a question, or drops a message that is none. The caller holds r.mu.
+// answerQuestion answers a question, or drops a message that is none.
 func (r *Replica) answerQuestion(m []byte) {
 	if len(m) < questionBytes {
 		return
@@ -46,7 +46,7 @@ func (r *Replica) answerQuestion(m []byte) {
 	to := []evs.Group{evs.Group(m[2:questionBytes])}
 	switch replication.Question(m[1]) {
 	case replication.AskStatus:
-		r.reply(to, &answer{Status: r.status()})
+		r.reply(to, &answer{Status: r.Status()})
 	case replication.AskVoters:
 		var ids []evs.ProcessorID
 		if json.Unmarshal(m[questionBytes:], &ids) == nil {

@@ -26,10 +26,9 @@ func (o *output) publish(ring *replication.Ring) {
 	o.ring = *ring
 }
 
-// readOutput appends some of the events after a position to buf. If there are none yet, more is closed when there may be. The error
+// read appends some of the events after a position to buf. If there are none yet, more is closed when there may be. The error
 // is ErrForgotten if this replica no longer has these events, and ErrConflict if its output up to the position was different.
-func (r *Replica) readOutput(after replication.Position, buf []replication.Event) (events []replication.Event, more <-chan struct{}, err error) {
-	o := &r.output
+func (o *output) read(after replication.Position, buf []replication.Event) (events []replication.Event, more <-chan struct{}, err error) {
 	o.mu.Lock()
 	if o.more == nil {
 		o.more = make(chan struct{})

@@ -15,7 +15,6 @@ import (
 	"stampede/evs"
 	"stampede/internal/logqueue"
 	"stampede/internal/replication"
-	"stampede/internal/replication/journal"
 )
 
 // Machine is the state of a service. All replicas apply the same commands in the same order, and so
@@ -129,43 +128,30 @@ func (c conflict) Unwrap() error        { return c.error }
 
 // Replica is one of the replicas of a service. Any goroutine may call its methods.
 type Replica struct {
-	// One goroutine receives from the handle, and is the processor's own if it is embedded; one writes to disk; one
-	// applies commands; and one sends what did not fit into the send queue. They share the protocol's core under
-	// one lock, which is never held while waiting. So neither a slow Machine nor a slow disk stops the processor.
-	// With Options.Spin, the goroutine that applies also receives: see spinner.
+	// One goroutine receives from the handle, and is the processor's own if it is embedded. It calls the driver, which
+	// runs the protocol and queues the rest for three other goroutines:
+	//
+	//	handle, callers → driver → sender    sends what did not fit into the send queue
+	//	                         ⇄ disk      writes the log
+	//	                         ⇄ machine   applies commands, and takes snapshots
+	//
+	// So neither a slow Machine nor a slow disk stops the processor. With Options.Spin, the goroutine that applies also
+	// receives: see spinner. A part knows only those that are listed before it.
 
-	name     string
-	noWait   bool
-	inMemory bool
-	dir      string
-	log      *slog.Logger
-	handle   *evs.Handle
-	self     uint32
-	life     uint64
-	longest  int // length in bytes of the longest command that fits into a message
-	began    time.Time
-	server   server
-	spinner  *spinner // nil without Options.Spin
+	name   string
+	handle *evs.Handle
+	self   uint32
 
-	mu       sync.Mutex
-	core     *replication.Core
-	out      replication.Output
-	callers  callers
-	ended    ended
-	disk     disk
-	sender   sender
-	clock    clock
-	machine  machine
-	vote     vote
-	lack     lack
-	progress progress
-	lag      lag
-	output   output
-	failed   error
-	stop     context.CancelFunc
-	stopped  context.Context
-	running  sync.WaitGroup
-	closing  sync.Once
+	lifetime
+	store   store
+	sender  sender
+	vote    vote
+	driver  driver
+	disk    disk
+	machine machine
+	spinner *spinner // nil without Options.Spin
+	server  server
+	closing sync.Once
 }
 
 // Open opens a replica of a service on the processor of h. It reads the directory, but does not wait for other replicas: a new
@@ -178,11 +164,11 @@ type Replica struct {
 // close the last one, and give Open the same Machine or a new one. If m is a pointer or a map that a replica has used before, Open first
 // gives it back the state that it had before its first command.
 func Open(ctx context.Context, h *evs.Handle, m Machine, o Options) (*Replica, error) {
-	r := &Replica{name: o.Name, noWait: o.NoWait, inMemory: o.Dir == "", handle: h, self: uint32(h.Self().ID), life: rand.Uint64(), began: time.Now()}
-	r.dir, r.log = o.Dir, cmp.Or(o.Logger, slog.New(logqueue.Default)).With("service", o.Name)
+	r := &Replica{name: o.Name, handle: h, self: uint32(h.Self().ID)}
+	r.began, r.log = time.Now(), cmp.Or(o.Logger, slog.New(logqueue.Default)).With("service", o.Name)
 	r.stopped, r.stop = context.WithCancel(context.Background())
 	origin := originOf(m)
-	r.machine.origin = origin
+	r.assemble(m, origin, &o)
 	err := origin.take(r.stopped)
 	if err == nil {
 		if err = r.open(ctx, m, &o); err != nil {
@@ -195,6 +181,35 @@ func Open(ctx context.Context, h *evs.Handle, m Machine, o Options) (*Replica, e
 		return nil, fmt.Errorf("replica: %w", err)
 	}
 	return r, nil
+}
+
+// assemble connects the parts.
+func (r *Replica) assemble(m Machine, origin *origin, o *Options) {
+	life, d := &r.lifetime, &r.driver
+	r.store = store{dir: o.Dir, service: r.name, self: r.self}
+	r.sender = sender{
+		lifetime: life, service: r.name, handle: r.handle, store: &r.store,
+		wake: make(chan struct{}, 1), groups: map[uint32][]evs.Group{},
+	}
+	r.vote = vote{lifetime: life, service: r.name, handle: r.handle, wake: make(chan struct{}, 1)}
+	r.driver = driver{
+		lifetime: life, store: &r.store, sender: &r.sender, vote: &r.vote,
+		toDisk: newDiskQueue(), toMachine: newWorkQueue(), noWait: o.NoWait,
+	}
+	r.disk = disk{
+		lifetime: life, driver: d, store: &r.store, queue: d.toDisk,
+		compacted: make(chan struct{}, 1), injected: make(chan func() error),
+	}
+	r.machine = machine{
+		lifetime: life, driver: d, store: &r.store, disk: &r.disk, queue: d.toMachine,
+		m: m, origin: origin, self: r.self, life: rand.Uint64(), logBytes: cmp.Or(o.LogBytes, logBytes),
+	}
+	d.callers.init(r.handle.MaxMessageBytes())
+	if o.Spin {
+		r.spinner = newSpinner(d, r.handle, r.events)
+		d.callers.waiter = &r.spinner.waiter
+	}
+	r.server.init()
 }
 
 func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
@@ -214,43 +229,34 @@ func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
 	if err := r.machine.setRules(m, o); err != nil {
 		return err
 	}
-	all := evs.GroupNamed(replication.GroupOfAll(o.Name))
-	r.server.init()
-	r.sender.init(all)
-	if o.Spin {
-		r.spinner = newSpinner(r)
-	}
-	r.callers.init(r.spinner)
-	r.longest = r.handle.MaxMessageBytes() - replication.MessageOverhead - replication.BatchOverhead - replication.CommandOverhead
 	if r.handle.MaxMessageBytes() < 4096 {
 		return fmt.Errorf("Limits.MaxMessageBytes of the processors is %d: at least 4096 are needed", r.handle.MaxMessageBytes())
 	}
 	detach := context.AfterFunc(ctx, r.stop) // which ends the reading of a snapshot
 	defer detach()
-	store, stored := journal.InMemory(), replication.Stored{}
-	if o.Dir != "" {
-		if store, stored, err = journal.Open(ctx, o.Dir, r.address(r.self)); err != nil {
-			return cmp.Or(ctx.Err(), r.diskError(err))
-		}
-	}
-	r.disk.init(store)
-	r.machine.logBytes = cmp.Or(o.LogBytes, logBytes)
-	if err := r.machine.init(m, r, stored.Snapshot); !detach() || err != nil {
-		store.Close()
+	stored, err := r.store.open(ctx)
+	if err != nil {
 		return cmp.Or(ctx.Err(), err)
 	}
-	r.core = replication.New(r.now(), replication.Config{
-		Self: r.self, Life: r.life, Founders: voters, Memory: r.inMemory, Stored: stored,
-		PartBytes: min(partBytes, r.longest), TrailBytes: int(min(int64(trailBytes), r.machine.logBytes/4+1)), Started: uint64(r.began.UnixMilli()),
-		Versions: r.machine.sessions.Rules.Versions, Wall: func() int64 { return time.Now().UnixNano() },
+	if err := r.machine.load(stored.Snapshot); !detach() || err != nil {
+		r.store.Close()
+		return cmp.Or(ctx.Err(), err)
+	}
+	core := replication.New(r.now(), replication.Config{
+		Self: r.self, Life: r.machine.life, Founders: voters, Memory: r.store.inMemory(), Stored: stored,
+		PartBytes: min(partBytes, r.longestCommand()), TrailBytes: int(min(int64(trailBytes), r.machine.logBytes/4+1)),
+		Started: uint64(r.began.UnixMilli()), Versions: r.machine.sessions.Rules.Versions,
+		Wall: func() int64 { return time.Now().UnixNano() },
 	})
-	r.core.Stepped(r.machine.sessions.Progress())
-	if err := r.handle.Join(ctx, all, evs.GroupNamed(r.address(r.self))); err != nil {
-		store.Close()
+	core.Stepped(r.machine.sessions.Progress())
+	if err := r.handle.Join(ctx, groupOf(r.name, 0), groupOf(r.name, r.self)); err != nil {
+		r.store.Close()
 		return err
 	}
-	r.start()
-	r.running.Go(func() { r.watch(r.log) })
+	r.driver.start(core, stored.Snapshot.Index)
+	for _, f := range []func(){r.receive, r.apply, r.watch, r.disk.run, r.sender.run, r.vote.run} {
+		r.running.Go(f)
+	}
 	return nil
 }
 
@@ -263,23 +269,25 @@ func checkName(name string) error {
 
 const partBytes = 256 << 10
 
-// address is the name of the group to which one replica listens, and of its directory.
-func (r *Replica) address(id uint32) string { return replication.GroupOf(r.name, id) }
+// longestCommand returns the length of the longest command that fits into a message.
+func (r *Replica) longestCommand() int { return r.driver.callers.longest }
 
-func (r *Replica) start() {
-	r.clock.init(r)
-	r.vote.wake = make(chan struct{}, 1)
-	r.running.Go(r.receive)
-	r.running.Go(r.write)
-	r.running.Go(r.apply)
-	r.running.Go(r.send)
-	r.running.Go(r.announceVote)
-	r.mu.Lock()
-	r.step()
-	r.mu.Unlock()
+// apply runs the machine until the replica ends.
+func (r *Replica) apply() {
+	m := &r.machine
+	defer m.origin.busy.Unlock()
+	var err error
+	for err == nil {
+		if r.spinner != nil {
+			r.spinner.poll()
+		}
+		err = m.work()
+	}
+	if errors.Is(err, ErrStopped) {
+		r.announceStop()
+	}
+	r.driver.end(err)
 }
-
-func (r *Replica) now() int64 { return int64(time.Since(r.began)) + 1 }
 
 // receive takes the handle's events until the replica or the handle ends. Then it closes the handle, because the
 // cluster would wait for a handle that nobody receives from.
@@ -287,133 +295,23 @@ func (r *Replica) receive() {
 	if r.spinner != nil {
 		r.spinner.standBy()
 	} else {
-		r.endReceiving(r.handle.Serve(r.stopped, r.events))
+		r.driver.end(r.handle.Serve(r.stopped, r.events))
 	}
 	r.handle.Close()
 }
 
-// endReceiving ends the replica with the error of a receiving call.
-func (r *Replica) endReceiving(err error) {
-	if err == evs.ErrClosed { // the program has closed the processor
-		err = nil
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.fail(err)
-}
-
-// events gives the handle's events to the core. It must not block: the processor does nothing else meanwhile, if it
-// is embedded.
+// events takes the handle's events. It must not block: the processor does nothing else meanwhile, if it is embedded.
 func (r *Replica) events(events []evs.Event) error {
 	if len(events) == 0 {
 		return nil
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	now := r.now()
+	err := r.driver.deliver(events)
 	for i := range events {
-		switch e := &events[i]; e.Kind {
-		case evs.Deliver:
-			if replication.IsQuestion(e.Payload) {
-				r.answerQuestion(e.Payload)
-				continue
-			}
-			r.core.Deliver(now, uint32(e.Sender), e.Guarantee == evs.Agreed, e.Payload)
-		case evs.Transitional:
-			r.core.Transitional()
-		case evs.Regular:
-			members := make([]uint32, len(e.Config.Members))
-			for i, m := range e.Config.Members {
-				members[i] = uint32(m.ID)
-			}
-			id := e.Config.ID
-			r.core.Regular(now, replication.ConfigID{Epoch: id.Epoch, Rep: uint32(id.Rep), RepIncarnation: id.RepIncarnation}, members)
+		if e := &events[i]; e.Kind == evs.Deliver && replication.IsQuestion(e.Payload) {
+			r.answerQuestion(e.Payload)
 		}
 	}
-	r.step()
-	return r.failed
-}
-
-// step does what the core wants. The caller holds r.mu, and calls it after each input to the core.
-func (r *Replica) step() {
-	if r.failed != nil {
-		return
-	}
-	r.submit()
-	o := &r.out
-	r.core.Take(o)
-	if o.Failed != nil {
-		r.fail(conflict{o.Failed})
-		return
-	}
-	for i := range o.Messages {
-		r.deliver(&o.Messages[i])
-	}
-	for _, serial := range o.Dropped {
-		r.callers.take(serial)
-		r.callers.pipelines.finish(0, serial, nil, ErrUnknown)
-	}
-	r.disk.add(o)
-	r.machine.add(o)
-	r.vote.set(r.core.Votes())
-	r.clock.set(r.core.Deadline())
-	if r.noWait {
-		r.judge()
-	}
-	if r.callers.due() && r.core.Ready() { // there is room for calls that waited, and perhaps no other event comes
-		r.step()
-	}
-}
-
-// lack records since when and why the service has no working majority, for Options.NoWait.
-type lack struct {
-	since int64 // time (ns) since which the service cannot answer commands; 0 while it can, and without Options.NoWait
-	err   error // ErrNoQuorum with its reason, for refusing calls; nil while a majority is present, or may still agree in time
-}
-
-// agreementTimeout is how long replicas may take to agree before NoWait counts it as the lack of a majority.
-const agreementTimeout = int64(time.Second)
-
-// judge refuses the calls that would have to wait for a majority. The caller holds r.mu.
-func (r *Replica) judge() {
-	now := r.now()
-	if r.core.Ready() || r.core.Comparing() {
-		r.lack = lack{}
-		return
-	}
-	if r.lack.since == 0 {
-		r.lack.since = now
-	}
-	s := r.core.Status()
-	present, others := 0, 0
-	for _, o := range s.Replicas {
-		if o.Voter && o.Present {
-			present++
-		} else if o.Present {
-			others++
-		}
-	}
-	if r.lack.err = nil; now-r.lack.since < agreementTimeout && (2*present > len(s.Voters) || present+others == 0) {
-		r.clock.set(r.lack.since + agreementTimeout)
-		return
-	}
-	r.lack.err = fmt.Errorf("%w: %s", ErrNoQuorum, s.Problem)
-	r.callers.refuse(r.lack.err)
-	r.giveUp(errors.New(s.Problem))
-}
-
-// fail ends the replica, with nil if the program closes it. The caller holds r.mu.
-func (r *Replica) fail(err error) {
-	if r.failed != nil {
-		return
-	}
-	if r.failed = ErrClosed; err != nil {
-		r.failed = fmt.Errorf("%w: %w", ErrClosed, err)
-	}
-	r.stop()
-	r.clock.timer.Stop()
-	r.callers.refuse(r.failed)
-	r.giveUp(r.failed)
+	return err
 }
 
 // Close ends the replica and closes its handle. Calls that wait return ErrUnknown or ErrClosed. Commands that the service
@@ -421,11 +319,9 @@ func (r *Replica) fail(err error) {
 // that is under way; if it reads or writes a snapshot, it gets an error. Closing again does nothing.
 func (r *Replica) Close() (err error) {
 	r.closing.Do(func() {
-		r.mu.Lock()
-		r.fail(nil)
-		r.mu.Unlock()
+		r.driver.end(nil)
 		r.running.Wait() // receive closes the handle
-		err = r.disk.store.Close()
+		err = r.store.Close()
 	})
 	return err
 }
@@ -440,35 +336,5 @@ func (r *Replica) Wait(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.failed
-}
-
-// clock calls Core.Tick when its deadline is reached.
-type clock struct {
-	r     *Replica
-	timer *time.Timer
-	due   int64 // time (ns) at which the timer for the replication protocol's next tick fires; 1<<62 if none is planned
-}
-
-func (c *clock) init(r *Replica) {
-	c.r, c.due = r, 1<<62
-	c.timer = time.AfterFunc(time.Duration(c.due), c.tick)
-}
-
-// set makes tick run at the deadline or before. An earlier one costs less than setting the timer for each message.
-func (c *clock) set(deadline int64) {
-	if deadline < c.due {
-		c.due = deadline
-		c.timer.Reset(time.Duration(max(0, deadline-c.r.now())))
-	}
-}
-
-func (c *clock) tick() {
-	c.r.mu.Lock()
-	defer c.r.mu.Unlock()
-	c.due = 1 << 62
-	c.r.core.Tick(c.r.now())
-	c.r.step()
+	return r.driver.err()
 }

@@ -55,7 +55,7 @@ func (c *connection) commands(h *port.Hello) (err error) {
 	if err != nil {
 		return err
 	}
-	s := &commandStream{connection: c, pipeline: c.r.newPipeline(key, h.Number), last: h.Number, acked: h.Number, progress: make(chan struct{}, 1)}
+	s := &commandStream{connection: c, pipeline: c.r.driver.newPipeline(key, h.Number), last: h.Number, acked: h.Number, progress: make(chan struct{}, 1)}
 	defer s.pipeline.close()
 	s.answered.Store(h.Number)
 	if tcp, ok := c.conn.(*net.TCPConn); ok { // any other type may change the bytes, as TLS does
@@ -132,7 +132,7 @@ func (s *commandStream) readCommands() error {
 // parse appends the buffered commands, up to the first frame that it refuses. It also returns how many frames it has accepted.
 func (s *commandStream) parse(commands [][]byte) (_ [][]byte, frames int, err error) {
 	for ; ; frames++ {
-		f, ok, err := s.frames.Next(port.NumberedOverhead + s.r.longest)
+		f, ok, err := s.frames.Next(port.NumberedOverhead + s.r.longestCommand())
 		switch {
 		case !ok:
 			return commands, frames, err
@@ -177,7 +177,7 @@ func (s *commandStream) noteAnswered(number uint64) {
 	for old := s.answered.Load(); old < number && !s.answered.CompareAndSwap(old, number); {
 		old = s.answered.Load()
 	}
-	rouse(s.progress)
+	notify(s.progress)
 }
 
 // writeNow sends a few results on the goroutine that has applied their commands, so that writeResults need not be
@@ -186,7 +186,7 @@ func (s *commandStream) writeNow() {
 	select {
 	case s.writing <- struct{}{}:
 	default:
-		rouse(s.pipeline.answered)
+		notify(s.pipeline.answered)
 		return
 	}
 	first, results := s.pipeline.takeShort(port.BufferBytes)

@@ -16,12 +16,12 @@ func TestLateWriterKeepsTheNumberOfTheLastResult(t *testing.T) {
 	conn, client := net.Pipe()
 	defer conn.Close()
 	go io.Copy(io.Discard, client)
-	r := &Replica{failed: ErrClosed} // ends writeResults when no result is left
+	r := &Replica{driver: driver{failed: ErrClosed}} // ends writeResults when no result is left
 	s := &commandStream{
 		connection: &connection{r: r, conn: conn, ctx: t.Context(), writing: make(chan struct{}, 1)},
-		pipeline:   r.newPipeline(replication.SessionKey{}, 0),
+		pipeline:   r.driver.newPipeline(replication.SessionKey{}, 0),
 	}
-	s.pipeline.segments, s.pipeline.submitted = []*segment{{first: 1, done: true, results: [][]byte{nil}}}, 1
+	s.pipeline.submitted = []*batch[segment]{{data: segment{first: 1, done: true, results: [][]byte{nil}}}}
 	s.noteAnswered(2)
 	if err := s.writeResults(); err != ErrClosed || s.pipeline.delivered != 1 {
 		t.Fatalf("%d results were taken: %v", s.pipeline.delivered, err)

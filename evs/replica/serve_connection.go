@@ -64,7 +64,7 @@ func (c *connection) serve(allow func(net.Conn) Access, overLimit bool) error {
 	case h.Service != "" && h.Service != c.r.name:
 		return port.Errorf(port.Invalid, "this is the port of the service %q, not of %q: correct the address or the name", c.r.name, h.Service)
 	}
-	available := c.r.serving
+	available := c.r.driver.serving
 	if h.Purpose == port.Backup {
 		available = c.servingBackup
 	}
@@ -205,7 +205,7 @@ func (c *connection) heartbeats(available func() (string, error)) error {
 }
 
 func (c *connection) welcome(w port.Welcome) error {
-	w.History, w.MaxCommand = c.history, uint32(c.r.longest)
+	w.History, w.MaxCommand = c.history, uint32(c.r.longestCommand())
 	return c.write(w.Append(nil))
 }
 

@@ -23,7 +23,7 @@ func (c *connection) follow(h *port.Hello) error {
 	for first := true; c.ctx.Err() == nil; first = false {
 		var more <-chan struct{}
 		var err error
-		switch events, more, err = c.r.readOutput(at, events[:0]); {
+		switch events, more, err = c.r.machine.output.read(at, events[:0]); {
 		case errors.Is(err, ErrForgotten):
 			return port.Errorf(port.Forgotten, "the events after %d are no longer kept: ask the machine for its state, and follow faster or raise Options.KeepBytes", at.Event)
 		case errors.Is(err, ErrConflict):

@@ -97,9 +97,9 @@ func TestCommandRefusedForAMoment(t *testing.T) {
 		defer c.Close()
 		refuse := func(err error) {
 			synctest.Wait()
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			r.lack.err = err
+			r.driver.mu.Lock()
+			defer r.driver.mu.Unlock()
+			r.driver.lack.err = err
 		}
 		refuse(ErrNoQuorum)
 		_, err = c.Send(d.ctx, nil)
@@ -117,7 +117,7 @@ func TestCommandRefusedForAMoment(t *testing.T) {
 func TestLongCommandsWaitInSend(t *testing.T) {
 	t.Parallel()
 	withDiaries(t, false, 1, 1, func(d *diaries) {
-		p := d.replicas[1].newPipeline(d.session(1), 0)
+		p := d.replicas[1].driver.newPipeline(d.session(1), 0)
 		d.c.Partition(1)
 		d.until(1, func(s Status) bool { return s.Problem != "" })
 		d.check(p.send(d.ctx, 0, [][]byte{nil}))

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -28,44 +29,43 @@ func (m *machine) plan() {
 }
 
 // wanted reports whether another replica is receiving the last snapshot. A new snapshot would restart that transfer, so
-// it is postponed, but only until the log has grown by limit bytes. The caller holds r.mu.
-func (m *machine) wanted(limit int64) bool {
-	return m.logged.Load() < limit && m.r.core.SnapshotInUse(m.r.now())
+// it is postponed, but only until the log has grown by limit bytes.
+func (m *machine) wanted(limit int64) (inUse bool) {
+	m.driver.inspect(func(c *replication.Core) { inUse = c.SnapshotInUse(m.now()) })
+	return inUse && m.logged.Load() < limit
 }
 
 // save takes a snapshot, because the log has become long. A replica in memory drops the log without one, and takes a snapshot
 // only when another replica needs it.
 func (m *machine) save() error {
-	r, limit, info := m.r, 4*m.next, m.sessions.Info()
-	r.mu.Lock()
-	switch {
-	case m.saving || !m.needed && (m.wanted(limit) || r.core.Disputed()):
-		r.mu.Unlock()
+	if m.queue.saving.Load() {
 		return nil
-	case r.inMemory && !m.needed:
-		r.disk.compact = info
-		rouse(r.disk.wake)
-		r.mu.Unlock()
+	}
+	limit, info, needed, disputed := 4*m.next, m.sessions.Info(), m.queue.needed.Load(), false
+	m.driver.inspect(func(c *replication.Core) { disputed = c.Disputed() })
+	switch {
+	case !needed && (disputed || m.wanted(limit)):
+		return nil
+	case !needed && m.store.inMemory():
+		m.disk.compact(info)
 		m.plan()
 		return nil
 	}
-	m.saving = true
-	r.core.Confirm(info.Index)
-	r.step()
-	r.mu.Unlock()
+	m.queue.saving.Store(true)
+	m.driver.update(func(c *replication.Core, _ int64) { c.Confirm(info.Index) })
 	d, err := m.capture()
 	if err != nil {
 		return err
 	}
 	if _, ok := m.m.(Freezer); ok {
 		m.plan()
-		d.paced = !r.inMemory
-		r.running.Go(func() { m.finish(d, m.write(d), limit) })
+		d.paced = !m.store.inMemory()
+		m.running.Go(func() { m.finish(d, m.write(d), limit) })
 		return nil
 	}
 	err = m.write(d)
 	m.plan()
-	r.running.Go(func() { m.finish(d, err, limit) }) // the machine need not wait for the disk
+	m.running.Go(func() { m.finish(d, err, limit) }) // the machine need not wait for the disk
 	return nil
 }
 
@@ -94,20 +94,20 @@ func (m *machine) capture() (d *draft, err error) {
 
 // stream is a snapshot that is read or written. It fails when the replica has ended, so that Close does not wait for all of it.
 type stream struct {
-	r *Replica
+	stopped context.Context
 	io.Reader
 	io.Writer
 }
 
 func (s stream) Read(b []byte) (int, error) {
-	if err := s.r.stopped.Err(); err != nil {
+	if err := s.stopped.Err(); err != nil {
 		return 0, err
 	}
 	return s.Reader.Read(b)
 }
 
 func (s stream) Write(b []byte) (int, error) {
-	if err := s.r.stopped.Err(); err != nil {
+	if err := s.stopped.Err(); err != nil {
 		return 0, err
 	}
 	return s.Writer.Write(b)
@@ -117,7 +117,7 @@ func (s stream) Write(b []byte) (int, error) {
 func (m *machine) write(d *draft) (err error) {
 	defer recoverMachine(&err)
 	defer m.origin.views.done()
-	if d.file, err = m.r.disk.store.CreateSnapshot(d.info.Index); err != nil {
+	if d.file, err = m.store.CreateSnapshot(d.info.Index); err != nil {
 		d.machine(io.Discard) // only this function closes what Freeze has opened
 		return err
 	}
@@ -125,7 +125,7 @@ func (m *machine) write(d *draft) (err error) {
 	if d.paced {
 		w = &pacedWriter{m: m, file: d.file}
 	}
-	d.out = bufio.NewWriterSize(stream{r: m.r, Writer: w}, paceBytes)
+	d.out = bufio.NewWriterSize(stream{stopped: m.stopped, Writer: w}, paceBytes)
 	d.out.Write(d.head.Bytes()) // Flush returns its error
 	if err := d.machine(d.out); err != nil {
 		return fmt.Errorf("the machine cannot write its state: %w", err)
@@ -144,7 +144,7 @@ func (m *machine) complete(d *draft, err error) error {
 	} else if d.file != nil {
 		d.file.Abort()
 	}
-	return m.r.diskError(err)
+	return m.store.explain(err)
 }
 
 // confirmTimeout is how long a snapshot waits for the checksums of voters that are slow, or of an older release.
@@ -153,42 +153,33 @@ const confirmTimeout = 3 * time.Second
 // awaitConfirmation waits until the snapshot at index may replace the log on disk. If it stored a difference between
 // the replicas, a corrected program could not remove that by applying the log again.
 func (m *machine) awaitConfirmation(index uint64) error {
-	r, waited := m.r, time.Duration(0)
-	return pollUntil(r.stopped, func(pause time.Duration) bool {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		if r.core.Disputed() {
-			waited = 0
-		} else if r.core.Ready() || m.needed { // otherwise the log does not grow, and nobody waits
-			waited += pause
-		}
-		return r.core.Confirmed(index) || waited > confirmTimeout && r.failed == nil
+	var waited time.Duration
+	return pollUntil(m.stopped, func(pause time.Duration) (confirmed bool) {
+		err := m.driver.inspect(func(c *replication.Core) {
+			if confirmed = c.Confirmed(index); c.Disputed() {
+				waited = 0
+			} else if c.Ready() || m.queue.needed.Load() { // otherwise the log does not grow, and nobody waits
+				waited += pause
+			}
+		})
+		return confirmed || waited > confirmTimeout && err == nil
 	})
 }
 
 // finish makes a snapshot durable, and lets it replace the log.
 func (m *machine) finish(d *draft, err error, limit int64) {
-	r := m.r
-	if err == nil && !r.inMemory {
+	if err == nil && !m.store.inMemory() {
 		err = m.awaitConfirmation(d.info.Index)
 	}
-	err = m.complete(d, err)
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for err == nil && r.failed == nil && m.wanted(limit) {
-		r.mu.Unlock()
-		select {
-		case <-time.After(time.Second):
-		case <-r.stopped.Done():
-		}
-		r.mu.Lock()
+	if err = m.complete(d, err); err == nil {
+		err = pollUntil(m.stopped, func(time.Duration) bool { return !m.wanted(limit) })
 	}
-	m.saving, m.needed = false, false
 	if err != nil {
-		r.fail(err)
+		m.driver.end(err)
 		return
 	}
 	m.saved.Store(d.info.Bytes)
-	r.disk.compact = d.info
-	rouse(r.disk.wake)
+	m.disk.compact(d.info)
+	m.queue.needed.Store(false)
+	m.queue.saving.Store(false)
 }

@@ -42,8 +42,8 @@ func (w *pacedWriter) Write(b []byte) (written int, err error) {
 		}
 		select {
 		case <-time.After(min(restFactor*time.Since(began), maxRest)):
-		case <-w.m.r.stopped.Done():
-			return written, w.m.r.stopped.Err()
+		case <-w.m.stopped.Done():
+			return written, w.m.stopped.Err()
 		}
 	}
 	return written, nil

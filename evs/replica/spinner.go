@@ -15,16 +15,23 @@ import (
 // The goroutine that receives without Options.Spin stands by. If the Machine is slow, it serves the handle until the
 // other one has nothing left to apply. So the processor and the protocol go on as they do without Options.Spin.
 type spinner struct {
-	r      *Replica
-	events []evs.Event
+	*lifetime
+	driver  *driver
+	handle  *evs.Handle
+	deliver func([]evs.Event) error
+	waiter  waiter
+	events  []evs.Event
 
 	receiving chan struct{}                      // full while one of the two goroutines takes the handle's events
 	turns     atomic.Uint64                      // number of times that the polling goroutine has left to apply
 	recall    atomic.Pointer[context.CancelFunc] // ends the latest call of Serve
 	recalling atomic.Bool                        // whether the polling goroutine waits for the handle
+}
 
+// waiter lets one caller spin for its answer, and tells the polling goroutine when others need its thread.
+type waiter struct {
 	spareP  atomic.Bool          // whether GOMAXPROCS lets a caller run beside the polling goroutine
-	waiter  atomic.Pointer[call] // the call that spins for its answer; nil if there is none
+	call    atomic.Pointer[call] // the call that spins for its answer; nil if there is none
 	blocked atomic.Bool          // whether a blocked caller was answered since the polling goroutine last yielded
 }
 
@@ -37,18 +44,23 @@ const (
 	callerChecks = 1 << 14
 )
 
-func newSpinner(r *Replica) *spinner {
-	return &spinner{r: r, events: make([]evs.Event, evs.ServeBatch), receiving: make(chan struct{}, 1)}
+func newSpinner(d *driver, h *evs.Handle, deliver func([]evs.Event) error) *spinner {
+	return &spinner{
+		lifetime: d.lifetime, driver: d, handle: h, deliver: deliver,
+		events: make([]evs.Event, evs.ServeBatch), receiving: make(chan struct{}, 1),
+	}
 }
+
+// hasWork reports whether the machine has something to do.
+func (s *spinner) hasWork() bool { return len(s.driver.toMachine.wake) > 0 }
 
 // poll takes the handle's events until the machine has work or the replica ends.
 func (s *spinner) poll() {
-	r := s.r
 	s.yield()
 	select {
 	case s.receiving <- struct{}{}:
 	default:
-		if len(r.machine.wake) > 0 { // two goroutines do more than one while the machine is behind
+		if s.hasWork() { // two goroutines do more than one while the machine is behind
 			return
 		}
 		// serve sets recall before it reads recalling. So either it does not begin, or this call ends it.
@@ -63,18 +75,18 @@ func (s *spinner) poll() {
 		s.turns.Add(1)
 		<-s.receiving
 	}()
-	for r.stopped.Err() == nil {
+	for s.stopped.Err() == nil {
 		// What the events make this replica say leaves with the next Poll. That comes before the commands are
 		// applied, unless callers wait here: each replica serves first those who wait for it.
-		due := len(r.machine.wake) > 0
-		n, err := r.handle.Poll(s.events)
+		due := s.hasWork()
+		n, err := s.handle.Poll(s.events)
 		if err == nil {
-			err = r.events(s.events[:n])
+			err = s.deliver(s.events[:n])
 		}
 		if err != nil {
-			r.endReceiving(err)
+			s.driver.end(err)
 		}
-		if due || len(r.machine.wake) > 0 && r.hasCallers() {
+		if due || s.hasWork() && s.driver.hasCallers() {
 			return
 		}
 		s.yield()
@@ -83,26 +95,25 @@ func (s *spinner) poll() {
 
 // yield lets callers that were answered run on this thread, which is quicker than waking another.
 func (s *spinner) yield() {
-	if s.blocked.Load() {
-		s.blocked.Store(false)
+	if s.waiter.blocked.Load() {
+		s.waiter.blocked.Store(false)
 		runtime.Gosched()
 	}
 }
 
 // standBy serves the handle whenever the machine is slow. It returns when the replica has ended, and nobody polls.
 func (s *spinner) standBy() {
-	r := s.r
 	tick := time.NewTicker(standbyInterval)
 	defer tick.Stop()
 	for last := uint64(0); ; {
 		select {
 		case <-tick.C:
-		case <-r.stopped.Done():
+		case <-s.stopped.Done():
 			s.receiving <- struct{}{}
 			<-s.receiving
 			return
 		}
-		s.spareP.Store(runtime.GOMAXPROCS(0) > 1)
+		s.waiter.spareP.Store(runtime.GOMAXPROCS(0) > 1)
 		if turns := s.turns.Load(); turns != last {
 			last = turns
 		} else if len(s.receiving) == 0 {
@@ -113,7 +124,7 @@ func (s *spinner) standBy() {
 
 // serve takes the handle's events until poll recalls it.
 func (s *spinner) serve() {
-	ctx, recall := context.WithCancel(s.r.stopped)
+	ctx, recall := context.WithCancel(s.stopped)
 	defer recall()
 	s.recall.Store(&recall)
 	select {
@@ -125,28 +136,28 @@ func (s *spinner) serve() {
 	if s.recalling.Load() {
 		return
 	}
-	if err := s.r.handle.Serve(ctx, s.r.events); err != ctx.Err() {
-		s.r.endReceiving(err)
+	if err := s.handle.Serve(ctx, s.deliver); err != ctx.Err() {
+		s.driver.end(err)
 	}
 }
 
 // await spins for a short time until c has its answer, so that no thread must be woken for it. At most one caller
 // does so, and only beside the polling goroutine.
-func (s *spinner) await(c *call) {
-	if !s.spareP.Load() || !s.waiter.CompareAndSwap(nil, c) {
+func (w *waiter) await(c *call, clock *lifetime) {
+	if !w.spareP.Load() || !w.call.CompareAndSwap(nil, c) {
 		return
 	}
-	defer s.waiter.Store(nil)
+	defer w.call.Store(nil)
 	for range callerChecks {
-		if len(c.done) > 0 || s.r.now()-c.began > int64(callerSpin) {
+		if len(c.done) > 0 || clock.now()-c.began > int64(callerSpin) {
 			return
 		}
 	}
 }
 
 // noteAnswer is called before c gets its answer.
-func (s *spinner) noteAnswer(c *call) {
-	if s.waiter.Load() != c {
-		s.blocked.Store(true)
+func (w *waiter) noteAnswer(c *call) {
+	if w.call.Load() != c {
+		w.blocked.Store(true)
 	}
 }

@@ -15,18 +15,10 @@ import (
 // recall it a second time.
 func TestStandbyDoesNotServeAgainAfterItsRecall(t *testing.T) {
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
-		h := c.Handle(1)
-		time.Sleep(time.Second)
-		for events := make([]evs.Event, evs.ServeBatch); ; { // this replica has no protocol to give them to
-			if n, err := h.TryReceive(events); err != nil {
-				t.Fatal(err)
-			} else if n == 0 {
-				break
-			}
-		}
 		stopped, stop := context.WithCancel(t.Context())
 		defer stop()
-		s := newSpinner(&Replica{handle: h, stopped: stopped})
+		d := &driver{lifetime: &lifetime{stopped: stopped}, toMachine: newWorkQueue()}
+		s := newSpinner(d, c.Handle(1), func([]evs.Event) error { return nil })
 		go s.serve()
 		time.Sleep(standbyInterval)
 		recall := *s.recall.Load()

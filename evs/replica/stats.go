@@ -35,13 +35,12 @@ type ended struct{ commands, reads, errors atomic.Uint64 }
 
 // Stats returns the present figures. It takes some µs, and holds up the replica for them.
 func (r *Replica) Stats() Stats {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	t := &r.disk.times
+	t, ended := r.disk.writeTimes(), &r.driver.callers.ended
 	return Stats{
-		Status: r.status(), Commands: r.ended.commands.Load(), Reads: r.ended.reads.Load(), Errors: r.ended.errors.Load(), Waiting: r.callers.pending(),
+		Status: r.Status(), Waiting: r.driver.pending(),
+		Commands: ended.commands.Load(), Reads: ended.reads.Load(), Errors: ended.errors.Load(),
 		Connections: int(r.server.connections.Load()), Refused: r.server.refused.Load(),
-		Writes: t.Count(), WriteTime: distribution(t), AnswerTime: distribution(&r.callers.times),
+		Writes: t.Count(), WriteTime: distribution(t), AnswerTime: distribution(r.driver.answerTimes()),
 	}
 }
 
@@ -98,10 +97,10 @@ var histograms = []struct {
 	times      func(*Replica) *perf.Histogram
 }{
 	{"stampede_replica_write_duration_seconds", "How long writes of the log to disk took, with their fsync.",
-		[]float64{0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1, 3, 10}, func(r *Replica) *perf.Histogram { return &r.disk.times }},
+		[]float64{0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1, 3, 10}, func(r *Replica) *perf.Histogram { return r.disk.writeTimes() }},
 	{"stampede_replica_answer_duration_seconds", "How long commands of callers at this replica took, from the call to the result.",
 		[]float64{10e-6, 20e-6, 50e-6, 100e-6, 200e-6, 500e-6, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10},
-		func(r *Replica) *perf.Histogram { return &r.callers.times }},
+		func(r *Replica) *perf.Histogram { return r.driver.answerTimes() }},
 }
 
 // WriteMetrics writes the figures of all replicas of a program in the text format of Prometheus, with the labels service and processor. To
@@ -123,9 +122,7 @@ func WriteMetrics(w io.Writer, replicas ...*Replica) error {
 	for _, h := range histograms {
 		p.Family(h.name, h.help)
 		for _, r := range replicas {
-			r.mu.Lock()
-			times := *h.times(r)
-			r.mu.Unlock()
+			times := h.times(r)
 			for _, b := range h.bounds {
 				p.Sample("_bucket", float64(times.AtMost(int64(math.Round(b*1e9)))), r.labels("le", fmt.Sprint(b))...)
 			}

@@ -100,45 +100,7 @@ func historyOf(lineage uint64) string { return fmt.Sprintf("%016x", lineage) }
 
 // Status returns the present status.
 func (r *Replica) Status() Status {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.status()
-}
-
-// status returns the present status. The caller holds r.mu.
-func (r *Replica) status() Status {
-	c := r.core.Status()
-	upToDate, problem := r.progress.judge(&c)
-	s := Status{
-		Name: r.name, Processor: evs.ProcessorID(r.self), Epoch: c.Epoch, Applied: r.machine.applied, Committed: c.Committed, Last: c.Last, OnDisk: c.OnDisk, Snapshot: c.Snapshot, UpToDate: upToDate,
-		Problem: c.Problem + problem, CatchingUp: c.CatchingUp, ReceivedBytes: c.ReceivedBytes, SnapshotBytes: c.SnapshotBytes, Dropped: c.Dropped,
-		ChangesVoters: true, Voters: processors(c.Voters), DiffersFrom: processors(c.DiffersFrom),
-		Version: c.Version, Revision: c.Revision, MaxVersion: r.core.Versions.Max,
-		HeldBackBy: processors(c.HeldBackBy), SnapshotDue: c.Switched > c.Snapshot,
-		WrongClocks: processors(c.WrongClocks), TimeAhead: c.TimeAhead, ClockProblem: c.ClockProblem,
-	}
-	if c.Time != 0 {
-		s.Time = time.Unix(0, c.Time).UTC()
-	}
-	if t := &r.callers.times; t.Count() > 0 {
-		s.AnswerP50, s.AnswerP99, s.AnswerP999 = time.Duration(t.Quantile(0.5)), time.Duration(t.Quantile(0.99)), time.Duration(t.Quantile(0.999))
-	}
-	if r.core.Head().Lineage != 0 {
-		s.History = historyOf(r.core.Head().Lineage)
-	}
-	if r.disk.busy != 0 {
-		s.DiskSeconds = int((r.now() - r.disk.busy) / int64(time.Second))
-	}
-	if c.State.Index != 0 {
-		s.State, s.StateEntry = fmt.Sprintf("%016x", c.State.Sum), c.State.Index
-	}
-	if r.failed != nil {
-		s.Epoch, s.Problem = 0, r.failed.Error()
-	}
-	for _, o := range c.Replicas {
-		if o.ID != r.self {
-			s.Others = append(s.Others, Other{evs.ProcessorID(o.ID), o.Voter, o.Present, o.Durable})
-		}
-	}
+	s := r.driver.status()
+	s.Name, s.DiskSeconds = r.name, r.disk.busySeconds()
 	return s
 }

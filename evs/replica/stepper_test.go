@@ -202,11 +202,11 @@ func TestPipelineFailover(t *testing.T) {
 	withDiaries(t, false, 1, 1, func(d *diaries) {
 		const total = 3000
 		key, command := d.session(1), strings.Repeat("x", 200)
-		p := d.replicas[1].newPipeline(key, 0)
+		p := d.replicas[1].driver.newPipeline(key, 0)
 		d.send(p, 0, command, total)
 		received := d.expect(p, 1, 1)
 		d.c.Crash(1)
-		p = d.replicas[2].newPipeline(key, received)
+		p = d.replicas[2].driver.newPipeline(key, received)
 		d.send(p, received, command, total-int(received))
 		d.expect(p, received+1, total)
 		if steps := d.steps(3); len(steps) != 1+total || steps[total].Client != ClientID(key.ID) {

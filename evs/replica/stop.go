@@ -17,10 +17,10 @@ import (
 //
 // A replica that is away, or runs a version of this package without StopAll, does not take part. Start it with an empty directory.
 func (r *Replica) StopAll(ctx context.Context) error {
-	if r.inMemory {
+	if r.store.inMemory() {
 		return errors.New("replica: the service keeps its data in memory only, and would lose it")
 	}
-	_, err := r.call(ctx, call{kind: stopAll})
+	_, err := r.driver.call(ctx, call{kind: stopAll})
 	return err
 }
 
@@ -53,22 +53,20 @@ const (
 
 // finishAll takes the last snapshot, and returns why the replica ends.
 func (m *machine) finishAll() error {
-	r, index, begun := m.r, m.sessions.Info().Index, false
+	index, begun := m.sessions.Info().Index, false
 	for waited := time.Duration(0); ; waited += stopInterval {
-		r.mu.Lock()
-		saving, s := m.saving, r.core.Status()
-		m.needed = m.needed || !begun
-		r.mu.Unlock()
+		var s replication.Status
+		m.driver.inspect(func(c *replication.Core) { s = c.Status() })
+		saving := m.queue.saving.Load()
+		if !begun {
+			m.queue.needed.Store(true)
+		}
 		behind := false // a voter that might need this replica to come as far
 		for _, o := range s.Replicas {
-			behind = behind || o.Voter && o.Present && o.ID != r.self && o.Durable < index
+			behind = behind || o.Voter && o.Present && o.ID != m.self && o.Durable < index
 		}
 		switch {
 		case s.Snapshot >= index && (!behind || waited > stopTimeout):
-			r.reply([]evs.Group{stoppedGroup(r.name)}, &answer{Status: r.Status()})
-			ctx, cancel := context.WithTimeout(r.stopped, time.Second)
-			defer cancel()
-			r.handle.Flush(ctx) // without an answer, the other side says that this replica is missing
 			return fmt.Errorf("%w: the snapshot has entry %d", ErrStopped, index)
 		case !saving && !begun:
 			begun = true
@@ -78,8 +76,16 @@ func (m *machine) finishAll() error {
 		}
 		select {
 		case <-time.After(stopInterval):
-		case <-r.stopped.Done():
+		case <-m.stopped.Done():
 			return nil
 		}
 	}
+}
+
+// announceStop tells StopAllOf that this replica has its last snapshot.
+func (r *Replica) announceStop() {
+	r.reply([]evs.Group{stoppedGroup(r.name)}, &answer{Status: r.Status()})
+	ctx, cancel := context.WithTimeout(r.stopped, time.Second)
+	defer cancel()
+	r.handle.Flush(ctx) // without an answer, the other side says that this replica is missing
 }

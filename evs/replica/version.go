@@ -2,7 +2,6 @@ package replica
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -39,56 +38,19 @@ type switchSnapshot struct {
 // smallState is the size of a state whose snapshot does not delay callers noticeably.
 const smallState = 8 << 20
 
-// snapshotAfterSwitch is called once a second, with r.mu held. A Machine that is no Freezer answers nobody during a snapshot. So if its
+// snapshotAfterSwitch is called once a second. A Machine that is no Freezer answers nobody during a snapshot. So if its
 // state may be large, the snapshot waits for a second without callers at this replica, or for the next regular one.
-func (r *Replica) snapshotAfterSwitch(s *replication.Status) {
-	m, plan := &r.machine, &r.machine.afterSwitch
-	commands := r.ended.commands.Load() + r.ended.reads.Load()
+func (m *machine) snapshotAfterSwitch(plan *switchSnapshot, s *replication.Status, ready bool) {
+	ended := &m.driver.callers.ended
+	commands := ended.commands.Load() + ended.reads.Load()
 	idle := commands == plan.commands
 	plan.commands = commands
 	if s.Switched != plan.switched {
-		plan.switched, plan.due = s.Switched, r.now()+rand.Int64N(int64(time.Minute))
+		plan.switched, plan.due = s.Switched, m.now()+rand.Int64N(int64(time.Minute))
 	}
 	_, freezes := m.m.(Freezer)
-	due := s.Switched > s.Snapshot && r.now() >= plan.due && r.core.Ready()
+	due := s.Switched > s.Snapshot && m.now() >= plan.due && ready
 	if due && (freezes || idle || m.saved.Load()+m.logged.Load() <= smallState) {
-		m.add(&replication.Output{NeedSnapshot: true})
+		m.queue.requestSnapshot()
 	}
-}
-
-// errNoVersions is why a replica without versions never serves outside clients.
-var errNoVersions = errors.New("replica: outside clients need Options.MaxVersion of 1 or more")
-
-// lag measures how far the machine is behind the log, without work for each entry.
-type lag struct {
-	index uint64 // index of a committed log entry; the time until it is applied shows how far the Machine is behind
-	since int64  // time (ns) since which the replica has waited for the Machine to apply the log entry lag.index
-}
-
-// behind reports whether an entry that was committed a second ago is not applied yet. The caller holds r.mu.
-func (r *Replica) behind() bool {
-	now := r.now()
-	if r.machine.applied >= r.lag.index {
-		r.lag = lag{r.core.Head().Committed, now}
-	}
-	return now-r.lag.since > int64(time.Second)
-}
-
-// serving returns the history of the service if this replica may serve outside clients, and otherwise the reason.
-func (r *Replica) serving() (history string, err error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	switch {
-	case r.failed != nil:
-		return "", r.failed
-	case r.core.Versions.Max == 0:
-		return "", errNoVersions
-	case !r.core.Ready():
-		return "", r.withProblem(errors.New("replica: not ready"))
-	case r.machine.version == 0:
-		return "", fmt.Errorf("replica: the service is still at version 0, held back by processors %v", r.core.Status().HeldBackBy)
-	case !r.core.Follows() || r.behind():
-		return "", errors.New("replica: more than a second behind the others: use another replica")
-	}
-	return historyOf(r.core.Head().Lineage), nil
 }

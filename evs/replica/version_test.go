@@ -22,7 +22,7 @@ func TestRollingUpgrade(t *testing.T) {
 		d.start(2, 0, 2)
 		d.do(1, "a", "0:2")
 		d.until(1, func(s Status) bool { return slices.Equal(s.HeldBackBy, []evs.ProcessorID{3}) })
-		if _, err := d.replicas[1].serving(); err == nil {
+		if _, err := d.replicas[1].driver.serving(); err == nil {
 			d.Error("a replica serves outside clients at version 0")
 		}
 		d.start(3, 0, 1)
@@ -93,16 +93,14 @@ func TestBackupWithVersions(t *testing.T) {
 	t.Parallel()
 	withDiaries(t, true, 1, 1, func(d *diaries) {
 		d.do(1, "wake 5s", "1:1")
-		d.replicas[1].mu.Lock()
-		d.replicas[1].machine.add(&replication.Output{NeedSnapshot: true})
-		d.replicas[1].mu.Unlock()
+		d.replicas[1].machine.queue.requestSnapshot()
 		d.until(1, func(s Status) bool { return !s.SnapshotDue })
 		d.do(1, "a", "1:2")
 		var backup bytes.Buffer
 		d.check(d.replicas[1].Backup(d.ctx, &backup))
-		history, err := d.replicas[1].serving()
+		history, err := d.replicas[1].driver.serving()
 		d.check(err)
-		events, _, err := d.replicas[1].readOutput(replication.Position{}, nil)
+		events, _, err := d.replicas[1].machine.output.read(replication.Position{}, nil)
 		d.check(err)
 		for _, r := range d.replicas {
 			r.Close()
@@ -110,12 +108,12 @@ func TestBackupWithVersions(t *testing.T) {
 		d.check(RestoreBackup(&backup, d.dir+"/4", "diary", 4))
 		d.start(4, 1, 1)
 		d.do(4, "a", "1:3")
-		if now, err := d.replicas[4].serving(); now == history || err != nil {
+		if now, err := d.replicas[4].driver.serving(); now == history || err != nil {
 			d.Errorf("the history is %q, %v; it was %q", now, err, history)
 		}
 		time.Sleep(6 * time.Second)
 		steps := d.steps(4)
-		later, _, err := d.replicas[4].readOutput(events[len(events)-1].Position, nil)
+		later, _, err := d.replicas[4].machine.output.read(events[len(events)-1].Position, nil)
 		if len(steps) != 5 || len(later) == 0 || later[0].Event != 4 || err != nil {
 			d.Errorf("the steps are %+v, and the events after the backup %+v, %v", steps, later, err)
 		}
@@ -130,12 +128,12 @@ func TestOtherOutput(t *testing.T) {
 		d.replicas[3].machine.state.Lock()
 		d.machines[3].salt = "other"
 		d.replicas[3].machine.state.Unlock()
-		_, more, _ := d.replicas[3].readOutput(replication.Position{Event: 1}, nil)
+		_, more, _ := d.replicas[3].machine.output.read(replication.Position{Event: 1}, nil)
 		d.do(1, "a", "1:1")
 		var events []replication.Event
 		for len(events) == 0 {
 			<-more
-			events, more, _ = d.replicas[3].readOutput(replication.Position{Event: 1}, nil)
+			events, more, _ = d.replicas[3].machine.output.read(replication.Position{Event: 1}, nil)
 		}
 		for range replication.DigestEntries {
 			_, err := d.replicas[1].Do(d.ctx, nil)
@@ -144,7 +142,7 @@ func TestOtherOutput(t *testing.T) {
 		if err := d.replicas[3].Wait(d.ctx); !errors.Is(err, ErrConflict) {
 			d.Errorf("the replica ends with %v", err)
 		}
-		if _, _, err := d.replicas[1].readOutput(events[0].Position, nil); !errors.Is(err, ErrConflict) {
+		if _, _, err := d.replicas[1].machine.output.read(events[0].Position, nil); !errors.Is(err, ErrConflict) {
 			d.Errorf("its follower gets %v", err)
 		}
 	})
@@ -155,14 +153,14 @@ func TestSlowFollower(t *testing.T) {
 	withDiaries(t, false, 1, 1, func(d *diaries) {
 		d.keep = 100
 		d.start(4, 1, 1)
-		p := d.replicas[4].newPipeline(d.session(4), 0)
+		p := d.replicas[4].driver.newPipeline(d.session(4), 0)
 		d.send(p, 0, "a", 100)
 		d.expect(p, 1, 100)
 		d.steps(1)
-		if _, _, err := d.replicas[4].readOutput(replication.Position{Event: 1}, nil); !errors.Is(err, ErrForgotten) {
+		if _, _, err := d.replicas[4].machine.output.read(replication.Position{Event: 1}, nil); !errors.Is(err, ErrForgotten) {
 			d.Errorf("a short ring gives %v, want ErrForgotten", err)
 		}
-		if events, _, err := d.replicas[1].readOutput(replication.Position{}, nil); len(events) == 0 || err != nil {
+		if events, _, err := d.replicas[1].machine.output.read(replication.Position{}, nil); len(events) == 0 || err != nil {
 			d.Errorf("a long ring gives %d events, %v", len(events), err)
 		}
 	})
@@ -173,7 +171,7 @@ func TestPipelineFull(t *testing.T) {
 	t.Parallel()
 	withDiaries(t, false, 1, 1, func(d *diaries) {
 		key := d.session(1)
-		p := d.replicas[1].newPipeline(key, 0)
+		p := d.replicas[1].driver.newPipeline(key, 0)
 		for range 18 {
 			d.check(p.send(d.ctx, 1000, [][]byte{[]byte("big")}))
 			d.steps(1)
@@ -188,7 +186,7 @@ func TestPipelineFull(t *testing.T) {
 				break
 			}
 		}
-		p = d.replicas[1].newPipeline(key, received)
+		p = d.replicas[1].driver.newPipeline(key, received)
 		d.send(p, received, "a", 2)
 		d.expect(p, 17, 18)
 	})
@@ -199,14 +197,14 @@ func TestPipelineBlocks(t *testing.T) {
 	t.Parallel()
 	withDiaries(t, false, 1, 1, func(d *diaries) {
 		r := d.replicas[1]
-		p := r.newPipeline(d.session(1), 0)
+		p := r.driver.newPipeline(d.session(1), 0)
 		d.c.Crash(2, 3)
 		d.send(p, 0, strings.Repeat("x", 1000), 20_000)
 		time.Sleep(time.Second)
-		r.mu.Lock()
+		r.driver.mu.Lock()
 		accepted := p.next - 1
-		r.mu.Unlock()
-		if accepted == 0 || accepted > mostUnreceived*batchBytes/1000 {
+		r.driver.mu.Unlock()
+		if accepted == 0 || accepted > maxUnreceived*batchBytes/1000 {
 			d.Errorf("the pipeline has accepted %d commands", accepted)
 		}
 		r.Close()
@@ -221,7 +219,7 @@ func TestPipelineAcknowledges(t *testing.T) {
 	t.Parallel()
 	withDiaries(t, false, 1, 1, func(d *diaries) {
 		r, key := d.replicas[1], d.session(1)
-		p := r.newPipeline(key, 0)
+		p := r.driver.newPipeline(key, 0)
 		d.send(p, 0, "a", 1)
 		d.expect(p, 1, 1)
 		r.machine.state.Lock() // no batch is answered meanwhile
@@ -232,7 +230,7 @@ func TestPipelineAcknowledges(t *testing.T) {
 			d.Errorf("%d commands were submitted, want 1", n)
 		}
 		d.expect(p, 2, 2)
-		late := r.newPipeline(key, 0)
+		late := r.driver.newPipeline(key, 0)
 		d.send(late, 0, "a", 1)
 		if _, _, err := late.receive(d.ctx); !errors.Is(err, ErrOldNumber) {
 			d.Errorf("an acknowledged command gets %v, want ErrOldNumber", err)

@@ -29,16 +29,3 @@ func (v *views) awaitedFor(d time.Duration) bool {
 	since := v.awaited.Load()
 	return since != nil && time.Since(*since) >= d
 }
-
-// pollUntil calls done at growing intervals until it reports true, or ctx ends. done gets the time since its last call.
-func pollUntil(ctx context.Context, done func(pause time.Duration) bool) error {
-	for pause := time.Duration(0); !done(pause); {
-		pause = min(2*pause+time.Millisecond, 100*time.Millisecond)
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-	return nil
-}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"stampede/evs"
@@ -22,24 +23,25 @@ func (r *Replica) ChangeVoters(ctx context.Context, add, remove []evs.ProcessorI
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	change := r.core.ChangeVoters(r.now(), numbers(add), numbers(remove))
-	defer r.core.CancelChange(change)
-	for r.step(); !change.Done; {
-		if r.failed != nil {
-			return r.failed
+	var change *replication.Change
+	r.driver.update(func(c *replication.Core, now int64) { change = c.ChangeVoters(now, numbers(add), numbers(remove)) })
+	defer r.driver.update(func(c *replication.Core, _ int64) { c.CancelChange(change) })
+	for {
+		var done bool
+		err := r.driver.update(func(*replication.Core, int64) { done = change.Done })
+		if done {
+			break
+		}
+		if err != nil {
+			return err
 		}
 		if ctx.Err() != nil {
-			return r.withProblem(ctx.Err())
+			return r.driver.explain(ctx.Err())
 		}
-		r.mu.Unlock()
 		select {
 		case <-time.After(votersInterval):
 		case <-ctx.Done():
 		}
-		r.mu.Lock()
-		r.step() // an earlier change may have been canceled
 	}
 	if change.Err != nil {
 		return fmt.Errorf("replica: %w", change.Err)
@@ -75,16 +77,16 @@ func (r *Replica) SetVoters(ctx context.Context, ids ...evs.ProcessorID) error {
 		return fmt.Errorf("replica: %w", err)
 	}
 	for again := time.Duration(0); ; again += votersInterval {
-		r.mu.Lock()
-		if r.failed != nil || r.core.VotersAre(voters) {
-			defer r.mu.Unlock()
-			return r.failed
+		var done bool
+		failed := r.driver.update(func(c *replication.Core, now int64) {
+			// The last attempt may have been lost with its epoch.
+			if done = c.VotersAre(voters); !done && again%votersRetry == 0 {
+				err = c.SetVoters(now, voters)
+			}
+		})
+		if failed != nil || done {
+			return failed
 		}
-		if again%votersRetry == 0 { // the last attempt may have been lost with its epoch
-			err = r.core.SetVoters(r.now(), voters)
-			r.step()
-		}
-		r.mu.Unlock()
 		if err != nil && !errors.Is(err, replication.ErrNotReady) {
 			return fmt.Errorf("replica: %w", err)
 		}
@@ -104,37 +106,37 @@ const (
 	votersRetry    = 25 * votersInterval   // interval at which SetVoters submits its change again
 )
 
-// vote is whether this replica votes, for the goroutine announceVote.
+// vote is whether this replica votes.
 type vote struct {
-	votes bool
-	wake  chan struct{}
+	*lifetime
+	service string
+	handle  *evs.Handle
+	votes   atomic.Bool
+	wake    chan struct{}
 }
 
-// set is called with r.mu held.
 func (v *vote) set(votes bool) {
-	if votes != v.votes {
-		v.votes = votes
-		rouse(v.wake)
+	if votes != v.votes.Load() {
+		v.votes.Store(votes)
+		notify(v.wake)
 	}
 }
 
-// announceVote keeps the replica in the group of voters while it votes. Processors choose the sequencer among the members of that group.
-func (r *Replica) announceVote() {
-	group := evs.GroupNamed(r.name + groups.VotersSuffix)
+// run keeps the replica in the group of voters while it votes. Processors choose the sequencer among the members of that group.
+func (v *vote) run() {
+	group := evs.GroupNamed(v.service + groups.VotersSuffix)
 	for {
 		select {
-		case <-r.vote.wake:
-		case <-r.stopped.Done():
+		case <-v.wake:
+		case <-v.stopped.Done():
 			return
 		}
-		r.mu.Lock()
-		change := r.handle.Leave
-		if r.vote.votes {
-			change = r.handle.Join
+		change := v.handle.Leave
+		if v.votes.Load() {
+			change = v.handle.Join
 		}
-		r.mu.Unlock()
-		if err := change(r.stopped, group); errors.Is(err, evs.ErrTooManyGroups) || errors.Is(err, evs.ErrDenied) { // other errors end the replica
-			r.log.Warn("the replica cannot announce that it votes, so the sequencer may be far from the voters", "why", err)
+		if err := change(v.stopped, group); errors.Is(err, evs.ErrTooManyGroups) || errors.Is(err, evs.ErrDenied) { // other errors end the replica
+			v.log.Warn("the replica cannot announce that it votes, so the sequencer may be far from the voters", "why", err)
 		}
 	}
 }

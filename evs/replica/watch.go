@@ -12,10 +12,10 @@ const warnAfterSeconds = 3
 
 // watch looks at the replica once a second. It logs why the service answers no commands, when it answers again, that the disk hangs or clocks are wrong, and
 // why the replica has ended.
-func (r *Replica) watch(log *slog.Logger) {
+func (r *Replica) watch() {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	hangs, clocks := false, clockLog{}
+	log, hangs, clocks, plan := r.log, false, clockLog{}, switchSnapshot{}
 	for last, logged, seconds := "", "", 0; ; {
 		select {
 		case <-tick.C:
@@ -27,7 +27,9 @@ func (r *Replica) watch(log *slog.Logger) {
 			}
 			return
 		}
-		s := r.look()
+		sample, ready := r.driver.sample()
+		r.machine.snapshotAfterSwitch(&plan, &sample, ready)
+		s := r.Status()
 		if hung := s.DiskSeconds >= diskHangSeconds; hung != hangs {
 			if hangs = hung; hung {
 				log.Warn("the disk does not finish a write; the service goes on as long as a majority of the voters has disks that write", "seconds", s.DiskSeconds)
@@ -80,15 +82,4 @@ func (l *clockLog) note(log *slog.Logger, s *Status) {
 		log.Warn("some clocks differ by more than a second; synchronize the clocks of the voters",
 			"processors", s.WrongClocks, "why", s.ClockProblem)
 	}
-}
-
-// look returns the present status, and remembers how long the log is.
-func (r *Replica) look() Status {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	c := r.core.Status()
-	r.progress.add(&c)
-	r.snapshotAfterSwitch(&c)
-	r.behind() // keeps the measurement current while no client asks
-	return r.status()
 }

@@ -1,0 +1,170 @@
+package replica
+
+import (
+	"slices"
+
+	"stampede/internal/replication"
+)
+
+// Requests that arrive together travel together, as one batch. A lane collects the requests of one source in order: the
+// callers of Do, those of Read, or one outside client. Its first batch is submitted
+//
+//   - when the lane has no batch under way, so that a lone request never waits;
+//   - when it is full, and the lane's window has room;
+//   - early, that is before either holds, if few batches are under way.
+//
+// The driver's lock guards all of this.
+
+const (
+	// batchBytes is the size of a full batch.
+	batchBytes = 64 << 10
+	// maxBatches is the window of a lane with commands.
+	maxBatches = 16
+)
+
+// batch is a number of requests. T holds them, and what their source needs for the answer.
+type batch[T any] struct {
+	lane         *lane[T]
+	count, bytes int
+	serial       uint64 // 0 until the batch is submitted
+	early        bool
+	data         T
+}
+
+// lane holds the batches of one source until they are submitted.
+type lane[T any] struct {
+	batcher *batcher[T]
+	limit   int // size of a full batch; with 0, each request is a batch by itself
+	window  int // number of batches that may be under way, beside the early ones
+	submit  func(c *replication.Core, now int64, b *batch[T]) (serial uint64)
+
+	waiting  []*batch[T]
+	underWay int         // number of submitted batches that have requests and no answer
+	early    int         // those of them that were submitted early
+	list     *[]*lane[T] // the list of the batcher that has this lane, or nil
+}
+
+// batcher shares the room for unanswered batches among lanes, which take turns.
+type batcher[T any] struct {
+	maxBatches, maxBytes int
+	depth                int // number of batches under way below which another one may be submitted early
+
+	ready    []*lane[T]           // lanes whose first batch waits only for room
+	filling  []*lane[T]           // lanes whose first batch could be submitted early
+	inFlight map[uint64]*batch[T] // by serial
+	bytes    int                  // of the batches in flight
+}
+
+// open returns the last batch if it has room for a request of this size, or nil.
+func (l *lane[T]) open(size int) *batch[T] {
+	if n := len(l.waiting); n > 0 && (l.waiting[n-1].count == 0 || l.waiting[n-1].bytes+size <= l.limit) {
+		return l.waiting[n-1]
+	}
+	return nil
+}
+
+// begin appends an empty batch.
+func (l *lane[T]) begin(data T) *batch[T] {
+	b := &batch[T]{lane: l, data: data}
+	l.waiting = append(l.waiting, b)
+	return b
+}
+
+// grow counts further requests of a batch that waits, or fewer ones.
+func (b *batch[T]) grow(count, bytes int) {
+	b.count, b.bytes = b.count+count, b.bytes+bytes
+	if count < 0 && b.count == 0 {
+		b.lane.waiting = without(b.lane.waiting, b)
+	}
+	b.lane.schedule()
+}
+
+// clear removes the batches that wait, and returns them.
+func (l *lane[T]) clear() (waiting []*batch[T]) {
+	waiting, l.waiting = l.waiting, nil
+	l.schedule()
+	return waiting
+}
+
+// schedule puts the lane into the list that fits its first batch.
+func (l *lane[T]) schedule() {
+	var list *[]*lane[T]
+	if len(l.waiting) > 0 {
+		full := len(l.waiting) > 1 || l.waiting[0].bytes >= l.limit
+		if l.underWay == 0 || full && l.underWay-l.early < l.window {
+			list = &l.batcher.ready
+		} else if !full && l.waiting[0].count > 0 {
+			list = &l.batcher.filling
+		}
+	}
+	l.move(list)
+}
+
+func (l *lane[T]) move(list *[]*lane[T]) {
+	if list == l.list {
+		return
+	}
+	if l.list != nil {
+		*l.list = without(*l.list, l)
+	}
+	if l.list = list; list != nil {
+		*list = append(*list, l)
+	}
+}
+
+// without removes an element that list has.
+func without[T any](list []*T, x *T) []*T {
+	i := slices.Index(list, x)
+	if i == 0 && len(list) > 1 { // the head of a queue, which may be long
+		list[0] = nil
+		return list[1:]
+	}
+	return slices.Delete(list, i, i+1)
+}
+
+// next returns the lane whose first batch is to be submitted now, or nil.
+func (r *batcher[T]) next(early bool) *lane[T] {
+	switch {
+	case len(r.inFlight) >= r.maxBatches || r.bytes >= r.maxBytes:
+	case len(r.ready) > 0:
+		return r.ready[0]
+	case early && len(r.filling) > 0 && len(r.inFlight) < r.depth:
+		return r.filling[0]
+	}
+	return nil
+}
+
+// submit gives the core all batches that are due.
+func (r *batcher[T]) submit(c *replication.Core, now int64, early bool) {
+	for l := r.next(early); l != nil; l = r.next(early) {
+		b := l.waiting[0]
+		l.waiting = without(l.waiting, b)
+		b.serial, b.early = l.submit(c, now, b), l.list == &r.filling
+		if r.inFlight == nil {
+			r.inFlight = map[uint64]*batch[T]{}
+		}
+		r.inFlight[b.serial] = b
+		l.move(nil) // the other lanes come first
+		r.account(b, 1)
+	}
+}
+
+// take returns a batch that is no longer under way, or nil if the serial is not one of this batcher.
+func (r *batcher[T]) take(serial uint64) *batch[T] {
+	b := r.inFlight[serial]
+	if b != nil {
+		delete(r.inFlight, serial)
+		r.account(b, -1)
+	}
+	return b
+}
+
+// account counts a batch as under way. A sign of -1 undoes that.
+func (r *batcher[T]) account(b *batch[T], sign int) {
+	r.bytes += sign * b.bytes
+	b.lane.underWay += sign * min(1, b.count)
+	if b.early {
+		b.lane.early += sign
+	}
+	b.lane.schedule()
+}

@@ -1,0 +1,216 @@
+package replica
+
+import (
+	"fmt"
+	"sync"
+	"time"
+
+	"stampede/evs"
+	"stampede/internal/replication"
+)
+
+// driver runs the protocol. It gives the core its inputs, and passes the outputs to the callers and to the queues of
+// the other parts. Its lock is never held while waiting.
+type driver struct {
+	*lifetime
+	store     *store
+	sender    *sender
+	vote      *vote
+	toDisk    *diskQueue
+	toMachine *workQueue
+
+	mu       sync.Mutex
+	core     *replication.Core
+	out      replication.Output
+	callers  callers
+	timer    *time.Timer
+	due      int64  // time at which the timer fires
+	applied  uint64 // index of the last entry that the machine has applied
+	version  int    // version of the service's rules after that entry
+	noWait   bool
+	lack     lack
+	progress progress
+	lag      lag
+	failed   error
+}
+
+// never is a time that is not reached.
+const never = 1 << 62
+
+// start begins to run a core, for a machine that has applied the log up to an index.
+func (d *driver) start(core *replication.Core, applied uint64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.core, d.applied = core, applied
+	d.due, d.timer = never, time.AfterFunc(never, d.tick)
+	d.step()
+}
+
+// update lets f give inputs to the core, and does what follows from them. It returns why the replica has ended, or nil.
+func (d *driver) update(f func(c *replication.Core, now int64)) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	f(d.core, d.now())
+	d.step()
+	return d.failed
+}
+
+// inspect lets f read the core. It returns why the replica has ended, or nil.
+func (d *driver) inspect(f func(*replication.Core)) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	f(d.core)
+	return d.failed
+}
+
+// err returns why the replica has ended, or nil.
+func (d *driver) err() error { return d.inspect(func(*replication.Core) {}) }
+
+// deliver gives the handle's events to the core, other than the questions of operators.
+func (d *driver) deliver(events []evs.Event) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	now := d.now()
+	for i := range events {
+		switch e := &events[i]; e.Kind {
+		case evs.Deliver:
+			if !replication.IsQuestion(e.Payload) {
+				d.core.Deliver(now, uint32(e.Sender), e.Guarantee == evs.Agreed, e.Payload)
+			}
+		case evs.Transitional:
+			d.core.Transitional()
+		case evs.Regular:
+			members := make([]uint32, len(e.Config.Members))
+			for i, m := range e.Config.Members {
+				members[i] = uint32(m.ID)
+			}
+			id := e.Config.ID
+			d.core.Regular(now, replication.ConfigID{Epoch: id.Epoch, Rep: uint32(id.Rep), RepIncarnation: id.RepIncarnation}, members)
+		}
+	}
+	d.step()
+	return d.failed
+}
+
+// outcome is what the machine reports after a piece of work.
+type outcome struct {
+	applied  uint64
+	progress *replication.Progress
+	answers  []replication.Answer // for the batches of this replica
+	reads    []replication.ReadReady
+	results  replication.Digest
+	states   []replication.Digest
+}
+
+// finish answers the callers who wait for an outcome. It returns the pipeline whose writeNow must be called, if any.
+func (d *driver) finish(o *outcome) (direct *pipeline, err error) {
+	err = d.update(func(c *replication.Core, now int64) {
+		direct = d.callers.answer(now, o.answers)
+		for _, read := range o.reads {
+			d.callers.ready(read.ID)
+		}
+		d.applied, d.version = o.applied, o.progress.Version
+		c.Stepped(o.progress)
+		c.Applied(now, o.applied, o.results)
+		for _, state := range o.states {
+			c.StateIs(now, state)
+		}
+	})
+	return direct, err
+}
+
+// step does what the core wants. The caller holds d.mu, and calls it after each input to the core.
+func (d *driver) step() {
+	if d.failed != nil {
+		return
+	}
+	if d.callers.due(d.core) {
+		d.callers.submit(d.core, d.now())
+	}
+	o := &d.out
+	d.core.Take(o)
+	if o.Failed != nil {
+		d.fail(conflict{o.Failed})
+		return
+	}
+	d.sender.add(o.Messages)
+	for _, serial := range o.Dropped {
+		d.callers.drop(serial)
+	}
+	d.toDisk.writes.add(o.Writes...)
+	d.toDisk.parts.add(o.Parts...)
+	d.addWork(o)
+	d.vote.set(d.core.Votes())
+	d.wakeAt(d.core.Deadline())
+	if d.noWait {
+		d.judge()
+	}
+	if d.callers.due(d.core) { // there is room for calls that waited, and perhaps no other event comes
+		d.step()
+	}
+}
+
+// addWork queues the committed entries in o, and the reads that they make possible. The caller holds d.mu.
+func (d *driver) addWork(o *replication.Output) {
+	w := work{entries: o.Committed, digest: o.NeedDigest}
+	if o.Restore.Index != 0 {
+		// The snapshot is opened now, because a later one may replace it before the machine restores it.
+		var err error
+		if w.restore, err = d.store.OpenSnapshot(o.Restore); err != nil {
+			d.fail(d.store.explain(err))
+			return
+		}
+	}
+	for _, read := range o.Reads {
+		if read.Index <= d.applied {
+			d.callers.ready(read.ID)
+		} else {
+			w.reads = append(w.reads, read)
+		}
+	}
+	if w.digest || w.restore != nil || len(w.entries)+len(w.reads) > 0 {
+		d.toMachine.add(w)
+	}
+	if o.NeedSnapshot {
+		d.toMachine.requestSnapshot()
+	}
+}
+
+// wakeAt makes tick run at the deadline or before. An earlier tick costs less than setting the timer for each message.
+func (d *driver) wakeAt(deadline int64) {
+	if deadline < d.due {
+		d.due = deadline
+		d.timer.Reset(time.Duration(max(0, deadline-d.now())))
+	}
+}
+
+func (d *driver) tick() {
+	d.update(func(c *replication.Core, now int64) {
+		d.due = never
+		c.Tick(now)
+	})
+}
+
+// end ends the replica. The cause is nil or evs.ErrClosed if the program has closed the replica or its processor.
+func (d *driver) end(cause error) {
+	if cause == evs.ErrClosed {
+		cause = nil
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.fail(cause)
+}
+
+// fail ends the replica, with nil if the program closes it. The caller holds d.mu.
+func (d *driver) fail(err error) {
+	if d.failed != nil {
+		return
+	}
+	if d.failed = ErrClosed; err != nil {
+		d.failed = fmt.Errorf("%w: %w", ErrClosed, err)
+	}
+	d.stop()
+	d.timer.Stop()
+	d.callers.refuse(d.failed)
+	d.callers.giveUp(d.core, d.failed, d.failed)
+}

@@ -1,0 +1,114 @@
+package replica
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+
+	"stampede/perf"
+)
+
+// call waits for the answer to a call, and counts it.
+func (d *driver) call(ctx context.Context, what call) ([]byte, error) {
+	result, err := d.await(ctx, what)
+	switch {
+	case err != nil:
+		d.callers.ended.errors.Add(1)
+	case what.kind == read:
+		d.callers.ended.reads.Add(1)
+	default:
+		d.callers.ended.commands.Add(1)
+	}
+	return result, err
+}
+
+// await waits for the answer to a call.
+func (d *driver) await(ctx context.Context, what call) ([]byte, error) {
+	l := &d.callers
+	if err := cmp.Or(l.checkLength(what.command), ctx.Err()); err != nil {
+		return nil, err
+	}
+	c := l.idle.Get().(*call)
+	what.done, what.began = c.done, d.now()
+	*c = what
+	d.mu.Lock()
+	if err := d.refusal(); err != nil {
+		d.mu.Unlock()
+		return nil, err
+	}
+	// Spinning would take a core from other callers, or from the goroutine that writes to disk.
+	spins := l.waiter != nil && (d.store.inMemory() || c.kind == read) && !l.any()
+	l.add(c)
+	d.flush()
+	d.mu.Unlock()
+
+	if spins {
+		l.waiter.await(c, d.lifetime)
+	}
+	select {
+	case <-c.done:
+	case <-ctx.Done():
+		if err := d.abandon(c, ctx.Err()); err != nil {
+			return nil, err
+		}
+	}
+	result, err := bytes.Clone(c.result), c.err
+	*c = call{done: c.done}
+	l.idle.Put(c)
+	return result, err
+}
+
+// refusal returns why no call is accepted now, or nil. The caller holds d.mu.
+func (d *driver) refusal() error { return cmp.Or(d.failed, d.lack.err) }
+
+// flush submits the batches that are due after new requests. The caller holds d.mu.
+func (d *driver) flush() {
+	if d.callers.due(d.core) {
+		d.step()
+	}
+}
+
+// abandon ends the wait of a call whose context has ended. It returns nil if there is an answer now.
+func (d *driver) abandon(c *call, cause error) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	select {
+	case <-c.done:
+		return nil
+	default:
+	}
+	cause = d.withProblem(cause)
+	b := c.batch
+	if b.data.waiting--; b.serial == 0 {
+		b.data.calls = without(b.data.calls, c)
+		b.grow(-1, -c.size())
+	}
+	if b.serial == 0 || c.kind == read {
+		return cause
+	}
+	if b.data.waiting == 0 {
+		d.core.Abandon(b.serial)
+	}
+	return fmt.Errorf("%w: %w", ErrUnknown, cause)
+}
+
+// hasCallers reports whether something that was submitted waits for an answer.
+func (d *driver) hasCallers() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.callers.any()
+}
+
+// pending returns how many commands and reads wait for an answer.
+func (d *driver) pending() int {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.callers.pending()
+}
+
+func (d *driver) answerTimes() *perf.Histogram {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return new(d.callers.times)
+}

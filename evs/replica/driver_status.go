@@ -1,0 +1,157 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"stampede/evs"
+	"stampede/internal/replication"
+)
+
+// status returns the present status, without the name and the disk.
+func (d *driver) status() Status {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	c := d.core.Status()
+	upToDate, _ := d.progress.judge(&c)
+	s := Status{
+		Processor: evs.ProcessorID(d.core.Self), Epoch: c.Epoch, Applied: d.applied, Committed: c.Committed,
+		Last: c.Last, OnDisk: c.OnDisk, Snapshot: c.Snapshot, UpToDate: upToDate,
+		Problem: d.problem(&c), CatchingUp: c.CatchingUp,
+		ReceivedBytes: c.ReceivedBytes, SnapshotBytes: c.SnapshotBytes, Dropped: c.Dropped,
+		ChangesVoters: true, Voters: processors(c.Voters), DiffersFrom: processors(c.DiffersFrom),
+		Version: c.Version, Revision: c.Revision, MaxVersion: d.core.Versions.Max,
+		HeldBackBy: processors(c.HeldBackBy), SnapshotDue: c.Switched > c.Snapshot,
+		WrongClocks: processors(c.WrongClocks), TimeAhead: c.TimeAhead, ClockProblem: c.ClockProblem,
+	}
+	if c.Time != 0 {
+		s.Time = time.Unix(0, c.Time).UTC()
+	}
+	if t := &d.callers.times; t.Count() > 0 {
+		s.AnswerP50, s.AnswerP99, s.AnswerP999 = time.Duration(t.Quantile(0.5)), time.Duration(t.Quantile(0.99)), time.Duration(t.Quantile(0.999))
+	}
+	if d.core.Head().Lineage != 0 {
+		s.History = historyOf(d.core.Head().Lineage)
+	}
+	if c.State.Index != 0 {
+		s.State, s.StateEntry = fmt.Sprintf("%016x", c.State.Sum), c.State.Index
+	}
+	if d.failed != nil {
+		s.Epoch = 0
+	}
+	for _, o := range c.Replicas {
+		if o.ID != d.core.Self {
+			s.Others = append(s.Others, Other{evs.ProcessorID(o.ID), o.Voter, o.Present, o.Durable})
+		}
+	}
+	return s
+}
+
+// problem returns Status.Problem. The caller holds d.mu.
+func (d *driver) problem(s *replication.Status) string {
+	if d.failed != nil {
+		return d.failed.Error()
+	}
+	_, disks := d.progress.judge(s)
+	return s.Problem + disks
+}
+
+// withProblem adds to an error why the service does not answer, if that is known. The caller holds d.mu.
+func (d *driver) withProblem(err error) error {
+	if problem := d.problem(new(d.core.Status())); problem != "" {
+		return fmt.Errorf("%w: %s", err, problem)
+	}
+	return err
+}
+
+// explain is withProblem for those who do not hold d.mu.
+func (d *driver) explain(err error) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.withProblem(err)
+}
+
+// sample notes how far the log and the machine are. It is called once a second.
+func (d *driver) sample() (_ replication.Status, ready bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	s := d.core.Status()
+	d.progress.add(&s)
+	d.behind() // keeps the measurement current while no client asks
+	return s, d.core.Ready()
+}
+
+// errNoVersions is why a replica without versions never serves outside clients.
+var errNoVersions = errors.New("replica: outside clients need Options.MaxVersion of 1 or more")
+
+// lag measures how far the machine is behind the log, without work for each entry.
+type lag struct {
+	index uint64 // index of a committed log entry; the time until it is applied shows how far the Machine is behind
+	since int64  // time (ns) since which the replica has waited for the Machine to apply the log entry lag.index
+}
+
+// behind reports whether an entry that was committed a second ago is not applied yet. The caller holds d.mu.
+func (d *driver) behind() bool {
+	now := d.now()
+	if d.applied >= d.lag.index {
+		d.lag = lag{d.core.Head().Committed, now}
+	}
+	return now-d.lag.since > int64(time.Second)
+}
+
+// serving returns the history of the service if this replica may serve outside clients, and otherwise the reason.
+func (d *driver) serving() (history string, err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	switch {
+	case d.failed != nil:
+		return "", d.failed
+	case d.core.Versions.Max == 0:
+		return "", errNoVersions
+	case !d.core.Ready():
+		return "", d.withProblem(errors.New("replica: not ready"))
+	case d.version == 0:
+		return "", fmt.Errorf("replica: the service is still at version 0, held back by processors %v", d.core.Status().HeldBackBy)
+	case !d.core.Follows() || d.behind():
+		return "", errors.New("replica: more than a second behind the others: use another replica")
+	}
+	return historyOf(d.core.Head().Lineage), nil
+}
+
+// lack records since when and why the service has no working majority, for Options.NoWait.
+type lack struct {
+	since int64 // time (ns) since which the service cannot answer commands; 0 while it can, and without Options.NoWait
+	err   error // ErrNoQuorum with its reason, for refusing calls; nil while a majority is present, or may still agree in time
+}
+
+// agreementTimeout is how long replicas may take to agree before NoWait counts it as the lack of a majority.
+const agreementTimeout = int64(time.Second)
+
+// judge refuses the calls that would have to wait for a majority. The caller holds d.mu.
+func (d *driver) judge() {
+	now := d.now()
+	if d.core.Ready() || d.core.Comparing() {
+		d.lack = lack{}
+		return
+	}
+	if d.lack.since == 0 {
+		d.lack.since = now
+	}
+	s := d.core.Status()
+	present, others := 0, 0
+	for _, o := range s.Replicas {
+		if o.Voter && o.Present {
+			present++
+		} else if o.Present {
+			others++
+		}
+	}
+	if d.lack.err = nil; now-d.lack.since < agreementTimeout && (2*present > len(s.Voters) || present+others == 0) {
+		d.wakeAt(d.lack.since + agreementTimeout)
+		return
+	}
+	d.lack.err = fmt.Errorf("%w: %s", ErrNoQuorum, s.Problem)
+	d.callers.refuse(d.lack.err)
+	d.callers.giveUp(d.core, errors.New(s.Problem), d.lack.err)
+}
