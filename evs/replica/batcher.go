@@ -11,7 +11,10 @@ import (
 //
 //   - when the lane has no batch under way, so that a lone request never waits;
 //   - when it is full, and the lane's window has room;
-//   - early, that is before either holds, if few batches are under way.
+//   - early, that is before either holds, if few batches are under way and the replica waits only for the network.
+//
+// So the load decides the size of batches. Commands collect while the replica's disk or machine is busy (callers.due),
+// and while other goroutines wait for a core (driver.run).
 //
 // The driver's lock guards all of this.
 
@@ -20,6 +23,8 @@ const (
 	batchBytes = 64 << 10
 	// maxBatches is the window of a lane with commands.
 	maxBatches = 16
+	// earlyDepth is the number of batches under way below which a batcher submits another one early.
+	earlyDepth = 16
 )
 
 // batch is a number of requests. T holds them, and what their source needs for the answer.
@@ -47,7 +52,6 @@ type lane[T any] struct {
 // batcher shares the room for unanswered batches among lanes, which take turns.
 type batcher[T any] struct {
 	maxBatches, maxBytes int
-	depth                int // number of batches under way below which another one may be submitted early
 
 	ready    []*lane[T]           // lanes whose first batch waits only for room
 	filling  []*lane[T]           // lanes whose first batch could be submitted early
@@ -128,7 +132,7 @@ func (r *batcher[T]) next(early bool) *lane[T] {
 	case len(r.inFlight) >= r.maxBatches || r.bytes >= r.maxBytes:
 	case len(r.ready) > 0:
 		return r.ready[0]
-	case early && len(r.filling) > 0 && len(r.inFlight) < r.depth:
+	case early && len(r.filling) > 0 && len(r.inFlight) < earlyDepth:
 		return r.filling[0]
 	}
 	return nil

@@ -31,8 +31,6 @@ type callers struct {
 const (
 	// maxSingles is how many calls such as DoAs may be under way.
 	maxSingles = 256
-	// maxAsked is how many batches of reads may wait for the other voters.
-	maxAsked = 4
 	// maxSegments and maxPipelineBytes limit the unanswered batches of all outside clients.
 	maxSegments      = 1024
 	maxPipelineBytes = 8 << 20
@@ -79,7 +77,7 @@ func (l *callers) init(messageBytes int) {
 	l.longest = messageBytes - replication.MessageOverhead - replication.BatchOverhead - replication.CommandOverhead
 	l.idle.New = func() any { return &call{done: make(chan struct{}, 1)} }
 	l.local = batcher[callList]{maxBatches: unlimited, maxBytes: unlimited}
-	l.asked = batcher[callList]{maxBatches: unlimited, maxBytes: unlimited, depth: maxAsked}
+	l.asked = batcher[callList]{maxBatches: unlimited, maxBytes: unlimited}
 	l.outside = batcher[segment]{maxBatches: maxSegments, maxBytes: maxPipelineBytes}
 	l.commands = lane[callList]{batcher: &l.local, limit: l.batchLimit(), window: maxBatches, submit: submitCalls}
 	l.singles = lane[callList]{batcher: &l.local, window: maxSingles, submit: submitCalls}
@@ -91,7 +89,8 @@ func (l *callers) batchLimit() int { return min(batchBytes, l.longest) }
 // checkLength returns ErrTooLarge if a command does not fit into a message.
 func (l *callers) checkLength(command []byte) error {
 	if n := len(command); n > l.longest {
-		return fmt.Errorf("replica: %w: the command has %d bytes, and can have %d; see Limits.MaxMessageBytes of the processors", ErrTooLarge, n, l.longest)
+		return fmt.Errorf("replica: %w: the command has %d bytes, and can have %d; "+
+			"see Limits.MaxMessageBytes of the processors", ErrTooLarge, n, l.longest)
 	}
 	return nil
 }
@@ -135,16 +134,17 @@ func (l *callers) add(c *call) {
 	b.grow(1, c.size())
 }
 
-// due reports whether there is something to submit now.
-func (l *callers) due(c *replication.Core) bool {
-	return (l.asked.next(true) != nil || l.local.next(true) != nil || l.outside.next(true) != nil) && c.Ready()
+// due reports whether there is something to submit now, with or without early batches.
+func (l *callers) due(c *replication.Core, early bool) bool {
+	idle := early && !c.HasBacklog()
+	return (l.asked.next(early) != nil || l.local.next(idle) != nil || l.outside.next(idle) != nil) && c.Ready()
 }
 
 // submit gives the core all batches that are due.
 func (l *callers) submit(c *replication.Core, now int64) {
 	l.asked.submit(c, now, true)
-	l.local.submit(c, now, true)
-	l.outside.submit(c, now, true)
+	l.local.submit(c, now, !c.HasBacklog())
+	l.outside.submit(c, now, !c.HasBacklog())
 }
 
 // submitCalls gives a batch of calls to the core.

@@ -18,11 +18,13 @@ type driver struct {
 	vote      *vote
 	toDisk    *diskQueue
 	toMachine *workQueue
+	early     chan struct{} // wakes run
 
 	mu       sync.Mutex
 	core     *replication.Core
 	out      replication.Output
 	callers  callers
+	yielding bool // whether run is about to submit the early batches
 	timer    *time.Timer
 	due      int64  // time at which the timer fires
 	applied  uint64 // index of the last entry that the machine has applied
@@ -124,7 +126,7 @@ func (d *driver) step() {
 	if d.failed != nil {
 		return
 	}
-	if d.callers.due(d.core) {
+	if d.callers.due(d.core, true) {
 		d.callers.submit(d.core, d.now())
 	}
 	o := &d.out
@@ -145,7 +147,7 @@ func (d *driver) step() {
 	if d.noWait {
 		d.judge()
 	}
-	if d.callers.due(d.core) { // there is room for calls that waited, and perhaps no other event comes
+	if d.callers.due(d.core, true) { // there is room for calls that waited, and perhaps no other event comes
 		d.step()
 	}
 }

@@ -5,7 +5,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"runtime"
 
+	"stampede/internal/replication"
 	"stampede/perf"
 )
 
@@ -62,10 +64,28 @@ func (d *driver) await(ctx context.Context, what call) ([]byte, error) {
 // refusal returns why no call is accepted now, or nil. The caller holds d.mu.
 func (d *driver) refusal() error { return cmp.Or(d.failed, d.lack.err) }
 
-// flush submits the batches that are due after new requests. The caller holds d.mu.
+// flush submits the batches that are due after new requests, and leaves early ones to run. The caller holds d.mu.
 func (d *driver) flush() {
-	if d.callers.due(d.core) {
+	switch {
+	case d.callers.due(d.core, false):
 		d.step()
+	case !d.yielding && d.callers.due(d.core, true):
+		d.yielding = true
+		notify(d.early)
+	}
+}
+
+// run submits early batches until the replica ends. It first yields to the goroutines that are ready to run, which may
+// add their requests. If that takes long, the next input of the core submits them.
+func (d *driver) run() {
+	for {
+		select {
+		case <-d.early:
+		case <-d.stopped.Done():
+			return
+		}
+		runtime.Gosched()
+		d.update(func(*replication.Core, int64) { d.yielding = false })
 	}
 }
 

@@ -41,7 +41,7 @@ type segment struct {
 }
 
 // maxUnreceived is how many batches a pipeline may have, so that a client that reads no results is soon stopped.
-const maxUnreceived = 2 * maxBatches
+const maxUnreceived = 2*maxBatches + earlyDepth
 
 // newPipeline returns a pipeline for a client that has the results up to number received. The next command has the number after it.
 func (d *driver) newPipeline(key replication.SessionKey, received uint64) *pipeline {

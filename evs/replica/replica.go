@@ -194,7 +194,7 @@ func (r *Replica) assemble(m Machine, origin *origin, o *Options) {
 	r.vote = vote{lifetime: life, service: r.name, handle: r.handle, wake: make(chan struct{}, 1)}
 	r.driver = driver{
 		lifetime: life, store: &r.store, sender: &r.sender, vote: &r.vote,
-		toDisk: newDiskQueue(), toMachine: newWorkQueue(), noWait: o.NoWait,
+		toDisk: newDiskQueue(), toMachine: newWorkQueue(), early: make(chan struct{}, 1), noWait: o.NoWait,
 	}
 	r.disk = disk{
 		lifetime: life, driver: d, store: &r.store, queue: d.toDisk,
@@ -254,7 +254,7 @@ func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
 		return err
 	}
 	r.driver.start(core, stored.Snapshot.Index)
-	for _, f := range []func(){r.receive, r.apply, r.watch, r.disk.run, r.sender.run, r.vote.run} {
+	for _, f := range []func(){r.receive, r.apply, r.watch, r.driver.run, r.disk.run, r.sender.run, r.vote.run} {
 		r.running.Go(f)
 	}
 	return nil

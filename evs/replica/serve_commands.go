@@ -55,7 +55,10 @@ func (c *connection) commands(h *port.Hello) (err error) {
 	if err != nil {
 		return err
 	}
-	s := &commandStream{connection: c, pipeline: c.r.driver.newPipeline(key, h.Number), last: h.Number, acked: h.Number, progress: make(chan struct{}, 1)}
+	s := &commandStream{
+		connection: c, pipeline: c.r.driver.newPipeline(key, h.Number),
+		last: h.Number, acked: h.Number, progress: make(chan struct{}, 1),
+	}
 	defer s.pipeline.close()
 	s.answered.Store(h.Number)
 	if tcp, ok := c.conn.(*net.TCPConn); ok { // any other type may change the bytes, as TLS does

@@ -48,6 +48,9 @@ func (c *Core) Ready() bool {
 	return c.exchange.phase == open && c.comparison.mayAnswer() && !c.offers.holds()
 }
 
+// HasBacklog reports whether entries wait for this replica's disk or machine.
+func (c *Core) HasBacklog() bool { return c.ledger.backlogBytes() > 0 }
+
 // Follows reports whether this replica has all entries that were ordered in the open epoch.
 func (c *Core) Follows() bool { return c.exchange.phase == open && c.epoch.follows }
 

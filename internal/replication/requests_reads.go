@@ -21,7 +21,7 @@ type question struct {
 }
 
 // questions is the maximum number of unanswered questions. Further reads wait, and then share one question.
-const questions = 4
+const questions = 16
 
 func (r *requests) read() (id uint64) {
 	if !r.waits() {
