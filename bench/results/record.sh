@@ -77,7 +77,7 @@ mv "$recording" bench/results
 cp "$scratch/report.html" docs
 make figures
 chromium --headless --no-sandbox --disable-gpu --disable-background-networking --hide-scrollbars \
-	--user-data-dir="$scratch/chromium" --window-size=1000,880 --screenshot="$PWD/docs/report.png" \
+	--user-data-dir="$scratch/chromium" --window-size=1000,850 --screenshot="$PWD/docs/report.png" \
 	"file://$scratch/report.html" 2>/dev/null
 if [ $status != 0 ]; then
 	echo "record.sh: not all runs were right: see $scratch/log" >&2
