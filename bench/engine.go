@@ -125,7 +125,7 @@ func (s *Scenario) validateEngine(refuse func(bool, string, ...any)) {
 		refuse(!s.networked(), "engine %s needs lab or on: each of its hosts wants an address of its own", s.Engine)
 		without(s.Size > cclient.MaxMessage, "size", s.Size, fmt.Sprintf("the limit is %d bytes", cclient.MaxMessage))
 	}
-	for _, f := range s.changedFlags() {
+	for _, f := range s.canonical().changedFlags() {
 		without(e.lacks[f.Name] != "", f.Name, f.Value, e.lacks[f.Name])
 	}
 	if e.validate != nil {

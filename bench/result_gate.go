@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strings"
 
@@ -43,22 +44,29 @@ type measure struct {
 	isRate      bool // whether it is a throughput, and not a time in µs
 	gated       bool // whether it can fail the gate
 	values      []float64
-	missed      int // number of repetitions that have no value, because their rate was not reached
 }
+
+// missedRate is the value of a repetition whose rate was not reached. It ranks as slower than any measured time.
+const missedRate = 10 * float64(maxLatency) / 1e3
+
+// missed reports whether the rate was not reached in at least half of the repetitions.
+func (m measure) missed() bool { return !m.isRate && median(m.values) >= missedRate/2 }
 
 // measures returns the figures that are compared.
 func measures(results []Result) (all []measure) {
 	key := func(r *Result) string {
 		return fmt.Sprintf("%s/socket-fallback=%t/timed-from-sending=%t/suite-load=%t/",
-			r.reported().path(), r.SocketFallback != "", r.timedFromSending, r.Suite == loadSuite)
+			r.reported().canonical().path(), r.SocketFallback != "", r.timedFromSending, r.Suite == loadSuite)
 	}
 	for _, runs := range groupBy(pointers(results), key) {
 		r := runs[0]
 		add := func(figure string, isRate, gated bool, of func(*Result) float64) {
 			m := measure{key: key(r) + figure, run: r.about() + ", " + bytesOf(&r.Scenario), figure: figure,
-				isRate: isRate, gated: gated && !r.Peer(), missed: missedRates(runs)}
+				isRate: isRate, gated: gated && !r.Peer()}
 			for _, r := range runs {
-				if v := of(r); r.hasGap() && !r.RateNotReached && (v > 0 || isRate) {
+				if r.RateNotReached {
+					m.values = append(m.values, missedRate)
+				} else if v := of(r); r.hasGap() && (v > 0 || isRate) {
 					m.values = append(m.values, v)
 				}
 			}
@@ -82,7 +90,7 @@ func measures(results []Result) (all []measure) {
 	for _, s := range sweeps(results) {
 		if r := s[0]; r.Suite == loadSuite {
 			unit, _ := r.unit()
-			settings := r.reported()
+			settings := r.reported().canonical()
 			settings.Rate = 0
 			m := measure{key: settings.path() + "/p99=" + span(r.P99BoundUS),
 				run: unit + ", " + r.seriesLabel(), figure: "knee", isRate: true, gated: !r.Peer()}
@@ -113,7 +121,7 @@ type comparison struct {
 	rows        [][]string // with the columns of comparisonHead
 	notes       []string
 	regressions int
-	tooFew      bool // whether a figure has too few repetitions for any confidence
+	tooFew      bool // whether a figure has too few repetitions for the U test
 }
 
 var comparisonHead = []string{"run", "figure", "before", "now", "change", "confidence", "verdict"}
@@ -134,13 +142,10 @@ func (g *Gate) compare(results []Result) *comparison {
 			continue
 		}
 		switch old := earlier[i]; {
-		case m.gated && m.missed > len(m.values) && old.missed == 0 && old.values != nil:
-			c.rows = append(c.rows, []string{m.run, m.figure, span(median(old.values)), "-", "-", "-", "RATE NOT REACHED"})
-			c.regressions++
-		case m.missed > len(m.values) || old.missed > len(old.values):
-			skip(m, "rate not reached")
 		case m.values == nil || old.values == nil || median(old.values) == 0:
 			skip(m, "one of the benches has no "+m.figure)
+		case old.missed():
+			skip(m, "the earlier bench did not reach the rate")
 		default:
 			if pairs = append(pairs, [2]measure{old, m}); m.gated {
 				gated++
@@ -160,8 +165,8 @@ func (g *Gate) compare(results []Result) *comparison {
 		c.notes = append(c.notes, "Some of the earlier runs lacked CPU time, which may hide a regression.")
 	}
 	if c.tooFew {
-		c.notes = append(c.notes, "The repetitions are too few for any confidence, so that a figure fails "+
-			"only if it is twice as slow. Run both benches with --repeat 10.")
+		c.notes = append(c.notes, "With so few repetitions, a figure can be up to twice as slow without failing. "+
+			"Run both benches with --repeat 10.")
 	}
 	return c
 }
@@ -174,6 +179,15 @@ func median(values []float64) float64 {
 	return benchmath.AssumeNothing.Summary(sample(values), 0.95).Center
 }
 
+// logSample returns the logarithms of values, which are closer to a normal distribution than times and rates are.
+func logSample(values []float64) *benchmath.Sample {
+	logs := make([]float64, len(values))
+	for i, v := range values {
+		logs[i] = math.Log1p(max(0, v))
+	}
+	return sample(logs)
+}
+
 // lowestP returns the p-value of the U test for two samples that do not overlap.
 func lowestP(n, m int) float64 {
 	p := 2.
@@ -184,18 +198,23 @@ func lowestP(n, m int) float64 {
 }
 
 // add compares two measures. A slowdown by a factor above limit is a regression, if its p-value is at most alpha.
+// If the repetitions are so few that the U test cannot reach alpha, Welch's t-test takes its place. That needs a
+// variance, so it then also counts if each repetition is twice as slow as each earlier one.
 func (c *comparison) add(old, m measure, alpha, limit float64) {
 	before, after := median(old.values), median(m.values)
-	slowdown, format := after/before, span
+	slowdown, least, format := after/before, slices.Min(m.values)/slices.Max(old.values), span
 	if m.isRate {
-		slowdown, format = before/after, grouped
+		slowdown, least, format = before/after, slices.Min(old.values)/slices.Max(m.values), grouped
 	}
 	test := benchmath.AssumeNothing.Compare(sample(old.values), sample(m.values))
 	verdict, tooFew := "ok", lowestP(test.N1, test.N2) > alpha
+	if tooFew {
+		test = benchmath.AssumeNormal.Compare(logSample(old.values), logSample(m.values))
+	}
 	switch {
 	case !m.gated:
 		verdict = "not judged"
-	case slowdown > limit && (test.P <= alpha || tooFew && slowdown >= 2):
+	case slowdown > limit && (test.P <= alpha || tooFew && least >= 2):
 		verdict = "SLOWER"
 		c.regressions++
 	case tooFew:
@@ -206,8 +225,11 @@ func (c *comparison) add(old, m measure, alpha, limit float64) {
 	case slowdown < 1/limit && test.P <= alpha:
 		verdict = "faster"
 	}
-	change := fmt.Sprintf("%+.1f %%", 100*(after/before-1))
-	c.rows = append(c.rows, []string{m.run, m.figure, format(before), format(after), change, test.String(), verdict})
+	present, change := format(after), fmt.Sprintf("%+.1f %%", 100*(after/before-1))
+	if m.missed() {
+		present, change = "rate not reached", "-"
+	}
+	c.rows = append(c.rows, []string{m.run, m.figure, format(before), present, change, test.String(), verdict})
 }
 
 func (c *comparison) err() error {

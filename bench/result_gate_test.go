@@ -24,20 +24,21 @@ func gateOf(t *testing.T, results []Result) *Gate {
 
 func TestGateTellsASlowdownFromNoise(t *testing.T) {
 	chance := rand.New(rand.NewPCG(1, 2))
-	plan := planOf(t, func(q *Request) { q.Suites, q.Repeat = []string{"quick"}, 10 })
-	measure := func(slowdown, noise float64) (results []Result) {
+	measure := func(plan *Plan, slowdown, noise float64) (results []Result) {
 		for _, s := range plan.Runs {
 			factor := slowdown * math.Exp(noise*chance.NormFloat64())
 			results = append(results, resultOf(s, 1e6/factor, 100*factor))
 		}
 		return results
 	}
-	for _, c := range []struct{ slowdown, noise, least, most float64 }{
-		{1, 0.5, 0, 2}, {1.1, 0.02, 0, 0}, {0.5, 0.1, 0, 0}, {4. / 3, 0.1, 20, 20},
+	for _, c := range []struct{ rounds, slowdown, noise, least, most float64 }{
+		{10, 1, 0.5, 0, 1}, {10, 1.1, 0.02, 0, 0}, {10, 0.5, 0.1, 0, 0}, {10, 4. / 3, 0.1, 20, 20},
+		{3, 1, 0.3, 0, 1}, {3, 4. / 3, 0.05, 20, 20}, {1, 1, 0.15, 0, 1},
 	} {
+		plan := planOf(t, func(q *Request) { q.Suites, q.Repeat = []string{"quick"}, int(c.rounds) })
 		alarms := 0.
 		for range 20 {
-			if gateOf(t, measure(1, c.noise)).compare(measure(c.slowdown, c.noise)).err() != nil {
+			if gateOf(t, measure(plan, 1, c.noise)).compare(measure(plan, c.slowdown, c.noise)).err() != nil {
 				alarms++
 			}
 		}
@@ -61,7 +62,7 @@ func TestGateSaysWhatItCannotJudge(t *testing.T) {
 		"it has seal=on":           {flood(100), sealed, true},
 		"only in the earlier file": {append(flood(100), sealed...), flood(100), false},
 		"not judged":               {[]Result{floodOf("etcd", 0, 100)}, []Result{floodOf("etcd", 0, 1)}, false},
-		"RATE NOT REACHED":         {modelled(paced, 2000), modelled(paced, 900), true},
+		"rate not reached":         {modelled(paced, 2000), modelled(paced, 900), true},
 		"knee":                     {modelled(loadPlan(t, 5), 9000), modelled(loadPlan(t, 5), 6000), true},
 	} {
 		var b strings.Builder
@@ -69,6 +70,27 @@ func TestGateSaysWhatItCannotJudge(t *testing.T) {
 		if found.write(&b); !strings.Contains(b.String(), want) || (found.err() != nil) != c.fails {
 			t.Errorf("want %q: %v%s", want, found.err(), &b)
 		}
+	}
+}
+
+func TestGateCountsAMissedRateAsSlowest(t *testing.T) {
+	plan := planOf(t, func(q *Request) { q.Base.Rate, q.Repeat = 1000, 10 })
+	missing := func(n int) []Result { return append(modelled(plan, 900)[:n], modelled(plan, 2000)[n:]...) }
+	for _, c := range []struct{ before, after, regressions int }{
+		{1, 10, 1}, {0, 7, 1}, {0, 1, 0}, {4, 6, 0}, {9, 0, 0},
+	} {
+		if found := gateOf(t, missing(c.before)).compare(missing(c.after)); found.regressions != c.regressions {
+			t.Errorf("%+v: %q", c, found.rows)
+		}
+	}
+}
+
+// benchstat pairs the runs of two releases by their names.
+func TestNamesKeepAnExplicitDefault(t *testing.T) {
+	s := Default()
+	s.Clients = 1
+	if !strings.HasSuffix(s.path(), "/clients=1") {
+		t.Error(s.path())
 	}
 }
 

@@ -36,6 +36,10 @@ func (q *Request) expandLoad(line string) []Scenario {
 	})
 }
 
+func (q *Request) namesLoadSuite() bool {
+	return slices.ContainsFunc(q.Suites, func(name string) bool { return strings.EqualFold(name, loadSuite) })
+}
+
 // hasLoadSuite reports whether further runs may follow from the results.
 func hasLoadSuite(runs []Scenario) bool {
 	return slices.ContainsFunc(runs, func(s Scenario) bool { return s.Suite == loadSuite })
@@ -165,7 +169,7 @@ func markKnees(results []Result) {
 	}
 }
 
-// describeKnee returns the median knee in words.
+// describeKnee returns the median knee in words, with the reasons to doubt it.
 func (s sweep) describeKnee() string {
 	unit, _ := s[0].unit()
 	low, middle, high := spread(s.knees(), (*Result).load)
@@ -179,11 +183,20 @@ func (s sweep) describeKnee() string {
 	if low < high {
 		text += fmt.Sprintf(" (%s … %s)", grouped(low), grouped(high))
 	}
-	if slices.ContainsFunc(s, func(r *Result) bool {
-		return r.load() > middle && !r.withinBound() && r.pausesExplainTail()
-	}) {
-		text += "; limited by pauses"
+	add := func(doubt string, applies func(*Result) bool) {
+		if slices.ContainsFunc(s, applies) {
+			text += "; " + doubt
+		}
 	}
+	add("limited by pauses", func(r *Result) bool {
+		return r.load() > middle && !r.withinBound() && r.pausesExplainTail()
+	})
+	add("too few samples for a p99: raise --duration", func(r *Result) bool {
+		return r.load() > middle && r.carried() && r.slower((*Latency).p99) == 0
+	})
+	add("some runs failed", func(r *Result) bool { return r.Wrong() != nil })
+	_, _, clocks := spread(s, func(r *Result) float64 { return r.ClockUncertaintyUS })
+	add("clocks uncertain by "+span(clocks), func(r *Result) bool { return r.timesOthers() && clocks > r.P99BoundUS/2 })
 	return text
 }
 

@@ -56,6 +56,22 @@ func TestSuiteLoadFindsTheKnee(t *testing.T) {
 	}
 }
 
+func TestKneeNamesWhatElseMayHaveLimitedIt(t *testing.T) {
+	plan := planOf(t, func(q *Request) { q.Rates = []float64{10, 20} })
+	for want, change := range map[string]func(*Result){
+		"at least 60 messages/s":                                     func(*Result) {},
+		"30 messages/s; too few samples for a p99: raise --duration": func(r *Result) { r.LatencyUS.Count = 60 },
+		"30 messages/s; some runs failed":                            func(r *Result) { r.Error = "leadership lost" },
+		"at least 60 messages/s; clocks uncertain by " + span(30e3):  func(r *Result) { r.ClockUncertaintyUS = 30e3 },
+	} {
+		results := modelled(plan, 1000)
+		change(&results[1])
+		if got := sweeps(results)[0].describeKnee(); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
 func TestSuiteLoadGivesEachEngineWhatItCanDo(t *testing.T) {
 	p := planOf(t, func(q *Request) {
 		q.Suites, q.Engines = []string{loadSuite}, []string{"stampede", "raw", "replica-memory"}
@@ -64,6 +80,18 @@ func TestSuiteLoadGivesEachEngineWhatItCanDo(t *testing.T) {
 	const want = "latency 1000/s, latency 1000/s raw, echo 1000/s, latency 1000/s senders=1 clients=256 replica-memory"
 	if got := briefly(p.Runs, (*Scenario).about); got != want || p.LeftOut != nil {
 		t.Errorf("%s; %q", got, p.LeftOut)
+	}
+}
+
+func TestSuiteLoadTakesEveryEngine(t *testing.T) {
+	for _, e := range engines {
+		p := planOf(t, func(q *Request) {
+			q.Suites, q.Engines, q.Base.Lab, q.Base.Senders = []string{loadSuite}, []string{e.word}, true, 0
+			q.Given = func(flag string) bool { return flag == "engine" }
+		})
+		if p.Runs[0].Engine != e.word || p.LeftOut != nil {
+			t.Errorf("%s: %s; %q", e.word, briefly(p.Runs, (*Scenario).about), p.LeftOut)
+		}
 	}
 }
 

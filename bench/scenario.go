@@ -162,13 +162,18 @@ func (s *Scenario) Flags(flags *pflag.FlagSet) {
 	flags.IntVar(&s.BulkTCP, "bulk-tcp", s.BulkTCP, "with --link-rate: TCP streams to the last host, beside the run")
 }
 
-// changedFlags returns the flags whose values in s differ from the defaults.
-func (s Scenario) changedFlags() (changed []*pflag.Flag) {
+// canonical returns s with 0 for the settings whose value means the same as 0.
+func (s Scenario) canonical() Scenario {
 	for value, usual := range map[*int]int{&s.Links: 1, &s.Clients: 1, &s.PortBuffer: defaultPortBuffer} {
 		if *value == usual {
 			*value = 0
 		}
 	}
+	return s
+}
+
+// changedFlags returns the flags whose values in s differ from the defaults.
+func (s Scenario) changedFlags() (changed []*pflag.Flag) {
 	var own, defaults pflag.FlagSet
 	s.Flags(&own)
 	new(Default()).Flags(&defaults)

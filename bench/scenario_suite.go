@@ -245,6 +245,9 @@ func (q *Request) validate() error {
 		}
 		s := q.Base.withSenders()
 		s.Engine = name
+		if q.Base.Senders == 0 && q.namesLoadSuite() && !s.Echo {
+			s.Senders = 1 // as in serviceLoadLine, because Raft and etcd refuse more
+		}
 		if err := s.Validate(); err != nil {
 			return err
 		}

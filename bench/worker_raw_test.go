@@ -146,8 +146,6 @@ func play(t *testing.T, n *rawNet, s Scenario, interval float64) []client {
 	return reports
 }
 
-// count returns the number of latencies.
-
 // wantAll checks that everybody has all that was sent, and returns how much
 // that is.
 func wantAll(t *testing.T, reports []client, senders int) (sent uint64) {
@@ -256,10 +254,24 @@ func TestPingPongAwaitsItsAnswers(t *testing.T) {
 					t.Errorf("%d of %d were timed", own, r.Sent)
 				}
 			}
-			if most := uint64(2 * 50); interval > 0 && sent > most {
-				t.Errorf("%d messages at %d slots", sent, most)
+			if slots := uint64(2 * 50); interval > 0 && sent != slots {
+				t.Errorf("%d messages at %d slots", sent, slots)
 			}
 		}
+	}
+}
+
+// Fifty messages are due in 100 ms, and each takes at least 4 ms, so the last one is at least 100 ms overdue.
+func TestPingPongCountsFromWhenAMessageWasDue(t *testing.T) {
+	t.Parallel()
+	n := newRawNet(2)
+	n.lose = func(int, []byte) bool {
+		time.Sleep(2 * time.Millisecond)
+		return false
+	}
+	own := play(t, n, Scenario{Engine: "roundtrip", Senders: 1, Size: 64}, 2e6)[0].Own
+	if own.count() != 50 || own[len(own)-1][0] < int64(100*time.Millisecond) {
+		t.Errorf("latencies and their counts: %v", own)
 	}
 }
 

@@ -54,6 +54,9 @@ func starvedFailover(o outcome) bool {
 
 // showsTooLittle reports whether a run lacks what chance or a standstill can keep from it.
 func showsTooLittle(r bench.Result) bool {
+	if r.Echo && r.RateNotReached && r.LatencyUS != nil && r.LatencyUS.Count < 100 { // its sender gave up
+		return true
+	}
 	switch r.Engine {
 	case "stampede":
 		return r.Loss > 0 && (r.Dropped == 0 || r.Retransmits == 0) || r.Forged != "" && r.Refused == 0 || r.Hosts > 1 && r.DatagramsPerTrain < 1 ||
@@ -185,8 +188,12 @@ func TestBenchEcho(t *testing.T) {
 		for _, r := range all {
 			a, b := r.PerHost[0].Pinned, r.PerHost[1].Pinned
 			want := via == "poll" && runtime.GOOS == "linux" && runtime.NumCPU() > 1
-			if apart := a != "" && b != "" && a != b; apart != want || r.LatencyUS.Count != 100 && !r.RateNotReached {
+			if apart := a != "" && b != "" && a != b; apart != want || r.LatencyUS.Count != 100 {
 				t.Errorf("via %s, %s: pinned to %v and %v, %+v", via, r.Engine, a, b, r.LatencyUS)
+			}
+			if r.OfferedPerS != 2000 || r.RateNotReached && r.DeliveredPerS >= 0.99*2000 {
+				t.Errorf("via %s, %s: %g of %g messages/s, rate not reached: %t",
+					via, r.Engine, r.DeliveredPerS, r.OfferedPerS, r.RateNotReached)
 			}
 		}
 	}
@@ -567,6 +574,10 @@ func TestBenchRoundTrip(t *testing.T) {
 			// Nothing is sent before the message before it was answered. A late host measures less than the 100 ms of sending.
 			if most := max(r.DurationS, 0.1) * 1e6 / r.LatencyUS.P50; r.Rate == 0 && float64(r.LatencyUS.Count) > 2*most*float64(r.Senders) {
 				t.Errorf("%d round trips of %g µs in %g s", r.LatencyUS.Count, r.LatencyUS.P50, r.DurationS)
+			}
+			// With a rate, the latency includes the wait for earlier messages, and the schedule limits their number.
+			if due := r.Rate / 10 * float64(r.Senders); r.Rate > 0 && float64(r.LatencyUS.Count) > due {
+				t.Errorf("%d round trips, and %g were due", r.LatencyUS.Count, due)
 			}
 		})
 	}
