@@ -60,8 +60,10 @@ func kindSeeds(t testing.TB) []seed {
 			if kind := wire.Kind(d.b[1]); kind == wire.KindNack {
 				break
 			} else if kind == wire.KindPropose && p.Parse(d.b[wire.HeaderBytes:]) == wire.OK {
-				for _, profile := range []wire.Profile{{Proposal: p.Config, Request: true}, {Proposal: p.Config, Bytes: []byte{1}}} {
-					tape = append(tape, recorded{from: 1, b: fromFirst(wire.Header{Kind: wire.KindProfile}, profile.AppendTo(nil))})
+				for _, profile := range []wire.Profile{{Request: true}, {Bytes: []byte{1}}} {
+					profile.Proposal = p.Config
+					b := fromFirst(wire.Header{Kind: wire.KindProfile}, profile.AppendTo(nil))
+					tape = append(tape, recorded{from: 1, b: b})
 				}
 			}
 		}

@@ -41,6 +41,9 @@ func FuzzFields(f *testing.F) {
 	})
 }
 
+// unchecked are the fields of the header that CheckDatagram accepts with any value. FuzzCheck varies them.
+var unchecked = []string{"backlog", "check", "cluster", "aru", "released", "stable"}
+
 // datagramFields collects the fields of the datagram b.
 type datagramFields struct {
 	b    []byte
@@ -62,8 +65,8 @@ func readFields(b []byte) *datagramFields {
 	d := datagramFields{b: b}
 	root, _ := layout.Read(b)
 	lengths := []int{4} // of the header
-	d.addPart(0, len(b), lengths, boundary.Size(b, len(b)+100))
 	d.walk(root, lengths)
+	d.addPart(0, len(b), lengths, boundary.Size(b, len(b)+100))
 	return &d
 }
 
@@ -89,6 +92,12 @@ func (d *datagramFields) walk(parent *layout.Node, lengths []int) {
 		body := d.b[length.Offset+2 : parent.Offset+parent.Size]
 		d.addPart(length.Offset+2, len(body), lengths, boundary.Size(body, len(body)+40))
 	}
+	if parent.Type == "address" && parent.Size > 0 { // its family decides its size
+		d.addPart(parent.Offset, parent.Size, lengths, boundary.Field{Value: uint64(d.b[parent.Offset]), Max: 6, Dense: 6,
+			With: func(family uint64) []byte {
+				return bytes.Repeat([]byte{byte(family)}, 1+map[uint64]int{4: 4 + 2, 6: 16 + 2}[family])
+			}})
+	}
 	for i := range parent.Fields {
 		n := &parent.Fields[i]
 		if parent.List && parent.Name != "frames" && 1 < i && i < len(parent.Fields)-1 {
@@ -104,7 +113,8 @@ func (d *datagramFields) walk(parent *layout.Node, lengths []int) {
 				break
 			}
 			size := boundary.Size(v, len(v)+100)
-			if size.Dense = 9; n.Name == "payload" { // only there a limit lies beyond the usual size of a datagram
+			if size.Dense = 9; n.Name == "payload" && parent.Size == len(d.b)-wire.HeaderBytes {
+				// Huge datagrams are slow, so only a lone message grows that far.
 				size.Max = uint64(len(v) + max(wire.MaxDatagramBytes-len(d.b), 0))
 			}
 			if d.addPart(n.Offset, n.Size, lengths, size); n.Size > 0 {
@@ -115,9 +125,12 @@ func (d *datagramFields) walk(parent *layout.Node, lengths []int) {
 				d.addLEB128(n, v, lengths)
 				break
 			}
+			if parent.Name == "header" && slices.Contains(unchecked, n.Name) {
+				break
+			}
 			f := boundary.Number(d.b, n.Offset, n.Size)
-			if n.Label != "" { // a kind, a type or flags
-				f.Dense = 64
+			if f.Choice = n.Label != ""; f.Choice {
+				f.Dense = map[string]uint64{"kind": wire.NumKinds, "type": wire.NumFrameTypes, "flags": 64}[n.Name]
 			}
 			d.all = append(d.all, f)
 		}
@@ -127,7 +140,7 @@ func (d *datagramFields) walk(parent *layout.Node, lengths []int) {
 // addLEB128 adds the value of a number, and how many needless bytes its encoding has.
 func (d *datagramFields) addLEB128(n *layout.Node, value uint64, lengths []int) {
 	encode := func(v uint64) []byte { return binary.AppendUvarint(nil, v) }
-	d.addPart(n.Offset, n.Size, lengths, boundary.Field{Value: value, Max: math.MaxUint64, Dense: 1, With: encode})
+	d.addPart(n.Offset, n.Size, lengths, boundary.Field{Value: value, Max: math.MaxUint64, With: encode})
 	d.addPart(n.Offset, n.Size, lengths, boundary.Field{Max: 10, With: func(needless uint64) []byte {
 		b := encode(value)
 		for range needless {
@@ -141,10 +154,11 @@ func (d *datagramFields) addLEB128(n *layout.Node, value uint64, lengths []int) 
 // addList adds the number of entries of a list, which grows by copies of its last one. count may be nil.
 func (d *datagramFields) addList(list, count *layout.Node, lengths []int) {
 	n, from, end := uint64(len(list.Fields)), list.Offset, list.Offset+list.Size
+	most := max(n+1, min(12, uint64(256/max(list.Fields[n-1].Size, 1))))
 	if count != nil {
 		from = count.Offset
 	}
-	d.addPart(from, end-from, lengths, boundary.Field{Value: n, Max: n + 16, Dense: min(n, 16), With: func(v uint64) []byte {
+	d.addPart(from, end-from, lengths, boundary.Field{Value: n, Max: most, Dense: min(n, 16), With: func(v uint64) []byte {
 		b := slices.Concat(d.b[from:end], bytes.Repeat(d.b[list.Fields[n-1].Offset:end], int(max(v, n)-n)))
 		if v < n {
 			b = b[:list.Fields[v].Offset-from]

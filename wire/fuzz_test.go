@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"flag"
 	"math/rand/v2"
-	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -22,7 +21,7 @@ var FuzzSeeds, WithValidHeader, CheckDatagram = seeds, withValidHeader, checkDat
 // process that started it.
 func sameChance() *rand.Rand { return rand.New(rand.NewPCG(1, 0)) }
 
-// seeds returns a datagram of each kind.
+// seeds returns a datagram of each kind, and one with each frame alone.
 func seeds() [][]byte {
 	r := sameChance()
 	all := [][]byte{everyFrame(), fullDatagram(), stream(0), stream(7, message(Unordered, 0, ""), []byte{0})}
@@ -31,6 +30,14 @@ func seeds() [][]byte {
 			b, first := AppendRandom(make([]byte, HeaderBytes), r, k)
 			all = append(all, finish(b, Header{Kind: k, Config: 5, Seq: 3, First: first}))
 		}
+	}
+	var fr Frame
+	for frames := NewFrameReader(everyFrame()[HeaderBytes:], 1); frames.Next(&fr); {
+		first := uint64(0)
+		if fr.Type == FrameMessage {
+			first = fr.Number
+		}
+		all = append(all, stream(first, fr.AppendTo(nil)))
 	}
 	request := State{Proposal: someConfig(r), Request: true, Parts: 11, Missing: []byte{1, 2}}
 	all = append(all, finish(request.AppendTo(make([]byte, HeaderBytes)), Header{Kind: KindState}))
@@ -105,7 +112,9 @@ func checkDatagram(t *testing.T, b []byte) Verdict {
 	if want := hasSummaries(b[HeaderBytes:]); IsSummaries(b[HeaderBytes:]) != want {
 		t.Errorf("IsSummaries is not %v", want)
 	}
-	checkReader(t, b[HeaderBytes:])
+	if h.Kind == KindStream {
+		checkReader(t, b[HeaderBytes:])
+	}
 	if v != OK {
 		readInvalid(t, b[HeaderBytes:], h.First)
 	} else if h.Kind == KindStream {
@@ -195,29 +204,36 @@ func readInvalid(t *testing.T, b []byte, first uint64) {
 	sameMessages(t, b, first)
 }
 
+func sameMessage(a, b Message) bool {
+	return bytes.Equal(a.Body, b.Body) && a.Number == b.Number && a.Set == b.Set && a.Origin == b.Origin &&
+		a.Guarantee == b.Guarantee && a.Inline == b.Inline
+}
+
 // sameMessages checks that Next, NextMessage, and NextAlike where it can, read the same messages.
 func sameMessages(t *testing.T, b []byte, first uint64) {
 	it, wholes, alikes := NewFrameReader(b, first), NewFrameReader(b, first), NewFrameReader(b, first)
 	var fr Frame
 	var m, a Message
-	for read := false; it.Next(&fr); {
+	read := false
+	for it.Next(&fr) {
 		if fr.Type != FrameMessage {
 			continue
 		}
 		want := Message{fr.Body, fr.Number, fr.Set, fr.Origin, fr.Guarantee, fr.Inline}
-		if !wholes.NextMessage(&m) || !reflect.DeepEqual(m, want) {
+		if !wholes.NextMessage(&m) || !sameMessage(m, want) {
 			t.Fatalf("a whole message is %+v, want %+v", m, want)
 		}
-		if m := a; read && alikes.at+8+len(a.Body) == fr.End && bytes.HasPrefix(b[alikes.at:], b[alikes.at-8-len(a.Body):][:8]) {
-			if copied := alikes; !copied.NextAlike(&m) {
+		size := MessageOverhead + len(a.Body)
+		if read && alikes.at+size == fr.End && bytes.HasPrefix(b[alikes.at:], b[alikes.at-size:][:MessageOverhead]) {
+			if copied, m := alikes, a; !copied.NextAlike(&m) {
 				t.Fatalf("NextAlike refuses %+v after %+v", want, a)
 			}
 		}
-		if read = read && alikes.NextAlike(&a) || alikes.NextMessage(&a); !read || !reflect.DeepEqual(a, want) || alikes.at != wholes.at || alikes.number != wholes.number {
+		if read = read && alikes.NextAlike(&a) || alikes.NextMessage(&a); !read || !sameMessage(a, want) || alikes.at != wholes.at || alikes.number != wholes.number {
 			t.Fatalf("with NextAlike, a message is %+v, want %+v", a, want)
 		}
 	}
-	if wholes.NextMessage(&m) {
+	if wholes.NextMessage(&m) || read && alikes.NextAlike(&a) {
 		t.Fatalf("one more: %+v", m)
 	}
 }
@@ -349,7 +365,9 @@ func FuzzDecode(f *testing.F) {
 			}
 			return
 		}
-		checkCodedHeader(t, &d, b, c)
+		if err == nil {
+			checkCodedHeader(t, &d, b, c)
+		}
 		coded := e.Encode(nil, b, c)
 		plain := make([]byte, len(b))
 		if n, err := d.Decode(plain, coded, c); err != nil || !bytes.Equal(plain[:n], b) || len(coded) > MaxEncodedLen(len(b)) {
@@ -394,7 +412,8 @@ func FuzzBatch(f *testing.F) {
 			frames, rest := splitFrames(b)
 			valid := len(b) <= 64<<10 && len(rest) == 0 && len(frames) == int(count) && count > 0
 			for _, f := range frames {
-				valid = valid && f.typ == FrameMessage && f.flags&^FlagInline == byte(g) && f.readable() && f.validValues()
+				valid = valid && f.typ == FrameMessage && f.flags&^FlagInline == byte(g) &&
+					f.readable() && f.validValues()
 			}
 			if v := CheckBatch(b, g, count); (v == OK) != valid {
 				t.Fatalf("%v for the %d bytes %.200x", v, len(b), b)

@@ -66,7 +66,12 @@ func (c *cursor) config() []uint64 {
 }
 
 func (c *cursor) proposal() { c.rule(c.config()[1] != 0) }
-func (c *cursor) part()     { c.rule(c.number(2) < c.number(2)) }
+
+func (c *cursor) part() {
+	part, parts := c.number(2), c.number(2)
+	c.rule(part < parts)
+}
+
 func (c *cursor) run(first, count uint64) {
 	c.rule(first > 0, count > 0, count <= math.MaxUint64-first)
 }
@@ -328,7 +333,8 @@ func (f rawFrame) validValues() bool {
 	return !c.broken
 }
 
-// frameRules has, for each type, the flags that it may have, its place in a datagram, and the earliest place of the next frame.
+// frameRules has, for each type, the flags that it may have, its place in a datagram, and the earliest place
+// of the next frame.
 var frameRules = [NumFrameTypes]struct {
 	flags, place, next byte
 	bad                Verdict

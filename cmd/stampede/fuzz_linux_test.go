@@ -110,12 +110,14 @@ tail -n 20 "$1" >"$1.last"
 "$0" fuzz --target 127.0.0.1:5502 --patience 2m --replay "$1.last"
 `
 	text := inNamespace(t, script, kept)
-	if strings.Count(text, "changed datagrams were sent\n") != 3 || strings.Count(text, "the group delivers messages\n") != 2 ||
+	if strings.Count(text, "changed datagrams were sent\n") != 3 ||
+		strings.Count(text, "the group delivers messages\n") != 2 ||
 		!strings.Contains(text, "did not deliver messages together for 10s; the last datagrams are in "+kept) {
 		t.Fatal(text)
 	}
 	last, err := os.ReadFile(kept + ".last")
-	want := fmt.Sprintf("\n%d changed datagrams were sent\nthe group delivers messages\n", strings.Count(string(last), "\n"))
+	want := fmt.Sprintf("\n%d changed datagrams were sent\nthe group delivers messages\n",
+		strings.Count(string(last), "\n"))
 	if err != nil || !strings.HasSuffix(text, want) {
 		t.Errorf("--replay: %v\n%s", err, text)
 	}

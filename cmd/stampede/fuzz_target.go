@@ -50,7 +50,8 @@ type attack struct {
 	last      []string        // a line of text for each recently sent mutated datagram, written to the --keep file after a failure
 	positions map[netip.AddrPort]position
 	peers     map[wire.ProcessorID]netip.AddrPort // addresses of the processors other than the target
-	openErr   error                               // latest reason why a datagram of the fuzzed processor could not be read, such as a wrong key; nil if none
+
+	openErr error // latest reason why a datagram of the fuzzed processor could not be read, such as a wrong key; nil if none
 }
 
 // position is what a processor has last said about the agreed order.
@@ -121,7 +122,7 @@ func (x *attack) run(ctx context.Context, duration time.Duration, out io.Writer)
 
 // round sends datagrams for up to a second. It ends early if the target falls silent, and before it would
 // displace the kept datagrams of the round before.
-func (x *attack) round(ctx context.Context, datagrams <-chan capture.Datagram, to *capture.Injector, end time.Time) error {
+func (x *attack) round(ctx context.Context, seen <-chan capture.Datagram, to *capture.Injector, end time.Time) error {
 	duration := time.Second
 	if x.replay == nil {
 		duration = min(duration, time.Until(end))
@@ -133,7 +134,7 @@ func (x *attack) round(ctx context.Context, datagrams <-chan capture.Datagram, t
 			return errInterrupted
 		case <-timeout:
 			return nil
-		case d, ok := <-datagrams:
+		case d, ok := <-seen:
 			switch {
 			case !ok:
 				return unreadable(ctx)

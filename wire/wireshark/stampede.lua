@@ -471,7 +471,8 @@ end
 
 -- is_runt reports whether only a runt follows an offset: the zeros that end a train with gso-runt.
 local function is_runt(tvb, at)
-	return at < tvb:len() and tvb:reported_len() - at <= RUNT and tvb(at):bytes():raw() == string.rep("\0", tvb:len() - at)
+	return at < tvb:len() and tvb:reported_len() - at <= RUNT and
+		tvb(at):bytes():raw() == string.rep("\0", tvb:len() - at)
 end
 
 local function read_train(tvb, pinfo, root)

@@ -26,7 +26,8 @@ func inUDP(port int, b string) string {
 }
 
 func inIPv4(protocol int, b string) string {
-	return "\x45\x00" + be16(20+len(b)) + zeros(4) + be16(64<<8|protocol) + zeros(2) + "\x0a\x4d\x00\x01\x0a\x4d\x00\x02" + b
+	return "\x45\x00" + be16(20+len(b)) + zeros(4) + be16(64<<8|protocol) + zeros(2) +
+		"\x0a\x4d\x00\x01\x0a\x4d\x00\x02" + b
 }
 
 func inIPv6(b string) string {
@@ -70,7 +71,8 @@ func forms(d string) []form {
 		{"IP in IP", 1, inFrame(4, ip), 1},
 		{"GRE", 1, inFrame(47, "\x00\x00\x08\x00"+ip), 1},
 		{"ERSPAN II", 1, inFrame(47, "\x10\x00\x88\xbe"+zeros(4)+"\x10"+zeros(7)+frame), 1},
-		{"VXLAN in ERSPAN III", 1, inFrame(47, "\x10\x00\x22\xeb"+zeros(4)+"\x20"+zeros(11)+toPort(8472, vxlan+frame)), 1},
+		{"VXLAN in ERSPAN III", 1,
+			inFrame(47, "\x10\x00\x22\xeb"+zeros(4)+"\x20"+zeros(11)+toPort(8472, vxlan+frame)), 1},
 		{"TZSP", 1, toPort(37008, "\x01\x00\x00\x01\x01"+frame), 1},
 		{"raw", 101, ip, 1},
 		{"IPv4", 228, ip, 1},
@@ -90,7 +92,8 @@ func captureOf(t testing.TB, all ...form) []byte {
 	w, err := pcapgo.NewNgWriter(&file, layers.LinkTypeEthernet)
 	testenv.Must(t, err)
 	for i, f := range all {
-		info := gopacket.CaptureInfo{Timestamp: time.Unix(int64(i+1), 0), CaptureLength: len(f.packet), Length: len(f.packet)}
+		info := gopacket.CaptureInfo{Timestamp: time.Unix(int64(i+1), 0),
+			CaptureLength: len(f.packet), Length: len(f.packet)}
 		info.InterfaceIndex, err = w.AddInterface(pcapgo.NgInterface{LinkType: f.link})
 		testenv.Must(t, err)
 		testenv.Must(t, w.WritePacket(info, []byte(f.packet)))
@@ -120,7 +123,8 @@ func TestWiresharkFindsDatagramsInEveryForm(t *testing.T) {
 	testenv.NeedCommand(t, "tshark")
 	query := be16(7) + be16(0x100) + be16(1) + zeros(6) + "\x04host\x00" + be16(1) + be16(1)
 	all := append(forms(firstDatagram(t)), form{"DNS", 1, toPort(53, query), 0})
-	cmd := exec.Command("tshark", "-n", "-X", "lua_script:../../../wire/wireshark/stampede.lua", "-r", "-", "-T", "fields",
+	cmd := exec.Command("tshark", "-n", "-X", "lua_script:../../../wire/wireshark/stampede.lua", "-r", "-",
+		"-T", "fields",
 		"-e", "stampede.header.version", "-e", "stampede.invalid", "-e", "_ws.lua.error", "-e", "dns.qry.name")
 	var problems bytes.Buffer
 	cmd.Stdin, cmd.Stderr = bytes.NewReader(captureOf(t, all...)), &problems
@@ -130,7 +134,8 @@ func TestWiresharkFindsDatagramsInEveryForm(t *testing.T) {
 		t.Fatalf("%v\n%s%s", err, out, &problems)
 	}
 	for i, f := range all {
-		if want := strings.Join(slices.Repeat([]string{"1"}, f.datagrams), ",") + "\t\t\t"; !strings.HasPrefix(lines[i], want) {
+		want := strings.Join(slices.Repeat([]string{"1"}, f.datagrams), ",") + "\t\t\t"
+		if !strings.HasPrefix(lines[i], want) {
 			t.Errorf("%s: %q, want %q", f.name, lines[i], want)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 type Field struct {
 	Value, Max uint64
 	Dense      uint64                // all values up to this one are tried
+	Choice     bool                  // whether it is a type or flags, which decide the meaning of other fields
 	With       func(v uint64) []byte // returns a copy of the input in which the field is v
 }
 
@@ -22,7 +23,7 @@ type Field struct {
 func Number(b []byte, offset, size int) Field {
 	var number [8]byte
 	copy(number[:], b[offset:offset+size])
-	return Field{binary.LittleEndian.Uint64(number[:]), 1<<(8*size) - 1, 1, func(v uint64) []byte {
+	return Field{Value: binary.LittleEndian.Uint64(number[:]), Max: 1<<(8*size) - 1, With: func(v uint64) []byte {
 		changed := slices.Clone(b)
 		copy(changed[offset:offset+size], binary.LittleEndian.AppendUint64(number[:0], v))
 		return changed
@@ -31,7 +32,8 @@ func Number(b []byte, offset, size int) Field {
 
 // Size returns the size of b, which changes by cutting b or by appending zeros.
 func Size(b []byte, limit int) Field {
-	return Field{uint64(len(b)), uint64(max(limit, len(b))), uint64(min(len(b)+1, 200)), func(v uint64) []byte {
+	n := uint64(len(b))
+	return Field{Value: n, Max: max(uint64(limit), n), Dense: min(n, 200), With: func(v uint64) []byte {
 		changed := make([]byte, v)
 		copy(changed, b)
 		return changed
@@ -43,7 +45,7 @@ func Guess(b []byte) []Field {
 	fields := []Field{Size(b, 1<<10)}
 	if len(b) >= 4 { // many records begin with their length
 		size, length := Size(b, 1<<10), Number(b, 0, 4).Value
-		fields = append(fields, Field{size.Value, size.Max, size.Dense, func(v uint64) []byte {
+		fields = append(fields, Field{Value: size.Value, Max: size.Max, Dense: size.Dense, With: func(v uint64) []byte {
 			return Number(size.With(max(v, 4)), 0, 4).With(length + v - size.Value)
 		}})
 	}
@@ -55,80 +57,113 @@ func Guess(b []byte) []Field {
 	return fields
 }
 
-const (
-	rounds     = 3       // inputs whose fields one call of Explore tries
-	roundBytes = 2 << 20 // bytes of all variants of an input after which its other fields are left out
-)
+// maxSweepBytes limits the bytes of all variants of one input. After that, its other fields are left out.
+const maxSweepBytes = 32 << 20
+
+// maxDenseBytes limits Field.Dense for long inputs.
+const maxDenseBytes = 128 << 10
 
 // Explore calls check with b, and with variants in which one field has a boundary value. check returns an outcome,
-// such as the reason for refusing the input. Some limits can be reached only if another field is at its own, so
-// Explore then goes on from such a variant. The same b always gives the same calls.
+// such as the reason for refusing the input. Some limits can be reached only if other fields are at theirs, so
+// Explore does the same with three inputs that have the outcome of b: one with a field at its limit, one with small
+// values, and one with large values. The same b always gives the same calls.
 func Explore[T comparable](b []byte, fieldsOf func([]byte) []Field, check func([]byte) T) {
 	r := rand.New(rand.NewPCG(uint64(crc32.ChecksumIEEE(b)), 0))
-	outcome := check(slices.Clip(b))
-	for range rounds {
-		fields, work := fieldsOf(b), 0
-		var limits []Field
-		for _, i := range r.Perm(len(fields)) {
-			if work > roundBytes {
-				break
-			}
-			f := fields[i]
-			for _, f.Value = range probe(f, outcome, func(v uint64) T {
-				variant := slices.Clip(f.With(v)) // so that reading beyond its end panics
-				work += len(variant)
-				return check(variant)
-			}) {
-				limits = append(limits, f)
-			}
-		}
-		if limits == nil {
-			return
-		}
+	e := explorer[T]{fieldsOf: fieldsOf, check: check, r: r}
+	e.usual = e.try(b)
+	if limits := e.sweep(b); len(limits) > 0 {
 		f := limits[r.IntN(len(limits))]
-		b = f.With(f.Value)
+		e.sweep(f.With(f.Value))
 	}
+	ones := e.setAll(b, func(f Field) uint64 { return min(f.Value, 1) }) // unlike empty lists, these keep their fields
+	e.sweep(ones)
+	for range 4 { // setAll checks each step
+		e.setAll(ones, func(f Field) uint64 { return f.Value * r.Uint64N(2) })
+	}
+	e.setAll(ones, func(Field) uint64 { return 0 })
+	e.sweep(e.setAll(b, func(f Field) uint64 { return f.Max }))
 }
 
-// probe tries the boundary values of f, whose present value has the outcome usual. It returns other values with that
-// outcome at which it is about to change, and the extremes of a size.
-func probe[T comparable](f Field, usual T, try func(uint64) T) (limits []uint64) {
-	type result struct {
-		value   uint64
-		outcome T
-	}
-	var bisect func(low, high result)
-	bisect = func(low, high result) {
-		switch {
-		case low.outcome == high.outcome:
-		case high.value-low.value > 1:
-			v := low.value + (high.value-low.value)/2
-			middle := result{v, try(v)}
-			bisect(low, middle)
-			bisect(middle, high)
-		case low.outcome == usual:
-			limits = append(limits, low.value)
-		case high.outcome == usual:
-			limits = append(limits, high.value)
+type explorer[T comparable] struct {
+	fieldsOf func([]byte) []Field
+	check    func([]byte) T
+	r        *rand.Rand
+	usual    T   // outcome of the original input
+	work     int // bytes that were checked
+}
+
+func (e *explorer[T]) try(b []byte) T {
+	e.work += len(b)
+	return e.check(slices.Clip(b)) // so that reading beyond its end panics
+}
+
+// setAll gives each field of b in turn another value, if that keeps the outcome.
+func (e *explorer[T]) setAll(b []byte, value func(Field) uint64) []byte {
+	const maxChanges = 128 // after each, the fields must be found again
+	fields, changes, limit := e.fieldsOf(b), 0, e.work+maxSweepBytes
+	for i := 0; i < len(fields) && changes < maxChanges && e.work < limit; i++ {
+		f := fields[i]
+		if v := value(f); v != f.Value && !f.Choice {
+			if variant := f.With(v); e.try(variant) == e.usual {
+				left := len(fields) - i // a list follows the fields of its entries, whose number may have changed
+				b, fields = variant, e.fieldsOf(variant)
+				i = max(len(fields)-left, 0)
+				changes++
+			}
 		}
 	}
-	values := []uint64{min(f.Value-1, f.Max), f.Value, min(f.Value+1, f.Max), f.Max/2 + 1, f.Max}
-	for v := range min(f.Dense, f.Max) + 1 {
-		values = append(values, v)
+	return b
+}
+
+// sweep tries the boundary values of the fields of b. It returns the limits that it has found, as values of fields.
+func (e *explorer[T]) sweep(b []byte) (limits []Field) {
+	fields, limit := e.fieldsOf(b), e.work+maxSweepBytes
+	for _, i := range e.r.Perm(len(fields)) {
+		f := fields[i]
+		values := []uint64{f.Value - 1, f.Value, f.Value + 1, 1 << 7, f.Max/2 + 1, f.Max - 1, f.Max}
+		for v := range max(min(f.Dense, uint64(maxDenseBytes/(len(b)+1))), 2) + 1 {
+			values = append(values, v)
+		}
+		slices.Sort(values)
+		var last result[T]
+		for _, v := range slices.Compact(values) {
+			if v > f.Max || e.work > limit {
+				break
+			}
+			next := result[T]{v, e.usual}
+			if v != f.Value {
+				next.outcome = e.try(f.With(v))
+			}
+			if v > 0 {
+				limits = e.bisect(limits, f, last, next)
+			}
+			last = next
+		}
 	}
-	slices.Sort(values)
-	var last result
-	for i, v := range slices.Compact(values) {
-		next := result{v, usual}
-		if v != f.Value {
-			next.outcome = try(v)
-		}
-		if i > 0 {
-			bisect(last, next)
-		}
-		if last = next; f.Dense > 1 && (v == 0 || v == f.Max) && next.outcome == usual {
-			limits = append(limits, v)
+	return limits
+}
+
+// result is a value of a field, and the outcome with it.
+type result[T comparable] struct {
+	value   uint64
+	outcome T
+}
+
+// bisect finds neighbouring values of f between two others at which the outcome changes. It appends f to limits with
+// those that are new and have the usual outcome.
+func (e *explorer[T]) bisect(limits []Field, f Field, low, high result[T]) []Field {
+	if low.outcome == high.outcome {
+		return limits
+	}
+	if v := low.value + (high.value-low.value)/2; v > low.value {
+		middle := result[T]{v, e.try(f.With(v))}
+		return e.bisect(e.bisect(limits, f, low, middle), f, middle, high)
+	}
+	for _, side := range []result[T]{low, high} {
+		if side.outcome == e.usual && side.value != f.Value {
+			f.Value = side.value
+			return append(limits, f)
 		}
 	}
-	return slices.DeleteFunc(limits, func(v uint64) bool { return v == f.Value })
+	return limits
 }

@@ -82,7 +82,7 @@ func enterFaultyModule(t *testing.T, name string) []Target {
 	t.Setenv("GOMAXPROCS", "1")
 	for name, text := range map[string]string{
 		"go.mod":       "module example.com/wire\ngo 1.26\n",
-		"wire.go":      "package wire\nfunc Parse(n int) int {\nif n*n == 2 {\nn++\n}\nreturn n\n}\nfunc other() { other() }\n",
+		"wire.go":      "package wire\nfunc Parse(n int) int {\nif n*n == 2 {\nn++\n}\nreturn n\n}\nfunc f() { f() }\n",
 		"wire_test.go": faulty,
 	} {
 		testenv.Must(t, os.WriteFile(name, []byte(text), 0o600))
@@ -120,7 +120,8 @@ func TestFaultsOfWorkersAreFindings(t *testing.T) {
 		all.Go(func() {
 			err := f.fuzz(t.Context(), &Target{loops.pkg, loops.dir, c.name}, budget{wall: 300 * time.Millisecond})
 			kept, _ := filepath.Glob("testdata/fuzz/" + c.name + "/*")
-			if err != nil || f.findings != c.findings || len(kept) != c.inputs || !strings.Contains(out.String(), c.want) {
+			if err != nil || f.findings != c.findings || len(kept) != c.inputs ||
+				!strings.Contains(out.String(), c.want) {
 				t.Errorf("%s: %v, %d inputs are kept\n%s", c.name, err, len(kept), &out)
 			}
 		})

@@ -21,7 +21,8 @@ func FuzzBoundaries(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		boundary.Explore(b, fieldsOf, func(b []byte) bool {
 			format, _, err := readPreamble(b)
-			isPreamble := len(b) >= 24 && slices.ContainsFunc([]uint32{plainFormat, versionedFormat}, func(f uint32) bool {
+			formats := []uint32{plainFormat, versionedFormat}
+			isPreamble := len(b) >= 24 && slices.ContainsFunc(formats, func(f uint32) bool {
 				return bytes.HasPrefix(b, appendPreamble(nil, f, 0)[:16])
 			})
 			if (err == nil) != isPreamble {
