@@ -66,6 +66,7 @@ func (f *fuzzer) search(ctx context.Context, t *Target, b budget, flags ...strin
 	const enoughChanges = 4
 	end, changes := time.Now().Add(b.wall-enoughChanges*pollInterval), -1
 	log.exit = supervise(c, func(spent effort) (hangs bool) {
+		log.cpu = spent.cpu // ProcessState lacks a worker that outlives its launcher
 		if now := f.progress(); !maps.Equal(now, last) {
 			last, atProgress = now, spent
 		}
@@ -90,7 +91,7 @@ func (f *fuzzer) search(ctx context.Context, t *Target, b budget, flags ...strin
 	}
 	log.read(log.text)
 	workers, _ := os.ReadFile(f.path("test.log")) // it is missing if no worker has started
-	log.workers, log.cpu = string(workers), c.ProcessState.UserTime()+c.ProcessState.SystemTime()
+	log.workers, log.cpu = string(workers), max(log.cpu, c.ProcessState.UserTime()+c.ProcessState.SystemTime())
 	return log, ctx.Err()
 }
 
