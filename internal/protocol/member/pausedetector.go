@@ -69,6 +69,7 @@ func (d *pauseDetector) detect(now int64) {
 	late := now - d.expectedBy
 	d.setPace(late, len(d.neighbours.list)+1)
 	d.addLateness(now, late)
+	d.table.Paused(now, late)
 	if late <= d.cfg.FailureTimeout/4 {
 		return
 	}
