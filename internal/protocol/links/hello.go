@@ -199,6 +199,7 @@ func (t *Table) Hello(now int64, p *Peer, at Place, h *wire.Hello, seq uint64) V
 		return Old
 	}
 	x.peerLink, x.heard, t.heard[x.Link] = h.Link, now, now
+	x.excused = x.excused || now < t.excusedUntil // paths are not judged while the configuration changes
 	x.noteHello(h.Number)
 	if x.paired && !x.agreed {
 		t.agree(p, x)
