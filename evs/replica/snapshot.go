@@ -118,7 +118,7 @@ func (m *machine) write(d *draft) (err error) {
 	defer recoverMachine(&err)
 	defer m.origin.views.done()
 	if d.file, err = m.store.CreateSnapshot(d.info.Index); err != nil {
-		d.machine(io.Discard) // only this function closes what Freeze has opened
+		d.machine(stream{stopped: m.stopped, Writer: io.Discard}) // only this function closes what Freeze has opened
 		return err
 	}
 	var w io.Writer = d.file
@@ -148,7 +148,8 @@ func (m *machine) complete(d *draft, err error) error {
 }
 
 // confirmTimeout is how long a snapshot waits for the checksums of voters that are slow, or of an older release.
-const confirmTimeout = 3 * time.Second
+// neededTimeout replaces it if somebody waits for the snapshot.
+const confirmTimeout, neededTimeout = time.Minute, 3 * time.Second
 
 // awaitConfirmation waits until the snapshot at index may replace the log on disk. If it stored a difference between
 // the replicas, a corrected program could not remove that by applying the log again.
@@ -162,7 +163,7 @@ func (m *machine) awaitConfirmation(index uint64) error {
 				waited += pause
 			}
 		})
-		return confirmed || waited > confirmTimeout && err == nil
+		return confirmed || err == nil && (waited > confirmTimeout || waited > neededTimeout && m.queue.needed.Load())
 	})
 }
 
