@@ -59,6 +59,9 @@ func (r *reader) take(n int) []byte {
 func (r *reader) record(name, typ string) (Node, error) {
 	n := Node{Name: name, Type: typ, Offset: r.at, Fields: make([]Node, 0, len(records()[typ]))}
 	for _, f := range records()[typ] {
+		if f.typ == "congestion" && r.at == r.end {
+			break // it is optional
+		}
 		child, err := r.field(&n, &f)
 		if err == nil || child.Fields != nil {
 			child.About = f.about

@@ -61,6 +61,8 @@ class Reader:
         out = {}
         for field, kind in self.records[name]:
             kind, is_list, count = kind.partition("*")
+            if kind == "congestion" and not self.b:
+                break  # it is optional
             if is_list:
                 out[field] = items = []
                 while len(items) < out[count] if count else self.b:
@@ -175,6 +177,8 @@ def check_body(name, body):
     elif name == "ack":
         ascending(body["echoes"], "member")
         ascending(body["shares"], "member")
+        if "congestion" in body:
+            require(len(body["congestion"]) == 1 and any(body["congestion"][0].values()))
     elif name == "nack":
         require(body["ranges"])
         for r in body["ranges"]:
