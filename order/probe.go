@@ -48,6 +48,8 @@ const (
 	limitedRound, freeRound = 1_000_000, 4_000_000
 	// datagramsPerAnswer keeps the answers a small part of the traffic.
 	datagramsPerAnswer = 8
+	// answerSpacing is to the answers of a large group what ackSpacing is to its acknowledgements.
+	answerSpacing = 16 * ackSpacing
 	// limitMemory is how long, in ns, a limit lasts without a round that confirms it.
 	limitMemory = 5_000_000_000
 	// quickStep is the most datagrams that a step may receive and send if its time is to count as the time of sending.
@@ -138,6 +140,8 @@ func (p *prober) isBusy(now int64) bool {
 func (p *prober) isOver(r congestion.Round) bool {
 	switch {
 	case r.Nanos < limitedRound, r.Nanos < freeRound && !p.window.isLimited():
+		return false
+	case p.isLarge() && r.Nanos < int64(len(p.members))*answerSpacing:
 		return false
 	case p.missing > 0 && r.Nanos < 2*p.rtt.smoothed:
 		return false
