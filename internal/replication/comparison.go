@@ -73,10 +73,11 @@ func (c *comparison) confirmed(index uint64) bool {
 }
 
 // needDigest reports whether to compare at the end of the log, because the next regular comparison may never come.
-// A replica does so for a snapshot or a dispute, and the others follow when they get its digest.
+// A replica does so for a snapshot, a dispute or its first comparison, and the others follow when they get its digest.
 func (c *comparison) needDigest() bool {
 	index := c.ledger.applied
-	if c.reported != index && c.dispute() == 0 && c.confirmed(c.snapshot) ||
+	waits := c.dispute() != 0 || !c.confirmed(c.snapshot) || !c.trusted && c.since != 0
+	if c.reported != index && !waits ||
 		index != c.ledger.log.last().index || index <= max(c.requested, c.results.last.Index) {
 		return false
 	}
