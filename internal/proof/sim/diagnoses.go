@@ -125,7 +125,9 @@ func (w *world) recordTaken(n *node, p *parcel, v wire.Verdict) {
 	if s := n.core.Session(); isJoin {
 		l.lastJoin = w.Now
 	} else if sent := wire.AckSent(p.clear); s != nil && h.Config == s.Tag() && sent > l.ackSent && !w.script.replays && !l.repeats {
-		l.ackSent, l.lastAck = sent, w.Now
+		if t := n.core.Table(); !t.Several() || t.IsMember(p.source) { // an Ack on an unconfirmed path is dropped
+			l.ackSent, l.lastAck = sent, w.Now
+		}
 	}
 }
 
