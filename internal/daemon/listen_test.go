@@ -63,7 +63,7 @@ func TestSocketIsMadeAgain(t *testing.T) {
 			if _, err := os.Lstat(socket); err == nil {
 				t.Error("the daemon looks for its socket more than once a second")
 			}
-			time.Sleep(1)
+			time.Sleep(time.Nanosecond)
 			synctest.Wait()
 			after, err := evs.Dial(testContext(t), socket, evs.HandleOptions{})
 			must(t, err)
