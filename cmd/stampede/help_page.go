@@ -239,7 +239,7 @@ var flagGroups = map[string][]flagGroup{
 	"sim": {
 		{"Random worlds", "seeds seed hosts links link-faults long calm lies attacks replicas workers all shrink dir print"},
 		{"Scripts", "rewrite verbose watch"},
-		{"Figures", "figures throughput senders size rate crash acquainted link shared-cores no-trains mtu costs slowdown jitter timed calibrate json"},
+		{"Figures", "figures throughput senders size rate crash acquainted link port-buffer shared-cores no-trains mtu costs slowdown jitter timed calibrate json"},
 	},
 	"lab": {
 		{"Faults", "duration faults rest overlap seed settle"},
