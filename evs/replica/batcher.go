@@ -25,6 +25,8 @@ const (
 	maxBatches = 16
 	// earlyDepth is the number of batches under way below which a batcher submits another one early.
 	earlyDepth = 16
+	// earlyBytes is the same limit in bytes. With more under way, larger batches gain more than an early start.
+	earlyBytes = batchBytes / 4
 )
 
 // batch is a number of requests. T holds them, and what their source needs for the answer.
@@ -132,7 +134,7 @@ func (r *batcher[T]) next(early bool) *lane[T] {
 	case len(r.inFlight) >= r.maxBatches || r.bytes >= r.maxBytes:
 	case len(r.ready) > 0:
 		return r.ready[0]
-	case early && len(r.filling) > 0 && len(r.inFlight) < earlyDepth:
+	case early && len(r.filling) > 0 && len(r.inFlight) < earlyDepth && r.bytes < earlyBytes:
 		return r.filling[0]
 	}
 	return nil
