@@ -52,6 +52,18 @@ const missedRate = 10 * float64(maxLatency) / 1e3
 // missed reports whether the rate was not reached in at least half of the repetitions.
 func (m measure) missed() bool { return !m.isRate && median(m.values) >= missedRate/2 }
 
+// slowerBy returns m as it would be on a machine that is slower by a factor.
+func (m measure) slowerBy(factor float64) measure {
+	if m.isRate {
+		factor = 1 / factor
+	}
+	m.values = slices.Clone(m.values)
+	for i := range m.values {
+		m.values[i] *= factor
+	}
+	return m
+}
+
 // measures returns the figures that are compared.
 func measures(results []Result) (all []measure) {
 	key := func(r *Result) string {
@@ -205,6 +217,9 @@ func (c *comparison) add(old, m measure, alpha, limit float64) {
 	slowdown, least, format := after/before, slices.Min(m.values)/slices.Max(old.values), span
 	if m.isRate {
 		slowdown, least, format = before/after, slices.Min(old.values)/slices.Max(m.values), grouped
+	}
+	if slowdown > limit && !m.missed() {
+		old = old.slowerBy(math.Sqrt(limit)) // drift alone makes a difference significant, so the test allows for some
 	}
 	test := benchmath.AssumeNothing.Compare(sample(old.values), sample(m.values))
 	verdict, tooFew := "ok", lowestP(test.N1, test.N2) > alpha
