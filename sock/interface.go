@@ -62,7 +62,8 @@ func addressOf(ifi *net.Interface, v6, linkLocal bool, to netip.AddrPort) (best 
 			continue
 		}
 		transient := own.Transient || !v6 && hasNetwork && own.IsSingleIP() // keepalived adds addresses as /32
-		rank := 0                                                           // a bit for each criterion, the most important one first
+		// The rank has a bit for each criterion, the most important one first.
+		rank := 0
 		for _, fits := range []bool{!v6 || a.IsLinkLocalUnicast() == linkLocal, !transient, a == usual, own.Contains(to.Addr())} {
 			rank *= 2
 			if fits {

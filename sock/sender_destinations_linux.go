@@ -73,7 +73,7 @@ type destinations struct {
 	current bool          // whether the copy of the kernel's tables and the cached time were refreshed in the present Send
 	now     time.Time
 
-	uncheckedPaths bool // whether some destination may have sizes for checkPaths
+	uncheckedPaths bool // whether datagrams were sent whose sizes checkPaths has yet to compare with the path MTU
 	nextPathCheck  time.Time
 }
 

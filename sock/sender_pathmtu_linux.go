@@ -15,7 +15,7 @@ import (
 // tells only sockets with IP_RECVERR, which would let every ICMP error wake the loop and fill the receive buffer. So
 // the sender notes the sizes that it sends, and checkPaths compares them with what the kernel has noted.
 
-// The time between two checks grows with the paths, so that the checks take about a thousandth of it.
+// The time between two checks grows with the number of paths, so that checking takes about 0.1 % of a core.
 const (
 	pathCheckInterval = 100 * time.Millisecond
 	intervalPerPath   = 10 * time.Millisecond
@@ -23,8 +23,8 @@ const (
 
 // sentSizes has the sizes of the datagrams to one destination.
 type sentSizes struct {
-	longest     int // since the last check
-	earlier     int // longest before the last check, which may have come before the ICMP message
+	longest     int // bytes of the longest datagram that was sent since the last check
+	earlier     int // value of longest at the last check; it is checked twice, because ICMP may arrive late
 	reportedMTU int // path MTU in the last Degradation, while it lasts; otherwise 0
 }
 
@@ -61,8 +61,8 @@ func (ds *destinations) checkPaths() {
 	}
 }
 
-// pathMTU returns the MTU that the kernel knows for the path to one address, in the network namespace of the socket
-// beside. It sends nothing.
+// pathMTU returns the MTU that the kernel knows for the path to one address, in the network namespace of the
+// descriptor beside. It sends nothing.
 func (b *base) pathMTU(beside int, to netip.AddrPort) (int, error) {
 	p := b.plan
 	fd, err := netif.SocketBeside(beside, addressFamily(p.v6), unix.SOCK_DGRAM, unix.IPPROTO_UDP)

@@ -87,7 +87,7 @@ type implementation interface {
 	moveMembership(ifi *net.Interface) error
 	rejoin(ifi *net.Interface) error
 	updateStats() // updates the counters that are not updated when something happens
-	checkPaths()  // adds a Degradation for each path that is too narrow
+	checkPaths()  // adds a Degradation for each path whose MTU is too small for the datagrams sent on it
 	overruns() uint64
 	close()
 }

@@ -66,7 +66,7 @@ type Network struct {
 
 	Window     int             `json:"window_bytes,omitempty"`   // data that all senders together may have in flight now
 	Bottleneck evs.ProcessorID `json:"bottleneck,omitempty"`     // member whose path limits the senders, while they wait for the network
-	QueueDelay time.Duration   `json:"queue_delay_ns,omitempty"` // time that datagrams then wait in the queues of the worst path
+	QueueDelay time.Duration   `json:"queue_delay_ns,omitempty"` // queueing delay of the worst path; 0 without a Bottleneck
 }
 
 // Joined is a group that programs have joined. The answer to the query "groups" is a

@@ -43,7 +43,7 @@ type File struct {
 	Warnings []string
 
 	UnusedLinks []string // keys such as ring1_addr of the links that are left out because of their IP version
-	PauseNote   string   // compares the pauses that a host survives with Corosync and here; "" if these are no shorter
+	PauseNote   string   // tells the operator that Corosync tolerates longer pauses of a host; "" if it does not
 }
 
 // Read reads the file at path for a host. Errors name the file and the line.

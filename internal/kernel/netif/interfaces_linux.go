@@ -60,7 +60,8 @@ func readInterface(index int, attributes []byte) (*net.Interface, error) {
 // Addresses returns the addresses of an interface. It has none if it has disappeared.
 func Addresses(ifi *net.Interface) []Address {
 	all, _ := readAddresses(unix.AF_UNSPEC, ifi.Index)
-	return slices.DeleteFunc(all, func(a Address) bool { return a.Interface != ifi.Index }) // Linux filters since 4.20
+	// Before Linux 4.20, the kernel returns the addresses of all interfaces.
+	return slices.DeleteFunc(all, func(a Address) bool { return a.Interface != ifi.Index })
 }
 
 func readAddresses(family byte, index int) (all []Address, err error) {

@@ -7,9 +7,9 @@ import "net/netip"
 type Address struct {
 	netip.Prefix
 	// Transient is set if the address may soon belong to another host, or to none: a floating one of
-	// keepalived, a temporary one of IPv6, one that is being replaced. Only Linux tells.
+	// keepalived, a temporary one of IPv6, one that is being replaced. It is set only on Linux.
 	Transient bool
-	Interface int
+	Interface int // index of the interface that has the address
 }
 
 // Hop is the neighbour to which a route leads: the destination itself, or a gateway.

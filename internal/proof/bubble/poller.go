@@ -86,7 +86,7 @@ type rawConn struct {
 	poller *poller
 
 	mu          sync.Mutex
-	deadlines   [2]time.Time  // by direction
+	deadlines   [2]time.Time  // deadlines for reading and for writing, indexed by direction
 	interrupted chan struct{} // closed and replaced when waiting calls must check again
 }
 

@@ -104,7 +104,7 @@ func (s *source) confirms(latest suspicion, port uint16, sum uint32) bool {
 // It may be of another configuration, and then does not make its sender heard.
 func (c *Core) clearSuspicions(from netip.AddrPort) {
 	if c.Table().IsMember(from) {
-		return // members are heard, and send too much for a search
+		return // members are known to be configured correctly, and a search for each of their datagrams is too slow
 	}
 	for i := range c.refusals.sources {
 		if s := &c.refusals.sources[i]; s.port == from.Port() && s.address == from.Addr() {

@@ -200,8 +200,8 @@ const excuseTime = 150 * ms
 // Excuse notes that this host has dropped datagrams or has not run, so that no path is blamed.
 func (t *Table) Excuse(now int64) { t.excusedUntil = now + excuseTime }
 
-// Paused notes that this host has not run for d ns. That time is no silence of a path, and does not use up an excuse:
-// the path's datagrams, and the gap that an overrun has left among them, may still be waiting in the socket.
+// Paused notes that this host has not run for d ns. That time counts neither toward the timeout of a path nor toward
+// the grace period of Excuse, because the datagrams that show a path's state may still be waiting in the socket.
 func (t *Table) Paused(now, d int64) {
 	if !t.several || d < doubtTime {
 		return

@@ -40,7 +40,7 @@ type challenges struct {
 	answered    budget // rate limit on this processor's answers to Challenges
 	doubts      uint64 // see Machine.Doubts
 	recent      challenged
-	recentPaths challenged // for further paths, which an answer to another Challenge does not confirm
+	recentPaths challenged // addresses recently challenged as further paths of a peer; each needs its own Challenge
 	unanswered  unanswered
 	nextBack    int64 // earliest time (ns) at which an unconfirmed sender of a Challenge gets one in return
 }

@@ -58,9 +58,9 @@ func (d drops) share() float64 { return float64(d.dropped) / float64(max(d.offer
 // that in about 30 round trips.
 type bulkFlow struct {
 	to          *host
-	window      float64 // in packets
+	window      float64 // congestion window, in packets
 	inFlight    int
-	decreasedAt int64 // 0 during slow start
+	decreasedAt int64 // time (ns) of the last decrease of the window; 0 during slow start
 }
 
 // send sends what the window allows.
