@@ -153,7 +153,9 @@ func (ds *destinations) markUnresolved() (found, waiting bool) {
 		case d.unresolved || current && (n.Resolved() || d.way.Hop == netif.Hop{}):
 		case current && n.Unanswered():
 			d.unresolved, d.unresolvedHop, d.queued, found = true, d.way.Hop, 0, true
-		case d.used: // the kernel forgets the neighbours of the others
+		case d.used || !current:
+			// The kernel forgets unused neighbours, so one answer about them is enough, unless a change of the
+			// routes or a lost notification has outdated it.
 			d.used, waiting = !ds.ask(d), true
 		}
 	}

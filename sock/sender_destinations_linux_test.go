@@ -12,6 +12,7 @@ import (
 
 	"stampede/batch"
 	"stampede/internal/lab"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -230,12 +231,34 @@ func TestForgottenNeighbourIsNotAskedFor(t *testing.T) {
 	transfer(t, s, other, run(1, 10, 0))
 	mustIP(t, &l.Hosts[0], "neigh flush dev eth0")
 	ds := &s.impl.(*nativeSocket).sender.udp.destinations
-	for _, waiting := ds.markUnresolved(); waiting; _, waiting = ds.markUnresolved() {
-		time.Sleep(time.Millisecond)
-	}
+	findAbsent(t, ds)
+	version := ds.tables.RouteVersion // IPv6 adds routes to a new interface after a while, which is a reason to ask
 	for range 10 {
-		if found, waiting := ds.markUnresolved(); found || waiting {
+		if found, waiting := ds.markUnresolved(); found || waiting && ds.tables.RouteVersion == version {
 			t.Fatalf("unresolved: %v, asked: %v", found, waiting)
 		}
+	}
+}
+
+// findAbsent reports whether there is a new unresolved destination, once the kernel has answered all questions.
+func findAbsent(t *testing.T, ds *destinations) (found bool) {
+	rig.Until(t, "the kernel has answered", func() bool {
+		more, waiting := ds.markUnresolved()
+		found = found || more
+		return !waiting
+	})
+	return found
+}
+
+func TestAbsentPeerIsFoundWhileRoutesChange(t *testing.T) {
+	t.Parallel()
+	h := &newLab(t, 1).Hosts[0]
+	s := openAt(t, h, Config{Interface: lab.Interface, Peers: absentPeers(t, h, false, 1)})
+	mustSend(t, s, batchOf(everyone, run(1, 10, 0)...))
+	ds := &s.impl.(*nativeSocket).sender.udp.destinations
+	ds.markUnresolved()
+	mustIP(t, h, "route add blackhole 10.99.0.1") // outdates the answer
+	if !findAbsent(t, ds) {
+		t.Error("the absent host is not found")
 	}
 }
