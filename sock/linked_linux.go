@@ -121,14 +121,17 @@ func (l *linkedSocket) receiveOn(i, ready int, dst []batch.Received) (n int, err
 }
 
 func (l *linkedSocket) wait(d time.Duration) (err error) {
+	// A wait that finds nothing saves the next scan. Rings still need it, because only a receive rearms their monitors.
+	hasRing := false
 	for _, s := range l.inUse {
 		if s != nil {
 			s.receiver.misses = 0
+			hasRing = hasRing || s.status.info.Kind == Ring
 		}
 	}
 	w := l.waiter
 	looks := w.Polls.Load() + w.Bell.Sleeps.Load()
-	if l.ready, err = w.Wait(d); l.ready == 0 && w.Polls.Load()+w.Bell.Sleeps.Load() != looks {
+	if l.ready, err = w.Wait(d); l.ready == 0 && !hasRing && w.Polls.Load()+w.Bell.Sleeps.Load() != looks {
 		l.scanned = time.Since(l.opened)
 	}
 	return err

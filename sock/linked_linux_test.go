@@ -528,13 +528,16 @@ func TestLinksWithoutSleeping(t *testing.T) {
 	k := new(faulty)
 	c := recordCalls(k)
 	a.impl.(*linkedSocket).waiter.Poll = k.poll
-	testenv.Retry(t, func() error { // the UDP sockets are polled for a while after they have received something
+	// A change of the kernel's tables and a datagram from this host each make the idle link poll for some passes.
+	l.run("ip route add blackhole 10.99.0.1")
+	mustSend(t, openAt(t, &l.Hosts[0], Config{Interface: "eth0"}), onLink(0, a.Local(), "near"))
+	for range 10 * rearmAfter {
 		c.polls = 0
-		if arrivals(t, a, time.Millisecond); c.polls != 0 {
-			return fmt.Errorf("spinning on two rings has made %d system calls", c.polls)
+		if got := arrivals(t, a, 2*scanInterval); got == nil && c.polls == 0 {
+			return
 		}
-		return nil
-	})
+	}
+	t.Errorf("spinning on two rings still makes %d system calls in one wait", c.polls)
 }
 
 // Processors on one host hear each other on each link, although their sockets are confined to its interface.
