@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"fmt"
 	"io"
+	"net"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -63,6 +64,7 @@ func tryOnDaemons(t *testing.T, probe string, layer rig.Layer, token time.Durati
 		}
 	}
 	c := rig.New(t, rig.Options{Lab: rig.Lab(t, hosts, 1), Layer: layer})
+	avoidARP(t, c.Lab)
 	d := &daemons{Cluster: c, t: t, probe: probe, token: token, hosts: map[int]*daemon{}}
 	defer func() {
 		for h := range d.hosts {
@@ -77,6 +79,24 @@ func tryOnDaemons(t *testing.T, probe string, layer rig.Layer, token time.Durati
 		}
 	}()
 	return play(d, s), ""
+}
+
+// avoidARP gives each host permanent entries for its neighbours. Otherwise the kernel keeps datagrams during a
+// partition, and sends them up to a second after its end. Corosync answers such old datagrams with another ring.
+func avoidARP(t *testing.T, l *lab.Lab) {
+	var script string
+	for _, h := range l.Hosts {
+		var card *net.Interface
+		var err error
+		testenv.Must(t, h.Enter(func() { card, err = net.InterfaceByName(lab.Interface) }))
+		testenv.Must(t, err)
+		script += fmt.Sprintf("neighbour replace %v lladdr %v dev %s\n", h.IPv4, card.HardwareAddr, card.Name)
+	}
+	for _, h := range l.Hosts {
+		ip := h.Command(t.Context(), "ip", "-batch", "-")
+		ip.Stdin = strings.NewReader(script)
+		testenv.Must(t, ip.Run())
+	}
 }
 
 func (d *daemons) write(words []string) {
