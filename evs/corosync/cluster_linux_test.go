@@ -2,6 +2,7 @@ package corosync
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"stampede/internal/lab"
 	"stampede/internal/proof/rig"
@@ -38,7 +40,11 @@ func newCluster(t *testing.T, l rig.Layer, s shape) *cluster {
 
 // configure writes corosync.conf. The timeout is long, so that a busy machine causes no change of hosts.
 func (c *cluster) configure(version int) {
-	const totem = "cluster_name: conform\nconfig_version: %d\ntoken: 5000\ncrypto_cipher: none\ncrypto_hash: none"
+	totem := "cluster_name: conform\nconfig_version: %d\ntoken: 5000\ncrypto_cipher: none\ncrypto_hash: none"
+	if c.Layer.IsCorosync() {
+		// By default, the links of a restarted host come up seconds apart, just when the token times out.
+		totem += "\ninterface {\nlinknumber: 0\nknet_ping_interval: 200\nknet_ping_timeout: 5000\n}"
+	}
 	var nodes string
 	for id := 1; id <= c.listed; id++ {
 		nodes += rig.CorosyncNode(id, "quorum_votes: 1\nring0_addr: 10.77.0.%d", id)
@@ -79,7 +85,7 @@ func (c *cluster) act(action string) {
 }
 
 // run runs a suite of the conformance test on all hosts, and acts on its steps. The environment variable ROW selects one row.
-func (c *cluster) run(program, suite string) {
+func (c *cluster) run(program, suite string) (failure error) {
 	type step struct {
 		host   int
 		action string // with a newline; "" if the program has ended
@@ -90,11 +96,11 @@ func (c *cluster) run(program, suite string) {
 	var pids string
 	defer func() {
 		for i, p := range programs {
-			if c.t.Failed() {
+			if failure != nil || c.t.Failed() {
 				p.Process.Kill()
 			}
 			if err := p.Wait(); err != nil {
-				c.t.Errorf("%s on host %d: %v\n%s", suite, i+1, err, p.Stderr)
+				failure = errors.Join(failure, fmt.Errorf("%s on host %d: %w\n%s", suite, i+1, err, p.Stderr))
 			}
 		}
 	}()
@@ -116,9 +122,14 @@ func (c *cluster) run(program, suite string) {
 	}
 	for action := ""; action != "end\n"; {
 		for i := range c.Hosts {
-			s := <-steps
+			var s step
+			select {
+			case s = <-steps:
+			case <-time.After(4 * time.Minute):
+				return fmt.Errorf("a program hangs; the last step was %q", action)
+			}
 			if s.action == "" || i > 0 && s.action != action {
-				c.t.Fatalf("host %d has ended or is at step %q; the last step was %q", s.host, s.action, action)
+				return fmt.Errorf("host %d has ended or is at step %q; the last step was %q", s.host, s.action, action)
 			}
 			action = s.action
 		}
@@ -127,4 +138,5 @@ func (c *cluster) run(program, suite string) {
 			in.Write([]byte{'\n'})
 		}
 	}
+	return nil
 }

@@ -16,7 +16,7 @@ var suites = map[string]shape{
 	"users":  {3, 3, "two_node: 0"},
 }
 
-func conformAll(t *testing.T, newLayer func(*testing.T) rig.Layer) {
+func conformAll(t *testing.T, tries int, newLayer func(*testing.T) rig.Layer) {
 	testenv.Long(t)
 	testenv.NeedRoot(t)
 	t.Parallel()
@@ -24,17 +24,29 @@ func conformAll(t *testing.T, newLayer func(*testing.T) rig.Layer) {
 		t.Run(suite, func(t *testing.T) {
 			t.Parallel()
 			l, program := newLayer(t), conform(t, asan)
-			newCluster(t, l, s).run(program, suite)
+			for try := 1; try < tries; try++ {
+				c := newCluster(t, l, s)
+				err := c.run(program, suite)
+				if err == nil {
+					return
+				}
+				testenv.LogFailedTry(t, try, tries, err)
+				for _, h := range c.Hosts {
+					h.PowerOff()
+				}
+			}
+			testenv.Must(t, newCluster(t, l, s).run(program, suite))
 		})
 	}
 }
 
 func TestConformance(t *testing.T) {
-	conformAll(t, func(t *testing.T) rig.Layer { return stampede(t, asan) })
+	conformAll(t, 1, func(t *testing.T) rig.Layer { return stampede(t, asan) })
 }
 
-// The same binary passes on Corosync, so it tests the behaviour of the original.
-func TestConformanceOfCorosync(t *testing.T) { conformAll(t, original) }
+// The same binary passes on Corosync, so it tests the behaviour of the original. Now and then Corosync reports a
+// healthy host as lost, which cannot be mended here, so it gets three tries. A wrong expectation fails each time.
+func TestConformanceOfCorosync(t *testing.T) { conformAll(t, 3, original) }
 
 // Programs that are killed, stopped or wrong, or call from several threads, harm nobody.
 func TestHarm(t *testing.T) {
@@ -46,9 +58,9 @@ func TestHarm(t *testing.T) {
 			t.Parallel()
 			l, program := stampede(t, sanitize), conform(t, sanitize)
 			c := newCluster(t, l, shape{1, 1, ""})
-			c.run(program, "threads")
+			testenv.Must(t, c.run(program, "threads"))
 			if sanitize == asan {
-				c.run(program, "harm")
+				testenv.Must(t, c.run(program, "harm"))
 			}
 		})
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"stampede/internal/proof/rig"
+	"stampede/internal/proof/testenv"
 )
 
 var (
@@ -20,5 +21,5 @@ func TestGivenProgram(t *testing.T) {
 		t.Skip("needs the flag -program")
 	}
 	l := rig.AsCorosync(*givenDaemon, *givenLibraries)
-	newCluster(t, l, suites[*givenSuite]).run(*givenProgram, *givenSuite)
+	testenv.Must(t, newCluster(t, l, suites[*givenSuite]).run(*givenProgram, *givenSuite))
 }
