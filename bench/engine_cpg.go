@@ -49,7 +49,8 @@ func stampedeCPGEngine() *engine {
 			return nil, err
 		}
 		library, err := where.file(a.Host, b.libcpg)
-		fixed := fmt.Sprint("STAMPEDE_FIXED_SEQUENCER=", a.Scenario.killed() > 0) // so that the killed host has it
+		// The host that will be killed must remain the sequencer until then.
+		fixed := fmt.Sprint("STAMPEDE_FIXED_SEQUENCER=", a.Scenario.killed() > 0)
 		return append([]string{"env", fixed}, cclient.WithStampede(program, library, conf.String(), client...)...), err
 	}
 	return e

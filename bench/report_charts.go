@@ -14,69 +14,43 @@ import (
 // throughputChart shows the floods by size of message or by number of hosts, whichever has more values, with a line for
 // all that differ in nothing else. It returns nil if there is no such line.
 func throughputChart(rows []row) *webpage.Chart {
-	bySize, byHosts := map[int]bool{}, map[int]bool{}
-	for _, r := range rows {
-		bySize[r.Size], byHosts[r.Hosts] = true, true
-	}
 	c := &webpage.Chart{Title: "Throughput", Text: "the band is from the slowest to the fastest repetition",
 		X: webpage.Axis{Label: "bytes of a message"}, Y: webpage.Axis{Label: "MB/s at each host"}}
-	at := func(r *row) int { return r.Size }
-	if len(byHosts) > len(bySize) {
-		c.X.Label, at = "hosts", func(r *row) int { return r.Hosts }
+	at, hosts := func(r row) int { return r.Size }, func(r row) int { return r.Hosts }
+	name := func(r row) string { return fmt.Sprintf("%s, %s, %s", r.Engine, r.Name, r.Guarantee) }
+	if len(distinct(rows, hosts)) > len(distinct(rows, at)) {
+		c.X.Label, at, name = "hosts", hosts, func(r row) string { return fmt.Sprintf("%s, %d B", r.Engine, r.Size) }
 	}
-	lines := map[string]map[int]*row{}
-	var names []string
-	var values []int
-	for i := range rows {
-		r := &rows[i]
-		if r.right == 0 || r.asked.Rate > 0 || r.asked.Load > 0 || r.MBPerS == 0 {
-			continue
-		}
-		name := fmt.Sprintf("%s, %s, %s", r.Engine, r.Name, r.Guarantee)
-		if c.X.Label == "hosts" {
-			name = fmt.Sprintf("%s, %d B", r.Engine, r.Size)
-		}
-		if lines[name] == nil {
-			lines[name] = map[int]*row{}
-			names = append(names, name)
-		}
-		lines[name][at(r)] = r
-		values = append(values, at(r))
-	}
-	slices.Sort(values)
-	values = slices.Compact(values)
+	floods := filter(rows, func(r row) bool { return r.MBPerS > 0 && r.asked.Rate == 0 && r.asked.Load == 0 })
+	values := distinct(floods, at)
 	if len(values) < 2 {
 		return nil
 	}
 	for i, v := range values {
 		c.At, c.X.Names = append(c.At, float64(i)), append(c.X.Names, strconv.Itoa(v))
 	}
-	for _, name := range names {
-		l := webpage.Line{Name: name}
-		for _, v := range values {
-			r := lines[name][v]
-			if r == nil {
-				l.Values, l.Low, l.High = append(l.Values, nil), append(l.Low, nil), append(l.High, nil)
-				continue
-			}
-			low, high := r.min*float64(r.Size)/1e6, r.max*float64(r.Size)/1e6
-			l.Values, l.Low, l.High = append(l.Values, &r.MBPerS), append(l.Low, &low), append(l.High, &high)
+	for _, line := range groupBy(floods, name) {
+		l := emptyBand(name(line[0]), len(values))
+		for _, r := range line {
+			i, mb := slices.Index(values, at(r)), float64(r.Size)/1e6
+			l.Low[i], l.Values[i], l.High[i] = new(r.min*mb), &r.MBPerS, new(r.max*mb)
 		}
 		c.Lines = append(c.Lines, l)
 	}
 	return c
 }
 
+// emptyBand returns a line with a band, and room for n points.
+func emptyBand(name string, n int) webpage.Line {
+	return webpage.Line{Name: name, Values: make([]*float64, n), Low: make([]*float64, n), High: make([]*float64, n)}
+}
+
 // timed returns the results for which is returns true, if they have a latency and are a first repetition.
 // Of the suite load, it returns only the knees.
-func timed(results []Result, is func(r *Result) bool) (some []*Result) {
-	for i := range results {
-		if r := &results[i]; r.latency != nil && r.Repetition <= 1 && !r.RateNotReached &&
-			(r.Suite != loadSuite || r.Knee) && is(r) {
-			some = append(some, r)
-		}
-	}
-	return some
+func timed(results []Result, is func(r *Result) bool) []*Result {
+	return filter(pointers(results), func(r *Result) bool {
+		return r.latency != nil && r.Repetition <= 1 && !r.RateNotReached && (r.Suite != loadSuite || r.Knee) && is(r)
+	})
 }
 
 func (r *Result) label() string {
@@ -85,10 +59,10 @@ func (r *Result) label() string {
 
 // loadCharts show p50 and p99 against the offered load, with a line for all rows that differ only in their rate.
 func loadCharts(rows []row) (charts []*webpage.Chart) {
-	paced := slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return r.right == 0 || r.Rate == 0 })
-	lines := slices.DeleteFunc(groupBy(pointers(paced), (*row).series), func(line []*row) bool { return len(line) < 2 })
+	paced := filter(pointers(rows), func(r *row) bool { return r.right > 0 && r.Rate > 0 })
+	lines := groupBy(paced, (*row).series)
 	for _, unit := range []string{"messages", "round trips", "commands"} {
-		some := slices.DeleteFunc(slices.Clone(lines), func(line []*row) bool { u, _ := line[0].unit(); return u != unit })
+		some := filter(lines, func(line []*row) bool { u, _ := line[0].unit(); return u == unit && len(line) > 1 })
 		if len(some) > 0 {
 			p99 := loadChart("p99", unit, some, (*Latency).p99)
 			p99.Limit = some[0][0].P99BoundUS
@@ -107,14 +81,9 @@ func loadChart(name, unit string, lines [][]*row, percentile func(*Latency) floa
 	if unit == "messages" {
 		c.Text = "at the sender or at the other hosts, whichever is slower; " + c.Text
 	}
-	for _, r := range slices.Concat(lines...) {
-		c.At = append(c.At, r.load())
-	}
-	slices.Sort(c.At)
-	c.At = slices.Compact(c.At)
+	c.At = distinct(slices.Concat(lines...), (*row).load)
 	for _, line := range lines {
-		gaps := func() []*float64 { return make([]*float64, len(c.At)) }
-		l := webpage.Line{Name: line[0].seriesLabel(), Values: gaps(), Low: gaps(), High: gaps()}
+		l := emptyBand(line[0].seriesLabel(), len(c.At))
 		for _, r := range line {
 			low, middle, high := spread(r.repetitions, func(r *Result) float64 {
 				return cmp.Or(r.slower(percentile), math.NaN())
@@ -196,14 +165,11 @@ func timeChart(event string, some []*Result) *webpage.Chart {
 		c.At = append(c.At, some[0].asked.Duration.Seconds()*float64(i)/parts)
 	}
 	for _, r := range some {
-		l := webpage.Line{Name: r.label()}
-		for _, ns := range r.peaks {
-			var us *float64 // highest latency in this part of the run, in µs; nil if no message was timed in it
+		l := webpage.Line{Name: r.label(), Values: make([]*float64, parts)}
+		for i, ns := range r.peaks {
 			if ns > 0 {
-				v := float64(ns) / 1e3
-				us = &v
+				l.Values[i] = new(float64(ns) / 1e3)
 			}
-			l.Values = append(l.Values, us)
 		}
 		c.Lines = append(c.Lines, l)
 	}

@@ -92,10 +92,11 @@ func WriteCSV(w io.Writer, results []Result) error {
 	t.Row("suite", "scenario", "engine", "repetition", "hosts", "senders", "size", "guarantee", "rate",
 		"delivered_per_s", "mb_per_s", "p50_us", "p99_us", "max_us", "gap_ms", "cpu_ns_per_delivery", "error",
 		"configuration_changes", "tries", "repeated", "lacked_cpu", "socket_fallback",
-		"timed", "rate_not_reached", "others_p50_us", "others_p99_us", "clock_uncertainty_us")
+		"timed", "rate_not_reached", "others_p50_us", "others_p99_us", "clock_uncertainty_us",
+		"duration_s", "link_share_percent", "link_dropped_percent", "probe_p50_us")
 	for i := range results {
 		r := &results[i]
-		l, reason := cmp.Or(r.LatencyUS, &Latency{}), ""
+		l, link, reason := cmp.Or(r.LatencyUS, &Latency{}), cmp.Or(r.Link, &LinkUse{}), ""
 		if err := r.Wrong(); err != nil {
 			reason = err.Error()
 		}
@@ -104,7 +105,8 @@ func WriteCSV(w io.Writer, results []Result) error {
 			line = append(line, strconv.FormatFloat(v, 'g', 6, 64))
 		}
 		t.Row(append(line, reason, r.Changes, max(1, r.Tries), strings.Join(r.Repeated, " | "), r.LackedCPU, r.SocketFallback,
-			l.Count, r.RateNotReached, r.LatencyOthersUS.p50(), r.LatencyOthersUS.p99(), r.ClockUncertaintyUS)...)
+			l.Count, r.RateNotReached, r.LatencyOthersUS.p50(), r.LatencyOthersUS.p99(), r.ClockUncertaintyUS,
+			r.DurationS, link.SharePercent, link.DroppedPercent, r.ProbeUS.p50())...)
 	}
 	return t.WriteCSV(w)
 }
@@ -122,7 +124,7 @@ func (s Scenario) path() string {
 	path := fmt.Sprintf("%s/engine=%s/hosts=%d/senders=%d/size=%d/guarantee=%s", kind, s.Engine, s.Hosts, s.Senders, s.Size, s.Guarantee)
 	if s.Load > 0 {
 		path += fmt.Sprintf("/load=%g", s.Load)
-		s.Rate = 0 // each repetition has another
+		s.Rate = 0 // the rate differs between repetitions
 	}
 	named := []string{"hosts", "senders", "size", "guarantee", "lab", "duration", "warmup", "seed"}
 	if s.killed() > 0 {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strconv"
 	"strings"
 
 	"stampede/internal/lab/fleet"
@@ -47,13 +46,8 @@ func WriteReport(w io.Writer, results []Result) error {
 		}
 		p.Sections = append(p.Sections, webpage.Section{Title: all[0].title(), Tables: []webpage.Table{t}})
 	}
-	for from := 0; from < len(results); {
-		to := from + 1
-		for to < len(results) && results[to].Suite == results[from].Suite {
-			to++
-		}
-		p.Sections = append(p.Sections, sectionOf(results[from:to]))
-		from = to
+	for _, suite := range groupBy(results, func(r Result) string { return r.Suite }) {
+		p.Sections = append(p.Sections, sectionOf(suite))
 	}
 	return p.Write(w)
 }
@@ -128,7 +122,7 @@ func sectionOf(results []Result) webpage.Section {
 	for i := range results {
 		r := &results[i]
 		for _, note := range r.remarks() {
-			notes.Rows = append(notes.Rows, []webpage.Cell{{Text: r.label()}, {Text: strconv.Itoa(max(1, r.Repetition))}, {Text: note}})
+			notes.Rows = append(notes.Rows, pageCells([]any{r.label(), max(1, r.Repetition), note}))
 		}
 	}
 	if notes.Rows != nil {

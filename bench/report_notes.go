@@ -142,13 +142,7 @@ func (w *row) notesOfAll() (notes []string) {
 // caveats returns a sentence for each reason to distrust the figures of all runs.
 func caveats(results []Result) (sentences []string) {
 	add := func(text string, applies func(*Result) bool) {
-		n := 0
-		for i := range results {
-			if applies(&results[i]) {
-				n++
-			}
-		}
-		if n > 0 {
+		if n := len(filter(pointers(results), applies)); n > 0 {
 			sentences = append(sentences, fmt.Sprintf(text, n, len(results)))
 		}
 	}

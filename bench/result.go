@@ -106,12 +106,12 @@ type Result struct {
 
 	missing []string // lines that say which planned runs have no result, and why; set only in the first result that Run returns
 
-	comparison *comparison // with the results of a Gate; also set only in the first result
+	comparison *comparison // verdicts of Options.Gate; set only in the first result that Run returns
 
-	timedFromSending bool // whether an earlier release has left out the time for which messages were overdue
+	timedFromSending bool // whether latency counts from the actual send, not the scheduled one, as in old files
 
 	asked   Scenario
-	others  *hdrhistogram.Histogram // like latency, at the other hosts
+	others  *hdrhistogram.Histogram // latencies of messages at the hosts other than their senders, in ns
 	latency *hdrhistogram.Histogram // latencies of messages at their senders, in ns; nil if no message was timed or the run was wrong
 	peaks   [parts]int64            // highest latency of any message at its own sender, in each hundredth of the measured time, in ns; 0 = none was timed
 }
@@ -140,10 +140,10 @@ type HostResult struct {
 
 	Pinned string `json:"pinned_cpus,omitempty"` // CPUs to which a busy-waiting host is pinned, such as "0,1"
 
-	CPUWaitPercent float64 `json:"cpu_wait_percent,omitempty"` // as in Result, of the worker that waited most
+	CPUWaitPercent float64 `json:"cpu_wait_percent,omitempty"` // highest share of time that a worker waited for a CPU
 	LongestPauseMS float64 `json:"longest_pause_ms,omitempty"` // longest time in which a worker did not run
 	PausedMS       float64 `json:"paused_ms,omitempty"`        // sum of the pauses of the worker that paused most
-	FileSystem     string  `json:"file_system,omitempty"`      // type of the one on which a service has its data
+	FileSystem     string  `json:"file_system,omitempty"`      // type of the file system with a service's data
 
 	Machine *Environment `json:"machine,omitempty"`
 }
@@ -316,7 +316,7 @@ func (r *Result) addShortage(sum *totals, machine machineTime) {
 type totals struct {
 	own, everyone *hdrhistogram.Histogram // latencies in ns: of messages at their senders, and of messages at all hosts
 	others        *hdrhistogram.Histogram // latencies in ns of messages at the hosts other than their senders
-	queued        int64                   // highest bars.queued of any client
+	queued        int64                   // most ns by which a client's median latency exceeds its lowest
 	probes        []*client               // result of each host's probe, if the run has them
 	digests       []digest                // result of the order check of each client on all hosts
 	hosts         []int                   // host number of each client, indexed like the clients' digests

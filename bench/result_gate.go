@@ -42,7 +42,7 @@ type measure struct {
 	key         string // equal for equal settings and figures, whatever the suite and the release
 	run, figure string
 	isRate      bool // whether it is a throughput, and not a time in µs
-	gated       bool // whether it can fail the gate
+	gated       bool // whether a slowdown of this figure counts as a regression
 	values      []float64
 }
 
@@ -130,7 +130,7 @@ func (m measure) whyUnmatched(earlier []measure) string {
 
 // comparison is the result of a Gate.
 type comparison struct {
-	rows        [][]string // with the columns of comparisonHead
+	rows        [][]string // one row for each compared figure, with the columns of comparisonHead
 	notes       []string
 	regressions int
 	tooFew      bool // whether a figure has too few repetitions for the U test

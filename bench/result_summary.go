@@ -36,7 +36,7 @@ func summarize(results []Result) (rows []row) {
 
 // takeMedians fills a row from its repetitions.
 func (w *row) takeMedians() {
-	right := slices.DeleteFunc(slices.Clone(w.repetitions), func(r *Result) bool { return r.Wrong() != nil })
+	right := filter(w.repetitions, func(r *Result) bool { return r.Wrong() == nil })
 	r := *append(right, w.repetitions[0])[0]
 	w.Result, w.right, w.runs = &r, len(right), len(w.repetitions)
 	// median ignores the repetitions that lack the figure.
@@ -91,7 +91,7 @@ func spread(results []*Result, of func(*Result) float64) (min, middle, max float
 
 // missedRates returns the number of results whose rate was not reached.
 func missedRates(results []*Result) int {
-	return len(slices.DeleteFunc(slices.Clone(results), func(r *Result) bool { return !r.RateNotReached }))
+	return len(filter(results, func(r *Result) bool { return r.RateNotReached }))
 }
 
 // groupBy returns the elements that have the same key, in the order in which the keys first appear.
@@ -105,6 +105,20 @@ func groupBy[T any, K comparable](all []T, key func(T) K) (groups [][]T) {
 		groups[index[k]] = append(groups[index[k]], all[i])
 	}
 	return groups
+}
+
+// filter returns a copy of all with the elements for which keep returns true.
+func filter[T any](all []T, keep func(T) bool) []T {
+	return slices.DeleteFunc(slices.Clone(all), func(v T) bool { return !keep(v) })
+}
+
+// distinct returns the keys of the elements, sorted and without duplicates.
+func distinct[T any, K cmp.Ordered](all []T, key func(T) K) (keys []K) {
+	for _, v := range all {
+		keys = append(keys, key(v))
+	}
+	slices.Sort(keys)
+	return slices.Compact(keys)
 }
 
 func pointers[T any](all []T) (p []*T) {

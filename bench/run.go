@@ -150,7 +150,7 @@ type bench struct {
 	start   func(name string, at hosts.Launcher, s *Scenario, command []string) (*hosts.Process, error)
 	newLab  func(ctx context.Context, hosts, links int) (*lab.Lab, error)
 	lead    time.Duration // time from sending the schedule to the start of a run, so that all workers can read the schedule
-	grace   time.Duration // see schedule.Grace
+	grace   time.Duration // time after the end of a run in which late senders may still catch up
 	stalled time.Duration // timeout that ends a run if sending is over and nothing has been delivered for this long
 }
 

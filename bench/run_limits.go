@@ -73,10 +73,10 @@ func shapeLinks(ctx context.Context, l *lab.Lab, s *Scenario) (err error) {
 
 // LinkUse is how links with a limit were used in the measured time.
 type LinkUse struct {
-	SharePercent   float64 `json:"share_percent"`         // payload that was delivered, of what the links could carry
-	TCPPercent     float64 `json:"tcp_percent,omitempty"` // payload of the bulk TCP, of the rate of its port
+	SharePercent   float64 `json:"share_percent"`         // delivered payload as a share of the links' capacity
+	TCPPercent     float64 `json:"tcp_percent,omitempty"` // payload of the bulk TCP as a share of its port's rate
 	Dropped        uint64  `json:"dropped"`               // packets that all ports dropped together
-	DroppedPercent float64 `json:"dropped_percent"`       // of the packets for the worst port
+	DroppedPercent float64 `json:"dropped_percent"`       // share of its packets that the worst port dropped
 }
 
 // linkWatch makes the traffic beside a run, and measures the links. Its sockets are on the lab's hosts.

@@ -139,10 +139,9 @@ func (r *Result) load() float64 {
 type sweep []*Result
 
 func sweeps(results []Result) (all []sweep) {
-	for _, runs := range groupBy(pointers(results), (*Result).series) {
-		if runs = slices.DeleteFunc(runs, func(r *Result) bool { return r.P99BoundUS == 0 }); len(runs) > 0 {
-			all = append(all, runs)
-		}
+	swept := filter(pointers(results), func(r *Result) bool { return r.P99BoundUS > 0 })
+	for _, runs := range groupBy(swept, (*Result).series) {
+		all = append(all, runs)
 	}
 	return all
 }

@@ -412,15 +412,8 @@ func (s Scenario) normal() Scenario {
 
 // count returns a line for each reason why runs of a suite were refused, with the number of those runs.
 func count(suite string, refused []error) (lines []string) {
-	times := map[string]int{}
-	var reasons []string
-	for _, err := range refused {
-		if times[err.Error()]++; times[err.Error()] == 1 {
-			reasons = append(reasons, err.Error())
-		}
-	}
-	for _, r := range reasons {
-		lines = append(lines, fmt.Sprintf("suite %s: runs that are left out: %d: %s", suite, times[r], r))
+	for _, same := range groupBy(refused, error.Error) {
+		lines = append(lines, fmt.Sprintf("suite %s: runs that are left out: %d: %v", suite, len(same), same[0]))
 	}
 	return lines
 }

@@ -107,7 +107,7 @@ type outcome struct {
 
 	Pauses     pauses
 	FileSystem string  `json:",omitempty"` // type of the file system on which a service has its data
-	Probe      *client `json:",omitempty"` // result of system.probe
+	Probe      *client `json:",omitempty"` // result of the client that times small messages beside a flood
 }
 
 // client is the result of one client.

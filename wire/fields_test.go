@@ -64,7 +64,7 @@ func shorten(b []byte) []byte {
 func readFields(b []byte) *datagramFields {
 	d := datagramFields{b: b}
 	root, _ := layout.Read(b)
-	lengths := []int{4} // of the header
+	lengths := []int{4} // offsets of the length fields; the header's is at 4
 	d.walk(root, lengths)
 	d.addPart(0, len(b), lengths, boundary.Size(b, len(b)+100))
 	return &d
