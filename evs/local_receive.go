@@ -346,7 +346,7 @@ func (h *local) runServer() {
 	}
 	for more := false; s.ctx.Err() == nil; more = true {
 		n, err := h.take(s.buf, false)
-		if h.awaitsQuorum && n < len(s.buf) && !h.fresh.isStale(h.clock) {
+		if h.awaitsQuorum && n < len(s.buf) && !h.fresh.isStale(h.clock) && h.fanout.configuration().Members != nil {
 			h.awaitsQuorum, s.buf[n] = false, Event{Kind: QuorumKnown}
 			n++
 		}
