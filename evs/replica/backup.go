@@ -76,6 +76,19 @@ func (w contextWriter) Write(b []byte) (int, error) {
 	return w.Writer.Write(b)
 }
 
+// NewBackup writes the backup of a service that does not exist yet, and begins with existing data. state has size bytes
+// in the format that Machine.Restore reads, and must not change meanwhile. RestoreBackup then founds the service. It
+// begins at version 0, so a Stepper gets its Upgrade step with these data.
+func NewBackup(w io.Writer, name string, state io.ReaderAt, size int64) error {
+	if err := checkName(name); err != nil {
+		return fmt.Errorf("replica: the name %w", err)
+	}
+	if err := journal.NewBackup(w, name, state, size, rand.Uint64()); err != nil {
+		return fmt.Errorf("replica: backup: %w", err)
+	}
+	return nil
+}
+
 // BackupInfo describes a backup.
 type BackupInfo struct {
 	// Service is the name of the service.

@@ -132,6 +132,7 @@ func (d *driver) step() {
 	o := &d.out
 	d.core.Take(o)
 	if o.Failed != nil {
+		d.store.RemoveToken() // the program may exit before the machine revokes its checkpoints
 		d.fail(conflict{o.Failed})
 		return
 	}

@@ -7,6 +7,7 @@ import (
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"stampede/internal/replication"
 	"stampede/internal/replication/journal"
@@ -26,7 +27,10 @@ type machine struct {
 	origin   *origin
 	state    sync.RWMutex // guards the Machine's state; Read and Peek hold it for reading
 	sessions replication.Sessions
-	logBytes int64 // Options.LogBytes, or its default
+	logBytes int64  // Options.LogBytes, or its default
+	snapshot uint64 // index of the last snapshot that was begun or restored
+	tx       transaction
+	times    machineTimes
 	output   output
 	list     []work               // memory for the queue
 	answers  []replication.Answer // for the batches of this replica in the present piece of work
@@ -120,22 +124,36 @@ func (m *machine) do(w *work) error {
 	if direct != nil {
 		direct.writeNow()
 	}
+	if err == nil {
+		err = m.revokeIfDisputed()
+	}
 	switch {
 	case err != nil:
 		return err
 	case m.stop.Load():
 		return m.finishAll()
-	case !m.queue.needed.Load() && m.logged.Load() < m.next:
-		return nil
+	case m.queue.needed.Load() || m.logged.Load() >= m.next:
+		if err := m.save(); err != nil {
+			return err
+		}
 	}
-	return m.save()
+	return m.commitIfDue()
 }
 
 // run applies entries, and collects the answers for callers at this replica.
 func (m *machine) run(entries []replication.Entry) (err error) {
 	defer recoverMachine(&err)
 	m.origin.keep(m.m, &m.running)
+	began := m.now()
+	defer func() { m.countWork(began) }()
 	for _, e := range entries {
+		if m.tx.due() {
+			m.countWork(began)
+			err = m.commitIfDue()
+			if began = m.now(); err != nil {
+				return err
+			}
+		}
 		if m.stopped.Err() != nil { // Close waits for this
 			break
 		}
@@ -144,7 +162,8 @@ func (m *machine) run(entries []replication.Entry) (err error) {
 			return conflict{a.Failed}
 		}
 		if !m.store.inMemory() && m.sessions.Info().Index == 1 {
-			if err := m.saveInitial(); err != nil {
+			err = m.saveInitial()
+			if began = m.now(); err != nil {
 				return err
 			}
 		}
@@ -159,10 +178,18 @@ func (m *machine) run(entries []replication.Entry) (err error) {
 	return nil
 }
 
+// countWork notes that the machine has been applying entries since a time.
+func (m *machine) countWork(since int64) {
+	d := m.now() - since
+	m.times.applying.Add(d)
+	m.tx.work += time.Duration(d)
+}
+
 func (m *machine) apply(e replication.Entry) replication.Answer {
 	m.state.Lock()
 	defer m.state.Unlock()
 	m.logged.Add(int64(len(e.Body)))
+	m.tx.logged += len(e.Body)
 	a := m.sessions.Apply(e, m.m.Apply)
 	if m.sessions.Digest().Index == m.sessions.Info().Index {
 		m.digestState()
@@ -190,8 +217,12 @@ func (m *machine) digestNow() (_ replication.Digest, err error) {
 func (m *machine) restore(s *journal.Snapshot) (err error) {
 	defer recoverMachine(&err)
 	defer s.Close()
+	defer m.times.restores.record(time.Now())
 	if err := s.Check(m.stopped); err != nil {
 		return m.store.explain(err)
+	}
+	if err := m.revoke(); err != nil {
+		return err
 	}
 	m.origin.keep(m.m, &m.running)
 	for m.state.Lock(); m.origin.views.any(); m.state.Lock() {
@@ -210,6 +241,7 @@ func (m *machine) restore(s *journal.Snapshot) (err error) {
 	if err := m.m.Restore(bufio.NewReaderSize(stream{stopped: m.stopped, Reader: in}, 1<<16)); err != nil {
 		return fmt.Errorf("the machine cannot restore its state: %w", err)
 	}
+	m.snapshot, m.tx.restored = s.Info.Index, true
 	m.saved.Store(s.Info.Bytes)
 	m.plan()
 	return nil

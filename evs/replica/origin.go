@@ -79,7 +79,7 @@ func (o *origin) take(ctx context.Context) error {
 
 // keep notes the state of a Machine that is about to change. The function of a Freezer joins running.
 func (o *origin) keep(m Machine, running *sync.WaitGroup) {
-	if o.known || o.copied {
+	if _, keeps := m.(Keeper); keeps || o.known || o.copied { // a Keeper may have data from earlier programs
 		return
 	}
 	o.known = true

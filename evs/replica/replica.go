@@ -32,6 +32,7 @@ type Machine interface {
 	Snapshot(w io.Writer) error
 	// Restore replaces the whole state by one that Snapshot has written. With Options.Dir, a replica takes a snapshot before its
 	// first command, and calls Restore at every later start. So a Machine may keep its state in a file, which Restore replaces.
+	// A Keeper avoids that work.
 	Restore(r io.Reader) error
 }
 
@@ -162,7 +163,7 @@ type Replica struct {
 // m is the state before the first command, usually an empty one. It must be the same at all replicas and at every start, because
 // the log is applied to it again. So change data only by commands, also at the beginning. To open a replica again in the same program,
 // close the last one, and give Open the same Machine or a new one. If m is a pointer or a map that a replica has used before, Open first
-// gives it back the state that it had before its first command.
+// gives it back the state that it had before its first command. A Keeper comes with whatever its database has.
 func Open(ctx context.Context, h *evs.Handle, m Machine, o Options) (*Replica, error) {
 	r := &Replica{name: o.Name, handle: h, self: uint32(h.Self().ID)}
 	r.began, r.log = time.Now(), cmp.Or(o.Logger, slog.New(logqueue.Default)).With("service", o.Name)
@@ -204,6 +205,7 @@ func (r *Replica) assemble(m Machine, origin *origin, o *Options) {
 		lifetime: life, driver: d, store: &r.store, disk: &r.disk, queue: d.toMachine,
 		m: m, origin: origin, self: r.self, life: rand.Uint64(), logBytes: cmp.Or(o.LogBytes, logBytes),
 	}
+	r.machine.tx.keeper, _ = m.(Keeper)
 	d.callers.init(r.handle.MaxMessageBytes())
 	if o.Spin {
 		r.spinner = newSpinner(d, r.handle, r.events)
@@ -226,6 +228,9 @@ func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
 	if o.LogBytes < 0 || o.LogBytes > 1<<40 {
 		return fmt.Errorf("Options.LogBytes is %d: it must be from 0 to 1 TiB", o.LogBytes)
 	}
+	if r.machine.tx.keeper != nil && r.store.inMemory() {
+		return fmt.Errorf("Options.Dir is empty, and %T is a Keeper: name a directory for the log", m)
+	}
 	if err := r.machine.setRules(m, o); err != nil {
 		return err
 	}
@@ -238,22 +243,30 @@ func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
 	if err != nil {
 		return cmp.Or(ctx.Err(), err)
 	}
-	if err := r.machine.load(stored.Snapshot); !detach() || err != nil {
+	resumed, err := r.machine.resume(&stored)
+	if err == nil && !resumed {
+		err = r.machine.load(stored.Snapshot)
+	}
+	if !detach() || err != nil {
 		r.store.Close()
 		return cmp.Or(ctx.Err(), err)
 	}
+	applied := r.machine.sessions.Info().Index
 	core := replication.New(r.now(), replication.Config{
 		Self: r.self, Life: r.machine.life, Founders: voters, Memory: r.store.inMemory(), Stored: stored,
 		PartBytes: min(partBytes, r.longestCommand()), TrailBytes: int(min(int64(trailBytes), r.machine.logBytes/4+1)),
 		Started: uint64(r.began.UnixMilli()), Versions: r.machine.sessions.Rules.Versions,
-		Wall: func() int64 { return time.Now().UnixNano() },
+		Wall: func() int64 { return time.Now().UnixNano() }, Applied: applied,
 	})
 	core.Stepped(r.machine.sessions.Progress())
 	if err := r.handle.Join(ctx, groupOf(r.name, 0), groupOf(r.name, r.self)); err != nil {
 		r.store.Close()
 		return err
 	}
-	r.driver.start(core, stored.Snapshot.Index)
+	r.driver.start(core, applied)
+	if snapshot := stored.Snapshot; resumed {
+		r.running.Go(func() { r.machine.checkSnapshot(snapshot) })
+	}
 	for _, f := range []func(){r.receive, r.apply, r.watch, r.driver.run, r.disk.run, r.sender.run, r.vote.run} {
 		r.running.Go(f)
 	}
@@ -283,6 +296,7 @@ func (r *Replica) apply() {
 		}
 		err = m.work()
 	}
+	m.tx.closeErr = m.endTransaction(err)
 	if errors.Is(err, ErrStopped) {
 		r.announceStop()
 	}
@@ -316,12 +330,13 @@ func (r *Replica) events(events []evs.Event) error {
 
 // Close ends the replica and closes its handle. Calls that wait return ErrUnknown or ErrClosed. Commands that the service
 // has answered are safe: the other replicas go on, and this one can be opened again. Close waits for a call of the Machine
-// that is under way; if it reads or writes a snapshot, it gets an error. Closing again does nothing.
+// that is under way; if it reads or writes a snapshot, it gets an error. A Keeper commits, unless the log on disk is
+// behind it. Closing again does nothing.
 func (r *Replica) Close() (err error) {
 	r.closing.Do(func() {
 		r.driver.end(nil)
 		r.running.Wait() // receive closes the handle
-		err = r.store.Close()
+		err = cmp.Or(r.store.Close(), r.machine.tx.closeErr)
 	})
 	return err
 }

@@ -23,9 +23,37 @@ var (
 // plan decides after how many bytes of log the next snapshot is taken, or, in memory, the log is dropped. A large state is saved less often, because each
 // time all of it is written. The random part keeps the replicas from doing it at the same time.
 func (m *machine) plan() {
-	n := m.logBytes + m.saved.Load()/4
+	n := m.minLogBytes()
 	m.logged.Store(0)
 	m.next = n + rand.Int64N(n/2+1)
+}
+
+func (m *machine) minLogBytes() int64 { return m.logBytes + m.saved.Load()/4 }
+
+// Snapshot makes this replica take a snapshot, and returns when one with all commands that it has applied so far has
+// replaced the log. That shortens the next start and backups. If ctx ends first, the snapshot is still completed.
+func (r *Replica) Snapshot(ctx context.Context) error {
+	s, lowest := r.Status(), 0
+	r.driver.inspect(func(c *replication.Core) { lowest = c.Versions.Min })
+	if s.Version < lowest { // this program could not restore the snapshot
+		return fmt.Errorf("replica: no snapshot is possible until the service has reached version %d", lowest)
+	}
+	return r.machine.awaitSnapshot(ctx, s.Applied)
+}
+
+// awaitSnapshot requests snapshots until there is one that includes the entry at index.
+func (m *machine) awaitSnapshot(ctx context.Context, index uint64) (ended error) {
+	err := pollUntil(ctx, func(time.Duration) (done bool) {
+		ended = m.driver.inspect(func(c *replication.Core) { done = c.Status().Snapshot >= index })
+		if !done && ended == nil {
+			m.queue.requestSnapshot()
+		}
+		return done || ended != nil
+	})
+	if err != nil {
+		return m.driver.explain(err)
+	}
+	return ended
 }
 
 // wanted reports whether another replica is receiving the last snapshot. A new snapshot would restart that transfer, so
@@ -44,6 +72,9 @@ func (m *machine) save() error {
 	limit, info, needed, disputed := 4*m.next, m.sessions.Info(), m.queue.needed.Load(), false
 	m.driver.inspect(func(c *replication.Core) { disputed = c.Disputed() })
 	switch {
+	case info.Index == m.snapshot && !m.store.inMemory(): // the log has the checksum of that file, so it must not change
+		m.queue.needed.Store(false)
+		return nil
 	case !needed && (disputed || m.wanted(limit)):
 		return nil
 	case !needed && m.store.inMemory():
@@ -53,24 +84,34 @@ func (m *machine) save() error {
 	}
 	m.queue.saving.Store(true)
 	m.driver.update(func(c *replication.Core, _ int64) { c.Confirm(info.Index) })
+	m.snapshot = info.Index
+	m.plan()
+	if m.tx.keeper != nil { // so the snapshot can read a committed view, and is never ahead of the database
+		m.awaitDisk()
+		if err := m.stopped.Err(); err != nil {
+			return err
+		}
+		if err := m.commit(); err != nil {
+			return err
+		}
+	}
 	d, err := m.capture()
 	if err != nil {
 		return err
 	}
 	if _, ok := m.m.(Freezer); ok {
-		m.plan()
 		d.paced = !m.store.inMemory()
 		m.running.Go(func() { m.finish(d, m.write(d), limit) })
 		return nil
 	}
 	err = m.write(d)
-	m.plan()
 	m.running.Go(func() { m.finish(d, err, limit) }) // the machine need not wait for the disk
 	return nil
 }
 
 // draft is a snapshot that is being taken.
 type draft struct {
+	began   time.Time
 	info    replication.SnapshotInfo
 	head    bytes.Buffer          // part of the snapshot before the Machine's state, as replication.Sessions saves it
 	machine func(io.Writer) error // writes the Machine's state into the snapshot
@@ -84,7 +125,7 @@ type draft struct {
 // the Machine is a Freezer.
 func (m *machine) capture() (d *draft, err error) {
 	defer recoverMachine(&err)
-	d = &draft{info: m.sessions.Info(), machine: m.m.Snapshot, tail: m.sessions.Tail()}
+	d = &draft{began: time.Now(), info: m.sessions.Info(), machine: m.m.Snapshot, tail: m.sessions.Tail()}
 	if f, ok := m.m.(Freezer); ok {
 		d.machine = f.Freeze()
 	}
@@ -141,6 +182,7 @@ func (m *machine) complete(d *draft, err error) error {
 	if err == nil {
 		d.info.Bytes, d.info.Sum = d.file.Written()
 		err = d.file.Finish()
+		m.times.snapshots.record(d.began)
 	} else if d.file != nil {
 		d.file.Abort()
 	}

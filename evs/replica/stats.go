@@ -5,6 +5,7 @@ import (
 	"io"
 	"math"
 	"sync/atomic"
+	"time"
 
 	"stampede/evs"
 	"stampede/internal/text/openmetrics"
@@ -28,6 +29,32 @@ type Stats struct {
 	WriteTime evs.Distribution
 	// AnswerTime has how long commands took from the call to the result, in ns. It includes those whose callers had given up by then.
 	AnswerTime evs.Distribution
+	// ApplyTime is the total time for applying entries of the log, which is mostly that in Apply and Step.
+	ApplyTime time.Duration
+	// Snapshots, Restores and Commits count the snapshots that were taken, those that were restored, and the calls of
+	// Keeper.Commit. The times are their total durations. A snapshot lasts until it is on disk.
+	Snapshots, Restores, Commits          uint64
+	SnapshotTime, RestoreTime, CommitTime time.Duration
+	// LogBytes is how much log was applied since the last snapshot began. A start with Restore applies that again.
+	LogBytes int64
+}
+
+// machineTimes are the durations of the machine's work.
+type machineTimes struct {
+	applying                     atomic.Int64 // total time for applying entries, in ns
+	snapshots, restores, commits timing
+}
+
+// timing counts operations, and adds up their durations.
+type timing struct{ count, ns atomic.Int64 }
+
+func (t *timing) record(began time.Time) {
+	t.ns.Add(int64(time.Since(began)))
+	t.count.Add(1)
+}
+
+func (t *timing) load() (uint64, time.Duration) {
+	return uint64(t.count.Load()), time.Duration(t.ns.Load())
 }
 
 // ended counts calls that have returned.
@@ -36,12 +63,18 @@ type ended struct{ commands, reads, errors atomic.Uint64 }
 // Stats returns the present figures. It takes some µs, and holds up the replica for them.
 func (r *Replica) Stats() Stats {
 	t, ended := r.disk.writeTimes(), &r.driver.callers.ended
-	return Stats{
+	s := Stats{
 		Status: r.Status(), Waiting: r.driver.pending(),
 		Commands: ended.commands.Load(), Reads: ended.reads.Load(), Errors: ended.errors.Load(),
 		Connections: int(r.server.connections.Load()), Refused: r.server.refused.Load(),
 		Writes: t.Count(), WriteTime: distribution(t), AnswerTime: distribution(r.driver.answerTimes()),
 	}
+	times := &r.machine.times
+	s.ApplyTime, s.LogBytes = time.Duration(times.applying.Load()), r.machine.logged.Load()
+	s.Snapshots, s.SnapshotTime = times.snapshots.load()
+	s.Restores, s.RestoreTime = times.restores.load()
+	s.Commits, s.CommitTime = times.commits.load()
+	return s
 }
 
 func distribution(h *perf.Histogram) evs.Distribution {
@@ -88,6 +121,22 @@ var metrics = []struct {
 		func(s *Stats) float64 { return float64(len(s.WrongClocks)) }},
 	{"stampede_replica_time_ahead_seconds", "How far the agreed time is ahead of a majority of the voters' clocks; 0 = at most a second.",
 		func(s *Stats) float64 { return s.TimeAhead.Seconds() }},
+	{"stampede_replica_apply_seconds_total", "Time for applying commands. At a rate near 1, the machine is the limit.",
+		func(s *Stats) float64 { return s.ApplyTime.Seconds() }},
+	{"stampede_replica_snapshots_total", "Snapshots that this replica has taken.",
+		func(s *Stats) float64 { return float64(s.Snapshots) }},
+	{"stampede_replica_snapshot_seconds_total", "Time from the beginning of each snapshot until it was on disk.",
+		func(s *Stats) float64 { return s.SnapshotTime.Seconds() }},
+	{"stampede_replica_restores_total", "Snapshots that this replica has restored, including the one at its start.",
+		func(s *Stats) float64 { return float64(s.Restores) }},
+	{"stampede_replica_restore_seconds_total", "Time for checking and restoring snapshots.",
+		func(s *Stats) float64 { return s.RestoreTime.Seconds() }},
+	{"stampede_replica_database_commits_total", "Transactions of a state machine that keeps its own state.",
+		func(s *Stats) float64 { return float64(s.Commits) }},
+	{"stampede_replica_database_commit_seconds_total", "Time for committing transactions, while commands wait.",
+		func(s *Stats) float64 { return s.CommitTime.Seconds() }},
+	{"stampede_replica_log_bytes", "Log that was applied since the last snapshot began.",
+		func(s *Stats) float64 { return float64(s.LogBytes) }},
 }
 
 // histograms are the durations that WriteMetrics writes.

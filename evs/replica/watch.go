@@ -30,6 +30,7 @@ func (r *Replica) watch() {
 		sample, ready := r.driver.sample()
 		r.machine.snapshotAfterSwitch(&plan, &sample, ready)
 		s := r.Status()
+		r.machine.tickKeeper(&s)
 		if hung := s.DiskSeconds >= diskHangSeconds; hung != hangs {
 			if hangs = hung; hung {
 				log.Warn("the disk does not finish a write; the service goes on as long as a majority of the voters has disks that write", "seconds", s.DiskSeconds)

@@ -21,8 +21,9 @@ type ledger struct {
 
 // load begins with what is on disk.
 func (l *ledger) load(s *Stored) {
-	l.Head, l.log, l.handed = s.Head, newLog(l.env.Founders, s), s.Snapshot.Index
-	l.Committed = max(l.Committed, s.Snapshot.Index)
+	l.Head, l.log, l.handed = s.Head, newLog(l.env.Founders, s), max(s.Snapshot.Index, l.env.Applied)
+	l.Committed = max(l.Committed, l.handed)
+	l.log.commit(l.Committed)
 	if l.Promised > 0 { // it need not be on disk: the next start promises more
 		l.Promised = max(l.Promised, l.env.Started)
 	}

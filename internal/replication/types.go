@@ -145,6 +145,9 @@ type Config struct {
 	Founders []uint32 // processor IDs of the service's first voters, who must all be given the same list; other replicas may have none
 	Memory   bool     // whether the replica keeps nothing on disk, and so forgets everything at a restart
 	Stored   Stored
+	// Applied is the index of the last entry that the machine already has, if that is later than the stored snapshot.
+	// It must be in the stored log, and counts as committed. See Sessions.Resume.
+	Applied uint64
 	// Started is when the program has started, in milliseconds since 1970. Later epochs have greater numbers than this, so that none
 	// is used a second time if the directory was put back from a copy. If it is 0, epochs just count up.
 	Started uint64

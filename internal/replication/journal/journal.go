@@ -4,7 +4,7 @@
 //	lock          locked while a program uses the directory
 //	log-1, log-2  records, one after another; see record.go
 //	snapshot-700  the state after entry 700
-//	….new         is being written, or was when the program ended
+//	….new         is being written, or was when the program ended; but see tokenName
 //
 // Each record is written and synced before the next one is begun. So after a power failure only the
 // last record of the last file can be incomplete, and it was not acknowledged: it is cut off. Any
@@ -323,6 +323,9 @@ func (j *Journal) removeIncomplete(prefix string) {
 	names, _ := j.disk.List()
 	for _, name := range names {
 		n, isSnapshot := numbered(name, "snapshot-")
+		if name == tokenName {
+			continue
+		}
 		if strings.HasPrefix(name, prefix) && (strings.HasSuffix(name, incomplete) || isSnapshot && n > j.state.snapshot.Index) {
 			j.disk.Remove(name)
 		}

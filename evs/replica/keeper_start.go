@@ -1,0 +1,105 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"stampede/internal/replication"
+)
+
+// resume lets a Keeper continue from its checkpoint, and reports whether it does. Otherwise the Machine is about to
+// change in ways that no checkpoint describes, so the directory loses its token.
+func (m *machine) resume(stored *replication.Stored) (resumed bool, err error) {
+	token, err := m.store.Token()
+	if err != nil {
+		return false, m.store.explain(err)
+	}
+	if m.tx.keeper != nil {
+		if err := m.origin.views.wait(m.stopped); err != nil {
+			return false, err
+		}
+		switch why := m.loadCheckpoint(stored, token); {
+		case why == nil:
+			m.log.Info("the replica continues from its database", "entry", m.sessions.Info().Index)
+			return true, nil
+		case errors.Is(why, replication.ErrVersion):
+			return false, conflict{why}
+		case why != errNoCheckpoint || stored.Snapshot.Index > 0:
+			m.tx.foreign = stored.Snapshot.Index == 0
+			m.log.Warn("the replica cannot continue from its database, and restores a snapshot", "why", why)
+		}
+	}
+	if token != 0 {
+		err = m.store.RevokeToken()
+	}
+	return false, m.store.explain(err)
+}
+
+var (
+	errNoCheckpoint = errors.New("the database has no checkpoint")
+	errForeign      = conflict{errors.New("the service is new, but the database is that of an earlier one: " +
+		"remove the database, or begin with its data by replica.NewBackup")}
+)
+
+// loadCheckpoint continues from the Keeper's checkpoint, or returns why that is not safe.
+func (m *machine) loadCheckpoint(stored *replication.Stored, token uint64) (err error) {
+	defer recoverMachine(&err)
+	b, err := m.tx.keeper.Recover()
+	if err != nil {
+		return fmt.Errorf("the machine cannot recover its state: %w", err)
+	}
+	c, sessions, err := replication.ReadCheckpoint(b)
+	switch {
+	case len(b) == 0:
+		return errNoCheckpoint
+	case err != nil:
+		return err
+	case stored.Snapshot.Index == 0:
+		return errors.New("the directory is new")
+	case token == 0:
+		return errors.New("the last run ended during Restore, after a failure of the machine or " +
+			"a difference between replicas, or was that of a program without checkpoints")
+	case c.Token != token:
+		return errors.New("the database belongs to another directory, or is from before the last Restore")
+	case c.Lineage != stored.Lineage:
+		return errors.New("the database belongs to another history of the service")
+	}
+	if err := m.sessions.Resume(sessions, stored); err != nil {
+		return err
+	}
+	index := m.sessions.Info().Index
+	m.tx.token, m.tx.checkpointBytes = token, len(b)
+	m.tx.after.Store(index)
+
+	// A restart must neither bring the next snapshot forward, nor postpone it.
+	m.snapshot = stored.Snapshot.Index
+	m.saved.Store(stored.Snapshot.Bytes)
+	m.next = min(c.Planned, m.minLogBytes()*3/2)
+	if m.logged.Store(c.Logged); c.Snapshot > m.snapshot { // the last one was interrupted
+		m.logged.Add(m.next)
+	}
+	return nil
+}
+
+// checkDelay keeps checkSnapshot from competing with a replica that catches up.
+const checkDelay = 10 * time.Second
+
+// checkSnapshot reads the snapshot that the start did not need, and replaces it if it is damaged. Otherwise the damage
+// would show only when a backup, another replica or a later start depends on it.
+func (m *machine) checkSnapshot(s replication.SnapshotInfo) {
+	select {
+	case <-time.After(checkDelay):
+	case <-m.stopped.Done():
+		return
+	}
+	snapshot, err := m.store.OpenSnapshot(s)
+	if err == nil {
+		err = snapshot.Check(m.stopped)
+		snapshot.Close()
+	}
+	if err != nil && m.stopped.Err() == nil && m.driver.status().Snapshot == s.Index {
+		m.log.Warn("the last snapshot cannot be read, so the replica takes a new one; check the disk", "entry", s.Index)
+		m.awaitSnapshot(m.stopped, s.Index+1) // it fails only if the replica ends
+	}
+}
