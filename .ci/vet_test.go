@@ -45,7 +45,7 @@ func TestVetForOtherSystems(t *testing.T) {
 }
 
 // nested are the modules in subdirectories that have Go code.
-var nested = []string{"bench/consensus", "bench/wireguard", "examples/containers"}
+var nested = []string{"bench/consensus", "bench/wireguard", "examples/containers", "examples/database"}
 
 func TestVetNestedModules(t *testing.T) { vetModules(t, root, nested) }
 

@@ -59,7 +59,11 @@ func (r *Replica) DoAs(ctx context.Context, c ClientID, number uint64, command [
 func (r *Replica) Read(ctx context.Context, f func()) error {
 	_, err := r.driver.call(ctx, call{kind: read})
 	if err == nil {
-		r.Peek(f)
+		r.Peek(func() {
+			if err = r.machine.tx.lost; err == nil {
+				f()
+			}
+		})
 	}
 	return err
 }

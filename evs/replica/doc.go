@@ -97,9 +97,9 @@
 // Snapshots keep the log on disk short, and bring the state to new replicas. While Snapshot runs, this replica does not answer, but
 // the others do. A [Freezer] has no such pause.
 //
-// A state in a database file, such as SQLite or bbolt, is only a cache of the replica's directory: write it without fsync, and let Restore
-// replace it. Such a Machine needs Options.Dir. When the service is founded, the file must be empty at all replicas. A Stepper
-// can notice a file that does not fit: it stores Step.Index with its data, and panics unless the next index is one higher.
+// A Machine with a database, such as SQLite or bbolt, should be a [Keeper], which continues from its last transaction
+// after a restart. Otherwise the database is only a cache that Restore replaces at each start. Both need Options.Dir.
+// When the service is founded, the database must be empty at all replicas: to begin with data, see [NewBackup].
 //
 // # Versions, time, alarm and output
 //

@@ -54,6 +54,10 @@ type transaction struct {
 	ticked          atomic.Bool   // whether the tick of a second has come since the last Commit
 	restored        bool          // whether the state is that of a new snapshot, and has no checkpoint yet
 
+	// lost is the error for reads after a failed Commit, which may have rolled back commands that were answered.
+	// machine.state guards it.
+	lost error
+
 	foreign  bool  // whether the database has data although the directory has no snapshot
 	closeErr error // error of the last Commit, for Replica.Close
 }
@@ -102,10 +106,11 @@ func (m *machine) commit() (err error) {
 	}
 	m.state.Lock()
 	defer m.state.Unlock()
+	t.lost = ErrClosed
 	if err := t.keeper.Commit(checkpoint); err != nil {
 		return errors.Join(fmt.Errorf("the machine cannot commit its state: %w", err), m.revoke())
 	}
-	t.logged, t.work, t.restored = 0, 0, false
+	t.logged, t.work, t.restored, t.lost = 0, 0, false, nil
 	if t.token != 0 {
 		t.after.Store(m.sessions.Info().Index)
 	}

@@ -1,0 +1,123 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"io"
+	"math"
+	"os"
+	"sync"
+	"time"
+
+	bolt "go.etcd.io/bbolt"
+
+	"stampede/evs/replica"
+)
+
+// database is a bbolt file that always has an open transaction. A snapshot is a copy of the file.
+type database struct {
+	path    string
+	db      *bolt.DB
+	tx      *bolt.Tx
+	rows    *bolt.Bucket
+	reading sync.Mutex // queries run concurrently, which a transaction does not allow
+	meta    metadata
+}
+
+// metadata is the part of the state that is in memory between commits.
+type metadata struct {
+	LastID   uint64
+	Sum      uint64         // sum of the checksums of all rows
+	Timers   replica.Timers // when rows expire, by their ids
+	Expiring int            // number of timers
+}
+
+var (
+	rowsBucket, replicaBucket  = []byte("rows"), []byte("replica")
+	metadataKey, checkpointKey = []byte("metadata"), []byte("checkpoint")
+)
+
+// mapBytes is the address space for the file. Beyond it, a commit may have to wait until a snapshot is complete.
+const mapBytes = min(64<<30, math.MaxInt/4)
+
+func (d *database) Recover() (checkpoint []byte, err error) {
+	d.close()
+	if d.db, err = bolt.Open(d.path, 0o600, &bolt.Options{Timeout: time.Second, InitialMmapSize: mapBytes}); err != nil {
+		return nil, err
+	}
+	if err := d.begin(); err != nil {
+		return nil, err
+	}
+	b := d.tx.Bucket(replicaBucket)
+	if d.meta = (metadata{}); b == nil {
+		return nil, nil
+	}
+	return bytes.Clone(b.Get(checkpointKey)), json.Unmarshal(b.Get(metadataKey), &d.meta)
+}
+
+func (d *database) begin() (err error) {
+	if d.tx, err = d.db.Begin(true); err != nil {
+		return err
+	}
+	if d.rows, err = d.tx.CreateBucketIfNotExists(rowsBucket); err == nil {
+		d.rows.FillPercent = 1 // rows are only appended
+	}
+	return err
+}
+
+func (d *database) Commit(checkpoint []byte) error {
+	b, err := d.tx.CreateBucketIfNotExists(replicaBucket)
+	if err != nil {
+		return err
+	}
+	meta, err := json.Marshal(d.meta)
+	if err := cmp.Or(err, b.Put(metadataKey, meta), b.Put(checkpointKey, checkpoint)); err != nil {
+		return err
+	}
+	return cmp.Or(d.tx.Commit(), d.begin())
+}
+
+// Freeze can use a read transaction, because the replica calls Commit first.
+func (d *database) Freeze() func(io.Writer) error {
+	view, err := d.db.Begin(false)
+	return func(w io.Writer) error {
+		if err != nil {
+			return err
+		}
+		defer view.Rollback()
+		_, err := view.WriteTo(w)
+		return err
+	}
+}
+
+func (d *database) Snapshot(w io.Writer) error { return d.Freeze()(w) }
+
+// Restore renames a complete file, because bbolt can crash on a partial one.
+func (d *database) Restore(snapshot io.Reader) error {
+	d.close()
+	f, err := os.OpenFile(d.path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(f, snapshot)
+	if err := cmp.Or(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	if err := os.Rename(f.Name(), d.path); err != nil {
+		return err
+	}
+	_, err = d.Recover()
+	return err
+}
+
+// close discards the open transaction. Errors do not matter, because all that counts was committed.
+func (d *database) close() {
+	if d.tx != nil {
+		d.tx.Rollback()
+	}
+	if d.db != nil {
+		d.db.Close()
+	}
+	d.db, d.tx, d.rows = nil, nil, nil
+}

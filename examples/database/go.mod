@@ -1,0 +1,19 @@
+module stampede/examples/database
+
+go 1.26.0
+
+require (
+	go.etcd.io/bbolt v1.5.1
+	stampede v0.0.0
+)
+
+require (
+	github.com/hanwen/go-fuse/v2 v2.12.1 // indirect
+	github.com/klauspost/compress v1.20.3 // indirect
+	golang.org/x/crypto v0.61.0 // indirect
+	golang.org/x/net v0.64.0 // indirect
+	golang.org/x/sys v0.51.0 // indirect
+	golang.org/x/term v0.49.0 // indirect
+)
+
+replace stampede => ../..
