@@ -219,6 +219,7 @@ func (p *Processor) openHandle(o HandleOptions, outlet Outlet) (*Handle, error) 
 	if err := p.fanout.add(h); err != nil {
 		return nil, err
 	}
+	h.spinner.Warn = p.log.warn
 	return &Handle{state: &h.state, backend: h}, nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/member"
 	"stampede/internal/protocol/seal"
+	"stampede/internal/spin"
 	"stampede/sock"
 	"stampede/wire"
 )
@@ -118,6 +119,9 @@ func (p *Processor) logOpened(links []sock.LinkInfo, lacking []string) {
 		if c.AwaitAddress && !k.Local.IsValid() {
 			p.log.warn("waiting for the address of a link", "link", i+1, "error", k.Err)
 		}
+	}
+	if f.Wait == sock.Spin {
+		spin.CheckQuota(p.log.warn)
 	}
 	if c.Insecure && c.exposed() {
 		p.log.warn("insecure: everybody on the network can read and forge messages", "local", f.Local)

@@ -53,6 +53,8 @@ func count(period time.Duration) int {
 type Spinner struct {
 	// Serves is set if the spinner works for other goroutines, so that their delay matters as much as its own.
 	Serves bool
+	// Warn, unless it is nil, is given to CheckQuota at the first Yield.
+	Warn func(message string, args ...any)
 
 	nextCensus, nextYield, nextPark time.Duration // times since program start at which to count spinning goroutines, to yield, and to park in the netpoller
 
@@ -70,6 +72,9 @@ func (s *Spinner) Close() { s.parker.close() }
 func (s *Spinner) Yield() {
 	now := time.Since(start)
 	if now >= s.nextCensus {
+		if s.nextCensus == 0 && s.Warn != nil {
+			CheckQuota(s.Warn)
+		}
 		period := now.Truncate(censusInterval)
 		spinners, ps, cpus := count(period), runtime.GOMAXPROCS(0), runtime.NumCPU()
 		s.needsP, s.needsCPU = spinners >= ps, spinners >= cpus && ps > cpus

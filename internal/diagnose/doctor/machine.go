@@ -17,6 +17,7 @@ import (
 	"strings"
 	"time"
 
+	"stampede/internal/kernel/cgroup"
 	"stampede/internal/kernel/netif"
 	"stampede/internal/kernel/udpstat"
 	"stampede/sock"
@@ -198,53 +199,11 @@ func (f files) cores() (c Cores) {
 			c.Governor = append(c.Governor, g)
 		}
 	}
-	f.quota(&c)
+	if q := cgroup.ReadQuota(f.root); q.Cores > 0 {
+		c.Quota, c.Period, c.QuotaFile = q.Cores, q.Period, "/"+q.File
+		c.Throttled, _ = strconv.ParseUint(f.field(path.Dir(q.File)+"/cpu.stat", "nr_throttled", 0), 10, 64)
+	}
 	return c
-}
-
-// quota finds the strictest limit among the cgroups of this process and those above them.
-// In a container the path in /proc may not be mounted; the root of the mount is the
-// container's group then.
-func (f files) quota(c *Cores) {
-	for line := range strings.Lines(f.text("proc/self/cgroup")) {
-		parts := strings.SplitN(strings.TrimSpace(line), ":", 3) // id, controllers, path
-		if len(parts) < 3 {
-			continue
-		}
-		var mounts []string
-		switch controllers := parts[1]; {
-		case parts[0] == "0" && controllers == "": // version 2
-			mounts = []string{"sys/fs/cgroup", "sys/fs/cgroup/unified"}
-		case slices.Contains(strings.Split(controllers, ","), "cpu"):
-			mounts = []string{"sys/fs/cgroup/cpu", "sys/fs/cgroup/" + controllers}
-		}
-		for _, mount := range mounts {
-			for dir := path.Join("/", parts[2]); ; dir = path.Dir(dir) {
-				f.limit(c, path.Join(mount, dir))
-				if dir == "/" {
-					break
-				}
-			}
-		}
-	}
-}
-
-// limit reads the limit of one cgroup, of version 1 or 2.
-func (f files) limit(c *Cores, dir string) {
-	file := dir + "/cpu.max" // "max 100000" or "150000 100000", µs
-	quota, _ := strconv.Atoi(f.field(file, "", 0))
-	period, _ := strconv.Atoi(f.field(file, "", 1))
-	if !f.exists(file) {
-		file = dir + "/cpu.cfs_quota_us" // -1 is no limit
-		quota, period = f.number(file), f.number(dir+"/cpu.cfs_period_us")
-	}
-	if quota <= 0 || period <= 0 {
-		return
-	}
-	if cores := float64(quota) / float64(period); c.Quota == 0 || cores < c.Quota {
-		c.Quota, c.Period, c.QuotaFile = cores, time.Duration(period)*time.Microsecond, "/"+file
-		c.Throttled, _ = strconv.ParseUint(f.field(dir+"/cpu.stat", "nr_throttled", 0), 10, 64)
-	}
 }
 
 func (f files) card(device string) (c Card) {
