@@ -7,7 +7,7 @@ import (
 )
 
 // Requests that arrive together travel together, as one batch. A lane collects the requests of one source in order: the
-// callers of Do, those of Read, or one outside client. Its first batch is submitted
+// callers of Do, those of Read, one Stream, or one outside client. Its first batch is submitted
 //
 //   - when the lane has no batch under way, so that a lone request never waits;
 //   - when it is full, and the lane's window has room;
@@ -57,8 +57,9 @@ type batcher[T any] struct {
 
 	ready    []*lane[T]           // lanes whose first batch waits only for room
 	filling  []*lane[T]           // lanes whose first batch could be submitted early
-	inFlight map[uint64]*batch[T] // by serial
-	bytes    int                  // of the batches in flight
+	inFlight map[uint64]*batch[T] // submitted batches without an answer, by their serial number
+	bytes    int                  // size of all batches in flight
+	unused   []*batch[T]          // batches for reuse
 }
 
 // open returns the last batch if it has room for a request of this size, or nil.
@@ -71,9 +72,23 @@ func (l *lane[T]) open(size int) *batch[T] {
 
 // begin appends an empty batch.
 func (l *lane[T]) begin(data T) *batch[T] {
-	b := &batch[T]{lane: l, data: data}
+	var b *batch[T]
+	if r, n := l.batcher, len(l.batcher.unused); n > 0 {
+		b, r.unused = r.unused[n-1], r.unused[:n-1]
+	} else {
+		b = new(batch[T])
+	}
+	b.lane, b.data = l, data
 	l.waiting = append(l.waiting, b)
 	return b
+}
+
+// recycle lets begin reuse a batch that was answered.
+func (b *batch[T]) recycle() {
+	r := b.lane.batcher
+	if *b = (batch[T]{}); len(r.unused) < maxBatches+earlyDepth {
+		r.unused = append(r.unused, b)
+	}
 }
 
 // grow counts further requests of a batch that waits, or fewer ones.

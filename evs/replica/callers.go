@@ -20,18 +20,22 @@ type callers struct {
 	ended   ended
 
 	// The driver's lock guards the rest.
-	local, asked batcher[callList] // for the commands and for the reads of this program
-	outside      batcher[segment]  // for the pipelines
-	commands     lane[callList]    // calls of Do
-	singles      lane[callList]    // calls that need a batch of their own, such as DoAs
+	local, asked batcher[callList]   // for the commands and for the reads of this program
+	outside      batcher[segment]    // for the pipelines
+	streamed     batcher[streamPart] // for the commands of all Streams
+	commands     lane[callList]      // calls of Do
+	singles      lane[callList]      // calls that need a batch of their own, such as DoAs
 	reads        lane[callList]
-	times        perf.Histogram // latency of commands from call to result, in ns
+	times        perf.Histogram         // latency of commands from call to result, in ns
+	unanswered   int                    // number of commands in open Streams that have no result yet
+	bodies       replication.Slab[byte] // memory for the log entries that this replica submits
+	list         []*call                // memory for the calls of the next batch
 }
 
 const (
 	// maxSingles is how many calls such as DoAs may be under way.
 	maxSingles = 256
-	// maxSegments and maxPipelineBytes limit the unanswered batches of all outside clients.
+	// maxSegments and maxPipelineBytes limit the unanswered batches of all outside clients, and those of all Streams.
 	maxSegments      = 1024
 	maxPipelineBytes = 8 << 20
 )
@@ -55,6 +59,7 @@ type call struct {
 	done   chan struct{} // gets one value when the call has its result or error
 	result []byte
 	err    error
+	copies replication.Slab[byte] // memory for the results that this value returns in successive calls
 }
 
 type callKind uint8
@@ -79,12 +84,18 @@ func (l *callers) init(messageBytes int) {
 	l.local = batcher[callList]{maxBatches: unlimited, maxBytes: unlimited}
 	l.asked = batcher[callList]{maxBatches: unlimited, maxBytes: unlimited}
 	l.outside = batcher[segment]{maxBatches: maxSegments, maxBytes: maxPipelineBytes}
-	l.commands = lane[callList]{batcher: &l.local, limit: l.batchLimit(), window: maxBatches, submit: submitCalls}
-	l.singles = lane[callList]{batcher: &l.local, window: maxSingles, submit: submitCalls}
-	l.reads = lane[callList]{batcher: &l.asked, limit: unlimited, submit: submitCalls}
+	l.streamed = batcher[streamPart]{maxBatches: maxSegments, maxBytes: maxPipelineBytes}
+	l.commands = lane[callList]{batcher: &l.local, limit: l.batchLimit(), window: maxBatches, submit: l.submitCalls}
+	l.singles = lane[callList]{batcher: &l.local, window: maxSingles, submit: l.submitCalls}
+	l.reads = lane[callList]{batcher: &l.asked, limit: unlimited, submit: l.submitCalls}
 }
 
 func (l *callers) batchLimit() int { return min(batchBytes, l.longest) }
+
+// newBody returns an empty Batch with room for commands of this size.
+func (l *callers) newBody(size int) replication.Batch {
+	return l.bodies.Make(replication.BatchOverhead+size+replication.NoteOverhead, replication.LogBlock)
+}
 
 // checkLength returns ErrTooLarge if a command does not fit into a message.
 func (l *callers) checkLength(command []byte) error {
@@ -109,12 +120,12 @@ func (l *callers) pending() (n int) {
 	for _, b := range l.outside.inFlight {
 		n += b.count
 	}
-	return n
+	return n + l.unanswered
 }
 
 // any reports whether something that was submitted waits for an answer.
 func (l *callers) any() bool {
-	return len(l.local.inFlight)+len(l.asked.inFlight)+len(l.outside.inFlight) > 0
+	return len(l.local.inFlight)+len(l.asked.inFlight)+len(l.outside.inFlight)+len(l.streamed.inFlight) > 0
 }
 
 // add puts a call into a batch.
@@ -128,7 +139,7 @@ func (l *callers) add(c *call) {
 	}
 	b := lane.open(c.size())
 	if b == nil {
-		b = lane.begin(callList{})
+		b, l.list = lane.begin(callList{calls: l.list}), nil
 	}
 	c.batch, b.data = b, callList{append(b.data.calls, c), b.data.waiting + 1}
 	b.grow(1, c.size())
@@ -137,18 +148,20 @@ func (l *callers) add(c *call) {
 // due reports whether there is something to submit now, with or without early batches.
 func (l *callers) due(c *replication.Core, early bool) bool {
 	idle := early && !c.HasBacklog()
-	return (l.asked.next(early) != nil || l.local.next(idle) != nil || l.outside.next(idle) != nil) && c.Ready()
+	commands := l.local.next(idle) != nil || l.streamed.next(idle) != nil || l.outside.next(idle) != nil
+	return (commands || l.asked.next(early) != nil) && c.Ready()
 }
 
 // submit gives the core all batches that are due.
 func (l *callers) submit(c *replication.Core, now int64) {
 	l.asked.submit(c, now, true)
 	l.local.submit(c, now, !c.HasBacklog())
+	l.streamed.submit(c, now, !c.HasBacklog())
 	l.outside.submit(c, now, !c.HasBacklog())
 }
 
 // submitCalls gives a batch of calls to the core.
-func submitCalls(core *replication.Core, now int64, b *batch[callList]) (serial uint64) {
+func (l *callers) submitCalls(core *replication.Core, now int64, b *batch[callList]) (serial uint64) {
 	first := b.data.calls[0]
 	switch first.kind {
 	case read:
@@ -162,7 +175,7 @@ func submitCalls(core *replication.Core, now int64, b *batch[callList]) (serial 
 	case retireSession:
 		return core.SubmitRetire(now, *first.session)
 	}
-	body := make(replication.Batch, 0, replication.BatchOverhead+b.bytes+replication.NoteOverhead)
+	body := l.newBody(b.bytes)
 	for _, c := range b.data.calls {
 		body, c.command = body.Append(c.command), nil
 	}
@@ -182,13 +195,15 @@ func (l *callers) answer(now int64, answers []replication.Answer) (direct *pipel
 		}
 		if b := l.local.take(a.Serial); b != nil {
 			l.answerCalls(now, b.data.calls, a)
+			clear(b.data.calls)
+			l.list = b.data.calls[:0]
+			b.recycle()
+		} else if b := l.streamed.take(a.Serial); b != nil {
+			b.data.window.answer(now, b, a.Results)
 		} else if b := l.outside.take(a.Serial); b != nil {
 			s := &b.data
 			s.done, s.results, s.err = true, a.Results, a.Err
-			for range a.Results {
-				l.times.Record(now - s.began)
-			}
-			l.ended.commands.Add(uint64(len(a.Results)))
+			l.countResults(len(a.Results), now-s.began)
 			if a.Err == nil && s.p.writeNow != nil && (direct == nil || direct == s.p) {
 				direct = s.p
 			} else {
@@ -197,6 +212,14 @@ func (l *callers) answer(now int64, answers []replication.Answer) (direct *pipel
 		}
 	}
 	return direct
+}
+
+// countResults counts n commands that were answered with the same latency.
+func (l *callers) countResults(n int, latency int64) {
+	for range n {
+		l.times.Record(latency)
+	}
+	l.ended.commands.Add(uint64(n))
 }
 
 func (l *callers) answerCalls(now int64, calls []*call, a *replication.Answer) {
@@ -235,12 +258,19 @@ func (l *callers) ready(id uint64) {
 // drop frees the room of a batch that was abandoned.
 func (l *callers) drop(serial uint64) {
 	l.local.take(serial)
+	l.streamed.take(serial)
 	l.outside.take(serial)
 }
 
-// giveUp ends the calls whose commands were submitted, with ErrUnknown and the cause. Pipelines that wait for the
-// service end with the refusal.
+// giveUp ends the calls whose commands were submitted, with ErrUnknown and the cause. Pipelines and Streams that
+// wait for the service end with the refusal.
 func (l *callers) giveUp(core *replication.Core, cause, refusal error) {
+	for len(l.streamed.ready) > 0 {
+		l.streamed.ready[0].waiting[0].data.window.end(core, cause, refusal)
+	}
+	for _, b := range l.streamed.inFlight {
+		b.data.window.end(core, cause, refusal)
+	}
 	for len(l.outside.ready) > 0 {
 		l.outside.ready[0].waiting[0].data.p.end(refusal)
 	}

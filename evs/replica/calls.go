@@ -17,7 +17,8 @@ import (
 // answer, if that is known. The replica repeats a command after failures only as long as a caller waits for it, or for another
 // one that was given together with it.
 //
-// Do does not keep the command. The result is the caller's.
+// Do does not keep the command. The result is the caller's; a short one shares 4 KiB of memory with other results.
+// To keep many commands in flight from one goroutine, use a [Stream].
 func (r *Replica) Do(ctx context.Context, command []byte) ([]byte, error) {
 	return r.driver.call(ctx, call{kind: do, command: command})
 }

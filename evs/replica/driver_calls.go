@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -32,7 +31,7 @@ func (d *driver) await(ctx context.Context, what call) ([]byte, error) {
 		return nil, err
 	}
 	c := l.idle.Get().(*call)
-	what.done, what.began = c.done, d.now()
+	what.done, what.copies, what.began = c.done, c.copies, d.now()
 	*c = what
 	d.mu.Lock()
 	if err := d.refusal(); err != nil {
@@ -55,8 +54,8 @@ func (d *driver) await(ctx context.Context, what call) ([]byte, error) {
 			return nil, err
 		}
 	}
-	result, err := bytes.Clone(c.result), c.err
-	*c = call{done: c.done}
+	result, err := c.copies.Clone(c.result, replication.SmallBlock), c.err
+	*c = call{done: c.done, copies: c.copies}
 	l.idle.Put(c)
 	return result, err
 }
@@ -72,6 +71,15 @@ func (d *driver) flush() {
 	case !d.yielding && d.callers.due(d.core, true):
 		d.yielding = true
 		notify(d.early)
+	}
+}
+
+// submit submits all batches that are due, including early ones.
+func (d *driver) submit() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.callers.due(d.core, true) {
+		d.step()
 	}
 }
 

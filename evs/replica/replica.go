@@ -103,7 +103,7 @@ var (
 	// or may take effect later, once. The text of the error has the reason. If a context has ended, the error
 	// wraps that of the context, too.
 	ErrUnknown = errors.New("replica: it is not known whether the command took effect")
-	// ErrClosed: the replica has ended. If the program has not closed it, the text of the error has the
+	// ErrClosed: the replica or the Stream has ended. If the program has not closed it, the text of the error has the
 	// reason. The command had no effect, and will have none.
 	ErrClosed = errors.New("replica: closed")
 	// ErrForgotten: the client of DoAs has not been used for so long that its last result is gone.
@@ -208,7 +208,7 @@ func (r *Replica) assemble(m Machine, origin *origin, o *Options) {
 	r.machine.tx.keeper, _ = m.(Keeper)
 	d.callers.init(r.handle.MaxMessageBytes())
 	if o.Spin {
-		r.spinner = newSpinner(d, r.handle, r.events)
+		r.spinner = newSpinner(d, r.handle, r.events, r.machine.work)
 		d.callers.waiter = &r.spinner.waiter
 	}
 	r.server.init()
@@ -290,10 +290,10 @@ func (r *Replica) apply() {
 	m := &r.machine
 	defer m.origin.busy.Unlock()
 	var err error
+	if r.spinner != nil {
+		err = r.spinner.run()
+	}
 	for err == nil {
-		if r.spinner != nil {
-			r.spinner.poll()
-		}
 		err = m.work()
 	}
 	m.tx.closeErr = m.endTransaction(err)

@@ -19,11 +19,18 @@ type spinner struct {
 	driver  *driver
 	handle  *evs.Handle
 	deliver func([]evs.Event) error
+	work    func() error // does the work that is queued for the machine
 	waiter  waiter
+
+	turn    chan struct{} // has a value while no goroutine polls or applies; whoever takes it owns events and err
 	events  []evs.Event
+	err     error        // reason why the machine has ended; nil while it runs
+	pollers atomic.Int32 // number of goroutines of the program that are in Stream.Poll
+	polled  atomic.Bool  // whether Stream.Poll was called in the present restInterval
+	resting atomic.Bool  // whether the replica's own goroutine leaves the polling to the program
 
 	receiving chan struct{}                      // full while one of the two goroutines takes the handle's events
-	turns     atomic.Uint64                      // number of times that the polling goroutine has left to apply
+	passes    atomic.Uint64                      // number of times that the polling goroutine has released the handle
 	recall    atomic.Pointer[context.CancelFunc] // ends the latest call of Serve
 	recalling atomic.Bool                        // whether the polling goroutine waits for the handle
 }
@@ -44,9 +51,9 @@ const (
 	callerChecks = 1 << 14
 )
 
-func newSpinner(d *driver, h *evs.Handle, deliver func([]evs.Event) error) *spinner {
+func newSpinner(d *driver, h *evs.Handle, deliver func([]evs.Event) error, work func() error) *spinner {
 	return &spinner{
-		lifetime: d.lifetime, driver: d, handle: h, deliver: deliver,
+		lifetime: d.lifetime, driver: d, handle: h, deliver: deliver, work: work, turn: make(chan struct{}, 1),
 		events: make([]evs.Event, evs.ServeBatch), receiving: make(chan struct{}, 1),
 	}
 }
@@ -54,7 +61,8 @@ func newSpinner(d *driver, h *evs.Handle, deliver func([]evs.Event) error) *spin
 // hasWork reports whether the machine has something to do.
 func (s *spinner) hasWork() bool { return len(s.driver.toMachine.wake) > 0 }
 
-// poll takes the handle's events until the machine has work or the replica ends.
+// poll takes the handle's events until the machine has work or the replica ends. While the program is in Stream.Poll,
+// it does not wait for work.
 func (s *spinner) poll() {
 	s.yield()
 	select {
@@ -72,7 +80,7 @@ func (s *spinner) poll() {
 		s.recalling.Store(false)
 	}
 	defer func() {
-		s.turns.Add(1)
+		s.passes.Add(1)
 		<-s.receiving
 	}()
 	for s.stopped.Err() == nil {
@@ -86,7 +94,7 @@ func (s *spinner) poll() {
 		if err != nil {
 			s.driver.end(err)
 		}
-		if due || s.hasWork() && s.driver.hasCallers() {
+		if work := s.hasWork(); due || work && s.driver.hasCallers() || !work && s.pollers.Load() > 0 {
 			return
 		}
 		s.yield()
@@ -114,8 +122,8 @@ func (s *spinner) standBy() {
 			return
 		}
 		s.waiter.spareP.Store(runtime.GOMAXPROCS(0) > 1)
-		if turns := s.turns.Load(); turns != last {
-			last = turns
+		if passes := s.passes.Load(); passes != last {
+			last = passes
 		} else if len(s.receiving) == 0 {
 			s.serve()
 		}

@@ -18,7 +18,7 @@ func TestStandbyDoesNotServeAgainAfterItsRecall(t *testing.T) {
 		stopped, stop := context.WithCancel(t.Context())
 		defer stop()
 		d := &driver{lifetime: &lifetime{stopped: stopped}, toMachine: newWorkQueue()}
-		s := newSpinner(d, c.Handle(1), func([]evs.Event) error { return nil })
+		s := newSpinner(d, c.Handle(1), func([]evs.Event) error { return nil }, nil)
 		go s.serve()
 		time.Sleep(standbyInterval)
 		recall := *s.recall.Load()

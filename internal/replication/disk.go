@@ -1,6 +1,9 @@
 package replication
 
-import "cmp"
+import (
+	"cmp"
+	"slices"
+)
 
 // disk knows what is on disk already, and what is on its way there.
 type disk struct {
@@ -33,7 +36,11 @@ func (d *disk) write(h Head, first uint64, entries []Entry, tail position) {
 		n++
 	}
 	w, m := &d.writes[n-1], &d.marks[len(d.marks)-1]
-	w.Head, w.First, w.Entries = h, cmp.Or(w.First, first), append(w.Entries, entries...)
+	if w.Head, w.First = h, cmp.Or(w.First, first); w.Entries == nil {
+		w.Entries = slices.Clip(entries) // entries never change, so they need no copy
+	} else {
+		w.Entries = append(w.Entries, entries...)
+	}
 	if m.promised = 0; h.Counts {
 		m.promised = h.Promised
 	}
@@ -53,7 +60,7 @@ func (d *disk) done(writes uint64) {
 		m := &d.marks[0]
 		d.tail, d.promised = m.tail, m.promised
 		d.bytes -= m.bytes
-		d.marks = d.marks[1:]
+		d.marks = dequeue(d.marks)
 	}
 }
 
@@ -82,7 +89,7 @@ func (b *backlog) handOut(first uint64, entries []Entry) {
 func (b *backlog) applied(index uint64) {
 	for len(b.runs) > 0 && b.runs[0].last <= index {
 		b.bytes -= b.runs[0].bytes
-		b.runs = b.runs[1:]
+		b.runs = dequeue(b.runs)
 	}
 }
 

@@ -30,6 +30,7 @@ type epoch struct {
 	parts []Part // for the next Output
 	// durables holds each peer's last Durable. It can overtake the messages that open its epoch.
 	durables map[uint32]durableReport
+	bodies   Slab[byte] // memory for the log entries that other replicas have submitted
 }
 
 type durableReport struct {
@@ -86,7 +87,7 @@ func (e *epoch) onCommand(from uint32, m command, body []byte, own func(batchHea
 		entry.Body = bytes.Clone(body)
 	case (m.kind == Commands || m.kind == NewClient) && len(body) >= BatchOverhead && Batch(body).head().origin == from:
 		if entry.Body = own(Batch(body).head()); entry.Body == nil {
-			entry.Body = bytes.Clone(body)
+			entry.Body = e.bodies.Clone(body, LogBlock)
 		}
 	default:
 		return false
@@ -143,7 +144,7 @@ func (e *epoch) tellDurable(results Digest) {
 		return
 	}
 	e.reported, e.results = tail.index, results.Index
-	e.out.send(durableMessage, 0, &durable{tail, results})
+	e.out.sendWith(durableMessage, 0, (&durable{tail, results}).append)
 }
 
 func (e *epoch) onDurable(from uint32, lineage uint64, m position) {

@@ -49,7 +49,8 @@ func (l *ledger) promise(epoch, lineage uint64) {
 
 func (l *ledger) append(entry Entry) {
 	l.log.append(entry)
-	l.write(l.log.last().index, entry)
+	index := l.log.last().index
+	l.write(index, l.log.from(index-1)...)
 }
 
 // replace puts entries in the place of all after index, and commits up to committed, in one write. If the replica

@@ -10,6 +10,7 @@ type outbox struct {
 	lineage  uint64 // history in whose name messages are sent and accepted: see exchange.enter
 	messages []Message
 	failed   error
+	heads    Slab[byte]
 }
 
 func (o *outbox) setLineage(lineage uint64) { o.lineage = lineage }
@@ -17,7 +18,7 @@ func (o *outbox) fail(err error)            { o.failed = cmp.Or(o.failed, err) }
 
 // head begins a message.
 func (o *outbox) head(kind messageKind) []byte {
-	b := make([]byte, 0, 48)
+	b := o.heads.Make(48, SmallBlock)
 	if kind >= turnMessage {
 		b = append(b, 0)
 	}
@@ -26,7 +27,12 @@ func (o *outbox) head(kind messageKind) []byte {
 
 // send queues a message. The caller may add a Body or a Part before the next one is sent.
 func (o *outbox) send(kind messageKind, to uint32, fields interface{ append([]byte) []byte }) *Message {
-	o.messages = append(o.messages, Message{Guarantee: kind.guarantee(), To: to, Head: fields.append(o.head(kind))})
+	return o.sendWith(kind, to, fields.append)
+}
+
+// sendWith is send for frequent messages. Unlike an interface, a function does not move the fields to the heap.
+func (o *outbox) sendWith(kind messageKind, to uint32, appendFields func([]byte) []byte) *Message {
+	o.messages = append(o.messages, Message{Guarantee: kind.guarantee(), To: to, Head: appendFields(o.head(kind))})
 	return &o.messages[len(o.messages)-1]
 }
 

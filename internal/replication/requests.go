@@ -52,7 +52,7 @@ func (r *requests) submitOnce(number uint64, n note) {
 }
 
 func (r *requests) send(kind EntryKind, body []byte) {
-	r.out.send(commandMessage, 0, &command{r.exchange.number, kind}).Body = body
+	r.out.sendWith(commandMessage, 0, (&command{r.exchange.number, kind}).append).Body = body
 }
 
 func (r *requests) abandon(serial uint64) {
@@ -79,7 +79,7 @@ func (r *requests) submitAll() {
 // trim forgets the first batches if nothing is left to do for them.
 func (r *requests) trim() {
 	for len(r.batches) > 0 && r.batches[0].body == nil {
-		r.batches = r.batches[1:]
+		r.batches = dequeue(r.batches)
 		r.first++
 	}
 }

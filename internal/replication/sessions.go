@@ -30,7 +30,9 @@ type Sessions struct {
 	newest   *client
 	digest   uint32
 	compared Digest
-	buffer   []byte // scratch memory in which the results of a batch of commands are collected
+	buffer   []byte       // scratch memory in which the results of a batch of commands are collected
+	lists    Slab[[]byte] // memory for short lists of results
+	data     Slab[byte]   // memory for short results
 
 	progress Progress
 	ring     Ring
@@ -151,7 +153,12 @@ func (s *Sessions) applyBatch(kind EntryKind, b Batch, apply func([]byte) []byte
 // run applies the count commands of a batch, except the first skip, until the results fill room or the session ends.
 // The results are copied into one block of memory, because apply may return the same memory each time.
 func (s *Sessions) run(b Batch, count, skip, room int, apply func([]byte) []byte) (results [][]byte) {
-	results = make([][]byte, 0, count-skip)
+	// The results of a client may stay for long, and then must not keep those of others in memory.
+	listBlock, dataBlock := 0, 0
+	if b.head().client == 0 {
+		listBlock, dataBlock = 256, SmallBlock
+	}
+	results = s.lists.Make(count-skip, listBlock)
 	all := s.buffer[:0]
 	for command := range b.commands() {
 		if skip--; skip >= 0 {
@@ -167,7 +174,10 @@ func (s *Sessions) run(b Batch, count, skip, room int, apply func([]byte) []byte
 	}
 	block := all
 	if s.buffer = nil; len(all) <= mostBuffer {
-		s.buffer, block = all, append([]byte{}, all...)
+		s.buffer, block = all, append(s.data.Make(len(all), dataBlock), all...)
+	}
+	if len(all) > SmallBlock {
+		s.lists = Slab[[]byte]{} // later lists in the same block would keep these results in memory
 	}
 	for i, r := range results {
 		if r != nil {

@@ -119,7 +119,8 @@ type life struct {
 	writes   uint64
 	work     []func() // pending steps of the simulated goroutine that applies log entries, oldest first
 	sessions replication.Sessions
-	saving   bool // whether a snapshot that another replica needs is queued to be taken
+	streamed *Call // the last command without a client that was submitted here; nil if it was abandoned
+	saving   bool  // whether a snapshot that another replica needs is queued to be taken
 	state
 
 	coming   []byte                               // parts of a snapshot received so far
@@ -380,13 +381,15 @@ func (h *Host) Submit(o *Op) {
 		h.asked[h.Core.SubmitNewClient(h.Now())] = o
 	case o.client != nil:
 		h.asked[h.Core.SubmitFor(h.Now(), who, o.number, b)] = o
-	default:
+	default: // like the commands of a replica.Stream, these must take effect in order until they are abandoned
+		o.calls[0].after, h.streamed = h.streamed, o.calls[o.size-1]
 		h.asked[h.Core.Submit(h.Now(), b)] = o
 	}
 }
 
 // Abandon ends the wait for all operations at this replica.
 func (h *Host) Abandon() {
+	h.streamed = nil
 	for _, serial := range slices.Sorted(maps.Keys(h.asked)) {
 		h.Judge.Log("nobody waits at %d for %s", h.ID, h.asked[serial].Text)
 		h.Core.Abandon(serial)

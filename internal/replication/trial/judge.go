@@ -52,7 +52,7 @@ type Call struct {
 	Begin, End int // logical times at which the call began and was answered; End is 0 without an answer
 	Value      int // a read's result, or a command's place (from 1) among all that took effect; 0 until a read is answered or a command applied
 
-	after  *Call // the previous command of the same session, which must take effect first; nil = none
+	after  *Call // the previous command of the same session or stream, which must take effect first; nil = none
 	barred bool  // whether the command's session was retired (closed), so that the command must no longer take effect
 }
 

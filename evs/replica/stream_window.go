@@ -1,0 +1,138 @@
+package replica
+
+import (
+	"fmt"
+	"sync"
+
+	"stampede/internal/replication"
+)
+
+// streamWindow holds the commands of a Stream until their results are received. The driver's lock guards it.
+//
+// Its batches are the same in the log as those of Do. They take effect in order, because the core sends its batches in
+// order, also when it repeats them, and a stream abandons all of its batches at once.
+type streamWindow struct {
+	callers *callers
+	lane    lane[streamPart]
+	buffer  replication.Batch // memory in which the commands of the next batch can collect
+
+	// The numbers of the last command that was accepted, that was given to the core, and whose result was taken.
+	sent, submitted, received uint64
+	// The ends of the list of submitted batches whose results were not all taken. oldest is nil if it is empty.
+	oldest, newest *batch[streamPart]
+
+	bytes               int   // size of the unanswered commands
+	sendErr, receiveErr error // what Send and Receive return after the end of the stream; nil before
+	room, arrived       condition
+}
+
+// streamPart is the content of a batch of a Stream.
+type streamPart struct {
+	window  *streamWindow
+	body    replication.Batch // encoded commands; nil once they are submitted
+	began   int64             // time at which the first command was sent
+	results [][]byte          // results that were not taken yet; nil until the batch is answered
+	next    *batch[streamPart]
+}
+
+// maxStreamBytes is the size of the unanswered commands at which Send blocks.
+const maxStreamBytes = 16 << 20
+
+func (w *streamWindow) init(l *callers, mu *sync.Mutex) {
+	w.callers, w.room, w.arrived = l, newCondition(mu), newCondition(mu)
+	w.lane = lane[streamPart]{batcher: &l.streamed, limit: l.batchLimit(), window: maxBatches, submit: w.submit}
+}
+
+func (w *streamWindow) full() bool { return w.sent-w.received >= Window || w.bytes >= maxStreamBytes }
+
+// add copies a command into a batch.
+func (w *streamWindow) add(command []byte, clock *lifetime) {
+	size := len(command) + replication.CommandOverhead
+	b := w.lane.open(size)
+	if b == nil {
+		if len(w.lane.waiting) > 0 || size > w.lane.limit { // the batch is likely to become full
+			w.buffer = w.callers.newBody(max(size, w.lane.limit))
+		}
+		b = w.lane.begin(streamPart{window: w, body: w.buffer, began: clock.now()})
+		w.buffer = nil
+	}
+	b.data.body = b.data.body.Append(command)
+	b.grow(1, size)
+	w.sent, w.bytes = w.sent+1, w.bytes+size
+	w.callers.unanswered++
+}
+
+// submit gives a batch to the core.
+func (w *streamWindow) submit(c *replication.Core, now int64, b *batch[streamPart]) (serial uint64) {
+	body := b.data.body
+	if len(body) < max(cap(body), batchBytes)*7/8 { // the log would keep the unused memory, too
+		w.buffer, body = body[:0], append(w.callers.newBody(len(body)-replication.BatchOverhead), body...)
+	}
+	if w.oldest == nil {
+		w.oldest = b
+	} else {
+		w.newest.data.next = b
+	}
+	w.newest, w.submitted, b.data.body = b, w.submitted+uint64(b.count), nil
+	return c.Submit(now, body)
+}
+
+// answer stores the results of a batch. After a state transfer, batches can be answered out of order.
+func (w *streamWindow) answer(now int64, b *batch[streamPart], results [][]byte) {
+	if w.sendErr != nil {
+		return
+	}
+	l := w.callers
+	b.data.results, w.bytes, l.unanswered = results, w.bytes-b.bytes, l.unanswered-b.count
+	l.countResults(b.count, now-b.data.began)
+	if l.waiter != nil && w.arrived.waiting > 0 {
+		l.waiter.blocked.Store(true)
+	}
+	w.arrived.broadcast()
+	w.offerRoom()
+}
+
+func (w *streamWindow) offerRoom() {
+	if !w.full() {
+		w.room.broadcast()
+	}
+}
+
+func (w *streamWindow) hasResult() bool { return w.oldest != nil && w.oldest.data.results != nil }
+
+// take fills results with the next ones that have arrived, and returns their number.
+func (w *streamWindow) take(results []Result) (n int) {
+	for ; n < len(results) && w.hasResult(); n++ {
+		b := w.oldest
+		w.received++
+		results[n] = Result{Number: w.received, Data: b.data.results[0]}
+		if b.data.results = b.data.results[1:]; len(b.data.results) == 0 {
+			w.oldest = b.data.next
+			b.recycle()
+		}
+	}
+	w.offerRoom()
+	return n
+}
+
+// end drops the commands that were not submitted, and abandons the unanswered ones. Those keep their room until the core
+// has answered or dropped them. See callers.giveUp for the errors.
+func (w *streamWindow) end(core *replication.Core, cause, refusal error) {
+	if w.sendErr != nil {
+		return
+	}
+	w.sendErr, w.receiveErr = refusal, refusal
+	failed := w.sent - w.submitted
+	for b := w.oldest; b != nil; b = b.data.next {
+		if b.data.results == nil {
+			core.Abandon(b.serial)
+			failed += uint64(b.count)
+			w.receiveErr = fmt.Errorf("%w: commands up to number %d were submitted: %v", ErrUnknown, w.submitted, cause)
+		}
+	}
+	w.callers.unanswered -= int(failed)
+	w.callers.ended.errors.Add(failed)
+	w.lane.clear()
+	w.room.broadcast()
+	w.arrived.broadcast()
+}
