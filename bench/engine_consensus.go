@@ -17,9 +17,11 @@ const consensus cclient.Library = "consensus"
 func consensusEngine(name string) *engine {
 	return &engine{
 		name: name, peer: true, service: true, stores: true, timedUntil: untilAnswered, client: consensus,
-		lacks: lackedByExternal.and("kill", cannotSurvive).and("seal", cannotSeal).and("links", hasOneLink),
+		lacks: lackedByExternal.and("kill", cannotSurvive).and("seal", cannotSeal).and("links", hasOneLink).
+			and("stream in-flight", ""), // Raft has futures
 		validate: func(s *Scenario, refuse refuseFlag) {
 			refuse(s.Senders != 1, "senders", s.Senders, "its callers are where the leader is, on one host")
+			refuse(s.hasGateway(), "in-flight", s.InFlight, needsReplica)
 		},
 		normalize: ignoreVia,
 		describe: func(s *Scenario) {
@@ -31,7 +33,7 @@ func consensusEngine(name string) *engine {
 
 func etcdEngine() *engine {
 	e := consensusEngine("etcd")
-	e.hidesOrder = true
+	e.hidesOrder, e.lacks = true, e.lacks.and("stream", "its client waits for each answer")
 	e.prepare = func(_ context.Context, b *bench) error {
 		if _, err := exec.LookPath("etcd"); err != nil && b.machines == nil {
 			return fmt.Errorf("the program etcd is %w (Debian package etcd-server)", cclient.ErrMissing)

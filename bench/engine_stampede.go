@@ -10,7 +10,7 @@ const (
 func stampedeEngine() *engine {
 	return &engine{
 		name: "stampede", echoes: true, timedUntil: untilDelivered, open: openStampede,
-		lacks: reasons{}.and("join in-flight", needsReplica),
+		lacks: reasons{}.and("join in-flight stream", needsReplica),
 	}
 }
 

@@ -222,7 +222,7 @@ func (r *Result) crashed() bool { return r.Kill != "" && !r.breaksLink() }
 
 // delivered returns how many messages or answers the first host that receives them got in the whole run.
 func (r *Result) delivered() uint64 {
-	if r.InFlight > 0 {
+	if r.hasGateway() {
 		return r.PerHost[len(r.PerHost)-1].Delivered
 	}
 	return r.PerHost[0].Delivered

@@ -21,9 +21,12 @@ const loadSuite = "load"
 const DefaultBound = 10 * time.Millisecond
 
 // loadLines are the first runs of the suite load. Unlike in other suites, the user's flags replace their words.
-var loadLines = []string{"rate=1000", "rate=1000 echo=true", serviceLoadLine}
+var loadLines = []string{"rate=1000", "rate=1000 echo=true", serviceLoadLine, streamLoadLine}
 
-const serviceLoadLine = "rate=1000 senders=1 clients=256 engine=replica"
+const (
+	serviceLoadLine = "rate=1000 senders=1 clients=256 engine=replica"
+	streamLoadLine  = "rate=1000 senders=1 stream=true engine=replica"
+)
 
 // expandLoad returns the runs of one of loadLines, for the engines that fit it.
 func (q *Request) expandLoad(line string) []Scenario {
@@ -32,7 +35,10 @@ func (q *Request) expandLoad(line string) []Scenario {
 		return q.Given(flag)
 	})
 	return slices.DeleteFunc(q.expand(strings.Join(words, " ")), func(s Scenario) bool {
-		return s.engine().service != (line == serviceLoadLine) || s.Echo && !s.engine().echoes
+		if line == streamLoadLine {
+			return !s.Stream || s.Clients > 1 || s.engine().lacks["stream"] != ""
+		}
+		return s.Stream || s.engine().service != (line == serviceLoadLine) || s.Echo && !s.engine().echoes
 	})
 }
 

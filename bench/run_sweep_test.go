@@ -41,7 +41,7 @@ func TestSuiteLoadFindsTheKnee(t *testing.T) {
 				t.Errorf("capacity %g: a knee of %g after %d runs", capacity, knee, len(s))
 			}
 		}
-		if len(all) != 3 {
+		if len(all) != 4 {
 			t.Errorf("%d sweeps", len(all))
 		}
 	}
@@ -77,7 +77,8 @@ func TestSuiteLoadGivesEachEngineWhatItCanDo(t *testing.T) {
 		q.Suites, q.Engines = []string{loadSuite}, []string{"stampede", "raw", "replica-memory"}
 		q.Given = func(flag string) bool { return flag == "engine" }
 	})
-	const want = "latency 1000/s, latency 1000/s raw, echo 1000/s, latency 1000/s senders=1 clients=256 replica-memory"
+	const want = "latency 1000/s, latency 1000/s raw, echo 1000/s, latency 1000/s senders=1 clients=256 replica-memory, " +
+		"latency 1000/s stream senders=1 replica-memory"
 	if got := briefly(p.Runs, (*Scenario).about); got != want || p.LeftOut != nil {
 		t.Errorf("%s; %q", got, p.LeftOut)
 	}

@@ -90,7 +90,9 @@ type Scenario struct {
 	PortBuffer int     `json:"port_buffer_kb,omitempty"` // kB that may wait at each port of the switch; 0 = 128
 	BulkTCP    int     `json:"bulk_tcp,omitempty"`       // number of TCP streams from a further host to the last one
 
-	InFlight int    `json:"in_flight,omitempty"` // commands that a client outside the cluster keeps unanswered; 0 = no such client
+	Stream bool `json:"stream,omitempty"` // whether one caller on each host gives commands without waiting for each
+
+	InFlight int    `json:"in_flight,omitempty"` // commands that a stream, or else a client outside the cluster, keeps unanswered
 	State    int    `json:"state_mb,omitempty"`  // MB of state that the replicated service holds before its outside client begins
 	During   string `json:"during,omitempty"`    // what the replicated service undergoes mid-run: backup, version (an upgrade) or ""
 	Follower string `json:"follower,omitempty"`  // behaviour of a client that follows the service's output: reads, hangs or "" (no output)
@@ -127,6 +129,8 @@ func (s *Scenario) Flags(flags *pflag.FlagSet) {
 	flags.StringVar(&s.Kill, "kill", s.Kill, "what fails in the measured time: the sequencer of 3 or more hosts, or with --lab and --links 2 the first link: "+killings.String())
 	flags.DurationVar(&s.Detect, "detect", s.Detect, "with --kill: failure timeout of Stampede, and token timeout of Corosync (default their own)")
 	flags.IntVar(&s.Join, "join", s.Join, "let the last host join a replicated service in the measured time, and get a state of so many MB")
+	flags.BoolVar(&s.Stream, "stream", s.Stream,
+		"give the commands of a replicated service from one goroutine, without waiting; --in-flight limits them")
 	flags.IntVar(&s.InFlight, "in-flight", s.InFlight, "let one client outside a replicated service, on a further host, keep so many commands in flight")
 	flags.BoolVar(&s.Queries, "queries", s.Queries, "with --in-flight 1: send queries instead of commands")
 	flags.IntVar(&s.State, "state", s.State, "with --in-flight: MB that the service holds")
@@ -398,11 +402,16 @@ const (
 func (s *Scenario) validateGateway(refuse func(bool, string, ...any)) {
 	s.During, s.Follower = strings.ToLower(s.During), strings.ToLower(s.Follower)
 	refuse(s.Queries && (s.InFlight != 1 || s.During != "" || s.Follower != ""), "queries need --in-flight 1, without during and follower")
-	if s.InFlight == 0 {
+	refuse(s.InFlight < 0 || s.InFlight > outside.Window, "in-flight %d is not within 1 to %d", s.InFlight, outside.Window)
+	if s.Stream {
+		refuse(s.Clients > 1, "stream with clients %d: it has one caller; use --in-flight %[1]d", s.Clients)
+		refuse(s.Queries || s.State != 0 || s.During != "" || s.Follower != "",
+			"stream with queries, state, during or follower: these need a client outside the cluster")
+	}
+	if !s.hasGateway() {
 		refuse(s.State != 0 || s.During != "" || s.Follower != "", "state, during and follower need --in-flight")
 		return
 	}
-	refuse(s.InFlight < 0 || s.InFlight > outside.Window, "in-flight %d is not within 1 to %d", s.InFlight, outside.Window)
 	refuse(s.Senders > 1 || s.Clients > 1 || s.Rate > 0 || s.Join > 0 || s.Forged != none, "in-flight %d with senders, clients, rate, join or forged: "+
 		"one client sends a command for each answer", s.InFlight)
 	refuse(s.State < 0 || s.State > maxStateMB, "state %d is not within 0 to %d MB", s.State, maxStateMB)
@@ -453,6 +462,11 @@ func (s Scenario) named() Scenario {
 		s.Name = fmt.Sprintf("latency %g/s", s.Rate)
 	case s.engine().pingPong:
 		s.Name = "latency"
+	}
+	if s.Stream {
+		if s.Name += " stream"; s.InFlight > 0 {
+			s.Name += fmt.Sprintf(" of %d", s.InFlight)
+		}
 	}
 	if s.breaksLink() {
 		s.Name = s.Kill + ", " + s.Name
@@ -523,7 +537,7 @@ func (s *Scenario) disturbed() bool { return s.event() != "" }
 func (s *Scenario) measuresGap() bool { return s.disturbed() || s.hasGateway() }
 
 // hasGateway reports whether the commands of a service come from a client outside the cluster.
-func (s *Scenario) hasGateway() bool { return s.InFlight > 0 }
+func (s *Scenario) hasGateway() bool { return s.InFlight > 0 && !s.Stream }
 
 // followed reports whether a service has output, and a follower of it.
 func (s *Scenario) followed() bool { return s.Follower != "" }

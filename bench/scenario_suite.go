@@ -302,7 +302,7 @@ type axis struct {
 }
 
 // visible are the flags whose values are in the table anyway, or in the name.
-var visible = []string{"size", "guarantee", "engine", "rate", "load", "via", "kill", "echo", "in-flight", "state", "during", "follower", "warmup"}
+var visible = []string{"size", "guarantee", "engine", "rate", "load", "via", "kill", "echo", "stream", "in-flight", "state", "during", "follower", "warmup"}
 
 // expand returns the runs of a line. What it does not set is as in Base. A smoke
 // run has the first and last value of the last word, and the last of the others.

@@ -27,6 +27,7 @@ func openProbe(ctx context.Context, p *evs.Processor, a assignment) (*probe, err
 	if err != nil {
 		return nil, err
 	}
+	s.Stream = false
 	s.Size, s.Senders, s.Clients, s.InFlight, s.Guarantee, s.Via = probeBytes, s.Hosts, 1, 0, "agreed", "receive"
 	l := newLoad(h, &a)
 	for host := 1; host < s.Hosts; host++ {

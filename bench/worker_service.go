@@ -17,7 +17,8 @@ import (
 	"stampede/internal/spin"
 )
 
-// Service is a replicated service, as one host sees it.
+// Service is a replicated service, as one host sees it. For Scenario.Stream it needs two further methods:
+// Send(context.Context, []byte) error submits a command, and Receive(context.Context) error waits for the next answer.
 type Service interface {
 	// Do gives a command to the service, and returns when it has taken effect. caller counts from 0.
 	Do(ctx context.Context, caller int, command []byte) error
@@ -56,10 +57,14 @@ func (c *callers) run(ctx context.Context, t *schedule) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	if c.a.sends() {
+		give := c.call
+		if c.a.Scenario.Stream {
+			give = c.stream
+		}
 		var all sync.WaitGroup
 		for i := range c.a.Scenario.clients() {
 			all.Go(func() {
-				if err := c.call(ctx, i, t); err != nil {
+				if err := give(ctx, i, t); err != nil {
 					cancel(err)
 				}
 			})
@@ -239,6 +244,7 @@ func openReplica(ctx context.Context, a *assignment) (*system, error) {
 	}
 	open := func(ctx context.Context) (err error) {
 		if r.Replica, err = replica.Open(ctx, h, machine, o); err == nil {
+			r.stream = r.NewStream()
 			err = r.Read(ctx, func() {}) // it has begun, and this replica has what was answered before
 		}
 		return err
@@ -277,7 +283,10 @@ func openReplica(ctx context.Context, a *assignment) (*system, error) {
 }
 
 // replicaService is a Service of package evs/replica. Its Replica is nil until the host joins.
-type replicaService struct{ *replica.Replica }
+type replicaService struct {
+	*replica.Replica
+	stream *replica.Stream
+}
 
 func (s *replicaService) Do(ctx context.Context, _ int, command []byte) error {
 	_, err := s.Replica.Do(ctx, command)

@@ -15,6 +15,8 @@ type tally struct {
 	state tallyState
 	kept  [][]byte // filler commands, which are stored only to give the service's state a chosen size
 	alive []int    // numbers, from 1, of the hosts that submit commands and are not killed
+
+	ordered bool // whether the commands of each host must be applied in the order of their numbers
 }
 
 // tallyState is what a snapshot has.
@@ -29,7 +31,7 @@ type tallyState struct {
 }
 
 func newTally(s *Scenario) *tally {
-	t := &tally{}
+	t := &tally{ordered: s.Stream}
 	for host := 1; host <= s.Senders; host++ {
 		if host != s.killed() || s.hasGateway() { // a gateway's commands count as those of host 1
 			t.alive = append(t.alive, host)
@@ -57,7 +59,9 @@ func (t *tally) Apply(command []byte) []byte {
 		h.Last, h.Count = true, uint64(slotOf(command))
 		return nil
 	}
-	h.Applied++
+	if h.Applied++; t.ordered && number != h.Applied {
+		s.Damaged++
+	}
 	h.Sum += number * 0x6a09e667f3bcc909
 	s.Chain = (bits.RotateLeft64(s.Chain, 23) ^ v) * 0xa54ff53a5f1d36f1
 	return nil

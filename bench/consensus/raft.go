@@ -11,9 +11,13 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"stampede/bench"
+	"stampede/evs/replica"
 )
 
-type raftService struct{ *raft.Raft }
+type raftService struct {
+	*raft.Raft
+	futures chan raft.ApplyFuture // commands of Send that were not received yet, oldest first
+}
 
 // openRaft opens a server of HashiCorp's library with its usual store on disk, and settings for a high load.
 func openRaft(ctx context.Context, h *bench.Host) (bench.Service, error) {
@@ -49,7 +53,7 @@ func openRaft(ctx context.Context, h *bench.Host) (bench.Service, error) {
 	for ctx.Err() == nil {
 		leader, _ := r.LeaderWithID()
 		if leader == first.Address {
-			return raftService{r}, nil
+			return raftService{r, make(chan raft.ApplyFuture, replica.Window)}, nil
 		}
 		if leader == self.Address {
 			r.LeadershipTransferToServer(first.ID, first.Address).Error() // if it fails, it is tried again
@@ -61,6 +65,20 @@ func openRaft(ctx context.Context, h *bench.Host) (bench.Service, error) {
 
 func (s raftService) Do(_ context.Context, _ int, command []byte) error {
 	return s.Apply(append([]byte(nil), command...), 0).Error()
+}
+
+func (s raftService) Send(_ context.Context, command []byte) error {
+	s.futures <- s.Apply(append([]byte(nil), command...), 0) // the bench keeps no more in flight than there is room for
+	return nil
+}
+
+func (s raftService) Receive(ctx context.Context) error {
+	select {
+	case f := <-s.futures:
+		return f.Error()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 func (s raftService) Close() error { return s.Shutdown().Error() }

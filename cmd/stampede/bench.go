@@ -40,10 +40,10 @@ func benchVerb() *cobra.Command {
 		Long: `Start several processors, each a process of its own, let them multicast to one
 another, and check that all have delivered the same messages in the same order.
 
-Without --size, --rate, --echo, --kill, --join and --in-flight, bench runs the
-suite quick: floods of several message sizes, latency at two rates, and a round
-trip. --size runs one flood of that size. --rate runs every sender at so many
-messages a second. --suite runs other suites by name; --suite list shows them.
+Without --size, --rate, --echo, --kill, --join, --stream and --in-flight, bench
+runs the suite quick: floods of several message sizes, latency at two rates, and
+a round trip. --size runs one flood of that size. --rate runs every sender at so
+many messages a second. --suite runs other suites; --suite list shows them.
 
 --size and --rate take lists, such as --rate 1000,2000,4000. --suite load raises
 the rate until it is not reached. Both end with the highest rate whose p99 stayed
@@ -307,7 +307,7 @@ func (f *benchFlags) plan(ctx context.Context, flags *pflag.FlagSet) (*bench.Pla
 	if load && len(q.Suites) == 1 && !flags.Changed("duration") { // a sweep has about fifteen runs
 		s.Duration = time.Second
 	}
-	if len(q.Suites) == 0 && !s.Echo && !slices.ContainsFunc([]string{"size", "rate", "kill", "join", "in-flight"}, flags.Changed) {
+	if len(q.Suites) == 0 && !s.Echo && !slices.ContainsFunc([]string{"size", "rate", "kill", "join", "stream", "in-flight"}, flags.Changed) {
 		q.Suites = []string{bench.Suites[0].Name}
 	}
 	q.Given = func(flag string) bool { return flags.Changed("suite") && flags.Changed(flag) }

@@ -143,6 +143,15 @@ func (n *node) serveVersion(ctx context.Context, version int) error {
 			n.o.Logger.Error("caller", "error", err)
 		}
 	})
+	var disorder error
+	callers.Go(func() {
+		if err := s.stream(ctx, n.o.Poll); errors.Is(err, errOrder) {
+			disorder = err
+			cancel()
+		} else if err != nil {
+			n.o.Logger.Error("caller", "error", err)
+		}
+	})
 	if n.o.ChangeVoters > 0 {
 		callers.Go(func() { s.changeVoters(ctx, n.o.ChangeVoters) })
 	}
@@ -151,7 +160,15 @@ func (n *node) serveVersion(ctx context.Context, version int) error {
 	}
 	cancel()
 	callers.Wait()
-	return err
+	return errors.Join(err, disorder)
+}
+
+// randomLimit returns how long a caller waits. Some give up at any moment of their call.
+func randomLimit() time.Duration {
+	if rand.N(10) == 0 {
+		return rand.N(3 * time.Millisecond)
+	}
+	return callLimit
 }
 
 // call is one caller. It returns when the replica or ctx ends, or if a call cannot be recorded.
@@ -164,11 +181,7 @@ func (s *service) call(ctx context.Context, i int) error {
 		}
 		counter := fmt.Sprintf("%d.%d", linear.Now()/int64(counterTime), rand.N(3))
 		id, reads := s.calls.Add(1), rand.N(3) == 0
-		limit := callLimit
-		if rand.N(10) == 0 {
-			limit = rand.N(3 * time.Millisecond) // it may end at any moment
-		}
-		limited, cancel := context.WithTimeout(ctx, limit)
+		limited, cancel := context.WithTimeout(ctx, randomLimit())
 		if err := s.record.Begin(id, counter, reads); err != nil {
 			cancel()
 			return err
