@@ -140,6 +140,8 @@
 // # Speed
 //
 // Commands of many goroutines travel together and share one fsync: call Do from many goroutines to give many
-// commands a second. A single command takes two hops on the network and one fsync. Other hosts do not prolong these hops:
+// commands a second. A [Stream] is faster still: one goroutine keeps thousands of commands in flight, in order.
+//
+// A single command takes two hops on the network and one fsync. Other hosts do not prolong these hops:
 // the processor that orders the messages of the cluster is that of a voter near the others, unless Protocol.MoveSequencer is off.
 package replica
