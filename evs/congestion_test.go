@@ -45,6 +45,10 @@ func floodSlowPort(t *testing.T, control evs.Switch) []*evs.Processor {
 
 func TestAFloodDoesNotDelayOtherHandles(t *testing.T) {
 	hasOwnNetwork(t)
+	withBothHandles(t, testAFloodDoesNotDelayOtherHandles)
+}
+
+func testAFloodDoesNotDelayOtherHandles(t *testing.T) {
 	for _, control := range []evs.Switch{evs.SwitchAuto, evs.SwitchOff} {
 		bubble.Run(t, func(t *testing.T) {
 			ps := floodSlowPort(t, control)

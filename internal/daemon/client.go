@@ -42,14 +42,15 @@ type client struct {
 	// request ring; then the processor's loop may take it, in ringPoller.Poll.
 	executing sync.Mutex
 	requests  *ipc.Buffer
-	next      []byte         // request that the processor's loop has read but left for the client's goroutine to execute; nil = none
-	answers   []byte         // encoded answers that have not been written to the client yet
-	groups    []evs.Group    // groups that the client has last listed in a message, for later messages with ipc.FlagSameGroups
-	joined    []evs.Group    // groups that the client has joined
-	services  []string       // names of the replicated services of which the client is a replica
-	counted   bool           // whether the client has joined a group and was counted toward the programs awaited at startup
-	room      int            // bytes reserved for the client in the processor's announcement of programs and groups; guarded by s.mu
-	stalled   uint64         // value of queue.progress when the client last stopped reading; its messages are not delayed until that value changes
+	next      []byte      // request that the processor's loop has read but left for the client's goroutine to execute; nil = none
+	answers   []byte      // encoded answers that have not been written to the client yet
+	groups    []evs.Group // groups that the client has last listed in a message, for later messages with ipc.FlagSameGroups
+	joined    []evs.Group // groups that the client has joined
+	services  []string    // names of the replicated services of which the client is a replica
+	counted   bool        // whether the client has joined a group and was counted toward the programs awaited at startup
+	room      int         // bytes reserved for the client in the processor's announcement of programs and groups; guarded by s.mu
+	stalled   uint64      // value of queue.progress when the client last stopped reading; its messages are not delayed until that value changes
+	pressure  backpressure
 	library   *corosync.Conn // state of a client that is one of Corosync's libraries; nil for other clients
 
 	writing        sync.Mutex    // lock that serializes the writing of answers to the client's socket

@@ -77,9 +77,11 @@ func (c *client) sendBuffered() (other []byte, err error) {
 			}
 			body = r.Body
 		}
-		if c.isFarBehind() || isForService(groups, body) || c.awaitsQuorum() || c.handle.TryMcastGroups(g, groups, body) != nil {
+		if c.isFarBehind() || isForService(groups, body) || c.awaitsQuorum() || c.pressure.isDue() ||
+			c.handle.TryMcastGroups(g, groups, body) != nil {
 			break
 		}
+		c.pressure.count(len(other))
 		c.unconfirmed.Add(1)
 		messages, bytes = messages+1, bytes+len(body)
 	}
@@ -170,17 +172,23 @@ func (c *client) send(r *ipc.Request) (number uint64, err error) {
 		}
 		return c.handle.McastConfirmed(ctx, g, groups, body)
 	}
-	number, err = try(doneContext)
-	if err == context.Canceled {
+	block := func() (uint64, error) {
+		defer c.pressure.noteBlockingSend()
+		c.flushAnswers()
+		c.releaseCluster(err)
+		return try(c.s.ctx)
+	}
+	mayWait := r.Flags&ipc.FlagNoWait == 0
+	if c.pressure.count(len(body)); mayWait && c.pressure.isDue() {
+		number, err = block()
+	} else if number, err = try(doneContext); err == context.Canceled {
 		err = evs.ErrQueueFull
 	}
-	for err == evs.ErrQueueFull && r.Flags&ipc.FlagNoWait == 0 || err == evs.ErrWouldBlock && !lend {
+	for err == evs.ErrQueueFull && mayWait || err == evs.ErrWouldBlock && !lend {
 		if c.ring != nil {
 			c.ring.blocked = true
 		}
-		c.flushAnswers()
-		c.releaseCluster(err)
-		number, err = try(c.s.ctx)
+		number, err = block()
 	}
 	return number, err
 }
