@@ -111,6 +111,19 @@ func (w *window) networkShare(m *member, now int64, waiting int) int {
 	return max(w.limit.Window/len(w.members), quietShare)
 }
 
+// shortTrain is the least number of datagrams over which a system call and a stamp should be spread.
+const shortTrain = 8
+
+// burst returns how many datagrams of a share may be without a stamp. Datagrams become stable for all senders at once. If
+// they all sent their whole shares then, a port would have to hold the whole window, and would be idle afterwards. Stamps
+// return sooner, and at the rate of the port. The limit fades out as the window nears its full size.
+func (w *window) burst(share int) int {
+	if share*3/2 >= w.limit.Window { // the network is not the limit, or there is only one sender
+		return share
+	}
+	return max(share/4, int(int64(share)*int64(w.limit.Window)/int64(w.cfg.Window)), shortTrain)
+}
+
 // noteWaiting notes that a member has data in its send queue.
 func (w *window) noteWaiting(now int64, m *member, backlog int) {
 	m.lastActive, w.waitedUntil = now, now+idleAfter+2*w.rtt.smoothed

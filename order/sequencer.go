@@ -95,7 +95,7 @@ func (p *stamper) postpone(now int64) bool {
 		}
 	}
 	due := oldest + min(wait, p.window.limit.Delay)/2
-	if count == 0 || count >= enough || now >= due {
+	if count == 0 || count >= min(enough, shortTrain) || now >= due {
 		return false
 	}
 	p.postponed = due

@@ -266,7 +266,16 @@ func (s *Session) reportOverload(now int64) {
 
 // credit returns how many data datagrams this processor may send now. It may be negative.
 func (s *Session) credit() int {
-	return min(s.sender.credit(s.members[s.cfg.Self].share), s.tokens())
+	share := s.members[s.cfg.Self].share
+	credit := min(s.sender.credit(share), s.tokens())
+	switch burst := s.window.burst(share); {
+	case burst >= share:
+		return credit
+	case s.walk.isSequencer(): // its data needs no stamp, so it waits for the acknowledgements, which take longer
+		return min(credit, s.sender.credit(burst*3/2))
+	default:
+		return min(credit, burst-int(s.sender.next-1-s.sender.self.placed))
+	}
 }
 
 // tokens returns how many datagrams the pacing allows now.

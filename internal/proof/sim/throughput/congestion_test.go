@@ -50,7 +50,7 @@ func TestFloodsFillTheLinkAndNotItsQueues(t *testing.T) {
 		{"policer", slow(3, 1, 128, Conditions{Unicast: true, Policer: 100e6}), 0.8, 0.05, ms},
 		{"long path", slow(3, 1, 500, Conditions{Delay: 10 * ms}), 0.84, 0, 35 * ms},
 		{"1 Gbit/s", fast(5, 1e9, 128), 0.82, 0.01, 2 * ms},
-		{"10 Gbit/s", fast(8, 10e9, 512), 0.7, 0.01, ms},
+		{"10 Gbit/s", fast(8, 10e9, 512), 0.8, 0.01, ms},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := do(t, c.run, RecordedCosts())
@@ -59,6 +59,17 @@ func TestFloodsFillTheLinkAndNotItsQueues(t *testing.T) {
 				t.Errorf("want %v, %v, %d ms and 0.5", c.goodput, c.dropped, c.latency/ms)
 			}
 		})
+	}
+}
+
+func TestShallowPortsKeepMostOfTheThroughput(t *testing.T) {
+	run := Run{Hosts: 8, Size: 1350, Link: 10e9, Acquainted: true, Seed: 1}
+	endless := do(t, run, RecordedCosts())
+	run.Port = 128 << 10
+	r := do(t, run, RecordedCosts())
+	t.Logf("%.0f of %.0f MB/s, dropped %.3f, fairness %.2f", r.Megabytes, endless.Megabytes, r.Dropped, r.Fairness)
+	if r.Megabytes < 0.8*endless.Megabytes || r.Dropped > 0.01 || r.Fairness < 0.7 {
+		t.Error("want 0.8 of the rate, 0.01 and 0.7")
 	}
 }
 
