@@ -23,21 +23,23 @@ func (r *Replica) Backup(ctx context.Context, w io.Writer) error {
 	if err := r.Read(ctx, func() {}); err != nil {
 		return err
 	}
-	stored, snapshot, err := r.committed(ctx)
+	stored, snapshot, older, err := r.committed(ctx)
 	if err != nil {
 		return err
 	}
+	defer older.Close()
 	if snapshot != nil {
 		defer snapshot.Close()
 	}
-	if err := journal.WriteBackup(contextWriter{ctx, w}, r.name, &stored, snapshot); err != nil {
+	if err := journal.WriteBackup(contextWriter{ctx, w}, r.name, &stored, snapshot, older); err != nil {
 		return fmt.Errorf("replica: backup: %w", err)
 	}
 	return nil
 }
 
-// committed returns the committed log, and opens the snapshot at which it begins. The snapshot is nil if the log begins with entry 1.
-func (r *Replica) committed(ctx context.Context) (replication.Stored, *journal.Snapshot, error) {
+// committed returns the committed log, and opens the snapshot at which it begins and the entries that are only on disk.
+// The snapshot is nil if the log begins with entry 1.
+func (r *Replica) committed(ctx context.Context) (replication.Stored, *journal.Snapshot, *journal.Entries, error) {
 	const interval = 20 * time.Millisecond
 	for {
 		var s replication.Stored
@@ -46,19 +48,25 @@ func (r *Replica) committed(ctx context.Context) (replication.Stored, *journal.S
 		if dropped {
 			r.machine.queue.requestSnapshot()
 		}
-		if err != nil || s.Snapshot.Index == 0 {
-			return s, nil, err
+		if err != nil {
+			return s, nil, nil, err
 		}
 		if !dropped {
-			snapshot, err := r.store.OpenSnapshot(s.Snapshot)
+			var snapshot *journal.Snapshot
+			older, err := r.store.OpenEntries(s.Snapshot.Index, s.LogStart())
+			if err == nil && s.Snapshot.Index > 0 {
+				if snapshot, err = r.store.OpenSnapshot(s.Snapshot); err != nil {
+					older.Close()
+				}
+			}
 			if !errors.Is(err, fs.ErrNotExist) { // otherwise a later snapshot is replacing it
-				return s, snapshot, r.store.explain(err)
+				return s, snapshot, older, r.store.explain(err)
 			}
 		}
 		select {
 		case <-time.After(interval):
 		case <-ctx.Done():
-			return s, nil, ctx.Err()
+			return s, nil, nil, ctx.Err()
 		}
 	}
 }

@@ -13,15 +13,16 @@ import (
 
 // diskQueue is what the disk has to do.
 type diskQueue struct {
-	wake      chan struct{} // shared by the three queues
+	wake      chan struct{} // shared by the queues
 	writes    queue[replication.Write]
 	parts     queue[replication.Part]
+	loads     queue[replication.Load]
 	snapshots queue[replication.SnapshotInfo] // this replica's own, which are to replace the log up to their index
 }
 
 func newDiskQueue() *diskQueue {
 	q := &diskQueue{wake: make(chan struct{}, 1)}
-	q.writes.wake, q.parts.wake, q.snapshots.wake = q.wake, q.wake, q.wake
+	q.writes.wake, q.parts.wake, q.loads.wake, q.snapshots.wake = q.wake, q.wake, q.wake, q.wake
 	return q
 }
 
@@ -110,9 +111,12 @@ func (d *disk) write() error {
 	d.driver.update(func(c *replication.Core, now int64) {
 		c.Synced(now, d.written)
 		if n := len(snapshots); n > 0 {
-			c.Compact(snapshots[n-1])
+			c.Compact(snapshots[n-1], d.store.Start())
 		}
 	})
+	for _, l := range d.queue.loads.take(nil) {
+		d.load(l)
+	}
 	if len(parts) > 0 || d.incoming != nil {
 		d.driver.inspect(func(c *replication.Core) { receiving = c.Receiving() })
 	}
@@ -126,6 +130,18 @@ func (d *disk) write() error {
 		}
 	}
 	return nil
+}
+
+// loadBytes is how much of the log is read at a time for a replica that is behind. Writes wait meanwhile.
+const loadBytes = 2 << 20
+
+// load reads entries for another replica. A failure does not end this one, whose state is still good.
+func (d *disk) load(l replication.Load) {
+	entries, err := d.store.ReadEntries(l, loadBytes)
+	if err != nil && l.After >= d.store.Start() {
+		d.log.Warn("the log cannot be read; a replica that is behind gets a snapshot instead", "why", d.store.explain(err))
+	}
+	d.driver.update(func(c *replication.Core, _ int64) { c.Loaded(l, entries) })
 }
 
 // dropIncoming removes what has arrived of a snapshot.

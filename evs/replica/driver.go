@@ -142,6 +142,7 @@ func (d *driver) step() {
 	}
 	d.toDisk.writes.add(o.Writes...)
 	d.toDisk.parts.add(o.Parts...)
+	d.toDisk.loads.add(o.Loads...)
 	d.addWork(o)
 	d.vote.set(d.core.Votes())
 	d.wakeAt(d.core.Deadline())

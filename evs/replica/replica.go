@@ -15,6 +15,7 @@ import (
 	"stampede/evs"
 	"stampede/internal/logqueue"
 	"stampede/internal/replication"
+	"stampede/internal/replication/journal"
 )
 
 // Machine is the state of a service. All replicas apply the same commands in the same order, and so
@@ -85,8 +86,9 @@ type Options struct {
 	// KeepBytes is how much of the latest output of Step.Emit is kept for followers, in memory and in snapshots. An event counts 16 bytes
 	// more than its length. Default: 64 MiB.
 	KeepBytes int64
-	// LogBytes is how much the log grows between two snapshots at least. The log is also in memory, where it takes up to
-	// twice as much, and half the size of the state. Default: 64 MiB.
+	// LogBytes is how much the log grows between two snapshots at least. Default: 64 MiB. With Dir, entries leave the
+	// memory when they are applied and on disk. Without it, the log takes up to twice LogBytes, and half the size of
+	// the state.
 	LogBytes int64
 	// Spin makes the replica occupy a core, to answer sooner: one goroutine calls [evs.Handle.Poll], and acknowledges,
 	// applies and answers commands without waking another thread. Nothing else changes, also if the Machine is slow.
@@ -252,14 +254,21 @@ func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
 		return cmp.Or(ctx.Err(), err)
 	}
 	applied := r.machine.sessions.Info().Index
+	older, err := r.machine.openReplay(ctx, &stored)
+	if err != nil {
+		r.store.Close()
+		return cmp.Or(ctx.Err(), err)
+	}
+	r.store.TrailBytes = int(min(int64(trailBytes), r.machine.logBytes/4+1))
 	core := replication.New(r.now(), replication.Config{
 		Self: r.self, Life: r.machine.life, Founders: voters, Memory: r.store.inMemory(), Stored: stored,
-		PartBytes: min(partBytes, r.longestCommand()), TrailBytes: int(min(int64(trailBytes), r.machine.logBytes/4+1)),
+		PartBytes: min(partBytes, r.longestCommand()), TrailBytes: r.store.TrailBytes,
 		Started: uint64(r.began.UnixMilli()), Versions: r.machine.sessions.Rules.Versions,
 		Wall: func() int64 { return time.Now().UnixNano() }, Applied: applied,
 	})
 	core.Stepped(r.machine.sessions.Progress())
 	if err := r.handle.Join(ctx, groupOf(r.name, 0), groupOf(r.name, r.self)); err != nil {
+		older.Close()
 		r.store.Close()
 		return err
 	}
@@ -267,7 +276,8 @@ func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
 	if snapshot := stored.Snapshot; resumed {
 		r.running.Go(func() { r.machine.checkSnapshot(snapshot) })
 	}
-	for _, f := range []func(){r.receive, r.apply, r.watch, r.driver.run, r.disk.run, r.sender.run, r.vote.run} {
+	r.running.Go(func() { r.apply(older) })
+	for _, f := range []func(){r.receive, r.watch, r.driver.run, r.disk.run, r.sender.run, r.vote.run} {
 		r.running.Go(f)
 	}
 	return nil
@@ -285,12 +295,12 @@ const partBytes = 256 << 10
 // longestCommand returns the length of the longest command that fits into a message.
 func (r *Replica) longestCommand() int { return r.driver.callers.longest }
 
-// apply runs the machine until the replica ends.
-func (r *Replica) apply() {
+// apply runs the machine until the replica ends. It begins with the older entries, which are on disk.
+func (r *Replica) apply(older *journal.Entries) {
 	m := &r.machine
 	defer m.origin.busy.Unlock()
-	var err error
-	if r.spinner != nil {
+	err := m.replay(older)
+	if err == nil && r.spinner != nil {
 		err = r.spinner.run()
 	}
 	for err == nil {

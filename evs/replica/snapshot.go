@@ -17,7 +17,7 @@ import (
 // Tests change these.
 var (
 	logBytes   int64 = 64 << 20 // minimum growth of the log between two snapshots, in bytes; see plan
-	trailBytes       = 16 << 20 // bytes of log from before a snapshot that stay in memory, so that replicas that were away can catch up
+	trailBytes       = 16 << 20 // bytes of log from before a snapshot that are kept, so that replicas that were away can catch up
 )
 
 // plan decides after how many bytes of log the next snapshot is taken, or, in memory, the log is dropped. A large state is saved less often, because each

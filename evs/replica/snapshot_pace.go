@@ -9,7 +9,7 @@ import (
 
 // pacedWriter writes the snapshot of a Freezer, while commands are answered. A sync of the log waits for all data that
 // the disk has been given before, so the snapshot is synced in small steps, with a rest after each. That must not let
-// the log grow much, which is kept in memory until the snapshot is complete: while it grows by more than a quarter of
+// the log grow much, which is kept on disk until the snapshot is complete: while it grows by more than a quarter of
 // what is written here, the snapshot is written at full speed.
 type pacedWriter struct {
 	m      *machine

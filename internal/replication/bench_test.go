@@ -29,7 +29,7 @@ func BenchmarkCommands(b *testing.B) {
 				last := outputs[i].First + uint64(n) - 1
 				c.Applied(1, last, Digest{})
 				if applied = last; last%1000 == 0 {
-					c.Compact(SnapshotInfo{Index: last, Epoch: c.exchange.number, Voters: ids})
+					c.Compact(SnapshotInfo{Index: last, Epoch: c.exchange.number, Voters: ids}, last)
 				}
 			}
 		}

@@ -55,6 +55,7 @@ func New(now int64, c Config) *Core {
 	c.AsideBytes = cmp.Or(c.AsideBytes, 32<<20)
 	c.BacklogBytes = cmp.Or(c.BacklogBytes, 64<<20)
 	c.TrailBytes = cmp.Or(c.TrailBytes, 16<<20)
+	c.CacheBytes = cmp.Or(c.CacheBytes, 64<<10)
 	c.JumpDelay = cmp.Or(c.JumpDelay, 300e9)
 	c.Slowdown = cmp.Or(c.Slowdown, 10)
 	c.Ahead = cmp.Or(c.Ahead, 1000)
@@ -276,6 +277,7 @@ func (c *Core) Take(o *Output) {
 	o.Reads = c.requests.answerReads(o.Reads)
 	c.out.take(o)
 	c.epoch.take(o)
+	c.supplier.take(o)
 	c.ledger.take(o)
 	c.requests.take(o)
 }

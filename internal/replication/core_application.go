@@ -119,7 +119,15 @@ func (c *Core) Received(now int64, s SnapshotInfo) {
 	c.epoch.received(s)
 }
 
-// Compact says that a snapshot is durable. The entries up to there can go. With Config.Memory no snapshot is
-// needed for that: if s.Bytes is 0, there is none any more, and Output.NeedSnapshot asks for one when another
-// replica needs it.
-func (c *Core) Compact(s SnapshotInfo) { c.ledger.compact(s) }
+// Compact says that a snapshot is durable, and that the disk still has the entries after start. With Config.Memory,
+// start is ignored and no snapshot is needed: if s.Bytes is 0, there is none any more, and Output.NeedSnapshot asks for
+// one when another replica needs it.
+func (c *Core) Compact(s SnapshotInfo, start uint64) { c.ledger.compact(s, start) }
+
+// Loaded gives the Core the first entries of a Load, or none if they cannot be read. Then a snapshot is sent instead.
+func (c *Core) Loaded(l Load, entries []Entry) {
+	if len(entries) == 0 {
+		c.ledger.unreadable(l.After + 1)
+	}
+	c.supplier.loaded(l, entries)
+}

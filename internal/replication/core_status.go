@@ -83,9 +83,11 @@ func (c *Core) Receiving() bool { return c.epoch.fetch.coming.Index != 0 }
 func (c *Core) SnapshotInUse(now int64) bool { return c.supplier.snapshotInUse(now) }
 
 // CommittedLog returns the snapshot and the committed entries after it. With Config.Memory, a snapshot with 0 bytes does not exist.
+// Of the entries that are only on disk, it tells just where they end.
 func (c *Core) CommittedLog() Stored {
-	s := c.ledger.log.snapshot
-	return Stored{Head: c.ledger.Head, Snapshot: s, Log: c.ledger.log.from(s.Index)[:c.ledger.Committed-s.Index]}
+	l := &c.ledger
+	start := max(l.log.snapshot.Index, l.log.evicted)
+	return Stored{l.Head, l.log.snapshot, []Span{{Last: start}}, slices.Clone(l.log.from(start)[:l.Committed-start])}
 }
 
 // Status returns what an operator wants to know.

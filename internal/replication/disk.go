@@ -15,6 +15,8 @@ type disk struct {
 	synced uint64   // number of writes that have reached the disk since the program started
 	// promised is Head.Promised of the last write that is on disk, or 0 if that write does not have Head.Counts set.
 	promised uint64
+	// rewrite is the number of the last write that replaces entries. Until it is done, those up to tail may be stale.
+	rewrite uint64
 }
 
 // mark is what becomes true when a write is on disk.

@@ -6,7 +6,7 @@ import (
 )
 
 // fetch is the state of a replica that lacks entries of the epoch. The replica requests them from a peer that has adopted the epoch,
-// and requests more after each answer. If the peer no longer has the entries in memory, it sends its snapshot.
+// and requests more after each answer. If the peer no longer has the entries, it sends its snapshot.
 type fetch struct {
 	waits bool  // whether the next request for missing data (a Want) is held back: until the last is answered, or after a damaged snapshot
 	since int64 // time (ns) of the last request for missing data (a Want), reply or damaged snapshot; the timeout counts from here

@@ -21,7 +21,7 @@ type ledger struct {
 
 // load begins with what is on disk.
 func (l *ledger) load(s *Stored) {
-	l.Head, l.log, l.handed = s.Head, newLog(l.env.Founders, s), max(s.Snapshot.Index, l.env.Applied)
+	l.Head, l.log, l.handed = s.Head, newLog(l.env.Founders, s), max(s.LogStart(), l.env.Applied)
 	l.Committed = max(l.Committed, l.handed)
 	l.log.commit(l.Committed)
 	if l.Promised > 0 { // it need not be on disk: the next start promises more
@@ -56,6 +56,7 @@ func (l *ledger) append(entry Entry) {
 // replace puts entries in the place of all after index, and commits up to committed, in one write. If the replica
 // adopts an epoch with that, adopted is its number.
 func (l *ledger) replace(index uint64, entries []Entry, committed, lineage, adopted uint64) {
+	cuts := index < l.log.last().index
 	l.log.cut(index)
 	l.log.append(entries...)
 	l.commit(committed)
@@ -63,6 +64,9 @@ func (l *ledger) replace(index uint64, entries []Entry, committed, lineage, adop
 		l.Counts, l.Promised = true, max(l.Promised, adopted)
 	}
 	l.write(index+1, entries...)
+	if cuts {
+		l.disk.rewrite = l.disk.made
+	}
 }
 
 // install puts the snapshot of another replica in the place of the whole log.
@@ -72,6 +76,7 @@ func (l *ledger) install(s SnapshotInfo, lineage uint64) {
 	l.Lineage, l.restore, l.handed = lineage, s, s.Index
 	l.disk.begin(Write{Snapshot: s})
 	l.write(s.Index + 1)
+	l.disk.rewrite = l.disk.made
 }
 
 // commit notes that all entries up to n are committed.
@@ -123,6 +128,9 @@ func (l *ledger) busy() bool { return l.backlogBytes() > l.env.BacklogBytes/2 }
 func (l *ledger) take(o *Output) {
 	o.Writes = drain(o.Writes, &l.disk.writes)
 	o.Restore, l.restore = l.restore, SnapshotInfo{}
+	if !l.env.Memory && l.disk.synced >= l.disk.rewrite {
+		l.log.evict(min(l.applied, l.handed, l.disk.tail.index), l.env.CacheBytes)
+	}
 	if l.handed == l.Committed {
 		return
 	}
@@ -132,19 +140,25 @@ func (l *ledger) take(o *Output) {
 	l.backlog.handOut(o.First, o.Committed)
 }
 
-func (l *ledger) compact(s SnapshotInfo) {
-	trail := l.env.TrailBytes
+func (l *ledger) compact(s SnapshotInfo, start uint64) {
+	if s.Index < l.log.snapshot.Index || s.Index > l.handed {
+		return
+	}
+	if l.env.Memory {
+		start = l.log.before(s.Index, l.env.TrailBytes)
+	}
 	if s.Index == 1 { // so a new replica always gets a snapshot, which replaces whatever its machine has kept
-		trail = 0
+		start = 1
 	}
-	if k := l.progress.Switched; k > l.log.start.index && k <= min(s.Index, l.handed) {
-		// A new replica may lack the earlier versions.
-		trail = min(trail, entriesBytes(l.log.from(k)[:min(s.Index, l.handed)-k]))
+	if k := l.progress.Switched; k <= s.Index { // a new replica may lack the earlier versions
+		start = max(start, k)
 	}
-	if s.Index >= l.log.snapshot.Index && s.Index <= l.handed {
-		l.log.compact(s, trail)
-	}
+	l.log.snapshot = s
+	l.log.discard(min(start, s.Index))
 }
+
+// unreadable gives up the log up to an entry that the disk cannot read.
+func (l *ledger) unreadable(index uint64) { l.log.discard(index) }
 
 // forked returns the error for a replica whose committed entries are not all in the log of the epoch. That log has them
 // unless replicas of a majority have lost what they had on disk, and count nevertheless: their directories were put

@@ -2,7 +2,7 @@ package replication
 
 import "slices"
 
-// log is the part of the log that is in memory. Entries that were given to others are never
+// log knows the epochs of all entries, and has the latest ones in memory. Entries that wait to be applied are never
 // overwritten: what is cut off and replaced goes into new memory.
 //
 // Two logs that have an entry of the same epoch at the same index are equal up to there, because
@@ -14,9 +14,11 @@ import "slices"
 type log struct {
 	founders []uint32     // processor IDs of the service's first voters, who are in force while the log is empty
 	snapshot SnapshotInfo // the latest snapshot; Index 0 = none yet; Bytes 0 = the log was compacted without one (Config.Memory)
-	start    position     // epoch and index of the entry just before the first log entry in memory
+	start    position     // epoch and index of the entry just before the first one in memory or on disk
+	evicted  uint64       // index of the entry just before the first one in memory
 	entries  []Entry
-	ends     []position // position of each epoch's last log entry, ascending; the first ones may name entries no longer in memory
+	bytes    int        // length of the entries in memory, including entryBytes for each
+	ends     []position // position of each epoch's last log entry, ascending; the first ones may name entries that are gone
 	sets     []voterSet // the set of voters in force at the last committed entry, and all later sets in the log
 }
 
@@ -26,6 +28,11 @@ type position struct{ epoch, index uint64 }
 func newLog(founders []uint32, s *Stored) log {
 	l := log{founders: founders}
 	l.restart(s.Snapshot)
+	for _, span := range s.Older {
+		l.append(span.First)
+		l.ends[len(l.ends)-1].index = span.Last
+	}
+	l.entries, l.bytes, l.evicted = nil, 0, s.LogStart()
 	l.append(s.Log...)
 	l.commit(s.Committed)
 	return l
@@ -35,7 +42,7 @@ func newLog(founders []uint32, s *Stored) log {
 func (l *log) restart(s SnapshotInfo) {
 	l.snapshot = s
 	l.start = position{s.Epoch, s.Index}
-	l.entries = nil
+	l.entries, l.bytes, l.evicted = nil, 0, s.Index
 	l.ends = []position{l.start}
 	l.sets = []voterSet{{s.Index, s.Voters}}
 	if s.Index == 0 {
@@ -65,6 +72,7 @@ func (l *log) append(entries ...Entry) {
 		}
 	}
 	l.entries = append(l.entries, entries...)
+	l.bytes += entriesBytes(entries)
 }
 
 // cut removes all entries after index, which is not less than the committed one.
@@ -72,7 +80,8 @@ func (l *log) cut(index uint64) {
 	if index >= l.last().index {
 		return
 	}
-	l.entries = slices.Clip(l.entries[:index-l.start.index])
+	l.bytes -= entriesBytes(l.from(index))
+	l.entries = slices.Clip(l.entries[:index-l.evicted])
 	for len(l.ends) > 1 && l.ends[len(l.ends)-2].index >= index {
 		l.ends = l.ends[:len(l.ends)-1]
 	}
@@ -90,7 +99,8 @@ func (l *log) commit(k uint64) { l.sets = inForce(l.sets, k) }
 
 // has reports whether the entry at p.index is known to be of epoch p.epoch.
 func (l *log) has(p position) bool {
-	return p == l.start || p.index > l.start.index && p.index <= l.last().index && l.entries[p.index-l.start.index-1].Epoch == p.epoch
+	q, known := l.at(p.index)
+	return known && q == p && p.index >= l.start.index
 }
 
 // contradicts reports whether the entry at p.index is known to be of another epoch than p.epoch.
@@ -99,7 +109,7 @@ func (l *log) contradicts(p position) bool {
 	return known && q != p
 }
 
-// at returns the position with an index, if it is known. That may be so for entries that are no longer in memory.
+// at returns the position with an index, if it is known. That may be so for entries that are gone.
 func (l *log) at(index uint64) (p position, known bool) {
 	i := slices.IndexFunc(l.ends, func(end position) bool { return end.index >= index })
 	if i < 0 || i == 0 && index < l.start.index {
@@ -108,8 +118,8 @@ func (l *log) at(index uint64) (p position, known bool) {
 	return position{l.ends[i].epoch, index}, true
 }
 
-// from returns the entries after index.
-func (l *log) from(index uint64) []Entry { return l.entries[index-l.start.index:] }
+// from returns the entries after index, which is not less than l.evicted.
+func (l *log) from(index uint64) []Entry { return l.entries[index-l.evicted:] }
 
 // endsFrom returns the ends of the epochs from entry k on, with k itself as the first.
 func (l *log) endsFrom(k uint64) []position {
@@ -125,7 +135,7 @@ func (l *log) endsFrom(k uint64) []position {
 }
 
 // match returns the last position that l has in common with a log with these ends. It is false
-// if that place is no longer in memory.
+// if the entries after that place are gone.
 func (l *log) match(ends []position) (position, bool) {
 	for i, j := len(l.ends)-1, len(ends)-1; i >= 0 && j >= 0; {
 		switch a, b := l.ends[i], ends[j]; {
@@ -141,20 +151,32 @@ func (l *log) match(ends []position) (position, bool) {
 	return position{}, l.start.index == 0
 }
 
-// compact notes a new snapshot, and frees the memory of entries that it includes. The last ones, up
-// to the given number of bytes, remain for replicas that were away for a short time.
-func (l *log) compact(s SnapshotInfo, trail int) {
-	l.snapshot = s
-	n := int(s.Index - l.start.index)
-	for n > 0 && trail >= len(l.entries[n-1].Body)+entryBytes {
-		trail -= len(l.entries[n-1].Body) + entryBytes
-		n--
+// evict frees the memory of the oldest entries, at most up to index, until no more than keep bytes remain.
+func (l *log) evict(index uint64, keep int) {
+	for ; l.evicted < index && l.bytes > keep; l.evicted++ {
+		l.bytes -= entriesBytes(l.entries[:1])
+		l.entries[0] = Entry{}
+		l.entries = l.entries[1:]
 	}
-	if n <= 0 {
+}
+
+// before returns the lowest index after which the entries in memory up to index have at most this many bytes.
+func (l *log) before(index uint64, bytes int) uint64 {
+	for ; index > l.evicted; index-- {
+		if bytes -= entriesBytes(l.from(index - 1)[:1]); bytes < 0 {
+			break
+		}
+	}
+	return index
+}
+
+// discard notes that the entries up to index are gone.
+func (l *log) discard(index uint64) {
+	if index <= l.start.index {
 		return
 	}
-	l.start = position{l.entries[n-1].Epoch, l.start.index + uint64(n)}
-	l.entries = slices.Clone(l.entries[n:])
+	l.start, _ = l.at(index)
+	l.evict(index, 0)
 	for len(l.ends) > mostEnds && l.ends[0].index < l.start.index {
 		l.ends = l.ends[1:]
 	}

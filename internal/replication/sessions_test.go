@@ -110,7 +110,7 @@ func TestLogsPartWhereTheirEpochsDo(t *testing.T) {
 		}
 	}
 	l := logOf(1, 1, 2, 2, 3)
-	l.compact(SnapshotInfo{Index: 4, Epoch: 2}, 0)
+	l.discard(4)
 	if _, ok := l.match([]position{{1, 2}}); ok {
 		t.Error("a log has what it has dropped")
 	}

@@ -2,6 +2,17 @@ package replication
 
 import "fmt"
 
+// IsControl reports whether e can change the epoch, the voters or the version.
+func (e *Entry) IsControl() bool { return e.Kind == Open || e.Kind == Voters || e.IsSwitch() }
+
+// LogStart returns the index before that of Log[0].
+func (s *Stored) LogStart() uint64 {
+	if n := len(s.Older); n > 0 {
+		return s.Older[n-1].Last
+	}
+	return s.Snapshot.Index
+}
+
 // End returns the epoch and the index of the last entry, and the voters that are in force after it.
 func (s *Stored) End() (epoch, index uint64, voters []uint32) {
 	l := newLog(nil, s)

@@ -12,6 +12,7 @@ type supplier struct {
 	epoch    *epoch
 
 	peers map[uint32]demand
+	loads []Load // for the next Output
 }
 
 // demand is what a peer waits for. Its epoch may not be open here yet, because it overtakes ordered messages.
@@ -19,21 +20,60 @@ type demand struct {
 	ask   ask   // its epoch is 0 if there is none
 	want  want  // its epoch is 0 if there is none
 	asked int64 // time at which parts of the snapshot were last sent to the peer; 0 = not in this configuration
+
+	loading bool    // whether entries are being read from disk for the peer
+	after   uint64  // index of the entry before those that are being read, or before those of older
+	older   []Entry // entries that were read from disk for the peer, and are not sent yet
 }
 
 func (u *supplier) onAsk(from uint32, m ask) {
 	if p := u.peers[from]; m.epoch >= p.ask.epoch {
-		u.peers[from] = demand{m, p.want, p.asked}
+		p.ask = m
+		u.peers[from] = p
 	}
 }
 
 func (u *supplier) onWant(from uint32, m want) {
 	if p := u.peers[from]; m.epoch >= p.want.epoch {
-		u.peers[from] = demand{p.ask, m, p.asked}
+		p.want = m
+		u.peers[from] = p
 	}
 }
 
 func (u *supplier) forget(peer uint32) { delete(u.peers, peer) }
+
+func (u *supplier) take(o *Output) { o.Loads, u.loads = u.loads, nil }
+
+func (u *supplier) loaded(l Load, entries []Entry) {
+	for id, p := range u.peers {
+		if p.loading && p.after == l.After {
+			p.loading, p.older = false, entries
+			u.peers[id] = p
+		}
+	}
+}
+
+// entriesAfter returns the next entries for a peer, or none if it must wait for them.
+func (u *supplier) entriesAfter(index uint64, d *demand) []Entry {
+	switch l := &u.ledger.log; {
+	case index >= l.evicted:
+		d.loading, d.older = false, nil
+		return l.from(index)
+	case !d.loading && (d.after != index || d.older == nil):
+		d.loading, d.after, d.older = true, index, nil
+		u.loads = append(u.loads, Load{index, l.evicted})
+	}
+	return d.older
+}
+
+// sent frees the first n entries that entriesAfter has returned.
+func (d *demand) sent(n int) {
+	if d.after += uint64(n); n < len(d.older) {
+		d.older = d.older[n:]
+	} else {
+		d.older = nil
+	}
+}
 
 // answerPeers answers the other replicas' requests, including those that arrived before this replica could answer them. It reports
 // whether it needs a snapshot for that.
@@ -51,8 +91,9 @@ func (u *supplier) answerPeers() (need bool) {
 			p.ask = ask{}
 		}
 		if p.want.epoch == u.exchange.number {
-			_, inLog := u.ledger.log.match(p.want.ends)
-			if !inLog && (u.ledger.log.snapshot.Bytes == 0 || u.snapshotHidesFence()) {
+			l := &u.ledger.log
+			_, inLog := l.match(p.want.ends)
+			if !inLog && (l.snapshot.Bytes == 0 || l.snapshot.Index < l.start.index || u.snapshotHidesFence()) {
 				need = true
 			} else if u.answerWant(id, &p) {
 				p.want = want{}
@@ -79,7 +120,7 @@ func (u *supplier) answerWant(id uint32, d *demand) bool {
 		u.sendParts(id, d, 0)
 		return true
 	}
-	entries := u.ledger.log.from(p.index)
+	entries := u.entriesAfter(p.index, d)
 	if len(entries) == 0 {
 		return false
 	}
@@ -91,6 +132,7 @@ func (u *supplier) answerWant(id uint32, d *demand) bool {
 		}
 		last := i == window-1 || n == len(entries)
 		u.out.send(pieceMessage, id, &piece{u.exchange.number, p, u.ledger.Committed, last, entries[:n]})
+		d.sent(n)
 		if last {
 			return true
 		}

@@ -42,8 +42,20 @@ type Head struct {
 type Stored struct {
 	Head
 	Snapshot SnapshotInfo // the latest snapshot on disk; its Index is 0 if there is none
-	Log      []Entry      // log entries after the snapshot; Log[i] has the index Snapshot.Index + 1 + i
+	// Older describes committed entries after the snapshot that are not in memory. At the start, the application reads
+	// and applies them before those of any Output.
+	Older []Span
+	Log   []Entry // the remaining entries; Log[i] has the index LogStart() + 1 + i
 }
+
+// Span describes consecutive entries of one epoch. IsControl holds for none but the first.
+type Span struct {
+	First Entry  // only its epoch is needed, unless IsControl holds
+	Last  uint64 // index of the last entry
+}
+
+// Load asks for entries that are only on disk: those after the index After, up to Last at most.
+type Load struct{ After, Last uint64 }
 
 // SnapshotInfo describes a snapshot: the state of the machine and of the Sessions after one entry.
 type SnapshotInfo struct {
@@ -99,7 +111,7 @@ type Part struct {
 type ReadReady struct{ ID, Index uint64 }
 
 // Output is what is to be done. The slices themselves are reused by the next Take; what they point
-// to never changes.
+// to never changes, except that elements of Committed are cleared when they have been applied.
 type Output struct {
 	// Messages to send, in this order. They need not wait for Writes.
 	Messages []Message
@@ -108,6 +120,8 @@ type Output struct {
 	Writes []Write
 	// Parts of a snapshot of another replica, to store beside that of this replica. Then call Core.PartsStored.
 	Parts []Part
+	// Loads are entries that other replicas lack. Read some MiB of each, and call Core.Loaded.
+	Loads []Load
 	// NeedSnapshot is set while another replica waits for a snapshot and there is no suitable one: take one, and call
 	// Core.Compact with it.
 	NeedSnapshot bool
@@ -173,7 +187,9 @@ type Config struct {
 	// takes no new ones, and fetches them when it has caught up. Default: 64 MiB. It must be more than the
 	// commands that all replicas together give at a time.
 	BacklogBytes int
-	// TrailBytes of the log remain in memory after a snapshot, for replicas that were away for a short
-	// time. Default: 16 MiB.
+	// TrailBytes of the log remain after a snapshot with Memory, for replicas that were away for a short time.
+	// Default: 16 MiB.
 	TrailBytes int
+	// CacheBytes bounds the entries that stay in memory when they are applied and on disk. Default: 64 KiB.
+	CacheBytes int
 }

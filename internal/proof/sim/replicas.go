@@ -115,6 +115,7 @@ func (w *world) startReplica(n *node) {
 	if n.id == w.script.stray && r.Judge == &w.judge && len(w.judge.Entries) > 0 {
 		r.Disk, r.Judge = trial.Found(r.ID), &w.other
 	}
+	r.BadReads = true
 	c := replication.Config{PartBytes: 60, AsideBytes: 1000 << w.rng.IntN(5), TrailBytes: w.rng.IntN(500), StallTimeout: w.replicaTimeout(), Started: uint64(n.clock.at(w.Now) / 1e6)}
 	for _, id := range w.script.voters {
 		c.Founders = append(c.Founders, uint32(id))

@@ -36,8 +36,9 @@ const (
 	mostHeaderBytes = 4 << 10
 )
 
-// WriteBackup writes a backup of a service. snapshot is the one that s names, or nil if there is none.
-func WriteBackup(w io.Writer, service string, s *replication.Stored, snapshot *Snapshot) error {
+// WriteBackup writes a backup of a service. snapshot is the one that s names, and older has the entries between it
+// and s.Log. Each may be nil if there is none.
+func WriteBackup(w io.Writer, service string, s *replication.Stored, snapshot *Snapshot, older *Entries) error {
 	sum := sha256.New()
 	out := bufio.NewWriterSize(io.MultiWriter(w, sum), 1<<16) // Flush returns the first error
 	block := func(payload []byte) {
@@ -55,15 +56,25 @@ func WriteBackup(w io.Writer, service string, s *replication.Stored, snapshot *S
 		}
 	}
 	var b []byte
-	for rest := s.Log; len(rest) > 0; {
-		n := 0
-		for size := 0; n < len(rest) && size < blockBytes; n++ {
-			size += 1 + len(rest[n].Body)
+	blocks := func(rest []replication.Entry) {
+		for len(rest) > 0 {
+			n := 0
+			for size := 0; n < len(rest) && size < blockBytes; n++ {
+				size += 1 + len(rest[n].Body)
+			}
+			b = appendWrite(b[:0], &replication.Write{Entries: rest[:n]})
+			block(b)
+			rest = rest[n:]
 		}
-		b = appendWrite(b[:0], &replication.Write{Entries: rest[:n]})
-		block(b)
-		rest = rest[n:]
 	}
+	for older != nil && len(older.spans) > 0 {
+		entries, err := older.Next()
+		if _, failed := out.Write(nil); err != nil || failed != nil {
+			return cmp.Or(err, failed)
+		}
+		blocks(entries)
+	}
+	blocks(s.Log)
 	block(nil)
 	if err := out.Flush(); err != nil {
 		return err
@@ -92,7 +103,7 @@ func BackUpDirectory(w io.Writer, path string) error {
 		}
 		service, _, _ := strings.Cut(name, "#")
 		if stored.Snapshot.Index == 0 {
-			return WriteBackup(w, service, &stored, nil)
+			return WriteBackup(w, service, &stored, nil, nil)
 		}
 		f, err := (&directory{path: path}).Open(snapshotName(stored.Snapshot.Index))
 		if errors.Is(err, fs.ErrNotExist) && tries < 5 { // a later snapshot has replaced it
@@ -101,7 +112,7 @@ func BackUpDirectory(w io.Writer, path string) error {
 		if err != nil {
 			return err
 		}
-		return cmp.Or(WriteBackup(w, service, &stored, &Snapshot{stored.Snapshot, f}), f.Close())
+		return cmp.Or(WriteBackup(w, service, &stored, &Snapshot{stored.Snapshot, f}, nil), f.Close())
 	}
 }
 

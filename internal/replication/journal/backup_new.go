@@ -25,7 +25,7 @@ func NewBackup(w io.Writer, service string, state io.ReaderAt, size int64, rando
 	info := sessions.Info()
 	info.Bytes, info.Sum = int64(prefix.Len())+size, uint64(sum.Sum32())
 	snapshot := &Snapshot{info, prefixed{prefix: prefix.Bytes(), rest: state}}
-	return WriteBackup(w, service, &replication.Stored{Head: head, Snapshot: info}, snapshot)
+	return WriteBackup(w, service, &replication.Stored{Head: head, Snapshot: info}, snapshot, nil)
 }
 
 // prefixed is a file of two parts. It can only be read.

@@ -30,7 +30,7 @@ func sampleBackup(t testing.TB) ([]byte, replication.Stored) {
 	f := new(memoryFile)
 	f.WriteAt(data, 0)
 	var b bytes.Buffer
-	if err := WriteBackup(&b, "kv", &s, &Snapshot{s.Snapshot, f}); err != nil {
+	if err := WriteBackup(&b, "kv", &s, &Snapshot{s.Snapshot, f}, nil); err != nil {
 		t.Fatal(err)
 	}
 	return b.Bytes(), s
@@ -107,7 +107,7 @@ func TestBackupWithTheFullestBlocksIsRestored(t *testing.T) {
 	s.Log[blockBytes-1].Body = make([]byte, 1<<20)
 	var b bytes.Buffer
 	dir := t.TempDir()
-	testenv.Must(t, WriteBackup(&b, "kv", &s, nil))
+	testenv.Must(t, WriteBackup(&b, "kv", &s, nil, nil))
 	testenv.Must(t, Restore(&b, dir, "kv", 1, 1))
 	_, got, err := Read(dir)
 	left, _ := filepath.Glob(filepath.Join(dir, "*"+incomplete))

@@ -10,7 +10,8 @@
 // last record of the last file can be incomplete, and it was not acknowledged: it is cut off. Any
 // other damage is an error, because what is lost may have been acknowledged.
 //
-// A log file ends when it is long enough, and is removed when a snapshot covers it.
+// A log file ends when it is long enough, and is removed when a snapshot covers it. The header of the next file
+// summarizes it, so that a start need not read it; see index.go.
 package journal
 
 import (
@@ -21,6 +22,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"stampede/internal/replication"
@@ -32,6 +34,9 @@ var fileBytes int64 = 64 << 20
 // Journal is the directory of one replica while a program uses it. One goroutine at a time may call
 // Write and Compact; snapshots may be written and read at the same time.
 type Journal struct {
+	// TrailBytes is how much of the log before a snapshot Compact keeps at most.
+	TrailBytes int
+
 	path    string
 	disk    disk
 	service string
@@ -42,15 +47,21 @@ type Journal struct {
 	salt    uint64
 	offset  int64 // offset of the next record in the log file that is being written; all earlier bytes are on disk
 	zeros   int64 // offset up to which the log file that is being written is preallocated with zeros
-	buffer  []byte
 	failed  error
 	removed reclaimer
 	writers atomic.Uint64 // number of calls of CreateSnapshot so far, which makes the names of temporary files unique
+
+	mu    sync.Mutex // held to change index, and to read it in OpenEntries
+	index index
 }
+
+// buffers holds the memory for records, so that an idle journal has none.
+var buffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // Open opens the directory, which is made if it does not exist, and returns what it has. No other
 // program can use the directory until the journal is closed. If service is empty, the directory may
-// be that of any service, but must have one. Reading the log ends with ctx.
+// be that of any service, but must have one. Reading the log ends with ctx. The committed entries stay on disk:
+// see OpenEntries and CheckEntries.
 func Open(ctx context.Context, path, service string) (*Journal, replication.Stored, error) {
 	d, err := openDirectory(path)
 	if err != nil {
@@ -69,11 +80,15 @@ func Open(ctx context.Context, path, service string) (*Journal, replication.Stor
 func Read(path string) (service string, stored replication.Stored, err error) {
 	for range 3 { // files may go while they are read
 		var c *contents
-		if c, err = load(context.Background(), &directory{path: path}); err == nil && c.service == "" {
+		ctx, d := context.Background(), &directory{path: path}
+		if c, err = load(ctx, d, false); err == nil && c.service == "" {
 			err = errNoReplica
 		}
 		if err == nil {
-			return c.service, c.stored(), nil
+			stored, err = c.stored(ctx, d, 0)
+		}
+		if err == nil {
+			return c.service, stored, nil
 		}
 	}
 	return "", replication.Stored{}, fmt.Errorf("%s: %w", path, err)
@@ -82,10 +97,11 @@ func Read(path string) (service string, stored replication.Stored, err error) {
 var errNoReplica = errors.New("there is no replica in this directory")
 
 func open(ctx context.Context, d disk, path, service string) (*Journal, replication.Stored, error) {
-	c, err := load(ctx, d)
+	c, err := load(ctx, d, true)
 	if err != nil {
 		return nil, replication.Stored{}, err
 	}
+	stored, err := c.stored(ctx, d, c.Committed)
 	switch {
 	case service == "" && c.service == "":
 		err = errNoReplica
@@ -93,7 +109,9 @@ func open(ctx context.Context, d disk, path, service string) (*Journal, replicat
 		err = otherOwner(c.service, service)
 	}
 	j := &Journal{path: path, disk: d, service: cmp.Or(service, c.service), state: c.state, files: c.files, offset: c.valid, format: max(plainFormat, c.format)}
-	if j.needsVersions(replication.Write{Snapshot: c.snapshot, First: c.start + 1, Entries: c.log}) { // a released version has written them
+	j.index = c.index
+	if j.needsVersions(replication.Write{Snapshot: c.snapshot, First: c.snapshot.Index + 1}) ||
+		slices.ContainsFunc(c.index.spans, func(s span) bool { return s.head.IsSwitch() }) { // from a released version
 		j.format = versionedFormat
 	}
 	if err == nil {
@@ -111,7 +129,7 @@ func open(ctx context.Context, d disk, path, service string) (*Journal, replicat
 	}
 	j.removeIncomplete("")
 	j.removeUnneeded()
-	return j, c.stored(), nil
+	return j, stored, nil
 }
 
 // otherOwner returns the error for a directory of another replica. The names are those of replication.GroupOf.
@@ -145,6 +163,7 @@ func (j *Journal) begin() error {
 	salt := rand.Uint64()
 	b := append(appendPreamble(nil, j.format, salt), make([]byte, frameBytes)...)
 	h := header{service: j.service, previous: j.offset, last: next.last, state: replication.Write{Head: j.state.Head, Snapshot: j.state.snapshot}}
+	h.state.Entries = j.index.summary(next.number - 1)
 	b = h.append(b)
 	frame(b[preambleBytes:], salt, int64(preambleBytes))
 	f, err := j.disk.Create(next.name() + incomplete)
@@ -203,6 +222,9 @@ func (j *Journal) Compact(s replication.SnapshotInfo) error {
 	return j.write([]replication.Write{{Head: j.state.Head, Snapshot: s}})
 }
 
+// Start returns the index after which OpenEntries finds all entries. Only the caller of Write may call it.
+func (j *Journal) Start() uint64 { return j.index.start(j.state.last) }
+
 func (j *Journal) write(writes []replication.Write) error {
 	if j.failed == nil {
 		if err := j.record(writes); err != nil {
@@ -223,7 +245,9 @@ func (j *Journal) record(writes []replication.Write) error {
 			return err
 		}
 	}
-	b := append(j.buffer[:0], make([]byte, frameBytes)...)
+	buffer := buffers.Get().(*[]byte)
+	defer buffers.Put(buffer)
+	b := append((*buffer)[:0], make([]byte, frameBytes)...)
 	for i := range writes {
 		if err := j.state.add(&writes[i]); err != nil {
 			return err
@@ -250,14 +274,28 @@ func (j *Journal) record(writes []replication.Write) error {
 		j.current.Truncate(j.offset)
 		return err
 	}
+	j.locate(writes)
 	j.offset += int64(len(b))
-	if j.buffer = b; cap(b) > 8<<20 {
-		j.buffer = nil
+	if cap(b) <= 8<<20 {
+		*buffer = b
 	}
 	if j.offset >= fileBytes {
 		return j.begin()
 	}
 	return nil
+}
+
+// locate adds the writes of the record at j.offset to the index.
+func (j *Journal) locate(writes []replication.Write) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for i := range writes {
+		w := &writes[i]
+		j.index.add(w, j.files[len(j.files)-1].number, j.offset)
+		if w.Snapshot.Index > 0 && w.First == 0 {
+			j.index.compact(w.Snapshot.Index, j.state.last, j.TrailBytes)
+		}
+	}
 }
 
 // needsVersions reports whether w has a Switch, or a snapshot that includes one.
@@ -304,7 +342,7 @@ func (j *Journal) removeUnneeded() {
 // unneeded forgets the files that the last snapshot has replaced, and returns those that exist. So if one cannot be
 // removed, the next call returns it again.
 func (j *Journal) unneeded() (unneeded []string) {
-	for len(j.files) > 1 && j.files[1].last <= j.state.snapshot.Index {
+	for len(j.files) > 1 && j.files[1].last <= j.Start() {
 		j.files = j.files[1:]
 	}
 	names, _ := j.disk.List()

@@ -20,10 +20,11 @@ import (
 
 // world writes what a replica could write, and knows what must be there afterwards.
 type world struct {
-	r    *rand.Rand
-	disk *crashDisk
-	j    *Journal
-	want replication.Stored
+	r     *rand.Rand
+	disk  *crashDisk
+	j     *Journal
+	want  replication.Stored
+	trail int
 }
 
 func newWorld(t *testing.T, seed uint64) *world {
@@ -43,7 +44,7 @@ func (w *world) open(also ...replication.Stored) error {
 	if err != nil {
 		return err
 	}
-	w.j = j
+	w.j, j.TrailBytes = j, w.trail
 	for _, want := range append(also, w.want) {
 		if equal(got, want) {
 			w.want = got
@@ -148,6 +149,7 @@ func TestFailures(t *testing.T) {
 	}
 	for seed := range uint64(worlds) {
 		w := newWorld(t, seed)
+		shortSpans(t, 50<<(seed%6)) // up to the length of a file, Open relies on the summaries
 		for range 5 {
 			cause := []error{errPower, errKilled, syscall.ENOSPC, syscall.EIO}[w.r.IntN(4)]
 			w.disk.failure(w.r.IntN(60), cause)
@@ -431,8 +433,15 @@ func FuzzLoad(f *testing.F) {
 		for _, data := range [][]byte{file, valid} {
 			d := newCrashDisk()
 			d.names["log-1"] = &crashFile{disk: d, data: data}
-			if c, err := load(context.Background(), d); err == nil && c.snapshot.Index+uint64(len(c.log)) != c.last {
-				t.Errorf("%d entries after %d, but the last one is %d", len(c.log), c.snapshot.Index, c.last)
+			c, err := load(t.Context(), d, true)
+			if err != nil {
+				continue
+			}
+			if s, err := c.stored(t.Context(), d, 0); err == nil && s.Snapshot.Index+uint64(len(s.Log)) != c.last {
+				t.Errorf("%d entries after %d, but the last one is %d", len(s.Log), s.Snapshot.Index, c.last)
+			}
+			if c.index.addSummary([]replication.Entry{{Body: payload}}, 1) == nil {
+				c.stored(t.Context(), d, 0) // a wrong span must not cause a panic or an endless loop
 			}
 		}
 	})

@@ -53,64 +53,50 @@ func (f logFile) name() string { return "log-" + strconv.FormatUint(f.number, 10
 type contents struct {
 	service string
 	state
-	start  uint64 // log index just before the first loaded entry that is still kept
-	log    []replication.Entry
+	index  index
 	files  []logFile
 	format uint32 // highest format version among the log files
 	valid  int64  // length in bytes of the valid part of the last log file
 }
 
-func (c *contents) add(w *replication.Write) error {
-	if err := c.state.add(w); err != nil {
-		return err
-	}
-	if w.Snapshot.Index > c.start {
-		c.log = c.log[min(w.Snapshot.Index-c.start, uint64(len(c.log))):]
-		c.start = w.Snapshot.Index
-	}
-	if w.First > c.start {
-		c.log = append(c.log[:w.First-1-c.start], w.Entries...)
-	} else if w.First > 0 {
-		c.start, c.log = w.First-1, w.Entries
-	}
-	return nil
-}
-
-// load reads all log files. It writes nothing.
-func load(ctx context.Context, d disk) (*contents, error) {
+// load reads the log files, and keeps no entries. It writes nothing. With skip, it reads only the header of a long file
+// that the next header summarizes.
+func load(ctx context.Context, d disk, skip bool) (*contents, error) {
 	files, err := logFiles(d)
 	if err != nil {
 		return nil, err
 	}
 	c := new(contents)
-	for _, f := range files {
-		if err := c.load(ctx, d, f); err != nil {
+	for i, f := range files {
+		if err := c.load(ctx, d, f, skip && i+1 < len(files)); err != nil {
 			return nil, err
 		}
 	}
-	if s := c.snapshot.Index; c.start > s {
-		return nil, fmt.Errorf("entries %d to %d are missing%s", s+1, c.start, advice)
+	c.index.compact(c.snapshot.Index, c.last, 0)
+	if s, start := c.snapshot.Index, c.index.start(c.last); start > s {
+		return nil, fmt.Errorf("entries %d to %d are missing%s", s+1, start, advice)
 	}
 	return c, nil
 }
 
-func (c *contents) stored() replication.Stored {
-	return replication.Stored{Head: c.Head, Snapshot: c.snapshot, Log: c.log}
+// stored reads the entries after an index, and describes the older ones.
+func (c *contents) stored(ctx context.Context, d disk, after uint64) (replication.Stored, error) {
+	s := replication.Stored{Head: c.Head, Snapshot: c.snapshot}
+	for _, p := range c.index.between(0, after) {
+		s.Older = append(s.Older, replication.Span{First: p.head, Last: p.last})
+	}
+	err := readSpans(ctx, d, c.index.between(after, c.last), func(e []replication.Entry) { s.Log = append(s.Log, e...) })
+	return s, err
 }
 
-func (c *contents) load(ctx context.Context, d disk, l logFile) (err error) {
-	f, err := d.Open(l.name())
+func (c *contents) load(ctx context.Context, d disk, l logFile, skip bool) error {
+	r, h, err := openReader(d, l)
 	if err != nil {
 		return err
 	}
-	defer f.Close()
-	r := &reader{file: f, name: l.name()}
-	h, err := r.header()
-	if err != nil {
-		return err
-	}
+	defer r.file.Close()
 	if len(c.files) == 0 {
-		c.service, c.start, c.last = h.service, h.last, h.last
+		c.service, c.last = h.service, h.last
 	} else if h.previous != c.valid || h.last != c.last {
 		return damaged(c.files[len(c.files)-1].name(), c.valid)
 	}
@@ -119,21 +105,41 @@ func (c *contents) load(ctx context.Context, d disk, l logFile) (err error) {
 	if err := c.add(&h.state); err != nil {
 		return fmt.Errorf("%s: %w", l.name(), err)
 	}
-	for {
-		writes, err := r.next()
-		if err = cmp.Or(ctx.Err(), err); err != nil {
+	if skip && r.size > int64(spanBytes) {
+		if skipped, err := c.skip(d, l, r.size); skipped || err != nil {
 			return err
 		}
-		if writes == nil {
-			c.valid = r.offset
-			return nil
+	}
+	for {
+		c.valid = r.offset
+		writes, err := r.next()
+		if err = cmp.Or(ctx.Err(), err); err != nil || writes == nil {
+			return err
 		}
 		for i := range writes {
 			if err := c.add(&writes[i]); err != nil {
 				return fmt.Errorf("%s: %w", l.name(), err)
 			}
+			c.index.add(&writes[i], l.number, c.valid)
 		}
 	}
+}
+
+// skip takes what a file of this size has from the summary in the next header, if there is one.
+func (c *contents) skip(d disk, l logFile, size int64) (skipped bool, err error) {
+	r, h, err := openReader(d, logFile{number: l.number + 1})
+	if err != nil {
+		return false, err
+	}
+	defer r.file.Close()
+	if len(h.state.Entries) == 0 || size < h.previous {
+		return false, nil
+	}
+	if c.index.addSummary(h.state.Entries, l.number) != nil {
+		return false, damaged(r.name, int64(preambleBytes))
+	}
+	c.valid, c.last = h.previous, h.last
+	return true, nil
 }
 
 // logFiles returns the log files, sorted. Where one is missing, those before it are of no use: they
@@ -181,6 +187,20 @@ type reader struct {
 	format uint32
 	salt   uint64
 	offset int64 // file offset of the next record
+}
+
+// openReader opens a log file, and reads its header.
+func openReader(d disk, l logFile) (*reader, header, error) {
+	f, err := d.Open(l.name())
+	if err != nil {
+		return nil, header{}, err
+	}
+	r := &reader{file: f, name: l.name()}
+	h, err := r.header()
+	if err != nil {
+		f.Close()
+	}
+	return r, h, err
 }
 
 func (r *reader) header() (h header, err error) {

@@ -61,7 +61,7 @@ func checksum(record []byte) uint32 {
 	return crc32.Update(crc32.Checksum(record[:16], castagnoli), castagnoli, record[frameBytes:])
 }
 
-// header is the first record of each log file.
+// header is the first record of each log file. The entries of its state are the summary of the previous file.
 type header struct {
 	service  string
 	previous int64  // length in bytes of the valid part of the previous log file

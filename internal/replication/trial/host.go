@@ -25,6 +25,7 @@ type Host struct {
 	Wrong    bool                 // injected fault: the state machine's state differs from that of the other replicas, though its results are equal
 	Old      bool                 // whether the replica acts as release 0.1, which reports checksums of results and state only every 64 log entries
 	Frozen   bool                 // injected fault: the state machine applies no log entries
+	BadReads bool                 // injected fault: some reads of the log for other replicas fail
 	Versions replication.Versions // range of service versions that the replica's program supports at its next start
 	Skew     int64                // time in ns by which the simulated host's wall clock is ahead of the true time
 	// MayEnd reports whether an error may end the replica; if it is nil, none may. After such an error, Ended has it, and the
@@ -120,8 +121,10 @@ type life struct {
 	work     []func() // pending steps of the simulated goroutine that applies log entries, oldest first
 	sessions replication.Sessions
 	streamed *Call // the last command without a client that was submitted here; nil if it was abandoned
-	saving   bool  // whether a snapshot that another replica needs is queued to be taken
+	saving   bool  // whether a snapshot that another replica needs is being taken
 	state
+
+	trail []replication.Entry // the last entries up to the snapshot, which the disk still has
 
 	coming   []byte                               // parts of a snapshot received so far
 	received map[uint64][]byte                    // snapshots that have arrived completely from other replicas, by checksum
@@ -146,12 +149,14 @@ func (h *Host) Start(c replication.Config) {
 	}
 	h.life = life{number: h.Judge.numbers, received: map[uint64][]byte{}, asked: map[uint64]*Op{}, reads: map[uint64]*read{}}
 	h.outside, h.sessions.Rules = map[uint64]func(*replication.Answer){}, h.rules()
+	c.CacheBytes = 1 + int(h.number%4)*100
 	c.Versions, c.Wall = h.Versions, h.wall
 	c.Self, c.Life, c.Memory, c.Stored = h.ID, h.number, h.Memory, h.Disk.Stored
 	c.Stored.Log = slices.Clip(c.Stored.Log)
 	if h.number%3 == 0 {
 		c.Stored.Committed = h.Disk.leastCommitted()
 	}
+	h.leaveOnDisk(&c.Stored)
 	if h.Disk.Snapshot.Index != 0 {
 		h.load(h.Disk.data, h.Disk.Snapshot)
 	}
@@ -208,7 +213,12 @@ func (h *Host) Take() {
 	}
 	if o.NeedSnapshot && !h.saving {
 		h.saving = true
-		h.work = append(h.work, func() { h.saving = false; h.snapshot(true) })
+		h.work = append(h.work, func() {
+			h.snapshot(true)
+			if h.saving = !h.Memory; h.saving {
+				h.unsynced = append(h.unsynced, func() { h.saving = false })
+			}
+		})
 	}
 	if o.NeedDigest && !h.Old {
 		h.work = append(h.work, func() { h.report(h.sessions.Info().Index, h.sessions.DigestNow()) })
@@ -225,10 +235,13 @@ func (h *Host) Take() {
 				h.Judge.Fail("disk of %d: %v", h.ID, err)
 			}
 			if v.Snapshot.Index != 0 {
-				h.Disk.data = received[v.Snapshot.Sum]
+				h.Disk.data, h.trail = received[v.Snapshot.Sum], nil
 			}
 			c.Synced(h.Now(), number)
 		})
+	}
+	for _, l := range o.Loads {
+		h.loadEntries(l)
 	}
 	for _, p := range o.Parts {
 		h.work = append(h.work, func() { h.part(p) })
@@ -442,7 +455,7 @@ func (h *Host) snapshot(needed bool) {
 	info, c := h.sessions.Info(), h.Core
 	if !needed {
 		h.Disk.data = nil
-		c.Compact(info)
+		c.Compact(info, 0)
 		return
 	}
 	c.Confirm(info.Index)
@@ -454,14 +467,15 @@ func (h *Host) snapshot(needed bool) {
 	h.Judge.Log("%d takes a snapshot up to %d", h.ID, info.Index)
 	f := func() {
 		if info.Index > h.Disk.Snapshot.Index {
+			h.keepTrail(info.Index)
 			h.Disk.Compact(info)
 			h.Disk.data = b.Bytes()
-			c.Compact(info)
+			c.Compact(info, h.start())
 		}
 	}
 	if h.Memory {
 		h.Disk.data = b.Bytes()
-		c.Compact(info)
+		c.Compact(info, 0)
 	} else {
 		h.unsynced = append(h.unsynced, f)
 	}

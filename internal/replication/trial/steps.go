@@ -190,6 +190,7 @@ func (h *Host) Backup() {
 	if h.Ended != nil || s.Snapshot.Index != 0 && (s.Snapshot.Bytes == 0 || crc(h.Disk.data) != s.Snapshot.Sum) {
 		return
 	}
+	s.Older, s.Log = nil, slices.Concat(h.onDisk(s.Snapshot.Index, s.LogStart()), s.Log)
 	override, err := replication.Override(&s, []uint32{h.ID}, 1)
 	if err != nil {
 		return // there is no log yet

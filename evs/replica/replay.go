@@ -1,0 +1,35 @@
+package replica
+
+import (
+	"context"
+
+	"stampede/internal/replication"
+	"stampede/internal/replication/journal"
+)
+
+// openReplay checks and opens the entries that the machine lacks at the start, and that stay on disk.
+func (m *machine) openReplay(ctx context.Context, stored *replication.Stored) (older *journal.Entries, err error) {
+	applied := m.sessions.Info().Index
+	if err = m.store.CheckEntries(ctx, applied); err == nil {
+		older, err = m.store.OpenEntries(applied, stored.LogStart())
+	}
+	return older, m.store.explain(err)
+}
+
+// replay applies the entries of openReplay, and closes them. The protocol hands out only those that follow.
+func (m *machine) replay(older *journal.Entries) error {
+	defer older.Close()
+	entries, err := older.Next()
+	if entries == nil {
+		return m.store.explain(err)
+	}
+	for ; entries != nil && !m.stop.Load() && m.stopped.Err() == nil; entries, err = older.Next() {
+		if err := m.run(entries); err != nil {
+			return err
+		}
+	}
+	if err != nil {
+		return m.store.explain(err)
+	}
+	return m.do(&work{})
+}

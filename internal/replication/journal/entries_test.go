@@ -1,0 +1,113 @@
+package journal
+
+import (
+	"errors"
+	"io/fs"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"stampede/internal/proof/testenv"
+	"stampede/internal/replication"
+)
+
+func shortSpans(t *testing.T, bytes int) {
+	before := spanBytes
+	spanBytes = bytes
+	t.Cleanup(func() { spanBytes = before })
+}
+
+func TestAnyPartOfTheLogCanBeRead(t *testing.T) {
+	shortSpans(t, 150)
+	inTrail := 0
+	for seed := range uint64(30) {
+		w, known := newWorld(t, seed), map[uint64]replication.Entry{}
+		w.trail = 400
+		for step := range 100 {
+			if step%25 == 0 {
+				testenv.Must(t, w.open())
+			}
+			var err error
+			w.want, err = w.next()
+			testenv.Must(t, err)
+			last := w.want.Snapshot.Index
+			for _, e := range w.want.Log {
+				last++
+				known[last] = e
+			}
+			l := replication.Load{After: w.j.Start() + w.r.Uint64N(last-w.j.Start()+1)}
+			l.Last = l.After + w.r.Uint64N(last-l.After+1)
+			var got, want replication.Stored
+			for i := l.After; i < l.Last; i++ {
+				want.Log = append(want.Log, known[i+1])
+			}
+			if got.Log, err = w.j.ReadEntries(l, math.MaxInt); err != nil || !equal(got, want) {
+				t.Fatalf("seed %d: %+v are %v, %v; want %v", seed, l, got.Log, err, want.Log)
+			}
+			if l.After < w.want.Snapshot.Index {
+				inTrail++
+			}
+		}
+	}
+	if inTrail == 0 {
+		t.Error("no entry before a snapshot was kept")
+	}
+}
+
+// longLog returns a directory with 40 committed entries in several files. Entry 3 makes processor 7 the only voter.
+func longLog(t *testing.T) (dir string) {
+	newWorld(t, 0) // for its short files
+	shortSpans(t, 150)
+	dir = t.TempDir()
+	j := mustOpen(t, dir, replication.Stored{})
+	defer j.Close()
+	for i := uint64(1); i <= 40; i++ {
+		e := []replication.Entry{{Epoch: 1 + i/10, Kind: replication.Commands, Body: make([]byte, 50)}}
+		if i == 3 {
+			e[0].Kind, e[0].Body = replication.Voters, []byte{1, 7}
+		}
+		testenv.Must(t, j.Write([]replication.Write{{Head: replication.Head{Committed: i}, First: i, Entries: e}}))
+	}
+	return dir
+}
+
+func TestOpenDoesNotReadOldFiles(t *testing.T) {
+	dir := longLog(t)
+	name := filepath.Join(dir, "log-1")
+	b, err := os.ReadFile(name)
+	testenv.Must(t, err)
+	clear(b[100:])
+	testenv.Must(t, os.WriteFile(name, b, 0o600))
+
+	j, s, err := Open(t.Context(), dir, "service")
+	testenv.Must(t, err)
+	defer j.Close()
+	if epoch, last, voters := s.End(); epoch != 5 || last != 40 || !slices.Equal(voters, []uint32{7}) || s.Log != nil {
+		t.Errorf("the log ends at %d in epoch %d with the voters %v; %d are in memory", last, epoch, voters, len(s.Log))
+	}
+	testenv.Must(t, j.CheckEntries(t.Context(), 20))
+	if err := j.CheckEntries(t.Context(), 0); err == nil || !strings.Contains(err.Error(), "log-1 is damaged") {
+		t.Errorf("a start that needs the damaged entries gets %v", err)
+	}
+}
+
+func TestOpenEntriesOutliveASnapshot(t *testing.T) {
+	j, _, err := Open(t.Context(), longLog(t), "service")
+	testenv.Must(t, err)
+	defer j.Close()
+	e, err := j.OpenEntries(0, 40)
+	testenv.Must(t, err)
+	defer e.Close()
+	testenv.Must(t, j.Compact(replication.SnapshotInfo{Index: 39, Epoch: 4}))
+	if _, err := j.OpenEntries(0, 40); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("opening replaced entries: %v", err)
+	}
+	for i := range 40 {
+		if entries, err := e.Next(); len(entries) != 1 {
+			t.Fatalf("record %d has %v, %v", i, entries, err)
+		}
+	}
+}
