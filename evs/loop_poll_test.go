@@ -209,13 +209,15 @@ func TestPolledRoundTrips(t *testing.T) {
 	testenv.Retry(t, func() error {
 		before := ps[0].Counters()
 		var start, end runtime.MemStats
+		began := time.Now()
 		runtime.ReadMemStats(&start)
 		roundTrips(t, hs[1], hs[0], n)
 		runtime.ReadMemStats(&end)
+		periodic := uint64(time.Since(began) / (20 * time.Millisecond)) // of the runtime and the membership
 		replies += n
 		awaitCounters()
 		after := ps[0].Counters()
-		if allocated := end.Mallocs - start.Mallocs; allocated > n/4 && !raceEnabled {
+		if allocated := end.Mallocs - start.Mallocs; allocated > n/4+periodic && !raceEnabled {
 			return fmt.Errorf("%d allocations in %d round trips", allocated, n)
 		}
 		if sent := after.Order.Sent - before.Order.Sent; sent > n*3/2 { // 2n without early stamps
@@ -283,12 +285,16 @@ func TestSpinningLoopYields(t *testing.T) {
 		h := newHandle(t, p, testGroup)
 		polls := func() uint64 { return p.SocketStats().Polls }
 		testenv.Retry(t, func() error {
-			before := polls()
-			for range n {
+			var counts [n]uint64
+			for i := range counts {
+				before := polls()
 				must(t, h.McastJoined(testContext(t), evs.Agreed))
 				collect(t, h, 1)
+				counts[i] = polls() - before
 			}
-			if each := (polls() - before) / n; each > 3000 { // a poller that never yields polls about 10,000 times before the runtime preempts it
+			// A poller that never yields polls about 10,000 times before the runtime preempts it. The median leaves out
+			// the messages during which the kernel has preempted another thread.
+			if each := slices.Sorted(slices.Values(counts[:]))[n/2]; each > 3000 {
 				return fmt.Errorf("%d polls for each message", each)
 			}
 			return nil

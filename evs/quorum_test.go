@@ -76,7 +76,8 @@ func TestQuorumCountsExpectedMembers(t *testing.T) {
 
 func TestQuorumInServe(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		p, h, _ := member(withNetwork(t, evs.Config{ID: 1}), evs.GroupNamed("g"))
+		c := evs.Config{ID: 1, FailureTimeout: failureTimeout(t, time.Minute)} // a stalled processor is not quorate
+		p, h, _ := member(withNetwork(t, c), evs.GroupNamed("g"))
 		defer p.Close()
 		if _, err := h.Quorum(t.Context()); err == nil {
 			t.Error("there is a quorum although nothing is expected")

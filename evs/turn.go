@@ -71,9 +71,11 @@ func (t *turn) run(cpus []int) error {
 		return err
 	}
 	defer unpin()
+	timer := time.NewTimer(restInterval) // shared by all rests, because each preemption of a poller causes a new one
+	timer.Stop()
 	for err == nil && !t.life.closing.Load() {
 		if t.polled.Load() && !t.needsGoroutine() {
-			if t.rest(); t.life.closing.Load() {
+			if t.rest(timer); t.life.closing.Load() {
 				break
 			}
 		}
@@ -86,9 +88,9 @@ func (t *turn) run(cpus []int) error {
 func (t *turn) needsGoroutine() bool { return t.servers.count.Load() > 0 || t.life.closing.Load() }
 
 // rest leaves the passes to Poll for as long as it is called.
-func (t *turn) rest() {
+func (t *turn) rest(timer *time.Timer) {
 	interval := min(restInterval, t.fresh.failureTimeout()/30)
-	timer := time.NewTimer(min(spinGap, interval)) // a program that polls only now and then must not stop the processor
+	timer.Reset(min(spinGap, interval)) // a program that polls only now and then must not stop the processor
 	defer timer.Stop()
 	t.loop.restartPolling()
 	t.polled.Store(false)
