@@ -30,10 +30,7 @@ const (
 	carrierFlaps = "carrier_down_count"
 )
 
-// interfaces describes the host's interfaces. A test replaces it.
-var interfaces = netif.System
-
-func readCard(device string) Card {
+func readCard(interfaces netif.Tree, device string) Card {
 	c := Card{
 		Interface: device, Ports: interfaces.Ports(device), MTU: int(interfaces.Number(device, "mtu")),
 		Speed: 1e6 * float64(interfaces.Mbps(device)), Counters: map[string]uint64{},
@@ -44,10 +41,10 @@ func readCard(device string) Card {
 			linked, c.HalfDuplex = true, c.HalfDuplex || interfaces.Text(port, "duplex") == "half"
 		}
 		c.Physical = c.Physical || interfaces.Physical(port)
-		c.Received += statistic(port, "rx_packets")
+		c.Received += statistic(interfaces, port, "rx_packets")
 		all := driverErrors(port)
 		for _, name := range []string{crcErrors, frameErrors, "rx_length_errors", "rx_errors", "tx_errors", "tx_carrier_errors"} {
-			all[name] = statistic(port, name)
+			all[name] = statistic(interfaces, port, name)
 		}
 		all[carrierFlaps] = interfaces.Number(port, carrierFlaps)
 		for name, n := range all {
@@ -63,15 +60,15 @@ func readCard(device string) Card {
 // readCounters reads the counters outside of the sockets. A slow host drops packets in its card, and
 // between the card and the socket (softnet_stat). The bytes are those of the ports, because guests and
 // other VLANs share a port without passing through the interface.
-func readCounters(device string, ports []string) counters {
+func readCounters(interfaces netif.Tree, device string, ports []string) counters {
 	c := counters{Unsent: queueDrops(device)}
 	if len(ports) == 0 {
 		ports = []string{device}
 	}
 	for _, port := range ports {
-		c.Dropped += statistic(port, "rx_missed_errors")
-		c.In += statistic(port, "rx_bytes")
-		c.Out += statistic(port, "tx_bytes")
+		c.Dropped += statistic(interfaces, port, "rx_missed_errors")
+		c.In += statistic(interfaces, port, "rx_bytes")
+		c.Out += statistic(interfaces, port, "tx_bytes")
 	}
 	text, _ := os.ReadFile("/proc/net/softnet_stat") // "" where there is none
 	for line := range strings.Lines(string(text)) {
@@ -83,7 +80,9 @@ func readCounters(device string, ports []string) counters {
 	return c
 }
 
-func statistic(device, name string) uint64 { return interfaces.Number(device, "statistics/"+name) }
+func statistic(interfaces netif.Tree, device, name string) uint64 {
+	return interfaces.Number(device, "statistics/"+name)
+}
 
 // queueDrops returns how many packets the queues before a card have dropped.
 func queueDrops(device string) uint64 {

@@ -12,6 +12,8 @@ import (
 	"runtime"
 	"sync"
 	"syscall"
+
+	"stampede/internal/kernel/netif"
 )
 
 // usualLanes is the largest number of lanes by default. They fill 100 Gbit/s with 12.5 Gbit/s each.
@@ -99,7 +101,7 @@ func (p *prober) serve(ctx context.Context, lines *json.Decoder, reports *json.E
 	}()
 	info := &p.lanes[0].info
 	room := info.ReceiveBufferBytes / max(1, info.Charge.Datagram)
-	p.card = readCard(info.Interface)
+	p.card = readCard(netif.System, info.Interface)
 	err := reports.Encode(report{Ready: ready{info.DatagramBytes, room, len(p.lanes)}, Card: p.card})
 	for err == nil {
 		select {
@@ -122,11 +124,11 @@ func (p *prober) follow(ctx context.Context, o *order) *report {
 	r, device := &report{}, p.lanes[0].info.Interface
 	switch {
 	case o.Look:
-		r.Card = readCard(device)
+		r.Card = readCard(netif.System, device)
 	case o.Streams != nil:
 		r.Streamed = o.Streams.send(ctx, p.Hosts[p.Host-1], p.Run)
 	case o.Count:
-		r.Counts.counters = readCounters(device, p.card.Ports)
+		r.Counts.counters = readCounters(netif.System, device, p.card.Ports)
 		p.onLanes(ctx, func(_ context.Context, l *lane) error {
 			mu.Lock()
 			defer mu.Unlock()

@@ -78,21 +78,20 @@ func TestReadCard(t *testing.T) {
 		name, text, _ := strings.Cut(entry, "=")
 		files[name] = &fstest.MapFile{Data: []byte(text + "\n")}
 	}
-	defer func(old netif.Tree) { interfaces = old }(interfaces)
-	interfaces = netif.Tree{FS: files}
+	host := netif.Tree{FS: files}
 	for _, device := range []string{"test0", "br0"} {
-		c := readCard(device)
+		c := readCard(host, device)
 		if c.Speed != 25e9 || c.MTU != 9000 || c.NoLink || c.HalfDuplex || len(c.Counters) != 1 || c.Counters["test0/rx_crc_errors"] != 7 {
 			t.Errorf("%+v", c)
 		}
-		if in := readCounters(device, c.Ports).In; in != 900 {
+		if in := readCounters(host, device, c.Ports).In; in != 900 {
 			t.Errorf("%s has received %d bytes", device, in)
 		}
 	}
-	if down, unknown := readCard("test1"), readCard("test2"); down.Speed != 0 || !down.NoLink || unknown.Speed != 0 || unknown.NoLink {
+	if down, unknown := readCard(host, "test1"), readCard(host, "test2"); down.Speed != 0 || !down.NoLink || unknown.Speed != 0 || unknown.NoLink {
 		t.Errorf("%+v, %+v", down, unknown)
 	}
-	if c := readCard("br1"); !c.NoLink {
+	if c := readCard(host, "br1"); !c.NoLink {
 		t.Errorf("a bridge on which only a guest has a link: %+v", c)
 	}
 }

@@ -20,8 +20,6 @@ import (
 )
 
 // No test here looks at the rates of TCP streams, which keep all cores busy while they last.
-func init() { streamTime = 25 * time.Millisecond }
-
 // networks counts the networks of 127.77.0.0/16 that tests have taken. It begins at random, because another process
 // may run these tests at the same time.
 var networks atomic.Uint32

@@ -22,8 +22,8 @@ type streams struct {
 	Count int
 }
 
-// streamTime is the time for which a stream is measured. Unit tests shorten it.
-var streamTime = 250 * time.Millisecond
+// streamTime is the time for which a stream is measured.
+const streamTime = 250 * time.Millisecond
 
 const (
 	dialTimeout   = 1500 * time.Millisecond // timeout for connecting; allows for one lost SYN, which is retransmitted after a second

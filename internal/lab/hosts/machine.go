@@ -3,6 +3,7 @@ package hosts
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -26,6 +27,8 @@ type Machine struct {
 	About json.RawMessage // description of the remote machine, as its agent has sent it
 
 	link *Process // local process, such as ssh, that carries the connection to the remote machine
+
+	answerTimeout time.Duration
 
 	mu          sync.Mutex
 	processes   map[int]*distant
@@ -51,6 +54,9 @@ type Program struct {
 	Arguments []string // command-line arguments that make the program run as an agent (see Serve)
 	// LoggedIn is called when the launcher has reached the machine. It is not called if that fails.
 	LoggedIn func()
+
+	answerTimeout time.Duration // how long the machine may take for an answer; 0 = a minute
+	endTimeout    time.Duration // how long the launcher may take to end after an interruption; 0 = a second
 }
 
 // Self is the agent's program, as a command for Machine.Start.
@@ -73,13 +79,14 @@ func Connect(ctx context.Context, name string, at Launcher, program Program, clo
 		return nil, err
 	}
 	m := &Machine{Name: name, link: link, processes: map[int]*distant{}}
+	m.answerTimeout = cmp.Or(program.answerTimeout, time.Minute)
 	// Until the login has succeeded there is nothing to clean up, and ssh may wait for a long time.
 	stop := context.AfterFunc(ctx, link.Kill)
 	system, architecture, err := m.greet()
 	if !stop() { // the shell is about to be killed, so it must not make a file
 		err = context.Cause(ctx)
 	}
-	grace := endTimeout
+	grace := cmp.Or(program.endTimeout, time.Second)
 	end := func() { Stop(grace, link) } // a shell that is killed could leave the file
 	stop = context.AfterFunc(ctx, end)
 	if err == nil {
@@ -148,7 +155,7 @@ func (m *Machine) introduce(program Program, system, architecture string) (err e
 
 // greet returns the names of the operating system and the CPU architecture. It skips whatever the login prints.
 func (m *Machine) greet() (system, architecture string, err error) {
-	late := time.AfterFunc(answerTimeout, m.link.Kill)
+	late := time.AfterFunc(m.answerTimeout, m.link.Kill)
 	_, err = io.WriteString(m.link, `printf '\nstampede %s %s\n' "$(uname -s)" "$(uname -m)"`+"\n")
 	answers := bufio.NewReader(m.link.output)
 	for err == nil {
@@ -166,7 +173,7 @@ func (m *Machine) greet() (system, architecture string, err error) {
 		<-m.link.ended
 	}
 	if !late.Stop() {
-		return "", "", fmt.Errorf("%s has not answered within %v", m.Name, answerTimeout)
+		return "", "", fmt.Errorf("%s has not answered within %v", m.Name, m.answerTimeout)
 	}
 	if err != nil {
 		return "", "", m.unreachable(m.link.Death())
@@ -213,18 +220,12 @@ func (m *Machine) converse(line string, answer any) error {
 	return m.answer(answer)
 }
 
-// endTimeout is how long a launcher may take to end after an interruption. A test lengthens it.
-var endTimeout = time.Second
-
-// answerTimeout is how long a machine may take for an answer. A test shortens it.
-var answerTimeout = time.Minute
-
 // answer reads an answer. Without a limit it could wait for ever, for example while srun waits for a node.
 func (m *Machine) answer(v any) error {
-	late := time.AfterFunc(answerTimeout, m.link.Kill)
+	late := time.AfterFunc(m.answerTimeout, m.link.Kill)
 	err := m.link.Receive(v)
 	if !late.Stop() {
-		err = fmt.Errorf("%s has not answered within %v", m.Name, answerTimeout)
+		err = fmt.Errorf("%s has not answered within %v", m.Name, m.answerTimeout)
 	}
 	return err
 }

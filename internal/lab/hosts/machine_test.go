@@ -258,10 +258,8 @@ func TestGreeting(t *testing.T) {
 }
 
 func TestMachineThatDoesNotAnswer(t *testing.T) {
-	defer func(d time.Duration) { answerTimeout = d }(answerTimeout)
-	answerTimeout = 10 * time.Millisecond
-	at := Launcher{"sh", "-c", "cat >/dev/null"}
-	if _, err := Connect(t.Context(), "node7", at, Program{}, func() int64 { return 0 }); err == nil || err.Error() != "node7 has not answered within 10ms" {
+	at, p := Launcher{"sh", "-c", "cat >/dev/null"}, Program{answerTimeout: 10 * time.Millisecond}
+	if _, err := Connect(t.Context(), "node7", at, p, func() int64 { return 0 }); err == nil || err.Error() != "node7 has not answered within 10ms" {
 		t.Errorf("%v", err)
 	}
 }
@@ -269,12 +267,12 @@ func TestMachineThatDoesNotAnswer(t *testing.T) {
 // Wherever a connection is interrupted, no file and no process is left.
 func TestInterruptedConnectLeavesNothing(t *testing.T) {
 	testenv.NeedLinux(t)
-	defer func(d time.Duration) { endTimeout = d }(endTimeout)
-	endTimeout = time.Hour // here the launcher is the shell itself, which must not be killed on a busy machine
 	t.Setenv("TMPDIR", t.TempDir())
 	for n := range 20 {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Duration(n)*5*time.Millisecond)
-		m, err := Connect(ctx, "node7", nil, Program{Image: image(t, os.Args[0], 1), Arguments: []string{beAgent}}, func() int64 { return 0 })
+		// Here the launcher is the shell itself, which must not be killed on a busy machine.
+		p := Program{Image: image(t, os.Args[0], 1), Arguments: []string{beAgent}, endTimeout: time.Hour}
+		m, err := Connect(ctx, "node7", nil, p, func() int64 { return 0 })
 		if cancel(); err == nil {
 			m.Close()
 		}
