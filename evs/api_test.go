@@ -22,15 +22,11 @@ var update = flag.Bool("update", false, "write testdata/api.txt")
 func exported(t *testing.T) (declarations []string, files []*ast.File) {
 	t.Helper()
 	pkg, err := build.ImportDir(".", 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	set := token.NewFileSet()
 	for _, name := range pkg.GoFiles {
 		f, err := parser.ParseFile(set, name, nil, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		ast.FileExports(f)
 		files = append(files, f)
 		for _, d := range f.Decls {
@@ -46,9 +42,7 @@ func exported(t *testing.T) (declarations []string, files []*ast.File) {
 				}
 			}
 			var text bytes.Buffer
-			if err := printer.Fprint(&text, set, d); err != nil {
-				t.Fatal(err)
-			}
+			must(t, printer.Fprint(&text, set, d))
 			var lines []string // without the white space that depends on others
 			for line := range strings.Lines(text.String()) {
 				if words := strings.Fields(line); len(words) > 0 {
@@ -77,14 +71,10 @@ func TestAPI(t *testing.T) {
 	got := strings.Join(declarations, "\n") + "\n"
 	const golden = "testdata/api.txt"
 	if *update {
-		if err := os.WriteFile(golden, []byte(got), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(golden, []byte(got), 0o644))
 	}
 	want, err := os.ReadFile(golden)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if got == string(want) {
 		return
 	}

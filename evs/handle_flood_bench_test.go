@@ -24,9 +24,7 @@ func BenchmarkFlood(b *testing.B) {
 			b.ResetTimer()
 			target := received.count.Load() + uint64(b.N*len(hs))
 			for range b.N {
-				if err := hs[0].McastJoined(ctx, evs.Agreed, payload); err != nil {
-					b.Fatal(err)
-				}
+				must(b, hs[0].McastJoined(ctx, evs.Agreed, payload))
 			}
 			for received.count.Load() < target {
 				runtime.Gosched()

@@ -33,9 +33,9 @@ const (
 	unicast6  transport = "unicast6"
 )
 
-// inLab returns the configs of n processors on hosts of their own, with raw sockets. It is nil
+// inLab moves processors to hosts of their own, with raw sockets. It is nil
 // unless the tests are to run there.
-var inLab func(t testing.TB, n int) []evs.Config
+var inLab func(t testing.TB, cs []evs.Config)
 
 // labSocket opens the socket for one of the configs of inLab. It returns nil for other configs.
 var labSocket func(t testing.TB, c evs.Config) evs.Network
@@ -45,9 +45,6 @@ var quiet = slog.New(slog.DiscardHandler)
 
 // configs of n processors that find each other over the loopback interface.
 func configs(t testing.TB, n int, tr transport) []evs.Config {
-	if tr == multicast && inLab != nil {
-		return inLab(t, n)
-	}
 	cs := make([]evs.Config, n)
 	var start []evs.ProcessorID
 	for i := range cs {
@@ -67,6 +64,9 @@ func configs(t testing.TB, n int, tr transport) []evs.Config {
 		} else {
 			cs[i].Peers = ports[:n]
 		}
+	}
+	if tr == multicast && inLab != nil {
+		inLab(t, cs)
 	}
 	return cs
 }

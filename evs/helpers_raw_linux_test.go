@@ -4,8 +4,6 @@ package evs_test
 
 import (
 	"context"
-	"fmt"
-	"math/rand/v2"
 	"net/netip"
 	"os"
 	"sync"
@@ -27,26 +25,15 @@ func init() {
 	const hosts = 8
 	// The lab is removed when the process ends.
 	sharedLab := sync.OnceValues(func() (*lab.Lab, error) { return lab.New(context.Background(), hosts) })
-	inLab = func(t testing.TB, n int) []evs.Config {
+	inLab = func(t testing.TB, cs []evs.Config) {
 		l, err := sharedLab()
 		must(t, err)
-		cs := make([]evs.Config, n)
-		var start []evs.ProcessorID
-		group := netip.AddrPortFrom(netip.AddrFrom4([4]byte{239, 77, 1, 1}), uint16(20000+rand.IntN(20000)))
-		cluster := fmt.Sprintf("test-%d", rand.Uint64())
 		for i := range cs {
-			start = append(start, evs.ProcessorID(i+1))
-		}
-		for i := range cs {
-			cs[i] = evs.Config{
-				Cluster: cluster, ID: evs.ProcessorID(i + 1), Expect: evs.Expected{IDs: start}, StartTogether: true, Insecure: true, Multicast: group,
-				Bind: netip.AddrPortFrom(l.Hosts[i%hosts].IPv4, 0), Socket: evs.Socket{Kind: kind}, Logger: quiet,
-			}
+			cs[i].Bind, cs[i].Insecure, cs[i].Socket.Kind = netip.AddrPortFrom(l.Hosts[i%hosts].IPv4, 0), true, kind
 			if i%3 == 2 {
 				cs[i].Socket.Kind = evs.SocketNative
 			}
 		}
-		return cs
 	}
 	labSocket = func(t testing.TB, c evs.Config) evs.Network {
 		l, err := sharedLab()

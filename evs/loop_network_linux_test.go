@@ -13,7 +13,6 @@ import (
 	"stampede/internal/lab"
 	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
-	"stampede/sock"
 	"stampede/wire"
 )
 
@@ -42,23 +41,15 @@ func (c *loopbackCounter) Send(b *batch.SendBatch) error {
 // although they do not.
 func TestLoopbackFollowsTheMembers(t *testing.T) {
 	testenv.Real(t)
-	testenv.NeedRoot(t)
-	testenv.NeedCommand(t, "ip")
 	t.Parallel()
-	l, err := lab.New(t.Context(), 2)
-	must(t, err)
-	t.Cleanup(func() { l.Close() })
+	l := rig.Lab(t, 2, 1)
 	ctx := testContext(t)
 	join := func(id evs.ProcessorID, host *lab.Host) (*evs.Processor, *evs.Handle, *loopbackCounter) {
 		c := evs.Config{
 			ID: id, Insecure: true, Logger: quiet, FailureTimeout: 10 * time.Second,
 			Bind: netip.AddrPortFrom(host.IPv4, 0), Multicast: netip.MustParseAddrPort("239.77.1.1:7400"),
 		}
-		var s *sock.Socket
-		if failed := host.Enter(func() { s, err = evs.Listen(c) }); failed != nil || err != nil {
-			t.Fatal(failed, err)
-		}
-		counter := &loopbackCounter{Network: s}
+		counter := &loopbackCounter{Network: listenOn(t, host, c)}
 		c.Network = counter
 		p, h := startHandle(t, c, testGroup)
 		return p, h, counter

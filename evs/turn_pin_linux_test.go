@@ -7,9 +7,7 @@ import (
 
 func TestCPUsThatCannotBe(t *testing.T) {
 	allowed, err := allowedCPUs(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	first := 0
 	for !allowed.IsSet(first) {
 		first++
@@ -34,9 +32,7 @@ func TestCPUOutsideTheInheritedMaskIsAccepted(t *testing.T) {
 		t.Skip("takes two CPUs")
 	}
 	unpin, err := pin([]int{0})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer unpin()
 	if err := checkCPUs([]int{1}); err != nil {
 		t.Error(err)

@@ -32,12 +32,7 @@ type linkRun struct {
 
 func newLinkLab(t *testing.T) *lab.Lab {
 	hasOwnNetwork(t)
-	testenv.NeedRoot(t)
-	testenv.NeedCommand(t, "ip")
-	l, err := lab.NewWithLinks(t.Context(), 3, 2)
-	must(t, err)
-	t.Cleanup(func() { l.Close() })
-	return l
+	return rig.Lab(t, 3, 2)
 }
 
 // open starts a processor on each host. The links are named by their interfaces.
@@ -104,9 +99,7 @@ func (r linkRun) transmit(t *testing.T, ps []*evs.Processor, fault func()) {
 				if left == 0 {
 					payload = []byte("end")
 				}
-				for err := evs.ErrWouldBlock; err == evs.ErrWouldBlock; {
-					err = h.McastJoined(ctx, evs.Agreed, payload)
-				}
+				untilAccepted(func() error { return h.McastJoined(ctx, evs.Agreed, payload) })
 				if over.Load() {
 					left--
 				}

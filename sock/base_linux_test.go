@@ -16,7 +16,7 @@ func TestEveryKindOfSocketMarksItsDatagrams(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 2)
 	for i := range l.Hosts {
-		ip(t, &l.Hosts[i], fmt.Sprintf("address add 10.7.0.%d/24 dev eth0\naddress add fd07::%[1]d/64 dev eth0 nodad", i+1))
+		mustIP(t, &l.Hosts[i], fmt.Sprintf("address add 10.7.0.%d/24 dev eth0\naddress add fd07::%[1]d/64 dev eth0 nodad", i+1))
 	}
 	nft := l.Hosts[0].Command(t.Context(), "nft", "-f", "-")
 	nft.Stdin = strings.NewReader(`table netdev marks {

@@ -111,9 +111,7 @@ func TestConfigDefaults(t *testing.T) {
 func loopbackInterface(t *testing.T) *net.Interface {
 	t.Helper()
 	all, err := net.Interfaces()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for i := range all {
 		if all[i].Flags&net.FlagLoopback != 0 && all[i].Flags&net.FlagUp != 0 {
 			return &all[i]

@@ -31,6 +31,8 @@ func (*allTests) Helper()            {}
 func (*allTests) Fatal(args ...any)  { panic(fmt.Sprint(args...)) }
 func (a *allTests) Cleanup(f func()) { a.cleanup = f }
 
+var must = testenv.Must
+
 // groupPort is the port of all groups. A Portable socket binds it on every address, so no other socket may have it.
 var groupPort uint16
 
@@ -55,9 +57,7 @@ var groupFor = func() func() netip.AddrPort {
 func mustOpen(t testing.TB, c Config) *Socket {
 	t.Helper()
 	s, err := Open(c)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { s.Close() })
 	return s
 }
@@ -98,9 +98,7 @@ func batchOf(to netip.AddrPort, datagrams ...*batch.Datagram) *batch.SendBatch {
 
 func mustSend(t testing.TB, s *Socket, b *batch.SendBatch) {
 	t.Helper()
-	if err := s.Send(b); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.Send(b))
 }
 
 // got is a received datagram.
@@ -118,13 +116,9 @@ func collect(t testing.TB, s *Socket, n int) []got {
 		if time.Now().After(deadline) {
 			t.Fatalf("%d of %d datagrams arrived; %+v", len(out), n, s.Stats())
 		}
-		if err := s.Wait(time.Second); err != nil {
-			t.Fatal(err)
-		}
+		must(t, s.Wait(time.Second))
 		k, err := s.Receive(dst)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for i := range dst[:k] {
 			out = append(out, splitTrain(&dst[i])...)
 		}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"net"
 	"net/netip"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -15,18 +14,6 @@ import (
 	"stampede/internal/lab"
 	"stampede/internal/proof/testenv"
 )
-
-// ip runs commands of ip(8) on a host, one in each line. They may change the interface eth0.
-func ip(t *testing.T, h *lab.Host, commands string) {
-	t.Helper()
-	for line := range strings.Lines(commands) {
-		if words := strings.Fields(line); len(words) > 0 {
-			if out, err := exec.Command("ip", append([]string{"-n", h.Namespace}, words...)...).CombinedOutput(); err != nil {
-				t.Fatalf("ip %s: %v: %s", strings.TrimSpace(line), err, out)
-			}
-		}
-	}
-}
 
 // awaitCarrier waits until the kernel reports the carrier of a new interface, which may take seconds.
 func awaitCarrier(t *testing.T, h *lab.Host, name string) {
@@ -44,13 +31,9 @@ func awaitCarrier(t *testing.T, h *lab.Host, name string) {
 func addKeepalived(t *testing.T, address string) {
 	t.Helper()
 	ifi, err := net.InterfaceByName(lab.Interface)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_ROUTE)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer unix.Close(fd)
 	const ifaProto = 11
 	a := netip.MustParseAddr(address).AsSlice()
@@ -82,20 +65,18 @@ func TestChosenAddress(t *testing.T) {
 		"no route leads to the group":                      {"addr add 10.7.0.1/24 dev eth0", group, "10.7.0.1"},
 		"an address of IPv6 is being replaced":             {"addr add fd07::9/64 dev eth0 nodad preferred_lft 0\naddr add fd07::1/64 dev eth0 nodad", group6, "fd07::1"},
 	} {
-		ip(t, h, "addr flush dev eth0\nroute flush table main\n"+c.commands)
+		mustIP(t, h, "addr flush dev eth0\nroute flush table main\n"+c.commands)
 		if s := openAt(t, h, c.config); s.Local().Addr() != netip.MustParseAddr(c.want) {
 			t.Errorf("%s: %v, want %s", name, s.Local(), c.want)
 		}
 	}
-	ip(t, h, "addr flush dev eth0")
-	if err := h.Enter(func() { addKeepalived(t, "10.7.0.100") }); err != nil {
-		t.Fatal(err)
-	}
-	ip(t, h, "addr add 10.7.0.1/24 dev eth0")
+	mustIP(t, h, "addr flush dev eth0")
+	must(t, h.Enter(func() { addKeepalived(t, "10.7.0.100") }))
+	mustIP(t, h, "addr add 10.7.0.1/24 dev eth0")
 	if s := openAt(t, h, onInterface); s.Local().Addr() != netip.MustParseAddr("10.7.0.1") {
 		t.Errorf("keepalived was first, and its address has a network: %v", s.Local())
 	}
-	ip(t, h, "addr flush dev eth0\nroute flush table main\naddr add 10.7.0.1/24 dev eth0\nlink add eth1 type veth peer name eth2\naddr add 10.8.0.1/24 dev eth1\nlink set eth1 up\nlink set eth2 up")
+	mustIP(t, h, "addr flush dev eth0\nroute flush table main\naddr add 10.7.0.1/24 dev eth0\nlink add eth1 type veth peer name eth2\naddr add 10.8.0.1/24 dev eth1\nlink set eth1 up\nlink set eth2 up")
 	awaitCarrier(t, h, "eth1")
 	if err := h.Enter(func() {
 		_, err := Open(group)
@@ -121,7 +102,7 @@ func TestStrictReverseFilter(t *testing.T) {
 			t.Fatalf("%s: %v: %s", command, err, out)
 		}
 	}
-	ip(t, h, "link add eth1 type veth peer name eth2\nlink set eth1 up\nlink set eth2 up\naddr add 10.77.0.11/24 dev eth1")
+	mustIP(t, h, "link add eth1 type veth peer name eth2\nlink set eth1 up\nlink set eth2 up\naddr add 10.77.0.11/24 dev eth1")
 	awaitCarrier(t, h, "eth1")
 	run("sysctl -w net/ipv4/conf/all/rp_filter=1 net/ipv4/conf/eth1/rp_filter=1")
 	near := Config{Bind: netip.MustParseAddrPort("10.77.0.11:0"), Group: rawGroup}
@@ -138,7 +119,7 @@ func TestStrictReverseFilter(t *testing.T) {
 	if err := check(far); err != nil {
 		t.Errorf("no way leads to the peer, and CheckHost says %v", err)
 	}
-	ip(t, h, "route add 10.99.0.0/24 dev eth0")
+	mustIP(t, h, "route add 10.99.0.0/24 dev eth0")
 	for _, c := range []Config{near, far} {
 		err := check(c)
 		if err == nil {

@@ -151,9 +151,7 @@ func (k *faulty) release() string {
 func openOn(t testing.TB, k *faulty, c Config) *Socket {
 	t.Helper()
 	s, err := tryOpenOn(k, c)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { s.Close() })
 	return s
 }

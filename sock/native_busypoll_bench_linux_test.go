@@ -118,9 +118,7 @@ func work(d time.Duration) {
 // a name: those of the first core.
 func count(b *testing.B, file, name string) (sum int) {
 	text, err := os.ReadFile("/proc/" + file)
-	if err != nil {
-		b.Fatal(err)
-	}
+	must(b, err)
 	for line := range strings.Lines(string(text)) {
 		if strings.Contains(line, name) {
 			var n int

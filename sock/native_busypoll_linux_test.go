@@ -75,16 +75,12 @@ func (p *polledHost) set(setting uint16, value int) {
 	for _, q := range all {
 		err = errors.Join(err, p.netdev.Set(q, setting, value))
 	}
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	must(p.t, err)
 }
 
 func (p *polledHost) enter(f func()) {
 	p.t.Helper()
-	if err := p.Enter(f); err != nil {
-		p.t.Fatal(err)
-	}
+	must(p.t, p.Enter(f))
 }
 
 // queue returns the only queue of the interface.
@@ -103,9 +99,7 @@ func (p *polledHost) polled() (n int) {
 	p.t.Helper()
 	p.enter(func() {
 		b, err := os.ReadFile("/proc/thread-self/net/netstat") // a line of names, then a line of values
-		if err != nil {
-			p.t.Fatal(err)
-		}
+		must(p.t, err)
 		lines := strings.Split(string(b), "\n")
 		values := strings.Fields(lines[1])
 		for i, name := range strings.Fields(lines[0]) {

@@ -87,9 +87,7 @@ func exchange(b *testing.B, from, to *Socket, burst *batch.SendBatch, n int, in 
 			b.Fatal(err)
 		}
 		k, err := to.Receive(in)
-		if err != nil {
-			b.Fatal(err)
-		}
+		must(b, err)
 		for i := range in[:k] {
 			n -= segments(&in[i])
 		}

@@ -100,11 +100,11 @@ func openAbove(t *testing.T, h *lab.Host, commands string, k Kind) *Socket {
 	return openAt(t, h, c)
 }
 
-// mustIP runs commands of ip on a host. It skips the test if the kernel does not have the
+// mustIP runs commands of ip on a host, one in each line. It skips the test if the kernel does not have the
 // type of an interface.
 func mustIP(t *testing.T, h *lab.Host, commands ...string) {
 	t.Helper()
-	for _, c := range commands {
+	for c := range strings.Lines(strings.TrimSpace(strings.Join(commands, "\n"))) {
 		out, err := exec.Command("ip", strings.Fields("-n "+h.Namespace+" "+c)...).CombinedOutput()
 		switch {
 		case strings.Contains(string(out), "Unknown device type"):

@@ -28,9 +28,7 @@ func newLab(t testing.TB, hosts int) *lab.Lab {
 // openAt opens a socket on a host of the lab.
 func openAt(t testing.TB, h *lab.Host, c Config) (s *Socket) {
 	t.Helper()
-	if err := h.Enter(func() { s = mustOpen(t, c) }); err != nil {
-		t.Fatal(err)
-	}
+	must(t, h.Enter(func() { s = mustOpen(t, c) }))
 	return s
 }
 
@@ -109,9 +107,7 @@ func meet(t *testing.T, sockets ...*Socket) {
 					mustSend(t, s, batchOf(everyone, run(1, hello, 0)...))
 				}
 				n, err := s.Receive(in)
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 				for _, r := range in[:n] {
 					if len(r.Bytes) == size {
 						heard[s][r.From] = true
@@ -132,16 +128,12 @@ func expectFrom(t *testing.T, s *Socket, from netip.AddrPort, datagrams []*batch
 	in := make([]batch.Received, 64)
 	for end := time.Now().Add(testPatience); len(datagrams) > 0; {
 		n, err := s.Receive(in)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if n == 0 {
 			if time.Now().After(end) {
 				t.Fatalf("from %d to %d: %d datagrams are missing", i, k, len(datagrams))
 			}
-			if err := s.Wait(time.Second); err != nil {
-				t.Fatal(err)
-			}
+			must(t, s.Wait(time.Second))
 		}
 		for _, r := range in[:n] {
 			if r.From != from {
@@ -200,9 +192,7 @@ func TestRawReceivesMergedTrains(t *testing.T) {
 		}
 		mustSend(t, a, batchOf(everyone, run(44, 1472, 0)...))
 		n, err := b.Receive(in)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for i := range in[:n] {
 			longest = max(longest, segments(&in[i]))
 		}
@@ -232,9 +222,7 @@ func TestRawDoesNotAllocate(t *testing.T) {
 	mustBeRaw(t, b)
 	in, out := make([]batch.Received, 64), batchOf(everyone, append(run(44, 1472, 0), run(1, 100, 0)...)...)
 	round := func() {
-		if err := a.Send(out); err != nil {
-			t.Fatal(err)
-		}
+		must(t, a.Send(out))
 		if _, err := b.Receive(in); err != nil {
 			t.Fatal(err)
 		}
@@ -299,9 +287,7 @@ func TestRawFallsBack(t *testing.T) {
 			}
 			c.config.Kind = Raw
 			var s *Socket
-			if err := l.Hosts[0].Enter(func() { s = openOn(t, c.kernel, c.config) }); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.Hosts[0].Enter(func() { s = openOn(t, c.kernel, c.config) }))
 			mustSend(t, s, batchOf(everyone, run(3, 100, 0)...))
 			list := slices.DeleteFunc(s.Degradations(), func(d Degradation) bool { return d.What != "raw" })
 			if s.Info().Kind != Native || len(list) != 1 || !strings.Contains(list[0].Cause.Error(), c.reason) ||

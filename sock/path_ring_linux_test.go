@@ -26,9 +26,7 @@ func ringAt(t *testing.T, h *lab.Host, c Config) (s *Socket, made *calls) {
 	t.Helper()
 	k := new(faulty)
 	c.Kind, c.Interface = Ring, lab.Interface
-	if err := h.Enter(func() { s = openOn(t, k, c) }); err != nil {
-		t.Fatal(err)
-	}
+	must(t, h.Enter(func() { s = openOn(t, k, c) }))
 	if d := s.Degradations(); s.Info().Kind != Ring || len(d) > 0 {
 		t.Fatalf("kind %v: %v", s.Info().Kind, d)
 	}
@@ -269,13 +267,6 @@ func TestRingSurvivesItsInterface(t *testing.T) {
 		must(t, h.Replug(t.Context()))
 		must(t, h.Enter(func() { must(t, s.Rejoin()) }))
 		works()
-	}
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }
 

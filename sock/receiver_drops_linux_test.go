@@ -19,9 +19,7 @@ func sendDamaged(t *testing.T, to netip.AddrPort, count int) {
 		family = unix.AF_INET6
 	}
 	fd, err := unix.Socket(family, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.IPPROTO_UDP)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer unix.Close(fd)
 	b := make([]byte, 100)
 	for i, v := range []uint16{9, to.Port(), uint16(len(b)), 0x1234} {
@@ -29,9 +27,7 @@ func sendDamaged(t *testing.T, to netip.AddrPort, count int) {
 	}
 	var z zones
 	for range count {
-		if err := unix.Sendto(fd, b, 0, sockaddr(netip.AddrPortFrom(to.Addr(), 0), to.Addr().Is6(), &z)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, unix.Sendto(fd, b, 0, sockaddr(netip.AddrPortFrom(to.Addr(), 0), to.Addr().Is6(), &z)))
 	}
 }
 
@@ -52,9 +48,7 @@ func TestDamagedDatagramsAreNoOverruns(t *testing.T) {
 				mustSend(t, sender, batchOf(receiver.Local(), run(1, 1000, 0)...))
 				collect(t, receiver, 1)
 			}
-			if err := h.Enter(func() { sendDamaged(t, receiver.Local(), damaged) }); err != nil {
-				t.Fatal(err)
-			}
+			must(t, h.Enter(func() { sendDamaged(t, receiver.Local(), damaged) }))
 			one()
 			if n, st := receiver.Overruns(), receiver.Stats(); n != 0 || st.Overruns != 0 || st.DroppedDamaged != damaged {
 				t.Errorf("%v: %d damaged datagrams: %d, %d overruns and %d damaged", ip, damaged, n, st.Overruns, st.DroppedDamaged)

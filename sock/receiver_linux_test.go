@@ -194,9 +194,7 @@ func TestSourcesTakeTurns(t *testing.T) {
 	for range 10 {
 		mustWait(t, receiver, 0)
 		n, err := receiver.Receive(dst)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for i := range dst[:n] {
 			of[len(dst[i].Bytes)/100-1]++
 		}

@@ -17,11 +17,11 @@ func TestNarrowPathIsReportedOnce(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 2)
 	sender, router := &l.Hosts[0], &l.Hosts[1]
-	ip(t, sender, `address add 10.7.0.1/24 dev eth0
+	mustIP(t, sender, `address add 10.7.0.1/24 dev eth0
 		address add fd07::1/64 dev eth0 nodad
 		route add 10.8.0.0/24 via 10.7.0.2
 		route add fd08::/64 via fd07::2`)
-	ip(t, router, `address add 10.7.0.2/24 dev eth0
+	mustIP(t, router, `address add 10.7.0.2/24 dev eth0
 		address add fd07::2/64 dev eth0 nodad
 		link add narrow up mtu 1280 type veth peer name end
 		link set end up

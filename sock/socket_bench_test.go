@@ -44,9 +44,7 @@ func benchmarkTrains(b *testing.B, w way, trains, size int) {
 		for n := 0; n < total; {
 			mustWait(b, receiver, testPatience)
 			k, err := receiver.Receive(dst)
-			if err != nil {
-				b.Fatal(err)
-			}
+			must(b, err)
 			for i := range dst[:k] {
 				n += segments(&dst[i])
 			}

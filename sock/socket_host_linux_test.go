@@ -13,7 +13,7 @@ import (
 // Whoever reads a table of the kernel allocates memory for it, which is easier to compare than time.
 func TestCheckOfLinksDoesNotGrowWithTheHost(t *testing.T) {
 	h := &newLab(t, 1).Hosts[0]
-	ip(t, h, "address add 10.7.0.1/24 dev eth0\naddress add fd07::1/64 dev eth0 nodad")
+	mustIP(t, h, "address add 10.7.0.1/24 dev eth0\naddress add fd07::1/64 dev eth0 nodad")
 	cost := func(present, missing string) (least uint64) {
 		least = math.MaxUint64
 		must(t, h.Enter(func() {

@@ -13,9 +13,7 @@ import (
 func newArena(t testing.TB, chunks int) *batch.Arena {
 	t.Helper()
 	mem, err := Map(chunks * batch.ChunkBytes)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() {
 		if err := Unmap(mem); err != nil {
 			t.Error(err)
@@ -50,9 +48,7 @@ func keep(t *testing.T, s *Socket, n int) (bytes [][]byte, chunks []*batch.Chunk
 	for len(bytes) < n {
 		mustWait(t, s, testPatience)
 		k, err := s.Receive(dst)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for i := range dst[:k] {
 			a := &dst[i]
 			if a.Chunk == nil {
@@ -189,9 +185,7 @@ func TestRetainUntilEmpty(t *testing.T) {
 			}
 			for range 2 {
 				n, err := receiver.Receive(dst)
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 				for k := range dst[:n] {
 					if !bytes.Equal(dst[k].Bytes, payload(i, 1400)) {
 						t.Fatalf("%v: datagram %d is another", w, i)
@@ -245,18 +239,12 @@ func TestNoAllocations(t *testing.T) {
 			dst := make([]batch.Received, 64)
 			kept := make([]*batch.Chunk, 0, 256)
 			allocs := testing.AllocsPerRun(100, func() {
-				if err := sender.Send(b); err != nil {
-					t.Fatal(err)
-				}
+				must(t, sender.Send(b))
 				receiver.Wake()
 				for n := 0; n < count; {
-					if err := receiver.Wait(testPatience); err != nil {
-						t.Fatal(err)
-					}
+					must(t, receiver.Wait(testPatience))
 					k, err := receiver.Receive(dst)
-					if err != nil {
-						t.Fatal(err)
-					}
+					must(t, err)
 					for i := range dst[:k] {
 						a := &dst[i]
 						n += segments(a)
@@ -311,9 +299,7 @@ func TestNoLeaks(t *testing.T) {
 	cycle := func() {
 		for _, kind := range []Kind{Native, Portable} {
 			s, err := Open(Config{Kind: kind, Bind: home4, Group: groupFor()})
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			s.Close()
 			if s, err = Open(Config{Kind: kind, Bind: home4, GSO: On, GRO: On, TTL: 300}); err == nil {
 				s.Close()

@@ -35,9 +35,7 @@ func eachWait(t *testing.T, f func(t *testing.T, s *Socket)) {
 
 func mustWait(t testing.TB, s *Socket, d time.Duration) {
 	t.Helper()
-	if err := s.Wait(d); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.Wait(d))
 }
 
 // hang ends the test with all stacks if it hangs.

@@ -52,9 +52,7 @@ func FuzzDaemon(f *testing.F) {
 		}()
 		ctx := testenv.Context(t)
 		h, err := evs.Dial(ctx, path, evs.HandleOptions{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer h.Close()
 		joined := make(chan struct{})
 		go func() {
@@ -134,9 +132,7 @@ func FuzzClient(f *testing.F) {
 			t.Skip() // it may, and the witness would go
 		}
 		c, err := net.Dial("unix", r.socket)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer c.Close()
 		c.SetDeadline(time.Now().Add(5 * time.Minute))
 		if greeting%5 != 1 {
