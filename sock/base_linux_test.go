@@ -15,9 +15,6 @@ func TestEveryKindOfSocketMarksItsDatagrams(t *testing.T) {
 	testenv.NeedCommand(t, "nft")
 	t.Parallel()
 	l := newLab(t, 2)
-	for i := range l.Hosts {
-		mustIP(t, &l.Hosts[i], fmt.Sprintf("address add 10.7.0.%d/24 dev eth0\naddress add fd07::%[1]d/64 dev eth0 nodad", i+1))
-	}
 	nft := l.Hosts[0].Command(t.Context(), "nft", "-f", "-")
 	nft.Stdin = strings.NewReader(`table netdev marks {
 		chain out {
@@ -32,21 +29,21 @@ func TestEveryKindOfSocketMarksItsDatagrams(t *testing.T) {
 		testenv.Skip(t, "needs the egress hook of Linux 5.16: "+string(out))
 	}
 	for _, c := range []struct {
-		kind    Kind
-		network string
-		group   netip.AddrPort
-		dscp    int
+		kind  Kind
+		ip    int
+		group netip.AddrPort
+		dscp  int
 	}{
-		{kind: Native, network: "10.7.0.%d:0", dscp: 46},
-		{kind: Native, network: "10.7.0.%d:0", dscp: 12},
-		{kind: Native, network: "[fd07::%d]:0", dscp: 46},
-		{kind: Portable, network: "10.7.0.%d:0", dscp: 46},
-		{kind: Portable, network: "[fd07::%d]:0", dscp: 46},
-		{kind: Raw, network: "10.7.0.%d:0", dscp: 46, group: rawGroup},
-		{kind: Ring, network: "10.7.0.%d:0", dscp: 46},
+		{kind: Native, ip: 4, dscp: 46},
+		{kind: Native, ip: 4, dscp: 12},
+		{kind: Native, ip: 6, dscp: 46},
+		{kind: Portable, ip: 4, dscp: 46},
+		{kind: Portable, ip: 6, dscp: 46},
+		{kind: Raw, ip: 4, dscp: 46, group: rawGroup},
+		{kind: Ring, ip: 4, dscp: 46},
 	} {
-		t.Run(fmt.Sprintf("%v %s %d", c.kind, c.network, c.dscp), func(t *testing.T) {
-			at := func(host int) netip.AddrPort { return netip.MustParseAddrPort(fmt.Sprintf(c.network, host)) }
+		t.Run(fmt.Sprintf("%v IPv%d %d", c.kind, c.ip, c.dscp), func(t *testing.T) {
+			at := func(host int) netip.AddrPort { return netip.AddrPortFrom(l.Hosts[host-1].Links[0].Addr(c.ip), 0) }
 			to := openAt(t, &l.Hosts[1], Config{Bind: at(2), Group: c.group})
 			config := Config{Kind: c.kind, Bind: at(1), Group: c.group, DSCP: c.dscp}
 			if c.kind == Ring {

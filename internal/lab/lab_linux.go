@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -107,6 +108,31 @@ func (l *Lab) build(ctx context.Context, hosts, links int) error {
 	for _, name := range l.names {
 		if err := awaitCarriers(ctx, name); err != nil {
 			return err
+		}
+	}
+	for _, h := range l.Hosts {
+		if err := h.awaitIPv6(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// awaitIPv6 waits until each IPv6 address of the host has its local route. Even with nodad, one worker thread adds
+// those for all namespaces, and until then the host drops what is sent to the address.
+func (h *Host) awaitIPv6(ctx context.Context) error {
+	var routes []byte
+	isLate := func(k Link) bool { return !bytes.Contains(routes, fmt.Appendf(nil, "%x 80 ", k.IPv6.AsSlice())) }
+	for end := time.Now().Add(time.Minute); h.IPv6.IsValid(); time.Sleep(time.Millisecond) {
+		var unreadable error
+		err := h.Enter(func() { routes, unreadable = os.ReadFile("/proc/thread-self/net/ipv6_route") })
+		if err = cmp.Or(err, unreadable, context.Cause(ctx)); err != nil {
+			return fmt.Errorf("lab: %w", err)
+		}
+		if i := slices.IndexFunc(h.Links, isLate); i < 0 {
+			break
+		} else if time.Now().After(end) {
+			return fmt.Errorf("lab: %v in the namespace %s gets no local route", h.Links[i].IPv6, h.Namespace)
 		}
 	}
 	return nil
