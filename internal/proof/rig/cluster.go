@@ -55,6 +55,7 @@ type Cluster struct {
 
 	t            testing.TB
 	ownProcesses bool
+	highPriority bool // whether the daemons get the CPU before other processes
 }
 
 // New boots the hosts of a cluster, and starts no daemon.
@@ -71,6 +72,9 @@ func New(t testing.TB, o Options) *Cluster {
 	testenv.Must(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	c := &Cluster{Lab: o.Lab, Layer: o.Layer, t: t, ownProcesses: o.OwnProcesses}
+	// A busy machine could stop a daemon for longer than a short failure timeout. With the default timeout, a high
+	// priority would only let a flood starve other tests.
+	c.highPriority = o.Lab != nil && (o.Layer.Daemon != nil || o.Detect != 0)
 	for id := 1; id <= o.Hosts; id++ {
 		c.Hosts = append(c.Hosts, newHost(c, id, dir))
 	}

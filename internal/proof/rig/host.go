@@ -147,11 +147,10 @@ func (h *Host) Output(command ...string) (string, error) {
 	return string(out), err
 }
 
-// StartDaemon starts the daemon of the layer, and does not wait for it. In a lab it gets a high priority, or a busy
-// machine could stop it for longer than the failure timeout.
+// StartDaemon starts the daemon of the layer, and does not wait for it.
 func (h *Host) StartDaemon() {
 	var priority []string
-	if h.Host != nil {
+	if h.c.highPriority {
 		priority = []string{"nice", "-n", "-15"}
 	}
 	h.Daemon = h.Spawn(slices.Concat(priority, h.c.Layer.Daemon, []string{h.Settings})...)
