@@ -19,9 +19,14 @@ import (
 	"stampede/internal/proof/testenv"
 )
 
-// slowest are the packages that start first, so that none of them runs alone at the end.
-var slowest = []string{"cmd/stampede", "evs/libevs", "evs", "internal/proof/pacemaker", "evs/corosync",
-	"internal/proof/differential", "internal/proof/networks", "sock", "internal/daemon"}
+// apart are groups of packages whose tests fail if floods or spinning take the CPUs. Each group runs by itself.
+var apart = [][]string{
+	{"sock"}, // it counts system calls, and also floods and spins
+	{"evs/corosync", "internal/proof/pacemaker", "internal/proof/differential", "internal/proof/networks"},
+}
+
+// slowest are the other packages that start first, so that none of them runs alone at the end.
+var slowest = []string{"cmd/stampede", "evs/libevs", "evs", "evs/replica", "bench", "evs/python"}
 
 // TestPostponed runs the tests that earlier steps have postponed, from the binaries that those have compiled. The
 // README's tests run as its reader, except for those that take long or need root.
@@ -44,27 +49,50 @@ func TestPostponed(t *testing.T) {
 		jobs[pkg] = append(jobs[pkg], job)
 	}
 
-	var running sync.WaitGroup
-	slots := make(chan struct{}, 2*runtime.NumCPU()) // these tests wait for about half of the time
-	for _, pkg := range slices.Concat(slowest, slices.Sorted(maps.Keys(jobs))) {
-		list := jobs[pkg]
-		delete(jobs, pkg)
-		slots <- struct{}{}
-		running.Go(func() {
-			defer func() { <-slots }()
-			for _, job := range list { // one after the other, because examples use fixed ports
-				if job.User == 0 {
-					runJob(t, pkg, job)
-					continue
-				}
-				for _, rest := range r.runJob(t, pkg, job) {
-					rest.User, rest.Dir, rest.Env = 0, filepath.Join(top, pkg), nil
-					runJob(t, pkg, rest)
-				}
+	runPackage := func(pkg string, jobs []testenv.Job) {
+		for _, job := range jobs { // one after the other, because examples use fixed ports
+			if job.User == 0 {
+				runJob(t, pkg, job)
+				continue
 			}
-		})
+			for _, rest := range r.runJob(t, pkg, job) {
+				rest.User, rest.Dir, rest.Env = 0, filepath.Join(top, pkg), nil
+				var parts sync.WaitGroup
+				for _, part := range splitOffBenchmarks(rest) {
+					parts.Go(func() { runJob(t, pkg, part) })
+				}
+				parts.Wait()
+			}
+		}
 	}
-	running.Wait()
+	slots := make(chan struct{}, 2*runtime.NumCPU()) // these tests wait for about half of the time
+	for _, group := range append(apart, slices.Concat(slowest, slices.Sorted(maps.Keys(jobs)))) {
+		var running sync.WaitGroup
+		for _, pkg := range group {
+			list := jobs[pkg]
+			delete(jobs, pkg)
+			slots <- struct{}{}
+			running.Go(func() {
+				defer func() { <-slots }()
+				runPackage(pkg, list)
+			})
+		}
+		running.Wait()
+	}
+}
+
+// splitOffBenchmarks gives the tests of the verb bench a job of their own. They run one at a time, so that the tests of
+// the program would otherwise end long after all others.
+func splitOffBenchmarks(job testenv.Job) (parts []testenv.Job) {
+	tests := map[bool][]string{}
+	for _, name := range job.Tests {
+		isBench := strings.HasPrefix(name, "TestBench") && strings.HasSuffix(job.Dir, "cmd/stampede")
+		tests[isBench] = append(tests[isBench], name)
+	}
+	for _, job.Tests = range tests {
+		parts = append(parts, job)
+	}
+	return parts
 }
 
 // runJob runs a job as the reader, and returns what is left for root.
@@ -79,7 +107,7 @@ func (r *reader) runJob(t *testing.T, pkg string, job testenv.Job) []testenv.Job
 // runJob runs a job, and prints its result as go test would.
 func runJob(t *testing.T, pkg string, job testenv.Job, launcher ...string) {
 	start, verdict := time.Now(), "ok  "
-	out, err := outputOf(job, launcher...)
+	out, cpu, err := outputOf(job, launcher...)
 	if err != nil {
 		t.Fail()
 		verdict = fmt.Sprintf("%s%v\nFAIL", withoutPassed(out), err)
@@ -90,12 +118,13 @@ func runJob(t *testing.T, pkg string, job testenv.Job, launcher ...string) {
 			step = name
 		}
 	}
-	fmt.Printf("%s\t%s\t%.1fs\t%d passed, as user %d, for step %s\n",
-		verdict, pkg, time.Since(start).Seconds(), strings.Count(out, "\n--- PASS"), job.User, step)
+	fmt.Printf("%s\t%s\t%.1fs\t%.1fs of CPU\t%d passed, as user %d, for step %s\n",
+		verdict, pkg, time.Since(start).Seconds(), cpu.Seconds(), strings.Count(out, "\n--- PASS"), job.User, step)
 }
 
-// outputOf runs a job, and returns its verbose output. It is an error if one of the job's tests does not run.
-func outputOf(job testenv.Job, launcher ...string) (string, error) {
+// outputOf runs a job, and returns its verbose output and its CPU time, with that of the children that it has waited
+// for. It is an error if one of the job's tests does not run.
+func outputOf(job testenv.Job, launcher ...string) (string, time.Duration, error) {
 	var patterns []string
 	for _, name := range job.Tests {
 		patterns = append(patterns, "^"+strings.ReplaceAll(regexp.QuoteMeta(name), "/", "$/^")+"$")
@@ -107,13 +136,16 @@ func outputOf(job testenv.Job, launcher ...string) (string, error) {
 	cmd := exec.CommandContext(untilSignal(), command[0], command[1:]...)
 	cmd.Dir, cmd.Env, cmd.WaitDelay = job.Dir, job.Env, time.Minute
 	text, err := cmd.CombinedOutput()
+	if cmd.ProcessState == nil {
+		return "", 0, err
+	}
 	out := string(text)
 	for _, name := range job.Tests {
 		if !strings.Contains(out, "=== RUN   "+name+"\n") {
 			err = cmp.Or(err, fmt.Errorf("--- FAIL: %s was postponed, and has not run: does its name change?", name))
 		}
 	}
-	return out, err
+	return out, cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime(), err
 }
 
 var notFailed = regexp.MustCompile(`--- (?:PASS|SKIP): (\S+)`)

@@ -73,7 +73,7 @@ func scratch(t *testing.T) string {
 // mount namespace of its own.
 func newReader(t *testing.T) *reader {
 	r := &reader{scratch: scratch(t)}
-	run(t, r.scratch, "mkdir", "-p", "proxy", "built", "work", "home/tmp", "home/reader", "home/cache")
+	run(t, r.scratch, "mkdir", "-p", "proxy", "memory/built", "memory/work", "home/tmp", "home/reader", "home/cache")
 
 	// The reader's build cache begins with all that was built here, which saves minutes if GOFLAGS has -trimpath.
 	runtime.LockOSThread() // never unlocked, so that the thread ends with the goroutine
@@ -82,7 +82,8 @@ func newReader(t *testing.T) *reader {
 	run(t, "/", "mount", "--make-rprivate", "/")
 	goEnv := func(name string) string { return run(t, root, "go", "env", name) }
 	mount(t, r.path("home/cache"), "-t", "overlay", "overlay", "-o",
-		"metacopy=on,lowerdir="+goEnv("GOCACHE")+",upperdir="+r.path("built")+",workdir="+r.path("work"))
+		"metacopy=on,lowerdir="+goEnv("GOCACHE")+
+			",upperdir="+r.path("memory/built")+",workdir="+r.path("memory/work"))
 	mount(t, r.path("proxy"), "--bind", "-o", "ro", filepath.Join(goEnv("GOMODCACHE"), "cache/download"))
 	repository := r.path("home/git/stampede")
 	if _, err := os.Stat(repository); err != nil {
@@ -96,7 +97,8 @@ func newReader(t *testing.T) *reader {
 		testenv.PostponeReal+"=1", testenv.PostponeTo+"="+r.path("postponed"),
 		"GOFLAGS="+goEnv("GOFLAGS")+" -count=1 -timeout=60m -skip=^TestRelease$", // that test is the step compat
 		"HOME="+r.path("home"), "TMPDIR="+r.path("home/tmp"), "PATH="+r.path("home/go/bin")+":"+os.Getenv("PATH"),
-		"GOPATH="+r.path("home/go"), "GOMODCACHE=", "GOCACHE="+r.path("home/cache"), "GOPROXY=file://"+r.path("proxy")+","+goEnv("GOPROXY"),
+		"GOPATH="+r.path("home/go"), "GOMODCACHE="+r.path("memory/modules"), "GOCACHE="+r.path("home/cache"),
+		"GOPROXY=file://"+r.path("proxy")+","+goEnv("GOPROXY"),
 		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url.file://"+r.path("home/git")+"/.insteadOf", "GIT_CONFIG_VALUE_0=https://git.example.com/you/")
 	return r
 }

@@ -27,17 +27,17 @@ func TestRunnerRunsEachTestOnce(t *testing.T) {
 	for _, pass := range [][2]string{{testenv.PostponeReal, "[<simulated>]"}, {testenv.PostponeLong, "[<real>]"}} {
 		dir := t.TempDir()
 		job.Env = append(job.Env, pass[0]+"=1", testenv.PostponeTo+"="+dir)
-		out, err := outputOf(job)
+		out, _, err := outputOf(job)
 		if err != nil || ran(out) != pass[1] || ran(withoutPassed(out)) != "[]" {
 			t.Fatalf("with %s, want only %s to run and pass: %v\n%s", pass[0], pass[1], err, out)
 		}
 		job = testenv.Jobs(t, dir)[0]
 	}
-	if out, err := outputOf(job); err == nil || ran(out) != "[<long>]" || ran(withoutPassed(out)) != "[<long>]" {
+	if out, _, err := outputOf(job); err == nil || ran(out) != "[<long>]" || ran(withoutPassed(out)) != "[<long>]" {
 		t.Errorf("want only <long> to run and fail: %v\n%s", err, out)
 	}
 	job.Tests = []string{"TestSample/renamed"}
-	if out, err := outputOf(job); err == nil {
+	if out, _, err := outputOf(job); err == nil {
 		t.Errorf("a postponed test that does not run is no error:\n%s", out)
 	}
 }

@@ -59,6 +59,7 @@ report() {
 		printf '\nFAILED: step %s\n' "$name"
 		grep -saE '^\s*--- FAIL|^FAIL\s' "$scratch/logs/$name" || tail -n 5 "$scratch/logs/$name"
 	done <"$scratch/failed"
+	umount --lazy "$scratch/memory" 2>/dev/null
 	rm -rf "$scratch"
 	printf '\n.ci/run: %s %d s\n' "$([ $status = 0 ] && echo all steps passed in || echo FAILED after)" $SECONDS
 	exit $status
