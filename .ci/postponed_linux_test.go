@@ -81,12 +81,14 @@ func TestPostponed(t *testing.T) {
 	}
 }
 
+var benchTest = regexp.MustCompile(`^Test\w*(Bench|Suite)`)
+
 // splitOffBenchmarks gives the tests of the verb bench a job of their own. They run one at a time, so that the tests of
 // the program would otherwise end long after all others.
 func splitOffBenchmarks(job testenv.Job) (parts []testenv.Job) {
 	tests := map[bool][]string{}
 	for _, name := range job.Tests {
-		isBench := strings.HasPrefix(name, "TestBench") && strings.HasSuffix(job.Dir, "cmd/stampede")
+		isBench := strings.HasSuffix(job.Dir, "cmd/stampede") && benchTest.MatchString(name)
 		tests[isBench] = append(tests[isBench], name)
 	}
 	for _, job.Tests = range tests {
