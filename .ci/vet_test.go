@@ -120,6 +120,12 @@ func (v *vetter) vet(t *testing.T, dir string, target target) (findings []string
 		findings = append(findings, v.check(t, p, target.arch)...)
 	}
 	if findings == nil {
+		// Like go vet, analyze a package only together with its tests, if it has some.
+		withTests := map[string]bool{}
+		for _, p := range roots {
+			withTests[p.PkgPath] = withTests[p.PkgPath] || p.ID != p.PkgPath
+		}
+		roots = slices.DeleteFunc(roots, func(p *packages.Package) bool { return withTests[p.ID] })
 		graph, err := checker.Analyze(analyzers(t), roots, nil)
 		testenv.Must(t, err)
 		for _, action := range graph.Roots {
