@@ -15,6 +15,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -32,7 +33,7 @@ var versions = []struct{ name, commit string }{
 	{"0.4.0", "5de4fafa4659444bc125a02b02d66566bc46128c"},
 }
 
-func TestMain(m *testing.M) { os.Exit(testenv.Run(m)) }
+func TestMain(m *testing.M) { os.Exit(rig.Run(m)) }
 
 // present is the present source, and what is built from it once for all releases.
 type present struct {
@@ -79,46 +80,63 @@ func TestRelease(t *testing.T) {
 	testenv.Long(t)
 	testenv.Real(t)
 	releases := load(t)
-	first := releases[0]
-	output(t, first.root, "go", "build", "-ldflags=-s", "-o", first.newer, "./cmd/stampede")
 	for _, r := range releases { // the builds run one after the other, so that unchanged packages are compiled once
 		output(t, r.root, "go", "build", "-ldflags=-s", "-o", r.older, r.overlay(t, func(string) bool { return true }), "./cmd/stampede")
 	}
-	for name, test := range map[string]func(*release, *testing.T){
-		"exported Go API": (*release).testAPI,
-		"programs in Go":  (*release).testTests,
-		"programs in C":   (*release).testC,
-		"command line":    (*release).testCommands,
-		"failures":        (*release).testFailures,
-		"check --reach":   (*release).testReach,
-		"daemon":          (*release).testDaemon,
-		"cluster":         (*release).testCluster,
-		"polling":         (*release).testPolling,
-		"replicas":        (*release).testReplicas,
-		"upgrade":         (*release).testUpgrade,
-		"second link":     (*release).testSecondLink,
-		"voters":          (*release).testVoters,
-		"Python":          (*release).testPython,
-		"versions":        (*release).testVersions,
-		"stored data":     (*release).testData,
-
-		"released Python":      (*release).testReleasedPython,
-		"port":                 (*release).testPort,
-		"revision":             (*release).testRevision,
-		"stored service":       (*release).testStoredService,
-		"Corosync's libraries": (*release).testCorosyncLibraries,
-		"mixed links":          (*release).testMixedLinks,
+	// These tests spin or send load until they are done. The more they share the CPUs, the longer that takes and the
+	// more CPU time they use. So they run one at a time.
+	for _, c := range []releaseTest{
+		{"polling", (*release).testPolling},
+		{"upgrade", (*release).testUpgrade},
+		{"second link", (*release).testSecondLink},
+		{"versions", (*release).testVersions},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			// Most of these tests wait, so the releases run side by side whatever -parallel is.
-			var all sync.WaitGroup
-			for _, r := range releases {
-				all.Go(func() { t.Run(r.version, func(t *testing.T) { test(r, t) }) })
-			}
-			all.Wait()
-		})
+		for _, r := range releases {
+			c.run(t, r)
+		}
 	}
+	// The others wait for much of the time. The slowest start first, so that none of them runs alone at the end.
+	var running sync.WaitGroup
+	slots := make(chan struct{}, 4*runtime.GOMAXPROCS(0))
+	for _, c := range []releaseTest{
+		{"programs in Go", (*release).testTests},
+		{"Corosync's libraries", (*release).testCorosyncLibraries},
+		{"programs in C", (*release).testC},
+		{"revision", (*release).testRevision},
+		{"port", (*release).testPort},
+		{"released Python", (*release).testReleasedPython},
+		{"cluster", (*release).testCluster},
+		{"replicas", (*release).testReplicas},
+		{"mixed links", (*release).testMixedLinks},
+		{"Python", (*release).testPython},
+		{"voters", (*release).testVoters},
+		{"stored service", (*release).testStoredService},
+		{"stored data", (*release).testData},
+		{"check --reach", (*release).testReach},
+		{"exported Go API", (*release).testAPI},
+		{"daemon", (*release).testDaemon},
+		{"command line", (*release).testCommands},
+		{"failures", (*release).testFailures},
+	} {
+		for _, r := range releases {
+			slots <- struct{}{}
+			running.Go(func() {
+				defer func() { <-slots }()
+				c.run(t, r)
+			})
+		}
+	}
+	running.Wait()
+}
+
+// A releaseTest is a subtest of TestRelease.
+type releaseTest struct {
+	name string
+	test func(*release, *testing.T)
+}
+
+func (c releaseTest) run(t *testing.T, r *release) {
+	t.Run(c.name+"/"+r.version, func(t *testing.T) { c.test(r, t) })
 }
 
 // load takes the released sources from the history. Without it, the test is skipped.
@@ -126,8 +144,7 @@ func load(t *testing.T) (releases []*release) {
 	t.Helper()
 	root, err := filepath.Abs("../../..")
 	testenv.Must(t, err)
-	p := &present{root: root, scratch: t.TempDir(), built: map[string]bool{}}
-	p.newer = filepath.Join(p.scratch, "newer")
+	p := &present{root: root, scratch: t.TempDir(), newer: rig.Program(t), built: map[string]bool{}}
 	for i, v := range versions {
 		dir := t.TempDir()
 		r := &release{present: p, version: v.name, dir: filepath.Join(dir, "released"), older: filepath.Join(dir, "older")}
