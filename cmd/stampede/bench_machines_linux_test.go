@@ -55,11 +55,8 @@ func newSite(t *testing.T) *site {
 			t.Fatal(err)
 		}
 		go cmd.Wait()
-		for l.Hosts[3].Command(t.Context(), "sh", "-c", "exec "+strings.ReplaceAll(s.launch, "{host}", l.Hosts[i].IPv4.String())+" true").Run() != nil {
-			if t.Context().Err() != nil {
-				t.Fatal("sshd does not answer")
-			}
-		}
+		login := "exec " + strings.ReplaceAll(s.launch, "{host}", l.Hosts[i].IPv4.String()) + " true"
+		rig.Await(t, "sshd answers", func() error { return l.Hosts[3].Command(t.Context(), "sh", "-c", login).Run() })
 	}
 	return s
 }

@@ -635,7 +635,7 @@ func TestBenchThroughADaemon(t *testing.T) {
 func TestBenchLeavesNoFiles(t *testing.T) {
 	testenv.Long(t)
 	testenv.NeedLinux(t)
-	testenv.NeedCommand(t, "gcc")
+	compileQuickly(t)
 	dir := t.TempDir()
 	t.Setenv("TMPDIR", dir)
 	for _, via := range []string{"daemon", "libevs"} {

@@ -20,6 +20,7 @@ import (
 	"stampede/internal/daemon/console"
 	"stampede/internal/daemon/ipc"
 	"stampede/internal/daemon/ipcio"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -202,14 +203,12 @@ func TestSignalEndsReading(t *testing.T) {
 	d := startDaemon(t, daemon.ServerOptions{})
 	for _, arg := range [][]string{{"send", "-g", "x"}, {"send", "-g", "x", "--lines"}} {
 		g := d.start(t, arg...)
-		for len(d.connected(t)) == 0 {
-		}
+		rig.Until(t, "send has connected", func() bool { return len(d.connected(t)) > 0 })
 		g.signal(t, os.Interrupt)
 		if o := g.end(t); o.status != failed || o.stderr != "stampede: send: interrupted\n" {
 			t.Errorf("%q: %+v", arg, o)
 		}
-		for len(d.connected(t)) > 0 {
-		}
+		d.awaitNoClients(t)
 	}
 }
 
@@ -227,6 +226,10 @@ func (d *running) connected(t *testing.T) (list []daemon.Client) {
 		}
 	}
 	return list
+}
+
+func (d *running) awaitNoClients(t *testing.T) {
+	rig.Until(t, "all clients have gone", func() bool { return len(d.connected(t)) == 0 })
 }
 
 // received runs recv while messages are sent to its group, and returns the result.
@@ -415,8 +418,7 @@ func TestChatWithPipes(t *testing.T) {
 	if o := d.run(t, "", "chat", "news"); o.status != 0 || !strings.HasPrefix(o.stdout, "* members: ") && o.stdout != "" {
 		t.Errorf("%+v", o)
 	}
-	for len(d.connected(t)) > 0 { // the next one would see the end of this one
-	}
+	d.awaitNoClients(t) // the next one would see the end of this one
 	o := d.run(t, "x\n", "chat", "--json", "--name", "me", "news")
 	lines := strings.Split(o.stdout, "\n")
 	var r console.Record
@@ -494,8 +496,7 @@ func TestTop(t *testing.T) {
 	}
 	var lines []string
 	for slow := true; slow; { // on a busy machine a round trip can take longer than top waits
-		for len(d.connected(t)) > 0 { // the previous client's connection ends a moment later
-		}
+		d.awaitNoClients(t) // the previous client's connection ends a moment later
 		lines = strings.Split(strings.TrimSpace(d.prints(t, "top", "--json", "--count", "5", "--interval", "10ms")), "\n")
 		slow = slices.ContainsFunc(lines, func(line string) bool { return !strings.Contains(line, `"safe_ns"`) })
 	}
@@ -527,8 +528,7 @@ func TestDisconnect(t *testing.T) {
 	if o := g.end(t); o.status != disconnected || !strings.Contains(o.stderr, "an operator (uid ") {
 		t.Errorf("%+v", o)
 	}
-	for len(d.connected(t)) > 0 { // its connection ends a moment later
-	}
+	d.awaitNoClients(t) // its connection ends a moment later
 	if o := d.run(t, "", "disconnect", id); o.status != failed || !strings.Contains(o.stderr, "there is no client "+id) {
 		t.Errorf("%+v", o)
 	}
@@ -694,11 +694,9 @@ func TestWaitForAClientHere(t *testing.T) {
 	testenv.NotShort(t)
 	all := startDaemons(t, 2, daemon.ServerOptions{})
 	all[0].member(t, "news")
-	for len(all[1].processor.GroupMembers(evs.GroupNamed("news"))) == 0 {
-		if t.Context().Err() != nil {
-			t.Fatal("the other daemon does not know the group")
-		}
-	}
+	rig.Until(t, "the other daemon knows the group", func() bool {
+		return len(all[1].processor.GroupMembers(evs.GroupNamed("news"))) > 0
+	})
 	all[1].timesOut(t, "no client of this daemon has joined news", "wait", "news")
 }
 

@@ -153,15 +153,6 @@ func (c *linked) wantUnchanged(epoch uint64) {
 	}
 }
 
-func wantAll(t *testing.T, text string, parts ...string) {
-	t.Helper()
-	for _, part := range parts {
-		if !strings.Contains(text, part) {
-			t.Errorf("no %q in %q", part, text)
-		}
-	}
-}
-
 func TestPulledCableIsShown(t *testing.T) {
 	t.Parallel()
 	c := newLinked(t)
@@ -169,10 +160,10 @@ func TestPulledCableIsShown(t *testing.T) {
 	testenv.Must(t, c.link(3, 1).Unplug(t.Context()))
 	c.awaitLinks(1, "does not reach 3", "", 2)
 	c.await(1, "a silent link", func(s *daemon.Status) bool { return s.Now.Sub(s.Links[0].Members[1].LastHeard) > 2*time.Second })
-	wantAll(t, c.verb(1, "links"), "1 eth0 10.77.0.1:5501 does not reach 3", "2 eth1 10.77.1.1:5501 carries the data", " 3 silent for ", "look at the cable")
-	wantAll(t, c.verb(1, "links", "--json"), `"trouble": "does not reach 3"`, `"address": "10.77.1.3:5501"`)
-	wantAll(t, c.verb(1, "status"), "advice link 1 does not reach 3", "link 2 eth1, carries the data")
-	wantAll(t, c.verb(1, "members"), " LINKS ", " 2 of 2 ", " 1 of 2 ")
+	wantParts(t, c.verb(1, "links"), "1 eth0 10.77.0.1:5501 does not reach 3", "2 eth1 10.77.1.1:5501 carries the data", " 3 silent for ", "look at the cable")
+	wantParts(t, c.verb(1, "links", "--json"), `"trouble": "does not reach 3"`, `"address": "10.77.1.3:5501"`)
+	wantParts(t, c.verb(1, "status"), "advice link 1 does not reach 3", "link 2 eth1, carries the data")
+	wantParts(t, c.verb(1, "members"), " LINKS ", " 2 of 2 ", " 1 of 2 ")
 	c.await(3, "the cause", func(s *daemon.Status) bool { return strings.Contains(s.Advice, "eth0 has no link") })
 	c.wantUnchanged(epoch)
 }
@@ -373,7 +364,7 @@ func TestCheckReachTestsEachLink(t *testing.T) {
 	c.start(1) // a daemon takes part on both links
 	c.await(1, "an answer", func(*daemon.Status) bool { return true })
 	for _, r := range reachAll(t, []*exec.Cmd{c.command(2, "check", "--reach", "--json", "--for", "1m"), c.command(3, "check", "--reach", "--json", "--for", "1m")}) {
-		wantAll(t, findings(&r, "reach", doctor.Good)+findings(&r, "reach", doctor.Better), "1: ", "2: ")
+		wantParts(t, findings(&r, "reach", doctor.Good)+findings(&r, "reach", doctor.Better), "1: ", "2: ")
 		if r.bad() != nil || len(r.ReachLinks) != 2 || len(r.ReachLinks[1].Links) != 6 || r.ReachLinks[1].Hosts[1].Address.Addr() != c.link(1, 2).IPv4 {
 			t.Errorf("%+v", r)
 		}
@@ -389,7 +380,7 @@ func TestCheckReachFindsWrongCables(t *testing.T) {
 		testenv.Must(t, c.link(host, 2).PlugInto(t.Context(), 1))
 	}
 	for _, r := range reachAll(t, []*exec.Cmd{c.command(2, "check", "--reach", "--json", "--for", "1m"), c.command(3, "check", "--reach", "--json", "--for", "1m")}) {
-		if wantAll(t, findings(&r, "reach", doctor.Better), "the two links are in one switch"); r.bad() != nil {
+		if wantParts(t, findings(&r, "reach", doctor.Better), "the two links are in one switch"); r.bad() != nil {
 			t.Errorf("one switch: %q", r.bad())
 		}
 	}

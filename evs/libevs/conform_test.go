@@ -9,7 +9,6 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-	"time"
 
 	"stampede/evs"
 	"stampede/internal/daemon"
@@ -92,15 +91,8 @@ func runOn(t *testing.T, h *rig.Host, path string, arg ...string) {
 }
 
 func TestConform(t *testing.T) {
-	each(t, func(t *testing.T, b *build) {
-		switch {
-		case !long:
-			t.Setenv("CYCLES", "200")
-		case b != plain:
-			t.Setenv("CYCLES", "500")
-		}
-		runAllOnBoth(t, b, "test/conform.c", smallQueue)
-	})
+	t.Setenv("CYCLES", "500") // testCycles runs all ten thousand
+	each(t, func(t *testing.T, b *build) { runAllOnBoth(t, b, "test/conform.c", smallQueue) })
 }
 
 // The daemon sends UNORDERED and FIFO messages as AGREED if its operator wants that.
@@ -112,7 +104,7 @@ func TestRaisedGuarantees(t *testing.T) {
 
 // Messages can be longer than in Corosync if the operator allows it.
 func TestLongMessages(t *testing.T) {
-	socket := serveAt(t, evs.Config{ID: 1, Limits: evs.Limits{MaxMessageBytes: 16 << 20}}, daemon.Policy{})
+	_, socket := serveAt(t, evs.Config{ID: 1, Limits: evs.Limits{MaxMessageBytes: 16 << 20}}, daemon.Policy{})
 	eachTransport(t, func(t *testing.T) {
 		for _, name := range []string{"sizes", "longest_to_most"} {
 			run(t, socket, plain.program(t, "test/conform.c"), name)
@@ -125,22 +117,12 @@ func TestLongMessages(t *testing.T) {
 func TestCyclesLeaveNothingInTheDaemon(t *testing.T) { eachTransport(t, testCycles) }
 
 func testCycles(t *testing.T) {
-	p, err := evs.New(evs.Config{ID: 1})
-	if err == nil {
-		err = p.Start(t.Context())
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer p.Close()
-	s, socket := serveOn(t, p, daemon.Policy{})
+	s, socket := serveAt(t, evs.Config{ID: 1}, daemon.Policy{})
 	path := plain.program(t, "test/conform.c")
 	cycle := func(n int) (descriptors int, heap uint64) {
 		t.Setenv("CYCLES", fmt.Sprint(n))
 		run(t, socket, path, "ten_thousand_cycles")
-		for s.Clients() > 0 { // the test's time limit ends this
-			time.Sleep(time.Millisecond)
-		}
+		rig.Until(t, "all clients have gone", func() bool { return s.Clients() == 0 })
 		var m runtime.MemStats
 		for range 3 { // a sync.Pool keeps its memory for two collections
 			runtime.GC()
@@ -155,7 +137,7 @@ func testCycles(t *testing.T) {
 	descriptors, heap := cycle(200)
 	cycles := 300
 	if long {
-		cycles = 3000
+		cycles = 10_000
 	}
 	more, grown := cycle(cycles)
 	if more > descriptors {
@@ -192,15 +174,7 @@ func TestExtra(t *testing.T) {
 func TestForkDoesNotHold(t *testing.T) { eachTransport(t, testForkDoesNotHold) }
 
 func testForkDoesNotHold(t *testing.T) {
-	p, err := evs.New(evs.Config{ID: 1})
-	if err == nil {
-		err = p.Start(t.Context())
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer p.Close()
-	s, socket := serveOn(t, p, daemon.Policy{})
+	s, socket := serveAt(t, evs.Config{ID: 1}, daemon.Policy{})
 	c, out := command(t, socket, plain.program(t, "test/process.c"), "fork_does_not_hold")
 	stdin, err := c.StdinPipe()
 	if err != nil {
@@ -217,9 +191,7 @@ func testForkDoesNotHold(t *testing.T) {
 	if _, err := bufio.NewReader(stdout).ReadString('\n'); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	for s.Clients() > 0 { // the test's time limit ends this
-		time.Sleep(time.Millisecond)
-	}
+	rig.Until(t, "all clients have gone", func() bool { return s.Clients() == 0 })
 	stdin.Write([]byte("x"))
 	if err := c.Wait(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

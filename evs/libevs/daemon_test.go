@@ -21,10 +21,11 @@ func TestMain(m *testing.M) {
 // serve runs a daemon in this process and returns the path of its socket.
 func serve(t testing.TB, policy daemon.Policy) string {
 	t.Helper()
-	return serveAt(t, evs.Config{ID: 1}, policy)
+	_, socket := serveAt(t, evs.Config{ID: 1}, policy)
+	return socket
 }
 
-func serveAt(t testing.TB, c evs.Config, policy daemon.Policy) string {
+func serveAt(t testing.TB, c evs.Config, policy daemon.Policy) (*daemon.Server, string) {
 	t.Helper()
 	c.FailureTimeout = time.Minute // after a longer pause of a busy machine, the daemon would tell no members
 	p, err := evs.New(c)
@@ -35,12 +36,6 @@ func serveAt(t testing.TB, c evs.Config, policy daemon.Policy) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { p.Close() })
-	_, path := serveOn(t, p, policy)
-	return path
-}
-
-func serveOn(t testing.TB, p *evs.Processor, policy daemon.Policy) (*daemon.Server, string) {
-	t.Helper()
 	path := filepath.Join(t.TempDir(), "s")
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
 	if err != nil {
