@@ -399,6 +399,32 @@ func TestRestartsOfAKeeperDoNotPostponeItsSnapshot(t *testing.T) {
 	})
 }
 
+func TestKeeperRepeatsAnInterruptedSnapshot(t *testing.T) {
+	withKeepers(t, func(k *keepers) {
+		k.do(3, "x", "1:2")
+		k.crash(1, 2) // so nobody confirms the snapshot
+		index := k.replicas[3].Status().Snapshot
+		ctx, cancel := context.WithTimeout(k.ctx, time.Second)
+		defer cancel()
+		if err := k.replicas[3].Snapshot(ctx); !errors.Is(err, context.DeadlineExceeded) {
+			k.Fatalf("Snapshot returns %v", err)
+		}
+		k.crash(3)
+		k.start(1, 2, 3)
+		k.until(3, func(s Status) bool { return s.Snapshot > index })
+		k.wantStart(3, "")
+	})
+}
+
+func TestSnapshotIsRefusedBelowMinVersion(t *testing.T) {
+	withDiaries(t, false, 0, 0, func(d *diaries) {
+		d.start(3, 1, 1)
+		if err := d.replicas[3].Snapshot(d.ctx); err == nil || !strings.Contains(err.Error(), "version 1") {
+			d.Errorf("Snapshot returns %v", err)
+		}
+	})
+}
+
 func TestProgramWithoutTheVersionLeavesTheDatabaseAlone(t *testing.T) {
 	withKeepers(t, func(k *keepers) {
 		k.crash(3)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"maps"
 	"math/rand/v2"
 	"os"
@@ -101,6 +102,11 @@ func optionsFor(all ...*process) client.Options {
 	return o
 }
 
+// await returns when the replica answers queries.
+func (p *process) await() {
+	testenv.Must(p.t, send(optionsFor(p), []byte("list 1000000000"), io.Discard))
+}
+
 // rows returns the quoted texts of a replica by their ids.
 func (p *process) rows() map[string]string {
 	rows := map[string]string{}
@@ -145,11 +151,11 @@ func TestEachRowIsThereOnceAfterPowerFailures(t *testing.T) {
 
 func killUnderLoad(t *testing.T, all []*process) {
 	for _, p := range all {
-		p.rows() // waits until it has the service
+		p.await()
 	}
 	finish := insertRows(t, all)
 	for i := 0; i < *kills && !t.Failed(); i++ {
-		time.Sleep(rand.N(2 * time.Second)) // the last victim may still be starting
+		time.Sleep(rand.N(1500 * time.Millisecond))
 		victims := all
 		if n := rand.IntN(len(all) + 1); n < len(all) {
 			victims = all[n : n+1]
@@ -157,6 +163,9 @@ func killUnderLoad(t *testing.T, all []*process) {
 		kill(victims...)
 		for _, p := range victims {
 			p.start()
+		}
+		if rand.IntN(4) > 0 { // otherwise the next kill may come during the start
+			victims[0].await()
 		}
 	}
 	want, resumed := finish(), 0

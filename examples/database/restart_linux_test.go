@@ -36,11 +36,6 @@ func benchmarkRestart(b *testing.B, megabytes int) {
 		return figure(b, r.Body, "stampede_replica_"+name)
 	}
 	rows := load(p, megabytes)
-	loading := p.figure("status", "RssAnon")
-	for unfinished := []string{""}; len(unfinished) > 0; { // an interrupted snapshot would be repeated
-		time.Sleep(1500 * time.Millisecond)
-		unfinished, _ = filepath.Glob(dir + "/snapshot-[0-9]*.new")
-	}
 	var times, written, read []float64
 	insert := func() {
 		var id strings.Builder
@@ -48,6 +43,11 @@ func benchmarkRestart(b *testing.B, megabytes int) {
 		if rows++; id.String() != fmt.Sprintln(rows) {
 			b.Fatalf("row %d gets the id %s", rows, &id)
 		}
+	}
+	for unfinished := []string{""}; len(unfinished) > 0; { // an interrupted snapshot would be repeated
+		insert() // it begins a snapshot that is due
+		time.Sleep(1500 * time.Millisecond)
+		unfinished, _ = filepath.Glob(dir + "/snapshot-[0-9]*.new")
 	}
 	for b.Loop() {
 		insert()
@@ -68,7 +68,6 @@ func benchmarkRestart(b *testing.B, megabytes int) {
 	for unit, value := range map[string]float64{
 		"ns/op": 0, "ms-median": times[len(times)/2], "ms-min": times[0], "ms-max": slices.Max(times),
 		"MB-written": slices.Max(written) / 1e6, "MB-read": slices.Max(read) / 1e6, "MB-log": metric("log_bytes") / 1e6,
-		"MB-memory-loaded": loading / 1e3,
 	} {
 		b.ReportMetric(value, unit)
 	}
