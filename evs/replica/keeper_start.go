@@ -82,24 +82,40 @@ func (m *machine) loadCheckpoint(stored *replication.Stored, token uint64) (err 
 	return nil
 }
 
-// checkDelay keeps checkSnapshot from competing with a replica that catches up.
+// checkDelay keeps checkSkipped from competing with a replica that catches up.
 const checkDelay = 10 * time.Second
 
-// checkSnapshot reads the snapshot that the start did not need, and replaces it if it is damaged. Otherwise the damage
-// would show only when a backup, another replica or a later start depends on it.
-func (m *machine) checkSnapshot(s replication.SnapshotInfo) {
+// checkSkipped reads the snapshot and the entries that the start did not need, and replaces them if they are damaged.
+// Otherwise the damage would show only when a backup, another replica or a later start depends on them.
+func (m *machine) checkSkipped(s replication.SnapshotInfo, last uint64) {
 	select {
 	case <-time.After(checkDelay):
 	case <-m.stopped.Done():
 		return
 	}
-	snapshot, err := m.store.OpenSnapshot(s)
-	if err == nil {
-		err = snapshot.Check(m.stopped)
-		snapshot.Close()
-	}
-	if err != nil && m.stopped.Err() == nil && m.driver.status().Snapshot == s.Index {
-		m.log.Warn("the last snapshot cannot be read, so the replica takes a new one; check the disk", "entry", s.Index)
+	if m.readSkipped(s, last) != nil && m.stopped.Err() == nil && m.driver.status().Snapshot == s.Index {
+		m.log.Warn("the last snapshot or the log after it cannot be read, so the replica takes a new one; check the disk")
 		m.awaitSnapshot(m.stopped, s.Index+1) // it fails only if the replica ends
 	}
+}
+
+func (m *machine) readSkipped(s replication.SnapshotInfo, last uint64) error {
+	snapshot, err := m.store.OpenSnapshot(s)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(snapshot.Check(m.stopped), snapshot.Close()); err != nil {
+		return err
+	}
+	log, err := m.store.OpenEntries(s.Index, last)
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	for m.stopped.Err() == nil {
+		if entries, err := log.Next(); entries == nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -371,16 +371,30 @@ func TestCorrectedKeeperHealsACommittedDifference(t *testing.T) {
 	})
 }
 
-func TestKeeperReplacesADamagedSnapshot(t *testing.T) {
-	withKeepers(t, func(k *keepers) {
-		index := k.replicas[3].Status().Snapshot
-		k.crash(3)
-		k.check(os.WriteFile(fmt.Sprint(k.path(3), "/snapshot-", index), []byte("damaged"), 0o600))
-		k.start(3)
-		k.until(3, func(s Status) bool { return s.Snapshot > index })
-		k.wantStart(3, "")
-		k.check(k.replicas[3].Backup(k.ctx, io.Discard))
-	})
+func TestKeeperReplacesDamagedFilesThatItsStartHasSkipped(t *testing.T) {
+	for name, pattern := range map[string]string{"snapshot": "/snapshot-[0-9]*", "log": "/log-2"} {
+		t.Run(name, func(t *testing.T) {
+			withKeepers(t, func(k *keepers) {
+				index := k.replicas[3].Status().Snapshot
+				k.do(3, strings.Repeat("x", 500_000), "1:2")
+				synctest.Wait()
+				k.crash(3)
+				k.start(3) // which begins another log file
+				k.do(3, "x", "1:3")
+				time.Sleep(2 * time.Second)
+				k.crash(3)
+				names, _ := filepath.Glob(k.path(3) + pattern)
+				b, err := os.ReadFile(names[0])
+				k.check(err)
+				b[len(b)/2]++
+				k.check(os.WriteFile(names[0], b, 0o600))
+				k.start(3)
+				k.until(3, func(s Status) bool { return s.Snapshot > index })
+				k.wantStart(3, "")
+				k.check(k.replicas[3].Backup(k.ctx, io.Discard))
+			})
+		})
+	}
 }
 
 func TestRestartsOfAKeeperDoNotPostponeItsSnapshot(t *testing.T) {

@@ -274,7 +274,7 @@ func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
 	}
 	r.driver.start(core, applied)
 	if snapshot := stored.Snapshot; resumed {
-		r.running.Go(func() { r.machine.checkSnapshot(snapshot) })
+		r.running.Go(func() { r.machine.checkSkipped(snapshot, applied) })
 	}
 	r.running.Go(func() { r.apply(older) })
 	for _, f := range []func(){r.receive, r.watch, r.driver.run, r.disk.run, r.sender.run, r.vote.run} {

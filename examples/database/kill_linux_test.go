@@ -7,7 +7,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"maps"
 	"math/rand/v2"
 	"os"
@@ -102,19 +101,22 @@ func optionsFor(all ...*process) client.Options {
 	return o
 }
 
-// await returns when the replica answers queries.
-func (p *process) await() {
-	testenv.Must(p.t, send(optionsFor(p), []byte("list 1000000000"), io.Discard))
+// send returns the replica's answer.
+func (p *process) send(command string) string {
+	var answer strings.Builder
+	testenv.Must(p.t, send(testenv.Context(p.t), optionsFor(p), []byte(command), &answer))
+	return answer.String()
 }
+
+// await returns when the replica answers queries.
+func (p *process) await() { p.send("list 1000000000") }
 
 // rows returns the quoted texts of a replica by their ids.
 func (p *process) rows() map[string]string {
 	rows := map[string]string{}
 	for from := "0"; ; {
-		var page strings.Builder
-		testenv.Must(p.t, send(optionsFor(p), []byte("list "+from), &page))
 		before := len(rows)
-		for line := range strings.Lines(page.String()) {
+		for line := range strings.Lines(p.send("list " + from)) {
 			id, text, _ := strings.Cut(strings.TrimSpace(line), " ")
 			from, rows[id] = id, text
 		}

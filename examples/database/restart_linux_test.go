@@ -38,10 +38,9 @@ func benchmarkRestart(b *testing.B, megabytes int) {
 	rows := load(p, megabytes)
 	var times, written, read []float64
 	insert := func() {
-		var id strings.Builder
-		testenv.Must(b, send(optionsFor(p), []byte("insert x"), &id))
-		if rows++; id.String() != fmt.Sprintln(rows) {
-			b.Fatalf("row %d gets the id %s", rows, &id)
+		id := p.send("insert x")
+		if rows++; id != fmt.Sprintln(rows) {
+			b.Fatalf("row %d gets the id %s", rows, id)
 		}
 	}
 	for unfinished := []string{""}; len(unfinished) > 0; { // an interrupted snapshot would be repeated

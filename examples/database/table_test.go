@@ -58,7 +58,7 @@ func TestImportedRowsAndTimersSurviveRestarts(t *testing.T) {
 			defer r.Close()
 			var got strings.Builder
 			for _, command := range commands {
-				if err := send(client.Options{Dial: r.Dial}, []byte(command), &got); err != nil {
+				if err := send(testenv.Context(t), client.Options{Dial: r.Dial}, []byte(command), &got); err != nil {
 					fmt.Fprintln(&got, err)
 				}
 			}
