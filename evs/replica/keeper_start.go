@@ -94,7 +94,7 @@ func (m *machine) checkSkipped(s replication.SnapshotInfo, last uint64) {
 		return
 	}
 	if m.readSkipped(s, last) != nil && m.stopped.Err() == nil && m.driver.status().Snapshot == s.Index {
-		m.log.Warn("the last snapshot or the log after it cannot be read, so the replica takes a new one; check the disk")
+		m.log.Warn("the snapshot or the log cannot be read, so the replica takes a new snapshot; check the disk")
 		m.awaitSnapshot(m.stopped, s.Index+1) // it fails only if the replica ends
 	}
 }

@@ -43,7 +43,8 @@ const mapBytes = min(64<<30, math.MaxInt/4)
 
 func (d *database) Recover() (checkpoint []byte, err error) {
 	d.close()
-	if d.db, err = bolt.Open(d.path, 0o600, &bolt.Options{Timeout: time.Second, InitialMmapSize: mapBytes}); err != nil {
+	d.db, err = bolt.Open(d.path, 0o600, &bolt.Options{Timeout: time.Second, InitialMmapSize: mapBytes})
+	if err != nil {
 		return nil, err
 	}
 	if err := d.begin(); err != nil {

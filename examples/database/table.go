@@ -87,7 +87,7 @@ func (t *table) execute(s *replica.Step, command []byte) []byte {
 func (t *table) insert(text []byte) (id []byte) {
 	t.meta.LastID++
 	k := key(t.meta.LastID)
-	// bbolt keeps the value until the commit. Until then it would report a nil value as missing, and afterwards as empty.
+	// bbolt keeps the value until the commit, and would report a nil value as missing until then.
 	check(t.rows.Put(k, append([]byte{}, text...)))
 	t.meta.Sum += checksum(k, text)
 	return strconv.AppendUint(nil, t.meta.LastID, 10)

@@ -14,7 +14,7 @@ import (
 //
 //	magic | the fields, Progress.Switched | a snapshot without the machine's state | CRC-32C of all before it 4
 type Checkpoint struct {
-	Token    uint64 // random number that the replica's directory has as long as the database may be used; never valid if 0
+	Token    uint64 // random number that the replica's directory has while the database may be used; 0 = invalid
 	Lineage  uint64
 	Snapshot uint64 // index of the last snapshot that was begun or restored
 	Logged   int64  // bytes of log that were applied since that snapshot
@@ -67,7 +67,8 @@ func (s *Sessions) Resume(sessions []byte, stored *Stored) error {
 	case err != nil || r.bad || switched > index:
 		return errCheckpoint
 	case index < stored.Snapshot.Index:
-		return fmt.Errorf("the database ends with entry %d, and the log begins after entry %d", index, stored.Snapshot.Index)
+		return fmt.Errorf("the database ends with entry %d, and the log begins after entry %d",
+			index, stored.Snapshot.Index)
 	case !known || p != next.last:
 		return fmt.Errorf("the database has entry %d, which had not reached the log on disk", index)
 	}

@@ -23,7 +23,9 @@ func TestCheckpointIsUsedOnlyIfTheLogHasItsEntry(t *testing.T) {
 	}
 	epoch, index := s.last.epoch, s.last.index
 	for p, why := range map[position]string{
-		{epoch, index + 1}: "the log begins after", {epoch, index - 1}: "not reached", {epoch + 1, index}: "not reached",
+		{epoch, index + 1}: "the log begins after",
+		{epoch, index - 1}: "not reached",
+		{epoch + 1, index}: "not reached",
 	} {
 		next := Sessions{Rules: s.Rules}
 		err := next.Resume(sessions, storedAt(p))
