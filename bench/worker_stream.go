@@ -36,7 +36,8 @@ type streamLoad struct {
 	*callers
 	t       *schedule
 	payload []byte
-	sentAt  []int64 // in a flood, the times of the commands in flight, as a ring
+	window  uint64                // most commands in flight
+	sentAt  [replica.Window]int64 // in a flood, the times of the commands in flight, as a ring
 
 	measuresGap bool
 }
@@ -53,7 +54,7 @@ func (c *callers) stream(ctx context.Context, _ int, t *schedule) error {
 	}
 	defer alarm.Close()
 	l := &streamLoad{callers: c, t: t, payload: c.command(0, 0), measuresGap: c.a.Scenario.measuresGap()}
-	l.sentAt = make([]int64, cmp.Or(c.a.Scenario.InFlight, min(replica.Window, 1+streamBytes/len(l.payload))))
+	l.window = uint64(cmp.Or(c.a.Scenario.InFlight, min(replica.Window, 1+streamBytes/len(l.payload))))
 	if err := alarm.await(t.First); err != nil {
 		return err
 	}
@@ -70,7 +71,7 @@ func (c *callers) stream(ctx context.Context, _ int, t *schedule) error {
 func (l *streamLoad) slot(n uint64) int64 {
 	switch {
 	case l.t.Interval == 0:
-		return l.sentAt[n%uint64(len(l.sentAt))]
+		return l.sentAt[n%replica.Window]
 	case l.a.Scenario.Via == "poll": // like an echo with Poll, it needs no bursts
 		return l.t.First + int64(float64(n)*l.t.Interval)
 	}
@@ -79,9 +80,10 @@ func (l *streamLoad) slot(n uint64) int64 {
 
 // sendDue sends the commands that are due and fit into the window. It reports whether the schedule has more.
 func (l *streamLoad) sendDue(present int64, send func([]byte) error) (more bool, err error) {
-	window := uint64(len(l.sentAt))
-	for n := l.given.Load(); n-l.answered.Load() < window; n = l.given.Add(1) {
-		l.sentAt[n%window] = present
+	n := l.given.Load()
+	defer func() { l.given.Store(n) }()
+	for ; n-l.answered.Load() < l.window; n++ {
+		l.sentAt[n%replica.Window] = present
 		slot := l.slot(n)
 		if l.t.over(slot, present) && n > 0 {
 			return false, nil
@@ -97,12 +99,15 @@ func (l *streamLoad) sendDue(present int64, send func([]byte) error) (more bool,
 	return true, nil
 }
 
-// record notes the answer to the oldest command in flight.
-func (l *streamLoad) record(at int64) {
-	if t, slot := l.t, l.slot(l.answered.Add(1)-1); slot >= t.Warm && slot < t.End {
-		l.latency.RecordValue(min(at-slot, int64(time.Minute))) // the only error is a value beyond the limits
-		part := &l.peaks[(slot-t.Warm)*parts/(t.End-t.Warm)]
-		*part = max(*part, at-slot)
+// record notes the answers to the oldest commands in flight.
+func (l *streamLoad) record(count uint64, at int64) {
+	first := l.answered.Add(count) - count
+	for i := range count {
+		if t, slot := l.t, l.slot(first+i); slot >= t.Warm && slot < t.End {
+			l.latency.RecordValue(min(at-slot, int64(time.Minute))) // the only error is a value beyond the limits
+			part := &l.peaks[(slot-t.Warm)*parts/(t.End-t.Warm)]
+			*part = max(*part, at-slot)
+		}
 	}
 	if l.measuresGap {
 		l.measureGap(at, l.t)
@@ -112,14 +117,20 @@ func (l *streamLoad) record(at int64) {
 // flood sends a command for each answer.
 func (l *streamLoad) flood(ctx context.Context, s streamer) error {
 	send := func(command []byte) error { return s.Send(ctx, command) }
-	for at := now(); ; l.record(at) {
+	// Like a flood of messages, it does not read the clock for each command. A group is a small part of the window.
+	group := 1 + l.window/256
+	for at := now(); ; {
 		if _, err := l.sendDue(at, send); err != nil || l.answered.Load() == l.given.Load() {
 			return err
 		}
-		if err := s.Receive(ctx); err != nil {
-			return err
+		n := min(group, l.given.Load()-l.answered.Load())
+		for range n {
+			if err := s.Receive(ctx); err != nil {
+				return err
+			}
 		}
 		at = now()
+		l.record(n, at)
 	}
 }
 
@@ -132,7 +143,7 @@ func (l *streamLoad) pace(ctx context.Context, s streamer, alarm *alarm) (err er
 	receiver.Go(func() {
 		err := s.Receive(ctx)
 		for ; err == nil; err = s.Receive(ctx) {
-			l.record(now())
+			l.record(1, now())
 		}
 		cancel(err)
 	})
@@ -164,9 +175,8 @@ func (l *streamLoad) poll(ctx context.Context, s *replica.Stream) error {
 		if err != nil {
 			return err
 		}
-		at = now()
-		for range n {
-			l.record(at)
+		if at = now(); n > 0 {
+			l.record(uint64(n), at)
 		}
 	}
 	return ctx.Err()

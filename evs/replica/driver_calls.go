@@ -61,7 +61,12 @@ func (d *driver) await(ctx context.Context, what call) ([]byte, error) {
 }
 
 // refusal returns why no call is accepted now, or nil. The caller holds d.mu.
-func (d *driver) refusal() error { return cmp.Or(d.failed, d.lack.err) }
+func (d *driver) refusal() error {
+	if d.failed != nil { // cmp.Or would call the runtime to compare, for each command
+		return d.failed
+	}
+	return d.lack.err
+}
 
 // flush submits the batches that are due after new requests, and leaves early ones to run. The caller holds d.mu.
 func (d *driver) flush() {

@@ -1,15 +1,13 @@
 package replica
 
 import (
-	"cmp"
+	"bytes"
 	"context"
 	"errors"
 	"iter"
-	"sync"
 
 	"stampede/evs"
 	"stampede/evs/replica/client"
-	"stampede/internal/replication"
 )
 
 // Window is the most commands of a Stream whose results were not received yet.
@@ -28,9 +26,6 @@ type Stream struct {
 	d       *driver
 	spinner *spinner // nil without Options.Spin
 	window  streamWindow
-
-	copying sync.Mutex
-	copies  replication.Slab[byte] // memory for the results that are returned
 }
 
 // NewStream returns a new Stream. It needs no Stepper, no round trip and no state at other replicas.
@@ -70,7 +65,10 @@ func (s *Stream) send(command []byte) (number uint64, err error) {
 	if err := d.refusal(); err != nil {
 		w.end(d.core, err, err)
 	}
-	if err := cmp.Or(w.sendErr, d.callers.checkLength(command)); err != nil {
+	if err = w.sendErr; err == nil {
+		err = d.callers.checkLength(command)
+	}
+	if err != nil {
 		d.callers.ended.errors.Add(1)
 		return 0, err
 	}
@@ -78,7 +76,7 @@ func (s *Stream) send(command []byte) (number uint64, err error) {
 		return 0, evs.ErrQueueFull
 	}
 	// While the program polls, its next Poll submits all new commands as one batch.
-	if w.add(command, d.lifetime); s.spinner == nil || !s.spinner.resting.Load() {
+	if w.add(command, d.lifetime) && (s.spinner == nil || !s.spinner.resting.Load()) {
 		d.flush()
 	}
 	return w.sent, nil
@@ -103,7 +101,7 @@ func (s *Stream) Results(ctx context.Context) iter.Seq2[Result, error] {
 func (s *Stream) Receive(ctx context.Context) (Result, error) {
 	var one [1]Result
 	_, err := s.receive(ctx, one[:], true)
-	s.copyData(one[:])
+	copyLong(one[:])
 	return one[0], err
 }
 
@@ -122,11 +120,11 @@ func (s *Stream) Poll(results []Result) (n int, err error) {
 	}
 	s.spinner.passForProgram()
 	n, err = s.receive(context.Background(), results, false)
-	s.copyData(results[:n])
+	copyLong(results[:n])
 	return n, err
 }
 
-// receive takes the next results. Their data still belongs to the replica.
+// receive takes the next results. The data of long ones still belongs to the replica.
 func (s *Stream) receive(ctx context.Context, results []Result, wait bool) (n int, err error) {
 	d, w := s.d, &s.window
 	d.mu.Lock()
@@ -146,12 +144,12 @@ func (s *Stream) receive(ctx context.Context, results []Result, wait bool) (n in
 	return 0, d.withProblem(ctx.Err())
 }
 
-// copyData replaces the data of results by copies. They may be long, so it runs without the driver's lock.
-func (s *Stream) copyData(results []Result) {
-	s.copying.Lock()
-	defer s.copying.Unlock()
+// copyLong copies the results that are too long to be copied under the driver's lock.
+func copyLong(results []Result) {
 	for i := range results {
-		results[i].Data = s.copies.Clone(results[i].Data, replication.SmallBlock)
+		if r := &results[i]; len(r.Data) > shortResult {
+			r.Data = bytes.Clone(r.Data)
+		}
 	}
 }
 

@@ -14,7 +14,8 @@ import (
 type streamWindow struct {
 	callers *callers
 	lane    lane[streamPart]
-	buffer  replication.Batch // memory in which the commands of the next batch can collect
+	buffer  replication.Batch      // memory in which the commands of the next batch can collect
+	copies  replication.Slab[byte] // memory for the short results that are returned
 
 	// The numbers of the last command that was accepted, that was given to the core, and whose result was taken.
 	sent, submitted, received uint64
@@ -35,8 +36,12 @@ type streamPart struct {
 	next    *batch[streamPart]
 }
 
-// maxStreamBytes is the size of the unanswered commands at which Send blocks.
-const maxStreamBytes = 16 << 20
+const (
+	// maxStreamBytes is the size of the unanswered commands at which Send blocks.
+	maxStreamBytes = 16 << 20
+	// shortResult is the length up to which take copies a result.
+	shortResult = 512
+)
 
 func (w *streamWindow) init(l *callers, mu *sync.Mutex) {
 	w.callers, w.room, w.arrived = l, newCondition(mu), newCondition(mu)
@@ -45,8 +50,8 @@ func (w *streamWindow) init(l *callers, mu *sync.Mutex) {
 
 func (w *streamWindow) full() bool { return w.sent-w.received >= Window || w.bytes >= maxStreamBytes }
 
-// add copies a command into a batch.
-func (w *streamWindow) add(command []byte, clock *lifetime) {
+// add copies a command into a batch. It reports whether a batch may have become due, because one is new or full.
+func (w *streamWindow) add(command []byte, clock *lifetime) bool {
 	size := len(command) + replication.CommandOverhead
 	b := w.lane.open(size)
 	if b == nil {
@@ -60,6 +65,7 @@ func (w *streamWindow) add(command []byte, clock *lifetime) {
 	b.grow(1, size)
 	w.sent, w.bytes = w.sent+1, w.bytes+size
 	w.callers.unanswered++
+	return b.count == 1 || b.bytes >= w.lane.limit
 }
 
 // submit gives a batch to the core.
@@ -104,8 +110,12 @@ func (w *streamWindow) hasResult() bool { return w.oldest != nil && w.oldest.dat
 func (w *streamWindow) take(results []Result) (n int) {
 	for ; n < len(results) && w.hasResult(); n++ {
 		b := w.oldest
+		data := b.data.results[0]
+		if len(data) > 0 && len(data) <= shortResult {
+			data = w.copies.Clone(data, replication.SmallBlock)
+		}
 		w.received++
-		results[n] = Result{Number: w.received, Data: b.data.results[0]}
+		results[n] = Result{Number: w.received, Data: data}
 		if b.data.results = b.data.results[1:]; len(b.data.results) == 0 {
 			w.oldest = b.data.next
 			b.recycle()
