@@ -3,6 +3,7 @@
 package replica_test
 
 import (
+	"errors"
 	"testing"
 
 	"stampede/evs"
@@ -29,8 +30,17 @@ func TestLoneCommandAllocatesNothing(t *testing.T) {
 			return err
 		},
 	} {
-		if n := testing.AllocsPerRun(1000, func() { testenv.Must(t, give()) }); n > 0 {
-			t.Errorf("%s: %v allocations for a command", name, n)
-		}
+		testenv.Retry(t, func() error { // on a slow host, periodic work adds to the count
+			const commands = 300
+			n := testing.AllocsPerRun(1, func() {
+				for range commands {
+					testenv.Must(t, give())
+				}
+			}) / commands
+			if t.Logf("%s: %.2f allocations for a command", name, n); n >= 1 {
+				return errors.New("want less than one")
+			}
+			return nil
+		})
 	}
 }

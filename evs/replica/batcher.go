@@ -2,6 +2,7 @@ package replica
 
 import (
 	"slices"
+	"time"
 
 	"stampede/internal/replication"
 )
@@ -27,6 +28,9 @@ const (
 	earlyDepth = 16
 	// earlyBytes is the same limit in bytes. With more under way, larger batches gain more than an early start.
 	earlyBytes = batchBytes / 4
+	// earlySpacing is how long after a batch Stream.Poll submits none early. Otherwise the polling goroutine would
+	// always be sending, and the acknowledgements would wait for it.
+	earlySpacing = 100 * time.Microsecond
 )
 
 // batch is a number of requests. T holds them, and what their source needs for the answer.

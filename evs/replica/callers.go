@@ -26,6 +26,7 @@ type callers struct {
 	commands     lane[callList]      // calls of Do
 	singles      lane[callList]      // calls that need a batch of their own, such as DoAs
 	reads        lane[callList]
+	polled       bool                   // whether the program calls Stream.Poll, which then alone submits the batches of Streams
 	times        perf.Histogram         // latency of commands from call to result, in ns
 	unanswered   int                    // number of commands in open Streams that have no result yet
 	bodies       replication.Slab[byte] // memory for the log entries that this replica submits
@@ -148,7 +149,7 @@ func (l *callers) add(c *call) {
 // due reports whether there is something to submit now, with or without early batches.
 func (l *callers) due(c *replication.Core, early bool) bool {
 	idle := early && !c.HasBacklog()
-	commands := l.local.next(idle) != nil || l.streamed.next(idle) != nil || l.outside.next(idle) != nil
+	commands := l.local.next(idle) != nil || !l.polled && l.streamed.next(idle) != nil || l.outside.next(idle) != nil
 	return (commands || l.asked.next(early) != nil) && c.Ready()
 }
 
@@ -156,7 +157,9 @@ func (l *callers) due(c *replication.Core, early bool) bool {
 func (l *callers) submit(c *replication.Core, now int64) {
 	l.asked.submit(c, now, true)
 	l.local.submit(c, now, !c.HasBacklog())
-	l.streamed.submit(c, now, !c.HasBacklog())
+	if !l.polled {
+		l.streamed.submit(c, now, !c.HasBacklog())
+	}
 	l.outside.submit(c, now, !c.HasBacklog())
 }
 

@@ -20,20 +20,22 @@ type driver struct {
 	toMachine *workQueue
 	early     chan struct{} // wakes run
 
-	mu       sync.Mutex
-	core     *replication.Core
-	out      replication.Output
-	callers  callers
-	yielding bool // whether run is about to submit the early batches
-	timer    *time.Timer
-	due      int64  // time at which the timer fires
-	applied  uint64 // index of the last entry that the machine has applied
-	version  int    // version of the service's rules after that entry
-	noWait   bool
-	lack     lack
-	progress progress
-	lag      lag
-	failed   error
+	mu        sync.Mutex
+	core      *replication.Core
+	out       replication.Output
+	callers   callers
+	ack       delayedAck
+	yielding  bool  // whether run is about to submit the early batches
+	nextEarly int64 // time from which Stream.Poll may submit another batch early
+	timer     *time.Timer
+	due       int64  // time at which the timer fires
+	applied   uint64 // index of the last entry that the machine has applied
+	version   int    // version of the service's rules after that entry
+	noWait    bool
+	lack      lack
+	progress  progress
+	lag       lag
+	failed    error
 }
 
 // never is a time that is not reached.
@@ -90,7 +92,7 @@ func (d *driver) deliver(events []evs.Event) error {
 			d.core.Regular(now, replication.ConfigID{Epoch: id.Epoch, Rep: uint32(id.Rep), RepIncarnation: id.RepIncarnation}, members)
 		}
 	}
-	d.step()
+	d.stepWith(d.callers.waiter != nil && d.callers.any() && areOwnOrdered(events, d.core.Self))
 	return d.failed
 }
 
@@ -122,7 +124,10 @@ func (d *driver) finish(o *outcome) (direct *pipeline, err error) {
 }
 
 // step does what the core wants. The caller holds d.mu, and calls it after each input to the core.
-func (d *driver) step() {
+func (d *driver) step() { d.stepWith(false) }
+
+// stepWith is step with the choice to delay an acknowledgement: see delayedAck.
+func (d *driver) stepWith(mayDelayAck bool) {
 	if d.failed != nil {
 		return
 	}
@@ -136,7 +141,7 @@ func (d *driver) step() {
 		d.fail(conflict{o.Failed})
 		return
 	}
-	d.sender.add(o.Messages)
+	d.send(o.Messages, mayDelayAck)
 	for _, serial := range o.Dropped {
 		d.callers.drop(serial)
 	}

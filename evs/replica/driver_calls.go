@@ -79,14 +79,24 @@ func (d *driver) flush() {
 	}
 }
 
-// submit submits all batches that are due, including early ones.
-func (d *driver) submit() {
+// submitPolled submits the batches of Streams for a call of Stream.Poll. Until endPolling, nothing else does, so that
+// all commands between two calls share a batch.
+func (d *driver) submitPolled() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.callers.due(d.core, true) {
+	streamed := &d.callers.streamed
+	if d.callers.polled = true; streamed.next(true) == nil || !d.core.Ready() {
+		return
+	}
+	now := d.now()
+	if early := now >= d.nextEarly && !d.core.HasBacklog(); streamed.next(early) != nil {
+		streamed.submit(d.core, now, early)
+		d.nextEarly = now + int64(earlySpacing)
 		d.step()
 	}
 }
+
+func (d *driver) endPolling() { d.update(func(*replication.Core, int64) { d.callers.polled = false }) }
 
 // run submits early batches until the replica ends. It first yields to the goroutines that are ready to run, which may
 // add their requests. If that takes long, the next input of the core submits them.

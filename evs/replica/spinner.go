@@ -27,7 +27,6 @@ type spinner struct {
 	err     error        // reason why the machine has ended; nil while it runs
 	pollers atomic.Int32 // number of goroutines of the program that are in Stream.Poll
 	polled  atomic.Bool  // whether Stream.Poll was called in the present restInterval
-	resting atomic.Bool  // whether the replica's own goroutine leaves the polling to the program
 
 	receiving chan struct{}                      // full while one of the two goroutines takes the handle's events
 	passes    atomic.Uint64                      // number of times that the polling goroutine has released the handle
@@ -87,6 +86,7 @@ func (s *spinner) poll() {
 		// What the events make this replica say leaves with the next Poll. That comes before the commands are
 		// applied, unless callers wait here: each replica serves first those who wait for it.
 		due := s.hasWork()
+		s.driver.sendOverdueAck()
 		n, err := s.handle.Poll(s.events)
 		if err == nil {
 			err = s.deliver(s.events[:n])

@@ -23,7 +23,6 @@ func (s *spinner) run() error {
 
 // rest gives up the turn for as long as the program polls.
 func (s *spinner) rest() {
-	s.resting.Store(true)
 	s.turn <- struct{}{}
 	tick := time.NewTicker(restInterval)
 	defer tick.Stop()
@@ -36,8 +35,7 @@ func (s *spinner) rest() {
 		}
 	}
 	<-s.turn
-	s.resting.Store(false)
-	s.driver.submit()
+	s.driver.endPolling()
 }
 
 // pass polls, and lets the machine do its work. The caller has the turn.
@@ -69,7 +67,7 @@ func (s *spinner) tryPass() bool {
 	}
 	defer func() { s.turn <- struct{}{} }()
 	if s.err == nil {
-		s.driver.submit()
+		s.driver.submitPolled()
 		s.pass()
 		s.polled.Store(true)
 	}

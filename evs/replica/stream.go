@@ -75,8 +75,7 @@ func (s *Stream) send(command []byte) (number uint64, err error) {
 	if w.full() {
 		return 0, evs.ErrQueueFull
 	}
-	// While the program polls, its next Poll submits all new commands as one batch.
-	if w.add(command, d.lifetime) && (s.spinner == nil || !s.spinner.resting.Load()) {
+	if w.add(command, d.lifetime) {
 		d.flush()
 	}
 	return w.sent, nil

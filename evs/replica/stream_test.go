@@ -237,3 +237,20 @@ func TestPollNeedsSpin(t *testing.T) {
 		}
 	})
 }
+
+// Replica 2 needs the acknowledgement of replica 1, which delays it, and hears nothing for a long time.
+func TestSpinningReplicaAcknowledgesItsOwnCommandBeforeTheAnswer(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		const hop = 20 * time.Millisecond
+		applied := make(chan time.Time, 1)
+		m := wrong{counters{}, func([]byte) []byte { applied <- time.Now(); return nil }}
+		r := openVoters(t, c, replica.Options{Spin: true}, counters{}, m)[0]
+		c.Disturb(evstest.Faults{Delay: hop})
+		time.Sleep(5 * hop)
+		began := time.Now()
+		countA(t, r, "1")
+		if took := (<-applied).Sub(began); took >= 2*hop {
+			t.Errorf("the other replica has applied the command after %v", took)
+		}
+	})
+}

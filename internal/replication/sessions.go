@@ -168,8 +168,10 @@ func (s *Sessions) run(b Batch, count, skip, room int, apply func([]byte) []byte
 			break
 		}
 		r := apply(command)
-		s.digest = crc32.Update(s.digest+uint32(len(r)), castagnoli, r)
-		all = append(all, r...)
+		if len(r) > 0 {
+			s.digest = crc32.Update(s.digest+uint32(len(r)), castagnoli, r)
+			all = append(all, r...)
+		}
 		results = append(results, r)
 	}
 	block := all
