@@ -17,6 +17,8 @@ import (
 // So the load decides the size of batches. Commands collect while the replica's disk or machine is busy (callers.due),
 // and while other goroutines wait for a core (driver.run).
 //
+// A Stream may hold its batch back for a moment: see earlySpacing and streamWindow.plug.
+//
 // The driver's lock guards all of this.
 
 const (
@@ -39,6 +41,7 @@ type batch[T any] struct {
 	count, bytes int
 	serial       uint64 // 0 until the batch is submitted
 	early        bool
+	pushed       bool // whether the batch counts as full, because its source has no more to add
 	data         T
 }
 
@@ -50,6 +53,7 @@ type lane[T any] struct {
 	submit  func(c *replication.Core, now int64, b *batch[T]) (serial uint64)
 
 	waiting  []*batch[T]
+	plugged  bool        // whether more requests are about to come, so that only full batches are submitted
 	underWay int         // number of submitted batches that have requests and no answer
 	early    int         // those of them that were submitted early
 	list     *[]*lane[T] // the list of the batcher that has this lane, or nil
@@ -111,11 +115,19 @@ func (l *lane[T]) clear() (waiting []*batch[T]) {
 	return waiting
 }
 
+// unplug makes all batches that wait due.
+func (l *lane[T]) unplug() {
+	if l.plugged = false; len(l.waiting) > 0 {
+		l.waiting[len(l.waiting)-1].pushed = true
+	}
+	l.schedule()
+}
+
 // schedule puts the lane into the list that fits its first batch.
 func (l *lane[T]) schedule() {
 	var list *[]*lane[T]
-	if len(l.waiting) > 0 {
-		full := len(l.waiting) > 1 || l.waiting[0].bytes >= l.limit
+	if len(l.waiting) > 1 || len(l.waiting) == 1 && !l.plugged {
+		full := len(l.waiting) > 1 || l.waiting[0].bytes >= l.limit || l.waiting[0].pushed
 		if l.underWay == 0 || full && l.underWay-l.early < l.window {
 			list = &l.batcher.ready
 		} else if !full && l.waiting[0].count > 0 {

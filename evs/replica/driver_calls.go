@@ -85,7 +85,7 @@ func (d *driver) submitPolled() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	streamed := &d.callers.streamed
-	if d.callers.polled = true; streamed.next(true) == nil || !d.core.Ready() {
+	if d.callers.polled = true; streamed.next(true) == nil || !d.core.Ready() || d.failed != nil {
 		return
 	}
 	now := d.now()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"time"
 
 	"stampede/evs"
 	"stampede/evs/replica/client"
@@ -32,6 +33,10 @@ type Stream struct {
 func (r *Replica) NewStream() *Stream {
 	s := &Stream{d: &r.driver, spinner: r.spinner}
 	s.window.init(&r.driver.callers, &r.driver.mu)
+	if !r.store.inMemory() {
+		s.window.plugTimer = time.AfterFunc(never, s.onPlugTimeout)
+		s.window.plugTimer.Stop()
+	}
 	return s
 }
 
@@ -138,7 +143,11 @@ func (s *Stream) receive(ctx context.Context, results []Result, wait bool) (n in
 		if w.receiveErr != nil || !wait {
 			return 0, w.receiveErr
 		}
-		w.arrived.wait(ctx, d.stopped)
+		if w.lane.plugged {
+			s.unplug() // which may end the stream
+		} else {
+			w.arrived.wait(ctx, d.stopped)
+		}
 	}
 	return 0, d.withProblem(ctx.Err())
 }

@@ -254,3 +254,35 @@ func TestSpinningReplicaAcknowledgesItsOwnCommandBeforeTheAnswer(t *testing.T) {
 		}
 	})
 }
+
+func TestCommandsThatFollowResultsShareABatchOnDisk(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		state := counters{}
+		slow := wrong{state, func([]byte) []byte { time.Sleep(time.Millisecond); return nil }} // so that Receive waits
+		o := replica.Options{Name: "streams", Voters: []evs.ProcessorID{1, 2}, Dir: t.TempDir()}
+		r, err := replica.Open(t.Context(), c.Handle(1), slow, o)
+		testenv.Must(t, err)
+		defer r.Close()
+		s := r.NewStream()
+		sendTimes(t, s, 10, "a") // one batch, because the service has not begun
+		o.Dir = t.TempDir()
+		other, err := replica.Open(t.Context(), c.Handle(2), counters{}, o)
+		testenv.Must(t, err)
+		defer other.Close()
+		var before uint64
+		for n := 1; n <= 30; n++ {
+			result, err := s.Receive(t.Context())
+			if wantCount(t, n, result, err); n == 1 {
+				before = r.Status().Last
+			}
+			sendTimes(t, s, 1, "a")
+		}
+		time.Sleep(time.Second) // the last commands leave without a call of Receive
+		entries := r.Status().Last - before
+		r.Peek(func() {
+			if state["a"] != 40 || entries != 3 {
+				t.Errorf("%d commands took effect, the last 30 in %d entries", state["a"], entries)
+			}
+		})
+	})
+}

@@ -3,6 +3,7 @@ package replica
 import (
 	"fmt"
 	"sync"
+	"time"
 
 	"stampede/internal/replication"
 )
@@ -22,8 +23,9 @@ type streamWindow struct {
 	// The ends of the list of submitted batches whose results were not all taken. oldest is nil if it is empty.
 	oldest, newest *batch[streamPart]
 
-	bytes               int   // size of the unanswered commands
-	sendErr, receiveErr error // what Send and Receive return after the end of the stream; nil before
+	bytes               int         // size of the unanswered commands
+	sendErr, receiveErr error       // what Send and Receive return after the end of the stream; nil before
+	plugTimer           *time.Timer // limits how long the lane is plugged; nil if the replica has no disk
 	room, arrived       condition
 }
 
@@ -93,6 +95,9 @@ func (w *streamWindow) answer(now int64, b *batch[streamPart], results [][]byte)
 	l.countResults(b.count, now-b.data.began)
 	if l.waiter != nil && w.arrived.waiting > 0 {
 		l.waiter.blocked.Store(true)
+	}
+	if b.count > 1 && w.arrived.waiting > 0 {
+		w.plug()
 	}
 	w.arrived.broadcast()
 	w.offerRoom()
