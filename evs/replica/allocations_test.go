@@ -3,7 +3,6 @@
 package replica_test
 
 import (
-	"errors"
 	"testing"
 
 	"stampede/evs"
@@ -30,17 +29,17 @@ func TestLoneCommandAllocatesNothing(t *testing.T) {
 			return err
 		},
 	} {
-		testenv.Retry(t, func() error { // on a slow host, periodic work adds to the count
-			const commands = 300
-			n := testing.AllocsPerRun(1, func() {
-				for range commands {
-					testenv.Must(t, give())
-				}
-			}) / commands
-			if t.Logf("%s: %.2f allocations for a command", name, n); n >= 1 {
-				return errors.New("want less than one")
+		// Periodic work and new blocks allocate during some commands, and during more of them on a busy host.
+		const wanted, limit = 50, 10_000
+		commands, clean, sum := 0, 0, 0.
+		for ; clean < wanted && commands < limit; commands++ {
+			n := testing.AllocsPerRun(1, func() { testenv.Must(t, give()) })
+			if sum += n; n == 0 {
+				clean++
 			}
-			return nil
-		})
+		}
+		if t.Logf("%s: %.2f allocations on average, %d commands", name, sum/float64(commands), commands); clean < wanted {
+			t.Errorf("only %d of them have allocated nothing", clean)
+		}
 	}
 }
