@@ -3,9 +3,11 @@ package replica
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"time"
 
 	"stampede/internal/replication"
+	"stampede/internal/replication/journal"
 )
 
 // resume lets a Keeper continue from its checkpoint, and reports whether it does. Otherwise the Machine is about to
@@ -93,8 +95,10 @@ func (m *machine) checkSkipped(s replication.SnapshotInfo, last uint64) {
 	case <-m.stopped.Done():
 		return
 	}
-	if m.readSkipped(s, last) != nil && m.stopped.Err() == nil && m.driver.status().Snapshot == s.Index {
-		m.log.Warn("the snapshot or the log cannot be read, so the replica takes a new snapshot; check the disk")
+	// Files are gone if a later snapshot has replaced them. The disk's goroutine notices any other removal.
+	if err := m.readSkipped(s, last); err != nil && !errors.Is(err, fs.ErrNotExist) && m.stopped.Err() == nil {
+		m.log.Warn("the snapshot or the log cannot be read, so the replica takes a new snapshot; check the disk",
+			"why", journal.WithoutAdvice(err))
 		m.awaitSnapshot(m.stopped, s.Index+1) // it fails only if the replica ends
 	}
 }

@@ -397,6 +397,23 @@ func TestKeeperReplacesDamagedFilesThatItsStartHasSkipped(t *testing.T) {
 	}
 }
 
+func TestKeeperDoesNotReportReplacedFilesAsDamaged(t *testing.T) {
+	withKeepers(t, func(k *keepers) {
+		k.crash(3)
+		k.start(3)
+		k.do(3, "x", "1:2")
+		r, s := k.replicas[3], k.replicas[3].Status()
+		synctest.Wait()
+		r.onDisk(func() { // a slow disk has removed the files, and the protocol does not know that yet
+			r.store.Compact(replication.SnapshotInfo{Index: s.Applied, Epoch: s.Epoch})
+			time.Sleep(checkDelay + time.Second)
+		})
+		if k.crash(1, 2, 3); strings.Contains(k.log.String(), "cannot be read") {
+			k.Error(k.log.String())
+		}
+	})
+}
+
 func TestRestartsOfAKeeperDoNotPostponeItsSnapshot(t *testing.T) {
 	withKeepers(t, func(k *keepers) {
 		index := k.replicas[3].Status().Snapshot

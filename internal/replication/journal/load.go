@@ -175,6 +175,9 @@ func numbered(name, prefix string) (uint64, bool) {
 
 const advice = ": move the directory away and start with an empty one; the replica then gets its state from the others, if they have a majority"
 
+// WithoutAdvice returns the text of an error for a caller that repairs the damage itself.
+func WithoutAdvice(err error) string { return strings.ReplaceAll(err.Error(), advice, "") }
+
 func damaged(name string, offset int64) error {
 	return fmt.Errorf("%s is damaged at byte %d%s", name, offset, advice)
 }
