@@ -26,7 +26,7 @@ var apart = [][]string{
 }
 
 // slowest are the other packages that start first, so that none of them runs alone at the end.
-var slowest = []string{"cmd/stampede", "evs/libevs", "evs", "evs/replica", "bench", "evs/python"}
+var slowest = []string{"cmd/stampede", "evs/libevs", "evs", "evs in a lab", "evs/replica", "bench", "evs/python"}
 
 // TestPostponed runs the tests that earlier steps have postponed, from the binaries that those have compiled. The
 // README's tests run as its reader, except for those that take long or need root.
@@ -46,6 +46,9 @@ func TestPostponed(t *testing.T) {
 		}
 		pkg, err := filepath.Rel(clone, job.Dir)
 		testenv.Must(t, err)
+		if slices.Contains(job.Env, "CI_STEP=sockets") {
+			pkg += " in a lab" // these jobs have no examples, so they need not wait for the package's others
+		}
 		jobs[pkg] = append(jobs[pkg], job)
 	}
 
