@@ -19,6 +19,7 @@ import (
 type fanout struct {
 	life    *lifetime
 	routing routing
+	changed changedHandles
 
 	mu         sync.Mutex
 	handles    []*local         // replaced when a handle is removed, so that the result of list stays as it is
@@ -31,6 +32,8 @@ type fanout struct {
 	view       *view
 	table      groups.Table  // which programs, at all members, have joined which groups
 	message    messageGroups // destination groups of the message that is being offered, indexed for matching
+	index      groupIndex
+	active     []*local // handles that a pass must visit; only the loop uses it
 }
 
 // view is a configuration as events refer to it.
@@ -42,6 +45,7 @@ const maxHandles = 1 << 15
 func newFanout(life *lifetime, self Member, inParts *bool) *fanout {
 	f := &fanout{life: life, self: self, inParts: inParts}
 	f.message.set = map[Group]struct{}{}
+	f.index.byGroup = map[Group][]*local{}
 	f.routing.spinner.Serves = true
 	return f
 }
@@ -60,7 +64,8 @@ func (f *fanout) add(h *local) error {
 	for f.lastID++; f.lastID == 0 || slices.ContainsFunc(f.handles, used); f.lastID++ {
 	}
 	h.id, h.inLoop.match.message = f.lastID, &f.message
-	f.handles = append(f.handles, h)
+	f.handles, h.inLoop.indexed = append(f.handles, h), noGroups
+	f.changed.add(h)
 	*f.inParts = *f.inParts || h.inParts
 	for _, c := range []*ConfigChange{f.current, f.transition} {
 		if c != nil {
@@ -75,6 +80,8 @@ func (f *fanout) remove(h *local) {
 	defer f.mu.Unlock()
 	if i := slices.Index(f.handles, h); i >= 0 {
 		f.handles = append(f.handles[:i:i], f.handles[i+1:]...)
+		h.removed = true
+		f.changed.add(h)
 		*f.inParts = slices.ContainsFunc(f.handles, func(h *local) bool { return h.inParts })
 	}
 }
@@ -149,6 +156,7 @@ func (f *fanout) endLoans(loans []*batch.Loan) {
 func (f *fanout) push(h *local, it item) {
 	if h.outlet == nil {
 		h.push(it)
+		f.changed.add(h)
 		return
 	}
 	if it.released != 0 && h.whenFull == OverflowBlock {
@@ -156,19 +164,6 @@ func (f *fanout) push(h *local, it item) {
 	}
 	f.tell([]*local{h}, it)
 	f.routing.flush()
-}
-
-// givenBack returns how many of all deliveries so far every handle has given back. Only the loop calls it.
-func (f *fanout) givenBack(all uint64) uint64 {
-	f.mu.Lock()
-	for _, h := range f.handles {
-		if h.outlet != nil && h.whenFull == OverflowBlock {
-			h.followOutlet()
-		}
-		all = min(all, h.givenBack())
-	}
-	f.mu.Unlock()
-	return all
 }
 
 // count fills in the counters of the handles' queues.
@@ -211,19 +206,19 @@ func (f *fanout) enter(c *member.Change, self Member, own netip.AddrPort) *Confi
 }
 
 // offer hands a run of messages to the handles that want one of them. number counts the deliveries. offer returns
-// how much work it did beyond one offer for each handle; see offersPerPass.
+// how much work it did; see offersPerPass.
 func (f *fanout) offer(d *order.Delivery, number uint64) (work int) {
 	f.message.groups = nil
-	for _, h := range f.handles {
-		switch joined := h.receives.Load(); {
-		case !joined.all && len(joined.groups) == 0 || !h.wants(joined, d):
-		case h.outlet != nil:
-			f.routing.offer(h, joined, number)
-		default:
-			h.offer(d, f.view, joined, number)
+	f.refresh()
+	receivers, work := f.index.receivers(d, f.handles)
+	for _, h := range receivers {
+		if f.activate(h); h.outlet != nil {
+			f.routing.offer(h, h.inLoop.indexed, number)
+		} else {
+			h.offer(d, f.view, h.inLoop.indexed, number)
 		}
 	}
-	return f.routing.routeMessages(d, f.view)
+	return work + f.routing.routeMessages(d, f.view)
 }
 
 // tell hands an item that is not a message to handles.
@@ -231,7 +226,9 @@ func (f *fanout) tell(handles []*local, it item) {
 	for _, h := range handles {
 		if h.outlet != nil {
 			f.routing.to = append(f.routing.to, h.outlet)
+			f.changed.add(h) // the outlet may become full, and the caller may not be the loop
 		} else {
+			f.activate(h)
 			h.inLoop.burst = append(h.inLoop.burst, it)
 		}
 	}
@@ -241,7 +238,7 @@ func (f *fanout) tell(handles []*local, it item) {
 // end lets the programs have the events of the pass, and releases the lock. The parameters are those of local.handOver.
 func (f *fanout) end(began int64, delays *perf.Histogram) {
 	f.routing.flush()
-	for _, h := range f.handles {
+	for _, h := range f.active {
 		h.handOver(began, delays)
 	}
 	f.mu.Unlock()

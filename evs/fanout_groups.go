@@ -110,5 +110,6 @@ func (f *fanout) setReceives(lists map[uint16][]Group, add bool) {
 			next = slices.DeleteFunc(next, func(g Group) bool { return slices.Contains(list, g) })
 		}
 		h.receives.Store(newFilter(before.all, next))
+		f.changed.add(h)
 	}
 }

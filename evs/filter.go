@@ -31,6 +31,9 @@ func (f *filter) matches(groups []Group) bool {
 	if f.all {
 		return len(groups) > 0
 	}
+	if f.isCheap(len(groups)) {
+		return slices.ContainsFunc(groups, func(g Group) bool { return slices.Contains(f.list, g) })
+	}
 	for i := range groups {
 		if _, ok := f.groups[groups[i]]; ok {
 			return true
@@ -38,6 +41,9 @@ func (f *filter) matches(groups []Group) bool {
 	}
 	return false
 }
+
+// isCheap reports whether comparing so many groups with all joined ones is faster than a lookup in a map.
+func (f *filter) isCheap(groups int) bool { return groups*len(f.list) <= 4 }
 
 // matcher remembers which sets of groups match a filter. Messages refer to a set by its
 // number, so that most of them need no look at the groups.
@@ -52,6 +58,9 @@ type matcher struct {
 func (m *matcher) matches(f *filter, s *order.Set) bool {
 	if m.filter == f && m.set == s {
 		return m.hit
+	}
+	if f.isCheap(len(s.Keys)) { // otherwise each of many handles would remember the sets of all others
+		return f.matches(fromWire(s.Keys))
 	}
 	if m.filter != f || len(m.known) > 4*batch.MaxSets {
 		m.filter, m.known = f, map[*order.Set]bool{}

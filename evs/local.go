@@ -65,6 +65,9 @@ type local struct {
 
 	backlogUntil int64 // time (ns) until which Poll returns queued events without network I/O, after they filled its buffer; or 0
 
+	changed bool // whether the handle is in fanout.changed, whose lock guards this field
+	removed bool // whether the handle has left fanout.handles; fanout.mu guards this field
+
 	server       atomic.Pointer[server]
 	awaitsQuorum bool // whether the function of Serve is due a QuorumKnown event; only the loop uses it
 }

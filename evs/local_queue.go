@@ -15,6 +15,11 @@ type loopSide struct {
 	last  uint64 // number of the newest delivery that was queued for the handle, counted like loop.handed
 	lag   lag
 	burst []item // events collected for the handle in this pass, which handOver moves to its receive queue
+
+	indexed  *filter // groups under which the handle is in fanout.index
+	found    uint64  // value of groupIndex.searches when the handle was last found
+	active   bool    // whether the handle is in fanout.active
+	unserved bool    // whether the handle was activated since the loop last ran its function of Serve
 }
 
 // eventQueue is the receive queue of a local handle, where the loop and the application meet. mu guards all its fields.

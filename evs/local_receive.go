@@ -320,6 +320,7 @@ func (h *local) serve(ctx context.Context, f func([]Event) error) error {
 	}
 	h.turn.servers.count.Add(1)
 	defer h.turn.servers.count.Add(-1)
+	h.fanout.changed.add(h)
 	h.mailbox.wake()
 	h.turn.recall()
 	var err error
@@ -344,6 +345,7 @@ func (h *local) runServer() {
 	if s == nil {
 		return
 	}
+	h.inLoop.unserved = false
 	for more := false; s.ctx.Err() == nil; more = true {
 		n, err := h.take(s.buf, false)
 		if h.awaitsQuorum && n < len(s.buf) && !h.fresh.isStale(h.clock) && h.fanout.configuration().Members != nil {

@@ -117,6 +117,7 @@ func (h *local) join(ctx context.Context, next *filter) error {
 	h.filter.Store(next)
 	if !h.changes || !sent {
 		h.receives.Store(next)
+		h.fanout.changed.add(h)
 	}
 	return nil
 }

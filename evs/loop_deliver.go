@@ -25,12 +25,13 @@ func (l *loop) distribute() {
 	}
 	handles := l.fanout.begin()
 	l.more = true
-	for offers := 0; offers < offersPerPass; offers += 1 + handles {
+	for offers := 0; offers < offersPerPass; offers++ {
 		if len(l.rest) == 0 {
 			var change *member.Change
 			change, l.rest = l.core.Next()
 			if change != nil {
 				l.enter(change)
+				offers += handles
 				continue
 			}
 			if len(l.rest) == 0 {
@@ -42,7 +43,7 @@ func (l *loop) distribute() {
 		l.rest = l.rest[1:]
 		l.handed++
 		if d.Control() {
-			offers += l.act(d)
+			offers += handles + l.act(d)
 		} else {
 			offers += l.fanout.offer(d, l.handed)
 		}

@@ -19,7 +19,7 @@ import (
 //	fanout.mu         the list of handles, the configuration and the groups
 //	sendQueue.mu      messages that wait to be sent, and the reference counts of chunks
 //	eventQueue.mu     the queue of one handle
-//	published.mu, controls.mu, mailbox.mu
+//	published.mu, controls.mu, mailbox.mu, changedHandles.mu
 //
 // The exception is a function of Serve that calls Join or Leave. It relies on no other goroutine being
 // blocked in these for the same handle.
@@ -178,12 +178,12 @@ type servers struct {
 	current   *local       // handle whose function runs; guarded by running
 }
 
-// run calls the function of each handle that is in Serve. Only the loop calls it.
+// run calls the function of each active handle that is in Serve. Only the loop calls it.
 func (s *servers) run(f *fanout) {
 	if s.count.Load() == 0 {
 		return
 	}
-	for _, h := range f.list() {
+	for _, h := range f.listActive() {
 		if h.server.Load() != nil {
 			s.running.Lock()
 			s.current = h

@@ -1,0 +1,93 @@
+package evs
+
+import (
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+)
+
+// A pass visits only the active handles: those that have new events, or hold deliveries. The loop activates a handle
+// when it gives it an event. Whoever changes a handle in another way adds it to changedHandles.
+
+// changedHandles lists the handles that were opened or closed, receive other groups, got an event outside a pass, or
+// have begun Serve. Any goroutine may add to it.
+type changedHandles struct {
+	any  atomic.Bool // whether list has an element
+	mu   sync.Mutex
+	list []*local
+}
+
+// add is called after the change.
+func (c *changedHandles) add(h *local) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !h.changed {
+		h.changed, c.list = true, append(c.list, h)
+		c.any.Store(true)
+	}
+}
+
+// drain calls f for each handle, and empties the list.
+func (c *changedHandles) drain(f func(*local)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, h := range c.list {
+		h.changed = false
+		f(h)
+	}
+	clear(c.list)
+	c.list = c.list[:0]
+	c.any.Store(false)
+}
+
+// refresh indexes and activates the handles that have changed. The loop calls it with the lock held.
+func (f *fanout) refresh() {
+	if !f.changed.any.Load() {
+		return
+	}
+	f.changed.drain(func(h *local) {
+		if h.removed {
+			f.index.set(h, noGroups)
+		} else {
+			f.index.set(h, h.receives.Load())
+			f.activate(h)
+		}
+	})
+}
+
+func (f *fanout) activate(h *local) {
+	if h.inLoop.unserved = true; !h.inLoop.active {
+		h.inLoop.active, f.active = true, append(f.active, h)
+	}
+}
+
+// listActive returns the active handles, until the next call of givenBack. Only the loop calls it.
+func (f *fanout) listActive() []*local {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.refresh()
+	return f.active
+}
+
+// givenBack returns how many of all deliveries so far every handle has given back, and deactivates the handles that
+// are idle. Only the loop calls it.
+func (f *fanout) givenBack(all uint64) uint64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.refresh()
+	f.active = slices.DeleteFunc(f.active, func(h *local) bool {
+		if h.removed {
+			return true
+		}
+		if h.outlet != nil && h.whenFull == OverflowBlock {
+			h.followOutlet()
+		}
+		back := h.givenBack()
+		all = min(all, back)
+		h.inLoop.active = back != math.MaxUint64 || h.full.Load() ||
+			(h.inLoop.unserved || h.awaitsQuorum) && h.server.Load() != nil
+		return !h.inLoop.active
+	})
+	return all
+}
