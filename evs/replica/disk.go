@@ -66,6 +66,9 @@ func (d *disk) run() {
 	defer d.dropIncoming()
 	check := time.NewTicker(time.Second)
 	defer check.Stop()
+	if d.store.inMemory() {
+		check.Stop()
+	}
 	for {
 		operation := d.write
 		select {

@@ -66,7 +66,7 @@ func New(now int64, c Config) *Core {
 	r.ledger = ledger{env: v, stall: stall}
 	r.exchange = exchange{env: v, out: out, ledger: l}
 	r.epoch = epoch{env: v, out: out, stall: stall, ledger: l, exchange: x, durables: map[uint32]durableReport{}}
-	r.supplier = supplier{env: v, out: out, ledger: l, exchange: x, epoch: e, peers: map[uint32]demand{}}
+	r.supplier = supplier{env: v, out: out, ledger: l, exchange: x, epoch: e, peers: map[uint32]*demand{}}
 	r.comparison = comparison{env: v, out: out, ledger: l, exchange: x, results: newTally(c.Self), states: newTally(c.Self)}
 	r.clocks = clocks{env: v, out: out, ledger: l, readings: map[uint32]reading{}}
 	r.requests = requests{env: v, out: out, stall: stall, ledger: l, exchange: x, epoch: e, clocks: &r.clocks, first: 1}
@@ -217,7 +217,7 @@ func (c *Core) deliverUnordered(from uint32, kind messageKind, lineage uint64, r
 		}
 	case pieceMessage:
 		if m := r.piece(); c.valid(r) {
-			c.epoch.onPiece(m)
+			c.epoch.onPiece(from, m)
 		}
 	case digestMessage:
 		if m := r.digest(); c.valid(r) {
@@ -299,7 +299,7 @@ func (c *Core) advanceVersions() {
 
 // versionsDeadline returns when advanceVersions has something to do without any other input.
 func (c *Core) versionsDeadline() int64 {
-	d := c.offers.sent + helloInterval
+	d := c.offers.due
 	if c.Versions.Max == 0 || c.exchange.phase != open || d <= c.now {
 		return never
 	}

@@ -187,6 +187,9 @@ func (e *epoch) commit() {
 		if len(sets) > 1 {
 			limit = sets[1].index
 		}
+		if limit <= e.ledger.Committed { // the service is idle
+			return
+		}
 		n := min(limit, e.acceptedByMajority(sets[0].ids))
 		if n <= e.ledger.Committed {
 			return

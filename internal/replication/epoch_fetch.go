@@ -13,7 +13,7 @@ type fetch struct {
 	tries int   // number of consecutive unanswered requests for missing data (Wants), which selects the replica to ask next
 
 	coming   SnapshotInfo // snapshot whose parts are arriving from another replica; its Index is 0 if there is none
-	source   uint32       // processor ID of the replica that sends, or has sent, the latest incoming snapshot; 0 = none yet
+	source   uint32       // processor ID of the replica that has sent the latest snapshot or entries; 0 = none yet
 	damaged  []uint32     // processor IDs of the replicas whose snapshots arrived damaged or stopped arriving; others are asked first
 	arrived  int64        // number of bytes of the incoming snapshot that have arrived
 	stored   int64        // number of bytes of the incoming snapshot that the application has stored
@@ -71,7 +71,7 @@ func (e *epoch) want() {
 	e.out.send(wantMessage, to, &m)
 }
 
-// source chooses whom to ask: the one whose snapshot arrives already, the owner of the base, which
+// source chooses whom to ask: the one whose data arrive already, the owner of the base, which
 // adopts the epoch at once, and then those who have said that they have adopted it.
 func (e *epoch) source() uint32 {
 	var list []uint32
@@ -122,7 +122,7 @@ func (e *epoch) heard(last bool) {
 
 // onPiece takes entries of the epoch. Those that are committed go into the log at once, and stay there whatever
 // comes. The others wait until there is no gap.
-func (e *epoch) onPiece(m piece) {
+func (e *epoch) onPiece(from uint32, m piece) {
 	if !e.exchange.isOpen(m.epoch) || e.follows {
 		return
 	}
@@ -141,6 +141,9 @@ func (e *epoch) onPiece(m piece) {
 			entry.Body = bytes.Clone(entry.Body)
 			e.fetched = append(e.fetched, entry)
 		}
+	}
+	if e.fetch.coming.Index == 0 {
+		e.fetch.source = from
 	}
 	e.heard(m.last)
 	e.keepCommitted(min(m.committed, e.reached()))

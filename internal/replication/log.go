@@ -18,6 +18,7 @@ type log struct {
 	evicted  uint64       // index of the entry just before the first one in memory
 	entries  []Entry
 	bytes    int        // length of the entries in memory, including entryBytes for each
+	appended int64      // length of all entries that were appended since the start, counted like bytes
 	ends     []position // position of each epoch's last log entry, ascending; the first ones may name entries that are gone
 	sets     []voterSet // the set of voters in force at the last committed entry, and all later sets in the log
 }
@@ -72,7 +73,8 @@ func (l *log) append(entries ...Entry) {
 		}
 	}
 	l.entries = append(l.entries, entries...)
-	l.bytes += entriesBytes(entries)
+	size := entriesBytes(entries)
+	l.bytes, l.appended = l.bytes+size, l.appended+int64(size)
 }
 
 // cut removes all entries after index, which is not less than the committed one.

@@ -1,6 +1,9 @@
 package replication
 
-import "encoding/binary"
+import (
+	"cmp"
+	"encoding/binary"
+)
 
 // A message begins with its kind and the lineage of its sender. Numbers are varints, except for
 // random ones. Messages of unknown kinds are dropped, so later versions can add some.
@@ -200,6 +203,14 @@ type want struct {
 	offset   uint64
 }
 
+// precedes reports whether m acknowledges less than another Want.
+func (m *want) precedes(other *want) bool {
+	return len(other.ends) > 0 && cmp.Or(
+		cmp.Compare(m.epoch, other.epoch), cmp.Compare(m.ends[0].index, other.ends[0].index),
+		cmp.Compare(m.ends[len(m.ends)-1].index, other.ends[len(other.ends)-1].index),
+		cmp.Compare(m.snapshot, other.snapshot), cmp.Compare(m.offset, other.offset)) < 0
+}
+
 func (r *reader) want() (m want) {
 	m.epoch = r.uint()
 	m.ends = make([]position, r.count(2))
@@ -225,7 +236,7 @@ type piece struct {
 	epoch     uint64
 	after     position
 	committed uint64
-	last      bool // whether this message of log entries ends the reply, so that the receiver must request any further entries
+	last      bool // whether the receiver must send a Want for further entries
 	entries   []Entry
 }
 
@@ -253,7 +264,7 @@ type part struct {
 	epoch    uint64
 	snapshot SnapshotInfo
 	offset   uint64
-	last     bool // whether this part of a snapshot ends the reply, so that the receiver must request any further parts
+	last     bool // whether the receiver must send a Want for further parts
 }
 
 func (r *reader) part() part { return part{r.uint(), r.snapshot(), r.uint(), r.bool()} }

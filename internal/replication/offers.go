@@ -24,11 +24,18 @@ type offers struct {
 	requests *requests
 
 	hellos   map[uint32]offer // the last one of each replica, including this one
-	sent     int64            // time of this replica's last Hello
+	due      int64            // time of this replica's next Hello
 	proposed proposal         // the last Switch that this replica has submitted
 }
 
 const helloInterval = 200e6 // in ns
+
+// untilHello returns the time until the wall clock shows the next multiple of helloInterval. So the Hellos of all
+// services on a host share wake-ups and datagrams. A timer that is slightly early must not cause two of them.
+func untilHello(wall int64) int64 {
+	const early = helloInterval / 100
+	return helloInterval + early - int64(uint64(wall+early)%helloInterval)
+}
 
 // offer is what a replica has offered in an epoch. A new replica may get it before it knows the lineage of its service.
 type offer struct {
@@ -54,9 +61,9 @@ func (o *offers) forgetAbsent() { maps.DeleteFunc(o.hellos, absent[offer](o.env)
 
 // tellHello sends a Hello if one is due. An epoch must be open.
 func (o *offers) tellHello() {
-	if o.hellos[o.env.Self].epoch != o.exchange.number || o.env.now >= o.sent+helloInterval {
+	if o.hellos[o.env.Self].epoch != o.exchange.number || o.env.now >= o.due {
 		m := hello{o.exchange.number, o.env.Versions, o.clocks.read()}
-		o.sent, o.hellos[o.env.Self] = o.env.now, offer{m.Versions, m.epoch, o.out.lineage}
+		o.due, o.hellos[o.env.Self] = o.env.now+untilHello(m.wall), offer{m.Versions, m.epoch, o.out.lineage}
 		o.out.send(helloMessage, 0, &m)
 	}
 }

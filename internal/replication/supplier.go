@@ -1,7 +1,6 @@
 package replication
 
-// window is the maximum number of messages, with entries or with parts of a snapshot, that answer one Want.
-const window = 8
+import "slices"
 
 // supplier answers the other replicas' Asks and Wants.
 type supplier struct {
@@ -11,44 +10,57 @@ type supplier struct {
 	exchange *exchange
 	epoch    *epoch
 
-	peers map[uint32]demand
+	peers map[uint32]*demand
 	loads []Load // for the next Output
 }
 
 // demand is what a peer waits for. Its epoch may not be open here yet, because it overtakes ordered messages.
 type demand struct {
-	ask   ask   // its epoch is 0 if there is none
-	want  want  // its epoch is 0 if there is none
-	asked int64 // time at which parts of the snapshot were last sent to the peer; 0 = not in this configuration
+	ask    ask   // its epoch is 0 if there is none
+	want   want  // its epoch is 0 if there is none
+	wanted int64 // time at which want arrived
+	asked  int64 // time at which the peer last got the snapshot or the log after it; 0 = not in this configuration
+
+	transfer transfer
 
 	loading bool    // whether entries are being read from disk for the peer
 	after   uint64  // index of the entry before those that are being read, or before those of older
 	older   []Entry // entries that were read from disk for the peer, and are not sent yet
 }
 
+func (u *supplier) peer(id uint32) *demand {
+	if u.peers[id] == nil {
+		u.peers[id] = new(demand)
+	}
+	return u.peers[id]
+}
+
 func (u *supplier) onAsk(from uint32, m ask) {
-	if p := u.peers[from]; m.epoch >= p.ask.epoch {
+	if p := u.peer(from); m.epoch >= p.ask.epoch {
 		p.ask = m
-		u.peers[from] = p
 	}
 }
 
+// onWant keeps the latest Want of a peer. Wants are unordered, and a transfer has several under way.
 func (u *supplier) onWant(from uint32, m want) {
-	if p := u.peers[from]; m.epoch >= p.want.epoch {
-		p.want = m
-		u.peers[from] = p
+	p := u.peer(from)
+	overtaken := m.precedes(&p.want) && u.env.now-p.wanted < u.repeatTimeout()
+	if m.epoch >= p.want.epoch && !overtaken {
+		p.want, p.wanted = m, u.env.now
 	}
 }
+
+// repeatTimeout is the time after which a Want without progress is due to the peer's timeout, which is twice as long.
+func (u *supplier) repeatTimeout() int64 { return u.env.StallTimeout / 4 }
 
 func (u *supplier) forget(peer uint32) { delete(u.peers, peer) }
 
 func (u *supplier) take(o *Output) { o.Loads, u.loads = u.loads, nil }
 
 func (u *supplier) loaded(l Load, entries []Entry) {
-	for id, p := range u.peers {
+	for _, p := range u.peers {
 		if p.loading && p.after == l.After {
 			p.loading, p.older = false, entries
-			u.peers[id] = p
 		}
 	}
 }
@@ -95,11 +107,10 @@ func (u *supplier) answerPeers() (need bool) {
 			_, inLog := l.match(p.want.ends)
 			if !inLog && (l.snapshot.Bytes == 0 || l.snapshot.Index < l.start.index || u.snapshotHidesFence()) {
 				need = true
-			} else if u.answerWant(id, &p) {
+			} else if u.answerWant(id, p) {
 				p.want = want{}
 			}
 		}
-		u.peers[id] = p
 	}
 	return need
 }
@@ -120,47 +131,67 @@ func (u *supplier) answerWant(id uint32, d *demand) bool {
 		u.sendParts(id, d, 0)
 		return true
 	}
-	entries := u.entriesAfter(p.index, d)
-	if len(entries) == 0 {
-		return false
-	}
-	for i := range window {
-		n, size := 0, 0
-		for n < len(entries) && (n == 0 || size+len(entries[n].Body) <= u.env.PartBytes) {
-			size += len(entries[n].Body) + entryBytes
-			n++
-		}
-		last := i == window-1 || n == len(entries)
-		u.out.send(pieceMessage, id, &piece{u.exchange.number, p, u.ledger.Committed, last, entries[:n]})
-		d.sent(n)
-		if last {
-			return true
-		}
-		p = position{entries[n-1].Epoch, p.index + uint64(n)}
-		entries = entries[n:]
-	}
-	return true
+	u.sendEntries(id, d, p.index)
+	return d.transfer.inFlight()
 }
 
-// sendParts lets the application send parts of the snapshot on disk.
-func (u *supplier) sendParts(id uint32, d *demand, offset int64) {
-	s := u.ledger.log.snapshot
-	d.asked = u.env.now
-	for i := range window {
-		n := min(int64(u.env.PartBytes), s.Bytes-offset)
-		last := i == window-1 || offset+n == s.Bytes
-		m := u.out.send(partMessage, id, &part{u.exchange.number, s, uint64(offset), last})
-		m.Part = Part{Snapshot: s, Offset: offset, Bytes: int(n)}
-		if last {
+// acknowledge passes a Want to the transfer, and returns the place at which to continue.
+func (u *supplier) acknowledge(id uint32, t *transfer, c content, place uint64) uint64 {
+	now, logged := u.env.now, u.ledger.log.appended
+	if t.limit == 0 || now-t.lastSent > transferTimeout {
+		*t = newTransfer(now, u.env.PartBytes, logged)
+	}
+	return t.acknowledge(now, c, place, u.repeatTimeout(), t.lags(logged) || u.needs(id))
+}
+
+// needs reports whether a peer is a voter, and the service has no majority without it.
+func (u *supplier) needs(peer uint32) bool {
+	upToDate := func(id uint32) bool { return id != peer && u.epoch.accepted(id) >= max(1, u.ledger.Committed) }
+	return slices.ContainsFunc(u.ledger.log.sets, func(s voterSet) bool {
+		return slices.Contains(s.ids, peer) && !majority([]voterSet{s}, upToDate)
+	})
+}
+
+// sendEntries fills the window of a peer that has the log up to index.
+func (u *supplier) sendEntries(id uint32, d *demand, index uint64) {
+	t := &d.transfer
+	for index = u.acknowledge(id, t, content{epoch: u.exchange.number}, index); t.room() > 0; {
+		entries, n, size := u.entriesAfter(index, d), 0, 0
+		for ; n < len(entries) && (n == 0 || size+len(entries[n].Body) <= t.room()); n++ {
+			size += len(entries[n].Body) + entryBytes
+		}
+		if n == 0 {
 			return
 		}
-		offset += n
+		after, _ := u.ledger.log.at(index)
+		u.out.send(pieceMessage, id, &piece{u.exchange.number, after, u.ledger.Committed, true, entries[:n]})
+		index += uint64(n)
+		t.add(u.env.now, index, size)
+		if d.sent(n); d.usesSnapshot(u.env.now) { // a new snapshot would remove these entries, too
+			d.asked = u.env.now
+		}
 	}
 }
+
+// sendParts fills the window of a peer that has the snapshot up to offset. The application reads the parts.
+func (u *supplier) sendParts(id uint32, d *demand, offset int64) {
+	s, t := u.ledger.log.snapshot, &d.transfer
+	d.asked, d.older = u.env.now, nil
+	offset = int64(u.acknowledge(id, t, content{u.exchange.number, s.Index, s.Sum}, uint64(offset)))
+	for t.room() > 0 && offset < s.Bytes {
+		n := min(int64(t.room()), s.Bytes-offset)
+		m := u.out.send(partMessage, id, &part{u.exchange.number, s, uint64(offset), true})
+		m.Part = Part{Snapshot: s, Offset: offset, Bytes: int(n)}
+		offset += n
+		t.add(u.env.now, uint64(offset), int(n))
+	}
+}
+
+func (d *demand) usesSnapshot(now int64) bool { return d.asked != 0 && now-d.asked < transferTimeout }
 
 func (u *supplier) snapshotInUse(now int64) bool {
 	for _, p := range u.peers {
-		if p.asked != 0 && now-p.asked < 5e9 {
+		if p.usesSnapshot(now) {
 			return true
 		}
 	}
