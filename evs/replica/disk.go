@@ -142,7 +142,7 @@ const loadBytes = 2 << 20
 func (d *disk) load(l replication.Load) {
 	entries, err := d.store.ReadEntries(l, loadBytes)
 	if err != nil && l.After >= d.store.Start() {
-		d.log.Warn("the log cannot be read; a replica that is behind gets a snapshot instead", "why", d.store.explain(err))
+		d.log.Warn("the log cannot be read, so another replica gets a snapshot", "why", d.store.explain(err))
 	}
 	d.driver.update(func(c *replication.Core, _ int64) { c.Loaded(l, entries) })
 }

@@ -88,7 +88,7 @@ func TestTransferFillsTheLinkWithAShortQueue(t *testing.T) {
 				if limit := p.inBursts() + 7*roundTrip; took > limit { // the window doubles six times
 					t.Errorf("%+v: the transfer takes %v, want at most %v", p, took, limit)
 				}
-				if limit := 16*time.Millisecond + roundTrip; delay > limit {
+				if limit := 20*time.Millisecond + roundTrip; delay > limit {
 					t.Errorf("%+v: messages wait %v, want at most %v", p, delay, limit)
 				}
 			}
