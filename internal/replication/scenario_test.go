@@ -450,12 +450,12 @@ func TestFetchedBeforeDelivered(t *testing.T) {
 	play(t, 3, a|b|c, func(w *world) {
 		w.crash(2, true)
 		w.boot(2)
-		w.unheard[2] = a | b
+		w.unheard = [maxSites]sites{c, c, a | b} // so the first answer to c has the new entries, too
 		w.form(a | b | c)
 		w.run(func() bool { return w.hosts[2].Core.OpenEpoch() != 0 })
 		w.behind = c
 		w.ask(3, 0)
-		w.unheard[2] = 0
+		w.unheard = [maxSites]sites{}
 		w.run(nil)
 		w.behind = 0
 		w.run(nil)
