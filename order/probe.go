@@ -178,28 +178,3 @@ func (p *prober) noteLosses(i int, l losses) {
 	}
 	m.losses, m.hasLosses = l, true
 }
-
-// losses counts the datagrams that a member has lost in a configuration. The counts wrap around.
-type losses struct {
-	datagrams uint32
-	gaps      uint32 // runs of consecutive datagrams
-}
-
-// count counts the datagrams of a stream whose grace period has ended since the last call.
-func (l *losses) count(now int64, st *stream) {
-	inGap := false
-	for st.judged = min(max(st.judged, st.prefix), st.high); st.judged < st.high; st.judged++ {
-		sl := st.slot(st.judged + 1)
-		switch {
-		case sl.holds(st.judged + 1):
-			inGap = false
-			continue
-		case sl.tries == 0 && sl.requestAt > now:
-			return
-		case !inGap:
-			l.gaps++
-		}
-		l.datagrams++
-		inGap = true
-	}
-}

@@ -22,7 +22,7 @@ func TestALimitSurvivesAHandOffAndExpiresWithoutLoad(t *testing.T) {
 
 func TestLossesOfIdleTimesDoNotLimitAFlood(t *testing.T) {
 	w := newWorld(t, 1, shape{members: 3, window: 600, history: 600})
-	w.nodes[2].s.requests.losses = losses{100, 100}
+	w.nodes[2].s.requests.losses.losses = losses{100, 100}
 	for range 30 {
 		for range 200 {
 			w.nodes[0].send(wire.Agreed, make([]byte, 500))
@@ -34,5 +34,24 @@ func TestLossesOfIdleTimesDoNotLimitAFlood(t *testing.T) {
 	}
 	if w.nodes[0].s.prober.round < 5 {
 		t.Error("the flood was not measured")
+	}
+}
+
+func TestLateDatagramsAreNoLosses(t *testing.T) {
+	const trip = 1000
+	for late, want := range map[int64]losses{trip / 4: {1, 1}, trip: {10, 10}} {
+		var l lossCounter
+		var st stream
+		st.init(0, 64)
+		for now := int64(0); st.high < 10; now += 2 * trip {
+			st.high++
+			st.slot(st.high).markMissing(st.high, now)
+			l.count(now, &st, trip)
+			l.noteArrival(now+late, st.slot(st.high))
+			st.store(st.high, &wire.Header{}, nil, nil, nil)
+		}
+		if l.losses != want {
+			t.Errorf("ten datagrams came %d ns late: counted %v, want %v", late, l.losses, want)
+		}
 	}
 }

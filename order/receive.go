@@ -170,6 +170,9 @@ func (s *Session) handleStream(now int64, st *stream, h *wire.Header, b []byte, 
 	if st.unstampedSince == 0 {
 		st.unstampedSince = now
 	}
+	if h.Seq <= st.high {
+		s.requests.losses.noteArrival(now, st.slot(h.Seq))
+	}
 	if h.Seq < st.high && s.window.isLimited() {
 		s.requests.next = now // a repair makes room for the next request
 	}

@@ -42,7 +42,7 @@ type requests struct {
 	body     wire.Nack
 	scratch  []byte
 	partials partials
-	losses   losses
+	losses   lossCounter
 }
 
 // maxRanges is the number of ranges that fit a datagram of the smallest size.
@@ -139,7 +139,7 @@ func (r *requests) collectMissing(now int64, st *stream) {
 	if r.window.isLimited() { // repairs must fit the network, too
 		left = min(left, max(r.members[st.member].share, quietShare))
 	}
-	r.losses.count(now, st)
+	r.losses.count(now, st, r.members[st.member].leastTrip.get())
 	for d := st.prefix + 1; d <= st.high; d++ {
 		sl := st.slot(d)
 		if sl.holds(d) {

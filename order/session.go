@@ -94,7 +94,7 @@ func (s *Session) connect() {
 	s.rtt = timing{setup: c, roundTrip: roundTrip{s.timers.RoundTrip}}
 	s.window = window{setup: c, members: s.members, rtt: &s.rtt, scale: fullScale}
 	s.prober = prober{
-		setup: c, progress: p, members: s.members, window: &s.window, losses: &s.requests.losses, rtt: &s.rtt, counters: n,
+		setup: c, progress: p, members: s.members, window: &s.window, losses: &s.requests.losses.losses, rtt: &s.rtt, counters: n,
 		controller: congestion.New(len(s.members), s.cfg.Window),
 	}
 	s.overload = overload{rtt: &s.rtt, counters: n}

@@ -43,7 +43,7 @@ type slot struct {
 	position uint64 // the datagram's position in the agreed order; 0 = none yet; kept when the datagram is freed
 
 	requestAt  int64 // time (ns) of the next retransmission request, while the datagram is missing
-	repairedAt int64 // time (ns) of the last retransmission, while the datagram is held
+	repairedAt int64 // time (ns) of the last retransmission; while the datagram is missing, the time before which none can arrive
 	tries      int32 // while the datagram is missing, the requests sent for it; while held, 1 + the highest retry count answered, or 0
 	repairedTo int32 // index of the member to which the datagram was last retransmitted, or allMembers, or noMember
 

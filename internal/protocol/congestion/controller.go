@@ -41,7 +41,7 @@ type Limit struct {
 
 // Round is what the sequencer itself has seen in a round.
 type Round struct {
-	Nanos     int64 // duration
+	Nanos     int64 // duration of the round
 	Datagrams int   // new datagrams of all senders
 	Waiting   int   // number of senders that had more to send
 }
@@ -126,14 +126,15 @@ func (c *Controller) target() int64 {
 }
 
 // efficientWindow returns the window below which delay is no reason to go. Each member acknowledges a few times for each
-// window, and that would take too much of the link.
-func (c *Controller) efficientWindow(waiting int) float64 {
-	return float64(max(minWindow, 4*len(c.paths), 12+6*min(waiting, 8)))
+// window, and that would take too much of the link. As in BBR, twice the bandwidth-delay product of a path with a round trip
+// of distance ns allows for late acknowledgements.
+func (c *Controller) efficientWindow(waiting int, distance int64) float64 {
+	return float64(max(minWindow, 4*len(c.paths), 12+6*min(waiting, 8))) + 2*c.rate()*float64(max(distance-minTarget, 0))
 }
 
 // adapt changes the window or the pace by at most one step.
 func (c *Controller) adapt(now int64, r Round, s summary, congested bool) {
-	toEfficient := c.efficientWindow(r.Waiting) / c.window
+	toEfficient := c.efficientWindow(r.Waiting, s.distance) / c.window
 	if !congested && now < c.loss.until {
 		c.pace = 0
 	}

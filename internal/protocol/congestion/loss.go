@@ -6,7 +6,7 @@ import "slices"
 // down. If the rate then falls and the share of lost datagrams does not, it tolerates that much loss for a while.
 type lossJudge struct {
 	// The sample that is being taken:
-	losses    []losses // of each member
+	losses    []losses // what each member has lost in the sample
 	datagrams int
 	nanos     int64
 

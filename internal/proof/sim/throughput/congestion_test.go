@@ -48,9 +48,12 @@ func TestFloodsFillTheLinkAndNotItsQueues(t *testing.T) {
 		{"slow port", slow(3, 1, 128, Conditions{SlowPort: 100e6}), 0.85, 0, 5 * ms},
 		{"unicast to five", slow(6, 1, 128, Conditions{Unicast: true}), 0.85, 0, 15 * ms},
 		{"policer", slow(3, 1, 128, Conditions{Unicast: true, Policer: 100e6}), 0.8, 0.05, ms},
-		{"long path", slow(3, 1, 500, Conditions{Delay: 10 * ms}), 0.84, 0, 35 * ms},
+		{"long path", slow(3, 1, 500, Conditions{Delay: 10 * ms}), 0.86, 0, 50 * ms},
+		{"reordering", slow(3, 1, 500, Conditions{Unicast: true, Delay: 2 * ms, Reorder: 2 * ms}), 0.78, 0, 15 * ms},
 		{"1 Gbit/s", fast(5, 1e9, 128), 0.82, 0.01, 2 * ms},
 		{"10 Gbit/s", fast(8, 10e9, 512), 0.8, 0.01, ms},
+		{"100 Gbit/s, where the CPUs are the limit", fast(3, 100e9, 2048), 0.1, 0, ms},
+		{"16 hosts at 10 Gbit/s", fast(16, 10e9, 512), 0.7, 0.01, 2 * ms},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := do(t, c.run, RecordedCosts())

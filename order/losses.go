@@ -1,0 +1,47 @@
+package order
+
+// losses counts the datagrams that a member has lost in a configuration. The counts wrap around.
+type losses struct {
+	datagrams uint32
+	gaps      uint32 // runs of consecutive datagrams
+}
+
+// lossCounter counts the losses of this processor for congestion control.
+type lossCounter struct {
+	losses
+	reordered int // datagrams that were counted but only late. The counts cannot fall, so as many later ones are left out
+}
+
+// count counts the datagrams of a stream whose grace period has ended since the last call. trip is the shortest round
+// trip to their sender, or never.
+func (l *lossCounter) count(now int64, st *stream, trip int64) {
+	inGap := false
+	for st.judged = min(max(st.judged, st.prefix), st.high); st.judged < st.high; st.judged++ {
+		sl := st.slot(st.judged + 1)
+		switch {
+		case sl.holds(st.judged + 1):
+			inGap = false
+			continue
+		case sl.tries == 0 && sl.requestAt > now:
+			return
+		case trip != never:
+			sl.repairedAt = now + trip/2
+		}
+		if l.reordered > 0 {
+			l.reordered--
+			continue
+		}
+		if !inGap {
+			l.gaps++
+		}
+		l.datagrams++
+		inGap = true
+	}
+}
+
+// noteArrival takes back the loss of a missing datagram that has arrived sooner than a repair could.
+func (l *lossCounter) noteArrival(now int64, sl *slot) {
+	if sl.state == missing && now < sl.repairedAt {
+		l.reordered++
+	}
+}
