@@ -245,7 +245,7 @@ func checkStream(t *testing.T, b []byte, h *Header) {
 	sum := Header{First: h.First}
 	var again []byte
 	var fr Frame
-	skipped, end := false, 0
+	skipped, end, next := false, 0, h.First
 	it := NewFrameReader(b, h.First)
 	for it.Next(&fr) {
 		if fr.End > len(b) {
@@ -255,11 +255,15 @@ func checkStream(t *testing.T, b []byte, h *Header) {
 		end = fr.End
 		skipped = skipped || end != len(again)
 		sum.FrameTypes |= 1 << fr.Type
+		if fr.Type == FrameFragment && sum.Messages > 0 { // a fragment between two messages takes numbers, too
+			next += fr.MessageCount()
+		}
 		switch {
 		case fr.Type == FrameMessage:
-			if fr.Number != h.First+uint64(sum.Messages) {
+			if fr.Number != next {
 				t.Errorf("message %d has number %d", sum.Messages, fr.Number)
 			}
+			next++
 			sum.Messages++
 			sum.Guarantees |= 1 << fr.Guarantee
 			sum.OneSet = (sum.Messages == 1 || sum.OneSet && sum.Set == fr.Set) && !fr.Inline
