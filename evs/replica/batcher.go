@@ -126,7 +126,7 @@ func (l *lane[T]) unplug() {
 // schedule puts the lane into the list that fits its first batch.
 func (l *lane[T]) schedule() {
 	var list *[]*lane[T]
-	if len(l.waiting) > 1 || len(l.waiting) == 1 && !l.plugged {
+	if len(l.waiting) > 1 || len(l.waiting) == 1 && (!l.plugged || l.waiting[0].bytes >= l.limit) {
 		full := len(l.waiting) > 1 || l.waiting[0].bytes >= l.limit || l.waiting[0].pushed
 		if l.underWay == 0 || full && l.underWay-l.early < l.window {
 			list = &l.batcher.ready

@@ -1,5 +1,7 @@
 package replica
 
+import "fmt"
+
 // A Machine may keep its state in a file, which outlives the program. The log must not be applied to that file again after a restart.
 // So a replica on disk has a snapshot before it applies its first command, and every later start begins with Machine.Restore,
 // unless the Machine is a Keeper.
@@ -7,8 +9,8 @@ package replica
 // saveInitial takes the snapshot of entry 1, which founds the service and has no commands. It returns when that snapshot is durable, or
 // the replica has ended.
 func (m *machine) saveInitial() error {
-	if m.tx.foreign {
-		return errForeign
+	if m.tx.foreign != nil {
+		return fmt.Errorf("%v: %w", m.tx.foreign, errForeign)
 	}
 	d, err := m.capture()
 	if err == nil {

@@ -54,11 +54,11 @@ type transaction struct {
 	ticked          atomic.Bool   // whether the tick of a second has come since the last Commit
 	restored        bool          // whether the state is that of a new snapshot, and has no checkpoint yet
 
-	// lost is the error for reads after a failed Commit, which may have rolled back commands that were answered.
+	// lost is the error for reads after a failed Commit or Restore, which may have undone commands that were answered.
 	// machine.state guards it.
 	lost error
 
-	foreign  bool  // whether the database has data although the directory has no snapshot
+	foreign  error // why the database is unusable, if the directory has no snapshot to replace it
 	closeErr error // error of the last Commit, for Replica.Close
 }
 

@@ -28,7 +28,9 @@ func (m *machine) resume(stored *replication.Stored) (resumed bool, err error) {
 		case errors.Is(why, replication.ErrVersion):
 			return false, conflict{why}
 		case why != errNoCheckpoint || stored.Snapshot.Index > 0:
-			m.tx.foreign = stored.Snapshot.Index == 0
+			if stored.Snapshot.Index == 0 {
+				m.tx.foreign = why
+			}
 			m.log.Warn("the replica cannot continue from its database, and restores a snapshot", "why", why)
 		}
 	}
@@ -40,7 +42,7 @@ func (m *machine) resume(stored *replication.Stored) (resumed bool, err error) {
 
 var (
 	errNoCheckpoint = errors.New("the database has no checkpoint")
-	errForeign      = conflict{errors.New("the service is new, but the database is that of an earlier one: " +
+	errForeign      = conflict{errors.New("the service is new, but the database is unreadable or that of an earlier one: " +
 		"remove the database, or begin with its data by replica.NewBackup")}
 )
 

@@ -55,6 +55,8 @@ type workQueue struct {
 	queue[work]
 	needed atomic.Bool // whether another replica, a backup, a new version or StopAll needs a snapshot
 	saving atomic.Bool // whether a snapshot is being written
+
+	finished atomic.Uint64 // index of the last snapshot that was given to the disk to replace the log
 }
 
 func newWorkQueue() *workQueue { return &workQueue{queue: queue[work]{wake: make(chan struct{}, 1)}} }
@@ -232,6 +234,7 @@ func (m *machine) restore(s *journal.Snapshot) (err error) {
 		}
 	}
 	defer m.state.Unlock()
+	m.tx.lost = ErrClosed
 	in, err := m.sessions.Restore(s.Reader())
 	if errors.Is(err, replication.ErrVersion) {
 		return conflict{err}
@@ -241,7 +244,7 @@ func (m *machine) restore(s *journal.Snapshot) (err error) {
 	if err := m.m.Restore(bufio.NewReaderSize(stream{stopped: m.stopped, Reader: in}, 1<<16)); err != nil {
 		return fmt.Errorf("the machine cannot restore its state: %w", err)
 	}
-	m.snapshot, m.tx.restored = s.Info.Index, true
+	m.snapshot, m.tx.restored, m.tx.lost = s.Info.Index, true, nil
 	m.saved.Store(s.Info.Bytes)
 	m.plan()
 	return nil

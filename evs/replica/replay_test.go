@@ -102,17 +102,33 @@ func TestOlderLogIsReadFromDisk(t *testing.T) {
 	})
 }
 
+func openWithDamagedLog(t *testing.T, c *evstest.Cluster, size int) *replica.Replica {
+	dir := t.TempDir()
+	r, _ := openByteCount(t, c, 1, dir, 0)
+	growLog(t, r, size)
+	f, err := os.OpenFile(filepath.Join(dir, "log-1"), os.O_WRONLY, 0)
+	testenv.Must(t, err)
+	defer f.Close()
+	_, err = f.WriteAt([]byte("damage"), int64(size/3))
+	testenv.Must(t, err)
+	return r
+}
+
+func TestBackupSucceedsAgainAfterDamageToTheLog(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		r := openWithDamagedLog(t, c, 1<<20)
+		if r.Backup(t.Context(), io.Discard) == nil {
+			t.Fatal("the damage was not noticed")
+		}
+		time.Sleep(5 * time.Second)
+		testenv.Must(t, r.Backup(t.Context(), io.Discard))
+	})
+}
+
 func TestSnapshotIsSentInsteadOfADamagedLog(t *testing.T) {
 	const size = 1 << 20
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
-		dir := t.TempDir()
-		r, _ := openByteCount(t, c, 1, dir, 0)
-		growLog(t, r, size)
-		f, err := os.OpenFile(filepath.Join(dir, "log-1"), os.O_WRONLY, 0)
-		testenv.Must(t, err)
-		defer f.Close()
-		_, err = f.WriteAt([]byte("damage"), size/3)
-		testenv.Must(t, err)
+		openWithDamagedLog(t, c, size)
 		if _, restored := openByteCount(t, c, 2, t.TempDir(), size); restored != size {
 			t.Errorf("the new replica has got %d bytes by a snapshot, want %d", restored, size)
 		}

@@ -31,7 +31,7 @@ func (m *machine) plan() {
 func (m *machine) minLogBytes() int64 { return m.logBytes + m.saved.Load()/4 }
 
 // Snapshot makes this replica take a snapshot, and returns when one with all commands that it has applied so far has
-// replaced the log. That shortens the next start and backups. If ctx ends first, the snapshot is still completed.
+// replaced the log. That shortens the next start and backups. If ctx ends first, a snapshot that has begun goes on.
 func (r *Replica) Snapshot(ctx context.Context) error {
 	s, lowest := r.Status(), 0
 	r.driver.inspect(func(c *replication.Core) { lowest = c.Versions.Min })
@@ -45,8 +45,9 @@ func (r *Replica) Snapshot(ctx context.Context) error {
 func (m *machine) awaitSnapshot(ctx context.Context, index uint64) (ended error) {
 	err := pollUntil(ctx, func(time.Duration) (done bool) {
 		ended = m.driver.inspect(func(c *replication.Core) { done = c.Status().Snapshot >= index })
-		if !done && ended == nil {
-			m.queue.requestSnapshot()
+		if !done && ended == nil && m.queue.finished.Load() < index {
+			m.queue.needed.Store(true) // this also hurries a snapshot that is under way
+			m.queue.add(work{})
 		}
 		return done || ended != nil
 	})
@@ -222,6 +223,7 @@ func (m *machine) finish(d *draft, err error, limit int64) {
 		return
 	}
 	m.saved.Store(d.info.Bytes)
+	m.queue.finished.Store(d.info.Index)
 	m.disk.compact(d.info)
 	m.queue.needed.Store(false)
 	m.queue.saving.Store(false)

@@ -182,6 +182,9 @@ func killUnderLoad(t *testing.T, all []*process) {
 		}
 	}
 	t.Logf("%d kills, %d starts from the database, %d rows", *kills, resumed, len(want))
+	if *kills >= 20 && resumed == 0 {
+		t.Error("no replica has continued from its database")
+	}
 }
 
 // insertRows starts clients. finish waits for their last results, and returns all acknowledged rows.

@@ -6,7 +6,7 @@ import "time"
 //
 // On a congested network, a blocking send waits before the send queue is full. The daemon mostly uses sends that do not
 // block, so that a burst can use the whole queue. But once a program has filled the queue, some of its messages get a
-// blocking send, until it slows down.
+// blocking send, until it slows down. Its request ring grows meanwhile, and holds what the queue would have taken.
 type backpressure struct {
 	until time.Time // time until which the program counts as too fast; zero = it does not
 	bytes int       // bytes of requests since the last blocking send

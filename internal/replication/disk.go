@@ -39,7 +39,7 @@ func (d *disk) write(h Head, first uint64, entries []Entry, tail position) {
 	}
 	w, m := &d.writes[n-1], &d.marks[len(d.marks)-1]
 	if w.Head, w.First = h, cmp.Or(w.First, first); w.Entries == nil {
-		w.Entries = slices.Clip(entries) // entries never change, so they need no copy
+		w.Entries = slices.Clip(entries) // no copy is needed: the log evicts an entry only after its write
 	} else {
 		w.Entries = append(w.Entries, entries...)
 	}

@@ -98,6 +98,9 @@ func (u *supplier) answerPeers() (need bool) {
 		if !ok {
 			continue
 		}
+		if p.want.epoch != u.exchange.number && u.env.now-p.transfer.lastSent > transferTimeout {
+			p.older = nil // a peer that has caught up does not ask for the rest
+		}
 		if p.ask.epoch == u.exchange.number {
 			u.out.send(hereMessage, id, &here{u.exchange.number, p.ask.number, u.epoch.onDisk()})
 			p.ask = ask{}

@@ -13,8 +13,9 @@ import (
 // Entries is a part of the log, open for reading. It can be read until it is closed, even when a snapshot has replaced
 // it. It holds one record at a time in memory.
 type Entries struct {
-	spans []span             // what remains to be read
-	files map[uint64]*reader // by the number of the file
+	failed bool
+	spans  []span             // what remains to be read
+	files  map[uint64]*reader // by the number of the file
 }
 
 // OpenEntries opens the entries after one index, up to another. They must be committed and written. The error is
@@ -73,7 +74,7 @@ func readSpans(ctx context.Context, d disk, spans []span, f func([]replication.E
 }
 
 func openEntries(d disk, spans []span) (*Entries, error) {
-	e := &Entries{spans, map[uint64]*reader{}}
+	e := &Entries{spans: spans, files: map[uint64]*reader{}}
 	for _, s := range spans {
 		if e.files[s.file] == nil {
 			r, _, err := openReader(d, logFile{number: s.file})
@@ -87,6 +88,9 @@ func openEntries(d disk, spans []span) (*Entries, error) {
 	return e, nil
 }
 
+// Failed reports whether Next has failed.
+func (e *Entries) Failed() bool { return e.failed }
+
 // Next returns the next entries, or nil after the last.
 func (e *Entries) Next() (entries []replication.Entry, err error) {
 	for len(e.spans) > 0 && entries == nil {
@@ -94,7 +98,7 @@ func (e *Entries) Next() (entries []replication.Entry, err error) {
 		r := e.files[file]
 		r.offset = offset
 		writes, err := r.next()
-		if writes == nil {
+		if e.failed = writes == nil; e.failed {
 			return nil, cmp.Or(err, damaged(r.name, offset))
 		}
 		first, all := merge(writes)
