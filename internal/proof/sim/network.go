@@ -259,6 +259,7 @@ func (w *world) carry(n, r *node, h *wire.Header, p parcel) {
 	queued, lost := w.loses(l, q, r, &p)
 	if lost {
 		reception.hindered = true
+		w.noteLost(n, r, p.kind)
 		return
 	}
 	if w.chance(q.Corrupt) {

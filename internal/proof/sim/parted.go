@@ -14,7 +14,7 @@ import (
 //	Two members that hear each other, neither silent for more than half of the failure timeout,
 //	are not parted, whatever happens to others.
 //
-// It has one exception, which no protocol can avoid: a third processor has lost one of the two,
+// No protocol can avoid its main exception: a third processor has lost one of the two,
 // and still works with the other. No configuration can then have all three. A processor that
 // crashes, pauses or is cut off is no such third one, even if some lose it earlier than others.
 //
@@ -103,6 +103,9 @@ func (w *world) checkParted(n *node, c *member.Change) {
 		if slices.Contains(c.Members, who) || !o.up || o.who != who || o.leaving || n.wasBehind(since) || o.wasBehind(since) {
 			continue
 		}
+		if n.lackedRepairs(since) || o.lackedRepairs(since) {
+			continue
+		}
 		if outages, filtered := w.outagesBetween(n, o, since); filtered || len(outages) > 0 {
 			continue
 		}
@@ -114,6 +117,22 @@ func (w *world) checkParted(n *node, c *member.Change) {
 				n, braces(c.Members), o)
 		}
 	}
+}
+
+// noteLost notes that the network has lost a datagram.
+func (w *world) noteLost(from, to *node, kind wire.Kind) {
+	switch kind {
+	case wire.KindNack:
+		from.repairLost = w.Now
+	case wire.KindStream, wire.KindPiece:
+		to.repairLost = w.Now
+	}
+}
+
+// lackedRepairs reports whether a processor has given up fetching the datagrams of an old configuration, and the
+// network has lost its requests or their answers at a time or later. Without them it cannot go on with the others.
+func (n *node) lackedRepairs(since int64) bool {
+	return n.core.Counters.Unfetched > 0 && n.repairLost > max(since, 0)
 }
 
 // wasBehind reports whether the application of a processor was slow or stopped at a time or later.
