@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"stampede/internal/lab"
 	"stampede/internal/lab/fleet"
 	"stampede/internal/lab/hosts"
+	"stampede/internal/spin"
 	"stampede/internal/text/printable"
 )
 
@@ -73,6 +75,9 @@ func Run(ctx context.Context, o Options) (results []Result, err error) {
 		b.note(line)
 	}
 	runs, err := b.build(ctx, b.withAddresses(o.Runs))
+	if machines == nil && slices.ContainsFunc(runs, func(s Scenario) bool { return s.spins() || s.Wait == "spin" }) {
+		spin.CheckQuota(slog.Warn) // the workers have the quota of this process, and their logs are not shown
+	}
 	// Scripts measure Corosync where it is installed, and rely on success where it is not.
 	needed := func(s Scenario) bool { e := s.engine(); return e.service || !e.peer }
 	if err == nil && len(runs) == 0 && slices.ContainsFunc(o.Runs, needed) {

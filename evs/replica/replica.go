@@ -16,6 +16,7 @@ import (
 	"stampede/internal/logqueue"
 	"stampede/internal/replication"
 	"stampede/internal/replication/journal"
+	"stampede/internal/spin"
 )
 
 // Machine is the state of a service. All replicas apply the same commands in the same order, and so
@@ -75,6 +76,7 @@ type Options struct {
 	NoWait bool
 	// Logger gets a warning with the reason when the service has answered no commands for some seconds, or has
 	// never answered one, and an error with the reason when the replica has ended by itself. Default: slog.Default.
+	// If it is set, it also gets the warning that a CPU quota is too low for Spin.
 	Logger *slog.Logger
 	// MinVersion and MaxVersion are the lowest and the highest version of the service's rules that this program has. Every service begins at
 	// version 0, in which commands go to Machine.Apply. Higher versions need a Stepper. The service switches, at one entry of the log, to the
@@ -182,6 +184,9 @@ func Open(ctx context.Context, h *evs.Handle, m Machine, o Options) (*Replica, e
 		r.stop()
 		h.Close()
 		return nil, fmt.Errorf("replica: %w", err)
+	}
+	if o.Spin && o.Logger != nil { // Handle.Poll warns only in the log of the processor
+		spin.CheckQuota(r.log.Warn)
 	}
 	return r, nil
 }

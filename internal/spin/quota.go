@@ -8,9 +8,12 @@ import (
 	"stampede/internal/kernel/cgroup"
 )
 
+// Root is where CheckQuota finds proc and sys. Tests replace it.
+var Root = os.DirFS("/")
+
 // CheckQuota warns if a CPU quota is too low for a process that spins. warn takes arguments as package slog does.
 func CheckQuota(warn func(message string, args ...any)) {
-	checkQuota(os.DirFS("/"), runtime.NumCPU(), warn)
+	checkQuota(Root, runtime.NumCPU(), warn)
 }
 
 func checkQuota(root fs.FS, cpus int, warn func(string, ...any)) {

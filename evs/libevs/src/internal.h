@@ -25,5 +25,6 @@ struct handle {
 static inline struct handle *handle_of(const struct call *c) { return (struct handle *)c->client; }
 
 cs_error_t deliver_event(struct client *c, struct event *e); /* dispatch.c */
+void warn_of_quota(void);                                    /* quota.c */
 
 #endif

@@ -59,6 +59,9 @@ EXPORT cs_error_t evs_x_initialize(evs_handle_t *handle, evs_callbacks_t *callba
 	struct client_options converted = convert_options(o);
 	if (!read_switch("LIBEVS_RING", &converted.rings) || !read_switch("LIBEVS_SPIN", &converted.spin))
 		return unopened(CS_ERR_INVALID_PARAM, "LIBEVS_RING and LIBEVS_SPIN must be 0 or 1 if they are set");
+	static pthread_once_t quota_checked = PTHREAD_ONCE_INIT;
+	if (converted.spin)
+		pthread_once(&quota_checked, warn_of_quota);
 	struct handle *h = (struct handle *)client_new(&libevs);
 	if (h == NULL)
 		return unopened(CS_ERR_NO_MEMORY, "");

@@ -94,7 +94,7 @@ var plan = []struct {
 	{"internal/offheap", rules{imports: []string{"sock", "batch"}}},
 	{"evs", rules{imports: []string{"internal/daemon/ipcclient", "internal/offheap", "internal/protocol/links", "internal/protocol/quorum", "internal/spin", "internal/backoff", "internal/kernel/netif", "internal/protocol/groups", "internal/logqueue", "internal/keyfile", "internal/protocol/seal", "internal/daemon/ipcio", "internal/daemon/ipc", "internal/protocol/core", "internal/protocol/member", "order", "sock", "batch", "perf", "wire"}, modules: []string{xnet, xsys}}},
 	{"internal/corosync", rules{imports: []string{"internal/protocol/quorum", "internal/corosync/abi", "internal/corosync/cmap", "internal/daemon/ipc", "evs", "wire"}}},
-	{"evs/replica", rules{imports: []string{"evs/replica/client", "internal/replication/port", "internal/protocol/groups", "internal/text/openmetrics", "internal/logqueue", "internal/replication/journal", "internal/replication", "evs", "perf"}}},
+	{"evs/replica", rules{imports: []string{"internal/spin", "evs/replica/client", "internal/replication/port", "internal/protocol/groups", "internal/text/openmetrics", "internal/logqueue", "internal/replication/journal", "internal/replication", "evs", "perf"}}},
 	{"evs/evstest", rules{imports: []string{"evs", "internal/proof/hub"}}},
 	{"examples/echo", rules{imports: []string{"evs"}}},
 	{"examples/hello", rules{imports: []string{"evs"}}},
