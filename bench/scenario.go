@@ -131,7 +131,8 @@ func (s *Scenario) Flags(flags *pflag.FlagSet) {
 	flags.IntVar(&s.Join, "join", s.Join, "let the last host join a replicated service in the measured time, and get a state of so many MB")
 	flags.BoolVar(&s.Stream, "stream", s.Stream,
 		"give the commands of a replicated service from one goroutine, without waiting; --in-flight limits them")
-	flags.IntVar(&s.InFlight, "in-flight", s.InFlight, "let one client outside a replicated service, on a further host, keep so many commands in flight")
+	flags.IntVar(&s.InFlight, "in-flight", s.InFlight,
+		"commands in flight from one client outside a replicated service, on a further host; with --stream, from each sender")
 	flags.BoolVar(&s.Queries, "queries", s.Queries, "with --in-flight 1: send queries instead of commands")
 	flags.IntVar(&s.State, "state", s.State, "with --in-flight: MB that the service holds")
 	flags.StringVar(&s.During, "during", s.During, "with --in-flight: take a backup or change the version in the measured time: "+duringBackup+"|"+duringVersion)

@@ -17,7 +17,7 @@ import (
 // So the load decides the size of batches. Commands collect while the replica's disk or machine is busy (callers.due),
 // and while other goroutines wait for a core (driver.run).
 //
-// A Stream may hold its batch back for a moment: see earlySpacing and streamWindow.plug.
+// A Stream may hold its batch back: see earlySpacing, streamWindow.plug and streamWindow.throttle.
 //
 // The driver's lock guards all of this.
 
@@ -54,6 +54,7 @@ type lane[T any] struct {
 
 	waiting  []*batch[T]
 	plugged  bool        // whether more requests are about to come, so that only full batches are submitted
+	stopped  bool        // whether no batch is submitted, because there is no room for its results
 	underWay int         // number of submitted batches that have requests and no answer
 	early    int         // those of them that were submitted early
 	list     *[]*lane[T] // the list of the batcher that has this lane, or nil
@@ -126,7 +127,7 @@ func (l *lane[T]) unplug() {
 // schedule puts the lane into the list that fits its first batch.
 func (l *lane[T]) schedule() {
 	var list *[]*lane[T]
-	if len(l.waiting) > 1 || len(l.waiting) == 1 && (!l.plugged || l.waiting[0].bytes >= l.limit) {
+	if n := len(l.waiting); n > 0 && !l.stopped && (n > 1 || !l.plugged || l.waiting[0].bytes >= l.limit) {
 		full := len(l.waiting) > 1 || l.waiting[0].bytes >= l.limit || l.waiting[0].pushed
 		if l.underWay == 0 || full && l.underWay-l.early < l.window {
 			list = &l.batcher.ready
@@ -176,7 +177,8 @@ func (r *batcher[T]) submit(c *replication.Core, now int64, early bool) {
 	for l := r.next(early); l != nil; l = r.next(early) {
 		b := l.waiting[0]
 		l.waiting = without(l.waiting, b)
-		b.serial, b.early = l.submit(c, now, b), l.list == &r.filling
+		b.early = l.list == &r.filling
+		b.serial = l.submit(c, now, b)
 		if r.inFlight == nil {
 			r.inFlight = map[uint64]*batch[T]{}
 		}

@@ -49,6 +49,13 @@ func (d *driver) send(messages []replication.Message, mayDelay bool) {
 // sendOverdueAck sends a delayed acknowledgement for which no step has come in time.
 func (d *driver) sendOverdueAck() {
 	if due := d.ack.due.Load(); due != 0 && d.now() >= due {
+		d.sendDelayedAck()
+	}
+}
+
+// sendDelayedAck sends the delayed acknowledgement now, if there is one.
+func (d *driver) sendDelayedAck() {
+	if d.ack.due.Load() != 0 {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		d.send(nil, false)

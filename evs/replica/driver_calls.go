@@ -38,8 +38,9 @@ func (d *driver) await(ctx context.Context, what call) ([]byte, error) {
 		d.mu.Unlock()
 		return nil, err
 	}
-	// Spinning would take a core from other callers, or from the goroutine that writes to disk.
-	spins := l.waiter != nil && (d.store.inMemory() || c.kind == read) && !l.any()
+	woken := d.wakeSpinner()
+	// Spinning would take a core from other callers, or from the goroutine that was woken or that writes to disk.
+	spins := l.waiter != nil && !woken && (d.store.inMemory() || c.kind == read) && !l.any()
 	l.add(c)
 	d.flush()
 	d.mu.Unlock()
@@ -68,7 +69,8 @@ func (d *driver) refusal() error {
 	return d.lack.err
 }
 
-// flush submits the batches that are due after new requests, and leaves early ones to run. The caller holds d.mu.
+// flush submits the batches that are due after new requests. If only an early batch is due, it wakes driver.run, which
+// submits that. The caller holds d.mu.
 func (d *driver) flush() {
 	switch {
 	case d.callers.due(d.core, false):
@@ -94,6 +96,18 @@ func (d *driver) submitPolled() {
 		d.nextEarly = now + int64(earlySpacing)
 		d.step()
 	}
+}
+
+// wakeSpinner is called before a caller blocks, who may be the one that has called Stream.Poll so far. It reports
+// whether it has woken the replica's own goroutine, which resumes unless another Poll comes first. The caller holds d.mu.
+func (d *driver) wakeSpinner() bool {
+	w := d.callers.waiter
+	if !d.callers.polled || w.pollers.Load() > 0 {
+		return false
+	}
+	w.polled.Store(false)
+	notify(w.wake)
+	return true
 }
 
 func (d *driver) endPolling() { d.update(func(*replication.Core, int64) { d.callers.polled = false }) }

@@ -22,11 +22,9 @@ type spinner struct {
 	work    func() error // does the work that is queued for the machine
 	waiter  waiter
 
-	turn    chan struct{} // has a value while no goroutine polls or applies; whoever takes it owns events and err
-	events  []evs.Event
-	err     error        // reason why the machine has ended; nil while it runs
-	pollers atomic.Int32 // number of goroutines of the program that are in Stream.Poll
-	polled  atomic.Bool  // whether Stream.Poll was called in the present restInterval
+	turn   chan struct{} // has a value while no goroutine polls or applies; whoever takes it owns events and err
+	events []evs.Event
+	err    error // reason why the machine has ended; nil while it runs
 
 	receiving chan struct{}                      // full while one of the two goroutines takes the handle's events
 	passes    atomic.Uint64                      // number of times that the polling goroutine has released the handle
@@ -34,11 +32,15 @@ type spinner struct {
 	recalling atomic.Bool                        // whether the polling goroutine waits for the handle
 }
 
-// waiter lets one caller spin for its answer, and tells the polling goroutine when others need its thread.
+// waiter lets one caller spin for its answer, and tells the polling goroutine when others need its thread or its work.
 type waiter struct {
 	spareP  atomic.Bool          // whether GOMAXPROCS lets a caller run beside the polling goroutine
 	call    atomic.Pointer[call] // the call that spins for its answer; nil if there is none
 	blocked atomic.Bool          // whether a blocked caller was answered since the polling goroutine last yielded
+
+	pollers atomic.Int32  // number of goroutines of the program that are in Stream.Poll
+	polled  atomic.Bool   // whether Stream.Poll was called in the present restInterval, and since a caller last blocked
+	wake    chan struct{} // ends the present restInterval early
 }
 
 const (
@@ -54,6 +56,7 @@ func newSpinner(d *driver, h *evs.Handle, deliver func([]evs.Event) error, work 
 	return &spinner{
 		lifetime: d.lifetime, driver: d, handle: h, deliver: deliver, work: work, turn: make(chan struct{}, 1),
 		events: make([]evs.Event, evs.ServeBatch), receiving: make(chan struct{}, 1),
+		waiter: waiter{wake: make(chan struct{}, 1)},
 	}
 }
 
@@ -94,7 +97,7 @@ func (s *spinner) poll() {
 		if err != nil {
 			s.driver.end(err)
 		}
-		if work := s.hasWork(); due || work && s.driver.hasCallers() || !work && s.pollers.Load() > 0 {
+		if work := s.hasWork(); due || work && s.driver.hasCallers() || !work && s.waiter.pollers.Load() > 0 {
 			return
 		}
 		s.yield()
@@ -144,7 +147,13 @@ func (s *spinner) serve() {
 	if s.recalling.Load() {
 		return
 	}
-	if err := s.handle.Serve(ctx, s.deliver); err != ctx.Err() {
+	// Nobody watches the deadline of a delayed acknowledgement during Serve, so it leaves at once.
+	s.driver.sendDelayedAck()
+	deliver := func(events []evs.Event) error {
+		defer s.driver.sendDelayedAck()
+		return s.deliver(events)
+	}
+	if err := s.handle.Serve(ctx, deliver); err != ctx.Err() {
 		s.driver.end(err)
 	}
 }

@@ -12,7 +12,7 @@ const restInterval = 2 * time.Millisecond
 // the turn, so that nobody uses the machine after its end.
 func (s *spinner) run() error {
 	for s.err == nil {
-		if s.pollers.Load() == 0 || s.stopped.Err() != nil {
+		if s.waiter.pollers.Load() == 0 || s.stopped.Err() != nil {
 			s.pass()
 		} else {
 			s.rest()
@@ -29,10 +29,10 @@ func (s *spinner) rest() {
 	for polls := true; polls; {
 		select {
 		case <-tick.C:
-			polls = s.polled.Swap(false) || s.pollers.Load() > 0
+		case <-s.waiter.wake:
 		case <-s.stopped.Done():
-			polls = false
 		}
+		polls = (s.waiter.polled.Swap(false) || s.waiter.pollers.Load() > 0) && s.stopped.Err() == nil
 	}
 	<-s.turn
 	s.driver.endPolling()
@@ -54,8 +54,8 @@ func (s *spinner) passForProgram() {
 
 // tryPass waits for the turn and runs a pass. It reports whether the replica goes on.
 func (s *spinner) tryPass() bool {
-	s.pollers.Add(1)
-	defer s.pollers.Add(-1)
+	s.waiter.pollers.Add(1)
+	defer s.waiter.pollers.Add(-1)
 	select {
 	case <-s.turn: // the usual case, and quicker without a second channel
 	default:
@@ -69,7 +69,7 @@ func (s *spinner) tryPass() bool {
 	if s.err == nil {
 		s.driver.submitPolled()
 		s.pass()
-		s.polled.Store(true)
+		s.waiter.polled.Store(true)
 	}
 	return s.err == nil
 }

@@ -21,6 +21,9 @@ type Result = client.Result
 // commands take effect once each, in the order of their numbers and without gaps. A result promises all that one of Do
 // does. Any goroutine may call the methods.
 //
+// Its unanswered commands have no order relative to Do, Read or other Streams: Send(a), Send(b), Do(c) may take effect
+// as a, c, b. Receive the result of a command before you begin a call that must follow it.
+//
 // A Stream outlasts the failures of other replicas and of the network. It ends with Close, with its replica, and with
 // ErrNoQuorum if Options.NoWait is set. Submitted then tells which commands may have taken effect.
 type Stream struct {
@@ -41,7 +44,8 @@ func (r *Replica) NewStream() *Stream {
 }
 
 // Send copies a command, and returns its number: 1, 2, 3, and so on. It does not wait for the network. It blocks while
-// Window results were not received, or 16 MiB of commands are unanswered.
+// Window results were not received, or 16 MiB of commands are unanswered. If results are long, accepted commands wait
+// at this replica: while those under way are likely to have 16 MiB of results, or 16 MiB wait for Receive.
 //
 // If it returns an error, the command has no effect and uses no number. ErrTooLarge and the error of ctx leave the
 // Stream as it is. After any other, the Stream has ended.
@@ -52,6 +56,7 @@ func (s *Stream) Send(ctx context.Context, command []byte) (number uint64, err e
 		if number, err = s.send(command); err != evs.ErrQueueFull {
 			return number, err
 		}
+		s.d.wakeSpinner()
 		s.window.room.wait(ctx, s.d.stopped)
 	}
 	return 0, s.d.withProblem(ctx.Err())
@@ -113,11 +118,13 @@ var errNoSpin = errors.New("replica: Stream.Poll needs Options.Spin: set it, or 
 
 // Poll is Receive for a program that spins, and needs Options.Spin. It does the work of the replica on the calling
 // goroutine: it submits the new commands, looks at the network, and applies what is committed. Then it fills results
-// with those that have arrived, often none. It does not wait for the network, but it runs the Machine, and nothing can
-// cancel it during a slow Step or Snapshot. Hold no lock that the Machine needs.
+// with those that have arrived, often none. It runs the Machine, and nothing can cancel it during a slow Step or
+// Snapshot. Hold no lock that the Machine needs. It does not wait for results, but it blocks after Open until the stored
+// log is replayed, and after StopAll until the replica has ended, which may wait 10 s for other voters.
 //
 // While a program polls, the replica's own goroutine rests, and commands leave with the next Poll. So call it again
-// soon. Nothing is lost if you do not: that goroutine resumes about 4 ms after the last Poll. See docs/latency.md.
+// soon. Nothing is lost if you do not: that goroutine resumes when Send, Receive, Do or Read blocks, and otherwise
+// about 4 ms after the last Poll. See docs/latency.md.
 func (s *Stream) Poll(results []Result) (n int, err error) {
 	if s.spinner == nil {
 		return 0, errNoSpin
@@ -138,7 +145,10 @@ func (s *Stream) receive(ctx context.Context, results []Result, wait bool) (n in
 			w.end(d.core, d.failed, d.failed)
 		}
 		if w.hasResult() {
-			return w.take(results), nil
+			if n = w.take(results); w.lane.stopped && w.throttle() {
+				d.step()
+			}
+			return n, nil
 		}
 		if w.receiveErr != nil || !wait {
 			return 0, w.receiveErr
@@ -146,6 +156,7 @@ func (s *Stream) receive(ctx context.Context, results []Result, wait bool) (n in
 		if w.lane.plugged {
 			s.unplug() // which may end the stream
 		} else {
+			d.wakeSpinner()
 			w.arrived.wait(ctx, d.stopped)
 		}
 	}
@@ -170,8 +181,9 @@ func (s *Stream) Submitted() uint64 {
 	return s.window.submitted
 }
 
-// Close ends the Stream without waiting for the service. Its unanswered commands are no longer repeated after failures.
-// Results that have arrived can still be received.
+// Close ends the Stream without waiting for the service. It drops the commands after Submitted, although Send has
+// accepted them, and no longer repeats the other unanswered ones after failures. So receive all results first if all
+// commands must take effect. Results that have arrived can still be received.
 func (s *Stream) Close() error {
 	s.d.mu.Lock()
 	defer s.d.mu.Unlock()

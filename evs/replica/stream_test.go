@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"runtime/debug"
 	"strconv"
 	"strings"
@@ -251,6 +252,56 @@ func TestSpinningReplicaAcknowledgesItsOwnCommandBeforeTheAnswer(t *testing.T) {
 		countA(t, r, "1")
 		if took := (<-applied).Sub(began); took >= 2*hop {
 			t.Errorf("the other replica has applied the command after %v", took)
+		}
+	})
+}
+
+// blockedSnapshot is a Machine whose Snapshot waits for a channel.
+type blockedSnapshot struct {
+	counters
+	release chan struct{}
+}
+
+func (m blockedSnapshot) Snapshot(w io.Writer) error { <-m.release; return m.counters.Snapshot(w) }
+
+func TestStandbyDelaysNoAcknowledgement(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		const hop = 20 * time.Millisecond
+		applied, slow := make(chan time.Time, 1), blockedSnapshot{counters{}, make(chan struct{})}
+		defer close(slow.release)
+		m := wrong{counters{}, func([]byte) []byte { applied <- time.Now(); return nil }}
+		r := openVoters(t, c, replica.Options{Spin: true}, slow, m)[0]
+		go r.Snapshot(t.Context())
+		c.Disturb(evstest.Faults{Delay: hop})
+		time.Sleep(5 * hop)
+		began := time.Now()
+		sendTimes(t, r.NewStream(), 1, "a")
+		if took := (<-applied).Sub(began); took >= 2*hop {
+			t.Errorf("the other replica has applied the command after %v", took)
+		}
+	})
+}
+
+func TestBlockingCallAfterPollResumesTheReplica(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		r := openVoters(t, c, replica.Options{Spin: true}, nothing{})[0]
+		s, ctx := r.NewStream(), t.Context()
+		for _, call := range []string{"Do", "Receive", "Send"} {
+			_, err := s.Poll(nil)
+			testenv.Must(t, err)
+			began := time.Now()
+			switch call {
+			case "Do":
+				_, err = r.Do(ctx, nil)
+			case "Receive":
+				sendTimes(t, s, 1, "a")
+				_, err = s.Receive(ctx)
+			case "Send":
+				sendTimes(t, s, 65, string(make([]byte, 256<<10)))
+			}
+			if took := time.Since(began); err != nil || took >= 2500*time.Microsecond { // the rest would last 3 ms
+				t.Errorf("%s has taken %v of simulated time: %v", call, took, err)
+			}
 		}
 	})
 }

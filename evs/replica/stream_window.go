@@ -24,6 +24,8 @@ type streamWindow struct {
 	oldest, newest *batch[streamPart]
 
 	bytes               int         // size of the unanswered commands
+	resultBytes         int         // size of the results that were not taken
+	underWay, limit     int         // number of submitted commands without an answer, and how many there may be
 	sendErr, receiveErr error       // what Send and Receive return after the end of the stream; nil before
 	plugTimer           *time.Timer // limits how long the lane is plugged; nil if the replica has no disk
 	room, arrived       condition
@@ -39,20 +41,20 @@ type streamPart struct {
 }
 
 const (
-	// maxStreamBytes is the size of the unanswered commands at which Send blocks.
+	// maxStreamBytes is the size of the unanswered commands at which Send blocks. It also limits their results.
 	maxStreamBytes = 16 << 20
 	// shortResult is the length up to which take copies a result.
 	shortResult = 512
 )
 
 func (w *streamWindow) init(l *callers, mu *sync.Mutex) {
-	w.callers, w.room, w.arrived = l, newCondition(mu), newCondition(mu)
+	w.callers, w.room, w.arrived, w.limit = l, newCondition(mu), newCondition(mu), firstLimit
 	w.lane = lane[streamPart]{batcher: &l.streamed, limit: l.batchLimit(), window: maxBatches, submit: w.submit}
 }
 
 func (w *streamWindow) full() bool { return w.sent-w.received >= Window || w.bytes >= maxStreamBytes }
 
-// add copies a command into a batch. It reports whether a batch may have become due, because one is new or full.
+// add copies a command into a batch. It reports whether a batch may have become due.
 func (w *streamWindow) add(command []byte, clock *lifetime) bool {
 	size := len(command) + replication.CommandOverhead
 	b := w.lane.open(size)
@@ -67,11 +69,16 @@ func (w *streamWindow) add(command []byte, clock *lifetime) bool {
 	b.grow(1, size)
 	w.sent, w.bytes = w.sent+1, w.bytes+size
 	w.callers.unanswered++
-	return b.count == 1 || b.bytes >= w.lane.limit
+	return w.lane.stopped && w.throttle() || b.count == 1 || b.bytes >= w.lane.limit
 }
 
-// submit gives a batch to the core.
+// submit gives a batch to the core, or as much of it as the limit allows.
 func (w *streamWindow) submit(c *replication.Core, now int64, b *batch[streamPart]) (serial uint64) {
+	if room := w.limit - w.underWay; b.count > room {
+		w.split(b, room)
+	}
+	w.underWay += b.count
+	w.throttle()
 	body := b.data.body
 	if len(body) < max(cap(body), batchBytes)*7/8 { // the log would keep the unused memory, too
 		w.buffer, body = body[:0], append(w.callers.newBody(len(body)-replication.BatchOverhead), body...)
@@ -92,6 +99,9 @@ func (w *streamWindow) answer(now int64, b *batch[streamPart], results [][]byte)
 	}
 	l := w.callers
 	b.data.results, w.bytes, l.unanswered = results, w.bytes-b.bytes, l.unanswered-b.count
+	w.underWay -= b.count
+	w.adaptLimit(results)
+	w.throttle()
 	l.countResults(b.count, now-b.data.began)
 	if l.waiter != nil && w.arrived.waiting > 0 {
 		l.waiter.blocked.Store(true)
@@ -119,7 +129,7 @@ func (w *streamWindow) take(results []Result) (n int) {
 		if len(data) > 0 && len(data) <= shortResult {
 			data = w.copies.Clone(data, replication.SmallBlock)
 		}
-		w.received++
+		w.received, w.resultBytes = w.received+1, w.resultBytes-len(data)
 		results[n] = Result{Number: w.received, Data: data}
 		if b.data.results = b.data.results[1:]; len(b.data.results) == 0 {
 			w.oldest = b.data.next
@@ -131,7 +141,8 @@ func (w *streamWindow) take(results []Result) (n int) {
 }
 
 // end drops the commands that were not submitted, and abandons the unanswered ones. Those keep their room until the core
-// has answered or dropped them. See callers.giveUp for the errors.
+// has answered or dropped them. From now on Send returns refusal. So does Receive after the last result, unless a
+// submitted command is unanswered: then it returns ErrUnknown, with the text of cause.
 func (w *streamWindow) end(core *replication.Core, cause, refusal error) {
 	if w.sendErr != nil {
 		return

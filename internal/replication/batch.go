@@ -32,6 +32,16 @@ func (b Batch) Append(command []byte) Batch {
 	return append(binary.AppendUvarint(b, uint64(len(command))), command...)
 }
 
+// Split returns the first n commands of b, a copy of the others, and the length of the first with their CommandOverhead.
+func (b Batch) Split(n int) (first, rest Batch, size int) {
+	end := BatchOverhead
+	for range n {
+		length, k := binary.Uvarint(b[end:])
+		end, size = end+k+int(length), size+int(length)+CommandOverhead
+	}
+	return b[:end], append(make(Batch, BatchOverhead), b[end:]...), size
+}
+
 // batchHead says whose commands a Batch has.
 type batchHead struct {
 	origin uint32 // ID of the processor whose replica submitted the batch of commands
