@@ -107,7 +107,7 @@ func (c *cluster) run(program, suite string) (failure error) {
 	for i, h := range c.Hosts {
 		p := h.Command(append([]string{program, suite, strconv.Itoa(i + 1)}, strings.Fields(os.Getenv("ROW"))...)...)
 		p.Stderr = new(bytes.Buffer)
-		in, out := rig.Pipes(c.t, p)
+		in, out := testenv.Pipes(c.t, p)
 		programs, inputs, pids = append(programs, p), append(inputs, in), fmt.Sprintln(pids, p.Process.Pid)
 		go func() {
 			for err := error(nil); err == nil; {

@@ -113,7 +113,7 @@ func (d *daemons) start(host int) {
 	d.divide(alone)
 	d.Hosts[host-1].StartDaemon()
 	h := &daemon{serial: d.serial, probe: d.Hosts[host-1].Command(d.probe)}
-	h.in, h.out = rig.Pipes(d.t, h.probe)
+	h.in, h.out = testenv.Pipes(d.t, h.probe)
 	d.hosts[host] = h
 	d.settle([][]int{{host}})
 }
@@ -125,8 +125,7 @@ func (d *daemons) stop(host int, kill bool) {
 	h.probe.Wait()
 	machine := d.Hosts[host-1]
 	if !kill {
-		machine.Daemon.Signal(syscall.SIGTERM)
-		machine.Daemon.Wait(d.t)
+		machine.Daemon.Stop(d.t, syscall.SIGTERM)
 	}
 	machine.PowerOff() // the next daemon finds no state of this one
 	machine.Boot()

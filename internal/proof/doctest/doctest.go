@@ -42,6 +42,19 @@ func Generated(t testing.TB, path, command, want string, update bool) {
 	}
 }
 
+// File is Generated for a file that is generated as a whole.
+func File(t testing.TB, path string, want []byte, update bool) {
+	t.Helper()
+	if update {
+		if err := os.WriteFile(path, want, 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got, err := os.ReadFile(path); err != nil || string(got) != string(want) {
+		t.Errorf("%s is out of date (%v): run this test with -update", path, err)
+	}
+}
+
 // Prose returns a document without its generated parts.
 func Prose(text string) (string, error) {
 	before, rest, ok := strings.Cut(text, begin)

@@ -1,8 +1,6 @@
 package doctest
 
 import (
-	"os"
-	"path/filepath"
 	"testing"
 
 	"stampede/internal/proof/testenv"
@@ -19,8 +17,7 @@ type recorder struct {
 func (r *recorder) Errorf(string, ...any) { r.failed = true }
 
 func TestGenerated(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "page.md")
-	testenv.Must(t, os.WriteFile(path, []byte(page), 0o644))
+	path := testenv.TempFile(t, "page.md", page)
 	for _, step := range []struct {
 		command, want string
 		update, fails bool
@@ -45,6 +42,16 @@ func TestProse(t *testing.T) {
 	for _, open := range []string{"<!-- generated: x -->\n" + page, page + "<!-- generated: x -->\n"} {
 		if got, err := Prose(open); err == nil {
 			t.Errorf("a part without an end gives %q, and no error", got)
+		}
+	}
+}
+
+func TestFileFailsUntilItIsUpdated(t *testing.T) {
+	path := testenv.TempFile(t, "file", "old")
+	for _, step := range []struct{ update, fails bool }{{false, true}, {true, false}, {false, false}} {
+		r := &recorder{TB: t}
+		if File(r, path, []byte("new"), step.update); r.failed != step.fails {
+			t.Errorf("%+v: failed is %v", step, r.failed)
 		}
 	}
 }

@@ -2,7 +2,7 @@
 //
 // [Lab] makes a network, [New] boots hosts on it, and [Start] also starts a daemon on each: Stampede, or Corosync as
 // the control. All of it ends with the test, and a test that has failed prints the logs of all hosts. [Await] is the
-// way to wait in real time.
+// way to wait in real time, and [Spawn] runs any other program in the background.
 package rig
 
 import (

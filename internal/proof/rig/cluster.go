@@ -21,12 +21,21 @@ import (
 // Lab returns a lab that ends with the test. It skips the test on a machine that cannot make one.
 func Lab(t testing.TB, hosts, links int) *lab.Lab {
 	t.Helper()
-	testenv.NeedRoot(t)
-	testenv.NeedCommand(t, "ip")
+	testenv.NeedLab(t)
 	l, err := lab.NewWithLinks(t.Context(), hosts, links)
 	testenv.Must(t, err)
 	t.Cleanup(func() { testenv.Must(t, l.Close()) })
 	return l
+}
+
+// On runs command lines that must succeed on a host of a lab. It splits them at spaces, and uses no shell.
+func On(t testing.TB, h *lab.Host, lines ...string) {
+	t.Helper()
+	for _, line := range lines {
+		words := strings.Fields(line)
+		testenv.NeedCommand(t, words[0])
+		testenv.Output(t, h.Command(t.Context(), words[0], words[1:]...))
+	}
 }
 
 // Options describe a cluster.
@@ -64,9 +73,7 @@ func New(t testing.TB, o Options) *Cluster {
 	testenv.Real(t)
 	if o.Lab != nil {
 		o.Hosts = cmp.Or(o.Hosts, len(o.Lab.Hosts))
-		for _, name := range []string{"nft", "unshare", "nsenter"} {
-			testenv.NeedCommand(t, name)
-		}
+		testenv.NeedCommand(t, "nft", "unshare", "nsenter")
 	}
 	dir, err := os.MkdirTemp("", "rig") // t.TempDir would make the paths of sockets too long
 	testenv.Must(t, err)

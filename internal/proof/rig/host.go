@@ -3,17 +3,14 @@
 package rig
 
 import (
-	"bufio"
 	"context"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
-	"testing"
 	"time"
 
 	"stampede/internal/lab"
@@ -80,7 +77,7 @@ func (h *Host) Boot() {
 	arg := append(h.namespaces(), "--fork", "--kill-child", "sh", "-ec", bootScript, h.Name)
 	cmd := h.Host.Command(h.ctx, "unshare", arg...)
 	cmd.Stderr = h.log
-	in, out := Pipes(h.c.t, cmd)
+	in, out := testenv.Pipes(h.c.t, cmd)
 	h.halt = func() {
 		in.Close()
 		cmd.Wait()
@@ -156,44 +153,9 @@ func (h *Host) StartDaemon() {
 	h.Daemon = h.Spawn(slices.Concat(priority, h.c.Layer.Daemon, []string{h.Settings})...)
 }
 
-// A Process runs in the background on a host. With OwnProcesses, signals reach only its parent nsenter.
-type Process struct {
-	*os.Process
-	ended chan struct{}
-	err   error
-}
-
-// Spawn starts a command that writes to the host's log.
+// Spawn starts a command that writes to the host's log. With OwnProcesses, signals reach only its parent nsenter.
 func (h *Host) Spawn(command ...string) *Process {
-	cmd := h.Command(command...)
-	cmd.Stdout, cmd.Stderr = h.log, h.log
-	testenv.Must(h.c.t, cmd.Start())
-	p := &Process{Process: cmd.Process, ended: make(chan struct{})}
-	h.spawned.Go(func() {
-		p.err = cmd.Wait()
-		close(p.ended)
-	})
+	p := startProcess(h.c.t, h.Command(command...), h.log)
+	h.spawned.Go(func() { <-p.Ended })
 	return p
-}
-
-// Wait returns how the process ends. It ends the test if that takes longer than Await would wait.
-func (p *Process) Wait(t testing.TB) error {
-	t.Helper()
-	select {
-	case <-p.ended:
-	case <-time.After(patience):
-		t.Fatalf("process %d does not end", p.Pid)
-	}
-	return p.err
-}
-
-// Pipes starts a command, and returns its standard input and output.
-func Pipes(t testing.TB, cmd *exec.Cmd) (io.WriteCloser, *bufio.Reader) {
-	t.Helper()
-	in, err := cmd.StdinPipe()
-	testenv.Must(t, err)
-	out, err := cmd.StdoutPipe()
-	testenv.Must(t, err)
-	testenv.Must(t, cmd.Start())
-	return in, bufio.NewReader(out)
 }

@@ -21,9 +21,7 @@ func Namespace(t testing.TB, commands ...string) {
 	Must(t, unix.Unshare(unix.CLONE_NEWNET))
 	for _, c := range commands {
 		words := strings.Fields(c)
-		if out, err := exec.Command(words[0], words[1:]...).CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v: %s", c, err, out)
-		}
+		Output(t, exec.Command(words[0], words[1:]...))
 	}
 }
 

@@ -1,4 +1,4 @@
-// Package testenv tells tests what this machine lets them do. Only tests
+// Package testenv tells tests what this machine lets them do, and has the helpers that they share. Only tests
 // import it.
 package testenv
 
@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
 	"strconv"
 	"syscall"
@@ -86,11 +87,20 @@ func NeedRoot(t testing.TB) {
 	}
 }
 
-// NeedCommand skips the test when name is not in the path.
-func NeedCommand(t testing.TB, name string) {
+// NeedLab skips the test unless the process can make a lab, and has the given further commands. It implies NeedRoot.
+func NeedLab(t testing.TB, commands ...string) {
 	t.Helper()
-	if _, err := exec.LookPath(name); err != nil {
-		Skip(t, "needs the command "+name)
+	NeedRoot(t)
+	NeedCommand(t, append([]string{"ip"}, commands...)...)
+}
+
+// NeedCommand skips the test unless all of the commands are in the path.
+func NeedCommand(t testing.TB, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		if _, err := exec.LookPath(name); err != nil {
+			Skip(t, "needs the command "+name)
+		}
 	}
 }
 
@@ -109,6 +119,14 @@ func Must(t testing.TB, err error) {
 	}
 }
 
+// TempFile writes a file for its owner alone into a new temporary directory, and returns its path.
+func TempFile[T string | []byte](t testing.TB, name string, content T) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), name)
+	Must(t, os.WriteFile(path, []byte(content), 0o600))
+	return path
+}
+
 // Run runs the tests of a package, for its TestMain. Its parallel tests mostly wait, so
 // at least six of them run at the same time, unless the flag -parallel is given.
 func Run(m *testing.M) (status int) {
@@ -121,6 +139,24 @@ func Run(m *testing.M) (status int) {
 func RunWithBallast(m *testing.M) (status int) {
 	defer runtime.KeepAlive(make([]byte, 64<<20))
 	return Run(m)
+}
+
+// ListenUnix listens on a unix socket until the test ends.
+func ListenUnix(t testing.TB, path string) *net.UnixListener {
+	t.Helper()
+	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
+	Must(t, err)
+	t.Cleanup(func() { l.Close() })
+	return l
+}
+
+// LiveHeap returns the number of bytes in the heap that are still in use.
+func LiveHeap() uint64 {
+	runtime.GC()
+	runtime.GC() // the first one leaves what is in pools or has finalizers
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	return m.HeapAlloc
 }
 
 // Memory is used by one simulated world after the other. Their processors touch little of their memory, and clearing
