@@ -12,9 +12,7 @@ import (
 // testC compares the library for C with the released one, compiles released programs with the present headers, and runs
 // them with both libraries and both daemons.
 func (r *release) testC(t *testing.T) {
-	for _, name := range []string{"abidiff", "make", "cc"} {
-		testenv.NeedCommand(t, name)
-	}
+	testenv.NeedCommand(t, "abidiff", "make", "cc")
 	dir := t.TempDir()
 	older := filepath.Join(dir, "older")
 	sources := filepath.Join(r.dir, "evs/libevs")

@@ -17,9 +17,7 @@ import (
 func (r *release) testCorosyncLibraries(t *testing.T) {
 	r.since(t, "0.3.0")
 	testenv.NeedRoot(t)
-	for _, name := range []string{"abidiff", "make", "cc"} {
-		testenv.NeedCommand(t, name)
-	}
+	testenv.NeedCommand(t, "abidiff", "make", "cc")
 	build := func(source, to string) {
 		output(t, filepath.Join(source, "evs/corosync"), "make", "-s", "CFLAGS=-g", "B="+to)
 	}

@@ -90,7 +90,7 @@ func (r *release) daemon(t *testing.T, program string) *daemon {
 	missing(t, "config show", strings.Split(text, "\n"), strings.Split(output(t, dir, program, "config", "show", "--config", settings), "\n"))
 
 	p := start(t, program, "daemon", "--config", settings)
-	d := &daemon{socket, "http://" + p.await(t, `serving HTTP" address=(\S+)`)}
+	d := &daemon{socket, "http://" + p.Await(t, `serving HTTP" address=(\S+)`)}
 	d.ask(t, r.older, "wait", "--timeout", "1m")
 	return d
 }
@@ -101,7 +101,7 @@ func (d *daemon) exchange(t *testing.T, program string) string {
 	p := start(t, program, "recv", group, "--json", "--socket", d.socket)
 	d.ask(t, program, "wait", group, "--timeout", "1m")
 	d.ask(t, program, "send", "--group", group, "hello")
-	return p.await(t, `(.*}\n)`)
+	return p.Await(t, `(.*}\n)`)
 }
 
 // stream passes more messages from one program to another than any socket or ring holds, and checks them.

@@ -5,12 +5,12 @@ import (
 	"bytes"
 	"fmt"
 	"io"
-	"net"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -21,13 +21,10 @@ func (r *release) testData(t *testing.T) {
 	older, _ := r.buildKV(t)
 	newer, data := filepath.Join(dir, "newer"), filepath.Join(dir, "data")
 	output(t, r.root, "go", "build", "-ldflags=-s", "-o", newer, r.overlay(t, func(path string) bool { return strings.HasPrefix(path, "examples/") }), "./examples/kv")
-	run := func(program string) (*process, *bufio.ReadWriter) {
+	run := func(program string) (*rig.Process, *bufio.ReadWriter) {
 		p := start(t, program, "-id", "1", "-voters", "1", "-data", data, "-bind", "127.0.0.1:0", "-listen", "127.0.0.1:0",
 			"-timeout", "5m")
-		c, err := net.Dial("tcp", p.await(t, `clients can connect to (\S+)`))
-		testenv.Must(t, err)
-		t.Cleanup(func() { c.Close() })
-		testenv.Must(t, c.SetDeadline(time.Now().Add(5*time.Minute)))
+		c := dialKV(t, p)
 		return p, bufio.NewReadWriter(bufio.NewReader(c), bufio.NewWriter(c))
 	}
 	value := func(i int) []byte { return bytes.Repeat([]byte{byte('a' + i%26)}, 1_000_000) }
@@ -52,7 +49,7 @@ func (r *release) testData(t *testing.T) {
 		snapshots, _ = filepath.Glob(filepath.Join(data, "snapshot-*[0-9]"))
 	}
 	set() // this one is in the log
-	replica.kill()
+	replica.Stop(t, os.Kill)
 	_, client = run(newer)
 	for i := range n {
 		fmt.Fprintf(client, "*2\r\n$3\r\nGET\r\n$3\r\n%03d\r\n", i)

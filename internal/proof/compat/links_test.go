@@ -127,7 +127,7 @@ func (r *release) configurations(t *testing.T, m *member) int {
 	var present struct{ Epoch uint64 }
 	testenv.Must(t, json.Unmarshal([]byte(output(t, "", r.older, "members", "--json", "--socket", m.socket)), &present))
 	const line = "msg=configuration kind=regular"
-	return strings.Count(m.daemon.await(t, fmt.Sprintf(`(?s)^(.*%s[^\n]*%d)`, line, present.Epoch)), line)
+	return strings.Count(m.daemon.Await(t, fmt.Sprintf(`(?s)^(.*%s[^\n]*%d)`, line, present.Epoch)), line)
 }
 
 // awaitLinks waits until both links of a member work with a number of other members.

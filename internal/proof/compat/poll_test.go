@@ -58,7 +58,7 @@ func (r *release) answerNode(t *testing.T, ctx context.Context, h *evs.Handle, s
 		}
 	}
 	select {
-	case <-node.ended:
+	case <-node.Ended:
 	case <-ctx.Done():
 		t.Fatal("the released program has not received all messages")
 	}

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -23,14 +24,14 @@ func (r *release) testPort(t *testing.T) {
 		{"released replicas", older, newer, r.root, r.newer},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			replicas := newTallyReplicas(t, 3)
+			replicas := newServiceHosts(t, 3, "replica", "-voters", "1,2,3")
 			var addresses []string
 			for _, h := range replicas {
 				h.start(t, c.replica)
 				addresses = append(addresses, h.address)
 			}
 			ports := strings.Join(addresses, ",")
-			clients := []*process{
+			clients := []*rig.Process{
 				start(t, c.client, "count", ports, "go"),
 				start(t, python(c.source, "testdata/tally/count.py", ports, "py")...),
 			}
@@ -40,7 +41,7 @@ func (r *release) testPort(t *testing.T) {
 			}
 			for _, h := range replicas {
 				awaitCounts(t, clients...)
-				h.process.kill()
+				h.process.Stop(t, os.Kill)
 				awaitCounts(t, clients...)
 				h.start(t, c.replica)
 				output(t, "", c.client, "report", h.address) // which waits until the replica is ready
@@ -57,32 +58,32 @@ func (r *release) testPort(t *testing.T) {
 func (r *release) testStoredService(t *testing.T) {
 	r.since(t, "0.3.0")
 	older, newer := r.buildTally(t)
-	h := newTallyReplicas(t, 1)[0]
+	h := newServiceHosts(t, 1, "replica", "-voters", "1")[0]
 	var sessions []string
 	count := func(name string) {
 		client := start(t, older, "count", h.address, name)
 		awaitCounts(t, client)
-		sessions = append(sessions, client.await(t, `session (.*)\n`))
-		client.kill() // its session stays open, with results that it has not acknowledged
+		sessions = append(sessions, client.Await(t, `session (.*)\n`))
+		client.Stop(t, os.Kill) // its session stays open, with results that it has not acknowledged
 	}
 	h.start(t, older)
 	count("snapshot")
-	testenv.Must(t, h.process.cmd.Process.Signal(syscall.SIGUSR1))
-	<-h.process.ended
+	testenv.Must(t, h.process.Signal(syscall.SIGUSR1))
+	<-h.process.Ended
 	if snapshots, _ := filepath.Glob(filepath.Join(h.dir, "snapshot-*[0-9]")); len(snapshots) == 0 {
 		t.Fatal("the stopped replica has no snapshot")
 	}
 	h.start(t, older, "-max-version", "2")
-	for ctx := testenv.Context(t); !strings.Contains(output(t, "", older, "report", h.address), "version 2"); {
-		testenv.Must(t, ctx.Err())
-	}
+	rig.Until(t, "version 2 is in force", func() bool {
+		return strings.Contains(output(t, "", older, "report", h.address), "version 2")
+	})
 	count("log")
 	backups := map[string]string{"a backup from the port": h.address, "a backup of the directory": h.dir}
 	for name, from := range backups {
 		backups[name] = filepath.Join(t.TempDir(), "backup")
 		output(t, "", r.older, "replica", "backup", from, backups[name])
 	}
-	h.process.kill()
+	h.process.Stop(t, os.Kill)
 
 	stored := h.dir
 	compare := func(what string, fill func(stampede string), sessions ...string) {
@@ -92,7 +93,7 @@ func (r *release) testStoredService(t *testing.T) {
 			fill(v[0])
 			h.start(t, v[1], "-max-version", "2")
 			reports = append(reports, output(t, "", append([]string{v[1], "report", h.address}, sessions...)...))
-			h.process.kill()
+			h.process.Stop(t, os.Kill)
 		}
 		if t.Logf("%s: %s", what, reports[1]); reports[0] != reports[1] {
 			t.Errorf("%s: the released version finds %s", what, reports[0])
@@ -116,40 +117,43 @@ func (r *release) buildTally(t *testing.T) (older, newer string) {
 	return older, r.once("tally", func(path string) { output(t, r.root, "go", "build", "-ldflags=-s", "-o", path, "./"+source) })
 }
 
-// tallyReplica is a voter of the service in testdata/tally.
-type tallyReplica struct {
+// A serviceHost runs a replica of kv, or of the service in testdata/tally.
+type serviceHost struct {
 	dir, address string
-	flags        []string
-	process      *process
+	args         []string
+	process      *rig.Process
 }
 
-func newTallyReplicas(t *testing.T, n int) (all []*tallyReplica) {
+// newServiceHosts returns n hosts whose replicas do not run yet. Their command lines begin with args.
+func newServiceHosts(t *testing.T, n int, args ...string) (all []*serviceHost) {
 	ports := testenv.FreePorts(t, "127.0.0.1", n)
-	var ids, peers []string
-	for i, port := range ports {
-		ids, peers = append(ids, fmt.Sprint(i+1)), append(peers, port.String())
+	var peers []string
+	for _, port := range ports {
+		peers = append(peers, port.String())
 	}
 	for i, port := range ports {
-		all = append(all, &tallyReplica{
+		own := []string{"-id", fmt.Sprint(i + 1), "-bind", peers[i], "-peers", strings.Join(peers, ",")}
+		all = append(all, &serviceHost{
 			dir:     filepath.Join(t.TempDir(), "data"),
 			address: fmt.Sprint("127.0.0.2:", port.Port()), // FreePorts holds it at 127.0.0.1
-			flags:   []string{"-id", ids[i], "-voters", strings.Join(ids, ","), "-bind", peers[i], "-peers", strings.Join(peers, ",")},
+			args:    slices.Concat(args, own),
 		})
 	}
 	return all
 }
 
-func (h *tallyReplica) start(t *testing.T, program string, flags ...string) {
-	h.process = start(t, slices.Concat([]string{program, "replica", "-data", h.dir, "-listen", h.address}, h.flags, flags)...)
+func (h *serviceHost) start(t *testing.T, program string, flags ...string) {
+	places := []string{"-data", h.dir, "-listen", h.address}
+	h.process = start(t, slices.Concat([]string{program}, h.args, places, flags)...)
 }
+
+func (h *serviceHost) stop(t *testing.T) { h.process.Stop(t, syscall.SIGTERM) }
 
 // awaitCounts waits until each client has printed three more lines, and so has the results of commands that it has
 // sent since the call.
-func awaitCounts(t *testing.T, clients ...*process) {
+func awaitCounts(t *testing.T, clients ...*rig.Process) {
 	t.Helper()
 	for _, p := range clients {
-		text, err := os.ReadFile(p.log)
-		testenv.Must(t, err)
-		p.await(t, fmt.Sprintf(`(?m)^(%d00)$`, strings.Count(string(text), "\n")+3))
+		p.Await(t, fmt.Sprintf(`(?m)^(%d00)$`, strings.Count(p.Log(t), "\n")+3))
 	}
 }

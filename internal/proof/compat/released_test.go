@@ -237,8 +237,7 @@ func (r *release) overlay(t *testing.T, f func(path string) bool) string {
 	}
 	text, err := json.Marshal(map[string]any{"Replace": replace})
 	testenv.Must(t, err)
-	file := filepath.Join(t.TempDir(), "overlay.json")
-	testenv.Must(t, os.WriteFile(file, text, 0o600))
+	file := testenv.TempFile(t, "overlay.json", text)
 	return "-overlay=" + file
 }
 
@@ -261,69 +260,12 @@ func files(t *testing.T, dir string) (list []string) {
 func output(t *testing.T, dir string, command ...string) string {
 	t.Helper()
 	cmd := exec.Command(command[0], command[1:]...)
-	var out, log strings.Builder
-	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &out, &log
-	if err := cmd.Run(); err != nil {
-		t.Fatalf("%s: %v\n%s%s", strings.Join(command, " "), err, &out, &log)
-	}
-	return out.String()
-}
-
-// process is a running command, and the file with all that it writes.
-type process struct {
-	cmd   *exec.Cmd
-	log   string
-	ended chan struct{}
+	cmd.Dir = dir
+	return testenv.Output(t, cmd)
 }
 
 // start runs a command, at most until the test ends.
-func start(t *testing.T, command ...string) *process {
+func start(t *testing.T, command ...string) *rig.Process {
 	t.Helper()
-	f, err := os.CreateTemp(t.TempDir(), "log")
-	testenv.Must(t, err)
-	p := &process{exec.Command(command[0], command[1:]...), f.Name(), make(chan struct{})}
-	p.cmd.Stdout, p.cmd.Stderr = f, f
-	testenv.Must(t, p.cmd.Start())
-	go func() {
-		p.cmd.Wait()
-		f.Close()
-		close(p.ended)
-	}()
-	t.Cleanup(func() {
-		p.kill()
-		if text, err := os.ReadFile(p.log); t.Failed() && err == nil {
-			t.Logf("%s:\n%s", strings.Join(command, " "), text[max(0, len(text)-1<<16):])
-		}
-	})
-	return p
-}
-
-func (p *process) kill() {
-	p.cmd.Process.Kill()
-	<-p.ended
-}
-
-func (p *process) hasEnded() bool {
-	select {
-	case <-p.ended:
-		return true
-	default:
-		return false
-	}
-}
-
-// await waits until the process has written a text, and returns the part of it in parentheses.
-func (p *process) await(t *testing.T, text string) string {
-	t.Helper()
-	var match [][]byte
-	rig.Until(t, fmt.Sprintf("%s writes %s", p.cmd, text), func() bool {
-		ended := p.hasEnded()
-		b, err := os.ReadFile(p.log)
-		testenv.Must(t, err)
-		if match = regexp.MustCompile(text).FindSubmatch(b); match == nil && ended {
-			t.Fatalf("%s has ended without %s", p.cmd, text)
-		}
-		return match != nil
-	})
-	return string(match[1])
+	return rig.Spawn(t, exec.Command(command[0], command[1:]...))
 }

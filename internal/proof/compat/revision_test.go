@@ -3,11 +3,11 @@ package compat
 import (
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
 
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -16,22 +16,21 @@ import (
 type tallyService struct {
 	t       *testing.T
 	older   string
-	voters  []*tallyReplica
-	other   *tallyReplica
-	clients []*process
+	voters  []*serviceHost
+	other   *serviceHost
+	clients []*rig.Process
 }
 
 func (r *release) startTally(t *testing.T, older string) *tallyService {
 	testenv.NeedCommand(t, "python3")
-	all := newTallyReplicas(t, 4)
+	// The timeout is long, because a replica that is excluded during StopAll would never end.
+	all := newServiceHosts(t, 4, "replica", "-voters", "1,2,3", "-detect", "20s")
 	s := &tallyService{t: t, older: older, voters: all[:3], other: all[3]}
 	for _, h := range all {
-		h.flags[slices.Index(h.flags, "-voters")+1] = "1,2,3"
-		h.flags = append(h.flags, "-detect", "20s") // a replica that is excluded during StopAll would never end
 		h.start(t, older)
 	}
 	ports := strings.Join([]string{all[0].address, all[1].address, all[2].address}, ",")
-	s.clients = []*process{
+	s.clients = []*rig.Process{
 		start(t, older, "count", ports, "go"),
 		start(t, python(r.dir, "testdata/tally/count.py", ports, "py")...),
 	}
@@ -39,31 +38,26 @@ func (r *release) startTally(t *testing.T, older string) *tallyService {
 	return s
 }
 
-func (s *tallyService) stop(h *tallyReplica) {
-	h.process.cmd.Process.Signal(syscall.SIGTERM)
-	<-h.process.ended
-}
-
 // replace restarts a replica with another program, and waits until it answers and the clients have gone on.
-func (s *tallyService) replace(h *tallyReplica, program string, flags ...string) {
+func (s *tallyService) replace(h *serviceHost, program string, flags ...string) {
 	s.t.Helper()
-	s.stop(h)
+	h.stop(s.t)
 	h.start(s.t, program, flags...)
 	s.awaitVersion(h, "")
 }
 
 // awaitVersion waits until a replica answers at a version, or at any.
-func (s *tallyService) awaitVersion(h *tallyReplica, version string) {
+func (s *tallyService) awaitVersion(h *serviceHost, version string) {
 	s.t.Helper()
 	for ctx := testenv.Context(s.t); ; {
 		testenv.Must(s.t, ctx.Err())
 		report := start(s.t, s.older, "report", h.address)
 		select {
-		case <-report.ended:
-		case <-h.process.ended:
+		case <-report.Ended:
+		case <-h.process.Ended:
 			s.t.Fatalf("the replica at %s has ended", h.address)
 		}
-		if strings.HasPrefix(report.await(s.t, `events, version (\d+)`), version) {
+		if strings.HasPrefix(report.Await(s.t, `events, version (\d+)`), version) {
 			break
 		}
 	}
@@ -83,7 +77,7 @@ func (r *release) testRevision(t *testing.T) {
 
 	t.Run("a released replica runs during the Switch", func(t *testing.T) {
 		s := r.startTally(t, older)
-		s.stop(s.other)
+		s.other.stop(t)
 		s.replace(s.voters[2], older, next...)
 		s.replace(s.voters[1], newer, next...)
 		s.replace(s.voters[0], newer, next...)
@@ -98,7 +92,7 @@ func (r *release) testRevision(t *testing.T) {
 	}
 	s.replace(s.voters[0], older)
 	s.replace(s.voters[0], newer)
-	s.stop(s.other)
+	s.other.stop(t)
 	for _, h := range s.voters {
 		s.replace(h, newer, next...)
 	}
@@ -107,15 +101,15 @@ func (r *release) testRevision(t *testing.T) {
 	wantRefusal := func(what string) {
 		t.Helper()
 		s.other.start(t, older, next...)
-		s.other.process.await(t, what+` \d+ (`+refusal+`)`)
-		<-s.other.process.ended
+		s.other.process.Await(t, what+` \d+ (`+refusal+`)`)
+		<-s.other.process.Ended
 	}
 	wantRefusal("(?:the switch at|the snapshot of) entry") // the voters take a snapshot at a random time after a Switch
 	s.replace(s.other, newer, next...)
 
-	testenv.Must(t, s.voters[0].process.cmd.Process.Signal(syscall.SIGUSR1)) // each replica ends with a snapshot
+	testenv.Must(t, s.voters[0].process.Signal(syscall.SIGUSR1)) // each replica ends with a snapshot
 	for _, h := range append(s.voters[:3:3], s.other) {
-		<-h.process.ended
+		<-h.process.Ended
 	}
 	for _, h := range s.voters {
 		h.start(t, newer, next...)
@@ -126,7 +120,7 @@ func (r *release) testRevision(t *testing.T) {
 
 	backup := filepath.Join(t.TempDir(), "backup")
 	output(t, "", r.older, "replica", "backup", s.other.address, backup)
-	s.other = newTallyReplicas(t, 1)[0]
+	s.other = newServiceHosts(t, 1, "replica", "-voters", "1")[0]
 	output(t, "", r.older, "replica", "restore", backup, s.other.dir, "--id", "1", "--yes")
 	wantRefusal("the snapshot of entry")
 	s.replace(s.other, newer, next...)

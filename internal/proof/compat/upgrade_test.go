@@ -24,7 +24,7 @@ type member struct {
 	id               int
 	host             *lab.Host
 	settings, socket string
-	daemon           *process
+	daemon           *rig.Process
 }
 
 // newCluster starts a released daemon on each host of a lab. They use only the first link.
@@ -75,7 +75,7 @@ func (r *release) replace(t *testing.T, m *member, program string, others []*mem
 	r.wait(t, m, "--members", fmt.Sprint(len(others)+1))
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	var receivers []*process
+	var receivers []*rig.Process
 	for _, o := range others {
 		receivers = append(receivers, start(t, r.older, "recv", "news", "--raw", "--socket", o.socket))
 		r.wait(t, o, "news")
@@ -85,11 +85,11 @@ func (r *release) replace(t *testing.T, m *member, program string, others []*mem
 		go func() { senders <- r.send(ctx, o, flood) }()
 	}
 	for _, o := range others {
-		receivers[0].await(t, fmt.Sprintf("(?m)^(%s) ", o.host.Namespace))
+		receivers[0].Await(t, fmt.Sprintf("(?m)^(%s) ", o.host.Namespace))
 	}
 
 	output(t, "", r.older, "leave", "--socket", m.socket)
-	<-m.daemon.ended
+	<-m.daemon.Ended
 	m.start(t, program)
 	r.wait(t, m, "--members", fmt.Sprint(len(others)+1))
 
@@ -103,12 +103,10 @@ func (r *release) replace(t *testing.T, m *member, program string, others []*mem
 	output(t, "", r.older, "send", "--group", "news", "--socket", m.socket, "end")
 	var orders []string
 	for _, p := range receivers {
-		p.await(t, `\n(end)\n`)
-		text, err := os.ReadFile(p.log)
-		testenv.Must(t, err)
-		orders = append(orders, string(text))
-		p.kill()
-		testenv.Must(t, os.Remove(p.log)) // it is large
+		p.Await(t, `\n(end)\n`)
+		orders = append(orders, p.Log(t))
+		p.Stop(t, os.Kill)
+		testenv.Must(t, os.Remove(p.LogFile)) // it is large
 	}
 	if len(slices.Compact(orders)) > 1 {
 		t.Error("two programs received different messages, or in different orders")
@@ -130,7 +128,7 @@ func (r *release) replace(t *testing.T, m *member, program string, others []*mem
 
 // A flood keeps its senders only so far ahead of the receivers that no daemon disconnects one.
 type flood struct {
-	receivers []*process
+	receivers []*rig.Process
 	sent      atomic.Int64 // bytes
 }
 
@@ -144,8 +142,8 @@ const (
 
 // isAhead reports whether the senders must wait.
 func (f *flood) isAhead() bool {
-	return slices.ContainsFunc(f.receivers, func(p *process) bool {
-		info, err := os.Stat(p.log)
+	return slices.ContainsFunc(f.receivers, func(p *rig.Process) bool {
+		info, err := os.Stat(p.LogFile)
 		return err != nil || f.sent.Load()-info.Size() > floodAhead
 	})
 }

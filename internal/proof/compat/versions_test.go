@@ -6,11 +6,8 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -34,7 +31,7 @@ func (r *release) testVersions(t *testing.T) {
 		s.replace(h, newer, "-max-version", "1")
 	}
 	s.replace(voters[0], older)
-	s.stop(other)
+	other.stop(t)
 	s.awaitAnswers(voters...)
 	if v := s.version(voters[1]); v != "0" {
 		t.Fatalf("version %s is in force while a voter runs the released program", v)
@@ -51,16 +48,16 @@ func (r *release) testVersions(t *testing.T) {
 	s.replace(other, newer, "-max-version", "1")
 
 	for _, h := range s.hosts {
-		s.stop(h)
+		h.stop(t)
 	}
 	for _, h := range voters {
 		s.wantRefusal("going back", h, older)
 	}
 	for _, h := range voters[1:] {
-		s.start(h, newer, "-max-version", "1")
+		h.start(t, newer, "-max-version", "1")
 	}
 	s.wantRefusal("going back by the flag", voters[0], newer)
-	s.start(voters[0], newer, "-max-version", "1")
+	voters[0].start(t, newer, "-max-version", "1")
 	s.awaitAnswers(voters...)
 }
 
@@ -72,43 +69,38 @@ func (r *release) buildKV(t *testing.T) (older, newer string) {
 	return older, r.once("kv", func(path string) { output(t, r.root, "go", "build", "-ldflags=-s", "-o", path, "./examples/kv") })
 }
 
+// dialKV connects to a process of kv as soon as it takes clients.
+func dialKV(t *testing.T, p *rig.Process) net.Conn {
+	c, err := net.Dial("tcp", p.Await(t, `clients can connect to (\S+)`))
+	testenv.Must(t, err)
+	t.Cleanup(func() { c.Close() })
+	testenv.Must(t, c.SetDeadline(time.Now().Add(5*time.Minute)))
+	return c
+}
+
 // kvService is four replicas of kv, of which the first three vote. At each of them, a client increments the same counter all the time.
 type kvService struct {
 	t     *testing.T
-	hosts []*kvHost
+	hosts []*serviceHost
 
 	mu       sync.Mutex
 	sent     int // increments that may have taken effect
 	highest  int // highest value that was answered
 	answered map[int]bool
-}
-
-type kvHost struct {
-	dir, address string
-	flags        []string
-	process      *process
-	answers      int // guarded by kvService.mu
+	answers  map[*serviceHost]int // number of answers of each host
 }
 
 func startService(t *testing.T, program string) *kvService {
-	s := &kvService{t: t, answered: map[int]bool{}}
-	ports := testenv.FreePorts(t, "127.0.0.1", 4)
-	var peers []string
-	for _, port := range ports {
-		peers = append(peers, port.String())
-	}
+	s := &kvService{t: t, answered: map[int]bool{}, answers: map[*serviceHost]int{}}
+	s.hosts = newServiceHosts(t, 4, "-voters", "1,2,3", "-detect", "20s", "-timeout", "5m")
 	ctx, stop := context.WithCancel(context.Background())
 	var clients sync.WaitGroup
 	t.Cleanup(func() { // runs after the replicas have been killed
 		stop()
 		clients.Wait()
 	})
-	for i, port := range ports {
-		h := &kvHost{dir: filepath.Join(t.TempDir(), "data"), address: fmt.Sprint("127.0.0.2:", port.Port())} // FreePorts holds it at 127.0.0.1
-		h.flags = []string{"-id", fmt.Sprint(i + 1), "-voters", "1,2,3", "-bind", peers[i], "-peers", strings.Join(peers, ","),
-			"-detect", "20s", "-timeout", "5m", "-data", h.dir, "-listen", h.address}
-		s.hosts = append(s.hosts, h)
-		s.start(h, program)
+	for _, h := range s.hosts {
+		h.start(t, program)
 		clients.Go(func() {
 			for ; ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
 				s.increment(h)
@@ -121,7 +113,7 @@ func startService(t *testing.T, program string) *kvService {
 
 // increment increments the counter at a host until the connection ends or a command fails. If an answered increment were lost, a later
 // answer would not be higher. If one took effect twice, an answer would in the end exceed the number of increments.
-func (s *kvService) increment(h *kvHost) {
+func (s *kvService) increment(h *serviceHost) {
 	c, err := net.Dial("tcp", h.address)
 	if err != nil {
 		return
@@ -145,7 +137,7 @@ func (s *kvService) increment(h *kvHost) {
 			s.t.Errorf("%s answers %q after the answer %d, and after %d increments", h.address, reply, floor, s.sent)
 		default:
 			s.answered[n], s.highest = true, max(s.highest, n)
-			h.answers++
+			s.answers[h]++
 		}
 		s.mu.Unlock()
 		if n == 0 {
@@ -154,46 +146,35 @@ func (s *kvService) increment(h *kvHost) {
 	}
 }
 
-func (s *kvService) start(h *kvHost, program string, flags ...string) {
-	h.process = start(s.t, slices.Concat([]string{program}, h.flags, flags)...)
-}
-
-func (s *kvService) stop(h *kvHost) {
-	h.process.cmd.Process.Signal(syscall.SIGTERM)
-	s.await("the end of a replica", h.hasEnded)
-}
-
 // replace restarts a host with another program or other flags, and waits until it answers.
-func (s *kvService) replace(h *kvHost, program string, flags ...string) {
+func (s *kvService) replace(h *serviceHost, program string, flags ...string) {
 	s.t.Helper()
-	s.stop(h)
-	s.start(h, program, flags...)
+	h.stop(s.t)
+	h.start(s.t, program, flags...)
 	s.awaitAnswers(h)
 }
 
 // wantRefusal starts a program that must end without any answer.
-func (s *kvService) wantRefusal(situation string, h *kvHost, program string) {
+func (s *kvService) wantRefusal(situation string, h *serviceHost, program string) {
 	s.t.Helper()
 	before := s.answersOf(h)
-	s.start(h, program)
-	s.await("the refusal of "+situation, func() bool { return h.hasEnded() || s.answersOf(h) > before })
+	h.start(s.t, program)
+	s.await("the refusal of "+situation, func() bool { return h.process.HasEnded() || s.answersOf(h) > before })
 	if s.answersOf(h) > before {
 		s.t.Fatalf("%s: the program answers by the rules of version 0", situation)
 	}
-	text, err := os.ReadFile(h.process.log)
-	testenv.Must(s.t, err)
-	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
-	s.t.Logf("%s: %v: %s", situation, h.process.cmd.ProcessState, lines[len(lines)-1])
+	lines := strings.Split(strings.TrimSpace(h.process.Log(s.t)), "\n")
+	s.t.Logf("%s: %v: %s", situation, h.process.Cmd.ProcessState, lines[len(lines)-1])
 }
 
 // awaitAnswers waits until each host has given further answers. With those of the other hosts, they are about the 64 entries after which
 // replicas compare their states.
-func (s *kvService) awaitAnswers(hosts ...*kvHost) {
+func (s *kvService) awaitAnswers(hosts ...*serviceHost) {
 	s.t.Helper()
 	for _, h := range hosts {
 		enough := s.answersOf(h) + 25
-		s.await("answers of "+h.address, func() bool { return s.answersOf(h) >= enough || h.hasEnded() })
-		if h.hasEnded() {
+		s.await("answers of "+h.address, func() bool { return s.answersOf(h) >= enough || h.process.HasEnded() })
+		if h.process.HasEnded() {
 			s.t.Fatalf("the replica at %s has ended", h.address)
 		}
 	}
@@ -204,14 +185,14 @@ func (s *kvService) await(what string, done func() bool) {
 	rig.Until(s.t, "the test has seen "+what, done)
 }
 
-func (s *kvService) answersOf(h *kvHost) int {
+func (s *kvService) answersOf(h *serviceHost) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return h.answers
+	return s.answers[h]
 }
 
 // version returns the version in force at a host with the present program.
-func (s *kvService) version(h *kvHost) string {
+func (s *kvService) version(h *serviceHost) string {
 	c, err := net.Dial("tcp", h.address)
 	testenv.Must(s.t, err)
 	defer c.Close()
@@ -224,5 +205,3 @@ func (s *kvService) version(h *kvHost) string {
 	s.t.Fatal("INFO names no version")
 	return ""
 }
-
-func (h *kvHost) hasEnded() bool { return h.process.hasEnded() }

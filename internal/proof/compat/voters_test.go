@@ -3,7 +3,6 @@ package compat
 import (
 	"bufio"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -40,10 +39,7 @@ func (r *release) testVoters(t *testing.T) {
 	count := 0
 	replica := func(id int, program string) (increment func()) {
 		p := start(t, program, "-daemon", socket(id), "-voters", "1,2", "-data", filepath.Join(dir, fmt.Sprint(id)), "-timeout", "5m", "-listen", "127.0.0.1:0")
-		c, err := net.Dial("tcp", p.await(t, `clients can connect to (\S+)`))
-		testenv.Must(t, err)
-		t.Cleanup(func() { c.Close() })
-		testenv.Must(t, c.SetDeadline(time.Now().Add(5*time.Minute)))
+		c := dialKV(t, p)
 		in := bufio.NewReader(c)
 		return func() {
 			t.Helper()
