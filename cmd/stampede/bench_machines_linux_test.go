@@ -1,8 +1,6 @@
 package main
 
 import (
-	"bufio"
-	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -26,9 +24,7 @@ type site struct {
 func newSite(t *testing.T) *site {
 	t.Helper()
 	needLab(t)
-	for _, command := range []string{"ssh", "ssh-keygen", "unshare"} {
-		testenv.NeedCommand(t, command)
-	}
+	testenv.NeedCommand(t, "ssh", "ssh-keygen", "unshare")
 	sshd, err := exec.LookPath("/usr/sbin/sshd")
 	if err != nil {
 		testenv.Skip(t, "needs sshd (Debian package openssh-server)")
@@ -36,9 +32,7 @@ func newSite(t *testing.T) *site {
 	l := rig.Lab(t, 4, 1)
 	s := &site{Lab: l, dir: t.TempDir()}
 	s.launch = "ssh -F " + s.path("config") + " {host}"
-	if out, err := exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", s.path("key")).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	testenv.Output(t, exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", s.path("key")))
 	s.write(t, "config", "IdentityFile "+s.path("key"), "BatchMode yes", "StrictHostKeyChecking no", "UserKnownHostsFile /dev/null", "LogLevel ERROR", "ConnectTimeout 60",
 		"KexAlgorithms curve25519-sha256") // the default takes many times as long
 	s.write(t, "sshd_config", "HostKey "+s.path("key"), "AuthorizedKeysFile "+s.path("key.pub"), "StrictModes no", "PermitRootLogin yes", "UsePAM no", "PidFile none", "LogLevel ERROR",
@@ -49,12 +43,7 @@ func newSite(t *testing.T) *site {
 		if i == 1 {
 			command = append([]string{"unshare", "--time", "--fork", "--kill-child", "--monotonic", "86400"}, command...)
 		}
-		cmd := l.Hosts[i].Command(context.Background(), command[0], command[1:]...) // the lab's end is its end
-		cmd.Stderr = os.Stderr
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
-		go cmd.Wait()
+		rig.Spawn(t, l.Hosts[i].Command(t.Context(), command[0], command[1:]...))
 		login := "exec " + strings.ReplaceAll(s.launch, "{host}", l.Hosts[i].IPv4.String()) + " true"
 		rig.Await(t, "sshd answers", func() error { return l.Hosts[3].Command(t.Context(), "sh", "-c", login).Run() })
 	}
@@ -81,9 +70,8 @@ func (s *site) mkdir(t *testing.T, name string) string {
 // bench returns a command that runs the verb on the fourth host. The others find the program where it is, because it is
 // long and they share the files; "--program=" has it copied.
 func (s *site) bench(t *testing.T, on string, arg ...string) *exec.Cmd {
-	cmd := s.Hosts[3].Command(t.Context(), program(t).Path, append(brief("--on", on, "--launch", s.launch, "--program", program(t).Path), arg...)...)
-	cmd.Env = append(os.Environ(), asProgram+"=1")
-	return cmd
+	arg = append(brief("--on", on, "--launch", s.launch, "--program", program(t).Path), arg...)
+	return programOn(t, &s.Hosts[3], arg...)
 }
 
 // wantNothingLeft waits until only sshd runs on the hosts.
@@ -150,26 +138,14 @@ func TestBenchLosesMachine(t *testing.T) {
 		{"power", "stampede", "10.77.0.2"},
 	} {
 		cmd := s.bench(t, "10.77.0.[1-3]", "--size", "64", "--rate", "100", "--duration", "1h", "--engine", c.engine)
-		progress, err := cmd.StderrPipe()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
-		lines, said := bufio.NewScanner(progress), ""
-		for lines.Scan() && !strings.Contains(lines.Text(), "/3600.0 s") {
-			said += lines.Text() + "\n"
-		}
+		w := watch(t, cmd)
+		w.await(t, "/3600.0 s")
 		if c.how == "power" {
 			exec.Command("sh", "-c", `kill -9 $(ip netns pids "$1")`, "sh", s.Hosts[1].Namespace).Run()
 		} else if err := cmd.Process.Signal(os.Interrupt); err != nil {
 			t.Error(err)
 		}
-		for lines.Scan() {
-			said += lines.Text() + "\n"
-		}
-		if err := cmd.Wait(); err == nil || !strings.Contains(said, c.want) {
+		if said, err := w.end(); err == nil || !strings.Contains(said, c.want) {
 			t.Errorf("%s: %v\n%s", c.how, err, said)
 		}
 		s.wantNothingLeft(t)

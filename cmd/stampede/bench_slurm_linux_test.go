@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -36,9 +35,7 @@ PartitionName=all Nodes=ALL Default=YES
 func TestBenchInSlurm(t *testing.T) {
 	testenv.Long(t)
 	needLab(t)
-	for _, command := range []string{"slurmctld", "slurmd", "salloc", "munged"} {
-		testenv.NeedCommand(t, command)
-	}
+	testenv.NeedCommand(t, "slurmctld", "slurmd", "salloc", "munged")
 	dir := t.TempDir() // before the lab, so that it is removed after the daemons have ended
 	l := rig.Lab(t, 3, 1)
 	write := func(name, text string) {
@@ -61,30 +58,21 @@ func TestBenchInSlurm(t *testing.T) {
 	}
 	t.Setenv("SLURM_CONF", filepath.Join(dir, "slurm.conf"))
 	// A daemon that ends, ends the test: salloc would wait for it.
-	ctx, cancel := context.WithCancelCause(t.Context())
-	t.Cleanup(func() {
-		if t.Failed() {
-			logs, _ := exec.Command("sh", "-c", "tail -n 20 "+dir+"/*.log").CombinedOutput()
-			t.Logf("%v\n%s", context.Cause(ctx), logs)
-		}
-	})
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
 	start := func(host int, command ...string) {
-		cmd := l.Hosts[host-1].Command(context.Background(), command[0], command[1:]...) // the lab's end is its end
-		out, err := os.Create(filepath.Join(dir, fmt.Sprint(filepath.Base(command[0]), host, ".log")))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer out.Close()
-		cmd.Stdout, cmd.Stderr = out, out
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
-		go func() { cancel(fmt.Errorf("%s ended: %v", command[0], cmd.Wait())) }()
+		p := rig.Spawn(t, l.Hosts[host-1].Command(t.Context(), command[0], command[1:]...))
+		go func() {
+			<-p.Ended
+			cancel()
+		}()
 	}
 	at := func(name string) string { return filepath.Join(dir, name) }
 	start(3, "munged", "--foreground", "--force", "--key-file="+at("key"), "--socket="+at("munge"), "--pid-file="+at("munge.pid"), "--seed-file="+at("munge.seed"), "--log-file="+at("munge.log"))
-	for _, err := os.Stat(at("munge")); err != nil && ctx.Err() == nil; _, err = os.Stat(at("munge")) {
-	}
+	rig.Until(t, "munged listens", func() bool {
+		_, err := os.Stat(at("munge"))
+		return err == nil || ctx.Err() != nil
+	})
 	start(3, "slurmctld", "-D")
 	start(1, "slurmd", "-D", "-N", "n1")
 	start(2, "slurmd", "-D", "-N", "n2")

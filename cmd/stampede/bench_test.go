@@ -226,9 +226,7 @@ func TestBenchNamesAFallback(t *testing.T) {
 }
 
 func TestBenchRejoinsTrains(t *testing.T) {
-	testenv.NeedRoot(t)
-	testenv.NeedCommand(t, "ip")
-	testenv.NeedCommand(t, "ethtool")
+	testenv.NeedLab(t, "ethtool")
 	r := results(t, brief("--lab", "--cut", "--rejoin", "--size", "1350", "--hosts", "2", "--via", "poll")...)[0]
 	if r.DatagramsPerTrain <= 1 {
 		t.Errorf("%g datagrams arrived as one", r.DatagramsPerTrain)
@@ -236,8 +234,7 @@ func TestBenchRejoinsTrains(t *testing.T) {
 }
 
 func TestBenchCutsTrains(t *testing.T) {
-	testenv.NeedRoot(t)
-	testenv.NeedCommand(t, "ip")
+	testenv.NeedLab(t)
 	if r := results(t, brief("--lab", "--cut", "--size", "1350", "--hosts", "2", "--via", "poll")...)[0]; r.DatagramsPerTrain != 1 {
 		t.Errorf("%g datagrams arrived as one, with GSO %s", r.DatagramsPerTrain, r.GSO)
 	}
@@ -266,8 +263,7 @@ func TestEverySuiteIsRight(t *testing.T) {
 // What depends on the place most: losses and a death in a lab's namespaces.
 func TestSuitesInTheLab(t *testing.T) {
 	testenv.Long(t)
-	testenv.NeedRoot(t)
-	testenv.NeedCommand(t, "ip")
+	testenv.NeedLab(t)
 	for _, arg := range []string{"--kill sequencer --rate 500 --duration 1s", "--suite loss --smoke"} {
 		all := results(t, strings.Fields("bench --lab --json - "+arg)...)
 		for i := range all {
@@ -449,13 +445,7 @@ func wantRecord(t *testing.T, dir, result string, o outcome) {
 func TestBenchKeepsWhatWasFinished(t *testing.T) {
 	below := filepath.Join(t.TempDir(), "kept")
 	cmd := program(t, "bench", "--size", "64", "--hosts", "2", "--warmup", "0s", "--duration", "50ms", "--repeat", "1000", "--record", below)
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	_, out := testenv.Pipes(t, cmd)
 	lines := bufio.NewScanner(out)
 	for lines.Scan() && !strings.HasPrefix(lines.Text(), "flood") {
 	}
@@ -489,8 +479,7 @@ func TestNothingIsKeptOfARunThatWasRefused(t *testing.T) {
 
 func TestBenchInTheLab(t *testing.T) {
 	testenv.Long(t)
-	testenv.NeedRoot(t)
-	testenv.NeedCommand(t, "ip")
+	testenv.NeedLab(t)
 	compileQuickly(t)
 	for _, arg := range []string{
 		"--size 64",
@@ -657,10 +646,7 @@ func TestBenchWithoutACompiler(t *testing.T) {
 // needCorosync skips where the peer cannot be run.
 func needCorosync(t *testing.T) {
 	t.Helper()
-	testenv.NeedRoot(t)
-	for _, name := range []string{"ip", "gcc", "corosync"} {
-		testenv.NeedCommand(t, name)
-	}
+	testenv.NeedLab(t, "gcc", "corosync")
 	if _, err := os.Stat("/usr/include/corosync/cpg.h"); err != nil {
 		testenv.Skip(t, "needs the Debian package libcpg-dev")
 	}
@@ -697,10 +683,7 @@ func TestBenchWithoutAPeerIsNoFailure(t *testing.T) {
 // Older results are kept, under another name.
 func TestBenchThatMeasuresNothingFails(t *testing.T) {
 	testenv.NeedRoot(t) // else a lab is refused first
-	file := filepath.Join(t.TempDir(), "results.csv")
-	if err := os.WriteFile(file, []byte("older"), 0o666); err != nil {
-		t.Fatal(err)
-	}
+	file := testenv.TempFile(t, "results.csv", "older")
 	o := run(t, brief("--lab", "--engine", "raft", "--senders", "1", "--csv", file)...) // not at the top of a clone
 	if o.status != 1 || o.stdout != "[]\n" || !strings.Contains(o.stderr, "engine raft is left out") || !strings.Contains(o.stderr, "nothing was measured") {
 		t.Errorf("status %d: %s%s", o.status, o.stdout, o.stderr)
@@ -783,19 +766,14 @@ func TestBenchRefusals(t *testing.T) {
 }
 
 func TestBenchKeepsAFileUntilItHasBetter(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "results.json")
-	if err := os.WriteFile(path, []byte(strings.Repeat("old ", 10000)), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	path := testenv.TempFile(t, "results.json", strings.Repeat("old ", 10000))
 	if o := run(t, "bench", "--hosts", "0", "--json", path); o.status != wrongUsage {
 		t.Errorf("%+v", o)
 	}
 	if text, _ := os.ReadFile(path); !strings.HasPrefix(string(text), "old") {
 		t.Errorf("the file has %.20q", text)
 	}
-	if o := run(t, "bench", "--size", "64", "--warmup", "0s", "--duration", "50ms", "--json", path); o.status != 0 {
-		t.Fatalf("%+v", o)
-	}
+	succeeds(t, "bench", "--size", "64", "--warmup", "0s", "--duration", "50ms", "--json", path)
 	text, err := os.ReadFile(path)
 	var all []bench.Result
 	if err != nil || json.Unmarshal(text, &all) != nil || len(all) != 1 {

@@ -2,8 +2,6 @@ package main
 
 import (
 	"encoding/json"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -26,11 +24,7 @@ func checkJSON(t *testing.T, status int, arg ...string) map[string]doctor.Findin
 }
 
 func TestCheckOfLoopback(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "stampede.toml")
-	text := "bind = \"127.0.0.1:5501\"\nmulticast = \"239.192.7.1:5500\"\nwait = \"spin\"\n"
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	file := configFile(t, "bind = \"127.0.0.1:5501\"\nmulticast = \"239.192.7.1:5500\"\nwait = \"spin\"\n")
 	for _, arg := range [][]string{{"--config", file}, {"--interface", "lo"}, {"--bind", "127.0.0.1:0", "--peers", "127.0.0.1:5501"}} {
 		all := checkJSON(t, 0, arg...)
 		for _, topic := range []string{"receive-buffer", "gso", "cores", "quota", "clock"} {
@@ -90,10 +84,7 @@ func TestCheckOfKey(t *testing.T) {
 }
 
 func TestCheckRefusesBadUsage(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "stampede.toml")
-	if err := os.WriteFile(file, []byte("id = 1\nbogus = 2\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	file := configFile(t, "id = 1\nbogus = 2\n")
 	for _, arg := range []string{
 		"x", "--bogus", "--mtu x", "--multicast 10.0.0.1:5500", "--config " + file, "--config " + file + "x", "--transport unicast",
 		"--expect 1,1", "--expect 0,1", "--expect 2000", "--expect 3 --bind 127.0.0.1:0",

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net"
-	"os"
 	"os/exec"
 	"strings"
 	"sync"
@@ -14,6 +13,7 @@ import (
 	"stampede/internal/diagnose/doctor"
 	"stampede/internal/diagnose/reach"
 	"stampede/internal/lab"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -106,16 +106,14 @@ func TestCheckReachWithDaemons(t *testing.T) {
 	dir := t.TempDir()
 	on := func(i int, verb string, arg ...string) *exec.Cmd {
 		h := &l.Hosts[i]
-		cmd := h.Command(t.Context(), program(t).Path, append([]string{verb, "--config=", "--insecure", "--id", fmt.Sprint(i + 1), "--expect", "1,2,3",
+		cmd := programOn(t, h, append([]string{verb, "--config=", "--insecure", "--id", fmt.Sprint(i + 1), "--expect", "1,2,3",
 			"--bind", h.IPv4.String() + ":5501", "--multicast", "239.192.7.1:5500"}, arg...)...)
-		cmd.Env = append(os.Environ(), asProgram+"=1", fmt.Sprintf("STAMPEDE_DAEMON_SOCKET=%s/%d", dir, i+1))
+		cmd.Env = append(cmd.Env, fmt.Sprintf("STAMPEDE_DAEMON_SOCKET=%s/%d", dir, i+1))
 		return cmd
 	}
 	for i := range l.Hosts {
-		if out, err := l.Hosts[i].Command(t.Context(), "nft", "add table inet t; add chain inet t in { type filter hook input priority 0; }; "+
-			"add rule inet t in udp dport 5500-5501 accept; add rule inet t in meta l4proto udp drop").CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, out)
-		}
+		rig.On(t, &l.Hosts[i], "nft add table inet t; add chain inet t in { type filter hook input priority 0; }; "+
+			"add rule inet t in udp dport 5500-5501 accept; add rule inet t in meta l4proto udp drop")
 	}
 	for i := range 2 {
 		watch(t, on(i, "daemon", "--detect", "20s")).await(t, "msg=configuration", fmt.Sprint("members=", i+1))
@@ -144,9 +142,8 @@ func reachInLab(t *testing.T, l *lab.Lab, arg string) []reached {
 	var cmds []*exec.Cmd
 	for i := range l.Hosts {
 		h := &l.Hosts[i]
-		cmd := h.Command(t.Context(), program(t).Path, append([]string{"check", "--reach", "--json", "--bind", h.IPv4.String() + ":0",
+		cmd := programOn(t, h, append([]string{"check", "--reach", "--json", "--bind", h.IPv4.String() + ":0",
 			"--multicast", "239.192.7.1:5500", "--insecure"}, strings.Fields(arg)...)...)
-		cmd.Env = append(os.Environ(), asProgram+"=1")
 		cmds = append(cmds, cmd)
 	}
 	return reachAll(t, cmds)
@@ -180,9 +177,7 @@ func TestCheckReachFindsASmallerMTU(t *testing.T) {
 	testenv.NotShort(t)
 	t.Parallel()
 	l := newLab(t, 3)
-	if out, err := l.Hosts[2].Command(t.Context(), "ip", "link", "set", lab.Interface, "mtu", "1400").CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	rig.On(t, &l.Hosts[2], "ip link set "+lab.Interface+" mtu 1400")
 	for i, r := range reachInLab(t, l, "--for 10s") {
 		if bad := strings.Join(r.bad(), "\n"); i < 2 && (r.status != 1 || !strings.Contains(bad, "datagrams of 1472 bytes") || !strings.Contains(bad, "1372 bytes do")) {
 			t.Errorf("host %d beside one with a smaller MTU: status %d, %q", i+1, r.status, bad)

@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stampede/internal/daemon"
-	"stampede/internal/daemon/ipcio"
 )
 
 // terminal opens a pseudoterminal: the side of the person and that of the program.
@@ -62,8 +61,7 @@ func readTimes(t *testing.T, person *os.File, text string, times int) string {
 
 func (d *running) startAt(t *testing.T, programs *os.File, arg ...string) (wait func() outcome) {
 	t.Helper()
-	cmd, stderr := program(t, arg...), &bytes.Buffer{}
-	cmd.Env = append(cmd.Env, ipcio.AddressVar+"="+d.socket)
+	cmd, stderr := d.command(t, arg...), &bytes.Buffer{}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = programs, programs, stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	if err := cmd.Start(); err != nil {

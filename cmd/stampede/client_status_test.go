@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -165,12 +163,9 @@ func TestSend(t *testing.T) {
 func TestSendTheRestOfAFile(t *testing.T) {
 	d := startDaemon(t, daemon.ServerOptions{})
 	h := d.member(t, "news")
-	f, err := os.Create(filepath.Join(t.TempDir(), "lines"))
+	f, err := os.Open(testenv.TempFile(t, "lines", "read by others\nrest\n"))
 	if err == nil {
 		defer f.Close()
-		_, err = f.WriteString("read by others\nrest\n")
-	}
-	if err == nil {
 		_, err = f.Seek(int64(len("read by others\n")), io.SeekStart)
 	}
 	if err != nil {
@@ -703,23 +698,6 @@ func TestWaitForAClientHere(t *testing.T) {
 // A daemon that ends between a question and its answer is waited for like one that does not run.
 func TestWaitOutlivesADaemon(t *testing.T) {
 	testenv.NotShort(t)
-	d := &running{socket: filepath.Join(t.TempDir(), "s")}
-	l, err := net.Listen("unix", d.socket)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	go func() {
-		for {
-			c, err := l.Accept()
-			if err != nil {
-				return
-			}
-			io.ReadFull(c, make([]byte, 32))
-			a := ipc.Answer{Op: ipc.OpHello, ID: 1, Body: (&ipc.Welcome{Version: ipc.Version}).AppendTo(nil)}
-			c.Write(a.AppendTo(nil))
-			c.Close()
-		}
-	}()
+	d := fakeDaemon(t, &ipc.Answer{Op: ipc.OpHello, ID: 1, Body: (&ipc.Welcome{Version: ipc.Version}).AppendTo(nil)})
 	d.timesOut(t, "no daemon any more", "wait")
 }

@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net"
-	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -41,11 +40,10 @@ func startDaemons(t *testing.T, n int, o daemon.ServerOptions, change ...func(*e
 	t.Helper()
 	cluster, all := fmt.Sprintf("test-%016x", rand.Uint64()), make([]*running, n)
 	var start []evs.ProcessorID
-	var peers []netip.AddrPort
-	for i, port := range ports(t, n) {
+	for i := range n {
 		start = append(start, evs.ProcessorID(i+1))
-		peers = append(peers, netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), uint16(port)))
 	}
+	peers := testenv.FreePorts(t, "127.0.0.1", n)
 	var wg sync.WaitGroup
 	for i := range all {
 		wg.Go(func() {
@@ -98,12 +96,19 @@ func serveProcessor(t *testing.T, p *evs.Processor, o daemon.ServerOptions) *run
 	return d
 }
 
+// command returns a command that runs a verb on the daemon.
+func (d *running) command(t *testing.T, arg ...string) *exec.Cmd {
+	cmd := program(t, arg...)
+	cmd.Env = append(cmd.Env, ipcio.AddressVar+"="+d.socket)
+	return cmd
+}
+
 // run runs a verb on the daemon.
 func (d *running) run(t *testing.T, stdin string, arg ...string) outcome {
 	t.Helper()
-	cmd := program(t, arg...)
+	cmd := d.command(t, arg...)
 	cmd.Stdin = strings.NewReader(stdin)
-	return runWith(t, cmd, ipcio.AddressVar+"="+d.socket)
+	return runWith(t, cmd)
 }
 
 // prints returns the output of a verb that must succeed.
@@ -159,20 +164,15 @@ type going struct {
 // start starts a verb on the daemon.
 func (d *running) start(t *testing.T, arg ...string) *going {
 	t.Helper()
-	g := &going{cmd: program(t, arg...)}
-	g.cmd.Env = append(g.cmd.Env, ipcio.AddressVar+"="+d.socket)
-	g.cmd.Stderr = &g.stderr
-	out, err := g.cmd.StdoutPipe()
-	if err == nil {
-		g.in, err = g.cmd.StdinPipe()
-	}
-	if err == nil {
-		err = g.cmd.Start()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	g.out = bufio.NewReader(out)
+	return startVerb(t, d.command(t, arg...))
+}
+
+// startVerb starts a command with pipes for its standard input and output.
+func startVerb(t *testing.T, cmd *exec.Cmd) *going {
+	t.Helper()
+	g := &going{cmd: cmd}
+	cmd.Stderr = &g.stderr
+	g.in, g.out = testenv.Pipes(t, cmd)
 	return g
 }
 
@@ -273,27 +273,26 @@ func messages(t *testing.T, h *evs.Handle, n int) (list []string) {
 	return list
 }
 
-// fakeDaemon answers each hello with a bye that has the status. With StatusOK it does not
-// answer.
-func fakeDaemon(t *testing.T, status ipc.Status, text string) *running {
+// refusingDaemon answers each hello with a bye that has the status.
+func refusingDaemon(t *testing.T, status ipc.Status, text string) *running {
+	return fakeDaemon(t, &ipc.Answer{Op: ipc.Bye, Status: status, Body: []byte(text)})
+}
+
+// fakeDaemon answers each hello with a, and closes the connection. If a is nil, it stays connected and silent.
+func fakeDaemon(t *testing.T, a *ipc.Answer) *running {
 	t.Helper()
 	d := &running{socket: filepath.Join(t.TempDir(), "s")}
-	l, err := net.Listen("unix", d.socket)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { l.Close() })
+	l := testenv.ListenUnix(t, d.socket)
 	go func() {
 		for {
 			c, err := l.Accept()
 			if err != nil {
 				return
 			}
-			if status == ipc.StatusOK {
+			if a == nil {
 				t.Cleanup(func() { c.Close() })
 				continue
 			}
-			a := ipc.Answer{Op: ipc.Bye, Status: status, Body: []byte(text)}
 			io.ReadFull(c, make([]byte, 32))
 			c.Write(a.AppendTo(nil))
 			c.Close()
@@ -322,10 +321,7 @@ func TestAllVerbsOnADaemonAreTried(t *testing.T) {
 func TestExitStatusWhereNoDaemonIs(t *testing.T) {
 	dir := t.TempDir()
 	stale := filepath.Join(dir, "stale")
-	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: stale, Net: "unix"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := testenv.ListenUnix(t, stale)
 	l.SetUnlinkOnClose(false)
 	l.Close()
 	for _, arg := range onDaemonVerbs {
@@ -344,7 +340,7 @@ func TestExitStatusWhereNoDaemonIs(t *testing.T) {
 
 func TestExitStatusWhenNotAllowed(t *testing.T) {
 	t.Parallel()
-	d := fakeDaemon(t, ipc.StatusDenied, "uid 7 is not among those who may connect")
+	d := refusingDaemon(t, ipc.StatusDenied, "uid 7 is not among those who may connect")
 	for _, arg := range onDaemonVerbs {
 		if o := d.run(t, "", arg...); o.status != notAllowed || !strings.Contains(o.stderr, "uid 7 is not among") || o.stdout != "" {
 			t.Errorf("%q: %+v", arg, o)
@@ -355,7 +351,7 @@ func TestExitStatusWhenNotAllowed(t *testing.T) {
 func TestExitStatusWhenTimeRanOut(t *testing.T) {
 	testenv.NotShort(t)
 	t.Parallel()
-	d := fakeDaemon(t, ipc.StatusOK, "")
+	d := fakeDaemon(t, nil)
 	for _, arg := range onDaemonVerbs {
 		if o := d.run(t, "", append(arg, "--timeout", "20ms")...); o.status != timedOut || !strings.Contains(o.stderr, "timed out") || o.stdout != "" {
 			t.Errorf("%q: %+v", arg, o)
@@ -375,7 +371,7 @@ func TestTimeoutIsTheOnlyLimit(t *testing.T) {
 
 func TestExitStatusWhenTheDaemonSpeaksAnotherVersion(t *testing.T) {
 	t.Parallel()
-	d := fakeDaemon(t, ipc.StatusBadVersion, "this daemon speaks version 9")
+	d := refusingDaemon(t, ipc.StatusBadVersion, "this daemon speaks version 9")
 	for _, arg := range onDaemonVerbs {
 		if o := d.run(t, "", arg...); o.status != failed || !strings.Contains(o.stderr, "this daemon speaks version 9") {
 			t.Errorf("%q: %+v", arg, o)
@@ -482,7 +478,7 @@ func TestBrokenPipeEndsCleanly(t *testing.T) {
 		{"recv", "a"}, {"recv", "--raw", "b"}, {"recv", "--json", "c"}, // write when something comes
 		{"monitor"}, {"chat", "g"}, {"top", "--interval", "10ms"}, {"ping", "--count", "0", "--interval", "1ms", "--within", "10m"},
 	} {
-		cmd := program(t, arg...)
+		cmd := d.command(t, arg...)
 		var stderr bytes.Buffer
 		r, w, err := os.Pipe()
 		if err != nil {
@@ -492,7 +488,6 @@ func TestBrokenPipeEndsCleanly(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		cmd.Env = append(cmd.Env, ipcio.AddressVar+"="+d.socket)
 		cmd.Stdout, cmd.Stderr = w, &stderr
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)

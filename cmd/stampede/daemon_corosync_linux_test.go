@@ -81,11 +81,7 @@ func TestReloadAppliesOrNamesEachChange(t *testing.T) {
 	}
 	want := func(o outcome, texts ...string) {
 		t.Helper()
-		for _, text := range texts {
-			if !strings.Contains(strings.Join(strings.Fields(o.stdout+o.stderr), " "), text) {
-				t.Errorf("no %q in %+v", text, o)
-			}
-		}
+		wantParts(t, strings.Join(strings.Fields(o.stdout+o.stderr), " "), texts...)
 	}
 	const oldKey, newKey = "key: 0123456789abcdef", "key: fedcba9876543210"
 	first, second := start("11", oldKey), start("12", oldKey)

@@ -31,9 +31,7 @@ func TestDevDaemon(t *testing.T) {
 	if err := waiting.Wait(); err != nil { // until recv has joined
 		t.Error(err)
 	}
-	if o := run(t, "send", "--group", "news", "hello"); o.status != 0 {
-		t.Errorf("%+v", o)
-	}
+	succeeds(t, "send", "--group", "news", "hello")
 	if o := <-received; o.status != 0 || numberless(o.stdout) != "1#N news: hello\n" {
 		t.Errorf("%+v", o)
 	}
@@ -42,10 +40,7 @@ func TestDevDaemon(t *testing.T) {
 	} else {
 		h.Close()
 	}
-	w.signal(t, syscall.SIGTERM)
-	if log, err := w.end(); err != nil {
-		t.Errorf("%v: %s", err, log)
-	}
+	w.stop(t)
 }
 
 // More daemons on the same machine join the first, whichever is ready first, and the programs of each find it.
@@ -63,9 +58,7 @@ func TestDevCluster(t *testing.T) {
 	start("1")
 	start("3")
 	for _, id := range []string{"1", "2", "3"} {
-		if o := run(t, "wait", "--members", "3", "--timeout", "5m", "--socket", devSocket(id)); o.status != 0 {
-			t.Errorf("%+v", o)
-		}
+		succeeds(t, "wait", "--members", "3", "--timeout", "5m", "--socket", devSocket(id))
 	}
 	if o := run(t, "status"); !strings.Contains(o.stdout, "processor      1") {
 		t.Errorf("%+v", o)
@@ -73,16 +66,11 @@ func TestDevCluster(t *testing.T) {
 	if o := run(t, "reload", "--socket", devSocket("2")); o.status != 0 || o.stdout != "" {
 		t.Errorf("%+v", o)
 	}
-	if o := run(t, "leave"); o.status != 0 {
-		t.Errorf("%+v", o)
-	}
+	succeeds(t, "leave")
 	if o := run(t, "status"); o.status != noDaemon || !strings.Contains(o.stderr, "--socket "+devSocket("2")) {
 		t.Errorf("%+v", o)
 	}
-	for _, d := range daemons {
-		d.signal(t, syscall.SIGTERM)
-		d.end()
-	}
+	endAll(t, syscall.SIGTERM, daemons...)
 	if left, _ := os.ReadDir(filepath.Dir(devSocket("1"))); len(left) > 0 {
 		t.Errorf("these are left: %v", left)
 	}
@@ -110,18 +98,12 @@ func TestThreeHostsWithFiveLines(t *testing.T) {
 	for i, h := range l.Hosts {
 		sockets = append(sockets, filepath.Join(t.TempDir(), "s"))
 		file := configFile(t, fmt.Sprintf("id = %d\ncluster = \"demo\"\nbind = \"%v:5501\"\nmulticast = \"239.192.7.1:5500\"\nkey = %q\n", i+1, h.IPv4, key))
-		p := program(t, "daemon", "--config", file, "--daemon-socket", sockets[i]) // the lab's hosts share their files
-		cmd := h.Command(t.Context(), p.Path, p.Args[1:]...)
-		cmd.Env = p.Env
+		// The lab's hosts share their files.
+		cmd := programOn(t, &h, "daemon", "--config", file, "--daemon-socket", sockets[i])
 		daemons = append(daemons, watch(t, cmd))
 	}
 	for _, socket := range sockets {
-		if o := run(t, "wait", "--timeout", "5m", "--members", "3", "--socket", socket); o.status != 0 {
-			t.Errorf("%+v", o)
-		}
+		succeeds(t, "wait", "--timeout", "5m", "--members", "3", "--socket", socket)
 	}
-	for _, w := range daemons {
-		w.signal(t, syscall.SIGTERM)
-		w.end()
-	}
+	endAll(t, syscall.SIGTERM, daemons...)
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"stampede/internal/lab"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -60,10 +61,7 @@ func TestDaemonJoinsAgainOnANewInterface(t *testing.T) {
 				t.Errorf("%s: %+v", socket, o)
 			}
 		}
-		for _, w := range all {
-			w.signal(t, syscall.SIGKILL)
-			w.end()
-		}
+		endAll(t, syscall.SIGKILL, all...)
 	}
 }
 
@@ -73,15 +71,17 @@ func TestDaemonEndsWhenItsAddressChanges(t *testing.T) {
 	l := newLab(t, 1)
 	w := startIn(t, &l.Hosts[0], "1", "--multicast", "239.192.7.1:5500")
 	w.await(t, "msg=ready")
-	for _, change := range []string{"del 10.77.0.1/24", "add 10.77.0.99/24"} {
-		if out, err := l.Hosts[0].Command(t.Context(), "ip", strings.Fields("address "+change+" dev "+lab.Interface)...).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, out)
-		}
-	}
+	rig.On(t, &l.Hosts[0], "ip address del 10.77.0.1/24 dev eth0", "ip address add 10.77.0.99/24 dev eth0")
 	log, _ := w.end()
 	if status := w.cmd.ProcessState.ExitCode(); status != 1 || !strings.Contains(log, "stampede: daemon: processor: eth0 had the address 10.77.0.1 and has 10.77.0.99 now") {
 		t.Errorf("status %d: %s", status, log)
 	}
+}
+
+// addCable gives a host the interface near with the address 10.78.0.1. The other end of its cable is far.
+func addCable(t *testing.T, h *lab.Host) {
+	rig.On(t, h, "ip link add near type veth peer name far", "ip address add 10.78.0.1/24 dev near",
+		"ip link set near up", "ip link set far up")
 }
 
 // A daemon says that its cable was pulled.
@@ -89,21 +89,12 @@ func TestDaemonWithoutLink(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)
 	h := &l.Hosts[0]
-	ip := func(arg string) {
-		t.Helper()
-		if out, err := h.Command(t.Context(), "ip", strings.Fields(arg)...).CombinedOutput(); err != nil {
-			t.Fatalf("ip %s: %v: %s", arg, err, out)
-		}
-	}
-	ip("link add near type veth peer name far")
-	ip("address add 10.78.0.1/24 dev near")
-	ip("link set near up")
-	ip("link set far up")
+	addCable(t, h)
 	w := startIn(t, h, "1", "--bind", "10.78.0.1:5501", "--multicast", "239.192.7.1:5500", "--expect", "2")
 	w.await(t, "msg=ready")
-	ip("link set far down")
+	rig.On(t, h, "ip link set far down")
 	w.await(t, "the interface near has no link")
-	ip("link set far up")
+	rig.On(t, h, "ip link set far up")
 	w.await(t, "the network interface works again")
 }
 
@@ -126,10 +117,7 @@ func TestDaemonsFindEachOtherByName(t *testing.T) {
 	for _, w := range all {
 		w.await(t, "msg=configuration kind=regular", "members=3")
 	}
-	for _, w := range all {
-		w.signal(t, syscall.SIGKILL)
-		w.end()
-	}
+	endAll(t, syscall.SIGKILL, all...)
 }
 
 // Each host has its own name at 127.0.1.1, and a default route that does not lead to the others. Their names become known
@@ -142,11 +130,8 @@ func TestDaemonsFindTheirInterfaceByLateNames(t *testing.T) {
 	var learn []func()
 	for i := range l.Hosts {
 		h, hosts := &l.Hosts[i], filepath.Join(t.TempDir(), "hosts")
-		for _, arg := range []string{"link add near type veth peer name far", "address add 10.78.0.1/24 dev near", "link set near up", "link set far up", "route add default dev near"} {
-			if out, err := h.Command(t.Context(), "ip", strings.Fields(arg)...).CombinedOutput(); err != nil {
-				t.Fatalf("ip %s: %v: %s", arg, err, out)
-			}
-		}
+		addCable(t, h)
+		rig.On(t, h, "ip route add default dev near")
 		write := func(more string) {
 			if err := os.WriteFile(hosts, fmt.Appendf(nil, "127.0.1.1 db%d.test\n%s", i+1, more), 0o644); err != nil {
 				t.Fatal(err)
@@ -165,8 +150,5 @@ func TestDaemonsFindTheirInterfaceByLateNames(t *testing.T) {
 	for _, w := range all {
 		w.await(t, "msg=configuration kind=regular", "members=2")
 	}
-	for _, w := range all {
-		w.signal(t, syscall.SIGKILL)
-		w.end()
-	}
+	endAll(t, syscall.SIGKILL, all...)
 }

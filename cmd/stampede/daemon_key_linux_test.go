@@ -4,7 +4,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"stampede/internal/keyfile"
@@ -92,11 +91,7 @@ func TestKeysThatDiffer(t *testing.T) {
 	}
 	changing := func(i, j int) string {
 		all := append(keys[:1:1], more...)
-		path := filepath.Join(t.TempDir(), "key")
-		if err := os.WriteFile(path, keyfile.Format(all[i], all[j]), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return path
+		return testenv.TempFile(t, "key", keyfile.Format(all[i], all[j]))
 	}
 	first, second := keys[0].ID().String(), more[0].ID().String()
 	const problem, together = "level=WARN msg=problem", "members=2"
@@ -121,10 +116,7 @@ func TestKeysThatDiffer(t *testing.T) {
 				}
 			}
 			for _, n := range nodes {
-				n.signal(t, syscall.SIGTERM)
-				if log, err := n.end(); err != nil {
-					t.Errorf("%v: %s", err, log)
-				}
+				n.stop(t)
 			}
 		})
 	}

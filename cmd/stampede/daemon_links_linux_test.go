@@ -31,22 +31,13 @@ type linked struct {
 	t       *testing.T
 	dir     string
 	env     []string // further variables of the daemons
-	daemons [4]*exec.Cmd
+	daemons [4]*rig.Process
 }
 
 func newLinked(t *testing.T) *linked {
 	t.Helper()
 	needLab(t)
-	l := rig.Lab(t, 3, 2)
-	c := &linked{Lab: l, t: t, dir: t.TempDir()}
-	t.Cleanup(func() {
-		l.Close()
-		for id, cmd := range c.daemons {
-			if cmd != nil && cmd.Wait() != nil && t.Failed() {
-				t.Logf("host %d:\n%s", id, c.log(id))
-			}
-		}
-	})
+	c := &linked{Lab: rig.Lab(t, 3, 2), t: t, dir: t.TempDir()}
 	_, err := keyfile.Create(filepath.Join(c.dir, "key"))
 	testenv.Must(t, err)
 	return c
@@ -55,38 +46,24 @@ func newLinked(t *testing.T) *linked {
 func (c *linked) link(host, link int) *lab.Link { return &c.Hosts[host-1].Links[link-1] }
 func (c *linked) socket(host int) string        { return filepath.Join(c.dir, fmt.Sprint("socket", host)) }
 
-func (c *linked) log(host int) string {
-	text, _ := os.ReadFile(c.socket(host) + ".log")
-	return string(text)
-}
-
 // command returns a verb with the settings of a host.
 func (c *linked) command(host int, verb string, arg ...string) *exec.Cmd {
-	cmd := c.Hosts[host-1].Command(c.t.Context(), program(c.t).Path, append([]string{verb, "--config=", "--id", fmt.Sprint(host), "--expect", "1,2,3",
+	cmd := programOn(c.t, &c.Hosts[host-1], append([]string{verb, "--config=", "--id", fmt.Sprint(host), "--expect", "1,2,3",
 		"--key", filepath.Join(c.dir, "key"), "--multicast", "239.192.7.1:5500",
 		"--bind", fmt.Sprintf("%v:5501,%v:5501", c.link(host, 1).IPv4, c.link(host, 2).IPv4)}, arg...)...)
-	cmd.Env = append(os.Environ(), asProgram+"=1", "STAMPEDE_DAEMON_SOCKET="+c.socket(host))
+	cmd.Env = append(cmd.Env, "STAMPEDE_DAEMON_SOCKET="+c.socket(host))
 	return cmd
 }
 
 // on runs a command of the system on a host.
-func (c *linked) on(host int, line string) {
-	c.t.Helper()
-	words := strings.Fields(line)
-	if out, err := c.Hosts[host-1].Command(c.t.Context(), words[0], words[1:]...).CombinedOutput(); err != nil {
-		c.t.Fatalf("%s: %v: %s", line, err, out)
-	}
-}
+func (c *linked) on(host int, line string) { rig.On(c.t, &c.Hosts[host-1], line) }
 
 // start starts the daemon of a host. By default its timeout is so long that a busy machine changes no configuration.
 func (c *linked) start(host int, arg ...string) {
 	c.t.Helper()
-	log, err := os.Create(c.socket(host) + ".log")
-	testenv.Must(c.t, err)
-	defer log.Close()
-	c.daemons[host] = c.command(host, "daemon", append([]string{"--detect", "20s"}, arg...)...)
-	c.daemons[host].Env, c.daemons[host].Stderr = append(c.daemons[host].Env, c.env...), log
-	testenv.Must(c.t, c.daemons[host].Start())
+	cmd := c.command(host, "daemon", append([]string{"--detect", "20s"}, arg...)...)
+	cmd.Env = append(cmd.Env, c.env...)
+	c.daemons[host] = rig.Spawn(c.t, cmd)
 }
 
 // startAll starts all daemons, and returns the epoch of their configuration when both links work.
@@ -206,7 +183,9 @@ func TestFaultsOfLinks(t *testing.T) {
 		"a tunnel": func(ctx context.Context, t *testing.T, c *linked) {
 			c.on(3, "nft add table ip t ; add chain ip t in { type filter hook input priority 0 ; } ; add rule ip t in iifname eth1 ip length > 1400 drop")
 			c.awaitLinks(3, "", "loses long datagrams of 1, 2", 1)
-			c.await(3, "a warning", func(*daemon.Status) bool { return strings.Contains(c.log(3), "the same MTU") })
+			c.await(3, "a warning", func(*daemon.Status) bool {
+				return strings.Contains(c.daemons[3].Log(t), "the same MTU")
+			})
 		},
 		"other traffic fills the link": func(ctx context.Context, t *testing.T, c *linked) {
 			c.on(1, "tc qdisc add dev eth0 root tbf rate 200kbit burst 1600 limit 3000")
@@ -244,7 +223,7 @@ func TestSlowHostKeepsItsLinks(t *testing.T) {
 	epoch := c.startAll("--receive-buffer", "16384", "--gro", "off")
 	var begun [4]int // length of each log; at the start, a link may have had to wait for a host
 	for host := 1; host <= 3; host++ {
-		begun[host] = len(c.log(host))
+		begun[host] = len(c.daemons[host].Log(t))
 	}
 	send := program(t, "send", "--group", "news", "--lines", "--socket", c.socket(1))
 	lines, err := send.StdinPipe()
@@ -252,17 +231,17 @@ func TestSlowHostKeepsItsLinks(t *testing.T) {
 	// On a busy machine, send may be too late for a standstill.
 	for round, ctx := 0, testenv.Context(t); round < 3 || c.verb(3, "stats", "sock_overruns") == "sock_overruns 0"; round++ {
 		testenv.Must(t, ctx.Err())
-		testenv.Must(t, c.daemons[3].Process.Signal(syscall.SIGSTOP))
+		testenv.Must(t, c.daemons[3].Signal(syscall.SIGSTOP))
 		lines.Write([]byte(strings.Repeat(strings.Repeat("x", 999)+"\n", 50)))
 		time.Sleep(400 * time.Millisecond)
-		testenv.Must(t, c.daemons[3].Process.Signal(syscall.SIGCONT))
+		testenv.Must(t, c.daemons[3].Signal(syscall.SIGCONT))
 		c.wantUnchanged(epoch)
 	}
 	lines.Close()
 	testenv.Must(t, send.Wait())
 	for host := 1; host <= 3; host++ {
 		c.awaitLinks(host, "", "", 1)
-		if log := c.log(host)[begun[host]:]; strings.Contains(log, "a link has failed") { // a link that was left is avoided for 10 s, and logged
+		if log := c.daemons[host].Log(t)[begun[host]:]; strings.Contains(log, "a link has failed") { // a link that was left is avoided for 10 s, and logged
 			t.Errorf("host %d has blamed a link", host)
 		}
 	}
@@ -305,11 +284,11 @@ func TestClusterIsOperatedWhileALinkIsDead(t *testing.T) {
 	c.verb(1, "keys", "use", id.String())
 	c.await(2, "the new key", func(s *daemon.Status) bool { return s.Network.Key == id.String() })
 	c.verb(3, "leave")
-	c.daemons[3].Wait()
+	<-c.daemons[3].Ended
 	awaitMembers(1, 1, 2)
 	c.start(3, "--detect", "3s")
 	sequencer := int(c.await(3, "a sequencer of all", func(s *daemon.Status) bool { return s.Present == 3 && s.Configuration.Sequencer != 0 }).Configuration.Sequencer)
-	testenv.Must(t, c.daemons[sequencer].Process.Kill())
+	testenv.Must(t, c.daemons[sequencer].Kill())
 	others := slices.DeleteFunc([]evs.ProcessorID{1, 2, 3}, func(id evs.ProcessorID) bool { return int(id) == sequencer })
 	for _, id := range others {
 		awaitMembers(int(id), others...)

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
-	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -182,16 +181,9 @@ func TestManagerStandsStill(t *testing.T) {
 	cmd, _, socket := aDaemon(t, "")
 	cmd.Env = append(cmd.Env, "NOTIFY_SOCKET="+m.path)
 	w := watch(t, cmd)
-	if o := run(t, "wait", "--timeout", "5m", "--socket", socket); o.status != 0 {
-		t.Error(o)
-	}
-	if o := run(t, "reload", "--socket", socket); o.status != 0 {
-		t.Error(o)
-	}
-	w.signal(t, syscall.SIGTERM)
-	if log, err := w.end(); err != nil || !strings.Contains(log, "systemd does not read") {
-		t.Errorf("%v: %s", err, log)
-	}
+	succeeds(t, "wait", "--timeout", "5m", "--socket", socket)
+	succeeds(t, "reload", "--socket", socket)
+	wantParts(t, w.stop(t), "systemd does not read")
 }
 
 // A reload changes the limits for the next clients.
@@ -243,10 +235,7 @@ func TestReloadWithAnotherID(t *testing.T) {
 	if o := run(t, "reload", "--socket", socket); o.status != 0 || !strings.HasPrefix(o.stdout, "id has changed: restart") {
 		t.Errorf("%+v", o)
 	}
-	w.signal(t, syscall.SIGTERM)
-	if log, err := w.end(); err != nil {
-		t.Errorf("%v: %s", err, log)
-	}
+	w.stop(t)
 }
 
 func TestDaemonLogsItsSettings(t *testing.T) {
@@ -281,9 +270,7 @@ func TestLogReaderEnds(t *testing.T) {
 		}
 		log.Close()
 	}
-	if o := run(t, "leave", "--socket", socket); o.status != 0 {
-		t.Errorf("%+v", o)
-	}
+	succeeds(t, "leave", "--socket", socket)
 	node.Process.Signal(os.Interrupt)
 	if err := errors.Join(cmd.Wait(), node.Wait()); err != nil {
 		t.Error(err)
@@ -333,18 +320,12 @@ func TestSecondDaemonIsRefused(t *testing.T) {
 		t.Fatalf("the first one is disturbed: %v", err)
 	}
 	h.Close()
-	w.signal(t, syscall.SIGTERM)
-	if log, err := w.end(); err != nil {
-		t.Errorf("%v: %s", err, log)
-	}
+	w.stop(t)
 }
 
 func TestDaemonRefusals(t *testing.T) {
 	dir := t.TempDir()
-	inTheWay := filepath.Join(dir, "file")
-	if err := os.WriteFile(inTheWay, []byte("precious"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	inTheWay := testenv.TempFile(t, "file", "precious")
 	bad := configFile(t, "id = 1\ncolour = 2\n")
 	taken, err := net.ListenPacket("udp4", "127.0.0.1:0")
 	if err != nil {
@@ -388,15 +369,12 @@ func TestDaemonRefusals(t *testing.T) {
 func TestDaemonWhoseIDIsTaken(t *testing.T) {
 	testenv.NotShort(t)
 	t.Parallel()
-	all := ports(t, 2)
+	all := testenv.FreePorts(t, "127.0.0.1", 2)
 	cluster := fmt.Sprintf("test-%016x", rand.Uint64())
 	cmd, _, _ := aDaemon(t, "")
-	cmd.Args = append(cmd.Args, "--cluster", cluster, "--bind", fmt.Sprint("127.0.0.1:", all[0]),
-		"--peers", fmt.Sprint("127.0.0.1:", all[1]), "--expect", "2", "--start-together") // a daemon in service would stay
-	at := func(port int) netip.AddrPort {
-		return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), uint16(port))
-	}
-	p, err := evs.New(evs.Config{Cluster: cluster, ID: 1, Bind: at(all[1]), Peers: []netip.AddrPort{at(all[0])}})
+	cmd.Args = append(cmd.Args, "--cluster", cluster, "--bind", all[0].String(),
+		"--peers", all[1].String(), "--expect", "2", "--start-together") // a daemon in service would stay
+	p, err := evs.New(evs.Config{Cluster: cluster, ID: 1, Bind: all[1], Peers: all[:1]})
 	if err == nil {
 		err = p.Start(t.Context())
 	}
@@ -434,12 +412,7 @@ func passed(t *testing.T, cmd *exec.Cmd, files ...*os.File) *exec.Cmd {
 func passedFile(t *testing.T) (*os.File, string) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "passed")
-	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { l.Close() })
-	f, err := l.File()
+	f, err := testenv.ListenUnix(t, path).File()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -463,10 +436,7 @@ func TestDaemonOnAPassedSocket(t *testing.T) {
 	w.await(t, "msg=ready socket="+path)
 	w.signal(t, syscall.SIGHUP)
 	w.await(t, "msg=reloaded")
-	w.signal(t, syscall.SIGTERM)
-	if log, err := w.end(); err != nil {
-		t.Errorf("%v: %s", err, log)
-	}
+	w.stop(t)
 	if _, err := os.Lstat(path); err != nil {
 		t.Errorf("the manager's socket: %v", err)
 	}

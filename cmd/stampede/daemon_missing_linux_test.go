@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"testing"
 
@@ -33,9 +32,9 @@ func TestWarningsOfMissingMembers(t *testing.T) {
 	}
 	var all []*watched
 	for i := range l.Hosts {
-		cmd := l.Hosts[i].Command(t.Context(), program(t).Path, "daemon", "--config=", "--insecure", "--id", fmt.Sprint(i%2+1),
+		cmd := programOn(t, &l.Hosts[i], "daemon", "--config=", "--insecure", "--id", fmt.Sprint(i%2+1),
 			"--multicast", fmt.Sprint("239.192.7.1:", 5500+i/2), "--daemon-socket", t.TempDir()+"/s")
-		cmd.Env = append(os.Environ(), asProgram+"=1", "STAMPEDE_"+pairs[i/2].settings[i%2])
+		cmd.Env = append(cmd.Env, "STAMPEDE_"+pairs[i/2].settings[i%2])
 		all = append(all, watch(t, cmd))
 	}
 	for i, w := range all {

@@ -12,7 +12,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -59,25 +58,15 @@ func get(t *testing.T, url string) (*http.Response, string) {
 	return a, string(text)
 }
 
-var listens = regexp.MustCompile(`(?:Listening on"|serving HTTP") address=(\S+)`)
-
-// address returns where a program says that it listens.
-func (w *watched) address(t *testing.T, message string) string {
-	t.Helper()
-	w.await(t, message, "address=")
-	return listens.FindStringSubmatch(w.log.String())[1]
-}
-
 // monitored runs the two daemons of a cluster that serve HTTP, with a program that sends and
 // receives. It returns the addresses and sockets.
 func monitored(t *testing.T) (addresses, sockets []string) {
 	own, cluster := loopbackPeers(t, 2), fmt.Sprintf("test-%016x", rand.Uint64())
 	for id := 1; id <= 2; id++ {
 		socket := filepath.Join(t.TempDir(), "s")
-		w := watch(t, program(t, append([]string{"daemon", "--id", strconv.Itoa(id), "--cluster", cluster, "--expect", "1,2",
+		p := rig.Spawn(t, program(t, append([]string{"daemon", "--id", strconv.Itoa(id), "--cluster", cluster, "--expect", "1,2",
 			"--start-together", "--detect", "10s", "--daemon-socket", socket, "--daemon-http", "127.0.0.1:0"}, own(id)...)...))
-		addresses, sockets = append(addresses, w.address(t, "serving HTTP")), append(sockets, socket)
-		go io.Copy(io.Discard, w.lines)
+		addresses, sockets = append(addresses, p.Await(t, `serving HTTP" address=(\S+)\s`)), append(sockets, socket)
 	}
 	h, err := evs.Dial(t.Context(), sockets[0], evs.HandleOptions{})
 	if err != nil {
@@ -166,10 +155,7 @@ func TestDashboard(t *testing.T) {
 	}
 	cmd := exec.CommandContext(t.Context(), "prometheus", "--config.file", filepath.Join(dir, "prometheus.yml"),
 		"--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", "127.0.0.1:0")
-	w := watch(t, cmd)
-	t.Cleanup(func() { cmd.Process.Kill(); cmd.Wait() }) // before its directory is removed
-	base := "http://" + w.address(t, "Listening on")
-	go io.Copy(io.Discard, w.lines)
+	base := "http://" + rig.Spawn(t, cmd).Await(t, `Listening on" address=(\S+)\s`)
 
 	for _, query := range dashboardQueries(t) {
 		query = strings.NewReplacer("$__rate_interval", "5s", "$instance", ".*", "$service", ".*").Replace(query)

@@ -61,9 +61,5 @@ func TestDaemonGoesOnWithoutPriorityAndLocking(t *testing.T) {
 	testenv.NeedCommand(t, "setpriv")
 	t.Parallel()
 	w, _ := startAsCorosync(t, "", "prlimit", "--memlock=8388608", "--nice=0", "setpriv", "--bounding-set=-sys_nice,-ipc_lock")
-	for _, want := range []string{"cannot set the priority", "cannot lock the memory"} {
-		if !strings.Contains(w.log.String(), want) {
-			t.Errorf("no %q in %s", want, &w.log)
-		}
-	}
+	wantParts(t, w.log.String(), "cannot set the priority", "cannot lock the memory")
 }

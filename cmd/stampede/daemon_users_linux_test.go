@@ -25,8 +25,7 @@ func TestCrowdOfAnotherUser(t *testing.T) {
 	testenv.Long(t)
 	testenv.NeedRoot(t)
 	const clients, limit = 1000, 64 << 20
-	port := ports(t, 2)
-	at := func(i int) netip.AddrPort { return netip.MustParseAddrPort(fmt.Sprint("127.0.0.1:", port[i])) }
+	at := testenv.FreePorts(t, "127.0.0.1", 2)
 	cmd, file, socket := aDaemon(t, fmt.Sprintf("socket-mode = \"0666\"\nmax-user-clients = %d\nclient-memory = %d\n", clients, limit))
 	for dir := filepath.Dir(socket); dir != os.TempDir(); dir = filepath.Dir(dir) {
 		if err := os.Chmod(dir, 0o755); err != nil {
@@ -38,14 +37,12 @@ func TestCrowdOfAnotherUser(t *testing.T) {
 		t.Fatal(err)
 	}
 	cluster := string(regexp.MustCompile(`test-\w+`).Find(text))
-	cmd.Args = append(cmd.Args, "--bind", at(0).String(), "--peers", at(1).String(), "--detect", "10s")
+	cmd.Args = append(cmd.Args, "--bind", at[0].String(), "--peers", at[1].String(), "--detect", "10s")
 	w := watch(t, cmd)
 	w.await(t, "msg=ready")
 	go w.end()
-	other := serveDaemon(t, evs.Config{Cluster: cluster, ID: 2, Bind: at(1), Peers: []netip.AddrPort{at(0)}, FailureTimeout: 10 * time.Second}, daemon.ServerOptions{})
-	if o := run(t, "wait", "--timeout", "5m", "--members", "2", "--socket", socket); o.status != 0 {
-		t.Fatal(o)
-	}
+	other := serveDaemon(t, evs.Config{Cluster: cluster, ID: 2, Bind: at[1], Peers: []netip.AddrPort{at[0]}, FailureTimeout: 10 * time.Second}, daemon.ServerOptions{})
+	succeeds(t, "wait", "--timeout", "5m", "--members", "2", "--socket", socket)
 
 	group := evs.GroupNamed("busy")
 	dial := func(socket string) *evs.Handle {

@@ -7,15 +7,15 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"stampede/internal/proof/testenv"
 )
 
 const sampleCapture = "../../wire/wireshark/sample.pcap"
 
 func TestDump(t *testing.T) {
 	key := filepath.Join(t.TempDir(), "other.key")
-	if o := run(t, "keygen", key); o.status != 0 {
-		t.Fatalf("%+v", o)
-	}
+	succeeds(t, "keygen", key)
 	for _, c := range []struct {
 		arg    []string
 		lines  int
@@ -83,13 +83,8 @@ func TestDumpOfDamagedInput(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	cut, text := filepath.Join(dir, "cut.pcap"), filepath.Join(dir, "text")
-	if err := os.WriteFile(cut, whole[:len(whole)/2], 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(text, []byte("0102\nnews\n0304\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	cut := testenv.TempFile(t, "cut.pcap", whole[:len(whole)/2])
+	text := testenv.TempFile(t, "text", "0102\nnews\n0304\n")
 	for _, c := range []struct {
 		arg            []string
 		status         int
@@ -118,17 +113,7 @@ func TestDumpOfPipe(t *testing.T) {
 		t.Fatal(err)
 	}
 	cmd := program(t, "dump")
-	in, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	in, out := testenv.Pipes(t, cmd)
 	if _, err := in.Write(file); err != nil {
 		t.Fatal(err)
 	}

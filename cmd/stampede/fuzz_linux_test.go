@@ -131,9 +131,7 @@ func TestFuzzOfASealedGroup(t *testing.T) {
 	testenv.NotShort(t)
 	t.Parallel()
 	key := filepath.Join(t.TempDir(), "key")
-	if o := run(t, "keygen", key); o.status != 0 {
-		t.Fatalf("%+v", o)
-	}
+	succeeds(t, "keygen", key)
 	text := inNamespace(t, `
 ip link set lo up || exit
 node() { exec "$0" node --id $1 --bind [::1]:550$1 --peers [::1]:5501,[::1]:5502,[::1]:5503 --rate 100 --key "$key" >/dev/null 2>&1; }

@@ -14,9 +14,7 @@ import (
 func TestInstallBySSH(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
-	for _, name := range []string{"ssh", "ssh-keygen", "/usr/sbin/sshd"} {
-		testenv.NeedCommand(t, name)
-	}
+	testenv.NeedCommand(t, "ssh", "ssh-keygen", "/usr/sbin/sshd")
 	var machines []*machine
 	for range 3 {
 		machines = append(machines, boot(t))

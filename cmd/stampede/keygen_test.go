@@ -33,12 +33,7 @@ func TestKeygenInAClone(t *testing.T) {
 	below := filepath.Join(clone, "with *")
 	testenv.Must(t, os.Mkdir(below, 0o777))
 	git := func(arg ...string) string {
-		cmd := exec.Command("git", append([]string{"-C", clone}, arg...)...)
-		out, err := cmd.CombinedOutput()
-		if err != nil {
-			t.Fatalf("git %s: %v: %s", arg, err, out)
-		}
-		return string(out)
+		return testenv.Output(t, exec.Command("git", append([]string{"-C", clone}, arg...)...))
 	}
 	git("init", "--quiet")
 	exclude := filepath.Join(clone, ".git", "info", "exclude")

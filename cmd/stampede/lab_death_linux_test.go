@@ -52,7 +52,9 @@ func startLong(t *testing.T, arg ...string) *long {
 	if line, err := l.stderr.ReadString('\n'); err != nil || !strings.Contains(line, "messages/s") {
 		t.Fatalf("progress %q, %v", line, err)
 	}
-	l.hosts = children(t, l.cmd.Process.Pid)
+	if l.hosts = children(t, l.cmd.Process.Pid); len(l.hosts) < 3 {
+		t.Fatalf("the program has the children %v", l.hosts)
+	}
 	return l
 }
 
@@ -72,9 +74,6 @@ func children(t *testing.T, pid int) (all []int) {
 			}
 			all = append(all, child)
 		}
-	}
-	if len(all) < 3 {
-		t.Fatalf("process %d has children %v", pid, all)
 	}
 	return all
 }
@@ -114,17 +113,16 @@ func TestHostsEndWithTheirParent(t *testing.T) {
 		signals = append(signals, syscall.SIGHUP)
 	}
 	for _, s := range signals {
-		l := startLong(t)
-		if err := l.cmd.Process.Signal(s); err != nil {
-			t.Fatal(err)
-		}
-		wantEnd(t, l, s)
+		startLong(t).stop(t, s)
 	}
 }
 
-func wantEnd(t *testing.T, l *long, signal syscall.Signal) {
+// stop sends a signal to the program, and checks how it ends and that it leaves no lab behind.
+func (l *long) stop(t *testing.T, signal syscall.Signal) {
 	t.Helper()
+	testenv.Must(t, l.cmd.Process.Signal(signal))
 	status, stderr := l.end(t) // which the hosts' ends are needed for
+	wantNoLabs(t, l.cmd.Process.Pid)
 	if signal == syscall.SIGKILL {
 		return
 	}
@@ -136,15 +134,9 @@ func wantEnd(t *testing.T, l *long, signal syscall.Signal) {
 func TestLabEndsWithItsMaker(t *testing.T) {
 	testenv.NotShort(t)
 	t.Parallel()
-	testenv.NeedRoot(t)
-	testenv.NeedCommand(t, "ip")
+	testenv.NeedLab(t)
 	for _, signal := range []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM, syscall.SIGINT} {
-		l := startLong(t, "--lab")
-		if err := l.cmd.Process.Signal(signal); err != nil {
-			t.Fatal(err)
-		}
-		wantEnd(t, l, signal)
-		wantNoLabs(t, l.cmd.Process.Pid)
+		startLong(t, "--lab").stop(t, signal)
 	}
 }
 
@@ -153,21 +145,16 @@ func TestLabEndsWithItsMaker(t *testing.T) {
 func TestFailoverEndsWithItsBench(t *testing.T) {
 	testenv.NotShort(t)
 	t.Parallel()
-	testenv.NeedRoot(t)
-	testenv.NeedCommand(t, "ip")
+	testenv.NeedLab(t)
 	for _, signal := range []syscall.Signal{syscall.SIGKILL, syscall.SIGINT} {
 		kept := filepath.Join(t.TempDir(), "kept")
 		l := startLong(t, "--kill", "sequencer", "--warmup", "0s", "--lab", "--record", kept)
-		for workers(l.cmd.Process.Pid) == 3 {
+		for workers(t, l.cmd.Process.Pid) == 3 {
 			if _, err := l.stderr.ReadString('\n'); err != nil { // a line a second
 				t.Fatal(err)
 			}
 		}
-		if err := l.cmd.Process.Signal(signal); err != nil {
-			t.Fatal(err)
-		}
-		wantEnd(t, l, signal)
-		wantNoLabs(t, l.cmd.Process.Pid)
+		l.stop(t, signal)
 		if left, _ := filepath.Glob(filepath.Join(kept, "*")); len(left) > 0 && signal != syscall.SIGKILL {
 			t.Errorf("%v: there is a record without results: %s", signal, left)
 		}
@@ -175,14 +162,10 @@ func TestFailoverEndsWithItsBench(t *testing.T) {
 }
 
 // workers returns the number of workers of a bench that run.
-func workers(bench int) (n int) {
-	tasks, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", bench))
-	for _, path := range tasks {
-		text, _ := os.ReadFile(path) // a task may have ended
-		for _, pid := range strings.Fields(string(text)) {
-			if command, _ := os.ReadFile("/proc/" + pid + "/cmdline"); strings.Contains(string(command), benchWorker) {
-				n++
-			}
+func workers(t *testing.T, bench int) (n int) {
+	for _, pid := range children(t, bench) {
+		if line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)); strings.Contains(string(line), benchWorker) {
+			n++
 		}
 	}
 	return n
@@ -214,11 +197,7 @@ func TestPeersEndWithTheirBench(t *testing.T) {
 		if len(rooms) < 3 {
 			t.Fatalf("%d mount namespaces with daemons of three hosts", len(rooms))
 		}
-		if err := l.cmd.Process.Signal(signal); err != nil {
-			t.Fatal(err)
-		}
-		wantEnd(t, l, signal)
-		wantNoLabs(t, l.cmd.Process.Pid)
+		l.stop(t, signal)
 		rig.Await(t, "the killed processes have ended", func() error {
 			for pid, room := range mountNamespaces() {
 				if rooms[room] {
@@ -235,21 +214,13 @@ func roomsOf(t *testing.T, pid int) map[string]bool {
 	t.Helper()
 	rooms, all := map[string]bool{}, mountNamespaces()
 	for _, host := range children(t, pid) {
-		paths, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", host))
-		for _, path := range paths {
-			text, _ := os.ReadFile(path)
-			for _, field := range strings.Fields(string(text)) {
-				daemon, err := strconv.Atoi(field)
-				if err != nil {
-					t.Fatal(err)
-				}
-				if room := all[daemon]; room != "" && room != all[pid] {
-					rooms[room] = true
-					// While it is open, no namespace of another test gets its number.
-					held, err := os.Open(fmt.Sprintf("/proc/%d/ns/mnt", daemon))
-					testenv.Must(t, err)
-					t.Cleanup(func() { held.Close() })
-				}
+		for _, daemon := range children(t, host) {
+			if room := all[daemon]; room != "" && room != all[pid] {
+				rooms[room] = true
+				// While it is open, no namespace of another test gets its number.
+				held, err := os.Open(fmt.Sprintf("/proc/%d/ns/mnt", daemon))
+				testenv.Must(t, err)
+				t.Cleanup(func() { held.Close() })
 			}
 		}
 	}

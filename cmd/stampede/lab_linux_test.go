@@ -14,9 +14,7 @@ import (
 func needLab(t *testing.T) {
 	t.Helper()
 	testenv.NotShort(t)
-	testenv.NeedRoot(t)
-	testenv.NeedCommand(t, "ip")
-	testenv.NeedCommand(t, "nft")
+	testenv.NeedLab(t, "nft")
 }
 
 // newLab returns a lab in which faults can be caused.
@@ -72,9 +70,7 @@ func TestDrillKeepsWhatItIsToldTo(t *testing.T) {
 	if len(traces) != 3 {
 		t.Fatalf("kept %s", traces)
 	}
-	if o := run(t, append([]string{"verify"}, traces...)...); o.status != 0 {
-		t.Errorf("%+v", o)
-	}
+	succeeds(t, append([]string{"verify"}, traces...)...)
 	if o, _ := drillHosts(t, "--faults", "loss", "--dir", dir); o.status != 1 || !strings.Contains(o.stderr, "not empty") {
 		t.Errorf("once more: %+v", o)
 	}

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"stampede/internal/lab"
 	"stampede/internal/proof/testenv"
 )
 
@@ -51,6 +52,14 @@ func program(t *testing.T, arg ...string) *exec.Cmd {
 	return cmd
 }
 
+// programOn returns a command that runs the program on a host of a lab.
+func programOn(t *testing.T, h *lab.Host, arg ...string) *exec.Cmd {
+	local := program(t)
+	cmd := h.Command(t.Context(), local.Path, arg...)
+	cmd.Env = local.Env
+	return cmd
+}
+
 // outcome is the result of a command.
 type outcome struct {
 	stdout, stderr string
@@ -60,6 +69,14 @@ type outcome struct {
 func run(t *testing.T, arg ...string) outcome {
 	t.Helper()
 	return runWith(t, program(t, arg...))
+}
+
+// succeeds runs the program, and ends the test unless its exit status is 0.
+func succeeds(t *testing.T, arg ...string) {
+	t.Helper()
+	if o := run(t, arg...); o.status != 0 {
+		t.Fatalf("%q: %+v", arg, o)
+	}
 }
 
 // runWith runs a command with more environment variables.

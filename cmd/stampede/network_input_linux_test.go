@@ -21,12 +21,6 @@ func fakeLogin(t *testing.T, then string) (launch string, called func() []string
 	}
 }
 
-func savedAs(t *testing.T, name, text string) string {
-	path := filepath.Join(t.TempDir(), name)
-	testenv.Must(t, os.WriteFile(path, []byte(text), 0o666))
-	return path
-}
-
 // However a command fails, the files of an earlier run are not where a script looks for its results.
 func TestNoResultOfAnEarlierRun(t *testing.T) {
 	launch, _ := fakeLogin(t, "exit 1")
@@ -45,7 +39,7 @@ func TestNoResultOfAnEarlierRun(t *testing.T) {
 		arg := append(strings.Fields(c.line), "--launch", launch, "--program", "/none")
 		var paths []string
 		for _, flag := range c.outputs {
-			paths = append(paths, savedAs(t, flag[2:], "node7\n"))
+			paths = append(paths, testenv.TempFile(t, flag[2:], "node7\n"))
 			arg = append(arg, flag, paths[len(paths)-1])
 		}
 		o := run(t, arg...)
@@ -65,7 +59,7 @@ func TestNetworkLogsInToHostsOnly(t *testing.T) {
 		"r1n[1-9999]\nr2n[1-9999]\n":                                0,
 	} {
 		launch, called := fakeLogin(t, "echo 'Host key verification failed.' >&2; exit 255")
-		o := run(t, "network", "--on", savedAs(t, "list", text), "--launch", launch, "--program", "/none")
+		o := run(t, "network", "--on", testenv.TempFile(t, "list", text), "--launch", launch, "--program", "/none")
 		says := map[int]string{0: "list:", 2: "known_hosts"}[want]
 		if names := called(); len(names) != want || strings.Trim(strings.Join(names, ""), "node12") != "" || !strings.Contains(o.stderr, says) {
 			t.Errorf("%q: logins to %q: %s", text, names, o.stderr)
@@ -96,7 +90,7 @@ func TestLimitsNameTheLine(t *testing.T) {
 		"loss = 1\n\nslow = 200\n":  "limits:3: slow: 200 is not from 0 to 100",
 		"flaps = -1\n":              "limits:1: flaps",
 	} {
-		if o := run(t, "network", "--on", "a,b", "--launch", "false {host}", "--limits", savedAs(t, "limits", text)); o.status != wrongUsage || !strings.Contains(o.stderr, want) {
+		if o := run(t, "network", "--on", "a,b", "--launch", "false {host}", "--limits", testenv.TempFile(t, "limits", text)); o.status != wrongUsage || !strings.Contains(o.stderr, want) {
 			t.Errorf("%q: status %d: %s", text, o.status, o.stderr)
 		}
 	}

@@ -54,9 +54,7 @@ func TestNetworkWithDeadHost(t *testing.T) {
 // The test names the third host if it has a fault, and nobody else.
 func TestNetworkNamesTheHost(t *testing.T) {
 	testenv.Long(t)
-	for _, command := range []string{"nft", "ethtool", "tc"} {
-		testenv.NeedCommand(t, command)
-	}
+	testenv.NeedCommand(t, "nft", "ethtool", "tc")
 	const (
 		arriving = "nft 'add table netdev f; add chain netdev f in { type filter hook ingress device eth0 priority 0; }; add rule netdev f in %s'"
 		shaped   = "tc qdisc replace dev eth0 root tbf rate %dmbit burst 128k limit 4m"
@@ -96,9 +94,7 @@ func TestNetworkIgnoresGuests(t *testing.T) {
 		ip link add br0 up type bridge mcast_snooping 0; ip address flush eth0; ip link set eth0 master br0; ip address add $address dev br0
 		ip link add guest up master br0 type veth peer name inside`).Run())
 	guest := host.Command(t.Context(), "sh", "-c", "while ip link set inside up && sleep 0.2 && ip link set inside down; do sleep 0.2; done")
-	testenv.Must(t, guest.Start())
-	defer guest.Wait()
-	defer guest.Process.Kill()
+	rig.Spawn(t, guest)
 	o := run(t, append(append([]string{"network", "--streams", "0", "--flows", "1"}, arg...), names[0]+","+names[1])...)
 	var r fabric.Result
 	if err := json.Unmarshal([]byte(o.stdout), &r); err != nil || len(r.Hosts) != 2 || r.Hosts[1].Flaps != 0 || strings.Join(r.Hosts[1].Ports, " ") != "eth0" {
@@ -128,14 +124,8 @@ func TestNetworkRefuses(t *testing.T) {
 
 func TestBenchFabricRefuses(t *testing.T) {
 	t.Parallel()
-	limits := filepath.Join(t.TempDir(), "limits.toml")
-	if err := os.WriteFile(limits, []byte("los = 1\n"), 0o666); err != nil {
-		t.Fatal(err)
-	}
-	null := filepath.Join(t.TempDir(), "null.json")
-	if err := os.WriteFile(null, []byte("null\n"), 0o666); err != nil {
-		t.Fatal(err)
-	}
+	limits := testenv.TempFile(t, "limits.toml", "los = 1\n")
+	null := testenv.TempFile(t, "null.json", "null\n")
 	wantRefused(t, "bench", wrongUsage, map[string]string{
 		"--fabric":                           "--fabric needs --on, or --lab",
 		"--fabric --lab --size 64":           "--size with --fabric",

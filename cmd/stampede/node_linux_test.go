@@ -65,6 +65,26 @@ func (w *watched) signal(t *testing.T, sig syscall.Signal) {
 	}
 }
 
+// stop ends the command with SIGTERM, checks that its exit status is 0, and returns all that it wrote.
+func (w *watched) stop(t *testing.T) string {
+	t.Helper()
+	w.signal(t, syscall.SIGTERM)
+	log, err := w.end()
+	if err != nil {
+		t.Errorf("%v: %s", err, log)
+	}
+	return log
+}
+
+// endAll sends a signal to each command, and waits for its end.
+func endAll(t *testing.T, sig syscall.Signal, all ...*watched) {
+	t.Helper()
+	for _, w := range all {
+		w.signal(t, sig)
+		w.end()
+	}
+}
+
 func TestSignalledNodesLeave(t *testing.T) {
 	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT} {
 		t.Run(sig.String(), func(t *testing.T) {
@@ -92,10 +112,7 @@ func TestSignalledNodesLeave(t *testing.T) {
 func TestSignalledNodeStopsWaitingForOthers(t *testing.T) {
 	w := watch(t, startNodes(t, 2, loopbackGroup(t)).cmds[0])
 	w.await(t, "msg=opened")
-	w.signal(t, syscall.SIGTERM)
-	if log, err := w.end(); err != nil || !strings.Contains(log, "msg=stopped") {
-		t.Errorf("%v: %s", err, log)
-	}
+	wantParts(t, w.stop(t), "msg=stopped")
 }
 
 // pipe makes a named pipe for a trace.
@@ -125,11 +142,7 @@ func TestFullTraceHoldsBackItsHandleAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer reading.Close()
-	for _, cmd := range ns.cmds {
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
-	}
+	ns.start(t)
 	for i, cmd := range ns.cmds[1:] {
 		if err := cmd.Wait(); err != nil {
 			t.Errorf("node %d: %v\n%s", i+2, err, ns.stderr[i+1])

@@ -43,20 +43,19 @@ func startNodes(t *testing.T, n int, own func(id int) []string, arg ...string) *
 	return ns
 }
 
-// run waits until all have left by themselves.
-func (ns *nodes) run(t *testing.T) {
+func (ns *nodes) start(t *testing.T) {
 	t.Helper()
 	for _, cmd := range ns.cmds {
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	ns.end(t)
 }
 
-// end waits until all have left.
-func (ns *nodes) end(t *testing.T) {
+// run starts the nodes, and waits until all have left by themselves.
+func (ns *nodes) run(t *testing.T) {
 	t.Helper()
+	ns.start(t)
 	for i, cmd := range ns.cmds {
 		if err := cmd.Wait(); err != nil {
 			t.Errorf("node %d: %v\n%s", i+1, err, ns.stderr[i])
@@ -88,23 +87,15 @@ func (ns *nodes) judge(t *testing.T) *verify.Report {
 
 // loopbackGroup gives every node the same multicast group of this machine.
 func loopbackGroup(t *testing.T) func(int) []string {
-	group := fmt.Sprintf("239.255.%d.%d:%d", rand.IntN(256), 1+rand.IntN(254), ports(t, 1)[0])
+	port := testenv.FreePorts(t, "127.0.0.1", 1)[0].Port()
+	group := fmt.Sprintf("239.255.%d.%d:%d", rand.IntN(256), 1+rand.IntN(254), port)
 	return func(int) []string { return []string{"--multicast", group} }
-}
-
-// ports are n different ones that are free just now.
-func ports(t *testing.T, n int) (all []int) {
-	t.Helper()
-	for _, a := range testenv.FreePorts(t, "127.0.0.1", n) {
-		all = append(all, int(a.Port()))
-	}
-	return all
 }
 
 func loopbackPeers(t *testing.T, n int) func(int) []string {
 	var peers []string
-	for _, port := range ports(t, n) {
-		peers = append(peers, fmt.Sprint("127.0.0.1:", port))
+	for _, a := range testenv.FreePorts(t, "127.0.0.1", n) {
+		peers = append(peers, a.String())
 	}
 	return func(id int) []string {
 		return []string{"--bind", peers[id-1], "--peers", strings.Join(peers, ","), "--transport", "unicast"}
@@ -158,9 +149,7 @@ func TestNodeStartedAgainGoesOnWithItsTrace(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "trace.jsonl")
 	for range 2 {
-		if o := run(t, "node", "--id", "1", "--rate", "1000", "--count", "5", "--trace", path); o.status != 0 {
-			t.Fatalf("%+v", o)
-		}
+		succeeds(t, "node", "--id", "1", "--rate", "1000", "--count", "5", "--trace", path)
 	}
 	r, err := verify.Files(t.Context(), []string{path}, verify.Options{})
 	if err != nil || r.Lives != 2 || r.Messages != 10 || len(r.Violations) > 0 {
@@ -169,11 +158,8 @@ func TestNodeStartedAgainGoesOnWithItsTrace(t *testing.T) {
 }
 
 func TestNodeReadsItsFileAndFlagsWin(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "stampede.toml")
-	text := "id = 7\nmtu = 1400\nexpect = [7, 8]\npeers = [\"127.0.0.1:9\"]\nwindow = 100000\ngso = \"off\"\n"
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	path := configFile(t,
+		"id = 7\nmtu = 1400\nexpect = [7, 8]\npeers = [\"127.0.0.1:9\"]\nwindow = 100000\ngso = \"off\"\n")
 	o := run(t, "node", "--expect", "1", "--config", path, "--id", "5", "--mtu", "1000", "--rate", "1000", "--count", "3")
 	for _, want := range []string{" id=5 ", "expect=1", " peers=1 ", " datagram=972 ", " gso=off", "sent=3 delivered=3"} {
 		if o.status != 0 || !strings.Contains(o.stderr, want) {
@@ -188,10 +174,7 @@ func TestNodeReadsItsFileAndFlagsWin(t *testing.T) {
 
 func TestNodeRefusals(t *testing.T) {
 	dir := t.TempDir()
-	bad := filepath.Join(dir, "bad.toml")
-	if err := os.WriteFile(bad, []byte("id = 1\n\ncolour = \"blue\"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	bad := configFile(t, "id = 1\n\ncolour = \"blue\"\n")
 	wantRefused(t, "node", wrongUsage, map[string]string{
 		"":                                          "id: missing",
 		"--id -1":                                   "--id",
@@ -234,9 +217,7 @@ func TestVerbsShareTheirWords(t *testing.T) {
 func TestNodesInALabThatLoses(t *testing.T) {
 	testenv.NotShort(t)
 	t.Parallel()
-	testenv.NeedRoot(t)
-	testenv.NeedCommand(t, "ip")
-	testenv.NeedCommand(t, "nft")
+	testenv.NeedLab(t, "nft")
 	l := rig.Lab(t, 3, 1)
 	for i := range l.Hosts {
 		lose(t, &l.Hosts[i], 5)
@@ -247,9 +228,8 @@ func TestNodesInALabThatLoses(t *testing.T) {
 	}
 	ns := startNodes(t, 3, own, "--rate", "2000", "--count", "1000", "--deliver", "3000", "--size", "1000", "--guarantee", everyGuarantee)
 	for i, cmd := range ns.cmds {
-		inside := l.Hosts[i].Command(t.Context(), cmd.Path, cmd.Args[1:]...)
-		inside.Env, inside.Stderr = cmd.Env, cmd.Stderr
-		ns.cmds[i] = inside
+		ns.cmds[i] = programOn(t, &l.Hosts[i], cmd.Args[1:]...)
+		ns.cmds[i].Stderr = cmd.Stderr
 	}
 	ns.run(t)
 	if r := ns.judge(t); r.Messages != 3000 || r.Deliveries != 9000 {
@@ -261,9 +241,5 @@ func TestNodesInALabThatLoses(t *testing.T) {
 func lose(t *testing.T, h *lab.Host, percent int) {
 	t.Helper()
 	rules := fmt.Sprintf("table inet lossy { chain in { type filter hook input priority 0; ip protocol udp numgen random mod 100 < %d drop; }; }", percent)
-	cmd := h.Command(t.Context(), "nft", "-f", "-")
-	cmd.Stdin = strings.NewReader(rules)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("nft: %v\n%s", err, out)
-	}
+	rig.On(t, h, "nft "+rules)
 }

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"stampede/internal/daemon"
-	"stampede/internal/daemon/ipcio"
 )
 
 // On a terminal, an error is red and breaks between words. In a pipe it is one line, without commands for a terminal.
@@ -49,8 +48,7 @@ func TestOutputFitsOnATerminal(t *testing.T) {
 		"dump " + sampleCapture, "sim --seeds 1", "version", "restart", "help restart",
 	} {
 		person, programs := terminal(t)
-		cmd := program(t, strings.Fields(arg)...)
-		cmd.Env = append(cmd.Env, ipcio.AddressVar+"="+d.socket)
+		cmd := d.command(t, strings.Fields(arg)...)
 		cmd.Stdout, cmd.Stderr = programs, programs
 		if err := errors.Join(cmd.Start(), programs.Close()); err != nil {
 			t.Fatal(err)

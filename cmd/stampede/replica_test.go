@@ -96,9 +96,7 @@ func TestReplicaStatusSaysWhyItsDaemonHasNotJoined(t *testing.T) {
 	t.Parallel()
 	key := func() string {
 		path := filepath.Join(t.TempDir(), "key")
-		if o := run(t, "keygen", path); o.status != 0 {
-			t.Fatalf("%+v", o)
-		}
+		succeeds(t, "keygen", path)
 		return path
 	}
 	keys := []string{key(), key()}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -10,16 +9,12 @@ import (
 
 	"stampede/internal/daemon/conf"
 	"stampede/internal/keyfile"
+	"stampede/internal/proof/testenv"
 )
 
 // configFile writes a stampede.toml.
 func configFile(t *testing.T, text string) (path string) {
-	t.Helper()
-	path = filepath.Join(t.TempDir(), "stampede.toml")
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return path
+	return testenv.TempFile(t, "stampede.toml", text)
 }
 
 // keyFile writes a file with a new key.

@@ -1,15 +1,14 @@
 package main
 
 import (
-	"bufio"
 	"bytes"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"stampede/internal/proof/sim"
+	"stampede/internal/proof/testenv"
 )
 
 func TestSimRunsRandomWorlds(t *testing.T) {
@@ -29,20 +28,11 @@ func TestSimEndsTheLogOfAWorldWithAVerdict(t *testing.T) {
 
 // After Ctrl-C the error says so, and not what Go calls it.
 func TestInterruptedSim(t *testing.T) {
-	cmd, stderr := program(t, "sim", "--seeds", "1000000"), &bytes.Buffer{}
-	cmd.Stderr = stderr
-	out, err := cmd.StdoutPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	bufio.NewReader(out).ReadString('\n')
-	cmd.Process.Signal(os.Interrupt)
-	io.Copy(io.Discard, out)
-	if cmd.Wait(); cmd.ProcessState.ExitCode() != failed || stderr.String() != "stampede: interrupt signal received\n" {
-		t.Errorf("%v: %s", cmd.ProcessState, stderr)
+	g := startVerb(t, program(t, "sim", "--seeds", "1000000"))
+	g.line(t)
+	g.signal(t, os.Interrupt)
+	if o := g.end(t); o.status != failed || o.stderr != "stampede: interrupt signal received\n" {
+		t.Errorf("%+v", o)
 	}
 }
 
@@ -56,10 +46,7 @@ func TestSimChoosesARandomSeed(t *testing.T) {
 func TestSimPrintsScriptsThatItCanRun(t *testing.T) {
 	o := run(t, "sim", "--seeds", "1", "--seed", "3", "--print")
 	_, script, _ := strings.Cut(o.stdout, "\n")
-	path := filepath.Join(t.TempDir(), "w.sim")
-	if err := os.WriteFile(path, []byte(script), 0o666); err != nil {
-		t.Fatal(err)
-	}
+	path := testenv.TempFile(t, "w.sim", script)
 	if o := run(t, "sim", path); o.status != 0 || !strings.HasPrefix(o.stdout, path+": passed, ") {
 		t.Errorf("%+v", o)
 	}
@@ -78,17 +65,12 @@ expect 2: b
 `
 
 func TestSimReportsWhichScriptFails(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "w.sim")
-	if err := os.WriteFile(path, []byte(wrongScript), 0o666); err != nil {
-		t.Fatal(err)
-	}
+	path := testenv.TempFile(t, "w.sim", wrongScript)
 	o := run(t, "sim", path)
 	if o.status != 1 || !strings.HasPrefix(o.stdout, path+":7: expect, at ") || !strings.Contains(o.stderr, "1 of 1 scripts failed") {
 		t.Errorf("%+v", o)
 	}
-	if o := run(t, "sim", "--rewrite", path); o.status != 0 {
-		t.Errorf("%+v", o)
-	}
+	succeeds(t, "sim", "--rewrite", path)
 	text, err := os.ReadFile(path)
 	if want := strings.Replace(wrongScript, "2: b", "2: a", 1); err != nil || string(text) != want {
 		t.Errorf("%v: rewritten is %q", err, text)
