@@ -4,6 +4,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"stampede/internal/proof/testenv"
 )
 
 // root leads from this package's directory, where its tests run, to the module's.
@@ -22,10 +24,6 @@ func TestFork(t *testing.T) {
 func run(t *testing.T, dir string, command ...string) string {
 	t.Helper()
 	cmd := exec.Command(command[0], command[1:]...)
-	var out, log strings.Builder
-	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &out, &log
-	if err := cmd.Run(); err != nil {
-		t.Fatalf("%s: %v\n%s%s", strings.Join(command, " "), err, &out, &log)
-	}
-	return strings.TrimSuffix(out.String(), "\n")
+	cmd.Dir = dir
+	return strings.TrimSuffix(testenv.Output(t, cmd), "\n")
 }

@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -750,10 +749,7 @@ func TestKeyFiles(t *testing.T) {
 		}
 		both = append(both, text...)
 	}
-	own := filepath.Join(t.TempDir(), "key")
-	if err := os.WriteFile(own, both, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	own := testenv.TempFile(t, "key", both)
 	again, remove, err := newKeyFiles(own)
 	defer remove()
 	for i := range paths {

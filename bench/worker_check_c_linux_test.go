@@ -10,7 +10,6 @@ import (
 	"reflect"
 	"slices"
 	"strconv"
-	"strings"
 	"testing"
 
 	"stampede/evs"
@@ -23,11 +22,9 @@ func deliverer(t *testing.T) string {
 	testenv.NeedCommand(t, "gcc")
 	path := filepath.Join(t.TempDir(), "deliver")
 	const client = "cclient/client"
-	out, err := exec.Command("gcc", "-O1", "-g", "-Wall", "-Wextra", "-Werror", "-fsanitize=undefined", "-fno-sanitize-recover=all",
-		"-I"+client, "-o", path, "testdata/deliver.c", client+"/check.c", client+"/histogram.c").CombinedOutput()
-	if err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	gcc := exec.Command("gcc", "-O1", "-g", "-Wall", "-Wextra", "-Werror", "-fsanitize=undefined", "-fno-sanitize-recover=all",
+		"-I"+client, "-o", path, "testdata/deliver.c", client+"/check.c", client+"/histogram.c")
+	testenv.Output(t, gcc)
 	return path
 }
 
@@ -50,15 +47,7 @@ func deliverInC(t *testing.T, path string, events []evs.Event, size, senders, cl
 	}
 	cmd := exec.Command(path, strconv.Itoa(size), strconv.Itoa(int(g-evs.Unordered)), strconv.Itoa(senders), strconv.Itoa(clients))
 	cmd.Stdin = &in
-	var wrong strings.Builder
-	cmd.Stderr = &wrong
-	out, err := cmd.Output()
-	if err == nil {
-		err = json.Unmarshal(out, &c)
-	}
-	if err != nil {
-		t.Fatalf("%v: %s", err, &wrong)
-	}
+	testenv.Must(t, json.Unmarshal([]byte(testenv.Output(t, cmd)), &c))
 	return c
 }
 

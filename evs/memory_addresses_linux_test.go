@@ -57,14 +57,8 @@ func init() {
 		program := filepath.Join(dir, "program")
 		build := exec.Command("go", append([]string{"build", "-o", program}, files...)...)
 		build.Env = append(os.Environ(), "GOARCH=386", "CGO_ENABLED=0")
-		if out, err := build.CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, out)
-		}
-		out, err := exec.Command(program).CombinedOutput()
-		if err != nil {
-			t.Fatalf("%v: %s", err, out)
-		}
-		pages, _, _ := strings.Cut(string(out), " ")
+		testenv.Output(t, build)
+		pages, _, _ := strings.Cut(testenv.Output(t, exec.Command(program)), " ")
 		n, err := strconv.Atoi(pages)
 		must(t, err)
 		return n * os.Getpagesize()

@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"testing"
 
+	"stampede/internal/proof/testenv"
 	"stampede/wire"
 )
 
@@ -81,9 +82,9 @@ func (r *rig) install(window, history uint32) wire.ConfigID {
 func TestProposalCannotClaimMemory(t *testing.T) {
 	r := newRig(t, 2)
 	r.join()
-	before := heap()
+	before := testenv.LiveHeap()
 	r.install(1<<30, 1<<30)
-	if after := heap(); after > before+1<<20 {
+	if after := testenv.LiveHeap(); after > before+1<<20 {
 		t.Errorf("the heap grew by %d bytes", after-before)
 	}
 	runtime.KeepAlive(r)

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"math/rand/v2"
-	"runtime"
 	"strings"
 	"testing"
 
@@ -171,7 +170,7 @@ func damagedTraffic(t *testing.T, damage func(*rand.Rand, []byte) []byte) {
 	var warm uint64
 	for round := range rounds {
 		if round == rounds/4 {
-			warm = heap()
+			warm = testenv.LiveHeap()
 		}
 		for _, d := range tape {
 			r.now += d.wait
@@ -180,18 +179,10 @@ func damagedTraffic(t *testing.T, damage func(*rand.Rand, []byte) []byte) {
 		}
 	}
 	const allowed = 1 << 20
-	if end := heap(); end > warm+allowed {
+	if end := testenv.LiveHeap(); end > warm+allowed {
 		t.Errorf("the heap grew from %d to %d bytes", warm, end)
 	}
 	if passed := rounds*len(tape) - r.refused(); passed <= 0 || r.refused() == 0 {
 		t.Errorf("of the damaged datagrams %d were refused, %d passed: want some of both", r.refused(), passed)
 	}
-}
-
-func heap() uint64 {
-	runtime.GC()
-	runtime.GC()
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return m.HeapAlloc
 }

@@ -151,11 +151,8 @@ func reached(t *testing.T, seeds []seed) (part float64) {
 	}
 	c := exec.Command(os.Args[0], "-test.run=^TestSeeds$")
 	c.Env, c.Stdin = append(os.Environ(), "SEEDS=1"), bytes.NewReader(input)
-	out, err := c.Output()
-	if err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	if _, err := fmt.Sscan(string(out), &part); err != nil {
+	out := testenv.Output(t, c)
+	if _, err := fmt.Sscan(out, &part); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	return part

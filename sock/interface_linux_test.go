@@ -12,6 +12,7 @@ import (
 
 	"stampede/internal/kernel/netif"
 	"stampede/internal/lab"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -95,16 +96,9 @@ func TestStrictReverseFilter(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)
 	h := &l.Hosts[0]
-	run := func(command string) {
-		t.Helper()
-		words := strings.Fields(command)
-		if out, err := h.Command(t.Context(), words[0], words[1:]...).CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v: %s", command, err, out)
-		}
-	}
 	mustIP(t, h, "link add eth1 type veth peer name eth2\nlink set eth1 up\nlink set eth2 up\naddr add 10.77.0.11/24 dev eth1")
 	awaitCarrier(t, h, "eth1")
-	run("sysctl -w net/ipv4/conf/all/rp_filter=1 net/ipv4/conf/eth1/rp_filter=1")
+	rig.On(t, h, "sysctl -w net/ipv4/conf/all/rp_filter=1 net/ipv4/conf/eth1/rp_filter=1")
 	near := Config{Bind: netip.MustParseAddrPort("10.77.0.11:0"), Group: rawGroup}
 	far := near
 	far.Group, far.Peers = netip.AddrPort{}, []netip.AddrPort{netip.MustParseAddrPort("10.99.0.3:5501")}
@@ -126,11 +120,11 @@ func TestStrictReverseFilter(t *testing.T) {
 			t.Fatal("the kernel drops everything, and CheckHost says nothing")
 		}
 		_, cure, _ := strings.Cut(err.Error(), ": ")
-		run(cure)
+		rig.On(t, h, cure)
 		if err := check(c); err != nil {
 			t.Errorf("after %s: %v", cure, err)
 		}
-		run("sysctl -w net/ipv4/conf/eth1/rp_filter=1")
+		rig.On(t, h, "sysctl -w net/ipv4/conf/eth1/rp_filter=1")
 	}
 	if err := check(Config{Bind: netip.AddrPortFrom(h.IPv4, 0), Group: rawGroup}); err != nil {
 		t.Errorf("the first card: %v", err)

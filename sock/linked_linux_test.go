@@ -332,13 +332,7 @@ func newLinkLab(t *testing.T) linkLab {
 // run runs commands on the first host.
 func (l linkLab) run(commands ...string) {
 	l.t.Helper()
-	for _, c := range commands {
-		words := strings.Fields(c)
-		testenv.NeedCommand(l.t, words[0])
-		if out, err := l.Hosts[0].Command(l.t.Context(), words[0], words[1:]...).CombinedOutput(); err != nil {
-			l.t.Fatalf("%s: %v: %s", c, err, out)
-		}
-	}
+	rig.On(l.t, &l.Hosts[0], commands...)
 }
 
 // linkWay is a way to use links.

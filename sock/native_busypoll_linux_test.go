@@ -63,9 +63,7 @@ func newPolledHost(t *testing.T, h *lab.Host) *polledHost {
 // run runs a command in a namespace.
 func (p *polledHost) run(namespace string, command ...string) {
 	p.t.Helper()
-	if out, err := exec.Command("ip", append([]string{"netns", "exec", namespace}, command...)...).CombinedOutput(); err != nil {
-		p.t.Fatalf("%v: %v: %s", command, err, out)
-	}
+	testenv.Output(p.t, exec.Command("ip", append([]string{"netns", "exec", namespace}, command...)...))
 }
 
 // set changes a setting of all queues.

@@ -177,9 +177,7 @@ func TestRawReceivesMergedTrains(t *testing.T) {
 	l := newLab(t, 2)
 	bridge := strings.TrimSuffix(l.Hosts[1].Namespace, "2") + "0" // package lab describes it
 	split := exec.Command("ip", "netns", "exec", bridge, "ethtool", "-K", "host2", "tso", "off", "tx-udp-segmentation", "off")
-	if out, err := split.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	testenv.Output(t, split)
 	switchFeature(t, &l.Hosts[1], "gro", "on")
 	a, b := openAt(t, &l.Hosts[0], rawConfig(Raw)), openAt(t, &l.Hosts[1], rawConfig(Raw))
 	mustBeRaw(t, b)
@@ -235,9 +233,7 @@ func TestRawDoesNotAllocate(t *testing.T) {
 // switchFeature sets a feature of a host's interface.
 func switchFeature(t *testing.T, h *lab.Host, feature, state string) {
 	t.Helper()
-	if out, err := h.Command(t.Context(), "ethtool", "-K", lab.Interface, feature, state).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	testenv.Output(t, h.Command(t.Context(), "ethtool", "-K", lab.Interface, feature, state))
 }
 
 // What the lab drops must be lost for raw sockets, too. Otherwise tests with faults would

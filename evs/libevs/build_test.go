@@ -58,9 +58,7 @@ func (b *build) String() string {
 func (b *build) need(t testing.TB) {
 	t.Helper()
 	testenv.NeedLinux(t)
-	for _, c := range []string{"make", b.cc} {
-		testenv.NeedCommand(t, c)
-	}
+	testenv.NeedCommand(t, "make", b.cc)
 	if b.static {
 		plain.need(t)
 		testenv.Must(t, os.MkdirAll(b.dir(), 0o700))
@@ -74,15 +72,6 @@ func (b *build) need(t testing.TB) {
 }
 
 func (b *build) dir() string { return rig.Scratch(b.String()) }
-
-// output runs a command. It returns "" if the command succeeds, and otherwise what it printed.
-func output(name string, arg ...string) string {
-	out, err := exec.Command(name, arg...).CombinedOutput()
-	if err == nil {
-		return ""
-	}
-	return name + " " + strings.Join(arg, " ") + ": " + err.Error() + "\n" + string(out)
-}
 
 // flags returns the compiler's flags for a program. Unlike the library, it gets little optimization and debugging
 // information, because compiling takes longer than running.
@@ -117,16 +106,7 @@ func (b *build) program(t testing.TB, source string, options ...string) string {
 	return path
 }
 
-// start starts a program that finds its daemon at socket.
-func start(t testing.TB, socket, path string, arg ...string) (*exec.Cmd, *bytes.Buffer) {
-	t.Helper()
-	c, out := command(t, socket, path, arg...)
-	if err := c.Start(); err != nil {
-		t.Fatal(err)
-	}
-	return c, out
-}
-
+// command returns a command for a program that finds its daemon at socket, and the buffer with its output.
 func command(t testing.TB, socket, path string, arg ...string) (*exec.Cmd, *bytes.Buffer) {
 	out := new(bytes.Buffer)
 	c := exec.CommandContext(t.Context(), path, arg...)
@@ -148,8 +128,8 @@ func commandOn(t testing.TB, h *rig.Host, path string, arg ...string) (*exec.Cmd
 // run runs a program and returns what it printed. It fails the test if the program fails.
 func run(t testing.TB, socket, path string, arg ...string) string {
 	t.Helper()
-	c, out := start(t, socket, path, arg...)
-	if err := c.Wait(); err != nil {
+	c, out := command(t, socket, path, arg...)
+	if err := c.Run(); err != nil {
 		t.Fatalf("%s %s: %v\n%s", filepath.Base(path), strings.Join(arg, " "), err, out)
 	}
 	return out.String()
@@ -157,14 +137,5 @@ func run(t testing.TB, socket, path string, arg ...string) string {
 
 func must(t testing.TB, name string, arg ...string) {
 	t.Helper()
-	if err := output(name, arg...); err != "" {
-		t.Fatal(err)
-	}
-}
-
-func write(t testing.TB, path, text string) {
-	t.Helper()
-	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Output(t, exec.Command(name, arg...))
 }

@@ -1,7 +1,6 @@
 package libevs
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"os"
@@ -176,19 +175,9 @@ func TestForkDoesNotHold(t *testing.T) { eachTransport(t, testForkDoesNotHold) }
 func testForkDoesNotHold(t *testing.T) {
 	s, socket := serveAt(t, evs.Config{ID: 1}, daemon.Policy{})
 	c, out := command(t, socket, plain.program(t, "test/process.c"), "fork_does_not_hold")
-	stdin, err := c.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
 	c.Stdout = nil
-	stdout, err := c.StdoutPipe()
-	if err == nil {
-		err = c.Start()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := bufio.NewReader(stdout).ReadString('\n'); err != nil {
+	stdin, stdout := testenv.Pipes(t, c)
+	if _, err := stdout.ReadString('\n'); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	rig.Until(t, "all clients have gone", func() bool { return s.Clients() == 0 })

@@ -1,7 +1,6 @@
 package libevs
 
 import (
-	"net"
 	"os"
 	"path/filepath"
 	"testing"
@@ -37,10 +36,7 @@ func serveAt(t testing.TB, c evs.Config, policy daemon.Policy) (*daemon.Server, 
 	}
 	t.Cleanup(func() { p.Close() })
 	path := filepath.Join(t.TempDir(), "s")
-	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := testenv.ListenUnix(t, path)
 	s := daemon.NewServer(p, daemon.ServerOptions{Policy: policy, Version: "test"})
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(l) }()

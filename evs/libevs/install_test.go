@@ -39,11 +39,7 @@ func pkgConfig(t testing.TB, lib string) []string {
 	t.Helper()
 	c := exec.Command("pkg-config", "--cflags", "--libs", "libevs")
 	c.Env = append(os.Environ(), "PKG_CONFIG_PATH="+filepath.Join(lib, "pkgconfig"))
-	out, err := c.Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return strings.Fields(string(out))
+	return strings.Fields(testenv.Output(t, c))
 }
 
 func files(t *testing.T, dir string) (all []string) {

@@ -11,13 +11,6 @@ import (
 	"stampede/internal/proof/testenv"
 )
 
-func needRootAndFaults(t *testing.T) {
-	t.Helper()
-	testenv.NeedRoot(t)
-	testenv.NeedCommand(t, "ip")
-	testenv.NeedCommand(t, "nft")
-}
-
 // A program that uses the installed library keeps every promise under the lab's faults.
 func TestLab(t *testing.T) {
 	testenv.Long(t)
@@ -26,7 +19,7 @@ func TestLab(t *testing.T) {
 	for seed, b := range map[string]*build{"2": clang, "3": asan, "4": tsan} {
 		t.Run(b.String(), func(t *testing.T) {
 			t.Parallel()
-			needRootAndFaults(t)
+			testenv.NeedLab(t, "nft")
 			out := run(t, "", "env", "LIBEVS_RING="+ring[b], rig.Program(t), "lab", "--daemon", "--client", b.installed(t, "examples/witness.c"), "--hosts", "3",
 				"--duration", "8s", "--rest", "200ms", "--settle", "3m", "--seed", seed, "--size", "700", "--guarantee", "agreed,safe,fifo,unordered",
 				"--faults", "kill,sequencer,restarts,leave,pause,partition,down,loss", "--overlap")
@@ -48,8 +41,7 @@ func wantKept(t *testing.T, out string) {
 func TestRecipe(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
-	needRootAndFaults(t)
-	testenv.NeedCommand(t, "pkg-config")
+	testenv.NeedLab(t, "nft", "pkg-config")
 	script := between(t, "They need root.\n\n```sh\n", "```")
 	const lasts = "--duration 30s"
 	if !strings.Contains(script, lasts) {
@@ -61,7 +53,7 @@ func TestRecipe(t *testing.T) {
 	c.Dir = filepath.Join("..", "..")
 	c.Env = append(os.Environ(), "HOME="+home, "LDCONFIG=true")
 	for _, v := range []string{"GOCACHE", "GOPATH", "GOMODCACHE"} { // which may be below the other HOME
-		c.Env = append(c.Env, v+"="+goEnv(t, v))
+		c.Env = append(c.Env, v+"="+strings.TrimSpace(testenv.Output(t, exec.Command("go", "env", v))))
 	}
 	out, err := c.CombinedOutput()
 	if err != nil {
@@ -71,15 +63,6 @@ func TestRecipe(t *testing.T) {
 	if !strings.Contains(string(out), "kill host") {
 		t.Errorf("no daemon was killed:\n%s", out)
 	}
-}
-
-func goEnv(t *testing.T, name string) string {
-	t.Helper()
-	out, err := exec.Command("go", "env", name).Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return strings.TrimSpace(string(out))
 }
 
 // between returns the part of docs/libevs.md between two texts.

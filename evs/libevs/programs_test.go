@@ -63,8 +63,8 @@ func TestLayout(t *testing.T) {
 func TestHeaders(t *testing.T) {
 	testenv.NotShort(t)
 	t.Parallel()
-	source := filepath.Join(t.TempDir(), "headers.c")
-	write(t, source, "#include <stampede/evs_x.h>\nint main(void) { return evs_x_version() == 0; }\n")
+	source := testenv.TempFile(t, "headers.c",
+		"#include <stampede/evs_x.h>\nint main(void) { return evs_x_version() == 0; }\n")
 	for compiler, standards := range map[string][]string{
 		"gcc": {"c89", "c99", "c17"}, "clang": {"c89", "c99", "c17"}, "g++": {"c++11", "c++20"}, "clang++": {"c++11", "c++20"}} {
 		t.Run(compiler, func(t *testing.T) {
@@ -151,12 +151,10 @@ func TestBinaryInterface(t *testing.T) {
 func TestArchive(t *testing.T) {
 	testenv.NeedCommand(t, "nm")
 	plain.need(t)
-	out, err := exec.Command("nm", "--defined-only", "--extern-only", "--format=posix", filepath.Join(plain.dir(), "libevs.a")).Output()
-	if err != nil {
-		t.Fatal(err)
-	}
+	archive := filepath.Join(plain.dir(), "libevs.a")
+	out := testenv.Output(t, exec.Command("nm", "--defined-only", "--extern-only", "--format=posix", archive))
 	count := 0
-	for _, line := range strings.Split(strings.TrimSpace(string(out)), "\n") {
+	for _, line := range strings.Split(strings.TrimSpace(out), "\n") {
 		name, _, isSymbol := strings.Cut(line, " ")
 		switch {
 		case strings.HasPrefix(name, "evs_"):
@@ -173,11 +171,7 @@ func TestArchive(t *testing.T) {
 func readelf(t *testing.T, arg ...string) string {
 	t.Helper()
 	testenv.NeedCommand(t, "readelf")
-	out, err := exec.Command("readelf", append([]string{"-W"}, arg...)...).Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(out)
+	return testenv.Output(t, exec.Command("readelf", append([]string{"-W"}, arg...)...))
 }
 
 // A program that was linked with Corosync's library runs with this one. A library that
@@ -190,10 +184,9 @@ func TestLinkedLongAgo(t *testing.T) {
 	for _, name := range versioned {
 		source += " void " + name + "(void){}"
 	}
-	write(t, filepath.Join(dir, "original.c"), source)
-	write(t, filepath.Join(dir, "original.map"), "COROSYNC_EVS_2.0 { global: "+strings.Join(versioned, "; ")+"; };\n")
-	must(t, "gcc", "-shared", "-fPIC", "-Wl,-soname,libevs.so.4", "-Wl,--version-script="+filepath.Join(dir, "original.map"),
-		"-o", original, filepath.Join(dir, "original.c"))
+	script := testenv.TempFile(t, "original.map", "COROSYNC_EVS_2.0 { global: "+strings.Join(versioned, "; ")+"; };\n")
+	must(t, "gcc", "-shared", "-fPIC", "-Wl,-soname,libevs.so.4", "-Wl,--version-script="+script,
+		"-o", original, testenv.TempFile(t, "original.c", source))
 	program := filepath.Join(dir, "program")
 	must(t, "gcc", "-Iinclude", "-pthread", "-o", program, "test/old_groups.c", original)
 	c, out := command(t, serve(t, daemon.Policy{}), program)

@@ -11,6 +11,7 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/daemon"
+	"stampede/internal/proof/testenv"
 	"stampede/internal/proof/trace"
 )
 
@@ -19,7 +20,7 @@ import (
 type talk struct {
 	t     *testing.T
 	cmd   *exec.Cmd
-	stdin io.Closer
+	stdin io.WriteCloser
 	out   *bytes.Buffer
 }
 
@@ -27,14 +28,14 @@ type talk struct {
 func (s *site) listen(b *build) *talk {
 	s.t.Helper()
 	c, out := commandOn(s.t, s.Hosts[0], b.installed(s.t, "examples/talk.c"), "talk")
+	return startTalk(s.t, c, out)
+}
+
+func startTalk(t *testing.T, c *exec.Cmd, out *bytes.Buffer) *talk {
 	stdin, err := c.StdinPipe()
-	if err == nil {
-		err = c.Start()
-	}
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	return &talk{s.t, c, stdin, out}
+	testenv.Must(t, err)
+	testenv.Must(t, c.Start())
+	return &talk{t, c, stdin, out}
 }
 
 // end closes its input, so that it ends.
@@ -91,13 +92,7 @@ func list(name string, ids []uint32) (text string) {
 func TestTalkAmongOthers(t *testing.T) {
 	socket := serve(t, daemon.Policy{})
 	c, out := command(t, socket, plain.program(t, "examples/talk.c"), "talk")
-	stdin, err := c.StdinPipe()
-	if err == nil {
-		err = c.Start()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	k := startTalk(t, c, out)
 	other, err := evs.Dial(t.Context(), socket, evs.HandleOptions{GroupChanges: true})
 	if err != nil {
 		t.Fatal(err)
@@ -126,9 +121,9 @@ func TestTalkAmongOthers(t *testing.T) {
 			break
 		}
 	}
-	io.WriteString(stdin, strings.Repeat("line\n", n/2)+"the last line\n")
-	stdin.Close()
-	if err := c.Wait(); err != nil || !strings.HasSuffix(out.String(), "1: the last line\n") {
-		t.Errorf("%v, it printed\n%s", err, out)
+	io.WriteString(k.stdin, strings.Repeat("line\n", n/2)+"the last line\n")
+	k.end()
+	if !strings.HasSuffix(out.String(), "1: the last line\n") {
+		t.Errorf("it printed\n%s", out)
 	}
 }

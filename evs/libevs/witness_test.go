@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"stampede/internal/proof/rig"
+	"stampede/internal/proof/testenv"
 	"stampede/internal/proof/trace"
 )
 
@@ -48,18 +49,10 @@ func startWitness(t testing.TB, name, dir string, c *exec.Cmd, said *bytes.Buffe
 	t.Helper()
 	w := &witness{name: name, path: filepath.Join(dir, name+".jsonl"), cmd: c, said: said}
 	w.ending.L = &w.mu
-	c.Stdout = nil
-	out, err := c.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
 	f, err := os.Create(w.path)
-	if err == nil {
-		err = c.Start()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
+	c.Stdout = nil
+	_, out := testenv.Pipes(t, c)
 	go func() {
 		err := w.read(io.TeeReader(out, f))
 		w.mu.Lock()

@@ -68,9 +68,7 @@ func run(t *testing.T, path string, command ...string) {
 	c := exec.CommandContext(ctx, command[0], command[1:]...)
 	c.Dir = "tests"
 	c.Env = append(os.Environ(), "TEST_PROGRAM="+self, "PYTHONPATH="+path, "PYTHONDONTWRITEBYTECODE=1")
-	if out, err := c.CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v\n%s", c, err, out)
-	}
+	testenv.Output(t, c)
 }
 
 // TestPython runs each file in the directory tests.

@@ -24,7 +24,7 @@ type container struct {
 	root    string // its file system
 	env     []string
 	user    syscall.Credential
-	started *exec.Cmd
+	started *rig.Process
 }
 
 func TestMain(m *testing.M) { os.Exit(rig.Run(m)) }
@@ -88,24 +88,10 @@ func (c *container) command(t *testing.T, words []string) *exec.Cmd {
 // start runs the container's program until the test ends or stop is called.
 func (c *container) start(t *testing.T, words []string) {
 	t.Helper()
-	c.started = c.command(t, words)
-	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
-	testenv.Must(t, err)
-	c.started.Stdout, c.started.Stderr = log, log
-	testenv.Must(t, c.host.Enter(func() { err = c.started.Start() }))
-	testenv.Must(t, err)
-	t.Cleanup(func() {
-		c.stop()
-		if text, err := os.ReadFile(log.Name()); t.Failed() && err == nil {
-			t.Logf("%s: %v\n%s", c.host.Namespace, c.started.ProcessState, text)
-		}
-	})
+	testenv.Must(t, c.host.Enter(func() { c.started = rig.Spawn(t, c.command(t, words)) }))
 }
 
-func (c *container) stop() {
-	c.started.Process.Kill()
-	c.started.Wait()
-}
+func (c *container) stop(t *testing.T) { c.started.Stop(t, os.Kill) }
 
 // run runs another program in the container, and returns its error.
 func (c *container) run(t *testing.T, words ...string) error {
@@ -150,7 +136,7 @@ func checkReadiness(t *testing.T, all []*container, names string, ready func(*co
 			}
 		}
 	}
-	restart := func(c *container) { c.start(t, c.started.Args) }
+	restart := func(c *container) { c.start(t, c.started.Cmd.Args) }
 
 	wantReady("before the names resolve", false, all...)
 	for _, c := range all {
@@ -161,15 +147,15 @@ func checkReadiness(t *testing.T, all []*container, names string, ready func(*co
 		members(c, 3)
 	}
 
-	all[1].stop()
-	all[2].stop()
+	all[1].stop(t)
+	all[2].stop(t)
 	members(all[0], 1)
 	wantReady("after the others have failed", true, all[0])
 	if err := all[0].run(t, "stampede", "wait", "--socket", "/run/stampede/stampede.sock"); err != nil {
 		t.Errorf("programs do not find the daemon in the volume: %v", err)
 	}
 
-	all[0].stop()
+	all[0].stop(t)
 	restart(all[0])
 	wantReady("after a restart without the others", false, all[0])
 	restart(all[1])

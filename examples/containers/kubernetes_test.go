@@ -147,9 +147,7 @@ func TestPodsFormACluster(t *testing.T) {
 	l := rig.Lab(t, int(*m.set.Spec.Replicas), 1)
 	program := rig.Program(t)
 	key := filepath.Join(t.TempDir(), "key")
-	if out, err := exec.Command(program, "keygen", key).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	testenv.Output(t, exec.Command(program, "keygen", key))
 	text, err := os.ReadFile(key)
 	testenv.Must(t, err)
 	names := ""

@@ -1,9 +1,7 @@
 package main
 
 import (
-	"bufio"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -12,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"stampede/internal/lab/hosts"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -27,7 +25,7 @@ func TestMain(m *testing.M) {
 
 // process is a replica in a process of its own.
 type process struct {
-	*hosts.Process
+	*rig.Process
 	address string // for clients
 }
 
@@ -37,26 +35,8 @@ func start(t *testing.T, args ...string) *process {
 	testenv.Real(t)
 	cmd := exec.Command(os.Args[0], append(args, "-listen", "127.0.0.1:0", "-timeout", "10m")...)
 	cmd.Env = append(os.Environ(), "KV_MAIN=1")
-	log, w := io.Pipe()
-	cmd.Stderr = w
-	p, err := hosts.Start("kv", cmd)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(p.Kill)
-	go func() {
-		<-p.Ended()
-		w.Close()
-	}()
-	lines := bufio.NewScanner(log)
-	for lines.Scan() {
-		if _, address, ok := strings.Cut(lines.Text(), "clients can connect to "); ok {
-			go io.Copy(io.Discard, log)
-			return &process{p, address}
-		}
-	}
-	t.Fatal(p.Death())
-	return nil
+	p := rig.Spawn(t, cmd)
+	return &process{p, p.Await(t, `clients can connect to (.*)\n`)}
 }
 
 func dial(t *testing.T, address string) *client {
@@ -103,7 +83,7 @@ func TestKill(t *testing.T) {
 		countAt(i)
 	}
 	for killed := range replicas {
-		replicas[killed].Kill()
+		replicas[killed].Stop(t, os.Kill)
 		countAt((killed + 1) % 3)
 		countAt((killed + 2) % 3)
 		replicas[killed] = begin(killed)

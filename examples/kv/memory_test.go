@@ -90,20 +90,13 @@ func TestRestoreAllocatesLittleMoreThanTheData(t *testing.T) {
 // The rest of the 2.5 times is needed for the log and the garbage.
 func TestSmallValuesAndTheirSnapshotTakeAtMostTwiceWhatIsCounted(t *testing.T) {
 	testenv.NotShort(t)
-	heap := func() int64 {
-		var m runtime.MemStats
-		runtime.GC()
-		runtime.GC() // the first one leaves what is in pools or has finalizers
-		runtime.ReadMemStats(&m)
-		return int64(m.HeapAlloc)
-	}
 	for _, command := range []string{"SET key 1", "SET key 1 EX 100", "HSET key field 1", "HSET hash key 1"} {
-		s, before := &store{}, heap()
+		s, before := &store{}, int64(testenv.LiveHeap())
 		for i := range 30_000 {
 			s.Apply(at(1, encode(strings.Fields(strings.Replace(command, "key", strconv.Itoa(i), 1))...)))
 		}
 		snapshot := s.Freeze()
-		if taken := heap() - before; taken > s.bytes*2 {
+		if taken := int64(testenv.LiveHeap()) - before; taken > s.bytes*2 {
 			t.Errorf("%s: %d bytes are counted, and %d taken", command, s.bytes, taken)
 		}
 		runtime.KeepAlive(snapshot)

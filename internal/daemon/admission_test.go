@@ -3,7 +3,6 @@ package daemon
 import (
 	"context"
 	"errors"
-	"net"
 	"net/netip"
 	"path/filepath"
 	"strings"
@@ -56,8 +55,7 @@ func TestExpectedClients(t *testing.T) {
 // TestFirstClientsWhoCannotCome: a daemon whose socket fails does not wait for clients.
 func TestFirstClientsWhoCannotCome(t *testing.T) {
 	bubble.Run(t, func(t *testing.T) {
-		l, err := net.ListenUnix("unix", &net.UnixAddr{Name: filepath.Join(t.TempDir(), "s"), Net: "unix"})
-		must(t, err)
+		l := testenv.ListenUnix(t, filepath.Join(t.TempDir(), "s"))
 		l.Close()
 		o := Options{Listener: l, FirstClients: []string{"a"},
 			Config: testConfig(t)}

@@ -77,7 +77,7 @@ func TestConnectCycles(t *testing.T) {
 		}
 		receive(t, witness, 50)
 		eventually(t, "one client", func() bool { return r.s.Clients() == 1 })
-		before, heap := countResources(t), heapNow()
+		before, heap := countResources(t), testenv.LiveHeap()
 		var wg sync.WaitGroup
 		wg.Go(func() {
 			if got := receive(t, witness, cycles); slices.ContainsFunc(got, func(m string) bool { return m != "hello" }) {
@@ -90,7 +90,7 @@ func TestConnectCycles(t *testing.T) {
 		wg.Wait()
 		eventually(t, "one client", func() bool { return r.s.Clients() == 1 })
 		before.checkRestored(t)
-		if now := heapNow(); now > heap+4<<20 {
+		if now := testenv.LiveHeap(); now > heap+4<<20 {
 			t.Errorf("the heap grew from %d to %d bytes", heap, now)
 		}
 	})
@@ -108,14 +108,6 @@ func TestBriefClients(t *testing.T) {
 		eventually(t, "no client", func() bool { return r.s.Clients() == 0 })
 		before.checkRestored(t)
 	})
-}
-
-func heapNow() uint64 {
-	var m runtime.MemStats
-	runtime.GC()
-	runtime.GC()
-	runtime.ReadMemStats(&m)
-	return m.HeapAlloc
 }
 
 // TestStuckClient: a program that does not read its events is disconnected at its limit and

@@ -23,11 +23,7 @@ import (
 // client return, and the events it receives are valid.
 func FuzzDaemon(f *testing.F) {
 	path := f.TempDir() + "/s"
-	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
-	if err != nil {
-		f.Fatal(err)
-	}
-	defer l.Close()
+	l := testenv.ListenUnix(f, path)
 	message := ipc.Message{Guarantee: 2, Sender: 1, Number: 1, Incarnation: 1, Groups: []wire.Group{wire.Group(group)}, Payload: []byte("payload")}
 	change := ipc.ConfigChange{Kind: ipc.KindRegular, Members: make([]wire.Member, 3)}
 	ok := ipc.Answer{Op: ipc.OpJoin, ID: 1}

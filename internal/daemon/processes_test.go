@@ -3,14 +3,12 @@
 package daemon
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
-	"net"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -79,11 +77,9 @@ func start(t *testing.T, role, socket string) *exec.Cmd {
 	c := exec.Command(os.Args[0])
 	c.Env = append(os.Environ(), roleVariable+"="+role+":"+socket)
 	c.Stderr = os.Stderr
-	out, err := c.StdoutPipe()
-	must(t, err)
-	must(t, c.Start())
+	_, out := testenv.Pipes(t, c)
 	t.Cleanup(func() { c.Process.Kill(); c.Wait() })
-	line, err := bufio.NewReader(out).ReadString('\n')
+	line, err := out.ReadString('\n')
 	if err != nil || line != "ready\n" {
 		t.Fatalf("%s: %q, %v", role, line, err)
 	}
@@ -353,8 +349,7 @@ func TestStarts(t *testing.T) {
 		t.Errorf("the file in the way: %q, %v", b, err)
 	}
 	stale := filepath.Join(dir, "stale")
-	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: stale, Net: "unix"})
-	must(t, err)
+	l := testenv.ListenUnix(t, stale)
 	l.SetUnlinkOnClose(false)
 	l.Close()
 	if err := run(Options{Socket: stale, Config: evs.Config{ID: 2}}); err != nil {

@@ -16,6 +16,7 @@ import (
 	"stampede/internal/daemon/ipc"
 	"stampede/internal/daemon/ipcio"
 	"stampede/internal/proof/bubble"
+	"stampede/internal/proof/testenv"
 	"stampede/wire"
 )
 
@@ -471,8 +472,7 @@ func TestDialRefusals(t *testing.T) {
 		if err := dial(); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("no socket: %v", err)
 		}
-		l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
-		must(t, err)
+		l := testenv.ListenUnix(t, path)
 		l.SetUnlinkOnClose(false)
 		l.Close()
 		if err := dial(); !errors.Is(err, syscall.ECONNREFUSED) {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"stampede/internal/proof/testenv"
 	"stampede/internal/protocol/seal"
 )
 
@@ -107,10 +108,7 @@ func TestBadText(t *testing.T) {
 		"too many":       {string(Format(a, b, c)), "line 4: there are more than 2 keys"},
 		"far too long":   {strings.Repeat("#\n", maxBytes), "longer than"},
 	} {
-		path := filepath.Join(t.TempDir(), "key")
-		if err := os.WriteFile(path, []byte(x.text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		path := testenv.TempFile(t, "key", x.text)
 		_, err := Read(path)
 		if err == nil || !strings.HasPrefix(err.Error(), "key file "+path+": ") || !strings.Contains(err.Error(), x.want) ||
 			strings.Contains(err.Error(), "\n") || strings.Contains(err.Error(), key[2][:8]) {

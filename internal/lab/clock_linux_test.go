@@ -27,7 +27,7 @@ func clockMain() {
 // A program has the clock of its host from its start on. Its monotonic clock stays right.
 func TestClock(t *testing.T) {
 	testenv.Real(t)
-	needLab(t)
+	testenv.NeedLab(t)
 	l := newLab(t, 1)
 	var c Clock
 	c.Set(time.Hour)

@@ -14,8 +14,7 @@ import (
 // would have been told first.
 func radios(t *testing.T, hosts int) (*Lab, []*radio) {
 	t.Helper()
-	needLab(t)
-	testenv.NeedCommand(t, "nft")
+	testenv.NeedLab(t, "nft")
 	testenv.NeedCommand(t, "ping")
 	l := newLab(t, hosts)
 	var all []*radio
@@ -28,13 +27,7 @@ func radios(t *testing.T, hosts int) (*Lab, []*radio) {
 
 func (l *Lab) address(host int) string { return l.Hosts[host-1].IPv4.String() }
 
-// must ends the test if what it needs went wrong.
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testenv.Must
 
 func TestCutIsOneWay(t *testing.T) {
 	l, r := radios(t, 2)
@@ -139,8 +132,7 @@ func TestDownAndUp(t *testing.T) {
 }
 
 func TestFaultOfOneLinkLeavesTheOther(t *testing.T) {
-	needLab(t)
-	testenv.NeedCommand(t, "nft")
+	testenv.NeedLab(t, "nft")
 	testenv.NeedCommand(t, "ping")
 	l, err := NewWithLinks(t.Context(), 2, 2)
 	must(t, err)

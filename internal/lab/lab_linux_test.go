@@ -46,12 +46,6 @@ func TestMain(m *testing.M) {
 	l.Close()
 }
 
-func needLab(t *testing.T) {
-	t.Helper()
-	testenv.NeedRoot(t)
-	testenv.NeedCommand(t, "ip")
-}
-
 func newLab(t *testing.T, hosts int) *Lab {
 	t.Helper()
 	l, err := New(t.Context(), hosts)
@@ -76,14 +70,11 @@ func exists(name string) bool {
 func (h *Host) reach(t *testing.T, address string) {
 	t.Helper()
 	// 1452 bytes and the headers of IPv6 and ICMP fill the MTU.
-	if out, err := h.Command(t.Context(), "ping", "-c1", "-w60", "-s1452", address).CombinedOutput(); err != nil {
-		t.Fatalf("from %s to %s: %v\n%s", h.IPv4, address, err, out)
-	}
+	testenv.Output(t, h.Command(t.Context(), "ping", "-c1", "-w60", "-s1452", address))
 }
 
 func TestHostsReachEachOther(t *testing.T) {
-	needLab(t)
-	testenv.NeedCommand(t, "ping")
+	testenv.NeedLab(t, "ping")
 	l := newLab(t, 3)
 	for _, from := range l.Hosts {
 		for _, to := range l.Hosts {
@@ -95,28 +86,20 @@ func TestHostsReachEachOther(t *testing.T) {
 }
 
 func TestHostHasNothingButItsOwnLinks(t *testing.T) {
-	needLab(t)
+	testenv.NeedLab(t)
 	l := newLab(t, 1)
-	out, err := l.Hosts[0].Command(t.Context(), "ip", "-brief", "link").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	lines := strings.Split(strings.TrimSpace(string(out)), "\n")
+	out := testenv.Output(t, l.Hosts[0].Command(t.Context(), "ip", "-brief", "link"))
+	lines := strings.Split(strings.TrimSpace(out), "\n")
 	if len(lines) != 2 || !strings.HasPrefix(lines[0], "lo ") || !strings.HasPrefix(lines[1], Interface+"@") {
 		t.Errorf("links of a host:\n%s", out)
 	}
 }
 
 func TestCloseKillsAndRemoves(t *testing.T) {
-	needLab(t)
+	testenv.NeedLab(t)
 	l := newLab(t, 2)
 	stays := l.Hosts[1].Command(context.Background(), "cat")
-	if _, err := stays.StdinPipe(); err != nil { // never closed: only a kill ends it
-		t.Fatal(err)
-	}
-	if err := stays.Start(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Pipes(t, stays) // its input stays open: only a kill ends it
 	for _, name := range l.names {
 		if !exists(name) {
 			t.Errorf("namespace %s was not made", name)
@@ -138,7 +121,7 @@ func TestCloseKillsAndRemoves(t *testing.T) {
 }
 
 func TestCloseKillsWhatIsForkedMeanwhile(t *testing.T) {
-	needLab(t)
+	testenv.NeedLab(t)
 	l := newLab(t, 1)
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -166,7 +149,7 @@ func TestCloseKillsWhatIsForkedMeanwhile(t *testing.T) {
 }
 
 func TestCancelledNewLeavesNothing(t *testing.T) {
-	needLab(t)
+	testenv.NeedLab(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := New(ctx, 2); err == nil {
@@ -179,7 +162,7 @@ func TestCancelledNewLeavesNothing(t *testing.T) {
 }
 
 func TestKilledMakerLeavesNothing(t *testing.T) {
-	needLab(t)
+	testenv.NeedLab(t)
 	out, names := startMaker(t)
 	// The reaper shares the maker's standard error: the end of the output is
 	// the end of both.
@@ -224,15 +207,13 @@ func startMaker(t *testing.T) (out io.Reader, names []string) {
 }
 
 func TestNewRemovesLabsOfTheDead(t *testing.T) {
-	needLab(t)
+	testenv.NeedLab(t)
 	dead := exec.Command("true")
 	must(t, dead.Start())
 	stale := namespace(dead.Process.Pid, 1, 0)
 	foreign := "not-" + stale
 	for _, name := range []string{stale, foreign} {
-		if out, err := exec.Command("ip", "netns", "add", name).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, out)
-		}
+		testenv.Output(t, exec.Command("ip", "netns", "add", name))
 	}
 	must(t, dead.Wait()) // not earlier: the tests of other packages would remove the namespace while it is being made
 	t.Cleanup(func() { exec.Command("ip", "netns", "del", foreign).Run() })

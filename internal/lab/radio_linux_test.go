@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"stampede/internal/proof/testenv"
 )
 
 // beRadio makes this binary, started again on a host, send the datagrams that
@@ -41,17 +43,7 @@ func startRadio(t *testing.T, h *Host) *radio {
 	cmd := h.Command(context.Background(), os.Args[0]) // its end is the radio's own
 	cmd.Env = append(os.Environ(), beRadio+"=1")
 	cmd.Stderr = os.Stderr
-	say, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	say, out := testenv.Pipes(t, cmd)
 	r := &radio{t, say, make(chan string, 10), make(chan string, 10_000)}
 	ended := make(chan struct{})
 	go func() {

@@ -20,25 +20,13 @@ import (
 	"github.com/gopacket/gopacket/layers"
 	"github.com/gopacket/gopacket/pcapgo"
 
+	"stampede/internal/proof/doctest"
 	"stampede/internal/proof/testenv"
 	"stampede/wire"
 	"stampede/wire/layout"
 )
 
 var update = flag.Bool("update", false, "write sample.pcap, and the format into stampede.lua")
-
-// sameFile checks that a file has these bytes, or writes them with -update.
-func sameFile(t *testing.T, path string, want []byte) {
-	t.Helper()
-	if *update {
-		if err := os.WriteFile(path, want, 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if got, err := os.ReadFile(path); err != nil || !bytes.Equal(got, want) {
-		t.Errorf("%s is not up to date: run go test ./wire/wireshark -update (%v)", path, err)
-	}
-}
 
 func TestScriptHasTheFormat(t *testing.T) {
 	script, err := os.ReadFile("stampede.lua")
@@ -47,7 +35,7 @@ func TestScriptHasTheFormat(t *testing.T) {
 	}
 	before, rest, _ := strings.Cut(string(script), "[==[\n")
 	_, after, _ := strings.Cut(rest, "]==]")
-	sameFile(t, "stampede.lua", []byte(before+"[==[\n"+layout.Format+"]==]"+after))
+	doctest.File(t, "stampede.lua", []byte(before+"[==[\n"+layout.Format+"]==]"+after), *update)
 }
 
 // vectors returns the valid datagrams of a file with test vectors.
@@ -105,7 +93,7 @@ func TestSample(t *testing.T) {
 		add(i, 5500, b)
 	}
 	add(len(all), 53, []byte("this is another protocol"))
-	sameFile(t, "sample.pcap", file.Bytes())
+	doctest.File(t, "sample.pcap", file.Bytes(), *update)
 }
 
 // element is a field of tshark's XML.

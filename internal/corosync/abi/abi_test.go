@@ -8,12 +8,13 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"stampede/internal/proof/doctest"
 )
 
 var update = flag.Bool("update", false, "write the header of the C libraries")
@@ -49,14 +50,7 @@ func TestHeaderForC(t *testing.T) {
 		}
 	}
 	header += "\n#endif\n"
-	if *update {
-		if err := os.WriteFile(cHeader, []byte(header), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if have, err := os.ReadFile(cHeader); err != nil || string(have) != header {
-		t.Errorf("%s is out of date (%v): run this test with -update", cHeader, err)
-	}
+	doctest.File(t, cHeader, []byte(header), *update)
 }
 
 func TestRecordLayout(t *testing.T) {

@@ -339,8 +339,7 @@ func TestSectionSystemSetsThePriority(t *testing.T) {
 }
 
 func TestAuthkeyThatOthersCanReadIsAcceptedWithAWarning(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "authkey")
-	testenv.Must(t, os.WriteFile(path, []byte(authkey), 0o600))
+	path := testenv.TempFile(t, "authkey", authkey)
 	for mode, warns := range map[fs.FileMode]bool{0o400: false, 0o644: true, 0o666: true} {
 		testenv.Must(t, os.Chmod(path, mode))
 		f, err := read(plain+"totem {;secauth: on;keyfile: "+path+";}", ThisHost(1))

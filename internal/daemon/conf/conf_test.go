@@ -22,10 +22,7 @@ const example = "../../../examples/stampede.toml"
 // read reads a file with a text.
 func read(t *testing.T, text string) (*Settings, string, error) {
 	t.Helper()
-	path := filepath.Join(t.TempDir(), "stampede.toml")
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	path := write(t, text)
 	e := New()
 	err := e.File(path)
 	return e, path, err

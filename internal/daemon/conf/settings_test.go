@@ -2,23 +2,17 @@ package conf
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
 
 	"stampede/evs"
+	"stampede/internal/proof/testenv"
 )
 
 // write writes a file with a text.
 func write(t *testing.T, text string) (path string) {
-	t.Helper()
-	path = filepath.Join(t.TempDir(), "stampede.toml")
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return path
+	return testenv.TempFile(t, "stampede.toml", text)
 }
 
 // Set can set everything that a file can.

@@ -17,6 +17,7 @@ import (
 	"strings"
 	"testing"
 
+	"stampede/internal/proof/doctest"
 	"stampede/wire"
 )
 
@@ -51,14 +52,7 @@ func TestHeaderForC(t *testing.T) {
 		fmt.Fprintf(&header, "#define %s %d\n", name, value)
 	}
 	header.WriteString("\n#endif\n")
-	if *update {
-		if err := os.WriteFile(cHeader, []byte(header.String()), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if have, err := os.ReadFile(cHeader); err != nil || string(have) != header.String() {
-		t.Errorf("%s is out of date (%v): run this test with -update", cHeader, err)
-	}
+	doctest.File(t, cHeader, []byte(header.String()), *update)
 }
 
 func namesUsedInC(t *testing.T) (names []string) {

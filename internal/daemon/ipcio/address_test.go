@@ -3,10 +3,11 @@
 package ipcio
 
 import (
-	"net"
 	"os"
 	"path/filepath"
 	"testing"
+
+	"stampede/internal/proof/testenv"
 )
 
 func TestFindDaemon(t *testing.T) {
@@ -29,10 +30,7 @@ func TestFindDaemon(t *testing.T) {
 	}
 	want("no socket", system)
 	own := filepath.Join(run, "stampede", "stampede.sock")
-	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: own, Net: "unix"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := testenv.ListenUnix(t, own)
 	l.SetUnlinkOnClose(false)
 	want("the user's daemon", own)
 	t.Setenv(AddressVar, "@x")

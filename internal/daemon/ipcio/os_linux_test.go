@@ -250,9 +250,7 @@ func TestPeerCredentials(t *testing.T) {
 	testenv.NeedRoot(t)
 	for _, n := range []uint32{0, 3, 1000} {
 		path := filepath.Join(t.TempDir(), "s")
-		l, err := net.Listen("unix", path)
-		testenv.Must(t, err)
-		defer l.Close()
+		l := testenv.ListenUnix(t, path)
 		want := []uint32{}
 		for i := range n {
 			want = append(want, 100_000+i)

@@ -26,9 +26,7 @@ func TestLiveTunnel(t *testing.T) {
 	request.SetUint16(unix.IFF_TUN | unix.IFF_NO_PI)
 	testenv.Must(t, unix.IoctlIfreq(fd, unix.TUNSETIFF, request))
 	for _, command := range [][]string{{"link", "set", "tunnel", "up"}, {"address", "add", "10.79.0.1/24", "dev", "tunnel"}} {
-		if out, err := exec.Command("ip", command...).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %v: %s", command, err, out)
-		}
+		testenv.Output(t, exec.Command("ip", command...))
 	}
 	r, err := Live(t.Context(), "tunnel")
 	testenv.Must(t, err)

@@ -2,24 +2,15 @@ package hosts
 
 import (
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+
+	"stampede/internal/proof/testenv"
 )
 
 func TestList(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "hosts.txt")
-	if err := os.WriteFile(file, []byte("# rack 1\nnode[1-2]\n\n  login # the last\n"), 0o666); err != nil {
-		t.Fatal(err)
-	}
-	saved := func(name, text string) string {
-		path := filepath.Join(t.TempDir(), name)
-		if err := os.WriteFile(path, []byte(text), 0o666); err != nil {
-			t.Fatal(err)
-		}
-		return path
-	}
+	file := testenv.TempFile(t, "hosts.txt", "# rack 1\nnode[1-2]\n\n  login # the last\n")
 	t.Chdir(t.TempDir())
 	if err := os.Mkdir("node7", 0o777); err != nil {
 		t.Fatal(err)
@@ -28,10 +19,10 @@ func TestList(t *testing.T) {
 		"a":       "a",
 		"a b , c": "a b c",
 		"node7":   "node7", // not the directory
-		saved("open-mpi", "node1 slots=8\nnode2 slots = 8 max_slots=16\n"): "node1 node2",
-		saved("mpich", "node1:8\nfd00::8\n"):                               "node1 fd00::8",
-		saved("pbs", "node1\nnode1\nnode2\nnode1\n"):                       "node1 node2",
-		saved("windows", "\ufeffnode1\r\n\r\nnode2 \r\n"):                  "node1 node2",
+		testenv.TempFile(t, "open-mpi", "node1 slots=8\nnode2 slots = 8 max_slots=16\n"): "node1 node2",
+		testenv.TempFile(t, "mpich", "node1:8\nfd00::8\n"):                               "node1 fd00::8",
+		testenv.TempFile(t, "pbs", "node1\nnode1\nnode2\nnode1\n"):                       "node1 node2",
+		testenv.TempFile(t, "windows", "\ufeffnode1\r\n\r\nnode2 \r\n"):                  "node1 node2",
 		"a 16 b 16":            "a b",
 		"a:8,b:8":              "a b",
 		"a, b":                 "a b",
@@ -64,10 +55,7 @@ func TestList(t *testing.T) {
 
 // A command of the user's own decides what the name of a host is.
 func TestListForCustomLaunch(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "pods")
-	if err := os.WriteFile(file, []byte("ns:pod\n/run/netns/a\nnode1:8\n"), 0o666); err != nil {
-		t.Fatal(err)
-	}
+	file := testenv.TempFile(t, "pods", "ns:pod\n/run/netns/a\nnode1:8\n")
 	for text, want := range map[string]string{
 		"ns:a,ns:b":               "ns:a ns:b",
 		"localhost:220[1-2],me@b": "localhost:2201 localhost:2202 me@b",

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"stampede/internal/proof/testenv"
 )
 
 // evsPullsIn is all that importing stampede/evs brings along on Linux besides
@@ -40,13 +42,8 @@ var evsPullsIn = []string{
 func TestImportingEvsStaysLight(t *testing.T) {
 	cmd := exec.Command("go", "list", "-deps", "-f", "{{if not .Standard}}{{.ImportPath}}{{end}}", module+"/evs")
 	cmd.Env = append(os.Environ(), "GOOS=linux")
-	var stderr bytes.Buffer
-	cmd.Stderr = &stderr
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("go list: %v\n%s", err, stderr.Bytes())
-	}
-	got := slices.DeleteFunc(strings.Fields(string(out)), func(path string) bool { return within(path, module) })
+	out := testenv.Output(t, cmd)
+	got := slices.DeleteFunc(strings.Fields(out), func(path string) bool { return within(path, module) })
 	slices.Sort(got)
 	if !slices.Equal(got, evsPullsIn) {
 		t.Errorf("importing stampede/evs pulls in\n\t%s\nwant\n\t%s", strings.Join(got, "\n\t"), strings.Join(evsPullsIn, "\n\t"))

@@ -1,10 +1,8 @@
 package archtest
 
 import (
-	"bufio"
 	"bytes"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,6 +12,7 @@ import (
 	"testing"
 
 	"stampede/internal/proof/doctest"
+	"stampede/internal/proof/rig"
 	"stampede/internal/proof/testenv"
 )
 
@@ -119,34 +118,15 @@ func TestAnotherModuleUsesEvs(t *testing.T) {
 		cmd := exec.Command("go", args...)
 		cmd.Dir = dir
 		cmd.Env = append(os.Environ(), "GOWORK=off")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("go %s: %v\n%s", strings.Join(args, " "), err, out)
-		}
+		testenv.Output(t, cmd)
 	}
-	var outputs []io.Reader
+	var all []*rig.Process
 	for _, id := range []string{"1", "2", "3"} {
-		cmd := exec.Command(filepath.Join(dir, "hello"), id)
-		cmd.Stderr = os.Stderr
-		out, err := cmd.StdoutPipe()
-		if err == nil {
-			err = cmd.Start()
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() {
-			cmd.Process.Kill()
-			cmd.Wait()
-		})
-		outputs = append(outputs, out)
+		all = append(all, rig.Spawn(t, exec.Command(filepath.Join(dir, "hello"), id)))
 	}
-	for i, out := range outputs {
-		missing := []string{"1: hello from 1", "2: hello from 2", "3: hello from 3"}
-		for lines := bufio.NewScanner(out); len(missing) > 0; {
-			if !lines.Scan() {
-				t.Fatalf("process %d ended before it had received %q", i+1, missing)
-			}
-			missing = slices.DeleteFunc(missing, func(m string) bool { return m == lines.Text() })
+	for _, p := range all {
+		for _, line := range []string{"1: hello from 1", "2: hello from 2", "3: hello from 3"} {
+			p.Await(t, "(?m)^"+line+"$")
 		}
 	}
 }

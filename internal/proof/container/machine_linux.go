@@ -33,9 +33,7 @@ type Machine struct {
 func Boot(ctx context.Context, t *testing.T, root string, given ...string) (machines []*Machine) {
 	t.Helper()
 	testenv.NeedRoot(t)
-	for _, name := range []string{filepath.Join(root, "lib/systemd/systemd"), "ip", "unshare", "nsenter", "pivot_root"} {
-		testenv.NeedCommand(t, name)
-	}
+	testenv.NeedCommand(t, filepath.Join(root, "lib/systemd/systemd"), "ip", "unshare", "nsenter", "pivot_root")
 	for _, dir := range given {
 		machines = append(machines, start(ctx, t, root, dir))
 	}
@@ -167,13 +165,9 @@ func (m *Machine) Journal() string {
 // Connect gives the machines a network, with the addresses 10.88.0.1, 10.88.0.2 and so on, and the names node1, node2 and so on.
 func Connect(t *testing.T, machines ...*Machine) {
 	t.Helper()
-	must := func(cmd *exec.Cmd) {
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v: %s", cmd, err, out)
-		}
-	}
 	ip := func(m *Machine, format string, arg ...any) { // with the host's program, because the machine may have none
-		must(exec.CommandContext(m.life, "nsenter", strings.Fields(fmt.Sprintf("--target %d --net ip ", m.pid)+fmt.Sprintf(format, arg...))...))
+		line := fmt.Sprintf("--target %d --net ip ", m.pid) + fmt.Sprintf(format, arg...)
+		testenv.Output(t, exec.CommandContext(m.life, "nsenter", strings.Fields(line)...))
 	}
 	names := ""
 	for i := range machines {
@@ -187,6 +181,6 @@ func Connect(t *testing.T, machines ...*Machine) {
 		ip(m, "address add 10.88.0.%d/24 dev eth0", i+1)
 		ip(m, "link set eth0 up")
 		ip(m, "route add 224.0.0.0/4 dev eth0")
-		must(m.Command("printf '" + names + "' >>/etc/hosts"))
+		testenv.Output(t, m.Command("printf '"+names+"' >>/etc/hosts"))
 	}
 }

@@ -35,9 +35,7 @@ func host(t *testing.T, dir, script string, args ...string) {
 	t.Helper()
 	cmd := exec.Command("bash", append([]string{"-euc", script, "bash"}, args...)...)
 	cmd.Dir = dir
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v\n%s", script, err, out)
-	}
+	testenv.Output(t, cmd)
 }
 
 // makeImage returns the directory that testdata/image.sh has filled. It is kept until that script changes.
@@ -126,16 +124,12 @@ func (m *machine) powerOn(t *testing.T) {
 	}
 	qemu := s.switches.Command(context.Background(), "qemu-system-x86_64", args...)
 	qemu.Stderr = os.Stderr
-	shell, err := qemu.StdinPipe()
-	testenv.Must(t, err)
-	out, err := qemu.StdoutPipe()
-	testenv.Must(t, err)
-	testenv.Must(t, qemu.Start())
+	shell, out := testenv.Pipes(t, qemu)
 	answers := make(chan string, 1)
 	go func() {
 		defer close(answers)
-		for r := bufio.NewReader(out); ; {
-			answer, err := r.ReadString(0)
+		for {
+			answer, err := out.ReadString(0)
 			if err != nil {
 				return
 			}

@@ -21,9 +21,7 @@ func TestMain(m *testing.M) { os.Exit(rig.Run(m)) }
 func prepare(t *testing.T) {
 	testenv.Long(t)
 	testenv.NeedRoot(t)
-	for _, name := range []string{"corosync", "corosync-cfgtool", "corosync-quorumtool"} {
-		testenv.NeedCommand(t, name)
-	}
+	testenv.NeedCommand(t, "corosync", "corosync-cfgtool", "corosync-quorumtool")
 	t.Parallel()
 }
 

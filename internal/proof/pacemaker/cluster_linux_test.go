@@ -52,9 +52,7 @@ func newCluster(t *testing.T, nodes int, qdevice bool, token time.Duration) *clu
 		t.Fatalf("-layer %s is neither stampede nor corosync", *layer)
 	}
 	testenv.NeedRoot(t)
-	for _, name := range []string{"pacemakerd", "crm_mon", "corosync-qdevice", "corosync-qnetd"} {
-		testenv.NeedCommand(t, name)
-	}
+	testenv.NeedCommand(t, "pacemakerd", "crm_mon", "corosync-qdevice", "corosync-qnetd")
 	t.Parallel()
 	c := &cluster{T: t, shared: t.TempDir(), begun: time.Now()}
 	c.Cluster = rig.New(t, rig.Options{Lab: rig.Lab(t, nodes+1, 1), OwnProcesses: true, Layer: rig.Corosync(t)})

@@ -8,12 +8,11 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"stampede/internal/proof/doctest"
+	"stampede/internal/proof/testenv"
 	"stampede/internal/proof/trace"
 )
 
@@ -121,10 +120,7 @@ func TestSummaryCounts(t *testing.T) {
 }
 
 func TestFilesStopsWithItsContext(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "x")
-	if err := os.WriteFile(path, text(parseScript(t, `1: +5.1{1}`)), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	path := testenv.TempFile(t, "x", text(parseScript(t, `1: +5.1{1}`)))
 	ctx, cancel := context.WithCancel(t.Context())
 	if r, err := Files(ctx, []string{path}, Options{}); err != nil || r.Events != 2 {
 		t.Errorf("%+v, %v", r, err)

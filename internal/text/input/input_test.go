@@ -4,18 +4,15 @@ import (
 	"context"
 	"errors"
 	"io"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"testing/iotest"
+
+	"stampede/internal/proof/testenv"
 )
 
 func TestFile(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "f")
-	if err := os.WriteFile(path, []byte("12345"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	path := testenv.TempFile(t, "f", "12345")
 	if b, err := File(t.Context(), path, "script", 5); err != nil || string(b) != "12345" {
 		t.Errorf("%q, %v", b, err)
 	}
