@@ -32,8 +32,10 @@ func (r *Replica) Backup(ctx context.Context, w io.Writer) error {
 		defer snapshot.Close()
 	}
 	if err := journal.WriteBackup(contextWriter{ctx, w}, r.name, &stored, snapshot, older); err != nil {
-		if older.Failed() {
+		if older.Failed() || errors.Is(err, journal.ErrSnapshot) {
 			r.machine.queue.requestSnapshot()
+		}
+		if older.Failed() {
 			return fmt.Errorf("replica: backup: %s; a snapshot replaces the log now, so try again", journal.WithoutAdvice(err))
 		}
 		return fmt.Errorf("replica: backup: %w", err)

@@ -143,7 +143,7 @@ func (d *disk) load(l replication.Load) {
 	entries, err := d.store.ReadEntries(l, loadBytes)
 	if err != nil && l.After >= d.store.Start() {
 		d.log.Warn("the log cannot be read, so another replica gets a snapshot; check the disk, or the next start may fail",
-			"why", d.store.explain(err))
+			"why", journal.WithoutAdvice(d.store.explain(err)))
 	}
 	d.driver.update(func(c *replication.Core, _ int64) { c.Loaded(l, entries) })
 }

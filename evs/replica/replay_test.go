@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"testing"
 	"time"
 
@@ -102,33 +103,41 @@ func TestOlderLogIsReadFromDisk(t *testing.T) {
 	})
 }
 
-func openWithDamagedLog(t *testing.T, c *evstest.Cluster, size int) *replica.Replica {
+func openWithDamage(t *testing.T, c *evstest.Cluster, size int, file string, offset int64) *replica.Replica {
 	dir := t.TempDir()
 	r, _ := openByteCount(t, c, 1, dir, 0)
 	growLog(t, r, size)
-	f, err := os.OpenFile(filepath.Join(dir, "log-1"), os.O_WRONLY, 0)
+	f, err := os.OpenFile(filepath.Join(dir, file), os.O_WRONLY, 0)
 	testenv.Must(t, err)
 	defer f.Close()
-	_, err = f.WriteAt([]byte("damage"), int64(size/3))
+	_, err = f.WriteAt([]byte("damage"), offset)
 	testenv.Must(t, err)
 	return r
 }
 
-func TestBackupSucceedsAgainAfterDamageToTheLog(t *testing.T) {
-	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
-		r := openWithDamagedLog(t, c, 1<<20)
-		if r.Backup(t.Context(), io.Discard) == nil {
-			t.Fatal("the damage was not noticed")
-		}
-		time.Sleep(5 * time.Second)
-		testenv.Must(t, r.Backup(t.Context(), io.Discard))
-	})
+func TestBackupSucceedsAgainAfterDamage(t *testing.T) {
+	const size = 1 << 20
+	for name, x := range map[string]struct {
+		file   string
+		offset int64
+	}{"preamble": {"log-1", 0}, "header": {"log-1", 45}, "record": {"log-1", size / 3}, "snapshot": {"snapshot-1", 0}} {
+		t.Run(name, func(t *testing.T) {
+			evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+				r := openWithDamage(t, c, size, x.file, x.offset)
+				if err := r.Backup(t.Context(), io.Discard); err == nil || strings.Contains(err.Error(), "empty one") {
+					t.Errorf("the first backup returns %v", err)
+				}
+				time.Sleep(5 * time.Second)
+				testenv.Must(t, r.Backup(t.Context(), io.Discard))
+			})
+		})
+	}
 }
 
 func TestSnapshotIsSentInsteadOfADamagedLog(t *testing.T) {
 	const size = 1 << 20
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
-		openWithDamagedLog(t, c, size)
+		openWithDamage(t, c, size, "log-1", size/3)
 		if _, restored := openByteCount(t, c, 2, t.TempDir(), size); restored != size {
 			t.Errorf("the new replica has got %d bytes by a snapshot, want %d", restored, size)
 		}

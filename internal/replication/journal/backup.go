@@ -36,6 +36,9 @@ const (
 	mostHeaderBytes = 4 << 10
 )
 
+// ErrSnapshot means that WriteBackup has found the snapshot damaged. Its text follows the name of the file.
+var ErrSnapshot = errors.New("is damaged: take the backup at another replica")
+
 // WriteBackup writes a backup of a service. snapshot is the one that s names, and older has the entries between it
 // and s.Log. Each may be nil if there is none.
 func WriteBackup(w io.Writer, service string, s *replication.Stored, snapshot *Snapshot, older *Entries) error {
@@ -52,7 +55,7 @@ func WriteBackup(w io.Writer, service string, s *replication.Stored, snapshot *S
 		case err != nil:
 			return err
 		case !good:
-			return fmt.Errorf("%s is damaged: take the backup at another replica", snapshotName(s.Snapshot.Index))
+			return fmt.Errorf("%s %w", snapshotName(s.Snapshot.Index), ErrSnapshot)
 		}
 	}
 	var b []byte

@@ -77,12 +77,13 @@ func openEntries(d disk, spans []span) (*Entries, error) {
 	e := &Entries{spans: spans, files: map[uint64]*reader{}}
 	for _, s := range spans {
 		if e.files[s.file] == nil {
-			r, _, err := openReader(d, logFile{number: s.file})
+			name := logFile{number: s.file}.name()
+			f, err := d.Open(name)
 			if err != nil {
 				e.Close()
 				return nil, err
 			}
-			e.files[s.file] = r
+			e.files[s.file] = &reader{file: f, name: name}
 		}
 	}
 	return e, nil
@@ -96,6 +97,12 @@ func (e *Entries) Next() (entries []replication.Entry, err error) {
 	for len(e.spans) > 0 && entries == nil {
 		file, offset := e.spans[0].file, e.spans[0].offset
 		r := e.files[file]
+		if r.offset == 0 { // the header is read here, so that Failed reports all damage
+			if _, err := r.header(); err != nil {
+				e.failed = true
+				return nil, err
+			}
+		}
 		r.offset = offset
 		writes, err := r.next()
 		if e.failed = writes == nil; e.failed {

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"math"
 	"os"
@@ -58,7 +59,7 @@ func TestAnyPartOfTheLogCanBeRead(t *testing.T) {
 }
 
 // longLog returns a directory with 40 committed entries in several files. Entry 3 makes processor 7 the only voter.
-func longLog(t *testing.T) (dir string) {
+func longLog(t *testing.T, snapshots ...replication.SnapshotInfo) (dir string) {
 	newWorld(t, 0) // for its short files
 	shortSpans(t, 150)
 	dir = t.TempDir()
@@ -70,6 +71,10 @@ func longLog(t *testing.T) (dir string) {
 			e[0].Kind, e[0].Body = replication.Voters, []byte{1, 7}
 		}
 		testenv.Must(t, j.Write([]replication.Write{{Head: replication.Head{Committed: i}, First: i, Entries: e}}))
+	}
+	j.TrailBytes = math.MaxInt
+	for _, s := range snapshots {
+		testenv.Must(t, j.Compact(s))
 	}
 	return dir
 }
@@ -110,4 +115,52 @@ func TestOpenEntriesOutliveASnapshot(t *testing.T) {
 			t.Fatalf("record %d has %v, %v", i, entries, err)
 		}
 	}
+}
+
+func TestDamageMattersOnlyInFilesThatTheSnapshotDoesNotCover(t *testing.T) {
+	for name, harm := range map[string]func([]byte) []byte{
+		"preamble":  func(b []byte) []byte { b[0]++; return b },
+		"header":    func(b []byte) []byte { b[preambleBytes+frameBytes]++; return b },
+		"record":    func(b []byte) []byte { b[len(b)/2]++; return b },
+		"truncated": func(b []byte) []byte { return b[:len(b)-1] },
+	} {
+		for _, span := range []int{150, 5000} { // Open reads all of a file that is shorter than a span
+			for file, covered := range map[string]bool{"log-1": true, "log-2": true, "log-4": false} {
+				t.Run(fmt.Sprint(name, "/", span, "/", file), func(t *testing.T) {
+					dir := damagedLog(t, 20, file, harm)
+					shortSpans(t, span)
+					if _, s, err := Read(dir); (err == nil) != covered || covered && len(s.Log) != 20 {
+						t.Errorf("Read returns %d entries, %v", len(s.Log), err)
+					}
+					j, _, err := Open(t.Context(), dir, "service")
+					if err == nil {
+						err = errors.Join(j.CheckEntries(t.Context(), 20), j.Close())
+					}
+					if (err == nil) != covered || !covered && !strings.Contains(err.Error(), file+" is") &&
+						!strings.Contains(err.Error(), file+": ") {
+						t.Errorf("the start gets %v", err)
+					}
+					if _, err := os.Stat(filepath.Join(dir, file)); (err != nil) != covered {
+						t.Errorf("Stat returns %v", err)
+					}
+				})
+			}
+		}
+	}
+}
+
+func TestReadSkipsRecordsBeforeTheSnapshot(t *testing.T) {
+	dir := damagedLog(t, 6, "log-1", func(b []byte) []byte { b[100]++; return b })
+	if _, s, err := Read(dir); len(s.Log) != 34 {
+		t.Errorf("Read returns %d entries, %v", len(s.Log), err)
+	}
+}
+
+// damagedLog returns a longLog that has kept all its files after a snapshot, and in which harm has changed one.
+func damagedLog(t *testing.T, snapshot uint64, file string, harm func([]byte) []byte) (dir string) {
+	dir = longLog(t, replication.SnapshotInfo{Index: snapshot, Epoch: 1 + snapshot/10})
+	b, err := os.ReadFile(filepath.Join(dir, file))
+	testenv.Must(t, err)
+	testenv.Must(t, os.WriteFile(filepath.Join(dir, file), harm(b), 0o600))
+	return dir
 }

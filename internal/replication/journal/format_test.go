@@ -11,7 +11,7 @@ import (
 
 // formatOf returns the highest format of the log files in a directory. Released versions refuse all but the first.
 func formatOf(t *testing.T, dir string) uint32 {
-	c, err := load(context.Background(), &directory{path: dir}, false)
+	c, err := load(context.Background(), &directory{path: dir})
 	if err != nil {
 		t.Fatal(err)
 	}

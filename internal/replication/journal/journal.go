@@ -8,7 +8,7 @@
 //
 // Each record is written and synced before the next one is begun. So after a power failure only the
 // last record of the last file can be incomplete, and it was not acknowledged: it is cut off. Any
-// other damage is an error, because what is lost may have been acknowledged.
+// other damage to a file that is needed is an error, because what is lost may have been acknowledged.
 //
 // A log file ends when it is long enough, and is removed when a snapshot covers it. The header of the next file
 // summarizes it, so that a start need not read it; see index.go.
@@ -81,7 +81,7 @@ func Read(path string) (service string, stored replication.Stored, err error) {
 	for range 3 { // files may go while they are read
 		var c *contents
 		ctx, d := context.Background(), &directory{path: path}
-		if c, err = load(ctx, d, false); err == nil && c.service == "" {
+		if c, err = load(ctx, d); err == nil && c.service == "" {
 			err = errNoReplica
 		}
 		if err == nil {
@@ -97,7 +97,7 @@ func Read(path string) (service string, stored replication.Stored, err error) {
 var errNoReplica = errors.New("there is no replica in this directory")
 
 func open(ctx context.Context, d disk, path, service string) (*Journal, replication.Stored, error) {
-	c, err := load(ctx, d, true)
+	c, err := load(ctx, d)
 	if err != nil {
 		return nil, replication.Stored{}, err
 	}

@@ -433,7 +433,7 @@ func FuzzLoad(f *testing.F) {
 		for _, data := range [][]byte{file, valid} {
 			d := newCrashDisk()
 			d.names["log-1"] = &crashFile{disk: d, data: data}
-			c, err := load(t.Context(), d, true)
+			c, err := load(t.Context(), d)
 			if err != nil {
 				continue
 			}

@@ -59,18 +59,22 @@ type contents struct {
 	valid  int64  // length in bytes of the valid part of the last log file
 }
 
-// load reads the log files, and keeps no entries. It writes nothing. With skip, it reads only the header of a long file
-// that the next header summarizes.
-func load(ctx context.Context, d disk, skip bool) (*contents, error) {
+// load reads the log files, and keeps no entries. It writes nothing. It reads only the header of a long file that the
+// next header summarizes. It leaves out a damaged file, and those before it, if the snapshot covers their entries.
+func load(ctx context.Context, d disk) (*contents, error) {
 	files, err := logFiles(d)
 	if err != nil {
 		return nil, err
 	}
 	c := new(contents)
-	for i, f := range files {
-		if err := c.load(ctx, d, f, skip && i+1 < len(files)); err != nil {
-			return nil, err
+	var damage error
+	for i := 0; i < len(files); i = len(c.files) {
+		if err := c.load(ctx, d, files[i], i+1 < len(files)); err != nil {
+			files, c, damage = files[max(1, len(c.files)):], new(contents), err
 		}
+	}
+	if damage != nil && (c.snapshot.Index == 0 || c.snapshot.Index < c.files[0].last) {
+		return nil, damage
 	}
 	c.index.compact(c.snapshot.Index, c.last, 0)
 	if s, start := c.snapshot.Index, c.index.start(c.last); start > s {
