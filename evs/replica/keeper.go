@@ -28,8 +28,10 @@ type Keeper interface {
 	// Commit is called less often. Checkpoints differ between replicas, so results and Digest must not depend on them.
 	// Snapshots may include them.
 	Commit(checkpoint []byte) error
-	// Recover returns to the state of the last Commit, and returns its checkpoint, or nil if there is none. Open calls
-	// it before all other methods. After an error, Restore must be able to replace the database.
+	// Recover returns to the state of the last Commit, and returns its checkpoint, or nil if the database is new. Data
+	// without a checkpoint must cause an error, because their commands could be applied again. Open calls Recover
+	// before all other methods. After an error, Restore must be able to replace the database. The first snapshot
+	// precedes the first Commit, so Recover must itself commit what it creates, such as tables.
 	Recover() (checkpoint []byte, err error)
 }
 

@@ -21,6 +21,7 @@ func (m *machine) resume(stored *replication.Stored) (resumed bool, err error) {
 		if err := m.origin.views.wait(m.stopped); err != nil {
 			return false, err
 		}
+		_, last, _ := stored.End()
 		switch why := m.loadCheckpoint(stored, token); {
 		case why == nil:
 			m.log.Info("the replica continues from its database", "entry", m.sessions.Info().Index)
@@ -32,6 +33,10 @@ func (m *machine) resume(stored *replication.Stored) (resumed bool, err error) {
 				m.tx.foreign = why
 			}
 			m.log.Warn("the replica cannot continue from its database, and restores a snapshot", "why", why)
+		case last > 1: // only the Keeper can tell whether its database is empty
+			m.log.Warn("there is neither a checkpoint nor a snapshot, so the whole log is applied to the database; " +
+				"unless that was empty, commands count twice: then remove both the database and the directory, " +
+				"and get the state from other replicas or a backup")
 		}
 	}
 	if token != 0 {
@@ -42,8 +47,8 @@ func (m *machine) resume(stored *replication.Stored) (resumed bool, err error) {
 
 var (
 	errNoCheckpoint = errors.New("the database has no checkpoint")
-	errForeign      = conflict{errors.New("the service is new, but the database is unreadable or that of an earlier one: " +
-		"remove the database, or begin with its data by replica.NewBackup")}
+	errForeign      = conflict{errors.New("the log must be applied from its beginning, but the database is not new: " +
+		"remove the database, or begin a service with its data by replica.NewBackup")}
 )
 
 // loadCheckpoint continues from the Keeper's checkpoint, or returns why that is not safe.
@@ -60,7 +65,7 @@ func (m *machine) loadCheckpoint(stored *replication.Stored, token uint64) (err 
 	case err != nil:
 		return err
 	case stored.Snapshot.Index == 0:
-		return errors.New("the directory is new")
+		return errors.New("the directory is new, or has no snapshot")
 	case token == 0:
 		return errors.New("the last run ended during Restore, after a failure of the machine or " +
 			"a difference between replicas, or was that of a program without checkpoints")

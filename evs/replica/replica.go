@@ -86,7 +86,7 @@ type Options struct {
 	// of a version that it lacks. For a new service with a Stepper, set both to 1.
 	MinVersion, MaxVersion int
 	// KeepBytes is how much of the latest output of Step.Emit is kept for followers, in memory and in snapshots. An event counts 16 bytes
-	// more than its length. Default: 64 MiB.
+	// more than its length. Default: 64 MiB. A Keeper writes these events with each Commit, and should keep fewer.
 	KeepBytes int64
 	// LogBytes is how much the log grows between two snapshots at least. Default: 64 MiB. With Dir, entries leave the
 	// memory when they are applied and on disk. Without it, the log takes up to twice LogBytes, and half the size of

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -157,8 +158,16 @@ func (s stream) Write(b []byte) (int, error) {
 
 // write writes a snapshot up to the end of the state of the machine.
 func (m *machine) write(d *draft) (err error) {
-	defer recoverMachine(&err)
 	defer m.origin.views.done()
+	defer func() {
+		// Unless the writer has failed, the database may be damaged, and a start from it would fail here again.
+		if err != nil && m.tx.keeper != nil && d.out != nil {
+			if _, failed := d.out.Write(nil); failed == nil {
+				err = errors.Join(err, m.store.RevokeToken())
+			}
+		}
+	}()
+	defer recoverMachine(&err)
 	if d.file, err = m.store.CreateSnapshot(d.info.Index); err != nil {
 		d.machine(stream{stopped: m.stopped, Writer: io.Discard}) // only this function closes what Freeze has opened
 		return err
