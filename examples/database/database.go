@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"errors"
 	"io"
 	"math"
 	"os"
@@ -41,7 +42,17 @@ var (
 // mapBytes is the address space for the file. Beyond it, a commit may have to wait until a snapshot is complete.
 const mapBytes = min(64<<30, math.MaxInt/4)
 
-func (d *database) Recover() (checkpoint []byte, err error) {
+func (d *database) Recover() ([]byte, error) {
+	checkpoint, err := d.open()
+	if err == nil && checkpoint == nil {
+		if first, _ := d.rows.Cursor().First(); first != nil {
+			return nil, errors.New(d.path + " has rows, but no checkpoint")
+		}
+	}
+	return checkpoint, err
+}
+
+func (d *database) open() (checkpoint []byte, err error) {
 	d.close()
 	d.db, err = bolt.Open(d.path, 0o600, &bolt.Options{Timeout: time.Second, InitialMmapSize: mapBytes})
 	if err != nil {
@@ -79,7 +90,7 @@ func (d *database) Commit(checkpoint []byte) error {
 	return cmp.Or(d.tx.Commit(), d.begin())
 }
 
-// Freeze can use a read transaction, because the replica calls Commit first.
+// Freeze can use a read transaction, because the replica has committed all steps.
 func (d *database) Freeze() func(io.Writer) error {
 	view, err := d.db.Begin(false)
 	return func(w io.Writer) error {
@@ -108,7 +119,7 @@ func (d *database) Restore(snapshot io.Reader) error {
 	if err := os.Rename(f.Name(), d.path); err != nil {
 		return err
 	}
-	_, err = d.Recover()
+	_, err = d.open()
 	return err
 }
 

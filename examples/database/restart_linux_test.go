@@ -35,7 +35,8 @@ func benchmarkRestart(b *testing.B, megabytes int) {
 		testenv.Must(b, err)
 		return figure(b, r.Body, "stampede_replica_"+name)
 	}
-	rows := load(p, megabytes)
+	rows, command := megabytes*125, "insert "+strings.Repeat("x", 8000)
+	load(p, rows, func(int) string { return command })
 	var times, written, read []float64
 	insert := func() {
 		id := p.send("insert x")
@@ -72,24 +73,38 @@ func benchmarkRestart(b *testing.B, megabytes int) {
 	}
 }
 
-// load inserts rows of 8000 bytes, and returns their number.
-func load(p *process, megabytes int) (rows int) {
+func TestManyEventsLeaveTheCheckpointShort(t *testing.T) {
+	testenv.Real(t)
+	dir := t.TempDir()
+	p := startService(t, []string{dir})[0]
+	const events = keepBytes / 4
+	load(p, 2*events, func(i int) string { return fmt.Sprint([]string{"insert ", "delete "}[i%2], i/2+1) })
+	testenv.Must(t, p.cmd.Process.Signal(os.Interrupt))
+	testenv.Must(t, p.cmd.Wait())
+	defer p.start() // the cleanup expects a running replica
+	m := newTable(dir)
+	defer m.close()
+	if checkpoint, err := m.Recover(); m.meta.LastID != events || len(checkpoint) > keepBytes*3/2 {
+		t.Errorf("after %d rows, the checkpoint has %d bytes: %v", m.meta.LastID, len(checkpoint), err)
+	}
+}
+
+// load sends n commands, and waits for their results.
+func load(p *process, n int, command func(i int) string) {
 	ctx := p.t.Context()
 	c, err := client.Connect(ctx, optionsFor(p))
 	testenv.Must(p.t, err)
 	defer c.Close()
 	const window = 500
-	rows, command := megabytes*125, []byte("insert "+strings.Repeat("x", 8000))
-	for i := range rows + window {
-		if i < rows {
-			_, err = c.Send(ctx, command)
+	for i := range n + window {
+		if i < n {
+			_, err = c.Send(ctx, []byte(command(i)))
 		}
 		if err == nil && i >= window {
 			_, err = c.Receive(ctx)
 		}
 		testenv.Must(p.t, err)
 	}
-	return rows
 }
 
 func ready(monitor string) bool {

@@ -42,8 +42,11 @@ func (t *table) Step(s *replica.Step, command []byte) []byte {
 	switch s.Cause {
 	case replica.Command:
 		return t.execute(s, command)
-	case replica.Upgrade: // the service may begin with imported rows
-		t.meta = metadata{}
+	case replica.Upgrade:
+		if s.Index > 1 {
+			break
+		}
+		t.meta = metadata{} // the service may begin with imported rows
 		check(t.rows.ForEach(func(key, text []byte) error {
 			t.meta.LastID, t.meta.Sum = binary.BigEndian.Uint64(key), t.meta.Sum+checksum(key, text)
 			return nil

@@ -23,16 +23,21 @@ func TestMain(m *testing.M) {
 	os.Exit(testenv.Run(m))
 }
 
-// backupOf returns what importFile makes of a file with one row.
-func backupOf(t *testing.T, key []byte) (io.Reader, error) {
+// tableWithRow returns a closed table with one row that no replica has written.
+func tableWithRow(t *testing.T, key []byte) *table {
 	old := newTable(t.TempDir())
 	_, err := old.Recover()
 	testenv.Must(t, err)
 	testenv.Must(t, old.rows.Put(key, []byte("old")))
 	testenv.Must(t, old.tx.Commit())
 	old.close()
+	return old
+}
+
+// backupOf returns what importFile makes of a file with one row.
+func backupOf(t *testing.T, key []byte) (io.Reader, error) {
 	var backup bytes.Buffer
-	return &backup, importFile(&backup, old.path)
+	return &backup, importFile(&backup, tableWithRow(t, key).path)
 }
 
 func TestImportRefusesOtherKeys(t *testing.T) {
@@ -76,4 +81,31 @@ func TestImportedRowsAndTimersSurviveRestarts(t *testing.T) {
 		testenv.Must(t, os.WriteFile(newTable(dir).path, []byte("damaged"), 0o600))
 		run(1, "10\n"+old+"10 \"new\"\n", "insert new")
 	})
+}
+
+func TestLaterVersionKeepsTimersAndIDs(t *testing.T) {
+	m, now := newTable(t.TempDir()), time.Unix(1000, 0)
+	_, err := m.Recover()
+	testenv.Must(t, err)
+	defer m.close()
+	var r replica.Recorder
+	r.Step(m, replica.Step{Cause: replica.Upgrade}, nil)
+	for _, command := range []string{"insert-for 1s tea", "insert coffee", "delete 2"} {
+		r.Step(m, replica.Step{Time: now}, []byte(command))
+	}
+	r.Step(m, replica.Step{Cause: replica.Upgrade, Version: 2}, nil)
+	r.Step(m, replica.Step{Version: 2}, []byte("insert milk"))
+	r.Step(m, replica.Step{Cause: replica.Alarm, Version: 2, Time: r.Alarm}, nil)
+	var rows strings.Builder
+	if m.query([]byte("0"))(&rows); rows.String() != "3 \"milk\"\n" {
+		t.Errorf("the rows are\n%s", &rows)
+	}
+}
+
+func TestRecoverRefusesRowsWithoutACheckpoint(t *testing.T) {
+	m := tableWithRow(t, key(1))
+	defer m.close()
+	if _, err := m.Recover(); err == nil || !strings.Contains(err.Error(), "no checkpoint") {
+		t.Errorf("got %v", err)
+	}
 }

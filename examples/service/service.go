@@ -92,6 +92,9 @@ func (s *Service) Versions(oldest, newest int) {
 // LogBytes sets replica.Options.LogBytes.
 func (s *Service) LogBytes(n int64) { s.options.LogBytes = n }
 
+// KeepBytes sets replica.Options.KeepBytes.
+func (s *Service) KeepBytes(n int64) { s.options.KeepBytes = n }
+
 func parseID(s string) (evs.ProcessorID, error) {
 	id, err := strconv.ParseUint(s, 10, 32)
 	return evs.ProcessorID(id), err
