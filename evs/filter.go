@@ -59,11 +59,12 @@ func (m *matcher) matches(f *filter, s *order.Set) bool {
 	if m.filter == f && m.set == s {
 		return m.hit
 	}
-	if f.isCheap(len(s.Keys)) { // otherwise each of many handles would remember the sets of all others
-		return f.matches(fromWire(s.Keys))
-	}
 	if m.filter != f || len(m.known) > 4*batch.MaxSets {
 		m.filter, m.known = f, map[*order.Set]bool{}
+	}
+	if f.isCheap(len(s.Keys)) { // otherwise each of many handles would remember the sets of all others
+		m.set, m.hit = s, f.matches(fromWire(s.Keys))
+		return m.hit
 	}
 	hit, ok := m.known[s]
 	if !ok {
