@@ -51,8 +51,11 @@ type Port struct {
 	hub     *Hub
 	address netip.AddrPort
 	react   func() time.Duration
-	timer   *time.Timer // fires when the current call of Wait must return
-	waited  bool        // whether Wait has returned since the last Receive; only the processor's loop uses it
+	waited  bool // whether Wait has returned since the last Receive; only the processor's loop uses it
+
+	// One of these fires when the current call of Wait must return. A single timer would be moved forward for each
+	// datagram, after which Go sorts all timers of the program again.
+	atDeadline, atEvent *time.Timer
 
 	// Under hub.mu, times in ns since 1970:
 	links   []netip.AddrPort // the port's address on each link; an invalid address means that the link is closed
@@ -80,7 +83,8 @@ func (h *Hub) Open(address netip.AddrPort, react func() time.Duration) *Port {
 	if react == nil {
 		react = func() time.Duration { return 0 }
 	}
-	p := &Port{hub: h, address: address, links: []netip.AddrPort{address}, react: react, timer: time.NewTimer(never), woken: never}
+	p := &Port{hub: h, address: address, links: []netip.AddrPort{address}, react: react, woken: never}
+	p.atDeadline, p.atEvent = time.NewTimer(never), time.NewTimer(never)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if i, found := h.find(address); found {
@@ -200,7 +204,10 @@ func (p *Port) Wait(d time.Duration) error {
 	}
 	p.plan()
 	p.hub.mu.Unlock()
-	<-p.timer.C
+	select {
+	case <-p.atDeadline.C:
+	case <-p.atEvent.C:
+	}
 	p.hub.mu.Lock()
 	p.waiting, p.woken = false, never
 	p.hub.mu.Unlock()
@@ -219,7 +226,12 @@ func (p *Port) plan() {
 	}
 	if end := max(event, p.began, p.resumes) + p.delay; end != p.ends {
 		p.ends = end
-		p.timer.Reset(time.Duration(end - time.Now().UnixNano()))
+		timer, other := p.atEvent, p.atDeadline
+		if event == p.until {
+			timer, other = other, timer
+		}
+		other.Stop()
+		timer.Reset(time.Duration(end - time.Now().UnixNano()))
 	}
 }
 
