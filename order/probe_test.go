@@ -20,6 +20,17 @@ func TestALimitSurvivesAHandOffAndExpiresWithoutLoad(t *testing.T) {
 	}
 }
 
+func TestAnAckThatOvertakesAHandOffKeepsTheLimit(t *testing.T) {
+	w := newWorld(t, 1, shape{members: 3, window: 600, history: 600})
+	w.nodes[0].s.window.limit = congestion.Limit{Window: 30}
+	w.run(100_000_000, nil)
+	s, afterHandOff := w.nodes[1].s, wire.Ack{Sent: w.now}
+	s.handleAck(w.now, 0, &wire.Header{}, afterHandOff.AppendTo(nil))
+	if s.window.limit.Window != 30 || s.Counters.Invalid > 0 {
+		t.Errorf("%+v, %d invalid datagrams", s.window.limit, s.Counters.Invalid)
+	}
+}
+
 func TestLossesOfIdleTimesDoNotLimitAFlood(t *testing.T) {
 	w := newWorld(t, 1, shape{members: 3, window: 600, history: 600})
 	w.nodes[2].s.requests.losses.losses = losses{100, 100}

@@ -136,7 +136,8 @@ func (s *Session) handleAck(now int64, i int, h *wire.Header, body []byte) {
 		s.window.applyShares(b.Shares)
 	}
 	if s.cfg.Congestion {
-		fromSequencer := i == s.walk.sequencer
+		// A sequencer that has handed off sends neither shares nor a limit, and this processor may not know of that yet.
+		fromSequencer := i == s.walk.sequencer && len(b.Shares) > 0
 		if s.prober.handleAck(i, b, fromSequencer); fromSequencer {
 			s.window.applyLimit(&b.Congestion)
 		}

@@ -69,7 +69,7 @@ func TestTwoLateAnswersAreNoQueue(t *testing.T) {
 }
 
 func TestRandomLossKeepsTheWindow(t *testing.T) {
-	for _, loss := range []float64{0.002, 0.01, 0.05, 0.3} {
+	for _, loss := range []float64{0.002, 0.01, 0.05, 0.3, 0.5} {
 		l := newLink(1, ms)
 		l.loss = loss
 		if w := l.run(30_000 * ms); w < testWindow*95/100 {
@@ -88,6 +88,17 @@ func TestRandomLossDoesNotThrottleASmallWindow(t *testing.T) {
 	}
 	if paced == 0 || paced > 30 {
 		t.Errorf("%d of 1000 rounds were paced, want one short experiment", paced)
+	}
+}
+
+func TestCongestionCollapseIsNotRandomLoss(t *testing.T) {
+	c := New(3, testWindow)
+	for round, datagrams := range []int{1000, 1000, 100, 60} {
+		c.NoteLoss(2, datagrams*6/10, sampleGaps)
+		c.EndRound(int64(round)*100*ms, Round{Nanos: 100 * ms, Datagrams: datagrams, Waiting: 2})
+		if !c.loss.congested {
+			t.Fatalf("round %d: a loss of %.2f is tolerated", round, c.loss.tolerated)
+		}
 	}
 }
 

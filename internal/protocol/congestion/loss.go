@@ -25,6 +25,9 @@ const (
 	sampleGaps = 16
 	// harmlessLoss is the share of lost datagrams that starts no experiment.
 	harmlessLoss = 0.02
+	// heavyLoss is the share of lost datagrams above which the loss itself makes the rate fall, so that an experiment
+	// proves nothing and begins again.
+	heavyLoss = 1.0 / 3
 	// lossMemory is how long a sample or a verdict counts.
 	lossMemory = 10_000 * ms
 )
@@ -52,6 +55,8 @@ func (j *lossJudge) judge(now int64, r Round) bool {
 	switch {
 	case !j.congested || worst.gaps == 0:
 		j.congested, j.share, j.rate = worst.gaps >= sampleGaps && share > j.tolerated, share, 0
+	case max(share, j.share) > heavyLoss:
+		j.share, j.rate = share, 0
 	case share < j.share/2:
 		j.share = share
 	case rate < j.rate*max(0.9-share, 0.3):
