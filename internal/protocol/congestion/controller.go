@@ -150,6 +150,9 @@ func (c *Controller) adapt(now int64, r Round, s summary, congested bool) {
 	case c.calm < settleRounds:
 	case congested && s.lost > 0:
 		factor := min(max(1-float64(s.lost)/float64(r.Datagrams+1), 0.5), 0.85)
+		if c.loss.share > heavyLoss { // halving would take many rounds, each of them lengthened by repairs
+			factor = min(factor, toEfficient+c.rate()*maxTarget/c.window)
+		}
 		if c.window <= minWindow {
 			c.slowDown(now)
 		}

@@ -100,6 +100,22 @@ func TestCongestionCollapseIsNotRandomLoss(t *testing.T) {
 			t.Fatalf("round %d: a loss of %.2f is tolerated", round, c.loss.tolerated)
 		}
 	}
+	if c.window > testWindow/10 {
+		t.Errorf("window %.0f, for a path that carries a few datagrams in a millisecond", c.window)
+	}
+}
+
+func TestLateReportsOfRandomLossStartNoExperiment(t *testing.T) {
+	c := New(3, testWindow)
+	c.loss.tolerate(0, 0.2)
+	for round := range 100 {
+		datagrams := [2]int{800, 80}
+		lost := datagrams[1-round%2] / 5
+		c.NoteLoss(2, lost, lost)
+		if l := c.EndRound(int64(round)*ms, Round{Nanos: ms, Datagrams: datagrams[round%2]}); l != (Limit{}) {
+			t.Fatalf("round %d: %+v", round, l)
+		}
+	}
 }
 
 func TestResumeKeepsTheLimit(t *testing.T) {

@@ -23,6 +23,9 @@ type losses struct{ datagrams, gaps int }
 const (
 	// sampleGaps is the size of a sample. Gaps count, not datagrams, because one accident can lose a whole train.
 	sampleGaps = 16
+	// largeSample is the number of datagrams that can overturn a verdict of random loss. Members report losses later
+	// than the sequencer counts datagrams, so the share in a small sample is often much too high.
+	largeSample = 2048
 	// harmlessLoss is the share of lost datagrams that starts no experiment.
 	harmlessLoss = 0.02
 	// heavyLoss is the share of lost datagrams above which the loss itself makes the rate fall, so that an experiment
@@ -44,7 +47,8 @@ func (j *lossJudge) judge(now int64, r Round) bool {
 		return false // a sample begins with a loss
 	}
 	j.datagrams, j.nanos = j.datagrams+r.Datagrams, j.nanos+r.Nanos
-	if worst.gaps < sampleGaps && j.nanos < lossMemory {
+	wasRandom := !j.congested && j.tolerated > harmlessLoss
+	if (worst.gaps < sampleGaps || wasRandom && j.datagrams < largeSample) && j.nanos < lossMemory {
 		return j.congested
 	}
 	share := float64(worst.datagrams) / float64(max(j.datagrams, worst.datagrams, 1))

@@ -65,6 +65,19 @@ func TestFloodsFillTheLinkAndNotItsQueues(t *testing.T) {
 	}
 }
 
+// The first burst overflows these paths, and how the repairs go depends on chance.
+func TestFloodsRecoverFromTheirFirstBurst(t *testing.T) {
+	for _, run := range []Run{
+		slow(3, 1, 128, Conditions{Unicast: true, Policer: 100e6}), slow(3, 1, 32, Conditions{SlowPort: 100e6}),
+	} {
+		for run.Seed = range uint64(16) {
+			if r := do(t, run, RecordedCosts()); goodput(r) < 0.8 || r.Dropped > 0.02 {
+				t.Errorf("%+v, seed %d: goodput %.2f, dropped %.2f", run.Conditions, run.Seed, goodput(r), r.Dropped)
+			}
+		}
+	}
+}
+
 func TestShallowPortsKeepMostOfTheThroughput(t *testing.T) {
 	run := Run{Hosts: 8, Size: 1350, Link: 10e9, Acquainted: true, Seed: 1}
 	endless := do(t, run, RecordedCosts())
