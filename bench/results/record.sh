@@ -1,86 +1,156 @@
 #!/usr/bin/env bash
-# Replaces the recording in this directory by one of the present commit, and writes its figures into the documents,
-# the report and the pictures. Run it as root on a quiet machine, with Chromium, Corosync, libcpg-dev and etcd.
-# It takes about 17 minutes on two cores. With ROUNDS=3 it takes 12.
+# Measures the figures of the documents. Run it as root on a quiet machine, with Chromium, Corosync, libcpg-dev and
+# etcd, and then run make figures.
+#
+#	record.sh           replaces the recording by one of the present commit, in about 14 minutes on two cores
+#	record.sh PART...   measures only these parts, and keeps the rest of the recording
+#	record.sh build     only fills the build cache
+#
+# With TRIAL=1, there is one round of very short runs, to try a change of this script.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-rounds=${ROUNDS:-5}
-if [ -n "$(git status --porcelain --untracked-files=no)" ]; then
-	echo "record.sh: commit your changes first, because the recording names the commit" >&2
-	exit 1
-fi
-scratch=$(mktemp -d)
-echo "The results are in $scratch until they are complete."
-go build -o "$scratch/stampede" ./cmd/stampede
-export PATH=$scratch:$PATH
+parts=(throughput services load trips costs failures)
 
-# measure adds the runs of a command to runs.csv, with the first argument as their suite. A wrong run stays in the
-# recording, and the documents count it.
-status=0
-measure() {
-	echo "$1: stampede bench --lab ${*:2}" | sed "s|$scratch/||g" | tee -a "$scratch/commands.txt"
-	rm -f "$scratch/new.csv" # a command that is refused leaves it as it is
-	stampede bench --lab "${@:2}" --csv "$scratch/new.csv" >>"$scratch/log" 2>&1 || status=1
-	[ -e "$scratch/new.csv" ] || return 0
-	[ -e "$scratch/runs.csv" ] || head -n 1 "$scratch/new.csv" >"$scratch/runs.csv"
-	sed "1d; s/^[^,]*/$1/" "$scratch/new.csv" >>"$scratch/runs.csv"
+rounds=3
+short=(--warmup 300ms --duration 1s)
+long=(--warmup 500ms --duration 10s)
+with_snapshots=(--warmup 500ms --duration 20s)
+if [ -n "${TRIAL:-}" ]; then
+	rounds=1 short=(--warmup 100ms --duration 200ms)
+	long=("${short[@]}") with_snapshots=("${short[@]}")
+fi
+
+# The speed of a machine drifts, so the runs of a part alternate.
+
+throughput() {
+	for _ in $(seq $rounds); do
+		measure whole --size 64 --seal on "${long[@]}"
+		measure segmented --size 64,1350 --seal on --cut "${long[@]}"
+		measure limited --size 1350 --seal on --senders 2 --link-rate 100 "${long[@]}"
+		measure cpg --size 64 --engine stampede-cpg,corosync-knet "${long[@]}"
+	done
 }
 
-# The speed of a machine drifts, so what is compared runs in many short rounds.
-# README.md and docs/performance.md state these durations outside their generated parts.
-brief=(--warmup 200ms --duration 400ms)
-measure overview --suite overview --repeat "$rounds" "${brief[@]}" --record "$scratch/recording" --report "$scratch/report.html"
-for size in 64 1350; do
-	measure rejoin-$size --size $size --cut --rejoin --seal on --repeat "$rounds" "${brief[@]}"
-	for _ in $(seq "$rounds"); do
-		measure embedded --size $size "${brief[@]}"
-		measure two-links --size $size --links 2 "${brief[@]}"
+services() {
+	for _ in $(seq $rounds); do
+		measure callers --size 64 --senders 1 --engine replica,raft,etcd --clients 1000 "${with_snapshots[@]}"
+		measure stream --size 64 --senders 1 --engine replica --stream "${with_snapshots[@]}"
+	done
+}
+
+load() {
+	local common=(--size 64 --seal on --cut --repeat "$rounds" "${short[@]}")
+	measure load "${common[@]}" --engine stampede,stampede-cpg --rate 1000,3000,10000,30000,100000,300000,600000 \
+		--report "$scratch/report.html"
+	measure load "${common[@]}" --engine corosync-knet --rate 1000,3000,10000,30000
+	sed "s|$scratch/||g" "$scratch/report.html" >docs/report.html &&
+		timeout 60 chromium --headless --no-sandbox --disable-gpu --disable-background-networking --hide-scrollbars \
+			--user-data-dir="$scratch/chromium" --window-size=1000,1050 --screenshot="$PWD/docs/report.png" \
+			"file://$PWD/docs/report.html" 2>/dev/null || failed[$part]=1
+}
+
+trips() {
+	for _ in $(seq $rounds); do
+		measure echo --echo --via poll --seal on --engine roundtrip,stampede "${short[@]}"
+		measure ring --echo --via poll --seal on --socket ring "${short[@]}"
+		measure warm --echo --via poll --seal on --socket ring --keep-warm "${short[@]}"
+		measure caller --size 64 --senders 1 --engine replica,replica-memory "${short[@]}"
+		measure spinning --size 64 --senders 1 --engine replica-memory --via poll --hosts 2 "${short[@]}"
+	done
+}
+
+costs() {
+	for _ in $(seq $rounds); do
+		measure plain --size 64 --engine stampede,raw "${short[@]}"
+		measure encrypted --size 64 --seal on "${short[@]}"
+		measure loss --size 64 --loss 1 "${short[@]}"
+		measure two-links --size 64 --links 2 "${short[@]}"
 		for via in daemon libevs-ring libevs-each; do
-			measure daemon --size $size --via $via "${brief[@]}"
+			measure $via --size 64 --via $via "${short[@]}"
 		done
 	done
-done
-many=$((2 * rounds + 1))
-measure echo --suite echo --repeat $many
-measure warm --echo --via poll --socket ring --keep-warm --repeat $many "${brief[@]}"
-measure spinning-replica --engine replica-memory --via poll --hosts 2 --senders 1 --size 64 --repeat $many "${brief[@]}"
+}
 
-# Pauses depend mostly on timeouts, so they need fewer rounds, and Corosync's long ones only one.
-for _ in $(seq $(((rounds + 1) / 2))); do
-	measure failover --kill sequencer --rate 100 --duration 1s --detect 300ms --engine stampede,corosync-knet
-	for hosts in 32 64; do
-		measure failover-$hosts --kill sequencer --hosts $hosts --senders 2 --rate 20 --duration 2s
+# Pauses depend mostly on timeouts, so the long ones are measured only once.
+failures() {
+	local crash=(--kill sequencer --warmup 500ms --duration 1s) cable=(--links 2 --kill cable --rate 100 --duration 1s)
+	for _ in $(seq $rounds); do
+		measure crash "${crash[@]}" --rate 100 --detect 300ms --engine stampede,corosync-knet
+		measure crash-32 --kill sequencer --duration 2s --hosts 32 --senders 2 --rate 20
+		measure crash-replica "${crash[@]}" --engine replica --in-flight 100
+		measure cable "${cable[@]}" --warmup 1s
 	done
-	for fault in cable switch ifdown; do
-		measure links --links 2 --kill $fault --warmup 1s --duration 1s --size 1350
-		measure links --links 2 --kill $fault --warmup 1s --duration 1s --rate 100
-	done
-	gateway=(gateway --engine replica --warmup 300ms --duration 1s --in-flight)
-	measure "${gateway[@]}" 16384
-	measure "${gateway[@]}" 100
-	measure "${gateway[@]}" 100 --kill sequencer
-	measure "${gateway[@]}" 100 --during version
-	measure "${gateway[@]}" 100 --follower hangs
-done
-measure failover-default --kill sequencer --rate 100 --duration 1s --engine corosync-knet
-measure cpg-failover --suite cpg-failover --hosts 32 --duration 2s
-for fault in cable switch ifdown; do
-	measure links --links 2 --kill $fault --warmup 2s --duration 1s --rate 100 --engine corosync-knet
-done
+	measure crash-cpg "${crash[@]}" --rate 100 --engine stampede-cpg,corosync-knet
+	measure cable "${cable[@]}" --warmup 2s --engine corosync-knet
+}
 
-recording=$(echo "$scratch"/recording/*)
-mv "$scratch/runs.csv" "$recording"
-awk '!seen[$0]++' "$scratch/commands.txt" >"$recording/commands.txt"
-sed -i "s|$scratch/||g" "$recording/environment.txt" "$scratch/report.html"
-rm -rf bench/results/2*
-mv "$recording" bench/results
-cp "$scratch/report.html" docs
-make figures
-chromium --headless --no-sandbox --disable-gpu --disable-background-networking --hide-scrollbars \
-	--user-data-dir="$scratch/chromium" --window-size=1000,850 --screenshot="$PWD/docs/report.png" \
-	"file://$scratch/report.html" 2>/dev/null
-if [ $status != 0 ]; then
-	echo "record.sh: not all runs were right: see $scratch/log" >&2
+# measure adds the runs of a command to the files of the present part, with the first argument as their suite.
+# A wrong run stays in the recording, and the documents count it.
+measure() {
+	local log=$recording/$part.txt runs=$recording/$part.csv new=$scratch/runs.csv
+	echo "$SECONDS s, $part: ${*:2}"
+	printf '\n%s\n' "$1: stampede bench --lab ${*:2}" | sed "s|$scratch/||g" >>"$log"
+	rm -f "$new"
+	if ! timeout --foreground -k 10 180 stampede bench --lab "${@:2}" --csv "$new" >>"$log" 2>"$scratch/errors"; then
+		failed[$part]=1
+		tail -n 3 "$scratch/errors" | tee -a "$log" >&2
+	fi
+	[ -e "$new" ] || return 0
+	[ -e "$runs" ] || head -n 1 "$new" >"$runs"
+	sed "1d; s/^[^,]*/$1/" "$new" >>"$runs"
+}
+
+refuse() {
+	echo "record.sh: $*" >&2
+	exit 2
+}
+
+# begin replaces the recording by one that has only the description of the machine.
+begin() {
+	git diff --quiet HEAD || refuse "commit your changes first, because the recording names the commit"
+	stampede bench --lab --smoke --rate 100 --record "$scratch/new" >/dev/null
+	recording=bench/results/$(basename "$scratch"/new/*)
+	rm -rf bench/results/2*
+	mkdir "$recording"
+	sed '/^command /d; /^runs /d' "$scratch"/new/*/environment.txt >"$recording/environment.txt"
+}
+
+# resume continues the recording, unless the measured code has changed.
+resume() {
+	recording=$(echo bench/results/2*)
+	git diff --quiet "$(awk '$1 == "commit" { print $2 }' "$recording/environment.txt")" -- \
+		':!docs' ':!*.md' ':!*_test.go' ':!bench/results' ||
+		refuse "the code has changed since $recording: run record.sh without arguments"
+}
+
+for part in "$@"; do
+	[[ " ${parts[*]} " == *" $part "* || $* == build ]] || refuse "$part is none of: ${parts[*]}"
+done
+for program in chromium corosync etcd gcc tc; do
+	command -v $program >/dev/null || refuse "install $program first"
+done
+scratch=$(mktemp -d)
+trap 'rm -rf "$scratch"' EXIT
+trap 'exit 130' INT TERM
+export PATH=$scratch:$PATH
+go build -o "$scratch/stampede" ./cmd/stampede
+if [[ $# == 0 || $* == build || $* == *services* ]]; then
+	CGO_ENABLED=0 go build -C bench/consensus -o "$scratch/consensus" .
+fi
+case $* in
+build) exit ;;
+"") begin ;;
+*) resume; parts=("$@") ;;
+esac
+
+declare -A failed=()
+for part in "${parts[@]}"; do
+	rm -f "$recording/$part.csv"
+	[ ! -e "$recording/$part.txt" ] || printf '\nThe runs below replace those above.\n' >>"$recording/$part.txt"
+	$part
+done
+echo "Done after $SECONDS s. Now run: make figures"
+if [ ${#failed[@]} != 0 ]; then
+	echo "record.sh: some commands failed: read the .txt files in $recording. To repeat: $0 ${!failed[*]}" >&2
 	exit 1
 fi
-rm -r "$scratch"

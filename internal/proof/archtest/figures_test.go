@@ -1,6 +1,7 @@
 package archtest
 
 import (
+	"bytes"
 	"encoding/csv"
 	"fmt"
 	"math"
@@ -24,12 +25,20 @@ func TestFiguresAreThoseOfTheRecording(t *testing.T) {
 		"rate":        r.column("delivered_per_s", 1),
 		"p50":         r.column("p50_us", 1),
 		"p99":         r.column("p99_us", 1),
+		"p50Millis":   r.column("p50_us", 1000),
+		"p99Millis":   r.column("p99_us", 1000),
+		"probeMillis": r.column("probe_p50_us", 1000),
+		"linkShare":   r.column("link_share_percent", 1),
+		"dropped":     r.column("link_dropped_percent", 1),
 		"gap":         r.column("gap_ms", 1),
 		"gapSeconds":  r.column("gap_ms", 1000),
 		"ratio":       rounds.dividedBy,
 		"median":      rounds.median,
 		"spread":      rounds.spread,
-		"bar":         rounds.bar,
+		"highest":     rounds.highest,
+		"seconds":     r.seconds,
+		"latency":     r.latency,
+		"loadChart":   r.loadChart,
 		"runs":        r.count,
 		"environment": r.environment,
 		"directory":   func() string { return filepath.Base(r.dir) },
@@ -75,31 +84,41 @@ func TestRoundsAreSummarized(t *testing.T) {
 // recording is a directory that bench/results/record.sh has written.
 type recording struct {
 	dir   string
-	facts string              // contents of environment.txt
-	runs  []map[string]string // rows of runs.csv, by the names of the columns
+	facts string // contents of environment.txt
+	runs  []run
+}
+
+// run is a row of a CSV file, by the names of the columns.
+type run map[string]string
+
+// number returns the value of a column, or 0 if it has none.
+func (r run) number(column string) float64 {
+	v, _ := strconv.ParseFloat(r[column], 64)
+	return v
 }
 
 func readRecording(t *testing.T) *recording {
 	t.Helper()
-	files, err := filepath.Glob(root + "bench/results/*/runs.csv")
-	if err != nil || len(files) != 1 {
-		t.Fatalf("bench/results must have one recording with a runs.csv, and has %q (%v)", files, err)
+	files, err := filepath.Glob(root + "bench/results/*/*.csv")
+	if err != nil || files == nil || filepath.Dir(files[0]) != filepath.Dir(files[len(files)-1]) {
+		t.Fatalf("bench/results must have one recording with CSV files, and has %q (%v)", files, err)
 	}
 	r := &recording{dir: filepath.Dir(files[0])}
 	facts, err := os.ReadFile(filepath.Join(r.dir, "environment.txt"))
 	testenv.Must(t, err)
 	r.facts = string(facts)
-	f, err := os.Open(files[0])
-	testenv.Must(t, err)
-	defer f.Close()
-	rows, err := csv.NewReader(f).ReadAll()
-	testenv.Must(t, err)
-	for _, row := range rows[1:] {
-		run := map[string]string{}
-		for i, column := range rows[0] {
-			run[column] = row[i]
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		testenv.Must(t, err)
+		rows, err := csv.NewReader(bytes.NewReader(text)).ReadAll()
+		testenv.Must(t, err)
+		for _, row := range rows[1:] {
+			run := run{}
+			for i, column := range rows[0] {
+				run[column] = row[i]
+			}
+			r.runs = append(r.runs, run)
 		}
-		r.runs = append(r.runs, run)
 	}
 	return r
 }
@@ -124,28 +143,31 @@ func (r *recording) count(column string) (n int) {
 	return n
 }
 
-// column returns a function that finds the values of a column, divided by unit, for the runs with a name or suite.
-func (r *recording) column(column string, unit float64) func(name string) (rounds, error) {
-	return func(name string) (values rounds, err error) {
-		for _, run := range r.runs {
-			if nameOf(run) != name && run["suite"] != name {
-				continue
-			}
-			v, err := strconv.ParseFloat(run[column], 64)
-			if err != nil {
-				return nil, err
-			}
-			values = append(values, v/unit)
+// find returns the runs that match a selector: a suite, and any number of COLUMN=VALUE. It leaves out runs that fell
+// back to UDP, whose figures must not be shown as those of raw sockets.
+func (r *recording) find(selector string) []run {
+	runs := slices.Clone(r.runs)
+	for condition := range strings.FieldsSeq("socket_fallback= suite=" + selector) {
+		column, value, _ := strings.Cut(condition, "=")
+		runs = slices.DeleteFunc(runs, func(r run) bool { return r[column] != value })
+	}
+	return runs
+}
+
+// column returns a function that finds the values of a column, divided by unit, for the runs that match a selector.
+func (r *recording) column(column string, unit float64) func(selector string) rounds {
+	return func(selector string) (values rounds) {
+		for _, run := range r.find(selector) {
+			values = append(values, run.number(column)/unit)
 		}
-		return values, nil
+		return values
 	}
 }
 
-// nameOf returns the suite and scenario of a run, and its guarantee, engine and size unless they are the usual ones.
-func nameOf(run map[string]string) string {
-	words := []string{run["suite"], run["scenario"], run["guarantee"], run["engine"], run["size"]}
-	usual := func(word string) bool { return slices.Contains([]string{"agreed", "none", "stampede", "64"}, word) }
-	return strings.Join(slices.DeleteFunc(words, usual), " ")
+// seconds returns for how long the runs were measured.
+func (r *recording) seconds(selector string) string {
+	_, middle, _ := r.column("duration_s", 1)(selector).summary()
+	return strings.TrimSuffix(twoDigits(math.Round(10*middle)/10), ".0")
 }
 
 // rounds has one figure of a run for each round. It is 0 in a round in which the run was wrong.
@@ -191,14 +213,12 @@ func (r rounds) spread() string {
 	return fmt.Sprintf("%s (%s–%s)", r.median(), from, to)
 }
 
-// bar returns the length of the median's bar in a chart, in which that of longest has 420 pixels.
-func (r rounds) bar(longest rounds) string {
-	_, own, _ := r.summary()
-	_, most, _ := longest.summary()
-	if own == 0 || most == 0 {
+// highest returns the highest figure. Unlike in the other methods, 0 is a valid one.
+func (r rounds) highest() string {
+	if len(r) == 0 {
 		return unknown
 	}
-	return fmt.Sprintf("%.0f", 420*own/most)
+	return fmt.Sprintf("%.1f", slices.Max(r))
 }
 
 const million = " million"
@@ -207,6 +227,9 @@ const million = " million"
 func twoDigits(v float64) string {
 	if v == 0 {
 		return unknown
+	}
+	if math.IsInf(v, 1) {
+		return "overloaded"
 	}
 	v, _ = strconv.ParseFloat(fmt.Sprintf("%.1e", v), 64)
 	switch {
