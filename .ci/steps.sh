@@ -57,7 +57,7 @@ report() {
 	while read -r name; do
 		status=1
 		printf '\nFAILED: step %s\n' "$name"
-		grep -saE '^\s*--- FAIL|^FAIL\s' "$scratch/logs/$name" || tail -n 5 "$scratch/logs/$name"
+		grep -saE '^\s*--- FAIL|^FAIL\s|^(panic|fatal error|SIG[A-Z]+|ThreadSanitizer):' "$scratch/logs/$name" || tail -n 5 "$scratch/logs/$name"
 	done <"$scratch/failed"
 	umount --lazy "$scratch/memory" 2>/dev/null
 	rm -rf "$scratch"

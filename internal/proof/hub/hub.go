@@ -56,6 +56,9 @@ type Port struct {
 	// One of these fires when the current call of Wait must return. A single timer would be moved forward for each
 	// datagram, after which Go sorts all timers of the program again.
 	atDeadline, atEvent *time.Timer
+	// due takes their place if Wait must return at once. In a synctest bubble, timers that expire as they are set crash
+	// the race detector (https://go.dev/issue/78156).
+	due chan struct{}
 
 	// Under hub.mu, times in ns since 1970:
 	links   []netip.AddrPort // the port's address on each link; an invalid address means that the link is closed
@@ -84,7 +87,7 @@ func (h *Hub) Open(address netip.AddrPort, react func() time.Duration) *Port {
 		react = func() time.Duration { return 0 }
 	}
 	p := &Port{hub: h, address: address, links: []netip.AddrPort{address}, react: react, woken: never}
-	p.atDeadline, p.atEvent = time.NewTimer(never), time.NewTimer(never)
+	p.atDeadline, p.atEvent, p.due = time.NewTimer(never), time.NewTimer(never), make(chan struct{}, 1)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if i, found := h.find(address); found {
@@ -207,6 +210,7 @@ func (p *Port) Wait(d time.Duration) error {
 	select {
 	case <-p.atDeadline.C:
 	case <-p.atEvent.C:
+	case <-p.due:
 	}
 	p.hub.mu.Lock()
 	p.waiting, p.woken = false, never
@@ -231,7 +235,16 @@ func (p *Port) plan() {
 			timer, other = other, timer
 		}
 		other.Stop()
-		timer.Reset(time.Duration(end - time.Now().UnixNano()))
+		select {
+		case <-p.due:
+		default:
+		}
+		if d := time.Duration(end - time.Now().UnixNano()); d > 0 {
+			timer.Reset(d)
+		} else {
+			timer.Stop()
+			p.due <- struct{}{}
+		}
 	}
 }
 
