@@ -126,3 +126,12 @@ func TestResumeKeepsTheLimit(t *testing.T) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
+
+func TestRandomLossIsForgotten(t *testing.T) {
+	c := New(3, testWindow)
+	c.loss.tolerate(0, 0.2)
+	c.NoteLoss(2, sampleGaps, sampleGaps)
+	if c.EndRound(3*lossMemory, Round{Nanos: ms, Datagrams: 100}); !c.loss.congested {
+		t.Error("loss is tolerated long after the experiment")
+	}
+}

@@ -47,7 +47,7 @@ func (j *lossJudge) judge(now int64, r Round) bool {
 		return false // a sample begins with a loss
 	}
 	j.datagrams, j.nanos = j.datagrams+r.Datagrams, j.nanos+r.Nanos
-	wasRandom := !j.congested && j.tolerated > harmlessLoss
+	wasRandom := j.isRandom(now - lossMemory) // a verdict that has just expired also needs a large sample
 	if (worst.gaps < sampleGaps || wasRandom && j.datagrams < largeSample) && j.nanos < lossMemory {
 		return j.congested
 	}
