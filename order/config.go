@@ -30,7 +30,8 @@ type Config struct {
 
 	// Congestion turns congestion control on. It must be the same at all members, which must accept wire.Congestion.
 	Congestion bool
-	// FixedWindow keeps this processor from limiting the window for the network's sake while it is the sequencer.
+	// FixedWindow keeps this processor from limiting the window for the network's sake while it is the sequencer,
+	// and turns its slow start off.
 	FixedWindow bool
 }
 

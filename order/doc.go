@@ -75,6 +75,7 @@
 //	                            large.go: with many members
 //	window     flow.go          how much all members may send, and the share of each
 //	prober     probe.go         measures the network for congestion control; pacer.go: paces this processor
+//	slowStart  slowstart.go     how much this processor may send before the network is measured
 //	overload   overload.go      whether this processor cannot keep up
 //	timing     timing.go        the round trip, and how long to wait for answers
 //	requests   request.go       requests missing datagrams; pieces.go: joins those that come in pieces

@@ -33,7 +33,7 @@ func (s *Session) NoteArrival(at int64) { s.prober.arrival = at }
 // InheritLimit makes a new session begin with the limit under which the senders of the last one were waiting. Otherwise
 // they would overfill the network after each change of the configuration.
 func (s *Session) InheritLimit(now int64, last *Session) {
-	if last.Flow().Bottleneck != 0 && s.cfg.Congestion && len(s.members) > 1 {
+	if last.Flow().Bottleneck != 0 && s.controlsCongestion() {
 		var c wire.Congestion
 		last.window.announceLimit(&c)
 		c.Interval = 0

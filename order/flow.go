@@ -27,7 +27,8 @@ import (
 //	the other half for the senders:   400 / 1 = 400 for member 3
 //	member 3 has 450 datagrams in flight: its credit is 500 - 450 = 50
 //
-// A member that was silent can begin with 100 at once, without asking.
+// A member that was silent can begin with 100 at once, without asking. Congestion control can
+// lower the credit further (see Session.credit).
 //
 // Credit is for data only. Stamps, acknowledgements and repairs never wait for
 // it: they are what makes datagrams stable, so waiting would be a deadlock.

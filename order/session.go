@@ -32,6 +32,7 @@ type Session struct {
 	window   window
 	prober   prober
 	pacer    pacer
+	start    slowStart
 	overload overload
 	rtt      timing
 	requests requests
@@ -67,6 +68,7 @@ func New(c Config, m *Memory, now int64) *Session {
 	s.audit.conflictReported = now - reportInterval
 	s.repairs.fillBudgets(now)
 	s.window.divide(now)
+	s.start = newSlowStart(&c)
 	return s
 }
 
@@ -160,6 +162,7 @@ func (s *Session) Step(now int64, q Source, out *batch.SendBatch) {
 	s.marks.update()
 	s.probe(now, out)
 	backlog := s.numberWaiting(now, q)
+	s.start.update(now, &s.sender, &s.window)
 	s.stamper.run(now)
 	if s.sender.next > s.sender.stepFirst {
 		s.advanceWalk()
@@ -186,9 +189,11 @@ func (s *Session) Step(now int64, q Source, out *batch.SendBatch) {
 	}
 }
 
+func (s *Session) controlsCongestion() bool { return s.cfg.Congestion && len(s.members) > 1 }
+
 // probe sends the probe or the answer that congestion control needs, if one is due.
 func (s *Session) probe(now int64, out *batch.SendBatch) {
-	if !s.cfg.Congestion || len(s.members) == 1 || s.owesStamps() { // early stamps must be sent first
+	if !s.controlsCongestion() || s.owesStamps() { // early stamps must be sent first
 		return
 	}
 	sending := 0
@@ -268,6 +273,9 @@ func (s *Session) reportOverload(now int64) {
 func (s *Session) credit() int {
 	share := s.members[s.cfg.Self].share
 	credit := min(s.sender.credit(share), s.tokens())
+	if s.controlsCongestion() && !s.cfg.FixedWindow {
+		credit = min(credit, s.sender.credit(s.start.window))
+	}
 	switch burst := s.window.burst(share); {
 	case burst >= share:
 		return credit

@@ -36,9 +36,10 @@ func (p *path) noteTrip(trip int64) {
 // standing returns the shortest recent round trip. A burst, or a host that was preempted, does not raise it.
 func (p *path) standing() int64 { return max(slices.Min(p.trips[:]), p.least) }
 
-// rebase takes the delay after a drain for that of other traffic, unless it is within the target.
+// rebase takes the delay after a drain for that of other traffic, unless it is within the target. The oldest round trip
+// does not count, because a TCP stream that has just begun doubles its queue in that time.
 func (p *path) rebase(target int64) {
-	if p.base = p.standing(); p.base <= p.least+target {
+	if p.base = max(min(p.trips[0], p.trips[1]), p.least); p.base <= p.least+target {
 		p.base = p.least
 	}
 }

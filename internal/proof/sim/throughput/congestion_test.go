@@ -34,6 +34,10 @@ func TestFloodsFillTheLinkAndNotItsQueues(t *testing.T) {
 			Lone: link <= 1e9, Acquainted: true, Warmup: 100 * ms, Measure: 60 * ms,
 		}
 	}
+	slower := func(r Run, times int64) Run {
+		r.Link, r.Warmup, r.Measure = r.Link/float64(times), r.Warmup*times/2, r.Measure*times/2
+		return r
+	}
 	for _, c := range []struct {
 		name             string
 		run              Run
@@ -50,6 +54,8 @@ func TestFloodsFillTheLinkAndNotItsQueues(t *testing.T) {
 		{"policer", slow(3, 1, 128, Conditions{Unicast: true, Policer: 100e6}), 0.8, 0.05, ms},
 		{"long path", slow(3, 1, 500, Conditions{Delay: 10 * ms}), 0.86, 0, 50 * ms},
 		{"reordering", slow(3, 1, 500, Conditions{Unicast: true, Delay: 2 * ms, Reorder: 2 * ms}), 0.78, 0, 15 * ms},
+		{"10 Mbit/s", slower(slow(5, 4, 128, Conditions{}), 10), 0.78, 0, 70 * ms},
+		{"8 hosts at 20 Mbit/s", slower(slow(8, 7, 128, Conditions{}), 5), 0.78, 0.01, 50 * ms},
 		{"1 Gbit/s", fast(5, 1e9, 128), 0.82, 0.01, 2 * ms},
 		{"10 Gbit/s", fast(8, 10e9, 512), 0.8, 0.01, ms},
 		{"100 Gbit/s, where the CPUs are the limit", fast(3, 100e9, 2048), 0.1, 0, ms},
@@ -101,8 +107,10 @@ func TestAFloodSharesAPortWithTCP(t *testing.T) {
 	for _, port := range []int{128, 2000} {
 		run := slow(3, 1, port, Conditions{Bulk: true})
 		run.Measure = 8000 * ms
-		if r := do(t, run, RecordedCosts()); goodput(r) < 0.2 || r.BulkLink < 0.35 {
-			t.Errorf("port of %d kB: the flood gets %.2f of the link, and TCP %.2f", port, goodput(r), r.BulkLink)
+		for run.Seed = range uint64(4) {
+			if r := do(t, run, RecordedCosts()); goodput(r) < 0.2 || r.BulkLink < 0.35 {
+				t.Errorf("port of %d kB, seed %d: the flood gets %.2f of the link, and TCP %.2f", port, run.Seed, goodput(r), r.BulkLink)
+			}
 		}
 	}
 }

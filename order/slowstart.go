@@ -1,0 +1,52 @@
+package order
+
+// slowStart raises this processor's data in flight only as the network proves to carry it. On a slow link, the full
+// shares of all senders would overflow the ports for longer than the failure timeout, and before the sequencer has
+// measured anything. Unlike in TCP, silence does not restart it.
+type slowStart struct {
+	initial, window int // datagrams that may be in flight at first, and now
+
+	stable uint64 // own data datagrams that were stable at the last update
+	filled uint64 // own data datagrams that had been sent when the window was last in use; 0 = it never was
+}
+
+const (
+	// leastStart is the least number of datagrams with which all members together begin.
+	leastStart = 256
+	// gigabitDatagram is the time, in ns, that a datagram takes at 1 Gbit/s.
+	gigabitDatagram = 12_000
+)
+
+// newSlowStart begins with a quarter of an equal share, which a small group acknowledges at once.
+func newSlowStart(c *Config) slowStart {
+	n := max(max(c.Window/4, leastStart)/len(c.Members), quietShare)
+	return slowStart{initial: n, window: n}
+}
+
+// update adapts the window after the sender has taken new data.
+func (s *slowStart) update(now int64, sn *sender, w *window) {
+	stable := sn.stableMark.data
+	if s.stable < s.filled {
+		s.window = min(s.window+int(min(stable, s.filled)-s.stable), w.cfg.Window)
+	}
+	s.stable = stable
+	if sn.needsCredit && int(sn.data-stable) >= s.window/2 { // only a window that is in use gets tested (RFC 7661)
+		if s.filled == 0 {
+			s.allowForDistance(w.members)
+		}
+		s.filled = sn.data
+	}
+	if w.isLimited() && s.window > s.initial { // so the next flood begins there, even if the limit has ended
+		s.window = max(s.initial, min(s.window, 2*w.limit.Window/max(w.waiting(now), 1)))
+	}
+}
+
+// allowForDistance skips the round trips that are costly on a long path. It must be called before this processor's
+// data lengthens the queues.
+func (s *slowStart) allowForDistance(members []member) {
+	for i := range members {
+		if trip := members[i].leastTrip.get(); trip != never {
+			s.window = max(s.window, int(min(trip/gigabitDatagram, maxDatagrams))/len(members))
+		}
+	}
+}
