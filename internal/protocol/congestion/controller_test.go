@@ -135,3 +135,15 @@ func TestRandomLossIsForgotten(t *testing.T) {
 		t.Error("loss is tolerated long after the experiment")
 	}
 }
+
+func TestLossThatHasStoppedWasNotRandom(t *testing.T) {
+	c := New(3, testWindow)
+	c.loss.tolerate(0, 0.3)
+	for round := range int64(4) {
+		c.EndRound(round*ms, Round{Nanos: ms, Datagrams: 1000})
+	}
+	c.NoteLoss(2, 200, sampleGaps)
+	if c.EndRound(4*ms, Round{Nanos: ms, Datagrams: 1000}); !c.loss.congested {
+		t.Error("new loss is tolerated")
+	}
+}

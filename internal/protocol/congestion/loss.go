@@ -16,6 +16,7 @@ type lossJudge struct {
 
 	tolerated float64 // share of lost datagrams that counts as random
 	until     int64   // time at which tolerated expires
+	lossless  float64 // datagrams since the last loss
 }
 
 type losses struct{ datagrams, gaps int }
@@ -38,10 +39,17 @@ const (
 func (j *lossJudge) note(member, datagrams, gaps int) {
 	j.losses[member].datagrams += datagrams
 	j.losses[member].gaps += gaps
+	if datagrams > 0 {
+		j.lossless = 0
+	}
 }
 
 // judge takes a round into account, and reports whether loss counts as congestion now.
 func (j *lossJudge) judge(now int64, r Round) bool {
+	if j.lossless*j.tolerated > largeSample/2 {
+		j.tolerated, j.until = 0, 0 // random loss would have gone on, so the experiment has seen late reports of congestion
+	}
+	j.lossless += float64(r.Datagrams)
 	worst := slices.MaxFunc(j.losses, func(a, b losses) int { return a.datagrams - b.datagrams })
 	if worst.gaps == 0 && !j.congested {
 		return false // a sample begins with a loss
