@@ -171,6 +171,7 @@ func TestOneRequestForAllGaps(t *testing.T) {
 func TestSlowPathIsNoLie(t *testing.T) {
 	for seed := range uint64(6) {
 		w := newWorld(t, seed, shape{members: 6, window: 1000, history: 2000})
+		w.nodes[1].s.cfg.FixedWindow = true // so that its data runs far ahead of its acknowledgements
 		w.fault.loss = 0.05
 		w.fault.after = func(from, to int) int64 {
 			if from == 1 && to == 2 {
