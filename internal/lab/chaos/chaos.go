@@ -215,7 +215,7 @@ func (c *cluster) run(ctx context.Context, r *Result) error {
 		fmt.Fprintf(c.o.Out, "%8.3f s  all %d hosts in configuration %v\n", 0.0, c.o.Hosts, c.hosts[1].tail.config)
 		err = c.runFaults(ctx, r)
 	}
-	outside := c.judgeOutside(ctx, r, err == nil)
+	outside := c.judgeOutside(r, err == nil)
 	if ctx.Err() != nil {
 		return cmp.Or(err, context.Cause(ctx))
 	}

@@ -77,15 +77,13 @@ func (o *outside) failed() <-chan struct{} {
 var errOutside = errors.New("the faults ended early")
 
 // judgeOutside stops the clients. If the cluster is healed, they first wait for all that is due.
-func (c *cluster) judgeOutside(ctx context.Context, r *Result, healed bool) error {
+func (c *cluster) judgeOutside(r *Result, healed bool) error {
 	o := &c.outside
 	if o.Clients == nil {
 		return nil
 	}
 	if healed {
-		ctx, cancel := context.WithTimeout(ctx, c.o.Settle)
-		defer cancel()
-		o.Finish(ctx, o.version)
+		o.Finish(o.version, c.o.Settle)
 	}
 	report, err := o.Stop()
 	r.Outside, o.Clients = &report, nil

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"stampede/evs"
@@ -20,6 +21,8 @@ const (
 	burst       = 64                     // largest number of commands that a client sends without a pause
 	burstPause  = 100 * time.Millisecond // mean pause between two bursts of commands of a client
 	backupPause = 5 * time.Second
+	// restoreTimeout only ends what hangs. A backup can have tens of megabytes of log, which a busy machine applies slowly.
+	restoreTimeout = 5 * time.Minute
 	// maxLag is how many commands the clients may be ahead of the slowest follower or result. The events of so many
 	// commands and their alarms fit into KeepBytes, so no follower has a reason for a gap.
 	maxLag = 4096
@@ -42,6 +45,8 @@ type Clients struct {
 	fail    context.CancelCauseFunc
 	finish  chan struct{} // closed when the clients must send their last commands
 	running sync.WaitGroup
+
+	restoring atomic.Bool // whether a backup is being restored
 
 	mu      sync.Mutex
 	judge   judge
@@ -83,9 +88,11 @@ func (c *Clients) locked(f func() error) error {
 func (c *Clients) Failed() <-chan struct{} { return c.ctx.Done() }
 
 // Finish makes the clients send their last commands and take a last backup. It waits until they have seen all that
-// must follow, including the given version, or until ctx ends.
-func (c *Clients) Finish(ctx context.Context, version int) {
+// must follow, including the given version, or until timeout has passed. Restoring a backup is not the service's work,
+// so the timeout begins again after it.
+func (c *Clients) Finish(version int, timeout time.Duration) {
 	close(c.finish)
+	deadline := time.Now().Add(timeout)
 	for ; c.ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
 		c.mu.Lock()
 		missing := c.judge.missing(c.sent, version)
@@ -96,7 +103,9 @@ func (c *Clients) Finish(ctx context.Context, version int) {
 		if missing == "" {
 			return
 		}
-		if ctx.Err() != nil {
+		if c.restoring.Load() {
+			deadline = time.Now().Add(timeout)
+		} else if time.Now().After(deadline) {
 			c.fail(fmt.Errorf("after all faults, %s", missing))
 		}
 	}
@@ -242,6 +251,10 @@ func (c *Clients) takeBackups() error {
 // restore checks a backup, runs it as a service of another name, and returns the record of its last command.
 func (c *Clients) restore(path string) (last record, err error) {
 	const name = "trial"
+	c.restoring.Store(true)
+	defer c.restoring.Store(false)
+	ctx, cancel := context.WithTimeout(c.ctx, restoreTimeout)
+	defer cancel()
 	dir := path + "-restored"
 	f, err := os.Open(path)
 	if err != nil {
@@ -267,13 +280,13 @@ func (c *Clients) restore(path string) (last record, err error) {
 		return last, err
 	}
 	m := NewMachine()
-	r, err := replica.Open(c.ctx, h, m, replica.Options{Name: name, Dir: dir, MaxVersion: MaxVersion, KeepBytes: KeepBytes, Logger: slog.New(slog.DiscardHandler)})
+	r, err := replica.Open(ctx, h, m, replica.Options{Name: name, Dir: dir, MaxVersion: MaxVersion, KeepBytes: KeepBytes, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return last, err
 	}
 	defer r.Close()
-	if err = p.Start(c.ctx); err == nil {
-		err = r.Read(c.ctx, func() { last = m.state.Command })
+	if err = p.Start(ctx); err == nil {
+		err = r.Read(ctx, func() { last = m.state.Command })
 	}
 	return last, err
 }
