@@ -248,6 +248,9 @@ func (w *world) checkMachine(n *node) {
 	}
 	n.handOffs += s.Counters.HandOffs - n.handOffsHere
 	n.handOffsHere = s.Counters.HandOffs
+	if n.set.Spare > 0 && s.Counters.NoMemory > 0 { // the script has given it too little memory to store repairs
+		n.repairLost = w.Now
+	}
 	if w.lied {
 		return
 	}
