@@ -45,6 +45,7 @@ type path struct {
 	heard    int64 // time (ns) at which the last datagram arrived on this path
 	paired   bool  // whether the address is the one that the link is paired with; see pairing.go
 	agreed   bool  // whether the path is paired, and a Hello has shown that the peer uses it, too
+	used     bool  // whether a Hello has ever arrived on this path
 
 	newest       uint64                  // sequence number of the newest Hello on this path; 0 = none in this configuration
 	missed       int                     // number of the peer's Hellos on other paths since the last Hello on this path, at most longAbsent
@@ -64,6 +65,9 @@ type path struct {
 
 // noteHello notes that a Hello has arrived that is newer than all before it on the path.
 func (x *path) noteHello(number uint64) {
+	if !x.used { // the peer sends no Hello on a path until it has confirmed it, so the silence was no fault
+		x.used, x.fault, x.hold, x.goodAt = true, None, 0, 0
+	}
 	if x.newest == 0 || x.fault == Silent { // an outage is not loss
 		x.newest, x.fault = number-1, min(x.fault, Recovering)
 		x.excuseDirected()
