@@ -97,6 +97,15 @@ func TestAbsence(t *testing.T) {
 	}
 }
 
+func TestAbsenceDoesNotCountAPauseOfTheHost(t *testing.T) {
+	var a absence
+	for _, second := range []int64{100, 110, 111, 112} {
+		if warn, _ := a.look(time.Unix(second, 0), "a"); warn != (second == 112) {
+			t.Errorf("at %d s: warning %v", second, warn)
+		}
+	}
+}
+
 // With rare Beacons, a cause must last for several of them.
 func TestAbsenceWaitsForBeacons(t *testing.T) {
 	a := absence{beacon: 3 * time.Second}

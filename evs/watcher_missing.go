@@ -29,15 +29,18 @@ type absence struct {
 
 	cause  string // text that identifies the present problem, such as why processors are missing; empty if there is none
 	since  time.Time
+	looked time.Time
 	warned string // problem that the last warning was about; empty if there was no warning, or the problem is over
 	at     time.Time
 }
 
 // look takes the present cause, and returns whether to warn of it, or whether the last one is over.
 func (a *absence) look(now time.Time, cause string) (warn, over bool) {
-	if cause != a.cause {
+	// After a pause of this host, the cause is stale, and nobody knows whether it has lasted.
+	if cause != a.cause || now.Sub(a.looked) > watchInterval+settleTime {
 		a.cause, a.since = cause, now
 	}
+	a.looked = now
 	switch {
 	case cause == a.warned || now.Sub(a.since) < max(settleTime, settleBeacons*a.beacon, settleJoins*a.join):
 		return false, false

@@ -136,6 +136,11 @@ func (w *world) checkDiagnoses(n *node, problems []member.Problem) {
 	r := &n.diagnosed
 	if r.lastPass != 0 && (n.turn > 0 || r.lastHeldUp > r.lastPass || n.set.Poll && n.set.Think > time.Millisecond) {
 		r.lastHeldUp, r.heldUp = w.Now, r.heldUp+w.Now-r.lastPass
+		if w.Now-r.lastPass > statusTime+int64(time.Second) { // package evs begins to count again after such a pause
+			for _, o := range w.nodes {
+				w.pairRecord(o, n).state = linkState{}
+			}
+		}
 	}
 	for _, p := range problems {
 		claims := diagnosis.Claims(p.What)
