@@ -79,8 +79,8 @@ func (w *watcher) run() {
 	w.mu.Unlock()
 	for w.running.Err() == nil {
 		select {
-		case now := <-ticker.C:
-			w.check(now)
+		case <-ticker.C:
+			w.check(time.Now()) // a tick has the time at which it was due, which hides a pause
 		case <-w.running.Done():
 		}
 	}
