@@ -243,13 +243,13 @@ func (w *world) checkMachine(n *node) {
 		return
 	}
 	if n.session != s {
-		n.earlier, n.session, n.handOffsHere = n.session, s, 0
+		n.earlier, n.session, n.handOffsHere, n.unstored = n.session, s, 0, 0
 		n.installed[s.Tag()] = w.Now
 	}
 	n.handOffs += s.Counters.HandOffs - n.handOffsHere
 	n.handOffsHere = s.Counters.HandOffs
-	if n.set.Spare > 0 && s.Counters.NoMemory > 0 { // the script has given it too little memory to store repairs
-		n.repairLost = w.Now
+	if n.set.Spare > 0 && s.Counters.NoMemory > n.unstored { // the script has given it too little memory to store repairs
+		n.repairLost, n.unstored = w.Now, s.Counters.NoMemory
 	}
 	if w.lied {
 		return

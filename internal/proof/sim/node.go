@@ -38,6 +38,7 @@ type node struct {
 	history         []entry         // configurations entered and labeled messages delivered, across restarts; the script command "begin" empties it
 	labels          map[string]bool // set of the labels of the deliveries in the node's history
 	changes         int             // number of regular configurations that the node has entered, across restarts
+	unstored        uint64          // datagrams of the present configuration for which the node had no memory
 	repairLost      int64           // last time (ns) at which the world lost a Nack of the node, or data for it; 0 if it never has
 	promptSince     int64           // time (ns) at which the node's application last ceased to be slow or stopped; 0 if it never has
 	sendsUntil      int64           // time (ns) of the last message that the script's send commands so far have scheduled for the node

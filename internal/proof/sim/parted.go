@@ -130,7 +130,8 @@ func (w *world) noteLost(from, to *node, kind wire.Kind) {
 }
 
 // lackedRepairs reports whether a processor has given up fetching the datagrams of an old configuration, and the
-// network has lost its requests or their answers at a time or later. Without them it cannot go on with the others.
+// network has lost its requests or their answers, or it had no memory for these, at a time or later.
+// Without them it cannot go on with the others.
 func (n *node) lackedRepairs(since int64) bool {
 	return n.core.Counters.Unfetched > 0 && n.repairLost > max(since, 0)
 }
