@@ -45,7 +45,7 @@ func (s *Session) InheritLimit(now int64, last *Session) {
 // Flow is the state of flow and congestion control.
 type Flow struct {
 	WindowBytes int // data that all senders together may have in flight
-	ShareBytes  int // data that this processor may have in flight
+	ShareBytes  int // this processor's share of the window
 
 	// While senders wait for the network:
 	Bottleneck wire.ProcessorID // member whose path from or to the sequencer has last reduced the window
