@@ -220,7 +220,8 @@ func TestPolledRoundTrips(t *testing.T) {
 		if allocated := end.Mallocs - start.Mallocs; allocated > n/4+periodic && !raceEnabled {
 			return fmt.Errorf("%d allocations in %d round trips", allocated, n)
 		}
-		if sent := after.Order.Sent - before.Order.Sent; sent > n*3/2 { // 2n without early stamps
+		// With the race detector, two calls of Poll can be too far apart to count as spinning.
+		if sent := after.Order.Sent - before.Order.Sent; sent > n*3/2 && !raceEnabled { // 2n without early stamps
 			return fmt.Errorf("the sequencer has sent %d datagrams for %d replies", sent, n)
 		}
 		a, b := &after.Loop, &before.Loop
