@@ -2,7 +2,7 @@ package order
 
 // slowStart raises this processor's data in flight only as the network proves to carry it. On a slow link, the full
 // shares of all senders would overflow the ports for longer than the failure timeout, and before the sequencer has
-// measured anything. Unlike in TCP, silence does not restart it.
+// measured anything. Unlike in TCP, it does not restart after an idle period.
 type slowStart struct {
 	initial, window int // datagrams that may be in flight at first, and now
 
@@ -36,13 +36,13 @@ func (s *slowStart) update(now int64, sn *sender, w *window) {
 		}
 		s.filled = sn.data
 	}
-	if w.isLimited() && s.window > s.initial { // so the next flood begins there, even if the limit has ended
+	if w.isLimited() && s.window > s.initial { // remember the congestion beyond the expiry of the sequencer's limit
 		s.window = max(s.initial, min(s.window, 2*w.limit.Window/max(w.waiting(now), 1)))
 	}
 }
 
-// allowForDistance skips the round trips that are costly on a long path. It must be called before this processor's
-// data lengthens the queues.
+// allowForDistance raises the window to this processor's part of the bandwidth-delay product at 1 Gbit/s, because slow
+// start takes long on a long path. It must be called before this processor's data lengthens the round trips.
 func (s *slowStart) allowForDistance(members []member) {
 	for i := range members {
 		if trip := members[i].leastTrip.get(); trip != never {

@@ -45,8 +45,9 @@ func (r *Replica) NewStream() *Stream {
 
 // Send copies a command, and returns its number: 1, 2, 3, and so on. It does not wait for the network. It blocks while
 // Window results were not received, or 16 MiB of commands are unanswered. If results are long, accepted commands wait
-// at this replica: while those under way are likely to have 16 MiB of results, or 16 MiB wait for Receive. The latter
-// does not apply while 16 MiB of commands are unanswered, or Send could block for ever; then only Window limits results.
+// at this replica: while those under way are likely to have 16 MiB of results, or 16 MiB wait for Receive. To avoid a
+// deadlock, unreceived results hold no commands back while Send is blocked by 16 MiB of unanswered commands. So up to
+// Window results of any size can wait for Receive.
 //
 // If it returns an error, the command has no effect and uses no number. ErrTooLarge and the error of ctx leave the
 // Stream as it is. After any other, the Stream has ended.

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Ports without a reaction time wake each other without any time passing. With -race, this also shows that they do so
-// without timers; see Port.due.
+// Ports without a reaction time wake each other without any time passing. With -race, this test would sometimes
+// crash if they used timers for that; see Port.due.
 func TestWakeAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var hub Hub
