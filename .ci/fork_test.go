@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // root leads from this package's directory, where its tests run, to the module's.
@@ -17,7 +17,7 @@ func TestFork(t *testing.T) {
 	run(t, root, "git", "clone", "-q", ".", fork)
 	run(t, fork, "make", "module", "MODULE=example.com/owner/stampede")
 	vetModules(t, fork, append([]string{"."}, nested...))
-	run(t, fork, "go", "test", "-count=1", "./internal/proof/archtest")
+	run(t, fork, "go", "test", "-count=1", "./internal/suites/archtest")
 }
 
 // run runs a command in a directory, and returns its standard output without the last newline.

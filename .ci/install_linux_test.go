@@ -10,8 +10,8 @@ import (
 	"sync"
 	"testing"
 
-	"stampede/internal/proof/container"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/container"
+	"stampede/internal/testkit/testenv"
 )
 
 // A site is three machines without Go, whose working directory holds the packages.

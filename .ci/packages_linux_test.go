@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // released returns a directory with those files of make release that are for this machine's architecture. The variable DIST

@@ -16,13 +16,13 @@ import (
 	"testing"
 	"time"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // apart are groups of packages whose tests fail if floods or spinning take the CPUs. Each group runs by itself.
 var apart = [][]string{
 	{"sock"}, // it counts system calls, and also floods and spins
-	{"evs/corosync", "internal/proof/pacemaker", "internal/proof/differential", "internal/proof/networks"},
+	{"evs/corosync", "internal/suites/pacemaker", "internal/suites/differential", "internal/suites/networks"},
 }
 
 // slowest are the other packages that start first, so that none of them runs alone at the end.

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // TestREADME pastes the commands of the README and the first steps into a shell, as an ordinary user in an empty directory.

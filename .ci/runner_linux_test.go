@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // TestSample has a subtest of each kind, for TestRunnerRunsEachTestOnce.

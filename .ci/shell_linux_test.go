@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"stampede/internal/proof/container"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/container"
+	"stampede/internal/testkit/testenv"
 )
 
 func TestMain(m *testing.M) { os.Exit(testenv.Run(m)) }

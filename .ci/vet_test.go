@@ -17,12 +17,12 @@ import (
 	"golang.org/x/tools/go/analysis/suite/vet"
 	"golang.org/x/tools/go/packages"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // portable are the packages that build on Windows.
-var portable = []string{"./wire", "./perf", "./batch", "./order", "./internal/protocol/member", "./internal/daemon/ipc",
-	"./internal/daemon/ipcio", "./sock", "./evs", "./internal/daemon", "./internal/replication/journal", "./evs/replica"}
+var portable = []string{"./wire", "./perf", "./batch", "./order", "./internal/protocol/member", "./internal/ipc",
+	"./internal/ipc/ipcio", "./sock", "./evs", "./internal/daemon", "./internal/replication/journal", "./evs/replica"}
 
 // The module passes go vet for other systems and build tags.
 func TestVetForOtherSystems(t *testing.T) {

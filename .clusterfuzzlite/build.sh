@@ -19,6 +19,6 @@ target wire FuzzBatch
 target wire/layout FuzzRead wire/testdata/fuzz/FuzzCheck
 target fuzz FuzzProcessor
 target internal/protocol/groups FuzzTable
-target internal/daemon/ipc FuzzRecords
+target internal/ipc FuzzRecords
 target internal/keyfile FuzzParse
 target internal/replication/port FuzzFrames

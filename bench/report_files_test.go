@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // No file of an earlier bench can be taken for a result, and none is destroyed.

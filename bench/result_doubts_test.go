@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // pacedResult is a run of 2 s in which three hosts are to send 1000 messages/s each. They do, with a latency of 1 ms at

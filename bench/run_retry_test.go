@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"stampede/evs"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // A crash that causes two changes is not tried again. Its order is checked, and its gap counts.

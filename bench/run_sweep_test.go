@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // modelled returns the results of a plan for a system that carries capacity messages/s of each sender. Its p99 is that

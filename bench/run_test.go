@@ -19,7 +19,7 @@ import (
 	"stampede/evs"
 	"stampede/internal/lab"
 	"stampede/internal/lab/hosts"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // short is a run of some hundred messages.

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"stampede/evs"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // deliverer compiles the check of the load client in C.

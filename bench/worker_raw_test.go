@@ -11,7 +11,7 @@ import (
 
 	"stampede/batch"
 	"stampede/evs"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 	"stampede/sock"
 )
 

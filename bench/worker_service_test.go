@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // Real replicas, each on a processor of its own, over the loopback interface.

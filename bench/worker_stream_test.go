@@ -3,7 +3,7 @@ package bench
 import (
 	"testing"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 func TestEveryCommandOfAStreamIsAnswered(t *testing.T) {

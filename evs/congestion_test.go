@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/proof/bubble"
-	"stampede/internal/proof/hub"
+	"stampede/internal/sim/hub"
+	"stampede/internal/testkit/bubble"
 )
 
 // floodSlowPort lets the first of three processors flood for a second, and on until the test ends. The port of the last

@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"stampede/internal/daemon/ipc"
-	"stampede/internal/daemon/ipcclient"
-	"stampede/internal/daemon/ipcio"
+	"stampede/internal/ipc"
+	"stampede/internal/ipc/ipcclient"
+	"stampede/internal/ipc/ipcio"
 )
 
 // DefaultSocket is the socket of the daemon that serves all users of a machine.

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"sync/atomic"
 
-	"stampede/internal/daemon/ipc"
-	"stampede/internal/daemon/ipcclient"
+	"stampede/internal/ipc"
+	"stampede/internal/ipc/ipcclient"
 	"stampede/wire"
 )
 

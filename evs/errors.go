@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"stampede/internal/daemon/ipcclient"
+	"stampede/internal/ipc/ipcclient"
 	"stampede/sock"
 )
 

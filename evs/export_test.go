@@ -5,7 +5,7 @@ package evs
 import (
 	"context"
 
-	"stampede/internal/daemon/ipcclient"
+	"stampede/internal/ipc/ipcclient"
 	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/groups"
 	"stampede/internal/protocol/member"
@@ -15,7 +15,7 @@ import (
 
 // The tests in package evs_test use processors as programs do. A file there that needs more of
 // them finds it here, and has the build constraint !exported. The others must work with later
-// versions, too: package internal/proof/compat runs them.
+// versions, too: package internal/suites/compat runs them.
 
 const (
 	DefaultMaxMessage = core.DefaultMaxMessage

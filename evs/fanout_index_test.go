@@ -11,7 +11,7 @@ import (
 
 	"stampede/evs"
 	"stampede/evs/evstest"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // crowdedProcessor has so many idle handles that it uses its index of groups.

@@ -3,7 +3,7 @@ package evs
 import (
 	"sync/atomic"
 
-	"stampede/internal/daemon/ipc"
+	"stampede/internal/ipc"
 	"stampede/internal/spin"
 	"stampede/order"
 	"stampede/wire"

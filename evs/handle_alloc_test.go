@@ -15,7 +15,7 @@ import (
 	"stampede/batch"
 	"stampede/evs"
 	"stampede/internal/keyfile"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // TestNoAllocations: sending and receiving a message allocates nothing, in any form; only

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/proof/hub"
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/sim/hub"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 // TestMoreMembersThanExpected: a configuration of more members than memory was

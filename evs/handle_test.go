@@ -14,7 +14,7 @@ import (
 
 	"stampede/batch"
 	"stampede/evs"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // TestAgreedOrder: all members of a cluster deliver the messages of all, their

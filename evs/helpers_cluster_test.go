@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/proof/bubble"
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/bubble"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 func TestMain(m *testing.M) { os.Exit(testenv.RunWithBallast(m)) }

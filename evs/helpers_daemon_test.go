@@ -9,7 +9,7 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/daemon"
-	"stampede/internal/proof/bubble"
+	"stampede/internal/testkit/bubble"
 )
 
 func init() {

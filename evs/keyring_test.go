@@ -20,8 +20,8 @@ import (
 	"stampede/evs"
 	"stampede/evs/evstest"
 	"stampede/internal/keyfile"
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 	"stampede/wire"
 )
 

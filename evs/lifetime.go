@@ -5,7 +5,7 @@ import (
 	"net"
 	"sync/atomic"
 
-	"stampede/internal/daemon/ipcclient"
+	"stampede/internal/ipc/ipcclient"
 )
 
 // lifetime is how far a processor has come between New and its end. Any goroutine may use it.

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"stampede/internal/daemon/ipcio"
+	"stampede/internal/ipc/ipcio"
 	"stampede/internal/protocol/groups"
 )
 

@@ -3,7 +3,7 @@ package evs
 import (
 	"sync"
 
-	"stampede/internal/daemon/ipcio"
+	"stampede/internal/ipc/ipcio"
 	"stampede/order"
 	"stampede/perf"
 	"stampede/wire"

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"stampede/batch"
-	"stampede/internal/daemon/ipcclient"
+	"stampede/internal/ipc/ipcclient"
 	"stampede/order"
 )
 

@@ -18,7 +18,7 @@ import (
 	"stampede/evs"
 	"stampede/evs/evstest"
 	"stampede/evs/replica"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // longestHoldUp is the bound that docs/promises.md gives for a sender's wait.

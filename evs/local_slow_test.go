@@ -16,7 +16,7 @@ import (
 	"stampede/batch"
 	"stampede/evs"
 	"stampede/evs/evstest"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 var news = evs.GroupNamed("news")

@@ -11,8 +11,8 @@ import (
 	"stampede/batch"
 	"stampede/evs"
 	"stampede/internal/lab"
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 	"stampede/wire"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // eventfds returns how many eventfd descriptors the process has.

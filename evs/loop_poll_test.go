@@ -16,7 +16,7 @@ import (
 
 	"stampede/evs"
 	"stampede/evs/evstest"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // pollUntil polls until f returns true. f gets the messages of each call, often none.

@@ -8,9 +8,9 @@ import (
 
 	"stampede/batch"
 	"stampede/evs"
-	"stampede/internal/proof/bubble"
-	"stampede/internal/proof/hub"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/sim/hub"
+	"stampede/internal/testkit/bubble"
+	"stampede/internal/testkit/testenv"
 )
 
 // badCard is a network that loses what it would send as frames, or only the trains among that.

@@ -7,9 +7,9 @@ import (
 	"strconv"
 	"testing"
 
-	"stampede/internal/proof/bubble"
-	"stampede/internal/proof/testenv"
 	"stampede/internal/protocol/groups"
+	"stampede/internal/testkit/bubble"
+	"stampede/internal/testkit/testenv"
 	"stampede/sock"
 	"stampede/wire"
 )

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // A 32-bit program has 2 to 4 GB of addresses. One processor takes less than 100 MB of them.

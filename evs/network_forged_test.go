@@ -20,8 +20,8 @@ import (
 	"stampede/batch"
 	"stampede/evs"
 	"stampede/internal/keyfile"
-	"stampede/internal/proof/testenv"
 	"stampede/internal/protocol/seal"
+	"stampede/internal/testkit/testenv"
 	"stampede/wire"
 )
 

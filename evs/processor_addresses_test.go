@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"stampede/evs"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // Every member finds every other where that one's datagrams come from, and

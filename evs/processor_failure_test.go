@@ -10,8 +10,8 @@ import (
 
 	"stampede/batch"
 	"stampede/evs"
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 	"stampede/sock"
 )
 

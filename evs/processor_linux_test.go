@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stampede/evs"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // ofThread is what the calling thread may run on.

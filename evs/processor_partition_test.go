@@ -14,9 +14,9 @@ import (
 
 	"stampede/batch"
 	"stampede/evs"
-	"stampede/internal/proof/bubble"
-	"stampede/internal/proof/hub"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/sim/hub"
+	"stampede/internal/testkit/bubble"
+	"stampede/internal/testkit/testenv"
 )
 
 // testHub is a network in memory, whose processors can be kept from hearing each other.

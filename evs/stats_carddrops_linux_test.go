@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"stampede/evs"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // What the queue of the network card drops is in the counters, from New on.

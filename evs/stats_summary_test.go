@@ -9,7 +9,7 @@ import (
 
 	"stampede/evs"
 	"stampede/evs/evstest"
-	"stampede/internal/proof/rig"
+	"stampede/internal/testkit/rig"
 )
 
 func TestSummary(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // TestHistograms: after an exchange the loop's histograms agree with what the

@@ -14,7 +14,7 @@ import (
 	"time"
 	"unsafe"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // A program stops the world again and again while another goroutine enters system calls that return only

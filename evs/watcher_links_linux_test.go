@@ -17,8 +17,8 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/lab"
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 // linkRun is a way to run processors with two links.

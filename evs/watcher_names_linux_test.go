@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // twoNetworks gives the calling goroutine a host with the cluster's network on near, and the default route on far.

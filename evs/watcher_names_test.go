@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 // nameServer knows the names that end in ".test" (RFC 6761).

@@ -5,7 +5,7 @@ import (
 	"runtime"
 	"testing"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 	"stampede/wire"
 )
 

@@ -7,8 +7,8 @@ import (
 	"regexp"
 	"testing"
 
-	"stampede/internal/proof/testenv"
 	"stampede/internal/protocol/core"
+	"stampede/internal/testkit/testenv"
 	"stampede/wire"
 )
 

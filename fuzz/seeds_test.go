@@ -16,7 +16,7 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 	"stampede/wire"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"stampede/batch"
-	"stampede/internal/proof/sim/agenda"
+	"stampede/internal/sim/agenda"
 	"stampede/wire"
 )
 

@@ -3,7 +3,7 @@ package order
 import (
 	"testing"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 	"stampede/wire"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"stampede/batch"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 	"stampede/wire"
 )
 

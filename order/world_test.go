@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"stampede/batch"
-	"stampede/internal/proof/sim/agenda"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/sim/agenda"
+	"stampede/internal/testkit/testenv"
 	"stampede/wire"
 )
 

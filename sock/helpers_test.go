@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"stampede/batch"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 func TestMain(m *testing.M) {

@@ -12,8 +12,8 @@ import (
 
 	"stampede/internal/kernel/netif"
 	"stampede/internal/lab"
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 // awaitCarrier waits until the kernel reports the carrier of a new interface, which may take seconds.

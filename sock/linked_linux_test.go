@@ -18,8 +18,8 @@ import (
 
 	"stampede/batch"
 	"stampede/internal/lab"
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 var secondHome = netip.MustParseAddrPort("127.0.1.1:0")

@@ -14,7 +14,7 @@ import (
 
 	"stampede/internal/kernel/poll"
 	"stampede/internal/lab"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // noEpollParams is a kernel before Linux 6.9.

@@ -14,7 +14,7 @@ import (
 
 	"stampede/internal/kernel/packet"
 	"stampede/internal/lab"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 const (

@@ -15,8 +15,8 @@ import (
 
 	"stampede/batch"
 	"stampede/internal/lab"
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 var rawGroup = netip.MustParseAddrPort("239.255.77.1:7400")

@@ -18,7 +18,7 @@ import (
 	"stampede/internal/kernel/packet"
 	"stampede/internal/kernel/poll"
 	"stampede/internal/lab"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // ringAt opens a Ring socket on a host, and returns its system calls.

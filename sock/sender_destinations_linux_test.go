@@ -12,8 +12,8 @@ import (
 
 	"stampede/batch"
 	"stampede/internal/lab"
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 // usersBuffer is the largest send buffer of an unprivileged process on most kernels.

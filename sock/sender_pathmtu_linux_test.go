@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // The second host is a router, whose other link has an MTU of 1280.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"stampede/batch"
-	"stampede/internal/proof/rig"
+	"stampede/internal/testkit/rig"
 )
 
 func newArena(t testing.TB, chunks int) *batch.Arena {

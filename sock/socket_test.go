@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"stampede/batch"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // way is a combination of settings for a socket.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"stampede/batch"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 func TestTimestampsTellTheArrivalAndNotTheRead(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"testing"
 
-	"stampede/internal/proof/boundary"
+	"stampede/internal/testkit/boundary"
 	"stampede/wire"
 	"stampede/wire/layout"
 )

@@ -11,7 +11,7 @@ import (
 	"github.com/klauspost/compress/s2"
 	"github.com/klauspost/compress/zstd"
 
-	"stampede/internal/proof/boundary"
+	"stampede/internal/testkit/boundary"
 )
 
 // These are for FuzzFields, which needs package layout and so cannot be in this package.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"stampede/internal/lab/hosts"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 func TestWhatIsMissingIsNamed(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 
 	"golang.zx2c4.com/wireguard/conn"
 
-	"stampede/internal/proof/udpcost"
+	"stampede/internal/suites/udpcost"
 )
 
 var wireguard = udpcost.Way{Name: "wireguard-go", Open: open}

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 func TestBenchOnLimitedLinks(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"stampede/internal/lab"
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 // site is three hosts of a lab that are reached by ssh, and a fourth one from which they are.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 // slurmConf is for a cluster on one machine: %[1]s is a directory for its files, %[2]s the name of this machine, which runs the

@@ -19,7 +19,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"stampede/bench"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // brief makes a run short: some thousand messages.

@@ -13,8 +13,8 @@ import (
 	"stampede/internal/diagnose/doctor"
 	"stampede/internal/diagnose/reach"
 	"stampede/internal/lab"
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 // reached is the output of check --reach --json.

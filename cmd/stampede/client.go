@@ -20,7 +20,7 @@ import (
 	"stampede/evs"
 	"stampede/internal/daemon"
 	"stampede/internal/daemon/console"
-	"stampede/internal/daemon/ipcio"
+	"stampede/internal/ipc/ipcio"
 	"stampede/internal/text/printable"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/daemon"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // TestKeys changes the key of three daemons as docs/daemon.md says it.

@@ -24,7 +24,7 @@ import (
 	"stampede/internal/corosync/votes"
 	"stampede/internal/daemon"
 	"stampede/internal/daemon/conf"
-	"stampede/internal/daemon/ipcio"
+	"stampede/internal/ipc/ipcio"
 	"stampede/internal/logqueue"
 	"stampede/internal/text/printable"
 )

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"stampede/internal/daemon/conf"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 func TestCorosyncConfMarksAsKnetUnlessToldOtherwise(t *testing.T) {

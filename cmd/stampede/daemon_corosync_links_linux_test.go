@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // A daemon starts with such a link, and keeps it through reloads. Once it is removed, no reload adds it again.

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // Host 1 admits host 2 by a reload, and removes it by another one while it runs.

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"stampede/internal/daemon/conf"
-	"stampede/internal/daemon/ipcio"
+	"stampede/internal/ipc/ipcio"
 	"stampede/internal/text/printable"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"stampede/evs"
-	"stampede/internal/proof/rig"
+	"stampede/internal/testkit/rig"
 )
 
 // A user can try Stampede with three commands and no settings.

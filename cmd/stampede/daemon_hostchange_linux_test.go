@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"stampede/internal/lab"
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 // startIn runs a daemon on a host of a lab.

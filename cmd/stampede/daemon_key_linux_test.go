@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"stampede/internal/keyfile"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // A key that cannot be used is refused by all verbs that need it, in one line that names the

@@ -21,8 +21,8 @@ import (
 	"stampede/internal/diagnose/doctor"
 	"stampede/internal/keyfile"
 	"stampede/internal/lab"
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 // linked is a lab of three hosts with two links. Hosts and links are numbered from 1.

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // manager receives what a service tells its manager.

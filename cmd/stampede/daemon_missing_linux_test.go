@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"stampede/internal/lab"
-	"stampede/internal/proof/rig"
+	"stampede/internal/testkit/rig"
 )
 
 // TestWarningsOfMissingMembers: each of two daemons that do not find each other warns, and names

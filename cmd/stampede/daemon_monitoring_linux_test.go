@@ -20,8 +20,8 @@ import (
 	"stampede/evs"
 	"stampede/evs/replica"
 	"stampede/internal/daemon"
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 const monitoring = "../../examples/prometheus/"

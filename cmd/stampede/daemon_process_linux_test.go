@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // startAsCorosync starts a daemon with a corosync.conf, through a command if there is one, and returns its folder in /proc.

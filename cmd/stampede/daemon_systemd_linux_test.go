@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // serviceFile is the configuration of a service, one of two daemons. Its detect is longer

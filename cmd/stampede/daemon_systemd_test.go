@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"stampede/internal/daemon/conf"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 const unitDir = "../../examples/systemd"

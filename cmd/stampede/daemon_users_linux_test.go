@@ -15,7 +15,7 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/daemon"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // TestCrowdOfAnotherUser: 1,000 programs of one user join a busy group and never read. A program of

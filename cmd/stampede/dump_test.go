@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 const sampleCapture = "../../wire/wireshark/sample.pcap"

@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"stampede/internal/diagnose/capture"
+	"stampede/internal/fuzzer"
 	"stampede/internal/keyfile"
-	"stampede/internal/proof/fuzzer"
 	"stampede/internal/text/outfile"
 	"stampede/internal/text/printable"
 )

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 func TestFuzzRefusesOtherAddresses(t *testing.T) {

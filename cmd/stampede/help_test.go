@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"stampede/internal/proof/doctest"
+	"stampede/internal/testkit/doctest"
 	"stampede/internal/text/printable"
 )
 

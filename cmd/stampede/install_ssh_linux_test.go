@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/proof/container"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/container"
+	"stampede/internal/testkit/testenv"
 )
 
 // TestInstallBySSH runs examples/ssh/install.sh on the first of three machines, which have a systemd and an sshd of their own.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"stampede/internal/keyfile"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 func TestKeygen(t *testing.T) {

@@ -15,8 +15,8 @@ import (
 	"testing"
 
 	"stampede/bench"
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 // long is a program that benches until something ends it.

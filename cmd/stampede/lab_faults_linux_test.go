@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"stampede/internal/lab/chaos"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // wantCleanDrill checks that all came together again and kept their promises,

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"stampede/internal/lab"
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 func needLab(t *testing.T) {

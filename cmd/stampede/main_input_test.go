@@ -8,7 +8,7 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/daemon"
-	"stampede/internal/proof/rig"
+	"stampede/internal/testkit/rig"
 )
 
 // Texts of others cannot give commands to a terminal, nor look like lines of this program.

@@ -4,8 +4,8 @@ import (
 	"os/exec"
 	"testing"
 
-	"stampede/internal/proof/container"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/container"
+	"stampede/internal/testkit/testenv"
 )
 
 // machine is a container with this host's programs, in which the test binary acts as the program.

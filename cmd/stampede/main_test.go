@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"stampede/internal/lab"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // asProgram names the variable that makes this test binary behave as the program. bench

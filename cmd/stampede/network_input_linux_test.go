@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 // fakeLogin returns a value for --launch that reaches no host, but notes its name and then runs a

@@ -10,8 +10,8 @@ import (
 
 	"stampede/internal/diagnose/fabric"
 	"stampede/internal/lab"
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 // networkLab returns a lab of four hosts, and the arguments that name them.

@@ -11,11 +11,11 @@ import (
 	"strings"
 	"testing"
 
+	"stampede/internal/check/verify"
 	"stampede/internal/daemon/conf"
 	"stampede/internal/lab"
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
-	"stampede/internal/proof/verify"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 // nodes are the processes of a cluster.

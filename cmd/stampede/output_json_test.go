@@ -21,8 +21,8 @@ import (
 	"stampede/internal/daemon/conf"
 	"stampede/internal/daemon/console"
 	"stampede/internal/diagnose/doctor"
-	"stampede/internal/proof/doctest"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/doctest"
+	"stampede/internal/testkit/testenv"
 )
 
 // jsonObject is a type that has a section in docs/cli.md.

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"stampede/internal/daemon"
-	"stampede/internal/proof/rig"
+	"stampede/internal/testkit/rig"
 )
 
 // A daemon gets the sequencer when a voter connects to it.

@@ -19,9 +19,9 @@ import (
 	"stampede/evs"
 	"stampede/evs/replica"
 	"stampede/internal/daemon"
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
 	"stampede/internal/replication"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 // counter is a machine that counts commands.

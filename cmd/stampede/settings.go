@@ -11,7 +11,7 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/daemon/conf"
-	"stampede/internal/daemon/ipcio"
+	"stampede/internal/ipc/ipcio"
 )
 
 // systemFile is the configuration file of a daemon if no other is named.

@@ -9,7 +9,7 @@ import (
 
 	"stampede/internal/daemon/conf"
 	"stampede/internal/keyfile"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // configFile writes a stampede.toml.

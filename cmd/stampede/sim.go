@@ -18,8 +18,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"stampede/internal/proof/sim"
-	"stampede/internal/proof/trace"
+	"stampede/internal/check/trace"
+	"stampede/internal/sim"
 	"stampede/internal/text/input"
 	"stampede/internal/text/outfile"
 	"stampede/wire"
@@ -61,7 +61,7 @@ The exit status is 1 if a world failed.`,
 		Example: `  stampede sim --seeds 10000
   stampede sim --seeds 1 --seed 4711 --verbose
   stampede sim --link-faults --seeds 20000
-  stampede sim internal/proof/sim/scenarios/*.sim
+  stampede sim internal/sim/scenarios/*.sim
   stampede sim --throughput --hosts 3,10
   stampede sim --throughput --hosts 64 --rate 0 --crash`,
 		RunE: f.run,

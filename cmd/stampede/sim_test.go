@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/proof/sim"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/sim"
+	"stampede/internal/testkit/testenv"
 )
 
 func TestSimRunsRandomWorlds(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"stampede/bench"
-	"stampede/internal/proof/sim/throughput"
+	"stampede/internal/sim/throughput"
 	"stampede/internal/text/input"
 	"stampede/internal/text/spelling"
 	"stampede/internal/text/table"

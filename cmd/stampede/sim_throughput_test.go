@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/proof/sim/throughput"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/sim/throughput"
+	"stampede/internal/testkit/testenv"
 )
 
 func TestThroughputIsComputed(t *testing.T) {

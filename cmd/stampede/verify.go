@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"stampede/internal/proof/verify"
+	"stampede/internal/check/verify"
 )
 
 const (

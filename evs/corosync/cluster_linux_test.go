@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"stampede/internal/lab"
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 // shape describes a cluster.

@@ -3,8 +3,8 @@ package corosync
 import (
 	"testing"
 
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 // suites gives the cluster that each suite of the conformance test needs.

@@ -4,8 +4,8 @@ import (
 	"flag"
 	"testing"
 
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 var (

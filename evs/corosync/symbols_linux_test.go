@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 const cmapTypes = "int8 uint8 int16 uint16 int32 uint32 int64 uint64 float double string"

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"stampede/evs/engine"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 var key = bytes.Repeat([]byte{7}, 32)

@@ -10,7 +10,7 @@ import (
 	"stampede/batch"
 	"stampede/evs"
 	"stampede/evs/engine"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 	"stampede/sock"
 )
 

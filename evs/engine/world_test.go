@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"stampede/evs/engine"
-	"stampede/internal/proof/sim/agenda"
-	"stampede/internal/proof/trace"
-	"stampede/internal/proof/verify"
+	"stampede/internal/check/trace"
+	"stampede/internal/check/verify"
+	"stampede/internal/sim/agenda"
 )
 
 // world is a cluster in virtual time that uses only the exported API. It steps a processor only at

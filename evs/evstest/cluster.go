@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/proof/hub"
+	"stampede/internal/sim/hub"
 )
 
 // Cluster is a network in memory and the processors on it. Its methods end the test if they are

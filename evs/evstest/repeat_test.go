@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // record is what happens in a run: every datagram, and every event that a program receives.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 // build is one way to compile the library and the test programs.

@@ -11,8 +11,8 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/daemon"
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 // smallQueue limits the events that wait in the daemon, so that a test notices if the

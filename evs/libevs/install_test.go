@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"stampede/internal/daemon"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // install installs the library in dir, as a packager would, and returns the prefix.

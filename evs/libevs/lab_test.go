@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 // A program that uses the installed library keeps every promise under the lab's faults.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"stampede/internal/daemon"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // old are the compiler's flags for programs of Corosync's time.

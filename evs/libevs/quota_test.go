@@ -6,7 +6,7 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 func TestSpinningUnderALowCPUQuotaGetsOneWarning(t *testing.T) {

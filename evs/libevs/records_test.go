@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"stampede/internal/proof/trace"
+	"stampede/internal/check/trace"
 )
 
 // section has the messages that a program received in one configuration.

@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"stampede/evs"
+	"stampede/internal/check/trace"
 	"stampede/internal/daemon"
-	"stampede/internal/proof/testenv"
-	"stampede/internal/proof/trace"
+	"stampede/internal/testkit/testenv"
 )
 
 // talk is a process of examples/talk.c, which uses only Corosync's interface and prints the

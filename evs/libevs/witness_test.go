@@ -13,9 +13,9 @@ import (
 	"syscall"
 	"testing"
 
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
-	"stampede/internal/proof/trace"
+	"stampede/internal/check/trace"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 // witness is a process of examples/witness.c. It writes its trace to a pipe. The test keeps the

@@ -17,7 +17,7 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/daemon"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // TestMain also is the daemon and the replicas that the tests in Python start, stop and kill.

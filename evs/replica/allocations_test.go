@@ -7,7 +7,7 @@ import (
 
 	"stampede/evs"
 	"stampede/evs/replica"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // The simulated network allocates, so this test needs real sockets. It counts for both replicas together. The race

@@ -13,7 +13,7 @@ import (
 
 	"stampede/evs"
 	"stampede/evs/replica"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 func TestMain(m *testing.M) { os.Exit(testenv.Run(m)) }

@@ -17,7 +17,7 @@ import (
 	"stampede/evs/evstest"
 	"stampede/evs/replica"
 	"stampede/evs/replica/client"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // mayOverlap is the table "What can run together" of docs/services.md.

@@ -14,7 +14,7 @@ import (
 	"stampede/evs"
 	"stampede/evs/evstest"
 	"stampede/evs/replica"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // byteCount is a machine that counts the bytes of its commands.

@@ -12,7 +12,7 @@ import (
 	"stampede/evs"
 	"stampede/evs/evstest"
 	"stampede/evs/replica"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // Every replica takes commands, and reads what others have answered.

@@ -22,7 +22,7 @@ import (
 	"stampede/evs/evstest"
 	"stampede/evs/replica"
 	"stampede/evs/replica/client"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // guestbook answers each command with the identity of its sender, and records the ends of sessions. The command "long"

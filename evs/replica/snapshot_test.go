@@ -19,8 +19,8 @@ import (
 	"stampede/evs"
 	"stampede/evs/evstest"
 	"stampede/evs/replica"
-	"stampede/internal/proof/testenv"
 	"stampede/internal/replication"
+	"stampede/internal/testkit/testenv"
 )
 
 // smallLogs makes replicas take snapshots early, and keep no entries before them.

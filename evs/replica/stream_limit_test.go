@@ -10,7 +10,7 @@ import (
 
 	"stampede/evs/evstest"
 	"stampede/evs/replica"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // padding returns a Machine whose results are its commands, padded to 64 KiB. An empty command has a short result.

@@ -18,7 +18,7 @@ import (
 	"stampede/evs"
 	"stampede/evs/evstest"
 	"stampede/evs/replica"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // openVoters opens a voter in memory for each Machine, and waits until all answer.

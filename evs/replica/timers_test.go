@@ -15,7 +15,7 @@ import (
 
 	"stampede/evs/evstest"
 	"stampede/evs/replica"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // leases gives each client a lease of ten seconds, which each of its commands renews.

@@ -14,8 +14,8 @@ import (
 	"testing"
 
 	"stampede/internal/lab"
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 // container is a container of the image that `make release` builds.

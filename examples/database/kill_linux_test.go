@@ -22,7 +22,7 @@ import (
 
 	"stampede/evs/replica/client"
 	"stampede/internal/lab"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 var kills = flag.Int("kills", 5, "how many times each test kills one replica or all")

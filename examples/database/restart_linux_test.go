@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"stampede/evs/replica/client"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // BenchmarkRestart loads a single voter by commands. Then it kills it just after a command, and measures the time from

@@ -12,7 +12,7 @@ import (
 	"stampede/evs/evstest"
 	"stampede/evs/replica"
 	"stampede/evs/replica/client"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 func TestMain(m *testing.M) {

@@ -19,7 +19,7 @@ import (
 	"stampede/evs/evstest"
 	"stampede/evs/replica"
 	"stampede/evs/replica/client"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // cluster is three replicas in simulated time.

@@ -19,7 +19,7 @@ import (
 	"stampede/evs/replica"
 	"stampede/evs/replica/client"
 	"stampede/internal/lab/hosts"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // TestMain makes the test's program the command itself if a test starts it as such.

@@ -13,7 +13,7 @@ import (
 
 	"stampede/evs"
 	"stampede/evs/replica"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // open returns a server with a replica in memory, and its address. Only processor 1 is there.

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"stampede/internal/proof/rig"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 // TestMain makes the test's program the command itself if a test starts it as such.

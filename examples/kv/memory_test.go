@@ -10,7 +10,7 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 func TestLowestLimitOfTheCgroupsCounts(t *testing.T) {

@@ -18,8 +18,8 @@ import (
 
 	"stampede/evs"
 	"stampede/evs/replica"
-	"stampede/internal/proof/doctest"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/doctest"
+	"stampede/internal/testkit/testenv"
 )
 
 // hold waits for the lock at url and calls work with its token. If the lock is lost, ctx ends before anybody else has it.

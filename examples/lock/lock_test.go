@@ -17,7 +17,7 @@ import (
 	"stampede/evs"
 	"stampede/evs/evstest"
 	"stampede/evs/replica"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // Two replicas apply the same random commands. One of them is often restored from a snapshot of the other.

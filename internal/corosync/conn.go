@@ -6,7 +6,7 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/corosync/abi"
-	"stampede/internal/daemon/ipc"
+	"stampede/internal/ipc"
 )
 
 // Conn is the connection of a library. Call, Groups and Close must not run at the same time.

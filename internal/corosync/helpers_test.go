@@ -14,7 +14,7 @@ import (
 	"stampede/evs/evstest"
 	"stampede/internal/corosync/abi"
 	"stampede/internal/corosync/cmap"
-	"stampede/internal/daemon/ipc"
+	"stampede/internal/ipc"
 	"stampede/internal/protocol/quorum"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"stampede/internal/corosync/abi"
 	"stampede/internal/corosync/cmap"
-	"stampede/internal/daemon/ipc"
+	"stampede/internal/ipc"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"stampede/evs/evstest"
 	"stampede/internal/corosync/abi"
 	"stampede/internal/corosync/cmap"
-	"stampede/internal/daemon/ipc"
+	"stampede/internal/ipc"
 )
 
 func (p *program) set(result uint32, key string, v cmap.Value) {

@@ -15,7 +15,7 @@ import (
 	"unicode/utf8"
 
 	"stampede/evs"
-	"stampede/internal/daemon/ipc"
+	"stampede/internal/ipc"
 )
 
 // Status is the answer to the query "status".

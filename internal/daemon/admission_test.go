@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 
 	"stampede/evs"
-	"stampede/internal/proof/bubble"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/bubble"
+	"stampede/internal/testkit/testenv"
 )
 
 // TestExpectedClients: the daemon waits until all listed programs are connected at the same time.

@@ -7,8 +7,8 @@ import (
 	"net"
 	"time"
 
-	"stampede/internal/daemon/ipc"
-	"stampede/internal/daemon/ipcio"
+	"stampede/internal/ipc"
+	"stampede/internal/ipc/ipcio"
 )
 
 // A program that cannot receive a descriptor makes a second connection, which becomes its event socket. It shows the

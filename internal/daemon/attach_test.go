@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/daemon/ipc"
-	"stampede/internal/daemon/ipcio"
+	"stampede/internal/ipc"
+	"stampede/internal/ipc/ipcio"
 	"stampede/wire"
 )
 

@@ -3,7 +3,7 @@ package daemon
 import (
 	"slices"
 
-	"stampede/internal/daemon/ipcio"
+	"stampede/internal/ipc/ipcio"
 )
 
 const (

@@ -12,8 +12,8 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/corosync"
-	"stampede/internal/daemon/ipc"
-	"stampede/internal/daemon/ipcio"
+	"stampede/internal/ipc"
+	"stampede/internal/ipc/ipcio"
 )
 
 // client is the connection of one program. The goroutine of run reads and executes its

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/daemon/ipcio"
-	"stampede/internal/proof/bubble"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/ipc/ipcio"
+	"stampede/internal/testkit/bubble"
+	"stampede/internal/testkit/testenv"
 )
 
 // TestManyClients: 200 programs share a processor and receive the same order.

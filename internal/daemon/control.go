@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/daemon/ipc"
-	"stampede/internal/daemon/ipcio"
+	"stampede/internal/ipc"
+	"stampede/internal/ipc/ipcio"
 )
 
 // ErrAbsent means that no daemon listens on the socket, or that it has ended.

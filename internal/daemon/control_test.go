@@ -13,10 +13,10 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/daemon"
-	"stampede/internal/daemon/ipc"
-	"stampede/internal/daemon/ipcio"
-	"stampede/internal/proof/bubble"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/ipc"
+	"stampede/internal/ipc/ipcio"
+	"stampede/internal/testkit/bubble"
+	"stampede/internal/testkit/testenv"
 )
 
 // controlled returns a server with a processor of its own, and the path of its socket.

@@ -8,8 +8,8 @@ import (
 	"stampede/evs"
 	"stampede/internal/corosync"
 	"stampede/internal/corosync/abi"
-	"stampede/internal/daemon/ipc"
-	"stampede/internal/daemon/ipcio"
+	"stampede/internal/ipc"
+	"stampede/internal/ipc/ipcio"
 )
 
 // This file connects clients to package corosync. A client of one of Corosync's libraries has an event socket, and makes calls.

@@ -21,10 +21,10 @@ import (
 	"stampede/internal/corosync"
 	"stampede/internal/corosync/abi"
 	"stampede/internal/corosync/cmap"
-	"stampede/internal/daemon/ipc"
-	"stampede/internal/daemon/ipcio"
-	"stampede/internal/proof/bubble"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/ipc"
+	"stampede/internal/ipc/ipcio"
+	"stampede/internal/testkit/bubble"
+	"stampede/internal/testkit/testenv"
 )
 
 // corosyncConfig returns the settings of a host. addresses has those of all hosts, and may be nil for a single one.

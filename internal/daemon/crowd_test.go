@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"stampede/evs"
-	"stampede/internal/proof/bubble"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/bubble"
+	"stampede/internal/testkit/testenv"
 	"stampede/wire"
 )
 

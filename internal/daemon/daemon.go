@@ -18,8 +18,8 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/corosync"
-	"stampede/internal/daemon/ipcio"
 	"stampede/internal/diagnose/reach"
+	"stampede/internal/ipc/ipcio"
 	"stampede/internal/kernel/netif"
 )
 

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/daemon/ipc"
-	"stampede/internal/daemon/ipcio"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/ipc"
+	"stampede/internal/ipc/ipcio"
+	"stampede/internal/testkit/testenv"
 	"stampede/wire"
 )
 

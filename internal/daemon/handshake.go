@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/daemon/ipc"
-	"stampede/internal/daemon/ipcio"
+	"stampede/internal/ipc"
+	"stampede/internal/ipc/ipcio"
 )
 
 const helloTimeout = 5 * time.Second // time limit for a client's first request

@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/daemon/ipc"
-	"stampede/internal/daemon/ipcio"
-	"stampede/internal/proof/bubble"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/ipc"
+	"stampede/internal/ipc/ipcio"
+	"stampede/internal/testkit/bubble"
+	"stampede/internal/testkit/testenv"
 )
 
 // rig is a server in this process, with a processor of its own.

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"stampede/evs"
-	"stampede/internal/proof/bubble"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/bubble"
+	"stampede/internal/testkit/testenv"
 )
 
 // TestHoldOverConfigurations: the cluster waits for a program of the daemon that does not read, while another processor

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/proof/bubble"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/bubble"
+	"stampede/internal/testkit/testenv"
 )
 
 // get asks the server by HTTP.

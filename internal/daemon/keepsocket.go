@@ -7,7 +7,7 @@ import (
 	"os"
 	"time"
 
-	"stampede/internal/daemon/ipcio"
+	"stampede/internal/ipc/ipcio"
 )
 
 const socketCheckInterval = time.Second // time between two looks for the socket

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/proof/bubble"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/bubble"
+	"stampede/internal/testkit/testenv"
 )
 
 // TestSocketHasItsMode: the socket has its permissions from the first moment on.

@@ -15,7 +15,7 @@ import (
 	"syscall"
 
 	"stampede/evs"
-	"stampede/internal/daemon/ipcio"
+	"stampede/internal/ipc/ipcio"
 )
 
 // listen creates the daemon's socket. It replaces a socket on which no process

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // The client for Node.js cannot receive a descriptor, so it gets its events on a second connection.

@@ -9,9 +9,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"stampede/internal/daemon/ipc"
-	"stampede/internal/proof/bubble"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/ipc"
+	"stampede/internal/testkit/bubble"
+	"stampede/internal/testkit/testenv"
 )
 
 // rawClientOf connects as another user.

@@ -11,7 +11,7 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/corosync"
-	"stampede/internal/daemon/ipcio"
+	"stampede/internal/ipc/ipcio"
 )
 
 // Policy is the part of the settings that a reload changes in a running daemon.

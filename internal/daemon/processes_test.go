@@ -20,8 +20,8 @@ import (
 	"testing"
 
 	"stampede/evs"
-	"stampede/internal/proof/bubble"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/bubble"
+	"stampede/internal/testkit/testenv"
 )
 
 // roles are what this program can run as, in place of the tests: a process that can be killed.

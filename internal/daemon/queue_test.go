@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"stampede/evs"
-	"stampede/internal/proof/bubble"
+	"stampede/internal/testkit/bubble"
 )
 
 // queuedBytes returns how much waits in the queues of the clients with these handles, or of all.

@@ -2,7 +2,7 @@ package daemon
 
 import (
 	"stampede/evs"
-	"stampede/internal/daemon/ipc"
+	"stampede/internal/ipc"
 	"stampede/wire"
 )
 

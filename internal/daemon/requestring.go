@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"stampede/internal/daemon/ipc"
-	"stampede/internal/daemon/ipcio"
+	"stampede/internal/ipc"
+	"stampede/internal/ipc/ipcio"
 )
 
 // requestRing is the ring from which a client's requests come. client.executing guards it.

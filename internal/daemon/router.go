@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"stampede/evs"
-	"stampede/internal/daemon/ipc"
+	"stampede/internal/ipc"
 	"stampede/wire"
 )
 

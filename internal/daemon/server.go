@@ -14,8 +14,8 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/corosync"
-	"stampede/internal/daemon/ipc"
-	"stampede/internal/daemon/ipcio"
+	"stampede/internal/ipc"
+	"stampede/internal/ipc/ipcio"
 	"stampede/internal/logqueue"
 )
 

@@ -7,8 +7,8 @@ import (
 
 	"stampede/evs"
 	"stampede/evs/replica"
-	"stampede/internal/proof/bubble"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/bubble"
+	"stampede/internal/testkit/testenv"
 )
 
 // nothing is a Machine without a state.

@@ -11,8 +11,8 @@ import (
 	"stampede/evs"
 	"stampede/internal/corosync"
 	"stampede/internal/corosync/abi"
-	"stampede/internal/daemon/ipc"
-	"stampede/internal/proof/bubble"
+	"stampede/internal/ipc"
+	"stampede/internal/testkit/bubble"
 )
 
 func TestStalledDaemonTellsNoMembers(t *testing.T) {

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/daemon/ipc"
-	"stampede/internal/daemon/ipcio"
-	"stampede/internal/proof/bubble"
+	"stampede/internal/ipc"
+	"stampede/internal/ipc/ipcio"
+	"stampede/internal/testkit/bubble"
 	"stampede/wire"
 )
 

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"stampede/internal/daemon/ipcio"
+	"stampede/internal/ipc/ipcio"
 )
 
 // transport carries a stream of records to one program. The hello chooses it.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/proof/testenv"
 	"stampede/internal/protocol/seal"
+	"stampede/internal/testkit/testenv"
 )
 
 func TestCreateAndRead(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"testing"
 
-	"stampede/internal/proof/testenv"
 	"stampede/internal/protocol/seal"
+	"stampede/internal/testkit/testenv"
 )
 
 func TestBadFile(t *testing.T) {

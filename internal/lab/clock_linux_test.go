@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // beClock makes this binary, started by a test, tell the time whenever it reads a line.

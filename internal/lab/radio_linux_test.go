@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"testing"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // beRadio makes this binary, started again on a host, send the datagrams that

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // clockWorld simulates only the clocks of three voters, so that days pass in seconds. Hellos take up to 50 ms, and so

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"stampede/internal/replication"
-	"stampede/internal/replication/trial"
+	"stampede/internal/sim/trial"
 )
 
 func (w *world) expectRules(at, version, revision int) {

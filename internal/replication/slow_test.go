@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"stampede/internal/replication"
-	"stampede/internal/replication/trial"
+	"stampede/internal/sim/trial"
 )
 
 const ms = int64(1e6)

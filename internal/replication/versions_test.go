@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/proof/testenv"
 	"stampede/internal/replication"
-	"stampede/internal/replication/trial"
+	"stampede/internal/sim/trial"
+	"stampede/internal/testkit/testenv"
 )
 
 // TestVersionWorlds plays random worlds as TestWorlds does, in which programs are upgraded and downgraded, also in their revision, and one clock is wrong.

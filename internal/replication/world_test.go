@@ -11,10 +11,10 @@ import (
 	"sync"
 	"testing"
 
-	"stampede/internal/proof/linear"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/check/linear"
 	"stampede/internal/replication"
-	"stampede/internal/replication/trial"
+	"stampede/internal/sim/trial"
+	"stampede/internal/testkit/testenv"
 )
 
 var (

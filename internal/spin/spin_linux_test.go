@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // Spinners that occupy the only P let a goroutine run that a channel, a timer or a descriptor wakes. The test counts

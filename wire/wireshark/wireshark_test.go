@@ -20,8 +20,8 @@ import (
 	"github.com/gopacket/gopacket/layers"
 	"github.com/gopacket/gopacket/pcapgo"
 
-	"stampede/internal/proof/doctest"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/doctest"
+	"stampede/internal/testkit/testenv"
 	"stampede/wire"
 	"stampede/wire/layout"
 )

@@ -1,4 +1,4 @@
-"""Groups through a daemon. internal/proof/compat also runs this file with the released daemons."""
+"""Groups through a daemon. internal/suites/compat also runs this file with the released daemons."""
 
 import asyncio
 import os

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"stampede/evs/replica/client"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // followed passes on the data of each event, and the text of the error.

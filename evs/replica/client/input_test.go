@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"stampede/evs/replica/client"
-	"stampede/internal/proof/testenv"
 	"stampede/internal/replication/port"
+	"stampede/internal/testkit/testenv"
 )
 
 // lastWords reads until the replica closes the connection, and returns the text of its error frame.

@@ -15,7 +15,7 @@ import (
 	"stampede/evs"
 	"stampede/evs/replica"
 	"stampede/evs/replica/client"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // openAlone opens a service with one replica, in real time.

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"stampede/evs/replica/client"
-	"stampede/internal/proof/testenv"
 	"stampede/internal/replication/port"
+	"stampede/internal/testkit/testenv"
 )
 
 // query answers a number n with the count of commands, n times. The empty query counts as 1.

@@ -13,8 +13,8 @@ import (
 
 	"stampede/evs/replica"
 	"stampede/evs/replica/client"
-	"stampede/internal/proof/testenv"
 	"stampede/internal/replication/port"
+	"stampede/internal/testkit/testenv"
 )
 
 // lines passes on the lines of a log about refused clients.

@@ -20,7 +20,7 @@ import (
 	"stampede/evs/evstest"
 	"stampede/evs/replica"
 	"stampede/evs/replica/client"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // echo counts commands. A result is the count and the command, so it shows a command that was lost, repeated or reordered. Each

@@ -11,8 +11,8 @@ import (
 
 	"stampede/evs/replica"
 	"stampede/evs/replica/client"
-	"stampede/internal/proof/testenv"
 	"stampede/internal/replication/port"
+	"stampede/internal/testkit/testenv"
 )
 
 // The query lasts until a follower was sent away because commands wait for it. This runs in real time, because

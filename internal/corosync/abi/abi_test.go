@@ -14,7 +14,7 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/proof/doctest"
+	"stampede/internal/testkit/doctest"
 )
 
 var update = flag.Bool("update", false, "write the header of the C libraries")

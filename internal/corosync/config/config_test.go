@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"stampede/internal/corosync/cmap"
-	"stampede/internal/proof/testenv"
 	"stampede/internal/protocol/quorum"
+	"stampede/internal/testkit/testenv"
 )
 
 const authkey = "the bytes of an authkey, \x00\xff and all"

@@ -14,9 +14,9 @@ import (
 	"stampede/internal/corosync"
 	"stampede/internal/corosync/abi"
 	"stampede/internal/corosync/cmap"
-	"stampede/internal/daemon/ipc"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/ipc"
 	"stampede/internal/protocol/quorum"
+	"stampede/internal/testkit/testenv"
 )
 
 // model1 is the model of libquorum that has a callback for the list of nodes.

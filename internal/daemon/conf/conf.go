@@ -15,7 +15,7 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/corosync/config"
-	"stampede/internal/daemon/ipcio"
+	"stampede/internal/ipc/ipcio"
 	"stampede/internal/keyfile"
 	"stampede/internal/text/spelling"
 )

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // A wrong file gives short errors, one on each line, whatever is in it.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"stampede/evs"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // write writes a file with a text.

@@ -15,7 +15,7 @@ import (
 	"github.com/gopacket/gopacket/pcapgo"
 
 	"stampede/batch"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 func be16(n int) string  { return string(binary.BigEndian.AppendUint16(nil, uint16(n))) }

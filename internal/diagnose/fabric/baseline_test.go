@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"stampede/internal/lab/hosts"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 func TestAgainst(t *testing.T) {

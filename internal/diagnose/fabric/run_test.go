@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"stampede/internal/lab/hosts"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // No test here looks at the rates of TCP streams, which keep all cores busy while they last.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 func healthy(Test, int, int) (lost, rate float64) { return 0, 1 }

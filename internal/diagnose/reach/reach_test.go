@@ -15,7 +15,7 @@ import (
 	"stampede/batch"
 	"stampede/internal/diagnose/doctor"
 	"stampede/internal/diagnose/probe"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 	"stampede/sock"
 )
 

@@ -7,7 +7,7 @@ import (
 	"reflect"
 	"testing"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 func TestInterfacesAreThoseOfPackageNet(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"net"
 	"testing"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 // A full queue drops datagrams, and the counters tell how many.

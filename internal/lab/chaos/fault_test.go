@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"stampede/internal/lab"
-	"stampede/internal/proof/doctest"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/doctest"
+	"stampede/internal/testkit/testenv"
 )
 
 var update = flag.Bool("update", false, "write the faults into docs/lab.md")

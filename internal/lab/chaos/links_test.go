@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"stampede/internal/proof/diagnosis"
+	"stampede/internal/check/diagnosis"
 )
 
 func TestFaultsOfLinksLeaveOneThatWorks(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"stampede/internal/proof/diagnosis"
+	"stampede/internal/check/diagnosis"
 )
 
 // This file checks that each diagnosis in the processors' logs is true of the faults that the lab has

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/proof/diagnosis"
+	"stampede/internal/check/diagnosis"
 )
 
 // checkParted returns an error if two healthy hosts were parted before end: no fault has touched

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"stampede/internal/proof/diagnosis"
+	"stampede/internal/check/diagnosis"
 )
 
 func TestHealthyHostsThatArePartedAreFound(t *testing.T) {

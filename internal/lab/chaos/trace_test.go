@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
+	"stampede/internal/check/trace"
 	"stampede/internal/lab"
 	"stampede/internal/lab/hosts"
-	"stampede/internal/proof/testenv"
-	"stampede/internal/proof/trace"
+	"stampede/internal/testkit/testenv"
 )
 
 const (

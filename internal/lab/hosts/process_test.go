@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 func start(t *testing.T, l Launcher, script string) *Process {

@@ -17,8 +17,8 @@ import (
 
 	"stampede/evs"
 	"stampede/evs/replica"
+	"stampede/internal/check/linear"
 	"stampede/internal/lab/ledger"
-	"stampede/internal/proof/linear"
 	"stampede/internal/replication"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"stampede/evs/replica"
-	"stampede/internal/proof/linear"
+	"stampede/internal/check/linear"
 )
 
 // maxBurst is the largest number of commands that a caller sends before it takes their results.

@@ -3,8 +3,8 @@
 //
 //   - package evs adds sockets, a clock, a lock around the send queue, and handles;
 //   - package evs/engine adds copies, so that its users own what they get;
-//   - internal/proof/sim adds clocks that drift, a network with faults, and a checker;
-//   - internal/proof/sim/throughput adds what each step costs, to compute throughput.
+//   - internal/sim adds clocks that drift, a network with faults, and a checker;
+//   - internal/sim/throughput adds what each step costs, to compute throughput.
 //
 // Time is in ns of a clock that begins above 0 and does not go back. One turn of a driver's loop is:
 //

@@ -11,11 +11,11 @@ import (
 	"testing"
 
 	"stampede/batch"
-	"stampede/internal/proof/sim/agenda"
-	"stampede/internal/proof/testenv"
 	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/member"
 	"stampede/internal/protocol/seal"
+	"stampede/internal/sim/agenda"
+	"stampede/internal/testkit/testenv"
 	"stampede/order"
 	"stampede/wire"
 )

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"stampede/evs/engine"
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 const (

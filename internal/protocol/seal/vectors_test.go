@@ -10,7 +10,7 @@ import (
 	"os/exec"
 	"testing"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 	"stampede/wire"
 )
 

@@ -15,8 +15,8 @@ import (
 	"testing"
 	"testing/iotest"
 
-	"stampede/internal/proof/testenv"
 	"stampede/internal/replication"
+	"stampede/internal/testkit/testenv"
 )
 
 // sampleBackup returns a backup with a snapshot and two entries, and what it was made of.

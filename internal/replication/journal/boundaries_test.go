@@ -8,8 +8,8 @@ import (
 	"slices"
 	"testing"
 
-	"stampede/internal/proof/boundary"
 	"stampede/internal/replication"
+	"stampede/internal/testkit/boundary"
 )
 
 // FuzzBoundaries gives the decoders of records the boundary values of their fields. A record that is accepted must

@@ -7,8 +7,8 @@ import (
 	"syscall"
 	"testing"
 
-	"stampede/internal/proof/testenv"
 	"stampede/internal/replication"
+	"stampede/internal/testkit/testenv"
 )
 
 // Root can change the directory of a service that runs as another user, and the service can still read it.

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/proof/testenv"
 	"stampede/internal/replication"
+	"stampede/internal/testkit/testenv"
 )
 
 func shortSpans(t *testing.T, bytes int) {

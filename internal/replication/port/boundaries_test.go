@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"testing"
 
-	"stampede/internal/proof/boundary"
+	"stampede/internal/testkit/boundary"
 )
 
 // FuzzBoundaries checks that exactly the valid frames are accepted, with the boundary values of their fields.

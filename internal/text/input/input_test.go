@@ -8,7 +8,7 @@ import (
 	"testing"
 	"testing/iotest"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 func TestFile(t *testing.T) {

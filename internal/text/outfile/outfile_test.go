@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"stampede/internal/proof/testenv"
+	"stampede/internal/testkit/testenv"
 )
 
 func read(path string) string {

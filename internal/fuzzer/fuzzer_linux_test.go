@@ -1,0 +1,138 @@
+package fuzzer
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"stampede/internal/testkit/testenv"
+)
+
+// What a target prints is shown while it runs.
+func TestFuzzProgress(t *testing.T) {
+	output := `fuzz: elapsed: 0s, gathering baseline coverage: 0/9 completed
+2026-12-23 17:14:39.1 DEBUG finished processing input corpus, entries: 9, initial coverage bits: 123
+fuzz: elapsed: 3s, execs: 456 (152/sec), new interesting: 1 (total: 10)
+`
+	var got []string
+	log := fuzzLog{show: func(l *fuzzLog) { got = append(got, fmt.Sprint(l.elapsed, l.inputs, l.coverage)) }}
+	for line := range strings.Lines(output) { // as os/exec does
+		if _, err := io.Copy(&log, strings.NewReader(line)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if want := []string{"0s0 0", "0s0 123", "3s456 123"}; !slices.Equal(got, want) || string(log.text) != output {
+		t.Errorf("%q, want %q", got, want)
+	}
+}
+
+// faulty is a package whose targets misbehave for every input but their seed.
+const faulty = `package wire
+
+import (
+	"os"
+	"syscall"
+	"testing"
+	"time"
+)
+
+func misbehave(f *testing.F, fault func()) {
+	f.Add(0)
+	f.Fuzz(func(t *testing.T, n int) {
+		if Parse(n) != 0 {
+			fault()
+		}
+	})
+}
+
+func once(name string, fault func()) func() {
+	return func() {
+		if os.Mkdir(name, 0o700) == nil {
+			go fault()
+			time.Sleep(time.Hour)
+		}
+	}
+}
+
+var sink []byte
+
+func FuzzHealthy(f *testing.F) { misbehave(f, func() {}) }
+func FuzzBlocks(f *testing.F) { misbehave(f, func() { time.Sleep(time.Hour) }) }
+func FuzzKilled(f *testing.F) { misbehave(f, func() { syscall.Kill(os.Getpid(), syscall.SIGKILL) }) }
+func FuzzGrows(f *testing.F) { misbehave(f, func() { sink = make([]byte, 1<<31-1) }) }
+func FuzzDiesOnce(f *testing.F) { misbehave(f, once("died", func() { panic("elsewhere") })) }
+func FuzzStarves(f *testing.F) { misbehave(f, once("starved", func() { panic("deadlocked!") })) }
+func FuzzSkips(f *testing.F) { f.Skip() }
+func FuzzLoops(f *testing.F) { for {} }
+`
+
+// enterFaultyModule changes to a new module with the package faulty, and returns one of its targets.
+func enterFaultyModule(t *testing.T, name string) []Target {
+	testenv.Long(t) // it compiles packages for fuzzing
+	testenv.Real(t)
+	t.Chdir(t.TempDir())
+	t.Setenv("GOMAXPROCS", "1")
+	for name, text := range map[string]string{
+		"go.mod":       "module example.com/wire\ngo 1.26\n",
+		"wire.go":      "package wire\nfunc Parse(n int) int {\nif n*n == 2 {\nn++\n}\nreturn n\n}\nfunc f() { f() }\n",
+		"wire_test.go": faulty,
+	} {
+		testenv.Must(t, os.WriteFile(name, []byte(text), 0o600))
+	}
+	targets, err := Targets(t.Context(), ".", name)
+	testenv.Must(t, err)
+	return targets
+}
+
+func TestFaultsOfWorkersAreFindings(t *testing.T) {
+	loops := &enterFaultyModule(t, "FuzzLoops")[0]
+	built := fuzzer{scratch: t.TempDir(), hang: effort{cpu: 200 * time.Millisecond, idle: time.Hour}}
+	testenv.Must(t, built.build(t.Context(), loops, "-fuzz=."))
+	if text, err := built.repeat(t.Context(), loops, "any"); !errors.Is(err, errHang) {
+		t.Errorf("an endless loop: %v\n%s", err, text)
+	}
+	var all sync.WaitGroup
+	defer all.Wait()
+	for _, c := range []struct {
+		name, want       string
+		findings, inputs int
+	}{
+		{"FuzzBlocks", "The input hangs", 1, 1},
+		{"FuzzKilled", "signal: killed", 1, 1},
+		{"FuzzGrows", "more than 2 GiB", 1, 1},
+		{"FuzzDiesOnce", "panic: elsewhere", 1, 1},
+		{"FuzzSkips", "did not finish its seeds", 1, 0},
+		{"FuzzStarves", "", 0, 0},
+	} {
+		var out strings.Builder
+		f := fuzzer{out: &out, scratch: t.TempDir(), cache: t.TempDir(), hang: effort{time.Minute, time.Second}}
+		for _, name := range []string{"test", "test.exe"} {
+			testenv.Must(t, os.Symlink(built.path(name), f.path(name)))
+		}
+		all.Go(func() {
+			err := f.fuzz(t.Context(), &Target{loops.pkg, loops.dir, c.name}, budget{wall: 300 * time.Millisecond})
+			kept, _ := filepath.Glob("testdata/fuzz/" + c.name + "/*")
+			if err != nil || f.findings != c.findings || len(kept) != c.inputs ||
+				!strings.Contains(out.String(), c.want) {
+				t.Errorf("%s: %v, %d inputs are kept\n%s", c.name, err, len(kept), &out)
+			}
+		})
+	}
+}
+
+func TestRunReportsWhatItHasReached(t *testing.T) {
+	var out strings.Builder
+	err := Run(t.Context(), &out, nil, time.Second, enterFaultyModule(t, "FuzzHealthy"))
+	want := regexp.MustCompile(`example.com/wire +3 +66 %\n  not reached: wire.go:[34]\n`)
+	if err != nil || !want.MatchString(out.String()) {
+		t.Errorf("%v\n%s", err, &out)
+	}
+}

@@ -1,0 +1,254 @@
+package ipcclient
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"os"
+	"runtime"
+	"slices"
+	"sync/atomic"
+	"syscall"
+
+	"stampede/internal/ipc"
+	"stampede/internal/ipc/ipcio"
+	"stampede/wire"
+)
+
+// This file has a connection's side of the rings that it shares with the daemon; see ipcio.Memory.
+
+// canShare reports whether the system supports rings.
+const canShare = runtime.GOOS == "linux"
+
+// mapRings maps the rings in the daemon's file. Each direction has a mapping of its own, because they end at
+// different times.
+func (c *Conn) mapRings(f *os.File) error {
+	sending, err := ipcio.MapMemory(f)
+	if err != nil {
+		return err
+	}
+	if ring, _ := sending.ProgramSide(); ring != nil {
+		c.outgoing.ring = &requestRing{memory: sending, RingWriter: ring}
+	} else {
+		sending.Close()
+	}
+	receiving, err := ipcio.MapMemory(f)
+	if err != nil {
+		return err
+	}
+	if _, ring := receiving.ProgramSide(); ring != nil {
+		c.incoming.ring = &eventRing{ring: ring, memory: receiving}
+		c.incoming.ring.asleep.Store(true) // a new ring already asks for a doorbell
+	} else {
+		receiving.Close()
+	}
+	return nil
+}
+
+// requestRing takes the records of outgoing in place of the socket. outgoing.mu guards it.
+//
+// A sender encodes its record in the ring. Only a record that does not fit there in one piece goes through
+// outgoing.buf. If a part of it is left, the writer waits for room, and further senders wait for the writer.
+type requestRing struct {
+	*ipcio.RingWriter
+	memory *ipcio.Memory
+	copied int // bytes at the start of outgoing.buf that were already copied to the shared-memory ring
+}
+
+// isFull reports whether a sender that does not wait must be refused a record of size bytes. A record that may never
+// find room in one piece is left to the writer.
+func (r *requestRing) isFull(size int) bool {
+	room, err := r.Room(size)
+	return err == nil && room < size && size <= ipc.MinRequestRoom
+}
+
+// appendToRing writes a request to the ring, or leaves it to the writer. The lock is held.
+func (o *outgoing) appendToRing(r *ipc.Request, parts [][]byte, size int) {
+	if !o.writing {
+		if b := o.ring.Reserve(size); b != nil {
+			ipc.AppendRequest(b[:0], r, parts...)
+			o.publish()
+			return
+		}
+	}
+	o.buf = ipc.AppendRequest(o.buf, r, parts...)
+	if o.copyToRing(); o.writing {
+		o.wakeWriter()
+	}
+}
+
+// TryNext is Mcast for an unconfirmed message to the groups of the one before, if it can go straight to the
+// ring. It returns false if nothing was sent. The caller must have checked the message.
+func (c *Conn) TryNext(guarantee uint8, groups []wire.Group, body []byte) (sent bool) {
+	o := &c.outgoing
+	if o.ring == nil {
+		return false
+	}
+	o.mu.Lock()
+	if o.err == nil && !o.closed && !o.writing && len(groups) > 0 && slices.Equal(groups, o.groups) {
+		if b := o.ring.Reserve(ipc.RequestSize(0, len(body))); b != nil {
+			ipc.PutNext(b, guarantee, body)
+			o.unconfirmed++
+			o.publish()
+			sent = true
+		}
+	}
+	o.mu.Unlock()
+	return sent
+}
+
+func (o *outgoing) publish() {
+	if o.ring.Publish() {
+		o.direct.Wake()
+	}
+}
+
+// copyToRing copies as much of buf as there is room for. The lock is held.
+func (o *outgoing) copyToRing() error {
+	n, err := o.ring.Write(o.buf[o.ring.copied:])
+	o.ring.copied += n
+	o.publish()
+	if o.writing = o.ring.copied < len(o.buf); !o.writing {
+		o.spare, o.ring.copied = o.take(), 0
+	}
+	return err
+}
+
+// waitsForRing reports whether there are requests for which the ring has had no room.
+func (o *outgoing) waitsForRing() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.ring != nil && o.writing
+}
+
+// writeRing is the writer of a connection with a request ring; see write.
+func (c *Conn) writeRing() {
+	o := &c.outgoing
+	defer close(c.finished)
+	defer o.ring.memory.Close() // no sender gets past outgoing.lock any more
+	for range o.wakeup {
+		var err error
+		o.mu.Lock()
+		for more := true; more && o.writing && o.err == nil && err == nil; {
+			err = o.copyToRing()
+			more = o.writing && !o.ring.PrepareSleep()
+		}
+		ended := o.err != nil || o.closed && !o.writing
+		o.mu.Unlock()
+		if err != nil {
+			o.fail(endError{fmt.Errorf("evs: daemon: %w", err)})
+			c.requests.Close()
+		}
+		if ended {
+			return
+		}
+	}
+}
+
+// eventRing gives incoming its records in place of the socket. incoming.receiving guards it, except
+// where a method says otherwise.
+//
+// Records are read in place. One that is not there in one piece is copied to Records.inbox.
+//
+// After it has asked for a doorbell, the receiver does not look at the ring until the doorbell has come. So none
+// arrives after its events were received, which would make the descriptor of SyscallConn readable for nothing.
+type eventRing struct {
+	ring  *ipcio.RingReader
+	bell  *ipcio.Writer // wakes the daemon, through the event socket, when the shared-memory ring has room again
+	bells [8]byte       // scratch buffer for reading the daemon's wake-up bytes from the socket
+
+	asleep atomic.Bool // whether the daemon was asked to send a wake-up through the socket with its next events
+
+	memory   *ipcio.Memory
+	returned [2][]byte // the bytes that the last events were made of: the rest of a run, and whole records
+}
+
+// free unmaps the ring. r may be nil.
+func (r *eventRing) free() {
+	if r != nil {
+		r.memory.Close()
+		r.returned = [2][]byte{}
+	}
+}
+
+// detachRing gives up the shared memory of a closed connection. The program may still be reading the last events.
+// So a private copy of these stays at their address, until Receive is called again or c is garbage collected.
+func (c *Conn) detachRing() {
+	c.incoming.receiving.Lock() // not for long, because the sockets are closed
+	defer c.incoming.receiving.Unlock()
+	switch r := c.incoming.ring; {
+	case r == nil || len(r.returned[0])+len(r.returned[1]) == 0:
+		r.free()
+	default:
+		r.memory.Detach(r.returned[:]...)
+		runtime.AddCleanup(c, (*ipcio.Memory).Close, r.memory)
+	}
+}
+
+// readRing is incoming.read for a connection with an event ring.
+func (in *incoming) readRing(ctx context.Context, wait bool) (more bool, err error) {
+	r := in.ring
+	var socketErr error
+	if r.asleep.Load() {
+		if wait && ctx.Err() == nil {
+			_, socketErr = in.readWaiting(ctx, r.bells[:])
+		} else {
+			_, socketErr = in.readNow(r.bells[:])
+		}
+		if socketErr == syscall.EAGAIN || socketErr != nil && ctx.Err() != nil {
+			return false, ctx.Err()
+		}
+		r.asleep.Store(false)
+	}
+	if more, err = in.take(); more || err != nil {
+		return more, err
+	}
+	if socketErr != nil { // the end of the socket counts only after the last event
+		return false, socketErr
+	}
+	if !wait && in.c.polled.Load() == nil && !in.c.hasEnded() {
+		return false, nil // the program spins: no doorbell, and no system call
+	}
+	r.asleep.Store(r.ring.PrepareSleep())
+	return true, nil
+}
+
+// take gets more bytes for Records.Next, and reports whether there were any.
+func (in *incoming) take() (more bool, err error) {
+	r := in.ring
+	if len(in.block) > 0 {
+		in.keepGroups()
+		n := min(len(in.block), in.inbox.Missing())
+		in.inbox.Advance(copy(in.inbox.Space(), in.block[:n]))
+		in.block = in.block[n:]
+		return true, nil
+	}
+	in.grant()
+	in.block, err = r.ring.Take(math.MaxInt)
+	return len(in.block) > 0, err
+}
+
+// grant lets the daemon overwrite the records whose events were returned. It does so in large steps, so that a
+// daemon that waits for room is seldom woken.
+func (in *incoming) grant() {
+	r := in.ring
+	inUse := len(in.block)
+	if !in.Run.Done() {
+		inUse += len(in.Run.Rest()) + ipc.Padded(1) // with the most padding that can follow
+	}
+	in.keepGroups()
+	if free := r.ring.Size() - inUse; free-r.ring.Granted() > r.ring.Size()/8 && r.ring.Grant(free) {
+		r.bell.Wake()
+	}
+}
+
+// sleepIfIdle asks for a doorbell after a call has returned the last events. It does not if the daemon has no room
+// for more: only the next call makes room.
+func (r *eventRing) sleepIfIdle() {
+	if !r.asleep.Load() && r.ring.Granted() > 0 {
+		r.asleep.Store(r.ring.PrepareSleep())
+	}
+}
+
+// isAwake reports whether there is a ring that may get events without a doorbell. Any goroutine may call it.
+func (r *eventRing) isAwake() bool { return r != nil && !r.asleep.Load() }

@@ -1,0 +1,314 @@
+package sim
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"stampede/batch"
+	"stampede/internal/check/diagnosis"
+	"stampede/internal/protocol/links"
+	"stampede/internal/protocol/member"
+	"stampede/wire"
+)
+
+// This file has a rule of quality:
+//
+//	A diagnosis in the log is true of the world that caused it.
+//
+// The world records what it does to each path and processor. Each problem that a processor reports
+// is compared with that record. So is what package evs would log of missing processors: a state
+// that has lasted for statusTime.
+//
+// Loss, congestion, jitter and full buffers justify no claim about what a path never carries. A rule
+// of the script does, because it drops datagrams for what they are, like a filter. After a lie,
+// nothing is judged: a liar can make a processor believe anything.
+
+// statusTime is how long the state of a link lasts before package evs logs it, unless four beacon
+// intervals or twenty join intervals are longer.
+const statusTime = int64(2 * time.Second)
+
+// statusInterval is the time between two checks of a status.
+const statusInterval = statusTime / 4
+
+// pairRecord is what has happened to the datagrams from one processor to another. Times are the world's; 0 means never.
+type pairRecord struct {
+	longest int64 // lowest size limit, in bytes, by which the path has dropped a datagram; 0 = none was dropped for its size
+
+	// The times at which a datagram was last dropped as part of a train, as multicast, as unicast, or by a rule of the script:
+	train, multicast, unicast, rule int64
+
+	mostLost int64 // last time (ns) at which a datagram was sent on a path with a loss rate of 50 % or more
+
+	lost     bool  // whether a datagram from the sender to the receiver has ever met a path that was cut, lossy or rate-limited
+	damaged  bool  // whether the receiver has ever got a damaged datagram from the sender
+	repeats  bool  // whether a datagram to the receiver has ever met a path that can duplicate or reorder, or was sent while any rule existed
+	slowest  int64 // longest delay, in ns, that a path from the sender to the receiver could have given a datagram
+	lastJoin int64 // time (ns) at which the receiver last accepted a Join or Beacon datagram from the sender
+	lastSign int64 // time (ns) at which the receiver last accepted a sign of life (Join, Beacon or Ack) from the sender
+	lastGap  int64 // last time (ns) at which the sender was heard for the first time, or after a silence longer than the failure timeout
+
+	// The send time that the newest Ack of the receiver's configuration carries, and the time at which that Ack was accepted.
+	ackSent, lastAck int64
+
+	state        linkState // connectivity problem that the receiver's status reports for the sender; zero if none
+	stateSince   int64
+	linksFailing [wire.MaxAddresses]int // consecutive checks at which the receiver's status reported a link as failed, indexed by link
+}
+
+// linkState is what a status claims about the link to another processor.
+type linkState struct {
+	link  member.Contact
+	apart wire.ProcessorID
+}
+
+// nodeRecord is what has happened to a processor in one life. Times are the world's.
+type nodeRecord struct {
+	lastPass   int64
+	lastHeldUp int64 // time (ns) at which the processor was last paused, starved of CPU time, or kept waiting by a program that polls
+	heldUp     int64 // total ns for which the processor was paused, starved of CPU time, or kept waiting by a program that polls
+	nextStatus int64
+	reported   []diagnosis.Kind
+}
+
+func (w *world) pairRecord(from, to *node) *pairRecord { return &w.pairs[from.i][to.i].record }
+
+// recordCarried records what a path is about to do to a datagram. stopped is set if a rule has stopped it.
+func (w *world) recordCarried(n, r *node, p *parcel, stopped bool) {
+	l, q := w.pairRecord(n, r), p.net.qualityOf(n, r)
+	note := func(at *int64, happens bool) {
+		if happens {
+			*at = w.Now
+		}
+	}
+	note(&l.rule, stopped)
+	note(&l.mostLost, q.Loss >= 50)
+	note(&l.train, q.Trains && p.train)
+	note(&l.unicast, q.Unicast && p.unicast)
+	note(&l.multicast, q.Multicast && p.cast == batch.Multicast)
+	if q.Longest > 0 && int64(len(p.b)) > q.Longest && (l.longest == 0 || q.Longest < l.longest) {
+		l.longest = q.Longest
+	}
+	l.lost = l.lost || q.Loss > 0 || q.Rate > 0 || !p.net.connects(n, r)
+	path := &p.net.paths[n.i][r.i]
+	path.harmed = path.harmed || stopped || q.Loss+q.Corrupt > 0 || q.Rate > 0 || !p.net.connects(n, r) || !q.carries(p)
+	l.repeats = l.repeats || q.Duplicate+q.Replay+q.Reorder > 0 || len(w.rules) > 0
+	delay := int64(q.Delay+q.Jitter) + max(p.net.ports[r.i].busyUntil-w.Now, 0)
+	if q.Reorder > 0 {
+		delay += 8 * int64(q.Delay)
+	}
+	if q.Replay > 0 {
+		delay += int64(replayDelay)
+	}
+	l.slowest = max(l.slowest, delay)
+}
+
+// recordTaken records that n has passed a datagram to its protocol, which has validated it with the result v.
+func (w *world) recordTaken(n *node, p *parcel, v wire.Verdict) {
+	if p.from == w.outsider {
+		w.relayed = w.relayed || p.kind == wire.KindChallenge && v == wire.OK
+		return
+	}
+	l := w.pairRecord(p.from, n)
+	l.damaged = l.damaged || p.damaged
+	isJoin := p.kind == wire.KindJoin || p.kind == wire.KindBeacon
+	if v != wire.OK || p.late || !isJoin && p.kind != wire.KindAck {
+		return
+	}
+	if w.Now-l.lastSign > int64(n.set.Detect) {
+		l.lastGap = w.Now
+	}
+	l.lastSign = w.Now
+	var h wire.Header
+	wire.ReadHeader(p.clear, &h)
+	if s := n.core.Session(); isJoin {
+		l.lastJoin = w.Now
+	} else if sent := wire.AckSent(p.clear); s != nil && h.Config == s.Tag() && sent > l.ackSent && !w.script.replays && !l.repeats {
+		if t := n.core.Table(); !t.Several() || t.IsMember(p.source) { // an Ack on an unconfirmed path is dropped
+			l.ackSent, l.lastAck = sent, w.Now
+		}
+	}
+}
+
+// checkDiagnoses judges the problems of a pass, and now and then the status of other processors.
+func (w *world) checkDiagnoses(n *node, problems []member.Problem) {
+	r := &n.diagnosed
+	if r.lastPass != 0 && (n.turn > 0 || r.lastHeldUp > r.lastPass || n.set.Poll && n.set.Think > time.Millisecond) {
+		r.lastHeldUp, r.heldUp = w.Now, r.heldUp+w.Now-r.lastPass
+		if w.Now-r.lastPass > statusTime+int64(time.Second) { // package evs begins to count again after such a pause
+			for _, o := range w.nodes {
+				w.pairRecord(o, n).state = linkState{}
+			}
+		}
+	}
+	for _, p := range problems {
+		claims := diagnosis.Claims(p.What)
+		if len(claims) == 0 {
+			w.failf("diagnosis", "%v reports what package diagnosis does not know: %s", n, p.What)
+		}
+		for _, c := range claims {
+			w.judgeClaim(n, p.ID, c, p.What)
+		}
+	}
+	r.lastPass = w.Now
+	if w.Now >= r.nextStatus && !w.lied {
+		r.nextStatus = w.Now + statusInterval
+		w.checkStatus(n)
+	}
+}
+
+// checkStatus judges what n says of other processors.
+func (w *world) checkStatus(n *node) {
+	now := n.clock.at(w.Now)
+	refusal := n.core.Refusal(now).Text
+	for _, c := range diagnosis.Claims(refusal + n.core.Duplicate()) {
+		w.judgeClaim(n, 0, c, refusal+n.core.Duplicate())
+	}
+	logDelay := max(statusTime, 4*int64(n.set.Beacon), 20*int64(n.set.Join))
+	for _, s := range n.core.Others(now, nil) {
+		if s.Copies {
+			w.judgeClaim(n, s.ID, diagnosis.Claim{Kind: diagnosis.MulticastLost}, "its status says that its multicast does not arrive")
+		}
+		l, state := w.pairRecord(w.node(s.ID), n), linkState{}
+		if !s.Present && !s.Left && !s.Waits && s.Refused == "" && (s.Contact > member.Sound || s.Apart != 0) {
+			state = linkState{s.Contact, s.Apart}
+		}
+		for i, link := range s.Links {
+			grace := int64(time.Second)
+			if !link.Address.IsValid() { // it takes a Beacon and a Challenge to confirm a path
+				grace = logDelay
+			}
+			if l.linksFailing[i]++; !s.Present || !fails(link) {
+				l.linksFailing[i] = 0
+			} else if int64(l.linksFailing[i])*statusInterval > grace {
+				w.judgeClaim(n, s.ID, diagnosis.Claim{Kind: diagnosis.LinkFails, Number: int64(i + 1)}, fmt.Sprintf("its status of link %d is %+v", i+1, link))
+			}
+		}
+		if state != l.state {
+			l.state, l.stateSince = state, w.Now
+		}
+		if state != (linkState{}) && w.Now-l.stateSince >= logDelay {
+			w.judgeClaim(n, s.ID, diagnosis.Claim{Kind: diagnosis.OneWay, Number: int64(s.Apart)}, fmt.Sprintf("its status is %+v", state))
+		}
+	}
+}
+
+// fails reports whether package evs takes a link to a member for failed.
+func fails(s links.Status) bool { return !s.Absent && !(s.Arrives && s.Reaches) }
+
+// judgeClaim fails the run if a claim of n about a processor is false.
+func (w *world) judgeClaim(n *node, about wire.ProcessorID, c diagnosis.Claim, text string) {
+	if !slices.Contains(n.diagnosed.reported, c.Kind) {
+		n.diagnosed.reported = append(n.diagnosed.reported, c.Kind)
+		w.coverage.Diagnoses++
+	}
+	o := w.outsider // the id in a damaged or forged datagram can be any
+	if slices.Contains(w.script.Processors, about) {
+		o = w.node(about)
+	}
+	if !w.lied && !w.isTrue(n, o, c) {
+		w.failf("diagnosis", "%v makes a false claim (%s) about processor %d: %s", n, c.Kind, about, text)
+	}
+}
+
+// isTrue reports whether the world bears out a claim of n about o.
+func (w *world) isTrue(n, o *node, c diagnosis.Claim) bool {
+	from, to := w.pairRecord(o, n), w.pairRecord(n, o)
+	claimed := c.Number * int64(time.Millisecond) * 9 / 10 // as a time; clocks run at different rates
+	anyPair := func(is func(from, to *pairRecord) bool) bool {
+		return slices.ContainsFunc(w.nodes, func(x *node) bool { return is(w.pairRecord(x, n), w.pairRecord(n, x)) })
+	}
+	switch c.Kind {
+	case diagnosis.SmallMTU:
+		return from.longest > 0 || from.rule > 0
+	case diagnosis.TrainsLost:
+		return anyPair(func(_, to *pairRecord) bool { return to.train > 0 || to.rule > 0 })
+	case diagnosis.MulticastLost:
+		return from.multicast > 0 || from.rule > 0
+	case diagnosis.UnicastLost:
+		return max(from.unicast, to.unicast, from.rule, to.rule) > 0
+	case diagnosis.OneWay:
+		return w.wasBroken(o, w.node(cmp.Or(wire.ProcessorID(c.Number), n.id)), from.stateSince-int64(w.aftermath()))
+	case diagnosis.LinkFails:
+		// A link of o that leads elsewhere cannot be told from one that has failed.
+		net := w.nets[n.links[c.Number-1]]
+		elsewhere := !slices.Contains(o.links, net.i) && o.links.set()&^n.links.set() != 0
+		return net.paths[n.i][o.i].harmed || net.paths[o.i][n.i].harmed || elsewhere
+	case diagnosis.Connected:
+		return w.script.replays
+	case diagnosis.Damage:
+		return w.coverage.Lies > 0 || anyPair(func(from, _ *pairRecord) bool { return from.damaged })
+	case diagnosis.Repeats:
+		return w.script.replays || anyPair(func(from, _ *pairRecord) bool { return from.repeats })
+	case diagnosis.Unfetched:
+		return !n.core.Session().Recovered()
+	case diagnosis.Silence:
+		return w.Now-from.lastAck >= claimed
+	case diagnosis.NoAcks:
+		return w.Now-from.lastAck > int64(n.set.Detect) && w.Now-from.lastJoin <= int64(w.aftermath())+n.diagnosed.heldUp
+	case diagnosis.Starved:
+		return n.diagnosed.heldUp >= c.Number*int64(4*time.Millisecond) && w.Now-n.diagnosed.lastHeldUp < int64(time.Second)
+	case diagnosis.Stall:
+		return n.diagnosed.lastHeldUp == w.Now && w.Now-n.diagnosed.lastPass >= claimed
+	case diagnosis.Flapping:
+		return slices.ContainsFunc(w.nodes, w.isDisturbed)
+	case diagnosis.LateAnswers:
+		return from.slowest+to.slowest+n.diagnosed.heldUp+o.diagnosed.heldUp >= claimed || from.rule > 0 || to.rule > 0 || w.script.replays
+	case diagnosis.OtherSettings:
+		return n.set.Detect != o.set.Detect || n.set.Beacon != o.set.Beacon || n.set.Message != o.set.Message
+	case diagnosis.OtherIdentity:
+		return w.coverage.Lies > 0 || slices.ContainsFunc(w.nodes, func(x *node) bool { return x.set.Seal != n.set.Seal })
+	case diagnosis.DuplicateID: // an outsider that passes on Challenges and their answers does use the id at its address
+		return w.relayed
+	case diagnosis.Crowded:
+		return len(w.nodes) > member.MaxMembers(batch.MinDatagram)
+	}
+	return false // honest worlds have no forgeries
+}
+
+// wasBroken reports whether, since a time, one of two processors has not heard the other for a
+// failure timeout, or datagrams between them were filtered or mostly lost.
+func (w *world) wasBroken(a, b *node, since int64) bool {
+	since = max(since, 1)
+	for _, l := range []*pairRecord{w.pairRecord(a, b), w.pairRecord(b, a)} {
+		if max(l.lastGap, l.mostLost, l.multicast, l.unicast, l.rule) >= since || w.Now-l.lastSign > int64(a.set.Detect) {
+			return true
+		}
+	}
+	return false
+}
+
+// isDisturbed reports whether a processor was ever held up, or datagrams to it were lost or late.
+func (w *world) isDisturbed(n *node) bool {
+	return n.diagnosed.heldUp > 0 || slices.ContainsFunc(w.nodes, func(o *node) bool {
+		l := w.pairRecord(o, n)
+		return l.lost || l.damaged || l.slowest > int64(n.set.Detect)/4 || max(l.longest, l.train, l.multicast, l.unicast, l.rule) > 0
+	}) || n.overruns > 0
+}
+
+// blames parses the rest of the condition "IDS blames NETWORK to ID".
+func (p *parser) blames(ids []wire.ProcessorID) condition {
+	var c struct {
+		Network knownNetwork
+		Other   wire.ProcessorID `after:"to"`
+	}
+	p.fieldsOf(&c)
+	return func(w *world) func() bool {
+		return forAll(ids, func(n *node) bool {
+			link := slices.Index(n.links, int(c.Network))
+			return n.up && slices.ContainsFunc(n.core.Others(n.clock.at(w.Now), nil), func(s member.Status) bool {
+				return s.ID == c.Other && 0 <= link && link < len(s.Links) && fails(s.Links[link])
+			})
+		})(w)
+	}
+}
+
+// told parses the rest of the condition "IDS told KIND".
+func (p *parser) told(ids []wire.ProcessorID) condition {
+	word := p.next()
+	if !diagnosis.IsKind(word) {
+		p.fail("%q is no kind of diagnosis; go doc ./internal/check/diagnosis Kind lists them", word)
+	}
+	return forAll(ids, func(n *node) bool { return slices.Contains(n.diagnosed.reported, diagnosis.Kind(word)) })
+}

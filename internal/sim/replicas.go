@@ -1,0 +1,318 @@
+package sim
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"stampede/internal/protocol/member"
+	"stampede/internal/replication"
+	"stampede/internal/sim/trial"
+	"stampede/wire"
+)
+
+// This file runs a replicated service on the simulated processors: the protocol of internal/replication on the
+// real order and membership, with disks that are slow and lose what was not synced. A trial.Judge checks what
+// callers are told.
+
+// service is a declaration of scripts: each processor runs a replica, and these found the service:
+//
+//	service 1 2 3 stray 5
+//
+// When the service has begun and 5 restarts, it has the disk of another service with the same name, which it has founded alone.
+//
+//	service 1 2 3 versions 2
+//
+// Programs have versions up to 2, and may get other ones when they restart. Gateways and followers use the service, and the clock
+// of the first founder is an hour fast, or an hour slow if there are fewer than three.
+type service struct {
+	Voters   []wire.ProcessorID
+	Stray    wire.ProcessorID `option:"stray"`
+	Versions int              `option:"versions" range:"0..2"`
+}
+
+func (c service) declare(s *Script) error {
+	if slices.Contains(c.Voters, c.Stray) {
+		return fmt.Errorf("processor %d cannot be a founder and a stray", c.Stray)
+	}
+	if c.Stray != 0 && c.Versions > 0 {
+		return errors.New("a service cannot have both a stray and versions")
+	}
+	s.voters, s.stray, s.versions = c.Voters, c.Stray, c.Versions
+	return nil
+}
+
+// ask lets callers at a replica give commands and read, mostly. Sometimes it takes a snapshot, restarts or changes the
+// voters.
+//
+//	ask 1 times 20 every 5ms
+type ask struct {
+	ID    wire.ProcessorID
+	Times int           `option:"times" range:"1..1048576"`
+	Every time.Duration `option:"every"`
+}
+
+func (c ask) run(w *world) {
+	if n := w.node(c.ID); n.replica != nil && n.up && !n.paused {
+		w.askReplica(n)
+	}
+	if c.Times--; c.Times > 0 {
+		w.At(w.Now+int64(max(c.Every, time.Microsecond)), func() { c.run(w) })
+	}
+}
+
+// replica is a host's disk and the program that runs there.
+type replica struct {
+	trial.Host
+	client   trial.Client
+	gateway  trial.Gateway
+	follower trial.Follower
+	syncing  bool
+	tickAt   int64 // simulated time (ns) at which the replica's Tick is called next; the constant never if no call is scheduled
+}
+
+// newReplica equips a node, if the script has a service.
+func (w *world) newReplica(n *node) {
+	if n.replica = nil; len(w.script.voters) == 0 {
+		return
+	}
+	n.replica = &replica{Host: trial.Host{
+		ID: uint32(n.id), Judge: &w.judge, Now: func() int64 { return n.clock.at(w.Now) },
+		Send: func(m *replication.Message, data []byte) {
+			if w.draining {
+				return
+			}
+			n.waiting = append(n.waiting, message{
+				size: len(data), guarantee: wire.Guarantee(m.Guarantee - replication.Unordered), payload: data, to: wire.ProcessorID(m.To),
+			})
+		},
+	}}
+	if w.script.versions > 0 && n.id == w.script.voters[0] {
+		if n.replica.Skew = -int64(time.Hour); len(w.script.voters) > 2 {
+			n.replica.Skew = int64(time.Hour)
+		}
+	}
+	n.replica.MayEnd = func(err error) bool { // a new replica may meet the other service only
+		return errors.Is(err, replication.ErrVersion) || w.script.stray != 0 && n.replica.Core.Head().Lineage == 0 && errors.Is(err, replication.ErrFounders)
+	}
+}
+
+func (w *world) newJudge() trial.Judge {
+	return trial.Judge{
+		Fail: func(format string, args ...any) { w.failf("replica", format, args...) },
+		Log:  func(format string, args ...any) { w.log("replica %s", fmt.Sprintf(format, args...)) },
+		Time: func() int64 { return 1e18 + w.Now },
+	}
+}
+
+func (w *world) startReplica(n *node) {
+	r := n.replica
+	if r == nil {
+		return
+	}
+	r.syncing, r.tickAt = false, never
+	if n.id == w.script.stray && r.Judge == &w.judge && len(w.judge.Entries) > 0 {
+		r.Disk, r.Judge = trial.Found(r.ID), &w.other
+	}
+	r.BadReads = true
+	c := replication.Config{PartBytes: 60, AsideBytes: 1000 << w.rng.IntN(5), TrailBytes: w.rng.IntN(500), StallTimeout: w.replicaTimeout(), Started: uint64(n.clock.at(w.Now) / 1e6)}
+	for _, id := range w.script.voters {
+		c.Founders = append(c.Founders, uint32(id))
+	}
+	if r.Judge == &w.other {
+		c.Founders = []uint32{r.ID}
+	}
+	r.Versions = replication.Versions{Max: w.script.versions, Revision: replication.Revision}
+	if r.Versions.Max > 0 && w.rng.IntN(6) == 0 {
+		r.Versions = replication.Versions{Max: w.rng.IntN(r.Versions.Max)}
+	}
+	r.Start(c)
+	w.serve(n)
+}
+
+func (w *world) replicaTimeout() int64 { return int64(4 * w.longestIntervals().Detect) }
+
+// endReplica ends the program. Some of the writes that were not synced have come to the disk.
+func (w *world) endReplica(n *node) {
+	if n.replica != nil {
+		writes, _ := n.replica.Waits()
+		n.replica.End(w.rng.IntN(writes + 1))
+	}
+}
+
+// restartReplica ends the program and starts it again, while the processor goes on in a daemon. The first event of the
+// new program is the present configuration.
+func (w *world) restartReplica(n *node) {
+	w.log("the replica on %v restarts", n)
+	w.endReplica(n)
+	w.startReplica(n)
+	if n.config != nil {
+		w.enterReplica(n, n.config)
+		w.serve(n)
+	}
+}
+
+// serve does what a replica wants after an input.
+func (w *world) serve(n *node) {
+	r := n.replica
+	if r == nil || !n.up || n.paused || w.failure != nil {
+		return
+	}
+	r.Take()
+	for _, work := r.Waits(); work > 0 && w.failure == nil; _, work = r.Waits() {
+		r.Work()
+		r.Take()
+	}
+	w.fillQueue(n)
+	program := r.Core
+	later := func(at int64, do func()) {
+		w.later(n, at, func() {
+			if r.Core == program {
+				do()
+			}
+		})
+	}
+	if r.Ended != nil {
+		later(w.Now+int64(time.Millisecond), func() { w.restartReplica(n) })
+		return
+	}
+	if writes, _ := r.Waits(); writes > 0 && !r.syncing {
+		r.syncing = true
+		later(w.Now+w.rng.Int64N(int64(2*time.Millisecond)), func() {
+			r.syncing = false
+			if !n.paused {
+				r.Sync(min(writes, 1+w.rng.IntN(writes)))
+			}
+			w.serve(n)
+		})
+	}
+	if at := n.clock.when(r.Core.Deadline()); at < r.tickAt {
+		r.tickAt = max(at, w.Now)
+		later(r.tickAt, func() {
+			r.tickAt = never
+			if !n.paused {
+				r.Core.Tick(n.clock.at(w.Now))
+				w.serve(n)
+			}
+		})
+	}
+}
+
+// enterReplica tells a replica of a configuration, in its place among the deliveries.
+func (w *world) enterReplica(n *node, c *member.Change) {
+	if c.Transitional {
+		n.replica.Core.Transitional()
+		return
+	}
+	id := replication.ConfigID{Epoch: c.ID.Epoch, Rep: uint32(c.ID.Rep), RepIncarnation: c.ID.RepIncarnation}
+	n.replica.Core.Regular(n.clock.at(w.Now), id, idsOf(c.Members))
+}
+
+func (w *world) askReplica(n *node) {
+	r := n.replica
+	if w.script.versions > 0 && w.rng.IntN(2) == 0 {
+		w.askFromOutside(n)
+		return
+	}
+	ops, reads := r.Asked()
+	switch k := w.rng.IntN(20); {
+	case k < 10 && ops < 10:
+		r.Submit(r.Judge.NewOp(nil, 1+w.rng.IntN(3)))
+	case k < 13:
+		w.askAsClient(n)
+	case k < 18 && reads < 10:
+		r.Read()
+	case k == 18 && !r.Core.SnapshotInUse(n.clock.at(w.Now)):
+		r.Snapshot()
+	case k == 19 && w.rng.IntN(2) == 0:
+		w.restartReplica(n)
+		return
+	case k == 19 && w.rng.IntN(2) == 0 && r.Judge == &w.judge:
+		var ids []uint32
+		for _, o := range w.nodes {
+			if w.rng.IntN(3) > 0 && o.id != w.script.stray {
+				ids = append(ids, uint32(o.id))
+			}
+		}
+		if r.Core.SetVoters(n.clock.at(w.Now), ids) == nil {
+			w.judge.MayRunAhead = w.judge.MayRunAhead || len(ids) == 1
+			w.log("%v asks for the voters %v", n, ids)
+		}
+	}
+	w.serve(n)
+}
+
+// askFromOutside lets the gateway or the follower of a random node use the replica at this one, or takes a backup there.
+func (w *world) askFromOutside(n *node) {
+	r, user := n.replica, w.nodes[w.rng.IntN(len(w.nodes))].replica
+	switch k := w.rng.IntN(10); {
+	case k < 6:
+		if user.gateway.Host() != &r.Host {
+			user.gateway.Move(&r.Host, w.rng.IntN(3))
+		}
+		user.gateway.Send(w.rng.IntN(5), 1+w.rng.IntN(3))
+	case k < 9:
+		user.follower.Follow(&r.Host)
+	default:
+		r.Backup()
+	}
+	w.serve(n)
+}
+
+// askAsClient lets the client of a random node ask at this one: for the first time, or again.
+func (w *world) askAsClient(n *node) {
+	c := &w.nodes[w.rng.IntN(len(w.nodes))].replica.client
+	if c.Op == nil || c.Op.Result != 0 {
+		w.judge.NewOp(c, 1+w.rng.IntN(2))
+	}
+	n.replica.Submit(c.Op)
+}
+
+// drainReplicas stops the replicas from sending, and gives their last messages time to arrive. Replicas may send
+// at any time, and the checker takes a message that is in flight at the end for lost.
+func (w *world) drainReplicas() {
+	if len(w.script.voters) > 0 {
+		w.draining = true
+		w.advance(w.Now + int64(w.drainTime(w.waiting()+len(w.nodes))))
+	}
+}
+
+// missingAnswers returns what a replica still waits for, if all processors are there.
+func (w *world) missingAnswers(n *node) (text string) {
+	r := n.replica
+	if r == nil {
+		return ""
+	}
+	for _, o := range w.nodes {
+		if !o.up {
+			return "" // perhaps there is no majority
+		}
+	}
+	writes, _ := r.Waits()
+	ops, reads := r.Asked()
+	if s := r.Core.Status(); writes+ops+reads > 0 || s.Committed != uint64(len(r.Judge.Entries)) || s.Problem != "" {
+		return fmt.Sprintf("has %d operations and %d reads without an answer, and %d of %d entries: %s", ops, reads, s.Committed, len(r.Judge.Entries), s.Problem)
+	}
+	return ""
+}
+
+// service adds a replicated service and its callers to the script. In the end all its replicas run.
+func (g *generator) service() {
+	voters := g.ids[:1+g.rng.IntN(min(g.n, 5))]
+	if stray := g.ids[g.n-1]; len(voters) < g.n && !g.shape.Calm && g.chance(40) {
+		g.line("service %s stray %d", list(voters), stray)
+		t := (g.length + g.time()) / 3
+		g.at(t, "restart %d", stray)
+		g.at(t, "ask %d times 20 every %v", stray, (g.length / 30).Round(time.Microsecond))
+	} else if g.versions {
+		g.line("service %s versions %d", list(voters), trial.TopVersion)
+	} else {
+		g.line("service %s", list(voters))
+	}
+	for range 1 + g.rng.IntN(4) {
+		times := 1 + g.rng.IntN(40)
+		g.at(g.time()/4, "ask ID times %d every %v", times, (g.length / time.Duration(times)).Round(time.Microsecond))
+	}
+	g.at(g.length, "start all")
+}

@@ -1,0 +1,242 @@
+package archtest
+
+import (
+	"bytes"
+	"encoding/csv"
+	"fmt"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"text/template"
+
+	"stampede/internal/testkit/doctest"
+	"stampede/internal/testkit/testenv"
+)
+
+// The measured figures in the documents are those of the recording. bench/results/figures.tmpl has their text, in
+// templates that are named "DOCUMENT PART".
+func TestFiguresAreThoseOfTheRecording(t *testing.T) {
+	r := readRecording(t)
+	parts, err := template.New("figures.tmpl").Funcs(template.FuncMap{
+		"rate":        r.column("delivered_per_s", 1),
+		"p50":         r.column("p50_us", 1),
+		"p99":         r.column("p99_us", 1),
+		"p50Millis":   r.column("p50_us", 1000),
+		"p99Millis":   r.column("p99_us", 1000),
+		"probeMillis": r.column("probe_p50_us", 1000),
+		"linkShare":   r.column("link_share_percent", 1),
+		"dropped":     r.column("link_dropped_percent", 1),
+		"gap":         r.column("gap_ms", 1),
+		"gapSeconds":  r.column("gap_ms", 1000),
+		"ratio":       rounds.dividedBy,
+		"median":      rounds.median,
+		"spread":      rounds.spread,
+		"highest":     rounds.highest,
+		"seconds":     r.seconds,
+		"latency":     r.latency,
+		"loadChart":   r.loadChart,
+		"runs":        r.count,
+		"environment": r.environment,
+		"directory":   func() string { return filepath.Base(r.dir) },
+	}).ParseFiles(root + "bench/results/figures.tmpl")
+	testenv.Must(t, err)
+	for _, part := range parts.Templates() {
+		document, name, ok := strings.Cut(part.Name(), " ")
+		if !ok {
+			continue
+		}
+		var text strings.Builder
+		testenv.Must(t, part.Execute(&text, nil))
+		want := ""
+		for line := range strings.Lines(text.String()) {
+			if strings.Contains(line, unknown) {
+				t.Logf("left out of %s, because the recording lacks a run: %s", document, line)
+			} else {
+				want += line
+			}
+		}
+		doctest.Generated(t, root+document, "make figures # "+name, want, *update)
+	}
+}
+
+func TestRoundsAreSummarized(t *testing.T) {
+	for _, c := range []struct {
+		rounds rounds
+		want   string
+	}{
+		{rounds{4_535_217, 7_604_026, 4_473_105}, "4.5 million (4.5–7.6)"},
+		{rounds{1_458_224, 616_471, 954_047}, "950,000 (620,000–1.5 million)"},
+		{rounds{999_999}, "1.0 million"},
+		{rounds{9.96, 0, 0.333}, "5.1 (0.33–10)"},
+		{rounds{0}, unknown},
+		{rounds{10, 30, 0, 8}.dividedBy(rounds{5, 10, 7, 0}), "2.5 (2.0–3.0)"},
+	} {
+		if got := c.rounds.spread(); got != c.want {
+			t.Errorf("%v is shown as %q, want %q", c.rounds, got, c.want)
+		}
+	}
+}
+
+// recording is a directory that bench/results/record.sh has written.
+type recording struct {
+	dir   string
+	facts string // contents of environment.txt
+	runs  []run
+}
+
+// run is a row of a CSV file, by the names of the columns.
+type run map[string]string
+
+// number returns the value of a column, or 0 if it has none.
+func (r run) number(column string) float64 {
+	v, _ := strconv.ParseFloat(r[column], 64)
+	return v
+}
+
+func readRecording(t *testing.T) *recording {
+	t.Helper()
+	files, err := filepath.Glob(root + "bench/results/*/*.csv")
+	if err != nil || files == nil || filepath.Dir(files[0]) != filepath.Dir(files[len(files)-1]) {
+		t.Fatalf("bench/results must have one recording with CSV files, and has %q (%v)", files, err)
+	}
+	r := &recording{dir: filepath.Dir(files[0])}
+	facts, err := os.ReadFile(filepath.Join(r.dir, "environment.txt"))
+	testenv.Must(t, err)
+	r.facts = string(facts)
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		testenv.Must(t, err)
+		rows, err := csv.NewReader(bytes.NewReader(text)).ReadAll()
+		testenv.Must(t, err)
+		for _, row := range rows[1:] {
+			run := run{}
+			for i, column := range rows[0] {
+				run[column] = row[i]
+			}
+			r.runs = append(r.runs, run)
+		}
+	}
+	return r
+}
+
+// environment returns the value of a line of environment.txt.
+func (r *recording) environment(name string) string {
+	for line := range strings.Lines(r.facts) {
+		if value, ok := strings.CutPrefix(line, name+" "); ok {
+			return strings.TrimSpace(value)
+		}
+	}
+	return unknown
+}
+
+// count returns the number of runs that have a value in the column.
+func (r *recording) count(column string) (n int) {
+	for _, run := range r.runs {
+		if run[column] != "" {
+			n++
+		}
+	}
+	return n
+}
+
+// find returns the runs that match a selector: a suite, and any number of COLUMN=VALUE. It leaves out runs that fell
+// back to UDP, whose figures must not be shown as those of raw sockets.
+func (r *recording) find(selector string) []run {
+	runs := slices.Clone(r.runs)
+	for condition := range strings.FieldsSeq("socket_fallback= suite=" + selector) {
+		column, value, _ := strings.Cut(condition, "=")
+		runs = slices.DeleteFunc(runs, func(r run) bool { return r[column] != value })
+	}
+	return runs
+}
+
+// column returns a function that finds the values of a column, divided by unit, for the runs that match a selector.
+func (r *recording) column(column string, unit float64) func(selector string) rounds {
+	return func(selector string) (values rounds) {
+		for _, run := range r.find(selector) {
+			values = append(values, run.number(column)/unit)
+		}
+		return values
+	}
+}
+
+// seconds returns for how long the runs were measured.
+func (r *recording) seconds(selector string) string {
+	_, middle, _ := r.column("duration_s", 1)(selector).summary()
+	return strings.TrimSuffix(twoDigits(math.Round(10*middle)/10), ".0")
+}
+
+// rounds has one figure of a run for each round. It is 0 in a round in which the run was wrong.
+type rounds []float64
+
+// unknown stands for a figure that no round has.
+const unknown = "(unknown)"
+
+func (r rounds) dividedBy(other rounds) (ratios rounds) {
+	for i := range min(len(r), len(other)) {
+		if other[i] > 0 {
+			ratios = append(ratios, r[i]/other[i])
+		}
+	}
+	return ratios
+}
+
+// summary returns the lowest, middle and highest figure, or zeros.
+func (r rounds) summary() (low, middle, high float64) {
+	right := slices.DeleteFunc(slices.Sorted(slices.Values(r)), func(v float64) bool { return v == 0 })
+	n := len(right)
+	if n == 0 {
+		return 0, 0, 0
+	}
+	return right[0], (right[(n-1)/2] + right[n/2]) / 2, right[n-1]
+}
+
+func (r rounds) median() string {
+	_, middle, _ := r.summary()
+	return twoDigits(middle)
+}
+
+// spread returns the median, and in parentheses the lowest and highest figure if they differ.
+func (r rounds) spread() string {
+	low, _, high := r.summary()
+	from, to := twoDigits(low), twoDigits(high)
+	if from == to {
+		return from
+	}
+	if strings.HasSuffix(from, million) {
+		from, to = strings.TrimSuffix(from, million), strings.TrimSuffix(to, million)
+	}
+	return fmt.Sprintf("%s (%s–%s)", r.median(), from, to)
+}
+
+// highest returns the highest figure. Unlike in the other methods, 0 is a valid one.
+func (r rounds) highest() string {
+	if len(r) == 0 {
+		return unknown
+	}
+	return fmt.Sprintf("%.1f", slices.Max(r))
+}
+
+const million = " million"
+
+// twoDigits rounds to two significant digits, because rounds never agree in more.
+func twoDigits(v float64) string {
+	if v == 0 {
+		return unknown
+	}
+	if math.IsInf(v, 1) {
+		return "overloaded"
+	}
+	v, _ = strconv.ParseFloat(fmt.Sprintf("%.1e", v), 64)
+	switch {
+	case v >= 1e6:
+		return twoDigits(v/1e6) + million
+	case v >= 1000:
+		return fmt.Sprintf("%d,%03d", int(v)/1000, int(v)%1000)
+	}
+	return fmt.Sprintf("%.*f", max(0, 1-int(math.Floor(math.Log10(v)))), v)
+}

@@ -1,0 +1,271 @@
+// Package compat checks that what was written for a released version goes on working: programs in Go and C, data, and
+// processors that are not upgraded yet. docs/compatibility.md has the promise, and says what to do when a test fails.
+//
+// The tests take the released sources from the history of this repository, and use each together with the present one:
+//
+//	LONG_TESTS=1 go test -v ./internal/suites/compat
+package compat
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"strings"
+	"sync"
+	"testing"
+
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
+)
+
+// versions are the releases, oldest first, with the commits that have their source. That of 0.1.0 follows the release,
+// and adds only tests that use it as programs do.
+var versions = []struct{ name, commit string }{
+	{"0.1.0", "c80a8ebb9baac1657dea2a38b9b94460153d7aaa"},
+	{"0.2.0", "1d393d0ae7c4be1f587461e278518ee225dad35f"},
+	{"0.3.0", "75f9197abbeaf6d52faafc47d4b80d4edbd55874"},
+	{"0.4.0", "5de4fafa4659444bc125a02b02d66566bc46128c"},
+}
+
+func TestMain(m *testing.M) { os.Exit(rig.Run(m)) }
+
+// present is the present source, and what is built from it once for all releases.
+type present struct {
+	root    string // the source
+	scratch string // a directory for what is built
+	newer   string // the program
+
+	mu    sync.Mutex
+	built map[string]bool // names in scratch
+}
+
+// once returns the path of a file or directory that the tests of all releases share. The first of them builds it.
+func (p *present) once(name string, build func(path string)) string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	path := filepath.Join(p.scratch, name)
+	if !p.built[name] {
+		build(path)
+		p.built[name] = true
+	}
+	return path
+}
+
+// release is a released version beside the present one.
+type release struct {
+	*present
+	version string
+	dir     string   // the released source
+	older   string   // the released program
+	next    *release // nil for the newest
+}
+
+// since skips a test if the release is older than the one that first had its subject.
+func (r *release) since(t *testing.T, first string) {
+	for later := r.next; later != nil; later = later.next {
+		if later.version == first {
+			t.Skip("new in " + first)
+		}
+	}
+}
+
+// TestRelease uses each released version together with the present one.
+func TestRelease(t *testing.T) {
+	testenv.Long(t)
+	testenv.Real(t)
+	releases := load(t)
+	for _, r := range releases { // the builds run one after the other, so that unchanged packages are compiled once
+		output(t, r.root, "go", "build", "-ldflags=-s", "-o", r.older, r.overlay(t, func(string) bool { return true }), "./cmd/stampede")
+	}
+	// These tests spin or send load until they are done. The more they share the CPUs, the longer that takes and the
+	// more CPU time they use. So they run one at a time.
+	for _, c := range []releaseTest{
+		{"polling", (*release).testPolling},
+		{"upgrade", (*release).testUpgrade},
+		{"second link", (*release).testSecondLink},
+		{"versions", (*release).testVersions},
+	} {
+		for _, r := range releases {
+			c.run(t, r)
+		}
+	}
+	// The others wait for much of the time. The slowest start first, so that none of them runs alone at the end.
+	var running sync.WaitGroup
+	slots := make(chan struct{}, 4*runtime.GOMAXPROCS(0))
+	for _, c := range []releaseTest{
+		{"programs in Go", (*release).testTests},
+		{"Corosync's libraries", (*release).testCorosyncLibraries},
+		{"programs in C", (*release).testC},
+		{"revision", (*release).testRevision},
+		{"port", (*release).testPort},
+		{"released Python", (*release).testReleasedPython},
+		{"cluster", (*release).testCluster},
+		{"replicas", (*release).testReplicas},
+		{"mixed links", (*release).testMixedLinks},
+		{"Python", (*release).testPython},
+		{"voters", (*release).testVoters},
+		{"stored service", (*release).testStoredService},
+		{"stored data", (*release).testData},
+		{"check --reach", (*release).testReach},
+		{"exported Go API", (*release).testAPI},
+		{"daemon", (*release).testDaemon},
+		{"command line", (*release).testCommands},
+		{"failures", (*release).testFailures},
+	} {
+		for _, r := range releases {
+			slots <- struct{}{}
+			running.Go(func() {
+				defer func() { <-slots }()
+				c.run(t, r)
+			})
+		}
+	}
+	running.Wait()
+}
+
+// A releaseTest is a subtest of TestRelease.
+type releaseTest struct {
+	name string
+	test func(*release, *testing.T)
+}
+
+func (c releaseTest) run(t *testing.T, r *release) {
+	t.Run(c.name+"/"+r.version, func(t *testing.T) { c.test(r, t) })
+}
+
+// load takes the released sources from the history. Without it, the test is skipped.
+func load(t *testing.T) (releases []*release) {
+	t.Helper()
+	root, err := filepath.Abs("../../..")
+	testenv.Must(t, err)
+	p := &present{root: root, scratch: t.TempDir(), newer: rig.Program(t), built: map[string]bool{}}
+	for i, v := range versions {
+		dir := t.TempDir()
+		r := &release{present: p, version: v.name, dir: filepath.Join(dir, "released"), older: filepath.Join(dir, "older")}
+		git := exec.Command("sh", "-c", `mkdir "$1" && git archive --output="$1.tar" "$0" && tar -x -C "$1" -f "$1.tar"`, v.commit, r.dir)
+		git.Dir = root
+		if out, err := git.CombinedOutput(); err != nil {
+			testenv.Skip(t, fmt.Sprintf("needs commit %.12s, which a clone with all of the history has (git fetch --unshallow): %s", v.commit, strings.TrimSpace(string(out))))
+		}
+		if module(t, r.dir) != module(t, root) {
+			t.Skip("a fork has another module path until its first release")
+		}
+		r.movePorts(t, 77+i)
+		r.disableLockDeadline(t)
+		if len(releases) > 0 {
+			releases[len(releases)-1].next = r
+		}
+		releases = append(releases, r)
+	}
+	return releases
+}
+
+// movePorts changes the ports of the released examples from 76xx to another hundred. The examples of all releases and
+// the present ones run at the same time, and would take each other's ports.
+func (r *release) movePorts(t *testing.T, hundred int) {
+	for _, path := range files(t, r.dir) {
+		if strings.HasSuffix(path, "example_test.go") {
+			text, err := os.ReadFile(filepath.Join(r.dir, path))
+			testenv.Must(t, err)
+			text = bytes.ReplaceAll(text, []byte("127.0.0.1:76"), fmt.Append(nil, "127.0.0.1:", hundred))
+			testenv.Must(t, os.WriteFile(filepath.Join(r.dir, path), text, 0o600))
+		}
+	}
+}
+
+// disableLockDeadline disables the released TestDeadline of the example lock, which hangs if its request is 200 ms late.
+// It uses no package of Stampede. The list corrected would also skip the test of that name in package engine.
+func (r *release) disableLockDeadline(t *testing.T) {
+	path := filepath.Join(r.dir, "examples/lock/lock_test.go")
+	text, err := os.ReadFile(path)
+	testenv.Must(t, err)
+	testenv.Must(t, os.WriteFile(path, bytes.Replace(text, []byte("func TestDeadline("), []byte("func _("), 1), 0o600))
+}
+
+func TestEveryReleaseIsTested(t *testing.T) {
+	text, err := os.ReadFile("../../../CHANGELOG.md")
+	testenv.Must(t, err)
+	var released, tested []string
+	for _, m := range regexp.MustCompile(`(?m)^## (\d.*)`).FindAllSubmatch(text, -1) {
+		released = append(released, string(m[1]))
+	}
+	for _, v := range versions {
+		tested = append(tested, v.name)
+	}
+	missing(t, "versions", released, tested)
+}
+
+func module(t *testing.T, dir string) string {
+	text, err := os.ReadFile(filepath.Join(dir, "go.mod"))
+	testenv.Must(t, err)
+	first, _, _ := strings.Cut(string(text), "\n")
+	return first
+}
+
+// outside matches the package clause of an external test, such as "package evs_test".
+var outside = regexp.MustCompile(`(?m)^package (main|\w+_test)$`)
+
+// overlay returns a flag with which the go command sees the files for which f is true as they were released, and the
+// others as they are. Released tests that are a part of their package are left out.
+func (r *release) overlay(t *testing.T, f func(path string) bool) string {
+	t.Helper()
+	replace := map[string]string{}
+	for _, path := range files(t, r.root) {
+		if f(path) {
+			replace[filepath.Join(r.root, path)] = "" // it is not there
+		}
+	}
+	for _, path := range files(t, r.dir) {
+		old := filepath.Join(r.dir, path)
+		if !f(path) {
+			continue
+		}
+		if strings.HasSuffix(path, "_test.go") {
+			text, err := os.ReadFile(old)
+			testenv.Must(t, err)
+			if !outside.Match(text) {
+				continue
+			}
+		}
+		replace[filepath.Join(r.root, path)] = old
+	}
+	text, err := json.Marshal(map[string]any{"Replace": replace})
+	testenv.Must(t, err)
+	file := testenv.TempFile(t, "overlay.json", text)
+	return "-overlay=" + file
+}
+
+// files returns the paths of the files below a directory.
+func files(t *testing.T, dir string) (list []string) {
+	t.Helper()
+	testenv.Must(t, fs.WalkDir(os.DirFS(dir), ".", func(path string, d fs.DirEntry, err error) error {
+		if err == nil && d.IsDir() && d.Name() == ".git" {
+			return fs.SkipDir
+		}
+		if err == nil && d.Type().IsRegular() {
+			list = append(list, path)
+		}
+		return err
+	}))
+	return list
+}
+
+// output runs a command in a directory, and returns what it writes to its standard output.
+func output(t *testing.T, dir string, command ...string) string {
+	t.Helper()
+	cmd := exec.Command(command[0], command[1:]...)
+	cmd.Dir = dir
+	return testenv.Output(t, cmd)
+}
+
+// start runs a command, at most until the test ends.
+func start(t *testing.T, command ...string) *rig.Process {
+	t.Helper()
+	return rig.Spawn(t, exec.Command(command[0], command[1:]...))
+}

@@ -1,0 +1,50 @@
+package compat
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"stampede/internal/testkit/testenv"
+)
+
+// TestVectors: datagrams that a released version understands have the same bytes and the same meaning. The tests of
+// both packages compare their files with what the present encoder and decoder do.
+func TestVectors(t *testing.T) {
+	for _, r := range load(t) {
+		for _, file := range []string{"wire/layout/testdata/vectors.json", "internal/protocol/seal/testdata/vectors.json"} {
+			released := file
+			if r.version == "0.1.0" {
+				released = strings.Replace(file, "protocol/", "", 1)
+			}
+			now, old := vectors(t, filepath.Join(r.root, file)), vectors(t, filepath.Join(r.dir, released))
+			if len(old) == 0 {
+				t.Errorf("%s of %s has no valid datagram", file, r.version)
+			}
+			for name, text := range old {
+				if now[name] != text {
+					t.Errorf("%s: in %s, %s was\n%s\nand is\n%s", file, r.version, name, text, now[name])
+				}
+			}
+		}
+	}
+}
+
+// vectors returns the valid datagrams in a file by name.
+func vectors(t *testing.T, path string) map[string]string {
+	text, err := os.ReadFile(path)
+	testenv.Must(t, err)
+	var file struct{ Datagrams []map[string]any }
+	testenv.Must(t, json.Unmarshal(text, &file))
+	all := map[string]string{}
+	for _, d := range file.Datagrams {
+		if d["verdict"] == "ok" {
+			text, err := json.Marshal(d)
+			testenv.Must(t, err)
+			all[d["name"].(string)] = string(text)
+		}
+	}
+	return all
+}
