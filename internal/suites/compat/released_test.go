@@ -31,6 +31,7 @@ var versions = []struct{ name, commit string }{
 	{"0.2.0", "1d393d0ae7c4be1f587461e278518ee225dad35f"},
 	{"0.3.0", "75f9197abbeaf6d52faafc47d4b80d4edbd55874"},
 	{"0.4.0", "5de4fafa4659444bc125a02b02d66566bc46128c"},
+	{"0.5.0", "c7ef9c5d9c2a506de64d41a3385ea16a8b29f4ef"},
 }
 
 func TestMain(m *testing.M) { os.Exit(rig.Run(m)) }
@@ -157,6 +158,7 @@ func load(t *testing.T) (releases []*release) {
 			t.Skip("a fork has another module path until its first release")
 		}
 		r.movePorts(t, 77+i)
+		r.moveImports(t)
 		r.disableLockDeadline(t)
 		if len(releases) > 0 {
 			releases[len(releases)-1].next = r
@@ -210,6 +212,29 @@ func module(t *testing.T, dir string) string {
 
 // outside matches the package clause of an external test, such as "package evs_test".
 var outside = regexp.MustCompile(`(?m)^package (main|\w+_test)$`)
+
+// moved changes the imports of released tests to the present paths of internal packages.
+var moved = strings.NewReplacer(
+	"/internal/proof/bubble", "/internal/testkit/bubble",
+	"/internal/proof/doctest", "/internal/testkit/doctest",
+	"/internal/proof/hub", "/internal/sim/hub",
+	"/internal/proof/rig", "/internal/testkit/rig",
+	"/internal/proof/sim", "/internal/sim",
+	"/internal/proof/testenv", "/internal/testkit/testenv",
+	"/internal/proof/trace", "/internal/check/trace",
+	"/internal/proof/verify", "/internal/check/verify",
+)
+
+// moveImports lets the released tests compile with the present source, which is the only one that they run with.
+func (r *release) moveImports(t *testing.T) {
+	for _, path := range files(t, r.dir) {
+		if strings.HasSuffix(path, "_test.go") {
+			text, err := os.ReadFile(filepath.Join(r.dir, path))
+			testenv.Must(t, err)
+			testenv.Must(t, os.WriteFile(filepath.Join(r.dir, path), []byte(moved.Replace(string(text))), 0o600))
+		}
+	}
+}
 
 // overlay returns a flag with which the go command sees the files for which f is true as they were released, and the
 // others as they are. Released tests that are a part of their package are left out.
