@@ -112,7 +112,7 @@ func TestLateReportsOfRandomLossStartNoExperiment(t *testing.T) {
 		datagrams := [2]int{800, 80}
 		lost := datagrams[1-round%2] / 5
 		c.NoteLoss(2, lost, lost)
-		if l := c.EndRound(int64(round)*ms, Round{Nanos: ms, Datagrams: datagrams[round%2]}); l != (Limit{}) {
+		if l := c.EndRound(int64(round)*ms, Round{Nanos: ms, Datagrams: datagrams[round%2], Waiting: 1}); l != (Limit{}) {
 			t.Fatalf("round %d: %+v", round, l)
 		}
 	}
@@ -145,5 +145,27 @@ func TestLossThatHasStoppedWasNotRandom(t *testing.T) {
 	c.NoteLoss(2, 200, sampleGaps)
 	if c.EndRound(4*ms, Round{Nanos: ms, Datagrams: 1000}); !c.loss.congested {
 		t.Error("new loss is tolerated")
+	}
+}
+
+func TestASlightlyLongerRouteKeepsTheLinkFull(t *testing.T) {
+	for _, trip := range []int64{ms, 2 * ms, 3 * ms} {
+		l := newLink(12_000, ms/20)
+		l.run(700 * ms)
+		l.trip = trip
+		if w, want := l.run(6000*ms), int(trip/l.service); w < want {
+			t.Errorf("window %d for a path of %d datagrams", w, want)
+		}
+	}
+}
+
+func TestALightLoadIsNotLimitedForAForeignQueue(t *testing.T) {
+	c := New(3, testWindow)
+	c.NoteBound(2, ms/10)
+	for round := range int64(100) {
+		c.NoteTrip(2, 25*ms)
+		if l := c.EndRound((round+1)*25*ms, Round{Nanos: 25 * ms, Datagrams: 75}); l != (Limit{}) {
+			t.Fatalf("round %d: %+v", round, l)
+		}
 	}
 }
