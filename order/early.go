@@ -115,7 +115,7 @@ func (s *Session) numberEarlyStamps(now int64, q Source) {
 		sn.packed[sn.next&sn.self.mask] = d
 		s.numberNext(now)
 	default:
-		sn.data++
+		sn.countData(&d)
 		s.noteOwnData(now, s.writeEarlyStamps(&d))
 		sn.returned = append(sn.returned, d)
 	}

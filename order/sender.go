@@ -16,11 +16,13 @@ type sender struct {
 	control  *batch.Slab
 	counters *Counters
 
-	next uint64 // sequence number of this processor's next datagram
-	data uint64 // number of datagrams from the send queue (data datagrams) that this processor has sent, without retransmissions
+	next  uint64 // sequence number of this processor's next datagram
+	data  uint64 // number of datagrams from the send queue (data datagrams) that this processor has sent, without retransmissions
+	bytes uint64 // bytes of these data datagrams
 
 	// By datagram, at the index of its slot:
 	dataThrough    []uint64         // for each sent datagram, at its ring buffer index: the number of data datagrams sent up to and including it
+	bytesThrough   []uint64         // the same for their bytes
 	messageThrough []uint64         // for each sent datagram, at its ring buffer index: the number of the last message completed by it or before it
 	packed         []batch.Datagram // for each sent datagram, at its ring buffer index: what was taken from the send queue, kept until it is freed
 
@@ -36,8 +38,9 @@ type sender struct {
 
 // ownMark marks the place in the stream that a position has reached.
 type ownMark struct {
-	seq  uint64 // sequence number of this processor's last datagram that all members hold (stableMark) or have released (releasedMark)
-	data uint64 // number of this processor's data datagrams that all members hold (stableMark) or have released (releasedMark)
+	seq   uint64 // sequence number of this processor's last datagram that all members hold (stableMark) or have released (releasedMark)
+	data  uint64 // number of this processor's data datagrams that all members hold (stableMark) or have released (releasedMark)
+	bytes uint64 // bytes of these data datagrams
 }
 
 func (sn *sender) init() {
@@ -50,6 +53,7 @@ func (sn *sender) init() {
 func (sn *sender) makeRings() {
 	n := len(sn.self.slots)
 	sn.dataThrough, sn.messageThrough, sn.packed = make([]uint64, n), make([]uint64, n), make([]batch.Datagram, n)
+	sn.bytesThrough = make([]uint64, n)
 }
 
 // reach adds slots to this processor's stream, like stream.reach, so that n more datagrams fit.
@@ -61,7 +65,7 @@ func (sn *sender) reach(n int) {
 	if st.mask == oldMask {
 		return
 	}
-	data, messages := sn.dataThrough, sn.messageThrough
+	data, bytes, messages := sn.dataThrough, sn.bytesThrough, sn.messageThrough
 	sn.makeRings()
 	for i := range st.slots {
 		sl := &st.slots[i]
@@ -69,10 +73,17 @@ func (sn *sender) reach(n int) {
 			continue
 		}
 		sn.dataThrough[i], sn.messageThrough[i] = data[sl.seq&oldMask], messages[sl.seq&oldMask]
+		sn.bytesThrough[i] = bytes[sl.seq&oldMask]
 		if sl.own != nil {
 			sn.packed[i], sl.own = *sl.own, &sn.packed[i]
 		}
 	}
+}
+
+// countData counts a datagram from the send queue, which must be appended next.
+func (sn *sender) countData(d *batch.Datagram) {
+	sn.data++
+	sn.bytes += uint64(len(d.Bytes))
 }
 
 // append gives a datagram the next number of the stream. own is nil
@@ -82,6 +93,7 @@ func (sn *sender) append(h *wire.Header, d, own *batch.Datagram) *slot {
 	sn.next++
 	i := seq & sn.self.mask
 	sn.dataThrough[i] = sn.data
+	sn.bytesThrough[i] = sn.bytes
 	sn.messageThrough[i] = max(d.LastComplete, sn.messageThrough[(seq-1)&sn.self.mask])
 	sn.counters.Sent++
 	return sn.self.store(seq, h, d.Bytes, d.Chunk, own)
@@ -186,6 +198,7 @@ func (m *ownMark) advanceTo(position uint64, sn *sender) {
 		}
 		m.seq++
 		m.data = sn.dataThrough[m.seq&sn.self.mask]
+		m.bytes = sn.bytesThrough[m.seq&sn.self.mask]
 	}
 }
 

@@ -233,7 +233,7 @@ func (s *Session) numberDatagrams(now int64, q Source) (backlog int) {
 		for range n {
 			s.numberNext(now)
 		}
-		more = n > 0 && n == len(free) && n < credit
+		more = n > 0 && n == len(free) && (n < credit || backlog > 0) // short datagrams leave some credit
 	}
 	if s.sender.needsCredit = backlog > 0 && s.credit() <= 0; s.sender.needsCredit {
 		s.Counters.CreditWait++
@@ -248,7 +248,7 @@ func (s *Session) numberDatagrams(now int64, q Source) (backlog int) {
 // its slot.
 func (s *Session) numberNext(now int64) {
 	packed := &s.sender.packed[s.sender.next&s.sender.self.mask]
-	s.sender.data++
+	s.sender.countData(packed)
 	h := wire.Header{First: packed.First}
 	h.Summarize(packed.Bytes[wire.HeaderBytes:])
 	s.noteOwnData(now, s.sender.append(&h, packed, packed))
@@ -274,7 +274,7 @@ func (s *Session) credit() int {
 	share := s.members[s.cfg.Self].share
 	credit := min(s.sender.credit(share), s.tokens())
 	if s.controlsCongestion() && !s.cfg.FixedWindow {
-		credit = min(credit, s.sender.credit(s.start.window))
+		credit = min(credit, s.start.credit(&s.sender))
 	}
 	switch burst := s.window.burst(share); {
 	case burst >= share:

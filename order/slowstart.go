@@ -4,7 +4,7 @@ package order
 // shares of all senders would overflow the ports for longer than the failure timeout, and before the sequencer has
 // measured anything. Unlike in TCP, it does not restart after an idle period.
 type slowStart struct {
-	initial, window int // datagrams that may be in flight at first, and now
+	initial, window int // full datagrams that may be in flight at first, and now
 
 	stable uint64 // own data datagrams that were stable at the last update
 	filled uint64 // own data datagrams that had been sent when the window was last in use; 0 = it never was
@@ -23,6 +23,12 @@ func newSlowStart(c *Config) slowStart {
 	return slowStart{initial: n, window: n}
 }
 
+// credit returns how many datagrams may be sent. It counts bytes, because short datagrams take little of a port.
+func (s *slowStart) credit(sn *sender) int {
+	size := uint64(sn.cfg.Datagram)
+	return s.window - int((sn.bytes-sn.stableMark.bytes+size-1)/size)
+}
+
 // update adapts the window after the sender has taken new data.
 func (s *slowStart) update(now int64, sn *sender, w *window) {
 	stable := sn.stableMark.data
@@ -30,7 +36,7 @@ func (s *slowStart) update(now int64, sn *sender, w *window) {
 		s.window = min(s.window+int(min(stable, s.filled)-s.stable), w.cfg.Window)
 	}
 	s.stable = stable
-	if sn.needsCredit && int(sn.data-stable) >= s.window/2 { // only a window that is in use gets tested (RFC 7661)
+	if sn.needsCredit && s.credit(sn) <= s.window/2 { // only a window that is in use gets tested (RFC 7661)
 		if s.filled == 0 {
 			s.allowForDistance(w.members)
 		}

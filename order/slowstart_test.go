@@ -55,3 +55,16 @@ func TestSlowStart(t *testing.T) {
 		})
 	}
 }
+
+func TestShortDatagramsDoNotUseUpSlowStart(t *testing.T) {
+	w := newWorld(t, 1, shape{members: 3, datagram: 1400, window: 1000, history: 1000})
+	w.fault.cut = func(from, to int, _ *wire.Header) bool { return from == 2 }
+	n := w.nodes[1]
+	for range 300 {
+		n.send(wire.Agreed, make([]byte, 64))
+		w.run(1_000_000, nil)
+	}
+	if c := &n.s.Counters; c.SentData != 300 || c.CreditWait > 0 {
+		t.Errorf("%d datagrams were sent, and %d steps have waited", c.SentData, c.CreditWait)
+	}
+}
