@@ -6,8 +6,8 @@
 //	                                                                  silences  <──┘
 //
 // The faults are drawn from a seed before the first one happens: the same options make
-// the same schedule. Which processor is the sequencer at a moment is read from the
-// traces while they grow.
+// the same schedule. Which processor is the sequencer at a moment is learned from the
+// processors themselves.
 //
 // A Figure is another run, which measures what a change of the configuration costs.
 package chaos

@@ -280,24 +280,6 @@ func (c *cluster) readTraces() error {
 	return nil
 }
 
-// sequencer returns the id of the sequencer according to the traces, or 0: the lowest id of
-// the largest configuration, unless the order was handed to another.
-func (c *cluster) sequencer() (id int, err error) {
-	if err := c.readTraces(); err != nil {
-		return 0, err
-	}
-	most := 0
-	for _, h := range c.hosts[1:] {
-		if h.run == nil || len(h.tail.members) <= most {
-			continue
-		}
-		if first := int(slices.Min(h.tail.members)); first < len(c.hosts) && c.hosts[first].run != nil {
-			id, most = first, len(h.tail.members)
-		}
-	}
-	return id, nil
-}
-
 // awaitOneConfiguration waits until all processors that run are in one configuration without
 // any other processor, and each has delivered a message from each.
 func (c *cluster) awaitOneConfiguration(ctx context.Context) error {

@@ -16,7 +16,7 @@ type Kind uint8
 
 const (
 	Kill      Kind = iota // SIGKILL to a processor, which then starts again
-	Sequencer             // SIGKILL to the processor with the lowest id in the largest configuration, which then starts again
+	Sequencer             // SIGKILL to the sequencer of the largest configuration, which then starts again
 	Leave                 // SIGTERM: a processor leaves, and then starts again
 	Restarts              // a processor is killed and started 2 to 5 times in a row
 	Pause                 // SIGSTOP to a processor, and then SIGCONT

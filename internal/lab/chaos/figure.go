@@ -137,15 +137,10 @@ func (m *measurement) failover(ctx context.Context) error {
 		detects = append(detects, 50*time.Millisecond) // for a network that loses next to nothing
 	}
 	m.table.Row("detect", "killed", "times", "changes", "longest silence")
-	// The order stays with the lowest id, so that it is known who is killed.
-	config := filepath.Join(m.dir, "stampede.toml")
-	if err := os.WriteFile(config, []byte("fixed-sequencer = true\n"), 0o666); err != nil {
-		return err
-	}
 	var wrong error
 	for _, detect := range detects {
 		o := m.o
-		o.Detect, o.NodeArgs = detect, append([]string{"--config", config}, o.NodeArgs...)
+		o.Detect = detect
 		var kills [2][]window // time windows around the kills: index 0 for kills of the sequencer, 1 for kills of other processors
 		all, err := m.on(ctx, o, func(c *cluster) error {
 			chance := rand.New(rand.NewPCG(o.Seed, 1))
@@ -153,7 +148,7 @@ func (m *measurement) failover(ctx context.Context) error {
 				if err := c.startAndSettle(ctx); err != nil {
 					return err
 				}
-				id, err := c.sequencer()
+				id, err := c.sequencer(ctx)
 				if err != nil {
 					return err
 				}

@@ -42,7 +42,7 @@ func (h *disturbances) note(now int64) {
 // the processor is dead already, it does nothing.
 func (c *cluster) step(ctx context.Context, f *Fault, begins bool) (err error) {
 	if f.Kind == Sequencer && begins {
-		id, err := c.sequencer()
+		id, err := c.sequencer(ctx)
 		if err != nil || id == 0 {
 			return err
 		}

@@ -3,6 +3,7 @@ package chaos
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -83,13 +84,27 @@ func TestLeader(t *testing.T) {
 		"a dead one":        {[]*host{dead(1, 2, 3), at(2, 3), at(2, 3)}, 2},
 		"just killed":       {[]*host{dead(1, 2, 3), at(1, 2, 3), at(3)}, 3},
 	} {
-		cl := &cluster{hosts: append([]*host{nil}, c.hosts...)}
+		cl := &cluster{o: &Options{}, hosts: append([]*host{nil}, c.hosts...)}
 		for i, h := range c.hosts {
 			h.id, h.tail.path = i+1, filepath.Join(t.TempDir(), "none")
 		}
-		if got, err := cl.sequencer(); err != nil || got != c.sequencer {
+		if got, err := cl.sequencer(t.Context()); err != nil || got != c.sequencer {
 			t.Errorf("%s: %d, %v, want %d", name, got, err, c.sequencer)
 		}
+	}
+}
+
+func TestSequencerIsFoundAfterAHandover(t *testing.T) {
+	const line = "level=INFO msg=\"new sequencer\" sequencer=%d\n"
+	c := &cluster{o: &Options{}, hosts: []*host{nil}}
+	// Host 1 is paused and has missed the handover. Host 2 runs a release that logs no sequencer.
+	for _, log := range []string{fmt.Sprintf(line, 1), "", fmt.Sprintf(line+line, 1, 2)} {
+		path := strings.TrimSuffix(testenv.TempFile(t, "life.log", log), "log") + "jsonl"
+		c.hosts = append(c.hosts, &host{run: &process{}, tail: tail{path: path, members: []uint32{1, 2, 3}}})
+	}
+	c.hosts[1].paused = c.hosts[1].run
+	if id, err := c.sequencer(t.Context()); id != 2 || err != nil {
+		t.Errorf("sequencer %d, %v", id, err)
 	}
 }
 

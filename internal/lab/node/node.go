@@ -193,6 +193,9 @@ func (n *node) run(ctx context.Context) error {
 	}()
 	var others sync.WaitGroup
 	others.Go(func() { n.visit(working) })
+	if n.p != nil {
+		others.Go(func() { n.logSequencer(working) })
+	}
 	others.Go(func() {
 		if err := n.serve(working); err != nil {
 			stop(fmt.Errorf("service: %w", err))
