@@ -93,7 +93,8 @@ func (r reasons) and(flags, why string) reasons {
 // What several engines lack.
 var (
 	lackedByOthers = reasons{}.and("keep-warm busy-poll new-key forged", "only Stampede has it").
-			and("join in-flight stream", needsReplica)
+			and("join in-flight stream", needsReplica).
+			and("pause", "only the engines stampede, replica and raft can be paused")
 	lackedByExternal = lackedByOthers.and("cpus", cannotPin).
 				and("guarantee", "agreed is all that its groups have").
 				and("transport", "the engine's name says which").

@@ -17,23 +17,26 @@ const consensus cclient.Library = "consensus"
 func consensusEngine(name string) *engine {
 	return &engine{
 		name: name, peer: true, service: true, stores: true, timedUntil: untilAnswered, client: consensus,
-		lacks: lackedByExternal.and("kill", cannotSurvive).and("seal", cannotSeal).and("links", hasOneLink).
-			and("stream in-flight", ""), // Raft has futures
+		lacks: lackedByExternal.and("seal", cannotSeal).and("links", hasOneLink).
+			and("stream in-flight pause", ""), // Raft has futures, and runs in the worker
 		validate: func(s *Scenario, refuse refuseFlag) {
 			refuse(s.Senders != 1, "senders", s.Senders, "its callers are where the leader is, on one host")
+			refuse(s.Kill == killSequencer, "kill", s.Kill, "its callers are where the leader is; use --kill member")
 			refuse(s.hasGateway(), "in-flight", s.InFlight, needsReplica)
 		},
 		normalize: ignoreVia,
 		describe: func(s *Scenario) {
 			describeExternal(s)
 			s.Guarantee = none
+			s.Detect = 0
 		},
 	}
 }
 
 func etcdEngine() *engine {
 	e := consensusEngine("etcd")
-	e.hidesOrder, e.lacks = true, e.lacks.and("stream", "its client waits for each answer")
+	e.hidesOrder = true
+	e.lacks = e.lacks.and("stream", "its client waits for each answer").and("pause", lackedByOthers["pause"])
 	e.prepare = func(_ context.Context, b *bench) error {
 		if _, err := exec.LookPath("etcd"); err != nil && b.machines == nil {
 			return fmt.Errorf("the program etcd is %w (Debian package etcd-server)", cclient.ErrMissing)

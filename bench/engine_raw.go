@@ -21,6 +21,7 @@ func rawEngine() *engine {
 		},
 		normalize: func(s *Scenario) {
 			d := Default()
+			s.Detect = 0
 			if s.Via == "poll" {
 				s.Wait = "spin"
 			}

@@ -53,6 +53,7 @@ func bytesOf(s *Scenario) string { return strconv.Itoa(s.Size) + " B" }
 var (
 	briefP50 = figure("p50", 7, span, latency((*Latency).p50))
 	briefP99 = figure("p99", 7, span, latency((*Latency).p99))
+	briefMax = figure("longest", 7, span, latency((*Latency).longest))
 	briefGap = figure("gap", 7, span, func(r *row) float64 { return r.GapMS * 1e3 })
 )
 
@@ -72,6 +73,9 @@ func span(us float64) string {
 
 func briefColumns(runs []Scenario) []column {
 	others := []column{briefP50, briefP99, timedColumn}
+	if slices.ContainsFunc(runs, func(s Scenario) bool { return s.hitsMember() }) {
+		others = []column{briefP50, briefP99, briefMax}
+	}
 	if slices.ContainsFunc(runs, func(s Scenario) bool { return s.measuresGap() }) {
 		others = append(others, briefGap)
 	}
@@ -87,6 +91,9 @@ func briefSummaryColumns(rows []row) []column {
 	others := []column{briefP50}
 	if onlyEchoes(rows) {
 		others = append(others, briefP99, figure("÷bare", 5, hundredths, func(r *row) float64 { return r.Ratios["roundtrip"] }))
+	}
+	if slices.ContainsFunc(rows, func(r row) bool { return r.hitsMember() }) {
+		others = append(others, briefP99, briefMax)
 	}
 	if slices.ContainsFunc(rows, func(r row) bool { return r.GapMS > 0 }) {
 		others = append(others, briefGap)

@@ -116,7 +116,7 @@ func WriteCSV(w io.Writer, results []Result) error {
 func (s Scenario) path() string {
 	kind := "Flood"
 	switch {
-	case s.killed() > 0:
+	case s.Kill == killSequencer:
 		kind = "Failover"
 	case s.Rate > 0 || s.Load > 0 || s.engine().pingPong:
 		kind = "Latency"
@@ -127,7 +127,7 @@ func (s Scenario) path() string {
 		s.Rate = 0 // the rate differs between repetitions
 	}
 	named := []string{"hosts", "senders", "size", "guarantee", "lab", "duration", "warmup", "seed"}
-	if s.killed() > 0 {
+	if s.Kill == killSequencer {
 		named = append(named, "kill")
 	}
 	for _, f := range s.changedFlags() {

@@ -29,7 +29,7 @@ func (r *Result) notes() (notes []string) {
 	for i, reason := range r.Repeated {
 		notes = append(notes, fmt.Sprintf("try %d was repeated: %s", i+1, reason))
 	}
-	if r.Kill != "" && r.Error == "" {
+	if r.countsChanges() {
 		notes = append(notes, fmt.Sprintf("configuration changes after %s: %d", r.fault(), r.Changes))
 	}
 	notes = append(notes, r.idleNote()...)
@@ -78,6 +78,11 @@ func fileSystems(results []Result) string {
 	return strings.Join(names, ", ")
 }
 
+// countsChanges reports whether the run has a fault after which it counts the changes of the configuration.
+func (r *Result) countsChanges() bool {
+	return r.Kill != "" && r.Error == "" && r.engine().client != consensus
+}
+
 // fault names what Kill has done.
 func (r *Result) fault() string {
 	if r.breaksLink() {
@@ -115,7 +120,7 @@ func (r *Result) remarks() []string {
 func (w *row) notesOfAll() (notes []string) {
 	crashes, repeated := map[uint64]int{}, 0
 	for _, r := range w.repetitions {
-		if repeated += len(r.Repeated); r.Kill != "" && r.Error == "" {
+		if repeated += len(r.Repeated); r.countsChanges() {
 			crashes[r.Changes]++
 		}
 	}

@@ -45,7 +45,7 @@ func (r *row) cells(columns []column) [][]any {
 	return [][]any{own, others}
 }
 
-var latencyHeads = []string{p50.head, p99.head, maxColumn.head, briefP50.head, briefP99.head, timedColumn.head}
+var latencyHeads = []string{p50.head, p99.head, maxColumn.head, briefP50.head, briefP99.head, briefMax.head, timedColumn.head}
 
 // othersWidth is the room for the first cell of the second line.
 const othersWidth = 22
@@ -126,7 +126,7 @@ var (
 	megabytes   = figure("MB/s", 7, decimal, func(r *row) float64 { return r.MBPerS })
 	p50         = figure("p50 µs", 9, decimal, latency((*Latency).p50))
 	p99         = figure("p99 µs", 9, decimal, latency((*Latency).p99))
-	maxColumn   = figure("max µs", 9, decimal, latency(func(l *Latency) float64 { return l.Max }))
+	maxColumn   = figure("max µs", 9, decimal, latency((*Latency).longest))
 	timedColumn = figure("timed", 5, abbreviated, latency(func(l *Latency) float64 { return float64(l.Count) }))
 	gap         = figure("gap ms", 8, decimal, func(r *row) float64 { return r.GapMS })
 	join        = figure("join s", 6, decimal, func(r *row) float64 { return r.JoinS })
@@ -302,6 +302,9 @@ func summaryColumns(rows []row, withRatios bool) []column {
 		}
 		return grouped(r.min) + " … " + grouped(r.max)
 	}}, megabytes, p50, p99, timedColumn)
+	if slices.ContainsFunc(rows, func(r row) bool { return r.hitsMember() }) {
+		columns = slices.Insert(columns, len(columns)-1, maxColumn)
+	}
 	if some(func(r *row) float64 { return r.GapMS }) {
 		columns = append(columns, gap, figure("max", 8, decimal, func(r *row) float64 { return r.maxGap }))
 	}

@@ -242,6 +242,9 @@ func (r *Result) add(hosts [][]*outcome, machine machineTime) {
 		if len(workers) == 0 {
 			continue
 		}
+		if i+1 == r.paused() {
+			dropTimes(workers[0])
+		}
 		h := r.addHost(i+1, workers, &sum)
 		r.PerHost = append(r.PerHost, h)
 		switch {
@@ -250,7 +253,7 @@ func (r *Result) add(hosts [][]*outcome, machine machineTime) {
 		case i == r.Hosts: // a gateway's commands count as those of host 1
 			sent[0] = h.Sent
 		}
-		if h.DeliveredPerS < r.DeliveredPerS {
+		if h.DeliveredPerS < r.DeliveredPerS && h.Host != r.paused() {
 			r.DeliveredPerS, r.DurationS = h.DeliveredPerS, h.DurationS
 		}
 		answers += h.DeliveredPerS
@@ -280,6 +283,15 @@ func (r *Result) add(hosts [][]*outcome, machine machineTime) {
 	if !r.crashed() {
 		sum.cpu, r.CPUSource = machine.spent(sum.cpu, r.Lab)
 		r.CPUNsPerDelivery = ratio(float64(sum.cpu), sum.deliveries)
+	}
+}
+
+// dropTimes removes the times of a host that was paused on purpose. Its order is still checked.
+func dropTimes(o *outcome) {
+	o.Pauses = pauses{}
+	for i := range o.Clients {
+		o.Clients[i].All = nil
+		o.Clients[i].Gap = 0
 	}
 }
 

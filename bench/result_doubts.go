@@ -14,8 +14,9 @@ func hasPercentile(count int64, percentile float64) bool {
 	return float64(count) >= math.Round(100/(100-percentile))
 }
 
-func (l *Latency) count() int64 { return cmp.Or(l, &Latency{}).Count }
-func (l *Latency) p50() float64 { return cmp.Or(l, &Latency{}).P50 }
+func (l *Latency) count() int64     { return cmp.Or(l, &Latency{}).Count }
+func (l *Latency) p50() float64     { return cmp.Or(l, &Latency{}).P50 }
+func (l *Latency) longest() float64 { return cmp.Or(l, &Latency{}).Max }
 
 // p99 returns 0 if the samples are too few.
 func (l *Latency) p99() float64 {
@@ -31,7 +32,12 @@ func (r *Result) slower(percentile func(*Latency) float64) float64 {
 }
 
 // offered returns the messages/s that each host should deliver, from the senders that survive.
-func (s *Scenario) offered() float64 { return s.Rate * float64(s.Senders-min(1, s.killed())) }
+func (s *Scenario) offered() float64 {
+	if s.Kill == killSequencer {
+		return s.Rate * float64(s.Senders-1)
+	}
+	return s.Rate * float64(s.Senders)
+}
 
 // judgeRate decides whether the rate was reached. queued is the highest bars.queued of any client.
 //

@@ -59,6 +59,7 @@ func (w *row) takeMedians() {
 		return &Latency{
 			P50:   median(func(r *Result) float64 { return of(r).p50() }),
 			P99:   median(func(r *Result) float64 { return of(r).p99() }),
+			Max:   median(func(r *Result) float64 { return of(r).longest() }),
 			Count: int64(median(func(r *Result) float64 { return float64(of(r).count()) })),
 		}
 	}

@@ -3,12 +3,14 @@ package bench
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"math"
 	"os/exec"
 	"strings"
 	"testing"
 
 	"stampede/internal/lab/hosts"
+	"stampede/internal/testkit/testenv"
 )
 
 func TestResultsAreAnArrayOfTheSchema(t *testing.T) {
@@ -289,11 +291,15 @@ func TestShareOfASaturationIsItsRate(t *testing.T) {
 	})
 	var results []Result
 	var err error
-	for len(results) == 0 || results[0].DeliveredPerS == 0 { // so short a flood may stand still on a busy machine
+	testenv.Retry(t, func() error {
 		if results, err = r.runAll(t.Context(), []Scenario{flood, share.named()}); err != nil || len(results) != 2 || results[0].Wrong() != nil {
 			t.Fatalf("%d results, %v", len(results), err)
 		}
-	}
+		if results[0].DeliveredPerS == 0 {
+			return errors.New("so short a flood may stand still on a busy machine")
+		}
+		return nil
+	})
 	if err := results[1].Wrong(); err != nil {
 		t.Fatal(err)
 	}

@@ -275,14 +275,12 @@ func (b *bench) try(ctx context.Context, where *site, s *Scenario, r *Result) er
 			started[w.host]++
 		}
 	}
-	if killed := s.killed(); killed > 0 {
-		defer time.AfterFunc(time.Duration(killTime(&t)-now()), c.workers[killed-1].kill).Stop()
-	}
+	finish := c.disturbHost(ctx, killTime(&t))
 	links := watchLinks(ctx, where.lab, s, &t)
 	defer links.stop()
 	machine := watchMachine(&t, where.readMachine)
 	repair := where.disturbLink(ctx, s, killTime(&t))
-	if err := errors.Join(c.complete(ctx, &t, b.stalled), repair()); err != nil {
+	if err := errors.Join(cmp.Or(c.complete(ctx, &t, b.stalled), finish()), repair()); err != nil {
 		return err
 	}
 	outcomes, err := c.collect(ctx)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"stampede/internal/lab/hosts"
@@ -28,14 +29,15 @@ type cluster struct {
 // process is the process of a worker.
 type process struct {
 	*hosts.Process
-	host     int // number of the host on which the worker runs, from 1
-	isDaemon bool
-	killed   atomic.Bool // whether the bench has killed the worker process on purpose
-	start    int64       // time at which the worker starts to send, in ns
-	stage    stage       // how far the worker has come in the run, according to its reports
-	last     mark
-	rate     float64 // messages/s that the worker delivered between its last two progress reports; -1 = not known
-	outcome  *outcome
+	host      int // number of the host on which the worker runs, from 1
+	isDaemon  bool
+	killed    atomic.Bool  // whether the bench has killed the worker process on purpose
+	sequencer atomic.Int64 // the latest mark.Sequencer
+	start     int64        // time at which the worker starts to send, in ns
+	stage     stage        // how far the worker has come in the run, according to its reports
+	last      mark
+	rate      float64 // messages/s that the worker delivered between its last two progress reports; -1 = not known
+	outcome   *outcome
 }
 
 // stage is how far a worker is in the conversation.
@@ -96,9 +98,45 @@ func (c *cluster) stop() {
 	c.readers.Wait()
 }
 
-func (w *process) kill() {
-	w.killed.Store(true)
-	w.Signal(os.Kill)
+// disturbHost kills or pauses a host at the given time, if the scenario asks for that. finish must be called in any case.
+// It returns an error if the fault was not the one that was asked for.
+func (c *cluster) disturbHost(ctx context.Context, at int64) (finish func() error) {
+	s := c.scenario
+	host := max(s.killed(), s.paused())
+	if host == 0 {
+		return func() error { return nil }
+	}
+	done := make(chan error, 1)
+	timer := time.AfterFunc(time.Duration(at-now()), func() {
+		w := c.workers[host-1]
+		var moved error
+		if id := w.sequencer.Load(); id > 1 {
+			moved = fmt.Errorf("host %d had become the sequencer before the fault, in place of host 1", id)
+		}
+		if s.Pause > 0 {
+			done <- errors.Join(moved, w.pause(ctx, s.Pause))
+			return
+		}
+		w.killed.Store(true)
+		done <- errors.Join(moved, w.Signal(os.Kill))
+	})
+	return func() error {
+		if timer.Stop() {
+			return errors.New("the run ended before its fault")
+		}
+		return <-done
+	}
+}
+
+func (w *process) pause(ctx context.Context, d time.Duration) error {
+	if err := w.Signal(syscall.SIGSTOP); err != nil {
+		return err
+	}
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	return w.Signal(syscall.SIGCONT)
 }
 
 // await waits until all workers have reached a stage, or until over returns true.
@@ -146,6 +184,7 @@ func (c *cluster) handleMessage(m *message) error {
 	case m.Failed != nil:
 		return fmt.Errorf("%s: %s", w.Name(), m.Failed.Reason)
 	case m.Progress != nil:
+		w.sequencer.Store(int64(m.Progress.Sequencer))
 		c.show(w, m.Progress)
 		if m.Progress.Complete && w.stage == ready && w.host != c.scenario.killed() { // the run waits until that host is killed
 			w.stage = complete

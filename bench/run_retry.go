@@ -46,7 +46,7 @@ func reasonToRepeat(r *Result, err error) (reason string) {
 	switch {
 	case errors.Is(err, errAddressTaken), err != nil && s.engine().peer:
 		return fmt.Sprintf("%v; there was no order to check", err)
-	case err != nil, s.killed() > 0, wrong == nil && r.RateNotReached:
+	case err != nil, s.killed() > 0, s.Pause > 0, wrong == nil && r.RateNotReached:
 		return ""
 	case wrong != nil && s.engine().peer && r.Changes > 0:
 		reason = wrong.Error()

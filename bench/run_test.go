@@ -32,12 +32,16 @@ func short() Scenario {
 // runWhile runs s on hosts from newStarter, and again with twice the duration while a run is starved: a busy machine can
 // keep a host from running for all of a short run. A run that was wrong must not count as starved.
 func runWhile(t *testing.T, s *Scenario, newStarter func() starter, starved func(*Result) bool) Result {
-	for ; ; s.Duration *= 2 {
-		r := newTestBench(newStarter()).run(t.Context(), &site{}, s)
-		if !starved(&r) || s.Duration > 10*time.Second {
-			return r
+	var r Result
+	testenv.Retry(t, func() error {
+		r = newTestBench(newStarter()).run(t.Context(), &site{}, s)
+		if !starved(&r) {
+			return nil
 		}
-	}
+		s.Duration *= 2
+		return fmt.Errorf("too little happened within %v", r.asked.Duration)
+	})
+	return r
 }
 
 // runMeasured runs s until every sender has sent, and all that s measures has a figure.
@@ -443,26 +447,62 @@ func TestFirstRunOnMachinesFails(t *testing.T) {
 	}
 }
 
-func TestRunShowsRowsAndProgress(t *testing.T) {
+func TestRunShowsARow(t *testing.T) {
+	s := short()
+	var table bytes.Buffer
+	b := newTestBench(newHub(s.Hosts).start)
+	b.Table = &table
+	_, err := b.runAll(t.Context(), []Scenario{s})
+	if err != nil || !regexp.MustCompile(`(?m)^flood .* ok\n(  .*\n)*\nChecked in this run: `).Match(table.Bytes()) {
+		t.Errorf("%v, table:\n%s", err, &table)
+	}
+}
+
+// cancelingWriter keeps what is written, and ends a context at the first write.
+type cancelingWriter struct {
+	text   string
+	cancel context.CancelFunc
+}
+
+func (w *cancelingWriter) Write(b []byte) (int, error) {
+	w.text += string(b)
+	w.cancel()
+	return len(b), nil
+}
+
+func TestRunShowsItsProgress(t *testing.T) {
 	testenv.NotShort(t)
 	t.Parallel()
 	s := short()
-	s.Duration = 600 * time.Millisecond // shorter runs show no progress
+	s.Rate = 100
+	s.Duration = time.Minute
 	for _, live := range []bool{false, true} {
-		var table, line bytes.Buffer
-		for tries := 0; tries < 10 && line.Len() == 0; tries++ { // on a busy machine it can be over before there is any
-			r := newTestBench(newHub(s.Hosts).start)
-			r.progress, r.Table = newProgress(&line, live), &table
-			if _, err := r.runAll(t.Context(), []Scenario{s}); err != nil {
-				t.Fatal(err)
-			}
+		ctx, cancel := context.WithCancel(t.Context())
+		line := &cancelingWriter{cancel: cancel}
+		b := newTestBench(newHub(s.Hosts).start)
+		b.progress = newProgress(line, live)
+		b.runAll(ctx, []Scenario{s})
+		if !strings.Contains(line.text, "messages/s") || live != strings.HasSuffix(line.text, "\r\x1b[K") {
+			t.Errorf("live %v: progress %q", live, line.text)
 		}
-		if !regexp.MustCompile(`(?m)^flood .* ok\n(  .*\n)*\nChecked in this run: `).Match(table.Bytes()) {
-			t.Errorf("table:\n%s", &table)
+	}
+}
+
+func TestFaultThatMissesTheSequencerFailsTheRun(t *testing.T) {
+	s := short()
+	s.Kill = killSequencer
+	for _, sequencer := range []int{1, 2} {
+		p, err := newHub(1).start("host 1", nil, &s, nil)
+		testenv.Must(t, err)
+		c := newCluster(&s, nil)
+		c.add(1, false, p)
+		testenv.Must(t, c.handleMessage(&message{from: c.workers[0], report: report{Progress: &mark{Sequencer: sequencer}}}))
+		finish := c.disturbHost(t.Context(), now())
+		<-p.Ended()
+		if err := finish(); (err == nil) != (sequencer == 1) {
+			t.Errorf("sequencer %d: %v", sequencer, err)
 		}
-		if !strings.Contains(line.String(), "messages/s") || live != strings.HasSuffix(line.String(), "\r\x1b[K") {
-			t.Errorf("live %v: progress %q", live, &line)
-		}
+		c.stop()
 	}
 }
 

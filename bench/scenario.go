@@ -70,9 +70,10 @@ type Scenario struct {
 	KeepWarm  bool          `json:"keep_warm,omitempty"`    // whether hosts that poll send acknowledgements to keep the caches warm
 	Buffer    int           `json:"buffer_asked,omitempty"` // socket receive buffer to request, in bytes; 0 = as much as the kernel grants
 
-	Detect time.Duration `json:"detect_ns,omitempty"` // failure timeout (in Corosync the token timeout) in a run with Kill; 0 = the measured system's default
+	Detect time.Duration `json:"detect_ns,omitempty"` // failure timeout (in Corosync the token timeout); 0 = the default
+	Pause  time.Duration `json:"pause_ns,omitempty"`  // time for which the last host is stopped during the run
 
-	Kill   string  `json:"kill,omitempty"`    // what is made to fail during the run: sequencer, cable, switch, ifdown or none
+	Kill   string  `json:"kill,omitempty"`    // what is made to fail during the run: sequencer, member, cable, switch, ifdown or none
 	Join   int     `json:"join_mb,omitempty"` // MB of state that the last host gets when it joins a service mid-run; 0 = no join
 	NewKey string  `json:"new_key,omitempty"` // whether the encryption key is changed in the measured time: on or off
 	Forged string  `json:"forged,omitempty"`  // who is sent datagrams with a wrong authentication tag: member, stranger or none
@@ -126,8 +127,10 @@ func (s *Scenario) Flags(flags *pflag.FlagSet) {
 	flags.DurationVar(&s.Warmup, "warmup", s.Warmup, "time before it that is not measured")
 	flags.Float64Var(&s.Rate, "rate", s.Rate, "messages/s of each sender, to measure latency (default as fast as possible)")
 	flags.BoolVar(&s.Echo, "echo", s.Echo, "time round trips between two hosts: host 2 answers host 1 (default rate 1000)")
-	flags.StringVar(&s.Kill, "kill", s.Kill, "what fails in the measured time: the sequencer of 3 or more hosts, or with --lab and --links 2 the first link: "+killings.String())
-	flags.DurationVar(&s.Detect, "detect", s.Detect, "with --kill: failure timeout of Stampede, and token timeout of Corosync (default their own)")
+	flags.StringVar(&s.Kill, "kill", s.Kill, "what fails in the measured time: the sequencer or another member of 3 or more hosts, or with --lab and --links 2 the first link: "+killings.String())
+	flags.DurationVar(&s.Pause, "pause", s.Pause, "stop a member that is not the sequencer for so long, and time the others")
+	flags.DurationVar(&s.Detect, "detect", s.Detect,
+		"failure timeout of Stampede, and token timeout of Corosync (default their own; 3s for Stampede if nothing fails)")
 	flags.IntVar(&s.Join, "join", s.Join, "let the last host join a replicated service in the measured time, and get a state of so many MB")
 	flags.BoolVar(&s.Stream, "stream", s.Stream,
 		"give the commands of a replicated service from one goroutine, without waiting; --in-flight limits them")
@@ -246,7 +249,7 @@ var (
 	codecs     = choices[evs.Compression]{{"off", evs.CompressNone}, {"s2", evs.CompressS2}, {"zstd", evs.CompressZstd}}
 	seals      = choices[bool]{{"off", false}, {"on", true}}
 	checks     = choices[bool]{{"on", true}, {"off", false}}
-	killings   = choices[bool]{{"none", false}, {"sequencer", true}, {killCable, false}, {killSwitch, false}, {killIfDown, false}} // values of --kill; true = a host is killed
+	killings   = choices[bool]{{"none", false}, {killSequencer, true}, {killMember, true}, {killCable, false}, {killSwitch, false}, {killIfDown, false}} // values of --kill; true = a host is killed
 	forgeries  = choices[forgeryTarget]{{"none", noForgeries}, {"member", toMember}, {"stranger", toStranger}}
 	fillers    = choices[filler]{{"letters", letters}, {"text", prose}, {"random", noise}}
 	vias       = choices[Via]{{"auto", viaAuto}, {"receive", viaReceive}, {"serve", viaServe}, {"poll", viaPoll},
@@ -280,10 +283,6 @@ func (c choices[T]) String() string {
 	return strings.Join(words, "|")
 }
 
-// minAfterKill is the shortest measured time in which a busy machine notices a
-// death (evs.Config.FailureTimeout) and recovers from it.
-const minAfterKill = time.Second
-
 // Validate returns an error if the scenario is impossible. The error names the
 // flags that are wrong. Words may have any letter case, which Validate corrects.
 func (s *Scenario) Validate() error {
@@ -308,6 +307,7 @@ func (s *Scenario) Validate() error {
 		}
 	}
 	s.validateLoad(refuse)
+	s.validateFault(refuse)
 	s.validateNetwork(refuse)
 	s.validateLinks(refuse)
 	s.validateLimits(refuse)
@@ -331,7 +331,7 @@ func (c choices[T]) spell(word *string) bool {
 }
 
 func (s *Scenario) validateLoad(refuse func(bool, string, ...any)) {
-	daemon, kill := vias.of(s.Via).daemon(), killings.of(s.Kill)
+	daemon := vias.of(s.Via).daemon()
 	refuse(s.Hosts < 1 || s.Hosts > MaxHosts, "hosts %d is not within 1 to %d", s.Hosts, MaxHosts)
 	refuse(s.Machines > 0 && s.Lab, "on with lab: the hosts are either machines or network namespaces")
 	refuse(s.Machines > 0 && s.Hosts+s.strangers() > s.Machines, "hosts %d with %d machines: %d hosts take part", s.Hosts, s.Machines, s.Hosts+s.strangers())
@@ -346,21 +346,6 @@ func (s *Scenario) validateLoad(refuse func(bool, string, ...any)) {
 	refuse(s.InParts && daemon, "in-parts with via %s: a daemon gives its programs each message in one part", s.Via)
 	refuse(s.Clients > 1 && !daemon && !s.engine().service, "clients %d with via %s: only a daemon or a replicated service has several", s.Clients, s.Via)
 	refuse(!(s.Load >= 0 && s.Load <= 100), "load %g is not within 0 to 100 percent", s.Load)
-	refuse(kill && s.Hosts < 3, "kill %s with %d hosts: it takes three, so that two survive and can be compared", s.Kill, s.Hosts)
-	refuse(kill && s.Senders < 2 && !s.hasGateway(), "kill %s with one sender: it is the one that dies", s.Kill)
-	refuse(kill && s.Duration < minAfterKill, "kill %s with a duration of %v: it takes %v to see what follows", s.Kill, s.Duration, minAfterKill)
-	refuse(s.Detect != 0 && s.Kill == none, "detect %v without kill: nothing fails", s.Detect)
-	refuse(s.Detect != 0 && (s.Detect < minDetect || s.Detect > maxDetect), "detect %v is not within %v to %v", s.Detect, minDetect, maxDetect)
-	refuse(s.changesKey() && !s.sealed(), "new-key on with seal off: without a key there is nothing to change; add --seal on")
-	refuse(s.changesKey() && s.Duration < minAfterKill, "new-key on with a duration of %v: it takes %v to see what follows", s.Duration, minAfterKill)
-	refuse(s.changesKey() && daemon, "new-key on with via %s: the processor is measured, not a daemon", s.Via)
-	refuse(kill && daemon, "kill %s with via %s: the processor is measured, not a daemon", s.Kill, s.Via)
-	if s.Join != 0 && s.engine().service {
-		refuse(s.Join < 0 || s.Join > maxStateMB, "join %d is not within 0 to %d MB", s.Join, maxStateMB)
-		refuse(s.Senders >= s.Hosts,
-			"join %d with %d senders of %d hosts: the last one has no callers", s.Join, s.Senders, s.Hosts)
-		refuse(kill, "join %d with kill %s: choose one", s.Join, s.Kill)
-	}
 }
 
 func (s *Scenario) validateNetwork(refuse func(bool, string, ...any)) {
@@ -469,10 +454,15 @@ func (s Scenario) named() Scenario {
 			s.Name += fmt.Sprintf(" of %d", s.InFlight)
 		}
 	}
-	if s.breaksLink() {
+	switch {
+	case s.breaksLink():
 		s.Name = s.Kill + ", " + s.Name
-	} else if s.Kill != "none" {
+	case s.Kill == killSequencer:
 		s.Name = "failover, " + s.Name
+	case s.Kill == killMember:
+		s.Name = "crash, " + s.Name
+	case s.Pause > 0:
+		s.Name = fmt.Sprintf("pause %v, %s", s.Pause, s.Name)
 	}
 	if s.Via != "auto" {
 		s.Name += " " + s.Via
@@ -510,33 +500,6 @@ func (s *Scenario) spins() bool {
 // sealed reports whether datagrams are encrypted and authenticated.
 func (s *Scenario) sealed() bool { return seals.of(s.Seal) }
 
-// changesKey reports whether the hosts change their key in the middle of the measured time.
-func (s *Scenario) changesKey() bool { return s.NewKey == "on" }
-
-// event says what happens in the measured time that could interrupt the deliveries, or is "".
-func (s *Scenario) event() string {
-	switch {
-	case s.killed() > 0:
-		return "the sequencer is killed"
-	case s.breaksLink():
-		return "link 1 fails"
-	case s.changesKey():
-		return "the key is changed"
-	case s.Join > 0:
-		return "a host joins"
-	case s.During == duringBackup:
-		return "a backup begins"
-	case s.During == duringVersion:
-		return "the last replica is upgraded"
-	}
-	return ""
-}
-
-func (s *Scenario) disturbed() bool { return s.event() != "" }
-
-// measuresGap reports whether the longest time without a delivery is a figure of the run.
-func (s *Scenario) measuresGap() bool { return s.disturbed() || s.hasGateway() }
-
 // hasGateway reports whether the commands of a service come from a client outside the cluster.
 func (s *Scenario) hasGateway() bool { return s.InFlight > 0 && !s.Stream }
 
@@ -556,12 +519,3 @@ func (s *Scenario) joining() int { return min(s.Join, 1) }
 
 // clients returns the number of programs on each host that send and receive.
 func (s *Scenario) clients() int { return max(1, s.Clients) }
-
-// killed returns the host that is killed, or 0. It is the first, which has the
-// sequencer.
-func (s *Scenario) killed() int {
-	if killed, _ := killings.find(s.Kill); killed {
-		return 1
-	}
-	return 0
-}

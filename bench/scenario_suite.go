@@ -54,6 +54,10 @@ var Suites = []Suite{
 		"size=64 rate=1000 kill=sequencer",
 		"size=1350 kill=sequencer",
 	}},
+	{"slow-member", "a steady load of commands while a member that is not the sequencer crashes or pauses, beside a follower of Raft", []string{
+		"size=64 senders=1 stream=true rate=10000 kill=none,member engine=replica,raft",
+		"size=64 senders=1 stream=true rate=10000 pause=200ms engine=replica,raft",
+	}},
 	{linksSuite, "two links, with --lab: the longest gap when one fails, beside Corosync knet; loss on one; the cost of the second, also when idle", linksLines},
 	{"matrix", "ways through the network, with and without CRC", []string{
 		"size=1350 transport=multicast,unicast ip=4,6 gso=auto,off gro=auto,off check=on,off",
@@ -115,7 +119,7 @@ var Suites = []Suite{
 }
 
 // notInAll are the suites that AllSuites leaves out, because they repeat runs of others or need a lab.
-var notInAll = []string{loadSuite, gatewaySuite, overviewSuite, linksSuite, "cpg", "cpg-failover"}
+var notInAll = []string{loadSuite, gatewaySuite, overviewSuite, linksSuite, "slow-member", "cpg", "cpg-failover"}
 
 const (
 	gatewaySuite  = "gateway"
@@ -302,7 +306,7 @@ type axis struct {
 }
 
 // visible are the flags whose values are in the table anyway, or in the name.
-var visible = []string{"size", "guarantee", "engine", "rate", "load", "via", "kill", "echo", "stream", "in-flight", "state", "during", "follower", "warmup"}
+var visible = []string{"size", "guarantee", "engine", "rate", "load", "via", "kill", "pause", "echo", "stream", "in-flight", "state", "during", "follower", "warmup"}
 
 // expand returns the runs of a line. What it does not set is as in Base. A smoke
 // run has the first and last value of the last word, and the last of the others.
@@ -384,13 +388,16 @@ func parseLine(line string, hosts int) (axes []axis) {
 	return axes
 }
 
-// withSenders returns s with all hosts sending if their number was left open. An echo always has two, and a gateway is the only one.
+// withSenders returns s with all healthy hosts sending if their number was left open. An echo always has two, and a gateway is the only one.
 func (s Scenario) withSenders() Scenario {
 	if s.Echo {
 		s.Hosts, s.Senders = 2, 2
 	}
 	if s.Senders == 0 && s.hasGateway() {
 		s.Senders = 1
+	}
+	if s.Senders == 0 && (strings.EqualFold(s.Kill, killMember) || s.Pause > 0) {
+		s.Senders = max(1, s.Hosts-1)
 	}
 	if s.Senders == 0 {
 		s.Senders = s.Hosts

@@ -54,7 +54,11 @@ func TestRefusals(t *testing.T) {
 		{func(s *Scenario) { s.CPUs = "0,,1" }, "not the number of a CPU"},
 		{func(s *Scenario) { s.CPUs = "-1" }, "not the number of a CPU"},
 		{func(s *Scenario) { s.CPUs, s.Engine = "0", "raw" }, "cpus 0 with"},
-		{func(s *Scenario) { s.Detect = time.Second }, "detect 1s without kill"},
+		{func(s *Scenario) { s.Detect = time.Second }, ""},
+		{func(s *Scenario) { s.Kill = "member" }, "the member that fails does not send"},
+		{func(s *Scenario) { s.Kill, s.Senders = "member", 1 }, ""},
+		{func(s *Scenario) { s.Pause, s.Senders = time.Second, 1 }, "raise --detect"},
+		{func(s *Scenario) { s.Pause, s.Senders = time.Minute, 1 }, "half of the duration"},
 		{func(s *Scenario) { s.Detect, s.Kill = time.Minute, "sequencer" }, "detect 1m0s is not within"},
 		{func(s *Scenario) { s.Engine = "stampede-cpg" }, "needs lab or on"},
 		{func(s *Scenario) {

@@ -89,6 +89,7 @@ type mark struct {
 	CPU       int64  // ns of CPU time that the worker process has used so far
 	CPUWait   int64  `json:",omitempty"` // ns that the worker's threads have waited for a CPU; 0 in progress reports
 	Datagrams uint64 `json:",omitempty"` // number of datagrams that the processor has received; set only in a nearly idle run
+	Sequencer int    `json:",omitempty"` // host that has the role; reported only by a host that is to be killed or paused
 	Complete  bool   // whether sending is over, and everything that was sent has been delivered
 }
 
@@ -145,14 +146,15 @@ type state struct {
 
 // system is what a worker measures.
 type system struct {
-	clients []runner
-	probe   *probe // small messages beside a flood; nil = none
-	state   func() *state
-	stages  func() stages // returns the processor's histograms of delays by stage; nil unless the worker has the processor of the engine stampede
-	spins   bool          // whether the host busy-waits, and so needs a CPU of its own
-	pinned  []int         // numbers of the CPUs to which the worker process is pinned; nil if it is not
-	close   func() error
-	disturb func(ctx context.Context) error // causes the run's planned event, such as a key change, in the measured time; nil = none
+	clients   []runner
+	probe     *probe // small messages beside a flood; nil = none
+	state     func() *state
+	stages    func() stages // returns the processor's histograms of delays by stage; nil unless the worker has the processor of the engine stampede
+	sequencer func() int    // nil unless the worker has a processor
+	spins     bool          // whether the host busy-waits, and so needs a CPU of its own
+	pinned    []int         // numbers of the CPUs to which the worker process is pinned; nil if it is not
+	close     func() error
+	disturb   func(ctx context.Context) error // causes the run's planned event, such as a key change, in the measured time; nil = none
 }
 
 // runner is a client that sends, takes deliveries, checks and times them.
@@ -219,6 +221,7 @@ type worker struct {
 	system    *system
 	idle      bool // whether all hosts together send at most one message a second, to show the cost of an idle cluster
 	hosts     int
+	isTarget  bool // whether the host is to be killed or paused
 	warm, end mark
 	stages    [2]stages // the processor's histograms of delays, read at the start and at the end of the measured time
 }
@@ -248,6 +251,7 @@ func (w *worker) work(ctx context.Context, open func(context.Context, *assignmen
 	defer w.system.close()
 	storedOn := fileSystem(o.Assignment.Directory)
 	w.idle, w.hosts = o.Assignment.Scenario.idle(), o.Assignment.Scenario.Hosts
+	w.isTarget = o.Assignment.Host == max(o.Assignment.Scenario.killed(), o.Assignment.Scenario.paused())
 	if err := w.out.Encode(report{Ready: true}); err != nil {
 		return err
 	}
@@ -345,6 +349,9 @@ func (w *worker) measure(ctx context.Context, t *schedule, ended <-chan error) e
 			}
 		case <-ticks.C:
 			m := w.mark()
+			if w.isTarget && w.system.sequencer != nil {
+				m.Sequencer = w.system.sequencer()
+			}
 			if err := w.out.Encode(report{Progress: &m}); err != nil {
 				return err
 			}

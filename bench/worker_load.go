@@ -82,7 +82,7 @@ func newLoad(h handle, a *assignment) *load {
 		check: newCheck(s.Size, s.Senders, s.clients(), guarantees.of(s.Guarantee)),
 		late:  newHistogram(), own: newHistogram(), everyone: newHistogram(), peaks: make([]int64, parts),
 	}
-	if killed := s.killed(); killed > 0 {
+	if killed := s.killed(); killed > 0 && killed <= s.Senders {
 		l.check.expectNoMarker(killed)
 	}
 	return l

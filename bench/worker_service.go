@@ -249,7 +249,7 @@ func openReplica(ctx context.Context, a *assignment) (*system, error) {
 		}
 		return err
 	}
-	x := &system{clients: []runner{c}, probe: p.probe, state: p.state,
+	x := &system{clients: []runner{c}, probe: p.probe, state: p.state, sequencer: p.sequencer,
 		close: func() error { return errors.Join(r.Close(), p.Close()) }}
 	if a.Host > len(o.Voters) {
 		x.disturb = func(ctx context.Context) error {

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,7 +49,7 @@ func openStampede(ctx context.Context, a *assignment) (*system, error) {
 	if err != nil {
 		return nil, errors.Join(err, p.Close())
 	}
-	x := &system{clients: []runner{newLoad(h, a)}, probe: p.probe, state: p.state, stages: p.stages, close: p.Close}
+	x := &system{clients: []runner{newLoad(h, a)}, probe: p.probe, state: p.state, stages: p.stages, sequencer: p.sequencer, close: p.Close}
 	if a.NewKey != "" {
 		x.disturb = func(ctx context.Context) error { return p.changeKey(ctx, a) }
 	}
@@ -107,6 +108,8 @@ func (p *processor) changeKey(ctx context.Context, a *assignment) error {
 	return err
 }
 
+func (p *processor) sequencer() int { return int(p.Stats().Sequencer) }
+
 func (p *processor) state() *state {
 	n := map[string]uint64{}
 	refused := uint64(0)
@@ -164,7 +167,7 @@ func configOf(a *assignment) evs.Config {
 	c := evs.Config{
 		Cluster: a.Cluster, ID: evs.ProcessorID(a.Host),
 		Bind: a.Bind, Multicast: a.Multicast, Interface: a.Interface, Links: a.Links, Peers: a.Peers,
-		KeyFile: a.KeyFile, Insecure: a.KeyFile == "", MTU: s.MTU, Compress: codecs.of(s.Compress), FailureTimeout: patientTimeout,
+		KeyFile: a.KeyFile, Insecure: a.KeyFile == "", MTU: s.MTU, Compress: codecs.of(s.Compress), FailureTimeout: cmp.Or(s.Detect, patientTimeout),
 		Logger: slog.New(slog.DiscardHandler), // the report has what matters
 		Socket: evs.Socket{
 			Kind: sockets.of(s.Socket), GSO: switches.of(s.GSO), GRO: switches.of(s.GRO),
@@ -175,7 +178,7 @@ func configOf(a *assignment) evs.Config {
 	if !checks.of(s.Check) {
 		c.Protocol.Checksum = evs.SwitchOff
 	}
-	if s.killed() > 0 || s.breaksLink() { // the default timeout, unless another is asked for, and it is known who has the sequencer
+	if s.killed() > 0 || s.Pause > 0 || s.breaksLink() { // the default timeout, unless another is asked for, and it is known who has the sequencer
 		c.FailureTimeout, c.Protocol.MoveSequencer = s.Detect, evs.SwitchOff
 	}
 	if cpus, err := s.cpus(); err == nil && len(cpus) > 0 {

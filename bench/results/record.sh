@@ -9,12 +9,12 @@
 # With TRIAL=1, there is one round of very short runs, to try a change of this script.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-parts=(throughput services load trips costs failures)
+parts=(throughput services load trips costs failures member)
 
 rounds=3
 short=(--warmup 300ms --duration 1s)
-long=(--warmup 500ms --duration 10s)
-with_snapshots=(--warmup 500ms --duration 20s)
+long=(--warmup 500ms --duration 8s)
+with_snapshots=(--warmup 500ms --duration 15s)
 if [ -n "${TRIAL:-}" ]; then
 	rounds=1 short=(--warmup 100ms --duration 200ms)
 	long=("${short[@]}") with_snapshots=("${short[@]}")
@@ -84,6 +84,15 @@ failures() {
 	measure cable "${cable[@]}" --warmup 2s --engine corosync-knet
 }
 
+member() {
+	local common=(--senders 1 --engine replica,raft --stream --rate 10000 --warmup 500ms --duration 2s)
+	for _ in $(seq $rounds); do
+		measure member-healthy "${common[@]}"
+		measure member-crash "${common[@]}" --kill member
+		measure member-pause "${common[@]}" --pause 200ms
+	done
+}
+
 # measure adds the runs of a command to the files of the present part, with the first argument as their suite.
 # A wrong run stays in the recording, and the documents count it.
 measure() {
@@ -134,7 +143,7 @@ trap 'rm -rf "$scratch"' EXIT
 trap 'exit 130' INT TERM
 export PATH=$scratch:$PATH
 go build -o "$scratch/stampede" ./cmd/stampede
-if [[ $# == 0 || $* == build || $* == *services* ]]; then
+if [[ $# == 0 || $* == build || $* == *services* || $* == *member* ]]; then
 	CGO_ENABLED=0 go build -C bench/consensus -o "$scratch/consensus" .
 fi
 case $* in

@@ -307,7 +307,7 @@ func (f *benchFlags) plan(ctx context.Context, flags *pflag.FlagSet) (*bench.Pla
 	if load && len(q.Suites) == 1 && !flags.Changed("duration") { // a sweep has about fifteen runs
 		s.Duration = time.Second
 	}
-	if len(q.Suites) == 0 && !s.Echo && !slices.ContainsFunc([]string{"size", "rate", "kill", "join", "stream", "in-flight"}, flags.Changed) {
+	if len(q.Suites) == 0 && !s.Echo && !slices.ContainsFunc([]string{"size", "rate", "kill", "pause", "join", "stream", "in-flight"}, flags.Changed) {
 		q.Suites = []string{bench.Suites[0].Name}
 	}
 	q.Given = func(flag string) bool { return flags.Changed("suite") && flags.Changed(flag) }

@@ -6,6 +6,7 @@ import (
 	"compress/gzip"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -27,39 +28,50 @@ func brief(arg ...string) []string {
 	return append([]string{"bench", "--warmup", "20ms", "--duration", "100ms", "--json", "-"}, arg...)
 }
 
-// results runs the verb, which must succeed, and returns what it wrote. On a busy machine, too little may happen in a brief
-// run to see anything. Then it runs again.
-func results(t *testing.T, arg ...string) (all []bench.Result) {
+// results runs the verb, which must succeed, and returns what it wrote.
+func results(t *testing.T, arg ...string) []bench.Result {
+	t.Helper()
+	return measured(t, func() outcome { return run(t, arg...) })
+}
+
+// measured returns the results of a bench, which must succeed. It logs a try in which a brief run was right but showed
+// too little, and tries again only if the cause was chance or a lack of CPU time.
+func measured(t *testing.T, try func() outcome) (all []bench.Result) {
 	t.Helper()
 	testenv.NotShort(t)
-	for tries := 0; tries < 5; tries++ {
-		o := run(t, arg...)
-		if tries < 4 && starvedFailover(o) {
-			continue
+	testenv.Retry(t, func() error {
+		all = resultsOf(t, try())
+		for _, r := range all {
+			switch {
+			case r.Loss > 0 && (r.Dropped == 0 || r.Retransmits == 0):
+				return fmt.Errorf("%s: no data was dropped", r.Name)
+			case !showsTooLittle(r):
+			case starved(r):
+				return fmt.Errorf("%s: the hosts lacked CPU time, and measured too little", r.Name)
+			default:
+				t.Fatalf("the hosts had CPU time, and stood still: %+v", r)
+			}
 		}
-		if all = resultsOf(t, o); !slices.ContainsFunc(all, showsTooLittle) {
-			break
-		}
-	}
+		return nil
+	})
 	return all
 }
 
-// starvedFailover reports whether the only wrong runs are failovers in which hosts that lacked CPU time took each other for dead.
-func starvedFailover(o outcome) bool {
-	var all []bench.Result
-	return o.status == 1 && json.Unmarshal([]byte(o.stdout), &all) == nil && !slices.ContainsFunc(all, func(r bench.Result) bool {
-		return r.Wrong() != nil && !r.Peer() && (r.Kill == "" || r.Changes < 2 || r.LackedCPU == "")
+// starved reports whether a host waited for a CPU, paused, or began so late that it missed most of a brief run.
+func starved(r bench.Result) bool {
+	return r.LackedCPU != "" || slices.ContainsFunc(r.PerHost, func(h bench.HostResult) bool {
+		return h.CPUWaitPercent >= 5 || h.PausedMS > 0 || h.DurationS < 0.09
 	})
 }
 
-// showsTooLittle reports whether a run lacks what chance or a standstill can keep from it.
+// showsTooLittle reports whether a run lacks what a standstill can keep from it.
 func showsTooLittle(r bench.Result) bool {
 	if r.Echo && r.RateNotReached && r.LatencyUS != nil && r.LatencyUS.Count < 100 { // its sender gave up
 		return true
 	}
 	switch r.Engine {
 	case "stampede":
-		return r.Loss > 0 && (r.Dropped == 0 || r.Retransmits == 0) || r.Forged != "" && r.Refused == 0 || r.Hosts > 1 && r.DatagramsPerTrain < 1 ||
+		return r.Forged != "" && r.Refused == 0 || r.Hosts > 1 && r.DatagramsPerTrain < 1 ||
 			r.Rate > 0 && r.LatencyUS == nil && r.Wrong() == nil || r.Kill != "" && r.GapMS == 0 ||
 			slices.ContainsFunc(r.PerHost[:min(1, len(r.PerHost))], func(h bench.HostResult) bool { return h.Delays != nil && h.Delays.Receiver.Max == 0 })
 	case "roundtrip":
@@ -80,6 +92,11 @@ func resultsOf(t *testing.T, o outcome) []bench.Result {
 	}
 	if !strings.Contains(o.stderr, "p50") {
 		t.Errorf("no table on standard error: %s", o.stderr)
+	}
+	for _, r := range all {
+		for i, reason := range r.Repeated { // by bench itself
+			testenv.LogFailedTry(t, i+1, r.Tries, reason)
+		}
 	}
 	return all
 }
@@ -205,13 +222,24 @@ func TestBenchEcho(t *testing.T) {
 	})
 }
 
-// A crash causes one configuration change, or more if a host paused, which on a busy machine cannot be excluded.
-func TestBenchCountsTheChangesOfAFailover(t *testing.T) {
-	testenv.NotShort(t)
-	for _, r := range results(t, "bench", "--kill", "sequencer", "--rate", "100", "--warmup", "0s", "--duration", "1s", "--engine", "stampede,replica-memory", "--json", "-") {
-		if r.Changes == 0 || r.Changes > 1 && r.CPUWaitPercent < 1 {
-			t.Errorf("%s: %d configuration changes", r.Engine, r.Changes)
-		}
+// patient keeps the survivors of a fault from excluding each other on a busy machine.
+const patient = "--detect=3s"
+
+func TestBenchCountsTheChangesOfAFault(t *testing.T) {
+	for arg, changes := range map[string]uint64{
+		"--kill sequencer": 1, "--kill sequencer --engine replica-memory": 1,
+		"--kill member --guarantee safe": 1, "--pause 200ms --guarantee safe": 0,
+	} {
+		t.Run(arg, func(t *testing.T) {
+			t.Parallel()
+			r := results(t, brief(strings.Fields(arg+" --rate 100 --duration 1s "+patient)...)...)[0]
+			if r.Changes != changes || (r.PerHost[0].Host == 2) != (r.Kill == "sequencer") {
+				t.Errorf("%d configuration changes at the hosts %+v", r.Changes, r.PerHost)
+			}
+			if r.LatencyUS.Max < 100e3 && !starved(r) { // in each of these runs, messages must wait for the faulty host
+				t.Errorf("the fault had no effect: %+v", r.LatencyUS)
+			}
+		})
 	}
 }
 
@@ -256,7 +284,7 @@ func TestBenchWithoutSizeAndRateIsASuite(t *testing.T) {
 // Of every suite some short runs are right.
 func TestEverySuiteIsRight(t *testing.T) {
 	testenv.Long(t)
-	all := results(t, "bench", "--suite", "all", "--smoke", "--json", "-")
+	all := results(t, "bench", "--suite", "all", "--smoke", patient, "--json", "-")
 	wantSuites(t, all)
 }
 
@@ -264,7 +292,7 @@ func TestEverySuiteIsRight(t *testing.T) {
 func TestSuitesInTheLab(t *testing.T) {
 	testenv.Long(t)
 	testenv.NeedLab(t)
-	for _, arg := range []string{"--kill sequencer --rate 500 --duration 1s", "--suite loss --smoke"} {
+	for _, arg := range []string{"--kill sequencer --rate 500 --duration 1s " + patient, "--suite loss --smoke"} {
 		all := results(t, strings.Fields("bench --lab --json - "+arg)...)
 		for i := range all {
 			r := &all[i]
@@ -319,7 +347,7 @@ func TestBenchRecords(t *testing.T) {
 	testenv.NotShort(t)
 	var dir, lines, hdr, below string
 	var o outcome
-	for tries := 0; tries < 5; tries++ { // see results
+	measured(t, func() outcome {
 		dir = t.TempDir()
 		lines, hdr, below = filepath.Join(dir, "lines.txt"), filepath.Join(dir, "percentiles"), filepath.Join(dir, "kept")
 		if err := os.WriteFile(lines, []byte(strings.Repeat("old", 10000)), 0o600); err != nil {
@@ -327,10 +355,8 @@ func TestBenchRecords(t *testing.T) {
 		}
 		o = run(t, brief("--rate", "10", "--engine", "stampede,roundtrip", "--repeat", "2",
 			"--benchstat", lines, "--hdr", hdr, "--record", below)...)
-		if !slices.ContainsFunc(resultsOf(t, o), showsTooLittle) {
-			break
-		}
-	}
+		return o
+	})
 	kept, _ := filepath.Glob(filepath.Join(below, "????-??-??-????"))
 	if len(kept) != 1 {
 		t.Fatalf("kept %s", kept)

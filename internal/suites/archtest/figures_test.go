@@ -27,6 +27,7 @@ func TestFiguresAreThoseOfTheRecording(t *testing.T) {
 		"p99":         r.column("p99_us", 1),
 		"p50Millis":   r.column("p50_us", 1000),
 		"p99Millis":   r.column("p99_us", 1000),
+		"maxMillis":   r.column("max_us", 1000),
 		"probeMillis": r.column("probe_p50_us", 1000),
 		"linkShare":   r.column("link_share_percent", 1),
 		"dropped":     r.column("link_dropped_percent", 1),
