@@ -55,6 +55,9 @@ type SendBatch struct {
 	// PreferUDP makes a socket of the kind Raw or Ring send this batch as a Native one does, unless a firewall of
 	// its host refuses that. Not every device carries what a packet socket sends. Reset does not change it.
 	PreferUDP bool
+	// NoWait makes a socket drop what the kernel has no room for, instead of waiting. A Portable socket ignores it.
+	// Reset clears it.
+	NoWait bool
 
 	iov   [][]byte
 	parts [][]byte // scratch memory for the slices of the datagram that is being added
@@ -72,6 +75,7 @@ func (b *SendBatch) Reset() {
 	b.iov = b.iov[:0]
 	b.Trains = b.Trains[:0]
 	b.err = nil
+	b.NoWait = false
 }
 
 // Iov returns the memory of a train in order. Adjacent datagrams are merged, so

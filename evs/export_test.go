@@ -20,6 +20,7 @@ import (
 const (
 	DefaultMaxMessage = core.DefaultMaxMessage
 	MaxReleased       = maxReleased
+	MaxAbsence        = maxAbsence
 )
 
 var (
@@ -52,6 +53,9 @@ func (p *Processor) LoopRests() bool {
 	p.turn.mu.Unlock()
 	return true
 }
+
+// WaitsOnNetwork reports whether a receiving call of an embedded handle has borrowed the loop, and sleeps.
+func (h *Handle) WaitsOnNetwork() bool { return h.backend.(*local).waitsOnNetwork.Load() }
 
 // Counters returns what a processor has published.
 func (p *Processor) Counters() counters { return p.stats.copyOfCounters() }

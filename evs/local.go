@@ -63,6 +63,10 @@ type local struct {
 	done  atomic.Uint64 // number of the last delivery that the program has finished with, counted like loop.handed
 	full  atomic.Bool   // whether the handle's receive queue has reached HandleOptions.QueueBytes or, with RoutedHandle, its Outlet is full
 
+	waitsOnNetwork atomic.Bool // whether the receiving goroutine waits in Network.Wait, instead of for wake
+	wokeAt         int64       // time (ns) at which the last wait of a receiving call ended
+	receivedAtWake uint64      // value of received at that time
+
 	backlogUntil int64 // time (ns) until which Poll returns queued events without network I/O, after they filled its buffer; or 0
 
 	changed bool // whether the handle is in fanout.changed, whose lock guards this field

@@ -154,9 +154,9 @@ func (h *local) notify() {
 
 // rouse ends the present wait of the reader, or the next one.
 func (h *local) rouse() {
-	select {
-	case h.wake <- struct{}{}:
-	default:
+	signal(h.wake)
+	if h.waitsOnNetwork.Load() {
+		h.mailbox.wakeIfRunning()
 	}
 }
 

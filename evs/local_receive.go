@@ -32,13 +32,26 @@ func (h *local) receive(ctx context.Context, buf []Event, wait bool) (int, error
 		if n > 0 || err != nil || len(buf) == 0 || !wait {
 			return n, err
 		}
-		h.turn.recall()
+		if err := h.block(ctx); err != nil {
+			return 0, err
+		}
+	}
+}
+
+// block waits until the handle is roused, or ctx ends.
+func (h *local) block(ctx context.Context) error {
+	received := h.received.Load()
+	prompt := h.clock.now()-h.wokeAt <= promptTime && received-h.receivedAtWake <= promptEvents
+	if !h.turn.tryReceive(receiver{h, ctx.Done()}, prompt) {
 		select {
 		case <-h.wake:
 		case <-ctx.Done():
-			return 0, ctx.Err()
+			return ctx.Err()
 		}
 	}
+	h.wokeAt = h.clock.now()
+	h.receivedAtWake = received
+	return nil
 }
 
 // take gives back the events of the last call and fills buf. If it returns 0 and wait is

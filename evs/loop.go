@@ -12,9 +12,10 @@ import (
 
 // loop runs the passes of a processor. It owns the sockets and the protocol's state, and has no lock.
 //
-// Its methods run only under turn.mu: on the loop's goroutine, or on that of a caller of Poll. Who may call what:
+// Its methods run only on the goroutine to which turn has handed it. Who may call what:
 //
-//   - turn calls runOnce and restartPolling on the loop's goroutine, and pollOnce for Poll.
+//   - turn calls runOnce and restartPolling on the loop's goroutine, pollOnce for Poll, passForSender for a
+//     sender, and runUntilRoused for a receiver.
 //   - The protocol calls linkTo, as member.Config.Route.
 //   - All other code gets the loop as the argument of a function that it gives to turn.call or mailbox.post. That
 //     function calls only the methods in loop_calls.go, and those of keys and of the network.
@@ -35,6 +36,7 @@ type loop struct {
 	stats     *published
 	fresh     *freshness
 	stopTimer *stopTimer
+	asleep    chan *loop // turn.asleep
 
 	core     *core.Core
 	mem      *memory
@@ -85,7 +87,7 @@ func (l *loop) runOnce() error {
 	}
 	now := l.clock.now()
 	l.beginPass(now)
-	n, err := l.pass(now)
+	n, err := l.pass(now, true)
 	if err != nil || n == len(l.arrivals) { // there may be more arrivals
 		return err
 	}
@@ -115,7 +117,7 @@ func (l *loop) deadline(now int64) int64 {
 	if l.waiting > 0 {
 		d = min(d, now+wouldBlockTimeout)
 	}
-	if l.published != now && l.core.Rests() {
+	if l.published < l.began && l.core.Rests() {
 		d = min(d, now+int64(l.cfg.Protocol.HeartbeatInterval)) // Stats must not wait for the next heartbeat
 	}
 	if l.more || l.mailbox.short.Load() && l.fanout.givenBack(l.handed) > l.released {
@@ -124,7 +126,7 @@ func (l *loop) deadline(now int64) int64 {
 	return min(d, now+int64(time.Second))
 }
 
-// sleep waits for an arrival, a sender or the next deadline.
+// sleep waits for an arrival, a sender or the next deadline. Meanwhile a sender may borrow the loop.
 func (l *loop) sleep(now int64) error {
 	d := l.deadline(now)
 	l.counters.Waits++
@@ -132,13 +134,18 @@ func (l *loop) sleep(now int64) error {
 		return l.net.Wait(0)
 	}
 	l.until = d
+	if l.asleep != nil {
+		l.asleep <- l
+		defer func() { <-l.asleep }()
+	}
 	return l.net.Wait(time.Duration(d - now))
 }
 
 // pass takes in what has arrived, lets the protocol act, sends, and only then
 // hands to the applications what can be delivered. It returns the number of
-// arrivals. Package core has the order of these steps, and its reasons.
-func (l *loop) pass(now int64) (int, error) {
+// arrivals. Package core has the order of these steps, and its reasons. serve is set on the loop's
+// goroutine, which alone runs the functions of Serve.
+func (l *loop) pass(now int64, serve bool) (int, error) {
 	l.mailbox.short.Store(false) // nobody need wake the loop before collect
 	n, err := l.net.Receive(l.arrivals)
 	if err != nil {
@@ -149,7 +156,9 @@ func (l *loop) pass(now int64) (int, error) {
 		return 0, err
 	}
 	l.distribute()
-	l.servers.run(l.fanout)
+	if serve {
+		l.servers.run(l.fanout)
+	}
 	l.lookAfterHandles(now)
 	l.collect(now)
 	l.publish(now)
@@ -158,6 +167,14 @@ func (l *loop) pass(now int64) (int, error) {
 
 // step lets the protocol act, and sends.
 func (l *loop) step(now int64) error {
+	if out := l.stepProtocol(now); len(out.Trains) > 0 {
+		return l.net.Send(out)
+	}
+	return nil
+}
+
+// stepProtocol lets the protocol act, and returns what must be sent.
+func (l *loop) stepProtocol(now int64) *batch.SendBatch {
 	c := l.core
 	l.fresh.noteStep(now, c)
 	l.beginLeaving(now)
@@ -174,12 +191,12 @@ func (l *loop) step(now int64) error {
 		}
 	}
 	if len(out.Trains) == 0 {
-		return nil
+		return out
 	}
 	membership, beacons = c.Counters.SentOwn-membership, c.SentBeacons()-beacons
 	out.NoLoopback = l.soleOnHost && membership == 0
 	out.PreferUDP = l.prefersUDP(now, out, beacons > 0) || membership > beacons
-	return l.net.Send(out)
+	return out
 }
 
 // collect releases the memory of this processor's datagrams that all members have, and wakes

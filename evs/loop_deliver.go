@@ -14,12 +14,17 @@ import (
 // for failed. A change of a group with 1,000 members counts like 1,000 offers.
 const offersPerPass = 1 << 12
 
-// distribute hands configurations and deliveries to all handles, in their order. What is left after offersPerPass
-// waits for the next pass.
+// distribute calls the posted functions, and delivers.
 func (l *loop) distribute() {
 	for _, call := range l.mailbox.takeCalls() {
 		call(l)
 	}
+	l.deliver()
+}
+
+// deliver hands configurations and deliveries to all handles, in their order. What is left after offersPerPass
+// waits for the next pass.
+func (l *loop) deliver() {
 	if keys, ok := l.core.NewerKeys(); ok {
 		l.keys.follow(keys, l.members(), l.more)
 	}

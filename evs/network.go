@@ -40,6 +40,10 @@ import (
 // A Network that wraps a socket should embed *sock.Socket, not this interface. New warns if one
 // with a network interface lacks some of them. A Network that runs in the simulated time of package
 // testing/synctest says so with a method Simulated(), which is never called.
+//
+// With a *sock.Socket, sending and receiving calls do the processor's work where that is faster. Another Network
+// allows this with a method Concurrent(), which is never called either. Then any goroutine may call its methods, one
+// at a time, except that all but Receive may run during a Wait. Its Send must heed SendBatch.NoWait.
 type Network interface {
 	// Send sends a whole burst. Datagrams that the network refuses are lost.
 	Send(b *batch.SendBatch) error
@@ -108,6 +112,15 @@ func findMethods[T any](n Network, as *T, names ...string) (lacking []string) {
 		return nil
 	}
 	return names
+}
+
+// allowsBorrowers reports whether senders and receivers may run passes, and would save a wake-up by it.
+func (n *network) allowsBorrowers() bool {
+	switch n.Network.(type) {
+	case *sock.Socket, interface{ Concurrent() }: // a type that embeds a socket may have state of its own
+		return n.facts.Kind != sock.Portable && n.facts.Wait == sock.Block && n.facts.BusyPoll.Mode != sock.ModeOn
+	}
+	return false
 }
 
 // droppedArrivals returns how many arrivals were dropped for lack of memory since the network was opened.

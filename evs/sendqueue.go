@@ -34,7 +34,8 @@ type sendQueue struct {
 	loans []*batch.Loan // free list of the records that track a zero-copy send
 	lent  int           // number of zero-copy sends whose memory is still in use
 
-	delays delays
+	delays  delays
+	spacing spacing
 }
 
 // waiter is a goroutine that waits for the loop.
@@ -112,6 +113,13 @@ func (o *sendQueue) afterPass(now int64, returned []batch.Datagram, ordered uint
 	r.waiting = o.wakeWaiting(now, ordered, blockedByApp || o.queue.HoldsBack())
 	r.sendDelay, r.orderDelay = o.delays.afterPass(now, o.queue.Sent(), ordered, o.queue.Backlog() > 0)
 	return r
+}
+
+// noteSenderPass notes that the pass of a sender ends. The time that it took is no gap between messages.
+func (o *sendQueue) noteSenderPass() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.spacing.at = o.clock.now()
 }
 
 // hasLoans reports whether memory that a program has lent is still in use.

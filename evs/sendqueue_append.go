@@ -122,14 +122,15 @@ func (o *sendQueue) lockFor(h *local, destinations int) error {
 	return nil
 }
 
-// unlockAfter releases the lock, and returns the error for what core.Queue has said. It wakes the loop only
-// if that has seen the queue empty.
+// unlockAfter releases the lock, and returns the error for what core.Queue has said. If the loop has seen the
+// queue empty, it wakes the loop or sends the message itself.
 func (o *sendQueue) unlockAfter(h *local, number uint64, packed error, wait bool, parts [][]byte) (w *waiter, err error) {
-	wake := false
+	var wake, single bool
 	switch err = packed; err {
 	case nil:
 		o.noteQueued(h, number, parts)
 		wake = o.noteAppended()
+		single = wake && o.spacing.noteFirst(o.delays.appended, number) && o.queue.Backlog() == 1
 	case batch.ErrFull:
 		o.refused++
 		err = ErrQueueFull
@@ -142,7 +143,9 @@ func (o *sendQueue) unlockAfter(h *local, number uint64, packed error, wait bool
 		err = ErrGuarantee
 	}
 	o.mu.Unlock()
-	if wake {
+	if single {
+		h.turn.send()
+	} else if wake {
 		o.mailbox.wake()
 	}
 	return w, err

@@ -64,6 +64,9 @@ type loopCounters struct {
 	Verdicts    [wire.NumVerdicts]uint64 // number of received datagrams for each result of validation, indexed by wire.Verdict
 	NotRetained uint64                   // received packets whose buffer the protocol did not keep, mostly as they were small; it copied what it needed
 
+	SenderPasses   uint64 // those of Passes that a sending call has run
+	ReceiverPasses uint64 // those of Passes that Receive or Events has run
+
 	DatagramsPerArrival perf.Histogram // datagrams in each received packet: 1, or more if GRO has merged them
 	DatagramsPerReceive perf.Histogram // datagrams received in each pass, not counting passes that received none
 	DatagramsPerTrain   perf.Histogram // datagrams in each train that the protocol sent; a single datagram counts as a train of 1
@@ -87,6 +90,8 @@ type loopCounters struct {
 // copies only those that have new values.
 func (c *loopCounters) update(l *loopCounters, e *core.Stats) {
 	c.Passes, c.Waits, c.Verdicts, c.NotRetained = l.Passes, l.Waits, e.Verdicts, e.NotRetained
+	c.SenderPasses = l.SenderPasses
+	c.ReceiverPasses = l.ReceiverPasses
 	for _, h := range [...]struct{ to, from *perf.Histogram }{
 		{&c.DatagramsPerArrival, &e.DatagramsPerArrival}, {&c.DatagramsPerReceive, &e.DatagramsPerReceive}, {&c.DatagramsPerTrain, &e.DatagramsPerTrain},
 		{&c.TurnTime, &l.TurnTime}, {&c.PassTime, &l.PassTime}, {&c.Pauses, &l.Pauses},

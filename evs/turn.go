@@ -3,10 +3,13 @@ package evs
 import (
 	"context"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"stampede/internal/kernel/poll"
 )
 
 // The order of locks. A goroutine that holds one of these takes only those below it:
@@ -24,13 +27,16 @@ import (
 // The exception is a function of Serve that calls Join or Leave. It relies on no other goroutine being
 // blocked in these for the same handle.
 
-// turn decides who runs the passes: the loop's goroutine, or callers of Poll. Only turn has the loop, and hands
-// it to one goroutine at a time. Any goroutine may call its methods, except run and rest.
+// turn decides who runs the passes. Waking a thread takes longer than a pass, so a goroutine of the program that
+// is there anyway borrows the loop, and the loop's goroutine does what is left:
 //
-//	goroutine runs ──── Poll sets polled ────> goroutine rests, and Poll runs the passes
-//	               <─── polled stays clear ───
+//	borrower           gets the loop                         until
+//	a sender           while its holder sleeps               its message is sent; see turn_sender.go
+//	a lone receiver    from the goroutine, which rests       it stays away, or another call blocks; see turn_receiver.go
+//	callers of Poll    from the goroutine, which rests       they stay away, or a call blocks
 //
-// The resting goroutine clears polled at intervals, and so does each call that is about to block.
+// Only turn has the loop, and hands it to one goroutine at a time. Any goroutine may call its methods, except run and
+// those that only run calls.
 type turn struct {
 	clock     *clock
 	life      *lifetime
@@ -38,11 +44,19 @@ type turn struct {
 	fresh     *freshness
 	servers   *servers
 	simulated bool // whether time passes only while all goroutines are blocked
+	lends     bool // whether senders and receivers may borrow the loop
 
-	polled   atomic.Bool   // whether a program has called Poll since this was last cleared
-	recalled chan struct{} // wakes the resting goroutine, to check whether a program still calls Poll
+	polled   atomic.Bool   // whether a program has called Poll since the resting goroutine or a blocking call cleared this
+	recalled chan struct{} // wakes the resting goroutine, to check whether it must resume
 
-	mu   sync.Mutex // held for the loop's goroutine from the beginning, except while it rests
+	asleep chan *loop // has the loop while its holder is in Network.Wait and no sender uses it; nil unless lends is set
+
+	lease  lease
+	lent   chan *loop    // has the loop while the receiver with the lease does not use it
+	alarm  poll.Alarm    // set while the loop is in lent; only the holder of the loop uses it
+	absent chan struct{} // wakes the resting goroutine when the alarm expires
+
+	mu   sync.Mutex // held for the loop's goroutine from the beginning, except while it rests for Poll
 	loop *loop
 }
 
@@ -56,7 +70,12 @@ const (
 func newTurn(l *loop) *turn {
 	t := &turn{
 		clock: l.clock, life: l.life, mailbox: l.mailbox, fresh: l.fresh, servers: l.servers, simulated: l.net.simulated,
-		recalled: make(chan struct{}, 1), loop: l,
+		recalled: make(chan struct{}, 1), lent: make(chan *loop, 1), absent: make(chan struct{}, 1), loop: l,
+		lends: l.net.allowsBorrowers() && len(l.cfg.Socket.CPUs) == 0,
+	}
+	if t.lends {
+		t.asleep = make(chan *loop, 1)
+		l.asleep = t.asleep
 	}
 	t.mu.Lock()
 	return t
@@ -75,11 +94,16 @@ func (t *turn) run(cpus []int) error {
 	timer.Stop()
 	for err == nil && !t.life.closing.Load() {
 		if t.polled.Load() && !t.needsGoroutine() {
-			if t.rest(timer); t.life.closing.Load() {
-				break
-			}
+			t.rest(timer)
+		} else if t.lease.earned.Load() {
+			t.lendToReceiver()
 		}
-		err = t.loop.runOnce()
+		if !t.life.closing.Load() {
+			err = t.loop.runOnce()
+		}
+	}
+	if t.alarm != nil {
+		t.alarm.Close()
 	}
 	return err
 }
@@ -114,6 +138,9 @@ func (t *turn) notePoll() (first bool) { return !t.polled.Load() && !t.polled.Sw
 
 // tryPass calls prepare and runs a pass for Poll, if the turn is free. first is the result of notePoll.
 func (t *turn) tryPass(first bool, prepare func()) {
+	if first && t.lease.revoke(0) {
+		signal(t.recalled)
+	}
 	if !t.mu.TryLock() {
 		if first {
 			t.mailbox.net.Wake() // the goroutine rests before its next pass
@@ -123,19 +150,55 @@ func (t *turn) tryPass(first bool, prepare func()) {
 	defer t.mu.Unlock()
 	prepare()
 	if _, err := t.loop.pollOnce(); err != nil {
-		t.life.fail(err)
-		t.life.closing.Store(true)
-		t.recall()
+		t.fail(err)
 	}
 }
 
+// fail ends the processor because a borrower's pass has failed.
+func (t *turn) fail(err error) {
+	t.life.fail(err)
+	t.life.closing.Store(true)
+	t.recall()
+}
+
 // recall makes the loop's goroutine resume, unless another goroutine goes on polling. Calls that are
-// about to block use it, because they may be on the goroutine that has polled.
+// about to block use it, because they may be on the goroutine that has borrowed the loop.
 func (t *turn) recall() {
+	t.lease.revoke(0)
+	t.resume()
+}
+
+// resume is recall for a receiver without the lease, whose streak goes on.
+func (t *turn) resume() {
 	t.polled.Store(false)
+	signal(t.recalled)
+}
+
+// borrow takes the loop out of c, or returns nil if it is not there. The caller must put it back.
+func borrow(c chan *loop) *loop {
 	select {
-	case t.recalled <- struct{}{}:
+	case l := <-c:
+		return l
 	default:
+		return nil
+	}
+}
+
+// signal ends the present wait for c, or the next one. The capacity of c is 1.
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// takeSignal empties c, and reports whether it had a signal.
+func takeSignal(c chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
 	}
 }
 
@@ -192,6 +255,13 @@ func (s *servers) run(f *fanout) {
 			s.running.Unlock()
 		}
 	}
+}
+
+// haveEvents reports whether run has something to do. Only the loop calls it.
+func (s *servers) haveEvents(f *fanout) bool {
+	return s.count.Load() > 0 && slices.ContainsFunc(f.listActive(), func(h *local) bool {
+		return (h.inLoop.unserved || h.awaitsQuorum) && h.server.Load() != nil
+	})
 }
 
 // await waits until none of the functions is running.

@@ -90,6 +90,9 @@ func newSendVector(b *base, c carrier) *sendVector {
 // begin starts a Send, or ends one if b is nil.
 func (v *sendVector) begin(b *batch.SendBatch) {
 	v.batch, v.waitLeft, v.n, v.used = b, SendPatience, 0, 0
+	if b != nil && b.NoWait {
+		v.waitLeft = 0
+	}
 }
 
 // addTrain adds a train as one packet if the kernel supports it, and otherwise

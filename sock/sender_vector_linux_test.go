@@ -178,8 +178,15 @@ func TestSendPatience(t *testing.T) {
 			t.Errorf("waited %v in one burst, want %v", waited, SendPatience)
 		}
 	}
-	if n := s.Stats().DroppedFull; n != 128 {
-		t.Errorf("%d dropped, want 128", n)
+	waited = 0
+	b := batchOf(s.Local(), run(64, 1000, 0)...)
+	b.NoWait = true
+	mustSend(t, s, b)
+	if waited != 0 {
+		t.Errorf("waited %v with NoWait", waited)
+	}
+	if n := s.Stats().DroppedFull; n != 192 {
+		t.Errorf("%d dropped, want 192", n)
 	}
 }
 

@@ -38,6 +38,9 @@ func NewGuest(s *sock.Socket, cluster, name string) *Guest {
 	return &Guest{Socket: s, config: Config{Network: s, Cluster: ClusterNumber(cluster), Name: name}, id: rand.Uint64(), begun: time.Now()}
 }
 
+// Concurrent tells package evs that Send may run during a Wait: only Receive and Wait use the guest's state.
+func (g *Guest) Concurrent() {}
+
 // Receive implements the method of evs.Network.
 func (g *Guest) Receive(dst []batch.Received) (int, error) {
 	n, err := g.Socket.Receive(dst)

@@ -1,6 +1,6 @@
 // Package poll lets one goroutine, the loop, wait for descriptors to become readable: by spinning, by polling
 // the network card, or by sleeping in the Go runtime's poller. A set of descriptors is a bit mask, in which bit i
-// stands for descriptor i of a list. Only Doorbell exists on other systems than Linux.
+// stands for descriptor i of a list. Only Doorbell and Alarm exist on other systems than Linux.
 package poll
 
 import (

@@ -172,8 +172,7 @@ func (p *Poller) setTimer(d time.Duration) {
 		return
 	}
 	p.expiry = at
-	spec := unix.ItimerSpec{Value: unix.NsecToTimespec(max(1, int64(d)))}
-	unix.RawSyscall6(unix.SYS_TIMERFD_SETTIME, uintptr(p.timer), 0, uintptr(unsafe.Pointer(&spec)), 0, 0, 0)
+	setTimerfd(p.timer, max(1, d))
 }
 
 // readEvents asks epoll for the readable descriptors. If it returns false, the

@@ -1,0 +1,68 @@
+package evs
+
+// A sender that finds the loop asleep can write its message to the socket itself, sooner than a woken thread would.
+// In a burst, that would cost a datagram and delay all later messages. So it does so only while messages come singly.
+
+const (
+	// sparseGap is the least time, in ns, between the end of one send and a message that comes singly.
+	sparseGap = 50_000
+	// sparseStreak is how many messages in a row must come singly before senders run passes.
+	sparseStreak = 4
+)
+
+// spacing finds out whether messages come singly. sendQueue.mu guards it.
+type spacing struct {
+	number uint64 // of the last message that found the send queue empty
+	at     int64  // time (ns) at which it was queued, or at which its sender's pass ended
+	streak int
+}
+
+// noteFirst notes a message that has found the send queue empty, and reports whether messages come singly.
+func (s *spacing) noteFirst(now int64, number uint64) (sparse bool) {
+	if number == s.number+1 && now-s.at >= sparseGap {
+		s.streak = min(s.streak+1, sparseStreak)
+	} else {
+		s.streak = 0
+	}
+	s.number = number
+	s.at = now
+	return s.streak == sparseStreak
+}
+
+// send sends what is queued on the calling goroutine if the loop is asleep. Otherwise it makes the next pass due.
+func (t *turn) send() {
+	l := borrow(t.asleep)
+	if l == nil {
+		t.mailbox.wake()
+		return
+	}
+	done := l.passForSender()
+	t.asleep <- l
+	if !done {
+		t.mailbox.wake()
+	}
+}
+
+// passForSender is the part of a pass that may run while another goroutine is in Network.Wait: it does not receive,
+// and calls neither posted functions nor those of Serve. It reports whether that goroutine can go on sleeping.
+func (l *loop) passForSender() (done bool) {
+	now := l.clock.now()
+	if now >= l.until || l.fatal != nil {
+		return false // after a pause, a step would find timeouts that the waiting datagrams disprove
+	}
+	l.began = now
+	l.counters.Passes++
+	l.counters.SenderPasses++
+	if out := l.stepProtocol(now); len(out.Trains) > 0 {
+		out.NoWait = true // the sender may be a call that must not block
+		if err := l.net.Send(out); err != nil {
+			l.fail(err)
+			return false
+		}
+	}
+	l.deliver()
+	l.collect(now)
+	l.publish(now)
+	l.out.noteSenderPass()
+	return l.fatal == nil && l.deadline(now) >= l.until && !l.servers.haveEvents(l.fanout)
+}
