@@ -3,6 +3,7 @@ package order
 import (
 	"stampede/batch"
 	"stampede/internal/backoff"
+	"stampede/internal/protocol/flow"
 	"stampede/wire"
 )
 
@@ -33,8 +34,7 @@ type acks struct {
 	walk     *walk
 	stamper  *stamper
 	sender   *sender
-	overload *overload
-	window   *window
+	flow     *flow.Control
 	rtt      *timing
 	counters *Counters
 	body     ackBody
@@ -96,7 +96,7 @@ func (a *acks) deadline() int64 {
 		return min(d, a.pace.next)
 	}
 	if a.unackedSince != never {
-		d = min(d, a.unackedSince+a.delay())
+		d = min(d, a.unackedSince+a.flow.AckDelay())
 	}
 	return d
 }
@@ -115,7 +115,7 @@ func (a *acks) acknowledge(now int64, backlog int, out *batch.SendBatch) {
 	a.backlog = backlog
 	repeat := a.repeatDue(now)
 	heartbeat := now >= a.lastAckAt+a.timers.Heartbeat || now >= a.digestSentAt+digestInterval*a.timers.Heartbeat
-	delayed := a.unackedSince != never && now >= a.unackedSince+a.delay()
+	delayed := a.unackedSince != never && now >= a.unackedSince+a.flow.AckDelay()
 	due := a.pace.owed || a.requested || a.bodyChanged || repeat || heartbeat || delayed || a.urgent(now, backlog)
 	switch {
 	case !due:
@@ -129,12 +129,6 @@ func (a *acks) acknowledge(now int64, backlog int, out *batch.SendBatch) {
 	}
 }
 
-// delay returns how long, in ns, an acknowledgement that is not urgent waits.
-func (a *acks) delay() int64 {
-	_, wait := a.window.batch()
-	return wait
-}
-
 // urgent reports whether an acknowledgement must not wait for Timers.Ack.
 func (a *acks) urgent(now int64, backlog int) bool {
 	// The others wait to hear that this processor holds a SAFE message. With two
@@ -146,33 +140,18 @@ func (a *acks) urgent(now int64, backlog int) bool {
 	}
 	// Senders must hear of progress well before their share or history is used
 	// up.
-	muchReceived := a.aru-a.acked.aru >= uint64(max(1, a.leastShare()/4))
-	if a.window.isLimited() {
-		n, _ := a.window.batch()
-		if a.sender.needsCredit {
-			n *= 2 // its next data will acknowledge soon
-		}
-		muchReceived = a.aru-a.acked.aru >= min(n, 3*a.muchProgress(now))
-	}
+	muchReceived := a.aru-a.acked.aru >= a.flow.AckThreshold(now)
 	muchReleased := a.released-a.acked.released >= uint64(max(1, a.cfg.History/4))
 	return holdsSafe || muchReceived || muchReleased
-}
-
-func (a *acks) leastShare() int {
-	least := a.members[0].share
-	for i := range a.members {
-		least = min(least, a.members[i].share)
-	}
-	return least
 }
 
 // repeatDue reports whether an acknowledgement must be repeated.
 func (a *acks) repeatDue(now int64) bool {
 	r, first, longest := &a.repeats, a.firstRepeat(), a.timers.RetryMax
-	if a.window.isLimited() && r.progress != a.stable+a.leastReleased {
+	if a.flow.Congested() && r.progress != a.stable+a.leastReleased {
 		r.newest.stop() // with a small window, the newest datagram is often the only one that could reveal a loss
 	}
-	if a.acksOnlyToSequencer() || a.window.isLimited() {
+	if a.acksOnlyToSequencer() || a.flow.Congested() {
 		r.restart(a.stable + a.leastReleased)
 	}
 	newest := r.newest.due(now, a.newestUnconfirmed(), first, longest)
@@ -232,19 +211,17 @@ func (r *repeater) stop() { *r = repeater{at: never} }
 // -1, to all.
 func (a *acks) send(now int64, nth, to, backlog int, out *batch.SendBatch) {
 	b := &a.body.ack
-	b.Sent, b.LeastReleased, b.Overloads = now, a.leastReleased, a.overload.count
+	b.Sent = now
+	b.LeastReleased = a.leastReleased
 	b.Digest, b.Late = a.digest, a.members[a.cfg.Self].late
-	b.Echoes, b.Shares = b.Echoes[:0], b.Shares[:0]
+	b.Echoes = b.Echoes[:0]
 	room := wire.MaxBodyBytes(a.cfg.Datagram) - wire.AckBytes
 	if b.Congestion, a.body.probe = a.body.probe, (wire.Congestion{}); a.cfg.Congestion {
 		room -= wire.CongestionBytes
 	}
-	if a.walk.isSequencer() {
-		a.window.announceLimit(&b.Congestion)
-		a.body.sharesSentAt = now
-		room -= a.body.appendShares(b, room*3/4) // the rest is for echoes
-	}
-	if a.window.isLimited() && a.stable < a.aru {
+	a.flow.FillAck(now, a.walk.isSequencer(), b, room*3/4) // the rest is for echoes
+	room -= len(b.Shares) * wire.ShareBytes
+	if a.flow.Congested() && a.stable < a.aru {
 		room = min(room, wire.EchoBytes) // they would take the link from data
 	}
 	a.body.appendEchoes(now, b, to, room)
@@ -283,7 +260,7 @@ func (a *acks) answer(now int64, m *member, h *wire.Header, leastReleased uint64
 	if a.isLarge() { // the member has no use for the positions of the sequencer itself
 		waitsForCredit = h.Backlog > 0 && (leastReleased < a.leastReleased || h.Stable < a.stable)
 	}
-	if a.window.isLimited() && now < a.lastAckAt+a.firstRepeat()/2 {
+	if a.flow.Congested() && now < a.lastAckAt+a.firstRepeat()/2 {
 		waitsForCredit = false // the last acknowledgement may still be in a queue
 	}
 	if waitsForCredit && m.creditReminder.due(now, h.Stable+leastReleased+a.aru+a.released, a.rtt.smoothed, a.timers.RetryMax) {
@@ -340,7 +317,8 @@ func (s *Session) SendHeartbeat(now int64) { s.acks.lastAckAt = now - s.timers.H
 // SetHeartbeat replaces Timers.Heartbeat. The first new interval begins now. A Step must follow.
 func (s *Session) SetHeartbeat(now, interval int64) {
 	s.timers.Heartbeat = Timers{Heartbeat: interval}.withDefaults().Heartbeat
-	s.acks.lastAckAt, s.acks.digestSentAt, s.acks.body.sharesSentAt = now, now, now
+	s.acks.lastAckAt, s.acks.digestSentAt = now, now
+	s.flow.SetHeartbeat(now, s.timers.Heartbeat)
 }
 
 // Settled reports whether no member waits for another: all hold the same datagrams, know that, and have nothing to

@@ -110,11 +110,10 @@ func newAcks(n int) *acks {
 	w := newWalk(n)
 	a := &acks{
 		setup: w.setup, progress: w.progress, members: w.audit.members, walk: w, sender: newSender(w), stamper: new(stamper),
-		window: &window{setup: w.setup}, overload: new(overload), rtt: newTiming(w), counters: w.counters,
+		rtt: newTiming(w), counters: w.counters,
 	}
-	for i := range a.members {
-		a.members[i].share = 40
-	}
+	a.cfg.Window = 40 * n
+	a.flow = a.newFlow(0)
 	a.init(0)
 	return a
 }
@@ -158,7 +157,7 @@ func TestLongBodiesAreContinued(t *testing.T) {
 	}
 	for range 5 {
 		var b wire.Ack
-		a.body.appendShares(&b, 2*wire.ShareBytes)
+		a.flow.FillAck(5, true, &b, 2*wire.ShareBytes)
 		a.body.appendEchoes(5, &b, -1, 2*wire.EchoBytes)
 		for _, s := range b.Shares {
 			told[s.Member]++

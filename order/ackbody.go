@@ -11,12 +11,10 @@ type ackBody struct {
 	*setup
 	members []member
 
-	ack          wire.Ack
-	probe        wire.Congestion // probe or answer for the next acknowledgement
-	nextEcho     int             // index of the member whose timestamp the next acknowledgement to all echoes first
-	nextShare    int             // index of the member whose share of the send window the next acknowledgement lists first
-	sharesSentAt int64           // time (ns) at which this processor, as the sequencer, last announced the members' shares of the send window
-	scratch      [3][]byte       // buffers for encoding the acknowledgements that a step sends
+	ack      wire.Ack
+	probe    wire.Congestion // probe or answer for the next acknowledgement
+	nextEcho int             // index of the member whose timestamp the next acknowledgement to all echoes first
+	scratch  [3][]byte       // buffers for encoding the acknowledgements that a step sends
 }
 
 // appendEchoes appends the echoes for the receivers of an acknowledgement: for the member to or, if
@@ -41,16 +39,4 @@ func (w *ackBody) appendEchoes(now int64, b *wire.Ack, to, room int) {
 		held := min((now-m.echo.received)/1000, math.MaxUint32) // in µs
 		b.Echoes = append(b.Echoes, wire.Echo{Member: w.ids[i], Sent: m.echo.time, Held: uint32(held)})
 	}
-}
-
-// appendShares appends the shares of as many members as fit into room bytes and
-// returns the bytes used. The next acknowledgement continues with the others.
-func (w *ackBody) appendShares(b *wire.Ack, room int) int {
-	first := w.nextShare
-	n := max(min(room/wire.ShareBytes, len(w.members)-first), 0)
-	for i := first; i < first+n; i++ {
-		b.Shares = append(b.Shares, wire.Share{Member: w.ids[i], Share: uint32(w.members[i].share)})
-	}
-	w.nextShare = (first + n) % len(w.members)
-	return n * wire.ShareBytes
 }

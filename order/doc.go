@@ -73,10 +73,7 @@
 //	marks      marks.go         what is released, stable and freed
 //	acks       ack.go           decides when to acknowledge the marks; ackBody (ackbody.go) writes them;
 //	                            large.go: with many members
-//	window     flow.go          how much all members may send, and the share of each
-//	prober     probe.go         measures the network for congestion control; pacer.go: paces this processor
-//	slowStart  slowstart.go     how much this processor may send before the network is measured
-//	overload   overload.go      whether this processor cannot keep up
+//	flow                        how much may be sent, and why no more: package internal/protocol/flow
 //	timing     timing.go        the round trip, and how long to wait for answers
 //	requests   request.go       requests missing datagrams; pieces.go: joins those that come in pieces
 //	repairs    repair.go        retransmits datagrams for others; path.go: in which way

@@ -1,9 +1,8 @@
 package order
 
 import (
-	"cmp"
-
 	"stampede/batch"
+	"stampede/internal/protocol/flow"
 	"stampede/wire"
 )
 
@@ -28,18 +27,12 @@ func (s *Session) Measured(i int) Measured {
 
 // NoteArrival tells the session when the Ack of the next Receive arrived at the host, on the session's clock; 0 = unknown.
 // Without these times, congestion control reacts to loss only.
-func (s *Session) NoteArrival(at int64) { s.prober.arrival = at }
+func (s *Session) NoteArrival(at int64) { s.arrival = at }
 
 // InheritLimit makes a new session begin with the limit under which the senders of the last one were waiting. Otherwise
 // they would overfill the network after each change of the configuration.
 func (s *Session) InheritLimit(now int64, last *Session) {
-	if last.Flow().Bottleneck != 0 && s.controlsCongestion() {
-		var c wire.Congestion
-		last.window.announceLimit(&c)
-		c.Interval = 0
-		s.window.applyLimit(&c)
-		s.window.divide(now)
-	}
+	s.flow.Inherit(now, last.flow, last.now)
 }
 
 // Flow is the state of flow and congestion control.
@@ -52,17 +45,19 @@ type Flow struct {
 	Delay      int64            // queueing delay of the worst path, in ns
 }
 
-// bottleneckMemory is how long, in ns, Flow names the bottleneck after the last sender has waited.
-const bottleneckMemory = 1_000_000_000
-
 // Flow returns the state of flow and congestion control, as the sequencer has last announced it.
 func (s *Session) Flow() Flow {
-	l := &s.window.limit
-	f := Flow{WindowBytes: cmp.Or(l.Window, s.cfg.Window) * s.cfg.Datagram, ShareBytes: s.members[s.cfg.Self].share * s.cfg.Datagram}
-	if s.window.isLimited() && s.now < s.window.waitedUntil+bottleneckMemory {
-		f.Bottleneck, f.Delay = s.ids[l.Member], l.Delay
+	f := s.flow.State(s.now)
+	return Flow{WindowBytes: f.Window * s.cfg.Datagram, ShareBytes: f.Share * s.cfg.Datagram, Bottleneck: f.Bottleneck, Delay: f.Delay}
+}
+
+// Waited yields the name of each limit of flow control, and for how many ns data of this processor has waited for it.
+func (s *Session) Waited(yield func(reason string, ns uint64) bool) {
+	for r := flow.None + 1; r < flow.NumReasons; r++ {
+		if !yield(r.String(), s.flow.Waited(r)) {
+			return
+		}
 	}
-	return f
 }
 
 // Tag returns the hash of the ConfigID that datagram headers carry.
@@ -102,7 +97,7 @@ func (s *Session) NeedsReleases() bool {
 // BlockedByApp reports whether this processor's data waits because of its own application, which has
 // released less than that of any other member.
 func (s *Session) BlockedByApp() bool {
-	return s.sender.needsCredit && s.released == s.leastReleased && int(s.sender.data-s.sender.releasedMark.data) >= s.cfg.History
+	return s.sender.needsCredit && s.released == s.leastReleased && s.sender.unreleased() >= s.cfg.History
 }
 
 // SendersWait reports whether a member cannot send because some application does not release its
@@ -143,13 +138,14 @@ func (s *Session) LastSent() uint64 {
 // ReportOverruns tells the session how many packets (datagrams or trains) the kernel has dropped,
 // since the session began, because the receive buffer was full.
 func (s *Session) ReportOverruns(now int64, n uint64) {
-	if s.overload.kernelHasDropped(now, n) {
-		s.reportOverload(now)
+	if n > s.overruns && s.flow.NoteOverrun(now, s.walk.isSequencer()) {
+		s.acks.bodyChanged = true
 	}
+	s.overruns = max(s.overruns, n)
 }
 
 // Overruns returns the highest count that was passed to ReportOverruns.
-func (s *Session) Overruns() uint64 { return s.overload.overruns }
+func (s *Session) Overruns() uint64 { return s.overruns }
 
 // LostTrains returns how many trains of this processor in a row have arrived only as single datagrams.
 func (s *Session) LostTrains() int { return s.repairs.trains.lost }

@@ -13,7 +13,7 @@ import (
 func TestOverrunsReduceShares(t *testing.T) {
 	w := newWorld(t, 1, shape{members: 3, window: 600, history: 600})
 	w.run(50_000_000, nil)
-	full := w.nodes[1].s.members[1].share
+	full := w.nodes[1].share()
 	if full != 200 {
 		t.Fatalf("share %d of a window of 600 for three", full)
 	}
@@ -23,12 +23,12 @@ func TestOverrunsReduceShares(t *testing.T) {
 		w.nodes[2].s.ReportOverruns(w.now, lost)
 		w.run(3_000_000, nil)
 	}
-	low := w.nodes[1].s.members[1].share
+	low := w.nodes[1].share()
 	if low >= full*2/3 || low < 1 {
 		t.Errorf("share %d after ten overruns, %d before", low, full)
 	}
 	w.run(1_000_000_000, nil)
-	if again := w.nodes[1].s.members[1].share; again != full {
+	if again := w.nodes[1].share(); again != full {
 		t.Errorf("share %d a second later, %d before", again, full)
 	}
 }
@@ -41,7 +41,7 @@ func TestOverrunsReduceSharesInLargeGroups(t *testing.T) {
 		w.nodes[2].s.ReportOverruns(w.now, lost+1)
 		w.run(3_000_000, nil)
 	}
-	if low := w.nodes[1].s.members[1].share; low > 25 {
+	if low := w.nodes[1].share(); low > 25 {
 		t.Errorf("share %d of a window of 1000 for twenty, after ten overruns", low)
 	}
 }
@@ -57,10 +57,10 @@ func TestIdleMembersHaveSmallShares(t *testing.T) {
 		}
 		w.run(2_000_000, nil)
 	}
-	if got := busy.s.members[2].share; got != 500 {
+	if got := busy.share(); got != 500 {
 		t.Errorf("the only sender's share is %d, want 500: an eighth of 800, and the half", got)
 	}
-	if got := w.nodes[1].s.members[1].share; got != 100 {
+	if got := w.nodes[1].share(); got != 100 {
 		t.Errorf("an idle member's share is %d, want 100: an eighth of 800", got)
 	}
 }
@@ -71,7 +71,7 @@ func TestSharesAreWholeTrains(t *testing.T) {
 	const trains = 5 * batch.SafeSegments
 	for window, want := range map[int]int{3 * trains: trains, 3 * (trains + 4): trains, 3 * (trains + 60): trains + 60, 3 * 68: 68} {
 		w := newWorld(t, 1, shape{members: 3, window: window, history: 800})
-		if got := w.nodes[1].s.members[1].share; got != want {
+		if got := w.nodes[1].share(); got != want {
 			t.Errorf("a third of a window of %d is %d, want %d", window, got, want)
 		}
 	}
@@ -124,7 +124,7 @@ func TestHandOffKeepsWindow(t *testing.T) {
 		w.handOff(to)
 		least := 600
 		w.run(50_000_000, func() bool {
-			least = min(least, w.nodes[1].s.members[1].share)
+			least = min(least, w.nodes[1].share())
 			return false
 		})
 		return least
@@ -163,39 +163,12 @@ func TestSendersThatWaitAreQuiet(t *testing.T) {
 	w.within(3_000_000_000)
 }
 
-// TestWindowShrinksAndGrows lets a window shrink once per round trip, and grow again when that
-// ends.
-func TestWindowShrinksAndGrows(t *testing.T) {
-	const ms = 1_000_000
-	c := &setup{cfg: Config{Window: 1024, History: 1024, Datagram: 64000}, timers: Timers{}.withDefaults()}
-	w := window{setup: c, members: make([]member, 2), rtt: &timing{setup: c, roundTrip: roundTrip{10 * ms}}, scale: fullScale}
-	for now := int64(100 * ms); now < 120*ms; now += ms {
-		w.shrink(now)
-	}
-	if w.size() != 1024*9/16 {
-		t.Errorf("size %d after overloads for two round trips", w.size())
-	}
-	for now := int64(120 * ms); now < 400*ms; now += 10 * ms {
-		w.review(now, now)
-	}
-	if w.size() != 1024 || w.members[0].share != 512 {
-		t.Errorf("size %d, share %d when the overload has ended", w.size(), w.members[0].share)
-	}
-}
+// limitMemory is how long, in ns, the network's limit lasts without load.
+const limitMemory = 5_000_000_000
 
-// TestOverload tells what a processor receives and asks for again.
-func TestOverload(t *testing.T) {
-	const ms = 1_000_000
-	for _, c := range []struct {
-		received, requested, dropped uint64
-		overloads                    uint32
-	}{{1000, 200, 0, 0}, {1000, 300, 0, 1}, {20, 19, 0, 0}, {1000, 0, 1, 1}, {1000, 300, 1, 1}} {
-		s := &setup{timers: Timers{}.withDefaults()}
-		o := overload{rtt: &timing{setup: s}, counters: &Counters{Received: c.received, Requested: c.requested}}
-		o.checkRepairs(50 * ms)
-		o.kernelHasDropped(50*ms, c.dropped)
-		if o.count != c.overloads {
-			t.Errorf("%+v: %d overloads", c, o.count)
-		}
-	}
+func (n *node) share() int { return n.s.flow.State(n.s.now).Share }
+
+// limitWindow makes a member believe that a sequencer has limited the window.
+func (n *node) limitWindow(datagrams uint32) {
+	n.s.flow.NoteAck(n.s.now, 0, 1, 1, &wire.Ack{Shares: []wire.Share{{}}, Congestion: wire.Congestion{Window: datagrams}})
 }

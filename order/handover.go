@@ -73,7 +73,7 @@ func (p *stamper) followLoad(now int64) {
 	for i := range p.streams {
 		count := p.streams[i].prefix
 		if i == p.cfg.Self {
-			count = p.sender.data // without its stamps
+			count = p.sender.data.Datagrams // without its stamps
 		}
 		n := count - f.counted[i]
 		f.counted[i] = count

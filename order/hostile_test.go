@@ -203,7 +203,7 @@ func TestFalseAckIsCorrected(t *testing.T) {
 	w.fault.loss = 0
 	w.within(5_000_000_000)
 	for _, to := range []int{0, 1} {
-		if m := &w.nodes[to].s.members[2]; m.aru > w.nodes[2].s.aru || m.overloads > 100 {
+		if m := &w.nodes[to].s.members[2]; m.aru > w.nodes[2].s.aru {
 			t.Errorf("member %d still believes %+v", to, m)
 		}
 	}
@@ -310,10 +310,10 @@ func TestStuckMemberNoticesIt(t *testing.T) {
 func TestFalseSharesAreCorrected(t *testing.T) {
 	w := newWorld(t, 1, shape{window: 600, history: 600})
 	w.chat(50)
-	before := w.nodes[1].s.members[1].share
+	before := w.nodes[1].share()
 	w.forge(1, 0, wire.KindAck, (&wire.Ack{Digest: 1 << 30, Shares: []wire.Share{{Member: 10, Share: 1}, {Member: 20, Share: 1}, {Member: 30, Share: 1}}}).AppendTo(nil), nil)
 	w.chat(50)
-	if after := w.nodes[1].s.members[1].share; after < before {
+	if after := w.nodes[1].share(); after < before {
 		t.Errorf("share %d, %d before", after, before)
 	}
 }

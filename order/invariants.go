@@ -42,11 +42,10 @@ func (s *Session) assertMarks(r *brokenRules) {
 // assertWindow checks the limits of flow control. Data in flight may exceed the share, because a
 // share can shrink after the data was sent.
 func (s *Session) assertWindow(r *brokenRules) {
-	sn, share, history := &s.sender, s.members[s.cfg.Self].share, max(s.cfg.History, 1)
-	r.must(1 <= s.window.scale && s.window.scale <= fullScale, "the window is never closed, and never larger than configured")
+	sn, share, history := &s.sender, s.flow.State(s.now).Share, max(s.cfg.History, 1)
 	r.must(1 <= share && share <= history, "this processor's share is between one datagram and its history")
 	r.must(sn.stableMark.seq < sn.next && sn.releasedMark.seq < sn.next, "only what was sent is stable or released")
-	r.must(sn.data-sn.releasedMark.data <= uint64(history), "data that some member has not released fits into the history")
+	r.must(sn.unreleased() <= history, "data that some member has not released fits into the history")
 	r.must(sn.freeSlots() >= 0, "every member has a slot for each datagram that this processor has sent")
 	r.must(sn.self.prefix == sn.next-1, "this processor's own stream has no gap")
 }

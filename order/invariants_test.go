@@ -10,13 +10,12 @@ import (
 
 func TestBrokenInvariantsPanic(t *testing.T) {
 	for want, damage := range map[string]func(*Session){
-		"<nil>":                      func(*Session) {},
-		"this processor holds":       func(s *Session) { s.stable = s.aru + 1 },
-		"the window is never closed": func(s *Session) { s.window.scale = 0 },
-		"fits into the history":      func(s *Session) { s.sender.data += uint64(s.cfg.History) + 1 },
-		"belongs to exactly one":     func(s *Session) { s.aru++ },
-		"the cursor does not pass":   func(s *Session) { s.streams[1].cursor.seq += 2 },
-		"is known to exist":          func(s *Session) { s.streams[1].prefix = s.streams[1].high + 1 },
+		"<nil>":                    func(*Session) {},
+		"this processor holds":     func(s *Session) { s.stable = s.aru + 1 },
+		"fits into the history":    func(s *Session) { s.sender.data.Datagrams += uint64(s.cfg.History) + 1 },
+		"belongs to exactly one":   func(s *Session) { s.aru++ },
+		"the cursor does not pass": func(s *Session) { s.streams[1].cursor.seq += 2 },
+		"is known to exist":        func(s *Session) { s.streams[1].prefix = s.streams[1].high + 1 },
 	} {
 		w := newWorld(t, 1, shape{arena: 1 << 20})
 		w.nodes[1].send(wire.Agreed, payload(10, 1))

@@ -1,10 +1,6 @@
 package order
 
-import (
-	"cmp"
-
-	"stampede/batch"
-)
+import "stampede/batch"
 
 // In a large group, acknowledgements from all to all would be too many datagrams to read. So they go
 // to the sequencer, which tells all members what is stable and released. A SAFE message takes one
@@ -76,30 +72,12 @@ func (a *acks) sendToSequencer(now int64, backlog int, out *batch.SendBatch) {
 
 // urgentInLargeGroup reports whether senders must hear of progress now.
 func (a *acks) urgentInLargeGroup(now int64) bool {
-	much, quarter := a.muchProgress(now), uint64(max(1, a.cfg.History/4))
+	much, quarter := a.flow.AckThreshold(now), uint64(max(1, a.cfg.History/4))
 	if !a.walk.isSequencer() {
 		return a.aru-a.acked.aru >= much || a.released-a.acked.released >= max(much, quarter)
 	}
 	safeIsStable := a.stable > a.acked.stable && a.lastSafe > a.acked.stable
 	return safeIsStable || a.stable-a.acked.stable >= much || a.leastReleased-a.acked.leastReleased >= min(much, quarter)
-}
-
-// muchProgress returns the number of positions that are worth an acknowledgement: a quarter of the
-// shares of the members that wait for credit. If none does, those that have sent lately count, or
-// else all.
-func (a *acks) muchProgress(now int64) uint64 {
-	var waiting, active, all int
-	for i := range a.members {
-		m := &a.members[i]
-		all += m.share
-		if m.isActive(now) {
-			active += m.share
-			if m.backlog > 0 || i == a.cfg.Self && a.sender.needsCredit {
-				waiting += m.share
-			}
-		}
-	}
-	return uint64(max(1, cmp.Or(waiting, active, all)/4))
 }
 
 // remindSequencer acknowledges because a member waits for the sequencer. Unacknowledged progress is

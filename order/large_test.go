@@ -37,9 +37,10 @@ func runAcks(a *acks, from, end int64) (list []sentAck) {
 
 func TestWhenToAcknowledgeInLargeGroups(t *testing.T) {
 	const now, later = 10, 10 + 2_000_000
-	send := func(a *acks, backlog uint16, members ...int) {
+	send := func(a *acks, backlog int, members ...int) {
 		for _, i := range members {
-			a.members[i].lastActive, a.members[i].backlog = 1, backlog
+			a.flow.NoteData(1, i)
+			a.flow.NoteBacklog(1, i, backlog)
 		}
 	}
 	for _, c := range []struct {

@@ -1,14 +1,10 @@
 package order
 
-// losses counts the datagrams that a member has lost in a configuration. The counts wrap around.
-type losses struct {
-	datagrams uint32
-	gaps      uint32 // runs of consecutive datagrams
-}
+import "stampede/internal/protocol/flow"
 
 // lossCounter counts the losses of this processor for congestion control.
 type lossCounter struct {
-	losses
+	*flow.Losses
 	reordered int // datagrams that were counted but only late. The counts cannot fall, so as many later ones are left out
 }
 
@@ -32,9 +28,9 @@ func (l *lossCounter) count(now int64, st *stream, trip int64) {
 			continue
 		}
 		if !inGap {
-			l.gaps++
+			l.Gaps++
 		}
-		l.datagrams++
+		l.Datagrams++
 		inGap = true
 	}
 }

@@ -6,17 +6,9 @@ import "stampede/wire"
 type member struct {
 	aru, released uint64       // positions up to which the member has received, and released, all datagrams; each the higher of its last two reports
 	lastReport    memberReport // positions and counts that the member reported most recently
-	share         int          // number of data datagrams that the member may have in flight
 	backlog       uint16       // number of datagrams in the member's send queue, as last reported; capped at 65,535
-	overloads     uint32       // number of times that the member could not keep up with arrivals; the higher of its last two reports
 	late          uint32       // rating as a sequencer, lowest is best: percentage of time that the member could not run, or a code of prefer.go
-	lastActive    int64        // time (ns) at which the member was last seen to send a new datagram or to have data waiting; 0 = not yet
 	lastHeard     int64        // time (ns) at which the member last proved alive or the configuration began, plus this processor's pauses since
-
-	waitsUntil int64  // time (ns) until which the member counts as waiting for credit
-	answered   uint16 // last probe that the member has answered
-	losses     losses // as in that answer
-	hasLosses  bool   // whether losses is recent enough to compare the next answer with
 
 	newestAck int64 // timestamp (ns, the member's clock) of its newest acknowledgement, to tell new ones from replays
 	echo      echo
@@ -53,7 +45,6 @@ type echo struct {
 type memberReport struct {
 	aru, released, newest uint64
 	stable                uint64
-	overloads             uint32
 	echo                  int64 // this processor's timestamp (ns) that the member echoed most recently; 0 = none yet
 }
 

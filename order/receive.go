@@ -85,9 +85,7 @@ func (s *Session) updateMember(now int64, i int, h *wire.Header, mayBeRepair boo
 		m.lastReport.aru, m.lastReport.released, m.lastReport.stable = aru, released, h.Stable
 	}
 	m.backlog = h.Backlog
-	if h.Backlog > 0 {
-		s.window.noteWaiting(now, m, int(h.Backlog))
-	}
+	s.flow.NoteBacklog(now, i, int(h.Backlog))
 	if s.walk.speaksForAll(i) {
 		s.stable = max(s.stable, min(h.Stable, s.aru))
 	}
@@ -115,7 +113,7 @@ func (s *Session) handleAck(now int64, i int, h *wire.Header, body []byte) {
 			trip := now - e.Sent - int64(e.Held)*1000
 			s.rtt.sample(trip)
 			m.leastTrip.sample(now, trip)
-			s.prober.controller.NoteBound(i, trip)
+			s.flow.NoteRoundTrip(i, trip, m.leastTrip.get(), s.rtt.smoothed)
 			if s.isLarge() { // a member echoes this processor only now and then
 				m.rtt.sampleRare(trip)
 			} else {
@@ -123,25 +121,12 @@ func (s *Session) handleAck(now int64, i int, h *wire.Header, body []byte) {
 			}
 		}
 	}
-	if b.Overloads > m.overloads && s.walk.isSequencer() { // the member was overloaded again
-		s.window.shrink(now)
-	}
-	m.overloads, m.lastReport.overloads = max(m.lastReport.overloads, b.Overloads), b.Overloads
 	if s.walk.speaksForAll(i) {
 		s.leastReleased = max(s.leastReleased, min(b.LeastReleased, s.released, s.stable))
 	}
 	m.late = min(b.Late, 100)
 	s.audit.checkDigest(i, reportedDigest{min(h.Stable, h.Released), b.Digest})
-	if i == s.walk.sequencer {
-		s.window.applyShares(b.Shares)
-	}
-	if s.cfg.Congestion {
-		// A sequencer that has handed off sends neither shares nor a limit, and this processor may not know of that yet.
-		fromSequencer := i == s.walk.sequencer && len(b.Shares) > 0
-		if s.prober.handleAck(i, b, fromSequencer); fromSequencer {
-			s.window.applyLimit(&b.Congestion)
-		}
-	}
+	s.flow.NoteAck(now, s.arrival, i, s.walk.sequencer, b)
 	if b.Congestion.Probe == 0 && b.Congestion.Answer == 0 { // these are no sign that their sender is stuck
 		s.acks.answer(now, m, h, b.LeastReleased)
 	}
@@ -149,6 +134,7 @@ func (s *Session) handleAck(now int64, i int, h *wire.Header, body []byte) {
 
 // handleStream stores a datagram of a stream if it is new.
 func (s *Session) handleStream(now int64, st *stream, h *wire.Header, b []byte, chunk *batch.Chunk) {
+	s.flow.Traffic.Received++
 	s.Counters.Received++
 	if st.received(h.Seq) {
 		s.compareCopy(now, st, h, b)
@@ -167,14 +153,14 @@ func (s *Session) handleStream(now int64, st *stream, h *wire.Header, b []byte, 
 		s.Counters.NoMemory++
 		return
 	}
-	s.members[st.member].lastActive = now
+	s.flow.NoteData(now, st.member)
 	if st.unstampedSince == 0 {
 		st.unstampedSince = now
 	}
 	if h.Seq <= st.high {
 		s.requests.losses.noteArrival(now, st.slot(h.Seq))
 	}
-	if h.Seq < st.high && s.window.isLimited() {
+	if h.Seq < st.high && s.flow.Congested() {
 		s.requests.next = now // a repair makes room for the next request
 	}
 	s.requests.noteExisting(now, st, h.Seq-1)
@@ -197,6 +183,7 @@ func (s *Session) compareCopy(now int64, st *stream, h *wire.Header, b []byte) {
 func (s *Session) store(st *stream, h *wire.Header, b []byte, chunk *batch.Chunk) {
 	sl := st.store(h.Seq, h, b, chunk, nil)
 	s.Counters.Kept++
+	s.flow.Traffic.Carried++
 	if s.phase != running {
 		s.delivery.checkSets(st, sl)
 		return // EndWith decides which of the datagrams that are held still count
@@ -207,7 +194,7 @@ func (s *Session) store(st *stream, h *wire.Header, b []byte, chunk *batch.Chunk
 // advanceWalk walks as far as the datagrams are held, and notes what must exist after that.
 func (s *Session) advanceWalk() {
 	if st, last := s.walk.advance(); st != nil {
-		s.requests.noteExisting(s.now+s.window.stampLead(), st, last)
+		s.requests.noteExisting(s.now+s.flow.StampLead(), st, last)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"net/netip"
 
 	"stampede/batch"
+	"stampede/internal/protocol/flow"
 	"stampede/wire"
 )
 
@@ -20,6 +21,7 @@ type repairs struct {
 	sender   *sender
 	rtt      *timing
 	audit    *audit
+	traffic  *flow.Traffic
 	counters *Counters
 
 	next   int64 // time (ns) at which to serve the retransmission requests that the last step left queued; never = it left none
@@ -199,4 +201,5 @@ func (r *repairs) resend(now int64, q *repairRequest, out *batch.SendBatch) {
 	sl.tries = max(sl.tries, int32(q.tries)+1)
 	r.sendAgain(address, q, sl, out)
 	r.counters.Retransmits++
+	r.traffic.Repaired++
 }

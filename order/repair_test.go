@@ -18,7 +18,7 @@ func TestRepairs(t *testing.T) {
 	w.hold(2, []byte("original"))
 	r := repairs{
 		setup: w.setup, progress: w.progress, members: w.audit.members, streams: w.streams, sender: newSender(w), rtt: newTiming(w),
-		audit: w.audit, counters: w.counters,
+		audit: w.audit, traffic: &w.newFlow(0).Traffic, counters: w.counters,
 	}
 	r.fillBudgets(0)
 	for _, c := range []struct {
@@ -171,7 +171,7 @@ func TestOneRequestForAllGaps(t *testing.T) {
 func TestSlowPathIsNoLie(t *testing.T) {
 	for seed := range uint64(6) {
 		w := newWorld(t, seed, shape{members: 6, window: 1000, history: 2000})
-		w.nodes[1].s.cfg.FixedWindow = true // so that its data runs far ahead of its acknowledgements
+		w.nodes[1].s.flow.SetFixedWindow(true) // so that its data runs far ahead of its acknowledgements
 		w.fault.loss = 0.05
 		w.fault.after = func(from, to int) int64 {
 			if from == 1 && to == 2 {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"stampede/batch"
+	"stampede/internal/protocol/flow"
 	"stampede/wire"
 )
 
@@ -32,7 +33,7 @@ type requests struct {
 	streams  []stream
 	walk     *walk
 	sender   *sender
-	window   *window
+	flow     *flow.Control
 	rtt      *timing
 	audit    *audit
 	counters *Counters
@@ -135,10 +136,7 @@ func (r *requests) requestOriginal(now int64, out *batch.SendBatch) {
 // collectMissing appends the missing datagrams of a stream that are due to the
 // request, as far as it has room, and sets the time for the others.
 func (r *requests) collectMissing(now int64, st *stream) {
-	left := r.members[st.member].path.requestLimit()
-	if r.window.isLimited() { // repairs must fit the network, too
-		left = min(left, max(r.members[st.member].share, quietShare))
-	}
+	left := min(r.members[st.member].path.requestLimit(), r.flow.RepairLimit(st.member))
 	r.losses.count(now, st, r.members[st.member].leastTrip.get())
 	for d := st.prefix + 1; d <= st.high; d++ {
 		sl := st.slot(d)
@@ -161,6 +159,7 @@ func (r *requests) collectMissing(now int64, st *stream) {
 				sl.requestAt = now + max(r.rtt.retryAfter(sl.tries), 3*r.members[st.member].linkLate) // a slow link delays both the request and the answer
 				sl.tries++
 				r.counters.Requested++
+				r.flow.Traffic.Requested++
 			}
 		}
 		r.next = min(r.next, max(sl.requestAt, now+1))
@@ -228,6 +227,7 @@ func (r *requests) dropUnsent(st *stream, seq uint64) (askFirst bool) {
 			}
 			r.sender.free(sl) // if it was genuine after all, it is requested again
 			r.counters.Kept--
+			r.flow.Traffic.Carried--
 		}
 		sl.state = vacant
 	}

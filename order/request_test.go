@@ -17,8 +17,9 @@ func TestRequests(t *testing.T) {
 	w.sequencer = 2
 	r := requests{
 		setup: w.setup, members: w.audit.members, streams: w.streams, walk: w, sender: newSender(w), rtt: newTiming(w),
-		window: new(window), audit: w.audit, counters: w.counters, next: never,
+		flow: w.newFlow(0), audit: w.audit, counters: w.counters, next: never,
 	}
+	r.losses.Losses = &r.flow.Traffic.Losses
 	lost := &w.streams[3]
 	r.noteExisting(0, lost, 1)
 	var out batch.SendBatch

@@ -4,6 +4,7 @@ import (
 	"net/netip"
 
 	"stampede/batch"
+	"stampede/internal/protocol/flow"
 	"stampede/wire"
 )
 
@@ -16,13 +17,11 @@ type sender struct {
 	control  *batch.Slab
 	counters *Counters
 
-	next  uint64 // sequence number of this processor's next datagram
-	data  uint64 // number of datagrams from the send queue (data datagrams) that this processor has sent, without retransmissions
-	bytes uint64 // bytes of these data datagrams
+	next uint64      // sequence number of this processor's next datagram
+	data flow.Amount // datagrams from the send queue (data datagrams) that this processor has sent, without retransmissions
 
 	// By datagram, at the index of its slot:
-	dataThrough    []uint64         // for each sent datagram, at its ring buffer index: the number of data datagrams sent up to and including it
-	bytesThrough   []uint64         // the same for their bytes
+	dataThrough    []flow.Amount    // for each sent datagram, at its ring buffer index: the data sent up to and including it
 	messageThrough []uint64         // for each sent datagram, at its ring buffer index: the number of the last message completed by it or before it
 	packed         []batch.Datagram // for each sent datagram, at its ring buffer index: what was taken from the send queue, kept until it is freed
 
@@ -32,15 +31,15 @@ type sender struct {
 	needsCredit bool             // whether flow control left data waiting in the send queue in the last step
 	returned    []batch.Datagram // sent datagrams that are no longer needed, and that Session.Returned has yet to give back to the send queue
 	plain       batch.Datagram   // scratch value that the method datagram returns, to avoid an allocation
+	flight      flow.Flight      // the same for Session.flight
 	scratch     []byte
 	parts       [][]byte // scratch list of a datagram's parts, for computing its checksum
 }
 
 // ownMark marks the place in the stream that a position has reached.
 type ownMark struct {
-	seq   uint64 // sequence number of this processor's last datagram that all members hold (stableMark) or have released (releasedMark)
-	data  uint64 // number of this processor's data datagrams that all members hold (stableMark) or have released (releasedMark)
-	bytes uint64 // bytes of these data datagrams
+	seq  uint64      // sequence number of this processor's last datagram that all members hold (stableMark) or have released (releasedMark)
+	data flow.Amount // the data among these datagrams
 }
 
 func (sn *sender) init() {
@@ -52,8 +51,7 @@ func (sn *sender) init() {
 // makeRings allocates the sender's slices that have an element for each slot.
 func (sn *sender) makeRings() {
 	n := len(sn.self.slots)
-	sn.dataThrough, sn.messageThrough, sn.packed = make([]uint64, n), make([]uint64, n), make([]batch.Datagram, n)
-	sn.bytesThrough = make([]uint64, n)
+	sn.dataThrough, sn.messageThrough, sn.packed = make([]flow.Amount, n), make([]uint64, n), make([]batch.Datagram, n)
 }
 
 // reach adds slots to this processor's stream, like stream.reach, so that n more datagrams fit.
@@ -65,7 +63,7 @@ func (sn *sender) reach(n int) {
 	if st.mask == oldMask {
 		return
 	}
-	data, bytes, messages := sn.dataThrough, sn.bytesThrough, sn.messageThrough
+	data, messages := sn.dataThrough, sn.messageThrough
 	sn.makeRings()
 	for i := range st.slots {
 		sl := &st.slots[i]
@@ -73,7 +71,6 @@ func (sn *sender) reach(n int) {
 			continue
 		}
 		sn.dataThrough[i], sn.messageThrough[i] = data[sl.seq&oldMask], messages[sl.seq&oldMask]
-		sn.bytesThrough[i] = bytes[sl.seq&oldMask]
 		if sl.own != nil {
 			sn.packed[i], sl.own = *sl.own, &sn.packed[i]
 		}
@@ -82,8 +79,8 @@ func (sn *sender) reach(n int) {
 
 // countData counts a datagram from the send queue, which must be appended next.
 func (sn *sender) countData(d *batch.Datagram) {
-	sn.data++
-	sn.bytes += uint64(len(d.Bytes))
+	sn.data.Datagrams++
+	sn.data.Bytes += uint64(len(d.Bytes))
 }
 
 // append gives a datagram the next number of the stream. own is nil
@@ -93,7 +90,6 @@ func (sn *sender) append(h *wire.Header, d, own *batch.Datagram) *slot {
 	sn.next++
 	i := seq & sn.self.mask
 	sn.dataThrough[i] = sn.data
-	sn.bytesThrough[i] = sn.bytes
 	sn.messageThrough[i] = max(d.LastComplete, sn.messageThrough[(seq-1)&sn.self.mask])
 	sn.counters.Sent++
 	return sn.self.store(seq, h, d.Bytes, d.Chunk, own)
@@ -198,14 +194,8 @@ func (m *ownMark) advanceTo(position uint64, sn *sender) {
 		}
 		m.seq++
 		m.data = sn.dataThrough[m.seq&sn.self.mask]
-		m.bytes = sn.bytesThrough[m.seq&sn.self.mask]
 	}
 }
 
-// credit returns how many data datagrams this processor may send now if it may have share in
-// flight. It may be negative.
-func (sn *sender) credit(share int) int {
-	inFlight := int(sn.data - sn.stableMark.data)
-	unreleased := int(sn.data - sn.releasedMark.data)
-	return min(share-inFlight, sn.cfg.History-unreleased, sn.freeSlots())
-}
+// unreleased returns the number of data datagrams that count against the history.
+func (sn *sender) unreleased() int { return int(sn.data.Datagrams - sn.releasedMark.data.Datagrams) }

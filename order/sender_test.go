@@ -70,16 +70,18 @@ func TestCredit(t *testing.T) {
 		{share: 3, history: 8, credit: -1},
 	} {
 		sn := sender{setup: new(setup), progress: new(progress), self: new(stream), counters: new(Counters)}
-		sn.cfg.History = c.history
+		sn.cfg = Config{Datagram: 1400, Window: c.share, History: c.history}
+		sn.ids = []wire.ProcessorID{1}
 		sn.self.init(0, 16)
 		sn.init()
 		for i := range uint64(4) {
-			sn.data++
+			sn.data.Datagrams++
 			sn.append(new(wire.Header), new(batch.Datagram), nil).position = i + 1
 		}
 		sn.stableMark.advanceTo(c.stable, &sn)
 		sn.releasedMark.advanceTo(c.released, &sn)
-		if got := sn.credit(c.share); got != c.credit {
+		s := Session{sender: sn, walk: walk{setup: sn.setup}, flow: sn.newFlow(0)}
+		if got := s.credit(); got != c.credit {
 			t.Errorf("%+v: credit %d", c, got)
 		}
 	}

@@ -1,6 +1,9 @@
 package order
 
-import "stampede/wire"
+import (
+	"stampede/internal/protocol/flow"
+	"stampede/wire"
+)
 
 // The sequencer decides the agreed order. At the end of each step it stamps
 // whatever has arrived of the other streams without a gap, and its stream is
@@ -23,7 +26,7 @@ type stamper struct {
 	members  []member
 	walk     *walk
 	sender   *sender
-	window   *window
+	flow     *flow.Control
 	counters *Counters
 
 	stamped     []uint64 // at the sequencer only: for each sender, the sequence number of its last datagram that was ordered (stamped)
@@ -81,10 +84,9 @@ func (p *stamper) stamp(now int64) {
 // postpone reports whether the stamps should wait for more datagrams. They do so only on a full link, and only for
 // senders whose next messages wait anyway.
 func (p *stamper) postpone(now int64) bool {
-	if !p.window.isLimited() || p.handoffTo >= 0 {
+	if !p.flow.Congested() || p.handoffTo >= 0 {
 		return false
 	}
-	enough, wait := p.window.batch()
 	count, oldest := uint64(0), now
 	for i := range p.streams {
 		if st := &p.streams[i]; st != p.sender.self && st.prefix > p.stamped[i] {
@@ -94,8 +96,8 @@ func (p *stamper) postpone(now int64) bool {
 			count, oldest = count+st.prefix-p.stamped[i], min(oldest, st.unstampedSince)
 		}
 	}
-	due := oldest + min(wait, p.window.limit.Delay)/2
-	if count == 0 || count >= min(enough, shortTrain) || now >= due {
+	due := oldest + p.flow.StampDelay(count)
+	if count == 0 || now >= due {
 		return false
 	}
 	p.postponed = due
@@ -164,6 +166,6 @@ func (p *stamper) accept() bool {
 		p.stamped[i] = p.streams[i].placed
 		p.streams[i].unstampedSince = 0 // until now another member had to stamp it
 	}
-	p.window.scale = fullScale // what it was when this processor was last the sequencer is out of date
+	p.flow.NoteAccept()
 	return true
 }

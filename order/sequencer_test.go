@@ -159,7 +159,7 @@ func TestWhoGetsTheRole(t *testing.T) {
 		}
 		p.followLate(c.late[0])
 		for now := int64(followInterval); now <= (followChecks+1)*followInterval; now += followInterval {
-			p.sender.data += c.sent[0]
+			p.sender.data.Datagrams += c.sent[0]
 			p.streams[1].prefix += c.sent[1]
 			p.streams[2].prefix += c.sent[2]
 			p.followLoad(now)

@@ -2,7 +2,7 @@ package order
 
 import (
 	"stampede/batch"
-	"stampede/internal/protocol/congestion"
+	"stampede/internal/protocol/flow"
 	"stampede/wire"
 )
 
@@ -12,12 +12,12 @@ import (
 type Session struct {
 	setup
 	progress
-	// Counters are not only statistics: the detection of overload reads Requested and Received,
-	// and so they affect the window. Callers must not change them.
 	Counters Counters
 
-	mem *Memory
-	now int64 // time in ns that was passed to the latest Step, Advance, Emit or Fetch
+	mem      *Memory
+	now      int64  // time in ns that was passed to the latest Step, Advance, Emit or Fetch
+	arrival  int64  // from NoteArrival
+	overruns uint64 // from ReportOverruns
 
 	members []member
 	streams []stream // datagrams held of each member, in the order of Config.Members
@@ -29,11 +29,7 @@ type Session struct {
 	delivery delivery
 	marks    marks
 	acks     acks
-	window   window
-	prober   prober
-	pacer    pacer
-	start    slowStart
-	overload overload
+	flow     *flow.Control
 	rtt      timing
 	requests requests
 	repairs  repairs
@@ -61,15 +57,24 @@ func New(c Config, m *Memory, now int64) *Session {
 		s.members[i].lastHeard = now
 		s.streams[i].init(i, slots)
 	}
+	s.flow = s.newFlow(now)
 	s.connect()
 	s.walk.positions.init(n, slots)
 	s.sender.init()
 	s.acks.init(now)
 	s.audit.conflictReported = now - reportInterval
 	s.repairs.fillBudgets(now)
-	s.window.divide(now)
-	s.start = newSlowStart(&c)
 	return s
+}
+
+// newFlow returns the flow control of a configuration that begins now.
+func (c *setup) newFlow(now int64) *flow.Control {
+	t := &c.timers
+	return flow.New(flow.Config{
+		Members: c.ids, Self: c.cfg.Self, Datagram: c.cfg.Datagram, Window: c.cfg.Window, History: c.cfg.History,
+		Congestion: c.cfg.Congestion, FixedWindow: c.cfg.FixedWindow, Large: c.isLarge(),
+		Ack: t.Ack, Retry: t.Retry, RetryMax: t.RetryMax, Heartbeat: t.Heartbeat,
+	}, now, t.RoundTrip)
 }
 
 // connect gives each part what it needs.
@@ -78,7 +83,7 @@ func (s *Session) connect() {
 	s.sender = sender{setup: c, progress: p, self: &s.streams[s.cfg.Self], control: s.mem.Control, counters: n}
 	s.walk = walk{setup: c, progress: p, streams: s.streams, audit: &s.audit, counters: n}
 	s.stamper = stamper{
-		setup: c, progress: p, streams: s.streams, members: s.members, walk: &s.walk, sender: &s.sender, window: &s.window, counters: n,
+		setup: c, progress: p, streams: s.streams, members: s.members, walk: &s.walk, sender: &s.sender, flow: s.flow, counters: n,
 		stamped: make([]uint64, len(s.members)), handoffTo: -1, postponed: never,
 	}
 	s.delivery = delivery{
@@ -90,23 +95,17 @@ func (s *Session) connect() {
 		buffers: &s.delivery.buffers, trains: &s.repairs.trains,
 	}
 	s.acks = acks{
-		setup: c, progress: p, members: s.members, walk: &s.walk, stamper: &s.stamper, sender: &s.sender, overload: &s.overload,
-		window: &s.window, rtt: &s.rtt, counters: n,
+		setup: c, progress: p, members: s.members, walk: &s.walk, stamper: &s.stamper, sender: &s.sender,
+		flow: s.flow, rtt: &s.rtt, counters: n,
 	}
 	s.rtt = timing{setup: c, roundTrip: roundTrip{s.timers.RoundTrip}}
-	s.window = window{setup: c, members: s.members, rtt: &s.rtt, scale: fullScale}
-	s.prober = prober{
-		setup: c, progress: p, members: s.members, window: &s.window, losses: &s.requests.losses.losses, rtt: &s.rtt, counters: n,
-		controller: congestion.New(len(s.members), s.cfg.Window),
-	}
-	s.overload = overload{rtt: &s.rtt, counters: n}
 	s.requests = requests{
 		setup: c, members: s.members, streams: s.streams, walk: &s.walk, sender: &s.sender, rtt: &s.rtt, audit: &s.audit,
-		window: &s.window, counters: n, next: never,
+		flow: s.flow, counters: n, next: never, losses: lossCounter{Losses: &s.flow.Traffic.Losses},
 	}
 	s.repairs = repairs{
 		setup: c, progress: p, members: s.members, streams: s.streams, sender: &s.sender, rtt: &s.rtt, audit: &s.audit, counters: n,
-		next: never,
+		traffic: &s.flow.Traffic, next: never,
 	}
 	s.recovery = recovery{
 		setup: c, progress: p, members: s.members, streams: s.streams, positions: &s.walk.positions, sender: &s.sender,
@@ -133,19 +132,14 @@ func (s *Session) Deadline() int64 {
 	if s.phase != running {
 		return never
 	}
-	canSend := s.sender.needsCredit && s.credit() > 0 // the last step's deliveries made room
 	// The application has released something that gives a sender credit. A
 	// single member must look for itself: no acknowledgement will wake it.
 	canRelease := (s.sender.needsCredit || len(s.members) == 1) && s.marks.canRelease()
 	mustAck := s.acks.requested || s.acks.bodyChanged || s.owesStamps()
-	if canSend || canRelease || mustAck || s.stamper.canHandOff() || s.prober.deferred {
+	if canRelease || mustAck || s.stamper.canHandOff() {
 		return s.now
 	}
-	d := min(s.acks.deadline(), s.requests.next, s.repairs.next, s.stamper.postponed)
-	if s.sender.needsCredit && s.tokens() <= 0 {
-		d = min(d, s.pacer.deadline(s.window.limit.Interval))
-	}
-	return d
+	return min(s.flow.Deadline(s.now, s.flight()), s.acks.deadline(), s.requests.next, s.repairs.next, s.stamper.postponed)
 }
 
 // Step does everything that is due, and appends the datagrams to send to out.
@@ -162,7 +156,7 @@ func (s *Session) Step(now int64, q Source, out *batch.SendBatch) {
 	s.marks.update()
 	s.probe(now, out)
 	backlog := s.numberWaiting(now, q)
-	s.start.update(now, &s.sender, &s.window)
+	s.flow.Adapt(now, s.flight())
 	s.stamper.run(now)
 	if s.sender.next > s.sender.stepFirst {
 		s.advanceWalk()
@@ -172,15 +166,9 @@ func (s *Session) Step(now int64, q Source, out *batch.SendBatch) {
 	}
 	s.repairs.answerRequests(now, out)
 	s.requests.requestMissing(now, out)
-	if s.overload.checkRepairs(now) {
-		s.reportOverload(now)
-	}
-	if backlog > 0 {
-		s.window.noteWaiting(now, &s.members[s.cfg.Self], backlog)
-	}
-	if s.walk.isSequencer() && s.window.review(now, s.acks.body.sharesSentAt) {
-		s.acks.requested = true
-	}
+	report, announce := s.flow.Review(now, s.walk.isSequencer(), backlog)
+	s.acks.bodyChanged = s.acks.bodyChanged || report
+	s.acks.requested = s.acks.requested || announce
 	s.acks.acknowledge(now, backlog, out)
 	s.repairs.reportPaths()
 	s.Counters.WalkLag.Record(int64(s.Counters.Kept + s.Counters.Sent - s.Counters.Positions))
@@ -189,18 +177,12 @@ func (s *Session) Step(now int64, q Source, out *batch.SendBatch) {
 	}
 }
 
-func (s *Session) controlsCongestion() bool { return s.cfg.Congestion && len(s.members) > 1 }
-
 // probe sends the probe or the answer that congestion control needs, if one is due.
 func (s *Session) probe(now int64, out *batch.SendBatch) {
-	if !s.controlsCongestion() || s.owesStamps() { // early stamps must be sent first
+	if s.owesStamps() { // early stamps must be sent first
 		return
 	}
-	sending := 0
-	if now < s.members[s.cfg.Self].waitsUntil {
-		sending = max(s.credit(), 0)
-	}
-	if c, to, due := s.prober.step(now, s.walk.isSequencer(), sending); due {
+	if c, to, due := s.flow.Probe(now, s.flight(), s.aru-s.stable); due {
 		s.acks.sendProbe(now, to, c, out)
 	}
 }
@@ -235,7 +217,8 @@ func (s *Session) numberDatagrams(now int64, q Source) (backlog int) {
 		}
 		more = n > 0 && n == len(free) && (n < credit || backlog > 0) // short datagrams leave some credit
 	}
-	if s.sender.needsCredit = backlog > 0 && s.credit() <= 0; s.sender.needsCredit {
+	s.sender.needsCredit = s.flow.NoteSent(now, s.flight(), backlog) != flow.None
+	if s.sender.needsCredit {
 		s.Counters.CreditWait++
 		if !s.sender.slotFree() {
 			s.Counters.SlotWait++
@@ -256,39 +239,26 @@ func (s *Session) numberNext(now int64) {
 
 // noteOwnData notes that a datagram with messages of this processor has entered its stream.
 func (s *Session) noteOwnData(now int64, sl *slot) {
-	s.members[s.cfg.Self].lastActive = now
+	s.flow.NoteData(now, s.cfg.Self)
+	s.flow.Traffic.Carried++
 	s.delivery.readAhead(s.sender.self, sl)
 	s.Counters.SentData++
 }
 
-// reportOverload makes this step's acknowledgement report that this processor was overloaded again.
-func (s *Session) reportOverload(now int64) {
-	s.acks.bodyChanged = true
-	if s.walk.isSequencer() {
-		s.window.shrink(now)
-	}
-}
-
 // credit returns how many data datagrams this processor may send now. It may be negative.
 func (s *Session) credit() int {
-	share := s.members[s.cfg.Self].share
-	credit := min(s.sender.credit(share), s.tokens())
-	if s.controlsCongestion() && !s.cfg.FixedWindow {
-		credit = min(credit, s.start.credit(&s.sender))
-	}
-	switch burst := s.window.burst(share); {
-	case burst >= share:
-		return credit
-	case s.walk.isSequencer(): // its data needs no stamp, so it waits for the acknowledgements, which take longer
-		return min(credit, s.sender.credit(burst*3/2))
-	default:
-		return min(credit, burst-int(s.sender.next-1-s.sender.self.placed))
-	}
+	n, _ := s.flow.Credit(s.now, s.flight())
+	return n
 }
 
-// tokens returns how many datagrams the pacing allows now.
-func (s *Session) tokens() int {
-	return s.pacer.credit(s.now, s.window.limit.Interval, s.sender.data+s.Counters.Retransmits)
+// flight tells flow control how far this processor's data has come. The result is valid until the next call.
+func (s *Session) flight() *flow.Flight {
+	sn := &s.sender
+	sn.flight = flow.Flight{
+		Sent: sn.data, Stable: sn.stableMark.data, Released: sn.releasedMark.data,
+		Unstamped: int(sn.next - 1 - sn.self.placed), FreeSlots: sn.freeSlots(), Sequencer: s.walk.isSequencer(),
+	}
+	return &sn.flight
 }
 
 // Deliver returns what can be delivered since the last call, in the order of

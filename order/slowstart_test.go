@@ -3,7 +3,6 @@ package order
 import (
 	"testing"
 
-	"stampede/internal/protocol/congestion"
 	"stampede/wire"
 )
 
@@ -11,14 +10,14 @@ import (
 func (w *world) burst(datagrams int) int {
 	w.run(200_000_000, nil)
 	n := w.nodes[1]
-	before := n.s.sender.data
+	before := n.s.sender.data.Datagrams
 	for range datagrams {
 		n.send(wire.Agreed, make([]byte, n.s.cfg.Datagram))
 	}
 	for n.pass(); n.s.Deadline() <= w.now; {
 		n.pass()
 	}
-	return int(n.s.sender.data - before)
+	return int(n.s.sender.data.Datagrams - before)
 }
 
 func TestSlowStart(t *testing.T) {
@@ -39,12 +38,12 @@ func TestSlowStart(t *testing.T) {
 			w.burst(2 * share)
 			w.run(100_000_000, nil)
 			for _, n := range w.nodes {
-				n.s.window.limit = congestion.Limit{Window: 30}
+				n.limitWindow(30)
 			}
 			w.run(2*limitMemory, nil)
 		}, share / 4},
 		{"on a long path", func(w *world) { w.fault.delay = 20_000_000 }, share},
-		{"with a fixed window", func(w *world) { w.nodes[1].s.cfg.FixedWindow = true }, share},
+		{"with a fixed window", func(w *world) { w.nodes[1].s.flow.SetFixedWindow(true) }, share},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newWorld(t, 1, shape{members: 4, window: 4 * share, history: 4 * share, arena: 16 << 20})

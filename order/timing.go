@@ -47,7 +47,3 @@ func (t *timing) grace() int64 {
 func (t *timing) retryAfter(tries int32) int64 {
 	return min(max(2*t.smoothed, t.timers.Retry)<<min(tries, 6), t.timers.RetryMax)
 }
-
-// reaction returns the shortest interval between two reactions to an
-// overload: a round trip, so that the effect of the first can be seen.
-func (t *timing) reaction() int64 { return max(t.smoothed, t.timers.Retry) }

@@ -1,4 +1,4 @@
-package order
+package flow
 
 import "math"
 
@@ -15,7 +15,8 @@ const paceBurst = 16
 // that need a token.
 func (p *pacer) credit(now, interval int64, sent uint64) int {
 	p.paidUntil = min(max(p.paidUntil+int64(sent-p.sent)*interval, now-paceBurst*interval), now+paceBurst*interval)
-	if p.sent = sent; interval == 0 {
+	p.sent = sent
+	if interval == 0 {
 		return math.MaxInt
 	}
 	if now < p.deadline(interval) {

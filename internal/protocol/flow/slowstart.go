@@ -1,9 +1,10 @@
-package order
+package flow
 
 // slowStart raises this processor's data in flight only as the network proves to carry it. On a slow link, the full
 // shares of all senders would overflow the ports for longer than the failure timeout, and before the sequencer has
 // measured anything. Unlike in TCP, it does not restart after an idle period.
 type slowStart struct {
+	*cluster
 	initial, window int // full datagrams that may be in flight at first, and now
 
 	stable uint64 // own data datagrams that were stable at the last update
@@ -11,36 +12,36 @@ type slowStart struct {
 }
 
 const (
-	// leastStart is the least number of datagrams with which all members together begin.
-	leastStart = 256
+	// minInitialWindow is the least number of datagrams with which all members together begin.
+	minInitialWindow = 256
 	// gigabitDatagram is the time, in ns, that a datagram takes at 1 Gbit/s.
 	gigabitDatagram = 12_000
 )
 
 // newSlowStart begins with a quarter of an equal share, which a small group acknowledges at once.
-func newSlowStart(c *Config) slowStart {
-	n := max(max(c.Window/4, leastStart)/len(c.Members), quietShare)
-	return slowStart{initial: n, window: n}
+func newSlowStart(c *cluster) slowStart {
+	n := max(max(c.cfg.Window/4, minInitialWindow)/len(c.cfg.Members), quietShare)
+	return slowStart{cluster: c, initial: n, window: n}
 }
 
 // credit returns how many datagrams may be sent. It counts bytes, because short datagrams take little of a port.
-func (s *slowStart) credit(sn *sender) int {
-	size := uint64(sn.cfg.Datagram)
-	return s.window - int((sn.bytes-sn.stableMark.bytes+size-1)/size)
+func (s *slowStart) credit(f *Flight) int {
+	size := uint64(s.cfg.Datagram)
+	return s.window - int((f.Sent.Bytes-f.Stable.Bytes+size-1)/size)
 }
 
 // update adapts the window after the sender has taken new data.
-func (s *slowStart) update(now int64, sn *sender, w *window) {
-	stable := sn.stableMark.data
+func (s *slowStart) update(now int64, f *Flight, w *window) {
+	stable := f.Stable.Datagrams
 	if s.stable < s.filled {
 		s.window = min(s.window+int(min(stable, s.filled)-s.stable), w.cfg.Window)
 	}
 	s.stable = stable
-	if sn.needsCredit && s.credit(sn) <= s.window/2 { // only a window that is in use gets tested (RFC 7661)
+	if w.self().blocked && s.credit(f) <= s.window/2 { // only a window that is in use gets tested (RFC 7661)
 		if s.filled == 0 {
-			s.allowForDistance(w.members)
+			s.allowForDistance()
 		}
-		s.filled = sn.data
+		s.filled = f.Sent.Datagrams
 	}
 	if w.isLimited() && s.window > s.initial { // remember the congestion beyond the expiry of the sequencer's limit
 		s.window = max(s.initial, min(s.window, 2*w.limit.Window/max(w.waiting(now), 1)))
@@ -49,10 +50,10 @@ func (s *slowStart) update(now int64, sn *sender, w *window) {
 
 // allowForDistance raises the window to this processor's part of the bandwidth-delay product at 1 Gbit/s, because slow
 // start takes long on a long path. It must be called before this processor's data lengthens the round trips.
-func (s *slowStart) allowForDistance(members []member) {
-	for i := range members {
-		if trip := members[i].leastTrip.get(); trip != never {
-			s.window = max(s.window, int(min(trip/gigabitDatagram, maxDatagrams))/len(members))
+func (s *slowStart) allowForDistance() {
+	for _, trip := range s.leastTrips {
+		if trip != never {
+			s.window = max(s.window, int(min(trip/gigabitDatagram, 1<<20))/len(s.leastTrips))
 		}
 	}
 }

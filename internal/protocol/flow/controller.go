@@ -1,6 +1,6 @@
-// Package congestion limits the data that all senders of a configuration have in flight to what the network carries.
-//
-// One Controller serves all senders, and works in rounds. In each round the sequencer measures the round trip to every
+package flow
+
+// One controller serves all senders, and works in rounds. In each round the sequencer measures the round trip to every
 // member, without the time that datagrams wait for a CPU, and learns what each member has lost. The worst path decides:
 //
 //   - The window is unlimited until the network shows a standing queue or loss.
@@ -10,7 +10,6 @@
 //   - If the smallest window still causes loss, as behind a policer, the senders are paced.
 //   - Now and then the window is nearly closed, as in BBR's ProbeRTT. Delay that remains is not of our making: it is a
 //     longer path, or a queue that TCP fills. Then the target rises, so that we keep a part of that queue.
-package congestion
 
 const (
 	ms = 1_000_000 // all times are in ns
@@ -22,8 +21,8 @@ const (
 	minTarget, maxTarget = ms / 2, 5 * ms / 2
 	// minWindow is the smallest window, in datagrams. With less, acknowledgements and stamps take much of the link.
 	minWindow = 16
-	// MaxInterval is the longest time between two paced datagrams of a sender. So one bad path cannot stop the cluster.
-	MaxInterval = 10 * ms
+	// maxInterval is the longest time between two paced datagrams of a sender. So one bad path cannot stop the cluster.
+	maxInterval = 10 * ms
 
 	// settleRounds is the number of rounds until the effect of a change has been measured.
 	settleRounds = 3
@@ -31,7 +30,7 @@ const (
 	drainInterval, drainRounds = 2000 * ms, 24
 )
 
-// Limit is what a Controller allows. The zero value is no limit.
+// Limit is what a controller allows. The zero value is no limit.
 type Limit struct {
 	Window   int   // datagrams that the waiting senders may have in flight together
 	Interval int64 // ns between two datagrams of one sender; 0 = no pacing
@@ -39,15 +38,15 @@ type Limit struct {
 	Member   int   // index of the member whose path has last reduced the window
 }
 
-// Round is what the sequencer itself has seen in a round.
-type Round struct {
-	Nanos     int64 // duration of the round
-	Datagrams int   // new datagrams of all senders
-	Waiting   int   // number of senders that had more to send
+// round is what the sequencer itself has seen in a round.
+type round struct {
+	nanos     int64 // duration of the round
+	datagrams int   // new datagrams of all senders
+	waiting   int   // number of senders that had more to send
 }
 
-// Controller computes a Limit from measurements.
-type Controller struct {
+// controller computes a Limit from measurements.
+type controller struct {
 	paths []path
 	loss  lossJudge
 
@@ -65,15 +64,15 @@ type Controller struct {
 	drainIn int   // rounds until the next drain; negative while one is under way
 }
 
-// New returns a Controller for so many members, which never allows more than maxWindow datagrams.
-func New(members, maxWindow int) *Controller {
-	c := &Controller{paths: make([]path, members), maxWindow: float64(maxWindow)}
-	c.Resume(Limit{})
+// newController returns a controller for so many members, which never allows more than maxWindow datagrams.
+func newController(members, maxWindow int) *controller {
+	c := &controller{paths: make([]path, members), maxWindow: float64(maxWindow)}
+	c.resume(Limit{})
 	return c
 }
 
-// Resume continues with the window that a former sequencer has set.
-func (c *Controller) Resume(l Limit) {
+// resume continues with the window that a former sequencer has set.
+func (c *controller) resume(l Limit) {
 	c.window, c.pace, c.bottleneck = c.maxWindow, 0, l.Member
 	c.calm, c.drainIn, c.loss = 0, settleRounds, lossJudge{losses: make([]losses, len(c.paths))}
 	if l.Window > 0 {
@@ -84,24 +83,24 @@ func (c *Controller) Resume(l Limit) {
 	}
 }
 
-// NoteBound takes a round trip to a member that may include waiting for a CPU.
-func (c *Controller) NoteBound(member int, trip int64) { c.paths[member].noteBound(trip) }
+// noteBound takes a round trip to a member that may include waiting for a CPU.
+func (c *controller) noteBound(member int, trip int64) { c.paths[member].noteBound(trip) }
 
-// NoteTrip takes a round trip through the network to a member.
-func (c *Controller) NoteTrip(member int, trip int64) { c.paths[member].noteTrip(trip) }
+// noteTrip takes a round trip through the network to a member.
+func (c *controller) noteTrip(member int, trip int64) { c.paths[member].noteTrip(trip) }
 
-// NoteLoss takes the number of datagrams that a member has newly lost, and the number of gaps that they form.
-func (c *Controller) NoteLoss(member, lost, gaps int) {
+// noteLoss takes the number of datagrams that a member has newly lost, and the number of gaps that they form.
+func (c *controller) noteLoss(member, lost, gaps int) {
 	c.paths[member].lost += lost
 	c.loss.note(member, lost, gaps)
 }
 
-// EndRound adapts the limit to what was noted since the last call.
-func (c *Controller) EndRound(now int64, r Round) Limit {
-	c.datagrams = c.datagrams*3/4 + float64(max(r.Datagrams, 1))
-	c.nanos = c.nanos*3/4 + float64(max(r.Nanos, 1))
+// endRound adapts the limit to what was noted since the last call.
+func (c *controller) endRound(now int64, r round) Limit {
+	c.datagrams = c.datagrams*3/4 + float64(max(r.datagrams, 1))
+	c.nanos = c.nanos*3/4 + float64(max(r.nanos, 1))
 	c.calm++
-	if r.Waiting == 0 {
+	if r.waiting == 0 {
 		c.appLimitedAt = now
 	}
 	c.best = max(c.best, c.rate())
@@ -118,34 +117,34 @@ func (c *Controller) EndRound(now int64, r Round) Limit {
 		l.Window = min(l.Window, max(int(c.rate()*float64(s.distance)*3/4), minWindow/2))
 	}
 	if c.pace > 0 {
-		l.Interval = min(int64(float64(max(r.Waiting, 1))/c.pace), MaxInterval)
+		l.Interval = min(int64(float64(max(r.waiting, 1))/c.pace), maxInterval)
 	}
 	return l
 }
 
 // isAppLimited reports whether the network has lately carried all that was offered. Then its delay and loss are not our doing.
-func (c *Controller) isAppLimited(now int64, s summary) bool {
+func (c *controller) isAppLimited(now int64, s summary) bool {
 	return c.appLimitedAt != 0 && now-c.appLimitedAt < min(20*ms+16*(s.distance+s.delay), 300*ms)
 }
 
 // rate returns the recent datagrams per ns of all senders.
-func (c *Controller) rate() float64 { return c.datagrams / c.nanos }
+func (c *controller) rate() float64 { return c.datagrams / c.nanos }
 
 // target returns the queueing delay that our datagrams may cause on a short path.
-func (c *Controller) target() int64 {
+func (c *controller) target() int64 {
 	return min(max(minTarget, int64(queueTarget/c.rate())), maxTarget)
 }
 
 // efficientWindow returns the window below which delay is no reason to go. Each member acknowledges a few times for each
 // window, and that would take too much of the link. As in BBR, twice the bandwidth-delay product of a path with a round trip
 // of distance ns allows for late acknowledgements.
-func (c *Controller) efficientWindow(waiting int, distance int64) float64 {
+func (c *controller) efficientWindow(waiting int, distance int64) float64 {
 	return float64(max(minWindow, 4*len(c.paths), 12+6*min(waiting, 8))) + 2*c.rate()*float64(max(distance-minTarget, 0))
 }
 
 // adapt changes the window or the pace by at most one step.
-func (c *Controller) adapt(now int64, r Round, s summary, congested bool) {
-	toEfficient := c.efficientWindow(r.Waiting, s.distance) / c.window
+func (c *controller) adapt(now int64, r round, s summary, congested bool) {
+	toEfficient := c.efficientWindow(r.waiting, s.distance) / c.window
 	if !congested && now < c.loss.until {
 		c.pace = 0
 	}
@@ -161,7 +160,7 @@ func (c *Controller) adapt(now int64, r Round, s summary, congested bool) {
 	case c.calm < settleRounds:
 	case c.window >= c.maxWindow && c.isAppLimited(now, s):
 	case congested && s.lost > 0:
-		factor := min(max(1-float64(s.lost)/float64(r.Datagrams+1), 0.5), 0.85)
+		factor := min(max(1-float64(s.lost)/float64(r.datagrams+1), 0.5), 0.85)
 		if c.loss.share > heavyLoss { // halving would take many rounds, each of them lengthened by repairs
 			factor = min(factor, toEfficient+c.rate()*maxTarget/c.window)
 		}
@@ -185,14 +184,14 @@ func (c *Controller) adapt(now int64, r Round, s summary, congested bool) {
 
 // growthAfterLoss returns the fraction by which the limit may grow in a round, where no delay announces the next loss. As in
 // CUBIC it begins slowly and speeds up, and long rounds are not at a disadvantage.
-func (c *Controller) growthAfterLoss(now int64, r Round) float64 {
+func (c *controller) growthAfterLoss(now int64, r round) float64 {
 	const rounds, nanos = 45, 300 * ms // after either of these, the limit has grown by about two thirds
-	return max(float64(c.calm)/rounds/rounds, float64(now-c.decreasedAt)/nanos*float64(r.Nanos)/nanos)
+	return max(float64(c.calm)/rounds/rounds, float64(now-c.decreasedAt)/nanos*float64(r.nanos)/nanos)
 }
 
 // slowDown begins to pace the senders at the rate that has arrived, or lowers the pace. A policer would let half of that
 // rate pass, so loss that goes on below it is random.
-func (c *Controller) slowDown(now int64) {
+func (c *controller) slowDown(now int64) {
 	if c.pace == 0 {
 		c.pace, c.firstPace = c.rate(), c.rate()
 	}
@@ -201,7 +200,7 @@ func (c *Controller) slowDown(now int64) {
 	}
 }
 
-func (c *Controller) decrease(now int64, factor float64, member int) {
+func (c *controller) decrease(now int64, factor float64, member int) {
 	c.window, c.bottleneck = min(max(c.window*factor, minWindow), c.maxWindow), member
 	c.calm, c.decreasedAt = 0, now
 	for i := range c.paths {
@@ -211,7 +210,7 @@ func (c *Controller) decrease(now int64, factor float64, member int) {
 
 // drain reports whether our datagrams must leave the queues in the next round. At the end of a drain, the round trips
 // show what others have put there.
-func (c *Controller) drain(now int64, s summary) bool {
+func (c *controller) drain(now int64, s summary) bool {
 	switch {
 	case c.drainIn > 0:
 		c.drainIn--

@@ -1,4 +1,4 @@
-package congestion
+package flow
 
 import "slices"
 
@@ -45,16 +45,16 @@ func (j *lossJudge) note(member, datagrams, gaps int) {
 }
 
 // judge takes a round into account, and reports whether loss counts as congestion now.
-func (j *lossJudge) judge(now int64, r Round) bool {
+func (j *lossJudge) judge(now int64, r round) bool {
 	if j.lossless*j.tolerated > largeSample/2 {
 		j.tolerated, j.until = 0, 0 // random loss would have gone on, so the experiment has seen late reports of congestion
 	}
-	j.lossless += float64(r.Datagrams)
+	j.lossless += float64(r.datagrams)
 	worst := slices.MaxFunc(j.losses, func(a, b losses) int { return a.datagrams - b.datagrams })
 	if worst.gaps == 0 && !j.congested {
 		return false // a sample begins with a loss
 	}
-	j.datagrams, j.nanos = j.datagrams+r.Datagrams, j.nanos+r.Nanos
+	j.datagrams, j.nanos = j.datagrams+r.datagrams, j.nanos+r.nanos
 	wasRandom := j.isRandom(now - lossMemory) // a verdict that has just expired also needs a large sample
 	if (worst.gaps < sampleGaps || wasRandom && j.datagrams < largeSample) && j.nanos < lossMemory {
 		return j.congested

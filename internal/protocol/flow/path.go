@@ -1,4 +1,4 @@
-package congestion
+package flow
 
 import "slices"
 

@@ -1,37 +1,25 @@
-package order
+package flow
 
 import (
+	"slices"
+
 	"stampede/batch"
-	"stampede/internal/protocol/congestion"
 	"stampede/wire"
 )
 
-// Flow control keeps the receive buffers of all members from overflowing.
-//
 // The window is the number of datagrams that all senders together may have in
 // flight: sent, but not known to be stable. It is what the smallest receive
 // buffer among the members holds. The sequencer divides it into shares, one for
 // each member, because it hears from every header who has something to send.
 //
-// Credit is the number of data datagrams that a member may send now. It is the least
-// of three limits (see sender.credit):
-//
-//   - the member's share, less its data in flight;
-//   - Config.History, less its data that some member has not released;
-//   - the slots for its stream that are free at every member.
-//
-// While the applications keep up, the share is usually the limit. For example, with
+// For example, with
 // a window of 800 and four members, of which only member 3 sends:
 //
 //	half of the window for all:       400 / 4 = 100 each
 //	the other half for the senders:   400 / 1 = 400 for member 3
 //	member 3 has 450 datagrams in flight: its credit is 500 - 450 = 50
 //
-// A member that was silent can begin with 100 at once, without asking. Congestion control can
-// lower the credit further (see Session.credit).
-//
-// Credit is for data only. Stamps, acknowledgements and repairs never wait for
-// it: they are what makes datagrams stable, so waiting would be a deadlock.
+// A member that was silent can begin with 100 at once, without asking.
 
 // idleAfter is how long, in ns, a member that sends nothing keeps its part of
 // the half that is for senders.
@@ -43,17 +31,29 @@ const idleAfter = 10_000_000
 // and additive increase, as in TCP. Single losses do not count, because they say nothing about the
 // receiver.
 type window struct {
-	*setup
-	members []member
-	rtt     *timing
+	*cluster
+	senders []sender // one for each member
 
-	limit       congestion.Limit // what the network carries, as the sequencer has last announced it
-	waitedUntil int64            // time (ns) until which the last backlog of any member counts
+	limit       Limit // what the network carries, as the sequencer has last announced it
+	waitedUntil int64 // time (ns) until which the last backlog of any member counts
 
 	scale      int   // at the sequencer only: fraction of Config.Window that all senders together may use now, in units of 1/fullScale
 	shrunkAt   int64 // time (ns) at which this processor, as the sequencer, last shrank the send window
 	nextReview int64 // time (ns) at which the sequencer next divides the send window among the members
+
+	announcedAt int64 // time at which this processor, as the sequencer, last announced shares
+	nextShare   int   // member whose share the next announcement lists first
 }
+
+// sender is a member's use of the window.
+type sender struct {
+	share      int   // data datagrams that it may have in flight
+	lastActive int64 // time at which it last sent a new datagram or had data waiting; 0 = not yet
+	waitsUntil int64 // time until which it counts as waiting for credit
+	blocked    bool  // whether data was left in its send queue, as last heard
+}
+
+func (w *window) self() *sender { return &w.senders[w.cfg.Self] }
 
 const fullScale = 1024
 
@@ -61,36 +61,36 @@ const fullScale = 1024
 // now. The smallest window has room for a packet train of each member, but it is at most a
 // quarter of the full window. Otherwise the window of a large group could not become smaller.
 func (w *window) size() int {
-	full, members := w.cfg.Window, len(w.members)
+	full, members := w.cfg.Window, len(w.senders)
 	least := min(full/4, max(full/2/members, batch.SafeSegments*members))
 	return max(full*w.scale/fullScale, least, 1)
 }
 
 // divide divides the window into shares. It returns true if any share has changed.
 func (w *window) divide(now int64) (changed bool) {
-	n, size := len(w.members), w.size()
+	n, size := len(w.senders), w.size()
 	active, waiting := 0, w.waiting(now)
-	for i := range w.members {
-		if w.members[i].isActive(now) {
+	for i := range w.senders {
+		if w.senders[i].isActive(now) {
 			active++
 		}
 	}
 	train := max(1, min(batch.MaxTrainBytes/w.cfg.Datagram, batch.SafeSegments))
-	for i := range w.members {
+	for i := range w.senders {
 		share := size / (2 * n)
 		switch {
 		case active == 0:
 			share = size / n
-		case w.members[i].isActive(now):
+		case w.senders[i].isActive(now):
 			share += size / (2 * active)
 		}
-		share = max(1, min(share, w.cfg.History, w.networkShare(&w.members[i], now, waiting)))
+		share = max(1, min(share, w.cfg.History, w.networkShare(&w.senders[i], now, waiting)))
 		// Whole trains cost less: what is left over would be sent as a short train of its own.
 		if rest := share % train; share >= 4*train && rest < train/2 {
 			share -= rest
 		}
-		changed = changed || share != w.members[i].share
-		w.members[i].share = share
+		changed = changed || share != w.senders[i].share
+		w.senders[i].share = share
 	}
 	return changed
 }
@@ -98,18 +98,31 @@ func (w *window) divide(now int64) (changed bool) {
 // isLimited reports whether the network limits the window.
 func (w *window) isLimited() bool { return w.limit.Window > 0 }
 
+// isShrunk reports whether overloads have reduced the window. Only the shares tell that to a member that is not the
+// sequencer: rounding and whole trains take less than a fifth off their sum.
+func (w *window) isShrunk() bool {
+	sum := 0
+	for i := range w.senders {
+		if w.senders[i].share == w.cfg.History {
+			return false
+		}
+		sum += w.senders[i].share + 2
+	}
+	return sum < w.cfg.Window*4/5
+}
+
 // quietShare is the least share of a member that does not wait, so that it can send a few messages at once.
 const quietShare = 4
 
 // networkShare returns a member's part of the network's limit, if so many members wait.
-func (w *window) networkShare(m *member, now int64, waiting int) int {
+func (w *window) networkShare(m *sender, now int64, waiting int) int {
 	switch {
 	case !w.isLimited():
 		return w.cfg.Window
 	case now < m.waitsUntil:
 		return (w.limit.Window + waiting/2) / waiting
 	}
-	return max(w.limit.Window/len(w.members), quietShare)
+	return max(w.limit.Window/len(w.senders), quietShare)
 }
 
 // shortTrain is the least number of datagrams over which a system call and a stamp should be spread.
@@ -125,9 +138,14 @@ func (w *window) burst(share int) int {
 	return max(share/4, int(int64(share)*int64(w.limit.Window)/int64(w.cfg.Window)), shortTrain)
 }
 
-// noteWaiting notes that a member has data in its send queue.
-func (w *window) noteWaiting(now int64, m *member, backlog int) {
-	m.lastActive, w.waitedUntil = now, now+idleAfter+2*w.rtt.smoothed
+// noteBacklog notes how many datagrams a member has in its send queue.
+func (w *window) noteBacklog(now int64, member, backlog int) {
+	if backlog == 0 {
+		return
+	}
+	m := &w.senders[member]
+	m.lastActive = now
+	w.waitedUntil = now + idleAfter + 2*w.rtt
 	if backlog > 1 { // otherwise its messages still fit into one datagram, and a larger share would stay unused
 		m.waitsUntil = w.waitedUntil
 	}
@@ -135,64 +153,60 @@ func (w *window) noteWaiting(now int64, m *member, backlog int) {
 
 // waiting returns the number of members that had data in their send queues lately.
 func (w *window) waiting(now int64) (n int) {
-	for i := range w.members {
-		if now < w.members[i].waitsUntil {
+	for i := range w.senders {
+		if now < w.senders[i].waitsUntil {
 			n++
 		}
 	}
 	return n
 }
 
-// batch returns how many datagrams are worth a stamp or an acknowledgement while the network limits the window, and for
-// how long, in ns, fewer wait for more. One for each datagram would take a tenth of the link.
-func (w *window) batch() (datagrams uint64, wait int64) {
-	return uint64(max(w.limit.Window*2/5, 1)), max(w.timers.Ack, min(w.limit.Delay, w.timers.Heartbeat)/2)
-}
-
-// stampLead returns by how many ns a stamp can arrive before its datagrams, which wait in other queues.
-func (w *window) stampLead() int64 {
-	if !w.isLimited() {
-		return 0
+// announceShares appends as many shares as fit into room bytes. The next Ack continues with the others.
+func (w *window) announceShares(now int64, a *wire.Ack, room int) {
+	end := min(w.nextShare+max(room/wire.ShareBytes, 0), len(w.senders))
+	for i := w.nextShare; i < end; i++ {
+		a.Shares = append(a.Shares, wire.Share{Member: w.cfg.Members[i], Share: uint32(w.senders[i].share)})
 	}
-	return min(2*w.rtt.smoothed, w.timers.RetryMax)
+	w.nextShare = end % len(w.senders)
+	w.announcedAt = now
 }
 
 // announceLimit writes the limit to an Ack of the sequencer.
 func (w *window) announceLimit(c *wire.Congestion) {
 	if l := w.limit; w.isLimited() {
-		c.Window, c.Interval, c.Delay, c.Member = uint32(l.Window), uint32(l.Interval), uint32(l.Delay/1000), w.ids[l.Member]
+		c.Window, c.Interval, c.Delay, c.Member = uint32(l.Window), uint32(l.Interval), uint32(l.Delay/1000), w.cfg.Members[l.Member]
 	}
 }
 
 // applyLimit adopts the limit that the sequencer has announced.
 func (w *window) applyLimit(c *wire.Congestion) {
-	w.limit = congestion.Limit{
-		Window: int(min(c.Window, uint32(w.cfg.Window))), Interval: min(int64(c.Interval), congestion.MaxInterval),
-		Delay: int64(c.Delay) * 1000, Member: max(w.index(c.Member), 0),
+	w.limit = Limit{
+		Window: int(min(c.Window, uint32(w.cfg.Window))), Interval: min(int64(c.Interval), maxInterval),
+		Delay: int64(c.Delay) * 1000, Member: max(slices.Index(w.cfg.Members, c.Member), 0),
 	}
 }
 
 // isActive reports whether a member had something to send lately.
-func (m *member) isActive(now int64) bool { return m.lastActive > 0 && now-m.lastActive < idleAfter }
+func (m *sender) isActive(now int64) bool { return m.lastActive > 0 && now-m.lastActive < idleAfter }
 
 // review makes the sequencer divide the window again, about once per round trip. It returns true if
-// the shares must be announced. Each acknowledgement of the sequencer carries them, and sentAt is the
-// time of the last one. A sequencer that sends data all the time needs no other acknowledgements, but
+// the shares must be announced. Each acknowledgement of the sequencer carries them.
+// A sequencer that sends data all the time needs no other acknowledgements, but
 // it announces the shares once per heartbeat interval, in case a member has received false ones.
-func (w *window) review(now, sentAt int64) (announce bool) {
+func (w *window) review(now int64) (announce bool) {
 	if now < w.nextReview {
 		return false
 	}
-	w.nextReview = now + max(w.rtt.smoothed, w.timers.Ack)
+	w.nextReview = now + max(w.rtt, w.cfg.Ack)
 	w.grow(now)
-	return w.divide(now) || now >= sentAt+w.timers.Heartbeat
+	return w.divide(now) || now >= w.announcedAt+w.cfg.Heartbeat
 }
 
 // shrink takes a quarter off the window, at most once per reaction time: what arrives earlier tells
 // of datagrams that were sent before the window became smaller. TCP takes a half; here it is less,
 // because one overloaded receiver slows down all senders.
 func (w *window) shrink(now int64) {
-	if now < w.shrunkAt+w.rtt.reaction() {
+	if now < w.shrunkAt+w.reaction() {
 		return
 	}
 	w.shrunkAt = now
@@ -214,8 +228,8 @@ func (w *window) grow(now int64) {
 // applyShares adopts the shares that the sequencer has announced.
 func (w *window) applyShares(shares []wire.Share) {
 	for _, sh := range shares {
-		if i := w.index(sh.Member); i >= 0 {
-			w.members[i].share = max(1, int(min(sh.Share, uint32(w.cfg.History))))
+		if i, ok := slices.BinarySearch(w.cfg.Members, sh.Member); ok {
+			w.senders[i].share = max(1, int(min(sh.Share, uint32(w.cfg.History))))
 		}
 	}
 }

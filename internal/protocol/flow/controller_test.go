@@ -1,10 +1,10 @@
-package congestion
+package flow
 
 import "testing"
 
 // link is a fluid model of the path to member 2 of three.
 type link struct {
-	c       *Controller
+	c       *controller
 	now     int64
 	limit   Limit
 	service int64   // ns for one datagram
@@ -15,8 +15,8 @@ type link struct {
 const testWindow = 1000
 
 func newLink(service, trip int64) *link {
-	l := &link{c: New(3, testWindow), service: service, trip: trip}
-	l.c.NoteBound(2, trip)
+	l := &link{c: newController(3, testWindow), service: service, trip: trip}
+	l.c.noteBound(2, trip)
 	return l
 }
 
@@ -29,14 +29,14 @@ func (l *link) run(d int64) int {
 			window = testWindow
 		}
 		trip, lost := max(l.trip, int64(window)*l.service), int(l.loss*float64(window)+0.5)
-		l.c.NoteTrip(1, 1000)
-		l.c.NoteTrip(2, trip)
-		l.c.NoteLoss(2, lost, lost)
-		round := max(trip, int64(window)*l.limit.Interval)
-		if l.now += round; l.now > end-d/2 {
+		l.c.noteTrip(1, 1000)
+		l.c.noteTrip(2, trip)
+		l.c.noteLoss(2, lost, lost)
+		took := max(trip, int64(window)*l.limit.Interval)
+		if l.now += took; l.now > end-d/2 {
 			sum, rounds = sum+window, rounds+1
 		}
-		l.limit = l.c.EndRound(l.now, Round{Nanos: round, Datagrams: window, Waiting: 1})
+		l.limit = l.c.endRound(l.now, round{nanos: took, datagrams: window, waiting: 1})
 	}
 	return sum / rounds
 }
@@ -79,10 +79,10 @@ func TestRandomLossKeepsTheWindow(t *testing.T) {
 }
 
 func TestRandomLossDoesNotThrottleASmallWindow(t *testing.T) {
-	c, paced := New(3, minWindow), 0
-	for round := range int64(1000) {
-		c.NoteLoss(2, 5, 5)
-		if c.EndRound(round*10*ms, Round{Nanos: 10 * ms, Datagrams: 16, Waiting: 1}).Interval > 0 {
+	c, paced := newController(3, minWindow), 0
+	for i := range int64(1000) {
+		c.noteLoss(2, 5, 5)
+		if c.endRound(i*10*ms, round{nanos: 10 * ms, datagrams: 16, waiting: 1}).Interval > 0 {
 			paced++
 		}
 	}
@@ -92,12 +92,12 @@ func TestRandomLossDoesNotThrottleASmallWindow(t *testing.T) {
 }
 
 func TestCongestionCollapseIsNotRandomLoss(t *testing.T) {
-	c := New(3, testWindow)
-	for round, datagrams := range []int{1000, 1000, 100, 60} {
-		c.NoteLoss(2, datagrams*6/10, sampleGaps)
-		c.EndRound(int64(round)*100*ms, Round{Nanos: 100 * ms, Datagrams: datagrams, Waiting: 2})
+	c := newController(3, testWindow)
+	for i, datagrams := range []int{1000, 1000, 100, 60} {
+		c.noteLoss(2, datagrams*6/10, sampleGaps)
+		c.endRound(int64(i)*100*ms, round{nanos: 100 * ms, datagrams: datagrams, waiting: 2})
 		if !c.loss.congested {
-			t.Fatalf("round %d: a loss of %.2f is tolerated", round, c.loss.tolerated)
+			t.Fatalf("round %d: a loss of %.2f is tolerated", i, c.loss.tolerated)
 		}
 	}
 	if c.window > testWindow/10 {
@@ -106,44 +106,44 @@ func TestCongestionCollapseIsNotRandomLoss(t *testing.T) {
 }
 
 func TestLateReportsOfRandomLossStartNoExperiment(t *testing.T) {
-	c := New(3, testWindow)
+	c := newController(3, testWindow)
 	c.loss.tolerate(0, 0.2)
-	for round := range 100 {
+	for i := range 100 {
 		datagrams := [2]int{800, 80}
-		lost := datagrams[1-round%2] / 5
-		c.NoteLoss(2, lost, lost)
-		if l := c.EndRound(int64(round)*ms, Round{Nanos: ms, Datagrams: datagrams[round%2], Waiting: 1}); l != (Limit{}) {
-			t.Fatalf("round %d: %+v", round, l)
+		lost := datagrams[1-i%2] / 5
+		c.noteLoss(2, lost, lost)
+		if l := c.endRound(int64(i)*ms, round{nanos: ms, datagrams: datagrams[i%2], waiting: 1}); l != (Limit{}) {
+			t.Fatalf("round %d: %+v", i, l)
 		}
 	}
 }
 
 func TestResumeKeepsTheLimit(t *testing.T) {
-	c, want := New(3, testWindow), Limit{Window: 16, Member: 2}
-	c.Resume(want)
-	got := c.EndRound(ms, Round{Nanos: ms, Datagrams: 15, Waiting: 2})
+	c, want := newController(3, testWindow), Limit{Window: 16, Member: 2}
+	c.resume(want)
+	got := c.endRound(ms, round{nanos: ms, datagrams: 15, waiting: 2})
 	if got.Window != want.Window || got.Member != want.Member {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
 
 func TestRandomLossIsForgotten(t *testing.T) {
-	c := New(3, testWindow)
+	c := newController(3, testWindow)
 	c.loss.tolerate(0, 0.2)
-	c.NoteLoss(2, sampleGaps, sampleGaps)
-	if c.EndRound(3*lossMemory, Round{Nanos: ms, Datagrams: 100}); !c.loss.congested {
+	c.noteLoss(2, sampleGaps, sampleGaps)
+	if c.endRound(3*lossMemory, round{nanos: ms, datagrams: 100}); !c.loss.congested {
 		t.Error("loss is tolerated long after the experiment")
 	}
 }
 
 func TestLossThatHasStoppedWasNotRandom(t *testing.T) {
-	c := New(3, testWindow)
+	c := newController(3, testWindow)
 	c.loss.tolerate(0, 0.3)
-	for round := range int64(4) {
-		c.EndRound(round*ms, Round{Nanos: ms, Datagrams: 1000})
+	for i := range int64(4) {
+		c.endRound(i*ms, round{nanos: ms, datagrams: 1000})
 	}
-	c.NoteLoss(2, 200, sampleGaps)
-	if c.EndRound(4*ms, Round{Nanos: ms, Datagrams: 1000}); !c.loss.congested {
+	c.noteLoss(2, 200, sampleGaps)
+	if c.endRound(4*ms, round{nanos: ms, datagrams: 1000}); !c.loss.congested {
 		t.Error("new loss is tolerated")
 	}
 }
@@ -160,12 +160,12 @@ func TestASlightlyLongerRouteKeepsTheLinkFull(t *testing.T) {
 }
 
 func TestALightLoadIsNotLimitedForAForeignQueue(t *testing.T) {
-	c := New(3, testWindow)
-	c.NoteBound(2, ms/10)
-	for round := range int64(100) {
-		c.NoteTrip(2, 25*ms)
-		if l := c.EndRound((round+1)*25*ms, Round{Nanos: 25 * ms, Datagrams: 75}); l != (Limit{}) {
-			t.Fatalf("round %d: %+v", round, l)
+	c := newController(3, testWindow)
+	c.noteBound(2, ms/10)
+	for i := range int64(100) {
+		c.noteTrip(2, 25*ms)
+		if l := c.endRound((i+1)*25*ms, round{nanos: 25 * ms, datagrams: 75}); l != (Limit{}) {
+			t.Fatalf("round %d: %+v", i, l)
 		}
 	}
 }

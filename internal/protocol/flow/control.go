@@ -1,0 +1,208 @@
+package flow
+
+import (
+	"math"
+
+	"stampede/wire"
+)
+
+// never is the time of a timer that is not set, and a round trip that was not measured.
+const never = math.MaxInt64
+
+// Config describes a configuration.
+type Config struct {
+	Members []wire.ProcessorID // ascending
+	Self    int
+
+	Datagram int // bytes of a full datagram
+	Window   int // most datagrams that all senders together may have in flight
+	History  int // datagrams of each sender that every member has memory for
+
+	Congestion  bool // whether all members answer probes
+	FixedWindow bool // whether this processor ignores congestion
+	Large       bool // whether Acks go to the sequencer only
+
+	Ack, Retry, RetryMax, Heartbeat int64 // as in order.Timers
+}
+
+// Traffic has running totals of datagrams, which the user of a Control keeps current.
+type Traffic struct {
+	Received  uint64 // arrivals, including duplicates
+	Carried   uint64 // new arrivals, and data of this processor
+	Requested uint64 // repairs that this processor has asked for
+	Repaired  uint64 // repairs that it has sent
+	Losses    Losses
+}
+
+// Losses counts the datagrams that a member has lost in a configuration. The counts wrap around.
+type Losses struct {
+	Datagrams uint32
+	Gaps      uint32 // runs of consecutive datagrams
+}
+
+// Control is the flow control of one member in one configuration.
+type Control struct {
+	Traffic Traffic
+
+	cluster
+	window   window
+	prober   prober
+	overload overload
+	start    slowStart
+	pacer    pacer
+	waits    waits
+}
+
+// cluster is what all parts of a Control know of the configuration. Only Control changes it.
+type cluster struct {
+	cfg        Config
+	rtt        int64   // smoothed round trip to all members
+	leastTrips []int64 // shortest recent round trip to each member, or never
+}
+
+// reaction returns the shortest interval between two reactions to an overload, so that the first can show its effect.
+func (c *cluster) reaction() int64 { return max(c.rtt, c.cfg.Retry) }
+
+// New returns the Control of a configuration that begins now. rtt is the round trip to assume until one is measured.
+func New(cfg Config, now, rtt int64) *Control {
+	n := len(cfg.Members)
+	c := &Control{cluster: cluster{cfg: cfg, rtt: rtt, leastTrips: make([]int64, n)}}
+	for i := range c.leastTrips {
+		c.leastTrips[i] = never
+	}
+	c.window = window{cluster: &c.cluster, senders: make([]sender, n), scale: fullScale}
+	c.prober = prober{
+		cluster: &c.cluster, window: &c.window, traffic: &c.Traffic, answers: make([]answer, n), controller: newController(n, cfg.Window),
+	}
+	c.overload = overload{cluster: &c.cluster, reports: make([][2]uint32, n)}
+	c.start = newSlowStart(&c.cluster)
+	c.window.divide(now)
+	return c
+}
+
+// Inherit continues with the limit under which the senders of the last configuration were waiting at its end.
+func (c *Control) Inherit(now int64, last *Control, end int64) {
+	c.waits.total = last.waits.total
+	if last.State(end).Bottleneck != 0 && c.controlsCongestion() {
+		var announced wire.Congestion
+		last.window.announceLimit(&announced)
+		announced.Interval = 0
+		c.window.applyLimit(&announced)
+		c.window.divide(now)
+	}
+}
+
+func (c *Control) controlsCongestion() bool { return c.cfg.Congestion && len(c.cfg.Members) > 1 }
+
+// SetHeartbeat replaces Config.Heartbeat.
+func (c *Control) SetHeartbeat(now, interval int64) {
+	c.cfg.Heartbeat = interval
+	c.window.announcedAt = now
+}
+
+// SetFixedWindow replaces Config.FixedWindow.
+func (c *Control) SetFixedWindow(fixed bool) { c.cfg.FixedWindow = fixed }
+
+// NoteData notes a new datagram of a member, which may be this processor.
+func (c *Control) NoteData(now int64, member int) { c.window.senders[member].lastActive = now }
+
+// NoteBacklog notes how many datagrams wait in the send queue of another member.
+func (c *Control) NoteBacklog(now int64, member, backlog int) {
+	c.window.senders[member].blocked = backlog > 0
+	c.window.noteBacklog(now, member, backlog)
+}
+
+// NoteRoundTrip notes a round trip to a member, which includes waiting for a CPU, the shortest recent one to that
+// member, and the smoothed one to all members.
+func (c *Control) NoteRoundTrip(member int, trip, least, smoothed int64) {
+	c.rtt = smoothed
+	c.leastTrips[member] = least
+	c.prober.controller.noteBound(member, trip)
+}
+
+// NoteAck reads an Ack of a member. arrival is when the kernel received it; 0 = unknown.
+func (c *Control) NoteAck(now, arrival int64, from, sequencer int, a *wire.Ack) {
+	if c.overload.noteReport(from, a.Overloads) && sequencer == c.cfg.Self {
+		c.window.shrink(now)
+	}
+	// A sequencer that has handed off sends neither shares nor a limit, and this processor may not know of that yet.
+	announces := from == sequencer && len(a.Shares) > 0
+	if announces {
+		c.window.applyShares(a.Shares)
+	}
+	if c.cfg.Congestion {
+		c.prober.handleAck(arrival, from, a, announces)
+		if announces {
+			c.window.applyLimit(&a.Congestion)
+		}
+	}
+}
+
+// NoteOverrun notes that the kernel has dropped arrivals. It reports whether an Ack must tell the sequencer.
+func (c *Control) NoteOverrun(now int64, isSequencer bool) (report bool) {
+	report = c.overload.add(now)
+	if report && isSequencer {
+		c.window.shrink(now)
+	}
+	return report
+}
+
+// NoteAccept notes that this processor has become the sequencer. Overloads from its last term are out of date.
+func (c *Control) NoteAccept() { c.window.scale = fullScale }
+
+// Probe begins a step. It returns the probe or answer that is due, and the member that gets it, or -1 for all.
+// unstable is the number of ordered datagrams that some member may lack.
+func (c *Control) Probe(now int64, f *Flight, unstable uint64) (probe wire.Congestion, to int, due bool) {
+	if !c.controlsCongestion() {
+		return probe, 0, false
+	}
+	sending := 0
+	if now < c.window.self().waitsUntil {
+		sending, _ = c.Credit(now, f)
+	}
+	return c.prober.step(now, f.Sequencer, max(sending, 0), unstable)
+}
+
+// Review ends a step, which has left backlog datagrams in the send queue. It reports whether an Ack must tell the
+// sequencer of an overload, and whether one must announce the shares.
+func (c *Control) Review(now int64, isSequencer bool, backlog int) (report, announce bool) {
+	report = c.overload.requestsTooMuch(now, &c.Traffic) && c.NoteOverrun(now, isSequencer)
+	c.window.noteBacklog(now, c.cfg.Self, backlog)
+	return report, isSequencer && c.window.review(now)
+}
+
+// FillAck writes the fields of flow control to an Ack. The sequencer's shares take at most room bytes.
+func (c *Control) FillAck(now int64, isSequencer bool, a *wire.Ack, room int) {
+	a.Overloads = c.overload.count
+	a.Shares = a.Shares[:0]
+	if isSequencer {
+		c.window.announceLimit(&a.Congestion)
+		c.window.announceShares(now, a, room)
+	}
+}
+
+// State describes the window, as the sequencer has last announced it.
+type State struct {
+	Window, Share int // datagrams that all senders, and this processor, may have in flight
+
+	// While senders wait for the network:
+	Bottleneck wire.ProcessorID // member whose path has last reduced the window
+	Delay      int64            // queueing delay of the worst path
+}
+
+// bottleneckMemory is how long State names the bottleneck after the last sender has waited.
+const bottleneckMemory = 1000 * ms
+
+// State returns the present State.
+func (c *Control) State(now int64) State {
+	w := &c.window
+	s := State{Window: c.cfg.Window, Share: w.self().share}
+	if w.isLimited() {
+		s.Window = w.limit.Window
+		if now < w.waitedUntil+bottleneckMemory {
+			s.Bottleneck = c.cfg.Members[w.limit.Member]
+			s.Delay = w.limit.Delay
+		}
+	}
+	return s
+}

@@ -1,0 +1,95 @@
+package flow
+
+import (
+	"testing"
+
+	"stampede/wire"
+)
+
+// newControl returns the Control of member 1 of four. Each has a share of 256, and slow start allows 64 datagrams.
+func newControl() *Control {
+	return New(Config{
+		Members: []wire.ProcessorID{1, 2, 3, 4}, Self: 1, Datagram: 64000, Window: 1024, History: 2000, Congestion: true,
+		Ack: 2 * ms, Retry: ms, RetryMax: 64 * ms, Heartbeat: 20 * ms,
+	}, 0, 10*ms)
+}
+
+// announce gives c an Ack of the sequencer.
+func announce(c *Control, share uint32, limit wire.Congestion) {
+	a := wire.Ack{Congestion: limit}
+	for _, id := range c.cfg.Members {
+		a.Shares = append(a.Shares, wire.Share{Member: id, Share: share})
+	}
+	c.NoteAck(0, 0, 0, 0, &a)
+}
+
+func full(datagrams uint64) Amount { return Amount{datagrams, datagrams * 64000} }
+
+func TestEachLimitIsNamedAndTimed(t *testing.T) {
+	for want, c := range map[Reason]struct {
+		flight Flight
+		share  uint32
+		limit  wire.Congestion
+	}{
+		None:      {Flight{Sent: full(63), FreeSlots: 9}, 256, wire.Congestion{}},
+		History:   {Flight{Sent: full(2000), Stable: full(2000), FreeSlots: 9}, 256, wire.Congestion{}},
+		Slots:     {Flight{}, 256, wire.Congestion{}},
+		Window:    {Flight{Sent: Amount{256, 256}, FreeSlots: 9}, 256, wire.Congestion{}},
+		Overload:  {Flight{Sent: Amount{192, 192}, FreeSlots: 9}, 192, wire.Congestion{}},
+		Network:   {Flight{Sent: full(30), FreeSlots: 9}, 30, wire.Congestion{Window: 30}},
+		SlowStart: {Flight{Sent: full(64), FreeSlots: 9}, 256, wire.Congestion{}},
+		Burst:     {Flight{Sent: full(10), Unstamped: 10, FreeSlots: 9}, 40, wire.Congestion{Window: 160}},
+		Pace:      {Flight{Sent: full(15), FreeSlots: 9}, 30, wire.Congestion{Window: 30, Interval: ms}},
+	} {
+		control := newControl()
+		announce(control, c.share, c.limit)
+		control.NoteSent(ms, &c.flight, 300)
+		if got := control.NoteSent(3*ms, &c.flight, 300); got != want || want != None && control.Waited(want) != 2*ms {
+			t.Errorf("waited %d ns for %v, want 2 ms for %v", control.Waited(got), got, want)
+		}
+	}
+}
+
+func TestWindowShrinksOncePerRoundTripAndGrowsAgain(t *testing.T) {
+	w := &newControl().window
+	for now := int64(100 * ms); now < 120*ms; now += ms {
+		w.shrink(now)
+	}
+	if w.size() != 1024*9/16 {
+		t.Errorf("size %d after overloads for two round trips", w.size())
+	}
+	for now := int64(120 * ms); now < 400*ms; now += 10 * ms {
+		w.review(now)
+	}
+	if w.size() != 1024 || w.self().share != 256 {
+		t.Errorf("size %d, share %d when the overload has ended", w.size(), w.self().share)
+	}
+}
+
+func TestDropsAndManyRequestsAreOneOverload(t *testing.T) {
+	for _, c := range []struct {
+		received, requested uint64
+		dropped             bool
+		overloads           uint32
+	}{{1000, 200, false, 0}, {1000, 300, false, 1}, {20, 19, false, 0}, {1000, 0, true, 1}, {1000, 300, true, 1}} {
+		control := newControl()
+		control.Traffic = Traffic{Received: c.received, Requested: c.requested}
+		control.Review(50*ms, false, 0)
+		if c.dropped {
+			control.NoteOverrun(50*ms, false)
+		}
+		if control.overload.count != c.overloads {
+			t.Errorf("%+v: %d overloads", c, control.overload.count)
+		}
+	}
+}
+
+func TestAFalseCountOfOverloadsIsForgotten(t *testing.T) {
+	o := &newControl().overload
+	for _, count := range []uint32{1 << 30, 0, 0} {
+		o.noteReport(2, count)
+	}
+	if !o.noteReport(2, 1) {
+		t.Error("the next overload is ignored")
+	}
+}

@@ -1,0 +1,23 @@
+// Package flow decides how much a member of a configuration may send, and says why it may not send more.
+//
+// A [Control] is a pure state machine. Its Note methods take events. [Control.Credit] returns the least of these limits,
+// each of which is a [Reason] to wait:
+//
+//	reason     protects                      a sender waits for                            file
+//	History    the memory of all members     all applications to release its data          credit.go
+//	Slots      their tables of datagrams     the same, for data and stamps together        credit.go
+//	Window     the receive buffers           Acks: its share of the window is in flight    window.go
+//	Overload   a host that drops arrivals    the same, and that host has cut the window    overload.go
+//	Network    the queues of the network     the same, and delay or loss has cut it        controller.go
+//	SlowStart  a network not yet measured    Acks, each of which raises the limit          slowstart.go
+//	Burst      a port that senders share     stamps for the last part of its share         window.go
+//	Pace       a policer                     time to pass                                  pacer.go
+//
+// The sequencer measures the network (probe.go), divides the window into shares, and announces them in its Acks. Each
+// sender applies the other limits by itself.
+//
+// Credit is for data only. Stamps, Acks and repairs are what returns credit, so waiting for it would be a deadlock.
+// feedback.go says how many of them are worth sending, and when.
+//
+// Times are in ns. Members are named by their index in Config.Members.
+package flow

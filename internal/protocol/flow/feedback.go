@@ -1,0 +1,81 @@
+package flow
+
+import (
+	"cmp"
+	"math"
+)
+
+// Acks, stamps and repairs never wait for credit, but they share the links with data. An Ack and a stamp for each
+// datagram would take a tenth of a full link. So while the network limits the window, they cover several datagrams.
+
+// Congested reports whether the network limits the window.
+func (c *Control) Congested() bool { return c.window.isLimited() }
+
+// batch returns how many datagrams are worth a stamp or an Ack under congestion.
+func (c *Control) batch() uint64 { return uint64(max(c.window.limit.Window*2/5, 1)) }
+
+// AckDelay returns how long an Ack for fewer datagrams than AckThreshold may wait.
+func (c *Control) AckDelay() int64 {
+	return max(c.cfg.Ack, min(c.window.limit.Delay, c.cfg.Heartbeat)/2)
+}
+
+// AckThreshold returns how many datagrams must be acknowledged at once, so that senders hear of progress well before
+// their shares are used up.
+func (c *Control) AckThreshold(now int64) uint64 {
+	switch {
+	case c.cfg.Large:
+		return c.quarterOfShares(now)
+	case c.Congested():
+		n := c.batch()
+		if c.window.self().blocked {
+			n *= 2 // its next data will acknowledge soon
+		}
+		return min(n, 3*c.quarterOfShares(now))
+	}
+	least := math.MaxInt
+	for i := range c.window.senders {
+		least = min(least, c.window.senders[i].share)
+	}
+	return uint64(max(1, least/4))
+}
+
+// quarterOfShares returns a quarter of the shares of the members that wait for credit. If none does, those that have
+// sent lately count, or else all.
+func (c *Control) quarterOfShares(now int64) uint64 {
+	var blocked, active, all int
+	for i := range c.window.senders {
+		s := &c.window.senders[i]
+		all += s.share
+		if s.isActive(now) {
+			active += s.share
+			if s.blocked {
+				blocked += s.share
+			}
+		}
+	}
+	return uint64(max(1, cmp.Or(blocked, active, all)/4))
+}
+
+// StampDelay returns how long the stamps for so many datagrams may wait for more, if their senders have a backlog anyway.
+func (c *Control) StampDelay(datagrams uint64) int64 {
+	if datagrams >= min(c.batch(), shortTrain) {
+		return 0
+	}
+	return min(c.AckDelay(), c.window.limit.Delay) / 2
+}
+
+// StampLead returns by how much a stamp can arrive before its datagrams, which wait in other queues.
+func (c *Control) StampLead() int64 {
+	if !c.Congested() {
+		return 0
+	}
+	return min(2*c.rtt, c.cfg.RetryMax)
+}
+
+// RepairLimit returns how many datagrams of a member may be requested at a time.
+func (c *Control) RepairLimit(member int) int {
+	if !c.Congested() {
+		return math.MaxInt
+	}
+	return max(c.window.senders[member].share, quietShare)
+}
