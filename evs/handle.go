@@ -273,8 +273,9 @@ func touch(parts [][]byte) {
 // be read any more, for example because a mapped file becomes shorter, the processor fails or the program
 // crashes. The caller can use the lists parts and to again on return.
 //
-// This saves memory, and a few percent of the processor time. With Config.KeyFile, the message
-// is copied when it is encrypted, one datagram at a time.
+// The message is still copied once in each of these cases: another handle of this processor receives it, or this
+// one does without HandleOptions.InParts; it is encrypted or compressed; it is longer than half of
+// Limits.HistoryBytes; the configuration changes before it is sent.
 //
 // Shorter messages are copied, because that costs as little, and so is every message through a
 // daemon. Their Released event comes at once. McastZeroCopy returns ErrWouldBlock if the

@@ -66,7 +66,8 @@ func (it *item) event() Event {
 
 // offer queues a run of messages that passes the filter f. The loop calls it.
 func (h *local) offer(d *order.Delivery, v *view, f *filter, done uint64) {
-	if !h.inParts {
+	// Lent memory cannot be held for a slow handle. The lender is safe, because its Released event comes in a later call.
+	if !h.inParts || d.Parts != nil && d.Parts.Lent && d.Origin != h.id {
 		d.Join()
 	}
 	h.inLoop.last = done

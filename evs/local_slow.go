@@ -8,6 +8,7 @@ import (
 	"stampede/batch"
 	"stampede/internal/ipc/ipcclient"
 	"stampede/order"
+	"stampede/wire"
 )
 
 // lag is what the loop knows of a handle that is behind.
@@ -137,7 +138,7 @@ func (h *local) holdUsed(mem *memory) {
 	})
 }
 
-// Messages that a program has lent are longer than a datagram, so they are delivered from a buffer of the pool.
+// Messages that a program has lent are longer than a datagram, so other handles get them in a buffer of the pool.
 const _ = uint(batch.DefaultMinLendBytes - 1<<16)
 
 // add holds the memory of a delivery.
@@ -150,15 +151,20 @@ func (g *holding) add(d *order.Delivery, mem *memory) {
 		for _, c := range d.Parts.Chunks {
 			g.addChunk(c)
 		}
+		if d.Inline {
+			g.addBuffer(d.Message, mem) // it has the groups
+		}
+	case d.Frames != nil:
+		g.addBuffer(d.Frames, mem)
 	default:
-		b := d.Message
-		if d.Frames != nil {
-			b = d.Frames
-		}
-		if mem.Pool.Retain(b) {
-			mem.held += cap(b)
-			g.buffers = append(g.buffers, b)
-		}
+		g.addBuffer(d.Message, mem)
+	}
+}
+
+func (g *holding) addBuffer(b []byte, mem *memory) {
+	if mem.Pool.Retain(b) {
+		mem.held += cap(b)
+		g.buffers = append(g.buffers, b)
 	}
 }
 
@@ -233,8 +239,9 @@ func (h *local) keep(n, old uint64, mem *memory) (waiting int) {
 	}
 	r.copies = 2 // r.items and h.queue.pending
 	memory := make([]byte, 0, size)
-	move := func(parts ...[]byte) []byte {
+	move := func(head []byte, parts ...[]byte) []byte {
 		at := len(memory)
+		memory = append(memory, head...)
 		for _, b := range parts {
 			memory = append(memory, b...)
 		}
@@ -248,7 +255,12 @@ func (h *local) keep(n, old uint64, mem *memory) (waiting int) {
 			}
 			switch r := &it.run; {
 			case r.Parts != nil: // another program may be reading r.Message, so Join must not write it
-				r.Message, r.Parts = move(r.Parts.Bytes...), nil
+				var groups []byte
+				if r.Inline {
+					groups, _, _ = wire.SplitInline(r.Set, r.Message)
+				}
+				r.Message = move(groups, r.Parts.Bytes...)
+				r.Parts = nil
 			case r.Frames != nil:
 				r.Frames = move(r.Frames)
 			case r.Message != nil:

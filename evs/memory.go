@@ -24,6 +24,7 @@ type memory struct {
 //	send      the send queue, and own datagrams until all members have released them
 func newMemory(c Config, datagram int) (*memory, error) {
 	m := new(memory)
+	m.OwnInParts = true // so they are copied only for a handle that wants them in one part
 	arenas := []struct {
 		slab  **batch.Slab
 		bytes int

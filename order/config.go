@@ -116,6 +116,9 @@ type Memory struct {
 	// InParts is set if messages of several datagrams need not be copied into one buffer; see
 	// Delivery.Parts. It can be changed at any time.
 	InParts bool
+	// OwnInParts is InParts for this processor's own messages, including those that were lent, have inline
+	// groups, or take many steps to send. Returned then has their datagrams only after the message is released.
+	OwnInParts bool
 }
 
 // setup is a configuration as it was agreed on, and what follows from that. Only SetHeartbeat changes it.

@@ -38,7 +38,7 @@ type Delivery struct {
 
 	// One message:
 	Message   []byte // bytes of the one delivered message if Frames is nil; with Inline, they begin with as many group names as Set says
-	Parts     *Parts // fragments of a message that were not copied together; if not nil, Message is only the buffer that Join fills
+	Parts     *Parts // fragments of a message that were not copied together; if not nil, Message has only the inline groups until Join fills it
 	Guarantee wire.Guarantee
 	Inline    bool
 	Origin    uint16

@@ -194,5 +194,6 @@ func (s *Session) Close() {
 		}
 		s.delivery.dropUnfinished(st)
 	}
+	s.sender.unpin()
 	s.delivery.buffers.reclaim(s.deliveriesEmitted)
 }

@@ -129,18 +129,9 @@ func (dv *delivery) addFragment(st *stream, sl *slot, f *wire.Frame) bool {
 		if r.bytes = dv.buffers.get(f.Total); r.bytes == nil {
 			return false
 		}
-		if dv.mem.InParts && f.Codec == wire.CodecNone && !f.Inline {
-			r.parts, r.first = dv.buffers.getParts(), sl.seq
-		}
+		dv.beginParts(st, sl, f)
 	}
-	if sl.lent() {
-		dv.join(r)
-	}
-	if r.parts != nil {
-		r.parts.add(f.Body, sl.chunk)
-	} else {
-		sl.copyBody(r.bytes[f.Offset:], f)
-	}
+	dv.storeFragment(st, sl, f)
 	if run.received < f.Total {
 		r.fragmentRun = run
 		return true

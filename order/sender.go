@@ -30,6 +30,7 @@ type sender struct {
 	stepFirst   uint64           // sequence number of the first datagram that the current call of Step sends
 	needsCredit bool             // whether flow control left data waiting in the send queue in the last step
 	returned    []batch.Datagram // sent datagrams that are no longer needed, and that Session.Returned has yet to give back to the send queue
+	pinned      []batch.Datagram // freed datagrams that are not returned yet, because Parts refer to them; see ownParts
 	plain       batch.Datagram   // scratch value that the method datagram returns, to avoid an allocation
 	flight      flow.Flight      // the same for Session.flight
 	scratch     []byte
@@ -168,9 +169,11 @@ func (sn *sender) datagram(sl *slot) *batch.Datagram {
 // free frees the memory of a datagram of any stream. Those of this processor go back to the packer,
 // see Returned.
 func (sn *sender) free(sl *slot) {
+	if sl.parts.ends {
+		sn.unpin()
+	}
 	if sl.own != nil {
-		sn.returned = append(sn.returned, *sl.own)
-		*sl.own = batch.Datagram{}
+		sn.giveBack(sl)
 	} else {
 		sl.chunk.Release()
 	}

@@ -55,6 +55,7 @@ type slot struct {
 	oneSet     bool          // whether the datagram has unfragmented messages and all go to one announced set of groups (the field set)
 	early      earlyMessages // record of the datagram's UNORDERED messages that were delivered out of order, so that they are not delivered twice
 	inTrain    bool          // whether this processor sent the datagram in a packet train: several datagrams in one GSO send
+	parts      ownParts
 }
 
 type slotState uint8

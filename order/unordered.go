@@ -3,6 +3,7 @@ package order
 import (
 	"math"
 
+	"stampede/batch"
 	"stampede/wire"
 )
 
@@ -135,6 +136,9 @@ func (dv *delivery) deliverEndings(st *stream, sl *slot) {
 		}
 		if done++; done <= int(sl.early.endings) {
 			continue
+		}
+		if dv.phase == running && f.Total >= batch.DefaultMinLendBytes && dv.keepsOwnParts(st, &f) {
+			return // the cursor delivers it without a copy, and this stream has no gap for it to wait at
 		}
 		complete := dv.collect(st, sl, &f, nil) > 0
 		if dv.phase == running && (!complete || f.Codec != wire.CodecNone || !f.Inline && !st.knows(f.Set, sl.seq)) {

@@ -138,11 +138,12 @@ func newWorld(t *testing.T, seed uint64, sh shape) *world {
 		n.packer = batch.NewPacker(batch.PackerConfig{DatagramBytes: datagram, MaxMessage: maxMessage, Compress: sh.compress, MinLendBytes: 1}, n.packs)
 		largest := ceilPowerOfTwo(2 * maxMessage)
 		n.s = New(cfg, &Memory{
-			Arrivals: batch.NewSlab(n.arena),
-			Control:  batch.NewSlab(batch.NewArena(memory.Get(1 << 20))),
-			Pool:     batch.NewPool(memory.Get(cmp.Or(sh.pool, 4)*len(cfg.Members)*largest), largest),
-			Decoder:  new(wire.Decoder),
-			InParts:  seed%2 == 0,
+			Arrivals:   batch.NewSlab(n.arena),
+			Control:    batch.NewSlab(batch.NewArena(memory.Get(1 << 20))),
+			Pool:       batch.NewPool(memory.Get(cmp.Or(sh.pool, 4)*len(cfg.Members)*largest), largest),
+			Decoder:    new(wire.Decoder),
+			InParts:    seed%2 == 0,
+			OwnInParts: (seed+uint64(i))%3 != 0,
 		}, w.now)
 		n.out.MaxSegments = 64
 		n.announce(n.plain())

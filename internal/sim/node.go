@@ -210,6 +210,7 @@ func (w *world) start(n *node) {
 	}
 	n.core = core.New(core.Config{Member: w.protocolOf(n), KeepAll: true, Sealer: w.newSealer(n, w.secrets(n))}, &order.Memory{
 		Arrivals: batch.NewSlab(a.arrivals), Control: batch.NewSlab(a.control), Pool: a.pool, Decoder: new(wire.Decoder),
+		OwnInParts: n.i%2 == 0, // package evs sets it, and package engine does not
 	}, n.clock.at(w.Now))
 	if n.set.Seal {
 		n.opener = w.newSealer(n, nil)
