@@ -22,6 +22,31 @@ import (
 // members hold. So if somebody with the key forges a datagram with the same header, and a processor does
 // not get the true one, it can differ from the others and not notice it. See versions.
 
+// agreement observes a world with forgeries.
+type agreement struct {
+	*scene
+	present []companion           // by node
+	first   map[passage]companion // the first processor that has made each passage
+}
+
+func observeAgreement(s *scene) {
+	g := &agreement{s, make([]companion, len(s.nodes)), map[passage]companion{}}
+	s.onStart.subscribe(func(n *node) { g.present[n.i] = companion{node: n, versions: versions{}} })
+	s.onSend.subscribe(func(p *parcel) {
+		if p.kind == wire.KindStream {
+			g.noteVersion(p.from, p)
+		}
+	})
+	s.onReceive.subscribe(func(r receipt) {
+		if r.kept {
+			g.noteVersion(r.to, r.parcel)
+		}
+	})
+	s.onDeliver.subscribe(g.note)
+	s.onEnter.subscribe(func(e entering) { g.closeAccount(e.node, e.change) })
+	s.onFinish.subscribe(g.closeAccounts)
+}
+
 // account is what a processor has delivered in a configuration.
 type account struct {
 	regular      []delivered // messages delivered in a regular configuration, before its transitional event
@@ -75,23 +100,23 @@ type version struct {
 }
 
 // noteVersion notes that a processor holds a datagram, which it has sent or kept.
-func (w *world) noteVersion(n *node, p *parcel) {
-	if !n.set.Seal || !w.script.lies {
+func (g *agreement) noteVersion(n *node, p *parcel) {
+	if !n.set.Seal {
 		return
 	}
 	var h wire.Header
 	wire.ReadHeader(p.b, &h)
 	switch h.Kind {
 	case wire.KindStream:
-		n.versions[nonce{h.Config, h.Sender, h.Seq}] = version{wire.Checksum([][]byte{p.b[:wire.HeaderBytes]}), tagOf(p.b, h.Kind)}
+		g.present[n.i].versions[nonce{h.Config, h.Sender, h.Seq}] = version{wire.Checksum([][]byte{p.b[:wire.HeaderBytes]}), tagOf(p.b, h.Kind)}
 	case wire.KindPiece: // of the version that its sender holds
 		var piece wire.Piece
 		piece.Parse(p.clear[wire.HeaderBytes:])
 		used, v := nonce{h.Config, piece.Stream, piece.Seq}, version{}
 		if !p.forged {
-			v = p.from.versions[used]
+			v = g.present[p.from.i].versions[used]
 		}
-		n.versions[used] = v
+		g.present[n.i].versions[used] = v
 	}
 }
 
@@ -108,17 +133,18 @@ func (vs versions) differ(others versions, config uint64) bool {
 }
 
 // note adds a delivery to the account of a processor.
-func (n *node) note(d delivered) {
-	list := &n.account.regular
+func (g *agreement) note(d delivery) {
+	n := d.node
+	list := &g.present[n.i].regular
 	if n.transitional != nil {
-		list = &n.account.transitional
+		list = &g.present[n.i].transitional
 	}
-	*list = append(*list, d)
+	*list = append(*list, newDelivered(n.config.Members[d.batch.Member], d.batch, d.frame))
 }
 
 // closeAccount compares what a processor has delivered in its configuration with what the
 // others have that go with it to the next one. c is nil at the end of the world.
-func (w *world) closeAccount(n *node, c *member.Change) {
+func (g *agreement) closeAccount(n *node, c *member.Change) {
 	if n.config == nil || n.lied {
 		return // a liar alone knows that it has said something else than it has done
 	}
@@ -129,25 +155,25 @@ func (w *world) closeAccount(n *node, c *member.Change) {
 	if c != nil {
 		p.to = fmt.Sprint(c.ID, c.Members)
 	}
-	mine := companion{n, n.account, n.versions}
-	n.account = account{}
-	first, ok := w.companions[p]
+	mine := g.present[n.i]
+	g.present[n.i].account = account{}
+	first, ok := g.first[p]
 	if !ok {
-		w.companions[p] = mine
+		g.first[p] = mine
 		return
 	}
 	if mine.versions.differ(first.versions, n.config.ID.Tag()) {
 		return
 	}
-	w.compare(&first, &mine, first.regular, mine.regular, "before")
-	w.compare(&first, &mine, first.transitional, mine.transitional, "after")
+	g.compare(&first, &mine, first.regular, mine.regular, "before")
+	g.compare(&first, &mine, first.transitional, mine.transitional, "after")
 }
 
 // closeAccounts compares what processors have delivered that are together at the end.
-func (w *world) closeAccounts() {
-	for _, n := range w.nodes {
-		if n.up && w.converged && w.failure == nil {
-			w.closeAccount(n, nil)
+func (g *agreement) closeAccounts(struct{}) {
+	for _, n := range g.nodes {
+		if n.up && g.lied && g.converged && g.failure == nil {
+			g.closeAccount(n, nil)
 		}
 	}
 }
@@ -165,14 +191,14 @@ func (w *world) sendToAll() {
 
 // compare fails if two processors have delivered different messages, or the ordered ones in
 // another order.
-func (w *world) compare(a, b *companion, ofA, ofB []delivered, when string) {
+func (g *agreement) compare(a, b *companion, ofA, ofB []delivered, when string) {
 	for _, ordered := range []bool{true, false} {
 		x, y := selected(ofA, ordered), selected(ofB, ordered)
 		for i := range max(len(x), len(y)) {
 			if i < len(x) && i < len(y) && x[i] == y[i] {
 				continue
 			}
-			w.failf("differ", "%v and %v go together from %v and have delivered other messages %s the transitional event: %s, %s",
+			g.failf("differ", "%v and %v go together from %v and have delivered other messages %s the transitional event: %s, %s",
 				a.node, b.node, b.node.config.ID, when, at(x, i), at(y, i))
 			return
 		}

@@ -127,7 +127,10 @@ func (w *world) read(n *node, it *item) {
 
 // fillQueue moves messages that wait to the send queue, as many as it has room for.
 func (w *world) fillQueue(n *node) {
-	for len(n.waiting) > 0 && !n.leaving {
+	for !n.leaving && (len(n.waiting) > 0 || n.floods() && !w.converged) {
+		if len(n.waiting) == 0 {
+			n.waiting = append(n.waiting, n.flood.message(w))
+		}
 		m := n.waiting[0]
 		number := uint64(len(n.record.sent)) + 1
 		w.payload = m.appendPayload(w.payload[:0], n.record.salt, number)

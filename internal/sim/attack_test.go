@@ -53,13 +53,13 @@ func TestNoncesThatAreUsedTwiceAreFound(t *testing.T) {
 	wire.PutHeader(clear, &wire.Header{Kind: wire.KindStream, Sender: 1, Config: 2, Seq: 3})
 	b := bytes.Clone(clear)
 	b[wire.HeaderBytes] = 1 // the tag
-	w.checkNonce(w.nodes[0], b, clear)
-	w.checkNonce(w.nodes[0], b, clear)
+	w.nonces.checkNonce(w.nodes[0], b, clear)
+	w.nonces.checkNonce(w.nodes[0], b, clear)
 	if w.failure != nil {
 		t.Errorf("a datagram that is repeated counts as another one: %v", w.failure)
 	}
 	b[wire.HeaderBytes]++
-	w.checkNonce(w.nodes[0], b, clear)
+	w.nonces.checkNonce(w.nodes[0], b, clear)
 	if w.failure == nil || w.failure.Class != "nonce" {
 		t.Errorf("two datagrams under one nonce: %v", w.failure)
 	}

@@ -18,7 +18,7 @@ func (w *world) converge() {
 	w.log("all faults end")
 	w.selected = w.nets
 	w.heal()
-	w.triggers, w.steady = nil, nil
+	w.triggers = nil
 	remove{Name: "all"}.run(w)
 	for _, n := range w.nodes {
 		n.buffer, n.crashAfter = n.set.bufferSize(len(w.nodes)), -1
@@ -90,8 +90,8 @@ func (w *world) changesByNode() []int {
 }
 
 // longestIntervals returns the longest of all processors' intervals.
-func (w *world) longestIntervals() (t settings) {
-	for _, n := range w.nodes {
+func (s *scene) longestIntervals() (t settings) {
+	for _, n := range s.nodes {
 		t.Detect, t.Beacon = max(t.Detect, n.set.Detect), max(t.Beacon, n.set.Beacon)
 		t.Join, t.Heartbeat = max(t.Join, n.set.Join), max(t.Heartbeat, n.set.Heartbeat)
 		t.Probe = max(t.Probe, n.set.Probe)
@@ -100,8 +100,8 @@ func (w *world) longestIntervals() (t settings) {
 }
 
 // aftermath returns how long faults can still have effects after they ended.
-func (w *world) aftermath() time.Duration {
-	t := w.longestIntervals()
+func (s *scene) aftermath() time.Duration {
+	t := s.longestIntervals()
 	return 5*t.Detect/2 + 3*t.Beacon + 10*t.Join
 }
 
@@ -233,44 +233,9 @@ func chunksUsed(a *batch.Arena) int {
 	return a.Len() - a.Free()
 }
 
-// checkMachine checks what must be true after every pass.
-func (w *world) checkMachine(n *node) {
-	if n.queue.bad {
-		w.failf("loan", "%v: lent memory changed, or came back twice", n)
-	}
-	s := n.core.Session()
-	if s == nil {
-		return
-	}
-	if n.session != s {
-		n.earlier, n.session, n.handOffsHere, n.unstored = n.session, s, 0, 0
-		n.installed[s.Tag()] = w.Now
-	}
-	n.handOffs += s.Counters.HandOffs - n.handOffsHere
-	n.handOffsHere = s.Counters.HandOffs
-	if n.set.Spare > 0 && s.Counters.NoMemory > n.unstored { // the script has given it too little memory to store repairs
-		n.repairLost, n.unstored = w.Now, s.Counters.NoMemory
-	}
-	if w.lied {
-		return
-	}
-	if c := &n.core.Counters; c.Aparts > c.Unfetched {
-		w.failf("apart", "%v leaves its configuration alone although all members are honest", n)
-	}
-	if c := &s.Counters; c.Invalid+c.Undecodable > 0 {
-		w.failf("invalid", "%v rejects datagrams of correct senders: %d are impossible, %d cannot be decoded", n, c.Invalid, c.Undecodable)
-	}
-	// The last deliveries of a configuration can come while the next one runs. A
-	// batch can then lack its group set, but only if its sender is gone.
-	if n.earlier != nil && n.earlier.Counters.Undecodable > 0 {
-		w.failf("invalid", "%v cannot decode %d messages of correct senders", n, n.earlier.Counters.Undecodable)
-	}
-}
-
 // checkTraces lets the checker judge what all processors did.
 func (w *world) checkTraces() {
 	if w.lied {
-		w.closeAccounts()
 		return
 	}
 	for _, n := range w.nodes {

@@ -10,6 +10,7 @@ import (
 	"stampede/internal/check/diagnosis"
 	"stampede/internal/protocol/links"
 	"stampede/internal/protocol/member"
+	"stampede/internal/sim/netmodel"
 	"stampede/wire"
 )
 
@@ -17,7 +18,7 @@ import (
 //
 //	A diagnosis in the log is true of the world that caused it.
 //
-// The world records what it does to each path and processor. Each problem that a processor reports
+// An observer records what the world does to each path and processor. Each problem that a processor reports
 // is compared with that record. So is what package evs would log of missing processors: a state
 // that has lasted for statusTime.
 //
@@ -39,9 +40,11 @@ type pairRecord struct {
 	// The times at which a datagram was last dropped as part of a train, as multicast, as unicast, or by a rule of the script:
 	train, multicast, unicast, rule int64
 
+	harmed [wire.MaxAddresses]bool // by network: whether a datagram was ever queued, or could have been lost or damaged
+
 	mostLost int64 // last time (ns) at which a datagram was sent on a path with a loss rate of 50 % or more
 
-	lost     bool  // whether a datagram from the sender to the receiver has ever met a path that was cut, lossy or rate-limited
+	lost     bool  // whether a datagram from the sender to the receiver was ever lost, or has met a lossy path
 	damaged  bool  // whether the receiver has ever got a damaged datagram from the sender
 	repeats  bool  // whether a datagram to the receiver has ever met a path that can duplicate or reorder, or was sent while any rule existed
 	slowest  int64 // longest delay, in ns, that a path from the sender to the receiver could have given a datagram
@@ -72,17 +75,45 @@ type nodeRecord struct {
 	reported   []diagnosis.Kind
 }
 
-func (w *world) pairRecord(from, to *node) *pairRecord { return &w.pairs[from.i][to.i].record }
+// diagnoses observes the rule.
+type diagnoses struct {
+	*scene
+	pairs   [][]pairRecord // by sender and receiver
+	lives   []nodeRecord   // by node
+	relayed bool           // whether a processor has accepted a Challenge from the attacker's address
+}
 
-// recordCarried records what a path is about to do to a datagram. stopped is set if a rule has stopped it.
-func (w *world) recordCarried(n, r *node, p *parcel, stopped bool) {
-	l, q := w.pairRecord(n, r), p.net.qualityOf(n, r)
+func observeDiagnoses(s *scene) *diagnoses {
+	d := &diagnoses{scene: s, pairs: square[pairRecord](len(s.nodes)), lives: make([]nodeRecord, len(s.nodes))}
+	s.onStart.subscribe(func(n *node) { d.lives[n.i] = nodeRecord{} })
+	s.onResume.subscribe(func(n *node) { d.lives[n.i].lastHeldUp = s.Now })
+	s.onRelink.subscribe(d.forgetLinks)
+	s.onCarry.subscribe(d.recordCarried)
+	s.onReceive.subscribe(func(r receipt) { d.recordTaken(r.to, r.parcel, r.verdict) })
+	s.onPass.subscribe(func(p passing) { d.checkDiagnoses(p.node, p.problems) })
+	return d
+}
+
+func (d *diagnoses) pairRecord(from, to *node) *pairRecord { return &d.pairs[from.i][to.i] }
+
+// forgetLinks forgets what was counted with the former links of a node.
+func (d *diagnoses) forgetLinks(n *node) {
+	for _, o := range d.nodes {
+		clear(d.pairRecord(o, n).linksFailing[:])
+		clear(d.pairRecord(n, o).linksFailing[:])
+	}
+}
+
+// recordCarried records what a path has done to a datagram, or could have done.
+func (d *diagnoses) recordCarried(p journey) {
+	l := d.pairRecord(p.from, p.to)
+	q := p.net.qualityOf(p.from, p.to)
 	note := func(at *int64, happens bool) {
 		if happens {
-			*at = w.Now
+			*at = d.Now
 		}
 	}
-	note(&l.rule, stopped)
+	note(&l.rule, p.Lost == netmodel.Rule)
 	note(&l.mostLost, q.Loss >= 50)
 	note(&l.train, q.Trains && p.train)
 	note(&l.unicast, q.Unicast && p.unicast)
@@ -90,87 +121,88 @@ func (w *world) recordCarried(n, r *node, p *parcel, stopped bool) {
 	if q.Longest > 0 && int64(len(p.b)) > q.Longest && (l.longest == 0 || q.Longest < l.longest) {
 		l.longest = q.Longest
 	}
-	l.lost = l.lost || q.Loss > 0 || q.Rate > 0 || !p.net.connects(n, r)
-	path := &p.net.paths[n.i][r.i]
-	path.harmed = path.harmed || stopped || q.Loss+q.Corrupt > 0 || q.Rate > 0 || !p.net.connects(n, r) || !q.carries(p)
-	l.repeats = l.repeats || q.Duplicate+q.Replay+q.Reorder > 0 || len(w.rules) > 0
-	delay := int64(q.Delay+q.Jitter) + max(p.net.ports[r.i].busyUntil-w.Now, 0)
+	l.lost = l.lost || q.Loss > 0 || p.Lost != netmodel.None
+	if q.Loss+q.Corrupt > 0 || p.Lost != netmodel.None || p.Own > 0 {
+		l.harmed[p.net.i] = true
+	}
+	l.repeats = l.repeats || q.Duplicate+q.Replay+q.Reorder > 0 || len(d.rules) > 0
+	delay := int64(q.Delay+q.Jitter) + p.Own + p.Foreign
 	if q.Reorder > 0 {
 		delay += 8 * int64(q.Delay)
 	}
 	if q.Replay > 0 {
 		delay += int64(replayDelay)
 	}
-	l.slowest = max(l.slowest, delay)
+	l.slowest = max(l.slowest, delay, p.Delay())
 }
 
 // recordTaken records that n has passed a datagram to its protocol, which has validated it with the result v.
-func (w *world) recordTaken(n *node, p *parcel, v wire.Verdict) {
-	if p.from == w.outsider {
-		w.relayed = w.relayed || p.kind == wire.KindChallenge && v == wire.OK
+func (d *diagnoses) recordTaken(n *node, p *parcel, v wire.Verdict) {
+	if p.from == d.outsider {
+		d.relayed = d.relayed || p.kind == wire.KindChallenge && v == wire.OK
 		return
 	}
-	l := w.pairRecord(p.from, n)
+	l := d.pairRecord(p.from, n)
 	l.damaged = l.damaged || p.damaged
 	isJoin := p.kind == wire.KindJoin || p.kind == wire.KindBeacon
 	if v != wire.OK || p.late || !isJoin && p.kind != wire.KindAck {
 		return
 	}
-	if w.Now-l.lastSign > int64(n.set.Detect) {
-		l.lastGap = w.Now
+	if d.Now-l.lastSign > int64(n.set.Detect) {
+		l.lastGap = d.Now
 	}
-	l.lastSign = w.Now
+	l.lastSign = d.Now
 	var h wire.Header
 	wire.ReadHeader(p.clear, &h)
 	if s := n.core.Session(); isJoin {
-		l.lastJoin = w.Now
-	} else if sent := wire.AckSent(p.clear); s != nil && h.Config == s.Tag() && sent > l.ackSent && !w.script.replays && !l.repeats {
+		l.lastJoin = d.Now
+	} else if sent := wire.AckSent(p.clear); s != nil && h.Config == s.Tag() && sent > l.ackSent && !d.script.replays && !l.repeats {
 		if t := n.core.Table(); !t.Several() || t.IsMember(p.source) { // an Ack on an unconfirmed path is dropped
-			l.ackSent, l.lastAck = sent, w.Now
+			l.ackSent, l.lastAck = sent, d.Now
 		}
 	}
 }
 
 // checkDiagnoses judges the problems of a pass, and now and then the status of other processors.
-func (w *world) checkDiagnoses(n *node, problems []member.Problem) {
-	r := &n.diagnosed
+func (d *diagnoses) checkDiagnoses(n *node, problems []member.Problem) {
+	r := &d.lives[n.i]
 	if r.lastPass != 0 && (n.turn > 0 || r.lastHeldUp > r.lastPass || n.set.Poll && n.set.Think > time.Millisecond) {
-		r.lastHeldUp, r.heldUp = w.Now, r.heldUp+w.Now-r.lastPass
-		if w.Now-r.lastPass > statusTime+int64(time.Second) { // package evs begins to count again after such a pause
-			for _, o := range w.nodes {
-				w.pairRecord(o, n).state = linkState{}
+		r.lastHeldUp, r.heldUp = d.Now, r.heldUp+d.Now-r.lastPass
+		if d.Now-r.lastPass > statusTime+int64(time.Second) { // package evs begins to count again after such a pause
+			for _, o := range d.nodes {
+				d.pairRecord(o, n).state = linkState{}
 			}
 		}
 	}
 	for _, p := range problems {
 		claims := diagnosis.Claims(p.What)
 		if len(claims) == 0 {
-			w.failf("diagnosis", "%v reports what package diagnosis does not know: %s", n, p.What)
+			d.failf("diagnosis", "%v reports what package diagnosis does not know: %s", n, p.What)
 		}
 		for _, c := range claims {
-			w.judgeClaim(n, p.ID, c, p.What)
+			d.judgeClaim(n, p.ID, c, p.What)
 		}
 	}
-	r.lastPass = w.Now
-	if w.Now >= r.nextStatus && !w.lied {
-		r.nextStatus = w.Now + statusInterval
-		w.checkStatus(n)
+	r.lastPass = d.Now
+	if d.Now >= r.nextStatus && !d.lied {
+		r.nextStatus = d.Now + statusInterval
+		d.checkStatus(n)
 	}
 }
 
 // checkStatus judges what n says of other processors.
-func (w *world) checkStatus(n *node) {
-	now := n.clock.at(w.Now)
+func (d *diagnoses) checkStatus(n *node) {
+	now := n.clock.at(d.Now)
 	refusal := n.core.Refusal(now).Text
 	for _, c := range diagnosis.Claims(refusal + n.core.Duplicate()) {
-		w.judgeClaim(n, 0, c, refusal+n.core.Duplicate())
+		d.judgeClaim(n, 0, c, refusal+n.core.Duplicate())
 	}
 	logDelay := max(statusTime, 4*int64(n.set.Beacon), 20*int64(n.set.Join))
 	for _, s := range n.core.Others(now, nil) {
 		if s.Copies {
-			w.judgeClaim(n, s.ID, diagnosis.Claim{Kind: diagnosis.MulticastLost}, "its status says that its multicast does not arrive")
+			d.judgeClaim(n, s.ID, diagnosis.Claim{Kind: diagnosis.MulticastLost}, "its status says that its multicast does not arrive")
 		}
-		l, state := w.pairRecord(w.node(s.ID), n), linkState{}
+		l, state := d.pairRecord(d.node(s.ID), n), linkState{}
 		if !s.Present && !s.Left && !s.Waits && s.Refused == "" && (s.Contact > member.Sound || s.Apart != 0) {
 			state = linkState{s.Contact, s.Apart}
 		}
@@ -182,14 +214,14 @@ func (w *world) checkStatus(n *node) {
 			if l.linksFailing[i]++; !s.Present || !fails(link) {
 				l.linksFailing[i] = 0
 			} else if int64(l.linksFailing[i])*statusInterval > grace {
-				w.judgeClaim(n, s.ID, diagnosis.Claim{Kind: diagnosis.LinkFails, Number: int64(i + 1)}, fmt.Sprintf("its status of link %d is %+v", i+1, link))
+				d.judgeClaim(n, s.ID, diagnosis.Claim{Kind: diagnosis.LinkFails, Number: int64(i + 1)}, fmt.Sprintf("its status of link %d is %+v", i+1, link))
 			}
 		}
 		if state != l.state {
-			l.state, l.stateSince = state, w.Now
+			l.state, l.stateSince = state, d.Now
 		}
-		if state != (linkState{}) && w.Now-l.stateSince >= logDelay {
-			w.judgeClaim(n, s.ID, diagnosis.Claim{Kind: diagnosis.OneWay, Number: int64(s.Apart)}, fmt.Sprintf("its status is %+v", state))
+		if state != (linkState{}) && d.Now-l.stateSince >= logDelay {
+			d.judgeClaim(n, s.ID, diagnosis.Claim{Kind: diagnosis.OneWay, Number: int64(s.Apart)}, fmt.Sprintf("its status is %+v", state))
 		}
 	}
 }
@@ -198,26 +230,26 @@ func (w *world) checkStatus(n *node) {
 func fails(s links.Status) bool { return !s.Absent && !(s.Arrives && s.Reaches) }
 
 // judgeClaim fails the run if a claim of n about a processor is false.
-func (w *world) judgeClaim(n *node, about wire.ProcessorID, c diagnosis.Claim, text string) {
-	if !slices.Contains(n.diagnosed.reported, c.Kind) {
-		n.diagnosed.reported = append(n.diagnosed.reported, c.Kind)
-		w.coverage.Diagnoses++
+func (d *diagnoses) judgeClaim(n *node, about wire.ProcessorID, c diagnosis.Claim, text string) {
+	if !slices.Contains(d.lives[n.i].reported, c.Kind) {
+		d.lives[n.i].reported = append(d.lives[n.i].reported, c.Kind)
+		d.coverage.Diagnoses++
 	}
-	o := w.outsider // the id in a damaged or forged datagram can be any
-	if slices.Contains(w.script.Processors, about) {
-		o = w.node(about)
+	o := d.outsider // the id in a damaged or forged datagram can be any
+	if slices.Contains(d.script.Processors, about) {
+		o = d.node(about)
 	}
-	if !w.lied && !w.isTrue(n, o, c) {
-		w.failf("diagnosis", "%v makes a false claim (%s) about processor %d: %s", n, c.Kind, about, text)
+	if !d.lied && !d.isTrue(n, o, c) {
+		d.failf("diagnosis", "%v makes a false claim (%s) about processor %d: %s", n, c.Kind, about, text)
 	}
 }
 
 // isTrue reports whether the world bears out a claim of n about o.
-func (w *world) isTrue(n, o *node, c diagnosis.Claim) bool {
-	from, to := w.pairRecord(o, n), w.pairRecord(n, o)
+func (d *diagnoses) isTrue(n, o *node, c diagnosis.Claim) bool {
+	from, to := d.pairRecord(o, n), d.pairRecord(n, o)
 	claimed := c.Number * int64(time.Millisecond) * 9 / 10 // as a time; clocks run at different rates
 	anyPair := func(is func(from, to *pairRecord) bool) bool {
-		return slices.ContainsFunc(w.nodes, func(x *node) bool { return is(w.pairRecord(x, n), w.pairRecord(n, x)) })
+		return slices.ContainsFunc(d.nodes, func(x *node) bool { return is(d.pairRecord(x, n), d.pairRecord(n, x)) })
 	}
 	switch c.Kind {
 	case diagnosis.SmallMTU:
@@ -229,50 +261,50 @@ func (w *world) isTrue(n, o *node, c diagnosis.Claim) bool {
 	case diagnosis.UnicastLost:
 		return max(from.unicast, to.unicast, from.rule, to.rule) > 0
 	case diagnosis.OneWay:
-		return w.wasBroken(o, w.node(cmp.Or(wire.ProcessorID(c.Number), n.id)), from.stateSince-int64(w.aftermath()))
+		return d.wasBroken(o, d.node(cmp.Or(wire.ProcessorID(c.Number), n.id)), from.stateSince-int64(d.aftermath()))
 	case diagnosis.LinkFails:
 		// A link of o that leads elsewhere cannot be told from one that has failed.
-		net := w.nets[n.links[c.Number-1]]
+		net := d.nets[n.links[c.Number-1]]
 		elsewhere := !slices.Contains(o.links, net.i) && o.links.set()&^n.links.set() != 0
-		return net.paths[n.i][o.i].harmed || net.paths[o.i][n.i].harmed || elsewhere
+		return from.harmed[net.i] || to.harmed[net.i] || elsewhere
 	case diagnosis.Connected:
-		return w.script.replays
+		return d.script.replays
 	case diagnosis.Damage:
-		return w.coverage.Lies > 0 || anyPair(func(from, _ *pairRecord) bool { return from.damaged })
+		return d.coverage.Lies > 0 || anyPair(func(from, _ *pairRecord) bool { return from.damaged })
 	case diagnosis.Repeats:
-		return w.script.replays || anyPair(func(from, _ *pairRecord) bool { return from.repeats })
+		return d.script.replays || anyPair(func(from, _ *pairRecord) bool { return from.repeats })
 	case diagnosis.Unfetched:
 		return !n.core.Session().Recovered()
 	case diagnosis.Silence:
-		return w.Now-from.lastAck >= claimed
+		return d.Now-from.lastAck >= claimed
 	case diagnosis.NoAcks:
-		return w.Now-from.lastAck > int64(n.set.Detect) && w.Now-from.lastJoin <= int64(w.aftermath())+n.diagnosed.heldUp
+		return d.Now-from.lastAck > int64(n.set.Detect) && d.Now-from.lastJoin <= int64(d.aftermath())+d.lives[n.i].heldUp
 	case diagnosis.Starved:
-		return n.diagnosed.heldUp >= c.Number*int64(4*time.Millisecond) && w.Now-n.diagnosed.lastHeldUp < int64(time.Second)
+		return d.lives[n.i].heldUp >= c.Number*int64(4*time.Millisecond) && d.Now-d.lives[n.i].lastHeldUp < int64(time.Second)
 	case diagnosis.Stall:
-		return n.diagnosed.lastHeldUp == w.Now && w.Now-n.diagnosed.lastPass >= claimed
+		return d.lives[n.i].lastHeldUp == d.Now && d.Now-d.lives[n.i].lastPass >= claimed
 	case diagnosis.Flapping:
-		return slices.ContainsFunc(w.nodes, w.isDisturbed)
+		return slices.ContainsFunc(d.nodes, d.isDisturbed)
 	case diagnosis.LateAnswers:
-		return from.slowest+to.slowest+n.diagnosed.heldUp+o.diagnosed.heldUp >= claimed || from.rule > 0 || to.rule > 0 || w.script.replays
+		return from.slowest+to.slowest+d.lives[n.i].heldUp+d.lives[o.i].heldUp >= claimed || from.rule > 0 || to.rule > 0 || d.script.replays
 	case diagnosis.OtherSettings:
 		return n.set.Detect != o.set.Detect || n.set.Beacon != o.set.Beacon || n.set.Message != o.set.Message
 	case diagnosis.OtherIdentity:
-		return w.coverage.Lies > 0 || slices.ContainsFunc(w.nodes, func(x *node) bool { return x.set.Seal != n.set.Seal })
+		return d.coverage.Lies > 0 || slices.ContainsFunc(d.nodes, func(x *node) bool { return x.set.Seal != n.set.Seal })
 	case diagnosis.DuplicateID: // an outsider that passes on Challenges and their answers does use the id at its address
-		return w.relayed
+		return d.relayed
 	case diagnosis.Crowded:
-		return len(w.nodes) > member.MaxMembers(batch.MinDatagram)
+		return len(d.nodes) > member.MaxMembers(batch.MinDatagram)
 	}
 	return false // honest worlds have no forgeries
 }
 
 // wasBroken reports whether, since a time, one of two processors has not heard the other for a
 // failure timeout, or datagrams between them were filtered or mostly lost.
-func (w *world) wasBroken(a, b *node, since int64) bool {
+func (d *diagnoses) wasBroken(a, b *node, since int64) bool {
 	since = max(since, 1)
-	for _, l := range []*pairRecord{w.pairRecord(a, b), w.pairRecord(b, a)} {
-		if max(l.lastGap, l.mostLost, l.multicast, l.unicast, l.rule) >= since || w.Now-l.lastSign > int64(a.set.Detect) {
+	for _, l := range []*pairRecord{d.pairRecord(a, b), d.pairRecord(b, a)} {
+		if max(l.lastGap, l.mostLost, l.multicast, l.unicast, l.rule) >= since || d.Now-l.lastSign > int64(a.set.Detect) {
 			return true
 		}
 	}
@@ -280,9 +312,9 @@ func (w *world) wasBroken(a, b *node, since int64) bool {
 }
 
 // isDisturbed reports whether a processor was ever held up, or datagrams to it were lost or late.
-func (w *world) isDisturbed(n *node) bool {
-	return n.diagnosed.heldUp > 0 || slices.ContainsFunc(w.nodes, func(o *node) bool {
-		l := w.pairRecord(o, n)
+func (d *diagnoses) isDisturbed(n *node) bool {
+	return d.lives[n.i].heldUp > 0 || slices.ContainsFunc(d.nodes, func(o *node) bool {
+		l := d.pairRecord(o, n)
 		return l.lost || l.damaged || l.slowest > int64(n.set.Detect)/4 || max(l.longest, l.train, l.multicast, l.unicast, l.rule) > 0
 	}) || n.overruns > 0
 }
@@ -310,5 +342,7 @@ func (p *parser) told(ids []wire.ProcessorID) condition {
 	if !diagnosis.IsKind(word) {
 		p.fail("%q is no kind of diagnosis; go doc ./internal/check/diagnosis Kind lists them", word)
 	}
-	return forAll(ids, func(n *node) bool { return slices.Contains(n.diagnosed.reported, diagnosis.Kind(word)) })
+	return func(w *world) func() bool {
+		return forAll(ids, func(n *node) bool { return slices.Contains(w.diagnoses.lives[n.i].reported, diagnosis.Kind(word)) })(w)
+	}
 }

@@ -14,7 +14,8 @@
 // test, put a script into the directory scenarios; a test runs all of them. The flag
 // --rewrite of stampede sim writes what the processors saw into its expectations.
 //
-// To add a fault, write a command and the function that generates it; see faults.go.
+// To add a fault, write a command and the function that generates it; see faults.go. To add a rule, write an
+// observer; see scene.go.
 //
 // # Commands
 //
@@ -26,7 +27,8 @@
 //	processors 1 2 3            must be the first command
 //	seed 7                      of the random numbers of network and traffic
 //	set NAME VALUE [of IDS]     see below
-//	defaults                    sets the intervals and the datagram size of the product
+//	defaults [all]              sets the intervals and the datagram size of the product; all: its window,
+//	                            memory, timestamps and incarnations, too
 //
 //	start IDS                   begins a new life
 //	crash IDS [sending N|after N]
@@ -34,7 +36,8 @@
 //	                            leave; or when N datagrams have left
 //	restart IDS                 crash and start
 //	pause IDS, resume IDS       its receive buffer fills meanwhile
-//	starve IDS [every D]        it runs only once in D, or as usual again
+//	starve IDS [every D [runs R]]
+//	                            it runs only once in D, for one pass or for R; or as usual again
 //	leave IDS                   as planned
 //	app IDS prompt|stopped|slow D
 //	                            how its application takes deliveries; slow: one every D
@@ -46,6 +49,8 @@
 //	send ID GUARANTEE [LABEL] [size A[..B]] [set K|set any] [lent] [times N] [every D]
 //	                            GUARANTEE: unordered, fifo, agreed, safe or any. Set K has
 //	                            K%7+1 groups. With times, labels are numbered: m1, m2, …
+//	load IDS GUARANTEE [size A[..B]] [rate N]
+//	                            each sends N messages a second until converge, or floods unless it is alone
 //
 //	program ID HANDLE joins K|leaves K|ends
 //	                            a program of ID joins or leaves the groups of set K, or ends
@@ -65,6 +70,9 @@
 //	                            rate N queue N (kbit/s and bytes of each receiver's port)
 //	                            excess queued|policed, burst D (of each loss)
 //	path A>B … QUALITY …        of single paths; A-B means both directions. Also called link
+//	port IDS rate N [queue N] [multicast N] [downloads N] [uploads N]
+//	                            kbit/s of its card and its port, bytes of the port's queue, kbit/s of
+//	                            multicast to it, and TCP streams that share the port or the card
 //	cut A>B …, restore A>B …
 //	partition IDS | IDS …       processors that are not named are on the first side
 //	unplug IDS, plug IDS        their cables
@@ -106,6 +114,9 @@
 //	every D times N do COMMAND  now, and then at intervals
 //	steady                      from now on, only starts, crashes and leaves may cause a
 //	                            configuration, and each pair must have a network; see steady.go
+//	timely IDS [plus D]         from now on, their messages to each other wait for nobody else; see timely.go
+//	settled for D               during D, goodput and delay are near those of a world that begins
+//	                            with the present conditions; see settled.go
 //	begin                       forgets what the processors have seen and counted
 //	expect ID: EVENTS           exactly what ID has seen since begin: labels of messages that
 //	                            it delivered, TR{…} and RG{…} for transitional and regular
@@ -138,6 +149,7 @@
 // arrivals); seal off|on (datagrams are encrypted, with one key for all processors);
 // poll off|on (arrivals are delivered ahead of their step, which follows after the duration think);
 // intervals resting|fixed (with detect 1s or more, idle processors send fewer heartbeats, or not);
+// timestamps pass|arrival (the time that a received datagram bears); incarnations local|wall (their clock);
 // compress off|s2|zstd; version, up to which a processor understands the format; datagram,
 // message and queue in bytes; window, history and buffer in datagrams; pool, the number of
 // longest messages that can be reassembled at a time, times the number of processors; spare,
@@ -152,7 +164,8 @@
 // only valid datagrams and accept no damaged ones; that all know the same members of groups; that a repeated answer is the same; that
 // no processor asks for passes without end; that none leaves its configuration alone because it
 // takes honest members for liars; that no key and nonce seal two different datagrams; and that
-// nothing panics. Members that hear each other must stay together; see parted.go.
+// nothing panics. Members that hear each other must stay together, and their own congestion must cause no
+// configuration; see parted.go.
 //
 // Each diagnosis that a processor logs must be true of the world; see diagnoses.go.
 //

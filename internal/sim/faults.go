@@ -40,6 +40,7 @@ func init() { // not a literal, because the command when refers to the table
 		"incarnation": incarnation{},
 		"handoff":     handOff{},
 		"send":        send{Size: span{20, 20}},
+		"load":        load{Size: span{20, 20}},
 		"program":     program{},
 		"service":     service{},
 		"ask":         ask{Times: 1},
@@ -48,6 +49,7 @@ func init() { // not a literal, because the command when refers to the table
 		"network":   networkQuality{},
 		"path":      pathQuality{},
 		"link":      pathQuality{}, // the name of path in older scripts
+		"port":      portChange{},
 		"cut":       cut{down: true},
 		"restore":   cut{down: false},
 		"partition": partition{},
@@ -74,6 +76,8 @@ func init() { // not a literal, because the command when refers to the table
 		"when":     when{},
 		"every":    every{},
 		"steady":   action(steady),
+		"timely":   timely{},
+		"settled":  settled{},
 		"begin":    action(begin),
 		"expect":   expect{},
 		"converge": action((*world).converge),
@@ -162,7 +166,7 @@ func (w *world) restart(n *node) {
 func (w *world) pause(n *node) {
 	if n.up && !n.paused {
 		n.paused = true
-		w.noteSilenced(n)
+		w.onPause.publish(n)
 		w.coverage.Pauses++
 		w.log("%v pauses", n)
 	}
@@ -171,7 +175,7 @@ func (w *world) pause(n *node) {
 func (w *world) resume(n *node) {
 	if n.up && n.paused {
 		n.paused, n.passAt = false, never
-		n.diagnosed.lastHeldUp = w.Now
+		w.onResume.publish(n)
 		w.log("%v resumes", n)
 		w.wake(n, w.Now+n.cost)
 		w.scheduleApp(n)
@@ -186,16 +190,18 @@ func (g *generator) pause() {
 }
 
 // starvation lets processors run only once in a while, like a container that may use little CPU
-// time: starve 1 every 100ms, or starve 1 for the end of that
+// time: starve 1 every 100ms runs 5ms, or starve 1 for the end of that
 type starvation struct {
 	IDs   []wire.ProcessorID
 	Every time.Duration `option:"every"`
+	Runs  time.Duration `option:"runs"`
 }
 
 func (c starvation) run(w *world) {
 	for _, id := range c.IDs {
 		n := w.node(id)
-		n.turn, n.diagnosed.lastHeldUp = int64(c.Every), w.Now
+		n.turn, n.slice = int64(c.Every), int64(c.Runs)
+		w.onResume.publish(n)
 		if n.up && n.passAt != never {
 			n.passAt = never
 			w.wake(n, w.Now+n.cost)

@@ -122,10 +122,7 @@ func (w *world) relink(n *node, links networkList) {
 		return
 	}
 	n.links, n.inboxes = links, inboxes
-	for _, o := range w.nodes {
-		clear(w.pairRecord(o, n).linksFailing[:]) // they were counted with the old links
-		clear(w.pairRecord(n, o).linksFailing[:])
-	}
+	w.onRelink.publish(n)
 	w.log("%v has links on the networks %03b", n, links.set())
 	if n.up {
 		n.core.SetAddresses(now, n.addresses())

@@ -14,7 +14,7 @@ wait 100ms
 // The rule of steady.go, and the conditions of tally.go, notice what they are meant to.
 func TestJudgesOfLinks(t *testing.T) {
 	const sending = "send 1 agreed times 30 every 10ms\nbegin\nwait 20ms\n"
-	commands["again"] = action(func(w *world) { w.checkSteady(w.nodes[0], w.nodes[0].config) }) // as if 1 entered its configuration again
+	commands["again"] = action(func(w *world) { w.onEnter.publish(entering{w.nodes[0], w.nodes[0].config}) }) // as if 1 entered its configuration again
 	defer delete(commands, "again")
 	var r Runner
 	for script, class := range map[string]string{

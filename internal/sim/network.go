@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"stampede/batch"
+	"stampede/internal/sim/netmodel"
 	"stampede/wire"
 )
 
@@ -18,6 +19,7 @@ type parcel struct {
 	from       *node
 	net        *network       // simulated network that carries the datagram
 	source     netip.AddrPort // source address that the receiver sees, which may be spoofed
+	arrivedAt  int64          // reading of the receiver's clock when the datagram reached its socket buffer
 	kind       wire.Kind
 	frameTypes uint8 // bit t is set if the datagram has a frame of type t, as in wire.Header
 	damaged    bool  // whether receivers must reject the datagram, because it was corrupted or was forged without the key
@@ -65,18 +67,11 @@ const replayDelay = 500 * time.Millisecond
 
 // path is one direction between two nodes on one network.
 type path struct {
-	own    *quality // loss, delay and other faults of this one path; nil = those of the whole network apply
-	cut    bool
-	harmed bool // whether a fault has ever been able to drop or damage a datagram on this path
+	own *quality // loss, delay and other faults of this one path; nil = those of the whole network apply
+	cut bool
 
 	burstEnd int64 // simulated time (ns) until which the path drops everything, in a burst of loss
 	last     int64 // arrival time (ns) of the path's latest in-order datagram, which the next one must not overtake
-}
-
-// pair is what has happened to the datagrams from one node to another, on all networks together.
-type pair struct {
-	record    pairRecord
-	reception reception
 }
 
 // network carries datagrams, like one switch. What happens to a datagram is drawn for each receiver.
@@ -86,13 +81,6 @@ type network struct {
 	paths   [][]path // one-way paths between the nodes, indexed by sending node and then receiving node
 	ports   []port   // switch port of each node, indexed like world.nodes
 	mirrors []mirror // faults that copy this network's datagrams to other networks
-}
-
-// port is where a node is attached to a network.
-type port struct {
-	side      int // side of a network partition that the node is on; only nodes on the same side reach each other
-	unplugged bool
-	busyUntil int64 // time (ns) at which the switch's queue of datagrams to the node will be empty; see congestion.go
 }
 
 func newNetwork(i, nodes int) *network {
@@ -113,9 +101,9 @@ func (n *network) heal() {
 	n.quality, n.mirrors = quality{Delay: n.quality.Delay, Jitter: n.quality.Jitter}, nil
 	for i := range n.paths {
 		for j := range n.paths[i] {
-			n.paths[i][j] = path{last: n.paths[i][j].last, harmed: n.paths[i][j].harmed}
+			n.paths[i][j] = path{last: n.paths[i][j].last}
 		}
-		n.ports[i] = port{busyUntil: n.ports[i].busyUntil}
+		n.ports[i].heal()
 	}
 }
 
@@ -182,90 +170,107 @@ func (w *world) route(n *node, t *batch.Train, b []byte) {
 		w.failf("refused", "%v sends a datagram of %d bytes that is not valid: %v: %s", n, len(b), v, wire.Dump(b))
 		return
 	}
-	if n.set.Seal {
-		w.checkNonce(n, b, clear)
-	}
 	w.noteSent(n, &h, clear)
 	to, net := t.To, w.nets[n.links[t.Link]]
-	p := parcel{
+	p := &w.outgoing
+	*p = parcel{
 		b: b, clear: clear, from: n, net: net, source: addressOn(net.i, n.id),
 		kind: h.Kind, frameTypes: h.FrameTypes, unicast: to.IsValid(), cast: batch.Multicast, train: t.Count > 1,
 	}
+	w.onSend.publish(p)
 	if w.script.replays {
-		w.record(p)
+		w.record(*p)
 	}
 	if h.Kind == wire.KindStream {
-		w.noteVersion(n, &p)
 		w.noteData(n, &h, net)
 	}
 	if to.IsValid() || n.set.Unicast {
 		p.cast = batch.Unicast
 	}
-	switch {
-	case to.IsValid():
-		w.carryTo(n, to, &h, p)
-	case n.set.Unicast:
-		for _, a := range n.peers {
-			w.carryTo(n, a, &h, p)
-		}
-	default:
-		for _, r := range w.nodes {
-			if r != n || n.set.Echo {
-				w.carry(n, r, &h, p)
-			}
-		}
+	if to.IsValid() || !n.set.Unicast {
+		w.depart(to, &h, p)
+		return
+	}
+	for _, a := range n.peers {
+		w.depart(a, &h, p)
 	}
 }
 
-func (w *world) carryTo(n *node, to netip.AddrPort, h *wire.Header, p parcel) {
+// depart takes a datagram through its sender's card. An invalid address stands for multicast.
+func (w *world) depart(to netip.AddrPort, h *wire.Header, p *parcel) {
+	card := p.net.ports[p.from.i].send(w.Now, len(p.b))
+	if card.Delay() == 0 {
+		w.forward(to, h, p, card)
+		return
+	}
+	header, queued := *h, *p
+	w.At(w.Now+card.Delay(), func() { w.forward(to, &header, &queued, card) })
+}
+
+// forward takes a datagram from its sender's card to its receivers.
+func (w *world) forward(to netip.AddrPort, h *wire.Header, p *parcel, card netmodel.Fate) {
 	for _, r := range w.nodes {
-		if addressOn(p.net.i, r.id) == to {
-			w.carry(n, r, h, p)
-			return
+		if to.IsValid() && addressOn(p.net.i, r.id) != to || !to.IsValid() && r == p.from && !r.set.Echo {
+			continue
+		}
+		if len(p.net.mirrors) > 0 {
+			w.repeat(r, *p)
+		}
+		if slices.Contains(r.links, p.net.i) {
+			f := w.carry(r, h, p)
+			f.Own += card.Own
+			f.Foreign += card.Foreign
+			w.onCarry.publish(journey{p, r, f})
 		}
 	}
 }
 
 // carry decides what happens to a datagram on the way to one receiver.
-func (w *world) carry(n, r *node, h *wire.Header, p parcel) {
-	if len(p.net.mirrors) > 0 {
-		w.repeat(r, p)
-	}
-	if !slices.Contains(r.links, p.net.i) {
-		return
-	}
+func (w *world) carry(r *node, h *wire.Header, p *parcel) netmodel.Fate {
+	n := p.from
 	if w.options.Watch {
 		w.log("%v -> %v%s: %s", n, r, w.on(p.net), dump(p.clear))
 	}
-	stopped := len(w.rules) > 0 && w.applyRules(n, r, h, p)
-	w.recordCarried(n, r, &p, stopped)
+	stopped := len(w.rules) > 0 && w.applyRules(n, r, h, *p)
 	if w.options.datagram != nil {
 		w.options.datagram(n, r, p.clear, stopped)
 	}
-	l, reception := &p.net.paths[n.i][r.i], w.reception(n, r)
-	if stopped {
-		reception.filtered = w.Now
-		return
-	}
-	if n != r && !p.net.connects(n, r) {
-		reception.hindered = true
-		return
-	}
+	l := &p.net.paths[n.i][r.i]
 	q := p.net.qualityOf(n, r)
-	if n != r && !q.carries(&p) {
-		reception.filtered = w.Now
-		return
+	switch {
+	case stopped:
+		return netmodel.Fate{Lost: netmodel.Rule}
+	case n != r && !p.net.connects(n, r):
+		return netmodel.Fate{Lost: netmodel.Cut}
+	case n != r && !q.carries(p):
+		return netmodel.Fate{Lost: netmodel.Filter}
+	case w.loses(l, q):
+		return netmodel.Fate{Lost: netmodel.Chance}
 	}
-	queued, lost := w.loses(l, q, r, &p)
-	if lost {
-		reception.hindered = true
-		w.noteLost(n, r, p.kind)
-		return
+	f := p.net.enqueue(w.Now, r, p)
+	if f.Lost != netmodel.None {
+		w.coverage.Congested++
+		return f
 	}
+	f.Path = w.travel(w.Now+f.Delay(), l, q, r, *p)
+	return f
+}
+
+// loses reports whether a path of a quality loses a datagram by chance.
+func (w *world) loses(l *path, q *quality) bool {
+	lost := w.chance(q.Loss)
+	if lost && q.Burst > 0 && w.Now >= l.burstEnd {
+		l.burstEnd = w.Now + w.rng.Int64N(int64(q.Burst))
+	}
+	return lost || w.Now < l.burstEnd
+}
+
+// travel lets a datagram arrive that leaves the port to r at the time start. It returns how long that takes.
+func (w *world) travel(start int64, l *path, q *quality, r *node, p parcel) int64 {
 	if w.chance(q.Corrupt) {
 		p = w.damage(p)
 	}
-	at := w.Now + queued + int64(q.Delay)
+	at := start + int64(q.Delay)
 	if q.Jitter > 0 {
 		at += w.rng.Int64N(int64(q.Jitter))
 	}
@@ -274,9 +279,6 @@ func (w *world) carry(n, r *node, h *wire.Header, p parcel) {
 	} else {
 		at = max(at, l.last)
 		l.last = at
-	}
-	if at-w.Now > w.timeout/4 {
-		reception.filtered = at
 	}
 	w.arrive(at, r, p)
 	if w.chance(q.Duplicate) {
@@ -287,6 +289,7 @@ func (w *world) carry(n, r *node, h *wire.Header, p parcel) {
 		w.arrive(at+w.rng.Int64N(int64(replayDelay)), r, p)
 		w.coverage.Replays++
 	}
+	return at - start
 }
 
 // transit is the event in which a parcel arrives. Transits are reused, because a world needs one for each datagram and receiver.

@@ -14,6 +14,7 @@ import (
 	"stampede/internal/protocol/groups"
 	"stampede/internal/protocol/member"
 	"stampede/internal/protocol/seal"
+	"stampede/internal/sim/netmodel"
 	"stampede/order"
 	"stampede/wire"
 )
@@ -29,6 +30,7 @@ type node struct {
 	drift  int64 // largest random deviation of the rate of the node's clock, in parts per million; 0 = no drift
 	cost   int64 // simulated ns that one pass of the processor's loop takes
 	turn   int64 // interval in ns at which a node that is starved of CPU time gets to run; 0 = not starved
+	slice  int64 // ns for which a starved node runs in each turn; 0 = one pass
 	buffer int   // capacity, in datagrams, of the socket buffer of each of the node's links
 	memory memory
 
@@ -38,11 +40,10 @@ type node struct {
 	history         []entry         // configurations entered and labeled messages delivered, across restarts; the script command "begin" empties it
 	labels          map[string]bool // set of the labels of the deliveries in the node's history
 	changes         int             // number of regular configurations that the node has entered, across restarts
-	unstored        uint64          // datagrams of the present configuration for which the node had no memory
-	repairLost      int64           // last time (ns) at which the world lost a Nack of the node, or data for it; 0 if it never has
 	promptSince     int64           // time (ns) at which the node's application last ceased to be slow or stopped; 0 if it never has
 	sendsUntil      int64           // time (ns) of the last message that the script's send commands so far have scheduled for the node
 	tally           tally           // statistics of what the node has done, across restarts; the script command "begin" resets them
+	flood           *source         // keeps the send queue full; nil = nothing does
 	replica         *replica        // the node's replica of the simulated service; nil if the script has no service
 
 	running
@@ -53,9 +54,7 @@ type running struct {
 	up      bool
 	paused  bool
 	core    *core.Core
-	counter uint64                      // nonce counter of the last encrypted Ack, Nack or Hello that the node has sent
-	opener  *seal.Sealer                // decrypts the node's outgoing datagrams for the simulator's checks; nil without encryption
-	opened  map[sealingMember]*counters // encrypted Acks and Nacks that the node has received, by sender; checks the replay protection
+	opener  *seal.Sealer // decrypts the node's outgoing datagrams for the simulator's checks; nil without encryption
 	arenas  arenas
 	ring    *batch.Slab // receive memory in which the protocol may retain datagrams without a copy; nil = it must copy all
 	scratch []byte      // receive memory for datagrams that stay valid only until the end of the loop's current pass
@@ -82,21 +81,15 @@ type running struct {
 	record       *life                 // record of the messages that the node has sent since its last start
 	lastSent     [wire.NumKinds][]byte // last datagram of each kind that the node has sent in its own name, as plaintext, indexed by kind
 	lied         bool                  // whether the node has sent a datagram with false content in its own name
-	account      account               // messages that the node has delivered in its current configuration; kept only in runs with forgeries
-	versions     versions              // fingerprints of the encrypted data datagrams that the node holds; kept only in runs with forgeries
 	config       *member.Change        // last regular configuration that the node has entered; nil before the first
 	transitional *member.Change        // transitional configuration that the node is in; nil if it is in none
-	installed    map[uint64]int64      // time (ns) at which the node installed each configuration, by the configuration's tag (wire.ConfigID.Tag)
 	peers        []netip.AddrPort
 	sent         traffic
 	received     traffic
 	inChange     bool // whether the node has proposed a configuration, or answered a proposal, since it last entered one
-	answers      answers
-	diagnosed    nodeRecord
 	data         dataLinks
 
-	session, earlier       *order.Session // state of the ordering protocol in the current configuration, and in the previous one
-	handOffs, handOffsHere uint64         // times that the node has handed the sequencer's role on: since its start, and in its current configuration
+	session, earlier *order.Session // state of the ordering protocol in the current configuration, and in the previous one
 }
 
 func (n *node) String() string {
@@ -180,13 +173,17 @@ func (w *world) start(n *node) {
 		return
 	}
 	n.life++
-	n.who = wire.Member{ID: n.id, Incarnation: cmp.Or(n.nextIncarnation, max(n.who.Incarnation+1, uint64(n.clock.at(w.Now)/1000)))}
+	started := n.clock.at(w.Now) / 1000
+	if n.set.WallClock {
+		started = w.Now
+	}
+	n.who = wire.Member{ID: n.id, Incarnation: cmp.Or(n.nextIncarnation, max(n.who.Incarnation+1, uint64(started)))}
 	n.nextIncarnation = 0
 	n.running = running{
 		up: true, passAt: never, crashAfter: -1,
 		inboxes: make([][]parcel, len(n.links)), early: n.early[:0], scratch: n.scratch, waiting: n.waiting[:0],
 		app:    app{pace: n.app.pace, each: n.app.each},
-		wanted: map[membership]bool{}, versions: versions{}, installed: map[uint64]int64{}, opened: map[sealingMember]*counters{},
+		wanted: map[membership]bool{},
 		record: &life{who: n.who, node: n, salt: uint64(n.id)<<32 | uint64(n.life)},
 	}
 	n.passIfDue = n.inThisLife(func() {
@@ -216,6 +213,7 @@ func (w *world) start(n *node) {
 		n.opener = w.newSealer(n, nil)
 		n.opener.Salts, n.opener.Recorded = n.core.Salts, true // copies for several receivers are no replays
 	}
+	w.onStart.publish(n)
 	w.coverage.Lives++
 	w.log("%v starts, life %d", n, n.life)
 	w.wake(n, w.Now)
@@ -267,8 +265,7 @@ func (w *world) end(n *node) {
 	w.identify(n)
 	w.coverage.end(n)
 	w.endReplica(n)
-	w.noteSilenced(n)
-	w.noteEnd()
+	w.onEnd.publish(n)
 	n.up, n.paused, n.passAt = false, false, never
 	n.core, n.queue = nil, nil
 	clear(n.inboxes)
@@ -291,7 +288,8 @@ func (w *world) crash(n *node) {
 
 // wake makes sure that a node does a pass at the given time or earlier.
 func (w *world) wake(n *node, at int64) {
-	if at = max(at, w.Now); n.turn > 0 {
+	at = max(at, w.Now)
+	if n.turn > 0 && at%n.turn > n.slice {
 		at = (at + n.turn - 1) / n.turn * n.turn
 	}
 	if n.up && !n.paused && at < n.passAt {
@@ -302,20 +300,25 @@ func (w *world) wake(n *node, at int64) {
 
 // arrived puts a datagram into a node's socket buffer.
 func (w *world) arrived(n *node, p *parcel) {
-	link := slices.Index(n.links, p.net.i)
-	switch {
+	j := journey{parcel: p, to: n}
+	switch link := slices.Index(n.links, p.net.i); {
 	case p.late && w.converged, link < 0:
+		return
 	case !n.up:
-		w.reception(p.from, n).hindered = true
+		j.Lost = netmodel.Receiver
 	case len(n.inboxes[link]) >= n.buffer:
-		w.reception(p.from, n).hindered = true
+		j.Lost = netmodel.OwnTraffic
+		if n.paused || n.turn > 0 || n.buffer < n.set.ampleBuffer(len(w.nodes)) {
+			j.Lost = netmodel.Receiver
+		}
 		n.overruns++
 		w.coverage.Overruns++
 	default:
-		w.noteArrival(n, p)
+		p.arrivedAt = n.clock.at(w.Now)
 		n.inboxes[link] = append(n.inboxes[link], *p)
 		w.wake(n, w.Now+n.cost)
 	}
+	w.onArrive.publish(j)
 }
 
 // pass does what package core describes, and checks the engine.
@@ -362,9 +365,12 @@ func (w *world) pass(n *node) {
 			w.failf("problem", "%v has a problem with processor %d at %v: %s", n, p.ID, p.Address, p.What)
 		}
 	}
-	w.checkMachine(n)
+	if s := n.core.Session(); s != nil && s != n.session {
+		w.coverage.endSession(n.session)
+		n.earlier, n.session = n.session, s
+	}
 	n.tally.warnings += int64(len(problems))
-	w.checkDiagnoses(n, problems)
+	w.onPass.publish(passing{n, problems})
 	w.fillQueue(n)
 	if n.leaving && n.core.Left() {
 		w.leave(n)
@@ -428,17 +434,13 @@ func (w *world) receiveOn(n *node, link uint8, arrivals []parcel, now int64) {
 			}
 		}
 		before, kept := n.core.Stats.Verdicts, n.kept()
-		// What comes on a path that is not confirmed must not use up the counter of its copy on another.
-		counts := !n.core.Table().Several() || n.core.Table().IsMember(p.source)
-		n.core.Receive(now, []batch.Received{{Bytes: b, From: p.source, Link: link, Chunk: chunk, Cast: p.cast, Time: now}})
+		if !n.set.Timestamps {
+			p.arrivedAt = now
+		}
+		confirmed := !n.core.Table().Several() || n.core.Table().IsMember(p.source)
+		n.core.Receive(now, []batch.Received{{Bytes: b, From: p.source, Link: link, Chunk: chunk, Cast: p.cast, Time: p.arrivedAt}})
 		v := newVerdict(&before, &n.core.Stats.Verdicts)
-		if counts {
-			w.checkReplay(n, p, v)
-		}
-		w.recordTaken(n, p, v)
-		if n.kept() != kept {
-			w.noteVersion(n, p)
-		}
+		w.onReceive.publish(receipt{p, n, v, confirmed, n.kept() != kept})
 		switch {
 		case v == wire.OK && p.damaged:
 			w.failf("accepted", "%v takes a damaged datagram of %v: %s", n, p.from, wire.Dump(p.clear))

@@ -12,6 +12,33 @@ import (
 // outsider how their contents differ, and how to forge others. To find such a pair, this file compares
 // what is on the wire with what was sealed. So it does not depend on how package seal derives keys.
 
+// nonces observes sealed datagrams.
+type nonces struct {
+	*scene
+	tags        map[keyStream][wire.TagBytes]byte
+	lastCounter []uint64                      // by node: the counter of the last Ack, Nack or Hello that it has sent
+	opened      []map[sealingMember]*counters // by node: the Acks and Nacks that it has received
+}
+
+func observeNonces(s *scene) *nonces {
+	o := &nonces{s, map[keyStream][wire.TagBytes]byte{}, make([]uint64, len(s.nodes)), make([]map[sealingMember]*counters, len(s.nodes))}
+	s.onStart.subscribe(func(n *node) {
+		o.lastCounter[n.i] = 0
+		o.opened[n.i] = map[sealingMember]*counters{}
+	})
+	s.onSend.subscribe(func(p *parcel) {
+		if p.from.set.Seal {
+			o.checkNonce(p.from, p.b, p.clear)
+		}
+	})
+	s.onReceive.subscribe(func(r receipt) {
+		if r.confirmed { // otherwise it must not use up the counter of its copy on another path
+			o.checkReplay(r.to, r.parcel, r.verdict)
+		}
+	})
+	return o
+}
+
 // keyStream is the first 16 bytes that a cipher adds to the bytes that it encrypts. Two are equal only
 // if the keys and the nonces are.
 type keyStream [16]byte
@@ -19,6 +46,8 @@ type keyStream [16]byte
 // forgedTag stands for the tag of a datagram that was forged with the key. A forged datagram may have
 // the nonce of a genuine one. The check does not report that, because the processors are not to blame.
 var forgedTag [wire.TagBytes]byte
+
+func (o *nonces) noteForged(sealed, clear []byte) { o.tags[keyStreamOf(sealed, clear)] = forgedTag }
 
 // keyStreamOf returns the key stream of a sealed datagram that was clear before.
 func keyStreamOf(sealed, clear []byte) (k keyStream) {
@@ -29,19 +58,19 @@ func keyStreamOf(sealed, clear []byte) (k keyStream) {
 // checkNonce fails if a processor sends a datagram whose key and nonce have sealed a different one
 // before. clear is the datagram before it was sealed. A repair is the same datagram, and has the same
 // tag.
-func (w *world) checkNonce(n *node, b, clear []byte) {
+func (o *nonces) checkNonce(n *node, b, clear []byte) {
 	var h wire.Header
 	wire.ReadHeader(b, &h)
 	if h.Kind == wire.KindAck || h.Kind == wire.KindNack || h.Kind == wire.KindHello {
-		n.counter = counterOf(b)
+		o.lastCounter[n.i] = counterOf(b)
 	}
-	w.coverage.Nonces++
+	o.coverage.Nonces++
 	used, tag := keyStreamOf(b, clear), tagOf(b, h.Kind)
-	switch before, ok := w.nonces[used]; {
+	switch before, ok := o.tags[used]; {
 	case !ok:
-		w.nonces[used] = tag
+		o.tags[used] = tag
 	case before != tag && before != forgedTag:
-		w.failf("nonce", "%v seals two different datagrams with one nonce; the second is %s", n, wire.Dump(b))
+		o.failf("nonce", "%v seals two different datagrams with one nonce; the second is %s", n, wire.Dump(b))
 	}
 }
 
@@ -71,7 +100,7 @@ type counters struct {
 
 // checkReplay fails if a processor takes an Ack or Nack twice, or refuses one as a replay that is new
 // to it and not too old.
-func (w *world) checkReplay(n *node, p *parcel, v wire.Verdict) {
+func (o *nonces) checkReplay(n *node, p *parcel, v wire.Verdict) {
 	if !n.set.Seal || p.damaged || p.kind != wire.KindAck && p.kind != wire.KindNack || v != wire.OK && v != wire.Replayed {
 		return
 	}
@@ -79,15 +108,15 @@ func (w *world) checkReplay(n *node, p *parcel, v wire.Verdict) {
 	wire.ReadHeader(p.b, &h)
 	counter := counterOf(p.b)
 	sender := sealingMember{h.Config, uint64(h.Sender)}
-	c := n.opened[sender]
+	c := o.opened[n.i][sender]
 	if c == nil {
 		c = &counters{seen: map[uint64]uint64{}}
-		n.opened[sender] = c
+		o.opened[n.i][sender] = c
 	}
 	word, bit := counter/64, uint64(1)<<(counter%64)
 	again, tooOld := c.seen[word]&bit != 0, counter+seal.WindowNumbers <= c.newest
-	if (again || tooOld) != (v == wire.Replayed) && !w.lied {
-		w.failf("replay", "%v has taken an %v of %v before: %v, and now says: %v", n, p.kind, p.from, again, v)
+	if (again || tooOld) != (v == wire.Replayed) && !o.lied {
+		o.failf("replay", "%v has taken an %v of %v before: %v, and now says: %v", n, p.kind, p.from, again, v)
 	}
 	c.seen[word] |= bit
 	c.newest = max(c.newest, counter)

@@ -48,38 +48,6 @@ func (w *world) noteSent(n *node, h *wire.Header, b []byte) {
 		n.lastSent[h.Kind] = b
 	}
 	n.inChange = n.inChange || h.Kind == wire.KindAnswer || h.Kind == wire.KindPropose
-	if h.Kind == wire.KindAnswer {
-		w.checkAnswer(n, b[wire.HeaderBytes:])
-	}
-}
-
-// answers are the parts of the last answer of a processor.
-type answers struct {
-	proposal wire.ConfigID
-	parts    [][]byte
-}
-
-// checkAnswer checks that a processor that repeats its answer to a proposal says the
-// same.
-func (w *world) checkAnswer(n *node, body []byte) {
-	var a wire.Answer
-	if s := new(wire.Summaries); s.Parse(body) == wire.OK {
-		a.Proposal, a.Part = s.Proposal, s.Part
-	} else if a.Parse(body) != wire.OK {
-		w.failf("answer", "%v sends an answer that is invalid", n)
-		return
-	}
-	if n.answers.proposal != a.Proposal {
-		n.answers = answers{proposal: a.Proposal}
-	}
-	for len(n.answers.parts) <= int(a.Part) {
-		n.answers.parts = append(n.answers.parts, nil)
-	}
-	if before := n.answers.parts[a.Part]; before == nil {
-		n.answers.parts[a.Part] = body
-	} else if !bytes.Equal(before, body) && !w.lied {
-		w.failf("answer", "%v answers proposal %v twice, with different content", n, a.Proposal)
-	}
 }
 
 // trace gives an event of a processor to the checker. A processor knows its
@@ -203,11 +171,7 @@ func (w *world) enter(n *node, c *member.Change) {
 	if !slices.Contains(c.Members, n.who) {
 		w.failf("members", "%v is not a member of %v that it enters: %s", n.who, c.ID, braces(c.Members))
 	}
-	if w.script.lies {
-		w.closeAccount(n, c)
-	}
-	w.checkParted(n, c)
-	w.checkSteady(n, c)
+	w.onEnter.publish(entering{n, c})
 	k.entered++
 	w.coverage.enter(n, c)
 	n.config, n.transitional = c, nil
@@ -235,9 +199,8 @@ func (w *world) deliver(n *node, d *order.Delivery) {
 		if w.failure != nil {
 			return
 		}
-		if w.script.lies {
-			n.note(newDelivered(who, d, f))
-		}
+		w.frame = *f
+		w.onDeliver.publish(delivery{n, l, d, &w.frame})
 		if w.lied && !l.has(f.Number) {
 			continue
 		}
@@ -313,12 +276,15 @@ type Coverage struct {
 	Emits                                    uint64 // number of times that a polling processor sent messages before running its protocol step
 	Congested                                uint64 // number of datagrams dropped because the queue of a switch port was full
 	Diagnoses                                uint64 // number of distinct kinds of problems that a processor has diagnosed, summed over all runs of all processors
+	TimedDeliveries, Controls                uint64 // numbers of deliveries that the command timely has checked, and of comparisons by the command settled
 	Lies                                     uint64
 	Nonces                                   uint64 // number of encrypted datagrams that were checked for reuse of a nonce
 	SlowAcrossChange                         uint64 // number of configuration changes at which an application still had unread deliveries
 	Answers, ReadAnswers, Restores           uint64 // numbers of commands answered, reads answered and snapshots restored by the replicated service
 	StrayAnswers                             uint64 // number of commands answered by a second, unrelated replicated service with the same name
 	SessionAnswers, FollowedEvents, Alarms   uint64 // numbers of results for outside clients, events for subscribers, and timer steps of the service
+
+	Waits map[string]uint64 // for each limit of flow control, the number of lives in which it has held data back
 }
 
 func (c *Coverage) crash(n *node) {
@@ -353,5 +319,17 @@ func (c *Coverage) end(n *node) {
 	m := &n.core.Counters
 	c.Attempts += m.Attempts
 	c.FailedAttempts += m.Failures
-	c.HandOffs += n.handOffs
+	c.endSession(n.session)
+	if n.session != nil {
+		for reason, ns := range n.session.Waited {
+			c.Waits[reason] += min(ns, 1)
+		}
+	}
+}
+
+// endSession adds what a session has counted, which may be nil.
+func (c *Coverage) endSession(s *order.Session) {
+	if s != nil {
+		c.HandOffs += s.Counters.HandOffs
+	}
 }

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"stampede/internal/protocol/member"
+	"stampede/internal/sim/netmodel"
+	"stampede/order"
 	"stampede/wire"
 )
 
@@ -19,7 +21,7 @@ import (
 // crashes, pauses or is cut off is no such third one, even if some lose it earlier than others.
 //
 // The rule is judged by what the world did to paths and processors. A silence that the protocol has
-// chosen excuses nothing.
+// chosen excuses nothing, and neither does congestion that the cluster has caused.
 
 // reception records when the world kept one processor from hearing another.
 type reception struct {
@@ -37,103 +39,193 @@ func (p period) isWithin(list []period) bool {
 	return slices.ContainsFunc(list, func(o period) bool { return o.from <= p.from && p.to <= o.to })
 }
 
-// shortestTimeout returns the shortest failure timeout of all processors.
-func (w *world) shortestTimeout() int64 {
-	least := w.nodes[0].set.Detect
-	for _, n := range w.nodes {
-		least = min(least, n.set.Detect)
+// parting observes the rule.
+type parting struct {
+	*scene
+	receptions [][]reception    // by sender and receiver
+	recoveries []recoveryRecord // by node
+
+	lastFault      int64 // last time (ns) at which a fault, a start or an end could have caused a configuration
+	lastCongestion int64 // last time (ns) at which the cluster's own traffic has dropped a datagram, or delayed it much
+}
+
+// recoveryRecord is what a processor has met with in changes of the configuration.
+type recoveryRecord struct {
+	session    *order.Session
+	installed  map[uint64]int64 // time (ns) at which it installed each configuration, by the configuration's tag
+	unstored   uint64           // datagrams of the session for which it had no memory
+	repairLost int64            // last time (ns) at which a fault cost it a Nack or data; 0 = never
+}
+
+func observeParting(s *scene) {
+	p := &parting{scene: s, receptions: square[reception](len(s.nodes)), recoveries: make([]recoveryRecord, len(s.nodes))}
+	s.onStart.subscribe(func(n *node) { p.recoveries[n.i].installed = map[uint64]int64{} })
+	for _, e := range []*event[*node]{&s.onStart, &s.onEnd, &s.onResume, &s.onRelink} {
+		e.subscribe(func(*node) { p.lastFault = s.Now })
 	}
-	return int64(least)
+	s.onPause.subscribe(p.noteSilenced)
+	s.onEnd.subscribe(p.noteSilenced)
+	s.onCarry.subscribe(p.noteCarried)
+	s.onArrive.subscribe(p.noteArrival)
+	s.onPass.subscribe(p.noteSession)
+	s.onEnter.subscribe(func(e entering) { p.checkParted(e.node, e.change) })
+	s.onEnter.subscribe(p.checkCongestion)
 }
 
 // tolerated returns the longest interval between two signs of life of a healthy processor.
-func (w *world) tolerated(n *node) int64 {
-	return w.timeout/2 + min(int64(n.set.Heartbeat), w.timeout/8)
+func (p *parting) tolerated(n *node) int64 {
+	return p.timeout/2 + min(int64(n.set.Heartbeat), p.timeout/8)
 }
 
-func (w *world) reception(from, to *node) *reception { return &w.pairs[from.i][to.i].reception }
+func (p *parting) reception(from, to *node) *reception { return &p.receptions[from.i][to.i] }
 
 // noteSilenced notes that a processor cannot send.
-func (w *world) noteSilenced(n *node) {
-	for _, r := range w.nodes {
-		w.reception(n, r).hindered = true
+func (p *parting) noteSilenced(n *node) {
+	for _, r := range p.nodes {
+		p.reception(n, r).hindered = true
 	}
 }
 
-// noteArrival notes that a datagram has reached the socket buffer of r.
-func (w *world) noteArrival(r *node, p *parcel) {
-	if p.late || p.forged || p.from == w.outsider {
+// noteCarried notes losses and long delays, and who is to blame.
+func (p *parting) noteCarried(j journey) {
+	if j.Lost == netmodel.None && j.Delay() <= p.timeout/4 {
 		return
 	}
-	h := w.reception(p.from, r)
-	if p.damaged {
+	isOwn := j.Lost == netmodel.OwnTraffic || j.Lost == netmodel.None && j.Delay()-j.Own <= p.timeout/4
+	if isOwn && p.canAvoidCongestion(j) {
+		p.lastCongestion = p.Now
+		return
+	}
+	p.lastFault = p.Now
+	switch h := p.reception(j.from, j.to); j.Lost {
+	case netmodel.None, netmodel.Filter, netmodel.Rule:
+		h.filtered = p.Now + j.Delay()
+	case netmodel.Cut:
 		h.hindered = true
-	} else if p.kind == wire.KindAck || p.kind == wire.KindJoin || p.kind == wire.KindBeacon {
-		h.outages = w.outages(p.from, r)
-		h.lastSign, h.hindered = w.Now, !p.from.up || p.from.paused || p.from.turn > 0
+	default:
+		h.hindered = true
+		p.noteLost(j.from, j.to, j.kind)
+	}
+}
+
+// checkCongestion fails if a configuration is replaced by one with the same members, and only congestion can be the cause.
+func (p *parting) checkCongestion(e entering) {
+	n := e.node
+	since := max(cmp.Or(p.recoveries[n.i].installed[e.change.ID.Tag()], p.Now)-int64(p.aftermath()), 1)
+	if p.lied || p.lastCongestion < since || p.lastFault >= since || n.config == nil || !slices.Equal(n.config.Members, e.change.Members) {
+		return
+	}
+	isHeldUp := func(o *node) bool { return o.paused || o.turn > 0 || o.leaving || o.wasBehind(since) }
+	if !slices.ContainsFunc(p.nodes, isHeldUp) && n.set.Probe == 0 { // a probe can find that longer datagrams pass
+		p.failf("congestion", "%v enters %s again, although only the cluster's own traffic has disturbed it", n, braces(e.change.Members))
+	}
+}
+
+// minCapacity is the bytes that a port must carry for each processor in a failure timeout: 0.9 Mbit/s by default. Less
+// is a fault, because heartbeats, changes of the configuration and the smallest window do not adapt to the network.
+const minCapacity = 32 << 10
+
+// canAvoidCongestion reports whether the cluster has the means not to overload a path. Wire versions before 4 have none.
+func (p *parting) canAvoidCongestion(j journey) bool {
+	line, _ := j.net.lineTo(j.from, j.to)
+	isOld := func(n *node) bool { return 0 < n.set.Version && n.set.Version < 4 }
+	return line.Time(minCapacity*len(p.nodes)) <= p.timeout && !slices.ContainsFunc(p.nodes, isOld)
+}
+
+// noteArrival notes what has happened to a datagram at a socket buffer.
+func (p *parting) noteArrival(j journey) {
+	if j.late || j.forged || j.Lost == netmodel.OwnTraffic {
+		return
+	}
+	h := p.reception(j.from, j.to)
+	if j.damaged || j.Lost != netmodel.None {
+		p.lastFault = p.Now
+		h.hindered = true
+	} else if j.kind == wire.KindAck || j.kind == wire.KindJoin || j.kind == wire.KindBeacon {
+		h.outages = p.outages(j.from, j.to)
+		h.lastSign = p.Now
+		h.hindered = !j.from.up || j.from.paused || j.from.turn > 0
+	}
+}
+
+// noteSession notes a new configuration, and repairs for which the script has left too little memory.
+func (p *parting) noteSession(pass passing) {
+	n := pass.node
+	r := &p.recoveries[n.i]
+	if n.session == nil {
+		return
+	}
+	if r.session != n.session {
+		r.session = n.session
+		r.unstored = 0
+		r.installed[n.session.Tag()] = p.Now
+	}
+	if n.set.Spare > 0 && n.session.Counters.NoMemory > r.unstored {
+		r.repairLost = p.Now
+		r.unstored = n.session.Counters.NoMemory
 	}
 }
 
 // outages returns the outages from one processor to another, including one that still lasts.
-func (w *world) outages(from, to *node) []period {
-	h := w.reception(from, to)
+func (p *parting) outages(from, to *node) []period {
+	h := p.reception(from, to)
 	hindered := h.hindered || h.lastSign == 0 || from.turn > 0
-	if hindered && w.Now-h.lastSign > w.tolerated(from) {
-		return append(slices.Clip(h.outages), period{h.lastSign, w.Now})
+	if hindered && p.Now-h.lastSign > p.tolerated(from) {
+		return append(slices.Clip(h.outages), period{h.lastSign, p.Now})
 	}
 	return h.outages
 }
 
 // outagesBetween returns the outages between two processors, in either direction, that lasted until a
 // time or longer. filtered is true if datagrams between them were filtered since then.
-func (w *world) outagesBetween(a, b *node, since int64) (outages []period, filtered bool) {
-	outages = slices.DeleteFunc(slices.Concat(w.outages(a, b), w.outages(b, a)), func(o period) bool { return o.to < since })
-	return outages, max(w.reception(a, b).filtered, w.reception(b, a).filtered) >= max(since, 1)
+func (p *parting) outagesBetween(a, b *node, since int64) (outages []period, filtered bool) {
+	outages = slices.DeleteFunc(slices.Concat(p.outages(a, b), p.outages(b, a)), func(o period) bool { return o.to < since })
+	return outages, max(p.reception(a, b).filtered, p.reception(b, a).filtered) >= max(since, 1)
 }
 
 // checkParted checks the rule when n enters a regular configuration.
-func (w *world) checkParted(n *node, c *member.Change) {
-	if n.config == nil || w.lied || n.leaving {
+func (p *parting) checkParted(n *node, c *member.Change) {
+	if n.config == nil || p.lied || n.leaving {
 		return
 	}
 	// The application may see the event long after the configuration was installed.
-	since := cmp.Or(n.installed[c.ID.Tag()], w.Now) - int64(w.aftermath())
+	since := cmp.Or(p.recoveries[n.i].installed[c.ID.Tag()], p.Now) - int64(p.aftermath())
 	for _, who := range n.config.Members {
-		o := w.node(who.ID)
+		o := p.node(who.ID)
 		if slices.Contains(c.Members, who) || !o.up || o.who != who || o.leaving || n.wasBehind(since) || o.wasBehind(since) {
 			continue
 		}
-		if n.lackedRepairs(since) || o.lackedRepairs(since) {
+		if p.lackedRepairs(n, since) || p.lackedRepairs(o, since) {
 			continue
 		}
-		if outages, filtered := w.outagesBetween(n, o, since); filtered || len(outages) > 0 {
+		if outages, filtered := p.outagesBetween(n, o, since); filtered || len(outages) > 0 {
 			continue
 		}
 		forces := func(third *node) bool {
-			return third != n && third != o && (w.keepsOnly(third, n, o, since) || w.keepsOnly(third, o, n, since))
+			return third != n && third != o && (p.keepsOnly(third, n, o, since) || p.keepsOnly(third, o, n, since))
 		}
-		if !slices.ContainsFunc(w.nodes, forces) {
-			w.failf("parted", "%v enters %s without %v, although they have heard each other all the time, and no other processor forces them apart",
+		if !slices.ContainsFunc(p.nodes, forces) {
+			p.failf("parted", "%v enters %s without %v, although they have heard each other all the time, and no other processor forces them apart",
 				n, braces(c.Members), o)
 		}
 	}
 }
 
 // noteLost notes that the network has lost a datagram.
-func (w *world) noteLost(from, to *node, kind wire.Kind) {
+func (p *parting) noteLost(from, to *node, kind wire.Kind) {
 	switch kind {
 	case wire.KindNack:
-		from.repairLost = w.Now
+		p.recoveries[from.i].repairLost = p.Now
 	case wire.KindStream, wire.KindPiece:
-		to.repairLost = w.Now
+		p.recoveries[to.i].repairLost = p.Now
 	}
 }
 
 // lackedRepairs reports whether a processor has given up fetching the datagrams of an old configuration, and the
 // network has lost its requests or their answers, or it had no memory for these, at a time or later.
 // Without them it cannot go on with the others.
-func (n *node) lackedRepairs(since int64) bool {
-	return n.core.Counters.Unfetched > 0 && n.repairLost > max(since, 0)
+func (p *parting) lackedRepairs(n *node, since int64) bool {
+	return n.core.Counters.Unfetched > 0 && p.recoveries[n.i].repairLost > max(since, 0)
 }
 
 // wasBehind reports whether the application of a processor was slow or stopped at a time or later.
@@ -147,14 +239,14 @@ func (n *node) wasBehind(since int64) bool {
 // The loss must have lasted for most of the failure timeout, and somebody must still have heard the third processor
 // then. Otherwise it has failed. It has lost both processors if one outage with kept lasted as long, and began at most
 // half a failure timeout later. A later outage is noticed only after the members have parted.
-func (w *world) keepsOnly(third, kept, lost *node, since int64) bool {
-	broken, filtered := w.outagesBetween(third, lost, since)
-	withKept, _ := w.outagesBetween(third, kept, since)
+func (p *parting) keepsOnly(third, kept, lost *node, since int64) bool {
+	broken, filtered := p.outagesBetween(third, lost, since)
+	withKept, _ := p.outagesBetween(third, kept, since)
 	return filtered || slices.ContainsFunc(broken, func(o period) bool {
-		lasting := period{max(o.from+w.timeout*3/4, since), o.to - w.timeout/8}
-		hearsThird := func(n *node) bool { return n != third && !lasting.isWithin(w.outages(third, n)) }
-		lostBoth := period{max(o.from+w.timeout/2, since), lasting.to}.isWithin(withKept)
-		return lasting.from < lasting.to && !lostBoth && slices.ContainsFunc(w.nodes, hearsThird)
+		lasting := period{max(o.from+p.timeout*3/4, since), o.to - p.timeout/8}
+		hearsThird := func(n *node) bool { return n != third && !lasting.isWithin(p.outages(third, n)) }
+		lostBoth := period{max(o.from+p.timeout/2, since), lasting.to}.isWithin(withKept)
+		return lasting.from < lasting.to && !lostBoth && slices.ContainsFunc(p.nodes, hearsThird)
 	})
 }
 

@@ -3,7 +3,6 @@ package sim
 import (
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -64,11 +63,6 @@ func TestSeveralBrokenLinksCostOneMember(t *testing.T) {
 		}
 		return g.expectOneChange(3*time.Second, victim)
 	})
-}
-
-// others returns the ids of all processors but one.
-func (g *generator) others(id int) []int {
-	return slices.DeleteFunc(slices.Clone(g.ids), func(other int) bool { return other == id })
 }
 
 // expectOneChange ends a script at t, when all others must have seen one change, which omits victim.

@@ -34,6 +34,7 @@ type Line struct {
 	Number  int // line number in the script, from 1
 	Text    string
 	at      int64   // simulated ns since the start before which the script line must not run; -1 = no such time
+	verb    string  // first word of the command
 	command command // parsed command of the script line; nil if the line has nothing to run
 }
 
@@ -189,6 +190,7 @@ func (p *parser) line(l *Line) {
 	if len(p.script.Processors) == 0 && p.peek() != "processors" {
 		p.fail("the first command must be processors")
 	}
+	l.verb = p.peek()
 	l.command = p.command()
 	if len(p.words) > 0 {
 		p.fail("unexpected %q", strings.Join(p.words, " "))

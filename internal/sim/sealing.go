@@ -48,7 +48,7 @@ func (w *world) open(n *node, b []byte) ([]byte, wire.Verdict) {
 func (w *world) sealForgery(liar, as *node, b []byte) []byte {
 	sealed := w.sealAs(liar, as, b)
 	if sealed != nil {
-		w.nonces[keyStreamOf(sealed, b)] = forgedTag
+		w.nonces.noteForged(sealed, b)
 		w.excusePiece(liar, b)
 	}
 	return sealed
@@ -82,7 +82,7 @@ func (w *world) sealAs(liar, as *node, b []byte) []byte {
 	s := w.newSealer(as, rand.NewChaCha8(seed))
 	s.Salts = member.core.Salts
 	// The next counters of as are free, and so are those far ahead.
-	s.Skip(as.counter + []uint64{0, 0, 1000, 1 << 20}[w.rng.IntN(4)])
+	s.Skip(w.nonces.lastCounter[as.i] + []uint64{0, 0, 1000, 1 << 20}[w.rng.IntN(4)])
 	var in, out batch.SendBatch
 	in.Add(netip.AddrPort{}, &batch.Datagram{Bytes: b})
 	s.Seal(&in, &out)

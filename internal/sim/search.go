@@ -56,13 +56,20 @@ func (t *Totals) add(r *Result) {
 	if r.Bound > 0 {
 		t.Slowest = max(t.Slowest, float64(r.Convergence)/float64(r.Bound))
 	}
-	perf.Each(r.Coverage, func(name string, value uint64) {
-		c := t.Coverage[name]
-		if c.Times += value; value > 0 {
-			c.Worlds++
-		}
-		t.Coverage[name] = c
-	})
+	perf.Each(r.Coverage, t.count)
+	for reason, lives := range r.Coverage.Waits {
+		t.count("waits_for_"+reason, lives)
+	}
+}
+
+// count adds how often a situation has occurred in one world.
+func (t *Totals) count(name string, times uint64) {
+	c := t.Coverage[name]
+	c.Times += times
+	if times > 0 {
+		c.Worlds++
+	}
+	t.Coverage[name] = c
 }
 
 // Run runs the worlds until all are done or ctx ends. It returns those that failed, sorted by seed.

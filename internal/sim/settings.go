@@ -13,16 +13,18 @@ import (
 
 // settings configure a processor. The tag option is the name in a script.
 type settings struct {
-	Unicast  bool       `option:"transport" choice:"multicast unicast"`
-	Listed   bool       `option:"formation" choice:"open listed"`     // whether the first configuration waits for all processors of the script
-	Fixed    bool       `option:"sequencer" choice:"following fixed"` // whether the sequencer's role stays in place instead of moving to the heaviest sender
-	Echo     bool       `option:"echo" choice:"off on"`               // whether multicast loops back to its sender
-	Ring     bool       `option:"ring" choice:"off on"`               // whether the protocol may retain received datagrams in place instead of copying them
-	Seal     bool       `option:"seal" choice:"off on"`               // whether datagrams are encrypted
-	Poll     bool       `option:"poll" choice:"off on"`               // whether the processor delivers arrivals before its protocol step, as evs.Handle.Poll does
-	Awake    bool       `option:"intervals" choice:"resting fixed"`   // whether idle processors keep their intervals, as up to 0.3.0
-	Compress wire.Codec `option:"compress"`
-	Version  int64      `option:"version" range:"0..255"` // highest version of the wire format that the processor understands; 0 = the newest
+	Unicast    bool       `option:"transport" choice:"multicast unicast"`
+	Listed     bool       `option:"formation" choice:"open listed"`     // whether the first configuration waits for all processors of the script
+	Fixed      bool       `option:"sequencer" choice:"following fixed"` // whether the sequencer's role stays in place instead of moving to the heaviest sender
+	Echo       bool       `option:"echo" choice:"off on"`               // whether multicast loops back to its sender
+	Ring       bool       `option:"ring" choice:"off on"`               // whether the protocol may retain received datagrams in place instead of copying them
+	Seal       bool       `option:"seal" choice:"off on"`               // whether datagrams are encrypted
+	Poll       bool       `option:"poll" choice:"off on"`               // whether the processor delivers arrivals before its protocol step, as evs.Handle.Poll does
+	Awake      bool       `option:"intervals" choice:"resting fixed"`   // whether idle processors keep their intervals, as up to 0.3.0
+	Timestamps bool       `option:"timestamps" choice:"pass arrival"`   // whether the kernel tells when a datagram has arrived
+	WallClock  bool       `option:"incarnations" choice:"local wall"`   // whether incarnations are the ns of a clock that all hosts share
+	Compress   wire.Codec `option:"compress"`
+	Version    int64      `option:"version" range:"0..255"` // highest version of the wire format that the processor understands; 0 = the newest
 
 	Links    int64       `option:"links" range:"1..8"` // number of networks to which the processor is attached, counted from the first, unless Networks is set
 	Networks networkList `option:"networks"`           // networks to which the processor is attached, in the order of its links; nil = Links decides
@@ -65,8 +67,11 @@ func (s settings) networks() networkList {
 
 // bufferSize returns how many datagrams can wait for a pass on each link; more are lost.
 func (s *settings) bufferSize(processors int) int {
-	return int(cmp.Or(s.Buffer, 2*s.Window+8*int64(processors)+16))
+	return cmp.Or(int(s.Buffer), s.ampleBuffer(processors))
 }
+
+// ampleBuffer returns a size of the buffer that flow control should never overrun.
+func (s *settings) ampleBuffer(processors int) int { return 2*int(s.Window) + 8*processors + 16 }
 
 // clearDatagram returns the size of a datagram before it is sealed.
 func (s *settings) clearDatagram() int {
@@ -77,13 +82,23 @@ func (s *settings) clearDatagram() int {
 }
 
 // defaults gives all processors the intervals and the size of datagrams that the product has by default.
-type defaults struct{}
+type defaults struct {
+	All bool `option:"all"` // whether they get its window, memory, timestamps and incarnations, too
+}
 
-func (defaults) declare(s *Script) error {
+func (c defaults) declare(s *Script) error {
 	for id, t := range s.settings {
 		t.Datagram, t.Detect = 1472, 300*time.Millisecond
 		t.Heartbeat, t.Beacon = core.DefaultIntervals(t.Detect)
 		t.Join, t.Grace, t.Retry, t.Ack, t.RoundTrip = t.Heartbeat, 0, 0, 0, 0
+		if c.All {
+			t.Window = int64(core.DefaultWindow(len(s.Processors))) / t.Datagram
+			t.History = int64(max(16<<20, 2*core.LeastHistory(len(s.Processors)))) / 2 / t.Datagram
+			t.Queue = core.DefaultSendQueue
+			t.Buffer = 16 << 20 / (t.Datagram + 900) // as the kernel counts
+			t.Timestamps = true
+			t.WallClock = true
+		}
 		s.settings[id] = t
 	}
 	return nil

@@ -68,6 +68,43 @@ func (c send) run(w *world) {
 	w.send(&source{send: c, node: n, left: left})
 }
 
+// load sends messages until converge: load 1 2 agreed size 64 rate 5000
+type load struct {
+	IDs       []wire.ProcessorID
+	Guarantee guarantee
+	Size      span `option:"size" range:"0..4194304"`
+	Rate      int  `option:"rate" range:"1..10000000"` // messages per second of each processor, at random times; 0 = a flood
+}
+
+func (c load) run(w *world) {
+	for _, n := range w.nodesOf(c.IDs) {
+		s := &source{send: send{Guarantee: c.Guarantee, Size: c.Size}, node: n}
+		if c.Rate == 0 {
+			n.flood = s
+			w.send(s)
+			continue
+		}
+		var next func()
+		next = func() {
+			if !w.converged && s.sent < maxLoad {
+				w.send(s)
+				s.left = 1
+				w.At(w.Now+int64(w.rng.ExpFloat64()*1e9)/int64(c.Rate), next)
+			}
+		}
+		next()
+	}
+}
+
+// maxLoad is the number of messages after which a load ends. The checker needs memory for each.
+const maxLoad = 1 << 20
+
+// floods reports whether the application has a further message of a flood. It has none while its processor is alone,
+// because no network would limit the rate.
+func (n *node) floods() bool {
+	return n.flood != nil && n.session != nil && len(n.session.Members()) > 1 && len(n.record.sent) < maxLoad
+}
+
 // source sends the messages of one send command.
 type source struct {
 	send
@@ -99,6 +136,7 @@ func (w *world) send(s *source) {
 
 // message is what a processor accepted, or is to accept, from its application.
 type message struct {
+	due       int64 // time (ns) at which the application wanted to send it
 	size      int
 	guarantee wire.Guarantee
 	set       int // index in groupSets of the groups to which the message is sent
@@ -118,7 +156,7 @@ func (m *message) appendPayload(dst []byte, salt, number uint64) []byte {
 }
 
 func (s *source) message(w *world) message {
-	m := message{guarantee: s.Guarantee.Guarantee, set: s.Set.set, lent: s.Lent, label: string(s.Label)}
+	m := message{due: w.Now, guarantee: s.Guarantee.Guarantee, set: s.Set.set, lent: s.Lent, label: string(s.Label)}
 	most := min(s.Size.max, s.node.set.Message)
 	least := min(s.Size.min, most)
 	m.size = int(least + w.rng.Int64N(most-least+1))

@@ -59,49 +59,39 @@ type Runner struct {
 
 // world is one run of a script.
 type world struct {
-	agenda.Agenda // simulated clock and queue of future events
+	scene
 
-	script  *Script
 	options Options
-	line    int        // number of the script line that is running; 0 after the last line
 	rng     *rand.Rand // source of the random numbers for the simulated network and traffic
-	timeout int64      // shortest failure timeout of all processors, in ns
 	steps   int
 	memory  memoryPool
 	payload []byte
+	control *Runner // runs the worlds with which the command settled compares this one
 
 	copies    []byte         // unused rest of the buffer into which sent datagrams are copied
 	validator wire.Validator // validates each datagram that a simulated processor sends
+	outgoing  parcel         // datagram that is being sent; it is a field so that no parcel is allocated
 	transits  []*transit     // transits whose parcels have arrived, kept for reuse
 	event     trace.Event    // trace event that is being recorded; it is a field so that no event is allocated
+	frame     wire.Frame     // the same for the message that is being delivered
 
-	nodes    []*node
-	nets     []*network
 	selected []*network // networks to which the running script command applies
-	pairs    [][]pair   // what has happened to the datagrams between two nodes, indexed by sender and then receiver
-	rules    []*rule
 	triggers []*trigger
 	lives    map[wire.Member]*life
 	configs  map[wire.ConfigID]*configuration
 	checker  *verify.Checker // checks the processors' traces against the promised guarantees, until a forgery voids these
 
-	outsider   *node       // attacker outside the cluster, which sends forgeries and replays and runs no protocol
-	recorded   []parcel    // datagrams that the attacker has recorded for replays
-	lied       bool        // whether a forged datagram has been sent that receivers cannot tell from a genuine one
-	relayed    bool        // whether a processor has accepted a Challenge from the attacker's address
-	judge      trial.Judge // checks what the simulated replicated service tells its callers
-	other      trial.Judge // checks a second, unrelated replicated service that has the same name as the first
-	companions map[passage]companion
-	nonces     map[keyStream][wire.TagBytes]byte // authentication tag of each encrypted datagram, by its key stream; detects reused nonces
+	recorded []parcel    // datagrams that the attacker has recorded for replays
+	judge    trial.Judge // checks what the simulated replicated service tells its callers
+	other    trial.Judge // checks a second, unrelated replicated service that has the same name as the first
 
-	failure     *Failure
-	coverage    Coverage
+	nonces    *nonces    // observer that forgers consult
+	diagnoses *diagnoses // observer that the condition told consults
+
 	events      int
 	datagrams   int
 	changes     int            // number of regular configurations entered, summed over all processors
-	converged   bool           // whether the final phase has begun, in which all faults have ended and the cluster must recover
 	draining    bool           // whether the run is about to end, so that replicas must send nothing more
-	steady      *steadiness    // state of the check that link faults cause no configuration change; nil unless the script has enabled it
 	stopped     bool           // whether the script has ended with the command stop, which skips the final recovery
 	convergence int64          // ns that the cluster took to recover after the faults ended; becomes Result.Convergence
 	bound       int64          // ns that the cluster may take to recover after the faults end; becomes Result.Bound
@@ -113,6 +103,7 @@ func (r *Runner) Run(s *Script, o Options) Result {
 	w := &r.w
 	w.reset(s, o)
 	w.runScript()
+	w.onFinish.publish(struct{}{})
 	w.checkTraces()
 	for _, n := range w.nodes {
 		if n.up {
@@ -145,28 +136,32 @@ const origin = int64(1_000_000_000)
 
 func (w *world) reset(s *Script, o Options) {
 	w.memory.reset()
-	if w.nonces == nil {
-		w.nonces = map[keyStream][wire.TagBytes]byte{}
-	}
-	clear(w.nonces)
 	*w = world{
-		script: s, options: o, rng: rand.New(rand.NewPCG(s.Seed, 7)), Agenda: agenda.Agenda{Now: origin},
-		memory: w.memory, checker: verify.New(verify.Options{Exact: true}), payload: w.payload,
-		lives: map[wire.Member]*life{}, configs: map[wire.ConfigID]*configuration{}, companions: map[passage]companion{}, nonces: w.nonces, rewritten: map[int]string{},
+		scene:   scene{script: s, Agenda: agenda.Agenda{Now: origin}, outsider: &node{}, timeout: never},
+		options: o, rng: rand.New(rand.NewPCG(s.Seed, 7)),
+		memory: w.memory, checker: verify.New(verify.Options{Exact: true}), payload: w.payload, control: w.control,
+		lives: map[wire.Member]*life{}, configs: map[wire.ConfigID]*configuration{}, rewritten: map[int]string{},
 	}
-	w.outsider = &node{}
+	w.coverage.Waits = map[string]uint64{}
 	w.validator.Cluster = cluster
 	for i := range s.networks {
 		w.nets = append(w.nets, newNetwork(i, len(s.Processors)))
 	}
-	w.selected, w.pairs = w.nets, square[pair](len(s.Processors))
+	w.selected = w.nets
 	for i, id := range s.Processors {
 		n := &node{i: i, id: id, labels: map[string]bool{}, set: s.settings[id], links: s.settings[id].networks(), cost: 2_000 + w.rng.Int64N(30_000)}
 		n.clock = newClock(w.Now, 1+w.rng.Int64N(int64(time.Hour)))
 		n.buffer = n.set.bufferSize(len(s.Processors))
 		w.nodes = append(w.nodes, n)
+		w.timeout = min(w.timeout, int64(n.set.Detect))
 	}
-	w.timeout = w.shortestTimeout()
+	w.nonces = observeNonces(&w.scene)
+	observeSanity(&w.scene)
+	if s.lies {
+		observeAgreement(&w.scene)
+	}
+	observeParting(&w.scene)
+	w.diagnoses = observeDiagnoses(&w.scene)
 	w.judge, w.other = w.newJudge(), w.newJudge()
 	for _, n := range w.nodes {
 		w.equip(n)
@@ -193,7 +188,7 @@ func (w *world) runScript() {
 		}
 		if l.command != nil && w.failure == nil {
 			l.command.run(w)
-			w.checkPremise()
+			w.onCommand.publish(l)
 		}
 	}
 	w.line = 0
@@ -222,9 +217,9 @@ func panicFunction(stack string) string {
 }
 
 // failf notes the first failure, which ends the run.
-func (w *world) failf(class, format string, args ...any) {
-	if w.failure == nil {
-		w.failure = &Failure{Class: class, Text: fmt.Sprintf(format, args...), At: time.Duration(w.Now - origin), Line: w.line}
+func (s *scene) failf(class, format string, args ...any) {
+	if s.failure == nil {
+		s.failure = &Failure{Class: class, Text: fmt.Sprintf(format, args...), At: time.Duration(s.Now - origin), Line: s.line}
 	}
 }
 
@@ -286,15 +281,15 @@ func (n *node) inThisLife(do func()) func() {
 }
 
 // node returns the processor with an id, which the parser has checked.
-func (w *world) node(id wire.ProcessorID) *node {
-	return w.nodes[slices.Index(w.script.Processors, id)]
+func (s *scene) node(id wire.ProcessorID) *node {
+	return s.nodes[slices.Index(s.script.Processors, id)]
 }
 
 // nodesOf returns the processors with these ids.
-func (w *world) nodesOf(ids []wire.ProcessorID) []*node {
+func (s *scene) nodesOf(ids []wire.ProcessorID) []*node {
 	nodes := make([]*node, len(ids))
 	for i, id := range ids {
-		nodes[i] = w.node(id)
+		nodes[i] = s.node(id)
 	}
 	return nodes
 }

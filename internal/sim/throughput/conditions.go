@@ -1,5 +1,7 @@
 package throughput
 
+import "stampede/internal/sim/netmodel"
+
 // Conditions are the faults and limits of a network that congestion control must cope with. They need Run.Link.
 // Loss, reordering and the policer affect whole trains, unless Run.Lone is set.
 type Conditions struct {
@@ -13,73 +15,29 @@ type Conditions struct {
 	Quiet    bool    // the last host sends 100 small messages a second; Result.Latency is theirs
 }
 
-// policerBurst is the size of the policer's bucket, in ns at its rate.
-const policerBurst = 20 * ms
-
-// police reports whether the policer lets a train of h pass.
-func (w *world) police(h *host, t *train) bool {
-	if w.Policer == 0 {
-		return true
-	}
-	paid := max(h.policed, w.Now-policerBurst) + int64(float64(t.wire)*w.Link/w.Policer)
-	if paid <= w.Now {
-		h.policed = paid
-	}
-	return h.tally.policer.count(t.count, paid <= w.Now)
-}
-
-// enqueue adds packets that occupy a link for wire ns to the queue of the switch's port to h. They arrive at h.linkIn.
-// It returns false if the queue is full.
-func (w *world) enqueue(h *host, packets int, wire int64) bool {
-	rate := w.Link
+// port returns the line of the switch's port to h, for a train of so many bytes. The switch does not wait for the end of a
+// train, so the train itself needs no room.
+func (w *world) port(h *host, bytes int) netmodel.Line {
+	l := netmodel.Line{Rate: w.Link}
 	if w.SlowPort > 0 && int(h.id) == w.Hosts {
-		rate, wire = w.SlowPort, int64(float64(wire)*w.Link/w.SlowPort)
+		l.Rate = w.SlowPort
 	}
-	fits := w.Port == 0 || float64(h.linkIn-w.Now)*rate/8e9 <= float64(w.Port)
-	if fits {
-		h.linkIn = max(w.Now, h.linkIn) + wire
+	if w.Port > 0 {
+		l.Buffer = w.Port + bytes
 	}
-	return h.tally.port.count(packets, fits)
+	return l
 }
 
 // drops counts the packets at a place that can drop them.
 type drops struct{ offered, dropped int }
 
-func (d *drops) count(packets int, passed bool) bool {
-	if d.offered += packets; !passed {
+// count counts packets with a fate, and reports whether they have passed.
+func (d *drops) count(packets int, f netmodel.Fate) bool {
+	d.offered += packets
+	if f.Lost != netmodel.None {
 		d.dropped += packets
 	}
-	return passed
+	return f.Lost == netmodel.None
 }
 
 func (d drops) share() float64 { return float64(d.dropped) / float64(max(d.offered, 1)) }
-
-// bulkFlow fills the queue of a port as TCP does. After a loss its window falls to 0.7, as that of CUBIC, and it regains
-// that in about 30 round trips.
-type bulkFlow struct {
-	to          *host
-	window      float64 // congestion window, in packets
-	inFlight    int
-	decreasedAt int64 // time (ns) of the last decrease of the window; 0 during slow start
-}
-
-// send sends what the window allows.
-func (f *bulkFlow) send(w *world) {
-	wire := int64(8e9 * float64(w.MTU+frame) / w.Link)
-	for ; f.inFlight < int(f.window) && !w.draining; f.inFlight++ {
-		sent, passed := w.Now, w.enqueue(f.to, 1, wire)
-		w.At(f.to.linkIn+2*w.delay()+w.rng.Int64N(4*wire), func() {
-			f.inFlight--
-			switch {
-			case passed:
-				f.to.tally.bulk += wire
-				if f.window += max(1/f.window, 0.012); f.decreasedAt == 0 {
-					f.window++
-				}
-			case sent > f.decreasedAt:
-				f.window, f.decreasedAt = max(0.7*f.window, 2), w.Now
-			}
-			f.send(w)
-		})
-	}
-}

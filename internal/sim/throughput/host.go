@@ -8,6 +8,7 @@ import (
 	"stampede/batch"
 	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/member"
+	"stampede/internal/sim/netmodel"
 	"stampede/order"
 	"stampede/wire"
 )
@@ -34,10 +35,10 @@ type host struct {
 	wakeAt int64 // deadline in ns at which the host's sleeping loop must wake
 	more   bool  // whether the send queue has work for the next pass of the loop
 
-	linkOut, linkIn int64 // times in ns until which the host's outgoing and incoming link are busy
-	policed         int64 // time in ns up to which the host has used the policer's tokens
-	inbox           []arrival
-	buffered        int // bytes in the socket's receive buffer, including the kernel's overhead
+	card, policer, port netmodel.Queue
+	bulk                netmodel.Flow // shares the port, with Conditions.Bulk
+	inbox               []arrival
+	buffered            int // bytes in the socket's receive buffer, including the kernel's overhead
 
 	accepted, delivered int64 // numbers of messages that the host has queued for sending, and has delivered from all senders
 	deliveredOwn        int64
@@ -64,16 +65,15 @@ type tally struct {
 	sent, received, acks int64   // numbers of datagrams sent, of datagrams received, and of acknowledgements among those received
 	latencies            []int64 // ns from the due time of each of the host's messages to its local delivery; only at a fixed rate
 	port, policer        drops
-	bulk                 int64 // ns for which the bulk flow has used the host's link
 	payload, own         int64 // bytes delivered from all senders, and messages delivered from the host itself
 	nanos                [NumSteps]int64
 }
 
 // totals are counted from the start of a host on; retransmits from that of its configuration.
-type totals struct{ delivered, overruns, retransmits, failedAttempts int64 }
+type totals struct{ delivered, overruns, retransmits, failedAttempts, bulk int64 }
 
 func (h *host) totals() totals {
-	t := totals{delivered: h.delivered, overruns: int64(h.overruns), failedAttempts: int64(h.core.Counters.Failures)}
+	t := totals{delivered: h.delivered, overruns: int64(h.overruns), failedAttempts: int64(h.core.Counters.Failures), bulk: h.bulk.Busy}
 	if s := h.core.Session(); s != nil {
 		t.retransmits = int64(s.Counters.Retransmits)
 	}
@@ -84,7 +84,7 @@ func (h *host) beginTally() { h.tally = tally{totals: h.totals()} }
 
 func (h *host) endTally() tally {
 	t, now := h.tally, h.totals()
-	t.totals = totals{now.delivered - t.delivered, now.overruns - t.overruns, now.retransmits - t.retransmits, now.failedAttempts - t.failedAttempts}
+	t.totals = totals{now.delivered - t.delivered, now.overruns - t.overruns, now.retransmits - t.retransmits, now.failedAttempts - t.failedAttempts, now.bulk - t.bulk}
 	return t
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"stampede/batch"
 	"stampede/internal/sim/agenda"
+	"stampede/internal/sim/netmodel"
 	"stampede/sock"
 	"stampede/wire"
 )
@@ -19,7 +20,8 @@ type world struct {
 
 	Run
 	costs    *Costs
-	hosts    []*host // simulated hosts, except one that has crashed
+	card     netmodel.Line // of each host
+	hosts    []*host       // simulated hosts, except one that has crashed
 	mapped   [][]byte
 	wires    *batch.Arena // memory of the packets in transit, held until all receivers have released them
 	rng      *rand.Rand
@@ -34,7 +36,7 @@ type world struct {
 
 func newWorld(r Run, c *Costs, stopwatch func() int64, tick int64) *world {
 	w := &world{
-		Run: r, costs: c, Agenda: agenda.Agenda{Now: 1000 * ms},
+		Run: r, costs: c, card: netmodel.Line{Rate: r.Link}, Agenda: agenda.Agenda{Now: 1000 * ms},
 		rng: rand.New(rand.NewPCG(r.Seed, 17)), stopwatch: stopwatch, tick: tick,
 	}
 	w.wires = batch.NewArena(w.memory(wireBytes))
@@ -145,9 +147,7 @@ func (w *world) runNext(c *cores) {
 	c.free--
 	h.state = running
 	end := w.Now + w.pass(h)
-	if w.Link > 0 {
-		end = max(end, h.linkOut-int64(sendBuffer*8/w.Link*1e9))
-	}
+	end = max(end, h.card.EmptyAt()-w.card.Time(sendBuffer))
 	w.At(end, func() {
 		c.free++
 		w.runNext(c)
@@ -183,7 +183,7 @@ type train struct {
 	count     int
 	to        netip.AddrPort // destination of the datagrams; the zero value means all hosts
 	receivers int            // number of receivers that have not yet released the datagrams' memory
-	wire      int64          // time in ns for which the datagrams occupy a link
+	bytes     int            // on a link, with all headers
 }
 
 func (t *train) release() {
@@ -212,8 +212,8 @@ func (w *world) send(h *host) {
 				tr.to = to
 				at += w.paySend(h, tr)
 				h.tally.sent += int64(tr.count)
-				start := max(int64(at), h.linkOut)
-				h.linkOut = start + tr.wire
+				start := max(int64(at), h.card.EmptyAt())
+				h.card.Offer(start, w.card, tr.bytes)
 				w.At(start+w.delay(), func() { w.forward(h, tr) })
 			}
 		}
@@ -237,10 +237,7 @@ func (w *world) copyTrain(h *host, t *batch.Train, first, count int) *train {
 	if count > 1 {
 		tr.arrival.SegmentBytes = t.SegmentBytes
 	}
-	if w.Link > 0 {
-		bits := 8 * (len(b) + count*(headers+frame))
-		tr.wire = int64(float64(bits) / w.Link * 1e9)
-	}
+	tr.bytes = len(b) + count*netmodel.Overhead
 	return tr
 }
 
@@ -275,7 +272,7 @@ func (w *world) delay() int64 {
 // forward takes a train from the switch to its receivers, over the link of each. The
 // switch does not wait for the end of a train.
 func (w *world) forward(from *host, t *train) {
-	if !w.police(from, t) {
+	if !from.tally.policer.count(t.count, from.policer.Offer(w.Now, netmodel.Policer(w.Policer), t.bytes)) {
 		t.release()
 		return
 	}
@@ -283,11 +280,12 @@ func (w *world) forward(from *host, t *train) {
 		if r == from || t.to.IsValid() && t.to != r.addresses[t.arrival.Link] {
 			continue
 		}
-		if !w.enqueue(r, t.count, t.wire) || w.Loss > 0 && w.rng.Float64() < w.Loss {
+		fate := r.port.Offer(w.Now, w.port(r, t.bytes), t.bytes)
+		if !r.tally.port.count(t.count, fate) || w.Loss > 0 && w.rng.Float64() < w.Loss {
 			continue
 		}
 		t.receivers++
-		w.At(r.linkIn, func() { w.arrive(r, t) })
+		w.At(w.Now+fate.Delay(), func() { w.arrive(r, t) })
 	}
 	if t.receivers == 0 {
 		t.release()

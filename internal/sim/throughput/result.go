@@ -3,6 +3,8 @@ package throughput
 import (
 	"math"
 	"slices"
+
+	"stampede/internal/sim/netmodel"
 )
 
 // Result is what a run has delivered in the measured time, and what limits it.
@@ -70,8 +72,8 @@ func (r Run) result(o outcome, c *Costs) Result {
 		out.Repairs += t.retransmits
 		out.CPUMost = max(out.CPUMost, float64(t.busy)/float64(r.Measure))
 		if r.Link > 0 {
-			in := t.work[Receive].bytes + t.received*(headers+frame)
-			sent := t.work[Send].bytes + t.sent*(headers+frame)
+			in := t.work[Receive].bytes + t.received*netmodel.Overhead
+			sent := t.work[Send].bytes + t.sent*netmodel.Overhead
 			out.LinkMost = max(out.LinkMost, 8*float64(max(in, sent))/(r.Link*seconds))
 		}
 	}

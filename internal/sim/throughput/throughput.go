@@ -36,6 +36,7 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/protocol/core"
+	"stampede/internal/sim/netmodel"
 	"stampede/wire"
 )
 
@@ -91,7 +92,6 @@ const (
 	historyOfHost = 2 << 20     // bytes kept for retransmission for each host of a large cluster, as package evs has it by default
 	wireBytes     = 1 << 30     // bytes reserved for packets in transit; only the part in use takes physical memory
 	headers       = 20 + 8      // bytes of the IPv4 (RFC 791) and UDP (RFC 768) headers
-	frame         = 38          // bytes that Ethernet adds to a packet: preamble 8, header 14, checksum 4, gap 12 (IEEE 802.3)
 	linkDelay     = 5_000       // one-way delay in ns between two hosts: cables, switch and network cards
 	phaseTimeout  = 20_000 * ms // simulated ns allowed for forming a configuration, or for the last deliveries
 )
@@ -201,7 +201,8 @@ func (r Run) do(ctx context.Context, c *Costs, stopwatch func() int64, tick int6
 		w.beginSending(last, 64, 100)
 	}
 	if w.Bulk {
-		(&bulkFlow{to: last, window: 10}).send(w)
+		last.bulk = netmodel.Flow{Queue: &last.port, Line: w.port(last, netmodel.PacketBytes), RoundTrip: 2 * w.delay()}
+		last.bulk.Start(&w.Agenda, w.rng)
 	}
 	w.advance(ctx, w.Warmup, nil)
 	for _, h := range w.hosts {
@@ -216,6 +217,7 @@ func (r Run) do(ctx context.Context, c *Costs, stopwatch func() int64, tick int6
 		w.crashSequencer()
 		o.crash = new(w.form(ctx))
 	}
+	last.bulk.Stop()
 	w.drain(ctx)
 	return o, w.failure
 }

@@ -7,6 +7,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"stampede/internal/sim/netmodel"
 )
 
 // short is a run that takes little time to compute.
@@ -63,7 +65,7 @@ func TestASlowLinkIsTheLimit(t *testing.T) {
 	r := short(3, 1, 1350)
 	r.Link, r.Measure, r.Warmup = 100e6, 200*ms, 400*ms
 	res := do(t, r, RecordedCosts())
-	most := r.Link / 8 / (1472 + headers + frame) // full datagrams a second
+	most := r.Link / 8 / (1472 + netmodel.Overhead) // full datagrams a second
 	if res.Limit != "link" || res.Delivered > most*1.01 || res.Delivered < most*0.9 {
 		t.Errorf("%v messages/s over a link for %v: %+v", res.Delivered, most, res)
 	}

@@ -1,0 +1,100 @@
+package sim
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// This file has a rule of speed:
+//
+//	Some time after the conditions last changed, goodput and delay are near those of a world that began with these conditions.
+//
+// That world is the control. Near means at least two thirds of its goodput, and at most twice its median delay plus 5 ms.
+
+// settled measures for a time, and applies the rule: settled for 200ms
+type settled struct {
+	For time.Duration `after:"for" range:"1ms..1m"`
+}
+
+// speed is what the processors have delivered in some time.
+type speed struct {
+	goodput float64       // Mbit/s, averaged over the processors
+	delay   time.Duration // median of the messages whose senders do not flood
+}
+
+func (s speed) String() string {
+	return fmt.Sprintf("%.1f Mbit/s with a delay of %v", s.goodput, s.delay)
+}
+
+func (s speed) isNear(control speed) bool {
+	return s.goodput >= control.goodput*2/3 && s.delay <= 2*control.delay+time.Duration(usualDelay)
+}
+
+func (c settled) run(w *world) {
+	got := c.measure(w)
+	if w.failure != nil {
+		return
+	}
+	var want speed
+	script := w.script.control(w.line, func(control *world) {
+		want = c.measure(control)
+		control.stopped = true
+	})
+	w.control = cmp.Or(w.control, new(Runner))
+	failure := w.control.Run(script, Options{Context: w.options.Context}).Failure
+	w.coverage.Controls++
+	w.log("the processors deliver %v, and in the control %v", got, want)
+	if failure != nil {
+		w.failf(failure.Class, "in a world that begins with the present conditions, at %v: %s", failure.At, failure.Text)
+	} else if !got.isNear(want) {
+		w.failf("settled", "the processors deliver %v, but %v in a world that begins with the present conditions", got, want)
+	}
+}
+
+func (c settled) measure(w *world) speed {
+	var bits float64
+	var delays []time.Duration
+	end := w.Now + int64(c.For)
+	w.onDeliver.subscribe(func(d delivery) {
+		if m := d.message(); m != nil && w.Now <= end {
+			bits += 8 * float64(m.size)
+			if d.life.node.flood == nil {
+				delays = append(delays, time.Duration(w.Now-m.due))
+			}
+		}
+	})
+	w.advance(end)
+	s := speed{goodput: bits / 1e6 / c.For.Seconds() / float64(len(w.nodes))}
+	if len(delays) > 0 {
+		slices.Sort(delays)
+		s.delay = delays[len(delays)/2]
+	}
+	return s
+}
+
+// control returns a script that sets all conditions first, expects nothing, and runs last in place of a line.
+func (s *Script) control(line int, last action) *Script {
+	c := *s
+	c.Lines = slices.Clone(s.Lines[:line])
+	var conditions []command
+	for i := range c.Lines {
+		switch l := &c.Lines[i]; l.verb {
+		case "network", "path", "link", "port", "on", "cut", "restore", "heal", "starve", "buffer", "pause", "resume":
+			conditions = append(conditions, l.command)
+			l.command = nil
+		case "require", "expect", "steady", "timely":
+			l.command = nil
+		case "settled":
+			l.command = wait{l.command.(settled).For}
+		}
+	}
+	c.Lines[0].command = action(func(w *world) { // the first line is a comment or a declaration
+		for _, condition := range conditions {
+			condition.run(w)
+		}
+	})
+	c.Lines[line-1].command = last
+	return &c
+}

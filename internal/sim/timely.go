@@ -1,0 +1,104 @@
+package sim
+
+import (
+	"slices"
+	"time"
+
+	"stampede/internal/sim/netmodel"
+	"stampede/wire"
+)
+
+// This file has a rule of speed:
+//
+//	A steady load does not wait for a slow minority. The healthy members deliver 99 % of each other's messages
+//	within 5 ms, and all of them within 30 ms.
+//
+// A fault during a change of the configuration may cost a failure timeout more. The other limits of the promise concern
+// the load and the sequencer, so a script must keep to them: see generator.slowMinority.
+
+const (
+	usualDelay   = int64(5 * time.Millisecond)
+	longestDelay = int64(30 * time.Millisecond)
+)
+
+// timely applies the rule to the messages from now until converge: timely 1 2
+type timely struct {
+	Healthy []wire.ProcessorID
+	Plus    time.Duration `option:"plus"` // is added to both limits
+}
+
+// timeliness observes the rule.
+type timeliness struct {
+	*scene
+	healthy     []*node
+	since, plus int64
+	all, late   int // numbers of deliveries
+
+	changeBegan  int64 // time at which a healthy member began the present change of the configuration; 0 = there is none
+	lastFault    int64 // last time at which a processor stopped running, or one that ran had a datagram lost or delayed
+	excusedUntil int64 // end of the last change with a fault
+}
+
+func (c timely) run(w *world) {
+	t := &timeliness{scene: &w.scene, healthy: w.nodesOf(c.Healthy), since: w.Now, plus: int64(c.Plus)}
+	noteFault := func(*node) { t.lastFault = t.Now }
+	t.onPause.subscribe(noteFault)
+	t.onEnd.subscribe(noteFault)
+	t.onCarry.subscribe(t.noteCarried)
+	t.onEnter.subscribe(t.noteEntered)
+	t.onDeliver.subscribe(t.checkDelivery)
+	t.onFinish.subscribe(t.checkShare)
+}
+
+func (t *timeliness) noteCarried(j journey) {
+	if t.changeBegan == 0 && j.from.inChange && slices.Contains(t.healthy, j.from) {
+		t.changeBegan = t.Now
+	}
+	if j.Lost != netmodel.None && j.Lost != netmodel.OwnTraffic || j.Delay()-j.Own > usualDelay/10 {
+		t.lastFault = t.Now
+	}
+	if n := j.to; n.turn > 0 { // its last turn has ended
+		t.lastFault = max(t.lastFault, t.Now-(t.Now-n.slice)%n.turn)
+	}
+}
+
+// noteEntered ends a change when the last healthy member has.
+func (t *timeliness) noteEntered(e entering) {
+	if t.isChangeDisturbed() {
+		t.excusedUntil = t.Now
+	}
+	if !slices.ContainsFunc(t.healthy, func(n *node) bool { return n != e.node && n.inChange }) {
+		t.changeBegan = 0
+	}
+}
+
+// isChangeDisturbed reports whether a change is under way, and has met a fault. The members propose a configuration up to
+// two join intervals after they have heard each other.
+func (t *timeliness) isChangeDisturbed() bool {
+	return t.changeBegan != 0 && t.lastFault >= t.changeBegan-2*int64(t.longestIntervals().Join)
+}
+
+func (t *timeliness) checkDelivery(d delivery) {
+	m := d.message()
+	if m == nil || m.due < t.since || !slices.Contains(t.healthy, d.node) || !slices.Contains(t.healthy, d.life.node) {
+		return
+	}
+	delay := t.Now - m.due - t.plus
+	if m.due <= t.excusedUntil || t.isChangeDisturbed() {
+		delay -= t.timeout + longestDelay
+	}
+	t.all++
+	if delay > usualDelay {
+		t.late++
+	}
+	if delay > longestDelay {
+		t.failf("timely", "%v delivers message %d of %v after %v, although both are healthy", d.node, d.frame.Number, d.life.node, time.Duration(t.Now-m.due))
+	}
+}
+
+func (t *timeliness) checkShare(struct{}) {
+	t.coverage.TimedDeliveries += uint64(t.all)
+	if t.late > t.all/100 {
+		t.failf("timely", "%d of %d deliveries among healthy members take longer than %v", t.late, t.all, time.Duration(usualDelay+t.plus))
+	}
+}
