@@ -62,7 +62,8 @@ type loop struct {
 	poll      pollTimes
 
 	frames        frameProof
-	framesFinding string // what operators were last told of frames
+	framesFinding string   // what operators were last told of frames
+	fallbacks     []string // features of the socket that operators were told are not in effect
 
 	// soleOnHost is set if multicast needs no loopback copy: no other member runs on this host, and the
 	// interface is not loopback.

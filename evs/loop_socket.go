@@ -2,6 +2,7 @@ package evs
 
 import (
 	"fmt"
+	"slices"
 
 	"stampede/batch"
 	"stampede/sock"
@@ -48,7 +49,25 @@ func (l *loop) reportSocket() {
 		text := setting + " is not in effect"
 		l.log.warn(text, "what", d.What, "cause", d.Cause)
 		l.stats.setSocketProblem(d.What, fmt.Sprintf("%s: %v", text, d.Cause))
+		if !slices.Contains(l.fallbacks, d.What) {
+			l.fallbacks = append(l.fallbacks, d.What)
+		}
 	}
+	if i := slices.IndexFunc(l.fallbacks, l.hasRecovered); i >= 0 {
+		l.log.info(l.cfg.Socket.settingFor(l.fallbacks[i]) + " is in effect again")
+		l.stats.setSocketProblem(l.fallbacks[i], "")
+		l.fallbacks = slices.Delete(l.fallbacks, i, i+1)
+	}
+}
+
+// hasRecovered reports whether all links use the feature of a sock.Degradation again.
+func (l *loop) hasRecovered(feature string) bool {
+	for _, k := range l.links.infos() {
+		if inUse := feature == k.Kind.String() || feature == "gso" && k.GSO.Mode == sock.ModeOn; !inUse {
+			return false
+		}
+	}
+	return true
 }
 
 // settingFor returns the setting that asks for the feature of a sock.Degradation, or "" if none does.

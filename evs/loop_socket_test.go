@@ -1,8 +1,10 @@
 package evs_test
 
 import (
+	"errors"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -11,6 +13,7 @@ import (
 	"stampede/internal/sim/hub"
 	"stampede/internal/testkit/bubble"
 	"stampede/internal/testkit/testenv"
+	"stampede/sock"
 )
 
 // badCard is a network that loses what it would send as frames, or only the trains among that.
@@ -64,4 +67,44 @@ func TestAdviceNamesASocketThatIsNotInEffect(t *testing.T) {
 	cs := configs(t, 1, unicast)
 	cs[0].Socket.Kind = evs.SocketRing
 	awaitAdvice(t, open(t, cs)[0], `socket = "ring" is not in effect`)
+}
+
+// recoveringSocket reports once that it has given up GSO, and shows it in use when the test says so.
+type recoveringSocket struct {
+	*hub.Port
+	reported, recovered atomic.Bool
+}
+
+func (s *recoveringSocket) Degradations() []sock.Degradation {
+	if s.reported.Swap(true) {
+		return nil
+	}
+	return []sock.Degradation{{What: "gso", Cause: errors.New("refused")}}
+}
+
+func (s *recoveringSocket) Info() sock.Info {
+	i := s.Port.Info()
+	i.GSO.Mode = sock.ModeFallback
+	if s.recovered.Load() {
+		i.GSO.Mode = sock.ModeOn
+	}
+	return i
+}
+
+func TestAdviceEndsWhenTheSocketHasRecovered(t *testing.T) {
+	hasOwnNetwork(t)
+	bubble.Run(t, func(t *testing.T) {
+		cs := configs(t, 1, unicast)
+		socket := &recoveringSocket{Port: bubble.Port(t, cs[0].Bind)}
+		cs[0].Network = socket
+		cs[0].Socket.GSO = evs.SwitchOn
+		p := open(t, cs)[0]
+		for _, recovered := range []bool{false, true} {
+			socket.recovered.Store(recovered)
+			time.Sleep(5 * time.Second)
+			if advice := p.Stats().Advice; strings.Contains(advice, "not in effect") == recovered {
+				t.Errorf("recovered: %v, advice: %q", recovered, advice)
+			}
+		}
+	})
 }

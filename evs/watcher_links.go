@@ -95,7 +95,9 @@ func (w *watcher) checkLayout(states []LinkState) {
 		}
 	}
 	problem := l.arp.Seen()
-	if !slices.EqualFunc(now, l.links, func(a, b netif.Link) bool { return a.Local == b.Local && a.Device == b.Device }) {
+	same := slices.EqualFunc(now, l.links, func(a, b netif.Link) bool { return a.Local == b.Local && a.Device == b.Device })
+	due := time.Since(l.looked) >= layoutInterval
+	if !same || due && l.arp == nil { // the last attempt may have failed only for a moment
 		l.arp.Close()
 		if l.arp = nil; netif.SharesARP(now) {
 			var err error
@@ -108,7 +110,7 @@ func (w *watcher) checkLayout(states []LinkState) {
 		l.arpNamed = true
 		w.log.warn("if two links are in one switch, one pulled cable can end both", "cause", problem, "advice", netif.SeparateARP)
 	}
-	if reflect.DeepEqual(now, l.links) && time.Since(l.looked) < layoutInterval {
+	if reflect.DeepEqual(now, l.links) && !due {
 		return
 	}
 	before := l.warnings

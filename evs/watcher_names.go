@@ -120,7 +120,10 @@ func (w *watcher) hasWrongInterface(ctx context.Context, c *Config) (wrong bool)
 	if err != nil {
 		return false // checkHost reports it
 	}
-	own := netif.Addresses(ifi)
+	own, err := netif.Addresses(ifi)
+	if err != nil {
+		return false
+	}
 	for _, a := range peers[:min(len(peers), maxSeeds)] {
 		conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(a)) // sends nothing
 		if err != nil {

@@ -83,12 +83,12 @@ func (z *zones) name(index uint32) string {
 			return z.known[i].name
 		}
 	}
-	name := strconv.FormatUint(uint64(index), 10)
-	if answer, ok := askInterface(unix.SIOCGIFNAME, "", index); ok {
-		name = answer.Name()
+	answer, ok := askInterface(unix.SIOCGIFNAME, "", index)
+	if !ok {
+		return strconv.FormatUint(uint64(index), 10) // not stored, because the next call may succeed
 	}
-	z.add(index, name)
-	return name
+	z.add(index, answer.Name())
+	return answer.Name()
 }
 
 // index returns the index of the interface in ip's zone, or 0 if ip has none.
@@ -107,6 +107,8 @@ func (z *zones) index(ip netip.Addr) uint32 {
 		index = uint32(n)
 	} else if answer, ok := askInterface(unix.SIOCGIFINDEX, name, 0); ok {
 		index = answer.Uint32()
+	} else {
+		return 0 // not stored, because the next call may succeed
 	}
 	z.add(index, name)
 	return index

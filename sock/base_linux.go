@@ -18,6 +18,7 @@ type base struct {
 	plan   *plan
 	status *status
 	zones  zones
+	gso    fallback // from trains to single datagrams
 }
 
 func (b *base) set(fd, level, option, value int, name string) error {

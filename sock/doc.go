@@ -145,6 +145,9 @@
 //	a datagram that exceeds the interface's MTU Send drops it
 //	the zero address without a group or peers   Send drops the datagram
 //
+// If trains or a packet socket stop working after Open, they are tried again every five seconds, and Info shows
+// when they are back. Open fails if a seccomp filter refuses a system call that sends or receives.
+//
 // A dropped datagram is lost, as any datagram in a network can be. The socket cannot tell whether a device
 // loses its frames. A protocol with answers can, and then sets SendBatch.PreferUDP.
 //

@@ -185,8 +185,8 @@ type status struct {
 	published    atomic.Pointer[Info] // latest snapshot of the socket's Info, which other goroutines read without a lock
 	stats        Stats
 	degradations []Degradation
-	loopedBack   uint64      // own multicast packets that the kernel has offered to the group's socket
-	addressLost  atomic.Bool // whether the last check has found that the host lacks the socket's address
+	loopedBack   uint64 // own multicast packets that the kernel has offered to the group's socket
+	host         hostState
 }
 
 // publish makes changes of info visible to other goroutines.

@@ -20,10 +20,10 @@ func interfaceByName(s string) (*net.Interface, error) {
 		return interfaceByAddress(a)
 	}
 	ifi, err := netif.ByName(s)
-	if err != nil {
+	if err != nil && !netif.Unanswered(err) {
 		return nil, errors.New("there is no interface " + s)
 	}
-	return ifi, nil
+	return ifi, err
 }
 
 // interfaceByAddress returns the interface with the address a. Of several, it prefers one that works.
@@ -38,7 +38,10 @@ func interfaceByAddress(a netip.Addr) (*net.Interface, error) {
 		if a.Zone() != "" && a.Zone() != all[i].Name {
 			continue
 		}
-		if has(&all[i], a) {
+		switch found, err := has(&all[i], a); {
+		case err != nil:
+			return nil, err
+		case found:
 			return &all[i], nil
 		}
 	}
@@ -53,7 +56,10 @@ func addressOf(ifi *net.Interface, v6, linkLocal bool, to netip.AddrPort) (best 
 	if to.IsValid() {
 		usual, _ = localAddressTo(to)
 	}
-	all := netif.Addresses(ifi)
+	all, err := netif.Addresses(ifi)
+	if err != nil {
+		return best, err
+	}
 	hasNetwork := slices.ContainsFunc(all, func(own netif.Address) bool { return own.Addr().Is4() && !own.IsSingleIP() })
 	most := -1
 	for _, own := range all {
@@ -108,11 +114,12 @@ func (p *plan) onlyInterface() (*net.Interface, error) {
 	return nil, fmt.Errorf("%d interfaces could be used (%s), not one: set interface, or set bind to the address of an interface", len(all), names)
 }
 
-func prefixes(ifi *net.Interface) (all []netip.Prefix) {
-	for _, own := range netif.Addresses(ifi) {
+func prefixes(ifi *net.Interface) (all []netip.Prefix, err error) {
+	addresses, err := netif.Addresses(ifi)
+	for _, own := range addresses {
 		all = append(all, own.Prefix)
 	}
-	return all
+	return all, err
 }
 
 // localAddressTo returns this host's address on the route to the address to. It

@@ -16,12 +16,16 @@ func checkReversePath(ifi *net.Interface, own netip.Addr, others []netip.Addr) e
 	if !own.Is4() || ifi.Flags&net.FlagLoopback != 0 || netif.Setting(ifi.Name, "rp_filter") != "1" {
 		return nil
 	}
-	if slices.Contains(prefixes(ifi), netip.PrefixFrom(own, own.BitLen())) {
+	networks, err := prefixes(ifi)
+	if err != nil {
+		return err
+	}
+	if slices.Contains(networks, netip.PrefixFrom(own, own.BitLen())) {
 		return nil // an address without a network, as on a dummy interface, is reached through any interface
 	}
 	who := "other processors"
 	if len(others) == 0 {
-		for _, p := range prefixes(ifi) {
+		for _, p := range networks {
 			if p.Addr() == own {
 				who = "hosts in " + p.Masked().String()
 				for a, n := p.Masked().Addr().Next(), 0; n < 8 && p.Contains(a); a, n = a.Next(), n+1 {

@@ -2,6 +2,7 @@ package sock
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"syscall"
 	"time"
@@ -51,6 +52,25 @@ const (
 // Calls that cannot block use RawSyscall, so that the Go runtime does not run
 // another goroutine in place of the loop during a long send.
 type system struct{}
+
+// checkCalls returns an error if a seccomp filter refuses a system call that sends or receives. Later its EPERM
+// could not be told from that of a firewall.
+func checkCalls() error {
+	for _, call := range []struct {
+		name   string
+		number uintptr
+	}{
+		{"sendmmsg", unix.SYS_SENDMMSG}, {"sendmsg", unix.SYS_SENDMSG}, {"sendto", unix.SYS_SENDTO},
+		{"recvmmsg", unix.SYS_RECVMMSG}, {"recvmsg", unix.SYS_RECVMSG},
+	} {
+		const noDescriptor = ^uintptr(0) // a call that is allowed fails with EBADF
+		switch _, _, errno := unix.RawSyscall6(call.number, noDescriptor, 0, 0, 0, 0, 0); errno {
+		case unix.EPERM, unix.EACCES, unix.ENOSYS:
+			return fmt.Errorf("%w: allow this system call in the seccomp profile or in SystemCallFilter", os.NewSyscallError(call.name, errno))
+		}
+	}
+	return nil
+}
 
 func (system) sendmmsg(fd int, msgs []unix.Mmsghdr) (int, syscall.Errno) {
 	const flags = unix.MSG_DONTWAIT | unix.MSG_NOSIGNAL

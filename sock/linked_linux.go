@@ -74,10 +74,11 @@ func (l *linkedSocket) send(b *batch.SendBatch) error {
 		if used == 1<<i {
 			l.dataLink = i
 		}
+		before := s.status.published.Load()
 		if err := s.send(b); err != nil {
 			return err
 		}
-		if len(s.status.degradations) > 0 {
+		if len(s.status.degradations) > 0 || s.status.published.Load() != before {
 			l.publish()
 		}
 	}
@@ -183,18 +184,24 @@ func (l *linkedSocket) setPeers(peers []netip.AddrPort) {
 	}
 }
 
-// findRoutes fills l.routes for these peers.
+// findRoutes fills l.routes for these peers. If no link leads to one of them, the next check asks again.
 func (l *linkedSocket) findRoutes(peers []netip.AddrPort) {
 	links, routes := l.copyOfLinks(), map[linkRoute]bool{}
+	incomplete := false
 	for _, to := range peers {
+		var asked, found bool
 		linkTo(links, to.Addr().Unmap(), func(r linkRoute) bool {
 			routes[r] = r.fitsLink()
+			asked = true
+			found = found || routes[r]
 			return routes[r]
 		})
+		incomplete = incomplete || asked && !found
 	}
 	l.guard.mu.Lock()
 	defer l.guard.mu.Unlock()
 	l.routes = routes
+	l.staleRoutes = l.staleRoutes || incomplete
 }
 
 func (l *linkedSocket) copyOfLinks() []link {

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"stampede/internal/kernel/netif"
 )
 
 // This file opens and closes the links of a linkedSocket.
@@ -124,6 +126,10 @@ func (k *link) open(on kernel) {
 	if err == nil && p.ifAddr.IsLinkLocalUnicast() && k.local.IsValid() && !k.local.Addr().IsLinkLocalUnicast() {
 		err = invalid("Interface", "%s has only a link-local address", p.ifi.Name) // it comes first when an interface starts
 	}
+	var addresses []netip.Prefix
+	if err == nil {
+		addresses, err = prefixes(p.ifi)
+	}
 	var s *Socket
 	if err == nil {
 		if p.Bind.Port() == 0 { // a reopened link keeps its port, which the other hosts know
@@ -133,7 +139,7 @@ func (k *link) open(on kernel) {
 		s, err = openNativeOn(on, p)
 	}
 	if k.err = err; err == nil {
-		k.setSocket(s, p, prefixes(p.ifi))
+		k.setSocket(s, p, addresses)
 		k.err = s.CheckHost()
 	}
 }
@@ -188,9 +194,9 @@ func (k *link) check(only bool) {
 	s := k.socket
 	s.route.fixed = k.config.Bind.Addr() == k.local.Addr()
 	usable, err := s.checkHost()
-	if k.err = err; !usable && s.route.fixed && s.info().isRouted() {
+	if k.err = err; !usable && s.route.fixed && s.isRouted() {
 		_, lost := interfaceByAddress(k.local.Addr())
-		usable = only || lost == nil
+		usable = only || lost == nil || netif.Unanswered(lost)
 	}
 	if !usable {
 		k.socket = nil

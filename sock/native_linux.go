@@ -1,6 +1,7 @@
 package sock
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -57,7 +58,7 @@ func (s *nativeSocket) open() (err error) {
 		Kind: Native, Kernel: s.kernel.release(), Group: p.Group, Multicast: p.multicast(),
 		Interface: p.ifi.Name, InterfaceIndex: p.ifi.Index, Loopback: p.loopback, DatagramBytes: p.DatagramBytes, Wait: p.Wait,
 	}
-	for _, step := range []func() error{s.chooseTrains, s.openDrops, s.openUnicast, s.openPath, s.openGroup, s.openArena, s.assemble} {
+	for _, step := range []func() error{checkCalls, s.chooseTrains, s.openDrops, s.openUnicast, s.openPath, s.openGroup, s.openArena, s.assemble} {
 		if err = step(); err != nil {
 			return err
 		}
@@ -155,9 +156,13 @@ func (s *nativeSocket) openPath() error {
 	}
 	if err := fast.open(); err != nil {
 		fast.close()
+		if s.plan.linked && (errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE)) {
+			return err // the next check opens the link again, whereas a fallback would last
+		}
 		s.status.degrade(s.plan.Kind.String(), err)
 	} else {
 		s.path, s.status.info.Kind = fast, s.plan.Kind
+		s.status.host.isBound = socket.isBound
 	}
 	return nil
 }

@@ -3,7 +3,7 @@ package sock
 import "stampede/internal/kernel/packet"
 
 // path is what the kinds of a nativeSocket do differently. openPath chooses a udpPath, a rawPath or a ringPath.
-// Outside the paths, the kind matters to packetSocket.obstacle, openArena, pollInWait and Info.isRouted.
+// Outside the paths, the kind matters to packetSocket.obstacle, openArena, pollInWait and Socket.isRouted.
 //
 // Sets of sources are bit masks, in which bit i stands for receiver.sources[i].
 type path interface {

@@ -107,6 +107,14 @@ func (s *packetSocket) bind(protocol uint16, program []bpf.RawInstruction) error
 	return os.NewSyscallError("bind", unix.Bind(s.fd, &unix.SockaddrLinklayer{Protocol: protocol, Ifindex: s.plan.ifi.Index}))
 }
 
+// isBound reports whether the socket has an interface. The kernel unbinds it when that leaves the network namespace.
+// In doubt it reports true.
+func (s *packetSocket) isBound() bool {
+	name, _ := unix.Getsockname(s.fd)
+	link, ok := name.(*unix.SockaddrLinklayer)
+	return !ok || link.Ifindex > 0
+}
+
 // attach gives a sender a new packetSender, and returns that.
 func (s *packetSocket) attach(to *sender) *packetSender {
 	to.packet, s.status.info.Kind = newPacketSender(s.base, s.fd), s.plan.Kind
@@ -127,7 +135,7 @@ func (s *packetSocket) checkArrivals(r *receiver) (changed bool) {
 	}
 	if s.seen = now; s.deaf || now.frames != before.frames {
 		s.bypasses = 0
-	} else if now.all == before.all && now.filtered > before.filtered {
+	} else if now.all == before.all && now.filtered > before.filtered && s.isBound() {
 		if n, errno := s.kernel.poll(poll.Set(descriptors(r.sources)), 0); n == 0 && errno == 0 { // so no buffer is full
 			s.bypasses++
 		}
@@ -136,7 +144,8 @@ func (s *packetSocket) checkArrivals(r *receiver) (changed bool) {
 		return false
 	}
 	s.deaf = true
-	s.sender.useUDP(fmt.Errorf("datagrams arrive at %s, but its driver does not show them to packet sockets", s.plan.ifi.Name))
+	s.sender.packet = nil
+	s.reportUDP(fmt.Errorf("datagrams arrive at %s, but its driver does not show them to packet sockets", s.plan.ifi.Name))
 	return true
 }
 

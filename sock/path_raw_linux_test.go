@@ -342,6 +342,16 @@ func TestRawFallsBackWhileSending(t *testing.T) {
 	}
 	mustSend(t, raw, batchOf(everyone, datagrams...))
 	expectFrom(t, native, raw.Local(), datagrams, 0, 1)
+
+	for _, want := range []Kind{Native, Raw} { // the first retry fails, too
+		raw.impl.(*nativeSocket).sender.packet.fallback.retryAt = time.Unix(1, 0)
+		mustSend(t, raw, out)
+		expectFrom(t, native, raw.Local(), datagrams, 0, 1)
+		if d := raw.Degradations(); raw.Info().Kind != want || d != nil {
+			t.Errorf("after a retry the kind is %v, want %v; degradations %v", raw.Info().Kind, want, d)
+		}
+		k.onSend = nil
+	}
 }
 
 func TestRawReceivesUntilClose(t *testing.T) {

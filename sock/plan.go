@@ -153,7 +153,11 @@ func choosePeer(peers []netip.AddrPort) netip.AddrPort {
 			continue
 		}
 		ifi, err := interfaceByAddress(from)
-		if err == nil && ifi.Index != listed.Index && slices.ContainsFunc(prefixes(ifi), func(n netip.Prefix) bool { return n.Contains(to.Addr()) }) {
+		if err != nil || ifi.Index == listed.Index {
+			break
+		}
+		networks, _ := prefixes(ifi)
+		if slices.ContainsFunc(networks, func(n netip.Prefix) bool { return n.Contains(to.Addr()) }) {
 			return to
 		}
 		break

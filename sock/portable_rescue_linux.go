@@ -13,9 +13,10 @@ import (
 // send buffer. It watches that buffer. Once absent hosts have filled it, the sender of a Native
 // socket takes over. It also does for a destination with a zone.
 type rescue struct {
-	sender *sender
-	room   int  // bytes that may be sent before the free space in the kernel's send buffer is queried again
-	active bool // whether the Linux sender has taken over from package net
+	sender  *sender
+	room    int  // bytes that may be sent before the free space in the kernel's send buffer is queried again
+	active  bool // whether the Linux sender has taken over from package net
+	allowed bool // whether this process may make the system calls of the Linux sender
 }
 
 // start must be called after conn was bound.
@@ -24,6 +25,7 @@ func (r *rescue) start(conn *net.UDPConn, p *plan, st *status) error {
 	if err != nil {
 		return err
 	}
+	r.allowed = checkCalls() == nil
 	return raw.Control(func(fd uintptr) { // fd is valid until stop
 		sharePort(int(fd), false)
 		r.sender = newSender(&base{kernel: system{}, plan: p, status: st}, int(fd))
@@ -35,6 +37,9 @@ func (*rescue) prepare(fd uintptr) { reservePort(int(fd)) }
 
 // takes reports whether a datagram of n bytes, and all later ones, must be given to send.
 func (r *rescue) takes(to netip.AddrPort, n int) bool {
+	if !r.allowed {
+		return false
+	}
 	// Package net asks netlink for the index of a zone, once a minute.
 	if r.active = r.active || to.Addr().Zone() != ""; r.active {
 		return true

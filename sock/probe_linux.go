@@ -125,8 +125,8 @@ func (p *probe) exchange(datagramBytes, count int) (charge int, err error) {
 	if err := p.sender.send(&b); err != nil {
 		return 0, err
 	}
-	if len(p.status.degradations) > 0 {
-		return 0, p.status.degradations[0].Cause
+	if err := p.sender.udp.vector.refusal; err != nil {
+		return 0, err
 	}
 	var in [reserveChunks]batch.Received
 	for rest := payload; len(rest) > 0; {

@@ -2,7 +2,6 @@ package sock
 
 import (
 	"net/netip"
-	"os"
 
 	"stampede/batch"
 )
@@ -19,7 +18,12 @@ func newSender(b *base, fd int) *sender { return &sender{base: b, udp: newUDPSen
 
 // send sends all trains of b with as few system calls as possible.
 func (s *sender) send(b *batch.SendBatch) (err error) {
-	if s.frames = nil; s.packet != nil && (!b.PreferUDP || s.udp.groupDenied) && s.packet.carries(b) {
+	s.gso.update()
+	if s.packet != nil {
+		s.packet.fallback.update()
+	}
+	s.frames = nil
+	if s.packet != nil && (!b.PreferUDP || s.udp.isGroupDenied()) && s.packet.carries(b) {
 		s.frames = s.packet
 		if s.frames.begin(b); s.sendLone(b) {
 			return nil
@@ -37,9 +41,10 @@ func (s *sender) send(b *batch.SendBatch) (err error) {
 		}
 		if p.vector.begin(nil); err == nil && len(p.vector.unsent) > 0 {
 			s.udp.setTTL(s.status.info.TTL)
-			s.useUDP(os.NewSyscallError("sendmmsg", p.vector.failure))
+			p.noteRefusedFrames()
 			err = udp.addAgain(p.vector.unsent)
 		}
+		p.vector.unsent = nil
 	}
 	if err == nil {
 		err = udp.flush()
@@ -63,14 +68,6 @@ func (s *sender) sendLone(b *batch.SendBatch) bool {
 	d := ds.find(s.udp.peers[0])
 	ds.noteSize(d, t.Bytes)
 	return s.frames.reaches(d, ds) && !d.unresolved && s.frames.sendShort(d, b.Iov(t), t.Bytes)
-}
-
-// useUDP gives up sending through the packet socket.
-func (s *sender) useUDP(cause error) {
-	s.packet = nil
-	s.status.info.Kind = Native
-	s.status.degrade(s.plan.Kind.String(), cause)
-	s.status.publish()
 }
 
 // addForAll adds t once for each destination. noLoopback is the field of its batch.

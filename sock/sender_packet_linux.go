@@ -18,6 +18,10 @@ type packetSender struct {
 	fd     int
 	trains bool // whether the kernel takes trains from the socket
 
+	fallback     fallback // from frames to UDP
+	trainRefused bool     // whether the fallback began with a train
+	checks       uint32   // value of hostState.checks when a Raw socket last read the interface's MAC address and MTU
+
 	mac          [6]byte
 	template     packet.Head                 // head of the packets to the group
 	heads        [maxSendPackets]packet.Head // by packet
@@ -62,13 +66,19 @@ func newPacketSender(b *base, fd int) *packetSender {
 // carries reports whether frames may be used for b. A batch goes one way as a whole, so that it stays in order.
 func (s *packetSender) carries(b *batch.SendBatch) bool {
 	isTrain := func(t batch.Train) bool { return t.Count > 1 }
-	return !s.status.addressLost.Load() && (s.trains || s.status.info.GSO.Mode != ModeOn || !slices.ContainsFunc(b.Trains, isTrain))
+	return !s.fallback.isActive() && !s.status.host.addressLost.Load() &&
+		(s.trains || !s.sendsTrains() || !slices.ContainsFunc(b.Trains, isTrain))
 }
 
 // begin starts a Send. It applies the changes of the kernel's tables.
 func (s *packetSender) begin(b *batch.SendBatch) {
 	s.vector.begin(b)
-	if s.sends++; s.tables == nil {
+	s.sends++
+	if s.tables == nil {
+		if checks := s.status.host.checks.Load(); checks != s.checks {
+			s.checks = checks
+			s.readInterface()
+		}
 		return
 	}
 	if s.updateTables(); s.routeVersion == s.tables.RouteVersion {
@@ -76,8 +86,14 @@ func (s *packetSender) begin(b *batch.SendBatch) {
 	}
 	s.routeVersion = s.tables.RouteVersion
 	s.tables.Version++ // the heads of all destinations contain mac, so reaches must make them again
-	if name, _ := unix.Getsockname(s.fd); name != nil {
-		s.mac = [6]byte(name.(*unix.SockaddrLinklayer).Addr[:])
+	s.readInterface()
+}
+
+// readInterface reads the interface's MAC address and MTU. Neither call takes the RTNL lock.
+func (s *packetSender) readInterface() {
+	name, _ := unix.Getsockname(s.fd)
+	if link, ok := name.(*unix.SockaddrLinklayer); ok && int(link.Halen) == len(s.mac) {
+		s.mac = [6]byte(link.Addr[:])
 		s.template.SetSource(s.mac)
 	}
 	if request, err := unix.NewIfreq(s.plan.ifi.Name); err == nil && unix.IoctlIfreq(s.fd, unix.SIOCGIFMTU, request) == nil {
@@ -133,7 +149,7 @@ func (s *packetSender) address(i int, _ *unix.Msghdr, o outgoing, parts [][]byte
 
 // sendShort tries once to send a datagram to d without the vector, and reports whether it has. That ends the Send.
 func (s *packetSender) sendShort(d *destination, parts [][]byte, bytes int) bool {
-	if packet.HeadBytes+bytes > len(s.whole) || d.framing.refused {
+	if packet.HeadBytes+bytes > len(s.whole) || d.framing.refused || s.fallback.trying {
 		return false
 	}
 	frame := append(s.whole[:0], d.framing.head[:]...)
@@ -182,6 +198,7 @@ func (s *packetSender) handleError(_ int, errno syscall.Errno, o outgoing, tries
 func (s *packetSender) count(packets []outgoing) {
 	for _, o := range packets {
 		*s.refused(o) = false
+		s.noteSentFrame(o)
 	}
 }
 

@@ -25,10 +25,10 @@ type udpSender struct {
 	vector *sendVector
 	fd     int
 
-	group       address // socket address of the multicast group; its size is 0 without multicast
-	loopback    bool    // whether the kernel now loops sent multicast datagrams back to this host (IP_MULTICAST_LOOP)
-	ttl         int     // present time to live of multicast datagrams
-	groupDenied bool    // whether a firewall of this host has refused a datagram to the group
+	group       address   // socket address of the multicast group; its size is 0 without multicast
+	loopback    bool      // whether the kernel now loops sent multicast datagrams back to this host (IP_MULTICAST_LOOP)
+	ttl         int       // present time to live of multicast datagrams
+	groupDenied time.Time // when a firewall of this host refused the last datagram to the group; zero if it has passed
 	peers       []netip.AddrPort
 	peerNames   []address
 	names       [maxSendPackets]address        // by packet
@@ -92,7 +92,7 @@ func (s *udpSender) nextRun(packets []outgoing) (fd, n int) {
 func (s *udpSender) handleError(fd int, errno syscall.Errno, o outgoing, tries int) action {
 	switch {
 	case errno == unix.EPERM && o.peer == toGroup:
-		s.groupDenied = true
+		s.groupDenied = time.Now()
 	case errno != unix.EAGAIN:
 	case tries < maxReplacements && s.replaceIfClogged(fd, true): // the limit ends the loop if new sockets are full, too
 		return retry
@@ -105,7 +105,12 @@ func (s *udpSender) handleError(fd int, errno syscall.Errno, o outgoing, tries i
 
 func (s *udpSender) count(packets []outgoing) {
 	for _, o := range packets {
-		s.groupDenied = s.groupDenied && o.peer != toGroup
+		if o.peer == toGroup {
+			s.groupDenied = time.Time{}
+		}
+		if o.isTrain() {
+			s.vector.noteSentTrain()
+		}
 		if o.to != nil {
 			o.to.used = true
 		}
@@ -119,6 +124,11 @@ func (s *udpSender) count(packets []outgoing) {
 			}
 		}
 	}
+}
+
+// isGroupDenied reports whether the firewall is likely to refuse datagrams to the group. A try loses a batch, so it is rare.
+func (s *udpSender) isGroupDenied() bool {
+	return !s.groupDenied.IsZero() && time.Since(s.groupDenied) < time.Minute
 }
 
 func (s *udpSender) setPeers(peers []netip.AddrPort) {

@@ -64,6 +64,9 @@ type sendVector struct {
 	unsent  []outgoing    // packets that were left because of the action giveUp; the owner must take them
 	failure syscall.Errno // cause of the last giveUp
 
+	refusals int   // trains that the kernel has refused as such since it last took one
+	refusal  error // cause of the last refusal
+
 	waited     time.Duration // time that Send has waited for the kernel to accept the current packet; see isStuck
 	stuckUntil time.Time     // time until which Send drops what the kernel refuses on this stalled link, instead of waiting
 
@@ -101,7 +104,7 @@ func (v *sendVector) addTrain(o outgoing) error {
 	t, i := o.train, &v.status.info
 	uniform := t.Count > 1 && t.Bytes == t.Count*t.SegmentBytes
 	o.runt = i.Runt && uniform
-	if t.Count == 1 || i.GSO.Mode == ModeOn && t.Count <= i.MaxSegments && t.Bytes <= i.MaxTrainBytes &&
+	if t.Count == 1 || v.sendsTrains() && t.Count <= i.MaxSegments && t.Bytes <= i.MaxTrainBytes &&
 		!(uniform && i.SplitEqual) && !(o.runt && t.SegmentBytes <= batch.RuntBytes) && t.SegmentBytes <= v.maxSegment {
 		o.datagram = wholeTrain
 		return v.add(o)
@@ -421,22 +424,21 @@ func (v *sendVector) poll(fd int, d time.Duration) (ready int, errno syscall.Err
 }
 
 // sendSplit sends the datagrams of the train in packet done one by one, and
-// adds the packets after it again. If this succeeds and no datagram was too
-// large, the kernel has refused the train as such, and the socket stops using
-// trains.
+// adds the packets after it again. If all datagrams are sent, the kernel has
+// refused the train as such.
 func (v *sendVector) sendSplit(done int, errno syscall.Errno) error {
 	rest := append(v.rest[:0], v.pending[done:v.n]...)
 	v.rest = nil // flush may call sendSplit again
 	v.reset()
 
 	c := &v.status.stats
-	sent, tooBig := c.SentDatagrams, c.DroppedTooBig
+	before := c.SentDatagrams
 	err := v.addSplit(rest[0])
 	if err == nil {
 		err = v.flush()
 	}
-	if c.SentDatagrams > sent && c.DroppedTooBig == tooBig {
-		v.disableGSO(errno)
+	if c.SentDatagrams-before == rest[0].datagrams() {
+		v.noteRefusedTrain(errno)
 	}
 	if err == nil {
 		err = v.addAgain(rest[1:])
@@ -444,18 +446,6 @@ func (v *sendVector) sendSplit(done int, errno syscall.Errno) error {
 	clear(rest)
 	v.rest = rest[:0]
 	return err
-}
-
-// disableGSO makes the socket send all datagrams one by one from now on.
-func (v *sendVector) disableGSO(errno syscall.Errno) {
-	i := &v.status.info
-	if i.GSO.Mode != ModeOn {
-		return
-	}
-	cause := os.NewSyscallError("sendmmsg with UDP_SEGMENT", errno)
-	i.GSO = State{ModeFallback, cause.Error()}
-	v.status.degrade("gso", cause)
-	v.status.publish()
 }
 
 func (o outgoing) unresolved() bool { return o.to != nil && o.to.unresolved }

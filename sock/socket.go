@@ -111,6 +111,10 @@ func openSocket(c Config) (*Socket, error) {
 	if err != nil {
 		return nil, err
 	}
+	isOwn, err := has(p.ifi, p.ifAddr)
+	if err != nil {
+		return nil, err
+	}
 	open := openNative
 	if c.Kind == Portable {
 		open = openPortable
@@ -119,7 +123,7 @@ func openSocket(c Config) (*Socket, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.route = &route{addressElsewhere: !has(p.ifi, p.ifAddr)}
+	s.route = &route{addressElsewhere: !isOwn}
 	for _, a := range c.Peers {
 		s.route.others = append(s.route.others, a.Addr().Unmap())
 	}

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"stampede/internal/kernel/netif"
 )
@@ -20,8 +21,8 @@ import (
 //
 // Unicast works again by itself, because the socket is bound to the address. Multicast does
 // not: the kernel has ended the membership of the group, and sends to the interface 2, which
-// does not exist any more. Rejoin repairs this. If the address is another one, only a new
-// socket helps.
+// does not exist any more. Rejoin repairs this. It is also needed if a card has left the network namespace
+// and has returned with its old index. If the address is another one, only a new socket helps.
 
 var (
 	// ErrRejoin means that the interface was deleted and made again, or that another one has
@@ -36,6 +37,8 @@ var (
 // one that wraps ErrRejoin or ErrReopen, or another one while the interface is down, or has no carrier or no
 // address, or if the kernel drops all that others send to it. It takes some 100 µs.
 // From a call that misses the address until one that finds it, a Raw or Ring socket sends no more than a Native one can.
+// A Raw socket learns of a new Ethernet address or MTU from these calls. If the kernel cannot be asked, for example
+// for lack of a free descriptor, CheckHost repeats its last result.
 //
 // If CheckLinks looks after the links, it returns nil if one of them worked at the last call of CheckLinks.
 func (s *Socket) CheckHost() error {
@@ -53,15 +56,49 @@ func (s *Socket) CheckHost() error {
 	return err
 }
 
+// hostState is what the checks of the host, which run beside the loop, share with the rest of a socket.
+type hostState struct {
+	last        atomic.Pointer[hostResult] // nil before the first check, and after Rejoin
+	addressLost atomic.Bool                // whether the last check has found that the host lacks the socket's address
+	checks      atomic.Uint32              // number of checks that the kernel has answered
+	isBound     func() bool                // reports whether the packet socket has an interface; nil if there is no such socket
+}
+
+// hostResult has the results of checkHost.
+type hostResult struct {
+	usable bool
+	err    error
+}
+
+func (s *Socket) host() *hostState { return &s.current.Load().status.host }
+
 // checkHost is CheckHost for one link. usable reports whether the socket's interface is up, and
 // has the same address as before, and the same index if that matters.
 func (s *Socket) checkHost() (usable bool, err error) {
+	h := s.host()
+	usable, err = s.inspectHost()
+	if !netif.Unanswered(err) {
+		h.last.Store(&hostResult{usable, err})
+		h.checks.Add(1)
+	}
+	last := cmp.Or(h.last.Load(), &hostResult{usable: true})
+	return last.usable, last.err
+}
+
+// inspectHost is checkHost, but it also fails if the kernel cannot be asked.
+func (s *Socket) inspectHost() (usable bool, err error) {
 	i := s.Info()
 	ifi, err := s.presentInterface(&i)
-	s.current.Load().status.addressLost.Store(err != nil)
-	if err == nil && i.isRouted() && !s.route.addressElsewhere && (s.route.linked || ifi.Index == i.InterfaceIndex) {
+	if netif.Unanswered(err) {
+		return false, err
+	}
+	s.host().addressLost.Store(err != nil)
+	if err == nil && s.isRouted() && !s.route.addressElsewhere && (s.route.linked || ifi.Index == i.InterfaceIndex) {
 		if ifi.Flags&working != working { // in a mesh, several interfaces have the address
-			holder, _ := interfaceByAddress(i.Local.Addr())
+			holder, err := interfaceByAddress(i.Local.Addr())
+			if netif.Unanswered(err) {
+				return false, err
+			}
 			ifi = cmp.Or(holder, ifi)
 		}
 		if ifi.Flags&working == working && (s.route.linked || ifi.Index != i.InterfaceIndex) {
@@ -75,6 +112,8 @@ func (s *Socket) checkHost() (usable bool, err error) {
 		return false, fmt.Errorf("the interface %s is down: ip link set %[1]s up", ifi.Name)
 	case ifi.Flags&net.FlagRunning == 0:
 		return ifi.Index == i.InterfaceIndex, fmt.Errorf("the interface %s has no link: look at the cable and the port of the switch", ifi.Name)
+	case ifi.Index == i.InterfaceIndex && s.isDetached():
+		return false, fmt.Errorf("the interface %s was removed and has returned: %w", ifi.Name, ErrRejoin)
 	case ifi.Index == i.InterfaceIndex:
 		return true, checkReversePath(ifi, i.Local.Addr(), s.route.others)
 	case i.Local.Addr().IsLinkLocalUnicast(): // the socket is bound to the index, too
@@ -84,8 +123,18 @@ func (s *Socket) checkHost() (usable bool, err error) {
 }
 
 // isRouted reports whether a socket depends only on its address, and not on an interface.
-func (i *Info) isRouted() bool {
-	return !i.Multicast && i.Kind != Ring && i.Local.Addr().Zone() == ""
+func (s *Socket) isRouted() bool {
+	i := s.info()
+	return !i.Multicast && s.host().isBound == nil && i.Local.Addr().Zone() == ""
+}
+
+// isDetached reports whether the kernel has unbound the packet socket, or has ended the membership of the group.
+func (s *Socket) isDetached() bool {
+	if isBound := s.host().isBound; isBound != nil && !isBound() {
+		return true
+	}
+	i := s.info()
+	return i.Multicast && !i.Loopback && !s.guard.closed.Load() && netif.LacksGroup(i.InterfaceIndex, i.Group.Addr())
 }
 
 // Rejoin makes the socket a member of the group on the interface that has its address now. After
@@ -114,6 +163,7 @@ func (s *Socket) Rejoin() error {
 	if err = s.impl.rejoin(ifi); err == nil {
 		s.status.info.Interface, s.status.info.InterfaceIndex = ifi.Name, ifi.Index
 		s.status.publish()
+		s.status.host.last.Store(nil)
 	}
 	return err
 }
@@ -122,11 +172,18 @@ func (s *Socket) Rejoin() error {
 func (s *Socket) presentInterface(i *Info) (*net.Interface, error) {
 	own := i.Local.Addr()
 	named, gone := netif.ByName(i.Interface)
-	if gone == nil && has(named, own) {
-		return named, nil // almost always
+	if netif.Unanswered(gone) {
+		return nil, gone
+	}
+	if gone == nil {
+		if found, err := has(named, own); found || err != nil {
+			return named, err // almost always
+		}
 	}
 	holder, lost := interfaceByAddress(own)
 	switch {
+	case netif.Unanswered(lost):
+		return nil, lost
 	case lost == nil && !s.route.addressElsewhere:
 		return holder, nil
 	case gone != nil:
@@ -143,7 +200,10 @@ func (s *Socket) presentInterface(i *Info) (*net.Interface, error) {
 
 // has reports whether an interface has an address. The loopback interface has all addresses
 // of its networks, for example 127.0.0.2.
-func has(ifi *net.Interface, a netip.Addr) bool { return hasAmong(prefixes(ifi), ifi, a) }
+func has(ifi *net.Interface, a netip.Addr) (bool, error) {
+	addresses, err := prefixes(ifi)
+	return hasAmong(addresses, ifi, a), err
+}
 
 // hasAmong is has for an interface with the given addresses.
 func hasAmong(addresses []netip.Prefix, ifi *net.Interface, a netip.Addr) bool {

@@ -13,7 +13,11 @@ func (s *Socket) prepareLinks(c Config, configs []Config, from []int) (func() er
 		if n.pollsCard {
 			return nil, invalid("BusyPoll", "a socket that polls its network card cannot change its links: start it again")
 		}
-		own = prefixes(&net.Interface{Index: s.info().InterfaceIndex}) // here, because the loop must not wait for netlink
+		var err error
+		own, err = prefixes(&net.Interface{Index: s.info().InterfaceIndex}) // here, because the loop must not wait for netlink
+		if err != nil {
+			return nil, err
+		}
 	}
 	return func() error {
 		if err := s.makeLinked(c, own); err != nil {

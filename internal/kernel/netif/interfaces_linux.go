@@ -58,10 +58,13 @@ func readInterface(index int, attributes []byte) (*net.Interface, error) {
 }
 
 // Addresses returns the addresses of an interface. It has none if it has disappeared.
-func Addresses(ifi *net.Interface) []Address {
-	all, _ := readAddresses(unix.AF_UNSPEC, ifi.Index)
+func Addresses(ifi *net.Interface) ([]Address, error) {
+	all, err := readAddresses(unix.AF_UNSPEC, ifi.Index)
+	if Unanswered(err) {
+		return nil, err
+	}
 	// Before Linux 4.20, the kernel returns the addresses of all interfaces.
-	return slices.DeleteFunc(all, func(a Address) bool { return a.Interface != ifi.Index })
+	return slices.DeleteFunc(all, func(a Address) bool { return a.Interface != ifi.Index }), nil
 }
 
 func readAddresses(family byte, index int) (all []Address, err error) {
@@ -86,7 +89,7 @@ func parseAddress(b []byte) (a Address) {
 		b[0] == unix.AF_INET6 && b[flagsAt]&unix.IFA_F_TEMPORARY != 0 // with IPv4, that bit means "secondary"
 	each(b[unix.SizeofIfAddrmsg:], func(kind uint16, v []byte) {
 		switch {
-		case kind == unix.IFA_LOCAL || kind == unix.IFA_ADDRESS && !a.IsValid(): // the latter may be that of a peer
+		case kind == unix.IFA_LOCAL, kind == unix.IFA_MULTICAST, kind == unix.IFA_ADDRESS && !a.IsValid(): // the latter may be that of a peer
 			address, _ := netip.AddrFromSlice(v)
 			a.Prefix = netip.PrefixFrom(address, int(b[bitsAt]))
 		case kind == ifaProto && len(v) == 1 && v[0] == unix.RTPROT_KEEPALIVED:
@@ -108,6 +111,8 @@ func Candidates(a netip.Addr) (all []net.Interface, err error) {
 	for _, own := range slices.Insert(listed, 0, Address{Interface: loopbackIndex}) {
 		if ifi, err := ByIndex(own.Interface); err == nil {
 			all = append(all, *ifi)
+		} else if Unanswered(err) {
+			return nil, err
 		}
 	}
 	return all, err
@@ -127,6 +132,35 @@ func isAbsent(a netip.Addr) bool {
 	}
 	defer unix.Close(fd)
 	return unix.SetsockoptInet4Addr(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_IF, a.As4()) == unix.EADDRNOTAVAIL
+}
+
+// LacksGroup reports whether an interface is not a member of a multicast group. In doubt it reports false.
+func LacksGroup(index int, group netip.Addr) bool {
+	if group.Is4() {
+		return lacksGroup4(index, group)
+	}
+	answers, _ := query(unix.RTM_GETMULTICAST, unix.NLM_F_DUMP, []byte{unix.AF_INET6, 0, 0, 0}, Number(index)) // ifaddrmsg
+	for _, m := range answers {
+		if a := parseAddress(m.Data); a.Interface == index && a.Addr() == group.WithZone("") {
+			return false
+		}
+	}
+	return len(answers) > 0 // each interface is in the group of all nodes
+}
+
+// lacksGroup4 asks for the route to the group, which is local if the interface is a member. Older kernels list
+// the groups of IPv4 only in /proc, for all interfaces at once.
+func lacksGroup4(index int, group netip.Addr) bool {
+	const flagsAt = 8
+	const multicast, local = 0x20000000, 0x80000000 // RTCF_MULTICAST, RTCF_LOCAL
+	head := [unix.SizeofRtMsg]byte{unix.AF_INET, 32}
+	answers, _ := query(unix.RTM_GETROUTE, 0, head[:], Attribute(unix.RTA_OIF, Number(index)), Attribute(unix.RTA_DST, group.AsSlice()))
+	if len(answers) == 0 || len(answers[0].Data) < len(head) {
+		return false
+	}
+	route := answers[0].Data
+	flags := binary.NativeEndian.Uint32(route[flagsAt:])
+	return flags&(multicast|local) == multicast && Numbers(route[len(head):])[unix.RTA_OIF] == uint64(index)
 }
 
 func familyOf(a netip.Addr) byte {

@@ -22,8 +22,9 @@ func TestInterfacesAreThoseOfPackageNet(t *testing.T) {
 		if !reflect.DeepEqual(byName, &want) || !reflect.DeepEqual(byIndex, &want) {
 			t.Errorf("got %+v and %+v, want %+v", byName, byIndex, want)
 		}
-		if addresses, _ := want.Addrs(); fmt.Sprint(Addresses(&want)) != fmt.Sprint(addresses) {
-			t.Errorf("%s has %v, want %v", want.Name, Addresses(&want), addresses)
+		own, _ := Addresses(&want)
+		if addresses, _ := want.Addrs(); fmt.Sprint(own) != fmt.Sprint(addresses) {
+			t.Errorf("%s has %v, want %v", want.Name, own, addresses)
 		}
 	}
 	for _, name := range []string{"", "vc", "va:1", "va\x00b", "a name that is much too long"} {

@@ -33,7 +33,8 @@ func (k *Link) exits() (names []string) {
 
 // hasNetwork reports whether other hosts are in the network of the link's address. That of a dummy interface has none.
 func (k *Link) hasNetwork(ifi *net.Interface) bool {
-	return ifi.Flags&net.FlagLoopback == 0 && slices.ContainsFunc(Addresses(ifi), func(own Address) bool {
+	all, _ := Addresses(ifi) // the callers ask again later
+	return ifi.Flags&net.FlagLoopback == 0 && slices.ContainsFunc(all, func(own Address) bool {
 		return own.Addr() == k.Local.WithZone("") && !own.IsSingleIP()
 	})
 }

@@ -17,15 +17,18 @@ func ByIndex(index int) (*net.Interface, error) { return net.InterfaceByIndex(in
 func Candidates(netip.Addr) ([]net.Interface, error) { return net.Interfaces() }
 
 // Addresses returns the addresses of an interface. It has none if it has disappeared.
-func Addresses(ifi *net.Interface) (all []Address) {
-	listed, _ := ifi.Addrs()
+func Addresses(ifi *net.Interface) (all []Address, err error) {
+	listed, err := ifi.Addrs()
 	for _, a := range listed {
 		if p, err := netip.ParsePrefix(a.String()); err == nil {
 			all = append(all, Address{Prefix: p, Interface: ifi.Index})
 		}
 	}
-	return all
+	return all, err
 }
+
+// LacksGroup returns false: groups are checked on Linux only.
+func LacksGroup(int, netip.Addr) bool { return false }
 
 // ReadQueue returns no counters: they are known on Linux only.
 func ReadQueue(device string) (q Queue, err error) { return q, nil }

@@ -90,10 +90,11 @@ func (p *Poller) watch(fds []int) (err error) {
 	for _, old := range p.fds {
 		unix.EpollCtl(p.fd, unix.EPOLL_CTL_DEL, old, nil) // fails only if old is not registered
 	}
-	p.fds, p.muted = fds, false
+	p.fds = fds
 	for i, fd := range fds {
 		err = errors.Join(err, p.add(fd, i))
 	}
+	p.muted = err != nil // the next sleep tries again
 	return err
 }
 
