@@ -30,8 +30,8 @@ func readCorosync(e *conf.Settings, path string) error {
 	var ids []evs.ProcessorID
 	var bind, peers []string
 	var numbers [len(f.Self.Links)]int // the processor's link for each ring, from 1; 0 = this host lacks the ring
-	for ring, at := range f.Self.Links {
-		if at.IsValid() {
+	for _, ring := range f.LinkOrder {
+		if at := f.Self.Links[ring]; at.IsValid() {
 			bind = append(bind, at.String())
 			numbers[ring] = len(bind)
 		}

@@ -42,6 +42,7 @@ type File struct {
 	Keys     map[string]cmap.Value
 	Warnings []string
 
+	LinkOrder   []int    // all link numbers, the preferred one first
 	UnusedLinks []string // keys such as ring1_addr of the links that are left out because of their IP version
 	PauseNote   string   // tells the operator that Corosync tolerates longer pauses of a host; "" if it does not
 }
@@ -113,7 +114,7 @@ func (r *reader) word(key string, words ...string) string {
 func interpret(ctx context.Context, root *section, h Host) (*File, error) {
 	r := &reader{File: File{Path: root.place}, root: root, host: h}
 	for _, step := range []func(){
-		r.readTotem, func() { r.readNodes(ctx) }, r.readQuorum, r.readSecret, r.readSystem, r.readKeys, r.checkUnused,
+		r.readTotem, r.readLinkOrder, func() { r.readNodes(ctx) }, r.readQuorum, r.readSecret, r.readSystem, r.readKeys, r.checkUnused,
 		r.comparePauses, // last, because the settings that it reads have no effect
 	} {
 		if step(); r.err != nil {

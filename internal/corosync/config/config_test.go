@@ -90,7 +90,7 @@ func TestFilesOfTools(t *testing.T) {
 		quorum              quorum.Settings
 		keys                map[string]cmap.Value
 	}{
-		{likePCS, "web 2 [10.0.0.2:5405 10.0.1.2:6000] 3s sealed=true", "totem.interface.knet_link_priority, logging.to_syslog, logging.timestamp",
+		{likePCS, "web 2 [10.0.0.2:5405 10.0.1.2:6000] 3s sealed=true", "logging.to_syslog, logging.timestamp",
 			quorum.Settings{Votes: 1, Expected: 2, DeviceVotes: 1},
 			map[string]cmap.Value{
 				"nodelist.local_node_pos": cmap.Uint32(1), "nodelist.node.0.ring1_addr": cmap.String("10.0.1.1"), "totem.interface.1.mcastport": cmap.Uint16(6000),

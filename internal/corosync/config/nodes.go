@@ -80,6 +80,21 @@ func (r *reader) ports() (ports [maxLinks]uint16) {
 	return ports
 }
 
+// readLinkOrder orders the links as knet does in its passive mode: by falling priority, and then by number.
+func (r *reader) readLinkOrder() {
+	const defaultPriority = 1 // Corosync also takes it for 0
+	priorities := slices.Repeat([]uint64{defaultPriority}, maxLinks)
+	for _, s := range r.root.all("totem.interface") {
+		if n := linkNumber(s); n < maxLinks { // ports refuses the others
+			priorities[n] = cmp.Or(s.get("totem.interface.knet_link_priority").number(0), priorities[n])
+		}
+	}
+	for n := range maxLinks {
+		r.LinkOrder = append(r.LinkOrder, n)
+	}
+	slices.SortStableFunc(r.LinkOrder, func(a, b int) int { return cmp.Compare(priorities[b], priorities[a]) })
+}
+
 func (r *reader) readNodes(ctx context.Context) {
 	sections := r.root.all("nodelist.node")
 	if len(sections) == 0 || len(sections) > maxNodes {
