@@ -6,7 +6,7 @@ import os
 from collections.abc import Callable, Iterable
 from typing import TypeVar
 
-from ._drivers import CLOSE_TIMEOUT, OPEN_TIMEOUT, Operation, ThreadDriver
+from ._drivers import CLOSE_TIMEOUT, OPEN_TIMEOUT, Operation, ThreadDriver, log
 from ._errors import ClosedError, Error
 from ._groups import GroupEvent, Groups, GroupsView, Guarantee
 from ._services import Answer, Command, Commands, Event, Following, Position, Querying, Retirement, Service, Session
@@ -29,9 +29,10 @@ class _Resource:
     def __exit__(self, _: object, raised: BaseException | None, __: object) -> None:
         try:
             self.close()
-        except Error:
+        except Error as error:
             if raised is None:
                 raise
+            log.warning("stampede: %s", error)
 
     def _next(self, receive: Operation[_T], put_back: Callable[[_T], None]) -> _T:
         try:

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import atexit
+import logging
 import math
 import os
 import select
@@ -37,6 +38,8 @@ ROOM, EVENT, OPEN_OR_CLOSE = _SHARED_SUBJECTS = "room", "event", "open or close"
 # An operation yields what it waits for, and the text for a timeout. It may be resumed early.
 Operation = Generator[tuple[Subject, Condition, str], None, T]
 OPEN_TIMEOUT = CLOSE_TIMEOUT = 10.0
+_CANCELLED_CLOSE_TIMEOUT = 0.1
+log = logging.getLogger("stampede")
 
 
 class Protocol(ABC):
@@ -67,6 +70,10 @@ class Protocol(ABC):
     def finish(self) -> Operation[None]:
         """Waits until closing loses nothing."""
         yield from ()
+
+    def in_doubt(self) -> str:
+        """Says what may be lost without finish, even if all outgoing bytes are written."""
+        return ""
 
     def advance(self) -> None:
         if not self.streams and self.deadline == math.inf:  # not open yet, or aborted
@@ -153,6 +160,25 @@ def _deadline(timeout: float | None) -> float:
 def _remaining(deadline: float) -> float:
     """Returns the seconds to wait for a deadline. They are few enough for every system call."""
     return max(0.0, min(deadline - time.monotonic(), 86400.0))
+
+
+def _drain(streams: list[Stream], timeout: float) -> None:
+    """Writes the outgoing bytes, closes the streams, and warns of what is left."""
+    deadline = _deadline(timeout)
+    while any(stream.outgoing for stream in streams) and _remaining(deadline):
+        poller = select.poll()
+        for stream in streams:
+            stream.incoming.clear()  # the peer may not read before it has written
+            if interest := stream.interest():
+                poller.register(stream.socket, interest)
+        poller.poll(_remaining(deadline) * 1000)
+        for stream in streams:
+            stream.read()
+            stream.write()
+    if left := sum(len(stream.outgoing) + stream.discarded for stream in streams):
+        log.warning("stampede: the last %d bytes that a cancelled task has sent could not be written", left)
+    for stream in streams:
+        stream.close()
 
 
 class ThreadDriver:
@@ -303,11 +329,43 @@ class LoopDriver:
             operation.close()
 
     async def close(self, timeout: float | None) -> None:
-        if self._loop and not self._protocol.inherited() and not isinstance(self._protocol.error, ClosedError):
+        if self._is_open():
             try:
                 await self.run(self._protocol.finish(), timeout)
+            except asyncio.CancelledError:
+                self._drain_in_background()
+                raise
             finally:
                 self._stop()
+
+    async def close_cancelled(self) -> None:
+        """Closes for a task that handles a cancellation. It raises no Error, which would replace that."""
+        if self._is_open():
+            try:
+                await self.run(self._protocol.finish(), _CANCELLED_CLOSE_TIMEOUT)
+            except DeadlineError:
+                pass
+            except Error as error:
+                log.warning("stampede: %s", error)
+            finally:
+                self._drain_in_background()
+                self._stop()
+
+    def _is_open(self) -> bool:
+        return bool(self._loop) and not self._protocol.inherited() and not isinstance(self._protocol.error, ClosedError)
+
+    def _drain_in_background(self) -> None:
+        """Leaves unwritten bytes to a thread, which outlives the event loop. The interpreter waits for it at exit."""
+        protocol = self._protocol
+        if protocol.error:
+            return
+        if doubt := protocol.in_doubt():
+            log.warning("stampede: %s", doubt)
+        if any(stream.outgoing or stream.discarded for stream in protocol.streams):
+            self._unwatch()
+            drain = partial(_drain, protocol.streams, CLOSE_TIMEOUT)
+            threading.Thread(target=drain, name="stampede close", daemon=False).start()
+            protocol.streams = []
 
     @staticmethod
     def _resume(future: asyncio.Future[None]) -> None:

@@ -333,6 +333,10 @@ class Commands(Port):
     def call(self, data: Bytes) -> Operation[bytes]:
         return (yield from self.result((yield from self.submit(data))))
 
+    def in_doubt(self) -> str:
+        count = self._unanswered()
+        return f"a cancelled task has left {count} commands unanswered, and they may not be applied" if count else ""
+
     def finish(self) -> Operation[None]:
         self._closing = True
         if not self.reported:

@@ -44,6 +44,7 @@ class Stream:
         self.outgoing = bytearray()
         self.limit = READ_AHEAD  # reading pauses while incoming has this many bytes
         self.ended = ""  # why no more bytes will arrive, or "" while they may
+        self.discarded = 0  # bytes of outgoing that the peer has refused
         self.shutdown = False  # whether to end this direction once outgoing is empty
         self.passed: Stream | None = None  # the first socket that the peer has passed over this one
 
@@ -82,6 +83,7 @@ class Stream:
         except _WOULD_BLOCK:
             pass
         except OSError:  # read reports the end, after the peer's explanation
+            self.discarded += len(self.outgoing)
             self.outgoing.clear()
 
     def close(self) -> None:

@@ -10,10 +10,9 @@ import asyncio
 import os
 import sys
 from collections.abc import Generator, Iterable
-from contextlib import suppress
 from typing import TypeVar
 
-from ._drivers import CLOSE_TIMEOUT, OPEN_TIMEOUT, LoopDriver, Operation
+from ._drivers import CLOSE_TIMEOUT, OPEN_TIMEOUT, LoopDriver, Operation, log
 from ._errors import ClosedError, Error
 from ._groups import GroupEvent, Groups, GroupsView, Guarantee
 from ._services import Answer, Command, Commands, Event, Following, Position, Querying, Retirement, Service, Session
@@ -23,7 +22,6 @@ __all__ = ["Client", "Connection", "Follower", "Pending", "Reader", "retire"]
 
 _T = TypeVar("_T")
 _Self = TypeVar("_Self", bound="_Resource")
-_CANCELLED_CLOSE_TIMEOUT = 0.1
 
 
 class _Resource:
@@ -32,8 +30,7 @@ class _Resource:
     async def close(self, timeout: float | None = CLOSE_TIMEOUT) -> None:
         """While its task handles a cancellation, close without a timeout waits only briefly, and raises no Error."""
         if timeout is CLOSE_TIMEOUT and isinstance(sys.exc_info()[1], asyncio.CancelledError):
-            with suppress(Error):  # it would replace the cancellation
-                await self._driver.close(_CANCELLED_CLOSE_TIMEOUT)
+            await self._driver.close_cancelled()
         else:
             await self._driver.close(timeout)
 
@@ -47,9 +44,10 @@ class _Resource:
     async def __aexit__(self, _: object, raised: BaseException | None, __: object) -> None:
         try:
             await self.close()
-        except Error:
+        except Error as error:
             if raised is None:
                 raise
+            log.warning("stampede: %s", error)
 
     async def _next(self, receive: Operation[_T]) -> _T:
         try:

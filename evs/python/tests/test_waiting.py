@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import cProfile
+import signal
 import struct
+import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
 from unittest.mock import patch
 
-from stampede import DeadlineError, Service, _services, aio
+from stampede import Connection, DeadlineError, Service, _services, aio
 from support import LONG, Case
 
 
@@ -63,7 +65,8 @@ class Cancellation(Case):
         async def main() -> None:
             async with mock_service() as service:
                 for job in in_with, in_stack, in_finally, while_closing:
-                    await self.assert_cancellable(job(await aio.Client(service, timeout=LONG)))
+                    with self.assertLogs("stampede"):
+                        await self.assert_cancellable(job(await aio.Client(service, timeout=LONG)))
                 await self.assert_cancellable(in_finally(await aio.Client(service, timeout=LONG), 0), DeadlineError)
 
         asyncio.run(main())
@@ -80,6 +83,43 @@ class Cancellation(Case):
 
         self.start_daemon()
         asyncio.run(main())
+
+    async def cancel_with_unwritten_messages(self) -> list[bytes]:
+        """Sends to a paused daemon until all buffers are full, and returns the messages."""
+        sent: list[bytes] = []
+
+        async def job(connection: aio.Connection) -> None:
+            async with connection:
+                await connection.flush()
+
+        connection = await aio.Connection(self.path, timeout=LONG)
+        await connection.join("g")
+        self.pause_daemon()
+        with suppress(DeadlineError):
+            while True:
+                await connection.send("g", data := b"%1000d" % len(sent), timeout=0.01)
+                sent.append(data)
+        await self.assert_cancellable(job(connection))
+        return sent
+
+    def test_messages_of_a_cancelled_task_are_written_after_its_event_loop_has_ended(self) -> None:
+        self.start_daemon()
+        with Connection(self.path, timeout=LONG) as receiver:
+            receiver.receive()
+            receiver.join("g")
+            sent = asyncio.run(self.cancel_with_unwritten_messages())
+            self.daemon.send_signal(signal.SIGCONT)
+            self.assertTrue([receiver.receive(timeout=LONG).data for _ in sent] == sent)
+
+    def test_messages_of_a_cancelled_task_that_cannot_be_written_cause_a_warning(self) -> None:
+        self.start_daemon()
+        before = set(threading.enumerate())
+        with self.assertLogs("stampede") as logs:
+            asyncio.run(self.cancel_with_unwritten_messages())
+            self.daemon.kill()
+            for thread in set(threading.enumerate()) - before:
+                thread.join()
+        self.assertIn("could not be written", logs.output[0])
 
 
 class Growth(Case):
