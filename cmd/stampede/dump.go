@@ -138,6 +138,9 @@ func (d *dumper) file(ctx context.Context, path string, stdin io.Reader) error {
 		in, name = f, path
 	}
 	r, err := capture.NewReader(in)
+	if err == nil && r.Notice != "" {
+		fmt.Fprintf(d.notes, "%s: %s\n", name, r.Notice)
+	}
 	for more := err == nil; more; {
 		var x capture.Datagram
 		if x, more, err = r.Next(); err == nil {

@@ -85,7 +85,7 @@ their headers. With the same --seed, the same traffic is changed in the same way
 				x.seed = rand.Uint64()
 			}
 			if replay != "" {
-				if err := x.load(c.Context(), replay); err != nil {
+				if err := x.load(c.Context(), replay, c.ErrOrStderr()); err != nil {
 					return fmt.Errorf("fuzz: --replay: %w", err)
 				}
 			} else if _, err := outfile.Retire(x.keep); err != nil {

@@ -154,13 +154,16 @@ func (x *attack) round(ctx context.Context, seen <-chan capture.Datagram, to *ca
 }
 
 // load reads the datagrams for --replay.
-func (x *attack) load(ctx context.Context, path string) error {
+func (x *attack) load(ctx context.Context, path string, notes io.Writer) error {
 	file, err := input.Open(ctx, path)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
 	r, err := capture.NewReader(file)
+	if err == nil && r.Notice != "" {
+		fmt.Fprintf(notes, "%s: %s\n", path, r.Notice)
+	}
 	for err == nil && len(x.replay) <= maxReplayed {
 		var d capture.Datagram
 		if d, _, err = r.Next(); err == nil {

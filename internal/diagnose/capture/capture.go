@@ -35,6 +35,8 @@ type Datagram struct {
 type Reader struct {
 	// Foreign counts packets without a datagram of a processor, by what they are.
 	Foreign map[string]int
+	// Notice tells the user that the format of the input was guessed. It is "" if the input shows its format.
+	Notice string
 
 	next    func() ([]Datagram, error)
 	waiting []Datagram              // datagrams of the latest captured packet that Next has not returned yet
@@ -87,7 +89,7 @@ func NewReader(r io.Reader) (*Reader, error) {
 	if start, _ := b.Peek(min(b.Buffered(), wire.HeaderBytes)); bytes.ContainsFunc(input.Text(start), isBinary) {
 		b = bufio.NewReaderSize(b, maxBare+1)
 		if all, err := b.Peek(maxBare + 1); err == io.EOF {
-			return &Reader{waiting: splitBare(all), next: func() ([]Datagram, error) { return nil, io.EOF }}, nil
+			return newBare(all), nil
 		}
 	}
 	text, err := input.TextReader(b)
@@ -100,24 +102,52 @@ func NewReader(r io.Reader) (*Reader, error) {
 // maxBare is the size of the longest binary file that is taken for the input of a fuzzer.
 const maxBare = 1 << 16
 
+// newBare returns a reader of a binary file without a known format.
+func newBare(b []byte) *Reader {
+	all, framed := splitBare(b)
+	r := &Reader{waiting: all}
+	end := io.EOF
+	if framed {
+		end = errors.New("this is a damaged capture, or one in an unknown format, so datagrams may be missing: copy or record it again")
+	} else {
+		r.Notice = "the format is unknown, so it is read as the input of a fuzzer"
+	}
+	r.next = func() ([]Datagram, error) { return nil, end }
+	return r
+}
+
+// endsWithUDPHeader reports whether b ends with the IP and UDP headers of one packet.
+func endsWithUDPHeader(b []byte) bool {
+	const udpBytes, ip4Bytes, ip6Bytes, protocolUDP = 8, 20, 40, 17
+	udp := len(b) - udpBytes
+	length := func(at int) uint16 { return binary.BigEndian.Uint16(b[at:]) }
+	if ip := udp - ip4Bytes; ip >= 0 && b[ip] == 0x45 && b[ip+9] == protocolUDP && length(ip+2) == ip4Bytes+length(udp+4) {
+		return true
+	}
+	ip := udp - ip6Bytes
+	return ip >= 0 && b[ip]>>4 == 6 && b[ip+6] == protocolUDP && length(ip+4) == length(udp+4)
+}
+
 // splitBare returns the datagrams in the input of a fuzzer. A target with several arguments, or with a script,
 // has other bytes around them. If no header is found, the whole input is one damaged datagram.
-func splitBare(b []byte) (all []Datagram) {
+// framed reports whether a datagram follows IP and UDP headers, as in a capture.
+func splitBare(b []byte) (all []Datagram, framed bool) {
 	if plausible(b) && b[0] == wire.Version && b[2]&^wire.FlagSealed == 0 {
-		return cut(Datagram{Bytes: b})
+		return cut(Datagram{Bytes: b}), false
 	}
 	for rest := b; len(rest) >= wire.HeaderBytes; {
 		n := int(binary.LittleEndian.Uint16(rest[4:]))
 		if plausible(rest) && rest[0] == wire.Version && n <= len(rest) {
+			framed = framed || endsWithUDPHeader(b[:len(b)-len(rest)])
 			all, rest = append(all, Datagram{Bytes: rest[:n:n]}), rest[n:]
 		} else {
 			rest = rest[1:]
 		}
 	}
 	if all == nil {
-		return []Datagram{{Bytes: b}}
+		return []Datagram{{Bytes: b}}, false
 	}
-	return all
+	return all, framed
 }
 
 // Next returns the next datagram, and io.EOF at the end. After any other error, reading can go on
