@@ -198,25 +198,15 @@ func (l *load) stop() []uint64 {
 	return l.sent
 }
 
-// mark sends a message from each until all have one of all. One may not be
-// enough: on a busy machine a processor is taken for failed now and then.
+// mark sends a message from each, and waits until all have received all of them.
 func mark(t *testing.T, ds []*diary, payload string) {
 	t.Helper()
-	for attempt := 1; ; attempt++ {
-		text := fmt.Sprint(payload, attempt)
-		for _, d := range ds {
-			err := untilAccepted(func() error { return d.h.McastJoined(testContext(t), evs.Safe, []byte(text)) })
-			must(t, err)
-		}
-		if attempt == 20 || haveAll(ds, text, 2*time.Second) {
-			var ids []evs.ProcessorID
-			for _, d := range ds {
-				ids = append(ids, d.id)
-			}
-			untilReceived(t, ds, text, ids...)
-			return
-		}
+	var ids []evs.ProcessorID
+	for _, d := range ds {
+		must(t, untilAccepted(func() error { return d.h.McastJoined(testContext(t), evs.Safe, []byte(payload)) }))
+		ids = append(ids, d.id)
 	}
+	untilReceived(t, ds, payload, ids...)
 }
 
 // haveAll reports whether all receive a message of all within a time.
@@ -421,7 +411,7 @@ func TestCrash(t *testing.T) {
 					l := startLoad(t, ds)
 					untilReceived(t, ds, "20", 1, 2, 3)
 					for _, d := range ds {
-						must(t, d.p.SetFailureTimeout(evs.DefaultFailureTimeout))
+						must(t, d.p.SetFailureTimeout(failureTimeout(t, 3*time.Second)))
 					}
 					ds[victim].p.Close()
 					rest := slices.Delete(slices.Clone(ds), victim, victim+1)

@@ -6,7 +6,6 @@ import (
 	"io"
 	"net"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -39,18 +38,29 @@ type daemon struct {
 	members []int // members when it last settled; nil before the first time
 }
 
-// disturbance is the panic of a play that did not go as its story says, as happens on a busy machine.
+// disturbance is the panic of a play that did not go as its story says.
 type disturbance string
 
-// playOnDaemons plays a story until no disturbance interferes, each time with a longer failure timeout.
-func playOnDaemons(t *testing.T, probe string, layer rig.Layer, s story) story {
+// playOnStampede plays a story once: a hang, a failed call or a ring without a cause is a fault. The failure timeout
+// outlasts the pauses of a busy machine.
+func playOnStampede(t *testing.T, probe string, layer rig.Layer, s story) story {
+	played, problem := tryOnDaemons(t, probe, layer, 3*time.Second, s)
+	if problem != "" {
+		t.Fatalf("on Stampede, %s:\n%v", problem, s)
+	}
+	return played
+}
+
+// playOnCorosync plays a story until no disturbance interferes, each time with a longer failure timeout. Corosync
+// only supplies the expected answers.
+func playOnCorosync(t *testing.T, probe string, layer rig.Layer, s story) story {
 	const tries = 7
 	for try, token := 1, 1500*time.Millisecond; try <= tries; try, token = try+1, token*3/2 {
 		played, problem := tryOnDaemons(t, probe, layer, token, s)
 		if problem == "" {
 			return played
 		}
-		testenv.LogFailedTry(t, try, tries, fmt.Sprintf("on %s, %s", filepath.Base(layer.Daemon[0]), problem))
+		testenv.LogFailedTry(t, try, tries, "on Corosync, "+problem)
 	}
 	t.Fatalf("no play went as the story says:\n%v", s)
 	return s

@@ -42,8 +42,8 @@ func TestDaemonsGiveCorosyncsAnswers(t *testing.T) {
 	for _, s := range chosenStories(t) {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
-			theirs := playOnDaemons(t, probe, corosync, s)
-			agreed, difference, err := compare(t, theirs, playOnDaemons(t, probe, stampede, s))
+			theirs := playOnCorosync(t, probe, corosync, s)
+			agreed, difference, err := compare(t, theirs, playOnStampede(t, probe, stampede, s))
 			if err != nil {
 				t.Error(err)
 			}
