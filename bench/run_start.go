@@ -114,7 +114,7 @@ func (b *bench) command(a *assignment, all []assignment, where *site) (command [
 		input, err = json.Marshal(order{Assignment: a})
 		return command, input, 1, err
 	}
-	more, ring := 1, "0"
+	more, ring := 1, ""
 	switch vias.of(s.Via) {
 	case viaLibevsEach:
 		more = 0

@@ -40,18 +40,24 @@ func runAllWithFakes(t *testing.T, b *build, source string) {
 	}
 }
 
-// eachTransport runs a test with programs that use the sockets, and with programs that ask for the rings.
+// eachTransport runs a test with programs that use the sockets, the default, and rings without system calls.
 func eachTransport(t *testing.T, test func(t *testing.T)) {
-	t.Run("socket", test)
-	t.Run("ring", func(t *testing.T) {
-		t.Setenv("LIBEVS_RING", "1")
-		test(t)
-	})
+	for name, ring := range map[string]string{"socket": "0", "default": "", "ring": "1"} {
+		t.Run(name, func(t *testing.T) {
+			t.Setenv("LIBEVS_RING", ring)
+			test(t)
+		})
+	}
 }
 
-// runAllOnBoth runs all tests of a program in C on each transport, with a daemon in this process.
-func runAllOnBoth(t *testing.T, b *build, source string, policy daemon.Policy) {
-	eachTransport(t, func(t *testing.T) { runAll(t, b, source, serve(t, policy)) })
+// runAllOnEach runs all tests of a program in C on each transport, with a daemon in this process.
+func runAllOnEach(t *testing.T, b *build, source string, policy daemon.Policy) {
+	eachTransport(t, func(t *testing.T) {
+		if b != plain && b != asan && os.Getenv("LIBEVS_RING") == "1" {
+			t.Skip("the default has the same rings")
+		}
+		runAll(t, b, source, serve(t, policy))
+	})
 }
 
 // The conformance tests pass at each of three daemons of one cluster in a lab.
@@ -66,7 +72,7 @@ func TestConformOnThreeHosts(t *testing.T) {
 		}
 		for _, h := range hosts {
 			t.Setenv("NODE", fmt.Sprint(h.ID))
-			if h.ID == 2 { // the later hosts use the rings
+			if h.ID == 2 { // the later hosts send without system calls
 				t.Setenv("LIBEVS_RING", "1")
 			}
 			for _, source := range []string{"test/conform.c", "test/extra.c"} {
@@ -91,7 +97,7 @@ func runOn(t *testing.T, h *rig.Host, path string, arg ...string) {
 
 func TestConform(t *testing.T) {
 	t.Setenv("CYCLES", "500") // testCycles runs all ten thousand
-	each(t, func(t *testing.T, b *build) { runAllOnBoth(t, b, "test/conform.c", smallQueue) })
+	each(t, func(t *testing.T, b *build) { runAllOnEach(t, b, "test/conform.c", smallQueue) })
 }
 
 // The daemon sends UNORDERED and FIFO messages as AGREED if its operator wants that.
@@ -149,7 +155,7 @@ func testCycles(t *testing.T) {
 
 func TestThreadsSignalsForks(t *testing.T) {
 	testenv.NotShort(t)
-	each(t, func(t *testing.T, b *build) { runAllOnBoth(t, b, "test/process.c", daemon.Policy{}) })
+	each(t, func(t *testing.T, b *build) { runAllOnEach(t, b, "test/process.c", daemon.Policy{}) })
 }
 
 func TestTrouble(t *testing.T) {
@@ -166,7 +172,7 @@ func TestRings(t *testing.T) {
 }
 
 func TestExtra(t *testing.T) {
-	each(t, func(t *testing.T, b *build) { runAllOnBoth(t, b, "test/extra.c", daemon.Policy{}) })
+	each(t, func(t *testing.T, b *build) { runAllOnEach(t, b, "test/extra.c", daemon.Policy{}) })
 }
 
 // The child of a fork does not keep its parent's connection open.

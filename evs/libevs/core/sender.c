@@ -1,5 +1,5 @@
 /*
- * A record is copied to the request ring, or written to the socket with one system call, directly
+ * A record is copied to the request ring, or written to it or to the socket with one system call, directly
  * from the caller's memory. Once its first byte is written, the rest must follow before any other
  * record. So:
  *
@@ -26,8 +26,7 @@ enum {
 	MAX_WAITING = 64 << 10,  /* bytes of messages that wait for others */
 	READ_INTERVAL = 64 << 10, /* bytes sent after which events are read ahead */
 	WAIT_SLICE = 50,         /* ms of waiting after which events are read ahead */
-	SHARED_SLICE = 1,        /* ms of waiting for a doorbell that another thread may read first */
-	MAX_IOV = 128            /* pieces of one system call; more are copied into one */
+	SHARED_SLICE = 1         /* ms of waiting for a doorbell that another thread may read first */
 };
 
 int sender_await_room(struct sender *s, struct pollfd *p)
@@ -61,18 +60,38 @@ static cs_error_t publish(struct connection *c)
 	return !ring_publish(&c->shared.requests) || sys_doorbell(c->request_fd) ? CS_OK : connection_lost(c);
 }
 
+/* can_read_all reports whether this program can read all pieces. */
+static bool can_read_all(const struct iovec *iov, size_t cnt)
+{
+	for (size_t i = 0; i < cnt; i++)
+		if (!can_read(iov[i].iov_base, iov[i].iov_len))
+			return false;
+	return true;
+}
+
+/* write_to_ring is write_some for a connection with a request ring. */
+static cs_error_t write_to_ring(struct connection *c, const struct iovec *iov, size_t cnt, size_t *written)
+{
+	struct ring *ring = &c->shared.requests;
+	bool checked = c->memory_fd >= 0;
+	if (load(&c->end_error) != 0)
+		return CS_ERR_LIBRARY;
+	if (!checked || !ring_write_checked(ring, c->memory_fd, iov, cnt, written)) {
+		if (checked && !can_read_all(iov, cnt)) /* otherwise the call itself has failed, as under a seccomp filter */
+			return CS_ERR_INVALID_PARAM;
+		*written = ring_write(ring, iov, cnt);
+	}
+	return *written > 0 ? publish(c) : CS_ERR_TRY_AGAIN;
+}
+
 /*
  * write_some writes as much as has room: CS_ERR_TRY_AGAIN if that is nothing,
  * CS_ERR_INVALID_PARAM if the kernel cannot read the memory.
  */
 static cs_error_t write_some(struct sender *s, struct iovec *iov, size_t cnt, size_t *written)
 {
-	if (s->conn->shared.requests.data != NULL) {
-		if (load(&s->conn->end_error) != 0)
-			return CS_ERR_LIBRARY;
-		*written = ring_write(&s->conn->shared.requests, iov, cnt);
-		return *written > 0 ? publish(s->conn) : CS_ERR_TRY_AGAIN;
-	}
+	if (s->conn->shared.requests.data != NULL)
+		return write_to_ring(s->conn, iov, cnt, written);
 	ssize_t n = sys_send(s->conn->request_fd, iov, cnt);
 	*written = n > 0 ? (size_t)n : 0;
 	if (n >= 0)
@@ -154,15 +173,6 @@ static cs_error_t withdraw(struct sender *s, size_t left)
 	memset(s->unsent.data + s->unsent.end, 0xff, left);
 	s->unsent.end += left;
 	return write_unsent(s) == CS_ERR_LIBRARY ? CS_ERR_LIBRARY : CS_ERR_INVALID_PARAM;
-}
-
-/* can_read_all reports whether this program can read all pieces. */
-static bool can_read_all(const struct iovec *iov, size_t cnt)
-{
-	for (size_t i = 0; i < cnt; i++)
-		if (!can_read(iov[i].iov_base, iov[i].iov_len))
-			return false;
-	return true;
 }
 
 /* finish_record writes the rest of a record whose beginning is written. */
@@ -259,7 +269,8 @@ __attribute__((noinline)) static cs_error_t write_in_pieces(struct sender *s, st
 	uint8_t header[IPC_REQUEST_BYTES], *joined = NULL;
 	struct iovec iov[MAX_IOV];
 	size_t trailer = 0, cnt = 0;
-	if (r.op == IPC_OP_MCAST && s->conn->welcome.trailers && length > SHORT_RECORD) {
+	bool may_split = length > SHORT_RECORD || (s->conn->memory_fd >= 0 && padded(length) > ring_room(&s->conn->shared.requests));
+	if (r.op == IPC_OP_MCAST && s->conn->welcome.trailers && may_split) {
 		r.flags |= IPC_FLAG_TRAILER;
 		trailer = IPC_TRAILER_BYTES;
 	}
@@ -285,7 +296,7 @@ __attribute__((noinline)) static cs_error_t write_in_pieces(struct sender *s, st
 	return err;
 }
 
-/* write_request writes a request. Most are built directly in the ring, if there is one. */
+/* write_request writes a request. It builds it directly in the ring, unless the kernel must check its memory. */
 static cs_error_t write_request(struct sender *s, const struct request *r, const struct sending *m)
 {
 	struct connection *c = s->conn;
@@ -295,7 +306,8 @@ static cs_error_t write_request(struct sender *s, const struct request *r, const
 		/* A ring accepts requests even if the daemon has died, or client_finish has ended the connection. */
 		if (load(&c->finalized) || (is_new_tick(&s->checked_at) && connection_check(c) != CS_OK))
 			return CS_ERR_LIBRARY;
-		b = s->unsent.end == 0 ? ring_claim(&c->shared.requests, padded(length)) : NULL;
+		bool checked = c->memory_fd >= 0 && !(m->more && length <= MAX_WAITING);
+		b = s->unsent.end == 0 && !checked ? ring_claim(&c->shared.requests, padded(length)) : NULL;
 	}
 	if (b == NULL)
 		return write_in_pieces(s, *r, m, length);

@@ -4,6 +4,7 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <sys/syscall.h>
+#include <sys/uio.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -45,7 +46,7 @@ bool can_read(const void *p, size_t bytes)
 	if (end < at)
 		return false;
 	for (at -= at % page; at < end; at += page)
-		if (!can_read_word(at))
+		if (!can_read_word(at + 8)) /* the kernel would take the address 0 for "none" */
 			return false;
 	return true;
 }
@@ -67,6 +68,12 @@ ssize_t sys_send(int fd, const struct iovec *iov, size_t cnt)
 	WITHOUT_CANCELLATION;
 	struct msghdr m = {.msg_iov = (struct iovec *)(uintptr_t)iov, .msg_iovlen = cnt};
 	return TEMP_FAILURE_RETRY(sendmsg(fd, &m, MSG_DONTWAIT | MSG_NOSIGNAL));
+}
+
+ssize_t sys_pwritev(int fd, const struct iovec *iov, size_t cnt, size_t offset)
+{
+	WITHOUT_CANCELLATION;
+	return TEMP_FAILURE_RETRY(pwritev(fd, iov, (int)cnt, (off_t)offset));
 }
 
 bool sys_doorbell(int fd)

@@ -296,7 +296,8 @@ static void unreadable_messages(void)
 	struct evs_group groups[2] = {group("a"), group("b")};
 	const size_t length[] = {1, 8000, 32 << 10, 40000, 65536, 300001, 1 << 20};
 	const unsigned flags[] = {0, EVS_X_CONFIRM, EVS_X_LEND};
-	unsigned sent = 0, tries = getenv("LIBEVS_RING") != NULL ? 0 : 6; /* with the ring, such a message crashes the program */
+	const char *ring = getenv("LIBEVS_RING");
+	unsigned sent = 0, tries = ring != NULL && ring[0] == '1' ? 0 : 6; /* with EVS_X_RING, such a message crashes the program */
 	for (unsigned i = 0; i < 3 * sizeof length / sizeof length[0]; i++) {
 		size_t n = length[i / 3], at = i % 3 * (n - 1) / 2; /* in the first page, in the middle, in the last one */
 		unsigned char *b = with_hole(n, at, i % 2);
@@ -319,6 +320,9 @@ static void unreadable_messages(void)
 		IS(evs_leave(h, (struct evs_group *)(void *)(b + at), 1), CS_ERR_INVALID_PARAM);
 		munmap(b, n);
 	}
+	struct iovec near_null = {(void *)16, 1};
+	if (tries > 0)
+		IS(evs_mcast_joined(h, EVS_TYPE_AGREED, &near_null, 1), CS_ERR_INVALID_PARAM);
 	OK(evs_finalize(h));
 }
 

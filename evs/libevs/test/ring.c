@@ -3,6 +3,7 @@
 
 #include <signal.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <sys/wait.h>
 
 /* Counts the mappings of this process that are shared with a daemon. */
@@ -23,7 +24,7 @@ static evs_handle_t open_with(struct seen *s, uint32_t flags, uint64_t queue_byt
 	evs_handle_t h;
 	evs_callbacks_t c = recorder();
 	evs_x_options_t o = {.size = sizeof o, .flags = flags, .queue_bytes = queue_bytes, .timeout_ms = 100000};
-	struct evs_group g = group("a");
+	evs_group_t g = group("a");
 	memset(s, 0, sizeof *s);
 	OK(evs_x_initialize(&h, &c, &o));
 	OK(evs_context_set(h, s));
@@ -51,6 +52,7 @@ static int status_of(pid_t child, int options)
 static void asked_for(void)
 {
 	struct seen s;
+	setenv("LIBEVS_RING", "0", 1);
 	evs_handle_t plain = opened(&s);
 	IS(mappings(), 0);
 	evs_handle_t by_flag = open_ring(&s);
@@ -67,6 +69,32 @@ static void asked_for(void)
 	char why[100];
 	OK(evs_x_last_error(0, why, sizeof why));
 	CHECK(strstr(why, "LIBEVS_RING") != NULL);
+}
+
+/* Opens a handle under a limit, and checks that it works through the sockets. */
+static void expect_sockets(int resource, rlim_t limit)
+{
+	struct seen s;
+	struct rlimit before;
+	IS(getrlimit(resource, &before), 0);
+	struct rlimit lower = {limit, before.rlim_max};
+	IS(setrlimit(resource, &lower), 0);
+	evs_handle_t h = open_with(&s, 0, 0);
+	expect_nothing_else(h, &s);
+	IS(setrlimit(resource, &before), 0);
+	IS(mappings(), 0);
+	OK(evs_finalize(h));
+}
+
+static void default_if_limits_allow(void)
+{
+	struct seen s;
+	evs_handle_t h = open_with(&s, 0, 0);
+	int second_socket = descriptor(h);
+	IS(mappings(), 1);
+	OK(evs_finalize(h));
+	expect_sockets(RLIMIT_FSIZE, 0);
+	expect_sockets(RLIMIT_NOFILE, (rlim_t)second_socket + 1);
 }
 
 static void spinning(void)
@@ -206,6 +234,7 @@ int main(int argc, char **argv)
 	static const struct test tests[] = {
 		{"asked_for", asked_for}, {"spinning", spinning}, {"never_reading", never_reading},
 		{"killed_halfway", killed_halfway}, {"stopped_halfway", stopped_halfway},
+		{"default_if_limits_allow", default_if_limits_allow},
 #ifndef __SANITIZE_THREAD__ /* it reports a fork in a signal handler */
 		{"forked_halfway", forked_halfway},
 #endif

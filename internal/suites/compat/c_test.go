@@ -30,7 +30,7 @@ func (r *release) testC(t *testing.T) {
 	output(t, dir, "cc", "-I"+filepath.Join(sources, "include"), filepath.Join(sources, "examples/hello.c"), "-Lolder", "-levs", "-o", "hello")
 	for _, program := range []string{r.older, r.newer} {
 		d := r.daemon(t, program)
-		for _, c := range []struct{ library, ring string }{{older, "0"}, {newer, "0"}, {newer, "1"}} {
+		for _, c := range []struct{ library, ring string }{{older, "0"}, {newer, "0"}, {newer, ""}, {newer, "1"}} {
 			cmd := exec.CommandContext(testenv.Context(t), filepath.Join(dir, "hello"))
 			cmd.Env = append(os.Environ(), "LD_LIBRARY_PATH="+c.library, "LIBEVS_RING="+c.ring, "STAMPEDE_SOCKET="+d.socket)
 			if out, err := cmd.CombinedOutput(); err != nil || string(out) != "processor 1 says: hello, world\n" {

@@ -40,6 +40,7 @@ typedef enum {
 struct evs_group {
 	char key[32];
 };
+typedef struct evs_group evs_group_t;
 
 /* Identifies a configuration. No two configurations have the same one. */
 struct evs_ring_id {
