@@ -4,6 +4,20 @@
 // libevs, and their headers are in include. The Makefile builds and installs them.
 //
 // The conformance test in test runs on these libraries and on Corosync.
+//
+// # Without the package
+//
+// "make libcpg" builds the libraries in evs/corosync/build/lib. Name that directory in LD_LIBRARY_PATH, and run the
+// daemon as root. "make install-libcpg" installs them, with headers and files for pkg-config, in directories named
+// stampede-corosync. examples/systemd/corosync.dropin changes the unit.
+//
+// # Calls that differ from Corosync's
+//
+//   - cpg_mcast_joined does not return CS_ERR_TRY_AGAIN while hosts change: it accepts messages while there is room.
+//     With a message of more than 16 KiB, it may block until the daemon reads again.
+//   - A handle of libcpg is invalid in the child of a fork. The handles of the other libraries stay valid.
+//   - Ring numbers do not come from a file, but begin at the current time in nanoseconds. After a restart they can be
+//     lower if a clock was set back.
 package corosync
 
 import (

@@ -85,7 +85,10 @@ class Connection(GroupsView, _Resource):
         self._driver.run(self._groups.flush(), timeout)
 
     def receive(self, timeout: float | None = None) -> GroupEvent:
-        """Returns the next event. If the daemon ends the connection, the earlier events precede the exception."""
+        """Returns the next event. If the daemon ends the connection, the earlier events precede the exception.
+
+        Before Python 3.11, a signal can lose the event that is just being returned, here and in a Follower.
+        """
         return self._driver.run(self._groups.receive(), timeout, self._groups.put_back)
 
     def __iter__(self) -> Connection:
@@ -107,7 +110,11 @@ class Pending:
 
 
 class Client(_Resource):
-    """A session with a replicated service, which applies each command once, in the order of submission."""
+    """A session with a replicated service, which applies each command once, in the order of submission.
+
+    It tries the replicas in turn, until they refuse it for good, as with an expired certificate. It then raises the
+    cause. submit waits while 16,384 commands or 8 MiB are unanswered, and close waits for their results.
+    """
 
     def __init__(self, service: Service | str, *, timeout: float | None = OPEN_TIMEOUT) -> None:
         self._commands = Commands(service)
@@ -128,7 +135,11 @@ class Client(_Resource):
 
 
 class Reader(_Resource):
-    """Queries the state of a replicated service. It has no session, and writes nothing to the service's log."""
+    """Queries the state of a replicated service. It has no session, and writes nothing to the service's log.
+
+    It sends one query at a time, and holds its whole answer in memory. A refused query leaves it usable, and so does
+    one that raises Error because replicas have stalled three times during it.
+    """
 
     def __init__(self, service: Service | str, *, timeout: float | None = OPEN_TIMEOUT) -> None:
         self._querying = Querying(service)
@@ -142,7 +153,7 @@ class Reader(_Resource):
 class Follower(_Resource):
     """The events of a replicated service after a position, without gaps or repetitions. It can be iterated over.
 
-    No topics means all topics.
+    No topics means all topics. With rare topics, also store position when receive times out or fails.
     """
 
     def __init__(

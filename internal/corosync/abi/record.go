@@ -3,6 +3,7 @@
 // A library names itself in the guarantee byte of its hello, and gives the pid of its process as the hello's id. Each function
 // that needs the daemon is one request ipc.OpCall, and each callback is one event of ipc.KindLibrary. Calls, answers and events
 // all have the form of a Record. Only the messages of CPG are different: they travel like those of any other program.
+// Only libcpg may send mcast and flush, and have rings. Its messages go to its CPG group as AGREED, whatever the request says.
 package abi
 
 import "encoding/binary"
