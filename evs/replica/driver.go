@@ -102,7 +102,8 @@ type outcome struct {
 	progress *replication.Progress
 	answers  []replication.Answer // for the batches of this replica
 	reads    []replication.ReadReady
-	results  replication.Digest
+	digest   replication.Digest   // latest checksum of the results
+	results  []replication.Digest // all regular ones, because each peer reports only some
 	states   []replication.Digest
 }
 
@@ -115,7 +116,10 @@ func (d *driver) finish(o *outcome) (direct *pipeline, err error) {
 		}
 		d.applied, d.version = o.applied, o.progress.Version
 		c.Stepped(o.progress)
-		c.Applied(now, o.applied, o.results)
+		for _, results := range o.results {
+			c.Applied(now, results.Index, results)
+		}
+		c.Applied(now, o.applied, o.digest)
 		for _, state := range o.states {
 			c.StateIs(now, state)
 		}

@@ -35,11 +35,12 @@ type machine struct {
 	list     []work               // memory for the queue
 	answers  []replication.Answer // for the batches of this replica in the present piece of work
 
-	saved  atomic.Int64         // size in bytes of the snapshot last taken or restored, except one by saveInitial; 0 if there is none
-	logged atomic.Int64         // bytes of log entries applied since a snapshot was last taken or restored, or the log in memory was dropped
-	next   int64                // bytes of newly applied log entries at which the next snapshot is due or, in memory, the log is dropped
-	states []replication.Digest // checksums of the Machine's state that were not passed to the replication protocol yet
-	stop   atomic.Bool          // whether the log entry of Replica.StopAll was applied; no later entry is applied then
+	saved   atomic.Int64         // size in bytes of the snapshot last taken or restored, except one by saveInitial; 0 if there is none
+	logged  atomic.Int64         // bytes of log entries applied since a snapshot was last taken or restored, or the log in memory was dropped
+	next    int64                // bytes of newly applied log entries at which the next snapshot is due or, in memory, the log is dropped
+	results []replication.Digest // checksums of the results that were not passed to the replication protocol yet
+	states  []replication.Digest // checksums of the Machine's state that were not passed to the replication protocol yet
+	stop    atomic.Bool          // whether the log entry of Replica.StopAll was applied; no later entry is applied then
 }
 
 // work is what one Output gives to the machine.
@@ -119,10 +120,11 @@ func (m *machine) do(w *work) error {
 	}
 	direct, err := m.driver.finish(&outcome{
 		applied: m.sessions.Info().Index, progress: m.sessions.Progress(),
-		answers: m.answers, reads: w.reads, results: digest, states: m.states,
+		answers: m.answers, reads: w.reads, digest: digest, results: m.results, states: m.states,
 	})
 	clear(m.answers)
 	m.answers, m.states = m.answers[:0], m.states[:0]
+	m.results = m.results[:0]
 	if direct != nil {
 		direct.writeNow()
 	}
@@ -194,6 +196,7 @@ func (m *machine) apply(e replication.Entry) replication.Answer {
 	m.tx.logged += len(e.Body)
 	a := m.sessions.Apply(e, m.m.Apply)
 	if m.sessions.Digest().Index == m.sessions.Info().Index {
+		m.results = append(m.results, m.sessions.Digest())
 		m.digestState()
 	}
 	return a

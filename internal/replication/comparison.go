@@ -19,6 +19,8 @@ type comparison struct {
 	ledger   *ledger
 	exchange *exchange
 
+	lineages map[uint32]uint64 // the history that each peer's digests belong to
+
 	results, states tally
 	sentDigest      uint64 // index of the last digest of the state that was sent
 	snapshot        uint64 // index of the latest snapshot, which a majority must confirm
@@ -28,7 +30,25 @@ type comparison struct {
 	since           int64  // time at which it began to wait for that comparison; 0 = it has not waited in this epoch
 }
 
+// setLineage drops the digests that a peer has sent for another history.
+func (c *comparison) setLineage(peer uint32, lineage uint64) {
+	if c.lineages[peer] != lineage {
+		c.forget(peer)
+	}
+	c.lineages[peer] = lineage
+}
+
+// forgetAbsent drops the digests of the peers that have left. A replica that lags still needs those of the others.
+func (c *comparison) forgetAbsent() {
+	for peer, lineage := range c.lineages {
+		if !slices.Contains(c.env.members, peer) || lineage != c.out.lineage {
+			c.forget(peer)
+		}
+	}
+}
+
 func (c *comparison) forget(peer uint32) {
+	delete(c.lineages, peer)
 	delete(c.results.replicas, peer)
 	delete(c.states.replicas, peer)
 }

@@ -67,7 +67,10 @@ func New(now int64, c Config) *Core {
 	r.exchange = exchange{env: v, out: out, ledger: l}
 	r.epoch = epoch{env: v, out: out, stall: stall, ledger: l, exchange: x, durables: map[uint32]durableReport{}}
 	r.supplier = supplier{env: v, out: out, ledger: l, exchange: x, epoch: e, peers: map[uint32]*demand{}}
-	r.comparison = comparison{env: v, out: out, ledger: l, exchange: x, results: newTally(c.Self), states: newTally(c.Self)}
+	r.comparison = comparison{
+		env: v, out: out, ledger: l, exchange: x,
+		lineages: map[uint32]uint64{}, results: newTally(c.Self), states: newTally(c.Self),
+	}
 	r.clocks = clocks{env: v, out: out, ledger: l, readings: map[uint32]reading{}}
 	r.requests = requests{env: v, out: out, stall: stall, ledger: l, exchange: x, epoch: e, clocks: &r.clocks, first: 1}
 	r.offers = offers{
@@ -98,6 +101,7 @@ func (c *Core) Regular(now int64, id ConfigID, members []uint32) {
 	for id := range c.peers { // what they said was about the epochs of the last configuration
 		c.forget(id)
 	}
+	c.comparison.forgetAbsent()
 	c.offers.forgetAbsent()
 	c.clocks.forgetAbsent()
 	c.exchange.forgetStrangers()
@@ -120,12 +124,11 @@ func (c *Core) begin(name exchangeName, floor uint64) {
 	c.exchange.begin(name, floor)
 }
 
-// forget drops what a peer has said in unordered messages, except for its Hello.
+// forget drops what a peer has said in unordered messages, except for its Hello and its digests.
 func (c *Core) forget(peer uint32) {
 	delete(c.peers, peer)
 	c.epoch.forget(peer)
 	c.supplier.forget(peer)
-	c.comparison.forget(peer)
 }
 
 // Deliver takes a message of another replica, or of this one. ordered tells whether it came with the guarantee
@@ -196,6 +199,7 @@ func (c *Core) deliverUnordered(from uint32, kind messageKind, lineage uint64, r
 	} else if !ok || last != lineage {
 		c.forget(from)
 		c.peers[from] = lineage
+		c.comparison.setLineage(from, lineage)
 	}
 	switch kind {
 	case durableMessage:
