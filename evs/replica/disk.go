@@ -118,7 +118,9 @@ func (d *disk) write() error {
 		}
 	})
 	for _, l := range d.queue.loads.take(nil) {
-		d.load(l)
+		if err := d.load(l); err != nil {
+			return err
+		}
 	}
 	if len(parts) > 0 || d.incoming != nil {
 		d.driver.inspect(func(c *replication.Core) { receiving = c.Receiving() })
@@ -135,17 +137,28 @@ func (d *disk) write() error {
 	return nil
 }
 
-// loadBytes is how much of the log is read at a time for a replica that is behind. Writes wait meanwhile.
-const loadBytes = 2 << 20
+// These many bytes of the log are read at a time. Writes wait meanwhile.
+const (
+	loadBytes    = 2 << 20 // for another replica
+	ownLoadBytes = 8 << 20 // for this replica's machine, which must gain on the writes
+)
 
-// load reads entries for another replica. A failure does not end this one, whose state is still good.
-func (d *disk) load(l replication.Load) {
-	entries, err := d.store.ReadEntries(l, loadBytes)
+// load reads entries. If they are for another replica, a failure does not end this one, whose state is still good.
+func (d *disk) load(l replication.Load) error {
+	limit := loadBytes
+	if l.Own {
+		limit = ownLoadBytes
+	}
+	entries, err := d.store.ReadEntries(l, limit)
 	if err != nil && l.After >= d.store.Start() {
+		if l.Own {
+			return err
+		}
 		d.log.Warn("the log cannot be read, so another replica gets a snapshot; check the disk, or the next start may fail",
 			"why", journal.WithoutAdvice(d.store.explain(err)))
 	}
 	d.driver.update(func(c *replication.Core, _ int64) { c.Loaded(l, entries) })
+	return nil
 }
 
 // dropIncoming removes what has arrived of a snapshot.

@@ -68,7 +68,9 @@ type Options struct {
 	// of the first voters: otherwise the replica ends, because it could be of another service with this name.
 	Voters []evs.ProcessorID
 	// Dir is the directory for the log and the snapshots. It is made if it does not exist. Its disk needs room for
-	// 500 MB and five times the state. If Dir is empty, everything is kept in memory: then a command is answered when
+	// 500 MB and five times the state, and for the log that arrives during Restore: see LogBytes.
+	//
+	// If Dir is empty, everything is kept in memory: then a command is answered when
 	// a majority of the voters has it in memory, and is lost if a majority ends at the same time.
 	Dir string
 	// NoWait makes Do and Read return ErrNoQuorum instead of waiting for voters that are not there. They still wait some
@@ -91,6 +93,9 @@ type Options struct {
 	// LogBytes is how much the log grows between two snapshots at least. Default: 64 MiB. With Dir, entries leave the
 	// memory when they are applied and on disk. Without it, the log takes up to twice LogBytes, and half the size of
 	// the state.
+	//
+	// While a replica restores the snapshot of another one, new entries wait on its disk: up to 16 times LogBytes, but
+	// at least 1 GiB, plus half the size of the state. Without Dir, it is twice LogBytes, but at least 128 MiB.
 	LogBytes int64
 	// Spin makes the replica occupy a core, to answer sooner: one goroutine calls [evs.Handle.Poll], and acknowledges,
 	// applies and answers commands without waking another thread. Nothing else changes, also if the Machine is slow.
@@ -269,7 +274,7 @@ func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
 		Self: r.self, Life: r.machine.life, Founders: voters, Memory: r.store.inMemory(), Stored: stored,
 		PartBytes: min(partBytes, r.longestCommand()), TrailBytes: r.store.TrailBytes,
 		Started: uint64(r.began.UnixMilli()), Versions: r.machine.sessions.Rules.Versions,
-		Wall: func() int64 { return time.Now().UnixNano() }, Applied: applied,
+		Wall: func() int64 { return time.Now().UnixNano() }, Applied: applied, SpoolBytes: r.machine.spoolBytes(),
 	})
 	core.Stepped(r.machine.sessions.Progress())
 	if err := r.handle.Join(ctx, groupOf(r.name, 0), groupOf(r.name, r.self)); err != nil {

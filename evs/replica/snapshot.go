@@ -31,6 +31,14 @@ func (m *machine) plan() {
 
 func (m *machine) minLogBytes() int64 { return m.logBytes + m.saved.Load()/4 }
 
+// spoolBytes returns how much log may wait while the machine restores a snapshot: see Options.LogBytes.
+func (m *machine) spoolBytes() int64 {
+	if m.store.inMemory() {
+		return 2 * max(m.logBytes, logBytes)
+	}
+	return 16 * max(m.logBytes, logBytes)
+}
+
 // Snapshot makes this replica take a snapshot, and returns when one with all commands that it has applied so far has
 // replaced the log. That shortens the next start and backups. If ctx ends first, a snapshot that has begun goes on.
 func (r *Replica) Snapshot(ctx context.Context) error {

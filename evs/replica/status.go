@@ -43,8 +43,8 @@ type Status struct {
 	// DiffersFrom are the voters whose results or state differ from this replica's, while no majority agrees with either
 	// side. The replica takes no commands or reads meanwhile.
 	DiffersFrom []evs.ProcessorID `json:"differs_from,omitempty"`
-	// CatchingUp is set while this replica lacks a part of the log. If it receives the state of another one, it has
-	// ReceivedBytes of SnapshotBytes.
+	// CatchingUp is set while this replica lacks a part of the log, or is behind after a start or a restore. If it
+	// receives the state of another one, it has ReceivedBytes of SnapshotBytes.
 	CatchingUp    bool  `json:"catching_up,omitempty"`
 	ReceivedBytes int64 `json:"received_bytes,omitempty"`
 	SnapshotBytes int64 `json:"snapshot_bytes,omitempty"`

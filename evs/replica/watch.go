@@ -16,6 +16,7 @@ func (r *Replica) watch() {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	log, hangs, clocks, plan := r.log, false, clockLog{}, switchSnapshot{}
+	spoolWarned := false
 	for last, logged, seconds := "", "", 0; ; {
 		select {
 		case <-tick.C:
@@ -38,6 +39,11 @@ func (r *Replica) watch() {
 				log.Info("the disk writes again")
 			}
 		}
+		if sample.SpoolLimit > 0 && !spoolWarned {
+			log.Warn("the log that waits for the state machine has reached its limit, so the replica may have to restore "+
+				"another snapshot; raise Options.LogBytes, or lower the load", "limit_bytes", sample.SpoolLimit)
+		}
+		spoolWarned = sample.SpoolLimit > 0 || spoolWarned && s.CatchingUp
 		clocks.note(log, &s)
 		if seconds++; s.Problem != last {
 			last, seconds = s.Problem, 0

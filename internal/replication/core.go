@@ -54,6 +54,7 @@ func New(now int64, c Config) *Core {
 	c.PartBytes = cmp.Or(c.PartBytes, 256<<10)
 	c.AsideBytes = cmp.Or(c.AsideBytes, 32<<20)
 	c.BacklogBytes = cmp.Or(c.BacklogBytes, 64<<20)
+	c.SpoolBytes = cmp.Or(c.SpoolBytes, 16*int64(c.BacklogBytes))
 	c.TrailBytes = cmp.Or(c.TrailBytes, 16<<20)
 	c.CacheBytes = cmp.Or(c.CacheBytes, 64<<10)
 	c.JumpDelay = cmp.Or(c.JumpDelay, 300e9)
@@ -372,7 +373,8 @@ func (c *Core) stuck() bool {
 		if len(c.ledger.disk.marks) > 0 || !c.epoch.follows && (c.ledger.busy() || c.epoch.fetch.storing()) {
 			return false // it waits for its own disk or machine
 		}
-		return !c.epoch.follows || c.ledger.log.last().index > c.ledger.Committed || c.requests.waits()
+		return !c.epoch.follows || c.ledger.log.last().index > c.ledger.Committed ||
+			c.requests.waits() && !c.ledger.spool.active
 	}
 	return majority(c.exchange.voters(), func(id uint32) bool { return slices.Contains(c.members, id) })
 }

@@ -124,8 +124,13 @@ func (c *Core) Received(now int64, s SnapshotInfo) {
 // one when another replica needs it.
 func (c *Core) Compact(s SnapshotInfo, start uint64) { c.ledger.compact(s, start) }
 
-// Loaded gives the Core the first entries of a Load, or none if they cannot be read. Then a snapshot is sent instead.
+// Loaded gives the Core the first entries of a Load, or none if they cannot be read. Then another replica gets a snapshot
+// instead, and an Own Load is repeated.
 func (c *Core) Loaded(l Load, entries []Entry) {
+	if l.Own {
+		c.ledger.spool.onLoaded(l, entries)
+		return
+	}
 	if len(entries) == 0 {
 		c.ledger.unreadable(l.After + 1)
 	}

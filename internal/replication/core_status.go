@@ -20,10 +20,11 @@ type Status struct {
 	Problem string
 	// DiffersFrom are the voters with other results or another state, while Core.Disputed holds.
 	DiffersFrom []uint32
-	// CatchingUp is set while this replica lacks entries of the epoch. Of a snapshot that it receives, it has
-	// ReceivedBytes of SnapshotBytes.
+	// CatchingUp is set while this replica lacks entries of the epoch, or they wait in the spool. Of a snapshot that
+	// it receives, it has ReceivedBytes of SnapshotBytes.
 	CatchingUp                   bool
 	ReceivedBytes, SnapshotBytes int64
+	SpoolLimit                   int64  // the limit of the spool in bytes, if it is reached; see Config.SpoolBytes
 	Dropped                      uint64 // received messages dropped as malformed, of an unknown kind or wrong guarantee, or from a new peer when too many are known
 	State                        Digest // latest checksum of the state machine's state, as passed to Core.StateIs
 
@@ -101,7 +102,10 @@ func (c *Core) Status() Status {
 	}
 	if c.exchange.phase == open {
 		s.Epoch, s.Ordered = c.exchange.number, c.epoch.next-1
-		s.CatchingUp = !c.epoch.follows
+		s.CatchingUp = !c.epoch.follows || l.spool.active
+	}
+	if l.spoolFull() {
+		s.SpoolLimit = l.spoolLimit()
 	}
 	ids := slices.Concat(c.members, s.Voters)
 	slices.Sort(ids)

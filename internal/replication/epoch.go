@@ -100,7 +100,7 @@ func (e *epoch) onCommand(from uint32, m command, body []byte, own func(batchHea
 func (e *epoch) append(entry Entry) {
 	index := e.next
 	e.next++
-	if e.follows && e.ledger.backlogBytes() > e.env.BacklogBytes {
+	if e.follows && (e.ledger.backlogBytes() > e.env.BacklogBytes || e.ledger.spoolFull()) {
 		// The disk or the machine is slower than those of others.
 		e.follows, e.verified, e.located, e.from = false, e.ledger.log.last().index, true, index
 	}

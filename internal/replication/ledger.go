@@ -15,6 +15,7 @@ type ledger struct {
 	progress Progress // as of the entry applied
 	disk     disk
 	backlog  backlog
+	spool    spool
 	restore  SnapshotInfo // for the next Output
 	newSets  []voterSet   // sets of voters that have come into force since takeNewSets
 }
@@ -29,6 +30,9 @@ func (l *ledger) load(s *Stored) {
 	}
 	l.backlog.counted = l.log.last().index
 	l.disk.tail = l.log.last()
+	if s.LogStart() > max(s.Snapshot.Index, l.env.Applied) {
+		l.startSpool()
+	}
 	if l.reserved = s.Promised; l.Counts {
 		l.disk.promised = l.reserved
 	}
@@ -74,6 +78,7 @@ func (l *ledger) install(s SnapshotInfo, lineage uint64) {
 	l.log.restart(s)
 	l.commit(s.Index)
 	l.Lineage, l.restore, l.handed = lineage, s, s.Index
+	l.startSpool()
 	l.disk.begin(Write{Snapshot: s})
 	l.write(s.Index + 1)
 	l.disk.rewrite = l.disk.made
@@ -122,22 +127,36 @@ func (l *ledger) setApplied(index uint64) {
 func (l *ledger) backlogBytes() int { return l.disk.bytes + l.backlog.bytes }
 
 // busy reports whether this replica should not ask for more entries now.
-func (l *ledger) busy() bool { return l.backlogBytes() > l.env.BacklogBytes/2 }
+func (l *ledger) busy() bool { return l.backlogBytes() > l.env.BacklogBytes/2 || l.spoolFull() }
 
 // take gives the writes and the committed entries to the application.
 func (l *ledger) take(o *Output) {
 	o.Writes = drain(o.Writes, &l.disk.writes)
 	o.Restore, l.restore = l.restore, SnapshotInfo{}
-	if !l.env.Memory && l.disk.synced >= l.disk.rewrite {
-		l.log.evict(min(l.applied, l.handed, l.disk.tail.index), l.env.CacheBytes)
+	l.evict(min(l.applied, l.handed), l.env.CacheBytes)
+	if l.spool.active {
+		l.takeSpooled(o)
+	} else {
+		l.handOut(o, l.log.from(l.handed)[:l.Committed-l.handed])
 	}
-	if l.handed == l.Committed {
+}
+
+// evict frees the memory of the entries up to index that are on disk, until no more than keep bytes remain.
+func (l *ledger) evict(index uint64, keep int) {
+	if !l.env.Memory && l.disk.synced >= l.disk.rewrite {
+		l.log.evict(min(index, l.disk.tail.index), keep)
+	}
+}
+
+// handOut gives the application the next committed entries.
+func (l *ledger) handOut(o *Output, entries []Entry) {
+	if len(entries) == 0 {
 		return
 	}
 	o.First = l.handed + 1
-	o.Committed = l.log.from(l.handed)[:l.Committed-l.handed]
-	l.handed = l.Committed
-	l.backlog.handOut(o.First, o.Committed)
+	o.Committed = entries
+	l.handed += uint64(len(entries))
+	l.backlog.handOut(o.First, entries)
 }
 
 func (l *ledger) compact(s SnapshotInfo, start uint64) {

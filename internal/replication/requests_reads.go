@@ -79,6 +79,9 @@ func (r *requests) answerReads(ready []ReadReady) []ReadReady {
 		if r.ledger.Committed < index || !majority(q.sets, func(id uint32) bool { return slices.Contains(q.responders, id) }) {
 			return false
 		}
+		if r.ledger.withholds(index) {
+			return false
+		}
 		for _, id := range q.ids {
 			ready = append(ready, ReadReady{id, index})
 		}

@@ -73,7 +73,7 @@ func (u *supplier) entriesAfter(index uint64, d *demand) []Entry {
 		return l.from(index)
 	case !d.loading && (d.after != index || d.older == nil):
 		d.loading, d.after, d.older = true, index, nil
-		u.loads = append(u.loads, Load{index, l.evicted})
+		u.loads = append(u.loads, Load{After: index, Last: l.evicted})
 	}
 	return d.older
 }

@@ -55,7 +55,10 @@ type Span struct {
 }
 
 // Load asks for entries that are only on disk: those after the index After, up to Last at most.
-type Load struct{ After, Last uint64 }
+type Load struct {
+	After, Last uint64
+	Own         bool // whether they are for this replica's machine, which cannot go on without them
+}
 
 // SnapshotInfo describes a snapshot: the state of the machine and of the Sessions after one entry.
 type SnapshotInfo struct {
@@ -120,7 +123,7 @@ type Output struct {
 	Writes []Write
 	// Parts of a snapshot of another replica, to store beside that of this replica. Then call Core.PartsStored.
 	Parts []Part
-	// Loads are entries that other replicas lack. Read some MiB of each, and call Core.Loaded.
+	// Loads are entries that the machine or other replicas lack. Read some MiB of each, and call Core.Loaded.
 	Loads []Load
 	// NeedSnapshot is set while another replica waits for a snapshot and there is no suitable one: take one, and call
 	// Core.Compact with it.
@@ -129,8 +132,8 @@ type Output struct {
 	// Core.StateIs.
 	NeedDigest bool
 	// Restore, if its Index is not 0, is a snapshot that was given to Core.Received. When everything of
-	// earlier Outputs is applied, the machine and the Sessions are to be restored from it. Then comes
-	// Committed.
+	// earlier Outputs is applied, the machine and the Sessions are to be restored from it. Committed entries follow
+	// once Core.Applied has reported its index.
 	Restore SnapshotInfo
 	// Committed entries to apply, in order. The first one has the index First.
 	First     uint64
@@ -187,6 +190,9 @@ type Config struct {
 	// takes no new ones, and fetches them when it has caught up. Default: 64 MiB. It must be more than the
 	// commands that all replicas together give at a time.
 	BacklogBytes int
+	// SpoolBytes, plus half the length of the snapshot, bounds the entries that wait for a machine that restores a
+	// snapshot or catches up after that. They wait on disk, unless Memory is set. Default: 16 times BacklogBytes.
+	SpoolBytes int64
 	// TrailBytes of the log remain after a snapshot with Memory, for replicas that were away for a short time.
 	// Default: 16 MiB.
 	TrailBytes int

@@ -252,7 +252,7 @@ func (h *Host) Take() {
 			h.Disk.data = data
 		}
 		h.work = append(h.work, func() {
-			if h.load(data, info); h.Ended == nil && c.Versions.Max > 0 {
+			if h.load(data, info); h.Ended == nil {
 				c.Stepped(h.sessions.Progress())
 				c.Applied(h.Now(), info.Index, h.sessions.Digest())
 			}
