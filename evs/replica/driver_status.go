@@ -25,6 +25,7 @@ func (d *driver) status() Status {
 		HeldBackBy: processors(c.HeldBackBy), SnapshotDue: c.Switched > c.Snapshot,
 		WrongClocks: processors(c.WrongClocks), TimeAhead: c.TimeAhead, ClockProblem: c.ClockProblem,
 	}
+	_, s.MachineSeconds = d.toMachine.activity.stalled()
 	if c.Time != 0 {
 		s.Time = time.Unix(0, c.Time).UTC()
 	}
@@ -54,7 +55,11 @@ func (d *driver) problem(s *replication.Status) string {
 		return d.failed.Error()
 	}
 	_, disks := d.progress.judge(s)
-	return s.Problem + disks
+	service, machine := s.Problem+disks, d.toMachine.activity.problem()
+	if service != "" && machine != "" {
+		return service + "; " + machine
+	}
+	return service + machine
 }
 
 // withProblem adds to an error why the service does not answer, if that is known. The caller holds d.mu.
@@ -78,6 +83,7 @@ func (d *driver) sample() (_ replication.Status, ready bool) {
 	defer d.mu.Unlock()
 	s := d.core.Status()
 	d.progress.add(&s)
+	d.toMachine.activity.sample()
 	d.behind() // keeps the measurement current while no client asks
 	return s, d.core.Ready()
 }

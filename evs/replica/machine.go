@@ -57,6 +57,8 @@ type workQueue struct {
 	needed atomic.Bool // whether another replica, a backup, a new version or StopAll needs a snapshot
 	saving atomic.Bool // whether a snapshot is being written
 
+	activity activity
+
 	finished atomic.Uint64 // index of the last snapshot that was given to the disk to replace the log
 }
 
@@ -98,8 +100,12 @@ func (m *machine) work() error {
 	return m.stopped.Err()
 }
 
+// enter notes that the machine begins a task. It returns the previous one, to enter again afterwards.
+func (m *machine) enter(t task) (previous task) { return m.queue.activity.set(t) }
+
 // do applies one piece of work, and answers those who wait for it.
 func (m *machine) do(w *work) error {
+	defer m.enter(m.enter(applyTask))
 	if w.restore != nil {
 		if err := m.restore(w.restore); err != nil {
 			return err
@@ -161,6 +167,7 @@ func (m *machine) run(entries []replication.Entry) (err error) {
 		if m.stopped.Err() != nil { // Close waits for this
 			break
 		}
+		m.enter(applyTask)
 		a := m.apply(e)
 		if a.Failed != nil {
 			return conflict{a.Failed}
@@ -221,6 +228,7 @@ func (m *machine) digestNow() (_ replication.Digest, err error) {
 // restore replaces the state by that of a snapshot, and closes it.
 func (m *machine) restore(s *journal.Snapshot) (err error) {
 	defer recoverMachine(&err)
+	defer m.enter(m.enter(restoreTask))
 	defer s.Close()
 	defer m.times.restores.record(time.Now())
 	if err := s.Check(m.stopped); err != nil {

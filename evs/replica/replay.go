@@ -19,6 +19,7 @@ func (m *machine) openReplay(ctx context.Context, stored *replication.Stored) (o
 // replay applies the entries of openReplay, and closes them. The protocol hands out only those that follow.
 func (m *machine) replay(older *journal.Entries) error {
 	defer older.Close()
+	defer m.enter(noTask)
 	entries, err := older.Next()
 	if entries == nil {
 		return m.store.explain(err)

@@ -92,6 +92,7 @@ func (m *machine) save() error {
 		m.plan()
 		return nil
 	}
+	defer m.enter(m.enter(snapshotTask))
 	m.queue.saving.Store(true)
 	m.driver.update(func(c *replication.Core, _ int64) { c.Confirm(info.Index) })
 	m.snapshot = info.Index

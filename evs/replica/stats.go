@@ -117,6 +117,8 @@ var metrics = []struct {
 		func(s *Stats) float64 { return float64(s.Refused) }},
 	{"stampede_replica_unfinished_write_seconds", "How long the present write to disk has taken so far; 0 = nothing is being written.",
 		func(s *Stats) float64 { return float64(s.DiskSeconds) }},
+	{"stampede_replica_machine_busy_seconds", "How long the state machine has been busy with one entry, commit, snapshot or restore.",
+		func(s *Stats) float64 { return float64(s.MachineSeconds) }},
 	{"stampede_replica_wrong_clocks", "Voters whose clocks are more than a second from those of the majority.",
 		func(s *Stats) float64 { return float64(len(s.WrongClocks)) }},
 	{"stampede_replica_time_ahead_seconds", "How far the agreed time is ahead of a majority of the voters' clocks; 0 = at most a second.",

@@ -29,6 +29,9 @@ type Status struct {
 	// DiskSeconds is for how long the disk has not finished a write. Such a replica holds nobody up as long as a majority of the voters
 	// has disks that write.
 	DiskSeconds int `json:"disk_seconds,omitempty"`
+	// MachineSeconds is for how long the state machine has been busy with one entry, commit, snapshot or restore.
+	// From 5 on, Problem says so. Nothing is aborted.
+	MachineSeconds int `json:"machine_seconds,omitempty"`
 	// Snapshot is how many entries the last snapshot includes; it is 0 if there is none.
 	Snapshot uint64 `json:"snapshot"`
 	// Voters are the processors of which a majority must have each entry.

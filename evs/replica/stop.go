@@ -53,6 +53,7 @@ const (
 
 // finishAll takes the last snapshot, and returns why the replica ends.
 func (m *machine) finishAll() error {
+	m.enter(snapshotTask)
 	index, begun := m.sessions.Info().Index, false
 	for waited := time.Duration(0); ; waited += stopInterval {
 		var s replication.Status

@@ -89,6 +89,12 @@ groups:
         annotations:
           summary: Only {{ $value }} voters of {{ $labels.service }} have everything on disk.
 
+      - alert: StampedeMachineHangs
+        expr: stampede_replica_machine_busy_seconds > 30
+        labels: {severity: warning}
+        annotations:
+          summary: The state machine of {{ $labels.service }} at {{ $labels.instance }} has not returned for {{ $value }} seconds.
+
       - alert: StampedeDiskHangs
         expr: stampede_replica_unfinished_write_seconds > 5
         labels: {severity: critical}

@@ -86,6 +86,8 @@ tests:
       - {series: 'stampede_replica_wrong_clocks{service="lock", instance="a"}', values: "2x80"}
       - {series: 'stampede_replica_time_ahead_seconds{service="kv", instance="a"}', values: "0x80"}
       - {series: 'stampede_replica_time_ahead_seconds{service="lock", instance="a"}', values: "3600x80"}
+      - {series: 'stampede_replica_machine_busy_seconds{service="kv", instance="a"}', values: "2x80"}
+      - {series: 'stampede_replica_machine_busy_seconds{service="kv", instance="s"}', values: "40x80"}
       - {series: 'stampede_replica_unfinished_write_seconds{service="kv", instance="a"}', values: "0.01x80"}
       - {series: 'stampede_replica_unfinished_write_seconds{service="kv", instance="s"}', values: "9x80"}
       - {series: 'stampede_replica_write_duration_seconds_sum{service="kv", instance="a"}', values: "0+1x200"}
@@ -128,6 +130,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, service: lock}
             exp_annotations: {summary: The agreed time of lock is 1h 0m 0s ahead of the clocks.}
+      - alertname: StampedeMachineHangs
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, service: kv, instance: s}
+            exp_annotations: {summary: The state machine of kv at s has not returned for 40 seconds.}
       - alertname: StampedeDiskHangs
         eval_time: 15m
         exp_alerts:
