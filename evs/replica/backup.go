@@ -16,11 +16,14 @@ import (
 
 // Backup writes a backup of the service to w. It includes every command that was answered anywhere before the call, and so it needs a
 // majority, as Read does. The service and this replica go on meanwhile, however slow w is: the backup is the last snapshot and the log
-// after it. Only a replica in memory may have to take a snapshot for it.
+// after it. If these are damaged, or a replica in memory has dropped them, it takes a new snapshot first.
 //
 // After an error, what was written is not a valid backup. CheckBackup and RestoreBackup refuse it.
 func (r *Replica) Backup(ctx context.Context, w io.Writer) error {
 	if err := r.Read(ctx, func() {}); err != nil {
+		return err
+	}
+	if err := r.machine.scrub(ctx); err != nil {
 		return err
 	}
 	stored, snapshot, older, err := r.committed(ctx)
@@ -32,11 +35,8 @@ func (r *Replica) Backup(ctx context.Context, w io.Writer) error {
 		defer snapshot.Close()
 	}
 	if err := journal.WriteBackup(contextWriter{ctx, w}, r.name, &stored, snapshot, older); err != nil {
-		if older.Failed() || errors.Is(err, journal.ErrSnapshot) {
-			r.machine.queue.requestSnapshot()
-		}
 		if older.Failed() {
-			return fmt.Errorf("replica: backup: %s; a snapshot replaces the log now, so try again", journal.WithoutAdvice(err))
+			return fmt.Errorf("replica: backup: %s; try again", journal.WithoutAdvice(err))
 		}
 		return fmt.Errorf("replica: backup: %w", err)
 	}

@@ -3,11 +3,8 @@ package replica
 import (
 	"errors"
 	"fmt"
-	"io/fs"
-	"time"
 
 	"stampede/internal/replication"
-	"stampede/internal/replication/journal"
 )
 
 // resume lets a Keeper continue from its checkpoint, and reports whether it does. Otherwise the Machine is about to
@@ -87,46 +84,6 @@ func (m *machine) loadCheckpoint(stored *replication.Stored, token uint64) (err 
 	m.next = min(c.Planned, m.minLogBytes()*3/2)
 	if m.logged.Store(c.Logged); c.Snapshot > m.snapshot { // the last one was interrupted
 		m.logged.Add(m.next)
-	}
-	return nil
-}
-
-// checkDelay keeps checkSkipped from competing with a replica that catches up.
-const checkDelay = 10 * time.Second
-
-// checkSkipped reads the snapshot and the entries that the start did not need, and replaces them if they are damaged.
-// Otherwise the damage would show only when a backup, another replica or a later start depends on them.
-func (m *machine) checkSkipped(s replication.SnapshotInfo, last uint64) {
-	select {
-	case <-time.After(checkDelay):
-	case <-m.stopped.Done():
-		return
-	}
-	// Files are gone if a later snapshot has replaced them. The disk's goroutine notices any other removal.
-	if err := m.readSkipped(s, last); err != nil && !errors.Is(err, fs.ErrNotExist) && m.stopped.Err() == nil {
-		m.log.Warn("the snapshot or the log cannot be read, so the replica takes a new snapshot; check the disk",
-			"why", journal.WithoutAdvice(err))
-		m.awaitSnapshot(m.stopped, s.Index+1) // it fails only if the replica ends
-	}
-}
-
-func (m *machine) readSkipped(s replication.SnapshotInfo, last uint64) error {
-	snapshot, err := m.store.OpenSnapshot(s)
-	if err != nil {
-		return err
-	}
-	if err := errors.Join(snapshot.Check(m.stopped), snapshot.Close()); err != nil {
-		return err
-	}
-	log, err := m.store.OpenEntries(s.Index, last)
-	if err != nil {
-		return err
-	}
-	defer log.Close()
-	for m.stopped.Err() == nil {
-		if entries, err := log.Next(); entries == nil {
-			return err
-		}
 	}
 	return nil
 }

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"strings"
 	"testing"
 	"time"
 
@@ -115,7 +114,27 @@ func openWithDamage(t *testing.T, c *evstest.Cluster, size int, file string, off
 	return r
 }
 
-func TestBackupSucceedsAgainAfterDamage(t *testing.T) {
+func wantBackup(t *testing.T, r *replica.Replica) {
+	t.Helper()
+	var backup bytes.Buffer
+	testenv.Must(t, r.Backup(testContext(t), &backup))
+	_, err := replica.CheckBackup(&backup)
+	testenv.Must(t, err)
+}
+
+func TestIdleServiceReplacesItsDamagedSnapshotForABackup(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) { wantBackup(t, openWithDamage(t, c, 0, "snapshot-1", 0)) })
+}
+
+func TestOnlySupplierReplacesItsDamagedSnapshot(t *testing.T) {
+	const size = 256 << 10
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		openWithDamage(t, c, size, "snapshot-1", 0)
+		openByteCount(t, c, 2, t.TempDir(), size)
+	})
+}
+
+func TestBackupReplacesDamagedFiles(t *testing.T) {
 	const size = 1 << 20
 	for name, x := range map[string]struct {
 		file   string
@@ -124,11 +143,7 @@ func TestBackupSucceedsAgainAfterDamage(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 				r := openWithDamage(t, c, size, x.file, x.offset)
-				if err := r.Backup(t.Context(), io.Discard); err == nil || strings.Contains(err.Error(), "empty one") {
-					t.Errorf("the first backup returns %v", err)
-				}
-				time.Sleep(5 * time.Second)
-				testenv.Must(t, r.Backup(t.Context(), io.Discard))
+				wantBackup(t, r)
 			})
 		})
 	}

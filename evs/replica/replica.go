@@ -199,7 +199,7 @@ func Open(ctx context.Context, h *evs.Handle, m Machine, o Options) (*Replica, e
 // assemble connects the parts.
 func (r *Replica) assemble(m Machine, origin *origin, o *Options) {
 	life, d := &r.lifetime, &r.driver
-	r.store = store{dir: o.Dir, service: r.name, self: r.self}
+	r.store = store{dir: o.Dir, service: r.name, self: r.self, suspect: make(chan struct{}, 1)}
 	r.sender = sender{
 		lifetime: life, service: r.name, handle: r.handle, store: &r.store,
 		wake: make(chan struct{}, 1), groups: map[uint32][]evs.Group{},
@@ -283,11 +283,11 @@ func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
 		return err
 	}
 	r.driver.start(core, applied)
-	if snapshot := stored.Snapshot; resumed {
-		r.running.Go(func() { r.machine.checkSkipped(snapshot, applied) })
+	if resumed { // the start has read neither the snapshot nor the older log
+		notify(r.store.suspect)
 	}
 	r.running.Go(func() { r.apply(older) })
-	for _, f := range []func(){r.receive, r.watch, r.driver.run, r.disk.run, r.sender.run, r.vote.run} {
+	for _, f := range []func(){r.receive, r.watch, r.driver.run, r.disk.run, r.sender.run, r.vote.run, r.machine.runScrubs} {
 		r.running.Go(f)
 	}
 	return nil

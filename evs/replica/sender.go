@@ -127,5 +127,8 @@ func (s *sender) readPart(p *replication.Part) ([]byte, bool) {
 		s.buffer = make([]byte, p.Bytes)
 	}
 	n, _ := s.snapshot.ReadAt(s.buffer[:p.Bytes], p.Offset)
+	if n < p.Bytes || p.Offset+int64(n) == p.Snapshot.Bytes {
+		notify(s.store.suspect) // the receiver does not report damage, but would ask for the same file for ever
+	}
 	return s.buffer[:n], n == p.Bytes
 }

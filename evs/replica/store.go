@@ -14,6 +14,7 @@ type store struct {
 	*journal.Journal
 	dir, service string
 	self         uint32
+	suspect      chan struct{} // has a value if the files are to be checked for damage
 }
 
 func (s *store) inMemory() bool { return s.dir == "" }

@@ -22,6 +22,12 @@ func (c *Core) SubmitNewClient(now int64) (serial uint64) {
 // SubmitStop gives a batch without commands, after which all replicas stop: see Answer.Stop.
 func (c *Core) SubmitStop(now int64) (serial uint64) { return c.SubmitFor(now, 0, stopNumber, nil) }
 
+// Extend makes the log grow by an entry without commands. If the epoch ends first, the next one's Open does that.
+func (c *Core) Extend(now int64) {
+	c.now = now
+	c.requests.submitOnce(0, note{})
+}
+
 // SubmitOpen asks for a new session: see Answer.Client. identity has at most MaxIdentity bytes.
 func (c *Core) SubmitOpen(now int64, secret [16]byte, identity string) (serial uint64) {
 	c.now = now

@@ -1,0 +1,76 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"time"
+
+	"stampede/internal/replication"
+	"stampede/internal/replication/journal"
+)
+
+// checkDelay keeps the check of the files from competing with a replica that catches up.
+const checkDelay = 10 * time.Second
+
+// runScrubs calls scrub some time after each request, until the replica ends.
+func (m *machine) runScrubs() {
+	for {
+		select {
+		case <-m.store.suspect:
+		case <-m.stopped.Done():
+			return
+		}
+		select {
+		case <-time.After(checkDelay):
+			m.scrub(m.stopped) // it fails only if the replica ends
+		case <-m.stopped.Done():
+		}
+	}
+}
+
+// scrub reads the snapshot and the log on disk. If they are damaged, it returns when a new snapshot has replaced them.
+func (m *machine) scrub(ctx context.Context) error {
+	err := m.checkFiles(ctx)
+	// Files are gone if a later snapshot has replaced them. The disk's goroutine notices any other removal.
+	if err == nil || errors.Is(err, fs.ErrNotExist) || ctx.Err() != nil {
+		return ctx.Err()
+	}
+	m.log.Warn("the snapshot or the log cannot be read, so the replica takes a new snapshot; check the disk",
+		"why", journal.WithoutAdvice(err))
+	var committed uint64
+	m.driver.update(func(c *replication.Core, now int64) {
+		committed = c.Head().Committed
+		c.Extend(now) // a snapshot is named after its entry, so an idle service needs another one
+	})
+	return m.awaitSnapshot(ctx, committed+1)
+}
+
+// checkFiles returns an error unless the snapshot, and the committed entries that are only on disk, can be read.
+func (m *machine) checkFiles(ctx context.Context) error {
+	if m.store.inMemory() {
+		return nil
+	}
+	var s replication.Stored
+	m.driver.inspect(func(c *replication.Core) { s = c.CommittedLog() })
+	if s.Snapshot.Index > 0 {
+		snapshot, err := m.store.OpenSnapshot(s.Snapshot)
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(snapshot.Check(ctx), snapshot.Close()); err != nil {
+			return err
+		}
+	}
+	log, err := m.store.OpenEntries(s.Snapshot.Index, s.LogStart())
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	for ctx.Err() == nil {
+		if entries, err := log.Next(); entries == nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
