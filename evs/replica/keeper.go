@@ -99,7 +99,7 @@ func (m *machine) awaitDisk() (onDisk bool) {
 
 // commit ends the transaction.
 func (m *machine) commit() (err error) {
-	defer recoverMachine(&err)
+	defer guardMachine().end(&err)
 	defer m.enter(m.enter(commitTask))
 	defer m.times.commits.record(time.Now())
 	t := &m.tx

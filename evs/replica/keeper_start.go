@@ -50,7 +50,7 @@ var (
 
 // loadCheckpoint continues from the Keeper's checkpoint, or returns why that is not safe.
 func (m *machine) loadCheckpoint(stored *replication.Stored, token uint64) (err error) {
-	defer recoverMachine(&err)
+	defer guardMachine().end(&err)
 	b, err := m.tx.keeper.Recover()
 	if err != nil {
 		return fmt.Errorf("the machine cannot recover its state: %w", err)

@@ -152,7 +152,7 @@ func (m *machine) do(w *work) error {
 
 // run applies entries, and collects the answers for callers at this replica.
 func (m *machine) run(entries []replication.Entry) (err error) {
-	defer recoverMachine(&err)
+	defer guardMachine().end(&err)
 	m.origin.keep(m.m, &m.running)
 	began := m.now()
 	defer func() { m.countWork(began) }()
@@ -218,7 +218,7 @@ func (m *machine) digestState() {
 
 // digestNow notes the checksum of the present state, and returns that of all results so far.
 func (m *machine) digestNow() (_ replication.Digest, err error) {
-	defer recoverMachine(&err)
+	defer guardMachine().end(&err)
 	m.state.Lock()
 	defer m.state.Unlock()
 	m.digestState()
@@ -227,7 +227,7 @@ func (m *machine) digestNow() (_ replication.Digest, err error) {
 
 // restore replaces the state by that of a snapshot, and closes it.
 func (m *machine) restore(s *journal.Snapshot) (err error) {
-	defer recoverMachine(&err)
+	defer guardMachine().end(&err)
 	defer m.enter(m.enter(restoreTask))
 	defer s.Close()
 	defer m.times.restores.record(time.Now())
@@ -261,8 +261,15 @@ func (m *machine) restore(s *journal.Snapshot) (err error) {
 	return nil
 }
 
-// recoverMachine turns a panic of the program's Machine into an error.
-func recoverMachine(err *error) {
+// guard turns a panic of the program's Machine into an error. So it does with a memory fault, which a database causes
+// that maps a file that is cut short or cannot be read.
+type guard struct{ panicOnFault bool } // the goroutine's earlier setting
+
+func guardMachine() guard { return guard{debug.SetPanicOnFault(true)} }
+
+// end must be deferred.
+func (g guard) end(err *error) {
+	debug.SetPanicOnFault(g.panicOnFault)
 	if p := recover(); p != nil {
 		*err = fmt.Errorf("the machine has panicked: %v\n%s", p, debug.Stack())
 	}

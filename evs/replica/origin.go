@@ -83,7 +83,7 @@ func (o *origin) keep(m Machine, running *sync.WaitGroup) {
 		return
 	}
 	o.known = true
-	defer recoverMachine(&o.err)
+	defer guardMachine().end(&o.err)
 	f, ok := m.(Freezer)
 	if !ok {
 		o.save(m.Snapshot)
@@ -93,7 +93,7 @@ func (o *origin) keep(m Machine, running *sync.WaitGroup) {
 	o.views.add()
 	running.Go(func() {
 		defer o.views.done()
-		defer recoverMachine(&o.err)
+		defer guardMachine().end(&o.err)
 		o.save(write)
 	})
 }
@@ -122,6 +122,6 @@ func (o *origin) restore(ctx context.Context, m Machine) (err error) {
 	if o.err != nil {
 		return fmt.Errorf("a replica has used this Machine before, and the state that it had at first is not known: %w; give Open a new Machine", o.err)
 	}
-	defer recoverMachine(&err)
+	defer guardMachine().end(&err)
 	return m.Restore(bytes.NewReader(o.state.Bytes()))
 }

@@ -131,6 +131,7 @@ func (c *connection) hello() (port.Hello, error) {
 // guarded calls a function that decides about access. A panic gives the zero value, which allows nothing. It must not end the program,
 // because the client would then repeat its input at each of the other replicas.
 func guarded[In, Out any](c *connection, f func(In) Out, in In) Out {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true)) // a query may read a mapped file
 	defer func() {
 		if p := recover(); p != nil && !c.panicked {
 			c.panicked = true

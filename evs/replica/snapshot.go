@@ -135,7 +135,7 @@ type draft struct {
 // capture begins a snapshot of the present state. Then write must be called: before the next entry is applied, unless
 // the Machine is a Freezer.
 func (m *machine) capture() (d *draft, err error) {
-	defer recoverMachine(&err)
+	defer guardMachine().end(&err)
 	d = &draft{began: time.Now(), info: m.sessions.Info(), machine: m.m.Snapshot, tail: m.sessions.Tail()}
 	if f, ok := m.m.(Freezer); ok {
 		d.machine = f.Freeze()
@@ -176,7 +176,7 @@ func (m *machine) write(d *draft) (err error) {
 			}
 		}
 	}()
-	defer recoverMachine(&err)
+	defer guardMachine().end(&err)
 	if d.file, err = m.store.CreateSnapshot(d.info.Index); err != nil {
 		d.machine(stream{stopped: m.stopped, Writer: io.Discard}) // only this function closes what Freeze has opened
 		return err
