@@ -112,6 +112,9 @@ func (e *epoch) append(entry Entry) {
 			e.aside, e.bytes, e.from = nil, 0, e.next
 		}
 	case index > e.ledger.log.last().index: // otherwise it came from another replica before
+		if index == e.ledger.Committed+1 { // the time for which the service was idle is no stall
+			e.stall.restart()
+		}
 		e.ledger.append(entry)
 	}
 }
