@@ -287,6 +287,20 @@ func (l *callers) giveUp(core *replication.Core, cause, refusal error) {
 	}
 }
 
+// abort ends all that was submitted, and frees its room, because the machine may never apply those entries.
+func (l *callers) abort(core *replication.Core, cause error) {
+	l.giveUp(core, cause, fmt.Errorf("%w: %v", ErrClosed, cause))
+	for serial := range l.streamed.inFlight {
+		l.drop(serial)
+	}
+	for serial := range l.outside.inFlight {
+		l.drop(serial)
+	}
+	for id := range l.asked.inFlight {
+		l.finish(errReadAgain, l.asked.take(id).data.calls...)
+	}
+}
+
 // refuse ends the calls whose commands were not submitted, and the reads.
 func (l *callers) refuse(err error) {
 	for _, b := range slices.Concat(l.commands.clear(), l.singles.clear(), l.reads.clear()) {

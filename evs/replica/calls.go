@@ -4,7 +4,9 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"time"
 
 	"stampede/internal/replication"
 )
@@ -58,15 +60,46 @@ func (r *Replica) DoAs(ctx context.Context, c ClientID, number uint64, command [
 //
 // Read takes a round trip to the other voters, and writes nothing. If it returns an error, f was not called.
 func (r *Replica) Read(ctx context.Context, f func()) error {
-	_, err := r.driver.call(ctx, call{kind: read})
-	if err == nil {
-		r.Peek(func() {
-			if err = r.machine.tx.lost; err == nil {
-				f()
-			}
-		})
+	err := r.read(ctx, f)
+	if ended := &r.driver.callers.ended; err == nil {
+		ended.reads.Add(1)
+	} else {
+		ended.errors.Add(1)
 	}
 	return err
+}
+
+var errReadAgain = errors.New("replica: the state is being replaced")
+
+// read is Read without its counters.
+func (r *Replica) read(ctx context.Context, f func()) error {
+	for {
+		_, err := r.driver.await(ctx, call{kind: read})
+		if err == nil {
+			err = r.machine.read(f)
+		}
+		if err != errReadAgain {
+			return err
+		}
+		select {
+		case <-time.After(10 * time.Millisecond):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// read calls f, unless the state may be wrong, or lack commands that were answered.
+func (m *machine) read(f func()) error {
+	m.state.RLock()
+	defer m.state.RUnlock()
+	switch {
+	case m.tx.lost != nil:
+		return m.tx.lost
+	case m.integrity.hidden.Load() || m.integrity.err() != nil:
+		return errReadAgain
+	}
+	f()
+	return nil
 }
 
 // Peek calls f at once, with the state that this replica has. Others may have answered later commands already, and after a
@@ -92,9 +125,7 @@ func (r *Replica) sessionOwner(ctx context.Context, key replication.SessionKey) 
 	var known bool
 	look := func() { identity, known = r.machine.sessions.IdentityOf(key) }
 	if r.Peek(look); !known { // another replica may just have opened it
-		if _, err = r.driver.await(ctx, call{kind: read}); err == nil {
-			r.Peek(look)
-		}
+		err = r.read(ctx, look)
 	}
 	return identity, err
 }

@@ -127,6 +127,17 @@ func (d *driver) finish(o *outcome) (direct *pipeline, err error) {
 	return direct, err
 }
 
+// repair drops the machine's work, and lets the core begin again from a snapshot: see Core.Repair.
+func (d *driver) repair(cause error, fromPeer bool) (until uint64) {
+	d.update(func(c *replication.Core, now int64) {
+		discard(d.toMachine.take(nil))
+		d.callers.abort(c, cause)
+		d.applied = 0
+		until = c.Repair(now, fromPeer)
+	})
+	return until
+}
+
 // step does what the core wants. The caller holds d.mu, and calls it after each input to the core.
 func (d *driver) step() { d.stepWith(false) }
 

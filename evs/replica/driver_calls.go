@@ -10,15 +10,12 @@ import (
 	"stampede/perf"
 )
 
-// call waits for the answer to a call, and counts it.
+// call waits for the answer to a command, and counts it.
 func (d *driver) call(ctx context.Context, what call) ([]byte, error) {
 	result, err := d.await(ctx, what)
-	switch {
-	case err != nil:
+	if err != nil {
 		d.callers.ended.errors.Add(1)
-	case what.kind == read:
-		d.callers.ended.reads.Add(1)
-	default:
+	} else {
 		d.callers.ended.commands.Add(1)
 	}
 	return result, err

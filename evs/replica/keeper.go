@@ -16,7 +16,7 @@ import (
 //
 // A Keeper needs Options.Dir. Commands are answered before their transaction ends, because the log makes them durable.
 // So steps, Digest and the functions that read must see the open transaction, and Restore must discard it.
-// examples/database has a complete Keeper.
+// A Keeper should also be a [Verifier]. examples/database has a complete one.
 type Keeper interface {
 	Machine
 	// Commit stores the checkpoint in place of the last one, atomically with all changes so far. These include what
@@ -169,6 +169,8 @@ func (m *machine) endTransaction(cause error) error {
 	orderly := errors.Is(cause, ErrClosed) || errors.Is(cause, context.Canceled) || errors.Is(cause, ErrStopped)
 	switch {
 	case m.tx.token == 0: // Restore may have been interrupted
+		return nil
+	case m.integrity.err() != nil: // repairIfDamaged decides, now or after the next start
 		return nil
 	case !orderly || errors.Is(m.driver.err(), ErrConflict):
 		return m.revoke()

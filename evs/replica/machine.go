@@ -23,17 +23,18 @@ type machine struct {
 	self   uint32
 	life   uint64 // with self, it identifies the batches of this replica
 
-	m        Machine
-	origin   *origin
-	state    sync.RWMutex // guards the Machine's state; Read and Peek hold it for reading
-	sessions replication.Sessions
-	logBytes int64  // Options.LogBytes, or its default
-	snapshot uint64 // index of the last snapshot that was begun or restored
-	tx       transaction
-	times    machineTimes
-	output   output
-	list     []work               // memory for the queue
-	answers  []replication.Answer // for the batches of this replica in the present piece of work
+	m         Machine
+	origin    *origin
+	state     sync.RWMutex // guards the Machine's state; Read and Peek hold it for reading
+	sessions  replication.Sessions
+	logBytes  int64  // Options.LogBytes, or its default
+	snapshot  uint64 // index of the last snapshot that was begun or restored
+	tx        transaction
+	integrity integrity
+	times     machineTimes
+	output    output
+	list      []work               // memory for the queue
+	answers   []replication.Answer // for the batches of this replica in the present piece of work
 
 	saved   atomic.Int64         // size in bytes of the snapshot last taken or restored, except one by saveInitial; 0 if there is none
 	logged  atomic.Int64         // bytes of log entries applied since a snapshot was last taken or restored, or the log in memory was dropped
@@ -51,6 +52,15 @@ type work struct {
 	digest  bool // whether to compare the results and the state after the entries
 }
 
+// discard closes the snapshots of work that will not be done.
+func discard(list []work) {
+	for _, w := range list {
+		if w.restore != nil {
+			w.restore.Close()
+		}
+	}
+}
+
 // workQueue is what the machine has to do.
 type workQueue struct {
 	queue[work]
@@ -59,6 +69,7 @@ type workQueue struct {
 
 	activity activity
 
+	urgent   atomic.Uint64 // index that a snapshot must reach to replace damaged files
 	finished atomic.Uint64 // index of the last snapshot that was given to the disk to replace the log
 }
 
@@ -94,7 +105,8 @@ func (m *machine) work() error {
 	defer clear(m.list)
 	for i := 0; i < len(m.list) && m.stopped.Err() == nil; i++ {
 		if err := m.do(&m.list[i]); err != nil {
-			return err
+			discard(m.list[i+1:])
+			return m.repairIfDamaged(err)
 		}
 	}
 	return m.stopped.Err()
@@ -107,14 +119,18 @@ func (m *machine) enter(t task) (previous task) { return m.queue.activity.set(t)
 func (m *machine) do(w *work) error {
 	defer m.enter(m.enter(applyTask))
 	if w.restore != nil {
-		if err := m.restore(w.restore); err != nil {
+		if err := m.restoreChecked(w.restore); err != nil {
 			return err
 		}
+	}
+	if m.integrity.waiting {
+		return nil
 	}
 	err := m.run(w.entries)
 	if err != nil {
 		return err
 	}
+	m.reveal()
 	digest := m.sessions.Digest()
 	if w.digest || m.stop.Load() {
 		if digest, err = m.digestNow(); err != nil {
@@ -186,7 +202,7 @@ func (m *machine) run(entries []replication.Entry) (err error) {
 			break
 		}
 	}
-	return nil
+	return m.integrity.err()
 }
 
 // countWork notes that the machine has been applying entries since a time.
@@ -246,6 +262,8 @@ func (m *machine) restore(s *journal.Snapshot) (err error) {
 	}
 	defer m.state.Unlock()
 	m.tx.lost = ErrClosed
+	m.integrity.damage.Store(nil) // all checks of the old state have ended
+	m.integrity.hidden.Store(m.integrity.verifier != nil)
 	in, err := m.sessions.Restore(s.Reader())
 	if errors.Is(err, replication.ErrVersion) {
 		return conflict{err}

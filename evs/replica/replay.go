@@ -16,10 +16,14 @@ func (m *machine) openReplay(ctx context.Context, stored *replication.Stored) (o
 	return older, m.store.explain(err)
 }
 
-// replay applies the entries of openReplay, and closes them. The protocol hands out only those that follow.
+// replay checks the state, applies the entries of openReplay, and closes them.
+// The protocol hands out only those that follow.
 func (m *machine) replay(older *journal.Entries) error {
 	defer older.Close()
 	defer m.enter(noTask)
+	if err := m.checkAtStart(); err != nil {
+		return err
+	}
 	entries, err := older.Next()
 	if entries == nil {
 		return m.store.explain(err)

@@ -55,7 +55,7 @@ type Digester interface {
 	// Digest returns a checksum of the state. Equal states have equal checksums, whatever has led to them, on any host. It is called
 	// after every 64 entries of the log, for snapshots, and when replicas have found each other again, while callers
 	// wait. So if the state is large, keep the sum up to date in Apply: for example, add a checksum of each key
-	// with its value, and subtract it when the value goes.
+	// with its value, and subtract it when the value goes. In a database, let a Verifier check that sum.
 	Digest() uint64
 }
 
@@ -218,6 +218,7 @@ func (r *Replica) assemble(m Machine, origin *origin, o *Options) {
 		m: m, origin: origin, self: r.self, life: rand.Uint64(), logBytes: cmp.Or(o.LogBytes, logBytes),
 	}
 	r.machine.tx.keeper, _ = m.(Keeper)
+	r.machine.integrity.verifier, _ = m.(Verifier)
 	d.callers.init(r.handle.MaxMessageBytes())
 	if o.Spin {
 		r.spinner = newSpinner(d, r.handle, r.events, r.machine.work)
@@ -309,7 +310,7 @@ func (r *Replica) longestCommand() int { return r.driver.callers.longest }
 func (r *Replica) apply(older *journal.Entries) {
 	m := &r.machine
 	defer m.origin.busy.Unlock()
-	err := m.replay(older)
+	err := m.repairIfDamaged(m.replay(older))
 	if err == nil && r.spinner != nil {
 		err = r.spinner.run()
 	}

@@ -43,6 +43,7 @@ func (m *machine) scrub(ctx context.Context) error {
 		committed = c.Head().Committed
 		c.Extend(now) // a snapshot is named after its entry, so an idle service needs another one
 	})
+	m.queue.urgent.Store(committed + 1)
 	return m.awaitSnapshot(ctx, committed+1)
 }
 

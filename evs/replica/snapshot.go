@@ -67,10 +67,10 @@ func (m *machine) awaitSnapshot(ctx context.Context, index uint64) (ended error)
 }
 
 // wanted reports whether another replica is receiving the last snapshot. A new snapshot would restart that transfer, so
-// it is postponed, but only until the log has grown by limit bytes.
+// it is postponed, but only until the log has grown by limit bytes, and not if the files are damaged.
 func (m *machine) wanted(limit int64) (inUse bool) {
 	m.driver.inspect(func(c *replication.Core) { inUse = c.SnapshotInUse(m.now()) })
-	return inUse && m.logged.Load() < limit
+	return inUse && m.logged.Load() < limit && m.queue.finished.Load() >= m.queue.urgent.Load()
 }
 
 // save takes a snapshot, because the log has become long. A replica in memory drops the log without one, and takes a snapshot
@@ -106,10 +106,16 @@ func (m *machine) save() error {
 			return err
 		}
 	}
-	d, err := m.capture()
+	check, err := m.beginCheck()
 	if err != nil {
 		return err
 	}
+	d, err := m.capture()
+	if err != nil {
+		m.running.Go(func() { check() }) // which closes its view
+		return err
+	}
+	d.check = check
 	if _, ok := m.m.(Freezer); ok {
 		d.paced = !m.store.inMemory()
 		m.running.Go(func() { m.finish(d, m.write(d), limit) })
@@ -127,6 +133,7 @@ type draft struct {
 	head    bytes.Buffer          // part of the snapshot before the Machine's state, as replication.Sessions saves it
 	machine func(io.Writer) error // writes the Machine's state into the snapshot
 	tail    func(io.Writer) error // writes the snapshot's end, emitted events and clients' results; may run while further entries are applied
+	check   func() error          // checks the state that machine has written; see beginCheck
 	paced   bool                  // whether commands are answered from the same disk while the snapshot is written; see pacedWriter
 	file    *journal.SnapshotWriter
 	out     *bufio.Writer
@@ -216,7 +223,12 @@ const confirmTimeout, neededTimeout = time.Minute, 3 * time.Second
 // the replicas, a corrected program could not remove that by applying the log again.
 func (m *machine) awaitConfirmation(index uint64) error {
 	var waited time.Duration
-	return pollUntil(m.stopped, func(pause time.Duration) (confirmed bool) {
+	var damage error
+	err := pollUntil(m.stopped, func(pause time.Duration) (confirmed bool) {
+		damage = m.integrity.err()
+		if damage != nil {
+			return true
+		}
 		err := m.driver.inspect(func(c *replication.Core) {
 			if confirmed = c.Confirmed(index); c.Disputed() {
 				waited = 0
@@ -226,20 +238,30 @@ func (m *machine) awaitConfirmation(index uint64) error {
 		})
 		return confirmed || err == nil && (waited > confirmTimeout || waited > neededTimeout && m.queue.needed.Load())
 	})
+	return cmp.Or(err, damage)
 }
 
 // finish makes a snapshot durable, and lets it replace the log.
 func (m *machine) finish(d *draft, err error, limit int64) {
+	// The check follows the writing, so it also covers damage that has come meanwhile.
+	if failed := d.check(); failed != nil {
+		err = failed
+	}
 	if err == nil && !m.store.inMemory() {
 		err = m.awaitConfirmation(d.info.Index)
 	}
 	if err = m.complete(d, err); err == nil {
 		err = pollUntil(m.stopped, func(time.Duration) bool { return !m.wanted(limit) })
 	}
+	if errors.Is(err, errDamaged) {
+		m.queue.saving.Store(false)
+		return
+	}
 	if err != nil {
 		m.driver.end(err)
 		return
 	}
+	m.integrity.rebuilt.Store(false)
 	m.saved.Store(d.info.Bytes)
 	m.queue.finished.Store(d.info.Index)
 	m.disk.compact(d.info)

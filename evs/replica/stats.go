@@ -35,6 +35,8 @@ type Stats struct {
 	// Keeper.Commit. The times are their total durations. A snapshot lasts until it is on disk.
 	Snapshots, Restores, Commits          uint64
 	SnapshotTime, RestoreTime, CommitTime time.Duration
+	// FailedChecks counts how often the database of a Verifier was found damaged.
+	FailedChecks uint64
 	// LogBytes is how much log was applied since the last snapshot began. A start with Restore applies that again.
 	LogBytes int64
 }
@@ -74,6 +76,7 @@ func (r *Replica) Stats() Stats {
 	s.Snapshots, s.SnapshotTime = times.snapshots.load()
 	s.Restores, s.RestoreTime = times.restores.load()
 	s.Commits, s.CommitTime = times.commits.load()
+	s.FailedChecks = r.machine.integrity.failures.Load()
 	return s
 }
 
@@ -137,6 +140,8 @@ var metrics = []struct {
 		func(s *Stats) float64 { return float64(s.Commits) }},
 	{"stampede_replica_database_commit_seconds_total", "Time for committing transactions, while commands wait.",
 		func(s *Stats) float64 { return s.CommitTime.Seconds() }},
+	{"stampede_replica_database_failed_checks_total", "Times that the database was found damaged.",
+		func(s *Stats) float64 { return float64(s.FailedChecks) }},
 	{"stampede_replica_log_bytes", "Log that was applied since the last snapshot began.",
 		func(s *Stats) float64 { return float64(s.LogBytes) }},
 }

@@ -67,6 +67,8 @@ func (m *machine) finishAll() error {
 			behind = behind || o.Voter && o.Present && o.ID != m.self && o.Durable < index
 		}
 		switch {
+		case m.integrity.err() != nil:
+			return m.integrity.err()
 		case s.Snapshot >= index && (!behind || waited > stopTimeout):
 			return fmt.Errorf("%w: the snapshot has entry %d", ErrStopped, index)
 		case !saving && !begun:

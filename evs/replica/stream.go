@@ -25,7 +25,12 @@ type Result = client.Result
 // as a, c, b. Receive the result of a command before you begin a call that must follow it.
 //
 // A Stream outlasts the failures of other replicas and of the network. It ends with Close, with its replica, and with
-// ErrNoQuorum if Options.NoWait is set. Submitted then tells which commands may have taken effect.
+// ErrNoQuorum if Options.NoWait is set. It can also end when a [Verifier] finds damage. Submitted then tells which
+// commands may have taken effect.
+//
+// To resume after a crash, number your commands, and let the Machine store the last number. Open the replica again, get
+// that number with [Replica.Read] at this replica, and send the rest through a new Stream. Once that Read has called
+// its function, no further command from before the crash takes effect.
 type Stream struct {
 	d       *driver
 	spinner *spinner // nil without Options.Spin

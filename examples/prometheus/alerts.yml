@@ -95,6 +95,12 @@ groups:
         annotations:
           summary: The state machine of {{ $labels.service }} at {{ $labels.instance }} has not returned for {{ $value }} seconds.
 
+      - alert: StampedeDatabaseDamaged
+        expr: stampede_replica_database_failed_checks_total > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The database of {{ $labels.service }} at {{ $labels.instance }} was found damaged since the replica started.
+
       - alert: StampedeDiskHangs
         expr: stampede_replica_unfinished_write_seconds > 5
         labels: {severity: critical}

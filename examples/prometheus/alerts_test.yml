@@ -88,6 +88,8 @@ tests:
       - {series: 'stampede_replica_time_ahead_seconds{service="lock", instance="a"}', values: "3600x80"}
       - {series: 'stampede_replica_machine_busy_seconds{service="kv", instance="a"}', values: "2x80"}
       - {series: 'stampede_replica_machine_busy_seconds{service="kv", instance="s"}', values: "40x80"}
+      - {series: 'stampede_replica_database_failed_checks_total{service="kv", instance="a"}', values: "0x80"}
+      - {series: 'stampede_replica_database_failed_checks_total{service="kv", instance="s"}', values: "1x80"}
       - {series: 'stampede_replica_unfinished_write_seconds{service="kv", instance="a"}', values: "0.01x80"}
       - {series: 'stampede_replica_unfinished_write_seconds{service="kv", instance="s"}', values: "9x80"}
       - {series: 'stampede_replica_write_duration_seconds_sum{service="kv", instance="a"}', values: "0+1x200"}
@@ -135,6 +137,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, service: kv, instance: s}
             exp_annotations: {summary: The state machine of kv at s has not returned for 40 seconds.}
+      - alertname: StampedeDatabaseDamaged
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, service: kv, instance: s}
+            exp_annotations: {summary: The database of kv at s was found damaged since the replica started.}
       - alertname: StampedeDiskHangs
         eval_time: 15m
         exp_alerts:

@@ -57,7 +57,18 @@ func (c *comparison) endEpoch()            { c.since = 0 }
 func (c *comparison) trust()               { c.trusted = true }
 func (c *comparison) confirm(index uint64) { c.snapshot = index }
 func (c *comparison) dispute() uint64      { return max(c.results.dispute, c.states.dispute) }
-func (c *comparison) mayAnswer() bool      { return c.trusted && c.dispute() == 0 }
+
+func (c *comparison) mayAnswer() bool {
+	return c.trusted && c.dispute() == 0 && c.ledger.repair.until == 0
+}
+
+// retract drops the digests of a damaged state. The replica compares again before it answers, as after a start.
+func (c *comparison) retract() {
+	c.forget(c.env.Self)
+	c.results.last = Digest{}
+	c.states.last = Digest{}
+	c.trusted = false
+}
 
 // onResults takes a digest of the results of any replica, including this one.
 func (c *comparison) onResults(from uint32, d Digest) {

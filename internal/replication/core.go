@@ -257,6 +257,7 @@ func (c *Core) Take(o *Output) {
 		return
 	}
 	c.ledger.forgetWrites()
+	c.epoch.restoreCopy()
 	if index := c.epoch.install(); index != 0 {
 		// The state will be that of another replica. But the initial state proves nothing about this machine, and with
 		// versions, the source may be an old program that was restarted after a Switch.
@@ -273,6 +274,7 @@ func (c *Core) Take(o *Output) {
 	c.epoch.tellDurable(c.comparison.results.last)
 	c.comparison.tellDigest()
 	c.epoch.commit()
+	c.epoch.restoreCopy() // its entry may just have been committed
 	c.changes.advance()
 	c.comparison.compareFirst(c.epoch.opening)
 	o.NeedDigest = c.comparison.needDigest()

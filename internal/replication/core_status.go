@@ -57,7 +57,7 @@ func (c *Core) Follows() bool { return c.exchange.phase == open && c.epoch.follo
 
 // Comparing reports whether an epoch is open and this replica only has to compare its state before it answers.
 func (c *Core) Comparing() bool {
-	return c.exchange.phase == open && !c.comparison.trusted && !c.Disputed()
+	return c.exchange.phase == open && !c.comparison.trusted && !c.Disputed() && !c.ledger.repair.needsCopy
 }
 
 // Disputed reports whether a voter has other results or another state, and no majority has decided who is right.
@@ -132,6 +132,8 @@ func (c *Core) lack() string {
 	switch {
 	case c.out.failed != nil:
 		return c.out.failed.Error()
+	case c.ledger.repair.until != 0:
+		return c.ledger.repair.problem()
 	case len(c.members) == 0:
 		return "the processor is in no configuration yet"
 	case c.exchange.phase == awaitingCall:

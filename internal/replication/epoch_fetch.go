@@ -44,10 +44,11 @@ func (s *SnapshotInfo) same(t *SnapshotInfo) bool {
 // want asks for what this replica lacks to follow the epoch.
 func (e *epoch) want() {
 	f := &e.fetch
-	if e.exchange.phase != open || e.follows || f.waits || e.ledger.busy() {
+	copies := e.fetchesCopy() && f.received.Index == 0
+	if e.exchange.phase != open || f.waits || !copies && (e.follows || e.ledger.busy()) {
 		return
 	}
-	if f.coming.Index <= e.ledger.Committed {
+	if e.obsolete(&f.coming) {
 		f.coming = SnapshotInfo{}
 	}
 	if f.storing() {
@@ -58,7 +59,9 @@ func (e *epoch) want() {
 		return // somebody will say soon that it has adopted
 	}
 	m := want{epoch: e.exchange.number, snapshot: f.coming.Index, sum: f.coming.Sum, offset: uint64(f.arrived)}
-	if n := len(e.fetched); n > 0 {
+	if copies {
+		m.askForCopy(e.ledger.repair.until)
+	} else if n := len(e.fetched); n > 0 {
 		m.ends = []position{{e.fetched[n-1].Epoch, e.reached()}}
 	} else if m.ends = e.ledger.log.endsFrom(e.ledger.Committed); e.located {
 		m.ends = m.ends[:1+slices.IndexFunc(m.ends, func(p position) bool { return p.index >= e.verified })]
@@ -71,6 +74,10 @@ func (e *epoch) want() {
 	e.out.send(wantMessage, to, &m)
 }
 
+// copyTries is how often a replica is asked for a copy before the next one. It must take a snapshot first, and not all
+// should do that at once.
+const copyTries = 20
+
 // source chooses whom to ask: the one whose data arrive already, the owner of the base, which
 // adopts the epoch at once, and then those who have said that they have adopted it.
 func (e *epoch) source() uint32 {
@@ -80,6 +87,9 @@ func (e *epoch) source() uint32 {
 		if id != e.env.Self && adopted && slices.Contains(e.env.members, id) && !slices.Contains(list, id) {
 			list = append(list, id)
 		}
+	}
+	if e.fetchesCopy() {
+		list = slices.DeleteFunc(list, func(id uint32) bool { return slices.Contains(e.ledger.repair.tried, id) })
 	}
 	if len(list) == 0 {
 		return 0
@@ -93,6 +103,8 @@ func (e *epoch) source() uint32 {
 	tries := e.fetch.tries
 	if e.fetch.coming.Index != 0 {
 		tries /= 2
+	} else if e.fetchesCopy() {
+		tries /= copyTries
 	}
 	return list[tries%len(list)]
 }
@@ -169,7 +181,7 @@ func (e *epoch) keepCommitted(k uint64) {
 // onPart takes the next part of a snapshot.
 func (e *epoch) onPart(from uint32, m part, data []byte) {
 	f := &e.fetch
-	if !e.exchange.isOpen(m.epoch) || e.follows || m.snapshot.Index <= e.ledger.Committed {
+	if !e.exchange.isOpen(m.epoch) || e.follows && !e.fetchesCopy() || e.obsolete(&m.snapshot) {
 		return
 	}
 	if !m.snapshot.same(&f.coming) && m.offset == 0 {

@@ -16,6 +16,7 @@ type ledger struct {
 	disk     disk
 	backlog  backlog
 	spool    spool
+	repair   repair
 	restore  SnapshotInfo // for the next Output
 	newSets  []voterSet   // sets of voters that have come into force since takeNewSets
 }
@@ -77,11 +78,19 @@ func (l *ledger) replace(index uint64, entries []Entry, committed, lineage, adop
 func (l *ledger) install(s SnapshotInfo, lineage uint64) {
 	l.log.restart(s)
 	l.commit(s.Index)
-	l.Lineage, l.restore, l.handed = lineage, s, s.Index
-	l.startSpool()
+	l.Lineage = lineage
+	l.restoreFrom(s)
 	l.disk.begin(Write{Snapshot: s})
 	l.write(s.Index + 1)
 	l.disk.rewrite = l.disk.made
+}
+
+// restoreFrom lets the machine go on from a snapshot.
+func (l *ledger) restoreFrom(s SnapshotInfo) {
+	l.restore = s
+	l.handed = s.Index
+	l.repair.needsCopy = false
+	l.startSpool()
 }
 
 // commit notes that all entries up to n are committed.
@@ -121,6 +130,9 @@ func (l *ledger) stepped(p *Progress)  { l.progress = *p }
 func (l *ledger) setApplied(index uint64) {
 	l.applied = index
 	l.backlog.applied(index)
+	if l.repair.until != 0 && index >= l.repair.until {
+		l.repair = repair{}
+	}
 }
 
 // backlogBytes is the length of the entries that wait only for the disk or the machine of this replica.

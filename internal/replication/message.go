@@ -203,6 +203,18 @@ type want struct {
 	offset   uint64
 }
 
+// askForCopy makes m ask for a snapshot of an entry after index. It claims an empty log, so released replicas send the
+// snapshot that they have. The index goes into sum, which they ignore unless snapshot is set.
+func (m *want) askForCopy(index uint64) {
+	m.ends = []position{{}}
+	if m.snapshot == 0 {
+		m.sum = index
+	}
+}
+
+// refuses reports whether m asks for a later snapshot than that of the entry at index.
+func (m *want) refuses(index uint64) bool { return m.snapshot == 0 && m.sum != 0 && index <= m.sum }
+
 // precedes reports whether m acknowledges less than another Want.
 func (m *want) precedes(other *want) bool {
 	return len(other.ends) > 0 && cmp.Or(

@@ -108,6 +108,13 @@ func (u *supplier) answerPeers() (need bool) {
 		if p.want.epoch == u.exchange.number {
 			l := &u.ledger.log
 			_, inLog := l.match(p.want.ends)
+			if !inLog && u.ledger.repair.until != 0 { // the snapshot may have the damage, too
+				continue
+			}
+			if p.want.refuses(l.snapshot.Index) {
+				need = need || !p.want.refuses(u.ledger.applied)
+				continue
+			}
 			if !inLog && (l.snapshot.Bytes == 0 || l.snapshot.Index < l.start.index || u.snapshotHidesFence()) {
 				need = true
 			} else if u.answerWant(id, p) {

@@ -131,9 +131,9 @@ type Output struct {
 	// NeedDigest asks for a comparison between the regular ones: call Core.Applied with Sessions.DigestNow, and
 	// Core.StateIs.
 	NeedDigest bool
-	// Restore, if its Index is not 0, is a snapshot that was given to Core.Received. When everything of
-	// earlier Outputs is applied, the machine and the Sessions are to be restored from it. Committed entries follow
-	// once Core.Applied has reported its index.
+	// Restore, if its Index is not 0, is a snapshot that was given to Core.Received, or that Core.Repair has chosen.
+	// When everything of earlier Outputs is applied, the machine and the Sessions are to be restored from it.
+	// Committed entries follow once Core.Applied has reported its index.
 	Restore SnapshotInfo
 	// Committed entries to apply, in order. The first one has the index First.
 	First     uint64

@@ -113,6 +113,8 @@ var corrected = map[string]string{
 	"TestBadInput": "it quotes the wording of refusals, and takes purpose 5 of a hello, which is now a query, for unknown",
 
 	"TestRestoredBackupKeepsRevisionAndTimeAndRunsItsTimers": "it takes revision 1 for the latest, which a new service gets",
+
+	"TestBackupSucceedsAgainAfterDamage": "it wants the first backup to fail, which now replaces the damaged files",
 }
 
 // testTests runs released tests, and builds the released examples. A test that the next release has unchanged runs only there.
