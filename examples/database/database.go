@@ -5,6 +5,8 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"hash/crc32"
 	"io"
 	"math"
 	"os"
@@ -34,6 +36,26 @@ type metadata struct {
 	Expiring int            // number of timers
 }
 
+// crcField ends the stored metadata. It protects what Digest does not cover.
+const crcField = `,"CRC":`
+
+func withCRC(fields []byte) []byte {
+	return fmt.Appendf(nil, "%s%s%d}", fields, crcField, crc32.ChecksumIEEE(fields))
+}
+
+func (m *metadata) encode() ([]byte, error) {
+	b, err := json.Marshal(m)
+	return withCRC(bytes.TrimSuffix(b, []byte("}"))), err
+}
+
+// decode also accepts metadata without a checksum, which earlier programs wrote.
+func (m *metadata) decode(b []byte) error {
+	if fields, _, ok := bytes.Cut(b, []byte(crcField)); ok && !bytes.Equal(withCRC(fields), b) {
+		return errors.New("the metadata are damaged")
+	}
+	return json.Unmarshal(b, m)
+}
+
 var (
 	rowsBucket, replicaBucket  = []byte("rows"), []byte("replica")
 	metadataKey, checkpointKey = []byte("metadata"), []byte("checkpoint")
@@ -61,11 +83,14 @@ func (d *database) open() (checkpoint []byte, err error) {
 	if err := d.begin(); err != nil {
 		return nil, err
 	}
+	if file, err := os.Stat(d.path); err != nil || file.Size() < d.tx.Size() {
+		return nil, cmp.Or(err, errors.New(d.path+" is cut short"))
+	}
 	b := d.tx.Bucket(replicaBucket)
 	if d.meta = (metadata{}); b == nil {
 		return nil, nil
 	}
-	return bytes.Clone(b.Get(checkpointKey)), json.Unmarshal(b.Get(metadataKey), &d.meta)
+	return bytes.Clone(b.Get(checkpointKey)), d.meta.decode(b.Get(metadataKey))
 }
 
 func (d *database) begin() (err error) {
@@ -83,7 +108,7 @@ func (d *database) Commit(checkpoint []byte) error {
 	if err != nil {
 		return err
 	}
-	meta, err := json.Marshal(d.meta)
+	meta, err := d.meta.encode()
 	if err := cmp.Or(err, b.Put(metadataKey, meta), b.Put(checkpointKey, checkpoint)); err != nil {
 		return err
 	}

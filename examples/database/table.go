@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
@@ -15,12 +16,15 @@ import (
 // table is the state machine: rows of text with ascending ids.
 type table struct{ database }
 
-var _ interface {
+// unverified has the methods of table, other than Verify.
+type unverified interface {
 	replica.Stepper
 	replica.Keeper
 	replica.Freezer
 	replica.Digester
-} = (*table)(nil)
+}
+
+var _ replica.Verifier = (*table)(nil)
 
 const (
 	maxRowBytes  = 64 << 10
@@ -37,6 +41,27 @@ func checksum(key, text []byte) uint64 {
 
 func (t *table) Apply([]byte) []byte { return nil } // only for version 0
 func (t *table) Digest() uint64      { return t.meta.Sum }
+
+// Verify adds up the checksums of the rows in a read transaction, while steps go on.
+func (t *table) Verify() func(context.Context) (uint64, error) {
+	view, err := t.db.Begin(false)
+	return func(ctx context.Context) (sum uint64, _ error) {
+		if err != nil {
+			return 0, err
+		}
+		defer view.Rollback()
+		rows := view.Bucket(rowsBucket)
+		search := rows.Cursor()
+		err := rows.ForEach(func(key, text []byte) error {
+			if found, _ := search.Seek(key); !bytes.Equal(found, key) { // a scan does not read the keys of inner pages
+				return fmt.Errorf("a search does not find row %x", key)
+			}
+			sum += checksum(key, text)
+			return ctx.Err()
+		})
+		return sum, err
+	}
+}
 
 func (t *table) Step(s *replica.Step, command []byte) []byte {
 	switch s.Cause {

@@ -1,0 +1,100 @@
+package sqlite
+
+// #cgo LDFLAGS: -lsqlite3
+// #include <sqlite3.h>
+// #include <stdlib.h>
+// static int bind_copy(sqlite3_stmt *s, int i, _GoString_ text) {
+//	const char *p = _GoStringPtr(text);
+//	return sqlite3_bind_text64(s, i, p ? p : "", _GoStringLen(text), SQLITE_TRANSIENT, SQLITE_UTF8);
+// }
+import "C"
+
+import (
+	"errors"
+	"fmt"
+	"unsafe"
+)
+
+// conn is the little of a driver that the keeper needs.
+type conn struct{ db *C.sqlite3 }
+
+// errRefused marks the errors that a statement causes at every replica, unlike those of a disk or of memory.
+var errRefused = errors.New("refused")
+
+func (c *conn) open(path string) error {
+	name := C.CString(path)
+	defer C.free(unsafe.Pointer(name))
+	var db *C.sqlite3
+	code := C.sqlite3_open(name, &db)
+	c.db = db
+	return c.errorOf(code)
+}
+
+// close discards the open transaction.
+func (c *conn) close() {
+	C.sqlite3_close(c.db)
+	c.db = nil
+}
+
+func (c *conn) errorOf(code C.int) error {
+	switch code {
+	case C.SQLITE_OK, C.SQLITE_DONE:
+		return nil
+	case C.SQLITE_ERROR, C.SQLITE_CONSTRAINT, C.SQLITE_MISMATCH, C.SQLITE_TOOBIG, C.SQLITE_RANGE:
+		return fmt.Errorf("%w: %s", errRefused, C.GoString(C.sqlite3_errmsg(c.db)))
+	}
+	return errors.New(C.GoString(C.sqlite3_errmsg(c.db)))
+}
+
+// exec runs statements without arguments.
+func (c *conn) exec(script string) error {
+	text := C.CString(script)
+	defer C.free(unsafe.Pointer(text))
+	return c.errorOf(C.sqlite3_exec(c.db, text, nil, nil, nil))
+}
+
+// query runs one statement, and returns the first column of its last row.
+func (c *conn) query(statement string, args ...string) (value string, err error) {
+	text := C.CString(statement)
+	defer C.free(unsafe.Pointer(text))
+	var s *C.sqlite3_stmt
+	code := C.sqlite3_prepare_v2(c.db, text, -1, &s, nil)
+	defer C.sqlite3_finalize(s)
+	for i := 0; i < len(args) && code == C.SQLITE_OK; i++ {
+		code = C.bind_copy(s, C.int(i+1), args[i])
+	}
+	for code == C.SQLITE_OK || code == C.SQLITE_ROW {
+		code = C.sqlite3_step(s)
+		if code == C.SQLITE_ROW {
+			value = C.GoStringN((*C.char)(C.sqlite3_column_blob(s, 0)), C.sqlite3_column_bytes(s, 0))
+		}
+	}
+	return value, c.errorOf(code)
+}
+
+// copyTo writes the database to another file. Unlike VACUUM INTO, it keeps all rowids.
+func (c *conn) copyTo(path string) error {
+	var to conn
+	defer to.close()
+	if err := to.open(path); err != nil {
+		return err
+	}
+	name := C.CString("main")
+	defer C.free(unsafe.Pointer(name))
+	backup := C.sqlite3_backup_init(to.db, name, c.db, name)
+	if backup == nil {
+		return to.errorOf(C.sqlite3_errcode(to.db))
+	}
+	code := C.sqlite3_backup_step(backup, -1)
+	C.sqlite3_backup_finish(backup)
+	return to.errorOf(code)
+}
+
+func (c *conn) inTransaction() bool { return C.sqlite3_get_autocommit(c.db) == 0 }
+
+// violatesDeferredKeys reports whether COMMIT would fail because of a foreign key.
+func (c *conn) violatesDeferredKeys() bool {
+	var current, highest C.int
+	C.sqlite3_db_status(c.db, C.SQLITE_DBSTATUS_DEFERRED_FKS, &current, &highest, 0)
+	return current != 0
+}
