@@ -25,7 +25,7 @@ If the replicas use no daemons, start one in their cluster, with an ID of its ow
   stampede daemon --id 9 --cluster kv --multicast 239.192.7.3:5500 \
     --daemon-socket kv.sock
 
-docs/services.md says how to run a service.`,
+docs/operating-services.md says how to run a service.`,
 		Example: `  stampede replica status kv
   stampede replica status kv --socket kv.sock
   stampede replica voters kv 1 2 4`,

@@ -73,7 +73,7 @@
 //     directory is left, an operator can restart the service from it: see stampede replica override. Otherwise it needs a
 //     backup: see [Replica.Backup] and [RestoreBackup].
 //
-// docs/services.md says the same for those who run a service, with the commands.
+// docs/operating-services.md says the same for those who run a service, with the commands.
 //
 // If Options.Dir is empty, the state is in memory only, and a replica loses it with each restart. So a majority must always run.
 //
@@ -98,7 +98,8 @@
 // the others do. A [Freezer] has no such pause.
 //
 // A Machine with a database, such as SQLite or bbolt, should be a [Keeper], which continues from its last transaction
-// after a restart. Otherwise the database is only a cache that Restore replaces at each start. Both need Options.Dir.
+// after a restart, and a [Verifier], which finds damage.
+// Otherwise the database is only a cache that Restore replaces at each start. Both need Options.Dir.
 // When the service is founded, the database must be empty at all replicas: to begin with data, see [NewBackup].
 //
 // # Versions, time, alarm and output
@@ -122,6 +123,20 @@
 // To change the rules, keep the old ones for the old s.Version, and raise MaxVersion. Status.HeldBackBy names the processors that the switch waits for.
 // Snapshot must write the format of the version in force, and Restore must read those of all versions in the range, and the first snapshot of the empty state.
 // When no replica has Status.SnapshotDue, a later program may drop the old rules and raise MinVersion.
+//
+// # Memory
+//
+// With Options.Dir, the memory for the log depends neither on the state nor on Options.LogBytes:
+//
+//	entries that are applied and on disk             64 KiB
+//	waiting for this replica's disk or Machine       64 MiB; it fetches further ones later
+//	ordered while this replica catches up            32 MiB
+//	waiting for the Machine after Restore            24 MiB; the rest stays on disk
+//	read for another replica                         2 MiB for each, rounded up to whole writes
+//	read for a start or for Replica.Backup           one write; the log of a restored backup is one write
+//
+// Commands that wait for a majority, results and events (Options.KeepBytes) take further memory, and Go's garbage
+// collector doubles the sum by default.
 //
 // # Monitoring
 //

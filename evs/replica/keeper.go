@@ -12,10 +12,21 @@ import (
 
 // Keeper is a Machine that keeps its state in a database. It collects the changes of many commands in one transaction.
 // After a restart or a crash, the replica continues from the last transaction, and does not call Restore. If it cannot
-// prove that the database belongs to its log, it logs the reason, and restores the last snapshot.
+// prove that the database belongs to its log, it logs the reason, and restores the last snapshot. That happens if:
+//
+//   - the database is missing, cannot be opened, or belongs to another directory or history;
+//   - the database is older than the last snapshot, or ahead of the log on disk;
+//   - the last run ended during Restore, by a panic, by an error of the database or with ErrConflict, or while replicas differed;
+//   - a program without checkpoints has used the directory since.
+//
+// A directory that is new, or from release 0.1 or 0.2, may have no snapshot. Then the whole log is applied, so the
+// database must be new: if Recover returns a checkpoint or an error, the replica ends.
 //
 // A Keeper needs Options.Dir. Commands are answered before their transaction ends, because the log makes them durable.
 // So steps, Digest and the functions that read must see the open transaction, and Restore must discard it.
+// Restore also loads the state in memory and begins a transaction, because no Recover follows. It need not be atomic,
+// but must be durable no later than the next Commit. Freeze and Snapshot can read a committed view.
+//
 // A Keeper should also be a [Verifier]. examples/database has a complete one.
 type Keeper interface {
 	Machine
@@ -26,7 +37,7 @@ type Keeper interface {
 	// Commit is called about once a second, after 4 MiB of commands, before each snapshot that includes commands, and
 	// by Replica.Close. A checkpoint has the clients' results, and up to Options.KeepBytes of events; if it is long,
 	// Commit is called less often. Checkpoints differ between replicas, so results and Digest must not depend on them.
-	// Snapshots may include them.
+	// Snapshots may include them. A checkpoint has at most 512 MiB.
 	Commit(checkpoint []byte) error
 	// Recover returns to the state of the last Commit, and returns its checkpoint, or nil if the database is new. Data
 	// without a checkpoint must cause an error, because their commands could be applied again. Open calls Recover

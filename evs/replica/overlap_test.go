@@ -20,7 +20,7 @@ import (
 	"stampede/internal/testkit/testenv"
 )
 
-// mayOverlap is the table "What can run together" of docs/services.md.
+// mayOverlap is the table in the comment of Machine.
 var mayOverlap = map[string][]string{
 	"reader": {"reader", "writer", "Freeze"},
 	"writer": {"writer", "Freeze", "Step", "Digest"},

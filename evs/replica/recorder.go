@@ -6,6 +6,10 @@ import (
 )
 
 // Recorder runs a Stepper in a unit test, without a cluster, and keeps the effects of its steps. The zero value is ready.
+//
+//	var r replica.Recorder
+//	r.Step(m, replica.Step{Time: noon}, []byte("2s tea"))             // r.Alarm is noon + 2 s
+//	r.Step(m, replica.Step{Cause: replica.Alarm, Time: r.Alarm}, nil) // r.Events has "tea"
 type Recorder struct {
 	// Alarm is the time for which the alarm is set, or the zero time. To let it fire, run a step with the cause Alarm.
 	Alarm time.Time

@@ -20,8 +20,19 @@ import (
 )
 
 // Machine is the state of a service. All replicas apply the same commands in the same order, and so
-// have the same state. Calls never overlap, and none of them may use the Replica. docs/services.md has a table of what
-// can run at the same time as them.
+// have the same state. Calls never overlap, and none of them may use the Replica.
+//
+// Two kinds of the program's functions run on other goroutines, several at a time. Read functions read the live state:
+// they are Access.Query, and those passed to Read and Peek. View functions use a frozen view or a copy: Freeze, Verify
+// and Access.Query return them, and each is called once.
+//
+//	method                                overlaps read functions   overlaps view functions
+//	Apply, Step, Digest, Commit, Verify   no                        yes
+//	Snapshot, Freeze                      yes                       yes
+//	Restore                               no                        no
+//
+// When Restore has waited 30 s for a query's view function, that function's writes fail. Close a database only after
+// Replica.Close and Serve have returned.
 type Machine interface {
 	// Apply changes the state as the command says, and returns the result for the caller of Do.
 	// Both may depend on nothing but the state and the command: not on the time, on chance, on

@@ -78,6 +78,9 @@ func (s *server) init() {
 //
 // Serve returns when ctx or the replica ends, or l fails, and the error says which. It closes l and the connections first. A replica may
 // serve several listeners.
+//
+// The memory for commands is about 0.5 MiB for each connection, plus 8 MiB, plus 33 times the longest command. A
+// connection also holds up to 16 MiB of results that its client has not read, and a copy of what it is sending.
 func (r *Replica) Serve(ctx context.Context, l net.Listener, allow func(net.Conn) Access) error {
 	defer l.Close()
 	if allow == nil {

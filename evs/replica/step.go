@@ -38,6 +38,9 @@ type Step struct {
 	Index uint64
 	// Time is a time, in UTC, that the clocks of a majority of the voters have reached. It never goes back, and is the same for all steps
 	// of one entry of the log. If the clocks are set back, it goes on a little slower: see Status.TimeAhead.
+	//
+	// It jumps after an outage, and if a majority of the clocks is ahead for five minutes or when their replicas start.
+	// It also runs 10% slower while one of three voters has a slow clock and another is dead. Timers then take 11% longer.
 	Time time.Time
 	// Version is the version of the rules to apply. If the format of snapshots depends on it, keep it in the state.
 	Version int

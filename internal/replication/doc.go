@@ -27,4 +27,15 @@
 // takes effect once. From version 1 of a service's rules on, it also keeps the agreed time, the alarm, the output and
 // the sessions of outside clients: see offers.go, clocks.go and step.go. An event is an item of that output. Package
 // evs/replica gives both a network, a disk and goroutines.
+//
+// Versions need no new kinds of entries, and version 0 keeps its formats and checksums. They add:
+//
+//	note (time, fence, Switch, session)    after the commands of a batch, behind the length 2³² − 1; see note.go
+//	Hello, offer of a revision             a zero byte, then the kind 0x81 or 0x82; see message.go
+//	Switch and snapshot from revision 1    the version 2³¹ − 1, and the true version and revision behind it
+//	snapshot from version 1                a mark, the results, the machine, then sessions and output; see saved.go
+//	log file of format 2                   like format 1; begun before a Switch, or a snapshot with one, is written
+//
+// Release 0.3.0 and older count each offer of a revision as a dropped message, 0.2.0 and older ignore notes and Hellos,
+// and 0.1.0 ignores stop marks.
 package replication

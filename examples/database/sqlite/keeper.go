@@ -3,6 +3,9 @@
 // Package sqlite is a recipe to copy: a replica.Keeper on SQLite, in which many commands share a transaction, and one
 // that fails changes nothing. It needs the system's library, such as Debian's libsqlite3-dev. Digest and Verify depend
 // on the tables; add them as ../table.go does.
+//
+// Verify and Freeze need a transaction on a second connection. They must read from it before they return, because BEGIN
+// alone does not fix the view. Leave the busy timeout at 0, so that a commit does not wait for them.
 package sqlite
 
 import (
