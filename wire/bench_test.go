@@ -89,7 +89,7 @@ func decode(t testing.TB, v *Validator, b []byte) (messages int) {
 	return messages
 }
 
-// BenchmarkDecode gives the rates in fuzz/README.md.
+// BenchmarkDecode gives the rate in fuzz/README.md.
 func BenchmarkDecode(bench *testing.B) {
 	for _, c := range []struct {
 		name      string

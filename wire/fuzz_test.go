@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"flag"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -47,7 +48,8 @@ func seeds() [][]byte {
 // FuzzCheck checks what Validator.Check promises to the code after it, for
 // arbitrary bytes.
 func FuzzCheck(f *testing.F) {
-	for _, b := range seeds() {
+	others := seeds()
+	for _, b := range others {
 		f.Add(b)
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -60,6 +62,12 @@ func FuzzCheck(f *testing.F) {
 			}
 			b = slices.Clip(b) // so that reading beyond its end panics
 			checkDatagram(t, b)
+			for _, other := range others {
+				if len(b) >= HeaderBytes && b[atKind] == other[atKind] {
+					checkReuse(t, other, b)
+					checkReuse(t, b, other)
+				}
+			}
 		}
 		if check(b); len(b) >= HeaderBytes {
 			b = withValidHeader(b)
@@ -67,6 +75,54 @@ func FuzzCheck(f *testing.F) {
 			checkIntegrity(t, b)
 		}
 	})
+}
+
+// checkReuse checks that decoders give the same for b after an earlier datagram of its kind as when they are new.
+func checkReuse(t *testing.T, earlier, b []byte) {
+	check := func(v *Validator, b []byte, h *Header) Verdict {
+		v.Cluster = le.Uint64(b[atCluster:])
+		v.SkipChecksum = true
+		return v.Check(b, h)
+	}
+	var used Validator
+	var got, want Header
+	check(&used, earlier, &got)
+	v := check(new(Validator), b, &want)
+	if again := check(&used, b, &got); again != v || v == OK && got != want {
+		t.Fatalf("after %x, %x is %v with %+v, and alone %v with %+v", earlier, b, again, got, v, want)
+	}
+	if v != OK || want.Kind == KindStream {
+		return
+	}
+	reused := bodyFor(want.Kind, b[HeaderBytes:])
+	reused.Parse(earlier[HeaderBytes:])
+	reused.Parse(b[HeaderBytes:])
+	fresh := bodyFor(want.Kind, b[HeaderBytes:])
+	fresh.Parse(b[HeaderBytes:])
+	if !sameFields(reflect.ValueOf(reused).Elem(), reflect.ValueOf(fresh).Elem()) {
+		t.Fatalf("after %x, %x is parsed as\n%+v, and alone as\n%+v", earlier, b, reused, fresh)
+	}
+}
+
+// sameFields is like reflect.DeepEqual, but ignores unexported scratch memory, and whether an empty slice is nil.
+func sameFields(a, b reflect.Value) bool {
+	if a.Type().Comparable() {
+		return a.Equal(b)
+	}
+	if a.Kind() == reflect.Struct {
+		for i := range a.NumField() {
+			if a.Field(i).CanInterface() && !sameFields(a.Field(i), b.Field(i)) {
+				return false
+			}
+		}
+		return true
+	}
+	for i := range min(a.Len(), b.Len()) {
+		if !sameFields(a.Index(i), b.Index(i)) {
+			return false
+		}
+	}
+	return a.Len() == b.Len()
 }
 
 // withValidHeader returns b with a valid header, so that more of what follows
@@ -355,7 +411,11 @@ func FuzzDecode(f *testing.F) {
 		const canary = 64
 		limit %= 2 * MaxBatchBytes
 		buf := bytes.Repeat([]byte{0xee}, int(limit)+canary)
-		n, err := d.Decode(buf[:limit], b, c)
+		n, err := decodeWithinLimit(t, &d, buf[:limit], b, c)
+		alone := make([]byte, limit)
+		if m, e := new(Decoder).Decode(alone, b, c); e != err || !bytes.Equal(alone[:m], buf[:n]) {
+			t.Errorf("a used decoder gives %d bytes and %v, a new one %d bytes and %v", n, err, m, e)
+		}
 		if !bytes.Equal(buf[limit:], bytes.Repeat([]byte{0xee}, canary)) {
 			t.Error("wrote beyond the limit")
 		}
@@ -370,7 +430,7 @@ func FuzzDecode(f *testing.F) {
 			return
 		}
 		if err == nil {
-			checkCodedHeader(t, &d, b, c)
+			checkCodedHeader(t, &e, &d, b, c)
 		}
 		coded := e.Encode(nil, b, c)
 		plain := make([]byte, len(b))
@@ -380,10 +440,19 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
+// decodeWithinLimit decodes, and checks that this allocates no more than the documentation of Decoder allows.
+func decodeWithinLimit(t *testing.T, d *Decoder, dst, src []byte, c Codec) (n int, err error) {
+	if got := boundary.Allocated(func() { n, err = d.Decode(dst, src, c) }); got > 4<<20 {
+		t.Fatalf("%d bytes were allocated to decode %.200x", got, src)
+	}
+	return n, err
+}
+
 // checkCodedHeader checks that Decode refuses exactly the wrong lengths, at the boundary values of the header of b.
-func checkCodedHeader(t *testing.T, d *Decoder, b []byte, c Codec) {
+func checkCodedHeader(t *testing.T, e *Encoder, d *Decoder, b []byte, c Codec) {
 	const headerBytes, limit = 20, 500
 	dst := make([]byte, limit+1)
+	valid := e.Encode(nil, []byte{1}, c)
 	boundary.Explore(b[:min(len(b), headerBytes)], boundary.Guess, func(b []byte) bool {
 		claimed, ok := DecodedLen(b)
 		if ok != (len(b) > 4) {
@@ -391,6 +460,7 @@ func checkCodedHeader(t *testing.T, d *Decoder, b []byte, c Codec) {
 		} else if !ok {
 			return false
 		}
+		decodeWithinLimit(t, d, dst, slices.Concat(valid, b[4:]), c) // a codec may read several blocks in a row
 		n, err := s2.DecodedLen(b[4:])
 		agrees := err == nil && n == claimed
 		if c == CodecZstd {
