@@ -92,7 +92,7 @@ func (dv *delivery) storeFragment(st *stream, sl *slot, f *wire.Frame) {
 	switch {
 	case r.parts != nil && r.parts.own && sl.own != nil: // a datagram with stamps is not the send queue's
 		r.addOwn(sl, f)
-	case r.parts != nil && !r.parts.own && !sl.lent():
+	case r.parts != nil && !r.parts.own && !sl.lent() && f.Codec == wire.CodecNone && !f.Inline: // a forger can change flags midway
 		r.parts.add(f.Body, sl.chunk)
 	default:
 		dv.join(r)
