@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 
 	"stampede/wire"
 	"stampede/wire/layout"
@@ -64,9 +65,7 @@ func Repair(b []byte) {
 // exchanges entries of a list or frames, or it makes a text longer or shorter. Mostly it adapts the count of
 // the list and the length of the frame. It always repairs the length and the checksum of the datagram.
 func Bend(r *rand.Rand, b []byte) (bent []byte, what string) {
-	root, _ := layout.Read(b)
-	bend := bender{r: r, b: slices.Clone(b), places: make([]place, 0, 64)}
-	bend.walk(root, nil)
+	bend := newBender(r, b)
 	if len(bend.places) == 0 {
 		return bend.b, "nothing"
 	}
@@ -84,7 +83,7 @@ func Bend(r *rand.Rand, b []byte) (bent []byte, what string) {
 		what = bend.number(&p)
 	}
 	Repair(bend.b)
-	return bend.b, pathTo(p.node, root) + ": " + what
+	return bend.b, pathTo(p.node, bend.root) + ": " + what
 }
 
 // place is a field or list of a datagram that Bend can mutate.
@@ -94,11 +93,32 @@ type place struct {
 	frame  *layout.Node // frame of the datagram that contains the field to mutate; nil if the field is in no frame
 }
 
+func (p *place) name() fieldName {
+	if p.parent == p.frame {
+		return fieldName{p.parent.Name, p.node.Name}
+	}
+	return fieldName{p.parent.Type, p.node.Name}
+}
+
+// isSize reports whether the place of later fields depends on this one.
+func (p *place) isSize() bool {
+	return p.node.Name == "length" || p.node.Name == "family" || strings.HasSuffix(p.node.Name, "_count")
+}
+
+// bender changes a copy of a datagram.
 type bender struct {
+	root     *layout.Node
 	r        *rand.Rand
 	b        []byte
 	places   []place
 	inHeader int // number of mutable fields in the datagram's header; they are the first entries of places
+}
+
+func newBender(r *rand.Rand, b []byte) *bender {
+	x := &bender{r: r, b: slices.Clone(b), places: make([]place, 0, 64)}
+	x.root, _ = layout.Read(b)
+	x.walk(x.root, nil)
+	return x
 }
 
 // walk collects the places in n. It leaves out what marks foreign traffic, and what Repair writes.

@@ -23,3 +23,22 @@ func ExampleBend() {
 	// hello.lists: entry 1 is there twice -> bad_body
 	// hello.padding: 31 bytes more -> ok
 }
+
+// A program under test gets one conversation many times, each time with a few other changes.
+func ExampleMutate() {
+	r := rand.New(rand.NewPCG(1, 0))
+	v := wire.Validator{Cluster: 7}
+	receive := func(p fuzz.Packet) {
+		if verdict := v.Check(p.Bytes, new(wire.Header)); verdict != wire.OK && p.Change == "" {
+			fmt.Println("a datagram without a change is refused:", verdict)
+		}
+	}
+	conversation := fuzz.Conversation(r, 7)
+	for range 100 {
+		for _, p := range fuzz.Mutate(r, conversation) {
+			receive(p)
+		}
+	}
+	fmt.Println("it begins with a", wire.Kind(conversation[0].Bytes[1]), "from", conversation[0].From)
+	// Output: it begins with a join from 127.0.0.1:1
+}

@@ -2,6 +2,7 @@ package fuzz
 
 import (
 	"bytes"
+	"math/rand/v2"
 	"runtime"
 	"testing"
 
@@ -109,5 +110,75 @@ func TestUnannouncedSetIsNotDelivered(t *testing.T) {
 				t.Errorf("%d messages delivered", r.got)
 			}
 		})
+	}
+}
+
+// The last fragment says how a message is read, also at a member that delivers messages in parts.
+func TestLastFragmentDecidesAlsoInParts(t *testing.T) {
+	for _, c := range []struct {
+		last wire.Fragment
+		want int
+	}{
+		{wire.Fragment{Inline: true, Set: 1}, 1},
+		{wire.Fragment{Codec: wire.CodecS2}, 0}, // zeros cannot be decompressed
+	} {
+		for _, inParts := range []bool{false, true} {
+			r := newRig(t, 2)
+			r.mem.InParts = inParts
+			r.join()
+			h := wire.Header{Kind: wire.KindStream, Sender: 3, Config: r.install(64, 192).Tag()}
+			for i, f := range []wire.Fragment{{}, c.last} {
+				f.Guarantee = wire.FIFO
+				f.Number = 1
+				f.Offset = uint32(i) * 50
+				f.Total = 100
+				h.Seq++
+				set := wire.AppendGroupSet(nil, 0, 1, 0, someGroups(1))
+				r.forge(h, append(wire.AppendFragment(set, &f, 50), make([]byte, 50)...))
+			}
+			if r.got != c.want {
+				t.Errorf("%+v, in parts %v: %d messages are delivered, want %d", c.last, inParts, r.got, c.want)
+			}
+		}
+	}
+}
+
+// damager is a tap that changes every eighth packet, and keeps nothing.
+type damager struct {
+	recording
+	mutator Mutator
+	r       *rand.Rand
+}
+
+func (d *damager) sent(p Packet) []Packet {
+	if d.r.IntN(8) == 0 {
+		return d.mutator.Change(d.r, p)
+	}
+	return d.mutator.Pass(p)
+}
+
+// The memory of processors does not grow if they receive damaged datagrams for a long time.
+func TestDamagedTrafficDoesNotGrow(t *testing.T) {
+	testenv.NotShort(t)
+	r := same()
+	d := &damager{r: r}
+	w := newNetwork(settings{members: members}, cluster, d)
+	heapAfter := func(rounds int) uint64 {
+		for range rounds {
+			talk(w, r)
+			for _, n := range w.nodes {
+				n.Problems()
+				*n.memory.Decoder = wire.Decoder{} // a codec takes its memory when it is first used
+			}
+		}
+		d.mutator = Mutator{}
+		return testenv.LiveHeap()
+	}
+	warm := heapAfter(2000)
+	if end := heapAfter(6000); end > warm+1<<20 {
+		t.Errorf("the heap grew from %d to %d bytes", warm, end)
+	}
+	if n := w.nodes[0]; n.released == 0 || n.Counters.Configs < 2 {
+		t.Errorf("%d deliveries in %d configurations: the traffic or its damage has no effect", n.released, n.Counters.Configs)
 	}
 }

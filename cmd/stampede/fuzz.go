@@ -31,12 +31,13 @@ inputs it has tried, how many in a second of processor time, and the coverage: t
 branches that they have reached, counted several times if an input repeats them.
 An input that fails is made smaller, printed, and kept as a test. An input also
 fails if it hangs, ends its process, or needs more than 2 GiB. Each target runs at
-least its seeds. The last lines say how much of the decoders was reached.
+least its seeds. The last lines say how much of the decoders, and of the code that
+handles datagrams, was reached.
 
-With --target, listen to a cluster, change one field in each datagram that one of
-its processors gets, and send it the result in the name of the true sender. Then
-see whether that processor and the others still deliver messages together. It may
-be of any version, or another implementation.
+With --target, listen to a cluster, and send one of its processors changed copies
+of what it gets, and generated sequences of datagrams with a few changes, all in
+the name of its peers. Then see whether that processor and the others still deliver
+messages together. It may be of any version, or another implementation.
 
 The target must be on a loopback interface, or in the network that stampede lab
 uses (10.77.0.0/24 or fd00:77::/64); other addresses are refused. The processors

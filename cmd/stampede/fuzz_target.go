@@ -35,13 +35,15 @@ func (x *attack) aim(target string) (err error) {
 	return nil
 }
 
-// attack fuzzes one running processor: it sends it mutated copies of the datagrams that it receives.
+// attack fuzzes one running processor: it sends it mutated copies of the datagrams that it receives, and
+// parts of generated conversations.
 type attack struct {
 	target          netip.AddrPort
 	live, keep      string
 	seed            uint64
 	recoveryTimeout time.Duration
 	rng             *rand.Rand
+	mutator         fuzz.Mutator
 	opener          *capture.Opener // decrypts captured datagrams and encrypts the mutated ones; nil without --key
 	replay          [][]byte        // datagrams of --replay that are still to be sent; nil without that flag
 
@@ -63,6 +65,7 @@ type position struct {
 const (
 	keptDatagrams    = 1000    // least number of recently sent mutated datagrams that are kept for the report of a failure
 	maxUnanswered    = 32      // most datagrams that are sent while the target is silent
+	sequenceLength   = 16      // most datagrams that are taken from a generated conversation
 	maxReplayed      = 10_000  // most datagrams in the file of --replay
 	maxSentChecksums = 100_000 // most checksums of sent datagrams to keep; each is needed only until the capture shows the datagram
 )
@@ -143,14 +146,53 @@ func (x *attack) round(ctx context.Context, seen <-chan capture.Datagram, to *ca
 				heard = x.count
 			case d.To != x.target && !d.To.Addr().IsMulticast():
 			case x.replay == nil:
-				b, what := fuzz.Bend(x.rng, d.Bytes)
-				x.send(to, d.From, b, what)
+				for _, p := range x.forge(&d) {
+					x.send(to, p.From, p.Bytes, cmp.Or(p.Change, "generated"))
+				}
 			case len(x.replay) > 0:
 				x.resend(to, &d)
 			}
 		}
 	}
 	return nil
+}
+
+// forge returns what to send after a datagram that the target has received.
+func (x *attack) forge(seen *capture.Datagram) []fuzz.Packet {
+	var h wire.Header
+	wire.ReadHeader(seen.Bytes, &h)
+	if (h.Kind == wire.KindStream || h.Kind == wire.KindAck) && x.rng.IntN(2*sequenceLength) == 0 {
+		return fuzz.Mutate(x.rng, continuation(x.rng, h, seen.From))
+	}
+	p := fuzz.Packet{From: seen.From, Bytes: seen.Bytes}
+	var out []fuzz.Packet
+	if x.rng.IntN(4) == 0 {
+		out = x.mutator.Pass(p)
+	} else {
+		out = x.mutator.Change(x.rng, p)
+	}
+	return slices.DeleteFunc(out, func(p fuzz.Packet) bool { return p.Change == "" })
+}
+
+// continuation returns the last datagrams of one processor in a generated conversation, with headers that follow h.
+// A copy of real data arrives after the original, and is never reassembled. These arrive before the real ones.
+func continuation(r *rand.Rand, h wire.Header, from netip.AddrPort) []fuzz.Packet {
+	speaker := uint16(1 + r.IntN(2))
+	all := slices.DeleteFunc(fuzz.Conversation(r, h.Cluster), func(p fuzz.Packet) bool { return p.From.Port() != speaker })
+	all = all[max(len(all)-sequenceLength, 0):]
+	for i, p := range all {
+		var generated wire.Header
+		wire.ReadHeader(p.Bytes, &generated)
+		h.Kind = generated.Kind
+		h.First = generated.First
+		if h.Kind == wire.KindStream {
+			h.Seq++
+		}
+		wire.PutHeader(p.Bytes, &h)
+		fuzz.Repair(p.Bytes)
+		all[i].From = from
+	}
+	return all
 }
 
 // load reads the datagrams for --replay.

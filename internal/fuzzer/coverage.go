@@ -8,6 +8,7 @@ import (
 	"go/token"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
@@ -26,6 +27,31 @@ var decoders = map[string]string{
 	"internal/ipc":                 `(?i:parse)|^(Split|NextBody|groupsIn|readLength)$`,
 	"internal/replication/port":    `^(Frame\.|Reader.Next|parse)`,
 	"internal/replication/journal": `^(decoder\.|readHeader|readPreamble)`,
+}
+
+// handlers are the packages that act on valid datagrams. The targets of package fuzz run them.
+var handlers = []string{
+	"batch", "order", "internal/protocol/congestion", "internal/protocol/core", "internal/protocol/links", "internal/protocol/member",
+}
+
+// buildFlags returns the flags that instrument the tests of a package, and whether they then write a coverage profile.
+func buildFlags(t *Target) (flags []string, profile bool) {
+	if decodersOf(t.pkg) != nil {
+		return []string{"-fuzz=.", "-cover"}, true
+	}
+	module, ok := strings.CutSuffix(t.pkg, "/fuzz")
+	if _, err := os.Stat(filepath.Join(t.dir, "../internal/protocol")); !ok || err != nil { // other modules may have a package fuzz
+		return []string{"-fuzz=."}, false
+	}
+	// -fuzz would also instrument the code that makes and checks conversations. That is slow, and new branches there
+	// say nothing about an input.
+	flags = []string{"-gcflags=" + module + "/wire=-d=libfuzzer"}
+	var covered []string
+	for _, dir := range handlers {
+		covered = append(covered, module+"/"+dir)
+		flags = append(flags, "-gcflags="+module+"/"+dir+"=-d=libfuzzer")
+	}
+	return append(flags, "-coverpkg="+strings.Join(covered, ",")), true
 }
 
 // decodersOf returns the pattern for the package with this import path, or nil.
@@ -50,60 +76,76 @@ func functionName(f *ast.FuncDecl) string {
 	return fmt.Sprint(receiver, ".", f.Name)
 }
 
-// coverage says how much of the decoders in each package a run has reached.
-type coverage []packageCoverage
+// coverage says how much of the decoders and handlers a run has reached, by import path.
+type coverage map[string]packageCoverage
 
 type packageCoverage struct {
-	pkg                 string
 	statements, reached int
 	missed              []string // file and line of each block that no input has reached
 }
 
 // add reads and removes the coverage profile of a target, if there is one. It includes the package's earlier targets.
-func (c *coverage) add(t *Target, profile string) error {
+func (c coverage) add(t *Target, profile string) error {
 	text, err := os.ReadFile(profile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
 		return err
 	}
-	p, isDecoder := packageCoverage{pkg: t.pkg}, decodersOf(t.pkg)
-	positions, files := token.NewFileSet(), map[string]*ast.File{}
+	latest := coverage{}
+	counted := map[string]func(line int) bool{} // by file
 	for block := range strings.Lines(string(text)) {
-		name, numbers, _ := strings.Cut(path.Base(block), ":")
+		file, numbers, _ := strings.Cut(block, ":")
 		var line, statements, count int
 		if _, err := fmt.Sscanf(numbers, "%d.%s %d %d", &line, new(string), &statements, &count); err != nil {
 			continue // the first line names the mode
 		}
-		if files[name] == nil {
-			if files[name], err = parser.ParseFile(positions, filepath.Join(t.dir, name), nil, 0); err != nil {
+		if counted[file] == nil {
+			if counted[file], err = countedLines(t, file); err != nil {
 				return err
 			}
 		}
-		for _, d := range files[name].Decls {
-			f, ok := d.(*ast.FuncDecl)
-			if !ok || line < positions.Position(f.Pos()).Line || line > positions.Position(f.End()).Line ||
-				!isDecoder.MatchString(functionName(f)) {
-				continue
-			}
-			if p.statements += statements; count > 0 {
-				p.reached += statements
-			} else {
-				p.missed = append(p.missed, fmt.Sprint(name, ":", line))
-			}
+		if !counted[file](line) {
+			continue
 		}
+		p := latest[path.Dir(file)]
+		p.statements += statements
+		if count > 0 {
+			p.reached += statements
+		} else {
+			p.missed = append(p.missed, fmt.Sprint(path.Base(file), ":", line))
+		}
+		latest[path.Dir(file)] = p
 	}
-	*c = append(slices.DeleteFunc(*c, func(old packageCoverage) bool { return old.pkg == t.pkg }), p)
+	maps.Copy(c, latest)
 	return os.Remove(profile)
 }
 
-func (c *coverage) print(w io.Writer) {
+// countedLines says which lines of a file in a target's profile count: those of decoders, and all of a handler.
+func countedLines(t *Target, file string) (func(line int) bool, error) {
+	isDecoder := decodersOf(path.Dir(file))
+	if isDecoder == nil {
+		return func(int) bool { return true }, nil
+	}
+	positions := token.NewFileSet()
+	source, err := parser.ParseFile(positions, filepath.Join(t.dir, path.Base(file)), nil, 0)
+	return func(line int) bool {
+		return slices.ContainsFunc(source.Decls, func(d ast.Decl) bool {
+			f, ok := d.(*ast.FuncDecl)
+			return ok && positions.Position(f.Pos()).Line <= line && line <= positions.Position(f.End()).Line &&
+				isDecoder.MatchString(functionName(f))
+		})
+	}, err
+}
+
+func (c coverage) print(w io.Writer) {
 	widths := table.Widths{-40, 10, 8}
-	for i, p := range *c {
-		if i == 0 {
-			fmt.Fprint(w, "\n", widths.Line("decoders", "statements", "reached"))
-		}
-		fmt.Fprint(w, widths.Line(p.pkg, p.statements, fmt.Sprint(100*p.reached/max(p.statements, 1), " %")))
+	if len(c) > 0 {
+		fmt.Fprint(w, "\n", widths.Line("decoders and handlers", "statements", "reached"))
+	}
+	for _, pkg := range slices.Sorted(maps.Keys(c)) {
+		p := c[pkg]
+		fmt.Fprint(w, widths.Line(pkg, p.statements, fmt.Sprint(100*p.reached/max(p.statements, 1), " %")))
 		if n := len(p.missed); n > 8 {
 			p.missed = append(p.missed[:8], fmt.Sprint("and ", n-8, " more"))
 		}

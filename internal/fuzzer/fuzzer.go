@@ -51,16 +51,16 @@ func Run(ctx context.Context, out, live io.Writer, duration time.Duration, targe
 	each := max(duration/time.Duration(len(targets)), time.Second).Round(time.Second)
 	fmt.Fprintf(out, "targets: %d, %v each\n\n%s", len(targets), each,
 		widths.Line("target", "inputs", "inputs/s", "coverage", "findings"))
-	var reached coverage
+	reached := coverage{}
 	for i := range targets {
 		t := &targets[i]
-		var buildFlags, runFlags []string
-		if decodersOf(t.pkg) != nil {
-			buildFlags = []string{"-cover"}
+		instrument, profile := buildFlags(t)
+		var runFlags []string
+		if profile {
 			runFlags = []string{"-test.gocoverdir=" + f.scratch, "-test.coverprofile=" + f.path("profile")}
 		}
 		if i == 0 || t.pkg != targets[i-1].pkg {
-			if err := f.build(ctx, t, append(buildFlags, "-fuzz=.")...); err != nil {
+			if err := f.build(ctx, t, instrument...); err != nil {
 				return err
 			}
 		}

@@ -1,0 +1,113 @@
+package fuzz
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"reflect"
+	"slices"
+	"unsafe"
+
+	"stampede/batch"
+	"stampede/wire"
+)
+
+// checkpoint is a copy of all memory that is reachable from a pointer. Restoring processors in place is many times
+// faster than starting new ones and forming their configuration for each input.
+//
+// It leaves out the variables of closures, the codecs, and whole chunks and pools. The parts of these buffers that are
+// in use are saved through the shorter slices that refer to them.
+type checkpoint struct {
+	seen  map[region]bool
+	steps []func()
+}
+
+type region struct {
+	start  unsafe.Pointer
+	typ    reflect.Type
+	length int
+}
+
+func (r region) slice() reflect.Value { return reflect.SliceAt(r.typ, r.start, r.length) }
+
+func (r region) end() uintptr { return uintptr(r.start) + uintptr(r.length)*r.typ.Size() }
+
+func newCheckpoint(root any) *checkpoint {
+	c := &checkpoint{seen: map[region]bool{}}
+	c.follow(reflect.ValueOf(root))
+	byAddress := func(a, b region) int {
+		return cmp.Or(cmp.Compare(uintptr(a.start), uintptr(b.start)), cmp.Compare(b.end(), a.end()))
+	}
+	var end uintptr
+	for _, r := range slices.SortedFunc(maps.Keys(c.seen), byAddress) {
+		if r.end() <= end {
+			continue // it is part of another one
+		}
+		end = r.end()
+		live := r.slice()
+		saved := reflect.AppendSlice(reflect.Zero(live.Type()), live)
+		c.steps = append(c.steps, func() { reflect.Copy(live, saved) })
+	}
+	return c
+}
+
+func (c *checkpoint) restore() {
+	for _, step := range c.steps {
+		step()
+	}
+}
+
+// follow saves what v refers to.
+func (c *checkpoint) follow(v reflect.Value) {
+	switch v.Kind() {
+	case reflect.Pointer:
+		if !v.IsNil() {
+			c.save(region{v.UnsafePointer(), v.Type().Elem(), 1})
+		}
+	case reflect.Slice:
+		if elem := v.Type().Elem(); elem.Kind() != reflect.Uint8 {
+			c.save(region{v.UnsafePointer(), elem, v.Cap()})
+		} else if v.Len() < batch.ChunkBytes {
+			c.save(region{v.UnsafePointer(), elem, v.Len()})
+		}
+	case reflect.Interface:
+		c.follow(v.Elem())
+	case reflect.Array:
+		c.followElements(v)
+	case reflect.Map:
+		c.saveMap(reflect.NewAt(v.Type(), unsafe.Pointer(v.UnsafeAddr())).Elem())
+	case reflect.Struct:
+		switch v.Type() {
+		case reflect.TypeFor[wire.Encoder](), reflect.TypeFor[wire.Decoder](), reflect.TypeFor[netip.Addr]():
+			return
+		}
+		for i := range v.NumField() {
+			c.follow(v.Field(i))
+		}
+	}
+}
+
+func (c *checkpoint) followElements(v reflect.Value) {
+	if v.Type().Elem().Kind() >= reflect.Array { // not numbers
+		for i := range v.Len() {
+			c.follow(v.Index(i))
+		}
+	}
+}
+
+func (c *checkpoint) save(r region) {
+	if r.length == 0 || c.seen[r] {
+		return
+	}
+	c.seen[r] = true
+	c.followElements(r.slice())
+}
+
+func (c *checkpoint) saveMap(field reflect.Value) {
+	m := reflect.ValueOf(field.Interface())
+	c.steps = append(c.steps, m.Clear)
+	for key, value := range m.Seq2() {
+		c.steps = append(c.steps, func() { m.SetMapIndex(key, value) })
+		c.follow(value)
+	}
+}

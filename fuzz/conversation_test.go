@@ -1,0 +1,111 @@
+package fuzz
+
+import (
+	"bytes"
+	"cmp"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"testing"
+
+	"stampede/internal/testkit/testenv"
+	"stampede/wire"
+	"stampede/wire/layout"
+)
+
+// A new kind, frame or record needs a scenario in which processors send it.
+func TestConversationsHaveEveryRecord(t *testing.T) {
+	seen := map[string]bool{"seal": true} // package seal has its own target
+	var note func(n *layout.Node)
+	note = func(n *layout.Node) {
+		seen[n.Label] = true
+		if n.Fields != nil {
+			seen[n.Name] = true
+			seen[n.Type] = true
+		}
+		for i := range n.Fields {
+			note(&n.Fields[i])
+		}
+	}
+	for i := range scenarios {
+		for _, p := range slices.Concat(fixtureOf(t, i).honest[:]...) {
+			root, err := layout.Read(p.Bytes)
+			testenv.Must(t, err)
+			note(root)
+		}
+	}
+	wanted := regexp.MustCompile(`(?m)^\w+`).FindAllString(layout.Format, -1)
+	for k := wire.KindStream; k < wire.NumKinds; k++ {
+		wanted = append(wanted, k.String())
+	}
+	for _, name := range wanted {
+		if !seen[name] {
+			t.Errorf("no scenario has a %s", name)
+		}
+	}
+}
+
+// A finding can be repeated only if the inputs before it have left no trace.
+func TestRestoredProcessorsActLikeNewOnes(t *testing.T) {
+	r := same()
+	for i, s := range scenarios {
+		for range 10 {
+			runInput(t, append([]byte{byte(i)}, noise(r, 1+maxChanges*seedBytes)...))
+		}
+		var got, want recording
+		fixtureOf(t, i).play(t, 0, got.sent)
+		w := newNetwork(s.settings, cluster, &want)
+		s.prepare(w)
+		want = nil
+		s.play(w, rand.New(rand.NewPCG(0, 0)))
+		if !slices.EqualFunc(got, want, samePacket) {
+			t.Errorf("%s: the conversations differ: the protocol has state that checkpoint leaves out", s.name)
+		}
+	}
+}
+
+func TestMutateChangesACopy(t *testing.T) {
+	r := same()
+	conversation := Conversation(same(), cluster)
+	changed := 0
+	for range 300 {
+		if !slices.EqualFunc(Mutate(r, conversation), conversation, samePacket) {
+			changed++
+		}
+		Mutate(r, []Packet{{}, {Bytes: noise(r, r.IntN(200))}, {Bytes: Datagram(r, cluster)}}[:r.IntN(4)]) // must not panic
+	}
+	if changed < 250 {
+		t.Errorf("only %d of 300 results differ from the conversation", changed)
+	}
+	if !slices.EqualFunc(conversation, Conversation(same(), cluster), samePacket) {
+		t.Error("the conversation was modified, or does not follow from its seed")
+	}
+}
+
+func samePacket(a, b Packet) bool {
+	return a.From == b.From && a.To == b.To && bytes.Equal(a.Bytes, b.Bytes)
+}
+
+// libFuzzer ignores F.Add, so its targets need seeds in files.
+func TestTargetsOfClusterFuzzLiteHaveSeeds(t *testing.T) {
+	script, err := os.ReadFile("../.clusterfuzzlite/build.sh")
+	testenv.Must(t, err)
+	targets := regexp.MustCompile(`(?m)^target (\S+) (\S+) ?(.*)`).FindAllStringSubmatch(string(script), -1)
+	if targets == nil {
+		t.Fatal("build.sh has no targets")
+	}
+	for _, m := range targets {
+		wantSeeds(t, filepath.Join("..", cmp.Or(m[3], m[1]+"/testdata/fuzz/"+m[2]), "*-*"))
+	}
+	for k := wire.KindStream; k < wire.NumKinds; k++ {
+		wantSeeds(t, "../wire/testdata/fuzz/FuzzCheck/"+k.String()+"-*")
+	}
+}
+
+func wantSeeds(t *testing.T, pattern string) {
+	if files, err := filepath.Glob(pattern); len(files) == 0 {
+		t.Errorf("%s: there are no seeds: %v", pattern, err)
+	}
+}

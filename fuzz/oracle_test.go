@@ -1,0 +1,168 @@
+package fuzz
+
+import (
+	"bytes"
+	"slices"
+	"testing"
+
+	"stampede/batch"
+	"stampede/order"
+	"stampede/wire"
+)
+
+const (
+	// sendLimit is the most datagrams that processors may send at one time. Repairs have a limit, and data needs credit.
+	sendLimit = 512
+	// recoveryLimit is the time after the last change within which all must deliver again.
+	recoveryLimit = 10_000 * ms
+	// markOrigin is the handle that sends the messages of checkProgress.
+	markOrigin = 0x4d4b
+)
+
+// oracle is a tap that fails a test if processors come to harm.
+type oracle struct {
+	t       testing.TB
+	net     *network
+	change  func(Packet) []Packet    // nil = packets pass unchanged
+	ledgers [members][members]ledger // by receiver and sender
+	marks   [members][members]byte   // the last mark that was delivered, by receiver and sender
+	misled  [members]bool            // whether a processor has got a changed packet since it last sent one
+
+	burstAt int64
+	burst   int // datagrams sent at burstAt
+}
+
+func (o *oracle) sent(p Packet) []Packet {
+	if o.burstAt != o.net.now {
+		o.burstAt = o.net.now
+		o.burst = 0
+	}
+	o.burst++
+	if o.burst > sendLimit {
+		o.t.Fatalf("more than %d datagrams are sent at once", sendLimit)
+	}
+	i := p.From.Port() - 1
+	if o.misled[i] {
+		o.misled[i] = false
+		o.checkStatus(o.net.nodes[i])
+	}
+	if o.change == nil {
+		return []Packet{p}
+	}
+	return o.change(p)
+}
+
+func (o *oracle) arrive(n *node, p Packet) {
+	refused, ignored := dropped(n)
+	n.receive(p)
+	if p.Change != "" {
+		o.misled[n.id-1] = true
+		o.checkStatus(n)
+	}
+	if r, i := dropped(n); r > refused && p.Change == "" {
+		o.t.Fatalf("a processor has sent the invalid datagram %x", p.Bytes)
+	} else if r > refused || i > ignored {
+		return
+	}
+	var piece wire.Piece
+	switch h := headerOf(p.Bytes); {
+	case h.Kind == wire.KindStream && h.Sender <= members:
+		o.ledgers[n.id-1][h.Sender-1].addStream(p.Bytes)
+	case h.Kind == wire.KindPiece && piece.Parse(p.Bytes[wire.HeaderBytes:]) == wire.OK && piece.Stream <= members:
+		o.ledgers[n.id-1][piece.Stream-1].addPiece(&piece)
+	}
+}
+
+// dropped returns how many datagrams a processor has found invalid, and how many were not meant for it.
+func dropped(n *node) (refused, ignored uint64) {
+	if s := n.Session(); s != nil {
+		ignored = s.Counters.Strangers + s.Counters.Own
+	}
+	return n.Stats.DatagramsPerArrival.Count() - n.Stats.Verdicts[wire.OK], ignored + n.Counters.Stale
+}
+
+func (o *oracle) delivered(n *node, sender wire.ProcessorID, d *order.Delivery) {
+	l := &o.ledgers[n.id-1][sender-1]
+	for f := range d.Messages {
+		fault := ""
+		switch {
+		case sender == n.id:
+		case !l.hasMessage(f.Number, f.Body):
+			fault = "is not what its datagrams contain"
+		case d.Frames == nil && len(f.Body) > maxMessage:
+			fault = "is longer than the limit"
+		case f.Inline && int(f.Set)*wire.GroupBytes > len(f.Body):
+			fault = "is shorter than its groups"
+		case !f.Inline && !l.hasSet(f.Set, d.Sets[f.Set].Keys):
+			fault = "goes to groups that were not announced"
+		}
+		if fault != "" {
+			o.t.Fatalf("at processor %d, message %d of processor %d %s: %d bytes, %.100x", n.id, f.Number, sender, fault, len(f.Body), f.Body)
+		}
+		if f.Origin == markOrigin && len(f.Body) == 1 {
+			o.marks[n.id-1][sender-1] = f.Body[0]
+		}
+	}
+	if d.Chunk == nil { // a buffer of the pool, in which the same message may be joined again
+		clear(d.Message)
+	}
+}
+
+// checkStatus reads what Stats and Metrics of package evs read.
+func (o *oracle) checkStatus(n *node) {
+	for _, other := range n.Others(o.net.now, nil) {
+		if other.Measured.RoundTrip < 0 {
+			o.t.Fatalf("processor %d reports %+v", n.id, other)
+		}
+	}
+	n.Refusal(o.net.now)
+	n.Duplicate()
+	n.Ordered()
+	if s := n.Session(); s != nil {
+		s.Sequencer()
+		s.SendersWait()
+		if f := s.Flow(); f.WindowBytes < 0 || f.ShareBytes < 0 || f.Delay < 0 {
+			o.t.Fatalf("processor %d reports %+v", n.id, f)
+		}
+	}
+}
+
+// checkProgress checks that the processors come together, and that each delivers a new Safe message of each.
+func (o *oracle) checkProgress() {
+	w := o.net
+	end := w.now + recoveryLimit
+	for mark := byte(1); w.now < end && w.await(end-w.now, w.united); mark++ {
+		all := w.running()
+		for _, n := range all {
+			n.send(batch.Message{Guarantee: wire.Safe, Origin: markOrigin}, []byte{mark})
+		}
+		waits := func(n *node) bool {
+			n.release()
+			return bytes.Count(o.marks[n.id-1][:], []byte{mark}) < len(all) || n.OldDeliveries() > 0
+		}
+		// A mark does not reach all if the processors part.
+		w.await(1000*ms, func() bool { return !slices.ContainsFunc(all, waits) || !w.united() })
+		if !slices.ContainsFunc(all, waits) {
+			return
+		}
+	}
+	for _, n := range w.running() {
+		o.t.Errorf("processor %d has the members %v, and their marks %v; it reports %v", n.id, n.members, o.marks[n.id-1], n.Problems())
+	}
+	o.t.Fatal("the processors do not deliver each other's messages again")
+}
+
+// checkBuffers ends a processor's configuration, and checks that all memory for arrivals is free then.
+func (o *oracle) checkBuffers(n *node) {
+	n.release()
+	n.Session().Close()
+	if p := n.memory.Pool; p.Free() != p.Len() {
+		o.t.Fatalf("processor %d has lost %d bytes of its reassembly pool", n.id, p.Len()-p.Free())
+	}
+	for _, slab := range []*batch.Slab{n.memory.Arrivals, n.memory.Control} {
+		slab.Close()
+		if free, total := slab.Chunks(); free != total {
+			o.t.Fatalf("processor %d has lost %d chunks", n.id, total-free)
+		}
+	}
+}

@@ -1,0 +1,69 @@
+package fuzz
+
+import (
+	"bytes"
+	"testing"
+
+	"stampede/batch"
+	"stampede/internal/testkit/boundary"
+	"stampede/internal/testkit/testenv"
+	"stampede/wire"
+)
+
+// Whatever happens to the datagrams of a Packer, an Unpacker delivers only what they contain, keeps its limit, and
+// delivers later messages.
+func FuzzUnpackerSequence(f *testing.F) {
+	const limit = 34 << 10
+	r := same()
+	var conversations [][]Packet
+	for i := range variants {
+		c := wire.Codec(i % wire.NumCodecs)
+		conversations = append(conversations, packed(f, c, somePayload(r, datagram, c), somePayload(r, datagram, c), noise(r, 9)))
+		f.Add([]byte{byte(i), 1, 2, 3, 4})
+	}
+	last := noise(r, datagram)
+	later := packed(f, wire.CodecNone, last, last)
+	f.Fuzz(func(t *testing.T, input []byte) {
+		if len(input) == 0 {
+			return
+		}
+		honest := conversations[input[0]%variants]
+		liar := newLiar(t, honest, input[1:])
+		var arrivals []Packet
+		for _, p := range honest {
+			arrivals = append(arrivals, liar.change(p)...)
+		}
+		u := batch.Unpacker{MaxMessage: limit}
+		var l ledger
+		recovered := false
+		deliver := func(m wire.Message) {
+			if !l.hasMessage(m.Number, m.Body) || !m.Inline && len(m.Body) > limit {
+				t.Fatalf("message %d is too long, or not what its datagrams contain: %d bytes, %.100x", m.Number, len(m.Body), m.Body)
+			}
+			recovered = bytes.Equal(m.Body, last)
+		}
+		for _, p := range append(arrivals, later...) {
+			l.addStream(p.Bytes)
+			if n := boundary.Allocated(func() { u.Unpack(p.Bytes, deliver) }); n > allocationLimit {
+				t.Fatalf("%d bytes were allocated", n)
+			}
+		}
+		if !recovered {
+			t.Error("the last message is missing")
+		}
+	})
+}
+
+func packed(t testing.TB, c wire.Codec, messages ...[]byte) (all []Packet) {
+	p := batch.NewPacker(batch.PackerConfig{DatagramBytes: datagram, Compress: c}, batch.NewArena(make([]byte, 2*arena)))
+	for _, m := range messages {
+		_, err := p.Append(new(batch.Message), [][]byte{m})
+		testenv.Must(t, err)
+	}
+	for p.Backlog() > 0 {
+		d := p.Pop()
+		d.PutHeader()
+		all = append(all, Packet{Bytes: bytes.Clone(d.Bytes)})
+	}
+	return all
+}
