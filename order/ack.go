@@ -24,7 +24,7 @@ import (
 //	2 → all  ACK: 2 holds both
 //	3 → all  ACK: 3 holds both. Now every member knows it and delivers.
 //
-// large.go describes the differences with more than smallGroup members.
+// large.go describes the differences with more than smallGroup members, and lazyack.go those under a light, steady load.
 
 // acks decides when this processor sends an acknowledgement.
 type acks struct {
@@ -39,8 +39,11 @@ type acks struct {
 	counters *Counters
 	body     ackBody
 	pace     pace
+	cadence  cadence
 
-	backlog int // datagrams in the send queue after the last step
+	lazy    bool // result of canBeLazy in the last step
+	wasLazy bool // result of delayedOnPurpose when the last step began
+	backlog int  // datagrams in the send queue after the last step
 
 	requested   bool // whether the next step must send an acknowledgement, even if no timer is due
 	bodyChanged bool // whether this processor's overload count or its rating as a sequencer (member.late) has changed and must be reported
@@ -64,12 +67,14 @@ type repeats struct {
 	safe   repeater // timer that repeats the acknowledgement of a SAFE message until all members hold the message
 	credit repeater // timer that repeats this processor's acknowledgement while flow control blocks its data
 
+	next     uint64 // sender.next when last checked
 	progress uint64 // sum of the positions stable and leastReleased when last checked; a change resets the backoff of repeated acknowledgements
 }
 
 func (a *acks) init(now int64) {
 	a.lastAckAt, a.digestSentAt, a.unackedSince = now, now, never
 	a.repeats.newest.at, a.repeats.safe.at, a.repeats.credit.at = never, never, never
+	a.cadence = cadence{began: now, last: now}
 	a.pace.interval = int64(len(a.members)) * ackSpacing
 	a.body = ackBody{setup: a.setup, members: a.members}
 	for i := range a.body.scratch {
@@ -79,12 +84,13 @@ func (a *acks) init(now int64) {
 
 // noteAcked notes that the current positions were just sent to all members.
 func (a *acks) noteAcked(now int64) {
-	if len(a.members) > 1 && a.hasUnacked() {
+	if len(a.members) > 1 && a.hasUnacked() && !a.delayedOnPurpose(now) {
 		a.counters.AckDelay.Record(now - min(a.unackedSince, now))
 	}
 	a.acked.aru, a.acked.released, a.acked.stable = a.aru, a.released, a.stable
 	a.lastAckAt, a.unackedSince, a.requested = now, never, false
 	a.pace.owed, a.pace.ackedAt = false, now
+	a.wasLazy = false
 }
 
 // hasUnacked reports whether this processor has received or released more than it has acknowledged.
@@ -96,7 +102,7 @@ func (a *acks) deadline() int64 {
 		return min(d, a.pace.next)
 	}
 	if a.unackedSince != never {
-		d = min(d, a.unackedSince+a.flow.AckDelay())
+		d = min(d, a.unackedSince+a.delay())
 	}
 	return d
 }
@@ -113,9 +119,12 @@ func (a *acks) acknowledge(now int64, backlog int, out *batch.SendBatch) {
 		a.unackedSince = now
 	}
 	a.backlog = backlog
+	a.wasLazy = a.delayedOnPurpose(now)
+	a.cadence.note(now, a.aru, a.counters.Nacks)
+	a.lazy = a.canBeLazy(now)
 	repeat := a.repeatDue(now)
 	heartbeat := now >= a.lastAckAt+a.timers.Heartbeat || now >= a.digestSentAt+digestInterval*a.timers.Heartbeat
-	delayed := a.unackedSince != never && now >= a.unackedSince+a.flow.AckDelay()
+	delayed := a.unackedSince != never && now >= a.unackedSince+a.delay()
 	due := a.pace.owed || a.requested || a.bodyChanged || repeat || heartbeat || delayed || a.urgent(now, backlog)
 	switch {
 	case !due:
@@ -154,7 +163,7 @@ func (a *acks) repeatDue(now int64) bool {
 	if a.acksOnlyToSequencer() || a.flow.Congested() {
 		r.restart(a.stable + a.leastReleased)
 	}
-	newest := r.newest.due(now, a.newestUnconfirmed(), first, longest)
+	newest := a.newestDue(now, first, longest)
 	safe := r.safe.due(now, a.lastSafe > a.stable, first, longest)
 	credit := r.credit.due(now, a.sender.needsCredit, first, longest)
 	return newest || safe || credit

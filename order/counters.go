@@ -45,5 +45,6 @@ type Counters struct {
 	StampDelay perf.Histogram
 	// AckDelay is how long, in ns, the oldest unacknowledged progress waited for an acknowledgement;
 	// 0 = it was sent in the same pass.
+	// Acknowledgements that a light, steady load delays on purpose are left out.
 	AckDelay perf.Histogram
 }

@@ -9,6 +9,7 @@ type progress struct {
 	digest         uint32 // running hash of all freed datagrams in the agreed order, which members compare to detect forgeries
 	leastReleased  uint64 // position in the agreed order up to which the applications of all members have released their messages
 	lastSafe       uint64 // position in the agreed order of the last datagram with a SAFE message; 0 = none
+	lastFragment   uint64 // the same for a fragment of a message
 	reportedStable uint64 // highest position known to be held by all members, from any attempt to end this configuration (Union.KnownStable)
 
 	deliveriesEmitted  uint64 // number of deliveries that Deliver has returned or will return next

@@ -142,6 +142,9 @@ func (w *walk) place(st *stream, sl *slot) {
 	if sl.carries(wire.Safe) {
 		w.lastSafe = w.aru
 	}
+	if sl.has(wire.FrameFragment) {
+		w.lastFragment = w.aru
+	}
 	w.counters.Positions++
 }
 

@@ -32,11 +32,31 @@ func (c *Control) AckThreshold(now int64) uint64 {
 		}
 		return min(n, 3*c.quarterOfShares(now))
 	}
+	return uint64(max(1, c.leastShare()/4))
+}
+
+// maxLazy keeps the datagrams whose Acks are lazy well below probeAbove.
+const maxLazy = 16
+
+// LazyAckLimit returns the number of datagrams below which an Ack may wait longer than AckDelay, because no sender
+// comes near the end of its credit.
+func (c *Control) LazyAckLimit(now int64) uint64 {
+	if c.Congested() || now < c.window.waitedUntil {
+		return 0
+	}
+	n := min(maxLazy, c.start.initial/2, c.leastShare()/4)
+	if c.cfg.Large {
+		n /= 2 // the sequencer's report can wait for as many again
+	}
+	return uint64(n)
+}
+
+func (c *Control) leastShare() int {
 	least := math.MaxInt
 	for i := range c.window.senders {
 		least = min(least, c.window.senders[i].share)
 	}
-	return uint64(max(1, least/4))
+	return least
 }
 
 // quarterOfShares returns a quarter of the shares of the members that wait for credit. If none does, those that have
