@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"stampede/bench/cclient"
+	"stampede/bench/internal/worker"
 )
 
 // engine is a kind of system that can be measured. The rest of the package reads its properties, and never asks which
@@ -33,13 +34,13 @@ type engine struct {
 	// reports. Like validate, both may be nil.
 	normalize, describe func(*Scenario)
 
-	// open opens a host in a worker of this program. If it is nil, the worker is the program that client names.
-	open   func(context.Context, *assignment) (*system, error)
-	client cclient.Library
+	// subject is what a worker of this program opens. If it is External, the worker is the program that client names.
+	subject worker.Subject
+	client  cclient.Library
 	// prepare builds or finds what is needed beside the client. It may be nil.
 	prepare func(context.Context, *bench) error
 	// withDaemon returns a command that runs a client of libcpg and its daemon.
-	withDaemon func(b *bench, where *site, a *assignment, conf cclient.Config, client []string) ([]string, error)
+	withDaemon func(b *bench, where *site, a *worker.Assignment, conf cclient.Config, client []string) ([]string, error)
 }
 
 var engines choices[*engine]
@@ -73,7 +74,7 @@ func (s *Scenario) engine() *engine {
 }
 
 // external reports whether the hosts run other programs than this one's workers.
-func (e *engine) external() bool { return e.open == nil }
+func (e *engine) external() bool { return e.subject == worker.External }
 
 // embedded reports whether each host has a worker with an evs.Processor.
 func (e *engine) embedded() bool { return !e.external() && !e.baseline }
@@ -120,7 +121,7 @@ func (s *Scenario) validateEngine(refuse func(bool, string, ...any)) {
 	without := func(wrong bool, flag string, value any, why string) {
 		refuse(wrong, "%s %v with engine %s: %s", flag, value, s.Engine, why)
 	}
-	without(s.Size < stampEnd && (e.service || e.pingPong), "size", s.Size, fmt.Sprintf("it needs %d bytes", stampEnd))
+	without(s.Size < worker.StampEnd && (e.service || e.pingPong), "size", s.Size, fmt.Sprintf("it needs %d bytes", worker.StampEnd))
 	without(s.Load > 0 && (e.service || e.baseline), "load", s.Load, "a flood does not show the limit of its rate")
 	if e.external() {
 		refuse(!s.networked(), "engine %s needs lab or on: each of its hosts wants an address of its own", s.Engine)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"stampede/bench/cclient"
+	"stampede/bench/internal/worker"
 )
 
 // These engines are used through libcpg. All get the same client in C, and the same corosync.conf.
@@ -14,7 +15,7 @@ func corosyncKnetEngine() *engine {
 	return &engine{
 		name: "corosync-knet", peer: true, timedUntil: untilDelivered, startPerHost: 4 * time.Second,
 		lacks: lackedByExternal, normalize: ignoreVia, describe: describeExternal, client: cclient.CPG,
-		withDaemon: func(_ *bench, _ *site, _ *assignment, conf cclient.Config, client []string) ([]string, error) {
+		withDaemon: func(_ *bench, _ *site, _ *worker.Assignment, conf cclient.Config, client []string) ([]string, error) {
 			return cclient.WithCorosync(conf.String(), client...)
 		},
 	}
@@ -27,7 +28,7 @@ func corosyncUDPEngine() *engine {
 		describeExternal(s)
 		s.Transport = "multicast"
 	}
-	e.withDaemon = func(_ *bench, _ *site, a *assignment, conf cclient.Config, client []string) ([]string, error) {
+	e.withDaemon = func(_ *bench, _ *site, a *worker.Assignment, conf cclient.Config, client []string) ([]string, error) {
 		conf.Group = a.Multicast.Addr()
 		return cclient.WithCorosync(conf.String(), client...)
 	}
@@ -43,22 +44,21 @@ func stampedeCPGEngine() *engine {
 		}
 		return err
 	}
-	e.withDaemon = func(b *bench, where *site, a *assignment, conf cclient.Config, client []string) ([]string, error) {
+	e.withDaemon = func(b *bench, where *site, a *worker.Assignment, conf cclient.Config, client []string) ([]string, error) {
 		program, err := where.file(a.Host, b.Worker[0])
 		if err != nil {
 			return nil, err
 		}
 		library, err := where.file(a.Host, b.libcpg)
-		// The host that will be killed must remain the sequencer until then.
-		fixed := fmt.Sprint("STAMPEDE_FIXED_SEQUENCER=", a.Scenario.killed() > 0)
+		// Host 1 must remain the sequencer until the fault.
+		fixed := fmt.Sprint("STAMPEDE_FIXED_SEQUENCER=", a.Plan.Killed > 0)
 		return append([]string{"env", fixed}, cclient.WithStampede(program, library, conf.String(), client...)...), err
 	}
 	return e
 }
 
 // corosyncConf returns the configuration that all hosts share.
-func corosyncConf(all []assignment) cclient.Config {
-	s := &all[0].Scenario
+func corosyncConf(s *Scenario, all []worker.Assignment) cclient.Config {
 	conf := cclient.Config{Cluster: all[0].Cluster, Links: furtherAddresses(all), Encrypt: s.sealed(), Token: s.Detect}
 	for _, a := range all {
 		conf.Hosts = append(conf.Hosts, a.Bind.Addr())

@@ -1,16 +1,11 @@
 package bench
 
-import (
-	"context"
-	"errors"
+import "stampede/bench/internal/worker"
 
-	"stampede/evs"
-)
-
-// rawEngine is UDP sockets without the ordering protocol. See rawHost.
+// rawEngine is UDP sockets without the ordering protocol.
 func rawEngine() *engine {
 	return &engine{
-		name: "raw", baseline: true, timedUntil: "its acknowledgement by all hosts", open: openRaw,
+		name: "raw", baseline: true, timedUntil: "its acknowledgement by all hosts", subject: worker.Sockets,
 		lacks: lackedByOthers.and("kill", cannotSurvive).and("links", hasOneLink).
 			and("loss", "it repairs slowly, since it is meant for networks without loss"),
 		validate: func(s *Scenario, refuse refuseFlag) {
@@ -34,33 +29,10 @@ func rawEngine() *engine {
 	}
 }
 
-// roundTripEngine is rawEngine with one message in flight. Its echo is bare UDP: see bareEcho.
+// roundTripEngine is rawEngine with one message in flight. Its echo is bare UDP.
 func roundTripEngine() *engine {
 	e := rawEngine()
 	e.name, e.pingPong, e.echoes = "roundtrip", true, true
+	e.subject = worker.PingPong
 	return e
-}
-
-// openRaw opens the socket that a processor would have, without the processor.
-func openRaw(_ context.Context, a *assignment) (*system, error) {
-	if a.Scenario.Echo {
-		return openBareEcho(a)
-	}
-	c := configOf(a)
-	if a.Scenario.engine().pingPong && c.Socket.Wait == evs.WaitAdaptive {
-		c.Socket.Wait = evs.WaitBlock // the round trip with which others are compared
-	}
-	socket, err := evs.Listen(c)
-	if err != nil {
-		return nil, err
-	}
-	h, err := newRawHost(a, socket)
-	if err != nil {
-		return nil, errors.Join(err, socket.Close())
-	}
-	return &system{clients: []runner{h}, close: socket.Close, state: func() *state {
-		s := socketState(a, socket.Info(), socket.Stats())
-		s.Retransmits = h.repairs
-		return s
-	}}, nil
 }

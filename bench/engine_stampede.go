@@ -1,5 +1,7 @@
 package bench
 
+import "stampede/bench/internal/worker"
+
 // Values of engine.timedUntil.
 const (
 	untilDelivered = "its delivery at the sender"
@@ -9,7 +11,7 @@ const (
 // stampedeEngine is package evs, embedded in the worker or in a daemon.
 func stampedeEngine() *engine {
 	return &engine{
-		name: "stampede", echoes: true, timedUntil: untilDelivered, open: openStampede,
+		name: "stampede", echoes: true, timedUntil: untilDelivered, subject: worker.Messages,
 		lacks: reasons{}.and("join in-flight stream", needsReplica),
 	}
 }
@@ -17,7 +19,7 @@ func stampedeEngine() *engine {
 // replicaEngine is package evs/replica.
 func replicaEngine(name string, stores bool) *engine {
 	return &engine{
-		name: name, service: true, stores: stores, timedUntil: untilAnswered, open: openReplica,
+		name: name, service: true, stores: stores, timedUntil: untilAnswered, subject: worker.Replica,
 		lacks: reasons{"guarantee": "a command takes effect once, at one place in the order"}.
 			and("new-key forged", "only the engine stampede has it"),
 		normalize: func(s *Scenario) {

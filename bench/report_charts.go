@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 
+	"stampede/bench/internal/worker"
 	"stampede/internal/text/webpage"
 )
 
@@ -140,7 +141,7 @@ func percentileCharts(results []Result) (charts []*webpage.Chart) {
 // Without such runs, a chart shows those with a rate.
 func timeCharts(results []Result) (charts []*webpage.Chart) {
 	events := map[string][]*Result{}
-	for _, r := range timed(results, func(r *Result) bool { return r.peaks != [parts]int64{} && (r.Rate > 0 || r.asked.disturbed()) }) {
+	for _, r := range timed(results, func(r *Result) bool { return r.peaks != [worker.Parts]int64{} && (r.Rate > 0 || r.asked.disturbed()) }) {
 		events[r.asked.event()] = append(events[r.asked.event()], r)
 	}
 	for _, event := range slices.Sorted(maps.Keys(events)) {
@@ -158,14 +159,14 @@ func timeChart(event string, some []*Result) *webpage.Chart {
 		Text: "the highest at the sender in each hundredth of the measured time; of the first repetition",
 		X:    webpage.Axis{Label: "seconds"}, Y: latencyAxis}
 	if event != "" {
-		t := schedule{End: int64(some[0].asked.Duration)}
-		c.Marks = []webpage.Mark{{At: float64(killTime(&t)) / 1e9, Text: event}}
+		t := worker.Schedule{End: int64(some[0].asked.Duration)}
+		c.Marks = []webpage.Mark{{At: float64(worker.FaultTime(&t)) / 1e9, Text: event}}
 	}
-	for i := range parts {
-		c.At = append(c.At, some[0].asked.Duration.Seconds()*float64(i)/parts)
+	for i := range worker.Parts {
+		c.At = append(c.At, some[0].asked.Duration.Seconds()*float64(i)/worker.Parts)
 	}
 	for _, r := range some {
-		l := webpage.Line{Name: r.label(), Values: make([]*float64, parts)}
+		l := webpage.Line{Name: r.label(), Values: make([]*float64, worker.Parts)}
 		for i, ns := range r.peaks {
 			if ns > 0 {
 				l.Values[i] = new(float64(ns) / 1e3)

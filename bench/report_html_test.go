@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"stampede/bench/internal/worker"
 )
 
 // The report has a chart for each thing that can be compared, and names what was wrong.
@@ -78,12 +80,12 @@ func TestTimeCharts(t *testing.T) {
 		s := Default()
 		change(&s)
 		r := newResult(&s, Environment{})
-		r.latency, r.peaks[0] = newHistogram(), 1
+		r.latency, r.peaks[0] = worker.NewHistogram(), 1
 		results = append(results, r)
 	}
 	got := ""
 	for _, c := range timeCharts(results) {
-		got += fmt.Sprintf("%s: %.2f s, %d lines; ", c.Marks[0].Text, c.At[1]*parts, len(c.Lines))
+		got += fmt.Sprintf("%s: %.2f s, %d lines; ", c.Marks[0].Text, c.At[1]*worker.Parts, len(c.Lines))
 	}
 	if want := "a host joins: 15.00 s, 1 lines; the sequencer is killed: 3.00 s, 1 lines; "; got != want {
 		t.Errorf("%s, want %s", got, want)

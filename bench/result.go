@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
+
+	"stampede/bench/internal/worker"
 )
 
 // Result is what came of a Scenario: an element of the JSON array. MB are 10⁶ bytes
@@ -113,7 +115,7 @@ type Result struct {
 	asked   Scenario
 	others  *hdrhistogram.Histogram // latencies of messages at the hosts other than their senders, in ns
 	latency *hdrhistogram.Histogram // latencies of messages at their senders, in ns; nil if no message was timed or the run was wrong
-	peaks   [parts]int64            // highest latency of any message at its own sender, in each hundredth of the measured time, in ns; 0 = none was timed
+	peaks   [worker.Parts]int64     // highest latency of any message at its own sender, in each hundredth of the measured time, in ns; 0 = none was timed
 }
 
 // Latency has quantiles in µs.
@@ -233,9 +235,9 @@ func (r *Result) Peer() bool { return r.engine().peer }
 
 // add adds the outcomes of the workers of each host, and what the machine has done. A host
 // that was killed has no outcomes.
-func (r *Result) add(hosts [][]*outcome, machine machineTime) {
-	sum := totals{own: newHistogram(), everyone: newHistogram(), others: newHistogram()}
-	sent := slices.Repeat([]uint64{unknown}, r.Senders)
+func (r *Result) add(hosts [][]*worker.Outcome, machine machineTime) {
+	sum := totals{own: worker.NewHistogram(), everyone: worker.NewHistogram(), others: worker.NewHistogram()}
+	sent := slices.Repeat([]uint64{worker.Unknown}, r.Senders)
 	r.DeliveredPerS = math.Inf(1)
 	answers := 0. // each is at one host only
 	for i, workers := range hosts {
@@ -262,7 +264,7 @@ func (r *Result) add(hosts [][]*outcome, machine machineTime) {
 		r.DeliveredPerS = answers
 	}
 	r.MBPerS = r.DeliveredPerS * float64(r.Size) / 1e6
-	v := judge(sum.digests, sum.hosts, sent)
+	v := worker.Judge(sum.digests, sum.hosts, sent)
 	r.OrderOK, r.OrderFault, r.Lost, r.Duplicates, r.Damaged = v.Fault == "", v.Fault, v.Lost, v.Duplicates, v.Damaged
 	if sum.own.TotalCount() > 0 {
 		r.latency, r.LatencyUS = sum.own, quantiles(sum.own)
@@ -287,8 +289,8 @@ func (r *Result) add(hosts [][]*outcome, machine machineTime) {
 }
 
 // dropTimes removes the times of a host that was paused on purpose. Its order is still checked.
-func dropTimes(o *outcome) {
-	o.Pauses = pauses{}
+func dropTimes(o *worker.Outcome) {
+	o.Pauses = worker.Pauses{}
 	for i := range o.Clients {
 		o.Clients[i].All = nil
 		o.Clients[i].Gap = 0
@@ -296,17 +298,17 @@ func dropTimes(o *outcome) {
 }
 
 // addProbes checks the small messages beside a flood, and takes the latency of the slowest host.
-func (r *Result) addProbes(probes []*client) {
-	digests, hosts, sent := make([]digest, len(probes)), make([]int, len(probes)), make([]uint64, len(probes))
+func (r *Result) addProbes(probes []*worker.Client) {
+	digests, hosts, sent := make([]worker.Digest, len(probes)), make([]int, len(probes)), make([]uint64, len(probes))
 	for i, p := range probes {
 		digests[i], hosts[i], sent[i] = p.Order, i+1, p.Sent
-		h := newHistogram()
-		p.All.addTo(h)
+		h := worker.NewHistogram()
+		p.All.AddTo(h)
 		if l := quantiles(h); l.p50() > r.ProbeUS.p50() {
 			r.ProbeUS = l
 		}
 	}
-	v := judge(digests, hosts, sent)
+	v := worker.Judge(digests, hosts, sent)
 	r.OrderOK, r.OrderFault = r.OrderOK && v.Fault == "", cmp.Or(r.OrderFault, v.Fault)
 	r.Lost, r.Duplicates = r.Lost+v.Lost, r.Duplicates+v.Duplicates
 }
@@ -329,8 +331,8 @@ type totals struct {
 	own, everyone *hdrhistogram.Histogram // latencies in ns: of messages at their senders, and of messages at all hosts
 	others        *hdrhistogram.Histogram // latencies in ns of messages at the hosts other than their senders
 	queued        int64                   // most ns by which a client's median latency exceeds its lowest
-	probes        []*client               // result of each host's probe, if the run has them
-	digests       []digest                // result of the order check of each client on all hosts
+	probes        []*worker.Client        // result of each host's probe, if the run has them
+	digests       []worker.Digest         // result of the order check of each client on all hosts
 	hosts         []int                   // host number of each client, indexed like the clients' digests
 	deliveries    float64                 // deliveries in the measured time, summed over hosts; a host counts the average of its clients
 	cpu           int64                   // ns of CPU time that all worker processes used in the measured time
@@ -342,7 +344,7 @@ type totals struct {
 
 // addHost adds the outcomes of one host. The host's deliveries are the average of those
 // of its clients.
-func (r *Result) addHost(host int, workers []*outcome, sum *totals) HostResult {
+func (r *Result) addHost(host int, workers []*worker.Outcome, sum *totals) HostResult {
 	h := HostResult{Host: host}
 	clients, delivered := 0, uint64(0)
 	for _, w := range workers {
@@ -368,8 +370,8 @@ func (r *Result) addHost(host int, workers []*outcome, sum *totals) HostResult {
 			}
 			r.JoinS += float64(c.Joined) / 1e9
 			if w.State != nil && w.State.Delays != nil && r.Rate > 0 {
-				h.Delays = w.State.Delays
-				h.Delays.Sender = c.Late
+				d := w.State.Delays
+				h.Delays = &Delays{Delay(c.Late), Delay(d.SendQueue), Delay(d.Order), Delay(d.Receiver)}
 			}
 			h.Sent += c.Sent
 			h.Delivered += c.Delivered
@@ -379,12 +381,12 @@ func (r *Result) addHost(host int, workers []*outcome, sum *totals) HostResult {
 			if r.asked.measuresGap() {
 				r.GapMS = max(r.GapMS, float64(c.Gap)/1e6)
 			}
-			c.Own.addTo(sum.own)
-			c.All.addTo(sum.everyone)
-			others := c.All.without(c.Own)
-			others.addTo(sum.others)
-			sum.queued = max(sum.queued, c.Own.queued(), others.queued())
-			for i := range min(len(c.Peaks), parts) {
+			c.Own.AddTo(sum.own)
+			c.All.AddTo(sum.everyone)
+			others := c.All.Without(c.Own)
+			others.AddTo(sum.others)
+			sum.queued = max(sum.queued, c.Own.Queued(), others.Queued())
+			for i := range min(len(c.Peaks), worker.Parts) {
 				r.peaks[i] = max(r.peaks[i], c.Peaks[i])
 			}
 		}
@@ -402,7 +404,7 @@ func (r *Result) addHost(host int, workers []*outcome, sum *totals) HostResult {
 
 // addState adds the state of a processor. GSO and GRO are on if they are on
 // at all hosts.
-func (r *Result) addState(s *state) {
+func (r *Result) addState(s *worker.State) {
 	if s == nil {
 		return
 	}

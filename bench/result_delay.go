@@ -3,8 +3,6 @@ package bench
 import (
 	"fmt"
 	"io"
-
-	"stampede/evs"
 )
 
 // Delays are how long the messages of a host waited at each stage of their way, in µs. Of the
@@ -21,29 +19,6 @@ type Delay struct {
 	P50 float64 `json:"p50"`
 	P99 float64 `json:"p99"`
 	Max float64 `json:"max"`
-}
-
-// stages are the times that a processor has measured: in the send queue, for the order, and for the receiver.
-type stages [3]*evs.Distribution
-
-func (p *processor) stages() (w stages) {
-	index := map[string]int{"loop_send_delay": 0, "loop_order_delay": 1, "loop_receive_delay": 2}
-	for _, m := range p.Metrics() {
-		if i, ok := index[m.Name]; ok {
-			w[i] = m.Distribution
-		}
-	}
-	return w
-}
-
-// since returns the delays between two calls of processor.stages: all but that of the sender.
-func (w stages) since(before stages) *Delays {
-	d := &Delays{}
-	for i, to := range []*Delay{&d.SendQueue, &d.Order, &d.Receiver} {
-		n := w[i].Since(before[i])
-		*to = Delay{float64(n.P50) / 1e3, float64(n.P99) / 1e3, float64(n.Max) / 1e3}
-	}
-	return d
 }
 
 // writeDelays writes the longest p99 of each stage.

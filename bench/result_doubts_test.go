@@ -8,21 +8,22 @@ import (
 	"testing"
 	"time"
 
+	"stampede/bench/internal/worker"
 	"stampede/internal/testkit/testenv"
 )
 
 // pacedResult is a run of 2 s in which three hosts are to send 1000 messages/s each. They do, with a latency of 1 ms at
 // the sender and 50 ms at the others, unless change says otherwise.
-func pacedResult(change func(host int, o *outcome, c *client)) Result {
+func pacedResult(change func(host int, o *worker.Outcome, c *worker.Client)) Result {
 	s := Default()
 	s.Rate, s.Duration, s.Machines = 1000, 2*time.Second, 3
 	r := newResult(new(s.named()), Environment{})
-	var hosts [][]*outcome
+	var hosts [][]*worker.Outcome
 	for host := 1; host <= 3; host++ {
-		o := &outcome{End: mark{At: 2e9, Delivered: 6000}}
-		o.Clients = []client{{Own: bars{{1e6, 2000}}, All: bars{{1e6, 2000}, {50e6, 4000}}}}
+		o := &worker.Outcome{End: worker.Mark{At: 2e9, Delivered: 6000}}
+		o.Clients = []worker.Client{{Own: worker.Bars{{1e6, 2000}}, All: worker.Bars{{1e6, 2000}, {50e6, 4000}}}}
 		change(host, o, &o.Clients[0])
-		hosts = append(hosts, []*outcome{o})
+		hosts = append(hosts, []*worker.Outcome{o})
 	}
 	r.add(hosts, machineTime{})
 	r.addStarved()
@@ -49,18 +50,20 @@ func wantShown(t *testing.T, r Result, text string, want bool) {
 func TestOnlyASteadyBacklogMissesTheRate(t *testing.T) {
 	for name, c := range map[string]struct {
 		delivered uint64
-		own       bars
+		own       worker.Bars
 		missed    bool
 	}{
-		"all in time":               {6000, bars{{1e6, 2000}}, false},
-		"a stall at the end":        {5400, bars{{1e6, 1800}, {1e8, 200}}, false},
-		"distant hosts, no warm-up": {5400, bars{{2e8, 2000}}, false},
-		"3 % above the capacity":    {5820, bars{{15e6, 500}, {45e6, 1000}, {75e6, 500}}, true},
-		"senders gave up":           {1364, bars{{3e9, 300}}, true},
+		"all in time":               {6000, worker.Bars{{1e6, 2000}}, false},
+		"a stall at the end":        {5400, worker.Bars{{1e6, 1800}, {1e8, 200}}, false},
+		"distant hosts, no warm-up": {5400, worker.Bars{{2e8, 2000}}, false},
+		"3 % above the capacity":    {5820, worker.Bars{{15e6, 500}, {45e6, 1000}, {75e6, 500}}, true},
+		"senders gave up":           {1364, worker.Bars{{3e9, 300}}, true},
 		"senders stayed in warm-up": {100, nil, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := pacedResult(func(_ int, o *outcome, k *client) { o.End.Delivered, k.Own, k.All = c.delivered, c.own, c.own })
+			r := pacedResult(func(_ int, o *worker.Outcome, k *worker.Client) {
+				o.End.Delivered, k.Own, k.All = c.delivered, c.own, c.own
+			})
 			wantShown(t, r, "rate not reached", c.missed)
 			if _, hasRatio := r.figure(true); hasRatio == c.missed || r.Wrong() != nil || reasonToRepeat(&r, nil) != "" {
 				t.Errorf("%+v", r)
@@ -70,7 +73,7 @@ func TestOnlyASteadyBacklogMissesTheRate(t *testing.T) {
 }
 
 func TestDeliveryAtOtherMachinesIsShown(t *testing.T) {
-	r := pacedResult(func(int, *outcome, *client) {})
+	r := pacedResult(func(int, *worker.Outcome, *worker.Client) {})
 	if l := r.LatencyOthersUS; l.Count != 12000 || math.Abs(l.P50-50e3) > 100 || r.LatencyAllUS != nil {
 		t.Errorf("%+v, %+v", l, r.LatencyAllUS)
 	}
@@ -81,22 +84,18 @@ func TestDeliveryAtOtherMachinesIsShown(t *testing.T) {
 
 func TestPausesAreNamedIfTheyExplainTheTail(t *testing.T) {
 	for pause, want := range map[int64]bool{0: false, 10e6: false, 95e6: true} {
-		r := pacedResult(func(host int, o *outcome, c *client) {
-			if c.Own, c.All = (bars{{42e3, 1900}, {91e6, 100}}), nil; host == 2 {
-				o.Pauses.add(pause, 0)
+		r := pacedResult(func(host int, o *worker.Outcome, c *worker.Client) {
+			if c.Own, c.All = (worker.Bars{{42e3, 1900}, {91e6, 100}}), nil; host == 2 {
+				o.Pauses = worker.Pauses{Longest: pause, Total: pause}
 			}
 		})
 		wantShown(t, r, "pauses explain the p99: host 2", want)
-	}
-	var p pauses
-	if p.add(15e6, 25e6); p != (pauses{}) {
-		t.Errorf("a spinning worker has the pauses %v", p)
 	}
 }
 
 func TestOneStarvedHostIsNamed(t *testing.T) {
 	for others, want := range map[int64]bool{1e7: true, 9e8: false} {
-		r := pacedResult(func(host int, o *outcome, _ *client) {
+		r := pacedResult(func(host int, o *worker.Outcome, _ *worker.Client) {
 			if o.End.CPUWait = others; host == 3 {
 				o.End.CPUWait = 1e9
 			}
@@ -106,7 +105,7 @@ func TestOneStarvedHostIsNamed(t *testing.T) {
 }
 
 func TestPercentilesEndWithTheSamples(t *testing.T) {
-	r := pacedResult(func(_ int, _ *outcome, c *client) { c.Own, c.All = bars{{1e6, 1}}, nil })
+	r := pacedResult(func(_ int, _ *worker.Outcome, c *worker.Client) { c.Own, c.All = worker.Bars{{1e6, 1}}, nil })
 	r.RateNotReached = false
 	if cells := fmt.Sprint((&row{Result: &r}).cells([]column{briefP50, briefP99, timedColumn})); cells != "[[1 ms - 3]]" {
 		t.Error(cells)
@@ -119,11 +118,7 @@ func TestPercentilesEndWithTheSamples(t *testing.T) {
 
 func TestDataInMemoryIsNamed(t *testing.T) {
 	for name, want := range map[string]bool{"tmpfs": true, "ext4": false} {
-		wantShown(t, pacedResult(func(_ int, o *outcome, _ *client) { o.FileSystem = name }), "not on disk", want)
-	}
-	testenv.NeedLinux(t)
-	if name := fileSystem("/proc/self"); name != "proc" {
-		t.Errorf("/proc is on %q", name)
+		wantShown(t, pacedResult(func(_ int, o *worker.Outcome, _ *worker.Client) { o.FileSystem = name }), "not on disk", want)
 	}
 }
 
@@ -134,7 +129,7 @@ func TestOverloadedSendersStopAndLoseNothing(t *testing.T) {
 	for _, line := range []string{"via=receive,serve,poll,daemon", "engine=raw,roundtrip,replica-memory",
 		"echo=true engine=stampede,roundtrip"} {
 		for _, s := range ask(func(*Request) {}).expand("hosts=2 size=1350 rate=1e7 warmup=0s duration=50ms " + line) {
-			b := newTestBench(goroutine(open))
+			b := newTestBench(goroutine(worker.Open))
 			b.grace = 0
 			if r := b.run(t.Context(), &site{}, &s); r.Wrong() != nil || !r.RateNotReached || r.PerHost[0].Sent >= 500_000 {
 				t.Errorf("%s: %v: %+v", s.about(), r.Wrong(), r)

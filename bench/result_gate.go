@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/perf/benchmath"
 
+	"stampede/bench/internal/worker"
 	"stampede/internal/text/input"
 	"stampede/internal/text/table"
 )
@@ -47,7 +48,7 @@ type measure struct {
 }
 
 // missedRate is the value of a repetition whose rate was not reached. It ranks as slower than any measured time.
-const missedRate = 10 * float64(maxLatency) / 1e3
+const missedRate = 10 * float64(worker.MaxLatency) / 1e3
 
 // missed reports whether the rate was not reached in at least half of the repetitions.
 func (m measure) missed() bool { return !m.isRate && median(m.values) >= missedRate/2 }

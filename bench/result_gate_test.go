@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"stampede/bench/internal/worker"
 	"stampede/internal/testkit/testenv"
 )
 
@@ -98,7 +99,7 @@ func TestResultsOfReleasesAreComparedAndRendered(t *testing.T) {
 	s := Default()
 	s.Engine, s.Rate = "raw", 500
 	r := resultOf(s.named(), 1500, 100)
-	r.addState(&state{GSO: "on", GRO: "on", Wait: "block"})
+	r.addState(&worker.State{GSO: "on", GRO: "on", Wait: "block"})
 	for _, path := range []string{"testdata/0.1.0.json", "testdata/0.4.0.json"} {
 		var g Gate
 		testenv.Must(t, g.Read(t.Context(), path))

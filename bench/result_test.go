@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"stampede/bench/internal/worker"
 	"stampede/internal/lab/hosts"
 	"stampede/internal/testkit/testenv"
 )
@@ -78,13 +79,13 @@ func TestLeastHostCounts(t *testing.T) {
 	s := Default()
 	s.Size, s.Senders, s.Hosts = 1000, 1, 2
 	r := newResult(&s, Environment{})
-	out := func(delivered uint64, ns int64, cpu int64) []*outcome {
-		return []*outcome{{
-			Warm: mark{At: 1000, Delivered: 50, CPU: 500}, End: mark{At: 1000 + ns, Delivered: 50 + delivered, CPU: 500 + cpu},
-			Clients: []client{{Sent: 11, Order: digest{Senders: []seen{{Distinct: 11}}}}},
+	out := func(delivered uint64, ns int64, cpu int64) []*worker.Outcome {
+		return []*worker.Outcome{{
+			Warm: worker.Mark{At: 1000, Delivered: 50, CPU: 500}, End: worker.Mark{At: 1000 + ns, Delivered: 50 + delivered, CPU: 500 + cpu},
+			Clients: []worker.Client{{Sent: 11, Order: worker.Digest{Senders: []worker.Seen{{Distinct: 11}}}}},
 		}}
 	}
-	r.add([][]*outcome{out(1000, 1e9, 4e6), out(1500, 2e9, 6e6)}, machineTime{})
+	r.add([][]*worker.Outcome{out(1000, 1e9, 4e6), out(1500, 2e9, 6e6)}, machineTime{})
 	if r.DeliveredPerS != 750 || r.MBPerS != 0.75 || r.DurationS != 2 {
 		t.Errorf("%g/s, %g MB/s in %g s", r.DeliveredPerS, r.MBPerS, r.DurationS)
 	}
@@ -94,15 +95,15 @@ func TestLeastHostCounts(t *testing.T) {
 }
 
 func TestHistogramsOfAllHostsAreOne(t *testing.T) {
-	all := newHistogram()
+	all := worker.NewHistogram()
 	for host := range 3 {
-		h := newHistogram()
+		h := worker.NewHistogram()
 		for i := range 1000 {
 			h.RecordValue(int64(1000 * (host*1000 + i + 1)))
 		}
-		barsOf(h).addTo(all)
+		worker.BarsOf(h).AddTo(all)
 	}
-	barsOf(newHistogram()).addTo(all) // of a host that sent nothing
+	worker.BarsOf(worker.NewHistogram()).AddTo(all) // of a host that sent nothing
 	l := quantiles(all)
 	near := func(got, want float64) bool { return math.Abs(got-want) <= want/500 }
 	if l.Count != 3000 || !near(l.P50, 1500) || !near(l.P99, 2970) || !near(l.Max, 3000) {

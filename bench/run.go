@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"stampede/bench/cclient"
+	"stampede/bench/internal/worker"
 	"stampede/internal/keyfile"
 	"stampede/internal/lab"
 	"stampede/internal/lab/fleet"
@@ -250,11 +251,11 @@ func (b *bench) try(ctx context.Context, where *site, s *Scenario, r *Result) er
 	if err := b.startAll(ctx, c, assignments, where); err != nil {
 		return err
 	}
-	start := now() + int64(b.lead)
+	start := worker.Now() + int64(b.lead)
 	if where.machines != nil {
 		start += int64(distantLead)
 	}
-	t := schedule{Start: start, Warm: start + int64(s.Warmup), End: start + int64(s.Warmup+s.Duration)}
+	t := worker.Schedule{Start: start, Warm: start + int64(s.Warmup), End: start + int64(s.Warmup+s.Duration)}
 	if s.Rate > 0 {
 		t.Interval = 1e9 / s.Rate * float64(s.clients())
 	}
@@ -268,18 +269,18 @@ func (b *bench) try(ctx context.Context, where *site, s *Scenario, r *Result) er
 		own.Offset = offsets[w.host-1]
 		own.First = own.Start + int64(t.Interval*float64(w.host-1)/float64(s.Senders*s.clients()))
 		w.start = own.Start
-		if err := w.Send(order{Schedule: own.of(started[w.host], s.clients())}); err != nil {
+		if err := w.Send(worker.Order{Schedule: own.Of(started[w.host], s.clients())}); err != nil {
 			return err
 		}
 		if !w.isDaemon {
 			started[w.host]++
 		}
 	}
-	finish := c.disturbHost(ctx, killTime(&t))
+	finish := c.disturbHost(ctx, worker.FaultTime(&t))
 	links := watchLinks(ctx, where.lab, s, &t)
 	defer links.stop()
 	machine := watchMachine(&t, where.readMachine)
-	repair := where.disturbLink(ctx, s, killTime(&t))
+	repair := where.disturbLink(ctx, s, worker.FaultTime(&t))
 	if err := errors.Join(cmp.Or(c.complete(ctx, &t, b.stalled), finish()), repair()); err != nil {
 		return err
 	}
@@ -300,7 +301,3 @@ func (b *bench) try(ctx context.Context, where *site, s *Scenario, r *Result) er
 	r.addStarved()
 	return links.addTo(r)
 }
-
-// killTime returns when the sequencer or a link is killed: at most a second into the measured
-// time, so that there is much to see after it.
-func killTime(t *schedule) int64 { return t.Warm + min((t.End-t.Warm)/2, int64(time.Second)) }

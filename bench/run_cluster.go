@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"stampede/bench/internal/worker"
 	"stampede/internal/lab/hosts"
 )
 
@@ -35,9 +36,9 @@ type process struct {
 	sequencer atomic.Int64 // the latest mark.Sequencer
 	start     int64        // time at which the worker starts to send, in ns
 	stage     stage        // how far the worker has come in the run, according to its reports
-	last      mark
+	last      worker.Mark
 	rate      float64 // messages/s that the worker delivered between its last two progress reports; -1 = not known
-	outcome   *outcome
+	outcome   *worker.Outcome
 }
 
 // stage is how far a worker is in the conversation.
@@ -58,7 +59,7 @@ func (s stage) String() string {
 // message is what a worker wrote, or how it ended.
 type message struct {
 	from *process
-	report
+	worker.Report
 	err error
 }
 
@@ -73,7 +74,7 @@ func (c *cluster) add(host int, isDaemon bool, p *hosts.Process) {
 	c.readers.Go(func() {
 		for {
 			m := message{from: w}
-			m.err = w.Receive(&m.report)
+			m.err = w.Receive(&m.Report)
 			select {
 			case c.reports <- m:
 			case <-c.stopped:
@@ -107,7 +108,7 @@ func (c *cluster) disturbHost(ctx context.Context, at int64) (finish func() erro
 		return func() error { return nil }
 	}
 	done := make(chan error, 1)
-	timer := time.AfterFunc(time.Duration(at-now()), func() {
+	timer := time.AfterFunc(time.Duration(at-worker.Now()), func() {
 		w := c.workers[host-1]
 		var moved error
 		if id := w.sequencer.Load(); id > 1 {
@@ -203,7 +204,7 @@ func (c *cluster) handleMessage(m *message) error {
 }
 
 // show shows how fast the slowest worker is.
-func (c *cluster) show(w *process, m *mark) {
+func (c *cluster) show(w *process, m *worker.Mark) {
 	if m.Delivered > w.last.Delivered {
 		c.lastDelivery = time.Now()
 	}
@@ -244,15 +245,11 @@ func (c *cluster) ready(ctx context.Context) error {
 	return c.await(ctx, ready, timeout, nil)
 }
 
-// maxDrain is the longest wait for deliveries that still arrive after sending has ended. The run then fails, because
-// nobody can tell whether the rest is lost.
-const maxDrain = 10 * time.Minute
-
 // complete waits until everything that was sent has been delivered, or until
 // nothing has come for so long that it will not come any more. What is missing then
 // is found by comparison with what the senders sent.
-func (c *cluster) complete(ctx context.Context, t *schedule, stalled time.Duration) error {
-	end := time.Now().Add(time.Duration(t.End - now()))
+func (c *cluster) complete(ctx context.Context, t *worker.Schedule, stalled time.Duration) error {
+	end := time.Now().Add(time.Duration(t.End - worker.Now()))
 	c.lastDelivery = end
 	// The more hosts Corosync has, the longer they stand still after a crash. Congestion can stop any engine for long.
 	if s := c.scenario; s.killed() > 0 && (s.engine().peer || s.Detect > 0) || s.LinkRate > 0 || s.Machines > 0 {
@@ -261,7 +258,7 @@ func (c *cluster) complete(ctx context.Context, t *schedule, stalled time.Durati
 	if s := c.scenario; s.LinkRate > 0 { // a single long message may need that much
 		stalled += time.Duration(float64(s.Size*s.Senders) * 8e3 / s.capacity(!s.multicast()))
 	}
-	err := c.await(ctx, complete, time.Until(end)+maxDrain, func() bool {
+	err := c.await(ctx, complete, time.Until(end)+worker.MaxDrain, func() bool {
 		return time.Since(c.lastDelivery) > stalled && time.Since(end) > stalled
 	})
 	if err == nil && c.scenario.killed() > 0 && c.workers[c.scenario.killed()-1].stage != gone {
@@ -271,10 +268,10 @@ func (c *cluster) complete(ctx context.Context, t *schedule, stalled time.Durati
 }
 
 // collect returns the outcomes of the workers of each host.
-func (c *cluster) collect(ctx context.Context) ([][]*outcome, error) {
+func (c *cluster) collect(ctx context.Context) ([][]*worker.Outcome, error) {
 	for _, w := range c.workers {
 		if w.stage != gone {
-			if err := w.Send(order{Collect: true}); err != nil {
+			if err := w.Send(worker.Order{Collect: true}); err != nil {
 				return nil, err
 			}
 		}
@@ -282,7 +279,7 @@ func (c *cluster) collect(ctx context.Context) ([][]*outcome, error) {
 	if err := c.await(ctx, collected, time.Minute, nil); err != nil {
 		return nil, err
 	}
-	hosts := make([][]*outcome, c.scenario.Hosts)
+	hosts := make([][]*worker.Outcome, c.scenario.Hosts)
 	if c.scenario.hasGateway() {
 		hosts = append(hosts, nil)
 	}

@@ -3,10 +3,11 @@ package bench
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
+
+	"stampede/bench/internal/worker"
 )
 
 // machineTime is the CPU time of a machine by kind, summed over all its CPUs, in ns.
@@ -45,13 +46,13 @@ func parseStat(line string) machineTime {
 
 // watchMachine reads the machine's time at both ends of the measured time and sends
 // the difference.
-func watchMachine(t *schedule, read func() machineTime) <-chan machineTime {
+func watchMachine(t *worker.Schedule, read func() machineTime) <-chan machineTime {
 	done := make(chan machineTime, 1)
 	warm, end := t.Warm, t.End
 	go func() {
-		time.Sleep(time.Duration(warm - now()))
+		time.Sleep(time.Duration(warm - worker.Now()))
 		from := read()
-		time.Sleep(time.Duration(end - now()))
+		time.Sleep(time.Duration(end - worker.Now()))
 		to := read()
 		done <- machineTime{to.busy - from.busy, to.softirq - from.softirq, to.stolen - from.stolen, to.total - from.total}
 	}()
@@ -77,20 +78,6 @@ func (m machineTime) spent(own int64, inLab bool) (ns int64, source string) {
 		return m.busy, cpuMachine
 	}
 	return max(own, min(own+m.softirq, m.busy)), cpuProcesses
-}
-
-// cpuWait returns how long the threads of this process were ready to run and had no CPU, in ns. It is the second field
-// of schedstat (Documentation/scheduler/sched-stats.rst), and 0 where the kernel has none.
-func cpuWait() (ns int64) {
-	const dir = "/proc/self/task"
-	threads, _ := os.ReadDir(dir)
-	for _, thread := range threads {
-		var ran, waited int64
-		text, _ := os.ReadFile(filepath.Join(dir, thread.Name(), "schedstat")) // the thread may have ended
-		fmt.Sscan(string(text), &ran, &waited)
-		ns += waited
-	}
-	return ns
 }
 
 // shortage says why the hosts lacked CPU time, or returns "" without evidence. They used own ns of the machine's time m,

@@ -47,22 +47,6 @@ func procValue(path, name string) string {
 	return "not known"
 }
 
-// fileSystem returns the type of the file system of a directory, or "" if it is not known. See proc_pid_mountinfo(5).
-func fileSystem(dir string) (name string) {
-	f, err := os.Open(dir)
-	if err != nil {
-		return ""
-	}
-	defer f.Close()
-	mount := procValue(fmt.Sprint("/proc/self/fdinfo/", f.Fd()), "mnt_id")
-	for line := range strings.Lines(fileText("/proc/self/mountinfo")) {
-		if _, source, _ := strings.Cut(line, " - "); strings.HasPrefix(line, mount+" ") {
-			name, _, _ = strings.Cut(source, " ")
-		}
-	}
-	return name
-}
-
 // environment prints what figures depend on, for the network interface $1.
 const environment = `row() { printf '%-9s %s\n' "$1" "$2"; }
 row commit "$(git rev-parse HEAD) $(git status --porcelain --untracked-files=no | grep -q . && echo with changes)"

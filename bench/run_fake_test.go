@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"stampede/bench/internal/worker"
 	"stampede/evs"
 	"stampede/internal/lab/hosts"
 )
@@ -43,7 +44,7 @@ type fake struct {
 // fakeQueue is how many events a fake keeps for its host.
 const fakeQueue = 4096
 
-func (h *hub) open(ctx context.Context, a *assignment) (*system, error) {
+func (h *hub) open(ctx context.Context, a *worker.Assignment) (*worker.System, error) {
 	h.mu.Lock()
 	if h.joined[a.Host] != nil { // the run is tried again
 		h.joined, h.full, h.n = map[int]*fake{}, make(chan struct{}), 0
@@ -58,7 +59,7 @@ func (h *hub) open(ctx context.Context, a *assignment) (*system, error) {
 	h.mu.Unlock()
 	select {
 	case <-full:
-		return &system{clients: []runner{newLoad(f, a)}, state: f.state, close: f.Close}, nil
+		return &worker.System{Clients: []worker.Runner{worker.NewLoad(f, a)}, State: f.state, Close: f.Close}, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -150,8 +151,8 @@ func (f *fake) Serve(ctx context.Context, each func([]evs.Event) error) error {
 	}
 }
 
-func (f *fake) state() *state {
-	return &state{GSO: "on", GRO: "off", Wait: "block", Datagram: 1472,
+func (f *fake) state() *worker.State {
+	return &worker.State{GSO: "on", GRO: "off", Wait: "block", Datagram: 1472,
 		Retransmits: uint64(f.host), ReceiveCalls: 10, ReceivedTrains: 20, ReceivedDatagrams: 200}
 }
 
@@ -172,10 +173,10 @@ func (h *hub) start(name string, at hosts.Launcher, s *Scenario, command []strin
 }
 
 // goroutine starts workers in this process, with a system of the test.
-func goroutine(open func(context.Context, *assignment) (*system, error)) starter {
+func goroutine(open func(context.Context, *worker.Assignment) (*worker.System, error)) starter {
 	return func(name string, _ hosts.Launcher, _ *Scenario, _ []string) (*hosts.Process, error) {
 		return hosts.Func(name, func(ctx context.Context, in io.Reader, out io.Writer) error {
-			return work(ctx, in, out, open)
+			return worker.Work(ctx, in, out, open)
 		}), nil
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
+	"stampede/bench/internal/worker"
 	"stampede/internal/lab"
 )
 
@@ -83,7 +84,7 @@ type LinkUse struct {
 type linkWatch struct {
 	lab   *lab.Lab
 	s     *Scenario
-	t     *schedule
+	t     *worker.Schedule
 	ctx   context.Context
 	fail  context.CancelCauseFunc
 	tasks sync.WaitGroup
@@ -94,8 +95,8 @@ type linkWatch struct {
 }
 
 // watchLinks does nothing unless the links have a limit. The caller must call stop.
-func watchLinks(ctx context.Context, l *lab.Lab, s *Scenario, t *schedule) *linkWatch {
-	w := &linkWatch{lab: l, s: s, t: t, datagrams: newHistogram()}
+func watchLinks(ctx context.Context, l *lab.Lab, s *Scenario, t *worker.Schedule) *linkWatch {
+	w := &linkWatch{lab: l, s: s, t: t, datagrams: worker.NewHistogram()}
 	w.ctx, w.fail = context.WithCancelCause(ctx)
 	if s.LinkRate > 0 {
 		w.start(w.countDrops)
@@ -126,7 +127,7 @@ func (w *linkWatch) stop() {
 
 func (w *linkWatch) sleepUntil(at int64) {
 	select {
-	case <-time.After(time.Duration(at - now())):
+	case <-time.After(time.Duration(at - worker.Now())):
 	case <-w.ctx.Done():
 	}
 }
@@ -147,7 +148,7 @@ func (w *linkWatch) dial(from int, to net.Addr) (net.Conn, error) {
 	return openOn(w, from, func() (net.Conn, error) { return new(net.Dialer).DialContext(w.ctx, to.Network(), to.String()) })
 }
 
-func (w *linkWatch) end() time.Time { return time.Now().Add(time.Duration(w.t.End - now())) }
+func (w *linkWatch) end() time.Time { return time.Now().Add(time.Duration(w.t.End - worker.Now())) }
 
 func (w *linkWatch) countDrops() error {
 	w.sleepUntil(w.t.Warm)
@@ -189,7 +190,7 @@ func (w *linkWatch) streamTCP() error {
 	})
 	err = in.SetDeadline(w.end())
 	for b, n := make([]byte, 64<<10), 0; err == nil; {
-		if n, err = in.Read(b); now() >= w.t.Warm {
+		if n, err = in.Read(b); worker.Now() >= w.t.Warm {
 			w.tcpBytes.Add(int64(n))
 		}
 	}
@@ -207,17 +208,17 @@ func (w *linkWatch) timeDatagrams() error {
 		return err
 	}
 	w.start(func() (err error) {
-		for b, at := make([]byte, probeBytes), w.t.Warm; at < w.t.End && err == nil; at += int64(probeInterval) {
+		for b, at := make([]byte, worker.ProbeBytes), w.t.Warm; at < w.t.End && err == nil; at += int64(worker.ProbeInterval) {
 			w.sleepUntil(at)
-			label(b, 0, now())
+			worker.Label(b, 0, worker.Now())
 			_, err = out.Write(b)
 		}
 		return err
 	})
 	err = in.SetDeadline(w.end().Add(time.Second)) // the last ones may still be in a queue
-	for b := make([]byte, probeBytes); err == nil; {
+	for b := make([]byte, worker.ProbeBytes); err == nil; {
 		if _, _, err = in.ReadFrom(b); err == nil {
-			err = w.datagrams.RecordValue(now() - slotOf(b))
+			err = w.datagrams.RecordValue(worker.Now() - worker.SlotOf(b))
 		}
 	}
 	return err

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"stampede/bench/internal/worker"
 	"stampede/evs"
 	"stampede/internal/lab"
 )
@@ -50,7 +51,7 @@ func (s *Scenario) validateLinks(refuse func(bool, string, ...any)) {
 }
 
 // addLinks gives the hosts their further links, with the ports of the first one.
-func (x *site) addLinks(s *Scenario, all []assignment) {
+func (x *site) addLinks(s *Scenario, all []worker.Assignment) {
 	for link := 1; link < s.links(); link++ {
 		group := lab.RandomGroup(s.IP) // links on the loopback interface differ only in their groups
 		var peers []netip.AddrPort
@@ -73,7 +74,7 @@ func (x *site) addLinks(s *Scenario, all []assignment) {
 }
 
 // furtherAddresses returns, for each host, its addresses on the links after the first.
-func furtherAddresses(all []assignment) [][]netip.Addr {
+func furtherAddresses(all []worker.Assignment) [][]netip.Addr {
 	addresses := make([][]netip.Addr, len(all))
 	for i := range all {
 		for _, k := range all[i].Links {
@@ -106,7 +107,7 @@ func (x *site) disturbLink(ctx context.Context, s *Scenario, at int64) (repair f
 		mend = func(ctx context.Context) error { return x.lab.StartSwitch(ctx, 1) }
 	}
 	failed := make(chan error, 1)
-	timer := time.AfterFunc(time.Duration(at-now()), func() { failed <- fail(ctx) })
+	timer := time.AfterFunc(time.Duration(at-worker.Now()), func() { failed <- fail(ctx) })
 	return func() error {
 		if !timer.Stop() {
 			err = errors.Join(err, <-failed, mend(ctx))

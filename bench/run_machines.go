@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"stampede/bench/internal/worker"
 	"stampede/internal/lab/fleet"
 	"stampede/internal/text/printable"
 )
@@ -31,13 +32,13 @@ func (m *Machines) ReadContext(ctx context.Context) (count int, err error) {
 
 // Attend is the agent by which a bench starts processes on a machine.
 func Attend(ctx context.Context, in io.Reader, out io.Writer, version string) error {
-	return fleet.Attend(ctx, in, out, version, now)
+	return fleet.Attend(ctx, in, out, version, worker.Now)
 }
 
 // connect connects the first machines of the list, and finds the network that they share.
 func (o *Options) connect(ctx context.Context, count int) ([]*fleet.Machine, error) {
 	return (*fleet.List)(o.Machines).Connect(ctx, count, fleet.Options{
-		IP: o.Base.IP, Agent: o.Agent, Version: o.Version, Clock: now, Progress: printable.NewProgress(o.Progress, o.Live),
+		IP: o.Base.IP, Agent: o.Agent, Version: o.Version, Clock: worker.Now, Progress: printable.NewProgress(o.Progress, o.Live),
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 
+	"stampede/bench/internal/worker"
 	"stampede/internal/lab"
 	"stampede/internal/lab/fleet"
 	"stampede/internal/lab/hosts"
@@ -83,7 +84,7 @@ func (x *site) file(host int, path string) (there string, err error) {
 }
 
 // directories gives each host an empty directory for its data. remove removes them.
-func (x *site) directories(all []assignment) (remove func(), err error) {
+func (x *site) directories(all []worker.Assignment) (remove func(), err error) {
 	remove = func() {
 		for i := range all {
 			switch {

@@ -11,6 +11,7 @@ import (
 	"strconv"
 
 	"stampede/bench/cclient"
+	"stampede/bench/internal/worker"
 	"stampede/evs"
 	"stampede/internal/lab"
 	"stampede/internal/lab/hosts"
@@ -27,22 +28,22 @@ func startWorker(name string, at hosts.Launcher, s *Scenario, command []string) 
 
 // startAll starts the workers of all hosts and waits until they are ready: daemons
 // first, if there are any.
-func (b *bench) startAll(ctx context.Context, c *cluster, assignments []assignment, where *site) error {
+func (b *bench) startAll(ctx context.Context, c *cluster, assignments []worker.Assignment, where *site) error {
 	daemon := vias.of(c.scenario.Via).daemon()
 	for _, isDaemon := range []bool{true, false} {
 		if isDaemon && !daemon {
 			continue
 		}
 		for _, a := range assignments {
-			if isDaemon && a.isStranger() {
+			if isDaemon && a.IsStranger() {
 				continue
 			}
-			if a.Daemon = isDaemon; c.scenario.sealed() && !a.isStranger() {
-				if err := b.giveKeys(&a, where); err != nil {
+			if a.Daemon = isDaemon; c.scenario.sealed() && !a.IsStranger() {
+				if err := b.giveKeys(c.scenario, &a, where); err != nil {
 					return err
 				}
 			}
-			command, input, times, err := b.command(&a, assignments, where)
+			command, input, times, err := b.command(c.scenario, &a, assignments, where)
 			if err != nil {
 				return err
 			}
@@ -77,9 +78,9 @@ func (b *bench) startOn(where *site, host int, name string, s *Scenario, command
 }
 
 // giveKeys tells a worker where its host has the keys.
-func (b *bench) giveKeys(a *assignment, where *site) (err error) {
+func (b *bench) giveKeys(s *Scenario, a *worker.Assignment, where *site) (err error) {
 	a.KeyFile, err = where.file(a.Host, b.keys[0])
-	if err == nil && a.Scenario.changesKey() {
+	if err == nil && s.changesKey() {
 		a.NewKey, err = where.file(a.Host, b.keys[1])
 	}
 	return err
@@ -97,10 +98,9 @@ func (b *bench) worker(where *site) []string {
 // command returns the command of a worker, what it reads first, and how many of its kind
 // a host has. Clients in C (client.c) have their assignment in the command, and read what
 // messages are filled with.
-func (b *bench) command(a *assignment, all []assignment, where *site) (command []string, input []byte, times int, err error) {
-	s := &a.Scenario
+func (b *bench) command(s *Scenario, a *worker.Assignment, all []worker.Assignment, where *site) (command []string, input []byte, times int, err error) {
 	library, _ := s.library()
-	isOwn := a.Daemon || a.isStranger() || library == ""
+	isOwn := a.Daemon || a.IsStranger() || library == ""
 	if isOwn {
 		command = b.worker(where)
 	} else {
@@ -111,7 +111,7 @@ func (b *bench) command(a *assignment, all []assignment, where *site) (command [
 		command = []string{program}
 	}
 	if isOwn || library == consensus {
-		input, err = json.Marshal(order{Assignment: a})
+		input, err = json.Marshal(worker.Order{Assignment: a})
 		return command, input, 1, err
 	}
 	more, ring := 1, ""
@@ -127,17 +127,17 @@ func (b *bench) command(a *assignment, all []assignment, where *site) (command [
 	if library == cclient.EVS {
 		command = append([]string{"env", "STAMPEDE_SOCKET=" + a.Socket, "LIBEVS_RING=" + ring}, command...)
 	} else {
-		command, err = s.engine().withDaemon(b, where, a, corosyncConf(all), command)
+		command, err = s.engine().withDaemon(b, where, a, corosyncConf(s, all), command)
 	}
-	return command, newPayload(s.Size, fillers.of(s.Data)), s.clients(), err
+	return command, worker.NewPayload(s.Size, fillers.of(s.Data)), s.clients(), err
 }
 
 // assign gives each host of a run its addresses. Strangers come last.
-func assign(s *Scenario, where *site) ([]assignment, error) {
+func assign(s *Scenario, where *site) ([]worker.Assignment, error) {
 	// Two runs on one machine do not hear each other: their names differ, and as a
 	// rule their multicast groups.
 	chance, group := rand.Uint64(), lab.RandomGroup(s.IP)
-	common := assignment{Scenario: *s, Cluster: fmt.Sprintf("bench-%016x", chance)}
+	common := worker.Assignment{Plan: s.compile(), Cluster: fmt.Sprintf("bench-%016x", chance)}
 	own, groupPort, devices, err := where.addresses(s)
 	if err != nil {
 		return nil, err
@@ -151,7 +151,7 @@ func assign(s *Scenario, where *site) ([]assignment, error) {
 	if s.hasGateway() {
 		common.Replicas = own[:s.Hosts]
 	}
-	all := make([]assignment, len(own))
+	all := make([]worker.Assignment, len(own))
 	for i := range all {
 		all[i] = common
 		all[i].Host, all[i].Bind = i+1, own[i]

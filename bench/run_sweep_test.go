@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"stampede/bench/internal/worker"
 	"stampede/internal/testkit/testenv"
 )
 
@@ -20,8 +21,8 @@ func modelled(p *Plan, capacity float64) (results []Result) {
 			p99 := 1000 / max(0.001, 1-s.Rate/capacity)
 			r := resultOf(s, min(s.Rate, capacity)*float64(s.Senders), p99/5)
 			r.LatencyUS.P99, r.P99BoundUS, r.OfferedPerS, r.RateNotReached = p99, p.boundOf(&s), s.offered(), s.Rate > capacity
-			r.latency, r.peaks[0] = newHistogram(), 1000
-			bars{{1e9, 1000}}.addTo(r.latency)
+			r.latency, r.peaks[0] = worker.NewHistogram(), 1000
+			worker.Bars{{1e9, 1000}}.AddTo(r.latency)
 			results = append(results, r)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"stampede/bench/internal/worker"
 	"stampede/evs"
 	"stampede/internal/lab"
 	"stampede/internal/lab/hosts"
@@ -108,7 +109,7 @@ func wantPlausible(t *testing.T, s *Scenario, r *Result) {
 		}
 	}
 	// A busy machine may keep a flood waiting all the measured time; slots it cannot.
-	if s.Rate > 0 && (r.LatencyUS == nil || r.LatencyAllUS == nil) || s.Size < stampEnd && r.LatencyUS != nil {
+	if s.Rate > 0 && (r.LatencyUS == nil || r.LatencyAllUS == nil) || s.Size < worker.StampEnd && r.LatencyUS != nil {
 		t.Errorf("latency %v, %v", r.LatencyUS, r.LatencyAllUS)
 	}
 	if l := r.LatencyUS; l != nil && (l.P50 <= 0 || l.P50 > l.P90 || l.P90 > l.P99 || l.P99 > l.P999 || l.P999 > l.Max) {
@@ -140,7 +141,7 @@ func TestPacedSourceSendsEverySlot(t *testing.T) {
 // slots is a client that only tells when its first message is due.
 type slots chan int64
 
-func (s slots) run(ctx context.Context, t *schedule) error {
+func (s slots) Run(ctx context.Context, t *worker.Schedule) error {
 	select {
 	case s <- t.First:
 	default: // the run is tried again, because nothing was delivered
@@ -148,9 +149,11 @@ func (s slots) run(ctx context.Context, t *schedule) error {
 	<-ctx.Done()
 	return nil
 }
-func (slots) delivered() uint64 { return 0 }
-func (slots) complete() bool    { return true }
-func (slots) report() client    { return client{Order: digest{Senders: make([]seen, Default().Senders)}} }
+func (slots) Delivered() uint64 { return 0 }
+func (slots) Complete() bool    { return true }
+func (slots) Report() worker.Client {
+	return worker.Client{Order: worker.Digest{Senders: make([]worker.Seen, Default().Senders)}}
+}
 
 // Clients that share a host, as goroutines or as processes in C, do not all send at once.
 func TestClientsTakeTurns(t *testing.T) {
@@ -161,10 +164,10 @@ func TestClientsTakeTurns(t *testing.T) {
 		s.Via, s.Clients, s.Rate, s.Duration = via, 4, 100, 50*time.Millisecond
 		n := s.Hosts * s.Clients
 		first := make(slots, n)
-		open := func(_ context.Context, a *assignment) (*system, error) {
-			x := &system{state: func() *state { return nil }, close: func() error { return nil }}
+		open := func(_ context.Context, a *worker.Assignment) (*worker.System, error) {
+			x := &worker.System{State: func() *worker.State { return nil }, Close: func() error { return nil }}
 			if !a.Daemon {
-				x.clients = slices.Repeat([]runner{first}, a.Scenario.clients())
+				x.Clients = slices.Repeat([]worker.Runner{first}, max(1, a.Plan.Clients))
 			}
 			return x, nil
 		}
@@ -174,7 +177,7 @@ func TestClientsTakeTurns(t *testing.T) {
 					io.CopyN(io.Discard, in, int64(s.Size))
 					in = io.MultiReader(strings.NewReader(`{"Assignment": {}}`), in)
 				}
-				return work(ctx, in, out, open)
+				return worker.Work(ctx, in, out, open)
 			}), nil
 		}
 		if r := newTestBench(start).run(t.Context(), &site{}, &s); r.Error != "" || len(first) != n {
@@ -189,22 +192,6 @@ func TestClientsTakeTurns(t *testing.T) {
 			if want := int64(i) * 1e9 / int64(100*s.Hosts); max(at[i]-at[0]-want, want-at[i]+at[0]) > 2 {
 				t.Errorf("via %s: client %d begins after %d ns, want %d", via, i, at[i]-at[0], want)
 			}
-		}
-	}
-}
-
-func TestSlotsOfHighRatesAreBursts(t *testing.T) {
-	if got := slotAt(7, 60_000, 3); got != 7+180_000 {
-		t.Errorf("slot %d", got)
-	}
-	const interval = 1e9 / 300_000. // 15 in a burst
-	slots := map[int64]int{}
-	for n := range uint64(300) {
-		slots[slotAt(7, interval, n)]++
-	}
-	for at, n := range slots {
-		if (at-7)%burst != 0 || n < 14 || n > 16 {
-			t.Errorf("%d messages at %d", n, at)
 		}
 	}
 }
@@ -356,7 +343,7 @@ func TestRunTellsHowAHostFailed(t *testing.T) {
 		{"does not start", func(string, hosts.Launcher, *Scenario, []string) (*hosts.Process, error) {
 			return nil, errors.New("host 2: no such file")
 		}, "host 2: no such file"},
-		{"fails", goroutine(func(context.Context, *assignment) (*system, error) {
+		{"fails", goroutine(func(context.Context, *worker.Assignment) (*worker.System, error) {
 			return nil, errors.New("evs: Config.MTU: not today")
 		}), "host 2: evs: Config.MTU: not today"},
 	} {
@@ -389,7 +376,7 @@ func TestRunTriesAgainWhenAnAddressIsTaken(t *testing.T) {
 			if try > c.taken {
 				return h.start(name, at, s, command)
 			}
-			return goroutine(func(ctx context.Context, a *assignment) (*system, error) {
+			return goroutine(func(ctx context.Context, a *worker.Assignment) (*worker.System, error) {
 				if a.Host == 1 {
 					return nil, fmt.Errorf("sock: bind: %w", syscall.EADDRINUSE)
 				}
@@ -496,8 +483,8 @@ func TestFaultThatMissesTheSequencerFailsTheRun(t *testing.T) {
 		testenv.Must(t, err)
 		c := newCluster(&s, nil)
 		c.add(1, false, p)
-		testenv.Must(t, c.handleMessage(&message{from: c.workers[0], report: report{Progress: &mark{Sequencer: sequencer}}}))
-		finish := c.disturbHost(t.Context(), now())
+		testenv.Must(t, c.handleMessage(&message{from: c.workers[0], Report: worker.Report{Progress: &worker.Mark{Sequencer: sequencer}}}))
+		finish := c.disturbHost(t.Context(), worker.Now())
 		<-p.Ended()
 		if err := finish(); (err == nil) != (sequencer == 1) {
 			t.Errorf("sequencer %d: %v", sequencer, err)
@@ -548,31 +535,6 @@ func TestKilledHostIsMissedByNobody(t *testing.T) {
 				t.Errorf("a gap of %g ms", r.GapMS)
 			}
 		})
-	}
-}
-
-func TestKillTimeLeavesSomethingToSee(t *testing.T) {
-	for duration, want := range map[time.Duration]time.Duration{
-		minAfterKill: minAfterKill / 2, 3 * time.Second: time.Second, time.Hour: time.Second,
-	} {
-		t0 := schedule{Warm: 1000, End: 1000 + int64(duration)}
-		if got := killTime(&t0) - t0.Warm; got != int64(want) {
-			t.Errorf("killed %v into %v", time.Duration(got), duration)
-		}
-	}
-}
-
-// The longest time without a delivery is that in which the load was on.
-func TestGapIsTheLongestUnderLoad(t *testing.T) {
-	s := Default()
-	s.Kill = "sequencer"
-	k := newLoad(nil, &assignment{Scenario: s, Host: 2})
-	k.from, k.to = 100, 200
-	for _, at := range []int64{10, 90, 105, 110, 150, 195, 220, 1000} {
-		k.measureGap(at)
-	}
-	if k.gap != 45 {
-		t.Errorf("the longest gap is %d", k.gap)
 	}
 }
 
@@ -734,15 +696,6 @@ func TestMissingEtcd(t *testing.T) {
 	runs[0].Engine, runs[1].Engine = "raft", "etcd"
 	if possible, err := b.build(t.Context(), runs); err != nil || len(possible) != 1 || possible[0].Engine != "raft" {
 		t.Errorf("%v, %v", possible, err)
-	}
-}
-
-// The longest message that a run may have fits the settings of a processor.
-func TestLongestMessage(t *testing.T) {
-	s := Default()
-	s.Size = MaxSize
-	if most := configOf(&assignment{Scenario: s}).Limits.MaxMessageBytes; most != evs.MaxMessageLimit {
-		t.Errorf("%d", most)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"stampede/bench/internal/worker"
 	"stampede/evs"
 	outside "stampede/evs/replica/client"
 	"stampede/internal/lab"
@@ -17,7 +18,7 @@ import (
 
 // Limits of a Scenario.
 const (
-	MaxHosts   = 64                        // largest number of hosts in a run, which may all be processes on one machine
+	MaxHosts   = worker.MaxHosts           // largest number of hosts in a run, which may all be processes on one machine
 	MaxSize    = 64 << 20                  // largest message size in bytes; evs.Config.MaxMessageBytes goes no further
 	MaxRate    = 1e7                       // highest messages/s of one sender; beyond it, messages are less than two clock reads apart
 	MaxClients = 1000                      // largest number of clients on one host: programs of a daemon, or callers of a service
@@ -141,7 +142,7 @@ func (s *Scenario) Flags(flags *pflag.FlagSet) {
 	flags.StringVar(&s.During, "during", s.During, "with --in-flight: take a backup or change the version in the measured time: "+duringBackup+"|"+duringVersion)
 	flags.StringVar(&s.Follower, "follower", s.Follower, "with --in-flight: emit each command, to a follower that "+followerReads+"|"+followerHangs)
 	flags.StringVar(&s.NewKey, "new-key", s.NewKey, "change the key in the measured time, with --seal on: "+seals.String())
-	flags.StringVar(&s.Forged, "forged", s.Forged, fmt.Sprintf("who gets %d,000 datagrams/s with a wrong tag: %s", forgedPerMS, forgeries))
+	flags.StringVar(&s.Forged, "forged", s.Forged, fmt.Sprintf("who gets %d,000 datagrams/s with a wrong tag: %s", worker.ForgedPerMS, forgeries))
 	flags.StringVar(&s.Transport, "transport", s.Transport, transports.String())
 	flags.IntVar(&s.IP, "ip", s.IP, "version of IP: 4|6")
 	flags.StringVar(&s.Socket, "socket", s.Socket, sockets.String())
@@ -251,7 +252,7 @@ var (
 	checks     = choices[bool]{{"on", true}, {"off", false}}
 	killings   = choices[bool]{{"none", false}, {killSequencer, true}, {killMember, true}, {killCable, false}, {killSwitch, false}, {killIfDown, false}} // values of --kill; true = a host is killed
 	forgeries  = choices[forgeryTarget]{{"none", noForgeries}, {"member", toMember}, {"stranger", toStranger}}
-	fillers    = choices[filler]{{"letters", letters}, {"text", prose}, {"random", noise}}
+	fillers    = choices[worker.Filler]{{"letters", worker.Letters}, {"text", worker.Prose}, {"random", worker.Noise}}
 	vias       = choices[Via]{{"auto", viaAuto}, {"receive", viaReceive}, {"serve", viaServe}, {"poll", viaPoll},
 		{"daemon", viaDaemon}, {"daemon-poll", viaDaemonPoll}, {"libevs", viaLibevs}, {"libevs-each", viaLibevsEach}, {"libevs-ring", viaLibevsRing}}
 )
@@ -341,7 +342,7 @@ func (s *Scenario) validateLoad(refuse func(bool, string, ...any)) {
 	refuse(s.Duration <= 0, "duration %v is not positive", s.Duration)
 	refuse(!(s.Rate >= 0 && s.Rate <= MaxRate), "rate %g is not within 0 to %g messages/s", s.Rate, MaxRate)
 	refuse(s.Rate > 0 && s.Rate*s.Duration.Seconds() < 1, "rate %g sends no message within a duration of %v", s.Rate, s.Duration)
-	refuse(s.Rate > 0 && s.Size < stampEnd, "size %d is too small for a rate: a message that is timed carries its send time in %d bytes", s.Size, stampEnd)
+	refuse(s.Rate > 0 && s.Size < worker.StampEnd, "size %d is too small for a rate: a message that is timed carries its send time in %d bytes", s.Size, worker.StampEnd)
 	refuse(s.Clients < 0 || s.Clients > MaxClients, "clients %d is not within 1 to %d", s.Clients, MaxClients)
 	refuse(s.InParts && daemon, "in-parts with via %s: a daemon gives its programs each message in one part", s.Via)
 	refuse(s.Clients > 1 && !daemon && !s.engine().service, "clients %d with via %s: only a daemon or a replicated service has several", s.Clients, s.Via)
@@ -437,7 +438,7 @@ func (s Scenario) named() Scenario {
 		if s.During != "" {
 			s.Name += ", " + s.During
 		}
-		if s.followed() {
+		if s.Follower != "" {
 			s.Name += ", follower " + s.Follower
 		}
 	case s.Echo:
@@ -502,20 +503,6 @@ func (s *Scenario) sealed() bool { return seals.of(s.Seal) }
 
 // hasGateway reports whether the commands of a service come from a client outside the cluster.
 func (s *Scenario) hasGateway() bool { return s.InFlight > 0 && !s.Stream }
-
-// followed reports whether a service has output, and a follower of it.
-func (s *Scenario) followed() bool { return s.Follower != "" }
-
-// lastVersion returns the version that a service with a gateway has at the end of the run. It begins with 1.
-func (s *Scenario) lastVersion() int {
-	if s.During == duringVersion {
-		return 2
-	}
-	return 1
-}
-
-// joining returns how many hosts join a replicated service in the measured time: one or none.
-func (s *Scenario) joining() int { return min(s.Join, 1) }
 
 // clients returns the number of programs on each host that send and receive.
 func (s *Scenario) clients() int { return max(1, s.Clients) }

@@ -96,3 +96,23 @@ func (s *Scenario) disturbed() bool { return s.event() != "" }
 
 // measuresGap reports whether the longest time without a delivery is a figure of the run.
 func (s *Scenario) measuresGap() bool { return s.disturbed() || s.hasGateway() }
+
+// forgeryTarget is who gets the forged datagrams.
+type forgeryTarget uint8
+
+const (
+	noForgeries forgeryTarget = iota // no forged datagrams are sent
+	toMember                         // forged datagrams are sent to the first member of the cluster
+	toStranger                       // forged datagrams are sent to a host outside the cluster, for comparison
+)
+
+// strangers returns the number of hosts outside the cluster: one for a gateway, and two in a run with forgeries.
+func (s *Scenario) strangers() int {
+	if s.hasGateway() {
+		return 1
+	}
+	if forgeries.of(s.Forged) == noForgeries {
+		return 0
+	}
+	return 2
+}

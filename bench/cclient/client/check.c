@@ -1,5 +1,5 @@
 /*
- * Follows the deliveries of one client. This is worker_check.go in C, step by step:
+ * Follows the deliveries of one client. This is worker/check.go in C, step by step:
  * clients in both languages that saw the same have the same digest.
  */
 #include <inttypes.h>
@@ -10,7 +10,7 @@
 
 /* How far beyond the first missing number a ledger remembers single numbers. */
 #define WINDOW (UINT64_C(1) << 24)
-#define ORDERED_WINDOW 1024 /* see orderedWindow in worker_check.go */
+#define ORDERED_WINDOW 1024 /* see orderedWindow in worker/check.go */
 
 /* What was seen of one sender. */
 struct ledger {

@@ -12,7 +12,7 @@
  * them the client speaks the lines of JSON that all workers of a run speak
  * (worker.go). It reads the schedule exactly as Go writes it.
  *
- * Messages and marker have the layout in worker_check.go.
+ * Messages and marker have the layout in worker/check.go.
  */
 #define _GNU_SOURCE
 #include <errno.h>
@@ -79,7 +79,7 @@ static int64_t read_clock(clockid_t clock)
 
 static int64_t now(void) { return read_clock(CLOCK_MONOTONIC) - clock_offset; }
 
-/* A thread that only sleeps, and notes how late it wakes, as in worker_pauses.go. */
+/* A thread that only sleeps, and notes how late it wakes, as in worker/pauses.go. */
 static _Atomic int64_t longest_pause, all_pauses;
 
 static void *watch_pauses(void *unused)
@@ -141,7 +141,7 @@ void configured(size_t members)
 
 static int sends(void) { return host <= senders; }
 
-/* The shortest time between two slots, as in worker_load.go. */
+/* The shortest time between two slots, as in worker/load.go. */
 enum { BURST_NS = 50 * 1000 };
 
 /* slot_of is when message n of a paced run is to be sent. */

@@ -35,7 +35,7 @@ uint64_t bus_window(void);                               /* the most messages of
 uint64_t bus_burst(void);                                /* the most messages that are sent between two dispatches */
 int64_t bus_rest_ns(void);                               /* how long to wait for something to dispatch after that */
 
-/* check.c: what was delivered, as worker_check.go has it */
+/* check.c: what was delivered, as worker/check.go has it */
 void check_begin(int senders, int clients);
 int check_knows(uint64_t sender);
 int check_message(uint64_t sender, uint64_t number, const uint8_t *b, size_t length); /* false for a marker */
@@ -72,7 +72,7 @@ static inline void put(uint8_t *b, size_t n, uint64_t v)
 		memcpy(b, &v, n);
 }
 
-/* A marker has a length that no other message has (worker_check.go). */
+/* A marker has a length that no other message has (worker/check.go). */
 static inline size_t marker_bytes(void) { return size == 16 ? 17 : 16; }
 
 #endif

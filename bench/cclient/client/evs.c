@@ -8,7 +8,7 @@
 
 #include "client.h"
 
-/* A flood is dispatched after so much, as often as one of Go's gets round to the network (worker_load.go). */
+/* A flood is dispatched after so much, as often as one of Go's gets round to the network (worker/load.go). */
 enum { BURST_BYTES = 256 << 10, BURST_MOST = 1024 };
 
 static evs_handle_t evs;

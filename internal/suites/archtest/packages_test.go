@@ -43,7 +43,7 @@ func TestPackageList(t *testing.T) {
 	slices.SortFunc(rows, func(a, b string) int {
 		return strings.Compare(strings.Replace(a, "]", " ", 1), strings.Replace(b, "]", " ", 1))
 	})
-	rows = slices.DeleteFunc(rows, func(row string) bool { return strings.HasPrefix(row, "| [internal/") })
+	rows = slices.DeleteFunc(rows, func(row string) bool { return strings.Contains(row, "/internal/") })
 	table := "\n| package | |\n|---|---|\n" + strings.Join(rows, "") + "\n"
 	const command = "go test ./internal/suites/archtest -run TestPackageList -update"
 	doctest.Generated(t, root+"docs/architecture.md", command, table, *update)

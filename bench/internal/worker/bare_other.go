@@ -1,0 +1,8 @@
+//go:build !linux
+
+package worker
+
+import "syscall"
+
+func readNow(fd int, b []byte) (int, error)  { return syscall.Read(fd, b) }
+func writeNow(fd int, b []byte) (int, error) { return syscall.Write(fd, b) }

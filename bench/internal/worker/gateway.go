@@ -1,0 +1,244 @@
+package worker
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"stampede/evs/replica"
+	outside "stampede/evs/replica/client"
+)
+
+// gateway is a client outside the cluster, on a further host. One goroutine keeps Workload.InFlight commands in
+// flight. It applies each answered command to a tally of its own, whose hash must equal the result and, at the end,
+// the hashes of the replicas.
+type gateway struct {
+	*callers
+	client  *outside.Client
+	options outside.Options
+
+	disturbing atomic.Bool   // whether the run includes a backup that has not ended yet
+	followed   atomic.Uint64 // number of the last output event of the service that the following client has checked
+	backup     time.Duration // time that the backup of the service took; 0 without a backup
+}
+
+func openGateway(ctx context.Context, a *Assignment) (*System, error) {
+	s := &a.Plan
+	g := &gateway{callers: newCallers(nil, a, NewTally(s))}
+	if s.Killed == 0 {
+		g.options.Timeout = PatientTimeout
+	}
+	for _, address := range a.Replicas {
+		g.options.Addresses = append(g.options.Addresses, address.String())
+	}
+	var err error
+	if g.client, err = outside.Connect(ctx, g.options); err != nil {
+		return nil, err
+	}
+	x := &System{Clients: []Runner{g}, State: func() *State { return nil }, Close: g.client.Close}
+	if s.Backup {
+		g.disturbing.Store(true)
+		x.disturb = g.takeBackup
+	}
+	return x, nil
+}
+
+func (g *gateway) Run(ctx context.Context, t *Schedule) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	if g.a.Plan.Follower != NoFollower {
+		go func() { cancel(fmt.Errorf("follower: %w", g.follow(ctx))) }()
+	}
+	time.Sleep(time.Duration(t.Start - Now()))
+	load := g.flood
+	if g.a.Plan.Queries {
+		load = g.queries
+	}
+	if err := load(ctx, t); err != nil && ctx.Err() == nil {
+		return err
+	}
+	g.ended.Store(ctx.Err() == nil)
+	<-ctx.Done()
+	return context.Cause(ctx)
+}
+
+// flood sends a command for each answer, until the measured time and the backup or change of version are over.
+func (g *gateway) flood(ctx context.Context, t *Schedule) error {
+	s := &g.a.Plan
+	sentAt, command := make([]int64, s.InFlight), g.command(0, 0)
+	labeled := func(number uint64) []byte {
+		Label(command, 1<<hostShift|number, 0)
+		return command
+	}
+	send := func(at int64) error {
+		number := g.given.Add(1)
+		sentAt[number%uint64(s.InFlight)] = at
+		_, err := g.client.Send(ctx, labeled(number))
+		return err
+	}
+	for range s.InFlight {
+		if err := send(Now()); err != nil {
+			return err
+		}
+	}
+	last, sending := t.Warm, true
+	for result, err := range g.client.Results(ctx) {
+		if err != nil {
+			return err
+		}
+		if !sending && g.answered.Load() == g.given.Load() {
+			return nil // this is the result of the last command, which has no number
+		}
+		number, at := g.answered.Add(1), Now()
+		g.tally.Apply(labeled(number))
+		if result.Number != number || len(result.Data) != resultBytes || binary.LittleEndian.Uint64(result.Data) != g.tally.state.Chain {
+			return fmt.Errorf("answer %d has the number %d and the result %x: a command was lost, repeated or out of order", number, result.Number, result.Data)
+		}
+		if began := sentAt[number%uint64(s.InFlight)]; began >= t.Warm && began < t.End {
+			g.latency.RecordValue(min(at-began, int64(time.Minute))) // the only error is a value beyond the limits
+			part := &g.peaks[(began-t.Warm)*Parts/(t.End-t.Warm)]
+			*part = max(*part, at-began)
+		}
+		if !sending {
+			continue
+		}
+		g.gap, last = max(g.gap, at-last), max(last, at)
+		if sending = at < t.End || g.disturbing.Load() || int(result.Data[8]) < s.lastVersion(); sending {
+			err = send(at)
+		} else {
+			Label(command, 1<<hostShift, int64(g.given.Load()))
+			g.tally.Apply(command)
+			_, err = g.client.Send(ctx, command)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// queries sends one command, and then a query for each answer, until the measured time is over.
+func (g *gateway) queries(ctx context.Context, t *Schedule) error {
+	reader, err := outside.NewReader(g.options)
+	if err != nil {
+		return err
+	}
+	defer reader.Close()
+	command := g.command(0, 0)
+	call := func(number uint64, slot int64) error {
+		Label(command, 1<<hostShift|number, slot)
+		g.tally.Apply(command)
+		_, err := g.client.Call(ctx, command)
+		return err
+	}
+	if err := call(1, 0); err != nil {
+		return err
+	}
+	g.Service = &queryService{Reader: reader, chain: g.tally.state.Chain}
+	if err := g.call(ctx, 0, t); err != nil {
+		return err
+	}
+	g.given.Store(1) // the replicas have applied the command, and none of the queries
+	return call(0, 1)
+}
+
+// queryService is a Service for one caller that sends each command as a query, and checks the answer.
+type queryService struct {
+	*outside.Reader
+	chain  uint64 // hash of the commands that were answered
+	answer bytes.Buffer
+}
+
+func (s *queryService) Do(ctx context.Context, _ int, query []byte) error {
+	s.answer.Reset()
+	_, err := s.Query(ctx, query, &s.answer)
+	if b := s.answer.Bytes(); err == nil && (len(b) != 16 || beginning(b) != beginning(query) || beginning(b[8:]) != s.chain) {
+		return fmt.Errorf("query %x has the answer %x, and the hash of the commands is %x", beginning(query), b, s.chain)
+	}
+	return err
+}
+
+// query is Access.Query. The answer is the beginning of the query, and the hash of all commands so far.
+func (t *Tally) query(query []byte) func(io.Writer) error {
+	answer := binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, beginning(query)), t.state.Chain)
+	return func(w io.Writer) error {
+		_, err := w.Write(answer)
+		return err
+	}
+}
+
+// follow checks that event n is command n. A follower that hangs stops reading at its first event.
+func (g *gateway) follow(ctx context.Context) error {
+	for e, err := range outside.Follow(ctx, g.options, outside.Position{}) {
+		if err != nil {
+			return err
+		}
+		if want := g.followed.Add(1); e.Position.Event != want || beginning(e.Data) != 1<<hostShift|want {
+			return fmt.Errorf("event %d has the number %d and the command %x", want, e.Position.Event, beginning(e.Data))
+		}
+		if g.a.Plan.Follower == HangingFollower {
+			<-ctx.Done()
+		}
+	}
+	return ctx.Err()
+}
+
+// takeBackup takes a backup from the replica that serves the commands, and checks it.
+func (g *gateway) takeBackup(ctx context.Context) error {
+	defer g.disturbing.Store(false)
+	began := time.Now()
+	r, w := io.Pipe()
+	defer r.Close()
+	go func() { w.CloseWithError(outside.Backup(ctx, g.options, w)) }()
+	limit := int64(g.a.Plan.StateMB) * 1e6
+	state := &io.LimitedReader{R: r, N: limit}
+	_, err := replica.CheckBackup(io.MultiReader(state, r))
+	if g.backup = time.Since(began); err == nil && state.N > 0 {
+		err = errors.New("the backup is shorter than the state")
+	}
+	return err
+}
+
+func (g *gateway) Complete() bool {
+	return g.callers.Complete() && (g.a.Plan.Follower != ReadingFollower || g.followed.Load() == g.given.Load())
+}
+
+func (g *gateway) Report() Client {
+	r := g.callers.Report()
+	r.Backup = g.backup
+	return r
+}
+
+// steppedTally is the machine of a service that has a gateway.
+type steppedTally struct {
+	*Tally
+	emits  bool // whether the state machine emits each command of the outside client as an output event
+	result []byte
+}
+
+// resultBytes is the length of a result, which has the hash of all commands so far and one byte for the version.
+const resultBytes = 9
+
+// Step implements replica.Stepper.
+func (t *steppedTally) Step(s *replica.Step, command []byte) []byte {
+	if s.Cause != replica.Command {
+		return nil
+	}
+	t.Apply(command)
+	if t.emits && beginning(command) > 1<<hostShift {
+		s.Emit(0, command)
+	}
+	t.result = append(binary.LittleEndian.AppendUint64(t.result[:0], t.state.Chain), byte(s.Version))
+	return t.result
+}
+
+// Freeze implements replica.Freezer.
+func (t *steppedTally) Freeze() func(io.Writer) error {
+	return (&Tally{state: t.state, kept: slices.Clone(t.kept)}).Snapshot
+}

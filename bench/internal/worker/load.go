@@ -1,0 +1,348 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/HdrHistogram/hdrhistogram-go"
+
+	"stampede/evs"
+)
+
+// Handle is what a load uses of an evs.Handle.
+type Handle interface {
+	McastJoined(ctx context.Context, g evs.Guarantee, iov ...[]byte) error
+	TryMcastJoined(g evs.Guarantee, iov ...[]byte) error
+	Receive(ctx context.Context, buf []evs.Event) (int, error)
+	Serve(ctx context.Context, f func([]evs.Event) error) error
+	Poll(buf []evs.Event) (int, error)
+}
+
+// Load is a client with a handle. One goroutine sends and another one receives,
+// or the loop's goroutine does both (ByServe), or the polling one (ByPoll).
+type Load struct {
+	Handle
+	a         *Assignment
+	plan      *Plan
+	guarantee evs.Guarantee
+	polls     bool
+
+	mu       sync.Mutex // guards the state of sending; only with ByServe do two goroutines send
+	flooding bool       // whether a flood is in progress, in which pump sends as many messages as are accepted
+	payload  []byte
+	iov      [][]byte // the payload as a one-element vector, kept because each call through an interface would allocate one
+	sequence uint64   // sequence number of the next message to send, from 0
+	timed    uint64   // sampling interval when sending at full speed: the latency of one message in so many is measured
+
+	marked     bool    // whether tryMarker has sent the end marker, which is this client's last message
+	unanswered []int64 // scheduled send times, in ns, of the echo requests that this host has yet to answer
+
+	got      atomic.Uint64 // number of messages delivered to this client, without end markers; updated after each batch of events
+	all      atomic.Bool   // whether everything that any host has sent has been delivered to this client
+	check    *check
+	outline  outline
+	count    uint64
+	changes  uint64                  // number of regular configurations that the client has entered, including the first
+	from, to int64                   // start and end of the measured time, in ns; messages scheduled between the two are timed
+	last     int64                   // time of the latest delivery, in ns; kept only in a run with a disturbance, such as a crash
+	gap      int64                   // longest pause between two deliveries that began in the measured time, in ns; 0 in a run without a disturbance
+	late     *hdrhistogram.Histogram // delays, in ns, from the scheduled send time of this client's messages until it sent them; only at a fixed rate
+	own      *hdrhistogram.Histogram
+	everyone *hdrhistogram.Histogram
+	peaks    []int64 // highest latency of this host's messages in each hundredth of the measured time, in ns; 0 = none
+}
+
+// Parts is the number of equal parts of the measured time for which peaks are kept.
+const Parts = 100
+
+// A flood reads the clock once in timedBytes bytes or timedMost messages, which costs less than
+// 1 ns a message or 1 ns in 100 bytes.
+const (
+	timedBytes = 16 << 10
+	timedMost  = 256
+)
+
+// NewLoad returns a client for a handle that has joined the group of the run.
+func NewLoad(h Handle, a *Assignment) *Load {
+	s := &a.Plan
+	payload := NewPayload(s.Size, s.Filler)
+	l := &Load{
+		Handle: h, a: a, plan: s, guarantee: s.Guarantee, payload: payload, iov: [][]byte{payload},
+		polls: s.Delivery == ByPoll,
+		timed: uint64(min(max(1, timedBytes/max(1, s.Size)), timedMost)),
+		check: newCheck(s.Size, s.Senders, s.Clients, s.Guarantee),
+		late:  NewHistogram(), own: NewHistogram(), everyone: NewHistogram(), peaks: make([]int64, Parts),
+	}
+	if killed := s.Killed; killed > 0 && killed <= s.Senders {
+		l.check.expectNoMarker(killed)
+	}
+	return l
+}
+
+func (l *Load) Delivered() uint64 { return l.got.Load() }
+func (l *Load) Complete() bool    { return l.all.Load() }
+
+func (l *Load) Run(ctx context.Context, t *Schedule) error {
+	l.from, l.to = t.Warm, t.End
+	if l.polls {
+		return l.poll(ctx, t)
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	var both sync.WaitGroup
+	both.Go(func() { cancel(l.receive(ctx)) })
+	both.Go(func() {
+		if err := l.send(ctx, t); err != nil {
+			cancel(err)
+		}
+	})
+	both.Wait()
+	return context.Cause(ctx)
+}
+
+func (l *Load) Report() Client {
+	c := Client{
+		Delivered: l.count, Changes: max(l.changes, 1) - 1, // the first is the handle's beginning
+		Gap: l.gap, Order: l.check.digest(), Own: BarsOf(l.own), All: BarsOf(l.everyone), Peaks: l.peaks,
+	}
+	if l.a.sends() {
+		c.Sent = l.sequence + 1
+	}
+	if l.late.TotalCount() > 0 {
+		at := func(q float64) float64 { return float64(l.late.ValueAtQuantile(q)) / 1e3 }
+		c.Late = Delay{at(50), at(99), at(100)}
+	}
+	return c
+}
+
+// send sends by the schedule, and then the marker.
+func (l *Load) send(ctx context.Context, t *Schedule) (err error) {
+	switch {
+	case !l.a.sends(), l.a.answers():
+		return nil
+	case t.Interval == 0 && l.plan.Delivery == ByServe:
+		err = l.floodFromLoop(ctx, t)
+	default:
+		err = l.sendAll(ctx, t)
+	}
+	if err != nil {
+		return err
+	}
+	return l.mcast(ctx, evs.Agreed, [][]byte{newMarker(l.plan.Size, l.sequence)})
+}
+
+// mcast sends a message. It tries again after ErrWouldBlock, which means that the handle's
+// events must be received first: another goroutine does that.
+func (l *Load) mcast(ctx context.Context, g evs.Guarantee, iov [][]byte) error {
+	for {
+		err := l.McastJoined(ctx, g, iov...)
+		if !errors.Is(err, evs.ErrWouldBlock) {
+			return err
+		}
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		runtime.Gosched()
+	}
+}
+
+// nextSlot returns the slot of the next message of a flood, or 0 if it is not timed.
+func (l *Load) nextSlot() int64 {
+	if l.sequence%l.timed != 0 {
+		return 0
+	}
+	return Now()
+}
+
+// sendAll sends until the end of the schedule: one message every interval, or as fast as
+// messages are accepted. A late message is sent at once, and the time that it waited is
+// part of its latency. A sender that is behind reads the clock no more often than a flood.
+func (l *Load) sendAll(ctx context.Context, t *Schedule) error {
+	a, err := newAlarm()
+	if err != nil {
+		return err
+	}
+	defer a.Close()
+	present, slot := int64(0), t.First
+	for {
+		if slot > present || t.Interval > 0 && l.sequence%l.timed == 0 {
+			if present = Now(); slot > present {
+				if err := a.await(slot); err != nil {
+					return err
+				}
+				present = Now()
+			}
+		}
+		if t.Interval == 0 {
+			slot = l.nextSlot()
+		}
+		if t.over(slot, present) && l.sequence > 0 { // however late it begins, it sends one message
+			return nil
+		}
+		Label(l.payload, l.sequence, slot)
+		if err := l.mcast(ctx, l.guarantee, l.iov); err != nil {
+			return err
+		}
+		l.sequence++
+		if t.Interval > 0 {
+			l.recordLateness(t, slot, present)
+			slot = l.pacedSlot(t)
+		}
+	}
+}
+
+func (l *Load) recordLateness(t *Schedule, slot, sent int64) {
+	if slot >= t.Warm {
+		l.late.RecordValue(min(max(1, sent-slot), MaxLatency)) // the limits of the histogram
+	}
+}
+
+// pacedSlot returns the slot of the next message of a run with a rate. A sender that polls needs no bursts, and in
+// an echo run they would be timed as a queue.
+func (l *Load) pacedSlot(t *Schedule) int64 {
+	if l.plan.Echo || l.polls {
+		return t.First + int64(float64(l.sequence)*t.Interval)
+	}
+	return slotAt(t.First, t.Interval, l.sequence)
+}
+
+// floodFromLoop lets pump send on the loop's goroutine, which calls it after each
+// batch of deliveries. It sends the first messages itself: without deliveries
+// nothing would call pump.
+func (l *Load) floodFromLoop(ctx context.Context, t *Schedule) error {
+	time.Sleep(time.Duration(t.Start - Now()))
+	setFlooding := func(on bool) { l.mu.Lock(); l.flooding = on; l.mu.Unlock() }
+	setFlooding(true)
+	defer setFlooding(false)
+	for sent := false; !sent; {
+		if err := l.pump(); err != nil {
+			return err
+		}
+		l.mu.Lock()
+		sent = l.sequence > 0
+		l.mu.Unlock()
+		runtime.Gosched()
+	}
+	select {
+	case <-time.After(time.Duration(t.End - Now())):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// pumpBytes and pumpMessages limit what one call of pump sends, so that the loop returns to the network.
+const pumpBytes, pumpMessages = 256 << 10, 1024
+
+// pump sends messages of a flood until the processor has no room for more. It never blocks.
+func (l *Load) pump() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.flooding {
+		return nil
+	}
+	for range max(1, min(pumpMessages, pumpBytes/max(1, l.plan.Size))) {
+		if accepted, err := l.trySend(l.nextSlot()); !accepted {
+			return err
+		}
+	}
+	return nil
+}
+
+// burst is the shortest time between two slots, in ns. A sender that woke up for
+// each of hundreds of thousands of messages a second would have no time for
+// anything else. At such rates several messages share a slot.
+const burst = 50_000
+
+// slotAt returns when message n, from 0, is to be sent.
+func slotAt(first int64, interval float64, n uint64) int64 {
+	after := int64(float64(n) * interval)
+	if interval < burst {
+		after -= after % burst
+	}
+	return first + after
+}
+
+const eventsPerCall = 512
+
+// receive takes deliveries until ctx ends.
+func (l *Load) receive(ctx context.Context) error {
+	if l.plan.Delivery == ByServe {
+		return l.Serve(ctx, func(events []evs.Event) error {
+			if err := l.take(events); err != nil {
+				return err
+			}
+			return l.pump()
+		})
+	}
+	buf := make([]evs.Event, eventsPerCall)
+	for {
+		n, err := l.Receive(ctx, buf)
+		if err == nil {
+			err = l.take(buf[:n])
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// take checks and times deliveries, and answers those that are requests.
+func (l *Load) take(events []evs.Event) error {
+	before, echo := l.count, l.plan.Echo
+	var at int64 // current time in ns; 0 until a timed message makes it necessary to read the clock
+	for i := range events {
+		e := &events[i]
+		if e.Kind != evs.Deliver {
+			if e.Kind == evs.Regular {
+				l.changes++
+			}
+			continue
+		}
+		if e.Payload == nil && l.plan.InParts {
+			e.Payload = l.outline.of(e)
+		}
+		if !l.check.deliver(e) {
+			continue
+		}
+		l.count++
+		if echo && !l.takeEcho(e) {
+			continue
+		}
+		slot := SlotOf(e.Payload)
+		if slot < l.from || slot >= l.to {
+			continue
+		}
+		if at == 0 {
+			at = Now()
+		}
+		// The only error is a value beyond the limits.
+		ns := min(max(1, at-slot), MaxLatency)
+		l.everyone.RecordValue(ns)
+		if echo || int(e.Sender) == l.a.Host {
+			l.own.RecordValue(ns)
+			peak := &l.peaks[(slot-l.from)*Parts/(l.to-l.from)]
+			*peak = max(*peak, ns)
+		}
+	}
+	l.got.Store(l.count)
+	if l.count > before && l.plan.MeasuresGap {
+		l.measureGap(Now())
+	}
+	l.all.Store(l.check.complete())
+	if l.a.answers() {
+		return l.answer()
+	}
+	return nil
+}
+
+// measureGap notes a delivery, and the time since the one before.
+func (l *Load) measureGap(at int64) {
+	if l.last >= l.from && l.last < l.to {
+		l.gap = max(l.gap, at-l.last)
+	}
+	l.last = at
+}

@@ -1,0 +1,318 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/HdrHistogram/hdrhistogram-go"
+
+	"stampede/evs"
+	"stampede/evs/replica"
+	"stampede/internal/spin"
+)
+
+// Service is bench.Service. For Workload.Stream it must be a streamer, too.
+type Service interface {
+	Do(ctx context.Context, caller int, command []byte) error
+	Close() error
+}
+
+// callers are goroutines that give commands to a service. Each gives the next one when it has the answer to the last, or, if
+// the run has a rate, when it is due.
+type callers struct {
+	Service
+	a     *Assignment
+	tally *Tally // state machine that records the applied commands; nil if the measured system hides them, as etcd does
+
+	given    atomic.Uint64
+	answered atomic.Uint64
+	ended    atomic.Bool  // whether this host has submitted its last command, and all its commands have been answered
+	last     atomic.Int64 // time of the latest answer, in ns; kept only in a run with a disturbance, such as a crash
+
+	mu      sync.Mutex
+	latency *hdrhistogram.Histogram
+	peaks   []int64
+	gap     int64
+	joined  int64 // ns that this host needed to join the running service and get its state; 0 if it did not join late
+
+	watcher *evs.Handle // handle whose events are used to count configuration changes; nil unless a host is killed
+}
+
+func newCallers(s Service, a *Assignment, t *Tally) *callers {
+	return &callers{Service: s, a: a, tally: t, latency: NewHistogram(), peaks: make([]int64, Parts)}
+}
+
+func (c *callers) Delivered() uint64 { return c.answered.Load() }
+func (c *callers) Complete() bool    { return c.ended.Load() && (c.tally == nil || c.tally.complete()) }
+
+func (c *callers) Run(ctx context.Context, t *Schedule) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	if c.a.sends() {
+		give := c.call
+		if c.a.Plan.Stream {
+			give = c.stream
+		}
+		var all sync.WaitGroup
+		for i := range c.a.Plan.Clients {
+			all.Go(func() {
+				if err := give(ctx, i, t); err != nil {
+					cancel(err)
+				}
+			})
+		}
+		all.Wait()
+		if ctx.Err() == nil {
+			if err := c.Do(ctx, 0, c.command(0, int64(c.given.Load()))); err != nil {
+				return err
+			}
+		}
+	}
+	c.ended.Store(true)
+	<-ctx.Done()
+	return context.Cause(ctx)
+}
+
+// command returns a command. Its sequence has the host in the first byte and then the number of the command, from 1. The
+// last command of a host has the number 0, and in place of the slot the number of commands before it.
+func (c *callers) command(number uint64, slot int64) []byte {
+	b := NewPayload(c.a.Plan.Size, c.a.Plan.Filler)
+	Label(b, uint64(c.a.Host)<<hostShift|number, slot)
+	return b
+}
+
+const hostShift = 56
+
+// call is one caller.
+func (c *callers) call(ctx context.Context, caller int, t *Schedule) error {
+	alarm, err := newAlarm()
+	if err != nil {
+		return err
+	}
+	defer alarm.Close()
+	first := t.Of(caller, c.a.Plan.Clients).First
+	if err := alarm.await(first); err != nil {
+		return err
+	}
+	await := alarm.await
+	if s := &c.a.Plan; s.Spins && s.Clients == 1 { // like the sender of an echo
+		var spinner spin.Spinner
+		defer spinner.Close()
+		await = func(t int64) error {
+			for Now() < t {
+				spinner.Yield()
+			}
+			return nil
+		}
+	}
+	command := c.command(0, 0)
+	latency := hdrhistogram.New(1000, int64(time.Minute), 2) // small, because there may be a thousand of them
+	peaks := make([]int64, Parts)
+	begin := Now()
+	for n := uint64(0); ; n++ {
+		slot := begin
+		if t.Interval > 0 {
+			if slot = slotAt(first, t.Interval, n); slot > begin && slot < t.End {
+				if err := await(slot); err != nil {
+					return err
+				}
+			}
+		}
+		if t.over(slot, begin) {
+			break
+		}
+		Label(command, uint64(c.a.Host)<<hostShift|c.given.Add(1), slot)
+		if err := c.Do(ctx, caller, command); err != nil {
+			return err
+		}
+		c.answered.Add(1)
+		begin = Now()
+		if slot >= t.Warm {
+			latency.RecordValue(min(begin-slot, int64(time.Minute))) // the only error is a value beyond the limits
+			part := &peaks[(slot-t.Warm)*Parts/(t.End-t.Warm)]
+			*part = max(*part, begin-slot)
+		}
+		if c.a.Plan.MeasuresGap {
+			c.measureGap(begin, t)
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.latency.Merge(latency)
+	for i, ns := range peaks {
+		c.peaks[i] = max(c.peaks[i], ns)
+	}
+	return nil
+}
+
+// measureGap notes an answer, and the time since the one before.
+func (c *callers) measureGap(at int64, t *Schedule) {
+	if last := c.last.Swap(at); last >= t.Warm && last < t.End {
+		c.mu.Lock()
+		c.gap = max(c.gap, at-last)
+		c.mu.Unlock()
+	}
+}
+
+func (c *callers) Report() Client {
+	r := Client{Sent: c.given.Load(), Delivered: c.answered.Load(), Gap: c.gap, Joined: c.joined, Own: BarsOf(c.latency), Peaks: c.peaks}
+	if c.watcher != nil {
+		r.Changes = countChanges(c.watcher)
+	}
+	if c.tally != nil {
+		r.Order = c.tally.digest(c.a.Plan.Senders)
+	}
+	return r
+}
+
+// countChanges takes the waiting events of a handle, and returns the number of regular configurations after the first.
+func countChanges(h *evs.Handle) uint64 {
+	var buf [1]evs.Event
+	entered := uint64(0)
+	for n, _ := h.TryReceive(buf[:]); n > 0; n, _ = h.TryReceive(buf[:]) {
+		if buf[0].Kind == evs.Regular {
+			entered++
+		}
+	}
+	return max(entered, 1) - 1
+}
+
+// keptBytes is the length of a command that the state keeps. Its first eight bytes are zero.
+const keptBytes = 250_000
+
+// fill submits mb megabytes of commands that the state machine stores, to give the state that size.
+func (c *callers) fill(ctx context.Context, mb int) error {
+	var all sync.WaitGroup
+	var failed atomic.Pointer[error]
+	const together = 8
+	for i := range together {
+		all.Go(func() {
+			for n := i; n < mb*1e6/keptBytes && failed.Load() == nil; n += together {
+				if err := c.Do(ctx, i, make([]byte, keptBytes)); err != nil {
+					failed.Store(&err)
+				}
+			}
+		})
+	}
+	all.Wait()
+	if err := failed.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// openReplica opens a replica of package evs/replica on a processor of its own.
+func openReplica(ctx context.Context, a *Assignment) (*System, error) {
+	p, err := newProcessor(ctx, a)
+	if err != nil {
+		return nil, err
+	}
+	var watcher *evs.Handle // handle that joins no group, and so gets only configuration changes; nil unless a host is killed
+	h, err := p.Handle(evs.HandleOptions{})
+	if err == nil && a.Plan.Killed > 0 {
+		watcher, err = p.Handle(evs.HandleOptions{})
+	}
+	if err == nil {
+		err = p.Start(ctx)
+	}
+	if err != nil {
+		return nil, errors.Join(err, p.Close())
+	}
+	s, t := &a.Plan, NewTally(&a.Plan)
+	o := replica.Options{Name: "bench", Dir: a.Directory, Spin: s.Delivery == ByPoll}
+	voters := s.Hosts
+	if s.Joins {
+		voters--
+	}
+	for n := range voters {
+		o.Voters = append(o.Voters, evs.ProcessorID(n+1))
+	}
+	r := &replicaService{}
+	c := newCallers(r, a, t)
+	c.watcher = watcher
+	var machine replica.Machine = t
+	upgrades := s.Upgrade && a.Host == s.Hosts
+	if s.Gateway {
+		machine, o.MinVersion, o.MaxVersion = &steppedTally{Tally: t, emits: s.Follower != NoFollower}, 1, s.lastVersion()
+	}
+	if upgrades {
+		o.MaxVersion-- // this replica holds the others back until the measured time
+	}
+	open := func(ctx context.Context) (err error) {
+		if r.Replica, err = replica.Open(ctx, h, machine, o); err == nil {
+			r.stream = r.NewStream()
+			err = r.Read(ctx, func() {}) // it has begun, and this replica has what was answered before
+		}
+		return err
+	}
+	x := &System{Clients: []Runner{c}, probe: p.probe, State: p.state, sequencer: p.sequencer,
+		Close: func() error { return errors.Join(r.Close(), p.Close()) }}
+	if a.Host > len(o.Voters) {
+		x.disturb = func(ctx context.Context) error {
+			began := Now()
+			err := open(ctx)
+			c.joined = Now() - began
+			return err
+		}
+		return x, nil
+	}
+	if upgrades {
+		x.disturb = func(ctx context.Context) (err error) {
+			r.Close()
+			o.MaxVersion++
+			if h, err = p.Handle(evs.HandleOptions{}); err != nil {
+				return err
+			}
+			return open(ctx)
+		}
+	}
+	if err = open(ctx); err == nil && a.Host == 1 {
+		err = c.fill(ctx, s.StateMB)
+	}
+	if err == nil && s.Gateway {
+		err = r.serve(ctx, a.Bind, t)
+	}
+	if err != nil {
+		return nil, errors.Join(err, x.Close())
+	}
+	return x, nil
+}
+
+// replicaService is a Service of package evs/replica. Its Replica is nil until the host joins.
+type replicaService struct {
+	*replica.Replica
+	stream *replica.Stream
+}
+
+func (s *replicaService) Do(ctx context.Context, _ int, command []byte) error {
+	_, err := s.Replica.Do(ctx, command)
+	return err
+}
+
+// serve serves clients at an address until ctx or the replica ends.
+func (s *replicaService) serve(ctx context.Context, address netip.AddrPort, t *Tally) error {
+	l, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(address))
+	if err == nil {
+		access := replica.AllowAll(nil)
+		access.Query = t.query
+		go s.Serve(ctx, l, func(net.Conn) replica.Access { return access })
+	}
+	return err
+}
+
+func (s *replicaService) Close() error {
+	if s.Replica == nil {
+		return nil
+	}
+	return s.Replica.Close()
+}
+
+// ServiceSystem returns the system for a service that applies its commands to t, which is nil if it hides them.
+func ServiceSystem(s Service, a *Assignment, t *Tally) *System {
+	return &System{Clients: []Runner{newCallers(s, a, t)}, State: func() *State { return nil }, Close: s.Close}
+}

@@ -1,0 +1,396 @@
+package worker
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"stampede/evs"
+)
+
+// Order is a line that a worker reads. One of its fields is set.
+type Order struct {
+	Assignment *Assignment `json:",omitempty"`
+	Schedule   *Schedule   `json:",omitempty"`
+	Collect    bool        `json:",omitempty"`
+}
+
+// Assignment describes a worker and its host.
+type Assignment struct {
+	Plan      Plan
+	Host      int // number of the worker's host, from 1, which is also the id of its processor
+	Cluster   string
+	Bind      netip.AddrPort
+	Multicast netip.AddrPort // multicast group and port of the cluster; not valid if the hosts use unicast
+	Interface string
+	Links     []evs.Link `json:",omitempty"` // the host's addresses on its further networks, after the first
+	Peers     []netip.AddrPort
+	KeyFile   string `json:",omitempty"` // path of the file with the cluster key; "" without encryption
+	NewKey    string `json:",omitempty"` // path of the file with the key that replaces the first one mid-run; "" = none
+
+	// Socket is the address of the host's daemon, or "" if its programs use none.
+	// Daemon is set for the worker that runs that daemon.
+	Socket string `json:",omitempty"`
+	Daemon bool   `json:",omitempty"`
+
+	// Directory is where a replicated service keeps its data; "" is in memory.
+	Directory string `json:",omitempty"`
+
+	// Replicas are the TCP addresses at which a replicated service serves its gateway, if it has one.
+	Replicas []netip.AddrPort `json:",omitempty"`
+
+	// Target is where a stranger sends forged datagrams. If it is not valid, a stranger only
+	// receives.
+	Target netip.AddrPort
+}
+
+// sends reports whether the host is one of those that send.
+func (a *Assignment) sends() bool { return a.Host <= a.Plan.Senders && !a.Plan.Gateway }
+
+// Schedule has the times of a run, in ns of the clock that all hosts share. The client in C reads the fields in this order.
+type Schedule struct {
+	Start, Warm, End int64   // times in ns: hosts send from Start to End, and measure from Warm to End
+	First            int64   // time at which the worker's first message is due, in ns
+	Interval         float64 // ns between the scheduled send times of a client's messages; 0 = as fast as possible
+	Grace            int64   // ns after End for which a sender may still catch up with its schedule
+	Offset           int64   // ns by which the clock of the worker's machine is ahead of the shared clock
+}
+
+// clockOffset is the Offset of this worker's schedule. The shared clock is that of the parent.
+var clockOffset atomic.Int64
+
+// FaultTime returns when the fault of a run happens: at most a second into the measured time, so that there is much to see after it.
+func FaultTime(t *Schedule) int64 { return t.Warm + min((t.End-t.Warm)/2, int64(time.Second)) }
+
+// MaxDrain is the longest wait for deliveries that still arrive after sending has ended. The run then fails, because
+// nobody can tell whether the rest is lost.
+const MaxDrain = 10 * time.Minute
+
+// over reports whether a sender stops instead of sending the message that is due at slot.
+func (t *Schedule) over(slot, present int64) bool { return slot >= t.End || present >= t.End+t.Grace }
+
+// Of returns the schedule of one of a host's clients, which count from 0. The clients send in turn.
+func (t Schedule) Of(client, clients int) *Schedule {
+	t.First += int64(t.Interval * float64(client) / float64(clients))
+	return &t
+}
+
+// Report is a line that a worker writes. One of its fields is set.
+type Report struct {
+	Ready    bool     `json:",omitempty"`
+	Progress *Mark    `json:",omitempty"`
+	Outcome  *Outcome `json:",omitempty"`
+	Failed   *Failure `json:",omitempty"`
+}
+
+// Mark is a reading of a worker's counters at one moment.
+type Mark struct {
+	At        int64
+	Delivered uint64 // number of messages delivered so far, summed over the worker's clients
+	CPU       int64  // ns of CPU time that the worker process has used so far
+	CPUWait   int64  `json:",omitempty"` // ns that the worker's threads have waited for a CPU; 0 in progress reports
+	Datagrams uint64 `json:",omitempty"` // number of datagrams that the processor has received; set only in a nearly idle run
+	Sequencer int    `json:",omitempty"` // host that has the role; reported only by a host that is to be killed or paused
+	Complete  bool   // whether sending is over, and everything that was sent has been delivered
+}
+
+// Failure is why a worker gives up.
+type Failure struct {
+	Reason string
+	Again  bool // whether another attempt may succeed, for example because another program had the address
+}
+
+// Outcome is the result of a worker.
+type Outcome struct {
+	Warm, End Mark
+	Clients   []Client
+	State     *State // properties and counters of the worker's processor or socket; nil if it has none
+	Pinned    []int  `json:",omitempty"` // numbers of the CPUs to which the worker process was pinned; nil if it was not
+
+	Pauses     Pauses
+	FileSystem string  `json:",omitempty"` // type of the file system on which a service has its data
+	Probe      *Client `json:",omitempty"` // result of the client that times small messages beside a flood
+}
+
+// Client is the result of one client.
+type Client struct {
+	Sent      uint64        // number of messages that the client sent, including any end marker; for a service, of commands without the final one
+	Delivered uint64        // number of messages delivered to the client in the whole run, without end markers; for a service, of answers
+	Changes   uint64        // number of configuration changes that the client saw; a service counts them only if a host is killed
+	Gap       int64         // longest pause between two deliveries in ns; measured only with a disturbance, such as a crash, or an outside client
+	Joined    int64         // ns that the host needed to join the running service and get its state; else 0
+	Backup    time.Duration `json:",omitempty"` // time that the outside client's backup of the service took; 0 without one
+	Order     Digest
+	Own, All  Bars    // histograms of latency in ns: of the messages that the client's host sent, and of all
+	Late      Delay   // µs from a message's scheduled time to its sending; zero at full speed, in C, for services and with raw sockets
+	Peaks     []int64 `json:",omitempty"` // highest latency (ns) of the host's own messages in each hundredth of the measured time; nil in C and raw
+}
+
+// State has the properties and counters of a processor or a socket.
+type State struct {
+	GSO, GRO string // state of the UDP offloads for sending and receiving: "on", or why not
+	Fallback string `json:",omitempty"` // why an ordinary UDP socket is used in place of the requested kind; else ""
+	Wait     string
+	Datagram int // size of a full datagram in bytes
+	Buffer   int // size of the socket's receive buffer in bytes
+
+	Retransmits       uint64
+	ReceiveCalls      uint64
+	ReceivedTrains    uint64
+	ReceivedDatagrams uint64
+	Overruns          uint64
+	Dropped           uint64 // number of arriving datagrams that were dropped on purpose, to simulate loss
+	Refused           uint64 // number of datagrams that were refused as foreign, damaged or forged
+
+	Delays *Delays `json:",omitempty"` // delays of messages at each stage of their way; only from a worker with the processor of the engine stampede
+}
+
+// System is what a worker measures.
+type System struct {
+	Clients   []Runner
+	probe     *probe // small messages beside a flood; nil = none
+	State     func() *State
+	stages    func() stages // returns the processor's histograms of delays by stage; nil unless the worker has the processor of the engine stampede
+	sequencer func() int    // nil unless the worker has a processor
+	spins     bool          // whether the host busy-waits, and so needs a CPU of its own
+	pinned    []int         // numbers of the CPUs to which the worker process is pinned; nil if it is not
+	Close     func() error
+	disturb   func(ctx context.Context) error // causes the run's planned event, such as a key change, in the measured time; nil = none
+}
+
+// Runner is a client that sends, takes deliveries, checks and times them.
+type Runner interface {
+	// Run sends by the schedule and receives until ctx ends.
+	Run(ctx context.Context, t *Schedule) error
+	// Delivered returns the number of messages so far.
+	Delivered() uint64
+	// Complete reports whether everything that was sent has been delivered.
+	Complete() bool
+	// Report may be called after Run has returned.
+	Report() Client
+}
+
+// OpenPinned is Open in a process that has only this worker, and so may be pinned.
+func OpenPinned(ctx context.Context, a *Assignment) (x *System, err error) {
+	var cpus []int
+	if a.Plan.Spins && !a.IsStranger() && a.Socket == "" { // a daemon with one CPU does not spin
+		if cpus, err = pin(a); err != nil {
+			return nil, err
+		}
+	}
+	if x, err = Open(ctx, a); err == nil {
+		x.spins, x.pinned = a.Plan.Spins, cpus
+	}
+	return x, err
+}
+
+// Work is bench.Work for the system that open returns.
+func Work(ctx context.Context, in io.Reader, out io.Writer, open func(context.Context, *Assignment) (*System, error)) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	w := &worker{orders: make(chan Order), out: json.NewEncoder(out)}
+	go func() {
+		defer cancel()
+		for lines := json.NewDecoder(in); ; {
+			var o Order
+			if lines.Decode(&o) != nil {
+				return
+			}
+			select {
+			case w.orders <- o:
+			case <-ctx.Done():
+				return
+			}
+		}
+	}()
+	err := w.work(ctx, open)
+	if ctx.Err() != nil {
+		return nil // the parent has closed the input
+	}
+	w.out.Encode(Report{Failed: &Failure{err.Error(), errors.Is(err, syscall.EADDRINUSE)}})
+	return err
+}
+
+type worker struct {
+	orders    chan Order
+	out       *json.Encoder
+	system    *System
+	idle      bool // whether all hosts together send at most one message a second, to show the cost of an idle cluster
+	hosts     int
+	isTarget  bool // whether the host is to be killed or paused
+	warm, end Mark
+	stages    [2]stages // the processor's histograms of delays, read at the start and at the end of the measured time
+}
+
+var errOutOfTurn = errors.New("bench: unexpected line on standard input")
+
+func (w *worker) next(ctx context.Context) (Order, error) {
+	select {
+	case o := <-w.orders:
+		return o, nil
+	case <-ctx.Done():
+		return Order{}, ctx.Err()
+	}
+}
+
+func (w *worker) work(ctx context.Context, open func(context.Context, *Assignment) (*System, error)) error {
+	o, err := w.next(ctx)
+	if err != nil {
+		return err
+	}
+	if o.Assignment == nil {
+		return errOutOfTurn
+	}
+	if w.system, err = open(ctx, o.Assignment); err != nil {
+		return err
+	}
+	defer w.system.Close()
+	storedOn := fileSystem(o.Assignment.Directory)
+	w.idle, w.hosts = o.Assignment.Plan.Idle, o.Assignment.Plan.Hosts
+	w.isTarget = o.Assignment.Host == max(o.Assignment.Plan.Killed, o.Assignment.Plan.Paused)
+	if err := w.out.Encode(Report{Ready: true}); err != nil {
+		return err
+	}
+	if o, err = w.next(ctx); err != nil {
+		return err
+	}
+	if o.Schedule == nil {
+		return errOutOfTurn
+	}
+	clockOffset.Store(o.Schedule.Offset)
+	running, stop := context.WithCancel(ctx)
+	defer stop()
+	ended, disturbed := make(chan error, len(w.system.Clients)+1), make(chan error, 1)
+	if w.system.disturb == nil {
+		disturbed <- nil
+	} else {
+		time.AfterFunc(time.Duration(FaultTime(o.Schedule)-Now()), func() { disturbed <- w.system.disturb(running) })
+	}
+	var all sync.WaitGroup
+	for i, c := range w.system.Clients {
+		all.Go(func() { ended <- c.Run(running, o.Schedule.Of(i, len(w.system.Clients))) })
+	}
+	if p := w.system.probe; p != nil {
+		all.Go(func() { ended <- p.Run(running, o.Schedule) })
+	}
+	var paused Pauses
+	if !w.idle { // the wake-ups would be most of the CPU time
+		all.Go(func() { paused = watchPauses(running, o.Schedule, pausePeriod*time.Duration(max(1, w.hosts/8))) })
+	}
+	if err := w.measure(ctx, o.Schedule, ended); err != nil {
+		return err
+	}
+	if err := <-disturbed; err != nil {
+		return err
+	}
+	stop()
+	all.Wait()
+	result := Outcome{Warm: w.warm, End: w.end, State: w.system.State(), Pinned: w.system.pinned}
+	result.Pauses, result.FileSystem = paused, storedOn
+	if p := w.system.probe; p != nil {
+		result.Probe = new(p.Report())
+	}
+	if w.system.stages != nil && w.end.At != 0 {
+		result.State.Delays = w.stages[1].since(w.stages[0])
+	}
+	for _, c := range w.system.Clients {
+		result.Clients = append(result.Clients, c.Report())
+	}
+	if err := w.out.Encode(Report{Outcome: &result}); err != nil {
+		return err
+	}
+	<-ctx.Done() // others may still need this worker's processor
+	return ctx.Err()
+}
+
+// The intervals between two reports of progress: the usual one, and that of a spinning host after sending has ended.
+const (
+	progressEvery   = 100 * time.Millisecond
+	completionEvery = 20 * time.Millisecond
+)
+
+// markTime is an upper bound on the time that a worker needs to read its counters for a mark.
+const markTime = 10 * time.Millisecond
+
+// measure takes the marks and reports progress until the parent collects.
+func (w *worker) measure(ctx context.Context, t *Schedule, ended <-chan error) error {
+	warm := t.Warm
+	if w.system.spins { // a mark interrupts the spinning for some ms, which must not be timed
+		warm = max(t.Start, warm-int64(markTime))
+	}
+	due := time.NewTimer(time.Duration(warm - Now())) // the next mark
+	defer due.Stop()
+	ticks := time.NewTicker(progressEvery * time.Duration(max(1, w.hosts/8))) // many reports would load the machine
+	defer ticks.Stop()
+	if w.system.spins { // each report interrupts the spinning, here and wherever the parent runs
+		ticks.Reset(time.Second)
+	}
+	for {
+		select {
+		case <-due.C:
+			if w.warm.At == 0 {
+				w.warm = w.mark()
+				w.warm.CPUWait = cpuWait()
+				w.warm.Datagrams = w.datagrams()
+				w.noteStages(0)
+				due.Reset(time.Duration(t.End - Now()))
+				continue
+			}
+			w.end = w.mark()
+			w.end.CPUWait = cpuWait()
+			w.end.Datagrams = w.datagrams()
+			w.noteStages(1)
+			if w.system.spins {
+				ticks.Reset(completionEvery)
+			}
+		case <-ticks.C:
+			m := w.mark()
+			if w.isTarget && w.system.sequencer != nil {
+				m.Sequencer = w.system.sequencer()
+			}
+			if err := w.out.Encode(Report{Progress: &m}); err != nil {
+				return err
+			}
+		case err := <-ended:
+			return err
+		case o := <-w.orders:
+			if !o.Collect {
+				return errOutOfTurn
+			}
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// datagrams returns the value of mark.Datagrams. Reading it would disturb a run that is not idle.
+func (w *worker) datagrams() uint64 {
+	if w.idle {
+		if s := w.system.State(); s != nil {
+			return s.ReceivedDatagrams
+		}
+	}
+	return 0
+}
+
+func (w *worker) noteStages(i int) {
+	if w.system.stages != nil {
+		w.stages[i] = w.system.stages()
+	}
+}
+
+func (w *worker) mark() Mark {
+	m := Mark{At: Now(), CPU: cpuTime(), Complete: w.end.At != 0 && (w.system.probe == nil || w.system.probe.Complete())}
+	for _, c := range w.system.Clients {
+		m.Delivered += c.Delivered()
+		m.Complete = m.Complete && c.Complete()
+	}
+	return m
+}

@@ -1,0 +1,78 @@
+package bench
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"stampede/evs"
+)
+
+func shortEcho(via string) Scenario {
+	s := short()
+	s.Echo, s.Rate, s.Via = true, 1000, via
+	return s.withSenders().named()
+}
+
+func TestEchoAnswersEveryRequest(t *testing.T) {
+	for _, via := range []string{"receive", "serve", "poll"} {
+		t.Run(via, func(t *testing.T) {
+			s := shortEcho(via)
+			r := newTestBench(newHub(2).start).run(t.Context(), &site{}, &s)
+			if err := r.Wrong(); err != nil {
+				t.Fatal(err)
+			}
+			const requests, measured = 60, 50
+			if r.PerHost[0].Sent != requests+1 || r.PerHost[1].Sent != requests+1 || r.PerHost[0].Delivered != 2*requests || r.LatencyUS.Count != measured {
+				t.Errorf("%+v, %+v", r.PerHost, r.LatencyUS)
+			}
+		})
+	}
+}
+
+func TestEchoFindsAnAnswerBeforeItsRequest(t *testing.T) {
+	s := shortEcho("poll")
+	h := newHub(2)
+	var kept []evs.Event
+	h.wrong = func(host, _ int, e evs.Event) []evs.Event {
+		switch {
+		case host != 1 || e.Number != 60: // of the last request and its answer
+			return []evs.Event{e}
+		case e.Sender == 1:
+			kept = []evs.Event{e}
+			return nil
+		}
+		return append([]evs.Event{e}, kept...)
+	}
+	if r := newTestBench(h.start).run(t.Context(), &site{}, &s); r.OrderOK || r.Error != "" || r.LatencyUS != nil {
+		t.Errorf("%+v", r)
+	}
+}
+
+// Each run of Stampede in the suite is divided by the bare run of its own round and rate.
+func TestEchoSuiteComparesWithinARound(t *testing.T) {
+	var results []Result
+	for _, s := range planOf(t, func(q *Request) { q.Suites, q.Repeat, q.Base.Lab = []string{"echo"}, 3, true }).Runs {
+		p50 := s.Rate * float64(s.Repetition)
+		if s.Engine == "stampede" {
+			p50 *= 1.5
+		} else if !s.spins() {
+			t.Errorf("%s does not spin", s.about())
+		}
+		results = append(results, resultOf(s, 1, p50))
+	}
+	relate(results)
+	for _, r := range results {
+		if r.Engine == "stampede" && r.Ratios["roundtrip"] != 1.5 {
+			t.Errorf("%s: %v", r.about(), r.Ratios)
+		}
+	}
+	var table strings.Builder
+	writeSummary(&table, results, false)
+	if !slices.ContainsFunc(strings.Split(table.String(), "\n"), func(line string) bool {
+		return fmt.Sprint(strings.Fields(line)) == "[echo 1000/s poll socket=ring seal=on 64 B 3 ms - 1.50 3/3]"
+	}) {
+		t.Errorf("%s", &table)
+	}
+}

@@ -1,8 +1,0 @@
-//go:build !linux
-
-package bench
-
-import "syscall"
-
-func readNow(fd int, b []byte) (int, error)  { return syscall.Read(fd, b) }
-func writeNow(fd int, b []byte) (int, error) { return syscall.Write(fd, b) }
