@@ -93,14 +93,14 @@ func (r reasons) and(flags, why string) reasons {
 
 // What several engines lack.
 var (
-	lackedByOthers = reasons{}.and("keep-warm busy-poll new-key forged", "only Stampede has it").
+	lackedByOthers = reasons{}.and("keep-warm busy-poll zero-copy new-key forged", "only Stampede has it").
 			and("join in-flight stream", needsReplica).
 			and("pause", "only the engines stampede, replica and raft can be paused")
 	lackedByExternal = lackedByOthers.and("cpus", cannotPin).
 				and("guarantee", "agreed is all that its groups have").
 				and("transport", "the engine's name says which").
 				and("ip", "it is run over IPv4").
-				and("mtu receive-buffer", "it chooses its own").
+				and("mtu receive-batch receive-buffer", "it chooses its own").
 				and("loss", "datagrams are dropped behind Stampede's own sockets")
 )
 

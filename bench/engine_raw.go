@@ -22,6 +22,7 @@ func rawEngine() *engine {
 			}
 			if s.Via, s.Guarantee = d.Via, d.Guarantee; s.Echo {
 				s.Transport, s.Socket, s.GSO, s.GRO = d.Transport, d.Socket, d.GSO, d.GRO
+				s.Batch = 0
 				s.Compress, s.Seal, s.Check = d.Compress, d.Seal, d.Check
 			}
 		},

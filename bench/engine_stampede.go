@@ -21,7 +21,7 @@ func replicaEngine(name string, stores bool) *engine {
 	return &engine{
 		name: name, service: true, stores: stores, timedUntil: untilAnswered, subject: worker.Replica,
 		lacks: reasons{"guarantee": "a command takes effect once, at one place in the order"}.
-			and("new-key forged", "only the engine stampede has it"),
+			and("zero-copy new-key forged", "only the engine stampede has it"),
 		normalize: func(s *Scenario) {
 			if s.Via != "poll" {
 				ignoreVia(s)

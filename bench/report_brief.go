@@ -3,6 +3,7 @@ package bench
 import (
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -131,8 +132,9 @@ func (t *runTable) beginBrief(s *Scenario, runs []Scenario, e Environment) {
 	if s.Senders < s.Hosts {
 		senders = fmt.Sprint(s.Senders)
 	}
-	writeWrapped(t.w, "", fmt.Sprintf("Stampede %s: %d %s, %s sending", e.Version, s.Hosts, hosts, senders))
-	writeConditions(t.w, s)
+	writeWrapped(t.w, "", fmt.Sprintf("Stampede %s: %s %s, %s sending",
+		e.Version, listed(runs, "hosts", s.Hosts), hosts, listed(runs, "senders", senders)))
+	writeConditions(t.w, s.withDefaults(runs[0].varied()))
 	var length time.Duration
 	floods := 0
 	for i := range runs {
@@ -142,7 +144,7 @@ func (t *runTable) beginBrief(s *Scenario, runs []Scenario, e Environment) {
 		}
 	}
 	if len(runs) > 1 && !hasLoadSuite(runs) {
-		fmt.Fprintf(t.w, "%d runs, about %.3g s\n", len(runs), length.Seconds())
+		fmt.Fprintf(t.w, "%d runs, about %.0f s\n", len(runs), math.Ceil(length.Seconds()))
 	}
 	if floods > 0 && floods < len(runs) {
 		fmt.Fprintln(t.w, "In a flood all send as fast as they can, so that messages wait in queues.")

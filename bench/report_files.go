@@ -126,7 +126,7 @@ func (o *Outputs) openRecord(ctx context.Context, b *Options, where *site) error
 	b.Table = recorded{io.MultiWriter(o.files[len(o.files)-1].File, b.Table), b.Table}
 	return errors.Join(
 		o.add("record", filepath.Join(dir, "benchstat.txt"), WriteBenchstat),
-		o.add("record", filepath.Join(dir, "details.tar.gz"), writeDetails),
+		o.add("record", filepath.Join(dir, archiveName), writeDetails),
 		o.add("record", filepath.Join(dir, "environment.txt"), func(w io.Writer, results []Result) error {
 			_, err := fmt.Fprintf(w, "%s\nruns      %d of %d\n", &environment, len(results), max(len(results), len(b.Runs)))
 			return err

@@ -93,7 +93,7 @@ func WriteCSV(w io.Writer, results []Result) error {
 		"delivered_per_s", "mb_per_s", "p50_us", "p99_us", "max_us", "gap_ms", "cpu_ns_per_delivery", "error",
 		"configuration_changes", "tries", "repeated", "lacked_cpu", "socket_fallback",
 		"timed", "rate_not_reached", "others_p50_us", "others_p99_us", "clock_uncertainty_us",
-		"duration_s", "link_share_percent", "link_dropped_percent", "probe_p50_us")
+		"duration_s", "link_share_percent", "link_dropped_percent", "probe_p50_us", "variant", "not_in_effect")
 	for i := range results {
 		r := &results[i]
 		l, link, reason := cmp.Or(r.LatencyUS, &Latency{}), cmp.Or(r.Link, &LinkUse{}), ""
@@ -106,7 +106,8 @@ func WriteCSV(w io.Writer, results []Result) error {
 		}
 		t.Row(append(line, reason, r.Changes, max(1, r.Tries), strings.Join(r.Repeated, " | "), r.LackedCPU, r.SocketFallback,
 			l.Count, r.RateNotReached, r.LatencyOthersUS.p50(), r.LatencyOthersUS.p99(), r.ClockUncertaintyUS,
-			r.DurationS, link.SharePercent, link.DroppedPercent, r.ProbeUS.p50())...)
+			r.DurationS, link.SharePercent, link.DroppedPercent, r.ProbeUS.p50(),
+			r.Variant, strings.Join(r.effectNotes(r.NotInEffect), " | "))...)
 	}
 	return t.WriteCSV(w)
 }
@@ -182,7 +183,7 @@ func writeDetails(w io.Writer, results []Result) error {
 	}
 	var all bytes.Buffer
 	err := WriteJSON(&all, results)
-	return errors.Join(err, add("result.json", all.Bytes()),
+	return errors.Join(err, add(resultsName, all.Bytes()),
 		eachHdr(results, func(name string, text []byte) error { return add("hdr/"+name, text) }),
 		archive.Close(), compressed.Close())
 }

@@ -28,7 +28,7 @@ func WriteReport(w io.Writer, results []Result) error {
 	p.Warnings = caveats(results)
 	p.Facts = []webpage.Fact{{Name: "command", Value: printable.Command()}}
 	if len(results) > 0 {
-		p.Facts = append(p.Facts, hostFacts(&results[0])...)
+		p.Facts = append(p.Facts, hostFacts(results)...)
 		for _, text := range results[0].missing {
 			p.Facts = append(p.Facts, webpage.Fact{Name: "not measured", Value: text})
 		}
@@ -39,10 +39,11 @@ func WriteReport(w io.Writer, results []Result) error {
 	if names := fileSystems(results); names != "" {
 		p.Facts = append(p.Facts, webpage.Fact{Name: "file system", Value: names})
 	}
+	p.Sections = append(p.Sections, variantSections(results)...)
 	if all := sweeps(results); all != nil {
-		t := webpage.Table{Head: []string{"engine", "of all senders together (lowest … highest repetition)"}}
+		t := webpage.Table{Head: []string{"engine", "of all senders together (lowest … highest repetition)", "at any latency"}}
 		for _, s := range all {
-			t.Rows = append(t.Rows, pageCells([]string{s[0].seriesLabel(), s.describeKnee()}))
+			t.Rows = append(t.Rows, pageCells([]string{s[0].seriesLabel(), s.describeKnee(), s.describePeak()}))
 		}
 		p.Sections = append(p.Sections, webpage.Section{Title: all[0].title(), Tables: []webpage.Table{t}})
 	}
@@ -61,7 +62,12 @@ func pageCells[T any](values []T) (cells []webpage.Cell) {
 
 func (c *comparison) addTo(p *webpage.Page) {
 	if err := c.err(); err != nil {
-		p.Bad, p.Summary = true, err.Error()+"\n"+p.Summary
+		if !p.Bad && p.Summary != "" { // good news must not turn red
+			p.Facts = append(p.Facts, webpage.Fact{Name: "order", Value: p.Summary})
+			p.Summary = ""
+		}
+		p.Bad = true
+		p.Summary = strings.TrimSpace(err.Error() + "\n" + p.Summary)
 	}
 	t := webpage.Table{Head: comparisonHead}
 	for _, r := range c.rows {
@@ -73,15 +79,19 @@ func (c *comparison) addTo(p *webpage.Page) {
 
 func (e *Environment) String() string { return fleet.System(*e).String() }
 
-// hostFacts describes the machines of a run.
-func hostFacts(r *Result) (facts []webpage.Fact) {
+// hostFacts describes the machines of the run that had the most.
+func hostFacts(results []Result) (facts []webpage.Fact) {
+	add := func(name string, e *Environment, card *Card) {
+		facts = append(facts, webpage.Fact{Name: name, Value: fmt.Sprintf("%s; rmem_max %d; Stampede %s", hardware(e, card), e.RmemMax, e.Version)})
+	}
+	r := slices.MaxFunc(pointers(results), func(a, b *Result) int { return len(a.PerHost) - len(b.PerHost) })
 	for _, h := range r.PerHost {
 		if h.Machine != nil {
-			facts = append(facts, webpage.Fact{Name: h.Name, Value: h.Machine.String()})
+			add(h.Name, h.Machine, h.Card)
 		}
 	}
 	if facts == nil {
-		facts = []webpage.Fact{{Name: "this machine", Value: r.Environment.String() + "; " + procValue("/proc/cpuinfo", "model name")}}
+		add("this machine", &r.Environment, nil)
 	}
 	return facts
 }

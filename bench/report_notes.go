@@ -16,6 +16,11 @@ func (r *Result) notes() (notes []string) {
 		unit, offered := r.unit()
 		reached := offered * ratio(r.DeliveredPerS, r.OfferedPerS)
 		notes = append(notes, fmt.Sprintf("rate not reached: %s of %s %s/s", grouped(reached), grouped(offered), unit))
+	} else if r.stalled() {
+		notes = append(notes, fmt.Sprintf("only %.0f %% of the rate came in the measured time; the rest came late, without a steady overload", 100*r.DeliveredPerS/r.OfferedPerS))
+	}
+	if r.diskExplainsTail() && !r.withinBound() {
+		notes = append(notes, r.diskNote())
 	}
 	if h := r.mostPaused(); r.pausesExplainTail() {
 		notes = append(notes, fmt.Sprintf("pauses explain the p99: %s stood still for up to %s, %s in all",
@@ -36,11 +41,15 @@ func (r *Result) notes() (notes []string) {
 	if r.BackupS > 0 {
 		notes = append(notes, fmt.Sprintf("the backup took %.1f s", r.BackupS))
 	}
-	notes = append(notes, r.fallbackNote()...)
+	notes = append(notes, r.fallbackNotes()...)
 	if r.LackedCPU != "" {
 		notes = append(notes, r.LackedCPU)
 	}
 	return notes
+}
+
+func (r *Result) diskNote() string {
+	return "limited by the disk: a write with its sync has a p99 of " + span(r.diskP99())
 }
 
 func (h HostResult) storesInMemory() bool { return h.FileSystem == "tmpfs" || h.FileSystem == "ramfs" }
@@ -98,11 +107,14 @@ func (r *Result) idleNote() []string {
 	return []string{fmt.Sprintf("each host takes %.2f %% of a core, and receives %s datagrams/s", r.IdleCPUPercent, grouped(r.IdleDatagramsPerS))}
 }
 
-func (r *Result) fallbackNote() []string {
-	if r.SocketFallback == "" {
-		return nil
+// fallbackNotes names the settings that were not in effect.
+func (r *Result) fallbackNotes() (notes []string) {
+	others := maps.Clone(r.NotInEffect)
+	if r.SocketFallback != "" {
+		notes = append(notes, fmt.Sprintf("measured with socket udp, not the one that was asked for: %s", r.SocketFallback))
+		delete(others, "socket")
 	}
-	return []string{fmt.Sprintf("measured with socket udp, not %s: %s", r.asked.Socket, r.SocketFallback)}
+	return append(notes, r.effectNotes(others)...)
 }
 
 // remarks returns the notes, after the reason why the run has no figures if there is one.
@@ -135,8 +147,8 @@ func (w *row) notesOfAll() (notes []string) {
 		notes = append(notes, "configuration changes after "+w.fault()+": "+strings.Join(counts, ", "))
 	}
 	notes = append(notes, w.idleNote()...)
-	if n := slices.IndexFunc(w.repetitions, func(r *Result) bool { return r.SocketFallback != "" }); n >= 0 {
-		notes = append(notes, w.repetitions[n].fallbackNote()...)
+	if n := slices.IndexFunc(w.repetitions, func(r *Result) bool { return r.fallbackNotes() != nil }); n >= 0 {
+		notes = append(notes, w.repetitions[n].fallbackNotes()...)
 	}
 	if repeated > 0 {
 		notes = append(notes, fmt.Sprintf("tries that were repeated, and are not counted: %d", repeated))

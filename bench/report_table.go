@@ -191,9 +191,15 @@ func (t *runTable) begin(s *Scenario, runs []Scenario, e Environment) {
 	if s.Machines > 0 {
 		place = fmt.Sprintf("a network of %d machines", s.Machines)
 	}
-	fmt.Fprintf(t.w, "Stampede %s: %d hosts, %d sending, IPv%d %s over %s, %s sockets; kernel %s, %d cores\n",
-		e.Version, s.Hosts, s.Senders, s.IP, r.Transport, place, s.Socket, e.Kernel, e.Cores)
-	writeConditions(t.w, s)
+	hosts := listed(runs, "hosts", s.Hosts)
+	senders := hosts
+	if s.Senders < s.Hosts {
+		senders = strconv.Itoa(s.Senders)
+	}
+	fmt.Fprintf(t.w, "Stampede %s: %s hosts, %s sending, IPv%s %s over %s, %s sockets; kernel %s, %d cores\n",
+		e.Version, hosts, listed(runs, "senders", senders), listed(runs, "ip", s.IP),
+		listed(runs, "transport", r.Transport), place, listed(runs, "socket", s.Socket), e.Kernel, e.Cores)
+	writeConditions(t.w, s.withDefaults(runs[0].varied()))
 	writeWrapped(t.w, "", whatIsTimed(runs))
 	if len(runs) > 1 && !hasLoadSuite(runs) {
 		fmt.Fprintf(t.w, "%d runs of %v and more\n", len(runs), s.Warmup+s.Duration)
@@ -202,7 +208,7 @@ func (t *runTable) begin(s *Scenario, runs []Scenario, e Environment) {
 	io.WriteString(t.w, formatRow(t.columns, nil))
 }
 
-func writeConditions(w io.Writer, s *Scenario) {
+func writeConditions(w io.Writer, s Scenario) {
 	if s.sealed() {
 		fmt.Fprintln(w, "datagrams are encrypted and authenticated")
 	}
@@ -256,6 +262,9 @@ func whatIsTimed(runs []Scenario) string {
 		if text += " A second line has its delivery at the other hosts."; runs[0].Machines > 0 {
 			text += " ± is the uncertainty of their clocks."
 		}
+	}
+	if slices.ContainsFunc(runs, func(s Scenario) bool { return s.Rate > 0 && s.Senders > 1 }) {
+		text += " The rate in the name of a run is per sender; messages/s counts all senders."
 	}
 	return text
 }

@@ -24,6 +24,8 @@ type Result struct {
 	BusyPoll  string  `json:"busy_poll,omitempty"`
 
 	SocketFallback string `json:"socket_fallback,omitempty"` // why a host used an ordinary UDP socket in place of the requested kind
+	// NotInEffect has the reason for each setting that was asked for and not used, by the name of its flag.
+	NotInEffect map[string]string `json:"not_in_effect,omitempty"`
 
 	// DeliveredPerS and MBPerS are the throughput of the slowest host in the measured time. For a replicated
 	// service they count the answers at all hosts together.
@@ -147,7 +149,10 @@ type HostResult struct {
 	PausedMS       float64 `json:"paused_ms,omitempty"`        // sum of the pauses of the worker that paused most
 	FileSystem     string  `json:"file_system,omitempty"`      // type of the file system with a service's data
 
+	DiskWriteUS *Delay `json:"disk_write_us,omitempty"` // how long a replica took to write and sync its log
+
 	Machine *Environment `json:"machine,omitempty"`
+	Card    *Card        `json:"card,omitempty"`
 }
 
 // none is the value of a setting that an engine does not have.
@@ -182,6 +187,7 @@ func newResult(s *Scenario, e Environment) Result {
 	if e := s.engine(); e.describe != nil {
 		e.describe(&r.Scenario)
 	}
+	r.findIgnored()
 	return r
 }
 
@@ -355,6 +361,9 @@ func (r *Result) addHost(host int, workers []*worker.Outcome, sum *totals) HostR
 		sum.datagrams += w.End.Datagrams - w.Warm.Datagrams
 		h.CPUS += float64(w.End.CPU-w.Warm.CPU) / 1e9
 		r.addState(w.State)
+		if w.State != nil {
+			h.DiskWriteUS = (*Delay)(w.State.Writes)
+		}
 		waited := ratio(float64(w.End.CPUWait-w.Warm.CPUWait), float64(w.End.At-w.Warm.At))
 		h.CPUWaitPercent, h.FileSystem = max(h.CPUWaitPercent, min(100, 100*waited)), w.FileSystem
 		h.LongestPauseMS = max(h.LongestPauseMS, float64(w.Pauses.Longest)/1e6)
@@ -408,6 +417,7 @@ func (r *Result) addState(s *worker.State) {
 	if s == nil {
 		return
 	}
+	r.findUnavailable(s)
 	isFirst := r.DatagramBytes == 0
 	if isFirst || s.GSO != "on" {
 		r.GSO = s.GSO

@@ -59,7 +59,38 @@ func (r *Result) judgeRate(queued int64) {
 	if pause := r.mostPaused().LongestPauseMS / 1e3; pause > waited { // in a short run, it can delay the median too
 		excused = max(excused, pause)
 	}
-	r.RateNotReached = unsent > slack || backlog > slack+excused && waited > backlog/3
+	r.RateNotReached = unsent > slack || backlog > max(slack, minBacklog)+excused && waited > backlog/3
+}
+
+// minBacklog is the backlog in seconds that a few time slices of other programs can leave at the end of a run.
+const minBacklog = 0.025
+
+// stalled reports whether a run without a fault fell visibly short of its rate, although judgeRate found no overload.
+func (r *Result) stalled() bool {
+	return !r.RateNotReached && !r.asked.disturbed() && r.DeliveredPerS > 0 && r.Rate > 0 &&
+		r.DeliveredPerS < r.OfferedPerS*(0.97-1/r.Rate/r.DurationS)
+}
+
+// diskP99 returns the p99 in µs of the writes at the slowest replica of the fastest majority, or 0.
+func (r *Result) diskP99() float64 {
+	var all []float64
+	for _, h := range r.PerHost {
+		if h.DiskWriteUS != nil {
+			all = append(all, h.DiskWriteUS.P99)
+		}
+	}
+	if all == nil {
+		return 0
+	}
+	slices.Sort(all)
+	return all[len(all)/2]
+}
+
+// diskExplainsTail reports whether the disk alone accounts for the p99, or exceeds the bound for it. A command waits
+// for two writes: the one that is under way, and its own.
+func (r *Result) diskExplainsTail() bool {
+	p99 := r.LatencyUS.p99()
+	return p99 > 0 && (2*r.diskP99() >= p99 || r.P99BoundUS > 0 && r.diskP99() >= r.P99BoundUS)
 }
 
 // mostPaused returns the host with the longest pause.

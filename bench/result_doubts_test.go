@@ -65,6 +65,7 @@ func TestOnlyASteadyBacklogMissesTheRate(t *testing.T) {
 				o.End.Delivered, k.Own, k.All = c.delivered, c.own, c.own
 			})
 			wantShown(t, r, "rate not reached", c.missed)
+			wantShown(t, r, "only 90 % of the rate", c.delivered == 5400)
 			if _, hasRatio := r.figure(true); hasRatio == c.missed || r.Wrong() != nil || reasonToRepeat(&r, nil) != "" {
 				t.Errorf("%+v", r)
 			}

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -12,9 +13,10 @@ import (
 
 	"golang.org/x/perf/benchmath"
 
-	"stampede/bench/internal/worker"
-	"stampede/internal/text/input"
+	"stampede/internal/text/outfile"
+	"stampede/internal/text/printable"
 	"stampede/internal/text/table"
+	"stampede/internal/text/webpage"
 )
 
 // Gate finds regressions against earlier results.
@@ -26,107 +28,55 @@ type Gate struct {
 	earlier []Result
 }
 
-// Read reads the earlier results from a file that WriteJSON of any release has written.
-func (g *Gate) Read(ctx context.Context, path string) error {
-	text, err := input.TextFile(ctx, path, "file with results", maxResultBytes)
+// Read reads the earlier results, of any release: a file that WriteJSON has written, or the directory or the archive of
+// Outputs.Record.
+func (g *Gate) Read(ctx context.Context, path string) (err error) {
+	g.earlier, err = readResults(ctx, path)
+	return err
+}
+
+// Compare compares the results at a path with the earlier ones, without measuring. It writes a table to w, and a page to
+// the file report unless that is "". It returns an error for a regression, or if nothing could be compared. Unlike
+// for Run, it is enough that runs with different settings could.
+func (g *Gate) Compare(ctx context.Context, path string, w io.Writer, report string) error {
+	results, err := readResults(ctx, path)
 	if err != nil {
 		return err
 	}
-	if g.earlier, err = parseResults(text); err != nil {
-		return fmt.Errorf("%s: %w", path, err)
-	}
-	return nil
-}
-
-// measure is one figure of a run, with its value in each repetition that has it.
-type measure struct {
-	key         string // equal for equal settings and figures, whatever the suite and the release
-	run, figure string
-	isRate      bool // whether it is a throughput, and not a time in µs
-	gated       bool // whether a slowdown of this figure counts as a regression
-	values      []float64
-}
-
-// missedRate is the value of a repetition whose rate was not reached. It ranks as slower than any measured time.
-const missedRate = 10 * float64(worker.MaxLatency) / 1e3
-
-// missed reports whether the rate was not reached in at least half of the repetitions.
-func (m measure) missed() bool { return !m.isRate && median(m.values) >= missedRate/2 }
-
-// slowerBy returns m as it would be on a machine that is slower by a factor.
-func (m measure) slowerBy(factor float64) measure {
-	if m.isRate {
-		factor = 1 / factor
-	}
-	m.values = slices.Clone(m.values)
-	for i := range m.values {
-		m.values[i] *= factor
-	}
-	return m
-}
-
-// measures returns the figures that are compared.
-func measures(results []Result) (all []measure) {
-	key := func(r *Result) string {
-		return fmt.Sprintf("%s/socket-fallback=%t/timed-from-sending=%t/suite-load=%t/",
-			r.reported().canonical().path(), r.SocketFallback != "", r.timedFromSending, r.Suite == loadSuite)
-	}
-	for _, runs := range groupBy(pointers(results), key) {
-		r := runs[0]
-		add := func(figure string, isRate, gated bool, of func(*Result) float64) {
-			m := measure{key: key(r) + figure, run: r.about() + ", " + bytesOf(&r.Scenario), figure: figure,
-				isRate: isRate, gated: gated && !r.Peer()}
-			for _, r := range runs {
-				if r.RateNotReached {
-					m.values = append(m.values, missedRate)
-				} else if v := of(r); r.hasGap() && (v > 0 || isRate) {
-					m.values = append(m.values, v)
-				}
-			}
-			all = append(all, m)
-		}
-		switch {
-		case r.Suite == loadSuite: // only its knees, because each bench finds other rates
-		case r.disturbed():
-			add("gap", false, true, func(r *Result) float64 { return r.GapMS * 1e3 })
-		case r.Rate == 0:
-			add("messages/s", true, true, func(r *Result) float64 { return r.DeliveredPerS })
-		default:
-			add("p50", false, true, func(r *Result) float64 { return r.LatencyUS.p50() })
-			if r.timesOthers() {
-				exact := r.ClockUncertaintyUS < r.LatencyOthersUS.p50()/10
-				add("p50 others", false, exact, func(r *Result) float64 { return r.LatencyOthersUS.p50() })
-			}
-			add("p99", false, false, func(r *Result) float64 { return r.LatencyUS.p99() })
+	c := g.compare(results)
+	c.anySettings = true
+	c.write(w)
+	if report != "" {
+		p := webpage.Page{Title: "Stampede benchmark", Facts: []webpage.Fact{{Name: "command", Value: printable.Command()}}}
+		c.addTo(&p)
+		var page bytes.Buffer
+		if err = p.Write(&page); err == nil {
+			err = outfile.WriteFile(report, page.Bytes())
 		}
 	}
-	for _, s := range sweeps(results) {
-		if r := s[0]; r.Suite == loadSuite {
-			unit, _ := r.unit()
-			settings := r.reported().canonical()
-			settings.Rate = 0
-			m := measure{key: settings.path() + "/p99=" + span(r.P99BoundUS),
-				run: unit + ", " + r.seriesLabel(), figure: "knee", isRate: true, gated: !r.Peer()}
-			for _, knee := range s.knees() {
-				m.values = append(m.values, knee.load())
-			}
-			all = append(all, m)
-		}
-	}
-	return all
+	return errors.Join(c.err(), err)
 }
 
-// whyUnmatched names the settings in which m differs from an earlier measure of the same name.
-func (m measure) whyUnmatched(earlier []measure) string {
-	i := slices.IndexFunc(earlier, func(old measure) bool { return old.run == m.run && old.figure == m.figure })
-	if i < 0 {
-		return "not in the earlier file"
+// settingsBeyond returns the settings that m has and other has not.
+func (m measure) settingsBeyond(other measure) []string {
+	theirs := strings.Split(other.key, "/")
+	return filter(strings.Split(m.key, "/"), func(word string) bool { return !slices.Contains(theirs, word) })
+}
+
+// closest returns the measure of the same workload whose settings differ least from those of m.
+func (m measure) closest(earlier []measure) (old measure, ok bool) {
+	a := m.runs[0]
+	alike := filter(earlier, func(old measure) bool {
+		b := old.runs[0]
+		return old.figure == m.figure && a.Size == b.Size && a.Echo == b.Echo && a.Load == b.Load &&
+			(a.Rate == b.Rate || a.Load > 0 || a.Suite == loadSuite) &&
+			a.engine().service == b.engine().service && a.timedFromSending == b.timedFromSending
+	})
+	if len(alike) == 0 {
+		return old, false
 	}
-	only := func(a, b string) string {
-		own := slices.DeleteFunc(strings.Split(a, "/"), func(word string) bool { return strings.Contains(b+"/", word+"/") })
-		return cmp.Or(strings.Join(own, " "), "the default")
-	}
-	return fmt.Sprintf("it has %s, and the earlier run %s", only(m.key, earlier[i].key), only(earlier[i].key, m.key))
+	distance := func(old measure) int { return len(m.settingsBeyond(old)) + len(old.settingsBeyond(m)) }
+	return slices.MinFunc(alike, func(a, b measure) int { return distance(a) - distance(b) }), true
 }
 
 // comparison is the result of a Gate.
@@ -134,41 +84,59 @@ type comparison struct {
 	rows        [][]string // one row for each compared figure, with the columns of comparisonHead
 	notes       []string
 	regressions int
+	matched     bool // whether a compared figure had the same settings in both benches
+	anySettings bool // whether it is no error if none had
 	tooFew      bool // whether a figure has too few repetitions for the U test
 }
 
 var comparisonHead = []string{"run", "figure", "before", "now", "change", "confidence", "verdict"}
 
-func (g *Gate) compare(results []Result) *comparison {
-	c, earlier := &comparison{}, measures(g.earlier)
-	skip := func(m measure, why string) {
-		if note := fmt.Sprintf("not compared: %s: %s", m.run, why); !slices.Contains(c.notes, note) {
-			c.notes = append(c.notes, note)
-		}
+func (c *comparison) note(format string, args ...any) {
+	if note := fmt.Sprintf(format, args...); !slices.Contains(c.notes, note) {
+		c.notes = append(c.notes, note)
 	}
-	var pairs [][2]measure
-	gated := 0
-	for _, m := range measures(results) {
-		i := slices.IndexFunc(earlier, func(old measure) bool { return old.key == m.key })
-		if i < 0 {
-			skip(m, m.whyUnmatched(earlier))
+}
+
+// pair returns the present measures that can be compared, each after its earlier one, and notes the others.
+func (c *comparison) pair(earlier, present []measure) (pairs [][2]measure) {
+	skip := func(m measure, why string) { c.note("not compared: %s: %s", m.run, why) }
+	used := map[string]bool{}
+	for _, m := range present {
+		old, ok := m.closest(earlier)
+		if !ok {
+			skip(m, "not in the earlier file")
 			continue
 		}
-		switch old := earlier[i]; {
+		used[old.key] = true
+		fallbacks := append(old.runs[0].fallbackNotes(), m.runs[0].fallbackNotes()...)
+		switch {
 		case m.values == nil || old.values == nil || median(old.values) == 0:
 			skip(m, "one of the benches has no "+m.figure)
 		case old.missed():
 			skip(m, "the earlier bench did not reach the rate")
+		case old.key == m.key:
+			c.matched = true
+			pairs = append(pairs, [2]measure{old, m})
+		case fallbacks != nil:
+			skip(m, fallbacks[0])
 		default:
-			if pairs = append(pairs, [2]measure{old, m}); m.gated {
-				gated++
-			}
+			words := func(a, b measure) string { return cmp.Or(strings.Join(a.settingsBeyond(b), " "), "the default") }
+			c.note("other settings: %s: it has %s, and the earlier run %s", m.run, words(m, old), words(old, m))
+			pairs = append(pairs, [2]measure{old, m})
 		}
-		earlier = slices.Delete(earlier, i, i+1)
 	}
 	for _, m := range earlier {
-		skip(m, "only in the earlier file")
+		if !used[m.key] {
+			skip(m, "only in the earlier file")
+		}
 	}
+	return pairs
+}
+
+func (g *Gate) compare(results []Result) *comparison {
+	c := &comparison{notes: differences(g.earlier, results)}
+	pairs := c.pair(measures(g.earlier), measures(results))
+	gated := len(filter(pairs, func(p [2]measure) bool { return p[1].gated }))
 	// All figures share a risk of 5 % for a false alarm (Bonferroni). The test is two-sided, and only one side alarms.
 	alpha := 2 * 0.05 / float64(max(2, gated))
 	for _, p := range pairs {
@@ -176,6 +144,9 @@ func (g *Gate) compare(results []Result) *comparison {
 	}
 	if slices.ContainsFunc(g.earlier, func(r Result) bool { return r.LackedCPU != "" }) {
 		c.notes = append(c.notes, "Some of the earlier runs lacked CPU time, which may hide a regression.")
+	}
+	if slices.ContainsFunc(results, func(r Result) bool { return r.LackedCPU != "" }) {
+		c.notes = append(c.notes, "Some of the later runs lacked CPU time, which may look like a regression.")
 	}
 	if c.tooFew {
 		c.notes = append(c.notes, "With so few repetitions, a figure can be up to twice as slow without failing. "+
@@ -185,7 +156,7 @@ func (g *Gate) compare(results []Result) *comparison {
 }
 
 func sample(values []float64) *benchmath.Sample {
-	return benchmath.NewSample(values, &benchmath.DefaultThresholds)
+	return benchmath.NewSample(slices.Clone(values), &benchmath.DefaultThresholds)
 }
 
 func median(values []float64) float64 {
@@ -215,9 +186,10 @@ func lowestP(n, m int) float64 {
 // variance, so it then also counts if each repetition is twice as slow as each earlier one.
 func (c *comparison) add(old, m measure, alpha, limit float64) {
 	before, after := median(old.values), median(m.values)
-	slowdown, least, format := after/before, slices.Min(m.values)/slices.Max(old.values), span
+	row := []string{m.run, m.figure, old.describeMedian(), m.describeMedian()}
+	slowdown, least := after/before, slices.Min(m.values)/slices.Max(old.values)
 	if m.isRate {
-		slowdown, least, format = before/after, slices.Min(old.values)/slices.Max(m.values), grouped
+		slowdown, least = before/after, slices.Min(old.values)/slices.Max(m.values)
 	}
 	if slowdown > limit && !m.missed() {
 		old = old.slowerBy(math.Sqrt(limit)) // drift alone makes a difference significant, so the test allows for some
@@ -231,8 +203,11 @@ func (c *comparison) add(old, m measure, alpha, limit float64) {
 	case !m.gated:
 		verdict = "not judged"
 	case slowdown > limit && (test.P <= alpha || tooFew && least >= 2):
-		verdict = "SLOWER"
-		c.regressions++
+		verdict = "slower"
+		if old.key == m.key { // another setting may cost speed
+			verdict = "SLOWER"
+			c.regressions++
+		}
 	case tooFew:
 		verdict = "unsure"
 		c.tooFew = true
@@ -241,17 +216,19 @@ func (c *comparison) add(old, m measure, alpha, limit float64) {
 	case slowdown < 1/limit && test.P <= alpha:
 		verdict = "faster"
 	}
-	present, change := format(after), fmt.Sprintf("%+.1f %%", 100*(after/before-1))
+	change := fmt.Sprintf("%+.1f %%", 100*(after/before-1))
 	if m.missed() {
-		present, change = "rate not reached", "-"
+		change = "-"
 	}
-	c.rows = append(c.rows, []string{m.run, m.figure, format(before), present, change, test.String(), verdict})
+	c.rows = append(c.rows, append(row, change, test.String(), verdict))
 }
 
 func (c *comparison) err() error {
 	switch {
 	case c.rows == nil:
 		return errors.New("nothing was compared: give the flags of the earlier bench")
+	case !c.matched && !c.anySettings:
+		return errors.New("a regression cannot show, because all runs have other settings than before: give the flags of the earlier bench, or use --compare")
 	case c.regressions > 0:
 		return fmt.Errorf("regression: %d of %d figures are worse than before", c.regressions, len(c.rows))
 	}

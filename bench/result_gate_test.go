@@ -6,12 +6,15 @@ import (
 	"io"
 	"math"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
 	"stampede/bench/internal/worker"
 	"stampede/internal/testkit/testenv"
+	"stampede/internal/text/webpage"
 )
 
 // gateOf passes results through their JSON.
@@ -74,6 +77,49 @@ func TestGateSaysWhatItCannotJudge(t *testing.T) {
 	}
 }
 
+func TestSavedResultsWithOtherSettingsAreCompared(t *testing.T) {
+	record := func(change func(*Result)) (dir string) {
+		r := floodOf("stampede", 0, 100)
+		r.Cores = 8
+		r.PerHost = []HostResult{{Card: &Card{MTU: 1500}}}
+		change(&r)
+		var archive bytes.Buffer
+		testenv.Must(t, writeDetails(&archive, []Result{r}))
+		if _, err := parseResults(archive.Bytes()[:archive.Len()-1]); err == nil {
+			t.Error("a truncated archive was read")
+		}
+		return filepath.Dir(testenv.TempFile(t, archiveName, archive.Bytes()))
+	}
+	var g Gate
+	testenv.Must(t, g.Read(t.Context(), record(func(*Result) {})))
+	for want, c := range map[string]struct {
+		change func(*Result)
+		fails  bool
+	}{
+		"cores: 8 before, and 4 now": {func(r *Result) { r.Cores = 4 }, false},
+		"9000":                       {func(r *Result) { r.PerHost[0].Card.MTU = 9000 }, false},
+		"-90.0 %":                    {func(r *Result) { r.Socket, r.DeliveredPerS = "raw", 10 }, false},
+		"SLOWER":                     {func(r *Result) { r.DeliveredPerS = 10 }, true},
+		"rights":                     {func(r *Result) { r.SocketFallback = "no rights" }, true},
+		"not in the earlier file":    {func(r *Result) { r.Size++ }, true},
+	} {
+		var table strings.Builder
+		report := filepath.Join(t.TempDir(), "report.html")
+		err := g.Compare(t.Context(), record(c.change), &table, report)
+		if (err != nil) != c.fails || !strings.Contains(table.String(), want) || !strings.Contains(fileText(report), want) {
+			t.Errorf("want %q: %v%s", want, err, &table)
+		}
+	}
+}
+
+func TestOnlyTheRegressionIsRed(t *testing.T) {
+	p := webpage.Page{Summary: "all runs were right"}
+	new(comparison).addTo(&p)
+	if !p.Bad || strings.Contains(p.Summary, "right") || len(p.Facts) != 1 {
+		t.Errorf("%+v", p)
+	}
+}
+
 func TestGateCountsAMissedRateAsSlowest(t *testing.T) {
 	plan := planOf(t, func(q *Request) { q.Base.Rate, q.Repeat = 1000, 10 })
 	missing := func(n int) []Result { return append(modelled(plan, 900)[:n], modelled(plan, 2000)[n:]...) }
@@ -118,6 +164,9 @@ func TestResultsOfReleasesAreComparedAndRendered(t *testing.T) {
 func FuzzParseResults(f *testing.F) {
 	f.Add([]byte(fileText("testdata/0.1.0.json")))
 	f.Add([]byte(`[{"engine":"x","hosts":1,"suite":"load","p99_bound_us":1,"rate":-1,"kill":"y","order_ok":true}]`))
+	var archive bytes.Buffer
+	testenv.Must(f, writeDetails(&archive, []Result{floodOf("raw", 0, 1)}))
+	f.Add(archive.Bytes())
 	f.Fuzz(func(t *testing.T, text []byte) {
 		if results, err := parseResults(text); err == nil {
 			if c := (&Gate{earlier: results}).compare(results); c.regressions > 0 {
@@ -152,4 +201,10 @@ func TestDocumentedBenchstatIgnoresWhatDiffers(t *testing.T) {
 			t.Errorf("%q lacks %s", command, key)
 		}
 	}
+}
+
+// fileText returns the text of a file, or "" if there is none.
+func fileText(path string) string {
+	text, _ := os.ReadFile(path)
+	return strings.TrimSpace(string(text))
 }

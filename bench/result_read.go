@@ -1,38 +1,106 @@
 package bench
 
 import (
+	"archive/tar"
 	"bytes"
 	"cmp"
+	"compress/gzip"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
+
+	"stampede/internal/text/input"
 )
 
 // Limits of a file with results.
 const (
 	maxResultBytes = 256 << 20
 	maxResults     = 100_000
+	maxHostResults = 100_000 // those of later runs are ignored
 )
+
+// The archive in the directory of a record, and the results in the archive.
+const archiveName, resultsName = "details.tar.gz", "result.json"
+
+// readResults reads what Gate.Read describes.
+func readResults(ctx context.Context, path string) ([]Result, error) {
+	if info, err := os.Stat(path); err == nil && info.IsDir() {
+		found, _ := fs.Glob(os.DirFS(path), archiveName)
+		if found == nil {
+			found, _ = fs.Glob(os.DirFS(path), "*/"+archiveName)
+		}
+		if len(found) != 1 {
+			return nil, fmt.Errorf("%s has %d records: name one directory that has a file %s", path, len(found), archiveName)
+		}
+		path = filepath.Join(path, found[0])
+	}
+	content, err := input.File(ctx, path, "file with results", maxResultBytes)
+	if err != nil {
+		return nil, err
+	}
+	results, err := parseResults(content)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return results, nil
+}
+
+// unpackResults returns the JSON in an archive that writeDetails has written.
+func unpackResults(archive []byte) ([]byte, error) {
+	plain, err := gzip.NewReader(bytes.NewReader(archive))
+	if err != nil {
+		return nil, err
+	}
+	limited := io.LimitReader(plain, maxResultBytes)
+	for files := tar.NewReader(limited); ; {
+		header, err := files.Next()
+		if err != nil {
+			return nil, err
+		}
+		if header.Name == resultsName && header.Size <= maxResultBytes {
+			text, err := io.ReadAll(files)
+			_, damage := io.Copy(io.Discard, limited) // the checksum is at the end
+			return text, cmp.Or(err, damage)
+		}
+	}
+}
 
 var errNoResults = errors.New("it is not the --json of stampede bench")
 
-// parseResults reads what WriteJSON of any release has written, without the figures of single hosts.
+// parseResults reads what WriteJSON or writeDetails of any release has written.
 func parseResults(text []byte) (results []Result, err error) {
-	d := json.NewDecoder(bytes.NewReader(text))
+	if bytes.HasPrefix(text, []byte("\x1f\x8b")) { // gzip
+		if text, err = unpackResults(text); err != nil {
+			return nil, fmt.Errorf("it is damaged, or not the %s of stampede bench --record: %w", archiveName, err)
+		}
+	}
+	hosts := 0
+	d := json.NewDecoder(bytes.NewReader(input.Text(text)))
 	if first, _ := d.Token(); first != json.Delim('[') {
 		return nil, errNoResults
 	}
 	for d.More() {
 		var r struct {
 			Result
-			PerHost  json.RawMessage `json:"per_host"`
-			Repeated json.RawMessage `json:"repeated"`
+			PerHost  [MaxHosts]*HostResult `json:"per_host"` // an array limits the memory
+			Repeated json.RawMessage       `json:"repeated"`
 		}
 		if d.Decode(&r) != nil || r.Engine == "" || r.Hosts < 1 {
 			return nil, errNoResults
+		}
+		for _, h := range r.PerHost {
+			if h != nil && hosts < maxHostResults {
+				r.Result.PerHost = append(r.Result.PerHost, *h)
+				hosts++
+			}
 		}
 		if results = append(results, r.Result); len(results) > maxResults {
 			return nil, fmt.Errorf("it has more than %d runs, which is the limit", maxResults)

@@ -59,7 +59,9 @@ func ofService(s *Scenario, engine string) {
 
 // same reports whether two scenarios mean the same run, whatever their names.
 func same(a, b Scenario) bool {
-	a.Name, b.Name = "", ""
+	a.Name = b.Name
+	a.Variant = b.Variant
+	a.VariantOf = b.VariantOf
 	return a.normal() == b.normal()
 }
 

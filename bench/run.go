@@ -71,6 +71,7 @@ func Run(ctx context.Context, o Options) (results []Result, err error) {
 	b := newBench(o)
 	if b.machines = machines; machines != nil {
 		b.env = Environment(machines[0].System())
+		writeMachines(b.Table, machines)
 	}
 	for _, line := range o.LeftOut {
 		b.note(line)
@@ -179,6 +180,7 @@ func (b *bench) runAll(ctx context.Context, runs []Scenario) (results []Result, 
 		}
 		writeCaveats(b.Table, results)
 		writeKnees(b.Table, results)
+		writeVariants(b.Table, results)
 	}()
 	rows := newRunTable(b.Table, runs, b.Wide)
 	for i, s := range runs {
@@ -295,6 +297,7 @@ func (b *bench) try(ctx context.Context, where *site, s *Scenario, r *Result) er
 			m := where.machines[h.Host-1]
 			env := Environment(m.System())
 			h.Name, h.Machine = m.Name, &env
+			h.Card = new(Card(m.Card()))
 		}
 	}
 	r.Refused += c.strangers

@@ -1,10 +1,10 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"os/exec"
 	"runtime"
 	"strings"
@@ -21,30 +21,41 @@ type Environment struct {
 	RmemMax int    `json:"rmem_max"` // net.core.rmem_max: limit of a socket's receive buffer, in bytes; 0 = not known
 	AES     bool   `json:"aes"`      // whether the CPU has AES instructions, without which encryption is slow
 	Version string `json:"version"`
+	CPU     string `json:"cpu,omitempty"` // model name; "" = not known
+}
+
+// Card is the network interface that a machine uses in a run.
+type Card struct {
+	Interface string `json:"interface"`
+	PCI       string `json:"pci,omitempty"` // vendor and device, as lspci -n shows them
+	Driver    string `json:"driver,omitempty"`
+	Mbps      uint64 `json:"mbit_per_s,omitempty"` // speed of the link; 0 = not known
+	MTU       int    `json:"mtu"`
+}
+
+// hardware describes the machine of a host in a line. card may be nil.
+func hardware(e *Environment, card *Card) string {
+	text := fmt.Sprintf("%s, %d cores, kernel %s", cmp.Or(e.CPU, "unknown CPU"), e.Cores, e.Kernel)
+	if card != nil {
+		text += "; " + fleet.Card(*card).String()
+	}
+	return text
+}
+
+// writeMachines describes the machines, with one entry for all that are alike.
+func writeMachines(w io.Writer, machines []*fleet.Machine) {
+	about := func(m *fleet.Machine) string { return hardware(new(Environment(m.System())), new(Card(m.Card()))) }
+	for _, alike := range groupBy(machines, about) {
+		names := distinct(alike, func(m *fleet.Machine) string { return m.Name })
+		writeWrapped(w, "", strings.Join(names, ", ")+": "+about(alike[0]))
+	}
 }
 
 func newEnvironment(version string) Environment { return Environment(fleet.ThisSystem(version)) }
 
-// fileText returns the text of a file, or "" if there is none.
-func fileText(path string) string {
-	text, _ := os.ReadFile(path)
-	return strings.TrimSpace(string(text))
-}
-
 // Machine describes this machine in a line: processor, cores, kernel, Go.
 func Machine() string {
-	e := newEnvironment("")
-	return fmt.Sprintf("%s, %d cores, kernel %s, %s", procValue("/proc/cpuinfo", "model name"), e.Cores, e.Kernel, runtime.Version())
-}
-
-// procValue returns the value of the first line of a file that begins with a name.
-func procValue(path, name string) string {
-	for line := range strings.Lines(fileText(path)) {
-		if key, value, ok := strings.Cut(line, ":"); ok && strings.TrimSpace(key) == name {
-			return strings.TrimSpace(value)
-		}
-	}
-	return "not known"
+	return hardware(new(newEnvironment("")), nil) + ", " + runtime.Version()
 }
 
 // environment prints what figures depend on, for the network interface $1.

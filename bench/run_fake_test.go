@@ -33,6 +33,8 @@ func newHub(hosts int) *hub {
 
 // fake is an engine of a hub.
 type fake struct {
+	worker.Handle // nil; for the methods that no test calls
+
 	hub    *hub
 	host   int
 	number uint64

@@ -30,6 +30,9 @@ func TestReplicas(t *testing.T) {
 			answers := uint64(0)
 			for _, h := range r.PerHost {
 				answers += h.Delivered
+				if w := h.DiskWriteUS; h.Host == 1 && (w != nil && w.P99 > 0) != (s.Engine == "replica") {
+					t.Errorf("writes to disk: %+v", w)
+				}
 				if h.Delivered != h.Sent || (h.Sent > 0) != (h.Host <= s.Senders) {
 					t.Errorf("host %d of %d with callers has given %d commands, and got %d answers", h.Host, s.Senders, h.Sent, h.Delivered)
 				}

@@ -7,7 +7,6 @@ import (
 	"math"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 )
@@ -32,7 +31,7 @@ const (
 func (q *Request) expandLoad(line string) []Scenario {
 	words := slices.DeleteFunc(strings.Fields(line), func(word string) bool {
 		flag, _, _ := strings.Cut(word, "=")
-		return q.Given(flag)
+		return q.given(flag)
 	})
 	return slices.DeleteFunc(q.expand(strings.Join(words, " ")), func(s Scenario) bool {
 		if line == streamLoadLine {
@@ -73,7 +72,7 @@ func (p *Plan) nextStep(steps []Result) (s Scenario, ok bool) {
 		return s, false
 	}
 	s.Rate = nextRate(steps)
-	s.Name = rateInName.ReplaceAllString(s.Name, "$1 "+strconv.FormatFloat(s.Rate, 'f', -1, 64)+"/s")
+	s.Name = rateInName.ReplaceAllString(s.Name, "$1 "+perSecond(s.Rate))
 	return s, s.Rate > 0
 }
 
@@ -110,6 +109,7 @@ var rateInName = regexp.MustCompile(`(latency|echo) (\S+/s|at \S+ %)`)
 func (r *Result) series() Scenario {
 	s := r.subject()
 	s.Name, s.Rate, s.Load = "", 0, 0
+	s.VariantOf = "" // it names the rate
 	return s
 }
 
@@ -193,6 +193,12 @@ func (s sweep) describeKnee() string {
 			text += "; " + doubt
 		}
 	}
+	// Far above the knee, the load itself makes the writes slow.
+	if i := slices.IndexFunc(s, func(r *Result) bool {
+		return r.load() > middle && (middle == 0 || r.load() <= 2*middle) && !r.withinBound() && r.diskExplainsTail()
+	}); i >= 0 {
+		text += "; " + s[i].diskNote()
+	}
 	add("limited by pauses", func(r *Result) bool {
 		return r.load() > middle && !r.withinBound() && r.pausesExplainTail()
 	})
@@ -205,14 +211,29 @@ func (s sweep) describeKnee() string {
 	return text
 }
 
+// describePeak returns the highest rate that was delivered, whatever its latency, as the median of the repetitions.
+func (s sweep) describePeak() string {
+	var peaks []float64
+	for _, round := range groupBy(s, func(r *Result) int { return r.Repetition }) {
+		_, _, peak := spread(round, func(r *Result) float64 { return r.load() * min(1, ratio(r.DeliveredPerS, r.OfferedPerS)) })
+		peaks = append(peaks, peak)
+	}
+	text := grouped(median(peaks)) + "/s"
+	if missedRates(s) == 0 {
+		return "at least " + text
+	}
+	return text
+}
+
 func (s sweep) title() string { return "Highest rate with a p99 below " + span(s[0].P99BoundUS) }
 
-// writeKnees writes a line for each sweep.
+// writeKnees writes the highest rates of each sweep.
 func writeKnees(w io.Writer, results []Result) {
 	for i, s := range sweeps(results) {
 		if i == 0 {
 			fmt.Fprintf(w, "\n%s, of all senders together:\n", s.title())
 		}
-		fmt.Fprintf(w, "  %s: %s\n", s[0].seriesLabel(), s.describeKnee())
+		writeWrapped(w, "  ", s[0].seriesLabel()+": "+s.describeKnee())
+		fmt.Fprintf(w, "    at any latency: %s\n", s.describePeak())
 	}
 }

@@ -48,7 +48,8 @@ func TestSuiteLoadFindsTheKnee(t *testing.T) {
 	}
 	for capacity, want := range map[float64]string{
 		1: "messages at none of the rates", 1e9: "at least 24,576,000 messages/s",
-		5100: "13,500 messages/s\n  stampede 64 B: 4,500 round trips/s\n  replica 64 B senders=1 clients=256: 4,500 commands/s",
+		5100: "13,500 messages/s\n    at any latency: 15,300/s\n  stampede 64 B: 4,500 round trips/s\n" +
+			"    at any latency: 5,100/s\n  replica 64 B senders=1 clients=256: 4,500 commands/s",
 	} {
 		var b strings.Builder
 		if writeKnees(&b, modelled(loadPlan(t, 2), capacity)); !strings.Contains(b.String(), want) {
@@ -69,6 +70,17 @@ func TestKneeNamesWhatElseMayHaveLimitedIt(t *testing.T) {
 		change(&results[1])
 		if got := sweeps(results)[0].describeKnee(); got != want {
 			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestKneeNamesTheDisksOfAMajority(t *testing.T) {
+	results := modelled(planOf(t, func(q *Request) { q.Rates = []float64{500, 950} }), 1000)
+	slow, fast := HostResult{DiskWriteUS: &Delay{P99: 16e3}}, HostResult{DiskWriteUS: &Delay{P99: 500}}
+	for want, hosts := range map[bool][]HostResult{true: {slow, fast, slow}, false: {fast, slow, fast}} {
+		results[1].PerHost = hosts
+		if got := sweeps(results)[0].describeKnee(); strings.Contains(got, "sync has a p99 of 16 ms") != want {
+			t.Error(got)
 		}
 	}
 }
@@ -100,7 +112,7 @@ func TestSuiteLoadTakesEveryEngine(t *testing.T) {
 func TestListsGiveAllCombinations(t *testing.T) {
 	p := planOf(t, func(q *Request) { q.Sizes, q.Rates = []int{64, 99}, []float64{10, 2e6} })
 	got := briefly(p.Runs, func(s *Scenario) string { return fmt.Sprint(s.Size, s.Rate) })
-	if got != "64 10, 64 2e+06, 99 10, 99 2e+06" || len(sweeps(modelled(p, 100))) != 2 {
+	if got != "64 10, 64 2e+06, 99 10, 99 2e+06" || len(sweeps(modelled(p, 100))) != 2 || p.Runs[1].Name != "latency 2000000/s" {
 		t.Error(got)
 	}
 }

@@ -34,12 +34,29 @@ const (
 	minDetect, maxDetect = 150 * time.Millisecond, 25 * time.Second
 )
 
-// Scenario describes one run.
+// Scenario describes one run. docs/bench.md has the methods of the usual runs. These are the details of the others:
+//
+//   - Load is a share of the slowest flood with the same settings in the suite.
+//   - Through a daemon, the cluster waits for slow clients. With Via daemon-poll the clients spin, and their daemon does
+//     if Wait is spin. C programs use EVS_X_MORE, except with libevs-each and libevs-ring. Only the last asks for the rings.
+//   - LinkLoss begins with the warm-up, and takes a train as one packet.
+//   - For Corosync, Detect sets token, with a token_coefficient of 0.
+//   - With Queries, the outside client sends one command, and checks that each answer shows the state after it.
+//   - During a backup, the outside client takes and checks it, and the gap counts until it has ended. During a change of the
+//     version, the last replica is closed and opened again, and the gap counts until results have the new version.
+//   - A Follower that reads checks all events. One that hangs stops reading at the first.
+//   - With more hosts than cores, each process gets its share as GOMAXPROCS, except in floods of a service.
+//   - Above 20,000 messages/s, senders send in bursts every 50 µs, unless they poll or wait for an echo.
 type Scenario struct {
 	Suite      string `json:"suite,omitempty"`
 	Name       string `json:"scenario"`
 	Engine     string `json:"engine"`
 	Repetition int    `json:"repetition,omitempty"` // number of this repetition of the run, from 1; 0 if the run is not repeated
+
+	// Runs of a suite with the same VariantOf are compared with the first of them. Variant has the settings in which they
+	// differ, such as "socket=raw seal=on". Both are empty in other runs.
+	Variant   string `json:"variant,omitempty"`
+	VariantOf string `json:"variant_of,omitempty"`
 
 	Hosts     int     `json:"hosts"`   // number of processors in the cluster, each a process of its own
 	Senders   int     `json:"senders"` // number of hosts that send, starting with host 1
@@ -51,6 +68,7 @@ type Scenario struct {
 	Echo      bool    `json:"echo,omitempty"`         // whether host 2 answers each message of host 1, which times the round trip
 	Via       string  `json:"via"`                    // how the application takes its deliveries, such as receive, poll or daemon
 	InParts   bool    `json:"in_parts,omitempty"`     // whether long messages are delivered in parts, without a copy into one buffer
+	ZeroCopy  bool    `json:"zero_copy,omitempty"`    // whether messages are sent by Handle.McastZeroCopy
 	Clients   int     `json:"clients,omitempty"`      // number of programs, or callers of a service, on each host; 0 means 1
 
 	Warmup   time.Duration `json:"-"` // time for which hosts send before the measurement begins
@@ -63,13 +81,14 @@ type Scenario struct {
 	GRO       string        `json:"gro"`
 	Wait      string        `json:"wait"`
 	Compress  string        `json:"compress"`
-	Seal      string        `json:"seal"`                   // whether datagrams are encrypted and authenticated: on or off
-	Check     string        `json:"check"`                  // whether unencrypted datagrams (Stampede, raw) carry a CRC-32C: on or off
-	MTU       int           `json:"mtu,omitempty"`          // largest IP packet in bytes; 0 = the MTU of the interface, or 1500 on loopback
-	CPUs      string        `json:"cpus,omitempty"`         // CPU numbers, such as "0,1"; the hosts' event loops are pinned to them in turn
-	BusyPoll  time.Duration `json:"busy_poll,omitempty"`    // time to poll the network card without waiting for its interrupt; 0 = off
-	KeepWarm  bool          `json:"keep_warm,omitempty"`    // whether hosts that poll send acknowledgements to keep the caches warm
-	Buffer    int           `json:"buffer_asked,omitempty"` // socket receive buffer to request, in bytes; 0 = as much as the kernel grants
+	Seal      string        `json:"seal"`                    // whether datagrams are encrypted and authenticated: on or off
+	Check     string        `json:"check"`                   // whether unencrypted datagrams (Stampede, raw) carry a CRC-32C: on or off
+	MTU       int           `json:"mtu,omitempty"`           // largest IP packet in bytes; 0 = the MTU of the interface, or 1500 on loopback
+	CPUs      string        `json:"cpus,omitempty"`          // CPU numbers, such as "0,1"; the hosts' event loops are pinned to them in turn
+	BusyPoll  time.Duration `json:"busy_poll,omitempty"`     // time to poll the network card without waiting for its interrupt; 0 = off
+	KeepWarm  bool          `json:"keep_warm,omitempty"`     // whether hosts that poll send acknowledgements to keep the caches warm
+	Batch     int           `json:"receive_batch,omitempty"` // most packets that one system call receives; 0 = the default
+	Buffer    int           `json:"buffer_asked,omitempty"`  // socket receive buffer to request, in bytes; 0 = as much as the kernel grants
 
 	Detect time.Duration `json:"detect_ns,omitempty"` // failure timeout (in Corosync the token timeout); 0 = the default
 	Pause  time.Duration `json:"pause_ns,omitempty"`  // time for which the last host is stopped during the run
@@ -121,8 +140,9 @@ func (s *Scenario) Flags(flags *pflag.FlagSet) {
 	flags.IntVar(&s.Size, "size", s.Size, "bytes of a message")
 	flags.StringVar(&s.Data, "data", s.Data, "what messages are filled with: "+fillers.String())
 	flags.StringVar(&s.Guarantee, "guarantee", s.Guarantee, guarantees.String())
-	flags.StringVar(&s.Via, "via", s.Via, "how deliveries are taken (auto: floods by Serve, others by Receive): "+vias.String())
+	flags.StringVar(&s.Via, "via", s.Via, "how deliveries are taken (auto: floods by Serve, others by Receive): "+vias.String()+"; libevs is for C, and needs gcc")
 	flags.BoolVar(&s.InParts, "in-parts", s.InParts, "take long messages in the parts in which they arrived")
+	flags.BoolVar(&s.ZeroCopy, "zero-copy", s.ZeroCopy, "send by McastZeroCopy, with --via receive; to compare, write --zero-copy=off,on")
 	flags.IntVar(&s.Clients, "clients", s.Clients, "programs on each host, via daemon or libevs, or callers of a replicated service (default 1)")
 	flags.DurationVar(&s.Duration, "duration", s.Duration, "measured time of a run")
 	flags.DurationVar(&s.Warmup, "warmup", s.Warmup, "time before it that is not measured")
@@ -145,7 +165,7 @@ func (s *Scenario) Flags(flags *pflag.FlagSet) {
 	flags.StringVar(&s.Forged, "forged", s.Forged, fmt.Sprintf("who gets %d,000 datagrams/s with a wrong tag: %s", worker.ForgedPerMS, forgeries))
 	flags.StringVar(&s.Transport, "transport", s.Transport, transports.String())
 	flags.IntVar(&s.IP, "ip", s.IP, "version of IP: 4|6")
-	flags.StringVar(&s.Socket, "socket", s.Socket, sockets.String())
+	flags.StringVar(&s.Socket, "socket", s.Socket, "the sockets below Stampede: "+sockets.String()+"; raw and ring are packet sockets, and need root")
 	flags.StringVar(&s.GSO, "gso", s.GSO, "send trains of datagrams as one (UDP_SEGMENT): "+switches.String())
 	flags.StringVar(&s.GRO, "gro", s.GRO, "receive trains of datagrams as one (UDP_GRO): "+switches.String())
 	flags.StringVar(&s.Wait, "wait", s.Wait, "how a processor waits for the network: "+waits.String())
@@ -155,6 +175,7 @@ func (s *Scenario) Flags(flags *pflag.FlagSet) {
 	flags.StringVar(&s.CPUs, "cpus", s.CPUs, "CPUs to which Stampede's loops are pinned, one each, in turn (default none)")
 	flags.DurationVar(&s.BusyPoll, "busy-poll", s.BusyPoll, "let Stampede read the network card without waiting for its interrupt (default off)")
 	flags.IntVar(&s.MTU, "mtu", s.MTU, "bytes of an IP packet (default the interface's, 1500 on loopback)")
+	flags.IntVar(&s.Batch, "receive-batch", s.Batch, "most packets that one recvmmsg takes (default 64, or what suits the card)")
 	flags.IntVar(&s.Buffer, "receive-buffer", s.Buffer, "bytes asked of the kernel for each socket, which doubles them (default as many as it grants)")
 	flags.Float64Var(&s.Loss, "loss", s.Loss, "percent of the arriving datagrams that every host drops")
 	flags.Uint64Var(&s.Seed, "seed", s.Seed, "decides which datagrams are lost (default random)")
@@ -192,6 +213,16 @@ func (s Scenario) changedFlags() (changed []*pflag.Flag) {
 		}
 	})
 	return changed
+}
+
+// get returns one setting by the name of its flag, or "" if there is no such flag.
+func (s Scenario) get(flag string) string {
+	var flags pflag.FlagSet
+	s.Flags(&flags)
+	if f := flags.Lookup(flag); f != nil {
+		return f.DefValue
+	}
+	return ""
 }
 
 // set sets one setting by the name of its flag. Suites also set the engine and the
@@ -344,6 +375,7 @@ func (s *Scenario) validateLoad(refuse func(bool, string, ...any)) {
 	refuse(s.Rate > 0 && s.Rate*s.Duration.Seconds() < 1, "rate %g sends no message within a duration of %v", s.Rate, s.Duration)
 	refuse(s.Rate > 0 && s.Size < worker.StampEnd, "size %d is too small for a rate: a message that is timed carries its send time in %d bytes", s.Size, worker.StampEnd)
 	refuse(s.Clients < 0 || s.Clients > MaxClients, "clients %d is not within 1 to %d", s.Clients, MaxClients)
+	refuse(s.ZeroCopy && (s.Echo || s.via() != viaReceive), "zero-copy needs --via receive, without --echo: McastZeroCopy may block")
 	refuse(s.InParts && daemon, "in-parts with via %s: a daemon gives its programs each message in one part", s.Via)
 	refuse(s.Clients > 1 && !daemon && !s.engine().service, "clients %d with via %s: only a daemon or a replicated service has several", s.Clients, s.Via)
 	refuse(!(s.Load >= 0 && s.Load <= 100), "load %g is not within 0 to 100 percent", s.Load)
@@ -356,6 +388,7 @@ func (s *Scenario) validateNetwork(refuse func(bool, string, ...any)) {
 	refuse(s.IP != 4 && s.IP != 6, "ip %d is neither 4 nor 6", s.IP)
 	refuse(s.Transport == "multicast" && s.IP == 6 && !s.networked(), "transport multicast with ip 6 needs lab or on: the loopback interface carries no IPv6 multicast")
 	refuse(!(s.Loss >= 0 && s.Loss < 100), "loss %g is not within 0 to less than 100 percent", s.Loss)
+	refuse(s.Batch < 0 || s.Batch > sock.MaxBatch, "receive-batch %d is not within 1 to %d", s.Batch, sock.MaxBatch)
 	refuse(s.Buffer < 0 || s.Buffer > MaxReceiveBuffer, "receive-buffer %d is not within 0 to %d bytes", s.Buffer, MaxReceiveBuffer)
 	refuse(s.MTU != 0 && (s.MTU < MinMTU || s.MTU > MaxMTU), "mtu %d is not within %d to %d bytes", s.MTU, MinMTU, MaxMTU)
 	refuse(s.MTU != 0 && s.IP == 6 && s.MTU < MinMTU6, "mtu %d is less than the %d bytes that ip 6 needs", s.MTU, MinMTU6)
@@ -442,11 +475,11 @@ func (s Scenario) named() Scenario {
 			s.Name += ", follower " + s.Follower
 		}
 	case s.Echo:
-		s.Name = fmt.Sprintf("echo %g/s", s.Rate)
+		s.Name = "echo " + perSecond(s.Rate)
 	case s.Load > 0:
 		s.Name = fmt.Sprintf("latency at %g %%", s.Load)
 	case s.Rate > 0:
-		s.Name = fmt.Sprintf("latency %g/s", s.Rate)
+		s.Name = "latency " + perSecond(s.Rate)
 	case s.engine().pingPong:
 		s.Name = "latency"
 	}
@@ -471,6 +504,8 @@ func (s Scenario) named() Scenario {
 	return s
 }
 
+func perSecond(rate float64) string { return strconv.FormatFloat(rate, 'f', -1, 64) + "/s" }
+
 // networked reports whether each host has an address of its own.
 func (s *Scenario) networked() bool { return s.Lab || s.Machines > 0 }
 
@@ -487,7 +522,7 @@ func (s *Scenario) via() Via {
 	if v := vias.of(s.Via); v != viaAuto {
 		return v
 	}
-	if s.Rate > 0 || s.Load > 0 {
+	if s.Rate > 0 || s.Load > 0 || s.ZeroCopy {
 		return viaReceive
 	}
 	return viaServe

@@ -17,7 +17,7 @@ func (s *Scenario) compileWorkload() worker.Workload {
 		Subject: s.engine().subject, Engine: s.Engine,
 		Senders: s.Senders, Clients: s.clients(), Size: s.Size, Rate: s.Rate,
 		Filler: fillers.of(s.Data), Guarantee: guarantees.of(s.Guarantee),
-		InParts: s.InParts, Echo: s.Echo, Probed: s.probed(), Idle: s.idle(),
+		InParts: s.InParts, ZeroCopy: s.ZeroCopy, Echo: s.Echo, Probed: s.probed(), Idle: s.idle(),
 		Stream: s.Stream, Gateway: s.hasGateway(), InFlight: s.InFlight, Queries: s.Queries, StateMB: s.Join + s.State,
 	}
 	switch s.via() {
@@ -43,7 +43,7 @@ func (s *Scenario) compileSite() worker.Site {
 		Protocol: evs.Protocol{KeepWarm: s.KeepWarm},
 		Socket: evs.Socket{
 			Kind: sockets.of(s.Socket), GSO: switches.of(s.GSO), GRO: switches.of(s.GRO),
-			ReceiveBufferBytes: s.Buffer, Wait: waits.of(s.Wait), BusyPoll: s.BusyPoll,
+			ReceiveBatch: s.Batch, ReceiveBufferBytes: s.Buffer, Wait: waits.of(s.Wait), BusyPoll: s.BusyPoll,
 		},
 	}
 	if !checks.of(s.Check) {

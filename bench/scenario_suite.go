@@ -118,6 +118,13 @@ var Suites = []Suite{
 	}},
 }
 
+// comparedBy has the suites that only vary settings, with the flags whose values give variants.
+var comparedBy = map[string][]string{
+	"loss":     {"loss"},
+	"compress": {"compress"},
+	"matrix":   {"transport", "ip", "gso", "gro", "check"},
+}
+
 // notInAll are the suites that AllSuites leaves out, because they repeat runs of others or need a lab.
 var notInAll = []string{loadSuite, gatewaySuite, overviewSuite, linksSuite, "slow-member", "cpg", "cpg-failover"}
 
@@ -164,7 +171,8 @@ type Request struct {
 	Repeat  int      // number of times that each run is made
 	Smoke   bool     // whether to make only a few very short runs, as a smoke test
 
-	// Sizes and Rates, if they have several values, replace those of Base: there is a run for each combination.
+	// Lists replace settings of Base: there is a run for each combination. So do Sizes and Rates, if they have several values.
+	Lists []List
 	Sizes []int
 	Rates []float64
 	Bound time.Duration // p99 below which a rate of a sweep counts; 0 = DefaultBound
@@ -206,13 +214,14 @@ func (q *Request) Plan() (*Plan, error) {
 			if slices.ContainsFunc(suites, func(o Suite) bool { return o.Name == s.Name }) {
 				return nil, fmt.Errorf("suite %s is named twice", s.Name)
 			}
-			if err := s.conflict(q.Given); err != nil && s.Name != loadSuite {
+			if err := s.conflict(q.given); err != nil && s.Name != loadSuite {
 				return nil, err
 			}
 			suites = append(suites, s)
 		}
 	}
-	p := &Plan{Base: q.Base.withSenders(), bound: q.Bound, smoke: q.Smoke, ratesListed: len(q.Rates) > 1}
+	workloads, variants := q.lists()
+	p := &Plan{Base: q.Base.withSenders(), bound: q.Bound, smoke: q.Smoke, ratesListed: hasAxis(workloads, "rate")}
 	var refused []error
 	for _, suite := range suites {
 		runs, errs := q.runs(&suite)
@@ -230,7 +239,7 @@ func (q *Request) Plan() (*Plan, error) {
 	if len(p.Runs)+len(refused) == 0 {
 		return nil, errors.New("suite: none of its runs fits these engines")
 	}
-	if len(p.Runs) == 0 || len(q.Suites) == 0 && refused != nil && len(q.lists()) > 0 {
+	if len(p.Runs) == 0 || len(q.Suites) == 0 && refused != nil && len(workloads)+len(variants) > 0 {
 		return nil, refused[0]
 	}
 	return p, nil
@@ -239,6 +248,9 @@ func (q *Request) Plan() (*Plan, error) {
 func (q *Request) validate() error {
 	if q.Repeat < 1 || q.Repeat > MaxRepeat {
 		return fmt.Errorf("repeat %d is not within 1 to %d", q.Repeat, MaxRepeat)
+	}
+	if err := q.applyLists(); err != nil {
+		return err
 	}
 	if len(q.Engines) == 0 {
 		return errors.New("engine: none is named")
@@ -260,6 +272,11 @@ func (q *Request) validate() error {
 	return nil
 }
 
+// given reports whether the user has chosen a setting.
+func (q *Request) given(flag string) bool {
+	return q.Given != nil && q.Given(flag) || slices.ContainsFunc(q.Lists, func(l List) bool { return l.Flag == flag })
+}
+
 // conflict returns an error if a flag was given that the suite sets itself.
 func (s *Suite) conflict(given func(flag string) bool) error {
 	for _, word := range strings.Fields(strings.Join(s.Lines, " ")) {
@@ -274,7 +291,7 @@ func (s *Suite) conflict(given func(flag string) bool) error {
 
 // runs returns the runs of a suite, and why others are impossible.
 func (q *Request) runs(suite *Suite) (runs []Scenario, refused []error) {
-	expand := q.expand
+	expand := func(line string) []Scenario { return q.expand(line, comparedBy[suite.Name]...) }
 	if suite.Name == loadSuite {
 		expand = q.expandLoad
 	}
@@ -300,9 +317,14 @@ func (q *Request) runs(suite *Suite) (runs []Scenario, refused []error) {
 
 // axis is one word of a suite's line: a flag, and the values that the runs give it.
 type axis struct {
-	flag   string
-	values []string
-	varies bool // whether the suite lists several values for the flag, even if a smoke test uses only one
+	flag     string
+	values   []string
+	varies   bool // whether the suite lists several values for the flag, even if a smoke test uses only one
+	compared bool // whether the values give variants of one run
+}
+
+func hasAxis(axes []axis, flag string) bool {
+	return slices.ContainsFunc(axes, func(a axis) bool { return a.flag == flag })
 }
 
 // visible are the flags whose values are in the table anyway, or in the name.
@@ -310,7 +332,7 @@ var visible = []string{"size", "guarantee", "engine", "rate", "load", "via", "ki
 
 // expand returns the runs of a line. What it does not set is as in Base. A smoke
 // run has the first and last value of the last word, and the last of the others.
-func (q *Request) expand(line string) (runs []Scenario) {
+func (q *Request) expand(line string, compared ...string) []Scenario {
 	axes := parseLine(line, q.Base.Hosts)
 	if q.Smoke {
 		for i := range axes {
@@ -326,44 +348,57 @@ func (q *Request) expand(line string) (runs []Scenario) {
 			}
 		}
 	}
-	axes = append(q.lists(), axes...)
-	if !slices.ContainsFunc(axes, func(a axis) bool { return a.flag == "engine" }) {
+	for i, a := range axes {
+		axes[i].compared = len(a.values) > 1 && slices.Contains(compared, a.flag)
+	}
+	if !hasAxis(axes, "engine") {
 		axes = append(axes, axis{flag: "engine", values: q.Engines})
 	}
-	base := q.Base
-	base.Name = "" // collects what is not visible otherwise
-	runs = []Scenario{base}
-	for _, a := range axes {
-		var all []Scenario
-		for _, before := range runs {
-			for _, v := range a.values {
-				s := before
-				if err := s.set(a.flag, v); err != nil {
-					panic(fmt.Sprintf("bench: suite line %q: %v", line, err))
-				}
-				if !slices.Contains(visible, a.flag) && (a.varies || s != before) {
-					s.Name += " " + a.flag + "=" + v
-				}
-				all = append(all, s)
-			}
-		}
-		runs = all
-	}
-	for i, s := range runs {
-		s = s.withSenders().normal()
-		details := s.Name
-		s = s.named()
-		s.Name += details
-		runs[i] = s
-	}
-	return runs
+	workloads, variants := q.lists()
+	return combine(q.Base, slices.Concat(workloads, axes, variants))
 }
 
-// lists returns Sizes and Rates, if they have several values.
-func (q *Request) lists() []axis {
-	words := func(list any) []string { return strings.Fields(strings.Trim(fmt.Sprint(list), "[]")) }
-	all := []axis{{"size", words(q.Sizes), true}, {"rate", words(q.Rates), true}}
-	return slices.DeleteFunc(all, func(a axis) bool { return len(a.values) < 2 })
+// combine returns a run with its names for each combination of values. The last axis varies fastest.
+func combine(base Scenario, axes []axis) (runs []Scenario) {
+	type draft struct {
+		Scenario
+		details string // the settings that a table would not show otherwise
+		shared  string // those of the details that all variants have
+	}
+	drafts := []draft{{Scenario: base}}
+	for _, a := range axes {
+		var all []draft
+		for _, before := range drafts {
+			for i, v := range a.values {
+				d := before
+				if err := d.set(a.flag, v); err != nil {
+					panic(fmt.Sprintf("bench: a line of a suite: %v", err))
+				}
+				detail := ""
+				if !slices.Contains(visible, a.flag) && (a.varies || d != before) {
+					detail = " " + a.label(i)
+				}
+				d.details += detail
+				if a.compared {
+					d.Variant = strings.TrimSpace(d.Variant + " " + a.label(i))
+				} else {
+					d.shared += detail
+				}
+				all = append(all, d)
+			}
+		}
+		drafts = all
+	}
+	for _, d := range drafts {
+		s := d.withSenders().normal().named()
+		s.Name += d.details
+		if s.Variant != "" {
+			common := d.withDefaults(d.varied()).normal().named()
+			s.VariantOf = common.about() + d.shared + ", " + bytesOf(&s)
+		}
+		runs = append(runs, s)
+	}
+	return runs
 }
 
 func parseLine(line string, hosts int) (axes []axis) {

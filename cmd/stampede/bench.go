@@ -29,6 +29,7 @@ type benchFlags struct {
 	outputs  bench.Outputs
 	gate     bench.Gate
 	wide     bool
+	compare  bool
 	key      string // path of the file with the encryption key, from --key; "" if the flag is not given
 }
 
@@ -37,58 +38,41 @@ func benchVerb() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "bench",
 		Short: "Measure speed, and check that the order is right",
-		Long: `Start several processors, each a process of its own, let them multicast to one
-another, and check that all have delivered the same messages in the same order.
+		Long: `Start several processors, let them multicast to one another, measure their speed,
+and check that all deliver the same messages in the same order. A run that does
+not has no figures, and the exit status is 1.
 
-Without --size, --rate, --echo, --kill, --join, --stream and --in-flight, bench
-runs the suite quick: floods of several message sizes, latency at two rates, and
-a round trip. --size runs one flood of that size. --rate runs every sender at so
-many messages a second. --suite runs other suites; --suite list shows them.
-
---size and --rate take lists, such as --rate 1000,2000,4000. --suite load raises
-the rate until it is not reached. Both end with the highest rate whose p99 stayed
-below --p99. --against compares with the --json of an earlier bench; give both
---repeat 10.
-
---echo times round trips: host 2 answers each message of host 1. With --via poll,
-the hosts spin, each on a core of its own. With --echo, the engine roundtrip is
-bare UDP. --suite echo compares the two in 14 rounds, in about two minutes.
-
---engine compares with other systems on the same machine: raw is the sockets
-alone, without order or repair; roundtrip is the same with one message at a time;
-corosync-udp and corosync-knet are Debian's Corosync, which needs --lab or --on;
-stampede-cpg is the program that measures Corosync, on Stampede's libcpg.
-replica is a replicated service (evs/replica); raft and etcd are others, and
-also need --lab or --on.
-With --repeat, all runs are repeated in turn, and the medians are shown.
-
-With --via daemon, every host runs a daemon, and --clients programs use its
-processor. With --via libevs, these programs are written in C, which needs gcc.
-
-With --on, each host is a machine of its own. Bench reaches it by ssh, in an
-allocation of Slurm by srun, or as --launch says, and copies this program there.
-
-With --fabric, bench tests the network between the hosts instead, as stampede
-network does.
-
-Without --lab and --on, bench uses the loopback interface only, and needs no
-special rights.
-
-If the order was wrong, a message was lost or delivered twice, or a host died, the
-run has no figures, and the exit status is 1. Failures of Corosync, Raft and etcd
-do not change the exit status, nor does a rate that was not reached. With
---against, it is also 1 for a regression, or if nothing could be compared.`,
-		Example: `  stampede bench
-  stampede bench --size 1350 --hosts 2 --duration 10s
-  stampede bench --echo --via poll --engine stampede,roundtrip
-  stampede bench --on 'node[1-16]'
-  stampede bench --suite load --p99 5ms --report load.html
-  stampede bench --lab --engine stampede,raw,corosync-knet --repeat 3`,
-		Args: benchArguments,
+Without flags, bench takes a first look over the loopback interface. Any setting
+takes a list: the variants alternate, and each is compared with the first.`,
+		Example: `  stampede bench                              # a first look, in half a minute
+  stampede bench --size 1350                  # throughput
+  stampede bench --rate 1000                  # latency, at 1000/s per sender
+  stampede bench --on 'node[1-3]'             # on your machines, by ssh or srun
+  stampede bench --seal off,on                # what does encryption cost?
+  stampede bench --lab --socket udp,raw,ring  # which is faster? (as root)
+  stampede bench --engine replica --stream    # a replicated service
+  stampede bench --suite load --report r.html # the highest rate, with charts
+  stampede bench --json new.json              # keep the results
+  stampede bench --compare old.json new.json  # and compare two such files`,
+		Args: f.arguments,
 		RunE: f.run,
 	}
 	f.define(c.Flags())
+	takeLists(c)
 	return c
+}
+
+// arguments accepts only those of --compare.
+func (f *benchFlags) arguments(c *cobra.Command, arg []string) error {
+	switch {
+	case f.compare && len(arg) != 2:
+		return errors.New("--compare takes two saved results, as in --compare old.json new.json")
+	case f.compare:
+		return nil
+	case len(arg) > 0 && switchList.MatchString(arg[0]):
+		return fmt.Errorf("unexpected argument %q: a list follows a switch with =, as in --zero-copy=off,on", arg[0])
+	}
+	return benchArguments(c, arg)
 }
 
 // benchArguments refuses arguments, one of which may have been meant for --long.
@@ -139,18 +123,21 @@ func (f *benchFlags) define(flags *pflag.FlagSet) {
 	flags.SortFlags = false
 	flags.StringSliceVar(&q.Suites, "suite", nil, "what to run, one or more of "+suiteWords()+"; list shows what they contain")
 	flags.BoolVar(&q.Smoke, "smoke", false, "only a few very short runs, to see that everything works here")
-	flags.StringSliceVar(&q.Engines, "engine", []string{s.Engine}, "what to measure, one or more of "+bench.EngineWords)
-	flags.IntVar(&q.Repeat, "repeat", 1, fmt.Sprintf("how often to run everything, 1 to %d times", bench.MaxRepeat))
+	flags.StringSliceVar(&q.Engines, "engine", []string{s.Engine}, "what to measure, one or more of "+bench.EngineWords+". "+
+		"replica is a replicated service. --engine raw is not --socket raw: it is the sockets alone, without Stampede's order and repair. "+
+		"roundtrip is the same with one message at a time. stampede-cpg runs Corosync's client on Stampede. "+
+		"It and those after it need --lab or --on")
+	flags.IntVar(&q.Repeat, "repeat", 1, fmt.Sprintf("how often to run everything, 1 to %d times (default 1; with variants and no suite, 10 rounds of 1s)", bench.MaxRepeat))
 	s.Senders = 0 // all
 	s.Flags(flags)
-	takeList(flags.Lookup("size"), &s.Size, &q.Sizes)
-	takeList(flags.Lookup("rate"), &s.Rate, &q.Rates)
 	flags.DurationVar(&q.Bound, "p99", bench.DefaultBound, "with --suite load or several rates: the bound for the p99")
 	flags.StringVar(&f.key, "key", "", "encrypt with the first key in this file; implies --seal on (default a new key)")
 	f.machines.Flags(flags)
 	f.fabric.Flags(flags)
-	flags.Lookup("against").Usage = "compare with the --json of an earlier bench, or of a test with --fabric"
-	flags.Float64Var(&f.gate.Tolerance, "tolerance", 20, "with --against: percent by which a run may be slower")
+	flags.Lookup("against").Usage = "compare with the --json or --record of an earlier bench, or of a test with --fabric; " +
+		"the exit status is 1 for a regression, or if no run had the same settings"
+	flags.BoolVar(&f.compare, "compare", false, "measure nothing, and compare the two saved results that follow, even if their settings differ")
+	flags.Float64Var(&f.gate.Tolerance, "tolerance", 20, "with --against or --compare: percent by which a run may be slower")
 	flags.BoolVar(&f.wide, "wide", false, "print all figures, in lines of up to 170 characters; implied by --record")
 	flags.StringVar(&o.JSON, "json", "", "write the results to this file; - means standard output, and moves the table to standard error")
 	flags.StringVar(&o.Report, "report", "", "write the results to this file as a page with charts (HTML)")
@@ -158,34 +145,6 @@ func (f *benchFlags) define(flags *pflag.FlagSet) {
 	flags.StringVar(&o.Benchstat, "benchstat", "", "write the results to this file in the format of benchstat")
 	flags.StringVar(&o.Hdr, "hdr", "", "write the latency percentiles of every run into this directory (HdrHistogram's .hgrm)")
 	flags.StringVar(&o.Record, "record", "", "keep everything, with a description of the machine, in a new directory below this one")
-}
-
-// numberList is the value of a flag that takes numbers with commas between them.
-type numberList[T any] struct {
-	pflag.Value // parses one number into *last
-	last        *T
-	all         *[]T
-}
-
-// takeList lets the flag for *last take a list, which it stores in *all.
-func takeList[T any](f *pflag.Flag, last *T, all *[]T) {
-	f.Value, f.Usage = numberList[T]{spelled{Value: f.Value}, last, all}, "one or more: "+f.Usage
-}
-
-func (l numberList[T]) Type() string { return "numbers" }
-
-func (l numberList[T]) Set(text string) error {
-	*l.all = nil
-	for i, word := range strings.Split(text, ",") {
-		if i > 0 && len(word) == 3 && word[0] == '0' && word[1] != '.' {
-			return errors.New("a comma separates the values of a list: write thousands without one")
-		}
-		if err := l.Value.Set(strings.TrimSpace(word)); err != nil {
-			return err
-		}
-		*l.all = append(*l.all, *l.last)
-	}
-	return nil
 }
 
 // listSuites is what --suite takes instead of a name.
@@ -211,12 +170,16 @@ func writeSuites(w io.Writer) {
 	fmt.Fprintln(w, "\nA line is all combinations of its values; the rest is as the other flags say.")
 }
 
-func (f *benchFlags) run(c *cobra.Command, _ []string) error {
+func (f *benchFlags) run(c *cobra.Command, arg []string) error {
 	if len(f.request.Suites) == 1 && f.request.Suites[0] == listSuites {
 		writeSuites(c.OutOrStdout())
 		return nil
 	}
 	endInOrder(c)
+	if f.compare {
+		return f.compareSaved(c, arg[0], arg[1])
+	}
+	warnOfCommas(c)
 	if f.fabric.Fabric {
 		return f.testFabric(c)
 	}
@@ -253,12 +216,38 @@ func (f *benchFlags) options(c *cobra.Command, plan *bench.Plan, worker ...strin
 	return o
 }
 
+// compareSaved is bench --compare.
+func (f *benchFlags) compareSaved(c *cobra.Command, earlier, later string) error {
+	err := f.checkTolerance()
+	c.Flags().Visit(func(flag *pflag.Flag) {
+		if !slices.Contains([]string{"compare", "tolerance", "report"}, flag.Name) {
+			err = fmt.Errorf("%s with --compare: nothing is measured", flag.Name)
+		}
+	})
+	if err != nil {
+		return badUsage(fmt.Errorf("bench: --%w", err))
+	}
+	if err := f.gate.Read(c.Context(), earlier); err != nil {
+		return err
+	}
+	return f.gate.Compare(c.Context(), later, c.OutOrStdout(), f.outputs.Report)
+}
+
+func (f *benchFlags) checkTolerance() error {
+	if !(f.gate.Tolerance >= 0) {
+		return fmt.Errorf("tolerance %g is not a percentage of 0 or more", f.gate.Tolerance)
+	}
+	return nil
+}
+
 // testFabric tests the network in place of a suite.
 func (f *benchFlags) testFabric(c *cobra.Command) error {
 	var err error
 	c.Flags().Visit(func(flag *pflag.Flag) {
 		if !slices.Contains(bench.FabricFlags, flag.Name) {
 			err = fmt.Errorf("%s with --fabric: it tests the network, not Stampede", flag.Name)
+		} else if len(valuesOf(flag)) > 1 {
+			err = fmt.Errorf("%s with --fabric takes one value", flag.Name)
 		}
 	})
 	if err != nil {
@@ -270,15 +259,17 @@ func (f *benchFlags) testFabric(c *cobra.Command) error {
 // plan validates the flags, and returns the runs that they ask for.
 func (f *benchFlags) plan(ctx context.Context, flags *pflag.FlagSet) (*bench.Plan, error) {
 	q, s := &f.request, &f.request.Base
+	q.Lists = listsOf(flags)
+	rates := valuesOf(flags.Lookup("rate"))
 	load := slices.ContainsFunc(q.Suites, func(name string) bool { return strings.EqualFold(name, "load") })
 	switch {
 	case q.Bound <= 0:
 		return nil, fmt.Errorf("p99 %v is not positive", q.Bound)
-	case flags.Changed("p99") && !load && len(q.Rates) < 2:
+	case flags.Changed("p99") && !load && len(rates) < 2:
 		return nil, errors.New("p99 without --suite load or a list for --rate")
-	case load && slices.Contains(q.Rates, 0):
+	case load && slices.Contains(rates, "0"):
 		return nil, errors.New("rate 0 with suite load: it is the rate of the first run")
-	case flags.Changed("senders") && s.Senders == 0:
+	case slices.Contains(valuesOf(flags.Lookup("senders")), "0"):
 		return nil, errors.New("senders 0: at least one must send")
 	case q.Smoke && (flags.Changed("duration") || flags.Changed("warmup")):
 		return nil, errors.New("smoke with --duration or --warmup: its runs have their own")
@@ -295,7 +286,7 @@ func (f *benchFlags) plan(ctx context.Context, flags *pflag.FlagSet) (*bench.Pla
 		if _, err := keyfile.Read(f.key); err != nil {
 			return nil, fmt.Errorf("key: %w", err)
 		}
-		if flags.Changed("seal") && s.Seal == "off" {
+		if len(valuesOf(flags.Lookup("seal"))) == 1 && s.Seal == "off" {
 			return nil, errors.New("key with --seal off: nothing would be encrypted")
 		}
 		s.Seal = "on"
@@ -303,36 +294,41 @@ func (f *benchFlags) plan(ctx context.Context, flags *pflag.FlagSet) (*bench.Pla
 	if !flags.Changed("seed") {
 		s.Seed = rand.Uint64()
 	}
-	f.setEchoDefaults(flags)
-	if load && len(q.Suites) == 1 && !flags.Changed("duration") { // a sweep has about fifteen runs
-		s.Duration = time.Second
-	}
-	if len(q.Suites) == 0 && !s.Echo && !slices.ContainsFunc([]string{"size", "rate", "kill", "pause", "join", "stream", "in-flight"}, flags.Changed) {
+	f.setDefaults(flags)
+	if len(q.Suites) == 0 && q.Lists == nil && !s.Echo && !slices.ContainsFunc([]string{"size", "rate", "kill", "pause", "join", "stream", "in-flight"}, flags.Changed) {
 		q.Suites = []string{bench.Suites[0].Name}
 	}
 	q.Given = func(flag string) bool { return flags.Changed("suite") && flags.Changed(flag) }
 	return q.Plan()
 }
 
-// setEchoDefaults sets the flags that have other defaults for round trips. The speed of a machine drifts within seconds,
-// so the suite compares runs in many short rounds.
-func (f *benchFlags) setEchoDefaults(flags *pflag.FlagSet) {
+// setDefaults sets the flags whose defaults depend on what is run. The speed of a machine drifts within seconds,
+// so runs are compared in many short rounds.
+func (f *benchFlags) setDefaults(flags *pflag.FlagSet) {
 	q, s := &f.request, &f.request.Base
 	if s.Echo && !flags.Changed("rate") {
 		s.Rate = 1000
 	}
-	if len(q.Suites) != 1 || !strings.EqualFold(q.Suites[0], "echo") {
-		return
+	rounds := func(n int, warmup, duration time.Duration) {
+		if !flags.Changed("repeat") && !q.Smoke {
+			q.Repeat = n
+		}
+		if !flags.Changed("warmup") {
+			s.Warmup = warmup
+		}
+		if !flags.Changed("duration") {
+			s.Duration = duration
+		}
 	}
-	s.Hosts = 2
-	if !flags.Changed("repeat") && !q.Smoke {
-		q.Repeat = 14
-	}
-	if !flags.Changed("warmup") {
-		s.Warmup = 100 * time.Millisecond
-	}
-	if !flags.Changed("duration") {
-		s.Duration = 400 * time.Millisecond
+	hasVariants := slices.ContainsFunc(q.Lists, func(l bench.List) bool { return l.Flag != "size" && l.Flag != "rate" })
+	switch suite := strings.ToLower(strings.Join(q.Suites, ",")); {
+	case suite == "echo":
+		s.Hosts = 2
+		rounds(14, 100*time.Millisecond, 400*time.Millisecond)
+	case suite == "load": // a sweep has about fifteen runs
+		rounds(1, s.Warmup, time.Second)
+	case suite == "" && hasVariants:
+		rounds(10, 300*time.Millisecond, time.Second)
 	}
 }
 
@@ -341,8 +337,8 @@ func (f *benchFlags) readGate(ctx context.Context, flags *pflag.FlagSet) error {
 	if !flags.Changed("against") {
 		return needs(flags, "against", "tolerance")
 	}
-	if !(f.gate.Tolerance >= 0) {
-		return fmt.Errorf("tolerance %g is not a percentage of 0 or more", f.gate.Tolerance)
+	if err := f.checkTolerance(); err != nil {
+		return err
 	}
 	if err := f.gate.Read(ctx, f.fabric.Against); err != nil {
 		return fmt.Errorf("against: %w", err)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"stampede/bench"
 	"stampede/internal/lab"
 	"stampede/internal/testkit/rig"
 	"stampede/internal/testkit/testenv"
@@ -109,6 +110,9 @@ func TestBenchOnMachines(t *testing.T) {
 		}
 		if len(r.PerHost) != 3 || r.PerHost[1].Name != "10.77.0.2" || r.LatencyAllUS != nil {
 			t.Errorf("%s: %+v", arg, r)
+		}
+		if k := r.PerHost[1].Card; *k != (bench.Card{Interface: lab.Interface, Driver: "veth", Mbps: 10000, MTU: lab.MTU}) {
+			t.Errorf("%s: card %+v", arg, k)
 		}
 		// A latency between two clocks would be that of a day.
 		if strings.Contains(arg, "rate") && (r.LatencyUS == nil || r.LatencyUS.Max > 3600e6) {

@@ -57,6 +57,10 @@ func spellFlags(c *cobra.Command) {
 		if isSetting(f) {
 			return // package conf reads it
 		}
+		switch f.Value.(type) {
+		case spelled, *listValue:
+			return // takeLists has done it
+		}
 		switch f.Value.Type() {
 		case "int", "int32", "int64", "uint", "uint16", "uint32", "uint64", "float64", "intSlice":
 			f.Value = spelled{f.Value, 0}

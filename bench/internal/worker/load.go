@@ -16,6 +16,7 @@ import (
 // Handle is what a load uses of an evs.Handle.
 type Handle interface {
 	McastJoined(ctx context.Context, g evs.Guarantee, iov ...[]byte) error
+	McastZeroCopy(ctx context.Context, g evs.Guarantee, to []evs.Group, parts [][]byte) (uint64, error)
 	TryMcastJoined(g evs.Guarantee, iov ...[]byte) error
 	Receive(ctx context.Context, buf []evs.Event) (int, error)
 	Serve(ctx context.Context, f func([]evs.Event) error) error
@@ -34,7 +35,7 @@ type Load struct {
 	mu       sync.Mutex // guards the state of sending; only with ByServe do two goroutines send
 	flooding bool       // whether a flood is in progress, in which pump sends as many messages as are accepted
 	payload  []byte
-	iov      [][]byte // the payload as a one-element vector, kept because each call through an interface would allocate one
+	iov      [][]byte // the parts of a message, kept because each call through an interface would allocate one
 	sequence uint64   // sequence number of the next message to send, from 0
 	timed    uint64   // sampling interval when sending at full speed: the latency of one message in so many is measured
 
@@ -138,7 +139,12 @@ func (l *Load) send(ctx context.Context, t *Schedule) (err error) {
 // events must be received first: another goroutine does that.
 func (l *Load) mcast(ctx context.Context, g evs.Guarantee, iov [][]byte) error {
 	for {
-		err := l.McastJoined(ctx, g, iov...)
+		var err error
+		if l.plan.ZeroCopy {
+			_, err = l.McastZeroCopy(ctx, g, benchGroups, iov)
+		} else {
+			err = l.McastJoined(ctx, g, iov...)
+		}
 		if !errors.Is(err, evs.ErrWouldBlock) {
 			return err
 		}
@@ -147,6 +153,20 @@ func (l *Load) mcast(ctx context.Context, g evs.Guarantee, iov [][]byte) error {
 		}
 		runtime.Gosched()
 	}
+}
+
+// nextMessage returns the parts of the next message. Memory that is sent without a copy must not change, so each such
+// message gets its own two ends, around the filler that all share.
+func (l *Load) nextMessage(slot int64) [][]byte {
+	if !l.plan.ZeroCopy {
+		Label(l.payload, l.sequence, slot)
+		return l.iov
+	}
+	ends := make([]byte, min(len(l.payload), trailerFrom))
+	Label(ends, l.sequence, slot)
+	head := min(len(ends), StampEnd)
+	l.iov = append(l.iov[:0], ends[:head], l.payload[head:][:len(l.payload)-len(ends)], ends[head:])
+	return l.iov
 }
 
 // nextSlot returns the slot of the next message of a flood, or 0 if it is not timed.
@@ -182,8 +202,7 @@ func (l *Load) sendAll(ctx context.Context, t *Schedule) error {
 		if t.over(slot, present) && l.sequence > 0 { // however late it begins, it sends one message
 			return nil
 		}
-		Label(l.payload, l.sequence, slot)
-		if err := l.mcast(ctx, l.guarantee, l.iov); err != nil {
+		if err := l.mcast(ctx, l.guarantee, l.nextMessage(slot)); err != nil {
 			return err
 		}
 		l.sequence++

@@ -28,6 +28,7 @@ type Workload struct {
 
 	Delivery Delivery
 	InParts  bool // see evs.HandleOptions.InParts
+	ZeroCopy bool // whether messages are sent by McastZeroCopy
 	Echo     bool // whether host 2 answers each message of host 1
 	Probed   bool // whether small messages are timed beside a flood
 	Idle     bool // whether so little is sent that the run shows the cost of an idle cluster

@@ -250,8 +250,15 @@ func openReplica(ctx context.Context, a *Assignment) (*System, error) {
 		}
 		return err
 	}
-	x := &System{Clients: []Runner{c}, probe: p.probe, State: p.state, sequencer: p.sequencer,
+	x := &System{Clients: []Runner{c}, probe: p.probe, sequencer: p.sequencer,
 		Close: func() error { return errors.Join(r.Close(), p.Close()) }}
+	x.State = func() *State {
+		state := p.state()
+		if r.Replica != nil && a.Directory != "" {
+			state.Writes = new(delayOf(new(r.Stats().WriteTime)))
+		}
+		return state
+	}
 	if a.Host > len(o.Voters) {
 		x.disturb = func(ctx context.Context) error {
 			began := Now()

@@ -46,7 +46,7 @@ func openStampede(ctx context.Context, a *Assignment) (*System, error) {
 	}
 	h, err := p.Handle(evs.HandleOptions{InParts: a.Plan.InParts})
 	if err == nil {
-		err = h.Join(ctx, benchGroup)
+		err = h.Join(ctx, benchGroups...)
 	}
 	if err == nil {
 		err = p.Start(ctx)
@@ -61,7 +61,7 @@ func openStampede(ctx context.Context, a *Assignment) (*System, error) {
 	return x, nil
 }
 
-var benchGroup = evs.GroupNamed("bench")
+var benchGroups = []evs.Group{evs.GroupNamed("bench")}
 
 type processor struct {
 	*evs.Processor
@@ -157,8 +157,8 @@ func fallback(a *Assignment, used sock.Kind) string {
 
 func socketState(a *Assignment, i sock.Info, n sock.Stats) *State {
 	return &State{
-		Fallback: fallback(a, i.Kind),
-		GSO:      i.GSO.String(), GRO: i.GRO.String(), Wait: fmt.Sprint(i.Wait), Datagram: i.DatagramBytes, Buffer: i.ReceiveBufferBytes,
+		Fallback: fallback(a, i.Kind), Batch: i.Batch, BusyPoll: i.BusyPoll.String(),
+		GSO: i.GSO.String(), GRO: i.GRO.String(), Wait: fmt.Sprint(i.Wait), Datagram: i.DatagramBytes, Buffer: i.ReceiveBufferBytes,
 		ReceiveCalls: n.ReceiveCalls, ReceivedTrains: n.ReceivedPackets, ReceivedDatagrams: n.ReceivedDatagrams, Overruns: n.Overruns,
 	}
 }
@@ -225,7 +225,7 @@ func openClients(ctx context.Context, a *Assignment) (*System, error) {
 			return nil, errors.Join(err, x.Close())
 		}
 		handles = append(handles, h)
-		if err := h.Join(ctx, benchGroup); err != nil {
+		if err := h.Join(ctx, benchGroups...); err != nil {
 			return nil, errors.Join(err, x.Close())
 		}
 		x.Clients = append(x.Clients, NewLoad(h, a))

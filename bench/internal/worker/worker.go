@@ -137,6 +137,8 @@ type State struct {
 	GSO, GRO string // state of the UDP offloads for sending and receiving: "on", or why not
 	Fallback string `json:",omitempty"` // why an ordinary UDP socket is used in place of the requested kind; else ""
 	Wait     string
+	BusyPoll string
+	Batch    int // most packets that one system call receives
 	Datagram int // size of a full datagram in bytes
 	Buffer   int // size of the socket's receive buffer in bytes
 
@@ -148,6 +150,7 @@ type State struct {
 	Dropped           uint64 // number of arriving datagrams that were dropped on purpose, to simulate loss
 	Refused           uint64 // number of datagrams that were refused as foreign, damaged or forged
 
+	Writes *Delay  `json:",omitempty"` // how long a replica took to write and sync its log, in the whole run
 	Delays *Delays `json:",omitempty"` // delays of messages at each stage of their way; only from a worker with the processor of the engine stampede
 }
 

@@ -31,9 +31,10 @@ type Machine struct {
 type System struct {
 	Kernel  string `json:"kernel"`
 	Cores   int    `json:"cores"`
-	RmemMax int    `json:"rmem_max"` // largest socket receive buffer in bytes (sysctl net.core.rmem_max); 0 = unknown
-	AES     bool   `json:"aes"`      // whether the CPU has instructions for AES-GCM
-	Version string `json:"version"`  // Stampede's version
+	RmemMax int    `json:"rmem_max"`      // largest socket receive buffer in bytes (sysctl net.core.rmem_max); 0 = unknown
+	AES     bool   `json:"aes"`           // whether the CPU has instructions for AES-GCM
+	Version string `json:"version"`       // Stampede's version
+	CPU     string `json:"cpu,omitempty"` // model name; "" = not known
 }
 
 // ThisSystem describes the machine that the program runs on.
@@ -42,13 +43,29 @@ func ThisSystem(version string) System {
 		text, _ := os.ReadFile("/proc/sys/" + name)
 		return strings.TrimSpace(string(text))
 	}
-	s := System{Kernel: setting("kernel/osrelease"), Cores: runtime.NumCPU(), Version: version,
+	s := System{Kernel: setting("kernel/osrelease"), Cores: runtime.NumCPU(), Version: version, CPU: cpuModel(),
 		AES: cpu.X86.HasAES && cpu.X86.HasPCLMULQDQ || cpu.ARM64.HasAES && cpu.ARM64.HasPMULL}
 	if s.Kernel == "" {
 		s.Kernel = runtime.GOOS
 	}
 	s.RmemMax, _ = strconv.Atoi(setting("net/core/rmem_max"))
 	return s
+}
+
+// cpuModel returns the name of the first CPU. Linux on ARM has only the numbers of its maker and model.
+func cpuModel() (model string) {
+	text, _ := os.ReadFile("/proc/cpuinfo")
+	first, _, _ := strings.Cut(string(text), "\n\n")
+	for line := range strings.Lines(first) {
+		key, value, _ := strings.Cut(strings.TrimSpace(line), ":")
+		switch key := strings.TrimSpace(key); key {
+		case "model name":
+			return strings.TrimSpace(value)
+		case "CPU implementer", "CPU part":
+			model += " " + key + value
+		}
+	}
+	return strings.TrimSpace(model)
 }
 
 func (s System) String() string {
@@ -62,6 +79,7 @@ func (m *Machine) System() System { return m.about.System }
 type about struct {
 	System
 	Addresses []interfaceAddress
+	Cards     map[string]Card // by the name of the interface
 }
 
 type interfaceAddress struct {
@@ -71,7 +89,7 @@ type interfaceAddress struct {
 
 // Attend runs the agent that starts processes on this machine. clock is the clock of those processes.
 func Attend(ctx context.Context, in io.Reader, out io.Writer, version string, clock func() int64) error {
-	me := about{System: ThisSystem(version)}
+	me := about{System: ThisSystem(version), Cards: map[string]Card{}}
 	links, err := net.Interfaces()
 	if err != nil {
 		return err
@@ -84,6 +102,7 @@ func Attend(ctx context.Context, in io.Reader, out io.Writer, version string, cl
 		for _, a := range addresses {
 			if p, err := netip.ParsePrefix(a.String()); err == nil && p.Addr().IsGlobalUnicast() {
 				me.Addresses = append(me.Addresses, interfaceAddress{l.Name, p})
+				me.Cards[l.Name] = readCard(l)
 			}
 		}
 	}

@@ -108,7 +108,7 @@ var plan = []struct {
 	{"internal/testkit/testenv", rules{modules: []string{xsys}}},
 	{"internal/lab/hosts", rules{imports: []string{"internal/text/lazyregexp", "internal/text/input", "internal/text/printable"}, modules: []string{compress, xsys}}},
 	{"internal/lab", rules{imports: []string{"internal/lab/hosts"}, modules: []string{gofuse, xsys}}},
-	{"internal/lab/fleet", rules{imports: []string{"internal/lab/hosts", "internal/text/input", "internal/text/printable"}, modules: []string{pflag, xsys}}},
+	{"internal/lab/fleet", rules{imports: []string{"internal/kernel/netif", "internal/lab/hosts", "internal/text/input", "internal/text/printable"}, modules: []string{pflag, xsys}}},
 	{"internal/testkit/rig", rules{imports: []string{"internal/testkit/testenv", "internal/lab"}}},
 	{"internal/testkit/bubble", rules{imports: []string{"internal/ipc/ipcio", "internal/sim/hub", "internal/testkit/testenv"}, modules: []string{xsys}}},
 	{"internal/testkit/container", rules{imports: []string{"internal/testkit/testenv", "internal/testkit/rig"}}},

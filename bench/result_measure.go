@@ -1,0 +1,109 @@
+package bench
+
+import (
+	"fmt"
+	"slices"
+
+	"stampede/bench/internal/worker"
+)
+
+// measure is one figure of a run, with its value in each repetition that has it.
+type measure struct {
+	key         string // equal for equal settings and figures, whatever the suite and the release
+	run, figure string
+	isRate      bool // whether it is a throughput, and not a time in µs
+	gated       bool // whether a slowdown of this figure counts as a regression
+	values      []float64
+	rounds      []int     // Scenario.Repetition of each value
+	runs        []*Result // all that were made for it
+}
+
+func (m *measure) add(round int, value float64) {
+	m.rounds = append(m.rounds, round)
+	m.values = append(m.values, value)
+}
+
+// describeMedian returns the median for people.
+func (m measure) describeMedian() string {
+	switch {
+	case m.values == nil:
+		return "-"
+	case m.isRate:
+		return grouped(median(m.values))
+	case m.missed():
+		return "rate not reached"
+	}
+	return span(median(m.values))
+}
+
+// missedRate is the value of a repetition whose rate was not reached. It ranks as slower than any measured time.
+const missedRate = 10 * float64(worker.MaxLatency) / 1e3
+
+// missed reports whether the rate was not reached in at least half of the repetitions.
+func (m measure) missed() bool { return !m.isRate && median(m.values) >= missedRate/2 }
+
+// slowerBy returns m as it would be on a machine that is slower by a factor.
+func (m measure) slowerBy(factor float64) measure {
+	if m.isRate {
+		factor = 1 / factor
+	}
+	m.values = slices.Clone(m.values)
+	for i := range m.values {
+		m.values[i] *= factor
+	}
+	return m
+}
+
+// measures returns the figures that are compared.
+func measures(results []Result) (all []measure) {
+	key := func(r *Result) string {
+		return fmt.Sprintf("%s/socket-fallback=%t/timed-from-sending=%t/suite-load=%t/",
+			r.reported().canonical().path(), r.SocketFallback != "", r.timedFromSending, r.Suite == loadSuite)
+	}
+	for _, runs := range groupBy(pointers(results), key) {
+		r := runs[0]
+		add := func(figure string, isRate, gated bool, of func(*Result) float64) {
+			m := measure{key: key(r) + figure, run: r.about() + ", " + bytesOf(&r.Scenario), figure: figure,
+				isRate: isRate, gated: gated && !r.Peer(), runs: runs}
+			for _, r := range runs {
+				if r.RateNotReached {
+					m.add(r.Repetition, missedRate)
+				} else if v := of(r); r.hasGap() && (v > 0 || isRate) {
+					m.add(r.Repetition, v)
+				}
+			}
+			all = append(all, m)
+		}
+		switch {
+		case r.Suite == loadSuite: // only its knees, because each bench finds other rates
+		case r.hitsMember():
+			add("p99", false, false, func(r *Result) float64 { return r.LatencyUS.p99() })
+			fallthrough
+		case r.disturbed():
+			add("gap", false, true, func(r *Result) float64 { return r.GapMS * 1e3 })
+		case r.Rate == 0:
+			add("messages/s", true, true, func(r *Result) float64 { return r.DeliveredPerS })
+		default:
+			add("p50", false, true, func(r *Result) float64 { return r.LatencyUS.p50() })
+			if r.timesOthers() {
+				exact := r.ClockUncertaintyUS < r.LatencyOthersUS.p50()/10
+				add("p50 others", false, exact, func(r *Result) float64 { return r.LatencyOthersUS.p50() })
+			}
+			add("p99", false, false, func(r *Result) float64 { return r.LatencyUS.p99() })
+		}
+	}
+	for _, s := range sweeps(results) {
+		if r := s[0]; r.Suite == loadSuite {
+			unit, _ := r.unit()
+			settings := r.reported().canonical()
+			settings.Rate = 0
+			m := measure{key: settings.path() + "/p99=" + span(r.P99BoundUS),
+				run: unit + ", " + r.seriesLabel(), figure: "knee", isRate: true, gated: !r.Peer(), runs: s}
+			for i, knee := range s.knees() {
+				m.add(i+1, knee.load())
+			}
+			all = append(all, m)
+		}
+	}
+	return all
+}

@@ -1,0 +1,123 @@
+package bench
+
+import (
+	"fmt"
+	"math"
+	"slices"
+
+	"golang.org/x/perf/benchmath"
+)
+
+// contrast is one figure of all variants of a run. The first variant is the one with which the others are compared.
+type contrast struct {
+	run      string
+	variants []variant
+}
+
+// variant is a figure of one variant, and its ratio to that of the first.
+type variant struct {
+	measure
+	name             string
+	ratio, low, high float64 // the geometric mean of the rounds' ratios, and its confidence interval; 0 = not known
+	verdict          string
+	why              string // the reason for notCompared
+}
+
+// The values of variant.verdict.
+const (
+	faster      = "faster"
+	slower      = "slower"
+	noise       = "noise"
+	fewRounds   = "too few rounds"
+	notCompared = "not compared"
+)
+
+// minRounds is the fewest rounds from which the noise is estimated.
+const minRounds = 3
+
+// contrasts compares the variants among the results.
+func contrasts(results []Result) (all []contrast) {
+	varied := filter(results, func(r Result) bool { return r.Variant != "" })
+	for _, runs := range groupBy(varied, func(r Result) [2]string { return [2]string{r.Suite, r.VariantOf} }) {
+		variants := groupBy(runs, func(r Result) string { return r.Variant })
+		title := runs[0].VariantOf
+		if runs[0].Suite == loadSuite {
+			title = rateInName.ReplaceAllString(title, "$1")
+		}
+		figures := groupBy(measures(variants[0]), func(m measure) string { return m.figure })
+		// Each verdict has a risk of 1 % to be chance, and all of a run together at most 5 % (Bonferroni).
+		risk := min(0.01, 0.05/float64(len(figures)*(len(variants)-1)))
+		for _, figure := range figures {
+			c := contrast{run: title}
+			for i, rounds := range variants {
+				v := newVariant(rounds, figure[0].figure)
+				if i > 0 && v.verdict == "" {
+					v.compareWith(&c.variants[0], risk)
+				}
+				c.variants = append(c.variants, v)
+			}
+			all = append(all, c)
+		}
+	}
+	return all
+}
+
+// newVariant takes a figure from all rounds of a variant. The verdict is set only if the figure cannot be compared.
+func newVariant(rounds []Result, figure string) variant {
+	v := variant{name: rounds[0].Variant, measure: measure{figure: figure}}
+	for i := range rounds {
+		if notes := rounds[i].effectNotes(rounds[i].varied()); notes != nil {
+			v.exclude(notes[0])
+			return v
+		}
+	}
+	found := filter(measures(rounds), func(m measure) bool { return m.figure == figure && m.values != nil })
+	switch len(found) {
+	case 0:
+		v.exclude("no round has this figure")
+	case 1:
+		v.measure = found[0]
+		// Leaving such rounds out would judge a variant by its best ones.
+		if n := len(filter(v.values, func(value float64) bool { return value <= 0 || value == missedRate })); n > 0 {
+			v.exclude(fmt.Sprintf("it did not carry the load in %d of %d rounds", n, len(v.values)))
+		}
+	default:
+		v.exclude("the settings in effect changed between the rounds")
+	}
+	return v
+}
+
+func (v *variant) exclude(why string) {
+	v.verdict = notCompared
+	v.why = why
+}
+
+// compareWith judges v by a paired t-test on the logarithms. The runs of a round are close in time, so the drift of a machine's
+// speed cancels in their ratio.
+func (v *variant) compareWith(first *variant, risk float64) {
+	var logs []float64
+	for i, round := range v.rounds {
+		if k := slices.Index(first.rounds, round); k >= 0 {
+			logs = append(logs, math.Log(v.values[i]/first.values[k]))
+		}
+	}
+	if logs == nil || first.verdict == notCompared {
+		v.exclude("the first variant lacks the figure")
+		return
+	}
+	mean := benchmath.AssumeNormal.Summary(sample(logs), 1-risk)
+	v.ratio = math.Exp(mean.Center)
+	if len(logs) < minRounds {
+		v.verdict = fewRounds
+		return
+	}
+	v.low, v.high = math.Exp(mean.Lo), math.Exp(mean.Hi)
+	switch {
+	case v.low <= 1 && v.high >= 1:
+		v.verdict = noise
+	case (v.ratio > 1) == v.isRate:
+		v.verdict = faster
+	default:
+		v.verdict = slower
+	}
+}

@@ -1,0 +1,92 @@
+package bench
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// List has several values for a setting. Sizes and rates give different workloads, which are only shown side by side.
+// The values of any other setting give variants of one run, which are compared with the first.
+type List struct {
+	Flag   string   // the name of one of Scenario.Flags
+	Values []string // as that flag takes them. A value that is named twice shows the noise of the hosts
+}
+
+// maxVariants limits the combinations of all lists that give variants.
+const maxVariants = 256
+
+// lists returns the lists that have several values: those of workloads, and those of variants.
+func (q *Request) lists() (workloads, variants []axis) {
+	words := func(list any) []string { return strings.Fields(strings.Trim(fmt.Sprint(list), "[]")) }
+	for _, l := range append([]List{{"size", words(q.Sizes)}, {"rate", words(q.Rates)}}, q.Lists...) {
+		a := axis{flag: l.Flag, values: l.Values, varies: true, compared: l.Flag != "size" && l.Flag != "rate"}
+		switch {
+		case len(l.Values) < 2:
+		case a.compared:
+			variants = append(variants, a)
+		default:
+			workloads = append(workloads, a)
+		}
+	}
+	return workloads, variants
+}
+
+// applyLists checks the lists, and gives Base the first value of each.
+func (q *Request) applyLists() error {
+	for i, l := range q.Lists {
+		switch {
+		case slices.ContainsFunc(q.Lists[:i], func(other List) bool { return other.Flag == l.Flag }):
+			return fmt.Errorf("%s has two lists", l.Flag)
+		case slices.Contains([]string{"lab", "echo", "engine", "load"}, l.Flag):
+			return fmt.Errorf("%s with a list: such runs are not variants of each other", l.Flag)
+		case l.Flag == "zero-copy" && strings.EqualFold(q.Base.Via, "auto"):
+			q.Base.Via = "receive" // or the variants would differ in that, too
+		}
+		for _, value := range slices.Backward(l.Values) {
+			if err := q.Base.set(l.Flag, value); err != nil {
+				return fmt.Errorf("%s: %w", l.Flag, err)
+			}
+			if (l.Flag == "kill" || l.Flag == "pause") && q.Base.hitsMember() { // that member sends in none of the variants
+				q.Base.Senders = q.Base.withSenders().Senders
+			}
+		}
+	}
+	_, variants := q.lists()
+	count := 1
+	for _, a := range variants {
+		count *= len(a.values)
+		if count > maxVariants {
+			return fmt.Errorf("%s: the lists give more than %d variants", a.flag, maxVariants)
+		}
+	}
+	return nil
+}
+
+// label returns the word for value i in Scenario.Name and Scenario.Variant. A value that came before gets a number.
+func (a *axis) label(i int) string {
+	label := a.flag + "=" + strings.ToLower(a.values[i])
+	earlier := filter(a.values[:i], func(v string) bool { return strings.EqualFold(v, a.values[i]) })
+	if a.compared && len(earlier) > 0 {
+		label += fmt.Sprint("#", len(earlier)+1)
+	}
+	return label
+}
+
+// varied returns the settings in Variant, by the names of their flags.
+func (s *Scenario) varied() map[string]string {
+	settings := map[string]string{}
+	for label := range strings.FieldsSeq(s.Variant) {
+		flag, value, _ := strings.Cut(label, "=")
+		settings[flag], _, _ = strings.Cut(value, "#")
+	}
+	return settings
+}
+
+// withDefaults returns s with the default for each of the given flags.
+func (s Scenario) withDefaults(flags map[string]string) Scenario {
+	for flag := range flags {
+		s.set(flag, Default().get(flag)) // a flag takes its own default
+	}
+	return s
+}

@@ -1,0 +1,45 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"stampede/internal/testkit/testenv"
+)
+
+func TestBenchSaysAtOnceThatACommaMadeAList(t *testing.T) {
+	for rate, want := range map[string]bool{"2,500": true, "2,5000": false, "1000,500": false} {
+		o := run(t, "bench", "--rate", rate, "--hosts", "0") // which is refused before any run
+		if strings.Contains(o.stderr, "the comma was read as a list") != want {
+			t.Errorf("--rate %s: %s", rate, o.stderr)
+		}
+	}
+}
+
+func TestBenchComparesVariantsAndSavedResults(t *testing.T) {
+	testenv.NotShort(t)
+	testenv.NeedLinux(t)
+	dir := t.TempDir()
+	o := run(t, brief("--size", "200k", "--hosts", "2", "--zero-copy=off,on", "--receive-batch", "4", "--repeat", "1", "--record", dir)...)
+	all := resultsOf(t, o)
+	if len(all) != 2 || all[0].ZeroCopy || !all[1].ZeroCopy || all[1].NotInEffect != nil || !strings.Contains(o.stderr, "verdict") {
+		t.Errorf("%+v\n%s", all, o.stderr)
+	}
+	if o := run(t, "bench", "--compare", dir, testenv.TempFile(t, "new.json", o.stdout)); o.status != 0 || !strings.Contains(o.stdout, "+0.0 %") {
+		t.Errorf("%+v", o)
+	}
+}
+
+func TestBenchRefusesImpossibleLists(t *testing.T) {
+	wantRefused(t, "bench", wrongUsage, map[string]string{
+		"--socket udp,tcp":        `socket "tcp" is none of`,
+		"--hosts 2,x":             "not a number",
+		"--zero-copy off,on":      "follows a switch with =",
+		"--zero-copy --via serve": "needs --via receive",
+		"--lab=off,on":            "lab with a list",
+		"--fabric --hosts 2,3":    "takes one value",
+		"--suite loss --loss 1,2": "it sets that itself",
+		"--compare a":             "takes two saved results",
+		"--compare a b --size 64": "nothing is measured",
+	})
+}
