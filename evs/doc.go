@@ -42,6 +42,27 @@
 // The protocol forms a new one whenever processors start, leave or fail, or the network
 // breaks or heals.
 //
+// # Ways to send and receive
+//
+// Begin with McastJoined and Events. To send:
+//
+//   - [Handle.McastJoined] sends to the handle's own groups, and [Handle.McastGroups] to any. Both block
+//     while the send queue is full.
+//   - [Handle.TryMcastJoined] and [Handle.TryMcastGroups] return [ErrQueueFull] instead. Use them with Serve
+//     and Poll.
+//   - [Handle.McastConfirmed] returns the message's number, and waits until a daemon has accepted it.
+//   - [Handle.McastZeroCopy] sends a message of 128 KiB or more from the caller's memory.
+//
+// To receive:
+//
+//   - [Handle.Events] is an iterator over copies, which the program may keep.
+//   - [Handle.Receive] returns batches without copying, for hundreds of thousands of messages a second.
+//   - [Handle.TryReceive] does not block. It is for an event loop that waits for [Handle.SyscallConn].
+//   - [Handle.Serve] calls a function on the processor's goroutine. The function must not block.
+//   - [Handle.Poll] has the lowest latency, and needs a core to spin on.
+//
+// docs/latency.md says what each choice gains and costs.
+//
 // # Guarantees
 //
 // Each message has one of four guarantees. Agreed is the usual one: the same order at all
@@ -120,19 +141,15 @@
 // receive hundreds of thousands of messages a second: their payloads are valid until the next
 // call. A program that reads them later sees other bytes, but never crashes.
 //
-// All memory is bounded. If an application does not receive its messages, its queue and its processor's
+// The memory for messages is bounded. If an application does not receive its messages, its queue and its processor's
 // memory fill up, and then all senders of the cluster wait for it. After 30 seconds the processor closes
 // the handle with ErrSlow, and the others go on. HandleOptions.WhenFull selects another behaviour. In
-// any case a handle receives every message, or ends with an error.
+// any case a handle receives every message, or ends with an error. Changes of the configuration and of groups
+// wait for an embedded handle without a limit, so a handle that only sends should receive now and then.
 //
 // A program that does not receive can also block itself, because its own messages wait for it.
 // If the send queue is full and the handle has received no event for 200 ms, a blocking call returns
 // ErrWouldBlock instead of waiting for ever. Receive, then send again.
-//
-// # Low latency
-//
-// A program that can spare a core calls Handle.Poll in a loop, which sends and receives on the calling
-// goroutine. docs/latency.md has a complete program, and what each choice gains and costs.
 //
 // # Several networks
 //

@@ -157,6 +157,40 @@ func ExampleHandle_Serve() {
 	// Output: 3 done
 }
 
+// Poll never waits, so the program calls it in a loop. Here each message causes the next one.
+func ExampleHandle_Poll() {
+	p, h, _ := alone("example-poll")
+	defer p.Close()
+	send := func(count byte) {
+		if err := h.TryMcastJoined(evs.Agreed, []byte{count}); err != nil { // the next Poll sends it
+			log.Fatal(err)
+		}
+	}
+	send(3)
+	events := make([]evs.Event, 64)
+	for {
+		n, err := h.Poll(events)
+		if err != nil {
+			log.Fatal(err)
+		}
+		for _, e := range events[:n] {
+			if e.Kind != evs.Deliver {
+				continue
+			}
+			count := e.Payload[0]
+			if count == 0 {
+				return
+			}
+			fmt.Println(count)
+			send(count - 1)
+		}
+	}
+	// Output:
+	// 3
+	// 2
+	// 1
+}
+
 // A sender need not have joined, nor wait.
 func ExampleHandle_TryMcastGroups() {
 	p, listener, g := alone("example-try")

@@ -12,8 +12,8 @@ import (
 // Router takes the events of many handles, each event once. The daemon is one: it serves a thousand programs
 // with it. Other programs rarely need it.
 //
-// The processor calls Route and Flush one at a time, mostly on its own goroutine. They must not block, or call
-// methods of the processor or its handles.
+// The processor calls Route and Flush one at a time, on its own goroutine or inside a call of one of its handles.
+// They must not block, or call methods of the processor or its handles.
 type Router interface {
 	// Route takes an event for the handles with these outlets. If run is not 0, e stands for that many messages of
 	// one sender to the same groups: Number is that of the first, and Payload has their wire.FrameMessage frames.

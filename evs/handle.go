@@ -343,6 +343,8 @@ func (h *Handle) Events(ctx context.Context) iter.Seq2[Event, error] {
 // later the memory has other contents, but reading it never crashes the program.
 // The senders slow down if more than HandleOptions.QueueBytes are waiting. If the time between two calls is then longer than
 // 30 seconds, the handle may be closed: see Overflow. A program that needs long for each message uses Events, or a short buf.
+//
+// Receive is quickest if the program calls it again promptly, and with the same ctx: see docs/latency.md.
 func (h *Handle) Receive(ctx context.Context, buf []Event) (int, error) {
 	return h.backend.receive(ctx, buf, true)
 }
@@ -471,6 +473,8 @@ func serveHere(ctx context.Context, b backend, f func([]Event) error) error {
 // order of the messages that Poll has returned. Nothing is lost if you do not. The processor's goroutine
 // resumes when a call blocks, such as Flush or Receive, and at most 20 ms after the last Poll. A program
 // that waits for the descriptor of SyscallConn should therefore call TryReceive, not Poll.
+//
+// If buf was too short for the events, sending waits until the program has taken the rest, for at most 0.5 ms.
 //
 // Several handles of a processor may poll, also on different goroutines. While a handle of the processor
 // is in Serve, and through a daemon, Poll only takes the events that are waiting. A daemon's shared memory

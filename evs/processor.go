@@ -13,6 +13,20 @@ import (
 	"stampede/internal/protocol/seal"
 )
 
+// The goroutines of a started processor, apart from short-lived ones:
+//
+//	turn.run                 the passes that no borrower runs, and the functions of Serve
+//	watcher.run, findRoutes  checks of the links and of missing processors; questions to netlink
+//	stopTimer.run            a timer that limits the pauses of the garbage collector
+//	watcher.followName       one for each name among the peers
+//	watcher.watchInterface   if names have chosen the interface
+//	Processor.changeSecret   after SetSecret, until only the new key is left
+//	in poll.NewKernelAlarm   once a receiver has borrowed the loop
+//	in netif.GuardARP        while the cards of two links could answer ARP for each other
+//	in netif.Tables          with a ring socket, or once the send buffer was full
+//	in package sock          one for each UDP socket of a portable socket
+//	in package logqueue      while records wait
+
 // Processor is one participant of a cluster, with its own sockets and goroutines. Any goroutine may
 // call its methods.
 type Processor struct {
