@@ -16,11 +16,14 @@ type Measured struct {
 	// Lag is the number of datagrams that are held here, and that the member lacks, or whose
 	// messages its application still uses. It is as old as the last acknowledgement.
 	Lag uint64
+	// Slow says why the member has held the senders back for some seconds: "application", "network", "loss" or "host".
+	// It is empty if it has not.
+	Slow string
 }
 
 // Measured returns what was measured of a member other than this processor.
 func (s *Session) Measured(i int) Measured {
-	m, l := &s.members[i], Measured{Datagrams: s.streams[i].high}
+	m, l := &s.members[i], Measured{Datagrams: s.streams[i].high, Slow: s.members[i].lag.reason()}
 	l.RoundTrip, l.Lost, l.Lag = m.rtt.smoothed, m.lost, s.aru-min(s.aru, m.released)
 	return l
 }
@@ -30,9 +33,27 @@ func (s *Session) Measured(i int) Measured {
 func (s *Session) NoteArrival(at int64) { s.arrival = at }
 
 // InheritLimit makes a new session begin with the limit under which the senders of the last one were waiting. Otherwise
-// they would overfill the network after each change of the configuration.
+// they would overfill the network after each change of the configuration. It also keeps what rates this processor as a
+// sequencer, and the times of Waited.
 func (s *Session) InheritLimit(now int64, last *Session) {
 	s.flow.Inherit(now, last.flow, last.now)
+	s.fitness = last.fitness
+	s.fitness.nextReview = now
+	for i, mb := range s.cfg.Members {
+		if k := last.index(mb.ID); k >= 0 && last.cfg.Members[k] == mb {
+			s.members[i].leastTrip = last.members[k].leastTrip
+		}
+	}
+}
+
+// SetFixedWindow replaces Config.FixedWindow.
+func (s *Session) SetFixedWindow(fixed bool) { s.flow.SetFixedWindow(fixed) }
+
+// Needs reports whether the silence of member i stops this processor's messages, or soon will: it is the sequencer, or
+// half of the history holds data that a minority lacks.
+func (s *Session) Needs(i int) bool {
+	behind := s.sender.majorityMark.data.Datagrams - s.sender.stableMark.data.Datagrams
+	return i == s.walk.sequencer || behind > uint64(s.cfg.History/2)
 }
 
 // Flow is the state of flow and congestion control.

@@ -101,7 +101,7 @@ func (s *Session) numberEarlyStamps(now int64, q Source) {
 	sn, taken := &s.sender, 0
 	// Messages may use the first quarter of the control memory only. A slow application keeps them for long,
 	// and stamps must still find room.
-	if free, total := sn.control.Chunks(); 4*free > 3*total && s.credit() > 0 && sn.freeSlots() > 1 {
+	if free, total := sn.control.Chunks(); 4*free > 3*total && s.credit() > 0 && !s.fills() && sn.freeSlots() > 1 {
 		taken, _ = q.Take(s.early.taken[:])
 	}
 	d := s.early.taken[0]

@@ -21,7 +21,7 @@ import "stampede/wire"
 // 1 does not get the role back for sending most (followLoad): for that it would have to send in
 // each of several short intervals.
 //
-// If some members are preferred, prefer.go limits these choices.
+// The same field has other faults (fitness.go) and distance (prefer.go), which move the role in the same way.
 
 // HandOff makes the sequencer hand its role over to a member in its next step.
 // It returns false, and does nothing, if this processor is not the sequencer.
@@ -52,7 +52,8 @@ const (
 	followLeast    = 8          // fewest datagrams that a member must send between two checks of the load to become the sequencer
 )
 
-// followLoad hands the role of the sequencer to a member that has sent at least
+// followLoad gives up the role of the sequencer if this processor is unsuited for it.
+// Otherwise it hands the role to a member that has sent at least
 // three quarters of all data for some time. A lower threshold would move the
 // role back and forth between two busy members. So would a member that is late,
 // because it would soon hand the role over again (see above).
@@ -62,9 +63,6 @@ func (p *stamper) followLoad(now int64) {
 		return
 	}
 	f.nextCheck = now + followInterval
-	if p.followPreferred() {
-		return
-	}
 	if f.counted == nil {
 		f.counted = make([]uint64, len(p.members))
 	}
@@ -82,7 +80,16 @@ func (p *stamper) followLoad(now int64) {
 			most, busiest = n, i
 		}
 	}
-	if most < followLeast || most < total*3/4 || busiest == p.cfg.Self || p.members[busiest].late >= tooLate || p.unsuited(busiest) {
+	if most < followLeast || most < total*3/4 {
+		busiest = -1
+	}
+	// A flood causes loss and stalls by itself, and would only get slower without the role.
+	keeps := busiest == p.cfg.Self && len(p.preferred) == 0 && p.flow.Floods(now) && p.lateness < tooLate
+	best := p.best(now)
+	if !keeps && p.unsuited(p.cfg.Self, best, busiest) && p.plan(best) {
+		return
+	}
+	if busiest < 0 || busiest == p.cfg.Self || p.unsuited(busiest, best, busiest) {
 		f.inARow = 0
 		return
 	}
@@ -102,34 +109,17 @@ const tooLate = 20
 // it should have run, and could not. If the percentage is high, the sequencer hands its role over
 // to the member with the lowest one.
 func (s *Session) SetLate(percentage uint32) {
-	if s.stamper.followLate(percentage) {
-		s.acks.bodyChanged = true
-	}
+	s.stamper.lateness = percentage
+	s.updateRating()
 }
 
-// followLate hands the role of the sequencer to the member that is late least, if this processor is
-// late for too much of the time. It returns true if a change of the lateness must be reported to the
-// other members.
-func (p *stamper) followLate(percentage uint32) (report bool) {
-	self := &p.members[p.cfg.Self]
+// updateRating computes this processor's rating, and reports a change that could move the role.
+func (s *Session) updateRating() {
+	p, self := &s.stamper, &s.members[s.cfg.Self]
 	before := self.late
-	p.lateness = percentage
-	self.late = p.reportedLateness()
-	if len(p.preferred) > 0 { // followLoad decides at its next check, when the others have reported, too
-		return self.late != before
+	self.late = p.rating(max(p.lateness, s.fitness.penalty(s.now)))
+	isLate := self.late >= tooLate
+	if isLate != (before >= tooLate) || len(p.preferred) > 0 && !isLate && self.late != before {
+		s.acks.bodyChanged = true
 	}
-	report = (percentage >= tooLate) != (before >= tooLate)
-	if percentage < tooLate || p.cfg.FixedSequencer {
-		return report
-	}
-	best := p.cfg.Self
-	for i := range p.members {
-		if p.members[i].late < p.members[best].late {
-			best = i
-		}
-	}
-	if p.members[best].late < percentage/2 {
-		p.plan(best)
-	}
-	return report
 }

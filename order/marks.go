@@ -1,5 +1,7 @@
 package order
 
+import "slices"
+
 // progress says how far a session is.
 type progress struct {
 	phase phase
@@ -27,6 +29,7 @@ type marks struct {
 	sender    *sender
 	buffers   *messageBuffers
 	trains    *trainWatch
+	sorted    []uint64 // scratch buffer of majority
 }
 
 // update computes the stable position, which is the lowest aru of all
@@ -46,6 +49,20 @@ func (mk *marks) update() {
 	mk.freeMemory()
 	mk.sender.stableMark.advanceTo(mk.stable, mk.sender)
 	mk.sender.releasedMark.advanceTo(mk.leastReleased, mk.sender)
+	if mk.sender.majorityMark.seq < mk.sender.stableMark.seq {
+		mk.sender.majorityMark = mk.sender.stableMark
+	}
+}
+
+// majority returns the position up to which more than half of the members have received all datagrams.
+func (mk *marks) majority() uint64 {
+	mk.sorted = mk.sorted[:0]
+	for i := range mk.members {
+		mk.sorted = append(mk.sorted, min(mk.members[i].aru, mk.aru))
+	}
+	mk.sorted[mk.cfg.Self] = mk.aru
+	slices.Sort(mk.sorted)
+	return mk.sorted[(len(mk.sorted)-1)/2]
 }
 
 // updateReleased moves the released mark to the last position that the

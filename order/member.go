@@ -7,7 +7,7 @@ type member struct {
 	aru, released uint64       // positions up to which the member has received, and released, all datagrams; each the higher of its last two reports
 	lastReport    memberReport // positions and counts that the member reported most recently
 	backlog       uint16       // number of datagrams in the member's send queue, as last reported; capped at 65,535
-	late          uint32       // rating as a sequencer, lowest is best: percentage of time that the member could not run, or a code of prefer.go
+	late          uint32       // rating as a sequencer, lowest is best; see prefer.go
 	lastHeard     int64        // time (ns) at which the member last proved alive or the configuration began, plus this processor's pauses since
 
 	newestAck int64 // timestamp (ns, the member's clock) of its newest acknowledgement, to tell new ones from replays
@@ -16,9 +16,12 @@ type member struct {
 	creditReminder   creditReminder
 	stableRepeatedAt int64 // time (ns) at which this processor last acknowledged again because the member did not know that a SAFE message is stable
 
-	rtt       roundTrip
-	leastTrip leastTrip
-	lost      uint64 // number of the member's datagrams whose retransmission this processor requested; each counts once
+	rtt              roundTrip
+	leastTrip        leastTrip
+	lost             uint64 // number of the member's datagrams whose retransmission this processor requested; each counts once
+	missed           uint64 // the same for this processor's datagrams that the member requested
+	lossFrom, lossTo lossRate
+	lag              lag
 
 	repairs repairBudget
 	path    path // what is known of the network path from the member to this processor

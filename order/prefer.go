@@ -1,6 +1,7 @@
 package order
 
 import (
+	"cmp"
 	"math"
 	"math/bits"
 	"slices"
@@ -10,14 +11,14 @@ import (
 
 // Every AGREED message passes the sequencer. If the sequencer were 10 ms away from the voters of a replicated service, each command
 // would take 20 ms, although the voters need only each other. So while some members are preferred, the role stays among them, and
-// goes to one that is close to a majority of them.
+// goes to one that is close to a majority of them. Without a preference, all members are candidates.
 //
 // A member knows only its own round trips. It reports its distance in the field for lateness, in which a lower number already
 // means a better sequencer. Members of earlier versions act only on numbers from tooLate on:
 //
 //	0          the distance is not known
-//	1, 2, 3 …  the round trip to a majority of the preferred members is below 0.5 ms, 1 ms, 2 ms …
-//	20 to 100  the member is late for this percentage of the time
+//	1, 2, 3 …  the round trip to a majority of the candidates is below 0.5 ms, 1 ms, 2 ms …
+//	20 to 100  the member is late for this percentage of the time, or has a penalty (fitness.go)
 //	100        the member is not preferred
 
 const (
@@ -27,6 +28,8 @@ const (
 	nearTrip = 500_000
 	// muchFarther is the difference between two distances that moves the role. It means at least twice the round trip.
 	muchFarther = 2
+	// far is the least distance, 2 ms, that moves the role if no member is preferred.
+	far = 4
 )
 
 // Prefer keeps the role of the sequencer among some members, unless Config.FixedSequencer is set. It should be called with the
@@ -39,21 +42,26 @@ func (s *Session) Prefer(ids []wire.ProcessorID) {
 			p.preferred = append(p.preferred, i)
 		}
 	}
-	s.SetLate(p.lateness)
+	s.updateRating()
 }
 
-// reportedLateness returns the number that this processor sends in the field for lateness.
-func (p *stamper) reportedLateness() uint32 {
+func (p *stamper) isCandidate(i int) bool {
+	return len(p.preferred) == 0 || slices.Contains(p.preferred, i)
+}
+
+// rating returns the number that this processor sends in the field for lateness.
+func (p *stamper) rating(lateness uint32) uint32 {
 	switch {
-	case len(p.preferred) == 0:
-		return p.lateness
-	case !slices.Contains(p.preferred, p.cfg.Self):
+	case !p.isCandidate(p.cfg.Self):
 		return notPreferred
-	case p.lateness >= tooLate:
-		return p.lateness
+	case lateness >= tooLate:
+		return lateness
 	}
 	p.trips = p.trips[:0]
-	for _, i := range p.preferred {
+	for i := range p.members {
+		if !p.isCandidate(i) {
+			continue
+		}
 		trip := p.members[i].leastTrip.get()
 		if i == p.cfg.Self {
 			trip = 0
@@ -68,38 +76,36 @@ func (p *stamper) reportedLateness() uint32 {
 	return uint32(min(1+bits.Len64(uint64(trip/nearTrip)), tooLate-1))
 }
 
-// bestPreferred returns the preferred member with the lowest report. A known distance is better than an unknown one.
-func (p *stamper) bestPreferred() int {
-	rank := func(i int) int {
-		if late := p.members[i].late; late != unknownDistance {
-			return int(late)
+// best returns the candidate with the lowest rating, or -1. A known distance is better than an unknown one. A silent
+// member is left out, because it may have failed since its report.
+func (p *stamper) best(now int64) int {
+	best, lowest := -1, uint32(math.MaxUint32)
+	for i := range p.members {
+		m := &p.members[i]
+		heard := i == p.cfg.Self || now-m.lastHeard <= 2*p.timers.Heartbeat
+		if rank := cmp.Or(m.late, tooLate-1); rank < lowest && heard && p.isCandidate(i) {
+			best, lowest = i, rank
 		}
-		return tooLate - 1
 	}
-	return slices.MinFunc(p.preferred, func(a, b int) int { return rank(a) - rank(b) })
+	return best
 }
 
-// unsuited reports whether a member should leave the role to a preferred one.
-func (p *stamper) unsuited(i int) bool {
-	if len(p.preferred) == 0 {
+// unsuited reports whether member i should leave the role to the best one. busiest sends most of the data, or is -1.
+func (p *stamper) unsuited(i, best, busiest int) bool {
+	if best < 0 || !p.isCandidate(i) {
+		return true
+	}
+	own, lowest := p.members[i].late, p.members[best].late
+	switch {
+	case own >= tooLate:
+		return lowest < own/2
+	case len(p.preferred) == 0 && (i == busiest || own < far):
 		return false
 	}
-	own, best := p.members[i].late, p.members[p.bestPreferred()].late
-	switch {
-	case !slices.Contains(p.preferred, i):
-		return true
-	case own >= tooLate:
-		return best < own/2
-	}
-	return best != unknownDistance && own >= best+muchFarther
+	return lowest != unknownDistance && own >= lowest+muchFarther
 }
 
-// followPreferred hands the role over if this processor is unsuited for it, and reports whether it is.
-func (p *stamper) followPreferred() bool {
-	return p.unsuited(p.cfg.Self) && p.plan(p.bestPreferred())
-}
-
-// leastTrip is the shortest round trip to a member in the last one or two seconds. Unlike the smoothed one, it does not grow with
+// leastTrip is the shortest round trip to a member in about the last second. Unlike the smoothed one, it does not grow with
 // the load, so the role does not move because of queues. Where heartbeats are rare, it covers more time.
 type leastTrip struct {
 	present, previous int64 // shortest round trips of the current and the previous interval, in ns; 0 = no sample
@@ -108,7 +114,7 @@ type leastTrip struct {
 }
 
 func (l *leastTrip) sample(now, trip int64) {
-	const interval, leastSamples = 1_000_000_000, 8
+	const interval, leastSamples = 500_000_000, 5
 	switch {
 	case trip <= 0:
 	case l.present == 0 || now >= l.until && l.samples >= leastSamples:

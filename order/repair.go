@@ -45,7 +45,7 @@ type repairRequest struct {
 // repairBudget limits how many datagrams are retransmitted. Otherwise somebody who sends a few
 // requests could make the members send any amount.
 //
-// A member lacks no more than a window at a time, because others stop sending then. So the
+// A member requests no more than a window at a time. So the
 // budget begins with two windows, as some answers are lost. It grows with the aru of the member,
 // which proves that the answers arrive, and slowly with time.
 type repairBudget struct {
@@ -135,6 +135,9 @@ func (r *repairs) handleNack(now int64, asker int, body []byte) (unsent bool) {
 		if end <= first {
 			r.counters.Unheld++
 			continue
+		}
+		if g.Stream == own && g.Tries == 0 {
+			r.members[asker].missed += end - first
 		}
 		r.queue = append(r.queue, repairRequest{
 			member: i, asker: asker, toAll: toAll || goesToAll(g.Tries), tries: g.Tries, first: first, count: uint32(end - first),

@@ -39,6 +39,7 @@ type requests struct {
 	counters *Counters
 
 	next     int64 // time (ns) of the next check for datagrams to request again or for the first time; never = nothing is to be requested
+	limited  bool  // whether more is missing than may be requested at a time
 	ranges   []wire.Range
 	body     wire.Nack
 	scratch  []byte
@@ -96,6 +97,7 @@ func (r *requests) requestMissing(now int64, out *batch.SendBatch) {
 		return
 	}
 	r.next = never
+	r.limited = false
 	r.requestOriginal(now, out)
 	r.ranges = r.ranges[:0]
 	for i := range r.streams {
@@ -144,6 +146,7 @@ func (r *requests) collectMissing(now int64, st *stream) {
 			continue
 		}
 		if left--; left < 0 {
+			r.limited = true
 			r.next = min(r.next, now+r.rtt.retryAfter(0)) // by then, the first ones may have arrived
 			return
 		}

@@ -37,7 +37,7 @@ type stamper struct {
 	load        loadFollower
 	lateness    uint32  // percentage of the last half second in which this processor should have run but could not, from SetLate
 	preferred   []int   // indexes of the members that are preferred as the sequencer; empty = no preference
-	trips       []int64 // scratch buffer for sorting the round trip times to the members that are preferred as the sequencer
+	trips       []int64 // scratch buffer for sorting the round trip times to the candidates for the role
 }
 
 // Sequencer returns the sequencer, as far as the walk has come here.

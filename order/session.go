@@ -25,6 +25,8 @@ type Session struct {
 	sender   sender
 	walk     walk
 	stamper  stamper
+	fitness  fitness
+	laggards laggards
 	early    earlyStamps
 	delivery delivery
 	marks    marks
@@ -98,6 +100,7 @@ func (s *Session) connect() {
 		setup: c, progress: p, members: s.members, walk: &s.walk, stamper: &s.stamper, sender: &s.sender,
 		flow: s.flow, rtt: &s.rtt, counters: n,
 	}
+	s.laggards = laggards{marks: &s.marks, acks: &s.acks, flow: s.flow}
 	s.rtt = timing{setup: c, roundTrip: roundTrip{s.timers.RoundTrip}}
 	s.requests = requests{
 		setup: c, members: s.members, streams: s.streams, walk: &s.walk, sender: &s.sender, rtt: &s.rtt, audit: &s.audit,
@@ -154,9 +157,10 @@ func (s *Session) Step(now int64, q Source, out *batch.SendBatch) {
 		return
 	}
 	s.marks.update()
+	s.followMajority(now)
 	s.probe(now, out)
 	backlog := s.numberWaiting(now, q)
-	s.flow.Adapt(now, s.flight())
+	s.reviewFitness(now)
 	s.stamper.run(now)
 	if s.sender.next > s.sender.stepFirst {
 		s.advanceWalk()
@@ -171,9 +175,21 @@ func (s *Session) Step(now int64, q Source, out *batch.SendBatch) {
 	s.acks.requested = s.acks.requested || announce
 	s.acks.acknowledge(now, backlog, out)
 	s.repairs.reportPaths()
+	s.laggards.sample(now)
 	s.Counters.WalkLag.Record(int64(s.Counters.Kept + s.Counters.Sent - s.Counters.Positions))
 	if batch.Invariants {
 		s.assertInvariants()
+	}
+}
+
+// followMajority moves the mark at which credit for a steady load returns.
+func (s *Session) followMajority(now int64) {
+	switch sn := &s.sender; {
+	case sn.majorityMark.data == sn.data || s.flow.Floods(now):
+	case s.acks.acksOnlyToSequencer(): // this processor hears only heartbeats of the others, so the stamps must do
+		sn.majorityMark.advanceTo(s.aru, sn)
+	default:
+		sn.majorityMark.advanceTo(s.marks.majority(), sn)
 	}
 }
 
@@ -207,6 +223,10 @@ func (s *Session) numberWaiting(now int64, q Source) (backlog int) {
 func (s *Session) numberDatagrams(now int64, q Source) (backlog int) {
 	for more := true; more; {
 		credit := s.credit()
+		if s.fills() {
+			_, queued := q.Take(nil)
+			credit = min(credit, queued-1)
+		}
 		s.sender.reach(credit)
 		free := s.sender.packed[s.sender.next&s.sender.self.mask : s.sender.self.mask+1]
 		free = free[:min(max(credit, 0), len(free))]
@@ -217,7 +237,11 @@ func (s *Session) numberDatagrams(now int64, q Source) (backlog int) {
 		}
 		more = n > 0 && n == len(free) && (n < credit || backlog > 0) // short datagrams leave some credit
 	}
-	s.sender.needsCredit = s.flow.NoteSent(now, s.flight(), backlog) != flow.None
+	reason := s.flow.NoteSent(now, s.flight(), backlog)
+	if reason == flow.Fill {
+		backlog = 0 // other members cannot shorten this wait
+	}
+	s.sender.needsCredit = backlog > 0 && reason != flow.None
 	if s.sender.needsCredit {
 		s.Counters.CreditWait++
 		if !s.sender.slotFree() {
@@ -251,11 +275,14 @@ func (s *Session) credit() int {
 	return n
 }
 
+// fills reports whether the last datagram of the queue waits for more messages.
+func (s *Session) fills() bool { return s.now < s.flow.FillUntil(s.now, s.flight()) }
+
 // flight tells flow control how far this processor's data has come. The result is valid until the next call.
 func (s *Session) flight() *flow.Flight {
 	sn := &s.sender
 	sn.flight = flow.Flight{
-		Sent: sn.data, Stable: sn.stableMark.data, Released: sn.releasedMark.data,
+		Sent: sn.data, Majority: sn.majorityMark.data, Stable: sn.stableMark.data, Released: sn.releasedMark.data,
 		Unstamped: int(sn.next - 1 - sn.self.placed), FreeSlots: sn.freeSlots(), Sequencer: s.walk.isSequencer(),
 	}
 	return &sn.flight

@@ -50,6 +50,8 @@ type Control struct {
 	overload overload
 	start    slowStart
 	pacer    pacer
+	load     load
+	filler   filler
 	waits    waits
 }
 

@@ -159,7 +159,7 @@ func (c *controller) adapt(now int64, r round, s summary, congested bool) {
 	switch {
 	case c.calm < settleRounds:
 	case c.window >= c.maxWindow && c.isAppLimited(now, s):
-	case congested && s.lost > 0:
+	case congested && s.lost > 0 && r.waiting > 0:
 		factor := min(max(1-float64(s.lost)/float64(r.datagrams+1), 0.5), 0.85)
 		if c.loss.share > heavyLoss { // halving would take many rounds, each of them lengthened by repairs
 			factor = min(factor, toEfficient+c.rate()*maxTarget/c.window)
@@ -168,7 +168,7 @@ func (c *controller) adapt(now int64, r round, s summary, congested bool) {
 			c.slowDown(now)
 		}
 		c.decrease(now, min(factor, byDelay), s.lossiest)
-	case byDelay < 0.99:
+	case byDelay < 0.99 && r.waiting > 0:
 		c.decrease(now, byDelay, s.slowest)
 	case c.pace > 0:
 		if c.pace *= 1 + growth; c.pace > 2*c.rate() {

@@ -1,5 +1,7 @@
 package flow
 
+import "slices"
+
 // A Reason names the limit for which a sender waits. The package documentation explains each.
 type Reason uint8
 
@@ -13,10 +15,11 @@ const (
 	SlowStart
 	Burst
 	Pace
+	Fill
 	NumReasons
 )
 
-var reasonNames = [NumReasons]string{"none", "history", "slots", "window", "overload", "network", "slow_start", "burst", "pace"}
+var reasonNames = [NumReasons]string{"none", "history", "slots", "window", "overload", "network", "slow_start", "burst", "pace", "fill"}
 
 func (r Reason) String() string { return reasonNames[r] }
 
@@ -26,6 +29,7 @@ type Amount struct{ Datagrams, Bytes uint64 }
 // Flight says how far this processor's data has come.
 type Flight struct {
 	Sent     Amount
+	Majority Amount // held by more than half of the members
 	Stable   Amount // held by all members
 	Released Amount // no longer used by any application
 
@@ -48,27 +52,58 @@ func (c *credit) limit(datagrams int, r Reason) {
 
 // Credit returns how many data datagrams this processor may send now, which may be negative, and why no more.
 func (c *Control) Credit(now int64, f *Flight) (int, Reason) {
-	share := c.window.self().share
-	inFlight := int(f.Sent.Datagrams - f.Stable.Datagrams)
 	least := credit{c.cfg.History - int(f.Sent.Datagrams-f.Released.Datagrams), History}
 	least.limit(f.FreeSlots, Slots)
-	least.limit(share-inFlight, Window)
-	least.limit(c.tokens(now, f), Pace)
-	if c.controlsCongestion() && !c.cfg.FixedWindow {
-		least.limit(c.start.credit(f), SlowStart)
+	acked := c.acked(now, f)
+	inFlight, full := int(f.Sent.Datagrams-acked.Datagrams), c.fullDatagrams(f.Sent.Bytes-acked.Bytes)
+	if c.startsSlowly() {
+		least.limit(c.start.window-full, SlowStart)
 	}
-	switch burst := c.window.burst(share); {
-	case burst >= share:
-	case f.Sequencer: // its data needs no stamp, so it waits for the acknowledgements, which take longer
-		least.limit(burst*3/2-inFlight, Burst)
-	default:
-		least.limit(burst-f.Unstamped, Burst)
+	self := c.window.self()
+	tokens := c.tokens(now, f)
+	if c.Congested() && now >= self.waitsUntil {
+		// A member without a backlog has a small share. Its short datagrams take little of a port.
+		least.limit(self.share-max(full, inFlight/4), Window)
+	} else {
+		least.limit(self.share-inFlight, Window)
+		least.limit(tokens, Pace)
+		switch burst := c.window.burst(self.share); {
+		case burst >= self.share:
+		case f.Sequencer: // its data needs no stamp, so it waits for the acknowledgements, which take longer
+			least.limit(burst*3/2-inFlight, Burst)
+		default:
+			least.limit(burst-f.Unstamped, Burst)
+		}
 	}
 	if least.reason == Window && least.datagrams <= 0 {
 		least.reason = c.shareReason()
 	}
 	return least.datagrams, least.reason
 }
+
+// acked returns the data for which credit has returned.
+func (c *Control) acked(now int64, f *Flight) Amount {
+	if c.load.isFlood(now) {
+		return f.Stable
+	}
+	return f.Majority
+}
+
+// Floods reports whether this processor sends all that flow control allows. Then Flight.Majority is not used.
+func (c *Control) Floods(now int64) bool { return c.load.isFlood(now) }
+
+// SendersWait reports whether data of any member has lately waited for credit.
+func (c *Control) SendersWait(now int64) bool {
+	return now < c.window.waitedUntil || slices.ContainsFunc(c.window.senders, func(s sender) bool { return s.blocked })
+}
+
+// fullDatagrams returns the number of datagrams that so many bytes would fill.
+func (c *Control) fullDatagrams(bytes uint64) int {
+	size := uint64(c.cfg.Datagram)
+	return int((bytes + size - 1) / size)
+}
+
+func (c *Control) startsSlowly() bool { return c.controlsCongestion() && !c.cfg.FixedWindow }
 
 // shareReason returns what has set the size of the shares.
 func (c *Control) shareReason() Reason {
@@ -89,32 +124,40 @@ func (c *Control) tokens(now int64, f *Flight) int {
 // NoteSent notes that this processor has sent what it could, and that backlog datagrams are left in its send queue.
 // It returns why they wait.
 func (c *Control) NoteSent(now int64, f *Flight, backlog int) Reason {
+	c.filler.note(now, f)
 	reason := None
 	if backlog > 0 {
 		if n, why := c.Credit(now, f); n <= 0 {
 			reason = why
+		} else if now < c.FillUntil(now, f) {
+			reason = Fill
 		}
 	}
 	c.waits.note(now, reason)
-	c.window.self().blocked = reason != None
+	c.load.note(now, f.Sent.Datagrams, backlog, reason)
+	c.window.self().blocked = reason != None && reason != Fill
+	acked := c.acked(now, f)
+	c.start.update(now, f.Sent.Datagrams, acked.Datagrams, c.fullDatagrams(f.Sent.Bytes-acked.Bytes), &c.window)
 	return reason
 }
 
-// Adapt adapts slow start after a step has sent data.
-func (c *Control) Adapt(now int64, f *Flight) { c.start.update(now, f, &c.window) }
-
 // Deadline returns when the next step is due if nothing arrives.
 func (c *Control) Deadline(now int64, f *Flight) int64 {
-	if c.waits.reason != None {
-		if n, _ := c.Credit(now, f); n > 0 {
-			return now
-		}
-	}
 	switch {
 	case c.prober.deferred:
 		return now
-	case c.waits.reason != None && c.tokens(now, f) <= 0:
+	case c.waits.reason == None:
+		return never
+	}
+	switch n, why := c.Credit(now, f); {
+	case n > 0 && c.waits.reason == Fill:
+		return max(now, c.FillUntil(now, f))
+	case n > 0:
+		return now
+	case why == Pace:
 		return c.pacer.deadline(c.window.limit.Interval)
+	case c.load.isFlood(now):
+		return c.load.floodUntil
 	}
 	return never
 }

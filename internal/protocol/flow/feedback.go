@@ -92,10 +92,12 @@ func (c *Control) StampLead() int64 {
 	return min(2*c.rtt, c.cfg.RetryMax)
 }
 
-// RepairLimit returns how many datagrams of a member may be requested at a time.
+// RepairLimit returns how many datagrams of a member may be requested at a time. A lagging member can lack a whole
+// history, which neither its port nor its receive buffer would hold.
 func (c *Control) RepairLimit(member int) int {
-	if !c.Congested() {
-		return math.MaxInt
+	share := c.window.senders[member].share
+	if c.Congested() {
+		return max(share, quietShare)
 	}
-	return max(c.window.senders[member].share, quietShare)
+	return max(share, minWindow)
 }

@@ -24,14 +24,15 @@ type prober struct {
 	answerTo int
 
 	// At the sequencer:
-	leads     bool // whether this processor was the sequencer in the last step
-	round     uint16
-	began     int64    // time (ns) at which the round began; 0 = there is none
-	datagrams uint64   // Traffic.Carried when the round began
-	timed     uint64   // bit n is set if the probe of n rounds ago left without delay
-	ended     int64    // time (ns) at which the last round ended, or this processor became the sequencer
-	missing   int      // number of members that have not answered
-	answers   []answer // the last one of each member
+	leads      bool // whether this processor was the sequencer in the last step
+	leadsSince int64
+	round      uint16
+	began      int64    // time (ns) at which the round began; 0 = there is none
+	datagrams  uint64   // Traffic.Carried when the round began
+	timed      uint64   // bit n is set if the probe of n rounds ago left without delay
+	ended      int64    // time (ns) at which the last round ended, or this processor became the sequencer
+	missing    int      // number of members that have not answered
+	answers    []answer // the last one of each member
 }
 
 // answer is what a member has answered to a probe.
@@ -50,7 +51,7 @@ const (
 	datagramsPerAnswer = 8
 	// answerSpacing is the shortest average interval between two answers in a large group.
 	answerSpacing = 128_000
-	// limitMemory is how long, in ns, a limit lasts without a round that confirms it.
+	// limitMemory is how long, in ns, a limit lasts after the last sender has waited.
 	limitMemory = 5_000_000_000
 	// quickStep is the most datagrams that a step may receive and send if its time is to count as the time of sending.
 	quickStep = 32
@@ -65,6 +66,7 @@ func (p *prober) step(now int64, isSequencer bool, sending int, unstable uint64)
 	if isSequencer && !p.leads {
 		p.controller.resume(p.window.limit)
 		p.began, p.ended = 0, now
+		p.leadsSince = now
 		p.forgetLosses()
 	}
 	p.leads = isSequencer
@@ -126,7 +128,7 @@ func (p *prober) endRound(now int64) bool {
 		p.window.divide(now)
 		p.began, p.ended = 0, now
 	}
-	if p.window.isLimited() && now-p.ended > limitMemory {
+	if p.window.isLimited() && now-max(p.window.waitedUntil, p.leadsSince) > limitMemory {
 		p.window.limit = Limit{}
 		p.controller.resume(p.window.limit)
 	}

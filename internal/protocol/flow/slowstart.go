@@ -2,12 +2,13 @@ package flow
 
 // slowStart raises this processor's data in flight only as the network proves to carry it. On a slow link, the full
 // shares of all senders would overflow the ports for longer than the failure timeout, and before the sequencer has
-// measured anything. Unlike in TCP, it does not restart after an idle period.
+// measured anything. Unlike in TCP, it does not restart after an idle period. It counts bytes, because short datagrams
+// take little of a port.
 type slowStart struct {
 	*cluster
 	initial, window int // full datagrams that may be in flight at first, and now
 
-	stable uint64 // own data datagrams that were stable at the last update
+	acked  uint64 // own data datagrams that were acknowledged at the last update
 	filled uint64 // own data datagrams that had been sent when the window was last in use; 0 = it never was
 }
 
@@ -24,24 +25,17 @@ func newSlowStart(c *cluster) slowStart {
 	return slowStart{cluster: c, initial: n, window: n}
 }
 
-// credit returns how many datagrams may be sent. It counts bytes, because short datagrams take little of a port.
-func (s *slowStart) credit(f *Flight) int {
-	size := uint64(s.cfg.Datagram)
-	return s.window - int((f.Sent.Bytes-f.Stable.Bytes+size-1)/size)
-}
-
-// update adapts the window after the sender has taken new data.
-func (s *slowStart) update(now int64, f *Flight, w *window) {
-	stable := f.Stable.Datagrams
-	if s.stable < s.filled {
-		s.window = min(s.window+int(min(stable, s.filled)-s.stable), w.cfg.Window)
+// update adapts the window after a step. sent and acked are running totals, and inFlight counts full datagrams.
+func (s *slowStart) update(now int64, sent, acked uint64, inFlight int, w *window) {
+	if tested := min(acked, s.filled); tested > s.acked {
+		s.window = min(s.window+int(tested-s.acked), s.cfg.Window)
 	}
-	s.stable = stable
-	if w.self().blocked && s.credit(f) <= s.window/2 { // only a window that is in use gets tested (RFC 7661)
+	s.acked = max(s.acked, acked)
+	if w.self().blocked && inFlight >= s.window/2 { // only a window that is in use gets tested (RFC 7661)
 		if s.filled == 0 {
 			s.allowForDistance()
 		}
-		s.filled = f.Sent.Datagrams
+		s.filled = sent
 	}
 	if w.isLimited() && s.window > s.initial { // remember the congestion beyond the expiry of the sequencer's limit
 		s.window = max(s.initial, min(s.window, 2*w.limit.Window/max(w.waiting(now), 1)))

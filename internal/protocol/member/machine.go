@@ -236,6 +236,14 @@ func (m *Machine) SetTimes(now, failureTimeout, heartbeat, join, beacon int64) {
 	m.hurryBeacon(now)
 }
 
+// SetFixedWindow replaces Config.FixedWindow.
+func (m *Machine) SetFixedWindow(fixed bool) {
+	m.cfg.FixedWindow = fixed
+	if m.current.session != nil {
+		m.current.session.SetFixedWindow(fixed)
+	}
+}
+
 // ExcusesSilence reports whether a recent pause of this processor keeps it from suspecting a silent member, or delays
 // a change of the configuration. If it pauses again and again, that can last for many failure timeouts.
 func (m *Machine) ExcusesSilence(now int64) bool {

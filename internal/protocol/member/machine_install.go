@@ -20,6 +20,7 @@ func (m *Machine) install(now int64) {
 	c := m.formation.orderConfig(members)
 	begun.MemberAddresses = slices.Concat(c.Addresses[:c.Self], c.Addresses[c.Self+1:])
 	m.hearing.noteConfiguration(len(members))
+	returns := m.returnsToCluster(now)
 	m.formation.updatePeers(now)
 	m.neighbours.compareSettings(a.selfReports)
 	last := m.current.session
@@ -31,6 +32,9 @@ func (m *Machine) install(now int64) {
 	if last != nil {
 		m.current.session.InheritLimit(now, last)
 	}
+	if returns {
+		m.current.session.NoteReturn(now)
+	}
 	m.current.session.PauseUnordered() // until the application has seen its event
 	m.current.id, m.current.salts, m.current.addresses = a.id, a.salts, begun.MemberAddresses
 	m.table.Begin(now, m.neighbours.pathsOf(members), c.Addresses, c.Timers.Heartbeat)
@@ -39,4 +43,27 @@ func (m *Machine) install(now int64) {
 	m.repack = int(a.datagramBytes)
 	m.change(now, installs)
 	m.hearing.noteChange(now) // by updatePeers
+}
+
+// commonStart is the time, in ns, within which processors count as started together.
+const commonStart = 1000 * ms
+
+// returnsToCluster reports whether more members of the attempt come from another configuration than from that of this
+// processor, and have not just started. Incarnations are start times. If clocks differ, only the choice of the
+// sequencer changes.
+func (m *Machine) returnsToCluster(now int64) bool {
+	a := &m.formation.attempt
+	wallClock := int64(m.cfg.Self.Incarnation) + now - m.hearing.startedAt
+	from := map[wire.ConfigID]int{}
+	for i := range a.members {
+		p := m.neighbours.find(a.members[i].ID)
+		if p == nil || p.row.config == m.current.id || p.row.config == (wire.ConfigID{}) || wallClock-int64(p.incarnation) < commonStart {
+			continue
+		}
+		from[p.row.config]++
+		if from[p.row.config] > max(len(a.survivors), 1) {
+			return true
+		}
+	}
+	return false
 }

@@ -30,6 +30,9 @@ func (n *neighbours) suspectMembers(now int64) (found bool) {
 			continue
 		}
 		limit := p.liveness.falseAlarms.limit(now, n.cfg.FailureTimeout)
+		if n.current.session.Needs(i) {
+			limit = n.cfg.FailureTimeout
+		}
 		if s := n.silence(p, now); s > limit {
 			found = true
 			p.liveness.suspect()

@@ -40,6 +40,9 @@ func (d *pauseDetector) addLateness(now, late int64) {
 	if late >= leastLate {
 		d.late += late
 		d.lateSteps++
+		if d.current.session != nil {
+			d.current.session.NoteStall(now, late)
+		}
 	}
 	elapsed := now - d.countedFrom
 	if elapsed < lateInterval {

@@ -1,0 +1,45 @@
+package flow
+
+// filler makes the history last while a member lags. The history counts datagrams, and a light load spends one on each
+// message. So when Acks are overdue and much is in flight, the last datagram of the queue waits briefly for more messages.
+type filler struct {
+	sent   uint64 // data datagrams sent so far
+	sentAt int64  // time at which the last of them was sent
+
+	// One datagram at a time is timed until it is stable.
+	timed   uint64
+	timedAt int64
+	lastLag int64 // time that the one before took
+}
+
+const (
+	// overdue is the time after which Acks for many datagrams are late.
+	overdue = 10 * ms
+	// fillHorizon is the time over which short datagrams would use up the rest of the history.
+	fillHorizon = 250 * ms
+	// minFill and maxFill bound the time between two short datagrams.
+	minFill, maxFill = 1 * ms, 8 * ms
+)
+
+func (l *filler) note(now int64, f *Flight) {
+	if f.Sent.Datagrams != l.sent {
+		l.sent = f.Sent.Datagrams
+		l.sentAt = now
+	}
+	if f.Stable.Datagrams >= l.timed {
+		l.lastLag = now - l.timedAt
+		l.timed = l.sent
+		l.timedAt = now
+	}
+}
+
+// FillUntil returns the time before which the last datagram of the send queue must stay there; 0 = it need not.
+func (c *Control) FillUntil(now int64, f *Flight) int64 {
+	l := &c.filler
+	behind := int(f.Majority.Datagrams - f.Stable.Datagrams)
+	if behind < max(c.cfg.History/6, floodBurst) || max(l.lastLag, now-l.timedAt) < overdue || c.load.isFlood(now) {
+		return 0
+	}
+	left := c.cfg.History - int(f.Sent.Datagrams-f.Stable.Datagrams)
+	return l.sentAt + min(max(fillHorizon/int64(max(left, 1)), minFill), maxFill)
+}

@@ -1,0 +1,103 @@
+package order
+
+// fitness remembers whether this processor has lately been a poor sequencer, or would have been one: it was absent,
+// stood still again and again, or lost datagrams to or from most members. Such faults tend to recur, so the penalty
+// fades slowly, and outlasts the configuration.
+type fitness struct {
+	penaltyEnds int64
+	stallsEnd   int64 // time (ns) at which the leaky bucket of stalls is empty
+	nextReview  int64
+}
+
+const (
+	probation      = 10_000_000_000 // ns for which a processor must be well until it has no penalty
+	fullPenalty    = 90             // rating at the start of the probation; it falls to tooLate
+	reviewInterval = 100_000_000    // ns between two computations of the rating
+
+	// A processor may stand still for a hundredth of the time, and for stallBurst ns more. One stall counts for at most
+	// maxStall ns, so that it takes two.
+	stallShare           = 100
+	stallBurst, maxStall = 60_000_000, 50_000_000
+)
+
+func (f *fitness) penalize(now int64) { f.penaltyEnds = now + probation }
+
+// penalty returns the least rating that this processor may report.
+func (f *fitness) penalty(now int64) uint32 {
+	if now >= f.penaltyEnds {
+		return 0
+	}
+	return uint32(tooLate + (fullPenalty-tooLate)*(f.penaltyEnds-now)/probation)
+}
+
+// NoteStall tells the session that this processor should have run for the last d ns, and could not.
+// If that happens often, it leaves the role of the sequencer to others.
+func (s *Session) NoteStall(now, d int64) {
+	f := &s.fitness
+	f.stallsEnd = max(f.stallsEnd, now) + min(d, maxStall)*stallShare
+	if full := now + stallBurst*stallShare; f.stallsEnd > full {
+		f.stallsEnd = full
+		f.penalize(now)
+		f.nextReview = now
+	}
+}
+
+// NoteReturn tells a new session that the other members have been running without this processor.
+// It leaves the role of the sequencer to them for a while.
+func (s *Session) NoteReturn(now int64) { s.fitness.penalize(now) }
+
+// reviewFitness computes this processor's rating again, if it is time.
+func (s *Session) reviewFitness(now int64) {
+	if now < s.fitness.nextReview {
+		return
+	}
+	s.fitness.nextReview = now + reviewInterval
+	if s.sampleLoss() {
+		s.fitness.penalize(now)
+	}
+	s.updateRating()
+}
+
+// sampleLoss reports whether this processor loses the datagrams of most senders, or most members lose its own.
+func (s *Session) sampleLoss() bool {
+	var senders, from, to int
+	for i := range s.members {
+		if i == s.cfg.Self {
+			continue
+		}
+		m := &s.members[i]
+		m.lossFrom.sample(m.lost, s.streams[i].high)
+		m.lossTo.sample(m.missed, s.sender.next-1)
+		if m.lossFrom.sent >= minLosses {
+			senders++
+		}
+		if m.lossFrom.isHigh() {
+			from++
+		}
+		if m.lossTo.isHigh() {
+			to++
+		}
+	}
+	others := len(s.members) - 1
+	return others > 1 && (from > senders/2 || to > others/2)
+}
+
+// lossRate is the loss on a path in about the last second.
+type lossRate struct {
+	lost, sent           float64 // decaying sums
+	totalLost, totalSent uint64
+}
+
+const (
+	highLoss  = 0.03 // share of lost datagrams from which second tries show in the 99th percentile
+	minLosses = 4    // fewer can be chance
+)
+
+// sample takes running totals, once in each reviewInterval.
+func (r *lossRate) sample(lost, sent uint64) {
+	r.lost = r.lost*7/8 + float64(lost-r.totalLost)
+	r.sent = r.sent*7/8 + float64(sent-min(r.totalSent, sent))
+	r.totalLost, r.totalSent = lost, sent
+}
+
+func (r *lossRate) isHigh() bool { return r.lost >= minLosses && r.lost > highLoss*r.sent }

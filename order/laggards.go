@@ -1,0 +1,132 @@
+package order
+
+import "stampede/internal/protocol/flow"
+
+// laggards finds the members that hold the senders back for long, so that an operator can be told. Senders also wait in
+// a healthy flood, but then no member stays far behind the majority. In a large group only the sequencer can tell.
+type laggards struct {
+	marks *marks
+	acks  *acks
+	flow  *flow.Control
+
+	sampledAt, periodBegan int64
+	majority, stable       pastPosition
+}
+
+// lagCause is why a member is behind.
+type lagCause uint8
+
+const (
+	keepsUp lagCause = iota
+	slowApplication
+	slowNetwork
+	lossyNetwork
+	slowHost
+	numLagCauses
+)
+
+// lagCauses has each value of Measured.Slow, and the percentage of a period for which the cause must hold the senders back.
+var lagCauses = [numLagCauses]struct {
+	name    string
+	percent int64
+}{slowApplication: {"application", 50}, slowNetwork: {"network", 65}, lossyNetwork: {"loss", 25}, slowHost: {"host", 25}}
+
+// lag is the account of one member.
+type lag struct {
+	sampled lagCause
+	spent   [numLagCauses]int64 // ns of the present period
+
+	cause   lagCause // of the last period in which the member was behind
+	score   int      // periods in which it was behind, less those in which it was not; 0 to slowPeriods
+	reports bool     // whether the score has reached slowPeriods, and not 0 since
+}
+
+const (
+	lagSampleInterval = 5_000_000 // ns, like the next three
+	lagPeriod         = 1_000_000_000
+	hostLag           = 20_000_000 // by which a member may be behind the majority
+	applicationLag    = 500_000_000
+	slowPeriods       = 3
+)
+
+// pastPosition remembers where a position was between one and two intervals ago.
+type pastPosition struct {
+	then, recent uint64
+	at           int64
+}
+
+func (p *pastPosition) follow(now, interval int64, position uint64) {
+	if now >= p.at+interval {
+		*p = pastPosition{then: p.recent, recent: position, at: now}
+	}
+}
+
+// sample charges the time since the last sample to the members that were behind then.
+func (l *laggards) sample(now int64) {
+	if now < l.sampledAt+lagSampleInterval {
+		return
+	}
+	mk := l.marks
+	waits := l.flow.SendersWait(now) && !l.acks.acksOnlyToSequencer()
+	var majority uint64
+	if waits {
+		majority = mk.majority()
+		l.majority.follow(now, hostLag, majority)
+		l.stable.follow(now, applicationLag, mk.stable)
+	}
+	for i := range mk.members {
+		m := &mk.members[i]
+		m.lag.spent[m.lag.sampled] += now - l.sampledAt
+		m.lag.sampled = keepsUp
+		if waits && i != mk.cfg.Self {
+			m.lag.sampled = l.causeOf(m, majority)
+		}
+	}
+	l.sampledAt = now
+	if period := now - l.periodBegan; period >= lagPeriod {
+		l.periodBegan = now
+		for i := range mk.members {
+			mk.members[i].lag.endPeriod(period)
+		}
+	}
+}
+
+// causeOf returns why a member is behind while senders wait.
+func (l *laggards) causeOf(m *member, majority uint64) lagCause {
+	late := m.aru < l.majority.then
+	// Under congestion the window is small, and even a much slower member is only a few ms behind.
+	holdsWindow := l.flow.Congested() && m.aru < majority && majority-m.aru > l.marks.aru-majority
+	switch {
+	case m.released < l.stable.then && m.released < m.lastReport.stable && !late:
+		return slowApplication
+	case (late || holdsWindow) && (m.lossTo.isHigh() || m.lossFrom.isHigh()):
+		return lossyNetwork
+	case late:
+		return slowHost
+	case holdsWindow:
+		return slowNetwork
+	}
+	return keepsUp
+}
+
+func (l *lag) endPeriod(length int64) {
+	step := -1
+	for c := keepsUp + 1; c < numLagCauses; c++ {
+		if l.spent[c] > length/100*lagCauses[c].percent {
+			l.cause = c
+			step = 1
+			break
+		}
+	}
+	clear(l.spent[:])
+	l.score = min(max(l.score+step, 0), slowPeriods)
+	l.reports = l.score == slowPeriods || l.reports && l.score > 0
+}
+
+// reason returns Measured.Slow.
+func (l *lag) reason() string {
+	if !l.reports {
+		return ""
+	}
+	return lagCauses[l.cause].name
+}
