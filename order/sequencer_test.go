@@ -153,11 +153,10 @@ func TestWhoGetsTheRole(t *testing.T) {
 		{name: "all are late", late: [3]uint32{80, 60, 60}, handoffTo: -1},
 	} {
 		a := newAcks(3)
-		p := stamper{setup: a.setup, streams: a.walk.streams, members: a.members, walk: a.walk, sender: a.sender, handoffTo: -1}
+		p := stamper{setup: a.setup, streams: a.walk.streams, members: a.members, walk: a.walk, sender: a.sender, flow: a.flow, handoffTo: -1}
 		for i := range p.members {
 			p.members[i].late = c.late[i]
 		}
-		p.followLate(c.late[0])
 		for now := int64(followInterval); now <= (followChecks+1)*followInterval; now += followInterval {
 			p.sender.data.Datagrams += c.sent[0]
 			p.streams[1].prefix += c.sent[1]

@@ -198,7 +198,7 @@ func (s *Session) probe(now int64, out *batch.SendBatch) {
 	if s.owesStamps() { // early stamps must be sent first
 		return
 	}
-	if c, to, due := s.flow.Probe(now, s.flight(), s.aru-s.stable); due {
+	if c, to, due := s.flow.Probe(now, s.flight(), s.aru, s.stable); due {
 		s.acks.sendProbe(now, to, c, out)
 	}
 }

@@ -153,8 +153,8 @@ func (c *Control) NoteOverrun(now int64, isSequencer bool) (report bool) {
 func (c *Control) NoteAccept() { c.window.scale = fullScale }
 
 // Probe begins a step. It returns the probe or answer that is due, and the member that gets it, or -1 for all.
-// unstable is the number of ordered datagrams that some member may lack.
-func (c *Control) Probe(now int64, f *Flight, unstable uint64) (probe wire.Congestion, to int, due bool) {
+// This processor holds all datagrams up to the position aru, and all members do up to stable.
+func (c *Control) Probe(now int64, f *Flight, aru, stable uint64) (probe wire.Congestion, to int, due bool) {
 	if !c.controlsCongestion() {
 		return probe, 0, false
 	}
@@ -162,7 +162,8 @@ func (c *Control) Probe(now int64, f *Flight, unstable uint64) (probe wire.Conge
 	if now < c.window.self().waitsUntil {
 		sending, _ = c.Credit(now, f)
 	}
-	return c.prober.step(now, f.Sequencer, max(sending, 0), unstable)
+	c.prober.stalls.note(now, stable, now < c.window.waitedUntil)
+	return c.prober.step(now, f.Sequencer, max(sending, 0), aru-stable)
 }
 
 // Review ends a step, which has left backlog datagrams in the send queue. It reports whether an Ack must tell the

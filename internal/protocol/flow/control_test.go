@@ -43,6 +43,8 @@ func TestEachLimitIsNamedAndTimed(t *testing.T) {
 	} {
 		control := newControl()
 		announce(control, c.share, c.limit)
+		c.flight.Majority = c.flight.Stable
+		control.Review(ms, false, 300)
 		control.NoteSent(ms, &c.flight, 300)
 		if got := control.NoteSent(3*ms, &c.flight, 300); got != want || want != None && control.Waited(want) != 2*ms {
 			t.Errorf("waited %d ns for %v, want 2 ms for %v", control.Waited(got), got, want)

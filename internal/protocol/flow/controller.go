@@ -24,6 +24,9 @@ const (
 	// maxInterval is the longest time between two paced datagrams of a sender. So one bad path cannot stop the cluster.
 	maxInterval = 10 * ms
 
+	// meanTime is long enough to even out the pauses of a member.
+	meanTime = 50 * ms
+
 	// settleRounds is the number of rounds until the effect of a change has been measured.
 	settleRounds = 3
 	// Between two drains of the queue lie at least drainInterval and drainRounds.
@@ -40,9 +43,11 @@ type Limit struct {
 
 // round is what the sequencer itself has seen in a round.
 type round struct {
-	nanos     int64 // duration of the round
-	datagrams int   // new datagrams of all senders
-	waiting   int   // number of senders that had more to send
+	nanos      int64   // duration of the round
+	datagrams  int     // new datagrams of all senders
+	waiting    int     // number of senders that had more to send
+	unanswered bool    // whether a member has answered none of the last probes
+	stall      float64 // usual gap between the Acks of the slowest member
 }
 
 // controller computes a Limit from measurements.
@@ -54,7 +59,8 @@ type controller struct {
 	pace              float64 // datagrams per ns of all senders; 0 = no pacing
 	firstPace         float64 // pace with which the pacing began
 	datagrams, nanos  float64 // decaying sums over the rounds, whose quotient is the rate
-	best              float64 // highest rate since the last drain; at half of it, the next drain is due
+	meanRate          float64 // datagrams per ns over about meanTime
+	best              float64 // highest meanRate since the last drain; at half of it, the next drain is due
 	calm              int     // rounds since the last decrease or drain
 	appLimitedAt      int64   // end of the last round in which no sender waited
 	decreasedAt       int64
@@ -103,7 +109,8 @@ func (c *controller) endRound(now int64, r round) Limit {
 	if r.waiting == 0 {
 		c.appLimitedAt = now
 	}
-	c.best = max(c.best, c.rate())
+	c.meanRate += (float64(r.datagrams) - c.meanRate*float64(r.nanos)) / float64(r.nanos+meanTime)
+	c.best = max(c.best, c.meanRate)
 	s := survey(c.paths, c.target())
 	if congested := c.loss.judge(now, r); c.drainIn >= 0 {
 		c.adapt(now, r, s, congested)
@@ -151,6 +158,9 @@ func (c *controller) adapt(now int64, r round, s summary, congested bool) {
 	if c.loss.isRandom(now) {
 		toEfficient *= 2 // a repair takes another round trip, in which the link must stay busy
 	}
+	if !congested {
+		toEfficient = max(toEfficient, 1.25*c.meanRate*r.stall/c.window)
+	}
 	byDelay := max(s.factor, toEfficient)
 	growth := max(s.growth, toEfficient-1)
 	if congested {
@@ -170,6 +180,7 @@ func (c *controller) adapt(now int64, r round, s summary, congested bool) {
 		c.decrease(now, min(factor, byDelay), s.lossiest)
 	case byDelay < 0.99 && r.waiting > 0:
 		c.decrease(now, byDelay, s.slowest)
+	case r.unanswered && !c.loss.isRandom(now): // its path may have collapsed
 	case c.pace > 0:
 		if c.pace *= 1 + growth; c.pace > 2*c.rate() {
 			c.pace = 0
@@ -195,8 +206,9 @@ func (c *controller) slowDown(now int64) {
 	if c.pace == 0 {
 		c.pace, c.firstPace = c.rate(), c.rate()
 	}
-	if c.pace *= 0.9; c.pace < c.firstPace/2 {
-		c.loss.tolerate(now, 0)
+	c.pace *= 0.9
+	if c.pace < c.firstPace/2 {
+		c.loss.tolerate(now, 2*c.loss.share-heavyLoss) // heavy loss from a limit on multicast grows with the rate
 	}
 }
 
@@ -214,7 +226,7 @@ func (c *controller) drain(now int64, s summary) bool {
 	switch {
 	case c.drainIn > 0:
 		c.drainIn--
-	case c.drainIn == 0 && (now < c.drainAt && c.rate() > c.best/2 || s.delay < minTarget || now == c.appLimitedAt):
+	case c.drainIn == 0 && (now < c.drainAt && c.meanRate > c.best/2 || s.delay < minTarget || now == c.appLimitedAt):
 	case c.drainIn == 0:
 		for i := range c.paths {
 			c.paths[i].undrained = c.paths[i].standing()
@@ -224,7 +236,7 @@ func (c *controller) drain(now int64, s summary) bool {
 		c.drainIn--
 	default:
 		for i := range c.paths {
-			c.paths[i].rebase(c.target())
+			c.paths[i].rebase(int64(min(max(queueTarget/c.best, minTarget/2), maxTarget)))
 		}
 		c.drainAt, c.drainIn, c.calm, c.best = now+drainInterval, drainRounds, 0, 0
 	}

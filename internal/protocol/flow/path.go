@@ -64,8 +64,8 @@ type summary struct {
 func survey(paths []path, target int64) summary {
 	s := summary{factor: 1, growth: 1}
 	for i := range paths {
-		// A queue of other traffic raises the target of all paths, because the window that it needs leaves in bursts.
-		target = max(target, (paths[i].base-paths[i].least)*3/4)
+		// A long path or a queue of other traffic raises the target of all paths, because the window that it needs leaves in bursts.
+		target = max(target, (paths[i].base-paths[i].least)*3/4, paths[i].least*3/4)
 	}
 	for i := range paths {
 		p := &paths[i]
@@ -74,10 +74,9 @@ func survey(paths []path, target int64) summary {
 		}
 		s.distance, s.delay = max(s.distance, p.least), max(s.delay, p.standing()-p.least)
 		if p.fresh > 0 {
-			allowed := max(target, p.least/2)
-			room := max(1-float64(max(p.standing()-p.base, 0))/float64(allowed), 0)
+			room := max(1-float64(max(p.standing()-p.base, 0))/float64(target), 0)
 			s.growth = min(s.growth, room*room*room*3/4+room/4) // doubles at an empty queue, and nears the target slowly
-			factor := float64(p.base+allowed) / float64(p.standing())
+			factor := float64(p.base+target) / float64(p.standing())
 			if factor < s.factor && p.samples >= len(p.trips) {
 				s.factor, s.slowest = factor, i
 			}

@@ -1,6 +1,10 @@
 package flow
 
-import "stampede/wire"
+import (
+	"slices"
+
+	"stampede/wire"
+)
 
 // prober measures the network for the congestion controller. While much data is in flight, the sequencer sends one probe in
 // each round, which is an Ack to all, and each member answers it with an Ack:
@@ -15,6 +19,7 @@ type prober struct {
 	window     *window
 	traffic    *Traffic
 	controller *controller
+	stalls     stalls
 
 	received uint64 // Traffic.Received at the last step
 	deferred bool   // whether a probe or an answer waits for the next step, because the last one was not quick
@@ -98,6 +103,7 @@ func (p *prober) beginRound(now int64, quick bool) {
 		p.forgetLosses()
 	}
 	p.round, p.began, p.datagrams, p.missing = max(p.round+1, 1), now, p.traffic.Carried, len(p.answers)-1
+	p.answers[p.cfg.Self].probe = p.round
 	p.timed <<= 1
 	if quick {
 		p.timed |= 1
@@ -122,6 +128,8 @@ func (p *prober) endRound(now int64) bool {
 		if !p.isOver(r) {
 			return false
 		}
+		r.unanswered = slices.ContainsFunc(p.answers, func(a answer) bool { return p.round-a.probe >= settleRounds })
+		r.stall = p.stalls.usual
 		r.waiting = p.window.waiting(now)
 		p.noteLosses(p.cfg.Self, p.traffic.Losses)
 		p.window.limit = p.controller.endRound(now, r)
@@ -179,6 +187,9 @@ func (p *prober) noteLosses(i int, l Losses) {
 	lost, gaps := l.Datagrams-m.losses.Datagrams, l.Gaps-m.losses.Gaps
 	if m.recent && gaps <= lost && lost <= uint32(p.cfg.Window) {
 		p.controller.noteLoss(i, int(lost), int(gaps))
+		if lost > 0 {
+			p.stalls.usual = 0 // Acks also wait for repairs, and a larger window would cause more of them
+		}
 	}
 	m.losses, m.recent = l, true
 }
