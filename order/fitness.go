@@ -84,7 +84,7 @@ func (s *Session) sampleLoss() bool {
 
 // lossRate is the loss on a path in about the last second.
 type lossRate struct {
-	lost, sent           float64 // decaying sums
+	lost, sent           float32 // decaying sums
 	totalLost, totalSent uint64
 }
 
@@ -95,8 +95,8 @@ const (
 
 // sample takes running totals, once in each reviewInterval.
 func (r *lossRate) sample(lost, sent uint64) {
-	r.lost = r.lost*7/8 + float64(lost-r.totalLost)
-	r.sent = r.sent*7/8 + float64(sent-min(r.totalSent, sent))
+	r.lost = r.lost*7/8 + float32(lost-r.totalLost)
+	r.sent = r.sent*7/8 + float32(sent-min(r.totalSent, sent))
 	r.totalLost, r.totalSent = lost, sent
 }
 

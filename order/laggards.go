@@ -33,11 +33,11 @@ var lagCauses = [numLagCauses]struct {
 
 // lag is the account of one member.
 type lag struct {
-	sampled lagCause
 	spent   [numLagCauses]int64 // ns of the present period
+	sampled lagCause
 
 	cause   lagCause // of the last period in which the member was behind
-	score   int      // periods in which it was behind, less those in which it was not; 0 to slowPeriods
+	score   int8     // periods in which it was behind, less those in which it was not; 0 to slowPeriods
 	reports bool     // whether the score has reached slowPeriods, and not 0 since
 }
 
@@ -110,7 +110,7 @@ func (l *laggards) causeOf(m *member, majority uint64) lagCause {
 }
 
 func (l *lag) endPeriod(length int64) {
-	step := -1
+	step := int8(-1)
 	for c := keepsUp + 1; c < numLagCauses; c++ {
 		if l.spent[c] > length/100*lagCauses[c].percent {
 			l.cause = c

@@ -114,6 +114,9 @@ func (r *repairs) handleNack(now int64, asker int, body []byte) (unsent bool) {
 			// Single datagrams were lost, too, so this loss says nothing about trains.
 			r.trains.next = max(r.trains.next, min(g.First+uint64(g.Count), r.sender.next))
 		}
+		if goesToAll(g.Tries) {
+			r.traffic.Retried += uint64(g.Count)
+		}
 		toAll := g.Asked == 0 && g.Stream == own // see requestOriginal: any member may hold the wrong version
 		if g.Asked != own && !toAll {
 			continue

@@ -43,6 +43,7 @@ type requests struct {
 	ranges   []wire.Range
 	body     wire.Nack
 	scratch  []byte
+	relay    relay
 	partials partials
 	losses   lossCounter
 }
@@ -160,6 +161,9 @@ func (r *requests) collectMissing(now int64, st *stream) {
 					r.members[st.member].lost++
 				}
 				sl.requestAt = now + max(r.rtt.retryAfter(sl.tries), 3*r.members[st.member].linkLate) // a slow link delays both the request and the answer
+				if goesToAll(tries) {
+					r.flow.Traffic.Retried++
+				}
 				sl.tries++
 				r.counters.Requested++
 				r.flow.Traffic.Requested++

@@ -79,6 +79,7 @@ func TestCredit(t *testing.T) {
 			sn.append(new(wire.Header), new(batch.Datagram), nil).position = i + 1
 		}
 		sn.stableMark.advanceTo(c.stable, &sn)
+		sn.majorityMark = sn.stableMark
 		sn.releasedMark.advanceTo(c.released, &sn)
 		s := Session{sender: sn, walk: walk{setup: sn.setup}, flow: sn.newFlow(0)}
 		if got := s.credit(); got != c.credit {

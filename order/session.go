@@ -104,7 +104,7 @@ func (s *Session) connect() {
 	s.rtt = timing{setup: c, roundTrip: roundTrip{s.timers.RoundTrip}}
 	s.requests = requests{
 		setup: c, members: s.members, streams: s.streams, walk: &s.walk, sender: &s.sender, rtt: &s.rtt, audit: &s.audit,
-		flow: s.flow, counters: n, next: never, losses: lossCounter{Losses: &s.flow.Traffic.Losses},
+		flow: s.flow, counters: n, next: never, relay: relay{at: never}, losses: lossCounter{Losses: &s.flow.Traffic.Losses},
 	}
 	s.repairs = repairs{
 		setup: c, progress: p, members: s.members, streams: s.streams, sender: &s.sender, rtt: &s.rtt, audit: &s.audit, counters: n,
@@ -142,7 +142,7 @@ func (s *Session) Deadline() int64 {
 	if canRelease || mustAck || s.stamper.canHandOff() {
 		return s.now
 	}
-	return min(s.flow.Deadline(s.now, s.flight()), s.acks.deadline(), s.requests.next, s.repairs.next, s.stamper.postponed)
+	return min(s.flow.Deadline(s.now, s.flight()), s.acks.deadline(), s.requests.next, s.requests.relay.at, s.repairs.next, s.stamper.postponed)
 }
 
 // Step does everything that is due, and appends the datagrams to send to out.
@@ -157,7 +157,7 @@ func (s *Session) Step(now int64, q Source, out *batch.SendBatch) {
 		return
 	}
 	s.marks.update()
-	s.followMajority(now)
+	s.followMajority()
 	s.probe(now, out)
 	backlog := s.numberWaiting(now, q)
 	s.reviewFitness(now)
@@ -170,6 +170,7 @@ func (s *Session) Step(now int64, q Source, out *batch.SendBatch) {
 	}
 	s.repairs.answerRequests(now, out)
 	s.requests.requestMissing(now, out)
+	s.requests.requestRelay(now, out)
 	report, announce := s.flow.Review(now, s.walk.isSequencer(), backlog)
 	s.acks.bodyChanged = s.acks.bodyChanged || report
 	s.acks.requested = s.acks.requested || announce
@@ -183,9 +184,9 @@ func (s *Session) Step(now int64, q Source, out *batch.SendBatch) {
 }
 
 // followMajority moves the mark at which credit for a steady load returns.
-func (s *Session) followMajority(now int64) {
+func (s *Session) followMajority() {
 	switch sn := &s.sender; {
-	case sn.majorityMark.data == sn.data || s.flow.Floods(now):
+	case sn.majorityMark.data == sn.data:
 	case s.acks.acksOnlyToSequencer(): // this processor hears only heartbeats of the others, so the stamps must do
 		sn.majorityMark.advanceTo(s.aru, sn)
 	default:

@@ -31,6 +31,7 @@ type Traffic struct {
 	Carried   uint64 // new arrivals, and data of this processor
 	Requested uint64 // repairs that this processor has asked for
 	Repaired  uint64 // repairs that it has sent
+	Retried   uint64 // requests of any member from the third try on, which go to all
 	Losses    Losses
 }
 

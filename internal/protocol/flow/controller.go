@@ -46,6 +46,7 @@ type round struct {
 	nanos      int64   // duration of the round
 	datagrams  int     // new datagrams of all senders
 	waiting    int     // number of senders that had more to send
+	retried    int     // datagrams that were requested after two repairs had failed
 	unanswered bool    // whether a member has answered none of the last probes
 	stall      float64 // usual gap between the Acks of the slowest member
 }
@@ -120,7 +121,7 @@ func (c *controller) endRound(now int64, r round) Limit {
 		return Limit{}
 	}
 	l := Limit{Window: int(c.window), Delay: s.delay, Member: c.bottleneck}
-	if c.drain(now, s) {
+	if c.drain(now, r, s) {
 		l.Window = min(l.Window, max(int(c.rate()*float64(s.distance)*3/4), minWindow/2))
 	}
 	if c.pace > 0 {
@@ -203,12 +204,15 @@ func (c *controller) growthAfterLoss(now int64, r round) float64 {
 // slowDown begins to pace the senders at the rate that has arrived, or lowers the pace. A policer would let half of that
 // rate pass, so loss that goes on below it is random.
 func (c *controller) slowDown(now int64) {
+	if c.loss.excuseMulticast(now) {
+		return
+	}
 	if c.pace == 0 {
 		c.pace, c.firstPace = c.rate(), c.rate()
 	}
 	c.pace *= 0.9
 	if c.pace < c.firstPace/2 {
-		c.loss.tolerate(now, 2*c.loss.share-heavyLoss) // heavy loss from a limit on multicast grows with the rate
+		c.loss.tolerate(now, 0)
 	}
 }
 
@@ -222,11 +226,12 @@ func (c *controller) decrease(now int64, factor float64, member int) {
 
 // drain reports whether our datagrams must leave the queues in the next round. At the end of a drain, the round trips
 // show what others have put there.
-func (c *controller) drain(now int64, s summary) bool {
+func (c *controller) drain(now int64, r round, s summary) bool {
 	switch {
+	case r.unanswered && c.drainIn == 0:
 	case c.drainIn > 0:
 		c.drainIn--
-	case c.drainIn == 0 && (now < c.drainAt && c.meanRate > c.best/2 || s.delay < minTarget || now == c.appLimitedAt):
+	case c.drainIn == 0 && (now < c.drainAt && c.meanRate > c.best/2 || s.delay < minTarget || r.waiting == 0):
 	case c.drainIn == 0:
 		for i := range c.paths {
 			c.paths[i].undrained = c.paths[i].standing()

@@ -89,7 +89,7 @@ func (c *Control) acked(now int64, f *Flight) Amount {
 	return f.Majority
 }
 
-// Floods reports whether this processor sends all that flow control allows. Then Flight.Majority is not used.
+// Floods reports whether this processor sends all that flow control allows.
 func (c *Control) Floods(now int64) bool { return c.load.isFlood(now) }
 
 // SendersWait reports whether data of any member has lately waited for credit.
@@ -137,6 +137,7 @@ func (c *Control) NoteSent(now int64, f *Flight, backlog int) Reason {
 	c.load.note(now, f.Sent.Datagrams, backlog, reason)
 	c.window.self().blocked = reason != None && reason != Fill
 	acked := c.acked(now, f)
+	c.start.toMajority.note(now, f.Sent.Datagrams, f.Majority.Datagrams)
 	c.start.update(now, f.Sent.Datagrams, acked.Datagrams, c.fullDatagrams(f.Sent.Bytes-acked.Bytes), &c.window)
 	return reason
 }

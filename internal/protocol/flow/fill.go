@@ -6,10 +6,7 @@ type filler struct {
 	sent   uint64 // data datagrams sent so far
 	sentAt int64  // time at which the last of them was sent
 
-	// One datagram at a time is timed until it is stable.
-	timed   uint64
-	timedAt int64
-	lastLag int64 // time that the one before took
+	toStable stopwatch
 }
 
 const (
@@ -26,18 +23,14 @@ func (l *filler) note(now int64, f *Flight) {
 		l.sent = f.Sent.Datagrams
 		l.sentAt = now
 	}
-	if f.Stable.Datagrams >= l.timed {
-		l.lastLag = now - l.timedAt
-		l.timed = l.sent
-		l.timedAt = now
-	}
+	l.toStable.note(now, l.sent, f.Stable.Datagrams)
 }
 
 // FillUntil returns the time before which the last datagram of the send queue must stay there; 0 = it need not.
 func (c *Control) FillUntil(now int64, f *Flight) int64 {
 	l := &c.filler
 	behind := int(f.Majority.Datagrams - f.Stable.Datagrams)
-	if behind < max(c.cfg.History/6, floodBurst) || max(l.lastLag, now-l.timedAt) < overdue || c.load.isFlood(now) {
+	if behind < max(c.cfg.History/6, floodBurst) || l.toStable.lag(now) < overdue || c.load.isFlood(now) {
 		return 0
 	}
 	left := c.cfg.History - int(f.Sent.Datagrams-f.Stable.Datagrams)

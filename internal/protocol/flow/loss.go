@@ -17,6 +17,10 @@ type lossJudge struct {
 	tolerated float64 // share of lost datagrams that counts as random
 	until     int64   // time at which tolerated expires
 	lossless  float64 // datagrams since the last loss
+
+	// Decaying sums, which tell whether repairs arrive:
+	heavy   int // datagrams that were lost in samples with heavy loss
+	retried int
 }
 
 type losses struct{ datagrams, gaps int }
@@ -32,6 +36,8 @@ const (
 	// heavyLoss is the share of lost datagrams above which the loss itself makes the rate fall, so that an experiment
 	// proves nothing and begins again.
 	heavyLoss = 1.0 / 3
+	// anyLoss is what excuseMulticast tolerates.
+	anyLoss = 1
 	// lossMemory is how long a sample or a verdict counts.
 	lossMemory = 10_000 * ms
 )
@@ -46,10 +52,17 @@ func (j *lossJudge) note(member, datagrams, gaps int) {
 
 // judge takes a round into account, and reports whether loss counts as congestion now.
 func (j *lossJudge) judge(now int64, r round) bool {
-	if j.lossless*j.tolerated > largeSample/2 {
+	if j.lossless*min(j.tolerated, 0.5) > largeSample/2 {
 		j.tolerated, j.until = 0, 0 // random loss would have gone on, so the experiment has seen late reports of congestion
 	}
-	j.lossless += float64(r.datagrams)
+	if !r.unanswered {
+		j.lossless += float64(r.datagrams)
+	}
+	j.retried += r.retried
+	if max(j.heavy, j.retried) > 4*largeSample {
+		j.heavy /= 2
+		j.retried /= 2
+	}
 	worst := slices.MaxFunc(j.losses, func(a, b losses) int { return a.datagrams - b.datagrams })
 	if worst.gaps == 0 && !j.congested {
 		return false // a sample begins with a loss
@@ -61,6 +74,12 @@ func (j *lossJudge) judge(now int64, r round) bool {
 	}
 	share := float64(worst.datagrams) / float64(max(j.datagrams, worst.datagrams, 1))
 	rate := float64(j.datagrams) / float64(max(j.nanos, 1))
+	if share > heavyLoss {
+		j.heavy += worst.datagrams
+	}
+	if j.tolerated == anyLoss && !j.excuseMulticast(now) {
+		j.until = 0
+	}
 	if now >= j.until {
 		j.tolerated = harmlessLoss
 	}
@@ -82,7 +101,19 @@ func (j *lossJudge) judge(now int64, r round) bool {
 // tolerate ends the experiment: its loss, or share if that is more, is random. The margin allows for small samples.
 func (j *lossJudge) tolerate(now int64, share float64) {
 	share = max(share, j.share)
-	j.congested, j.tolerated, j.until = false, max(min(3*share, share+0.15), harmlessLoss), now+lossMemory
+	j.congested, j.tolerated, j.until = false, max(min(3*share, share+0.15, 0.99), harmlessLoss), now+lossMemory
+}
+
+// excuseMulticast tolerates any loss if it was heavy and yet the repairs have arrived, and reports whether that is so.
+// Then a port limits multicast, and has room for unicast. A full link or a policer would drop repairs, too.
+func (j *lossJudge) excuseMulticast(now int64) bool {
+	if j.heavy < largeSample/4 || j.retried > j.heavy/8 {
+		return false
+	}
+	j.congested = false
+	j.tolerated = anyLoss
+	j.until = now + lossMemory
+	return true
 }
 
 // isRandom reports whether an experiment has lately shown much loss to be random.

@@ -74,7 +74,7 @@ func survey(paths []path, target int64) summary {
 		}
 		s.distance, s.delay = max(s.distance, p.least), max(s.delay, p.standing()-p.least)
 		if p.fresh > 0 {
-			room := max(1-float64(max(p.standing()-p.base, 0))/float64(target), 0)
+			room := max(1-float64(max(p.trips[0], p.trips[1])-p.base)/float64(target), 0)
 			s.growth = min(s.growth, room*room*room*3/4+room/4) // doubles at an empty queue, and nears the target slowly
 			factor := float64(p.base+target) / float64(p.standing())
 			if factor < s.factor && p.samples >= len(p.trips) {

@@ -34,6 +34,7 @@ type prober struct {
 	round      uint16
 	began      int64    // time (ns) at which the round began; 0 = there is none
 	datagrams  uint64   // Traffic.Carried when the round began
+	retried    uint64   // Traffic.Retried when the last round ended
 	timed      uint64   // bit n is set if the probe of n rounds ago left without delay
 	ended      int64    // time (ns) at which the last round ended, or this processor became the sequencer
 	missing    int      // number of members that have not answered
@@ -58,6 +59,8 @@ const (
 	answerSpacing = 128_000
 	// limitMemory is how long, in ns, a limit lasts after the last sender has waited.
 	limitMemory = 5_000_000_000
+	// maxReportedLoss tells a report from counts that have fallen, because the answers were reordered.
+	maxReportedLoss = 1 << 16
 	// quickStep is the most datagrams that a step may receive and send if its time is to count as the time of sending.
 	quickStep = 32
 )
@@ -129,6 +132,8 @@ func (p *prober) endRound(now int64) bool {
 			return false
 		}
 		r.unanswered = slices.ContainsFunc(p.answers, func(a answer) bool { return p.round-a.probe >= settleRounds })
+		r.retried = int(min(p.traffic.Retried-p.retried, uint64(p.cfg.Window)))
+		p.retried = p.traffic.Retried
 		r.stall = p.stalls.usual
 		r.waiting = p.window.waiting(now)
 		p.noteLosses(p.cfg.Self, p.traffic.Losses)
@@ -185,7 +190,7 @@ func (p *prober) handleAck(arrival int64, i int, a *wire.Ack, fromSequencer bool
 func (p *prober) noteLosses(i int, l Losses) {
 	m := &p.answers[i]
 	lost, gaps := l.Datagrams-m.losses.Datagrams, l.Gaps-m.losses.Gaps
-	if m.recent && gaps <= lost && lost <= uint32(p.cfg.Window) {
+	if m.recent && gaps <= lost && lost <= maxReportedLoss {
 		p.controller.noteLoss(i, int(lost), int(gaps))
 		if lost > 0 {
 			p.stalls.usual = 0 // Acks also wait for repairs, and a larger window would cause more of them

@@ -10,11 +10,15 @@ type slowStart struct {
 
 	acked  uint64 // own data datagrams that were acknowledged at the last update
 	filled uint64 // own data datagrams that had been sent when the window was last in use; 0 = it never was
+
+	toMajority stopwatch
 }
 
 const (
 	// minInitialWindow is the least number of datagrams with which all members together begin.
 	minInitialWindow = 256
+	// maxStartDelay is the queueing delay at which the window stops growing.
+	maxStartDelay = 40 * ms
 	// gigabitDatagram is the time, in ns, that a datagram takes at 1 Gbit/s.
 	gigabitDatagram = 12_000
 )
@@ -27,7 +31,7 @@ func newSlowStart(c *cluster) slowStart {
 
 // update adapts the window after a step. sent and acked are running totals, and inFlight counts full datagrams.
 func (s *slowStart) update(now int64, sent, acked uint64, inFlight int, w *window) {
-	if tested := min(acked, s.filled); tested > s.acked {
+	if tested := min(acked, s.filled); tested > s.acked && !s.queues(now) {
 		s.window = min(s.window+int(tested-s.acked), s.cfg.Window)
 	}
 	s.acked = max(s.acked, acked)
@@ -40,6 +44,17 @@ func (s *slowStart) update(now int64, sent, acked uint64, inFlight int, w *windo
 	if w.isLimited() && s.window > s.initial { // remember the congestion beyond the expiry of the sequencer's limit
 		s.window = max(s.initial, min(s.window, 2*w.limit.Window/max(w.waiting(now), 1)))
 	}
+}
+
+// queues reports whether data takes so long to arrive that twice as much would delay heartbeats.
+func (s *slowStart) queues(now int64) bool {
+	distance := int64(0)
+	for _, trip := range s.leastTrips {
+		if trip != never {
+			distance = max(distance, trip)
+		}
+	}
+	return max(s.toMajority.lag(now), s.rtt) > 2*distance+maxStartDelay
 }
 
 // allowForDistance raises the window to this processor's part of the bandwidth-delay product at 1 Gbit/s, because slow
