@@ -89,7 +89,8 @@ func (p *stamper) followLoad(now int64) {
 	if !keeps && p.unsuited(p.cfg.Self, best, busiest) && p.plan(best) {
 		return
 	}
-	if busiest < 0 || busiest == p.cfg.Self || p.unsuited(busiest, best, busiest) {
+	// On a slow link, floods take turns for longer than the checks last.
+	if busiest < 0 || busiest == p.cfg.Self || p.flow.Floods(now) || p.unsuited(busiest, best, busiest) {
 		f.inARow = 0
 		return
 	}

@@ -24,6 +24,8 @@ const (
 	// maxInterval is the longest time between two paced datagrams of a sender. So one bad path cannot stop the cluster.
 	maxInterval = 10 * ms
 
+	// stallGain allows for the rate being measured while stalls still lower it.
+	stallGain = 1.5
 	// meanTime is long enough to even out the pauses of a member.
 	meanTime = 50 * ms
 
@@ -160,7 +162,7 @@ func (c *controller) adapt(now int64, r round, s summary, congested bool) {
 		toEfficient *= 2 // a repair takes another round trip, in which the link must stay busy
 	}
 	if !congested {
-		toEfficient = max(toEfficient, 1.25*c.meanRate*r.stall/c.window)
+		toEfficient = max(toEfficient, stallGain*c.meanRate*r.stall/c.window)
 	}
 	byDelay := max(s.factor, toEfficient)
 	growth := max(s.growth, toEfficient-1)
