@@ -5,6 +5,7 @@ package evs_test
 import (
 	"context"
 	"net/netip"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -92,6 +93,36 @@ func TestSmallSendsDoNotWaitForALongMessage(t *testing.T) {
 		}
 		if d := time.Since(began); d > 0 {
 			t.Errorf("they waited %v", d)
+		}
+	})
+}
+
+func TestASlowPortIsNamedAndItsWaitsAreCounted(t *testing.T) {
+	hasOwnNetwork(t)
+	bubble.Run(t, func(t *testing.T) {
+		p := floodSlowPort(t, evs.SwitchAuto)[0]
+		time.Sleep(3500 * time.Millisecond)
+		if s := p.Stats(); s.Others[0].Slow != "" || s.Others[1].Slow != "network" {
+			t.Errorf("2 is slow for %q, and 3 for %q", s.Others[0].Slow, s.Others[1].Slow)
+		}
+		if !slices.ContainsFunc(p.Metrics(), func(m evs.Metric) bool { return m.Name == "flow_waited_network" && m.Value > 3e9 }) {
+			t.Error("the sender has not waited for the network")
+		}
+	})
+}
+
+func TestCongestionControlIsSwitchedWhileRunning(t *testing.T) {
+	hasOwnNetwork(t)
+	bubble.Run(t, func(t *testing.T) {
+		ps := floodSlowPort(t, evs.SwitchAuto)
+		for _, on := range []bool{false, true} {
+			for _, p := range ps {
+				p.SetCongestionControl(on)
+			}
+			time.Sleep(time.Second)
+			if s := ps[1].Stats(); (s.WindowBytes < 100<<10) != on {
+				t.Errorf("congestion control %v: window %d", on, s.WindowBytes)
+			}
 		}
 	})
 }

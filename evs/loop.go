@@ -288,6 +288,10 @@ func (l *loop) publish(now int64) {
 		if session := l.core.Session(); session != nil {
 			c.Order, c.Sequencer = session.Counters, ProcessorID(session.Sequencer())
 			c.Flow = session.Flow()
+			c.waited = c.waited[:0]
+			for reason, ns := range session.Waited {
+				c.waited = append(c.waited, Metric{Name: reason, Value: ns})
+			}
 		}
 		if l.net.counters != nil {
 			c.Sock = l.net.counters.Stats()

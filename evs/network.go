@@ -193,7 +193,7 @@ func Listen(c Config) (*sock.Socket, error) {
 		Arena: batch.NewArena(arena), DSCP: o.DSCP,
 		GSO: sock.Switch(o.GSO), GRO: sock.Switch(o.GRO), Runt: sock.Switch(o.Runt),
 		Batch: o.ReceiveBatch, Wait: sock.WaitMode(o.Wait), BusyPoll: o.BusyPoll,
-		Timestamps: c.Protocol.CongestionControl != SwitchOff,
+		Timestamps: true, // congestion control can be turned on later
 	})
 	if err != nil {
 		offheap.Free(arena)

@@ -72,6 +72,9 @@ func (p *Processor) Metrics() []Metric {
 	}, func(name string, h *perf.Histogram) {
 		list = append(list, Metric{name, h.Count(), distributionOf(h)})
 	})
+	for _, m := range all.waited {
+		list = append(list, Metric{Name: "flow_waited_" + m.Name, Value: m.Value})
+	}
 	return list
 }
 
@@ -97,6 +100,11 @@ func (p *Processor) SetFailureTimeout(timeout time.Duration) error {
 	p.fresh.wanted.Store(int64(timeout))
 	p.mailbox.post((*loop).followTimeout) // it applies the latest value, so one of concurrent calls wins
 	return nil
+}
+
+// SetCongestionControl replaces Config.Protocol.CongestionControl. Call it at each processor. What Config returns stays the same.
+func (p *Processor) SetCongestionControl(on bool) {
+	p.mailbox.post(func(l *loop) { l.core.SetFixedWindow(!on) })
 }
 
 // SetLinks gives a running processor the links and the peers of c: Bind, BindName, Interface, Multicast, Links, Peers,

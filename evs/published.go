@@ -65,7 +65,11 @@ func (s *published) stats() Stats {
 	}
 	h := s.hints
 	h.isNew, h.noKey = time.Since(s.clock.start) < settleTime, !s.links.opened.sealed() && !s.links.opened.Insecure
-	all.Advice = all.withLinkAdvice(append([]string{all.advise(&facts, h)}, slices.Sorted(maps.Values(s.socket))...)...)
+	advice := append([]string{all.advise(&facts, h)}, slices.Sorted(maps.Values(s.socket))...)
+	for i := range others {
+		advice = append(advice, others[i].slowAdvice())
+	}
+	all.Advice = all.withLinkAdvice(advice...)
 	return all
 }
 
@@ -77,7 +81,7 @@ func (s *published) otherProcessors() (list []OtherProcessor, present int) {
 	for i := range s.others {
 		k := &s.others[i]
 		o := OtherProcessor{ID: ProcessorID(k.ID), Present: k.Present, Address: k.Address, Trouble: troubleOf(k), contact: k.Contact, refused: k.Refused, apart: k.Apart != 0, left: k.Left, copies: k.Copies, differs: k.Differs,
-			Measured: Measured{RoundTrip: time.Duration(k.Measured.RoundTrip), Datagrams: k.Measured.Datagrams, Lost: k.Measured.Lost, Lag: k.Measured.Lag}}
+			Measured: Measured{RoundTrip: time.Duration(k.Measured.RoundTrip), Datagrams: k.Measured.Datagrams, Lost: k.Measured.Lost, Lag: k.Measured.Lag, Slow: k.Measured.Slow}}
 		o.Expected = slices.Contains(s.expect.IDs, o.ID)
 		if k.LastHeard != 0 {
 			o.LastHeard = s.clock.wallTime(now, k.LastHeard)
@@ -93,7 +97,9 @@ func (s *published) otherProcessors() (list []OtherProcessor, present int) {
 func (s *published) copyOfCounters() counters {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.counters
+	c := s.counters
+	c.waited = slices.Clone(c.waited)
+	return c
 }
 
 func (s *published) expected() Expected {

@@ -29,7 +29,7 @@ type Stats struct {
 	// Links has the state of each link of this processor.
 	Links []LinkState
 	// Advice is what to do if expected processors are missing, if this processor is alone and that
-	// was not expected, or if multicast or a link fails. It is empty if there is nothing to do.
+	// was not expected, if multicast or a link fails, or if a member is slow. It is empty if there is nothing to do.
 	Advice string
 	// Configurations counts the regular configurations that this processor was in.
 	Configurations uint64

@@ -54,6 +54,8 @@ type counters struct {
 	Order     order.Counters
 	Flow      order.Flow
 	Sock      sock.Stats // counters of the sockets; zero if Config.Network keeps none
+
+	waited []Metric // ns for which data has waited for each limit of flow control; Name is the limit
 }
 
 // loopCounters measure the loop. Times are in ns, between the readings of the clock at the

@@ -47,6 +47,9 @@ type Measured struct {
 	// Lag is the number of datagrams that the member lacks, or whose messages its applications
 	// have not taken yet. If it stays high, the others wait for this member.
 	Lag uint64 `json:"lag,omitempty"`
+	// Slow is why the member has held the senders back for some seconds: "application", "network",
+	// "loss" or "host". With more than eight members, only the sequencer knows.
+	Slow string `json:"slow,omitempty"`
 }
 
 // String returns the ID and what else is known, like "3 (last heard 12 s ago, from 10.0.0.3)".

@@ -38,6 +38,7 @@ type watcher struct {
 	layout      linkLayout
 	hostProblem hostProblem
 	missing     absence
+	slow        map[ProcessorID]bool // members that the log has called slow
 }
 
 // start starts the goroutines, which run until stop is called.
@@ -99,6 +100,7 @@ func (w *watcher) check(now time.Time) {
 	}
 	if w.log.queue.Enabled(w.running, slog.LevelWarn) {
 		w.checkMissing(now)
+		w.checkSlowMembers()
 	}
 }
 

@@ -67,15 +67,18 @@
 //	sender     sender.go        numbers the datagrams of this processor, and writes headers
 //	walk       walk.go          reads the agreed order: which datagram has which position (positions.go)
 //	stamper    sequencer.go     writes it: stamps, and hands over the role; handover.go: when it does, and to whom;
-//	                            early.go: positions ahead of their stamps; prefer.go: among which members
+//	                            early.go: positions ahead of their stamps; prefer.go: among which members;
+//	                            fitness.go: whether this processor should have the role
 //	delivery   deliver.go       which messages are due: cursors, by guarantee; unordered.go, fragments and
 //	                            compression (reassembly.go, parts.go), group sets (set.go)
 //	marks      marks.go         what is released, stable and freed
 //	acks       ack.go           decides when to acknowledge the marks; ackBody (ackbody.go) writes them;
 //	                            large.go: with many members
 //	flow                        how much may be sent, and why no more: package internal/protocol/flow
+//	laggards   laggards.go      which member holds the senders back, for the operator
 //	timing     timing.go        the round trip, and how long to wait for answers
-//	requests   request.go       requests missing datagrams; pieces.go: joins those that come in pieces
+//	requests   request.go       requests missing datagrams; pieces.go: joins those that come in pieces;
+//	                            relay.go: asks the sequencer for those that hold up the walk
 //	repairs    repair.go        retransmits datagrams for others; path.go: in which way
 //	           evidence.go      finds out which datagrams the network never carries
 //	recovery   recovery.go      fetches what others hold of a configuration that ends; Union (union.go) is all of it;

@@ -44,7 +44,10 @@ func (s *Session) NoteStall(now, d int64) {
 
 // NoteReturn tells a new session that the other members have been running without this processor.
 // It leaves the role of the sequencer to them for a while.
-func (s *Session) NoteReturn(now int64) { s.fitness.penalize(now) }
+func (s *Session) NoteReturn(now int64) {
+	s.fitness.penalize(now)
+	s.stamper.load.nextCheck = now + followInterval // by then it knows their ratings, and who is preferred
+}
 
 // reviewFitness computes this processor's rating again, if it is time.
 func (s *Session) reviewFitness(now int64) {
@@ -60,14 +63,15 @@ func (s *Session) reviewFitness(now int64) {
 
 // sampleLoss reports whether this processor loses the datagrams of most senders, or most members lose its own.
 func (s *Session) sampleLoss() bool {
+	congested := s.flow.Congested()
 	var senders, from, to int
 	for i := range s.members {
 		if i == s.cfg.Self {
 			continue
 		}
 		m := &s.members[i]
-		m.lossFrom.sample(m.lost, s.streams[i].high)
-		m.lossTo.sample(m.missed, s.sender.next-1)
+		m.lossFrom.sample(m.lost, s.streams[i].high, congested)
+		m.lossTo.sample(m.missed, s.sender.next-1, congested)
 		if m.lossFrom.sent >= minLosses {
 			senders++
 		}
@@ -93,8 +97,11 @@ const (
 	minLosses = 4    // fewer can be chance
 )
 
-// sample takes running totals, once in each reviewInterval.
-func (r *lossRate) sample(lost, sent uint64) {
+// sample takes running totals, once in each reviewInterval. Loss during congestion is no fault of one member.
+func (r *lossRate) sample(lost, sent uint64, congested bool) {
+	if congested {
+		r.totalLost = lost
+	}
 	r.lost = r.lost*7/8 + float32(lost-r.totalLost)
 	r.sent = r.sent*7/8 + float32(sent-min(r.totalSent, sent))
 	r.totalLost, r.totalSent = lost, sent

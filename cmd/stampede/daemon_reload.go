@@ -17,7 +17,7 @@ import (
 )
 
 // liveKeys take effect with a reload. All other keys need a restart.
-var liveKeys = []string{"expect", "detect", "daemon.allow-users", "daemon.allow-groups", "daemon.replica-users", "daemon.replica-groups",
+var liveKeys = []string{"expect", "detect", "fixed-window", "daemon.allow-users", "daemon.allow-groups", "daemon.replica-users", "daemon.replica-groups",
 	"daemon.hold-users", "daemon.hold-groups", "daemon.admin-users", "daemon.admin-groups", "daemon.max-clients", "daemon.max-user-clients",
 	"daemon.client-memory", "daemon.client-queue", "daemon.max-client-queue", "daemon.raise-guarantees", "daemon.log-level"}
 
@@ -97,6 +97,7 @@ func (s *service) reload() (p daemon.Policy, restart []string, err error) {
 		return p, restart, fmt.Errorf("%s: a reload cannot change %s: undo that, or restart the daemon", e.Corosync.Path, strings.Join(vital, ", "))
 	}
 	p = policyOf(&e.Daemon)
+	p.FixedWindow = &e.FixedWindow
 	p.LogLevel = &e.Daemon.LogLevel
 	p.FailureTimeout, p.Secret = cmp.Or(e.Processor.FailureTimeout, evs.DefaultFailureTimeout), e.Processor.Secret
 	if e.Processor.ID == s.start.Processor.ID { // otherwise the list is that for the next start

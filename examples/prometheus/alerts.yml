@@ -43,6 +43,13 @@ groups:
         annotations:
           summary: "Link {{ $labels.link }} of {{ $labels.instance }} is down, or does not reach all members."
 
+      - alert: StampedeSlowMember
+        expr: max by (member, reason) (max_over_time(stampede_member_slow[45s])) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Member {{ $labels.member }} holds the senders back (reason: {{ $labels.reason }}). Give it more CPU time or a better link, or speed up its programs."
+
       - alert: StampedeLoss
         expr: >-
           rate(stampede_member_lost_datagrams_total[5m]) > 0.02 * rate(stampede_member_datagrams_total[5m])

@@ -30,7 +30,14 @@ tests:
       - {series: 'stampede_link_healthy{instance="a", link="1"}', values: "1x57 0x2 1x20"}
       - {series: 'stampede_link_healthy{instance="b", link="1"}', values: "1x80"}
       - {series: 'stampede_link_healthy{instance="b", link="2"}', values: "0x80"}
+      - {series: 'stampede_member_slow{instance="a", member="2", reason="host"}', values: "_x58 1 stale"}
+      - {series: 'stampede_member_slow{instance="b", member="3", reason="network"}', values: "1x80"}
     alert_rule_test:
+      - alertname: StampedeSlowMember
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, member: "3", reason: network}
+            exp_annotations: {summary: "Member 3 holds the senders back (reason: network). Give it more CPU time or a better link, or speed up its programs."}
       - alertname: StampedeLinkDown
         eval_time: 15m
         exp_alerts:

@@ -3,8 +3,10 @@ package daemon
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"net/http"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -85,6 +87,12 @@ func (s *Server) writeMetrics(p *openmetrics.Page) {
 	p.Sample("", st.Network.QueueDelay.Seconds())
 	p.Family("stampede_bottleneck_member", "ID of the member whose path to or from the sequencer limits the senders; 0 = none.")
 	p.Sample("", float64(st.Network.Bottleneck))
+	p.Family("stampede_send_wait_seconds_total", "Time for which messages have waited for flow control, by the limit that held them back.")
+	for _, name := range slices.Sorted(maps.Keys(c)) {
+		if reason, ok := strings.CutPrefix(name, "flow_waited_"); ok {
+			p.Sample("", float64(c[name])/1e9, "reason", reason)
+		}
+	}
 	p.Family("stampede_clients", "Programs that use the daemon.")
 	p.Sample("", float64(st.Clients))
 	used, limit := s.memory.status()
@@ -159,6 +167,12 @@ func writeMembers(p *openmetrics.Page, others []evs.OtherProcessor) {
 			if o := &others[i]; o.Present || o.Expected && l.name == perMember[0].name {
 				p.Sample("", l.value(o), "member", fmt.Sprint(o.ID))
 			}
+		}
+	}
+	p.Family("stampede_member_slow", "1 while the member holds the senders back. The reason is application, network, loss or host.")
+	for i := range others {
+		if o := &others[i]; o.Slow != "" {
+			p.Sample("", 1, "member", fmt.Sprint(o.ID), "reason", o.Slow)
 		}
 	}
 }

@@ -38,6 +38,7 @@ type Policy struct {
 	Links          *evs.Config   // see evs.Processor.SetLinks
 	LogLevel       *slog.Level
 	FailureTimeout time.Duration
+	FixedWindow    *bool
 	Secret         []byte             // see evs.Config.Secret
 	Corosync       *corosync.Settings // settings from corosync.conf
 }

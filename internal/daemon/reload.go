@@ -64,6 +64,9 @@ func (s *Server) Reload() (restart []string, err error) {
 		return nil, fmt.Errorf("the settings have not changed: %w", err)
 	}
 	next.failure = ""
+	if policy.FixedWindow != nil {
+		s.p.SetCongestionControl(!*policy.FixedWindow)
+	}
 	if policy.LogLevel != nil && s.options.Level != nil {
 		s.options.Level.Set(*policy.LogLevel)
 	}

@@ -12,6 +12,10 @@
 //	SlowStart  a network not yet measured    Acks, each of which raises the limit          slowstart.go
 //	Burst      a port that senders share     stamps for the last part of its share         window.go
 //	Pace       a policer                     time to pass                                  pacer.go
+//	Fill       the history, during a lag     more messages for its last datagram           fill.go
+//
+// A flood waits for the Acks of all members, and a steady load for those of a majority (load.go). So a lagging member
+// holds up a steady load only through History and Slots.
 //
 // The sequencer measures the network (probe.go), divides the window into shares, and announces them in its Acks. Each
 // sender applies the other limits by itself.
