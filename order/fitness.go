@@ -56,6 +56,9 @@ func (s *Session) reviewFitness(now int64) {
 	}
 	s.fitness.nextReview = now + reviewInterval
 	if s.sampleLoss() {
+		if s.fitness.penalty(now) == 0 && s.flow.Floods(now) {
+			s.stamper.load.nextCheck = now + 3*reviewInterval // the others may lose as much, and not have said so yet
+		}
 		s.fitness.penalize(now)
 	}
 	s.updateRating()

@@ -33,8 +33,9 @@ var lagCauses = [numLagCauses]struct {
 
 // lag is the account of one member.
 type lag struct {
-	spent   [numLagCauses]int64 // ns of the present period
-	sampled lagCause
+	spent    [numLagCauses]int64 // ns of the present period
+	nackedAt int64               // time (ns) of its last request for a repair
+	sampled  lagCause
 
 	cause   lagCause // of the last period in which the member was behind
 	score   int8     // periods in which it was behind, less those in which it was not; 0 to slowPeriods
@@ -42,10 +43,11 @@ type lag struct {
 }
 
 const (
-	lagSampleInterval = 5_000_000 // ns, like the next three
+	lagSampleInterval = 5_000_000 // ns, like the next four
 	lagPeriod         = 1_000_000_000
 	hostLag           = 20_000_000 // by which a member may be behind the majority
 	applicationLag    = 500_000_000
+	nackMemory        = 100_000_000
 	slowPeriods       = 3
 )
 
@@ -71,7 +73,7 @@ func (l *laggards) sample(now int64) {
 	var majority uint64
 	if waits {
 		majority = mk.majority()
-		l.majority.follow(now, hostLag, majority)
+		l.majority.follow(now, l.usualLag(now), majority)
 		l.stable.follow(now, applicationLag, mk.stable)
 	}
 	for i := range mk.members {
@@ -79,7 +81,7 @@ func (l *laggards) sample(now int64) {
 		m.lag.spent[m.lag.sampled] += now - l.sampledAt
 		m.lag.sampled = keepsUp
 		if waits && i != mk.cfg.Self {
-			m.lag.sampled = l.causeOf(m, majority)
+			m.lag.sampled = l.causeOf(now, m, majority)
 		}
 	}
 	l.sampledAt = now
@@ -91,15 +93,37 @@ func (l *laggards) sample(now int64) {
 	}
 }
 
+// usualLag returns by how many ns a healthy member can seem to be behind the majority, which includes this processor.
+func (l *laggards) usualLag(now int64) int64 {
+	lag := hostLag + min(4*l.flow.State(now).Delay, 4*hostLag)
+	if trip := l.marks.members[l.acks.walk.sequencer].leastTrip.get(); trip != never {
+		lag += trip
+	}
+	return lag
+}
+
+// trailsItsPeer reports whether a member lacks more than twice as much as another one that must receive no less. Under
+// congestion the window is small, so even a much slower member is only a few ms behind. A sender's own data does not pass its port.
+func (l *laggards) trailsItsPeer(m *member) bool {
+	mk := l.marks
+	for i := range mk.members {
+		peer := &mk.members[i]
+		alike := i != mk.cfg.Self && i != l.acks.walk.sequencer && (peer.backlog <= 1 || m.backlog > 1)
+		if alike && mk.aru-m.aru > 2*(mk.aru-min(peer.aru, mk.aru)) {
+			return true
+		}
+	}
+	return false
+}
+
 // causeOf returns why a member is behind while senders wait.
-func (l *laggards) causeOf(m *member, majority uint64) lagCause {
+func (l *laggards) causeOf(now int64, m *member, majority uint64) lagCause {
 	late := m.aru < l.majority.then
-	// Under congestion the window is small, and even a much slower member is only a few ms behind.
-	holdsWindow := l.flow.Congested() && m.aru < majority && majority-m.aru > l.marks.aru-majority
+	holdsWindow := l.flow.Congested() && m.aru < majority && l.trailsItsPeer(m)
 	switch {
 	case m.released < l.stable.then && m.released < m.lastReport.stable && !late:
 		return slowApplication
-	case (late || holdsWindow) && (m.lossTo.isHigh() || m.lossFrom.isHigh()):
+	case late && now < m.lag.nackedAt+nackMemory:
 		return lossyNetwork
 	case late:
 		return slowHost
