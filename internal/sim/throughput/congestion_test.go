@@ -34,6 +34,10 @@ func TestFloodsFillTheLinkAndNotItsQueues(t *testing.T) {
 			Lone: link <= 1e9, Acquainted: true, Warmup: 100 * ms, Measure: 60 * ms,
 		}
 	}
+	longer := func(r Run) Run { // the senders fall into patterns that last for a second, with medians from 3 to 6 ms
+		r.Measure *= 6
+		return r
+	}
 	slower := func(r Run, times int64) Run {
 		r.Link, r.Warmup, r.Measure = r.Link/float64(times), r.Warmup*times/2, r.Measure*times/2
 		return r
@@ -45,7 +49,7 @@ func TestFloodsFillTheLinkAndNotItsQueues(t *testing.T) {
 		latency          int64
 	}{
 		{"one sender", slow(3, 1, 128, Conditions{}), 0.85, 0, 5 * ms},
-		{"incast, deep ports", slow(5, 4, 2000, Conditions{}), 0.85, 0, 5 * ms},
+		{"incast, deep ports", longer(slow(5, 4, 2000, Conditions{})), 0.85, 0, 5 * ms},
 		{"incast, shallow ports", slow(5, 4, 128, Conditions{}), 0.85, 0, 5 * ms},
 		{"incast, tiny ports", slow(5, 4, 32, Conditions{}), 0.83, 0.01, 5 * ms},
 		{"10 hosts", slow(10, 9, 128, Conditions{}), 0.8, 0.01, 15 * ms},
@@ -124,7 +128,11 @@ func TestReorderingOnALongPathCausesFewRepairs(t *testing.T) {
 
 func TestBusyCPUsAndRandomLossAreNotCongestion(t *testing.T) {
 	lab := func(loss float64) Run {
-		return Run{Hosts: 3, Size: 1350, Shared: 2, Slowdown: 5, Conditions: Conditions{Loss: loss}, Warmup: 300 * ms, Measure: 300 * ms}
+		r := Run{Hosts: 3, Size: 1350, Shared: 2, Slowdown: 5, Conditions: Conditions{Loss: loss}, Warmup: 300 * ms, Measure: 300 * ms}
+		if loss > 0.01 {
+			r.Measure *= 3 // rare long repairs scatter shorter runs by a tenth
+		}
+		return r
 	}
 	for _, run := range []Run{lab(0), lab(0.01), lab(0.05), slow(3, 1, 128, Conditions{Loss: 0.05})} {
 		controlled := do(t, run, RecordedCosts())
