@@ -191,3 +191,11 @@ func TestSlowPathIsNoLie(t *testing.T) {
 		w.within(5_000_000_000)
 	}
 }
+
+func TestTheOrderDoesNotWaitForASenderThatCannotRepair(t *testing.T) {
+	w := newWorld(t, 1, shape{members: 5})
+	w.run(100_000_000, nil)
+	w.fault.cut = func(from, to int, _ *wire.Header) bool { return from == 4 && to != 0 }
+	w.nodes[4].send(wire.Agreed, []byte("only the sequencer gets this"))
+	w.within(2_000_000)
+}

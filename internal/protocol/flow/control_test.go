@@ -95,3 +95,42 @@ func TestAFalseCountOfOverloadsIsForgotten(t *testing.T) {
 		t.Error("the next overload is ignored")
 	}
 }
+
+func TestOnlyAFloodWaitsForAMinority(t *testing.T) {
+	for backlog, floods := range map[int]bool{5: false, 300: true} {
+		c := newControl()
+		c.NoteSent(ms, &Flight{Sent: full(60), FreeSlots: 999}, 0)
+		f := Flight{Sent: full(64), FreeSlots: 999}
+		c.NoteSent(2*ms, &f, backlog)
+		f.Majority = f.Sent
+		if n, _ := c.Credit(3*ms, &f); (n == 0) != floods {
+			t.Errorf("credit %d after %d datagrams have waited", n, backlog)
+		}
+	}
+}
+
+func TestDatagramsAreFilledOnlyWhileAMemberLags(t *testing.T) {
+	for _, c := range []struct {
+		majority uint64
+		after    int64
+		want     Reason
+	}{{400, 20 * ms, Fill}, {400, 3 * ms, None}, {200, 20 * ms, None}} {
+		control := newControl()
+		control.NoteSent(ms, &Flight{Sent: Amount{1, 1}}, 0)
+		f := Flight{Sent: Amount{400, 400}, Majority: Amount{c.majority, c.majority}, FreeSlots: 999}
+		if got := control.NoteSent(c.after, &f, 1); got != c.want || got == Fill && control.Deadline(c.after, &f) != c.after+minFill {
+			t.Errorf("%+v: waits for %v until %d", c, got, control.Deadline(c.after, &f))
+		}
+	}
+}
+
+func TestSlowStartEndsAtALongQueue(t *testing.T) {
+	for took, want := range map[int64]int{5 * ms: 128, 80 * ms: 64} {
+		c := newControl()
+		c.NoteSent(ms, &Flight{Sent: full(64), FreeSlots: 999}, 300)
+		c.NoteSent(took, &Flight{Sent: full(64), Majority: full(64), Stable: full(64), FreeSlots: 999}, 300)
+		if c.start.window != want {
+			t.Errorf("window %d after a round trip of %d ns, want %d", c.start.window, took, want)
+		}
+	}
+}

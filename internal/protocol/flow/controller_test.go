@@ -169,3 +169,40 @@ func TestALightLoadIsNotLimitedForAForeignQueue(t *testing.T) {
 		}
 	}
 }
+
+func TestTheWindowBridgesPausesThatRecur(t *testing.T) {
+	for period, bridged := range map[int64]bool{10 * ms: true, 1000 * ms: false} {
+		var s stalls
+		for now := int64(ms); now < 3000*ms; now += ms / 4 {
+			if now%period >= 5*ms {
+				s.note(now, uint64(now), true)
+			}
+		}
+		c := newController(3, testWindow)
+		c.noteBound(2, ms/20)
+		for i := range int64(300) { // 1 Gbit/s
+			c.noteTrip(2, int64(c.window)*12_000)
+			c.drainIn = settleRounds
+			c.endRound((i+1)*ms, round{nanos: ms, datagrams: 83, waiting: 1, stall: s.usual})
+		}
+		if (c.window > 5*83) != bridged {
+			t.Errorf("window %.0f with a pause of 5 ms in every %d", c.window, period/ms)
+		}
+	}
+}
+
+func TestHeavyLossIsToleratedOnlyWhileRepairsArrive(t *testing.T) {
+	c, now := newController(3, testWindow), int64(0)
+	for _, retried := range []int{0, 1} {
+		for range 100 {
+			datagrams := int(c.window)
+			lost := max(datagrams-14, 0)
+			now += ms
+			c.noteLoss(2, lost, lost)
+			c.endRound(now, round{nanos: ms, datagrams: datagrams, waiting: 1, retried: retried * lost})
+		}
+		if (c.loss.tolerated == anyLoss) != (retried == 0) {
+			t.Errorf("%d retries for each loss: a loss of %.2f is tolerated", retried, c.loss.tolerated)
+		}
+	}
+}
