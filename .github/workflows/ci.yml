@@ -4,12 +4,15 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 3 * * *"
 
 permissions:
   contents: read
 
 jobs:
   ci:
+    if: github.event_name != 'schedule'
     runs-on: ubuntu-latest
     timeout-minutes: 90
     container:
@@ -25,6 +28,17 @@ jobs:
           args: --version # only installs it
       - run: git config --global --add safe.directory '*'
       - run: .ci/run
+
+  fresh-worlds: # .ci/run always takes the same seeds
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    container: golang:1.26-bookworm
+    steps:
+      - uses: actions/checkout@v5
+      - run: go build -buildvcs=false -tags invariants -o checked ./cmd/stampede
+      - run: ./checked sim --all --seeds 50000
+      - run: ./checked sim --all --seeds 3000 --link-faults
 
   vulnerabilities:
     runs-on: ubuntu-latest

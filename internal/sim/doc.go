@@ -115,7 +115,7 @@
 //	steady                      from now on, only starts, crashes and leaves may cause a
 //	                            configuration, and each pair must have a network; see steady.go
 //	timely IDS [plus D]         from now on, their messages to each other wait for nobody else; see timely.go
-//	settled for D               during D, goodput and delay are near those of a world that begins
+//	settled for D               waits until goodput and delay during D are near those of a world that begins
 //	                            with the present conditions; see settled.go
 //	begin                       forgets what the processors have seen and counted
 //	expect ID: EVENTS           exactly what ID has seen since begin: labels of messages that

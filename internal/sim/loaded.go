@@ -12,9 +12,6 @@ import (
 
 const ms = time.Millisecond
 
-// loadBegins is a time at which the first configuration has formed.
-const loadBegins = 300 * ms
-
 // isLoaded reports whether a seed gives a loaded world. With 10 %, these are the multiples of 10.
 func (s Shape) isLoaded(seed uint64) bool {
 	fits := (s.Hosts == 0 || 3 <= s.Hosts && s.Hosts <= 9) && s.Links <= 1 && !s.Long && !s.Calm && !s.Replicas && !s.LinkFaults
@@ -23,6 +20,7 @@ func (s Shape) isLoaded(seed uint64) bool {
 
 func (g *generator) loadedWorld() {
 	g.detect = 300 * ms
+	g.loadBegins = between(g, 300*ms, 450*ms) // after the first configuration, and in any phase of the timers
 	g.delay = between(g, 10*time.Microsecond, 100*time.Microsecond)
 	g.line("defaults all")
 	g.maybe(25, "set transport unicast")
@@ -64,33 +62,33 @@ func (g *generator) pathsOf(id int) (text string) {
 func (g *generator) slowMinority() {
 	slow := g.some(pick(g, 1, 1, (g.n-1)/2), g.ids[1:])
 	size := pick(g, 64, 64, between(g, 16, 1000))
-	rate := between(g, 500, 30_000/g.n) // messages per second
-	t := loadBegins + between(g, 10*ms, 300*ms)
+	rate := between(g, 500, 90_000/g.n/g.n) // messages per second
+	t := g.loadBegins + between(g, 10*ms, 300*ms)
 	g.length = t + between(g, 700*ms, 1500*ms)
 	isSequencer := g.chance(20)
 	if isSequencer {
 		slow[0] = g.ids[0]
 		rate = between(g, 500, 2000)
-	} else if g.chance(4) {
+	} else if g.chance(3) {
 		rate = between(g, 10_000, 100_000)
 		g.length = t + 400*ms
 	}
 	rate = min(rate, 5_000_000/max(size-14, 1))
 	healthy := g.others(slow...)
 	g.line("port all rate %d queue %d", pick(g, 1, 10)*1_000_000, between(g, 256_000, 2_000_000))
-	g.at(loadBegins, "load %s agreed/agreed/agreed/fifo/unordered size %d rate %d", list(healthy), size, rate/len(healthy))
+	g.at(g.loadBegins, "load %s agreed/agreed/agreed/fifo/unordered size %d rate %d", list(healthy), size, rate/len(healthy))
 	if g.chance(25) {
-		g.at(loadBegins, "load %s agreed size %d rate %d", list(slow), size, rate/len(healthy)/10)
+		g.at(g.loadBegins, "load %s agreed size %d rate %d", list(slow), size, rate/len(healthy)/10)
 	}
 	isLasting := g.chance(65)
 	switch {
 	case !isSequencer:
-		g.at(loadBegins, "timely %s", list(healthy))
+		g.at(g.loadBegins, "timely %s", list(healthy))
 	case isLasting:
 		g.at(t+2000*ms, "timely %s", list(healthy))
 		g.length += 2000 * ms
 	default:
-		g.at(loadBegins, "timely %s plus %v", list(healthy), g.detect+time.Duration(longestDelay))
+		g.at(g.loadBegins, "timely %s plus %v", list(healthy), g.detect+time.Duration(longestDelay))
 	}
 	for _, id := range slow {
 		if isLasting {
@@ -130,64 +128,66 @@ func (g *generator) slowness(t time.Duration, id, kbits int) {
 	}
 }
 
-// floods writes the floods of some processors, and a few small messages of another.
+// floods writes the floods of some processors, and often a few small messages of another.
 func (g *generator) floods(senders int, guarantee string) {
 	ids := g.some(senders+1, g.ids)
-	g.at(loadBegins, "load %s %s size 1350/1350/8000/200..4000", list(ids[1:]), guarantee)
-	g.at(loadBegins, "load %d agreed size 64 rate 200", ids[0])
+	g.at(g.loadBegins, "load %s %s size 1350/1350/8000/200..4000", list(ids[1:]), guarantee)
+	if g.chance(65) {
+		g.at(g.loadBegins, "load %d agreed size 64 rate 200", ids[0])
+	}
 }
 
 // changingConditions writes a world for the rule of settled.go.
 func (g *generator) changingConditions() {
 	kbits := between(g, 20_000, 300_000/g.n)
-	settling := 2500 * ms
-	if g.n == 3 && g.chance(20) {
+	unit := 100 * ms
+	if g.n == 3 && g.chance(35) {
 		kbits = between(g, 250_000, 1_000_000)
-		settling = 500 * ms
+		unit = 20 * ms
 	}
 	queue := between(g, 64_000, 2_000_000)
 	g.line("port all rate %d queue %d", kbits, queue)
 	if g.chance(75) {
 		g.floods(pick(g, 1, 1, 2, g.n-1), "agreed/agreed/safe/fifo")
 	} else {
-		g.at(loadBegins, "load all agreed/safe size 1000 rate %d", kbits/8/g.n/between(g, 5, 20))
+		g.at(g.loadBegins, "load all agreed/safe size 1000 rate %d", kbits/8/g.n/between(g, 10, 20))
 	}
-	t := loadBegins
+	t := g.loadBegins
 	for range pick(g, 1, 1, 2) {
-		t += between(g, settling/10, settling/4)
+		t += between(g, unit, 4*unit)
 		switch id := g.id(); g.rng.IntN(6) {
 		case 0, 1:
-			g.at(t, "path %s delay %v", g.pathsOf(id), between(g, ms/2, settling/250))
+			g.at(t, "path %s delay %v", g.pathsOf(id), between(g, ms/2, unit/10))
 		case 2:
 			g.at(t, "path %s jitter %v", g.pathsOf(id), between(g, ms/10, 2*ms))
 		case 3:
-			g.at(t, "port %d rate %d queue %d", id, max(kbits/between(g, 2, 10), 10_000), queue)
+			g.at(t, "port %d rate %d queue %d", id, max(kbits/between(g, 2, 5), 10_000), queue)
 		default: // the condition ends again
 			g.slowness(t, id, kbits)
-			t += between(g, settling/10, settling/4)
+			t += between(g, unit, 4*unit)
 			g.at(t, "heal")
 			g.at(t, "port all rate %d queue %d", kbits, queue)
 			g.at(t, "starve %d", id)
 		}
 	}
-	g.at(t+settling, "settled for %v", settling/5)
-	g.length = t + settling
+	g.at(t+5*unit, "settled for %v", 2*unit)
+	g.length = t + 7*unit
 }
 
-// slowNetwork writes floods on ports that need up to a second for the full window. That must cause no configuration event.
+// slowNetwork writes floods on ports that need about a second for the full window. That must cause no configuration event.
 func (g *generator) slowNetwork() {
 	g.line("port all rate 1000000 queue 1000000")
 	slow := pick(g, "port all", "network") // with the latter, the cards are faster than the ports
-	g.line("%s rate %d queue %d", slow, between(g, 10_000, 30_000), pick(g, between(g, 32_000, 500_000), between(g, 500_000, 2_000_000)))
-	g.at(loadBegins, "steady")
+	g.line("%s rate %d queue %d", slow, 10_000+between(g, 100, 30_000), pick(g, between(g, 32_000, 500_000), between(g, 500_000, 2_000_000)))
+	g.at(g.loadBegins, "steady")
 	g.floods(1+g.rng.IntN(g.n-1), "agreed/safe/any")
-	g.length = loadBegins + between(g, 700*ms, 2000*ms)
+	g.length = g.loadBegins + between(g, 1200*ms, 2200*ms)
 }
 
 // faultsUnderLoad writes the faults of other worlds, with members of all released wire versions.
 func (g *generator) faultsUnderLoad() {
 	kbits := between(g, 20_000, 300_000/g.n)
-	g.length = loadBegins + between(g, 700*ms, 1500*ms)
+	g.length = g.loadBegins + between(g, 700*ms, 1500*ms)
 	g.line("port all rate %d queue %d", kbits, between(g, 32_000, 500_000))
 	for g.chance(45) {
 		g.line("set version 1/2/3/4 of ID")
@@ -195,12 +195,13 @@ func (g *generator) faultsUnderLoad() {
 	if g.chance(60) {
 		g.floods(pick(g, 1, 2, g.n-1), "agreed/safe/any")
 	} else {
-		g.at(loadBegins, "load all any size 1..500 rate %d", between(g, 500, 3000)/g.n)
+		g.at(g.loadBegins, "load all any size 1..500 rate %d", between(g, 500, 3000)/g.n)
 	}
 	g.maybe(20, "set sequencer fixed")
 	g.maybe(30, "set ring on")
 	g.maybe(15, "network rate %d queue 30000 excess policed", kbits/2)
 	g.maybe(10, "port ID rate %d queue 128000 multicast %d", kbits, kbits/4)
 	g.maybe(20, "app ID stopped")
+	g.maybe(15, "buffer ID holds 3/90")
 	g.faults()
 }

@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"cmp"
+	"math"
 	"time"
 
 	"stampede/batch"
@@ -74,7 +76,8 @@ func (p *port) heal() {
 
 // send queues a datagram at the card. None is dropped, because the socket's send buffer holds more than a window.
 func (p *port) send(now int64, bytes int) netmodel.Fate {
-	return p.out.Offer(now, netmodel.Line{Rate: p.line().Rate}, bytes+netmodel.Overhead)
+	card := netmodel.Line{Rate: cmp.Or(p.line().Rate, math.Inf(1))} // when a limit has ended, nothing overtakes the queue
+	return p.out.Offer(now, card, bytes+netmodel.Overhead)
 }
 
 // lineTo returns the line of a receiver's port, and the bytes that it adds to a datagram. The rate of a path's quality

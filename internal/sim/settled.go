@@ -9,11 +9,15 @@ import (
 
 // This file has a rule of speed:
 //
-//	Some time after the conditions last changed, goodput and delay are near those of a world that began with these conditions.
+//	At most five seconds after the conditions last changed, goodput and delay are near those of a world
+//	that began with these conditions.
 //
 // That world is the control. Near means at least two thirds of its goodput, and at most twice its median delay plus 5 ms.
 
-// settled measures for a time, and applies the rule: settled for 200ms
+// maxSettling leaves time for two of the drains with which congestion control measures its paths anew.
+const maxSettling = int64(5 * time.Second)
+
+// settled applies the rule: settled for 200ms. If the first measurement is too slow, ones of four times its length follow.
 type settled struct {
 	For time.Duration `after:"for" range:"1ms..1m"`
 }
@@ -33,40 +37,46 @@ func (s speed) isNear(control speed) bool {
 }
 
 func (c settled) run(w *world) {
-	got := c.measure(w)
-	if w.failure != nil {
-		return
-	}
 	var want speed
 	script := w.script.control(w.line, func(control *world) {
-		want = c.measure(control)
+		want = measureSpeed(control, c.For)
 		control.stopped = true
 	})
 	w.control = cmp.Or(w.control, new(Runner))
 	failure := w.control.Run(script, Options{Context: w.options.Context}).Failure
 	w.coverage.Controls++
-	w.log("the processors deliver %v, and in the control %v", got, want)
 	if failure != nil {
 		w.failf(failure.Class, "in a world that begins with the present conditions, at %v: %s", failure.At, failure.Text)
-	} else if !got.isNear(want) {
-		w.failf("settled", "the processors deliver %v, but %v in a world that begins with the present conditions", got, want)
+	}
+	end := w.Now + maxSettling
+	for length := c.For; w.failure == nil; length = 4 * c.For {
+		got := measureSpeed(w, length)
+		w.log("the processors deliver %v, and in the control %v", got, want)
+		if got.isNear(want) {
+			return
+		}
+		if w.Now >= end {
+			w.failf("settled", "the processors deliver %v, but %v in a world that begins with the present conditions", got, want)
+		}
 	}
 }
 
-func (c settled) measure(w *world) speed {
+// measureSpeed runs a world for some time.
+func measureSpeed(w *world, length time.Duration) speed {
 	var bits float64
 	var delays []time.Duration
-	end := w.Now + int64(c.For)
+	own := len(w.onDeliver)
 	w.onDeliver.subscribe(func(d delivery) {
-		if m := d.message(); m != nil && w.Now <= end {
+		if m := d.message(); m != nil {
 			bits += 8 * float64(m.size)
 			if d.life.node.flood == nil {
 				delays = append(delays, time.Duration(w.Now-m.due))
 			}
 		}
 	})
-	w.advance(end)
-	s := speed{goodput: bits / 1e6 / c.For.Seconds() / float64(len(w.nodes))}
+	w.advance(w.Now + int64(length))
+	w.onDeliver = slices.Delete(w.onDeliver, own, own+1)
+	s := speed{goodput: bits / 1e6 / length.Seconds() / float64(len(w.nodes))}
 	if len(delays) > 0 {
 		slices.Sort(delays)
 		s.delay = delays[len(delays)/2]
