@@ -44,7 +44,7 @@ func TestLinkWithTheHighestPriorityComesFirst(t *testing.T) {
 		"nodelist {;node {;nodeid: 1;ring0_addr: 127.0.0.1;ring1_addr: 127.0.1.1;};};"
 	for priority, first := range []string{"127.0.0.1:5405", "127.0.0.1:5405", "127.0.1.1:5406"} {
 		path := testenv.TempFile(t, "conf", fmt.Appendf(nil, strings.ReplaceAll(text, ";", "\n"), priority))
-		if o := run(t, "config", "show", "--corosync-conf", path, "--id", "1"); !strings.Contains(o.stdout, `["`+first) {
+		if o := run(t, "config", "show", "--corosync-conf", path, "--id", "1"); !strings.Contains(o.stdout, "['"+first) {
 			t.Errorf("with the priority %d for ring 1, bind must begin with %s: %+v", priority, first, o)
 		}
 	}
