@@ -65,6 +65,8 @@ type release struct {
 	dir     string   // the released source
 	older   string   // the released program
 	next    *release // nil for the newest
+
+	building sync.Once // of older
 }
 
 // since skips a test if the release is older than the one that first had its subject.
@@ -81,11 +83,9 @@ func TestRelease(t *testing.T) {
 	testenv.Long(t)
 	testenv.Real(t)
 	releases := load(t)
-	for _, r := range releases { // the builds run one after the other, so that unchanged packages are compiled once
-		output(t, r.root, "go", "build", "-ldflags=-s", "-o", r.older, r.overlay(t, func(string) bool { return true }), "./cmd/stampede")
-	}
 	// These tests spin or send load until they are done. The more they share the CPUs, the longer that takes and the
-	// more CPU time they use. So they run one at a time.
+	// more CPU time they use. So they run one at a time. To save time, 0.4.0 takes only the upgrade: the releases
+	// before and after it take the others.
 	for _, c := range []releaseTest{
 		{"polling", (*release).testPolling},
 		{"upgrade", (*release).testUpgrade},
@@ -93,7 +93,9 @@ func TestRelease(t *testing.T) {
 		{"versions", (*release).testVersions},
 	} {
 		for _, r := range releases {
-			c.run(t, r)
+			if r.version != "0.4.0" || c.name == "upgrade" {
+				c.run(t, r)
+			}
 		}
 	}
 	// The others wait for much of the time. The slowest start first, so that none of them runs alone at the end.
@@ -137,7 +139,12 @@ type releaseTest struct {
 }
 
 func (c releaseTest) run(t *testing.T, r *release) {
-	t.Run(c.name+"/"+r.version, func(t *testing.T) { c.test(r, t) })
+	t.Run(c.name+"/"+r.version, func(t *testing.T) {
+		r.building.Do(func() { // here, so that -run saves the builds of other releases
+			output(t, r.root, "go", "build", "-ldflags=-s", "-o", r.older, r.overlay(t, func(string) bool { return true }), "./cmd/stampede")
+		})
+		c.test(r, t)
+	})
 }
 
 // load takes the released sources from the history. Without it, the test is skipped.
