@@ -17,7 +17,7 @@ func (r *Result) notes() (notes []string) {
 		reached := offered * ratio(r.DeliveredPerS, r.OfferedPerS)
 		notes = append(notes, fmt.Sprintf("rate not reached: %s of %s %s/s", grouped(reached), grouped(offered), unit))
 	} else if r.stalled() {
-		notes = append(notes, fmt.Sprintf("only %.0f %% of the rate came in the measured time; the rest came late, without a steady overload", 100*r.DeliveredPerS/r.OfferedPerS))
+		notes = append(notes, fmt.Sprintf("only %.0f %% of the rate came in the measured time, and the rest came late", 100*r.DeliveredPerS/r.OfferedPerS))
 	}
 	if r.diskExplainsTail() && !r.withinBound() {
 		notes = append(notes, r.diskNote())

@@ -14,7 +14,7 @@ import (
 )
 
 const aboutVariants = "Each variant has the geometric mean of its rounds, and its ratio to the first variant. " +
-	"The true ratio lies within the spread, with a confidence of at least 99 %. " +
+	"With a confidence of at least 99 %, the true ratio lies within the spread. " +
 	"If the spread includes 1, the difference may be noise. A higher --repeat narrows the spread."
 
 func (c *contrast) head() []any {

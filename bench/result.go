@@ -64,7 +64,8 @@ type Result struct {
 	Knee       bool    `json:"knee,omitempty"`
 
 	// Link is set if the links have a limit. A flood then also has the latency of small messages beside it: of agreed
-	// ones at the slowest host (ProbeUS), or of bare datagrams if the engine cannot send those (ProbeUDPUS).
+	// ones at the slowest host (ProbeUS), or of bare datagrams if the engine cannot send those (ProbeUDPUS). These go from
+	// the first host to the last, and are not timed if they are dropped.
 	Link       *LinkUse `json:"link,omitempty"`
 	ProbeUS    *Latency `json:"probe_us,omitempty"`
 	ProbeUDPUS *Latency `json:"probe_udp_us,omitempty"`

@@ -59,16 +59,17 @@ func (r *Result) judgeRate(queued int64) {
 	if pause := r.mostPaused().LongestPauseMS / 1e3; pause > waited { // in a short run, it can delay the median too
 		excused = max(excused, pause)
 	}
-	r.RateNotReached = unsent > slack || backlog > max(slack, minBacklog)+excused && waited > backlog/3
+	tolerated := max(slack, maxShortfall*min(seconds, 10)) // in a long run, a smaller share is a long queue
+	r.RateNotReached = unsent > slack || backlog > tolerated+excused && waited > backlog/3
 }
 
-// minBacklog is the backlog in seconds that a few time slices of other programs can leave at the end of a run.
-const minBacklog = 0.025
+// maxShortfall is the share of a rate that a run may miss without a note. A few time slices of other programs can cost as much.
+const maxShortfall = 0.025
 
-// stalled reports whether a run without a fault fell visibly short of its rate, although judgeRate found no overload.
+// stalled reports whether a run fell short of its rate, although judgeRate found no overload.
 func (r *Result) stalled() bool {
-	return !r.RateNotReached && !r.asked.disturbed() && r.DeliveredPerS > 0 && r.Rate > 0 &&
-		r.DeliveredPerS < r.OfferedPerS*(0.97-1/r.Rate/r.DurationS)
+	return !r.RateNotReached && r.DeliveredPerS > 0 && r.Rate > 0 &&
+		r.DeliveredPerS < r.OfferedPerS*(1-maxShortfall-1/r.Rate/r.DurationS)
 }
 
 // diskP99 returns the p99 in µs of the writes at the slowest replica of the fastest majority, or 0.

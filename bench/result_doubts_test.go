@@ -57,6 +57,7 @@ func TestOnlyASteadyBacklogMissesTheRate(t *testing.T) {
 		"a stall at the end":        {5400, worker.Bars{{1e6, 1800}, {1e8, 200}}, false},
 		"distant hosts, no warm-up": {5400, worker.Bars{{2e8, 2000}}, false},
 		"3 % above the capacity":    {5820, worker.Bars{{15e6, 500}, {45e6, 1000}, {75e6, 500}}, true},
+		"2 % short":                 {5880, worker.Bars{{15e6, 500}, {45e6, 1500}}, false},
 		"senders gave up":           {1364, worker.Bars{{3e9, 300}}, true},
 		"senders stayed in warm-up": {100, nil, true},
 	} {

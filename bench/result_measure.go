@@ -77,6 +77,7 @@ func measures(results []Result) (all []measure) {
 		switch {
 		case r.Suite == loadSuite: // only its knees, because each bench finds other rates
 		case r.hitsMember():
+			add("p50", false, false, func(r *Result) float64 { return r.LatencyUS.p50() })
 			add("p99", false, false, func(r *Result) float64 { return r.LatencyUS.p99() })
 			fallthrough
 		case r.disturbed():

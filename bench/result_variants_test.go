@@ -46,6 +46,7 @@ func TestVariantsAlternateAndDifferInNothingElse(t *testing.T) {
 
 // Runs vary by 10 %, on a machine whose speed drifts by 50 % between the rounds.
 func TestVariantsTellASlowdownFromNoise(t *testing.T) {
+	testenv.NotShort(t)
 	for _, line := range []string{"gso=on,on", "gso=on,on rate=1000"} {
 		plan := planOfLists(t, line, tenRounds)
 		for speed, want := range map[float64]string{1: noise, 0.7: slower, 1.5: faster} {

@@ -194,9 +194,10 @@ func (s sweep) describeKnee() string {
 		}
 	}
 	// Far above the knee, the load itself makes the writes slow.
-	if i := slices.IndexFunc(s, func(r *Result) bool {
+	i := slices.IndexFunc(s, func(r *Result) bool {
 		return r.load() > middle && (middle == 0 || r.load() <= 2*middle) && !r.withinBound() && r.diskExplainsTail()
-	}); i >= 0 {
+	})
+	if i >= 0 {
 		text += "; " + s[i].diskNote()
 	}
 	add("limited by pauses", func(r *Result) bool {

@@ -38,7 +38,7 @@ const (
 //
 //   - Load is a share of the slowest flood with the same settings in the suite.
 //   - Through a daemon, the cluster waits for slow clients. With Via daemon-poll the clients spin, and their daemon does
-//     if Wait is spin. C programs use EVS_X_MORE, except with libevs-each and libevs-ring. Only the last asks for the rings.
+//     if Wait is spin. C programs use EVS_X_MORE, except with libevs-each and libevs-ring. The last sets LIBEVS_RING=1.
 //   - LinkLoss begins with the warm-up, and takes a train as one packet.
 //   - For Corosync, Detect sets token, with a token_coefficient of 0.
 //   - With Queries, the outside client sends one command, and checks that each answer shows the state after it.

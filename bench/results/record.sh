@@ -85,12 +85,9 @@ failures() {
 }
 
 member() {
-	local common=(--senders 1 --engine replica,raft --stream --rate 10000 --warmup 500ms --duration 2s)
-	for _ in $(seq $rounds); do
-		measure member-healthy "${common[@]}"
-		measure member-crash "${common[@]}" --kill member
-		measure member-pause "${common[@]}" --pause 200ms
-	done
+	local common=(--senders 1 --engine "replica,raft" --stream --rate 10000 --warmup 500ms --duration 2s --repeat "$rounds")
+	measure member "${common[@]}" --kill none,member
+	measure pause "${common[@]}" --pause 200ms
 }
 
 # measure adds the runs of a command to the files of the present part, with the first argument as their suite.

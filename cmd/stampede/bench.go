@@ -39,8 +39,8 @@ func benchVerb() *cobra.Command {
 		Use:   "bench",
 		Short: "Measure speed, and check that the order is right",
 		Long: `Start several processors, let them multicast to one another, measure their speed,
-and check that all deliver the same messages in the same order. A run that does
-not has no figures, and the exit status is 1.
+and check that all deliver the same messages in the same order. Otherwise the run
+has no figures, and the exit status is 1.
 
 Without flags, bench takes a first look over the loopback interface. Any setting
 takes a list: the variants alternate, and each is compared with the first.`,

@@ -159,7 +159,11 @@ func (r *recording) find(selector string) []run {
 func (r *recording) column(column string, unit float64) func(selector string) rounds {
 	return func(selector string) (values rounds) {
 		for _, run := range r.find(selector) {
-			values = append(values, run.number(column)/unit)
+			value := run.number(column) / unit
+			if run["rate_not_reached"] == "true" && strings.HasSuffix(column, "_us") {
+				value = math.Inf(1) // such a latency only grows with the duration
+			}
+			values = append(values, value)
 		}
 		return values
 	}
