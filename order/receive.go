@@ -160,6 +160,7 @@ func (s *Session) handleStream(now int64, st *stream, h *wire.Header, b []byte, 
 	}
 	if h.Seq <= st.high {
 		s.requests.losses.noteArrival(now, st.slot(h.Seq))
+		st.repairsWorkUntil = now + s.timers.RetryMax
 	}
 	if h.Seq < st.high && s.requests.limited {
 		s.requests.next = now // a repair makes room for the next request

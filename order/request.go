@@ -141,6 +141,7 @@ func (r *requests) requestOriginal(now int64, out *batch.SendBatch) {
 func (r *requests) collectMissing(now int64, st *stream) {
 	left := min(r.members[st.member].path.requestLimit(), r.flow.RepairLimit(st.member))
 	r.losses.count(now, st, r.members[st.member].leastTrip.get())
+	doublings := r.maxDoublings(now, st)
 	for d := st.prefix + 1; d <= st.high; d++ {
 		sl := st.slot(d)
 		if sl.holds(d) {
@@ -160,7 +161,7 @@ func (r *requests) collectMissing(now int64, st *stream) {
 				if sl.tries == 0 {
 					r.members[st.member].lost++
 				}
-				sl.requestAt = now + max(r.rtt.retryAfter(sl.tries), 3*r.members[st.member].linkLate) // a slow link delays both the request and the answer
+				sl.requestAt = now + max(r.rtt.retryAfter(min(sl.tries, doublings)), 3*r.members[st.member].linkLate) // a slow link delays both the request and the answer
 				if goesToAll(tries) {
 					r.flow.Traffic.Retried++
 				}
@@ -171,6 +172,15 @@ func (r *requests) collectMissing(now int64, st *stream) {
 		}
 		r.next = min(r.next, max(sl.requestAt, now+1))
 	}
+}
+
+// maxDoublings returns how often the interval between two requests may double. While other repairs arrive, a failed one
+// is bad luck, and with the full backoff a lossy member would fall behind by more than the history.
+func (r *requests) maxDoublings(now int64, st *stream) int32 {
+	if r.cfg.Congestion && !r.flow.Congested() && now < st.repairsWorkUntil {
+		return 2
+	}
+	return math.MaxInt32
 }
 
 // noteExisting notes that datagrams up to high exist. Those that are not held

@@ -23,6 +23,7 @@ type stream struct {
 	// up to freedSeq was freed again. high is the newest datagram known to exist.
 	freedSeq, prefix, high uint64
 	gapSeenAt              int64  // time (ns) at which a datagram beyond a gap in the sequence numbers last arrived, or was found to exist
+	repairsWorkUntil       int64  // time (ns) until which the arrival of a missing datagram limits the backoff of requests
 	judged                 uint64 // sequence number up to which losses have been counted
 
 	placed         uint64 // sequence number of the member's last datagram that has a position in the agreed order
