@@ -116,6 +116,7 @@ func TestDatagramsAreFilledOnlyWhileAMemberLags(t *testing.T) {
 		want     Reason
 	}{{400, 20 * ms, Fill}, {400, 3 * ms, None}, {200, 20 * ms, None}} {
 		control := newControl()
+		announce(control, 600, wire.Congestion{})
 		control.NoteSent(ms, &Flight{Sent: Amount{1, 1}}, 0)
 		f := Flight{Sent: Amount{400, 400}, Majority: Amount{c.majority, c.majority}, FreeSlots: 999}
 		if got := control.NoteSent(c.after, &f, 1); got != c.want || got == Fill && control.Deadline(c.after, &f) != c.after+minFill {

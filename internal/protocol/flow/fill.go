@@ -1,7 +1,8 @@
 package flow
 
 // filler makes the history last while a member lags. The history counts datagrams, and a light load spends one on each
-// message. So when Acks are overdue and much is in flight, the last datagram of the queue waits briefly for more messages.
+// message. So while a minority lacks a whole share, or
+// lacks much and its Acks are overdue, the last datagram of the queue waits briefly for more messages.
 type filler struct {
 	sent   uint64 // data datagrams sent so far
 	sentAt int64  // time at which the last of them was sent
@@ -30,7 +31,8 @@ func (l *filler) note(now int64, f *Flight) {
 func (c *Control) FillUntil(now int64, f *Flight) int64 {
 	l := &c.filler
 	behind := int(f.Majority.Datagrams - f.Stable.Datagrams)
-	if behind < max(c.cfg.History/6, floodBurst) || l.toStable.lag(now) < overdue || c.load.isFlood(now) {
+	lags := behind >= c.window.self().share || l.toStable.lag(now) >= overdue
+	if behind < max(c.cfg.History/6, floodBurst) || !lags || c.load.isFlood(now) {
 		return 0
 	}
 	left := c.cfg.History - int(f.Sent.Datagrams-f.Stable.Datagrams)
