@@ -286,7 +286,7 @@ func (s *serviceStatus) rows() (rows []replicaRow) {
 		case x.SnapshotBytes > 0:
 			row.State = fmt.Sprintf("receives the state, %d %% of %s", 100*x.ReceivedBytes/x.SnapshotBytes, console.Bytes(float64(x.SnapshotBytes)))
 		case x.MachineSeconds > 1:
-			row.State = fmt.Sprintf("waits for its state machine: %d s", x.MachineSeconds)
+			row.State = fmt.Sprintf("state machine busy: %d s", x.MachineSeconds)
 		case x.CatchingUp:
 			row.State = "catches up"
 		case x.DiskSeconds > 1:

@@ -54,7 +54,7 @@ func TestOneMoreFailure(t *testing.T) {
 		{"a long log", func(all []replica.Status) []replica.Status { all[0].Applied = 1234567; return all }, " 1234567 "},
 		{"one is missing", func(all []replica.Status) []replica.Status { return all[:2] }, "one more failure stops the service\n"},
 		{"a disk hangs", func(all []replica.Status) []replica.Status { all[2].DiskSeconds = 9; return all }, "waits for its disk: 9 s\n"},
-		{"a state machine hangs", func(all []replica.Status) []replica.Status { all[2].MachineSeconds = 9; return all }, "waits for its state machine: 9 s\n"},
+		{"a state machine hangs", func(all []replica.Status) []replica.Status { all[2].MachineSeconds = 9; return all }, "state machine busy: 9 s\n"},
 		{"the disk of a voter hangs", func(all []replica.Status) []replica.Status { all[2].DiskSeconds = 9; return all }, "one more failure stops the service\n"},
 		{"the disks of most voters hang", func(all []replica.Status) []replica.Status {
 			for i := range all {
