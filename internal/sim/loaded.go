@@ -94,20 +94,28 @@ func (g *generator) slowMinority() {
 		if isLasting {
 			g.slowness(t, id, max(rate*(size+300)/25, 50_000)) // five times the load with its headers and stamps
 		} else {
-			g.absence(t, id)
+			g.absence(t, id, len(slow) == 1)
 		}
 	}
 }
 
-// absence writes that a processor crashes or pauses once.
-func (g *generator) absence(t time.Duration, id int) {
+// absence writes that a processor crashes or pauses once. If it is the only one, a pause well below the failure timeout
+// must not exclude it, and it must have caught up half a second after its return.
+func (g *generator) absence(t time.Duration, id int, isOnly bool) {
 	stop := pick(g, [2]string{"crash", "start"}, [2]string{"pause", "resume"})
+	back := t + between(g, 30*ms, 2000*ms)
 	g.at(t, "%s %d", stop[0], id)
-	if back := t + between(g, 30*ms, 2000*ms); back < g.length {
-		g.at(back, "%s %d", stop[1], id)
-	}
-	if g.chance(25) {
+	if g.chance(50) {
 		g.at(t, "buffer %d holds 90", id) // Linux's default of 208 KiB
+	}
+	if back >= g.length {
+		return
+	}
+	g.at(back, "%s %d", stop[1], id)
+	if isOnly && stop[0] == "pause" && back-t < g.detect*5/6 {
+		g.at(t, "steady")
+		g.at(back+500*ms, "timely all")
+		g.length = max(g.length, back+600*ms)
 	}
 }
 

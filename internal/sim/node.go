@@ -286,10 +286,13 @@ func (w *world) crash(n *node) {
 	}
 }
 
+// isStarvedAt reports whether the node must wait for its next turn at a time.
+func (n *node) isStarvedAt(at int64) bool { return n.turn > 0 && at%n.turn > n.slice }
+
 // wake makes sure that a node does a pass at the given time or earlier.
 func (w *world) wake(n *node, at int64) {
 	at = max(at, w.Now)
-	if n.turn > 0 && at%n.turn > n.slice {
+	if n.isStarvedAt(at) {
 		at = (at + n.turn - 1) / n.turn * n.turn
 	}
 	if n.up && !n.paused && at < n.passAt {

@@ -13,7 +13,8 @@ import (
 //	A steady load does not wait for a slow minority. The healthy members deliver 99 % of each other's messages
 //	within 5 ms, and all of them within 30 ms.
 //
-// A fault during a change of the configuration may cost a failure timeout more. The other limits of the promise concern
+// A change of the configuration needs all members. So it may cost a failure timeout more if a fault happens during it, or
+// if it begins before the silence of a member can be noticed. The other limits of the promise concern
 // the load and the sequencer, so a script must keep to them: see generator.slowMinority.
 
 const (
@@ -34,32 +35,47 @@ type timeliness struct {
 	since, plus int64
 	all, late   int // numbers of deliveries
 
-	changeBegan  int64 // time at which a healthy member began the present change of the configuration; 0 = there is none
-	lastFault    int64 // last time at which a processor stopped running, or one that ran had a datagram lost or delayed
-	excusedUntil int64 // end of the last change with a fault
+	stoppedAt    []int64 // by node: time of its last pause or crash
+	changeBegan  int64   // time at which a healthy member began the present change of the configuration; 0 = there is none
+	lastFault    int64   // last time at which a processor stopped running, or a fault lost or delayed a datagram
+	excusedUntil int64   // end of the last change with a fault
 }
 
 func (c timely) run(w *world) {
 	t := &timeliness{scene: &w.scene, healthy: w.nodesOf(c.Healthy), since: w.Now, plus: int64(c.Plus)}
-	noteFault := func(*node) { t.lastFault = t.Now }
-	t.onPause.subscribe(noteFault)
-	t.onEnd.subscribe(noteFault)
+	t.stoppedAt = make([]int64, len(t.nodes))
+	t.onPause.subscribe(t.noteStopped)
+	t.onEnd.subscribe(t.noteStopped)
 	t.onCarry.subscribe(t.noteCarried)
 	t.onEnter.subscribe(t.noteEntered)
 	t.onDeliver.subscribe(t.checkDelivery)
 	t.onFinish.subscribe(t.checkShare)
 }
 
+func (t *timeliness) noteStopped(n *node) {
+	t.stoppedAt[n.i] = t.Now
+	t.lastFault = t.Now
+}
+
 func (t *timeliness) noteCarried(j journey) {
-	if t.changeBegan == 0 && j.from.inChange && slices.Contains(t.healthy, j.from) {
-		t.changeBegan = t.Now
+	if n := j.to; n.turn > 0 { // it has stopped at the end of its last turn
+		t.stoppedAt[n.i] = t.Now - (t.Now-n.slice)%n.turn
+		t.lastFault = max(t.lastFault, t.stoppedAt[n.i])
 	}
 	if j.Lost != netmodel.None && j.Lost != netmodel.OwnTraffic || j.Delay()-j.Own > usualDelay/10 {
 		t.lastFault = t.Now
 	}
-	if n := j.to; n.turn > 0 { // its last turn has ended
-		t.lastFault = max(t.lastFault, t.Now-(t.Now-n.slice)%n.turn)
+	if t.changeBegan == 0 && j.from.inChange && slices.Contains(t.healthy, j.from) {
+		t.changeBegan = t.Now
+		if slices.ContainsFunc(t.nodes, t.hasJustStopped) {
+			t.lastFault = t.Now
+		}
 	}
+}
+
+// hasJustStopped reports whether a processor does not run, and the others cannot know that yet.
+func (t *timeliness) hasJustStopped(n *node) bool {
+	return (!n.up || n.paused || n.isStarvedAt(t.Now)) && t.Now-t.stoppedAt[n.i] < t.timeout-int64(n.set.Heartbeat)
 }
 
 // noteEntered ends a change when the last healthy member has.
