@@ -153,25 +153,3 @@ func (t *turn) tryReceive(r receiver, prompt bool) bool {
 	t.lent <- l
 	return true
 }
-
-// runUntilRoused waits for the network and runs passes, in place of a wait for h.wake.
-func (l *loop) runUntilRoused(h *local) error {
-	for {
-		h.waitsOnNetwork.Store(true) // before the look at h.wake, so that no call of rouse is missed
-		if takeSignal(h.wake) {
-			h.waitsOnNetwork.Store(false)
-			return nil
-		}
-		err := l.sleep(l.clock.now())
-		h.waitsOnNetwork.Store(false)
-		if err != nil {
-			return err
-		}
-		now := l.clock.now()
-		l.beginPass(now)
-		l.counters.ReceiverPasses++
-		if _, err := l.pass(now, false); err != nil {
-			return err
-		}
-	}
-}

@@ -42,27 +42,3 @@ func (t *turn) send() {
 		t.mailbox.wake()
 	}
 }
-
-// passForSender is the part of a pass that may run while another goroutine is in Network.Wait: it does not receive,
-// and calls neither posted functions nor those of Serve. It reports whether that goroutine can go on sleeping.
-func (l *loop) passForSender() (done bool) {
-	now := l.clock.now()
-	if now >= l.until || l.fatal != nil {
-		return false // after a pause, a step would find timeouts that the waiting datagrams disprove
-	}
-	l.began = now
-	l.counters.Passes++
-	l.counters.SenderPasses++
-	if out := l.stepProtocol(now); len(out.Trains) > 0 {
-		out.NoWait = true // the sender may be a call that must not block
-		if err := l.net.Send(out); err != nil {
-			l.fail(err)
-			return false
-		}
-	}
-	l.deliver()
-	l.collect(now)
-	l.publish(now)
-	l.out.noteSenderPass()
-	return l.fatal == nil && l.deadline(now) >= l.until && !l.servers.haveEvents(l.fanout)
-}

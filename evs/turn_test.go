@@ -138,12 +138,12 @@ func TestLoopResumesWhenReceiverStaysAway(t *testing.T) {
 			}
 		})
 		p.awaitLease()
-		usual := p.roundTrip()
+		const usual = 100 * time.Microsecond // a round trip takes up to three reactions of 20 µs
 		p.send("stop")
 		<-stopped
 		first, second := p.roundTrip(), p.roundTrip()
-		if bubble.Inside(t) && (first > usual+evs.MaxAbsence || second > 2*usual) {
-			t.Errorf("stamps took %v and %v, and %v while the program received", first, second, usual)
+		if bubble.Inside(t) && (first > usual+evs.MaxAbsence || second > usual) {
+			t.Errorf("stamps took %v and then %v", first, second)
 		}
 		if n := len(p.ps[1].Configuration().Members); n != 2 {
 			t.Errorf("%d members are left", n)
