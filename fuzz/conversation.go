@@ -50,27 +50,28 @@ func (*recording) delivered(*node, wire.ProcessorID, *order.Delivery) {}
 // scenario generates conversations. FuzzLiar calls prepare once and play for each input, so play must be short, and must
 // end even if the processors do not get the packets that it expects.
 type scenario struct {
-	name string
+	name  string
+	focus wire.Kind // gets more changes than other kinds, because few other scenarios exercise it
 	settings
 	prepare func(*network)
 	play    func(*network, *rand.Rand)
 }
 
 var scenarios = []scenario{
-	{"messages", settings{members: 2}, form, talk},
-	{"s2", settings{members: 2, codec: wire.CodecS2}, form, talk},
-	{"zstd", settings{members: 2, codec: wire.CodecZstd}, form, talk},
-	{"loss", settings{members: 2, unicast: true}, form, loseData},
-	{"pieces", settings{members: 2, datagram: 1000, noCheck: true}, form, loseLongData},
-	{"handoff", settings{members: 3}, form, handOff},
-	{"congestion", settings{members: 2}, form, fillWindow},
-	{"links", settings{members: 2, twoLinks: true}, form, idle},
-	{"probes", settings{members: 2, datagram: 1000}, shortenDatagrams, awaitProbe},
-	{"start", settings{members: 2, datagram: batch.MinDatagram}, joinGroups, unite},
-	{"merge", settings{members: 3, datagram: batch.MinDatagram}, failMerge, unite},
-	{"merge in version 2", settings{members: 2, datagram: batch.MinDatagram, version: 2}, failMerge, unite},
-	{"leave", settings{members: 3}, form, leave},
-	{"leave in version 2", settings{members: 3, version: 2}, form, leave},
+	{"messages", wire.KindStream, settings{members: 2}, form, talk},
+	{"s2", wire.KindStream, settings{members: 2, codec: wire.CodecS2}, form, talk},
+	{"zstd", wire.KindStream, settings{members: 2, codec: wire.CodecZstd}, form, talk},
+	{"loss", wire.KindNack, settings{members: 2, unicast: true}, form, loseData},
+	{"pieces", wire.KindPiece, settings{members: 2, datagram: 1000, noCheck: true}, form, loseLongData},
+	{"handoff", wire.KindStream, settings{members: 3}, form, handOff},
+	{"congestion", wire.KindAck, settings{members: 2}, form, fillWindow},
+	{"links", wire.KindHello, settings{members: 2, twoLinks: true}, form, idle},
+	{"probes", wire.KindProbe, settings{members: 2, datagram: 1000}, shortenDatagrams, awaitProbe},
+	{"start", wire.KindProfile, settings{members: 2, datagram: batch.MinDatagram}, joinGroups, unite},
+	{"merge", wire.KindState, settings{members: 3, datagram: batch.MinDatagram}, failMerge, unite},
+	{"merge in version 2", wire.KindState, settings{members: 2, datagram: batch.MinDatagram, version: 2}, failMerge, unite},
+	{"leave", wire.KindAnswer, settings{members: 3}, form, leave},
+	{"leave in version 2", wire.KindAnswer, settings{members: 3, version: 2}, form, leave},
 }
 
 // shortPath is the size of the longest datagram on a path that loses full ones.
@@ -157,19 +158,20 @@ func talk(w *network, r *rand.Rand) {
 	w.run(3 * ms)
 }
 
-// loseOnce loses the next datagram of a kind, after skip others.
-func loseOnce(w *network, k wire.Kind, skip int) {
+// lose loses n datagrams of a kind, after skip others.
+func lose(w *network, k wire.Kind, skip, n int) {
+	seen := 0
 	w.loses = func(p Packet, _ *node) bool {
 		if kindOf(p.Bytes) != k {
 			return false
 		}
-		skip--
-		return skip == -1
+		seen++
+		return skip < seen && seen <= skip+n
 	}
 }
 
 func loseData(w *network, r *rand.Rand) {
-	loseOnce(w, wire.KindStream, r.IntN(2))
+	lose(w, wire.KindStream, r.IntN(2), 1+r.IntN(2))
 	talk(w, r)
 	w.run(3 * ms)
 }
@@ -194,9 +196,9 @@ func fillWindow(w *network, r *rand.Rand) {
 	w.run(6 * ms)
 }
 
-// unite lets the processors form one configuration. Sometimes they must request a part of the state again.
+// unite lets the processors form one configuration. Sometimes they must request parts again.
 func unite(w *network, r *rand.Rand) {
-	loseOnce(w, wire.KindState, r.IntN(8))
+	lose(w, oneOf(r, wire.KindState, wire.KindProfile), r.IntN(2), r.IntN(3))
 	w.await(500*ms, w.united)
 }
 

@@ -52,12 +52,12 @@ func (l *ledger) addPiece(p *wire.Piece) {
 
 // hasMessage reports whether the frames with a message's number yield exactly its bytes.
 func (l *ledger) hasMessage(number uint64, body []byte) bool {
-	for i := range l.frames {
+	for i := len(l.frames) - 1; i >= 0; i-- {
 		f := &l.frames[i]
 		switch {
 		case f.Type == wire.FrameMessage && f.Number == number && bytes.Equal(f.Body, body):
 			return true
-		case f.Type == wire.FrameFragment && f.Last() && number-f.Number < f.MessageCount():
+		case f.Type == wire.FrameFragment && f.Last() && (f.Number == number || f.Batch):
 			if l.join(f, f.Body, func(joined []byte) bool { return contains(f, joined, number, body) }) {
 				return true
 			}

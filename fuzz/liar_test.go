@@ -38,7 +38,7 @@ func runInput(t testing.TB, input []byte) {
 	}
 	x := fixtureOf(t, int(input[0])%len(scenarios))
 	variant := int(input[1]) % variants
-	l := newLiar(t, x.honest[variant], input[2:])
+	l := newLiar(t, x.honest[variant], x.focus, input[2:])
 	l.logf("scenario %q, variant %d", x.name, variant)
 	n := boundary.Allocated(func() {
 		o := x.play(t, variant, l.change)
@@ -105,7 +105,7 @@ type liar struct {
 // mutator is shared by all inputs, because its codecs are slow to set up.
 var mutator Mutator
 
-func newLiar(t testing.TB, honest []Packet, seeds []byte) *liar {
+func newLiar(t testing.TB, honest []Packet, focus wire.Kind, seeds []byte) *liar {
 	mutator = Mutator{editor: mutator.editor}
 	l := &liar{t: t, changes: map[int]*rand.Rand{}}
 	l.verbose = strings.HasPrefix(t.Name(), "Fuzz") && testing.Verbose() // libFuzzer has another name, and no flag -v
@@ -120,18 +120,21 @@ func newLiar(t testing.TB, honest []Packet, seeds []byte) *liar {
 		if i > 0 && r.IntN(2) == 0 {
 			at += oneOf(r, -2, -1, 1, 1, 2)
 		} else {
-			at = choosePacket(r, honest)
+			at = choosePacket(r, honest, focus)
 		}
 		l.changes[at] = r
 	}
 	return l
 }
 
-// choosePacket returns the index of a packet. All kinds are equally likely, so that heartbeats do not get most changes.
-func choosePacket(r *rand.Rand, all []Packet) int {
+// choosePacket returns the index of a packet. It chooses a kind first, so that heartbeats do not get most changes.
+func choosePacket(r *rand.Rand, all []Packet, focus wire.Kind) int {
 	var byKind [wire.NumKinds][]int
 	for i, p := range all {
 		byKind[p.Bytes[1]] = append(byKind[p.Bytes[1]], i)
+	}
+	if byKind[focus] != nil && r.IntN(3) == 0 {
+		return oneOf(r, byKind[focus]...)
 	}
 	return oneOf(r, oneOf(r, slices.DeleteFunc(byKind[:], func(s []int) bool { return s == nil })...)...)
 }

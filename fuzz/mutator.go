@@ -45,7 +45,7 @@ type delayedPacket struct {
 type lastingChange struct {
 	kind   wire.Kind
 	left   int
-	change *fieldChange
+	change *fieldChange // nil = the datagrams are dropped
 }
 
 // Pass returns what to send in place of p: p itself, unless an earlier change affects it.
@@ -53,6 +53,9 @@ func (m *Mutator) Pass(p Packet) []Packet {
 	out := p
 	if l := &m.lasting; l.left > 0 && kindOf(p.Bytes) == l.kind {
 		l.left--
+		if l.change == nil {
+			return m.advance(p)
+		}
 		out.Bytes, out.Change = l.change.apply(p.Bytes)
 	}
 	return m.advance(p, out)
@@ -63,6 +66,7 @@ func (m *Mutator) Pass(p Packet) []Packet {
 func (m *Mutator) Change(r *rand.Rand, p Packet) []Packet {
 	switch r.IntN(20) {
 	case 0:
+		m.lasting = lastingChange{kind: kindOf(p.Bytes), left: oneOf(r, 0, r.IntN(8))}
 		return m.advance(p)
 	case 1:
 		m.delay(r, p, "delayed")

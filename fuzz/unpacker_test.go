@@ -28,7 +28,7 @@ func FuzzUnpackerSequence(f *testing.F) {
 			return
 		}
 		honest := conversations[input[0]%variants]
-		liar := newLiar(t, honest, input[1:])
+		liar := newLiar(t, honest, wire.KindStream, input[1:])
 		var arrivals []Packet
 		for _, p := range honest {
 			arrivals = append(arrivals, liar.change(p)...)

@@ -29,9 +29,13 @@ func FuzzFields(f *testing.F) {
 				t.Logf("datagram %x", b)
 			}
 		}()
-		boundary.Explore(wire.WithValidHeader(b), fieldsOf, func(variant []byte) wire.Verdict {
+		original := wire.WithValidHeader(b)
+		boundary.Explore(original, fieldsOf, func(variant []byte) wire.Verdict {
 			b = variant
 			v := wire.CheckDatagram(t, b)
+			if v == wire.OK && len(b) < len(original) { // what it lacks must not remain from the original
+				wire.CheckReuse(t, original, b)
+			}
 			if t.Failed() {
 				t.FailNow()
 			}

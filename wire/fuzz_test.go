@@ -16,7 +16,7 @@ import (
 )
 
 // These are for FuzzFields, which needs package layout and so cannot be in this package.
-var FuzzSeeds, WithValidHeader, CheckDatagram = seeds, withValidHeader, checkDatagram
+var FuzzSeeds, WithValidHeader, CheckDatagram, CheckReuse = seeds, withValidHeader, checkDatagram, checkReuse
 
 // sameChance returns the source of random seeds for fuzz targets. A worker must begin with the same seeds as the
 // process that started it.
