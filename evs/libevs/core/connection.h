@@ -16,7 +16,7 @@ struct welcome {
 
 struct connection {
 	int request_fd, event_fd;
-	int memory_fd;       /* the shared memory, if the kernel copies messages to the request ring; otherwise -1 */
+	int memory_fd;       /* the shared memory, if the kernel checks the messages for the request ring; otherwise -1 */
 	unsigned timeout_ms; /* for answers of the daemon */
 	bool spin;           /* a dispatch waits without sleeping */
 	struct welcome welcome;

@@ -25,6 +25,7 @@ enum {
 	SHORT_RECORD = 32 << 10, /* a socket accepts such a record as a whole or not at all */
 	MAX_WAITING = 64 << 10,  /* bytes of messages that wait for others */
 	READ_INTERVAL = 64 << 10, /* bytes sent after which events are read ahead */
+	MIN_PAGE = 4 << 10,      /* every size of a page is a multiple of this */
 	WAIT_SLICE = 50,         /* ms of waiting after which events are read ahead */
 	SHARED_SLICE = 1         /* ms of waiting for a doorbell that another thread may read first */
 };
@@ -296,7 +297,19 @@ __attribute__((noinline)) static cs_error_t write_in_pieces(struct sender *s, st
 	return err;
 }
 
-/* write_request writes a request. It builds it directly in the ring, unless the kernel must check its memory. */
+/*
+ * may_copy reports whether the library may read a message itself. For one that lies within a page, asking the
+ * kernel about that page is cheaper than letting it copy.
+ */
+static bool may_copy(const struct connection *c, const struct sending *m)
+{
+	if (c->memory_fd < 0 || m->bytes == 0 || (m->more && m->bytes <= SHORT_RECORD))
+		return true;
+	const void *start = m->iov[0].iov_base;
+	return m->iov_len == 1 && (uintptr_t)start % MIN_PAGE + m->bytes <= MIN_PAGE && can_read(start, m->bytes);
+}
+
+/* write_request writes a request. It builds it directly in the ring, unless the kernel must copy it. */
 static cs_error_t write_request(struct sender *s, const struct request *r, const struct sending *m)
 {
 	struct connection *c = s->conn;
@@ -306,8 +319,7 @@ static cs_error_t write_request(struct sender *s, const struct request *r, const
 		/* A ring accepts requests even if the daemon has died, or client_finish has ended the connection. */
 		if (load(&c->finalized) || (is_new_tick(&s->checked_at) && connection_check(c) != CS_OK))
 			return CS_ERR_LIBRARY;
-		bool checked = c->memory_fd >= 0 && !(m->more && length <= MAX_WAITING);
-		b = s->unsent.end == 0 && !checked ? ring_claim(&c->shared.requests, padded(length)) : NULL;
+		b = s->unsent.end == 0 && may_copy(c, m) ? ring_claim(&c->shared.requests, padded(length)) : NULL;
 	}
 	if (b == NULL)
 		return write_in_pieces(s, *r, m, length);
