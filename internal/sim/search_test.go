@@ -42,7 +42,7 @@ func seedCount(few int) int {
 }
 
 func TestRandomWorlds(t *testing.T) {
-	n := seedCount(50)
+	n := seedCount(30)
 	totals := search(t, Search{First: *firstSeed, Seeds: n})
 	if totals.Worlds < n && !t.Failed() {
 		t.Errorf("%d worlds were run, not %d", totals.Worlds, n)
@@ -59,6 +59,11 @@ func TestRandomWorlds(t *testing.T) {
 			t.Errorf("in %d worlds there was not one with %s", totals.Worlds, what)
 		}
 	}
+}
+
+func TestLoadedWorlds(t *testing.T) {
+	testenv.NotShort(t)
+	search(t, Search{First: *firstSeed, Seeds: cmp.Or(*seeds, 4), Shape: Shape{Loaded: 100}})
 }
 
 func TestWorldsWithLiarsAndAttackers(t *testing.T) {

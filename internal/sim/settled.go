@@ -37,28 +37,38 @@ func (s speed) isNear(control speed) bool {
 }
 
 func (c settled) run(w *world) {
-	var want speed
-	script := w.script.control(w.line, func(control *world) {
-		want = measureSpeed(control, c.For)
-		control.stopped = true
-	})
-	w.control = cmp.Or(w.control, new(Runner))
-	failure := w.control.Run(script, Options{Context: w.options.Context}).Failure
-	w.coverage.Controls++
-	if failure != nil {
-		w.failf(failure.Class, "in a world that begins with the present conditions, at %v: %s", failure.At, failure.Text)
-	}
-	end := w.Now + maxSettling
+	began := w.Now
+	want := measureControl(w, began, c.For)
 	for length := c.For; w.failure == nil; length = 4 * c.For {
+		from := w.Now
 		got := measureSpeed(w, length)
+		isLast := w.Now >= began+maxSettling
+		if isLast && !got.isNear(want) { // the control itself may not have settled at first
+			want = measureControl(w, from, length)
+		}
 		w.log("the processors deliver %v, and in the control %v", got, want)
 		if got.isNear(want) {
 			return
 		}
-		if w.Now >= end {
+		if isLast {
 			w.failf("settled", "the processors deliver %v, but %v in a world that begins with the present conditions", got, want)
 		}
 	}
+}
+
+// measureControl runs the control of a world, and measures it from a time on.
+func measureControl(w *world, from int64, length time.Duration) (s speed) {
+	script := w.script.control(w.line, func(control *world) {
+		control.advance(from)
+		s = measureSpeed(control, length)
+		control.stopped = true
+	})
+	w.control = cmp.Or(w.control, new(Runner))
+	w.coverage.Controls++
+	if f := w.control.Run(script, Options{Context: w.options.Context}).Failure; f != nil {
+		w.failf(f.Class, "in a world that begins with the present conditions, at %v: %s", f.At, f.Text)
+	}
+	return s
 }
 
 // measureSpeed runs a world for some time.

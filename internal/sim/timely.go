@@ -67,9 +67,9 @@ func (t *timeliness) noteCarried(j journey) {
 	}
 	if t.changeBegan == 0 && j.from.inChange && slices.Contains(t.healthy, j.from) {
 		t.changeBegan = t.Now
-		if slices.ContainsFunc(t.nodes, t.hasJustStopped) {
-			t.lastFault = t.Now
-		}
+	}
+	if (j.kind == wire.KindJoin || j.kind == wire.KindPropose) && slices.ContainsFunc(t.nodes, t.hasJustStopped) {
+		t.lastFault = t.Now
 	}
 }
 

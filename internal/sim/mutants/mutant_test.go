@@ -22,7 +22,7 @@ import (
 //	mutant NAME
 //	drops SECTION: words of that section of docs/protocol.md; "security" and "replication" are the pages of
 //	               these names
-//	caught WORLD as CLASS...                   a scenario's name or a seed
+//	caught WORLD as CLASS...                   a scenario's name, a seed, or loaded-SEED
 //	caught go test PACKAGE TEST
 //	harmless: why nothing breaks without it
 //	in FILE
@@ -135,10 +135,13 @@ func (m *mutant) parseCatch(words []string) bool {
 // seed reports whether the world is made from a seed.
 func (c *catch) seed() bool { return seedLike.MatchString(c.world) }
 
-var seedLike = regexp.MustCompile(`^\d+$`)
+var seedLike = regexp.MustCompile(`^(loaded-)?\d+$`)
 
 // arguments returns the arguments with which the tests of internal/sim run the world.
 func (c *catch) arguments() []string {
+	if seed, ok := strings.CutPrefix(c.world, "loaded-"); ok {
+		return []string{"-test.run", "^TestLoadedWorlds$", "-seed", seed, "-seeds", "1"}
+	}
 	if c.seed() {
 		return randomWorlds(c.world, "1")
 	}
