@@ -182,3 +182,26 @@ func TestDamagedTrafficDoesNotGrow(t *testing.T) {
 		t.Errorf("%d deliveries in %d configurations: the traffic or its damage has no effect", n.released, n.Counters.Configs)
 	}
 }
+
+// The representative gets a forged digest of a profile, and its owner never sees the state that would show this.
+// Fetching the profile again and again must not keep the attempt alive.
+func TestAttemptWithWrongProfileDigestEnds(t *testing.T) {
+	o := &oracle{t: t}
+	o.net = newNetwork(settings{members: 2}, cluster, o)
+	joinGroups(o.net)
+	forgery := fieldChange{name: fieldName{"summary_member", "profile"}, value: 1}
+	counters := &o.net.nodes[0].Counters
+	o.change = func(p Packet) []Packet {
+		if counters.Failures == 0 && kindOf(p.Bytes) == wire.KindAnswer {
+			p.Bytes, p.Change = forgery.apply(p.Bytes)
+		}
+		if counters.Failures == 0 && kindOf(p.Bytes) == wire.KindState {
+			return nil
+		}
+		return []Packet{p}
+	}
+	o.checkProgress()
+	if counters.Failures == 0 {
+		t.Error("the forgery had no effect")
+	}
+}

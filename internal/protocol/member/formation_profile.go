@@ -36,6 +36,10 @@ type profile struct {
 
 	size   int // bytes of the member's profile that each datagram carries
 	before int // number of parts of the member's profile that had arrived when the latest recovery began
+
+	// mismatched is set once the parts have had another digest in this attempt. Further parts are no progress then:
+	// if the digest itself is forged, only a new attempt helps.
+	mismatched bool
 }
 
 // profileWindow is the number of parts that a processor sends at once, so that they do not
@@ -85,7 +89,8 @@ func (f *formation) handleProfile(now int64, from wire.ProcessorID, body []byte,
 		f.Counters.Impossible++
 		return
 	}
-	if a.profiles[i].parts.add(p.Part, p.Parts, p.Bytes) {
+	added := a.profiles[i].parts.add(p.Part, p.Parts, p.Bytes)
+	if added && !a.profiles[i].mismatched {
 		a.progress = now
 	}
 }
@@ -111,6 +116,7 @@ func (f *formation) expectProfile(i int, digest uint64) {
 		f.profiles[a.members[i].ID] = p
 	}
 	a.profiles[i], p.before = p, p.parts.count
+	p.mismatched = false
 }
 
 // hasProfiles reports whether all profiles have come that this processor needs.
@@ -171,7 +177,7 @@ func (p *profile) join() bool {
 		whole = append(whole, b...)
 	}
 	if wire.ProfileDigest(whole) != p.digest {
-		*p = profile{digest: p.digest, size: p.size, next: 1}
+		*p = profile{digest: p.digest, size: p.size, next: 1, mismatched: true}
 		return false
 	}
 	p.whole, p.parts = whole, partSet{}
