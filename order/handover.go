@@ -118,7 +118,7 @@ func (s *Session) SetLate(percentage uint32) {
 func (s *Session) updateRating() {
 	p, self := &s.stamper, &s.members[s.cfg.Self]
 	before := self.late
-	self.late = p.rating(max(p.lateness, s.fitness.penalty(s.now)))
+	self.late = p.rating(s.now, max(p.lateness, s.fitness.penalty(s.now)))
 	isLate := self.late >= tooLate
 	if isLate != (before >= tooLate) || len(p.preferred) > 0 && !isLate && self.late != before {
 		s.acks.bodyChanged = true

@@ -33,8 +33,8 @@ var lagCauses = [numLagCauses]struct {
 
 // lag is the account of one member.
 type lag struct {
-	spent    [numLagCauses]int64 // ns of the present period
-	nackedAt int64               // time (ns) of its last request for a repair
+	nackedAt int64                 // time (ns) of its last request for a repair
+	spent    [numLagCauses]float32 // ns of the present period
 	sampled  lagCause
 
 	cause   lagCause // of the last period in which the member was behind
@@ -78,7 +78,7 @@ func (l *laggards) sample(now int64) {
 	}
 	for i := range mk.members {
 		m := &mk.members[i]
-		m.lag.spent[m.lag.sampled] += now - l.sampledAt
+		m.lag.spent[m.lag.sampled] += float32(now - l.sampledAt)
 		m.lag.sampled = keepsUp
 		if waits && i != mk.cfg.Self {
 			m.lag.sampled = l.causeOf(now, m, majority)
@@ -136,7 +136,7 @@ func (l *laggards) causeOf(now int64, m *member, majority uint64) lagCause {
 func (l *lag) endPeriod(length int64) {
 	step := int8(-1)
 	for c := keepsUp + 1; c < numLagCauses; c++ {
-		if l.spent[c] > length/100*lagCauses[c].percent {
+		if l.spent[c] > float32(length/100*lagCauses[c].percent) {
 			l.cause = c
 			step = 1
 			break

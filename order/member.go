@@ -18,6 +18,7 @@ type member struct {
 
 	rtt              roundTrip
 	leastTrip        leastTrip
+	lastTrips        lastTrips
 	lost             uint64 // number of the member's datagrams whose retransmission this processor requested; each counts once
 	missed           uint64 // the same for this processor's datagrams that the member requested
 	lossFrom, lossTo lossRate

@@ -29,7 +29,8 @@ const (
 	// muchFarther is the difference between two distances that moves the role. It means at least twice the round trip.
 	muchFarther = 2
 	// far is the least distance, 2 ms, that moves the role if no member is preferred.
-	far = 4
+	far     = 4
+	farTrip = nearTrip << (far - 2)
 )
 
 // Prefer keeps the role of the sequencer among some members, unless Config.FixedSequencer is set. It should be called with the
@@ -50,7 +51,7 @@ func (p *stamper) isCandidate(i int) bool {
 }
 
 // rating returns the number that this processor sends in the field for lateness.
-func (p *stamper) rating(lateness uint32) uint32 {
+func (p *stamper) rating(now int64, lateness uint32) uint32 {
 	switch {
 	case !p.isCandidate(p.cfg.Self):
 		return notPreferred
@@ -58,11 +59,15 @@ func (p *stamper) rating(lateness uint32) uint32 {
 		return lateness
 	}
 	p.trips = p.trips[:0]
+	queues := p.flow.SendersWait(now)
 	for i := range p.members {
 		if !p.isCandidate(i) {
 			continue
 		}
 		trip := p.members[i].leastTrip.get()
+		if usual := p.members[i].lastTrips.median(); usual >= farTrip && !queues {
+			trip = usual // jitter does not raise the shortest round trip
+		}
 		if i == p.cfg.Self {
 			trip = 0
 		}
@@ -103,6 +108,19 @@ func (p *stamper) unsuited(i, best, busiest int) bool {
 		return false
 	}
 	return lowest != unknownDistance && own >= lowest+muchFarther
+}
+
+// lastTrips are the latest round trips to a member, in ns.
+type lastTrips [7]int32
+
+func (l *lastTrips) sample(trip int64) {
+	copy(l[1:], l[:])
+	l[0] = int32(min(max(trip, 0), math.MaxInt32))
+}
+
+func (l lastTrips) median() int64 {
+	slices.Sort(l[:])
+	return int64(l[len(l)/2])
 }
 
 // leastTrip is the shortest round trip to a member in about the last second. Unlike the smoothed one, it does not grow with

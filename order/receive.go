@@ -114,6 +114,7 @@ func (s *Session) handleAck(now int64, i int, h *wire.Header, body []byte) {
 			trip := now - e.Sent - int64(e.Held)*1000
 			s.rtt.sample(trip)
 			m.leastTrip.sample(now, trip)
+			m.lastTrips.sample(trip)
 			s.flow.NoteRoundTrip(i, trip, m.leastTrip.get(), s.rtt.smoothed)
 			if s.isLarge() { // a member echoes this processor only now and then
 				m.rtt.sampleRare(trip)
