@@ -73,8 +73,8 @@ func (s *Session) sampleLoss() bool {
 			continue
 		}
 		m := &s.members[i]
-		m.lossFrom.sample(m.lost, s.streams[i].high, congested)
-		m.lossTo.sample(m.missed, s.sender.next-1, congested)
+		m.lossFrom.sample(uint32(m.lost), uint32(s.streams[i].high), congested)
+		m.lossTo.sample(uint32(m.missed), uint32(s.sender.next-1), congested)
 		if m.lossFrom.sent >= minLosses {
 			senders++
 		}
@@ -86,13 +86,14 @@ func (s *Session) sampleLoss() bool {
 		}
 	}
 	others := len(s.members) - 1
-	return others > 1 && (from > senders/2 || to > others/2)
+	// The fault may be that of a sole sender. Only a sequencer gains from suspecting itself then.
+	return others > 1 && (from > senders/2 && (senders > 1 || s.walk.isSequencer()) || to > others/2)
 }
 
 // lossRate is the loss on a path in about the last second.
 type lossRate struct {
 	lost, sent           float32 // decaying sums
-	totalLost, totalSent uint64
+	totalLost, totalSent uint32  // they wrap around
 }
 
 const (
@@ -101,12 +102,12 @@ const (
 )
 
 // sample takes running totals, once in each reviewInterval. Loss during congestion is no fault of one member.
-func (r *lossRate) sample(lost, sent uint64, congested bool) {
+func (r *lossRate) sample(lost, sent uint32, congested bool) {
 	if congested {
 		r.totalLost = lost
 	}
 	r.lost = r.lost*7/8 + float32(lost-r.totalLost)
-	r.sent = r.sent*7/8 + float32(sent-min(r.totalSent, sent))
+	r.sent = r.sent*7/8 + float32(max(int32(sent-r.totalSent), 0))
 	r.totalLost, r.totalSent = lost, sent
 }
 

@@ -43,13 +43,15 @@ type loadFollower struct {
 	counted   []uint64 // number of datagrams from each member at the last check of the load; of this processor, only data datagrams count
 	nextCheck int64
 	candidate int
-	inARow    int // number of consecutive checks of the load in which the candidate for sequencer sent at least 3/4 of all datagrams
+	busyUntil int64 // time (ns) until which this processor keeps the role in spite of its distance
+	inARow    int   // number of consecutive checks of the load in which the candidate for sequencer sent at least 3/4 of all datagrams
 }
 
 const (
-	followInterval = 20_000_000 // ns between two checks of which member sends most
-	followChecks   = 5          // consecutive checks in which a member must send most to become the sequencer; bursts under 100 ms change nothing
-	followLeast    = 8          // fewest datagrams that a member must send between two checks of the load to become the sequencer
+	followInterval = 20_000_000    // ns between two checks of which member sends most
+	followChecks   = 5             // consecutive checks in which a member must send most to become the sequencer; bursts under 100 ms change nothing
+	busyMemory     = 1_000_000_000 // ns for which a sequencer that has sent most counts as the busiest member
+	followLeast    = 8             // fewest datagrams that a member must send between two checks of the load to become the sequencer
 )
 
 // followLoad gives up the role of the sequencer if this processor is unsuited for it.
@@ -85,12 +87,15 @@ func (p *stamper) followLoad(now int64) {
 	}
 	// A flood causes loss and stalls by itself, and would only get slower without the role.
 	keeps := busiest == p.cfg.Self && len(p.preferred) == 0 && p.flow.Floods(now) && p.lateness < tooLate
+	if busiest == p.cfg.Self || total == 0 && now < f.busyUntil {
+		f.busyUntil = now + busyMemory
+	}
 	best := p.best(now)
-	if !keeps && p.unsuited(p.cfg.Self, best, busiest) && p.plan(best) {
+	if !keeps && p.unsuited(p.cfg.Self, best, now < f.busyUntil) && p.plan(best) {
 		return
 	}
 	// On a slow link, floods take turns for longer than the checks last.
-	if busiest < 0 || busiest == p.cfg.Self || p.flow.Floods(now) || p.unsuited(busiest, best, busiest) {
+	if busiest < 0 || busiest == p.cfg.Self || p.flow.Floods(now) || p.unsuited(busiest, best, true) {
 		f.inARow = 0
 		return
 	}

@@ -33,9 +33,9 @@ var lagCauses = [numLagCauses]struct {
 
 // lag is the account of one member.
 type lag struct {
-	nackedAt int64                 // time (ns) of its last request for a repair
-	spent    [numLagCauses]float32 // ns of the present period
-	sampled  lagCause
+	retriesUntil int64                 // time (ns) until which it counts that the member has had to repeat a request
+	spent        [numLagCauses]float32 // ns of the present period
+	sampled      lagCause
 
 	cause   lagCause // of the last period in which the member was behind
 	score   int8     // periods in which it was behind, less those in which it was not; 0 to slowPeriods
@@ -47,7 +47,7 @@ const (
 	lagPeriod         = 1_000_000_000
 	hostLag           = 20_000_000 // by which a member may be behind the majority
 	applicationLag    = 500_000_000
-	nackMemory        = 100_000_000
+	retryMemory       = 70_000_000
 	slowPeriods       = 3
 )
 
@@ -123,7 +123,7 @@ func (l *laggards) causeOf(now int64, m *member, majority uint64) lagCause {
 	switch {
 	case m.released < l.stable.then && m.released < m.lastReport.stable && !late:
 		return slowApplication
-	case late && now < m.lag.nackedAt+nackMemory:
+	case m.aru < majority && now < m.lag.retriesUntil:
 		return lossyNetwork
 	case late:
 		return slowHost

@@ -95,8 +95,8 @@ func (p *stamper) best(now int64) int {
 	return best
 }
 
-// unsuited reports whether member i should leave the role to the best one. busiest sends most of the data, or is -1.
-func (p *stamper) unsuited(i, best, busiest int) bool {
+// unsuited reports whether member i should leave the role to the best one.
+func (p *stamper) unsuited(i, best int, sendsMost bool) bool {
 	if best < 0 || !p.isCandidate(i) {
 		return true
 	}
@@ -104,7 +104,7 @@ func (p *stamper) unsuited(i, best, busiest int) bool {
 	switch {
 	case own >= tooLate:
 		return lowest < own/2
-	case len(p.preferred) == 0 && (i == busiest || own < far):
+	case len(p.preferred) == 0 && (sendsMost || own < far):
 		return false
 	}
 	return lowest != unknownDistance && own >= lowest+muchFarther

@@ -58,7 +58,6 @@ func (s *Session) Receive(now int64, h *wire.Header, b []byte, from netip.AddrPo
 		}
 	case wire.KindNack:
 		s.Counters.Nacks++
-		s.members[i].lag.nackedAt = now
 		s.requests.noteExisting(now, &s.streams[i], h.Seq)
 		if s.repairs.handleNack(now, i, b[wire.HeaderBytes:]) {
 			s.acks.announceNewest(now)

@@ -26,6 +26,7 @@ const (
 func (r *requests) requestRelay(now int64, out *batch.SendBatch) {
 	w, y := r.walk, &r.relay
 	if !w.atHole() || w.isSequencer() || r.flow.SendersWait(now) {
+		y.position = 0
 		y.at = never
 		return
 	}

@@ -116,6 +116,7 @@ func (r *repairs) handleNack(now int64, asker int, body []byte) (unsent bool) {
 		}
 		if goesToAll(g.Tries) {
 			r.traffic.Retried += uint64(g.Count)
+			r.members[asker].lag.retriesUntil = now + retryMemory
 		}
 		toAll := g.Asked == 0 && g.Stream == own // see requestOriginal: any member may hold the wrong version
 		if g.Asked != own && !toAll {

@@ -71,6 +71,35 @@ func TestASteadyLoadDoesNotWaitForAMinority(t *testing.T) {
 	}
 }
 
+func TestALoadIsSteadyAgainAfterABurst(t *testing.T) {
+	Run(t, func(t *testing.T, c *Cluster) {
+		longest, h := steadyLoad(t, c, 1, 2), c.Handle(1)
+		if err := h.McastGroups(t.Context(), evs.Agreed, []evs.Group{{'b'}}, make([]byte, 1<<20)); err != nil {
+			t.Fatal(err)
+		}
+		for range 3 {
+			longest.Store(0)
+			next := time.After(320 * milli)
+			c.Pause(270*milli, 3)
+			<-next
+		}
+		if d := time.Duration(longest.Load()); d == 0 || d > 30*milli {
+			t.Errorf("the slowest message took %v", d)
+		}
+	})
+}
+
+func TestALossySoleSenderGivesUpTheRole(t *testing.T) {
+	Run(t, func(t *testing.T, c *Cluster) {
+		steadyLoad(t, c, 1, 2)
+		cable(c, 1, Faults{Loss: 15})
+		time.Sleep(time.Second)
+		if c.members[2].p.Stats().Sequencer == 1 {
+			t.Error("it is still the sequencer")
+		}
+	})
+}
+
 func TestTheSequencerLeavesAPoorHost(t *testing.T) {
 	for name, fault := range map[string]func(*Cluster){
 		"none":    func(*Cluster) {},

@@ -24,7 +24,7 @@ const (
 	// maxInterval is the longest time between two paced datagrams of a sender. So one bad path cannot stop the cluster.
 	maxInterval = 10 * ms
 
-	// stallGain allows for the rate being measured while stalls still lower it.
+	// stallGain enlarges the window that bridges gaps between Acks, because these gaps also lower the measured rate.
 	stallGain = 1.5
 	// meanTime is long enough to even out the pauses of a member.
 	meanTime = 50 * ms
@@ -145,8 +145,8 @@ func (c *controller) target() int64 {
 	return min(max(minTarget, int64(queueTarget/c.rate())), maxTarget)
 }
 
-// efficientWindow returns the window below which delay is no reason to go. Each member acknowledges a few times for each
-// window, and that would take too much of the link. As in BBR, twice the bandwidth-delay product of a path with a round trip
+// efficientWindow returns the smallest window that delay can cause. Each member acknowledges a few times for each
+// window, so with less, Acks would take too much of the link. As in BBR, twice the bandwidth-delay product of a path with a round trip
 // of distance ns allows for late acknowledgements.
 func (c *controller) efficientWindow(waiting int, distance int64) float64 {
 	return float64(max(minWindow, 4*len(c.paths), 12+6*min(waiting, 8))) + 2*c.rate()*float64(max(distance-minTarget, 0))

@@ -1,7 +1,5 @@
 package flow
 
-import "slices"
-
 // A Reason names the limit for which a sender waits. The package documentation explains each.
 type Reason uint8
 
@@ -89,12 +87,14 @@ func (c *Control) acked(now int64, f *Flight) Amount {
 	return f.Majority
 }
 
-// Floods reports whether this processor sends all that flow control allows.
-func (c *Control) Floods(now int64) bool { return c.load.isFlood(now) }
+// Floods reports whether this processor has lately sent all that flow control allows.
+func (c *Control) Floods(now int64) bool {
+	return c.load.floodUntil != 0 && c.load.isFlood(now-floodMemory)
+}
 
 // SendersWait reports whether data of any member has lately waited for credit.
 func (c *Control) SendersWait(now int64) bool {
-	return now < c.window.waitedUntil || slices.ContainsFunc(c.window.senders, func(s sender) bool { return s.blocked })
+	return now < c.window.waitedUntil+c.cfg.Heartbeat // a sender repeats its backlog at least that often
 }
 
 // fullDatagrams returns the number of datagrams that so many bytes would fill.
@@ -133,8 +133,9 @@ func (c *Control) NoteSent(now int64, f *Flight, backlog int) Reason {
 			reason = Fill
 		}
 	}
+	c.filler.toStable.note(now, f.Sent.Datagrams, f.Stable.Datagrams) // not earlier, or a held datagram would lack its reason
 	c.waits.note(now, reason)
-	c.load.note(now, f.Sent.Datagrams, backlog, reason)
+	c.load.note(now, f.Sent.Datagrams, backlog, reason, c.Congested())
 	c.window.self().blocked = reason != None && reason != Fill
 	acked := c.acked(now, f)
 	c.start.toMajority.note(now, f.Sent.Datagrams, f.Majority.Datagrams)

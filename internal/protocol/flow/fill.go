@@ -1,8 +1,8 @@
 package flow
 
 // filler makes the history last while a member lags. The history counts datagrams, and a light load spends one on each
-// message. So while a minority lacks a whole share, or
-// lacks much and its Acks are overdue, the last datagram of the queue waits briefly for more messages.
+// message. So while a minority lacks a sixth of the history, and that is more than late Acks explain,
+// the last datagram of the queue waits briefly for more messages.
 type filler struct {
 	sent   uint64 // data datagrams sent so far
 	sentAt int64  // time at which the last of them was sent
@@ -24,7 +24,6 @@ func (l *filler) note(now int64, f *Flight) {
 		l.sent = f.Sent.Datagrams
 		l.sentAt = now
 	}
-	l.toStable.note(now, l.sent, f.Stable.Datagrams)
 }
 
 // FillUntil returns the time before which the last datagram of the send queue must stay there; 0 = it need not.

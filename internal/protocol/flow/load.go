@@ -11,21 +11,27 @@ type load struct {
 }
 
 const (
-	// floodBurst is the most datagrams that a steady load sends before its queue is empty again, if it has to wait.
+	// floodBurst is the longest burst of a steady load, in datagrams.
 	floodBurst = 64
-	// floodMemory is how long a load counts as a flood after it has last shown to be one.
+	// floodEnd is how soon a flood ends. It is short, because waiting for all members can itself make a steady load queue up.
+	floodEnd = 10 * ms
+	// floodMemory is for how much longer Control.Floods reports it.
 	floodMemory = 100 * ms
 )
 
 func (l *load) isFlood(now int64) bool { return now < l.floodUntil }
 
 // note takes the result of a step: the datagrams sent so far, those left in the queue, and why they wait.
-func (l *load) note(now int64, sent uint64, backlog int, r Reason) {
-	switch {
-	case backlog == 0, r == Fill:
+func (l *load) note(now int64, sent uint64, backlog int, r Reason, congested bool) {
+	if backlog == 0 || r == Fill {
 		l.emptyAt = sent
-	case r == None:
-	case r == History, sent-l.emptyAt+uint64(backlog) > floodBurst, l.isFlood(now) && backlog >= shortTrain:
-		l.floodUntil = now + floodMemory
+	}
+	longBurst := sent-l.emptyAt+uint64(backlog) > floodBurst
+	// A program that limits its own messages in flight makes no long bursts, but can keep a slow port full.
+	keepsPortFull := l.isFlood(now) && congested && backlog >= shortTrain
+	if r == History || r != None && (longBurst || keepsPortFull) {
+		l.floodUntil = never
+	} else {
+		l.floodUntil = min(l.floodUntil, now+floodEnd)
 	}
 }

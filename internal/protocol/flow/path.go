@@ -38,8 +38,9 @@ func (p *path) noteTrip(trip int64) {
 // standing returns the shortest recent round trip. A burst, or a host that was preempted, does not raise it.
 func (p *path) standing() int64 { return max(slices.Min(p.trips[:]), p.least) }
 
-// rebase takes the delay after a drain for that of other traffic, unless the drain has shortened it to within the target. The oldest round trip
-// does not count, because a TCP stream that has just begun doubles its queue in that time.
+// rebase attributes the delay that remains after a drain to other traffic. A small rest of a much longer delay is
+// still our own. The oldest round trip does not count,
+// because a TCP stream that has just begun doubles its queue in that time.
 func (p *path) rebase(target int64) {
 	p.base = max(min(p.trips[0], p.trips[1]), p.least)
 	if p.base <= p.least+min(target, max((p.undrained-p.least)*2/3, minTarget/2)) {

@@ -8,7 +8,7 @@ import (
 )
 
 // The window is the number of datagrams that all senders together may have in
-// flight: sent, but not known to be stable. It is what the smallest receive
+// flight: sent, but not acknowledged (see load.go). It is what the smallest receive
 // buffer among the members holds. The sequencer divides it into shares, one for
 // each member, because it hears from every header who has something to send.
 //
