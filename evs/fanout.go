@@ -23,7 +23,8 @@ type fanout struct {
 
 	mu         sync.Mutex
 	handles    []*local         // replaced when a handle is removed, so that the result of list stays as it is
-	inParts    *bool            // order.Memory.InParts, which the protocol reads between begin and end
+	mem        *order.Memory    // for InParts and OwnInParts; the protocol reads InParts only between begin and end
+	joinedOwn  int              // own long messages in a row that a handle has wanted in one part, up to joinedStreak
 	lastID     uint16           // ID of the handle that was opened last
 	self       Member           // this processor
 	current    *ConfigChange    // last regular configuration; nil before the first
@@ -42,8 +43,8 @@ type view struct{ members []Member }
 // maxHandles is half of all possible handle IDs, so that a free ID is found quickly.
 const maxHandles = 1 << 15
 
-func newFanout(life *lifetime, self Member, inParts *bool) *fanout {
-	f := &fanout{life: life, self: self, inParts: inParts}
+func newFanout(life *lifetime, self Member, mem *order.Memory) *fanout {
+	f := &fanout{life: life, self: self, mem: mem}
 	f.message.set = map[Group]struct{}{}
 	f.index.byGroup = map[Group][]*local{}
 	f.routing.spinner.Serves = true
@@ -66,7 +67,7 @@ func (f *fanout) add(h *local) error {
 	h.id, h.inLoop.match.message = f.lastID, &f.message
 	f.handles, h.inLoop.indexed = append(f.handles, h), noGroups
 	f.changed.add(h)
-	*f.inParts = *f.inParts || h.inParts
+	f.mem.InParts = f.mem.InParts || h.inParts
 	for _, c := range []*ConfigChange{f.current, f.transition} {
 		if c != nil {
 			f.push(h, item{config: c})
@@ -82,7 +83,7 @@ func (f *fanout) remove(h *local) {
 		f.handles = append(f.handles[:i:i], f.handles[i+1:]...)
 		h.removed = true
 		f.changed.add(h)
-		*f.inParts = slices.ContainsFunc(f.handles, func(h *local) bool { return h.inParts })
+		f.mem.InParts = slices.ContainsFunc(f.handles, func(h *local) bool { return h.inParts })
 	}
 }
 
@@ -211,6 +212,9 @@ func (f *fanout) offer(d *order.Delivery, number uint64) (work int) {
 	f.message.groups = nil
 	f.refresh()
 	receivers, work := f.index.receivers(d, f.handles)
+	if len(d.Message) >= batch.DefaultMinLendBytes && f.view.members[d.Member].ID == f.self.ID {
+		f.noteOwnLong(receivers)
+	}
 	for _, h := range receivers {
 		if f.activate(h); h.outlet != nil {
 			f.routing.offer(h, h.inLoop.indexed, number)
@@ -219,6 +223,20 @@ func (f *fanout) offer(d *order.Delivery, number uint64) (work int) {
 		}
 	}
 	return work + f.routing.routeMessages(d, f.view)
+}
+
+// joinedStreak is the number of own long messages after which the next one is expected to be wanted in one part, too.
+const joinedStreak = 4
+
+// noteOwnLong notes who receives a long message of this processor. If such messages must be copied anyway, it is
+// cheaper to copy each fragment when it is sent, while it is in the CPU's cache.
+func (f *fanout) noteOwnLong(receivers []*local) {
+	if slices.ContainsFunc(receivers, func(h *local) bool { return !h.inParts }) {
+		f.joinedOwn = min(f.joinedOwn+1, joinedStreak)
+	} else {
+		f.joinedOwn = 0
+	}
+	f.mem.OwnInParts = f.joinedOwn < joinedStreak
 }
 
 // tell hands an item that is not a message to handles.

@@ -43,6 +43,15 @@ func TestOwnMessagesAreNotCopied(t *testing.T) {
 		ps := open(t, configs(t, 2, multicast))
 		h := openAt(t, ps[1], evs.HandleOptions{InParts: true})
 		must(t, h.Join(testContext(t), testGroup))
+		whole := newHandle(t, ps[1], testGroup) // makes the processor copy, up to the first message without it
+		for i := range 7 {
+			if i == 6 {
+				whole.Close()
+			}
+			message := numbered(i, 128<<10)
+			must(t, h.McastJoined(testContext(t), evs.Agreed, message))
+			wantMessage(t, nextOfKind(t, h, evs.Deliver), message)
+		}
 		for _, size := range []int{1 << 20, 128 << 10} { // the first has inline groups
 			for _, g := range []evs.Guarantee{evs.Unordered, evs.FIFO, evs.Agreed, evs.Safe} {
 				message := numbered(int(g), size)

@@ -63,7 +63,7 @@ func (p *Processor) openLoop(links *linkSet, addresses []netip.AddrPort, fixedIn
 	if p.out, err = newSendQueue(c, mc.Datagram, mem.send, p.clock, p.mailbox); err != nil {
 		return err
 	}
-	p.fanout = newFanout(p.life, self, &mem.InParts)
+	p.fanout = newFanout(p.life, self, &mem.Memory)
 	l := &loop{
 		cfg: c, clock: p.clock, log: p.log, life: p.life, net: p.net, links: links, mailbox: p.mailbox, out: p.out,
 		fanout: p.fanout, servers: new(servers), controls: p.controls, stats: p.stats, fresh: p.fresh, stopTimer: p.stopTimer,
