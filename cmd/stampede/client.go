@@ -293,7 +293,7 @@ func completionWord(text string) string {
 }
 
 // standardInput returns in. If that is a pipe or terminal, a read of it would wait in a
-// system call, which can stop the whole Go runtime for a while (docs/tuning.md). So it is
+// system call, which can stop the whole Go runtime for a while (evs/stoptimer.go). So it is
 // opened once more, in non-blocking mode: the runtime's poller then does the waiting. The
 // inherited file stays as it is, because other processes may share it. A regular file
 // never waits, and opened again would start at its beginning.

@@ -16,7 +16,12 @@
 // must have delivered everything that a member must deliver. A life that ended in
 // a configuration is excused there, whether it crashed, left, or was still running
 // when the trace ended; SetRunning removes this excuse. A member without a trace is
-// taken for one that failed.
+// taken for one that failed. A killed process may have entered a configuration that its
+// trace lacks, unless stampede verify is given --exact.
+//
+// A message that nobody delivered may still be queued. It counts as lost only if a later
+// message of its sender (not unordered) was delivered, or if the simulator says that the
+// sender has received everything.
 //
 // # Method
 //
@@ -36,6 +41,9 @@
 // that lost their place in the order (m2 and m3): the last processors that knew it
 // failed, and the others deliver these messages by sender and number. A trace does
 // not show where this part begins, so the Checker assumes the longest one possible.
+// That part never reaches back to a message that anybody has delivered as safe in the
+// regular configuration. A processor that fails within it counts as having delivered
+// all of it, unless a survivor went with it.
 //
 // The order and all tails then form a graph with an edge from each message to the
 // next one, which must have no cycle. Finally, tails are compared for gaps and
