@@ -127,7 +127,7 @@ func (l *linkedSocket) wait(d time.Duration) (err error) {
 	for _, s := range l.inUse {
 		if s != nil {
 			s.receiver.misses = 0
-			hasRing = hasRing || s.status.info.Kind == Ring
+			hasRing = hasRing || s.plan.Kind == Ring
 		}
 	}
 	w := l.waiter
