@@ -13,13 +13,6 @@ enum {
 	MAX_PIECES = 1024 /* pieces of one message: IOV_MAX */
 };
 
-static void close_descriptor(int *fd)
-{
-	if (*fd >= 0)
-		close(*fd);
-	*fd = -1;
-}
-
 struct client *client_new(const struct library *l)
 {
 	struct client *c = calloc(1, l->client_bytes);
@@ -27,7 +20,7 @@ struct client *client_new(const struct library *l)
 		return NULL;
 	c->library = l;
 	c->refs = 1;
-	c->conn = (struct connection){.request_fd = -1, .event_fd = -1, .memory_fd = -1, .text_lock = PTHREAD_MUTEX_INITIALIZER};
+	c->conn = (struct connection){.request_fd = -1, .event_fd = -1, .text_lock = PTHREAD_MUTEX_INITIALIZER};
 	c->receiver = (struct receiver){.conn = &c->conn, .kinds = l->kinds, .observe = l->observe, .lock = PTHREAD_MUTEX_INITIALIZER};
 	c->answers = (struct answers){.conn = &c->conn, .lock = PTHREAD_MUTEX_INITIALIZER};
 	c->sender = (struct sender){.conn = &c->conn, .receiver = &c->receiver, .answers = &c->answers, .lock = PTHREAD_MUTEX_INITIALIZER};
@@ -53,6 +46,7 @@ cs_error_t client_open(struct client *c, const struct client_options *o)
 	if (o->transport != SOCKETS)
 		hello.flags |= IPC_FLAG_REQUEST_RING | IPC_FLAG_EVENT_RING;
 	c->conn.spin = o->spin;
+	c->conn.checks = o->transport == CHECKED_RINGS;
 	c->conn.timeout_ms = o->timeout_ms != 0 ? o->timeout_ms : DEFAULT_TIMEOUT;
 	c->receiver.memory_bytes = o->memory_bytes != 0 ? o->memory_bytes : DEFAULT_MEMORY;
 	cs_error_t err = dial(&c->conn, o->socket);
@@ -60,8 +54,6 @@ cs_error_t client_open(struct client *c, const struct client_options *o)
 		err = handshake(&c->sender, &hello);
 	if (err != CS_OK)
 		return err;
-	if (o->transport != CHECKED_RINGS || c->conn.shared.requests.data == NULL)
-		close_descriptor(&c->conn.memory_fd);
 	c->receiver.max_event = max_event(&c->conn.welcome);
 	sender_size_socket(&c->sender);
 	return CS_OK;
@@ -158,19 +150,21 @@ void client_shut_down(struct client *c)
 	}
 }
 
-static void close_descriptors(struct connection *c)
+static void close_sockets(struct connection *c)
 {
 	WITHOUT_CANCELLATION;
-	close_descriptor(&c->request_fd);
-	close_descriptor(&c->event_fd);
-	close_descriptor(&c->memory_fd);
+	if (c->request_fd >= 0)
+		close(c->request_fd);
+	if (c->event_fd >= 0)
+		close(c->event_fd);
+	c->request_fd = c->event_fd = -1;
 }
 
 void client_forked(struct client *c)
 {
 	store(&c->conn.forked, true);
 	shared_forked(&c->conn.shared);
-	close_descriptors(&c->conn);
+	close_sockets(&c->conn);
 }
 
 void client_free(struct client *c)
@@ -182,7 +176,7 @@ void client_free(struct client *c)
 		pthread_mutex_destroy(&c->answers.lock);
 		pthread_mutex_destroy(&c->conn.text_lock);
 	}
-	close_descriptors(&c->conn);
+	close_sockets(&c->conn);
 	shared_unmap(&c->conn.shared);
 	if (c->library->free != NULL)
 		c->library->free(c);

@@ -55,7 +55,7 @@ struct client {
 /* The transport that a client asks for. If the daemon grants no rings, the sockets serve. */
 enum transport {
 	SOCKETS,
-	CHECKED_RINGS, /* a send makes one system call, in which the kernel reports memory that cannot be read */
+	CHECKED_RINGS, /* a send makes a system call for each page, in which the kernel reports memory that cannot be read */
 	RINGS          /* a send makes no system call, and a message that this program cannot read crashes it */
 };
 

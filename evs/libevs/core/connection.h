@@ -16,9 +16,9 @@ struct welcome {
 
 struct connection {
 	int request_fd, event_fd;
-	int memory_fd;       /* the shared memory, if the kernel checks the messages for the request ring; otherwise -1 */
 	unsigned timeout_ms; /* for answers of the daemon */
 	bool spin;           /* a dispatch waits without sleeping */
+	bool checks;         /* the kernel checks each page of a message before it is copied to the ring */
 	struct welcome welcome;
 	struct shared_memory shared;
 	bool finalized; /* atomic: the program has closed the handle */

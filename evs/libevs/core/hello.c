@@ -26,7 +26,7 @@ static cs_error_t send_hello(struct sender *s, const struct hello *h)
  * take_descriptors takes the event socket and the shared memory from a message of the daemon, if
  * it has them. It returns false if this process has too few free descriptors.
  */
-static bool take_descriptors(struct connection *c, struct msghdr *m)
+static bool take_descriptors(struct connection *c, int *memory_fd, struct msghdr *m)
 {
 	for (struct cmsghdr *part = CMSG_FIRSTHDR(m); part != NULL; part = CMSG_NXTHDR(m, part)) {
 		if (part->cmsg_level != SOL_SOCKET || part->cmsg_type != SCM_RIGHTS)
@@ -37,17 +37,17 @@ static bool take_descriptors(struct connection *c, struct msghdr *m)
 			memcpy(&fd, CMSG_DATA(part) + i * sizeof fd, sizeof fd);
 			if (c->event_fd < 0)
 				c->event_fd = fd;
-			else if (c->memory_fd < 0)
-				c->memory_fd = fd;
+			else if (*memory_fd < 0)
+				*memory_fd = fd;
 			else
 				close(fd);
 		}
 	}
-	return c->memory_fd >= 0 || !(m->msg_flags & MSG_CTRUNC);
+	return *memory_fd >= 0 || !(m->msg_flags & MSG_CTRUNC);
 }
 
 /* read_welcome reads the answer to hello, and the descriptors that come with it. */
-static cs_error_t read_welcome(struct sender *s, struct answer *a)
+static cs_error_t read_welcome(struct sender *s, struct answer *a, int *memory_fd)
 {
 	struct connection *c = s->conn;
 	int64_t deadline = now_ms() + c->timeout_ms;
@@ -63,7 +63,7 @@ static cs_error_t read_welcome(struct sender *s, struct answer *a)
 		struct msghdr m = {.msg_iov = &iov, .msg_iovlen = 1, .msg_control = control, .msg_controllen = sizeof control};
 		ssize_t n = recvmsg(c->request_fd, &m, MSG_CMSG_CLOEXEC | MSG_DONTWAIT);
 		if (n > 0) {
-			if (!take_descriptors(c, &m)) {
+			if (!take_descriptors(c, memory_fd, &m)) {
 				error_set(c, "this process has no more file descriptors");
 				return CS_ERR_NO_RESOURCES;
 			}
@@ -107,9 +107,9 @@ static cs_error_t use_welcome(struct connection *c, const struct answer *a)
 	return fcntl(c->event_fd, F_SETFL, fcntl(c->event_fd, F_GETFL) | O_NONBLOCK) < 0 ? CS_ERR_LIBRARY : CS_OK;
 }
 
-static cs_error_t map_rings(struct connection *c)
+static cs_error_t map_rings(struct connection *c, int fd)
 {
-	if (shared_map(&c->shared, c->memory_fd))
+	if (shared_map(&c->shared, fd))
 		return CS_OK;
 	int error = errno;
 	error_set(c, "cannot map the daemon's shared memory: %s", strerror(error));
@@ -119,13 +119,16 @@ static cs_error_t map_rings(struct connection *c)
 cs_error_t handshake(struct sender *s, const struct hello *hello)
 {
 	struct answer a;
+	int memory_fd = -1;
 	cs_error_t err = send_hello(s, hello);
 	if (err == CS_OK || err == CS_ERR_LIBRARY) /* if the daemon has refused already, its answer tells why */
-		err = read_welcome(s, &a);
+		err = read_welcome(s, &a, &memory_fd);
 	if (err == CS_OK)
 		err = use_welcome(s->conn, &a);
 	if (err == CS_OK && a.flags & (IPC_HAS_REQUEST_RING | IPC_HAS_EVENT_RING))
-		err = map_rings(s->conn);
+		err = map_rings(s->conn, memory_fd);
+	if (memory_fd >= 0)
+		close(memory_fd);
 	if (err == CS_OK)
 		store(&s->conn->end_error, 0);
 	return err;

@@ -85,33 +85,6 @@ size_t ring_write(struct ring *r, const struct iovec *iov, size_t cnt)
 	return written;
 }
 
-/* write_range writes the bytes [from, to) of the pieces to a file. */
-static bool write_range(int fd, size_t offset, const struct iovec *iov, size_t cnt, size_t from, size_t to)
-{
-	struct iovec range[MAX_IOV];
-	size_t n = 0, start = 0;
-	for (size_t i = 0; i < cnt; i++) {
-		size_t first = MAX(start, from), end = MIN(start + iov[i].iov_len, to);
-		if (first < end)
-			range[n++] = (struct iovec){(uint8_t *)iov[i].iov_base + (first - start), end - first};
-		start += iov[i].iov_len;
-	}
-	return n == 0 || sys_pwritev(fd, range, n, offset) == (ssize_t)(to - from);
-}
-
-bool ring_write_checked(struct ring *r, int fd, const struct iovec *iov, size_t cnt, size_t *written)
-{
-	size_t room = ring_room(r), bytes = 0;
-	for (size_t i = 0; i < cnt; i++)
-		bytes = MIN(bytes + iov[i].iov_len, room);
-	size_t at = r->position & (r->size - 1), wrap = MIN(bytes, r->size - at);
-	if (!write_range(fd, IPC_RING_DATA_AT + at, iov, cnt, 0, wrap) || !write_range(fd, IPC_RING_DATA_AT, iov, cnt, wrap, bytes))
-		return false;
-	r->position += (uint32_t)bytes;
-	*written = bytes;
-	return true;
-}
-
 bool ring_publish(struct ring *r)
 {
 	swap_word(r, IPC_HEAD_AT, r->position);

@@ -12,8 +12,6 @@
 #include "record.h"
 #include "system.h"
 
-enum { MAX_IOV = 128 }; /* pieces of one system call; more are copied into one */
-
 struct ring {
 	uint8_t *data; /* NULL if the connection has no such ring */
 	uint8_t *control;
@@ -40,11 +38,6 @@ void shared_unmap(struct shared_memory *m);
 size_t ring_room(struct ring *r);
 bool ring_is_drained(struct ring *r); /* the reader has read everything */
 size_t ring_write(struct ring *r, const struct iovec *iov, size_t cnt); /* returns how many bytes had room */
-/*
- * ring_write_checked is ring_write for the request ring, through the memory's descriptor. It takes at most MAX_IOV
- * pieces. If it fails, for example because a piece cannot be read, it returns false and adds nothing.
- */
-bool ring_write_checked(struct ring *r, int fd, const struct iovec *iov, size_t cnt, size_t *written);
 bool ring_publish(struct ring *r);    /* returns true if the reader wants a doorbell */
 bool ring_await_room(struct ring *r); /* asks for a doorbell; returns false if the limit has moved since ring_room */
 

@@ -1,5 +1,5 @@
 /*
- * A record is copied to the request ring, or written to it or to the socket with one system call, directly
+ * A record is copied to the request ring, or written to the socket with one system call, directly
  * from the caller's memory. Once its first byte is written, the rest must follow before any other
  * record. So:
  *
@@ -25,9 +25,9 @@ enum {
 	SHORT_RECORD = 32 << 10, /* a socket accepts such a record as a whole or not at all */
 	MAX_WAITING = 64 << 10,  /* bytes of messages that wait for others */
 	READ_INTERVAL = 64 << 10, /* bytes sent after which events are read ahead */
-	MIN_PAGE = 4 << 10,      /* every size of a page is a multiple of this */
 	WAIT_SLICE = 50,         /* ms of waiting after which events are read ahead */
-	SHARED_SLICE = 1         /* ms of waiting for a doorbell that another thread may read first */
+	SHARED_SLICE = 1,        /* ms of waiting for a doorbell that another thread may read first */
+	MAX_IOV = 128            /* pieces of one system call; more are copied into one */
 };
 
 int sender_await_room(struct sender *s, struct pollfd *p)
@@ -61,38 +61,18 @@ static cs_error_t publish(struct connection *c)
 	return !ring_publish(&c->shared.requests) || sys_doorbell(c->request_fd) ? CS_OK : connection_lost(c);
 }
 
-/* can_read_all reports whether this program can read all pieces. */
-static bool can_read_all(const struct iovec *iov, size_t cnt)
-{
-	for (size_t i = 0; i < cnt; i++)
-		if (!can_read(iov[i].iov_base, iov[i].iov_len))
-			return false;
-	return true;
-}
-
-/* write_to_ring is write_some for a connection with a request ring. */
-static cs_error_t write_to_ring(struct connection *c, const struct iovec *iov, size_t cnt, size_t *written)
-{
-	struct ring *ring = &c->shared.requests;
-	bool checked = c->memory_fd >= 0;
-	if (load(&c->end_error) != 0)
-		return CS_ERR_LIBRARY;
-	if (!checked || !ring_write_checked(ring, c->memory_fd, iov, cnt, written)) {
-		if (checked && !can_read_all(iov, cnt)) /* otherwise the call itself has failed, as under a seccomp filter */
-			return CS_ERR_INVALID_PARAM;
-		*written = ring_write(ring, iov, cnt);
-	}
-	return *written > 0 ? publish(c) : CS_ERR_TRY_AGAIN;
-}
-
 /*
  * write_some writes as much as has room: CS_ERR_TRY_AGAIN if that is nothing,
  * CS_ERR_INVALID_PARAM if the kernel cannot read the memory.
  */
 static cs_error_t write_some(struct sender *s, struct iovec *iov, size_t cnt, size_t *written)
 {
-	if (s->conn->shared.requests.data != NULL)
-		return write_to_ring(s->conn, iov, cnt, written);
+	if (s->conn->shared.requests.data != NULL) {
+		if (load(&s->conn->end_error) != 0)
+			return CS_ERR_LIBRARY;
+		*written = ring_write(&s->conn->shared.requests, iov, cnt);
+		return *written > 0 ? publish(s->conn) : CS_ERR_TRY_AGAIN;
+	}
 	ssize_t n = sys_send(s->conn->request_fd, iov, cnt);
 	*written = n > 0 ? (size_t)n : 0;
 	if (n >= 0)
@@ -174,6 +154,15 @@ static cs_error_t withdraw(struct sender *s, size_t left)
 	memset(s->unsent.data + s->unsent.end, 0xff, left);
 	s->unsent.end += left;
 	return write_unsent(s) == CS_ERR_LIBRARY ? CS_ERR_LIBRARY : CS_ERR_INVALID_PARAM;
+}
+
+/* can_read_all reports whether this program can read all pieces. */
+static bool can_read_all(const struct iovec *iov, size_t cnt)
+{
+	for (size_t i = 0; i < cnt; i++)
+		if (iov[i].iov_len > 0 && !can_read(iov[i].iov_base, iov[i].iov_len))
+			return false;
+	return true;
 }
 
 /* finish_record writes the rest of a record whose beginning is written. */
@@ -263,6 +252,12 @@ static inline void join_pieces(uint8_t *to, const struct sending *m)
 	}
 }
 
+static cs_error_t unreadable(struct connection *c)
+{
+	error_set(c, "the message was not sent: this program cannot read a part of its memory");
+	return CS_ERR_INVALID_PARAM;
+}
+
 /* write_in_pieces writes a request of this length as header, groups, body, trailer and padding. */
 __attribute__((noinline)) static cs_error_t write_in_pieces(struct sender *s, struct request r, const struct sending *m, size_t length)
 {
@@ -270,8 +265,7 @@ __attribute__((noinline)) static cs_error_t write_in_pieces(struct sender *s, st
 	uint8_t header[IPC_REQUEST_BYTES], *joined = NULL;
 	struct iovec iov[MAX_IOV];
 	size_t trailer = 0, cnt = 0;
-	bool may_split = length > SHORT_RECORD || (s->conn->memory_fd >= 0 && padded(length) > ring_room(&s->conn->shared.requests));
-	if (r.op == IPC_OP_MCAST && s->conn->welcome.trailers && may_split) {
+	if (r.op == IPC_OP_MCAST && s->conn->welcome.trailers && length > SHORT_RECORD) {
 		r.flags |= IPC_FLAG_TRAILER;
 		trailer = IPC_TRAILER_BYTES;
 	}
@@ -292,24 +286,10 @@ __attribute__((noinline)) static cs_error_t write_in_pieces(struct sender *s, st
 		iov[cnt++] = (struct iovec){(void *)(uintptr_t)zeros, end};
 	cs_error_t err = write_record(s, iov, cnt, length + end, m->more && s->conn->shared.requests.data == NULL);
 	free(joined);
-	if (err == CS_ERR_INVALID_PARAM)
-		error_set(s->conn, "the message was not sent: this program cannot read a part of its memory");
-	return err;
+	return err == CS_ERR_INVALID_PARAM ? unreadable(s->conn) : err;
 }
 
-/*
- * may_copy reports whether the library may read a message itself. For one that lies within a page, asking the
- * kernel about that page is cheaper than letting it copy.
- */
-static bool may_copy(const struct connection *c, const struct sending *m)
-{
-	if (c->memory_fd < 0 || m->bytes == 0 || (m->more && m->bytes <= SHORT_RECORD))
-		return true;
-	const void *start = m->iov[0].iov_base;
-	return m->iov_len == 1 && (uintptr_t)start % MIN_PAGE + m->bytes <= MIN_PAGE && can_read(start, m->bytes);
-}
-
-/* write_request writes a request. It builds it directly in the ring, unless the kernel must copy it. */
+/* write_request writes a request. Most are built directly in the ring, if there is one. */
 static cs_error_t write_request(struct sender *s, const struct request *r, const struct sending *m)
 {
 	struct connection *c = s->conn;
@@ -319,7 +299,10 @@ static cs_error_t write_request(struct sender *s, const struct request *r, const
 		/* A ring accepts requests even if the daemon has died, or client_finish has ended the connection. */
 		if (load(&c->finalized) || (is_new_tick(&s->checked_at) && connection_check(c) != CS_OK))
 			return CS_ERR_LIBRARY;
-		b = s->unsent.end == 0 && may_copy(c, m) ? ring_claim(&c->shared.requests, padded(length)) : NULL;
+		bool trusted = !c->checks || (m->more && m->bytes <= SHORT_RECORD); /* as with the sockets */
+		if (!trusted && !can_read_all(m->iov, m->iov_len))
+			return unreadable(c);
+		b = s->unsent.end == 0 ? ring_claim(&c->shared.requests, padded(length)) : NULL;
 	}
 	if (b == NULL)
 		return write_in_pieces(s, *r, m, length);

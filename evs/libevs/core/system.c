@@ -70,12 +70,6 @@ ssize_t sys_send(int fd, const struct iovec *iov, size_t cnt)
 	return TEMP_FAILURE_RETRY(sendmsg(fd, &m, MSG_DONTWAIT | MSG_NOSIGNAL));
 }
 
-ssize_t sys_pwritev(int fd, const struct iovec *iov, size_t cnt, size_t offset)
-{
-	WITHOUT_CANCELLATION;
-	return TEMP_FAILURE_RETRY(pwritev(fd, iov, (int)cnt, (off_t)offset));
-}
-
 bool sys_doorbell(int fd)
 {
 	struct iovec iov = {"", 1};

@@ -44,7 +44,6 @@ bool can_read(const void *p, size_t bytes);
 int sys_poll(struct pollfd *p, nfds_t cnt, int timeout_ms);
 ssize_t sys_recv(int fd, void *to, size_t bytes, int flags);
 ssize_t sys_send(int fd, const struct iovec *iov, size_t cnt);
-ssize_t sys_pwritev(int fd, const struct iovec *iov, size_t cnt, size_t offset);
 bool sys_doorbell(int fd); /* writes one byte; false if the socket has ended */
 
 #endif

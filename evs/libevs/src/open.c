@@ -1,7 +1,6 @@
 /* Opening and closing handles. */
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/resource.h>
 
 #include "internal.h"
 
@@ -56,8 +55,8 @@ static enum transport default_transport(bool spin)
 		return SOCKETS;
 	if (spin) /* with the rings, the descriptor would always be readable */
 		return SOCKETS;
-	struct rlimit file_size; /* a write beyond it raises SIGXFSZ, also for shared memory */
-	return getrlimit(RLIMIT_FSIZE, &file_size) == 0 && file_size.rlim_cur == RLIM_INFINITY ? CHECKED_RINGS : SOCKETS;
+	const char *preload = getenv("LD_PRELOAD"); /* Valgrind would report each check of a page as an error */
+	return preload != NULL && strstr(preload, "vgpreload") != NULL ? SOCKETS : CHECKED_RINGS;
 }
 
 /* open_handle falls back to the sockets if this process has no room for the default rings. */

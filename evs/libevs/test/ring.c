@@ -93,7 +93,6 @@ static void default_if_limits_allow(void)
 	int second_socket = descriptor(h);
 	IS(mappings(), 1);
 	OK(evs_finalize(h));
-	expect_sockets(RLIMIT_FSIZE, 0);
 	expect_sockets(RLIMIT_NOFILE, (rlim_t)second_socket + 1);
 }
 
