@@ -96,6 +96,10 @@ func (r *repairs) sendAgain(to netip.AddrPort, q *repairRequest, sl *slot, out *
 	}
 	out.AddAlone(to, d)
 	if len(d.Bytes) > longest {
+		// A policer at half of our rate can fall into step with a series of answers, and drop just the whole datagrams.
+		if r.counters.Retransmits%piecesAtOnce == 0 {
+			out.AddAlone(to, d)
+		}
 		r.sendPieces(to, q, d, longest, out)
 	}
 }
