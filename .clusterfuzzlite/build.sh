@@ -17,6 +17,7 @@ grep -rlZ --include='*_test.go' '^package .*_test$' . | xargs -0 rm
 target wire FuzzCheck
 target wire FuzzBatch
 target wire/layout FuzzRead wire/testdata/fuzz/FuzzCheck
+# Any bytes choose a conversation and its changes.
 target fuzz FuzzLiar wire/testdata/fuzz/FuzzCheck
 target internal/protocol/groups FuzzTable
 target internal/ipc FuzzRecords

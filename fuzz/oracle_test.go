@@ -137,7 +137,7 @@ func (o *oracle) checkProgress() {
 			n.send(batch.Message{Guarantee: wire.Safe, Origin: markOrigin}, []byte{mark})
 		}
 		waits := func(n *node) bool {
-			n.release()
+			n.release() // notes the marks
 			return bytes.Count(o.marks[n.id-1][:], []byte{mark}) < len(all) || n.OldDeliveries() > 0
 		}
 		// A mark does not reach all if the processors part.

@@ -13,6 +13,7 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -40,7 +41,9 @@ func buildFlags(t *Target) (flags []string, profile bool) {
 		return []string{"-fuzz=.", "-cover"}, true
 	}
 	module, ok := strings.CutSuffix(t.pkg, "/fuzz")
-	if _, err := os.Stat(filepath.Join(t.dir, "../internal/protocol")); !ok || err != nil { // other modules may have a package fuzz
+	_, err := os.Stat(filepath.Join(t.dir, "../internal/protocol")) // other modules may have a package fuzz, too
+	canInstrument := runtime.GOARCH == "amd64" || runtime.GOARCH == "arm64"
+	if !ok || err != nil || !canInstrument {
 		return []string{"-fuzz=."}, false
 	}
 	// -fuzz would also instrument the code that makes and checks conversations. That is slow, and new branches there
