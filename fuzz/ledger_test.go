@@ -12,6 +12,8 @@ import (
 type ledger struct {
 	frames []wire.Frame
 	wholes map[wholeID]*whole
+
+	overlaps int // how many fragments of a message may replace the end of the one before
 }
 
 // wholeID identifies a datagram that arrives in pieces.
@@ -58,7 +60,7 @@ func (l *ledger) hasMessage(number uint64, body []byte) bool {
 		case f.Type == wire.FrameMessage && f.Number == number && bytes.Equal(f.Body, body):
 			return true
 		case f.Type == wire.FrameFragment && f.Last() && (f.Number == number || f.Batch):
-			if l.join(f, f.Body, func(joined []byte) bool { return contains(f, joined, number, body) }) {
+			if l.join(f, f.Body, l.overlaps, func(joined []byte) bool { return contains(f, joined, number, body) }) {
 				return true
 			}
 		}
@@ -67,22 +69,30 @@ func (l *ledger) hasMessage(number uint64, body []byte) bool {
 }
 
 // join puts the fragments before f in front of tail in each possible way, until accept returns true.
-func (l *ledger) join(f *wire.Frame, tail []byte, accept func([]byte) bool) bool {
+func (l *ledger) join(f *wire.Frame, tail []byte, overlaps int, accept func([]byte) bool) bool {
 	if f.Offset == 0 {
 		return accept(tail)
 	}
 	var tried [][]byte
 	for i := range l.frames {
 		g := &l.frames[i]
-		precedes := g.Offset < f.Offset && g.Offset+uint32(len(g.Body)) == f.Offset &&
+		precedes := g.Offset < f.Offset && f.Offset-g.Offset <= uint32(len(g.Body)) &&
 			g.Type == wire.FrameFragment && g.Number == f.Number && g.Total == f.Total
-		if !precedes || slices.ContainsFunc(tried, func(b []byte) bool { return bytes.Equal(b, g.Body) }) {
+		if !precedes {
 			continue
 		}
-		if l.join(g, slices.Concat(g.Body, tail), accept) {
+		head := g.Body[:f.Offset-g.Offset]
+		left := overlaps
+		if len(head) < len(g.Body) {
+			left--
+		}
+		if left < 0 || slices.ContainsFunc(tried, func(b []byte) bool { return bytes.Equal(b, head) }) {
+			continue
+		}
+		if l.join(g, slices.Concat(head, tail), left, accept) {
 			return true
 		}
-		tried = append(tried, g.Body)
+		tried = append(tried, head)
 	}
 	return false
 }

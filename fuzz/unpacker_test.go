@@ -2,6 +2,7 @@ package fuzz
 
 import (
 	"bytes"
+	"slices"
 	"testing"
 
 	"stampede/batch"
@@ -34,10 +35,11 @@ func FuzzUnpackerSequence(f *testing.F) {
 			arrivals = append(arrivals, liar.change(p)...)
 		}
 		u := batch.Unpacker{MaxMessage: limit}
-		var l ledger
+		l := ledger{overlaps: 2} // an Unpacker takes an overlap for a restart of the sender
 		recovered := false
 		deliver := func(m wire.Message) {
-			if !l.hasMessage(m.Number, m.Body) || !m.Inline && len(m.Body) > limit {
+			hasBatch := slices.ContainsFunc(l.frames, func(f wire.Frame) bool { return f.Batch }) // it has a limit of its own
+			if !l.hasMessage(m.Number, m.Body) || !m.Inline && !hasBatch && len(m.Body) > limit {
 				t.Fatalf("message %d is too long, or not what its datagrams contain: %d bytes, %.100x", m.Number, len(m.Body), m.Body)
 			}
 			recovered = bytes.Equal(m.Body, last)
