@@ -30,7 +30,7 @@ type whole struct {
 // addStream adds the frames of a Stream datagram.
 func (l *ledger) addStream(b []byte) {
 	var f wire.Frame
-	for frames := wire.NewFrameReader(b[wire.HeaderBytes:], headerOf(b).First); frames.Next(&f); {
+	for frames := wire.NewFrameReader(b[min(len(b), wire.HeaderBytes):], headerOf(b).First); frames.Next(&f); {
 		l.frames = append(l.frames, f)
 	}
 }
