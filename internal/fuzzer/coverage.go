@@ -32,7 +32,7 @@ var decoders = map[string]string{
 
 // handlers are the packages that act on valid datagrams. The targets of package fuzz run them.
 var handlers = []string{
-	"batch", "order", "internal/protocol/congestion", "internal/protocol/core", "internal/protocol/links", "internal/protocol/member",
+	"batch", "order", "internal/protocol/core", "internal/protocol/flow", "internal/protocol/links", "internal/protocol/member",
 }
 
 // buildFlags returns the flags that instrument the tests of a package, and whether they then write a coverage profile.

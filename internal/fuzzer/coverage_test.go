@@ -1,6 +1,7 @@
 package fuzzer
 
 import (
+	"os"
 	"reflect"
 	"testing"
 
@@ -18,5 +19,13 @@ m/batch/unpacker.go:5.2,6.3 2 1
 	want := coverage{"m/order": {4, 3, []string{"receive.go:20"}}, "m/batch": {2, 2, nil}}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+// Go ignores flags for a package that does not exist.
+func TestHandlerPackagesExist(t *testing.T) {
+	for _, dir := range handlers {
+		_, err := os.Stat("../../" + dir)
+		testenv.Must(t, err)
 	}
 }
