@@ -160,7 +160,9 @@ func (u *Unpacker) checkSize(fr *wire.Frame, n int64) error {
 	if u.MaxMessage > 0 {
 		limit = min(u.MaxMessage, maxTotal)
 	}
-	n -= int64(min(keyBytes(fr), wire.MaxSetKeys*wire.GroupBytes))
+	if !fr.Batch {
+		n -= int64(min(keyBytes(fr), wire.MaxSetKeys*wire.GroupBytes))
+	}
 	switch {
 	case fr.Batch && n > wire.MaxBatchBytes:
 		return fmt.Errorf("%w: a batch has %d bytes", ErrMalformed, n)

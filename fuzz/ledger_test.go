@@ -103,7 +103,10 @@ var ledgerDecoder wire.Decoder
 func contains(last *wire.Frame, joined []byte, number uint64, body []byte) bool {
 	if last.Codec != wire.CodecNone {
 		n, _ := wire.DecodedLen(joined)
-		plain := bytes.Repeat([]byte{0xee}, min(n, wire.MaxBatchBytes)) // shows bytes that Decode does not write
+		if last.Batch && n > wire.MaxBatchBytes {
+			return false
+		}
+		plain := bytes.Repeat([]byte{0xee}, min(n, 2*wire.MaxBatchBytes)) // shows bytes that Decode does not write
 		if _, err := ledgerDecoder.Decode(plain, joined, last.Codec); err != nil {
 			return false
 		}

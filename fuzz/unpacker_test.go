@@ -56,6 +56,18 @@ func FuzzUnpackerSequence(f *testing.F) {
 	})
 }
 
+// The flag for inline groups, which do not count as part of a message, does not raise the limit of a batch.
+func TestUnpackerRefusesLongInlineBatch(t *testing.T) {
+	plain := resized(wire.AppendMessage(nil, wire.Unordered, 0, 0, 1), wire.MaxBatchBytes+1)
+	coded := new(wire.Encoder).Encode(nil, plain, wire.CodecS2)
+	f := wire.Fragment{Batch: true, Inline: true, Codec: wire.CodecS2, Set: 1, Number: 1, Total: uint32(len(coded))}
+	b := append(wire.AppendFragment(make([]byte, wire.HeaderBytes), &f, len(coded)), coded...)
+	wire.PutHeader(b, &wire.Header{Kind: wire.KindStream, Length: uint16(len(b))})
+	if new(batch.Unpacker).Unpack(b, func(wire.Message) { t.Error("a message is delivered") }) == nil {
+		t.Error("the batch is accepted")
+	}
+}
+
 func packed(t testing.TB, c wire.Codec, messages ...[]byte) (all []Packet) {
 	p := batch.NewPacker(batch.PackerConfig{DatagramBytes: datagram, Compress: c}, batch.NewArena(make([]byte, 2*arena)))
 	for _, m := range messages {
