@@ -23,7 +23,10 @@ func (w *world) converge() {
 	for _, n := range w.nodes {
 		n.buffer, n.crashAfter = n.set.bufferSize(len(w.nodes)), -1
 		w.setPace(n, prompt)
-		n.turn = 0
+		if n.turn > 0 {
+			n.turn = 0
+			w.onResume.publish(n)
+		}
 		w.resume(n)
 		w.scheduleApp(n)
 	}

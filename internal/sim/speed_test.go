@@ -42,3 +42,20 @@ func TestRulesOfLoadedWorldsCanFail(t *testing.T) {
 		}
 	}
 }
+
+// CI requires each other limit to bind in its random worlds. Stamps can use up the slots only in larger configurations.
+func TestASequencerWaitsForSlotsAndGoesOn(t *testing.T) {
+	res := new(Runner).Run(parse(t, `processors 1 2 3 4 5 6 7 8 9 10 11 12
+		set history 48
+		set sequencer fixed
+		start all
+		until all together
+		app 12 stopped
+		load 2 3 4 5 6 7 8 9 10 11 12 agreed rate 20
+		wait 600ms
+		send 1 agreed
+		wait 50ms`), Options{})
+	if res.Failure != nil || res.Coverage.Waits["slots"] == 0 {
+		t.Errorf("failure %v, waits %v", res.Failure, res.Coverage.Waits)
+	}
+}
