@@ -2,10 +2,22 @@ package sqlite
 
 // #cgo LDFLAGS: -lsqlite3
 // #include <sqlite3.h>
+// #include <stdint.h>
 // #include <stdlib.h>
 // static int bind_copy(sqlite3_stmt *s, int i, _GoString_ text) {
 //	const char *p = _GoStringPtr(text);
 //	return sqlite3_bind_text64(s, i, p ? p : "", _GoStringLen(text), SQLITE_TRANSIENT, SQLITE_UTF8);
+// }
+// static void note_largest_rowid(void *found, int op, const char *db, const char *table, sqlite3_int64 rowid) {
+//	if (op != SQLITE_DELETE && rowid == INT64_MAX) *(int *)found = 1;
+// }
+// // After the largest rowid, SQLite picks random ones or, with AUTOINCREMENT, fails as if the disk were full.
+// static int step_below_largest_rowid(sqlite3 *db, sqlite3_stmt *s) {
+//	int found = 0;
+//	sqlite3_update_hook(db, note_largest_rowid, &found);
+//	int code = sqlite3_step(s);
+//	sqlite3_update_hook(db, NULL, NULL);
+//	return found ? SQLITE_CONSTRAINT : code;
 // }
 import "C"
 
@@ -64,7 +76,7 @@ func (c *conn) query(statement string, args ...string) (value string, err error)
 		code = C.bind_copy(s, C.int(i+1), args[i])
 	}
 	for code == C.SQLITE_OK || code == C.SQLITE_ROW {
-		code = C.sqlite3_step(s)
+		code = C.step_below_largest_rowid(c.db, s)
 		if code == C.SQLITE_ROW {
 			value = C.GoStringN((*C.char)(C.sqlite3_column_blob(s, 0)), C.sqlite3_column_bytes(s, 0))
 		}

@@ -6,6 +6,9 @@
 //
 // Verify and Freeze need a transaction on a second connection. They must read from it before they return, because BEGIN
 // alone does not fix the view. Leave the busy timeout at 0, so that a commit does not wait for them.
+//
+// A command that stores the rowid 2⁶³ − 1 is refused. AUTOINCREMENT also counts rows that OR IGNORE or an upsert does
+// not store, so such statements must not take the id from a client: an exhausted counter ends all replicas.
 package sqlite
 
 import (

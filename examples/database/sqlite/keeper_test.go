@@ -22,11 +22,13 @@ func newShop(dir string) *keeper {
 		schema: `
 			CREATE TABLE customers(id INTEGER PRIMARY KEY ON CONFLICT ROLLBACK);
 			CREATE TABLE orders(customer INTEGER REFERENCES customers DEFERRABLE INITIALLY DEFERRED);
+			CREATE TABLE invoices(id INTEGER PRIMARY KEY AUTOINCREMENT);
 			CREATE TRIGGER positive BEFORE INSERT ON customers WHEN new.id < 0
 			BEGIN SELECT RAISE(ROLLBACK, 'negative id'); END`,
 		statements: map[string]string{
 			"add":     "INSERT INTO customers VALUES(?)",
 			"add two": "INSERT OR FAIL INTO customers VALUES(?), (?)",
+			"bill":    "INSERT INTO invoices VALUES(?), (NULL)",
 			"remove":  "DELETE FROM customers WHERE id = ?",
 			"order":   "INSERT INTO orders VALUES(?)",
 		},
@@ -54,6 +56,8 @@ func TestOnlyTheFailingCommandIsRefused(t *testing.T) {
 		"RAISE(ROLLBACK)":            `["add", "-5"]`,
 		"ON CONFLICT ROLLBACK":       `["add", "1"]`,
 		"OR FAIL after one row":      `["add two", "50", "1"]`,
+		"largest rowid":              `["add", "9223372036854775807"]`,
+		"end of AUTOINCREMENT":       `["bill", "9223372036854775807"]`,
 		"wrong type":                 `["add", "'); COMMIT"]`,
 		"too many arguments":         `["add", "50", ""]`,
 		"no command":                 `COMMIT`,
