@@ -105,6 +105,7 @@ type outcome struct {
 	digest   replication.Digest   // latest checksum of the results
 	results  []replication.Digest // all regular ones, because each peer reports only some
 	states   []replication.Digest
+	withhold bool // whether to keep the checksums from the other replicas
 }
 
 // finish answers the callers who wait for an outcome. It returns the pipeline whose writeNow must be called, if any.
@@ -115,6 +116,7 @@ func (d *driver) finish(o *outcome) (direct *pipeline, err error) {
 			d.callers.ready(read.ID)
 		}
 		d.applied, d.version = o.applied, o.progress.Version
+		c.WithholdDigests(o.withhold)
 		c.Stepped(o.progress)
 		for _, results := range o.results {
 			c.Applied(now, results.Index, results)

@@ -14,14 +14,21 @@ import (
 // Verifier is a Keeper whose data can be checked against its Digest. Every Keeper should be one: a Digest that is kept
 // up to date by the steps stays right when a disk changes the data, and snapshots would spread that damage.
 //
-// The replica checks in the background after a start and for each snapshot. It serves meanwhile, so its callers can see
-// damage until a check has found it. After Restore, it checks before it serves. It does not check below
-// Options.MinVersion, so the first Upgrade step can compute the Digest of imported data.
+// The replica checks in the background after a start, for each snapshot, and when it differs from a voter and no
+// majority decides. It serves meanwhile, so its callers can see damage until a check has found it. After Restore, it
+// checks before it serves. It does not check below Options.MinVersion, so the first Upgrade step can compute the Digest
+// of imported data.
+//
+// From the first command that it applies until the check of its start has passed, a replica sends no checksums, so it
+// cannot outvote another. If all start with commands to apply, they wait up to 3 s for their checks, and then serve
+// before they have compared their states.
 //
 // If a check fails, the replica discards that snapshot and logs the reason. Its commands in flight end with ErrUnknown,
 // and so do their Streams. Other calls wait, except for Peek, while it rebuilds the database from its last snapshot and
 // its log. If these are damaged too, or the next check fails again, it tries a snapshot of each other replica once.
-// Until one of them has passed, it keeps its files and its vote, and Status.Problem says what to do.
+// Until one of them has passed, it keeps its files and its vote, and Status.Problem says what to do. The exception is
+// a replica that cannot keep up its log meanwhile, because it was away or has reached the limit that Options.LogBytes
+// describes: it accepts no entries until a snapshot arrives, and that replaces its files before the check.
 type Verifier interface {
 	Keeper
 	Digester
@@ -43,6 +50,9 @@ type integrity struct {
 	hidden   atomic.Bool           // whether reads must wait, because the state is unchecked, damaged or being rebuilt
 	until    uint64                // index of the entry with which the last repair ends
 	waiting  bool                  // whether a repair waits for its snapshot
+
+	unchecked atomic.Bool // whether the database of the start has yet to pass its check
+	used      bool        // whether a step may have read the database since the start, so that damage can be in the digests
 }
 
 // err returns an error that wraps errDamaged if a check has failed.
@@ -98,6 +108,31 @@ func (m *machine) checkAtStart() error {
 	}
 	if m.tx.token == 0 { // there is no database yet
 		return nil
+	}
+	check, err := m.beginCheck()
+	if err != nil || !m.verifies() {
+		return err
+	}
+	m.integrity.unchecked.Store(true)
+	m.running.Go(func() {
+		if check() == nil {
+			m.integrity.unchecked.Store(false)
+			m.queue.add(work{}) // which sends the digests
+		}
+	})
+	return nil
+}
+
+// handleDispute revokes the checkpoints when a dispute begins, and checks the database. Damage may be the cause, and
+// no snapshot would find it, because none is taken during a dispute.
+func (m *machine) handleDispute() error {
+	token := m.tx.token
+	if err := m.revokeIfDisputed(); err != nil || m.tx.token == token || !m.verifies() {
+		return err
+	}
+	m.awaitDisk()
+	if err := m.commit(); err != nil {
+		return err
 	}
 	check, err := m.beginCheck()
 	if err == nil {
@@ -187,5 +222,6 @@ func (m *machine) reveal() {
 	if g.until != 0 {
 		m.log.Info("the replica has rebuilt its database", "entry", m.sessions.Info().Index)
 		g.until = 0
+		m.logged.Add(m.next) // a snapshot is due, so that the next repair can use this replica's own files again
 	}
 }

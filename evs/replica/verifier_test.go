@@ -14,6 +14,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"stampede/internal/replication"
 )
 
 // verifiedDiary is a keptDiary whose Digest is the number of steps. Its check counts those with the right Index.
@@ -147,6 +149,9 @@ func TestReplicaWithoutAGoodCopyKeepsItsFilesAndItsVote(t *testing.T) {
 		if err := k.replicas[3].Backup(ctx, io.Discard); err == nil || !strings.Contains(err.Error(), "restore a backup") {
 			k.Errorf("Backup returns %v", err)
 		}
+		if problem := k.replicas[3].Status().Problem; !strings.Contains(problem, "upgrade one") {
+			k.Errorf("no advice for peers of an earlier release: %s", problem)
+		}
 		if _, err := os.Stat(own); err != nil || k.snapshotFile(3) != own {
 			k.Errorf("the snapshot was replaced: %v", err)
 		}
@@ -209,5 +214,114 @@ func TestReadsDoNotGoBackDuringRepairsUnderLoad(t *testing.T) {
 			k.Errorf("%d calls still wait", n)
 		}
 		k.wantRepaired(3, 4, 4)
+	})
+}
+
+// spreadingDiary is a verifiedDiary whose damage changes the results and the Digest from the fourth command on.
+type spreadingDiary struct{ verifiedDiary }
+
+func (s spreadingDiary) spreads() bool { return s.Commands >= 4 && s.Steps[0].Index == damagedIndex }
+
+func (s spreadingDiary) Step(step *Step, command []byte) []byte {
+	result := s.verifiedDiary.Step(step, command)
+	if s.spreads() {
+		return []byte("wrong")
+	}
+	return result
+}
+
+func (s spreadingDiary) Digest() uint64 {
+	if s.spreads() {
+		return damagedIndex
+	}
+	return s.verifiedDiary.Digest()
+}
+
+func (k *keepers) restartSpreading(id int, delay time.Duration) {
+	k.crash(id)
+	k.check(k.open(id, spreadingDiary{verifiedDiary{&k.kept[id], delay, new(atomic.Bool)}}))
+	k.steps(id)
+}
+
+// reachComparison gives replica 1 enough commands for a regular comparison, unless a dispute stops it earlier.
+func (k *keepers) reachComparison() {
+	ctx, cancel := context.WithTimeout(k.ctx, time.Second)
+	defer cancel()
+	for range replication.DigestEntries {
+		k.replicas[1].Do(ctx, nil)
+	}
+}
+
+func TestUncheckedReplicasOutvoteNobody(t *testing.T) {
+	withVerifiers(t, func(k *keepers, _ [4]*atomic.Bool) {
+		k.damage(2)
+		k.damage(3)
+		k.do(1, "x", "1:3")
+		time.Sleep(2 * time.Second)
+		k.restartSpreading(2, 3*time.Second)
+		k.restartSpreading(3, 3*time.Second)
+		k.reachComparison()
+		time.Sleep(10 * time.Second)
+		k.wantRepaired(2, 1, 1)
+		k.wantRepaired(3, 1, 1)
+	})
+}
+
+func TestChecksDelayNoOrderlyRestartAndOnlyPostponeComparisons(t *testing.T) {
+	withVerifiers(t, func(k *keepers, _ [4]*atomic.Bool) {
+		time.Sleep(2 * time.Second)
+		k.crash(1, 2, 3)
+		began := time.Now()
+		for id := 1; id <= 3; id++ {
+			k.restartVerified(id, 5*time.Second)
+		}
+		k.do(1, "x", "1:3")
+		if d := time.Since(began); d > 2*time.Second {
+			k.Errorf("the first command is answered after %v of simulated time", d)
+		}
+		index := k.replicas[1].Status().Applied
+		k.reachComparison()
+		time.Sleep(6 * time.Second)
+		k.replicas[1].driver.inspect(func(c *replication.Core) {
+			if !c.Confirmed(index) {
+				k.Error("the replicas have not compared after their checks")
+			}
+		})
+	})
+}
+
+func TestDamageThatCausesADisputeIsRepaired(t *testing.T) {
+	for name, needsCopy := range map[string]bool{"own snapshot": false, "copy": true} {
+		t.Run(name, func(t *testing.T) {
+			withVerifiers(t, func(k *keepers, _ [4]*atomic.Bool) {
+				time.Sleep(2 * time.Second)
+				k.restartSpreading(3, 0)
+				k.crash(2)
+				k.damage(3)
+				if needsCopy {
+					k.check(os.Truncate(k.snapshotFile(3), 10))
+				}
+				k.reachComparison()
+				time.Sleep(2 * time.Second)
+				k.wantRepaired(3, 1, 1)
+			})
+		})
+	}
+}
+
+func TestSecondDamageNeedsNoOtherReplica(t *testing.T) {
+	withVerifiers(t, func(k *keepers, _ [4]*atomic.Bool) {
+		k.damage(3)
+		k.do(3, "x", "1:3")
+		time.Sleep(2 * time.Second)
+		k.restartVerified(3, 0)
+		time.Sleep(2 * time.Second)
+		k.do(3, "x", "1:4")
+		k.damage(3)
+		k.snapshot(3)
+		if n := k.replicas[1].Stats().Snapshots + k.replicas[2].Stats().Snapshots; n != 0 {
+			k.Errorf("the others have taken %d snapshots", n)
+		}
+		k.wantRepaired(3, 2, 2)
 	})
 }

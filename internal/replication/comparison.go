@@ -26,6 +26,7 @@ type comparison struct {
 	snapshot        uint64 // index of the latest snapshot, which a majority must confirm
 	reported        uint64 // highest index for which any replica has reported its results
 	requested       uint64 // index at which Output.NeedDigest was last set
+	withheld        bool   // whether this replica's digests are kept from the others; see Core.WithholdDigests
 	trusted         bool   // whether the first comparison after the start is over
 	since           int64  // time at which it began to wait for that comparison; 0 = it has not waited in this epoch
 }
@@ -64,10 +65,28 @@ func (c *comparison) mayAnswer() bool {
 
 // retract drops the digests of a damaged state. The replica compares again before it answers, as after a start.
 func (c *comparison) retract() {
-	c.forget(c.env.Self)
-	c.results.last = Digest{}
-	c.states.last = Digest{}
+	c.results.retract(c.env.Self)
+	c.states.retract(c.env.Self)
 	c.trusted = false
+}
+
+// onWant drops the digests of a peer that asks for a copy, because it has found its state damaged. A dispute with it
+// would hold up the snapshot that it waits for.
+func (c *comparison) onWant(from uint32, m want) {
+	if m.asksForCopy() && c.exchange.isOpen(m.epoch) {
+		c.results.retract(from)
+		c.states.retract(from)
+	}
+}
+
+func (c *comparison) withhold(on bool) { c.withheld = on }
+
+// resultsToTell returns the digest for a Durable. The others ignore the zero Digest.
+func (c *comparison) resultsToTell() Digest {
+	if c.withheld {
+		return Digest{}
+	}
+	return c.results.last
 }
 
 // onResults takes a digest of the results of any replica, including this one.
@@ -91,7 +110,7 @@ func (c *comparison) onState(from uint32, d Digest) {
 // tellDigest sends the latest digest of the state to the other replicas. It skips earlier ones, because after a start
 // the digests of the whole log are computed at once.
 func (c *comparison) tellDigest() {
-	if c.states.last.Index > c.sentDigest {
+	if c.states.last.Index > c.sentDigest && !c.withheld {
 		d := c.states.last // it escapes to the heap
 		c.sentDigest = d.Index
 		c.out.send(digestMessage, 0, &d)

@@ -151,7 +151,7 @@ func (c *Core) Deliver(now int64, from uint32, ordered bool, message []byte) {
 	case ordered && (c.uncertain || c.exchange.phase == awaitingCall && kind != callMessage):
 	case lineage != 0 && own != 0 && lineage != own:
 		if c.exchange.stranger(from, kind, lineage, &r) && c.epoch.reported > 0 {
-			c.out.send(durableMessage, 0, &durable{c.ledger.disk.tail, c.comparison.results.last})
+			c.out.send(durableMessage, 0, &durable{c.ledger.disk.tail, c.comparison.resultsToTell()})
 		}
 	case c.exchange.misled(from, lineage):
 	case ordered:
@@ -219,6 +219,7 @@ func (c *Core) deliverUnordered(from uint32, kind messageKind, lineage uint64, r
 	case wantMessage:
 		if m := r.want(); c.valid(r) {
 			c.supplier.onWant(from, m)
+			c.comparison.onWant(from, m)
 		}
 	case pieceMessage:
 		if m := r.piece(); c.valid(r) {
@@ -271,7 +272,7 @@ func (c *Core) Take(o *Output) {
 	}
 	c.ledger.forgetWrites()
 	c.exchange.tellPromise()
-	c.epoch.tellDurable(c.comparison.results.last)
+	c.epoch.tellDurable(c.comparison.resultsToTell())
 	c.comparison.tellDigest()
 	c.epoch.commit()
 	c.epoch.restoreCopy() // its entry may just have been committed

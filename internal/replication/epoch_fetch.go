@@ -229,6 +229,7 @@ func (e *epoch) install() (restored uint64) {
 	if e.ledger.log.has(position{s.Epoch, s.Index}) { // the snapshot's entries have arrived in the meantime
 		e.ledger.commit(s.Index)
 	} else {
+		e.ledger.noteCopyFrom(e.fetch.source)
 		e.ledger.install(s, e.exchange.lineage)
 		restored = s.Index
 	}

@@ -76,3 +76,16 @@ func TestSnapshotAtTheFenceIsNotSent(t *testing.T) {
 		}
 	}
 }
+
+func TestSourceOfABadCopyBeyondTheLogIsNotAskedAgain(t *testing.T) {
+	c := newWithThreeSources()
+	c.ledger.beginRepair(true)
+	c.Received(1, c.beginSnapshot(2))
+	if c.epoch.install() == 0 {
+		t.Fatal("the copy is not installed")
+	}
+	c.ledger.beginRepair(true)
+	if id := c.epoch.source(); id != 3 {
+		t.Errorf("replica %d is asked, want 3", id)
+	}
+}

@@ -212,8 +212,10 @@ func (m *want) askForCopy(index uint64) {
 	}
 }
 
+func (m *want) asksForCopy() bool { return m.snapshot == 0 && m.sum != 0 }
+
 // refuses reports whether m asks for a later snapshot than that of the entry at index.
-func (m *want) refuses(index uint64) bool { return m.snapshot == 0 && m.sum != 0 && index <= m.sum }
+func (m *want) refuses(index uint64) bool { return m.asksForCopy() && index <= m.sum }
 
 // precedes reports whether m acknowledges less than another Want.
 func (m *want) precedes(other *want) bool {

@@ -10,8 +10,8 @@ type repair struct {
 
 // Repair says that the machine's state is damaged, and that the application has dropped all that earlier Outputs gave
 // it to restore, apply and read. Output.Restore then names this replica's own snapshot or, with fromPeer, that of
-// another one. The latter replaces nothing until it is given to Compact. The replica answers again when it has applied
-// the entry until.
+// another one. The latter replaces nothing until it is given to Compact, unless it lies beyond this replica's log.
+// The replica answers again when it has applied the entry until.
 func (c *Core) Repair(now int64, fromPeer bool) (until uint64) {
 	c.now = now
 	c.ledger.beginRepair(fromPeer)
@@ -37,7 +37,8 @@ func (r *repair) problem() string {
 	if !r.needsCopy {
 		return "the database is damaged, and the replica rebuilds it from a snapshot and the log"
 	}
-	return "the database is damaged, and the replica waits for a good copy from another one. If none has one, keep " +
+	return "the database is damaged, and the replica waits for a good copy from another one. If the others run " +
+		"Stampede 0.5.0 or older, upgrade one, or call Replica.Snapshot there. If none has a good copy, keep " +
 		"the directories, and restore a backup; or start a program without the method Verify, which accepts the damage"
 }
 
@@ -63,11 +64,14 @@ func (e *epoch) restoreCopy() {
 	}
 	e.fetch.received = SnapshotInfo{}
 	if !e.obsolete(&s) {
-		e.ledger.tryCopy(s, e.fetch.source)
+		e.ledger.noteCopyFrom(e.fetch.source)
+		e.ledger.restoreFrom(s)
 	}
 }
 
-func (l *ledger) tryCopy(s SnapshotInfo, source uint32) {
-	l.repair.tried = append(l.repair.tried, source)
-	l.restoreFrom(s)
+// noteCopyFrom keeps a repair from asking a replica again whose snapshot is about to be restored.
+func (l *ledger) noteCopyFrom(source uint32) {
+	if l.repair.needsCopy {
+		l.repair.tried = append(l.repair.tried, source)
+	}
 }

@@ -83,6 +83,19 @@ func (t *tally) add(from uint32, d Digest, voters []uint32) (outvoted uint64) {
 	return 0
 }
 
+// retract drops the digests of a replica, and ends a dispute that rests on them alone.
+func (t *tally) retract(id uint32) {
+	delete(t.replicas, id)
+	t.differing = slices.DeleteFunc(t.differing, func(other uint32) bool { return other == id })
+	if id == t.self {
+		t.last = Digest{}
+		t.differing = nil
+	}
+	if len(t.differing) == 0 {
+		t.dispute = 0
+	}
+}
+
 // record keeps a digest until a majority has agreed on its index or a later one. It reports whether the digest is new.
 func (t *tally) record(from uint32, d Digest) bool {
 	list := t.replicas[from]
