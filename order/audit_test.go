@@ -109,3 +109,20 @@ func TestFirstSignIsNoStandstill(t *testing.T) {
 		t.Error("two signs that are stuckAfter apart do not")
 	}
 }
+
+func TestDigestsOfMembersThatAreAheadAreComparedLater(t *testing.T) {
+	w := newWorld(t, 1, shape{})
+	w.chat(5)
+	w.run(50_000_000, nil)
+	a := &w.nodes[0].s.audit
+	other := reportedDigest{a.freed, a.positions.at(a.freed).digest + 1}
+	for _, member := range []int{1, 2, 1, 2} {
+		a.freed--
+		a.checkDigest(member, other)
+		a.freed++
+		a.comparePending()
+	}
+	if !a.isolated {
+		t.Error("a processor stays although both others have reported another digest twice")
+	}
+}

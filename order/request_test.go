@@ -51,3 +51,22 @@ func TestRequests(t *testing.T) {
 		t.Errorf("asked again after the datagram has come, the next time after %d ns", r.next)
 	}
 }
+
+func TestOvertakenAcksDoNotDisownLaterDatagrams(t *testing.T) {
+	w := newWorld(t, 1, shape{})
+	lost := w.nodes[1].s.sender.next
+	w.fault.cut = func(_, to int, h *wire.Header) bool {
+		return to == 2 && h.Kind == wire.KindStream && h.Sender == 20 && h.Seq == lost
+	}
+	for range 2 {
+		w.nodes[1].send(wire.Unordered, []byte("m"))
+		w.run(50_000_000, nil)
+	}
+	s := w.nodes[2].s
+	st := &s.streams[1]
+	s.members[1].echo.own = st.gapSeenAt - 1
+	s.requests.dropUnsent(st, lost-1)
+	if asks := s.requests.dropUnsent(st, lost-1); !asks || s.audit.isolated {
+		t.Errorf("asks for a newer Ack: %v, isolated: %v", asks, s.audit.isolated)
+	}
+}
