@@ -339,7 +339,7 @@ func FuzzRings(f *testing.F) {
 // once, and does not leave it to the garbage collector, which a program with a large heap runs seldom.
 func TestLastEvents(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
-		before := len(maps(t))
+		before := len(mappings(t))
 		var handles []*evs.Handle
 		for i := range 20 {
 			h := r.dial(evs.HandleOptions{})
@@ -365,7 +365,7 @@ func TestLastEvents(t *testing.T) {
 		if r.s.counters.SharedBytes.Load() == 0 {
 			t.Error("no memory was shared")
 		}
-		eventually(t, "no map of shared memory", func() bool { return len(maps(t)) <= before })
+		eventually(t, "no map of shared memory", func() bool { return len(mappings(t)) <= before })
 		for _, h := range handles {
 			if _, err := h.Receive(testContext(t), make([]evs.Event, 1)); !errors.Is(err, evs.ErrClosed) {
 				t.Error(err)
@@ -374,8 +374,8 @@ func TestLastEvents(t *testing.T) {
 	})
 }
 
-// maps returns the addresses of the shared memory in this process.
-func maps(t *testing.T) (list []uintptr) {
+// mappings returns the addresses of the shared memory in this process.
+func mappings(t *testing.T) (list []uintptr) {
 	t.Helper()
 	b, err := os.ReadFile("/proc/self/maps")
 	must(t, err)
@@ -396,7 +396,7 @@ func maps(t *testing.T) (list []uintptr) {
 func isShared(t *testing.T, b []byte) bool {
 	t.Helper()
 	p := uintptr(unsafe.Pointer(&b[0]))
-	return slices.ContainsFunc(maps(t), func(at uintptr) bool { return at <= p && p < at+ipc.RingDataAt+requestRingBytes+eventRingBytes })
+	return slices.ContainsFunc(mappings(t), func(at uintptr) bool { return at <= p && p < at+ipc.RingDataAt+requestRingBytes+eventRingBytes })
 }
 
 // TestEventsBehindTheDaemonsEnd: they can be looked at until the next receiving
