@@ -85,11 +85,12 @@ func (p *stamper) followLoad(now int64) {
 	if most < followLeast || most < total*3/4 {
 		busiest = -1
 	}
-	// A flood causes loss and stalls by itself, and would only get slower without the role.
-	keeps := busiest == p.cfg.Self && len(p.preferred) == 0 && p.flow.Floods(now) && p.lateness < tooLate
 	if busiest == p.cfg.Self || total == 0 && now < f.busyUntil {
 		f.busyUntil = now + busyMemory
 	}
+	// Floods cause loss, stalls and delay by themselves, and a new sequencer would have to measure the network again.
+	floods := p.flow.Floods(now) && (now < f.busyUntil || p.flow.Congested())
+	keeps := floods && len(p.preferred) == 0 && p.lateness < tooLate
 	best := p.best(now)
 	if !keeps && p.unsuited(p.cfg.Self, best, now < f.busyUntil) && p.plan(best) {
 		return
