@@ -56,7 +56,7 @@ func (l load) measure(t *testing.T, c *evstest.Cluster) (p50, p99 float64) {
 		requests = append(requests, l.request(t, r))
 	}
 	c.Disturb(evstest.Faults{Delay: trip / 2, Loss: l.loss})
-	times := make([]float64, min(2000, int(2000*l.perTrip)))
+	times := make([]float64, (1+4*int(l.loss))*min(2000, int(2000*l.perTrip))) // in a short run, one lost repair would decide the 99th percentile
 	var calls sync.WaitGroup
 	for i := range times {
 		time.Sleep(time.Duration(c.Rand.ExpFloat64() * float64(trip) / l.perTrip))
