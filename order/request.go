@@ -177,7 +177,8 @@ func (r *requests) collectMissing(now int64, st *stream) {
 // maxDoublings returns how often the interval between two requests may double. While other repairs arrive, a failed one
 // is bad luck, and with the full backoff a lossy member would fall behind by more than the history.
 func (r *requests) maxDoublings(now int64, st *stream) int32 {
-	if r.cfg.Congestion && !r.flow.Congested() && now < st.repairsWorkUntil {
+	inPieces := r.members[st.member].path.tries > 0 // such answers are long, and must arrive completely
+	if r.cfg.Congestion && !r.flow.Congested() && !inPieces && now < st.repairsWorkUntil {
 		return 2
 	}
 	return math.MaxInt32
