@@ -135,3 +135,14 @@ func TestSlowStartEndsAtALongQueue(t *testing.T) {
 		}
 	}
 }
+
+func TestADatagramIsTimedFromItsSending(t *testing.T) {
+	var w stopwatch
+	w.note(1*ms, 28, 0)
+	w.note(2*ms, 29, 0)
+	w.note(200*ms, 29, 28)
+	w.note(202*ms, 29, 29)
+	if got := w.lag(202 * ms); got != 200*ms {
+		t.Errorf("lag %d ns, want 200 ms", got)
+	}
+}
