@@ -48,13 +48,19 @@ func (s *slowStart) update(now int64, sent, acked uint64, inFlight int, w *windo
 
 // queues reports whether data takes so long to arrive that twice as much would delay heartbeats.
 func (s *slowStart) queues(now int64) bool {
-	distance := int64(0)
+	lag := s.toMajority.lag(now)
+	var longest int64
+	near := 0 // members whose distance does not explain the lag
 	for _, trip := range s.leastTrips {
-		if trip != never {
-			distance = max(distance, trip)
+		if trip == never {
+			trip = 0
+		}
+		longest = max(longest, trip)
+		if lag > trip*3/2+maxStartDelay {
+			near++
 		}
 	}
-	return max(s.toMajority.lag(now), s.rtt) > 2*distance+maxStartDelay
+	return near > len(s.leastTrips)/2 || s.rtt > 2*longest+maxStartDelay
 }
 
 // allowForDistance raises the window to this processor's part of the bandwidth-delay product at 1 Gbit/s, because slow
