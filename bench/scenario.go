@@ -165,7 +165,7 @@ func (s *Scenario) Flags(flags *pflag.FlagSet) {
 	flags.StringVar(&s.Forged, "forged", s.Forged, fmt.Sprintf("who gets %d,000 datagrams/s with a wrong tag: %s", worker.ForgedPerMS, forgeries))
 	flags.StringVar(&s.Transport, "transport", s.Transport, transports.String())
 	flags.IntVar(&s.IP, "ip", s.IP, "version of IP: 4|6")
-	flags.StringVar(&s.Socket, "socket", s.Socket, "the sockets below Stampede: "+sockets.String()+"; raw and ring are packet sockets, and need root")
+	flags.StringVar(&s.Socket, "socket", s.Socket, "the sockets below Stampede (raw and ring need root): "+sockets.String())
 	flags.StringVar(&s.GSO, "gso", s.GSO, "send trains of datagrams as one (UDP_SEGMENT): "+switches.String())
 	flags.StringVar(&s.GRO, "gro", s.GRO, "receive trains of datagrams as one (UDP_GRO): "+switches.String())
 	flags.StringVar(&s.Wait, "wait", s.Wait, "how a processor waits for the network: "+waits.String())
