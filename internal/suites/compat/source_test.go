@@ -115,6 +115,8 @@ var corrected = map[string]string{
 	"TestRestoredBackupKeepsRevisionAndTimeAndRunsItsTimers": "it takes revision 1 for the latest, which a new service gets",
 
 	"TestBackupSucceedsAgainAfterDamage": "it wants the first backup to fail, which now replaces the damaged files",
+
+	"TestConcurrentRequestsTakeAboutOneRoundTrip": "its p99 under loss depends on which datagrams one seed drops; the present one has five times the sample",
 }
 
 // testTests runs released tests, and builds the released examples. A test that the next release has unchanged runs only there.
