@@ -38,7 +38,8 @@ func (b *bench) startAll(ctx context.Context, c *cluster, assignments []worker.A
 			if isDaemon && a.IsStranger() {
 				continue
 			}
-			if a.Daemon = isDaemon; c.scenario.sealed() && !a.IsStranger() {
+			a.Daemon = isDaemon
+			if c.scenario.sealed() && !a.IsStranger() {
 				if err := b.giveKeys(c.scenario, &a, where); err != nil {
 					return err
 				}

@@ -46,7 +46,7 @@ func (s *Session) NoteStall(now, d int64) {
 // It leaves the role of the sequencer to them for a while.
 func (s *Session) NoteReturn(now int64) {
 	s.fitness.penalize(now)
-	s.stamper.load.nextCheck = now + followInterval // by then it knows their ratings, and who is preferred
+	s.stamper.load.nextCheck = now + followInterval // the hand-off waits until the other members have reported their ratings
 }
 
 // reviewFitness computes this processor's rating again, if it is time.

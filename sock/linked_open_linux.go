@@ -194,7 +194,8 @@ func (k *link) check(only bool) {
 	s := k.socket
 	s.route.fixed = k.config.Bind.Addr() == k.local.Addr()
 	usable, err := s.checkHost()
-	if k.err = err; !usable && s.route.fixed && s.isRouted() {
+	k.err = err
+	if !usable && s.route.fixed && s.isRouted() {
 		_, lost := interfaceByAddress(k.local.Addr())
 		usable = only || lost == nil || netif.Unanswered(lost)
 	}
