@@ -62,7 +62,7 @@ func pageCells[T any](values []T) (cells []webpage.Cell) {
 
 func (c *comparison) addTo(p *webpage.Page) {
 	if err := c.err(); err != nil {
-		if !p.Bad && p.Summary != "" { // good news must not turn red
+		if !p.Bad && p.Summary != "" { // the summary will be red, so a passed order check moves to the facts
 			p.Facts = append(p.Facts, webpage.Fact{Name: "order", Value: p.Summary})
 			p.Summary = ""
 		}
@@ -79,7 +79,7 @@ func (c *comparison) addTo(p *webpage.Page) {
 
 func (e *Environment) String() string { return fleet.System(*e).String() }
 
-// hostFacts describes the machines of the run that had the most.
+// hostFacts describes the machines of the run with the most hosts.
 func hostFacts(results []Result) (facts []webpage.Fact) {
 	add := func(name string, e *Environment, card *Card) {
 		facts = append(facts, webpage.Fact{Name: name, Value: fmt.Sprintf("%s; rmem_max %d; Stampede %s", hardware(e, card), e.RmemMax, e.Version)})

@@ -61,7 +61,8 @@ func differences(earlier, later []Result) (lines []string) {
 			add(name, strings.Join(before[name], " / "), strings.Join(after[name], " / "))
 		}
 	}
-	duration := func(results []Result) float64 { // as it was measured, so it is never quite the same
+	// Results have the measured duration, which varies a little, so only a large difference is named.
+	duration := func(results []Result) float64 {
 		_, middle, _ := spread(pointers(results), func(r *Result) float64 { return r.DurationS * 1e6 })
 		return middle
 	}

@@ -39,7 +39,8 @@ func (s *Scenario) offered() float64 {
 	return s.Rate * float64(s.Senders)
 }
 
-// judgeRate decides whether the rate was reached. queued is the highest bars.queued of any client.
+// judgeRate decides whether the rate was reached. queued is the most ns by which a client's median latency
+// exceeds its lowest.
 //
 // It was not if senders gave up, or if the deliveries fell behind steadily. A pause near the end of the run leaves a
 // backlog too, but only a steady one delays the median message, by at least half of the final backlog.
@@ -59,7 +60,7 @@ func (r *Result) judgeRate(queued int64) {
 	if pause := r.mostPaused().LongestPauseMS / 1e3; pause > waited { // in a short run, it can delay the median too
 		excused = max(excused, pause)
 	}
-	tolerated := max(slack, maxShortfall*min(seconds, 10)) // in a long run, a smaller share is a long queue
+	tolerated := max(slack, maxShortfall*min(seconds, 10)) // limited, or a long run could hide a long queue
 	r.RateNotReached = unsent > slack || backlog > tolerated+excused && waited > backlog/3
 }
 

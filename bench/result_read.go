@@ -24,13 +24,13 @@ import (
 const (
 	maxResultBytes = 256 << 20
 	maxResults     = 100_000
-	maxHostResults = 100_000 // those of later runs are ignored
+	maxHostResults = 100_000 // most entries of per_host that are kept, in all runs together
 )
 
-// The archive in the directory of a record, and the results in the archive.
+// The directory of a record has the archive archiveName, which has the JSON in the file resultsName.
 const archiveName, resultsName = "details.tar.gz", "result.json"
 
-// readResults reads what Gate.Read describes.
+// readResults reads the results in a JSON file, or in the directory or the archive of a record.
 func readResults(ctx context.Context, path string) ([]Result, error) {
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
 		found, _ := fs.Glob(os.DirFS(path), archiveName)

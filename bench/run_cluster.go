@@ -33,7 +33,7 @@ type process struct {
 	host      int // number of the host on which the worker runs, from 1
 	isDaemon  bool
 	killed    atomic.Bool  // whether the bench has killed the worker process on purpose
-	sequencer atomic.Int64 // the latest mark.Sequencer
+	sequencer atomic.Int64 // host that was the sequencer in the worker's latest report; 0 = not known
 	start     int64        // time at which the worker starts to send, in ns
 	stage     stage        // how far the worker has come in the run, according to its reports
 	last      worker.Mark

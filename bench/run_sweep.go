@@ -109,7 +109,7 @@ var rateInName = regexp.MustCompile(`(latency|echo) (\S+/s|at \S+ %)`)
 func (r *Result) series() Scenario {
 	s := r.subject()
 	s.Name, s.Rate, s.Load = "", 0, 0
-	s.VariantOf = "" // it names the rate
+	s.VariantOf = "" // VariantOf contains the rate, which differs within a sweep
 	return s
 }
 

@@ -27,7 +27,7 @@ type Workload struct {
 	Rate      float64 // messages/s of each sender; 0 = a flood
 
 	Delivery Delivery
-	InParts  bool // see evs.HandleOptions.InParts
+	InParts  bool // whether long messages are delivered in the parts in which they arrived
 	ZeroCopy bool // whether messages are sent by McastZeroCopy
 	Echo     bool // whether host 2 answers each message of host 1
 	Probed   bool // whether small messages are timed beside a flood
@@ -50,7 +50,7 @@ const (
 	Messages                // package evs
 	Replica                 // package evs/replica
 	Sockets                 // package sock, without the protocol
-	PingPong                // the same with one message in flight; with Workload.Echo, bare UDP
+	PingPong                // package sock with one message in flight; with Workload.Echo, bare UDP
 )
 
 // Delivery is the method of evs.Handle with which a client takes its events.

@@ -467,7 +467,7 @@ func openRaw(a *Assignment) (*System, error) {
 	}
 	c := configOf(a)
 	if a.Plan.Subject == PingPong && c.Socket.Wait == evs.WaitAdaptive {
-		c.Socket.Wait = evs.WaitBlock // the round trip with which others are compared
+		c.Socket.Wait = evs.WaitBlock // the baseline for latency blocks, unless it is told to spin
 	}
 	socket, err := evs.Listen(c)
 	if err != nil {

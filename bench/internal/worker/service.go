@@ -16,7 +16,7 @@ import (
 	"stampede/internal/spin"
 )
 
-// Service is bench.Service. For Workload.Stream it must be a streamer, too.
+// Service is a replicated service, as one host sees it. For Workload.Stream it must be a streamer, too.
 type Service interface {
 	Do(ctx context.Context, caller int, command []byte) error
 	Close() error

@@ -96,7 +96,7 @@ type Mark struct {
 	CPU       int64  // ns of CPU time that the worker process has used so far
 	CPUWait   int64  `json:",omitempty"` // ns that the worker's threads have waited for a CPU; 0 in progress reports
 	Datagrams uint64 `json:",omitempty"` // number of datagrams that the processor has received; set only in a nearly idle run
-	Sequencer int    `json:",omitempty"` // host that has the role; reported only by a host that is to be killed or paused
+	Sequencer int    `json:",omitempty"` // host that is the sequencer; reported only by a host that is to be killed or paused
 	Complete  bool   // whether sending is over, and everything that was sent has been delivered
 }
 
@@ -160,7 +160,7 @@ type System struct {
 	probe     *probe // small messages beside a flood; nil = none
 	State     func() *State
 	stages    func() stages // returns the processor's histograms of delays by stage; nil unless the worker has the processor of the engine stampede
-	sequencer func() int    // nil unless the worker has a processor
+	sequencer func() int    // returns the host that is the sequencer; nil unless the worker has a processor
 	spins     bool          // whether the host busy-waits, and so needs a CPU of its own
 	pinned    []int         // numbers of the CPUs to which the worker process is pinned; nil if it is not
 	Close     func() error
@@ -193,7 +193,7 @@ func OpenPinned(ctx context.Context, a *Assignment) (x *System, err error) {
 	return x, err
 }
 
-// Work is bench.Work for the system that open returns.
+// Work takes part in a run with the system that open returns. It reads orders from in, and writes reports to out.
 func Work(ctx context.Context, in io.Reader, out io.Writer, open func(context.Context, *Assignment) (*System, error)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -373,7 +373,7 @@ func (w *worker) measure(ctx context.Context, t *Schedule, ended <-chan error) e
 	}
 }
 
-// datagrams returns the value of mark.Datagrams. Reading it would disturb a run that is not idle.
+// datagrams returns the value of Mark.Datagrams. Reading it would disturb a run that is not idle.
 func (w *worker) datagrams() uint64 {
 	if w.idle {
 		if s := w.system.State(); s != nil {
