@@ -7,6 +7,7 @@ import (
 
 	"stampede/bench/cclient"
 	"stampede/bench/internal/worker"
+	"stampede/evs"
 )
 
 // These engines are used through libcpg. All get the same client in C, and the same corosync.conf.
@@ -51,7 +52,7 @@ func stampedeCPGEngine() *engine {
 		}
 		library, err := where.file(a.Host, b.libcpg)
 		// Host 1 must remain the sequencer until the fault.
-		fixed := fmt.Sprint("STAMPEDE_FIXED_SEQUENCER=", a.Plan.Killed > 0)
+		fixed := fmt.Sprint("STAMPEDE_FIXED_SEQUENCER=", a.Plan.Protocol.MoveSequencer == evs.SwitchOff)
 		return append([]string{"env", fixed}, cclient.WithStampede(program, library, conf.String(), client...)...), err
 	}
 	return e

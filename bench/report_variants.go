@@ -31,7 +31,7 @@ func (v *variant) cells() []any {
 	}
 	// Unlike medians, geometric means have the same ratio as the rounds.
 	mean := v.measure
-	if v.verdict != notCompared {
+	if v.why == "" {
 		sum := 0.
 		for _, value := range v.values {
 			sum += math.Log(value)
@@ -41,12 +41,15 @@ func (v *variant) cells() []any {
 	return []any{v.name, mean.describeMedian(), ratio, spread, v.verdict}
 }
 
-// notes says why variants were not compared.
+// notes says why variants have no ratio, and names the reference if it is not the first.
 func (c *contrast) notes() (notes []string) {
 	for _, v := range c.variants {
 		if v.why != "" {
 			notes = append(notes, v.name+": "+v.why+".")
 		}
+	}
+	if c.reference > 0 {
+		notes = append(notes, c.variants[c.reference].name+" takes the place of the first variant.")
 	}
 	return notes
 }
@@ -85,7 +88,7 @@ func variantSections(results []Result) []webpage.Section {
 			t.Rows = append(t.Rows, cells)
 		}
 		tables.Tables = append(tables.Tables, t)
-		if len(c.variants[0].rounds) > 1 {
+		if len(c.variants[c.reference].rounds) > 1 {
 			charts.Charts = append(charts.Charts, c.chart().Split()...)
 		}
 	}
@@ -93,7 +96,7 @@ func variantSections(results []Result) []webpage.Section {
 }
 
 func (c *contrast) chart() webpage.Chart {
-	first := &c.variants[0]
+	first := &c.variants[c.reference]
 	chart := webpage.Chart{Title: c.run, X: webpage.Axis{Label: "round"}, Y: webpage.Axis{Label: first.figure, Microseconds: !first.isRate}}
 	for i, round := range first.rounds {
 		chart.At = append(chart.At, float64(i))

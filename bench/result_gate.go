@@ -36,8 +36,8 @@ func (g *Gate) Read(ctx context.Context, path string) (err error) {
 }
 
 // Compare compares the results at a path with the earlier ones, without measuring. It writes a table to w, and a page to
-// the file report unless that is "". It returns an error for a regression, or if nothing could be compared. Unlike
-// for Run, it is enough that runs with different settings could.
+// the file report unless that is "". It returns an error for a regression, for a wrong run of Stampede among the results
+// at path, or if nothing could be compared. Runs whose settings differ count as compared, but are never a regression.
 func (g *Gate) Compare(ctx context.Context, path string, w io.Writer, report string) error {
 	results, err := readResults(ctx, path)
 	if err != nil {
@@ -45,6 +45,8 @@ func (g *Gate) Compare(ctx context.Context, path string, w io.Writer, report str
 	}
 	c := g.compare(results)
 	c.anySettings = true
+	c.wrong = slices.ContainsFunc(results, func(r Result) bool { return r.Wrong() != nil && !r.Peer() })
+	c.noteWrong("later", results)
 	c.write(w)
 	if report != "" {
 		p := webpage.Page{Title: "Stampede benchmark", Facts: []webpage.Fact{{Name: "command", Value: printable.Command()}}}
@@ -63,13 +65,21 @@ func (m measure) settingsBeyond(other measure) []string {
 	return filter(strings.Split(m.key, "/"), func(word string) bool { return !slices.Contains(theirs, word) })
 }
 
+// differsWithoutEffect reports whether m differs from other in a setting that was not in effect for m.
+func (m measure) differsWithoutEffect(other measure) bool {
+	return slices.ContainsFunc(append(m.settingsBeyond(other), other.settingsBeyond(m)...), func(setting string) bool {
+		flag, _, _ := strings.Cut(setting, "=")
+		return flag == "socket-fallback" || m.runs[0].NotInEffect[flag] != ""
+	})
+}
+
 // closest returns the measure of the same workload whose settings differ least from those of m.
-func (m measure) closest(earlier []measure) (old measure, ok bool) {
+func (m measure) closest(earlier []measure, anyEngine bool) (old measure, ok bool) {
 	a := m.runs[0]
 	alike := filter(earlier, func(old measure) bool {
 		b := old.runs[0]
 		return old.figure == m.figure && a.Size == b.Size && a.Echo == b.Echo && a.Load == b.Load &&
-			(a.Rate == b.Rate || a.Load > 0 || a.Suite == loadSuite) &&
+			(a.Rate == b.Rate || a.Load > 0 || a.Suite == loadSuite) && (anyEngine || a.Engine == b.Engine) &&
 			a.engine().service == b.engine().service && a.timedFromSending == b.timedFromSending
 	})
 	if len(alike) == 0 {
@@ -85,7 +95,8 @@ type comparison struct {
 	notes       []string
 	regressions int
 	matched     bool // whether a compared figure had the same settings in both benches
-	anySettings bool // whether it is no error if none had
+	anySettings bool // whether the comparison may pass although no figure had the same settings
+	wrong       bool // whether the later of two saved results has a wrong run of Stampede
 	tooFew      bool // whether a figure has too few repetitions for the U test
 }
 
@@ -97,32 +108,53 @@ func (c *comparison) note(format string, args ...any) {
 	}
 }
 
+func (c *comparison) noteWrong(which string, results []Result) {
+	for i := range results {
+		if err := results[i].Wrong(); err != nil {
+			c.note("wrong in the %s results: %v", which, err)
+		}
+	}
+}
+
+func hasOneEngine(all []measure) bool {
+	return len(groupBy(all, func(m measure) string { return m.runs[0].Engine })) == 1
+}
+
 // pair returns the present measures that can be compared, each after its earlier one, and notes the others.
-func (c *comparison) pair(earlier, present []measure) (pairs [][2]measure) {
+// Measures with different settings are paired only if neither has a partner with the same settings.
+func (c *comparison) pair(earlier, present []measure) (same, different [][2]measure) {
 	skip := func(m measure, why string) { c.note("not compared: %s: %s", m.run, why) }
+	unmatched := filter(earlier, func(old measure) bool { return !slices.ContainsFunc(present, old.matches) })
+	anyEngine := hasOneEngine(earlier) && hasOneEngine(present)
 	used := map[string]bool{}
 	for _, m := range present {
-		old, ok := m.closest(earlier)
-		if !ok {
+		old, ok := m.closest(unmatched, anyEngine)
+		if i := slices.IndexFunc(earlier, m.matches); i >= 0 {
+			old = earlier[i]
+		} else if !ok {
 			skip(m, "not in the earlier file")
 			continue
 		}
 		used[old.key] = true
-		fallbacks := append(old.runs[0].fallbackNotes(), m.runs[0].fallbackNotes()...)
+		for _, note := range old.runs[0].fallbackNotes() {
+			c.note("before: %s: %s", old.run, note)
+		}
+		for _, note := range m.runs[0].fallbackNotes() {
+			c.note("now: %s: %s", m.run, note)
+		}
 		switch {
 		case m.values == nil || old.values == nil || median(old.values) == 0:
 			skip(m, "one of the benches has no "+m.figure)
 		case old.missed():
 			skip(m, "the earlier bench did not reach the rate")
-		case old.key == m.key:
-			c.matched = true
-			pairs = append(pairs, [2]measure{old, m})
-		case fallbacks != nil:
-			skip(m, fallbacks[0])
+		case m.matches(old):
+			same = append(same, [2]measure{old, m})
+		case m.differsWithoutEffect(old) || old.differsWithoutEffect(m):
+			skip(m, "the runs differ in a setting that was not in effect")
 		default:
 			words := func(a, b measure) string { return cmp.Or(strings.Join(a.settingsBeyond(b), " "), "the default") }
 			c.note("other settings: %s: it has %s, and the earlier run %s", m.run, words(m, old), words(old, m))
-			pairs = append(pairs, [2]measure{old, m})
+			different = append(different, [2]measure{old, m})
 		}
 	}
 	for _, m := range earlier {
@@ -130,17 +162,28 @@ func (c *comparison) pair(earlier, present []measure) (pairs [][2]measure) {
 			skip(m, "only in the earlier file")
 		}
 	}
-	return pairs
+	return same, different
 }
 
 func (g *Gate) compare(results []Result) *comparison {
 	c := &comparison{notes: differences(g.earlier, results)}
-	pairs := c.pair(measures(g.earlier), measures(results))
-	gated := len(filter(pairs, func(p [2]measure) bool { return p[1].gated }))
+	c.noteWrong("earlier", g.earlier)
+	same, different := c.pair(measures(g.earlier), measures(results))
+	c.matched = same != nil
+	gated := func(p [2]measure) bool { return p[1].gated }
 	// All figures share a risk of 5 % for a false alarm (Bonferroni). The test is two-sided, and only one side alarms.
-	alpha := 2 * 0.05 / float64(max(2, gated))
-	for _, p := range pairs {
+	alpha := 2 * 0.05 / float64(max(2, len(filter(same, gated))))
+	for _, p := range same {
 		c.add(p[0], p[1], alpha, 1+g.Tolerance/100)
+	}
+	// Figures with different settings raise no alarm, so they have their own risk of 5 %, and no tolerance.
+	alpha = 0.05 / float64(max(1, len(filter(different, gated))))
+	for _, p := range different {
+		c.add(p[0], p[1], alpha, 1)
+	}
+	if different != nil {
+		c.note("A regression cannot show in runs with other settings, however slow they are. " +
+			"If you gave the same flags, the hosts or the program have changed these settings.")
 	}
 	if slices.ContainsFunc(g.earlier, func(r Result) bool { return r.LackedCPU != "" }) {
 		c.notes = append(c.notes, "Some of the earlier runs lacked CPU time, which may hide a regression.")
@@ -202,19 +245,18 @@ func (c *comparison) add(old, m measure, alpha, limit float64) {
 	switch {
 	case !m.gated:
 		verdict = "not judged"
+	case !m.matches(old):
+		verdict = verdictOnSetting(slowdown, test, alpha)
 	case slowdown > limit && (test.P <= alpha || tooFew && least >= 2):
-		verdict = "slower"
-		if old.key == m.key { // another setting may cost speed
-			verdict = "SLOWER"
-			c.regressions++
-		}
+		verdict = "SLOWER"
+		c.regressions++
 	case tooFew:
 		verdict = "unsure"
 		c.tooFew = true
 	case slowdown > limit:
 		verdict = "unsure"
 	case slowdown < 1/limit && test.P <= alpha:
-		verdict = "faster"
+		verdict = faster
 	}
 	change := fmt.Sprintf("%+.1f %%", 100*(after/before-1))
 	if m.missed() {
@@ -223,8 +265,23 @@ func (c *comparison) add(old, m measure, alpha, limit float64) {
 	c.rows = append(c.rows, append(row, change, test.String(), verdict))
 }
 
+// verdictOnSetting judges runs with different settings, in the words that are used for variants.
+func verdictOnSetting(slowdown float64, test benchmath.Comparison, alpha float64) string {
+	switch {
+	case min(test.N1, test.N2) < minRounds:
+		return fewRounds
+	case test.P <= alpha && slowdown > 1:
+		return slower
+	case test.P <= alpha && slowdown < 1:
+		return faster
+	}
+	return noise
+}
+
 func (c *comparison) err() error {
 	switch {
+	case c.wrong:
+		return errors.New("not all runs of the later results were right")
 	case c.rows == nil:
 		return errors.New("nothing was compared: give the flags of the earlier bench")
 	case !c.matched && !c.anySettings:

@@ -112,6 +112,62 @@ func TestSavedResultsWithOtherSettingsAreCompared(t *testing.T) {
 	}
 }
 
+// floodsOf returns repetitions of a flood whose throughput rises by 1 from one to the next.
+func floodsOf(engine string, rounds int, rate float64, changes ...func(*Result)) (results []Result) {
+	for i := range rounds {
+		r := floodOf(engine, i+1, rate+float64(i))
+		for _, change := range changes {
+			change(&r)
+		}
+		results = append(results, r)
+	}
+	return results
+}
+
+func TestSavedResultsAreJudgedWithTheirDoubts(t *testing.T) {
+	floods := func(rate float64, changes ...func(*Result)) []Result {
+		return floodsOf("stampede", 10, rate, changes...)
+	}
+	sealed := func(r *Result) { r.Seal = "on" }
+	fallback := func(r *Result) { r.SocketFallback = "no rights" }
+	disordered := func(r *Result) { r.OrderOK = r.Repetition > 1 }
+	for _, c := range []struct {
+		want          string
+		before, after []Result
+		fails         bool
+	}{
+		{"wrong in the later", floods(100), floods(100, disordered), true},
+		{"wrong in the earlier", floods(100, disordered), floods(100), false},
+		{faster, floods(100), floods(118, sealed), false},
+		{slower, floods(100), floods(90, sealed), false},
+		{noise, floods(100), floods(101, sealed), false},
+		{"no rights", floods(100, fallback), floods(100, fallback), false},
+		{slower, floods(100, fallback), floods(50, fallback, sealed), false},
+		{"A regression cannot show", floods(100), floods(30, func(r *Result) { r.GSO = "off" }), false},
+		{"not in the earlier file", floods(100), append(floods(100), floods(50, sealed)...), false},
+		{"not in the earlier file", floods(100), append(floods(100, sealed), floodsOf("raw", 10, 200)...), false},
+		{faster, floods(100), floodsOf("raw", 10, 200), false},
+	} {
+		var saved, table strings.Builder
+		testenv.Must(t, WriteJSON(&saved, c.after))
+		err := gateOf(t, c.before).Compare(t.Context(), testenv.TempFile(t, "new.json", saved.String()), &table, "")
+		if (err != nil) != c.fails || !strings.Contains(strings.Join(strings.Fields(table.String()), " "), c.want) {
+			t.Errorf("want %q: %v%s", c.want, err, &table)
+		}
+	}
+}
+
+func TestRunsWithOtherSettingsDoNotWeakenTheGate(t *testing.T) {
+	before := append(floodsOf("stampede", 10, 100), floodsOf("raw", 1, 100)...)
+	after := append(floodsOf("stampede", 8, 50), floodsOf("stampede", 2, 200)...) // p = 0.023
+	for hosts := 4; hosts < 12; hosts++ {
+		after = append(after, floodsOf("raw", 1, 100, func(r *Result) { r.Hosts = hosts })...)
+	}
+	if c := gateOf(t, before).compare(after); c.regressions != 1 || len(c.rows) != 9 {
+		t.Errorf("%q", c.rows)
+	}
+}
+
 func TestOnlyTheRegressionIsRed(t *testing.T) {
 	p := webpage.Page{Summary: "all runs were right"}
 	new(comparison).addTo(&p)

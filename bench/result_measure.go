@@ -15,7 +15,7 @@ type measure struct {
 	gated       bool // whether a slowdown of this figure counts as a regression
 	values      []float64
 	rounds      []int     // Scenario.Repetition of each value
-	runs        []*Result // all that were made for it
+	runs        []*Result // all repetitions, including those that lack the figure
 }
 
 func (m *measure) add(round int, value float64) {
@@ -23,7 +23,10 @@ func (m *measure) add(round int, value float64) {
 	m.values = append(m.values, value)
 }
 
-// describeMedian returns the median for people.
+// matches reports whether two measures have the same figure and the same settings in effect.
+func (m measure) matches(other measure) bool { return m.key == other.key }
+
+// describeMedian formats the median for a table.
 func (m measure) describeMedian() string {
 	switch {
 	case m.values == nil:
@@ -62,35 +65,34 @@ func measures(results []Result) (all []measure) {
 	}
 	for _, runs := range groupBy(pointers(results), key) {
 		r := runs[0]
+		if r.Suite == loadSuite { // each bench finds other rates, so only the knees are compared
+			continue
+		}
 		add := func(figure string, isRate, gated bool, of func(*Result) float64) {
 			m := measure{key: key(r) + figure, run: r.about() + ", " + bytesOf(&r.Scenario), figure: figure,
 				isRate: isRate, gated: gated && !r.Peer(), runs: runs}
 			for _, r := range runs {
 				if r.RateNotReached {
 					m.add(r.Repetition, missedRate)
-				} else if v := of(r); r.hasGap() && (v > 0 || isRate) {
+				} else if v := of(r); r.hasGap() && v > 0 || r.Wrong() == nil && isRate {
 					m.add(r.Repetition, v)
 				}
 			}
 			all = append(all, m)
 		}
-		switch {
-		case r.Suite == loadSuite: // only its knees, because each bench finds other rates
-		case r.hitsMember():
-			add("p50", false, false, func(r *Result) float64 { return r.LatencyUS.p50() })
-			add("p99", false, false, func(r *Result) float64 { return r.LatencyUS.p99() })
-			fallthrough
-		case r.disturbed():
-			add("gap", false, true, func(r *Result) float64 { return r.GapMS * 1e3 })
-		case r.Rate == 0:
-			add("messages/s", true, true, func(r *Result) float64 { return r.DeliveredPerS })
-		default:
-			add("p50", false, true, func(r *Result) float64 { return r.LatencyUS.p50() })
+		steady := !r.disturbed() // a run with a fault is gated only by its gap
+		if r.Rate == 0 {
+			add("messages/s", true, steady, func(r *Result) float64 { return r.DeliveredPerS })
+		} else {
+			add("p50", false, steady, func(r *Result) float64 { return r.LatencyUS.p50() })
 			if r.timesOthers() {
 				exact := r.ClockUncertaintyUS < r.LatencyOthersUS.p50()/10
-				add("p50 others", false, exact, func(r *Result) float64 { return r.LatencyOthersUS.p50() })
+				add("p50 others", false, steady && exact, func(r *Result) float64 { return r.LatencyOthersUS.p50() })
 			}
 			add("p99", false, false, func(r *Result) float64 { return r.LatencyUS.p99() })
+		}
+		if !steady || r.varies(faultFlags...) {
+			add("gap", false, !steady, func(r *Result) float64 { return r.GapMS * 1e3 })
 		}
 	}
 	for _, s := range sweeps(results) {

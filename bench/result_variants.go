@@ -2,25 +2,28 @@ package bench
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 
 	"golang.org/x/perf/benchmath"
 )
 
-// contrast is one figure of all variants of a run. The first variant is the one with which the others are compared.
+// contrast is one figure of all variants of a run.
 type contrast struct {
-	run      string
-	variants []variant
+	run       string
+	variants  []variant
+	reference int // index of the variant with which the others are compared: the first that can be, or else 0
 }
 
-// variant is a figure of one variant, and its ratio to that of the first.
+// variant is a figure of one variant, and its ratio to that of the reference.
 type variant struct {
 	measure
 	name             string
 	ratio, low, high float64 // the geometric mean of the rounds' ratios, and its confidence interval; 0 = not known
 	verdict          string
-	why              string // the reason for notCompared
+	why              string // why the variant has no ratio
+	overloaded       int    // number of rounds in which it did not carry the load
 }
 
 // The values of variant.verdict.
@@ -44,22 +47,47 @@ func contrasts(results []Result) (all []contrast) {
 		if runs[0].Suite == loadSuite {
 			title = rateInName.ReplaceAllString(title, "$1")
 		}
-		figures := groupBy(measures(variants[0]), func(m measure) string { return m.figure })
+		figures := groupBy(measures(runs), func(m measure) string { return m.figure })
 		// Each verdict has a risk of 1 % to be chance, and all of a run together at most 5 % (Bonferroni).
 		risk := min(0.01, 0.05/float64(len(figures)*(len(variants)-1)))
 		for _, figure := range figures {
 			c := contrast{run: title}
-			for i, rounds := range variants {
-				v := newVariant(rounds, figure[0].figure)
-				if i > 0 && v.verdict == "" {
-					v.compareWith(&c.variants[0], risk)
-				}
-				c.variants = append(c.variants, v)
+			for _, rounds := range variants {
+				c.variants = append(c.variants, newVariant(rounds, figure[0].figure))
 			}
+			c.judge(risk)
 			all = append(all, c)
 		}
 	}
 	return all
+}
+
+// judge chooses the reference, and gives the other variants their verdicts.
+func (c *contrast) judge(risk float64) {
+	first := slices.IndexFunc(c.variants, func(v variant) bool { return v.verdict != notCompared })
+	if first < 0 {
+		return
+	}
+	c.reference = first
+	reference := &c.variants[first]
+	for i := range c.variants {
+		switch v := &c.variants[i]; {
+		case v.overloaded >= minRounds && 2*v.overloaded > len(v.values): // the reference carried the load in all rounds
+			v.verdict = slower
+		case v == reference || v.verdict == notCompared:
+		case v.equalsByAuto(reference):
+			v.exclude("on these hosts it is the same as " + reference.name)
+		default:
+			v.compareWith(reference, risk)
+		}
+	}
+}
+
+// equalsByAuto reports whether two variants differ only in that one names a value that auto has chosen for the other.
+func (v *variant) equalsByAuto(other *variant) bool {
+	own, theirs := v.runs[0].varied(), other.runs[0].varied()
+	return v.matches(other.measure) && !maps.Equal(own, theirs) &&
+		maps.EqualFunc(own, theirs, func(a, b string) bool { return a == b || a == "auto" || b == "auto" })
 }
 
 // newVariant takes a figure from all rounds of a variant. The verdict is set only if the figure cannot be compared.
@@ -77,9 +105,9 @@ func newVariant(rounds []Result, figure string) variant {
 		v.exclude("no round has this figure")
 	case 1:
 		v.measure = found[0]
-		// Leaving such rounds out would judge a variant by its best ones.
-		if n := len(filter(v.values, func(value float64) bool { return value <= 0 || value == missedRate })); n > 0 {
-			v.exclude(fmt.Sprintf("it did not carry the load in %d of %d rounds", n, len(v.values)))
+		v.overloaded = len(filter(v.values, func(value float64) bool { return value <= 0 || value == missedRate }))
+		if v.overloaded > 0 { // a ratio of the remaining rounds would judge the variant by its best ones
+			v.exclude(fmt.Sprintf("it did not carry the load in %d of %d rounds", v.overloaded, len(v.values)))
 		}
 	default:
 		v.exclude("the settings in effect changed between the rounds")
@@ -94,15 +122,15 @@ func (v *variant) exclude(why string) {
 
 // compareWith judges v by a paired t-test on the logarithms. The runs of a round are close in time, so the drift of a machine's
 // speed cancels in their ratio.
-func (v *variant) compareWith(first *variant, risk float64) {
+func (v *variant) compareWith(reference *variant, risk float64) {
 	var logs []float64
 	for i, round := range v.rounds {
-		if k := slices.Index(first.rounds, round); k >= 0 {
-			logs = append(logs, math.Log(v.values[i]/first.values[k]))
+		if k := slices.Index(reference.rounds, round); k >= 0 {
+			logs = append(logs, math.Log(v.values[i]/reference.values[k]))
 		}
 	}
-	if logs == nil || first.verdict == notCompared {
-		v.exclude("the first variant lacks the figure")
+	if logs == nil {
+		v.exclude("no round has the figure for both it and " + reference.name)
 		return
 	}
 	mean := benchmath.AssumeNormal.Summary(sample(logs), 1-risk)

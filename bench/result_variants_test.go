@@ -27,13 +27,13 @@ func tenRounds(q *Request) { q.Repeat = 10 }
 
 func TestVariantsAlternateAndDifferInNothingElse(t *testing.T) {
 	for line, want := range map[string]string{
-		"hosts=2,4":            "hosts=2 2 serve, hosts=4 4 serve, hosts=2 2 serve",
-		"gso=on,on":            "gso=on 3 serve, gso=on#2 3 serve, gso=on 3 serve",
-		"zero-copy=false,true": "zero-copy=false 3 receive, zero-copy=true 3 receive, zero-copy=false 3 receive",
-		"kill=none,member":     "kill=none 2 serve, kill=member 2 serve, kill=none 2 serve",
+		"hosts=2,4":                         "hosts=2 2 serve, hosts=4 4 serve, hosts=2 2 serve",
+		"gso=on,on":                         "gso=on 3 serve, gso=on#2 3 serve, gso=on 3 serve",
+		"zero-copy=false,true size=1000000": "zero-copy=false 3 receive, zero-copy=true 3 receive, zero-copy=false 3 receive",
+		"kill=none,member":                  "kill=none 2 serve, kill=member 2 serve, kill=none 2 serve",
 	} {
 		got := briefly(planOfLists(t, line, tenRounds).Runs[:3], func(s *Scenario) string {
-			if s.VariantOf != "flood, 64 B" && s.VariantOf != "flood receive, 64 B" {
+			if s.VariantOf != "flood, 64 B" && !strings.HasPrefix(s.VariantOf, "flood receive, ") {
 				t.Errorf("%s is a variant of %q", s.Variant, s.VariantOf)
 			}
 			return fmt.Sprintf("%s %d %s", s.Variant, s.Senders, resultOf(*s, 1, 1).Via)
@@ -74,13 +74,14 @@ func TestVariantsTellASlowdownFromNoise(t *testing.T) {
 
 func TestSettingWithoutEffectIsNamedAndNotCompared(t *testing.T) {
 	for line, want := range map[string]string{
-		"socket=udp,raw":            "--socket was not in effect: no rights",
-		"socket=raw,udp":            "the first variant lacks the figure",
-		"gro=off,auto":              "--gro was not in effect",
-		"receive-batch=64,1024":     "a host has 64",
-		"receive-buffer=100,900000": "a host was granted",
-		"zero-copy=false,true":      "bytes are copied",
-		"guarantee=agreed,safe":     "does not have it",
+		"socket=udp,raw":               "--socket was not in effect: no rights",
+		"socket=raw,udp":               "socket=udp takes the place of the first",
+		"gro=off,auto":                 "--gro was not in effect",
+		"receive-batch=64,1024":        "a host has 64",
+		"receive-buffer=100,900000":    "a host was granted",
+		"wait=auto,block":              "the same as wait=auto",
+		"zero-copy=false,true,false":   "bytes are copied",
+		"guarantee=agreed,safe,agreed": "does not have it",
 	} {
 		var results []Result
 		for _, s := range planOfLists(t, line, func(q *Request) {
@@ -89,7 +90,7 @@ func TestSettingWithoutEffectIsNamedAndNotCompared(t *testing.T) {
 			}
 		}).Runs {
 			r := resultOf(s, 1, 1)
-			r.addState(&worker.State{GRO: "off", Batch: 64, Buffer: 4096, Fallback: map[string]string{"raw": "no rights"}[s.Socket]})
+			r.addState(&worker.State{GRO: "off", Wait: "block", Batch: 64, Buffer: 4096, Fallback: map[string]string{"raw": "no rights"}[s.Socket]})
 			results = append(results, r)
 		}
 		var table, page strings.Builder
@@ -111,5 +112,48 @@ func TestVariantsOfASweepAreComparedByTheirKnees(t *testing.T) {
 	}
 	if v := contrasts(results)[0].variants[1]; v.figure != "knee" || hundredths(v.ratio) != "0.50" || v.verdict != fewRounds {
 		t.Error(v.cells())
+	}
+}
+
+func TestVariantsThatCanBeComparedGetAVerdict(t *testing.T) {
+	for _, c := range []struct{ engine, line, want string }{
+		{"replica", "stream=true via=auto,poll", "messages/s: , noise"},
+		{"roundtrip", "via=auto,poll", "messages/s: , noise"},
+		{"stampede", "wait=auto,spin", "messages/s: , noise"},
+		{"stampede", "wait=auto,auto", "messages/s: , noise"},
+		{"stampede", "socket=raw,udp,portable", "messages/s: not compared, , noise"},
+		{"stampede", "kill=none,sequencer", "messages/s: , noise; gap: , slower"},
+		{"stampede", "seal=on new-key=on,off", "messages/s: , noise; gap: , faster"},
+		{"stampede", "rate=1000 pause=0,100ms", "gap: , slower"},
+		{"stampede", "rate=1000 loss=0,50", "p50: , slower"},
+		{"stampede", "rate=1000 loss=50,0", "p50: slower, ;"},
+		{"stampede", "rate=1000 loss=50,60", "p50: not compared, not compared"},
+	} {
+		var results []Result
+		for _, s := range planOfLists(t, c.line, func(q *Request) {
+			q.Engines[0] = c.engine
+			q.Repeat = minRounds
+		}).Runs {
+			r := resultOf(s, 1, 1)
+			r.addState(&worker.State{Wait: strings.Replace(s.Wait, "auto", "block", 1), Fallback: map[string]string{"raw": "no rights"}[s.Socket]})
+			r.RateNotReached = s.Loss > 0
+			if s.disturbed() {
+				r.GapMS = 100
+			} else if s.compile().MeasuresGap {
+				r.GapMS = 1
+			}
+			results = append(results, r)
+		}
+		got := ""
+		for _, figure := range contrasts(results) {
+			var verdicts []string
+			for _, v := range figure.variants {
+				verdicts = append(verdicts, v.verdict)
+			}
+			got += figure.variants[0].figure + ": " + strings.Join(verdicts, ", ") + "; "
+		}
+		if !strings.Contains(got, c.want) {
+			t.Errorf("%+v: got %s", c, got)
+		}
 	}
 }

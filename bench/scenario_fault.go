@@ -94,8 +94,14 @@ func (s *Scenario) event() string {
 
 func (s *Scenario) disturbed() bool { return s.event() != "" }
 
-// measuresGap reports whether the longest time without a delivery is a figure of the run.
-func (s *Scenario) measuresGap() bool { return s.disturbed() || s.hasGateway() }
+// faultFlags are the flags that cause an event.
+var faultFlags = []string{"kill", "pause", "new-key", "join", "during"}
+
+// measuresGap reports whether the longest time without a delivery is a figure of the run. A variant without a fault
+// needs it for the comparison with those that have one.
+func (s *Scenario) measuresGap() bool {
+	return s.disturbed() || s.hasGateway() || s.varies(faultFlags...)
+}
 
 // forgeryTarget is who gets the forged datagrams.
 type forgeryTarget uint8

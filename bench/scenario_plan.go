@@ -49,9 +49,9 @@ func (s *Scenario) compileSite() worker.Site {
 	if !checks.of(s.Check) {
 		site.Protocol.Checksum = evs.SwitchOff
 	}
-	if s.Kill != none || s.Pause > 0 {
+	if s.Kill != none || s.Pause > 0 || s.varies("kill", "pause") {
 		site.FailureTimeout = cmp.Or(s.Detect, evs.DefaultFailureTimeout)
-		site.Protocol.MoveSequencer = evs.SwitchOff // see killSequencer
+		site.Protocol.MoveSequencer = evs.SwitchOff // the host that fails is chosen before the run
 	}
 	return site
 }

@@ -242,6 +242,11 @@ func (q *Request) Plan() (*Plan, error) {
 	if len(p.Runs) == 0 || len(q.Suites) == 0 && refused != nil && len(workloads)+len(variants) > 0 {
 		return nil, refused[0]
 	}
+	if len(variants) > 0 {
+		if err := checkVariants(p.Runs); err != nil {
+			return nil, err
+		}
+	}
 	return p, nil
 }
 

@@ -1,7 +1,9 @@
 package bench
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 )
@@ -10,7 +12,7 @@ import (
 // The values of any other setting give variants of one run, which are compared with the first.
 type List struct {
 	Flag   string   // the name of one of Scenario.Flags
-	Values []string // as that flag takes them. A value that is named twice shows the noise of the hosts
+	Values []string // the values as on the command line. A value that is named twice shows the noise of the hosts
 }
 
 // maxVariants limits the combinations of all lists that give variants.
@@ -41,13 +43,13 @@ func (q *Request) applyLists() error {
 		case slices.Contains([]string{"lab", "echo", "engine", "load"}, l.Flag):
 			return fmt.Errorf("%s with a list: such runs are not variants of each other", l.Flag)
 		case l.Flag == "zero-copy" && strings.EqualFold(q.Base.Via, "auto"):
-			q.Base.Via = "receive" // or the variants would differ in that, too
+			q.Base.Via = "receive" // auto would choose Receive with zero-copy, and Serve without
 		}
 		for _, value := range slices.Backward(l.Values) {
 			if err := q.Base.set(l.Flag, value); err != nil {
 				return fmt.Errorf("%s: %w", l.Flag, err)
 			}
-			if (l.Flag == "kill" || l.Flag == "pause") && q.Base.hitsMember() { // that member sends in none of the variants
+			if (l.Flag == "kill" || l.Flag == "pause") && q.Base.hitsMember() { // the member that fails sends in none of the variants
 				q.Base.Senders = q.Base.withSenders().Senders
 			}
 		}
@@ -61,6 +63,26 @@ func (q *Request) applyLists() error {
 		}
 	}
 	return nil
+}
+
+// checkVariants returns an error if it is known before measuring that no two variants of any run can be compared.
+func checkVariants(runs []Scenario) (err error) {
+	for _, variants := range groupBy(runs, func(s Scenario) string { return s.VariantOf }) {
+		effective := map[string]bool{}
+		for _, s := range variants {
+			r := newResult(&s, Environment{})
+			ignored := filter(slices.Sorted(maps.Keys(r.NotInEffect)), func(flag string) bool { return s.varies(flag) })
+			if len(ignored) > 0 {
+				err = cmp.Or(err, fmt.Errorf("%s has no effect, so nothing would be compared: %s", ignored[0], r.NotInEffect[ignored[0]]))
+				continue
+			}
+			effective[s.Variant] = true
+			if len(effective) > 1 {
+				return nil
+			}
+		}
+	}
+	return err
 }
 
 // label returns the word for value i in Scenario.Name and Scenario.Variant. A value that came before gets a number.
@@ -83,10 +105,15 @@ func (s *Scenario) varied() map[string]string {
 	return settings
 }
 
+// varies reports whether the variants of the run differ in one of these flags.
+func (s *Scenario) varies(flags ...string) bool {
+	return slices.ContainsFunc(flags, func(flag string) bool { return strings.Contains(" "+s.Variant, " "+flag+"=") })
+}
+
 // withDefaults returns s with the default for each of the given flags.
 func (s Scenario) withDefaults(flags map[string]string) Scenario {
 	for flag := range flags {
-		s.set(flag, Default().get(flag)) // a flag takes its own default
+		s.set(flag, Default().get(flag)) // cannot fail, because every default is valid
 	}
 	return s
 }
