@@ -42,8 +42,8 @@ func benchVerb() *cobra.Command {
 and check that all deliver the same messages in the same order. Otherwise the run
 has no figures, and the exit status is 1.
 
-Without flags, bench takes a first look over the loopback interface. Any setting
-takes a list: the variants alternate, and each is compared with the first.`,
+Without flags, bench takes a first look over the loopback interface. Most
+settings take a list: the variants alternate, and are compared with the first.`,
 		Example: `  stampede bench                              # a first look, in half a minute
   stampede bench --size 1350                  # throughput
   stampede bench --rate 1000                  # latency, at 1000/s per sender
@@ -62,7 +62,7 @@ takes a list: the variants alternate, and each is compared with the first.`,
 	return c
 }
 
-// arguments accepts only those of --compare.
+// arguments requires two paths with --compare, and refuses any argument without it.
 func (f *benchFlags) arguments(c *cobra.Command, arg []string) error {
 	switch {
 	case f.compare && len(arg) != 2:
@@ -176,6 +176,9 @@ func (f *benchFlags) run(c *cobra.Command, arg []string) error {
 		return nil
 	}
 	endInOrder(c)
+	if err := f.checkOutputs(c.Flags(), arg); err != nil {
+		return badUsage(err)
+	}
 	if f.compare {
 		return f.compareSaved(c, arg[0], arg[1])
 	}
@@ -194,6 +197,21 @@ func (f *benchFlags) run(c *cobra.Command, arg []string) error {
 		}
 	}
 	return cmp.Or(err, context.Cause(c.Context())) // the table may not have been written
+}
+
+// checkOutputs refuses an output that would replace an input. Only --json may renew the file of --against.
+func (f *benchFlags) checkOutputs(flags *pflag.FlagSet, saved []string) error {
+	for _, flag := range []string{"json", "report", "csv", "benchstat"} {
+		inputs := append([]string{f.key, f.machines.On, f.fabric.Limits}, saved...)
+		if flag != "json" {
+			inputs = append(inputs, f.fabric.Against)
+		}
+		output := flags.Lookup(flag).Value.String()
+		if slices.ContainsFunc(inputs, func(input string) bool { return sameFile(input, output) }) {
+			return fmt.Errorf("bench: --%s %s would replace a file that this command reads: choose another name", flag, output)
+		}
+	}
+	return nil
 }
 
 func (f *benchFlags) options(c *cobra.Command, plan *bench.Plan, worker ...string) bench.Options {
@@ -216,7 +234,7 @@ func (f *benchFlags) options(c *cobra.Command, plan *bench.Plan, worker ...strin
 	return o
 }
 
-// compareSaved is bench --compare.
+// compareSaved compares the results at two paths, for --compare.
 func (f *benchFlags) compareSaved(c *cobra.Command, earlier, later string) error {
 	err := f.checkTolerance()
 	c.Flags().Visit(func(flag *pflag.Flag) {
@@ -294,12 +312,18 @@ func (f *benchFlags) plan(ctx context.Context, flags *pflag.FlagSet) (*bench.Pla
 	if !flags.Changed("seed") {
 		s.Seed = rand.Uint64()
 	}
+	duration := s.Duration
 	f.setDefaults(flags)
 	if len(q.Suites) == 0 && q.Lists == nil && !s.Echo && !slices.ContainsFunc([]string{"size", "rate", "kill", "pause", "join", "stream", "in-flight"}, flags.Changed) {
 		q.Suites = []string{bench.Suites[0].Name}
 	}
 	q.Given = func(flag string) bool { return flags.Changed("suite") && flags.Changed(flag) }
-	return q.Plan()
+	plan, err := q.Plan()
+	if err != nil && s.Duration != duration { // a long pause or a low rate does not fit into a short round
+		s.Duration = duration
+		return q.Plan()
+	}
+	return plan, err
 }
 
 // setDefaults sets the flags whose defaults depend on what is run. The speed of a machine drifts within seconds,

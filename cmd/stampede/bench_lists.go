@@ -16,8 +16,8 @@ import (
 // listValue lets a flag take several values with commas between them.
 type listValue struct {
 	pflag.Value          // parses one value
-	text        string   // as the user has written it
-	values      []string // as Value prints them
+	text        string   // the list as the user has written it
+	values      []string // each value in its standard form, such as 64000 for 64k
 }
 
 // takeLists lets the settings of a run take lists.
@@ -26,7 +26,7 @@ func takeLists(c *cobra.Command) {
 	var settings pflag.FlagSet
 	new(bench.Scenario).Flags(&settings)
 	settings.VisitAll(func(setting *pflag.Flag) {
-		if f := c.Flags().Lookup(setting.Name); f.Name != "cpus" { // its one value has commas
+		if f := c.Flags().Lookup(setting.Name); f.Name != "cpus" { // a single value of --cpus has commas
 			f.Value = &listValue{Value: f.Value}
 		}
 	})
@@ -36,6 +36,7 @@ var (
 	switchList  = regexp.MustCompile(`^(off|on|false|true),`)
 	paddedGroup = regexp.MustCompile(`\d,0\d\d($|[^\d])`)
 	thousands   = regexp.MustCompile(`^[1-9]\d?\d?(,\d\d\d)+(\.\d+)?$`)
+	powerOfTwo  = regexp.MustCompile(`,(128|256|512)$`)
 )
 
 func (l *listValue) Set(text string) error {
@@ -76,11 +77,12 @@ func listsOf(flags *pflag.FlagSet) (lists []bench.List) {
 }
 
 // warnOfCommas names the lists that may have been meant as one number. They cannot be refused: 100,500 is a usual list.
+// One that ends in a power of two, such as 64,128, leaves no doubt.
 func warnOfCommas(c *cobra.Command) {
 	c.Flags().Visit(func(f *pflag.Flag) {
-		if l, ok := f.Value.(*listValue); ok && thousands.MatchString(l.text) {
-			fmt.Fprintf(c.ErrOrStderr(), "--%s %s: the comma was read as a list of %s.\nFor one number, write %s.\n",
-				f.Name, l.text, strings.Join(l.values, " and "), strings.ReplaceAll(l.text, ",", ""))
+		if l, ok := f.Value.(*listValue); ok && thousands.MatchString(l.text) && !powerOfTwo.MatchString(l.text) {
+			fmt.Fprintf(c.ErrOrStderr(), "--%s %s: the comma was read as a list of %s.\nIf you meant one number, leave out the comma.\n",
+				f.Name, l.text, strings.Join(l.values, " and "))
 		}
 	})
 }

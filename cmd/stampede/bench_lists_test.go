@@ -4,11 +4,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
+
+	"stampede/bench"
 	"stampede/internal/testkit/testenv"
 )
 
 func TestBenchSaysAtOnceThatACommaMadeAList(t *testing.T) {
-	for rate, want := range map[string]bool{"2,500": true, "2,5000": false, "1000,500": false} {
+	for rate, want := range map[string]bool{"2,500": true, "64,128": false, "2,5000": false, "1000,500": false} {
 		o := run(t, "bench", "--rate", rate, "--hosts", "0") // which is refused before any run
 		if strings.Contains(o.stderr, "the comma was read as a list") != want {
 			t.Errorf("--rate %s: %s", rate, o.stderr)
@@ -32,14 +35,38 @@ func TestBenchComparesVariantsAndSavedResults(t *testing.T) {
 
 func TestBenchRefusesImpossibleLists(t *testing.T) {
 	wantRefused(t, "bench", wrongUsage, map[string]string{
-		"--socket udp,tcp":        `socket "tcp" is none of`,
-		"--hosts 2,x":             "not a number",
-		"--zero-copy off,on":      "follows a switch with =",
-		"--zero-copy --via serve": "needs --via receive",
-		"--lab=off,on":            "lab with a list",
-		"--fabric --hosts 2,3":    "takes one value",
-		"--suite loss --loss 1,2": "it sets that itself",
-		"--compare a":             "takes two saved results",
-		"--compare a b --size 64": "nothing is measured",
+		"--socket udp,tcp":             `socket "tcp" is none of`,
+		"--hosts 2,x":                  "not a number",
+		"--zero-copy off,on":           "follows a switch with =",
+		"--zero-copy --via serve":      "needs --via receive",
+		"--zero-copy=off,on":           "nothing would be compared: messages below",
+		"--via poll --wait block,spin": "nothing would be compared",
+		"--lab=off,on":                 "lab with a list",
+		"--fabric --hosts 2,3":         "takes one value",
+		"--suite loss --loss 1,2":      "it sets that itself",
+		"--compare a":                  "takes two saved results",
+		"--compare a b --size 64":      "nothing is measured",
 	})
+}
+
+func TestBenchDoesNotReplaceItsInput(t *testing.T) {
+	path := testenv.TempFile(t, "old.json", "text")
+	for _, line := range []string{"--compare F b --report F", "--compare a F --report F", "--against F --csv F", "--key F --json F"} {
+		wantRefused(t, "bench", wrongUsage, map[string]string{strings.ReplaceAll(line, "F", path): "would replace"})
+	}
+}
+
+func TestRoundsAreShortUnlessARunNeedsLonger(t *testing.T) {
+	for line, seconds := range map[string]float64{"--pause 0,100ms": 1, "--pause 100ms,800ms --detect 3s": 3, "--rate 0.5 --seal off,on": 3} {
+		f := &benchFlags{request: bench.Request{Base: bench.Default()}}
+		var c cobra.Command
+		f.define(c.Flags())
+		takeLists(&c)
+		testenv.Must(t, c.ParseFlags(strings.Fields(line)))
+		plan, err := f.plan(t.Context(), c.Flags())
+		testenv.Must(t, err)
+		if got := plan.Runs[0].Duration; got.Seconds() != seconds {
+			t.Errorf("%s: %v", line, got)
+		}
+	}
 }
