@@ -24,7 +24,8 @@ const (
 
 	// maxAbsence is how long a receiver may leave the loop unused before the loop's goroutine resumes.
 	maxAbsence = 500 * time.Microsecond
-	// absencePenalty is the number of blocking receives after such an absence that do not count as prompt.
+	// absencePenalty is the number of blocking receives that do not count as prompt after a receiver with the lease
+	// was late. So fewer than 1 in 250 of a program's receives can delay a pass.
 	absencePenalty = 256
 )
 
@@ -48,9 +49,12 @@ type lease struct {
 func (s *lease) noteBlock(r receiver, prompt bool) (earned, granted bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.streak < 0 || prompt && r == s.receiver {
+	switch {
+	case s.streak < 0 || prompt && r == s.receiver:
 		s.setStreak(min(s.streak+1, promptStreak))
-	} else {
+	case s.granted && r == s.receiver:
+		s.setStreak(-absencePenalty)
+	default:
 		s.setStreak(0)
 	}
 	s.receiver = r

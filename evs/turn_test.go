@@ -127,6 +127,29 @@ func TestSlowReceiverRunsNoPasses(t *testing.T) {
 	})
 }
 
+func TestSometimesSlowReceiverRarelyDelaysPasses(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		p := newPair(t)
+		p.receive(t.Context(), func(payload string) {
+			if payload == "slow" {
+				time.Sleep(evs.MaxAbsence / 2)
+			}
+		})
+		delayed := 0
+		for range 20 {
+			p.sendSingly(24)
+			if p.receiver.WaitsOnNetwork() {
+				delayed++
+			}
+			p.send("slow")
+			time.Sleep(time.Millisecond)
+		}
+		if delayed == 0 || delayed > 2 {
+			t.Errorf("the receiver had the loop at %d of 20 slow messages, want 1 or 2", delayed)
+		}
+	})
+}
+
 func TestLoopResumesWhenReceiverStaysAway(t *testing.T) {
 	test := func(t *testing.T) {
 		p := newPair(t)

@@ -45,6 +45,9 @@ type acks struct {
 	wasLazy bool // result of delayedOnPurpose when the last step began
 	backlog int  // datagrams in the send queue after the last step
 
+	wantsAcks   bool  // whether the next step must ask the other members for their acknowledgements
+	nextRequest int64 // earliest time (ns) at which it may ask again
+
 	requested   bool // whether the next step must send an acknowledgement, even if no timer is due
 	bodyChanged bool // whether this processor's overload count or its rating as a sequencer (member.late) has changed and must be reported
 

@@ -4,7 +4,7 @@ package order
 // they would outnumber the messages, and each would wake all members. So they are lazy, and mostly travel as heartbeats.
 //
 // Then the sequencer learns late that its newest datagram has arrived. It announces that datagram once, as soon as the
-// load pauses, and repeats that as usual only if members have requested repairs lately.
+// load pauses. It repeats that as usual once the next datagram is overdue, or if members have requested repairs lately.
 
 const (
 	// lazyDelay is the longest time, in ns, for which a lazy acknowledgement waits. A load is steady
@@ -44,16 +44,38 @@ func (c *cadence) note(now int64, aru, nacks uint64) {
 func (c *cadence) isSteady() bool { return c.last-c.began >= lazyDelay }
 
 // canBeLazy reports whether no member needs to hear of this processor's progress soon. A message in fragments
-// may be lent, and then its sender's application waits until it is stable.
+// may be lent, and then its sender's application waits until all members have released it.
 func (a *acks) canBeLazy(now int64) bool {
 	if !a.cadence.isSteady() || max(a.lastSafe, a.lastFragment) > a.acked.stable {
 		return false
 	}
 	untold := max(a.aru-a.acked.aru, a.released-a.acked.released)
+	released := a.acked.released
 	if a.isLarge() && a.walk.isSequencer() {
 		untold = max(untold, a.stable-a.acked.stable)
+		released = a.acked.leastReleased
 	}
-	return untold < a.flow.LazyAckLimit(now)
+	return a.lastFragment <= released && untold < a.flow.LazyAckLimit(now)
+}
+
+// RequestAcks asks the other members not to delay their acknowledgements. A driver that waits for AllStable calls it
+// for each Step.
+func (s *Session) RequestAcks(now int64) {
+	if a := &s.acks; a.cadence.isSteady() && now >= a.nextRequest {
+		a.nextRequest = now + lazyDelay/4
+		a.wantsAcks = true
+		s.SendHeartbeat(now)
+	}
+}
+
+// reportBacklog returns the backlog for the headers of this step. No member is lazy while another has a backlog, so
+// reporting one serves as the request of RequestAcks.
+func (a *acks) reportBacklog(backlog int) int {
+	if a.wantsAcks {
+		a.wantsAcks = false
+		return max(backlog, 1)
+	}
+	return backlog
 }
 
 // delay returns how long, in ns, an acknowledgement that is not urgent waits.
@@ -84,7 +106,7 @@ func (a *acks) newestDue(now, first, longest int64) bool {
 	}
 	due := r.newest.due(now, a.newestUnconfirmed(), first, longest)
 	if due && once {
-		r.newest.at = max(r.newest.at, now+lazyDelay)
+		r.newest.at = max(r.newest.at, a.cadence.last+min(2*a.cadence.gap, lazyDelay))
 	}
 	return due
 }

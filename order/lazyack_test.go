@@ -70,3 +70,43 @@ func TestLongMessageInSteadyLoadIsStableSoon(t *testing.T) {
 		}
 	}
 }
+
+func TestFirstOutageAtTheEndOfSteadyLoadIsRepairedSoon(t *testing.T) {
+	w := newSteadyWorld(t, 3)
+	w.sendSteadily(0, 307, 1e6)
+	until := w.now + 2.5e6
+	w.fault.cut = func(int, int, *wire.Header) bool { return w.now < until }
+	w.sendSteadily(0, 1, 0)
+	w.within(6.5e6)
+}
+
+func TestRequestedAcksAreNotLazy(t *testing.T) {
+	for _, members := range []int{3, smallGroup + 1} {
+		w := newSteadyWorld(t, members)
+		for round := range 10 {
+			n := w.nodes[round%2]
+			w.sendSteadily(n.i, 13, 3e6)
+			n.s.RequestAcks(w.now)
+			w.sendSteadily(n.i, 1, 4.5e6)
+			if !n.s.AllStable() {
+				t.Fatalf("%d members, round %d: not stable after twice Timers.Ack", members, round)
+			}
+		}
+	}
+}
+
+func TestLateReleaseOfLongMessageIsReportedSoon(t *testing.T) {
+	w := newSteadyWorld(t, 3)
+	sender, slow := w.nodes[1], w.nodes[2]
+	for round := range 10 {
+		w.sendSteadily(1, 13, 3e6)
+		slow.asleep = true
+		sender.send(wire.Agreed, payload(1000, w.rng.Uint64()))
+		w.sendSteadily(1, 3, 3e6)
+		slow.asleep = false
+		w.sendSteadily(1, 1, 2.5e6)
+		if s := sender.s; s.leastReleased < s.lastFragment {
+			t.Fatalf("round %d: the sender does not know of the release after Timers.Ack", round)
+		}
+	}
+}

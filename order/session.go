@@ -159,7 +159,7 @@ func (s *Session) Step(now int64, q Source, out *batch.SendBatch) {
 	s.marks.update()
 	s.followMajority()
 	s.probe(now, out)
-	backlog := s.numberWaiting(now, q)
+	backlog := s.acks.reportBacklog(s.numberWaiting(now, q))
 	s.reviewFitness(now)
 	s.stamper.run(now)
 	if s.sender.next > s.sender.stepFirst {

@@ -83,6 +83,7 @@ func (l *leaving) finish(now int64, q Source) bool {
 		return false
 	}
 	if !s.AllStable() {
+		s.RequestAcks(now)
 		l.finalAckIssued = false
 		return false
 	}
