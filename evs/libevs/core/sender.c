@@ -300,6 +300,8 @@ static cs_error_t write_request(struct sender *s, const struct request *r, const
 		if (load(&c->finalized) || (is_new_tick(&s->checked_at) && connection_check(c) != CS_OK))
 			return CS_ERR_LIBRARY;
 		bool trusted = !c->checks || (m->more && m->bytes <= SHORT_RECORD); /* as with the sockets */
+		if (!trusted && length > SHORT_RECORD && s->unsent.end == 0 && !can_begin(s, padded(length)))
+			return CS_ERR_TRY_AGAIN; /* a program that retries must not pay for the check of each page every time */
 		if (!trusted && !can_read_all(m->iov, m->iov_len))
 			return unreadable(c);
 		b = s->unsent.end == 0 ? ring_claim(&c->shared.requests, padded(length)) : NULL;

@@ -56,10 +56,12 @@ static enum transport default_transport(bool spin)
 	if (spin) /* with the rings, the descriptor would always be readable */
 		return SOCKETS;
 	const char *preload = getenv("LD_PRELOAD"); /* Valgrind would report each check of a page as an error */
-	return preload != NULL && strstr(preload, "vgpreload") != NULL ? SOCKETS : CHECKED_RINGS;
+	if (preload != NULL && strstr(preload, "vgpreload") != NULL)
+		return SOCKETS;
+	return can_read(NULL, 1) ? SOCKETS : CHECKED_RINGS; /* a sandbox may refuse the system call that checks a page */
 }
 
-/* open_handle falls back to the sockets if this process has no room for the default rings. */
+/* open_handle falls back to the sockets if this process cannot map the default rings. */
 static cs_error_t open_handle(evs_handle_t *handle, const evs_callbacks_t *callbacks, const evs_x_options_t *o,
 			      struct client_options converted)
 {
@@ -77,7 +79,8 @@ static cs_error_t open_handle(evs_handle_t *handle, const evs_callbacks_t *callb
 		return CS_OK;
 	}
 	bool welcomed = h->client.conn.event_fd >= 0;
-	bool retry = welcomed && converted.transport == CHECKED_RINGS && (err == CS_ERR_NO_MEMORY || err == CS_ERR_NO_RESOURCES);
+	bool unmapped = err == CS_ERR_NO_MEMORY || err == CS_ERR_NO_RESOURCES || err == CS_ERR_LIBRARY;
+	bool retry = welcomed && unmapped && converted.transport == CHECKED_RINGS;
 	if (!retry)
 		unopened(err, h->client.conn.error_text);
 	client_free(&h->client);

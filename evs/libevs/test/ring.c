@@ -1,9 +1,15 @@
 /* Programs that use the rings of a working daemon, and stop, die, fork or never read. */
 #include "check.h"
 
+#include <errno.h>
+#include <linux/filter.h>
+#include <linux/seccomp.h>
 #include <signal.h>
+#include <stddef.h>
 #include <sys/mman.h>
+#include <sys/prctl.h>
 #include <sys/resource.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 
 /* Counts the mappings of this process that are shared with a daemon. */
@@ -94,6 +100,39 @@ static void default_if_limits_allow(void)
 	IS(mappings(), 1);
 	OK(evs_finalize(h));
 	expect_sockets(RLIMIT_NOFILE, (rlim_t)second_socket + 1);
+}
+
+/* Makes a system call of this process fail if one of its arguments has a value. */
+static void refuse(unsigned call, unsigned argument, unsigned value)
+{
+	unsigned low_half = __BYTE_ORDER__ == __ORDER_BIG_ENDIAN__ ? 4 : 0;
+	struct sock_filter filter[] = {
+		BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
+		BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, call, 0, 3),
+		BPF_STMT(BPF_LD | BPF_W | BPF_ABS, (unsigned)offsetof(struct seccomp_data, args) + 8 * argument + low_half),
+		BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, value, 0, 1),
+		BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | EPERM),
+		BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
+	};
+	struct sock_fprog program = {sizeof filter / sizeof filter[0], filter};
+	IS(prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0), 0);
+	IS(prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &program), 0);
+}
+
+static void default_in_a_sandbox(void)
+{
+	const unsigned refused[][3] = {{SYS_madvise, 2, MADV_DONTFORK}, {SYS_rt_sigprocmask, 0, ~0u}};
+	for (size_t i = 0; i < sizeof refused / sizeof refused[0]; i++) {
+		pid_t child = fork();
+		if (child == 0) {
+			struct seen s;
+			refuse(refused[i][0], refused[i][1], refused[i][2]);
+			evs_handle_t h = open_with(&s, 0, 0);
+			expect_nothing_else(h, &s);
+			_exit(mappings());
+		}
+		IS(status_of(child, 0), 0);
+	}
 }
 
 static void spinning(void)
@@ -233,7 +272,7 @@ int main(int argc, char **argv)
 	static const struct test tests[] = {
 		{"asked_for", asked_for}, {"spinning", spinning}, {"never_reading", never_reading},
 		{"killed_halfway", killed_halfway}, {"stopped_halfway", stopped_halfway},
-		{"default_if_limits_allow", default_if_limits_allow},
+		{"default_if_limits_allow", default_if_limits_allow}, {"default_in_a_sandbox", default_in_a_sandbox},
 #ifndef __SANITIZE_THREAD__ /* it reports a fork in a signal handler */
 		{"forked_halfway", forked_halfway},
 #endif
