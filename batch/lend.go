@@ -20,7 +20,7 @@ import "stampede/wire"
 
 const (
 	// DefaultMinLendBytes is the size from which lending a message costs less than
-	// copying it (BenchmarkCrossover, docs/performance.md).
+	// copying it (BenchmarkCrossover).
 	DefaultMinLendBytes = 128 << 10
 	// maxLentPieces is the largest number of pieces in one datagram. So a train of
 	// MaxSegments datagrams, with memory of their own between the pieces, has at most

@@ -52,8 +52,7 @@ var stepNames = [NumSteps]string{"wake", "call", "send", "forward", "receive", "
 //go:embed costs.json
 var recorded []byte
 
-// RecordedCosts returns the costs that were measured on the machine of
-// docs/performance.md.
+// RecordedCosts returns the costs in costs.json, which names their machine.
 func RecordedCosts() Costs {
 	c, err := ParseCosts(recorded)
 	if err != nil {
