@@ -2,6 +2,7 @@ package member
 
 import (
 	"net/netip"
+	"sort"
 
 	"stampede/batch"
 	"stampede/wire"
@@ -39,11 +40,7 @@ func maxMembers(datagramBytes int, version uint8) int {
 		parts := n*(stream+wire.ObligationBytes)/each + 1 // datagrams that one answer takes
 		return n*parts <= min(maxParts, 8*room)
 	}
-	n := 1
-	for n < mostOlderMembers && fits(n+1) {
-		n++
-	}
-	return n
+	return max(sort.Search(mostOlderMembers, func(n int) bool { return !fits(n + 1) }), 1)
 }
 
 // CanName reports whether a datagram of so many bytes can name processors, ascending, as those that
