@@ -41,6 +41,8 @@ var Format string
 type field struct {
 	name, typ, about string
 	list             bool
+	isRecord         bool   // whether typ names a record
+	numberBytes      int    // size of the field if typ is one of numbers, otherwise 0
 	count            string // name of the field that gives the number of records in the list; "" = the list extends to the end of the frame or body
 }
 
@@ -63,8 +65,11 @@ func parse(format string) map[string][]field {
 		}
 	}
 	for record, fields := range all {
-		for _, f := range fields {
-			if _, ok := numbers[f.typ]; !ok && all[f.typ] == nil && !others[f.typ] {
+		for i := range fields {
+			f := &fields[i]
+			f.isRecord = all[f.typ] != nil
+			f.numberBytes = numbers[f.typ]
+			if f.numberBytes == 0 && !f.isRecord && !others[f.typ] {
 				panic(fmt.Sprintf("layout: %s.%s has the unknown type %q", record, f.name, f.typ))
 			}
 		}

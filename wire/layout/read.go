@@ -16,7 +16,7 @@ import (
 // Read only finds the fields. wire.Validator says whether their values are valid.
 func Read(b []byte) (*Node, error) {
 	r := reader{b: b, end: len(b)}
-	root := &Node{Name: "datagram", Size: len(b)}
+	root := &Node{Name: "datagram", Size: len(b), Fields: make([]Node, 0, 2)}
 	if len(b) >= wire.HeaderBytes && b[2]&wire.FlagSealed != 0 {
 		r.end = wire.ClearBytes
 	}
@@ -57,15 +57,19 @@ func (r *reader) take(n int) []byte {
 
 // record reads a record of Format. If there is an error, the node has the fields before it.
 func (r *reader) record(name, typ string) (Node, error) {
-	n := Node{Name: name, Type: typ, Offset: r.at, Fields: make([]Node, 0, len(records()[typ]))}
-	for _, f := range records()[typ] {
+	fields := records()[typ]
+	n := Node{Name: name, Type: typ, Offset: r.at, Fields: make([]Node, 0, len(fields))}
+	for i := range fields {
+		f := &fields[i]
 		if f.typ == "congestion" && r.at == r.end {
 			break // it is optional
 		}
-		child, err := r.field(&n, &f)
-		if err == nil || child.Fields != nil {
-			child.About = f.about
-			n.Fields = append(n.Fields, child)
+		n.Fields = n.Fields[:i+1]
+		child := &n.Fields[i]
+		err := r.field(child, &n, f)
+		child.About = f.about
+		if err != nil && child.Fields == nil {
+			n.Fields = n.Fields[:i]
 		}
 		if err != nil {
 			n.Size = r.at - n.Offset
@@ -82,22 +86,26 @@ func (r *reader) record(name, typ string) (Node, error) {
 	return n, nil
 }
 
-// field reads a field of the record that began with the fields in before.
-func (r *reader) field(before *Node, f *field) (Node, error) {
+// field reads into n a field of the record that began with the fields in before.
+func (r *reader) field(n, before *Node, f *field) (err error) {
 	switch {
 	case f.list:
-		return r.list(before, f)
-	case records()[f.typ] != nil:
-		return r.record(f.name, f.typ)
+		*n, err = r.list(before, f)
+		return err
+	case f.isRecord:
+		*n, err = r.record(f.name, f.typ)
+		return err
 	}
-	n := Node{Name: f.name, Type: f.typ, Offset: r.at}
+	n.Name = f.name
+	n.Type = f.typ
+	n.Offset = r.at
 	what := func() string { return before.Type + "." + f.name }
-	size, number := numbers[f.typ]
+	size := f.numberBytes
 	switch f.typ {
 	case "leb128":
 		_, size = binary.Uvarint(r.b[r.at:r.end])
 		if size <= 0 {
-			return n, fmt.Errorf("%s at byte %d is not a number in LEB128", what(), r.at)
+			return fmt.Errorf("%s at byte %d is not a number in LEB128", what(), r.at)
 		}
 	case "byte16":
 		size = 16
@@ -109,18 +117,18 @@ func (r *reader) field(before *Node, f *field) (Node, error) {
 		family := before.Fields[0].Value.(uint64)
 		size = map[uint64]int{4: 4, 6: 16}[family]
 		if size == 0 {
-			return n, fmt.Errorf("%s at byte %d: unknown family %d", what(), r.at, family)
+			return fmt.Errorf("%s at byte %d: unknown family %d", what(), r.at, family)
 		}
 	}
 	if size > r.end-r.at {
-		return n, fmt.Errorf("%s at byte %d needs %d bytes, and %d are left", what(), r.at, size, r.end-r.at)
+		return fmt.Errorf("%s at byte %d needs %d bytes, and %d are left", what(), r.at, size, r.end-r.at)
 	}
 	b := r.take(size)
 	n.Size = size
 	switch {
 	case f.typ == "i64":
 		n.Value = int64(binary.LittleEndian.Uint64(b))
-	case number:
+	case f.numberBytes > 0:
 		v := uint64(0)
 		for i, c := range b {
 			v |= uint64(c) << (8 * i)
@@ -135,7 +143,7 @@ func (r *reader) field(before *Node, f *field) (Node, error) {
 	default:
 		n.Value = b
 	}
-	return n, nil
+	return nil
 }
 
 // list reads as many records as a field before it says, or those up to the end.
