@@ -115,10 +115,17 @@ type bender struct {
 }
 
 func newBender(r *rand.Rand, b []byte) *bender {
-	x := &bender{r: r, b: slices.Clone(b), places: make([]place, 0, 64)}
+	x := &bender{r: r, b: slices.Clone(b), places: make([]place, 0, 32)}
 	x.root, _ = layout.Read(b)
 	x.walk(x.root, nil)
 	return x
+}
+
+// clone returns a bender for another copy of the datagram, without reading its fields again.
+func (x *bender) clone() *bender {
+	c := *x
+	c.b = slices.Clone(x.b)
+	return &c
 }
 
 // walk collects the places in n. It leaves out what marks foreign traffic, and what Repair writes.

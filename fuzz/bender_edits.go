@@ -18,18 +18,17 @@ func (x *bender) choose() *place {
 	if len(places) == 0 || x.r.IntN(5) == 0 {
 		places = x.places[:x.inHeader]
 	}
-	byName := map[fieldName]*place{}
-	var names []fieldName
+	distinct := make([]*place, 0, 64)
 	for _, i := range x.r.Perm(len(places)) {
-		if p := &places[i]; byName[p.name()] == nil {
-			byName[p.name()] = p
-			names = append(names, p.name())
+		name := places[i].name()
+		if !slices.ContainsFunc(distinct, func(p *place) bool { return p.name() == name }) {
+			distinct = append(distinct, &places[i])
 		}
 	}
-	p := byName[oneOf(x.r, names...)]
-	for _, list := range p.parent.Fields {
-		if list.Count == p.node.Name { // the validator would refuse another count alone
-			return &place{&list, p.parent, p.frame}
+	p := oneOf(x.r, distinct...)
+	for i := range p.parent.Fields {
+		if list := &p.parent.Fields[i]; list.Count == p.node.Name { // the validator refuses a count that does not match its list
+			return &place{list, p.parent, p.frame}
 		}
 	}
 	return p

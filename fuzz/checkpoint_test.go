@@ -1,6 +1,7 @@
 package fuzz
 
 import (
+	"bytes"
 	"cmp"
 	"maps"
 	"net/netip"
@@ -18,9 +19,14 @@ import (
 // It leaves out the variables of closures, the codecs, and whole chunks and pools. The parts of these buffers that are
 // in use are saved through the shorter slices that refer to them.
 type checkpoint struct {
-	seen  map[region]bool
-	steps []func()
+	seen     map[region]bool
+	copies   []reflect.Value // typed copies of the regions, which keep what they point to from being collected
+	spans    []span
+	mapSteps []func() // calls that refill the maps
 }
+
+// span is a range of memory with its saved contents. saved is nil if they are all zero.
+type span struct{ live, saved []byte }
 
 type region struct {
 	start  unsafe.Pointer
@@ -41,18 +47,47 @@ func newCheckpoint(root any) *checkpoint {
 	var end uintptr
 	for _, r := range slices.SortedFunc(maps.Keys(c.seen), byAddress) {
 		if r.end() <= end {
-			continue // it is part of another one
+			continue // the region lies within one that is already saved
 		}
 		end = r.end()
-		live := r.slice()
-		saved := reflect.AppendSlice(reflect.Zero(live.Type()), live)
-		c.steps = append(c.steps, func() { reflect.Copy(live, saved) })
+		saved := reflect.AppendSlice(reflect.Zero(r.slice().Type()), r.slice())
+		c.copies = append(c.copies, saved)
+		size := end - uintptr(r.start)
+		c.addSpans(unsafe.Slice((*byte)(r.start), size), unsafe.Slice((*byte)(saved.UnsafePointer()), size))
 	}
 	return c
 }
 
+// addSpans divides a region into spans. Most of a processor is empty tables and histograms, which are faster to clear than to copy.
+func (c *checkpoint) addSpans(live, saved []byte) {
+	var zeros [256]byte
+	for len(live) > 0 {
+		empty := bytes.HasPrefix(saved, zeros[:])
+		n := 0
+		for n < len(saved) && bytes.HasPrefix(saved[n:], zeros[:]) == empty {
+			n = min(n+len(zeros), len(saved))
+		}
+		s := span{live: live[:n]}
+		if !empty {
+			s.saved = saved[:n]
+		}
+		c.spans = append(c.spans, s)
+		live = live[n:]
+		saved = saved[n:]
+	}
+}
+
+// restore writes the saved contents back. It bypasses the garbage collector's write barrier, so the caller must not
+// keep a pointer that it has read from this memory since the checkpoint was made.
 func (c *checkpoint) restore() {
-	for _, step := range c.steps {
+	for _, s := range c.spans {
+		if s.saved == nil {
+			clear(s.live)
+		} else {
+			copy(s.live, s.saved)
+		}
+	}
+	for _, step := range c.mapSteps {
 		step()
 	}
 }
@@ -88,7 +123,7 @@ func (c *checkpoint) follow(v reflect.Value) {
 }
 
 func (c *checkpoint) followElements(v reflect.Value) {
-	if v.Type().Elem().Kind() >= reflect.Array { // not numbers
+	if v.Type().Elem().Kind() >= reflect.Array { // numbers and booleans refer to nothing
 		for i := range v.Len() {
 			c.follow(v.Index(i))
 		}
@@ -105,9 +140,9 @@ func (c *checkpoint) save(r region) {
 
 func (c *checkpoint) saveMap(field reflect.Value) {
 	m := reflect.ValueOf(field.Interface())
-	c.steps = append(c.steps, m.Clear)
+	c.mapSteps = append(c.mapSteps, m.Clear)
 	for key, value := range m.Seq2() {
-		c.steps = append(c.steps, func() { m.SetMapIndex(key, value) })
+		c.mapSteps = append(c.mapSteps, func() { m.SetMapIndex(key, value) })
 		c.follow(value)
 	}
 }

@@ -51,7 +51,7 @@ func (*recording) delivered(*node, wire.ProcessorID, *order.Delivery) {}
 // end even if the processors do not get the packets that it expects.
 type scenario struct {
 	name  string
-	focus wire.Kind // gets more changes than other kinds, because few other scenarios exercise it
+	focus wire.Kind // the kind of datagram that gets more changes than others, because few other scenarios exercise it
 	settings
 	prepare func(*network)
 	play    func(*network, *rand.Rand)
@@ -248,4 +248,10 @@ func headerOf(b []byte) (h wire.Header) {
 	return h
 }
 
-func kindOf(b []byte) wire.Kind { return headerOf(b).Kind }
+// kindOf returns the kind of a datagram, or 0 if it is too short.
+func kindOf(b []byte) wire.Kind {
+	if len(b) < wire.HeaderBytes {
+		return 0
+	}
+	return wire.Kind(b[1])
+}

@@ -19,14 +19,13 @@ type editor struct {
 	decoder wire.Decoder
 }
 
-// edit returns b with one change, and describes it. field is nil unless a number was set.
-func (e *editor) edit(r *rand.Rand, b, neighbour []byte) (edited []byte, what string, field *fieldChange) {
-	if r.IntN(16) == 0 {
-		return withRandomBody(r, b, neighbour), "random body", nil
+// edit returns the datagram of x with one change, and describes it. field is nil unless a number was set.
+func (e *editor) edit(x *bender, neighbour []byte) (edited []byte, what string, field *fieldChange) {
+	if x.r.IntN(16) == 0 {
+		return withRandomBody(x.r, x.b, neighbour), "random body", nil
 	}
-	x := newBender(r, b)
 	p := x.choose()
-	if piece := x.compressedPiece(); piece != nil && r.IntN(3) == 0 {
+	if piece := x.compressedPiece(); piece != nil && x.r.IntN(3) == 0 {
 		p = piece
 		what = e.editCompressed(x, p)
 	} else if p.node.List {
@@ -34,8 +33,8 @@ func (e *editor) edit(r *rand.Rand, b, neighbour []byte) (edited []byte, what st
 	} else if text, ok := p.node.Value.([]byte); ok {
 		what = x.editText(p, text)
 	} else {
-		field = &fieldChange{p.name(), numberAt(b, p.node), x.otherValue(p, neighbour)}
-		return withNumber(b, p.node, field.value), field.String(), field
+		field = &fieldChange{p.name(), numberAt(x.b, p.node), x.otherValue(p, neighbour)}
+		return withNumber(x.b, p.node, field.value), field.String(), field
 	}
 	Repair(x.b)
 	return x.b, fmt.Sprintf("%v: %s", p.name(), what), nil

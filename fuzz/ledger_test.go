@@ -22,6 +22,7 @@ type wholeID struct {
 	total uint16
 }
 
+// whole is a datagram that is being reassembled from pieces.
 type whole struct {
 	bytes   []byte
 	arrived []byte // 1 for each byte that has arrived

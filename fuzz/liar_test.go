@@ -29,8 +29,15 @@ func FuzzLiar(f *testing.F) {
 		f.Add([]byte{byte(i), 0})
 		f.Add([]byte{byte(i), 1, 1, 2, 3, byte(i)})
 	}
-	f.Fuzz(func(t *testing.T, input []byte) { runInput(t, input) })
+	f.Fuzz(func(t *testing.T, input []byte) {
+		defer reportCoverage()
+		runInput(t, input)
+	})
 }
+
+// reportCoverage tells the fuzzing engine which code has run. Each target of this package must call it after each input.
+// stampede fuzz sets it (see internal/fuzzer/guidance.go); go test -fuzz does not need it.
+var reportCoverage = func() {}
 
 func runInput(t testing.TB, input []byte) {
 	if len(input) < 2 {
@@ -53,12 +60,12 @@ func runInput(t testing.TB, input []byte) {
 	}
 }
 
-// fixture is a prepared scenario.
+// fixture holds the processors of a scenario, and their state after its prepare function.
 type fixture struct {
 	*scenario
 	oracle   oracle
 	prepared *checkpoint
-	honest   [variants][]Packet // the conversations without changes
+	honest   [variants][]Packet // the conversation of each variant when nothing is changed
 }
 
 var fixtures = make([]*fixture, len(scenarios))
@@ -75,7 +82,7 @@ func newFixture(t testing.TB, s *scenario) *fixture {
 	x := &fixture{scenario: s, oracle: oracle{t: t}}
 	x.oracle.net = newNetwork(s.settings, cluster, &x.oracle)
 	s.prepare(x.oracle.net)
-	x.oracle.t = nil // it must not be restored
+	x.oracle.t = nil // keeps the state of the test out of the checkpoint
 	x.prepared = newCheckpoint(&x.oracle)
 	for v := range variants {
 		x.play(t, v, (*recording)(&x.honest[v]).sent)
@@ -98,17 +105,18 @@ func (x *fixture) play(t testing.TB, variant int, change func(Packet) []Packet) 
 type liar struct {
 	t       testing.TB
 	verbose bool
-	changes map[int]*rand.Rand // by the index of the packet
-	next    int
+	changes map[int]*rand.Rand // the random source of each change, by the index of its packet
+	next    int                // index of the next packet
+	buffer  [1]Packet
 }
 
 // mutator is shared by all inputs, because its codecs are slow to set up.
 var mutator Mutator
 
 func newLiar(t testing.TB, honest []Packet, focus wire.Kind, seeds []byte) *liar {
-	mutator = Mutator{editor: mutator.editor}
+	mutator = Mutator{editor: mutator.editor, history: mutator.history[:0]}
 	l := &liar{t: t, changes: map[int]*rand.Rand{}}
-	l.verbose = strings.HasPrefix(t.Name(), "Fuzz") && testing.Verbose() // libFuzzer has another name, and no flag -v
+	l.verbose = strings.HasPrefix(t.Name(), "Fuzz") && testing.Verbose() // under libFuzzer, the test has another name and Verbose would panic
 	at := 0
 	for i := 0; len(seeds) > 0; i++ {
 		n := min(len(seeds), seedBytes)
@@ -129,21 +137,32 @@ func newLiar(t testing.TB, honest []Packet, focus wire.Kind, seeds []byte) *liar
 
 // choosePacket returns the index of a packet. It chooses a kind first, so that heartbeats do not get most changes.
 func choosePacket(r *rand.Rand, all []Packet, focus wire.Kind) int {
-	var byKind [wire.NumKinds][]int
-	for i, p := range all {
-		byKind[p.Bytes[1]] = append(byKind[p.Bytes[1]], i)
+	kinds := make([]wire.Kind, 0, wire.NumKinds)
+	for i := range all {
+		if k := kindOf(all[i].Bytes); !slices.Contains(kinds, k) {
+			kinds = append(kinds, k)
+		}
 	}
-	if byKind[focus] != nil && r.IntN(3) == 0 {
-		return oneOf(r, byKind[focus]...)
+	slices.Sort(kinds)
+	kind := focus
+	if !slices.Contains(kinds, focus) || r.IntN(3) > 0 {
+		kind = oneOf(r, kinds...)
 	}
-	return oneOf(r, oneOf(r, slices.DeleteFunc(byKind[:], func(s []int) bool { return s == nil })...)...)
+	indexes := make([]int, 0, 32)
+	for i := range all {
+		if kindOf(all[i].Bytes) == kind {
+			indexes = append(indexes, i)
+		}
+	}
+	return oneOf(r, indexes...)
 }
 
+// change returns what to send in place of p. The slice is valid until the next call.
 func (l *liar) change(p Packet) (out []Packet) {
 	if r := l.changes[l.next]; r != nil {
 		out = mutator.Change(r, p)
 	} else {
-		out = mutator.Pass(p)
+		out = mutator.appendPass(l.buffer[:0], p)
 	}
 	l.next++
 	if l.verbose {

@@ -27,38 +27,42 @@ func Mutate(r *rand.Rand, conversation []Packet) (changed []Packet) {
 // or to Change, and send what they return. They keep the packet's bytes, and do not modify them. The zero Mutator is
 // ready to use.
 type Mutator struct {
-	recent  []Packet // the last packets, unchanged
+	history []Packet // the latest packets as they were before any change, oldest first
 	delayed []delayedPacket
 	lasting lastingChange
 	editor  editor
 }
 
+// maxRecent is the number of earlier packets from which a change may take values.
 const maxRecent = 32
 
 type delayedPacket struct {
 	Packet
-	wait int // packets that must still overtake it
+	wait int // number of packets that must still overtake this one
 }
 
 // lastingChange is a change that is also made in the next datagrams of a kind. So the fragments of a message, or
 // successive Acks, agree in a wrong value.
 type lastingChange struct {
 	kind   wire.Kind
-	left   int
-	change *fieldChange // nil = the datagrams are dropped
+	left   int          // number of datagrams that the change will still affect
+	change *fieldChange // the edit to repeat; if nil, the datagrams are dropped
 }
 
 // Pass returns what to send in place of p: p itself, unless an earlier change affects it.
-func (m *Mutator) Pass(p Packet) []Packet {
+func (m *Mutator) Pass(p Packet) []Packet { return m.appendPass(nil, p) }
+
+// appendPass appends the result of Pass to dst.
+func (m *Mutator) appendPass(dst []Packet, p Packet) []Packet {
 	out := p
 	if l := &m.lasting; l.left > 0 && kindOf(p.Bytes) == l.kind {
 		l.left--
 		if l.change == nil {
-			return m.advance(p)
+			return m.advance(p, dst...)
 		}
 		out.Bytes, out.Change = l.change.apply(p.Bytes)
 	}
-	return m.advance(p, out)
+	return m.advance(p, append(dst, out)...)
 }
 
 // Change is like Pass, but drops, repeats, delays or edits p. An edit sets a field to a boundary or to a value from
@@ -100,7 +104,10 @@ func (m *Mutator) Change(r *rand.Rand, p Packet) []Packet {
 
 // advance notes that p has passed, and appends the delayed packets that are due to out.
 func (m *Mutator) advance(p Packet, out ...Packet) []Packet {
-	m.recent = append(m.recent[max(len(m.recent)+1-maxRecent, 0):], p)
+	if len(m.history) == 2*maxRecent {
+		m.history = slices.Delete(m.history, 0, maxRecent)
+	}
+	m.history = append(m.history, p)
 	waiting := m.delayed[:0]
 	for _, d := range m.delayed {
 		if d.wait == 0 {
@@ -120,15 +127,16 @@ func (m *Mutator) delay(r *rand.Rand, p Packet, change string) {
 
 // neighbour returns a recent packet, mostly of the same kind as p.
 func (m *Mutator) neighbour(r *rand.Rand, p Packet) Packet {
-	for _, earlier := range slices.Backward(m.recent) {
+	recent := m.history[max(len(m.history)-maxRecent, 0):]
+	for _, earlier := range slices.Backward(recent) {
 		if kindOf(earlier.Bytes) == kindOf(p.Bytes) && r.IntN(2) == 0 {
 			return earlier
 		}
 	}
-	if len(m.recent) == 0 {
+	if len(recent) == 0 {
 		return p
 	}
-	return oneOf(r, m.recent...)
+	return oneOf(r, recent...)
 }
 
 // edit returns p with one or two edits, and the change of a field if that was the last one. It tries a few times to
@@ -140,11 +148,12 @@ func (m *Mutator) edit(r *rand.Rand, p Packet) (edited Packet, field *fieldChang
 	}
 	v := wire.Validator{Cluster: headerOf(p.Bytes).Cluster}
 	neighbour := m.neighbour(r, p).Bytes
+	original := newBender(r, p.Bytes)
 	for range 3 {
-		edited.Bytes, edited.Change, field = m.editor.edit(r, p.Bytes, neighbour)
+		edited.Bytes, edited.Change, field = m.editor.edit(original.clone(), neighbour)
 		if r.IntN(4) == 0 {
 			first := edited.Change
-			edited.Bytes, edited.Change, field = m.editor.edit(r, edited.Bytes, neighbour)
+			edited.Bytes, edited.Change, field = m.editor.edit(newBender(r, edited.Bytes), neighbour)
 			edited.Change = first + "; " + edited.Change
 		}
 		if v.Check(edited.Bytes, new(wire.Header)) == wire.OK && !bytes.Equal(edited.Bytes, p.Bytes) {

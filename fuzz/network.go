@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	ms         = 1_000_000 // in ns
-	maxMessage = 40 << 10  // long enough to be compressed alone
+	ms         = 1_000_000 // a millisecond in nanoseconds
+	maxMessage = 40 << 10  // allows messages so long that they are compressed outside a batch
 )
 
 // network runs processors in simulated time. Unlike the simulator, it has neither delays nor a checker, so that a
@@ -26,15 +26,15 @@ type network struct {
 	cluster uint64
 	now     int64
 	nodes   []*node
-	loses   func(p Packet, to *node) bool // nil = nothing is lost
+	loses   func(p Packet, to *node) bool // reports whether a receiver misses a packet; if nil, none is lost
 	tap     tap
 }
 
 // settings are the same at all processors of a network.
 type settings struct {
 	members  int
-	datagram int   // 0 = 400 bytes
-	version  uint8 // 0 = the latest
+	datagram int   // size of the largest datagram; 0 means 400 bytes
+	version  uint8 // highest version of the wire format; 0 means the latest
 	codec    wire.Codec
 	twoLinks bool
 	unicast  bool
@@ -63,7 +63,7 @@ type node struct {
 	members  []wire.Member
 	held     []order.Delivery
 	released uint64
-	buffer   []byte // for arrivals
+	buffer   []byte // receive buffer, reused for each packet
 }
 
 func newNetwork(s settings, cluster uint64, t tap) *network {
@@ -134,9 +134,13 @@ func (w *network) await(limit int64, done func() bool) bool {
 	return true
 }
 
-// running returns the processors that have neither stopped nor left.
+// running returns the processors that have neither stopped nor left. The caller must not change the slice.
 func (w *network) running() []*node {
-	return slices.DeleteFunc(slices.Clone(w.nodes), func(n *node) bool { return n.stopped })
+	stopped := func(n *node) bool { return n.stopped }
+	if !slices.ContainsFunc(w.nodes, stopped) {
+		return w.nodes
+	}
+	return slices.DeleteFunc(slices.Clone(w.nodes), stopped)
 }
 
 // united reports whether the running processors have a configuration of their own.
@@ -150,7 +154,7 @@ func (w *network) united() bool {
 // carry takes a packet to its receivers.
 func (w *network) carry(p Packet) {
 	for _, n := range w.nodes {
-		own := addressOn(linkOf(p.From), n.id)
+		own := netip.AddrPortFrom(p.From.Addr(), uint16(n.id))
 		addressed := p.To == own || !p.To.IsValid() && p.From != own
 		if addressed && !n.stopped && (w.loses == nil || !w.loses(p, n)) {
 			w.tap.arrive(n, p)

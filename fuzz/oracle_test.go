@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"stampede/batch"
+	"stampede/internal/protocol/member"
 	"stampede/order"
 	"stampede/wire"
 )
@@ -13,9 +14,9 @@ import (
 const (
 	// sendLimit is the most datagrams that processors may send at one time. Repairs have a limit, and data needs credit.
 	sendLimit = 512
-	// recoveryLimit is the time after the last change within which all must deliver again.
+	// recoveryLimit is the time after the last change within which all processors must deliver again.
 	recoveryLimit = 10_000 * ms
-	// markOrigin is the handle that sends the messages of checkProgress.
+	// markOrigin is the handle that sends marks: the one-byte messages with which checkProgress tests delivery.
 	markOrigin = 0x4d4b
 )
 
@@ -23,8 +24,8 @@ const (
 type oracle struct {
 	t       testing.TB
 	net     *network
-	change  func(Packet) []Packet    // nil = packets pass unchanged
-	ledgers [members][members]ledger // by receiver and sender
+	change  func(Packet) []Packet    // returns what to send in place of a packet; if nil, packets pass unchanged
+	ledgers [members][members]ledger // the frames that have arrived, by receiver and sender
 	marks   [members][members]byte   // the last mark that was delivered, by receiver and sender
 	misled  [members]bool            // whether a processor has got a changed packet since it last sent one
 
@@ -103,14 +104,16 @@ func (o *oracle) delivered(n *node, sender wire.ProcessorID, d *order.Delivery) 
 			o.marks[n.id-1][sender-1] = f.Body[0]
 		}
 	}
-	if d.Chunk == nil { // a buffer of the pool, in which the same message may be joined again
+	if d.Chunk == nil {
+		// A later input may reassemble the same message in this pool buffer, where stale bytes would look correct.
 		clear(d.Message)
 	}
 }
 
 // checkStatus reads what Stats and Metrics of package evs read.
 func (o *oracle) checkStatus(n *node) {
-	for _, other := range n.Others(o.net.now, nil) {
+	var buffer [members]member.Status
+	for _, other := range n.Others(o.net.now, buffer[:0]) {
 		if other.Measured.RoundTrip < 0 {
 			o.t.Fatalf("processor %d reports %+v", n.id, other)
 		}
@@ -137,10 +140,10 @@ func (o *oracle) checkProgress() {
 			n.send(batch.Message{Guarantee: wire.Safe, Origin: markOrigin}, []byte{mark})
 		}
 		waits := func(n *node) bool {
-			n.release() // notes the marks
+			n.release() // records the delivered marks in o.marks
 			return bytes.Count(o.marks[n.id-1][:], []byte{mark}) < len(all) || n.OldDeliveries() > 0
 		}
-		// A mark does not reach all if the processors part.
+		// A mark does not reach all processors if their configuration splits.
 		w.await(1000*ms, func() bool { return !slices.ContainsFunc(all, waits) || !w.united() })
 		if !slices.ContainsFunc(all, waits) {
 			return

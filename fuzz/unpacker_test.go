@@ -25,6 +25,7 @@ func FuzzUnpackerSequence(f *testing.F) {
 	last := noise(r, datagram)
 	later := packed(f, wire.CodecNone, last, last)
 	f.Fuzz(func(t *testing.T, input []byte) {
+		defer reportCoverage()
 		if len(input) == 0 {
 			return
 		}
@@ -38,7 +39,7 @@ func FuzzUnpackerSequence(f *testing.F) {
 		l := ledger{overlaps: 2} // an Unpacker takes an overlap for a restart of the sender
 		recovered := false
 		deliver := func(m wire.Message) {
-			hasBatch := slices.ContainsFunc(l.frames, func(f wire.Frame) bool { return f.Batch }) // it has a limit of its own
+			hasBatch := slices.ContainsFunc(l.frames, func(f wire.Frame) bool { return f.Batch }) // MaxMessage does not apply within a batch
 			if !l.hasMessage(m.Number, m.Body) || !m.Inline && !hasBatch && len(m.Body) > limit {
 				t.Fatalf("message %d is too long, or not what its datagrams contain: %d bytes, %.100x", m.Number, len(m.Body), m.Body)
 			}
