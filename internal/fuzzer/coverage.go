@@ -1,6 +1,7 @@
 package fuzzer
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"go/ast"
@@ -35,26 +36,35 @@ var handlers = []string{
 	"batch", "order", "internal/protocol/core", "internal/protocol/flow", "internal/protocol/links", "internal/protocol/member",
 }
 
-// buildFlags returns the flags that instrument the tests of a package, and whether they then write a coverage profile.
-func buildFlags(t *Target) (flags []string, profile bool) {
+const canInstrument = runtime.GOARCH == "amd64" || runtime.GOARCH == "arm64"
+
+// instrument builds the tests of a target's package for fuzzing, and reports whether they write a coverage profile.
+func (f *fuzzer) instrument(ctx context.Context, t *Target) (profile bool, err error) {
 	if decodersOf(t.pkg) != nil {
-		return []string{"-fuzz=.", "-cover"}, true
+		return true, f.build(ctx, t, "-fuzz=.", "-cover")
 	}
 	module, ok := strings.CutSuffix(t.pkg, "/fuzz")
-	_, err := os.Stat(filepath.Join(t.dir, "../internal/protocol")) // other modules may have a package fuzz, too
-	canInstrument := runtime.GOARCH == "amd64" || runtime.GOARCH == "arm64"
+	_, err = os.Stat(filepath.Join(t.dir, "../internal/protocol")) // other modules may have a package fuzz, too
 	if !ok || err != nil || !canInstrument {
-		return []string{"-fuzz=."}, false
+		return false, f.build(ctx, t, "-fuzz=.")
 	}
-	// -fuzz would also instrument the code that makes and checks conversations. That is slow, and new branches there
-	// say nothing about an input.
-	flags = []string{"-gcflags=" + module + "/wire=-d=libfuzzer"}
-	var covered []string
+	covered := "-coverpkg=" + module + "/wire"
 	for _, dir := range handlers {
-		covered = append(covered, module+"/"+dir)
-		flags = append(flags, "-gcflags="+module+"/"+dir+"=-d=libfuzzer")
+		covered += "," + module + "/" + dir
 	}
-	return append(flags, "-coverpkg="+strings.Join(covered, ",")), true
+	flags, err := f.guidanceFlags(t)
+	if err != nil {
+		return false, err
+	}
+	if f.build(ctx, t, append(flags, covered)...) == nil {
+		return true, nil
+	}
+	// The guidance uses internals of Go, which another version or platform may lack.
+	if err := f.build(ctx, t, "-fuzz=.", covered); err != nil {
+		return false, err
+	}
+	fmt.Fprintln(f.out, "The fast instrumentation does not build with this Go and this clone. Using the slower one of go test -fuzz.")
+	return true, nil
 }
 
 // decodersOf returns the pattern for the package with this import path, or nil.
@@ -96,7 +106,7 @@ func (c coverage) add(t *Target, profile string) error {
 		return err
 	}
 	latest := coverage{}
-	counted := map[string]func(line int) bool{} // by file
+	counted := map[string]func(line int) bool{} // the result of countedLines for each file
 	for block := range strings.Lines(string(text)) {
 		file, numbers, _ := strings.Cut(block, ":")
 		var line, statements, count int
@@ -129,6 +139,9 @@ func countedLines(t *Target, file string) (func(line int) bool, error) {
 	isDecoder := decodersOf(path.Dir(file))
 	if isDecoder == nil {
 		return func(int) bool { return true }, nil
+	}
+	if path.Dir(file) != t.pkg { // decoders are reported for their own targets
+		return func(int) bool { return false }, nil
 	}
 	positions := token.NewFileSet()
 	source, err := parser.ParseFile(positions, filepath.Join(t.dir, path.Base(file)), nil, 0)

@@ -13,6 +13,7 @@ func TestCoverageCountsEachHandlerPackage(t *testing.T) {
 m/order/receive.go:10.2,12.3 3 1
 m/order/receive.go:20.2,21.3 1 0
 m/batch/unpacker.go:5.2,6.3 2 1
+m/wire/ack.go:5.2,6.3 2 1
 `)
 	got := coverage{}
 	testenv.Must(t, got.add(&Target{pkg: "m/fuzz"}, profile))

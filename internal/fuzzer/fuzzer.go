@@ -52,17 +52,17 @@ func Run(ctx context.Context, out, live io.Writer, duration time.Duration, targe
 	fmt.Fprintf(out, "targets: %d, %v each\n\n%s", len(targets), each,
 		widths.Line("target", "inputs", "inputs/s", "coverage", "findings"))
 	reached := coverage{}
+	profile := false
 	for i := range targets {
 		t := &targets[i]
-		instrument, profile := buildFlags(t)
+		if i == 0 || t.pkg != targets[i-1].pkg {
+			if profile, err = f.instrument(ctx, t); err != nil {
+				return err
+			}
+		}
 		var runFlags []string
 		if profile {
 			runFlags = []string{"-test.gocoverdir=" + f.scratch, "-test.coverprofile=" + f.path("profile")}
-		}
-		if i == 0 || t.pkg != targets[i-1].pkg {
-			if err := f.build(ctx, t, instrument...); err != nil {
-				return err
-			}
 		}
 		if err := f.fuzz(ctx, t, budget{wall: each}, runFlags...); err != nil {
 			return err
