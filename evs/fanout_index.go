@@ -27,6 +27,7 @@ func (x *groupIndex) set(h *local, next *filter) {
 		return
 	}
 	h.inLoop.indexed = next
+	clear(x.found[:cap(x.found)]) // an old result must not keep a closed handle alive
 	is := func(other *local) bool { return other == h }
 	if next.all && !before.all {
 		x.all = append(x.all, h)
@@ -47,9 +48,8 @@ func (x *groupIndex) set(h *local, next *filter) {
 const fewHandles = 4
 
 // receivers returns those of all handles that want a message of d, and how much work it was to find them. The result
-// is valid until the next call.
+// is valid until the next call of receivers or set.
 func (x *groupIndex) receivers(d *order.Delivery, handles []*local) (_ []*local, work int) {
-	clear(x.found)
 	x.found, x.steps = x.found[:0], 0
 	x.searches++
 	if len(handles) > fewHandles && x.search(d, 2*len(handles)) {

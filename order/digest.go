@@ -23,7 +23,7 @@ const digestFactor = 0x9E3779B1
 
 // nextDigest returns the digest after one more datagram, which is held.
 func nextDigest(digest uint32, sl *slot) uint32 {
-	sum := wire.ReadChecksum(sl.bytes)
+	sum := sl.checksum
 	if sum == 0 {
 		sum = wire.Checksum([][]byte{sl.bytes[:wire.HeaderBytes]})
 	}

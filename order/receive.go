@@ -184,6 +184,7 @@ func (s *Session) compareCopy(now int64, st *stream, h *wire.Header, b []byte) {
 // store stores a datagram and delivers its unordered messages.
 func (s *Session) store(st *stream, h *wire.Header, b []byte, chunk *batch.Chunk) {
 	sl := st.store(h.Seq, h, b, chunk, nil)
+	sl.checksum = wire.ReadChecksum(b)
 	s.Counters.Kept++
 	s.flow.Traffic.Carried++
 	if s.phase != running {

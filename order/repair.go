@@ -187,7 +187,7 @@ func (r *repairs) resend(now int64, q *repairRequest, out *batch.SendBatch) {
 	if q.tries > 0 {
 		sl.askedTwice |= askerBit(q.asker)
 	}
-	to, address := int32(q.asker), r.cfg.Addresses[q.asker]
+	to, address := int16(q.asker), r.cfg.Addresses[q.asker]
 	if q.toAll {
 		to, address = allMembers, netip.AddrPort{}
 	}

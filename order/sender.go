@@ -120,6 +120,7 @@ func (sn *sender) sendNumbered(backlog int, out *batch.SendBatch) {
 		}
 		dg := sn.datagram(sl)
 		sn.putHeader(wire.KindStream, sl.bytes, dg, d, sl.first, backlog)
+		sl.checksum = wire.ReadChecksum(sl.bytes)
 		out.Add(netip.AddrPort{}, dg)
 		if out.Trains[len(out.Trains)-1].Count > 1 {
 			sl.inTrain, sn.self.slot(d-1).inTrain = true, true

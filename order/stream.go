@@ -43,10 +43,11 @@ type slot struct {
 
 	position uint64 // the datagram's position in the agreed order; 0 = none yet; kept when the datagram is freed
 
-	requestAt  int64 // time (ns) of the next retransmission request, while the datagram is missing
-	repairedAt int64 // time (ns) of the last retransmission; while the datagram is missing, the time before which none can arrive
-	tries      int32 // while the datagram is missing, the requests sent for it; while held, 1 + the highest retry count answered, or 0
-	repairedTo int32 // index of the member to which the datagram was last retransmitted, or allMembers, or noMember
+	requestAt  int64  // time (ns) of the next retransmission request, while the datagram is missing
+	repairedAt int64  // time (ns) of the last retransmission; while the datagram is missing, the time before which none can arrive
+	checksum   uint32 // copy of that in the header, which has left the CPU's caches when the digest needs it
+	tries      int32  // while the datagram is missing, the requests sent for it; while held, 1 + the highest retry count answered, or 0
+	repairedTo int16  // index of the member to which the datagram was last retransmitted, or allMembers, or noMember
 
 	askedTwice askers // members that have requested the datagram's retransmission more than once
 	set        uint16
