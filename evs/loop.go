@@ -59,6 +59,7 @@ type loop struct {
 	published int64 // time (ns) at which the counters were last copied for Stats and Metrics
 	began     int64 // time (ns) at which the present pass began
 	until     int64 // deadline (ns) of the last wait, until the next pass begins; 0 if the loop did not wait
+	suspended bool  // whether a receiver has returned to its program in the middle of a pass
 	poll      pollTimes
 
 	frames        frameProof
@@ -147,14 +148,29 @@ func (l *loop) sleep(now int64) error {
 // arrivals. Package core has the order of these steps, and its reasons. serve is set on the loop's
 // goroutine, which alone runs the functions of Serve.
 func (l *loop) pass(now int64, serve bool) (int, error) {
+	n, err := l.receive(now)
+	if err != nil {
+		return 0, err
+	}
+	return n, l.finishPass(now, serve)
+}
+
+// receive gives the protocol what has arrived, and returns the number of arrivals.
+func (l *loop) receive(now int64) (int, error) {
 	l.mailbox.short.Store(false) // nobody need wake the loop before collect
 	n, err := l.net.Receive(l.arrivals)
 	if err != nil {
 		return 0, err
 	}
 	l.core.Receive(now, l.arrivals[:n])
+	return n, nil
+}
+
+// finishPass is the part of a pass from the step on.
+func (l *loop) finishPass(now int64, serve bool) error {
+	l.suspended = false
 	if err := l.step(now); err != nil {
-		return 0, err
+		return err
 	}
 	l.distribute()
 	if serve {
@@ -163,7 +179,7 @@ func (l *loop) pass(now int64, serve bool) (int, error) {
 	l.lookAfterHandles(now)
 	l.collect(now)
 	l.publish(now)
-	return n, l.fatal
+	return l.fatal
 }
 
 // step lets the protocol act, and sends.
@@ -198,6 +214,16 @@ func (l *loop) stepProtocol(now int64) *batch.SendBatch {
 	out.NoLoopback = l.soleOnHost && membership == 0
 	out.PreferUDP = l.prefersUDP(now, out, beacons > 0) || membership > beacons
 	return out
+}
+
+// emitProtocol is stepProtocol for the send queue alone; see core.Core.Emit.
+func (l *loop) emitProtocol(now int64) (out *batch.SendBatch, stepCanWait bool) {
+	out, stepCanWait = l.core.Emit(now, l.out)
+	if len(out.Trains) > 0 {
+		out.NoLoopback = l.soleOnHost
+		out.PreferUDP = l.frames.prefersUDP(now, out)
+	}
+	return out, stepCanWait
 }
 
 // collect releases the memory of this processor's datagrams that all members have, and wakes

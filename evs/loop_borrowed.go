@@ -1,6 +1,9 @@
 package evs
 
-// These are the passes of a sender and of a receiver that have borrowed the loop; see turn.
+import "stampede/batch"
+
+// These are the passes of a sender and of a receiver that have borrowed the loop; see turn. Like those of Poll, they
+// move the message first, and run the step afterwards.
 
 // passForSender is the part of a pass that may run while another goroutine is in Network.Wait: it does not receive,
 // and calls neither posted functions nor those of Serve. It reports whether that goroutine can go on sleeping.
@@ -12,12 +15,14 @@ func (l *loop) passForSender() (done bool) {
 	l.began = now
 	l.counters.Passes++
 	l.counters.SenderPasses++
-	if out := l.stepProtocol(now); len(out.Trains) > 0 {
-		out.NoWait = true // the sender may be a call that must not block
-		if err := l.net.Send(out); err != nil {
-			l.fail(err)
-			return false
-		}
+	queued, _ := l.emitProtocol(now)
+	err := l.sendWithoutWaiting(queued)
+	if err == nil {
+		err = l.sendWithoutWaiting(l.stepProtocol(now))
+	}
+	if err != nil {
+		l.fail(err)
+		return false
 	}
 	l.deliver()
 	l.collect(now)
@@ -26,8 +31,20 @@ func (l *loop) passForSender() (done bool) {
 	return l.fatal == nil && l.deadline(now) >= l.until && !l.servers.haveEvents(l.fanout)
 }
 
+// sendWithoutWaiting sends for a caller that may have promised not to block.
+func (l *loop) sendWithoutWaiting(out *batch.SendBatch) error {
+	if len(out.Trains) == 0 {
+		return nil
+	}
+	out.NoWait = true
+	return l.net.Send(out)
+}
+
 // runUntilRoused waits for the network and runs passes, in place of a wait for h.wake.
 func (l *loop) runUntilRoused(h *local) error {
+	if err := l.resumePass(); err != nil {
+		return err
+	}
 	for {
 		h.waitsOnNetwork.Store(true) // before the look at h.wake, so that no call of rouse is missed
 		if takeSignal(h.wake) {
@@ -36,14 +53,46 @@ func (l *loop) runUntilRoused(h *local) error {
 		}
 		err := l.sleep(l.clock.now())
 		h.waitsOnNetwork.Store(false)
-		if err != nil {
-			return err
+		if err == nil {
+			err = l.passForReceiver(h)
 		}
-		now := l.clock.now()
-		l.beginPass(now)
-		l.counters.ReceiverPasses++
-		if _, err := l.pass(now, false); err != nil {
+		if err != nil || l.suspended {
 			return err
 		}
 	}
+}
+
+// passForReceiver is pass, but is suspended before its step if a few arrivals have roused h. The sequencer does not do
+// that, because all members would wait for its program.
+func (l *loop) passForReceiver(h *local) error {
+	now := l.clock.now()
+	l.beginPass(now)
+	l.counters.ReceiverPasses++
+	n, err := l.receive(now)
+	if err != nil {
+		return err
+	}
+	s := l.core.Session()
+	if areFew(l.arrivals[:n]) && s != nil && ProcessorID(s.Sequencer()) != l.cfg.ID && l.core.Advance(now) {
+		l.deliver()
+		if takeSignal(h.wake) {
+			l.suspended = true
+			return l.fatal
+		}
+	}
+	return l.finishPass(now, false)
+}
+
+// resumePass finishes a suspended pass.
+func (l *loop) resumePass() error {
+	if !l.suspended {
+		return nil
+	}
+	now := l.clock.now()
+	if now-l.began < spinGap {
+		return l.finishPass(now, false)
+	}
+	l.beginPass(now)
+	_, err := l.pass(now, false) // after a pause, a step alone would find timeouts that the waiting datagrams disprove
+	return err
 }

@@ -98,9 +98,8 @@ func (l *loop) emit(now int64) error {
 	if !l.mailbox.woken.Swap(false) || l.mailbox.short.Load() {
 		return l.stepForPoll(now)
 	}
-	out, stepCanWait := l.core.Emit(now, l.out)
+	out, stepCanWait := l.emitProtocol(now)
 	if len(out.Trains) > 0 {
-		out.NoLoopback, out.PreferUDP = l.soleOnHost, l.frames.prefersUDP(now, out)
 		if err := l.net.Send(out); err != nil {
 			return err
 		}

@@ -25,7 +25,7 @@ const (
 	// maxAbsence is how long a receiver may leave the loop unused before the loop's goroutine resumes.
 	maxAbsence = 500 * time.Microsecond
 	// absencePenalty is the number of blocking receives that do not count as prompt after a receiver with the lease
-	// was late. So fewer than 1 in 250 of a program's receives can delay a pass.
+	// was late, less those in which it had the lease. So fewer than 1 in 250 of a program's receives can delay a pass.
 	absencePenalty = 256
 )
 
@@ -43,6 +43,7 @@ type lease struct {
 	receiver receiver // the last one that has blocked
 	streak   int      // how often in a row it was prompt; negative during a penalty
 	granted  bool     // whether the loop's goroutine has lent it the loop
+	held     int      // blocking receives since the last grant, up to absencePenalty
 }
 
 // noteBlock notes that r is about to block. It reports whether r has earned the lease, and whether that was granted.
@@ -52,8 +53,9 @@ func (s *lease) noteBlock(r receiver, prompt bool) (earned, granted bool) {
 	switch {
 	case s.streak < 0 || prompt && r == s.receiver:
 		s.setStreak(min(s.streak+1, promptStreak))
+		s.held = min(s.held+1, absencePenalty)
 	case s.granted && r == s.receiver:
-		s.setStreak(-absencePenalty)
+		s.setStreak(s.held - absencePenalty)
 	default:
 		s.setStreak(0)
 	}
@@ -66,6 +68,7 @@ func (s *lease) grant() (r receiver, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.granted = s.streak == promptStreak
+	s.held = 0
 	return s.receiver, s.granted
 }
 

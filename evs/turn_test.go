@@ -182,6 +182,30 @@ func TestLoopResumesWhenReceiverStaysAway(t *testing.T) {
 	})
 }
 
+func TestLoopFinishesThePassOfAReceiverThatStaysAway(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		p := newPair(t)
+		must(t, p.receiver.Close())
+		p.receiver = newHandle(t, p.ps[1], testGroup) // the sequencer would not suspend a pass
+		p.sender = newHandle(t, p.ps[0])
+		watcher := newHandle(t, p.ps[0], evs.GroupNamed("safe"))
+		p.receive(t.Context(), func(payload string) {
+			if payload == "stop" {
+				<-t.Context().Done()
+			}
+		})
+		p.awaitLease()
+		p.send("stop")
+		time.Sleep(evs.MaxAbsence / 2)
+		began := time.Now()
+		must(t, p.sender.TryMcastGroups(evs.Safe, []evs.Group{evs.GroupNamed("safe")}, []byte("acknowledge this")))
+		collect(t, watcher, 1)
+		if d := time.Since(began); d > evs.MaxAbsence {
+			t.Errorf("the acknowledgement took %v", d)
+		}
+	})
+}
+
 func TestReceiverThatRunsPassesCanBeInterrupted(t *testing.T) {
 	broken := errors.New("broken")
 	for name, c := range map[string]struct {
@@ -233,9 +257,11 @@ func TestServeGetsWhatSendersDeliver(t *testing.T) {
 
 // TestBorrowersTakeTurns mixes all calls that borrow or recall the loop. It is mainly for the race detector.
 func TestBorrowersTakeTurns(t *testing.T) {
-	test := func(t *testing.T) {
+	test := func(t *testing.T, receiver int) {
 		const each = 400
 		p := newPair(t)
+		must(t, p.receiver.Close())
+		p.receiver = newHandle(t, p.ps[receiver], testGroup)
 		ctx := testContext(t)
 		var senders sync.WaitGroup
 		for i, processor := range p.ps {
@@ -270,9 +296,11 @@ func TestBorrowersTakeTurns(t *testing.T) {
 			next[m.sender]++
 		}
 	}
-	t.Run("simulated", func(t *testing.T) { bubble.Run(t, test) })
-	t.Run("real", func(t *testing.T) {
-		testenv.Real(t)
-		test(t)
-	})
+	for receiver, name := range []string{"sequencer", "member"} {
+		t.Run("simulated "+name, func(t *testing.T) { bubble.Run(t, func(t *testing.T) { test(t, receiver) }) })
+		t.Run("real "+name, func(t *testing.T) {
+			testenv.Real(t)
+			test(t, receiver)
+		})
+	}
 }
