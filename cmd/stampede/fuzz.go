@@ -27,8 +27,8 @@ func fuzzVerb() *cobra.Command {
 		Short: "Fuzz the source code, or a running processor",
 		Long: `In a clone of the repository, run the fuzz targets of all packages in turn, or
 only some; --time is for all of them together. A line for each says how many
-inputs it has tried, how many in a second of processor time, and the coverage: the
-branches that they have reached, counted several times if an input repeats them.
+inputs it has tried, how many in a second of processor time, and the coverage: a
+count that grows when an input takes the branches of the code in a new way.
 An input that fails is made smaller, printed, and kept as a test. An input also
 fails if it hangs, ends its process, or needs more than 2 GiB. Each target runs at
 least its seeds. The last lines say how much of the decoders, and of the code that
