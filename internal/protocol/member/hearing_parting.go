@@ -45,8 +45,18 @@ func (h *hearing) confirmsParting(now, since int64) bool {
 	due := since + h.partingDelay()
 	return now >= due && !slices.ContainsFunc(h.latest.connected, func(id wire.ProcessorID) bool {
 		p := h.neighbours.find(id)
-		return p != nil && p.row.renewed < due
+		return p != nil && p.row.renewed < max(due, h.lastRowsRelayed(now, p))
 	})
+}
+
+// lastRowsRelayed returns the time until which a new row of a peer may be one of its last before a crash, or 0. Others
+// begin to relay its rows only when this processor no longer hears it.
+func (h *hearing) lastRowsRelayed(now int64, p *peer) int64 {
+	timedOut := p.liveness.lastHeard + h.cfg.FailureTimeout
+	if p.liveness.lastHeard == 0 || now < timedOut {
+		return 0
+	}
+	return timedOut + h.partingDelay()
 }
 
 // forgetOmission notes that a peer takes part in an attempt of this processor.
