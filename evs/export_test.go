@@ -57,6 +57,17 @@ func (p *Processor) LoopRests() bool {
 // WaitsOnNetwork reports whether a receiving call of an embedded handle has borrowed the loop, and sleeps.
 func (h *Handle) WaitsOnNetwork() bool { return h.backend.(*local).waitsOnNetwork.Load() }
 
+// HasSuspendedPass reports whether a receiver has left the loop of an embedded handle in the middle of a pass.
+func (h *Handle) HasSuspendedPass() bool {
+	lent := h.backend.(*local).turn.lent
+	l := borrow(lent)
+	if l == nil {
+		return false
+	}
+	defer func() { lent <- l }()
+	return l.suspended
+}
+
 // Counters returns what a processor has published.
 func (p *Processor) Counters() counters { return p.stats.copyOfCounters() }
 

@@ -72,15 +72,19 @@ func (l *loop) passForReceiver(h *local) error {
 	if err != nil {
 		return err
 	}
-	s := l.core.Session()
-	if areFew(l.arrivals[:n]) && s != nil && ProcessorID(s.Sequencer()) != l.cfg.ID && l.core.Advance(now) {
+	if areFew(l.arrivals[:n]) && !l.isSequencer() && l.core.Advance(now) {
 		l.deliver()
-		if takeSignal(h.wake) {
+		if !l.isSequencer() && takeSignal(h.wake) { // the arrivals may have brought the role
 			l.suspended = true
 			return l.fatal
 		}
 	}
 	return l.finishPass(now, false)
+}
+
+func (l *loop) isSequencer() bool {
+	s := l.core.Session()
+	return s != nil && ProcessorID(s.Sequencer()) == l.cfg.ID
 }
 
 // resumePass finishes a suspended pass.

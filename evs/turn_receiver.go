@@ -25,7 +25,7 @@ const (
 	// maxAbsence is how long a receiver may leave the loop unused before the loop's goroutine resumes.
 	maxAbsence = 500 * time.Microsecond
 	// absencePenalty is the number of blocking receives that do not count as prompt after a receiver with the lease
-	// was late, less those in which it had the lease. So fewer than 1 in 250 of a program's receives can delay a pass.
+	// was late, less those in which it had the lease. So a program that is often late rarely delays a pass.
 	absencePenalty = 256
 )
 

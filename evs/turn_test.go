@@ -197,6 +197,9 @@ func TestLoopFinishesThePassOfAReceiverThatStaysAway(t *testing.T) {
 		p.awaitLease()
 		p.send("stop")
 		time.Sleep(evs.MaxAbsence / 2)
+		if !p.receiver.HasSuspendedPass() {
+			t.Error("the receiver has finished its pass before it returned")
+		}
 		began := time.Now()
 		must(t, p.sender.TryMcastGroups(evs.Safe, []evs.Group{evs.GroupNamed("safe")}, []byte("acknowledge this")))
 		collect(t, watcher, 1)
