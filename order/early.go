@@ -147,4 +147,5 @@ func (s *Session) freezeEarlyStamps() {
 	sl := s.writeEarlyStamps(nil)
 	s.advanceWalk()
 	sn.putHeader(wire.KindStream, sl.bytes, sn.datagram(sl), sl.seq, sl.first, 0)
+	sl.checksum = wire.ReadChecksum(sl.bytes)
 }

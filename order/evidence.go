@@ -20,6 +20,7 @@ import (
 // A queue or a policer that counts bytes lets short datagrams pass while it drops long ones. But
 // the pieces of one answer have more bytes than the whole, so it drops some of them, too. Random
 // loss spares all pieces and hits the whole in at most one of five answers that bring either.
+// But a full queue can fall into step with a long series of answers, so the first series is not enough.
 //
 // Trains count as lost if one and the same member needs single datagrams for all of them.
 
@@ -34,10 +35,11 @@ const (
 // path is what this processor knows of the network from a member to itself. It is the zero value
 // while whole datagrams arrive.
 type path struct {
-	evidence int   // score of the evidence that the path drops all long datagrams; an alarm is raised at enoughInPieces
 	pieces   int   // number of pieces (parts of long retransmitted datagrams) from the member; reset when such a datagram arrives whole
 	lost     int   // size in bytes of the shortest datagram that is taken to be too long for the path; 0 = none
 	longest  int   // size in bytes that the path is taken to carry: that of the longest recent datagram with part of a longer one; 0 = unknown
+	since    int64 // time (ns) of the first evidence
+	evidence int32 // score of the evidence that the path drops all long datagrams; an alarm is raised at enoughInPieces
 	tries    uint8 // lowest retry count (wire.Range.Tries) to put in requests, so that answers are split to fit the path; 0 = no need
 	reported bool  // whether an Alarm has reported that the path drops long datagrams
 }
@@ -66,14 +68,17 @@ func (p *path) notePiece(total int) {
 // noteInPieces notes that a datagram has arrived only in pieces. Honest members send no shorter pieces
 // than pieceSizes says. Somebody else may, but that must not make the members use datagrams that are
 // too short to work with.
-func (p *path) noteInPieces(c *setup, d *partial) {
+func (p *path) noteInPieces(now int64, c *setup, d *partial) {
 	size := max(d.longest, pieceSizes[len(pieceSizes)-1])
 	if p.evidence == 0 {
 		p.longest = size
+		p.since = now
 	}
+	// Later series are short, and have their pieces from the first request on.
+	inFirstSeries := d.answer.requests > wholeTries && now < p.since+c.timers.RetryMax
 	if d.mixed || size < p.longest { // in the second case, the longer pieces were lost
 		p.evidence = max(p.evidence-1, 0)
-	} else {
+	} else if !inFirstSeries || p.evidence < piecesAtOnce {
 		p.evidence++
 	}
 	p.longest = max(p.longest, size)

@@ -5,6 +5,7 @@ package order
 // fades slowly, and outlasts the configuration.
 type fitness struct {
 	penaltyEnds int64
+	lossBegan   int64 // time (ns) at which loss began the present penalty; 0 = that has another cause
 	stallsEnd   int64 // time (ns) at which the leaky bucket of stalls is empty
 	nextReview  int64
 }
@@ -13,6 +14,7 @@ const (
 	probation      = 10_000_000_000 // ns for which a processor must be well until it has no penalty
 	fullPenalty    = 90             // rating at the start of the probation; it falls to tooLate
 	reviewInterval = 100_000_000    // ns between two computations of the rating
+	congestionLag  = 1_000_000_000  // ns for which a flood can cause loss before congestion control notices
 
 	// A processor may stand still for a hundredth of the time, and for stallBurst ns more. One stall counts for at most
 	// maxStall ns, so that it takes two.
@@ -20,7 +22,25 @@ const (
 	stallBurst, maxStall = 60_000_000, 50_000_000
 )
 
-func (f *fitness) penalize(now int64) { f.penaltyEnds = now + probation }
+func (f *fitness) penalize(now int64) {
+	f.penaltyEnds = now + probation
+	f.lossBegan = 0
+}
+
+func (f *fitness) penalizeLoss(now int64) {
+	if f.penalty(now) == 0 {
+		f.lossBegan = now
+	}
+	f.penaltyEnds = now + probation
+}
+
+// excuseLoss ends a penalty for loss that has turned out to be congestion. All members would have it, and then none could
+// take the role from a poor sequencer.
+func (f *fitness) excuseLoss(now int64) {
+	if f.lossBegan != 0 && now < f.lossBegan+congestionLag {
+		f.penaltyEnds = 0
+	}
+}
 
 // penalty returns the least rating that this processor may report.
 func (f *fitness) penalty(now int64) uint32 {
@@ -59,7 +79,9 @@ func (s *Session) reviewFitness(now int64) {
 		if s.fitness.penalty(now) == 0 && s.flow.Floods(now) {
 			s.stamper.load.nextCheck = now + 3*reviewInterval // the others may lose as much, and not have said so yet
 		}
-		s.fitness.penalize(now)
+		s.fitness.penalizeLoss(now)
+	} else if s.flow.Congested() {
+		s.fitness.excuseLoss(now)
 	}
 	s.updateRating()
 }
@@ -105,6 +127,7 @@ const (
 func (r *lossRate) sample(lost, sent uint32, congested bool) {
 	if congested {
 		r.totalLost = lost
+		r.lost = 0
 	}
 	r.lost = r.lost*7/8 + float32(lost-r.totalLost)
 	r.sent = r.sent*7/8 + float32(max(int32(sent-r.totalSent), 0))

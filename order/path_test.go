@@ -13,7 +13,7 @@ func TestLongDatagramsComeInPieces(t *testing.T) {
 	for _, longest := range []uint16{1432, 1300, 600} {
 		w := newWorld(t, 1, shape{datagram: 8000, window: 20})
 		w.fault.cut = func(from, to int, h *wire.Header) bool { return to == 2 && h.Length > longest }
-		for i := range 3 * enoughInPieces {
+		for i := range 4 * enoughInPieces {
 			w.nodes[i%2].send(wire.Safe, make([]byte, 7000))
 		}
 		w.within(2_000_000_000)

@@ -132,7 +132,7 @@ func (s *Session) receiveComplete(now int64, d *partial) {
 			i = d.answer.sender
 		}
 		if d.answer.size > 0 { // pieces that nobody has asked for may be copied from a datagram that is on its way
-			s.members[i].path.noteInPieces(&s.setup, d)
+			s.members[i].path.noteInPieces(now, &s.setup, d)
 		}
 	}
 }

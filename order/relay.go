@@ -25,7 +25,7 @@ const (
 // in a queue than lost.
 func (r *requests) requestRelay(now int64, out *batch.SendBatch) {
 	w, y := r.walk, &r.relay
-	if !w.atHole() || w.isSequencer() || r.flow.SendersWait(now) {
+	if !w.atHole() || w.isSequencer() || r.flow.SendersFlood(now) {
 		y.position = 0
 		y.at = never
 		return

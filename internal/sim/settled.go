@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"stampede/wire"
 )
 
 // This file has a rule of speed:
@@ -13,6 +15,7 @@ import (
 //	that began with these conditions.
 //
 // That world is the control. Near means at least two thirds of its goodput, and at most twice its median delay plus 5 ms.
+// A sequencer that floods keeps its role, so it may have the role in the last control, too.
 
 // maxSettling leaves time for two of the drains with which congestion control measures its paths anew.
 const maxSettling = int64(5 * time.Second)
@@ -38,13 +41,16 @@ func (s speed) isNear(control speed) bool {
 
 func (c settled) run(w *world) {
 	began := w.Now
-	want := measureControl(w, began, c.For)
+	want := measureControl(w, began, c.For, 0)
 	for length := c.For; w.failure == nil; length = 4 * c.For {
 		from := w.Now
 		got := measureSpeed(w, length)
 		isLast := w.Now >= began+maxSettling
 		if isLast && !got.isNear(want) { // the control itself may not have settled at first
-			want = measureControl(w, from, length)
+			want = measureControl(w, from, length, 0)
+		}
+		if id := floodingSequencer(w); id != 0 && isLast && !got.isNear(want) {
+			want = measureControl(w, from, length, id)
 		}
 		w.log("the processors deliver %v, and in the control %v", got, want)
 		if got.isNear(want) {
@@ -56,9 +62,25 @@ func (c settled) run(w *world) {
 	}
 }
 
-// measureControl runs the control of a world, and measures it from a time on.
-func measureControl(w *world, from int64, length time.Duration) (s speed) {
+// floodingSequencer returns the sequencer if it floods, or else 0.
+func floodingSequencer(w *world) wire.ProcessorID {
+	for _, n := range w.nodes {
+		if n.up && n.flood != nil && n.core.Session() != nil && n.core.Session().Sequencer() == n.who.ID {
+			return n.who.ID
+		}
+	}
+	return 0
+}
+
+// measureControl runs the control of a world, and measures it from a time on. Unless sequencer is 0, that processor is
+// given the role first.
+func measureControl(w *world, from int64, length time.Duration, sequencer wire.ProcessorID) (s speed) {
 	script := w.script.control(w.line, func(control *world) {
+		if sequencer != 0 {
+			for _, n := range control.nodes {
+				handOff{n.who.ID, sequencer}.run(control)
+			}
+		}
 		control.advance(from)
 		s = measureSpeed(control, length)
 		control.stopped = true

@@ -97,6 +97,10 @@ func (c *Control) SendersWait(now int64) bool {
 	return now < c.window.waitedUntil+c.cfg.Heartbeat // a sender repeats its backlog at least that often
 }
 
+// SendersFlood is SendersWait, but ignores short backlogs while the network has room. A slow member has those under a
+// steady load.
+func (c *Control) SendersFlood(now int64) bool { return now < c.window.floodedUntil+c.cfg.Heartbeat }
+
 // fullDatagrams returns the number of datagrams that so many bytes would fill.
 func (c *Control) fullDatagrams(bytes uint64) int {
 	size := uint64(c.cfg.Datagram)

@@ -34,8 +34,9 @@ type window struct {
 	*cluster
 	senders []sender // one for each member
 
-	limit       Limit // what the network carries, as the sequencer has last announced it
-	waitedUntil int64 // time (ns) until which the last backlog of any member counts
+	limit        Limit // what the network carries, as the sequencer has last announced it
+	waitedUntil  int64 // time (ns) until which the last backlog of any member counts
+	floodedUntil int64 // the same for the last backlog that was too long for a steady load
 
 	scale      int   // at the sequencer only: fraction of Config.Window that all senders together may use now, in units of 1/fullScale
 	shrunkAt   int64 // time (ns) at which this processor, as the sequencer, last shrank the send window
@@ -148,6 +149,9 @@ func (w *window) noteBacklog(now int64, member, backlog int) {
 	w.waitedUntil = now + idleAfter + 2*w.rtt
 	if backlog > 1 { // otherwise its messages still fit into one datagram, and a larger share would stay unused
 		m.waitsUntil = w.waitedUntil
+	}
+	if backlog > floodBurst || w.isLimited() {
+		w.floodedUntil = w.waitedUntil
 	}
 }
 
