@@ -174,13 +174,13 @@ func (l *liar) change(p Packet) (out []Packet) {
 // show prints the beginning of the conversation, and all changes. stampede fuzz adds the fields of the last one.
 func (l *liar) show(p Packet, out []Packet) {
 	if len(out) == 0 {
-		l.logf("held back: %s", wire.Dump(p.Bytes))
+		l.logf("held back: %s", describe(p))
 	}
 	for _, p := range out {
 		if p.Change != "" {
 			l.logf("%s: datagram %x", p.Change, p.Bytes)
 		} else if l.next < 100 {
-			l.logf("%s", wire.Dump(p.Bytes))
+			l.logf("%s", describe(p))
 		}
 	}
 }
@@ -189,4 +189,11 @@ func (l *liar) logf(format string, arg ...any) {
 	if l.verbose {
 		l.t.Logf(format, arg...)
 	}
+}
+
+// describe returns a line about an unchanged packet, also in a scenario without checksums.
+func describe(p Packet) string {
+	b := slices.Clone(p.Bytes)
+	Repair(b)
+	return wire.Dump(b)
 }

@@ -70,7 +70,9 @@ func (o *oracle) arrive(n *node, p Packet) {
 	case h.Kind == wire.KindStream && h.Sender <= members:
 		o.ledgers[n.id-1][h.Sender-1].addStream(p.Bytes)
 	case h.Kind == wire.KindPiece && piece.Parse(p.Bytes[wire.HeaderBytes:]) == wire.OK && piece.Stream <= members:
-		o.ledgers[n.id-1][piece.Stream-1].addPiece(&piece)
+		if int(piece.Total) <= o.net.datagram { // longer ones must be dropped, and keeping them would count as allocation
+			o.ledgers[n.id-1][piece.Stream-1].addPiece(&piece)
+		}
 	}
 }
 
