@@ -52,7 +52,7 @@ func (n *neighbours) suspectMembers(now int64) (found bool) {
 // counted, so a busy processor would notice a crash much later than the others, who wait for it.
 func (n *neighbours) shareSuspicions(now int64) {
 	for _, p := range n.list {
-		if now-p.liveness.lastHeard <= n.cfg.FailureTimeout || !n.isHeard(p, now) || !n.current.isMember(p) {
+		if n.silenceWithPauses(p, now) <= n.cfg.FailureTimeout || !n.isHeard(p, now) || !n.current.isMember(p) {
 			continue
 		}
 		suspects := func(o *peer) bool {
@@ -62,6 +62,17 @@ func (n *neighbours) shareSuspicions(now int64) {
 			p.liveness.giveUp()
 		}
 	}
+}
+
+// silenceWithPauses returns for how long, in ns, a peer may have been silent. What this processor has read at the end of
+// its last pause may be as old as that pause. It counts so once the peer has had time to send more.
+func (n *neighbours) silenceWithPauses(p *peer, now int64) int64 {
+	silence := now - p.liveness.lastHeard
+	afterPause := p.liveness.lastHeard - n.runningSince
+	if -leastLate < afterPause && afterPause < leastLate && silence > 2*n.joinInterval {
+		return silence + n.lastPause
+	}
+	return silence
 }
 
 // suspicion describes why a member is suspected, and what else could be the
