@@ -113,8 +113,8 @@ func Context(t testing.TB) context.Context {
 
 // Must ends the test if there is an error.
 func Must(t testing.TB, err error) {
-	t.Helper()
 	if err != nil {
+		t.Helper() // not earlier, because it is slow, and benchmarks call Must for each message
 		t.Fatal(err)
 	}
 }
