@@ -33,15 +33,16 @@ func (s *Session) Measured(i int) Measured {
 func (s *Session) NoteArrival(at int64) { s.arrival = at }
 
 // InheritLimit makes a new session begin with the limit under which the senders of the last one were waiting. Otherwise
-// they would overfill the network after each change of the configuration. It also keeps what rates this processor as a
+// they would overfill the network after each change of the configuration. It also keeps what rates each member as a
 // sequencer, and the times of Waited.
 func (s *Session) InheritLimit(now int64, last *Session) {
 	s.flow.Inherit(now, last.flow, last.now)
 	s.fitness = last.fitness
 	s.fitness.nextReview = now
 	for i, mb := range s.cfg.Members {
-		if k := last.index(mb.ID); k >= 0 && last.cfg.Members[k] == mb {
+		if k := last.index(mb.ID); k >= 0 && last.cfg.Members[k] == mb && i != s.cfg.Self {
 			s.members[i].leastTrip = last.members[k].leastTrip
+			s.members[i].late = last.members[k].late
 		}
 	}
 }
