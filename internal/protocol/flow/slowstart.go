@@ -11,7 +11,12 @@ type slowStart struct {
 	acked  uint64 // own data datagrams that were acknowledged at the last update
 	filled uint64 // own data datagrams that had been sent when the window was last in use; 0 = it never was
 
+	// unmeasured is the number of data datagrams in the first window, if it was sent before all round trips were known.
+	// A round trip that is first measured behind these datagrams may be their queue, and not distance.
+	unmeasured uint64
+
 	toMajority stopwatch
+	growsAt    int64 // earliest time at which the window grows again
 }
 
 const (
@@ -31,13 +36,13 @@ func newSlowStart(c *cluster) slowStart {
 
 // update adapts the window after a step. sent and acked are running totals, and inFlight counts full datagrams.
 func (s *slowStart) update(now int64, sent, acked uint64, inFlight int, w *window) {
-	if tested := min(acked, s.filled); tested > s.acked && !s.queues(now) {
+	if tested := min(acked, s.filled); tested > s.acked && s.mayGrow(now) {
 		s.window = min(s.window+int(tested-s.acked), s.cfg.Window)
 	}
 	s.acked = max(s.acked, acked)
 	if w.self().blocked && inFlight >= s.window/2 { // only a window that is in use gets tested (RFC 7661)
 		if s.filled == 0 {
-			s.allowForDistance()
+			s.allowForDistance(sent)
 		}
 		s.filled = sent
 	}
@@ -46,9 +51,18 @@ func (s *slowStart) update(now int64, sent, acked uint64, inFlight int, w *windo
 	}
 }
 
-// queues reports whether data takes so long to arrive that twice as much would delay heartbeats.
-func (s *slowStart) queues(now int64) bool {
+// mayGrow reports whether the acknowledgements that have just arrived enlarge the window.
+func (s *slowStart) mayGrow(now int64) bool {
 	lag := s.toMajority.lag(now)
+	if s.queues(lag) {
+		// A long queue drains before the next burst, whose first datagrams are then acknowledged quickly.
+		s.growsAt = now + max(2*lag, maxStartDelay)
+	}
+	return now >= s.growsAt && (s.acked >= s.unmeasured || lag <= maxStartDelay)
+}
+
+// queues reports whether data takes so long to arrive that twice as much would delay heartbeats.
+func (s *slowStart) queues(lag int64) bool {
 	var longest int64
 	near := 0 // members whose distance does not explain the lag
 	for _, trip := range s.leastTrips {
@@ -65,10 +79,12 @@ func (s *slowStart) queues(now int64) bool {
 
 // allowForDistance raises the window to this processor's part of the bandwidth-delay product at 1 Gbit/s, because slow
 // start takes long on a long path. It must be called before this processor's data lengthens the round trips.
-func (s *slowStart) allowForDistance() {
-	for _, trip := range s.leastTrips {
+func (s *slowStart) allowForDistance(sent uint64) {
+	for i, trip := range s.leastTrips {
 		if trip != never {
 			s.window = max(s.window, int(min(trip/gigabitDatagram, 1<<20))/len(s.leastTrips))
+		} else if i != s.cfg.Self {
+			s.unmeasured = sent
 		}
 	}
 }
