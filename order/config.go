@@ -33,6 +33,8 @@ type Config struct {
 	// FixedWindow keeps this processor from limiting the window for the network's sake while it is the sequencer,
 	// and turns its slow start off.
 	FixedWindow bool
+	// Unicast says that this processor sends to all members by sending a copy to each.
+	Unicast bool
 }
 
 // maxDatagrams is the greatest Config.Window and Config.History.

@@ -52,6 +52,12 @@ func turnOf[T uint8 | int32](tries T) T { return tries % wholeTries }
 // goesToAll reports whether a request and its answer are sent to all members.
 func goesToAll(tries uint8) bool { return tries >= 2 && turnOf(tries) != 0 }
 
+// answersToAll is goesToAll, unless that would give the answer no other path to the asker. Copies for all members would
+// then only fill this processor's link, and delay its heartbeats.
+func (r *repairs) answersToAll(asker int, tries uint8) bool {
+	return goesToAll(tries) && (!r.cfg.Unicast || r.members[asker].linked)
+}
+
 // answerBytes returns the size of the longest datagram that answers a request.
 func (c *setup) answerBytes(tries uint8) int {
 	size := c.cfg.Datagram

@@ -144,7 +144,7 @@ func (r *repairs) handleNack(now int64, asker int, body []byte) (unsent bool) {
 			r.members[asker].missed += end - first
 		}
 		r.queue = append(r.queue, repairRequest{
-			member: i, asker: asker, toAll: toAll || goesToAll(g.Tries), tries: g.Tries, first: first, count: uint32(end - first),
+			member: i, asker: asker, toAll: toAll || r.answersToAll(asker, g.Tries), tries: g.Tries, first: first, count: uint32(end - first),
 		})
 	}
 	return unsent
