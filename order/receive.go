@@ -110,6 +110,9 @@ func (s *Session) handleAck(now int64, i int, h *wire.Header, body []byte) {
 	for _, e := range b.Echoes {
 		if e.Member == s.ids[s.cfg.Self] {
 			m.echo.own = e.Sent
+			if now-s.now > 2*s.timers.Heartbeat {
+				break // this processor has paused, and so long a round trip would delay the repairs that it now needs
+			}
 			trip := now - e.Sent - int64(e.Held)*1000
 			s.rtt.sample(trip)
 			m.leastTrip.sample(now, trip)
