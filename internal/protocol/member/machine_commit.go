@@ -37,10 +37,10 @@ func (m *Machine) fail(now int64) {
 	m.Counters.Failures++
 	m.noteUnfetched(now)
 	for i := range a.members {
-		// A silent newcomer counts as lost until its next Join. Members of the old configuration
+		// A silent newcomer is unheard until its next Join. Members of the old configuration
 		// may be silent for the whole failure timeout, so that a short pause does not exclude them.
 		if p := m.neighbours.find(a.members[i].ID); p != nil && !m.current.isMember(p) && now-p.liveness.heard > m.formation.phaseTime()/2 {
-			p.liveness.giveUp()
+			p.liveness.ignore()
 		}
 	}
 	m.change(now, attemptFails)
