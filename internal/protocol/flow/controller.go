@@ -146,15 +146,16 @@ func (c *controller) target() int64 {
 }
 
 // efficientWindow returns the smallest window that delay can cause. Each member acknowledges a few times for each
-// window, so with less, Acks would take too much of the link. As in BBR, twice the bandwidth-delay product of a path with a round trip
-// of distance ns allows for late acknowledgements.
-func (c *controller) efficientWindow(waiting int, distance int64) float64 {
-	return float64(max(minWindow, 4*len(c.paths), 12+6*min(waiting, 8))) + 2*c.rate()*float64(max(distance-minTarget, 0))
+// window, so with less, Acks would take too much of the link. As in BBR, twice the bandwidth-delay product allows for late
+// acknowledgements. Delay that has come later counts only once, because it may be a queue that we share with others.
+func (c *controller) efficientWindow(waiting int, s summary) float64 {
+	trip := max(2*(s.distance-minTarget), s.base-minTarget, 0)
+	return float64(max(minWindow, 4*len(c.paths), 12+6*min(waiting, 8))) + c.rate()*float64(trip)
 }
 
 // adapt changes the window or the pace by at most one step.
 func (c *controller) adapt(now int64, r round, s summary, congested bool) {
-	toEfficient := c.efficientWindow(r.waiting, s.distance) / c.window
+	toEfficient := c.efficientWindow(r.waiting, s) / c.window
 	if !congested && now < c.loss.until {
 		c.pace = 0
 	}

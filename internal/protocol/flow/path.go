@@ -52,6 +52,7 @@ func (p *path) rebase(target int64) {
 type summary struct {
 	delay    int64 // standing queueing delay, including that of other traffic
 	distance int64 // round trip without queues
+	base     int64 // round trip without our own queue
 
 	factor  float64 // by which the window must be multiplied to meet the target; at most 1
 	slowest int     // member that sets factor
@@ -74,6 +75,7 @@ func survey(paths []path, target int64) summary {
 			s.lost, s.lossiest = p.lost, i
 		}
 		s.distance, s.delay = max(s.distance, p.least), max(s.delay, p.standing()-p.least)
+		s.base = max(s.base, p.base)
 		if p.fresh > 0 {
 			room := max(1-float64(max(p.trips[0], p.trips[1])-p.base)/float64(target), 0)
 			s.growth = min(s.growth, room*room*room*3/4+room/4) // doubles at an empty queue, and nears the target slowly
