@@ -136,6 +136,22 @@ func TestSlowStartEndsAtALongQueue(t *testing.T) {
 	}
 }
 
+func TestSlowStartRegainsItsWindowAfterADrain(t *testing.T) {
+	c := newControl()
+	step := func(now int64, limit uint32, sent, acked uint64) {
+		announce(c, limit, wire.Congestion{Window: limit})
+		c.NoteSent(now, &Flight{Sent: full(sent), Majority: full(acked), Stable: full(acked), FreeSlots: 999}, 300)
+	}
+	step(ms, 200, 64, 0)
+	step(5*ms, 200, 192, 64)
+	step(85*ms, 32, 256, 192) // a long queue, which the sequencer drains
+	step(90*ms, 200, 384, 256)
+	step(95*ms, 200, 384, 384) // it is too early to grow beyond the former window
+	if c.start.window != 128 {
+		t.Errorf("window %d, want 128", c.start.window)
+	}
+}
+
 func TestADatagramIsTimedFromItsSending(t *testing.T) {
 	var w stopwatch
 	w.note(1*ms, 28, 0)

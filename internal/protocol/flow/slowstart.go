@@ -7,6 +7,7 @@ package flow
 type slowStart struct {
 	*cluster
 	initial, window int // full datagrams that may be in flight at first, and now
+	peak            int // largest window so far
 
 	acked  uint64 // own data datagrams that were acknowledged at the last update
 	filled uint64 // own data datagrams that had been sent when the window was last in use; 0 = it never was
@@ -46,6 +47,7 @@ func (s *slowStart) update(now int64, sent, acked uint64, inFlight int, w *windo
 		}
 		s.filled = sent
 	}
+	s.peak = max(s.peak, s.window)
 	if w.isLimited() && s.window > s.initial { // remember the congestion beyond the expiry of the sequencer's limit
 		s.window = max(s.initial, min(s.window, 2*w.limit.Window/max(w.waiting(now), 1)))
 	}
@@ -57,6 +59,9 @@ func (s *slowStart) mayGrow(now int64) bool {
 	if s.queues(lag) {
 		// A long queue drains before the next burst, whose first datagrams are then acknowledged quickly.
 		s.growsAt = now + max(2*lag, maxStartDelay)
+	} else if s.window < s.peak {
+		// The sequencer's limit has cut the window. If that limit stayed unused, it would rise, and the queue would return.
+		return true
 	}
 	return now >= s.growsAt && (s.acked >= s.unmeasured || lag <= maxStartDelay)
 }
