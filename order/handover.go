@@ -44,12 +44,14 @@ type loadFollower struct {
 	nextCheck int64
 	candidate int
 	busyUntil int64 // time (ns) until which this processor keeps the role in spite of its distance
+	resumesAt int64 // time (ns) before which the role does not follow the load
 	inARow    int   // number of consecutive checks of the load in which the candidate for sequencer sent at least 3/4 of all datagrams
 }
 
 const (
 	followInterval = 20_000_000    // ns between two checks of which member sends most
 	followChecks   = 5             // consecutive checks in which a member must send most to become the sequencer; bursts under 100 ms change nothing
+	followPause    = 2_000_000_000 // ns for which the role does not follow the load after the busiest member was unsuited
 	busyMemory     = 1_000_000_000 // ns for which a sequencer that has sent most counts as the busiest member
 	followLeast    = 8             // fewest datagrams that a member must send between two checks of the load to become the sequencer
 )
@@ -95,8 +97,12 @@ func (p *stamper) followLoad(now int64) {
 	if !keeps && p.unsuited(p.cfg.Self, best, now < f.busyUntil) && p.plan(best) {
 		return
 	}
+	// A sender's own queue makes it look far now and then, as during a state transfer. It would hand the role back each time.
+	if busiest >= 0 && p.unsuited(busiest, best, true) {
+		f.resumesAt = now + followPause
+	}
 	// On a slow link, floods take turns for longer than the checks last.
-	if busiest < 0 || busiest == p.cfg.Self || p.flow.Floods(now) || p.unsuited(busiest, best, true) {
+	if busiest < 0 || busiest == p.cfg.Self || p.flow.Floods(now) || now < f.resumesAt {
 		f.inARow = 0
 		return
 	}

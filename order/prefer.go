@@ -78,7 +78,26 @@ func (p *stamper) rating(now int64, lateness uint32) uint32 {
 	if trip == math.MaxInt64 {
 		return unknownDistance
 	}
-	return uint32(min(1+bits.Len64(uint64(trip/nearTrip)), tooLate-1))
+	return p.distance.update(now, uint32(min(1+bits.Len64(uint64(trip/nearTrip)), tooLate-1)))
+}
+
+// peakDistance lets a distance fall only step by step. Queues that come and go, as during a state transfer, would
+// otherwise make one member after the other look near, and the role would follow.
+type peakDistance struct {
+	value   uint32
+	fallsAt int64
+}
+
+// update takes the measured distance, and returns the one to report.
+func (d *peakDistance) update(now int64, measured uint32) uint32 {
+	const stepInterval = 400_000_000
+	switch {
+	case measured >= d.value:
+		*d = peakDistance{measured, now + stepInterval}
+	case now >= d.fallsAt:
+		*d = peakDistance{d.value - 1, now + stepInterval}
+	}
+	return d.value
 }
 
 // best returns the candidate with the lowest rating, or -1. A known distance is better than an unknown one. A silent

@@ -65,3 +65,29 @@ func TestPreferredSequencer(t *testing.T) {
 		})
 	}
 }
+
+func TestTheRoleDoesNotFollowQueuesThatComeAndGo(t *testing.T) {
+	for name, queues := range map[string]func(member, ms int) bool{
+		"at the sender":  func(member, ms int) bool { return member == 0 && ms%2500 < 500 },
+		"at all in turn": func(member, ms int) bool { return member == ms/300%3 },
+	} {
+		w := newWorld(t, 5, shape{members: 3, window: 300})
+		var ms int
+		w.fault.after = func(from, _ int) int64 {
+			if 1000 <= ms && ms < 11_000 && queues(from, ms) {
+				return 5_000_000
+			}
+			return 0
+		}
+		for _, n := range w.nodes {
+			n.s.Prefer(n.s.ids)
+		}
+		for ms = range 16_000 {
+			w.nodes[0].send(wire.Agreed, make([]byte, 300))
+			w.run(1_000_000, nil)
+		}
+		if s := w.nodes[0].s; s.Sequencer() != 10 || s.Counters.HandOffs > 2 {
+			t.Errorf("%s: %d is the sequencer after %d hand-offs by the sender, want 10 after at most 2", name, s.Sequencer(), s.Counters.HandOffs)
+		}
+	}
+}

@@ -35,6 +35,7 @@ type stamper struct {
 	lastHandoff uint64   // sequence number of the datagram with which this processor last gave up the sequencer's role; 0 = none
 	postponed   int64    // time (ns) until which stamps wait for more datagrams; never = they do not
 	load        loadFollower
+	distance    peakDistance
 	lateness    uint32  // percentage of the last half second in which this processor should have run but could not, from SetLate
 	preferred   []int   // indexes of the members that are preferred as the sequencer; empty = no preference
 	trips       []int64 // scratch buffer for sorting the round trip times to the candidates for the role
