@@ -34,7 +34,7 @@ const (
 	initialWindow = 32 << 10
 	// targetDelay is the queueing delay that a transfer may cause, in ns. A quarter of the round trip is added for the
 	// jitter of long paths.
-	targetDelay = 7e6
+	targetDelay = 4e6
 	// transferTimeout is the time without a message after which a transfer counts as ended, in ns.
 	transferTimeout = 5e9
 )
