@@ -62,6 +62,9 @@ func (f *formation) lacksMember(now int64) bool {
 	f.neighbours.noteTraffic()
 	return slices.ContainsFunc(a.members, func(pm wire.ProposedMember) bool {
 		p := f.neighbours.find(pm.ID)
+		if p != nil && f.failedAttempts > 0 && f.neighbours.mayReturn(p, now) {
+			return false
+		}
 		return p != nil && (a.leads || p.id == a.id.Rep) && !f.neighbours.isHeard(p, now)
 	})
 }

@@ -47,6 +47,7 @@ func (m *Machine) stepGather(now int64, out *batch.SendBatch) int64 {
 	}
 	m.neighbours.noteTraffic()
 	m.neighbours.shareSuspicions(now)
+	m.neighbours.notePresence(now, m.formation.failedAttempts > 0)
 	if m.hearing.updateOwnRow(now) {
 		g.nextJoin = min(g.nextJoin, g.lastJoin+m.joinInterval/4) // soon, but together with other changes
 	}

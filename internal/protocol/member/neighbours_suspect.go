@@ -64,6 +64,20 @@ func (n *neighbours) shareSuspicions(now int64) {
 	}
 }
 
+// notePresence notes which peers are heard in Gather.
+func (n *neighbours) notePresence(now int64, afterFailure bool) {
+	for _, p := range n.list {
+		if p.confirmed {
+			p.liveness.notePresence(now, n.isHeard(p, now), afterFailure)
+		}
+	}
+}
+
+// mayReturn reports whether a peer's silence is within the timeout that its false alarms have extended.
+func (n *neighbours) mayReturn(p *peer, now int64) bool {
+	return p.confirmed && p.liveness.heard != 0 && n.silence(p, now) <= p.liveness.falseAlarms.limit(now, n.cfg.FailureTimeout)
+}
+
 // silenceWithPauses returns for how long, in ns, a peer may have been silent. What this processor has read at the end of
 // its last pause may be as old as that pause. It counts so once the peer has had time to send more.
 func (n *neighbours) silenceWithPauses(p *peer, now int64) int64 {

@@ -9,6 +9,7 @@ type liveness struct {
 	heard       int64
 	lost        bool // whether the peer was given up as failed, and no Join of it has counted since
 	excluded    bool // whether the peer was dropped from the configuration against its will, and is not back yet
+	absent      bool // whether the peer is unheard in a Gather that follows a failed attempt
 	falseAlarms falseAlarms
 }
 
@@ -50,6 +51,16 @@ func (l *liveness) include(now int64) {
 	l.hear(now)
 }
 
+// notePresence notes whether the peer is heard in Gather. One that is silent after a failed attempt, and returns in time
+// for the next, could make every attempt fail. So that counts as several false alarms.
+func (l *liveness) notePresence(now int64, heard, afterFailure bool) {
+	if afterFailure && heard && l.absent {
+		l.falseAlarms.noteFalseAlarm(now)
+		l.falseAlarms.alarms = max(l.falseAlarms.alarms, severalAlarms)
+	}
+	l.absent = afterFailure && !heard
+}
+
 // exclude notes that a member is not in the new configuration. It must be heard again before it counts.
 func (l *liveness) exclude(hasLeft bool) { l.heard, l.excluded = 0, !hasLeft }
 
@@ -64,7 +75,7 @@ func (l *liveness) exclude(hasLeft bool) { l.heard, l.excluded = 0, !hasLeft }
 //
 // The count falls by one for each minute without a false alarm.
 // Nobody waits longer for a member whose silence stops the messages of the others (order.Session.Needs).
-// The extended timeout only decides when a member begins Gather.
+// The extended timeout only decides when a member begins Gather, and when it gives up a repeated attempt.
 // In Gather, all processors use FailureTimeout, so that they agree on who is silent.
 
 // falseAlarms counts the false alarms about a processor.
