@@ -73,9 +73,9 @@ func floodingSequencer(w *world) wire.ProcessorID {
 }
 
 // measureControl runs the control of a world, and measures it from a time on. Unless sequencer is 0, that processor is
-// given the role first.
+// given the role first, and keeps it.
 func measureControl(w *world, from int64, length time.Duration, sequencer wire.ProcessorID) (s speed) {
-	script := w.script.control(w.line, func(control *world) {
+	script := w.script.control(w.line, sequencer != 0, func(control *world) {
 		if sequencer != 0 {
 			for _, n := range control.nodes {
 				handOff{n.who.ID, sequencer}.run(control)
@@ -117,7 +117,7 @@ func measureSpeed(w *world, length time.Duration) speed {
 }
 
 // control returns a script that sets all conditions first, expects nothing, and runs last in place of a line.
-func (s *Script) control(line int, last action) *Script {
+func (s *Script) control(line int, fixedSequencer bool, last action) *Script {
 	c := *s
 	c.Lines = slices.Clone(s.Lines[:line])
 	var conditions []command
@@ -128,6 +128,14 @@ func (s *Script) control(line int, last action) *Script {
 			l.command = nil
 		case "require", "expect", "steady", "timely":
 			l.command = nil
+		case "start":
+			start := l.command
+			l.command = action(func(w *world) {
+				for _, n := range w.nodes {
+					n.set.Fixed = n.set.Fixed || fixedSequencer
+				}
+				start.run(w)
+			})
 		case "settled":
 			l.command = wait{l.command.(settled).For}
 		}

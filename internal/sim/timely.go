@@ -13,8 +13,8 @@ import (
 //	A steady load does not wait for a slow minority. The healthy members deliver 99 % of each other's messages
 //	within 5 ms, and all of them within 30 ms.
 //
-// A change of the configuration needs all members. So it may cost a failure timeout more if a fault happens during it, or
-// if it begins before the silence of a member can be noticed. The other limits of the promise concern
+// A change of the configuration needs all members. So it may cost a failure timeout more for each member that has a fault
+// during it, or whose silence cannot have been noticed when it begins. The other limits of the promise concern
 // the load and the sequencer, so a script must keep to them: see generator.slowMinority.
 
 const (
@@ -37,13 +37,15 @@ type timeliness struct {
 
 	stoppedAt    []int64 // by node: time of its last pause or crash
 	changeBegan  int64   // time at which a healthy member began the present change of the configuration; 0 = there is none
-	lastFault    int64   // last time at which a processor stopped running, or a fault lost or delayed a datagram
+	lastFault    []int64 // by node: last time at which it stopped running, or a fault lost or delayed one of its datagrams
 	excusedUntil int64   // end of the last change with a fault
+	excused      int     // number of members that had a fault in that change
 }
 
 func (c timely) run(w *world) {
 	t := &timeliness{scene: &w.scene, healthy: w.nodesOf(c.Healthy), since: w.Now, plus: int64(c.Plus)}
 	t.stoppedAt = make([]int64, len(t.nodes))
+	t.lastFault = make([]int64, len(t.nodes))
 	t.onPause.subscribe(t.noteStopped)
 	t.onEnd.subscribe(t.noteStopped)
 	t.onCarry.subscribe(t.noteCarried)
@@ -54,23 +56,35 @@ func (c timely) run(w *world) {
 
 func (t *timeliness) noteStopped(n *node) {
 	t.stoppedAt[n.i] = t.Now
-	t.lastFault = t.Now
+	t.lastFault[n.i] = t.Now
 }
 
 func (t *timeliness) noteCarried(j journey) {
 	if n := j.to; n.turn > 0 { // it has stopped at the end of its last turn
 		t.stoppedAt[n.i] = t.Now - (t.Now-n.slice)%n.turn
-		t.lastFault = max(t.lastFault, t.stoppedAt[n.i])
+		t.lastFault[n.i] = max(t.lastFault[n.i], t.stoppedAt[n.i])
 	}
 	if j.Lost != netmodel.None && j.Lost != netmodel.OwnTraffic || j.Delay()-j.Own > usualDelay/10 {
-		t.lastFault = t.Now
+		t.lastFault[t.faultyEnd(j).i] = t.Now
 	}
 	if t.changeBegan == 0 && j.from.inChange && slices.Contains(t.healthy, j.from) {
 		t.changeBegan = t.Now
 	}
-	if (j.kind == wire.KindJoin || j.kind == wire.KindPropose) && slices.ContainsFunc(t.nodes, t.hasJustStopped) {
-		t.lastFault = t.Now
+	if j.kind == wire.KindJoin || j.kind == wire.KindPropose {
+		for _, n := range t.nodes {
+			if t.hasJustStopped(n) {
+				t.lastFault[n.i] = t.Now
+			}
+		}
 	}
+}
+
+// faultyEnd returns the slow member on a disturbed path. Of two, it returns the one whose last fault is more recent.
+func (t *timeliness) faultyEnd(j journey) *node {
+	if !slices.Contains(t.healthy, j.from) && (slices.Contains(t.healthy, j.to) || t.lastFault[j.from.i] > t.lastFault[j.to.i]) {
+		return j.from
+	}
+	return j.to
 }
 
 // hasJustStopped reports whether a processor does not run, and the others cannot know that yet.
@@ -80,18 +94,23 @@ func (t *timeliness) hasJustStopped(n *node) bool {
 
 // noteEntered ends a change when the last healthy member has.
 func (t *timeliness) noteEntered(e entering) {
-	if t.isChangeDisturbed() {
-		t.excusedUntil = t.Now
+	if faults := t.faultsInChange(); faults > 0 {
+		t.excusedUntil, t.excused = t.Now, faults
 	}
 	if !slices.ContainsFunc(t.healthy, func(n *node) bool { return n != e.node && n.inChange }) {
 		t.changeBegan = 0
 	}
 }
 
-// isChangeDisturbed reports whether a change is under way, and has met a fault. The members propose a configuration up to
+// faultsInChange returns how many members have had a fault in the present change. The members propose a configuration up to
 // two join intervals after they have heard each other.
-func (t *timeliness) isChangeDisturbed() bool {
-	return t.changeBegan != 0 && t.lastFault >= t.changeBegan-2*int64(t.longestIntervals().Join)
+func (t *timeliness) faultsInChange() (members int) {
+	for _, at := range t.lastFault {
+		if t.changeBegan != 0 && at >= t.changeBegan-2*int64(t.longestIntervals().Join) {
+			members++
+		}
+	}
+	return members
 }
 
 func (t *timeliness) checkDelivery(d delivery) {
@@ -100,9 +119,11 @@ func (t *timeliness) checkDelivery(d delivery) {
 		return
 	}
 	delay := t.Now - m.due - t.plus
-	if m.due <= t.excusedUntil || t.isChangeDisturbed() {
-		delay -= t.timeout + longestDelay
+	faults := t.faultsInChange()
+	if m.due <= t.excusedUntil {
+		faults = max(faults, t.excused)
 	}
+	delay -= int64(faults) * (t.timeout + longestDelay)
 	t.all++
 	if delay > usualDelay {
 		t.late++
