@@ -13,7 +13,6 @@ func (l *loop) prefersUDP(now int64, out *batch.SendBatch, hasBeacon bool) bool 
 	if !l.usesFrames() {
 		return false
 	}
-	l.core.ChallengeSilentMembers()
 	timeout := int64(l.fresh.failureTimeout())
 	l.frames.noteDoubts(now, l.core.Doubts(), timeout)
 	if s := l.core.Session(); s != nil {

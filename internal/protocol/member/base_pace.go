@@ -92,6 +92,17 @@ func (c *Config) tolerance(members int) int64 {
 	return c.FailureTimeout / 2
 }
 
+// watchInterval returns the time between two checks for silent members, and so between their Challenges. A lossy path
+// can drop all of the few heartbeats of a large configuration. More Challenges make up for that, unless many pairs would send them.
+func (b *base) watchInterval(members, silent int) int64 {
+	const challengesPerTimeout = 720 // of all members together; 40 for each of nine, in the second half of the timeout
+	interval := min(b.joinInterval, b.cfg.FailureTimeout/8)
+	if members > smallCluster && silent > 0 {
+		interval = min(interval, b.cfg.FailureTimeout/challengesPerTimeout*int64(members*silent))
+	}
+	return max(interval, 1)
+}
+
 // partingDelay returns how long, in ns, the set rule must omit a healthy member before rows can
 // confirm that. By then, a member that has paused for half of the failure timeout has sent its row,
 // and has relayed the last rows of processors that have crashed.

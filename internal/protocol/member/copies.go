@@ -44,7 +44,6 @@ type copies struct {
 	asked     int64 // time (ns) at which this processor last requested unicast copies of multicast datagrams; 0 = never
 	reported  int64 // time (ns) at which operators were last warned that a peer's multicast does not arrive; 0 = never
 	knowsCast bool  // whether the network layer reports if a datagram arrived by multicast or by unicast
-	always    bool  // see Machine.ChallengeSilentMembers
 	urgent    bool  // whether unicast copies must be requested at once, because a peer's multicast was just found to fail
 }
 
@@ -120,16 +119,19 @@ func (c *copies) multicastFails(now int64, p *peer) bool {
 
 // askSilent sends Challenges to the peers whose multicast does not arrive, when mustAsk says so. A
 // silent member gets more of them before it counts as failed. Without multicast, it sends them to
-// peers that only others have told of.
-func (c *copies) askSilent(now int64) {
+// peers that only others have told of, too. It returns the number of silent members whose failure timeout is still running.
+func (c *copies) askSilent(now int64) (silent int) {
 	for _, p := range c.neighbours.list {
-		s := &p.multicast
-		mayAsk := s.heard != 0 || c.always || p.idleInterval > 0 // the few heartbeats of a member at rest may all be lost
-		if c.mustAsk(now, p) || mayAsk && c.phase == operating && c.isSilentMember(now, p) {
-			s.asked = now
+		isSilent := c.phase == operating && c.isSilentMember(now, p)
+		if isSilent && c.neighbours.isHeard(p, now) {
+			silent++
+		}
+		if isSilent || c.mustAsk(now, p) {
+			p.multicast.asked = now
 			c.challenges.askAlways(now, p, p.address, p.keys.IDs[0])
 		}
 	}
+	return silent
 }
 
 // askRelayed sends a Challenge to a peer that is only known from a relayed row.

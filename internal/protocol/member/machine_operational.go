@@ -30,7 +30,7 @@ func (m *Machine) stepOperational(now int64, out *batch.SendBatch) int64 {
 	}
 	changed := m.hearing.updateOwnRow(now)
 	m.considerRest(now)
-	m.copies.askSilent(now)
+	silent := m.copies.askSilent(now)
 	m.listener.testFilter(now)
 	b := &m.beacons
 	if m.Rests() {
@@ -56,7 +56,7 @@ func (m *Machine) stepOperational(now int64, out *batch.SendBatch) int64 {
 	case m.Rests():
 		return now + m.rest.interval
 	}
-	return min(b.next, now+max(min(m.joinInterval, m.cfg.FailureTimeout/8), 1))
+	return min(b.next, now+m.watchInterval(len(m.current.session.Members()), silent))
 }
 
 // postponeHeartbeat lets a Join or Beacon to all take the place of a heartbeat, if the configuration is large.
@@ -85,7 +85,3 @@ func (m *Machine) hurryBeacon(now int64) {
 
 // SentBeacons returns how many of Counters.SentOwn were the regular Beacons of a running configuration.
 func (m *Machine) SentBeacons() uint64 { return m.outbox.beacons }
-
-// ChallengeSilentMembers makes this processor send Challenges to members whose heartbeats are overdue even
-// without multicast. That tells them of the loss; see Doubts.
-func (m *Machine) ChallengeSilentMembers() { m.copies.always = true }
