@@ -51,8 +51,29 @@ func (f *formation) timedOut(now int64) bool {
 	return now-max(f.attempt.progress, f.runningSince) > limit
 }
 
+// hasFailed reports whether the attempt must be given up, because it makes no progress or a member is silent.
+func (f *formation) hasFailed(now int64) bool {
+	f.awaitPauses(now)
+	return f.timedOut(now) || f.lacksMember(now)
+}
+
+// awaitPauses keeps the attempt from timing out during an expected pause of a member. Later pauses in the same phase do
+// not count, because the attempt may be stuck for another reason.
+func (f *formation) awaitPauses(now int64) {
+	a := &f.attempt
+	if now < a.next {
+		return
+	}
+	for _, p := range f.neighbours.list {
+		if now < f.since+2*p.liveness.expectedPause && a.has(p.id) && f.neighbours.isInExpectedPause(p, now) {
+			a.progress = now
+			p.liveness.noteAwaited(now, f.cfg.FailureTimeout)
+		}
+	}
+}
+
 // lacksMember reports whether a processor that the attempt waits for has been silent for the
-// failure timeout. The representative waits for all members, and they wait for it. The check looks
+// failure timeout and its expected pause. The representative waits for all members, and they wait for it. The check looks
 // at every member, so it is made only when a repeat is due.
 func (f *formation) lacksMember(now int64) bool {
 	a := &f.attempt
@@ -62,10 +83,7 @@ func (f *formation) lacksMember(now int64) bool {
 	f.neighbours.noteTraffic()
 	return slices.ContainsFunc(a.members, func(pm wire.ProposedMember) bool {
 		p := f.neighbours.find(pm.ID)
-		if p != nil && f.failedAttempts > 0 && f.neighbours.mayReturn(p, now) {
-			return false
-		}
-		return p != nil && (a.leads || p.id == a.id.Rep) && !f.neighbours.isHeard(p, now)
+		return p != nil && (a.leads || p.id == a.id.Rep) && !f.neighbours.isHeard(p, now) && !f.neighbours.isInExpectedPause(p, now)
 	})
 }
 

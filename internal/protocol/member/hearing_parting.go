@@ -39,6 +39,25 @@ func (h *hearing) noteOmitted(now int64, set []wire.ProcessorID) (settled bool) 
 	return latest == 0 || h.confirmsParting(now, latest)
 }
 
+// omitsCompanionOfOthers reports whether the rows say that two other members hear each other, of which a set has only one.
+func (h *hearing) omitsCompanionOfOthers(set []wire.ProcessorID) bool {
+	var kept []*peer
+	var omitted []wire.ProcessorID
+	for _, p := range h.neighbours.list {
+		switch {
+		case !h.current.isMember(p) || p.leaving || p.refused != "":
+		case listed(set, p.id):
+			kept = append(kept, p)
+		default:
+			omitted = append(omitted, p.id)
+		}
+	}
+	return slices.ContainsFunc(kept, func(p *peer) (found bool) {
+		eachCommon(p.row.hears, omitted, func(k int) { found = found || listed(h.neighbours.find(omitted[k]).row.hears, p.id) })
+		return found
+	})
+}
+
 // confirmsParting reports whether partingDelay has passed since an omission began, and every processor
 // in the graph has renewed its row after that delay. It uses the result of the last call of ownSet.
 func (h *hearing) confirmsParting(now, since int64) bool {

@@ -92,6 +92,7 @@ func (l *listener) senderOf(now int64, p *peer, id wire.ProcessorID, j *wire.Joi
 
 // read takes over what a Join that counts says about its sender and about others.
 func (l *listener) read(now int64, p *peer, j *wire.Join, cast batch.Cast) {
+	p.liveness.endAbsence(now, l.cfg.FailureTimeout)
 	if wasLost := p.liveness.hearJoin(now); wasLost {
 		l.returns.note(now, p)
 	}

@@ -130,7 +130,7 @@ func (m *Machine) stepCommit(now int64, q Source, out *batch.SendBatch) int64 {
 		return now
 	}
 	at := m.formation.fetch(now, out)
-	if m.formation.timedOut(now) || m.formation.lacksMember(now) || m.formation.isOutdated(now) {
+	if m.formation.hasFailed(now) || m.formation.isOutdated(now) {
 		m.fail(now)
 		return now
 	}

@@ -1,6 +1,8 @@
 package member
 
 import (
+	"slices"
+
 	"stampede/batch"
 	"stampede/wire"
 )
@@ -47,7 +49,7 @@ func (m *Machine) stepGather(now int64, out *batch.SendBatch) int64 {
 	}
 	m.neighbours.noteTraffic()
 	m.neighbours.shareSuspicions(now)
-	m.neighbours.notePresence(now, m.formation.failedAttempts > 0)
+	m.neighbours.noteAbsences(now, m.formation.failedAttempts > 0)
 	if m.hearing.updateOwnRow(now) {
 		g.nextJoin = min(g.nextJoin, g.lastJoin+m.joinInterval/4) // soon, but together with other changes
 	}
@@ -109,7 +111,7 @@ func (m *Machine) decide(now int64) {
 	}
 	representative := m.neighbours.find(set[0])
 	if representative == nil {
-		if m.freeze(now) {
+		if !m.expectsRefusal(now, set) && m.freeze(now) {
 			m.formation.lead(now, set)
 			m.change(now, attemptBegins)
 		}
@@ -122,4 +124,16 @@ func (m *Machine) decide(now int64) {
 		m.formation.failedAttempts++
 		m.change(now, noProposal)
 	}
+}
+
+// expectsRefusal reports whether a processor of a set would refuse it, because it still hears a member that the set omits,
+// or soon will again. A proposal would then only stop the old configuration sooner, or disturb that member's own proposal.
+func (m *Machine) expectsRefusal(now int64, set []wire.ProcessorID) bool {
+	if m.formation.failedAttempts > 0 {
+		returns := func(p *peer) bool {
+			return m.neighbours.isInExpectedPause(p, now) && m.current.isMember(p) && !listed(set, p.id)
+		}
+		return now < m.since+m.formation.proposalTime() && slices.ContainsFunc(m.neighbours.list, returns)
+	}
+	return now < m.since+m.partingDelay() && m.hearing.omitsCompanionOfOthers(set)
 }

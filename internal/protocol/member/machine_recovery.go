@@ -52,7 +52,7 @@ func (m *Machine) stepRecovery(now int64, out *batch.SendBatch) int64 {
 	if !a.holdsUnion && (m.current.session == nil || m.current.session.Recovered()) && a.hasProfiles() {
 		m.formation.sayHold(now)
 	}
-	if m.formation.timedOut(now) || m.formation.lacksMember(now) {
+	if m.formation.hasFailed(now) {
 		m.fail(now)
 		return now
 	}

@@ -64,18 +64,20 @@ func (n *neighbours) shareSuspicions(now int64) {
 	}
 }
 
-// notePresence notes which peers are heard in Gather.
-func (n *neighbours) notePresence(now int64, afterFailure bool) {
+// noteAbsences notes which members are not heard in Gather and, after a failed attempt, which other peers.
+func (n *neighbours) noteAbsences(now int64, afterFailure bool) {
 	for _, p := range n.list {
-		if p.confirmed {
-			p.liveness.notePresence(now, n.isHeard(p, now), afterFailure)
+		if p.confirmed && !n.isHeard(p, now) && (afterFailure || n.current.isMember(p)) {
+			p.liveness.noteAbsence(afterFailure)
 		}
 	}
 }
 
-// mayReturn reports whether a peer's silence is within the timeout that its false alarms have extended.
-func (n *neighbours) mayReturn(p *peer, now int64) bool {
-	return p.confirmed && p.liveness.heard != 0 && n.silence(p, now) <= p.liveness.falseAlarms.limit(now, n.cfg.FailureTimeout)
+// isInExpectedPause reports whether the Beacons that a peer sends during an attempt are overdue, but for no longer than
+// it is known to pause.
+func (n *neighbours) isInExpectedPause(p *peer, now int64) bool {
+	silence := n.silence(p, now)
+	return p.liveness.heard != 0 && n.attemptBeaconInterval()+n.joinInterval < silence && silence <= p.liveness.expectedPause
 }
 
 // silenceWithPauses returns for how long, in ns, a peer may have been silent. What this processor has read at the end of

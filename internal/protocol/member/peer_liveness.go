@@ -6,11 +6,18 @@ type liveness struct {
 	// lastHeard is the time (ns) of the last sign of life, in this run of the peer or an earlier one; 0 = none.
 	lastHeard int64
 	// heard is lastHeard plus the pauses of this processor since; 0 = unheard until the next sign of life.
-	heard       int64
-	lost        bool // whether the peer was given up as failed, and no Join of it has counted since
-	excluded    bool // whether the peer was dropped from the configuration against its will, and is not back yet
-	absent      bool // whether the peer is unheard in a Gather that follows a failed attempt
-	falseAlarms falseAlarms
+	heard         int64
+	lost          bool // whether the peer was given up as failed, and no Join of it has counted since
+	excluded      bool // whether the peer was dropped from the configuration against its will, and is not back yet
+	absence       absence
+	expectedPause int64 // silence, in ns, that attempts wait out; see endAbsence
+	falseAlarms   falseAlarms
+}
+
+// absence is a silence of a peer that was noticed in Gather.
+type absence struct {
+	since        int64 // time (ns) of the last sign of life before it; 0 = the peer is not absent
+	afterFailure bool  // whether an attempt had failed
 }
 
 // hear notes a sign of life.
@@ -42,27 +49,45 @@ func (l *liveness) excusePause(now, pause int64) {
 	}
 }
 
-// include notes that the peer is a member of a new configuration. If it was excluded, that was a false alarm.
+// include notes that the peer is a member of a new configuration. If it was excluded or absent, that was a false alarm.
 func (l *liveness) include(now int64) {
-	if l.excluded {
+	if l.excluded || l.expectedPause > 0 {
 		l.excluded = false
 		l.falseAlarms.noteFalseAlarm(now)
 	}
+	l.absence, l.expectedPause = absence{}, 0
 	l.hear(now)
 }
 
-// notePresence notes whether the peer is heard in Gather. One that is silent after a failed attempt, and returns in time
-// for the next, could make every attempt fail. So that counts as several false alarms.
-func (l *liveness) notePresence(now int64, heard, afterFailure bool) {
-	if afterFailure && heard && l.absent {
-		l.falseAlarms.noteFalseAlarm(now)
-		l.falseAlarms.alarms = max(l.falseAlarms.alarms, severalAlarms)
+// noteAbsence notes that the peer is not heard in Gather.
+func (l *liveness) noteAbsence(afterFailure bool) {
+	l.absence = absence{l.lastHeard, afterFailure || l.absence.afterFailure}
+}
+
+// endAbsence notes a Join or Beacon of the peer. If the peer has returned before it could be excluded, or was absent after
+// a failed attempt, its pauses could make every attempt fail. So attempts wait out a somewhat longer pause, until one succeeds.
+func (l *liveness) endAbsence(now, failureTimeout int64) {
+	pause := now - l.absence.since
+	if l.absence.since != 0 && failureTimeout/2 < pause && pause <= extendedTimeout(failureTimeout, mostAlarms) {
+		l.expectedPause = pause * 5 / 4
 	}
-	l.absent = afterFailure && !heard
+	l.absence = absence{}
+}
+
+// noteAwaited notes that an attempt waits for the peer. A longer timeout keeps its next pause from causing another change.
+func (l *liveness) noteAwaited(now, failureTimeout int64) {
+	for l.falseAlarms.limit(now, failureTimeout) < l.expectedPause && l.falseAlarms.alarms < mostAlarms {
+		l.falseAlarms.noteFalseAlarm(now)
+	}
 }
 
 // exclude notes that a member is not in the new configuration. It must be heard again before it counts.
-func (l *liveness) exclude(hasLeft bool) { l.heard, l.excluded = 0, !hasLeft }
+func (l *liveness) exclude(hasLeft bool) {
+	l.heard, l.excluded = 0, !hasLeft
+	if !l.absence.afterFailure {
+		l.absence = absence{}
+	}
+}
 
 // On a busy machine a processor can be silent for longer than FailureTimeout although it is alive.
 // Then the others continue without it, and take it in again when it is heard. If that happens again
@@ -75,7 +100,7 @@ func (l *liveness) exclude(hasLeft bool) { l.heard, l.excluded = 0, !hasLeft }
 //
 // The count falls by one for each minute without a false alarm.
 // Nobody waits longer for a member whose silence stops the messages of the others (order.Session.Needs).
-// The extended timeout only decides when a member begins Gather, and when it gives up a repeated attempt.
+// The extended timeout only decides when a member begins Gather.
 // In Gather, all processors use FailureTimeout, so that they agree on who is silent.
 
 // falseAlarms counts the false alarms about a processor.
@@ -111,5 +136,9 @@ func (p *falseAlarms) limit(now, failureTimeout int64) int64 {
 		return failureTimeout
 	}
 	p.decay(now)
-	return max(failureTimeout, min(failureTimeout<<max(p.alarms-severalAlarms+1, 0), longestTimeout))
+	return extendedTimeout(failureTimeout, p.alarms)
+}
+
+func extendedTimeout(failureTimeout int64, alarms int) int64 {
+	return max(failureTimeout, min(failureTimeout<<max(alarms-severalAlarms+1, 0), longestTimeout))
 }
