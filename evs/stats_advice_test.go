@@ -106,11 +106,11 @@ func TestAbsenceDoesNotCountAPauseOfTheHost(t *testing.T) {
 	}
 }
 
-// With rare Beacons, a cause must last for several of them.
+// With rare Beacons, a cause must last for several of them, after the Joins that confirm a processor.
 func TestAbsenceWaitsForBeacons(t *testing.T) {
-	a := absence{beacon: 3 * time.Second}
+	a := absence{beacon: 3 * time.Second, join: time.Second / settleJoins}
 	for second := range int64(20) {
-		if warn, _ := a.look(time.Unix(100+second, 0), "a"); warn != (second == 3*settleBeacons) {
+		if warn, _ := a.look(time.Unix(100+second, 0), "a"); warn != (second == 3*settleBeacons+1) {
 			t.Errorf("after %d s: warning %v", second, warn)
 		}
 	}

@@ -18,7 +18,7 @@ const (
 // spreads only with Beacons, so until then a sound contact can seem broken.
 const settleBeacons = 4
 
-// settleJoins is the number of join intervals for which a problem must last before a warning. On a network
+// settleJoins is the number of join intervals that are added to settleBeacons. On a network
 // that loses datagrams, two processors can need many Joins to confirm each other.
 const settleJoins = 20
 
@@ -42,7 +42,7 @@ func (a *absence) look(now time.Time, cause string) (warn, over bool) {
 	}
 	a.looked = now
 	switch {
-	case cause == a.warned || now.Sub(a.since) < max(settleTime, settleBeacons*a.beacon, settleJoins*a.join):
+	case cause == a.warned || now.Sub(a.since) < max(settleTime, settleBeacons*a.beacon+settleJoins*a.join):
 		return false, false
 	case cause == "":
 		a.warned = ""

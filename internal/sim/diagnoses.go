@@ -27,7 +27,7 @@ import (
 // nothing is judged: a liar can make a processor believe anything.
 
 // statusTime is how long the state of a link lasts before package evs logs it, unless four beacon
-// intervals or twenty join intervals are longer.
+// intervals and twenty join intervals together are longer.
 const statusTime = int64(2 * time.Second)
 
 // statusInterval is the time between two checks of a status.
@@ -197,7 +197,7 @@ func (d *diagnoses) checkStatus(n *node) {
 	for _, c := range diagnosis.Claims(refusal + n.core.Duplicate()) {
 		d.judgeClaim(n, 0, c, refusal+n.core.Duplicate())
 	}
-	logDelay := max(statusTime, 4*int64(n.set.Beacon), 20*int64(n.set.Join))
+	logDelay := max(statusTime, 4*int64(n.set.Beacon)+20*int64(n.set.Join))
 	for _, s := range n.core.Others(now, nil) {
 		if s.Copies {
 			d.judgeClaim(n, s.ID, diagnosis.Claim{Kind: diagnosis.MulticastLost}, "its status says that its multicast does not arrive")
