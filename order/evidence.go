@@ -15,6 +15,7 @@ import (
 //	what arrives                           cause                              evidence
 //	all pieces of one answer               the MTU, or chance                 + 1
 //	all pieces, but of several answers     loss, or a queue that is full      - 1
+//	only some pieces                       the same                           - 1
 //	the whole, or any other as long        not the MTU                        0
 //
 // A queue or a policer that counts bytes lets short datagrams pass while it drops long ones. But
@@ -86,6 +87,13 @@ func (p *path) noteInPieces(now int64, c *setup, d *partial) {
 	p.tries = wholeTries
 	for k := 1; k < len(pieceSizes) && c.answerBytes(p.tries) > p.longest; k++ {
 		p.tries += wholeTries
+	}
+}
+
+// noteIncomplete notes that a datagram was given up after only some of its pieces had arrived. size is answer.size.
+func (p *path) noteIncomplete(size int) {
+	if 0 < size && size <= p.longest {
+		p.evidence = max(p.evidence-1, 0)
 	}
 }
 

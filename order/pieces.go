@@ -53,21 +53,23 @@ type partials struct {
 	completing bool // whether Session.Receive is handling a datagram that was just reassembled from pieces
 }
 
-// find returns the partial datagram that a piece belongs to. It begins a new one if there is none.
-func (ps *partials) find(p *wire.Piece) *partial {
+// find returns the partial datagram that a piece belongs to. It begins a new one if there is none. If that replaces an
+// incomplete one, evicted is the answer that brought its last piece.
+func (ps *partials) find(p *wire.Piece) (d *partial, evicted answer) {
 	for i := range ps.list {
 		if d := &ps.list[i]; d.stream == p.Stream && d.seq == p.Seq && len(d.bytes) == int(p.Total) {
-			return d
+			return d, answer{}
 		}
 	}
 	if len(ps.list) < maxPartials {
 		ps.list = append(ps.list, partial{})
 		ps.next = len(ps.list) - 1
 	}
-	d := &ps.list[ps.next]
+	d = &ps.list[ps.next]
+	evicted = d.answer
 	ps.next = (ps.next + 1) % maxPartials
 	*d = partial{stream: p.Stream, seq: p.Seq, bytes: slices.Grow(d.bytes[:0], int(p.Total))[:p.Total], spans: d.spans[:0]}
-	return d
+	return d, evicted
 }
 
 // add adds a piece. It returns true if all bytes have come.
@@ -101,7 +103,8 @@ func (s *Session) handlePiece(now int64, sender int, b []byte) {
 		s.Counters.Duplicates++
 		return
 	}
-	d := s.requests.partials.find(&p)
+	d, evicted := s.requests.partials.find(&p)
+	s.members[evicted.sender].path.noteIncomplete(evicted.size)
 	d.noteAnswer(s.answerFrom(sender, st, p.Seq))
 	s.members[sender].path.notePiece(int(p.Total))
 	d.longest = max(d.longest, len(b))
