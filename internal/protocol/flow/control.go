@@ -107,7 +107,17 @@ func (c *Control) SetHeartbeat(now, interval int64) {
 func (c *Control) SetFixedWindow(fixed bool) { c.cfg.FixedWindow = fixed }
 
 // NoteData notes a new datagram of a member, which may be this processor.
-func (c *Control) NoteData(now int64, member int) { c.window.senders[member].lastActive = now }
+func (c *Control) NoteData(now int64, member int) {
+	m := &c.window.senders[member]
+	m.lastActive = now
+	m.recent++
+}
+
+// IsFartherThan reports whether the round trip to a majority of the members takes at least so many ns without the
+// cluster's own queues. Only the sequencer knows that.
+func (c *Control) IsFartherThan(trip int64) bool {
+	return c.prober.controller.isFartherThan(trip)
+}
 
 // NoteBacklog notes how many datagrams wait in the send queue of another member.
 func (c *Control) NoteBacklog(now int64, member, backlog int) {

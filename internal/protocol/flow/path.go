@@ -5,7 +5,7 @@ import "slices"
 // path is what has been measured of the way to a member and back.
 type path struct {
 	least int64 // shortest round trip ever; 0 = unknown
-	base  int64 // shortest round trip since the last drain, which includes the queues of other traffic
+	base  int64 // shortest lasting round trip since the last drain, which includes the queues of other traffic
 
 	undrained int64 // standing round trip before the last drain
 
@@ -16,13 +16,17 @@ type path struct {
 	lost int // datagrams that the member has lost in this round
 }
 
+// maxJitter is how far the base may lie above the shortest round trip since the last drain. With more, it would stay near
+// the peak of a queue that TCP fills and empties.
+const maxJitter = 1 * ms
+
 func (p *path) noteBound(trip int64) {
 	switch {
 	case trip <= 0:
-	case p.least == 0:
+	case p.least == 0, trip < p.least:
 		p.least, p.base = trip, trip
 	default:
-		p.least, p.base = min(p.least, trip), min(p.base, trip)
+		p.base = min(p.base, trip+maxJitter)
 	}
 }
 
@@ -32,6 +36,7 @@ func (p *path) noteTrip(trip int64) {
 		copy(p.trips[1:], p.trips[:])
 		p.trips[0], p.fresh = trip, settleRounds
 		p.samples++
+		p.base = min(p.base, slices.Max(p.trips[:])) // after one lucky probe, all jitter would look like our queue
 	}
 }
 
@@ -39,10 +44,15 @@ func (p *path) noteTrip(trip int64) {
 func (p *path) standing() int64 { return max(slices.Min(p.trips[:]), p.least) }
 
 // rebase attributes the delay that remains after a drain to other traffic. A small rest of a much longer delay is
-// still our own. The oldest round trip does not count,
-// because a TCP stream that has just begun doubles its queue in that time.
-func (p *path) rebase(target int64) {
-	p.base = max(min(p.trips[0], p.trips[1]), p.least)
+// still our own. The oldest round trip does not count, because a TCP stream that has just begun doubles its queue in that time.
+// rate is the recent datagrams per ns.
+func (p *path) rebase(rate float64) {
+	shorter, longer := min(p.trips[0], p.trips[1]), max(p.trips[0], p.trips[1])
+	p.base = max(shorter, p.least)
+	target := int64(min(max(queueTarget/rate, minTarget/2), maxTarget))
+	if target < maxTarget { // on slower links, the difference is our own queue and not jitter
+		p.base += min((longer-shorter)/2, maxJitter)
+	}
 	if p.base <= p.least+min(target, max((p.undrained-p.least)*2/3, minTarget/2)) {
 		p.base = p.least
 	}

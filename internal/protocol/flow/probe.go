@@ -75,7 +75,7 @@ func (p *prober) step(now int64, isSequencer bool, sending int, unstable uint64)
 		p.controller.resume(p.window.limit)
 		p.began, p.ended = 0, now
 		p.leadsSince = now
-		p.forgetLosses()
+		p.forgetCounts()
 	}
 	p.leads = isSequencer
 	if isSequencer {
@@ -103,7 +103,7 @@ func (p *prober) step(now int64, isSequencer bool, sending int, unstable uint64)
 
 func (p *prober) beginRound(now int64, quick bool) {
 	if now-p.ended > p.cfg.RetryMax {
-		p.forgetLosses()
+		p.forgetCounts()
 	}
 	p.round, p.began, p.datagrams, p.missing = max(p.round+1, 1), now, p.traffic.Carried, len(p.answers)-1
 	p.answers[p.cfg.Self].probe = p.round
@@ -113,10 +113,11 @@ func (p *prober) beginRound(now int64, quick bool) {
 	}
 }
 
-// forgetLosses makes each member's next counts a baseline. What was lost while no round ran belongs to no round.
-func (p *prober) forgetLosses() {
+// forgetCounts makes each member's next counts a baseline. What was sent or lost while no round ran belongs to no round.
+func (p *prober) forgetCounts() {
 	for i := range p.answers {
 		p.answers[i].recent = false
+		p.window.senders[i].recent = 0
 	}
 }
 
@@ -136,6 +137,7 @@ func (p *prober) endRound(now int64) bool {
 		p.retried = p.traffic.Retried
 		r.stall = p.stalls.usual
 		r.waiting = p.window.waiting(now)
+		r.mostlySteady = p.window.sampleSteady(now)
 		p.noteLosses(p.cfg.Self, p.traffic.Losses)
 		p.window.limit = p.controller.endRound(now, r)
 		p.window.divide(now)

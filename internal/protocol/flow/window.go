@@ -48,10 +48,11 @@ type window struct {
 
 // sender is a member's use of the window.
 type sender struct {
-	share      int   // data datagrams that it may have in flight
-	lastActive int64 // time at which it last sent a new datagram or had data waiting; 0 = not yet
-	waitsUntil int64 // time until which it counts as waiting for credit
-	blocked    bool  // whether data was left in its send queue, as last heard
+	share      int    // data datagrams that it may have in flight
+	lastActive int64  // time at which it last sent a new datagram or had data waiting; 0 = not yet
+	waitsUntil int64  // time until which it counts as waiting for credit
+	recent     uint32 // its datagrams, halved in each round of the congestion controller
+	blocked    bool   // whether data was left in its send queue, as last heard
 }
 
 func (w *window) self() *sender { return &w.senders[w.cfg.Self] }
@@ -163,6 +164,20 @@ func (w *window) waiting(now int64) (n int) {
 		}
 	}
 	return n
+}
+
+// sampleSteady reports whether the members that do not wait have lately sent most datagrams. It is called once in each round.
+func (w *window) sampleSteady(now int64) bool {
+	var steady, all uint32
+	for i := range w.senders {
+		m := &w.senders[i]
+		all += m.recent
+		if now >= m.waitsUntil {
+			steady += m.recent
+		}
+		m.recent /= 2
+	}
+	return steady > all/2
 }
 
 // announceShares appends as many shares as fit into room bytes. The next Ack continues with the others.
