@@ -1,7 +1,7 @@
 package order
 
 // fitness remembers whether this processor has lately been a poor sequencer, or would have been one: it was absent,
-// stood still again and again, or lost datagrams to or from most members. Such faults tend to recur, so the penalty
+// stood still for long or often, or lost datagrams to or from most members. Such faults tend to recur, so the penalty
 // fades slowly, and outlasts the configuration.
 type fitness struct {
 	penaltyEnds int64
@@ -17,7 +17,7 @@ const (
 	congestionLag  = 1_000_000_000  // ns for which a flood can cause loss before congestion control notices
 
 	// A processor may stand still for a hundredth of the time, and for stallBurst ns more. One stall counts for at most
-	// maxStall ns, so that it takes two.
+	// maxStall ns, so that it takes two for a full probation.
 	stallShare           = 100
 	stallBurst, maxStall = 60_000_000, 50_000_000
 )
@@ -51,13 +51,16 @@ func (f *fitness) penalty(now int64) uint32 {
 }
 
 // NoteStall tells the session that this processor should have run for the last d ns, and could not.
-// If that happens often, it leaves the role of the sequencer to others.
+// If that is long, or happens often, it leaves the role of the sequencer to others.
 func (s *Session) NoteStall(now, d int64) {
 	f := &s.fitness
 	f.stallsEnd = max(f.stallsEnd, now) + min(d, maxStall)*stallShare
 	if full := now + stallBurst*stallShare; f.stallsEnd > full {
 		f.stallsEnd = full
 		f.penalize(now)
+		f.nextReview = now
+	} else if d > stallBurst {
+		f.penaltyEnds = max(f.penaltyEnds, now+probation/8) // long enough to hand the role over
 		f.nextReview = now
 	}
 }

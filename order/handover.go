@@ -41,19 +41,21 @@ func (p *stamper) plan(to int) bool {
 // loadFollower finds the member that sends most.
 type loadFollower struct {
 	counted   []uint64 // number of datagrams from each member at the last check of the load; of this processor, only data datagrams count
+	senders   lastSenders
 	nextCheck int64
 	candidate int
-	busyUntil int64 // time (ns) until which this processor keeps the role in spite of its distance
+	busyUntil int64 // time (ns) until which this processor counts as the member that sends most
 	resumesAt int64 // time (ns) before which the role does not follow the load
 	inARow    int   // number of consecutive checks of the load in which the candidate for sequencer sent at least 3/4 of all datagrams
 }
 
 const (
-	followInterval = 20_000_000    // ns between two checks of which member sends most
-	followChecks   = 5             // consecutive checks in which a member must send most to become the sequencer; bursts under 100 ms change nothing
-	followPause    = 2_000_000_000 // ns for which the role does not follow the load after the busiest member was unsuited
-	busyMemory     = 1_000_000_000 // ns for which a sequencer that has sent most counts as the busiest member
-	followLeast    = 8             // fewest datagrams that a member must send between two checks of the load to become the sequencer
+	followInterval = 20_000_000     // ns between two checks of which member sends most
+	followChecks   = 5              // consecutive checks in which a member must send most to become the sequencer; bursts under 100 ms change nothing
+	followPause    = 2_000_000_000  // ns for which the role does not follow the load after the busiest member was unsuited
+	busyMemory     = 1_000_000_000  // ns for which a sequencer that has sent most counts as the busiest member
+	senderMemory   = 10_000_000_000 // ns for which a member counts as a sender after its last message
+	followLeast    = 8              // fewest datagrams that a member must send between two checks of the load to become the sequencer
 )
 
 // followLoad gives up the role of the sequencer if this processor is unsuited for it.
@@ -92,13 +94,14 @@ func (p *stamper) followLoad(now int64) {
 	}
 	// Floods cause loss, stalls and delay by themselves, and a new sequencer would have to measure the network again.
 	floods := p.flow.Floods(now) && (now < f.busyUntil || p.flow.Congested())
-	keeps := floods && len(p.preferred) == 0 && p.lateness < tooLate
+	alone := f.senders.isAlone(now, p.cfg.Self)
+	keeps := floods && len(p.preferred) == 0 && p.lateness < tooLate && (alone || !p.flow.IsFartherThan(2*farTrip))
 	best := p.best(now)
-	if !keeps && p.unsuited(p.cfg.Self, best, now < f.busyUntil) && p.plan(best) {
+	if !keeps && p.unsuited(p.cfg.Self, best, alone && now < f.busyUntil) && p.plan(best) {
 		return
 	}
 	// A sender's own queue makes it look far now and then, as during a state transfer. It would hand the role back each time.
-	if busiest >= 0 && p.unsuited(busiest, best, true) {
+	if busiest >= 0 && p.unsuited(busiest, best, f.senders.isAlone(now, busiest)) {
 		f.resumesAt = now + followPause
 	}
 	// On a slow link, floods take turns for longer than the checks last.
@@ -113,6 +116,24 @@ func (p *stamper) followLoad(now int64) {
 		f.inARow = 0
 		p.plan(busiest)
 	}
+}
+
+// lastSenders are the last two members that have sent messages, the latest first.
+type lastSenders [2]struct {
+	member int
+	until  int64
+}
+
+func (l *lastSenders) note(now int64, member int) {
+	if l[0].member != member {
+		l[1] = l[0]
+	}
+	l[0].member, l[0].until = member, now+senderMemory
+}
+
+// isAlone reports whether no other member has lately sent messages. Then this member's distance delays nobody else.
+func (l *lastSenders) isAlone(now int64, member int) bool {
+	return now >= l[1].until && (now >= l[0].until || l[0].member == member)
 }
 
 // tooLate is the lateness, in percent of the time, at which a processor should no longer be the sequencer.

@@ -115,7 +115,7 @@ func (p *stamper) best(now int64) int {
 }
 
 // unsuited reports whether member i should leave the role to the best one.
-func (p *stamper) unsuited(i, best int, sendsMost bool) bool {
+func (p *stamper) unsuited(i, best int, sendsAlone bool) bool {
 	if best < 0 || !p.isCandidate(i) {
 		return true
 	}
@@ -123,7 +123,7 @@ func (p *stamper) unsuited(i, best int, sendsMost bool) bool {
 	switch {
 	case own >= tooLate:
 		return lowest < own/2
-	case len(p.preferred) == 0 && (sendsMost || own < far):
+	case len(p.preferred) == 0 && (sendsAlone || own < far):
 		return false
 	}
 	return lowest != unknownDistance && own >= lowest+muchFarther

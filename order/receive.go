@@ -59,8 +59,12 @@ func (s *Session) Receive(now int64, h *wire.Header, b []byte, from netip.AddrPo
 	case wire.KindNack:
 		s.Counters.Nacks++
 		s.requests.noteExisting(now, &s.streams[i], h.Seq)
+		retried := s.flow.Traffic.Retried
 		if s.repairs.handleNack(now, i, b[wire.HeaderBytes:]) {
 			s.acks.announceNewest(now)
+		}
+		if s.flow.Traffic.Retried > retried {
+			s.requests.storm.note(now, s.Counters.Kept)
 		}
 	case wire.KindPiece:
 		s.requests.noteExisting(now, &s.streams[i], h.Seq)
@@ -193,6 +197,9 @@ func (s *Session) store(st *stream, h *wire.Header, b []byte, chunk *batch.Chunk
 	if s.phase != running {
 		s.delivery.checkSets(st, sl)
 		return // EndWith decides which of the datagrams that are held still count
+	}
+	if sl.isData() {
+		s.stamper.load.senders.note(s.now, st.member)
 	}
 	s.delivery.readAhead(st, sl)
 }

@@ -38,14 +38,16 @@ type requests struct {
 	audit    *audit
 	counters *Counters
 
-	next     int64 // time (ns) of the next check for datagrams to request again or for the first time; never = nothing is to be requested
-	limited  bool  // whether more is missing than may be requested at a time
-	ranges   []wire.Range
-	body     wire.Nack
-	scratch  []byte
-	relay    relay
-	partials partials
-	losses   lossCounter
+	next      int64 // time (ns) of the next check for datagrams to request again or for the first time; never = nothing is to be requested
+	limited   bool  // whether more is missing than may be requested at a time
+	ranges    []wire.Range
+	body      wire.Nack
+	scratch   []byte
+	relay     relay
+	partials  partials
+	losses    lossCounter
+	storm     stormDetector
+	resumesAt int64 // earliest time of the next repeated request; see stormDetector
 }
 
 // maxRanges is the number of ranges that fit a datagram of the smallest size.
@@ -116,6 +118,9 @@ func (r *requests) requestMissing(now int64, out *batch.SendBatch) {
 	r.scratch = r.body.AppendTo(r.scratch[:wire.HeaderBytes])
 	r.sender.sendUnnumbered(wire.KindNack, r.requestTo(r.ranges), r.scratch, 0, out)
 	r.counters.SentNacks++
+	if r.storm.isStorm(now) && now >= r.resumesAt {
+		r.resumesAt = now + r.timers.RetryMax/2
+	}
 }
 
 // requestOriginal asks the sender of a datagram that has arrived in two versions to retransmit it to
@@ -151,6 +156,9 @@ func (r *requests) collectMissing(now int64, st *stream) {
 			r.limited = true
 			r.next = min(r.next, now+r.rtt.retryAfter(0)) // by then, the first ones may have arrived
 			return
+		}
+		if sl.tries > 0 {
+			sl.requestAt = max(sl.requestAt, r.resumesAt)
 		}
 		if sl.requestAt <= now {
 			asked := r.ids[r.whomToAsk(st.member, sl.tries)]

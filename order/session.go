@@ -264,6 +264,7 @@ func (s *Session) numberNext(now int64) {
 
 // noteOwnData notes that a datagram with messages of this processor has entered its stream.
 func (s *Session) noteOwnData(now int64, sl *slot) {
+	s.stamper.load.senders.note(now, s.cfg.Self)
 	s.flow.NoteData(now, s.cfg.Self)
 	s.flow.Traffic.Carried++
 	s.delivery.readAhead(s.sender.self, sl)

@@ -26,6 +26,8 @@ const (
 	lateInterval = 500_000_000
 	// leastLate is the shortest delay of a step, in ns, that counts.
 	leastLate = 5_000_000
+	// leastStall is the same for the choice of the sequencer. A pause of 5 ms matters there, and begins before the step is due.
+	leastStall = 4_000_000
 	// enoughLate is the least number of late steps in a lateInterval that counts, so that one long pause does not.
 	enoughLate = 3
 	// muchLate is the percentage of time lost to late steps at which operators are warned.
@@ -40,9 +42,9 @@ func (d *pauseDetector) addLateness(now, late int64) {
 	if late >= leastLate {
 		d.late += late
 		d.lateSteps++
-		if d.current.session != nil {
-			d.current.session.NoteStall(now, late)
-		}
+	}
+	if late >= leastStall && d.current.session != nil {
+		d.current.session.NoteStall(now, late)
 	}
 	elapsed := now - d.countedFrom
 	if elapsed < lateInterval {
