@@ -37,7 +37,7 @@ type timeliness struct {
 
 	stoppedAt    []int64 // by node: time of its last pause or crash
 	changeBegan  int64   // time at which a healthy member began the present change of the configuration; 0 = there is none
-	lastFault    []int64 // by node: last time at which it stopped running, or a fault lost or delayed one of its datagrams
+	lastFault    []int64 // time (ns) of each processor's last pause, crash, or lost or delayed datagram; indexed by node
 	excusedUntil int64   // end of the last change with a fault
 	excused      int     // number of members that had a fault in that change
 }

@@ -51,7 +51,7 @@ type sender struct {
 	share      int    // data datagrams that it may have in flight
 	lastActive int64  // time at which it last sent a new datagram or had data waiting; 0 = not yet
 	waitsUntil int64  // time until which it counts as waiting for credit
-	recent     uint32 // its datagrams, halved in each round of the congestion controller
+	recent     uint32 // count of the member's new datagrams, which is halved in each round of the congestion controller
 	blocked    bool   // whether data was left in its send queue, as last heard
 }
 

@@ -95,7 +95,8 @@ func (c *Config) tolerance(members int) int64 {
 // watchInterval returns the time between two checks for silent members, and so between their Challenges. A lossy path
 // can drop all of the few heartbeats of a large configuration. More Challenges make up for that, unless many pairs would send them.
 func (b *base) watchInterval(members, silent int) int64 {
-	const challengesPerTimeout = 720 // of all members together; 40 for each of nine, in the second half of the timeout
+	// The rate at which all members together send Challenges. Among nine, each sends about 40 before it suspects a silent one.
+	const challengesPerTimeout = 720
 	interval := min(b.joinInterval, b.cfg.FailureTimeout/8)
 	if members > smallCluster && silent > 0 {
 		interval = min(interval, b.cfg.FailureTimeout/challengesPerTimeout*int64(members*silent))
