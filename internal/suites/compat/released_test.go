@@ -32,6 +32,7 @@ var versions = []struct{ name, commit string }{
 	{"0.3.0", "75f9197abbeaf6d52faafc47d4b80d4edbd55874"},
 	{"0.4.0", "5de4fafa4659444bc125a02b02d66566bc46128c"},
 	{"0.5.0", "c7ef9c5d9c2a506de64d41a3385ea16a8b29f4ef"},
+	{"0.6.0", "1917d8735862d07b9bc5bf525731ac89156a6cc2"},
 }
 
 func TestMain(m *testing.M) { os.Exit(rig.Run(m)) }
