@@ -1,6 +1,7 @@
 // Package mutants checks that the simulator and the tests notice when a rule of the protocol
 // is broken. A mutant is the protocol with one rule of docs/protocol.md removed; rules has
-// all of them. For each, a world of internal/sim or a test is run that fails.
+// all of them. For each, a world of internal/sim or a test is run that fails with the mutant,
+// and passes without it. Only rules of safety and recovery have mutants.
 //
 //	LONG_TESTS=1 go test ./internal/sim/mutants -v -run TestMutants/NAME
 //	                        runs one mutant, and prints what fails

@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"context"
 	"flag"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -25,11 +27,11 @@ var (
 // caught is a world that failed.
 type caught struct{ world, class, text string }
 
-// TestMutants checks that for each mutant a world or a test fails.
+// TestMutants checks that for each mutant a world or a test fails that passes without it.
 func TestMutants(t *testing.T) {
 	long(t)
 	list := mutants(t)
-	programs := build(t, list)
+	programs := &testPrograms{dir: build(t, list)}
 	for _, m := range list {
 		if m.harmless != "" {
 			continue
@@ -46,25 +48,47 @@ func TestMutants(t *testing.T) {
 			}
 		})
 	}
-	t.Run("none", func(t *testing.T) {
-		t.Parallel()
-		knownWorldsPass(t, list, programs)
-	})
 }
 
-// knownWorldsPass checks that the same random worlds pass without a mutant. The test of
-// internal/sim checks the scenarios.
-func knownWorldsPass(t *testing.T, list []*mutant, programs string) {
-	none := new(mutant)
-	passed := map[string]bool{}
-	for _, m := range list {
-		for _, k := range m.known {
-			if !k.seed() || passed[k.world] {
-				continue
-			}
-			passed[k.world] = true
-			if c := none.runWorlds(t, programs, k.arguments()...); c != nil {
-				t.Errorf("world %s fails without any mutant: %s: %s", c.world, c.class, c.text)
+// testPrograms are test binaries that contain all mutants.
+type testPrograms struct {
+	dir      string
+	controls sync.Map // for each command line, a func() error that runs it once without a mutant
+}
+
+// run runs tests of a package with a mutant, and reports whether they fail. It returns an error if they also fail
+// without the mutant, because their failure then says nothing about it.
+func (p *testPrograms) run(t *testing.T, mutant, pkg string, args ...string) (out []byte, failed bool, err error) {
+	program := filepath.Join(p.dir, filepath.Base(pkg)+".test")
+	out, err = command(t, pkg, mutant, program, args...)
+	if err == nil {
+		return out, false, nil
+	}
+	line := pkg + " " + strings.Join(args, " ")
+	control, _ := p.controls.LoadOrStore(line, sync.OnceValue(func() error {
+		if out, err := command(t, pkg, "", program, args...); err != nil {
+			return fmt.Errorf("%s also fails without a mutant: %w\n%s", line, err, out)
+		}
+		return nil
+	}))
+	return out, true, control.(func() error)()
+}
+
+func TestATestThatAlwaysFailsCatchesNoMutant(t *testing.T) {
+	programs := &testPrograms{dir: t.TempDir()}
+	testenv.Must(t, os.Symlink("/bin/sh", filepath.Join(programs.dir, "order.test")))
+	for _, c := range []struct {
+		script          string
+		failed, invalid bool
+	}{
+		{"true", false, false},
+		{`test -z "$MUTANT"`, true, false},
+		{"false", true, true},
+	} {
+		for _, mutant := range []string{"first", "second"} { // the second shares the control run
+			_, failed, err := programs.run(t, mutant, "./order", "-c", c.script)
+			if failed != c.failed || (err != nil) != c.invalid {
+				t.Errorf("%s, with the %s mutant: failed is %v, and the error %v", c.script, mutant, failed, err)
 			}
 		}
 	}
@@ -79,24 +103,25 @@ func long(t *testing.T) {
 }
 
 // caughtByTest reports whether a test that is known to fail with the mutant does.
-func (m *mutant) caughtByTest(t *testing.T, programs string) bool {
+func (m *mutant) caughtByTest(t *testing.T, programs *testPrograms) bool {
 	for _, c := range m.known {
 		if c.test == "" {
 			continue
 		}
-		out, err := command(t, c.pkg, m.name, filepath.Join(programs, filepath.Base(c.pkg)+".test"), "-test.run", "^"+c.test+"$")
-		if err != nil && bytes.Contains(out, []byte("--- FAIL: "+c.test)) {
+		out, failed, err := programs.run(t, m.name, c.pkg, "-test.run", "^"+c.test+"$")
+		testenv.Must(t, err)
+		if failed && bytes.Contains(out, []byte("--- FAIL: "+c.test)) {
 			t.Logf("caught by %s of %s", c.test, c.pkg)
 			return true
 		}
-		t.Errorf("%s of %s does not fail: %v\n%s", c.test, c.pkg, err, out)
+		t.Errorf("%s of %s does not fail:\n%s", c.test, c.pkg, out)
 	}
 	return false
 }
 
 // caughtByKnown reports whether a world that is known to fail with the mutant does.
 // The world of a seed changes when worlds are drawn in another way.
-func (m *mutant) caughtByKnown(t *testing.T, programs string) bool {
+func (m *mutant) caughtByKnown(t *testing.T, programs *testPrograms) bool {
 	for i := range m.known {
 		k := &m.known[i]
 		if k.test != "" {
@@ -118,7 +143,7 @@ func (m *mutant) caughtByKnown(t *testing.T, programs string) bool {
 }
 
 // look runs all scenarios and then random worlds until one fails.
-func (m *mutant) look(t *testing.T, programs string) *caught {
+func (m *mutant) look(t *testing.T, programs *testPrograms) *caught {
 	if c := m.runWorlds(t, programs, "-test.run", "^TestScenarios$"); c != nil {
 		return c
 	}
@@ -130,15 +155,16 @@ func (m *mutant) look(t *testing.T, programs string) *caught {
 var failure = regexp.MustCompile(`_test\.go:\d+: (scenarios/\S+\.sim|seed \d+)(?::\d+)?: (.+?), at [\dhmµn.]+s: (.*)`)
 
 // runWorlds runs tests of internal/sim with the mutant, and returns the first world that fails, or nil.
-func (m *mutant) runWorlds(t *testing.T, programs string, args ...string) *caught {
+func (m *mutant) runWorlds(t *testing.T, programs *testPrograms, args ...string) *caught {
 	t.Helper()
-	out, err := command(t, "internal/sim", m.name, filepath.Join(programs, "sim.test"), args...)
-	if err == nil {
+	out, failed, err := programs.run(t, m.name, "./internal/sim", args...)
+	testenv.Must(t, err)
+	if !failed {
 		return nil
 	}
 	parts := failure.FindSubmatch(out)
 	if parts == nil {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("the tests fail, but name no world:\n%s", out)
 	}
 	return &caught{string(parts[1]), string(parts[2]), string(parts[3])}
 }
