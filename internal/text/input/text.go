@@ -46,21 +46,45 @@ func TextFile(ctx context.Context, path, kind string, most int64) ([]byte, error
 // maxWide is the length of the longest text in UTF-16 that TextReader reads.
 const maxWide = 64 << 20
 
-// TextReader returns a reader of a text in UTF-8, without a byte order mark. The ends of its lines stay as they are.
+// TextReader is Text for a stream.
 func TextReader(r *bufio.Reader) (io.Reader, error) {
 	start, _ := r.Peek(3) // the next read returns the error
 	if string(start) == "\xef\xbb\xbf" {
 		r.Discard(3)
-		return r, nil
+		return &lineEnds{r: r}, nil
 	}
 	if orderOf(start) < 0 {
-		return r, nil
+		return &lineEnds{r: r}, nil
 	}
 	b, err := io.ReadAll(io.LimitReader(r, maxWide+1))
 	if err == nil && len(b) > maxWide {
 		err = fmt.Errorf("a text in UTF-16 can have %d bytes: save it in UTF-8", maxWide)
 	}
 	return bytes.NewReader(Text(b)), err
+}
+
+// lineEnds is a reader that replaces CR and CR LF by LF. It does not wait for the byte after a CR, which would delay a
+// line from a pipe.
+type lineEnds struct {
+	r       *bufio.Reader
+	afterCR bool // whether the last byte from r was a CR
+}
+
+func (l *lineEnds) Read(b []byte) (int, error) {
+	n, err := l.r.Read(b)
+	if !l.afterCR && bytes.IndexByte(b[:n], '\r') < 0 {
+		return n, err
+	}
+	text := b[:0]
+	for _, c := range b[:n] {
+		if c == '\r' {
+			text = append(text, '\n')
+		} else if c != '\n' || !l.afterCR {
+			text = append(text, c)
+		}
+		l.afterCR = c == '\r'
+	}
+	return len(text), err
 }
 
 // Straight replaces the curly quotes and hard spaces that word processors make. It leaves those inside other quotes, and those in

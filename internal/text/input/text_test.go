@@ -5,6 +5,7 @@ import (
 	"io"
 	"strings"
 	"testing"
+	"testing/iotest"
 	"unicode/utf16"
 )
 
@@ -35,7 +36,7 @@ func TestText(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := io.ReadAll(r); err != nil || strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(got)) != want {
+		if got, err := io.ReadAll(iotest.OneByteReader(r)); err != nil || string(got) != want {
 			t.Errorf("%s: read %q, %v", name, got, err)
 		}
 	}
