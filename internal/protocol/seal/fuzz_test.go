@@ -29,8 +29,11 @@ func FuzzOpen(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		from, to := v.sealer(t), v.sealer(t)
-		if _, verdict := to.Open(bytes.Clone(b)); verdict == wire.OK && !genuine[hex.EncodeToString(b)] {
-			t.Errorf("a forged datagram was opened: %x", b)
+		if _, verdict := to.Open(bytes.Clone(b)); verdict == wire.OK {
+			if !genuine[hex.EncodeToString(b)] {
+				t.Errorf("a forged datagram was opened: %x", b)
+			}
+			from.Open(bytes.Clone(b)) // its next counter is then higher than that of b
 		}
 		if len(b) < wire.HeaderBytes || len(b) > 60_000 {
 			return
@@ -41,7 +44,9 @@ func FuzzOpen(f *testing.F) {
 		h.Cluster, h.Flags, h.Length = v.Cluster, 0, uint16(len(clear))
 		h.Kind = max(h.Kind%wire.NumKinds, 1)
 		if h.Kind <= wire.KindNack || h.Kind == wire.KindHello { // these have the key of a configuration
-			h.Config, h.Sender, h.Seq = v.Configuration.id().Tag(), 1+h.Sender%2, h.Seq%reach
+			h.Config = v.Configuration.id().Tag()
+			h.Sender = 2 - h.Sender%2 // a member stays the sender, because a forgery in its name must not shut it out
+			h.Seq %= reach
 		}
 		wire.PutHeader(clear, &h)
 		if got, verdict := to.Open(sealed(from, clear)); verdict != wire.OK || !bytes.Equal(got, clear) {
