@@ -19,6 +19,8 @@ target wire FuzzBatch
 target wire/layout FuzzRead wire/testdata/fuzz/FuzzCheck
 # Any bytes choose a conversation and its changes.
 target fuzz FuzzLiar wire/testdata/fuzz/FuzzCheck
+target fuzz FuzzForger wire/testdata/fuzz/FuzzCheck
+target fuzz FuzzLargeCluster wire/testdata/fuzz/FuzzCheck
 target internal/protocol/groups FuzzTable
 target internal/ipc FuzzRecords
 target internal/keyfile FuzzParse

@@ -47,7 +47,7 @@ func (*recording) arrive(n *node, p Packet) { n.receive(p) }
 
 func (*recording) delivered(*node, wire.ProcessorID, *order.Delivery) {}
 
-// scenario generates conversations. FuzzLiar calls prepare once and play for each input, so play must be short, and must
+// scenario generates conversations. A target calls prepare once and play for each input, so play must be short, and must
 // end even if the processors do not get the packets that it expects.
 type scenario struct {
 	name  string

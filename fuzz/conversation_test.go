@@ -17,7 +17,7 @@ import (
 
 // A new kind, frame or record needs a scenario in which processors send it.
 func TestConversationsHaveEveryRecord(t *testing.T) {
-	seen := map[string]bool{"seal": true} // package seal has its own target
+	seen := map[string]bool{"seal": true} // FuzzForger encrypts all scenarios
 	var note func(n *layout.Node)
 	note = func(n *layout.Node) {
 		seen[n.Label] = true
@@ -29,8 +29,8 @@ func TestConversationsHaveEveryRecord(t *testing.T) {
 			note(&n.Fields[i])
 		}
 	}
-	for i := range scenarios {
-		for _, p := range slices.Concat(fixtureOf(t, i).honest[:]...) {
+	for i := range len(scenarios) * variants {
+		for _, p := range smallClusters.fixture(t, i/variants).honest(t, i%variants).packets {
 			root, err := layout.Read(p.Bytes)
 			testenv.Must(t, err)
 			note(root)
@@ -50,18 +50,22 @@ func TestConversationsHaveEveryRecord(t *testing.T) {
 // A finding can be repeated only if the inputs before it have left no trace.
 func TestRestoredProcessorsActLikeNewOnes(t *testing.T) {
 	r := same()
-	for i, s := range scenarios {
-		for range 10 {
-			runInput(t, append([]byte{byte(i)}, noise(r, 1+maxChanges*seedBytes)...))
-		}
-		var got, want recording
-		fixtureOf(t, i).play(t, 0, got.sent)
-		w := newNetwork(s.settings, cluster, &want)
-		s.prepare(w)
-		want = nil
-		s.play(w, rand.New(rand.NewPCG(0, 0)))
-		if !slices.EqualFunc(got, want, samePacket) {
-			t.Errorf("%s: the conversations differ: the protocol has state that checkpoint leaves out", s.name)
+	for _, all := range []*suite{&smallClusters, &largeClusters, &sealedClusters} {
+		for i, s := range all.scenarios {
+			for range 10 {
+				all.run(t, append([]byte{byte(i)}, noise(r, 1+maxChanges*seedBytes)...))
+			}
+			var got, want recording
+			x := all.fixture(t, i)
+			x.restore(t).change = got.sent
+			x.play(0)
+			w := newNetwork(s.settings, cluster, &want)
+			s.prepare(w)
+			want = nil
+			s.play(w, rand.New(rand.NewPCG(0, 0)))
+			if !slices.EqualFunc(got, want, samePacket) {
+				t.Errorf("%s: the conversations differ: the protocol has state that checkpoint leaves out", s.name)
+			}
 		}
 	}
 }

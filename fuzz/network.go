@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"cmp"
 	"math"
+	"math/rand/v2"
 	"net/netip"
 	"slices"
 
 	"stampede/batch"
 	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/member"
+	"stampede/internal/protocol/seal"
 	"stampede/order"
 	"stampede/wire"
 )
@@ -39,6 +41,7 @@ type settings struct {
 	twoLinks bool
 	unicast  bool
 	noCheck  bool
+	sealed   bool // whether datagrams are encrypted with clusterKey
 }
 
 // tap sees everything that leaves or enters a processor.
@@ -100,8 +103,23 @@ func (w *network) newNode(id wire.ProcessorID) *node {
 	if w.unicast {
 		c.Seeds = []netip.AddrPort{addressOn(0, 1)}
 	}
-	n.Core = core.New(core.Config{Member: c}, &n.memory, w.now)
+	config := core.Config{Member: c}
+	if w.sealed {
+		config.Sealer = w.newSealer(id, clusterKey)
+	}
+	n.Core = core.New(config, &n.memory, w.now)
 	return n
+}
+
+var clusterKey = seal.Key{1}
+
+// newSealer returns a Sealer whose random numbers follow from id.
+func (w *network) newSealer(id wire.ProcessorID, key seal.Key) *seal.Sealer {
+	s, err := seal.New(w.cluster, rand.NewChaCha8([32]byte{byte(id)}), key)
+	if err != nil {
+		panic(err)
+	}
+	return s
 }
 
 func addressOn(link uint8, id wire.ProcessorID) netip.AddrPort {

@@ -2,6 +2,7 @@ package fuzz
 
 import (
 	"bytes"
+	"fmt"
 	"slices"
 	"testing"
 
@@ -12,6 +13,8 @@ import (
 )
 
 const (
+	// maxMembers is the size of the largest cluster.
+	maxMembers = 9
 	// sendLimit is the most datagrams that processors may send at one time. Repairs have a limit, and data needs credit.
 	sendLimit = 512
 	// recoveryLimit is the time after the last change within which all processors must deliver again.
@@ -22,12 +25,14 @@ const (
 
 // oracle is a tap that fails a test if processors come to harm.
 type oracle struct {
-	t       testing.TB
-	net     *network
-	change  func(Packet) []Packet    // returns what to send in place of a packet; if nil, packets pass unchanged
-	ledgers [members][members]ledger // the frames that have arrived, by receiver and sender
-	marks   [members][members]byte   // the last mark that was delivered, by receiver and sender
-	misled  [members]bool            // whether a processor has got a changed packet since it last sent one
+	t        testing.TB
+	net      *network
+	change   func(Packet) []Packet          // returns what to send in place of a packet; if nil, packets pass unchanged
+	forge    func(*node, Packet)            // passes a sealed packet to its receiver, among forgeries; if nil, there are none
+	ledgers  [maxMembers][maxMembers]ledger // the frames that have arrived, by receiver and sender
+	marks    [maxMembers][maxMembers]byte   // the last mark that was delivered, by receiver and sender
+	misled   [maxMembers]bool               // whether a processor has got a changed packet since it last sent one
+	messages [maxMembers]int                // the number of messages that a processor has delivered, without marks
 
 	burstAt int64
 	burst   int // datagrams sent at burstAt
@@ -54,6 +59,39 @@ func (o *oracle) sent(p Packet) []Packet {
 }
 
 func (o *oracle) arrive(n *node, p Packet) {
+	switch {
+	case o.forge != nil:
+		o.forge(n, p)
+	case o.net.sealed:
+		o.arriveSealed(n, p)
+	default:
+		o.arriveClear(n, p)
+	}
+}
+
+// arriveSealed passes a genuine sealed packet to n, and returns the verdict.
+func (o *oracle) arriveSealed(n *node, p Packet) wire.Verdict {
+	v := verdictOf(n, p)
+	if k := kindOf(p.Bytes); v == wire.OK && (k == wire.KindStream || k == wire.KindPiece) {
+		opened, _ := n.Config.Sealer.Peek(bytes.Clone(p.Bytes))
+		o.record(n, opened)
+	}
+	return v
+}
+
+// verdictOf passes p to n, and returns the verdict.
+func verdictOf(n *node, p Packet) wire.Verdict {
+	before := n.Stats.Verdicts
+	n.receive(p)
+	for v, count := range n.Stats.Verdicts {
+		if count > before[v] {
+			return wire.Verdict(v)
+		}
+	}
+	return wire.Short // padding is not counted
+}
+
+func (o *oracle) arriveClear(n *node, p Packet) {
 	refused, ignored := dropped(n)
 	n.receive(p)
 	if p.Change != "" {
@@ -65,11 +103,16 @@ func (o *oracle) arrive(n *node, p Packet) {
 	} else if r > refused || i > ignored {
 		return
 	}
+	o.record(n, p.Bytes)
+}
+
+// record adds a datagram that n has accepted to its ledgers.
+func (o *oracle) record(n *node, b []byte) {
 	var piece wire.Piece
-	switch h := headerOf(p.Bytes); {
-	case h.Kind == wire.KindStream && h.Sender <= members:
-		o.ledgers[n.id-1][h.Sender-1].addStream(p.Bytes)
-	case h.Kind == wire.KindPiece && piece.Parse(p.Bytes[wire.HeaderBytes:]) == wire.OK && piece.Stream <= members:
+	switch h := headerOf(b); {
+	case h.Kind == wire.KindStream && h.Sender <= maxMembers:
+		o.ledgers[n.id-1][h.Sender-1].addStream(b)
+	case h.Kind == wire.KindPiece && piece.Parse(b[wire.HeaderBytes:]) == wire.OK && piece.Stream <= maxMembers:
 		if int(piece.Total) <= o.net.datagram { // longer ones must be dropped, and keeping them would count as allocation
 			o.ledgers[n.id-1][piece.Stream-1].addPiece(&piece)
 		}
@@ -104,6 +147,8 @@ func (o *oracle) delivered(n *node, sender wire.ProcessorID, d *order.Delivery) 
 		}
 		if f.Origin == markOrigin && len(f.Body) == 1 {
 			o.marks[n.id-1][sender-1] = f.Body[0]
+		} else {
+			o.messages[n.id-1]++
 		}
 	}
 	if d.Chunk == nil {
@@ -114,7 +159,7 @@ func (o *oracle) delivered(n *node, sender wire.ProcessorID, d *order.Delivery) 
 
 // checkStatus reads what Stats and Metrics of package evs read.
 func (o *oracle) checkStatus(n *node) {
-	var buffer [members]member.Status
+	var buffer [maxMembers]member.Status
 	for _, other := range n.Others(o.net.now, buffer[:0]) {
 		if other.Measured.RoundTrip < 0 {
 			o.t.Fatalf("processor %d reports %+v", n.id, other)
@@ -151,10 +196,30 @@ func (o *oracle) checkProgress() {
 			return
 		}
 	}
+	states := ""
 	for _, n := range w.running() {
-		o.t.Errorf("processor %d has the members %v, and their marks %v; it reports %v", n.id, n.members, o.marks[n.id-1], n.Problems())
+		states += fmt.Sprintf("\nprocessor %d has the members %v, and their marks %v; it reports %v", n.id, n.members, o.marks[n.id-1][:w.members], n.Problems())
 	}
-	o.t.Fatal("the processors do not deliver each other's messages again")
+	o.t.Fatalf("the processors do not deliver each other's messages again%s", states)
+}
+
+// outcome counts what the application of a processor has seen. The ledgers vouch for the contents of the messages.
+type outcome struct{ messages, configurations, members int }
+
+func (o *oracle) outcomes() (all []outcome) {
+	for i, n := range o.net.nodes {
+		all = append(all, outcome{o.messages[i], int(n.Counters.Configs), len(n.members)})
+	}
+	return all
+}
+
+// checkOutcomes checks that each running processor has seen as much as in the conversation without changes.
+func (o *oracle) checkOutcomes(honest []outcome) {
+	for i, got := range o.outcomes() {
+		if got != honest[i] && !o.net.nodes[i].stopped {
+			o.t.Fatalf("processor %d has %+v instead of %+v", i+1, got, honest[i])
+		}
+	}
 }
 
 // checkBuffers ends a processor's configuration, and checks that all memory for arrivals is free then.

@@ -24,13 +24,8 @@ func FuzzUnpackerSequence(f *testing.F) {
 	}
 	last := noise(r, datagram)
 	later := packed(f, wire.CodecNone, last, last)
-	f.Fuzz(func(t *testing.T, input []byte) {
-		defer reportCoverage()
-		if len(input) == 0 {
-			return
-		}
-		honest := conversations[input[0]%variants]
-		liar := newLiar(t, honest, wire.KindStream, input[1:])
+	unpack := func(t *trial, honest []Packet) {
+		liar := liar{trial: t}
 		var arrivals []Packet
 		for _, p := range honest {
 			arrivals = append(arrivals, liar.change(p)...)
@@ -52,8 +47,16 @@ func FuzzUnpackerSequence(f *testing.F) {
 			}
 		}
 		if !recovered {
-			t.Error("the last message is missing")
+			t.Fatalf("the last message is missing")
 		}
+	}
+	f.Fuzz(func(t *testing.T, input []byte) {
+		defer reportCoverage()
+		if len(input) == 0 {
+			return
+		}
+		honest := conversations[input[0]%variants]
+		try(t, "one Packer", chooseChanges(honest, wire.KindStream, input[1:]), func(t *trial) { unpack(t, honest) })
 	})
 }
 
