@@ -26,9 +26,9 @@ func fuzzVerb() *cobra.Command {
 		Use:   "fuzz [PACKAGE [TARGET]]",
 		Short: "Fuzz the source code, or a running processor",
 		Long: `In a clone of the repository, run the fuzz targets of all packages in turn, or
-only some; --time is for all of them together. A line for each says how many
-inputs it has tried, how many in a second of processor time, and the coverage: a
-count that grows when an input takes the branches of the code in a new way.
+only some. They share --time, and whole clusters get most. A line for each shows
+its inputs, those in a second of processor time, and the coverage: a count that
+grows when an input takes the branches of the code in a new way.
 An input that fails is made smaller, printed, and kept as a test. An input also
 fails if it hangs, ends its process, or needs more than 2 GiB. Each target runs at
 least its seeds. The last lines say how much of the decoders, and of the code that

@@ -34,6 +34,7 @@ var decoders = map[string]string{
 // handlers are the packages that act on valid datagrams. The targets of package fuzz run them.
 var handlers = []string{
 	"batch", "order", "internal/protocol/core", "internal/protocol/flow", "internal/protocol/links", "internal/protocol/member",
+	"internal/protocol/seal",
 }
 
 const canInstrument = runtime.GOARCH == "amd64" || runtime.GOARCH == "arm64"
@@ -43,28 +44,29 @@ func (f *fuzzer) instrument(ctx context.Context, t *Target) (profile bool, err e
 	if decodersOf(t.pkg) != nil {
 		return true, f.build(ctx, t, "-fuzz=.", "-cover")
 	}
-	module, ok := strings.CutSuffix(t.pkg, "/fuzz")
 	_, err = os.Stat(filepath.Join(t.dir, "../internal/protocol")) // other modules may have a package fuzz, too
-	if !ok || err != nil || !canInstrument {
+	if !t.inPackageFuzz() || err != nil || !canInstrument {
 		return false, f.build(ctx, t, "-fuzz=.")
 	}
-	covered := "-coverpkg=" + module + "/wire"
-	for _, dir := range handlers {
-		covered += "," + module + "/" + dir
-	}
-	flags, err := f.guidanceFlags(t)
-	if err != nil {
-		return false, err
-	}
-	if f.build(ctx, t, append(flags, covered)...) == nil {
+	unguided := f.buildGuided(ctx, t, engineCounters)
+	if unguided == nil {
 		return true, nil
 	}
-	// The guidance uses internals of Go, which another version or platform may lack.
-	if err := f.build(ctx, t, "-fuzz=.", covered); err != nil {
+	if err := f.build(ctx, t, "-fuzz=.", coverHandlers(t)); err != nil {
 		return false, err
 	}
-	fmt.Fprintln(f.out, "The fast instrumentation does not build with this Go and this clone. Using the slower one of go test -fuzz.")
+	fmt.Fprintf(f.out, "Using the slower instrumentation of go test -fuzz: %v.\n", unguided)
 	return true, nil
+}
+
+// coverHandlers returns the build flag with which a target of package fuzz counts the blocks of wire and of the handlers.
+func coverHandlers(t *Target) string {
+	module := path.Dir(t.pkg)
+	flag := "-coverpkg=" + module + "/wire"
+	for _, dir := range handlers {
+		flag += "," + module + "/" + dir
+	}
+	return flag
 }
 
 // decodersOf returns the pattern for the package with this import path, or nil.

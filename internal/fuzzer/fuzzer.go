@@ -48,14 +48,13 @@ func Run(ctx context.Context, out, live io.Writer, duration time.Duration, targe
 		return err
 	}
 	defer os.RemoveAll(f.scratch)
-	each := max(duration/time.Duration(len(targets)), time.Second).Round(time.Second)
-	fmt.Fprintf(out, "targets: %d, %v each\n\n%s", len(targets), each,
-		widths.Line("target", "inputs", "inputs/s", "coverage", "findings"))
+	p := newPlan(duration, targets)
+	fmt.Fprintf(out, "%v\n\n%s", p, widths.Line("target", "inputs", "inputs/s", "coverage", "findings"))
 	reached := coverage{}
 	profile := false
-	for i := range targets {
-		t := &targets[i]
-		if i == 0 || t.pkg != targets[i-1].pkg {
+	for i := range p.targets {
+		t := &p.targets[i]
+		if i == 0 || t.pkg != p.targets[i-1].pkg {
 			if profile, err = f.instrument(ctx, t); err != nil {
 				return err
 			}
@@ -64,7 +63,7 @@ func Run(ctx context.Context, out, live io.Writer, duration time.Duration, targe
 		if profile {
 			runFlags = []string{"-test.gocoverdir=" + f.scratch, "-test.coverprofile=" + f.path("profile")}
 		}
-		if err := f.fuzz(ctx, t, budget{wall: each}, runFlags...); err != nil {
+		if err := f.fuzz(ctx, t, budget{wall: p.timeFor(t)}, runFlags...); err != nil {
 			return err
 		}
 		if err := reached.add(t, f.path("profile")); err != nil {

@@ -2,6 +2,7 @@ package fuzzer
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -14,48 +15,63 @@ import (
 	"stampede/wire/layout"
 )
 
-// examine returns a report about a target that has failed, or "". starved is true if only the machine was too busy:
-// Go ends a worker whose input takes 10 s, even if the worker had no CPU in that time.
+// examine returns a report about a target that has failed, or "". The report begins with the cause. starved is true if
+// only the machine was too busy: Go ends a worker whose input takes 10 s, even if the worker had no CPU in that time.
 func (f *fuzzer) examine(ctx context.Context, t *Target, log *fuzzLog) (report string, starved bool) {
 	output := "\n" + fuzzDebug.ReplaceAllString(string(log.text), "") + log.workers + "\n"
 	m := fuzzInput.FindStringSubmatch(output)
 	switch {
 	case m == nil && !log.seeded.Load():
-		return output + "The target did not finish its seeds.\n\n", false
+		return "\nThe target did not finish its seeds.\n" + output, false
 	case m == nil && log.exit != nil:
-		return fmt.Sprintf("%s%v\n\n", output, log.exit), false
+		return fmt.Sprintf("\nThe target ends with %v.\n%s", log.exit, output), false
 	case m == nil:
 		return "", false
 	}
 	path := filepath.Join(t.dir, "testdata/fuzz", t.name, m[3])
 	isNew := strings.HasPrefix(m[1], "Failing")
-	text, err := f.repeat(ctx, t, m[3])
+	text, err := f.repeat(ctx, t, m[3], "-test.v")
 	switch {
 	case err == nil && strings.Contains(log.workers, "panic: deadlocked!"):
 		if isNew {
 			os.Remove(path)
 		}
-		return output + "Workers hang again and again, but not with any input alone.\n\n", true
+		return "\nWorkers hang again and again, but not with any input alone.\n" + output, true
 	case err == nil:
-		return fmt.Sprintf("%sAlone, this input does not fail: %s\n\n", output, path), false
+		return fmt.Sprintf("\nA worker has failed, but alone, its input does not fail: %s\n%s", path, output), false
 	case isNew && !strings.Contains(output, "terminated unexpectedly"): // Go cannot shrink what ends a worker
 		path = f.shrink(ctx, t, path)
-		text, _ = f.repeat(ctx, t, filepath.Base(path))
-	case errors.Is(err, errHang):
-		text += fmt.Sprintf("\nThe input hangs: it ran for %v of CPU time, or slept for %v.\n", f.hang.cpu, f.hang.idle)
-	case strings.Contains(text, "out of memory") || strings.Contains(text, "cannot allocate memory"):
-		text += "\nThe input needs more than 2 GiB of memory.\n"
-	default:
-		text += fmt.Sprintf("\nThe process ends with %v.\n", err)
+		text, err = f.repeat(ctx, t, filepath.Base(path), "-test.v")
 	}
-	return fmt.Sprintf("\n%s\n%sTo repeat it: go test -v -run '^%s$/^%s$' %s\n\n",
-		text, lastDatagram(text), t.name, filepath.Base(path), t.pkg), false
+	input := filepath.Base(path)
+	return fmt.Sprintf("\n%sTo repeat it: go test -v -run '^%s$/^%s$' %s\n\n", f.describe(ctx, t, input, text, err), t.name, input, t.pkg), false
+}
+
+// testFrame matches the lines that package testing prints around the messages of a failed test.
+var testFrame = regexp.MustCompile(`(?m)^( *--- FAIL: .*|FAIL|coverage: .*)\n`)
+
+// describe says how an input fails. verbose and exit are the results of repeating it with -v.
+func (f *fuzzer) describe(ctx context.Context, t *Target, input, verbose string, exit error) string {
+	var cause string
+	switch {
+	case errors.Is(exit, errHang):
+		cause = fmt.Sprintf("The input hangs: it ran for %v of CPU time, or slept for %v.", f.hang.cpu, f.hang.idle)
+	case strings.Contains(verbose, "out of memory") || strings.Contains(verbose, "cannot allocate memory"):
+		cause = "The input needs more than 2 GiB of memory."
+	default:
+		// Without -v, a target leaves out the steps before its failure.
+		if brief, _ := f.repeat(ctx, t, input); strings.Contains(brief, "--- FAIL: ") {
+			return testFrame.ReplaceAllString(brief, "") + "\n" + cmp.Or(lastDatagram(brief), lastDatagram(verbose))
+		}
+		cause = fmt.Sprintf("The process ends with %v.", exit)
+	}
+	return cause + "\n\n" + verbose + "\n" + lastDatagram(verbose)
 }
 
 // repeat runs a target with one input that fails.
-func (f *fuzzer) repeat(ctx context.Context, t *Target, input string) (string, error) {
+func (f *fuzzer) repeat(ctx context.Context, t *Target, input string, flags ...string) (string, error) {
 	var log bytes.Buffer
-	c := f.command(ctx, t, &log, "-test.run=^"+t.name+"$/^"+regexp.QuoteMeta(input)+"$", "-test.v")
+	c := f.command(ctx, t, &log, append(flags, "-test.run=^"+t.name+"$/^"+regexp.QuoteMeta(input)+"$")...)
 	err := runWithin(c, f.hang)
 	return log.String(), err
 }

@@ -70,6 +70,7 @@ func FuzzKilled(f *testing.F) { misbehave(f, func() { syscall.Kill(os.Getpid(), 
 func FuzzGrows(f *testing.F) { misbehave(f, func() { sink = make([]byte, 1<<31-1) }) }
 func FuzzDiesOnce(f *testing.F) { misbehave(f, once("died", func() { panic("elsewhere") })) }
 func FuzzStarves(f *testing.F) { misbehave(f, once("starved", func() { panic("deadlocked!") })) }
+func FuzzPanics(f *testing.F) { misbehave(f, func() { if testing.Verbose() { println("a step") }; panic("the cause") }) }
 func FuzzSkips(f *testing.F) { f.Skip() }
 func FuzzLoops(f *testing.F) { for {} }
 `
@@ -108,7 +109,8 @@ func TestFaultsOfWorkersAreFindings(t *testing.T) {
 		{"FuzzBlocks", "The input hangs", 1, 1},
 		{"FuzzKilled", "signal: killed", 1, 1},
 		{"FuzzGrows", "more than 2 GiB", 1, 1},
-		{"FuzzDiesOnce", "panic: elsewhere", 1, 1},
+		{"FuzzDiesOnce", "does not fail(?s:.*)panic: elsewhere", 1, 1},
+		{"FuzzPanics", "panic: the cause", 1, 1},
 		{"FuzzSkips", "did not finish its seeds", 1, 0},
 		{"FuzzStarves", "", 0, 0},
 	} {
@@ -120,8 +122,8 @@ func TestFaultsOfWorkersAreFindings(t *testing.T) {
 		all.Go(func() {
 			err := f.fuzz(t.Context(), &Target{loops.pkg, loops.dir, c.name}, budget{wall: 300 * time.Millisecond})
 			kept, _ := filepath.Glob("testdata/fuzz/" + c.name + "/*")
-			if err != nil || f.findings != c.findings || len(kept) != c.inputs ||
-				!strings.Contains(out.String(), c.want) {
+			inFirstLine := regexp.MustCompile(`^.*\n+.*` + c.want) // after the target's row of the table
+			if err != nil || f.findings != c.findings || len(kept) != c.inputs || !inFirstLine.MatchString(out.String()) {
 				t.Errorf("%s: %v, %d inputs are kept\n%s", c.name, err, len(kept), &out)
 			}
 		})

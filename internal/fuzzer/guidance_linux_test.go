@@ -8,8 +8,7 @@ import (
 	"stampede/internal/testkit/testenv"
 )
 
-// This fails if a release of Go changes the internals that the guidance uses, or a target does not call reportCoverage.
-func TestCoverageGuidesEachTargetOfPackageFuzz(t *testing.T) {
+func guidedTargets(t *testing.T) []Target {
 	testenv.Long(t) // it compiles packages for fuzzing
 	testenv.Real(t)
 	if !canInstrument {
@@ -17,6 +16,20 @@ func TestCoverageGuidesEachTargetOfPackageFuzz(t *testing.T) {
 	}
 	targets, err := Targets(t.Context(), "../../fuzz", "")
 	testenv.Must(t, err)
+	return targets
+}
+
+func TestTooFewCountersAreNoticedBeforeFuzzing(t *testing.T) {
+	targets := guidedTargets(t)
+	f := fuzzer{scratch: t.TempDir()}
+	if err := f.buildGuided(t.Context(), &targets[0], 100); err == nil || !strings.Contains(err.Error(), "raise engineCounters") {
+		t.Errorf("the error is %v", err)
+	}
+}
+
+// This fails if a release of Go changes the internals that the guidance uses, or a target does not call reportCoverage.
+func TestCoverageGuidesEachTargetOfPackageFuzz(t *testing.T) {
+	targets := guidedTargets(t)
 	var out strings.Builder
 	f := fuzzer{out: &out, scratch: t.TempDir(), cache: t.TempDir()}
 	if _, err := f.instrument(t.Context(), &targets[0]); err != nil || out.Len() > 0 {

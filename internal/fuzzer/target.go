@@ -27,6 +27,8 @@ func (t *Target) String() string {
 	return dir + " " + t.name
 }
 
+func (t *Target) inPackageFuzz() bool { return strings.HasSuffix(t.pkg, "/fuzz") }
+
 // Targets returns the targets in the packages that a pattern names. If name is not "", it returns
 // only the target of this name.
 func Targets(ctx context.Context, pattern, name string) (all []Target, err error) {
