@@ -118,6 +118,8 @@ func TestRelease(t *testing.T) {
 		{"stored data", (*release).testData},
 		{"check --reach", (*release).testReach},
 		{"exported Go API", (*release).testAPI},
+		{"simulator scripts", (*release).testSimulatorScripts},
+		{"fuzz targets", (*release).testFuzzTargets},
 		{"daemon", (*release).testDaemon},
 		{"command line", (*release).testCommands},
 		{"failures", (*release).testFailures},
