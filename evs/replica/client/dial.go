@@ -62,15 +62,16 @@ func codeOf(err error) port.Code {
 	return 0
 }
 
-// roundPause keeps a client from spinning while all addresses fail at once.
+// roundPause is the least time for a round of all addresses. It keeps a client from spinning while all fail at once.
 const roundPause = 20 * time.Millisecond
 
 // dialer connects to the addresses in turn.
 type dialer struct {
 	Options
-	attempts int
-	welcomed bool                   // whether some replica has ever accepted the handshake, which proves the options right
-	problem  atomic.Pointer[string] // text with the error of each address that was tried; nil until one fails, and again once one accepts
+	attempts  int
+	nextRound time.Time              // earliest time for the next attempt at the first address
+	welcomed  bool                   // whether some replica has ever accepted the handshake, which proves the options right
+	problem   atomic.Pointer[string] // text with the error of each address that was tried; nil until one fails, and again once one accepts
 }
 
 func newDialer(o Options) (*dialer, error) {
@@ -99,11 +100,9 @@ func (d *dialer) connect(ctx context.Context, hello port.Hello) (*conn, error) {
 		refusals, unavailable := 0, false
 		for range d.Addresses {
 			i := d.attempts % len(d.Addresses)
-			if d.attempts++; i == 0 && d.attempts > 1 {
-				select {
-				case <-time.After(roundPause):
-				case <-ctx.Done():
-				}
+			d.attempts++
+			if i == 0 {
+				d.awaitRound(ctx)
 			}
 			c, err := d.try(ctx, d.Addresses[i], &hello)
 			if err == nil {
@@ -128,6 +127,15 @@ func (d *dialer) connect(ctx context.Context, hello port.Hello) (*conn, error) {
 			return nil, fmt.Errorf("%w: %s", errorOfCode[worst], *d.problem.Load())
 		}
 	}
+}
+
+// awaitRound waits until the first address may be tried again.
+func (d *dialer) awaitRound(ctx context.Context) {
+	select {
+	case <-time.After(time.Until(d.nextRound)):
+	case <-ctx.Done():
+	}
+	d.nextRound = time.Now().Add(roundPause)
 }
 
 // isFinal reports whether the refusals of a round, of which worst has the highest code, end the client.
