@@ -250,7 +250,7 @@ func (c *Challenge) Parse(b []byte) Verdict {
 // Leave is the body with which a processor announces that it leaves the
 // cluster: ConfigID | u64 incarnation.
 type Leave struct {
-	Config      ConfigID // reserved field, which processors send as zero and ignore
+	Config      ConfigID // ConfigID{Rep: 1} marks a crash notice; other values are ignored
 	Incarnation uint64
 }
 

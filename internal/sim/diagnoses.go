@@ -277,6 +277,8 @@ func (d *diagnoses) isTrue(n, o *node, c diagnosis.Claim) bool {
 		return !n.core.Session().Recovered()
 	case diagnosis.Silence:
 		return d.Now-from.lastAck >= claimed
+	case diagnosis.Crash:
+		return o.set.Notice && (!o.up || o.life > 1)
 	case diagnosis.NoAcks:
 		return d.Now-from.lastAck > int64(n.set.Detect) && d.Now-from.lastJoin <= int64(d.aftermath())+d.lives[n.i].heldUp
 	case diagnosis.Starved:

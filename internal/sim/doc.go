@@ -147,6 +147,7 @@
 // waits for all processors of the script); sequencer following|fixed; echo off|on
 // (multicast comes back to its sender); ring off|on (the protocol can keep the memory of
 // arrivals); seal off|on (datagrams are encrypted, with one key for all processors);
+// notice off|on (each crash sends a crash notice; with "drop leave to IDS", some or all miss it);
 // poll off|on (arrivals are delivered ahead of their step, which follows after the duration think);
 // intervals resting|fixed (with detect 1s or more, idle processors send fewer heartbeats, or not);
 // timestamps pass|arrival (the time that a received datagram bears); incarnations local|wall (their clock);

@@ -121,7 +121,7 @@ func (c forEach) run(w *world) {
 	}
 }
 
-// crash ends processors without a word to the others: crash 1, crash 1 sending 3
+// crash ends processors, silently unless the setting notice is on: crash 1, crash 1 sending 3
 // (with the next burst, of which 3 datagrams leave) or crash 1 after 3 (when 3
 // datagrams have left).
 type crash struct {
@@ -152,6 +152,17 @@ func (g *generator) crash() {
 	}
 	if g.chance(60) {
 		g.at(t+g.interval(), "restart %d", id)
+	}
+}
+
+// crashNotices lets the crashes of some worlds send notices, which reach all or only some processors.
+func (g *generator) crashNotices() {
+	if !g.chance(40) {
+		return
+	}
+	g.line("set notice on%s", pick(g, "", "", "", " of ID"))
+	for !g.shape.Calm && g.chance(50) {
+		g.line("drop leave to ID")
 	}
 }
 

@@ -278,6 +278,10 @@ func (w *world) crash(n *node) {
 	}
 	w.coverage.crash(n)
 	w.log("%v crashes", n)
+	if n.set.Notice {
+		out := n.core.CrashNotice(n.clock.at(w.Now))
+		w.transmit(n, out, len(out.Trains))
+	}
 	s := n.core.Session()
 	partial := s != nil && (n.config == nil || s.Tag() != n.config.ID.Tag())
 	w.end(n)

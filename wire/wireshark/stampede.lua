@@ -267,7 +267,7 @@ install
   config            config_id  not 0
 
 leave
-  config            config_id  reserved: sent as 0, and ignored
+  config            config_id  0, or (0, 1, 0) in a crash notice. Other values count as 0
   incarnation       u64
 
 probe

@@ -110,6 +110,13 @@ func (c *Core) Emit(now int64, q member.Source) (out *batch.SendBatch, stepCanWa
 	return c.finishBatch(now), stepCanWait
 }
 
+// CrashNotice returns the datagrams that tell the others that this processor has crashed. Their memory is valid as that of
+// Step. A copy can be sent at any later time, for as long as the others accept the present key.
+func (c *Core) CrashNotice(now int64) *batch.SendBatch {
+	c.AddCrashNotice(c.beginBatch(now))
+	return c.sealAndSpread(now)
+}
+
 // beginBatch returns the empty batch to which the protocol adds its datagrams.
 func (c *Core) beginBatch(now int64) *batch.SendBatch {
 	out := &c.out
@@ -123,10 +130,15 @@ func (c *Core) beginBatch(now int64) *batch.SendBatch {
 
 // finishBatch returns the protocol's datagrams as the network must send them.
 func (c *Core) finishBatch(now int64) *batch.SendBatch {
-	out := &c.out
-	for i := range out.Trains {
-		c.Stats.DatagramsPerTrain.Record(int64(out.Trains[i].Count))
+	for i := range c.out.Trains {
+		c.Stats.DatagramsPerTrain.Record(int64(c.out.Trains[i].Count))
 	}
+	return c.sealAndSpread(now)
+}
+
+// sealAndSpread is finishBatch without the statistics.
+func (c *Core) sealAndSpread(now int64) *batch.SendBatch {
+	out := &c.out
 	if c.Config.Sealer != nil {
 		out = &c.sealed
 		out.Reset()

@@ -100,7 +100,7 @@ type Counters struct {
 	Attempts   uint64 // number of attempts to form a configuration that this processor took part in
 	Failures   uint64 // number of attempts to form a configuration that this processor gave up, as after a timeout or the loss of a member
 	Configs    uint64 // number of configurations that this processor has installed
-	Suspicions uint64 // number of times that this processor declared a member of a running configuration failed for being silent too long
+	Suspicions uint64 // number of times that this processor declared a member of a running configuration failed for its silence or its crash notice
 	Aparts     uint64 // number of times that this processor left its configuration to form one alone, as it may have diverged
 	Unfetched  uint64 // number of times that this processor went on alone because it could not fetch datagrams of its old configuration
 	Pauses     uint64 // number of times that this processor itself stalled for more than a quarter of the failure timeout

@@ -66,6 +66,15 @@ func (p *proposal) isLarge() bool { return len(p.members) > smallCluster }
 // has reports whether a processor takes part in the attempt.
 func (a *attempt) has(id wire.ProcessorID) bool { return a.index(id) >= 0 }
 
+// waitsFor reports whether this processor needs another datagram from a processor to finish the attempt.
+func (a *attempt) waitsFor(id wire.ProcessorID) bool {
+	if !a.leads {
+		return id == a.id.Rep
+	}
+	i := a.index(id)
+	return i >= 0 && !a.collected.sentHold[i]
+}
+
 // index returns the index of a member, -1 if it takes no part.
 func (a *attempt) index(id wire.ProcessorID) int {
 	i, ok := slices.BinarySearchFunc(a.members, id, func(pm wire.ProposedMember, id wire.ProcessorID) int { return cmp.Compare(pm.ID, id) })

@@ -58,6 +58,18 @@ func (h *hearing) omitsCompanionOfOthers(set []wire.ProcessorID) bool {
 	})
 }
 
+// awaitsTimeout reports whether a member of a set has missed the Leave of another member, and still hears that one.
+// After a crash, a row from before Gather counts, too: without the notice, nobody would propose yet.
+func (h *hearing) awaitsTimeout(set []wire.ProcessorID) bool {
+	return slices.ContainsFunc(h.neighbours.list, func(gone *peer) bool {
+		hears := func(p *peer) bool {
+			counts := gone.crashed || p.row.renewed >= h.since
+			return counts && h.current.isMember(p) && listed(set, p.id) && listed(p.row.hears, gone.id)
+		}
+		return gone.leaving && h.current.isMember(gone) && slices.ContainsFunc(h.neighbours.list, hears)
+	})
+}
+
 // confirmsParting reports whether partingDelay has passed since an omission began, and every processor
 // in the graph has renewed its row after that delay. It uses the result of the last call of ownSet.
 func (h *hearing) confirmsParting(now, since int64) bool {

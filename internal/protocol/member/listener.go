@@ -99,7 +99,8 @@ func (l *listener) read(now int64, p *peer, j *wire.Join, cast batch.Cast) {
 	if cast == batch.Unicast && !l.cfg.Unicast {
 		l.copies.noteUnicast(now, p, j)
 	}
-	p.seen, p.leaving = j.Seen, false
+	p.seen = j.Seen
+	p.leaving, p.crashed = false, false
 	if begun, waits := j.Flags&wire.JoinBegun != 0, j.Flags&wire.JoinWaits != 0; begun != p.begun || waits != p.waits {
 		p.begun, p.waits = begun, waits
 		l.hearing.noteChange(now)
@@ -120,9 +121,12 @@ func (l *listener) read(now int64, p *peer, j *wire.Join, cast batch.Cast) {
 }
 
 // isNews reports whether a Join counts without a Challenge: its sender is
-// confirmed, it has a higher version than the one before, and it is not from
+// confirmed and has sent no Leave, it has a higher version than the one before, and it is not from
 // before the current configuration.
 func (l *listener) isNews(p *peer, j *wire.Join, from netip.AddrPort) bool {
+	if p != nil && p.leaving {
+		return false
+	}
 	return p != nil && p.confirmed && j.Incarnation == p.incarnation && from == p.address && j.Version > p.row.version &&
 		!l.predatesConfiguration(p, j)
 }
@@ -252,8 +256,20 @@ func (l *listener) noteAnswer(now int64, p *peer, j *wire.Join) {
 	l.returns.noteRoundTrip(now, p, age)
 }
 
-// noteLeave notes that a peer has announced its departure.
-func (l *listener) noteLeave(now int64, p *peer) {
+// noteLeave notes that a peer has announced its departure, or that its crash notice has arrived. Only the answer to a new
+// Challenge refutes that: the Leave may have overtaken the peer's last Joins.
+func (l *listener) noteLeave(now int64, p *peer, crashed bool) {
 	p.leaving = true
+	p.crashed = crashed
+	p.retireChallenges()
 	l.hearing.noteChange(now)
+	if !crashed {
+		l.Counters.Leaves++
+		return
+	}
+	p.liveness.giveUp()
+	if l.current.isMember(p) {
+		l.Counters.Suspicions++
+		l.report(Problem{ID: p.id, Address: p.address, What: "has crashed or was closed: its host has sent a crash notice"})
+	}
 }

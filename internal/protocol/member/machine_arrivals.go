@@ -167,25 +167,3 @@ func (m *Machine) handleChallenge(now int64, sender wire.ProcessorID, body []byt
 // Doubts returns the number of Challenges that members of a running configuration have sent to this processor.
 // They do so when its heartbeats are overdue.
 func (m *Machine) Doubts() uint64 { return m.challenges.doubts }
-
-// handleLeave handles the Leave of another processor.
-func (m *Machine) handleLeave(now int64, from wire.ProcessorID, body []byte) {
-	var l wire.Leave
-	if l.Parse(body) != wire.OK {
-		m.Counters.Unexpected++
-		return
-	}
-	p := m.neighbours.find(from)
-	if p == nil || p.incarnation != l.Incarnation || p.leaving {
-		m.Counters.Stale++
-		return
-	}
-	m.Counters.Leaves++
-	m.listener.noteLeave(now, p)
-	switch {
-	case m.phase == operating && m.current.isMember(p):
-		m.change(now, memberLost)
-	case m.phase.inAttempt() && m.formation.attempt.has(p.id):
-		m.fail(now)
-	}
-}

@@ -129,6 +129,9 @@ func (m *Machine) decide(now int64) {
 // expectsRefusal reports whether a processor of a set would refuse it, because it still hears a member that the set omits,
 // or soon will again. A proposal would then only stop the old configuration sooner, or disturb that member's own proposal.
 func (m *Machine) expectsRefusal(now int64, set []wire.ProcessorID) bool {
+	if now < m.since+m.formation.proposalTime() && m.hearing.awaitsTimeout(set) {
+		return true
+	}
 	if m.formation.failedAttempts > 0 {
 		returns := func(p *peer) bool {
 			return m.neighbours.isInExpectedPause(p, now) && m.current.isMember(p) && !listed(set, p.id)

@@ -11,7 +11,7 @@ import (
 const leastWithoutAcks = 1_500_000_000
 
 // suspectMembers reports whether a member has failed: it has been silent for too
-// long, or was restarted.
+// long, was restarted, or its Leave arrived while the configuration was formed.
 //
 // Beacons alone are not enough, because without acknowledgements all members wait for ever. A new
 // configuration helps if somebody has made up numbers for them that are too high (seal.Sealer).
@@ -21,7 +21,7 @@ func (n *neighbours) suspectMembers(now int64) (found bool) {
 		if p == nil {
 			continue // this processor
 		}
-		if n.cfg.OnlyExpected && !n.isExpected(p) {
+		if p.leaving || n.cfg.OnlyExpected && !n.isExpected(p) {
 			found = true
 			continue
 		}

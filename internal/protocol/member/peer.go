@@ -60,7 +60,8 @@ type peerJoin struct {
 	history       uint32
 	keys          wire.KeyState
 	idleInterval  int64 // longest interval between heartbeats that the peer accepts, in ns; 0 = members must not rest
-	leaving       bool  // whether the peer has announced its departure, and has sent no Join or Beacon since
+	leaving       bool  // whether a Leave of the peer has arrived, and it has answered no Challenge since
+	crashed       bool  // whether that Leave was a crash notice
 	begun         bool  // whether the peer has been in a configuration with others, or in any under StartTogether; see hearing_startup.go
 	waits         bool  // whether the peer waits for more processors before it forms its first configuration; see hearing_startup.go
 }
