@@ -19,6 +19,7 @@ type keyring struct {
 	clock  *clock
 	log    *logger
 	core   *core.Core
+	notice *crashNotice
 	sealer *seal.Sealer // encrypts and decrypts datagrams; nil without encryption
 
 	number      uint32    // number of the latest known change, normally its Unix time in seconds; 0 if none
@@ -27,8 +28,8 @@ type keyring struct {
 	nextWarning int64     // earliest time (ns) for the next warning that another processor does not accept this one's key
 }
 
-func newKeyring(cfg *Config, clock *clock, log *logger, c *core.Core, sealer *seal.Sealer) *keyring {
-	r := &keyring{cfg: cfg, clock: clock, log: log, core: c, sealer: sealer}
+func newKeyring(cfg *Config, clock *clock, log *logger, c *core.Core, notice *crashNotice, sealer *seal.Sealer) *keyring {
+	r := &keyring{cfg: cfg, clock: clock, log: log, core: c, notice: notice, sealer: sealer}
 	if sealer != nil {
 		r.reported = r.ids()
 		r.announce()
@@ -237,6 +238,7 @@ func (r *keyring) announce() {
 		keys.IDs[i] = uint32(id)
 	}
 	r.core.SetKeys(r.clock.now(), keys)
+	r.notice.outdate()
 }
 
 // approach takes the next step towards key, if it cuts off no member, and reports whether none is left. The steps

@@ -41,6 +41,7 @@ type loop struct {
 	core     *core.Core
 	mem      *memory
 	keys     *keyring
+	notice   *crashNotice
 	arrivals []batch.Received
 	loans    []*batch.Loan // the zero-copy sends that finished in the last pass; the next pass recycles them
 	waiting  int           // number of goroutines that were blocked in a send or in Flush at the end of the last pass
@@ -185,8 +186,11 @@ func (l *loop) finishPass(now int64, serve bool) error {
 // step lets the protocol act, and sends.
 func (l *loop) step(now int64) error {
 	if out := l.stepProtocol(now); len(out.Trains) > 0 {
-		return l.net.Send(out)
+		if err := l.net.Send(out); err != nil {
+			return err
+		}
 	}
+	l.notice.renewIfDue(now)
 	return nil
 }
 
@@ -200,6 +204,7 @@ func (l *loop) stepProtocol(now int64) *batch.SendBatch {
 	out, begun := c.Step(now, core.Input{Queue: l.out, Overruns: l.net.droppedArrivals(), ReleasedDeliveries: l.released})
 	if begun {
 		l.growReassembly()
+		l.notice.outdate()
 		l.stats.updateOthers(now, c) // before anybody learns of the configuration
 		if l.cfg.Multicast.IsValid() {
 			l.updateSoleOnHost(c.MemberAddresses())

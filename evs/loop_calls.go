@@ -38,6 +38,8 @@ func (l *loop) setAddresses(addresses []netip.AddrPort) {
 		l.routes[to] = route{link: r.link}
 	}
 	l.core.SetAddresses(now, addresses)
+	l.notice.outdate()
+	l.notice.renewIfDue(now) // at once, because a new link may need the port of a closed one
 	l.stats.updateOthers(now, l.core)
 }
 

@@ -33,6 +33,7 @@ import (
 //	CheckHost, Rejoin       changes of the host's interface are not noticed
 //	those of LinkedNetwork  there is one link
 //	PrepareLinks            Processor.SetLinks cannot change the links
+//	WithDescriptors         only Close sends a crash notice; see EnableCrashNotice
 //
 // Other goroutines call CheckHost, Rejoin, CheckLinks, Links, LinkTo and PrepareLinks, while the processor sends
 // and receives.
@@ -77,6 +78,12 @@ type network struct {
 	host         hostNetwork
 	linked       LinkedNetwork
 	changing     changingNetwork
+	descriptors  descriptorNetwork
+}
+
+// descriptorNetwork is a Network whose sockets another process can use.
+type descriptorNetwork interface {
+	WithDescriptors(func(fds []int, links []sock.Info))
 }
 
 // hostNetwork is a Network that can follow changes of the host.
@@ -95,6 +102,7 @@ type changingNetwork interface {
 func newNetwork(n Network) (w *network, lacking []string) {
 	w = &network{Network: n, facts: n.Info()}
 	_, w.simulated = n.(interface{ Simulated() })
+	w.descriptors, _ = n.(descriptorNetwork) // crashNotice warns if it needs them
 	return w, slices.Concat(
 		findMethods(n, &w.overruns, "Overruns"),
 		findMethods(n, &w.counters, "Stats"),
@@ -187,7 +195,7 @@ func Listen(c Config) (*sock.Socket, error) {
 		return nil, err
 	}
 	o := &c.Socket
-	s, err := sock.Open(sock.Config{
+	s, err := openSocket(sock.Config{
 		Kind: sock.Kind(o.Kind), Bind: sc.Bind, Group: sc.Group, Interface: sc.Interface, Peers: sc.Peers, Links: sc.Links,
 		AwaitAddress: c.AwaitAddress, TTL: o.TTL, DatagramBytes: sc.DatagramBytes, ReceiveBufferBytes: o.ReceiveBufferBytes,
 		Arena: batch.NewArena(arena), DSCP: o.DSCP,

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"stampede/internal/kernel/crashnotice"
 	"stampede/internal/protocol/groups"
 	"stampede/internal/protocol/seal"
 )
@@ -25,6 +26,7 @@ import (
 //	in netif.GuardARP        while the cards of two links could answer ARP for each other
 //	in netif.Tables          with a ring socket, or once the send buffer was full
 //	in package sock          one for each UDP socket of a portable socket
+//	in package crashnotice   one that waits for the child process, after EnableCrashNotice
 //	in package logqueue      while records wait
 
 // Processor is one participant of a cluster, with its own sockets and goroutines. Any goroutine may
@@ -46,6 +48,7 @@ type Processor struct {
 	stats     *published
 	fresh     *freshness
 	stopTimer *stopTimer
+	notice    *crashNotice // belongs to the loop while that runs
 
 	droppedBefore uint64                   // result of network.cardDrops when the processor was opened
 	wantedKey     atomic.Pointer[seal.Key] // key of the last call of SetSecret; nil if there was none
@@ -57,6 +60,7 @@ type Processor struct {
 //
 // If a setting is not valid, the error is a *ConfigError.
 func New(c Config) (*Processor, error) {
+	crashnotice.RunIfChild() // a child that has missed EnableCrashNotice must not become a second processor
 	fixedIntervals := c.Protocol.HeartbeatInterval != 0 || c.Protocol.BeaconInterval != 0
 	c, err := c.Resolve()
 	if err != nil {
@@ -87,6 +91,7 @@ func (p *Processor) Start(ctx context.Context) error {
 	}
 	p.watcher.start()
 	go func() {
+		p.notice.start()
 		p.life.fail(p.turn.run(p.cfg.Socket.CPUs))
 		p.shut()
 	}()
@@ -169,7 +174,7 @@ func (p *Processor) Wait(ctx context.Context) error {
 
 // Close closes the processor and its handles at once. Messages that were not sent, and
 // events that were not received, are lost. The other members notice after
-// Config.FailureTimeout. Use Leave to lose nothing.
+// Config.FailureTimeout, or at once with EnableCrashNotice. Use Leave to lose nothing.
 //
 // Close blocks until everything is closed. If a function that Serve runs calls it, Close
 // returns at once, and the processor ends when the function returns.
@@ -195,6 +200,11 @@ func (p *Processor) shut() {
 	p.life.closing.Store(true)
 	p.fanout.close()
 	p.watcher.stop()
+	// The handles are closed first, so that none acts as a member when the others go on. A network that has failed is not used again.
+	if !isClosed(p.life.failed) {
+		p.notice.send(p.clock.now())
+	}
+	p.notice.stopChild()
 	if err := p.net.Close(); err != nil {
 		p.log.info("close", "error", err)
 	}

@@ -79,7 +79,9 @@ func (p *Processor) openLoop(links *linkSet, addresses []netip.AddrPort, fixedIn
 	}
 	cc := core.Config{Member: mc, Sealer: sealer, MaxSegments: f.MaxSegments, MaxTrainBytes: f.MaxTrainBytes}
 	l.core = core.New(cc, &mem.Memory, p.clock.now())
-	l.keys = newKeyring(c, p.clock, p.log, l.core, sealer)
+	p.notice = &crashNotice{core: l.core, net: p.net, log: p.log}
+	l.notice = p.notice
+	l.keys = newKeyring(c, p.clock, p.log, l.core, l.notice, sealer)
 	p.stats.key = l.keys.inUse()
 	p.stats.updateOthers(p.clock.now(), l.core)
 	p.turn = newTurn(l)

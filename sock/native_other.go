@@ -43,3 +43,5 @@ func Map(bytes int) ([]byte, error) {
 func Unmap([]byte) error { return nil }
 
 func checkReversePath(*net.Interface, netip.Addr, []netip.Addr) error { return nil }
+
+func (s *Socket) descriptors() ([]int, []Info) { return []int{-1}, []Info{s.Info()} }

@@ -279,6 +279,17 @@ func (s *Socket) Degradations() []Degradation {
 	return d
 }
 
+// WithDescriptors calls f with the descriptor of the UDP socket that sends on each link, and with the link's settings, so
+// that f can pass the descriptors to another process. A descriptor is -1 if its link is closed, or the system is not Linux.
+// f must not keep, close or change them, nor call methods of s. After Close, f is not called.
+func (s *Socket) WithDescriptors(f func(fds []int, links []Info)) {
+	s.guard.mu.Lock()
+	defer s.guard.mu.Unlock()
+	if !s.guard.closed.Load() {
+		f(s.descriptors())
+	}
+}
+
 // Close closes the socket. Any goroutine may call it. A call that waits for datagrams
 // returns net.ErrClosed, and so do all later calls that send, receive or wait. The
 // packets of the last receive stay valid. Closing a socket twice has no effect.

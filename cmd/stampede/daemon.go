@@ -130,6 +130,9 @@ func runDaemon(c *cobra.Command, f *settings) error {
 	if e.Corosync != nil {
 		protectProcess(e.Corosync.Nice, s.logger)
 	}
+	if e.CrashNotice {
+		evs.EnableCrashNotice()
+	}
 	o, err := s.options()
 	if err != nil {
 		return err

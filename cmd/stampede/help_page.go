@@ -251,7 +251,7 @@ var flagGroups = map[string][]flagGroup{
 
 // settingGroups are the flags that settings have.
 var settingGroups = []flagGroup{
-	{"The cluster", "dev config corosync-conf id cluster expect start-together detect"},
+	{"The cluster", "dev config corosync-conf id cluster expect start-together detect crash-notice"},
 	{"The network", "bind transport multicast peers key insecure interface mtu"},
 	{"Programs that use the daemon", "daemon-socket daemon-socket-mode daemon-socket-owner daemon-socket-group daemon-allow-users daemon-allow-groups " +
 		"daemon-replica-users daemon-replica-groups daemon-hold-users daemon-hold-groups daemon-admin-users daemon-admin-groups daemon-max-clients " +

@@ -74,6 +74,7 @@ func (f *labFlags) define(flags *pflag.FlagSet) {
 	flags.StringVar(&o.Client, "client", "", "with --daemon: the program that uses it, which takes the flags of stampede node --dial")
 	flags.StringVar(&o.Older, "older", "", "an older stampede, which every second host runs until a fault restarts its processor")
 	flags.DurationVar(&o.Detect, "detect", 0, "silence after which a processor is suspected (default 300ms)")
+	flags.BoolVar(&o.CrashNotice, "crash-notice", false, "a processor that is killed tells the others at once")
 	flags.DurationVar(&o.Settle, "settle", 20*time.Second, "how long the cluster may take to come together")
 	flags.StringVar(&f.figure, "figure", "", "measure what a change of the configuration costs, instead of faults: "+chaos.FigureWords())
 	flags.IntVar(&o.Times, "times", 0, "how often a figure measures each case (default depends on the figure)")

@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"stampede/internal/kernel/crashnotice"
 	"stampede/internal/text/printable"
 )
 
@@ -45,6 +46,8 @@ var exitStatuses = []entry{
 }
 
 func main() {
+	crashnotice.RunIfChild() // so a verb can call evs.EnableCrashNotice at any time
+
 	// The first signal lets the verb clean up. After it the signals have their default
 	// effect again, so the second one ends the program.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

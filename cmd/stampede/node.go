@@ -116,6 +116,9 @@ func (f *nodeFlags) configure(flags *pflag.FlagSet) error {
 	if err := settings.CheckProcessor(); err != nil {
 		return badUsage(err)
 	}
+	if settings.CrashNotice {
+		evs.EnableCrashNotice()
+	}
 	f.options.Config, err = settings.Config()
 	return err
 }

@@ -45,6 +45,7 @@ var processorFlags = []settingFlag{
 	{"expect", "processors that the cluster should have: their ids, or their number"},
 	{"start-together", "the first configuration waits for all that are expected"},
 	{"detect", "silence after which the others go on without a member (default 300ms)"},
+	{"crash-notice", "tell the others at once when this process dies, by a child process"},
 	{"bind", "address or host name, and port, to send from and to receive at; several make a link of each (default the interface that leads to the others; without a key, multicast stays on this host)"},
 	{"transport", conf.TransportWords},
 	{"multicast", "IP multicast address and port, the same at all processors; one for all links, or one for each"},

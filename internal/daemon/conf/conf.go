@@ -31,6 +31,7 @@ type Settings struct {
 	NoCheck        bool
 	FixedSequencer bool
 	FixedWindow    bool
+	CrashNotice    bool
 	Daemon         Daemon
 	Corosync       *config.File // parsed corosync.conf from which settings were taken; nil = none
 
@@ -80,6 +81,7 @@ var keys = []key{
 	{"fixed-window", "FixedWindow"},
 	{"keep-warm", "Processor.Protocol.KeepWarm"},
 	{"detect", "Processor.FailureTimeout"},
+	{"crash-notice", "CrashNotice"},
 	{"join-interval", "Processor.Protocol.JoinInterval"},
 	{"heartbeat", "Processor.Protocol.HeartbeatInterval"},
 	{"beacon", "Processor.Protocol.BeaconInterval"},
@@ -320,6 +322,8 @@ func (s *Settings) Config() (evs.Config, error) {
 	switch {
 	case c.ID == 0:
 		return c, s.wrong("id", "missing: give each processor a number of its own, from 1")
+	case s.CrashNotice && s.Corosync != nil:
+		return c, s.wrong("crash-notice", "not possible with --corosync-conf, because fencing counts on the failure timeout: remove this setting")
 	case s.Transport == Multicast && !c.Multicast.IsValid():
 		return c, s.wrong("transport", `"multicast" needs the key multicast, an IP multicast address and port`)
 	case s.Transport == Unicast && len(s.Peers) == 0:

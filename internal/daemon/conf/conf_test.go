@@ -61,6 +61,7 @@ compress = "zstd"
 no-check = true
 fixed-sequencer = true
 fixed-window = true
+crash-notice = true
 keep-warm = true
 detect = "2m"
 join-interval = "13ms"

@@ -58,6 +58,7 @@ type Options struct {
 	Service   bool          // whether each processor also runs a replica of a service, whose answers are checked, too
 	// ChangeVoters is the mean interval at which each replica changes the set of voters; 0 = never.
 	ChangeVoters time.Duration
+	CrashNotice  bool     // whether the processors send crash notices, unless they run an older version
 	NodeArgs     []string // additional command-line flags for `stampede node`, or for the client program that replaces it
 
 	// Settle is how long the cluster may take to form one configuration while no fault is active.

@@ -209,6 +209,9 @@ func (c *cluster) processorArgs(h *host, program string) []string {
 	if c.o.Socket != "" && program == c.o.Program {
 		args = append(args, "--socket", c.o.Socket)
 	}
+	if c.o.CrashNotice && program == c.o.Program {
+		args = append(args, "--crash-notice")
+	}
 	if c.o.Detect > 0 {
 		args = append(args, "--detect", c.o.Detect.String())
 	}

@@ -100,6 +100,8 @@ func falseClaims(all []logged, done []Done, o *Options) []logged {
 			return true // the machine may be overloaded
 		case diagnosis.OneWay, diagnosis.Repeats:
 			return overloaded || follows(0, Pause, Down, Loss, Partition, OneWay, Link, Multicast)
+		case diagnosis.Crash: // the lab also kills a processor that is starting when its interface or clock changes
+			return follows(l.about, Kill, Restarts, Forget, Leave, Full, Down, Clock) || follows(0, Sequencer, Power)
 		case diagnosis.MulticastLost:
 			return follows(l.about, Multicast)
 		case diagnosis.UnicastLost:

@@ -1,0 +1,125 @@
+package crashnotice
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"runtime"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// startLimit is how long the child may take to reach RunIfChild.
+const startLimit = 30 * time.Second
+
+// Child is the process that sends the notice. It is not safe for concurrent use.
+type Child struct {
+	cmd     *exec.Cmd
+	page    *page
+	in, out *os.File // the ends of the socket pair; the child has out, too
+	queued  bool     // whether a notice waits at out
+	started time.Time
+	ended   chan struct{} // closed when the process has ended, and the futex is released
+}
+
+// Start starts a child. It has nothing to send before the first Update. The caller must call Stop.
+func Start() (*Child, error) {
+	p, memory, err := newPage()
+	if err != nil {
+		return nil, err
+	}
+	defer memory.Close()
+	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		p.unmap()
+		return nil, os.NewSyscallError("socketpair", err)
+	}
+	c := &Child{
+		page: p, in: os.NewFile(uintptr(pair[0]), childName), out: os.NewFile(uintptr(pair[1]), childName),
+		started: time.Now(), ended: make(chan struct{}),
+	}
+	c.cmd = &exec.Cmd{
+		Path: "/proc/self/exe", Args: []string{childName}, Env: childEnvironment(), ExtraFiles: []*os.File{memory, c.out},
+		SysProcAttr: &syscall.SysProcAttr{
+			Setpgid:   true,         // a signal for the parent's process group must spare the child
+			Pdeathsig: unix.SIGTERM, // ends a child that never reaches RunIfChild
+		},
+	}
+	result := make(chan error)
+	go c.run(result)
+	if err := <-result; err != nil {
+		c.Stop()
+		return nil, err
+	}
+	return c, nil
+}
+
+// run starts the process, reports the result, and holds the futex for as long as the process lives.
+func (c *Child) run(result chan<- error) {
+	defer close(c.ended)
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	release, err := c.page.hold()
+	if err == nil {
+		defer release()
+		err = c.cmd.Start()
+	}
+	result <- err
+	if err == nil {
+		c.cmd.Wait() // Update reports the status
+	}
+}
+
+// Update replaces the notice, and releases the sockets of the last one. It never blocks. It returns an error if the child
+// would not send the notice.
+func (c *Child) Update(n Notice) error {
+	select {
+	case <-c.ended:
+		return fmt.Errorf("the child process has ended: %v", c.cmd.ProcessState)
+	default:
+	}
+	if !c.page.ready.Load() && time.Since(c.started) > startLimit {
+		return fmt.Errorf("the child process has not reached EnableCrashNotice after %v: call that at the top of main", startLimit)
+	}
+	message, err := json.Marshal(n)
+	if err != nil {
+		return err
+	}
+	if len(message) > maxMessageBytes || len(n.Links) > maxLinks {
+		return fmt.Errorf("%d bytes of addresses on %d links are too many: use multicast", len(message), len(n.Links))
+	}
+	var sockets []int
+	for _, k := range n.Links {
+		sockets = append(sockets, k.Socket)
+	}
+	if err := unix.Sendmsg(int(c.in.Fd()), message, unix.UnixRights(sockets...), nil, unix.MSG_DONTWAIT); err != nil {
+		return os.NewSyscallError("sendmsg", err)
+	}
+	c.discardOldest() // only now, so that the queue is never empty
+	c.queued = true
+	return nil
+}
+
+// discardOldest removes a notice from the queue. The kernel closes its sockets, because there is no buffer for them.
+func (c *Child) discardOldest() {
+	if c.queued {
+		unix.Recvfrom(int(c.out.Fd()), nil, unix.MSG_DONTWAIT)
+	}
+}
+
+// Stop releases the sockets, and kills the child. It does not wait for the child's end.
+func (c *Child) Stop() {
+	c.discardOldest()
+	c.in.Close()
+	c.out.Close()
+	if c.cmd.Process != nil {
+		c.cmd.Process.Kill()
+	}
+	go func() {
+		<-c.ended
+		c.page.unmap()
+	}()
+}
