@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"math/rand/v2"
 	"net/netip"
+	"slices"
 
 	"stampede/batch"
 	"stampede/internal/protocol/groups"
@@ -72,6 +73,7 @@ var scenarios = []scenario{
 	{"merge in version 2", wire.KindState, settings{members: 2, datagram: batch.MinDatagram, version: 2}, failMerge, unite},
 	{"leave", wire.KindAnswer, settings{members: 3}, form, leave},
 	{"leave in version 2", wire.KindAnswer, settings{members: 3, version: 2}, form, leave},
+	{"crash", wire.KindLeave, settings{members: 3}, prepareNotices, crash},
 }
 
 // shortPath is the size of the longest datagram on a path that loses full ones.
@@ -213,6 +215,35 @@ func leave(w *network, r *rand.Rand) {
 	w.nodes[0].send(batch.Message{Guarantee: wire.Guarantee(r.IntN(wire.NumGuarantees)), Origin: 1}, noise(r, 2*w.datagram))
 	w.nodes[2].Leave(w.now)
 	w.await(3000*ms, func() bool { return w.nodes[2].stopped && w.united() })
+}
+
+// prepareNotices gives each processor a crash notice from an earlier configuration than the present one.
+func prepareNotices(w *network) {
+	split(w)
+	for _, n := range w.nodes {
+		n.notice = slices.Collect(n.packets(n.CrashNotice(w.now)))
+	}
+	form(w)
+}
+
+// crash stops a processor just after it has sent a message. Sometimes a survivor misses that, or the crash notice.
+func crash(w *network, r *rand.Rand) {
+	victim := oneOf(r, w.nodes...)
+	unlucky := oneOf(r, w.nodes...)
+	missed := oneOf(r, wire.KindStream, wire.KindStream, wire.KindLeave)
+	w.loses = func(p Packet, to *node) bool {
+		return to == unlucky && p.From.Port() == uint16(victim.id) && kindOf(p.Bytes) == missed
+	}
+	victim.send(batch.Message{Guarantee: wire.Guarantee(r.IntN(wire.NumGuarantees)), Origin: 1}, noise(r, 8))
+	victim.pass()
+	victim.stopped = true
+	for range 1 + r.IntN(3) {
+		for _, p := range victim.notice {
+			w.send(p)
+		}
+		w.run(2 * ms)
+	}
+	w.await(3000*ms, w.united)
 }
 
 func someGroups(n int) []wire.Group {

@@ -70,6 +70,22 @@ func TestRestoredProcessorsActLikeNewOnes(t *testing.T) {
 	}
 }
 
+// The scenario would also end without the notice, after the failure timeout.
+func TestOldCrashNoticeHasAnEffect(t *testing.T) {
+	for _, sealed := range []bool{false, true} {
+		w := newNetwork(settings{members: 3, sealed: sealed}, cluster, new(recording))
+		prepareNotices(w)
+		c := &w.nodes[1].Counters
+		before := c.Suspicions
+		for _, p := range w.nodes[2].notice {
+			w.send(p)
+		}
+		if c.Suspicions == before {
+			t.Errorf("sealed %v: the notice is ignored", sealed)
+		}
+	}
+}
+
 func TestMutateChangesACopy(t *testing.T) {
 	r := same()
 	conversation := Conversation(same(), cluster)

@@ -25,6 +25,7 @@ var largeClusters = suite{scenarios: []scenario{
 	{"congestion among nine", wire.KindAck, settings{members: 9}, form, withAcks(fillWindow)},
 	{"merge of nine", wire.KindState, settings{members: 9}, split, unite},
 	{"leave of one in nine", wire.KindAnswer, settings{members: 9}, form, leave},
+	{"crash of one in nine", wire.KindLeave, settings{members: 9}, prepareNotices, crash},
 }}
 
 // withAcks adds a Safe message to a conversation, which all members acknowledge at once.

@@ -3,6 +3,7 @@ package fuzz
 import (
 	"bytes"
 	"cmp"
+	"iter"
 	"math"
 	"math/rand/v2"
 	"net/netip"
@@ -66,7 +67,8 @@ type node struct {
 	members  []wire.Member
 	held     []order.Delivery
 	released uint64
-	buffer   []byte // receive buffer, reused for each packet
+	buffer   []byte   // receive buffer, reused for each packet
+	notice   []Packet // what its host sends when it crashes
 }
 
 func newNetwork(s settings, cluster uint64, t tap) *network {
@@ -169,6 +171,13 @@ func (w *network) united() bool {
 	})
 }
 
+// send passes a packet through the tap, and carries the result.
+func (w *network) send(p Packet) {
+	for _, carried := range w.tap.sent(p) {
+		w.carry(carried)
+	}
+}
+
 // carry takes a packet to its receivers.
 func (w *network) carry(p Packet) {
 	for _, n := range w.nodes {
@@ -210,20 +219,28 @@ func (n *node) send(m batch.Message, payload []byte) {
 func (n *node) pass() {
 	n.release()
 	out, _ := n.Step(n.net.now, core.Input{Queue: n.queue, ReleasedDeliveries: n.released})
-	var parts [4][]byte
-	for i := range out.Trains {
-		t := &out.Trains[i]
-		cutter := out.Cutter(t)
-		for range t.Count {
-			p := Packet{From: addressOn(t.Link, n.id), To: t.To, Bytes: bytes.Join(cutter.Next(parts[:0]), nil)}
-			for _, carried := range n.net.tap.sent(p) {
-				n.net.carry(carried)
-			}
-		}
+	for p := range n.packets(out) {
+		n.net.send(p)
 	}
 	_, n.woken = n.queue.Release(n.Returned(), nil)
 	n.stopped = n.Left()
 	n.takeEvents()
+}
+
+// packets returns copies of the datagrams in a batch of n.
+func (n *node) packets(out *batch.SendBatch) iter.Seq[Packet] {
+	return func(yield func(Packet) bool) {
+		var parts [4][]byte
+		for i := range out.Trains {
+			t := &out.Trains[i]
+			cutter := out.Cutter(t)
+			for range t.Count {
+				if !yield(Packet{From: addressOn(t.Link, n.id), To: t.To, Bytes: bytes.Join(cutter.Next(parts[:0]), nil)}) {
+					return
+				}
+			}
+		}
+	}
 }
 
 func (n *node) takeEvents() {
