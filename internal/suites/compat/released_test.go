@@ -79,63 +79,86 @@ func (r *release) since(t *testing.T, first string) {
 	}
 }
 
-// TestRelease uses each released version together with the present one.
+// serialTests spin or send load until they are done. The more they share the CPUs, the longer that takes and the more
+// CPU time they use. So they run one at a time.
+var serialTests = []releaseTest{
+	{"polling", (*release).testPolling},
+	{"upgrade", (*release).testUpgrade},
+	{"second link", (*release).testSecondLink},
+	{"versions", (*release).testVersions},
+}
+
+// programTests wait for much of the time. The slowest come first, so that none of them runs alone at the end.
+var programTests = []releaseTest{
+	{"programs in Go", (*release).testTests},
+	{"Corosync's libraries", (*release).testCorosyncLibraries},
+	{"programs in C", (*release).testC},
+	{"revision", (*release).testRevision},
+	{"port", (*release).testPort},
+	{"released Python", (*release).testReleasedPython},
+	{"cluster", (*release).testCluster},
+	{"replicas", (*release).testReplicas},
+	{"mixed links", (*release).testMixedLinks},
+	{"Python", (*release).testPython},
+	{"voters", (*release).testVoters},
+	{"check --reach", (*release).testReach},
+	{"daemon", (*release).testDaemon},
+	{"command line", (*release).testCommands},
+	{"failures", (*release).testFailures},
+}
+
+// formatTests check the API and the stored files.
+var formatTests = []releaseTest{
+	{"stored service", (*release).testStoredService},
+	{"stored data", (*release).testData},
+	{"exported Go API", (*release).testAPI},
+	{"simulator scripts", (*release).testSimulatorScripts},
+	{"fuzz targets", (*release).testFuzzTargets},
+}
+
+// TestRelease runs all tests with the last release, and checks the API and the stored files of every release.
 func TestRelease(t *testing.T) {
-	testenv.Long(t)
-	testenv.Real(t)
 	releases := load(t)
-	// These tests spin or send load until they are done. The more they share the CPUs, the longer that takes and the
-	// more CPU time they use. So they run one at a time. To save time, 0.4.0 takes only the upgrade: the releases
-	// before and after it take the others.
-	for _, c := range []releaseTest{
-		{"polling", (*release).testPolling},
-		{"upgrade", (*release).testUpgrade},
-		{"second link", (*release).testSecondLink},
-		{"versions", (*release).testVersions},
-	} {
+	last := releases[len(releases)-1:]
+	runAll(1, subtests(t, serialTests, last))
+	runAll(parallelism, append(subtests(t, programTests, last), subtests(t, formatTests, releases)...))
+}
+
+// TestOlderReleases runs the tests that TestRelease leaves out.
+func TestOlderReleases(t *testing.T) {
+	releases := load(t)
+	older := releases[:len(releases)-1]
+	runAll(1, subtests(t, serialTests, older))
+	runAll(parallelism, subtests(t, programTests, older))
+}
+
+var parallelism = 4 * runtime.GOMAXPROCS(0)
+
+// subtests returns a function for each pair of a test and a release.
+func subtests(t *testing.T, tests []releaseTest, releases []*release) (list []func()) {
+	for _, c := range tests {
 		for _, r := range releases {
-			if r.version != "0.4.0" || c.name == "upgrade" {
-				c.run(t, r)
-			}
+			list = append(list, func() { c.run(t, r) })
 		}
 	}
-	// The others wait for much of the time. The slowest start first, so that none of them runs alone at the end.
+	return list
+}
+
+// runAll starts the functions in order, at most limit at a time, and waits for them.
+func runAll(limit int, list []func()) {
 	var running sync.WaitGroup
-	slots := make(chan struct{}, 4*runtime.GOMAXPROCS(0))
-	for _, c := range []releaseTest{
-		{"programs in Go", (*release).testTests},
-		{"Corosync's libraries", (*release).testCorosyncLibraries},
-		{"programs in C", (*release).testC},
-		{"revision", (*release).testRevision},
-		{"port", (*release).testPort},
-		{"released Python", (*release).testReleasedPython},
-		{"cluster", (*release).testCluster},
-		{"replicas", (*release).testReplicas},
-		{"mixed links", (*release).testMixedLinks},
-		{"Python", (*release).testPython},
-		{"voters", (*release).testVoters},
-		{"stored service", (*release).testStoredService},
-		{"stored data", (*release).testData},
-		{"check --reach", (*release).testReach},
-		{"exported Go API", (*release).testAPI},
-		{"simulator scripts", (*release).testSimulatorScripts},
-		{"fuzz targets", (*release).testFuzzTargets},
-		{"daemon", (*release).testDaemon},
-		{"command line", (*release).testCommands},
-		{"failures", (*release).testFailures},
-	} {
-		for _, r := range releases {
-			slots <- struct{}{}
-			running.Go(func() {
-				defer func() { <-slots }()
-				c.run(t, r)
-			})
-		}
+	slots := make(chan struct{}, limit)
+	for _, f := range list {
+		slots <- struct{}{}
+		running.Go(func() {
+			defer func() { <-slots }()
+			f()
+		})
 	}
 	running.Wait()
 }
 
-// A releaseTest is a subtest of TestRelease.
+// A releaseTest is a subtest that runs once for each release.
 type releaseTest struct {
 	name string
 	test func(*release, *testing.T)
@@ -153,17 +176,16 @@ func (c releaseTest) run(t *testing.T, r *release) {
 // load takes the released sources from the history. Without it, the test is skipped.
 func load(t *testing.T) (releases []*release) {
 	t.Helper()
+	testenv.Long(t)
+	testenv.Real(t)
 	root, err := filepath.Abs("../../..")
 	testenv.Must(t, err)
 	p := &present{root: root, scratch: t.TempDir(), newer: rig.Program(t), built: map[string]bool{}}
 	for i, v := range versions {
 		dir := t.TempDir()
 		r := &release{present: p, version: v.name, dir: filepath.Join(dir, "released"), older: filepath.Join(dir, "older")}
-		git := exec.Command("sh", "-c", `mkdir "$1" && git archive --output="$1.tar" "$0" && tar -x -C "$1" -f "$1.tar"`, v.commit, r.dir)
-		git.Dir = root
-		if out, err := git.CombinedOutput(); err != nil {
-			testenv.Skip(t, fmt.Sprintf("needs commit %.12s, which a clone with all of the history has (git fetch --unshallow): %s", v.commit, strings.TrimSpace(string(out))))
-		}
+		needCommit(t, v.commit)
+		output(t, root, "sh", "-c", `mkdir "$1" && git archive --output="$1.tar" "$0" && tar -x -C "$1" -f "$1.tar"`, v.commit, r.dir)
 		if module(t, r.dir) != module(t, root) {
 			t.Skip("a fork has another module path until its first release")
 		}
@@ -176,6 +198,14 @@ func load(t *testing.T) (releases []*release) {
 		releases = append(releases, r)
 	}
 	return releases
+}
+
+// needCommit skips the test if the history lacks a commit.
+func needCommit(t *testing.T, commit string) {
+	t.Helper()
+	if out, err := exec.Command("git", "cat-file", "-t", commit).CombinedOutput(); err != nil {
+		testenv.Skip(t, fmt.Sprintf("needs commit %.12s, which a clone with all of the history has (git fetch --unshallow): %s", commit, bytes.TrimSpace(out)))
+	}
 }
 
 // movePorts changes the ports of the released examples from 76xx to another hundred. The examples of all releases and
@@ -241,7 +271,9 @@ func (r *release) moveImports(t *testing.T) {
 		if strings.HasSuffix(path, "_test.go") {
 			text, err := os.ReadFile(filepath.Join(r.dir, path))
 			testenv.Must(t, err)
-			testenv.Must(t, os.WriteFile(filepath.Join(r.dir, path), []byte(moved.Replace(string(text))), 0o600))
+			if changed := moved.Replace(string(text)); changed != string(text) {
+				testenv.Must(t, os.WriteFile(filepath.Join(r.dir, path), []byte(changed), 0o600))
+			}
 		}
 	}
 }

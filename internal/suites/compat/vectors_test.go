@@ -13,19 +13,23 @@ import (
 // TestVectors: datagrams that a released version understands have the same bytes and the same meaning. The tests of
 // both packages compare their files with what the present encoder and decoder do.
 func TestVectors(t *testing.T) {
-	for _, r := range load(t) {
+	for _, v := range versions {
+		needCommit(t, v.commit)
 		for _, file := range []string{"wire/layout/testdata/vectors.json", "internal/protocol/seal/testdata/vectors.json"} {
 			released := file
-			if r.version == "0.1.0" {
+			if v.name == "0.1.0" {
 				released = strings.Replace(file, "protocol/", "", 1)
 			}
-			now, old := vectors(t, filepath.Join(r.root, file)), vectors(t, filepath.Join(r.dir, released))
+			text, err := os.ReadFile(filepath.Join("../../..", file))
+			testenv.Must(t, err)
+			now := vectors(t, text)
+			old := vectors(t, []byte(output(t, "", "git", "show", v.commit+":"+released)))
 			if len(old) == 0 {
-				t.Errorf("%s of %s has no valid datagram", file, r.version)
+				t.Errorf("%s of %s has no valid datagram", file, v.name)
 			}
 			for name, text := range old {
 				if now[name] != text {
-					t.Errorf("%s: in %s, %s was\n%s\nand is\n%s", file, r.version, name, text, now[name])
+					t.Errorf("%s: in %s, %s was\n%s\nand is\n%s", file, v.name, name, text, now[name])
 				}
 			}
 		}
@@ -33,9 +37,7 @@ func TestVectors(t *testing.T) {
 }
 
 // vectors returns the valid datagrams in a file by name.
-func vectors(t *testing.T, path string) map[string]string {
-	text, err := os.ReadFile(path)
-	testenv.Must(t, err)
+func vectors(t *testing.T, text []byte) map[string]string {
 	var file struct{ Datagrams []map[string]any }
 	testenv.Must(t, json.Unmarshal(text, &file))
 	all := map[string]string{}
