@@ -29,7 +29,7 @@ var apart = [][]string{
 var slowest = []string{"cmd/stampede", "evs/libevs", "evs", "evs in a lab", "evs/replica", "bench", "evs/python"}
 
 // TestPostponed runs the tests that earlier steps have postponed, from the binaries that those have compiled. The
-// README's tests run as its reader, except for those that take long or need root.
+// README's tests run as its reader, except for those that need root.
 func TestPostponed(t *testing.T) {
 	testenv.NeedRoot(t)
 	top, err := filepath.Abs(root)
@@ -104,7 +104,7 @@ func splitOffBenchmarks(job testenv.Job) (parts []testenv.Job) {
 func (r *reader) runJob(t *testing.T, pkg string, job testenv.Job) []testenv.Job {
 	rest := filepath.Join(filepath.Dir(job.Program), "rest")
 	testenv.Must(t, errors.Join(os.Mkdir(rest, 0o755), os.Chown(rest, job.User, -1)))
-	job.Env = append(job.Env, testenv.PostponeLong+"=1", testenv.PostponeTo+"="+rest)
+	job.Env = append(job.Env, testenv.PostponeTo+"="+rest)
 	runJob(t, pkg, job, r.launcher(job.Dir)...)
 	return testenv.Jobs(t, rest)
 }

@@ -18,23 +18,30 @@ func TestSample(t *testing.T) {
 	}
 	t.Run("a", func(t *testing.T) { t.Log("<simulated>") })
 	t.Run("a|b/(c", func(t *testing.T) { testenv.Real(t); t.Log("<real>") })
-	t.Run("a+", func(t *testing.T) { testenv.Real(t); testenv.Long(t); t.Error("<long>") })
+	t.Run("a+", func(t *testing.T) {
+		testenv.Real(t)
+		if os.Getenv("SAMPLE") != "root" {
+			testenv.Skip(t, "needs root")
+		}
+		t.Error("<root>")
+	})
 }
 
 func TestRunnerRunsEachTestOnce(t *testing.T) {
-	job := testenv.Job{Program: os.Args[0], Tests: []string{"TestSample"}, Env: []string{"SAMPLE=1", "LONG_TESTS=1"}}
+	job := testenv.Job{Program: os.Args[0], Tests: []string{"TestSample"}, Env: []string{"SAMPLE=reader"}}
 	ran := func(out string) string { return fmt.Sprint(regexp.MustCompile(`<\w+>`).FindAllString(out, -1)) }
-	for _, pass := range [][2]string{{testenv.PostponeReal, "[<simulated>]"}, {testenv.PostponeLong, "[<real>]"}} {
+	for _, pass := range [][2]string{{testenv.PostponeReal + "=1", "[<simulated>]"}, {testenv.PostponeReal + "=0", "[<real>]"}} {
 		dir := t.TempDir()
-		job.Env = append(job.Env, pass[0]+"=1", testenv.PostponeTo+"="+dir)
+		job.Env = append(job.Env, pass[0], testenv.PostponeTo+"="+dir)
 		out, _, err := outputOf(job)
 		if err != nil || ran(out) != pass[1] || ran(withoutPassed(out)) != "[]" {
 			t.Fatalf("with %s, want only %s to run and pass: %v\n%s", pass[0], pass[1], err, out)
 		}
 		job = testenv.Jobs(t, dir)[0]
 	}
-	if out, _, err := outputOf(job); err == nil || ran(out) != "[<long>]" || ran(withoutPassed(out)) != "[<long>]" {
-		t.Errorf("want only <long> to run and fail: %v\n%s", err, out)
+	job.Env = append(job.Env, "SAMPLE=root")
+	if out, _, err := outputOf(job); err == nil || ran(out) != "[<root>]" || ran(withoutPassed(out)) != "[<root>]" {
+		t.Errorf("want only <root> to run and fail: %v\n%s", err, out)
 	}
 	job.Tests = []string{"TestSample/renamed"}
 	if out, _, err := outputOf(job); err == nil {

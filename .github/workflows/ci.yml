@@ -12,9 +12,8 @@ permissions:
 
 jobs:
   ci:
-    if: github.event_name != 'schedule'
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 150
     container:
       image: golang:1.26-bookworm
       # The tests make namespaces and cgroups, and mount overlays, which need a real file system below them.
@@ -27,7 +26,7 @@ jobs:
         with:
           args: --version # only installs it
       - run: git config --global --add safe.directory '*'
-      - run: .ci/run
+      - run: .ci/run ${{ github.event_name == 'schedule' && 'all' || '' }}
 
   fresh-worlds: # .ci/run always takes the same seeds
     if: github.event_name == 'schedule'

@@ -14,9 +14,7 @@ import (
 const (
 	// PostponeReal, set to 1, skips the tests that run in real time.
 	PostponeReal = "POSTPONE_REAL_TESTS"
-	// PostponeLong, set to 1, skips the tests that call Long, even if LongTests is set.
-	PostponeLong = "POSTPONE_LONG_TESTS"
-	// PostponeTo names a directory that gets a Job with the tests that these variables or Skip have skipped.
+	// PostponeTo names a directory that gets a Job with the tests that PostponeReal or Skip has skipped.
 	PostponeTo = "POSTPONE_TESTS_TO"
 )
 
@@ -67,8 +65,8 @@ const jobFile = "job.json"
 
 // A backlog collects the tests that this process postpones.
 type backlog struct {
-	real, long bool
-	dir        string // "" if the tests are only skipped
+	real bool
+	dir  string // "" if the tests are only skipped
 
 	mu  sync.Mutex
 	job Job
@@ -82,7 +80,7 @@ func newBacklog() *backlog {
 		defer os.Unsetenv(name)
 		return os.Getenv(name)
 	}
-	b := &backlog{real: take(PostponeReal) == "1", long: take(PostponeLong) == "1", dir: take(PostponeTo)}
+	b := &backlog{real: take(PostponeReal) == "1", dir: take(PostponeTo)}
 	wd, _ := os.Getwd()
 	b.job = Job{Args: slices.Clone(os.Args[1:]), Env: os.Environ(), Dir: wd, User: os.Geteuid()}
 	return b

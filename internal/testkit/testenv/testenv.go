@@ -36,7 +36,7 @@ func Skip(t testing.TB, reason string) {
 }
 
 // LongTests names the environment variable that, set to 1, runs the tests that
-// take long: drills, floods and the mutants of the protocol. CI sets it.
+// take long: drills, floods and the mutants of the protocol. The slow steps of CI set it.
 const LongTests = "LONG_TESTS"
 
 // Long skips the test unless LongTests is set. Call it first in every test that
@@ -45,9 +45,6 @@ func Long(t testing.TB) {
 	t.Helper()
 	if os.Getenv(LongTests) != "1" {
 		t.Skip("takes long: run it with " + LongTests + "=1")
-	}
-	if postponed.long {
-		postponed.skip(t, "takes long, and "+PostponeLong+"=1")
 	}
 }
 
@@ -60,8 +57,8 @@ func Seeds(few, all uint64) uint64 {
 }
 
 // NotShort skips the test with the flag -short, which make check gives. Call it first in a test that takes about a
-// second or more. It does not skip if RequireAll is set, because CI gives -short, too, when it runs packages again with the
-// race detector, other sockets or 32-bit words.
+// second or more. It does not skip if RequireAll is set, because the slow steps of CI give -short, too, when they run
+// packages again with the race detector, other sockets or 32-bit words.
 func NotShort(t testing.TB) {
 	t.Helper()
 	if testing.Short() && os.Getenv(RequireAll) != "1" {
