@@ -51,6 +51,7 @@ type client struct {
 	room      int         // bytes reserved for the client in the processor's announcement of programs and groups; guarded by s.mu
 	stalled   uint64      // value of queue.progress when the client last stopped reading; its messages are not delayed until that value changes
 	pressure  backpressure
+	ahead     readAhead
 	library   *corosync.Conn // state of a client that is one of Corosync's libraries; nil for other clients
 
 	writing        sync.Mutex    // lock that serializes the writing of answers to the client's socket
@@ -71,7 +72,9 @@ const (
 
 func newClient(s *Server, conn ipcio.Conn) *client {
 	peer, _ := ipcio.PeerCredentials(conn) // handshake reports the error
-	return &client{s: s, conn: conn, peer: peer, since: time.Now(), disconnected: make(chan struct{}), flushes: make(chan struct{}, maxFlushes)}
+	c := &client{s: s, conn: conn, peer: peer, since: time.Now(), disconnected: make(chan struct{}), flushes: make(chan struct{}, maxFlushes)}
+	c.ahead.next = make(chan *ipc.Buffer, 1)
+	return c
 }
 
 func (c *client) run() {
@@ -122,6 +125,7 @@ func (c *client) endWithProcessor() {
 // release frees what the handshake has opened, when the last events are written.
 func (c *client) release() {
 	c.conn.Close()
+	c.stopReadAhead()
 	c.closeLibrary()
 	if c.events == nil {
 		return
@@ -157,6 +161,9 @@ func (c *client) readRequest() (b []byte, err error) {
 		}
 		if !read {
 			return b, err
+		}
+		if c.stopReadAhead() {
+			continue // the new buffer may begin with an invalid header
 		}
 		if c.ring != nil {
 			err = c.readRing()

@@ -24,7 +24,8 @@
 //
 // The client's goroutine copies requests from the socket or the request ring, checks them, and calls the client's
 // handle (client.go, requests.go). So requests are executed whether the program reads its events or not. A loop that
-// spins takes plain messages from the rings itself (requestring.go).
+// spins takes plain messages from the rings itself (requestring.go). While a request waits for the cluster, another
+// goroutine reads the next one (readahead.go).
 //
 // # Other parts
 //

@@ -12,7 +12,7 @@ import (
 	"stampede/internal/ipc/ipcio"
 )
 
-// requestRing is the ring from which a client's requests come. client.executing guards it.
+// requestRing is the ring from which a client's requests come. client.executing guards it, but see readAhead.
 type requestRing struct {
 	*ipcio.RingReader
 	in  *ipcio.Reader // reads the program's wake-up bytes (doorbells) from the request socket

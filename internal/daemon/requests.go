@@ -147,6 +147,7 @@ func (c *client) mcast(r *ipc.Request) error {
 func (c *client) send(r *ipc.Request) (number uint64, err error) {
 	c.waitForReader()
 	if c.awaitsQuorum() {
+		c.startReadAhead()
 		c.flushAnswers()
 		if !c.library.Wait(c.disconnected) {
 			return 0, net.ErrClosed
@@ -174,6 +175,7 @@ func (c *client) send(r *ipc.Request) (number uint64, err error) {
 	}
 	block := func() (uint64, error) {
 		defer c.pressure.noteBlockingSend()
+		c.startReadAhead()
 		c.flushAnswers()
 		c.releaseCluster(err)
 		return try(c.s.ctx)
@@ -237,6 +239,7 @@ func (c *client) isFarBehind() bool { return !c.hold && c.events.bytes.Load() > 
 // execute executes any request but a message.
 func (c *client) execute(r *ipc.Request) {
 	c.s.counters.Requests.Add(1)
+	c.startReadAhead()
 	var body []byte
 	var err error
 	needsHandle := r.Op == ipc.OpMcast || r.Op == ipc.OpJoin || r.Op == ipc.OpLeave || r.Op == ipc.OpFlush

@@ -25,6 +25,7 @@
 package ipc
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -166,6 +167,28 @@ func (b *Buffer) ReadAnswer(r io.Reader) (a Answer, err error) {
 		err = a.Parse(record)
 	}
 	return a, err
+}
+
+// ReadAhead returns a new Buffer for the stream after the complete records of b, which stay valid. It reads from r
+// until the next record lacks only its last byte. It stops at an error, which the next reader of the stream will get, too.
+func (b *Buffer) ReadAhead(r io.Reader) *Buffer {
+	record, rest, _ := Split(b.buf[b.start:b.end], b.maxRecord)
+	for record != nil {
+		record, rest, _ = Split(rest, b.maxRecord)
+	}
+	next := &Buffer{buf: bytes.Clone(rest), end: len(rest), maxRecord: b.maxRecord}
+	read := func(n int) error {
+		n, err := io.ReadFull(r, next.Space()[:n])
+		next.Advance(n)
+		return err
+	}
+	if next.Buffered() < HeaderBytes && read(next.Missing()) != nil {
+		return next
+	}
+	if length := readLength(next.buf); HeaderBytes < length && length <= b.maxRecord {
+		read(next.Missing() - 1)
+	}
+	return next
 }
 
 // Buffered returns the number of bytes received that Next has not returned.
