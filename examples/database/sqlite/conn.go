@@ -24,6 +24,7 @@ import "C"
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"unsafe"
 )
 
@@ -39,6 +40,12 @@ func (c *conn) open(path string) error {
 	var db *C.sqlite3
 	code := C.sqlite3_open(name, &db)
 	c.db = db
+	if code == C.SQLITE_OK {
+		// With a chunk size, SQLite extends the file before it writes the new length into the header. So a file does not
+		// seem to be cut short after a crash.
+		var chunkBytes C.int = 512
+		code = C.sqlite3_file_control(db, nil, C.SQLITE_FCNTL_CHUNK_SIZE, unsafe.Pointer(&chunkBytes))
+	}
 	return c.errorOf(code)
 }
 
@@ -52,7 +59,7 @@ func (c *conn) errorOf(code C.int) error {
 	switch code {
 	case C.SQLITE_OK, C.SQLITE_DONE:
 		return nil
-	case C.SQLITE_ERROR, C.SQLITE_CONSTRAINT, C.SQLITE_MISMATCH, C.SQLITE_TOOBIG, C.SQLITE_RANGE:
+	case C.SQLITE_ERROR, C.SQLITE_CONSTRAINT, C.SQLITE_MISMATCH, C.SQLITE_TOOBIG:
 		return fmt.Errorf("%w: %s", errRefused, C.GoString(C.sqlite3_errmsg(c.db)))
 	}
 	return errors.New(C.GoString(C.sqlite3_errmsg(c.db)))
@@ -65,13 +72,46 @@ func (c *conn) exec(script string) error {
 	return c.errorOf(C.sqlite3_exec(c.db, text, nil, nil, nil))
 }
 
-// query runs one statement, and returns the first column of its last row.
-func (c *conn) query(statement string, args ...string) (value string, err error) {
+// filler matches the spaces, semicolons and comments at the start of a text.
+var filler = regexp.MustCompile(`^(?:[\s;]|--.*|/\*(?s:.*?)\*/)*`)
+
+func skipFiller(text string) string { return text[len(filler.FindString(text)):] }
+
+// prepare compiles exactly one statement. Its errors are never errRefused, because they can depend on this host's library.
+func (c *conn) prepare(statement string) (*C.sqlite3_stmt, error) {
 	text := C.CString(statement)
 	defer C.free(unsafe.Pointer(text))
 	var s *C.sqlite3_stmt
-	code := C.sqlite3_prepare_v2(c.db, text, -1, &s, nil)
+	var tail *C.char
+	if C.sqlite3_prepare_v2(c.db, text, -1, &s, &tail) != C.SQLITE_OK {
+		return nil, errors.New(C.GoString(C.sqlite3_errmsg(c.db)))
+	}
+	rest := statement[uintptr(unsafe.Pointer(tail))-uintptr(unsafe.Pointer(text)):]
+	if skipFiller(rest) != "" {
+		C.sqlite3_finalize(s)
+		return nil, errors.New("only the first of several statements would run; put them into a trigger")
+	}
+	return s, nil
+}
+
+// compile returns the error of prepare, and runs nothing.
+func (c *conn) compile(statement string) error {
+	s, err := c.prepare(statement)
+	C.sqlite3_finalize(s)
+	return err
+}
+
+// query runs one statement, and returns the first column of its last row.
+func (c *conn) query(statement string, args ...string) (value string, err error) {
+	s, err := c.prepare(statement)
+	if err != nil {
+		return "", err
+	}
 	defer C.sqlite3_finalize(s)
+	if want := int(C.sqlite3_bind_parameter_count(s)); len(args) != want { // a missing one would be NULL
+		return "", fmt.Errorf("%w: %d arguments, want %d", errRefused, len(args), want)
+	}
+	var code C.int = C.SQLITE_OK
 	for i := 0; i < len(args) && code == C.SQLITE_OK; i++ {
 		code = C.bind_copy(s, C.int(i+1), args[i])
 	}

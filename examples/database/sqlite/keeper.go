@@ -8,16 +8,41 @@
 // alone does not fix the view. Leave the busy timeout at 0, so that a commit does not wait for them.
 //
 // A command that stores the rowid 2⁶³ − 1 is refused. AUTOINCREMENT also counts rows that OR IGNORE or an upsert does
-// not store, so such statements must not take the id from a client: an exhausted counter ends all replicas.
+// not store, so such statements must not take the id from a client: an exhausted counter ends all replicas. So can a
+// contentless FTS5 table: if a command deletes other values than were inserted, SQLite may report corruption, and Apply
+// panics.
+//
+// # Statements
+//
+// A command runs one statement that reads or changes rows. Put several changes into a trigger. Recover compiles all
+// statements, so a host whose library lacks a function fails at its start. Their tables must exist by then.
+//
+// Arguments are text, and SQLite sorts all text after all numbers: the guard "?1 > 0" lets -5 through. Let a column
+// convert the argument, and check that column:
+//
+//	CREATE TABLE transfers(payer INTEGER REFERENCES accounts, payee INTEGER REFERENCES accounts,
+//		amount INTEGER CHECK (typeof(amount) = 'integer' AND amount > 0));
+//	CREATE TRIGGER transfer AFTER INSERT ON transfers BEGIN
+//		UPDATE accounts SET balance = balance - new.amount WHERE id = new.payer;
+//		UPDATE accounts SET balance = balance + new.amount WHERE id = new.payee;
+//	END
+//
+// The statement is then "INSERT INTO transfers VALUES(?, ?, ?)". Elsewhere, write CAST(?1 AS INTEGER) for each use of ?1.
+//
+// Replicas compare results, and apply old commands again. So a running service takes a change of a statement, or of
+// what Apply refuses, as a new version of its state machine: see replica.Options.MaxVersion.
 package sqlite
 
 import (
 	"cmp"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
+	"regexp"
 )
 
 // keeper applies commands such as ["order", "7"]: the name of a statement, and its arguments. Clients send no SQL,
@@ -86,6 +111,9 @@ func (k *keeper) commit() error {
 // Recover fails for a database that has tables, but not the one for the checkpoint.
 func (k *keeper) Recover() ([]byte, error) {
 	k.close()
+	if err := checkLength(k.path); err != nil {
+		return nil, err
+	}
 	if err := k.open(k.path); err != nil {
 		return nil, err
 	}
@@ -99,8 +127,59 @@ func (k *keeper) Recover() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := k.checkStatements(); err != nil {
+		return nil, err
+	}
 	checkpoint, err := k.query("SELECT checkpoint FROM replica")
 	return []byte(checkpoint), cmp.Or(err, k.commit())
+}
+
+// rowStatement matches statements that leave the schema alone. After others, statements might no longer compile.
+var rowStatement = regexp.MustCompile(`^(?i:INSERT|REPLACE|UPDATE|DELETE|SELECT|VALUES|WITH)\b`)
+
+func (k *keeper) checkStatements() error {
+	for name, statement := range k.statements {
+		if !rowStatement.MatchString(skipFiller(statement)) {
+			return fmt.Errorf("statement %q must be one INSERT, UPDATE, DELETE or SELECT", name)
+		}
+		if err := k.compile(statement); err != nil {
+			return fmt.Errorf("statement %q: %w", name, err)
+		}
+	}
+	return nil
+}
+
+// checkLength fails if a database is shorter than its header says. SQLite would read zeros in place of the missing bytes.
+// No connection of this process may be open, because closing the file releases their locks.
+func checkLength(path string) error {
+	f, err := os.Open(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer f.Close()
+	file, err := f.Stat()
+	if err != nil || file.Size() == 0 {
+		return err
+	}
+	var header struct {
+		_         [16]byte
+		PageBytes uint16 // 1 means 65536
+		_         [10]byte
+		Pages     uint32
+	}
+	if err := binary.Read(f, binary.BigEndian, &header); err != nil {
+		return fmt.Errorf("the header of %s: %w", path, err)
+	}
+	pageBytes := int64(header.PageBytes)
+	if pageBytes == 1 {
+		pageBytes = 1 << 16
+	}
+	if file.Size() < int64(header.Pages)*pageBytes {
+		return errors.New(path + " is cut short")
+	}
+	return nil
 }
 
 // Snapshot lets SQLite make a copy. Opening and closing the file itself would release SQLite's locks.

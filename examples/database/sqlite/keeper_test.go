@@ -5,6 +5,8 @@ package sqlite
 import (
 	"fmt"
 	"os"
+	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -60,6 +62,7 @@ func TestOnlyTheFailingCommandIsRefused(t *testing.T) {
 		"end of AUTOINCREMENT":       `["bill", "9223372036854775807"]`,
 		"wrong type":                 `["add", "'); COMMIT"]`,
 		"too many arguments":         `["add", "50", ""]`,
+		"too few arguments":          `["add"]`,
 		"no command":                 `COMMIT`,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -99,11 +102,114 @@ func TestOnlyTheFailingCommandIsRefused(t *testing.T) {
 					start(id)
 					wantShop(t, replicas[id], shops[id], "3 1", 0)
 					stop(id)
-					testenv.Must(t, os.Truncate(shops[id].path, 5000))
+					cut(t, shops[id].path, []int64{1: 1, 2: 3000, 3: 20_000}[id])
 					start(id)
 					wantShop(t, replicas[id], shops[id], "3 1", 1)
 				}
 			})
 		})
+	}
+}
+
+// cut removes the last bytes of a file.
+func cut(t *testing.T, path string, bytes int64) {
+	t.Helper()
+	file, err := os.Stat(path)
+	testenv.Must(t, err)
+	testenv.Must(t, os.Truncate(path, file.Size()-bytes))
+}
+
+// recovered returns a new database with the statement "do".
+func recovered(t *testing.T, schema, statement string) (*keeper, error) {
+	k := &keeper{path: t.TempDir() + "/db", schema: schema, statements: map[string]string{"do": statement}}
+	t.Cleanup(k.close)
+	_, err := k.Recover()
+	return k, err
+}
+
+func TestRecoverRefusesStatementsThatWouldNotRunAsWritten(t *testing.T) {
+	const schema = `CREATE TABLE a(n); CREATE TABLE b(n DEFAULT (absent()));
+		CREATE TRIGGER t AFTER DELETE ON a BEGIN SELECT absent(); END`
+	for statement, want := range map[string]string{
+		"UPDATE a SET n = 1; UPDATE a SET n = 2":       "several statements",
+		"SELECT 1; /* a */ SELECT 2 /* b */":           "several statements",
+		"SELECT 1; -- a\nSELECT 2":                     "several statements",
+		"UPDATE a SET n = 1\x00 WHERE n = 2":           "several statements",
+		"UPDATE a SET n = absent()":                    "absent",
+		"DELETE FROM a":                                "absent",
+		"INSERT INTO b DEFAULT VALUES":                 "absent",
+		"ALTER TABLE a ADD m":                          "must be one",
+		"-- SELECT":                                    "must be one",
+		"/* a; */ update a SET n = ';' ;; -- SELECT\n": "<nil>",
+	} {
+		if _, err := recovered(t, schema, statement); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%q: got %v, want %s", statement, err, want)
+		}
+	}
+}
+
+func TestHostThatLacksAFunctionFailsAtItsStart(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		o := replica.Options{Name: "shop", Voters: []evs.ProcessorID{1}, Dir: t.TempDir()}
+		// add starts the replica, and adds a customer by a statement with a function.
+		add := func(function, id string) (sum string, _ error) {
+			k := newShop(o.Dir)
+			defer k.close()
+			k.statements["add"] = "INSERT INTO customers VALUES(" + function + "(?))"
+			r, err := replica.Open(t.Context(), c.Handle(1), k, o)
+			if err != nil {
+				return "", err
+			}
+			_, err = r.Do(t.Context(), fmt.Appendf(nil, `["add", %q]`, id))
+			r.Close()
+			if err != nil {
+				return "", err
+			}
+			return k.query("SELECT sum(id) FROM customers")
+		}
+		for _, round := range []struct{ id, sum string }{{"1", "1"}, {"2", "3"}} {
+			if _, err := add("absent", "50"); !strings.Contains(fmt.Sprint(err), "no such function") {
+				t.Fatalf("before customer %s: got %v", round.id, err)
+			}
+			if sum, err := add("abs", round.id); sum != round.sum {
+				t.Fatalf("the sum is %q, %v; want %s", sum, err, round.sum)
+			}
+		}
+	})
+}
+
+func TestDocumentedTransferTakesOnlyPositiveIntegers(t *testing.T) {
+	source, err := os.ReadFile("keeper.go")
+	testenv.Must(t, err)
+	schema := "CREATE TABLE accounts(id INTEGER PRIMARY KEY, balance); INSERT INTO accounts VALUES(1, 100), (2, 100);"
+	for _, line := range regexp.MustCompile(`(?m)^//(\t.*)`).FindAllSubmatch(source, -1) {
+		schema += string(line[1])
+	}
+	k, err := recovered(t, schema, "INSERT INTO transfers VALUES(?, ?, ?)")
+	testenv.Must(t, err)
+	for _, amount := range []string{"-5", "0", "", "1.5", "5x", "1e30", "30"} {
+		if got := k.Apply(fmt.Appendf(nil, `["do", "1", "2", %q]`, amount)); (string(got) == "ok") != (amount == "30") {
+			t.Errorf("the amount %q gives %q", amount, got)
+		}
+	}
+	if got, err := k.query("SELECT group_concat(balance) FROM accounts"); got != "70,130" {
+		t.Errorf("the balances are %q, %v", got, err)
+	}
+}
+
+// SQLite takes the length of the database from a WAL, and then does not even miss whole pages.
+func TestFileThatIsCutShortIsRefusedBesideAWAL(t *testing.T) {
+	k, err := recovered(t, "CREATE TABLE a(n); INSERT INTO a VALUES(zeroblob(20000))", "SELECT 1")
+	testenv.Must(t, err)
+	testenv.Must(t, k.exec("UPDATE replica SET checkpoint = 'in the WAL'; COMMIT"))
+	for missing, want := range map[int64]string{0: "in the WAL", 3000: "cut short", 4096: "cut short"} {
+		dir := t.TempDir()
+		testenv.Must(t, os.CopyFS(dir, os.DirFS(strings.TrimSuffix(k.path, "/db"))))
+		crashed := &keeper{path: dir + "/db"}
+		cut(t, crashed.path, missing)
+		if checkpoint, err := crashed.Recover(); !strings.Contains(fmt.Sprint(string(checkpoint), err), want) {
+			t.Errorf("without %d bytes: %q, %v; want %q", missing, checkpoint, err, want)
+		}
+		crashed.close()
 	}
 }
