@@ -19,8 +19,10 @@ func TestDamagedFileIsRebuilt(t *testing.T) {
 		return func(file []byte) []byte { return bytes.ReplaceAll(file, []byte(old), []byte(new)) }
 	}
 	harms := map[string]func([]byte) []byte{
-		"row":      replace("alice has 100", "alice has 900"),
-		"metadata": replace(`"LastID":6`, `"LastID":2`),
+		"row":       replace("alice has 100", "alice has 900"),
+		"metadata":  replace(`"LastID":6`, `"LastID":2`),
+		"free list": freeUsedPage,
+		"cycle":     makeCycle,
 	}
 	for _, size := range []int{0, 100, 8192, 16384, 40_000, 100_000} {
 		harms[fmt.Sprint("cut to ", size)] = func(file []byte) []byte { return file[:size] }

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -64,7 +65,14 @@ var (
 // mapBytes is the address space for the file. Beyond it, a commit may have to wait until a snapshot is complete.
 const mapBytes = min(64<<30, math.MaxInt/4)
 
+// Recover checks the inner pages, because steps follow them before Verify has ended.
 func (d *database) Recover() ([]byte, error) {
+	d.close()
+	if file, err := os.Stat(d.path); err == nil && file.Size() > 0 {
+		if err := checkFile(d.path, innerPages); err != nil {
+			return nil, err
+		}
+	}
 	checkpoint, err := d.open()
 	if err == nil && checkpoint == nil {
 		if first, _ := d.rows.Cursor().First(); first != nil {
@@ -74,17 +82,25 @@ func (d *database) Recover() ([]byte, error) {
 	return checkpoint, err
 }
 
+// readOnly opens a file without loading its free list, and keeps writers out.
+var readOnly = &bolt.Options{ReadOnly: true, Timeout: time.Second}
+
+func checkFile(path string, s scope) error {
+	db, err := bolt.Open(path, 0, readOnly)
+	if err != nil {
+		return err
+	}
+	defer db.Close()
+	return db.View(func(view *bolt.Tx) error { return checkPages(context.Background(), view, s) })
+}
+
 func (d *database) open() (checkpoint []byte, err error) {
-	d.close()
 	d.db, err = bolt.Open(d.path, 0o600, &bolt.Options{Timeout: time.Second, InitialMmapSize: mapBytes})
 	if err != nil {
 		return nil, err
 	}
 	if err := d.begin(); err != nil {
 		return nil, err
-	}
-	if file, err := os.Stat(d.path); err != nil || file.Size() < d.tx.Size() {
-		return nil, cmp.Or(err, errors.New(d.path+" is cut short"))
 	}
 	b := d.tx.Bucket(replicaBucket)
 	if d.meta = (metadata{}); b == nil {
@@ -141,11 +157,38 @@ func (d *database) Restore(snapshot io.Reader) error {
 	if err := cmp.Or(err, f.Sync(), f.Close()); err != nil {
 		return err
 	}
+	// Imported files and the snapshots of earlier programs have unchecked pages. Damage that a copy cannot repair is
+	// left to Verify, after which the replica asks another one. An error here would end it.
+	if errors.Is(checkFile(f.Name(), allPages), errUnwritable) {
+		if err := rewrite(f.Name()); err != nil {
+			return err
+		}
+	}
 	if err := os.Rename(f.Name(), d.path); err != nil {
 		return err
 	}
 	_, err = d.open()
 	return err
+}
+
+// rewrite replaces a file by a new one with the same buckets.
+func rewrite(path string) error {
+	const transactionBytes = 16 << 20
+	from, err := bolt.Open(path, 0, readOnly)
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	temporary := path + ".copy"
+	os.Remove(temporary) // a crash may have left it
+	to, err := bolt.Open(temporary, 0o600, nil)
+	if err != nil {
+		return err
+	}
+	if err := cmp.Or(bolt.Compact(to, from, transactionBytes), to.Close(), from.Close()); err != nil {
+		return err
+	}
+	return os.Rename(temporary, path)
 }
 
 // close discards the open transaction. Errors do not matter, because all that counts was committed.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
@@ -42,7 +43,7 @@ func checksum(key, text []byte) uint64 {
 func (t *table) Apply([]byte) []byte { return nil } // only for version 0
 func (t *table) Digest() uint64      { return t.meta.Sum }
 
-// Verify adds up the checksums of the rows in a read transaction, while steps go on.
+// Verify checks all that Restore would take from a snapshot: pages, metadata and rows. Steps go on meanwhile.
 func (t *table) Verify() func(context.Context) (uint64, error) {
 	view, err := t.db.Begin(false)
 	return func(ctx context.Context) (sum uint64, _ error) {
@@ -50,12 +51,17 @@ func (t *table) Verify() func(context.Context) (uint64, error) {
 			return 0, err
 		}
 		defer view.Rollback()
-		rows := view.Bucket(rowsBucket)
-		search := rows.Cursor()
+		if err := checkPages(ctx, view, allPages); err != nil {
+			return 0, err
+		}
+		rows, state := view.Bucket(rowsBucket), view.Bucket(replicaBucket)
+		if rows == nil || state == nil {
+			return 0, errors.New("a bucket is missing")
+		}
+		if err := new(metadata).decode(state.Get(metadataKey)); err != nil {
+			return 0, err
+		}
 		err := rows.ForEach(func(key, text []byte) error {
-			if found, _ := search.Seek(key); !bytes.Equal(found, key) { // a scan does not read the keys of inner pages
-				return fmt.Errorf("a search does not find row %x", key)
-			}
 			sum += checksum(key, text)
 			return ctx.Err()
 		})
