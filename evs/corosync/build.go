@@ -14,8 +14,8 @@
 // # Calls that differ from Corosync's
 //
 //   - cpg_mcast_joined does not return CS_ERR_TRY_AGAIN while hosts change: it accepts messages while there is room.
-//     With a message of more than 16 KiB, it may block until the daemon reads again.
-//   - A handle of libcpg is invalid in the child of a fork. The handles of the other libraries stay valid.
+//     With a message of more than 16 KiB, it may wait for the local daemon to copy it, but not for the cluster.
+//   - A handle of libcpg is invalid in the child of a fork, and so after daemon(3). Those of the other libraries stay valid.
 //   - Ring numbers do not come from a file, but begin at the current time in nanoseconds. After a restart they can be
 //     lower if a clock was set back.
 package corosync

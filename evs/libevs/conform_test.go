@@ -40,9 +40,9 @@ func runAllWithFakes(t *testing.T, b *build, source string) {
 	}
 }
 
-// eachTransport runs a test with programs that use the sockets, the default, and rings without system calls.
+// eachTransport runs a test with programs that use the sockets, and with programs that ask for the rings.
 func eachTransport(t *testing.T, test func(t *testing.T)) {
-	for name, ring := range map[string]string{"socket": "0", "default": "", "ring": "1"} {
+	for name, ring := range map[string]string{"socket": "", "ring": "1"} {
 		t.Run(name, func(t *testing.T) {
 			t.Setenv("LIBEVS_RING", ring)
 			test(t)
@@ -52,12 +52,7 @@ func eachTransport(t *testing.T, test func(t *testing.T)) {
 
 // runAllOnEach runs all tests of a program in C on each transport, with a daemon in this process.
 func runAllOnEach(t *testing.T, b *build, source string, policy daemon.Policy) {
-	eachTransport(t, func(t *testing.T) {
-		if b != plain && b != asan && os.Getenv("LIBEVS_RING") == "1" {
-			t.Skip("the default has the same rings")
-		}
-		runAll(t, b, source, serve(t, policy))
-	})
+	eachTransport(t, func(t *testing.T) { runAll(t, b, source, serve(t, policy)) })
 }
 
 // The conformance tests pass at each of three daemons of one cluster in a lab.
@@ -72,7 +67,7 @@ func TestConformOnThreeHosts(t *testing.T) {
 		}
 		for _, h := range hosts {
 			t.Setenv("NODE", fmt.Sprint(h.ID))
-			if h.ID == 2 { // the later hosts send without system calls
+			if h.ID == 2 { // the later hosts use the rings
 				t.Setenv("LIBEVS_RING", "1")
 			}
 			for _, source := range []string{"test/conform.c", "test/extra.c"} {
@@ -98,6 +93,23 @@ func runOn(t *testing.T, h *rig.Host, path string, arg ...string) {
 func TestConform(t *testing.T) {
 	t.Setenv("CYCLES", "500") // testCycles runs all ten thousand
 	each(t, func(t *testing.T, b *build) { runAllOnEach(t, b, "test/conform.c", smallQueue) })
+}
+
+func TestWorksWithMusl(t *testing.T) {
+	testenv.NotShort(t)
+	testenv.NeedCommand(t, "make", "musl-gcc")
+	dir := t.TempDir()
+	for _, sources := range []string{".", "../corosync"} {
+		// The unwinder that musl-gcc links is made for glibc.
+		must(t, "make", "-s", "-C", sources, "CC=musl-gcc", "CFLAGS=-fno-exceptions", "B="+dir)
+	}
+	hello := filepath.Join(dir, "hello")
+	must(t, "musl-gcc", "-Iinclude", "-o", hello, "examples/hello.c", filepath.Join(dir, "libevs.a"))
+	eachTransport(t, func(t *testing.T) {
+		if out := run(t, serve(t, daemon.Policy{}), hello); !strings.Contains(out, "hello, world") {
+			t.Errorf("it printed %q", out)
+		}
+	})
 }
 
 // The daemon sends UNORDERED and FIFO messages as AGREED if its operator wants that.

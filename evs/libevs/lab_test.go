@@ -15,7 +15,7 @@ import (
 func TestLab(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
-	ring := map[*build]string{clang: "0", asan: "", tsan: "1"}
+	ring := map[*build]string{clang: "0", asan: "1", tsan: "1"}
 	for seed, b := range map[string]*build{"2": clang, "3": asan, "4": tsan} {
 		t.Run(b.String(), func(t *testing.T) {
 			t.Parallel()

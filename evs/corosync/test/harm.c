@@ -109,6 +109,34 @@ ROW(harm, children)
 	OK(cpg_finalize(parent.handle));
 }
 
+static int verdict[2]; /* a pipe, since no process can wait for one that has detached */
+
+static void join_and_detach(void)
+{
+	struct trace t;
+	open_cpg(&t, 0);
+	OK(cpg_join(t.handle, group("detach")));
+	EQUAL(daemon(1, 1), 0);
+	cs_error_t err = send_bytes(t.handle, "x", 1);
+	_exit(write(verdict[1], &err, sizeof err) < 0);
+}
+
+ROW(harm, handle_ends_when_the_program_detaches)
+{
+	struct trace t;
+	cs_error_t err;
+	join_alone(&t, "detach");
+	EQUAL(pipe(verdict), 0);
+	resume(spawn(join_and_detach));
+	close(verdict[1]);
+	EQUAL(read(verdict[0], &err, sizeof err), sizeof err);
+	close(verdict[0]);
+	EQUAL(err, CS_ERR_BAD_HANDLE);
+	EXPECT(&t, "detach(6) [1 1c] -[] +[1c/join]");
+	EXPECT(&t, "detach(6) [1] -[1c/procdown] +[]");
+	OK(cpg_finalize(t.handle));
+}
+
 #define INVALID(call) EQUAL(call, CS_ERR_INVALID_PARAM)
 
 ROW(harm, invalid_arguments)

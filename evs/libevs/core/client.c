@@ -43,10 +43,9 @@ cs_error_t client_open(struct client *c, const struct client_options *o)
 	struct hello hello = {o->name != NULL ? o->name : program_invocation_short_name, o->flags, o->service, o->queue_bytes};
 	if (hello.queue_bytes == 0)
 		hello.queue_bytes = UINT64_MAX; /* as much as the operator allows: Corosync had no limit */
-	if (o->transport != SOCKETS)
+	if (o->rings)
 		hello.flags |= IPC_FLAG_REQUEST_RING | IPC_FLAG_EVENT_RING;
 	c->conn.spin = o->spin;
-	c->conn.checks = o->transport == CHECKED_RINGS;
 	c->conn.timeout_ms = o->timeout_ms != 0 ? o->timeout_ms : DEFAULT_TIMEOUT;
 	c->receiver.memory_bytes = o->memory_bytes != 0 ? o->memory_bytes : DEFAULT_MEMORY;
 	cs_error_t err = dial(&c->conn, o->socket);

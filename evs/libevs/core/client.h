@@ -52,13 +52,6 @@ struct client {
 	counter confirmed, confirmed_bytes, queue_full; /* messages with IPC_FLAG_CONFIRM; under requester.lock */
 };
 
-/* The transport that a client asks for. If the daemon grants no rings, the sockets serve. */
-enum transport {
-	SOCKETS,
-	CHECKED_RINGS, /* a send makes a system call for each page, in which the kernel reports memory that cannot be read */
-	RINGS          /* a send makes no system call, and a message that this program cannot read crashes it */
-};
-
 /* Fields that are 0 have their default. */
 struct client_options {
 	const char *socket, *name;
@@ -66,8 +59,8 @@ struct client_options {
 	unsigned service; /* the library of Corosync that the hello names */
 	uint64_t queue_bytes, memory_bytes;
 	unsigned timeout_ms;
-	enum transport transport;
-	bool spin; /* wait for events without sleeping */
+	bool rings; /* ask for the rings; a message that this program cannot read then crashes it */
+	bool spin;  /* wait for events without sleeping */
 };
 
 struct client *client_new(const struct library *l); /* NULL if there is no memory */

@@ -18,7 +18,6 @@ struct connection {
 	int request_fd, event_fd;
 	unsigned timeout_ms; /* for answers of the daemon */
 	bool spin;           /* a dispatch waits without sleeping */
-	bool checks;         /* the kernel checks each page of a message before it is copied to the ring */
 	struct welcome welcome;
 	struct shared_memory shared;
 	bool finalized; /* atomic: the program has closed the handle */

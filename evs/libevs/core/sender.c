@@ -6,6 +6,7 @@
  *  - A long record is begun only if there is room for all of it, or if the daemon
  *    has read everything before it. Otherwise the caller gets CS_ERR_TRY_AGAIN.
  *  - If a part is written all the same, sender_send waits for the daemon to read it.
+ *    The daemon does so even while an earlier request waits for the cluster.
  *    What is left after the handle's timeout is copied to s->unsent and counts as
  *    accepted. The next call of any function writes it, or a thread that waits in
  *    dispatch.
@@ -16,7 +17,6 @@
  */
 #include "sender.h"
 
-#include <linux/sockios.h>
 #include <stdlib.h>
 #include <sys/ioctl.h>
 #include <sys/param.h>
@@ -199,7 +199,7 @@ static bool can_begin(struct sender *s, size_t bytes)
 	if (ring->data != NULL)
 		return bytes <= ring_room(ring) || ring_is_drained(ring);
 	int queued = 0;
-	if (bytes <= SHORT_RECORD || ioctl(s->conn->request_fd, SIOCOUTQ, &queued) < 0 || queued == 0)
+	if (bytes <= SHORT_RECORD || ioctl(s->conn->request_fd, TIOCOUTQ, &queued) < 0 || queued == 0)
 		return true;
 	/* The kernel counts its own overhead too, which is an eighth for long records. */
 	return (size_t)queued + bytes + bytes / 4 <= (size_t)s->socket_bytes;
@@ -252,12 +252,6 @@ static inline void join_pieces(uint8_t *to, const struct sending *m)
 	}
 }
 
-static cs_error_t unreadable(struct connection *c)
-{
-	error_set(c, "the message was not sent: this program cannot read a part of its memory");
-	return CS_ERR_INVALID_PARAM;
-}
-
 /* write_in_pieces writes a request of this length as header, groups, body, trailer and padding. */
 __attribute__((noinline)) static cs_error_t write_in_pieces(struct sender *s, struct request r, const struct sending *m, size_t length)
 {
@@ -286,7 +280,9 @@ __attribute__((noinline)) static cs_error_t write_in_pieces(struct sender *s, st
 		iov[cnt++] = (struct iovec){(void *)(uintptr_t)zeros, end};
 	cs_error_t err = write_record(s, iov, cnt, length + end, m->more && s->conn->shared.requests.data == NULL);
 	free(joined);
-	return err == CS_ERR_INVALID_PARAM ? unreadable(s->conn) : err;
+	if (err == CS_ERR_INVALID_PARAM)
+		error_set(s->conn, "the message was not sent: this program cannot read a part of its memory");
+	return err;
 }
 
 /* write_request writes a request. Most are built directly in the ring, if there is one. */
@@ -299,11 +295,6 @@ static cs_error_t write_request(struct sender *s, const struct request *r, const
 		/* A ring accepts requests even if the daemon has died, or client_finish has ended the connection. */
 		if (load(&c->finalized) || (is_new_tick(&s->checked_at) && connection_check(c) != CS_OK))
 			return CS_ERR_LIBRARY;
-		bool trusted = !c->checks || (m->more && m->bytes <= SHORT_RECORD); /* as with the sockets */
-		if (!trusted && length > SHORT_RECORD && s->unsent.end == 0 && !can_begin(s, padded(length)))
-			return CS_ERR_TRY_AGAIN; /* a program that retries must not pay for the check of each page every time */
-		if (!trusted && !can_read_all(m->iov, m->iov_len))
-			return unreadable(c);
 		b = s->unsent.end == 0 ? ring_claim(&c->shared.requests, padded(length)) : NULL;
 	}
 	if (b == NULL)

@@ -60,14 +60,22 @@ int sys_poll(struct pollfd *p, nfds_t cnt, int timeout_ms)
 ssize_t sys_recv(int fd, void *to, size_t bytes, int flags)
 {
 	WITHOUT_CANCELLATION;
-	return TEMP_FAILURE_RETRY(recv(fd, to, bytes, flags | MSG_DONTWAIT));
+	ssize_t n;
+	do
+		n = recv(fd, to, bytes, flags | MSG_DONTWAIT);
+	while (n < 0 && errno == EINTR);
+	return n;
 }
 
 ssize_t sys_send(int fd, const struct iovec *iov, size_t cnt)
 {
 	WITHOUT_CANCELLATION;
 	struct msghdr m = {.msg_iov = (struct iovec *)(uintptr_t)iov, .msg_iovlen = cnt};
-	return TEMP_FAILURE_RETRY(sendmsg(fd, &m, MSG_DONTWAIT | MSG_NOSIGNAL));
+	ssize_t n;
+	do
+		n = sendmsg(fd, &m, MSG_DONTWAIT | MSG_NOSIGNAL);
+	while (n < 0 && errno == EINTR);
+	return n;
 }
 
 bool sys_doorbell(int fd)

@@ -36,7 +36,7 @@ static struct client_options convert_options(const evs_x_options_t *o)
 {
 	struct client_options to = {.socket = o->socket, .name = o->name, .queue_bytes = o->queue_bytes,
 				    .memory_bytes = o->memory_bytes, .timeout_ms = o->timeout_ms,
-				    .spin = o->flags & EVS_X_SPIN};
+				    .rings = o->flags & EVS_X_RING, .spin = o->flags & EVS_X_SPIN};
 	if (o->flags & EVS_X_HOLD)
 		to.flags |= IPC_FLAG_HOLD;
 	if (o->flags & EVS_X_GROUP_CHANGES)
@@ -45,47 +45,6 @@ static struct client_options convert_options(const evs_x_options_t *o)
 	if (to.memory_bytes == 0 && memory != NULL)
 		to.memory_bytes = strtoull(memory, NULL, 10);
 	return to;
-}
-
-/* default_transport returns the transport of a program that has not asked for EVS_X_RING. */
-static enum transport default_transport(bool spin)
-{
-	const char *ring = getenv("LIBEVS_RING");
-	if (ring != NULL && strcmp(ring, "0") == 0)
-		return SOCKETS;
-	if (spin) /* with the rings, the descriptor would always be readable */
-		return SOCKETS;
-	const char *preload = getenv("LD_PRELOAD"); /* Valgrind would report each check of a page as an error */
-	if (preload != NULL && strstr(preload, "vgpreload") != NULL)
-		return SOCKETS;
-	return can_read(NULL, 1) ? SOCKETS : CHECKED_RINGS; /* a sandbox may refuse the system call that checks a page */
-}
-
-/* open_handle falls back to the sockets if this process cannot map the default rings. */
-static cs_error_t open_handle(evs_handle_t *handle, const evs_callbacks_t *callbacks, const evs_x_options_t *o,
-			      struct client_options converted)
-{
-	struct handle *h = (struct handle *)client_new(&libevs);
-	if (h == NULL)
-		return unopened(CS_ERR_NO_MEMORY, "");
-	if (callbacks != NULL)
-		h->callbacks = *callbacks;
-	h->event_fn = o->event;
-	cs_error_t err = client_open(&h->client, &converted);
-	if (err == CS_OK)
-		err = handle_add(&h->client);
-	if (err == CS_OK) {
-		*handle = h->client.handle;
-		return CS_OK;
-	}
-	bool welcomed = h->client.conn.event_fd >= 0;
-	bool unmapped = err == CS_ERR_NO_MEMORY || err == CS_ERR_NO_RESOURCES || err == CS_ERR_LIBRARY;
-	bool retry = welcomed && unmapped && converted.transport == CHECKED_RINGS;
-	if (!retry)
-		unopened(err, h->client.conn.error_text);
-	client_free(&h->client);
-	converted.transport = SOCKETS; /* they need no address space, and one descriptor less */
-	return retry ? open_handle(handle, callbacks, o, converted) : err;
 }
 
 EXPORT cs_error_t evs_x_initialize(evs_handle_t *handle, evs_callbacks_t *callbacks, const evs_x_options_t *options)
@@ -98,14 +57,27 @@ EXPORT cs_error_t evs_x_initialize(evs_handle_t *handle, evs_callbacks_t *callba
 	if (handle == NULL || o->size != sizeof *o || o->flags & ~(EVS_X_HOLD | EVS_X_GROUP_CHANGES | EVS_X_RING | EVS_X_SPIN))
 		return unopened(CS_ERR_INVALID_PARAM, "");
 	struct client_options converted = convert_options(o);
-	bool rings = o->flags & EVS_X_RING;
-	if (!read_switch("LIBEVS_RING", &rings) || !read_switch("LIBEVS_SPIN", &converted.spin))
+	if (!read_switch("LIBEVS_RING", &converted.rings) || !read_switch("LIBEVS_SPIN", &converted.spin))
 		return unopened(CS_ERR_INVALID_PARAM, "LIBEVS_RING and LIBEVS_SPIN must be 0 or 1 if they are set");
 	static pthread_once_t quota_checked = PTHREAD_ONCE_INIT;
 	if (converted.spin)
 		pthread_once(&quota_checked, warn_of_quota);
-	converted.transport = rings ? RINGS : default_transport(converted.spin);
-	return open_handle(handle, callbacks, o, converted);
+	struct handle *h = (struct handle *)client_new(&libevs);
+	if (h == NULL)
+		return unopened(CS_ERR_NO_MEMORY, "");
+	if (callbacks != NULL)
+		h->callbacks = *callbacks;
+	h->event_fn = o->event;
+	cs_error_t err = client_open(&h->client, &converted);
+	if (err == CS_OK)
+		err = handle_add(&h->client);
+	if (err == CS_OK) {
+		*handle = h->client.handle;
+	} else {
+		unopened(err, h->client.conn.error_text);
+		client_free(&h->client);
+	}
+	return err;
 }
 
 EXPORT cs_error_t evs_initialize(evs_handle_t *handle, evs_callbacks_t *callbacks)

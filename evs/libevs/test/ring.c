@@ -1,15 +1,8 @@
 /* Programs that use the rings of a working daemon, and stop, die, fork or never read. */
 #include "check.h"
 
-#include <errno.h>
-#include <linux/filter.h>
-#include <linux/seccomp.h>
 #include <signal.h>
-#include <stddef.h>
 #include <sys/mman.h>
-#include <sys/prctl.h>
-#include <sys/resource.h>
-#include <sys/syscall.h>
 #include <sys/wait.h>
 
 /* Counts the mappings of this process that are shared with a daemon. */
@@ -58,8 +51,9 @@ static int status_of(pid_t child, int options)
 static void asked_for(void)
 {
 	struct seen s;
-	setenv("LIBEVS_RING", "0", 1);
 	evs_handle_t plain = opened(&s);
+	setenv("LIBEVS_RING", "0", 1);
+	evs_handle_t declined = opened(&s);
 	IS(mappings(), 0);
 	evs_handle_t by_flag = open_ring(&s);
 	IS(mappings(), 1);
@@ -67,6 +61,7 @@ static void asked_for(void)
 	evs_handle_t by_variable = opened(&s);
 	IS(mappings(), 2);
 	OK(evs_finalize(plain));
+	OK(evs_finalize(declined));
 	OK(evs_finalize(by_flag));
 	OK(evs_finalize(by_variable));
 	IS(mappings(), 0);
@@ -75,64 +70,6 @@ static void asked_for(void)
 	char why[100];
 	OK(evs_x_last_error(0, why, sizeof why));
 	CHECK(strstr(why, "LIBEVS_RING") != NULL);
-}
-
-/* Opens a handle under a limit, and checks that it works through the sockets. */
-static void expect_sockets(int resource, rlim_t limit)
-{
-	struct seen s;
-	struct rlimit before;
-	IS(getrlimit(resource, &before), 0);
-	struct rlimit lower = {limit, before.rlim_max};
-	IS(setrlimit(resource, &lower), 0);
-	evs_handle_t h = open_with(&s, 0, 0);
-	expect_nothing_else(h, &s);
-	IS(setrlimit(resource, &before), 0);
-	IS(mappings(), 0);
-	OK(evs_finalize(h));
-}
-
-static void default_if_limits_allow(void)
-{
-	struct seen s;
-	evs_handle_t h = open_with(&s, 0, 0);
-	int second_socket = descriptor(h);
-	IS(mappings(), 1);
-	OK(evs_finalize(h));
-	expect_sockets(RLIMIT_NOFILE, (rlim_t)second_socket + 1);
-}
-
-/* Makes a system call of this process fail if one of its arguments has a value. */
-static void refuse(unsigned call, unsigned argument, unsigned value)
-{
-	unsigned low_half = __BYTE_ORDER__ == __ORDER_BIG_ENDIAN__ ? 4 : 0;
-	struct sock_filter filter[] = {
-		BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
-		BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, call, 0, 3),
-		BPF_STMT(BPF_LD | BPF_W | BPF_ABS, (unsigned)offsetof(struct seccomp_data, args) + 8 * argument + low_half),
-		BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, value, 0, 1),
-		BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | EPERM),
-		BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
-	};
-	struct sock_fprog program = {sizeof filter / sizeof filter[0], filter};
-	IS(prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0), 0);
-	IS(prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &program), 0);
-}
-
-static void default_in_a_sandbox(void)
-{
-	const unsigned refused[][3] = {{SYS_madvise, 2, MADV_DONTFORK}, {SYS_rt_sigprocmask, 0, ~0u}};
-	for (size_t i = 0; i < sizeof refused / sizeof refused[0]; i++) {
-		pid_t child = fork();
-		if (child == 0) {
-			struct seen s;
-			refuse(refused[i][0], refused[i][1], refused[i][2]);
-			evs_handle_t h = open_with(&s, 0, 0);
-			expect_nothing_else(h, &s);
-			_exit(mappings());
-		}
-		IS(status_of(child, 0), 0);
-	}
 }
 
 static void spinning(void)
@@ -267,12 +204,49 @@ static void never_reading(void)
 	OK(evs_finalize(h));
 }
 
+/*
+ * The cluster waits for a handle that this thread reads only afterwards, so a send that waited for the cluster would
+ * never return. The accepted messages arrive without another call of their sender.
+ */
+static void send_while_held(uint32_t flags, size_t length)
+{
+	static char b[1 << 20];
+	struct seen s;
+	evs_handle_t sender, holder = open_with(&s, EVS_X_HOLD, 0);
+	evs_x_options_t o = {.size = sizeof o, .flags = flags, .timeout_ms = UINT32_MAX};
+	OK(evs_x_initialize(&sender, NULL, &o));
+	evs_group_t g = group("a");
+	struct iovec iov = {b, length};
+	unsigned sent = 0;
+	uint64_t hash = 0;
+	for (int refusals = 0; refusals < 100; usleep(1000)) {
+		memset(b, (int)sent, length);
+		cs_error_t e = evs_mcast_groups(sender, EVS_TYPE_AGREED, &g, 1, &iov, 1);
+		if (e == CS_ERR_TRY_AGAIN) {
+			refusals++;
+			continue;
+		}
+		OK(e);
+		hash = hash_of(hash_of(hash, &length, sizeof length), b, length);
+		sent++;
+		refusals = 0;
+	}
+	until(holder, &s, sent);
+	CHECK(s.hash == hash);
+	expect_nothing_else(holder, &s);
+	OK(evs_finalize(sender));
+	OK(evs_finalize(holder));
+}
+
+static void long_send_to_ring_returns(void) { send_while_held(EVS_X_RING, 300001); }
+static void long_send_to_socket_returns(void) { send_while_held(0, 1 << 20); }
+
 int main(int argc, char **argv)
 {
 	static const struct test tests[] = {
 		{"asked_for", asked_for}, {"spinning", spinning}, {"never_reading", never_reading},
 		{"killed_halfway", killed_halfway}, {"stopped_halfway", stopped_halfway},
-		{"default_if_limits_allow", default_if_limits_allow}, {"default_in_a_sandbox", default_in_a_sandbox},
+		{"long_send_to_ring_returns", long_send_to_ring_returns}, {"long_send_to_socket_returns", long_send_to_socket_returns},
 #ifndef __SANITIZE_THREAD__ /* it reports a fork in a signal handler */
 		{"forked_halfway", forked_halfway},
 #endif

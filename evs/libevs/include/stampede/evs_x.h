@@ -101,12 +101,12 @@ typedef void (*evs_x_event_fn_t)(evs_handle_t handle, const evs_x_event_t *event
  */
 #define EVS_X_GROUP_CHANGES 2u
 /*
- * A send copies its message to the daemon's shared memory without a system call, if the daemon offers that
- * memory. A message that the program cannot read then crashes it. $LIBEVS_RING=1 does the same.
+ * Messages and events go through rings in memory that is shared with the daemon, if the daemon offers
+ * that. A message in memory that the program cannot read then crashes it. $LIBEVS_RING=1 does the same.
  */
 #define EVS_X_RING 4u
 /*
- * A dispatch that waits for events spins instead of sleeping. With EVS_X_RING, the descriptor of
+ * A dispatch that waits for events spins instead of sleeping. With the rings, the descriptor of
  * evs_fd_get is then always readable. $LIBEVS_SPIN=1 does the same.
  */
 #define EVS_X_SPIN 8u
