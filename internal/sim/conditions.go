@@ -174,7 +174,7 @@ type reaction struct{ command }
 
 func (r *reaction) parse(p *parser) {
 	switch name := p.peek(); name {
-	case "wait", "until", "settled", "converge", "when", "expect":
+	case "wait", "until", "settled", "measure", "converge", "when", "expect":
 		p.fail("%s takes time and cannot follow do, on or every", name)
 	}
 	if r.command = p.command(); r.command == nil {

@@ -23,6 +23,9 @@ func (w *world) converge() {
 	for _, n := range w.nodes {
 		n.buffer, n.crashAfter = n.set.bufferSize(len(w.nodes)), -1
 		w.setPace(n, prompt)
+		if n.sendsUntil == never { // its load ends
+			n.sendsUntil = 0
+		}
 		if n.turn > 0 {
 			n.turn = 0
 			w.onResume.publish(n)

@@ -62,6 +62,7 @@
 //	                            gateways, followers and backups
 //	ask ID [times N] [every D]  somebody gives a command to the replica there, or reads; or it takes a
 //	                            snapshot, changes the voters, or restarts
+//	call IDS rate N             each of these replicas gets N commands a second until converge
 //
 //	network QUALITY …           loss P% duplicate P% replay P% reorder P% corrupt P%
 //	                            delay D jitter D
@@ -117,6 +118,7 @@
 //	timely IDS [plus D]         from now on, their messages to each other wait for nobody else; see timely.go
 //	settled for D               waits until goodput and delay during D are near those of a world that begins
 //	                            with the present conditions; see settled.go
+//	measure IDS for D           logs the speed of these healthy processors during D; see meter.go
 //	begin                       forgets what the processors have seen and counted
 //	expect ID: EVENTS           exactly what ID has seen since begin: labels of messages that
 //	                            it delivered, TR{…} and RG{…} for transitional and regular
@@ -134,7 +136,7 @@
 //	IDS uses 1,2                its newest data went on exactly these networks
 //	IDS blames N to ID          its status says that its link on network N fails with ID
 //	IDS counts gap D            since begin, it has never waited longer for the next message of a
-//	                            processor that was sending at intervals then
+//	                            processor that had a load, or was sending at intervals, then
 //	IDS counts QUANTITY A[..B]  since begin: events (of configurations), switches (its data has
 //	                            left a network), doubled (passes with data on several), warnings,
 //	                            requests (for datagrams), and the datagrams and bytes that it has sent
@@ -167,6 +169,8 @@
 // takes honest members for liars; that no key and nonce seal two different datagrams; and that
 // nothing panics. Members that hear each other must stay together, and their own congestion must cause no
 // configuration; see parted.go.
+//
+// A bound on something that was never measured fails.
 //
 // Each diagnosis that a processor logs must be true of the world; see diagnoses.go.
 //

@@ -43,6 +43,7 @@ func init() { // not a literal, because the command when refers to the table
 		"load":        load{Size: span{20, 20}},
 		"program":     program{},
 		"service":     service{},
+		"call":        call{},
 		"ask":         ask{Times: 1},
 
 		// The network.
@@ -78,6 +79,7 @@ func init() { // not a literal, because the command when refers to the table
 		"steady":   action(steady),
 		"timely":   timely{},
 		"settled":  settled{},
+		"measure":  measure{},
 		"begin":    action(begin),
 		"expect":   expect{},
 		"converge": action((*world).converge),

@@ -9,8 +9,13 @@ import (
 
 // This file writes loaded worlds. They have the product's default settings, ports with a rate and a finite queue, and a
 // steady load or a flood. A world's cost grows with its datagrams, so the fast ones are short, small and rare.
+//
+// These worlds bound only stalls. Finer bounds would fail by chance, so they are left to the table of package speed.
 
 const ms = time.Millisecond
+
+// stall is a delay that no loaded world excuses.
+const stall = time.Second
 
 // isLoaded reports whether a seed gives a loaded world. With 10 %, these are the multiples of 10.
 func (s Shape) isLoaded(seed uint64) bool {
@@ -53,20 +58,18 @@ func (g *generator) pathsOf(id int) (text string) {
 	return text[1:]
 }
 
-// slowMinority writes a world for the rule of timely.go, within the limits of its promise:
+// slowMinority writes a world in which a slow minority must not stall the others, within the limits of that promise:
 //
 //   - All members have the newest version, and no message is SAFE.
 //   - The load is spread over the healthy members, and their histories hold what they send in a failure timeout.
 //   - A slow member can take the load on average.
-//   - A sequencer that stops costs a failure timeout. One that stays slow has two seconds to give up its role.
 func (g *generator) slowMinority() {
 	slow := g.some(pick(g, 1, 1, (g.n-1)/2), g.ids[1:])
 	size := pick(g, 64, 64, between(g, 16, 1000))
 	rate := between(g, 500, 90_000/g.n/g.n) // messages per second
 	t := g.loadBegins + between(g, 10*ms, 300*ms)
-	g.length = t + between(g, 700*ms, 1500*ms)
-	isSequencer := g.chance(20)
-	if isSequencer {
+	g.length = t + stall + between(g, 200*ms, 1000*ms)
+	if g.chance(20) { // the sequencer
 		slow[0] = g.ids[0]
 		rate = between(g, 500, 2000)
 	} else if g.chance(3) {
@@ -81,15 +84,7 @@ func (g *generator) slowMinority() {
 		g.at(g.loadBegins, "load %s agreed size %d rate %d", list(slow), size, rate/len(healthy)/10)
 	}
 	isLasting := g.chance(65)
-	switch {
-	case !isSequencer:
-		g.at(g.loadBegins, "timely %s", list(healthy))
-	case isLasting:
-		g.at(t+2000*ms, "timely %s", list(healthy))
-		g.length += 2000 * ms
-	default:
-		g.at(g.loadBegins, "timely %s plus %v", list(healthy), g.detect+time.Duration(longestDelay))
-	}
+	g.at(g.loadBegins, "timely %s plus %v", list(healthy), stall)
 	for _, id := range slow {
 		if isLasting {
 			g.slowness(t, id, max(rate*(size+300)/25, 50_000)) // five times the load with its headers and stamps
@@ -100,7 +95,7 @@ func (g *generator) slowMinority() {
 }
 
 // absence writes that a processor crashes or pauses once. If it is the only one, a pause well below the failure timeout
-// must not exclude it, and it must have caught up half a second after its return.
+// must not exclude it, and it must catch up.
 func (g *generator) absence(t time.Duration, id int, isOnly bool) {
 	stop := pick(g, [2]string{"crash", "start"}, [2]string{"pause", "resume"})
 	back := t + between(g, 30*ms, 2000*ms)
@@ -114,8 +109,8 @@ func (g *generator) absence(t time.Duration, id int, isOnly bool) {
 	g.at(back, "%s %d", stop[1], id)
 	if isOnly && stop[0] == "pause" && back-t < g.detect*5/6 {
 		g.at(t, "steady")
-		g.at(back+500*ms, "timely all")
-		g.length = max(g.length, back+600*ms)
+		g.at(back, "timely all plus %v", stall/2)
+		g.length = max(g.length, back+stall*3/5)
 	}
 }
 
@@ -145,7 +140,7 @@ func (g *generator) floods(senders int, guarantee string) {
 	}
 }
 
-// changingConditions writes a world for the rule of settled.go.
+// changingConditions writes a world in which every sender must go on after the conditions have changed.
 func (g *generator) changingConditions() {
 	kbits := between(g, 20_000, 300_000/g.n)
 	unit := 100 * ms
@@ -178,8 +173,9 @@ func (g *generator) changingConditions() {
 			g.at(t, "starve %d", id)
 		}
 	}
-	g.at(t+5*unit, "settled for %v", 2*unit)
-	g.length = t + 7*unit
+	g.at(t, "begin")
+	g.length = t + 12*unit
+	g.at(g.length-ms, "require all counts gap %v", 10*unit)
 }
 
 // slowNetwork writes floods on ports that need about a second for the full window. That must cause no configuration event.

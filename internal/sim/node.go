@@ -41,7 +41,7 @@ type node struct {
 	labels          map[string]bool // set of the labels of the deliveries in the node's history
 	changes         int             // number of regular configurations that the node has entered, across restarts
 	promptSince     int64           // time (ns) at which the node's application last ceased to be slow or stopped; 0 if it never has
-	sendsUntil      int64           // time (ns) of the last message that the script's send commands so far have scheduled for the node
+	sendsUntil      int64           // time (ns) of the last message that the script's send commands so far have scheduled for the node; never during a load
 	tally           tally           // statistics of what the node has done, across restarts; the script command "begin" resets them
 	flood           *source         // keeps the send queue full; nil = nothing does
 	replica         *replica        // the node's replica of the simulated service; nil if the script has no service
@@ -375,6 +375,9 @@ func (w *world) pass(n *node) {
 	if s := n.core.Session(); s != nil && s != n.session {
 		w.coverage.endSession(n.session)
 		n.earlier, n.session = n.session, s
+		if n.replica != nil {
+			s.Prefer(w.script.voters)
+		}
 	}
 	n.tally.warnings += int64(len(problems))
 	w.onPass.publish(passing{n, problems})

@@ -45,7 +45,8 @@ type parting struct {
 	receptions [][]reception    // by sender and receiver
 	recoveries []recoveryRecord // by node
 
-	lastFault      int64 // last time (ns) at which a fault, a start or an end could have caused a configuration
+	lastFault      int64 // last time (ns) at which a fault or an end could have caused a configuration
+	formedAt       int64 // time (ns) at which all running processors were first in one configuration after the last start, or never
 	lastCongestion int64 // last time (ns) at which the cluster's own traffic has dropped a datagram, or delayed it much
 }
 
@@ -60,7 +61,8 @@ type recoveryRecord struct {
 func observeParting(s *scene) {
 	p := &parting{scene: s, receptions: square[reception](len(s.nodes)), recoveries: make([]recoveryRecord, len(s.nodes))}
 	s.onStart.subscribe(func(n *node) { p.recoveries[n.i].installed = map[uint64]int64{} })
-	for _, e := range []*event[*node]{&s.onStart, &s.onEnd, &s.onResume, &s.onRelink} {
+	s.onStart.subscribe(func(*node) { p.formedAt = never })
+	for _, e := range []*event[*node]{&s.onEnd, &s.onResume, &s.onRelink} {
 		e.subscribe(func(*node) { p.lastFault = s.Now })
 	}
 	s.onPause.subscribe(p.noteSilenced)
@@ -70,6 +72,15 @@ func observeParting(s *scene) {
 	s.onPass.subscribe(p.noteSession)
 	s.onEnter.subscribe(func(e entering) { p.checkParted(e.node, e.change) })
 	s.onEnter.subscribe(p.checkCongestion)
+	s.onEnter.subscribe(p.noteFormed)
+}
+
+// noteFormed notes when the last running processor joins all others. From then on, a start excuses nothing.
+func (p *parting) noteFormed(e entering) {
+	isElsewhere := func(n *node) bool { return n.up && n != e.node && (n.config == nil || n.config.ID != e.change.ID) }
+	if p.formedAt == never && !slices.ContainsFunc(p.nodes, isElsewhere) {
+		p.formedAt = p.Now
+	}
 }
 
 // tolerated returns the longest interval between two signs of life of a healthy processor.
@@ -112,7 +123,7 @@ func (p *parting) noteCarried(j journey) {
 func (p *parting) checkCongestion(e entering) {
 	n := e.node
 	since := max(cmp.Or(p.recoveries[n.i].installed[e.change.ID.Tag()], p.Now)-int64(p.aftermath()), 1)
-	if p.lied || p.lastCongestion < since || p.lastFault >= since || n.config == nil || !slices.Equal(n.config.Members, e.change.Members) {
+	if p.lied || p.lastCongestion < max(since, p.formedAt) || p.lastFault >= since || n.config == nil || !slices.Equal(n.config.Members, e.change.Members) {
 		return
 	}
 	isHeldUp := func(o *node) bool { return o.paused || o.turn > 0 || o.leaving || o.wasBehind(since) }
@@ -180,6 +191,8 @@ func (p *parting) outages(from, to *node) []period {
 // time or longer. filtered is true if datagrams between them were filtered since then.
 func (p *parting) outagesBetween(a, b *node, since int64) (outages []period, filtered bool) {
 	outages = slices.DeleteFunc(slices.Concat(p.outages(a, b), p.outages(b, a)), func(o period) bool { return o.to < since })
+	// The silence before the first contact is no reason to part once all have been together.
+	outages = slices.DeleteFunc(outages, func(o period) bool { return o.from == 0 && o.to <= p.formedAt && p.formedAt != never })
 	return outages, max(p.reception(a, b).filtered, p.reception(b, a).filtered) >= max(since, 1)
 }
 

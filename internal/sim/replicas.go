@@ -62,6 +62,26 @@ func (c ask) run(w *world) {
 	}
 }
 
+// call gives commands to replicas until converge: call 1 2 rate 200
+type call struct {
+	IDs  []wire.ProcessorID
+	Rate int `after:"rate" range:"1..100000"` // commands per second at each replica, at random times
+}
+
+func (c call) run(w *world) {
+	for _, n := range w.nodesOf(c.IDs) {
+		w.atRate(c.Rate, func() {
+			if r := n.replica; r != nil && n.up && !n.paused {
+				a := answer{n, w.Now}
+				op := r.Judge.NewOp(nil, 1)
+				op.Done = func() { w.onAnswer.publish(a) }
+				r.Submit(op)
+				w.serve(n)
+			}
+		})
+	}
+}
+
 // replica is a host's disk and the program that runs there.
 type replica struct {
 	trial.Host

@@ -37,6 +37,7 @@ type scene struct {
 	onReceive         event[receipt]
 	onEnter           event[entering]
 	onDeliver         event[delivery]
+	onAnswer          event[answer]
 	onCommand         event[*Line] // a line of the script has run
 	onFinish          event[struct{}]
 }
@@ -78,6 +79,12 @@ type receipt struct {
 type entering struct {
 	node   *node
 	change *member.Change
+}
+
+// answer is the result of a command that a node's replica has got from the script command call.
+type answer struct {
+	node *node
+	due  int64 // time (ns) of the call
 }
 
 // delivery is a message that a node delivers. After a lie, its sender may not have sent it, and life may be nil.

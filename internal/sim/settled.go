@@ -53,6 +53,9 @@ func (c settled) run(w *world) {
 			want = measureControl(w, from, length, id)
 		}
 		w.log("the processors deliver %v, and in the control %v", got, want)
+		if got.goodput == 0 && want.goodput == 0 {
+			w.failf(unmeasured, "neither this world nor its control delivers anything: put a load before settled")
+		}
 		if got.isNear(want) {
 			return
 		}
@@ -109,10 +112,7 @@ func measureSpeed(w *world, length time.Duration) speed {
 	w.advance(w.Now + int64(length))
 	w.onDeliver = slices.Delete(w.onDeliver, own, own+1)
 	s := speed{goodput: bits / 1e6 / length.Seconds() / float64(len(w.nodes))}
-	if len(delays) > 0 {
-		slices.Sort(delays)
-		s.delay = delays[len(delays)/2]
-	}
+	s.delay = percentile(delays, 50)
 	return s
 }
 
@@ -136,6 +136,8 @@ func (s *Script) control(line int, fixedSequencer bool, last action) *Script {
 				}
 				start.run(w)
 			})
+		case "measure":
+			l.command = wait{l.command.(measure).For}
 		case "settled":
 			l.command = wait{l.command.(settled).For}
 		}

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"testing"
+	"time"
 
 	"stampede/internal/protocol/member"
 )
@@ -21,17 +22,23 @@ func TestRulesOfLoadedWorldsCanFail(t *testing.T) {
 	const (
 		timed   = "timely 1 2\nload 1 agreed rate 1000\n"
 		flood   = "set detect 2s\nport all rate 4000\nload 1 agreed size 500\nwait 300ms\n"
-		overrun = "wait 1s\nnetwork rate 100000 queue 2000\nsend 1 agreed size 500 times 20\nwait 20ms\n"
+		overrun = "network rate 100000 queue 2000\nsend 1 agreed size 500 times 20\nwait 20ms\n"
 	)
 	var r Runner
 	for script, want := range map[string]string{
-		timed + "wait 100ms":                        "",
-		timed + "path 1>2 delay 6ms\nwait 100ms":    "timely",
-		timed + "wait 4s\npause 2\nwait 35ms":       "timely",
-		flood + "settled for 200ms":                 "",
-		flood + "throttle\nsettled for 200ms":       "settled",
-		overrun + "again":                           "congestion",
-		overrun + "cut 1>2\nwait 20ms\nagain\nstop": "",
+		timed + "wait 100ms":                                    "",
+		timed + "path 1>2 delay 6ms\nwait 100ms":                "timely",
+		timed + "wait 4s\npause 2\nwait 35ms":                   "timely",
+		flood + "settled for 200ms":                             "",
+		flood + "throttle\nsettled for 200ms":                   "settled",
+		"timely 1 2":                                            unmeasured,
+		"settled for 10ms":                                      unmeasured,
+		"measure all for 10ms":                                  unmeasured,
+		"begin\nrequire all counts gap 1us":                     unmeasured,
+		timed + "begin\nwait 50ms\nrequire all counts gap 1us":  "require",
+		timed + "begin\nwait 50ms\nrequire all counts gap 20ms": "",
+		overrun + "again":                                       "congestion",
+		overrun + "cut 1>2\nwait 20ms\nagain\nstop":             "",
 	} {
 		var got Failure
 		if f := r.Run(parse(t, formed+script), Options{Log: func(string) {}}).Failure; f != nil {
@@ -40,6 +47,27 @@ func TestRulesOfLoadedWorldsCanFail(t *testing.T) {
 		if got.Class != want {
 			t.Errorf("%q: found %v, want %q", script, &got, want)
 		}
+	}
+}
+
+func TestMeasureFindsWhatTheScriptCauses(t *testing.T) {
+	res := new(Runner).Run(parse(t, `processors 1 2 3
+		defaults all
+		set sequencer fixed
+		network delay 1ms
+		start all
+		until all together
+		path 1>3 2>3 delay 20ms
+		port 3 rate 10000 queue 10000 downloads 1
+		wait 1s
+		send 1 agreed size 125 times 1000 every 1ms
+		when 1 sent data 100 do handoff 1 to 2
+		measure 1 2 for 1s`), Options{})
+	s := res.Speed
+	isNear := func(d, want time.Duration) bool { return want <= d && d < want+ms/2 }
+	if res.Failure != nil || s.Goodput < 0.99 || s.Goodput > 1 || !isNear(s.P50, ms) || !isNear(s.P99, 2*ms) || s.Gap < ms || s.Gap > 3*ms ||
+		s.HandOffs != 1 || s.Changes != 0 || s.Packets < 1 || s.Lag < 20*ms || s.Foreign < 0.3 || s.Foreign > 0.9 {
+		t.Errorf("failure %v, speed %+v", res.Failure, s)
 	}
 }
 

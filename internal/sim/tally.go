@@ -40,7 +40,7 @@ func (t *tally) values(now int64) []int64 {
 	return []int64{gap, t.events, t.switches, t.doubled, t.warnings, t.requests, t.datagrams, t.bytes}
 }
 
-// beginTally starts to count anew. Gaps are measured for the processors that are sending at intervals.
+// beginTally starts to count anew. Gaps are measured for the processors that have a load, or are sending at intervals.
 func (w *world) beginTally(n *node) {
 	n.tally = tally{lastDelivery: map[*life]int64{}}
 	for _, o := range w.nodes {
@@ -90,6 +90,9 @@ func (p *parser) counts(ids []wire.ProcessorID) condition {
 	}
 	return func(w *world) func() bool {
 		return forAll(ids, func(n *node) bool {
+			if quantities[i] == "gap" && len(n.tally.lastDelivery) == 0 {
+				w.failf(unmeasured, "%v has measured no gap, because nobody was sending at begin: put a load, or a send with every, before it", n)
+			}
 			v := n.tally.values(w.Now)[i]
 			return limits.min <= v && v <= limits.max
 		})(w)

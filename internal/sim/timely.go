@@ -15,7 +15,7 @@ import (
 //
 // A change of the configuration needs all members. So it may cost a failure timeout more for each member that has a fault
 // during it, or whose silence cannot have been noticed when it begins. The other limits of the promise concern
-// the load and the sequencer, so a script must keep to them: see generator.slowMinority.
+// the load and the sequencer, so a script must keep to them.
 
 const (
 	usualDelay   = int64(5 * time.Millisecond)
@@ -135,6 +135,9 @@ func (t *timeliness) checkDelivery(d delivery) {
 
 func (t *timeliness) checkShare(struct{}) {
 	t.coverage.TimedDeliveries += uint64(t.all)
+	if t.all == 0 {
+		t.failf(unmeasured, "the processors that timely names have delivered none of each other's messages after it")
+	}
 	if t.late > t.all/100 {
 		t.failf("timely", "%d of %d deliveries among healthy members take longer than %v", t.late, t.all, time.Duration(usualDelay+t.plus))
 	}

@@ -79,21 +79,32 @@ type load struct {
 func (c load) run(w *world) {
 	for _, n := range w.nodesOf(c.IDs) {
 		s := &source{send: send{Guarantee: c.Guarantee, Size: c.Size}, node: n}
+		n.sendsUntil = never
 		if c.Rate == 0 {
 			n.flood = s
 			w.send(s)
 			continue
 		}
-		var next func()
-		next = func() {
-			if !w.converged && s.sent < maxLoad {
-				w.send(s)
-				s.left = 1
-				w.At(w.Now+int64(w.rng.ExpFloat64()*1e9)/int64(c.Rate), next)
-			}
-		}
-		next()
+		w.atRate(c.Rate, func() {
+			s.left = 1
+			w.send(s)
+		})
 	}
+}
+
+// atRate calls do at random times until converge, so many times a second on average.
+func (w *world) atRate(rate int, do func()) {
+	var next func()
+	plan := func() { w.At(w.Now+int64(w.rng.ExpFloat64()*1e9)/int64(rate), next) }
+	left := maxLoad
+	next = func() {
+		if !w.converged && left > 0 {
+			left--
+			do()
+			plan()
+		}
+	}
+	plan()
 }
 
 // maxLoad is the number of messages after which a load ends. The checker needs memory for each.

@@ -43,6 +43,7 @@ func (f *Failure) Error() string {
 type Result struct {
 	Failure     *Failure // reason why the simulation failed; nil if it passed
 	Coverage    Coverage
+	Speed       Speed         // from the last command measure
 	Events      int           // number of trace events that were checked
 	Datagrams   int           // number of datagrams that the simulated processors sent
 	Virtual     time.Duration // simulated time that the run took
@@ -88,6 +89,7 @@ type world struct {
 	nonces    *nonces    // observer that forgers consult
 	diagnoses *diagnoses // observer that the condition told consults
 
+	speed       Speed
 	events      int
 	datagrams   int
 	changes     int            // number of regular configurations entered, summed over all processors
@@ -119,7 +121,7 @@ func (r *Runner) Run(s *Script, o Options) Result {
 	w.coverage.StrayAnswers = uint64(w.other.Answered)
 	w.coverage.SessionAnswers, w.coverage.FollowedEvents, w.coverage.Alarms = uint64(w.judge.Pipelined), uint64(w.judge.Followed), uint64(w.judge.Alarms)
 	res := Result{
-		Failure: w.failure, Coverage: w.coverage, Events: w.events, Datagrams: w.datagrams,
+		Failure: w.failure, Coverage: w.coverage, Speed: w.speed, Events: w.events, Datagrams: w.datagrams,
 		Virtual: time.Duration(w.Now - origin), Convergence: time.Duration(w.convergence), Bound: time.Duration(w.bound),
 	}
 	if o.Rewrite {

@@ -120,6 +120,7 @@ var plan = []struct {
 	{"internal/sim/netmodel", rules{pure: true, imports: []string{"internal/sim/agenda"}}},
 	{"internal/sim", rules{imports: []string{"internal/check/diagnosis", "internal/text/table", "internal/replication", "internal/sim/trial", "internal/protocol/groups", "internal/sim/agenda", "internal/sim/netmodel", "internal/protocol/seal", "internal/protocol/core", "internal/protocol/links", "internal/protocol/member", "internal/check/verify", "internal/check/trace", "order", "batch", "wire", "perf"}}},
 	{"internal/sim/throughput", rules{imports: []string{"internal/sim/agenda", "internal/sim/netmodel", "internal/protocol/core", "internal/protocol/member", "internal/lab", "evs", "sock", "order", "batch", "wire"}, modules: []string{xsys}}},
+	{"internal/sim/speed", rules{imports: []string{"internal/sim", "internal/text/table"}}},
 	{"internal/sim/mutants", rules{}},
 	{"internal/check/linear", rules{modules: []string{porcupine, xsys}}},
 	{"internal/lab/ledger", rules{imports: []string{"evs", "evs/replica", "evs/replica/client"}}},

@@ -1,0 +1,96 @@
+package main
+
+import (
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"stampede/internal/sim"
+)
+
+func readTable(t testing.TB) record {
+	text, err := os.ReadFile("table.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, err := parseRecord(string(text))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+func TestEachRowHasAWorldAndFigures(t *testing.T) {
+	r := readTable(t)
+	for row := range strings.FieldsSeq(rows) {
+		if _, err := sim.Parse(row, script(row, 1)); err != nil {
+			t.Error(err)
+		}
+		if r[row] == nil {
+			t.Errorf("%s is named twice, or is not in table.txt", row)
+		}
+		delete(r, row)
+	}
+	for row := range r {
+		t.Errorf("table.txt has the unknown row %s", row)
+	}
+}
+
+func TestOnlyClearChangesCount(t *testing.T) {
+	gaps := func(ms ...time.Duration) (runs []sim.Speed) {
+		for _, n := range ms {
+			runs = append(runs, sim.Speed{Gap: n * time.Millisecond, Goodput: 10})
+		}
+		return runs
+	}
+	r := record{}
+	r.set("row", gaps(90, 95, 100, 100, 110, 130))
+	for _, c := range []struct {
+		name, want string
+		runs       []sim.Speed
+	}{
+		{"other seeds", "", gaps(80, 100, 120, 135, 140, 150)},
+		{"one outlier", "", gaps(100, 100, 100, 100, 100, 900)},
+		{"all slower", "WORSE  gap-ms    150/150, was 100/130", gaps(150, 150, 150)},
+		{"a third much slower", "WORSE  gap-ms    100/200, was 100/130", gaps(100, 100, 100, 100, 200, 200)},
+		{"all faster", "better gap-ms    50/60, was 100/130", gaps(40, 50, 60)},
+		{"less goodput", "WORSE  Mbit/s    8/8, was 10/10", []sim.Speed{{Gap: 100 * time.Millisecond, Goodput: 8}}},
+	} {
+		changes, worse := compare(c.runs, r["row"])
+		if strings.Join(changes, "\n") != c.want || worse != strings.HasPrefix(c.want, "WORSE") {
+			t.Errorf("%s: got %q and %v, want %q", c.name, changes, worse, c.want)
+		}
+	}
+}
+
+func TestWorseRowFailsUntilItIsAccepted(t *testing.T) {
+	const row = "sparse/crash/sequencer"
+	r := record{}
+	r.set(row, []sim.Speed{{}})
+	o := options{rows: *regexp.MustCompile(row), file: filepath.Join(t.TempDir(), "table"), seeds: 2}
+	if err := os.WriteFile(o.file, []byte(r.String()), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	for i, step := range []struct{ update, fails bool }{{fails: true}, {update: true}, {}} {
+		o.update = step.update
+		if err := run(io.Discard, &o); (err != nil) != step.fails {
+			t.Errorf("run %d: %v", i, err)
+		}
+	}
+}
+
+func FuzzRecord(f *testing.F) {
+	f.Add("even/none/all" + strings.Repeat(" 0.5/12", len(columns)))
+	f.Fuzz(func(t *testing.T, text string) {
+		r, _ := parseRecord(text)
+		for row, cells := range r {
+			if len(cells) != len(columns) {
+				t.Errorf("%q has %d cells", row, len(cells))
+			}
+		}
+	})
+}
