@@ -120,6 +120,7 @@ class Port(Protocol):
         self._heard = 0.0  # when a byte last arrived
         self._buffered = 0  # incoming bytes after the last step
         self._dial_at = 0.0  # when the next attempt to connect is due, or when the present one began
+        self._next_round = 0.0  # earliest time for the next attempt at the first address
         self.history = ""
         self.welcomed = False  # whether the present connection has had its welcome
         self.opened = False  # whether any connection has
@@ -166,6 +167,8 @@ class Port(Protocol):
     def dial(self, now: float) -> None:
         if not self._dialing and now >= self._dial_at:
             self._dial_at = now
+            if self._index == 0:
+                self._next_round = now + 0.02
             self._dialing = dial_replica(
                 *self._service.addresses[self._index], self._service.tls, self._service.silence
             )
@@ -229,7 +232,7 @@ class Port(Protocol):
         self.disconnect()
         host, port = self._service.addresses[self._index]
         self._index = (self._index + 1) % len(self._service.addresses)
-        self._dial_at = 0.0 if self._index else time.monotonic() + 0.02
+        self._dial_at = 0.0 if self._index else self._next_round
         if welcomed:
             self.trouble = f"{host}:{port}: {text}"
             return

@@ -49,6 +49,22 @@ func TestFailover(t *testing.T) {
 	}
 }
 
+func TestClientMovesFromTheLastAddressToTheFirstWithoutAPause(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *service) {
+		s.startAll()
+		first := s.hosts[1].Swap(nil) // refuses connections
+		c := connect(t.Context(), t, s.at("1", "3"))
+		s.hosts[1].Store(first)
+		time.Sleep(time.Second)
+		s.host(3).Replica.Close()
+		began := time.Now()
+		testenv.Must(t, call(t.Context(), c, "a"))
+		if pause := time.Since(began); pause > 10*time.Millisecond {
+			t.Errorf("no answer for %v", pause)
+		}
+	})
+}
+
 // The replica takes part in the cluster, but falls behind.
 func TestMachineHangs(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *service) {
