@@ -62,6 +62,9 @@ func TestDaemonWithCorosyncConf(t *testing.T) {
 	if o := run(t, "config", "check", "--corosync-conf", file, "--id", "1", "--insecure"); o.status == 0 || !strings.Contains(o.stderr, "decides on insecure") {
 		t.Errorf("a flag against the file: %+v", o)
 	}
+	if o := run(t, "daemon", "--corosync-conf", file, "--id", "1", "--crash-notice"); o.status != wrongUsage || !strings.Contains(o.stderr, "fencing") {
+		t.Errorf("a crash notice: %+v", o)
+	}
 }
 
 func TestReloadAppliesOrNamesEachChange(t *testing.T) {

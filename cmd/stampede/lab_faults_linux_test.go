@@ -58,6 +58,22 @@ func TestClusterSurvivesOverlappingFaults(t *testing.T) {
 	wantCleanDrill(t, o, dir)
 }
 
+func TestServiceSurvivesKillsWithCrashNotices(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	dir := t.TempDir()
+	o, temporary := drillHosts(t, "--crash-notice", "--daemon", "--service", "--socket", "raw", "--faults", "sequencer", "--seed", "2", "--dir", dir)
+	wantCleanDrill(t, o, temporary)
+	logs, _ := filepath.Glob(filepath.Join(dir, "*-daemon.log"))
+	hasNotice := func(name string) bool {
+		text, _ := os.ReadFile(name)
+		return strings.Contains(string(text), "has sent a crash notice")
+	}
+	if !slices.ContainsFunc(logs, hasNotice) {
+		t.Errorf("no notice has arrived: %s", o.stdout)
+	}
+}
+
 // Replicas that start while their clocks are a day ahead cannot know that, so the agreed time follows them.
 func TestTimersGoOnAfterClocksWereADayAhead(t *testing.T) {
 	testenv.Long(t)
