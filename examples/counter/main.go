@@ -36,6 +36,7 @@ func (c counters) Snapshot(w io.Writer) error { return json.NewEncoder(w).Encode
 func (c counters) Restore(r io.Reader) error  { clear(c); return json.NewDecoder(r).Decode(&c) }
 
 func main() {
+	evs.EnableCrashNotice() // if this process dies, the others go on within milliseconds
 	if len(os.Args) != 2 {
 		log.Fatal("usage: counter 1|2|3")
 	}

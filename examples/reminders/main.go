@@ -94,7 +94,10 @@ func remind(ctx context.Context, o client.Options, command string) string {
 }
 
 func main() {
-	argument := strings.Join(os.Args[1:], " ")
+	argument, notice := strings.CutPrefix(strings.Join(os.Args[1:], " "), "-crash-notice ")
+	if notice {
+		evs.EnableCrashNotice()
+	}
 	if id, err := strconv.Atoi(argument); err == nil {
 		log.Fatal(serve(context.Background(), id))
 	}

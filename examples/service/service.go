@@ -68,7 +68,14 @@ func New(name string) *Service {
 	})
 	flag.StringVar(&p.KeyFile, "key", "", "the `file` with the key of the cluster, needed on several machines: see stampede keygen")
 	flag.DurationVar(&p.FailureTimeout, "detect", 300*time.Millisecond, "how long a replica may be silent before the others go on without it; more on machines that are overloaded")
-	flag.StringVar(&s.daemon, "daemon", "", "the `socket` of a daemon that connects the replicas, in place of -id, -multicast, -bind, -peers, -key and -detect")
+	flag.BoolFunc("crash-notice", "tell the other replicas at once when this process dies, by a child process", func(v string) error {
+		on, err := strconv.ParseBool(v)
+		if on {
+			evs.EnableCrashNotice() // during flag.Parse, because the child runs main up to this call
+		}
+		return err
+	})
+	flag.StringVar(&s.daemon, "daemon", "", "the `socket` of a daemon that connects the replicas, in place of -id, -multicast, -bind, -peers, -key, -detect and -crash-notice")
 	flag.StringVar(&s.http, "http", "", "the `address` and port for a monitoring system, such as 127.0.0.1:9751: it has /metrics for Prometheus and /readyz")
 	return s
 }
