@@ -114,6 +114,7 @@ type Result struct {
 	comparison *comparison // verdicts of Options.Gate; set only in the first result that Run returns
 
 	timedFromSending bool // whether latency counts from the actual send, not the scheduled one, as in old files
+	fromCSV          bool // whether the result was read from CSV, where Name must stand for most settings
 
 	asked   Scenario
 	others  *hdrhistogram.Histogram // latencies of messages at the hosts other than their senders, in ns

@@ -28,6 +28,9 @@ func conditions(results []Result) map[string][]string {
 	}
 	for i := range results {
 		r := &results[i]
+		if r.fromCSV {
+			continue
+		}
 		addMachine(&r.Environment)
 		add("warm-up", span(r.WarmupS*1e6))
 		add("bytes of a datagram", r.DatagramBytes)

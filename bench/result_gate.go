@@ -28,8 +28,8 @@ type Gate struct {
 	earlier []Result
 }
 
-// Read reads the earlier results, of any release: a file that WriteJSON has written, or the directory or the archive of
-// Outputs.Record.
+// Read reads the earlier results, of any release: a file of WriteJSON or WriteCSV, or the directory of a recording.
+// They may be packed with tar, zip, gzip, zstd and bzip2.
 func (g *Gate) Read(ctx context.Context, path string) (err error) {
 	g.earlier, err = readResults(ctx, path)
 	return err
@@ -190,6 +190,10 @@ func (g *Gate) compare(results []Result) *comparison {
 	}
 	if slices.ContainsFunc(results, func(r Result) bool { return r.LackedCPU != "" }) {
 		c.notes = append(c.notes, "Some of the later runs lacked CPU time, which may look like a regression.")
+	}
+	fromCSV := func(r Result) bool { return r.fromCSV }
+	if slices.ContainsFunc(g.earlier, fromCSV) || slices.ContainsFunc(results, fromCSV) {
+		c.note("CSV lacks most settings, so its runs are paired by their names. Check that both benches had the same flags.")
 	}
 	if c.tooFew {
 		c.notes = append(c.notes, "With so few repetitions, a figure can be up to twice as slow without failing. "+

@@ -223,6 +223,8 @@ func FuzzParseResults(f *testing.F) {
 	var archive bytes.Buffer
 	testenv.Must(f, writeDetails(&archive, []Result{floodOf("raw", 0, 1)}))
 	f.Add(archive.Bytes())
+	f.Add(zipped(archive.Bytes()))
+	f.Add([]byte(csvStart + "rate,gap_ms\na,\"pause 1s, flood\",raw,1,2\n"))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		if results, err := parseResults(text); err == nil {
 			if c := (&Gate{earlier: results}).compare(results); c.regressions > 0 {

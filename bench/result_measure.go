@@ -3,6 +3,7 @@ package bench
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"stampede/bench/internal/worker"
 )
@@ -60,8 +61,12 @@ func (m measure) slowerBy(factor float64) measure {
 // measures returns the figures that are compared.
 func measures(results []Result) (all []measure) {
 	key := func(r *Result) string {
+		settings := r.reported().canonical().path()
+		if r.fromCSV {
+			settings += fmt.Sprintf("/name=%q", strings.ReplaceAll(r.Name, "/", " per "))
+		}
 		return fmt.Sprintf("%s/socket-fallback=%t/timed-from-sending=%t/suite-load=%t/",
-			r.reported().canonical().path(), r.SocketFallback != "", r.timedFromSending, r.Suite == loadSuite)
+			settings, r.SocketFallback != "", r.timedFromSending, r.Suite == loadSuite)
 	}
 	for _, runs := range groupBy(pointers(results), key) {
 		r := runs[0]

@@ -1,10 +1,8 @@
 package bench
 
 import (
-	"archive/tar"
-	"bytes"
+	"bufio"
 	"cmp"
-	"compress/gzip"
 	"context"
 	"encoding/json"
 	"errors"
@@ -13,6 +11,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -20,73 +19,121 @@ import (
 	"stampede/internal/text/input"
 )
 
-// Limits of a file with results.
+// Limits of saved results.
 const (
-	maxResultBytes = 256 << 20
-	maxResults     = 100_000
+	maxResults     = 100_000 // most runs, also in a plan
 	maxHostResults = 100_000 // most entries of per_host that are kept, in all runs together
+	maxRunBytes    = 1 << 20 // most text of one run, which a decoder holds in memory
 )
 
 // The directory of a record has the archive archiveName, which has the JSON in the file resultsName.
 const archiveName, resultsName = "details.tar.gz", "result.json"
 
-// readResults reads the results in a JSON file, or in the directory or the archive of a record.
+var (
+	errNoResults      = errors.New("it is not the --json, --csv or --record of stampede bench")
+	errSeveralBenches = errors.New("it has the results of several benches: name one, after unpacking if it is an archive")
+	errTooManyRuns    = fmt.Errorf("it has more than %d runs, which is the limit", maxResults)
+	errLongRun        = fmt.Errorf("a run has more than %d MiB of text, which is the limit", maxRunBytes>>20)
+)
+
+// readResults reads the results of one bench from a file, an archive or a directory.
 func readResults(ctx context.Context, path string) ([]Result, error) {
-	if info, err := os.Stat(path); err == nil && info.IsDir() {
-		found, _ := fs.Glob(os.DirFS(path), archiveName)
-		if found == nil {
-			found, _ = fs.Glob(os.DirFS(path), "*/"+archiveName)
+	var s saved
+	u := unpacker{visit: s.add}
+	for _, name := range resultFiles(path) {
+		f, err := input.Open(ctx, name)
+		if err != nil {
+			return nil, err
 		}
-		if len(found) != 1 {
-			return nil, fmt.Errorf("%s has %d records: name one directory that has a file %s", path, len(found), archiveName)
+		err = u.unpack(name, f, 0)
+		f.Close()
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", path, err)
 		}
-		path = filepath.Join(path, found[0])
 	}
-	content, err := input.File(ctx, path, "file with results", maxResultBytes)
-	if err != nil {
-		return nil, err
-	}
-	results, err := parseResults(content)
+	results, err := s.results()
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	return results, nil
 }
 
-// unpackResults returns the JSON in an archive that writeDetails has written.
-func unpackResults(archive []byte) ([]byte, error) {
-	plain, err := gzip.NewReader(bytes.NewReader(archive))
-	if err != nil {
-		return nil, err
+// resultFiles returns path or, if it is a directory, the files of the most detailed kind that it has.
+func resultFiles(path string) (files []string) {
+	if info, err := os.Stat(path); err != nil || !info.IsDir() {
+		return []string{path}
 	}
-	limited := io.LimitReader(plain, maxResultBytes)
-	for files := tar.NewReader(limited); ; {
-		header, err := files.Next()
-		if err != nil {
-			return nil, err
+	for _, pattern := range []string{archiveName, "*/" + archiveName, resultsName, "*.csv", "*/*.csv"} {
+		names, _ := fs.Glob(os.DirFS(path), pattern)
+		for _, name := range names {
+			files = append(files, filepath.Join(path, name))
 		}
-		if header.Name == resultsName && header.Size <= maxResultBytes {
-			text, err := io.ReadAll(files)
-			_, damage := io.Copy(io.Discard, limited) // the checksum is at the end
-			return text, cmp.Or(err, damage)
+		if files != nil {
+			break
 		}
 	}
+	return files
 }
 
-var errNoResults = errors.New("it is not the --json of stampede bench")
+// saved collects the results of one bench: one JSON file, or else the CSV files of one directory.
+type saved struct {
+	fromJSON, fromCSV []Result
+	csvDir            string
+}
 
-// parseResults reads what WriteJSON or writeDetails of any release has written.
-func parseResults(text []byte) (results []Result, err error) {
-	if bytes.HasPrefix(text, []byte("\x1f\x8b")) { // gzip
-		if text, err = unpackResults(text); err != nil {
-			return nil, fmt.Errorf("it is damaged, or not the %s of stampede bench --record: %w", archiveName, err)
+// add reads a file. It ignores those of other kinds, because a record also has tables and histograms.
+func (s *saved) add(name string, content *bufio.Reader) error {
+	decoded, err := input.TextReader(content)
+	if err != nil {
+		return err
+	}
+	text := bufio.NewReader(decoded)
+	if start, _ := text.Peek(len(csvStart)); string(start) == csvStart {
+		if s.fromCSV != nil && s.csvDir != filepath.Dir(name) {
+			return errSeveralBenches
 		}
+		s.csvDir = filepath.Dir(name)
+		s.fromCSV, err = appendCSV(s.fromCSV, text)
+		return err
 	}
-	hosts := 0
-	d := json.NewDecoder(bytes.NewReader(input.Text(text)))
+	results, err := decodeJSON(text)
+	switch {
+	case errors.Is(err, errNoResults):
+		return nil
+	case err != nil:
+		return err
+	case s.fromJSON != nil && !reflect.DeepEqual(s.fromJSON, results): // an archive may be kept beside its content
+		return errSeveralBenches
+	}
+	s.fromJSON = results
+	return nil
+}
+
+func (s *saved) results() ([]Result, error) {
+	switch {
+	case s.fromJSON != nil:
+		return s.fromJSON, nil
+	case s.fromCSV != nil:
+		return s.fromCSV, nil
+	}
+	return nil, errNoResults
+}
+
+// decodeJSON reads what WriteJSON of any release has written.
+func decodeJSON(text io.Reader) ([]Result, error) {
+	run := &io.LimitedReader{R: text, N: maxRunBytes}
+	malformed := func() error {
+		if run.N == 0 {
+			return errLongRun
+		}
+		return errNoResults
+	}
+	d := json.NewDecoder(run)
 	if first, _ := d.Token(); first != json.Delim('[') {
-		return nil, errNoResults
+		return nil, malformed()
 	}
+	results := []Result{}
+	hosts := 0
 	for d.More() {
 		var r struct {
 			Result
@@ -94,7 +141,10 @@ func parseResults(text []byte) (results []Result, err error) {
 			Repeated json.RawMessage       `json:"repeated"`
 		}
 		if d.Decode(&r) != nil || r.Engine == "" || r.Hosts < 1 {
-			return nil, errNoResults
+			return nil, malformed()
+		}
+		if len(results) == maxResults {
+			return nil, errTooManyRuns
 		}
 		for _, h := range r.PerHost {
 			if h != nil && hosts < maxHostResults {
@@ -102,33 +152,37 @@ func parseResults(text []byte) (results []Result, err error) {
 				hosts++
 			}
 		}
-		if results = append(results, r.Result); len(results) > maxResults {
-			return nil, fmt.Errorf("it has more than %d runs, which is the limit", maxResults)
-		}
+		r.restore()
+		results = append(results, r.Result)
+		run.N = maxRunBytes
 	}
 	if _, err := d.Token(); err != nil || d.More() {
-		return nil, errNoResults
+		return nil, malformed()
 	}
-	return restored(results), nil
+	return results, nil
 }
 
 // restored completes results that were decoded from JSON.
 func restored(results []Result) []Result {
 	results = slices.Clone(results)
 	for i := range results {
-		r := &results[i]
-		if r.asked.Engine != "" {
-			continue
-		}
-		if r.asked = r.reported(); r.Rate == 0 || r.OfferedPerS > 0 {
-			continue
-		}
-		// Releases up to 0.4.0 did not judge the rate, and timed a ping-pong from when it was sent.
-		r.OfferedPerS = r.offered()
-		r.RateNotReached = r.Wrong() == nil && !r.disturbed() && r.DeliveredPerS < r.OfferedPerS*(0.9-1/r.Rate/r.DurationS)
-		r.timedFromSending = r.engine().pingPong && !r.Echo
+		results[i].restore()
 	}
 	return results
+}
+
+func (r *Result) restore() {
+	if r.asked.Engine != "" {
+		return
+	}
+	r.asked = r.reported()
+	if r.Rate == 0 || r.OfferedPerS > 0 {
+		return
+	}
+	// Releases up to 0.4.0 did not judge the rate, and timed a ping-pong from when it was sent.
+	r.OfferedPerS = r.offered()
+	r.RateNotReached = r.Wrong() == nil && !r.disturbed() && r.DeliveredPerS < r.OfferedPerS*(0.9-1/r.Rate/r.DurationS)
+	r.timedFromSending = r.engine().pingPong && !r.Echo
 }
 
 // reported returns the settings as far as the JSON of a result has them, with the defaults of those that it omits.

@@ -44,6 +44,30 @@ func TestVariantsAlternateAndDifferInNothingElse(t *testing.T) {
 	}
 }
 
+func TestOrderOfAListDoesNotChangeTheRuns(t *testing.T) {
+	for _, c := range []struct{ suite, one, other string }{
+		{"", "hosts=3,4 kill=none,member", "kill=MEMBER,none hosts=4,3"},
+		{"", "senders=1,2 pause=0,100ms", "senders=all,1 pause=100ms,0"},
+		{"loss", "socket=udp,portable,ring", "socket=ring,portable,udp"},
+	} {
+		paths := func(line string) []string {
+			return distinct(planOfLists(t, line, func(q *Request) { q.Suites = strings.Fields(c.suite) }).Runs, Scenario.path)
+		}
+		if one, other := paths(c.one), paths(c.other); !slices.Equal(one, other) {
+			t.Errorf("%+v:\n%q\n%q", c, one, other)
+		}
+	}
+}
+
+func TestHugePlanIsRefusedBeforeItIsListed(t *testing.T) {
+	q := ask(tenRounds)
+	q.Sizes = make([]int, 10_000)
+	q.Rates = make([]float64, 10_000)
+	if _, err := q.Plan(); err == nil || !strings.Contains(err.Error(), "1,000,000,000 runs, and the limit is 100,000") {
+		t.Error(err)
+	}
+}
+
 // Runs vary by 10 %, on a machine whose speed drifts by 50 % between the rounds.
 func TestVariantsTellASlowdownFromNoise(t *testing.T) {
 	testenv.NotShort(t)

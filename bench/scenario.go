@@ -228,6 +228,10 @@ func (s Scenario) get(flag string) string {
 // set sets one setting by the name of its flag. Suites also set the engine and the
 // load, which are not flags of a single run.
 func (s *Scenario) set(flag, value string) (err error) {
+	value = strings.ToLower(value)
+	if flag == "senders" && value == "all" {
+		value = "0"
+	}
 	switch flag {
 	case "engine":
 		s.Engine = value

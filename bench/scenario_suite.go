@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -178,6 +179,9 @@ type Request struct {
 	Bound time.Duration // p99 below which a rate of a sweep counts; 0 = DefaultBound
 
 	Given func(flag string) bool // reports whether the user gave a flag; a suite that sets the same flag is then refused
+
+	// healthySenders replaces "all senders" if a member fails in some variants, so that it sends in none. Otherwise it is 0.
+	healthySenders int
 }
 
 // Plan is a list of runs, in their order.
@@ -201,24 +205,13 @@ func (q *Request) Plan() (*Plan, error) {
 	if err := q.validate(); err != nil {
 		return nil, err
 	}
-	suites := []Suite{{Lines: []string{""}}}
-	if len(q.Suites) > 0 {
-		suites = nil
+	suites, err := q.suites()
+	if err != nil {
+		return nil, err
 	}
-	for _, name := range q.Suites {
-		found, err := FindSuite(name)
-		if err != nil {
-			return nil, err
-		}
-		for _, s := range found {
-			if slices.ContainsFunc(suites, func(o Suite) bool { return o.Name == s.Name }) {
-				return nil, fmt.Errorf("suite %s is named twice", s.Name)
-			}
-			if err := s.conflict(q.given); err != nil && s.Name != loadSuite {
-				return nil, err
-			}
-			suites = append(suites, s)
-		}
+	if n := q.countRuns(suites); n > maxResults {
+		return nil, fmt.Errorf("repeat %d with these lists gives %s runs, and the limit is %s: repeat less, or shorten the lists",
+			q.Repeat, grouped(n), grouped(maxResults))
 	}
 	workloads, variants := q.lists()
 	p := &Plan{Base: q.Base.withSenders(), bound: q.Bound, smoke: q.Smoke, ratesListed: hasAxis(workloads, "rate")}
@@ -250,6 +243,43 @@ func (q *Request) Plan() (*Plan, error) {
 	return p, nil
 }
 
+// suites returns the suites that are asked for. A single run is a suite with one empty line.
+func (q *Request) suites() (suites []Suite, err error) {
+	if len(q.Suites) == 0 {
+		return []Suite{{Lines: []string{""}}}, nil
+	}
+	for _, name := range q.Suites {
+		found, err := FindSuite(name)
+		if err != nil {
+			return nil, err
+		}
+		for _, s := range found {
+			if slices.ContainsFunc(suites, func(o Suite) bool { return o.Name == s.Name }) {
+				return nil, fmt.Errorf("suite %s is named twice", s.Name)
+			}
+			if err := s.conflict(q.given); err != nil && s.Name != loadSuite {
+				return nil, err
+			}
+			suites = append(suites, s)
+		}
+	}
+	return suites, nil
+}
+
+// countRuns returns the number of runs, including impossible ones, without listing them. An int could overflow.
+func (q *Request) countRuns(suites []Suite) (total float64) {
+	for _, suite := range suites {
+		for _, line := range suite.Lines {
+			n := float64(q.Repeat)
+			for _, a := range q.axes(line, nil) {
+				n *= float64(len(a.values))
+			}
+			total += n
+		}
+	}
+	return total
+}
+
 func (q *Request) validate() error {
 	if q.Repeat < 1 || q.Repeat > MaxRepeat {
 		return fmt.Errorf("repeat %d is not within 1 to %d", q.Repeat, MaxRepeat)
@@ -257,6 +287,14 @@ func (q *Request) validate() error {
 	if err := q.applyLists(); err != nil {
 		return err
 	}
+	if err := q.validateBase(); err != nil && !q.findPossibleBase() {
+		return err
+	}
+	return nil
+}
+
+// validateBase checks Base with each engine.
+func (q *Request) validateBase() error {
 	if len(q.Engines) == 0 {
 		return errors.New("engine: none is named")
 	}
@@ -300,6 +338,7 @@ func (q *Request) runs(suite *Suite) (runs []Scenario, refused []error) {
 	if suite.Name == loadSuite {
 		expand = q.expandLoad
 	}
+	seen := map[Scenario]bool{}
 	for _, line := range suite.Lines {
 		for _, s := range expand(line) {
 			if q.Smoke {
@@ -312,7 +351,8 @@ func (q *Request) runs(suite *Suite) (runs []Scenario, refused []error) {
 			}
 			if err := s.Validate(); err != nil {
 				refused = append(refused, err)
-			} else if !slices.Contains(runs, s) {
+			} else if !seen[s] {
+				seen[s] = true
 				runs = append(runs, s)
 			}
 		}
@@ -335,9 +375,14 @@ func hasAxis(axes []axis, flag string) bool {
 // visible are the flags whose values are in the table anyway, or in the name.
 var visible = []string{"size", "guarantee", "engine", "rate", "load", "via", "kill", "pause", "echo", "stream", "in-flight", "state", "during", "follower", "warmup"}
 
-// expand returns the runs of a line. What it does not set is as in Base. A smoke
-// run has the first and last value of the last word, and the last of the others.
+// expand returns the runs of a line. What it does not set is as in Base.
 func (q *Request) expand(line string, compared ...string) []Scenario {
+	return q.combine(q.axes(line, compared))
+}
+
+// axes returns the words of a line, together with the engines and the lists. A smoke
+// run has the first and last value of the last word, and the last of the others.
+func (q *Request) axes(line string, compared []string) []axis {
 	axes := parseLine(line, q.Base.Hosts)
 	if q.Smoke {
 		for i := range axes {
@@ -360,17 +405,17 @@ func (q *Request) expand(line string, compared ...string) []Scenario {
 		axes = append(axes, axis{flag: "engine", values: q.Engines})
 	}
 	workloads, variants := q.lists()
-	return combine(q.Base, slices.Concat(workloads, axes, variants))
+	return slices.Concat(workloads, axes, variants)
 }
 
 // combine returns a run with its names for each combination of values. The last axis varies fastest.
-func combine(base Scenario, axes []axis) (runs []Scenario) {
+func (q *Request) combine(axes []axis) (runs []Scenario) {
 	type draft struct {
 		Scenario
 		details string // the settings that a table would not show otherwise
 		shared  string // those of the details that all variants have
 	}
-	drafts := []draft{{Scenario: base}}
+	drafts := []draft{{Scenario: q.Base}}
 	for _, a := range axes {
 		var all []draft
 		for _, before := range drafts {
@@ -395,6 +440,7 @@ func combine(base Scenario, axes []axis) (runs []Scenario) {
 		drafts = all
 	}
 	for _, d := range drafts {
+		d.Senders = cmp.Or(d.Senders, q.healthySenders)
 		s := d.withSenders().normal().named()
 		s.Name += d.details
 		if s.Variant != "" {

@@ -36,6 +36,8 @@ func (q *Request) lists() (workloads, variants []axis) {
 
 // applyLists checks the lists, and gives Base the first value of each.
 func (q *Request) applyLists() error {
+	fewestHosts := MaxHosts
+	hitsMember := false
 	for i, l := range q.Lists {
 		switch {
 		case slices.ContainsFunc(q.Lists[:i], func(other List) bool { return other.Flag == l.Flag }):
@@ -49,10 +51,18 @@ func (q *Request) applyLists() error {
 			if err := q.Base.set(l.Flag, value); err != nil {
 				return fmt.Errorf("%s: %w", l.Flag, err)
 			}
-			if (l.Flag == "kill" || l.Flag == "pause") && q.Base.hitsMember() { // the member that fails sends in none of the variants
-				q.Base.Senders = q.Base.withSenders().Senders
+			switch l.Flag {
+			case "hosts":
+				fewestHosts = min(fewestHosts, q.Base.Hosts)
+			case "kill", "pause":
+				hitsMember = hitsMember || q.Base.hitsMember()
 			}
 		}
+	}
+	q.healthySenders = 0
+	if hitsMember && !q.Base.hasGateway() {
+		q.healthySenders = max(1, min(fewestHosts, q.Base.Hosts)-1)
+		q.Base.Senders = cmp.Or(q.Base.Senders, q.healthySenders)
 	}
 	_, variants := q.lists()
 	count := 1
@@ -63,6 +73,21 @@ func (q *Request) applyLists() error {
 		}
 	}
 	return nil
+}
+
+// findPossibleBase looks for a value in the lists that makes Base valid, and reports whether it has found one.
+// A suite leaves out the impossible values of a list, even if they come first.
+func (q *Request) findPossibleBase() bool {
+	first := q.Base
+	for _, l := range q.Lists {
+		for _, value := range l.Values {
+			if q.Base.set(l.Flag, value) == nil && q.validateBase() == nil {
+				return true
+			}
+		}
+		q.Base = first
+	}
+	return false
 }
 
 // checkVariants returns an error if it is known before measuring that no two variants of any run can be compared.

@@ -71,6 +71,8 @@ func (f *benchFlags) arguments(c *cobra.Command, arg []string) error {
 		return nil
 	case len(arg) > 0 && switchList.MatchString(arg[0]):
 		return fmt.Errorf("unexpected argument %q: a list follows a switch with =, as in --zero-copy=off,on", arg[0])
+	case len(arg) > 0 && slices.ContainsFunc(os.Args, func(word string) bool { return strings.HasSuffix(word, ",") }):
+		return fmt.Errorf("unexpected argument %q: %s", arg[0], listHint)
 	}
 	return benchArguments(c, arg)
 }
@@ -171,6 +173,9 @@ func writeSuites(w io.Writer) {
 }
 
 func (f *benchFlags) run(c *cobra.Command, arg []string) error {
+	for _, names := range []*[]string{&f.request.Suites, &f.request.Engines} {
+		*names = strings.Fields(strings.ToLower(strings.Join(*names, " ")))
+	}
 	if len(f.request.Suites) == 1 && f.request.Suites[0] == listSuites {
 		writeSuites(c.OutOrStdout())
 		return nil
@@ -182,7 +187,7 @@ func (f *benchFlags) run(c *cobra.Command, arg []string) error {
 	if f.compare {
 		return f.compareSaved(c, arg[0], arg[1])
 	}
-	warnOfCommas(c)
+	writeLists(c.ErrOrStderr(), listsOf(c.Flags()))
 	if f.fabric.Fabric {
 		return f.testFabric(c)
 	}
@@ -279,7 +284,7 @@ func (f *benchFlags) plan(ctx context.Context, flags *pflag.FlagSet) (*bench.Pla
 	q, s := &f.request, &f.request.Base
 	q.Lists = listsOf(flags)
 	rates := valuesOf(flags.Lookup("rate"))
-	load := slices.ContainsFunc(q.Suites, func(name string) bool { return strings.EqualFold(name, "load") })
+	load := slices.Contains(q.Suites, "load")
 	switch {
 	case q.Bound <= 0:
 		return nil, fmt.Errorf("p99 %v is not positive", q.Bound)
@@ -345,7 +350,7 @@ func (f *benchFlags) setDefaults(flags *pflag.FlagSet) {
 		}
 	}
 	hasVariants := slices.ContainsFunc(q.Lists, func(l bench.List) bool { return l.Flag != "size" && l.Flag != "rate" })
-	switch suite := strings.ToLower(strings.Join(q.Suites, ",")); {
+	switch suite := strings.Join(q.Suites, ","); {
 	case suite == "echo":
 		s.Hosts = 2
 		rounds(14, 100*time.Millisecond, 400*time.Millisecond)

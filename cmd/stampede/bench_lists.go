@@ -3,8 +3,9 @@ package main
 import (
 	"errors"
 	"fmt"
+	"io"
 	"regexp"
-	"strconv"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -13,10 +14,10 @@ import (
 	"stampede/bench"
 )
 
-// listValue lets a flag take several values with commas between them.
+// listValue lets a flag take several values with commas or spaces between them.
 type listValue struct {
 	pflag.Value          // parses one value
-	text        string   // the list as the user has written it
+	flag        string   // the name of the flag
 	values      []string // each value in its standard form, such as 64000 for 64k
 }
 
@@ -27,34 +28,57 @@ func takeLists(c *cobra.Command) {
 	new(bench.Scenario).Flags(&settings)
 	settings.VisitAll(func(setting *pflag.Flag) {
 		if f := c.Flags().Lookup(setting.Name); f.Name != "cpus" { // a single value of --cpus has commas
-			f.Value = &listValue{Value: f.Value}
+			f.Value = &listValue{Value: f.Value, flag: f.Name}
 		}
 	})
 }
 
 var (
-	switchList  = regexp.MustCompile(`^(off|on|false|true),`)
-	paddedGroup = regexp.MustCompile(`\d,0\d\d($|[^\d])`)
-	thousands   = regexp.MustCompile(`^[1-9]\d?\d?(,\d\d\d)+(\.\d+)?$`)
-	powerOfTwo  = regexp.MustCompile(`,(128|256|512)$`)
+	switchList  = regexp.MustCompile(`(?i)^(off|on|false|true)[, ]`)
+	paddedGroup = regexp.MustCompile(`\d[, ]0\d\d($|[^\d])`)
 )
+
+// offIsZero are the numeric flags whose feature is switched off by 0.
+var offIsZero = []string{"busy-poll", "rate", "loss", "pause", "join", "link-loss", "link-rate", "slow-port", "bulk-tcp"}
+
+const listHint = "write a list without spaces, or put it in quotes"
 
 func (l *listValue) Set(text string) error {
 	if paddedGroup.MatchString(text) {
-		return errors.New("a comma separates the values of a list: write thousands without one")
+		return errors.New("a comma separates the values of a list, as does a space: write thousands without one")
 	}
-	l.text = text
 	l.values = nil
-	for word := range strings.SplitSeq(text, ",") {
-		word = strings.TrimSpace(word)
-		if l.Type() == "bool" && (word == "off" || word == "on") {
-			word = strconv.FormatBool(word == "on")
+	for part := range strings.SplitSeq(strings.ToLower(text), ",") {
+		words := strings.Fields(part)
+		if len(words) < 2 || l.Type() != "string" && l.Value.Set(part) == nil { // one value may have spaces, as in "1 MiB"
+			words = []string{strings.TrimSpace(part)}
 		}
-		if err := l.Value.Set(word); err != nil {
-			return err
+		for _, word := range words {
+			if err := l.add(word); err != nil {
+				return err
+			}
 		}
-		l.values = append(l.values, l.String())
 	}
+	return nil
+}
+
+// add parses one value, and appends it to the list.
+func (l *listValue) add(word string) error {
+	switch {
+	case word == "" && l.Type() != "string":
+		return errors.New("a value is missing: " + listHint)
+	case word == "all" && l.flag == "senders": // the number depends on the hosts of each run
+		l.values = append(l.values, word)
+		return l.Value.Set("0")
+	case word == "on" && l.Type() == "bool":
+		word = "true"
+	case (word == "off" || word == "none") && (l.Type() == "bool" || slices.Contains(offIsZero, l.flag)):
+		word = "0"
+	}
+	if err := l.Value.Set(word); err != nil {
+		return err
+	}
+	l.values = append(l.values, l.String())
 	return nil
 }
 
@@ -76,13 +100,9 @@ func listsOf(flags *pflag.FlagSet) (lists []bench.List) {
 	return lists
 }
 
-// warnOfCommas names the lists that may have been meant as one number. They cannot be refused: 100,500 is a usual list.
-// One that ends in a power of two, such as 64,128, leaves no doubt.
-func warnOfCommas(c *cobra.Command) {
-	c.Flags().Visit(func(f *pflag.Flag) {
-		if l, ok := f.Value.(*listValue); ok && thousands.MatchString(l.text) && !powerOfTwo.MatchString(l.text) {
-			fmt.Fprintf(c.ErrOrStderr(), "--%s %s: the comma was read as a list of %s.\nIf you meant one number, leave out the comma.\n",
-				f.Name, l.text, strings.Join(l.values, " and "))
-		}
-	})
+// writeLists shows the lists as they were read, because 0,01 or 2,500 may have been meant as one number.
+func writeLists(w io.Writer, lists []bench.List) {
+	for _, l := range lists {
+		fmt.Fprintf(w, "--%s is a comma-separated list: %s\n", l.Flag, strings.Join(l.Values, " | "))
+	}
 }

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 
@@ -10,11 +12,20 @@ import (
 	"stampede/internal/testkit/testenv"
 )
 
-func TestBenchSaysAtOnceThatACommaMadeAList(t *testing.T) {
-	for rate, want := range map[string]bool{"2,500": true, "64,128": false, "2,5000": false, "1000,500": false} {
-		o := run(t, "bench", "--rate", rate, "--hosts", "0") // which is refused before any run
-		if strings.Contains(o.stderr, "the comma was read as a list") != want {
-			t.Errorf("--rate %s: %s", rate, o.stderr)
+func TestBenchShowsListsAsTheyWereRead(t *testing.T) {
+	lists := map[string]string{
+		"--loss=0,01":           "0 | 1",
+		"--receive-buffer=1,4M": "1 | 4000000",
+		"--size=1 KiB, 64 100":  "1024 | 64 | 100",
+		"--busy-poll=Off,50us":  "0s | 50µs",
+		"--senders=ALL, 1":      "all | 1",
+		"--zero-copy=ON off":    "true | false",
+		"--socket=UDP raw":      "udp | raw",
+	}
+	o := run(t, slices.AppendSeq([]string{"bench", "--engine=Raw, stampede", "--hosts=0"}, maps.Keys(lists))...)
+	for arg, want := range lists {
+		if !strings.Contains(o.stderr, "list: "+want+"\n") || !strings.Contains(o.stderr, "hosts 0 is not") {
+			t.Errorf("%s: %s", arg, o.stderr)
 		}
 	}
 }
@@ -36,6 +47,8 @@ func TestBenchComparesVariantsAndSavedResults(t *testing.T) {
 func TestBenchRefusesImpossibleLists(t *testing.T) {
 	wantRefused(t, "bench", wrongUsage, map[string]string{
 		"--socket udp,tcp":             `socket "tcp" is none of`,
+		"--hosts 2, 3":                 "in quotes",
+		"--socket udp, raw":            "in quotes",
 		"--hosts 2,x":                  "not a number",
 		"--zero-copy off,on":           "follows a switch with =",
 		"--zero-copy --via serve":      "needs --via receive",

@@ -1,0 +1,106 @@
+package bench
+
+import (
+	"cmp"
+	"encoding/csv"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// csvStart is how the output of WriteCSV begins in every release.
+const csvStart = "suite,scenario,engine,"
+
+// appendCSV appends the runs that WriteCSV has written.
+func appendCSV(results []Result, text io.Reader) ([]Result, error) {
+	run := &io.LimitedReader{R: text}
+	lines := csv.NewReader(run)
+	var head []string
+	for {
+		run.N = maxRunBytes
+		cells, err := lines.Read()
+		switch {
+		case run.N == 0:
+			return nil, errLongRun
+		case err == io.EOF:
+			return results, nil
+		case err != nil:
+			return nil, err
+		case len(results) == maxResults:
+			return nil, errTooManyRuns
+		case head == nil:
+			head = cells
+			continue
+		}
+		r, err := parseCSVRun(head, cells)
+		if err != nil {
+			return nil, err
+		}
+		results = append(results, r)
+	}
+}
+
+// parseCSVRun returns what a comparison needs of a run. Earlier releases have fewer columns.
+func parseCSVRun(head, cells []string) (r Result, err error) {
+	text := func(column string) string {
+		if i := slices.Index(head, column); i >= 0 {
+			return cells[i]
+		}
+		return ""
+	}
+	number := func(column string) float64 {
+		v, bad := strconv.ParseFloat(cmp.Or(text(column), "0"), 64)
+		if bad != nil || math.IsNaN(v) || math.IsInf(v, 0) {
+			err = fmt.Errorf("%.20q in the column %s is not a number", text(column), column)
+		}
+		return v
+	}
+	r = Result{
+		Scenario:           scenarioNamed(text("scenario")),
+		DurationS:          number("duration_s"),
+		DeliveredPerS:      number("delivered_per_s"),
+		GapMS:              number("gap_ms"),
+		LatencyUS:          &Latency{P50: number("p50_us"), P99: number("p99_us"), Count: int64(number("timed"))},
+		LatencyOthersUS:    &Latency{P50: number("others_p50_us")},
+		ClockUncertaintyUS: number("clock_uncertainty_us"),
+		RateNotReached:     text("rate_not_reached") == "true",
+		SocketFallback:     text("socket_fallback"),
+		LackedCPU:          text("lacked_cpu"),
+		Error:              text("error"),
+		OrderOK:            text("error") == "",
+		fromCSV:            true,
+	}
+	r.Name = strings.TrimPrefix(text("suite")+": "+text("scenario"), ": ")
+	r.Engine = text("engine")
+	r.Guarantee = text("guarantee")
+	r.Hosts = int(number("hosts"))
+	r.Senders = int(number("senders"))
+	r.Size = int(number("size"))
+	r.Rate = number("rate")
+	r.asked = r.Scenario
+	return r, err
+}
+
+// scenarioNamed recovers from a name of Scenario.named the settings that decide which figures are compared.
+func scenarioNamed(name string) Scenario {
+	s := Default()
+	kind, rest, _ := strings.Cut(strings.ReplaceAll(name, ",", ""), " ")
+	switch kind {
+	case "echo":
+		s.Echo = true
+	case "failover":
+		s.Kill = killSequencer
+	case "crash":
+		s.Kill = killMember
+	case killCable, killSwitch, killIfDown:
+		s.Kill = kind
+	case "pause":
+		length, _, _ := strings.Cut(rest, " ")
+		s.Pause, _ = time.ParseDuration(length)
+	}
+	return s
+}

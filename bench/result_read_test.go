@@ -1,0 +1,120 @@
+package bench
+
+import (
+	"archive/tar"
+	"archive/zip"
+	"bytes"
+	"compress/gzip"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/klauspost/compress/zstd"
+
+	"stampede/internal/testkit/testenv"
+)
+
+// parseResults is readResults for a file in memory.
+func parseResults(file []byte) ([]Result, error) {
+	var s saved
+	u := unpacker{visit: s.add}
+	if err := u.unpack("file", bytes.NewReader(file), 0); err != nil {
+		return nil, err
+	}
+	return s.results()
+}
+
+func gzipped(file []byte) []byte {
+	var b bytes.Buffer
+	w := gzip.NewWriter(&b)
+	w.Write(file)
+	w.Close()
+	return b.Bytes()
+}
+
+func zipped(file []byte) []byte {
+	var b bytes.Buffer
+	w := zip.NewWriter(&b)
+	content, _ := w.Create("file")
+	content.Write(file)
+	w.Close()
+	return b.Bytes()
+}
+
+func tarred(files ...[]byte) []byte {
+	var b bytes.Buffer
+	w := tar.NewWriter(&b)
+	for i, file := range files {
+		w.WriteHeader(&tar.Header{Name: fmt.Sprint("./record/", i), Size: int64(len(file))})
+		w.Write(file)
+	}
+	w.Close()
+	return b.Bytes()
+}
+
+func savedFlood(t *testing.T, write func(io.Writer, []Result) error, rate float64) []byte {
+	var b bytes.Buffer
+	testenv.Must(t, write(&b, []Result{floodOf("stampede", 0, rate)}))
+	return b.Bytes()
+}
+
+func TestRepackedResultsAreRead(t *testing.T) {
+	json := savedFlood(t, WriteJSON, 100)
+	csv := savedFlood(t, WriteCSV, 100)
+	record := savedFlood(t, writeDetails, 100)
+	encoder, err := zstd.NewWriter(nil)
+	testenv.Must(t, err)
+	for name, file := range map[string][]byte{
+		"gzip":                      gzipped(json),
+		"zstd":                      encoder.EncodeAll(json, nil),
+		"CSV":                       gzipped(csv),
+		"directory of a record":     zipped(gzipped(tarred([]byte("a table"), nil, record))),
+		"one bench in many formats": tarred(csv, record, json),
+	} {
+		if results, err := parseResults(file); err != nil || len(results) != 1 || results[0].DeliveredPerS != 100 {
+			t.Errorf("%s: %v: %+v", name, err, results)
+		}
+	}
+}
+
+func TestRefusalOfSavedResultsNamesItsCause(t *testing.T) {
+	json := savedFlood(t, WriteJSON, 100)
+	deep := json
+	for range maxLayers {
+		deep = tarred(deep)
+	}
+	wrongSum := gzipped(json)
+	wrongSum[len(wrongSum)-8]++
+	for want, file := range map[string][]byte{
+		"damaged":         wrongSum,
+		"not the --json":  gzipped([]byte("a table")),
+		"several benches": tarred(json, savedFlood(t, WriteJSON, 200)),
+		"xz":              []byte("\xfd7zXZ\x00"),
+		"packed 8 times":  deep,
+		"1 MiB":           []byte(`["` + strings.Repeat("x", maxRunBytes)),
+		"not a number":    []byte(csvStart + "rate\na,b,c,NaN\n"),
+	} {
+		if _, err := parseResults(file); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v, want %q", err, want)
+		}
+	}
+	u := unpacker{visit: new(saved).add}
+	u.read[1] = maxLayerBytes - 10
+	if err := u.unpack("file", bytes.NewReader(gzipped(json)), 0); err == nil || !strings.Contains(err.Error(), "256 MiB") {
+		t.Errorf("beyond the limit: %v", err)
+	}
+}
+
+func TestOwnRecordingCanBeCompared(t *testing.T) {
+	var g Gate
+	testenv.Must(t, g.Read(t.Context(), "results"))
+	c := g.compare(g.earlier)
+	testenv.Must(t, c.err())
+	for run, figure := range map[string]string{"whole: ": "messages/s", "segmented: ": "messages/s", "load: ": "p50", "crash: ": "gap"} {
+		if !slices.ContainsFunc(c.rows, func(row []string) bool { return strings.HasPrefix(row[0], run) && row[1] == figure }) {
+			t.Errorf("%s%s was not compared", run, figure)
+		}
+	}
+}
