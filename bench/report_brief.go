@@ -150,7 +150,6 @@ func (t *runTable) beginBrief(s *Scenario, runs []Scenario, e Environment) {
 		fmt.Fprintln(t.w, "In a flood all send as fast as they can, so that messages wait in queues.")
 	}
 	writeWrapped(t.w, "", whatIsTimed(runs))
-	fmt.Fprintln(t.w)
 }
 
 // showsOrder reports whether the order of a run can be seen, and so was checked.

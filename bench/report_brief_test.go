@@ -22,7 +22,7 @@ func TestBriefTable(t *testing.T) {
 		for _, s := range plan.Runs {
 			r := resultOf(s, 12_345_678, 123.4)
 			r.LatencyUS.P99, r.PerHost = 1234567.8, []HostResult{{Delivered: 1000}}
-			r.LackedCPU = machineTime{busy: 1, total: 1}.shortage(0, 100)
+			r.LackedCPU = machineTime{busy: 1, total: 1}.shortage(0, 100, false)
 			if s.disturbed() {
 				r.GapMS = 1234
 			}

@@ -23,9 +23,9 @@ func WriteReport(w io.Writer, results []Result) error {
 		}
 	}
 	if p.Bad = len(wrong) > 0; p.Bad {
-		p.Summary = fmt.Sprintf("%d of %d runs were wrong, and have no figures:\n%s", len(wrong), len(results), strings.Join(wrong, "\n"))
+		p.Summary = fmt.Sprintf("%d of %d runs were wrong, and have no figures:\n%s", len(wrong), len(results), strings.Join(noteSet{}.addNew(wrong), "\n"))
 	}
-	p.Warnings = caveats(results)
+	p.Warnings = caveats(results, (*Result).title)
 	p.Facts = []webpage.Fact{{Name: "command", Value: printable.Command()}}
 	if len(results) > 0 {
 		p.Facts = append(p.Facts, hostFacts(results)...)
@@ -128,11 +128,10 @@ func sectionOf(results []Result) webpage.Section {
 	}
 	t.Text += ". " + whatIsTimed(runs)
 	s.Tables = append(s.Tables, t)
-	notes := webpage.Table{Title: "Notes", Head: []string{"run", "repetition", "note"}}
-	for i := range results {
-		r := &results[i]
-		for _, note := range r.remarks() {
-			notes.Rows = append(notes.Rows, pageCells([]any{r.label(), max(1, r.Repetition), note}))
+	notes := webpage.Table{Title: "Notes", Head: []string{"run", "note"}}
+	for _, r := range rows {
+		for _, note := range r.notesOfAll() {
+			notes.Rows = append(notes.Rows, pageCells([]string{r.label(), note}))
 		}
 	}
 	if notes.Rows != nil {

@@ -10,42 +10,22 @@ import (
 	"stampede/internal/text/printable"
 )
 
-// notes returns what a reader must know beside the figures of a run. Every output for people has them.
+// notes returns the figures of a run that have no column.
 func (r *Result) notes() (notes []string) {
-	if r.RateNotReached {
-		unit, offered := r.unit()
-		reached := offered * ratio(r.DeliveredPerS, r.OfferedPerS)
-		notes = append(notes, fmt.Sprintf("rate not reached: %s of %s %s/s", grouped(reached), grouped(offered), unit))
-	} else if r.stalled() {
-		notes = append(notes, fmt.Sprintf("only %.0f %% of the rate came in the measured time, and the rest came late", 100*r.DeliveredPerS/r.OfferedPerS))
-	}
-	if r.diskExplainsTail() && !r.withinBound() {
-		notes = append(notes, r.diskNote())
-	}
-	if h := r.mostPaused(); r.pausesExplainTail() {
-		notes = append(notes, fmt.Sprintf("pauses explain the p99: %s stood still for up to %s, %s in all",
-			h.label(), span(h.LongestPauseMS*1e3), span(h.PausedMS*1e3)))
-	}
-	if i := slices.IndexFunc(r.PerHost, HostResult.storesInMemory); i >= 0 {
-		notes = append(notes, fmt.Sprintf("not on disk: %s has its data on %s; set TMPDIR to a directory on a disk",
-			r.PerHost[i].label(), r.PerHost[i].FileSystem))
-	}
-	notes = append(notes, r.linkNotes()...)
-	for i, reason := range r.Repeated {
-		notes = append(notes, fmt.Sprintf("try %d was repeated: %s", i+1, reason))
+	notes = r.figureNotes()
+	if r.RateNotReached && r.P99BoundUS > 0 {
+		notes = append(notes, r.rateNote())
 	}
 	if r.countsChanges() {
 		notes = append(notes, fmt.Sprintf("configuration changes after %s: %d", r.fault(), r.Changes))
 	}
-	notes = append(notes, r.idleNote()...)
-	if r.BackupS > 0 {
-		notes = append(notes, fmt.Sprintf("the backup took %.1f s", r.BackupS))
-	}
-	notes = append(notes, r.fallbackNotes()...)
-	if r.LackedCPU != "" {
-		notes = append(notes, r.LackedCPU)
-	}
-	return notes
+	return append(notes, r.idleNote()...)
+}
+
+func (r *Result) rateNote() string {
+	unit, offered := r.unit()
+	reached := offered * ratio(r.DeliveredPerS, r.OfferedPerS)
+	return fmt.Sprintf("rate not reached: %s of %s %s/s", grouped(reached), grouped(offered), unit)
 }
 
 func (r *Result) diskNote() string {
@@ -54,7 +34,11 @@ func (r *Result) diskNote() string {
 
 func (h HostResult) storesInMemory() bool { return h.FileSystem == "tmpfs" || h.FileSystem == "ramfs" }
 
-func (r *Result) linkNotes() (notes []string) {
+// figureNotes returns the figures of a backup and of a limited link.
+func (r *Result) figureNotes() (notes []string) {
+	if r.BackupS > 0 {
+		notes = append(notes, fmt.Sprintf("the backup took %.1f s", r.BackupS))
+	}
 	if k := r.Link; k != nil {
 		share := fmt.Sprintf("%.0f %% of the link", k.SharePercent)
 		if r.BulkTCP > 0 {
@@ -107,36 +91,44 @@ func (r *Result) idleNote() []string {
 	return []string{fmt.Sprintf("each host takes %.2f %% of a core, and receives %s datagrams/s", r.IdleCPUPercent, grouped(r.IdleDatagramsPerS))}
 }
 
-// fallbackNotes names the settings that were not in effect.
-func (r *Result) fallbackNotes() (notes []string) {
-	others := maps.Clone(r.NotInEffect)
-	if r.SocketFallback != "" {
-		notes = append(notes, fmt.Sprintf("measured with socket udp, not the one that was asked for: %s", r.SocketFallback))
-		delete(others, "socket")
+// ineffective returns the flags whose settings were not in effect.
+func (r *Result) ineffective() []string {
+	flags := slices.Sorted(maps.Keys(r.NotInEffect))
+	if r.SocketFallback != "" && !slices.Contains(flags, "socket") { // files of old releases have only the former
+		flags = append(flags, "socket")
 	}
-	return append(notes, r.effectNotes(others)...)
+	return flags
 }
 
-// remarks returns the notes, after the reason why the run has no figures if there is one.
-func (r *Result) remarks() []string {
+// fallbackNote says why a setting was not in effect.
+func (r *Result) fallbackNote(flag string) string {
+	if flag == "socket" && r.SocketFallback != "" {
+		return "measured with socket udp, not the one that was asked for: " + r.SocketFallback
+	}
+	return r.effectNote(flag)
+}
+
+// remarks returns all that is said of one run: why it has no figures, its notes and its warnings.
+func (r *Result) remarks() (remarks []string) {
 	if err := r.Wrong(); err != nil {
-		return append([]string{err.Error()}, r.notes()...)
+		remarks = append(remarks, err.Error())
 	}
-	if r.DeliveredPerS == 0 {
-		return append([]string{"nothing was delivered in the measured time"}, r.notes()...)
+	remarks = append(remarks, r.notes()...)
+	for _, w := range r.warnings() {
+		remarks = append(remarks, w.text)
 	}
-	return r.notes()
+	return remarks
 }
 
 // notesOfAll is Result.notes for all repetitions of a run.
 func (w *row) notesOfAll() (notes []string) {
-	crashes, repeated := map[uint64]int{}, 0
+	crashes := map[uint64]int{}
 	for _, r := range w.repetitions {
-		if repeated += len(r.Repeated); r.countsChanges() {
+		if r.countsChanges() {
 			crashes[r.Changes]++
 		}
 	}
-	if missed := missedRates(w.repetitions); missed > 0 {
+	if missed := missedRates(w.repetitions); missed > 0 && w.P99BoundUS > 0 {
 		notes = append(notes, fmt.Sprintf("rate not reached in %d of %d runs", missed, w.runs))
 	}
 	var counts []string
@@ -146,44 +138,27 @@ func (w *row) notesOfAll() (notes []string) {
 	if counts != nil {
 		notes = append(notes, "configuration changes after "+w.fault()+": "+strings.Join(counts, ", "))
 	}
-	notes = append(notes, w.idleNote()...)
-	if n := slices.IndexFunc(w.repetitions, func(r *Result) bool { return r.fallbackNotes() != nil }); n >= 0 {
-		notes = append(notes, w.repetitions[n].fallbackNotes()...)
+	for _, note := range w.figureNotes() {
+		if w.runs > 1 { // the row has no medians of these
+			note += fmt.Sprintf(" (repetition %d)", w.Repetition)
+		}
+		notes = append(notes, note)
 	}
-	if repeated > 0 {
-		notes = append(notes, fmt.Sprintf("tries that were repeated, and are not counted: %d", repeated))
-	}
-	return notes
+	return append(notes, w.idleNote()...)
 }
 
-// caveats returns a sentence for each reason to distrust the figures of all runs.
-func caveats(results []Result) (sentences []string) {
-	add := func(text string, applies func(*Result) bool) {
-		if n := len(filter(pointers(results), applies)); n > 0 {
-			sentences = append(sentences, fmt.Sprintf(text, n, len(results)))
+// noteSet has the notes that were shown already.
+type noteSet map[string]bool
+
+// addNew adds notes, and returns those that are new.
+func (s noteSet) addNew(notes []string) (added []string) {
+	for _, note := range notes {
+		if !s[note] {
+			s[note] = true
+			added = append(added, note)
 		}
 	}
-	add("%d of %d runs took more than one try. The figures are those of the last try.",
-		func(r *Result) bool { return len(r.Repeated) > 0 })
-	add("In %d of %d runs the hosts lacked CPU time, which makes the figures worse. "+
-		"Stop other programs, or lift limits on CPU time, and measure again.",
-		func(r *Result) bool { return r.LackedCPU != "" })
-	add("In %d of %d runs the rate was not reached. Their latency is left out, because it only grows with --duration.",
-		func(r *Result) bool { return r.RateNotReached && r.Suite != loadSuite })
-	add("In %d of %d runs the p99 comes from pauses of the hosts.", (*Result).pausesExplainTail)
-	add("In %d of %d runs the data of a service was in memory, not on disk.",
-		func(r *Result) bool { return slices.ContainsFunc(r.PerHost, HostResult.storesInMemory) })
-	return sentences
-}
-
-func writeCaveats(w io.Writer, results []Result) {
-	if names := fileSystems(results); names != "" {
-		writeWrapped(w, "", "The services had their data on "+names+".")
-	}
-	if sentences := caveats(results); sentences != nil {
-		fmt.Fprintln(w)
-		writeWrapped(w, "", sentences...)
-	}
+	return added
 }
 
 // writeWrapped writes each paragraph in lines that fit a terminal.

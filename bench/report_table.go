@@ -146,6 +146,7 @@ type runTable struct {
 	w       io.Writer
 	wide    bool // whether the table has all columns, and not only those that fit a terminal
 	columns []column
+	hasHead bool   // whether the head was written. A narrow table writes it with its first row
 	current string // name of the suite whose rows are being written
 }
 
@@ -180,7 +181,6 @@ func newRunTable(w io.Writer, runs []Scenario, wide bool) *runTable {
 func (t *runTable) begin(s *Scenario, runs []Scenario, e Environment) {
 	if !t.wide {
 		t.beginBrief(s, runs, e)
-		io.WriteString(t.w, formatRow(t.columns, nil))
 		return
 	}
 	r := newResult(s, e)
@@ -204,8 +204,15 @@ func (t *runTable) begin(s *Scenario, runs []Scenario, e Environment) {
 	if len(runs) > 1 && !hasLoadSuite(runs) {
 		fmt.Fprintf(t.w, "%d runs of %v and more\n", len(runs), s.Warmup+s.Duration)
 	}
-	fmt.Fprintf(t.w, "figures are of the slowest host; a train is datagrams received as one;\nCPU is the processor time of one delivery at one host, %s\n\n", cpu)
-	io.WriteString(t.w, formatRow(t.columns, nil))
+	fmt.Fprintf(t.w, "figures are of the slowest host; a train is datagrams received as one;\nCPU is the processor time of one delivery at one host, %s\n", cpu)
+	t.writeHead()
+}
+
+func (t *runTable) writeHead() {
+	if !t.hasHead {
+		io.WriteString(t.w, "\n"+formatRow(t.columns, nil))
+		t.hasHead = true
+	}
 }
 
 func writeConditions(w io.Writer, s Scenario) {
@@ -284,6 +291,7 @@ func (t *runTable) suite(name string) {
 }
 
 func (t *runTable) row(r *Result) {
+	t.writeHead()
 	line := formatRow(t.columns, &row{Result: r})
 	if err := r.Wrong(); err != nil {
 		printable.Alarm(t.w, line+printable.Fold(t.w, fmt.Sprintf("  %v\n", err), ""))
@@ -362,8 +370,12 @@ func writeSummary(w io.Writer, results []Result, wide bool) {
 
 // aboutMedians says which runs are in the medians.
 func aboutMedians(rows []row) string {
-	if slices.ContainsFunc(rows, func(r row) bool { return r.Kill != "" }) {
-		return "medians of the runs that were right; the gap also of those in which the fault caused too many changes"
+	text := "medians of the runs that were right"
+	if slices.ContainsFunc(rows, func(r row) bool { return r.Variant != "" }) {
+		text += " (for variants, geometric means)"
 	}
-	return "medians of the runs that were right"
+	if slices.ContainsFunc(rows, func(r row) bool { return r.Kill != "" }) {
+		text += "; the gap also of those in which the fault caused too many changes"
+	}
+	return text
 }

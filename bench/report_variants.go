@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,7 +14,7 @@ import (
 
 const aboutVariants = "Each variant has the geometric mean of its rounds, and its ratio to the first variant. " +
 	"With a confidence of at least 99 %, the true ratio lies within the spread. " +
-	"If the spread includes 1, the difference may be noise. A higher --repeat narrows the spread."
+	"If the spread includes 1, the variant is similar (within 10 %), or the verdict is unsure. A higher --repeat narrows the spread."
 
 func (c *contrast) head() []any {
 	return []any{"variant", c.variants[0].figure, "ratio", "spread", "verdict"}
@@ -29,14 +28,9 @@ func (v *variant) cells() []any {
 	if v.high > 0 {
 		spread = hundredths(v.low) + " … " + hundredths(v.high)
 	}
-	// Unlike medians, geometric means have the same ratio as the rounds.
 	mean := v.measure
-	if v.why == "" {
-		sum := 0.
-		for _, value := range v.values {
-			sum += math.Log(value)
-		}
-		mean.values = []float64{math.Exp(sum / float64(len(v.values)))}
+	if v.values != nil {
+		mean.values = []float64{meanOfRounds(v.values)}
 	}
 	return []any{v.name, mean.describeMedian(), ratio, spread, v.verdict}
 }
@@ -56,6 +50,7 @@ func (c *contrast) notes() (notes []string) {
 
 // writeVariants writes a table for each figure of each run that has variants.
 func writeVariants(w io.Writer, results []Result) {
+	said := noteSet{}
 	for i, c := range contrasts(results) {
 		if i == 0 {
 			fmt.Fprintln(w)
@@ -67,7 +62,7 @@ func writeVariants(w io.Writer, results []Result) {
 			t.Row(v.cells()...)
 		}
 		fmt.Fprintf(w, "\n%s:\n%s", c.run, &t)
-		writeWrapped(w, "  ", c.notes()...)
+		writeWrapped(w, "  ", said.addNew(c.notes())...)
 	}
 }
 
@@ -75,15 +70,16 @@ func writeVariants(w io.Writer, results []Result) {
 func variantSections(results []Result) []webpage.Section {
 	tables := webpage.Section{Title: "Which variant is faster?", Text: aboutVariants}
 	charts := webpage.Section{Title: "The variants in each round"}
+	said := noteSet{}
 	for _, c := range contrasts(results) {
-		t := webpage.Table{Title: c.run, Text: strings.Join(c.notes(), " ")}
+		t := webpage.Table{Title: c.run, Text: strings.Join(said.addNew(c.notes()), " ")}
 		for _, cell := range pageCells(c.head()) {
 			t.Head = append(t.Head, cell.Text)
 		}
 		for _, v := range c.variants {
 			cells := pageCells(v.cells())
-			if v.verdict == faster || v.verdict == slower {
-				cells[len(cells)-1] = webpage.Cell{Text: v.verdict, Shade: 0.35, Bad: v.verdict == slower}
+			if worse := v.verdict == slower || v.verdict == moreCPU; worse || v.verdict == faster || v.verdict == lessCPU {
+				cells[len(cells)-1] = webpage.Cell{Text: v.verdict, Shade: 0.35, Bad: worse}
 			}
 			t.Rows = append(t.Rows, cells)
 		}

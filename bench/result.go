@@ -10,6 +10,8 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"stampede/bench/internal/worker"
+	"stampede/internal/kernel/cgroup"
+	"stampede/internal/spin"
 )
 
 // Result is what came of a Scenario: an element of the JSON array. MB are 10⁶ bytes
@@ -328,7 +330,9 @@ func (r *Result) addShortage(sum *totals, machine machineTime) {
 	}
 	r.CPUWaitPercent = min(100, 100*ratio(float64(sum.cpuWait), float64(sum.measured)))
 	own := sum.cpu / int64(max(1, len(r.PerHost))) * int64(r.Hosts+r.asked.strangers()) // a killed host reports nothing, and is not another program
-	r.LackedCPU = machine.shortage(own, r.CPUWaitPercent)
+	quota := cgroup.ReadQuota(spin.Root).Cores
+	throttled := quota > 0 && quota < float64(r.Cores)
+	r.LackedCPU = machine.shortage(own, r.CPUWaitPercent, r.Machines == 0 && r.Hosts > r.Cores && !throttled)
 	if r.LackedCPU == "" && r.asked.spins() && r.Machines == 0 && r.Hosts > r.Cores && r.CPUWaitPercent >= 5 {
 		r.LackedCPU = fmt.Sprintf("lacked CPU time: %d hosts spin on %d cores", r.Hosts, r.Cores)
 	}

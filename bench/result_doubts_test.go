@@ -38,6 +38,7 @@ func wantShown(t *testing.T, r Result, text string, want bool) {
 		table := newRunTable(&outputs[i], []Scenario{r.asked}, wide)
 		table.begin(&r.asked, []Scenario{r.asked}, r.Environment)
 		table.row(&r)
+		writeCaveats(&outputs[i], []Result{r})
 	}
 	testenv.Must(t, WriteReport(&outputs[2], []Result{r}))
 	for i := range outputs {

@@ -77,9 +77,13 @@ func (r *Result) findUnavailable(host *worker.State) {
 // effectNotes returns a sentence for each of these flags whose setting was not in effect.
 func (r *Result) effectNotes(flags map[string]string) (notes []string) {
 	for _, flag := range slices.Sorted(maps.Keys(flags)) {
-		if why := r.NotInEffect[flag]; why != "" {
-			notes = append(notes, fmt.Sprintf("--%s was not in effect: %s", flag, why))
+		if r.NotInEffect[flag] != "" {
+			notes = append(notes, r.effectNote(flag))
 		}
 	}
 	return notes
+}
+
+func (r *Result) effectNote(flag string) string {
+	return fmt.Sprintf("--%s was not in effect: %s", flag, r.NotInEffect[flag])
 }

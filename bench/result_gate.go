@@ -97,6 +97,7 @@ type comparison struct {
 	matched     bool // whether a compared figure had the same settings in both benches
 	anySettings bool // whether the comparison may pass although no figure had the same settings
 	wrong       bool // whether the later of two saved results has a wrong run of Stampede
+	changed     bool // whether a verdict could be taken for the effect of a change
 	tooFew      bool // whether a figure has too few repetitions for the U test
 }
 
@@ -136,11 +137,11 @@ func (c *comparison) pair(earlier, present []measure) (same, different [][2]meas
 			continue
 		}
 		used[old.key] = true
-		for _, note := range old.runs[0].fallbackNotes() {
-			c.note("before: %s: %s", old.run, note)
+		for _, flag := range old.runs[0].ineffective() {
+			c.note("before: %s", old.runs[0].fallbackNote(flag))
 		}
-		for _, note := range m.runs[0].fallbackNotes() {
-			c.note("now: %s: %s", m.run, note)
+		for _, flag := range m.runs[0].ineffective() {
+			c.note("now: %s", m.runs[0].fallbackNote(flag))
 		}
 		switch {
 		case m.values == nil || old.values == nil || median(old.values) == 0:
@@ -180,6 +181,10 @@ func (g *Gate) compare(results []Result) *comparison {
 	alpha = 0.05 / float64(max(1, len(filter(different, gated))))
 	for _, p := range different {
 		c.add(p[0], p[1], alpha, 1)
+	}
+	if c.changed || c.regressions > 0 || different != nil {
+		c.note("These runs did not alternate, so they prove no cause: a machine's speed can drift as much. " +
+			"To measure a setting, give it a list in one bench, as in --seal off,on.")
 	}
 	if different != nil {
 		c.note("A regression cannot show in runs with other settings, however slow they are. " +
@@ -250,18 +255,19 @@ func (c *comparison) add(old, m measure, alpha, limit float64) {
 	case !m.gated:
 		verdict = "not judged"
 	case !m.matches(old):
-		verdict = verdictOnSetting(slowdown, test, alpha)
+		verdict = verdictOnSetting(old, m, test.P <= alpha)
 	case slowdown > limit && (test.P <= alpha || tooFew && least >= 2):
 		verdict = "SLOWER"
 		c.regressions++
 	case tooFew:
-		verdict = "unsure"
+		verdict = unsure
 		c.tooFew = true
 	case slowdown > limit:
-		verdict = "unsure"
+		verdict = unsure
 	case slowdown < 1/limit && test.P <= alpha:
 		verdict = faster
 	}
+	c.changed = c.changed || verdict == faster || verdict == differs
 	change := fmt.Sprintf("%+.1f %%", 100*(after/before-1))
 	if m.missed() {
 		change = "-"
@@ -269,17 +275,17 @@ func (c *comparison) add(old, m measure, alpha, limit float64) {
 	c.rows = append(c.rows, append(row, change, test.String(), verdict))
 }
 
-// verdictOnSetting judges runs with different settings, in the words that are used for variants.
-func verdictOnSetting(slowdown float64, test benchmath.Comparison, alpha float64) string {
+// verdictOnSetting judges runs with different settings. It calls no setting faster, because drift may be the cause.
+func verdictOnSetting(old, m measure, significant bool) string {
 	switch {
-	case min(test.N1, test.N2) < minRounds:
+	case min(len(old.values), len(m.values)) < minRounds:
 		return fewRounds
-	case test.P <= alpha && slowdown > 1:
-		return slower
-	case test.P <= alpha && slowdown < 1:
-		return faster
+	case significant:
+		return differs
 	}
-	return noise
+	before := benchmath.AssumeNormal.Summary(logSample(old.values), 0.95)
+	after := benchmath.AssumeNormal.Summary(logSample(m.values), 0.95)
+	return similarOrUnsure(math.Exp(after.Lo-before.Hi), math.Exp(after.Hi-before.Lo))
 }
 
 func (c *comparison) err() error {

@@ -138,15 +138,17 @@ func TestSavedResultsAreJudgedWithTheirDoubts(t *testing.T) {
 	}{
 		{"wrong in the later", floods(100), floods(100, disordered), true},
 		{"wrong in the earlier", floods(100, disordered), floods(100), false},
-		{faster, floods(100), floods(118, sealed), false},
-		{slower, floods(100), floods(90, sealed), false},
-		{noise, floods(100), floods(101, sealed), false},
+		{"drift", floods(100), floods(178), false},
+		{differs, floods(100), floods(118, sealed), false},
+		{differs, floods(100), floods(90, sealed), false},
+		{unsure, floods(100), floods(100, sealed, func(r *Result) { r.DeliveredPerS = 20 * float64(r.Repetition) }), false},
+		{similar, floods(100), floods(101, sealed), false},
 		{"no rights", floods(100, fallback), floods(100, fallback), false},
-		{slower, floods(100, fallback), floods(50, fallback, sealed), false},
+		{differs, floods(100, fallback), floods(50, fallback, sealed), false},
 		{"A regression cannot show", floods(100), floods(30, func(r *Result) { r.GSO = "off" }), false},
 		{"not in the earlier file", floods(100), append(floods(100), floods(50, sealed)...), false},
 		{"not in the earlier file", floods(100), append(floods(100, sealed), floodsOf("raw", 10, 200)...), false},
-		{faster, floods(100), floodsOf("raw", 10, 200), false},
+		{differs, floods(100), floodsOf("raw", 10, 200), false},
 	} {
 		var saved, table strings.Builder
 		testenv.Must(t, WriteJSON(&saved, c.after))

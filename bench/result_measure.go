@@ -58,6 +58,8 @@ func (m measure) slowerBy(factor float64) measure {
 	return m
 }
 
+const cpuFigure = "CPU/delivery"
+
 // measures returns the figures that are compared.
 func measures(results []Result) (all []measure) {
 	key := func(r *Result) string {
@@ -74,7 +76,7 @@ func measures(results []Result) (all []measure) {
 			continue
 		}
 		add := func(figure string, isRate, gated bool, of func(*Result) float64) {
-			m := measure{key: key(r) + figure, run: r.about() + ", " + bytesOf(&r.Scenario), figure: figure,
+			m := measure{key: key(r) + figure, run: r.title(), figure: figure,
 				isRate: isRate, gated: gated && !r.Peer(), runs: runs}
 			for _, r := range runs {
 				if r.RateNotReached {
@@ -96,8 +98,11 @@ func measures(results []Result) (all []measure) {
 			}
 			add("p99", false, false, func(r *Result) float64 { return r.LatencyUS.p99() })
 		}
-		if !steady || r.varies(faultFlags...) {
+		switch {
+		case !steady || r.varies(faultFlags...):
 			add("gap", false, !steady, func(r *Result) float64 { return r.GapMS * 1e3 })
+		case r.Variant != "" && slices.ContainsFunc(runs, func(r *Result) bool { return r.CPUNsPerDelivery > 0 }):
+			add(cpuFigure, false, false, func(r *Result) float64 { return r.CPUNsPerDelivery / 1e3 })
 		}
 	}
 	for _, s := range sweeps(results) {

@@ -74,7 +74,8 @@ func (w *row) takeMedians() {
 	}
 }
 
-// spread returns the smallest, middle and largest of a figure. NaN is ignored.
+// spread returns the smallest, middle and largest of a figure. NaN is ignored. The middle is the median, or for
+// the rounds of a variant the same mean as in its comparison.
 func spread(results []*Result, of func(*Result) float64) (min, middle, max float64) {
 	var all []float64
 	for _, r := range results {
@@ -87,7 +88,23 @@ func spread(results []*Result, of func(*Result) float64) (min, middle, max float
 		return 0, 0, 0
 	}
 	slices.Sort(all)
+	if results[0].Variant != "" {
+		return all[0], meanOfRounds(all), all[n-1]
+	}
 	return all[0], (all[(n-1)/2] + all[n/2]) / 2, all[n-1]
+}
+
+// meanOfRounds returns the geometric mean. Unlike medians, these means have the same ratio as the rounds.
+// If a round has failed, which would dominate the mean, it returns the median.
+func meanOfRounds(values []float64) float64 {
+	if slices.Min(values) <= 0 || slices.Contains(values, missedRate) {
+		return median(values)
+	}
+	sum := 0.
+	for _, v := range values {
+		sum += math.Log(v / values[0]) // equal values then give an exact result
+	}
+	return values[0] * math.Exp(sum/float64(len(values)))
 }
 
 // missedRates returns the number of results whose rate was not reached.

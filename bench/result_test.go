@@ -168,11 +168,11 @@ func TestTableLinesUp(t *testing.T) {
 	lines := strings.Split(strings.TrimSpace(rows), "\n")
 	at := len([]rune(lines[0])) - len("order")
 	cell := func(line string) string { return string([]rune(line)[at:]) }
-	if cell(lines[0]) != "order" || cell(lines[1]) != "ok" || cell(lines[2]) != "ok" || cell(lines[4]) != "WRONG" {
+	if cell(lines[0]) != "order" || cell(lines[1]) != "ok" || cell(lines[2]) != "ok" || cell(lines[3]) != "WRONG" {
 		t.Errorf("table:\n%s", &b)
 	}
-	if !strings.Contains(lines[3], "try 1 was repeated: no port") || !strings.Contains(lines[5], "3 deliveries lost") {
-		t.Errorf("reasons: %q, %q", lines[3], lines[5])
+	if !strings.Contains(lines[4], "3 deliveries lost") {
+		t.Errorf("reason: %q", lines[4])
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 
 	"golang.org/x/perf/benchmath"
 )
@@ -26,14 +27,28 @@ type variant struct {
 	overloaded       int    // number of rounds in which it did not carry the load
 }
 
-// The values of variant.verdict.
+// The verdicts on settings.
 const (
 	faster      = "faster"
 	slower      = "slower"
-	noise       = "noise"
+	lessCPU     = "less CPU"
+	moreCPU     = "more CPU"
+	similar     = "similar" // any difference is at most the factor similarWithin
+	unsure      = "unsure"  // there may be no difference, or a large one
+	differs     = "differs" // significantly, but the runs did not alternate, so the cause is not known
 	fewRounds   = "too few rounds"
 	notCompared = "not compared"
 )
+
+const similarWithin = 1.1
+
+// similarOrUnsure returns the verdict on a ratio that does not differ significantly from 1, given its confidence interval.
+func similarOrUnsure(low, high float64) string {
+	if low >= 1/similarWithin && high <= similarWithin {
+		return similar
+	}
+	return unsure
+}
 
 // minRounds is the fewest rounds from which the noise is estimated.
 const minRounds = 3
@@ -95,7 +110,7 @@ func newVariant(rounds []Result, figure string) variant {
 	v := variant{name: rounds[0].Variant, measure: measure{figure: figure}}
 	for i := range rounds {
 		if notes := rounds[i].effectNotes(rounds[i].varied()); notes != nil {
-			v.exclude(notes[0])
+			v.exclude(strings.Join(notes, "; "))
 			return v
 		}
 	}
@@ -142,7 +157,11 @@ func (v *variant) compareWith(reference *variant, risk float64) {
 	v.low, v.high = math.Exp(mean.Lo), math.Exp(mean.Hi)
 	switch {
 	case v.low <= 1 && v.high >= 1:
-		v.verdict = noise
+		v.verdict = similarOrUnsure(v.low, v.high)
+	case v.figure == cpuFigure && v.ratio < 1:
+		v.verdict = lessCPU
+	case v.figure == cpuFigure:
+		v.verdict = moreCPU
 	case (v.ratio > 1) == v.isRate:
 		v.verdict = faster
 	default:

@@ -73,7 +73,7 @@ func TestVariantsTellASlowdownFromNoise(t *testing.T) {
 	testenv.NotShort(t)
 	for _, line := range []string{"gso=on,on", "gso=on,on rate=1000"} {
 		plan := planOfLists(t, line, tenRounds)
-		for speed, want := range map[float64]string{1: noise, 0.7: slower, 1.5: faster} {
+		for speed, want := range map[float64]string{1: unsure, 0.7: slower, 1.5: faster} {
 			chance := rand.New(rand.NewPCG(1, 2))
 			right := 0
 			for range 20 {
@@ -85,7 +85,7 @@ func TestVariantsTellASlowdownFromNoise(t *testing.T) {
 						results = append(results, resultOf(round[i], 1e6*factor, 100/factor))
 					}
 				}
-				if contrasts(results)[0].variants[1].verdict == want {
+				if got := contrasts(results)[0].variants[1].verdict; got == want || got == similar && speed == 1 {
 					right++
 				}
 			}
@@ -141,13 +141,13 @@ func TestVariantsOfASweepAreComparedByTheirKnees(t *testing.T) {
 
 func TestVariantsThatCanBeComparedGetAVerdict(t *testing.T) {
 	for _, c := range []struct{ engine, line, want string }{
-		{"replica", "stream=true via=auto,poll", "messages/s: , noise"},
-		{"roundtrip", "via=auto,poll", "messages/s: , noise"},
-		{"stampede", "wait=auto,spin", "messages/s: , noise"},
-		{"stampede", "wait=auto,auto", "messages/s: , noise"},
-		{"stampede", "socket=raw,udp,portable", "messages/s: not compared, , noise"},
-		{"stampede", "kill=none,sequencer", "messages/s: , noise; gap: , slower"},
-		{"stampede", "seal=on new-key=on,off", "messages/s: , noise; gap: , faster"},
+		{"replica", "stream=true via=auto,poll", "messages/s: , similar"},
+		{"roundtrip", "via=auto,poll", "messages/s: , similar"},
+		{"stampede", "wait=auto,spin", "messages/s: , similar"},
+		{"stampede", "wait=auto,auto", "messages/s: , similar"},
+		{"stampede", "socket=raw,udp,portable", "messages/s: not compared, , similar"},
+		{"stampede", "kill=none,sequencer", "messages/s: , similar; gap: , slower"},
+		{"stampede", "seal=on new-key=on,off", "messages/s: , similar; gap: , faster"},
 		{"stampede", "rate=1000 pause=0,100ms", "gap: , slower"},
 		{"stampede", "rate=1000 loss=0,50", "p50: , slower"},
 		{"stampede", "rate=1000 loss=50,0", "p50: slower, ;"},
@@ -179,5 +179,52 @@ func TestVariantsThatCanBeComparedGetAVerdict(t *testing.T) {
 		if !strings.Contains(got, c.want) {
 			t.Errorf("%+v: got %s", c, got)
 		}
+	}
+}
+
+func TestVariantsWithEqualRatesDifferInCPUTime(t *testing.T) {
+	var results []Result
+	for i, s := range planOfLists(t, "seal=off,on", tenRounds).Runs {
+		r := resultOf(s, 1000, 1)
+		r.CPUNsPerDelivery = float64(500 + 200*(i%2) + i)
+		results = append(results, r)
+	}
+	if all := contrasts(results); len(all) != 2 || all[0].variants[1].verdict != similar || all[1].variants[1].verdict != moreCPU {
+		t.Errorf("%+v", all)
+	}
+}
+
+func TestVariantHasOneRateAndEachWarningAppearsOnce(t *testing.T) {
+	var results []Result
+	for _, s := range planOfLists(t, "socket=udp,raw", func(q *Request) { q.Repeat = 3 }).Runs {
+		r := resultOf(s, []float64{1000, 2000, 32000}[s.Repetition-1], 1)
+		r.addState(&worker.State{Fallback: map[string]string{"raw": "no rights"}[s.Socket]})
+		r.CPUNsPerDelivery = 1
+		r.LackedCPU = fmt.Sprint("lacked CPU time ", s.Repetition)
+		results = append(results, r)
+	}
+	var table, page strings.Builder
+	writeSummary(&table, results, false)
+	writeCaveats(&table, results)
+	writeVariants(&table, results)
+	testenv.Must(t, WriteReport(&page, results))
+	for i, text := range []string{table.String(), page.String()} {
+		for word, want := range map[string]int{"lacked": 1, "no rights": 1, "4,000": 3} { // two rows of runs, and one variant
+			if got := strings.Count(text, word); got != want {
+				t.Errorf("output %d has %q %d times, want %d", i, word, got, want)
+			}
+		}
+	}
+}
+
+func TestRoundsOfVariantsAreOneLineOfProgress(t *testing.T) {
+	var out strings.Builder
+	b := newBench(Options{Plan: planOfLists(t, "seal=off,on", tenRounds), Progress: &out})
+	for i := range 2 {
+		b.progress.showStep(b.step(b.Runs, i))
+		b.progress.show(&b.Runs[i], 1, 1)
+	}
+	if out.String() != "round 1 of 10\n" {
+		t.Errorf("%q", &out)
 	}
 }

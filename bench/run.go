@@ -188,17 +188,21 @@ func (b *bench) runAll(ctx context.Context, runs []Scenario) (results []Result, 
 			rows.begin(&b.Base, runs, b.env)
 		}
 		rows.suite(s.Suite)
+		step := b.step(runs, i)
 		if s.Load > 0 {
 			s.Rate = min(MaxRate, saturation(results, &s)*s.Load/100/float64(s.Senders))
 		}
 		for first, more := len(results), true; more; s, more = b.nextStep(results[first:]) {
+			b.progress.showStep(step)
 			r, err := b.runAtSite(ctx, &s)
 			if r == nil {
 				return results, err
 			}
 			r.P99BoundUS = b.boundOf(&s)
 			results = append(results, *r)
-			rows.row(r)
+			if step == "" || r.Wrong() != nil {
+				rows.row(r)
+			}
 			if len(results) == 1 && s.Machines > 0 && r.Error != "" && !r.Peer() && len(runs) > 1 {
 				err = cmp.Or(err, errors.New("the others would fail in the same way"))
 			}
@@ -208,6 +212,14 @@ func (b *bench) runAll(ctx context.Context, runs []Scenario) (results []Result, 
 		}
 	}
 	return results, nil
+}
+
+// step returns a line of progress for run i, or "" if the run gets a row in the table instead.
+func (b *bench) step(runs []Scenario, i int) string {
+	if s := &runs[i]; !b.Wide && s.Variant != "" && s.Repetition > 0 {
+		return fmt.Sprintf("round %d of %d", s.Repetition, runs[len(runs)-1].Repetition)
+	}
+	return ""
 }
 
 // runAtSite runs a scenario on the machines, or in a lab of its own. An error means that no further run should be

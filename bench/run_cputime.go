@@ -16,6 +16,9 @@ type machineTime struct {
 	softirq int64
 	stolen  int64 // ns of CPU time that the hypervisor withheld from the machine
 	total   int64
+	// excess is total less the time that has really passed. Most kernels measure idle time, but only sample busy time at
+	// each tick, so they overcount a periodic load that is in phase with the tick.
+	excess int64
 }
 
 // readMachine reads the first line of /proc/stat (proc(5)). The result is zero where
@@ -23,7 +26,9 @@ type machineTime struct {
 func readMachine() machineTime {
 	text, _ := os.ReadFile("/proc/stat")
 	line, _, _ := strings.Cut(string(text), "\n")
-	return parseStat(line)
+	m := parseStat(line)
+	m.excess = m.total - worker.Now()*int64(strings.Count(string(text), "\ncpu"))
+	return m
 }
 
 func parseStat(line string) machineTime {
@@ -54,7 +59,7 @@ func watchMachine(t *worker.Schedule, read func() machineTime) <-chan machineTim
 		from := read()
 		time.Sleep(time.Duration(end - worker.Now()))
 		to := read()
-		done <- machineTime{to.busy - from.busy, to.softirq - from.softirq, to.stolen - from.stolen, to.total - from.total}
+		done <- machineTime{to.busy - from.busy, to.softirq - from.softirq, to.stolen - from.stolen, to.total - from.total, to.excess - from.excess}
 	}()
 	return done
 }
@@ -82,15 +87,16 @@ func (m machineTime) spent(own int64, inLab bool) (ns int64, source string) {
 
 // shortage says why the hosts lacked CPU time, or returns "" without evidence. They used own ns of the machine's time m,
 // and waited for a CPU for waitPercent of the time. Waiting alone is no evidence: hosts that share cores wait for each other.
-func (m machineTime) shortage(own int64, waitPercent float64) string {
+// If they are crowded, they do so even while a CPU is idle, because one message wakes them all.
+func (m machineTime) shortage(own int64, waitPercent float64, crowded bool) string {
 	percent := func(ns int64) float64 { return 100 * ratio(float64(ns), float64(m.total)) }
 	waited := fmt.Sprintf("lacked CPU time: hosts waited %.0f %% of the time", waitPercent)
-	switch others := percent(m.busy - m.softirq - own); {
+	switch others := percent(m.busy - max(0, m.excess) - m.softirq - own); {
 	case waitPercent >= 5 && others >= 20:
 		return fmt.Sprintf("%s, other programs used %.0f %%", waited, others)
 	case percent(m.stolen) >= 10:
 		return fmt.Sprintf("lacked CPU time: the hypervisor withheld %.0f %% of it", percent(m.stolen))
-	case waitPercent >= 25 && m.total > 0 && percent(m.busy) < 50:
+	case !crowded && waitPercent >= 25 && m.total > 0 && percent(m.busy) < 50:
 		return waited + ", though CPUs were idle"
 	}
 	return ""

@@ -11,15 +11,24 @@ import (
 type progress struct {
 	*printable.Progress
 	live bool
+	step string // line that replaces those of the runs; "" = none
 }
 
 func newProgress(out io.Writer, live bool) *progress {
-	return &progress{printable.NewProgress(out, live), live}
+	return &progress{Progress: printable.NewProgress(out, live), live: live}
+}
+
+// showStep shows one line for as many runs as it is given. With "", each run shows its own figures again.
+func (p *progress) showStep(line string) {
+	if line != "" && (p.live || line != p.step) {
+		p.Say(line)
+	}
+	p.step = line
 }
 
 func (p *progress) show(s *Scenario, seconds, rate float64) {
 	const brief = 0.4 // seconds at the start of a run in which no line of progress is written, unless it is updated in place
-	if !p.live && seconds < brief {
+	if p.step != "" || !p.live && seconds < brief {
 		return
 	}
 	figures := fmt.Sprintf(" %d B %s: %.1f/%.1f s, %s messages/s, %.0f MB/s",

@@ -110,6 +110,7 @@ func TestEveryOutputHasTheNotes(t *testing.T) {
 				rows.row(&results[i])
 			}
 			writeSummary(w, results, wide)
+			writeCaveats(w, results)
 			return nil
 		}
 	}
@@ -122,7 +123,7 @@ func TestEveryOutputHasTheNotes(t *testing.T) {
 		"JSON":      {WriteJSON, []string{`"configuration_changes": 7`, `"gap_ms": 900`}},
 		"CSV":       {WriteCSV, []string{",900,", `",7,1,,`}},
 		"benchstat": {WriteBenchstat, []string{"9e+08 gap-ns 7 changes", "5 deliveries lost", "etcd-left-out"}},
-		"HTML":      {WriteReport, []string{"crash: 7", "900.0", "etcd-left-out"}},
+		"HTML":      {WriteReport, []string{"7 in 1 of 3 runs", "900.0", "etcd-left-out"}},
 	} {
 		var b bytes.Buffer
 		if err := c.write(&b, results); err != nil {
@@ -147,13 +148,17 @@ func TestShortageNeedsEvidence(t *testing.T) {
 		{"three hosts flood two cores", machineTime{busy: 100, softirq: 10, total: 100}, 88, 35, ""},
 		{"others use CPUs that the hosts do not need", machineTime{busy: 60, total: 100}, 10, 1, ""},
 		{"nothing is known of the machine", machineTime{}, 10, 90, ""},
+		{"the ticks overcount a periodic load", machineTime{busy: 55, total: 135, excess: 35}, 20, 20, ""},
 		{"others take the CPUs", machineTime{busy: 100, total: 100}, 20, 85, "other programs used 80 %"},
 		{"the hypervisor takes them", machineTime{busy: 70, stolen: 30, total: 100}, 70, 0, "hypervisor withheld 30 %"},
 		{"a quota holds the hosts back", machineTime{busy: 10, total: 100}, 10, 90, "CPUs were idle"},
 	} {
-		if got := c.m.shortage(c.own, c.wait); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+		if got := c.m.shortage(c.own, c.wait, false); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%s: %q", c.name, got)
 		}
+	}
+	if got := (machineTime{busy: 30, total: 100}).shortage(30, 40, true); got != "" {
+		t.Errorf("three hosts wake each other on two cores: %q", got)
 	}
 }
 

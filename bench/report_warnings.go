@@ -1,0 +1,93 @@
+package bench
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+)
+
+// warning is a reason to distrust the figures of a run. Tables and pages show each kind once, for all runs.
+type warning struct {
+	run  *Result
+	kind string // equal for warnings that differ only in their figures; "" if another part of the output covers it
+	text string
+}
+
+func (r *Result) warnings() (all []warning) {
+	add := func(kind, format string, args ...any) {
+		all = append(all, warning{r, kind, fmt.Sprintf(format, args...)})
+	}
+	switch {
+	case r.RateNotReached && r.P99BoundUS > 0: // a sweep looks for this limit, so it is one of the notes
+	case r.RateNotReached:
+		add("rate", "%s; such a run has no latency, which only grows with --duration", r.rateNote())
+	case r.stalled():
+		add("late", "only %.0f %% of the rate came in the measured time, and the rest came late", 100*r.DeliveredPerS/r.OfferedPerS)
+	case r.DeliveredPerS == 0 && r.Wrong() == nil:
+		add("empty", "nothing was delivered in the measured time")
+	}
+	if r.diskExplainsTail() && !r.withinBound() {
+		add("disk", "%s", r.diskNote())
+	}
+	if h := r.mostPaused(); r.pausesExplainTail() {
+		add("pauses", "pauses explain the p99: %s stood still for up to %s, %s in all",
+			h.label(), span(h.LongestPauseMS*1e3), span(h.PausedMS*1e3))
+	}
+	if i := slices.IndexFunc(r.PerHost, HostResult.storesInMemory); i >= 0 {
+		add("memory", "not on disk: %s has its data on %s; set TMPDIR to a directory on a disk", r.PerHost[i].label(), r.PerHost[i].FileSystem)
+	}
+	for i, reason := range r.Repeated {
+		add(fmt.Sprint(i, reason), "try %d was repeated: %s", i+1, reason)
+	}
+	for _, flag := range r.ineffective() {
+		note := r.fallbackNote(flag)
+		kind := note
+		if r.varies(flag) { // the comparison of the variants has it
+			kind = ""
+		}
+		add(kind, "%s", note)
+	}
+	if r.LackedCPU != "" {
+		add("cpu", "%s", r.LackedCPU)
+	}
+	return all
+}
+
+// caveats returns a sentence for each kind of warning, with the figures of the first run that has it.
+// name returns what the output calls a run.
+func caveats(results []Result, name func(*Result) string) (sentences []string) {
+	const maxNames = 3
+	var all []warning
+	for i := range results {
+		all = append(all, filter(results[i].warnings(), func(w warning) bool { return w.kind != "" })...)
+	}
+	for _, same := range groupBy(all, func(w warning) string { return w.kind }) {
+		var names []string
+		for _, repetitions := range groupBy(same, func(w warning) string { return name(w.run) }) {
+			names = append(names, name(repetitions[0].run))
+		}
+		if len(names) > maxNames {
+			names = append(names[:maxNames], "…")
+		}
+		where := fmt.Sprintf("%d of %d runs (%s)", len(same), len(results), strings.Join(names, "; "))
+		if slices.ContainsFunc(same, func(w warning) bool { return w.text != same[0].text }) {
+			where += ", for example"
+		}
+		sentences = append(sentences, fmt.Sprintf("In %s: %s.", where, same[0].text))
+	}
+	return sentences
+}
+
+// title names a run in a sentence.
+func (r *Result) title() string { return r.about() + ", " + bytesOf(&r.Scenario) }
+
+func writeCaveats(w io.Writer, results []Result) {
+	if names := fileSystems(results); names != "" {
+		writeWrapped(w, "", "The services had their data on "+names+".")
+	}
+	if sentences := caveats(results, (*Result).title); sentences != nil {
+		fmt.Fprintln(w)
+		writeWrapped(w, "", sentences...)
+	}
+}
