@@ -27,6 +27,11 @@ type engine struct {
 	timedUntil   string        // what ends the latency of a message, for the head of a table
 	startPerHost time.Duration // time that each host may add to the start of the cluster
 
+	// minDetect and defaultDetect are the shortest and the default failure timeout; 0 = as in package evs.
+	minDetect, defaultDetect time.Duration
+	// timeouts names the timeouts after which a killed host is noticed. It is nil if they play no part.
+	timeouts func(*Scenario) string
+
 	// lacks has the flags that must keep their defaults, each with the reason. validate checks any further rules.
 	lacks    reasons
 	validate func(s *Scenario, refuse refuseFlag)
@@ -53,7 +58,7 @@ func init() {
 	for _, e := range []*engine{
 		stampedeEngine(), replicaEngine("replica", true), replicaEngine("replica-memory", false),
 		rawEngine(), roundTripEngine(), stampedeCPGEngine(), corosyncUDPEngine(), corosyncKnetEngine(),
-		consensusEngine("raft"), etcdEngine(),
+		raftEngine(), etcdEngine(),
 	} {
 		engines = append(engines, choices[*engine]{{e.name, e}}...)
 	}
@@ -94,6 +99,7 @@ func (r reasons) and(flags, why string) reasons {
 // What several engines lack.
 var (
 	lackedByOthers = reasons{}.and("keep-warm busy-poll zero-copy new-key forged", "only Stampede has it").
+			and("crash-notice", "only the engines stampede and replica have it").
 			and("join in-flight stream", needsReplica).
 			and("pause", "only the engines stampede, replica and raft can be paused")
 	lackedByExternal = lackedByOthers.and("cpus", cannotPin).

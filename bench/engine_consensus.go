@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"time"
 
 	"stampede/bench/cclient"
 )
@@ -28,9 +29,34 @@ func consensusEngine(name string) *engine {
 		describe: func(s *Scenario) {
 			describeExternal(s)
 			s.Guarantee = none
-			s.Detect = 0
+			if s.Kill != killSequencer {
+				s.Detect = 0
+			}
 		},
 	}
+}
+
+func raftEngine() *engine {
+	e := consensusEngine("raft")
+	e.minDetect = 5 * time.Millisecond
+	e.defaultDetect = time.Second // as in raft.DefaultConfig
+	e.timeouts = func(s *Scenario) string {
+		return "heartbeat and election timeouts " + s.failureTimeout().String()
+	}
+	e.lacks = e.lacks.and("crash-notice", "") // it is ignored, so that one command can measure both engines
+	e.normalize = func(s *Scenario) {
+		ignoreVia(s)
+		s.CrashNotice = false
+	}
+	validateAtLeader := e.validate
+	e.validate = func(s *Scenario, refuse refuseFlag) {
+		if s.Kill != killSequencer {
+			validateAtLeader(s, refuse)
+			return
+		}
+		refuse(s.Stream || s.InFlight > 0, "kill", s.Kill, "a follower forwards single commands; leave out --stream and --in-flight")
+	}
+	return e
 }
 
 func etcdEngine() *engine {

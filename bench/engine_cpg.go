@@ -16,6 +16,13 @@ func corosyncKnetEngine() *engine {
 	return &engine{
 		name: "corosync-knet", peer: true, timedUntil: untilDelivered, startPerHost: 4 * time.Second,
 		lacks: lackedByExternal, normalize: ignoreVia, describe: describeExternal, client: cclient.CPG,
+		minDetect: 126 * time.Millisecond, // Corosync retransmits the token after 1/4.2 of it, and refuses less than 30 ms for that
+		timeouts: func(s *Scenario) string {
+			if s.Detect == 0 {
+				return "the default token timeout of corosync.conf"
+			}
+			return "token timeout " + s.Detect.String()
+		},
 		withDaemon: func(_ *bench, _ *site, _ *worker.Assignment, conf cclient.Config, client []string) ([]string, error) {
 			return cclient.WithCorosync(conf.String(), client...)
 		},
@@ -39,6 +46,7 @@ func corosyncUDPEngine() *engine {
 func stampedeCPGEngine() *engine {
 	e := corosyncKnetEngine()
 	e.name, e.peer = "stampede-cpg", false
+	e.minDetect = minDetect
 	e.prepare = func(ctx context.Context, b *bench) (err error) {
 		if b.libcpg == "" {
 			b.libcpg, err = cclient.BuildLibcpg(ctx)

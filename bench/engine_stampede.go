@@ -11,7 +11,7 @@ const (
 // stampedeEngine is package evs, embedded in the worker or in a daemon.
 func stampedeEngine() *engine {
 	return &engine{
-		name: "stampede", echoes: true, timedUntil: untilDelivered, subject: worker.Messages,
+		name: "stampede", echoes: true, timedUntil: untilDelivered, subject: worker.Messages, timeouts: stampedeTimeouts,
 		lacks: reasons{}.and("join in-flight stream", needsReplica),
 	}
 }
@@ -19,7 +19,7 @@ func stampedeEngine() *engine {
 // replicaEngine is package evs/replica.
 func replicaEngine(name string, stores bool) *engine {
 	return &engine{
-		name: name, service: true, stores: stores, timedUntil: untilAnswered, subject: worker.Replica,
+		name: name, service: true, stores: stores, timedUntil: untilAnswered, subject: worker.Replica, timeouts: stampedeTimeouts,
 		lacks: reasons{"guarantee": "a command takes effect once, at one place in the order"}.
 			and("zero-copy new-key forged", "only the engine stampede has it"),
 		normalize: func(s *Scenario) {
@@ -33,4 +33,12 @@ func replicaEngine(name string, stores bool) *engine {
 			}
 		},
 	}
+}
+
+func stampedeTimeouts(s *Scenario) string {
+	notice := "without"
+	if s.CrashNotice {
+		notice = "with"
+	}
+	return "failure timeout " + s.failureTimeout().String() + ", " + notice + " the crash notice"
 }

@@ -32,6 +32,9 @@ func WriteReport(w io.Writer, results []Result) error {
 		for _, text := range results[0].missing {
 			p.Facts = append(p.Facts, webpage.Fact{Name: "not measured", Value: text})
 		}
+		if results[0].firstLook {
+			p.Sections = append(p.Sections, firstLookSection(results))
+		}
 		if c := results[0].comparison; c != nil {
 			c.addTo(&p)
 		}
@@ -130,7 +133,7 @@ func sectionOf(results []Result) webpage.Section {
 	s.Tables = append(s.Tables, t)
 	notes := webpage.Table{Title: "Notes", Head: []string{"run", "note"}}
 	for _, r := range rows {
-		for _, note := range r.notesOfAll() {
+		for _, note := range append(r.notesOfAll(), figureNotesOf(r.repetitions)...) {
 			notes.Rows = append(notes.Rows, pageCells([]string{r.label(), note}))
 		}
 	}

@@ -12,7 +12,7 @@ import (
 
 // notes returns the figures of a run that have no column.
 func (r *Result) notes() (notes []string) {
-	notes = r.figureNotes()
+	notes = append(r.timeoutNote(), r.figureNotes()...)
 	if r.RateNotReached && r.P99BoundUS > 0 {
 		notes = append(notes, r.rateNote())
 	}
@@ -20,6 +20,13 @@ func (r *Result) notes() (notes []string) {
 		notes = append(notes, fmt.Sprintf("configuration changes after %s: %d", r.fault(), r.Changes))
 	}
 	return append(notes, r.idleNote()...)
+}
+
+func (r *Result) timeoutNote() []string {
+	if timeouts := r.engine().timeouts; timeouts != nil && r.crashed() {
+		return []string{timeouts(&r.Scenario)}
+	}
+	return nil
 }
 
 func (r *Result) rateNote() string {
@@ -122,6 +129,7 @@ func (r *Result) remarks() (remarks []string) {
 
 // notesOfAll is Result.notes for all repetitions of a run.
 func (w *row) notesOfAll() (notes []string) {
+	notes = w.timeoutNote()
 	crashes := map[uint64]int{}
 	for _, r := range w.repetitions {
 		if r.countsChanges() {
@@ -138,13 +146,17 @@ func (w *row) notesOfAll() (notes []string) {
 	if counts != nil {
 		notes = append(notes, "configuration changes after "+w.fault()+": "+strings.Join(counts, ", "))
 	}
-	for _, note := range w.figureNotes() {
-		if w.runs > 1 { // the row has no medians of these
-			note += fmt.Sprintf(" (repetition %d)", w.Repetition)
-		}
-		notes = append(notes, note)
-	}
 	return append(notes, w.idleNote()...)
+}
+
+// figureNotesOf returns the figureNotes of several repetitions, each with its number.
+func figureNotesOf(repetitions []*Result) (notes []string) {
+	for _, r := range repetitions {
+		for _, note := range r.figureNotes() {
+			notes = append(notes, fmt.Sprintf("round %d: %s", max(1, r.Repetition), note))
+		}
+	}
+	return notes
 }
 
 // noteSet has the notes that were shown already.

@@ -365,6 +365,9 @@ func writeSummary(w io.Writer, results []Result, wide bool) {
 			writeWrapped(w, "  ", ratios)
 		}
 		writeWrapped(w, "  ", r.notesOfAll()...)
+		if !wide && r.isRoundOfVariant() { // the rounds had no rows of their own
+			writeWrapped(w, "  ", figureNotesOf(r.repetitions[:1])...)
+		}
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 )
 
 // warning is a reason to distrust the figures of a run. Tables and pages show each kind once, for all runs.
@@ -48,6 +47,9 @@ func (r *Result) warnings() (all []warning) {
 		}
 		add(kind, "%s", note)
 	}
+	if timeout := r.failureTimeout(); r.CrashNotice && r.crashed() && r.GapMS/1e3 >= 0.9*timeout.Seconds() {
+		add("notice", "the pause lasted the whole timeout of %v despite the crash notice, which needs Linux", timeout)
+	}
 	if r.LackedCPU != "" {
 		add("cpu", "%s", r.LackedCPU)
 	}
@@ -57,24 +59,16 @@ func (r *Result) warnings() (all []warning) {
 // caveats returns a sentence for each kind of warning, with the figures of the first run that has it.
 // name returns what the output calls a run.
 func caveats(results []Result, name func(*Result) string) (sentences []string) {
-	const maxNames = 3
 	var all []warning
 	for i := range results {
 		all = append(all, filter(results[i].warnings(), func(w warning) bool { return w.kind != "" })...)
 	}
 	for _, same := range groupBy(all, func(w warning) string { return w.kind }) {
-		var names []string
-		for _, repetitions := range groupBy(same, func(w warning) string { return name(w.run) }) {
-			names = append(names, name(repetitions[0].run))
+		where := name(same[0].run)
+		if len(same) > 1 {
+			where = fmt.Sprintf("%d of %d runs, the first: %s", len(same), len(results), where)
 		}
-		if len(names) > maxNames {
-			names = append(names[:maxNames], "…")
-		}
-		where := fmt.Sprintf("%d of %d runs (%s)", len(same), len(results), strings.Join(names, "; "))
-		if slices.ContainsFunc(same, func(w warning) bool { return w.text != same[0].text }) {
-			where += ", for example"
-		}
-		sentences = append(sentences, fmt.Sprintf("In %s: %s.", where, same[0].text))
+		sentences = append(sentences, fmt.Sprintf("Warning: %s (%s).", same[0].text, where))
 	}
 	return sentences
 }

@@ -111,9 +111,14 @@ type Result struct {
 
 	trains, calls, datagrams uint64 // numbers of packets received, receive system calls and datagrams received, summed over all hosts
 
+	sendCalls, sentDatagrams, sentData uint64 // the counters of worker.State, summed over all hosts
+	portable                           bool   // whether a host's socket used package net
+
 	missing []string // lines that say which planned runs have no result, and why; set only in the first result that Run returns
 
 	comparison *comparison // verdicts of Options.Gate; set only in the first result that Run returns
+
+	firstLook bool // Request.FirstLook; set only in the first result that Run returns
 
 	timedFromSending bool // whether latency counts from the actual send, not the scheduled one, as in old files
 	fromCSV          bool // whether the result was read from CSV, where Name must stand for most settings
@@ -442,6 +447,10 @@ func (r *Result) addState(s *worker.State) {
 	r.Overruns += s.Overruns
 	r.Dropped += s.Dropped
 	r.Refused += s.Refused
+	r.portable = r.portable || s.Portable
+	r.sendCalls += s.SendCalls
+	r.sentDatagrams += s.SentDatagrams
+	r.sentData += s.SentData
 	r.trains += s.ReceivedTrains
 	r.calls += s.ReceiveCalls
 	r.datagrams += s.ReceivedDatagrams

@@ -100,7 +100,8 @@ func measures(results []Result) (all []measure) {
 		}
 		switch {
 		case !steady || r.varies(faultFlags...):
-			add("gap", false, !steady, func(r *Result) float64 { return r.GapMS * 1e3 })
+			byChance := r.CrashNotice && len(runs) < minRounds // one time slice of another program doubles so short a gap
+			add("gap", false, !steady && !byChance, func(r *Result) float64 { return r.GapMS * 1e3 })
 		case r.Variant != "" && slices.ContainsFunc(runs, func(r *Result) bool { return r.CPUNsPerDelivery > 0 }):
 			add(cpuFigure, false, false, func(r *Result) float64 { return r.CPUNsPerDelivery / 1e3 })
 		}

@@ -30,7 +30,7 @@ const (
 const archiveName, resultsName = "details.tar.gz", "result.json"
 
 var (
-	errNoResults      = errors.New("it is not the --json, --csv or --record of stampede bench")
+	errNoResults      = errors.New("it is not the --json of stampede bench, nor its --csv or --record")
 	errSeveralBenches = errors.New("it has the results of several benches: name one, after unpacking if it is an archive")
 	errTooManyRuns    = fmt.Errorf("it has more than %d runs, which is the limit", maxResults)
 	errLongRun        = fmt.Errorf("a run has more than %d MiB of text, which is the limit", maxRunBytes>>20)
@@ -132,7 +132,7 @@ func decodeJSON(text io.Reader) ([]Result, error) {
 	if first, _ := d.Token(); first != json.Delim('[') {
 		return nil, malformed()
 	}
-	results := []Result{}
+	var runs []*Result // a growing slice of such large values would take several times their memory
 	hosts := 0
 	for d.More() {
 		var r struct {
@@ -143,7 +143,7 @@ func decodeJSON(text io.Reader) ([]Result, error) {
 		if d.Decode(&r) != nil || r.Engine == "" || r.Hosts < 1 {
 			return nil, malformed()
 		}
-		if len(results) == maxResults {
+		if len(runs) == maxResults {
 			return nil, errTooManyRuns
 		}
 		for _, h := range r.PerHost {
@@ -153,11 +153,15 @@ func decodeJSON(text io.Reader) ([]Result, error) {
 			}
 		}
 		r.restore()
-		results = append(results, r.Result)
+		runs = append(runs, new(r.Result))
 		run.N = maxRunBytes
 	}
 	if _, err := d.Token(); err != nil || d.More() {
 		return nil, malformed()
+	}
+	results := make([]Result, len(runs))
+	for i, r := range runs {
+		results[i] = *r
 	}
 	return results, nil
 }

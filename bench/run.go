@@ -103,6 +103,7 @@ func Run(ctx context.Context, o Options) (results []Result, err error) {
 	}
 	if len(results) > 0 {
 		results[0].missing = b.missing
+		results[0].firstLook = o.firstLook
 	}
 	if len(results) == 0 && err != nil {
 		o.Outputs.abandon()
@@ -174,6 +175,10 @@ func (b *bench) runAll(ctx context.Context, runs []Scenario) (results []Result, 
 	defer func() {
 		relate(results)
 		markKnees(results)
+		if b.showsFirstLook() {
+			writeFirstLook(b.Table, results)
+			return
+		}
 		writeSummary(b.Table, results, b.Wide)
 		if !b.Wide {
 			writeChecked(b.Table, results)
@@ -184,7 +189,7 @@ func (b *bench) runAll(ctx context.Context, runs []Scenario) (results []Result, 
 	}()
 	rows := newRunTable(b.Table, runs, b.Wide)
 	for i, s := range runs {
-		if i == 0 {
+		if i == 0 && !b.showsFirstLook() {
 			rows.begin(&b.Base, runs, b.env)
 		}
 		rows.suite(s.Suite)
@@ -214,9 +219,14 @@ func (b *bench) runAll(ctx context.Context, runs []Scenario) (results []Result, 
 	return results, nil
 }
 
+func (b *bench) showsFirstLook() bool { return b.firstLook && !b.Wide }
+
 // step returns a line of progress for run i, or "" if the run gets a row in the table instead.
 func (b *bench) step(runs []Scenario, i int) string {
-	if s := &runs[i]; !b.Wide && s.Variant != "" && s.Repetition > 0 {
+	switch s := &runs[i]; {
+	case b.showsFirstLook():
+		return fmt.Sprintf("measuring %d of %d: %s", i+1, len(runs), s.plainTitle())
+	case !b.Wide && s.isRoundOfVariant():
 		return fmt.Sprintf("round %d of %d", s.Repetition, runs[len(runs)-1].Repetition)
 	}
 	return ""
@@ -274,7 +284,7 @@ func (b *bench) try(ctx context.Context, where *site, s *Scenario, r *Result) er
 		t.Interval = 1e9 / s.Rate * float64(s.clients())
 	}
 	if t.Grace = int64(b.grace); s.disturbed() { // the messages that wait for the recovery belong to the figures
-		t.Grace += int64(maxDetect)
+		t.Grace += int64(s.recoveryTime())
 	}
 	offsets, uncertainty := where.clocks(len(assignments))
 	started := make([]int, len(assignments)+1) // clients of each host that are processes

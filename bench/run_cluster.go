@@ -253,12 +253,12 @@ func (c *cluster) complete(ctx context.Context, t *worker.Schedule, stalled time
 	c.lastDelivery = end
 	// The more hosts Corosync has, the longer they stand still after a crash. Congestion can stop any engine for long.
 	if s := c.scenario; s.killed() > 0 && (s.engine().peer || s.Detect > 0) || s.LinkRate > 0 || s.Machines > 0 {
-		stalled = time.Minute
+		stalled = max(time.Minute, s.recoveryTime())
 	}
 	if s := c.scenario; s.LinkRate > 0 { // a single long message may need that much
 		stalled += time.Duration(float64(s.Size*s.Senders) * 8e3 / s.capacity(!s.multicast()))
 	}
-	err := c.await(ctx, complete, time.Until(end)+worker.MaxDrain, func() bool {
+	err := c.await(ctx, complete, time.Until(end)+c.scenario.recoveryTime()+worker.MaxDrain, func() bool {
 		return time.Since(c.lastDelivery) > stalled && time.Since(end) > stalled
 	})
 	if err == nil && c.scenario.killed() > 0 && c.workers[c.scenario.killed()-1].stage != gone {

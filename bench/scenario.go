@@ -30,8 +30,7 @@ const (
 
 	maxStateMB = 100_000
 
-	// Corosync refuses a token timeout below about 130 ms. After the longest one, it recovers just before a run is given up.
-	minDetect, maxDetect = 150 * time.Millisecond, 25 * time.Second
+	minDetect, maxDetect = 10 * time.Millisecond, 10 * time.Minute // the limits of evs.Config.FailureTimeout
 )
 
 // Scenario describes one run. docs/bench.md has the methods of the usual runs. These are the details of the others:
@@ -40,7 +39,8 @@ const (
 //   - Through a daemon, the cluster waits for slow clients. With Via daemon-poll the clients spin, and their daemon does
 //     if Wait is spin. C programs use EVS_X_MORE, except with libevs-each and libevs-ring. The last sets LIBEVS_RING=1.
 //   - LinkLoss begins with the warm-up, and takes a train as one packet.
-//   - For Corosync, Detect sets token, with a token_coefficient of 0.
+//   - For Corosync, Detect sets token, with a token_coefficient of 0. When Raft's leader is killed, Detect sets its
+//     heartbeat and election timeouts, and the other servers forward their callers' commands to the leader.
 //   - With Queries, the outside client sends one command, and checks that each answer shows the state after it.
 //   - During a backup, the outside client takes and checks it, and the gap counts until it has ended. During a change of the
 //     version, the last replica is closed and opened again, and the gap counts until results have the new version.
@@ -92,6 +92,8 @@ type Scenario struct {
 
 	Detect time.Duration `json:"detect_ns,omitempty"` // failure timeout (in Corosync the token timeout); 0 = the default
 	Pause  time.Duration `json:"pause_ns,omitempty"`  // time for which the last host is stopped during the run
+
+	CrashNotice bool `json:"crash_notice,omitempty"` // whether the hosts call evs.EnableCrashNotice
 
 	Kill   string  `json:"kill,omitempty"`    // what is made to fail during the run: sequencer, member, cable, switch, ifdown or none
 	Join   int     `json:"join_mb,omitempty"` // MB of state that the last host gets when it joins a service mid-run; 0 = no join
@@ -151,7 +153,8 @@ func (s *Scenario) Flags(flags *pflag.FlagSet) {
 	flags.StringVar(&s.Kill, "kill", s.Kill, "what fails in the measured time: the sequencer or another member of 3 or more hosts, or with --lab and --links 2 the first link: "+killings.String())
 	flags.DurationVar(&s.Pause, "pause", s.Pause, "stop a member that is not the sequencer for so long, and time the others")
 	flags.DurationVar(&s.Detect, "detect", s.Detect,
-		"failure timeout of Stampede, and token timeout of Corosync (default their own; 3s for Stampede if nothing fails)")
+		"failure timeout of Stampede, Corosync's token, and Raft's killed leader (default their own; 3s for Stampede if nothing fails)")
+	flags.BoolVar(&s.CrashNotice, "crash-notice", s.CrashNotice, "let a host that is killed tell the others at once")
 	flags.IntVar(&s.Join, "join", s.Join, "let the last host join a replicated service in the measured time, and get a state of so many MB")
 	flags.BoolVar(&s.Stream, "stream", s.Stream,
 		"give the commands of a replicated service from one goroutine, without waiting; --in-flight limits them")

@@ -21,7 +21,9 @@ func (s *Scenario) validateFault(refuse func(bool, string, ...any)) {
 	refuse(kill && s.Hosts < 3, "kill %s with %d hosts: it takes three, so that two survive and can be compared", s.Kill, s.Hosts)
 	refuse(s.Kill == killSequencer && s.Senders < 2 && !s.hasGateway(), "kill %s with one sender: it is the one that dies", s.Kill)
 	refuse(kill && s.Duration < minAfterKill, "kill %s with a duration of %v: it takes %v to see what follows", s.Kill, s.Duration, minAfterKill)
-	refuse(s.Detect != 0 && (s.Detect < minDetect || s.Detect > maxDetect), "detect %v is not within %v to %v", s.Detect, minDetect, maxDetect)
+	shortest := cmp.Or(s.engine().minDetect, minDetect)
+	refuse(s.Detect != 0 && (s.Detect < shortest || s.Detect > maxDetect),
+		"detect %v is not within %v to %v for the engine %s", s.Detect, shortest, maxDetect, s.Engine)
 	refuse(s.changesKey() && !s.sealed(), "new-key on with seal off: without a key there is nothing to change; add --seal on")
 	refuse(s.changesKey() && s.Duration < minAfterKill, "new-key on with a duration of %v: it takes %v to see what follows", s.Duration, minAfterKill)
 	refuse(s.changesKey() && daemon, "new-key on with via %s: the processor is measured, not a daemon", s.Via)
@@ -34,7 +36,7 @@ func (s *Scenario) validateFault(refuse func(bool, string, ...any)) {
 	}
 	refuse(s.hitsMember() && s.Senders >= s.Hosts, "senders %d of %d hosts: the member that fails does not send", s.Senders, s.Hosts)
 	if s.Pause != 0 {
-		timeout := cmp.Or(s.Detect, evs.DefaultFailureTimeout)
+		timeout := s.failureTimeout()
 		refuse(s.Pause < 0 || s.Pause > s.Duration/2, "pause %v is not within 0 to half of the duration, %v", s.Pause, s.Duration)
 		refuse(s.Hosts < 3, "pause %v with %d hosts: it takes three, so that a majority runs", s.Pause, s.Hosts)
 		refuse(s.Kill != none || s.Join > 0 || s.During != "", "pause %v with kill, join or during: choose one", s.Pause)
@@ -43,6 +45,14 @@ func (s *Scenario) validateFault(refuse func(bool, string, ...any)) {
 			"pause %v with a failure timeout of %v: the host would be excluded, and miss messages; raise --detect", s.Pause, timeout)
 	}
 }
+
+// failureTimeout returns the timeout in a run with a fault.
+func (s *Scenario) failureTimeout() time.Duration {
+	return cmp.Or(s.Detect, s.engine().defaultDetect, evs.DefaultFailureTimeout)
+}
+
+// recoveryTime returns an upper bound on the time that any engine needs after a fault.
+func (s *Scenario) recoveryTime() time.Duration { return 25*time.Second + 4*s.Detect }
 
 // hitsMember reports whether a host other than the sequencer is killed or paused.
 func (s *Scenario) hitsMember() bool { return s.Kill == killMember || s.Pause > 0 }

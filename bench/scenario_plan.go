@@ -40,7 +40,7 @@ func (s *Scenario) compileSite() worker.Site {
 	site := worker.Site{
 		Hosts: s.Hosts, OwnMachine: s.Machines > 0, Spins: s.spins(), CPUs: cpus,
 		Compress: codecs.of(s.Compress), MTU: s.MTU, FailureTimeout: cmp.Or(s.Detect, worker.PatientTimeout),
-		Protocol: evs.Protocol{KeepWarm: s.KeepWarm},
+		Protocol: evs.Protocol{KeepWarm: s.KeepWarm}, CrashNotice: s.CrashNotice,
 		Socket: evs.Socket{
 			Kind: sockets.of(s.Socket), GSO: switches.of(s.GSO), GRO: switches.of(s.GRO),
 			ReceiveBatch: s.Batch, ReceiveBufferBytes: s.Buffer, Wait: waits.of(s.Wait), BusyPoll: s.BusyPoll,
@@ -50,7 +50,7 @@ func (s *Scenario) compileSite() worker.Site {
 		site.Protocol.Checksum = evs.SwitchOff
 	}
 	if s.Kill != none || s.Pause > 0 || s.varies("kill", "pause") {
-		site.FailureTimeout = cmp.Or(s.Detect, evs.DefaultFailureTimeout)
+		site.FailureTimeout = s.failureTimeout()
 		site.Protocol.MoveSequencer = evs.SwitchOff // the host that fails is chosen before the run
 	}
 	return site

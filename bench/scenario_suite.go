@@ -55,6 +55,10 @@ var Suites = []Suite{
 		"size=64 rate=1000 kill=sequencer",
 		"size=1350 kill=sequencer",
 	}},
+	{"leader", "kill -9 of a service's sequencer, without and with the crash notice, beside that of Raft's leader", []string{
+		"size=64 senders=2 kill=sequencer engine=replica crash-notice=false,true",
+		"size=64 senders=2 kill=sequencer engine=raft",
+	}},
 	{"slow-member", "a steady load of commands while a member that is not the sequencer crashes or pauses, beside a follower of Raft", []string{
 		"size=64 senders=1 stream=true rate=10000 kill=none,member engine=replica,raft",
 		"size=64 senders=1 stream=true rate=10000 pause=200ms engine=replica,raft",
@@ -119,6 +123,14 @@ var Suites = []Suite{
 	}},
 }
 
+// firstLookLines are the runs that Request.FirstLook adds. They come last, so that the others keep their places in the JSON.
+// With the notice a long timeout costs nothing, and a busy machine excludes no healthy host.
+var firstLookLines = []string{
+	"size=64 engine=raw",
+	"size=64 rate=1000 kill=sequencer crash-notice=true detect=3s",
+	"size=64 rate=1000 via=poll echo=true engine=roundtrip",
+}
+
 // comparedBy has the suites that only vary settings, with the flags whose values give variants.
 var comparedBy = map[string][]string{
 	"loss":     {"loss"},
@@ -127,7 +139,7 @@ var comparedBy = map[string][]string{
 }
 
 // notInAll are the suites that AllSuites leaves out, because they repeat runs of others or need a lab.
-var notInAll = []string{loadSuite, gatewaySuite, overviewSuite, linksSuite, "slow-member", "cpg", "cpg-failover"}
+var notInAll = []string{loadSuite, gatewaySuite, overviewSuite, linksSuite, "leader", "slow-member", "cpg", "cpg-failover"}
 
 const (
 	gatewaySuite  = "gateway"
@@ -172,6 +184,10 @@ type Request struct {
 	Repeat  int      // number of times that each run is made
 	Smoke   bool     // whether to make only a few very short runs, as a smoke test
 
+	// FirstLook adds plain UDP and a failover to the suite quick, and replaces the narrow table with one screen for a newcomer.
+	// It has no effect with other suites, other engines than stampede, or lists.
+	FirstLook bool
+
 	// Lists replace settings of Base: there is a run for each combination. So do Sizes and Rates, if they have several values.
 	Lists []List
 	Sizes []int
@@ -192,6 +208,7 @@ type Plan struct {
 
 	bound              time.Duration
 	smoke, ratesListed bool
+	firstLook          bool
 }
 
 // MaxRepeat is enough for any statistics.
@@ -215,9 +232,14 @@ func (q *Request) Plan() (*Plan, error) {
 	}
 	workloads, variants := q.lists()
 	p := &Plan{Base: q.Base.withSenders(), bound: q.Bound, smoke: q.Smoke, ratesListed: hasAxis(workloads, "rate")}
+	p.firstLook = q.FirstLook && len(suites) == 1 && suites[0].Name == Suites[0].Name &&
+		slices.Equal(q.Engines, []string{Default().Engine}) && len(workloads)+len(variants) == 0
 	var refused []error
 	for _, suite := range suites {
 		runs, errs := q.runs(&suite)
+		if p.firstLook {
+			runs = append(runs, q.firstLookRuns()...)
+		}
 		refused = append(refused, errs...)
 		p.LeftOut = append(p.LeftOut, count(suite.Name, errs)...)
 		for n := range q.Repeat {
@@ -264,6 +286,13 @@ func (q *Request) suites() (suites []Suite, err error) {
 		}
 	}
 	return suites, nil
+}
+
+// firstLookRuns returns those of firstLookLines that are possible. They are short, because a newcomer waits for them.
+func (q Request) firstLookRuns() []Scenario {
+	q.Base.Duration = minAfterKill
+	runs, _ := q.runs(&Suite{Lines: firstLookLines})
+	return runs
 }
 
 // countRuns returns the number of runs, including impossible ones, without listing them. An int could overflow.

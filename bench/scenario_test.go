@@ -59,7 +59,9 @@ func TestRefusals(t *testing.T) {
 		{func(s *Scenario) { s.Kill, s.Senders = "member", 1 }, ""},
 		{func(s *Scenario) { s.Pause, s.Senders = time.Second, 1 }, "raise --detect"},
 		{func(s *Scenario) { s.Pause, s.Senders = time.Minute, 1 }, "half of the duration"},
-		{func(s *Scenario) { s.Detect, s.Kill = time.Minute, "sequencer" }, "detect 1m0s is not within"},
+		{func(s *Scenario) { s.Detect, s.Kill = time.Hour, "sequencer" }, "detect 1h0m0s is not within"},
+		{func(s *Scenario) { s.Engine, s.Lab, s.Detect = "corosync-knet", true, 25*time.Millisecond }, "for the engine corosync-knet"},
+		{func(s *Scenario) { s.Engine, s.Lab, s.CrashNotice = "stampede-cpg", true, true }, "crash-notice true with engine"},
 		{func(s *Scenario) { s.Engine = "stampede-cpg" }, "needs lab or on"},
 		{func(s *Scenario) {
 			s.Engine, s.Lab, s.Seal, s.Kill, s.Detect = "stampede-cpg", true, "on", "sequencer", time.Second

@@ -130,6 +130,8 @@ func (s *Scenario) varied() map[string]string {
 	return settings
 }
 
+func (s *Scenario) isRoundOfVariant() bool { return s.Variant != "" && s.Repetition > 0 }
+
 // varies reports whether the variants of the run differ in one of these flags.
 func (s *Scenario) varies(flags ...string) bool {
 	return slices.ContainsFunc(flags, func(flag string) bool { return strings.Contains(" "+s.Variant, " "+flag+"=") })

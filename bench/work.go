@@ -4,13 +4,16 @@ import (
 	"context"
 	"io"
 	"net/netip"
+	"time"
 
 	"stampede/bench/internal/worker"
+	"stampede/internal/kernel/crashnotice"
 )
 
 // Work takes part in a run: it does what it reads from in and writes to out how
 // that went. It returns when in ends, or on a failure, which it has reported.
 func Work(ctx context.Context, in io.Reader, out io.Writer) error {
+	crashnotice.RunIfChild() // with Scenario.CrashNotice, a worker starts its own command again
 	return worker.Work(ctx, in, out, worker.OpenPinned)
 }
 
@@ -29,6 +32,9 @@ type Host struct {
 	Directory string       // directory in which this host's replica keeps its data
 	Engine    string
 	Apply     func(command []byte) []byte // applies a command to the bench's state machine, which checks it; not used with etcd
+
+	// LeaderTimeout is set if host 1 will be killed: the time after which the others suspect it. They have callers then, too.
+	LeaderTimeout time.Duration
 }
 
 // WorkFor is Work for a service of another module: open opens a replica of it, and returns when host 1 leads.
@@ -36,6 +42,9 @@ func WorkFor(ctx context.Context, in io.Reader, out io.Writer, open func(context
 	return worker.Work(ctx, in, out, func(ctx context.Context, a *worker.Assignment) (*worker.System, error) {
 		t := worker.NewTally(&a.Plan)
 		h := Host{ID: a.Host, Directory: a.Directory, Engine: a.Plan.Engine, Apply: t.Apply}
+		if a.Plan.Killed == 1 {
+			h.LeaderTimeout = a.Plan.FailureTimeout
+		}
 		for _, p := range a.Peers {
 			h.Addresses = append(h.Addresses, p.Addr())
 		}

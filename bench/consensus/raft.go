@@ -31,6 +31,13 @@ func openRaft(ctx context.Context, h *bench.Host) (bench.Service, error) {
 	c.BatchApplyCh = true
 	c.MaxAppendEntries = 1024
 	c.LogLevel = "ERROR"
+	var fsm raft.FSM = machine(h.Apply)
+	if h.LeaderTimeout > 0 {
+		c.HeartbeatTimeout = h.LeaderTimeout
+		c.ElectionTimeout = h.LeaderTimeout
+		c.LeaderLeaseTimeout = max(5*time.Millisecond, h.LeaderTimeout/2) // the library's minimum, and its default ratio
+		fsm = &sessions{FSM: fsm, applied: map[uint64]uint64{}}
+	}
 	store, err := raftboltdb.NewBoltStore(filepath.Join(h.Directory, "log"))
 	if err != nil {
 		return nil, err
@@ -43,7 +50,7 @@ func openRaft(ctx context.Context, h *bench.Host) (bench.Service, error) {
 	if err != nil {
 		return nil, err
 	}
-	r, err := raft.NewRaft(c, machine(h.Apply), store, store, snapshots, transport)
+	r, err := raft.NewRaft(c, fsm, store, store, snapshots, transport)
 	if err != nil {
 		return nil, err
 	}
@@ -53,6 +60,9 @@ func openRaft(ctx context.Context, h *bench.Host) (bench.Service, error) {
 	for ctx.Err() == nil {
 		leader, _ := r.LeaderWithID()
 		if leader == first.Address {
+			if h.LeaderTimeout > 0 {
+				return newForwarder(r, h)
+			}
 			return raftService{r, make(chan raft.ApplyFuture, replica.Window)}, nil
 		}
 		if leader == self.Address {

@@ -279,6 +279,12 @@ func (f *benchFlags) testFabric(c *cobra.Command) error {
 	return f.testNetwork(c)
 }
 
+// firstLookFlags leave the screen of the first look true. With any other flag, the runs are shown as a table.
+var firstLookFlags = []string{
+	"hosts", "duration", "warmup", "repeat", "smoke", "seed", "lab", "socket", "gso", "gro",
+	"wide", "json", "report", "csv", "benchstat", "hdr", "record",
+}
+
 // plan validates the flags, and returns the runs that they ask for.
 func (f *benchFlags) plan(ctx context.Context, flags *pflag.FlagSet) (*bench.Plan, error) {
 	q, s := &f.request, &f.request.Base
@@ -321,6 +327,8 @@ func (f *benchFlags) plan(ctx context.Context, flags *pflag.FlagSet) (*bench.Pla
 	f.setDefaults(flags)
 	if len(q.Suites) == 0 && q.Lists == nil && !s.Echo && !slices.ContainsFunc([]string{"size", "rate", "kill", "pause", "join", "stream", "in-flight"}, flags.Changed) {
 		q.Suites = []string{bench.Suites[0].Name}
+		q.FirstLook = s.Socket != "ring" // a ring has no system calls to count
+		flags.Visit(func(flag *pflag.Flag) { q.FirstLook = q.FirstLook && slices.Contains(firstLookFlags, flag.Name) })
 	}
 	q.Given = func(flag string) bool { return flags.Changed("suite") && flags.Changed(flag) }
 	plan, err := q.Plan()

@@ -243,6 +243,14 @@ func TestBenchCountsTheChangesOfAFault(t *testing.T) {
 	}
 }
 
+func TestCrashNoticeEndsThePauseBeforeTheTimeout(t *testing.T) {
+	testenv.NeedLinux(t)
+	r := results(t, brief(strings.Fields("--kill sequencer --crash-notice --detect 1m --rate 100 --duration 1s")...)...)[0]
+	if r.Changes != 1 || r.GapMS/1e3 > r.Detect.Seconds()/2 {
+		t.Errorf("%d configuration changes, and a gap of %g ms", r.Changes, r.GapMS)
+	}
+}
+
 func TestBenchNamesAFallback(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("only Linux has raw sockets")

@@ -101,7 +101,7 @@ func (g *gateway) flood(ctx context.Context, t *Schedule) error {
 			return fmt.Errorf("answer %d has the number %d and the result %x: a command was lost, repeated or out of order", number, result.Number, result.Data)
 		}
 		if began := sentAt[number%uint64(s.InFlight)]; began >= t.Warm && began < t.End {
-			g.latency.RecordValue(min(at-began, int64(time.Minute))) // the only error is a value beyond the limits
+			g.latency.RecordValue(min(at-began, MaxLatency)) // the only error is a value beyond the limits
 			part := &g.peaks[(began-t.Warm)*Parts/(t.End-t.Warm)]
 			*part = max(*part, at-began)
 		}

@@ -83,6 +83,7 @@ type Site struct {
 	Compress       evs.Compression
 	MTU            int
 	FailureTimeout time.Duration
+	CrashNotice    bool
 }
 
 // Fault is what disturbs the run. All but the loss happens at FaultTime.

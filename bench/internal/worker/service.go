@@ -7,7 +7,6 @@ import (
 	"net/netip"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
@@ -111,7 +110,7 @@ func (c *callers) call(ctx context.Context, caller int, t *Schedule) error {
 		}
 	}
 	command := c.command(0, 0)
-	latency := hdrhistogram.New(1000, int64(time.Minute), 2) // small, because there may be a thousand of them
+	latency := hdrhistogram.New(1000, MaxLatency, 2) // small, because there may be a thousand of them
 	peaks := make([]int64, Parts)
 	begin := Now()
 	for n := uint64(0); ; n++ {
@@ -133,7 +132,7 @@ func (c *callers) call(ctx context.Context, caller int, t *Schedule) error {
 		c.answered.Add(1)
 		begin = Now()
 		if slot >= t.Warm {
-			latency.RecordValue(min(begin-slot, int64(time.Minute))) // the only error is a value beyond the limits
+			latency.RecordValue(min(begin-slot, MaxLatency)) // the only error is a value beyond the limits
 			part := &peaks[(slot-t.Warm)*Parts/(t.End-t.Warm)]
 			*part = max(*part, begin-slot)
 		}

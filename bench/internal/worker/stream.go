@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"sync"
-	"time"
 
 	"stampede/evs/replica"
 )
@@ -102,7 +101,7 @@ func (l *streamLoad) record(count uint64, at int64) {
 	first := l.answered.Add(count) - count
 	for i := range count {
 		if t, slot := l.t, l.slot(first+i); slot >= t.Warm && slot < t.End {
-			l.latency.RecordValue(min(at-slot, int64(time.Minute))) // the only error is a value beyond the limits
+			l.latency.RecordValue(min(at-slot, MaxLatency)) // the only error is a value beyond the limits
 			part := &l.peaks[(slot-t.Warm)*Parts/(t.End-t.Warm)]
 			*part = max(*part, at-slot)
 		}

@@ -72,6 +72,9 @@ type processor struct {
 
 // newProcessor opens a processor. Its Start waits for those of all other hosts.
 func newProcessor(ctx context.Context, a *Assignment) (*processor, error) {
+	if a.Plan.CrashNotice {
+		evs.EnableCrashNotice()
+	}
 	c := configOf(a)
 	p := &processor{a: a}
 	if s := &a.Plan; s.LossPercent > 0 {
@@ -125,9 +128,11 @@ func (p *processor) state() *State {
 		}
 	}
 	s := socketState(p.a, p.Info(), sock.Stats{
+		SendCalls: n["sock_send_calls"], SentDatagrams: n["sock_sent_datagrams"],
 		ReceiveCalls: n["sock_receive_calls"], ReceivedPackets: n["sock_received_packets"],
 		ReceivedDatagrams: n["sock_received_datagrams"], Overruns: n["sock_overruns"],
 	})
+	s.SentData = n["order_sent_data"]
 	s.Retransmits, s.Refused = n["order_retransmits"], refused
 	if p.lossy != nil {
 		s.Dropped = p.lossy.dropped.Load()
@@ -159,6 +164,7 @@ func socketState(a *Assignment, i sock.Info, n sock.Stats) *State {
 	return &State{
 		Fallback: fallback(a, i.Kind), Batch: i.Batch, BusyPoll: i.BusyPoll.String(),
 		GSO: i.GSO.String(), GRO: i.GRO.String(), Wait: fmt.Sprint(i.Wait), Datagram: i.DatagramBytes, Buffer: i.ReceiveBufferBytes,
+		Portable: i.Kind == sock.Portable, SendCalls: n.SendCalls, SentDatagrams: n.SentDatagrams,
 		ReceiveCalls: n.ReceiveCalls, ReceivedTrains: n.ReceivedPackets, ReceivedDatagrams: n.ReceivedDatagrams, Overruns: n.Overruns,
 	}
 }

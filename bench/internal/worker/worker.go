@@ -136,6 +136,7 @@ type Client struct {
 type State struct {
 	GSO, GRO string // state of the UDP offloads for sending and receiving: "on", or why not
 	Fallback string `json:",omitempty"` // why an ordinary UDP socket is used in place of the requested kind; else ""
+	Portable bool   // whether the socket uses package net, with a system call for each datagram
 	Wait     string
 	BusyPoll string
 	Batch    int // most packets that one system call receives
@@ -143,6 +144,9 @@ type State struct {
 	Buffer   int // size of the socket's receive buffer in bytes
 
 	Retransmits       uint64
+	SendCalls         uint64
+	SentDatagrams     uint64
+	SentData          uint64 // number of datagrams with messages, without retransmissions
 	ReceiveCalls      uint64
 	ReceivedTrains    uint64
 	ReceivedDatagrams uint64
