@@ -487,6 +487,7 @@ func TestChangeKeyLog(t *testing.T) {
 // TestChangeKeyAfterRestart: a processor is restarted while it is cut off, and changes its key. The others follow. They know
 // of earlier changes that it has forgotten.
 func TestChangeKeyAfterRestart(t *testing.T) {
+	testenv.NotShort(t)
 	onHub(t, 3, func(t *testing.T, hub *testHub, cs []evs.Config) {
 		old := sealed(t, cs)
 		ds := diaries(t, cs)

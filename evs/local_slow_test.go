@@ -73,6 +73,7 @@ func numbered(n, size int) []byte {
 // TestBusyProgramMissesNothing: a program is busy while another processor is restarted six times.
 // It receives all messages, unchanged, and its processor remains a member, whatever the program was doing.
 func TestBusyProgramMissesNothing(t *testing.T) {
+	testenv.NotShort(t)
 	t.Parallel()
 	type message struct {
 		bytes   int
@@ -370,6 +371,7 @@ func TestBurstForASmallQueue(t *testing.T) {
 
 // TestEventsOfAClosedHandle: handles are closed while the program uses the same events of each. They do not change.
 func TestEventsOfAClosedHandle(t *testing.T) {
+	testenv.NotShort(t)
 	t.Parallel()
 	for _, size := range some(5_000, 100) {
 		simulate(t, func(t *testing.T, c *evstest.Cluster) {
@@ -490,6 +492,7 @@ func TestLentMessageInUse(t *testing.T) {
 // TestCloseAfterErrSlow: a program learns from a call that sends that its handle has ended. It closes the handle and opens
 // another one, several times. That costs its processor no memory.
 func TestCloseAfterErrSlow(t *testing.T) {
+	testenv.NotShort(t)
 	t.Parallel()
 	simulate(t, func(t *testing.T, c *evstest.Cluster) {
 		one := c.Handle(1, news)
@@ -732,6 +735,7 @@ func TestManyWorkers(t *testing.T) {
 // TestNoSilentGap: programs receive at random times, while much is sent and another processor is restarted all the
 // time. Each program receives all messages, or its handle ends with ErrSlow. Their processor remains a member.
 func TestNoSilentGap(t *testing.T) {
+	testenv.NotShort(t)
 	t.Parallel()
 	for _, seed := range some[uint64](0, 1) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

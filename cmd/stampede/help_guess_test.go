@@ -7,9 +7,11 @@ import (
 	"github.com/spf13/pflag"
 
 	"stampede/internal/daemon"
+	"stampede/internal/testkit/testenv"
 )
 
 func TestGuessesLeadToTheRightName(t *testing.T) {
+	testenv.NotShort(t)
 	t.Parallel()
 	for arg, want := range map[string]string{
 		"start":                   "daemon? As a service: systemctl start stampede",

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"stampede/internal/testkit/doctest"
+	"stampede/internal/testkit/testenv"
 	"stampede/internal/text/printable"
 )
 
@@ -169,6 +170,7 @@ func TestVerbsInTheManual(t *testing.T) {
 }
 
 func TestEveryVerbHasAManualPage(t *testing.T) {
+	testenv.NotShort(t)
 	all := verbs() // not in parallel: it sets a variable of cobra
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "man")

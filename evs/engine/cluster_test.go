@@ -139,6 +139,7 @@ func TestNoDelay(t *testing.T) {
 
 // A configuration may have more members than were expected.
 func TestMoreMembers(t *testing.T) {
+	testenv.NotShort(t)
 	c := small
 	c.Multicast = true
 	w := newWorld(t, 1, 12, c).form()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"stampede/evs"
+	"stampede/internal/testkit/testenv"
 )
 
 const milli = time.Millisecond
@@ -129,6 +130,7 @@ func TestTheSequencerLeavesAPoorHost(t *testing.T) {
 }
 
 func TestAMemberThatHoldsAFloodBackIsNamed(t *testing.T) {
+	testenv.NotShort(t)
 	for reason, fault := range map[string]func(*Cluster){
 		"":     func(c *Cluster) { c.Disturb(Faults{Delay: 60 * milli}) },
 		"host": func(c *Cluster) { cable(c, 3, Faults{Delay: 80 * milli}) },

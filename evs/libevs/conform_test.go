@@ -91,6 +91,7 @@ func runOn(t *testing.T, h *rig.Host, path string, arg ...string) {
 }
 
 func TestConform(t *testing.T) {
+	testenv.NotShort(t)
 	t.Setenv("CYCLES", "500") // testCycles runs all ten thousand
 	each(t, func(t *testing.T, b *build) { runAllOnEach(t, b, "test/conform.c", smallQueue) })
 }

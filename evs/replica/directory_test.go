@@ -13,6 +13,7 @@ import (
 
 	"stampede/evs/evstest"
 	"stampede/evs/replica"
+	"stampede/internal/testkit/testenv"
 )
 
 // A Machine that keeps its state over a restart, as a database file does, gets no command twice. The test uses a value
@@ -141,6 +142,7 @@ func (m slowSnapshot) Snapshot(w io.Writer) error {
 
 // A service begins even if its replicas end again and again while they found it and take their first snapshots.
 func TestInterruptedFounding(t *testing.T) {
+	testenv.NotShort(t)
 	t.Parallel()
 	for round := range 8 {
 		evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {

@@ -12,6 +12,7 @@ import (
 	"stampede/evs"
 	"stampede/evs/evstest"
 	"stampede/evs/replica"
+	"stampede/internal/testkit/testenv"
 )
 
 // thousands is a later version of counters, in which a command counts a thousand times.
@@ -24,6 +25,7 @@ func (c thousands) Apply(name []byte) []byte {
 
 // StopAll ends all replicas after the same command, so that a version with other rules begins with equal states.
 func TestStopAll(t *testing.T) {
+	testenv.NotShort(t)
 	t.Parallel()
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 		var rs [4]*replica.Replica

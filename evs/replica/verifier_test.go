@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"stampede/internal/replication"
+	"stampede/internal/testkit/testenv"
 )
 
 // verifiedDiary is a keptDiary whose Digest is the number of steps. Its check counts those with the right Index.
@@ -184,6 +185,7 @@ func TestStopAllRebuildsADamagedDatabaseFirst(t *testing.T) {
 }
 
 func TestReadsDoNotGoBackDuringRepairsUnderLoad(t *testing.T) {
+	testenv.NotShort(t)
 	withVerifiers(t, func(k *keepers, _ [4]*atomic.Bool) {
 		k.restartVerified(3, 20*time.Millisecond)
 		r, answered := k.replicas[3], 2

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"stampede/evs/replica"
+	"stampede/internal/testkit/testenv"
 )
 
 // apply applies a batch as a replica does at a version.
@@ -97,6 +98,7 @@ func TestEstimateIsAnUpperLimit(t *testing.T) {
 
 // A trial leaves the store as it is, and finds the very length of the replies.
 func TestTrialIsExact(t *testing.T) {
+	testenv.NotShort(t)
 	r, s := seeded(t), &store{}
 	for i := range int64(300) {
 		s.Apply(at(i*1_000_000, nil))

@@ -10,6 +10,7 @@ import (
 	"stampede/internal/ipc"
 	"stampede/internal/sim/hub"
 	"stampede/internal/testkit/bubble"
+	"stampede/internal/testkit/testenv"
 )
 
 // startOnSlowLink starts two processors that share 100 Mbit/s, and returns the sequencer.
@@ -34,6 +35,7 @@ func startOnSlowLink(t *testing.T) *evs.Processor {
 }
 
 func TestReloadAppliesFixedWindow(t *testing.T) {
+	testenv.NotShort(t)
 	bubble.Run(t, func(t *testing.T) {
 		var fixed bool
 		p := startOnSlowLink(t)

@@ -1,9 +1,14 @@
 package sim
 
-import "testing"
+import (
+	"testing"
+
+	"stampede/internal/testkit/testenv"
+)
 
 // TestWorldsWithReplicas runs the protocol of internal/replication on the real order and membership, with random faults.
 func TestWorldsWithReplicas(t *testing.T) {
+	testenv.NotShort(t)
 	n := seedCount(30)
 	totals := search(t, Search{First: *firstSeed, Seeds: n, Shape: Shape{Replicas: true}})
 	t.Logf("%+v", totals)

@@ -76,6 +76,7 @@ func testRestarts(t *testing.T, processors string, losses int, victims ...int) {
 }
 
 func TestOneLossAtARestartCostsNoTimeout(t *testing.T) {
+	testenv.NotShort(t)
 	testRestarts(t, "1 2 3", 1, 1, 2, 3)
 }
 

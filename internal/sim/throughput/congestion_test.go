@@ -1,6 +1,10 @@
 package throughput
 
-import "testing"
+import (
+	"testing"
+
+	"stampede/internal/testkit/testenv"
+)
 
 // slow returns a flood on links of 100 Mbit/s, whose ports hold so many kB, beside the small messages of a quiet host.
 func slow(hosts, senders, port int, c Conditions) Run {
@@ -28,6 +32,7 @@ func goodput(r Result) float64 {
 }
 
 func TestFloodsFillTheLinkAndNotItsQueues(t *testing.T) {
+	testenv.NotShort(t)
 	fast := func(hosts int, link float64, port int) Run {
 		return Run{
 			Hosts: hosts, Senders: hosts - 1, Size: 1350, Link: link, Port: port << 10, Conditions: Conditions{Quiet: true},
@@ -77,6 +82,7 @@ func TestFloodsFillTheLinkAndNotItsQueues(t *testing.T) {
 
 // The first burst overflows these paths, and how the repairs go depends on chance.
 func TestFloodsRecoverFromTheirFirstBurst(t *testing.T) {
+	testenv.NotShort(t)
 	for _, run := range []Run{
 		slow(3, 1, 128, Conditions{Unicast: true, Policer: 100e6}), slow(3, 1, 32, Conditions{SlowPort: 100e6}),
 	} {
@@ -89,6 +95,7 @@ func TestFloodsRecoverFromTheirFirstBurst(t *testing.T) {
 }
 
 func TestShallowPortsKeepMostOfTheThroughput(t *testing.T) {
+	testenv.NotShort(t)
 	run := Run{Hosts: 8, Size: 1350, Link: 10e9, Acquainted: true, Seed: 1}
 	endless := do(t, run, RecordedCosts())
 	run.Port = 128 << 10
@@ -108,6 +115,7 @@ func TestAFixedWindowFillsTheQueues(t *testing.T) {
 }
 
 func TestAFloodSharesAPortWithTCP(t *testing.T) {
+	testenv.NotShort(t)
 	for _, port := range []int{128, 2000} {
 		run := slow(3, 1, port, Conditions{Bulk: true})
 		run.Measure = 8000 * ms
@@ -127,6 +135,7 @@ func TestReorderingOnALongPathCausesFewRepairs(t *testing.T) {
 }
 
 func TestBusyCPUsAndRandomLossAreNotCongestion(t *testing.T) {
+	testenv.NotShort(t)
 	lab := func(loss float64) Run {
 		r := Run{Hosts: 3, Size: 1350, Shared: 2, Slowdown: 5, Conditions: Conditions{Loss: loss}, Warmup: 300 * ms, Measure: 300 * ms}
 		if loss > 0.01 {
