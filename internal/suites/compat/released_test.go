@@ -16,6 +16,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -88,9 +89,13 @@ var serialTests = []releaseTest{
 	{"versions", (*release).testVersions},
 }
 
+// goTests runs a release's own tests with the given value of LONG_TESTS.
+func goTests(long string) []releaseTest {
+	return []releaseTest{{"programs in Go", func(r *release, t *testing.T) { r.testTests(t, testenv.LongTests+"="+long) }}}
+}
+
 // programTests wait for much of the time. The slowest come first, so that none of them runs alone at the end.
 var programTests = []releaseTest{
-	{"programs in Go", (*release).testTests},
 	{"Corosync's libraries", (*release).testCorosyncLibraries},
 	{"programs in C", (*release).testC},
 	{"revision", (*release).testRevision},
@@ -116,20 +121,27 @@ var formatTests = []releaseTest{
 	{"fuzz targets", (*release).testFuzzTargets},
 }
 
-// TestRelease runs all tests with the last release, and checks the API and the stored files of every release.
+// TestRelease runs the programs of the last release, and checks the API and the stored files of every release.
 func TestRelease(t *testing.T) {
 	releases := load(t)
 	last := releases[len(releases)-1:]
 	runAll(1, subtests(t, serialTests, last))
-	runAll(parallelism, append(subtests(t, programTests, last), subtests(t, formatTests, releases)...))
+	runAll(parallelism, slices.Concat(
+		subtests(t, goTests("0"), last),
+		subtests(t, programTests, last),
+		subtests(t, formatTests, releases),
+	))
 }
 
-// TestOlderReleases runs the tests that TestRelease leaves out.
+// TestOlderReleases runs what TestRelease leaves out: the programs of the older releases, and the long Go tests of all.
 func TestOlderReleases(t *testing.T) {
 	releases := load(t)
 	older := releases[:len(releases)-1]
 	runAll(1, subtests(t, serialTests, older))
-	runAll(parallelism, subtests(t, programTests, older))
+	runAll(parallelism, slices.Concat(
+		subtests(t, goTests("1"), releases),
+		subtests(t, programTests, older),
+	))
 }
 
 var parallelism = 4 * runtime.GOMAXPROCS(0)

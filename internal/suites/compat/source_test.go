@@ -120,7 +120,7 @@ var corrected = map[string]string{
 }
 
 // testTests runs released tests, and builds the released examples. A test that the next release has unchanged runs only there.
-func (r *release) testTests(t *testing.T) {
+func (r *release) testTests(t *testing.T, env ...string) {
 	old := r.overlay(t, func(path string) bool {
 		return strings.HasSuffix(path, "_test.go") || strings.HasPrefix(path, "examples/") || strings.HasPrefix(path, "internal/testenv/")
 	})
@@ -155,6 +155,7 @@ func (r *release) testTests(t *testing.T) {
 	for try := 1; ; try++ {
 		cmd := exec.Command("go", slices.Concat([]string{"test", "-short", "-timeout=60m", "-vet=off", "-tags=exported", old}, selection, packages)...)
 		cmd.Dir = r.root
+		cmd.Env = append(os.Environ(), env...)
 		out, err := cmd.CombinedOutput()
 		if t.Logf("try %d:\n%s", try, out); err == nil {
 			return
