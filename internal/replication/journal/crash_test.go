@@ -16,9 +16,10 @@ type crashDisk struct {
 	synced  map[string]*crashFile
 	changes []func(map[string]*crashFile) // of names since the last Sync
 
-	left  int   // operations until err
-	err   error // of all operations from then on
-	fails int   // number of operations that have failed
+	left    int   // operations until err
+	err     error // of all operations from then on
+	written int   // number of bytes
+	fails   int   // number of operations that have failed
 }
 
 type crashFile struct {
@@ -71,6 +72,9 @@ func (d *crashDisk) restart(keep func() bool) *crashDisk {
 		for _, w := range f.writes {
 			if w.data == nil && keep() {
 				data = w.to(data)
+			}
+			if len(w.data) > 0 && keep() { // the new size can reach the disk without the data
+				data = crashWrite{w.at + len(w.data), []byte{}}.to(data)
 			}
 			for i := 0; i < len(w.data); i += 16 { // a sector
 				if keep() {
@@ -150,6 +154,7 @@ func (d *crashDisk) Close() error { return nil }
 func (f *crashFile) write(w crashWrite) error {
 	f.data = w.to(f.data)
 	f.writes = append(f.writes, w)
+	f.disk.written += len(w.data)
 	return nil
 }
 
@@ -162,6 +167,12 @@ func (f *crashFile) WriteAt(b []byte, at int64) (int, error) {
 	}
 	f.write(crashWrite{int(at), append([]byte{}, b[:n]...)})
 	return n, err
+}
+
+// writeVector writes at most 100 bytes, so that long records take several calls.
+func (f *crashFile) writeVector(parts [][]byte, at int64) (int, error) {
+	b := slices.Concat(parts...)
+	return f.WriteAt(b[:min(len(b), 100)], at)
 }
 
 func (f *crashFile) Truncate(size int64) error {

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"cmp"
+	"io"
 	"os"
 	"syscall"
 
@@ -9,14 +10,31 @@ import (
 )
 
 // syncData makes the data of f durable, but not its timestamps.
-func syncData(f *os.File) error {
+func syncData(f *os.File) error { return withDescriptor(f, syscall.Fdatasync) }
+
+// maxVector is IOV_MAX, the most parts that one system call takes.
+const maxVector = 1024
+
+func (f osFile) writeVector(parts [][]byte, offset int64) (n int, err error) {
+	err = withDescriptor(f.File, func(fd int) (err error) {
+		n, err = unix.Pwritev(fd, parts[:min(len(parts), maxVector)], offset)
+		return err
+	})
+	if err != nil || n == 0 {
+		return 0, &os.PathError{Op: "write", Path: f.Name(), Err: cmp.Or(err, io.ErrShortWrite)}
+	}
+	return n, nil
+}
+
+// withDescriptor makes a system call for f, and repeats it if a signal interrupts it.
+func withDescriptor(f *os.File, call func(fd int) error) error {
 	conn, err := f.SyscallConn()
 	if err != nil {
 		return err
 	}
 	closed := conn.Control(func(fd uintptr) { // unlike f.Fd, this is safe beside Close
 		for err = syscall.EINTR; err == syscall.EINTR; {
-			err = syscall.Fdatasync(int(fd))
+			err = call(int(fd))
 		}
 	})
 	return cmp.Or(closed, err)

@@ -47,6 +47,7 @@ type Journal struct {
 	salt    uint64
 	offset  int64 // offset of the next record in the log file that is being written; all earlier bytes are on disk
 	zeros   int64 // offset up to which the log file that is being written is preallocated with zeros
+	average int64 // moving average of the length of records
 	failed  error
 	removed reclaimer
 	writers atomic.Uint64 // number of calls of CreateSnapshot so far, which makes the names of temporary files unique
@@ -54,9 +55,6 @@ type Journal struct {
 	mu    sync.Mutex // held to change index, and to read it in OpenEntries
 	index index
 }
-
-// buffers holds the memory for records, so that an idle journal has none.
-var buffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // Open opens the directory, which is made if it does not exist, and returns what it has. No other
 // program can use the directory until the journal is closed. If service is empty, the directory may
@@ -245,22 +243,21 @@ func (j *Journal) record(writes []replication.Write) error {
 			return err
 		}
 	}
-	buffer := buffers.Get().(*[]byte)
-	defer buffers.Put(buffer)
-	b := append((*buffer)[:0], make([]byte, frameBytes)...)
 	for i := range writes {
 		if err := j.state.add(&writes[i]); err != nil {
 			return err
 		}
-		b = appendWrite(b, &writes[i])
 	}
 	if j.inMemory() {
 		return nil
 	}
-	frame(b, j.salt, j.offset)
-	err := j.extend(j.offset + int64(len(b)))
+	g := gatherers.Get().(*gatherer)
+	defer g.release()
+	parts := g.encode(writes)
+	length := frame(parts[0], j.salt, j.offset, parts[1:]...)
+	err := j.preallocate(length)
 	if err == nil {
-		_, err = j.current.WriteAt(b, j.offset)
+		err = writeParts(j.current, parts, j.offset)
 	}
 	if err == nil {
 		err = j.current.Sync()
@@ -275,10 +272,7 @@ func (j *Journal) record(writes []replication.Write) error {
 		return err
 	}
 	j.locate(writes)
-	j.offset += int64(len(b))
-	if cap(b) <= 8<<20 {
-		*buffer = b
-	}
+	j.offset += length
 	if j.offset >= fileBytes {
 		return j.begin()
 	}
@@ -318,19 +312,25 @@ func (j *Journal) needsVersions(w replication.Write) bool {
 	return string(b[:n]) == replication.VersionMark
 }
 
-// extend makes sure that the file is longer than the next record. To write over zeros is faster than to make the file
-// longer each time: then the file system has nothing to sync but the data.
-func (j *Journal) extend(end int64) error {
-	if end <= j.zeros {
+// preallocate writes zeros after the next record, which has this length, if it would extend the file. To write over
+// zeros is faster, because the file system has nothing to sync but the data. But each byte is then written twice, which
+// pays only while records are short on average.
+func (j *Journal) preallocate(length int64) error {
+	j.average += (length - j.average) / 16
+	end := j.offset + length
+	if end <= j.zeros || j.average >= longRecord {
 		return nil
 	}
-	begin := max(j.zeros, end)
-	_, err := j.current.WriteAt(zeros, begin)
-	j.zeros = begin + int64(len(zeros))
+	_, err := j.current.WriteAt(zeros, end)
+	j.zeros = end + int64(len(zeros))
 	return err
 }
 
-var zeros = make([]byte, 1<<20)
+// Tests change these.
+var (
+	zeros            = make([]byte, 1<<20)
+	longRecord int64 = 64 << 10 // average length from which records get no zeros
+)
 
 // removeUnneeded removes the files that the last snapshot has replaced, and frees their space at once.
 func (j *Journal) removeUnneeded() {

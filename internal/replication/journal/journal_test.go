@@ -28,14 +28,21 @@ type world struct {
 }
 
 func newWorld(t *testing.T, seed uint64) *world {
-	bytes, ahead := fileBytes, zeros
-	fileBytes, zeros = 700, make([]byte, 200)
-	t.Cleanup(func() { fileBytes, zeros = bytes, ahead })
+	set(t, &fileBytes, 700)
+	set(t, &zeros, make([]byte, 200))
+	set(t, &gatherBytes, 40)
 	w := &world{r: rand.New(rand.NewPCG(seed, 0)), disk: newCrashDisk()}
 	if err := w.open(); err != nil {
 		t.Fatal(err)
 	}
 	return w
+}
+
+// set changes a variable until the test ends.
+func set[T any](t *testing.T, variable *T, value T) {
+	old := *variable
+	*variable = value
+	t.Cleanup(func() { *variable = old })
 }
 
 // open opens the journal, and returns an error if it has anything else than it should.
@@ -150,6 +157,8 @@ func TestFailures(t *testing.T) {
 	for seed := range uint64(worlds) {
 		w := newWorld(t, seed)
 		shortSpans(t, 50<<(seed%6)) // up to the length of a file, Open relies on the summaries
+		// All records extend the file, some do, or all overwrite zeros.
+		set(t, &longRecord, []int64{0, 20, 40, 60, 1000}[seed%5])
 		for range 5 {
 			cause := []error{errPower, errKilled, syscall.ENOSPC, syscall.EIO}[w.r.IntN(4)]
 			w.disk.failure(w.r.IntN(60), cause)

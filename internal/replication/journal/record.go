@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/crc32"
 
+	"stampede/internal/crc32c"
 	"stampede/internal/replication"
 )
 
@@ -50,15 +51,25 @@ func readPreamble(b []byte) (format uint32, salt uint64, err error) {
 	return format, binary.LittleEndian.Uint64(b[4:]), nil
 }
 
-// frame fills in the first frameBytes bytes of record, which will stand at offset.
-func frame(record []byte, salt uint64, offset int64) {
+// frame fills in the first frameBytes bytes of a record that will stand at offset, and returns the record's length.
+// The record continues in rest.
+func frame(record []byte, salt uint64, offset int64, rest ...[]byte) (length int64) {
+	length = int64(len(record))
+	for _, part := range rest {
+		length += int64(len(part))
+	}
 	binary.LittleEndian.PutUint64(record, salt^uint64(offset))
-	binary.LittleEndian.PutUint64(record[8:], uint64(len(record)-frameBytes))
-	binary.LittleEndian.PutUint32(record[16:], checksum(record))
+	binary.LittleEndian.PutUint64(record[8:], uint64(length-frameBytes))
+	binary.LittleEndian.PutUint32(record[16:], checksum(record, rest...))
+	return length
 }
 
-func checksum(record []byte) uint32 {
-	return crc32.Update(crc32.Checksum(record[:16], castagnoli), castagnoli, record[frameBytes:])
+func checksum(record []byte, rest ...[]byte) uint32 {
+	sum := crc32c.Update(crc32c.Update(0, record[:16]), record[frameBytes:])
+	for _, part := range rest {
+		sum = crc32c.Update(sum, part)
+	}
+	return sum
 }
 
 // header is the first record of each log file. The entries of its state are the summary of the previous file.
@@ -93,6 +104,15 @@ func appendBytes[T ~string | ~[]byte](b []byte, s T) []byte {
 }
 
 func appendWrite(b []byte, w *replication.Write) []byte {
+	b = appendWriteHead(b, w)
+	for _, e := range w.Entries {
+		b = append(appendEntryHead(b, e), e.Body...)
+	}
+	return b
+}
+
+// appendWriteHead appends what precedes the entries of w.
+func appendWriteHead(b []byte, w *replication.Write) []byte {
 	b = binary.LittleEndian.AppendUint64(b, w.Lineage)
 	b = binary.AppendUvarint(b, w.Promised)
 	b = binary.AppendUvarint(b, w.Committed)
@@ -102,14 +122,14 @@ func appendWrite(b []byte, w *replication.Write) []byte {
 	}
 	b = appendSnapshot(b, &w.Snapshot)
 	b = binary.AppendUvarint(b, w.First)
-	b = binary.AppendUvarint(b, uint64(len(w.Entries)))
-	for i := range w.Entries {
-		e := &w.Entries[i]
-		b = binary.AppendUvarint(b, e.Epoch)
-		b = append(b, byte(e.Kind))
-		b = appendBytes(b, e.Body)
-	}
-	return b
+	return binary.AppendUvarint(b, uint64(len(w.Entries)))
+}
+
+// appendEntryHead appends what precedes the body of e.
+func appendEntryHead(b []byte, e replication.Entry) []byte {
+	b = binary.AppendUvarint(b, e.Epoch)
+	b = append(b, byte(e.Kind))
+	return binary.AppendUvarint(b, uint64(len(e.Body)))
 }
 
 func appendSnapshot(b []byte, s *replication.SnapshotInfo) []byte {
