@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"stampede/batch"
+	"stampede/internal/evshook"
 	"stampede/internal/protocol/groups"
 	"stampede/internal/protocol/member"
 	"stampede/order"
@@ -74,6 +75,22 @@ func (f *fanout) add(h *local) error {
 		}
 	}
 	return nil
+}
+
+func init() {
+	evshook.ReceiveInParts = func(handle any) {
+		if h, ok := handle.(*Handle).backend.(*local); ok {
+			h.fanout.setInParts(h)
+		}
+	}
+}
+
+// setInParts turns on HandleOptions.InParts for an open handle.
+func (f *fanout) setInParts(h *local) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	h.inParts = true
+	f.mem.InParts = true
 }
 
 func (f *fanout) remove(h *local) {

@@ -26,6 +26,8 @@ const (
 	batchBytes = 64 << 10
 	// maxBatches is the window of a lane with commands.
 	maxBatches = 16
+	// diskBytes is the size of the batches under way up to which those that wait for the disks leave the window.
+	diskBytes = 4 << 20
 	// earlyDepth is the number of batches under way below which a batcher submits another one early.
 	earlyDepth = 16
 	// earlyBytes is the same limit in bytes. With more under way, larger batches gain more than an early start.
@@ -40,8 +42,8 @@ type batch[T any] struct {
 	lane         *lane[T]
 	count, bytes int
 	serial       uint64 // 0 until the batch is submitted
-	early        bool
-	pushed       bool // whether the batch counts as full, because its source has no more to add
+	extra        bool   // whether the batch takes no room in the window: it was submitted early, or has left the window
+	pushed       bool   // whether the batch counts as full, because its source has no more to add
 	data         T
 }
 
@@ -49,14 +51,14 @@ type batch[T any] struct {
 type lane[T any] struct {
 	batcher *batcher[T]
 	limit   int // size of a full batch; with 0, each request is a batch by itself
-	window  int // number of batches that may be under way, beside the early ones
+	window  int // number of batches that may be under way, beside the extra ones
 	submit  func(c *replication.Core, now int64, b *batch[T]) (serial uint64)
 
 	waiting  []*batch[T]
 	plugged  bool        // whether more requests are about to come, so that only full batches are submitted
 	stopped  bool        // whether no batch is submitted, because there is no room for its results
 	underWay int         // number of submitted batches that have requests and no answer
-	early    int         // those of them that were submitted early
+	extra    int         // those of them that take no room in the window
 	list     *[]*lane[T] // the list of the batcher that has this lane, or nil
 }
 
@@ -129,7 +131,7 @@ func (l *lane[T]) schedule() {
 	var list *[]*lane[T]
 	if n := len(l.waiting); n > 0 && !l.stopped && (n > 1 || !l.plugged || l.waiting[0].bytes >= l.limit) {
 		full := len(l.waiting) > 1 || l.waiting[0].bytes >= l.limit || l.waiting[0].pushed
-		if l.underWay == 0 || full && l.underWay-l.early < l.window {
+		if l.underWay == 0 || full && l.underWay-l.extra < l.window {
 			list = &l.batcher.ready
 		} else if !full && l.waiting[0].count > 0 {
 			list = &l.batcher.filling
@@ -177,7 +179,7 @@ func (r *batcher[T]) submit(c *replication.Core, now int64, early bool) {
 	for l := r.next(early); l != nil; l = r.next(early) {
 		b := l.waiting[0]
 		l.waiting = without(l.waiting, b)
-		b.early = l.list == &r.filling
+		b.extra = l.list == &r.filling
 		b.serial = l.submit(c, now, b)
 		if r.inFlight == nil {
 			r.inFlight = map[uint64]*batch[T]{}
@@ -186,6 +188,18 @@ func (r *batcher[T]) submit(c *replication.Core, now int64, early bool) {
 		l.move(nil) // the other lanes come first
 		r.account(b, 1)
 	}
+}
+
+// leaveWindow frees the room of a long batch that waits for the disks. So the network carries the batches for the next
+// sync during the present one. A larger window would do that too, but would lengthen the queue of a slow network.
+func (r *batcher[T]) leaveWindow(serial uint64) {
+	b := r.inFlight[serial]
+	if b == nil || b.extra || b.bytes < batchBytes/2 || r.bytes >= diskBytes {
+		return
+	}
+	b.extra = true
+	b.lane.extra++
+	b.lane.schedule()
 }
 
 // take returns a batch that is no longer under way, or nil if the serial is not one of this batcher.
@@ -202,8 +216,8 @@ func (r *batcher[T]) take(serial uint64) *batch[T] {
 func (r *batcher[T]) account(b *batch[T], sign int) {
 	r.bytes += sign * b.bytes
 	b.lane.underWay += sign * min(1, b.count)
-	if b.early {
-		b.lane.early += sign
+	if b.extra {
+		b.lane.extra += sign
 	}
 	b.lane.schedule()
 }

@@ -26,6 +26,7 @@ type callers struct {
 	commands     lane[callList]      // calls of Do
 	singles      lane[callList]      // calls that need a batch of their own, such as DoAs
 	reads        lane[callList]
+	ordered      uint64                 // the last serial that noteOrdered has seen
 	polled       bool                   // whether the program calls Stream.Poll, which then alone submits the batches of Streams
 	times        perf.Histogram         // latency of commands from call to result, in ns
 	unanswered   int                    // number of commands in open Streams that have no result yet
@@ -161,6 +162,15 @@ func (l *callers) submit(c *replication.Core, now int64) {
 		l.streamed.submit(c, now, !c.HasBacklog())
 	}
 	l.outside.submit(c, now, !c.HasBacklog())
+}
+
+// noteOrdered notes that the batches up to a serial have crossed the network, and wait for the disks.
+func (l *callers) noteOrdered(serial uint64) {
+	for l.ordered < serial {
+		l.ordered++
+		l.local.leaveWindow(l.ordered)
+		l.streamed.leaveWindow(l.ordered)
+	}
 }
 
 // submitCalls gives a batch of calls to the core.

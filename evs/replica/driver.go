@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"fmt"
 	"sync"
 	"time"
@@ -23,6 +24,8 @@ type driver struct {
 	mu        sync.Mutex
 	core      *replication.Core
 	out       replication.Output
+	parts     [][]byte // memory for the parts of a message
+	joiner    replication.Joiner
 	callers   callers
 	ack       delayedAck
 	yielding  bool  // whether run is about to submit the early batches
@@ -78,9 +81,7 @@ func (d *driver) deliver(events []evs.Event) error {
 	for i := range events {
 		switch e := &events[i]; e.Kind {
 		case evs.Deliver:
-			if !replication.IsQuestion(e.Payload) {
-				d.core.Deliver(now, uint32(e.Sender), e.Guarantee == evs.Agreed, e.Payload)
-			}
+			d.deliverMessage(now, e)
 		case evs.Transitional:
 			d.core.Transitional()
 		case evs.Regular:
@@ -92,8 +93,23 @@ func (d *driver) deliver(events []evs.Event) error {
 			d.core.Regular(now, replication.ConfigID{Epoch: id.Epoch, Rep: uint32(id.Rep), RepIncarnation: id.RepIncarnation}, members)
 		}
 	}
+	if !d.core.Memory {
+		d.callers.noteOrdered(d.core.Ordered())
+	}
 	d.stepWith(d.callers.waiter != nil && d.callers.any() && areOwnOrdered(events, d.core.Self))
 	return d.failed
+}
+
+// deliverMessage gives a message to the core. The question of an operator is left in e.Payload instead, even if it
+// has come in parts. The caller holds d.mu.
+func (d *driver) deliverMessage(now int64, e *evs.Event) {
+	d.parts = e.AppendParts(d.parts[:0])
+	message, rest := d.joiner.Join(d.parts)
+	if replication.IsQuestion(message) {
+		e.Payload = bytes.Clone(message)
+		return
+	}
+	d.core.Deliver(now, uint32(e.Sender), e.Guarantee == evs.Agreed, message, rest...)
 }
 
 // outcome is what the machine reports after a piece of work.

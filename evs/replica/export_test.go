@@ -42,6 +42,9 @@ func (r *Replica) onDisk(f func()) {
 	<-done
 }
 
+// WhileDiskIsBusy calls f, and lets the disk write nothing meanwhile.
+func (r *Replica) WhileDiskIsBusy(f func()) { r.onDisk(f) }
+
 // BreakDisk makes each later write fail.
 func (r *Replica) BreakDisk() { r.onDisk(func() { r.store.Close() }) }
 

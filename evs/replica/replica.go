@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"stampede/evs"
+	"stampede/internal/evshook"
 	"stampede/internal/logqueue"
 	"stampede/internal/replication"
 	"stampede/internal/replication/journal"
@@ -289,6 +290,7 @@ func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
 		Wall: func() int64 { return time.Now().UnixNano() }, Applied: applied, SpoolBytes: r.machine.spoolBytes(),
 	})
 	core.Stepped(r.machine.sessions.Progress())
+	evshook.ReceiveInParts(r.handle)
 	if err := r.handle.Join(ctx, groupOf(r.name, 0), groupOf(r.name, r.self)); err != nil {
 		older.Close()
 		r.store.Close()

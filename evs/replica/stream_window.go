@@ -35,6 +35,7 @@ type streamWindow struct {
 type streamPart struct {
 	window  *streamWindow
 	body    replication.Batch // encoded commands; nil once they are submitted
+	room    int               // size of the commands that the batch can take
 	began   int64             // time at which the first command was sent
 	results [][]byte          // results that were not taken yet; nil until the batch is answered
 	next    *batch[streamPart]
@@ -58,18 +59,28 @@ func (w *streamWindow) full() bool { return w.sent-w.received >= Window || w.byt
 func (w *streamWindow) add(command []byte, clock *lifetime) bool {
 	size := len(command) + replication.CommandOverhead
 	b := w.lane.open(size)
-	if b == nil {
-		if len(w.lane.waiting) > 0 || size > w.lane.limit { // the batch is likely to become full
-			w.buffer = w.callers.newBody(max(size, w.lane.limit))
-		}
-		b = w.lane.begin(streamPart{window: w, body: w.buffer, began: clock.now()})
-		w.buffer = nil
+	if b == nil || b.bytes+size > b.data.room {
+		b = w.begin(size, clock.now())
 	}
 	b.data.body = b.data.body.Append(command)
 	b.grow(1, size)
 	w.sent, w.bytes = w.sent+1, w.bytes+size
 	w.callers.unanswered++
 	return w.lane.stopped && w.throttle() || b.count == 1 || b.bytes >= w.lane.limit
+}
+
+// begin begins a batch for a command of this size. If the batch is likely to become full, it gets the memory in which
+// it will be logged, with room for a whole number of such commands. Otherwise it collects in w.buffer.
+func (w *streamWindow) begin(size int, now int64) *batch[streamPart] {
+	part := streamPart{window: w, room: w.lane.limit, began: now}
+	if len(w.lane.waiting) > 0 || size > w.lane.limit/2 {
+		part.room = max(1, w.lane.limit/size) * size
+		part.body = w.callers.newBody(part.room)
+	} else {
+		part.body = w.buffer
+		w.buffer = nil
+	}
+	return w.lane.begin(part)
 }
 
 // submit gives a batch to the core, or as much of it as the limit allows.
@@ -80,7 +91,7 @@ func (w *streamWindow) submit(c *replication.Core, now int64, b *batch[streamPar
 	w.underWay += b.count
 	w.throttle()
 	body := b.data.body
-	if len(body) < max(cap(body), batchBytes)*7/8 { // the log would keep the unused memory, too
+	if len(body) < max(cap(body), batchBytes/2)*7/8 { // the log would keep the unused memory, too
 		w.buffer, body = body[:0], append(w.callers.newBody(len(body)-replication.BatchOverhead), body...)
 	}
 	if w.oldest == nil {

@@ -133,8 +133,8 @@ func (c *Core) forget(peer uint32) {
 }
 
 // Deliver takes a message of another replica, or of this one. ordered tells whether it came with the guarantee
-// Agreed. What the Core keeps of the message is copied.
-func (c *Core) Deliver(now int64, from uint32, ordered bool, message []byte) {
+// Agreed. The message continues in rest, which must come from a Joiner. What the Core keeps of it is copied.
+func (c *Core) Deliver(now int64, from uint32, ordered bool, message []byte, rest ...[]byte) {
 	c.now = now
 	r := reader{b: message}
 	kind := messageKind(r.byte())
@@ -155,13 +155,13 @@ func (c *Core) Deliver(now int64, from uint32, ordered bool, message []byte) {
 		}
 	case c.exchange.misled(from, lineage):
 	case ordered:
-		c.deliverOrdered(from, kind, lineage, &r)
+		c.deliverOrdered(from, kind, lineage, &r, rest)
 	case from != c.Self:
 		c.deliverUnordered(from, kind, lineage, &r)
 	}
 }
 
-func (c *Core) deliverOrdered(from uint32, kind messageKind, lineage uint64, r *reader) {
+func (c *Core) deliverOrdered(from uint32, kind messageKind, lineage uint64, r *reader, rest [][]byte) {
 	switch kind {
 	case callMessage:
 		if m := r.call(); c.valid(r) {
@@ -183,7 +183,7 @@ func (c *Core) deliverOrdered(from uint32, kind messageKind, lineage uint64, r *
 			c.requests.submitAll()
 		}
 	case commandMessage:
-		if m := r.command(); !r.bad && !c.epoch.onCommand(from, m, r.b, c.requests.own) {
+		if m := r.command(); !r.bad && !c.epoch.onCommand(from, m, r.b, rest, c.requests.own) {
 			c.dropped++
 		}
 	case turnMessage:

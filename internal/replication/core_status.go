@@ -52,6 +52,9 @@ func (c *Core) Ready() bool {
 // HasBacklog reports whether entries wait for this replica's disk or machine.
 func (c *Core) HasBacklog() bool { return c.ledger.backlogBytes() > 0 }
 
+// Ordered returns the serial of this replica's last batch that has got an index in the log.
+func (c *Core) Ordered() uint64 { return c.requests.ordered }
+
 // Follows reports whether this replica has all entries that were ordered in the open epoch.
 func (c *Core) Follows() bool { return c.exchange.phase == open && c.epoch.follows }
 

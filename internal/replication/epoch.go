@@ -76,24 +76,38 @@ func (e *epoch) open() {
 }
 
 // onCommand gives a command the next index if it was sent in this epoch. The submitting replica resends a command
-// that comes too late. own returns the memory of this replica's own batches, which need no copy.
-func (e *epoch) onCommand(from uint32, m command, body []byte, own func(batchHead) []byte) (valid bool) {
+// that comes too late. The body continues in rest. own returns the memory of this replica's own batches, which need no
+// copy.
+func (e *epoch) onCommand(from uint32, m command, body []byte, rest [][]byte, own func(batchHead) []byte) (valid bool) {
 	if !e.exchange.isOpen(m.epoch) {
 		return true
 	}
-	entry := Entry{Epoch: m.epoch, Kind: m.kind, Body: body}
+	entry := Entry{Epoch: m.epoch, Kind: m.kind}
 	switch {
-	case m.kind == Voters && entry.voters() != nil:
-		entry.Body = bytes.Clone(body)
+	case m.kind == Voters:
+		entry.Body = e.copyBody(body, rest)
+		if entry.voters() == nil {
+			return false
+		}
 	case (m.kind == Commands || m.kind == NewClient) && len(body) >= BatchOverhead && Batch(body).head().origin == from:
 		if entry.Body = own(Batch(body).head()); entry.Body == nil {
-			entry.Body = e.bodies.Clone(body, LogBlock)
+			entry.Body = e.copyBody(body, rest)
 		}
 	default:
 		return false
 	}
 	e.append(entry)
 	return true
+}
+
+// copyBody returns a copy of a body that continues in rest.
+func (e *epoch) copyBody(body []byte, rest [][]byte) []byte {
+	if len(rest) == 0 {
+		return e.bodies.Clone(body, LogBlock)
+	}
+	parts := make([][]byte, 0, 64) // on the stack, and enough for a full batch
+	parts = append(append(parts, body), rest...)
+	return bytes.Join(parts, nil) // unlike make, it does not clear the memory first
 }
 
 // append puts an entry of this epoch after the last one that was delivered.

@@ -161,9 +161,11 @@ func (w *world) deliver(i int) {
 	w.give(i, m)
 }
 
-// give lets the replica of a site take a message.
+// give lets the replica of a site take a message, in parts whose length varies with the time.
 func (w *world) give(i int, m *message) {
-	w.hosts[i].Core.Deliver(w.now, w.hosts[m.from].ID, m.order == replication.Agreed, m.data)
+	parts := slices.Collect(slices.Chunk(m.data, 1+int(w.now%101)))
+	message, rest := new(replication.Joiner).Join(parts)
+	w.hosts[i].Core.Deliver(w.now, w.hosts[m.from].ID, m.order == replication.Agreed, message, rest...)
 	w.touched(i)
 }
 

@@ -94,7 +94,9 @@ func FuzzDeliver(f *testing.F) {
 			c.Versions, c.Wall = Versions{0, len(first) % 2, Revision}, func() int64 { return 1e18 }
 			for _, b := range [][]byte{first, second} {
 				for _, ordered := range []bool{true, false} {
-					c.Deliver(1, 2, ordered, slices.Clone(b))
+					parts := slices.Collect(slices.Chunk(slices.Clone(b), 1+len(second)))
+					message, rest := new(Joiner).Join(parts)
+					c.Deliver(1, 2, ordered, message, rest...)
 				}
 				c.Take(&o)
 				c.Synced(2, 1000)

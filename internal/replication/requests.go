@@ -14,6 +14,7 @@ type requests struct {
 	clocks   *clocks
 
 	first   uint64 // serial number of the oldest batch in the list; all earlier batches are committed or dropped
+	ordered uint64 // highest serial number of a batch that has got its index
 	batches []submitted
 	dropped []uint64 // serial numbers of the abandoned batches that were dropped since the last Core.Take
 	reads   reads
@@ -92,9 +93,10 @@ func (r *requests) find(h batchHead) *submitted {
 	return &r.batches[h.serial-r.first]
 }
 
-// own returns the memory of a delivered batch of this replica, so that it need not be copied.
+// own notes that a batch was delivered. If it is of this replica, own returns its memory, so that it need not be copied.
 func (r *requests) own(h batchHead) []byte {
 	if s := r.find(h); s != nil {
+		r.ordered = max(r.ordered, h.serial)
 		return s.body
 	}
 	return nil

@@ -1,0 +1,83 @@
+//go:build !exported
+
+package replica_test
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"slices"
+	"testing"
+	"time"
+
+	"stampede/evs"
+	"stampede/evs/evstest"
+	"stampede/evs/replica"
+	"stampede/internal/testkit/testenv"
+)
+
+func TestCommandsOfAllLengthsArriveWhole(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		o := replica.Options{Name: "long", Voters: []evs.ProcessorID{1, 2}}
+		var all []*replica.Replica
+		var applied [2][][sha256.Size]byte
+		for i, id := range o.Voters {
+			r, err := replica.Open(t.Context(), c.Handle(id), wrong{counters{}, func(command []byte) []byte {
+				applied[i] = append(applied[i], sha256.Sum256(command))
+				return []byte("ok")
+			}}, o)
+			testenv.Must(t, err)
+			defer r.Close()
+			all = append(all, r)
+		}
+		s := all[0].NewStream()
+		var sent [][sha256.Size]byte
+		for n := range 100 {
+			command := bytes.Repeat([]byte{byte(n), 1, 2}, c.Rand.IntN(1<<c.Rand.IntN(18)))
+			sent = append(sent, sha256.Sum256(command))
+			_, err := s.Send(t.Context(), command)
+			testenv.Must(t, err)
+			clear(command) // the caller may reuse it
+		}
+		for range sent {
+			_, err := s.Receive(testContext(t))
+			testenv.Must(t, err)
+		}
+		for i, r := range all {
+			testenv.Must(t, r.Read(t.Context(), func() {}))
+			if !slices.Equal(applied[i], sent) {
+				t.Errorf("replica %d has applied other commands than were sent", i+1)
+			}
+		}
+	})
+}
+
+func TestLongCommandsAreOrderedButNotAnsweredDuringASync(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		r, err := replica.Open(t.Context(), c.Handle(1), counters{}, alone(t.TempDir()))
+		testenv.Must(t, err)
+		defer r.Close()
+		count(t, r, "1")
+		before := r.Status()
+		const commands, size = 100, 64 << 10
+		s := r.NewStream()
+		r.WhileDiskIsBusy(func() {
+			for range commands {
+				if _, err := s.Send(t.Context(), make([]byte, size)); err != nil {
+					t.Error(err)
+				}
+			}
+			time.Sleep(time.Second)
+			after := r.Status()
+			if n := (after.Last - before.Last) * size; n < 4<<20 || n > 5<<20 {
+				t.Errorf("%d bytes wait for the disk, want 4 to 5 MiB", n)
+			}
+			if after.Applied != before.Applied {
+				t.Error("a command was applied before it was on disk")
+			}
+		})
+		for range commands {
+			_, err := s.Receive(t.Context())
+			testenv.Must(t, err)
+		}
+	})
+}
