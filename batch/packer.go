@@ -321,19 +321,25 @@ func (p *Packer) nextNumber() uint64 {
 // there, for example with Datagram.PutHeader. The caller must give the memory back
 // with Release.
 func (p *Packer) Pop() Datagram {
+	var d Datagram
+	p.popInto(&d)
+	return d
+}
+
+// popInto is Pop without copies of the result. If Backlog is 0, it leaves d as it is.
+func (p *Packer) popInto(d *Datagram) {
 	if p.closed.n == 0 {
 		p.flushStage()
 	}
 	if p.closed.n == 0 {
 		if p.end == p.start {
-			return Datagram{}
+			return
 		}
 		p.close()
 	}
-	d := *p.closed.front()
+	*d = *p.closed.front()
 	p.closed.pop()
 	p.queued -= len(d.Bytes) + d.saved
-	return d
 }
 
 // Release takes back the memory of a popped datagram and sets *d to the zero

@@ -98,29 +98,24 @@ func (q *Queue) Queued() int { return q.packer.Queued() }
 // datagram while so much popped memory is in use that a Repack could fail;
 // Release changes this.
 func (q *Queue) Take(dst []Datagram) (n, backlog int) {
-	for n < len(dst) {
-		d, ok := q.pop()
-		if !ok {
-			break
-		}
-		dst[n] = d
+	for n < len(dst) && q.popInto(&dst[n]) {
 		n++
 	}
 	return n, q.Backlog()
 }
 
-// pop removes and returns the oldest datagram, if Take may return one.
-func (q *Queue) pop() (d Datagram, ok bool) {
+// popInto moves the oldest datagram to d, and reports whether Take may return one.
+func (q *Queue) popInto(d *Datagram) bool {
 	p := q.packer
 	if p.freeChunks() < 0 || p.Backlog() == 0 {
-		return Datagram{}, false
+		return false
 	}
-	d = p.Pop()
+	p.popInto(d)
 	q.sent = d.LastComplete
 	if d.firstFragment || len(q.partial) > 0 {
-		q.updatePartial(&d)
+		q.updatePartial(d)
 	}
-	return d, true
+	return true
 }
 
 // updatePartial updates q.partial after d was popped, which contains a fragment.

@@ -134,7 +134,8 @@ func (w *queueWorld) parts(b []byte) (iov [][]byte) {
 // pop pops up to n datagrams and reports whether there was one.
 func (w *queueWorld) pop(n int) (any bool) {
 	for range n {
-		d, ok := w.q.pop()
+		var d Datagram
+		ok := w.q.popInto(&d)
 		if !ok {
 			return any
 		}
@@ -487,7 +488,8 @@ func TestQueueDoesNotAllocate(t *testing.T) {
 			}
 		}
 		for {
-			d, ok := q.pop()
+			var d Datagram
+			ok := q.popInto(&d)
 			if !ok {
 				break
 			}

@@ -139,10 +139,27 @@ func (dv *delivery) takeReady() []Delivery {
 	return out
 }
 
-func (dv *delivery) emit(d Delivery) {
-	dv.ready = append(dv.ready, d)
+func (dv *delivery) emit(d Delivery) { *dv.emitEmpty() = d }
+
+// emitEmpty emits a delivery that the caller fills in.
+func (dv *delivery) emitEmpty() *Delivery {
+	dv.ready = append(dv.ready, Delivery{})
 	dv.deliveriesEmitted++
 	dv.counters.Deliveries++
+	return &dv.ready[len(dv.ready)-1]
+}
+
+// emitFrames emits Message frames of a datagram, the first of which has a number. It sets the fields in place, which
+// is faster than copying a Delivery.
+func (dv *delivery) emitFrames(st *stream, sl *slot, frames []byte, number uint64) {
+	d := dv.emitEmpty()
+	d.Member = st.member
+	d.Number = number
+	d.Frames = frames
+	d.Chunk = sl.chunk
+	d.Sets = st.sets
+	d.Set = sl.set
+	d.OneSet = sl.oneSet
 }
 
 // deliverFIFO moves each cursor as far as it can go without the agreed order.
@@ -211,7 +228,7 @@ func (dv *delivery) deliverWhole(st *stream, sl *slot, may deliverable) bool {
 	default:
 		return false
 	}
-	dv.emit(Delivery{Member: st.member, Number: sl.first, Frames: sl.frames(), Chunk: sl.chunk, Sets: st.sets, OneSet: sl.oneSet, Set: sl.set})
+	dv.emitFrames(st, sl, sl.frames(), sl.first)
 	return true
 }
 
@@ -306,6 +323,6 @@ func (r *frameRun) flush() {
 	if r.end == 0 {
 		return
 	}
-	r.dv.emit(Delivery{Member: r.st.member, Number: r.number, Frames: r.sl.frames()[r.start:r.end], Chunk: r.sl.chunk, Sets: r.st.sets, OneSet: r.sl.oneSet, Set: r.sl.set})
+	r.dv.emitFrames(r.st, r.sl, r.sl.frames()[r.start:r.end], r.number)
 	r.start, r.end = 0, 0
 }

@@ -126,10 +126,18 @@ func (st *stream) maxSeq() uint64 { return st.freedSeq + st.limit }
 func (st *stream) store(seq uint64, h *wire.Header, bytes []byte, chunk *batch.Chunk, own *batch.Datagram) *slot {
 	st.reach(st.freedSeq, seq)
 	sl := st.slot(seq)
-	*sl = slot{
-		seq: seq, bytes: bytes, chunk: chunk, own: own, first: h.First, repairedTo: noMember, state: held,
-		guarantees: h.Guarantees, frameTypes: h.FrameTypes, set: h.Set, oneSet: h.OneSet,
-	}
+	*sl = slot{} // a literal with the fields would be built elsewhere and copied
+	sl.seq = seq
+	sl.bytes = bytes
+	sl.chunk = chunk
+	sl.own = own
+	sl.first = h.First
+	sl.repairedTo = noMember
+	sl.state = held
+	sl.guarantees = h.Guarantees
+	sl.frameTypes = h.FrameTypes
+	sl.set = h.Set
+	sl.oneSet = h.OneSet
 	st.high = max(st.high, seq)
 	for st.prefix < st.high && st.slot(st.prefix+1).holds(st.prefix+1) {
 		st.prefix++

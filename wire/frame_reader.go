@@ -116,9 +116,7 @@ func (r *FrameReader) Next(fr *Frame) bool {
 			return r.nextMessageFrame(fr, b)
 		}
 		if len(b) < FrameHeaderBytes || b[0] == byte(FramePadding) {
-			if allZero(b) {
-				r.at = len(r.b)
-			}
+			r.skipPadding()
 			return false
 		}
 		if !fr.decode(b) {
@@ -138,6 +136,13 @@ func (r *FrameReader) Next(fr *Frame) bool {
 		}
 	}
 	return false
+}
+
+// skipPadding moves to the end of the datagram if only zeros are left.
+func (r *FrameReader) skipPadding() {
+	if allZero(r.Rest()) {
+		r.at = len(r.b)
+	}
 }
 
 // nextMessageFrame is Next for a Message frame, which most frames are.
@@ -194,6 +199,10 @@ func (r *FrameReader) NextMessage(m *Message) bool {
 			r.at += n
 			r.number++
 			return true
+		}
+		if b[0] == byte(FramePadding) {
+			r.skipPadding()
+			return false
 		}
 		if found, more := r.nextOther(m); found || !more {
 			return found

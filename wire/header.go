@@ -138,20 +138,19 @@ func ReadHeader(b []byte, h *Header) Verdict {
 		return Short
 	}
 	b = b[:HeaderBytes]
-	*h = Header{
-		Kind:     Kind(b[atKind]),
-		Flags:    b[atFlags],
-		Length:   le.Uint16(b[atLength:]),
-		Backlog:  le.Uint16(b[atBacklog:]),
-		Sender:   ProcessorID(le.Uint32(b[atSender:])),
-		Cluster:  le.Uint64(b[atCluster:]),
-		Config:   le.Uint64(b[atConfig:]),
-		Seq:      le.Uint64(b[atSeq:]),
-		Aru:      le.Uint64(b[atAru:]),
-		Released: le.Uint64(b[atReleased:]),
-		Stable:   le.Uint64(b[atStable:]),
-		First:    le.Uint64(b[atFirst:]),
-	}
+	*h = Header{} // a literal with the fields would be built elsewhere and copied
+	h.Kind = Kind(b[atKind])
+	h.Flags = b[atFlags]
+	h.Length = le.Uint16(b[atLength:])
+	h.Backlog = le.Uint16(b[atBacklog:])
+	h.Sender = ProcessorID(le.Uint32(b[atSender:]))
+	h.Cluster = le.Uint64(b[atCluster:])
+	h.Config = le.Uint64(b[atConfig:])
+	h.Seq = le.Uint64(b[atSeq:])
+	h.Aru = le.Uint64(b[atAru:])
+	h.Released = le.Uint64(b[atReleased:])
+	h.Stable = le.Uint64(b[atStable:])
+	h.First = le.Uint64(b[atFirst:])
 	return OK
 }
 
