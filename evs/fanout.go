@@ -223,23 +223,31 @@ func (f *fanout) enter(c *member.Change, self Member, own netip.AddrPort) *Confi
 	return e
 }
 
-// offer hands a run of messages to the handles that want one of them. number counts the deliveries. offer returns
-// how much work it did; see offersPerPass.
-func (f *fanout) offer(d *order.Delivery, number uint64) (work int) {
+// offer hands deliveries for the same groups to the handles that want one of their messages. number is that of the
+// first, among all deliveries. offer returns how much work it did; see offersPerPass.
+func (f *fanout) offer(run []order.Delivery, number uint64) (work int) {
 	f.message.groups = nil
 	f.refresh()
-	receivers, work := f.index.receivers(d, f.handles)
-	if len(d.Message) >= batch.DefaultMinLendBytes && f.view.members[d.Member].ID == f.self.ID {
+	receivers, work := f.index.receivers(&run[0], f.handles)
+	work *= len(run)
+	if d := &run[0]; len(d.Message) >= batch.DefaultMinLendBytes && f.view.members[d.Member].ID == f.self.ID {
 		f.noteOwnLong(receivers)
 	}
 	for _, h := range receivers {
-		if f.activate(h); h.outlet != nil {
-			f.routing.offer(h, h.inLoop.indexed, number)
-		} else {
-			h.offer(d, f.view, h.inLoop.indexed, number)
-		}
+		f.activate(h)
 	}
-	return work + f.routing.routeMessages(d, f.view)
+	for i := range run {
+		for _, h := range receivers {
+			if h.outlet != nil {
+				f.routing.offer(h, h.inLoop.indexed, number)
+			} else {
+				h.offer(&run[i], f.view, h.inLoop.indexed, number)
+			}
+		}
+		work += f.routing.routeMessages(&run[i], f.view)
+		number++
+	}
+	return work
 }
 
 // joinedStreak is the number of own long messages after which the next one is expected to be wanted in one part, too.

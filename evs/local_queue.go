@@ -73,7 +73,8 @@ func (h *local) offer(d *order.Delivery, v *view, f *filter, done uint64) {
 	h.inLoop.last = done
 	h.inLoop.burst = append(h.inLoop.burst, item{})
 	it := &h.inLoop.burst[len(h.inLoop.burst)-1] // a literal would be built elsewhere and copied
-	it.run, it.view, it.filter, it.done = *d, v, f, done
+	it.run = *d
+	it.view, it.filter, it.done = v, f, done
 }
 
 // wants reports whether a run has a message for the handle. A run that it does not want

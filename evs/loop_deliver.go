@@ -44,13 +44,14 @@ func (l *loop) deliver() {
 				break
 			}
 		}
-		d := &l.rest[0]
-		l.rest = l.rest[1:]
-		l.handed++
-		if d.Control() {
+		run := l.rest[:countAlike(l.rest, (offersPerPass-offers)/(1+handles))]
+		first := l.handed + 1
+		l.rest = l.rest[len(run):]
+		l.handed += uint64(len(run))
+		if d := &run[0]; d.Control() {
 			offers += handles + l.act(d)
 		} else {
-			offers += l.fanout.offer(d, l.handed)
+			offers += l.fanout.offer(run, first) + len(run) - 1
 		}
 	}
 	l.fanout.end(l.began, &l.counters.ReceiveDelay)
@@ -61,6 +62,19 @@ func (l *loop) deliver() {
 			l.fatal = fmt.Errorf("%w: %s", ErrDuplicateID, pr.What) // no other problem is fatal
 		}
 	}
+}
+
+// countAlike returns how many of the first deliveries are known to go to the same groups: at least 1, and otherwise at
+// most limit.
+func countAlike(list []order.Delivery, limit int) int {
+	first := &list[0]
+	n := 1
+	for ; first.OneSet && n < min(len(list), limit); n++ {
+		if d := &list[n]; !d.OneSet || d.Sets[d.Set] != first.Sets[first.Set] {
+			break
+		}
+	}
+	return n
 }
 
 // enter hands a configuration to the handles, and logs it.
