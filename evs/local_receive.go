@@ -2,6 +2,7 @@ package evs
 
 import (
 	"context"
+	"runtime"
 	"time"
 
 	"stampede/wire"
@@ -156,6 +157,9 @@ func (h *local) fetch(wait, used bool) bool {
 func (r *reader) expand(buf []Event) int {
 	n := 0
 	for n < len(buf) && r.next < len(r.items) {
+		if r.next%preloadItems == 0 && !r.inside {
+			preload(r.items[r.next:min(r.next+preloadItems, len(r.items))])
+		}
 		it := &r.items[r.next]
 		switch {
 		case it.config != nil || it.group != nil || it.released != 0:
@@ -173,6 +177,22 @@ func (r *reader) expand(buf []Event) int {
 		r.next++
 	}
 	return n
+}
+
+// preloadItems is about the number of cache misses that a CPU can wait for at once.
+const preloadItems = 16
+
+// preload reads the beginning and the end of each item's frames, where a long message has its head and its padding. In a
+// flood they have left the CPU's cache. These reads overlap, while those of a FrameReader wait for each other.
+func preload(items []item) {
+	const cacheLine = 64
+	var sum byte
+	for i := range items {
+		if b := items[i].run.Frames; len(b) > cacheLine {
+			sum += b[0] + b[len(b)-cacheLine] + b[len(b)-1]
+		}
+	}
+	runtime.KeepAlive(sum) // so that the compiler keeps the reads
 }
 
 // message turns a message that came in several datagrams into an event, unless the
