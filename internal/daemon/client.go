@@ -72,9 +72,7 @@ const (
 
 func newClient(s *Server, conn ipcio.Conn) *client {
 	peer, _ := ipcio.PeerCredentials(conn) // handshake reports the error
-	c := &client{s: s, conn: conn, peer: peer, since: time.Now(), disconnected: make(chan struct{}), flushes: make(chan struct{}, maxFlushes)}
-	c.ahead.next = make(chan *ipc.Buffer, 1)
-	return c
+	return &client{s: s, conn: conn, peer: peer, since: time.Now(), disconnected: make(chan struct{}), flushes: make(chan struct{}, maxFlushes)}
 }
 
 func (c *client) run() {
@@ -163,7 +161,7 @@ func (c *client) readRequest() (b []byte, err error) {
 			return b, err
 		}
 		if c.stopReadAhead() {
-			continue // the new buffer may begin with an invalid header
+			continue // what was read ahead may be an invalid header
 		}
 		if c.ring != nil {
 			err = c.readRing()

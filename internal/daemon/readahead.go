@@ -3,6 +3,7 @@ package daemon
 import (
 	"cmp"
 	"io"
+	"sync"
 	"time"
 
 	"stampede/internal/ipc"
@@ -15,9 +16,14 @@ import (
 // reads one more request, except for its last byte. The send returns, and because of that byte the library refuses the
 // next long message with CS_ERR_TRY_AGAIN.
 type readAhead struct {
-	timer *time.Timer      // starts the goroutine; nil unless startReadAhead was called since the last read
-	next  chan *ipc.Buffer // yields the buffer that replaces client.requests when the goroutine ends
+	started  bool             // whether startReadAhead was called since the last read
+	timer    *time.Timer      // starts the goroutine; nil until it is first needed
+	requests ipc.Buffer       // client.requests at the start; it shares their memory, which neither goroutine changes
+	next     chan *ipc.Buffer // yields what the goroutine has read when it ends
 }
+
+// readAheadBuffers keeps a flood on a slow network, where most waits are long, from allocating.
+var readAheadBuffers = sync.Pool{New: func() any { return ipc.NewBuffer(0) }}
 
 // readAheadDelay spares the short waits of a flood a goroutine and a buffer.
 const readAheadDelay = 5 * time.Millisecond
@@ -25,27 +31,46 @@ const readAheadDelay = 5 * time.Millisecond
 // startReadAhead is called before a request that may wait for the cluster. Until stopReadAhead, the caller may execute
 // the requests in c.requests, but must not read more.
 func (c *client) startReadAhead() {
-	if c.ahead.timer != nil || c.handle == nil {
+	a := &c.ahead
+	if a.started || c.handle == nil {
 		return
 	}
+	a.started = true
+	a.requests = *c.requests
+	if a.timer == nil {
+		a.next = make(chan *ipc.Buffer, 1)
+		a.timer = time.AfterFunc(readAheadDelay, c.runReadAhead)
+	} else {
+		a.timer.Reset(readAheadDelay)
+	}
+}
+
+func (c *client) runReadAhead() {
 	var source io.Reader = c.conn
 	if c.ring != nil {
 		source = ringStream{c}
 	}
-	requests := *c.requests
-	c.ahead.timer = time.AfterFunc(readAheadDelay, func() { c.ahead.next <- requests.ReadAhead(source) })
+	next := readAheadBuffers.Get().(*ipc.Buffer)
+	c.ahead.requests.ReadAhead(next, source)
+	c.ahead.next <- next
 }
 
 // stopReadAhead is called when all complete requests in c.requests are executed, or the connection has ended. It reports
-// whether it has replaced c.requests.
+// whether c.requests may have grown.
 func (c *client) stopReadAhead() bool {
-	timer := c.ahead.timer
-	c.ahead.timer = nil
-	if timer == nil || timer.Stop() {
+	a := &c.ahead
+	if !a.started {
+		return false
+	}
+	a.started = false
+	defer func() { a.requests = ipc.Buffer{} }() // so that c.requests can free its memory
+	if a.timer.Stop() {
 		return false
 	}
 	c.conn.SetReadDeadline(time.Unix(1, 0))
-	c.requests = <-c.ahead.next
+	next := <-a.next
+	c.requests.Resume(next)
+	readAheadBuffers.Put(next)
 	c.conn.SetReadDeadline(time.Time{})
 	if c.s.stopping.Load() { // restore the deadline of stopAccepting
 		c.conn.SetReadDeadline(time.Unix(1, 0))

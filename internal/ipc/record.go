@@ -25,7 +25,6 @@
 package ipc
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -100,7 +99,7 @@ const (
 // received and shrinks again later. Its zero value is not usable; see NewBuffer.
 //
 // The records returned are slices of the buffer. They are valid until the next
-// call of Space, ReadRecord or ReadAnswer.
+// call of Space, Resume, ReadRecord or ReadAnswer.
 type Buffer struct {
 	buf        []byte
 	start, end int // buf[start:end] has been received but not yet returned; 0 <= start <= end <= len(buf)
@@ -169,26 +168,36 @@ func (b *Buffer) ReadAnswer(r io.Reader) (a Answer, err error) {
 	return a, err
 }
 
-// ReadAhead returns a new Buffer for the stream after the complete records of b, which stay valid. It reads from r
+// ReadAhead fills next with the stream after the complete records of b, which stay valid. It reads from r
 // until the next record lacks only its last byte. It stops at an error, which the next reader of the stream will get, too.
-func (b *Buffer) ReadAhead(r io.Reader) *Buffer {
+func (b *Buffer) ReadAhead(next *Buffer, r io.Reader) {
 	record, rest, _ := Split(b.buf[b.start:b.end], b.maxRecord)
 	for record != nil {
 		record, rest, _ = Split(rest, b.maxRecord)
 	}
-	next := &Buffer{buf: bytes.Clone(rest), end: len(rest), maxRecord: b.maxRecord}
+	next.maxRecord = b.maxRecord
+	next.reset(rest)
 	read := func(n int) error {
 		n, err := io.ReadFull(r, next.Space()[:n])
 		next.Advance(n)
 		return err
 	}
 	if next.Buffered() < HeaderBytes && read(next.Missing()) != nil {
-		return next
+		return
 	}
 	if length := readLength(next.buf); HeaderBytes < length && length <= b.maxRecord {
 		read(next.Missing() - 1)
 	}
-	return next
+}
+
+// Resume replaces the contents of b with a copy of what ReadAhead has put into next.
+func (b *Buffer) Resume(next *Buffer) { b.reset(next.buf[next.start:next.end]) }
+
+func (b *Buffer) reset(contents []byte) {
+	if len(contents) > len(b.buf) {
+		b.buf = make([]byte, Padded(len(contents)))
+	}
+	b.start, b.end = 0, copy(b.buf, contents)
 }
 
 // Buffered returns the number of bytes received that Next has not returned.

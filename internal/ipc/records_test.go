@@ -297,17 +297,20 @@ func TestBufferShrinks(t *testing.T) {
 
 func TestReadAheadLeavesTheLastByteOfOneRecord(t *testing.T) {
 	first, second := AppendRequest(nil, &Request{ID: 1}), AppendRequest(nil, &Request{ID: 2}, []byte("the body"))
+	next := NewBuffer(0)
 	for buffered := range len(second) {
 		stream := bytes.NewReader(slices.Concat(first, second))
 		in := NewBuffer(100)
 		n, _ := stream.Read(in.Space()[:len(first)+buffered])
 		in.Advance(n)
-		next := in.ReadAhead(iotest.OneByteReader(stream))
+		in.ReadAhead(next, iotest.OneByteReader(stream))
 		if stream.Len() != 1 {
 			t.Fatalf("from byte %d: %d bytes are unread", buffered, stream.Len())
 		}
 		a, _ := in.Next()
-		b, err := next.ReadRecord(stream)
+		a = bytes.Clone(a)
+		in.Resume(next)
+		b, err := in.ReadRecord(stream)
 		if !bytes.Equal(a, first) || !bytes.Equal(b, second) {
 			t.Fatalf("from byte %d: %x and %x, %v", buffered, a, b, err)
 		}
@@ -336,7 +339,8 @@ func seedRecords(f *testing.F, rounds int) {
 func FuzzRecords(f *testing.F) {
 	seedRecords(f, 20)
 	f.Fuzz(func(t *testing.T, stream []byte) {
-		in := NewBuffer(1 << 12).ReadAhead(bytes.NewReader(stream))
+		in := NewBuffer(0)
+		NewBuffer(1<<12).ReadAhead(in, bytes.NewReader(stream))
 		stream = stream[in.Buffered():]
 		for len(stream) > 0 {
 			n := copy(in.Space(), stream)
