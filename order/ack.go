@@ -49,7 +49,7 @@ type acks struct {
 	nextRequest int64 // earliest time (ns) at which it may ask again
 
 	requested   bool // whether the next step must send an acknowledgement, even if no timer is due
-	bodyChanged bool // whether this processor's overload count or its rating as a sequencer (member.late) has changed and must be reported
+	bodyChanged bool // whether this processor's overload count or its rating as a sequencer has changed and must be reported
 
 	acked             ackedPositions // positions in the agreed order that this processor last acknowledged
 	lastAckAt         int64          // time (ns) from which heartbeats are timed: the last acknowledgement, data or beacon to all, or earlier to force one
@@ -225,7 +225,8 @@ func (a *acks) send(now int64, nth, to, backlog int, out *batch.SendBatch) {
 	b := &a.body.ack
 	b.Sent = now
 	b.LeastReleased = a.leastReleased
-	b.Digest, b.Late = a.digest, a.members[a.cfg.Self].late
+	b.Digest = a.digest
+	b.Late = uint32(a.members[a.cfg.Self].rating)
 	b.Echoes = b.Echoes[:0]
 	room := wire.MaxBodyBytes(a.cfg.Datagram) - wire.AckBytes
 	if b.Congestion, a.body.probe = a.body.probe, (wire.Congestion{}); a.cfg.Congestion {

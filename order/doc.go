@@ -67,8 +67,8 @@
 //	sender     sender.go        numbers the datagrams of this processor, and writes headers
 //	walk       walk.go          reads the agreed order: which datagram has which position (positions.go)
 //	stamper    sequencer.go     writes it: stamps, and hands over the role; handover.go: when it does, and to whom;
-//	                            early.go: positions ahead of their stamps; prefer.go: among which members;
-//	                            fitness.go: whether this processor should have the role
+//	                            early.go: positions ahead of their stamps
+//	fitness    fitness.go       measures how well this processor suits that role: package internal/protocol/role
 //	delivery   deliver.go       which messages are due: cursors, by guarantee; unordered.go, fragments and
 //	                            compression (reassembly.go, parts.go), group sets (set.go)
 //	marks      marks.go         what is released, stable and freed

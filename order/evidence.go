@@ -31,10 +31,11 @@ const (
 	// enoughLost is the number of trains in a row that must have been lost twice, and then have
 	// arrived as single datagrams, before their sender gives up trains.
 	enoughLost = 12
+	// wholeMemory is how long, in ns, a counterexample stops pieces. At a full port they would displace whole datagrams.
+	wholeMemory = 1_000_000_000
 )
 
-// path is what this processor knows of the network from a member to itself. It is the zero value
-// while whole datagrams arrive.
+// path is what this processor knows of the network from a member to itself.
 type path struct {
 	pieces   int   // number of pieces (parts of long retransmitted datagrams) from the member; reset when such a datagram arrives whole
 	lost     int   // size in bytes of the shortest datagram that is taken to be too long for the path; 0 = none
@@ -43,6 +44,8 @@ type path struct {
 	evidence int32 // score of the evidence that the path drops all long datagrams; an alarm is raised at enoughInPieces
 	tries    uint8 // lowest retry count (wire.Range.Tries) to put in requests, so that answers are split to fit the path; 0 = no need
 	reported bool  // whether an Alarm has reported that the path drops long datagrams
+
+	wholeUntil int64 // time (ns) until which no pieces are requested, because a datagram as long has arrived whole
 }
 
 // noteWhole notes that a Stream datagram of member i has arrived whole. Repairs and duplicates
@@ -55,7 +58,7 @@ func (s *Session) noteWhole(i int, from netip.AddrPort, bytes int) {
 		}
 	}
 	if p := &s.members[i].path; p.lost > 0 && bytes >= p.lost {
-		*p = path{}
+		*p = path{wholeUntil: s.now + wholeMemory}
 	}
 }
 

@@ -1,92 +1,91 @@
 package order
 
-// fitness remembers whether this processor has lately been a poor sequencer, or would have been one: it was absent,
-// stood still for long or often, or lost datagrams to or from most members. Such faults tend to recur, so the penalty
-// fades slowly, and outlasts the configuration.
-type fitness struct {
-	penaltyEnds int64
-	lossBegan   int64 // time (ns) at which loss began the present penalty; 0 = that has another cause
-	stallsEnd   int64 // time (ns) at which the leaky bucket of stalls is empty
-	nextReview  int64
-}
+import (
+	"slices"
 
-const (
-	probation      = 10_000_000_000 // ns for which a processor must be well until it has no penalty
-	fullPenalty    = 90             // rating at the start of the probation; it falls to tooLate
-	reviewInterval = 100_000_000    // ns between two computations of the rating
-	congestionLag  = 1_000_000_000  // ns for which a flood can cause loss before congestion control notices
-
-	// A processor may stand still for a hundredth of the time, and for stallBurst ns more. One stall counts for at most
-	// maxStall ns, so that it takes two for a full probation.
-	stallShare           = 100
-	stallBurst, maxStall = 60_000_000, 50_000_000
+	"stampede/internal/protocol/role"
 )
 
-func (f *fitness) penalize(now int64) {
-	f.penaltyEnds = now + probation
-	f.lossBegan = 0
+// fitness measures the delay that this processor would add as the sequencer. It outlasts the configuration.
+type fitness struct {
+	score      role.Score
+	minRating  role.Rating // from SetLate, which shows a starved processor sooner than the mean does
+	nextSample int64
+	trips      []int64 // scratch buffer
+
+	sendsUntil, othersSendUntil int64 // times (ns) until which this processor, and any other member, counts as a sender
 }
 
-func (f *fitness) penalizeLoss(now int64) {
-	if f.penalty(now) == 0 {
-		f.lossBegan = now
-	}
-	f.penaltyEnds = now + probation
-}
+// senderMemory is how long, in ns, a member counts as a sender after its last message.
+const senderMemory = 10_000_000_000
 
-// excuseLoss ends a penalty for loss that has turned out to be congestion. All members would have it, and then none could
-// take the role from a poor sequencer.
-func (f *fitness) excuseLoss(now int64) {
-	if f.lossBegan != 0 && now < f.lossBegan+congestionLag {
-		f.penaltyEnds = 0
+// SetLate tells the session for what percentage of the last half second this processor was late:
+// it should have run, and could not. If the percentage is high, the sequencer hands its role over
+// to the member with the lowest one.
+func (s *Session) SetLate(percentage uint32) {
+	s.fitness.minRating = 0
+	if r := role.Rating(percentage); r >= role.Slow {
+		s.fitness.minRating = min(r, role.Ineligible-1)
 	}
-}
-
-// penalty returns the least rating that this processor may report.
-func (f *fitness) penalty(now int64) uint32 {
-	if now >= f.penaltyEnds {
-		return 0
-	}
-	return uint32(tooLate + (fullPenalty-tooLate)*(f.penaltyEnds-now)/probation)
+	s.updateRating()
 }
 
 // NoteStall tells the session that this processor should have run for the last d ns, and could not.
 // If that is long, or happens often, it leaves the role of the sequencer to others.
 func (s *Session) NoteStall(now, d int64) {
-	f := &s.fitness
-	f.stallsEnd = max(f.stallsEnd, now) + min(d, maxStall)*stallShare
-	if full := now + stallBurst*stallShare; f.stallsEnd > full {
-		f.stallsEnd = full
-		f.penalize(now)
-		f.nextReview = now
-	} else if d > stallBurst {
-		f.penaltyEnds = max(f.penaltyEnds, now+probation/8) // long enough to hand the role over
-		f.nextReview = now
-	}
+	s.fitness.score.NotePause(d)
+	s.updateRating()
 }
 
 // NoteReturn tells a new session that the other members have been running without this processor.
 // It leaves the role of the sequencer to them for a while.
-func (s *Session) NoteReturn(now int64) {
-	s.fitness.penalize(now)
-	s.stamper.load.nextCheck = now + followInterval // the hand-off waits until the other members have reported their ratings
-}
+func (s *Session) NoteReturn(now int64) { s.NoteStall(now, role.MaxPause) }
 
-// reviewFitness computes this processor's rating again, if it is time.
-func (s *Session) reviewFitness(now int64) {
-	if now < s.fitness.nextReview {
+// sampleFitness samples distance and loss, if it is time.
+func (s *Session) sampleFitness(now int64) {
+	f := &s.fitness
+	if now < f.nextSample {
 		return
 	}
-	s.fitness.nextReview = now + reviewInterval
-	if s.sampleLoss() {
-		if s.fitness.penalty(now) == 0 && s.flow.Floods(now) {
-			s.stamper.load.nextCheck = now + 3*reviewInterval // the others may lose as much, and not have said so yet
-		}
-		s.fitness.penalizeLoss(now)
-	} else if s.flow.Congested() {
-		s.fitness.excuseLoss(now)
+	f.nextSample = now + role.SampleInterval
+	if trip := s.majorityTrip(now); trip != never {
+		f.score.NoteNetwork(now, max(trip-s.flow.SampleOwnQueue(now), 0), s.sampleLoss())
 	}
 	s.updateRating()
+}
+
+// updateRating computes this processor's rating, and reports a change that could move the role.
+func (s *Session) updateRating() {
+	rating := max(s.fitness.score.Rating(), s.fitness.minRating)
+	if !s.stamper.isCandidate(s.cfg.Self) {
+		rating = role.Ineligible
+	}
+	self := &s.members[s.cfg.Self]
+	s.acks.bodyChanged = s.acks.bodyChanged || (rating >= role.Slow) != (self.rating >= role.Slow)
+	self.rating = rating
+}
+
+// majorityTrip returns the round trip to a majority of the candidates, or never. It is 0 for the only sender, whose
+// messages travel that far in any case.
+func (s *Session) majorityTrip(now int64) int64 {
+	f := &s.fitness
+	if f.othersSendUntil <= now && now < f.sendsUntil && len(s.stamper.preferred) == 0 {
+		return 0
+	}
+	f.trips = f.trips[:0]
+	for i := range s.members {
+		switch m := &s.members[i]; {
+		case !s.stamper.isCandidate(i):
+		case i == s.cfg.Self:
+			f.trips = append(f.trips, 0)
+		case s.flow.SendersWait(now): // most round trips include the cluster's own queues
+			f.trips = append(f.trips, m.leastTrip.get())
+		default: // jitter does not raise the shortest round trip
+			f.trips = append(f.trips, max(m.leastTrip.get(), m.lastTrips.median()))
+		}
+	}
+	slices.Sort(f.trips)
+	return f.trips[len(f.trips)/2]
 }
 
 // sampleLoss reports whether this processor loses the datagrams of most senders, or most members lose its own.
@@ -98,15 +97,15 @@ func (s *Session) sampleLoss() bool {
 			continue
 		}
 		m := &s.members[i]
-		m.lossFrom.sample(uint32(m.lost), uint32(s.streams[i].high), congested)
-		m.lossTo.sample(uint32(m.missed), uint32(s.sender.next-1), congested)
-		if m.lossFrom.sent >= minLosses {
+		m.lossFrom.Sample(uint32(m.lost), uint32(s.streams[i].high), congested)
+		m.lossTo.Sample(uint32(m.missed), uint32(s.sender.next-1), congested)
+		if m.lossFrom.IsMeasured() {
 			senders++
 		}
-		if m.lossFrom.isHigh() {
+		if m.lossFrom.IsHigh() {
 			from++
 		}
-		if m.lossTo.isHigh() {
+		if m.lossTo.IsHigh() {
 			to++
 		}
 	}
@@ -114,27 +113,3 @@ func (s *Session) sampleLoss() bool {
 	// The fault may be that of a sole sender. Only a sequencer gains from suspecting itself then.
 	return others > 1 && (from > senders/2 && (senders > 1 || s.walk.isSequencer()) || to > others/2)
 }
-
-// lossRate is the loss on a path in about the last second.
-type lossRate struct {
-	lost, sent           float32 // decaying sums
-	totalLost, totalSent uint32  // they wrap around
-}
-
-const (
-	highLoss  = 0.03 // share of lost datagrams from which second tries show in the 99th percentile
-	minLosses = 4    // fewer can be chance
-)
-
-// sample takes running totals, once in each reviewInterval. Loss during congestion is no fault of one member.
-func (r *lossRate) sample(lost, sent uint32, congested bool) {
-	if congested {
-		r.totalLost = lost
-		r.lost = 0
-	}
-	r.lost = r.lost*7/8 + float32(lost-r.totalLost)
-	r.sent = r.sent*7/8 + float32(max(int32(sent-r.totalSent), 0))
-	r.totalLost, r.totalSent = lost, sent
-}
-
-func (r *lossRate) isHigh() bool { return r.lost >= minLosses && r.lost > highLoss*r.sent }

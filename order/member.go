@@ -1,13 +1,16 @@
 package order
 
-import "stampede/wire"
+import (
+	"stampede/internal/protocol/role"
+	"stampede/wire"
+)
 
 // member is what a session knows about a member, apart from its stream.
 type member struct {
 	aru, released uint64       // positions up to which the member has received, and released, all datagrams; each the higher of its last two reports
 	lastReport    memberReport // positions and counts that the member reported most recently
 	backlog       uint16       // number of datagrams in the member's send queue, as last reported; capped at 65,535
-	late          uint32       // rating as a sequencer, lowest is best; see prefer.go
+	rating        role.Rating  // how much delay the member would add as the sequencer
 	lastHeard     int64        // time (ns) at which the member last proved alive or the configuration began, plus this processor's pauses since
 
 	newestAck int64 // timestamp (ns, the member's clock) of its newest acknowledgement, to tell new ones from replays
@@ -21,7 +24,7 @@ type member struct {
 	lastTrips        lastTrips
 	lost             uint64 // number of the member's datagrams whose retransmission this processor requested; each counts once
 	missed           uint64 // the same for this processor's datagrams that the member requested
-	lossFrom, lossTo lossRate
+	lossFrom, lossTo role.Loss
 	lag              lag
 
 	repairs repairBudget

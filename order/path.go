@@ -74,8 +74,11 @@ func (c *setup) answerBytes(tries uint8) int {
 
 // triesToSend returns wire.Range.Tries for datagrams that this processor has requested the given
 // number of times. If only pieces arrive from their sender, the number is higher, so that the
-// first answer consists of pieces already.
-func (m *member) triesToSend(before int32) uint8 {
+// first answer consists of pieces already. If pieces have proved useless, it stays too low for them.
+func (m *member) triesToSend(now int64, before int32) uint8 {
+	if before >= wholeTries && now < m.path.wholeUntil {
+		before = max(turnOf(before), 1)
+	}
 	n := max(before, int32(max(m.path.tries, m.linkTries))+turnOf(before))
 	if n > 255 {
 		n = 252 + turnOf(n)

@@ -148,7 +148,7 @@ func (s *Session) answerFrom(sender int, st *stream, seq uint64) answer {
 			tries = sl.tries
 		}
 	}
-	if sent := s.members[st.member].triesToSend(max(tries-1, 0)); tries > 0 && sent >= wholeTries {
+	if sent := s.members[st.member].triesToSend(s.now, max(tries-1, 0)); tries > 0 && sent >= wholeTries {
 		a.requests, a.size = tries, s.answerBytes(sent)
 	}
 	return a

@@ -4,6 +4,7 @@ import (
 	"net/netip"
 
 	"stampede/batch"
+	"stampede/internal/protocol/role"
 	"stampede/wire"
 )
 
@@ -132,7 +133,7 @@ func (s *Session) handleAck(now int64, i int, h *wire.Header, body []byte) {
 	if s.walk.speaksForAll(i) {
 		s.leastReleased = max(s.leastReleased, min(b.LeastReleased, s.released, s.stable))
 	}
-	m.late = min(b.Late, 100)
+	m.rating = role.Rating(b.Late)
 	s.audit.checkDigest(i, reportedDigest{min(h.Stable, h.Released), b.Digest})
 	s.flow.NoteAck(now, s.arrival, i, s.walk.sequencer, b)
 	if b.Congestion.Probe == 0 && b.Congestion.Answer == 0 { // these are no sign that their sender is stuck
@@ -199,7 +200,7 @@ func (s *Session) store(st *stream, h *wire.Header, b []byte, chunk *batch.Chunk
 		return // EndWith decides which of the datagrams that are held still count
 	}
 	if sl.isData() {
-		s.stamper.load.senders.note(s.now, st.member)
+		s.fitness.othersSendUntil = s.now + senderMemory
 	}
 	s.delivery.readAhead(st, sl)
 }

@@ -217,7 +217,7 @@ func (r *recovery) requestFromUnion(now int64, out *batch.SendBatch) {
 	budget := size
 	for _, g := range r.missing {
 		i := r.index(g.Stream)
-		tries := r.members[i].triesToSend(int32(r.tries))
+		tries := r.members[i].triesToSend(now, int32(r.tries))
 		for ; g.Count > 0 && budget > 0; g.First, g.Count, budget = g.First+1, g.Count-1, budget-1 {
 			h := r.union.Holder(i, g.First, r.tries/recoveryTries)
 			if h < 0 {

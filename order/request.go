@@ -144,7 +144,7 @@ func (r *requests) requestOriginal(now int64, out *batch.SendBatch) {
 // collectMissing appends the missing datagrams of a stream that are due to the
 // request, as far as it has room, and sets the time for the others.
 func (r *requests) collectMissing(now int64, st *stream) {
-	left := min(r.members[st.member].path.requestLimit(), r.flow.RepairLimit(st.member))
+	left := min(r.members[st.member].path.requestLimit(), r.flow.RepairLimit(st.member, st.slot(st.prefix+1).tries))
 	r.losses.count(now, st, r.members[st.member].leastTrip.get())
 	doublings := r.maxDoublings(now, st)
 	for d := st.prefix + 1; d <= st.high; d++ {
@@ -162,7 +162,7 @@ func (r *requests) collectMissing(now int64, st *stream) {
 		}
 		if sl.requestAt <= now {
 			asked := r.ids[r.whomToAsk(st.member, sl.tries)]
-			tries := r.members[st.member].triesToSend(sl.tries)
+			tries := r.members[st.member].triesToSend(now, sl.tries)
 			ranges := extend(r.ranges, wire.Range{Stream: r.ids[st.member], Asked: asked, First: d, Count: 1, Tries: tries})
 			if len(ranges) <= maxRanges {
 				r.ranges = ranges

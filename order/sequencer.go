@@ -2,6 +2,7 @@ package order
 
 import (
 	"stampede/internal/protocol/flow"
+	"stampede/internal/protocol/role"
 	"stampede/wire"
 )
 
@@ -34,11 +35,11 @@ type stamper struct {
 	starved     bool     // whether the last attempt to hand over the role found no memory
 	lastHandoff uint64   // sequence number of the datagram with which this processor last gave up the sequencer's role; 0 = none
 	postponed   int64    // time (ns) until which stamps wait for more datagrams; never = they do not
-	load        loadFollower
-	distance    peakDistance
-	lateness    uint32  // percentage of the last half second in which this processor should have run but could not, from SetLate
-	preferred   []int   // indexes of the members that are preferred as the sequencer; empty = no preference
-	trips       []int64 // scratch buffer for sorting the round trip times to the candidates for the role
+
+	preferred  []int // indexes of the members that are preferred as the sequencer; empty = no preference
+	chooser    role.Chooser
+	nextChoice int64
+	candidates []role.Member // scratch buffer
 }
 
 // Sequencer returns the sequencer, as far as the walk has come here.
@@ -52,7 +53,7 @@ func (p *stamper) run(now int64) {
 	}
 	p.stamp(now)
 	if !p.cfg.FixedSequencer {
-		p.followLoad(now)
+		p.choose(now)
 	}
 	if !p.walk.awaitingAccept {
 		p.handOff()

@@ -138,37 +138,6 @@ func TestLateMemberSendsMost(t *testing.T) {
 	}
 }
 
-// TestWhoGetsTheRole tells a sequencer how much the members send, and how late they are.
-func TestWhoGetsTheRole(t *testing.T) {
-	for _, c := range []struct {
-		name      string
-		sent      [3]uint64 // in each interval
-		late      [3]uint32
-		handoffTo int
-	}{
-		{name: "all send the same", sent: [3]uint64{50, 50, 50}, handoffTo: -1},
-		{name: "one sends most", sent: [3]uint64{1, 50, 1}, handoffTo: 1},
-		{name: "it is late", sent: [3]uint64{1, 50, 1}, late: [3]uint32{0, 30, 0}, handoffTo: -1},
-		{name: "the sequencer is late", late: [3]uint32{80, 30, 10}, handoffTo: 2},
-		{name: "all are late", late: [3]uint32{80, 60, 60}, handoffTo: -1},
-	} {
-		a := newAcks(3)
-		p := stamper{setup: a.setup, streams: a.walk.streams, members: a.members, walk: a.walk, sender: a.sender, flow: a.flow, handoffTo: -1}
-		for i := range p.members {
-			p.members[i].late = c.late[i]
-		}
-		for now := int64(followInterval); now <= (followChecks+1)*followInterval; now += followInterval {
-			p.sender.data.Datagrams += c.sent[0]
-			p.streams[1].prefix += c.sent[1]
-			p.streams[2].prefix += c.sent[2]
-			p.followLoad(now)
-		}
-		if p.handoffTo != c.handoffTo {
-			t.Errorf("%s: hands over to %d, want %d", c.name, p.handoffTo, c.handoffTo)
-		}
-	}
-}
-
 // A sequencer that has no memory for its HANDOFF does not ask for a step that could do nothing. It
 // hands over when there is memory again.
 func TestHandOffWithoutMemorySleeps(t *testing.T) {

@@ -158,9 +158,12 @@ func (s *Session) Step(now int64, q Source, out *batch.SendBatch) {
 	}
 	s.marks.update()
 	s.followMajority()
+	if s.sender.needsCredit && s.hasSilentMember(now) {
+		s.flow.NoteSilence(now)
+	}
 	s.probe(now, out)
 	backlog := s.acks.reportBacklog(s.numberWaiting(now, q))
-	s.reviewFitness(now)
+	s.sampleFitness(now)
 	s.stamper.run(now)
 	if s.sender.next > s.sender.stepFirst {
 		s.advanceWalk()
@@ -192,6 +195,16 @@ func (s *Session) followMajority() {
 	default:
 		sn.majorityMark.advanceTo(s.marks.majority(), sn)
 	}
+}
+
+// hasSilentMember reports whether the heartbeat of some member is later than queues can explain.
+func (s *Session) hasSilentMember(now int64) bool {
+	for i := range s.members {
+		if i != s.cfg.Self && now-s.members[i].lastHeard > s.timers.Heartbeat+max(s.timers.Ack, 2*s.rtt.smoothed) {
+			return true
+		}
+	}
+	return false
 }
 
 // probe sends the probe or the answer that congestion control needs, if one is due.
@@ -264,7 +277,7 @@ func (s *Session) numberNext(now int64) {
 
 // noteOwnData notes that a datagram with messages of this processor has entered its stream.
 func (s *Session) noteOwnData(now int64, sl *slot) {
-	s.stamper.load.senders.note(now, s.cfg.Self)
+	s.fitness.sendsUntil = now + senderMemory
 	s.flow.NoteData(now, s.cfg.Self)
 	s.flow.Traffic.Carried++
 	s.delivery.readAhead(s.sender.self, sl)

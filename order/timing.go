@@ -1,5 +1,11 @@
 package order
 
+import (
+	"cmp"
+	"math"
+	"slices"
+)
+
 // roundTrip is the smoothed round trip time to one or all other members, in ns. 0 = not known.
 type roundTrip struct{ smoothed int64 }
 
@@ -47,3 +53,38 @@ func (t *timing) grace() int64 {
 func (t *timing) retryAfter(tries int32) int64 {
 	return min(max(2*t.smoothed, t.timers.Retry)<<min(tries, 6), t.timers.RetryMax)
 }
+
+// lastTrips are the latest round trips to a member, in ns.
+type lastTrips [7]int32
+
+func (l *lastTrips) sample(trip int64) {
+	copy(l[1:], l[:])
+	l[0] = int32(min(max(trip, 0), math.MaxInt32))
+}
+
+func (l lastTrips) median() int64 {
+	slices.Sort(l[:])
+	return int64(l[len(l)/2])
+}
+
+// leastTrip is the shortest round trip to a member in about the last second. Unlike the smoothed one, it does not grow with
+// the load, so the role does not move because of queues. Where heartbeats are rare, it covers more time.
+type leastTrip struct {
+	present, previous int64 // shortest round trips of the current and the previous interval, in ns; 0 = no sample
+	until             int64 // time (ns) at which the current interval of round trip samples ends
+	samples           int   // number of samples in the current interval
+}
+
+func (l *leastTrip) sample(now, trip int64) {
+	const interval, leastSamples = 500_000_000, 5
+	switch {
+	case trip <= 0:
+	case l.present == 0 || now >= l.until && l.samples >= leastSamples:
+		*l = leastTrip{present: trip, previous: l.present, until: now + interval, samples: 1}
+	default:
+		l.present, l.samples = min(l.present, trip), l.samples+1
+	}
+}
+
+// get returns never if there was no sample.
+func (l *leastTrip) get() int64 { return min(cmp.Or(l.present, never), cmp.Or(l.previous, never)) }

@@ -12,7 +12,7 @@ package wire
 type Ack struct {
 	Sent          int64  // the sender's clock in ns when it sent the acknowledgement; receivers echo it to measure the round trip
 	Digest        uint32 // hash of all datagrams up to the sender's stable or released position, whichever is lower; members compare it
-	Late          uint32 // percent of the last half second in which the sender should have run but could not; order.Session.Prefer puts a rank here
+	Late          uint32 // the sender's rating as a sequencer, from 1 (best) to 100; 0 = unknown
 	LeastReleased uint64 // position up to which the applications of all members have released their messages, as far as the sender knows
 	Overloads     uint32 // number of times that the sender could not keep up with arriving datagrams
 	Echoes        []Echo

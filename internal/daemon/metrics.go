@@ -27,6 +27,7 @@ type number struct {
 var numbers = []number{
 	{"stampede_configurations_total", "", "Configurations that the processor was in. Each change of the members is a new one.", "member_configs"},
 	{"stampede_suspicions_total", "", "Members that were silent for longer than the setting detect.", "member_suspicions"},
+	{"stampede_sequencer_handoffs_total", "", "Times that the processor has handed the role of the sequencer to another member.", "order_hand_offs"},
 	{"stampede_copy_requests_total", "", "Requests for unicast copies of what others multicast. If it grows, multicast fails on the way here.", "member_copy_requests"},
 
 	{"stampede_sent_messages_total", "", "Messages that programs have sent.", "server_messages"},

@@ -79,7 +79,7 @@ share
 ack
   sent              i64      clock of the sender in ns
   digest            x32      of all datagrams up to the stable or the released position, whichever is lower
-  late              u32      percentage of the last half second in which the sender should have run, and could not; with voters, see Handing over
+  late              u32      the sender's rating as a sequencer; see Handing over
   least_released    u64      lowest released of all members
   echo_count        u16
   share_count       u16

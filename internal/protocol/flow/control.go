@@ -2,6 +2,7 @@ package flow
 
 import (
 	"math"
+	"slices"
 
 	"stampede/wire"
 )
@@ -54,13 +55,17 @@ type Control struct {
 	load     load
 	filler   filler
 	waits    waits
+
+	sampled   uint64 // Traffic.Carried at the last SampleOwnQueue
+	sampledAt int64
 }
 
 // cluster is what all parts of a Control know of the configuration. Only Control changes it.
 type cluster struct {
 	cfg        Config
 	rtt        int64   // smoothed round trip to all members
-	leastTrips []int64 // shortest recent round trip to each member, or never
+	leastTrips []int64 // shortest recent round trip to each member; 0 = unknown
+	distance   int64   // largest element of leastTrips
 }
 
 // reaction returns the shortest interval between two reactions to an overload, so that the first can show its effect.
@@ -69,10 +74,7 @@ func (c *cluster) reaction() int64 { return max(c.rtt, c.cfg.Retry) }
 // New returns the Control of a configuration that begins now. rtt is the round trip to assume until one is measured.
 func New(cfg Config, now, rtt int64) *Control {
 	n := len(cfg.Members)
-	c := &Control{cluster: cluster{cfg: cfg, rtt: rtt, leastTrips: make([]int64, n)}}
-	for i := range c.leastTrips {
-		c.leastTrips[i] = never
-	}
+	c := &Control{cluster: cluster{cfg: cfg, rtt: rtt, leastTrips: make([]int64, n)}, sampledAt: now}
 	c.window = window{cluster: &c.cluster, senders: make([]sender, n), scale: fullScale}
 	c.prober = prober{
 		cluster: &c.cluster, window: &c.window, traffic: &c.Traffic, answers: make([]answer, n), controller: newController(n, cfg.Window),
@@ -107,17 +109,7 @@ func (c *Control) SetHeartbeat(now, interval int64) {
 func (c *Control) SetFixedWindow(fixed bool) { c.cfg.FixedWindow = fixed }
 
 // NoteData notes a new datagram of a member, which may be this processor.
-func (c *Control) NoteData(now int64, member int) {
-	m := &c.window.senders[member]
-	m.lastActive = now
-	m.recent++
-}
-
-// IsFartherThan reports whether the round trip to a majority of the members takes at least so many ns without the
-// cluster's own queues. Only the sequencer knows that.
-func (c *Control) IsFartherThan(trip int64) bool {
-	return c.prober.controller.isFartherThan(trip)
-}
+func (c *Control) NoteData(now int64, member int) { c.window.senders[member].lastActive = now }
 
 // NoteBacklog notes how many datagrams wait in the send queue of another member.
 func (c *Control) NoteBacklog(now int64, member, backlog int) {
@@ -129,7 +121,10 @@ func (c *Control) NoteBacklog(now int64, member, backlog int) {
 // member, and the smoothed one to all members.
 func (c *Control) NoteRoundTrip(member int, trip, least, smoothed int64) {
 	c.rtt = smoothed
-	c.leastTrips[member] = least
+	if least != never && least != c.leastTrips[member] {
+		c.leastTrips[member] = least
+		c.distance = slices.Max(c.leastTrips)
+	}
 	c.prober.controller.noteBound(member, trip)
 }
 
@@ -158,6 +153,14 @@ func (c *Control) NoteOverrun(now int64, isSequencer bool) (report bool) {
 		c.window.shrink(now)
 	}
 	return report
+}
+
+// NoteSilence notes that a member's heartbeat is overdue. A slow member is heard, so this one has paused or died.
+// A burst that fits into the history does not wait for it.
+func (c *Control) NoteSilence(now int64) {
+	if c.load.burst <= c.cfg.History {
+		c.load.floodUntil = min(c.load.floodUntil, now)
+	}
 }
 
 // NoteAccept notes that this processor has become the sequencer. Overloads from its last term are out of date.
@@ -193,6 +196,16 @@ func (c *Control) FillAck(now int64, isSequencer bool, a *wire.Ack, room int) {
 		c.window.announceLimit(&a.Congestion)
 		c.window.announceShares(now, a, room)
 	}
+}
+
+// SampleOwnQueue returns the queueing delay that the cluster allows itself under congestion, at the rate since the last call.
+func (c *Control) SampleOwnQueue(now int64) int64 {
+	datagrams, elapsed := c.Traffic.Carried-c.sampled, now-c.sampledAt
+	c.sampled, c.sampledAt = c.Traffic.Carried, now
+	if !c.Congested() {
+		return 0
+	}
+	return elapsed * queueTarget / int64(max(datagrams, queueTarget))
 }
 
 // State describes the window, as the sequencer has last announced it.

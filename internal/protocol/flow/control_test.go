@@ -146,9 +146,9 @@ func TestSlowStartRegainsItsWindowAfterADrain(t *testing.T) {
 	step(5*ms, 200, 192, 64)
 	step(85*ms, 32, 256, 192) // a long queue, which the sequencer drains
 	step(90*ms, 200, 384, 256)
-	step(95*ms, 200, 384, 384) // it is too early to grow beyond the former window
-	if c.start.window != 128 {
-		t.Errorf("window %d, want 128", c.start.window)
+	step(95*ms, 200, 384, 384)
+	if c.start.window != 256 {
+		t.Errorf("window %d, want 256", c.start.window)
 	}
 }
 
@@ -160,5 +160,53 @@ func TestADatagramIsTimedFromItsSending(t *testing.T) {
 	w.note(202*ms, 29, 29)
 	if got := w.lag(202 * ms); got != 200*ms {
 		t.Errorf("lag %d ns, want 200 ms", got)
+	}
+}
+
+func TestCreditDoesNotJumpWhenALoadBecomesAFlood(t *testing.T) {
+	var l load
+	l.note(ms, &Flight{Sent: full(1000), Majority: full(1000)}, 5, History)
+	for stable, want := range map[uint64]uint64{0: 1000, 100: 1050, 2000: 2000, 2500: 2500} {
+		if got := l.acked(2*ms, &Flight{Majority: full(3000), Stable: full(stable)}); got != full(want) {
+			t.Errorf("credit for %v when all hold %d datagrams, want %d", got, stable, want)
+		}
+	}
+}
+
+func TestBurstWithinTheHistoryDoesNotWaitForASilentMember(t *testing.T) {
+	for backlog, waits := range map[int]bool{300: false, 3000: true} {
+		c := newControl()
+		f := Flight{Sent: full(64), FreeSlots: 999}
+		c.NoteSent(ms, &f, backlog)
+		f.Majority = f.Sent
+		c.NoteSilence(25 * ms)
+		if n, _ := c.Credit(25*ms, &f); (n == 0) != waits {
+			t.Errorf("credit %d with a backlog of %d", n, backlog)
+		}
+	}
+}
+
+func TestFailedRepairsLimitRequestsOnlyBehindAQueue(t *testing.T) {
+	for _, c := range []struct {
+		least, rtt int64
+		tries      int32
+		want       int
+	}{{ms, 50 * ms, 0, 256}, {ms, 50 * ms, 2, 16}, {ms, 50 * ms, 500, 4}, {ms, ms, 500, 256}, {50 * ms, 50 * ms, 2, 256}} {
+		control := newControl()
+		control.NoteRoundTrip(2, c.least, c.least, c.rtt)
+		if got := control.RepairLimit(2, c.tries); got != c.want {
+			t.Errorf("%+v: limit %d", c, got)
+		}
+	}
+}
+
+func TestRepairsTakeHalfOfThePaceAtMost(t *testing.T) {
+	var p pacer
+	var sent uint64
+	for step := range int64(1000) {
+		sent += uint64(p.credit(step*ms, ms, sent, 5*uint64(step)))
+	}
+	if sent < 490 || sent > 510 {
+		t.Errorf("%d of 1000 tokens went to data", sent)
 	}
 }

@@ -45,13 +45,12 @@ type Limit struct {
 
 // round is what the sequencer itself has seen in a round.
 type round struct {
-	nanos        int64   // duration of the round
-	datagrams    int     // new datagrams of all senders
-	waiting      int     // number of senders that had more to send
-	mostlySteady bool    // whether the senders that do not wait have sent most of the data
-	retried      int     // datagrams that were requested after two repairs had failed
-	unanswered   bool    // whether a member has answered none of the last probes
-	stall        float64 // usual gap between the Acks of the slowest member
+	nanos      int64   // duration of the round
+	datagrams  int     // new datagrams of all senders
+	waiting    int     // number of senders that had more to send
+	retried    int     // datagrams that were requested after two repairs had failed
+	unanswered bool    // whether a member has answered none of the last probes
+	stall      float64 // usual gap between the Acks of the slowest member
 }
 
 // controller computes a Limit from measurements.
@@ -138,17 +137,6 @@ func (c *controller) isAppLimited(now int64, s summary) bool {
 	return c.appLimitedAt != 0 && now-c.appLimitedAt < min(20*ms+16*(s.distance+s.delay), 300*ms)
 }
 
-func (c *controller) isFartherThan(trip int64) bool {
-	near := 0
-	for i := range c.paths {
-		// On a slow link, even the few datagrams of a drain make a long queue.
-		if base := c.paths[i].base; base < trip || float64(base)*c.meanRate < minWindow {
-			near++
-		}
-	}
-	return near <= len(c.paths)/2
-}
-
 // rate returns the recent datagrams per ns of all senders.
 func (c *controller) rate() float64 { return c.datagrams / c.nanos }
 
@@ -182,12 +170,10 @@ func (c *controller) adapt(now int64, r round, s summary, congested bool) {
 	if congested {
 		growth = min(growth, c.growthAfterLoss(now, r))
 	}
-	// Beside a steady load, a lossy member waits because of the loss. A limit would only slow the others down.
-	causesLoss := r.waiting > 0 && (c.window < c.maxWindow || !r.mostlySteady)
 	switch {
 	case c.calm < settleRounds:
 	case c.window >= c.maxWindow && c.isAppLimited(now, s):
-	case congested && s.lost > 0 && causesLoss:
+	case congested && s.lost > 0 && r.waiting > 0:
 		factor := min(max(1-float64(s.lost)/float64(r.datagrams+1), 0.5), 0.85)
 		if c.loss.share > heavyLoss { // halving would take many rounds, each of them lengthened by repairs
 			factor = min(factor, toEfficient+c.rate()*maxTarget/c.window)

@@ -52,7 +52,7 @@ func (c *credit) limit(datagrams int, r Reason) {
 func (c *Control) Credit(now int64, f *Flight) (int, Reason) {
 	least := credit{c.cfg.History - int(f.Sent.Datagrams-f.Released.Datagrams), History}
 	least.limit(f.FreeSlots, Slots)
-	acked := c.acked(now, f)
+	acked := c.load.acked(now, f)
 	inFlight, full := int(f.Sent.Datagrams-acked.Datagrams), c.fullDatagrams(f.Sent.Bytes-acked.Bytes)
 	if c.startsSlowly() {
 		least.limit(c.start.window-full, SlowStart)
@@ -79,18 +79,8 @@ func (c *Control) Credit(now int64, f *Flight) (int, Reason) {
 	return least.datagrams, least.reason
 }
 
-// acked returns the data for which credit has returned.
-func (c *Control) acked(now int64, f *Flight) Amount {
-	if c.load.isFlood(now) {
-		return f.Stable
-	}
-	return f.Majority
-}
-
-// Floods reports whether this processor has lately sent all that flow control allows.
-func (c *Control) Floods(now int64) bool {
-	return c.load.floodUntil != 0 && c.load.isFlood(now-floodMemory)
-}
+// Floods reports whether this processor sends all that flow control allows.
+func (c *Control) Floods(now int64) bool { return c.load.isFlood(now) }
 
 // SendersWait reports whether data of any member has lately waited for credit.
 func (c *Control) SendersWait(now int64) bool {
@@ -122,7 +112,7 @@ func (c *Control) shareReason() Reason {
 
 // tokens returns how many datagrams the pacer allows now.
 func (c *Control) tokens(now int64, f *Flight) int {
-	return c.pacer.credit(now, c.window.limit.Interval, f.Sent.Datagrams+c.Traffic.Repaired)
+	return c.pacer.credit(now, c.window.limit.Interval, f.Sent.Datagrams, c.Traffic.Repaired)
 }
 
 // NoteSent notes that this processor has sent what it could, and that backlog datagrams are left in its send queue.
@@ -139,9 +129,9 @@ func (c *Control) NoteSent(now int64, f *Flight, backlog int) Reason {
 	}
 	c.filler.toStable.note(now, f.Sent.Datagrams, f.Stable.Datagrams) // not earlier, or a held datagram would lack its reason
 	c.waits.note(now, reason)
-	c.load.note(now, f.Sent.Datagrams, backlog, reason, c.Congested())
+	c.load.note(now, f, backlog, reason)
 	c.window.self().blocked = reason != None && reason != Fill
-	acked := c.acked(now, f)
+	acked := c.load.acked(now, f)
 	c.start.toMajority.note(now, f.Sent.Datagrams, f.Majority.Datagrams)
 	c.start.update(now, f.Sent.Datagrams, acked.Datagrams, c.fullDatagrams(f.Sent.Bytes-acked.Bytes), &c.window)
 	return reason

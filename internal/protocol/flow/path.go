@@ -47,12 +47,8 @@ func (p *path) standing() int64 { return max(slices.Min(p.trips[:]), p.least) }
 // still our own. The oldest round trip does not count, because a TCP stream that has just begun doubles its queue in that time.
 // rate is the recent datagrams per ns.
 func (p *path) rebase(rate float64) {
-	shorter, longer := min(p.trips[0], p.trips[1]), max(p.trips[0], p.trips[1])
-	p.base = max(shorter, p.least)
+	p.base = max(min(p.trips[0], p.trips[1]), p.least)
 	target := int64(min(max(queueTarget/rate, minTarget/2), maxTarget))
-	if target < maxTarget { // on slower links, the difference is our own queue and not jitter
-		p.base += min((longer-shorter)/2, maxJitter)
-	}
 	if p.base <= p.least+min(target, max((p.undrained-p.least)*2/3, minTarget/2)) {
 		p.base = p.least
 	}

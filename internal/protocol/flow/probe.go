@@ -113,11 +113,10 @@ func (p *prober) beginRound(now int64, quick bool) {
 	}
 }
 
-// forgetCounts makes each member's next counts a baseline. What was sent or lost while no round ran belongs to no round.
+// forgetCounts makes each member's next counts a baseline. What was lost while no round ran belongs to no round.
 func (p *prober) forgetCounts() {
 	for i := range p.answers {
 		p.answers[i].recent = false
-		p.window.senders[i].recent = 0
 	}
 }
 
@@ -137,7 +136,6 @@ func (p *prober) endRound(now int64) bool {
 		p.retried = p.traffic.Retried
 		r.stall = p.stalls.usual
 		r.waiting = p.window.waiting(now)
-		r.mostlySteady = p.window.sampleSteady(now)
 		p.noteLosses(p.cfg.Self, p.traffic.Losses)
 		p.window.limit = p.controller.endRound(now, r)
 		p.window.divide(now)

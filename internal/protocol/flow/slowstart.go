@@ -7,7 +7,6 @@ package flow
 type slowStart struct {
 	*cluster
 	initial, window int // full datagrams that may be in flight at first, and now
-	peak            int // largest window so far
 
 	acked  uint64 // own data datagrams that were acknowledged at the last update
 	filled uint64 // own data datagrams that had been sent when the window was last in use; 0 = it never was
@@ -17,7 +16,6 @@ type slowStart struct {
 	unmeasured uint64
 
 	toMajority stopwatch
-	growsAt    int64 // earliest time at which the window grows again
 }
 
 const (
@@ -47,7 +45,6 @@ func (s *slowStart) update(now int64, sent, acked uint64, inFlight int, w *windo
 		}
 		s.filled = sent
 	}
-	s.peak = max(s.peak, s.window)
 	if w.isLimited() && s.window > s.initial { // remember the congestion beyond the expiry of the sequencer's limit
 		s.window = max(s.initial, min(s.window, 2*w.limit.Window/max(w.waiting(now), 1)))
 	}
@@ -56,37 +53,25 @@ func (s *slowStart) update(now int64, sent, acked uint64, inFlight int, w *windo
 // mayGrow reports whether the acknowledgements that have just arrived enlarge the window.
 func (s *slowStart) mayGrow(now int64) bool {
 	lag := s.toMajority.lag(now)
-	if s.queues(lag) {
-		// A long queue drains before the next burst, whose first datagrams are then acknowledged quickly.
-		s.growsAt = now + max(2*lag, maxStartDelay)
-	} else if s.window < s.peak {
-		// The sequencer's limit has cut the window. If that limit stayed unused, it would rise, and the queue would return.
-		return true
-	}
-	return now >= s.growsAt && (s.acked >= s.unmeasured || lag <= maxStartDelay)
+	return !s.queues(lag) && (s.acked >= s.unmeasured || lag <= maxStartDelay)
 }
 
 // queues reports whether data takes so long to arrive that twice as much would delay heartbeats.
 func (s *slowStart) queues(lag int64) bool {
-	var longest int64
 	near := 0 // members whose distance does not explain the lag
 	for _, trip := range s.leastTrips {
-		if trip == never {
-			trip = 0
-		}
-		longest = max(longest, trip)
 		if lag > trip*3/2+maxStartDelay {
 			near++
 		}
 	}
-	return near > len(s.leastTrips)/2 || s.rtt > 2*longest+maxStartDelay
+	return near > len(s.leastTrips)/2 || s.rtt > 2*s.distance+maxStartDelay
 }
 
 // allowForDistance raises the window to this processor's part of the bandwidth-delay product at 1 Gbit/s, because slow
 // start takes long on a long path. It must be called before this processor's data lengthens the round trips.
 func (s *slowStart) allowForDistance(sent uint64) {
 	for i, trip := range s.leastTrips {
-		if trip != never {
+		if trip != 0 {
 			s.window = max(s.window, int(min(trip/gigabitDatagram, 1<<20))/len(s.leastTrips))
 		} else if i != s.cfg.Self {
 			s.unmeasured = sent

@@ -48,11 +48,10 @@ type window struct {
 
 // sender is a member's use of the window.
 type sender struct {
-	share      int    // data datagrams that it may have in flight
-	lastActive int64  // time at which it last sent a new datagram or had data waiting; 0 = not yet
-	waitsUntil int64  // time until which it counts as waiting for credit
-	recent     uint32 // count of the member's new datagrams, which is halved in each round of the congestion controller
-	blocked    bool   // whether data was left in its send queue, as last heard
+	share      int   // data datagrams that it may have in flight
+	lastActive int64 // time at which it last sent a new datagram or had data waiting; 0 = not yet
+	waitsUntil int64 // time until which it counts as waiting for credit
+	blocked    bool  // whether data was left in its send queue, as last heard
 }
 
 func (w *window) self() *sender { return &w.senders[w.cfg.Self] }
@@ -132,12 +131,14 @@ const shortTrain = 8
 
 // burst returns how many datagrams of a share may be without a stamp. Datagrams become stable for all senders at once. If
 // they all sent their whole shares then, a port would have to hold the whole window, and would be idle afterwards. Stamps
-// return sooner, and at the rate of the port. The limit fades out as the window nears its full size.
+// return sooner, and at the rate of the port. The limit fades out as the window nears its full size. It does not hold
+// back the data that a long path needs to stay full.
 func (w *window) burst(share int) int {
 	if share*3/2 >= w.limit.Window { // the network is not the limit, or there is only one sender
 		return share
 	}
-	return max(share/4, int(int64(share)*int64(w.limit.Window)/int64(w.cfg.Window)), shortTrain)
+	onTheWay := int(int64(share) * min(w.distance, w.rtt) / w.rtt)
+	return max(share/4, onTheWay, int(int64(share)*int64(w.limit.Window)/int64(w.cfg.Window)), shortTrain)
 }
 
 // noteBacklog notes how many datagrams a member has in its send queue.
@@ -164,20 +165,6 @@ func (w *window) waiting(now int64) (n int) {
 		}
 	}
 	return n
-}
-
-// sampleSteady reports whether the members that do not wait have lately sent most datagrams. It is called once in each round.
-func (w *window) sampleSteady(now int64) bool {
-	var steady, all uint32
-	for i := range w.senders {
-		m := &w.senders[i]
-		all += m.recent
-		if now >= m.waitsUntil {
-			steady += m.recent
-		}
-		m.recent /= 2
-	}
-	return steady > all/2
 }
 
 // announceShares appends as many shares as fit into room bytes. The next Ack continues with the others.

@@ -93,13 +93,13 @@ func (c *Config) tolerance(members int) int64 {
 }
 
 // watchInterval returns the time between two checks for silent members, and so between their Challenges. A lossy path
-// can drop all of the few heartbeats of a large configuration. More Challenges make up for that, unless many pairs would send them.
+// can drop all heartbeats of a failure timeout. More Challenges make up for that, unless many pairs would send them.
 func (b *base) watchInterval(members, silent int) int64 {
-	// The rate at which all members together send Challenges. Among nine, each sends about 40 before it suspects a silent one.
+	// The rate at which the other members together send Challenges. Before a suspicion, each sends 240 among three, and 45 among nine.
 	const challengesPerTimeout = 720
 	interval := min(b.joinInterval, b.cfg.FailureTimeout/8)
-	if members > smallCluster && silent > 0 {
-		interval = min(interval, b.cfg.FailureTimeout/challengesPerTimeout*int64(members*silent))
+	if silent > 0 {
+		interval = min(interval, b.cfg.FailureTimeout/challengesPerTimeout*int64((members-1)*silent))
 	}
 	return max(interval, 1)
 }

@@ -30,7 +30,7 @@ func (n *neighbours) suspectMembers(now int64) (found bool) {
 			continue
 		}
 		limit := p.liveness.falseAlarms.limit(now, n.cfg.FailureTimeout)
-		if n.current.session.Needs(i) {
+		if limit > n.cfg.FailureTimeout && n.current.session.Needs(i) && n.hasReliableMember(now) {
 			limit = n.cfg.FailureTimeout
 		}
 		if s := n.silence(p, now); s > limit {
@@ -45,6 +45,14 @@ func (n *neighbours) suspectMembers(now int64) (found bool) {
 		}
 	}
 	return found
+}
+
+// hasReliableMember reports whether some other member has not had its timeout extended. If all pause, nothing is gained
+// by excluding one of them sooner.
+func (n *neighbours) hasReliableMember(now int64) bool {
+	return slices.ContainsFunc(n.list, func(p *peer) bool {
+		return n.current.isMember(p) && p.liveness.falseAlarms.limit(now, n.cfg.FailureTimeout) == n.cfg.FailureTimeout
+	})
 }
 
 // shareSuspicions gives up the members that another member no longer hears, and that have been

@@ -26,8 +26,6 @@ const (
 	lateInterval = 500_000_000
 	// leastLate is the shortest delay of a step, in ns, that counts.
 	leastLate = 5_000_000
-	// leastStall is the same for the choice of the sequencer. A pause of 5 ms matters there, and can begin 2 ms before an Ack is due.
-	leastStall = 3_000_000
 	// enoughLate is the least number of late steps in a lateInterval that counts, so that one long pause does not.
 	enoughLate = 3
 	// muchLate is the percentage of time lost to late steps at which operators are warned.
@@ -43,7 +41,7 @@ func (d *pauseDetector) addLateness(now, late int64) {
 		d.late += late
 		d.lateSteps++
 	}
-	if late >= leastStall && d.current.session != nil {
+	if late >= leastLate && d.current.session != nil {
 		d.current.session.NoteStall(now, late)
 	}
 	elapsed := now - d.countedFrom

@@ -99,7 +99,8 @@ func (l *liveness) exclude(hasLeft bool) {
 //	silence        300 ms   600 ms   1200 ms   2400 ms
 //
 // The count falls by one for each minute without a false alarm.
-// Nobody waits longer for a member whose silence stops the messages of the others (order.Session.Needs).
+// Nobody waits longer for a member whose silence stops the messages of the others (order.Session.Needs),
+// unless all members have a longer timeout.
 // The extended timeout only decides when a member begins Gather.
 // In Gather, all processors use FailureTimeout, so that they agree on who is silent.
 

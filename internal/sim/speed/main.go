@@ -1,4 +1,4 @@
-// Speed shows what a change of the protocol makes faster or slower. It runs families of simulated worlds with the
+// Command speed shows what a change of the protocol makes faster or slower. It runs families of simulated worlds with the
 // default settings, and compares them with table.txt. At the top of the clone:
 //
 //	go run ./internal/sim/speed                   print the rows that are clearly better or worse
@@ -23,6 +23,7 @@ import (
 	"sync"
 
 	"stampede/internal/sim"
+	"stampede/internal/text/printable"
 )
 
 type options struct {
@@ -47,8 +48,8 @@ func main() {
 		flag.Usage()
 		os.Exit(2)
 	}
-	if err := run(os.Stdout, &o); err != nil {
-		fmt.Fprintln(os.Stderr, err)
+	if err := run(printable.Stdout, &o); err != nil {
+		fmt.Fprintln(printable.Stderr, err)
 		os.Exit(1)
 	}
 }

@@ -42,9 +42,6 @@ func TestPreferredSequencer(t *testing.T) {
 				n.s.cfg.FixedSequencer = c.fixed
 				n.s.Prefer(c.preferred)
 			}
-			if c.sends != 0 {
-				w.run(senderMemory, nil) // so that it counts as the only sender
-			}
 			for ms := range 3000 {
 				for _, n := range w.nodes {
 					id := n.s.ids[n.i]

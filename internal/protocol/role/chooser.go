@@ -1,0 +1,76 @@
+package role
+
+// Member is what the sequencer knows of a member.
+type Member struct {
+	Rating Rating
+	Sent   uint64 // running total of its datagrams
+}
+
+// Chooser decides at the sequencer. The zero value is ready to use.
+type Chooser struct {
+	counted []uint64 // each Member.Sent at the last call
+	busiest int
+	streak  int // intervals in a row in which that member has sent most
+}
+
+const (
+	// Interval is the time between two calls of Chooser.Choose.
+	Interval = 20 * ms
+
+	// A member gets the role by sending with up to followMargin times the lowest score, and keeps it up to keepMargin.
+	followMargin, keepMargin = 2, 3
+	// It must send minBusy datagrams in each of busyIntervals intervals, so a short burst changes nothing.
+	minBusy, busyIntervals = 8, 5
+)
+
+// Choose returns the member that should be the sequencer. self is the present one, and floods tells whether it floods.
+func (c *Chooser) Choose(members []Member, self int, floods bool) int {
+	best := self
+	for i, m := range members {
+		if m.Rating.score() < members[best].Rating.score() {
+			best = i
+		}
+	}
+	isWithin := func(i int, margin float64) bool {
+		r := members[i].Rating
+		return r == unknown || r < Ineligible && r.score() <= margin*members[best].Rating.score()
+	}
+	c.countLoad(members)
+	if floods { // on a slow link, floods take turns for longer than a streak
+		c.streak = 0
+	}
+	switch {
+	case c.streak >= busyIntervals && isWithin(c.busiest, followMargin):
+		c.streak = 0
+		return c.busiest
+	case isWithin(self, keepMargin):
+		return self
+	}
+	return best
+}
+
+// countLoad finds the member that has sent three quarters of the last interval's datagrams. With a lower threshold, the
+// role would move back and forth between two busy members.
+func (c *Chooser) countLoad(members []Member) {
+	if c.counted == nil {
+		c.counted = make([]uint64, len(members))
+	}
+	var most, total uint64
+	last := c.busiest
+	for i, m := range members {
+		sent := m.Sent - c.counted[i]
+		c.counted[i] = m.Sent
+		total += sent
+		if sent > most {
+			most, c.busiest = sent, i
+		}
+	}
+	switch {
+	case most < max(minBusy, total*3/4):
+		c.streak = 0
+	case c.busiest != last:
+		c.streak = 1
+	default:
+		c.streak++
+	}
+}

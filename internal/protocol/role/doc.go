@@ -1,0 +1,21 @@
+// Package role chooses the sequencer.
+//
+// Each member keeps a [Score]: the mean delay that it would have added as the sequencer in the last few seconds.
+//
+//	evidence                          delay         for how long
+//	the round trip to a majority      as measured   while it lasts
+//	high loss, which [Loss] detects   8 ms          while it lasts
+//	a pause, or an absence            its length    the same; both at most 150 ms
+//
+// A member reports its score in its Acks, as a [Rating]. One that lacks a CPU for a fifth of the time or more reports
+// at least that percentage. The sequencer compares the ratings with a [Chooser], and gives the role
+// to the first of these:
+//
+//  1. the member that sends three quarters of all datagrams, unless its score is over twice the lowest;
+//  2. itself, unless its score is over three times the lowest;
+//  3. the member with the lowest score.
+//
+// The gap between the two margins keeps the role from moving back and forth. Scores below 1 ms never move it.
+//
+// The package is pure. Times are in ns, and members are named by their index.
+package role

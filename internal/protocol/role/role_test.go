@@ -1,0 +1,90 @@
+package role
+
+import "testing"
+
+func TestRoleGoesToTheBusiestOrStaysOrGoesToTheBest(t *testing.T) {
+	type (
+		sent    = [3]uint64 // in each interval
+		ratings = [3]Rating
+	)
+	for _, c := range []struct {
+		name    string
+		sent    sent
+		ratings ratings
+		floods  bool
+		want    int
+	}{
+		{name: "all send the same", sent: sent{50, 50, 50}, want: 0},
+		{name: "one sends most", sent: sent{1, 50, 1}, want: 1},
+		{name: "it sends little", sent: sent{0, 5, 0}, want: 0},
+		{name: "the sequencer floods, too", sent: sent{1, 50, 1}, floods: true, want: 0},
+		{name: "the busiest is slow", sent: sent{1, 50, 1}, ratings: ratings{1, 20, 1}, want: 0},
+		{name: "the busiest is between the margins", sent: sent{1, 50, 1}, ratings: ratings{30, 43, 30}, want: 0},
+		{name: "the sequencer is between the margins", ratings: ratings{43, 30, 30}, want: 0},
+		{name: "the sequencer is slow", ratings: ratings{80, 30, 2}, want: 2},
+		{name: "it is slow and floods", sent: sent{50, 1, 1}, ratings: ratings{40, 1, 1}, floods: true, want: 1},
+		{name: "all are slow", ratings: ratings{70, 60, 60}, want: 0},
+		{name: "an older release is far", ratings: ratings{40, 40, 8}, want: 0},
+		{name: "a known member is good", ratings: ratings{80, unknown, 1}, want: 2},
+		{name: "nothing is known of the others", ratings: ratings{80, unknown, unknown}, want: 1},
+		{name: "only one is a candidate", ratings: ratings{Ineligible, Ineligible, 99}, want: 2},
+		{name: "none is", sent: sent{1, 50, 1}, ratings: ratings{Ineligible, 1 << 31, Ineligible}, want: 0},
+	} {
+		var chooser Chooser
+		var members [3]Member
+		var got int
+		for range busyIntervals {
+			for i := range members {
+				members[i] = Member{c.ratings[i], members[i].Sent + c.sent[i]}
+			}
+			got = chooser.Choose(members[:], 0, c.floods)
+		}
+		if got != c.want {
+			t.Errorf("%s: chose %d, want %d", c.name, got, c.want)
+		}
+	}
+}
+
+// Released sequencers give the role to the busiest member unless its rating is 20 or more.
+func TestMemberThatGivesUpTheRoleReportsThatItIsSlow(t *testing.T) {
+	for score := 1000.0; score < 1000*ms; score *= 1.01 {
+		r := ratingOf(score)
+		givesUp := new(Chooser).Choose([]Member{{Rating: r}, {Rating: 1}}, 0, false) != 0
+		if givesUp != (r >= 20) || r >= Ineligible {
+			t.Fatalf("a score of %.0f ns has the rating %d; gives up the role: %v", score, r, givesUp)
+		}
+	}
+}
+
+func TestScoreIsTheMeanDelay(t *testing.T) {
+	for _, c := range []struct {
+		name        string
+		trip, pause int64 // one pause in each second
+		lossy       bool
+		want        float64
+	}{
+		{name: "far", trip: 40 * ms, want: 40 * ms},
+		{name: "lossy", lossy: true, want: 8 * ms},
+		{name: "pauses", pause: 100 * ms, want: 10 * ms},
+		{name: "long pauses", pause: 900 * ms, want: 22 * ms},
+		{name: "far with pauses", trip: 10 * ms, pause: 100 * ms, want: 20 * ms},
+	} {
+		var s Score
+		var now int64
+		for ; now < 30_500*ms; now += SampleInterval {
+			if now%(1000*ms) == 0 {
+				s.NotePause(c.pause)
+			}
+			s.NoteNetwork(now, c.trip, c.lossy)
+		}
+		if got := s.Rating().score(); got < 0.85*c.want || got > 1.1*c.want {
+			t.Errorf("%s: score %.0f ns, want %.0f", c.name, got, c.want)
+		}
+		for ; now < 50_000*ms; now += SampleInterval {
+			s.NoteNetwork(now, 0, false)
+		}
+		if r := s.Rating(); r != 1 {
+			t.Errorf("%s: rating %d long after the fault", c.name, r)
+		}
+	}
+}
