@@ -50,7 +50,7 @@ func (l *listValue) Set(text string) error {
 	l.values = nil
 	for part := range strings.SplitSeq(strings.ToLower(text), ",") {
 		words := strings.Fields(part)
-		if len(words) < 2 || l.Type() != "string" && l.Value.Set(part) == nil { // one value may have spaces, as in "1 MiB"
+		if len(words) < 2 || l.isOneValue(strings.Join(words, " ")) {
 			words = []string{strings.TrimSpace(part)}
 		}
 		for _, word := range words {
@@ -60,6 +60,17 @@ func (l *listValue) Set(text string) error {
 		}
 	}
 	return nil
+}
+
+// oneDuration matches a number with its unit, or several whose units descend.
+var oneDuration = regexp.MustCompile(`^[^ ]+ \pL+$|^([\d.]+ ?h ?)?([\d.]+ ?m ?)?([\d.]+ ?s ?)?([\d.]+ ?ms ?)?([\d.]+ ?[uµμ]s ?)?([\d.]+ ?ns)?$`)
+
+// isOneValue reports whether a text with spaces is a single value, such as "1 MiB" or "1m 30s".
+func (l *listValue) isOneValue(text string) bool {
+	if l.Type() == "duration" && !oneDuration.MatchString(text) {
+		return false // the parser would add up "50ms 100ms"
+	}
+	return l.Type() != "string" && l.Value.Set(text) == nil
 }
 
 // add parses one value, and appends it to the list.

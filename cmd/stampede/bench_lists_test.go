@@ -83,3 +83,20 @@ func TestRoundsAreShortUnlessARunNeedsLonger(t *testing.T) {
 		}
 	}
 }
+
+func TestDurationsInAListAreNotAddedUp(t *testing.T) {
+	c, _, err := root().Find([]string{"bench"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	pause := c.Flags().Lookup("pause")
+	for text, want := range map[string]string{
+		"50ms 100ms": "50ms,100ms", "300ms 1s": "300ms,1s", "0 50ms": "0s,50ms", "50ms off": "50ms,0s",
+		"50 ms": "50ms", "2 seconds": "2s", "1m 30s": "1m30s",
+	} {
+		err := pause.Value.Set(text)
+		if got := strings.Join(valuesOf(pause), ","); err != nil || got != want {
+			t.Errorf("%q is read as %s, %v; want %s", text, got, err, want)
+		}
+	}
+}
