@@ -88,10 +88,11 @@ func (l *linkGenerator) attach() {
 	}
 }
 
-// traffic lets some processors send steadily, and others in bursts.
+// traffic lets at least one processor send steadily, and some others in bursts.
 func (l *linkGenerator) traffic(begin time.Duration) {
+	steady := l.id()
 	for _, id := range l.ids {
-		if every := rarestMessages / pick[time.Duration](l.generator, 4, 2, 1); l.chance(40) {
+		if every := rarestMessages / pick[time.Duration](l.generator, 4, 2, 1); id == steady || l.chance(30) {
 			l.at(begin, "send %d any size 1..100/1..100/1..3000 times %d every %v", id, (l.length-begin)/every, every)
 		} else if l.chance(50) {
 			l.at(begin+time.Millisecond+l.within(l.length-begin), "send %d any size 1..3000 times 1/10/100", id)
