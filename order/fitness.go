@@ -69,14 +69,12 @@ func (s *Session) updateRating() {
 // messages travel that far in any case.
 func (s *Session) majorityTrip(now int64) int64 {
 	f := &s.fitness
-	if f.othersSendUntil <= now && now < f.sendsUntil && len(s.stamper.preferred) == 0 {
-		return 0
-	}
+	sendsAlone := f.othersSendUntil <= now && now < f.sendsUntil && len(s.stamper.preferred) == 0
 	f.trips = f.trips[:0]
 	for i := range s.members {
 		switch m := &s.members[i]; {
 		case !s.stamper.isCandidate(i):
-		case i == s.cfg.Self:
+		case i == s.cfg.Self, sendsAlone:
 			f.trips = append(f.trips, 0)
 		case s.flow.SendersWait(now): // most round trips include the cluster's own queues
 			f.trips = append(f.trips, m.leastTrip.get())

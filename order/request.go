@@ -144,8 +144,9 @@ func (r *requests) requestOriginal(now int64, out *batch.SendBatch) {
 // collectMissing appends the missing datagrams of a stream that are due to the
 // request, as far as it has room, and sets the time for the others.
 func (r *requests) collectMissing(now int64, st *stream) {
-	left := min(r.members[st.member].path.requestLimit(), r.flow.RepairLimit(st.member, st.slot(st.prefix+1).tries))
-	r.losses.count(now, st, r.members[st.member].leastTrip.get())
+	m := &r.members[st.member]
+	left := min(m.path.requestLimit(), r.flow.RepairLimit(st.member, m.rtt.smoothed, st.slot(st.prefix+1).tries))
+	r.losses.count(now, st, m.leastTrip.get())
 	doublings := r.maxDoublings(now, st)
 	for d := st.prefix + 1; d <= st.high; d++ {
 		sl := st.slot(d)
@@ -162,14 +163,14 @@ func (r *requests) collectMissing(now int64, st *stream) {
 		}
 		if sl.requestAt <= now {
 			asked := r.ids[r.whomToAsk(st.member, sl.tries)]
-			tries := r.members[st.member].triesToSend(now, sl.tries)
+			tries := m.triesToSend(now, sl.tries)
 			ranges := extend(r.ranges, wire.Range{Stream: r.ids[st.member], Asked: asked, First: d, Count: 1, Tries: tries})
 			if len(ranges) <= maxRanges {
 				r.ranges = ranges
 				if sl.tries == 0 {
-					r.members[st.member].lost++
+					m.lost++
 				}
-				sl.requestAt = now + max(r.rtt.retryAfter(min(sl.tries, doublings)), 3*r.members[st.member].linkLate) // a slow link delays both the request and the answer
+				sl.requestAt = now + max(r.rtt.retryAfter(min(sl.tries, doublings)), 3*m.linkLate) // a slow link delays both the request and the answer
 				if goesToAll(tries) {
 					r.flow.Traffic.Retried++
 				}

@@ -2,7 +2,6 @@ package flow
 
 import (
 	"math"
-	"slices"
 
 	"stampede/wire"
 )
@@ -65,7 +64,6 @@ type cluster struct {
 	cfg        Config
 	rtt        int64   // smoothed round trip to all members
 	leastTrips []int64 // shortest recent round trip to each member; 0 = unknown
-	distance   int64   // largest element of leastTrips
 }
 
 // reaction returns the shortest interval between two reactions to an overload, so that the first can show its effect.
@@ -121,9 +119,8 @@ func (c *Control) NoteBacklog(now int64, member, backlog int) {
 // member, and the smoothed one to all members.
 func (c *Control) NoteRoundTrip(member int, trip, least, smoothed int64) {
 	c.rtt = smoothed
-	if least != never && least != c.leastTrips[member] {
+	if least != never {
 		c.leastTrips[member] = least
-		c.distance = slices.Max(c.leastTrips)
 	}
 	c.prober.controller.noteBound(member, trip)
 }
@@ -205,7 +202,8 @@ func (c *Control) SampleOwnQueue(now int64) int64 {
 	if !c.Congested() {
 		return 0
 	}
-	return elapsed * queueTarget / int64(max(datagrams, queueTarget))
+	queue := int64(max(queueTarget, ackWindow(len(c.cfg.Members), c.window.waiting(now))))
+	return elapsed * queue / max(int64(datagrams), queue)
 }
 
 // State describes the window, as the sequencer has last announced it.

@@ -165,7 +165,7 @@ func TestADatagramIsTimedFromItsSending(t *testing.T) {
 
 func TestCreditDoesNotJumpWhenALoadBecomesAFlood(t *testing.T) {
 	var l load
-	l.note(ms, &Flight{Sent: full(1000), Majority: full(1000)}, 5, History)
+	l.note(ms, &Flight{Sent: full(1000), Majority: full(1000)}, 5, History, false)
 	for stable, want := range map[uint64]uint64{0: 1000, 100: 1050, 2000: 2000, 2500: 2500} {
 		if got := l.acked(2*ms, &Flight{Majority: full(3000), Stable: full(stable)}); got != full(want) {
 			t.Errorf("credit for %v when all hold %d datagrams, want %d", got, stable, want)
@@ -194,7 +194,7 @@ func TestFailedRepairsLimitRequestsOnlyBehindAQueue(t *testing.T) {
 	}{{ms, 50 * ms, 0, 256}, {ms, 50 * ms, 2, 16}, {ms, 50 * ms, 500, 4}, {ms, ms, 500, 256}, {50 * ms, 50 * ms, 2, 256}} {
 		control := newControl()
 		control.NoteRoundTrip(2, c.least, c.least, c.rtt)
-		if got := control.RepairLimit(2, c.tries); got != c.want {
+		if got := control.RepairLimit(2, c.rtt, c.tries); got != c.want {
 			t.Errorf("%+v: limit %d", c, got)
 		}
 	}
@@ -208,5 +208,18 @@ func TestRepairsTakeHalfOfThePaceAtMost(t *testing.T) {
 	}
 	if sent < 490 || sent > 510 {
 		t.Errorf("%d of 1000 tokens went to data", sent)
+	}
+}
+
+func TestFloodThroughAShortQueueLastsWhileThePortIsFull(t *testing.T) {
+	for _, congested := range []bool{false, true} {
+		var l load
+		l.note(ms, &Flight{}, 300, Window, false)
+		for now := int64(2 * ms); now < 50*ms; now += ms {
+			l.note(now, &Flight{}, 20, Window, congested)
+		}
+		if l.isFlood(50*ms) != congested {
+			t.Errorf("congested: %v, but a flood: %v", congested, !congested)
+		}
 	}
 }

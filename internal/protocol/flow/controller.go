@@ -150,8 +150,11 @@ func (c *controller) target() int64 {
 // acknowledgements. Delay that has come later counts only once, because it may be a queue that we share with others.
 func (c *controller) efficientWindow(waiting int, s summary) float64 {
 	trip := max(2*(s.distance-minTarget), s.base-minTarget, 0)
-	return float64(max(minWindow, 4*len(c.paths), 12+6*min(waiting, 8))) + c.rate()*float64(trip)
+	return float64(ackWindow(len(c.paths), waiting)) + c.rate()*float64(trip)
 }
+
+// ackWindow returns the part of efficientWindow that does not depend on the path.
+func ackWindow(members, waiting int) int { return max(minWindow, 4*members, 12+6*min(waiting, 8)) }
 
 // adapt changes the window or the pace by at most one step.
 func (c *controller) adapt(now int64, r round, s summary, congested bool) {

@@ -129,7 +129,7 @@ func (c *Control) NoteSent(now int64, f *Flight, backlog int) Reason {
 	}
 	c.filler.toStable.note(now, f.Sent.Datagrams, f.Stable.Datagrams) // not earlier, or a held datagram would lack its reason
 	c.waits.note(now, reason)
-	c.load.note(now, f, backlog, reason)
+	c.load.note(now, f, backlog, reason, c.Congested())
 	c.window.self().blocked = reason != None && reason != Fill
 	acked := c.load.acked(now, f)
 	c.start.toMajority.note(now, f.Sent.Datagrams, f.Majority.Datagrams)

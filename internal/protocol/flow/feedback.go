@@ -95,14 +95,14 @@ func (c *Control) StampLead() int64 {
 // RepairLimit returns how many datagrams of a member may be requested at a time. A lagging member can lack a whole
 // history, which neither its port nor its receive buffer would hold.
 //
-// tries counts the requests for the oldest of them. While the path has a queue, each divides the limit by four: more repairs
-// would only displace that one, for which all senders wait in the end. Random loss makes no queue, and needs many tries.
-func (c *Control) RepairLimit(member int, tries int32) int {
+// tries counts the requests for the oldest of them. While the round trip shows a queue, each divides the limit by four: more
+// repairs would only displace that one, for which all senders wait. Random loss makes no queue, and needs many tries.
+func (c *Control) RepairLimit(member int, rtt int64, tries int32) int {
 	limit := c.window.senders[member].share
 	if !c.Congested() {
 		limit = max(limit, minWindow)
 	}
-	if c.rtt > 2*(c.prober.controller.paths[member].least+maxTarget) {
+	if rtt > 2*(c.prober.controller.paths[member].least+maxTarget) {
 		limit >>= 2 * uint(tries)
 	}
 	return max(limit, quietShare)

@@ -37,7 +37,7 @@ func (l *load) acked(now int64, f *Flight) Amount {
 }
 
 // note takes the result of a step: the datagrams left in the queue, and why they wait.
-func (l *load) note(now int64, f *Flight, backlog int, r Reason) {
+func (l *load) note(now int64, f *Flight, backlog int, r Reason, congested bool) {
 	if backlog == 0 || r == Fill {
 		l.emptyAt = f.Sent.Datagrams
 	}
@@ -45,7 +45,9 @@ func (l *load) note(now int64, f *Flight, backlog int, r Reason) {
 	if !l.isFlood(now) {
 		l.majority, l.stable = f.Majority, f.Stable
 	}
-	if r == History || r != None && l.burst > floodBurst {
+	// A short send queue makes no long bursts, but can keep a slow port full.
+	keepsPortFull := l.isFlood(now) && congested && backlog >= shortTrain
+	if r == History || r != None && (l.burst > floodBurst || keepsPortFull) {
 		l.floodUntil = never
 	} else {
 		l.floodUntil = min(l.floodUntil, now+floodEnd)

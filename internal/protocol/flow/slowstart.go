@@ -1,5 +1,7 @@
 package flow
 
+import "slices"
+
 // slowStart raises this processor's data in flight only as the network proves to carry it. On a slow link, the full
 // shares of all senders would overflow the ports for longer than the failure timeout, and before the sequencer has
 // measured anything. Unlike in TCP, it does not restart after an idle period. It counts bytes, because short datagrams
@@ -64,7 +66,7 @@ func (s *slowStart) queues(lag int64) bool {
 			near++
 		}
 	}
-	return near > len(s.leastTrips)/2 || s.rtt > 2*s.distance+maxStartDelay
+	return near > len(s.leastTrips)/2 || s.rtt > 2*slices.Max(s.leastTrips)+maxStartDelay
 }
 
 // allowForDistance raises the window to this processor's part of the bandwidth-delay product at 1 Gbit/s, because slow

@@ -137,7 +137,7 @@ func (w *window) burst(share int) int {
 	if share*3/2 >= w.limit.Window { // the network is not the limit, or there is only one sender
 		return share
 	}
-	onTheWay := int(int64(share) * min(w.distance, w.rtt) / w.rtt)
+	onTheWay := int(int64(share) * min(slices.Max(w.leastTrips), w.rtt) / w.rtt)
 	return max(share/4, onTheWay, int(int64(share)*int64(w.limit.Window)/int64(w.cfg.Window)), shortTrain)
 }
 

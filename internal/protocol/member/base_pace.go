@@ -99,7 +99,7 @@ func (b *base) watchInterval(members, silent int) int64 {
 	const challengesPerTimeout = 720
 	interval := min(b.joinInterval, b.cfg.FailureTimeout/8)
 	if silent > 0 {
-		interval = min(interval, b.cfg.FailureTimeout/challengesPerTimeout*int64((members-1)*silent))
+		interval = min(interval, max(b.cfg.FailureTimeout/challengesPerTimeout*int64((members-1)*silent), ms/2))
 	}
 	return max(interval, 1)
 }

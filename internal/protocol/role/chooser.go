@@ -17,7 +17,7 @@ const (
 	// Interval is the time between two calls of Chooser.Choose.
 	Interval = 20 * ms
 
-	// A member gets the role by sending with up to followMargin times the lowest score, and keeps it up to keepMargin.
+	// A member gets the role by sending with under followMargin times the lowest score, and keeps it under keepMargin.
 	followMargin, keepMargin = 2, 3
 	// It must send minBusy datagrams in each of busyIntervals intervals, so a short burst changes nothing.
 	minBusy, busyIntervals = 8, 5
@@ -33,7 +33,7 @@ func (c *Chooser) Choose(members []Member, self int, floods bool) int {
 	}
 	isWithin := func(i int, margin float64) bool {
 		r := members[i].Rating
-		return r == unknown || r < Ineligible && r.score() <= margin*members[best].Rating.score()
+		return r == unknown || r.score() < margin*members[best].Rating.score()
 	}
 	c.countLoad(members)
 	if floods { // on a slow link, floods take turns for longer than a streak

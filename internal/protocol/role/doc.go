@@ -11,8 +11,8 @@
 // at least that percentage. The sequencer compares the ratings with a [Chooser], and gives the role
 // to the first of these:
 //
-//  1. the member that sends three quarters of all datagrams, unless its score is over twice the lowest;
-//  2. itself, unless its score is over three times the lowest;
+//  1. the member that sends three quarters of all datagrams, if its score is under twice the lowest;
+//  2. itself, if its score is under three times the lowest;
 //  3. the member with the lowest score.
 //
 // The gap between the two margins keeps the role from moving back and forth. Scores below 1 ms never move it.

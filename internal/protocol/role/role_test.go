@@ -19,6 +19,7 @@ func TestRoleGoesToTheBusiestOrStaysOrGoesToTheBest(t *testing.T) {
 		{name: "it sends little", sent: sent{0, 5, 0}, want: 0},
 		{name: "the sequencer floods, too", sent: sent{1, 50, 1}, floods: true, want: 0},
 		{name: "the busiest is slow", sent: sent{1, 50, 1}, ratings: ratings{1, 20, 1}, want: 0},
+		{name: "the busiest is nearly slow", sent: sent{1, 50, 1}, ratings: ratings{1, 2, 1}, want: 0},
 		{name: "the busiest is between the margins", sent: sent{1, 50, 1}, ratings: ratings{30, 43, 30}, want: 0},
 		{name: "the sequencer is between the margins", ratings: ratings{43, 30, 30}, want: 0},
 		{name: "the sequencer is slow", ratings: ratings{80, 30, 2}, want: 2},
