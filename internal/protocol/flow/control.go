@@ -195,11 +195,11 @@ func (c *Control) FillAck(now int64, isSequencer bool, a *wire.Ack, room int) {
 	}
 }
 
-// SampleOwnQueue returns the queueing delay that the cluster allows itself under congestion, at the rate since the last call.
+// SampleOwnQueue returns the queueing delay that a flood of the sequencer itself explains, at the rate since the last call.
 func (c *Control) SampleOwnQueue(now int64) int64 {
 	datagrams, elapsed := c.Traffic.Carried-c.sampled, now-c.sampledAt
 	c.sampled, c.sampledAt = c.Traffic.Carried, now
-	if !c.Congested() {
+	if !c.Congested() || !c.Floods(now) || !c.prober.leads {
 		return 0
 	}
 	queue := int64(max(queueTarget, ackWindow(len(c.cfg.Members), c.window.waiting(now))))
