@@ -220,7 +220,7 @@ var flagGroups = map[string][]flagGroup{
 	"bench": {
 		{"What to measure", "suite smoke engine repeat hosts senders size rate p99 echo duration warmup"},
 		{"Messages, and the programs that send them", "data guarantee via in-parts zero-copy clients stream in-flight queries state follower"},
-		{"What happens meanwhile", "kill pause detect join during new-key forged loss link-loss bulk-tcp seed"},
+		{"What happens meanwhile", "kill pause detect crash-notice join during new-key forged loss link-loss bulk-tcp seed"},
 		{"Where the hosts are", "lab links cut rejoin link-rate port-buffer slow-port on launch program network"},
 		{"Encryption, sockets and processors", "transport ip socket gso gro wait compress seal key check cpus busy-poll keep-warm mtu receive-batch receive-buffer"},
 		{"A test of the network", "fabric long limits"},
@@ -243,7 +243,7 @@ var flagGroups = map[string][]flagGroup{
 	},
 	"lab": {
 		{"Faults", "duration faults rest overlap seed settle"},
-		{"The cluster", "hosts links rate size guarantee transport ip socket poll detect"},
+		{"The cluster", "hosts links rate size guarantee transport ip socket poll detect crash-notice"},
 		{"What runs on the hosts", "daemon service change-voters client older"},
 		{"Results", "figure times dir keep"},
 	},
