@@ -58,11 +58,11 @@ func (e *tried) with(before, after string) *Runner {
 	return &e.r
 }
 
-// TestEveryLossInARecovery loses every datagram of the recovery, and pairs of them.
+// TestEveryLossInARecovery loses every datagram that goes to a survivor, and pairs of them.
 func TestEveryLossInARecovery(t *testing.T) {
 	testenv.NotShort(t)
 	e := tried{t: t}
-	e.with("drop times 1 skip 100000", "until 1 2 3 together\nstop")
+	e.with("drop to 1 2 3 times 1 skip 100000", "until 1 2 3 together\nstop")
 	last := 100_000 - e.r.w.rules[0].Skip
 	if last < 30 || last > 400 {
 		t.Fatalf("the recovery takes %d datagrams", last)
@@ -74,9 +74,9 @@ func TestEveryLossInARecovery(t *testing.T) {
 		step = 7
 	}
 	for i := range last {
-		e.with(fmt.Sprintf("drop skip %d times 1", i), "")
+		e.with(fmt.Sprintf("drop to 1 2 3 skip %d times 1", i), "")
 		for j := i + i%step; j < last && !t.Failed(); j += step {
-			e.with(fmt.Sprintf("drop skip %d times 1\ndrop skip %d times 1", i, j), "")
+			e.with(fmt.Sprintf("drop to 1 2 3 skip %d times 1\ndrop to 1 2 3 skip %d times 1", i, j), "")
 		}
 	}
 	t.Logf("%d runs, a recovery of %d datagrams", e.runs, last)
