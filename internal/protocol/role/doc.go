@@ -15,7 +15,7 @@
 //  2. itself, if its score is under three times the lowest;
 //  3. the member with the lowest score.
 //
-// The gap between the two margins keeps the role from moving back and forth. Scores below 1 ms never move it.
+// The gap between the two margins keeps the role from moving back and forth. Below 1 ms, a score is never too high to keep it.
 //
 // The package is pure. Times are in ns, and members are named by their index.
 package role

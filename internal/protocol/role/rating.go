@@ -33,7 +33,7 @@ func (r Rating) score() float64 {
 	case r == unknown:
 		return 2 * ms
 	case r < Slow:
-		return math.Ldexp(ms, int(r)-3)
+		return math.Ldexp(1.3*ms, int(r)-3) // these steps are coarse, and their lower end would overstate differences
 	case r < Ineligible:
 		return ms * math.Exp2(float64(r-Slow)/10)
 	}

@@ -22,6 +22,7 @@ func TestRoleGoesToTheBusiestOrStaysOrGoesToTheBest(t *testing.T) {
 		{name: "the busiest is nearly slow", sent: sent{1, 50, 1}, ratings: ratings{1, 2, 1}, want: 0},
 		{name: "the busiest is between the margins", sent: sent{1, 50, 1}, ratings: ratings{30, 43, 30}, want: 0},
 		{name: "the sequencer is between the margins", ratings: ratings{43, 30, 30}, want: 0},
+		{name: "all are near 1 ms", ratings: ratings{27, 2, 2}, want: 0},
 		{name: "the sequencer is slow", ratings: ratings{80, 30, 2}, want: 2},
 		{name: "it is slow and floods", sent: sent{50, 1, 1}, ratings: ratings{40, 1, 1}, floods: true, want: 1},
 		{name: "all are slow", ratings: ratings{70, 60, 60}, want: 0},
