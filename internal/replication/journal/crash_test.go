@@ -17,7 +17,7 @@ type crashDisk struct {
 	changes []func(map[string]*crashFile) // of names since the last Sync
 
 	left    int   // operations until err
-	err     error // of all operations from then on
+	err     error // error that all later operations return
 	written int   // number of bytes
 	fails   int   // number of operations that have failed
 }
@@ -208,5 +208,6 @@ func (f *crashFile) ReadAt(b []byte, at int64) (int, error) {
 	return n, nil
 }
 
+func (f *crashFile) isExclusive() bool    { return true }
 func (f *crashFile) Size() (int64, error) { return int64(len(f.data)), nil }
 func (f *crashFile) Close() error         { return nil }

@@ -22,7 +22,7 @@ var gatherers = sync.Pool{New: func() any { return new(gatherer) }}
 // encode returns the parts of the record for writes, which begin with room for the frame. They are valid until release.
 func (g *gatherer) encode(writes []replication.Write) [][]byte {
 	b := append(g.buffer[:0], make([]byte, frameBytes)...)
-	start := 0 // of the next part in b; if b grows, the earlier parts keep its old memory
+	start := 0 // offset of the next part in b; if b grows, the earlier parts keep its old memory
 	for i := range writes {
 		b = appendWriteHead(b, &writes[i])
 		for _, e := range writes[i].Entries {

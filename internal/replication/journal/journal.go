@@ -4,6 +4,7 @@
 //	lock          locked while a program uses the directory
 //	log-1, log-2  records, one after another; see record.go
 //	snapshot-700  the state after entry 700
+//	spare-….new   an old log file that will be reused; see spare.go
 //	….new         is being written, or was when the program ended; but see tokenName
 //
 // Each record is written and synced before the next one is begun. So after a power failure only the
@@ -49,6 +50,7 @@ type Journal struct {
 	zeros   int64 // offset up to which the log file that is being written is preallocated with zeros
 	average int64 // moving average of the length of records
 	failed  error
+	spares  spares
 	removed reclaimer
 	writers atomic.Uint64 // number of calls of CreateSnapshot so far, which makes the names of temporary files unique
 
@@ -119,6 +121,7 @@ func open(ctx context.Context, d disk, path, service string) (*Journal, replicat
 		// Incomplete snapshots may have filled the disk, so they are removed before anything is written. An incomplete log file stays, and
 		// begin writes over it. If it were removed and made again, a power failure could leave the old one under the name of the new one.
 		j.removeIncomplete("snapshot-")
+		j.removeIncomplete(sparePrefix)
 		j.removeUnneeded()
 		err = j.begin()
 	}
@@ -140,7 +143,7 @@ func otherOwner(owner, user string) error {
 }
 
 // settle makes the last record durable: if the program was killed before it had synced that record, the
-// record counts from now on. It truncates what follows the record: zeros, and perhaps an incomplete record.
+// record counts from now on. It truncates what follows the record: zeros or the rest of a spare, and perhaps an incomplete record.
 func (j *Journal) settle() error {
 	if len(j.files) == 0 {
 		return nil
@@ -164,7 +167,7 @@ func (j *Journal) begin() error {
 	h.state.Entries = j.index.summary(next.number - 1)
 	b = h.append(b)
 	frame(b[preambleBytes:], salt, int64(preambleBytes))
-	f, err := j.disk.Create(next.name() + incomplete)
+	f, name, err := j.spares.openOrCreate(j.disk, next.name()+incomplete)
 	if err != nil {
 		return err
 	}
@@ -172,7 +175,7 @@ func (j *Journal) begin() error {
 		err = f.Sync()
 	}
 	if err == nil {
-		err = complete(j.disk, next.name()+incomplete, next.name())
+		err = complete(j.disk, name, next.name())
 	}
 	f.Close()
 	if err == nil {
@@ -230,9 +233,20 @@ func (j *Journal) write(writes []replication.Write) error {
 		}
 	}
 	if j.failed == nil && slices.ContainsFunc(writes, func(w replication.Write) bool { return w.Snapshot.Index > 0 }) {
-		j.removed.remove(j.disk, j.unneeded())
+		j.retire(j.unneeded())
 	}
 	return j.failed
+}
+
+// retire removes unneeded files in the background, or keeps some as spares. Short records gain nothing from a spare,
+// because they are written over zeros.
+func (j *Journal) retire(names []string) {
+	if j.average >= longRecord {
+		names = j.spares.keep(j.disk, names)
+	} else {
+		names = append(names, j.spares.release()...)
+	}
+	j.removed.remove(j.disk, names)
 }
 
 // record writes a record, and begins a new file after it if this one is long.
@@ -404,6 +418,9 @@ func (j *Journal) Close() error {
 	j.removed.close()
 	if j.inMemory() {
 		return nil
+	}
+	for _, name := range j.spares.release() {
+		j.disk.Remove(name)
 	}
 	j.current.Truncate(j.offset)
 	return cmp.Or(j.current.Close(), j.disk.Close())

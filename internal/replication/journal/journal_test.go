@@ -157,7 +157,7 @@ func TestFailures(t *testing.T) {
 	for seed := range uint64(worlds) {
 		w := newWorld(t, seed)
 		shortSpans(t, 50<<(seed%6)) // up to the length of a file, Open relies on the summaries
-		// All records extend the file, some do, or all overwrite zeros.
+		// All records extend the file, some do, or all overwrite zeros. Long ones also overwrite spares.
 		set(t, &longRecord, []int64{0, 20, 40, 60, 1000}[seed%5])
 		for range 5 {
 			cause := []error{errPower, errKilled, syscall.ENOSPC, syscall.EIO}[w.r.IntN(4)]
