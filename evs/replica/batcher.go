@@ -17,7 +17,7 @@ import (
 // So the load decides the size of batches. Commands collect while the replica's disk or machine is busy (callers.due),
 // and while other goroutines wait for a core (driver.run).
 //
-// A Stream may hold its batch back: see earlySpacing, streamWindow.plug and streamWindow.throttle.
+// A lane may hold its batch back: see callPlug, earlySpacing, streamWindow.plug and streamWindow.throttle.
 //
 // The driver's lock guards all of this.
 
@@ -57,8 +57,8 @@ type lane[T any] struct {
 	waiting  []*batch[T]
 	plugged  bool        // whether more requests are about to come, so that only full batches are submitted
 	stopped  bool        // whether no batch is submitted, because there is no room for its results
-	underWay int         // number of submitted batches that have requests and no answer
-	extra    int         // those of them that take no room in the window
+	underWay int         // weight of the submitted batches without an answer
+	extra    int         // weight of those that take no room in the window
 	list     *[]*lane[T] // the list of the batcher that has this lane, or nil
 }
 
@@ -73,10 +73,18 @@ type batcher[T any] struct {
 	unused   []*batch[T]          // batches for reuse
 }
 
+// last returns the last batch that waits, or nil.
+func (l *lane[T]) last() *batch[T] {
+	if len(l.waiting) == 0 {
+		return nil
+	}
+	return l.waiting[len(l.waiting)-1]
+}
+
 // open returns the last batch if it has room for a request of this size, or nil.
 func (l *lane[T]) open(size int) *batch[T] {
-	if n := len(l.waiting); n > 0 && (l.waiting[n-1].count == 0 || l.waiting[n-1].bytes+size <= l.limit) {
-		return l.waiting[n-1]
+	if b := l.last(); b != nil && (b.count == 0 || b.bytes+size <= l.limit) {
+		return b
 	}
 	return nil
 }
@@ -93,6 +101,9 @@ func (l *lane[T]) begin(data T) *batch[T] {
 	l.waiting = append(l.waiting, b)
 	return b
 }
+
+// weight returns for how many batches b counts in the window. It exceeds 1 only for the large batches of a Stream.
+func (b *batch[T]) weight() int { return min(b.count, (b.bytes+batchBytes-1)/batchBytes) }
 
 // recycle lets begin reuse a batch that was answered.
 func (b *batch[T]) recycle() {
@@ -121,7 +132,7 @@ func (l *lane[T]) clear() (waiting []*batch[T]) {
 // unplug makes all batches that wait due.
 func (l *lane[T]) unplug() {
 	if l.plugged = false; len(l.waiting) > 0 {
-		l.waiting[len(l.waiting)-1].pushed = true
+		l.last().pushed = true
 	}
 	l.schedule()
 }
@@ -198,7 +209,7 @@ func (r *batcher[T]) leaveWindow(serial uint64) {
 		return
 	}
 	b.extra = true
-	b.lane.extra++
+	b.lane.extra += b.weight()
 	b.lane.schedule()
 }
 
@@ -215,9 +226,9 @@ func (r *batcher[T]) take(serial uint64) *batch[T] {
 // account counts a batch as under way. A sign of -1 undoes that.
 func (r *batcher[T]) account(b *batch[T], sign int) {
 	r.bytes += sign * b.bytes
-	b.lane.underWay += sign * min(1, b.count)
+	b.lane.underWay += sign * b.weight()
 	if b.extra {
-		b.lane.extra += sign
+		b.lane.extra += sign * b.weight()
 	}
 	b.lane.schedule()
 }

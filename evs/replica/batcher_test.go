@@ -130,3 +130,35 @@ func TestCommandsCollectInOneBatchWhileTheMachineIsBusy(t *testing.T) {
 		countA(t, r, "11")
 	})
 }
+
+// A command that waits behind a batch is submitted although none of that batch's callers calls again.
+func TestHeldCommandNeedsNoFurtherCall(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		release := make(chan struct{})
+		m := wrong{counters{}, func([]byte) []byte { <-release; return nil }}
+		r, err := replica.Open(t.Context(), c.Handle(1), m, alone(t.TempDir()))
+		testenv.Must(t, err)
+		defer r.Close()
+		testenv.Must(t, r.Read(t.Context(), func() {}))
+		var calls sync.WaitGroup
+		begin := func(timeout time.Duration, want error) {
+			calls.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), timeout)
+				defer cancel()
+				if _, err := r.Do(ctx, []byte("a")); !errors.Is(err, want) {
+					t.Errorf("Do returns %v, want %v", err, want)
+				}
+			})
+			time.Sleep(10 * time.Millisecond)
+		}
+		for range 3 {
+			begin(time.Minute, nil)
+		}
+		begin(time.Second, replica.ErrUnknown)
+		release <- struct{}{} // the first command ends, and the other three become one batch
+		time.Sleep(2 * time.Second)
+		begin(time.Minute, nil)
+		close(release)
+		calls.Wait()
+	})
+}

@@ -18,6 +18,7 @@ type callers struct {
 	waiter  *waiter   // nil without Options.Spin
 	idle    sync.Pool // unused *call values; not global, because package synctest forbids sharing channels between tests
 	ended   ended
+	plug    callPlug
 
 	// The driver's lock guards the rest.
 	local, asked batcher[callList]   // for the commands and for the reads of this program
@@ -62,6 +63,8 @@ type call struct {
 	result []byte
 	err    error
 	copies replication.Slab[byte] // memory for the results that this value returns in successive calls
+
+	holdsPlug bool // whether callPlug waits for this call to return
 }
 
 type callKind uint8
@@ -145,6 +148,7 @@ func (l *callers) add(c *call) {
 	}
 	c.batch, b.data = b, callList{append(b.data.calls, c), b.data.waiting + 1}
 	b.grow(1, c.size())
+	l.plug.release(c.began)
 }
 
 // due reports whether there is something to submit now, with or without early batches.
@@ -207,6 +211,7 @@ func (l *callers) answer(now int64, answers []replication.Answer) (direct *pipel
 			a.Err = ErrOldNumber
 		}
 		if b := l.local.take(a.Serial); b != nil {
+			l.plug.hold(now, &b.data)
 			l.answerCalls(now, b.data.calls, a)
 			clear(b.data.calls)
 			l.list = b.data.calls[:0]

@@ -52,6 +52,9 @@ func (d *driver) await(ctx context.Context, what call) ([]byte, error) {
 			return nil, err
 		}
 	}
+	if l.plug.noteReturn(c) {
+		notify(d.early)
+	}
 	result, err := c.copies.Clone(c.result, replication.SmallBlock), c.err
 	*c = call{done: c.done, copies: c.copies}
 	l.idle.Put(c)
@@ -109,8 +112,8 @@ func (d *driver) wakeSpinner() bool {
 
 func (d *driver) endPolling() { d.update(func(*replication.Core, int64) { d.callers.polled = false }) }
 
-// run submits early batches until the replica ends. It first yields to the goroutines that are ready to run, which may
-// add their requests. If that takes long, the next input of the core submits them.
+// run submits early batches, and those that callPlug has held, until the replica ends. It first yields to the goroutines
+// that are ready to run, which may add their requests. If that takes long, the next input of the core submits early batches.
 func (d *driver) run() {
 	for {
 		select {
@@ -119,7 +122,10 @@ func (d *driver) run() {
 			return
 		}
 		runtime.Gosched()
-		d.update(func(*replication.Core, int64) { d.yielding = false })
+		d.update(func(_ *replication.Core, now int64) {
+			d.yielding = false
+			d.callers.plug.release(now)
+		})
 	}
 }
 

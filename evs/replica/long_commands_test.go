@@ -68,8 +68,8 @@ func TestLongCommandsAreOrderedButNotAnsweredDuringASync(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 			after := r.Status()
-			if n := (after.Last - before.Last) * size; n < 4<<20 || n > 5<<20 {
-				t.Errorf("%d bytes wait for the disk, want 4 to 5 MiB", n)
+			if n := s.Submitted() * size; n < 4<<20 || n > 5<<20+3*size {
+				t.Errorf("%d bytes wait for the disk, want 4 to 5 MiB and a batch", n)
 			}
 			if after.Applied != before.Applied {
 				t.Error("a command was applied before it was on disk")
@@ -80,4 +80,38 @@ func TestLongCommandsAreOrderedButNotAnsweredDuringASync(t *testing.T) {
 			testenv.Must(t, err)
 		}
 	})
+}
+
+func TestBacklogOfAStreamGetsLargeBatchesThatFitAMessage(t *testing.T) {
+	for messageBytes, maxEntries := range map[int]uint64{1 << 20: 70, 100_000: 110} { // full batches would take 124
+		evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+			config := c.Config(1)
+			config.Limits.MaxMessageBytes = messageBytes
+			p, err := evs.New(config)
+			testenv.Must(t, err)
+			defer p.Close()
+			h, err := p.Handle(evs.HandleOptions{})
+			testenv.Must(t, err)
+			testenv.Must(t, p.Start(t.Context()))
+			release := make(chan struct{})
+			m := wrong{counters{}, func([]byte) []byte { <-release; return nil }}
+			r, err := replica.Open(t.Context(), h, m, alone(""))
+			testenv.Must(t, err)
+			defer r.Close()
+			const commands = 8000
+			s := r.NewStream()
+			for range commands {
+				_, err := s.Send(t.Context(), make([]byte, 1000))
+				testenv.Must(t, err)
+			}
+			close(release)
+			for range commands {
+				_, err := s.Receive(testContext(t))
+				testenv.Must(t, err)
+			}
+			if n := r.Status().Last; n > maxEntries {
+				t.Errorf("with messages of %d bytes, the log has %d entries, want at most %d", messageBytes, n, maxEntries)
+			}
+		})
+	}
 }

@@ -5,7 +5,7 @@ import "time"
 // A program often sends a command for each result. The first of them would leave alone, and all others would wait for
 // its fsync. So on disk a stream is plugged while the program takes the results of a batch: only full batches leave.
 
-// maxPlugTime is how long a stream stays plugged if the program does not wait for further results.
+// maxPlugTime is how long a lane stays plugged if the program is slow to take its results.
 const maxPlugTime = time.Millisecond
 
 // plug holds back the batch that is not full. The caller holds the driver's lock.

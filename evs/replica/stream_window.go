@@ -44,6 +44,9 @@ type streamPart struct {
 const (
 	// maxStreamBytes is the size of the unanswered commands at which Send blocks. It also limits their results.
 	maxStreamBytes = 16 << 20
+	// largeBatchBytes is the size of a batch that begins behind a whole window of waiting ones. It saves entries and
+	// acknowledgements, and its commands would wait anyway.
+	largeBatchBytes = 4 * batchBytes
 	// shortResult is the length up to which take copies a result.
 	shortResult = 512
 )
@@ -58,7 +61,7 @@ func (w *streamWindow) full() bool { return w.sent-w.received >= Window || w.byt
 // add copies a command into a batch. It reports whether a batch may have become due.
 func (w *streamWindow) add(command []byte, clock *lifetime) bool {
 	size := len(command) + replication.CommandOverhead
-	b := w.lane.open(size)
+	b := w.lane.last()
 	if b == nil || b.bytes+size > b.data.room {
 		b = w.begin(size, clock.now())
 	}
@@ -74,7 +77,10 @@ func (w *streamWindow) add(command []byte, clock *lifetime) bool {
 func (w *streamWindow) begin(size int, now int64) *batch[streamPart] {
 	part := streamPart{window: w, room: w.lane.limit, began: now}
 	if len(w.lane.waiting) > 0 || size > w.lane.limit/2 {
-		part.room = max(1, w.lane.limit/size) * size
+		if len(w.lane.waiting) >= maxBatches {
+			part.room = min(largeBatchBytes, w.callers.longest)
+		}
+		part.room = max(1, part.room/size) * size
 		part.body = w.callers.newBody(part.room)
 	} else {
 		part.body = w.buffer
