@@ -260,6 +260,11 @@ func (r *reader) messages(it *item, buf []Event) (n int) {
 			buf[n].deliver(m, &f, f.Body, groups)
 			n++
 		}
+		// The Validator has checked the padding, so NextMessage need not read it again.
+		if rest := r.frames.Rest(); len(rest) == 0 || rest[0] == byte(wire.FramePadding) {
+			r.inside = false
+			break
+		}
 	}
 	return n
 }

@@ -2,6 +2,7 @@ package order
 
 import (
 	"stampede/batch"
+	"stampede/internal/prefetch"
 	"stampede/internal/protocol/flow"
 	"stampede/wire"
 )
@@ -246,7 +247,10 @@ func (s *Session) numberDatagrams(now int64, q Source) (backlog int) {
 		free = free[:min(max(credit, 0), len(free))]
 		var n int
 		n, backlog = q.Take(free)
-		for range n {
+		for i := range n {
+			if i+1 < n {
+				prefetch.Bytes(free[i+1].Bytes) // a datagram that has waited in a long queue has left the cache
+			}
 			s.numberNext(now)
 		}
 		more = n > 0 && n == len(free) && (n < credit || backlog > 0) // short datagrams leave some credit

@@ -258,5 +258,7 @@ func (dv *delivery) readAhead(st *stream, sl *slot) {
 	if sl.has(wire.FrameGroupSet) {
 		dv.learnSets(st, sl)
 	}
-	dv.deliverAhead(st, sl.seq)
+	if sl.seq < st.high || sl.carries(wire.Unordered) { // otherwise it completes no unordered message
+		dv.deliverAhead(st, sl.seq)
+	}
 }

@@ -85,12 +85,12 @@ func (w *walk) stepSequencer() bool {
 	if sl == nil {
 		return false
 	}
-	if !w.inStamps {
-		w.inStamps = true
-		w.stamps = wire.NewFrameReader(sl.frames(), sl.first)
-	}
-	var f wire.Frame
 	if sl.has(wire.FrameStamp) && !(w.isSequencer() && sl.seq == w.stampedEarly) {
+		if !w.inStamps {
+			w.inStamps = true
+			w.stamps = wire.NewFrameReader(sl.frames(), sl.first)
+		}
+		var f wire.Frame
 		for w.stamps.Next(&f) {
 			if f.Type == wire.FrameStamp {
 				w.beginRun(&f)

@@ -242,19 +242,17 @@ func (r *FrameReader) nextOther(m *Message) (found, more bool) {
 	return true, true
 }
 
+var zeroBlock [256]byte
+
+// allZero reports whether b has only zeros. A comparison of blocks uses vector instructions, unlike a loop over b.
 func allZero(b []byte) bool {
-	for len(b) >= 8 {
-		if le.Uint64(b) != 0 {
+	for len(b) > len(zeroBlock) {
+		if string(b[:len(zeroBlock)]) != string(zeroBlock[:]) {
 			return false
 		}
-		b = b[8:]
+		b = b[len(zeroBlock):]
 	}
-	for _, c := range b {
-		if c != 0 {
-			return false
-		}
-	}
-	return true
+	return string(b) == string(zeroBlock[:len(b)])
 }
 
 // decode decodes the frame at the start of b, but not the number of a Message.

@@ -12,8 +12,9 @@ type Validator struct {
 	Cluster      uint64 // hash of the cluster's name; datagrams with another value are refused
 	SkipChecksum bool   // whether to accept datagrams without verifying their CRC-32C, for example to measure its cost
 
-	front  [atSender]byte // scratch copy of the header's first bytes, with zeros in place of the checksum, for computing the CRC
-	bodies bodies
+	front    [atSender]byte // scratch copy of the header's first bytes, with zeros in place of the checksum, for computing the CRC
+	frontSum uint32         // CRC of front
+	bodies   bodies
 }
 
 // Check validates the datagram b. If it returns OK, it has decoded the header
@@ -64,10 +65,14 @@ func (v *Validator) checkHeader(b []byte, h *Header) Verdict {
 	return OK
 }
 
-// checksum returns the CRC-32C of b with zeros in place of the checksum.
+// checksum returns the CRC-32C of b with zeros in place of the checksum. The datagrams of a train have the same
+// front, so its CRC is kept. b must have a valid version, which makes it differ from the front of a new Validator.
 func (v *Validator) checksum(b []byte) uint32 {
-	copy(v.front[:atChecksum], b)
-	return crc32c.Update(crc32c.Update(0, v.front[:]), b[atSender:])
+	if le.Uint64(b) != le.Uint64(v.front[:]) {
+		copy(v.front[:atChecksum], b)
+		v.frontSum = crc32c.Update(0, v.front[:])
+	}
+	return crc32c.Update(v.frontSum, b[atSender:])
 }
 
 // bodies contains one value for each control body. A Validator parses into

@@ -276,3 +276,19 @@ func TestRandomDatagramsAreValid(t *testing.T) {
 		t.Errorf("the frames have only the types %07b", types)
 	}
 }
+
+func TestAllZeroSeesEachByte(t *testing.T) {
+	for n := range 2*len(zeroBlock) + 2 {
+		b := make([]byte, n)
+		if !allZero(b) {
+			t.Fatalf("%d zeros are refused", n)
+		}
+		for i := range b {
+			b[i] = 1
+			if allZero(b) {
+				t.Fatalf("byte %d of %d is ignored", i, n)
+			}
+			b[i] = 0
+		}
+	}
+}

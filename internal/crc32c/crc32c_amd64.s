@@ -120,6 +120,36 @@ round:
 short:
 	MOVOU (R10), X0
 	ADDQ  $16, R10
+	CMPQ  R11, $4
+	JLE   words
+	MOVQ  R12, R13              // the next bytes to prefetch
+
+	// Each round takes 4 words of A, B and C, and at least one word is left. It also prefetches the memory
+	// after b, which often has the next datagram or block: the parts are too short for the CPU's own
+	// prefetcher. A prefetch cannot fault.
+four:
+	PREFETCHT0 (R13)
+	PREFETCHT0 64(R13)
+	ADDQ       $112, R13        // a little more than a round takes, to cover F and the rest
+
+	CRC32Q (SI), AX
+	CRC32Q (R8), BX
+	CRC32Q (R9), DX
+	CRC32Q 8(SI), AX
+	CRC32Q 8(R8), BX
+	CRC32Q 8(R9), DX
+	CRC32Q 16(SI), AX
+	CRC32Q 16(R8), BX
+	CRC32Q 16(R9), DX
+	CRC32Q 24(SI), AX
+	CRC32Q 24(R8), BX
+	CRC32Q 24(R9), DX
+	ADDQ   $32, SI
+	ADDQ   $32, R8
+	ADDQ   $32, R9
+	SUBQ   $4, R11
+	CMPQ   R11, $4
+	JGT    four
 
 words:
 	CRC32Q (SI), AX

@@ -43,6 +43,7 @@ var plan = []struct {
 	rules
 }{
 	{"internal/crc32c", rules{pure: true, modules: []string{xsys}}},
+	{"internal/prefetch", rules{pure: true}},
 	{"internal/backoff", rules{pure: true}},
 	{"internal/testkit/boundary", rules{}},
 	{"wire", rules{pure: true, imports: []string{"internal/crc32c"}, modules: []string{compress}}},
@@ -66,7 +67,7 @@ var plan = []struct {
 	{"internal/diagnose/reach", rules{imports: []string{"internal/diagnose/probe", "internal/text/table", "internal/diagnose/doctor", "sock", "batch", "perf", "wire"}}},
 	{"internal/protocol/flow", rules{pure: true, imports: []string{"batch", "wire"}}},
 	{"internal/protocol/role", rules{pure: true}},
-	{"order", rules{pure: true, imports: []string{"internal/protocol/role", "internal/backoff", "internal/protocol/flow", "batch", "wire", "perf"}}},
+	{"order", rules{pure: true, imports: []string{"internal/prefetch", "internal/protocol/role", "internal/backoff", "internal/protocol/flow", "batch", "wire", "perf"}}},
 	{"internal/protocol/links", rules{pure: true, imports: []string{"internal/backoff", "batch", "wire"}}},
 	{"internal/protocol/setrule", rules{pure: true, imports: []string{"wire"}}},
 	{"internal/protocol/member", rules{pure: true, imports: []string{"internal/backoff", "internal/protocol/setrule", "internal/protocol/links", "order", "batch", "wire", "perf"}}},
