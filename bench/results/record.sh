@@ -2,7 +2,7 @@
 # Measures the figures of the documents. Run it as root on a quiet machine, with Chromium, Corosync, libcpg-dev and
 # etcd, and then run make figures.
 #
-#	record.sh           replaces the recording by one of the present commit, in about 14 minutes on two cores
+#	record.sh           replaces the recording by one of the present commit, in about 20 minutes on two cores
 #	record.sh PART...   measures only these parts, and keeps the rest of the recording
 #	record.sh build     only fills the build cache
 #
@@ -12,11 +12,12 @@ cd "$(dirname "$0")/../.."
 parts=(throughput services load trips costs failures member)
 
 rounds=3
+trip_rounds=9 # round trips differ by little more than their noise
 short=(--warmup 300ms --duration 1s)
 long=(--warmup 500ms --duration 8s)
 with_snapshots=(--warmup 500ms --duration 15s)
 if [ -n "${TRIAL:-}" ]; then
-	rounds=1 short=(--warmup 100ms --duration 200ms)
+	rounds=1 trip_rounds=1 short=(--warmup 100ms --duration 200ms)
 	long=("${short[@]}") with_snapshots=("${short[@]}")
 fi
 
@@ -35,6 +36,8 @@ services() {
 	for _ in $(seq $rounds); do
 		measure callers --size 64 --senders 1 --engine replica,raft,etcd --clients 1000 "${with_snapshots[@]}"
 		measure stream --size 64 --senders 1 --engine replica --stream "${with_snapshots[@]}"
+		measure callers-1k --size 1000 --senders 1 --engine replica,raft,etcd --clients 1000 "${long[@]}"
+		measure stream-1k --size 1000 --senders 1 --engine replica --stream "${long[@]}"
 	done
 }
 
@@ -50,10 +53,12 @@ load() {
 }
 
 trips() {
-	for _ in $(seq $rounds); do
+	for _ in $(seq $trip_rounds); do
 		measure echo --echo --via poll --seal on --engine roundtrip,stampede "${short[@]}"
 		measure ring --echo --via poll --seal on --socket ring "${short[@]}"
 		measure warm --echo --via poll --seal on --socket ring --keep-warm "${short[@]}"
+	done
+	for _ in $(seq $rounds); do
 		measure caller --size 64 --senders 1 --engine replica,replica-memory "${short[@]}"
 		measure spinning --size 64 --senders 1 --engine replica-memory --via poll --hosts 2 "${short[@]}"
 	done
@@ -74,8 +79,12 @@ costs() {
 # Pauses depend mostly on timeouts, so the long ones are measured only once.
 failures() {
 	local crash=(--kill sequencer --warmup 500ms --duration 1s) cable=(--links 2 --kill cable --rate 100 --duration 1s)
+	local leader=(--kill sequencer --size 64 --senders 2)
 	for _ in $(seq $rounds); do
 		measure crash "${crash[@]}" --rate 100 --detect 300ms --engine stampede,corosync-knet
+		measure leader "${leader[@]}" --engine replica,raft --detect 300ms
+		measure leader-notice "${leader[@]}" --engine replica --crash-notice
+		measure leader-default "${leader[@]}" --engine raft
 		measure crash-32 --kill sequencer --duration 2s --hosts 32 --senders 2 --rate 20
 		measure crash-replica "${crash[@]}" --engine replica --in-flight 100
 		measure cable "${cable[@]}" --warmup 1s
@@ -140,7 +149,7 @@ trap 'rm -rf "$scratch"' EXIT
 trap 'exit 130' INT TERM
 export PATH=$scratch:$PATH
 go build -o "$scratch/stampede" ./cmd/stampede
-if [[ $# == 0 || $* == build || $* == *services* || $* == *member* ]]; then
+if [[ $# == 0 || $* =~ build|services|failures|member ]]; then
 	CGO_ENABLED=0 go build -C bench/consensus -o "$scratch/consensus" .
 fi
 case $* in
