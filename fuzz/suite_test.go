@@ -23,7 +23,7 @@ const allocationLimit = 8 << 20
 // suite holds the scenarios of a target.
 type suite struct {
 	scenarios []scenario
-	fixtures  [256]*fixture // by the index of the scenario
+	fixtures  [256]*fixture // cached fixture of each scenario, at its index
 }
 
 func (s *suite) addSeeds(f *testing.F) {

@@ -32,7 +32,7 @@ type forwarder struct {
 	sequence atomic.Uint64
 
 	mu      sync.Mutex
-	clients map[string]*rpc.Client // by the IP address of a server
+	clients map[string]*rpc.Client // open connections, by the IP address of the server
 }
 
 func newForwarder(r *raft.Raft, h *bench.Host) (bench.Service, error) {

@@ -38,7 +38,7 @@ type meter struct {
 	bits, deliveries float64 // sums over the healthy processors
 	packets          float64
 	delays, lags     []time.Duration
-	lastDelivery     [][]int64 // by sender and receiver
+	lastDelivery     [][]int64 // time of the last delivery, indexed by sender and receiver
 	gap              int64
 }
 

@@ -40,7 +40,7 @@ func (t *tally) values(now int64) []int64 {
 	return []int64{gap, t.events, t.switches, t.doubled, t.warnings, t.requests, t.datagrams, t.bytes}
 }
 
-// beginTally starts to count anew. Gaps are measured for the processors that have a load, or are sending at intervals.
+// beginTally resets the counts. Gaps are measured for the processors that have a load, or are sending at intervals.
 func (w *world) beginTally(n *node) {
 	n.tally = tally{lastDelivery: map[*life]int64{}}
 	for _, o := range w.nodes {

@@ -4,7 +4,7 @@ import "testing"
 
 func TestRoleGoesToTheBusiestOrStaysOrGoesToTheBest(t *testing.T) {
 	type (
-		sent    = [3]uint64 // in each interval
+		sent    = [3]uint64 // what each member sends in an interval
 		ratings = [3]Rating
 	)
 	for _, c := range []struct {

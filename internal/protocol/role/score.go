@@ -14,7 +14,7 @@ const (
 	MaxPause = 150 * ms
 
 	memory      = 4000 * ms // time constant of the decay
-	repairDelay = 8 * ms    // by which high loss delays messages
+	repairDelay = 8 * ms    // assumed delay of messages at a member with high loss
 )
 
 // NotePause notes that the member could not run for some time.
