@@ -11,8 +11,8 @@
 // last record of the last file can be incomplete, and it was not acknowledged: it is cut off. Any
 // other damage to a file that is needed is an error, because what is lost may have been acknowledged.
 //
-// A log file ends when it is long enough, and is removed when a snapshot covers it. The header of the next file
-// summarizes it, so that a start need not read it; see index.go.
+// A log file ends when it is long enough, and is removed or reused when a snapshot covers it. The header of the next
+// file summarizes it, so that a start need not read it; see index.go.
 package journal
 
 import (
@@ -20,6 +20,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -78,7 +79,8 @@ func Open(ctx context.Context, path, service string) (*Journal, replication.Stor
 // Read returns what a directory has, and the service that it belongs to. It changes nothing, and
 // works while a replica uses the directory.
 func Read(path string) (service string, stored replication.Stored, err error) {
-	for range 3 { // files may go while they are read
+	// Files may change or go while they are read. Under a flood, snapshots remove some every second.
+	for try := 0; try < 3 || try < 10 && errors.Is(err, fs.ErrNotExist); try++ {
 		var c *contents
 		ctx, d := context.Background(), &directory{path: path}
 		if c, err = load(ctx, d); err == nil && c.service == "" {

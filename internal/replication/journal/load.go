@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/binary"
@@ -257,7 +258,9 @@ func (r *reader) record() ([]byte, error) {
 	if r.size-r.offset < frameBytes {
 		return nil, nil
 	}
-	if _, err := r.file.ReadAt(frame, r.offset); err != nil {
+	if _, err := r.file.ReadAt(frame, r.offset); err == io.EOF {
+		return nil, nil // a running replica has cut off what followed the last record
+	} else if err != nil {
 		return nil, err
 	}
 	length := binary.LittleEndian.Uint64(frame[8:])
@@ -279,15 +282,32 @@ func (r *reader) findAnother() error {
 	b := make([]byte, 1<<16)
 	for at := r.offset + 1; at+8 <= r.size; {
 		n, err := r.file.ReadAt(b[:min(int64(len(b)), r.size-at)], at)
-		if err != nil && err != io.EOF || n < 8 {
-			return cmp.Or(err, io.ErrUnexpectedEOF)
-		}
-		for i := 0; i+8 <= n; i++ {
-			if binary.LittleEndian.Uint64(b[i:]) == r.salt^uint64(at+int64(i)) {
-				return damaged(r.name, r.offset)
-			}
+		switch {
+		case err != nil && err != io.EOF:
+			return err
+		case hasMark(b[:n], r.salt, at):
+			return damaged(r.name, r.offset)
+		case err == io.EOF:
+			return nil
 		}
 		at += int64(n - 7)
 	}
 	return nil
+}
+
+// hasMark reports whether the mark of a record is among the bytes b from an offset on. The rest of a spare is long, so
+// it searches for the last two bytes of a mark, which no offset changes.
+func hasMark(b []byte, salt uint64, offset int64) bool {
+	suffix := []byte{byte(salt >> 48), byte(salt >> 56)}
+	for i := 0; i+8 <= len(b); i++ {
+		skip := bytes.Index(b[i+6:], suffix)
+		if skip < 0 {
+			return false
+		}
+		i += skip
+		if binary.LittleEndian.Uint64(b[i:]) == salt^uint64(offset+int64(i)) {
+			return true
+		}
+	}
+	return false
 }

@@ -7,7 +7,7 @@ import "strings"
 type spares struct{ names []string }
 
 const (
-	// sparePrefix begins the name of a spare. It ends like that of an incomplete file, so each release removes it.
+	// sparePrefix begins the name of a spare. The name ends in .new, so older versions also remove it at their start.
 	sparePrefix = "spare-"
 	// maxSpares is the number of log files between two snapshots of a small state, with the default settings.
 	maxSpares = 2
@@ -26,7 +26,7 @@ func (s *spares) keep(d disk, unneeded []string) (rest []string) {
 		switch {
 		case len(s.names) == maxSpares || !strings.HasPrefix(name, "log-") || d.Rename(name, spare) != nil:
 			rest = append(rest, name)
-		case isExclusive(d, spare): // checked after the renaming, when no further reader can find the file
+		case isReusable(d, spare): // checked after the renaming, when no further reader can find the file
 			s.names = append(s.names, spare)
 		default:
 			rest = append(rest, spare)
@@ -35,12 +35,17 @@ func (s *spares) keep(d disk, unneeded []string) (rest []string) {
 	return rest
 }
 
-func isExclusive(d disk, name string) bool {
+// isReusable reports whether a log file has no other user, and about the usual length. The excess of a longer one,
+// such as the log of a restored backup, would be freed while writes wait.
+func isReusable(d disk, name string) bool {
 	f, err := d.Open(name)
 	if err != nil {
 		return false
 	}
 	defer f.Close()
+	if size, err := f.Size(); err != nil || size < fileBytes || size > fileBytes+fileBytes/4 {
+		return false
+	}
 	e, ok := f.(exclusiveFile)
 	return ok && e.isExclusive()
 }

@@ -24,7 +24,7 @@ func newSpareTest(t *testing.T) *spareTest {
 	s := &spareTest{T: t, j: mustOpen(t, t.TempDir(), replication.Stored{})}
 	t.Cleanup(func() { s.j.Close() })
 	s.write(10)
-	if !isExclusive(s.j.disk, "log-1") {
+	if !isReusable(s.j.disk, "log-1") {
 		t.Skip("the file system has no leases")
 	}
 	return s
@@ -112,4 +112,31 @@ func TestSparesMayBeRemoved(t *testing.T) {
 	set(t, &longRecord, 1<<20) // now the records count as short
 	s.compact()
 	s.wantSpares(s.j.path, 0)
+}
+
+func TestLogFileOfUnusualLengthIsNotReused(t *testing.T) {
+	for _, usual := range []int64{2000, 10_000} {
+		s := newSpareTest(t)
+		set(t, &fileBytes, usual)
+		s.compact()
+		s.wantSpares(s.j.path, 0)
+	}
+}
+
+// A running replica cuts off the rest of a spare when it ends the file.
+func TestReaderEndsWhereTheFileWasCut(t *testing.T) {
+	s := newSpareTest(t)
+	s.compact()
+	s.write(3)
+	for _, rest := range []int64{2 * frameBytes, 0} {
+		r, _, err := openReader(s.j.disk, logFile{number: 5})
+		testenv.Must(t, err)
+		defer r.file.Close()
+		testenv.Must(t, s.j.current.Truncate(s.j.offset+rest))
+		for _, want := range []int{1, 0} {
+			if writes, err := r.next(); err != nil || len(writes) != want {
+				t.Errorf("with %d bytes after the record: %d writes (%v), want %d", rest, len(writes), err, want)
+			}
+		}
+	}
 }
