@@ -10,7 +10,7 @@ import (
 // Requests that arrive together travel together, as one batch. A lane collects the requests of one source in order: the
 // callers of Do, those of Read, one Stream, or one outside client. Its first batch is submitted
 //
-//   - when the lane has no batch under way, so that a lone request never waits;
+//   - when the lane has no batch under way, so that a lone caller never waits;
 //   - when it is full, and the lane's window has room;
 //   - early, that is before either holds, if few batches are under way and the replica waits only for the network.
 //
@@ -51,7 +51,7 @@ type batch[T any] struct {
 type lane[T any] struct {
 	batcher *batcher[T]
 	limit   int // size of a full batch; with 0, each request is a batch by itself
-	window  int // number of batches that may be under way, beside the extra ones
+	window  int // weight of the batches that may be under way, beside the extra ones
 	submit  func(c *replication.Core, now int64, b *batch[T]) (serial uint64)
 
 	waiting  []*batch[T]
@@ -102,7 +102,8 @@ func (l *lane[T]) begin(data T) *batch[T] {
 	return b
 }
 
-// weight returns for how many batches b counts in the window. It exceeds 1 only for the large batches of a Stream.
+// weight returns for how many batches b counts in the window. It exceeds 1 only for the large batches of a Stream:
+// a single command weighs 1 however long it is, and a batch without requests 0.
 func (b *batch[T]) weight() int { return min(b.count, (b.bytes+batchBytes-1)/batchBytes) }
 
 // recycle lets begin reuse a batch that was answered.

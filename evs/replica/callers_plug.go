@@ -10,7 +10,7 @@ type callPlug struct {
 
 	// The driver's lock guards the rest.
 	lane  *lane[callList] // nil if the replica has no disk
-	until int64           // time from which the lane is released although some callers have not returned
+	until int64           // time after which the next call or step releases the lane, even if some callers have not returned
 }
 
 // hold plugs the lane before the calls of a batch are answered.

@@ -164,6 +164,9 @@ func (d *driver) stepWith(mayDelayAck bool) {
 	if d.failed != nil {
 		return
 	}
+	if d.callers.commands.plugged {
+		d.callers.plug.release(d.now())
+	}
 	if d.callers.due(d.core, true) {
 		d.callers.submit(d.core, d.now())
 	}

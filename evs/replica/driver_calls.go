@@ -113,7 +113,7 @@ func (d *driver) wakeSpinner() bool {
 func (d *driver) endPolling() { d.update(func(*replication.Core, int64) { d.callers.polled = false }) }
 
 // run submits early batches, and those that callPlug has held, until the replica ends. It first yields to the goroutines
-// that are ready to run, which may add their requests. If that takes long, the next input of the core submits early batches.
+// that are ready to run, which may add their requests. If that takes long, the next input of the core submits them.
 func (d *driver) run() {
 	for {
 		select {
@@ -122,10 +122,7 @@ func (d *driver) run() {
 			return
 		}
 		runtime.Gosched()
-		d.update(func(_ *replication.Core, now int64) {
-			d.yielding = false
-			d.callers.plug.release(now)
-		})
+		d.update(func(*replication.Core, int64) { d.yielding = false })
 	}
 }
 

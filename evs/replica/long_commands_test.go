@@ -83,7 +83,7 @@ func TestLongCommandsAreOrderedButNotAnsweredDuringASync(t *testing.T) {
 }
 
 func TestBacklogOfAStreamGetsLargeBatchesThatFitAMessage(t *testing.T) {
-	for messageBytes, maxEntries := range map[int]uint64{1 << 20: 70, 100_000: 110} { // full batches would take 124
+	for messageBytes, maxEntries := range map[int]uint64{1 << 20: 70, 100_000: 110} { // full batches would take 125
 		evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 			config := c.Config(1)
 			config.Limits.MaxMessageBytes = messageBytes
@@ -98,10 +98,10 @@ func TestBacklogOfAStreamGetsLargeBatchesThatFitAMessage(t *testing.T) {
 			r, err := replica.Open(t.Context(), h, m, alone(""))
 			testenv.Must(t, err)
 			defer r.Close()
-			const commands = 8000
+			const commands = 4000
 			s := r.NewStream()
 			for range commands {
-				_, err := s.Send(t.Context(), make([]byte, 1000))
+				_, err := s.Send(t.Context(), make([]byte, 2000))
 				testenv.Must(t, err)
 			}
 			close(release)

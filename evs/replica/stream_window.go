@@ -44,7 +44,7 @@ type streamPart struct {
 const (
 	// maxStreamBytes is the size of the unanswered commands at which Send blocks. It also limits their results.
 	maxStreamBytes = 16 << 20
-	// largeBatchBytes is the size of a batch that begins behind a whole window of waiting ones. It saves entries and
+	// largeBatchBytes is the size of a new batch while maxBatches others wait to be submitted. It saves entries and
 	// acknowledgements, and its commands would wait anyway.
 	largeBatchBytes = 4 * batchBytes
 	// shortResult is the length up to which take copies a result.
@@ -77,7 +77,7 @@ func (w *streamWindow) add(command []byte, clock *lifetime) bool {
 func (w *streamWindow) begin(size int, now int64) *batch[streamPart] {
 	part := streamPart{window: w, room: w.lane.limit, began: now}
 	if len(w.lane.waiting) > 0 || size > w.lane.limit/2 {
-		if len(w.lane.waiting) >= maxBatches {
+		if len(w.lane.waiting) >= maxBatches && w.limit >= largeBatchBytes/size { // otherwise submit would split it
 			part.room = min(largeBatchBytes, w.callers.longest)
 		}
 		part.room = max(1, part.room/size) * size
@@ -98,7 +98,10 @@ func (w *streamWindow) submit(c *replication.Core, now int64, b *batch[streamPar
 	w.throttle()
 	body := b.data.body
 	if len(body) < max(cap(body), batchBytes/2)*7/8 { // the log would keep the unused memory, too
-		w.buffer, body = body[:0], append(w.callers.newBody(len(body)-replication.BatchOverhead), body...)
+		if b.data.room <= w.lane.limit { // an idle stream keeps the buffer, so it must not be a large one
+			w.buffer = body[:0]
+		}
+		body = append(w.callers.newBody(len(body)-replication.BatchOverhead), body...)
 	}
 	if w.oldest == nil {
 		w.oldest = b
