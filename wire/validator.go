@@ -12,7 +12,7 @@ type Validator struct {
 	Cluster      uint64 // hash of the cluster's name; datagrams with another value are refused
 	SkipChecksum bool   // whether to accept datagrams without verifying their CRC-32C, for example to measure its cost
 
-	front    [atSender]byte // scratch copy of the header's first bytes, with zeros in place of the checksum, for computing the CRC
+	front    [atSender]byte // first bytes of the last header, with zeros in place of the checksum
 	frontSum uint32         // CRC of front
 	bodies   bodies
 }
@@ -68,7 +68,7 @@ func (v *Validator) checkHeader(b []byte, h *Header) Verdict {
 // checksum returns the CRC-32C of b with zeros in place of the checksum. The datagrams of a train have the same
 // front, so its CRC is kept. b must have a valid version, which makes it differ from the front of a new Validator.
 func (v *Validator) checksum(b []byte) uint32 {
-	if le.Uint64(b) != le.Uint64(v.front[:]) {
+	if [atChecksum]byte(b) != [atChecksum]byte(v.front[:]) {
 		copy(v.front[:atChecksum], b)
 		v.frontSum = crc32c.Update(0, v.front[:])
 	}

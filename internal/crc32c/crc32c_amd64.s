@@ -124,13 +124,13 @@ short:
 	JLE   words
 	MOVQ  R12, R13              // the next bytes to prefetch
 
-	// Each round takes 4 words of A, B and C, and at least one word is left. It also prefetches the memory
+	// This loop takes 4 words of A, B and C at a time, and leaves at least one. It also prefetches the memory
 	// after b, which often has the next datagram or block: the parts are too short for the CPU's own
 	// prefetcher. A prefetch cannot fault.
 four:
 	PREFETCHT0 (R13)
 	PREFETCHT0 64(R13)
-	ADDQ       $112, R13        // a little more than a round takes, to cover F and the rest
+	ADDQ       $112, R13        // a little more than the loop takes, to cover F and the rest
 
 	CRC32Q (SI), AX
 	CRC32Q (R8), BX
