@@ -65,11 +65,12 @@ func TestLongCommandsAreOrderedButNotAnsweredDuringASync(t *testing.T) {
 				if _, err := s.Send(t.Context(), make([]byte, size)); err != nil {
 					t.Error(err)
 				}
+				time.Sleep(10 * time.Millisecond) // without a backlog, each command is one entry
 			}
 			time.Sleep(time.Second)
 			after := r.Status()
-			if n := s.Submitted() * size; n < 4<<20 || n > 5<<20+3*size {
-				t.Errorf("%d bytes wait for the disk, want 4 to 5 MiB and a batch", n)
+			if n := (after.Last - before.Last) * size; n < 4<<20 || n > 5<<20 {
+				t.Errorf("%d bytes wait for the disk, want 4 to 5 MiB", n)
 			}
 			if after.Applied != before.Applied {
 				t.Error("a command was applied before it was on disk")

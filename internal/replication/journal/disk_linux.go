@@ -40,17 +40,14 @@ func withDescriptor(f *os.File, call func(fd int) error) error {
 	return cmp.Or(closed, err)
 }
 
-// sharing reports whether a file has no name and is open only as f, or else whether any process has it open, too.
-// Both are false if it has a name, such as a hard link that an operator has made, or if the file system cannot tell.
-func sharing(f *os.File) (private, open bool) { return sharingBeyond(f, 0) }
-
 func (f osFile) isExclusive() bool {
-	private, _ := sharingBeyond(f.File, 1)
+	private, _ := sharing(f.File, 1)
 	return private
 }
 
-// sharingBeyond is sharing for a file that may have this many names.
-func sharingBeyond(f *os.File, names uint64) (private, open bool) {
+// sharing reports whether a file is open only as f, or else whether any process has it open, too. Both are false if it
+// has more than so many names, such as a hard link that an operator has made, or if the file system cannot tell.
+func sharing(f *os.File, names uint64) (private, open bool) {
 	var s unix.Stat_t
 	if unix.Fstat(int(f.Fd()), &s) != nil || uint64(s.Nlink) > names {
 		return false, false

@@ -6,4 +6,4 @@ import "os"
 
 func syncData(f *os.File) error { return f.Sync() }
 
-func sharing(*os.File) (private, open bool) { return false, false }
+func sharing(*os.File, uint64) (private, open bool) { return false, false }

@@ -73,7 +73,7 @@ func (r *reclaimer) close() {
 // shrink empties a removed file, unless somebody can still read it. It leaves the disk to the log half of the time.
 func shrink(ctx context.Context, f osFile) {
 	for began := time.Now(); ; sleep(ctx, 100*time.Millisecond) {
-		private, open := sharing(f.File)
+		private, open := sharing(f.File, 0)
 		if private {
 			break
 		}

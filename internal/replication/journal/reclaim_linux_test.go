@@ -12,6 +12,15 @@ import (
 	"stampede/internal/testkit/testenv"
 )
 
+// skipWithoutLeases skips the test if f, which is open only once, cannot get a lease.
+func skipWithoutLeases(t *testing.T, f *os.File) {
+	t.Helper()
+	if _, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_WRLCK); err != nil {
+		t.Skip("the file system has no leases: ", err)
+	}
+	unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_UNLCK)
+}
+
 // A removed file is emptied only when nobody can read it any more: a backup may have it open, in any process, and an
 // operator may have linked it.
 func TestRemovedFileIsShortenedOnlyWhenNobodyReadsIt(t *testing.T) {
@@ -40,10 +49,7 @@ func TestRemovedFileIsShortenedOnlyWhenNobodyReadsIt(t *testing.T) {
 		slowReader, err := os.Open(path("abandoned"))
 		testenv.Must(t, err)
 		defer slowReader.Close()
-		if _, err := unix.FcntlInt(reader.Fd(), unix.F_SETLEASE, unix.F_WRLCK); err != nil {
-			t.Skip("the file system has no leases: ", err)
-		}
-		unix.FcntlInt(reader.Fd(), unix.F_SETLEASE, unix.F_UNLCK)
+		skipWithoutLeases(t, reader)
 
 		var r reclaimer
 		defer r.close()
@@ -74,10 +80,7 @@ func TestAtMostTwoRemovalsWait(t *testing.T) {
 		reader, err := os.Open(path) // keeps the first removal waiting
 		testenv.Must(t, err)
 		defer reader.Close()
-		if _, err := unix.FcntlInt(reader.Fd(), unix.F_SETLEASE, unix.F_RDLCK); err != nil {
-			t.Skip("the file system has no leases: ", err)
-		}
-		unix.FcntlInt(reader.Fd(), unix.F_SETLEASE, unix.F_UNLCK)
+		skipWithoutLeases(t, reader)
 
 		var r reclaimer
 		defer r.close()

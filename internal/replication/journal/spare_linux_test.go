@@ -24,9 +24,7 @@ func newSpareTest(t *testing.T) *spareTest {
 	s := &spareTest{T: t, j: mustOpen(t, t.TempDir(), replication.Stored{})}
 	t.Cleanup(func() { s.j.Close() })
 	s.write(10)
-	if !isReusable(s.j.disk, "log-1") {
-		t.Skip("the file system has no leases")
-	}
+	skipWithoutLeases(t, s.j.current.(osFile).File)
 	return s
 }
 
