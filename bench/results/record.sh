@@ -2,7 +2,7 @@
 # Measures the figures of the documents. Run it as root on a quiet machine, with Chromium, Corosync, libcpg-dev and
 # etcd, and then run make figures.
 #
-#	record.sh           replaces the recording by one of the present commit, in about 20 minutes on two cores
+#	record.sh           replaces the recording by one of the present commit, in about 30 minutes on two cores
 #	record.sh PART...   measures only these parts, and keeps the rest of the recording
 #	record.sh build     only fills the build cache
 #
@@ -11,13 +11,13 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 parts=(throughput services load trips costs failures member)
 
-rounds=3
-trip_rounds=9 # round trips differ by little more than their noise
+rounds=5
+noisy_rounds=11 # round trips differ by little more than their noise, and Raft's election timeouts are random
 short=(--warmup 300ms --duration 1s)
 long=(--warmup 500ms --duration 8s)
 with_snapshots=(--warmup 500ms --duration 15s)
 if [ -n "${TRIAL:-}" ]; then
-	rounds=1 trip_rounds=1 short=(--warmup 100ms --duration 200ms)
+	rounds=1 noisy_rounds=1 short=(--warmup 100ms --duration 200ms)
 	long=("${short[@]}") with_snapshots=("${short[@]}")
 fi
 
@@ -53,7 +53,7 @@ load() {
 }
 
 trips() {
-	for _ in $(seq $trip_rounds); do
+	for _ in $(seq $noisy_rounds); do
 		measure echo --echo --via poll --seal on --engine roundtrip,stampede "${short[@]}"
 		measure ring --echo --via poll --seal on --socket ring "${short[@]}"
 		measure warm --echo --via poll --seal on --socket ring --keep-warm "${short[@]}"
@@ -80,11 +80,13 @@ costs() {
 failures() {
 	local crash=(--kill sequencer --warmup 500ms --duration 1s) cable=(--links 2 --kill cable --rate 100 --duration 1s)
 	local leader=(--kill sequencer --size 64 --senders 2)
-	for _ in $(seq $rounds); do
-		measure crash "${crash[@]}" --rate 100 --detect 300ms --engine stampede,corosync-knet
+	for _ in $(seq $noisy_rounds); do
 		measure leader "${leader[@]}" --engine replica,raft --detect 300ms
 		measure leader-notice "${leader[@]}" --engine replica --crash-notice
 		measure leader-default "${leader[@]}" --engine raft
+	done
+	for _ in $(seq $rounds); do
+		measure crash "${crash[@]}" --rate 100 --detect 300ms --engine stampede,corosync-knet
 		measure crash-32 --kill sequencer --duration 2s --hosts 32 --senders 2 --rate 20
 		measure crash-replica "${crash[@]}" --engine replica --in-flight 100
 		measure cable "${cable[@]}" --warmup 1s
