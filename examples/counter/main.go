@@ -1,5 +1,5 @@
 // Command counter is a replicated service: it counts per name, and survives the loss of one machine of three.
-// Run it three times, with the arguments 1, 2 and 3. Then each of them counts for all:
+// Run it three times, with the arguments 1, 2 and 3. Any replica then takes requests:
 //
 //	curl -X POST localhost:8001/apples
 //	curl -X POST localhost:8002/apples

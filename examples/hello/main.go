@@ -53,7 +53,7 @@ func run(ctx context.Context, id evs.ProcessorID) error {
 		for range time.Tick(time.Second) {
 			err := h.McastJoined(ctx, evs.Agreed, fmt.Appendf(nil, "hello from %d", id))
 			if errors.Is(err, evs.ErrWouldBlock) {
-				continue // the loop below is behind: send again later
+				continue // unread events have piled up: retry at the next tick
 			}
 			if err != nil {
 				log.Fatal(err)
