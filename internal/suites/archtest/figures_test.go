@@ -32,7 +32,6 @@ func TestFiguresAreThoseOfTheRecording(t *testing.T) {
 		"linkShare":   r.column("link_share_percent", 1),
 		"dropped":     r.column("link_dropped_percent", 1),
 		"gap":         r.column("gap_ms", 1),
-		"gapSeconds":  r.column("gap_ms", 1000),
 		"ratio":       rounds.dividedBy,
 		"median":      rounds.median,
 		"spread":      rounds.spread,
