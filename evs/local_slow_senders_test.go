@@ -337,19 +337,22 @@ func TestIdleReaderHoldsUpNobody(t *testing.T) {
 	simulate(t, func(t *testing.T, c *evstest.Cluster) {
 		go drain(c.Handle(1, rare))
 		sender := c.Handle(2)
-		send := func(to evs.Group, messages int) time.Duration {
+		flood := func() time.Duration {
 			time.Sleep(time.Second)
 			start := time.Now()
-			for range messages {
-				must(t, sender.McastGroups(t.Context(), evs.Agreed, []evs.Group{to}, make([]byte, 1000)))
+			for range 12_000 {
+				must(t, sender.McastGroups(t.Context(), evs.Agreed, []evs.Group{unread}, make([]byte, 1000)))
 			}
 			return time.Since(start)
 		}
-		before := send(unread, 12_000)
+		before := flood()
 		var after time.Duration
 		for range 3 {
-			send(rare, 1)
-			after = max(after, send(unread, 12_000))
+			// The two messages share a datagram, which the reader therefore finishes in a call that returns no event.
+			for _, to := range []evs.Group{rare, unread} {
+				must(t, sender.McastGroups(t.Context(), evs.Agreed, []evs.Group{to}, []byte("short")))
+			}
+			after = max(after, flood())
 		}
 		if after > before+time.Millisecond {
 			t.Errorf("the flood takes %v, and took %v before", after, before)
