@@ -34,6 +34,7 @@ var versions = []struct{ name, commit string }{
 	{"0.4.0", "5de4fafa4659444bc125a02b02d66566bc46128c"},
 	{"0.5.0", "c7ef9c5d9c2a506de64d41a3385ea16a8b29f4ef"},
 	{"0.6.0", "1917d8735862d07b9bc5bf525731ac89156a6cc2"},
+	{"0.7.0", "bf003f6250c28e46748d5215a8c6f4f7a7009ef5"},
 }
 
 func TestMain(m *testing.M) { os.Exit(rig.Run(m)) }
