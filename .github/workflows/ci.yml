@@ -39,6 +39,18 @@ jobs:
       - run: ./checked sim --all --seeds 50000
       - run: ./checked sim --all --seeds 3000 --link-faults
 
+  fresh-situations:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    container: golang:1.26-bookworm
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # the search takes the last release from the history
+      - run: git config --global --add safe.directory '*'
+      - run: go run ./internal/sim/search -time 1h
+
   vulnerabilities:
     runs-on: ubuntu-latest
     container: golang:1.26-bookworm

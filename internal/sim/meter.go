@@ -7,11 +7,14 @@ import (
 	"stampede/wire"
 )
 
+// The search for regressions compiles this file with the simulators of older revisions, so it may use only what they have.
+
 // Speed is what the command measure has found. Delays are those of commands and of messages that are not part of a flood.
 type Speed struct {
 	// Among the healthy processors:
 	Goodput  float64       // Mbit/s that each delivers, from any sender
 	P50, P99 time.Duration // from sending to delivery, or from a command to its answer
+	Own      time.Duration // P50 at the sender itself
 	Gap      time.Duration // longest time in which a sender's messages waited, and a processor delivered none of them
 	Changes  int           // most regular configurations that one has entered
 
@@ -38,6 +41,7 @@ type meter struct {
 	bits, deliveries float64 // sums over the healthy processors
 	packets          float64
 	delays, lags     []time.Duration
+	ownDelays        []time.Duration
 	lastDelivery     [][]int64 // time of the last delivery, indexed by sender and receiver
 	gap              int64
 }
@@ -66,6 +70,7 @@ func (c measure) run(w *world) {
 		}
 		s.P50 = percentile(m.delays, 50)
 		s.P99 = percentile(m.delays, 99)
+		s.Own = percentile(m.ownDelays, 50)
 		s.Lag = percentile(m.lags, 99)
 		s.Gap = time.Duration(m.gap)
 		w.speed = s
@@ -105,8 +110,12 @@ func (m *meter) noteDelay(from, to *node, due int64) {
 		m.gap = max(m.gap, m.Now-max(*last, due, m.from))
 		*last = m.Now
 	}
-	if from.flood == nil {
-		*delays = append(*delays, time.Duration(m.Now-due))
+	if from.flood != nil {
+		return
+	}
+	*delays = append(*delays, time.Duration(m.Now-due))
+	if from == to {
+		m.ownDelays = append(m.ownDelays, time.Duration(m.Now-due))
 	}
 }
 

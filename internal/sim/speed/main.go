@@ -6,9 +6,9 @@
 //	go run ./internal/sim/speed -long -update     accept the present figures
 //	go run ./internal/sim/speed -script -rows …   print a world, for stampede sim --verbose
 //
-// The exit status is 1 if a row is worse, or a world breaks a promise. rows.go has the rows, and sim.Speed explains the
-// columns. Simulated time makes the figures exact, but any change of the protocol acts like other seeds. So a cell's
-// tolerance comes from its spread over the seeds; see columns.go.
+// The exit status is 1 if a row is worse, or a world breaks a promise. rows.go has the rows, package situation explains
+// their names, and sim.Speed the columns. Simulated time makes the figures exact, but any change of the protocol acts like
+// other seeds. So a cell's tolerance comes from its spread over the seeds; see cell.go.
 package main
 
 import (
@@ -23,6 +23,7 @@ import (
 	"sync"
 
 	"stampede/internal/sim"
+	"stampede/internal/sim/situation"
 	"stampede/internal/text/printable"
 )
 
@@ -55,18 +56,23 @@ func main() {
 }
 
 func run(out io.Writer, o *options) error {
-	var selected []string
+	var selected []*situation.Situation
 	for row := range strings.FieldsSeq(rows) {
-		if o.rows.MatchString(row) && (o.long || !strings.HasSuffix(row, "/long")) {
-			selected = append(selected, row)
+		if !o.rows.MatchString(row) || !o.long && strings.HasSuffix(row, "/long") {
+			continue
 		}
+		s, err := situation.Parse(row)
+		if err != nil {
+			return err
+		}
+		selected = append(selected, s)
 	}
 	if len(selected) == 0 {
 		return fmt.Errorf("no row matches %q: see %s for the names, and use -long for long rows", &o.rows, o.file)
 	}
 	if o.script {
 		for _, row := range selected {
-			fmt.Fprintf(out, "# %s\n%s", row, script(row, o.seed))
+			fmt.Fprintf(out, "# %s\n%s", row.Name, row.Script(o.seed))
 		}
 		return nil
 	}
@@ -82,7 +88,7 @@ func run(out io.Writer, o *options) error {
 	var failures []error
 	for _, row := range selected {
 		if err := c.check(row); err != nil {
-			failures = append(failures, fmt.Errorf("FAIL %s: %w", row, err))
+			failures = append(failures, fmt.Errorf("FAIL %s: %w", row.Name, err))
 		}
 	}
 	fmt.Fprintf(out, "%d of %d rows pass\n", len(selected)-len(failures), len(selected))
@@ -103,31 +109,35 @@ type checker struct {
 // firstSeeds is the number of seeds that suffices for a row if they show no change.
 const firstSeeds = 6
 
-func (c *checker) check(row string) error {
-	recorded := c.record[row]
+func (c *checker) check(row *situation.Situation) error {
+	recorded := c.record[row.Name]
 	if recorded == nil && !c.update {
 		return errors.New("it is not in the table: add it with -update")
 	}
-	runs := make([]sim.Speed, c.seeds)
-	first := min(firstSeeds, c.seeds)
-	if err := c.measure(row, c.seed, runs[:first]); err != nil {
-		return err
+	// A row that looks worse gets twice the seeds, since chance does that to one of so many cells now and then.
+	stages := []int{min(firstSeeds, c.seeds), c.seeds, 2 * c.seeds}
+	if c.update {
+		stages = []int{c.seeds}
 	}
-	if !c.update {
-		if changes, _ := compare(runs[:first], recorded); changes == nil {
-			return nil
+	var runs []sim.Speed
+	var changes []string
+	var worse bool
+	for _, seeds := range stages {
+		done := len(runs)
+		runs = append(runs, make([]sim.Speed, seeds-done)...)
+		if err := c.measure(row, c.seed+uint64(done), runs[done:]); err != nil {
+			return err
+		}
+		if recorded != nil {
+			changes, worse = compare(runs, recorded)
+		}
+		if changes == nil || !worse && seeds == c.seeds {
+			break
 		}
 	}
-	if err := c.measure(row, c.seed+uint64(first), runs[first:]); err != nil {
-		return err
-	}
-	c.record.set(row, runs)
-	if recorded == nil {
-		return nil
-	}
-	changes, worse := compare(runs, recorded)
+	c.record.set(row.Name, runs)
 	if changes != nil {
-		fmt.Fprintf(c.out, "%s\n\t%s\n", row, strings.Join(changes, "\n\t"))
+		fmt.Fprintf(c.out, "%s\n\t%s\n", row.Name, strings.Join(changes, "\n\t"))
 	}
 	if worse && !c.update {
 		return errors.New("it is worse: mend that, or accept it with -update and say why in the commit")
@@ -136,7 +146,7 @@ func (c *checker) check(row string) error {
 }
 
 // measure fills runs with the results of consecutive seeds.
-func (c *checker) measure(row string, seed uint64, runs []sim.Speed) error {
+func (c *checker) measure(row *situation.Situation, seed uint64, runs []sim.Speed) error {
 	errs := make([]error, len(runs))
 	var workers sync.WaitGroup
 	for k := range c.runners {
@@ -150,8 +160,8 @@ func (c *checker) measure(row string, seed uint64, runs []sim.Speed) error {
 	return errors.Join(errs...)
 }
 
-func simulate(r *sim.Runner, row string, seed uint64) (sim.Speed, error) {
-	s, err := sim.Parse(row, script(row, seed))
+func simulate(r *sim.Runner, row *situation.Situation, seed uint64) (sim.Speed, error) {
+	s, err := sim.Parse(row.Name, row.Script(seed))
 	if err != nil {
 		return sim.Speed{}, err
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"stampede/internal/sim"
+	"stampede/internal/sim/situation"
 	"stampede/internal/text/table"
 )
 
@@ -24,10 +25,10 @@ func parseRecord(text string) (record, error) {
 		if len(words) == 0 || words[0] == "#" {
 			continue
 		}
-		if len(words) != 1+len(columns) {
-			return nil, fmt.Errorf("row %q has %d cells instead of %d", words[0], len(words)-1, len(columns))
+		if len(words) != 1+len(situation.Columns) {
+			return nil, fmt.Errorf("row %q has %d cells instead of %d", words[0], len(words)-1, len(situation.Columns))
 		}
-		cells := make([]cell, len(columns))
+		cells := make([]cell, len(situation.Columns))
 		for i, word := range words[1:] {
 			c := &cells[i]
 			if _, err := fmt.Sscanf(word, "%g/%g", &c.median, &c.worst); err != nil || strings.Trim(word, "0123456789./") != "" {
@@ -41,8 +42,8 @@ func parseRecord(text string) (record, error) {
 
 func (r record) set(row string, runs []sim.Speed) {
 	r[row] = nil
-	for _, c := range columns {
-		r[row] = append(r[row], c.summarize(runs))
+	for _, c := range situation.Columns {
+		r[row] = append(r[row], summarize(c.Sorted(runs)))
 	}
 }
 
@@ -50,8 +51,8 @@ func (r record) set(row string, runs []sim.Speed) {
 func (r record) String() string {
 	var t table.Table
 	head := []any{"# median/worst"}
-	for _, c := range columns {
-		head = append(head, c.name)
+	for _, c := range situation.Columns {
+		head = append(head, c.Name)
 	}
 	t.Row(head...)
 	for row := range strings.FieldsSeq(rows) {

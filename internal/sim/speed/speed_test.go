@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"stampede/internal/sim"
+	"stampede/internal/sim/situation"
 )
 
 func readTable(t testing.TB) record {
@@ -27,7 +28,7 @@ func readTable(t testing.TB) record {
 func TestEachRowHasAWorldAndFigures(t *testing.T) {
 	r := readTable(t)
 	for row := range strings.FieldsSeq(rows) {
-		if _, err := sim.Parse(row, script(row, 1)); err != nil {
+		if _, err := situation.Parse(row); err != nil {
 			t.Error(err)
 		}
 		if r[row] == nil {
@@ -67,6 +68,25 @@ func TestOnlyClearChangesCount(t *testing.T) {
 	}
 }
 
+func TestDoubledMedianFailsWhateverTheWorstSeedWas(t *testing.T) {
+	runs := func(micros ...time.Duration) (runs []sim.Speed) {
+		for _, n := range micros {
+			runs = append(runs, sim.Speed{P50: n * time.Microsecond})
+		}
+		return runs
+	}
+	for _, worst := range []time.Duration{110, 97_000} {
+		r := record{}
+		r.set("row", runs(70, 80, 90, 100, worst))
+		if changes, worse := compare(runs(150, 190, 200, 210, 220), r["row"]); !worse {
+			t.Errorf("the worst seed took %d µs: a doubled median passes: %q", worst, changes)
+		}
+		if changes, _ := compare(runs(75, 85, 95, 105, worst+10), r["row"]); changes != nil {
+			t.Errorf("the worst seed took %d µs: other seeds give %q", worst, changes)
+		}
+	}
+}
+
 func TestWorseRowFailsUntilItIsAccepted(t *testing.T) {
 	const row = "sparse/crash/sequencer"
 	r := record{}
@@ -84,11 +104,11 @@ func TestWorseRowFailsUntilItIsAccepted(t *testing.T) {
 }
 
 func FuzzRecord(f *testing.F) {
-	f.Add("even/none/all" + strings.Repeat(" 0.5/12", len(columns)))
+	f.Add("even/none/all" + strings.Repeat(" 0.5/12", len(situation.Columns)))
 	f.Fuzz(func(t *testing.T, text string) {
 		r, _ := parseRecord(text)
 		for row, cells := range r {
-			if len(cells) != len(columns) {
+			if len(cells) != len(situation.Columns) {
 				t.Errorf("%q has %d cells", row, len(cells))
 			}
 		}

@@ -1,0 +1,25 @@
+package main
+
+import "regexp"
+
+// lastRelease is the commit with which the search compares by default. A release sets it, and empties accepted.
+const lastRelease = "bf003f62"
+
+// An exception accepts that some situations are worse than in the last release.
+type exception struct {
+	names  string // a regular expression, because the search seldom draws the same name twice
+	reason string
+}
+
+// accepted lists the findings that do not fail the search. The changelog names those that users would notice.
+var accepted = []exception{}
+
+// reasonFor returns the reason why a list accepts a finding, or "". A broken promise is never accepted.
+func reasonFor(f *finding, list []exception) string {
+	for _, e := range list {
+		if f.verdict == worse && regexp.MustCompile(e.names).MatchString(f.Name) {
+			return e.reason
+		}
+	}
+	return ""
+}

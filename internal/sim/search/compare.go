@@ -1,0 +1,163 @@
+package main
+
+import (
+	"fmt"
+
+	"stampede/internal/sim"
+	"stampede/internal/sim/situation"
+)
+
+// A verdict says how the working tree compares with the revision in one situation.
+type verdict int
+
+const (
+	similar      verdict = iota
+	better               // with betterSeeds seeds
+	worse                // confirmed with more seeds
+	broken               // the working tree has broken a promise
+	brokenBefore         // so has the revision, with some seed
+	unavailable          // the revision cannot run the situation, or has broken a promise in it
+	unfinished           // the search has ended first
+	numVerdicts
+)
+
+// A finding is the result for one situation.
+type finding struct {
+	*situation.Situation
+	verdict verdict
+	changes []change // the columns that are worse, or for the verdict better those that are better
+	seeds   int      // how many have run
+	reason  string   // why a side has measured nothing
+}
+
+// A change is a clear difference between two medians of a column.
+type change struct {
+	column   situation.Column
+	from, to float64
+}
+
+func (c change) String() string {
+	return fmt.Sprintf("%s %s → %s", c.column.Name, situation.Format(c.from, 3), situation.Format(c.to, 3))
+}
+
+// factor returns how many times as bad the new median is. The floor keeps the factor finite.
+func (c change) factor() float64 {
+	if c.column.Sign < 0 {
+		return c.from / max(c.to, c.column.Floor)
+	}
+	return c.to / max(c.from, c.column.Floor)
+}
+
+// severity returns the largest factor in a decisive column, or 1.
+func (f *finding) severity() float64 {
+	severity := 1.0
+	for _, c := range f.changes {
+		if c.column.Decisive {
+			severity = max(severity, c.factor())
+		}
+	}
+	return severity
+}
+
+// isSevere reports whether the finding fails the search, unless it is accepted.
+func (f *finding) isSevere() bool {
+	return f.verdict == broken || f.verdict == worse && f.IsOrdinary() && f.severity() >= 2
+}
+
+// stages lists how often a situation runs while it looks worse. A stage confirms a column if all runs of the working tree
+// are worse than all of the revision, apart from so many outliers on each side. By chance, that happens to one column
+// in 3,400 with 7 seeds, and to one in 14,000 with 15.
+var stages = []struct {
+	seeds, outliers int
+	confirms        bool
+}{{seeds: 1}, {seeds: betterSeeds}, {7, 0, true}, {15, 2, true}}
+
+// betterSeeds is the number of seeds with which a situation counts as better. Those are only counted, so more seeds
+// would not be worth their time.
+const betterSeeds = 3
+
+// A pair runs the same situations on both sides.
+type pair struct {
+	revision, tree func(script string) (outcome, error)
+	treeOffset     uint64 // is added to the seeds of the working tree
+}
+
+// compare runs a situation with more and more seeds, from 1 on, until its verdict is clear.
+func (p pair) compare(s *situation.Situation) (finding, error) {
+	f := finding{Situation: s}
+	var before, after []sim.Speed
+	for i, stage := range stages {
+		for f.seeds < stage.seeds {
+			f.seeds++
+			past, present, err := p.run(&f, uint64(f.seeds))
+			if err != nil || f.reason != "" {
+				return f, err
+			}
+			before = append(before, past.Speed)
+			after = append(after, present.Speed)
+		}
+		suspected, confirmed := worsened(before, after, stage.outliers)
+		gains, clearGains := worsened(after, before, 0)
+		inDoubt := len(suspected) > len(confirmed) && i < len(stages)-1
+		if inDoubt || suspected != nil && !stage.confirms || gains != nil && f.seeds < betterSeeds {
+			continue
+		}
+		switch {
+		case confirmed != nil:
+			f.verdict = worse
+			f.changes = confirmed
+		case clearGains != nil:
+			f.verdict = better
+			f.changes = clearGains
+		}
+		break
+	}
+	return f, nil
+}
+
+// run runs one seed on both sides. If a side measures nothing, run gives the finding its verdict and the reason.
+func (p pair) run(f *finding, seed uint64) (past, present outcome, err error) {
+	present, err = p.tree(f.Script(seed + p.treeOffset))
+	if err != nil {
+		return past, present, err
+	}
+	if present.Problem != "" {
+		f.reason = fmt.Sprintf("seed %d: %s", seed+p.treeOffset, present.Problem)
+		f.verdict, err = p.judgeFailure(f.Situation)
+		return past, present, err
+	}
+	past, err = p.revision(f.Script(seed))
+	if past.Problem != "" {
+		f.reason = fmt.Sprintf("seed %d: %s", seed, past.Problem)
+		f.verdict = unavailable
+	}
+	return past, present, err
+}
+
+// judgeFailure returns the verdict for a situation in which the working tree has broken a promise.
+func (p pair) judgeFailure(s *situation.Situation) (verdict, error) {
+	for seed := range uint64(stages[len(stages)-1].seeds) {
+		past, err := p.revision(s.Script(seed + 1))
+		if err != nil || past.Problem != "" {
+			return brokenBefore, err
+		}
+	}
+	return broken, nil
+}
+
+// worsened returns the columns whose median is clearly worse after a change. confirmed has those of them in which the two
+// sides do not overlap, apart from so many outliers on each.
+func worsened(before, after []sim.Speed, outliers int) (suspected, confirmed []change) {
+	for _, column := range situation.Columns {
+		past, present := column.Sorted(before), column.Sorted(after)
+		c := change{column, past[len(past)/2], present[len(present)/2]}
+		if c.factor() <= column.Factor || column.Sign*(c.to-c.from) <= column.Margin {
+			continue
+		}
+		suspected = append(suspected, c)
+		if column.Sign*(present[outliers]-past[len(past)-1-outliers]) > 0 {
+			confirmed = append(confirmed, c)
+		}
+	}
+	return suspected, confirmed
+}

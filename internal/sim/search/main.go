@@ -1,0 +1,122 @@
+// Command search looks for situations in which the working tree is slower than a git revision, by default the last
+// release. It runs random situations on both, in simulated time and with the default settings. At the top of the clone:
+//
+//	go run ./internal/sim/search                      search for ten minutes
+//	go run ./internal/sim/search -time 20m 1917d873   compare with another revision
+//	go run ./internal/sim/search -only NAME           repeat a finding
+//	go run ./internal/sim/search -script NAME         print a world, for stampede sim --verbose
+//
+// A situation that looks worse runs again with more seeds (compare.go). The confirmed ones are printed, the worst first.
+// Their names are those of package situation, so a finding can become a row of internal/sim/speed.
+//
+// The exit status is 1 if only the working tree breaks a promise, or if a situation with at most one fault is twice as bad
+// in latency, gap, packets or goodput, and accepted.go does not list it. It is 2 if nothing could be compared, or after an
+// error or an interruption.
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"stampede/internal/sim/situation"
+	"stampede/internal/text/printable"
+)
+
+type options struct {
+	root, revision string
+	limit          time.Duration
+	count          int
+	seed           uint64
+	only           string
+	otherSeeds     bool
+}
+
+func main() {
+	o := options{root: "."}
+	flag.DurationVar(&o.limit, "time", 10*time.Minute, "end after this `duration`, which begins when both sides are built")
+	flag.IntVar(&o.count, "count", 0, "end after this `number` of situations (default: no limit)")
+	flag.Uint64Var(&o.seed, "seed", 0, "the seed from which situations are drawn (default: a fresh one)")
+	flag.StringVar(&o.only, "only", "", "run only the situations with these `names`, separated by spaces")
+	flag.BoolVar(&o.otherSeeds, "other-seeds", false, "give the working tree other seeds; against HEAD, each finding is then a false alarm")
+	script := flag.String("script", "", "print the world of the situation with this `name`, for the seed 1 or that of -seed")
+	flag.Usage = func() {
+		fmt.Fprintln(printable.Stderr, "usage: go run ./internal/sim/search [flags] [revision]")
+		flag.PrintDefaults()
+	}
+	flag.Parse()
+	if flag.NArg() > 1 || o.limit <= 0 || o.count < 0 {
+		flag.Usage()
+		os.Exit(2)
+	}
+	o.revision = cmp.Or(flag.Arg(0), lastRelease)
+
+	var err error
+	if *script != "" {
+		err = printScript(printable.Stdout, *script, cmp.Or(o.seed, 1))
+	} else {
+		o.seed = cmp.Or(o.seed, 1+rand.Uint64N(1e9))
+		ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
+		err = run(ctx, printable.Stdout, printable.NewProgress(printable.Stderr, printable.IsTerminal(os.Stderr)), o)
+		stop()
+	}
+	if err != nil {
+		fmt.Fprintln(printable.Stderr, err)
+		if errors.Is(err, errSevere) {
+			os.Exit(1)
+		}
+		os.Exit(2)
+	}
+}
+
+var errSevere = errors.New("mend the findings in capitals, or list a slower situation with its reason in internal/sim/search/accepted.go")
+
+func printScript(out io.Writer, name string, seed uint64) error {
+	s, err := situation.Parse(name)
+	if err != nil {
+		return err
+	}
+	_, err = io.WriteString(out, s.Script(seed))
+	return err
+}
+
+// run builds both sides, searches, and prints the report.
+func run(ctx context.Context, out io.Writer, progress *printable.Progress, o options) error {
+	s := search{options: o, progress: progress}
+	if err := s.plan(); err != nil {
+		return err
+	}
+	scratch, err := os.MkdirTemp("", "stampede-search-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(scratch)
+	progress.Say("building " + o.revision + " and the working tree")
+	if err := s.build(ctx, builder{o.root, scratch}); err != nil {
+		progress.Clear()
+		return err
+	}
+	err = s.compareAll(ctx)
+	progress.Clear()
+	s.report.print(out)
+	if o.only == "" {
+		fmt.Fprintf(out, "-seed %d -count %d draws the same situations\n", o.seed, s.drawn)
+	}
+	switch {
+	case err != nil:
+		return err
+	case s.report.severe() > 0:
+		return errSevere
+	case s.report.compared() == 0:
+		return errors.New("nothing was compared: give more time, or name a revision that can run the situations")
+	}
+	return nil
+}

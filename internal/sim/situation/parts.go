@@ -1,0 +1,195 @@
+package situation
+
+import (
+	"fmt"
+	"time"
+)
+
+// A part is what one word of a name adds to the script. Commands are separated by semicolons, and can have these words:
+//
+//	SLOW               the hosts at the place of the condition
+//	PATHS              the paths between these and all others; INBOUND and OUTBOUND have one direction
+//	HEALTHY            the hosts that are measured
+//	OTHERS, LAST       all hosts but 1, and the highest id
+//	BUSIEST, REST      the host that sends most, and all others
+//	PEER               one of REST, which is healthy if any is
+//	ZONES, AWAY        the paths between three zones, and those of LAST
+//	GUARANTEE          the guarantee of the load
+//	LINK               the rate and the queue of the cluster's ports
+//	BUFFER             the bytes of such a queue, but at most those of a slow switch
+type part struct {
+	setup     string // commands before the hosts start
+	load      string // commands once they are together
+	events    string // commands at the start of the measurement
+	condition string // commands that affect a place
+
+	lasting bool // whether the condition lasts, so that a sequencer gets time to give up its role
+	planned bool // whether the condition is an operator's action, and no fault
+	absent  bool // whether the hosts at its place are down until then
+
+	hosts     int
+	mbit      float64       // rate of each port
+	queue     time.Duration // time in which a port sends its full queue
+	guarantee string
+	busiest   string        // an id, or the first or last of the healthy hosts
+	healthy   string        // ids, or all; by default, the places of the conditions decide
+	adapt     time.Duration // time between a lasting condition at the sequencer and the measurement
+	length    time.Duration // time that is measured
+}
+
+var defaults = part{hosts: 3, mbit: 1000, queue: 8 * ms, guarantee: "agreed", busiest: "1", adapt: 2 * time.Second, length: 3 * time.Second}
+
+const ms = time.Millisecond
+
+// graded has the words that end with a degree.
+var graded = map[string]func(degree float64) part{
+	// Loads. A rate counts the messages or commands of one host in a second.
+	"even": func(rate float64) part { return loaded("load all GUARANTEE size 64 rate %.0f", rate) },
+	"sole": func(rate float64) part { return loaded("load BUSIEST GUARANTEE size 64 rate %.0f", rate) },
+	"busy": func(rate float64) part {
+		return loaded("load BUSIEST GUARANTEE size 64 rate 2000; load REST GUARANTEE size 64 rate %.0f", rate)
+	},
+	"varied": func(rate float64) part { return loaded("load HEALTHY GUARANTEE size 16..16000 rate %.0f", rate) },
+	"steady": func(rate float64) part { return loaded("load HEALTHY GUARANTEE size 1350 rate %.0f", rate) },
+	"bursts": func(messages float64) part { return eachSecond("size 64 times %.0f", messages) },
+	"large": func(kB float64) part {
+		p := eachSecond("size %.0f", 1000*kB)
+		p.setup = fmt.Sprintf("set message %.0f", 1000*kB)
+		return p
+	},
+	"commands": func(rate float64) part {
+		return part{setup: "service all", load: fmt.Sprintf("call HEALTHY rate %.0f", rate)}
+	},
+
+	// Conditions that end after so many ms.
+	"down":   func(n float64) part { return interrupted(n, "crash SLOW", "start SLOW") },
+	"pause":  func(n float64) part { return interrupted(n, "pause SLOW", "resume SLOW") },
+	"outage": func(n float64) part { return interrupted(n, "unplug SLOW", "plug SLOW") },
+	"cut":    func(n float64) part { return interrupted(n, "cut 1-LAST", "restore 1-LAST") },
+
+	// Lasting conditions
+	"pauses":   func(n float64) part { return lasting("starve SLOW every 1s runs %v", time.Second-millis(n)) },
+	"stutter":  func(n float64) part { return lasting("starve SLOW every 50ms runs %v", 50*ms-millis(n)) },
+	"far":      func(n float64) part { return lasting("path PATHS delay %v", millis(n)) },
+	"jitter":   func(n float64) part { return lasting("path PATHS jitter %v", millis(n)) },
+	"dropouts": func(n float64) part { return lasting("path PATHS loss 0.1%% burst %v", millis(n)) },
+	"slowapp":  func(n float64) part { return lasting("app SLOW slow %v", millis(n)) },
+	"loss":     func(percent float64) part { return lasting("path PATHS loss %g%%", percent) },
+	"lossin":   func(percent float64) part { return lasting("path INBOUND loss %g%%", percent) },
+	"lossout":  func(percent float64) part { return lasting("path OUTBOUND loss %g%%", percent) },
+	"reorder":  func(percent float64) part { return lasting("path PATHS reorder %g%%", percent) },
+	"slowport": func(mbit float64) part { return lasting("port SLOW rate %.0f queue BUFFER", 1000*mbit) },
+	"policer": func(mbit float64) part {
+		return lasting("path INBOUND rate %.0f queue 30000 excess policed", 1000*mbit)
+	},
+	"downloads": func(streams float64) part { return lasting("port SLOW LINK downloads %g", streams) },
+	"uploads":   func(streams float64) part { return lasting("port SLOW LINK uploads %g", streams) },
+
+	// Clusters. A distance is a round trip in ms.
+	"zones": func(trip float64) part { return apart("ZONES", trip) },
+	"away":  func(trip float64) part { return apart("AWAY", trip) },
+	"link":  func(mbit float64) part { return part{mbit: mbit} },
+	"queue": func(n float64) part { return part{queue: millis(n)} },
+
+	// Times
+	"adapt": func(seconds float64) part { return part{adapt: millis(1000 * seconds)} },
+}
+
+// parts has the words without a degree.
+var parts = map[string]part{
+	// Loads
+	"sparse":    loaded("load HEALTHY GUARANTEE size 64 rate 20"),
+	"even":      graded["even"](200),
+	"busy":      graded["busy"](100),
+	"lone":      {load: "load LAST GUARANTEE size 64 rate 2000", healthy: "all"},
+	"dense":     loaded("load HEALTHY GUARANTEE size 64 rate 8000; load all GUARANTEE size 64 rate 1000"),
+	"bursts":    graded["bursts"](2000),
+	"large":     graded["large"](200),
+	"steady":    graded["steady"](600),
+	"mixed":     {mbit: 21, queue: 50 * ms, load: "load all any size 1..500 rate 420"},
+	"flood":     flooded("load BUSIEST GUARANTEE size 1350; load PEER agreed size 64 rate 200"),
+	"soleflood": flooded("load BUSIEST GUARANTEE size 1350"),
+	"floods":    flooded("load OTHERS GUARANTEE size 1350; load 1 agreed size 64 rate 200"),
+	"allflood":  flooded("load all GUARANTEE size 1350"),
+	"pair":      {mbit: 75, queue: 100 * ms, load: "load 1 LAST GUARANTEE size 1350"},
+	"commands":  graded["commands"](100),
+
+	// Senders
+	"unordered": {guarantee: "unordered"},
+	"fifo":      {guarantee: "fifo"},
+	"safe":      {guarantee: "safe"},
+	"any":       {guarantee: "any"},
+	"first":     {busiest: "first"},
+	"last":      {busiest: "last"},
+
+	// Conditions
+	"none":       {},
+	"leave":      {condition: "leave SLOW", planned: true},
+	"join":       {condition: "start SLOW", planned: true, absent: true},
+	"crash":      {condition: "crash SLOW"},
+	"restart":    {condition: "restart SLOW"},
+	"restarts":   {condition: "restart 1; wait 2s; restart 2; wait 500ms"},
+	"twopauses":  {condition: "pause SLOW; when 1 sent ack 5 do resume LAST"},
+	"lateresume": {condition: "pause SLOW; wait 250ms; resume LAST"},
+	"twocrashes": {condition: "crash LAST; when 4 received propose do crash 4"},
+	"twoslow":    {lasting: true, healthy: "3 4 5", condition: "starve 1 every 800ms runs 480ms; port 2 rate 50000 queue 300000 uploads 2"},
+	"pauses":     graded["pauses"](150),
+	"stutter":    graded["stutter"](10),
+	"halftime":   lasting("starve SLOW every 100ms runs 50ms"),
+	"freezes":    {condition: "starve SLOW every 3s runs 2.5s"},
+	"inturn":     {condition: "starve 1 every 3s runs 2.5s; starve 2 every 3.2s runs 2.7s; starve 3 every 2.9s runs 2.4s"},
+	"absent":     {condition: "starve 4 every 526ms runs 168ms; path 5-1 5-2 5-3 5-4 delay 30ms"},
+	"far":        graded["far"](20),
+	"jitter":     graded["jitter"](4),
+	"slowport":   graded["slowport"](10),
+	"policer":    graded["policer"](10),
+	"policers":   lasting("network rate 10000 queue 30000 excess policed"),
+	"multicast":  lasting("port SLOW LINK multicast 10000"),
+	"download":   lasting("port SLOW rate 40000 queue 256000 downloads 1"),
+	"upload":     lasting("port SLOW rate 40000 queue 256000 uploads 1"),
+
+	// Clusters
+	"unicast":  {setup: "set transport unicast"},
+	"fixed":    {setup: "set sequencer fixed"},
+	"notice":   {setup: "set notice on"},
+	"somemiss": {setup: "set notice on; drop leave to 3"},
+	"allmiss":  {setup: "set notice on; drop leave"},
+	"remote":   {setup: "path 3-1 3-2 delay 20ms", healthy: "1 2"},
+	"hiccups2": {setup: "starve 1 every 1s runs 970ms; starve 2 every 930ms runs 900ms"},
+	"hiccups":  {setup: "starve 1 every 1s runs 970ms; starve 2 every 930ms runs 900ms; starve 3 every 870ms runs 840ms"},
+	"tight":    {mbit: 6, queue: 85 * ms},
+
+	// Times
+	"late": {load: "wait 8s; handoff 2 to 1; handoff 3 to 1"},
+	"long": {}, // The table runs such a row only with its flag -long.
+}
+
+func millis(n float64) time.Duration { return time.Duration(n*1000+0.5) * time.Microsecond }
+
+func loaded(format string, args ...any) part { return part{load: fmt.Sprintf(format, args...)} }
+
+// flooded returns a load on slow links, which keep a flood cheap to simulate.
+func flooded(load string) part { return part{mbit: 40, queue: 50 * ms, load: load} }
+
+// eachSecond returns a light load, beside which the busiest host sends much at once in each second.
+func eachSecond(format string, degree float64) part {
+	return part{
+		load:    "load HEALTHY agreed size 64 rate 200",
+		events:  "every 1s times 3 do send BUSIEST GUARANTEE " + fmt.Sprintf(format, degree),
+		busiest: "2",
+	}
+}
+
+func lasting(format string, args ...any) part {
+	return part{condition: fmt.Sprintf(format, args...), lasting: true}
+}
+
+// interrupted returns a condition that ends by itself. The command every also runs the end at once, which has no effect.
+func interrupted(length float64, begin, end string) part {
+	return part{condition: fmt.Sprintf("every %v times 2 do %s; %s", millis(length), end, begin)}
+}
+
+// apart returns a cluster in which some paths have a round trip of so many ms.
+func apart(paths string, trip float64) part {
+	return part{setup: fmt.Sprintf("path %s delay %v jitter %v", paths, millis(trip/2), millis(trip/20))}
+}
