@@ -87,7 +87,16 @@ func (d *directory) List() (names []string, err error) {
 }
 
 func (d *directory) Create(name string) (file, error) {
-	f, err := os.OpenFile(filepath.Join(d.path, name), os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
+	// An existing file may be a link, so it is not overwritten. Its removal is synced, or a power failure could bring
+	// it back in place of the new one.
+	err := d.Remove(name)
+	if err == nil {
+		err = d.Sync()
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	f, err := os.OpenFile(filepath.Join(d.path, name), os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, err
 	}

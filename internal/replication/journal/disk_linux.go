@@ -41,6 +41,9 @@ func withDescriptor(f *os.File, call func(fd int) error) error {
 }
 
 func (f osFile) isExclusive() bool {
+	if named, err := os.Lstat(f.Name()); err != nil || !named.Mode().IsRegular() {
+		return false
+	}
 	private, _ := sharing(f.File, 1)
 	return private
 }

@@ -74,6 +74,7 @@ func longLog(t *testing.T, snapshots ...replication.SnapshotInfo) (dir string) {
 	}
 	j.TrailBytes = math.MaxInt
 	for _, s := range snapshots {
+		testenv.Must(t, os.WriteFile(filepath.Join(dir, snapshotName(s.Index)), nil, 0o600))
 		testenv.Must(t, j.Compact(s))
 	}
 	return dir

@@ -42,6 +42,12 @@ func (g *gatherer) encode(writes []replication.Write) [][]byte {
 	return g.parts
 }
 
+// pad returns the parts of the record, followed by n zeros. n is less than a page.
+func (g *gatherer) pad(n int64) [][]byte {
+	g.parts = append(g.parts, zeroPage[:n])
+	return g.parts
+}
+
 // release returns g to the pool, unless it has grown unusually large.
 func (g *gatherer) release() {
 	clear(g.parts)

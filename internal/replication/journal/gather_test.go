@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"stampede/internal/replication"
+	"stampede/internal/testkit/testenv"
 )
 
 // writeOf returns a write whose entries have bodies of these lengths.
@@ -59,11 +60,51 @@ func TestOnlyShortRecordsAreWrittenOverZeros(t *testing.T) {
 		}
 	}
 	write(10, 400<<10, 64, 64)
-	if extra := d.written - int(j.offset); extra > len(zeros) {
-		t.Errorf("%d zeros were written among long records, want at most %d at the beginning", extra, len(zeros))
+	if extra := d.written - int(j.offset); extra > len(zeros)+30*len(zeroPage) {
+		t.Errorf("%d zeros were written among long records, want %d at the beginning, and the rest of a page for each", extra, len(zeros))
 	}
 	write(20, 64)
 	if size, _ := j.current.Size(); size <= j.offset {
 		t.Error("short records still extend the file")
+	}
+}
+
+// pageCounter counts the writes that cover only a part of a page that no earlier write has touched.
+type pageCounter struct {
+	file
+	touched map[int64]bool
+	partial int
+}
+
+func (c *pageCounter) WriteAt(b []byte, offset int64) (int, error) {
+	size, end := int64(len(zeroPage)), offset+int64(len(b))
+	for page := offset / size * size; page < end; page += size {
+		if !c.touched[page] && (page < offset || page+size > end) {
+			c.partial++
+		}
+		c.touched[page] = true
+	}
+	return c.file.WriteAt(b, offset)
+}
+
+func (c *pageCounter) writeVector(parts [][]byte, offset int64) (int, error) {
+	return c.WriteAt(slices.Concat(parts...), offset)
+}
+
+// The kernel reads a page that is not in its cache before it writes a part of it.
+func TestWritesReadNoPage(t *testing.T) {
+	for _, length := range []int{64, 5000, 60_000, 100_000} {
+		j, _, err := open(t.Context(), newCrashDisk(), "dir", "service")
+		testenv.Must(t, err)
+		c := &pageCounter{file: j.current, touched: map[int64]bool{0: true}}
+		j.current = c
+		for index := range uint64(100) {
+			testenv.Must(t, j.Write([]replication.Write{writeOf(index+1, length)}))
+			clear(c.touched) // all pages but the present one leave the cache
+			c.touched[pageEnd(j.offset)-int64(len(zeroPage))] = true
+		}
+		if c.partial > 0 {
+			t.Errorf("records of %d bytes cause %d reads", length, c.partial)
+		}
 	}
 }

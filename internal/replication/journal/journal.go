@@ -22,6 +22,7 @@ import (
 	"fmt"
 	"io/fs"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -120,18 +121,16 @@ func open(ctx context.Context, d disk, path, service string) (*Journal, replicat
 		err = j.settle()
 	}
 	if err == nil {
-		// Incomplete snapshots may have filled the disk, so they are removed before anything is written. An incomplete log file stays, and
-		// begin writes over it. If it were removed and made again, a power failure could leave the old one under the name of the new one.
+		// The disk may be full, so files are removed before anything is written. begin replaces an incomplete log file.
 		j.removeIncomplete("snapshot-")
 		j.removeIncomplete(sparePrefix)
-		j.removeUnneeded()
+		j.removeReplaced(ctx)
 		err = j.begin()
 	}
 	if err != nil {
 		return nil, replication.Stored{}, err
 	}
 	j.removeIncomplete("")
-	j.removeUnneeded()
 	return j, stored, nil
 }
 
@@ -271,6 +270,11 @@ func (j *Journal) record(writes []replication.Write) error {
 	defer g.release()
 	parts := g.encode(writes)
 	length := frame(parts[0], j.salt, j.offset, parts[1:]...)
+	// A record that reaches a new page fills it. Otherwise the kernel would first read the rest of the page from the
+	// disk, unless it is in the cache.
+	if end := j.offset + length; end > pageEnd(j.offset) {
+		parts = g.pad(pageEnd(end) - end)
+	}
 	err := j.preallocate(length)
 	if err == nil {
 		err = writeParts(j.current, parts, j.offset)
@@ -337,54 +341,23 @@ func (j *Journal) preallocate(length int64) error {
 	if end <= j.zeros || j.average >= longRecord {
 		return nil
 	}
-	_, err := j.current.WriteAt(zeros, end)
-	j.zeros = end + int64(len(zeros))
+	_, err := j.current.WriteAt(zeros, pageEnd(end))
+	j.zeros = pageEnd(end) + int64(len(zeros))
 	return err
+}
+
+// pageEnd rounds an offset up to whole pages.
+func pageEnd(offset int64) int64 {
+	page := int64(len(zeroPage))
+	return (offset + page - 1) / page * page
 }
 
 // Tests change these.
 var (
 	zeros            = make([]byte, 1<<20)
+	zeroPage         = make([]byte, os.Getpagesize())
 	longRecord int64 = 64 << 10 // average length from which records get no zeros
 )
-
-// removeUnneeded removes the files that the last snapshot has replaced, and frees their space at once.
-func (j *Journal) removeUnneeded() {
-	for _, name := range j.unneeded() {
-		j.disk.Remove(name)
-	}
-}
-
-// unneeded forgets the files that the last snapshot has replaced, and returns those that exist. So if one cannot be
-// removed, the next call returns it again.
-func (j *Journal) unneeded() (unneeded []string) {
-	for len(j.files) > 1 && j.files[1].last <= j.Start() {
-		j.files = j.files[1:]
-	}
-	names, _ := j.disk.List()
-	for _, name := range names {
-		log, isLog := numbered(name, "log-")
-		snapshot, isSnapshot := numbered(name, "snapshot-")
-		if isLog && log < j.files[0].number || isSnapshot && snapshot < j.state.snapshot.Index {
-			unneeded = append(unneeded, name)
-		}
-	}
-	return unneeded
-}
-
-// removeIncomplete removes what was being written when the program ended, if its name begins with prefix.
-func (j *Journal) removeIncomplete(prefix string) {
-	names, _ := j.disk.List()
-	for _, name := range names {
-		n, isSnapshot := numbered(name, "snapshot-")
-		if name == tokenName {
-			continue
-		}
-		if strings.HasPrefix(name, prefix) && (strings.HasSuffix(name, incomplete) || isSnapshot && n > j.state.snapshot.Index) {
-			j.disk.Remove(name)
-		}
-	}
-}
 
 // checkLog returns an error if the next start would not find the file that is being written. The system accepts writes to a removed
 // file, and syncs them, without an error.

@@ -30,6 +30,7 @@ type world struct {
 func newWorld(t *testing.T, seed uint64) *world {
 	set(t, &fileBytes, 700)
 	set(t, &zeros, make([]byte, 200))
+	set(t, &zeroPage, make([]byte, 50))
 	set(t, &gatherBytes, 40)
 	w := &world{r: rand.New(rand.NewPCG(seed, 0)), disk: newCrashDisk()}
 	if err := w.open(); err != nil {

@@ -100,9 +100,13 @@ func (c *contents) load(ctx context.Context, d disk, l logFile, skip bool) error
 		return err
 	}
 	defer r.file.Close()
-	if len(c.files) == 0 {
+	switch {
+	case len(c.files) == 0:
 		c.service, c.last = h.service, h.last
-	} else if h.previous != c.valid || h.last != c.last {
+	case h.state.Snapshot.Index < c.snapshot.Index: // a reused file shows its former records, with their salt
+		c.files = append(c.files, l) // so that this file is the damaged one
+		return fmt.Errorf("%s has older records than the file before it, so the disk has lost synced writes%s", l.name(), advice)
+	case h.previous != c.valid || h.last != c.last:
 		return damaged(c.files[len(c.files)-1].name(), c.valid)
 	}
 	l.last, c.format = h.last, max(c.format, r.format)
@@ -138,6 +142,9 @@ func (c *contents) skip(d disk, l logFile, size int64) (skipped bool, err error)
 	}
 	defer r.file.Close()
 	if len(h.state.Entries) == 0 || size < h.previous {
+		return false, nil
+	}
+	if h.last < c.last || h.state.Snapshot.Index < c.snapshot.Index { // the header may be from a former use of its file
 		return false, nil
 	}
 	if c.index.addSummary(h.state.Entries, l.number) != nil {

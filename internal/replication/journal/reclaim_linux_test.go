@@ -69,6 +69,32 @@ func TestRemovedFileIsShortenedOnlyWhenNobodyReadsIt(t *testing.T) {
 	})
 }
 
+// unsyncedDirectory cannot make a removal durable.
+type unsyncedDirectory struct{ *directory }
+
+func (unsyncedDirectory) Sync() error { return unix.EIO }
+
+func TestFileIsNotShortenedBeforeItsRemovalIsDurable(t *testing.T) {
+	d, err := openDirectory(t.TempDir())
+	testenv.Must(t, err)
+	defer d.Close()
+	path := filepath.Join(d.path, "log-1")
+	testenv.Must(t, os.WriteFile(path, []byte("data"), 0o600))
+	f, err := os.OpenFile(path, unix.O_PATH, 0)
+	testenv.Must(t, err)
+	defer f.Close()
+
+	var r reclaimer
+	defer r.close()
+	r.remove(unsyncedDirectory{d}, []string{"log-1"})
+	<-r.latest.done
+	info, err := f.Stat()
+	testenv.Must(t, err)
+	if info.Size() == 0 {
+		t.Error("a power failure could bring back an empty log file")
+	}
+}
+
 // The files of a removal are freed at once only when two later removals wait.
 func TestAtMostTwoRemovalsWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -15,7 +15,7 @@ const (
 
 // exclusiveFile is a file that can tell whether anybody else would see a change.
 type exclusiveFile interface {
-	// isExclusive reports whether the file has one name, and is open only once.
+	// isExclusive reports whether the file has one name, which is no symbolic link, and is open only once.
 	isExclusive() bool
 }
 
@@ -59,9 +59,11 @@ func (s *spares) openOrCreate(d disk, name string) (file, string, error) {
 		if err := d.Sync(); err != nil {
 			return nil, "", err
 		}
-		if f, err := d.Open(spare); err == nil { // an operator may have removed it
-			return f, spare, nil
+		if isReusable(d, spare) { // an operator may have removed, moved or linked it meanwhile
+			f, err := d.Open(spare)
+			return f, spare, err
 		}
+		d.Remove(spare)
 	}
 	f, err := d.Create(name)
 	return f, name, err

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
@@ -97,6 +98,40 @@ func TestLogFileWithAReaderOrLinkIsNotReused(t *testing.T) {
 	}
 	if b, err := io.ReadAll(reader); err != nil || !bytes.Equal(b, second) {
 		t.Errorf("the open file has changed (%v)", err)
+	}
+}
+
+// An operator moves files off a full disk and leaves symbolic links, or makes a copy with hard links.
+func TestLinkedFileIsNeverWritten(t *testing.T) {
+	symlink := func(path, other string) error { return errors.Join(os.Rename(path, other), os.Symlink(other, path)) }
+	for kind, link := range map[string]func(path, other string) error{"symbolic": symlink, "hard": os.Link} {
+		for _, name := range []string{"log-1", "spare-log-1.new", "log-5.new"} {
+			t.Run(kind+"/"+name, func(t *testing.T) {
+				s := newSpareTest(t)
+				switch name {
+				case "spare-log-1.new":
+					s.compact()
+				case "log-5.new":
+					testenv.Must(t, os.WriteFile(s.path(name), []byte("incomplete"), 0o600))
+				}
+				other := filepath.Join(t.TempDir(), "other")
+				before, err := os.ReadFile(s.path(name))
+				testenv.Must(t, errors.Join(err, link(s.path(name), other)))
+				if name == "log-1" {
+					s.compact()
+				}
+				s.write(10)
+				testenv.Must(t, s.j.Close())
+				if after, err := os.ReadFile(other); !bytes.Equal(after, before) {
+					t.Errorf("the file has changed (%v)", err)
+				}
+				if _, err := os.Lstat(s.path(name)); err == nil {
+					t.Error("the link is still there")
+				}
+				testenv.Must(t, os.Remove(other))
+				mustOpen(t, s.j.path, s.want).Close()
+			})
+		}
 	}
 }
 
