@@ -20,8 +20,11 @@ var crashNoticeEnabled atomic.Bool
 // events. A host that freezes or loses its network still costs the timeout.
 //
 // Call it at the top of main. For each processor, Start then runs the program again as a child process, with the same
-// arguments and environment. There EnableCrashNotice does not return: it sleeps until the parent dies. So all init
-// functions run in the child, too, and so does whatever main does before the call.
+// arguments and environment. There EnableCrashNotice does not return: it sleeps until the parent dies.
+//
+// All init functions of the program and its packages run a second time, in the child, and so does whatever main does
+// before the call. So none of these may truncate a file, take a lock or a port, or run the program again, as wrappers
+// for crash reports do. Init functions may find "crash-notice" in os.Args[0].
 //
 // The child needs Linux. If it cannot start, or dies, the processor logs one warning, and a crash costs the timeout.
 // See docs/failover.md.
@@ -42,6 +45,7 @@ type crashNotice struct {
 
 	enabled bool
 	child   *crashnotice.Child // nil if there is none
+	stopped *crashnotice.Child // the child after stopChild; nil before
 	due     int64              // time (ns) of the next renewal
 }
 
@@ -107,7 +111,15 @@ func (n *crashNotice) fail(err error) {
 func (n *crashNotice) stopChild() {
 	if n.child != nil {
 		n.child.Stop()
+		n.stopped = n.child
 		n.child = nil
+	}
+}
+
+// awaitChild waits for the end of a child that was stopped. It may block for a second, so the loop must have ended.
+func (n *crashNotice) awaitChild() {
+	if n.stopped != nil {
+		n.stopped.Wait()
 	}
 }
 

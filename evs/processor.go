@@ -208,6 +208,7 @@ func (p *Processor) shut() {
 	if err := p.net.Close(); err != nil {
 		p.log.info("close", "error", err)
 	}
+	p.notice.awaitChild()
 	p.log.queue.Wait(time.Second)
 	close(p.life.done)
 }

@@ -1,61 +1,72 @@
 package crashnotice
 
 import (
-	"encoding/hex"
-	"encoding/json"
-	"errors"
-	"net/netip"
 	"os"
 	"os/signal"
 	"slices"
+	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
 )
 
 const (
-	childName         = "crash-notice"
-	argumentsVariable = "CRASH_NOTICE_ARGUMENTS"
+	childName = "crash-notice"
+	// programVariable holds the parent's first argument, in whose place the child has childName.
+	programVariable = "CRASH_NOTICE_PROGRAM"
 
-	pageFD, queueFD = 3, 4 // the child's descriptors
-
-	maxMessageBytes = 128 << 10
-	maxLinks        = 64
+	// These are the child's descriptors. A program that passes files to another one overwrites the lowest numbers.
+	pageFD, queueFD = 30, 31
 )
 
-// The child must take the parent's way through main, which can depend on flags. But its command line must differ, or
-// pkill -f would kill both. So the arguments travel in the environment.
+// role is the part that a process has in a crash notice.
+type role int
+
+const (
+	ordinary   role = iota // it may be a parent
+	child                  // Start has started it
+	descendant             // a child has started it before reaching RunIfChild, directly or not
+)
+
 var (
-	isChild   = restoreArguments()
+	ownRole   = takeRole()
 	arguments = slices.Clone(os.Args) // before main can change them
 )
 
-func childEnvironment() []string {
-	encoded := hex.EncodeToString([]byte(strings.Join(arguments, "\x00")))
-	return append(os.Environ(), argumentsVariable+"="+encoded, "GOMAXPROCS=2")
-}
-
-// restoreArguments gives a child the os.Args of its parent. In any other process it returns false.
-func restoreArguments() bool {
-	encoded, found := os.LookupEnv(argumentsVariable)
-	joined, err := hex.DecodeString(encoded)
-	if !found || err != nil || !slices.Equal(os.Args, []string{childName}) {
-		return false
+// takeRole returns the role of this process. It gives a child the first argument of its parent, because the way
+// through main can depend on it.
+func takeRole() role {
+	program, inherited := os.LookupEnv(programVariable)
+	switch {
+	case inherited && len(os.Args) > 0 && os.Args[0] == childName:
+		os.Args[0] = program
+		return child
+	case inherited || hasPage(): // a wrapper may clear the environment, or close descriptors
+		return descendant
 	}
-	os.Args = strings.Split(string(joined), "\x00")
-	return true
+	return ordinary
 }
 
-// RunIfChild does the child's work and exits, if Start has started this process. Otherwise it does nothing.
+// hasPage reports whether this process has inherited the page of a child.
+func hasPage() bool {
+	target, _ := os.Readlink("/proc/self/fd/" + strconv.Itoa(pageFD))
+	return strings.HasPrefix(target, "/memfd:"+childName)
+}
+
+// RunIfChild does the child's work and exits, if Start has started this process. A descendant of a child exits at once,
+// because it would become a second processor, with a child of its own. In other processes RunIfChild does nothing.
 func RunIfChild() {
-	if !isChild {
-		return
+	// os.Exit would run the hooks of coverage and of the race detector, which sleeps for a second.
+	switch ownRole {
+	case child:
+		if runChild() != nil {
+			unix.Exit(1)
+		}
+		unix.Exit(0)
+	case descendant:
+		os.Stderr.WriteString("stampede: the child process for a crash notice has started this program: " + cure + "\n")
+		unix.Exit(1)
 	}
-	status := 0
-	if runChild() != nil {
-		status = 1
-	}
-	unix.Exit(status) // os.Exit would run the hooks of coverage and of the race detector, which sleeps for a second
 }
 
 func runChild() error {
@@ -64,64 +75,11 @@ func runChild() error {
 	if err != nil {
 		return err
 	}
+	s := newSender()
 	os.WriteFile("/proc/self/comm", []byte(childName), 0) // otherwise top shows "exe"
 	p.ready.Store(true)
 	if err := p.awaitOwnerDeath(); err != nil {
 		return err
 	}
-	n, err := receiveNotice()
-	if err != nil {
-		return err
-	}
-	Repeat(func() {
-		for _, k := range n.Links {
-			for _, to := range k.To {
-				k.send(n.Datagram, to)
-			}
-		}
-	})
-	for _, k := range n.Links {
-		unix.Close(k.Socket) // sooner than the exit would, because a restart needs the port
-	}
-	return nil
-}
-
-// receiveNotice takes the notice out of the queue.
-func receiveNotice() (n Notice, err error) {
-	message := make([]byte, maxMessageBytes)
-	control := make([]byte, unix.CmsgSpace(4*maxLinks))
-	size, controlSize, _, _, err := unix.Recvmsg(queueFD, message, control, unix.MSG_DONTWAIT)
-	if err != nil {
-		return n, err
-	}
-	if err := json.Unmarshal(message[:size], &n); err != nil {
-		return n, err
-	}
-	var sockets []int
-	if rights, _ := unix.ParseSocketControlMessage(control[:controlSize]); len(rights) == 1 {
-		sockets, _ = unix.ParseUnixRights(&rights[0])
-	}
-	if len(sockets) != len(n.Links) {
-		return n, errors.New("sockets are missing")
-	}
-	for i, fd := range sockets {
-		n.Links[i].Socket = fd
-	}
-	return n, nil
-}
-
-// send sends a datagram. It ignores errors, because nobody is left to report them to.
-func (k Link) send(datagram []byte, to netip.AddrPort) {
-	ip := to.Addr().Unmap()
-	var address unix.Sockaddr = &unix.SockaddrInet6{Addr: ip.As16(), Port: int(to.Port()), ZoneId: uint32(k.Interface)}
-	level, ttl, loop := unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_HOPS, unix.IPV6_MULTICAST_LOOP
-	if ip.Is4() {
-		address = &unix.SockaddrInet4{Addr: ip.As4(), Port: int(to.Port())}
-		level, ttl, loop = unix.IPPROTO_IP, unix.IP_MULTICAST_TTL, unix.IP_MULTICAST_LOOP
-	}
-	if ip.IsMulticast() { // the parent has changed these options from batch to batch
-		unix.SetsockoptInt(k.Socket, level, ttl, k.TTL)
-		unix.SetsockoptInt(k.Socket, level, loop, 1)
-	}
-	unix.Sendto(k.Socket, datagram, unix.MSG_DONTWAIT, address)
+	return s.sendNotice(queueFD)
 }

@@ -23,7 +23,7 @@ type Notice struct {
 
 // Link is a UDP socket, and the destinations that it sends to.
 type Link struct {
-	Socket    int `json:"-"` // descriptor, which must stay open during Child.Update
+	Socket    int // descriptor, which must stay open during Child.Update
 	Interface int // index of the interface, for link-local destinations
 	TTL       int // for a multicast destination
 	To        []netip.AddrPort

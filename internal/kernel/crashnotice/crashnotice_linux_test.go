@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -30,8 +31,33 @@ func TestMain(m *testing.M) {
 		evs.EnableCrashNotice() // only a child that has its parent's arguments gets here
 		runVictim()
 	}
+	if len(os.Args) == 4 && os.Args[1] == "wrapped" {
+		wrap(os.Args[2], os.Args[3])
+		evs.EnableCrashNotice()
+		fmt.Fprintln(os.Stderr, "a victim runs")
+		runVictim()
+	}
 	evs.EnableCrashNotice()
 	os.Exit(m.Run())
+}
+
+// wrap acts like a wrapper for crash reports: it runs the program again, and returns only there. The inner program
+// inherits only the environment, or only the descriptors. Its standard error is appended to the file log.
+func wrap(inherited, log string) {
+	if os.Getenv("WRAPPED") != "" {
+		os.Unsetenv("WRAPPED")
+		return
+	}
+	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
+	cmd.Env = []string{"WRAPPED=1"}
+	if inherited == "environment" {
+		cmd.Env = append(os.Environ(), cmd.Env...)
+		cmd.ExtraFiles = make([]*os.File, 40) // closes these descriptors
+	}
+	cmd.Stdin = os.Stdin
+	cmd.Stderr, _ = os.OpenFile(log, os.O_WRONLY|os.O_APPEND, 0)
+	cmd.Run()
+	os.Exit(0)
 }
 
 // settings are those fields of evs.Config in which the tests differ.
@@ -270,6 +296,62 @@ func TestCloseSendsTheNoticeAndEndsTheChild(t *testing.T) {
 	rig.Until(t, "one child is left", func() bool { return len(childrenOf(os.Getpid())) == 1 })
 	if trouble := survivor.Stats().Others[0].Trouble; trouble != "" {
 		t.Errorf("the status says %q, and after a timeout nothing", trouble)
+	}
+}
+
+func TestDescendantOfTheChildBecomesNoProcessor(t *testing.T) {
+	testenv.NotShort(t)
+	for _, inherited := range []string{"environment", "descriptors"} {
+		t.Run(inherited, func(t *testing.T) {
+			own := unicast(t, "127.0.0.1", 1)[0]
+			path := testenv.TempFile(t, "log", "")
+			cmd := exec.Command(os.Args[0], "wrapped", inherited, path)
+			in, err := cmd.StdinPipe()
+			testenv.Must(t, err)
+			defer in.Close() // ends the inner program
+			rig.Spawn(t, cmd)
+			testenv.Must(t, json.NewEncoder(in).Encode(order{Start: &own}))
+			var text []byte
+			rig.Until(t, "the victim has warned", func() bool {
+				text, _ = os.ReadFile(path)
+				return strings.Contains(string(text), "WARN no crash notice")
+			})
+			if strings.Count(string(text), "a victim runs") != 1 || !regexp.MustCompile(`WARN.*before any wrapper`).Match(text) {
+				t.Errorf("want one victim, and a warning with the cure:\n%s", text)
+			}
+		})
+	}
+}
+
+// The init functions that run before those of package crashnotice see the arguments that the kernel shows.
+func TestChildHasTheArgumentsFromItsStart(t *testing.T) {
+	c := startCluster(t, unicast(t, "127.0.0.1", 2))
+	line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", c.children[0]))
+	if want := "crash-notice\x00victim\x00"; string(line) != want {
+		t.Errorf("the child has the arguments %q (%v), want %q", line, err, want)
+	}
+}
+
+// A child that is not reaped when the program calls syscall.Exec stays a zombie.
+func TestChildIsReapedWhenTheProcessorHasEnded(t *testing.T) {
+	for name, end := range map[string]func(p *evs.Processor, child int){
+		"Leave": func(p *evs.Processor, _ int) { p.Leave(t.Context()) },
+		"Close with a stopped child": func(p *evs.Processor, child int) {
+			syscall.Kill(child, syscall.SIGSTOP)
+			p.Close()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := start(t, unicast(t, "127.0.0.1", 1)[0])
+			rig.Until(t, "it has a child", func() bool { return len(childrenOf(os.Getpid())) == 1 })
+			child := childrenOf(os.Getpid())[0]
+			began := time.Now()
+			end(p, child)
+			gaveUp := time.Since(began) >= time.Second // the processor waits no longer, as may happen on a busy machine
+			if syscall.Kill(child, 0) == nil && !gaveUp {
+				t.Error("the child still exists")
+			}
+		})
 	}
 }
 

@@ -18,5 +18,8 @@ func (*Child) Update(Notice) error { return errUnsupported }
 // Stop does nothing.
 func (*Child) Stop() {}
 
+// Wait does nothing.
+func (*Child) Wait() {}
+
 // RunIfChild does nothing.
 func RunIfChild() {}

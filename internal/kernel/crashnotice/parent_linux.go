@@ -1,7 +1,6 @@
 package crashnotice
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
@@ -12,8 +11,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// startLimit is how long the child may take to reach RunIfChild.
-const startLimit = 30 * time.Second
+const (
+	startLimit = 30 * time.Second // how long the child may take to reach RunIfChild
+	endLimit   = time.Second      // how long Wait waits for a child that was killed
+
+	// cure is the advice for a child that does not reach RunIfChild.
+	cure = "call EnableCrashNotice at the top of main, before any wrapper that runs the program again, " +
+		"and write init functions that can run a second time"
+)
 
 // Child is the process that sends the notice. It is not safe for concurrent use.
 type Child struct {
@@ -41,13 +46,7 @@ func Start() (*Child, error) {
 		page: p, in: os.NewFile(uintptr(pair[0]), childName), out: os.NewFile(uintptr(pair[1]), childName),
 		started: time.Now(), ended: make(chan struct{}),
 	}
-	c.cmd = &exec.Cmd{
-		Path: "/proc/self/exe", Args: []string{childName}, Env: childEnvironment(), ExtraFiles: []*os.File{memory, c.out},
-		SysProcAttr: &syscall.SysProcAttr{
-			Setpgid:   true,         // a signal for the parent's process group must spare the child
-			Pdeathsig: unix.SIGTERM, // ends a child that never reaches RunIfChild
-		},
-	}
+	c.cmd = command(memory, c.out)
 	result := make(chan error)
 	go c.run(result)
 	if err := <-result; err != nil {
@@ -55,6 +54,21 @@ func Start() (*Child, error) {
 		return nil, err
 	}
 	return c, nil
+}
+
+// command returns this program as a child, with the files of the page and the queue.
+func command(page, queue *os.File) *exec.Cmd {
+	const firstExtraFD = 3
+	return &exec.Cmd{
+		Path:       "/proc/self/exe",
+		Args:       append([]string{childName}, arguments[1:]...),
+		Env:        append(os.Environ(), programVariable+"="+arguments[0], "GOMAXPROCS=2"),
+		ExtraFiles: []*os.File{pageFD - firstExtraFD: page, queueFD - firstExtraFD: queue},
+		SysProcAttr: &syscall.SysProcAttr{
+			Setpgid:   true,         // a signal for the parent's process group must spare the child
+			Pdeathsig: unix.SIGTERM, // ends a child that never reaches RunIfChild
+		},
+	}
 }
 
 // run starts the process, reports the result, and holds the futex for as long as the process lives.
@@ -76,18 +90,10 @@ func (c *Child) run(result chan<- error) {
 // Update replaces the notice, and releases the sockets of the last one. It never blocks. It returns an error if the child
 // would not send the notice.
 func (c *Child) Update(n Notice) error {
-	select {
-	case <-c.ended:
-		return fmt.Errorf("the child process has ended: %v", c.cmd.ProcessState)
-	default:
-	}
-	if !c.page.ready.Load() && time.Since(c.started) > startLimit {
-		return fmt.Errorf("the child process has not reached EnableCrashNotice after %v: call that at the top of main", startLimit)
-	}
-	message, err := json.Marshal(n)
-	if err != nil {
+	if err := c.check(); err != nil {
 		return err
 	}
+	message := n.encode()
 	if len(message) > maxMessageBytes || len(n.Links) > maxLinks {
 		return fmt.Errorf("%d bytes of addresses on %d links are too many: use multicast", len(message), len(n.Links))
 	}
@@ -100,6 +106,22 @@ func (c *Child) Update(n Notice) error {
 	}
 	c.discardOldest() // only now, so that the queue is never empty
 	c.queued = true
+	return nil
+}
+
+// check returns an error if the child has ended, or takes too long to start.
+func (c *Child) check() error {
+	select {
+	case <-c.ended:
+		if !c.page.ready.Load() {
+			return fmt.Errorf("the child process has ended before it reached EnableCrashNotice (%v): %s", c.cmd.ProcessState, cure)
+		}
+		return fmt.Errorf("the child process has ended: %v", c.cmd.ProcessState)
+	default:
+	}
+	if !c.page.ready.Load() && time.Since(c.started) > startLimit {
+		return fmt.Errorf("the child process has not reached EnableCrashNotice after %v: %s", startLimit, cure)
+	}
 	return nil
 }
 
@@ -122,4 +144,13 @@ func (c *Child) Stop() {
 		<-c.ended
 		c.page.unmap()
 	}()
+}
+
+// Wait waits after Stop until the child is reaped, so that execve leaves no zombie. It gives up on a child that cannot
+// end, such as one in a frozen cgroup or under a debugger.
+func (c *Child) Wait() {
+	select {
+	case <-c.ended:
+	case <-time.After(endLimit):
+	}
 }
