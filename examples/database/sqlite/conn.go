@@ -34,18 +34,18 @@ type conn struct{ db *C.sqlite3 }
 // errRefused marks the errors that a statement causes at every replica, unlike those of a disk or of memory.
 var errRefused = errors.New("refused")
 
+// unsupported is the error for a statement that cannot be prepared, although nothing is damaged.
+type unsupported string
+
+func (u unsupported) Error() string { return string(u) }
+func (unsupported) Unwrap() error   { return errors.ErrUnsupported }
+
 func (c *conn) open(path string) error {
 	name := C.CString(path)
 	defer C.free(unsafe.Pointer(name))
 	var db *C.sqlite3
 	code := C.sqlite3_open(name, &db)
 	c.db = db
-	if code == C.SQLITE_OK {
-		// With a chunk size, SQLite extends the file before it writes the new length into the header. So a file does not
-		// seem to be cut short after a crash.
-		var chunkBytes C.int = 512
-		code = C.sqlite3_file_control(db, nil, C.SQLITE_FCNTL_CHUNK_SIZE, unsafe.Pointer(&chunkBytes))
-	}
 	return c.errorOf(code)
 }
 
@@ -83,13 +83,17 @@ func (c *conn) prepare(statement string) (*C.sqlite3_stmt, error) {
 	defer C.free(unsafe.Pointer(text))
 	var s *C.sqlite3_stmt
 	var tail *C.char
-	if C.sqlite3_prepare_v2(c.db, text, -1, &s, &tail) != C.SQLITE_OK {
-		return nil, errors.New(C.GoString(C.sqlite3_errmsg(c.db)))
+	if code := C.sqlite3_prepare_v2(c.db, text, -1, &s, &tail); code != C.SQLITE_OK {
+		reason := C.GoString(C.sqlite3_errmsg(c.db))
+		if code == C.SQLITE_ERROR {
+			return nil, unsupported(reason)
+		}
+		return nil, errors.New(reason)
 	}
 	rest := statement[uintptr(unsafe.Pointer(tail))-uintptr(unsafe.Pointer(text)):]
 	if skipFiller(rest) != "" {
 		C.sqlite3_finalize(s)
-		return nil, errors.New("only the first of several statements would run; put them into a trigger")
+		return nil, unsupported("only the first of several statements would run; put them into a trigger")
 	}
 	return s, nil
 }

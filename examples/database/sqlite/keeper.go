@@ -35,7 +35,6 @@ package sqlite
 
 import (
 	"cmp"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -108,7 +107,8 @@ func (k *keeper) commit() error {
 	return k.exec("COMMIT; PRAGMA wal_checkpoint(TRUNCATE); BEGIN")
 }
 
-// Recover fails for a database that has tables, but not the one for the checkpoint.
+// Recover fails for a database that has tables, but not the one for the checkpoint. If this host cannot prepare a
+// statement, the error is errors.ErrUnsupported, because Restore would not help.
 func (k *keeper) Recover() ([]byte, error) {
 	k.close()
 	if err := checkLength(k.path); err != nil {
@@ -123,15 +123,21 @@ func (k *keeper) Recover() ([]byte, error) {
 	tables, err := k.query("SELECT count(*) FROM sqlite_master")
 	if tables == "0" {
 		err = k.exec("CREATE TABLE replica(checkpoint); INSERT INTO replica VALUES(NULL);" + k.schema)
+		if errors.Is(err, errRefused) {
+			err = fmt.Errorf("the schema: %w", unsupported(err.Error()))
+		}
 	}
 	if err != nil {
 		return nil, err
 	}
+	checkpoint, err := k.query("SELECT checkpoint FROM replica")
+	if err != nil {
+		return nil, errors.New(err.Error()) // not unsupported: a file without this table is not ours
+	}
 	if err := k.checkStatements(); err != nil {
 		return nil, err
 	}
-	checkpoint, err := k.query("SELECT checkpoint FROM replica")
-	return []byte(checkpoint), cmp.Or(err, k.commit())
+	return []byte(checkpoint), k.commit()
 }
 
 // rowStatement matches statements that leave the schema alone. After others, statements might no longer compile.
@@ -140,44 +146,11 @@ var rowStatement = regexp.MustCompile(`^(?i:INSERT|REPLACE|UPDATE|DELETE|SELECT|
 func (k *keeper) checkStatements() error {
 	for name, statement := range k.statements {
 		if !rowStatement.MatchString(skipFiller(statement)) {
-			return fmt.Errorf("statement %q must be one INSERT, UPDATE, DELETE or SELECT", name)
+			return fmt.Errorf("statement %q: %w", name, unsupported("it must be one INSERT, UPDATE, DELETE or SELECT"))
 		}
 		if err := k.compile(statement); err != nil {
 			return fmt.Errorf("statement %q: %w", name, err)
 		}
-	}
-	return nil
-}
-
-// checkLength fails if a database is shorter than its header says. SQLite would read zeros in place of the missing bytes.
-// No connection of this process may be open, because closing the file releases their locks.
-func checkLength(path string) error {
-	f, err := os.Open(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	} else if err != nil {
-		return err
-	}
-	defer f.Close()
-	file, err := f.Stat()
-	if err != nil || file.Size() == 0 {
-		return err
-	}
-	var header struct {
-		_         [16]byte
-		PageBytes uint16 // 1 means 65536
-		_         [10]byte
-		Pages     uint32
-	}
-	if err := binary.Read(f, binary.BigEndian, &header); err != nil {
-		return fmt.Errorf("the header of %s: %w", path, err)
-	}
-	pageBytes := int64(header.PageBytes)
-	if pageBytes == 1 {
-		pageBytes = 1 << 16
-	}
-	if file.Size() < int64(header.Pages)*pageBytes {
-		return errors.New(path + " is cut short")
 	}
 	return nil
 }

@@ -3,6 +3,7 @@
 package sqlite
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"regexp"
@@ -142,9 +143,22 @@ func TestRecoverRefusesStatementsThatWouldNotRunAsWritten(t *testing.T) {
 		"-- SELECT":                                    "must be one",
 		"/* a; */ update a SET n = ';' ;; -- SELECT\n": "<nil>",
 	} {
-		if _, err := recovered(t, schema, statement); !strings.Contains(fmt.Sprint(err), want) {
+		_, err := recovered(t, schema, statement)
+		if !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%q: got %v, want %s", statement, err, want)
 		}
+		if err != nil && (!errors.Is(err, errors.ErrUnsupported) || !strings.Contains(err.Error(), `statement "do"`)) {
+			t.Errorf("%q: %v does not blame the statement", statement, err)
+		}
+	}
+}
+
+func TestForeignDatabaseIsNotBlamedOnAStatement(t *testing.T) {
+	k, err := recovered(t, "CREATE TABLE a(n)", "SELECT n FROM a")
+	testenv.Must(t, err)
+	testenv.Must(t, k.exec("DROP TABLE replica; ALTER TABLE a RENAME TO b; COMMIT"))
+	if _, err := k.Recover(); err == nil || errors.Is(err, errors.ErrUnsupported) {
+		t.Errorf("got %v, want an error that leads to Restore", err)
 	}
 }
 
