@@ -22,7 +22,7 @@ func (d *driver) status() Status {
 		ReceivedBytes: c.ReceivedBytes, SnapshotBytes: c.SnapshotBytes, Dropped: c.Dropped,
 		ChangesVoters: true, Voters: processors(c.Voters), DiffersFrom: processors(c.DiffersFrom),
 		Version: c.Version, Revision: c.Revision, MaxVersion: d.core.Versions.Max,
-		HeldBackBy: processors(c.HeldBackBy), SnapshotDue: c.Switched > c.Snapshot,
+		HeldBackBy: processors(c.HeldBackBy), SnapshotDue: d.needsEarlierVersion(&c),
 		WrongClocks: processors(c.WrongClocks), TimeAhead: c.TimeAhead, ClockProblem: c.ClockProblem,
 	}
 	_, s.MachineSeconds = d.toMachine.activity.stalled()
@@ -47,6 +47,13 @@ func (d *driver) status() Status {
 		}
 	}
 	return s
+}
+
+// needsEarlierVersion returns Status.SnapshotDue. The snapshot of entry 1 fits all programs. So if this program has come
+// from there without an earlier version, the service never had one.
+func (d *driver) needsEarlierVersion(s *replication.Status) bool {
+	beganHere := s.Snapshot <= 1 && d.core.Versions.Min == s.Version
+	return s.Switched > s.Snapshot && !beganHere
 }
 
 // problem returns Status.Problem. The caller holds d.mu.
