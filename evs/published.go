@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -30,6 +31,7 @@ type published struct {
 	othersAt int64    // time (ns) at which others was copied
 	together []string // LinkState.Warning of each link
 	hints    hints
+	named    []netip.AddrPort  // addresses that were found for Config.PeerNames
 	socket   map[string]string // text for Stats.Advice about each feature of the socket that was asked for and does not work
 }
 
@@ -65,6 +67,9 @@ func (s *published) stats() Stats {
 	}
 	h := s.hints
 	h.isNew, h.noKey = time.Since(s.clock.start) < settleTime, !s.links.opened.sealed() && !s.links.opened.Insecure
+	if !all.isComplete() {
+		h.silentPeers = all.silentPeers(present, s.named, infos)
+	}
 	advice := append([]string{all.advise(&facts, h)}, slices.Sorted(maps.Values(s.socket))...)
 	for i := range others {
 		advice = append(advice, others[i].slowAdvice())
@@ -100,6 +105,13 @@ func (s *published) copyOfCounters() counters {
 	c := s.counters
 	c.waited = slices.Clone(c.waited)
 	return c
+}
+
+// noteNamed notes the addresses that were found for Config.PeerNames.
+func (s *published) noteNamed(addresses []netip.AddrPort) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.named = addresses
 }
 
 func (s *published) expected() Expected {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 
 	"stampede/internal/protocol/core"
@@ -20,6 +21,8 @@ type hints struct {
 	lookupError error  // error of the last failed DNS lookup of a peer's name
 	noKey       bool   // whether this processor has neither a key nor Config.Insecure, and so is confined to its own host
 	isNew       bool   // whether this processor has started so recently that it may not have found the running ones yet
+
+	silentPeers []netip.AddrPort // addresses of Config.Peers and PeerNames at which no other processor answers
 }
 
 // isComplete reports whether no processor is missing, and this one is not alone by mistake.
@@ -54,9 +57,9 @@ func (s *Stats) advise(f *sock.Info, h hints) string {
 		return fmt.Sprintf("correct %s in peers, or the name server: this name cannot be looked up", h.unknownPeer)
 	}
 	if h.isNew {
-		return "wait a moment, because this processor has just started; then " + s.adviseStart(f, h.noKey)
+		return "wait a moment, because this processor has just started; then " + s.adviseStart(f, h)
 	}
-	return s.adviseStart(f, h.noKey)
+	return s.adviseStart(f, h)
 }
 
 func wasHeard(o OtherProcessor) bool { return !o.Present && !o.LastHeard.IsZero() }
@@ -81,18 +84,19 @@ func (s *Stats) adviseSettings() string {
 }
 
 // adviseStart says which processors to start, and what else may be wrong if they run.
-func (s *Stats) adviseStart(f *sock.Info, noKey bool) string {
+func (s *Stats) adviseStart(f *sock.Info, h hints) string {
 	who, left := s.toStart()
 	isReachable := func(o OtherProcessor) bool { return o.contact != member.Silent }
+	peers := advisePeers(h.silentPeers)
 	alone, first, check := s.Present <= 1, "", ""
 	switch heard := slices.ContainsFunc(s.Others, wasHeard); {
 	case !f.Local.IsValid() && f.Kernel != "": // a socket none of whose links has opened yet
 		return "give this host the address of a link"
-	case f.Loopback && noKey:
+	case f.Loopback && h.noKey:
 		return fmt.Sprintf("start %s; without a key, processors find each other on one host only: "+
-			"to use several hosts, make a key with stampede keygen, and set key (Config.KeyFile in Go) on all of them", who)
+			"to use several hosts, make a key with stampede keygen, and set key (Config.KeyFile in Go) on all of them%s", who, peers)
 	case f.Loopback:
-		return fmt.Sprintf("start %s; for processors on other hosts, set bind to an address of this host, because they cannot reach %v", who, f.Local.Addr())
+		return fmt.Sprintf("start %s; for processors on other hosts, set bind to an address of this host, because they cannot reach %v%s", who, f.Local.Addr(), peers)
 	case left:
 		return "start " + who + " again"
 	case alone && heard && len(s.Missing()) > 1 && !slices.ContainsFunc(s.Others, isReachable): // rarely do all others fail together
@@ -103,7 +107,42 @@ func (s *Stats) adviseStart(f *sock.Info, noKey bool) string {
 			check += fmt.Sprintf("check that they have the same multicast address, %v, ", f.Group)
 		}
 	}
-	return fmt.Sprintf("%sstart %s; if processors do not find each other, %s%s", first, who, check, openFirewalls(f))
+	return fmt.Sprintf("%sstart %s%s; if processors do not find each other, %s%s", first, who, peers, check, openFirewalls(f))
+}
+
+// silentPeers returns the peers at which no other processor answers, in a cluster without multicast. named are the
+// addresses of Config.PeerNames. Only one address of each processor is known here, so with several links there is a
+// result only while none answers.
+func (s *Stats) silentPeers(c *Config, named []netip.AddrPort, links []sock.LinkInfo) (silent []netip.AddrPort) {
+	answers := func(o OtherProcessor) bool { return o.Present || o.contact != member.Silent }
+	if c.Multicast.IsValid() || len(links) > 1 && slices.ContainsFunc(s.Others, answers) {
+		return nil
+	}
+	silent = slices.Clone(c.Peers)
+	if len(c.PeerNames) > 0 { // a reload may have removed them
+		silent = append(silent, named...)
+	}
+	slices.SortFunc(silent, netip.AddrPort.Compare) // a name server may change the order, which would repeat the warning
+	return slices.DeleteFunc(slices.Compact(silent), func(peer netip.AddrPort) bool {
+		isOwn := slices.ContainsFunc(links, func(k sock.LinkInfo) bool { return k.Local == peer })
+		return isOwn || slices.ContainsFunc(s.Others, func(o OtherProcessor) bool { return o.Address == peer && answers(o) })
+	})
+}
+
+// advisePeers returns a clause about silent peers, or "" if there are none.
+func advisePeers(silent []netip.AddrPort) string {
+	const maxNamed = 5
+	if len(silent) == 0 {
+		return ""
+	}
+	names := silent[0].String()
+	for _, peer := range silent[1:min(len(silent), maxNamed)] {
+		names += ", " + peer.String()
+	}
+	if len(silent) > maxNamed {
+		names += fmt.Sprintf(" and %d more", len(silent)-maxNamed)
+	}
+	return fmt.Sprintf("; no other processor answers at %s: list all hosts in peers, because a restart forgets all other addresses", names)
 }
 
 // openFirewalls says what a network must let through.

@@ -55,6 +55,40 @@ func TestAdvice(t *testing.T) {
 	}
 }
 
+func TestAdviceNamesTheSilentPeers(t *testing.T) {
+	address := func(host byte) netip.AddrPort {
+		return netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, host}), 5501)
+	}
+	peers := func(hosts ...byte) (list []netip.AddrPort) {
+		for _, host := range hosts {
+			list = append(list, address(host))
+		}
+		return list
+	}
+	var link sock.LinkInfo
+	link.Local = address(2)
+	third := []OtherProcessor{{ID: 3, Present: true, Address: address(3)}}
+	for name, c := range map[string]struct {
+		config Config
+		others []OtherProcessor
+		want   string // "" = peers are not mentioned
+	}{
+		"the only peer":     {Config{Peers: peers(1)}, nil, "answers at 10.0.0.1:5501: list all hosts in peers"},
+		"its own address":   {Config{Peers: peers(1, 2)}, nil, "answers at 10.0.0.1:5501:"},
+		"a name":            {Config{PeerNames: []string{"seed:5501"}}, nil, "answers at 10.0.0.1:5501:"},
+		"one of two":        {Config{Peers: peers(3, 1), PeerNames: []string{"seed:5501"}}, third, "answers at 10.0.0.1:5501:"},
+		"many":              {Config{Peers: peers(3, 4, 5, 6, 7, 8, 9)}, nil, "10.0.0.7:5501 and 2 more:"},
+		"all peers answer":  {Config{Peers: peers(3)}, third, ""},
+		"multicast is used": {Config{Peers: peers(1), Multicast: netip.MustParseAddrPort("239.192.7.1:5500")}, nil, ""},
+	} {
+		s := Stats{Expected: 4, Present: 1 + len(c.others), Others: c.others}
+		got := s.advise(&sock.Info{Local: link.Local, Peers: 1}, hints{silentPeers: s.silentPeers(&c.config, peers(1), []sock.LinkInfo{link})})
+		if !strings.Contains(got, c.want) || c.want == "" && strings.Contains(got, "peers") {
+			t.Errorf("%s: %q, want %q", name, got, c.want)
+		}
+	}
+}
+
 // TestLastHeardAfterTheClockWasSet: hosts often start with a wrong clock, and set it a minute later.
 func TestLastHeardAfterTheClockWasSet(t *testing.T) {
 	begin := time.Now()

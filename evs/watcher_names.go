@@ -37,6 +37,7 @@ func (w *watcher) followNames() {
 		go w.followName(ctx, name, func(l *loop, now []netip.AddrPort) {
 			if found[i] = now; ctx.Err() == nil {
 				l.setPeers(slices.Concat(append(found, c.Peers)...))
+				w.stats.noteNamed(slices.Concat(found...))
 			}
 		})
 	}

@@ -152,4 +152,5 @@ func TestAdviceNamesUnknownPeer(t *testing.T) {
 	awaitAdvice(t, p, "new.test has only IPv6 addresses")
 	setName("new.test", "127.0.0.1")
 	rig.Until(t, "the advice is gone", func() bool { return !strings.Contains(p.Stats().Advice, "new.test") })
+	awaitAdvice(t, p, "127.0.0.1:1")
 }
