@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"slices"
+	"syscall"
 	"testing"
 
 	"stampede/internal/replication"
@@ -143,17 +144,19 @@ func TestPowerCutAtAnyOperationLosesNothing(t *testing.T) {
 	})
 }
 
-// A record that was not synced before a kill is in the cache. The next start reports it, so it must be durable then.
-func TestPowerCutAfterAKillAndAStartLosesNothing(t *testing.T) {
-	atEachOperation(t, errKilled, fillAndReuse, func(s *script, operation int) {
-		s.disk.failure(-1, nil)
-		if err := s.reopen(s.disk); err != nil {
-			t.Fatalf("after operation %d: %v", operation, err)
-		}
-		if err := s.reopen(powerCuts(s.disk)["nothing"]); err != nil {
-			t.Fatalf("after operation %d and the power cut: %v", operation, err)
-		}
-	})
+// After a kill or a failed sync, a record may be only in the cache. If the next start reports it, it must be durable.
+func TestPowerCutAfterAFailureAndAStartLosesNothing(t *testing.T) {
+	for _, cause := range []error{errKilled, syscall.EIO} {
+		atEachOperation(t, cause, fillAndReuse, func(s *script, operation int) {
+			s.disk.failure(-1, nil)
+			if err := s.reopen(s.disk); err != nil {
+				t.Fatalf("%v at operation %d: %v", cause, operation, err)
+			}
+			if err := s.reopen(powerCuts(s.disk)["nothing"]); err != nil {
+				t.Fatalf("%v at operation %d, and a power cut: %v", cause, operation, err)
+			}
+		})
+	}
 }
 
 func TestSpareIsNotOverwrittenBeforeItsNameIsDurable(t *testing.T) {
