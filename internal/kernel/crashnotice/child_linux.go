@@ -1,6 +1,7 @@
 package crashnotice
 
 import (
+	"log"
 	"os"
 	"os/signal"
 	"slices"
@@ -64,7 +65,7 @@ func RunIfChild() {
 		}
 		unix.Exit(0)
 	case descendant:
-		os.Stderr.WriteString("stampede: the child process for a crash notice has started this program: " + cure + "\n")
+		log.Print("stampede: the child process for a crash notice has started this program: " + cure)
 		unix.Exit(1)
 	}
 }
