@@ -15,7 +15,7 @@ import (
 )
 
 // testData writes so much with the released example kv that its directory has a snapshot and a log. The same program
-// with the present packages finds everything in this directory.
+// with the present packages finds everything in this directory. After it has written more, so does the last release.
 func (r *release) testData(t *testing.T) {
 	dir := t.TempDir()
 	older, _ := r.buildKV(t)
@@ -49,10 +49,17 @@ func (r *release) testData(t *testing.T) {
 		snapshots, _ = filepath.Glob(filepath.Join(data, "snapshot-*[0-9]"))
 	}
 	set() // this one is in the log
-	replica.Stop(t, os.Kill)
-	_, client = run(newer)
-	for i := range n {
-		fmt.Fprintf(client, "*2\r\n$3\r\nGET\r\n$3\r\n%03d\r\n", i)
-		wants(client, fmt.Sprintf("$1000000\r\n%s\r\n", value(i)))
+	restart := func(program string) {
+		replica.Stop(t, os.Kill)
+		replica, client = run(program)
+		for i := range n {
+			fmt.Fprintf(client, "*2\r\n$3\r\nGET\r\n$3\r\n%03d\r\n", i)
+			wants(client, fmt.Sprintf("$1000000\r\n%s\r\n", value(i)))
+		}
+	}
+	restart(newer)
+	if r.next == nil {
+		set()
+		restart(older)
 	}
 }
