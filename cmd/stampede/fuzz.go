@@ -26,9 +26,11 @@ func fuzzVerb() *cobra.Command {
 		Use:   "fuzz [PACKAGE [TARGET]]",
 		Short: "Fuzz the source code, or a running processor",
 		Long: `In a clone of the repository, run the fuzz targets of all packages in turn, or
-only some. They share --time, and whole clusters get most. A line for each shows
-its inputs, those in a second of processor time, and the coverage: a count that
-grows when an input takes the branches of the code in a new way.
+only some. ./wire and ./fuzz come first. The targets share --time, and whole
+clusters get most. The time to build each package comes on top.
+A line for each target shows its inputs, those in a second of processor time, and
+the coverage: a count that grows when an input takes the branches of the code in
+a new way.
 An input that fails is made smaller, printed, and kept as a test. An input also
 fails if it hangs, ends its process, or needs more than 2 GiB. Each target runs at
 least its seeds. The last lines say how much of the decoders, and of the code that
@@ -99,7 +101,7 @@ their headers. With the same --seed, the same traffic is changed in the same way
 		},
 	}
 	c.Flags().StringVar(&target, "target", "", "`address` and port of the processor")
-	c.Flags().DurationVar(&duration, "time", time.Minute, "how long to fuzz")
+	c.Flags().DurationVar(&duration, "time", time.Minute, "how long to fuzz, without the time to build")
 	c.Flags().DurationVar(&x.recoveryTimeout, "patience", 10*time.Second, "how long the group may take to deliver messages again")
 	c.Flags().StringVar(&x.live, "live", "lo", "network `interface` on which the datagrams of the cluster can be seen")
 	c.Flags().StringVar(&key, "key", "", "key `file` of the cluster, if it has one")

@@ -68,7 +68,7 @@ func FuzzWrong(f *testing.F) {
 	if text, err := os.ReadFile(kept[0]); err != nil || len(text) > 100 {
 		t.Errorf("%v: the input was not made smaller: %s", err, text)
 	}
-	for _, want := range []string{`(?m)^\. FuzzWrong +\S+ +\S+ +\d+ +1$`, `byte 2 is \d+`, `go test -v -run '\^FuzzWrong\$/\^` + filepath.Base(kept[0]) + `\$' example.com/fault`} {
+	for _, want := range []string{`(?m)^building \. \(1 of 1\)$`, `(?m)^\. FuzzWrong +\S+ +\S+ +\d+ +1$`, `byte 2 is \d+`, `go test -v -run '\^FuzzWrong\$/\^` + filepath.Base(kept[0]) + `\$' example.com/fault`} {
 		if !regexp.MustCompile(want).MatchString(o.stdout) {
 			t.Errorf("%s is missing in\n%s", want, o.stdout)
 		}

@@ -49,24 +49,12 @@ func Run(ctx context.Context, out, live io.Writer, duration time.Duration, targe
 	}
 	defer os.RemoveAll(f.scratch)
 	p := newPlan(duration, targets)
-	fmt.Fprintf(out, "%v\n\n%s", p, widths.Line("target", "inputs", "inputs/s", "coverage", "findings"))
+	packages := p.byPackage()
+	fmt.Fprintf(out, "%v\nThe time to build each package comes on top.\n\n%s", p, widths.Line("target", "inputs", "inputs/s", "coverage", "findings"))
 	reached := coverage{}
-	profile := false
-	for i := range p.targets {
-		t := &p.targets[i]
-		if i == 0 || t.pkg != p.targets[i-1].pkg {
-			if profile, err = f.instrument(ctx, t); err != nil {
-				return err
-			}
-		}
-		var runFlags []string
-		if profile {
-			runFlags = []string{"-test.gocoverdir=" + f.scratch, "-test.coverprofile=" + f.path("profile")}
-		}
-		if err := f.fuzz(ctx, t, budget{wall: p.timeFor(t)}, runFlags...); err != nil {
-			return err
-		}
-		if err := reached.add(t, f.path("profile")); err != nil {
+	for i, own := range packages {
+		fmt.Fprintf(out, "building %s (%d of %d)\n", own[0].relativeDir(), i+1, len(packages))
+		if err := f.fuzzPackage(ctx, p, own, reached); err != nil {
 			return err
 		}
 	}
@@ -77,12 +65,32 @@ func Run(ctx context.Context, out, live io.Writer, duration time.Duration, targe
 	return nil
 }
 
+// fuzzPackage builds a package, runs its targets, and adds their coverage to reached.
+func (f *fuzzer) fuzzPackage(ctx context.Context, p *plan, targets []Target, reached coverage) error {
+	profile, err := f.instrument(ctx, &targets[0])
+	if err != nil {
+		return err
+	}
+	var runFlags []string
+	if profile {
+		runFlags = []string{"-test.gocoverdir=" + f.scratch, "-test.coverprofile=" + f.path("profile")}
+	}
+	for i := range targets {
+		t := &targets[i]
+		if err := f.fuzz(ctx, t, budget{wall: p.timeFor(t)}, runFlags...); err != nil {
+			return err
+		}
+		if err := reached.add(t, f.path("profile")); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (f *fuzzer) path(name string) string { return filepath.Join(f.scratch, name) }
 
 // build compiles the tests of a target's package.
 func (f *fuzzer) build(ctx context.Context, t *Target, flags ...string) error {
-	f.say("%s: building", t.name)
-	defer f.say("")
 	if err := os.WriteFile(f.path("test"), []byte(launcher), 0o700); err != nil {
 		return err
 	}

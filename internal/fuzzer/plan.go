@@ -21,27 +21,30 @@ type plan struct {
 	long, short   time.Duration // time for each target with conversations, and for each other one
 }
 
-// newPlan puts conversations first, and gives them at least three fifths of the time if that leaves a second for each other target.
+// newPlan puts package wire first, and then package fuzz, beginning with its conversations. It gives those at least
+// three fifths of the time if that leaves a second for each other target.
 func newPlan(total time.Duration, targets []Target) *plan {
-	var first, samePackage, rest []Target // a package is built again unless its targets are adjacent
+	var decoders, conversations, samePackage, rest []Target // a package is built again unless its targets are adjacent
 	for _, t := range targets {
 		switch {
+		case t.inPackageWire():
+			decoders = append(decoders, t)
 		case t.hasConversations():
-			first = append(first, t)
+			conversations = append(conversations, t)
 		case t.inPackageFuzz():
 			samePackage = append(samePackage, t)
 		default:
 			rest = append(rest, t)
 		}
 	}
-	p := &plan{targets: slices.Concat(first, samePackage, rest), conversations: len(first)}
-	others := len(targets) - len(first)
-	if len(first) == 0 {
+	p := &plan{targets: slices.Concat(decoders, conversations, samePackage, rest), conversations: len(conversations)}
+	others := len(targets) - p.conversations
+	if p.conversations == 0 {
 		p.short = share(total, others)
 		return p
 	}
 	p.short = min(share(total/5*2, others), share(total, len(targets)))
-	p.long = share(total-p.short*time.Duration(others), len(first))
+	p.long = share(total-p.short*time.Duration(others), p.conversations)
 	return p
 }
 
@@ -62,5 +65,17 @@ func (p *plan) String() string {
 	if others == 0 || p.conversations == 0 {
 		return fmt.Sprintf("targets: %d, %v each", len(p.targets), p.timeFor(&p.targets[0]))
 	}
-	return fmt.Sprintf("targets: %d, %v each\nthen %d more that run no whole cluster, %v each", p.conversations, p.long, others, p.short)
+	return fmt.Sprintf("targets: %d with whole clusters, %v each, and %d others, %v each", p.conversations, p.long, others, p.short)
+}
+
+// byPackage returns the targets in their order, divided into those of each package.
+func (p *plan) byPackage() (packages [][]Target) {
+	for i, t := range p.targets {
+		if i == 0 || t.pkg != p.targets[i-1].pkg {
+			packages = append(packages, nil)
+		}
+		last := &packages[len(packages)-1]
+		*last = append(*last, t)
+	}
+	return packages
 }

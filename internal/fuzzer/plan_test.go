@@ -8,7 +8,7 @@ import (
 	"stampede/internal/testkit/testenv"
 )
 
-func TestConversationsComeFirstAndGetMostOfTheTime(t *testing.T) {
+func TestConversationsGetMostOfTheTime(t *testing.T) {
 	own, err := Targets(t.Context(), "../../fuzz", "")
 	testenv.Must(t, err)
 	conversations := slices.DeleteFunc(own, func(t Target) bool { return !t.hasConversations() })
@@ -19,15 +19,26 @@ func TestConversationsComeFirstAndGetMostOfTheTime(t *testing.T) {
 		targets []Target
 		want    string
 	}{
-		{10 * time.Minute, all, "targets: 3, 2m0s each\nthen 48 more that run no whole cluster, 5s each"},
-		{time.Second, all, "targets: 3, 1s each\nthen 48 more that run no whole cluster, 1s each"},
-		{time.Minute, all[47:], "targets: 3, 15s each\nthen 1 more that run no whole cluster, 15s each"},
+		{10 * time.Minute, all, "targets: 3 with whole clusters, 2m0s each, and 48 others, 5s each"},
+		{time.Second, all, "targets: 3 with whole clusters, 1s each, and 48 others, 1s each"},
+		{time.Minute, all[47:], "targets: 3 with whole clusters, 15s each, and 1 others, 15s each"},
 		{time.Minute, conversations, "targets: 3, 20s each"},
 		{time.Minute, decoders[:2], "targets: 2, 30s each"},
 	} {
 		p := newPlan(c.total, c.targets)
-		if p.String() != c.want || !slices.Equal(p.targets[:p.conversations], conversations[:p.conversations]) {
-			t.Errorf("%q, beginning with %s; want %q", p, p.targets[0].name, c.want)
+		if p.String() != c.want {
+			t.Errorf("%q, want %q", p, c.want)
 		}
+	}
+}
+
+func TestWireAndConversationsComeFirst(t *testing.T) {
+	other := Target{pkg: "m/batch", name: "FuzzPack"}
+	processor := Target{pkg: "m/fuzz", name: "FuzzProcessor"}
+	liar := Target{pkg: "m/fuzz", name: "FuzzLiar"}
+	check := Target{pkg: "m/wire", name: "FuzzCheck"}
+	got := newPlan(time.Minute, []Target{other, processor, liar, check}).byPackage()
+	if want := [][]Target{{check}, {liar, processor}, {other}}; !slices.EqualFunc(got, want, slices.Equal) {
+		t.Errorf("%v, want %v", got, want)
 	}
 }

@@ -17,16 +17,19 @@ import (
 type Target struct{ pkg, dir, name string }
 
 // String returns the target as the arguments of stampede fuzz name it.
-func (t *Target) String() string {
-	dir := t.dir
+func (t *Target) String() string { return t.relativeDir() + " " + t.name }
+
+// relativeDir returns the target's package as the arguments of stampede fuzz name it.
+func (t *Target) relativeDir() string {
 	if here, err := os.Getwd(); err == nil {
-		if relative, err := filepath.Rel(here, dir); err == nil {
-			dir = strings.TrimSuffix("./"+relative, "/.")
+		if relative, err := filepath.Rel(here, t.dir); err == nil {
+			return strings.TrimSuffix("./"+relative, "/.")
 		}
 	}
-	return dir + " " + t.name
+	return t.dir
 }
 
+func (t *Target) inPackageWire() bool { return strings.HasSuffix(t.pkg, "/wire") }
 func (t *Target) inPackageFuzz() bool { return strings.HasSuffix(t.pkg, "/fuzz") }
 
 // Targets returns the targets in the packages that a pattern names. If name is not "", it returns
