@@ -46,6 +46,10 @@ func (r *recording) sent(p Packet) []Packet {
 
 func (*recording) arrive(n *node, p Packet) { n.receive(p) }
 
+func (*recording) handedOut(*node, wire.ProcessorID, *order.Delivery) {}
+
+func (*recording) returned(*node, *batch.Datagram) {}
+
 func (*recording) delivered(*node, wire.ProcessorID, *order.Delivery) {}
 
 // scenario generates conversations. A target calls prepare once and play for each input, so play must be short, and must

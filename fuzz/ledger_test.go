@@ -10,11 +10,15 @@ import (
 // ledger keeps what a receiver has got from one sender, and decides whether a message can be made of that. If a
 // datagram has arrived in several versions, any of them may count. It shares no code with reassembly.
 type ledger struct {
-	frames []wire.Frame
-	wholes map[wholeID]*whole
+	frames    []wire.Frame
+	datagrams []datagramID
+	wholes    map[wholeID]*whole
 
 	overlaps int // how many fragments of a message may replace the end of the one before
 }
+
+// datagramID identifies a Stream datagram of one sender.
+type datagramID struct{ config, seq uint64 }
 
 // wholeID identifies a datagram that arrives in pieces.
 type wholeID struct {
@@ -30,8 +34,10 @@ type whole struct {
 
 // addStream adds the frames of a Stream datagram.
 func (l *ledger) addStream(b []byte) {
+	h := headerOf(b)
+	l.datagrams = append(l.datagrams, datagramID{h.Config, h.Seq})
 	var f wire.Frame
-	for frames := wire.NewFrameReader(b[min(len(b), wire.HeaderBytes):], headerOf(b).First); frames.Next(&f); {
+	for frames := wire.NewFrameReader(b[min(len(b), wire.HeaderBytes):], h.First); frames.Next(&f); {
 		l.frames = append(l.frames, f)
 	}
 }

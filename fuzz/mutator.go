@@ -36,6 +36,13 @@ type Mutator struct {
 // maxRecent is the number of earlier packets from which a change may take values.
 const maxRecent = 32
 
+// The values of Packet.Change for a packet whose bytes are as they were sent.
+const (
+	delayed         = "delayed"
+	repeated        = "repeated"
+	repeatedInstead = "repeated in place of a later one"
+)
+
 type delayedPacket struct {
 	Packet
 	wait int // number of packets that must still overtake this one
@@ -73,14 +80,14 @@ func (m *Mutator) Change(r *rand.Rand, p Packet) []Packet {
 		m.lasting = lastingChange{kind: kindOf(p.Bytes), left: oneOf(r, 0, r.IntN(8))}
 		return m.advance(p)
 	case 1:
-		m.delay(r, p, "delayed")
+		m.delay(r, p, delayed)
 		return m.advance(p)
 	case 2:
-		m.delay(r, p, "repeated")
+		m.delay(r, p, repeated)
 		return m.advance(p, p)
 	case 3:
 		earlier := m.neighbour(r, p)
-		earlier.Change = "repeated in place of a later one"
+		earlier.Change = repeatedInstead
 		return m.advance(p, earlier)
 	}
 	edited, field := m.edit(r, p)

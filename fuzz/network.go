@@ -51,6 +51,10 @@ type tap interface {
 	sent(p Packet) []Packet
 	// arrive passes p to n.
 	arrive(n *node, p Packet)
+	// handedOut is called as soon as n has delivered d to its application.
+	handedOut(n *node, sender wire.ProcessorID, d *order.Delivery)
+	// returned is called when n gives a datagram back to its send queue, and so can no longer repeat it.
+	returned(n *node, d *batch.Datagram)
 	// delivered is called just before n releases d.
 	delivered(n *node, sender wire.ProcessorID, d *order.Delivery)
 }
@@ -63,8 +67,9 @@ type node struct {
 	memory   order.Memory
 	queue    *core.Queue
 	stopped  bool
-	woken    bool // whether the application has work for the next pass
-	members  []wire.Member
+	woken    bool          // whether the application has work for the next pass
+	members  []wire.Member // of the last regular configuration
+	present  []wire.Member // of the last configuration, which may be transitional
 	held     []order.Delivery
 	released uint64
 	buffer   []byte   // receive buffer, reused for each packet
@@ -222,7 +227,11 @@ func (n *node) pass() {
 	for p := range n.packets(out) {
 		n.net.send(p)
 	}
-	_, n.woken = n.queue.Release(n.Returned(), nil)
+	returned := n.Returned()
+	for i := range returned {
+		n.net.tap.returned(n, &returned[i])
+	}
+	_, n.woken = n.queue.Release(returned, nil)
 	n.stopped = n.Left()
 	n.takeEvents()
 }
@@ -250,8 +259,15 @@ func (n *node) takeEvents() {
 			return
 		}
 		n.woken = n.woken || change != nil || n.NeedsReleases()
-		n.held = append(n.held, deliveries...)
-		if change != nil && !change.Transitional {
+		for _, d := range deliveries {
+			n.held = append(n.held, d)
+			n.net.tap.handedOut(n, n.members[d.Member].ID, &n.held[len(n.held)-1])
+		}
+		if change == nil {
+			continue
+		}
+		n.present = change.Members
+		if !change.Transitional {
 			n.release()
 			n.members = change.Members
 		}

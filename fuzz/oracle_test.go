@@ -33,6 +33,8 @@ type oracle struct {
 	marks    [maxMembers][maxMembers]byte   // the last mark that was delivered, by receiver and sender
 	misled   [maxMembers]bool               // whether a processor has got a changed packet since it last sent one
 	messages [maxMembers]int                // the number of messages that a processor has delivered, without marks
+	deceived bool                           // whether a processor has accepted a datagram that none has sent
+	nonces   nonces
 
 	burstAt int64
 	burst   int // datagrams sent at burstAt
@@ -51,6 +53,9 @@ func (o *oracle) sent(p Packet) []Packet {
 	if o.misled[i] {
 		o.misled[i] = false
 		o.checkStatus(o.net.nodes[i])
+	}
+	if o.net.sealed {
+		o.checkNonce(o.net.nodes[i], p)
 	}
 	if o.change == nil {
 		return []Packet{p}
@@ -98,12 +103,17 @@ func (o *oracle) arriveClear(n *node, p Packet) {
 		o.misled[n.id-1] = true
 		o.checkStatus(n)
 	}
-	if r, i := dropped(n); r > refused && p.Change == "" {
-		o.t.Fatalf("a processor has sent the invalid datagram %x", p.Bytes)
-	} else if r > refused || i > ignored {
+	r, i := dropped(n)
+	if r > refused {
+		if p.Change == "" {
+			o.t.Fatalf("a processor has sent the invalid datagram %x", p.Bytes)
+		}
 		return
 	}
-	o.record(n, p.Bytes)
+	o.deceived = o.deceived || isEdited(p)
+	if i == ignored {
+		o.record(n, p.Bytes)
+	}
 }
 
 // record adds a datagram that n has accepted to its ledgers.

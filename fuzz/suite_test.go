@@ -76,7 +76,7 @@ type honestRun struct {
 
 func newFixture(t testing.TB, s *scenario) *fixture {
 	x := &fixture{scenario: s}
-	x.oracle = oracle{t: t, change: x.earlier.sent}
+	x.oracle = oracle{t: t, change: x.earlier.sent, nonces: nonces{}}
 	x.oracle.net = newNetwork(s.settings, cluster, &x.oracle)
 	s.prepare(x.oracle.net)
 	x.oracle.t = nil // keeps the state of the test out of the checkpoint
