@@ -2,7 +2,6 @@ package bench
 
 import (
 	"fmt"
-	"io"
 	"math"
 	"slices"
 	"strconv"
@@ -13,7 +12,7 @@ import (
 	"stampede/internal/text/printable"
 )
 
-// This file has the table for a first look: what fits on a terminal, and a sentence that says what was checked.
+// This file has the narrow table, with the figures that fit on a terminal.
 
 // about says in words what a run is: flood safe, flood corosync-udp.
 func (s *Scenario) about() string {
@@ -150,43 +149,4 @@ func (t *runTable) beginBrief(s *Scenario, runs []Scenario, e Environment) {
 		fmt.Fprintln(t.w, "In a flood all send as fast as they can, so that messages wait in queues.")
 	}
 	writeWrapped(t.w, "", whatIsTimed(runs))
-}
-
-// showsOrder reports whether the order of a run can be seen, and so was checked.
-func (r *Result) showsOrder() bool { return !r.engine().hidesOrder }
-
-// writeChecked says what was checked, and that it held.
-func writeChecked(w io.Writer, results []Result) {
-	checked, right, messages := 0, 0, uint64(0)
-	who, order := "each host", "in the same order"
-	for i := range results {
-		r := &results[i]
-		if !r.showsOrder() {
-			continue
-		}
-		checked++
-		if r.Wrong() != nil {
-			continue
-		}
-		right++
-		messages += r.delivered()
-		if r.crashed() {
-			who = "each host that lived"
-		}
-		if r.Guarantee == "fifo" || r.Guarantee == "unordered" {
-			order = "in the order that their guarantee promises"
-		}
-	}
-	runs := fmt.Sprintf("%d of %d runs", right, checked)
-	switch {
-	case right == 0:
-		return
-	case checked == 1:
-		runs = "this run"
-	case right == checked:
-		runs = fmt.Sprintf("all %d runs", right)
-	}
-	fmt.Fprintln(w)
-	writeWrapped(w, "", fmt.Sprintf("Checked in %s: %s received the same %s messages %s. None was lost, and none came twice.",
-		runs, who, grouped(float64(messages)), order))
 }

@@ -54,12 +54,20 @@ func TestWhatWasChecked(t *testing.T) {
 	}
 	good := run(func(*Result) {})
 	wrong := run(func(r *Result) { r.Lost = 1 })
+	sockets := run(func(r *Result) { r.Engine = "raw" })
 	for want, results := range map[string][]Result{
 		"":         {wrong},
 		"this run": {good},
-		"all 2 runs: each host received the same 2,000 messages in the same order.":  {good, good},
-		"1 of 2 runs: each host received the same 1,000 messages in the same order.": {good, wrong},
-		"each host that lived":                       {run(func(r *Result) { r.Kill = "sequencer" })},
+		"all 2 runs: each host received the same 2,000 messages in the same order.":            {good, good},
+		"1 of 2 runs: each host received the same 1,000 messages in the same order.":           {good, wrong},
+		"all 2 runs of Stampede: each host received the same 2,000 messages":                   {good, sockets, good},
+		"this run of the sockets alone: all that was sent has arrived. They promise no order.": {sockets},
+		"each host applied the same 1,500 commands": {run(func(r *Result) {
+			r.Engine = "replica"
+			r.PerHost = append(r.PerHost, HostResult{Delivered: 500})
+		})},
+		"the one run whose order can be seen":        {good, run(func(r *Result) { r.Engine = "etcd" })},
+		"each survivor":                              {run(func(r *Result) { r.Kill = "sequencer" })},
 		"in the order that their guarantee promises": {good, run(func(r *Result) { r.Guarantee = "fifo" })},
 	} {
 		var b bytes.Buffer

@@ -18,9 +18,9 @@ func throughputChart(rows []row) *webpage.Chart {
 	c := &webpage.Chart{Title: "Throughput", Text: "the band is from the slowest to the fastest repetition",
 		X: webpage.Axis{Label: "bytes of a message"}, Y: webpage.Axis{Label: "MB/s at each host"}}
 	at, hosts := func(r row) int { return r.Size }, func(r row) int { return r.Hosts }
-	name := func(r row) string { return fmt.Sprintf("%s, %s, %s", r.Engine, r.Name, r.Guarantee) }
+	name := func(r row) string { return fmt.Sprintf("%s, %s, %s", r.engineLabel(), r.Name, r.Guarantee) }
 	if len(distinct(rows, hosts)) > len(distinct(rows, at)) {
-		c.X.Label, at, name = "hosts", hosts, func(r row) string { return fmt.Sprintf("%s, %d B", r.Engine, r.Size) }
+		c.X.Label, at, name = "hosts", hosts, func(r row) string { return fmt.Sprintf("%s, %d B", r.engineLabel(), r.Size) }
 	}
 	floods := filter(rows, func(r row) bool { return r.MBPerS > 0 && r.asked.Rate == 0 && r.asked.Load == 0 })
 	values := distinct(floods, at)
@@ -54,8 +54,16 @@ func timed(results []Result, is func(r *Result) bool) []*Result {
 	})
 }
 
+// engineLabel returns what a page calls the engine.
+func (r *Result) engineLabel() string {
+	if r.engine().baseline {
+		return fmt.Sprintf("%s (%s)", socketLimit, r.Engine)
+	}
+	return r.Engine
+}
+
 func (r *Result) label() string {
-	return fmt.Sprintf("%s, %s, %d B, %s, %d hosts", r.Engine, r.Name, r.Size, r.Guarantee, r.Hosts)
+	return fmt.Sprintf("%s, %s, %d B, %s, %d hosts", r.engineLabel(), r.Name, r.Size, r.Guarantee, r.Hosts)
 }
 
 // loadCharts show p50 and p99 against the offered load, with a line for all rows that differ only in their rate.

@@ -1,6 +1,8 @@
 package bench
 
 import (
+	"cmp"
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -8,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"stampede/bench/internal/worker"
+	"stampede/internal/testkit/testenv"
 )
 
 func quickRuns(t *testing.T, firstLook bool) []Scenario {
@@ -17,41 +20,110 @@ func quickRuns(t *testing.T, firstLook bool) []Scenario {
 	}).Runs
 }
 
-func TestFirstLookKeepsTheRunsOfTheQuickSuiteInPlace(t *testing.T) {
+func TestFirstLookKeepsReleasedRunsInPlace(t *testing.T) {
 	quick, all := quickRuns(t, false), quickRuns(t, true)
-	if len(all) != len(quick)+len(firstLookLines) || !slices.Equal(all[:len(quick)], quick) {
+	if !slices.Equal(all[:len(quick)], quick) {
 		t.Errorf("%+v", all)
+	}
+	for i, want := range []string{"flood raw", "failover, latency 1000/s crash-notice=true detect=3s", "echo 1000/s bare UDP"} {
+		if got := all[len(quick)+i].about(); got != want {
+			t.Errorf("%q in place of %q", got, want)
+		}
 	}
 }
 
-func TestFirstLookFitsOneScreenOnABusyMachine(t *testing.T) {
-	var results []Result
-	for _, s := range quickRuns(t, true) {
+// firstLookOn returns results with long figures and a warning, from machines with these cards, or from loopback.
+func firstLookOn(t *testing.T, name string, cards ...Card) (results []Result) {
+	plan := planOf(t, func(q *Request) {
+		q.Suites = []string{"quick"}
+		q.FirstLook = true
+		q.Base.Machines = len(cards)
+		q.Base.Hosts = cmp.Or(len(cards), q.Base.Hosts)
+	})
+	for _, s := range plan.Runs {
 		r := resultOf(s, 12_345_678, 80)
-		if s.engine().baseline {
+		switch {
+		case s.engine().baseline:
 			r = resultOf(s, 123_456_789, 40)
+		case s.sealed():
+			r = resultOf(s, 11_111_111, 90)
 		}
 		r.Version = "0.6.0+0123456789ab.dirty"
-		r.GapMS = 4
+		r.GapMS = 310
+		if s.CrashNotice {
+			r.GapMS = 4
+		}
 		r.LackedCPU = "lacked CPU time"
-		r.PerHost = []HostResult{{Sent: 2200, Delivered: 12_345_678}}
+		r.PerHost = make([]HostResult, s.Hosts)
+		r.PerHost[0] = HostResult{Sent: 2200, Delivered: 12_345_678}
+		for i := range min(len(cards), s.Hosts) {
+			r.PerHost[i].Name = fmt.Sprintf(name, i+1)
+			r.PerHost[i].Card = &cards[i]
+			r.ClockUncertaintyUS = 123
+		}
 		r.addState(&worker.State{Wait: s.Wait, GSO: "on", GRO: "off", SentData: 100, SentDatagrams: 120, SendCalls: 4, ReceivedDatagrams: 50, ReceiveCalls: 2})
 		results = append(results, r)
 	}
+	results[0].firstLook = true
+	return results
+}
+
+func TestFirstLookFitsOneScreenOnABusyMachine(t *testing.T) {
+	fast := Card{Interface: "enp129s0f0np0", PCI: "15b3:1017", Driver: "mlx5_core", Mbps: 100_000, MTU: 9000}
+	slow := Card{Interface: "enp129s0f1np1", PCI: "8086:1572", Driver: "i40e", Mbps: 10_000, MTU: 1500}
+	for name, c := range map[string]struct {
+		results []Result
+		want    []string
+	}{
+		"loopback": {firstLookOn(t, ""), []string{"3 processes", "IPv4 multicast (round trip: unicast) on loopback"}},
+		"three": {firstLookOn(t, "node%d", fast, fast, fast),
+			[]string{"3 machines: node1, node2, node3", "IPv4 multicast", "card enp129s0f0np0 15b3:1017, driver mlx5_core", "123 µs"}},
+		"many": {firstLookOn(t, "node%d.rack17.cluster.example.org", append(slices.Repeat([]Card{fast}, 15), slow)...),
+			[]string{"16 machines: node1.rack17.cluster.example.org, …, node16.", "i40e"}},
+	} {
+		var out strings.Builder
+		writeFirstLook(&out, c.results)
+		lines := strings.Split(out.String(), "\n") // the last one is for the prompt
+		if slices.ContainsFunc(lines, func(line string) bool { return utf8.RuneCountInString(line) > 80 }) ||
+			regexp.MustCompile(`sequencer|leader|flood|train|processor|member|configuration`).MatchString(out.String()) {
+			t.Errorf("%s: a long line, or a term of the glossary:\n%s", name, &out)
+		}
+		screen := strings.Join(strings.Fields(strings.Join(lines[max(0, len(lines)-24):], " ")), " ")
+		for _, want := range append(c.want,
+			"Stampede 0.6.0", "unencrypted encrypted socket limit", "64 bytes 12,345,678 11,111,111 123,456,789",
+			"1,350 bytes 12,345,678 11,111,111 123,456,789", "80 µs 40 µs", "host 310 ms pause with the optional crash notice 4 ms",
+			"22.0 messages per datagram", "30.0 datagrams per system call when sending, 25.0",
+			"sendmmsg yes, recvmmsg yes, GSO yes, GRO no", "Checked in all 12 runs",
+		) {
+			if strings.Count(screen, want) != 1 {
+				t.Errorf("%s: %q is not on the screen once:\n%s", name, want, &out)
+			}
+		}
+		if !strings.Contains(out.String(), "lacked CPU") {
+			t.Errorf("%s: the warning is missing:\n%s", name, &out)
+		}
+	}
+}
+
+func TestSocketLimitWithLossesIsALowerBound(t *testing.T) {
+	results := firstLookOn(t, "")
+	for i := range results {
+		results[i].Retransmits = 2 // of 120
+	}
 	var out strings.Builder
 	writeFirstLook(&out, results)
-	lines := strings.Split(out.String(), "\n")
-	if slices.ContainsFunc(lines, func(line string) bool { return utf8.RuneCountInString(line) > 80 }) ||
-		regexp.MustCompile(`sequencer|flood|train|processor|member|configuration`).MatchString(out.String()) {
-		t.Errorf("a long line, or a term of the glossary:\n%s", &out)
+	if text := out.String(); strings.Count(text, ">") != 2 || !strings.Contains(text, " >123,456,789") || !strings.Contains(text, "has lost datagrams") {
+		t.Error(text)
 	}
-	screen := strings.Join(strings.Fields(strings.Join(lines[max(0, len(lines)-24):], " ")), " ")
-	for _, want := range []string{
-		"lacked CPU", "3 processes", "64 bytes 12,345,678 123,456,789", "80 µs 40 µs", "crash notice 4 ms", "22.0 messages per datagram",
-		"30.0 datagrams per system call when sending, 25.0", "sendmmsg yes, recvmmsg yes, GSO yes, GRO no", "Checked in all 9 runs",
-	} {
-		if strings.Count(screen, want) != 1 {
-			t.Errorf("%q is not on the screen once:\n%s", want, &out)
+}
+
+func TestPageHasTheNamesAndTheCountOfTheScreen(t *testing.T) {
+	results := firstLookOn(t, "")
+	var page strings.Builder
+	testenv.Must(t, WriteReport(&page, results))
+	for _, want := range []string{describeCheck(results), ">socket limit<", ">socket limit (raw)<", "on loopback"} {
+		if !strings.Contains(page.String(), want) {
+			t.Errorf("the page lacks %q", want)
 		}
 	}
 }

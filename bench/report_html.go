@@ -15,7 +15,7 @@ import (
 // WriteReport writes the results as a page for people.
 func WriteReport(w io.Writer, results []Result) error {
 	results = restored(results)
-	p := webpage.Page{Title: "Stampede benchmark", Summary: fmt.Sprintf("all %d runs were right: no message was lost, and the order was as promised", len(results))}
+	p := webpage.Page{Title: "Stampede benchmark", Summary: describeCheck(results)}
 	var wrong []string
 	for i := range results {
 		if err := results[i].Wrong(); err != nil {
@@ -25,7 +25,11 @@ func WriteReport(w io.Writer, results []Result) error {
 	if p.Bad = len(wrong) > 0; p.Bad {
 		p.Summary = fmt.Sprintf("%d of %d runs were wrong, and have no figures:\n%s", len(wrong), len(results), strings.Join(noteSet{}.addNew(wrong), "\n"))
 	}
-	p.Warnings = caveats(results, (*Result).title)
+	title := (*Result).title
+	if len(results) > 0 && results[0].firstLook {
+		title = (*Result).plainTitle
+	}
+	p.Warnings = caveats(results, title)
 	p.Facts = []webpage.Fact{{Name: "command", Value: printable.Command()}}
 	if len(results) > 0 {
 		p.Facts = append(p.Facts, hostFacts(results)...)
@@ -123,6 +127,9 @@ func sectionOf(results []Result) webpage.Section {
 	for i := range rows {
 		runs = append(runs, rows[i].Scenario)
 		for _, cells := range rows[i].cells(columns) {
+			if n := slices.Index(cells, any(rows[i].Engine)); n >= 0 {
+				cells[n] = rows[i].engineLabel()
+			}
 			if rows[i].RateNotReached {
 				cells[slices.Index(t.Head, p50.head)] = "rate not reached"
 			}

@@ -28,7 +28,7 @@ func TestReport(t *testing.T) {
 	runs = append(runs, s.named())
 	var results []Result
 	for _, s := range runs {
-		r := runMeasured(t, &s, func() starter { return newHub(s.Hosts).start })
+		r := runOnce(t, &s, newHub(s.Hosts).start)
 		r.RateNotReached = false // on a busy machine
 		results = append(results, r)
 	}
@@ -36,7 +36,7 @@ func TestReport(t *testing.T) {
 	if err := WriteReport(&page, results); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"all 5 runs were right", "<h2>flood</h2>", "<h3>Throughput</h3>", "<h2>latency</h2>", "<h3>Latency</h3>", "<h3>Latency over time</h3>"} {
+	for _, want := range []string{"Checked in all 5 runs: ", "<h2>flood</h2>", "<h3>Throughput</h3>", "<h2>latency</h2>", "<h3>Latency</h3>", "<h3>Latency over time</h3>"} {
 		if strings.Count(page.String(), want) != 1 {
 			t.Errorf("%q is not there once", want)
 		}

@@ -21,10 +21,15 @@ func (r *Result) warnings() (all []warning) {
 	case r.RateNotReached && r.P99BoundUS > 0: // a sweep looks for this limit, so it is one of the notes
 	case r.RateNotReached:
 		add("rate", "%s; such a run has no latency, which only grows with --duration", r.rateNote())
+	case r.extended && r.Wrong() == nil:
+		add("extended", "a host delivered too little in the measured time, so its rate is that of the whole run")
 	case r.stalled():
 		add("late", "only %.0f %% of the rate came in the measured time, and the rest came late", 100*r.DeliveredPerS/r.OfferedPerS)
 	case r.DeliveredPerS == 0 && r.Wrong() == nil:
 		add("empty", "nothing was delivered in the measured time")
+	}
+	if r.understatesLimit() {
+		add("limit", "plain UDP has lost datagrams, and repairs them slowly, so the sockets can carry more than it shows")
 	}
 	if r.diskExplainsTail() && !r.withinBound() {
 		add("disk", "%s", r.diskNote())

@@ -114,6 +114,9 @@ type Result struct {
 	sendCalls, sentDatagrams, sentData uint64 // the counters of worker.State, summed over all hosts
 	portable                           bool   // whether a host's socket used package net
 
+	extended bool   // whether a host's figures are of the whole run; see worker.Outcome.Extended
+	applied  uint64 // number of commands that each replica of a service has applied
+
 	missing []string // lines that say which planned runs have no result, and why; set only in the first result that Run returns
 
 	comparison *comparison // verdicts of Options.Gate; set only in the first result that Run returns
@@ -121,7 +124,8 @@ type Result struct {
 	firstLook bool // Request.FirstLook; set only in the first result that Run returns
 
 	timedFromSending bool // whether latency counts from the actual send, not the scheduled one, as in old files
-	fromCSV          bool // whether the result was read from CSV, where Name must stand for most settings
+	fromCSV          bool // whether the result was read from CSV, which lacks most settings
+	settingsInName   bool // whether Name must stand for those settings, because no JSON has supplied them
 
 	asked   Scenario
 	others  *hdrhistogram.Histogram // latencies of messages at the hosts other than their senders, in ns
@@ -237,12 +241,15 @@ func (r *Result) hasGap() bool {
 // crashed reports whether a host was killed.
 func (r *Result) crashed() bool { return r.Kill != "" && !r.breaksLink() }
 
-// delivered returns how many messages or answers the first host that receives them got in the whole run.
-func (r *Result) delivered() uint64 {
-	if r.hasGateway() {
-		return r.PerHost[len(r.PerHost)-1].Delivered
+// delivered returns how many messages a host got in the whole run. For a service it counts the answers at all hosts.
+func (r *Result) delivered() (n uint64) {
+	if len(r.PerHost) > 0 && !r.engine().service {
+		return r.PerHost[0].Delivered
 	}
-	return r.PerHost[0].Delivered
+	for _, h := range r.PerHost {
+		n += h.Delivered
+	}
+	return n
 }
 
 // Peer reports whether the result is another project's.
@@ -277,6 +284,7 @@ func (r *Result) add(hosts [][]*worker.Outcome, machine machineTime) {
 	}
 	if r.asked.engine().service {
 		r.DeliveredPerS = answers
+		r.applied = sum.applied()
 	}
 	r.MBPerS = r.DeliveredPerS * float64(r.Size) / 1e6
 	v := worker.Judge(sum.digests, sum.hosts, sent)
@@ -359,6 +367,16 @@ type totals struct {
 	datagrams     uint64 // datagrams that all processors received in the measured time; counted only in a nearly idle run
 }
 
+// applied returns how many commands the first replica has applied. Unlike the answers, they include those of a killed host.
+func (t *totals) applied() (n uint64) {
+	if len(t.digests) > 0 {
+		for _, sender := range t.digests[0].Senders {
+			n += sender.Distinct
+		}
+	}
+	return n
+}
+
 // addHost adds the outcomes of one host. The host's deliveries are the average of those
 // of its clients.
 func (r *Result) addHost(host int, workers []*worker.Outcome, sum *totals) HostResult {
@@ -369,6 +387,7 @@ func (r *Result) addHost(host int, workers []*worker.Outcome, sum *totals) HostR
 		sum.cpuWait += max(0, w.End.CPUWait-w.Warm.CPUWait)
 		sum.measured += max(0, w.End.At-w.Warm.At)
 		sum.workers++
+		r.extended = r.extended || w.Extended
 		sum.datagrams += w.End.Datagrams - w.Warm.Datagrams
 		h.CPUS += float64(w.End.CPU-w.Warm.CPU) / 1e9
 		r.addState(w.State)

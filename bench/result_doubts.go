@@ -73,6 +73,12 @@ func (r *Result) stalled() bool {
 		r.DeliveredPerS < r.OfferedPerS*(1-maxShortfall-1/r.Rate/r.DurationS)
 }
 
+// understatesLimit reports whether a flood on the sockets alone has repeated more than 1 % of its datagrams. It has no
+// congestion control, so behind a full switch it can be slower than Stampede.
+func (r *Result) understatesLimit() bool {
+	return r.engine().baseline && r.Rate == 0 && r.sentDatagrams > 0 && r.Retransmits > r.sentDatagrams/100
+}
+
 // diskP99 returns the p99 in µs of the writes at the slowest replica of the fastest majority, or 0.
 func (r *Result) diskP99() float64 {
 	var all []float64

@@ -3,7 +3,6 @@ package bench
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"math"
 	"os/exec"
 	"strings"
@@ -11,7 +10,6 @@ import (
 
 	"stampede/bench/internal/worker"
 	"stampede/internal/lab/hosts"
-	"stampede/internal/testkit/testenv"
 )
 
 func TestResultsAreAnArrayOfTheSchema(t *testing.T) {
@@ -111,17 +109,26 @@ func TestHistogramsOfAllHostsAreOne(t *testing.T) {
 	}
 }
 
-func TestProcessorTime(t *testing.T) {
-	got := parseStat("cpu  100 20 30 1000 7 5 9 3 0 0")
+func TestBusyTimeIgnoresTheSampledCounters(t *testing.T) {
 	const tick = 10_000_000
-	if want := (machineTime{busy: (100 + 20 + 30 + 5 + 9) * tick, softirq: 9 * tick, stolen: 3 * tick, total: 1174 * tick}); got != want {
-		t.Errorf("%+v, want %+v", got, want)
+	stat := func(first string, at int64) []cpuReading {
+		return []cpuReading{parseStat(first+"\ncpu0 1\ncpu1 1\nintr 5\n", at*tick)}
 	}
-	for _, line := range []string{"", "cpu", "cpu0 1 2 3 4 5 6 7 8", "cpu 1 2 3 4 5 6", "cpu 1 2 x 4 5 6 7 8"} {
-		if got := parseStat(line); got != (machineTime{}) {
+	from := stat("cpu  100 20 30 1000 7 5 9 3 0 0", 5000)
+	want := machineTime{busy: 40 * tick, softirq: 2 * tick, stolen: 5 * tick, total: 200 * tick}
+	for _, user := range []string{"100", "300"} {
+		if got := timeBetween(from, stat("cpu  "+user+" 20 30 1150 12 5 11 8 0 0", 5100)); got != want {
+			t.Errorf("%+v, want %+v", got, want)
+		}
+	}
+	for _, line := range []string{"", "cpu", "cpu0 1 2 3 4 5 6 7 8", "cpu 1 2 3 4 5 6", "cpu 1 2 x 4 5 6 7 8", "cpu 0 0 0 0 0 0 0 0"} {
+		if got := timeBetween(from, stat(line, 5100)); got != (machineTime{}) {
 			t.Errorf("%q: %+v", line, got)
 		}
 	}
+}
+
+func TestProcessorTime(t *testing.T) {
 	for _, c := range []struct {
 		name                       string
 		own, busy, softirq, result int64
@@ -132,7 +139,7 @@ func TestProcessorTime(t *testing.T) {
 		{"ticks are coarser", 100, 90, 20, 100},
 		{"not known", 100, 0, 0, 100},
 	} {
-		if got, source := (machineTime{busy: c.busy, softirq: c.softirq}).spent(c.own, false); got != c.result || source != cpuProcesses {
+		if got, source := (machineTime{busy: c.busy, softirq: c.softirq, total: 10 * c.busy}).spent(c.own, false); got != c.result || source != cpuProcesses {
 			t.Errorf("%s: %d of %s, want %d", c.name, got, source, c.result)
 		}
 	}
@@ -140,7 +147,7 @@ func TestProcessorTime(t *testing.T) {
 
 // In a lab all of the machine's work is taken for the lab's.
 func TestProcessorTimeOfALab(t *testing.T) {
-	if got, source := (machineTime{busy: 900, softirq: 20}).spent(100, true); got != 900 || source != cpuMachine {
+	if got, source := (machineTime{busy: 900, softirq: 20, total: 1000}).spent(100, true); got != 900 || source != cpuMachine {
 		t.Errorf("%d of %s", got, source)
 	}
 	if got, source := (machineTime{}).spent(100, true); got != 100 || source != cpuProcesses {
@@ -290,17 +297,10 @@ func TestShareOfASaturationIsItsRate(t *testing.T) {
 		}
 		return h.start(name, at, s, command)
 	})
-	var results []Result
-	var err error
-	testenv.Retry(t, func() error {
-		if results, err = r.runAll(t.Context(), []Scenario{flood, share.named()}); err != nil || len(results) != 2 || results[0].Wrong() != nil {
-			t.Fatalf("%d results, %v", len(results), err)
-		}
-		if results[0].DeliveredPerS == 0 {
-			return errors.New("so short a flood may stand still on a busy machine")
-		}
-		return nil
-	})
+	results, err := r.runAll(t.Context(), []Scenario{flood, share.named()})
+	if err != nil || len(results) != 2 || results[0].Wrong() != nil {
+		t.Fatalf("%d results, %v", len(results), err)
+	}
 	if err := results[1].Wrong(); err != nil {
 		t.Fatal(err)
 	}

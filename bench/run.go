@@ -279,13 +279,7 @@ func (b *bench) try(ctx context.Context, where *site, s *Scenario, r *Result) er
 	if where.machines != nil {
 		start += int64(distantLead)
 	}
-	t := worker.Schedule{Start: start, Warm: start + int64(s.Warmup), End: start + int64(s.Warmup+s.Duration)}
-	if s.Rate > 0 {
-		t.Interval = 1e9 / s.Rate * float64(s.clients())
-	}
-	if t.Grace = int64(b.grace); s.disturbed() { // the messages that wait for the recovery belong to the figures
-		t.Grace += int64(s.recoveryTime())
-	}
+	t := s.schedule(start, b.grace)
 	offsets, uncertainty := where.clocks(len(assignments))
 	started := make([]int, len(assignments)+1) // clients of each host that are processes
 	for _, w := range c.workers {              // hosts take turns, and so do their clients
@@ -303,7 +297,7 @@ func (b *bench) try(ctx context.Context, where *site, s *Scenario, r *Result) er
 	finish := c.disturbHost(ctx, worker.FaultTime(&t))
 	links := watchLinks(ctx, where.lab, s, &t)
 	defer links.stop()
-	machine := watchMachine(&t, where.readMachine)
+	machine := watchMachines(&t, where.readCPUs)
 	repair := where.disturbLink(ctx, s, worker.FaultTime(&t))
 	if err := errors.Join(cmp.Or(c.complete(ctx, &t, b.stalled), finish()), repair()); err != nil {
 		return err

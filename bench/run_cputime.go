@@ -3,63 +3,90 @@ package bench
 import (
 	"fmt"
 	"os"
-	"strconv"
 	"strings"
 	"time"
 
 	"stampede/bench/internal/worker"
+	"stampede/internal/lab/fleet"
 )
 
-// machineTime is the CPU time of a machine by kind, summed over all its CPUs, in ns.
+// machineTime is the CPU time that machines had in an interval, by kind, in ns. It is summed over all their CPUs, and
+// is zero if it is not known.
 type machineTime struct {
-	busy    int64 // ns that all CPUs together spent in user mode, in the kernel and in interrupts
+	busy    int64 // in user mode, in the kernel and in interrupts
 	softirq int64
-	stolen  int64 // ns of CPU time that the hypervisor withheld from the machine
+	stolen  int64 // withheld by the hypervisor
 	total   int64
-	// excess is total less the time that has really passed. Most kernels measure idle time, but only sample busy time at
-	// each tick, so they overcount a periodic load that is in phase with the tick.
-	excess int64
 }
 
-// readMachine reads the first line of /proc/stat (proc(5)). The result is zero where
-// there is none.
-func readMachine() machineTime {
-	text, _ := os.ReadFile("/proc/stat")
-	line, _, _ := strings.Cut(string(text), "\n")
-	m := parseStat(line)
-	m.excess = m.total - worker.Now()*int64(strings.Count(string(text), "\ncpu"))
-	return m
+// cpuReading has the counters of a machine at one time, in ns. It is zero if the machine has none.
+type cpuReading struct {
+	at                    int64
+	cpus                  int64
+	idle, softirq, stolen int64
 }
 
-func parseStat(line string) machineTime {
-	const tick = 10_000_000 // ns in one clock tick of /proc/stat: USER_HZ is 100 on every architecture
-	fields := strings.Fields(line)
-	if len(fields) < 9 || fields[0] != "cpu" {
-		return machineTime{}
+// readCPUs reads the counters of this machine.
+func readCPUs() cpuReading {
+	text, _ := os.ReadFile("/proc/stat") // only Linux has it
+	return parseStat(string(text), worker.Now())
+}
+
+// readRemoteCPUs reads the counters of another machine. It uses that machine's clock, because an answer can take long
+// in a flood.
+func readRemoteCPUs(m *fleet.Machine) cpuReading {
+	text, _ := m.Output("cat", "/proc/uptime", "/proc/stat") // the error leaves nothing to parse
+	uptime, stat, _ := strings.Cut(string(text), "\n")
+	var seconds float64
+	if _, err := fmt.Sscan(uptime, &seconds); err != nil {
+		return cpuReading{}
 	}
-	var t [8]int64 // CPU time in ns, in the order of /proc/stat: user, nice, system, idle, iowait, irq, softirq, steal
-	for i := range t {
-		n, err := strconv.ParseInt(fields[1+i], 10, 64)
-		if err != nil {
+	return parseStat(stat, int64(seconds*1e9))
+}
+
+// parseStat parses the text of /proc/stat (proc_stat(5)), which was read at the given time.
+func parseStat(text string, at int64) cpuReading {
+	const tick = 10_000_000 // ns in one clock tick of /proc/stat: USER_HZ is 100 on every architecture
+	var user, nice, system, idle, iowait, irq, softirq, steal int64
+	_, err := fmt.Sscanf(text, "cpu %d %d %d %d %d %d %d %d", &user, &nice, &system, &idle, &iowait, &irq, &softirq, &steal)
+	if err != nil || idle == 0 { // some sandboxes show only zeros
+		return cpuReading{}
+	}
+	return cpuReading{
+		at: at, cpus: int64(strings.Count(text, "\ncpu")),
+		idle: (idle + iowait) * tick, softirq: softirq * tick, stolen: steal * tick,
+	}
+}
+
+// timeBetween returns the time of all machines between two readings of each.
+//
+// Busy time is what remains beside idle and stolen time. Most kernels measure these two, and only sample the other
+// counters at each tick. Some also sample short idle times, so senders must not stay in phase with the tick.
+func timeBetween(from, to []cpuReading) (sum machineTime) {
+	for i, a := range from {
+		b := to[i]
+		if a.cpus == 0 || a.cpus != b.cpus {
 			return machineTime{}
 		}
-		t[i] = n * tick
+		total := (b.at - a.at) * a.cpus
+		stolen := b.stolen - a.stolen
+		sum.total += total
+		sum.stolen += stolen
+		sum.busy += max(0, total-stolen-(b.idle-a.idle))
+		sum.softirq += b.softirq - a.softirq
 	}
-	busy := t[0] + t[1] + t[2] + t[5] + t[6]
-	return machineTime{busy: busy, softirq: t[6], stolen: t[7], total: busy + t[3] + t[4] + t[7]}
+	return sum
 }
 
-// watchMachine reads the machine's time at both ends of the measured time and sends
-// the difference.
-func watchMachine(t *worker.Schedule, read func() machineTime) <-chan machineTime {
+// watchMachines reads the machines' counters at both ends of the measured time, and sends the difference.
+func watchMachines(t *worker.Schedule, read func() []cpuReading) <-chan machineTime {
 	done := make(chan machineTime, 1)
 	warm, end := t.Warm, t.End
 	go func() {
 		time.Sleep(time.Duration(warm - worker.Now()))
 		from := read()
 		time.Sleep(time.Duration(end - worker.Now()))
-		to := read()
-		done <- machineTime{to.busy - from.busy, to.softirq - from.softirq, to.stolen - from.stolen, to.total - from.total, to.excess - from.excess}
+		done <- timeBetween(from, read())
 	}()
 	return done
 }
@@ -77,10 +104,10 @@ const (
 // is limited to the time for which the machine was busy.
 func (m machineTime) spent(own int64, inLab bool) (ns int64, source string) {
 	switch {
-	case m.busy == 0:
+	case m.total == 0:
 		return own, cpuProcesses
 	case inLab:
-		return m.busy, cpuMachine
+		return max(own, m.busy), cpuMachine
 	}
 	return max(own, min(own+m.softirq, m.busy)), cpuProcesses
 }
@@ -91,7 +118,7 @@ func (m machineTime) spent(own int64, inLab bool) (ns int64, source string) {
 func (m machineTime) shortage(own int64, waitPercent float64, crowded bool) string {
 	percent := func(ns int64) float64 { return 100 * ratio(float64(ns), float64(m.total)) }
 	waited := fmt.Sprintf("lacked CPU time: hosts waited %.0f %% of the time", waitPercent)
-	switch others := percent(m.busy - max(0, m.excess) - m.softirq - own); {
+	switch others := percent(m.busy - m.softirq - own); {
 	case waitPercent >= 5 && others >= 20:
 		return fmt.Sprintf("%s, other programs used %.0f %%", waited, others)
 	case percent(m.stolen) >= 10:

@@ -39,18 +39,18 @@ func (b *bench) run(ctx context.Context, where *site, s *Scenario) (r Result) {
 	}
 }
 
-// reasonToRepeat returns why a try should be repeated and what its check found, or "". A try of Stampede that was wrong
+// reasonToRepeat returns why a try should be repeated and what its check found, or "". A try of Stampede that has started
 // is never repeated. Nor is a failover that was measured, with any engine: the slow ones belong to the figures.
 func reasonToRepeat(r *Result, err error) (reason string) {
 	s, wrong := &r.asked, r.Wrong()
 	switch {
 	case errors.Is(err, errAddressTaken), err != nil && s.engine().peer:
 		return fmt.Sprintf("%v; there was no order to check", err)
-	case err != nil, s.killed() > 0, s.Pause > 0, wrong == nil && r.RateNotReached:
+	case !s.engine().peer, s.killed() > 0, s.Pause > 0, wrong == nil && r.RateNotReached:
 		return ""
-	case wrong != nil && s.engine().peer && r.Changes > 0:
+	case wrong != nil && r.Changes > 0:
 		reason = wrong.Error()
-	case wrong == nil && (r.DeliveredPerS == 0 || r.LatencyUS == nil && (s.Rate > 0 || s.engine().pingPong)):
+	case wrong == nil && (r.DeliveredPerS == 0 || r.LatencyUS == nil && s.Rate > 0):
 		reason = "nothing was delivered or timed in the measured time"
 		if r.showsOrder() {
 			reason += "; the order was right"

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"sync/atomic"
 	"testing"
 
 	"stampede/evs"
@@ -23,22 +22,16 @@ func TestFailoverWithTwoChangesIsKept(t *testing.T) {
 			s := short()
 			s.Kill, s.Rate, s.Duration = "sequencer", 200, minAfterKill
 			h := newHub(s.Hosts)
-			var changed, lost atomic.Bool
 			h.wrong = func(host, _ int, e evs.Event) []evs.Event {
 				switch {
 				case e.Sender == 2 && e.Number == 10:
-					changed.Store(true)
 					return []evs.Event{{Kind: evs.Regular}, {Kind: evs.Regular}, e}
 				case missed && host == 3 && e.Sender == 1 && e.Number == 1:
-					lost.Store(true)
 					return nil
 				}
 				return []evs.Event{e}
 			}
-			r := runWhile(t, &s, func() starter { return h.start }, func(r *Result) bool {
-				isChanged, isLost := changed.Swap(false), lost.Swap(false)
-				return (isLost || r.Wrong() == nil) && (r.GapMS == 0 || !isChanged || isLost != missed)
-			})
+			r := runOnce(t, &s, h.start)
 			if (r.Wrong() != nil) != missed || r.Tries != 0 || r.Changes != 2 || r.GapMS == 0 {
 				t.Errorf("%v at try %d, %d changes, a gap of %g ms", r.Wrong(), r.Tries, r.Changes, r.GapMS)
 			}
@@ -61,10 +54,11 @@ func TestReasonToRepeat(t *testing.T) {
 		{"a host died", nil, Result{}, died, ""},
 		{"an address was taken", nil, Result{}, fmt.Errorf("host 1: %w", errAddressTaken), "could not start"},
 		{"messages were lost", nil, Result{OrderOK: true, Lost: 1, Changes: 1}, nil, ""},
-		{"nothing came in the measured time", nil, Result{OrderOK: true}, nil, "the order was right"},
-		{"nothing came, and CPU time lacked", nil, Result{OrderOK: true, LackedCPU: "lacked"}, nil, "lacked"},
-		{"nothing came in time, and the order was wrong", nil, Result{}, nil, ""},
-		{"nothing was timed", func(s *Scenario) { s.Rate = 100 }, Result{OrderOK: true, DeliveredPerS: 1}, nil, "or timed"},
+		{"nothing came in the measured time", nil, Result{OrderOK: true}, nil, ""},
+		{"nothing came from a peer", corosync, Result{OrderOK: true}, nil, "the order was right"},
+		{"nothing came, and CPU time lacked", corosync, Result{OrderOK: true, LackedCPU: "lacked"}, nil, "lacked"},
+		{"nothing came in time, and the order was wrong", corosync, Result{}, nil, ""},
+		{"nothing was timed", func(s *Scenario) { corosync(s); s.Rate = 100 }, Result{OrderOK: true, DeliveredPerS: 1}, nil, "or timed"},
 		{"a failover took all the time", kill, Result{OrderOK: true, Changes: 1}, nil, ""},
 		{"a host of a peer died", corosync, Result{}, died, "host 1 died"},
 		{"hosts of a peer took each other for dead", corosync, Result{OrderOK: true, Lost: 1, Changes: 1}, nil, "1 deliveries lost"},
@@ -148,7 +142,6 @@ func TestShortageNeedsEvidence(t *testing.T) {
 		{"three hosts flood two cores", machineTime{busy: 100, softirq: 10, total: 100}, 88, 35, ""},
 		{"others use CPUs that the hosts do not need", machineTime{busy: 60, total: 100}, 10, 1, ""},
 		{"nothing is known of the machine", machineTime{}, 10, 90, ""},
-		{"the ticks overcount a periodic load", machineTime{busy: 55, total: 135, excess: 35}, 20, 20, ""},
 		{"others take the CPUs", machineTime{busy: 100, total: 100}, 20, 85, "other programs used 80 %"},
 		{"the hypervisor takes them", machineTime{busy: 70, stolen: 30, total: 100}, 70, 0, "hypervisor withheld 30 %"},
 		{"a quota holds the hosts back", machineTime{busy: 10, total: 100}, 10, 90, "CPUs were idle"},

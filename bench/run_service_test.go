@@ -23,7 +23,7 @@ func TestReplicas(t *testing.T) {
 		s := short()
 		change(&s)
 		t.Run(fmt.Sprintf("%s, %d senders, %g/s, join %d", s.Engine, s.Senders, s.Rate, s.Join), func(t *testing.T) {
-			r := runMeasured(t, &s, func() starter { return goroutine(worker.Open) })
+			r := runOnce(t, &s, goroutine(worker.Open))
 			if err := r.Wrong(); err != nil {
 				t.Fatal(err)
 			}
@@ -36,6 +36,9 @@ func TestReplicas(t *testing.T) {
 				if h.Delivered != h.Sent || (h.Sent > 0) != (h.Host <= s.Senders) {
 					t.Errorf("host %d of %d with callers has given %d commands, and got %d answers", h.Host, s.Senders, h.Sent, h.Delivered)
 				}
+			}
+			if want := fmt.Sprintf("applied the same %s commands", grouped(float64(answers))); !strings.Contains(describeCheck([]Result{r}), want) {
+				t.Errorf("%q lacks %q", describeCheck([]Result{r}), want)
 			}
 			if answers == 0 || (r.JoinS > 0) != (s.Join > 0) {
 				t.Errorf("%d answers, joined in %g s", answers, r.JoinS)
@@ -55,7 +58,7 @@ func TestGateway(t *testing.T) {
 				testenv.Must(t, s.set(a.flag, a.values[0]))
 			}
 			testenv.Must(t, s.Validate())
-			r := runMeasured(t, &s, func() starter { return goroutine(worker.Open) })
+			r := runOnce(t, &s, goroutine(worker.Open))
 			testenv.Must(t, r.Wrong())
 			if g := r.PerHost[s.Hosts]; g.Sent == 0 || g.Delivered == 0 || g.Delivered != g.Sent && !s.Queries || g.Chain != r.PerHost[0].Chain || r.GapMS == 0 || (r.BackupS > 0) != (s.State > 0) {
 				t.Errorf("gateway %+v, gap %g ms, backup %g s", g, r.GapMS, r.BackupS)
@@ -72,11 +75,11 @@ type faultyService struct {
 	number int
 }
 
-// open returns a new state for a host. On a busy machine a run is tried again, and begins from nothing.
+// open returns a new state for a host.
 func (s *faultyService) open(host int, r *worker.Plan) *worker.Tally {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.hosts[host-1], s.number = worker.NewTally(r), 0
+	s.hosts[host-1] = worker.NewTally(r)
 	return s.hosts[host-1]
 }
 

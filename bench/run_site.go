@@ -118,30 +118,18 @@ func (x *site) launcher(host int) hosts.Launcher {
 	return nil
 }
 
-// readMachine returns the processor time of all machines together.
-func (x *site) readMachine() (sum machineTime) {
+// readCPUs returns a reading of each machine.
+func (x *site) readCPUs() []cpuReading {
 	if x.machines == nil {
-		return readMachine()
+		return []cpuReading{readCPUs()}
 	}
-	times := make([]machineTime, len(x.machines))
+	readings := make([]cpuReading, len(x.machines))
 	var each sync.WaitGroup
 	for i, m := range x.machines {
-		each.Go(func() {
-			text, _ := m.Output("head", "-n1", "/proc/stat") // an error is a zero time
-			times[i] = parseStat(string(text))
-		})
+		each.Go(func() { readings[i] = readRemoteCPUs(m) })
 	}
 	each.Wait()
-	for _, t := range times {
-		if t.busy == 0 {
-			return machineTime{}
-		}
-		sum.busy += t.busy
-		sum.softirq += t.softirq
-		sum.stolen += t.stolen
-		sum.total += t.total
-	}
-	return sum
+	return readings
 }
 
 // lost returns an error if the connection to a machine has ended.

@@ -16,7 +16,7 @@ func TestEveryCommandOfAStreamIsAnswered(t *testing.T) {
 				testenv.Must(t, s.set(a.flag, a.values[0]))
 			}
 			testenv.Must(t, s.Validate())
-			r := runMeasured(t, &s, func() starter { return goroutine(worker.Open) })
+			r := runOnce(t, &s, goroutine(worker.Open))
 			testenv.Must(t, r.Wrong())
 			if h := r.PerHost[0]; h.Sent == 0 || h.Delivered != h.Sent {
 				t.Errorf("%d commands, and %d answers", h.Sent, h.Delivered)

@@ -30,27 +30,9 @@ func short() Scenario {
 	return s.named()
 }
 
-// runWhile runs s on hosts from newStarter, and again with twice the duration while a run is starved: a busy machine can
-// keep a host from running for all of a short run. A run that was wrong must not count as starved.
-func runWhile(t *testing.T, s *Scenario, newStarter func() starter, starved func(*Result) bool) Result {
-	var r Result
-	testenv.Retry(t, func() error {
-		r = newTestBench(newStarter()).run(t.Context(), &site{}, s)
-		if !starved(&r) {
-			return nil
-		}
-		s.Duration *= 2
-		return fmt.Errorf("too little happened within %v", r.asked.Duration)
-	})
-	return r
-}
-
-// runMeasured runs s until every sender has sent, and all that s measures has a figure.
-func runMeasured(t *testing.T, s *Scenario, newStarter func() starter) Result {
-	silent := func(h HostResult) bool { return h.Host <= s.Senders && h.Sent == 0 && !s.hasGateway() }
-	return runWhile(t, s, newStarter, func(r *Result) bool {
-		return r.Wrong() == nil && (r.DeliveredPerS == 0 || slices.ContainsFunc(r.PerHost, silent) || s.measuresGap() && r.GapMS == 0)
-	})
+// runOnce runs s on the hosts that start starts.
+func runOnce(t *testing.T, s *Scenario, start starter) Result {
+	return newTestBench(start).run(t.Context(), &site{}, s)
 }
 
 func TestRunCountsAndAgrees(t *testing.T) {
@@ -75,7 +57,7 @@ func TestRunCountsAndAgrees(t *testing.T) {
 		s := short()
 		c(&s)
 		t.Run(fmt.Sprintf("%s, %d B, %s, %d of %d", s.Name, s.Size, s.Guarantee, s.Senders, s.Hosts), func(t *testing.T) {
-			r := runMeasured(t, &s, func() starter { return newHub(s.Hosts).start })
+			r := runOnce(t, &s, newHub(s.Hosts).start)
 			if err := r.Wrong(); err != nil {
 				t.Fatal(err)
 			}
@@ -87,7 +69,7 @@ func TestRunCountsAndAgrees(t *testing.T) {
 // wantPlausible checks what must hold of every good result.
 func wantPlausible(t *testing.T, s *Scenario, r *Result) {
 	t.Helper()
-	if !r.OrderOK || r.DeliveredPerS < 0 || r.MBPerS != r.DeliveredPerS*float64(s.Size)/1e6 {
+	if !r.OrderOK || r.DeliveredPerS <= 0 || r.MBPerS != r.DeliveredPerS*float64(s.Size)/1e6 {
 		t.Errorf("order %v, %g messages/s, %g MB/s", r.OrderOK, r.DeliveredPerS, r.MBPerS)
 	}
 	if len(r.PerHost) != s.Hosts {
@@ -124,17 +106,42 @@ func TestPacedSourceSendsEverySlot(t *testing.T) {
 	if err := r.Wrong(); err != nil {
 		t.Fatal(err)
 	}
-	for i, h := range r.PerHost {
-		// Host i begins i thirds of an interval after the first.
-		if want := uint64(80 + 1); h.Sent != want {
-			t.Errorf("host %d sent %d, want %d with the marker", i+1, h.Sent, want)
+	// Host i begins i thirds of an interval after the first, and the last slots are delayed by four fifths of one.
+	for i, due := range []uint64{80, 79, 79} {
+		if sent := r.PerHost[i].Sent; sent != due+1 {
+			t.Errorf("host %d sent %d, want %d and the marker", i+1, sent, due)
 		}
 	}
-	if n := r.LatencyUS.Count; n != 3*80 {
-		t.Errorf("%d messages were timed, want all 240", n)
+	if n := r.LatencyUS.Count; n != 238 {
+		t.Errorf("%d messages were timed, want all 238", n)
 	}
-	if n := r.LatencyAllUS.Count; n != 3*3*80 {
-		t.Errorf("%d deliveries were timed, want all 720", n)
+	if n := r.LatencyAllUS.Count; n != 3*238 {
+		t.Errorf("%d deliveries were timed, want all 714", n)
+	}
+}
+
+// The hosts learn of the run only after its end, as they would on a machine that stands still.
+func TestShortRunEndsAfterEnoughMessages(t *testing.T) {
+	for line, want := range map[string]uint64{
+		"via=serve": 16383, "via=receive": 16383, "via=poll": 16383, "size=60000": 15, "rate=1000 senders=1": 60,
+	} {
+		t.Run(line, func(t *testing.T) {
+			s := short()
+			for _, a := range parseLine(line, s.Hosts) {
+				testenv.Must(t, s.set(a.flag, a.values[0]))
+			}
+			b := newTestBench(newHub(s.Hosts).start)
+			b.lead = -time.Second
+			b.grace = 0
+			r := b.run(t.Context(), &site{}, &s)
+			testenv.Must(t, r.Wrong())
+			if r.delivered() < want || r.DeliveredPerS == 0 || r.DurationS < 1 || r.Tries != 0 {
+				t.Errorf("%d of %d messages, %g/s for %g s, after %d tries", r.delivered(), want, r.DeliveredPerS, r.DurationS, r.Tries)
+			}
+			if warnings := caveats([]Result{r}, (*Result).title); s.Rate == 0 && !strings.Contains(fmt.Sprint(warnings), "whole run") {
+				t.Errorf("the warnings hide the standstill: %q", warnings)
+			}
+		})
 	}
 }
 
@@ -142,10 +149,7 @@ func TestPacedSourceSendsEverySlot(t *testing.T) {
 type slots chan int64
 
 func (s slots) Run(ctx context.Context, t *worker.Schedule) error {
-	select {
-	case s <- t.First:
-	default: // the run is tried again, because nothing was delivered
-	}
+	s <- t.First
 	<-ctx.Done()
 	return nil
 }
@@ -252,9 +256,6 @@ func TestRunFindsWhatIsWrong(t *testing.T) {
 				h := newHub(s.Hosts)
 				var kept []evs.Event
 				h.wrong = func(host, n int, e evs.Event) []evs.Event {
-					if n == 1 { // on a busy machine, the run may be tried again
-						kept = nil
-					}
 					if host != 2 {
 						return []evs.Event{e}
 					}
@@ -302,9 +303,6 @@ func TestRunFindsTwoOrders(t *testing.T) {
 			swapped := false
 			h.wrong = func(host, n int, e evs.Event) []evs.Event {
 				events := []evs.Event{e}
-				if n == 1 { // as above
-					kept, swapped = nil, false
-				}
 				if host != 3 || n < 100 || swapped {
 					return events
 				}
@@ -516,15 +514,13 @@ func TestKilledHostIsMissedByNobody(t *testing.T) {
 			h := newHub(s.Hosts)
 			lost := 0
 			h.wrong = func(host, _ int, e evs.Event) []evs.Event {
-				if !fine && host == 2 && e.Sender == 1 && e.Number == 10 {
+				if !fine && host == 2 && e.Sender == 1 && e.Number == 1 {
 					lost++
 					return nil
 				}
 				return []evs.Event{e}
 			}
-			r := runWhile(t, &s, func() starter { return h.start }, func(r *Result) bool {
-				return r.Wrong() == nil && (fine && r.GapMS == 0 || !fine && lost == 0)
-			})
+			r := runOnce(t, &s, h.start)
 			if (r.Wrong() == nil) != fine || r.Error != "" || !fine && lost == 0 {
 				t.Fatalf("%v, lost %d", r.Wrong(), lost)
 			}

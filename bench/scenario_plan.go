@@ -2,6 +2,7 @@ package bench
 
 import (
 	"cmp"
+	"time"
 
 	"stampede/bench/internal/worker"
 	"stampede/evs"
@@ -62,4 +63,30 @@ func (s *Scenario) compileFault() worker.Fault {
 		Joins: s.Join > 0, Backup: s.During == duringBackup, Upgrade: s.During == duringVersion,
 		LossPercent: s.Loss, LossSeed: s.Seed,
 	}
+}
+
+// On a busy machine, a short run could end before its hosts have sent enough to check. So it goes on until they have.
+const (
+	enoughBytes  = 1 << 20 // of all senders of a flood together
+	smallMessage = 64      // bytes for which a shorter message counts
+	fewMessages  = 256     // a sender with a rate and no more than these never gives up
+)
+
+// schedule returns the times of a run that begins at start. Late senders may catch up for grace after its end.
+func (s *Scenario) schedule(start int64, grace time.Duration) worker.Schedule {
+	length := s.Warmup + s.Duration
+	t := worker.Schedule{Start: start, Warm: start + int64(s.Warmup), End: start + int64(length), Grace: int64(grace)}
+	if s.disturbed() { // the messages that wait for the recovery belong to the figures
+		t.Grace += int64(s.recoveryTime())
+	}
+	enough := enoughBytes / max(s.Size, smallMessage) / s.Senders
+	if s.Rate == 0 {
+		t.Enough = uint64(enough / s.clients())
+		return t
+	}
+	t.Interval = 1e9 / s.Rate * float64(s.clients())
+	if s.Rate*length.Seconds() <= float64(min(enough, fewMessages)) {
+		t.Grace = int64(worker.MaxDrain)
+	}
+	return t
 }

@@ -129,6 +129,9 @@ var firstLookLines = []string{
 	"size=64 engine=raw",
 	"size=64 rate=1000 kill=sequencer crash-notice=true detect=3s",
 	"size=64 rate=1000 via=poll echo=true engine=roundtrip",
+	"size=1350 engine=raw",
+	"size=64,1350 seal=on",
+	"size=64 rate=1000 kill=sequencer",
 }
 
 // comparedBy has the suites that only vary settings, with the flags whose values give variants.
@@ -184,8 +187,8 @@ type Request struct {
 	Repeat  int      // number of times that each run is made
 	Smoke   bool     // whether to make only a few very short runs, as a smoke test
 
-	// FirstLook adds plain UDP and a failover to the suite quick, and replaces the narrow table with one screen for a newcomer.
-	// It has no effect with other suites, other engines than stampede, or lists.
+	// FirstLook adds the limit of the sockets, encryption and failovers to the suite quick, and replaces the narrow table
+	// with one screen for a newcomer. It has no effect with other suites, other engines than stampede, or lists.
 	FirstLook bool
 
 	// Lists replace settings of Base: there is a run for each combination. So do Sizes and Rates, if they have several values.

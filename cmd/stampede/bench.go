@@ -42,9 +42,10 @@ func benchVerb() *cobra.Command {
 and check that all deliver the same messages in the same order. Otherwise the run
 has no figures, and the exit status is 1.
 
-Without flags, bench takes a first look over the loopback interface. Most
-settings take a list: the variants alternate, and are compared with the first.`,
-		Example: `  stampede bench                              # a first look, in half a minute
+Without flags, bench takes a first look over the loopback interface, and with
+--on over your network. Most settings take a list: the variants alternate, and
+are compared with the first.`,
+		Example: `  stampede bench                              # a first look, in under a minute
   stampede bench --size 1350                  # throughput
   stampede bench --rate 1000                  # latency, at 1000/s per sender
   stampede bench --on 'node[1-3]'             # on your machines, by ssh or srun
@@ -136,7 +137,7 @@ func (f *benchFlags) define(flags *pflag.FlagSet) {
 	flags.StringVar(&f.key, "key", "", "encrypt with the first key in this file; implies --seal on (default a new key)")
 	f.machines.Flags(flags)
 	f.fabric.Flags(flags)
-	flags.Lookup("against").Usage = "compare with the --json or --record of an earlier bench, or of a test with --fabric; " +
+	flags.Lookup("against").Usage = "compare with the --json, --csv or --record of an earlier bench, or of a test with --fabric; " +
 		"the exit status is 1 for a regression, or if no run had the same settings"
 	flags.BoolVar(&f.compare, "compare", false, "measure nothing, and compare the two saved results that follow, even if their settings differ")
 	flags.Float64Var(&f.gate.Tolerance, "tolerance", 20, "with --against or --compare: percent by which a run may be slower")
@@ -279,9 +280,10 @@ func (f *benchFlags) testFabric(c *cobra.Command) error {
 	return f.testNetwork(c)
 }
 
-// firstLookFlags leave the screen of the first look true. With any other flag, the runs are shown as a table.
+// firstLookFlags are the only flags that keep the summary screen. With any other, the runs are shown as a table.
 var firstLookFlags = []string{
 	"hosts", "duration", "warmup", "repeat", "smoke", "seed", "lab", "socket", "gso", "gro",
+	"on", "launch", "program", "network", "transport", "ip",
 	"wide", "json", "report", "csv", "benchstat", "hdr", "record",
 }
 

@@ -6,7 +6,6 @@ import (
 	"compress/gzip"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -31,53 +30,8 @@ func brief(arg ...string) []string {
 // results runs the verb, which must succeed, and returns what it wrote.
 func results(t *testing.T, arg ...string) []bench.Result {
 	t.Helper()
-	return measured(t, func() outcome { return run(t, arg...) })
-}
-
-// measured returns the results of a bench, which must succeed. It logs a try in which a brief run was right but showed
-// too little, and tries again only if the cause was chance or a lack of CPU time.
-func measured(t *testing.T, try func() outcome) (all []bench.Result) {
-	t.Helper()
 	testenv.NotShort(t)
-	testenv.Retry(t, func() error {
-		all = resultsOf(t, try())
-		for _, r := range all {
-			switch {
-			case r.Loss > 0 && (r.Dropped == 0 || r.Retransmits == 0):
-				return fmt.Errorf("%s: no data was dropped", r.Name)
-			case !showsTooLittle(r):
-			case starved(r):
-				return fmt.Errorf("%s: the hosts lacked CPU time, and measured too little", r.Name)
-			default:
-				t.Fatalf("the hosts had CPU time, and stood still: %+v", r)
-			}
-		}
-		return nil
-	})
-	return all
-}
-
-// starved reports whether a host waited for a CPU, paused, or began so late that it missed most of a brief run.
-func starved(r bench.Result) bool {
-	return r.LackedCPU != "" || slices.ContainsFunc(r.PerHost, func(h bench.HostResult) bool {
-		return h.CPUWaitPercent >= 5 || h.PausedMS > 0 || h.DurationS < 0.09
-	})
-}
-
-// showsTooLittle reports whether a run lacks what a standstill can keep from it.
-func showsTooLittle(r bench.Result) bool {
-	if r.Echo && r.RateNotReached && r.LatencyUS != nil && r.LatencyUS.Count < 100 { // its sender gave up
-		return true
-	}
-	switch r.Engine {
-	case "stampede":
-		return r.Forged != "" && r.Refused == 0 || r.Hosts > 1 && r.DatagramsPerTrain < 1 ||
-			r.Rate > 0 && r.LatencyUS == nil && r.Wrong() == nil || r.Kill != "" && r.GapMS == 0 ||
-			slices.ContainsFunc(r.PerHost[:min(1, len(r.PerHost))], func(h bench.HostResult) bool { return h.Delays != nil && h.Delays.Receiver.Max == 0 })
-	case "roundtrip":
-		return r.LatencyUS == nil
-	}
-	return false
+	return resultsOf(t, run(t, arg...))
 }
 
 func resultsOf(t *testing.T, o outcome) []bench.Result {
@@ -163,8 +117,11 @@ func wantRight(t *testing.T, r *bench.Result) {
 		t.Errorf("latency %+v", r.LatencyUS)
 	}
 	inGo := !strings.HasPrefix(r.Via, "libevs") // the processors of C programs are not asked
-	if d := r.PerHost[0].Delays; (d != nil) != (r.Rate > 0 && inGo) || d != nil && (d.Sender.Max == 0 || d.Receiver.Max == 0) {
-		t.Errorf("at a rate of %g, the delays are %+v", r.Rate, d)
+	hasDelays := func(h bench.HostResult) bool {
+		return h.Delays != nil && h.Delays.Sender.Max > 0 && h.Delays.Receiver.Max > 0
+	}
+	if want := r.Rate > 0 && inGo; (r.PerHost[0].Delays != nil) != want || slices.ContainsFunc(r.PerHost, hasDelays) != want {
+		t.Errorf("at a rate of %g, the delays are %+v", r.Rate, r.PerHost[0].Delays)
 	}
 }
 
@@ -236,7 +193,7 @@ func TestBenchCountsTheChangesOfAFault(t *testing.T) {
 			if r.Changes != changes || (r.PerHost[0].Host == 2) != (r.Kill == "sequencer") {
 				t.Errorf("%d configuration changes at the hosts %+v", r.Changes, r.PerHost)
 			}
-			if r.LatencyUS.Max < 100e3 && !starved(r) { // in each of these runs, messages must wait for the faulty host
+			if r.LatencyUS.Max < 100e3 { // in each of these runs, messages must wait for the faulty host
 				t.Errorf("the fault had no effect: %+v", r.LatencyUS)
 			}
 		})
@@ -279,7 +236,7 @@ func TestBenchCutsTrains(t *testing.T) {
 func TestBenchWithoutSizeAndRateIsASuite(t *testing.T) {
 	testenv.NotShort(t)
 	all := results(t, "bench", "--smoke", "--hosts", "2", "--json", "-")
-	if len(all) < 5 || !all[len(all)-1].Echo {
+	if len(all) < 5 || !slices.ContainsFunc(all, func(r bench.Result) bool { return r.Echo }) {
 		t.Errorf("%d results", len(all))
 	}
 	for i := range all {
@@ -353,18 +310,12 @@ var benchLine = regexp.MustCompile(`^Benchmark[A-Z][^\s]*-\d+ \d+( [0-9.e+-]+ [^
 
 func TestBenchRecords(t *testing.T) {
 	testenv.NotShort(t)
-	var dir, lines, hdr, below string
-	var o outcome
-	measured(t, func() outcome {
-		dir = t.TempDir()
-		lines, hdr, below = filepath.Join(dir, "lines.txt"), filepath.Join(dir, "percentiles"), filepath.Join(dir, "kept")
-		if err := os.WriteFile(lines, []byte(strings.Repeat("old", 10000)), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		o = run(t, brief("--rate", "10", "--engine", "stampede,roundtrip", "--repeat", "2",
-			"--benchstat", lines, "--hdr", hdr, "--record", below)...)
-		return o
-	})
+	dir := t.TempDir()
+	lines, hdr, below := filepath.Join(dir, "lines.txt"), filepath.Join(dir, "percentiles"), filepath.Join(dir, "kept")
+	testenv.Must(t, os.WriteFile(lines, []byte(strings.Repeat("old", 10000)), 0o600))
+	o := run(t, brief("--rate", "10", "--engine", "stampede,roundtrip", "--repeat", "2",
+		"--benchstat", lines, "--hdr", hdr, "--record", below)...)
+	resultsOf(t, o)
 	kept, _ := filepath.Glob(filepath.Join(below, "????-??-??-????"))
 	if len(kept) != 1 {
 		t.Fatalf("kept %s", kept)
@@ -579,8 +530,7 @@ func TestBenchTellsTheShareOfRaw(t *testing.T) {
 		if r.Wrong() != nil || r.Repetition != 1+i/2 || (r.Engine == "stampede") != own {
 			t.Errorf("%v: %+v", r.Wrong(), r)
 		}
-		// A busy machine may let a flood stand still for the measured time.
-		if (r.Ratios["raw"] > 0) != (own && r.DeliveredPerS > 0 && all[i|1].DeliveredPerS > 0) {
+		if (r.Ratios["raw"] > 0) != own {
 			t.Errorf("repetition %d, %s: %g of raw", r.Repetition, r.Engine, r.Ratios["raw"])
 		}
 	}
@@ -595,11 +545,11 @@ func TestBenchRoundTrip(t *testing.T) {
 				t.Fatalf("%v: %+v", err, r)
 			}
 			// Nothing is sent before the message before it was answered. A late host measures less than the 100 ms of sending.
-			if most := max(r.DurationS, 0.1) * 1e6 / r.LatencyUS.P50; r.Rate == 0 && float64(r.LatencyUS.Count) > 2*most*float64(r.Senders) {
+			if most := 1 + max(r.DurationS, 0.1)*1e6/r.LatencyUS.P50; r.Rate == 0 && float64(r.LatencyUS.Count) > 2*most*float64(r.Senders) {
 				t.Errorf("%d round trips of %g µs in %g s", r.LatencyUS.Count, r.LatencyUS.P50, r.DurationS)
 			}
 			// With a rate, the latency includes the wait for earlier messages, and the schedule limits their number.
-			if due := r.Rate / 10 * float64(r.Senders); r.Rate > 0 && float64(r.LatencyUS.Count) > due {
+			if due := (r.Rate/10 + 1) * float64(r.Senders); r.Rate > 0 && float64(r.LatencyUS.Count) > due {
 				t.Errorf("%d round trips, and %g were due", r.LatencyUS.Count, due)
 			}
 		})
@@ -739,6 +689,22 @@ func TestBenchOfOneRun(t *testing.T) {
 		}
 		if plan, err := f.plan(t.Context(), flags); err != nil || len(plan.Runs) != 1 {
 			t.Errorf("%s: %+v, %v", line, plan, err)
+		}
+	}
+}
+
+func TestFlagsThatReachTheHostsKeepTheFirstLook(t *testing.T) {
+	const on = "--on a,b,c --launch ssh "
+	for line, want := range map[string]bool{
+		"": true, on: true, on + "--program /bin/stampede --network 10.1.0.0/16 --transport unicast --ip 4": true,
+		on + "--suite quick": false, on + "--seal on": false,
+	} {
+		f := &benchFlags{request: bench.Request{Base: bench.Default()}}
+		flags := pflag.NewFlagSet("bench", pflag.ContinueOnError)
+		f.define(flags)
+		testenv.Must(t, flags.Parse(strings.Fields(line)))
+		if _, err := f.plan(t.Context(), flags); err != nil || f.request.FirstLook != want {
+			t.Errorf("%q: first look %t, %v", line, f.request.FirstLook, err)
 		}
 	}
 }

@@ -37,6 +37,7 @@ static uint8_t *payload;
 
 static int64_t start_at, warm_at, end_at, first_at, grace, clock_offset;
 static double gap;
+static uint64_t enough; /* a flood goes on until it has sent so many messages */
 static struct mark {
 	int64_t at; /* 0: not taken yet */
 	uint64_t delivered;
@@ -124,8 +125,9 @@ static void measure_standstill(void)
 		return;
 	before = delivered;
 	int64_t t = now();
-	if (last >= warm_at && last < end_at && t - last > standstill)
-		standstill = t - last;
+	int64_t since = last > warm_at ? last : warm_at;
+	if (last < end_at && t - since > standstill)
+		standstill = t - since;
 	last = t;
 }
 
@@ -150,7 +152,11 @@ static int64_t slot_of(uint64_t n)
 	int64_t after = (int64_t)((double)n * gap);
 	if (gap < BURST_NS)
 		after -= after % BURST_NS;
-	return first_at + after;
+	/* This delay keeps the slots out of phase with the kernel's tick; see Schedule.swept. */
+	enum { LONGEST_TICK_NS = 10 * 1000 * 1000, SWEEP_SLOTS = 97 };
+	int64_t most = gap < BURST_NS ? BURST_NS : gap > LONGEST_TICK_NS ? LONGEST_TICK_NS : (int64_t)gap;
+	int64_t delay = after / SWEEP_SLOTS % (2 * most);
+	return first_at + after + (delay < most ? delay : 2 * most - delay);
 }
 
 static void label(int64_t slot)
@@ -183,7 +189,7 @@ static int64_t flood(void)
 			t = now();
 		if (i == 0 && t < start_at)
 			return start_at - t;
-		if (t >= end_at)
+		if (t >= end_at && sequence >= enough)
 			return finish();
 		uint64_t under_way = sequence - own_delivered;
 		if (under_way >= window)
@@ -286,8 +292,8 @@ static void obey(void)
 	for (char *end; (end = strchr(line, '\n'));) {
 		*end = 0;
 		if (sscanf(line, "{\"Schedule\":{\"Start\":%" SCNd64 ",\"Warm\":%" SCNd64 ",\"End\":%" SCNd64 ",\"First\":%" SCNd64 ",\"Interval\":%lf"
-			   ",\"Grace\":%" SCNd64 ",\"Offset\":%" SCNd64,
-			   &start_at, &warm_at, &end_at, &first_at, &gap, &grace, &clock_offset) >= 5)
+			   ",\"Grace\":%" SCNd64 ",\"Offset\":%" SCNd64 ",\"Enough\":%" SCNu64,
+			   &start_at, &warm_at, &end_at, &first_at, &gap, &grace, &clock_offset, &enough) >= 5)
 			begin();
 		else if (!strcmp(line, "{\"Collect\":true}"))
 			tell_outcome();

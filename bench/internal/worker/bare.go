@@ -134,7 +134,7 @@ func (h *bareEcho) askAll(ctx context.Context) error {
 	return err
 }
 
-func (h *bareEcho) due() int64   { return h.t.First + int64(float64(h.sent)*h.t.Interval) }
+func (h *bareEcho) due() int64   { return h.t.Due(h.sent) }
 func (h *bareEcho) mayAsk() bool { return !h.ended.Load() && h.sent < h.got.Load()+h.window }
 
 func (h *bareEcho) ask() error {

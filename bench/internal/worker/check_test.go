@@ -222,7 +222,7 @@ func TestLedgerBeyondItsWindow(t *testing.T) {
 func TestTakingAllocatesNothing(t *testing.T) {
 	s := flood()
 	k := NewLoad(nil, &Assignment{Plan: s, Host: 1})
-	k.to = MaxLatency
+	k.schedule.End = MaxLatency
 	events := sent(rand.New(rand.NewPCG(6, 0)), testSenders, testCount, s.Size)
 	for i := range events {
 		if len(events[i].Payload) == s.Size {
@@ -237,7 +237,7 @@ func TestTakingAllocatesNothing(t *testing.T) {
 func BenchmarkTake(b *testing.B) {
 	s := flood()
 	k := NewLoad(nil, &Assignment{Plan: s, Host: 1})
-	k.from, k.to = 1, 2
+	k.schedule.Warm, k.schedule.End = 1, 2
 	events := sent(rand.New(rand.NewPCG(7, 0)), testSenders, testCount, s.Size)
 	events = slices.DeleteFunc(events, func(e evs.Event) bool { return len(e.Payload) != s.Size })
 	b.ReportAllocs()

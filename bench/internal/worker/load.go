@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"runtime"
@@ -48,9 +49,9 @@ type Load struct {
 	outline  outline
 	count    uint64
 	changes  uint64                  // number of regular configurations that the client has entered, including the first
-	from, to int64                   // start and end of the measured time, in ns; messages scheduled between the two are timed
+	schedule Schedule                // messages that are due in its measured time are timed
 	last     int64                   // time of the latest delivery, in ns; kept only in a run with a disturbance, such as a crash
-	gap      int64                   // longest pause between two deliveries that began in the measured time, in ns; 0 in a run without a disturbance
+	gap      int64                   // longest pause between two deliveries that overlaps the measured time, in ns; 0 in a run without a disturbance
 	late     *hdrhistogram.Histogram // delays, in ns, from the scheduled send time of this client's messages until it sent them; only at a fixed rate
 	own      *hdrhistogram.Histogram
 	everyone *hdrhistogram.Histogram
@@ -88,7 +89,7 @@ func (l *Load) Delivered() uint64 { return l.got.Load() }
 func (l *Load) Complete() bool    { return l.all.Load() }
 
 func (l *Load) Run(ctx context.Context, t *Schedule) error {
-	l.from, l.to = t.Warm, t.End
+	l.schedule = *t
 	if l.polls {
 		return l.poll(ctx, t)
 	}
@@ -199,7 +200,7 @@ func (l *Load) sendAll(ctx context.Context, t *Schedule) error {
 		if t.Interval == 0 {
 			slot = l.nextSlot()
 		}
-		if t.over(slot, present) && l.sequence > 0 { // however late it begins, it sends one message
+		if t.over(slot, present) && l.sentEnough(t) {
 			return nil
 		}
 		if err := l.mcast(ctx, l.guarantee, l.nextMessage(slot)); err != nil {
@@ -213,6 +214,9 @@ func (l *Load) sendAll(ctx context.Context, t *Schedule) error {
 	}
 }
 
+// sentEnough reports whether the client may stop at the end of its schedule. However late it begins, it sends one message.
+func (l *Load) sentEnough(t *Schedule) bool { return l.sequence >= max(1, t.Enough) }
+
 func (l *Load) recordLateness(t *Schedule, slot, sent int64) {
 	if slot >= t.Warm {
 		l.late.RecordValue(min(max(1, sent-slot), MaxLatency)) // the limits of the histogram
@@ -223,9 +227,9 @@ func (l *Load) recordLateness(t *Schedule, slot, sent int64) {
 // an echo run they would be timed as a queue.
 func (l *Load) pacedSlot(t *Schedule) int64 {
 	if l.plan.Echo || l.polls {
-		return t.First + int64(float64(l.sequence)*t.Interval)
+		return t.Due(l.sequence)
 	}
-	return slotAt(t.First, t.Interval, l.sequence)
+	return t.slot(l.sequence)
 }
 
 // floodFromLoop lets pump send on the loop's goroutine, which calls it after each
@@ -236,21 +240,31 @@ func (l *Load) floodFromLoop(ctx context.Context, t *Schedule) error {
 	setFlooding := func(on bool) { l.mu.Lock(); l.flooding = on; l.mu.Unlock() }
 	setFlooding(true)
 	defer setFlooding(false)
-	for sent := false; !sent; {
-		if err := l.pump(); err != nil {
-			return err
-		}
-		l.mu.Lock()
-		sent = l.sequence > 0
-		l.mu.Unlock()
-		runtime.Gosched()
+	if err := l.pumpUntil(ctx, 1); err != nil {
+		return err
 	}
 	select {
 	case <-time.After(time.Duration(t.End - Now())):
-		return nil
+		return l.pumpUntil(ctx, t.Enough)
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+}
+
+// pumpUntil calls pump until the client has sent n messages.
+func (l *Load) pumpUntil(ctx context.Context, n uint64) error {
+	sent := func() uint64 {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		return l.sequence
+	}
+	for sent() < n {
+		if err := cmp.Or(l.pump(), ctx.Err()); err != nil {
+			return err
+		}
+		time.Sleep(time.Millisecond) // the processor needs time to make room
+	}
+	return nil
 }
 
 // pumpBytes and pumpMessages limit what one call of pump sends, so that the loop returns to the network.
@@ -269,20 +283,6 @@ func (l *Load) pump() error {
 		}
 	}
 	return nil
-}
-
-// burst is the shortest time between two slots, in ns. A sender that woke up for
-// each of hundreds of thousands of messages a second would have no time for
-// anything else. At such rates several messages share a slot.
-const burst = 50_000
-
-// slotAt returns when message n, from 0, is to be sent.
-func slotAt(first int64, interval float64, n uint64) int64 {
-	after := int64(float64(n) * interval)
-	if interval < burst {
-		after -= after % burst
-	}
-	return first + after
 }
 
 const eventsPerCall = 512
@@ -311,6 +311,7 @@ func (l *Load) receive(ctx context.Context) error {
 
 // take checks and times deliveries, and answers those that are requests.
 func (l *Load) take(events []evs.Event) error {
+	t := &l.schedule
 	before, echo := l.count, l.plan.Echo
 	var at int64 // current time in ns; 0 until a timed message makes it necessary to read the clock
 	for i := range events {
@@ -332,7 +333,7 @@ func (l *Load) take(events []evs.Event) error {
 			continue
 		}
 		slot := SlotOf(e.Payload)
-		if slot < l.from || slot >= l.to {
+		if slot < t.Warm || slot >= t.End {
 			continue
 		}
 		if at == 0 {
@@ -343,7 +344,7 @@ func (l *Load) take(events []evs.Event) error {
 		l.everyone.RecordValue(ns)
 		if echo || int(e.Sender) == l.a.Host {
 			l.own.RecordValue(ns)
-			peak := &l.peaks[(slot-l.from)*Parts/(l.to-l.from)]
+			peak := &l.peaks[(slot-t.Warm)*Parts/(t.End-t.Warm)]
 			*peak = max(*peak, ns)
 		}
 	}
@@ -360,8 +361,6 @@ func (l *Load) take(events []evs.Event) error {
 
 // measureGap notes a delivery, and the time since the one before.
 func (l *Load) measureGap(at int64) {
-	if l.last >= l.from && l.last < l.to {
-		l.gap = max(l.gap, at-l.last)
-	}
+	l.gap = max(l.gap, l.schedule.gapUntil(at, l.last))
 	l.last = at
 }

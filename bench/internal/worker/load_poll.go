@@ -29,20 +29,19 @@ func (l *Load) poll(ctx context.Context, t *Schedule) error {
 	return ctx.Err()
 }
 
-// sendDue sends what is due and accepted at once, and the marker after the end of the schedule. However late the host
-// begins, it sends one message.
+// sendDue sends what is due and accepted at once, and the marker after the end of the schedule.
 func (l *Load) sendDue(t *Schedule, present int64) error {
 	switch {
 	case present < t.Start:
 		return nil
-	case l.flooding && present >= t.End && l.sequence > 0:
+	case l.flooding && present >= t.End && l.sentEnough(t):
 		return l.tryMarker()
 	case l.flooding:
 		return l.pump()
 	}
 	for range pumpMessages {
 		slot := l.pacedSlot(t)
-		if t.over(slot, present) && l.sequence > 0 {
+		if t.over(slot, present) && l.sentEnough(t) {
 			return l.tryMarker()
 		}
 		if slot > present {

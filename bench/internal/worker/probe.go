@@ -42,5 +42,6 @@ func openProbe(ctx context.Context, p *evs.Processor, a Assignment) (*probe, err
 func (p *probe) Run(ctx context.Context, flood *Schedule) error {
 	t := *flood
 	t.Interval, t.Grace = float64(ProbeInterval), int64(MaxDrain)
+	t.Enough = 0
 	return p.Load.Run(ctx, &t)
 }

@@ -201,7 +201,7 @@ func (h *rawHost) rest() time.Duration {
 	if h.ackedAll < h.sent {
 		next = min(next, h.progress+int64(ackTimeout))
 	}
-	for _, t := range []int64{h.t.Start, h.t.End, slotAt(h.t.First, h.t.Interval, h.messages)} {
+	for _, t := range []int64{h.t.Start, h.t.End, h.t.slot(h.messages)} {
 		if !h.over && t > at { // later, acks wake the host
 			next = min(next, t)
 		}
@@ -319,14 +319,14 @@ func (h *rawHost) flood(last uint64) {
 // sendMessage sends the messages of the next slot if that has come, or the rest of them, as far as the
 // window allows. Their last datagram asks for an ack.
 func (h *rawHost) sendMessage(at int64) {
-	due := slotAt(h.t.First, h.t.Interval, h.messages)
+	due := h.t.slot(h.messages)
 	if h.t.Interval == 0 { // without a rate, a message is due when the previous one is acknowledged
 		if h.sent%h.ring.len() == 0 {
 			h.begun = max(due, at)
 		}
 		due = h.begun
 	}
-	if h.t.over(due, at) && h.messages > 0 && h.sent%h.ring.slot == 0 { // however late it begins, it sends one message
+	if h.t.over(due, at) && h.sentEnough() && h.sent%h.ring.slot == 0 {
 		h.finish()
 		return
 	}
@@ -341,10 +341,16 @@ func (h *rawHost) sendMessage(at int64) {
 		h.slots = append(h.slots, slot{h.sent + 1, due})
 		h.extend(flagPrompt, due)
 		h.messages += h.ring.slotMessages()
-		if due = slotAt(h.t.First, h.t.Interval, h.messages); h.pingPong || due > at || due >= h.t.End {
+		if due = h.t.slot(h.messages); h.pingPong || due > at || due >= h.t.End {
 			break
 		}
 	}
+}
+
+// sentEnough reports whether the host may stop at the end of its schedule. However late it begins, it sends one message.
+// Without a rate, latency is all that the run shows, so one must also have been timed.
+func (h *rawHost) sentEnough() bool {
+	return h.messages > 0 && (h.t.Interval > 0 || h.own.TotalCount() > 0)
 }
 
 // ask requests acks from all other hosts if the timeout has expired. The request follows all data that was sent.
@@ -449,7 +455,7 @@ func (h *rawHost) advance() {
 
 // record notes the latency of the messages of a slot, if they are timed.
 func (h *rawHost) record(slot int64, own bool) {
-	if slot < max(1, h.t.Warm) || slot >= h.t.End {
+	if slot < max(1, h.t.Warm) || slot >= h.t.End && h.t.Interval > 0 {
 		return
 	}
 	// The only error is a value beyond the limits.

@@ -2,7 +2,6 @@ package worker
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/netip"
 	"sync"
@@ -202,19 +201,21 @@ func TestManyMessagesShareASlot(t *testing.T) {
 func TestLostDatagramsAreSentAgain(t *testing.T) {
 	t.Parallel()
 	for _, interval := range []float64{0, 5e6} {
-		count := 0
-		lose := func(to int, b []byte) bool { // drops every 17th datagram, of whatever kind, unless its receiver is 1
+		n, count, lostFirst := newRawNet(3), 0, false
+		n.lose = func(to int, b []byte) bool { // drops the first data of host 1, and every 17th datagram unless its receiver is 1
+			var h header
+			h.read(b, true)
+			if h.kind == kindData && h.from == 1 && to != 1 && !lostFirst {
+				lostFirst = true
+				return true
+			}
 			count++
 			return to != 1 && count%17 == 0
 		}
-		testenv.Retry(t, func() error { // on a busy machine host 1 may send too little to lose any
-			n := newRawNet(3)
-			n.lose = lose
-			if wantAll(t, play(t, n, Workload{Subject: Sockets, Senders: 2, Size: 1350}, interval), 2); n.repairs == 0 {
-				return errors.New("nothing was repaired")
-			}
-			return nil
-		})
+		wantAll(t, play(t, n, Workload{Subject: Sockets, Senders: 2, Size: 1350}, interval), 2)
+		if n.repairs == 0 {
+			t.Error("nothing was repaired")
+		}
 	}
 }
 

@@ -94,8 +94,8 @@ func (c *callers) call(ctx context.Context, caller int, t *Schedule) error {
 		return err
 	}
 	defer alarm.Close()
-	first := t.Of(caller, c.a.Plan.Clients).First
-	if err := alarm.await(first); err != nil {
+	t = t.Of(caller, c.a.Plan.Clients)
+	if err := alarm.await(t.First); err != nil {
 		return err
 	}
 	await := alarm.await
@@ -116,13 +116,13 @@ func (c *callers) call(ctx context.Context, caller int, t *Schedule) error {
 	for n := uint64(0); ; n++ {
 		slot := begin
 		if t.Interval > 0 {
-			if slot = slotAt(first, t.Interval, n); slot > begin && slot < t.End {
+			if slot = t.slot(n); slot > begin && slot < t.End {
 				if err := await(slot); err != nil {
 					return err
 				}
 			}
 		}
-		if t.over(slot, begin) {
+		if t.over(slot, begin) && c.given.Load() > 0 { // however late a host begins, it gives one command
 			break
 		}
 		Label(command, uint64(c.a.Host)<<hostShift|c.given.Add(1), slot)
@@ -131,7 +131,7 @@ func (c *callers) call(ctx context.Context, caller int, t *Schedule) error {
 		}
 		c.answered.Add(1)
 		begin = Now()
-		if slot >= t.Warm {
+		if slot >= t.Warm && slot < t.End {
 			latency.RecordValue(min(begin-slot, MaxLatency)) // the only error is a value beyond the limits
 			part := &peaks[(slot-t.Warm)*Parts/(t.End-t.Warm)]
 			*part = max(*part, begin-slot)
@@ -151,9 +151,9 @@ func (c *callers) call(ctx context.Context, caller int, t *Schedule) error {
 
 // measureGap notes an answer, and the time since the one before.
 func (c *callers) measureGap(at int64, t *Schedule) {
-	if last := c.last.Swap(at); last >= t.Warm && last < t.End {
+	if gap := t.gapUntil(at, c.last.Swap(at)); gap > 0 {
 		c.mu.Lock()
-		c.gap = max(c.gap, at-last)
+		c.gap = max(c.gap, gap)
 		c.mu.Unlock()
 	}
 }

@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"stampede/batch"
 	"stampede/evs"
 	"stampede/internal/protocol/core"
+	"stampede/wire"
 )
 
 // Strangers are two hosts outside of the cluster. They show what it costs a member to refuse forged
@@ -28,18 +30,21 @@ func (a *Assignment) IsStranger() bool { return a.Host > a.Plan.Hosts }
 // stranger is the forger if it has a target, else the host that only receives.
 type stranger struct {
 	*Assignment
-	net      evs.Network // socket of the outside host that only receives forged datagrams; nil at the host that forges them
+	net      evs.Network  // socket on which the forger overhears the flood, or the other host receives the forgeries
+	close    func() error // closes net; it may be called again
 	received atomic.Uint64
+	forged   atomic.Bool // whether the forger has sent its first datagrams
 }
 
+// openStranger listens before the run begins, so that a forger that wakes late still finds a datagram of the flood.
 func openStranger(a *Assignment) (*System, error) {
 	x := &stranger{Assignment: a}
-	if a.Target.IsValid() {
-		return &System{Clients: []Runner{x}, State: x.state, Close: func() error { return nil }}, nil
-	}
 	var err error
-	x.net, err = x.listen(false)
-	return &System{Clients: []Runner{x}, State: x.state, Close: func() error { return x.net.Close() }}, err
+	if x.net, err = x.listen(a.Target.IsValid()); err != nil {
+		return nil, err
+	}
+	x.close = sync.OnceValue(x.net.Close)
+	return &System{Clients: []Runner{x}, State: x.state, Close: x.close}, nil
 }
 
 // listen opens a socket, which also receives what members send to all if overhears is set.
@@ -56,13 +61,13 @@ func (x *stranger) listen(overhears bool) (evs.Network, error) {
 }
 
 func (x *stranger) Delivered() uint64 { return 0 }
-func (x *stranger) Complete() bool    { return true }
+func (x *stranger) Complete() bool    { return !x.Target.IsValid() || x.forged.Load() }
 func (x *stranger) Report() Client    { return Client{} }
 func (x *stranger) state() *State     { return &State{Refused: x.received.Load()} }
 
 func (x *stranger) Run(ctx context.Context, t *Schedule) error {
-	if x.net != nil {
-		return x.receive(ctx, x.net, func([]byte) bool { x.received.Add(1); return false })
+	if !x.Target.IsValid() {
+		return x.receive(ctx, func([]byte) bool { x.received.Add(1); return false })
 	}
 	forged, err := x.overhear(ctx)
 	if err == nil {
@@ -76,7 +81,8 @@ func (x *stranger) Run(ctx context.Context, t *Schedule) error {
 }
 
 // receive calls f for each datagram until f returns true.
-func (x *stranger) receive(ctx context.Context, n evs.Network, f func(b []byte) bool) error {
+func (x *stranger) receive(ctx context.Context, f func(b []byte) bool) error {
+	n := x.net
 	defer context.AfterFunc(ctx, n.Wake)()
 	arrivals := make([]batch.Received, core.ArrivalsPerPass)
 	for ctx.Err() == nil {
@@ -101,14 +107,12 @@ func (x *stranger) receive(ctx context.Context, n evs.Network, f func(b []byte) 
 
 // overhear returns a full datagram of the flood with a wrong tag.
 func (x *stranger) overhear(ctx context.Context) (forged []byte, err error) {
-	n, err := x.listen(true)
-	if err != nil {
-		return nil, err
-	}
-	defer n.Close()
-	full := n.Info().DatagramBytes
-	err = x.receive(ctx, n, func(b []byte) bool {
-		if len(b) < full/2 {
+	defer x.close() // the forger needs the address, and must not spend time on the rest of the flood
+	full := x.net.Info().DatagramBytes
+	err = x.receive(ctx, func(b []byte) bool {
+		var h wire.Header
+		wire.ReadHeader(b, &h)
+		if len(b) < full/2 || h.Kind != wire.KindStream {
 			return false
 		}
 		forged = slices.Clone(b)
@@ -134,13 +138,14 @@ func (x *stranger) forge(forged []byte, t *Schedule) error {
 	for range ForgedPerMS {
 		burst.Add(x.Target, &batch.Datagram{Bytes: forged})
 	}
-	for at := Now(); at < t.End; at += int64(time.Millisecond) {
+	for at := Now(); at < t.End || !x.forged.Load(); at += int64(time.Millisecond) {
 		if err := a.await(at); err != nil {
 			return err
 		}
 		if err := n.Send(&burst); err != nil {
 			return fmt.Errorf("bench: forged datagrams: %w", err)
 		}
+		x.forged.Store(true)
 	}
 	return nil
 }

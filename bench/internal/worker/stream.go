@@ -70,9 +70,9 @@ func (l *streamLoad) slot(n uint64) int64 {
 	case l.t.Interval == 0:
 		return l.sentAt[n%replica.Window]
 	case l.a.Plan.Delivery == ByPoll: // like an echo with Poll, it needs no bursts
-		return l.t.First + int64(float64(n)*l.t.Interval)
+		return l.t.Due(n)
 	}
-	return slotAt(l.t.First, l.t.Interval, n)
+	return l.t.slot(n)
 }
 
 // sendDue sends the commands that are due and fit into the window. It reports whether the schedule has more.

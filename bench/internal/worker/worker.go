@@ -7,7 +7,6 @@ import (
 	"io"
 	"net/netip"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -53,34 +52,6 @@ type Assignment struct {
 // sends reports whether the host is one of those that send.
 func (a *Assignment) sends() bool { return a.Host <= a.Plan.Senders && !a.Plan.Gateway }
 
-// Schedule has the times of a run, in ns of the clock that all hosts share. The client in C reads the fields in this order.
-type Schedule struct {
-	Start, Warm, End int64   // times in ns: hosts send from Start to End, and measure from Warm to End
-	First            int64   // time at which the worker's first message is due, in ns
-	Interval         float64 // ns between the scheduled send times of a client's messages; 0 = as fast as possible
-	Grace            int64   // ns after End for which a sender may still catch up with its schedule
-	Offset           int64   // ns by which the clock of the worker's machine is ahead of the shared clock
-}
-
-// clockOffset is the Offset of this worker's schedule. The shared clock is that of the parent.
-var clockOffset atomic.Int64
-
-// FaultTime returns when the fault of a run happens: at most a second into the measured time, so that there is much to see after it.
-func FaultTime(t *Schedule) int64 { return t.Warm + min((t.End-t.Warm)/2, int64(time.Second)) }
-
-// MaxDrain is the longest wait for deliveries that still arrive after sending has ended. The run then fails, because
-// nobody can tell whether the rest is lost.
-const MaxDrain = 10 * time.Minute
-
-// over reports whether a sender stops instead of sending the message that is due at slot.
-func (t *Schedule) over(slot, present int64) bool { return slot >= t.End || present >= t.End+t.Grace }
-
-// Of returns the schedule of one of a host's clients, which count from 0. The clients send in turn.
-func (t Schedule) Of(client, clients int) *Schedule {
-	t.First += int64(t.Interval * float64(client) / float64(clients))
-	return &t
-}
-
 // Report is a line that a worker writes. One of its fields is set.
 type Report struct {
 	Ready    bool     `json:",omitempty"`
@@ -109,6 +80,7 @@ type Failure struct {
 // Outcome is the result of a worker.
 type Outcome struct {
 	Warm, End Mark
+	Extended  bool `json:",omitempty"` // whether the marks enclose the whole run, because the measured time showed too little
 	Clients   []Client
 	State     *State // properties and counters of the worker's processor or socket; nil if it has none
 	Pinned    []int  `json:",omitempty"` // numbers of the CPUs to which the worker process was pinned; nil if it was not
@@ -225,14 +197,22 @@ func Work(ctx context.Context, in io.Reader, out io.Writer, open func(context.Co
 }
 
 type worker struct {
-	orders    chan Order
-	out       *json.Encoder
-	system    *System
-	idle      bool // whether all hosts together send at most one message a second, to show the cost of an idle cluster
-	hosts     int
-	isTarget  bool // whether the host is to be killed or paused
-	warm, end Mark
-	stages    [2]stages // the processor's histograms of delays, read at the start and at the end of the measured time
+	orders   chan Order
+	out      *json.Encoder
+	system   *System
+	idle     bool // whether all hosts together send at most one message a second, to show the cost of an idle cluster
+	hosts    int
+	isTarget bool // whether the host is to be killed or paused
+
+	start     reading // before the first message
+	warm, end reading // at both ends of the measured time
+	extended  bool    // see Outcome.Extended
+}
+
+// reading is a Mark with all its fields, and the processor's histograms of delays at the same time.
+type reading struct {
+	Mark
+	stages stages
 }
 
 var errOutOfTurn = errors.New("bench: unexpected line on standard input")
@@ -271,6 +251,8 @@ func (w *worker) work(ctx context.Context, open func(context.Context, *Assignmen
 		return errOutOfTurn
 	}
 	clockOffset.Store(o.Schedule.Offset)
+	w.start = w.read()
+	w.start.At = o.Schedule.Start
 	running, stop := context.WithCancel(ctx)
 	defer stop()
 	ended, disturbed := make(chan error, len(w.system.Clients)+1), make(chan error, 1)
@@ -298,13 +280,13 @@ func (w *worker) work(ctx context.Context, open func(context.Context, *Assignmen
 	}
 	stop()
 	all.Wait()
-	result := Outcome{Warm: w.warm, End: w.end, State: w.system.State(), Pinned: w.system.pinned}
+	result := Outcome{Warm: w.warm.Mark, End: w.end.Mark, Extended: w.extended, State: w.system.State(), Pinned: w.system.pinned}
 	result.Pauses, result.FileSystem = paused, storedOn
 	if p := w.system.probe; p != nil {
 		result.Probe = new(p.Report())
 	}
 	if w.system.stages != nil && w.end.At != 0 {
-		result.State.Delays = w.stages[1].since(w.stages[0])
+		result.State.Delays = w.end.stages.since(w.warm.stages)
 	}
 	for _, c := range w.system.Clients {
 		result.Clients = append(result.Clients, c.Report())
@@ -342,22 +324,19 @@ func (w *worker) measure(ctx context.Context, t *Schedule, ended <-chan error) e
 		select {
 		case <-due.C:
 			if w.warm.At == 0 {
-				w.warm = w.mark()
-				w.warm.CPUWait = cpuWait()
-				w.warm.Datagrams = w.datagrams()
-				w.noteStages(0)
+				w.warm = w.read()
 				due.Reset(time.Duration(t.End - Now()))
 				continue
 			}
-			w.end = w.mark()
-			w.end.CPUWait = cpuWait()
-			w.end.Datagrams = w.datagrams()
-			w.noteStages(1)
+			w.end = w.read()
 			if w.system.spins {
 				ticks.Reset(completionEvery)
 			}
 		case <-ticks.C:
 			m := w.mark()
+			if m.Complete && m.Delivered > 0 && w.measuredTooLittle(t) {
+				w.extend()
+			}
 			if w.isTarget && w.system.sequencer != nil {
 				m.Sequencer = w.system.sequencer()
 			}
@@ -387,10 +366,27 @@ func (w *worker) datagrams() uint64 {
 	return 0
 }
 
-func (w *worker) noteStages(i int) {
+// measuredTooLittle reports whether a standstill has left nothing to compute a rate from: no delivery between the marks,
+// or marks that enclose less than half of the measured time.
+func (w *worker) measuredTooLittle(t *Schedule) bool {
+	return !w.extended && (w.end.Delivered == w.warm.Delivered || w.end.At-w.warm.At < (t.End-t.Warm)/2)
+}
+
+// extend makes the whole run the measured time. The standstill then lowers the rate, where another try would hide it.
+func (w *worker) extend() {
+	w.warm = w.start
+	w.end = w.read()
+	w.extended = true
+}
+
+func (w *worker) read() reading {
+	r := reading{Mark: w.mark()}
+	r.CPUWait = cpuWait()
+	r.Datagrams = w.datagrams()
 	if w.system.stages != nil {
-		w.stages[i] = w.system.stages()
+		r.stages = w.system.stages()
 	}
+	return r
 }
 
 func (w *worker) mark() Mark {

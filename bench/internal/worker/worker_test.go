@@ -21,17 +21,52 @@ type sink struct{ Handle }
 func (sink) TryMcastJoined(evs.Guarantee, ...[]byte) error { return nil }
 
 func TestSlotsOfHighRatesAreBursts(t *testing.T) {
-	if got := slotAt(7, 60_000, 3); got != 7+180_000 {
-		t.Errorf("slot %d", got)
-	}
-	const interval = 1e9 / 300_000. // 15 in a burst
+	s := Schedule{First: 7, Interval: 1e9 / 300_000.} // 15 in a burst
 	slots := map[int64]int{}
 	for n := range uint64(300) {
-		slots[slotAt(7, interval, n)]++
+		slots[s.slot(n)]++
 	}
 	for at, n := range slots {
-		if (at-7)%burst != 0 || n < 14 || n > 16 {
+		if n < 14 || n > 16 {
 			t.Errorf("%d messages at %d", n, at)
+		}
+	}
+}
+
+func TestSlotsKeepTheirRate(t *testing.T) {
+	for _, interval := range []float64{60e3, 1e6, 1e7, 1e9} {
+		s := Schedule{First: 7, Interval: interval}
+		for n := range uint64(1000) {
+			delay := float64(s.slot(n)-s.First) - float64(n)*interval
+			step := float64(s.slot(n+1) - s.slot(n))
+			if delay < 0 || delay > min(interval, longestTick) || step < 0.98*interval || step > 1.02*interval {
+				t.Fatalf("interval %g: slot %d is delayed by %g ns, and the next one follows after %g", interval, n, delay, step)
+			}
+		}
+	}
+}
+
+// A sender works for a quarter of each interval. Whatever its phase, the ticks must find it busy about as often.
+func TestTicksSampleSendersEvenly(t *testing.T) {
+	for _, tick := range []int64{1e6, 4e6, 10e6} {
+		for _, rate := range []int64{100, 250, 1000, 10_000, 100_000} {
+			period := max(1e9/rate, burst)
+			for phase := range int64(8) {
+				s := Schedule{First: phase * period / 8, Interval: 1e9 / float64(rate)}
+				n, busy, ticks := uint64(0), 0, 0
+				for at := period; at < 3e9; at += tick {
+					for s.slot(n+1) <= at {
+						n++
+					}
+					if at-s.slot(n) < period/4 {
+						busy++
+					}
+					ticks++
+				}
+				if percent := 100 * busy / ticks; percent < 20 || percent > 30 {
+					t.Errorf("a tick every %d ns, %d messages/s, phase %d/8: busy at %d %% of the ticks", tick, rate, phase, percent)
+				}
+			}
 		}
 	}
 }
@@ -51,11 +86,21 @@ func TestFaultTimeLeavesSomethingToSee(t *testing.T) {
 func TestGapIsTheLongestUnderLoad(t *testing.T) {
 	s := flood()
 	k := NewLoad(nil, &Assignment{Plan: s, Host: 2})
-	k.from, k.to = 100, 200
+	k.schedule = Schedule{Warm: 100, End: 200}
 	for _, at := range []int64{10, 90, 105, 110, 150, 195, 220, 1000} {
 		k.measureGap(at)
 	}
 	if k.gap != 45 {
+		t.Errorf("the longest gap is %d", k.gap)
+	}
+}
+
+func TestGapThatBeginsInTheWarmupCounts(t *testing.T) {
+	k := NewLoad(nil, &Assignment{Plan: flood(), Host: 2})
+	k.schedule = Schedule{Warm: 100, End: 200}
+	k.measureGap(90)
+	k.measureGap(250)
+	if k.gap != 150 {
 		t.Errorf("the longest gap is %d", k.gap)
 	}
 }
@@ -75,7 +120,7 @@ func TestOnlyAnswersAreTimed(t *testing.T) {
 		s := flood()
 		s.Echo = true
 		l := NewLoad(sink{}, &Assignment{Plan: s, Host: host})
-		l.from, l.to = 1, 1000
+		l.schedule = Schedule{Warm: 1, End: 1000}
 		for i, sender := range []evs.ProcessorID{asker, answerer} {
 			payload := make([]byte, l.plan.Size)
 			Label(payload, 0, 500)

@@ -1,0 +1,75 @@
+package worker
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+// Schedule has the times of a run, in ns of the clock that all hosts share. The client in C reads the fields in this order.
+type Schedule struct {
+	Start, Warm, End int64   // times in ns: hosts send from Start to End, and measure from Warm to End
+	First            int64   // time at which the worker's first message is due, in ns
+	Interval         float64 // ns between the scheduled send times of a client's messages; 0 = as fast as possible
+	Grace            int64   // ns after End for which a sender may still catch up with its schedule
+	Offset           int64   // ns by which the clock of the worker's machine is ahead of the shared clock
+	Enough           uint64  // a flood of messages goes on after End until its client has sent so many
+}
+
+// clockOffset is the Offset of this worker's schedule. The shared clock is that of the parent.
+var clockOffset atomic.Int64
+
+// FaultTime returns when the fault of a run happens: at most a second into the measured time, so that there is much to see after it.
+func FaultTime(t *Schedule) int64 { return t.Warm + min((t.End-t.Warm)/2, int64(time.Second)) }
+
+// MaxDrain is the longest wait for deliveries that still arrive after sending has ended. The run then fails, because
+// nobody can tell whether the rest is lost.
+const MaxDrain = 10 * time.Minute
+
+// over reports whether a sender stops instead of sending the message that is due at slot.
+func (t *Schedule) over(slot, present int64) bool { return slot >= t.End || present >= t.End+t.Grace }
+
+// Of returns the schedule of one of a host's clients, which count from 0. The clients send in turn.
+func (t Schedule) Of(client, clients int) *Schedule {
+	t.First += int64(t.Interval * float64(client) / float64(clients))
+	return &t
+}
+
+// Due returns when message n, from 0, is to be sent by a sender without bursts.
+func (t *Schedule) Due(n uint64) int64 { return t.swept(int64(float64(n) * t.Interval)) }
+
+// burst is the shortest time between two slots, in ns. A sender that woke up for
+// each of hundreds of thousands of messages a second would have no time for
+// anything else. At such rates several messages share a slot.
+const burst = 50_000
+
+// slot returns when message n, from 0, is to be sent by a sender that sleeps between its slots.
+func (t *Schedule) slot(n uint64) int64 {
+	after := int64(float64(n) * t.Interval)
+	if t.Interval < burst {
+		after -= after % burst
+	}
+	return t.swept(after)
+}
+
+const (
+	longestTick = 10_000_000 // ns between two ticks of a kernel with HZ=100
+	sweepSlots  = 97         // slots in which the delay grows to an interval; a prime, so that no tick is in phase with it
+)
+
+// swept returns the time of the slot that is nominally so many ns after the first. It adds a delay that slowly grows to
+// one interval, and shrinks again. Otherwise a round rate would stay in phase with the tick at which the kernel samples
+// CPU time, and /proc/stat would count nearly all of the time as busy, or nearly none. client.c does the same.
+func (t *Schedule) swept(after int64) int64 {
+	most := int64(min(max(t.Interval, burst), longestTick))
+	delay := after / sweepSlots % (2 * most)
+	return t.First + after + min(delay, 2*most-delay)
+}
+
+// gapUntil returns the length of the pause between two deliveries, if it overlaps the measured time, and otherwise 0.
+// What lies in the warm-up does not count.
+func (t *Schedule) gapUntil(at, last int64) int64 {
+	if last >= t.End {
+		return 0
+	}
+	return max(0, at-max(last, t.Warm))
+}

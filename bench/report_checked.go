@@ -1,0 +1,82 @@
+package bench
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+)
+
+// showsOrder reports whether a run has an order that can be seen, and so was checked.
+func (r *Result) showsOrder() bool { return !r.engine().hidesOrder && !r.engine().baseline }
+
+// describeCheck says what was checked, and in how many runs it held. It returns "" if it held in none. The terminal and
+// the page both show this text.
+func describeCheck(results []Result) string {
+	checked := filter(results, func(r Result) bool { return r.showsOrder() })
+	if len(checked) == 0 {
+		return describeArrival(results)
+	}
+	right := rightOnes(checked)
+	if len(right) == 0 {
+		return ""
+	}
+	runs := countRight(checked, results)
+	switch {
+	case len(checked) == len(results):
+	case slices.ContainsFunc(results, func(r Result) bool { return r.Peer() }):
+		runs += " whose order can be seen"
+	default:
+		runs += " of Stampede"
+	}
+	who, order, count := "each host", "in the same order", uint64(0)
+	for _, r := range right {
+		count += cmp.Or(r.applied, r.delivered())
+		if r.crashed() {
+			who = "each survivor"
+		}
+		if r.Guarantee == "fifo" || r.Guarantee == "unordered" {
+			order = "in the order that their guarantee promises"
+		}
+	}
+	verb, noun := "received", "messages"
+	if !slices.ContainsFunc(right, func(r Result) bool { return !r.engine().service }) {
+		verb, noun = "applied", "commands"
+	}
+	return fmt.Sprintf("Checked in %s: %s %s the same %s %s %s. None was lost, and none came twice.",
+		runs, who, verb, grouped(float64(count)), noun, order)
+}
+
+// describeArrival is describeCheck for results of which none shows an order.
+func describeArrival(results []Result) string {
+	sockets := filter(results, func(r Result) bool { return r.engine().baseline })
+	if len(rightOnes(sockets)) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("Checked in %s of the sockets alone: all that was sent has arrived. They promise no order.", countRight(sockets, results))
+}
+
+func rightOnes(results []Result) []Result {
+	return filter(results, func(r Result) bool { return r.Wrong() == nil })
+}
+
+// countRight says in words how many of the checked runs were right. At least one must be.
+func countRight(checked, all []Result) string {
+	switch right := len(rightOnes(checked)); {
+	case len(all) == 1:
+		return "this run"
+	case len(checked) == 1:
+		return "the one run"
+	case right == len(checked):
+		return fmt.Sprintf("all %d runs", right)
+	default:
+		return fmt.Sprintf("%d of %d runs", right, len(checked))
+	}
+}
+
+func writeChecked(w io.Writer, results []Result) {
+	if text := describeCheck(results); text != "" {
+		fmt.Fprintln(w)
+		writeWrapped(w, "", text)
+	}
+}
