@@ -63,9 +63,10 @@ func parseCSVRun(head, cells []string) (r Result, err error) {
 		Scenario:           scenarioNamed(text("scenario")),
 		DurationS:          number("duration_s"),
 		DeliveredPerS:      number("delivered_per_s"),
+		CPUNsPerDelivery:   number("cpu_ns_per_delivery"),
 		GapMS:              number("gap_ms"),
 		LatencyUS:          &Latency{P50: number("p50_us"), P99: number("p99_us"), Count: int64(number("timed"))},
-		LatencyOthersUS:    &Latency{P50: number("others_p50_us")},
+		LatencyOthersUS:    &Latency{P50: number("others_p50_us"), P99: number("others_p99_us"), Count: int64(number("timed"))},
 		ClockUncertaintyUS: number("clock_uncertainty_us"),
 		RateNotReached:     text("rate_not_reached") == "true",
 		SocketFallback:     text("socket_fallback"),
@@ -73,8 +74,10 @@ func parseCSVRun(head, cells []string) (r Result, err error) {
 		Error:              text("error"),
 		OrderOK:            text("error") == "",
 		fromCSV:            true,
+		settingsInName:     true,
 	}
-	r.Name = strings.TrimPrefix(text("suite")+": "+text("scenario"), ": ")
+	r.Name = nameInCSV(text("suite"), text("scenario"))
+	r.Repetition = int(number("repetition"))
 	r.Engine = text("engine")
 	r.Guarantee = text("guarantee")
 	r.Hosts = int(number("hosts"))
@@ -83,6 +86,57 @@ func parseCSVRun(head, cells []string) (r Result, err error) {
 	r.Rate = number("rate")
 	r.asked = r.Scenario
 	return r, err
+}
+
+func nameInCSV(suite, name string) string { return strings.TrimPrefix(suite+": "+name, ": ") }
+
+// csvColumns are the columns by which CSV tells runs apart.
+type csvColumns struct {
+	name, engine, guarantee string
+	hosts, senders, size    int
+}
+
+// csvColumns returns those of r, from any format. They omit the rates of the suite load, which each bench finds anew.
+func (r *Result) csvColumns() csvColumns {
+	name := r.Name
+	if !r.fromCSV {
+		name = nameInCSV(r.Suite, r.Name)
+	}
+	if strings.HasPrefix(name, loadSuite+": ") {
+		name = rateInName.ReplaceAllString(name, "$1")
+	}
+	return csvColumns{name, r.Engine, r.Guarantee, r.Hosts, r.Senders, r.Size}
+}
+
+// completeFromJSON returns results in which each run from CSV has the settings of the run in others that CSV cannot tell
+// from it. The two are then paired and judged as if both came from JSON.
+func completeFromJSON(results, others []Result) []Result {
+	partners := map[csvColumns]*Result{}
+	for _, other := range pointers(others) {
+		if !other.fromCSV {
+			partners[other.csvColumns()] = other
+		}
+	}
+	results = slices.Clone(results)
+	for _, r := range pointers(results) {
+		if partner := partners[r.csvColumns()]; r.fromCSV && partner != nil {
+			r.takeSettings(partner)
+		}
+	}
+	return results
+}
+
+// takeSettings gives r the settings of another run, except for the rate and the repetition.
+func (r *Result) takeSettings(other *Result) {
+	own := r.Scenario
+	r.Scenario = other.Scenario
+	r.Rate = own.Rate
+	r.Repetition = own.Repetition
+	r.BusyPoll = other.BusyPoll
+	r.P99BoundUS = other.P99BoundUS
+	r.asked = r.reported()
+	r.OfferedPerS = r.offered()
+	r.settingsInName = false
 }
 
 // scenarioNamed recovers from a name of Scenario.named the settings that decide which figures are compared.

@@ -169,7 +169,7 @@ func (c *comparison) pair(earlier, present []measure) (same, different [][2]meas
 func (g *Gate) compare(results []Result) *comparison {
 	c := &comparison{notes: differences(g.earlier, results)}
 	c.noteWrong("earlier", g.earlier)
-	same, different := c.pair(measures(g.earlier), measures(results))
+	same, different := c.pair(measures(completeFromJSON(g.earlier, results)), measures(completeFromJSON(results, g.earlier)))
 	c.matched = same != nil
 	gated := func(p [2]measure) bool { return p[1].gated }
 	// All figures share a risk of 5 % for a false alarm (Bonferroni). The test is two-sided, and only one side alarms.

@@ -64,7 +64,7 @@ const cpuFigure = "CPU/delivery"
 func measures(results []Result) (all []measure) {
 	key := func(r *Result) string {
 		settings := r.reported().canonical().path()
-		if r.fromCSV {
+		if r.settingsInName {
 			settings += fmt.Sprintf("/name=%q", strings.ReplaceAll(r.Name, "/", " per "))
 		}
 		return fmt.Sprintf("%s/socket-fallback=%t/timed-from-sending=%t/suite-load=%t/",

@@ -1,0 +1,72 @@
+package bench
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	"stampede/internal/testkit/testenv"
+)
+
+// savedBench returns a bench of several suites as it is read from a file, with all figures worse by a factor.
+func savedBench(t *testing.T, write func(io.Writer, []Result) error, repeat int, factor float64) []Result {
+	plan := planOf(t, func(q *Request) {
+		q.Suites = []string{"quick", "latency", "leader", "seal", "loss", loadSuite}
+		q.Base.Lab = true
+		q.Repeat = repeat
+	})
+	var results []Result
+	for _, s := range plan.Runs {
+		noise := factor * (1 + float64(s.Repetition)/100)
+		if s.Load > 0 || s.Suite == loadSuite { // these rates depend on the speed
+			s.Rate = float64(int(10_000 / noise))
+			s.Name = strings.ReplaceAll(s.Name, "1000/s", perSecond(s.Rate))
+		}
+		r := resultOf(s, 1e6/noise, 100*noise)
+		r.LatencyUS = &Latency{P50: 100 * noise, P99: 200 * noise, Count: 1000}
+		r.OfferedPerS = s.offered()
+		r.P99BoundUS = plan.boundOf(&s)
+		r.CPUNsPerDelivery = 500 * noise
+		if s.disturbed() {
+			r.GapMS = 5 * noise
+		}
+		results = append(results, r)
+	}
+	var file strings.Builder
+	testenv.Must(t, write(&file, results))
+	results, err := parseResults([]byte(file.String()))
+	testenv.Must(t, err)
+	return results
+}
+
+func TestMixedFormatsGetTheVerdictsOfJSON(t *testing.T) {
+	t.Parallel()
+	verdicts := func(earlier, later []Result) (all []string) {
+		c := (&Gate{Tolerance: 20, earlier: earlier}).compare(later)
+		for _, row := range c.rows {
+			all = append(all, fmt.Sprint(row[0], " ", row[1], " ", row[len(row)-1]))
+		}
+		return append(all, fmt.Sprint(c.err()))
+	}
+	for _, c := range []struct {
+		repeat int
+		factor float64
+		last   string
+	}{{3, 1, "<nil>"}, {3, 10, "regression"}, {1, 10, "regression"}} {
+		earlier, later := savedBench(t, WriteJSON, c.repeat, 1), savedBench(t, WriteJSON, c.repeat, c.factor)
+		want := verdicts(earlier, later)
+		if last := want[len(want)-1]; !strings.HasPrefix(last, c.last) || !strings.Contains(fmt.Sprint(want), "knee") {
+			t.Fatalf("%+v: JSON has the verdicts %q", c, want)
+		}
+		for name, got := range map[string][]string{
+			"earlier": verdicts(savedBench(t, WriteCSV, c.repeat, 1), later),
+			"later":   verdicts(earlier, savedBench(t, WriteCSV, c.repeat, c.factor)),
+		} {
+			if !slices.Equal(got, want) {
+				t.Errorf("%+v, with the %s results in CSV:\n%s\nwant\n%s", c, name, strings.Join(got, "\n"), strings.Join(want, "\n"))
+			}
+		}
+	}
+}
