@@ -130,5 +130,9 @@ func (s *search) note(f finding, left time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.report.add(f)
+	if f.verdict == worse || f.verdict == broken {
+		s.progress.Clear()
+		fmt.Fprintln(printable.Stderr, "found", f.Name)
+	}
 	s.progress.Say(fmt.Sprintf("%v left, %s", max(left, 0).Round(time.Second), s.report.summary()))
 }

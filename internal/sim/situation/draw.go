@@ -49,20 +49,24 @@ type drawing struct {
 	senders []string // words for the guarantee and the busiest host
 }
 
-// minMbit is the slowest link. On slower ones, many floods that start together can change the membership; see
-// docs/tuning.md.
-const minMbit = 20
+const (
+	// minMbit is the slowest link. On slower ones, many floods that start together can change the membership; see
+	// docs/tuning.md.
+	minMbit = 20
+	// maxHeavySenders limits the clusters in which all hosts send much. A larger one can take minutes to confirm.
+	maxHeavySenders = 7
+)
 
 // load draws a load and the rate of the links. Together they keep most runs below a second of CPU time.
 func (d *drawing) load() string {
 	hosts := float64(d.hosts)
-	kind := oneOf(d.Rand, "even", "even", "even", "sole", "busy", "busy", "busy", "varied", "bursts", "bursts", "large",
+	kind := oneOf(d.Rand, "even", "even", "even", "sole", "busy", "busy", "busy", "varied", "bursts", "twobursts", "large",
 		"steady", "steady", "flood", "flood", "soleflood", "floods", "allflood", "commands", "commands")
 	if kind != "commands" && d.chance(40) {
 		d.senders = append(d.senders, oneOf(d.Rand, "safe", "safe", "safe", "fifo", "unordered", "any"))
 	}
 	switch kind {
-	case "sole", "busy", "bursts", "large", "flood", "soleflood":
+	case "sole", "busy", "bursts", "twobursts", "large", "flood", "soleflood":
 		d.senders = append(d.senders, oneOf(d.Rand, "first", "last", "last"))
 	}
 	d.mbit = d.between(100, 10_000)
@@ -81,11 +85,13 @@ func (d *drawing) load() string {
 	case "bursts":
 		d.mbit = d.between(minMbit, 1000)
 		return d.count(kind, 200, 5000)
-	case "large":
+	case "large", "twobursts":
 		d.mbit = d.between(minMbit, 1000)
 		return d.count(kind, 30, 1000)
 	case "steady":
-		d.mbit = max(d.between(60, 400)/hosts, minMbit)
+		d.hosts = min(d.hosts, maxHeavySenders)
+		hosts = float64(d.hosts)
+		d.mbit = max(d.between(60, 300)/hosts, minMbit)
 		if d.hosts <= 4 {
 			d.length = "6s" // A member that cannot keep up holds the others back only when their history is full.
 		}
@@ -95,9 +101,11 @@ func (d *drawing) load() string {
 	d.hosts = max(d.hosts, 3) // A flood ends when its sender is alone.
 	d.mbit = max(d.between(60, 250)/hosts, minMbit)
 	if kind == "floods" || kind == "allflood" {
-		d.hosts = min(d.hosts, 9)
+		d.hosts = min(d.hosts, maxHeavySenders)
 	} else if d.unicast {
 		d.mbit = d.between(30, 150) // The copies of one flood share a link, so more hosts cost no more.
+	} else {
+		d.hosts = min(d.hosts, 16)
 	}
 	if d.hosts == 3 && d.chance(10) {
 		d.mbit = d.between(100, 1000)

@@ -2,6 +2,7 @@ package situation
 
 import (
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -52,6 +53,11 @@ var graded = map[string]func(degree float64) part{
 	"varied": func(rate float64) part { return loaded("load HEALTHY GUARANTEE size 16..16000 rate %.0f", rate) },
 	"steady": func(rate float64) part { return loaded("load HEALTHY GUARANTEE size 1350 rate %.0f", rate) },
 	"bursts": func(messages float64) part { return eachSecond("size 64 times %.0f", messages) },
+	"twobursts": func(messages float64) part {
+		p := eachSecond("size 1350 times %.0f", messages)
+		p.events = join(p.events, strings.Replace(p.events, "BUSIEST", "PEER", 1))
+		return p
+	},
 	"large": func(kB float64) part {
 		p := eachSecond("size %.0f", 1000*kB)
 		p.setup = fmt.Sprintf("set message %.0f", 1000*kB)
