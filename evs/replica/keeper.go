@@ -43,6 +43,9 @@ type Keeper interface {
 	// without a checkpoint must cause an error, because their commands could be applied again. Open calls Recover
 	// before all other methods. After an error, Restore must be able to replace the database. The first snapshot
 	// precedes the first Commit, so Recover must itself commit what it creates, such as tables.
+	//
+	// If the fault is the program's or the host's, as with a statement that cannot be prepared, wrap
+	// errors.ErrUnsupported. Open then returns the error, and leaves the database and its checkpoint alone.
 	Recover() (checkpoint []byte, err error)
 }
 

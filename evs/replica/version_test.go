@@ -94,7 +94,7 @@ func TestBackupWithVersions(t *testing.T) {
 	withDiaries(t, true, 1, 1, func(d *diaries) {
 		d.do(1, "wake 5s", "1:1")
 		d.replicas[1].machine.queue.requestSnapshot()
-		d.until(1, func(s Status) bool { return !s.SnapshotDue })
+		d.until(1, func(s Status) bool { return s.Snapshot > 1 })
 		d.do(1, "a", "1:2")
 		var backup bytes.Buffer
 		d.check(d.replicas[1].Backup(d.ctx, &backup))

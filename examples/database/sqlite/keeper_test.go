@@ -174,6 +174,9 @@ func TestHostThatLacksAFunctionFailsAtItsStart(t *testing.T) {
 			if err != nil {
 				return "", err
 			}
+			if function == "absent" || r.Stats().Restores > 0 {
+				t.Errorf("with the function %s, the replica has started after %d restores", function, r.Stats().Restores)
+			}
 			_, err = r.Do(t.Context(), fmt.Appendf(nil, `["add", %q]`, id))
 			r.Close()
 			if err != nil {
