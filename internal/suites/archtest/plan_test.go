@@ -103,6 +103,7 @@ var plan = []struct {
 	{"examples/echo", rules{imports: []string{"evs"}}},
 	{"examples/hello", rules{imports: []string{"evs"}}},
 	{"examples/counter", rules{imports: []string{"evs", "evs/replica"}}},
+	{"examples/fromraft", rules{imports: []string{"evs", "evs/replica"}}},
 	{"examples/service", rules{imports: []string{"evs", "evs/replica"}, modules: []string{xnet}}},
 	{"examples/reminders", rules{imports: []string{"evs", "evs/replica", "evs/replica/client"}}},
 	{"examples/exchange", rules{imports: []string{"evs/replica", "evs/replica/client", "examples/service"}}},

@@ -66,6 +66,31 @@ func TestDocumentsQuoteTheExamples(t *testing.T) {
 	}
 }
 
+// The guide's blocks for Stampede consist of whole declarations of its example.
+func TestGuideFromRaftQuotesItsExample(t *testing.T) {
+	var program string
+	for _, name := range []string{"store.go", "node.go"} {
+		text, err := os.ReadFile(root + "examples/fromraft/" + name)
+		testenv.Must(t, err)
+		program += string(text)
+	}
+	quotes := 0
+	for _, block := range blocks(t, "docs/from-raft.md", "go") {
+		if strings.HasPrefix(block, "// HashiCorp's Raft\n") {
+			continue
+		}
+		for declaration := range strings.SplitSeq(strings.TrimPrefix(block, "// Stampede\n"), "\n\n") {
+			quotes++
+			if !strings.Contains(program, declaration) {
+				t.Errorf("docs/from-raft.md quotes what examples/fromraft does not have:\n%s", declaration)
+			}
+		}
+	}
+	if quotes == 0 {
+		t.Error("docs/from-raft.md quotes nothing")
+	}
+}
+
 // The documents show whole programs, which are compiled and tested where they are.
 func TestDocumentsShowTheExamples(t *testing.T) {
 	for _, c := range []struct {

@@ -1,0 +1,42 @@
+// Package fromraft is the key-value store that docs/from-raft.md moves from HashiCorp's Raft to package replica.
+// It exports nothing, because it is meant to be read and copied.
+package fromraft
+
+import (
+	"encoding/json"
+	"io"
+)
+
+// A command gives a key a value, unless the key has one.
+type command struct{ Key, Value string }
+
+// These are the results of a command.
+const (
+	created   = "created"
+	exists    = "exists"
+	malformed = "malformed"
+)
+
+// store is the state machine. It needs no lock, because the replica never applies a command during a read.
+type store map[string]string
+
+func (s store) Apply(data []byte) []byte {
+	var c command
+	if json.Unmarshal(data, &c) != nil {
+		return []byte(malformed) // The text of the error could differ between versions of Go.
+	}
+	if _, ok := s[c.Key]; ok {
+		return []byte(exists)
+	}
+	s[c.Key] = c.Value
+	return []byte(created)
+}
+
+func (s store) Snapshot(w io.Writer) error {
+	return json.NewEncoder(w).Encode(s)
+}
+
+func (s store) Restore(r io.Reader) error {
+	clear(s)
+	return json.NewDecoder(r).Decode(&s)
+}
