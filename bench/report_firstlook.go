@@ -125,7 +125,7 @@ func describeNetwork(results []Result) string {
 	// Only a delivery at another host is timed by two clocks.
 	timedByTwo := filter(pointers(results), func(r *Result) bool { return r.Rate > 0 && r.timesOthers() && !r.crashed() })
 	if _, _, most := spread(timedByTwo, func(r *Result) float64 { return r.ClockUncertaintyUS }); most > 0 {
-		text += "; delivery times ± " + span(most)
+		text += "; delivery times ±" + span(most)
 	}
 	return text
 }
