@@ -26,7 +26,9 @@ type simulator struct {
 // startSimulator starts a program. The process is killed when ctx ends.
 func startSimulator(ctx context.Context, program string) (*simulator, error) {
 	cmd := exec.CommandContext(ctx, program)
-	cmd.Env = append(os.Environ(), "GOMAXPROCS=1") // The search runs one on each core.
+	// The search keeps one simulator busy on each core. Most of its heap is reserved for processors and never touched, so
+	// the default GOGC would let gigabytes of garbage pile up.
+	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=10")
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()
 	if err != nil {
