@@ -229,6 +229,7 @@ func (s *Session) receiveAfterFreeze(now int64, i int, h *wire.Header, b []byte)
 
 // storeRecovered stores a datagram of a member. Any member may have sent it.
 func (s *Session) storeRecovered(now int64, member int, h *wire.Header, b []byte) {
+	s.recovery.noteAnswer(now, member, h.Seq)
 	st := &s.streams[member]
 	if st.received(h.Seq) {
 		s.compareCopy(now, st, h, b)

@@ -20,6 +20,10 @@ import (
 // Member 1 fetches datagram 4 from 2, and member 2 fetches 3 and 5 from 1. They know from the union
 // who holds what. So they ask a holder at once, and not in the way that request.go describes.
 //
+// No window limits the answers, and the holder's heartbeats wait behind them in its card. So a datagram is requested
+// again only when a later one has arrived, or the answers have stopped. Otherwise copies would delay the answers, and
+// cause further requests.
+//
 // What arrives after the report does not change the union. A member that holds
 // datagram 6 after all must forget it (EndWith), because the others lack it.
 
@@ -93,7 +97,22 @@ type fetching struct {
 	requestedAt  int          // number of datagrams that were missing when the last request was sent
 	done         bool         // whether this processor holds all datagrams that the remaining members have reported (the union)
 	tries        int          // rounds of requests, each to one or more members, since a missing datagram last arrived
+	awaited      int          // answers that were requested and have not arrived, including copies and lost ones
+	lastAnswer   arrival
 	nextRequest  int64
+}
+
+// arrival names a datagram that has arrived during recovery.
+type arrival struct {
+	member int
+	seq    uint64
+	at     int64 // time (ns) of its arrival
+}
+
+// precedes reports whether a request names the arrival before another datagram. Answers come in that order, so a
+// missing datagram that the last answer does not precede is lost.
+func (a arrival) precedes(member int, seq uint64) bool {
+	return a.member < member || a.member == member && a.seq < seq
 }
 
 const (
@@ -182,10 +201,25 @@ func (r *recovery) fetch(now int64, out *batch.SendBatch) (deadline int64) {
 	if r.missingCount < before {
 		r.tries = 0
 	}
-	if now >= r.nextRequest || r.requestedAt-r.missingCount >= r.batchSize()/2 {
-		r.requestFromUnion(now, out)
+	switch arrived, size := r.requestedAt-r.missingCount, r.batchSize(); {
+	case now >= r.nextRequest:
+		r.requestFromUnion(now, 0, out)
+	case arrived >= size/2:
+		r.requestFromUnion(now, size-arrived, out)
 	}
 	return min(r.nextRequest, r.repairs.next)
+}
+
+// noteAnswer notes that a datagram has arrived, which may be a copy. More answers may be queued behind it. On a slow link they
+// are further apart than the shortest timeout.
+func (r *recovery) noteAnswer(now int64, member int, seq uint64) {
+	if r.awaited == 0 {
+		return
+	}
+	r.awaited--
+	spacing := min(now-r.lastAnswer.at, r.rtt.retryAfter(1))
+	r.lastAnswer = arrival{member, seq, now}
+	r.nextRequest = now + max(r.rtt.retryAfter(0), 2*spacing)
 }
 
 // batchSize returns how many datagrams to request at a time: fewer if the first ones come in pieces.
@@ -208,9 +242,9 @@ func (r *recovery) lacks(u *Union, dst []wire.Range) []wire.Range {
 	return dst
 }
 
-// requestFromUnion requests the next datagrams that are missing, with one
-// datagram to each member that holds some of them.
-func (r *recovery) requestFromUnion(now int64, out *batch.SendBatch) {
+// requestFromUnion requests the next datagrams that are missing, with one datagram to each member that holds some of
+// them. The first pending ones were requested before, and are skipped unless they are known to be lost.
+func (r *recovery) requestFromUnion(now int64, pending int, out *batch.SendBatch) {
 	r.nextRequest, r.requestedAt = now+r.rtt.retryAfter(int32(r.tries)), r.missingCount
 	byHolder := map[int][]wire.Range{}
 	size := r.batchSize()
@@ -220,9 +254,11 @@ func (r *recovery) requestFromUnion(now int64, out *batch.SendBatch) {
 		tries := r.members[i].triesToSend(now, int32(r.tries))
 		for ; g.Count > 0 && budget > 0; g.First, g.Count, budget = g.First+1, g.Count-1, budget-1 {
 			h := r.union.Holder(i, g.First, r.tries/recoveryTries)
-			if h < 0 {
+			if h < 0 || size-budget < pending && r.lastAnswer.precedes(i, g.First) {
 				continue
 			}
+			r.awaited++
+			r.counters.Requested++
 			byHolder[h] = extend(byHolder[h], wire.Range{Stream: g.Stream, Asked: r.ids[h], First: g.First, Count: 1, Tries: tries})
 		}
 	}
@@ -234,5 +270,4 @@ func (r *recovery) requestFromUnion(now int64, out *batch.SendBatch) {
 			r.counters.SentNacks++
 		}
 	}
-	r.counters.Requested += uint64(size - budget)
 }

@@ -44,22 +44,48 @@ func TestRecovery(t *testing.T) {
 	}
 }
 
+// A slow link brings one answer after the other, and loses none. No datagram may be requested twice.
+func TestRecoveryRequestsNothingThatIsOnItsWay(t *testing.T) {
+	const lacking = 4 * recoveryBatch
+	for _, spacing := range []int64{10_000, 300_000, 900_000} {
+		r := newRecoveryLacking(lacking)
+		var out batch.SendBatch
+		r.fetch(0, &out)
+		for seq := uint64(1); seq <= lacking; seq++ {
+			now := int64(seq) * spacing
+			r.fetch(now-1, &out)
+			r.noteAnswer(now, 2, seq)
+			r.streams[2].store(seq, new(wire.Header), make([]byte, wire.HeaderBytes), nil, nil)
+			r.fetch(now, &out)
+		}
+		if r.counters.Requested != lacking || !r.done {
+			t.Errorf("an answer every %d ns: requested %d of %d datagrams; done: %v", spacing, r.counters.Requested, lacking, r.done)
+		}
+	}
+}
+
+// newRecoveryLacking returns a recovery that lacks the first datagrams of member 2, which member 1 holds.
+func newRecoveryLacking(count uint64) *recovery {
+	r := newRecovery()
+	r.streams[2].init(2, int(count))
+	runs := []wire.Run{{Stream: 2, First: 1, Count: count, Holder: r.ids[1]}}
+	r.union = &Union{ids: r.ids, streams: [][]span{2: merge(runs)}, runs: [][]wire.Run{2: runs}}
+	return r
+}
+
 // TestRecoveryRequestsInTime lacks several batches, of which one datagram arrives at a time. The next
 // request must not wait until the last one counts as lost.
 func TestRecoveryRequestsInTime(t *testing.T) {
-	r := newRecovery()
 	const lacking = 4 * recoveryBatch
+	r := newRecoveryLacking(lacking)
 	crashed := &r.streams[2]
-	crashed.init(2, lacking)
-	runs := []wire.Run{{Stream: 2, First: 1, Count: lacking, Holder: r.ids[1]}}
-	r.union = &Union{ids: r.ids, streams: [][]span{2: merge(runs)}, runs: [][]wire.Run{2: runs}}
 	var out batch.SendBatch
 	r.fetch(0, &out)
 	for seq := uint64(1); seq <= lacking; seq++ {
 		crashed.store(seq, new(wire.Header), make([]byte, wire.HeaderBytes), nil, nil)
 		r.fetch(1, &out)
 	}
-	if want := uint64(lacking / (recoveryBatch / 2)); r.counters.SentNacks != want || !r.done {
+	if want := uint64(1 + (lacking-recoveryBatch)/(recoveryBatch/2)); r.counters.SentNacks != want || !r.done {
 		t.Errorf("%d requests, want %d; done: %v", r.counters.SentNacks, want, r.done)
 	}
 }
