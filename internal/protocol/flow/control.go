@@ -107,7 +107,7 @@ func (c *Control) SetHeartbeat(now, interval int64) {
 func (c *Control) SetFixedWindow(fixed bool) { c.cfg.FixedWindow = fixed }
 
 // NoteData notes a new datagram of a member, which may be this processor.
-func (c *Control) NoteData(now int64, member int) { c.window.senders[member].lastActive = now }
+func (c *Control) NoteData(now int64, member int) { c.window.senders[member].noteData(now) }
 
 // NoteBacklog notes how many datagrams wait in the send queue of another member.
 func (c *Control) NoteBacklog(now int64, member, backlog int) {

@@ -200,6 +200,19 @@ func TestFailedRepairsLimitRequestsOnlyBehindAQueue(t *testing.T) {
 	}
 }
 
+func TestRepairLimitStaysAtAQuarterOfWhatArrivesInARoundTrip(t *testing.T) {
+	for interval, want := range map[int64]int{10 * ms: 4, ms: 25, ms / 100: 256} {
+		control := newControl()
+		control.NoteRoundTrip(2, ms, ms, 101*ms)
+		for now := interval; now < 200*ms; now += interval {
+			control.NoteData(now, 2)
+		}
+		if got := control.RepairLimit(2, 101*ms, 500); got != want {
+			t.Errorf("a datagram every %d ns: limit %d, want %d", interval, got, want)
+		}
+	}
+}
+
 func TestRepairsTakeHalfOfThePaceAtMost(t *testing.T) {
 	var p pacer
 	var sent uint64

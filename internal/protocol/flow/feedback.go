@@ -97,13 +97,18 @@ func (c *Control) StampLead() int64 {
 //
 // tries counts the requests for the oldest of them. While the round trip shows a queue, each divides the limit by four: more
 // repairs would only displace that one, for which all senders wait. Random loss makes no queue, and needs many tries.
+//
+// A queue does not prove that the port is too slow, because TCP fills one at any rate. So the limit stays at a quarter of
+// what arrives in a round trip. That is little behind a slow port, and enough to catch up behind a fast one.
 func (c *Control) RepairLimit(member int, rtt int64, tries int32) int {
-	limit := c.window.senders[member].share
+	m := &c.window.senders[member]
+	limit := m.share
 	if !c.Congested() {
 		limit = max(limit, minWindow)
 	}
 	if rtt > 2*(c.prober.controller.paths[member].least+maxTarget) {
-		limit >>= 2 * uint(tries)
+		floor := min(limit, int(m.rate*float64(rtt)/4))
+		limit = max(limit>>(2*uint(tries)), floor)
 	}
 	return max(limit, quietShare)
 }

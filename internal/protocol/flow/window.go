@@ -52,6 +52,21 @@ type sender struct {
 	lastActive int64 // time at which it last sent a new datagram or had data waiting; 0 = not yet
 	waitsUntil int64 // time until which it counts as waiting for credit
 	blocked    bool  // whether data was left in its send queue, as last heard
+
+	arrivals  int32 // its new datagrams since countedAt
+	countedAt int64
+	rate      float64 // its new datagrams that arrive here per ns, over about meanTime
+}
+
+// noteData notes a new datagram of the member.
+func (m *sender) noteData(now int64) {
+	m.lastActive = now
+	m.arrivals++
+	if elapsed := now - m.countedAt; elapsed >= meanTime {
+		m.rate = float64(m.arrivals) / float64(elapsed)
+		m.arrivals = 0
+		m.countedAt = now
+	}
 }
 
 func (w *window) self() *sender { return &w.senders[w.cfg.Self] }
