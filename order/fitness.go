@@ -14,6 +14,10 @@ type fitness struct {
 	trips      []int64 // scratch buffer
 
 	sendsUntil, othersSendUntil int64 // times (ns) until which this processor, and any other member, counts as a sender
+
+	// lead is by how many data datagrams this processor has sent more than all others together, in about the last second.
+	// Those of a flood do not count, because it waits for all members in any case.
+	lead float32
 }
 
 // senderMemory is how long, in ns, a member counts as a sender after its last message.
@@ -48,15 +52,20 @@ func (s *Session) sampleFitness(now int64) {
 		return
 	}
 	f.nextSample = now + role.SampleInterval
-	if trip := s.majorityTrip(now); trip != never {
-		f.score.NoteNetwork(now, max(trip-s.flow.SampleOwnQueue(now), 0), s.sampleLoss())
+	f.lead *= 7.0 / 8
+	if s.flow.SendersFlood(now) {
+		f.lead = 0
+	}
+	if distance := s.majorityTrip(now, true); distance != never {
+		trip := s.majorityTrip(now, s.flow.SendersWait(now)) // while senders wait, most round trips include their queues
+		f.score.NoteNetwork(now, role.Sample{Trip: max(trip-s.flow.SampleOwnQueue(now), 0), Distance: distance, Lossy: s.sampleLoss(now)})
 	}
 	s.updateRating()
 }
 
 // updateRating computes this processor's rating, and reports a change that could move the role.
 func (s *Session) updateRating() {
-	rating := max(s.fitness.score.Rating(), s.fitness.minRating)
+	rating := max(s.fitness.score.Rating(s.rival()), s.fitness.minRating)
 	if !s.stamper.isCandidate(s.cfg.Self) {
 		rating = role.Ineligible
 	}
@@ -65,9 +74,23 @@ func (s *Session) updateRating() {
 	self.rating = rating
 }
 
-// majorityTrip returns the round trip to a majority of the candidates, or never. It is 0 for the only sender, whose
-// messages travel that far in any case.
-func (s *Session) majorityTrip(now int64) int64 {
+// rival returns the best rating of the other members if this processor sends most, and otherwise role.Ineligible. A
+// command waits for a majority of the voters in any case, so sending most saves a voter nothing.
+func (s *Session) rival() role.Rating {
+	best := role.Ineligible
+	if s.fitness.lead > 0 && len(s.stamper.preferred) == 0 {
+		for i := range s.members {
+			if i != s.cfg.Self {
+				best = role.Better(best, s.members[i].rating)
+			}
+		}
+	}
+	return best
+}
+
+// majorityTrip returns the shortest or the usual round trip to a majority of the candidates, or never. It is 0 for the
+// only sender, whose messages travel that far in any case.
+func (s *Session) majorityTrip(now int64, shortest bool) int64 {
 	f := &s.fitness
 	sendsAlone := f.othersSendUntil <= now && now < f.sendsUntil && len(s.stamper.preferred) == 0
 	f.trips = f.trips[:0]
@@ -76,7 +99,7 @@ func (s *Session) majorityTrip(now int64) int64 {
 		case !s.stamper.isCandidate(i):
 		case i == s.cfg.Self, sendsAlone:
 			f.trips = append(f.trips, 0)
-		case s.flow.SendersWait(now): // most round trips include the cluster's own queues
+		case shortest:
 			f.trips = append(f.trips, m.leastTrip.get())
 		default: // jitter does not raise the shortest round trip
 			f.trips = append(f.trips, max(m.leastTrip.get(), m.lastTrips.median()))
@@ -87,8 +110,8 @@ func (s *Session) majorityTrip(now int64) int64 {
 }
 
 // sampleLoss reports whether this processor loses the datagrams of most senders, or most members lose its own.
-func (s *Session) sampleLoss() bool {
-	congested := s.flow.Congested()
+func (s *Session) sampleLoss(now int64) bool {
+	congested := s.flow.Congested() && !s.flow.FloodsOneLink(now) // a full card delays datagrams, and loses none
 	var senders, from, to int
 	for i := range s.members {
 		if i == s.cfg.Self {

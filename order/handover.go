@@ -57,5 +57,6 @@ func (p *stamper) choose(now int64) {
 		}
 		p.candidates = append(p.candidates, c)
 	}
-	p.plan(p.chooser.Choose(p.candidates, p.cfg.Self, p.flow.Floods(now)))
+	floods := p.flow.Floods(now) || p.flow.FloodsOneLink(now)
+	p.plan(p.chooser.Choose(now, p.candidates, p.cfg.Self, floods))
 }

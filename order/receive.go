@@ -201,6 +201,7 @@ func (s *Session) store(st *stream, h *wire.Header, b []byte, chunk *batch.Chunk
 	}
 	if sl.isData() {
 		s.fitness.othersSendUntil = s.now + senderMemory
+		s.fitness.lead--
 	}
 	s.delivery.readAhead(st, sl)
 }

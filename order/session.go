@@ -75,7 +75,7 @@ func (c *setup) newFlow(now int64) *flow.Control {
 	t := &c.timers
 	return flow.New(flow.Config{
 		Members: c.ids, Self: c.cfg.Self, Datagram: c.cfg.Datagram, Window: c.cfg.Window, History: c.cfg.History,
-		Congestion: c.cfg.Congestion, FixedWindow: c.cfg.FixedWindow, Large: c.isLarge(),
+		Congestion: c.cfg.Congestion, FixedWindow: c.cfg.FixedWindow, Unicast: c.cfg.Unicast, Large: c.isLarge(),
 		Ack: t.Ack, Retry: t.Retry, RetryMax: t.RetryMax, Heartbeat: t.Heartbeat,
 	}, now, t.RoundTrip)
 }
@@ -282,6 +282,7 @@ func (s *Session) numberNext(now int64) {
 // noteOwnData notes that a datagram with messages of this processor has entered its stream.
 func (s *Session) noteOwnData(now int64, sl *slot) {
 	s.fitness.sendsUntil = now + senderMemory
+	s.fitness.lead++
 	s.flow.NoteData(now, s.cfg.Self)
 	s.flow.Traffic.Carried++
 	s.delivery.readAhead(s.sender.self, sl)

@@ -20,6 +20,7 @@ type Config struct {
 
 	Congestion  bool // whether all members answer probes
 	FixedWindow bool // whether this processor ignores congestion
+	Unicast     bool // whether this processor sends a copy to each member
 	Large       bool // whether Acks go to the sequencer only
 
 	Ack, Retry, RetryMax, Heartbeat int64 // as in order.Timers
@@ -196,10 +197,11 @@ func (c *Control) FillAck(now int64, isSequencer bool, a *wire.Ack, room int) {
 }
 
 // SampleOwnQueue returns the queueing delay that a flood of the sequencer itself explains, at the rate since the last call.
+// It returns 0 if that queue is in the sequencer's link alone, because the role can then avoid it.
 func (c *Control) SampleOwnQueue(now int64) int64 {
 	datagrams, elapsed := c.Traffic.Carried-c.sampled, now-c.sampledAt
 	c.sampled, c.sampledAt = c.Traffic.Carried, now
-	if !c.Congested() || !c.Floods(now) || !c.prober.leads {
+	if !c.Congested() || !c.Floods(now) || !c.prober.leads || c.FloodsOneLink(now) {
 		return 0
 	}
 	queue := int64(max(queueTarget, ackWindow(len(c.cfg.Members), c.window.waiting(now))))

@@ -52,6 +52,24 @@ func TestEachLimitIsNamedAndTimed(t *testing.T) {
 	}
 }
 
+func TestSequencerOfUnicastTakesLessWhileAnotherMemberHasABacklog(t *testing.T) {
+	for _, c := range []struct {
+		unicast       bool
+		share, window uint32
+		backlog       int // of another member
+		want          int
+	}{{true, 48, 96, 9, 8}, {true, 48, 96, 0, 18}, {false, 48, 96, 9, 18}, {true, 6, 18, 9, 4}, {true, 1, 16, 9, 1}, {true, 48, 48, 1, 48}} {
+		control := newControl()
+		control.cfg.Unicast = c.unicast
+		announce(control, c.share, wire.Congestion{Window: c.window})
+		control.Review(ms, false, 300)
+		control.NoteBacklog(ms, 2, c.backlog)
+		if got, _ := control.Credit(ms, &Flight{FreeSlots: 99, Sequencer: true}); got != c.want {
+			t.Errorf("%+v: credit %d", c, got)
+		}
+	}
+}
+
 func TestWindowShrinksOncePerRoundTripAndGrowsAgain(t *testing.T) {
 	w := &newControl().window
 	for now := int64(100 * ms); now < 120*ms; now += ms {

@@ -1,5 +1,7 @@
 package flow
 
+import "slices"
+
 // A Reason names the limit for which a sender waits. The package documentation explains each.
 type Reason uint8
 
@@ -66,6 +68,10 @@ func (c *Control) Credit(now int64, f *Flight) (int, Reason) {
 		least.limit(self.share-inFlight, Window)
 		least.limit(tokens, Pace)
 		switch burst := c.window.burst(self.share); {
+		case f.Sequencer && c.cfg.Unicast && c.window.othersWaitForStamps():
+			// Its copies would fill its own link first, and the other links would be idle while the stamps wait behind them.
+			// The Acks of a majority return its credit, so that the jitter of one member does not slow it down.
+			least.limit(max(min(burst, self.share)*2/3, 1)-int(f.Sent.Datagrams-f.Majority.Datagrams), Burst)
 		case burst >= self.share:
 		case f.Sequencer: // its data needs no stamp, so it waits for the acknowledgements, which take longer
 			least.limit(burst*3/2-inFlight, Burst)
@@ -90,6 +96,20 @@ func (c *Control) SendersWait(now int64) bool {
 // SendersFlood is SendersWait, but ignores short backlogs while the network has room. A slow member has those under a
 // steady load.
 func (c *Control) SendersFlood(now int64) bool { return now < c.window.floodedUntil+c.cfg.Heartbeat }
+
+// senderMemory is how long a member counts as a sender after its last datagram.
+const senderMemory = 1000 * ms
+
+// FloodsOneLink reports whether exactly one of several senders floods, and does so by unicast. Its copies fill only its
+// own link, so the others need not wait for it.
+func (c *Control) FloodsOneLink(now int64) bool {
+	if !c.cfg.Unicast || len(c.cfg.Members) <= 2 || !c.SendersFlood(now) || c.window.waiting(now) != 1 {
+		return false
+	}
+	return slices.ContainsFunc(c.window.senders, func(m sender) bool {
+		return m.lastActive > 0 && now < m.lastActive+senderMemory && now >= m.waitsUntil
+	})
+}
 
 // fullDatagrams returns the number of datagrams that so many bytes would fill.
 func (c *Control) fullDatagrams(bytes uint64) int {

@@ -149,11 +149,27 @@ const shortTrain = 8
 // return sooner, and at the rate of the port. The limit fades out as the window nears its full size. It does not hold
 // back the data that a long path needs to stay full.
 func (w *window) burst(share int) int {
-	if share*3/2 >= w.limit.Window { // the network is not the limit, or there is only one sender
+	if !w.isShared(share) {
 		return share
 	}
 	onTheWay := int(int64(share) * min(slices.Max(w.leastTrips), w.rtt) / w.rtt)
 	return max(share/4, onTheWay, int(int64(share)*int64(w.limit.Window)/int64(w.cfg.Window)), shortTrain)
+}
+
+// isShared reports whether the network limits the window, and several senders have such a share of it.
+func (w *window) isShared(share int) bool { return share*3/2 < w.limit.Window }
+
+// othersWaitForStamps reports whether this processor shares the window with a member that has a backlog.
+func (w *window) othersWaitForStamps() bool {
+	if !w.isShared(w.self().share) {
+		return false
+	}
+	for i := range w.senders {
+		if w.senders[i].blocked && i != w.cfg.Self {
+			return true
+		}
+	}
+	return false
 }
 
 // noteBacklog notes how many datagrams a member has in its send queue.

@@ -11,6 +11,10 @@ type Chooser struct {
 	counted []uint64 // each Member.Sent at the last call
 	busiest int
 	streak  int // intervals in a row in which that member has sent most
+
+	// Release 0.6.0 judges high ratings differently, and can hand the role straight back to the busiest member. So that
+	// member does not give it up again before this time.
+	keepsUntil int64
 }
 
 const (
@@ -21,10 +25,13 @@ const (
 	followMargin, keepMargin = 2, 3
 	// It must send minBusy datagrams in each of busyIntervals intervals, so a short burst changes nothing.
 	minBusy, busyIntervals = 8, 5
+	// keepTime limits the moves between two releases to one in a second.
+	keepTime = 2000 * ms
 )
 
-// Choose returns the member that should be the sequencer. self is the present one, and floods tells whether it floods.
-func (c *Chooser) Choose(members []Member, self int, floods bool) int {
+// Choose returns the member that should be the sequencer. self is the present one, and floods tells whether
+// there is a flood that the role should not follow.
+func (c *Chooser) Choose(now int64, members []Member, self int, floods bool) int {
 	best := self
 	for i, m := range members {
 		if m.Rating.score() < members[best].Rating.score() {
@@ -36,6 +43,7 @@ func (c *Chooser) Choose(members []Member, self int, floods bool) int {
 		return r == unknown || r.score() < margin*members[best].Rating.score()
 	}
 	c.countLoad(members)
+	keeps := now < c.keepsUntil && c.streak > 0 && c.busiest == self && members[self].Rating < Ineligible
 	if floods { // on a slow link, floods take turns for longer than a streak
 		c.streak = 0
 	}
@@ -43,9 +51,10 @@ func (c *Chooser) Choose(members []Member, self int, floods bool) int {
 	case c.streak >= busyIntervals && isWithin(c.busiest, followMargin):
 		c.streak = 0
 		return c.busiest
-	case isWithin(self, keepMargin):
+	case isWithin(self, keepMargin), keeps:
 		return self
 	}
+	c.keepsUntil = now + keepTime
 	return best
 }
 

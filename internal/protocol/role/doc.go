@@ -7,6 +7,10 @@
 //	high loss, which [Loss] detects   8 ms          while it lasts
 //	a pause, or an absence            its length    the same; both at most 150 ms
 //
+// Loss and pauses are multiplied by the shortest round trip in units of 0.4 ms, so that they cost the role between zones as they do
+// in one rack. A member that sends most may be 2 ms farther than the best other one at no cost. Such rules belong in the
+// score: releases that judged one rating by different margins would hand the role back and forth.
+//
 // A member reports its score in its Acks, as a [Rating]. One that lacks a CPU for a fifth of the time or more reports
 // at least that percentage. The sequencer compares the ratings with a [Chooser], and gives the role
 // to the first of these:

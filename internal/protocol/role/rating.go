@@ -27,6 +27,14 @@ func ratingOf(score float64) Rating {
 	return min(Slow+Rating(10*math.Log2(score/ms)), Ineligible-1)
 }
 
+// Better returns the rating that stands for the lower score.
+func Better(a, b Rating) Rating {
+	if b.score() < a.score() {
+		return b
+	}
+	return a
+}
+
 // score is the inverse of ratingOf. An unknown member counts as a little slow, so that a known good one is chosen first.
 func (r Rating) score() float64 {
 	switch {

@@ -35,11 +35,11 @@ func TestRoleGoesToTheBusiestOrStaysOrGoesToTheBest(t *testing.T) {
 		var chooser Chooser
 		var members [3]Member
 		var got int
-		for range busyIntervals {
+		for k := int64(0); k < busyIntervals && got == 0; k++ {
 			for i := range members {
 				members[i] = Member{c.ratings[i], members[i].Sent + c.sent[i]}
 			}
-			got = chooser.Choose(members[:], 0, c.floods)
+			got = chooser.Choose(k*Interval, members[:], 0, c.floods)
 		}
 		if got != c.want {
 			t.Errorf("%s: chose %d, want %d", c.name, got, c.want)
@@ -51,7 +51,7 @@ func TestRoleGoesToTheBusiestOrStaysOrGoesToTheBest(t *testing.T) {
 func TestMemberThatGivesUpTheRoleReportsThatItIsSlow(t *testing.T) {
 	for score := 1000.0; score < 1000*ms; score *= 1.01 {
 		r := ratingOf(score)
-		givesUp := new(Chooser).Choose([]Member{{Rating: r}, {Rating: 1}}, 0, false) != 0
+		givesUp := new(Chooser).Choose(0, []Member{{Rating: r}, {Rating: 1}}, 0, false) != 0
 		if givesUp != (r >= 20) || r >= Ineligible {
 			t.Fatalf("a score of %.0f ns has the rating %d; gives up the role: %v", score, r, givesUp)
 		}
@@ -69,7 +69,7 @@ func TestScoreIsTheMeanDelay(t *testing.T) {
 		{name: "lossy", lossy: true, want: 8 * ms},
 		{name: "pauses", pause: 100 * ms, want: 10 * ms},
 		{name: "long pauses", pause: 900 * ms, want: 22 * ms},
-		{name: "far with pauses", trip: 10 * ms, pause: 100 * ms, want: 20 * ms},
+		{name: "far with pauses", trip: 2 * ms, pause: 100 * ms, want: 52 * ms},
 	} {
 		var s Score
 		var now int64
@@ -77,16 +77,76 @@ func TestScoreIsTheMeanDelay(t *testing.T) {
 			if now%(1000*ms) == 0 {
 				s.NotePause(c.pause)
 			}
-			s.NoteNetwork(now, c.trip, c.lossy)
+			s.NoteNetwork(now, Sample{c.trip, c.trip, c.lossy})
 		}
-		if got := s.Rating().score(); got < 0.85*c.want || got > 1.1*c.want {
+		if got := s.Rating(Ineligible).score(); got < 0.85*c.want || got > 1.1*c.want {
 			t.Errorf("%s: score %.0f ns, want %.0f", c.name, got, c.want)
 		}
 		for ; now < 50_000*ms; now += SampleInterval {
-			s.NoteNetwork(now, 0, false)
+			s.NoteNetwork(now, Sample{})
 		}
-		if r := s.Rating(); r != 1 {
+		if r := s.Rating(Ineligible); r != 1 {
 			t.Errorf("%s: rating %d long after the fault", c.name, r)
 		}
+	}
+}
+
+// ratingAfter returns the rating of a member that has long had the same round trip and loss, and one pause in each second.
+func ratingAfter(trip, pause int64, lossy bool, rival Rating) Rating {
+	var s Score
+	for now := int64(0); now < 30_500*ms; now += SampleInterval {
+		if now%(1000*ms) == 0 {
+			s.NotePause(pause)
+		}
+		s.NoteNetwork(now, Sample{trip, trip, lossy})
+	}
+	return s.Rating(rival)
+}
+
+func TestSameFaultsCostTheRoleAtAnyCommonDistance(t *testing.T) {
+	for _, trip := range []int64{ms / 10, ms / 2, ms, 2 * ms, 5 * ms, 20 * ms} {
+		healthy := ratingAfter(trip, 0, false, Ineligible)
+		for _, c := range []struct {
+			pause          int64
+			lossy, givesUp bool
+		}{{pause: 15 * ms}, {pause: 40 * ms, givesUp: true}, {lossy: true, givesUp: true}} {
+			members := []Member{{Rating: ratingAfter(trip, c.pause, c.lossy, Ineligible)}, {Rating: healthy}}
+			if got := new(Chooser).Choose(0, members, 0, false) != 0; got != c.givesUp {
+				t.Errorf("round trip of %d ns, %+v: gives up the role: %v", trip, c, got)
+			}
+		}
+	}
+}
+
+func TestBusyHostsOfOneRackDoNotMultiplyFaults(t *testing.T) {
+	var s Score
+	s.NoteNetwork(0, Sample{Trip: 2 * ms, Distance: ms / 10, Lossy: true})
+	if got, want := s.Rating(Ineligible), ratingOf(2*ms+repairDelay); got != want {
+		t.Errorf("rating %d, want %d", got, want)
+	}
+}
+
+func TestSendingMostExcusesSomeDistanceButBeatsNoRival(t *testing.T) {
+	for _, c := range []struct {
+		trip        int64
+		rival, want Rating
+	}{{2 * ms, 1, 1}, {2 * ms, 2, 2}, {11 * ms, 1, ratingOf(9 * ms)}, {3 * ms, 60, ratingOf(3 * ms)}} {
+		if got := ratingAfter(c.trip, 0, false, c.rival); got != c.want {
+			t.Errorf("%+v: rating %d", c, got)
+		}
+	}
+}
+
+func TestRoleThatComesStraightBackMovesOnceASecond(t *testing.T) {
+	const seconds = 20
+	var c Chooser
+	moves := 0
+	for now := int64(0); now < seconds*1000*ms; now += Interval {
+		if c.Choose(now, []Member{{Rating: 45, Sent: uint64(now)}, {Rating: 25}}, 0, false) != 0 {
+			moves += 2 // A member of 0.6.0 hands the role back, because 25 is more than half of 45.
+		}
+	}
+	if moves != seconds {
+		t.Errorf("the role has moved %d times in %d s", moves, seconds)
 	}
 }

@@ -1,10 +1,20 @@
 package role
 
-// Score is a decaying mean of the delay. The zero value is unknown.
+// Score has decaying means of what would delay messages at this member. The zero value is unknown.
 type Score struct {
-	pauses      float64 // their part of the mean
-	sum, weight float64 // their quotient is the network's part, so that the first sample counts in full
-	sampledAt   int64
+	pauses float64 // the mean delay that they add
+
+	// The network's means are these sums divided by weight, so that the first sample counts in full.
+	trip, repairs, weight float64
+	distance              float64 // of the last sample
+	sampledAt             int64
+}
+
+// A Sample is what a member has measured of the network in a SampleInterval.
+type Sample struct {
+	Trip     int64 // the usual round trip to a majority
+	Distance int64 // the shortest one, which neither queues nor busy hosts lengthen
+	Lossy    bool  // whether its loss is high
 }
 
 const (
@@ -15,6 +25,8 @@ const (
 
 	memory      = 4000 * ms // time constant of the decay
 	repairDelay = 8 * ms    // assumed delay of messages at a member with high loss
+	rackTrip    = 400_000   // distance up to which a fault is not multiplied
+	maxExcused  = 2 * ms    // most by which the busiest sender may be farther than the best other member
 )
 
 // NotePause notes that the member could not run for some time.
@@ -23,27 +35,39 @@ func (s *Score) NotePause(length int64) {
 	s.pauses += d * d / memory
 }
 
-// NoteNetwork takes a sample of the round trip to a majority, and of whether the member's loss is high.
-func (s *Score) NoteNetwork(now, trip int64, lossy bool) {
-	if lossy {
-		trip += repairDelay
+// NoteNetwork takes a sample.
+func (s *Score) NoteNetwork(now int64, sample Sample) {
+	var repairs float64
+	if sample.Lossy {
+		repairs = repairDelay
 	}
 	elapsed := int64(SampleInterval)
 	if s.weight > 0 {
 		elapsed = min(now-s.sampledAt, memory/8) // a long pause must not make the score forget that pause
 	}
 	s.sampledAt = now
+	s.distance = float64(sample.Distance)
 	share := float64(elapsed) / memory
 	s.pauses -= share * s.pauses
-	s.sum += share * (float64(trip) - s.sum)
+	s.trip += share * (float64(sample.Trip) - s.trip)
+	s.repairs += share * (repairs - s.repairs)
 	s.weight += share * (1 - s.weight)
 }
 
-// Rating returns the present score.
-func (s *Score) Rating() Rating {
+// Rating returns the present score. If this member sends most, rival is the best rating of the others; otherwise it is Ineligible.
+//
+// The role saves the busiest sender a round trip for each message, which outweighs a little more distance for the others.
+// But that never makes it better than the rival, or it would keep the role from the next busy member.
+//
+// The margins of a Chooser are factors, so they grow with the distance that all members share. Faults are multiplied by
+// that distance, too. So a fault that costs the role in one rack also does between zones.
+func (s *Score) Rating(rival Rating) Rating {
 	switch {
 	case s.weight > 0:
-		return ratingOf(s.pauses + s.sum/s.weight)
+		trip := s.trip / s.weight
+		trip = min(trip, max(trip-maxExcused, rival.score()))
+		faults := s.pauses + s.repairs/s.weight
+		return ratingOf(trip + faults*max(min(s.distance, trip)/rackTrip, 1))
 	case s.pauses > unknown.score():
 		return ratingOf(s.pauses)
 	}

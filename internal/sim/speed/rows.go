@@ -40,6 +40,11 @@ const rows = `
 	floods/jitter/sequencer  floods/loss10/all  floods/slowport/sequencer/7  floods/download/all  floods/far/all
 	flood/jitter/all/link500/queue16/1s/long  flood/far2.3/follower/link500/queue16/1s/long  floods/none/all/9/unicast/long
 
+	even/pauses50/sequencer/unicast/zones2/adapt6  even/loss30/sequencer/unicast/zones5/adapt6  busy20/none/all/unicast/away2/last/1s
+	steady2500/downloads1/follower/link100/queue120/6s/long  floods/cut900/all/4/safe/link45/queue19/2s
+	flood/none/all/16/unicast/zones0.5/last/link300/1s  flood/none/all/5/unicast/last/1s  flood/loss10/sequencer/5/unicast/last/1s
+	allflood/none/all/unicast/link100/queue20/500ms  allflood/none/all/5/unicast/link30/1s  twobursts190/slowport5/follower/unicast/link30/queue17
+
 	commands/none/all  commands/none/all/remote/hiccups2/late  commands/restarts/all/remote/8s  commands/crash/follower
 	commands/crash/sequencer/5  commands/halftime/sequencer/hiccups/late  commands/far/sequencer/hiccups/late
 	commands/loss30/sequencer  commands/slowport/follower  commands/upload/sequencer  commands/crash/sequencer/notice/1s
