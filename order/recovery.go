@@ -92,13 +92,14 @@ type recovery struct {
 // fetching is the progress of one attempt. Recover begins the next.
 type fetching struct {
 	union        *Union
-	missing      []wire.Range // datagrams that recovery still had to get from other members at the last call of fetch
-	missingCount int          // number of datagrams that recovery still had to get at the last call of fetch
-	requestedAt  int          // number of datagrams that were missing when the last request was sent
-	done         bool         // whether this processor holds all datagrams that the remaining members have reported (the union)
-	tries        int          // rounds of requests, each to one or more members, since a missing datagram last arrived
-	awaited      int          // answers that were requested and have not arrived, including copies and lost ones
-	lastAnswer   arrival
+	missing      []wire.Range    // datagrams that recovery still had to get from other members at the last call of fetch
+	missingCount int             // number of datagrams that recovery still had to get at the last call of fetch
+	requestedAt  int             // number of datagrams that were missing when the last request was sent
+	done         bool            // whether this processor holds all datagrams that the remaining members have reported (the union)
+	tries        int             // rounds of requests, each to one or more members, since a missing datagram last arrived
+	awaited      int             // answers that were requested and have not arrived, including copies and lost ones
+	answeredAt   int64           // time (ns) at which the last answer arrived
+	lastAnswers  map[int]arrival // by the index of the holder
 	nextRequest  int64
 }
 
@@ -106,11 +107,10 @@ type fetching struct {
 type arrival struct {
 	member int
 	seq    uint64
-	at     int64 // time (ns) of its arrival
 }
 
-// precedes reports whether a request names the arrival before another datagram. Answers come in that order, so a
-// missing datagram that the last answer does not precede is lost.
+// precedes reports whether a request names the arrival before another datagram. A holder answers in that order, so a
+// missing datagram that its last answer does not precede is lost.
 func (a arrival) precedes(member int, seq uint64) bool {
 	return a.member < member || a.member == member && a.seq < seq
 }
@@ -217,8 +217,12 @@ func (r *recovery) noteAnswer(now int64, member int, seq uint64) {
 		return
 	}
 	r.awaited--
-	spacing := min(now-r.lastAnswer.at, r.rtt.retryAfter(1))
-	r.lastAnswer = arrival{member, seq, now}
+	spacing := min(now-r.answeredAt, r.rtt.retryAfter(1))
+	r.answeredAt = now
+	if r.lastAnswers == nil {
+		r.lastAnswers = map[int]arrival{}
+	}
+	r.lastAnswers[r.union.Holder(member, seq, 0)] = arrival{member, seq}
 	r.nextRequest = now + max(r.rtt.retryAfter(0), 2*spacing)
 }
 
@@ -254,7 +258,7 @@ func (r *recovery) requestFromUnion(now int64, pending int, out *batch.SendBatch
 		tries := r.members[i].triesToSend(now, int32(r.tries))
 		for ; g.Count > 0 && budget > 0; g.First, g.Count, budget = g.First+1, g.Count-1, budget-1 {
 			h := r.union.Holder(i, g.First, r.tries/recoveryTries)
-			if h < 0 || size-budget < pending && r.lastAnswer.precedes(i, g.First) {
+			if h < 0 || size-budget < pending && r.lastAnswers[h].precedes(i, g.First) {
 				continue
 			}
 			r.awaited++

@@ -64,6 +64,25 @@ func TestRecoveryRequestsNothingThatIsOnItsWay(t *testing.T) {
 	}
 }
 
+func TestAnswersOfOneHolderSayNothingAboutAnother(t *testing.T) {
+	const slow, fast = recoveryBatch / 4, 4 * recoveryBatch
+	r := newRecoveryLacking(fast)
+	r.streams[1].init(1, slow)
+	runs := []wire.Run{{Stream: 1, First: 1, Count: slow, Holder: r.ids[2]}}
+	r.union.streams[1] = merge(runs)
+	r.union.runs[1] = runs
+	var out batch.SendBatch
+	r.fetch(0, &out)
+	for seq := uint64(1); seq <= fast; seq++ {
+		r.noteAnswer(1, 2, seq)
+		r.streams[2].store(seq, new(wire.Header), make([]byte, wire.HeaderBytes), nil, nil)
+		r.fetch(1, &out)
+	}
+	if r.counters.Requested != slow+fast || r.missingCount != slow {
+		t.Errorf("requested %d of %d datagrams, and %d are missing", r.counters.Requested, slow+fast, r.missingCount)
+	}
+}
+
 // newRecoveryLacking returns a recovery that lacks the first datagrams of member 2, which member 1 holds.
 func newRecoveryLacking(count uint64) *recovery {
 	r := newRecovery()
