@@ -138,7 +138,7 @@ func (p pair) run(f *finding, seed uint64) (past, present outcome, err error) {
 func (p pair) judgeFailure(s *situation.Situation) (verdict, error) {
 	for seed := range uint64(stages[len(stages)-1].seeds) {
 		past, err := p.revision(s.Script(seed + 1))
-		if err != nil || past.Problem != "" {
+		if err != nil || past.Problem != "" && !past.Refused {
 			return brokenBefore, err
 		}
 	}

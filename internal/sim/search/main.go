@@ -10,8 +10,9 @@
 // Their names are those of package situation, so a finding can become a row of internal/sim/speed.
 //
 // The exit status is 1 if only the working tree breaks a promise, or if a situation with at most one fault is twice as bad
-// in latency, gap, packets or goodput, and accepted.go does not list it. It is 2 if nothing could be compared, or after an
-// error or an interruption.
+// in latency, gap, packets or goodput, and accepted.go does not list it. A difference counts only beyond the margin of its
+// column (situation.Columns). The status is 2 after an error or an interruption, if nothing could be compared, or if the
+// time has run out before the situations of -count or -only.
 package main
 
 import (
@@ -77,6 +78,8 @@ func main() {
 	}
 }
 
+var errInterrupted = errors.New("the search was interrupted")
+
 var errSevere = errors.New("mend the findings in capitals, or list a slower situation with its reason in internal/sim/search/accepted.go")
 
 func printScript(out io.Writer, name string, seed uint64) error {
@@ -102,6 +105,9 @@ func run(ctx context.Context, out io.Writer, progress *printable.Progress, o opt
 	progress.Say("building " + o.revision + " and the working tree")
 	if err := s.build(ctx, builder{o.root, scratch}); err != nil {
 		progress.Clear()
+		if ctx.Err() != nil {
+			return errInterrupted
+		}
 		return err
 	}
 	err = s.compareAll(ctx)
@@ -117,6 +123,8 @@ func run(ctx context.Context, out io.Writer, progress *printable.Progress, o opt
 		return errSevere
 	case s.report.compared() == 0:
 		return errors.New("nothing was compared: give more time, or name a revision that can run the situations")
+	case s.count > 0 && (s.drawn < s.count || len(s.report.findings[unfinished]) > 0):
+		return errors.New("the time has run out before the last situation: give more with -time, or see whether an unfinished one hangs")
 	}
 	return nil
 }

@@ -71,7 +71,7 @@ func (s *search) compareAll(interruption context.Context) error {
 	}
 	workers.Wait()
 	if interruption.Err() != nil {
-		return errors.New("the search was interrupted")
+		return errInterrupted
 	}
 	return errors.Join(errs...)
 }

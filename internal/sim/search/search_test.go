@@ -35,6 +35,8 @@ func gaps(ms ...time.Duration) func(string) (outcome, error) {
 	}
 }
 
+func refuses(string) (outcome, error) { return outcome{Refused: true, Problem: "unknown command"}, nil }
+
 func compare(t *testing.T, name string, p pair) finding {
 	t.Helper()
 	s, err := situation.Parse(name)
@@ -66,6 +68,7 @@ func TestOnlyALastingDifferenceIsConfirmed(t *testing.T) {
 		{"one lucky seed", pair{revision: gaps(300), tree: gaps(100, 300, 300)}, similar, 3, false},
 		{"a new failure", pair{revision: gaps(100), tree: gaps(0)}, broken, 1, true},
 		{"an old failure", pair{revision: gaps(100, 100, 0), tree: gaps(0)}, brokenBefore, 1, false},
+		{"a failure that the revision cannot try", pair{revision: refuses, tree: gaps(0)}, broken, 1, true},
 		{"the revision fails", pair{revision: gaps(0), tree: gaps(100)}, unavailable, 1, false},
 		{"other seeds", pair{revision: gaps(100), tree: gaps(100, 0), treeOffset: 1}, broken, 1, true},
 	} {
@@ -162,7 +165,7 @@ func TestEachReleaseWithASimulatorRunsSituations(t *testing.T) {
 	}
 }
 
-func TestSearchThatComparesNothingFails(t *testing.T) {
+func TestIncompleteSearchFails(t *testing.T) {
 	testenv.Long(t)
 	for want, o := range map[string]options{
 		"nothing was compared":     {revision: lastRelease, limit: time.Nanosecond},

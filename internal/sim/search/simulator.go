@@ -13,6 +13,7 @@ import (
 // An outcome is the result of one world.
 type outcome struct {
 	Speed   sim.Speed
+	Refused bool   // whether the simulator cannot read the script
 	Problem string // why the simulator refuses the script, or the promise that the world has broken
 }
 

@@ -16,6 +16,7 @@ import (
 // An answer has the fields of the search's type outcome.
 type answer struct {
 	Speed   sim.Speed
+	Refused bool
 	Problem string
 }
 
@@ -40,7 +41,7 @@ func main() {
 func run(runner *sim.Runner, text string) answer {
 	script, err := sim.Parse("script", text)
 	if err != nil {
-		return answer{Problem: err.Error()}
+		return answer{Refused: true, Problem: err.Error()}
 	}
 	result := runner.Run(script, sim.Options{})
 	if result.Failure != nil {
