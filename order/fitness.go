@@ -15,8 +15,8 @@ type fitness struct {
 
 	sendsUntil, othersSendUntil int64 // times (ns) until which this processor, and any other member, counts as a sender
 
-	// lead is by how many data datagrams this processor has sent more than all others together, in about the last second.
-	// Those of a flood do not count, because it waits for all members in any case.
+	// lead is this processor's data datagrams minus those of all others, with a decay of about a second. A flood resets it,
+	// because a flood waits for all members wherever the sequencer is.
 	lead float32
 }
 

@@ -57,7 +57,7 @@ func (s *Score) NoteNetwork(now int64, sample Sample) {
 // Rating returns the present score. If this member sends most, rival is the best rating of the others; otherwise it is Ineligible.
 //
 // The role saves the busiest sender a round trip for each message, which outweighs a little more distance for the others.
-// But that never makes it better than the rival, or it would keep the role from the next busy member.
+// This discount stops at the rival's score, so that the next busy member can still take the role.
 //
 // The margins of a Chooser are factors, so they grow with the distance that all members share. Faults are multiplied by
 // that distance, too. So a fault that costs the role in one rack also does between zones.
