@@ -27,6 +27,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 
 	"stampede/internal/replication"
 )
@@ -124,8 +125,12 @@ func open(ctx context.Context, d disk, path, service string) (*Journal, replicat
 		// The disk may be full, so files are removed before anything is written. begin replaces an incomplete log file.
 		j.removeIncomplete("snapshot-")
 		j.removeIncomplete(sparePrefix)
-		j.removeReplaced(ctx)
+		j.removeReplaced(ctx, false)
 		err = j.begin()
+		if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+			j.removeReplaced(ctx, true)
+			err = j.begin()
+		}
 	}
 	if err != nil {
 		return nil, replication.Stored{}, err

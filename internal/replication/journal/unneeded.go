@@ -34,13 +34,14 @@ func (j *Journal) removeIncomplete(prefix string) {
 }
 
 // removeReplaced removes the complete files that a start does not need, and frees their space at once. They may be the
-// last good copy, so it first reads what replaces them. Files that it leaves go with a later snapshot.
-func (j *Journal) removeReplaced(ctx context.Context) {
+// last good copy, so it first reads what replaces them. Unless the disk is full, it leaves some to a later snapshot.
+func (j *Journal) removeReplaced(ctx context.Context, diskIsFull bool) {
 	names := j.unneeded()
-	unused := j.unusedSnapshots()
-	hasSnapshots := len(unused) > 0 || slices.ContainsFunc(names, isSnapshotName)
-	if !hasSnapshots && (len(names) == 0 || j.state.snapshot.Bytes > fileBytes) {
-		return // a log file is not worth reading a long snapshot, which a Keeper's start does not need
+	unused := j.unusedSnapshots(diskIsFull)
+	// Checking a long snapshot would slow down the start of a Keeper, so old log files alone stay.
+	canWait := !diskIsFull && j.state.snapshot.Bytes > fileBytes && !slices.ContainsFunc(names, isSnapshotName)
+	if len(unused) == 0 && (len(names) == 0 || canWait) {
+		return
 	}
 	if j.checkSnapshot(ctx) != nil {
 		return
@@ -58,11 +59,12 @@ func isSnapshotName(name string) bool {
 	return ok
 }
 
-// unusedSnapshots returns the complete snapshots that have not taken effect, and whose entries are all in the log.
-func (j *Journal) unusedSnapshots() (unused []string) {
+// unusedSnapshots returns the complete snapshots that have not taken effect. One beyond the end of the log is usually from
+// another replica, but it may also be all that is left of lost writes. So it is included only on request.
+func (j *Journal) unusedSnapshots(beyondLog bool) (unused []string) {
 	names, _ := j.disk.List()
 	for _, name := range names {
-		if index, ok := numbered(name, "snapshot-"); ok && j.state.snapshot.Index < index && index <= j.state.last {
+		if index, ok := numbered(name, "snapshot-"); ok && j.state.snapshot.Index < index && (index <= j.state.last || beyondLog) {
 			unused = append(unused, name)
 		}
 	}

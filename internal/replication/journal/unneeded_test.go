@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"stampede/internal/replication"
@@ -91,7 +92,8 @@ func TestStartRemovesFilesOnlyIfTheirReplacementIsSound(t *testing.T) {
 	}
 }
 
-func TestLogFilesBeforeALongSnapshotWaitForTheNextOne(t *testing.T) {
+// withLongSnapshot returns a script whose directory has a long snapshot, and the log file that this has replaced.
+func withLongSnapshot(t *testing.T) *script {
 	s := newScript(t)
 	s.j.TrailBytes = 1 << 20
 	testenv.Must(t, s.write(7))
@@ -103,8 +105,12 @@ func TestLogFilesBeforeALongSnapshotWaitForTheNextOne(t *testing.T) {
 	info.Bytes, info.Sum = w.Written()
 	testenv.Must(t, w.Finish())
 	testenv.Must(t, s.j.Compact(info))
-
 	s.want = replication.Stored{Head: s.want.Head, Snapshot: info}
+	return s
+}
+
+func TestLogFilesBeforeALongSnapshotWaitForTheNextOne(t *testing.T) {
+	s := withLongSnapshot(t)
 	testenv.Must(t, s.open())
 	if s.disk.names["log-1"] == nil {
 		t.Error("the start has removed log-1, so it has read the snapshot")
@@ -113,5 +119,31 @@ func TestLogFilesBeforeALongSnapshotWaitForTheNextOne(t *testing.T) {
 	testenv.Must(t, s.compact())
 	if s.disk.names["log-1"] != nil {
 		t.Error("the next snapshot has left log-1")
+	}
+}
+
+// filledDisk is full until a file is removed.
+type filledDisk struct {
+	*crashDisk
+	filler string
+}
+
+func (d filledDisk) Create(name string) (file, error) {
+	if d.names[d.filler] != nil {
+		return nil, syscall.ENOSPC
+	}
+	return d.crashDisk.Create(name)
+}
+
+func TestFullDiskStartsWithoutTheFilesThatWouldWait(t *testing.T) {
+	for _, filler := range []string{"log-1", "snapshot-99"} {
+		s := withLongSnapshot(t)
+		if filler == "snapshot-99" {
+			_, err := s.save(99)
+			testenv.Must(t, err)
+		}
+		if _, _, err := open(t.Context(), filledDisk{s.disk, filler}, "dir", "service"); err != nil {
+			t.Errorf("%s fills the disk: %v", filler, err)
+		}
 	}
 }
