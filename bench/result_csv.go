@@ -119,11 +119,54 @@ func completeFromJSON(results, others []Result) []Result {
 	}
 	results = slices.Clone(results)
 	for _, r := range pointers(results) {
-		if partner := partners[r.csvColumns()]; r.fromCSV && partner != nil {
+		if !r.fromCSV {
+			continue
+		}
+		partner := partners[r.csvColumns()]
+		if partner == nil {
+			partner = onlyPartner(r.csvColumns(), partners)
+		}
+		if partner != nil {
 			r.takeSettings(partner)
 		}
 	}
 	return results
+}
+
+// onlyPartner returns the run that CSV would have given these columns in another suite, or in a bench with more variants.
+// It returns nil if there is none, or more than one.
+func onlyPartner(c csvColumns, partners map[csvColumns]*Result) (only *Result) {
+	_, name, inSuite := strings.Cut(c.name, ": ")
+	if !inSuite {
+		name = c.name
+	}
+	for columns, partner := range partners {
+		columns.name = c.name
+		if columns != c || !partner.fitsName(name) {
+			continue
+		}
+		if only != nil {
+			return nil
+		}
+		only = partner
+	}
+	return only
+}
+
+// fitsName reports whether a name is that of r, apart from further words such as seal=off that are true of r.
+func (r *Result) fitsName(name string) bool {
+	words, own := strings.Fields(name), strings.Fields(r.Name)
+	for _, word := range words {
+		if slices.Contains(own, word) {
+			continue
+		}
+		s := r.Scenario
+		flag, value, isSetting := strings.Cut(word, "=")
+		if !isSetting || s.set(flag, value) != nil || s != r.Scenario {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(own, func(word string) bool { return !slices.Contains(words, word) })
 }
 
 // takeSettings gives r the settings of another run, except for the rate and the repetition.

@@ -70,3 +70,31 @@ func TestMixedFormatsGetTheVerdictsOfJSON(t *testing.T) {
 		}
 	}
 }
+
+func TestRunFromCSVFindsItsPartnerOutsideItsSuiteAndVariants(t *testing.T) {
+	run := func(suite, name, seal string, rate float64) Result {
+		s := Default()
+		s.Suite = suite
+		s.Name = name
+		s.Seal = seal
+		return resultOf(s, rate, 0)
+	}
+	for _, c := range []struct {
+		name       string
+		earlier    []Result
+		regression bool
+	}{
+		{"another suite", []Result{run("quick", "flood", "off", 1e6)}, true},
+		{"one of two variants", []Result{run("", "flood seal=off", "off", 1e6), run("", "flood seal=on", "on", 1e5)}, true},
+		{"only the other variant is faster", []Result{run("", "flood seal=off", "off", 1e5), run("", "flood seal=on", "on", 1e6)}, false},
+	} {
+		var file strings.Builder
+		testenv.Must(t, WriteCSV(&file, c.earlier))
+		earlier, err := parseResults([]byte(file.String()))
+		testenv.Must(t, err)
+		got := (&Gate{Tolerance: 20, earlier: earlier}).compare([]Result{run("", "flood", "off", 1e5)})
+		if !got.matched || (got.regressions > 0) != c.regression {
+			t.Errorf("%s: rows %q, notes %q", c.name, got.rows, got.notes)
+		}
+	}
+}
