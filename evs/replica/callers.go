@@ -3,50 +3,60 @@ package replica
 import (
 	"encoding/binary"
 	"fmt"
-	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"stampede/internal/replication"
+	"stampede/internal/replication/batching"
 	"stampede/perf"
 )
 
-// callers holds the commands and reads that wait for an answer. Each batcher has its own room, so outside clients
-// cannot hold up the replica's own program.
+// callers holds the commands and reads that wait for an answer. Package batching decides when they are submitted.
 type callers struct {
 	longest int       // length of the longest command that fits into a message
 	waiter  *waiter   // nil without Options.Spin
 	idle    sync.Pool // unused *call values; not global, because package synctest forbids sharing channels between tests
 	ended   ended
-	plug    callPlug
+	waking  atomic.Int64 // number of answered calls that have not returned yet, and for which their lane is held
 
 	// The driver's lock guards the rest.
-	local, asked batcher[callList]   // for the commands and for the reads of this program
-	outside      batcher[segment]    // for the pipelines
-	streamed     batcher[streamPart] // for the commands of all Streams
-	commands     lane[callList]      // calls of Do
-	singles      lane[callList]      // calls that need a batch of their own, such as DoAs
-	reads        lane[callList]
-	ordered      uint64                 // the last serial that noteOrdered has seen
-	polled       bool                   // whether the program calls Stream.Poll, which then alone submits the batches of Streams
-	times        perf.Histogram         // latency of commands from call to result, in ns
-	unanswered   int                    // number of commands in open Streams that have no result yet
-	bodies       replication.Slab[byte] // memory for the log entries that this replica submits
-	list         []*call                // memory for the calls of the next batch
+	batches    *scheduler             // for all commands
+	questions  *scheduler             // for the reads, which the core numbers separately
+	commands   *lane                  // calls of Do
+	singles    *lane                  // calls that need a batch of their own, such as DoAs
+	reads      *lane                  // calls of Read
+	times      perf.Histogram         // latency of commands from call to result, in ns
+	unanswered int                    // number of commands in open Streams that have no result yet
+	bodies     replication.Slab[byte] // memory for the log entries that this replica submits
+	list       []*call                // memory for the calls of the next batch
 }
 
-const (
-	// maxSingles is how many calls such as DoAs may be under way.
-	maxSingles = 256
-	// maxSegments and maxPipelineBytes limit the unanswered batches of all outside clients, and those of all Streams.
-	maxSegments      = 1024
-	maxPipelineBytes = 8 << 20
+type (
+	scheduler = batching.Scheduler[content]
+	lane      = batching.Lane[content]
+	batch     = batching.Batch[content]
 )
 
-// callList is the content of a batch of calls.
-type callList struct {
+// content is what a batch holds. The kind of the batch decides which fields are used.
+type content struct {
+	// For calls:
 	calls   []*call
 	waiting int // number of them whose callers still wait
+
+	// For a Stream and for a pipeline:
+	body    replication.Batch // encoded commands; nil once they are submitted
+	results [][]byte          // results that were not taken yet; nil until the batch is answered
+
+	// For a Stream:
+	stream *streamWindow
+	next   *batch // the stream's next submitted batch
+
+	// For a pipeline:
+	pipeline *pipeline
+	first    uint64 // sequence number of the first command
+	done     bool   // whether the batch is answered
+	err      error
 }
 
 // call is a call of Do, DoAs, NewClient or Read.
@@ -58,13 +68,13 @@ type call struct {
 	identity       string                  // of the session that the call opens
 
 	began  int64
-	batch  *batch[callList]
+	batch  *batch
 	done   chan struct{} // gets one value when the call has its result or error
 	result []byte
 	err    error
 	copies replication.Slab[byte] // memory for the results that this value returns in successive calls
 
-	holdsPlug bool // whether callPlug waits for this call to return
+	holdsLane bool // whether the call counts in callers.waking
 }
 
 type callKind uint8
@@ -82,20 +92,15 @@ const (
 // size returns the room that a call takes in its batch.
 func (c *call) size() int { return len(c.command) + replication.CommandOverhead }
 
-func (l *callers) init(messageBytes int) {
-	const unlimited = math.MaxInt
+func (l *callers) init(messageBytes int, disk bool) {
 	l.longest = messageBytes - replication.MessageOverhead - replication.BatchOverhead - replication.CommandOverhead
 	l.idle.New = func() any { return &call{done: make(chan struct{}, 1)} }
-	l.local = batcher[callList]{maxBatches: unlimited, maxBytes: unlimited}
-	l.asked = batcher[callList]{maxBatches: unlimited, maxBytes: unlimited}
-	l.outside = batcher[segment]{maxBatches: maxSegments, maxBytes: maxPipelineBytes}
-	l.streamed = batcher[streamPart]{maxBatches: maxSegments, maxBytes: maxPipelineBytes}
-	l.commands = lane[callList]{batcher: &l.local, limit: l.batchLimit(), window: maxBatches, submit: l.submitCalls}
-	l.singles = lane[callList]{batcher: &l.local, window: maxSingles, submit: l.submitCalls}
-	l.reads = lane[callList]{batcher: &l.asked, limit: unlimited, submit: l.submitCalls}
+	l.batches = batching.New[content](batching.Config{MaxBytes: l.longest, Disk: disk})
+	l.questions = batching.New[content](batching.Config{})
+	l.commands = l.batches.NewLane(batching.Calls)
+	l.singles = l.batches.NewLane(batching.Singles)
+	l.reads = l.questions.NewLane(batching.Reads)
 }
-
-func (l *callers) batchLimit() int { return min(batchBytes, l.longest) }
 
 // newBody returns an empty Batch with room for commands of this size.
 func (l *callers) newBody(size int) replication.Batch {
@@ -113,73 +118,116 @@ func (l *callers) checkLength(command []byte) error {
 
 // pending returns how many commands and reads wait for an answer.
 func (l *callers) pending() (n int) {
-	for _, b := range slices.Concat(l.commands.waiting, l.singles.waiting, l.reads.waiting) {
-		n += b.count
+	for _, b := range slices.Concat(l.commands.Waiting(), l.singles.Waiting(), l.reads.Waiting()) {
+		n += b.Count()
 	}
-	for _, b := range l.local.inFlight {
-		n += b.data.waiting
+	for b := range l.batches.UnderWay() {
+		if b.Kind() == batching.Client {
+			n += b.Count()
+		} else {
+			n += b.Data.waiting
+		}
 	}
-	for _, b := range l.asked.inFlight {
-		n += b.data.waiting
-	}
-	for _, b := range l.outside.inFlight {
-		n += b.count
+	for b := range l.questions.UnderWay() {
+		n += b.Data.waiting
 	}
 	return n + l.unanswered
 }
 
 // any reports whether something that was submitted waits for an answer.
-func (l *callers) any() bool {
-	return len(l.local.inFlight)+len(l.asked.inFlight)+len(l.outside.inFlight)+len(l.streamed.inFlight) > 0
-}
+func (l *callers) any() bool { return l.batches.HasUnderWay() || l.questions.HasUnderWay() }
 
 // add puts a call into a batch.
 func (l *callers) add(c *call) {
-	lane := &l.singles
+	lane := l.singles
 	switch c.kind {
 	case do:
-		lane = &l.commands
+		lane = l.commands
 	case read:
-		lane = &l.reads
+		lane = l.reads
 	}
-	b := lane.open(c.size())
+	b := lane.Open(c.size())
 	if b == nil {
-		b, l.list = lane.begin(callList{calls: l.list}), nil
+		b = lane.Begin(c.began, c.size())
+		b.Data.calls = l.list
+		l.list = nil
 	}
-	c.batch, b.data = b, callList{append(b.data.calls, c), b.data.waiting + 1}
-	b.grow(1, c.size())
-	l.plug.release(c.began)
+	c.batch = b
+	b.Data.calls = append(b.Data.calls, c)
+	b.Data.waiting++
+	b.Add(1, c.size())
+	l.releaseIfAwake()
 }
 
-// due reports whether there is something to submit now, with or without early batches.
-func (l *callers) due(c *replication.Core, early bool) bool {
-	idle := early && !c.HasBacklog()
-	commands := l.local.next(idle) != nil || !l.polled && l.streamed.next(idle) != nil || l.outside.next(idle) != nil
-	return (commands || l.asked.next(early) != nil) && c.Ready()
+// holdFor holds the lane of Do until the callers of an answered batch have returned. Nothing waits for them to call
+// again, because they may not.
+func (l *callers) holdFor(now int64, answered *content) {
+	if !l.commands.Hold(now, answered.waiting) {
+		return
+	}
+	l.waking.Add(int64(answered.waiting))
+	for _, c := range answered.calls {
+		c.holdsLane = true
+	}
 }
 
-// submit gives the core all batches that are due.
-func (l *callers) submit(c *replication.Core, now int64) {
-	l.asked.submit(c, now, true)
-	l.local.submit(c, now, !c.HasBacklog())
-	if !l.polled {
-		l.streamed.submit(c, now, !c.HasBacklog())
+// noteReturn notes that an answered call returns. It reports whether releaseIfAwake is due, and needs no lock.
+func (l *callers) noteReturn(c *call) bool { return c.holdsLane && l.waking.Add(-1) == 0 }
+
+// releaseIfAwake ends the hold of holdFor if all callers have returned.
+func (l *callers) releaseIfAwake() {
+	if l.commands.Held() && l.waking.Load() == 0 {
+		l.commands.Release()
 	}
-	l.outside.submit(c, now, !c.HasBacklog())
 }
 
-// noteOrdered notes that the batches up to a serial have crossed the network, and wait for the disks.
-func (l *callers) noteOrdered(serial uint64) {
-	for l.ordered < serial {
-		l.ordered++
-		l.local.leaveWindow(l.ordered)
-		l.streamed.leaveWindow(l.ordered)
+// waits reports whether due or submit has anything to do.
+func (l *callers) waits() bool { return !l.batches.Idle() || !l.questions.Idle() }
+
+// due reports whether there is a batch to submit now. If not, it reports whether there will be one when other
+// goroutines have had their turn.
+func (l *callers) due(c *replication.Core, now int64, o batching.Occasion) (yes, soon bool) {
+	for _, s := range [...]*scheduler{l.batches, l.questions} {
+		if s.Idle() {
+			continue
+		}
+		b, reason := s.Next(now, c, o)
+		if b != nil {
+			return true, false
+		}
+		soon = soon || reason == batching.CPU
 	}
+	return false, soon
+}
+
+// submit gives the core all batches that are due, and reports whether there were any.
+func (l *callers) submit(c *replication.Core, now int64, o batching.Occasion) (some bool) {
+	for _, s := range [...]*scheduler{l.questions, l.batches} {
+		for !s.Idle() {
+			b, _ := s.Next(now, c, o)
+			if b == nil {
+				break
+			}
+			s.NoteSubmitted(b, l.submitBatch(c, now, b))
+			some = true
+		}
+	}
+	return some
+}
+
+func (l *callers) submitBatch(c *replication.Core, now int64, b *batch) (serial uint64) {
+	switch b.Kind() {
+	case batching.Stream:
+		return b.Data.stream.submit(c, now, b)
+	case batching.Client:
+		return b.Data.pipeline.submit(c, now, b)
+	}
+	return l.submitCalls(c, now, b)
 }
 
 // submitCalls gives a batch of calls to the core.
-func (l *callers) submitCalls(core *replication.Core, now int64, b *batch[callList]) (serial uint64) {
-	first := b.data.calls[0]
+func (l *callers) submitCalls(core *replication.Core, now int64, b *batch) (serial uint64) {
+	first := b.Data.calls[0]
 	switch first.kind {
 	case read:
 		return core.Read(now)
@@ -192,8 +240,8 @@ func (l *callers) submitCalls(core *replication.Core, now int64, b *batch[callLi
 	case retireSession:
 		return core.SubmitRetire(now, *first.session)
 	}
-	body := l.newBody(b.bytes)
-	for _, c := range b.data.calls {
+	body := l.newBody(b.Bytes())
+	for _, c := range b.Data.calls {
 		body, c.command = body.Append(c.command), nil
 	}
 	return core.SubmitFor(now, first.client, first.number, body)
@@ -210,23 +258,27 @@ func (l *callers) answer(now int64, answers []replication.Answer) (direct *pipel
 		case replication.ErrOldNumber:
 			a.Err = ErrOldNumber
 		}
-		if b := l.local.take(a.Serial); b != nil {
-			l.plug.hold(now, &b.data)
-			l.answerCalls(now, b.data.calls, a)
-			clear(b.data.calls)
-			l.list = b.data.calls[:0]
-			b.recycle()
-		} else if b := l.streamed.take(a.Serial); b != nil {
-			b.data.window.answer(now, b, a.Results)
-		} else if b := l.outside.take(a.Serial); b != nil {
-			s := &b.data
-			s.done, s.results, s.err = true, a.Results, a.Err
-			l.countResults(len(a.Results), now-s.began)
-			if a.Err == nil && s.p.writeNow != nil && (direct == nil || direct == s.p) {
-				direct = s.p
+		switch b := l.batches.Take(a.Serial); {
+		case b == nil:
+		case b.Kind() == batching.Stream:
+			b.Data.stream.answer(now, b, a.Results)
+		case b.Kind() == batching.Client:
+			p := b.Data.pipeline
+			b.Data.done = true
+			b.Data.results = a.Results
+			b.Data.err = a.Err
+			l.countResults(len(a.Results), now-b.Began())
+			if a.Err == nil && p.writeNow != nil && (direct == nil || direct == p) {
+				direct = p
 			} else {
-				notify(s.p.answered)
+				notify(p.answered)
 			}
+		default:
+			l.holdFor(now, &b.Data)
+			l.answerCalls(now, b.Data.calls, a)
+			clear(b.Data.calls)
+			l.list = b.Data.calls[:0]
+			b.Recycle()
 		}
 	}
 	return direct
@@ -268,60 +320,51 @@ func (l *callers) finish(err error, calls ...*call) {
 
 // ready lets a batch of reads go on.
 func (l *callers) ready(id uint64) {
-	if b := l.asked.take(id); b != nil {
-		l.finish(nil, b.data.calls...)
+	if b := l.questions.Take(id); b != nil {
+		l.finish(nil, b.Data.calls...)
+		b.Recycle()
 	}
-}
-
-// drop frees the room of a batch that was abandoned.
-func (l *callers) drop(serial uint64) {
-	l.local.take(serial)
-	l.streamed.take(serial)
-	l.outside.take(serial)
 }
 
 // giveUp ends the calls whose commands were submitted, with ErrUnknown and the cause. Pipelines and Streams that
 // wait for the service end with the refusal.
 func (l *callers) giveUp(core *replication.Core, cause, refusal error) {
-	for len(l.streamed.ready) > 0 {
-		l.streamed.ready[0].waiting[0].data.window.end(core, cause, refusal)
-	}
-	for _, b := range l.streamed.inFlight {
-		b.data.window.end(core, cause, refusal)
-	}
-	for len(l.outside.ready) > 0 {
-		l.outside.ready[0].waiting[0].data.p.end(refusal)
-	}
-	for _, b := range l.outside.inFlight {
-		b.data.p.end(refusal)
-	}
-	for serial := range l.local.inFlight {
-		// The cause is not wrapped, because ErrClosed and ErrNoQuorum mean that there is no effect.
-		l.finish(fmt.Errorf("%w: %v", ErrUnknown, cause), l.local.take(serial).data.calls...)
-		core.Abandon(serial)
+	for _, b := range slices.AppendSeq(l.batches.Due(), l.batches.UnderWay()) {
+		switch {
+		case b.Kind() == batching.Stream:
+			b.Data.stream.end(core, cause, refusal)
+		case b.Kind() == batching.Client:
+			b.Data.pipeline.end(refusal)
+		case b.Serial() != 0:
+			l.batches.Take(b.Serial())
+			// The cause is not wrapped, because ErrClosed and ErrNoQuorum mean that there is no effect.
+			l.finish(fmt.Errorf("%w: %v", ErrUnknown, cause), b.Data.calls...)
+			core.Abandon(b.Serial())
+		}
 	}
 }
 
 // abort ends all that was submitted, and frees its room, because the machine may never apply those entries.
 func (l *callers) abort(core *replication.Core, cause error) {
 	l.giveUp(core, cause, fmt.Errorf("%w: %v", ErrClosed, cause))
-	for serial := range l.streamed.inFlight {
-		l.drop(serial)
+	for b := range l.batches.UnderWay() {
+		l.batches.Take(b.Serial())
 	}
-	for serial := range l.outside.inFlight {
-		l.drop(serial)
-	}
-	for id := range l.asked.inFlight {
-		l.finish(errReadAgain, l.asked.take(id).data.calls...)
-	}
+	l.endReads(errReadAgain)
 }
 
 // refuse ends the calls whose commands were not submitted, and the reads.
 func (l *callers) refuse(err error) {
-	for _, b := range slices.Concat(l.commands.clear(), l.singles.clear(), l.reads.clear()) {
-		l.finish(err, b.data.calls...)
+	for _, b := range slices.Concat(l.commands.Clear(), l.singles.Clear(), l.reads.Clear()) {
+		l.finish(err, b.Data.calls...)
 	}
-	for id := range l.asked.inFlight {
-		l.finish(err, l.asked.take(id).data.calls...)
+	l.endReads(err)
+}
+
+// endReads ends the reads that were submitted.
+func (l *callers) endReads(err error) {
+	for b := range l.questions.UnderWay() {
+		l.questions.Take(b.Serial())
+		l.finish(err, b.Data.calls...)
 	}
 }

@@ -4,10 +4,10 @@ import (
 	"bytes"
 	"fmt"
 	"sync"
-	"time"
 
 	"stampede/evs"
 	"stampede/internal/replication"
+	"stampede/internal/replication/batching"
 )
 
 // driver runs the protocol. It gives the core its inputs, and passes the outputs to the callers and to the queues of
@@ -28,10 +28,9 @@ type driver struct {
 	joiner    replication.Joiner
 	callers   callers
 	ack       delayedAck
-	yielding  bool  // whether run is about to submit the early batches
-	nextEarly int64 // time from which Stream.Poll may submit another batch early
-	timer     *time.Timer
-	due       int64  // time at which the timer fires
+	yielding  bool   // whether run is about to submit the early batches
+	coreAlarm alarm  // for the deadline of the core
+	sendAlarm alarm  // for that of the batches, which is much nearer and would keep resetting the other one
 	applied   uint64 // index of the last entry that the machine has applied
 	version   int    // version of the service's rules after that entry
 	noWait    bool
@@ -49,7 +48,8 @@ func (d *driver) start(core *replication.Core, applied uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.core, d.applied = core, applied
-	d.due, d.timer = never, time.AfterFunc(never, d.tick)
+	d.coreAlarm.init(d.lifetime, d.tick)
+	d.sendAlarm.init(d.lifetime, d.tickBatches)
 	d.step()
 }
 
@@ -93,9 +93,7 @@ func (d *driver) deliver(events []evs.Event) error {
 			d.core.Regular(now, replication.ConfigID{Epoch: id.Epoch, Rep: uint32(id.Rep), RepIncarnation: id.RepIncarnation}, members)
 		}
 	}
-	if !d.core.Memory {
-		d.callers.noteOrdered(d.core.Ordered())
-	}
+	d.callers.batches.NoteOrdered(now, d.core.Ordered())
 	d.stepWith(d.callers.waiter != nil && d.callers.any() && areOwnOrdered(events, d.core.Self))
 	return d.failed
 }
@@ -164,11 +162,11 @@ func (d *driver) stepWith(mayDelayAck bool) {
 	if d.failed != nil {
 		return
 	}
-	if d.callers.commands.plugged {
-		d.callers.plug.release(d.now())
-	}
-	if d.callers.due(d.core, true) {
-		d.callers.submit(d.core, d.now())
+	d.callers.releaseIfAwake()
+	var now int64 // the clock is read only if requests wait
+	if d.callers.waits() {
+		now = d.now()
+		d.callers.submit(d.core, now, batching.Stepped)
 	}
 	o := &d.out
 	d.core.Take(o)
@@ -179,7 +177,7 @@ func (d *driver) stepWith(mayDelayAck bool) {
 	}
 	d.send(o.Messages, mayDelayAck)
 	for _, serial := range o.Dropped {
-		d.callers.drop(serial)
+		d.callers.batches.Take(serial)
 	}
 	d.toDisk.writes.add(o.Writes...)
 	d.toDisk.parts.add(o.Parts...)
@@ -190,9 +188,10 @@ func (d *driver) stepWith(mayDelayAck bool) {
 	if d.noWait {
 		d.judge()
 	}
-	if d.callers.due(d.core, true) { // there is room for calls that waited, and perhaps no other event comes
+	if due, _ := d.callers.due(d.core, now, batching.Stepped); due { // there is room now, and perhaps no other event comes
 		d.step()
 	}
+	d.sendAlarm.ringBy(d.callers.batches.Deadline())
 }
 
 // addWork queues the committed entries in o, and the reads that they make possible. The caller holds d.mu.
@@ -221,19 +220,24 @@ func (d *driver) addWork(o *replication.Output) {
 	}
 }
 
-// wakeAt makes tick run at the deadline or before. An earlier tick costs less than setting the timer for each message.
-func (d *driver) wakeAt(deadline int64) {
-	if deadline < d.due {
-		d.due = deadline
-		d.timer.Reset(time.Duration(max(0, deadline-d.now())))
-	}
-}
+// wakeAt makes tick run at the deadline or before.
+func (d *driver) wakeAt(deadline int64) { d.coreAlarm.ringBy(deadline) }
 
 func (d *driver) tick() {
 	d.update(func(c *replication.Core, now int64) {
-		d.due = never
+		d.coreAlarm.noteRung()
 		c.Tick(now)
 	})
+}
+
+// tickBatches is called at the deadline of the batches, or earlier.
+func (d *driver) tickBatches() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.sendAlarm.noteRung()
+	if d.callers.waits() {
+		d.step()
+	}
 }
 
 // end ends the replica. The cause is nil or evs.ErrClosed if the program has closed the replica or its processor.
@@ -255,7 +259,8 @@ func (d *driver) fail(err error) {
 		d.failed = fmt.Errorf("%w: %w", ErrClosed, err)
 	}
 	d.stop()
-	d.timer.Stop()
+	d.coreAlarm.stop()
+	d.sendAlarm.stop()
 	d.callers.refuse(d.failed)
 	d.callers.giveUp(d.core, d.failed, d.failed)
 }

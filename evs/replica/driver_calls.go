@@ -5,8 +5,11 @@ import (
 	"context"
 	"fmt"
 	"runtime"
+	"slices"
+	"time"
 
 	"stampede/internal/replication"
+	"stampede/internal/replication/batching"
 	"stampede/perf"
 )
 
@@ -39,7 +42,7 @@ func (d *driver) await(ctx context.Context, what call) ([]byte, error) {
 	// Spinning would take a core from other callers, or from the goroutine that was woken or that writes to disk.
 	spins := l.waiter != nil && !woken && (d.store.inMemory() || c.kind == read) && !l.any()
 	l.add(c)
-	d.flush()
+	d.flush(c.began)
 	d.mu.Unlock()
 
 	if spins {
@@ -52,7 +55,7 @@ func (d *driver) await(ctx context.Context, what call) ([]byte, error) {
 			return nil, err
 		}
 	}
-	if l.plug.noteReturn(c) {
+	if l.noteReturn(c) {
 		notify(d.early)
 	}
 	result, err := c.copies.Clone(c.result, replication.SmallBlock), c.err
@@ -71,29 +74,26 @@ func (d *driver) refusal() error {
 
 // flush submits the batches that are due after new requests. If only an early batch is due, it wakes driver.run, which
 // submits that. The caller holds d.mu.
-func (d *driver) flush() {
-	switch {
-	case d.callers.due(d.core, false):
+func (d *driver) flush(now int64) {
+	due, soon := d.callers.due(d.core, now, batching.Added)
+	if due {
 		d.step()
-	case !d.yielding && d.callers.due(d.core, true):
+		return
+	}
+	if soon && !d.yielding {
 		d.yielding = true
 		notify(d.early)
 	}
+	d.sendAlarm.ringBy(d.callers.batches.Deadline())
 }
 
-// submitPolled submits the batches of Streams for a call of Stream.Poll. Until endPolling, nothing else does, so that
-// all commands between two calls share a batch.
+// submitPolled submits the batches of Streams for a call of Stream.Poll. Until endPolling, nothing else does.
 func (d *driver) submitPolled() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	streamed := &d.callers.streamed
-	if d.callers.polled = true; streamed.next(true) == nil || !d.core.Ready() || d.failed != nil {
-		return
-	}
-	now := d.now()
-	if early := now >= d.nextEarly && !d.core.HasBacklog(); streamed.next(early) != nil {
-		streamed.submit(d.core, now, early)
-		d.nextEarly = now + int64(earlySpacing)
+	l := &d.callers
+	l.batches.SetPolling(true)
+	if d.failed == nil && !l.batches.Idle() && l.submit(d.core, d.now(), batching.Polled) {
 		d.step()
 	}
 }
@@ -102,7 +102,7 @@ func (d *driver) submitPolled() {
 // whether it has woken the replica's own goroutine, which resumes unless another Poll comes first. The caller holds d.mu.
 func (d *driver) wakeSpinner() bool {
 	w := d.callers.waiter
-	if !d.callers.polled || w.pollers.Load() > 0 {
+	if !d.callers.batches.Polling() || w.pollers.Load() > 0 {
 		return false
 	}
 	w.polled.Store(false)
@@ -110,9 +110,11 @@ func (d *driver) wakeSpinner() bool {
 	return true
 }
 
-func (d *driver) endPolling() { d.update(func(*replication.Core, int64) { d.callers.polled = false }) }
+func (d *driver) endPolling() {
+	d.update(func(*replication.Core, int64) { d.callers.batches.SetPolling(false) })
+}
 
-// run submits early batches, and those that callPlug has held, until the replica ends. It first yields to the goroutines
+// run submits early batches, and those that were held for callers, until the replica ends. It first yields to the goroutines
 // that are ready to run, which may add their requests. If that takes long, the next input of the core submits them.
 func (d *driver) run() {
 	for {
@@ -137,15 +139,20 @@ func (d *driver) abandon(c *call, cause error) error {
 	}
 	cause = d.withProblem(cause)
 	b := c.batch
-	if b.data.waiting--; b.serial == 0 {
-		b.data.calls = without(b.data.calls, c)
-		b.grow(-1, -c.size())
-	}
-	if b.serial == 0 || c.kind == read {
+	b.Data.waiting--
+	if b.Serial() == 0 {
+		i := slices.Index(b.Data.calls, c)
+		b.Data.calls = slices.Delete(b.Data.calls, i, i+1)
+		now := d.now()
+		b.Withdraw(now, c.size())
+		d.flush(now)
 		return cause
 	}
-	if b.data.waiting == 0 {
-		d.core.Abandon(b.serial)
+	if c.kind == read {
+		return cause
+	}
+	if b.Data.waiting == 0 {
+		d.core.Abandon(b.Serial())
 	}
 	return fmt.Errorf("%w: %w", ErrUnknown, cause)
 }
@@ -162,6 +169,13 @@ func (d *driver) pending() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.callers.pending()
+}
+
+// waited returns for how long commands have waited for a reason.
+func (d *driver) waited(r batching.Reason) time.Duration {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return time.Duration(d.callers.batches.Waited(d.now(), r))
 }
 
 func (d *driver) answerTimes() *perf.Histogram {

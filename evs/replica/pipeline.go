@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"stampede/internal/replication"
+	"stampede/internal/replication/batching"
 	"stampede/internal/replication/port"
 )
 
@@ -14,14 +15,14 @@ import (
 // One goroutine may send and another receive. The driver's lock guards all fields.
 type pipeline struct {
 	d         *driver
-	lane      lane[segment]
+	lane      *lane
 	key       replication.SessionKey
-	next      uint64            // sequence number that the client's next command gets
-	delivered uint64            // sequence number of the last result that was handed to the client's connection
-	acked     uint64            // sequence number of the last result that the client has acknowledged
-	loggedAck uint64            // sequence number of the last result whose acknowledgement by the client was submitted to the log
-	submitted []*batch[segment] // the batches whose results were not handed on yet, oldest first
-	err       error             // reason why the client's pipeline takes no more commands; nil while it does
+	next      uint64   // sequence number that the client's next command gets
+	delivered uint64   // sequence number of the last result that was handed to the client's connection
+	acked     uint64   // sequence number of the last result that the client has acknowledged
+	loggedAck uint64   // sequence number of the last result whose acknowledgement by the client was submitted to the log
+	submitted []*batch // the batches whose results were not handed on yet, oldest first
+	err       error    // reason why the client's pipeline takes no more commands; nil while it does
 
 	room, answered chan struct{} // signals that wake a send that waits for room, and a receive that waits for results
 	receiving      bool          // whether receive waits, so that the client has been sent all earlier results
@@ -29,29 +30,15 @@ type pipeline struct {
 	writeNow func()
 }
 
-// segment is the content of a batch of a pipeline.
-type segment struct {
-	p       *pipeline
-	first   uint64            // sequence number of the first command
-	body    replication.Batch // encoded commands; nil once they are submitted
-	began   int64             // time at which the first command arrived
-	done    bool
-	results [][]byte
-	err     error
-}
-
 // maxUnreceived is how many batches a pipeline may have, so that a client that reads no results is soon stopped.
-const maxUnreceived = 2*maxBatches + earlyDepth
+const maxUnreceived = batching.MaxUnderWay * 3 / 2
 
 // newPipeline returns a pipeline for a client that has the results up to number received. The next command has the number after it.
 func (d *driver) newPipeline(key replication.SessionKey, received uint64) *pipeline {
-	p := &pipeline{
-		d: d, key: key, next: received + 1, delivered: received,
+	return &pipeline{
+		d: d, lane: d.callers.batches.NewLane(batching.Client), key: key, next: received + 1, delivered: received,
 		room: make(chan struct{}, 1), answered: make(chan struct{}, 1),
 	}
-	l := &d.callers
-	p.lane = lane[segment]{batcher: &l.outside, limit: l.batchLimit(), window: maxBatches, submit: p.submit}
-	return p
 }
 
 // send copies the next commands, and notes that the client has the results up to number acked. It blocks while there is no room, and until
@@ -71,8 +58,9 @@ func (p *pipeline) send(ctx context.Context, acked uint64, commands [][]byte) er
 			p.end(err) // the lack of a majority may be over before receive looks
 			return err
 		}
-		commands = p.collect(commands)
-		d.flush()
+		now := d.now()
+		commands = p.collect(now, commands)
+		d.flush(now)
 		if len(commands) == 0 && !p.holdsLong() {
 			return nil
 		}
@@ -101,65 +89,76 @@ func (p *pipeline) wait(ctx context.Context, wake chan struct{}) error {
 
 // canBegin reports whether there is room for a new batch.
 func (p *pipeline) canBegin() bool {
-	return len(p.submitted)+len(p.lane.waiting) < maxUnreceived && len(p.lane.waiting) < 2
+	waiting := len(p.lane.Waiting())
+	return len(p.submitted)+waiting < maxUnreceived && waiting < 2
 }
 
 // holdsLong reports whether a command that is longer than a full batch waits to be submitted.
 func (p *pipeline) holdsLong() bool {
-	return slices.ContainsFunc(p.lane.waiting, func(b *batch[segment]) bool { return b.bytes > batchBytes })
+	return slices.ContainsFunc(p.lane.Waiting(), func(b *batch) bool { return b.Bytes() > batching.BatchBytes })
 }
 
 // collect copies commands into batches, and returns those for which there is no room.
-func (p *pipeline) collect(commands [][]byte) [][]byte {
-	if len(commands) == 0 && p.acked > p.loggedAck && len(p.lane.waiting) == 0 && p.canBegin() {
-		p.lane.begin(segment{p: p, first: p.next}).grow(0, 0)
+func (p *pipeline) collect(now int64, commands [][]byte) [][]byte {
+	if len(commands) == 0 && p.acked > p.loggedAck && len(p.lane.Waiting()) == 0 && p.canBegin() {
+		p.begin(now, 0).Add(0, 0)
 	}
 	const overhead = replication.CommandOverhead
 	for len(commands) > 0 {
 		n, size := 1, len(commands[0])+overhead
-		b := p.lane.open(size)
+		b := p.lane.Open(size)
 		if b == nil {
 			if !p.canBegin() {
 				break
 			}
-			b = p.lane.begin(segment{p: p, first: p.next})
+			b = p.begin(now, size)
 		}
-		for ; n < len(commands) && b.bytes+size+len(commands[n])+overhead <= p.lane.limit; n++ {
+		for ; n < len(commands) && b.Bytes()+size+len(commands[n])+overhead <= b.Room(); n++ {
 			size += len(commands[n]) + overhead
 		}
-		s := &b.data
-		if b.count == 0 {
-			s.began = p.d.now()
-		}
+		s := &b.Data
 		s.body = slices.Grow(s.body, replication.BatchOverhead+size+replication.NoteOverhead)
 		for _, c := range commands[:n] {
 			s.body = s.body.Append(c)
 		}
-		b.grow(n, size)
+		b.Add(n, size)
 		p.next, commands = p.next+uint64(n), commands[n:]
 	}
 	return commands
 }
 
+// begin begins a batch for a command of this size.
+func (p *pipeline) begin(now int64, size int) *batch {
+	b := p.lane.Begin(now, size)
+	b.Data.pipeline = p
+	b.Data.first = p.next
+	return b
+}
+
 // submit gives a batch to the core.
-func (p *pipeline) submit(c *replication.Core, now int64, b *batch[segment]) (serial uint64) {
-	serial = c.SubmitSession(now, p.key, b.data.first, p.acked, b.data.body)
-	b.data.body, p.loggedAck, p.submitted = nil, p.acked, append(p.submitted, b)
+func (p *pipeline) submit(c *replication.Core, now int64, b *batch) (serial uint64) {
+	serial = c.SubmitSession(now, p.key, b.Data.first, p.acked, b.Data.body)
+	b.Data.body = nil
+	p.loggedAck = p.acked
+	p.submitted = append(p.submitted, b)
 	notify(p.room)
 	return serial
 }
 
-// front returns the first segment if it has results to return. After a state transfer, later segments can be answered before it.
-func (p *pipeline) front() *segment {
-	for len(p.submitted) > 0 && p.submitted[0].data.done {
-		s := &p.submitted[0].data
-		if len(s.results) > 0 {
-			return s
+// front returns the content of the first batch if it has results to return. After a state transfer, later batches can be
+// answered before it. The content is valid until the next call.
+func (p *pipeline) front() *content {
+	for len(p.submitted) > 0 && p.submitted[0].Data.done {
+		b := p.submitted[0]
+		if len(b.Data.results) > 0 {
+			return &b.Data
 		}
 		p.submitted = slices.Delete(p.submitted, 0, 1)
-		if notify(p.room); s.err != nil {
-			p.end(s.err)
+		notify(p.room)
+		if b.Data.err != nil {
+			p.end(b.Data.err)
 		}
+		b.Recycle()
 	}
 	return nil
 }
@@ -171,7 +170,8 @@ func (p *pipeline) receive(ctx context.Context) (first uint64, results [][]byte,
 	defer p.d.mu.Unlock()
 	for err == nil {
 		if s := p.front(); s != nil {
-			return s.first, p.take(s), nil
+			first, results = p.take(s)
+			return first, results, nil
 		}
 		if err = p.refusal(); err == nil {
 			p.receiving = true
@@ -192,7 +192,7 @@ func (p *pipeline) takeShort(limit int) (first uint64, results [][]byte) {
 			limit -= len(result) + port.NumberedOverhead
 		}
 		if limit >= 0 {
-			first, results = s.first, p.take(s)
+			first, results = p.take(s)
 		}
 	}
 	if p.front() != nil {
@@ -201,12 +201,13 @@ func (p *pipeline) takeShort(limit int) (first uint64, results [][]byte) {
 	return first, results
 }
 
-// take returns the results of the first segment, and drops it.
-func (p *pipeline) take(s *segment) (results [][]byte) {
-	results, s.results = s.results, nil
-	p.delivered = s.first + uint64(len(results)) - 1
+// take returns the results of the first batch and the number of its first command, and drops the batch.
+func (p *pipeline) take(s *content) (first uint64, results [][]byte) {
+	first, results = s.first, s.results
+	s.results = nil
+	p.delivered = first + uint64(len(results)) - 1
 	p.front() // makes room for the sender
-	return results
+	return first, results
 }
 
 // close ends the pipeline. Its unanswered commands may still take effect.
@@ -216,12 +217,12 @@ func (p *pipeline) close() {
 	p.end(fmt.Errorf("%w: the connection has ended", ErrUnknown))
 }
 
-// end drops all segments. Those that were submitted keep their room until the core has answered or dropped them.
+// end drops all batches. Those that were submitted keep their room until the core has answered or dropped them.
 func (p *pipeline) end(err error) {
 	for _, b := range p.submitted {
-		p.d.core.Abandon(b.serial)
+		p.d.core.Abandon(b.Serial())
 	}
-	p.lane.clear()
+	p.lane.Clear()
 	p.submitted, p.err = nil, cmp.Or(p.err, err)
 	notify(p.room)
 	notify(p.answered)

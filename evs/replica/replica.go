@@ -231,10 +231,7 @@ func (r *Replica) assemble(m Machine, origin *origin, o *Options) {
 	}
 	r.machine.tx.keeper, _ = m.(Keeper)
 	r.machine.integrity.verifier, _ = m.(Verifier)
-	d.callers.init(r.handle.MaxMessageBytes())
-	if !r.store.inMemory() {
-		d.callers.plug.lane = &d.callers.commands
-	}
+	d.callers.init(r.handle.MaxMessageBytes(), !r.store.inMemory())
 	if o.Spin {
 		r.spinner = newSpinner(d, r.handle, r.events, r.machine.work)
 		d.callers.waiter = &r.spinner.waiter

@@ -17,11 +17,15 @@ func TestLateWriterKeepsTheNumberOfTheLastResult(t *testing.T) {
 	defer conn.Close()
 	go io.Copy(io.Discard, client)
 	r := &Replica{driver: driver{failed: ErrClosed}} // ends writeResults when no result is left
+	r.driver.callers.init(1<<20, false)
 	s := &commandStream{
 		connection: &connection{r: r, conn: conn, ctx: t.Context(), writing: make(chan struct{}, 1)},
 		pipeline:   r.driver.newPipeline(replication.SessionKey{}, 0),
 	}
-	s.pipeline.submitted = []*batch[segment]{{data: segment{first: 1, done: true, results: [][]byte{nil}}}}
+	b := s.pipeline.begin(1, 0)
+	b.Data.done = true
+	b.Data.results = [][]byte{nil}
+	s.pipeline.submitted = s.pipeline.lane.Clear()
 	s.noteAnswered(2)
 	if err := s.writeResults(); err != ErrClosed || s.pipeline.delivered != 1 {
 		t.Fatalf("%d results were taken: %v", s.pipeline.delivered, err)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"stampede/evs/replica/client"
+	"stampede/internal/replication/batching"
 )
 
 // The replica of a client and a follower is cut off, and returns by a snapshot. Package client has the other tests of the port.
@@ -122,7 +123,7 @@ func TestLongCommandsWaitInSend(t *testing.T) {
 		d.until(1, func(s Status) bool { return s.Problem != "" })
 		d.check(p.send(d.ctx, 0, [][]byte{nil}))
 		sent := make(chan error, 1)
-		go func() { sent <- p.send(d.ctx, 0, [][]byte{make([]byte, 2*batchBytes)}) }()
+		go func() { sent <- p.send(d.ctx, 0, [][]byte{make([]byte, 2*batching.BatchBytes)}) }()
 		if synctest.Wait(); len(sent) > 0 {
 			d.Error("send has returned before its long command was submitted")
 		}

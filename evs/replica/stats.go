@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"stampede/evs"
+	"stampede/internal/replication/batching"
 	"stampede/internal/text/openmetrics"
 	"stampede/perf"
 )
@@ -173,6 +174,12 @@ func WriteMetrics(w io.Writer, replicas ...*Replica) error {
 		p.Family(m.name, m.help)
 		for i := range all {
 			p.Sample("", m.value(&all[i]), replicas[i].labels()...)
+		}
+	}
+	p.Family("stampede_replica_command_wait_seconds_total", "Time for which commands have waited to leave this replica, by what held them back.")
+	for _, r := range replicas {
+		for reason := batching.None + 1; reason < batching.NumReasons; reason++ {
+			p.Sample("", r.driver.waited(reason).Seconds(), r.labels("reason", reason.String())...)
 		}
 	}
 	for _, h := range histograms {

@@ -2,6 +2,7 @@ package replica_test
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -88,6 +89,32 @@ func TestAnswersAreMeasured(t *testing.T) {
 			if line := fmt.Sprintf("answer_duration_seconds_bucket{service=\"counters\",processor=\"1\",le=%q} %d\n", bound, n); !strings.Contains(page.String(), line) {
 				t.Errorf("no %s in\n%s", line, &page)
 			}
+		}
+	})
+}
+
+func TestMetricsSayWhyCommandsWait(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		rs, end := openCounters(t, c, 3)
+		defer end()
+		c.Partition(1)
+		time.Sleep(10 * time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		waited := func() (seconds float64) {
+			var page strings.Builder
+			replica.WriteMetrics(&page, rs[1])
+			_, value, _ := strings.Cut(page.String(), `stampede_replica_command_wait_seconds_total{service="counters",processor="1",reason="service"}`)
+			if _, err := fmt.Sscan(value, &seconds); err != nil {
+				t.Fatalf("%v in\n%s", err, &page)
+			}
+			return seconds
+		}
+		before := waited()
+		rs[1].Do(ctx, []byte("a"))
+		time.Sleep(10 * time.Second)
+		if got := waited() - before; got < 59.9 || got > 60.1 {
+			t.Errorf("a command that has waited a minute for a majority counts as %v s", got)
 		}
 	})
 }

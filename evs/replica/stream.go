@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"time"
 
 	"stampede/evs"
 	"stampede/evs/replica/client"
@@ -41,10 +40,6 @@ type Stream struct {
 func (r *Replica) NewStream() *Stream {
 	s := &Stream{d: &r.driver, spinner: r.spinner}
 	s.window.init(&r.driver.callers, &r.driver.mu)
-	if !r.store.inMemory() {
-		s.window.plugTimer = time.AfterFunc(never, s.onPlugTimeout)
-		s.window.plugTimer.Stop()
-	}
 	return s
 }
 
@@ -92,8 +87,8 @@ func (s *Stream) send(command []byte) (number uint64, err error) {
 	if w.full() {
 		return 0, evs.ErrQueueFull
 	}
-	if w.add(command, d.lifetime) {
-		d.flush()
+	if now, changed := w.add(command, d.lifetime); changed {
+		d.flush(now)
 	}
 	return w.sent, nil
 }
@@ -152,7 +147,8 @@ func (s *Stream) receive(ctx context.Context, results []Result, wait bool) (n in
 			w.end(d.core, d.failed, d.failed)
 		}
 		if w.hasResult() {
-			if n = w.take(results); w.lane.stopped && w.throttle() {
+			n, changed := w.take(results)
+			if changed {
 				d.step()
 			}
 			return n, nil
@@ -160,8 +156,9 @@ func (s *Stream) receive(ctx context.Context, results []Result, wait bool) (n in
 		if w.receiveErr != nil || !wait {
 			return 0, w.receiveErr
 		}
-		if w.lane.plugged {
-			s.unplug() // which may end the stream
+		if w.lane.Held() {
+			w.lane.Release()
+			d.step() // which may end the stream
 		} else {
 			d.wakeSpinner()
 			w.arrived.wait(ctx, d.stopped)

@@ -12,6 +12,7 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/replication"
+	"stampede/internal/replication/batching"
 )
 
 func TestRollingUpgrade(t *testing.T) {
@@ -204,7 +205,7 @@ func TestPipelineBlocks(t *testing.T) {
 		r.driver.mu.Lock()
 		accepted := p.next - 1
 		r.driver.mu.Unlock()
-		if accepted == 0 || accepted > maxUnreceived*batchBytes/1000 {
+		if accepted == 0 || accepted > maxUnreceived*batching.BatchBytes/1000 {
 			d.Errorf("the pipeline has accepted %d commands", accepted)
 		}
 		r.Close()

@@ -1,0 +1,47 @@
+//go:build !exported
+
+package replica
+
+import (
+	"testing"
+	"time"
+
+	"stampede/internal/replication/batching"
+)
+
+// readyCore is a core that waits for nothing.
+type readyCore struct{}
+
+func (readyCore) Ready() bool      { return true }
+func (readyCore) HasBacklog() bool { return false }
+
+func TestCommandsAreHeldOnlyWhileCallersWakeUp(t *testing.T) {
+	for _, c := range []struct {
+		name                          string
+		answered, abandoned, returned int
+		next                          call
+		held                          bool
+	}{
+		{name: "one caller has yet to return", answered: 3, returned: 2, held: true},
+		{name: "all have returned", answered: 3, returned: 3},
+		{name: "the last one has given up", answered: 3, abandoned: 1, returned: 2},
+		{name: "a lone caller", answered: 1},
+		{name: "slow callers", answered: 3, next: call{began: int64(time.Millisecond)}},
+		{name: "a full batch", answered: 3, next: call{command: make([]byte, batching.BatchBytes)}},
+	} {
+		var l callers
+		l.init(1<<20, true)
+		answered := content{waiting: c.answered - c.abandoned}
+		for range c.answered {
+			answered.calls = append(answered.calls, new(call))
+		}
+		l.holdFor(0, &answered)
+		for _, call := range answered.calls[:c.returned] {
+			l.noteReturn(call)
+		}
+		l.add(&c.next)
+		if _, reason := l.batches.Next(c.next.began, readyCore{}, batching.Stepped); (reason == batching.Hold) != c.held {
+			t.Errorf("%s: the command waits for %v", c.name, reason)
+		}
+	}
+}

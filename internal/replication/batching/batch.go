@@ -1,0 +1,93 @@
+package batching
+
+import "slices"
+
+// BatchBytes is the size of a full batch, unless messages must be shorter.
+const BatchBytes = 64 << 10
+
+// Batch is a number of requests that are submitted together.
+type Batch[T any] struct {
+	// Data holds the requests, and what their source needs for the answer.
+	Data T
+
+	lane         *Lane[T]
+	count, bytes int
+	room         int    // size up to which the batch takes further requests
+	began        int64  // time of the first request
+	serial       uint64 // 0 until the batch is submitted
+	closed       bool   // whether the batch counts as full, because its source has no more to add
+	inWindow     bool   // whether the batch takes room in the window of its lane
+}
+
+// Kind returns the kind of the batch's lane.
+func (b *Batch[T]) Kind() Kind { return b.lane.kind }
+
+// Count returns the number of requests.
+func (b *Batch[T]) Count() int { return b.count }
+
+// Bytes returns the size of the requests.
+func (b *Batch[T]) Bytes() int { return b.bytes }
+
+// Room returns the size up to which the batch takes further requests.
+func (b *Batch[T]) Room() int { return b.room }
+
+// Began returns the time of the first request.
+func (b *Batch[T]) Began() int64 { return b.began }
+
+// Serial returns the number under which the batch was submitted, or 0 while it waits.
+func (b *Batch[T]) Serial() uint64 { return b.serial }
+
+// weight returns for how many batches b counts in the window. It exceeds 1 only for the large batches of a stream:
+// a single command weighs 1 however long it is, and a batch without requests 0.
+func (b *Batch[T]) weight() int { return min(b.count, (b.bytes+BatchBytes-1)/BatchBytes) }
+
+// Add counts further requests of a batch that waits. It reports whether that may change the result of Scheduler.Next.
+func (b *Batch[T]) Add(count, bytes int) (changed bool) {
+	b.count += count
+	b.bytes += bytes
+	b.lane.results.noteAdded(count, bytes)
+	return b.lane.update()
+}
+
+// Withdraw takes one request out of a batch that waits. The batch is gone with its last request.
+func (b *Batch[T]) Withdraw(now int64, bytes int) {
+	b.lane.scheduler.account(now)
+	if b.count == 1 {
+		b.lane.waiting = without(b.lane.waiting, b)
+	}
+	b.Add(-1, -bytes)
+}
+
+// Allowed returns how many requests may be submitted of a batch that Scheduler.Next has returned. If that is not all
+// of them, the caller must call Split.
+func (b *Batch[T]) Allowed() int { return min(b.count, b.lane.results.room()) }
+
+// Split leaves the allowed requests in b, which have this size. The others become the next batch of the lane.
+func (b *Batch[T]) Split(bytes int, others T) {
+	rest := *b
+	b.count = b.Allowed()
+	b.bytes = bytes
+	rest.Data = others
+	rest.count -= b.count
+	rest.bytes -= b.bytes
+	b.lane.waiting = slices.Insert(b.lane.waiting, 1, &rest)
+}
+
+// Recycle lets Lane.Begin reuse a batch that Scheduler.Take has returned.
+func (b *Batch[T]) Recycle() {
+	s := b.lane.scheduler
+	*b = Batch[T]{}
+	if len(s.unused) < MaxUnderWay {
+		s.unused = append(s.unused, b)
+	}
+}
+
+// without removes an element that list has.
+func without[T any](list []*T, x *T) []*T {
+	i := slices.Index(list, x)
+	if i == 0 && len(list) > 1 { // the head of a queue, which may be long
+		list[0] = nil
+		return list[1:]
+	}
+	return slices.Delete(list, i, i+1)
+}

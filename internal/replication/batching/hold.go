@@ -1,0 +1,59 @@
+package batching
+
+// Callers that get their results often give the next commands at once. The first of these would leave alone, and all
+// others would wait for its fsync as well as their own. So on disk a lane is held while its source takes the results of
+// a batch: only full batches leave.
+
+// holdTime is how long a lane is held if its source is slow to take the results.
+const holdTime = 1_000_000
+
+// Hold is called before so many results are handed to a source that waits for them. It reports whether the lane is held,
+// in which case the source calls Release when it has taken them.
+func (l *Lane[T]) Hold(now int64, results int) bool {
+	s := l.scheduler
+	if !s.config.Disk || results < 2 {
+		return false
+	}
+	s.advance(now)
+	if !l.Held() {
+		l.heldUntil = s.now + holdTime
+		s.holds = append(s.holds, l)
+		l.update()
+	}
+	return true
+}
+
+// Held reports whether the lane submits only full batches.
+func (l *Lane[T]) Held() bool { return l.heldUntil != 0 }
+
+// Release ends the hold, if there is one. The last batch of a stream then counts as full, because its program has sent
+// all that it has. That of Calls does not: the callers of a batch that is still under way may join it.
+func (l *Lane[T]) Release() {
+	if !l.Held() {
+		return
+	}
+	l.heldUntil = 0
+	l.scheduler.holds = without(l.scheduler.holds, l)
+	if l.kind == Stream && len(l.waiting) > 0 {
+		l.waiting[len(l.waiting)-1].closed = true
+	}
+	l.update()
+}
+
+// expireHolds releases the lanes whose time is over.
+func (s *Scheduler[T]) expireHolds() {
+	for len(s.holds) > 0 && s.holds[0].heldUntil <= s.now {
+		s.holds[0].Release()
+	}
+}
+
+// holdDeadline returns the end of the first hold that delays the commands of a stream, whose program may never take
+// its results. Callers always return, so their hold is not worth a timer: it expires with the next event.
+func (s *Scheduler[T]) holdDeadline() int64 {
+	for _, l := range s.holds {
+		if l.kind == Stream && l.state == held {
+			return l.heldUntil
+		}
+	}
+	return Never
+}
