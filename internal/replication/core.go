@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"math"
 	"slices"
+
+	"stampede/batch"
 )
 
 // Core is the protocol of one replica. It is a pure machine: messages, configurations, finished writes and the time
@@ -30,6 +32,7 @@ type Core struct {
 	peers     map[uint32]uint64 // lineage of each replica that has sent an unordered message in this configuration
 	uncertain bool              // whether the configuration is transitional, so that ordered messages are ignored
 	dropped   uint64
+	audit     audit
 }
 
 // env is what Core has been told about its surroundings. The parts only read it.
@@ -288,6 +291,9 @@ func (c *Core) Take(o *Output) {
 	c.supplier.take(o)
 	c.ledger.take(o)
 	c.requests.take(o)
+	if batch.Invariants && c.out.failed == nil {
+		c.assertInvariants()
+	}
 }
 
 // advanceVersions sends the Hello, the Switch and the batch for the alarm that are due.

@@ -26,7 +26,8 @@
 // messages, writes and committed entries. Sessions applies the entries, so that a command that is in the log twice
 // takes effect once. From version 1 of a service's rules on, it also keeps the agreed time, the alarm, the output and
 // the sessions of outside clients: see offers.go, clocks.go and step.go. An event is an item of that output. Package
-// evs/replica gives both a network, a disk and goroutines.
+// evs/replica gives both a network, a disk and goroutines, and package batching decides when it submits commands.
+// invariants.go states what holds after each Take.
 //
 // Versions need no new kinds of entries, and version 0 keeps its formats and checksums. They add:
 //
