@@ -133,13 +133,17 @@ func (w *world) fillQueue(n *node) {
 		}
 		m := n.waiting[0]
 		number := uint64(len(n.record.sent)) + 1
-		w.payload = m.appendPayload(w.payload[:0], n.record.salt, number)
+		payload := m.payload // which is long at times, and would be copied again each time that the queue is full
+		if payload == nil {
+			w.payload = m.appendPayload(w.payload[:0], n.record.salt, number)
+			payload = w.payload
+		}
 		set := &groupSets[m.set]
 		send := n.queue.append
 		if m.lent {
 			send = n.queue.lend
 		}
-		got, err := send(&batch.Message{Guarantee: m.guarantee, Origin: uint16(n.i), Keys: set.keys}, w.payload)
+		got, err := send(&batch.Message{Guarantee: m.guarantee, Origin: uint16(n.i), Keys: set.keys}, payload)
 		if err == batch.ErrFull {
 			return
 		}

@@ -28,7 +28,7 @@
 //	seed 7                      of the random numbers of network and traffic
 //	set NAME VALUE [of IDS]     see below
 //	defaults [all]              sets the intervals and the datagram size of the product; all: its window,
-//	                            memory, timestamps and incarnations, too
+//	                            memory, timestamps, incarnations and settings of replicas, too
 //
 //	start IDS                   begins a new life
 //	crash IDS [sending N|after N]
@@ -62,7 +62,13 @@
 //	                            gateways, followers and backups
 //	ask ID [times N] [every D]  somebody gives a command to the replica there, or reads; or it takes a
 //	                            snapshot, changes the voters, or restarts
-//	call IDS rate N             each of these replicas gets N commands a second until converge
+//	call IDS rate N [size N]    each of these replicas gets N commands a second until converge
+//	callers IDS count N [size N]
+//	                            at each, N callers give one command after the other
+//	stream IDS [size N] [window N]
+//	                            at each, a program floods a Stream, with 64 commands or N in flight
+//	read IDS                    somebody reads there; measure counts the delay as a lag
+//	disk IDS sync D [rate N]    their disks need D for a write, and write N kbit/s
 //
 //	network QUALITY …           loss P% duplicate P% replay P% reorder P% corrupt P%
 //	                            delay D jitter D

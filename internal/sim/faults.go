@@ -44,6 +44,10 @@ func init() { // not a literal, because the command when refers to the table
 		"program":     program{},
 		"service":     service{},
 		"call":        call{},
+		"callers":     callers{},
+		"stream":      stream{Window: 64},
+		"read":        readOnce{},
+		"disk":        disk{},
 		"ask":         ask{Times: 1},
 
 		// The network.

@@ -20,7 +20,7 @@ type Speed struct {
 
 	Packets  float64       // datagrams sent to each processor for each message or command
 	HandOffs int           // changes of the sequencer within configurations
-	Lag      time.Duration // P99 at the other processors
+	Lag      time.Duration // P99 at the other processors, and of reads
 	Foreign  float64       // share of their ports' time that TCP streams have got
 }
 
@@ -90,16 +90,25 @@ func (m *meter) noteDelivery(d delivery) {
 		m.bits += 8 * float64(msg.size)
 		m.deliveries++
 	}
-	m.noteDelay(d.life.node, d.node, msg.due)
+	m.noteDelay(d.life.node, d.node, msg.due, d.life.node.flood != nil)
 }
 
-// noteAnswer counts a command as a message to all.
+// noteAnswer counts a command as a message to all, and the delay of a read as a lag.
 func (m *meter) noteAnswer(a answer) {
+	size, flood, read := 0, false, false
+	if r, ok := any(a).(interface{ request() (int, bool, bool) }); ok { // 0.7.0 and older have only short commands
+		size, flood, read = r.request()
+	}
+	if read {
+		m.lags = append(m.lags, time.Duration(m.Now-a.due))
+		return
+	}
+	m.bits += 8 * float64(size*len(m.healthy))
 	m.deliveries += float64(len(m.healthy))
-	m.noteDelay(a.node, a.node, a.due)
+	m.noteDelay(a.node, a.node, a.due, flood)
 }
 
-func (m *meter) noteDelay(from, to *node, due int64) {
+func (m *meter) noteDelay(from, to *node, due int64, flood bool) {
 	if due > m.to || !slices.Contains(m.healthy, from) {
 		return
 	}
@@ -110,7 +119,7 @@ func (m *meter) noteDelay(from, to *node, due int64) {
 		m.gap = max(m.gap, m.Now-max(*last, due, m.from))
 		*last = m.Now
 	}
-	if from.flood != nil {
+	if flood {
 		return
 	}
 	*delays = append(*delays, time.Duration(m.Now-due))

@@ -62,33 +62,17 @@ func (c ask) run(w *world) {
 	}
 }
 
-// call gives commands to replicas until converge: call 1 2 rate 200
-type call struct {
-	IDs  []wire.ProcessorID
-	Rate int `after:"rate" range:"1..100000"` // commands per second at each replica, at random times
-}
-
-func (c call) run(w *world) {
-	for _, n := range w.nodesOf(c.IDs) {
-		w.atRate(c.Rate, func() {
-			if r := n.replica; r != nil && n.up && !n.paused {
-				a := answer{n, w.Now}
-				op := r.Judge.NewOp(nil, 1)
-				op.Done = func() { w.onAnswer.publish(a) }
-				r.Submit(op)
-				w.serve(n)
-			}
-		})
-	}
-}
-
 // replica is a host's disk and the program that runs there.
 type replica struct {
 	trial.Host
 	client   trial.Client
 	gateway  trial.Gateway
 	follower trial.Follower
+	loads    []func() // each begins a load, at each start of the program
+	disk     disk     // speed of the disk; zero if the script has not set it
+	synced   int      // Host.Written when the last write began
 	syncing  bool
+	returns  bool  // whether callers are about to take their results
 	tickAt   int64 // simulated time (ns) at which the replica's Tick is called next; the constant never if no call is scheduled
 }
 
@@ -121,7 +105,7 @@ func (w *world) newReplica(n *node) {
 func (w *world) newJudge() trial.Judge {
 	return trial.Judge{
 		Fail: func(format string, args ...any) { w.failf("replica", format, args...) },
-		Log:  func(format string, args ...any) { w.log("replica %s", fmt.Sprintf(format, args...)) },
+		Log:  func(format string, args ...any) { w.log("replica "+format, args...) },
 		Time: func() int64 { return 1e18 + w.Now },
 	}
 }
@@ -131,12 +115,14 @@ func (w *world) startReplica(n *node) {
 	if r == nil {
 		return
 	}
-	r.syncing, r.tickAt = false, never
+	r.synced = 0
+	r.syncing = false
+	r.returns = false
+	r.tickAt = never
 	if n.id == w.script.stray && r.Judge == &w.judge && len(w.judge.Entries) > 0 {
 		r.Disk, r.Judge = trial.Found(r.ID), &w.other
 	}
-	r.BadReads = true
-	c := replication.Config{PartBytes: 60, AsideBytes: 1000 << w.rng.IntN(5), TrailBytes: w.rng.IntN(500), StallTimeout: w.replicaTimeout(), Started: uint64(n.clock.at(w.Now) / 1e6)}
+	c := w.configureReplica(n)
 	for _, id := range w.script.voters {
 		c.Founders = append(c.Founders, uint32(id))
 	}
@@ -148,7 +134,28 @@ func (w *world) startReplica(n *node) {
 		r.Versions = replication.Versions{Max: w.rng.IntN(r.Versions.Max)}
 	}
 	r.Start(c)
+	for _, begin := range r.loads {
+		begin()
+	}
 	w.serve(n)
+}
+
+// configureReplica chooses the limits for a run of a replica's program.
+func (w *world) configureReplica(n *node) replication.Config {
+	r := n.replica
+	r.LongestCommand = n.longestCommand()
+	c := replication.Config{Started: uint64(n.clock.at(w.Now) / 1e6)}
+	if w.script.product {
+		r.LoadBytes = 2 << 20
+		c.PartBytes = min(256<<10, r.LongestCommand)
+		return c
+	}
+	r.BadReads = true
+	c.PartBytes = 60
+	c.AsideBytes = 1000 << w.rng.IntN(5)
+	c.TrailBytes = w.rng.IntN(500)
+	c.StallTimeout = w.replicaTimeout()
+	return c
 }
 
 func (w *world) replicaTimeout() int64 { return int64(4 * w.longestIntervals().Detect) }
@@ -185,31 +192,15 @@ func (w *world) serve(n *node) {
 		r.Take()
 	}
 	w.fillQueue(n)
-	program := r.Core
-	later := func(at int64, do func()) {
-		w.later(n, at, func() {
-			if r.Core == program {
-				do()
-			}
-		})
-	}
 	if r.Ended != nil {
-		later(w.Now+int64(time.Millisecond), func() { w.restartReplica(n) })
+		w.laterInRun(n, w.Now+int64(time.Millisecond), func() { w.restartReplica(n) })
 		return
 	}
-	if writes, _ := r.Waits(); writes > 0 && !r.syncing {
-		r.syncing = true
-		later(w.Now+w.rng.Int64N(int64(2*time.Millisecond)), func() {
-			r.syncing = false
-			if !n.paused {
-				r.Sync(min(writes, 1+w.rng.IntN(writes)))
-			}
-			w.serve(n)
-		})
-	}
-	if at := n.clock.when(r.Core.Deadline()); at < r.tickAt {
+	w.planSync(n)
+	w.planReturns(n)
+	if at := n.clock.when(r.Deadline()); at < r.tickAt {
 		r.tickAt = max(at, w.Now)
-		later(r.tickAt, func() {
+		w.laterInRun(n, r.tickAt, func() {
 			r.tickAt = never
 			if !n.paused {
 				r.Core.Tick(n.clock.at(w.Now))
@@ -217,6 +208,68 @@ func (w *world) serve(n *node) {
 			}
 		})
 	}
+}
+
+// laterInRun calls do at a time, unless the present run of the replica's program is over by then.
+func (w *world) laterInRun(n *node, at int64, do func()) {
+	program := n.replica.Core
+	w.later(n, at, func() {
+		if n.replica.Core == program {
+			do()
+		}
+	})
+}
+
+// planSync lets an idle disk begin with the writes that wait.
+func (w *world) planSync(n *node) {
+	r := n.replica
+	writes, _ := r.Waits()
+	if writes == 0 || r.syncing {
+		return
+	}
+	duration := r.disk.duration(r.Written() - r.synced)
+	if duration == 0 || w.converged {
+		duration = w.rng.Int64N(int64(2 * time.Millisecond))
+	}
+	if r.disk.Sync == 0 {
+		writes = 1 + w.rng.IntN(writes)
+	}
+	r.synced = r.Written()
+	r.syncing = true
+	w.laterInRun(n, w.Now+duration, func() {
+		r.syncing = false
+		if !n.paused {
+			r.Sync(writes)
+		}
+		w.serve(n)
+	})
+}
+
+const (
+	// returnTime is how long a caller needs to take its result and give the next command.
+	returnTime = time.Microsecond
+	// returnsPerTurn is how many callers do so before the replica runs again.
+	returnsPerTurn = 16
+)
+
+// planReturns lets the next callers take their results.
+func (w *world) planReturns(n *node) {
+	r := n.replica
+	count := min(r.Returning(), returnsPerTurn)
+	if count == 0 || r.returns {
+		return
+	}
+	r.returns = true
+	w.laterInRun(n, w.Now+int64(count)*int64(returnTime), func() {
+		r.returns = false
+		if n.paused {
+			return
+		}
+		for range count {
+			r.Return()
+		}
+		w.serve(n)
+	})
 }
 
 // enterReplica tells a replica of a configuration, in its place among the deliveries.
@@ -237,8 +290,14 @@ func (w *world) askReplica(n *node) {
 	}
 	ops, reads := r.Asked()
 	switch k := w.rng.IntN(20); {
-	case k < 10 && ops < 10:
-		r.Submit(r.Judge.NewOp(nil, 1+w.rng.IntN(3)))
+	case k < 10 && ops < 20:
+		give := r.Stream
+		if k < 4 {
+			give = r.Do
+		}
+		for range 1 + w.rng.IntN(3) {
+			give(0, nil)
+		}
 	case k < 13:
 		w.askAsClient(n)
 	case k < 18 && reads < 10:

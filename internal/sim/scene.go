@@ -81,11 +81,17 @@ type entering struct {
 	change *member.Change
 }
 
-// answer is the result of a command that a node's replica has got from the script command call.
+// answer is the result of a command or a read that a node's replica has got from a load; see replicas_load.go.
 type answer struct {
-	node *node
-	due  int64 // time (ns) of the call
+	node  *node
+	due   int64 // time (ns) of the call
+	size  int   // of the command
+	flood bool  // whether the command is part of a flood, so that its delay means nothing
+	read  bool
 }
+
+// request describes what was answered.
+func (a answer) request() (size int, flood, read bool) { return a.size, a.flood, a.read }
 
 // delivery is a message that a node delivers. After a lie, its sender may not have sent it, and life may be nil.
 type delivery struct {

@@ -25,6 +25,7 @@ type Script struct {
 	voters     []wire.ProcessorID // initial voters of the simulated replicated service; nil if the script has no service
 	stray      wire.ProcessorID   // processor that founds a second, unrelated service with the same name; 0 = none
 	versions   int                // highest version that replicas of the simulated service may run
+	product    bool               // whether replicas have the settings of the product, instead of small ones that reach rare cases
 	lies       bool               // whether the script has a command that forges datagrams (lie or forge)
 	replays    bool               // whether the script has a command that repeats datagrams (replay or mirror)
 }

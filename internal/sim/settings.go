@@ -88,6 +88,7 @@ type defaults struct {
 }
 
 func (c defaults) declare(s *Script) error {
+	s.product = c.All
 	for id, t := range s.settings {
 		t.Datagram, t.Detect = 1472, 300*time.Millisecond
 		t.Heartbeat, t.Beacon = core.DefaultIntervals(t.Detect)

@@ -2,14 +2,17 @@ package trial
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
 	"io"
 	"maps"
+	"math"
 	"slices"
 
 	"stampede/internal/replication"
+	"stampede/internal/replication/batching"
 )
 
 // Host is a host with a disk, and the program of a replica that runs there. It does one step at a time what
@@ -28,6 +31,9 @@ type Host struct {
 	BadReads bool                 // injected fault: some reads of the log for other replicas fail
 	Versions replication.Versions // range of service versions that the replica's program supports at its next start
 	Skew     int64                // time in ns by which the simulated host's wall clock is ahead of the true time
+	// LongestCommand limits the size of batches; 0 = no limit. LoadBytes is about how much of the log is read at a time;
+	// 0 = a few entries.
+	LongestCommand, LoadBytes int
 	// MayEnd reports whether an error may end the replica; if it is nil, none may. After such an error, Ended has it, and the
 	// replica does nothing more.
 	MayEnd func(error) bool
@@ -117,6 +123,8 @@ type life struct {
 	number   uint64
 	out      replication.Output
 	unsynced []func()
+	written  int // size of the entries of all writes that were begun
+	callers  callers
 	writes   uint64
 	work     []func() // pending steps of the simulated goroutine that applies log entries, oldest first
 	sessions replication.Sessions
@@ -136,6 +144,7 @@ type life struct {
 type read struct {
 	revealed int // highest count of applied commands that any caller had been told when the read began; the read must not return less
 	calls    []*Call
+	done     func() // is called with the answer, if it is set
 }
 
 // Start begins the program, with what is on disk. The settings of c that Host knows are filled in.
@@ -149,6 +158,7 @@ func (h *Host) Start(c replication.Config) {
 	}
 	h.life = life{number: h.Judge.numbers, received: map[uint64][]byte{}, asked: map[uint64]*Op{}, reads: map[uint64]*read{}}
 	h.outside, h.sessions.Rules = map[uint64]func(*replication.Answer){}, h.rules()
+	h.callers = newCallers(batching.Config{MaxBytes: cmp.Or(h.LongestCommand, math.MaxInt), Disk: !h.Memory})
 	c.CacheBytes = 1 + int(h.number%4)*100
 	c.Versions, c.Wall = h.Versions, h.wall
 	c.Self, c.Life, c.Memory, c.Stored = h.ID, h.number, h.Memory, h.Disk.Stored
@@ -175,6 +185,9 @@ func (h *Host) End(written int) {
 // Waits returns how many writes are not synced, and how much was not applied.
 func (h *Host) Waits() (writes, work int) { return len(h.unsynced), len(h.work) }
 
+// Written returns the size of the entries that this run of the program has given to its disk, synced or not.
+func (h *Host) Written() int { return h.written }
+
 // Sync brings the first n writes to disk.
 func (h *Host) Sync(n int) {
 	for _, f := range h.unsynced[:n] {
@@ -196,6 +209,7 @@ func (h *Host) Take() {
 	if h.Ended != nil {
 		return
 	}
+	h.submitBatches()
 	c.Take(o)
 	if c.Versions.Max > 0 && len(o.Messages) > 0 {
 		h.Judge.offers[offer{h.ID, c.Status().Epoch}] = c.Versions
@@ -227,6 +241,9 @@ func (h *Host) Take() {
 		h.Judge.Fail("replica %d writes %v, and has no disk", h.ID, o.Writes)
 	}
 	for _, v := range o.Writes {
+		for _, e := range v.Entries {
+			h.written += len(e.Body)
+		}
 		h.writes++
 		number := h.writes
 		received := h.received
@@ -322,14 +339,18 @@ func (h *Host) apply(index uint64, e replication.Entry) {
 		d = replication.Digest{}
 	}
 	h.report(index, d)
-	if o := h.asked[a.Serial]; o != nil && a.Origin == h.ID && a.Life == h.number {
+	if a.Origin != h.ID || a.Life != h.number {
+		return
+	}
+	if o := h.asked[a.Serial]; o != nil {
 		delete(h.asked, a.Serial)
 		h.answer(o, &a)
 	}
-	if receive := h.outside[a.Serial]; receive != nil && a.Origin == h.ID && a.Life == h.number {
+	if receive := h.outside[a.Serial]; receive != nil {
 		delete(h.outside, a.Serial)
 		receive(&a)
 	}
+	h.answerBatch(&a)
 }
 
 // report tells the Core how far the machine is, and its checksums.
@@ -367,7 +388,8 @@ func (h *Host) answer(o *Op, a *replication.Answer) {
 	}
 }
 
-// Submit gives the commands of o to this replica, unless it has them already or belongs to another service.
+// Submit gives the commands of o to this replica, unless it has them already or belongs to another service. Unlike those
+// of Do and Stream, they are a batch of their own that reaches the core at once, in whatever state that is.
 func (h *Host) Submit(o *Op) {
 	if o.judge != h.Judge || h.sessions.Rules.Min > 0 && !h.Core.Ready() {
 		return
@@ -411,8 +433,11 @@ func (h *Host) Abandon() {
 }
 
 // Read asks for the number of commands that took effect.
-func (h *Host) Read() {
-	h.reads[h.Core.Read(h.Now())] = &read{h.Judge.revealed, h.Judge.begin(true, 1)}
+func (h *Host) Read() { h.ReadThen(nil) }
+
+// ReadThen is like Read, and calls done with the answer.
+func (h *Host) ReadThen(done func()) {
+	h.reads[h.Core.Read(h.Now())] = &read{h.Judge.revealed, h.Judge.begin(true, 1), done}
 }
 
 func (h *Host) answerRead(r replication.ReadReady) {
@@ -420,11 +445,14 @@ func (h *Host) answerRead(r replication.ReadReady) {
 		h.Judge.Fail("%d may answer a read after entry %d, and has %d", h.ID, r.Index, last)
 	}
 	h.Judge.read(h.ID, h.reads[r.ID], h.applied)
+	if done := h.reads[r.ID].done; done != nil {
+		done()
+	}
 	delete(h.reads, r.ID)
 }
 
 // Asked returns how many operations and reads wait for an answer.
-func (h *Host) Asked() (ops, reads int) { return len(h.asked), len(h.reads) }
+func (h *Host) Asked() (ops, reads int) { return len(h.asked) + h.callers.waiting, len(h.reads) }
 
 // Idle checks that this replica has everything and nobody waits here. what says why that must be so.
 func (h *Host) Idle(what string) {

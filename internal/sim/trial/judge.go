@@ -122,8 +122,11 @@ type Op struct {
 	revealed int // highest count of applied commands that any caller had been told when the operation began; its result must be higher
 	Result   int // place (from 1) of the first command among all that took effect, or 1 for a new client ID; 0 = no answer yet
 	Text     string
-	Done     func() // is called at the first answer, if it is set
 	calls    []*Call
+
+	// For Host.Do and Host.Stream:
+	bytes int    // length of the command, which is Text and then zeros
+	done  func() // is called when the caller takes the result, if it is set
 }
 
 // Client may ask again at any replica. It gives one command at a time.
@@ -161,9 +164,6 @@ func (j *Judge) answer(id uint32, o *Op, first, size int) {
 	o.Result = first
 	j.end(o.calls, first)
 	j.Answered++
-	if o.Done != nil {
-		o.Done()
-	}
 	j.Log("%d answers %s: number %d", id, o.Text, first)
 	if first <= o.revealed {
 		j.Fail("%s is number %d, though %d was told before it began", o.Text, first, o.revealed)

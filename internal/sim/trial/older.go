@@ -50,6 +50,9 @@ func (h *Host) onDisk(after, last uint64) []replication.Entry {
 func (h *Host) loadEntries(l replication.Load) {
 	entries := h.onDisk(l.After, l.Last)
 	n := 1 + int(l.After+l.Last+h.number)%16
+	if h.LoadBytes > 0 && len(entries) > 0 {
+		n = 1 + h.LoadBytes/(1+len(entries[0].Body))
+	}
 	if entries = entries[:min(len(entries), n)]; n == 16 && h.BadReads {
 		entries = nil
 	}

@@ -76,7 +76,8 @@ func (h *Host) command(command []byte) []byte {
 	if r := h.sessions.Rules; h.version < r.Min || h.version > r.Max {
 		h.Judge.Fail("%d applies a command at version %d, and has the versions %v", h.ID, h.version, r.Versions)
 	}
-	h.Judge.effect(h.ID, h.applied, string(command))
+	text, _, _ := bytes.Cut(command, []byte{0}) // the rest is padding
+	h.Judge.effect(h.ID, h.applied, string(text))
 	if h.Random {
 		return nil
 	}
