@@ -43,19 +43,24 @@ func (b *Batch[T]) weight() int { return min(b.count, (b.bytes+BatchBytes-1)/Bat
 
 // Add counts further requests of a batch that waits. It reports whether that may change the result of Scheduler.Next.
 func (b *Batch[T]) Add(count, bytes int) (changed bool) {
+	l := b.lane
+	first := b.count == 0
+	fills := b.bytes < l.fullBytes && b.bytes+bytes >= l.fullBytes
 	b.count += count
 	b.bytes += bytes
-	b.lane.results.noteAdded(count, bytes)
-	return b.lane.update()
+	l.results.noteAdded(count, bytes)
+	return (first || fills || l.state == resultsFull) && l.update()
 }
 
-// Withdraw takes one request out of a batch that waits. The batch is gone with its last request.
+// Withdraw takes one call out of a batch that waits. The batch is gone with its last request.
 func (b *Batch[T]) Withdraw(now int64, bytes int) {
 	b.lane.scheduler.account(now)
 	if b.count == 1 {
 		b.lane.waiting = without(b.lane.waiting, b)
 	}
-	b.Add(-1, -bytes)
+	b.count--
+	b.bytes -= bytes
+	b.lane.update()
 }
 
 // Allowed returns how many requests may be submitted of a batch that Scheduler.Next has returned. If that is not all
