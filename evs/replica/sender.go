@@ -19,8 +19,8 @@ type sender struct {
 	wake    chan struct{}
 
 	mu       sync.Mutex
-	messages []replication.Message
-	parts    []replication.Message
+	waiting  []replication.Message  // in the order of add, so that a flood of commands cannot starve the parts
+	messages int                    // number of them that are no parts
 	groups   map[uint32][]evs.Group // cached group on which each replica listens, by processor ID; key 0 is the group of all
 
 	// The snapshot that is being sent, and a buffer for its parts. Only the goroutine of run uses them.
@@ -28,19 +28,19 @@ type sender struct {
 	buffer   []byte
 }
 
-// add sends messages now, as far as that is possible without waiting.
+// add sends messages now, as far as that is possible without waiting. They may overtake parts, but not each other.
 func (s *sender) add(messages []replication.Message) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range messages {
 		switch m := &messages[i]; {
 		case m.Part.Bytes != 0:
-			s.parts = append(s.parts, *m)
-		case len(s.messages) > 0 || s.handle.TryMcastGroups(evs.Guarantee(m.Guarantee), s.to(m), m.Head, m.Body) != nil:
-			s.messages = append(s.messages, *m)
+		case s.messages > 0 || s.handle.TryMcastGroups(evs.Guarantee(m.Guarantee), s.to(m), m.Head, m.Body) != nil:
+			s.messages++
 		default:
 			continue
 		}
+		s.waiting = append(s.waiting, messages[i])
 		notify(s.wake)
 	}
 }
@@ -69,11 +69,7 @@ func (s *sender) run() {
 	for {
 		s.mu.Lock()
 		// A message stays in the list until it is sent, so that no later one overtakes it.
-		list := &s.messages
-		if len(*list) == 0 {
-			list = &s.parts
-		}
-		if len(*list) == 0 {
+		if len(s.waiting) == 0 {
 			s.mu.Unlock()
 			s.closeSnapshot() // if a later one has replaced it, the disk has its room back now
 			select {
@@ -83,7 +79,7 @@ func (s *sender) run() {
 				return
 			}
 		}
-		m := (*list)[0]
+		m := s.waiting[0]
 		to := s.to(&m)
 		s.mu.Unlock()
 
@@ -101,8 +97,11 @@ func (s *sender) run() {
 			}
 		}
 		s.mu.Lock()
-		(*list)[0] = replication.Message{} // frees its memory
-		*list = (*list)[1:]
+		if m.Part.Bytes == 0 {
+			s.messages--
+		}
+		s.waiting[0] = replication.Message{} // frees its memory
+		s.waiting = s.waiting[1:]
 		s.mu.Unlock()
 	}
 }
