@@ -258,7 +258,7 @@ func (l *callers) answer(now int64, answers []replication.Answer) (direct *pipel
 		case replication.ErrOldNumber:
 			a.Err = ErrOldNumber
 		}
-		switch b := l.batches.Take(a.Serial); {
+		switch b := l.batches.TakeAnswered(now, a.Serial); {
 		case b == nil:
 		case b.Kind() == batching.Stream:
 			b.Data.stream.answer(now, b, a.Results)

@@ -12,8 +12,9 @@ import (
 // readyCore is a core that waits for nothing.
 type readyCore struct{}
 
-func (readyCore) Ready() bool      { return true }
-func (readyCore) HasBacklog() bool { return false }
+func (readyCore) Ready() bool                     { return true }
+func (readyCore) HasBacklog() bool                { return false }
+func (readyCore) Allowance() (bytes, until int64) { return 0, 0 }
 
 func TestCommandsAreHeldOnlyWhileCallersWakeUp(t *testing.T) {
 	for _, c := range []struct {

@@ -10,13 +10,14 @@ import (
 // warnAfterSeconds is how long the service may answer nothing before the log says so.
 const warnAfterSeconds = 3
 
-// watch looks at the replica once a second. It logs why the service answers no commands, when it answers again, that the disk hangs or clocks are wrong, and
-// why the replica has ended.
+// watch looks at the replica once a second. It logs why the service answers no commands, when it answers again, that the disk hangs or clocks are wrong,
+// why the replica does not catch up, and why it has ended.
 func (r *Replica) watch() {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	log, hangs, clocks, plan := r.log, false, clockLog{}, switchSnapshot{}
 	spoolWarned := false
+	var catchUp catchUpLog
 	for last, logged, seconds := "", "", 0; ; {
 		select {
 		case <-tick.C:
@@ -45,6 +46,7 @@ func (r *Replica) watch() {
 		}
 		spoolWarned = sample.SpoolLimit > 0 || spoolWarned && s.CatchingUp
 		clocks.note(log, &s)
+		catchUp.note(log, &sample, s.Applied)
 		if seconds++; s.Problem != last {
 			last, seconds = s.Problem, 0
 		}

@@ -28,6 +28,7 @@ type Core struct {
 	requests   requests
 	offers     offers
 	changes    changes
+	allowance  allowance
 
 	peers     map[uint32]uint64 // lineage of each replica that has sent an unordered message in this configuration
 	uncertain bool              // whether the configuration is transitional, so that ordered messages are ignored
@@ -81,6 +82,7 @@ func New(now int64, c Config) *Core {
 		env: v, out: out, ledger: l, exchange: x, clocks: &r.clocks, requests: &r.requests, hellos: map[uint32]offer{},
 	}
 	r.changes = changes{env: v, out: out, ledger: l, exchange: x, epoch: e, requests: &r.requests, offers: &r.offers}
+	r.allowance = allowance{env: v, transfers: map[uint32]int64{}}
 	l.load(&c.Stored)
 	r.Stored = Stored{}
 	x.enter(awaitingCall)
@@ -108,6 +110,7 @@ func (c *Core) Regular(now int64, id ConfigID, members []uint32) {
 	c.comparison.forgetAbsent()
 	c.offers.forgetAbsent()
 	c.clocks.forgetAbsent()
+	c.allowance.forgetAbsent()
 	c.exchange.forgetStrangers()
 	if c.exchange.phase != awaitingCall || began {
 		c.begin(exchangeName{number: id.Epoch, life: id.RepIncarnation, replica: id.Rep}, 0)
@@ -217,7 +220,7 @@ func (c *Core) deliverUnordered(from uint32, kind messageKind, lineage uint64, r
 		}
 	case hereMessage:
 		if m := r.here(); c.valid(r) {
-			c.requests.onHere(from, m)
+			c.onHere(from, m)
 		}
 	case wantMessage:
 		if m := r.want(); c.valid(r) {
@@ -241,6 +244,20 @@ func (c *Core) deliverUnordered(from uint32, kind messageKind, lineage uint64, r
 			c.epoch.onPart(from, m, r.b)
 		}
 	}
+}
+
+func (c *Core) onHere(from uint32, m here) {
+	if report, ok := m.report(); ok {
+		c.onReport(report)
+	} else {
+		c.requests.onHere(from, m)
+	}
+}
+
+// onReport takes the report of a supplier, which may be this replica. The peers include the receiver, which submits
+// nothing, and so count for this replica.
+func (c *Core) onReport(m report) {
+	c.allowance.onReport(m, c.ledger.log.appended-c.requests.orderedBytes, max(1, len(c.peers)))
 }
 
 // valid reports whether r had a whole message and no more.
@@ -284,6 +301,9 @@ func (c *Core) Take(o *Output) {
 	o.NeedDigest = c.comparison.needDigest()
 	c.advanceVersions()
 	o.NeedSnapshot = c.supplier.answerPeers()
+	for _, m := range c.supplier.takeReports() {
+		c.onReport(m)
+	}
 	c.epoch.want()
 	o.Reads = c.requests.answerReads(o.Reads)
 	c.out.take(o)

@@ -24,6 +24,7 @@ type Status struct {
 	// it receives, it has ReceivedBytes of SnapshotBytes.
 	CatchingUp                   bool
 	ReceivedBytes, SnapshotBytes int64
+	Hindrance                    string // what holds the replica up most, while CatchingUp is set
 	SpoolLimit                   int64  // the limit of the spool in bytes, if it is reached; see Config.SpoolBytes
 	Dropped                      uint64 // received messages dropped as malformed, of an unknown kind or wrong guarantee, or from a new peer when too many are known
 	State                        Digest // latest checksum of the state machine's state, as passed to Core.StateIs
@@ -55,6 +56,10 @@ func (c *Core) HasBacklog() bool { return c.ledger.backlogBytes() > 0 }
 // Ordered returns the serial of this replica's last batch that has got an index in the log.
 func (c *Core) Ordered() uint64 { return c.requests.ordered }
 
+// Allowance returns how many bytes a flood of commands may have submitted since the start, so that other replicas catch
+// up. That is a limit only before the time until.
+func (c *Core) Allowance() (bytes, until int64) { return c.allowance.total, c.allowance.until }
+
 // Follows reports whether this replica has all entries that were ordered in the open epoch.
 func (c *Core) Follows() bool { return c.exchange.phase == open && c.epoch.follows }
 
@@ -83,7 +88,7 @@ func (c *Core) Votes() bool { return slices.Contains(c.ledger.voters(), c.Self) 
 func (c *Core) Receiving() bool { return c.epoch.fetch.coming.Index != 0 }
 
 // SnapshotInUse reports whether another replica has asked for a part of the present snapshot in the last five
-// seconds. It has to begin again if there is a new one.
+// seconds, or for the log after it, unless that is much longer. It has to begin again if there is a new snapshot.
 func (c *Core) SnapshotInUse(now int64) bool { return c.supplier.snapshotInUse(now) }
 
 // CommittedLog returns the snapshot and the committed entries after it. With Config.Memory, a snapshot with 0 bytes does not exist.
@@ -107,6 +112,9 @@ func (c *Core) Status() Status {
 		s.Epoch, s.Ordered = c.exchange.number, c.epoch.next-1
 		s.CatchingUp = !c.epoch.follows || l.spool.active
 	}
+	if s.CatchingUp {
+		s.Hindrance = c.hindrance()
+	}
 	if l.spoolFull() {
 		s.SpoolLimit = l.spoolLimit()
 	}
@@ -117,6 +125,21 @@ func (c *Core) Status() Status {
 		s.Replicas = append(s.Replicas, ReplicaStatus{id, votes, present, c.epoch.accepted(id)})
 	}
 	return s
+}
+
+// hindrance says in words what a replica that catches up waits for.
+func (c *Core) hindrance() string {
+	l, f := &c.ledger, &c.epoch.fetch
+	switch {
+	case l.disk.bytes > c.BacklogBytes/8 || f.storing():
+		return "its disk is slower than the log grows; check the disk, or lower the load"
+	case c.epoch.follows || l.busy() || l.backlog.bytes > c.BacklogBytes/8:
+		return "its state machine restores a snapshot, or is slower than the log grows; check the host, or lower the load"
+	case f.tries > 0 || f.source == 0:
+		return "no other replica sends what it lacks; read their logs"
+	}
+	return fmt.Sprintf("the log grows as fast as the transfer from processor %d arrives; lower the load, "+
+		"because a steady load does not yield, nor do the commands of Stampede 0.7.0 and older", f.source)
 }
 
 // problem says in words why nothing can be committed, or returns "".

@@ -61,6 +61,7 @@ func (e *epoch) open() {
 	x := e.exchange
 	e.stall.restart()
 	e.fetch.tries = 0
+	e.fetch.repeats = 0
 	e.opening = x.base.last.index + 1
 	e.next, e.from = e.opening, e.opening
 	e.verified = e.ledger.Committed
@@ -96,6 +97,7 @@ func (e *epoch) onCommand(from uint32, m command, body []byte, rest [][]byte, ow
 	default:
 		return false
 	}
+	e.fetch.noteCommand(from)
 	e.append(entry)
 	return true
 }

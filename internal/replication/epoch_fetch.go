@@ -12,6 +12,10 @@ type fetch struct {
 	since int64 // time (ns) of the last request for missing data (a Want), reply or damaged snapshot; the timeout counts from here
 	tries int   // number of consecutive unanswered requests for missing data (Wants), which selects the replica to ask next
 
+	asked   uint32 // processor ID of the replica that has got the last Want
+	busy    bool   // whether a command of that replica has been delivered since then
+	repeats int    // number of Wants that were repeated for that reason since the last answer
+
 	coming   SnapshotInfo // snapshot whose parts are arriving from another replica; its Index is 0 if there is none
 	source   uint32       // processor ID of the replica that has sent the latest snapshot or entries; 0 = none yet
 	damaged  []uint32     // processor IDs of the replicas whose snapshots arrived damaged or stopped arriving; others are asked first
@@ -27,15 +31,28 @@ func (f *fetch) storing() bool {
 
 func (f *fetch) end() { f.waits, f.coming, f.damaged = false, SnapshotInfo{}, nil }
 
+// maxRepeats is how many timeouts a replica that sends commands is granted.
+const maxRepeats = 8
+
 // silent handles the timeout of a Want. While a snapshot arrives, its source is asked twice before it is given up: any other replica would
 // send its own snapshot, from the beginning.
+//
+// The answer of a replica that sends commands may just wait behind them. To ask another one would double the transfer,
+// and a Call would make all replicas send their commands again. So the first such timeouts do not count.
 func (f *fetch) silent() {
 	f.waits = false
+	if f.busy && f.repeats < maxRepeats {
+		f.repeats++
+		return
+	}
 	f.tries++
 	if f.coming.Index != 0 && f.tries == 2 {
 		f.damaged = append(f.damaged, f.source)
 	}
 }
+
+// noteCommand notes that a command of a replica was delivered.
+func (f *fetch) noteCommand(from uint32) { f.busy = f.busy || from == f.asked }
 
 func (s *SnapshotInfo) same(t *SnapshotInfo) bool {
 	return s.Index == t.Index && s.Sum == t.Sum && s.Bytes == t.Bytes
@@ -68,6 +85,8 @@ func (e *epoch) want() {
 		m.ends[len(m.ends)-1].index = e.verified
 	}
 	f.waits, f.since = true, e.env.now
+	f.asked = to
+	f.busy = false
 	if f.tries < 2 {
 		e.stall.restart()
 	}
@@ -129,6 +148,7 @@ func (e *epoch) take(o *Output) { o.Parts = drain(o.Parts, &e.parts) }
 func (e *epoch) heard(last bool) {
 	f := &e.fetch
 	f.since, f.waits, f.tries = e.env.now, f.waits && !last, 0
+	f.repeats = 0
 	e.stall.restart()
 }
 

@@ -193,6 +193,27 @@ func (r *reader) here() here { return here{r.uint(), r.uint(), r.uint()} }
 func (m *ask) append(b []byte) []byte  { return appendUints(b, m.epoch, m.number) }
 func (m *here) append(b []byte) []byte { return appendUints(b, m.epoch, m.number, m.index) }
 
+// report tells all replicas how many more bytes of a transfer have reached its receiver: see allowance. It is sent as a
+// Here of epoch 0, which is never open. So release 0.7.0 and older ignore it, and count no dropped message.
+type report struct {
+	receiver uint32
+	bytes    int
+	next     int64 // time in ns within which the next report is due; it is sent in ms
+}
+
+// maxReportBytes and maxReportWait limit what a report can say.
+const maxReportBytes, maxReportWait = 1 << 30, 4e9
+
+func (m *report) append(b []byte) []byte {
+	ms := uint64(min(m.next, maxReportWait) / 1e6)
+	return (&here{number: ms<<32 | uint64(m.receiver), index: uint64(m.bytes)}).append(b)
+}
+
+// report returns the report that m stands for, if it is one.
+func (m *here) report() (_ report, ok bool) {
+	return report{uint32(m.number), int(min(m.index, maxReportBytes)), int64(m.number>>32) * 1e6}, m.epoch == 0
+}
+
 // want asks for what a replica lacks: the part of a snapshot from offset on, if the receiver still
 // has it, and otherwise the entries after the last one that both have.
 type want struct {

@@ -18,6 +18,8 @@ type requests struct {
 	batches []submitted
 	dropped []uint64 // serial numbers of the abandoned batches that were dropped since the last Core.Take
 	reads   reads
+
+	orderedBytes int64 // size of all batches that have got an index, as the log counts it
 }
 
 type submitted struct {
@@ -97,6 +99,7 @@ func (r *requests) find(h batchHead) *submitted {
 func (r *requests) own(h batchHead) []byte {
 	if s := r.find(h); s != nil {
 		r.ordered = max(r.ordered, h.serial)
+		r.orderedBytes += int64(len(s.body) + entryBytes)
 		return s.body
 	}
 	return nil

@@ -10,8 +10,9 @@ type supplier struct {
 	exchange *exchange
 	epoch    *epoch
 
-	peers map[uint32]*demand
-	loads []Load // for the next Output
+	peers   map[uint32]*demand
+	loads   []Load   // for the next Output
+	reports []report // those that were sent since takeReports
 }
 
 // demand is what a peer waits for. Its epoch may not be open here yet, because it overtakes ordered messages.
@@ -56,6 +57,8 @@ func (u *supplier) repeatTimeout() int64 { return u.env.StallTimeout / 4 }
 func (u *supplier) forget(peer uint32) { delete(u.peers, peer) }
 
 func (u *supplier) take(o *Output) { o.Loads, u.loads = u.loads, nil }
+
+func (u *supplier) takeReports() []report { return drain(nil, &u.reports) }
 
 func (u *supplier) loaded(l Load, entries []Entry) {
 	for _, p := range u.peers {
@@ -125,7 +128,7 @@ func (u *supplier) answerPeers() (need bool) {
 	return need
 }
 
-// answerWant reports whether this replica has what is wanted.
+// answerWant reports whether this replica has what is wanted, so that the Want needs no further answer.
 func (u *supplier) answerWant(id uint32, d *demand) bool {
 	m, s := &d.want, &u.ledger.log.snapshot
 	if m.snapshot != 0 && m.snapshot == s.Index && m.sum == s.Sum && m.offset < uint64(s.Bytes) {
@@ -142,7 +145,7 @@ func (u *supplier) answerWant(id uint32, d *demand) bool {
 		return true
 	}
 	u.sendEntries(id, d, p.index)
-	return d.transfer.inFlight()
+	return d.transfer.inFlight() && !d.loading
 }
 
 // acknowledge passes a Want to the transfer, and returns the place at which to continue.
@@ -151,7 +154,13 @@ func (u *supplier) acknowledge(id uint32, t *transfer, c content, place uint64) 
 	if t.limit == 0 || now-t.lastSent > transferTimeout {
 		*t = newTransfer(now, u.env.PartBytes, logged)
 	}
-	return t.acknowledge(now, c, place, u.repeatTimeout(), t.lags(logged) || u.needs(id))
+	next := t.acknowledge(now, c, place, u.repeatTimeout(), t.lags(logged) || u.needs(id))
+	if bytes := t.report(now); bytes > 0 {
+		m := report{id, bytes, t.patience}
+		u.out.send(hereMessage, 0, &m)
+		u.reports = append(u.reports, m)
+	}
+	return next
 }
 
 // needs reports whether a peer is a voter, and the service has no majority without it.
@@ -177,10 +186,18 @@ func (u *supplier) sendEntries(id uint32, d *demand, index uint64) {
 		u.out.send(pieceMessage, id, &piece{u.exchange.number, after, u.ledger.Committed, true, entries[:n]})
 		index += uint64(n)
 		t.add(u.env.now, index, size)
-		if d.sent(n); d.usesSnapshot(u.env.now) { // a new snapshot would remove these entries, too
+		d.sent(n)
+		if d.usesSnapshot(u.env.now) && u.logIsShorter(index, size/n) { // a new snapshot would remove these entries, too
 			d.asked = u.env.now
 		}
 	}
+}
+
+// logIsShorter reports whether a peer that has the log up to index is better off with the rest than with a new snapshot,
+// which also takes time to write and to restore. Its entries have about this length.
+func (u *supplier) logIsShorter(index uint64, entryLength int) bool {
+	l := &u.ledger.log
+	return int64(l.last().index-index)*int64(entryLength) < 2*l.snapshot.Bytes+int64(u.env.TrailBytes)
 }
 
 // sendParts fills the window of a peer that has the snapshot up to offset. The application reads the parts.

@@ -8,6 +8,8 @@ type transfer struct {
 	flights  []flight // messages that are not acknowledged, oldest first
 	bytes    int      // length of all flights together
 	lastSent int64    // time at which the last message was sent
+	lastAck  int64    // time at which a flight was last acknowledged
+	patience int64    // how long the next acknowledgement may take: twice the longest recent round trip
 
 	window int   // no message is sent while this many bytes are in flight
 	limit  int   // greatest window
@@ -16,6 +18,11 @@ type transfer struct {
 
 	logged int64 // log.appended at the last call of lags
 	debt   int64 // bytes by which the transfer is behind twice the growth of the log
+	lagged bool  // whether lags has ever held
+
+	streak     int   // bytes that were acknowledged since nothing was left in flight
+	unreported int   // the part of streak that report has not returned
+	reported   int64 // time of the last report
 }
 
 // content is what a transfer carries in an epoch: the snapshot with an index and a checksum, or the log if both are 0.
@@ -35,8 +42,13 @@ const (
 	// targetDelay is the queueing delay that a transfer may cause, in ns. A quarter of the round trip is added for the
 	// jitter of long paths.
 	targetDelay = 4e6
+	// hurriedDelay replaces targetDelay if the transfer must hurry. It suffices for a fair share of the link, and a longer
+	// queue would only delay the supplier's other messages.
+	hurriedDelay = 100e6
 	// transferTimeout is the time without a message after which a transfer counts as ended, in ns.
 	transferTimeout = 5e9
+	// reportInterval is the shortest time between two reports, in ns.
+	reportInterval = 2e6
 )
 
 func newTransfer(now int64, partBytes int, logged int64) transfer {
@@ -49,27 +61,57 @@ func newTransfer(now int64, partBytes int, logged int64) transfer {
 
 // lags accounts for the growth of the log, and reports whether the peer might never catch up at this pace.
 func (t *transfer) lags(logged int64) bool {
-	t.debt, t.logged = min(t.debt+2*(logged-t.logged), 4*int64(t.limit)), logged
-	return t.debt > int64(t.limit)
+	t.debt, t.logged = min(t.debt+transferRatio*(logged-t.logged), 4*int64(t.limit)), logged
+	lags := t.debt > int64(t.limit)
+	t.lagged = t.lagged || lags
+	return lags
 }
 
 // acknowledge notes that the peer has c up to a place, and returns the place at which to continue. If the peer has got
-// no further, and nothing was sent for timeout ns, the flights count as lost. With hurry, the delay is ignored.
+// no further, and nothing has happened for timeout ns, the flights count as lost. The group loses no messages, so that
+// is rare. They are more likely to wait behind commands, so the timeout grows with the round trip, and with each repetition.
 func (t *transfer) acknowledge(now int64, c content, place uint64, timeout int64, hurry bool) (next uint64) {
 	n := 0
 	for ; c == t.content && n < len(t.flights) && t.flights[n].end <= place; n++ {
 		t.bytes -= t.flights[n].bytes
+		t.streak += t.flights[n].bytes
+		t.unreported += t.flights[n].bytes
 	}
 	if n > 0 {
-		t.adapt(t.flights[n-1].total, now-t.flights[n-1].sent, hurry)
+		roundTrip := now - t.flights[n-1].sent
+		t.adapt(t.flights[n-1].total, roundTrip, hurry)
 		t.flights = t.flights[n:]
-	} else if c != t.content || now-t.lastSent >= timeout {
+		t.lastAck = now
+		t.patience = max(2*roundTrip, t.patience-t.patience/8)
+	} else if silence := now - max(t.lastSent, t.lastAck); c != t.content || silence >= max(timeout, t.patience) {
+		if c == t.content && t.inFlight() {
+			t.patience = 2 * silence
+		}
 		t.content, t.flights, t.bytes = c, nil, 0
 	}
 	if len(t.flights) == 0 {
+		t.streak = 0
+		t.unreported = 0
 		return place
 	}
 	return t.flights[len(t.flights)-1].end
+}
+
+// report returns how many more bytes have arrived, if floods of commands are to yield to the transfer, and otherwise 0.
+//
+// They yield only if the network holds it up. Then each message is acknowledged while others are on their way. A peer
+// that waits for its own disk or machine sends no Want meanwhile, and later acknowledges the whole window at once.
+func (t *transfer) report(now int64) (bytes int) {
+	if !t.lagged || t.streak <= max(t.window, t.bytes) {
+		t.unreported = 0
+	}
+	if t.unreported == 0 || now-t.reported < reportInterval {
+		return 0
+	}
+	bytes = t.unreported
+	t.unreported = 0
+	t.reported = now
+	return bytes
 }
 
 // adapt takes the round trip that was measured with some bytes in flight. The window rises at once and falls in steps,
@@ -77,8 +119,11 @@ func (t *transfer) acknowledge(now int64, c content, place uint64, timeout int64
 func (t *transfer) adapt(bytes int, roundTrip int64, hurry bool) {
 	t.base = min(t.base, roundTrip)
 	delay, target := roundTrip-t.base, targetDelay+t.base/4
+	if hurry {
+		target += hurriedDelay - targetDelay
+	}
 	fits := 2 * bytes
-	if !hurry && delay > target/2 {
+	if delay > target/2 {
 		fits = int(int64(bytes) * (t.base + target) / roundTrip)
 	}
 	if fits = min(fits, t.limit); !hurry {
@@ -86,15 +131,15 @@ func (t *transfer) adapt(bytes int, roundTrip int64, hurry bool) {
 	}
 	if fits > t.window {
 		t.window = fits
-	} else if !hurry && delay > target {
+	} else if delay > target {
 		t.window = max(t.floor, t.window-(t.window-fits)/4)
 	}
 }
 
 // room returns the length of the next message, or 0 if the window is full. A window has several messages, so that the
-// path does not run empty.
+// path does not run empty. A transfer that has lagged needs at least two, however long its entries are.
 func (t *transfer) room() int {
-	if t.bytes >= t.window {
+	if t.bytes >= t.window && (!t.lagged || len(t.flights) >= 2) {
 		return 0
 	}
 	return min(t.window/4, t.limit/maxParts)

@@ -99,8 +99,8 @@ func TestTransferFillsTheLinkWithAShortQueue(t *testing.T) {
 func TestTransferHurriesWithoutAMajorityOrBehindTheLog(t *testing.T) {
 	for _, p := range []transferPath{{alone: true}, {growth: 1}} {
 		p.mbits, p.roundTrip, p.bytes = 100, time.Millisecond, 40e6
-		if _, delay := p.run(t); delay < 150*time.Millisecond {
-			t.Errorf("%+v: the queue is only %v long, so the window is not at its limit", p, delay)
+		if _, delay := p.run(t); delay < 80*time.Millisecond || delay > 140*time.Millisecond {
+			t.Errorf("%+v: the queue is %v long, want about 100 ms", p, delay)
 		}
 	}
 }
@@ -129,6 +129,92 @@ func TestRepeatedOrOvertakenWantsDoNotDisturbATransfer(t *testing.T) {
 	}
 	if next := answer(initialWindow, 0); len(next) == 0 || next[0].Part.Offset != initialWindow {
 		t.Errorf("the first window is followed by %v", next)
+	}
+}
+
+func TestSupplierDoesNotRepeatWhatWaitsBehindCommands(t *testing.T) {
+	c := transferPath{bytes: 100e6}.supplier()
+	const queue = 900e6 // the peer repeats its Want meanwhile
+	var have, sent int64
+	for range 10 {
+		end := have
+		for _, wait := range []int64{c.StallTimeout / 2, queue - c.StallTimeout/2} {
+			c.supplier.onWant(3, want{epoch: 5, ends: []position{{}}, snapshot: 1, offset: uint64(have)})
+			c.supplier.answerPeers()
+			for _, m := range drain(nil, &c.out.messages) {
+				sent += int64(m.Part.Bytes)
+				end = max(end, m.Part.Offset+int64(m.Part.Bytes))
+			}
+			c.now += wait
+		}
+		have = end
+	}
+	if repeated := sent - have; repeated > initialWindow {
+		t.Errorf("%d of %d bytes are sent again", repeated, have)
+	}
+}
+
+func TestReceiverStaysWithASupplierWhoseCommandsArrive(t *testing.T) {
+	f := fetch{asked: 1}
+	for range maxRepeats {
+		f.noteCommand(1)
+		f.silent()
+	}
+	if f.tries != 0 {
+		t.Fatal("a supplier is given up while its answer may wait behind its commands")
+	}
+	f.silent()
+	other := fetch{asked: 1}
+	other.noteCommand(2)
+	other.silent()
+	if f.tries != 1 || other.tries != 1 {
+		t.Errorf("%d and %d timeouts count, want 1 each", f.tries, other.tries)
+	}
+}
+
+func TestOnlyALaggingTransferThatWaitsForTheNetworkIsReported(t *testing.T) {
+	for _, c := range []struct {
+		name              string
+		growth            int64 // of the log, for each byte that arrives
+		atOnce, reporting bool
+	}{
+		{name: "a full link", growth: 1, reporting: true},
+		{name: "a quiet service"},
+		{name: "a receiver that waits for its own disk", growth: 1, atOnce: true},
+	} {
+		tr := newTransfer(0, 256<<10, 0)
+		var have, reported int64
+		for now := int64(1); have < 100e6; now += 10e6 {
+			next := tr.acknowledge(now, content{}, uint64(have), 1e9, tr.lags(c.growth*have))
+			reported += int64(tr.report(now))
+			for n := tr.room(); n > 0; n = tr.room() {
+				next += uint64(n)
+				tr.add(now, next, n)
+			}
+			have = int64(tr.flights[0].end)
+			if c.atOnce {
+				have = int64(next)
+			}
+		}
+		if c.reporting && reported < 90e6 || !c.reporting && reported > 0 {
+			t.Errorf("%s: %d bytes of %d are reported", c.name, reported, have)
+		}
+	}
+}
+
+func TestTransferPostponesSnapshotsUnlessTheLogIsMuchLonger(t *testing.T) {
+	for snapshotBytes, postpones := range map[int64]bool{1000: false, 50e6: true} {
+		c := transferPath{bytes: 100e6, log: true}.supplier()
+		c.ledger.log.snapshot.Bytes = snapshotBytes
+		c.supplier.peer(3).asked = c.now // it has just got the snapshot
+		for range 10 {
+			c.now += 1e9
+			c.supplier.onWant(3, want{epoch: 5, ends: []position{{5, uint64(c.now / 1e7)}}})
+			c.supplier.answerPeers()
+		}
+		if got := c.SnapshotInUse(c.now); got != postpones {
+			t.Errorf("a snapshot of %d bytes is in use: %v", snapshotBytes, got)
+		}
 	}
 }
 

@@ -49,6 +49,7 @@ func (b *Batch[T]) Add(count, bytes int) (changed bool) {
 	b.count += count
 	b.bytes += bytes
 	l.results.noteAdded(count, bytes)
+	l.scheduler.yield.load.noteAdded(bytes)
 	return (first || fills || l.state == resultsFull) && l.update()
 }
 
@@ -60,6 +61,7 @@ func (b *Batch[T]) Withdraw(now int64, bytes int) {
 	}
 	b.count--
 	b.bytes -= bytes
+	b.lane.scheduler.yield.load.noteAdded(-bytes)
 	b.lane.update()
 }
 

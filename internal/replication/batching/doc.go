@@ -13,6 +13,7 @@
 //	reason    commands wait for                               so that                                  file
 //	Service   a majority, and an open epoch                   a caller can still withdraw them         scheduler.go
 //	CPU       the goroutines that are ready to run            their commands share an early batch      scheduler.go
+//	CatchUp   the transfer to a replica that is behind        it gains on a flood (load.go)            yield.go
 //	Pool      answers for all streams, or all clients         their memory is limited                  pool.go
 //	Poll      the next call of Stream.Poll                    acknowledgements do not wait for sends   scheduler.go
 //	Window    answers for their lane                          the queue of a slow network stays short  lane.go

@@ -57,7 +57,7 @@ const (
 // NewLane returns an empty lane. It needs no closing once it is empty again.
 func (s *Scheduler[T]) NewLane(kind Kind) *Lane[T] {
 	l := &Lane[T]{
-		scheduler: s, pool: &s.pools[callerPool], kind: kind,
+		scheduler: s, pool: &s.pools[kind.pool()], kind: kind,
 		fullBytes: min(BatchBytes, s.config.MaxBytes), window: windowBatches,
 	}
 	switch kind {
@@ -67,10 +67,7 @@ func (s *Scheduler[T]) NewLane(kind Kind) *Lane[T] {
 	case Reads:
 		l.fullBytes = math.MaxInt
 	case Stream:
-		l.pool = &s.pools[streamPool]
 		l.results.limit = firstLimit
-	case Client:
-		l.pool = &s.pools[clientPool]
 	}
 	return l
 }
@@ -134,6 +131,9 @@ func (l *Lane[T]) roomFor(size int) int {
 // Clear removes the batches that wait, and returns them.
 func (l *Lane[T]) Clear() []*Batch[T] {
 	waiting := l.waiting
+	for _, b := range waiting {
+		l.scheduler.yield.load.noteAdded(-b.bytes)
+	}
 	l.waiting = nil
 	l.update()
 	return waiting

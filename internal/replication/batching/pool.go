@@ -16,6 +16,17 @@ const (
 	numPools
 )
 
+// pool returns the index of the pool for lanes of this kind.
+func (k Kind) pool() int {
+	switch k {
+	case Stream:
+		return streamPool
+	case Client:
+		return clientPool
+	}
+	return callerPool
+}
+
 const (
 	// poolBatches and poolBytes limit the unanswered batches of all streams, and those of all outside clients.
 	poolBatches = 1024

@@ -8,6 +8,7 @@ const (
 	None Reason = iota
 	Service
 	CPU
+	CatchUp
 	Pool
 	Poll
 	Window
@@ -19,7 +20,7 @@ const (
 )
 
 var reasonNames = [NumReasons]string{
-	"none", "service", "cpu", "pool", "poll", "window", "results", "hold", "backlog", "fill",
+	"none", "service", "cpu", "catch_up", "pool", "poll", "window", "results", "hold", "backlog", "fill",
 }
 
 func (r Reason) String() string { return reasonNames[r] }

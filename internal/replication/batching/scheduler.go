@@ -23,6 +23,7 @@ type Config struct {
 type Core interface {
 	Ready() bool
 	HasBacklog() bool
+	Allowance() (bytes, until int64)
 }
 
 // An Occasion is why Scheduler.Next is called.
@@ -50,6 +51,7 @@ type Scheduler[T any] struct {
 	ordered   uint64               // last serial number that NoteOrdered has seen
 	unused    []*Batch[T]          // batches for reuse
 	ready     bool                 // last result of Core.Ready
+	yield     yield
 
 	polling  bool  // whether only Polled submits the batches of streams
 	polledAt int64 // time at which a poll has last submitted one
@@ -84,6 +86,7 @@ func (s *Scheduler[T]) Next(now int64, core Core, o Occasion) (*Batch[T], Reason
 	if s.Idle() {
 		return nil, None
 	}
+	s.yield.refresh(core.Allowance())
 	lane, reason := s.choose(core, o)
 	if lane != nil || o == Stepped || !s.ready { // Ready takes too long to be asked for each request
 		s.ready = core.Ready()
@@ -103,11 +106,8 @@ func (s *Scheduler[T]) Next(now int64, core Core, o Occasion) (*Batch[T], Reason
 func (s *Scheduler[T]) choose(core Core, o Occasion) (*Lane[T], Reason) {
 	reason := None
 	for i := range s.pools {
-		lane, why := s.pools[i].next(core)
+		lane, why := s.chooseIn(&s.pools[(s.yield.turn+i)%numPools], core, o)
 		if lane != nil {
-			why = s.postpones(lane, o)
-		}
-		if lane != nil && why == None {
 			return lane, None
 		}
 		reason = lowest(reason, why)
@@ -121,6 +121,24 @@ func (s *Scheduler[T]) choose(core Core, o Occasion) (*Lane[T], Reason) {
 		return nil, lowest(reason, Hold)
 	}
 	return nil, reason
+}
+
+// chooseIn is choose for the due and filling lanes of one pool.
+func (s *Scheduler[T]) chooseIn(p *pool[T], core Core, o Occasion) (*Lane[T], Reason) {
+	lane, reason := p.next(core)
+	if lane == nil {
+		return nil, reason
+	}
+	if s.yield.applies(s.now) {
+		lane = s.withCredit(lane)
+		if lane == nil {
+			return nil, CatchUp
+		}
+	}
+	if reason := s.postpones(lane, o); reason != None {
+		return nil, reason
+	}
+	return lane, None
 }
 
 // postpones returns why the first batch of a lane must wait for another occasion, or None.
@@ -147,14 +165,22 @@ func (s *Scheduler[T]) advance(now int64) {
 
 // account adds the time up to now to the present reason.
 func (s *Scheduler[T]) account(now int64) {
-	if now > s.now {
-		s.waited[s.reason] += now - s.now
-		s.now = now
+	if now <= s.now {
+		return
 	}
+	blocked := s.lanes[windowFull] > 0 || s.reason == CatchUp || s.reason == Pool
+	s.yield.load.pass(now-s.now, blocked, now < s.yield.until+loadPeriod)
+	s.waited[s.reason] += now - s.now
+	s.now = now
 }
 
 // Deadline returns when Next must be called if nothing else happens, or Never.
-func (s *Scheduler[T]) Deadline() int64 { return s.holdDeadline() }
+func (s *Scheduler[T]) Deadline() int64 {
+	if s.reason == CatchUp {
+		return min(s.holdDeadline(), s.yield.until)
+	}
+	return s.holdDeadline()
+}
 
 // Waited returns for how long requests have waited for a reason, up to now.
 func (s *Scheduler[T]) Waited(now int64, r Reason) int64 {
@@ -176,6 +202,10 @@ func (s *Scheduler[T]) NoteSubmitted(b *Batch[T], serial uint64) {
 		b.inWindow = true
 		l.inWindow += b.weight()
 	}
+	if b.bytes >= earlyBytes && s.yield.applies(s.now) {
+		s.yield.turn = (l.kind.pool() + 1) % numPools
+	}
+	s.yield.noteSubmitted(s.now, b.bytes)
 	if s.polling && l.kind == Stream {
 		s.polledAt = s.now
 	}
@@ -188,21 +218,39 @@ func (s *Scheduler[T]) NoteOrdered(now int64, serial uint64) {
 	s.advance(now)
 	for s.ordered < serial {
 		s.ordered++
-		if b := s.underWay[s.ordered]; b != nil && s.config.Disk && b.lane.pool.overlapsSync(b) {
+		b := s.underWay[s.ordered]
+		if b == nil {
+			continue
+		}
+		s.yield.load.noteOrdered(b.bytes)
+		if s.config.Disk && b.lane.pool.overlapsSync(b) {
 			b.lane.leaveWindow(b)
 			b.lane.update()
 		}
 	}
 }
 
-// Take frees the room of a batch that was answered or dropped, and returns it. For an unknown serial number it
-// returns nil.
+// TakeAnswered is Take for a batch that has its results.
+func (s *Scheduler[T]) TakeAnswered(now int64, serial uint64) *Batch[T] {
+	s.account(now)
+	b := s.Take(serial)
+	if b != nil {
+		s.yield.load.noteLatency(now - b.began)
+	}
+	return b
+}
+
+// Take frees the room of a submitted batch, and returns it. For an unknown serial number it returns nil.
 func (s *Scheduler[T]) Take(serial uint64) *Batch[T] {
 	b := s.underWay[serial]
 	if b == nil {
 		return nil
 	}
 	delete(s.underWay, serial)
+	s.yield.load.noteAdded(-b.bytes)
+	if serial > s.ordered {
+		s.yield.load.noteOrdered(b.bytes)
+	}
 	l := b.lane
 	l.pool.batches--
 	l.pool.bytes -= b.bytes

@@ -14,6 +14,7 @@ type rig struct {
 	now              int64
 	serial           uint64
 	stopped, backlog bool
+	allowed, until   int64
 }
 
 func newRig(t *testing.T, disk bool) *rig {
@@ -22,6 +23,8 @@ func newRig(t *testing.T, disk bool) *rig {
 
 func (r *rig) Ready() bool      { return !r.stopped }
 func (r *rig) HasBacklog() bool { return r.backlog }
+
+func (r *rig) Allowance() (bytes, until int64) { return r.allowed, r.until }
 
 // add gives a lane some requests of one size.
 func (r *rig) add(l *Lane[string], count, size int) {

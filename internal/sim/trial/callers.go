@@ -92,7 +92,7 @@ func (h *Host) submitBatches() {
 // answerBatch takes the answer for a batch of this host, unless the batch is none of its callers'.
 func (h *Host) answerBatch(a *replication.Answer) {
 	c := &h.callers
-	b := c.batches.Take(a.Serial)
+	b := c.batches.TakeAnswered(h.Now(), a.Serial)
 	if b == nil {
 		return
 	}

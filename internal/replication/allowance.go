@@ -1,0 +1,59 @@
+package replication
+
+import (
+	"maps"
+	"slices"
+)
+
+// allowance is how much a flood of commands at this replica may add to the log while other replicas catch up. A receiver
+// gains on the log only if its transfer is faster than the log grows, and both share the links. So its supplier tells
+// all replicas how much has arrived (transfer.report), and the log may grow by half of that. Package batching decides
+// which commands are a flood.
+//
+// Without reports there is no limit. So a receiver that has died or does not keep up holds nobody back.
+type allowance struct {
+	env *env
+
+	total     int64            // bytes that were allowed since the start
+	until     int64            // time up to which the total limits a flood
+	transfers map[uint32]int64 // by receiver, the time at which its transfer counts as stopped
+	foreign   int64            // size of the other replicas' entries up to the last report
+	debt      int64            // the part of that which no report has covered
+}
+
+const (
+	// transferRatio is how many times as fast as the log grows a transfer should be. It then has two thirds of a full
+	// link, and gains as fast as the log grows.
+	transferRatio = 2
+	// reportGrace is how late a report may be, in ns.
+	reportGrace = 50e6
+	// maxAllowanceDebt limits how long the entries of other replicas count against this one.
+	maxAllowanceDebt = 4 << 20
+)
+
+// onReport takes a report. foreign is the size of all entries of other replicas so far, and there are so many replicas
+// that may submit commands.
+func (a *allowance) onReport(m report, foreign int64, submitters int) {
+	if !slices.Contains(a.env.members, m.receiver) {
+		return
+	}
+	now := a.env.now
+	a.transfers[m.receiver] = now + min(m.next, maxReportWait) + reportGrace
+	running := 0
+	for _, until := range a.transfers {
+		if until > now {
+			a.until = max(a.until, until)
+			running++
+		}
+	}
+	// Each receiver must gain, so their transfers do not add up. This replica gets what the others leave, but at least
+	// an equal share, because they may not yield.
+	growth := int64(m.bytes) / int64(running) / transferRatio
+	a.debt = min(a.debt+max(0, foreign-a.foreign), maxAllowanceDebt)
+	a.foreign = foreign
+	own := max(growth-a.debt, growth/int64(submitters))
+	a.debt = max(0, a.debt-(growth-own))
+	a.total += own
+}
+
+func (a *allowance) forgetAbsent() { maps.DeleteFunc(a.transfers, absent[int64](a.env)) }

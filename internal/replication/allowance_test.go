@@ -1,0 +1,43 @@
+package replication
+
+import "testing"
+
+func TestLogMayGrowByHalfOfWhatEachTransferCarries(t *testing.T) {
+	const reports, bytes = 100, 120_000
+	for _, c := range []struct {
+		name      string
+		receivers []uint32
+		foreign   int64 // what other replicas add to the log for each report
+		want      int64 // what this one may add
+	}{
+		{"a sole flood", []uint32{3}, 0, bytes / 2},
+		{"beside a light load", []uint32{3}, 10_000, bytes/2 - 10_000},
+		{"beside a replica that does not yield", []uint32{3}, bytes, bytes / 2 / 4},
+		{"two receivers", []uint32{3, 4}, 0, bytes / 2},
+		{"a receiver that is no member", []uint32{9}, 0, 0},
+	} {
+		v := &env{members: []uint32{1, 2, 3, 4, 5}}
+		a := allowance{env: v, transfers: map[uint32]int64{}}
+		for i := range int64(reports) {
+			v.now += 10e6
+			for _, id := range c.receivers {
+				a.onReport(report{id, bytes, 20e6}, i*c.foreign, 4)
+			}
+		}
+		if got := a.total / reports; got < c.want*95/100 || got > c.want*105/100 {
+			t.Errorf("%s: %d bytes are allowed for each report, want %d", c.name, got, c.want)
+		}
+	}
+}
+
+func TestReportLimitsFloodsOnlyUntilTheNextIsOverdue(t *testing.T) {
+	for next, want := range map[int64]int64{200e6: 200e6, never: maxReportWait} {
+		c := New(1, Config{Self: 1, Life: 1})
+		c.Regular(1, ConfigID{Epoch: 1}, []uint32{1, 2, 3})
+		var supplier outbox
+		c.Deliver(1, 2, false, supplier.send(hereMessage, 0, &report{3, 1000, next}).Head)
+		if bytes, until := c.Allowance(); bytes != 500 || until != 1+want+reportGrace || c.dropped > 0 {
+			t.Errorf("%d bytes are allowed until %d, and %d messages are dropped", bytes, until, c.dropped)
+		}
+	}
+}

@@ -1,0 +1,94 @@
+package batching
+
+// load tells a flood from a steady load. A flood takes all that it can get, so it keeps a queue: its batches wait for the
+// window or the network, or its callers all wait, and give the next command as soon as they have an answer.
+//
+// Beside a transfer, a steady load can queue up, too. So it is known by its past: it may go on at the rate that it had
+// without a queue.
+type load struct {
+	unanswered int   // size of the requests without an answer
+	unordered  int   // size of those that are submitted, and have not crossed the network
+	latency    int64 // shortest time from the first request of a batch to its answer; 0 = none yet
+
+	elapsed, queued int64 // length of the present period, and for how much of it there was a queue
+	bytes           int64 // size of the batches that were submitted in it
+	peak, lastPeak  int   // greatest value of unanswered in it, and in the last one
+
+	rate       int64 // bytes per second in the last period
+	flood      bool  // whether the last period was one of a flood
+	floods     int   // number of such periods since the last other one, unless a transfer or a stall explains them
+	steadyRate int64 // bytes per second that never count as a flood
+	reserve    int64 // bytes that steadyRate allows now
+}
+
+const (
+	second = 1_000_000_000
+	// loadPeriod is the time for which a load is judged.
+	loadPeriod = second
+	// steadyMemory is after how many periods of a flood the rate of the steady load before it is forgotten.
+	steadyMemory = 5
+)
+
+// noteAdded counts requests, or with a negative size those that end.
+func (l *load) noteAdded(bytes int) { l.unanswered += bytes }
+
+func (l *load) noteSubmitted(bytes int) {
+	l.unordered += bytes
+	l.bytes += int64(bytes)
+	l.reserve = max(l.reserve-int64(bytes), -maxCarry)
+}
+
+// noteOrdered is also for a batch that ends without having been ordered.
+func (l *load) noteOrdered(bytes int) { l.unordered -= bytes }
+
+func (l *load) noteLatency(latency int64) {
+	if l.latency == 0 || latency < l.latency {
+		l.latency = max(1, latency)
+	}
+}
+
+// hasQueue reports whether more is under way than the rate needs, however long the path is.
+func (l *load) hasQueue() bool {
+	needed := int(l.rate * min(l.latency, second) / second)
+	allWait := l.unanswered >= l.lastPeak/8*7
+	return l.unordered > needed+BatchBytes || allWait && l.unanswered > 2*needed+earlyBytes
+}
+
+// pass accounts for some time. blocked says whether full batches have waited meanwhile, and transfer whether another
+// replica was catching up.
+func (l *load) pass(duration int64, blocked, transfer bool) {
+	l.peak = max(l.peak, l.unanswered)
+	if blocked || l.hasQueue() {
+		l.queued += duration
+	}
+	l.reserve = min(l.reserve+l.steadyRate*min(duration, second)/second, l.steadyRate)
+	l.elapsed += duration
+	if l.elapsed >= loadPeriod {
+		l.endPeriod(transfer)
+	}
+}
+
+func (l *load) endPeriod(transfer bool) {
+	rate := l.bytes * 1000 / (l.elapsed / (second / 1000))
+	flood := l.queued > l.elapsed/4*3
+	switch {
+	case !flood && !l.flood: // one period alone may be the one in which a flood begins
+		l.steadyRate = min(rate, l.rate) * 3 / 2 // the rate varies, and a queue must be able to drain
+		l.floods = 0
+	case flood && !transfer && rate > l.steadyRate/3:
+		l.floods++
+		if l.floods >= steadyMemory {
+			l.steadyRate = 0
+		}
+	}
+	l.rate = rate
+	l.flood = flood
+	l.elapsed = 0
+	l.queued = 0
+	l.bytes = 0
+	l.lastPeak = l.peak
+	l.peak = 0
+}
+
+// exceedsSteadyRate reports whether the next batch would be part of a flood.
+func (l *load) exceedsSteadyRate() bool { return l.flood && l.reserve <= 0 }

@@ -1,0 +1,169 @@
+package batching
+
+import "testing"
+
+// linkBytes is what the link of a wire carries in 1 ms.
+const linkBytes = 25_000
+
+// wire is a rig with a link, which orders the batches one after the other. They are answered some time later.
+type wire struct {
+	*rig
+	commit   int64 // time from ordering to the answer
+	transfer int   // bytes of the link that a transfer takes in each ms; half as many are allowed
+
+	queue    []*Batch[string]
+	carried  int // bytes of the first batch in the queue that have crossed the link
+	answers  map[int64][]*Batch[string]
+	answered map[*Lane[string]]int // bytes
+}
+
+func newWire(t *testing.T, commit int64) *wire {
+	return &wire{rig: newRig(t, true), commit: commit, answers: map[int64][]*Batch[string]{}}
+}
+
+// run calls each source once a ms, and returns the share of the link that the answered commands of all lanes have had.
+func (w *wire) run(seconds int, sources ...func()) (share float64) {
+	w.answered = map[*Lane[string]]int{}
+	total := 0
+	for range seconds * 1000 {
+		w.now += ms
+		if w.transfer > 0 {
+			w.allowed += int64(w.transfer / 2)
+			w.until = w.now + 50*ms
+		}
+		for w.carried += linkBytes; len(w.queue) > 0 && w.carried >= w.queue[0].Bytes(); w.queue = w.queue[1:] {
+			w.carried -= w.queue[0].Bytes()
+			w.NoteOrdered(w.now, w.queue[0].Serial())
+			w.answers[w.now+w.commit] = append(w.answers[w.now+w.commit], w.queue[0])
+		}
+		if len(w.queue) == 0 {
+			w.carried = 0
+		}
+		for _, b := range w.answers[w.now] {
+			w.TakeAnswered(w.now, b.Serial())
+			w.answered[b.lane] += b.Bytes()
+			total += b.Bytes()
+			if b.Kind() == Stream {
+				b.NoteResults(make([][]byte, b.Count()))
+				b.lane.NoteReceived(b.Count(), 0)
+			}
+		}
+		for _, give := range sources {
+			give()
+		}
+		batches, _ := w.submit(Stepped)
+		w.queue = append(w.queue, batches...)
+	}
+	return float64(total) / float64(seconds*1000*linkBytes)
+}
+
+// callers returns a source that keeps so many commands of one size without an answer.
+func (w *wire) callers(l *Lane[string], count, size int) func() {
+	return func() {
+		n := 0
+		for _, b := range l.Waiting() {
+			n += b.Count()
+		}
+		for b := range w.UnderWay() {
+			if b.lane == l {
+				n += b.Count()
+			}
+		}
+		w.add(l, count-n, size)
+	}
+}
+
+// steady returns a source that needs a share of the link.
+func (w *wire) steady(l *Lane[string], share float64) func() {
+	return func() { w.add(l, int(share*linkBytes/1000), 1000) }
+}
+
+func (w *wire) wantShare(what string, got, want float64) {
+	w.t.Helper()
+	if got < want-0.03 || got > want+0.03 {
+		w.t.Errorf("%s: commands have %.2f of the link, want %.2f", what, got, want)
+	}
+}
+
+func TestFloodYieldsOnlyDuringATransfer(t *testing.T) {
+	for _, kind := range []Kind{Calls, Stream, Client} {
+		for _, size := range []int{16_000, 100_000, 1_000_000} {
+			w := newWire(t, 2*ms)
+			flood := w.callers(w.NewLane(kind), 40, size)
+			w.wantShare("before", w.run(3, flood), 1)
+			w.transfer = linkBytes * 2 / 3
+			w.run(2, flood)
+			w.wantShare("during the transfer", w.run(5, flood), 1./3)
+			if w.Waited(w.now, CatchUp) < 3*second {
+				t.Errorf("commands have waited only %d ns for the transfer", w.Waited(w.now, CatchUp))
+			}
+			w.transfer = 0
+			w.wantShare("afterwards", w.run(5, flood), 1)
+		}
+	}
+}
+
+func TestCommandsThatYieldHaveADeadline(t *testing.T) {
+	w := newWire(t, 2*ms)
+	flood := w.callers(w.NewLane(Stream), 40, 100_000)
+	w.run(3, flood)
+	w.until = w.now + 10*second
+	w.run(1, flood)
+	if w.HasUnderWay() || w.Deadline() != w.until {
+		t.Errorf("the deadline is %d, want %d", w.Deadline(), w.until)
+	}
+}
+
+func TestSteadyLoadDoesNotYield(t *testing.T) {
+	for _, commit := range []int64{2 * ms, 40 * ms} {
+		w := newWire(t, commit)
+		steady := w.steady(w.NewLane(Calls), 0.6)
+		w.run(4, steady)
+		w.transfer = linkBytes * 2 / 5
+		w.commit += 150 * ms // the supplier's acknowledgements wait behind the transfer
+		w.run(1, steady)
+		w.wantShare("a steady load", w.run(10, steady), 0.6)
+		if waited := w.Waited(w.now, CatchUp); waited > 0 {
+			t.Errorf("it has waited %d ns for the transfer", waited)
+		}
+	}
+}
+
+func TestFloodIsNotMistakenForASteadyLoad(t *testing.T) {
+	for name, before := range map[string]func(w *wire, flood func()){
+		"it begins during the transfer": func(w *wire, _ func()) { w.run(3) },
+		"it follows a steady load": func(w *wire, flood func()) {
+			w.run(4, w.steady(w.NewLane(Calls), 0.6))
+			w.run(steadyMemory+2, flood)
+		},
+		"its callers mostly wait for slow acknowledgements": func(w *wire, flood func()) {
+			w.run(1, flood)
+			w.commit = 100 * ms
+			w.run(4, flood)
+			w.commit = 2 * ms
+		},
+	} {
+		w := newWire(t, 2*ms)
+		flood := w.callers(w.NewLane(Calls), 64, 16_000)
+		before(w, flood)
+		w.transfer = linkBytes * 2 / 3
+		w.run(3, flood)
+		w.wantShare(name, w.run(5, flood), 1./3)
+	}
+}
+
+func TestYieldingFloodStarvesNoOtherLane(t *testing.T) {
+	w := newWire(t, 2*ms)
+	calls, stream, lone := w.NewLane(Calls), w.NewLane(Stream), w.NewLane(Stream)
+	sources := []func(){w.callers(calls, 40, 100_000), w.callers(stream, 40, 100_000), w.callers(lone, 1, 100)}
+	w.run(3, sources...)
+	w.transfer = linkBytes / 5
+	w.run(2, sources...)
+	w.run(5, sources...)
+	if a, b := w.answered[calls], w.answered[stream]; a > 2*b || b > 2*a {
+		t.Errorf("two floods get %d and %d bytes", a, b)
+	}
+	if latency := 5000 / (w.answered[lone] / 100); latency > 6 {
+		t.Errorf("a short command takes %d ms", latency)
+	}
+}
