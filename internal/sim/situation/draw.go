@@ -22,6 +22,9 @@ func Draw(rng *rand.Rand) string {
 	load := d.load()
 	place := oneOf(rng, "sequencer", "sequencer", "follower", "follower", "follower")
 	words := []string{load, d.condition(place)}
+	if d.service && d.chance(40) {
+		words[1] = d.serviceFault() + "/" + place
+	}
 	if two {
 		words = append(words, d.condition("second"))
 	}
@@ -47,6 +50,7 @@ type drawing struct {
 	mbit    float64
 	length  string
 	senders []string // words for the guarantee and the busiest host
+	service bool     // whether the load is one of serviceLoad
 }
 
 const (
@@ -59,6 +63,9 @@ const (
 
 // load draws a load and the rate of the links. Together they keep most runs below a second of CPU time.
 func (d *drawing) load() string {
+	if d.chance(8) {
+		return d.serviceLoad()
+	}
 	hosts := float64(d.hosts)
 	kind := oneOf(d.Rand, "even", "even", "even", "sole", "busy", "busy", "busy", "varied", "bursts", "twobursts", "large",
 		"steady", "steady", "flood", "flood", "soleflood", "floods", "allflood", "commands", "commands")
@@ -112,6 +119,34 @@ func (d *drawing) load() string {
 		d.length = "500ms"
 	}
 	return kind
+}
+
+// serviceLoad is load for waiting callers and streams, which 0.7.0 and older cannot simulate.
+func (d *drawing) serviceLoad() string {
+	d.service = true
+	d.hosts = min(max(d.hosts, 3), 5)
+	d.senders = append(d.senders, oneOf(d.Rand, "first", "last"))
+	if d.chance(50) { // The disks limit the rate of short commands, and so the cost of a run.
+		d.mbit = d.between(100, 10_000)
+		d.length = "1s"
+		n := oneOf(d.Rand, 1, 64, 64, 1000)
+		d.senders = append(d.senders, d.word("sync", max(0.5, float64(n)/50), 40))
+		return fmt.Sprint(oneOf(d.Rand, "callers", "callers", "stream"), n)
+	}
+	d.mbit = d.between(minMbit, 50)
+	size := d.between(4000, 100_000)
+	d.senders = append(d.senders, "size"+Format(size, 2), d.word("sync", 0.5, 40))
+	full := d.mbit * 1e6 / 8 / size
+	return oneOf(d.Rand, "callers8", "stream64", "streams64", d.count("calls", 0.1*full, 0.4*full))
+}
+
+// serviceFault draws a fault of one replica.
+func (d *drawing) serviceFault() string {
+	if d.chance(30) {
+		return d.word("slowdisk", 2, 20)
+	}
+	d.length = "6s"
+	return d.word("returns", 400, 2000)
 }
 
 // condition draws a condition, and returns it with its place. That is the given one, or now and then all hosts.

@@ -16,6 +16,7 @@ import (
 //	PEER               one of REST, which is healthy if any is
 //	ZONES, AWAY        the paths between three zones, and those of LAST
 //	GUARANTEE          the guarantee of the load
+//	SIZE               the length of the commands of callers and streams
 //	LINK               the rate and the queue of the cluster's ports
 //	BUFFER             the bytes of such a queue, but at most those of a slow switch
 type part struct {
@@ -32,13 +33,14 @@ type part struct {
 	mbit      float64       // rate of each port
 	queue     time.Duration // time in which a port sends its full queue
 	guarantee string
+	size      int           // length of a command
 	busiest   string        // an id, or the first or last of the healthy hosts
 	healthy   string        // ids, or all; by default, the places of the conditions decide
 	adapt     time.Duration // time between a lasting condition at the sequencer and the measurement
 	length    time.Duration // time that is measured
 }
 
-var defaults = part{hosts: 3, mbit: 1000, queue: 8 * ms, guarantee: "agreed", busiest: "1", adapt: 2 * time.Second, length: 3 * time.Second}
+var defaults = part{hosts: 3, mbit: 1000, queue: 8 * ms, guarantee: "agreed", size: 64, busiest: "1", adapt: 2 * time.Second, length: 3 * time.Second}
 
 const ms = time.Millisecond
 
@@ -65,6 +67,19 @@ var graded = map[string]func(degree float64) part{
 	},
 	"commands": func(rate float64) part {
 		return part{setup: "service all", load: fmt.Sprintf("call HEALTHY rate %.0f", rate)}
+	},
+
+	// Services. The degree is the number of callers, the window of a stream, or commands in a second.
+	"callers":  func(n float64) part { return served("callers BUSIEST count %.0f size SIZE", n) },
+	"stream":   func(n float64) part { return served("stream BUSIEST window %.0f size SIZE", n) },
+	"streams":  func(n float64) part { return served("stream HEALTHY window %.0f size SIZE", n) },
+	"calls":    func(rate float64) part { return served("call BUSIEST rate %.0f size SIZE", rate) },
+	"size":     func(bytes float64) part { return part{size: int(bytes)} },
+	"sync":     func(n float64) part { return part{setup: fmt.Sprint("disk all sync ", millis(n))} },
+	"slowdisk": func(mbit float64) part { return lasting("disk SLOW sync 5ms rate %.0f", 1000*mbit) },
+	// A replica has been away for so many ms. The column lag has the time until it answers a read.
+	"returns": func(n float64) part {
+		return part{condition: fmt.Sprintf("crash SLOW; wait %v; start SLOW; read SLOW", millis(n))}
 	},
 
 	// Conditions that end after so many ms.
@@ -173,6 +188,11 @@ var parts = map[string]part{
 func millis(n float64) time.Duration { return time.Duration(n*1000+0.5) * time.Microsecond }
 
 func loaded(format string, args ...any) part { return part{load: fmt.Sprintf(format, args...)} }
+
+// served returns a load on a service whose messages can be as long as the product's.
+func served(format string, degree float64) part {
+	return part{setup: "set message 1048576; service all", load: fmt.Sprintf(format, degree)}
+}
 
 // flooded returns a load on slow links, which keep a flood cheap to simulate.
 func flooded(load string) part { return part{mbit: 40, queue: 50 * ms, load: load} }

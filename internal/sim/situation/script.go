@@ -82,6 +82,7 @@ func (s *Situation) expand(commands string) string {
 		"ZONES", s.paths("-", func(a, b int) bool { return a < b && a%3 != b%3 }),
 		"AWAY", s.paths("-", func(a, b int) bool { return a < b && b == last }),
 		"GUARANTEE", s.sum.guarantee,
+		"SIZE", fmt.Sprint(s.sum.size),
 		"LINK", fmt.Sprintf("rate %.0f queue %d", 1000*s.sum.mbit, queue),
 		"BUFFER", fmt.Sprint(min(queue, 128_000)),
 	).Replace(commands)

@@ -123,6 +123,7 @@ func (p *part) add(next part) {
 	p.mbit = cmp.Or(next.mbit, p.mbit)
 	p.queue = cmp.Or(next.queue, p.queue)
 	p.guarantee = cmp.Or(next.guarantee, p.guarantee)
+	p.size = cmp.Or(next.size, p.size)
 	p.busiest = cmp.Or(next.busiest, p.busiest)
 	p.healthy = cmp.Or(next.healthy, p.healthy)
 	p.adapt = cmp.Or(next.adapt, p.adapt)

@@ -72,7 +72,7 @@ func TestOnlyASecondFaultMakesASituationExtraordinary(t *testing.T) {
 }
 
 func TestDrawsAreValidAndCoverEachDimension(t *testing.T) {
-	const draws = 1000
+	const draws = 4000
 	rng := rand.New(rand.NewPCG(1, 0))
 	seen, ordinary := map[string]bool{}, 0
 	for range draws {

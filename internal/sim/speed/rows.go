@@ -56,4 +56,10 @@ const rows = `
 
 	even/none/all/unicast/zones2/1s  even/none/all/5/unicast/zones5/safe/1s  busy20/none/all/unicast/zones2/last/1s
 	even/loss2/all/unicast/zones2/1s  bursts/none/all/unicast/zones2  flood/none/all/unicast/zones2/1s  commands/none/all/unicast/zones2/1s
+
+	callers1/none/all/sync1/500ms  callers64/none/all/sync3/500ms  callers1000/none/all/sync30/300ms  callers64/none/all/sync3/zones5/500ms
+	stream64/none/all/sync3/500ms  stream64/none/all/size100000/link40/queue50/1s  stream64/none/all/size60000/sync200/link40/queue50/1s
+	calls2000/none/all/sync0.2/zones5/500ms  callers64/slowdisk1/follower/sync3/500ms
+	streams64/returns2000/follower/size20000/link40/queue50/10s/long  callers64/returns2000/follower/size16000/last/link40/queue50/6s/long
+	calls130/returns3000/follower/size16000/link40/queue50/4s/long
 `
