@@ -49,20 +49,24 @@ func (l *load) noteLatency(latency int64) {
 
 // hasQueue reports whether more is under way than the rate needs, however long the path is.
 func (l *load) hasQueue() bool {
-	needed := int(l.rate * min(l.latency, second) / second)
-	allWait := l.unanswered >= l.lastPeak/8*7
+	if l.unanswered <= earlyBytes {
+		return false
+	}
+	rate := max(float64(l.rate)/second, float64(l.bytes)/float64(l.elapsed)) // the load may just have risen
+	needed := int(rate * float64(l.latency))
+	allWait := l.unanswered >= max(l.peak, l.lastPeak)/8*7
 	return l.unordered > needed+BatchBytes || allWait && l.unanswered > 2*needed+earlyBytes
 }
 
 // pass accounts for some time. blocked says whether full batches have waited meanwhile, and transfer whether another
 // replica was catching up.
 func (l *load) pass(duration int64, blocked, transfer bool) {
+	l.elapsed += duration
 	l.peak = max(l.peak, l.unanswered)
 	if blocked || l.hasQueue() {
 		l.queued += duration
 	}
 	l.reserve = min(l.reserve+l.steadyRate*min(duration, second)/second, l.steadyRate)
-	l.elapsed += duration
 	if l.elapsed >= loadPeriod {
 		l.endPeriod(transfer)
 	}

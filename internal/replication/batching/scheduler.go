@@ -129,7 +129,7 @@ func (s *Scheduler[T]) chooseIn(p *pool[T], core Core, o Occasion) (*Lane[T], Re
 	if lane == nil {
 		return nil, reason
 	}
-	if s.yield.applies(s.now) {
+	if lane.kind != Reads && s.yield.applies(s.now) {
 		lane = s.withCredit(lane)
 		if lane == nil {
 			return nil, CatchUp

@@ -60,16 +60,30 @@ func (w *wire) run(seconds int, sources ...func()) (share float64) {
 // callers returns a source that keeps so many commands of one size without an answer.
 func (w *wire) callers(l *Lane[string], count, size int) func() {
 	return func() {
-		n := 0
-		for _, b := range l.Waiting() {
+		w.add(l, count-w.unanswered(l), size)
+	}
+}
+
+// unanswered returns the number of a lane's commands without an answer.
+func (w *wire) unanswered(l *Lane[string]) (n int) {
+	for _, b := range l.Waiting() {
+		n += b.Count()
+	}
+	for b := range w.UnderWay() {
+		if b.lane == l {
 			n += b.Count()
 		}
-		for b := range w.UnderWay() {
-			if b.lane == l {
-				n += b.Count()
-			}
+	}
+	return n
+}
+
+// between returns a source that gives commands only between two times, in ms from now.
+func (w *wire) between(from, to int64, give func()) func() {
+	start := w.now
+	return func() {
+		if t := (w.now - start) / ms; from <= t && t < to {
+			give()
 		}
-		w.add(l, count-n, size)
 	}
 }
 
@@ -103,6 +117,18 @@ func TestFloodYieldsOnlyDuringATransfer(t *testing.T) {
 	}
 }
 
+func TestReadsNeverYield(t *testing.T) {
+	w := newWire(t, 2*ms)
+	readers := w.callers(w.NewLane(Reads), 100, 1000)
+	flood := w.callers(w.NewLane(Stream), 40, 100_000)
+	w.run(3, flood)
+	w.until = w.now + 10*second
+	w.run(1, flood)
+	if w.run(1, readers) == 0 {
+		t.Error("no read is answered")
+	}
+}
+
 func TestCommandsThatYieldHaveADeadline(t *testing.T) {
 	w := newWire(t, 2*ms)
 	flood := w.callers(w.NewLane(Stream), 40, 100_000)
@@ -129,9 +155,55 @@ func TestSteadyLoadDoesNotYield(t *testing.T) {
 	}
 }
 
+func TestSteadyLoadThatBeginsDuringATransferDoesNotYield(t *testing.T) {
+	w := newWire(t, 2*ms)
+	w.transfer = linkBytes / 5
+	w.wantShare("a steady load", w.run(3, w.steady(w.NewLane(Calls), 0.4)), 0.4)
+}
+
+func TestOutageDoesNotTurnASteadyLoadIntoAFlood(t *testing.T) {
+	w := newWire(t, 2*ms)
+	l := w.NewLane(Calls)
+	w.run(4, w.steady(l, 0.6))
+	w.commit = (steadyMemory + 2) * second
+	w.run(steadyMemory+3, w.between(0, 600, w.steady(l, 0.6)))
+	w.commit = 150 * ms
+	w.transfer = linkBytes * 2 / 5
+	w.run(3, w.steady(l, 0.6))
+	if waited := w.Waited(w.now, CatchUp); waited > 0 {
+		t.Errorf("it has waited %d ns for the transfer", waited)
+	}
+}
+
+func TestOtherFloodsYield(t *testing.T) {
+	for name, source := range map[string]func(w *wire) func(){
+		"rounds that wait for all results": func(w *wire) func() {
+			l := w.NewLane(Stream)
+			return func() {
+				if w.unanswered(l) == 0 {
+					w.add(l, 50, 50_000)
+				}
+			}
+		},
+		"short batches": func(w *wire) func() { return w.callers(w.NewLane(Singles), 100, 10_000) },
+	} {
+		w := newWire(t, 2*ms)
+		flood := source(w)
+		w.run(3, flood)
+		w.transfer = linkBytes * 2 / 3
+		w.allowed += 1 << 30 // an earlier transfer has left this
+		w.run(2, flood)
+		w.wantShare(name, w.run(5, flood), 1./3)
+	}
+}
+
 func TestFloodIsNotMistakenForASteadyLoad(t *testing.T) {
 	for name, before := range map[string]func(w *wire, flood func()){
 		"it begins during the transfer": func(w *wire, _ func()) { w.run(3) },
+		"it has just begun":             func(w *wire, flood func()) { w.run(3, w.between(2400, 3001, flood)) },
+		"it has paused for a moment": func(w *wire, flood func()) {
+			w.run(4, w.between(0, 3100, flood), w.between(3600, 4001, flood))
+		},
 		"it follows a steady load": func(w *wire, flood func()) {
 			w.run(4, w.steady(w.NewLane(Calls), 0.6))
 			w.run(steadyMemory+2, flood)
