@@ -188,6 +188,9 @@ func (d *driver) stepWith(mayDelayAck bool) {
 	if d.noWait {
 		d.judge()
 	}
+	if !d.callers.waits() {
+		return
+	}
 	if due, _ := d.callers.due(d.core, now, batching.Stepped); due { // there is room now, and perhaps no other event comes
 		d.step()
 	}

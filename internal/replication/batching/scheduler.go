@@ -215,8 +215,8 @@ func (s *Scheduler[T]) NoteSubmitted(b *Batch[T], serial uint64) {
 
 // NoteOrdered notes that the batches up to a serial number have crossed the network.
 func (s *Scheduler[T]) NoteOrdered(now int64, serial uint64) {
-	s.advance(now)
 	for s.ordered < serial {
+		s.advance(now)
 		s.ordered++
 		b := s.underWay[s.ordered]
 		if b == nil {
