@@ -12,7 +12,9 @@ type exception struct {
 }
 
 // accepted lists the findings that do not fail the search. The changelog names those that users would notice.
-var accepted = []exception{}
+var accepted = []exception{
+	{`^flood/jitter[0-9.]+/sequencer/.*unicast`, "the role no longer follows a flood by unicast, so it stays with a host whose jitter is too small to cost it the role"},
+}
 
 // reasonFor returns the reason why a list accepts a finding, or "". A broken promise is never accepted.
 func reasonFor(f *finding, list []exception) string {
