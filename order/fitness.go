@@ -15,8 +15,9 @@ type fitness struct {
 
 	sendsUntil, othersSendUntil int64 // times (ns) until which this processor, and any other member, counts as a sender
 
-	// lead is this processor's data datagrams minus those of all others, with a decay of about a second. A flood resets it,
-	// because a flood waits for all members wherever the sequencer is.
+	// lead is the number of data datagrams that this processor has sent, minus the number that all others have sent. It
+	// decays over about a second. A flood resets it, because a flooding sender waits for the Acks of all members, and so
+	// gains nothing from being the sequencer.
 	lead float32
 }
 
@@ -74,8 +75,9 @@ func (s *Session) updateRating() {
 	self.rating = rating
 }
 
-// rival returns the best rating of the other members if this processor sends most, and otherwise role.Ineligible. A
-// command waits for a majority of the voters in any case, so sending most saves a voter nothing.
+// rival returns the best rating of the other members if this processor sends most, and otherwise role.Ineligible. It
+// also returns Ineligible if some members are preferred as the sequencer, as the voters of a service are. A command waits
+// for a majority of the voters in any case, so the role would save the busiest voter no time.
 func (s *Session) rival() role.Rating {
 	best := role.Ineligible
 	if s.fitness.lead > 0 && len(s.stamper.preferred) == 0 {
@@ -111,7 +113,7 @@ func (s *Session) majorityTrip(now int64, shortest bool) int64 {
 
 // sampleLoss reports whether this processor loses the datagrams of most senders, or most members lose its own.
 func (s *Session) sampleLoss(now int64) bool {
-	congested := s.flow.Congested() && !s.flow.FloodsOneLink(now) // a full card delays datagrams, and loses none
+	congested := s.flow.Congested() && !s.flow.FloodsOneLink(now) // a full network card delays datagrams, but loses none
 	var senders, from, to int
 	for i := range s.members {
 		if i == s.cfg.Self {

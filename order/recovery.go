@@ -20,9 +20,9 @@ import (
 // Member 1 fetches datagram 4 from 2, and member 2 fetches 3 and 5 from 1. They know from the union
 // who holds what. So they ask a holder at once, and not in the way that request.go describes.
 //
-// No window limits the answers, and the holder's heartbeats wait behind them in its card. So a datagram is requested
-// again only when a later one has arrived, or the answers have stopped. Otherwise copies would delay the answers, and
-// cause further requests.
+// No window limits the datagrams with which a holder answers, and its heartbeats wait behind them in its network card.
+// So a datagram is requested again only when a later one has arrived, or the answers have stopped. Otherwise the holder
+// would send duplicates, which would delay the other answers and cause further requests.
 //
 // What arrives after the report does not change the union. A member that holds
 // datagram 6 after all must forget it (EndWith), because the others lack it.
@@ -109,8 +109,9 @@ type arrival struct {
 	seq    uint64
 }
 
-// precedes reports whether a request names the arrival before another datagram. A holder answers in that order, so a
-// missing datagram that its last answer does not precede is lost.
+// precedes reports whether a comes before the given datagram in the order in which requests list datagrams. A holder
+// answers in that order. So a requested datagram may still be on its way if the holder's last answer precedes it, and is
+// lost otherwise.
 func (a arrival) precedes(member int, seq uint64) bool {
 	return a.member < member || a.member == member && a.seq < seq
 }
@@ -210,8 +211,8 @@ func (r *recovery) fetch(now int64, out *batch.SendBatch) (deadline int64) {
 	return min(r.nextRequest, r.repairs.next)
 }
 
-// noteAnswer notes that a datagram has arrived, which may be a copy. More answers may be queued behind it. On a slow link they
-// are further apart than the shortest timeout.
+// noteAnswer notes that a datagram has arrived, which may be a duplicate. It postpones the next request, because more
+// answers may be queued behind this one. On a slow link, the time between two answers exceeds the shortest timeout.
 func (r *recovery) noteAnswer(now int64, member int, seq uint64) {
 	if r.awaited == 0 {
 		return
@@ -247,7 +248,8 @@ func (r *recovery) lacks(u *Union, dst []wire.Range) []wire.Range {
 }
 
 // requestFromUnion requests the next datagrams that are missing, with one datagram to each member that holds some of
-// them. The first pending ones were requested before, and are skipped unless they are known to be lost.
+// them. pending says how many of the first missing datagrams were requested before. These are skipped unless they are
+// known to be lost.
 func (r *recovery) requestFromUnion(now int64, pending int, out *batch.SendBatch) {
 	r.nextRequest, r.requestedAt = now+r.rtt.retryAfter(int32(r.tries)), r.missingCount
 	byHolder := map[int][]wire.Range{}

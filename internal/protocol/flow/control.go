@@ -197,7 +197,7 @@ func (c *Control) FillAck(now int64, isSequencer bool, a *wire.Ack, room int) {
 }
 
 // SampleOwnQueue returns the queueing delay that a flood of the sequencer itself explains, at the rate since the last call.
-// It returns 0 if that queue is in the sequencer's link alone, because the role can then avoid it.
+// It returns 0 if only the sequencer's link has that queue, because another member would then be a faster sequencer.
 func (c *Control) SampleOwnQueue(now int64) int64 {
 	datagrams, elapsed := c.Traffic.Carried-c.sampled, now-c.sampledAt
 	c.sampled, c.sampledAt = c.Traffic.Carried, now

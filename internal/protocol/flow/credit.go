@@ -69,8 +69,9 @@ func (c *Control) Credit(now int64, f *Flight) (int, Reason) {
 		least.limit(tokens, Pace)
 		switch burst := c.window.burst(self.share); {
 		case f.Sequencer && c.cfg.Unicast && c.window.othersWaitForStamps():
-			// Its copies would fill its own link first, and the other links would be idle while the stamps wait behind them.
-			// The Acks of a majority return its credit, so that the jitter of one member does not slow it down.
+			// The sequencer sends a copy of its data to each member. Without this limit, the copies would fill its link,
+			// its stamps would wait behind them, and the other links would be idle meanwhile. The sequencer regains
+			// credit when a majority has acknowledged, so that the jitter of one member does not slow it down.
 			least.limit(max(min(burst, self.share)*2/3, 1)-int(f.Sent.Datagrams-f.Majority.Datagrams), Burst)
 		case burst >= self.share:
 		case f.Sequencer: // its data needs no stamp, so it waits for the acknowledgements, which take longer
@@ -100,8 +101,8 @@ func (c *Control) SendersFlood(now int64) bool { return now < c.window.floodedUn
 // senderMemory is how long a member counts as a sender after its last datagram.
 const senderMemory = 1000 * ms
 
-// FloodsOneLink reports whether exactly one of several senders floods, and does so by unicast. Its copies fill only its
-// own link, so the others need not wait for it.
+// FloodsOneLink reports whether exactly one of several senders floods, and does so by unicast. The copies that it sends
+// to each member fill only its own link, so the other senders need not wait for it.
 func (c *Control) FloodsOneLink(now int64) bool {
 	if !c.cfg.Unicast || len(c.cfg.Members) <= 2 || !c.SendersFlood(now) || c.window.waiting(now) != 1 {
 		return false

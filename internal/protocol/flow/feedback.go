@@ -98,8 +98,9 @@ func (c *Control) StampLead() int64 {
 // tries counts the requests for the oldest of them. While the round trip shows a queue, each divides the limit by four: more
 // repairs would only displace that one, for which all senders wait. Random loss makes no queue, and needs many tries.
 //
-// A queue does not prove that the port is too slow, because TCP fills one at any rate. So the limit stays at a quarter of
-// what arrives in a round trip. That is little behind a slow port, and enough to catch up behind a fast one.
+// A queue does not prove that the port is too slow, because TCP fills the queue of a port of any speed. So these
+// divisions do not take the limit below a quarter of the member's datagrams that arrive in a round trip. Behind a slow
+// port that is only a few repairs, and behind a fast one it is enough to catch up.
 func (c *Control) RepairLimit(member int, rtt int64, tries int32) int {
 	m := &c.window.senders[member]
 	limit := m.share

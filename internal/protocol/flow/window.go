@@ -156,7 +156,7 @@ func (w *window) burst(share int) int {
 	return max(share/4, onTheWay, int(int64(share)*int64(w.limit.Window)/int64(w.cfg.Window)), shortTrain)
 }
 
-// isShared reports whether the network limits the window, and several senders have such a share of it.
+// isShared reports whether the network limits the window, and the given share leaves room in it for other senders.
 func (w *window) isShared(share int) bool { return share*3/2 < w.limit.Window }
 
 // othersWaitForStamps reports whether this processor shares the window with a member that has a backlog.

@@ -12,8 +12,8 @@ type Chooser struct {
 	busiest int
 	streak  int // intervals in a row in which that member has sent most
 
-	// Release 0.6.0 judges high ratings differently, and can hand the role straight back to the busiest member. So that
-	// member does not give it up again before this time.
+	// Release 0.6.0 judges high ratings differently, and can hand the role straight back to the busiest member. To limit
+	// such moves, the busiest member does not give the role up a second time before keepsUntil.
 	keepsUntil int64
 }
 
@@ -25,7 +25,8 @@ const (
 	followMargin, keepMargin = 2, 3
 	// It must send minBusy datagrams in each of busyIntervals intervals, so a short burst changes nothing.
 	minBusy, busyIntervals = 8, 5
-	// keepTime limits the moves between two releases to one in a second.
+	// keepTime limits how often the role moves between members that run different releases: there and back once in
+	// this time, which is one move a second.
 	keepTime = 2000 * ms
 )
 

@@ -7,9 +7,11 @@
 //	high loss, which [Loss] detects   8 ms          while it lasts
 //	a pause, or an absence            its length    the same; both at most 150 ms
 //
-// Loss and pauses are multiplied by the shortest round trip in units of 0.4 ms, so that they cost the role between zones as they do
-// in one rack. A member that sends most may be 2 ms farther than the best other one at no cost. Such rules belong in the
-// score: releases that judged one rating by different margins would hand the role back and forth.
+// The delays for loss and pauses are multiplied by the shortest round trip, counted in units of 0.4 ms. So a fault that
+// makes a sequencer give up its role in one rack also does so between zones. The round trip of the member that sends most
+// may be up to 2 ms longer than that of the best other member without giving it a worse score. Such rules belong in the
+// score, and not in the margins below: if two releases judged the same rating by different margins, their members would
+// hand the role back and forth.
 //
 // A member reports its score in its Acks, as a [Rating]. One that lacks a CPU for a fifth of the time or more reports
 // at least that percentage. The sequencer compares the ratings with a [Chooser], and gives the role

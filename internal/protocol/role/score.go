@@ -2,7 +2,7 @@ package role
 
 // Score has decaying means of what would delay messages at this member. The zero value is unknown.
 type Score struct {
-	pauses float64 // the mean delay that they add
+	pauses float64 // the mean delay that the member's pauses add
 
 	// The network's means are these sums divided by weight, so that the first sample counts in full.
 	trip, repairs, weight float64
@@ -13,7 +13,7 @@ type Score struct {
 // A Sample is what a member has measured of the network in a SampleInterval.
 type Sample struct {
 	Trip     int64 // the usual round trip to a majority
-	Distance int64 // the shortest one, which neither queues nor busy hosts lengthen
+	Distance int64 // the shortest round trip to a majority, which neither queues nor busy hosts lengthen
 	Lossy    bool  // whether its loss is high
 }
 
@@ -25,8 +25,8 @@ const (
 
 	memory      = 4000 * ms // time constant of the decay
 	repairDelay = 8 * ms    // assumed delay of messages at a member with high loss
-	rackTrip    = 400_000   // distance up to which a fault is not multiplied
-	maxExcused  = 2 * ms    // most by which the busiest sender may be farther than the best other member
+	rackTrip    = 400_000   // round trip (ns) up to which the delay of loss and pauses is not multiplied
+	maxExcused  = 2 * ms    // largest discount on the round trip of the busiest sender; see Score.Rating
 )
 
 // NotePause notes that the member could not run for some time.
@@ -57,10 +57,12 @@ func (s *Score) NoteNetwork(now int64, sample Sample) {
 // Rating returns the present score. If this member sends most, rival is the best rating of the others; otherwise it is Ineligible.
 //
 // The role saves the busiest sender a round trip for each message, which outweighs a little more distance for the others.
-// This discount stops at the rival's score, so that the next busy member can still take the role.
+// So up to maxExcused is taken off its round trip. The discount never takes that round trip below the rival's score, so
+// that another member can still take the role when it becomes the busiest.
 //
-// The margins of a Chooser are factors, so they grow with the distance that all members share. Faults are multiplied by
-// that distance, too. So a fault that costs the role in one rack also does between zones.
+// A Chooser compares scores by their ratio, so the farther apart all members are, the more delay it tolerates. To make up
+// for that, the delay of loss and pauses is multiplied by the distance. So a fault that makes a sequencer give up its
+// role in one rack also does so between zones.
 func (s *Score) Rating(rival Rating) Rating {
 	switch {
 	case s.weight > 0:

@@ -2,7 +2,8 @@ package main
 
 import "regexp"
 
-// lastRelease is the commit with which the search compares by default. A release sets it, and empties accepted.
+// lastRelease is the commit with which the search compares by default. At each release, update it and empty
+// the list accepted.
 const lastRelease = "bf003f62"
 
 // An exception accepts that some situations are worse than in the last release.

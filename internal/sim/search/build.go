@@ -33,7 +33,7 @@ func (b builder) buildTree(ctx context.Context) (string, error) {
 }
 
 // buildRevision returns the path of the program for a git revision. The revision keeps its own simulator, which knows how
-// to drive its protocol, but gets the meter of the working tree, so that both sides measure the same.
+// to drive its protocol, but gets meterFile from the working tree, so that both programs measure in the same way.
 func (b builder) buildRevision(ctx context.Context, revision string) (string, error) {
 	archive, err := b.run(ctx, b.root, nil, "git", "archive", "--end-of-options", revision)
 	if err != nil {
@@ -65,7 +65,7 @@ func (b builder) buildRevision(ctx context.Context, revision string) (string, er
 
 func (b builder) compile(ctx context.Context, source, name string) (string, error) {
 	program := filepath.Join(b.scratch, name)
-	// With -trimpath, the next search finds the packages in the build cache, although its scratch directory is another.
+	// With -trimpath, the next search finds the packages in the build cache, although it has a different scratch directory.
 	_, err := b.run(ctx, source, nil, "go", "build", "-trimpath", "-buildvcs=false", "-o", program, "./"+filepath.Dir(simulateFile))
 	return program, err
 }
@@ -75,7 +75,7 @@ func (b builder) run(ctx context.Context, dir string, input []byte, name string,
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGINT) } // so that go ends its compilers
 	cmd.Dir = dir
-	// The ceiling keeps git apply from finding a repository around the scratch directory.
+	// GIT_CEILING_DIRECTORIES keeps git apply from finding a repository that contains the scratch directory.
 	cmd.Env = append(os.Environ(), "GOTMPDIR="+b.scratch, "GIT_CEILING_DIRECTORIES="+b.scratch)
 	cmd.Stdin = bytes.NewReader(input)
 	var messages bytes.Buffer

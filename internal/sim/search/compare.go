@@ -15,9 +15,9 @@ const (
 	better               // with betterSeeds seeds
 	worse                // confirmed with more seeds
 	broken               // the working tree has broken a promise
-	brokenBefore         // so has the revision, with some seed
+	brokenBefore         // the revision has also broken a promise, with some seed
 	unavailable          // the revision cannot run the situation, or has broken a promise in it
-	unfinished           // the search has ended first
+	unfinished           // the search has ended before the verdict was clear
 	numVerdicts
 )
 
@@ -27,7 +27,7 @@ type finding struct {
 	verdict verdict
 	changes []change // the columns that are worse, or for the verdict better those that are better
 	seeds   int      // how many have run
-	reason  string   // why a side has measured nothing
+	reason  string   // why the working tree or the revision has measured nothing
 }
 
 // A change is a clear difference between two medians of a column.
@@ -64,19 +64,20 @@ func (f *finding) isSevere() bool {
 	return f.verdict == broken || f.verdict == worse && f.IsOrdinary() && f.severity() >= 2
 }
 
-// stages lists how often a situation runs while it looks worse. A stage confirms a column if all runs of the working tree
-// are worse than all of the revision, apart from so many outliers on each side. By chance, that happens to one column
-// in 3,400 with 7 seeds, and to one in 14,000 with 15.
+// stages lists the growing numbers of seeds with which a situation runs for as long as it looks worse. A stage confirms
+// that a column is worse if every run of the working tree is worse than every run of the revision, apart from the stage's
+// number of outliers on each side. By chance, that happens to one column in 3,400 with 7 seeds, and to one in 14,000
+// with 15.
 var stages = []struct {
 	seeds, outliers int
 	confirms        bool
 }{{seeds: 1}, {seeds: betterSeeds}, {7, 0, true}, {15, 2, true}}
 
-// betterSeeds is the number of seeds with which a situation counts as better. Those are only counted, so more seeds
-// would not be worth their time.
+// betterSeeds is the number of seeds with which a situation counts as better. The report only counts the better
+// situations, so more seeds would not be worth their time.
 const betterSeeds = 3
 
-// A pair runs the same situations on both sides.
+// A pair runs the same situations on both sides: the revision and the working tree.
 type pair struct {
 	revision, tree func(script string) (outcome, error)
 	treeOffset     uint64 // is added to the seeds of the working tree
@@ -146,7 +147,7 @@ func (p pair) judgeFailure(s *situation.Situation) (verdict, error) {
 }
 
 // worsened returns the columns whose median is clearly worse after a change. confirmed has those of them in which the two
-// sides do not overlap, apart from so many outliers on each.
+// sides do not overlap, apart from the given number of outliers on each side.
 func worsened(before, after []sim.Speed, outliers int) (suspected, confirmed []change) {
 	for _, column := range situation.Columns {
 		past, present := column.Sorted(before), column.Sorted(after)

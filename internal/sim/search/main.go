@@ -9,10 +9,10 @@
 // A situation that looks worse runs again with more seeds (compare.go). The confirmed ones are printed, the worst first.
 // Their names are those of package situation, so a finding can become a row of internal/sim/speed.
 //
-// The exit status is 1 if only the working tree breaks a promise, or if a situation with at most one fault is twice as bad
-// in latency, gap, packets or goodput, and accepted.go does not list it. A difference counts only beyond the margin of its
-// column (situation.Columns). The status is 2 after an error or an interruption, if nothing could be compared, or if the
-// time has run out before the situations of -count or -only.
+// The exit status is 1 if the working tree breaks a promise where the revision breaks none. It is also 1 if a situation with at
+// most one fault is twice as bad in latency, gap, packets or goodput, and accepted.go does not list it. A difference counts
+// only beyond the margin of its column (situation.Columns). The status is 2 after an error or an interruption, if nothing
+// could be compared, or if the time has run out before all situations that -count or -only asks for were compared.
 package main
 
 import (

@@ -10,7 +10,7 @@ import (
 	"stampede/internal/sim"
 )
 
-// An outcome is the result of one world.
+// An outcome is the result of one world, which is one run of a script.
 type outcome struct {
 	Speed   sim.Speed
 	Refused bool   // whether the simulator cannot read the script
@@ -27,8 +27,8 @@ type simulator struct {
 // startSimulator starts a program. The process is killed when ctx ends.
 func startSimulator(ctx context.Context, program string) (*simulator, error) {
 	cmd := exec.CommandContext(ctx, program)
-	// The search keeps one simulator busy on each core. Most of its heap is reserved for processors and never touched, so
-	// the default GOGC would let gigabytes of garbage pile up.
+	// The search keeps one simulator busy on each core. Most of a simulator's heap is reserved for the simulated processors
+	// and never touched, so the default GOGC would let gigabytes of garbage pile up.
 	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=10")
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()

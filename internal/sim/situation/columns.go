@@ -14,11 +14,11 @@ type Column struct {
 	Name string
 	Sign float64 // 1 if more is worse, -1 if less is
 
-	// Floor is the largest difference that the table never counts.
+	// Floor is the largest difference that the table in internal/sim/speed always ignores.
 	Floor float64
 
 	// The search counts a difference that exceeds both Factor and Margin. These are wider than the table's limits, because
-	// it compares thousands of cells, most of them with one seed.
+	// the search compares thousands of cells, most of them with one seed.
 	Factor, Margin float64
 
 	// Decisive is set if the search fails when the quantity is twice as bad.

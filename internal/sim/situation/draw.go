@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Draw returns the name of a random situation. Six of seven are ordinary.
+// Draw returns the name of a random situation. Six of seven are ordinary: they have at most one fault.
 func Draw(rng *rand.Rand) string {
 	d := &drawing{Rand: rng, hosts: oneOf(rng, 2, 3, 3, 3, 3, 4, 5, 5, 5, 7), mbit: 1000, length: "3s"}
 	if d.chance(10) {
@@ -42,7 +42,7 @@ func Draw(rng *rand.Rand) string {
 	return strings.Join(words, "/")
 }
 
-// A drawing has the choices on which later ones depend.
+// A drawing holds those random choices for a situation on which later choices depend.
 type drawing struct {
 	*rand.Rand
 	hosts   int
@@ -57,7 +57,8 @@ const (
 	// minMbit is the slowest link. On slower ones, many floods that start together can change the membership; see
 	// docs/tuning.md.
 	minMbit = 20
-	// maxHeavySenders limits the clusters in which all hosts send much. A larger one can take minutes to confirm.
+	// maxHeavySenders is the most hosts in a cluster in which all hosts send much. Confirming a finding in a larger
+	// cluster can take minutes.
 	maxHeavySenders = 7
 )
 
@@ -121,7 +122,8 @@ func (d *drawing) load() string {
 	return kind
 }
 
-// serviceLoad is load for waiting callers and streams, which 0.7.0 and older cannot simulate.
+// serviceLoad is like load, but draws a load on a service, from callers that wait for their answers or from streams.
+// Releases up to 0.7.0 cannot simulate these.
 func (d *drawing) serviceLoad() string {
 	d.service = true
 	d.hosts = min(max(d.hosts, 3), 5)
@@ -149,7 +151,7 @@ func (d *drawing) serviceFault() string {
 	return d.word("returns", 400, 2000)
 }
 
-// condition draws a condition, and returns it with its place. That is the given one, or now and then all hosts.
+// condition draws a condition, and returns it with its place. The place is the given one, or now and then all hosts.
 func (d *drawing) condition(place string) string {
 	switch d.IntN(12) {
 	case 0:
@@ -192,7 +194,7 @@ func (d *drawing) fault() string {
 	return kind
 }
 
-// word returns a word with a degree between two limits.
+// word returns the stem followed by its degree, which is a random number between least and most.
 func (d *drawing) word(stem string, least, most float64) string {
 	return stem + Format(d.between(least, most), 2)
 }
@@ -202,7 +204,7 @@ func (d *drawing) count(stem string, least, most float64) string {
 	return stem + Format(max(math.Round(d.between(least, most)), 1), 2)
 }
 
-// between returns a number whose logarithm is uniform.
+// between returns a random number from least to most whose logarithm is uniformly distributed.
 func (d *drawing) between(least, most float64) float64 {
 	return least * math.Pow(most/least, d.Float64())
 }

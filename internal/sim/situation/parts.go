@@ -27,7 +27,7 @@ type part struct {
 
 	lasting bool // whether the condition lasts, so that a sequencer gets time to give up its role
 	planned bool // whether the condition is an operator's action, and no fault
-	absent  bool // whether the hosts at its place are down until then
+	absent  bool // whether the hosts at its place are down until the condition begins
 
 	hosts     int
 	mbit      float64       // rate of each port
@@ -189,7 +189,7 @@ func millis(n float64) time.Duration { return time.Duration(n*1000+0.5) * time.M
 
 func loaded(format string, args ...any) part { return part{load: fmt.Sprintf(format, args...)} }
 
-// served returns a load on a service whose messages can be as long as the product's.
+// served returns a load on a service whose messages can have 1 MiB, as they can by default outside the simulator.
 func served(format string, degree float64) part {
 	return part{setup: "set message 1048576; service all", load: fmt.Sprintf(format, degree)}
 }
@@ -210,7 +210,8 @@ func lasting(format string, args ...any) part {
 	return part{condition: fmt.Sprintf(format, args...), lasting: true}
 }
 
-// interrupted returns a condition that ends by itself. The command every also runs the end at once, which has no effect.
+// interrupted returns a condition that ends by itself. The script command "every" runs end twice: before begin, where
+// it has no effect, and again after length ms.
 func interrupted(length float64, begin, end string) part {
 	return part{condition: fmt.Sprintf("every %v times 2 do %s; %s", millis(length), end, begin)}
 }

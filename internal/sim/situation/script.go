@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Script returns the world of a seed.
+// Script returns the simulator's script for this situation with the given seed.
 func (s *Situation) Script(seed uint64) string {
 	rng := rand.New(rand.NewPCG(seed, 0)) // so that events fall into any phase of the timers
 	started := s.hostsWithout(func(c condition) bool { return c.absent })
@@ -88,7 +88,7 @@ func (s *Situation) expand(commands string) string {
 	).Replace(commands)
 }
 
-// paths lists the pairs of different hosts that match, with a sign between their ids.
+// paths lists the pairs of different hosts that match, with a separator such as - or > between their ids.
 func (s *Situation) paths(sign string, matches func(a, b int) bool) string {
 	var paths []string
 	for a := 1; a <= s.sum.hosts; a++ {

@@ -11,7 +11,7 @@
 //	a time       8s, adapt6                       measure for 3 s
 //
 // A number at the end of a word is its degree; parts.go has the words and their units. The hosts at the place of a
-// condition are not measured, unless it is everywhere. The place "sequencer" is host 1, which has the role at first.
+// condition are not measured, unless the place is "all". The place "sequencer" is host 1, which is the first sequencer.
 package situation
 
 import (
