@@ -30,6 +30,22 @@ func TestLogMayGrowByHalfOfWhatEachTransferCarries(t *testing.T) {
 	}
 }
 
+func TestLeastShareDoesNotDependOnHavingHeardTheReceiver(t *testing.T) {
+	for _, senders := range [][]uint32{{2}, {3, 2}} {
+		c := New(1, Config{Self: 1, Life: 1})
+		c.Regular(1, ConfigID{Epoch: 1}, []uint32{1, 2, 3})
+		c.ledger.log.appended = 1 << 20 // replica 2 floods, too
+		var out outbox
+		for _, from := range senders {
+			c.Deliver(1, from, false, out.send(askMessage, 0, &ask{}).Head)
+		}
+		c.Deliver(1, 2, false, out.send(hereMessage, 0, &report{3, 1000, 0}).Head)
+		if bytes, _ := c.Allowance(); bytes != 250 {
+			t.Errorf("after messages from %v, %d bytes are allowed, want 250", senders, bytes)
+		}
+	}
+}
+
 func TestReportLimitsFloodsOnlyUntilTheNextIsOverdue(t *testing.T) {
 	for next, want := range map[int64]int64{200e6: 200e6, never: maxReportWait} {
 		c := New(1, Config{Self: 1, Life: 1})

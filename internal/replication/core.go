@@ -254,10 +254,13 @@ func (c *Core) onHere(from uint32, m here) {
 	}
 }
 
-// onReport takes the report of a supplier, which may be this replica. The peers include the receiver, which submits
-// nothing, and so count for this replica.
+// onReport takes the report of a supplier, which may be this replica.
 func (c *Core) onReport(m report) {
-	c.allowance.onReport(m, c.ledger.log.appended-c.requests.orderedBytes, max(1, len(c.peers)))
+	submitters := 1 + len(c.peers)
+	if _, ok := c.peers[m.receiver]; ok { // it may have sent to its supplier alone
+		submitters--
+	}
+	c.allowance.onReport(m, c.ledger.log.appended-c.requests.orderedBytes, submitters)
 }
 
 // valid reports whether r had a whole message and no more.
