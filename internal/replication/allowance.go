@@ -39,10 +39,10 @@ func (a *allowance) onReport(m report, foreign int64, submitters int) {
 	}
 	now := a.env.now
 	a.transfers[m.receiver] = now + min(m.next, maxReportWait) + reportGrace
+	a.updateUntil()
 	running := 0
 	for _, until := range a.transfers {
 		if until > now {
-			a.until = max(a.until, until)
 			running++
 		}
 	}
@@ -56,4 +56,15 @@ func (a *allowance) onReport(m report, foreign int64, submitters int) {
 	a.total += own
 }
 
-func (a *allowance) forgetAbsent() { maps.DeleteFunc(a.transfers, absent[int64](a.env)) }
+func (a *allowance) forgetAbsent() {
+	maps.DeleteFunc(a.transfers, absent[int64](a.env))
+	a.updateUntil()
+}
+
+// updateUntil lets the limit end with the last transfer.
+func (a *allowance) updateUntil() {
+	a.until = 0
+	for _, until := range a.transfers {
+		a.until = max(a.until, until)
+	}
+}

@@ -57,3 +57,19 @@ func TestReportLimitsFloodsOnlyUntilTheNextIsOverdue(t *testing.T) {
 		}
 	}
 }
+
+func TestLongWaitEndsWithTheNextReportOrTheReceiver(t *testing.T) {
+	c := New(1, Config{Self: 1, Life: 1})
+	c.Regular(1, ConfigID{Epoch: 1}, []uint32{1, 2, 3})
+	var supplier outbox
+	for _, next := range []int64{maxReportWait, 20e6} {
+		c.Deliver(1, 2, false, supplier.send(hereMessage, 0, &report{3, 1000, next}).Head)
+	}
+	if _, until := c.Allowance(); until != 1+20e6+reportGrace {
+		t.Errorf("after the second report, floods are limited until %d", until)
+	}
+	c.Regular(2, ConfigID{Epoch: 2}, []uint32{1, 2})
+	if _, until := c.Allowance(); until != 0 {
+		t.Errorf("without the receiver, floods are limited until %d", until)
+	}
+}
