@@ -9,7 +9,7 @@ import (
 // catchUpLog logs why a replica that is behind does not gain on the others, and logs when it has caught up after all.
 type catchUpLog struct {
 	behind   bool
-	lag      uint64 // fewest entries by which the machine was behind since the last snapshot has arrived
+	lag      uint64 // fewest entries by which the machine was behind since the last snapshot has arrived, or the last warning
 	received int64  // most bytes that have arrived of any snapshot; to begin another one is no gain
 	seconds  int    // since the last gain or warning
 	logged   string
@@ -43,6 +43,7 @@ func (l *catchUpLog) note(log *slog.Logger, s *replication.Status, applied uint6
 		return
 	}
 	l.seconds = 0
+	l.lag = lag
 	if s.Hindrance != l.logged {
 		l.logged = s.Hindrance
 		log.Warn("the replica is behind, and has not gained on the others for ten seconds", "entries", lag, "why", s.Hindrance)

@@ -31,7 +31,7 @@ func (f *fetch) storing() bool {
 
 func (f *fetch) end() { f.waits, f.coming, f.damaged = false, SnapshotInfo{}, nil }
 
-// maxRepeats is how many timeouts a replica that sends commands is granted.
+// maxRepeats is how often a Want is repeated to a silent supplier whose commands still arrive.
 const maxRepeats = 8
 
 // silent handles the timeout of a Want. While a snapshot arrives, its source is asked twice before it is given up: any other replica would

@@ -16,7 +16,7 @@ type load struct {
 
 	rate       int64 // bytes per second in the last period
 	flood      bool  // whether the last period was one of a flood
-	floods     int   // number of such periods since the last other one, unless a transfer or a stall explains them
+	floods     int   // flood periods since the load was last steady, not counting those during a transfer or a stall
 	steadyRate int64 // bytes per second that never count as a flood
 	reserve    int64 // bytes that steadyRate allows now
 }

@@ -39,8 +39,8 @@ func (y *yield) noteSubmitted(now int64, bytes int) {
 	y.load.noteSubmitted(bytes)
 }
 
-// withCredit returns the lane whose turn it is while a flood yields: first, one behind it in its queue, or nil. Short
-// batches may overdraw the credit by more than a long one can, so that a lone caller does not wait behind the flood.
+// withCredit returns first if there is credit, and otherwise a lane of the same queue whose next batch is short, or nil.
+// Short batches may overdraw the credit by more than a long one can, so that a lone caller does not wait behind the flood.
 func (s *Scheduler[T]) withCredit(first *Lane[T]) *Lane[T] {
 	if s.yield.credit > 0 {
 		return first
