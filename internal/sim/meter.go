@@ -57,7 +57,7 @@ func (c measure) run(w *world) {
 	healthy := float64(len(m.healthy))
 	s := Speed{
 		Goodput:  m.bits / healthy / 1e6 / c.For.Seconds(),
-		Packets:  m.packets / float64(len(m.nodes)) / (m.deliveries / healthy),
+		Packets:  m.packets / float64(len(m.nodes)) / max(m.deliveries/healthy, 1),
 		HandOffs: m.handOffs() - handOffs,
 		Foreign:  float64(m.foreignTime()-foreign) / float64(c.For),
 	}

@@ -11,7 +11,7 @@ import (
 func Draw(rng *rand.Rand) string {
 	d := &drawing{Rand: rng, hosts: oneOf(rng, 2, 3, 3, 3, 3, 4, 5, 5, 5, 7), mbit: 1000, length: "3s"}
 	if d.chance(10) {
-		d.hosts = int(d.between(6, 33))
+		d.hosts = oneOf(rng, 6, 8, 9, 12, 16, 16, 24, 32)
 		d.length = "1s"
 	}
 	d.unicast = d.chance(60)
@@ -45,12 +45,13 @@ func Draw(rng *rand.Rand) string {
 // A drawing holds those random choices for a situation on which later choices depend.
 type drawing struct {
 	*rand.Rand
-	hosts   int
-	unicast bool
-	mbit    float64
-	length  string
-	senders []string // words for the guarantee and the busiest host
-	service bool     // whether the load is one of serviceLoad
+	hosts    int
+	unicast  bool
+	mbit     float64
+	length   string
+	senders  []string // words for the guarantee and the busiest host
+	replicas bool     // whether the hosts run replicas
+	service  bool     // whether the load is one of serviceLoad
 }
 
 const (
@@ -88,6 +89,7 @@ func (d *drawing) load() string {
 	case "varied":
 		return d.count(kind, 50/hosts, 1500/hosts/hosts)
 	case "commands":
+		d.replicas = true
 		d.hosts = min(max(d.hosts, 3), 7)
 		return d.count(kind, 10, 150)
 	case "bursts":
@@ -126,6 +128,7 @@ func (d *drawing) load() string {
 // Releases up to 0.7.0 cannot simulate these.
 func (d *drawing) serviceLoad() string {
 	d.service = true
+	d.replicas = true
 	d.hosts = min(max(d.hosts, 3), 5)
 	d.senders = append(d.senders, oneOf(d.Rand, "first", "last"))
 	if d.chance(50) { // The disks limit the rate of short commands, and so the cost of a run.
@@ -159,6 +162,9 @@ func (d *drawing) condition(place string) string {
 	case 1:
 		return oneOf(d.Rand, d.word("loss", 0.1, 3), d.word("jitter", 0.2, 4), d.word("reorder", 1, 10), d.word("dropouts", 2, 30)) + "/all"
 	case 2:
+		if d.replicas { // A new service waits for all its founders, so none may be absent at first.
+			return "leave/" + place
+		}
 		return oneOf(d.Rand, "leave", "join") + "/" + place
 	}
 	return d.fault() + "/" + place
