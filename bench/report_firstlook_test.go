@@ -108,7 +108,7 @@ func TestFirstLookFitsOneScreenOnABusyMachine(t *testing.T) {
 func TestSocketLimitWithLossesIsALowerBound(t *testing.T) {
 	results := firstLookOn(t, "")
 	for i := range results {
-		results[i].Retransmits = 2 // of 120
+		results[i].Retransmits = 2 // Two of the 120 datagrams are sent again.
 	}
 	var out strings.Builder
 	writeFirstLook(&out, results)

@@ -13,7 +13,7 @@ import (
 // machineTime is the CPU time that machines had in an interval, by kind, in ns. It is summed over all their CPUs, and
 // is zero if it is not known.
 type machineTime struct {
-	busy    int64 // in user mode, in the kernel and in interrupts
+	busy    int64 // time spent in user mode, in the kernel and in interrupts
 	softirq int64
 	stolen  int64 // withheld by the hypervisor
 	total   int64

@@ -67,7 +67,7 @@ func (s *Scenario) compileFault() worker.Fault {
 
 // On a busy machine, a short run could end before its hosts have sent enough to check. So it goes on until they have.
 const (
-	enoughBytes  = 1 << 20 // of all senders of a flood together
+	enoughBytes  = 1 << 20 // bytes that all senders of a flood must send together
 	smallMessage = 64      // bytes for which a shorter message counts
 	fewMessages  = 256     // a sender with a rate and no more than these never gives up
 )

@@ -68,8 +68,8 @@ type node struct {
 	queue    *core.Queue
 	stopped  bool
 	woken    bool          // whether the application has work for the next pass
-	members  []wire.Member // of the last regular configuration
-	present  []wire.Member // of the last configuration, which may be transitional
+	members  []wire.Member // members of the last regular configuration
+	present  []wire.Member // members of the last configuration, which may be transitional
 	held     []order.Delivery
 	released uint64
 	buffer   []byte   // receive buffer, reused for each packet

@@ -99,7 +99,7 @@ type fetching struct {
 	tries        int             // rounds of requests, each to one or more members, since a missing datagram last arrived
 	awaited      int             // answers that were requested and have not arrived, including copies and lost ones
 	answeredAt   int64           // time (ns) at which the last answer arrived
-	lastAnswers  map[int]arrival // by the index of the holder
+	lastAnswers  map[int]arrival // last answer of each holder, by the holder's index
 	nextRequest  int64
 }
 

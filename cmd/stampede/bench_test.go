@@ -193,7 +193,7 @@ func TestBenchCountsTheChangesOfAFault(t *testing.T) {
 			if r.Changes != changes || (r.PerHost[0].Host == 2) != (r.Kill == "sequencer") {
 				t.Errorf("%d configuration changes at the hosts %+v", r.Changes, r.PerHost)
 			}
-			if r.LatencyUS.Max < 100e3 { // in each of these runs, messages must wait for the faulty host
+			if r.LatencyUS.Max < 100e3 { // In each of these runs, messages must wait for the faulty host.
 				t.Errorf("the fault had no effect: %+v", r.LatencyUS)
 			}
 		})

@@ -19,7 +19,7 @@ type sender struct {
 	wake    chan struct{}
 
 	mu       sync.Mutex
-	waiting  []replication.Message  // in the order of add, so that a flood of commands cannot starve the parts
+	waiting  []replication.Message  // messages in the order in which they were added, so that a flood of commands cannot starve the parts of a snapshot
 	messages int                    // number of them that are no parts
 	groups   map[uint32][]evs.Group // cached group on which each replica listens, by processor ID; key 0 is the group of all
 

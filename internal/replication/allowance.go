@@ -16,7 +16,7 @@ type allowance struct {
 
 	total     int64            // bytes that were allowed since the start
 	until     int64            // time up to which the total limits a flood
-	transfers map[uint32]int64 // by receiver, the time at which its transfer counts as stopped
+	transfers map[uint32]int64 // time at which each receiver's transfer counts as stopped
 	foreign   int64            // size of the other replicas' entries up to the last report
 	debt      int64            // the part of that which no report has covered
 }

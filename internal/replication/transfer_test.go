@@ -175,7 +175,7 @@ func TestReceiverStaysWithASupplierWhoseCommandsArrive(t *testing.T) {
 func TestOnlyALaggingTransferThatWaitsForTheNetworkIsReported(t *testing.T) {
 	for _, c := range []struct {
 		name              string
-		growth            int64 // of the log, for each byte that arrives
+		growth            int64 // bytes by which the log grows for each byte that arrives
 		atOnce, reporting bool
 	}{
 		{name: "a full link", growth: 1, reporting: true},

@@ -85,7 +85,7 @@ type entering struct {
 type answer struct {
 	node  *node
 	due   int64 // time (ns) of the call
-	size  int   // of the command
+	size  int   // length of the command in bytes
 	flood bool  // whether the command is part of a flood, so that its delay means nothing
 	read  bool
 }

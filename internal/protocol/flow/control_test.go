@@ -56,7 +56,7 @@ func TestSequencerOfUnicastTakesLessWhileAnotherMemberHasABacklog(t *testing.T) 
 	for _, c := range []struct {
 		unicast       bool
 		share, window uint32
-		backlog       int // of another member
+		backlog       int // datagrams in another member's send queue
 		want          int
 	}{{true, 48, 96, 9, 8}, {true, 48, 96, 0, 18}, {false, 48, 96, 9, 18}, {true, 6, 18, 9, 4}, {true, 1, 16, 9, 1}, {true, 48, 48, 1, 48}} {
 		control := newControl()

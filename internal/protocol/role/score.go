@@ -6,7 +6,7 @@ type Score struct {
 
 	// The network's means are these sums divided by weight, so that the first sample counts in full.
 	trip, repairs, weight float64
-	distance              float64 // of the last sample
+	distance              float64 // Sample.Distance of the last sample
 	sampledAt             int64
 }
 

@@ -127,7 +127,7 @@ func TestEarlyBatchesAreFewAndShort(t *testing.T) {
 		}
 		r.add(l, 1, size)
 		r.want(Stepped, 0, Fill)
-		r.add(l, 100, BatchBytes) // of the short batches, only the first takes room in the window
+		r.add(l, 100, BatchBytes) // Only the first of the short batches takes room in the window.
 		r.want(Added, windowBatches-1, Window)
 	}
 }
