@@ -87,8 +87,8 @@ func (d *directory) List() (names []string, err error) {
 }
 
 func (d *directory) Create(name string) (file, error) {
-	// An existing file may be a link, so it is not overwritten. Its removal is synced, or a power failure could bring
-	// it back in place of the new one.
+	// An existing file is removed instead of truncated, because it may be a hard or symbolic link to data that must not
+	// change. The removal is synced, because otherwise a power failure could bring the old file back in place of the new one.
 	err := d.Remove(name)
 	if err == nil {
 		err = d.Sync()

@@ -122,7 +122,8 @@ func open(ctx context.Context, d disk, path, service string) (*Journal, replicat
 		err = j.settle()
 	}
 	if err == nil {
-		// The disk may be full, so files are removed before anything is written. begin replaces an incomplete log file.
+		// The disk may be full, so files are removed before anything is written. An incomplete log file stays for now,
+		// because begin replaces it.
 		j.removeIncomplete("snapshot-")
 		j.removeIncomplete(sparePrefix)
 		j.removeReplaced(ctx, false)
@@ -275,8 +276,8 @@ func (j *Journal) record(writes []replication.Write) error {
 	defer g.release()
 	parts := g.encode(writes)
 	length := frame(parts[0], j.salt, j.offset, parts[1:]...)
-	// A record that reaches a new page fills it. Otherwise the kernel would first read the rest of the page from the
-	// disk, unless it is in the cache.
+	// A record that ends in a page that no earlier record has touched is padded with zeros to the end of that page. To write
+	// only a part of a page that is not in the page cache, the kernel would first have to read the page from the disk.
 	if end := j.offset + length; end > pageEnd(j.offset) {
 		parts = g.pad(pageEnd(end) - end)
 	}

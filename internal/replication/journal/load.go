@@ -103,8 +103,10 @@ func (c *contents) load(ctx context.Context, d disk, l logFile, skip bool) error
 	switch {
 	case len(c.files) == 0:
 		c.service, c.last = h.service, h.last
-	case h.state.Snapshot.Index < c.snapshot.Index: // a reused file shows its former records, with their salt
-		c.files = append(c.files, l) // so that this file is the damaged one
+	case h.state.Snapshot.Index < c.snapshot.Index:
+		// If the disk loses the writes to a reused file, the file still has its former header and records, whose checksums
+		// are valid. The file is appended because the caller takes the last of c.files for the damaged one.
+		c.files = append(c.files, l)
 		return fmt.Errorf("%s has older records than the file before it, so the disk has lost synced writes%s", l.name(), advice)
 	case h.previous != c.valid || h.last != c.last:
 		return damaged(c.files[len(c.files)-1].name(), c.valid)
@@ -144,7 +146,7 @@ func (c *contents) skip(d disk, l logFile, size int64) (skipped bool, err error)
 	if len(h.state.Entries) == 0 || size < h.previous {
 		return false, nil
 	}
-	if h.last < c.last || h.state.Snapshot.Index < c.snapshot.Index { // the header may be from a former use of its file
+	if h.last < c.last || h.state.Snapshot.Index < c.snapshot.Index { // the next file may be a reused one with a stale header
 		return false, nil
 	}
 	if c.index.addSummary(h.state.Entries, l.number) != nil {

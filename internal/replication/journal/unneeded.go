@@ -33,12 +33,14 @@ func (j *Journal) removeIncomplete(prefix string) {
 	}
 }
 
-// removeReplaced removes the complete files that a start does not need, and frees their space at once. They may be the
-// last good copy, so it first reads what replaces them. Unless the disk is full, it leaves some to a later snapshot.
+// removeReplaced is called when the journal is opened. It removes the log files and snapshots that the present snapshot has
+// replaced, and the unused snapshots, and frees their space at once. These files may be the last good copy of the state, so
+// they stay if what replaces them is damaged: the present snapshot, and for unused snapshots also the log after it.
 func (j *Journal) removeReplaced(ctx context.Context, diskIsFull bool) {
 	names := j.unneeded()
 	unused := j.unusedSnapshots(diskIsFull)
-	// Checking a long snapshot would slow down the start of a Keeper, so old log files alone stay.
+	// Reading a large snapshot would slow down the start of a replica.Keeper, which continues from its own database. So if
+	// only old log files are to be removed, and the disk is not full, they stay until the next snapshot.
 	canWait := !diskIsFull && j.state.snapshot.Bytes > fileBytes && !slices.ContainsFunc(names, isSnapshotName)
 	if len(unused) == 0 && (len(names) == 0 || canWait) {
 		return
@@ -59,8 +61,9 @@ func isSnapshotName(name string) bool {
 	return ok
 }
 
-// unusedSnapshots returns the complete snapshots that have not taken effect. One beyond the end of the log is usually from
-// another replica, but it may also be all that is left of lost writes. So it is included only on request.
+// unusedSnapshots returns the complete snapshots that are newer than the one that the log names. A snapshot whose index is
+// beyond the end of the log was usually received from another replica. But it may also be the only copy of entries that the
+// disk has lost, so it is included only if beyondLog is set.
 func (j *Journal) unusedSnapshots(beyondLog bool) (unused []string) {
 	names, _ := j.disk.List()
 	for _, name := range names {
