@@ -23,8 +23,8 @@ var crashNoticeEnabled atomic.Bool
 // arguments and environment. There EnableCrashNotice does not return: it sleeps until the parent dies.
 //
 // All init functions of the program and its packages run a second time, in the child, and so does whatever main does
-// before the call. So none of these may truncate a file, take a lock or a port, or run the program again, as wrappers
-// for crash reports do. Init functions may find "crash-notice" in os.Args[0].
+// before the call. That code must not truncate a file, take a lock or bind a port. Nor may it start the program again, as
+// some crash reporters do. In the child, an init function may see "crash-notice" in os.Args[0] instead of the program's name.
 //
 // The child needs Linux. If it cannot start, or dies, the processor logs one warning, and a crash costs the timeout.
 // See docs/failover.md.
@@ -116,7 +116,7 @@ func (n *crashNotice) stopChild() {
 	}
 }
 
-// awaitChild waits for the end of a child that was stopped. It may block for a second, so the loop must have ended.
+// awaitChild waits until a child that was stopped has exited. It may block for a second, so call it only after the loop has ended.
 func (n *crashNotice) awaitChild() {
 	if n.stopped != nil {
 		n.stopped.Wait()

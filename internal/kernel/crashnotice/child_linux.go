@@ -13,10 +13,12 @@ import (
 
 const (
 	childName = "crash-notice"
-	// programVariable holds the parent's first argument, in whose place the child has childName.
+	// programVariable is the environment variable that passes the parent's os.Args[0] to the child, which is started with
+	// childName in its place.
 	programVariable = "CRASH_NOTICE_PROGRAM"
 
-	// These are the child's descriptors. A program that passes files to another one overwrites the lowest numbers.
+	// These are the child's descriptors for the shared page and the queue. The numbers are high so that a descendant still
+	// inherits the page if its parent passes it other files, which get the numbers from 3 on. See hasPage.
 	pageFD, queueFD = 30, 31
 )
 
@@ -24,9 +26,9 @@ const (
 type role int
 
 const (
-	ordinary   role = iota // it may be a parent
-	child                  // Start has started it
-	descendant             // a child has started it before reaching RunIfChild, directly or not
+	ordinary   role = iota // neither of the following; it may call Start
+	child                  // started by Start
+	descendant             // started, directly or indirectly, by code that a child runs before RunIfChild
 )
 
 var (
@@ -34,15 +36,15 @@ var (
 	arguments = slices.Clone(os.Args) // before main can change them
 )
 
-// takeRole returns the role of this process. It gives a child the first argument of its parent, because the way
-// through main can depend on it.
+// takeRole returns the role of this process. In a child it also restores the parent's os.Args[0], because what main
+// does before RunIfChild can depend on it.
 func takeRole() role {
 	program, inherited := os.LookupEnv(programVariable)
 	switch {
 	case inherited && len(os.Args) > 0 && os.Args[0] == childName:
 		os.Args[0] = program
 		return child
-	case inherited || hasPage(): // a wrapper may clear the environment, or close descriptors
+	case inherited || hasPage(): // either sign suffices, because a wrapper may clear the environment or close descriptors
 		return descendant
 	}
 	return ordinary

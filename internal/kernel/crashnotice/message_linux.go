@@ -6,7 +6,7 @@ import (
 )
 
 // A message is a Notice as it waits in the queue, in a form that the child can read without allocating. The sockets
-// travel beside it, in the order of the links.
+// are passed as ancillary data (SCM_RIGHTS), in the order of the links. The numbers below are sizes in bytes.
 //
 //	message:      length of the datagram 4 | datagram | link …
 //	link:         interface 4 | TTL 4 | length of the destinations 4 | destination …
@@ -34,7 +34,7 @@ func (n Notice) encode() []byte {
 	return b
 }
 
-// decoder is the unread rest of a message. If that is too short, its methods return zero.
+// decoder is the part of a message that was not read yet. Its methods return zero values if too few bytes remain.
 type decoder []byte
 
 func (d *decoder) take(n uint32) []byte {

@@ -146,8 +146,8 @@ func (c *Child) Stop() {
 	}()
 }
 
-// Wait waits after Stop until the child is reaped, so that execve leaves no zombie. It gives up on a child that cannot
-// end, such as one in a frozen cgroup or under a debugger.
+// Wait blocks until the child that Stop has killed is reaped. Otherwise the child would remain a zombie if the program
+// called syscall.Exec next. Wait gives up after endLimit, because a child in a frozen cgroup or under a debugger may not end.
 func (c *Child) Wait() {
 	select {
 	case <-c.ended:

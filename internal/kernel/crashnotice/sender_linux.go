@@ -22,7 +22,7 @@ type sender struct {
 
 func newSender() *sender {
 	s := &sender{message: make([]byte, maxMessageBytes), control: make([]byte, unix.CmsgSpace(4*maxLinks))}
-	clear(s.message) // the kernel provides a page only when it is first written
+	clear(s.message) // makes the kernel allocate the pages now, and not when memory may be short
 	clear(s.control)
 	s.vector.Base = &s.message[0]
 	s.vector.SetLen(len(s.message))
@@ -30,7 +30,7 @@ func newSender() *sender {
 	return s
 }
 
-// sendNotice takes the notice out of a queue, and sends it at the times of Repeat.
+// sendNotice takes the notice out of a queue, and sends it as often as Repeat would, with the same pauses.
 func (s *sender) sendNotice(queue int) error {
 	message, sockets, err := s.receive(queue)
 	if err != nil {
