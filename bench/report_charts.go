@@ -54,7 +54,7 @@ func timed(results []Result, is func(r *Result) bool) []*Result {
 	})
 }
 
-// engineLabel returns what a page calls the engine.
+// engineLabel returns the name of the engine in the HTML report.
 func (r *Result) engineLabel() string {
 	if r.engine().baseline {
 		return fmt.Sprintf("%s (%s)", socketLimit, r.Engine)

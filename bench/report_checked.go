@@ -11,7 +11,7 @@ import (
 func (r *Result) showsOrder() bool { return !r.engine().hidesOrder && !r.engine().baseline }
 
 // describeCheck says what was checked, and in how many runs it held. It returns "" if it held in none. The terminal and
-// the page both show this text.
+// the HTML report both show this text.
 func describeCheck(results []Result) string {
 	checked := filter(results, func(r Result) bool { return r.showsOrder() })
 	if len(checked) == 0 {
@@ -47,7 +47,8 @@ func describeCheck(results []Result) string {
 		runs, who, verb, grouped(float64(count)), noun, order)
 }
 
-// describeArrival is describeCheck for results of which none shows an order.
+// describeArrival returns the text of describeCheck if no run has an order to check. For runs of plain sockets, it can
+// still say that all messages have arrived.
 func describeArrival(results []Result) string {
 	sockets := filter(results, func(r Result) bool { return r.engine().baseline })
 	if len(rightOnes(sockets)) == 0 {

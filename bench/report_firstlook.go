@@ -13,10 +13,10 @@ import (
 	"stampede/internal/text/webpage"
 )
 
-// The first look is what stampede bench shows without flags, or with only those that say where the hosts are.
-// It fits a screen of 80 × 24, and avoids the project's own terms.
+// The first look is the summary that stampede bench shows without flags, or with only those in firstLookFlags of
+// cmd/stampede. It fits a screen of 80 × 24, and avoids the project's own terms.
 
-// socketLimit is the name of the engines raw and roundtrip for people.
+// socketLimit is what reports call the engines raw and roundtrip, which measure plain UDP sockets.
 const socketLimit = "socket limit"
 
 const aboutFirstLook = "Rates count what each process receives, and p50 is the median. A cluster of several hosts needs encryption. " +
@@ -76,10 +76,11 @@ func (r *row) plainValue() string {
 	return span(r.slower((*Latency).p50))
 }
 
-// firstLookRows returns the rows below firstLookHead. The screen has no room for the callback and the lowest rate.
+// firstLookRows returns the rows below firstLookHead. To fit the screen, it omits the runs with a rate that deliver to a
+// callback, or whose rate is below 1000 messages/s.
 func firstLookRows(results []Result) (rows [][]string) {
 	shown := filter(summarize(results), func(r row) bool { return r.Rate == 0 || r.Rate >= 1000 && r.asked.via() != viaServe })
-	// The failover with the crash notice is measured first, but reads better after that of the default.
+	// The failover with the crash notice is measured before the one with the default settings, but is shown after it.
 	withNotice := func(r row) bool { return r.CrashNotice }
 	shown = append(filter(shown, func(r row) bool { return !withNotice(r) }), filter(shown, withNotice)...)
 	for _, runs := range groupBy(shown, func(r row) string { return r.asked.plainFigure() }) {
@@ -122,7 +123,7 @@ func describeNetwork(results []Result) string {
 		return text + " on loopback"
 	}
 	text += first.describeCard()
-	// Only a delivery at another host is timed by two clocks.
+	// The uncertainty of the clocks matters only if a message is timed from its sender to another host.
 	timedByTwo := filter(pointers(results), func(r *Result) bool { return r.Rate > 0 && r.timesOthers() && !r.crashed() })
 	if _, _, most := spread(timedByTwo, func(r *Result) float64 { return r.ClockUncertaintyUS }); most > 0 {
 		text += "; delivery times ±" + span(most)
@@ -130,7 +131,7 @@ func describeNetwork(results []Result) string {
 	return text
 }
 
-// describeCard names the card of the machines, or the slowest if they differ. It returns "" if the run has failed.
+// describeCard names the network card of the machines, or the slowest if they differ. It returns "" if the run has failed.
 func (r *Result) describeCard() string {
 	var cards []Card
 	for _, h := range r.PerHost {

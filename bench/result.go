@@ -367,7 +367,8 @@ type totals struct {
 	datagrams     uint64 // datagrams that all processors received in the measured time; counted only in a nearly idle run
 }
 
-// applied returns how many commands the first replica has applied. Unlike the answers, they include those of a killed host.
+// applied returns how many commands the first replica has applied. That includes the commands of a killed host, which
+// Result.delivered misses because it counts answers.
 func (t *totals) applied() (n uint64) {
 	if len(t.digests) > 0 {
 		for _, sender := range t.digests[0].Senders {

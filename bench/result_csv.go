@@ -96,7 +96,8 @@ type csvColumns struct {
 	hosts, senders, size    int
 }
 
-// csvColumns returns those of r, from any format. They omit the rates of the suite load, which each bench finds anew.
+// csvColumns returns the columns that r has in CSV, whichever format r was read from. In the suite "load" it removes the
+// rate from the name, because that suite searches for its rates, and so they differ from one benchmark to the next.
 func (r *Result) csvColumns() csvColumns {
 	name := r.Name
 	if !r.fromCSV {
@@ -108,8 +109,9 @@ func (r *Result) csvColumns() csvColumns {
 	return csvColumns{name, r.Engine, r.Guarantee, r.Hosts, r.Senders, r.Size}
 }
 
-// completeFromJSON returns results in which each run from CSV has the settings of the run in others that CSV cannot tell
-// from it. The two are then paired and judged as if both came from JSON.
+// completeFromJSON returns a copy of results with the settings that CSV lacks filled in. Each run that was read from CSV
+// takes them from its partner, if it has one: the run in others that is not from CSV and has the same csvColumns, or
+// else the result of onlyPartner. The two can then be compared as if both came from JSON.
 func completeFromJSON(results, others []Result) []Result {
 	partners := map[csvColumns]*Result{}
 	for _, other := range pointers(others) {
@@ -133,8 +135,8 @@ func completeFromJSON(results, others []Result) []Result {
 	return results
 }
 
-// onlyPartner returns the run that CSV would have given these columns in another suite, or in a bench with more variants.
-// It returns nil if there is none, or more than one.
+// onlyPartner returns the run that matches c if names are compared loosely: without the suite, and by fitsName. The same
+// run has another name in another suite, or among more variants. It returns nil if no run matches, or more than one.
 func onlyPartner(c csvColumns, partners map[csvColumns]*Result) (only *Result) {
 	_, name, inSuite := strings.Cut(c.name, ": ")
 	if !inSuite {
@@ -153,7 +155,7 @@ func onlyPartner(c csvColumns, partners map[csvColumns]*Result) (only *Result) {
 	return only
 }
 
-// fitsName reports whether a name is that of r, apart from further words such as seal=off that are true of r.
+// fitsName reports whether name has all words of r.Name, and each further word is a setting that r has, such as seal=off.
 func (r *Result) fitsName(name string) bool {
 	words, own := strings.Fields(name), strings.Fields(r.Name)
 	for _, word := range words {

@@ -73,8 +73,9 @@ func (r *Result) stalled() bool {
 		r.DeliveredPerS < r.OfferedPerS*(1-maxShortfall-1/r.Rate/r.DurationS)
 }
 
-// understatesLimit reports whether a flood on the sockets alone has repeated more than 1 % of its datagrams. It has no
-// congestion control, so behind a full switch it can be slower than Stampede.
+// understatesLimit reports whether r is a flood on plain sockets that has retransmitted more than 1 % of its datagrams, and
+// so shows less than the sockets can carry. Such a flood has no congestion control, so it can be slower than Stampede if
+// a switch drops datagrams.
 func (r *Result) understatesLimit() bool {
 	return r.engine().baseline && r.Rate == 0 && r.sentDatagrams > 0 && r.Retransmits > r.sentDatagrams/100
 }

@@ -32,10 +32,10 @@ func readCPUs() cpuReading {
 	return parseStat(string(text), worker.Now())
 }
 
-// readRemoteCPUs reads the counters of another machine. It uses that machine's clock, because an answer can take long
-// in a flood.
+// readRemoteCPUs reads the counters of another machine. It takes the time from that machine's uptime, because during a
+// flood the output of the command can arrive long after the counters were read.
 func readRemoteCPUs(m *fleet.Machine) cpuReading {
-	text, _ := m.Output("cat", "/proc/uptime", "/proc/stat") // the error leaves nothing to parse
+	text, _ := m.Output("cat", "/proc/uptime", "/proc/stat") // after an error, the parsing below fails
 	uptime, stat, _ := strings.Cut(string(text), "\n")
 	var seconds float64
 	if _, err := fmt.Sscan(uptime, &seconds); err != nil {
@@ -58,10 +58,11 @@ func parseStat(text string, at int64) cpuReading {
 	}
 }
 
-// timeBetween returns the time of all machines between two readings of each.
+// timeBetween returns the CPU time of all machines together between two readings. from and to have one for each machine.
 //
-// Busy time is what remains beside idle and stolen time. Most kernels measure these two, and only sample the other
-// counters at each tick. Some also sample short idle times, so senders must not stay in phase with the tick.
+// Busy time is computed as the total less idle and stolen time, because most kernels measure these two exactly, and only
+// sample the other counters at each tick. Some kernels sample short idle times, too. That is why worker.Schedule keeps the
+// senders out of phase with the tick.
 func timeBetween(from, to []cpuReading) (sum machineTime) {
 	for i, a := range from {
 		b := to[i]

@@ -68,8 +68,8 @@ func (s *Scenario) compileFault() worker.Fault {
 // On a busy machine, a short run could end before its hosts have sent enough to check. So it goes on until they have.
 const (
 	enoughBytes  = 1 << 20 // bytes that all senders of a flood must send together
-	smallMessage = 64      // bytes for which a shorter message counts
-	fewMessages  = 256     // a sender with a rate and no more than these never gives up
+	smallMessage = 64      // a shorter message counts as this many bytes toward enoughBytes
+	fewMessages  = 256     // most messages of a sender with a rate for which Grace is raised to worker.MaxDrain
 )
 
 // schedule returns the times of a run that begins at start. Late senders may catch up for grace after its end.

@@ -187,7 +187,7 @@ type Request struct {
 	Repeat  int      // number of times that each run is made
 	Smoke   bool     // whether to make only a few very short runs, as a smoke test
 
-	// FirstLook adds the limit of the sockets, encryption and failovers to the suite quick, and replaces the narrow table
+	// FirstLook adds runs on plain sockets, encrypted runs and failovers to the suite quick, and replaces the narrow table
 	// with one screen for a newcomer. It has no effect with other suites, other engines than stampede, or lists.
 	FirstLook bool
 

@@ -37,7 +37,7 @@ static uint8_t *payload;
 
 static int64_t start_at, warm_at, end_at, first_at, grace, clock_offset;
 static double gap;
-static uint64_t enough; /* a flood goes on until it has sent so many messages */
+static uint64_t enough; /* number of messages that a flood must send, even if that takes beyond end_at */
 static struct mark {
 	int64_t at; /* 0: not taken yet */
 	uint64_t delivered;
@@ -152,7 +152,7 @@ static int64_t slot_of(uint64_t n)
 	int64_t after = (int64_t)((double)n * gap);
 	if (gap < BURST_NS)
 		after -= after % BURST_NS;
-	/* This delay keeps the slots out of phase with the kernel's tick; see Schedule.swept. */
+	/* This delay keeps the slots out of phase with the kernel's tick; see Schedule.swept in package worker. */
 	enum { LONGEST_TICK_NS = 10 * 1000 * 1000, SWEEP_SLOTS = 97 };
 	int64_t most = gap < BURST_NS ? BURST_NS : gap > LONGEST_TICK_NS ? LONGEST_TICK_NS : (int64_t)gap;
 	int64_t delay = after / SWEEP_SLOTS % (2 * most);

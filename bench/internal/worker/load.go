@@ -49,7 +49,7 @@ type Load struct {
 	outline  outline
 	count    uint64
 	changes  uint64                  // number of regular configurations that the client has entered, including the first
-	schedule Schedule                // messages that are due in its measured time are timed
+	schedule Schedule                // times of the run; only messages that are due between Warm and End are timed
 	last     int64                   // time of the latest delivery, in ns; kept only in a run with a disturbance, such as a crash
 	gap      int64                   // longest pause between two deliveries that overlaps the measured time, in ns; 0 in a run without a disturbance
 	late     *hdrhistogram.Histogram // delays, in ns, from the scheduled send time of this client's messages until it sent them; only at a fixed rate
@@ -214,7 +214,8 @@ func (l *Load) sendAll(ctx context.Context, t *Schedule) error {
 	}
 }
 
-// sentEnough reports whether the client may stop at the end of its schedule. However late it begins, it sends one message.
+// sentEnough reports whether the client has sent enough messages to stop when its schedule ends. It must send at least one,
+// even if it begins after the end.
 func (l *Load) sentEnough(t *Schedule) bool { return l.sequence >= max(1, t.Enough) }
 
 func (l *Load) recordLateness(t *Schedule, slot, sent int64) {

@@ -347,8 +347,8 @@ func (h *rawHost) sendMessage(at int64) {
 	}
 }
 
-// sentEnough reports whether the host may stop at the end of its schedule. However late it begins, it sends one message.
-// Without a rate, latency is all that the run shows, so one must also have been timed.
+// sentEnough reports whether the host has sent enough messages to stop when its schedule ends. It must send at least one,
+// even if it begins after the end. A run without a rate measures only latency, so there it must also have timed a message.
 func (h *rawHost) sentEnough() bool {
 	return h.messages > 0 && (h.t.Interval > 0 || h.own.TotalCount() > 0)
 }

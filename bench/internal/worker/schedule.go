@@ -12,7 +12,7 @@ type Schedule struct {
 	Interval         float64 // ns between the scheduled send times of a client's messages; 0 = as fast as possible
 	Grace            int64   // ns after End for which a sender may still catch up with its schedule
 	Offset           int64   // ns by which the clock of the worker's machine is ahead of the shared clock
-	Enough           uint64  // a flood of messages goes on after End until its client has sent so many
+	Enough           uint64  // number of messages that each client of a flood must send, even if that takes beyond End
 }
 
 // clockOffset is the Offset of this worker's schedule. The shared clock is that of the parent.
@@ -53,20 +53,21 @@ func (t *Schedule) slot(n uint64) int64 {
 
 const (
 	longestTick = 10_000_000 // ns between two ticks of a kernel with HZ=100
-	sweepSlots  = 97         // slots in which the delay grows to an interval; a prime, so that no tick is in phase with it
+	sweepSlots  = 97         // the delay of swept changes by 1 ns in this many ns; a prime, to stay out of phase with any tick
 )
 
-// swept returns the time of the slot that is nominally so many ns after the first. It adds a delay that slowly grows to
-// one interval, and shrinks again. Otherwise a round rate would stay in phase with the tick at which the kernel samples
-// CPU time, and /proc/stat would count nearly all of the time as busy, or nearly none. client.c does the same.
+// swept returns the time of a slot, given its nominal distance from the first slot in ns. It adds a delay that slowly rises
+// from 0 to Interval and falls again, with Interval clamped between burst and longestTick. Without the delay, a rate such as
+// 1000/s would stay in phase with the tick at which the kernel samples CPU time, and /proc/stat would count nearly all of
+// the time as busy, or nearly none. client.c does the same.
 func (t *Schedule) swept(after int64) int64 {
 	most := int64(min(max(t.Interval, burst), longestTick))
 	delay := after / sweepSlots % (2 * most)
 	return t.First + after + min(delay, 2*most-delay)
 }
 
-// gapUntil returns the length of the pause between two deliveries, if it overlaps the measured time, and otherwise 0.
-// What lies in the warm-up does not count.
+// gapUntil returns the length of the pause between a delivery at the time last and the next one at the time at, without the
+// part that lies before Warm. It returns 0 if the pause does not overlap the measured time.
 func (t *Schedule) gapUntil(at, last int64) int64 {
 	if last >= t.End {
 		return 0

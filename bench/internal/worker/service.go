@@ -122,7 +122,7 @@ func (c *callers) call(ctx context.Context, caller int, t *Schedule) error {
 				}
 			}
 		}
-		if t.over(slot, begin) && c.given.Load() > 0 { // however late a host begins, it gives one command
+		if t.over(slot, begin) && c.given.Load() > 0 { // a host gives at least one command, even if it begins after the end
 			break
 		}
 		Label(command, uint64(c.a.Host)<<hostShift|c.given.Add(1), slot)

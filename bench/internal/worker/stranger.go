@@ -31,7 +31,7 @@ func (a *Assignment) IsStranger() bool { return a.Host > a.Plan.Hosts }
 type stranger struct {
 	*Assignment
 	net      evs.Network  // socket on which the forger overhears the flood, or the other host receives the forgeries
-	close    func() error // closes net; it may be called again
+	close    func() error // closes net; further calls do nothing
 	received atomic.Uint64
 	forged   atomic.Bool // whether the forger has sent its first datagrams
 }
@@ -107,7 +107,7 @@ func (x *stranger) receive(ctx context.Context, f func(b []byte) bool) error {
 
 // overhear returns a full datagram of the flood with a wrong tag.
 func (x *stranger) overhear(ctx context.Context) (forged []byte, err error) {
-	defer x.close() // the forger needs the address, and must not spend time on the rest of the flood
+	defer x.close() // frees the address for the socket of forge, and stops receiving the flood, which costs CPU time
 	full := x.net.Info().DatagramBytes
 	err = x.receive(ctx, func(b []byte) bool {
 		var h wire.Header

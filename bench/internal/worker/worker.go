@@ -80,7 +80,7 @@ type Failure struct {
 // Outcome is the result of a worker.
 type Outcome struct {
 	Warm, End Mark
-	Extended  bool `json:",omitempty"` // whether the marks enclose the whole run, because the measured time showed too little
+	Extended  bool `json:",omitempty"` // whether Warm and End span the whole run; see worker.measuredTooLittle
 	Clients   []Client
 	State     *State // properties and counters of the worker's processor or socket; nil if it has none
 	Pinned    []int  `json:",omitempty"` // numbers of the CPUs to which the worker process was pinned; nil if it was not
@@ -209,7 +209,7 @@ type worker struct {
 	extended  bool    // see Outcome.Extended
 }
 
-// reading is a Mark with all its fields, and the processor's histograms of delays at the same time.
+// reading is a Mark that includes CPUWait and Datagrams, together with the processor's histograms of delays at that time.
 type reading struct {
 	Mark
 	stages stages
@@ -366,13 +366,14 @@ func (w *worker) datagrams() uint64 {
 	return 0
 }
 
-// measuredTooLittle reports whether a standstill has left nothing to compute a rate from: no delivery between the marks,
-// or marks that enclose less than half of the measured time.
+// measuredTooLittle reports whether the readings warm and end are unfit for computing a rate, because the host has stalled:
+// nothing was delivered between them, or they are less than half of the measured time apart. After extend it returns false.
 func (w *worker) measuredTooLittle(t *Schedule) bool {
 	return !w.extended && (w.end.Delivered == w.warm.Delivered || w.end.At-w.warm.At < (t.End-t.Warm)/2)
 }
 
-// extend makes the whole run the measured time. The standstill then lowers the rate, where another try would hide it.
+// extend makes the readings warm and end span the whole run. So a stall shows as a lower rate, whereas repeating the run
+// would hide it.
 func (w *worker) extend() {
 	w.warm = w.start
 	w.end = w.read()
