@@ -110,9 +110,9 @@ func (s *Stats) adviseStart(f *sock.Info, h hints) string {
 	return fmt.Sprintf("%sstart %s%s; if processors do not find each other, %s%s", first, who, peers, check, openFirewalls(f))
 }
 
-// silentPeers returns the peers at which no other processor answers, in a cluster without multicast. named are the
-// addresses of Config.PeerNames. Only one address of each processor is known here, so with several links there is a
-// result only while none answers.
+// silentPeers returns the addresses in c.Peers and named at which no other processor answers. named has the addresses
+// that were found for c.PeerNames. It returns nil in a cluster with multicast. With several links it also returns nil once
+// any processor answers, because Stats has only one address of each processor, and its other ones would seem silent.
 func (s *Stats) silentPeers(c *Config, named []netip.AddrPort, links []sock.LinkInfo) (silent []netip.AddrPort) {
 	answers := func(o OtherProcessor) bool { return o.Present || o.contact != member.Silent }
 	if c.Multicast.IsValid() || len(links) > 1 && slices.ContainsFunc(s.Others, answers) {

@@ -159,8 +159,8 @@ func (l *callers) add(c *call) {
 	l.releaseIfAwake()
 }
 
-// holdFor holds the lane of Do until the callers of an answered batch have returned. Nothing waits for them to call
-// again, because they may not.
+// holdFor holds the lane of Do until the callers of an answered batch have returned, so that their next commands can share
+// a batch: see batching.Lane.Hold. The hold does not last until they call again, because they may never do so.
 func (l *callers) holdFor(now int64, answered *content) {
 	if !l.commands.Hold(now, answered.waiting) {
 		return
@@ -171,7 +171,8 @@ func (l *callers) holdFor(now int64, answered *content) {
 	}
 }
 
-// noteReturn notes that an answered call returns. It reports whether releaseIfAwake is due, and needs no lock.
+// noteReturn notes that an answered call returns. It reports whether this was the last call for which the lane was held,
+// so that releaseIfAwake must be called. It needs no lock.
 func (l *callers) noteReturn(c *call) bool { return c.holdsLane && l.waking.Add(-1) == 0 }
 
 // releaseIfAwake ends the hold of holdFor if all callers have returned.
@@ -181,11 +182,11 @@ func (l *callers) releaseIfAwake() {
 	}
 }
 
-// waits reports whether due or submit has anything to do.
+// waits reports whether requests wait to be submitted. If none do, there is no need to call due or submit.
 func (l *callers) waits() bool { return !l.batches.Idle() || !l.questions.Idle() }
 
-// due reports whether there is a batch to submit now. If not, it reports whether there will be one when other
-// goroutines have had their turn.
+// due reports whether there is a batch to submit now. If there is none, soon reports whether a batch only waits for other
+// goroutines to run and add their requests to it.
 func (l *callers) due(c *replication.Core, now int64, o batching.Occasion) (yes, soon bool) {
 	for _, s := range [...]*scheduler{l.batches, l.questions} {
 		if s.Idle() {

@@ -29,8 +29,8 @@ type driver struct {
 	callers   callers
 	ack       delayedAck
 	yielding  bool   // whether run is about to submit the early batches
-	coreAlarm alarm  // for the deadline of the core
-	sendAlarm alarm  // for that of the batches, which is much nearer and would keep resetting the other one
+	coreAlarm alarm  // calls tick at the deadline of the core
+	sendAlarm alarm  // calls tickBatches; separate, because the near deadlines of batches would keep resetting coreAlarm
 	applied   uint64 // index of the last entry that the machine has applied
 	version   int    // version of the service's rules after that entry
 	noWait    bool

@@ -49,8 +49,9 @@ func (d *driver) status() Status {
 	return s
 }
 
-// needsEarlierVersion returns Status.SnapshotDue. The snapshot of entry 1 fits all programs. So if this program has come
-// from there without an earlier version, the service never had one.
+// needsEarlierVersion returns Status.SnapshotDue: whether a restart would need the rules of an earlier version, because the
+// latest snapshot precedes the switch to the present one. The snapshot of entry 1 is an exception, because programs of all
+// versions can restore it. If there is no later one, and this program has no earlier version, then no command needs one.
 func (d *driver) needsEarlierVersion(s *replication.Status) bool {
 	beganHere := s.Snapshot <= 1 && d.core.Versions.Min == s.Version
 	return s.Switched > s.Snapshot && !beganHere

@@ -44,8 +44,9 @@ type Keeper interface {
 	// before all other methods. After an error, Restore must be able to replace the database. The first snapshot
 	// precedes the first Commit, so Recover must itself commit what it creates, such as tables.
 	//
-	// If the fault is the program's or the host's, as with a statement that cannot be prepared, wrap
-	// errors.ErrUnsupported. Open then returns the error, and leaves the database and its checkpoint alone.
+	// If Recover fails because of the program or the host and not because of the data, as when an SQL statement cannot be
+	// prepared, its error should wrap errors.ErrUnsupported. Open then returns the error instead of restoring a snapshot,
+	// and leaves the database and its checkpoint alone.
 	Recover() (checkpoint []byte, err error)
 }
 

@@ -25,7 +25,8 @@ func (m *machine) resume(stored *replication.Stored) (resumed bool, err error) {
 			return true, nil
 		case errors.Is(why, replication.ErrVersion):
 			return false, conflict{why}
-		case errors.Is(why, errors.ErrUnsupported): // the database may be sound, so the token stays for another program
+		case errors.Is(why, errors.ErrUnsupported):
+			// The database may be intact. The directory keeps its token, so that a corrected program can use the checkpoint.
 			return false, why
 		case why != errNoCheckpoint || stored.Snapshot.Index > 0:
 			if stored.Snapshot.Index == 0 {

@@ -20,7 +20,7 @@ type sender struct {
 
 	mu       sync.Mutex
 	waiting  []replication.Message  // messages in the order in which they were added, so that a flood of commands cannot starve the parts of a snapshot
-	messages int                    // number of them that are no parts
+	messages int                    // number of messages in waiting that are not parts of a snapshot
 	groups   map[uint32][]evs.Group // cached group on which each replica listens, by processor ID; key 0 is the group of all
 
 	// The snapshot that is being sent, and a buffer for its parts. Only the goroutine of run uses them.
@@ -28,7 +28,8 @@ type sender struct {
 	buffer   []byte
 }
 
-// add sends messages now, as far as that is possible without waiting. They may overtake parts, but not each other.
+// add sends messages now, as far as that is possible without waiting, and queues the rest. Parts of a snapshot are always
+// queued. Other messages may overtake those parts, but not each other.
 func (s *sender) add(messages []replication.Message) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

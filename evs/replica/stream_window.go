@@ -39,7 +39,8 @@ func (w *streamWindow) init(l *callers, mu *sync.Mutex) {
 
 func (w *streamWindow) full() bool { return w.sent-w.received >= Window || w.lane.Full() }
 
-// add copies a command into a batch. If a batch may have become due, it reports that, and returns the time.
+// add copies a command into a batch, and reports whether a batch may have become due. Only in that case is now sure to be
+// the present time, because reading the clock for each command would be too slow.
 func (w *streamWindow) add(command []byte, clock *lifetime) (now int64, changed bool) {
 	size := len(command) + replication.CommandOverhead
 	b := w.lane.Open(size)
@@ -72,7 +73,7 @@ func (w *streamWindow) begin(now int64, size int) *batch {
 	return b
 }
 
-// submit gives a batch to the core, or as much of it as is allowed.
+// submit gives a batch to the core. If only some of its commands are allowed now, the others become the next batch.
 func (w *streamWindow) submit(c *replication.Core, now int64, b *batch) (serial uint64) {
 	body := b.Data.body
 	if n := b.Allowed(); n < b.Count() {
@@ -111,7 +112,7 @@ func (w *streamWindow) answer(now int64, b *batch, results [][]byte) {
 		if l.waiter != nil {
 			l.waiter.blocked.Store(true)
 		}
-		w.lane.Hold(now, b.Count()) // until Receive waits again
+		w.lane.Hold(now, b.Count()) // Stream.receive releases the lane when it finds no further result
 	}
 	w.arrived.broadcast()
 	w.offerRoom()

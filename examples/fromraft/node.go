@@ -33,7 +33,7 @@ func network(id evs.ProcessorID, bind netip.AddrPort, peers []string, keyFile st
 	}
 }
 
-// open starts a node. The founders are all first voters of the service, or nil at a host that joins later.
+// open starts a node. founders lists all initial voters of the service, and is nil at a host that joins later.
 func open(ctx context.Context, config evs.Config, dir string, founders []evs.ProcessorID) (*node, error) {
 	p, err := evs.New(config)
 	if err != nil {
@@ -84,12 +84,12 @@ func (n *node) get(ctx context.Context, key string) (value string, err error) {
 	return value, err
 }
 
-// join makes a node that already runs a voter.
+// join adds a node to the voters. The node must already be running.
 func (n *node) join(ctx context.Context, id evs.ProcessorID) error {
 	return n.replica.ChangeVoters(ctx, []evs.ProcessorID{id}, nil)
 }
 
-// remove takes the vote from a node, which need not run.
+// remove removes a node from the voters. The node need not be running.
 func (n *node) remove(ctx context.Context, id evs.ProcessorID) error {
 	return n.replica.ChangeVoters(ctx, nil, []evs.ProcessorID{id})
 }

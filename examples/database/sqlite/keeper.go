@@ -108,7 +108,7 @@ func (k *keeper) commit() error {
 }
 
 // Recover fails for a database that has tables, but not the one for the checkpoint. If this host cannot prepare a
-// statement, the error is errors.ErrUnsupported, because Restore would not help.
+// statement, the error wraps errors.ErrUnsupported, because restoring a snapshot would not help.
 func (k *keeper) Recover() ([]byte, error) {
 	k.close()
 	if err := checkLength(k.path); err != nil {
@@ -132,7 +132,7 @@ func (k *keeper) Recover() ([]byte, error) {
 	}
 	checkpoint, err := k.query("SELECT checkpoint FROM replica")
 	if err != nil {
-		return nil, errors.New(err.Error()) // not unsupported: a file without this table is not ours
+		return nil, errors.New(err.Error()) // drops ErrUnsupported, because the fault is in the database, which Restore can replace
 	}
 	if err := k.checkStatements(); err != nil {
 		return nil, err

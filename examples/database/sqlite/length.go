@@ -21,7 +21,7 @@ const (
 )
 
 // checkLength fails if a database is shorter than its header says, unless its WAL has the missing pages, as after a
-// crash during a checkpoint. SQLite would read zeros in place of the missing bytes.
+// crash while SQLite copies the WAL into the database. SQLite would read zeros in place of the missing bytes.
 // No connection of this process may be open, because closing the file releases their locks.
 func checkLength(path string) error {
 	f, err := os.Open(path)
