@@ -4,7 +4,8 @@ package batching
 // window or the network, or its callers all wait, and give the next command as soon as they have an answer.
 //
 // Beside a transfer, a steady load can queue up, too. So it is known by its past: it may go on at the rate that it had
-// without a queue.
+// without a queue. If its latency has risen for good, it seems to have had a queue all along. It is then known by what
+// happens when it yields: its commands pile up, whereas a flood has always given as many as it can.
 type load struct {
 	unanswered int   // size of the requests without an answer
 	unordered  int   // size of those that are submitted, and have not crossed the network
@@ -17,6 +18,7 @@ type load struct {
 	rate       int64 // bytes per second in the last period
 	flood      bool  // whether the last period was one of a flood
 	floods     int   // flood periods since the load was last steady, not counting those during a transfer or a stall
+	usualPeak  int   // peak of the last period in which the load did not have to yield
 	steadyRate int64 // bytes per second that never count as a flood
 	reserve    int64 // bytes that steadyRate allows now
 }
@@ -75,6 +77,11 @@ func (l *load) pass(duration int64, blocked, transfer bool) {
 func (l *load) endPeriod(transfer bool) {
 	rate := l.bytes * 1000 / (l.elapsed / (second / 1000))
 	flood := l.queued > l.elapsed/4*3
+	if yielded := l.flood && transfer; !yielded {
+		l.usualPeak = l.peak
+	} else if l.pilesUp() {
+		flood = false
+	}
 	switch {
 	case !flood && !l.flood: // one period alone may be the one in which a flood begins
 		l.steadyRate = min(rate, l.rate) * 3 / 2 // the rate varies, and a queue must be able to drain
@@ -94,5 +101,8 @@ func (l *load) endPeriod(transfer bool) {
 	l.peak = 0
 }
 
+// pilesUp reports whether far more commands have waited in this period than before the load had to yield.
+func (l *load) pilesUp() bool { return l.peak > 2*l.usualPeak }
+
 // exceedsSteadyRate reports whether the next batch would be part of a flood.
-func (l *load) exceedsSteadyRate() bool { return l.flood && l.reserve <= 0 }
+func (l *load) exceedsSteadyRate() bool { return l.flood && l.reserve <= 0 && !l.pilesUp() }

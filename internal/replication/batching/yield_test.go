@@ -8,17 +8,22 @@ const linkBytes = 25_000
 // wire is a rig with a link, which orders the batches one after the other. They are answered some time later.
 type wire struct {
 	*rig
+	path     int64 // time from crossing the link to ordering
 	commit   int64 // time from ordering to the answer
 	transfer int   // bytes of the link that a transfer takes in each ms; half as many are allowed
 
 	queue    []*Batch[string]
 	carried  int // bytes of the first batch in the queue that have crossed the link
+	orders   map[int64][]*Batch[string]
 	answers  map[int64][]*Batch[string]
 	answered map[*Lane[string]]int // bytes
 }
 
 func newWire(t *testing.T, commit int64) *wire {
-	return &wire{rig: newRig(t, true), commit: commit, answers: map[int64][]*Batch[string]{}}
+	return &wire{
+		rig: newRig(t, true), commit: commit,
+		orders: map[int64][]*Batch[string]{}, answers: map[int64][]*Batch[string]{},
+	}
 }
 
 // run calls each source once a ms, and returns the share of the link that the answered commands of all lanes have had.
@@ -33,11 +38,14 @@ func (w *wire) run(seconds int, sources ...func()) (share float64) {
 		}
 		for w.carried += linkBytes; len(w.queue) > 0 && w.carried >= w.queue[0].Bytes(); w.queue = w.queue[1:] {
 			w.carried -= w.queue[0].Bytes()
-			w.NoteOrdered(w.now, w.queue[0].Serial())
-			w.answers[w.now+w.commit] = append(w.answers[w.now+w.commit], w.queue[0])
+			w.orders[w.now+w.path] = append(w.orders[w.now+w.path], w.queue[0])
 		}
 		if len(w.queue) == 0 {
 			w.carried = 0
+		}
+		for _, b := range w.orders[w.now] {
+			w.NoteOrdered(w.now, b.Serial())
+			w.answers[w.now+w.commit] = append(w.answers[w.now+w.commit], b)
 		}
 		for _, b := range w.answers[w.now] {
 			w.TakeAnswered(w.now, b.Serial())
@@ -153,6 +161,40 @@ func TestSteadyLoadDoesNotYield(t *testing.T) {
 			t.Errorf("it has waited %d ns for the transfer", waited)
 		}
 	}
+}
+
+// Before the transfer, such a load cannot be told from callers that wait for their answers, or for the network.
+func TestSteadyLoadWhoseLatencyHasRisenDoesNotYield(t *testing.T) {
+	for name, slowDown := range map[string]func(w *wire){
+		"the disks have become slower": func(w *wire) { w.commit = 20 * ms },
+		"the path has become longer":   func(w *wire) { w.path = 20 * ms },
+	} {
+		for _, share := range []float64{0.24, 0.4, 0.6} {
+			w := newWire(t, 2*ms)
+			l := w.NewLane(Calls)
+			w.run(1, w.callers(l, 1, 100))
+			slowDown(w)
+			steady := w.steady(l, share)
+			w.run(steadyMemory+5, steady)
+			usual := w.unanswered(l)
+			w.transfer = linkBytes * 2 / 5
+			most := 0
+			w.wantShare(name, w.run(20, steady, func() { most = max(most, w.unanswered(l)) }), share)
+			if most > 4*usual { // twice the peak, and what comes until the pile is answered
+				t.Errorf("%s: %d commands have piled up, and %d are usually under way", name, most, usual)
+			}
+		}
+	}
+}
+
+func TestFloodThatGetsMoreCallersYieldsAgain(t *testing.T) {
+	w := newWire(t, 2*ms)
+	l := w.NewLane(Calls)
+	w.run(3, w.callers(l, 20, 16_000))
+	w.transfer = linkBytes * 2 / 3
+	w.run(2, w.callers(l, 20, 16_000))
+	w.run(3, w.callers(l, 100, 16_000))
+	w.wantShare("five times the callers", w.run(5, w.callers(l, 100, 16_000)), 1./3)
 }
 
 func TestSteadyLoadThatBeginsDuringATransferDoesNotYield(t *testing.T) {
