@@ -22,7 +22,7 @@ func (a *alarm) ringBy(deadline int64) {
 	}
 }
 
-// noteRung must be called by the function, before it asks for the next deadline.
+// noteRung must be called by the function that the alarm calls, before it asks for the next deadline.
 func (a *alarm) noteRung() { a.due = never }
 
 // stop ends the alarm for good.

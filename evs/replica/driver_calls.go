@@ -98,7 +98,7 @@ func (d *driver) submitPolled() {
 	}
 }
 
-// wakeSpinner is called before a caller blocks, who may be the one that has called Stream.Poll so far. It reports
+// wakeSpinner is called before a caller blocks, because that caller may be the one that calls Stream.Poll. It reports
 // whether it has woken the replica's own goroutine, which resumes unless another Poll comes first. The caller holds d.mu.
 func (d *driver) wakeSpinner() bool {
 	w := d.callers.waiter

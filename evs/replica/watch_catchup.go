@@ -10,7 +10,7 @@ import (
 type catchUpLog struct {
 	behind   bool
 	lag      uint64 // fewest entries by which the machine was behind since the last snapshot has arrived, or the last warning
-	received int64  // most bytes that have arrived of any snapshot; to begin another one is no gain
+	received int64  // most bytes that have arrived of any snapshot; beginning with another snapshot is no gain
 	seconds  int    // since the last gain or warning
 	logged   string
 }
@@ -18,7 +18,7 @@ type catchUpLog struct {
 // gainSeconds is for how long a replica may fail to gain before it logs why.
 const gainSeconds = 10
 
-// note is called once a second. The machine has applied the log up to an index.
+// note is called once a second. applied is the index of the last entry that the machine has applied.
 func (l *catchUpLog) note(log *slog.Logger, s *replication.Status, applied uint64) {
 	if s.Epoch == 0 { // nothing is known of the others' log
 		return

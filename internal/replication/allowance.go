@@ -23,16 +23,16 @@ type allowance struct {
 
 const (
 	// transferRatio is how many times as fast as the log grows a transfer should be. It then has two thirds of a full
-	// link, and gains as fast as the log grows.
+	// link, and the receiver's lag shrinks as fast as the log grows.
 	transferRatio = 2
 	// reportGrace is how late a report may be, in ns.
 	reportGrace = 50e6
-	// maxAllowanceDebt limits how long the entries of other replicas count against this one.
+	// maxAllowanceDebt limits the debt, so that old entries of other replicas do not count against this one.
 	maxAllowanceDebt = 4 << 20
 )
 
-// onReport takes a report. foreign is the size of all entries of other replicas so far, and there are so many replicas
-// that may submit commands.
+// onReport takes a report. foreign is the size of all entries of other replicas so far, and submitters is the number of
+// replicas that may submit commands.
 func (a *allowance) onReport(m report, foreign int64, submitters int) {
 	if !slices.Contains(a.env.members, m.receiver) {
 		return
@@ -46,8 +46,8 @@ func (a *allowance) onReport(m report, foreign int64, submitters int) {
 			running++
 		}
 	}
-	// Each receiver must gain, so their transfers do not add up. This replica gets what the others leave, but at least
-	// an equal share, because they may not yield.
+	// The log must grow more slowly than each transfer, so their average counts, and not their sum. This replica gets
+	// what the others leave, but at least an equal share, because they may not yield.
 	growth := int64(m.bytes) / int64(running) / transferRatio
 	a.debt = min(a.debt+max(0, foreign-a.foreign), maxAllowanceDebt)
 	a.foreign = foreign

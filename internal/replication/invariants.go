@@ -61,7 +61,7 @@ func (c *Core) assertLedger(r *brokenRules) {
 // assertLog checks that the entries in memory and the ends of the epochs describe the same log.
 func (c *Core) assertLog(r *brokenRules) {
 	l := &c.ledger.log
-	r.must(l.start.index <= l.evicted, "no entry that is gone is in memory")
+	r.must(l.start.index <= l.evicted, "the memory has no entry before the log's start")
 	r.must(l.evicted+uint64(len(l.entries)) == l.last().index, "the memory has all entries that were not evicted")
 	if n := len(l.entries); n > 0 {
 		r.must(l.entries[n-1].Epoch == l.last().epoch, "the last entry is of the last epoch")

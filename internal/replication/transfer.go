@@ -18,7 +18,7 @@ type transfer struct {
 
 	logged int64 // log.appended at the last call of lags
 	debt   int64 // bytes by which the transfer is behind twice the growth of the log
-	lagged bool  // whether lags has ever held
+	lagged bool  // whether lags has ever returned true
 
 	streak     int   // bytes that were acknowledged since nothing was left in flight
 	unreported int   // the part of streak that report has not returned
@@ -99,8 +99,8 @@ func (t *transfer) acknowledge(now int64, c content, place uint64, timeout int64
 
 // report returns how many more bytes have arrived, if floods of commands are to yield to the transfer, and otherwise 0.
 //
-// They yield only if the network holds it up. Then each message is acknowledged while others are on their way. A peer
-// that waits for its own disk or machine sends no Want meanwhile, and later acknowledges the whole window at once.
+// They yield only if the network limits the transfer. Then each message is acknowledged while others are on their way.
+// A peer that waits for its own disk or machine sends no Want meanwhile, and later acknowledges the whole window at once.
 func (t *transfer) report(now int64) (bytes int) {
 	if !t.lagged || t.streak <= max(t.window, t.bytes) {
 		t.unreported = 0
@@ -137,7 +137,7 @@ func (t *transfer) adapt(bytes int, roundTrip int64, hurry bool) {
 }
 
 // room returns the length of the next message, or 0 if the window is full. A window has several messages, so that the
-// path does not run empty. A transfer that has lagged needs at least two, however long its entries are.
+// path does not run empty. A transfer that has lagged may always have two in flight, however long its entries are.
 func (t *transfer) room() int {
 	if t.bytes >= t.window && (!t.lagged || len(t.flights) >= 2) {
 		return 0

@@ -1,11 +1,12 @@
 // Package batching decides when the commands of a replica are submitted, and says why they wait.
 //
 // Requests that arrive together travel together, as one [Batch]. A [Lane] collects those of one source in order: the
-// callers of Do, one Stream, or one outside client. The first batch of a lane is submitted
+// callers of Do, one Stream, or one outside client. A batch is under way from its submission to its answer. The first
+// batch of a lane is submitted
 //
 //   - when the lane has no batch under way, so that a lone caller never waits;
 //   - when it is full, and the lane's window has room;
-//   - early, that is before either holds, if few batches are under way and the replica waits only for the network.
+//   - early, that is before either is true, if few batches are under way and the replica waits only for the network.
 //
 // So the load decides the size of batches. A [Scheduler] is a pure state machine. It is told what was added, ordered and
 // answered. [Scheduler.Next] returns the next batch, or the [Reason] why there is none:
@@ -13,7 +14,7 @@
 //	reason    commands wait for                               so that                                  file
 //	Service   a majority, and an open epoch                   a caller can still withdraw them         scheduler.go
 //	CPU       the goroutines that are ready to run            their commands share an early batch      scheduler.go
-//	CatchUp   the transfer to a replica that is behind        it gains on a flood (load.go)            yield.go
+//	CatchUp   the transfer to a replica that is behind        it catches up despite a flood (load.go)  yield.go
 //	Pool      answers for all streams, or all clients         their memory is limited                  pool.go
 //	Poll      the next call of Stream.Poll                    acknowledgements do not wait for sends   scheduler.go
 //	Window    answers for their lane                          the queue of a slow network stays short  lane.go

@@ -1,14 +1,14 @@
 package batching
 
-// Callers that get their results often give the next commands at once. The first of these would leave alone, and all
-// others would wait for its fsync as well as their own. So on disk a lane is held while its source takes the results of
-// a batch: only full batches leave.
+// Callers that get their results often give the next commands at once. The first of these would get a batch of its
+// own, and all others would wait for its fsync as well as theirs. So on disk a lane is held while its source takes the
+// results of a batch: only full batches are submitted.
 
 // holdTime is how long a lane is held if its source is slow to take the results.
 const holdTime = 1_000_000
 
-// Hold is called before so many results are handed to a source that waits for them. It reports whether the lane is held,
-// in which case the source calls Release when it has taken them.
+// Hold is called before the given number of results is handed to a source that waits for them. It reports whether the
+// lane is held, in which case the source calls Release when it has taken them.
 func (l *Lane[T]) Hold(now int64, results int) bool {
 	s := l.scheduler
 	if !s.config.Disk || results < 2 {
@@ -27,7 +27,7 @@ func (l *Lane[T]) Hold(now int64, results int) bool {
 func (l *Lane[T]) Held() bool { return l.heldUntil != 0 }
 
 // Release ends the hold, if there is one. The last batch of a stream then counts as full, because its program has sent
-// all that it has. That of Calls does not: the callers of a batch that is still under way may join it.
+// all that it has. In a lane of the kind Calls it stays open: the callers of a batch that is under way may join it.
 func (l *Lane[T]) Release() {
 	if !l.Held() {
 		return

@@ -18,7 +18,7 @@ const (
 	windowBatches = 16
 	// maxSingles is the window of a lane of the kind Singles.
 	maxSingles = 256
-	// MaxUnderWay is how many batches a lane needs under way to fill its window, beside the early ones.
+	// MaxUnderWay is the number of batches in a full window, plus the early ones.
 	MaxUnderWay = windowBatches + earlyBatches
 	// largeBatchBytes is the size of a stream's new batch while a whole window of others waits. It saves entries and
 	// acknowledgements, and its commands would wait anyway.
@@ -115,8 +115,8 @@ func (l *Lane[T]) Begin(now int64, size int) *Batch[T] {
 	return b
 }
 
-// roomFor returns the room of a new batch. That of a stream's full batch is a whole number of requests of this size,
-// because the stream allocates it in advance.
+// roomFor returns the room of a new batch. If a stream's batch is likely to become full, its room is a multiple of
+// size, because the stream allocates it in advance.
 func (l *Lane[T]) roomFor(size int) int {
 	room := l.fullBytes
 	if l.kind != Stream || !l.ExpectsFull(size) {

@@ -3,9 +3,11 @@ package batching
 // load tells a flood from a steady load. A flood takes all that it can get, so it keeps a queue: its batches wait for the
 // window or the network, or its callers all wait, and give the next command as soon as they have an answer.
 //
-// Beside a transfer, a steady load can queue up, too. So it is known by its past: it may go on at the rate that it had
-// without a queue. If its latency has risen for good, it seems to have had a queue all along. It is then known by what
-// happens when it yields: its commands pile up, whereas a flood has always given as many as it can.
+// During a transfer a steady load can have a queue, too. So load remembers the rate at which there was none, and lets
+// the commands go on at that rate.
+//
+// A steady load that is very even, or whose path has become longer, seems to have a queue at all times. It shows itself
+// when it yields: its commands pile up, whereas a flood has always given as many as it can.
 type load struct {
 	unanswered int   // size of the requests without an answer
 	unordered  int   // size of those that are submitted, and have not crossed the network
@@ -31,7 +33,7 @@ const (
 	steadyMemory = 5
 )
 
-// noteAdded counts requests, or with a negative size those that end.
+// noteAdded adds to the unanswered bytes. The argument is negative for requests that are answered or withdrawn.
 func (l *load) noteAdded(bytes int) { l.unanswered += bytes }
 
 func (l *load) noteSubmitted(bytes int) {
@@ -40,7 +42,7 @@ func (l *load) noteSubmitted(bytes int) {
 	l.reserve = max(l.reserve-int64(bytes), -maxCarry)
 }
 
-// noteOrdered is also for a batch that ends without having been ordered.
+// noteOrdered notes that a batch was ordered, or has ended without that.
 func (l *load) noteOrdered(bytes int) { l.unordered -= bytes }
 
 func (l *load) noteLatency(latency int64) {
@@ -49,15 +51,19 @@ func (l *load) noteLatency(latency int64) {
 	}
 }
 
-// hasQueue reports whether more is under way than the rate needs, however long the path is.
+// hasQueue reports whether the callers all wait, or whether more waits for the network than the rate needs, however long
+// the path is.
 func (l *load) hasQueue() bool {
 	if l.unanswered <= earlyBytes {
 		return false
 	}
+	// The callers all wait if the peak is the normal state. The latency cannot confirm that, because all commands so far
+	// may have met a queue.
+	if l.unanswered >= max(l.peak, l.lastPeak)/8*7 {
+		return true
+	}
 	rate := max(float64(l.rate)/second, float64(l.bytes)/float64(l.elapsed)) // the load may just have risen
-	needed := int(rate * float64(l.latency))
-	allWait := l.unanswered >= max(l.peak, l.lastPeak)/8*7
-	return l.unordered > needed+BatchBytes || allWait && l.unanswered > 2*needed+earlyBytes
+	return l.unordered > int(rate*float64(l.latency))+BatchBytes
 }
 
 // pass accounts for some time. blocked says whether full batches have waited meanwhile, and transfer whether another

@@ -12,7 +12,7 @@ const (
 	firstLimit = 256
 )
 
-// resultLimit is that rule for one lane. The zero value sets no limit, and its counts mean nothing.
+// resultLimit limits the commands of one lane in this way. The zero value sets no limit, and its counts mean nothing.
 type resultLimit struct {
 	limit        int // limit for underWay
 	underWay     int // number of submitted commands without results
@@ -34,8 +34,8 @@ func (r *resultLimit) room() int {
 	return r.limit - r.underWay
 }
 
-// exhausted reports whether there is no room for further results. Results that wait for the program do not count while
-// it waits for answers: it may send all its commands before it receives.
+// exhausted reports whether there is no room for further results. Results that the program has not taken do not count
+// while Lane.Full blocks it: a program that sends all its commands before it receives would wait for ever.
 func (r *resultLimit) exhausted() bool {
 	return r.room() <= 0 || r.resultBytes >= streamBytes && r.commandBytes < streamBytes
 }

@@ -6,7 +6,7 @@ import (
 	"math"
 )
 
-// Never is the deadline of a Scheduler that waits for no time.
+// Never is the deadline of a Scheduler that needs no timer.
 const Never = math.MaxInt64
 
 // pollSpacing is how long after a batch a poll submits none early. Otherwise the polling goroutine would always be
@@ -146,7 +146,7 @@ func (s *Scheduler[T]) postpones(l *Lane[T], o Occasion) Reason {
 	early := l.state == filling
 	switch {
 	case s.polling && l.kind == Stream:
-		// One poll, which has one time, may submit the batches of several streams.
+		// One poll may submit the batches of several streams. They have the same time, and need no spacing.
 		spaced := s.now == s.polledAt || s.now-s.polledAt >= pollSpacing
 		if o != Polled || early && !spaced {
 			return Poll
@@ -157,7 +157,8 @@ func (s *Scheduler[T]) postpones(l *Lane[T], o Occasion) Reason {
 	return None
 }
 
-// advance takes the time. It may be a little older than the last one, because callers read their clocks before they lock.
+// advance moves the clock to now, and ends the holds that have expired. The time may be a little older than the last one,
+// because callers read their clocks before they lock.
 func (s *Scheduler[T]) advance(now int64) {
 	s.account(now)
 	s.expireHolds()
@@ -266,7 +267,7 @@ func (s *Scheduler[T]) HasUnderWay() bool { return len(s.underWay) > 0 }
 // UnderWay returns the submitted batches without an answer, in no particular order. The caller may Take them meanwhile.
 func (s *Scheduler[T]) UnderWay() iter.Seq[*Batch[T]] { return maps.Values(s.underWay) }
 
-// Due returns the first batches of the lanes that do not themselves delay them.
+// Due returns the first batches of the lanes in the state due.
 func (s *Scheduler[T]) Due() []*Batch[T] {
 	var list []*Batch[T]
 	for i := range s.pools {

@@ -11,7 +11,7 @@ const (
 	maxCarry = largeBatchBytes
 )
 
-// yield is that rule.
+// yield limits a flood to the allowance.
 type yield struct {
 	load    load
 	until   int64 // time up to which the allowance is a limit
@@ -40,7 +40,8 @@ func (y *yield) noteSubmitted(now int64, bytes int) {
 }
 
 // withCredit returns first if there is credit, and otherwise a lane of the same queue whose next batch is short, or nil.
-// Short batches may overdraw the credit by more than a long one can, so that a lone caller does not wait behind the flood.
+// Short batches go on when a long one has used up the credit, so that a lone caller does not wait behind the flood. They
+// stop at a debt that no single long batch can cause.
 func (s *Scheduler[T]) withCredit(first *Lane[T]) *Lane[T] {
 	if s.yield.credit > 0 {
 		return first

@@ -100,6 +100,12 @@ func (w *wire) steady(l *Lane[string], share float64) func() {
 	return func() { w.add(l, int(share*linkBytes/1000), 1000) }
 }
 
+// uneven is like steady, but its rate alternates between two thirds and four thirds of the share.
+func (w *wire) uneven(l *Lane[string], share float64) func() {
+	sources := []func(){w.steady(l, share*2/3), w.steady(l, share*4/3)}
+	return func() { sources[w.now/(100*ms)%2]() }
+}
+
 func (w *wire) wantShare(what string, got, want float64) {
 	w.t.Helper()
 	if got < want-0.03 || got > want+0.03 {
@@ -137,6 +143,14 @@ func TestReadsNeverYield(t *testing.T) {
 	}
 }
 
+func TestCallersWithLittleUnderWayNeverYield(t *testing.T) {
+	w := newWire(t, 2*ms)
+	callers := w.callers(w.NewLane(Calls), 8, 1000)
+	alone := w.run(3, callers)
+	w.until = w.now + 10*second
+	w.wantShare("without an allowance", w.run(5, callers), alone)
+}
+
 func TestCommandsThatYieldHaveADeadline(t *testing.T) {
 	w := newWire(t, 2*ms)
 	flood := w.callers(w.NewLane(Stream), 40, 100_000)
@@ -149,9 +163,10 @@ func TestCommandsThatYieldHaveADeadline(t *testing.T) {
 }
 
 func TestSteadyLoadDoesNotYield(t *testing.T) {
-	for _, commit := range []int64{2 * ms, 40 * ms} {
-		w := newWire(t, commit)
-		steady := w.steady(w.NewLane(Calls), 0.6)
+	for _, delays := range []struct{ path, commit int64 }{{0, 2 * ms}, {0, 40 * ms}, {40 * ms, 2 * ms}} {
+		w := newWire(t, delays.commit)
+		w.path = delays.path
+		steady := w.uneven(w.NewLane(Calls), 0.6)
 		w.run(4, steady)
 		w.transfer = linkBytes * 2 / 5
 		w.commit += 150 * ms // the supplier's acknowledgements wait behind the transfer
@@ -163,9 +178,10 @@ func TestSteadyLoadDoesNotYield(t *testing.T) {
 	}
 }
 
-// Before the transfer, such a load cannot be told from callers that wait for their answers, or for the network.
-func TestSteadyLoadWhoseLatencyHasRisenDoesNotYield(t *testing.T) {
+// Until it yields, such a load cannot be told from callers that wait for their answers.
+func TestEvenLoadYieldsOnlyUntilItPilesUp(t *testing.T) {
 	for name, slowDown := range map[string]func(w *wire){
+		"the latency is short":         func(*wire) {},
 		"the disks have become slower": func(w *wire) { w.commit = 20 * ms },
 		"the path has become longer":   func(w *wire) { w.path = 20 * ms },
 	} {
@@ -206,7 +222,7 @@ func TestSteadyLoadThatBeginsDuringATransferDoesNotYield(t *testing.T) {
 func TestOutageDoesNotTurnASteadyLoadIntoAFlood(t *testing.T) {
 	w := newWire(t, 2*ms)
 	l := w.NewLane(Calls)
-	w.run(4, w.steady(l, 0.6))
+	w.run(4, w.uneven(l, 0.6))
 	w.commit = (steadyMemory + 2) * second
 	w.run(steadyMemory+3, w.between(0, 600, w.steady(l, 0.6)))
 	w.commit = 150 * ms
@@ -227,7 +243,8 @@ func TestOtherFloodsYield(t *testing.T) {
 				}
 			}
 		},
-		"short batches": func(w *wire) func() { return w.callers(w.NewLane(Singles), 100, 10_000) },
+		"one caller with long commands": func(w *wire) func() { return w.callers(w.NewLane(Calls), 1, 1_000_000) },
+		"short batches":                 func(w *wire) func() { return w.callers(w.NewLane(Singles), 100, 10_000) },
 	} {
 		w := newWire(t, 2*ms)
 		flood := source(w)
@@ -247,11 +264,10 @@ func TestFloodIsNotMistakenForASteadyLoad(t *testing.T) {
 			w.run(4, w.between(0, 3100, flood), w.between(3600, 4001, flood))
 		},
 		"it follows a steady load": func(w *wire, flood func()) {
-			w.run(4, w.steady(w.NewLane(Calls), 0.6))
+			w.run(4, w.uneven(w.NewLane(Calls), 0.6))
 			w.run(steadyMemory+2, flood)
 		},
-		"its callers mostly wait for slow acknowledgements": func(w *wire, flood func()) {
-			w.run(1, flood)
+		"its callers have always waited for slow acknowledgements": func(w *wire, flood func()) {
 			w.commit = 100 * ms
 			w.run(4, flood)
 			w.commit = 2 * ms

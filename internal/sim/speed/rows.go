@@ -61,5 +61,5 @@ const rows = `
 	stream64/none/all/sync3/500ms  stream64/none/all/size100000/link40/queue50/1s  stream64/none/all/size60000/sync200/link40/queue50/1s
 	calls2000/none/all/sync0.2/zones5/500ms  callers64/slowdisk1/follower/sync3/500ms
 	streams64/returns2000/follower/size20000/link40/queue50/10s/long  callers64/returns2000/follower/size16000/last/link40/queue50/6s/long
-	calls130/returns3000/follower/size16000/link40/queue50/4s/long
+	calls130/returns3000/follower/size16000/link40/queue50/4s/long  streams64/returns2000/follower/size20000/link40/queue50/5/10s/long
 `
