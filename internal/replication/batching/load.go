@@ -6,21 +6,23 @@ package batching
 // During a transfer a steady load can have a queue, too. So load remembers the rate at which there was none, and lets
 // the commands go on at that rate.
 //
-// A steady load that is very even, or whose path has become longer, seems to have a queue at all times. It shows itself
-// when it yields: its commands pile up, whereas a flood has always given as many as it can.
+// A steady load that is perfectly even, or whose path has become longer, can seem to have a queue at all times. It shows
+// itself when it yields: its commands pile up, whereas a flood has always given as many as it can. So a load yields only
+// until twice as much waits as before.
 type load struct {
 	unanswered int   // size of the requests without an answer
 	unordered  int   // size of those that are submitted, and have not crossed the network
-	latency    int64 // shortest time from the first request of a batch to its answer; 0 = none yet
+	latency    int64 // shortest time from the first request of a batch until it was ordered; 0 = none yet
 
 	elapsed, queued int64 // length of the present period, and for how much of it there was a queue
 	bytes           int64 // size of the batches that were submitted in it
 	peak, lastPeak  int   // greatest value of unanswered in it, and in the last one
+	yielded         bool  // whether the load has had to yield in it
 
 	rate       int64 // bytes per second in the last period
 	flood      bool  // whether the last period was one of a flood
 	floods     int   // flood periods since the load was last steady, not counting those during a transfer or a stall
-	usualPeak  int   // peak of the last period in which the load did not have to yield
+	freePeak   int   // peak of the last period in which the load has not had to yield
 	steadyRate int64 // bytes per second that never count as a flood
 	reserve    int64 // bytes that steadyRate allows now
 }
@@ -45,6 +47,8 @@ func (l *load) noteSubmitted(bytes int) {
 // noteOrdered notes that a batch was ordered, or has ended without that.
 func (l *load) noteOrdered(bytes int) { l.unordered -= bytes }
 
+// noteLatency takes the time that a batch has needed to be ordered. The time to its answer would not show the length of
+// the path: if floods begin together, even the first acknowledgements wait behind their commands.
 func (l *load) noteLatency(latency int64) {
 	if l.latency == 0 || latency < l.latency {
 		l.latency = max(1, latency)
@@ -57,9 +61,8 @@ func (l *load) hasQueue() bool {
 	if l.unanswered <= earlyBytes {
 		return false
 	}
-	// The callers all wait if the peak is the normal state. The latency cannot confirm that, because all commands so far
-	// may have met a queue.
-	if l.unanswered >= max(l.peak, l.lastPeak)/8*7 {
+	peak := max(l.peak, l.lastPeak)
+	if l.unanswered >= peak-peak/64 { // the callers all wait; a steady load is below its peak for most of the time
 		return true
 	}
 	rate := max(float64(l.rate)/second, float64(l.bytes)/float64(l.elapsed)) // the load may just have risen
@@ -71,6 +74,7 @@ func (l *load) hasQueue() bool {
 func (l *load) pass(duration int64, blocked, transfer bool) {
 	l.elapsed += duration
 	l.peak = max(l.peak, l.unanswered)
+	l.yielded = l.yielded || transfer && l.mustYield()
 	if blocked || l.hasQueue() {
 		l.queued += duration
 	}
@@ -83,11 +87,6 @@ func (l *load) pass(duration int64, blocked, transfer bool) {
 func (l *load) endPeriod(transfer bool) {
 	rate := l.bytes * 1000 / (l.elapsed / (second / 1000))
 	flood := l.queued > l.elapsed/4*3
-	if yielded := l.flood && transfer; !yielded {
-		l.usualPeak = l.peak
-	} else if l.pilesUp() {
-		flood = false
-	}
 	switch {
 	case !flood && !l.flood: // one period alone may be the one in which a flood begins
 		l.steadyRate = min(rate, l.rate) * 3 / 2 // the rate varies, and a queue must be able to drain
@@ -98,6 +97,9 @@ func (l *load) endPeriod(transfer bool) {
 			l.steadyRate = 0
 		}
 	}
+	if !l.yielded {
+		l.freePeak = l.peak
+	}
 	l.rate = rate
 	l.flood = flood
 	l.elapsed = 0
@@ -105,10 +107,8 @@ func (l *load) endPeriod(transfer bool) {
 	l.bytes = 0
 	l.lastPeak = l.peak
 	l.peak = 0
+	l.yielded = false
 }
 
-// pilesUp reports whether far more commands have waited in this period than before the load had to yield.
-func (l *load) pilesUp() bool { return l.peak > 2*l.usualPeak }
-
-// exceedsSteadyRate reports whether the next batch would be part of a flood.
-func (l *load) exceedsSteadyRate() bool { return l.flood && l.reserve <= 0 && !l.pilesUp() }
+// mustYield reports whether the next batch would be part of a flood.
+func (l *load) mustYield() bool { return l.flood && l.reserve <= 0 && l.unanswered <= 2*l.freePeak }

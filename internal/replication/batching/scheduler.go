@@ -224,6 +224,7 @@ func (s *Scheduler[T]) NoteOrdered(now int64, serial uint64) {
 			continue
 		}
 		s.yield.load.noteOrdered(b.bytes)
+		s.yield.load.noteLatency(now - b.began)
 		if s.config.Disk && b.lane.pool.overlapsSync(b) {
 			b.lane.leaveWindow(b)
 			b.lane.update()
@@ -231,14 +232,10 @@ func (s *Scheduler[T]) NoteOrdered(now int64, serial uint64) {
 	}
 }
 
-// TakeAnswered is Take for a batch that has its results.
+// TakeAnswered is Take for a batch that has its results. It also notes the time, so that waits are counted up to it.
 func (s *Scheduler[T]) TakeAnswered(now int64, serial uint64) *Batch[T] {
 	s.account(now)
-	b := s.Take(serial)
-	if b != nil {
-		s.yield.load.noteLatency(now - b.began)
-	}
-	return b
+	return s.Take(serial)
 }
 
 // Take frees the room of a submitted batch, and returns it. For an unknown serial number it returns nil.

@@ -28,7 +28,7 @@ func (y *yield) refresh(allowed, until int64) {
 }
 
 // applies reports whether batches need credit.
-func (y *yield) applies(now int64) bool { return now < y.until && y.load.exceedsSteadyRate() }
+func (y *yield) applies(now int64) bool { return now < y.until && y.load.mustYield() }
 
 // noteSubmitted charges a batch.
 func (y *yield) noteSubmitted(now int64, bytes int) {

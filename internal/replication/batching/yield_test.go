@@ -95,15 +95,21 @@ func (w *wire) between(from, to int64, give func()) func() {
 	}
 }
 
-// steady returns a source that needs a share of the link.
-func (w *wire) steady(l *Lane[string], share float64) func() {
+// even returns a source that needs a share of the link, and gives the same number of commands in each ms.
+func (w *wire) even(l *Lane[string], share float64) func() {
 	return func() { w.add(l, int(share*linkBytes/1000), 1000) }
 }
 
-// uneven is like steady, but its rate alternates between two thirds and four thirds of the share.
-func (w *wire) uneven(l *Lane[string], share float64) func() {
-	sources := []func(){w.steady(l, share*2/3), w.steady(l, share*4/3)}
-	return func() { sources[w.now/(100*ms)%2]() }
+// steady is like even, but twice a second the source gives the commands of 2 ms more.
+func (w *wire) steady(l *Lane[string], share float64) func() {
+	give := w.even(l, share)
+	return func() {
+		give()
+		if w.now%(500*ms) == 0 {
+			give()
+			give()
+		}
+	}
 }
 
 func (w *wire) wantShare(what string, got, want float64) {
@@ -166,7 +172,7 @@ func TestSteadyLoadDoesNotYield(t *testing.T) {
 	for _, delays := range []struct{ path, commit int64 }{{0, 2 * ms}, {0, 40 * ms}, {40 * ms, 2 * ms}} {
 		w := newWire(t, delays.commit)
 		w.path = delays.path
-		steady := w.uneven(w.NewLane(Calls), 0.6)
+		steady := w.steady(w.NewLane(Calls), 0.6)
 		w.run(4, steady)
 		w.transfer = linkBytes * 2 / 5
 		w.commit += 150 * ms // the supplier's acknowledgements wait behind the transfer
@@ -179,25 +185,31 @@ func TestSteadyLoadDoesNotYield(t *testing.T) {
 }
 
 // Until it yields, such a load cannot be told from callers that wait for their answers.
-func TestEvenLoadYieldsOnlyUntilItPilesUp(t *testing.T) {
-	for name, slowDown := range map[string]func(w *wire){
-		"the latency is short":         func(*wire) {},
-		"the disks have become slower": func(w *wire) { w.commit = 20 * ms },
-		"the path has become longer":   func(w *wire) { w.path = 20 * ms },
+func TestEvenLoadKeepsItsRate(t *testing.T) {
+	for name, c := range map[string]struct{ path, commit, stall int64 }{
+		"the latency is as short as ever":   {commit: 2 * ms},
+		"the disks have become slower":      {commit: 20 * ms},
+		"the path has become longer":        {path: 20 * ms, commit: 2 * ms},
+		"the service has also just stalled": {commit: 20 * ms, stall: 300 * ms},
 	} {
 		for _, share := range []float64{0.24, 0.4, 0.6} {
 			w := newWire(t, 2*ms)
 			l := w.NewLane(Calls)
 			w.run(1, w.callers(l, 1, 100))
-			slowDown(w)
-			steady := w.steady(l, share)
+			w.path = c.path
+			w.commit = c.commit
+			steady := w.even(l, share)
 			w.run(steadyMemory+5, steady)
-			usual := w.unanswered(l)
-			w.transfer = linkBytes * 2 / 5
 			most := 0
-			w.wantShare(name, w.run(20, steady, func() { most = max(most, w.unanswered(l)) }), share)
-			if most > 4*usual { // twice the peak, and what comes until the pile is answered
-				t.Errorf("%s: %d commands have piled up, and %d are usually under way", name, most, usual)
+			watch := func() { most = max(most, w.unanswered(l)) }
+			resume := w.now + c.stall
+			w.run(1, steady, watch, func() { w.stopped = w.now < resume })
+			before := most
+			w.transfer = linkBytes * 2 / 5
+			w.run(10, steady, watch)
+			w.wantShare(name, w.run(10, steady, watch), share)
+			if most > 4*before { // twice the peak, and what comes until that pile is answered
+				t.Errorf("%s: %d commands have piled up, and at most %d before the transfer", name, most, before)
 			}
 		}
 	}
@@ -222,7 +234,7 @@ func TestSteadyLoadThatBeginsDuringATransferDoesNotYield(t *testing.T) {
 func TestOutageDoesNotTurnASteadyLoadIntoAFlood(t *testing.T) {
 	w := newWire(t, 2*ms)
 	l := w.NewLane(Calls)
-	w.run(4, w.uneven(l, 0.6))
+	w.run(4, w.steady(l, 0.6))
 	w.commit = (steadyMemory + 2) * second
 	w.run(steadyMemory+3, w.between(0, 600, w.steady(l, 0.6)))
 	w.commit = 150 * ms
@@ -244,7 +256,21 @@ func TestOtherFloodsYield(t *testing.T) {
 			}
 		},
 		"one caller with long commands": func(w *wire) func() { return w.callers(w.NewLane(Calls), 1, 1_000_000) },
-		"short batches":                 func(w *wire) func() { return w.callers(w.NewLane(Singles), 100, 10_000) },
+		"a varying number of callers, whose first answer was late": func(w *wire) func() {
+			w.commit = 30 * ms
+			l := w.NewLane(Calls)
+			return func() { w.callers(l, 70+int(w.now/(10*ms)%20), 16_000)() }
+		},
+		"callers beside an occasional long command": func(w *wire) func() {
+			flood, other := w.callers(w.NewLane(Calls), 20, 16_000), w.NewLane(Calls)
+			return func() {
+				flood()
+				if w.now%(2*second) == 700*ms {
+					w.add(other, 1, 500_000)
+				}
+			}
+		},
+		"short batches": func(w *wire) func() { return w.callers(w.NewLane(Singles), 100, 10_000) },
 	} {
 		w := newWire(t, 2*ms)
 		flood := source(w)
@@ -264,10 +290,11 @@ func TestFloodIsNotMistakenForASteadyLoad(t *testing.T) {
 			w.run(4, w.between(0, 3100, flood), w.between(3600, 4001, flood))
 		},
 		"it follows a steady load": func(w *wire, flood func()) {
-			w.run(4, w.uneven(w.NewLane(Calls), 0.6))
+			w.run(4, w.steady(w.NewLane(Calls), 0.6))
 			w.run(steadyMemory+2, flood)
 		},
-		"its callers have always waited for slow acknowledgements": func(w *wire, flood func()) {
+		"its callers mostly wait for slow acknowledgements": func(w *wire, flood func()) {
+			w.run(1, flood)
 			w.commit = 100 * ms
 			w.run(4, flood)
 			w.commit = 2 * ms
