@@ -17,7 +17,8 @@ func TestFork(t *testing.T) {
 	run(t, root, "git", "clone", "-q", ".", fork)
 	run(t, fork, "make", "module", "MODULE=example.com/owner/stampede")
 	vetModules(t, fork, append([]string{"."}, nested...))
-	run(t, fork, "go", "test", "-count=1", "./internal/suites/archtest")
+	// This runs in the background, where it may get little CPU time. So only this test's own timeout applies.
+	run(t, fork, "go", "test", "-count=1", "-timeout=0", "./internal/suites/archtest")
 }
 
 // run runs a command in a directory, and returns its standard output without the last newline.
