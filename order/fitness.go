@@ -59,7 +59,13 @@ func (s *Session) sampleFitness(now int64) {
 	}
 	if distance := s.majorityTrip(now, true); distance != never {
 		trip := s.majorityTrip(now, s.flow.SendersWait(now)) // while senders wait, most round trips include their queues
-		f.score.NoteNetwork(now, role.Sample{Trip: max(trip-s.flow.SampleOwnQueue(now), 0), Distance: distance, Lossy: s.sampleLoss(now)})
+		sample := role.Sample{Trip: max(trip-s.flow.SampleOwnQueue(now), 0), Lossy: s.sampleLoss(now)}
+		// Floods cause loss at all members until they have found their rate. Multiplied by the distance, that loss would
+		// move the role, and the new sequencer would have to find the rate again.
+		if !s.flow.SendersFlood(now) {
+			sample.Distance = distance
+		}
+		f.score.NoteNetwork(now, sample)
 	}
 	s.updateRating()
 }

@@ -7,11 +7,11 @@
 //	high loss, which [Loss] detects   8 ms          while it lasts
 //	a pause, or an absence            its length    the same; both at most 150 ms
 //
-// The delays for loss and pauses are multiplied by the shortest round trip, counted in units of 0.4 ms. So a fault that
-// makes a sequencer give up its role in one rack also does so between zones. The round trip of the member that sends most
-// may be up to 2 ms longer than that of the best other member without giving it a worse score. Such rules belong in the
-// score, and not in the margins below: if two releases judged the same rating by different margins, their members would
-// hand the role back and forth.
+// Except during a flood, the delays for loss and pauses are multiplied by the shortest round trip, counted in units of 0.4
+// ms. So a fault that makes a sequencer give up its role in one rack also does so between zones. The round trip of the
+// member that sends most may be up to 2 ms longer than that of the best other member without giving it a worse score. Such
+// rules belong in the score, and not in the margins below: if two releases judged the same rating by different margins,
+// their members would hand the role back and forth.
 //
 // A member reports its score in its Acks, as a [Rating]. One that lacks a CPU for a fifth of the time or more reports
 // at least that percentage. The sequencer compares the ratings with a [Chooser], and gives the role

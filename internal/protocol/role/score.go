@@ -13,7 +13,7 @@ type Score struct {
 // A Sample is what a member has measured of the network in a SampleInterval.
 type Sample struct {
 	Trip     int64 // the usual round trip to a majority
-	Distance int64 // the shortest round trip to a majority, which neither queues nor busy hosts lengthen
+	Distance int64 // the shortest round trip to a majority, which neither queues nor busy hosts lengthen; 0 during a flood
 	Lossy    bool  // whether its loss is high
 }
 

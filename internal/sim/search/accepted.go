@@ -15,6 +15,9 @@ type exception struct {
 // accepted lists the findings that do not fail the search. The changelog names those that users would notice.
 var accepted = []exception{
 	{`^flood/jitter[0-9.]+/sequencer/.*unicast`, "the role no longer follows a flood by unicast, so it stays with a host whose jitter is too small to cost it the role"},
+	{`^flood/(slowport|policer)[0-9.]+/sequencer/.*unicast`, "the same for a host whose slow port delays the others by too little, or only now and then"},
+	{`^flood/join/sequencer/.*unicast/.*safe`, "the role no longer follows a flood by unicast, and after this join the flood's SAFE messages keep a longer queue"},
+	{`^steady[0-9]+/slowport`, "a member behind a slow port requests more repairs, because it cannot be told from one that shares a fast port with TCP"},
 }
 
 // reasonFor returns the reason why a list accepts a finding, or "". A broken promise is never accepted.
