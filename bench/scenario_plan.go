@@ -69,7 +69,7 @@ func (s *Scenario) compileFault() worker.Fault {
 const (
 	enoughBytes  = 1 << 20 // bytes that all senders of a flood must send together
 	smallMessage = 64      // a shorter message counts as this many bytes toward enoughBytes
-	fewMessages  = 256     // most messages of a sender with a rate for which Grace is raised to worker.MaxDrain
+	fewMessages  = 256     // a paced sender with at most this many messages may finish up to worker.MaxDrain late
 )
 
 // schedule returns the times of a run that begins at start. Late senders may catch up for grace after its end.

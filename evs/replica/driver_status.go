@@ -51,7 +51,7 @@ func (d *driver) status() Status {
 
 // needsEarlierVersion returns Status.SnapshotDue: whether a restart would need the rules of an earlier version, because the
 // latest snapshot precedes the switch to the present one. The snapshot of entry 1 is an exception, because programs of all
-// versions can restore it. If there is no later one, and this program has no earlier version, then no command needs one.
+// versions can restore it. If it is the latest, and the present version is this program's oldest, the service began with that version.
 func (d *driver) needsEarlierVersion(s *replication.Status) bool {
 	beganHere := s.Snapshot <= 1 && d.core.Versions.Min == s.Version
 	return s.Switched > s.Snapshot && !beganHere

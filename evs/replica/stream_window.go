@@ -39,8 +39,8 @@ func (w *streamWindow) init(l *callers, mu *sync.Mutex) {
 
 func (w *streamWindow) full() bool { return w.sent-w.received >= Window || w.lane.Full() }
 
-// add copies a command into a batch, and reports whether a batch may have become due. Only in that case is now sure to be
-// the present time, because reading the clock for each command would be too slow.
+// add copies a command into a batch, and reports whether a batch may have become due. If so, it also returns the present
+// time. Otherwise that result may be 0, because reading the clock for each command would be too slow.
 func (w *streamWindow) add(command []byte, clock *lifetime) (now int64, changed bool) {
 	size := len(command) + replication.CommandOverhead
 	b := w.lane.Open(size)

@@ -47,7 +47,7 @@ func (a *allowance) onReport(m report, foreign int64, submitters int) {
 		}
 	}
 	// The log must grow more slowly than each transfer, so their average counts, and not their sum. This replica gets
-	// what the others leave, but at least an equal share, because they may not yield.
+	// what the others leave, but at least an equal share, because replicas of earlier releases do not yield.
 	growth := int64(m.bytes) / int64(running) / transferRatio
 	a.debt = min(a.debt+max(0, foreign-a.foreign), maxAllowanceDebt)
 	a.foreign = foreign

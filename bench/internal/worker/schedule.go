@@ -53,7 +53,7 @@ func (t *Schedule) slot(n uint64) int64 {
 
 const (
 	longestTick = 10_000_000 // ns between two ticks of a kernel with HZ=100
-	sweepSlots  = 97         // the delay of swept changes by 1 ns in this many ns; a prime, to stay out of phase with any tick
+	sweepSlots  = 97         // swept stretches or shortens each interval by 1/sweepSlots; a prime, to stay out of phase with any tick
 )
 
 // swept returns the time of a slot, given its nominal distance from the first slot in ns. It adds a delay that slowly rises

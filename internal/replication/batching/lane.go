@@ -115,8 +115,8 @@ func (l *Lane[T]) Begin(now int64, size int) *Batch[T] {
 	return b
 }
 
-// roomFor returns the room of a new batch. If a stream's batch is likely to become full, its room is a multiple of
-// size, because the stream allocates it in advance.
+// roomFor returns the capacity in bytes of a new batch whose first request has this size. If a stream's batch is likely
+// to become full, that is a multiple of size, because the stream allocates it in advance.
 func (l *Lane[T]) roomFor(size int) int {
 	room := l.fullBytes
 	if l.kind != Stream || !l.ExpectsFull(size) {

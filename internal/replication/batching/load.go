@@ -6,9 +6,9 @@ package batching
 // During a transfer a steady load can have a queue, too. So load remembers the rate at which there was none, and lets
 // the commands go on at that rate.
 //
-// A steady load that is perfectly even, or whose path has become longer, can seem to have a queue at all times. It shows
-// itself when it yields: its commands pile up, whereas a flood has always given as many as it can. So a load yields only
-// until twice as much waits as before.
+// A steady load that is perfectly even, or whose path has become longer, can seem to have a queue at all times. It differs
+// from a flood when it yields: its commands keep arriving, whereas the callers of a flood are already blocked. So a load
+// stops yielding while its unanswered bytes exceed twice their earlier peak.
 type load struct {
 	unanswered int   // size of the requests without an answer
 	unordered  int   // size of those that are submitted, and have not crossed the network
@@ -55,8 +55,8 @@ func (l *load) noteLatency(latency int64) {
 	}
 }
 
-// hasQueue reports whether the callers all wait, or whether more waits for the network than the rate needs, however long
-// the path is.
+// hasQueue reports whether all callers are blocked, or whether the unordered bytes exceed the bandwidth-delay product by
+// more than a batch.
 func (l *load) hasQueue() bool {
 	if l.unanswered <= earlyBytes {
 		return false

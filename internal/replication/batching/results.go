@@ -35,7 +35,7 @@ func (r *resultLimit) room() int {
 }
 
 // exhausted reports whether there is no room for further results. Results that the program has not taken do not count
-// while Lane.Full blocks it: a program that sends all its commands before it receives would wait for ever.
+// while Lane.Full blocks it. Otherwise a program that sends all its commands before it receives would deadlock.
 func (r *resultLimit) exhausted() bool {
 	return r.room() <= 0 || r.resultBytes >= streamBytes && r.commandBytes < streamBytes
 }

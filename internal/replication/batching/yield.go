@@ -41,7 +41,7 @@ func (y *yield) noteSubmitted(now int64, bytes int) {
 
 // withCredit returns first if there is credit, and otherwise a lane of the same queue whose next batch is short, or nil.
 // Short batches go on when a long one has used up the credit, so that a lone caller does not wait behind the flood. They
-// stop at a debt that no single long batch can cause.
+// stop too when the debt reaches maxCarry plus the longest possible batch.
 func (s *Scheduler[T]) withCredit(first *Lane[T]) *Lane[T] {
 	if s.yield.credit > 0 {
 		return first

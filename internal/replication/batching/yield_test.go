@@ -100,7 +100,7 @@ func (w *wire) even(l *Lane[string], share float64) func() {
 	return func() { w.add(l, int(share*linkBytes/1000), 1000) }
 }
 
-// steady is like even, but twice a second the source gives the commands of 2 ms more.
+// steady is like even, but twice a second the source gives three times the usual number of commands.
 func (w *wire) steady(l *Lane[string], share float64) func() {
 	give := w.even(l, share)
 	return func() {

@@ -35,7 +35,7 @@ func (j *Journal) removeIncomplete(prefix string) {
 
 // removeReplaced is called when the journal is opened. It removes the log files and snapshots that the present snapshot has
 // replaced, and the unused snapshots, and frees their space at once. These files may be the last good copy of the state, so
-// they stay if what replaces them is damaged: the present snapshot, and for unused snapshots also the log after it.
+// nothing is removed if the present snapshot is damaged. Unused snapshots also stay if the log after it is damaged.
 func (j *Journal) removeReplaced(ctx context.Context, diskIsFull bool) {
 	names := j.unneeded()
 	unused := j.unusedSnapshots(diskIsFull)
