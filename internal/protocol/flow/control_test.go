@@ -218,15 +218,21 @@ func TestFailedRepairsLimitRequestsOnlyBehindAQueue(t *testing.T) {
 	}
 }
 
-func TestRepairLimitStaysAtAQuarterOfWhatArrivesInARoundTrip(t *testing.T) {
-	for interval, want := range map[int64]int{10 * ms: 4, ms: 25, ms / 100: 256} {
+func TestRepairLimitFollowsTheArrivalRateUntilRepairsFail(t *testing.T) {
+	for interval, limits := range map[int64]map[int32]int{
+		10 * ms:  {8: 4, 500: 4},
+		ms:       {8: 25, 9: 12, 10: 6, 500: 4},
+		ms / 100: {8: 256, 9: 128, 500: 4},
+	} {
 		control := newControl()
 		control.NoteRoundTrip(2, ms, ms, 101*ms)
 		for now := interval; now < 200*ms; now += interval {
 			control.NoteData(now, 2)
 		}
-		if got := control.RepairLimit(2, 101*ms, 500); got != want {
-			t.Errorf("a datagram every %d ns: limit %d, want %d", interval, got, want)
+		for tries, want := range limits {
+			if got := control.RepairLimit(2, 101*ms, tries); got != want {
+				t.Errorf("a datagram every %d ns, %d tries: limit %d, want %d", interval, tries, got, want)
+			}
 		}
 	}
 }
