@@ -82,11 +82,12 @@ func (s *Session) updateRating() {
 }
 
 // rival returns the best rating of the other members if this processor sends most, and otherwise role.Ineligible. It
-// also returns Ineligible if some members are preferred as the sequencer, as the voters of a service are. A command waits
-// for a majority of the voters in any case, so the role would save the busiest voter no time.
+// also returns Ineligible in two cases in which the role would save this processor no time. Under congestion, a sender
+// waits for the Acks of all members. And if some members are preferred as the sequencer, as the voters of a service are,
+// a command waits for a majority of them.
 func (s *Session) rival() role.Rating {
 	best := role.Ineligible
-	if s.fitness.lead > 0 && len(s.stamper.preferred) == 0 {
+	if s.fitness.lead > 0 && !s.flow.Congested() && len(s.stamper.preferred) == 0 {
 		for i := range s.members {
 			if i != s.cfg.Self {
 				best = role.Better(best, s.members[i].rating)

@@ -44,7 +44,8 @@ const rows = `
 	steady2500/downloads1/follower/link100/queue120/6s/long  floods/cut900/all/4/safe/link45/queue19/2s
 	flood/none/all/16/unicast/zones0.5/last/link300/1s  flood/none/all/5/unicast/last/1s  flood/loss10/sequencer/5/unicast/last/1s
 	allflood/none/all/unicast/link100/queue20/500ms  allflood/none/all/5/unicast/link30/1s  twobursts190/slowport5/follower/unicast/link30/queue17
-	allflood/none/all/7/link20/queue30/1s
+	allflood/none/all/7/link20/queue30/1s  steady280/slowport2.6/follower/5/unicast/zones1.9/link20/queue74
+	flood/leave/sequencer/5/away2.1/last/link36/queue34  flood/pauses22/sequencer/5/away2.7/last/link37/queue8.5
 
 	commands/none/all  commands/none/all/remote/hiccups2/late  commands/restarts/all/remote/8s  commands/crash/follower
 	commands/crash/sequencer/5  commands/halftime/sequencer/hiccups/late  commands/far/sequencer/hiccups/late
