@@ -55,9 +55,6 @@ type Control struct {
 	load     load
 	filler   filler
 	waits    waits
-
-	sampled   uint64 // Traffic.Carried at the last SampleOwnQueue
-	sampledAt int64
 }
 
 // cluster is what all parts of a Control know of the configuration. Only Control changes it.
@@ -73,7 +70,7 @@ func (c *cluster) reaction() int64 { return max(c.rtt, c.cfg.Retry) }
 // New returns the Control of a configuration that begins now. rtt is the round trip to assume until one is measured.
 func New(cfg Config, now, rtt int64) *Control {
 	n := len(cfg.Members)
-	c := &Control{cluster: cluster{cfg: cfg, rtt: rtt, leastTrips: make([]int64, n)}, sampledAt: now}
+	c := &Control{cluster: cluster{cfg: cfg, rtt: rtt, leastTrips: make([]int64, n)}}
 	c.window = window{cluster: &c.cluster, senders: make([]sender, n), scale: fullScale}
 	c.prober = prober{
 		cluster: &c.cluster, window: &c.window, traffic: &c.Traffic, answers: make([]answer, n), controller: newController(n, cfg.Window),
@@ -196,16 +193,9 @@ func (c *Control) FillAck(now int64, isSequencer bool, a *wire.Ack, room int) {
 	}
 }
 
-// SampleOwnQueue returns the queueing delay that a flood of the sequencer itself explains, at the rate since the last call.
-// It returns 0 if only the sequencer's link has that queue, because another member would then be a faster sequencer.
-func (c *Control) SampleOwnQueue(now int64) int64 {
-	datagrams, elapsed := c.Traffic.Carried-c.sampled, now-c.sampledAt
-	c.sampled, c.sampledAt = c.Traffic.Carried, now
-	if !c.Congested() || !c.Floods(now) || !c.prober.leads || c.FloodsOneLink(now) {
-		return 0
-	}
-	queue := int64(max(queueTarget, ackWindow(len(c.cfg.Members), c.window.waiting(now))))
-	return elapsed * queue / max(int64(datagrams), queue)
+// QueueTarget returns how many datagrams congestion control lets the senders keep in the queues of the network.
+func (c *Control) QueueTarget(now int64) int {
+	return max(queueTarget, ackWindow(len(c.cfg.Members), c.window.waiting(now)))
 }
 
 // State describes the window, as the sequencer has last announced it.

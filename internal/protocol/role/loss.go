@@ -1,7 +1,7 @@
 package role
 
-// Loss is the loss on a path in about the last second.
-type Loss struct {
+// loss is the loss on a path in about the last second.
+type loss struct {
 	lost, sent           float32 // decaying sums
 	totalLost, totalSent uint32  // they wrap around
 }
@@ -11,8 +11,8 @@ const (
 	minLosses = 4    // fewer can be chance
 )
 
-// Sample takes running totals, once in each SampleInterval. Loss during congestion is no fault of one member.
-func (l *Loss) Sample(lost, sent uint32, congested bool) {
+// sample takes running totals, once in each sampleInterval. Loss during congestion is no fault of one member.
+func (l *loss) sample(lost, sent uint32, congested bool) {
 	if congested {
 		l.totalLost = lost
 		l.lost = 0
@@ -22,8 +22,8 @@ func (l *Loss) Sample(lost, sent uint32, congested bool) {
 	l.totalLost, l.totalSent = lost, sent
 }
 
-// IsMeasured reports whether the path carries enough to show high loss.
-func (l *Loss) IsMeasured() bool { return l.sent >= minLosses }
+// isMeasured reports whether the path carries enough to show high loss.
+func (l *loss) isMeasured() bool { return l.sent >= minLosses }
 
-// IsHigh reports whether the path loses more than 3 %.
-func (l *Loss) IsHigh() bool { return l.lost >= minLosses && l.lost > highLoss*l.sent }
+// isHigh reports whether the path loses more than 3 %.
+func (l *loss) isHigh() bool { return l.lost >= minLosses && l.lost > highLoss*l.sent }
