@@ -36,7 +36,8 @@ type driver struct {
 	noWait    bool
 	lack      lack
 	progress  progress
-	lag       lag
+	lag       lag         // decides whether outside clients are served
+	readiness lagDetector // decides on Status.Problem, and tolerates more
 	failed    error
 }
 

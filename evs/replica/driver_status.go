@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -67,7 +68,7 @@ func (d *driver) problem(s *replication.Status) string {
 	if service != "" && machine != "" {
 		return service + "; " + machine
 	}
-	return service + machine
+	return cmp.Or(service, machine, d.readiness.problem(s, d.applied))
 }
 
 // withProblem adds to an error why the service does not answer, if that is known. The caller holds d.mu.
@@ -86,11 +87,12 @@ func (d *driver) explain(err error) error {
 }
 
 // sample notes how far the log and the machine are. It is called once a second.
-func (d *driver) sample() (_ replication.Status, ready bool) {
+func (d *driver) sample(diskSeconds int) (_ replication.Status, ready bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	s := d.core.Status()
 	d.progress.add(&s)
+	d.readiness.add(&s, d.core.HighestApplied(), diskSeconds)
 	d.toMachine.activity.sample()
 	d.behind() // keeps the measurement current while no client asks
 	return s, d.core.Ready()

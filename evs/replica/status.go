@@ -41,7 +41,8 @@ type Status struct {
 	UpToDate []evs.ProcessorID `json:"up_to_date"`
 	// Others are the other voters, and the other processors that are present.
 	Others []Other `json:"others"`
-	// Problem says why no command can be answered at the moment. It is empty if there is no problem.
+	// Problem says why this replica cannot answer commands at the moment. That includes being more than three seconds
+	// behind the others. It is empty if there is no problem, which is what a readiness probe should test.
 	Problem string `json:"problem,omitempty"`
 	// DiffersFrom are the voters whose results or state differ from this replica's, while no majority agrees with either
 	// side. The replica takes no commands or reads meanwhile.

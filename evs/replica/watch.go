@@ -29,7 +29,7 @@ func (r *Replica) watch() {
 			}
 			return
 		}
-		sample, ready := r.driver.sample()
+		sample, ready := r.driver.sample(r.disk.busySeconds())
 		r.machine.snapshotAfterSwitch(&plan, &sample, ready)
 		s := r.Status()
 		r.machine.tickKeeper(&s)
