@@ -35,6 +35,7 @@ var versions = []struct{ name, commit string }{
 	{"0.5.0", "c7ef9c5d9c2a506de64d41a3385ea16a8b29f4ef"},
 	{"0.6.0", "1917d8735862d07b9bc5bf525731ac89156a6cc2"},
 	{"0.7.0", "bf003f6250c28e46748d5215a8c6f4f7a7009ef5"},
+	{"0.8.0", "b65d4b3ecf32f307ff4d0b6dd89d429fe345aa1d"},
 }
 
 func TestMain(m *testing.M) { os.Exit(rig.Run(m)) }
