@@ -23,5 +23,7 @@
 //	Backlog   the disk or the state machine of this replica   batches grow with the load               pool.go
 //	Fill      more commands, while much is under way          the same                                 pool.go
 //
+// During a transfer the lanes and pools take turns, so that none of them starves: see round.go.
+//
 // The package counts commands and bytes, and never sees them. Times are in ns of any monotonic clock.
 package batching

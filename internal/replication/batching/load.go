@@ -111,4 +111,8 @@ func (l *load) endPeriod(transfer bool) {
 }
 
 // mustYield reports whether the next batch would be part of a flood.
-func (l *load) mustYield() bool { return l.flood && l.reserve <= 0 && l.unanswered <= 2*l.freePeak }
+func (l *load) mustYield() bool {
+	aboveSteadyRate := l.reserve <= 0
+	pilesUp := l.unanswered > 2*l.freePeak
+	return l.flood && aboveSteadyRate && !pilesUp
+}

@@ -88,6 +88,10 @@ func (s *Scheduler[T]) Next(now int64, core Core, o Occasion) (*Batch[T], Reason
 	}
 	s.yield.refresh(core.Allowance())
 	lane, reason := s.choose(core, o)
+	if lane == nil && s.yield.limited(s.now) && !s.yield.needsCredit() {
+		s.yield.beginRound()
+		lane, reason = s.choose(core, o)
+	}
 	if lane != nil || o == Stepped || !s.ready { // Ready takes too long to be asked for each request
 		s.ready = core.Ready()
 	}
@@ -106,7 +110,7 @@ func (s *Scheduler[T]) Next(now int64, core Core, o Occasion) (*Batch[T], Reason
 func (s *Scheduler[T]) choose(core Core, o Occasion) (*Lane[T], Reason) {
 	reason := None
 	for i := range s.pools {
-		lane, why := s.chooseIn(&s.pools[(s.yield.turn+i)%numPools], core, o)
+		lane, why := s.chooseIn(&s.pools[i], core, o)
 		if lane != nil {
 			return lane, None
 		}
@@ -129,8 +133,8 @@ func (s *Scheduler[T]) chooseIn(p *pool[T], core Core, o Occasion) (*Lane[T], Re
 	if lane == nil {
 		return nil, reason
 	}
-	if lane.kind != Reads && s.yield.applies(s.now) {
-		lane = s.withCredit(lane)
+	if s.yield.limited(s.now) {
+		lane = s.firstAdmitted(*p.queue(lane.state))
 		if lane == nil {
 			return nil, CatchUp
 		}
@@ -139,6 +143,16 @@ func (s *Scheduler[T]) chooseIn(p *pool[T], core Core, o Occasion) (*Lane[T], Re
 		return nil, reason
 	}
 	return lane, None
+}
+
+// firstAdmitted returns the first lane of a queue whose batch may be submitted in the present round, or nil.
+func (s *Scheduler[T]) firstAdmitted(queue []*Lane[T]) *Lane[T] {
+	for _, l := range queue {
+		if s.yield.admits(l.kind, l.waiting[0].bytes) {
+			return l
+		}
+	}
+	return nil
 }
 
 // postpones returns why the first batch of a lane must wait for another occasion, or None.
@@ -203,10 +217,7 @@ func (s *Scheduler[T]) NoteSubmitted(b *Batch[T], serial uint64) {
 		b.inWindow = true
 		l.inWindow += b.weight()
 	}
-	if b.bytes >= earlyBytes && s.yield.applies(s.now) {
-		s.yield.turn = (l.kind.pool() + 1) % numPools
-	}
-	s.yield.noteSubmitted(s.now, b.bytes)
+	s.yield.noteSubmitted(s.now, l.kind, b.bytes)
 	if s.polling && l.kind == Stream {
 		s.polledAt = s.now
 	}

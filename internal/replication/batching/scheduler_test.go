@@ -15,6 +15,7 @@ type rig struct {
 	serial           uint64
 	stopped, backlog bool
 	allowed, until   int64
+	submitted        func(*Batch[string]) // if not nil, it gets each batch that submit submits
 }
 
 func newRig(t *testing.T, disk bool) *rig {
@@ -49,6 +50,9 @@ func (r *rig) submit(o Occasion) (batches []*Batch[string], _ Reason) {
 		}
 		r.serial++
 		r.NoteSubmitted(b, r.serial)
+		if r.submitted != nil {
+			r.submitted(b)
+		}
 		batches = append(batches, b)
 	}
 }

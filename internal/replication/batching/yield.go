@@ -1,23 +1,25 @@
 package batching
 
 // A flood of commands would leave too little of the links for a replica that catches up. So while Core.Allowance sets
-// a limit, a flood submits only what that allows. A steady load does not yield: it sets its own rate, so its commands
-// would only pile up.
+// a limit, batches are submitted in rounds (round.go), and a flood begins the next round only when the allowance covers
+// all earlier ones. A steady load does not wait for that: it sets its own rate, so its commands would only pile up.
+//
+// catchup.go in package replication says where the allowance comes from.
 
 const (
 	// maxCredit limits the allowance that a flood can save.
 	maxCredit = 1 << 20
-	// maxCarry limits what a flood owes for the commands that it has submitted while there was no limit.
+	// maxCarry limits what a load owes to the allowance for batches that its steady rate has permitted, and vice versa.
 	maxCarry = largeBatchBytes
 )
 
 // yield limits a flood to the allowance.
 type yield struct {
 	load    load
+	round   round
 	until   int64 // time up to which the allowance is a limit
 	allowed int64 // the allowance when it was last asked for
-	credit  int64 // bytes of it that are not used; negative after a long batch
-	turn    int   // the pool that comes first, so that all get some of the credit
+	credit  int64 // bytes of it that are not used; negative if the present round has used more
 }
 
 // refresh takes the present allowance.
@@ -27,32 +29,37 @@ func (y *yield) refresh(allowed, until int64) {
 	y.until = until
 }
 
-// applies reports whether batches need credit.
-func (y *yield) applies(now int64) bool { return now < y.until && y.load.mustYield() }
+// limited reports whether the allowance is a limit, so that batches are submitted in rounds.
+func (y *yield) limited(now int64) bool { return now < y.until }
 
-// noteSubmitted charges a batch.
-func (y *yield) noteSubmitted(now int64, bytes int) {
-	y.credit -= int64(bytes)
-	if !y.applies(now) {
-		y.credit = max(y.credit, -maxCarry)
+// needsCredit reports whether the next round must wait until the allowance has grown.
+func (y *yield) needsCredit() bool { return y.credit <= 0 && y.load.mustYield() }
+
+func (y *yield) beginRound() { y.round = round{} }
+
+// admits reports whether a batch may be submitted in the present round.
+func (y *yield) admits(kind Kind, bytes int) bool {
+	return kind == Reads || y.round.hasRoom(kind.pool(), bytes)
+}
+
+// noteSubmitted notes a batch. Reads never wait for credit, so they use none: otherwise they could use all of it.
+func (y *yield) noteSubmitted(now int64, kind Kind, bytes int) {
+	if kind != Reads {
+		y.charge(now, kind.pool(), bytes)
 	}
 	y.load.noteSubmitted(bytes)
 }
 
-// withCredit returns first if there is credit, and otherwise a lane of the same queue whose next batch is short, or nil.
-// Short batches go on when a long one has used up the credit, so that a lone caller does not wait behind the flood. They
-// stop too when the debt reaches maxCarry plus the longest possible batch.
-func (s *Scheduler[T]) withCredit(first *Lane[T]) *Lane[T] {
-	if s.yield.credit > 0 {
-		return first
+// charge takes a batch out of the credit. Without a limit it leaves no debt, for which all lanes would wait when the next
+// transfer begins.
+func (y *yield) charge(now int64, pool, bytes int) {
+	y.credit -= int64(bytes)
+	if !y.limited(now) {
+		y.credit = max(y.credit, 0)
+		return
 	}
-	if s.yield.credit+maxCarry <= -int64(s.config.MaxBytes) {
-		return nil
+	y.round.add(pool, bytes)
+	if !y.load.mustYield() {
+		y.credit = max(y.credit, -maxCarry)
 	}
-	for _, l := range *first.pool.queue(first.state) {
-		if l.waiting[0].bytes < earlyBytes {
-			return l
-		}
-	}
-	return nil
 }

@@ -324,3 +324,15 @@ func TestYieldingFloodStarvesNoOtherLane(t *testing.T) {
 		t.Errorf("a short command takes %d ms", latency)
 	}
 }
+
+func TestFloodOwesNothingWhenATransferBegins(t *testing.T) {
+	w := newWire(t, 2*ms)
+	flood := w.callers(w.NewLane(Singles), 8, 10_000)
+	w.run(3, flood)
+	w.transfer = 400 // allows 20 commands a second
+	before := w.serial
+	w.run(1, flood)
+	if n := w.serial - before; n < 20 {
+		t.Errorf("%d commands are submitted in the first second, want at least 20", n)
+	}
+}
