@@ -7,7 +7,7 @@ import (
 
 // allowance is how much a flood of commands at this replica may add to the log while other replicas catch up. A receiver
 // gains on the log only if its transfer is faster than the log grows, and both share the links. So its supplier tells
-// all replicas how much has arrived (transfer.report), and the log may grow by half of that. Package batching decides
+// all replicas how much has arrived (transfer.takeReport), and the log may grow by half of that. Package batching decides
 // which commands are a flood.
 //
 // Without reports there is no limit. So a receiver that has died or does not keep up holds nobody back.

@@ -20,7 +20,7 @@
 //
 // Then the network cuts off replica 1. Replicas 2 and 3 tell their States, promise epoch 5, and go on after
 // entry 21. Replica 1 finds no majority, and waits. When it is back, all three open epoch 6, and it fetches
-// what it lacks.
+// what it lacks: see catchup.go.
 //
 // Core is the protocol. It is pure: it gets messages, configurations, finished writes and the time, and returns
 // messages, writes and committed entries. Sessions applies the entries, so that a command that is in the log twice

@@ -154,9 +154,11 @@ func (u *supplier) acknowledge(id uint32, t *transfer, c content, place uint64) 
 	if t.limit == 0 || now-t.lastSent > transferTimeout {
 		*t = newTransfer(now, u.env.PartBytes, logged)
 	}
-	next := t.acknowledge(now, c, place, u.repeatTimeout(), t.lags(logged) || u.needs(id))
-	if bytes := t.report(now); bytes > 0 {
-		m := report{id, bytes, t.patience}
+	t.noteLogGrowth(logged)
+	next := t.acknowledge(now, c, place, u.repeatTimeout(), t.lags() || u.needs(id))
+	bytes, wait := t.takeReport(now)
+	if bytes > 0 {
+		m := report{id, bytes, wait}
 		u.out.send(hereMessage, 0, &m)
 		u.reports = append(u.reports, m)
 	}

@@ -16,13 +16,20 @@ type transfer struct {
 	floor  int   // least window; it grows on a fast path, so that other traffic cannot starve the transfer
 	base   int64 // shortest round trip so far, in ns
 
-	logged int64 // log.appended at the last call of lags
+	logged int64 // log.appended at the last call of noteLogGrowth
 	debt   int64 // bytes by which the transfer is behind twice the growth of the log
-	lagged bool  // whether lags has ever returned true
+	lagged bool  // whether the transfer has ever lagged
 
-	streak     int   // bytes that were acknowledged since nothing was left in flight
-	unreported int   // the part of streak that report has not returned
-	reported   int64 // time of the last report
+	streak   streak
+	reported int64 // time of the last report
+}
+
+// A streak is a part of a transfer during which messages are in flight without a break. A wait for the peer's disk or
+// state machine ends it, so its figures are those of the network.
+type streak struct {
+	bytes      int   // length of the messages that were acknowledged
+	unreported int   // the part of that which was not reported
+	patience   int64 // like transfer.patience, but only from the round trips of the streak
 }
 
 // content is what a transfer carries in an epoch: the snapshot with an index and a checksum, or the log if both are 0.
@@ -59,13 +66,15 @@ func newTransfer(now int64, partBytes int, logged int64) transfer {
 	}
 }
 
-// lags accounts for the growth of the log, and reports whether the peer might never catch up at this pace.
-func (t *transfer) lags(logged int64) bool {
-	t.debt, t.logged = min(t.debt+transferRatio*(logged-t.logged), 4*int64(t.limit)), logged
-	lags := t.debt > int64(t.limit)
-	t.lagged = t.lagged || lags
-	return lags
+// noteLogGrowth takes the size of all entries that were appended to the log so far.
+func (t *transfer) noteLogGrowth(logged int64) {
+	t.debt = min(t.debt+transferRatio*(logged-t.logged), 4*int64(t.limit))
+	t.logged = logged
+	t.lagged = t.lagged || t.lags()
 }
+
+// lags reports whether the peer might never catch up at this pace.
+func (t *transfer) lags() bool { return t.debt > int64(t.limit) }
 
 // acknowledge notes that the peer has c up to a place, and returns the place at which to continue. If the peer has got
 // no further, and nothing has happened for timeout ns, the flights count as lost. The group loses no messages, so that
@@ -74,15 +83,16 @@ func (t *transfer) acknowledge(now int64, c content, place uint64, timeout int64
 	n := 0
 	for ; c == t.content && n < len(t.flights) && t.flights[n].end <= place; n++ {
 		t.bytes -= t.flights[n].bytes
-		t.streak += t.flights[n].bytes
-		t.unreported += t.flights[n].bytes
+		t.streak.bytes += t.flights[n].bytes
+		t.streak.unreported += t.flights[n].bytes
 	}
 	if n > 0 {
 		roundTrip := now - t.flights[n-1].sent
 		t.adapt(t.flights[n-1].total, roundTrip, hurry)
 		t.flights = t.flights[n:]
 		t.lastAck = now
-		t.patience = max(2*roundTrip, t.patience-t.patience/8)
+		t.patience = nextPatience(t.patience, roundTrip)
+		t.streak.patience = nextPatience(t.streak.patience, roundTrip)
 	} else if silence := now - max(t.lastSent, t.lastAck); c != t.content || silence >= max(timeout, t.patience) {
 		if c == t.content && t.inFlight() {
 			t.patience = 2 * silence
@@ -90,28 +100,32 @@ func (t *transfer) acknowledge(now int64, c content, place uint64, timeout int64
 		t.content, t.flights, t.bytes = c, nil, 0
 	}
 	if len(t.flights) == 0 {
-		t.streak = 0
-		t.unreported = 0
+		t.streak = streak{}
 		return place
 	}
 	return t.flights[len(t.flights)-1].end
 }
 
-// report returns how many more bytes have arrived, if floods of commands are to yield to the transfer, and otherwise 0.
+// nextPatience returns the patience after another round trip. It rises at once, and falls in steps.
+func nextPatience(patience, roundTrip int64) int64 { return max(2*roundTrip, patience-patience/8) }
+
+// takeReport returns how many more bytes have arrived, and how long the next report may take. It returns 0 bytes unless
+// floods of commands are to yield to the transfer.
 //
 // They yield only if the network limits the transfer. Then each message is acknowledged while others are on their way.
 // A peer that waits for its own disk or machine sends no Want meanwhile, and later acknowledges the whole window at once.
-func (t *transfer) report(now int64) (bytes int) {
-	if !t.lagged || t.streak <= max(t.window, t.bytes) {
-		t.unreported = 0
+func (t *transfer) takeReport(now int64) (bytes int, next int64) {
+	s := &t.streak
+	if !t.lagged || s.bytes <= max(t.window, t.bytes) {
+		s.unreported = 0
 	}
-	if t.unreported == 0 || now-t.reported < reportInterval {
-		return 0
+	if s.unreported == 0 || now-t.reported < reportInterval {
+		return 0, 0
 	}
-	bytes = t.unreported
-	t.unreported = 0
+	bytes = s.unreported
+	s.unreported = 0
 	t.reported = now
-	return bytes
+	return bytes, s.patience
 }
 
 // adapt takes the round trip that was measured with some bytes in flight. The window rises at once and falls in steps,

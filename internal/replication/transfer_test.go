@@ -185,8 +185,10 @@ func TestOnlyALaggingTransferThatWaitsForTheNetworkIsReported(t *testing.T) {
 		tr := newTransfer(0, 256<<10, 0)
 		var have, reported int64
 		for now := int64(1); have < 100e6; now += 10e6 {
-			next := tr.acknowledge(now, content{}, uint64(have), 1e9, tr.lags(c.growth*have))
-			reported += int64(tr.report(now))
+			tr.noteLogGrowth(c.growth * have)
+			next := tr.acknowledge(now, content{}, uint64(have), 1e9, tr.lags())
+			bytes, _ := tr.takeReport(now)
+			reported += int64(bytes)
 			for n := tr.room(); n > 0; n = tr.room() {
 				next += uint64(n)
 				tr.add(now, next, n)
@@ -199,6 +201,33 @@ func TestOnlyALaggingTransferThatWaitsForTheNetworkIsReported(t *testing.T) {
 		if c.reporting && reported < 90e6 || !c.reporting && reported > 0 {
 			t.Errorf("%s: %d bytes of %d are reported", c.name, reported, have)
 		}
+	}
+}
+
+// Otherwise floods would stand still during each further sync of that disk.
+func TestReportDoesNotOutlastAWaitForTheReceiversDisk(t *testing.T) {
+	const step, sync = 1e6, 500e6
+	tr := newTransfer(0, 256<<10, 0)
+	var now, longest int64
+	var have uint64
+	for i := range 200 {
+		tr.noteLogGrowth(int64(have))
+		next := tr.acknowledge(now, content{}, have, 1e9, tr.lags())
+		_, wait := tr.takeReport(now)
+		longest = max(longest, wait)
+		for n := tr.room(); n > 0; n = tr.room() {
+			next += uint64(n)
+			tr.add(now, next, n)
+		}
+		now += step
+		have = tr.flights[0].end
+		if i%50 == 49 {
+			now += sync
+			have = next
+		}
+	}
+	if longest == 0 || longest > sync/10 {
+		t.Errorf("a report lasts for up to %v, want two round trips of the network", time.Duration(longest))
 	}
 }
 
