@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 
 	"stampede/internal/testkit/testenv"
@@ -278,4 +279,28 @@ func FuzzUnpacker(f *testing.F) {
 			t.Error("the second good message is missing")
 		}
 	})
+}
+
+func TestDumpTellsSoundDatagramsFromDamagedOnes(t *testing.T) {
+	for codec := range wire.Codec(wire.NumCodecs) {
+		for _, d := range packed(t, PackerConfig{DatagramBytes: 256, Compress: codec}, 0, 10, 10, 300, 5000, 1) {
+			badFrame := bytes.Clone(d)
+			badFrame[wire.HeaderBytes] = 0xff
+			withSender := bytes.Clone(d)
+			wire.PutHeader(withSender, &wire.Header{Kind: wire.KindStream, Length: uint16(len(d)), Sender: 1})
+			for want, b := range map[string][]byte{
+				"packed stream":             d,
+				"bad_length: packed stream": d[:len(d)-1],
+				"bad_frame: packed stream":  badFrame,
+				"bad_checksum: stream":      withSender,
+			} {
+				if got := wire.Dump(b); !strings.HasPrefix(got, want) {
+					t.Errorf("%v: the dump is %q, want %q at its beginning", codec, got, want)
+				}
+			}
+			if v := (&wire.Validator{SkipChecksum: true}); v.Check(d, new(wire.Header)) == wire.OK {
+				t.Errorf("%v: a processor would accept a datagram without a sender", codec)
+			}
+		}
+	}
 }

@@ -12,16 +12,22 @@ const maxDump = 2000
 // it is OK, the header, and the frames or the body as far as they can be
 // decoded. It accepts datagrams of every cluster. It is for people to read, and
 // slow.
+//
+// A datagram of batch.Packer has no sender and no checksum, so a Validator
+// refuses it. Dump calls it "packed", and gives the verdict on its length and
+// its frames.
 func Dump(b []byte) string {
 	var h Header
 	if ReadHeader(b, &h) != OK {
 		return fmt.Sprintf("%s: %d bytes %x", Short.String(), len(b), b)
 	}
 	d := dump{}
-	v := Validator{Cluster: h.Cluster}
-	if r := v.Check(b, &h); r != OK {
-		d.add("%s: ", r.String())
+	if isPacked(b, &h) {
+		d.packed(b, &h)
+		return d.String()
 	}
+	v := Validator{Cluster: h.Cluster}
+	d.verdict(v.Check(b, &h))
 	d.header(&h)
 	switch {
 	case h.Flags&FlagSealed != 0:
@@ -31,6 +37,13 @@ func Dump(b []byte) string {
 		d.body(&v.bodies, h.Kind, b[HeaderBytes:])
 	}
 	return d.String()
+}
+
+// isPacked reports whether the header h of b has only the fields that batch.Datagram.PutHeader sets.
+func isPacked(b []byte, h *Header) bool {
+	var packed [HeaderBytes]byte
+	PutHeader(packed[:], &Header{Kind: KindStream, Length: h.Length, First: h.First, Stable: h.Stable})
+	return packed == [HeaderBytes]byte(b)
 }
 
 type dump struct{ strings.Builder }
@@ -48,6 +61,23 @@ func (d *dump) String() string {
 		return strings.ToValidUTF8(s[:maxDump], "") + " …"
 	}
 	return s
+}
+
+func (d *dump) verdict(v Verdict) {
+	if v != OK {
+		d.add("%s: ", v.String())
+	}
+}
+
+// packed describes a datagram of batch.Packer.
+func (d *dump) packed(b []byte, h *Header) {
+	if int(h.Length) != len(b) {
+		d.verdict(BadLength)
+	} else {
+		d.verdict(h.Summarize(b[HeaderBytes:]))
+	}
+	d.add("packed %v, %d bytes", h.Kind, h.Length)
+	d.frames(b[HeaderBytes:], h.First)
 }
 
 func (d *dump) header(h *Header) {

@@ -363,7 +363,7 @@ func FuzzFrames(f *testing.F) {
 	f.Add(uint8(2), uint16(1), uint16(3), uint64(7), uint32(4), uint32(5), []byte("payload"), uint8(1))
 	f.Add(uint8(7), uint16(1), uint16(0), uint64(1), uint32(0), uint32(9), make([]byte, 40), uint8(0))
 	f.Fuzz(func(t *testing.T, bits uint8, set, origin uint16, number uint64, member, count uint32, text []byte, pad uint8) {
-		text = text[:min(len(text), 1300)]
+		text = bytes.Clone(text[:min(len(text), 1300)]) // append must not write into the input, which a finding saves
 		number = max(1, number>>1)
 		member, count = max(1, member), max(1, count)
 		g := Guarantee(bits & 3)
