@@ -56,6 +56,8 @@ func (o *oracle) sent(p Packet) []Packet {
 	}
 	if o.net.sealed {
 		o.checkNonce(o.net.nodes[i], p)
+	} else if h := headerOf(p.Bytes); h.Sender == o.net.nodes[i].id { // a repair for another sender may repeat a forgery
+		o.checkOwnStability(o.net.nodes[i], h.Stable, h.Aru)
 	}
 	if o.change == nil {
 		return []Packet{p}
@@ -167,7 +169,7 @@ func (o *oracle) delivered(n *node, sender wire.ProcessorID, d *order.Delivery) 
 	}
 }
 
-// checkStatus reads what Stats and Metrics of package evs read.
+// checkStatus reads what Stats and Metrics of package evs read, and what n would answer to a proposal.
 func (o *oracle) checkStatus(n *node) {
 	var buffer [maxMembers]member.Status
 	for _, other := range n.Others(o.net.now, buffer[:0]) {
@@ -179,6 +181,9 @@ func (o *oracle) checkStatus(n *node) {
 	n.Duplicate()
 	n.Ordered()
 	if s := n.Session(); s != nil {
+		var a wire.Answer
+		s.Report(&a)
+		o.checkOwnStability(n, a.Stable, a.Position)
 		s.Sequencer()
 		s.SendersWait()
 		if f := s.Flow(); f.WindowBytes < 0 || f.ShareBytes < 0 || f.Delay < 0 {

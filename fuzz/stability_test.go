@@ -11,8 +11,16 @@ import (
 )
 
 // This file checks that nothing counts as stable before all members hold it. What a member holds comes from its ledgers,
-// not from what it reports. A forged Ack can rightly cause this harm, so the checks end when a forgery is accepted.
-// Losses, delays and repeats excuse nothing.
+// not from what it reports. A forged Ack can rightly cause this harm, so the checks of the other members end when a
+// forgery is accepted. Losses, delays and repeats excuse nothing, and nothing excuses a processor that counts as stable
+// what it lacks itself.
+
+// checkOwnStability takes the position that n counts as stable, and the one up to which it holds all datagrams.
+func (o *oracle) checkOwnStability(n *node, stable, aru uint64) {
+	if stable > aru {
+		o.t.Fatalf("processor %d counts as stable what it lacks itself: position %d, while its aru is %d", n.id, stable, aru)
+	}
+}
 
 // isEdited reports whether p has other bytes than its sender gave it.
 func isEdited(p Packet) bool {
