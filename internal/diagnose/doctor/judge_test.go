@@ -143,6 +143,8 @@ func TestFindings(t *testing.T) {
 		"slow clock": {func(s scene) { s.machine.Cores.Clock, s.machine.Cores.Clocks = "hpet", []string{"hpet", "tsc"} },
 			"clock", Better, "echo tsc > "},
 		"no other clock":  {func(s scene) { s.machine.Cores.Clock = "xen" }, "clock", Better, "tsc"},
+		"deep sleep":      {func(s scene) { s.machine.Cores.Idle = IdleState{"C6", 170 * time.Microsecond} }, "idle-states", Better, "idle-set -D 20"},
+		"light sleep":     {func(s scene) { s.machine.Cores.Idle = IdleState{"C1E", 10 * time.Microsecond} }, "idle-states", Good, ""},
 		"saving":          {func(s scene) { s.machine.Cores.Governor = []string{"performance", "powersave"} }, "governor", Better, "cpupower"},
 		"small pages":     {func(s scene) { s.machine.Memory.HugePages = "never" }, "huge-pages", Better, "transparent_hugepage"},
 		"loopback's card": {func(s scene) { s.socket.Info.Loopback, s.machine.Card.Physical = true, false }, "busy-poll", Good, ""},

@@ -74,6 +74,14 @@ type Cores struct {
 	Clock    string   // name of the kernel's current clocksource, such as "tsc"
 	Clocks   []string // names of the clocksources that the kernel has available
 	Governor []string // names of the cpufreq governors that the cores use, without duplicates
+
+	Idle IdleState // the enabled idle state from which a core takes longest to wake; zero if the kernel manages none
+}
+
+// IdleState is a state in which an idle core saves power, also called a C-state.
+type IdleState struct {
+	Name string
+	Exit time.Duration // time that a core needs to wake
 }
 
 // Memory has the kinds and limits of memory.
@@ -199,11 +207,23 @@ func (f files) cores() (c Cores) {
 			c.Governor = append(c.Governor, g)
 		}
 	}
+	c.Idle = f.deepestIdleState()
 	if q := cgroup.ReadQuota(f.root); q.Cores > 0 {
 		c.Quota, c.Period, c.QuotaFile = q.Cores, q.Period, "/"+q.File
 		c.Throttled, _ = strconv.ParseUint(f.field(path.Dir(q.File)+"/cpu.stat", "nr_throttled", 0), 10, 64)
 	}
 	return c
+}
+
+func (f files) deepestIdleState() (deepest IdleState) {
+	states, _ := fs.Glob(f.root, "sys/devices/system/cpu/cpu*/cpuidle/state*")
+	for _, dir := range states {
+		exit := time.Duration(f.number(dir+"/latency")) * time.Microsecond
+		if exit > deepest.Exit && f.number(dir+"/disable") == 0 {
+			deepest = IdleState{Name: f.text(dir + "/name"), Exit: exit}
+		}
+	}
+	return deepest
 }
 
 func (f files) card(device string) (c Card) {

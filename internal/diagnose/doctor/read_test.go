@@ -144,3 +144,20 @@ func TestWhatIsNotToldIsUnknown(t *testing.T) {
 		}
 	}
 }
+
+func TestDeepestEnabledIdleStateIsRead(t *testing.T) {
+	texts := map[string]string{}
+	for dir, state := range map[string]string{
+		"cpu0/cpuidle/state1": "C1 2 0",
+		"cpu0/cpuidle/state2": "C6 170 1",
+		"cpu1/cpuidle/state2": "C6 170 0",
+		"cpu1/cpuidle/state3": "C10 890 1",
+	} {
+		for i, file := range []string{"name", "latency", "disable"} {
+			texts["sys/devices/system/cpu/"+dir+"/"+file] = strings.Fields(state)[i] + "\n"
+		}
+	}
+	if got, want := made(texts).cores().Idle, (IdleState{"C6", 170 * time.Microsecond}); got != want {
+		t.Errorf("%+v, want %+v", got, want)
+	}
+}
