@@ -223,6 +223,7 @@ func FuzzTake(f *testing.F) {
 		f.Add(m.encode(200), 0)
 	}
 	f.Fuzz(func(t *testing.T, b []byte, segment int) {
+		b = bytes.Clone(b) // a finding saves the input, so it must not change
 		w := newWorld(&testing.T{}, 1, true)
 		if len(b) >= probe.HeaderBytes { // what the check would have caught is not worth the time
 			var m message
