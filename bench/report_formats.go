@@ -85,15 +85,20 @@ func WriteBenchstat(w io.Writer, results []Result) error {
 	return err
 }
 
+// csvHead has the names of the columns. Releases only append to it, and the first had those up to "error".
+var csvHead = []any{
+	"suite", "scenario", "engine", "repetition", "hosts", "senders", "size", "guarantee", "rate",
+	"delivered_per_s", "mb_per_s", "p50_us", "p99_us", "max_us", "gap_ms", "cpu_ns_per_delivery", "error",
+	"configuration_changes", "tries", "repeated", "lacked_cpu", "socket_fallback",
+	"timed", "rate_not_reached", "others_p50_us", "others_p99_us", "clock_uncertainty_us",
+	"duration_s", "link_share_percent", "link_dropped_percent", "probe_p50_us", "variant", "not_in_effect",
+}
+
 // WriteCSV writes a line for every run, under a line with the names of the columns, which are those in the JSON. A run that was
 // not right has no figures, and a reason.
 func WriteCSV(w io.Writer, results []Result) error {
 	var t table.Table
-	t.Row("suite", "scenario", "engine", "repetition", "hosts", "senders", "size", "guarantee", "rate",
-		"delivered_per_s", "mb_per_s", "p50_us", "p99_us", "max_us", "gap_ms", "cpu_ns_per_delivery", "error",
-		"configuration_changes", "tries", "repeated", "lacked_cpu", "socket_fallback",
-		"timed", "rate_not_reached", "others_p50_us", "others_p99_us", "clock_uncertainty_us",
-		"duration_s", "link_share_percent", "link_dropped_percent", "probe_p50_us", "variant", "not_in_effect")
+	t.Row(csvHead...)
 	for i := range results {
 		r := &results[i]
 		l, link, reason := cmp.Or(r.LatencyUS, &Latency{}), cmp.Or(r.Link, &LinkUse{}), ""

@@ -1,6 +1,8 @@
 package bench
 
 import (
+	"bufio"
+	"bytes"
 	"cmp"
 	"encoding/csv"
 	"fmt"
@@ -12,14 +14,42 @@ import (
 	"time"
 )
 
-// csvStart is how the output of WriteCSV begins in every release.
-const csvStart = "suite,scenario,engine,"
+// csvSeparator returns the character between the cells if text begins with the head of WriteCSV, and otherwise 0.
+// A spreadsheet may have changed the separator and added quotes, and its user may have moved or renamed a column.
+func csvSeparator(text *bufio.Reader) rune {
+	start, _ := text.Peek(text.Size()) // A shorter file is no error.
+	for _, separator := range ",;\t" {
+		lines := csv.NewReader(bytes.NewReader(start))
+		lines.Comma = separator
+		head, _ := lines.Read() // A file of another kind has none of the names.
+		typical := filter([]string{"suite", "scenario", "engine", "guarantee"}, func(name string) bool { return slices.Contains(head, name) })
+		if len(typical) >= 3 {
+			return separator
+		}
+	}
+	return 0
+}
+
+// missingColumns returns the columns that head lacks, although the release that wrote the file had them.
+func missingColumns(head []string) (missing []string) {
+	last := slices.Index(csvHead, "error")
+	for _, name := range head {
+		last = max(last, slices.Index(csvHead, any(name)))
+	}
+	for _, name := range csvHead[:last+1] {
+		if !slices.Contains(head, name.(string)) {
+			missing = append(missing, name.(string))
+		}
+	}
+	return missing
+}
 
 // appendCSV appends the runs that WriteCSV has written.
-func appendCSV(results []Result, text io.Reader) ([]Result, error) {
+func appendCSV(results []Result, text io.Reader, separator rune) ([]Result, error) {
 	run := &io.LimitedReader{R: text}
 	lines := csv.NewReader(run)
-	var head []string
+	lines.Comma = separator
+	var layout *csvLayout
 	for {
 		run.N = maxRunBytes
 		cells, err := lines.Read()
@@ -32,11 +62,13 @@ func appendCSV(results []Result, text io.Reader) ([]Result, error) {
 			return nil, err
 		case len(results) == maxResults:
 			return nil, errTooManyRuns
-		case head == nil:
-			head = cells
+		case layout == nil:
+			layout = &csvLayout{head: cells, missing: missingColumns(cells), decimalComma: separator != ','}
+			continue
+		case strings.Join(cells, "") == "": // A spreadsheet keeps a row that was cleared.
 			continue
 		}
-		r, err := parseCSVRun(head, cells)
+		r, err := layout.parseRun(cells)
 		if err != nil {
 			return nil, err
 		}
@@ -44,18 +76,39 @@ func appendCSV(results []Result, text io.Reader) ([]Result, error) {
 	}
 }
 
-// parseCSVRun returns what a comparison needs of a run. Earlier releases have fewer columns.
-func parseCSVRun(head, cells []string) (r Result, err error) {
+// csvLayout says how to read the lines of a file.
+type csvLayout struct {
+	head         []string
+	missing      []string // columns that were removed or renamed
+	decimalComma bool     // whether a comma in a number stands for the decimal point
+}
+
+// parseRun returns what a comparison needs of a run. Earlier releases have fewer columns.
+func (l *csvLayout) parseRun(cells []string) (r Result, err error) {
 	text := func(column string) string {
-		if i := slices.Index(head, column); i >= 0 {
+		if i := slices.Index(l.head, column); i >= 0 {
 			return cells[i]
+		}
+		if slices.Contains(l.missing, column) {
+			err = fmt.Errorf("the column %s is missing: restore it under that name", column)
 		}
 		return ""
 	}
 	number := func(column string) float64 {
-		v, bad := strconv.ParseFloat(cmp.Or(text(column), "0"), 64)
+		digits := cmp.Or(text(column), "0")
+		if l.decimalComma {
+			digits = strings.Replace(digits, ",", ".", 1)
+		}
+		v, bad := strconv.ParseFloat(digits, 64)
 		if bad != nil || math.IsNaN(v) || math.IsInf(v, 0) {
 			err = fmt.Errorf("%.20q in the column %s is not a number", text(column), column)
+		}
+		return v
+	}
+	boolean := func(column string) bool {
+		v, bad := strconv.ParseBool(cmp.Or(text(column), "false"))
+		if bad != nil {
+			err = fmt.Errorf("%.20q in the column %s is neither true nor false", text(column), column)
 		}
 		return v
 	}
@@ -68,7 +121,7 @@ func parseCSVRun(head, cells []string) (r Result, err error) {
 		LatencyUS:          &Latency{P50: number("p50_us"), P99: number("p99_us"), Count: int64(number("timed"))},
 		LatencyOthersUS:    &Latency{P50: number("others_p50_us"), P99: number("others_p99_us"), Count: int64(number("timed"))},
 		ClockUncertaintyUS: number("clock_uncertainty_us"),
-		RateNotReached:     text("rate_not_reached") == "true",
+		RateNotReached:     boolean("rate_not_reached"),
 		SocketFallback:     text("socket_fallback"),
 		LackedCPU:          text("lacked_cpu"),
 		Error:              text("error"),

@@ -3,6 +3,8 @@ package bench
 import (
 	"fmt"
 	"io"
+	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -96,5 +98,44 @@ func TestRunFromCSVFindsItsPartnerOutsideItsSuiteAndVariants(t *testing.T) {
 		if !got.matched || (got.regressions > 0) != c.regression {
 			t.Errorf("%s: rows %q, notes %q", c.name, got.rows, got.notes)
 		}
+	}
+}
+
+func TestCSVFromASpreadsheetIsRead(t *testing.T) {
+	file := strings.Replace(string(savedFlood(t, WriteCSV, 100.5)), "false", "true", 1)
+	want, err := parseResults([]byte(file))
+	testenv.Must(t, err)
+	quoted := regexp.MustCompile(`[a-z]\w+`).ReplaceAllString(file, `"$0"`)
+	for name, saved := range map[string]string{
+		"quotes":                   quoted,
+		"semicolons":               strings.ReplaceAll(file, ",", ";"),
+		"tabs":                     strings.ReplaceAll(file, ",", "\t"),
+		"decimal commas":           "\ufeff" + strings.NewReplacer(",", ";", ".", ",", "\n", "\r\n", "true", "TRUE").Replace(quoted),
+		"a cleared row":            file + strings.Repeat(",", len(csvHead)-1) + "\n",
+		"a new column":             "remark," + strings.Replace(file, "\n", "\nfine,", 1),
+		"an unused column renamed": strings.Replace(file, "mb_per_s", "MB/s", 1),
+	} {
+		if got, err := parseResults([]byte(saved)); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: %v: %+v", name, err, got)
+		}
+	}
+}
+
+func TestRenamedColumnIsNamed(t *testing.T) {
+	file := string(savedFlood(t, WriteCSV, 100))
+	for _, column := range []string{"suite", "engine", "delivered_per_s", "p50_us", "error", "rate_not_reached", "duration_s"} {
+		_, err := parseResults([]byte(strings.Replace(file, column, "other", 1)))
+		if err == nil || !strings.Contains(err.Error(), "column "+column+" is missing") {
+			t.Errorf("%s: %v", column, err)
+		}
+	}
+}
+
+func TestCSVWithTheColumnsOfTheFirstReleaseIsRead(t *testing.T) {
+	const file = `suite,scenario,engine,repetition,hosts,senders,size,guarantee,rate,delivered_per_s,mb_per_s,p50_us,p99_us,max_us,gap_ms,cpu_ns_per_delivery,error
+,flood,stampede,0,3,3,64,agreed,0,100,1,2,3,4,0,5,
+`
+	if got, err := parseResults([]byte(file)); err != nil || got[0].DeliveredPerS != 100 {
+		t.Errorf("%v: %+v", err, got)
 	}
 }

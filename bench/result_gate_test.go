@@ -226,7 +226,9 @@ func FuzzParseResults(f *testing.F) {
 	testenv.Must(f, writeDetails(&archive, []Result{floodOf("raw", 0, 1)}))
 	f.Add(archive.Bytes())
 	f.Add(zipped(archive.Bytes()))
-	f.Add([]byte(csvStart + "rate,gap_ms\na,\"pause 1s, flood\",raw,1,2\n"))
+	csv := savedFlood(f, WriteCSV, 1.5)
+	f.Add(bytes.Replace(csv, []byte("flood"), []byte(`"pause 1s, flood"`), 1))
+	f.Add([]byte(strings.NewReplacer(",", ";", ".", ",").Replace(string(csv))))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		if results, err := parseResults(text); err == nil {
 			if c := (&Gate{earlier: results}).compare(results); c.regressions > 0 {

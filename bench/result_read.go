@@ -88,12 +88,12 @@ func (s *saved) add(name string, content *bufio.Reader) error {
 		return err
 	}
 	text := bufio.NewReader(decoded)
-	if start, _ := text.Peek(len(csvStart)); string(start) == csvStart {
+	if separator := csvSeparator(text); separator != 0 {
 		if s.fromCSV != nil && s.csvDir != filepath.Dir(name) {
 			return errSeveralBenches
 		}
 		s.csvDir = filepath.Dir(name)
-		s.fromCSV, err = appendCSV(s.fromCSV, text)
+		s.fromCSV, err = appendCSV(s.fromCSV, text, separator)
 		return err
 	}
 	results, err := decodeJSON(text)

@@ -54,7 +54,7 @@ func tarred(files ...[]byte) []byte {
 	return b.Bytes()
 }
 
-func savedFlood(t *testing.T, write func(io.Writer, []Result) error, rate float64) []byte {
+func savedFlood(t testing.TB, write func(io.Writer, []Result) error, rate float64) []byte {
 	var b bytes.Buffer
 	testenv.Must(t, write(&b, []Result{floodOf("stampede", 0, rate)}))
 	return b.Bytes()
@@ -94,7 +94,8 @@ func TestRefusalOfSavedResultsNamesItsCause(t *testing.T) {
 		"xz":              []byte("\xfd7zXZ\x00"),
 		"packed 8 times":  deep,
 		"1 MiB":           []byte(`["` + strings.Repeat("x", maxRunBytes)),
-		"not a number":    []byte(csvStart + "rate\na,b,c,NaN\n"),
+		"not a number":    bytes.Replace(savedFlood(t, WriteCSV, 123), []byte("123"), []byte("NaN"), 1),
+		"nor false":       bytes.Replace(savedFlood(t, WriteCSV, 100), []byte("false"), []byte("FAUX"), 1),
 	} {
 		if _, err := parseResults(file); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
