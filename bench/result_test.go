@@ -3,6 +3,7 @@ package bench
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"math"
 	"os/exec"
 	"strings"
@@ -110,9 +111,8 @@ func TestHistogramsOfAllHostsAreOne(t *testing.T) {
 }
 
 func TestBusyTimeIgnoresTheSampledCounters(t *testing.T) {
-	const tick = 10_000_000
 	stat := func(first string, at int64) []cpuReading {
-		return []cpuReading{parseStat(first+"\ncpu0 1\ncpu1 1\nintr 5\n", at*tick)}
+		return []cpuReading{parseStat(first+"\ncpu0 1\ncpu1 1\nintr 5\n", at*tick, at*tick)}
 	}
 	from := stat("cpu  100 20 30 1000 7 5 9 3 0 0", 5000)
 	want := machineTime{busy: 40 * tick, softirq: 2 * tick, stolen: 5 * tick, total: 200 * tick}
@@ -124,6 +124,20 @@ func TestBusyTimeIgnoresTheSampledCounters(t *testing.T) {
 	for _, line := range []string{"", "cpu", "cpu0 1 2 3 4 5 6 7 8", "cpu 1 2 3 4 5 6", "cpu 1 2 x 4 5 6 7 8", "cpu 0 0 0 0 0 0 0 0"} {
 		if got := timeBetween(from, stat(line, 5100)); got != (machineTime{}) {
 			t.Errorf("%q: %+v", line, got)
+		}
+	}
+}
+
+func TestCoarseClockDoesNotDistortBusyTimeOfManyCores(t *testing.T) {
+	const cores, busy = 128, 100
+	stat := func(user, idle, at int64) []cpuReading {
+		text := fmt.Sprintf("cpu  %d 0 0 %d 0 0 0 0", user, idle) + strings.Repeat("\ncpu0 1", cores)
+		return []cpuReading{parseStat(text, at*tick, (at+1)*tick)}
+	}
+	const total = 100.5 * cores // The uptime shows this interval as 100 ticks or as 101.
+	for _, shown := range []int64{100, 101} {
+		if got := timeBetween(stat(0, 1, 0), stat(busy, 1+total-busy, shown)); got.busy != busy*tick {
+			t.Errorf("after %d ticks: busy for %d ticks, want %d", shown, got.busy/tick, busy)
 		}
 	}
 }

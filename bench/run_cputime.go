@@ -19,17 +19,23 @@ type machineTime struct {
 	total   int64
 }
 
+// tick is the resolution of /proc/stat and /proc/uptime, in ns. USER_HZ is 100 on every architecture.
+const tick = 10_000_000
+
 // cpuReading has the counters of a machine at one time, in ns. It is zero if the machine has none.
 type cpuReading struct {
 	at                    int64
+	uncertainty           int64 // largest error of at
 	cpus                  int64
+	sampledBusy           int64 // time in user mode, in the kernel and in interrupts, as sampled at each tick
 	idle, softirq, stolen int64
 }
 
 // readCPUs reads the counters of this machine.
 func readCPUs() cpuReading {
+	before := worker.Now()
 	text, _ := os.ReadFile("/proc/stat") // only Linux has it
-	return parseStat(string(text), worker.Now())
+	return parseStat(string(text), before, worker.Now())
 }
 
 // readRemoteCPUs reads the counters of another machine. It takes the time from that machine's uptime, because during a
@@ -41,19 +47,20 @@ func readRemoteCPUs(m *fleet.Machine) cpuReading {
 	if _, err := fmt.Sscan(uptime, &seconds); err != nil {
 		return cpuReading{}
 	}
-	return parseStat(stat, int64(seconds*1e9))
+	at := int64(seconds * 1e9)
+	return parseStat(stat, at, at+tick)
 }
 
-// parseStat parses the text of /proc/stat (proc_stat(5)), which was read at the given time.
-func parseStat(text string, at int64) cpuReading {
-	const tick = 10_000_000 // ns in one clock tick of /proc/stat: USER_HZ is 100 on every architecture
+// parseStat parses the text of /proc/stat (proc_stat(5)), which was read at some time from earliest to latest.
+func parseStat(text string, earliest, latest int64) cpuReading {
 	var user, nice, system, idle, iowait, irq, softirq, steal int64
 	_, err := fmt.Sscanf(text, "cpu %d %d %d %d %d %d %d %d", &user, &nice, &system, &idle, &iowait, &irq, &softirq, &steal)
 	if err != nil || idle == 0 { // some sandboxes show only zeros
 		return cpuReading{}
 	}
 	return cpuReading{
-		at: at, cpus: int64(strings.Count(text, "\ncpu")),
+		at: (earliest + latest) / 2, uncertainty: (latest - earliest) / 2,
+		cpus: int64(strings.Count(text, "\ncpu")), sampledBusy: (user + nice + system + irq + softirq) * tick,
 		idle: (idle + iowait) * tick, softirq: softirq * tick, stolen: steal * tick,
 	}
 }
@@ -63,6 +70,9 @@ func parseStat(text string, at int64) cpuReading {
 // Busy time is computed as the total less idle and stolen time, because most kernels measure these two exactly, and only
 // sample the other counters at each tick. Some kernels sample short idle times, too. That is why worker.Schedule keeps the
 // senders out of phase with the tick.
+//
+// An error in the time of a reading enters the total once for each CPU: with 128 of them, one tick is more than a busy
+// second. So within that error, the sampled counters decide.
 func timeBetween(from, to []cpuReading) (sum machineTime) {
 	for i, a := range from {
 		b := to[i]
@@ -73,7 +83,10 @@ func timeBetween(from, to []cpuReading) (sum machineTime) {
 		stolen := b.stolen - a.stolen
 		sum.total += total
 		sum.stolen += stolen
-		sum.busy += max(0, total-stolen-(b.idle-a.idle))
+		notIdle := total - stolen - (b.idle - a.idle)
+		uncertainty := (a.uncertainty + b.uncertainty) * a.cpus
+		sampled := b.sampledBusy - a.sampledBusy
+		sum.busy += max(0, notIdle-uncertainty, min(sampled, notIdle+uncertainty))
 		sum.softirq += b.softirq - a.softirq
 	}
 	return sum
