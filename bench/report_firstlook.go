@@ -19,8 +19,12 @@ import (
 // socketLimit is what reports call the engines raw and roundtrip, which measure plain UDP sockets.
 const socketLimit = "socket limit"
 
-const aboutFirstLook = "Rates count what each process receives, and p50 is the median. A cluster of several hosts needs encryption. " +
-	"The " + socketLimit + " is plain UDP that replays packed datagrams, with no ordering and no work for each message."
+// lowerBound precedes a figure that is known to be too low.
+const lowerBound = ">"
+
+const aboutFirstLook = "Rates count what each process receives, including its own messages. p50 is the median. " +
+	"A cluster of several hosts needs encryption. " +
+	"The " + socketLimit + " is plain UDP that replays packed datagrams, with no ordering or work per message."
 
 var firstLookHead = []string{"", "unencrypted", "encrypted", socketLimit}
 
@@ -62,12 +66,14 @@ func (s *Scenario) plainTitle() string {
 
 func (r *row) plainValue() string {
 	switch {
-	case r.right < r.runs:
+	case slices.ContainsFunc(r.repetitions, (*Result).deliveriesDiffer):
 		return "WRONG"
+	case r.right < r.runs:
+		return "failed"
 	case r.crashed():
 		return span(r.GapMS * 1e3)
 	case slices.ContainsFunc(r.repetitions, (*Result).understatesLimit):
-		return ">" + grouped(r.DeliveredPerS)
+		return lowerBound + grouped(r.DeliveredPerS)
 	case r.Rate == 0:
 		return grouped(r.DeliveredPerS)
 	case r.RateNotReached || r.LatencyUS.count() == 0:
@@ -77,8 +83,8 @@ func (r *row) plainValue() string {
 }
 
 // firstLookRows returns the rows below firstLookHead. To fit the screen, it omits the runs with a rate that deliver to a
-// callback, or whose rate is below 1000 messages/s.
-func firstLookRows(results []Result) (rows [][]string) {
+// callback, or whose rate is below 1000 messages/s. The notes explain the cells that replace a socket limit.
+func firstLookRows(results []Result) (rows [][]string, notes []string) {
 	shown := filter(summarize(results), func(r row) bool { return r.Rate == 0 || r.Rate >= 1000 && r.asked.via() != viaServe })
 	// The failover with the crash notice is measured before the one with the default settings, but is shown after it.
 	withNotice := func(r row) bool { return r.CrashNotice }
@@ -89,9 +95,33 @@ func firstLookRows(results []Result) (rows [][]string) {
 		for _, r := range runs {
 			cells[r.firstLookColumn()] = r.plainValue()
 		}
+		if cell, note := replaceSocketLimit(runs); cell != "" {
+			cells[len(cells)-1] = cell
+			notes = append(notes, note)
+		}
 		rows = append(rows, cells)
 	}
-	return rows
+	return rows, slices.Compact(notes)
+}
+
+// replaceSocketLimit returns a cell and its explanation if the socket limit among the floods of one size would mislead:
+// if the links are full, or if Stampede is faster. Plain UDP has no congestion control, so it does badly on full links.
+func replaceSocketLimit(runs []row) (cell, note string) {
+	sockets := filter(runs, func(r row) bool { return r.engine().baseline && r.Rate == 0 && r.right == r.runs })
+	ordered := filter(runs, func(r row) bool { return !r.engine().baseline })
+	if len(sockets) == 0 || len(ordered) == 0 {
+		return "", ""
+	}
+	stampede := slices.MaxFunc(ordered, func(a, b row) int { return cmp.Compare(a.DeliveredPerS, b.DeliveredPerS) })
+	exceeded := stampede.DeliveredPerS > sockets[0].DeliveredPerS
+	switch percent, speed := stampede.linkShare(); {
+	case percent >= fullLinkPercent, exceeded && percent > 0:
+		return fmt.Sprintf("link: %.0f %%", percent),
+			`"link" is the share of a link that Stampede fills with payload. A link carries ` + speed + "."
+	case exceeded:
+		return "unknown", "The " + socketLimit + " is unknown where plain UDP was slower than Stampede."
+	}
+	return "", ""
 }
 
 // describeHosts says where the hosts of a run were.
@@ -133,16 +163,11 @@ func describeNetwork(results []Result) string {
 
 // describeCard names the network card of the machines, or the slowest if they differ. It returns "" if the run has failed.
 func (r *Result) describeCard() string {
-	var cards []Card
-	for _, h := range r.PerHost {
-		if h.Card != nil {
-			cards = append(cards, *h.Card)
-		}
-	}
+	cards := r.cards()
 	if cards == nil {
 		return ""
 	}
-	slowest := fleet.Card(slices.MinFunc(cards, func(a, b Card) int { return cmp.Compare(a.Mbps, b.Mbps) }))
+	slowest := fleet.Card(slowestCard(cards))
 	if len(slices.Compact(cards)) > 1 {
 		return ", slowest " + slowest.String()
 	}
@@ -187,17 +212,22 @@ func (r *Result) batchingNotes() []string {
 
 // writeFirstLook writes the warnings first, so that the figures stay on the screen however many there are.
 func writeFirstLook(w io.Writer, results []Result) {
-	if len(results) == 0 {
+	if len(rightOnes(results)) == 0 { // Each run has had a row with its reason.
 		return
 	}
 	first := &results[0]
-	if warnings := caveats(results, (*Result).plainTitle); warnings != nil {
+	rows, notes := firstLookRows(results)
+	omitted := []string{aboutP99}
+	if !slices.ContainsFunc(rows, func(cells []string) bool { return strings.HasPrefix(cells[len(cells)-1], lowerBound) }) {
+		omitted = append(omitted, aboutSocketLimit)
+	}
+	if warnings := append(caveats(results, (*Result).plainTitle, omitted...), notes...); warnings != nil {
 		fmt.Fprintln(w)
 		writeWrapped(w, "", warnings...)
 	}
 	fmt.Fprintln(w)
 	writeWrapped(w, "", "Stampede "+first.Version+": "+first.describeHosts(), describeNetwork(results))
-	for _, cells := range slices.Insert(firstLookRows(results), 0, firstLookHead) {
+	for _, cells := range slices.Insert(rows, 0, firstLookHead) {
 		io.WriteString(w, table.Widths{-40, 11, 11, 12}.Line(cells[0], cells[1], cells[2], cells[3]))
 	}
 	fmt.Fprintln(w)
@@ -208,8 +238,10 @@ func writeFirstLook(w io.Writer, results []Result) {
 
 func firstLookSection(results []Result) webpage.Section {
 	first := &results[0]
-	t := webpage.Table{Head: firstLookHead, Text: strings.Join(append(first.batchingNotes(), firstLookNotes(results)), " ")}
-	for _, cells := range firstLookRows(results) {
+	rows, notes := firstLookRows(results)
+	notes = slices.Concat(first.batchingNotes(), []string{firstLookNotes(results)}, notes)
+	t := webpage.Table{Head: firstLookHead, Text: strings.Join(notes, " ")}
+	for _, cells := range rows {
 		t.Rows = append(t.Rows, pageCells(cells))
 	}
 	return webpage.Section{Title: "A first look", Text: first.describeHosts() + "; " + describeNetwork(results), Tables: []webpage.Table{t}}

@@ -69,7 +69,7 @@ func firstLookOn(t *testing.T, name string, cards ...Card) (results []Result) {
 }
 
 func TestFirstLookFitsOneScreenOnABusyMachine(t *testing.T) {
-	fast := Card{Interface: "enp129s0f0np0", PCI: "15b3:1017", Driver: "mlx5_core", Mbps: 100_000, MTU: 9000}
+	fast := Card{Interface: "enp129s0f0np0", PCI: "15b3:1017", Driver: "mlx5_core", Mbps: 400_000, MTU: 9000}
 	slow := Card{Interface: "enp129s0f1np1", PCI: "8086:1572", Driver: "i40e", Mbps: 10_000, MTU: 1500}
 	for name, c := range map[string]struct {
 		results []Result
@@ -124,6 +124,79 @@ func TestPageHasTheNamesAndTheCountOfTheScreen(t *testing.T) {
 	for _, want := range []string{describeCheck(results), ">socket limit<", ">socket limit (raw)<", "on loopback"} {
 		if !strings.Contains(page.String(), want) {
 			t.Errorf("the page lacks %q", want)
+		}
+	}
+}
+
+// screenOf returns the words of the first look, separated by single spaces.
+func screenOf(results []Result) string {
+	var out strings.Builder
+	writeFirstLook(&out, results)
+	return strings.Join(strings.Fields(out.String()), " ")
+}
+
+func TestShareOfTheLinkReplacesAMisleadingSocketLimit(t *testing.T) {
+	// Each of three hosts delivers 1,350 Mbit/s, of which 900 come through its link.
+	const rate = 125_000
+	for name, c := range map[string]struct {
+		cardMbps              uint64
+		probedMbps, plainRate float64
+		want                  string
+	}{
+		"full links":                {1000, 950, rate + 1, "link: 90 %"},
+		"a virtual card":            {10_000, 1000, rate / 2, "link: 90 %"},
+		"a card without a speed":    {0, 1800, rate / 2, "link: 50 %"},
+		"a probe that was too slow": {1000, 400, rate / 2, "link: 90 %"},
+		"no known speed":            {0, 0, rate / 2, "unknown"},
+		"fast links":                {10_000, 0, 2 * rate, ">250,000"},
+	} {
+		results := firstLookOn(t, "node%d", slices.Repeat([]Card{{Mbps: c.cardMbps}}, 3)...)
+		results = filter(results, func(r Result) bool { return r.Size == 1350 })
+		for _, r := range pointers(results) {
+			r.DeliveredPerS = rate
+			r.MBPerS = rate * 1350 / 1e6
+			r.probedMbps = c.probedMbps
+			if r.engine().baseline {
+				r.DeliveredPerS = c.plainRate
+				r.Retransmits = 2
+			}
+		}
+		screen := screenOf(results)
+		if !strings.Contains(screen, "125,000 125,000 "+c.want) || strings.Contains(screen, "has lost") != strings.HasPrefix(c.want, ">") {
+			t.Errorf("%s: want %q: %s", name, c.want, screen)
+		}
+	}
+}
+
+func TestOnlyThePageOfTheFirstLookWarnsAboutTheP99(t *testing.T) {
+	results := firstLookOn(t, "")
+	results[0].LatencyUS = &Latency{P50: 100, P99: 50_000, Count: 1000}
+	results[0].PerHost[0].LongestPauseMS = 50
+	results[0].PerHost[0].PausedMS = 500
+	var page strings.Builder
+	testenv.Must(t, WriteReport(&page, results))
+	if screen := screenOf(results); strings.Contains(screen, "p99") || !strings.Contains(page.String(), "pauses explain the p99") {
+		t.Error(screen)
+	}
+}
+
+func TestOnlyDifferingDeliveriesAreCalledWrong(t *testing.T) {
+	for _, c := range []struct {
+		fault Result
+		want  string
+	}{
+		{Result{Error: "no host was ready"}, "failed"},
+		{Result{Error: "a wrong answer", OrderFault: "a wrong answer"}, "WRONG"},
+		{Result{OrderFault: "hosts 1 and 2 differ"}, "WRONG"},
+		{Result{OrderOK: true, Lost: 1}, "WRONG"},
+	} {
+		results := firstLookOn(t, "")
+		c.fault.Scenario = results[1].Scenario
+		c.fault.asked = results[1].asked
+		results[1] = c.fault
+		cell, screen, page := orderColumn.cell(&row{Result: &c.fault}), screenOf(results), describeFaults(results)
+		if cell != c.want || !strings.Contains(screen, "1,350 bytes "+c.want) || !strings.Contains(page, strings.ToLower(c.want)+", and have no") {
+			t.Errorf("%v: want %q:\n%s\n%s\n%s", c.fault.Wrong(), c.want, cell, screen, page)
 		}
 	}
 }

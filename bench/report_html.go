@@ -6,6 +6,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"stampede/internal/lab/fleet"
 	"stampede/internal/text/printable"
@@ -15,23 +16,17 @@ import (
 // WriteReport writes the results as a page for people.
 func WriteReport(w io.Writer, results []Result) error {
 	results = restored(results)
-	p := webpage.Page{Title: "Stampede benchmark", Summary: describeCheck(results)}
-	var wrong []string
-	for i := range results {
-		if err := results[i].Wrong(); err != nil {
-			wrong = append(wrong, err.Error())
-		}
-	}
-	if p.Bad = len(wrong) > 0; p.Bad {
-		p.Summary = fmt.Sprintf("%d of %d runs were wrong, and have no figures:\n%s", len(wrong), len(results), strings.Join(noteSet{}.addNew(wrong), "\n"))
-	}
+	p := newPage()
+	faults := describeFaults(results)
+	p.Bad = faults != ""
+	p.Summary = cmp.Or(faults, describeCheck(results))
 	title := (*Result).title
 	if len(results) > 0 && results[0].firstLook {
 		title = (*Result).plainTitle
 	}
 	p.Warnings = caveats(results, title)
-	p.Facts = []webpage.Fact{{Name: "command", Value: printable.Command()}}
 	if len(results) > 0 {
+		p.Warnings = slices.Concat(results[0].announced, p.Warnings)
 		p.Facts = append(p.Facts, hostFacts(results)...)
 		for _, text := range results[0].missing {
 			p.Facts = append(p.Facts, webpage.Fact{Name: "not measured", Value: text})
@@ -58,6 +53,29 @@ func WriteReport(w io.Writer, results []Result) error {
 		p.Sections = append(p.Sections, sectionOf(suite))
 	}
 	return p.Write(w)
+}
+
+func newPage() webpage.Page {
+	return webpage.Page{Title: "Stampede benchmark", Facts: []webpage.Fact{
+		{Name: "command", Value: printable.Command()},
+		{Name: "date", Value: time.Now().Format("2006-01-02 15:04 MST")},
+	}}
+}
+
+// describeFaults counts the runs that were wrong and those that failed, and gives their reasons. It returns "" if there are none.
+func describeFaults(results []Result) string {
+	verdict := func(r *Result) string {
+		if r.deliveriesDiffer() {
+			return "were wrong"
+		}
+		return "failed"
+	}
+	var lines []string
+	for _, runs := range groupBy(filter(pointers(results), func(r *Result) bool { return r.Wrong() != nil }), verdict) {
+		lines = append(lines, fmt.Sprintf("%d of %d runs %s, and have no figures:", len(runs), len(results), verdict(runs[0])))
+		lines = append(lines, distinct(runs, func(r *Result) string { return r.Wrong().Error() })...)
+	}
+	return strings.Join(lines, "\n")
 }
 
 func pageCells[T any](values []T) (cells []webpage.Cell) {
@@ -120,6 +138,9 @@ func sectionOf(results []Result) webpage.Section {
 	// The median of the repetitions' ratios is not the quotient of the medians, and would seem to contradict them.
 	repeated := slices.ContainsFunc(rows, func(r row) bool { return r.runs > 1 })
 	columns := summaryColumns(rows, !repeated)
+	if !repeated {
+		columns = filter(columns, func(c column) bool { return c.head != rateRange.head && c.head != maxGap.head })
+	}
 	for _, c := range columns {
 		t.Head = append(t.Head, c.head)
 	}

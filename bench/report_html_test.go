@@ -36,7 +36,7 @@ func TestReport(t *testing.T) {
 	if err := WriteReport(&page, results); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"Checked in all 5 runs: ", "<h2>flood</h2>", "<h3>Throughput</h3>", "<h2>latency</h2>", "<h3>Latency</h3>", "<h3>Latency over time</h3>"} {
+	for _, want := range []string{"Checked in all 5 runs: ", "<dt>date</dt>", "<h2>flood</h2>", "<h3>Throughput</h3>", "<h2>latency</h2>", "<h3>Latency</h3>", "<h3>Latency over time</h3>"} {
 		if strings.Count(page.String(), want) != 1 {
 			t.Errorf("%q is not there once", want)
 		}
@@ -51,8 +51,8 @@ func TestReport(t *testing.T) {
 		t.Errorf("%v: %q", err, lines)
 	}
 	page.Reset()
-	if err := WriteReport(&page, results); err != nil || !strings.Contains(page.String(), "1 of 5 runs were wrong") || !strings.Contains(page.String(), "host 2 died") {
-		t.Errorf("%v: the wrong run is not named", err)
+	if err := WriteReport(&page, results); err != nil || !strings.Contains(page.String(), "1 of 5 runs failed") || !strings.Contains(page.String(), "host 2 died") {
+		t.Errorf("%v: the failed run is not named", err)
 	}
 }
 

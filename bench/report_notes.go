@@ -39,6 +39,22 @@ func (r *Result) diskNote() string {
 	return "limited by the disk: a write with its sync has a p99 of " + span(r.diskP99())
 }
 
+// bufferNote names the hosts whose receive buffer has held the senders back, and the cure.
+func (r *Result) bufferNote() string {
+	const cause = "a small receive buffer reduced the window, and held the senders back"
+	if r.asked.Buffer > 0 {
+		return cause + ": raise --receive-buffer, and net.core.rmem_max to at least as much"
+	}
+	where := "on all hosts"
+	switch small := filter(r.PerHost, func(h HostResult) bool { return slices.Contains(r.smallBuffers, h.Host) }); {
+	case r.Machines == 0:
+		where = "as root"
+	case len(small) < len(r.PerHost):
+		where = "on " + strings.Join(distinct(small, HostResult.label), ", ")
+	}
+	return fmt.Sprintf(`%s: run "sysctl -w net.core.rmem_max=8388608" %s`, cause, where)
+}
+
 func (h HostResult) storesInMemory() bool { return h.FileSystem == "tmpfs" || h.FileSystem == "ramfs" }
 
 // figureNotes returns the figures of a backup and of a limited link.

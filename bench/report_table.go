@@ -130,10 +130,12 @@ var (
 	timedColumn = figure("timed", 5, abbreviated, latency(func(l *Latency) float64 { return float64(l.Count) }))
 	gap         = figure("gap ms", 8, decimal, func(r *row) float64 { return r.GapMS })
 	join        = figure("join s", 6, decimal, func(r *row) float64 { return r.JoinS })
-	orderColumn = column{"order", -5, func(r *row) string {
+	orderColumn = column{"order", -6, func(r *row) string {
 		switch {
-		case r.Wrong() != nil:
+		case r.deliveriesDiffer():
 			return "WRONG"
+		case r.Wrong() != nil:
+			return "failed"
 		case !r.showsOrder():
 			return "-"
 		}
@@ -304,6 +306,17 @@ func (t *runTable) row(r *Result) {
 	}
 }
 
+// The columns that show how the repetitions of a run differ.
+var (
+	rateRange = column{"min … max", 25, func(r *row) string {
+		if r.right == 0 {
+			return "-"
+		}
+		return grouped(r.min) + " … " + grouped(r.max)
+	}}
+	maxGap = figure("max", 8, decimal, func(r *row) float64 { return r.maxGap })
+)
+
 // summaryColumns returns the columns of a table of medians. Some are left out if no row has a value for them.
 func summaryColumns(rows []row, withRatios bool) []column {
 	var names []string
@@ -313,17 +326,12 @@ func summaryColumns(rows []row, withRatios bool) []column {
 	some := func(of func(*row) float64) bool {
 		return slices.ContainsFunc(rows, func(r row) bool { return of(&r) != 0 })
 	}
-	columns := append(subjectColumns(names), column{"min … max", 25, func(r *row) string {
-		if r.right == 0 {
-			return "-"
-		}
-		return grouped(r.min) + " … " + grouped(r.max)
-	}}, megabytes, p50, p99, timedColumn)
+	columns := append(subjectColumns(names), rateRange, megabytes, p50, p99, timedColumn)
 	if slices.ContainsFunc(rows, func(r row) bool { return r.hitsMember() }) {
 		columns = slices.Insert(columns, len(columns)-1, maxColumn)
 	}
 	if some(func(r *row) float64 { return r.GapMS }) {
-		columns = append(columns, gap, figure("max", 8, decimal, func(r *row) float64 { return r.maxGap }))
+		columns = append(columns, gap, maxGap)
 	}
 	if some(func(r *row) float64 { return r.JoinS }) {
 		columns = append(columns, join)

@@ -13,6 +13,12 @@ type warning struct {
 	text string
 }
 
+// The kinds of warnings that the first look may omit.
+const (
+	aboutP99         = "pauses"
+	aboutSocketLimit = "limit"
+)
+
 func (r *Result) warnings() (all []warning) {
 	add := func(kind, format string, args ...any) {
 		all = append(all, warning{r, kind, fmt.Sprintf(format, args...)})
@@ -29,13 +35,16 @@ func (r *Result) warnings() (all []warning) {
 		add("empty", "nothing was delivered in the measured time")
 	}
 	if r.understatesLimit() {
-		add("limit", "plain UDP has lost datagrams, and repairs them slowly, so the sockets can carry more than it shows")
+		add(aboutSocketLimit, "plain UDP has lost datagrams, and repairs them slowly, so the sockets can carry more than it shows")
+	}
+	if r.limitedByBuffer() {
+		add("buffer", "%s", r.bufferNote())
 	}
 	if r.diskExplainsTail() && !r.withinBound() {
 		add("disk", "%s", r.diskNote())
 	}
 	if h := r.mostPaused(); r.pausesExplainTail() {
-		add("pauses", "pauses explain the p99: %s stood still for up to %s, %s in all",
+		add(aboutP99, "pauses explain the p99: %s stood still for up to %s, %s in all",
 			h.label(), span(h.LongestPauseMS*1e3), span(h.PausedMS*1e3))
 	}
 	if i := slices.IndexFunc(r.PerHost, HostResult.storesInMemory); i >= 0 {
@@ -62,11 +71,12 @@ func (r *Result) warnings() (all []warning) {
 }
 
 // caveats returns a sentence for each kind of warning, with the figures of the first run that has it.
-// name returns what the output calls a run.
-func caveats(results []Result, name func(*Result) string) (sentences []string) {
+// name returns what the output calls a run. The omitted kinds are those about figures that the output does not show.
+func caveats(results []Result, name func(*Result) string, omitted ...string) (sentences []string) {
+	shown := func(w warning) bool { return w.kind != "" && !slices.Contains(omitted, w.kind) }
 	var all []warning
 	for i := range results {
-		all = append(all, filter(results[i].warnings(), func(w warning) bool { return w.kind != "" })...)
+		all = append(all, filter(results[i].warnings(), shown)...)
 	}
 	for _, same := range groupBy(all, func(w warning) string { return w.kind }) {
 		where := name(same[0].run)

@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
@@ -117,7 +118,13 @@ type Result struct {
 	extended bool   // whether a host's figures are of the whole run; see worker.Outcome.Extended
 	applied  uint64 // number of commands that each replica of a service has applied
 
-	missing []string // lines that say which planned runs have no result, and why; set only in the first result that Run returns
+	smallBuffers []int         // hosts whose receive buffer reduces the window
+	windowWait   time.Duration // longest time for which one host has waited for the window
+
+	probedMbps float64 // speed of a link as the preflight has measured it; 0 = not known
+
+	announced []string // what followed from the preflight; set only in the first result that Run returns
+	missing   []string // lines that say which planned runs have no result, and why; set only in the first result that Run returns
 
 	comparison *comparison // verdicts of Options.Gate; set only in the first result that Run returns
 
@@ -230,6 +237,14 @@ func (r *Result) Wrong() error {
 		what += fmt.Sprintf(" (%d configuration changes, though only one host was killed)", r.Changes)
 	}
 	return fmt.Errorf("%s, %s, %d B: %s", r.Name, r.Engine, r.Size, what)
+}
+
+// deliveriesDiffer reports whether the check has found a fault. Any other run for which Wrong returns an error has only failed.
+func (r *Result) deliveriesDiffer() bool {
+	if r.Error != "" {
+		return r.OrderFault != ""
+	}
+	return r.Lost > 0 || r.Duplicates > 0 || !r.OrderOK
 }
 
 // hasGap reports whether GapMS counts. When a crash excludes a healthy host too, that host misses messages and the run
@@ -394,6 +409,10 @@ func (r *Result) addHost(host int, workers []*worker.Outcome, sum *totals) HostR
 		r.addState(w.State)
 		if w.State != nil {
 			h.DiskWriteUS = (*Delay)(w.State.Writes)
+			r.windowWait = max(r.windowWait, w.State.WindowWait)
+			if w.State.SmallBuffer {
+				r.smallBuffers = append(r.smallBuffers, host)
+			}
 		}
 		waited := ratio(float64(w.End.CPUWait-w.Warm.CPUWait), float64(w.End.At-w.Warm.At))
 		h.CPUWaitPercent, h.FileSystem = max(h.CPUWaitPercent, min(100, 100*waited)), w.FileSystem

@@ -80,6 +80,16 @@ func (r *Result) understatesLimit() bool {
 	return r.engine().baseline && r.Rate == 0 && r.sentDatagrams > 0 && r.Retransmits > r.sentDatagrams/100
 }
 
+// limitedByBuffer reports whether a small receive buffer has held a sender back for a quarter of the run or more.
+// The smallest buffer sets the window of all senders. On a full link, a larger window would gain nothing.
+func (r *Result) limitedByBuffer() bool {
+	share, _ := r.linkShare()
+	if r.Link != nil {
+		share = r.Link.SharePercent
+	}
+	return len(r.smallBuffers) > 0 && r.windowWait > (r.asked.Warmup+r.asked.Duration)/4 && share < fullLinkPercent && !r.disturbed()
+}
+
 // diskP99 returns the p99 in µs of the writes at the slowest replica of the fastest majority, or 0.
 func (r *Result) diskP99() float64 {
 	var all []float64

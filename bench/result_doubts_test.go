@@ -140,3 +140,20 @@ func TestOverloadedSendersStopAndLoseNothing(t *testing.T) {
 		}
 	}
 }
+
+func TestSmallReceiveBufferIsNamedOnlyIfSendersWaited(t *testing.T) {
+	for _, c := range []struct {
+		small bool
+		wait  time.Duration
+		want  bool
+	}{{true, time.Second, true}, {true, 10 * time.Millisecond, false}, {false, time.Second, false}} {
+		r := pacedResult(func(host int, o *worker.Outcome, _ *worker.Client) {
+			o.State = &worker.State{SmallBuffer: c.small && host == 3}
+			if host == 1 {
+				o.State.WindowWait = c.wait
+			}
+		})
+		wantShown(t, r, "sysctl -w net.core.rmem_max=8388608", c.want)
+		wantShown(t, r, "on host 3", c.want)
+	}
+}

@@ -14,9 +14,7 @@ import (
 	"golang.org/x/perf/benchmath"
 
 	"stampede/internal/text/outfile"
-	"stampede/internal/text/printable"
 	"stampede/internal/text/table"
-	"stampede/internal/text/webpage"
 )
 
 // Gate finds regressions against earlier results.
@@ -49,7 +47,7 @@ func (g *Gate) Compare(ctx context.Context, path string, w io.Writer, report str
 	c.noteWrong("later", results)
 	c.write(w)
 	if report != "" {
-		p := webpage.Page{Title: "Stampede benchmark", Facts: []webpage.Fact{{Name: "command", Value: printable.Command()}}}
+		p := newPage()
 		c.addTo(&p)
 		var page bytes.Buffer
 		if err = p.Write(&page); err == nil {
@@ -111,8 +109,11 @@ func (c *comparison) note(format string, args ...any) {
 
 func (c *comparison) noteWrong(which string, results []Result) {
 	for i := range results {
-		if err := results[i].Wrong(); err != nil {
+		switch err := results[i].Wrong(); {
+		case results[i].deliveriesDiffer():
 			c.note("wrong in the %s results: %v", which, err)
+		case err != nil:
+			c.note("failed in the %s results: %v", which, err)
 		}
 	}
 }

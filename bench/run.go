@@ -14,6 +14,7 @@ import (
 
 	"stampede/bench/cclient"
 	"stampede/bench/internal/worker"
+	"stampede/internal/diagnose/fabric"
 	"stampede/internal/keyfile"
 	"stampede/internal/lab"
 	"stampede/internal/lab/fleet"
@@ -94,6 +95,9 @@ func Run(ctx context.Context, o Options) (results []Result, err error) {
 		b.keys, remove, err = newKeyFiles(o.KeyFile)
 		defer remove()
 	}
+	if err == nil && machines != nil {
+		err = b.preflight(ctx, runs)
+	}
 	if err == nil {
 		results, err = b.runAll(ctx, runs)
 	}
@@ -103,6 +107,7 @@ func Run(ctx context.Context, o Options) (results []Result, err error) {
 	}
 	if len(results) > 0 {
 		results[0].missing = b.missing
+		results[0].announced = b.announced
 		results[0].firstLook = o.firstLook
 	}
 	if len(results) == 0 && err != nil {
@@ -154,6 +159,10 @@ type bench struct {
 	programs map[cclient.Library]string // path of the compiled load client for each C library, and of the program for Raft and etcd
 	libcpg   string                     // path of Stampede's build of the library libcpg; "" until a run needs it
 	missing  []string                   // lines that say which planned runs have no result, and why
+
+	preflights map[int]*fabric.Preflight // tests of the network between the machines, by version of IP
+	announced  []string                  // sentences that say what followed from these tests
+
 	// start starts a worker: a test replaces it.
 	start   func(name string, at hosts.Launcher, s *Scenario, command []string) (*hosts.Process, error)
 	newLab  func(ctx context.Context, hosts, links int) (*lab.Lab, error)
@@ -315,6 +324,9 @@ func (b *bench) try(ctx context.Context, where *site, s *Scenario, r *Result) er
 			h.Name, h.Machine = m.Name, &env
 			h.Card = new(Card(m.Card()))
 		}
+	}
+	if p := b.preflights[s.IP]; p != nil {
+		r.probedMbps = p.LinkRate / 1e6
 	}
 	r.Refused += c.strangers
 	r.addStarved()

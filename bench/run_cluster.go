@@ -157,21 +157,33 @@ func (c *cluster) await(ctx context.Context, s stage, timeout time.Duration, ove
 				return nil
 			}
 		case <-late.C:
-			missing := slices.DeleteFunc(slices.Clone(c.workers), func(w *process) bool { return !behind(w) })
-			who, hint := missing[0].Name()+" was", ""
-			if n := len(missing) - 1; n > 0 {
-				who = fmt.Sprintf("%s and %d more were", missing[0].Name(), n)
-			}
-			if s == ready && c.scenario.Machines > 0 && c.scenario.multicast() {
-				hint = "; if the network carries no multicast, use --transport unicast; stampede network shows who hears whom"
-			}
-			return fmt.Errorf("%s not %v within %v%s", who, s, timeout, hint)
+			return c.timeoutError(filter(c.workers, behind), s, timeout)
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
 	return nil
 }
+
+// timeoutError says which workers have not reached a stage in time. If none has, it names none, because all wait for
+// the one that is at fault.
+func (c *cluster) timeoutError(late []*process, s stage, timeout time.Duration) error {
+	who := late[0].Name() + " was not"
+	switch {
+	case len(late) == len(c.workers):
+		who = "no host was"
+	case len(late) > 1:
+		who = fmt.Sprintf("%s and %d more were not", late[0].Name(), len(late)-1)
+	}
+	hint := ""
+	if s == ready && c.scenario.Machines > 0 {
+		hint = "; look at the firewalls, and test the network with stampede network"
+	}
+	return fmt.Errorf("%s %v within %v%s", who, s, timeout, hint)
+}
+
+// deliveryError is the failure of a worker that has got a wrong delivery.
+type deliveryError struct{ error }
 
 func (c *cluster) handleMessage(m *message) error {
 	w, reached := m.from, started
@@ -182,6 +194,8 @@ func (c *cluster) handleMessage(m *message) error {
 		return m.err
 	case m.Failed != nil && m.Failed.Again:
 		return fmt.Errorf("%s: %w: %s", w.Name(), errAddressTaken, m.Failed.Reason)
+	case m.Failed != nil && m.Failed.Wrong:
+		return deliveryError{fmt.Errorf("%s: %s", w.Name(), m.Failed.Reason)}
 	case m.Failed != nil:
 		return fmt.Errorf("%s: %s", w.Name(), m.Failed.Reason)
 	case m.Progress != nil:

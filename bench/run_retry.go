@@ -14,8 +14,12 @@ var errAddressTaken = errors.New("a host could not start")
 
 // run runs a scenario, again if there is a reason to. The result lists the tries that it replaces.
 func (b *bench) run(ctx context.Context, where *site, s *Scenario) (r Result) {
+	r = newResult(s, b.env)
+	if err := b.networkFault(&r); err != nil {
+		r.Error = err.Error()
+		return r
+	}
 	if s.Load > 0 && s.Rate == 0 {
-		r = newResult(s, b.env)
 		r.Error = "no saturation was measured that this could be a share of"
 		return r
 	}
@@ -30,6 +34,9 @@ func (b *bench) run(ctx context.Context, where *site, s *Scenario) (r Result) {
 		}
 		if err != nil {
 			r.Error = err.Error()
+		}
+		if errors.As(err, new(deliveryError)) {
+			r.OrderFault = r.Error
 		}
 		if r.Repeated = repeated; repeated != nil {
 			r.Tries = len(repeated) + 1

@@ -21,8 +21,11 @@ type site struct {
 	machines []*fleet.Machine
 }
 
-// networkPort is the UDP port of each host that has an address of its own. Multicast has the next one.
-const networkPort = 7400
+// The UDP ports of hosts that have addresses of their own.
+const (
+	networkPort   = 7400
+	multicastPort = networkPort + 1
+)
 
 // addresses returns the address of each host, the port for multicast, and the hosts' interfaces, which
 // are "" on the loopback interface.

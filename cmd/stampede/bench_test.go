@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"stampede/bench"
+	"stampede/internal/testkit/rig"
 	"stampede/internal/testkit/testenv"
 )
 
@@ -140,6 +141,18 @@ func TestBenchWithTheDefaultReceiveBuffer(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestBenchSaysThatASmallBufferHoldsAFloodBack(t *testing.T) {
+	testenv.NotShort(t)
+	rig.Await(t, "bench warns", func() error {
+		o := run(t, brief("--size", "1350", "--receive-buffer", "32768", "--duration", "300ms")...)
+		resultsOf(t, o)
+		if !strings.Contains(o.stderr, "Warning: a small receive buffer") {
+			return errors.New(o.stderr)
+		}
+		return nil
+	})
 }
 
 func TestBenchTellsItsSettings(t *testing.T) {

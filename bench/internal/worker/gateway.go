@@ -98,7 +98,8 @@ func (g *gateway) flood(ctx context.Context, t *Schedule) error {
 		number, at := g.answered.Add(1), Now()
 		g.tally.Apply(labeled(number))
 		if result.Number != number || len(result.Data) != resultBytes || binary.LittleEndian.Uint64(result.Data) != g.tally.state.Chain {
-			return fmt.Errorf("answer %d has the number %d and the result %x: a command was lost, repeated or out of order", number, result.Number, result.Data)
+			return fmt.Errorf("%w: answer %d has the number %d and the result %x: a command was lost, repeated or out of order",
+				errWrongDelivery, number, result.Number, result.Data)
 		}
 		if began := sentAt[number%uint64(s.InFlight)]; began >= t.Warm && began < t.End {
 			g.latency.RecordValue(min(at-began, MaxLatency)) // the only error is a value beyond the limits
@@ -159,7 +160,7 @@ func (s *queryService) Do(ctx context.Context, _ int, query []byte) error {
 	s.answer.Reset()
 	_, err := s.Query(ctx, query, &s.answer)
 	if b := s.answer.Bytes(); err == nil && (len(b) != 16 || beginning(b) != beginning(query) || beginning(b[8:]) != s.chain) {
-		return fmt.Errorf("query %x has the answer %x, and the hash of the commands is %x", beginning(query), b, s.chain)
+		return fmt.Errorf("%w: query %x has the answer %x, and the hash of the commands is %x", errWrongDelivery, beginning(query), b, s.chain)
 	}
 	return err
 }
@@ -180,7 +181,7 @@ func (g *gateway) follow(ctx context.Context) error {
 			return err
 		}
 		if want := g.followed.Add(1); e.Position.Event != want || beginning(e.Data) != 1<<hostShift|want {
-			return fmt.Errorf("event %d has the number %d and the command %x", want, e.Position.Event, beginning(e.Data))
+			return fmt.Errorf("%w: event %d has the number %d and the command %x", errWrongDelivery, want, e.Position.Event, beginning(e.Data))
 		}
 		if g.a.Plan.Follower == HangingFollower {
 			<-ctx.Done()

@@ -12,6 +12,7 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/daemon"
+	"stampede/internal/protocol/core"
 	"stampede/sock"
 )
 
@@ -127,11 +128,15 @@ func (p *processor) state() *State {
 			refused += m.Value
 		}
 	}
-	s := socketState(p.a, p.Info(), sock.Stats{
+	info := p.Info()
+	s := socketState(p.a, info, sock.Stats{
 		SendCalls: n["sock_send_calls"], SentDatagrams: n["sock_sent_datagrams"],
 		ReceiveCalls: n["sock_receive_calls"], ReceivedPackets: n["sock_received_packets"],
 		ReceivedDatagrams: n["sock_received_datagrams"], Overruns: n["sock_overruns"],
 	})
+	buffered := info.ReceiveBufferBytes / max(info.Charge.Datagram, info.DatagramBytes)
+	s.SmallBuffer = buffered < core.DefaultWindow(p.a.Plan.Hosts)/info.DatagramBytes
+	s.WindowWait = time.Duration(n["flow_waited_window"])
 	s.SentData = n["order_sent_data"]
 	s.Retransmits, s.Refused = n["order_retransmits"], refused
 	if p.lossy != nil {

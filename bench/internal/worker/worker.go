@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"stampede/evs"
+	"stampede/internal/diagnose/fabric"
 )
 
 // Order is a line that a worker reads. One of its fields is set.
@@ -18,6 +19,7 @@ type Order struct {
 	Assignment *Assignment `json:",omitempty"`
 	Schedule   *Schedule   `json:",omitempty"`
 	Collect    bool        `json:",omitempty"`
+	Preflight  bool        `json:",omitempty"` // makes the worker a prober of package fabric, which reads all further lines
 }
 
 // Assignment describes a worker and its host.
@@ -75,7 +77,11 @@ type Mark struct {
 type Failure struct {
 	Reason string
 	Again  bool // whether another attempt may succeed, for example because another program had the address
+	Wrong  bool `json:",omitempty"` // whether the cause is errWrongDelivery
 }
+
+// errWrongDelivery is wrapped by the error of a client that checks each delivery at once, and has got a wrong one.
+var errWrongDelivery = errors.New("wrong delivery")
 
 // Outcome is the result of a worker.
 type Outcome struct {
@@ -114,6 +120,9 @@ type State struct {
 	Batch    int // most packets that one system call receives
 	Datagram int // size of a full datagram in bytes
 	Buffer   int // size of the socket's receive buffer in bytes
+
+	SmallBuffer bool          `json:",omitempty"` // whether the receive buffer holds less than the window, and so reduces it
+	WindowWait  time.Duration `json:",omitempty"` // time for which data has waited for the window, in the whole run
 
 	Retransmits       uint64
 	SendCalls         uint64
@@ -181,6 +190,10 @@ func Work(ctx context.Context, in io.Reader, out io.Writer, open func(context.Co
 			if lines.Decode(&o) != nil {
 				return
 			}
+			if o.Preflight {
+				fabric.Work(ctx, io.MultiReader(lines.Buffered(), in), out) // It reports its own failure.
+				return
+			}
 			select {
 			case w.orders <- o:
 			case <-ctx.Done():
@@ -192,7 +205,8 @@ func Work(ctx context.Context, in io.Reader, out io.Writer, open func(context.Co
 	if ctx.Err() != nil {
 		return nil // the parent has closed the input
 	}
-	w.out.Encode(Report{Failed: &Failure{err.Error(), errors.Is(err, syscall.EADDRINUSE)}})
+	failure := Failure{Reason: err.Error(), Again: errors.Is(err, syscall.EADDRINUSE), Wrong: errors.Is(err, errWrongDelivery)}
+	w.out.Encode(Report{Failed: &failure})
 	return err
 }
 

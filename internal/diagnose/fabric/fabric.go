@@ -21,7 +21,7 @@
 //
 // The parent: run.go decides on the number of passes, pass.go and pass_figures.go have the tests,
 // round.go turns a round into measurements, traffic.go finds the traffic of other programs, ports.go
-// chooses the ports, and crew.go talks to the probers.
+// chooses the ports, and crew.go talks to the probers. preflight.go has the short test before a benchmark.
 //
 // The verdict is a pure function of the measurements (result.go). judge.go judges one pass, with
 // blame.go, judge_cards.go and judge_rates.go. history.go combines the passes, absent.go explains

@@ -44,21 +44,16 @@ type topic struct {
 // mostAlike is the number of findings or notes of one topic that are spelled out.
 const mostAlike = 4
 
+// half is the share of the paths between hosts that must be exceeded for a total loss to be blamed on a host.
+const half = 0.5
+
 // Judge says what is wrong in the measurements of r, causes before their effects.
 func Judge(r *Result, limits *Limits) ([]Finding, []Note) {
 	j := newJudge(r, limits)
-	const half = 0.5 // share of the paths between hosts that must be exceeded for a total loss to be blamed on a host
 	j.noLink()
 	otherMTU := j.mtu()
 	slowLink := j.linkSpeed()
-	j.look(&topic{
-		name: "silence", of: j.nothing(UnicastShort), least: 1, limit: half,
-		in: "receives nothing", out: "is heard by nobody", pair: "receives nothing of",
-		apart: "receive nothing of each other", all: "no host receives anything of another one",
-		change:  "look at its firewall (" + j.ports() + "), then at its address, cable and port",
-		between: "look at their firewalls (" + j.ports() + "), then at the way between the two",
-		network: "look at the firewalls of the hosts (" + j.ports() + ")",
-	})
+	j.silence()
 	j.look(&topic{
 		name: "length", least: 1, limit: half,
 		of: func(from, to int) trial {
@@ -71,13 +66,7 @@ func Judge(r *Result, limits *Limits) ([]Finding, []Note) {
 		apart: "receive no full datagrams of each other", all: "no host receives full datagrams",
 		change: "look at the MTU of its interface and of its port", network: "look at the MTU of the switches, which is smaller than that of the hosts",
 	})
-	j.look(&topic{
-		name: "multicast", of: j.nothing(MulticastShort, MulticastFull), least: 1, limit: half,
-		in: "hears nobody's multicast", out: "multicasts, and nobody hears it", pair: "does not hear the multicast of",
-		apart: "do not hear each other's multicast", all: "no host hears the multicast of another one",
-		change:  "look at its firewall, and at the IGMP snooping of its port, which needs a querier",
-		network: "look at the IGMP snooping of the switches, which needs a querier, and at the firewalls of the hosts", alone: true,
-	})
+	j.noMulticast()
 	j.look(&topic{
 		name: "damage", least: 3, limit: limits.Loss / 100,
 		of: j.count(func(l Link) int { return l.Damaged }, UnicastSingle, MulticastSingle, UnicastTrains, MulticastTrains),
@@ -120,6 +109,29 @@ func Judge(r *Result, limits *Limits) ([]Finding, []Note) {
 		}
 	}
 	return j.findings, j.notes
+}
+
+// silence looks for hosts between which not even short datagrams arrive.
+func (j *judge) silence() {
+	j.look(&topic{
+		name: "silence", of: j.nothing(UnicastShort), least: 1, limit: half,
+		in: "receives nothing", out: "is heard by nobody", pair: "receives nothing of",
+		apart: "receive nothing of each other", all: "no host receives anything of another one",
+		change:  "look at its firewall (" + j.ports() + "), then at its address, cable and port",
+		between: "look at their firewalls (" + j.ports() + "), then at the way between the two",
+		network: "look at the firewalls of the hosts (" + j.ports() + ")",
+	})
+}
+
+// noMulticast looks for hosts between which only unicast arrives.
+func (j *judge) noMulticast() {
+	j.look(&topic{
+		name: "multicast", of: j.nothing(MulticastShort, MulticastFull), least: 1, limit: half,
+		in: "hears nobody's multicast", out: "multicasts, and nobody hears it", pair: "does not hear the multicast of",
+		apart: "do not hear each other's multicast", all: "no host hears the multicast of another one",
+		change:  "look at its firewall, and at the IGMP snooping of its port, which needs a querier",
+		network: "look at the IGMP snooping of the switches, which needs a querier, and at the firewalls of the hosts", alone: true,
+	})
 }
 
 // ports says which ports a firewall must let through.

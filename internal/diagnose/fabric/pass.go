@@ -116,6 +116,17 @@ func (p *pass) end(ctx context.Context) error {
 // hear finds out which datagrams arrive at all. Later tests leave out the links that do not work.
 func (p *pass) hear(ctx context.Context) error {
 	p.say("who hears whom")
+	if err := p.hearUnicast(ctx); err != nil {
+		return err
+	}
+	if err := p.hearMulticast(ctx, MulticastShort, probe.HeaderBytes); err != nil {
+		return err
+	}
+	return p.hearMulticast(ctx, MulticastFull, p.bytes)
+}
+
+// hearUnicast lets each host send a few datagrams of each length to every other one.
+func (p *pass) hearUnicast(ctx context.Context) error {
 	n := len(p.members)
 	for _, pause := range []time.Duration{lateness, 5 * lateness} { // what was not heard gets a second chance
 		var tasks []task
@@ -137,10 +148,7 @@ func (p *pass) hear(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := p.hearMulticast(ctx, MulticastShort, probe.HeaderBytes); err != nil {
-		return err
-	}
-	return p.hearMulticast(ctx, MulticastFull, p.bytes)
+	return nil
 }
 
 // hearMulticast lets all hosts multicast a few datagrams, and again if some do not arrive.

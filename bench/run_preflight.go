@@ -1,0 +1,119 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"stampede/bench/internal/worker"
+	"stampede/internal/diagnose/fabric"
+	"stampede/internal/lab"
+	"stampede/internal/lab/hosts"
+)
+
+// This file tests the network between machines before the first run. Otherwise a firewall or a lack of multicast would
+// show only as a cluster that does not form within a minute.
+
+// preflight tests the network for each version of IP that the runs use, and changes runs to unicast where necessary.
+// The engines of other programs cause no test, because they use other ports.
+func (b *bench) preflight(ctx context.Context, runs []Scenario) error {
+	b.preflights = map[int]*fabric.Preflight{}
+	for _, ip := range []int{4, 6} {
+		own := filter(runs, func(s Scenario) bool { return s.IP == ip && s.Hosts > 1 && !s.engine().external() })
+		if len(own) == 0 {
+			continue
+		}
+		var group netip.Addr
+		if slices.ContainsFunc(own, func(s Scenario) bool { return s.multicast() }) {
+			group = lab.RandomGroup(ip)
+		}
+		p, err := b.probeMachines(ctx, ip, group)
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if err != nil { // The runs may work all the same, and report their own errors if not.
+			b.announce(fmt.Sprintf("The network was not tested: %v.", err))
+			continue
+		}
+		b.preflights[ip] = p
+		if _, faults := p.Faults(len(b.machines)); len(faults) > 0 {
+			b.fallBackToUnicast(runs, ip, faults[0].Found)
+		}
+	}
+	return nil
+}
+
+// probeMachines runs the probers of stampede network on all machines.
+func (b *bench) probeMachines(ctx context.Context, ip int, group netip.Addr) (*fabric.Preflight, error) {
+	b.progress.Say("testing which hosts hear each other")
+	defer b.progress.Clear()
+	var all []fabric.Host
+	var probers []*hosts.Process
+	defer func() { hosts.Stop(3*time.Second, probers...) }()
+	for _, m := range b.machines {
+		p, err := m.Start(m.Name, b.worker(&site{machines: b.machines})...)
+		if err != nil {
+			return nil, err
+		}
+		probers = append(probers, p)
+		if err := p.Send(worker.Order{Preflight: true}); err != nil {
+			return nil, err
+		}
+		all = append(all, fabric.Host{Name: m.Name, Process: p, Address: netip.AddrPortFrom(m.Address[ip], networkPort), Interface: m.Interface})
+	}
+	defer context.AfterFunc(ctx, func() { hosts.Stop(0, probers...) })()
+	return fabric.RunPreflight(ctx, all, group)
+}
+
+// fallBackToUnicast changes the runs over one version of IP whose transport is left open, if they can do without multicast.
+func (b *bench) fallBackToUnicast(runs []Scenario, ip int, cause string) {
+	changed := false
+	for i, s := range runs {
+		if s.IP != ip || s.Transport != "auto" || !s.multicast() {
+			continue
+		}
+		s.Transport = "unicast"
+		if s.Validate() == nil {
+			runs[i] = s
+			changed = true
+		}
+	}
+	if !changed {
+		return
+	}
+	b.announce(fmt.Sprintf("Measuring by unicast, because %s (IPv%d, UDP port %d).", cause, ip, multicastPort))
+	if b.Base.IP == ip {
+		b.Plan = new(*b.Plan) // The original belongs to the caller.
+		b.Base.Transport = "unicast"
+	}
+}
+
+// announce writes a sentence about all runs at once, and keeps it for the page.
+func (b *bench) announce(text string) {
+	b.announced = append(b.announced, text)
+	writeWrapped(b.Table, "", text)
+}
+
+// networkFault returns an error if the preflight has shown that the hosts of a run cannot form a cluster.
+func (b *bench) networkFault(r *Result) error {
+	p := b.preflights[r.IP]
+	if p == nil {
+		return nil
+	}
+	unicast, multicast := p.Faults(r.Hosts)
+	switch {
+	case len(unicast) > 0 && !r.engine().external():
+		return errors.New(joinFindings(unicast))
+	case len(multicast) > 0 && r.Transport == "multicast":
+		return fmt.Errorf("%s; UDP port %d must be open; without multicast, use --transport unicast", joinFindings(multicast), multicastPort)
+	}
+	return nil
+}
+
+func joinFindings(all []fabric.Finding) string {
+	return strings.Join(distinct(all, func(f fabric.Finding) string { return f.String() }), "; ")
+}
