@@ -108,13 +108,29 @@ measure() {
 	echo "$SECONDS s, $part: ${*:2}"
 	printf '\n%s\n' "$1: stampede bench --lab ${*:2}" | sed "s|$scratch/||g" >>"$log"
 	rm -f "$new"
-	if ! timeout --foreground -k 10 180 stampede bench --lab "${@:2}" --csv "$new" >>"$log" 2>"$scratch/errors"; then
+	if timeout --foreground -k 10 400 stampede bench --lab "${@:2}" --csv "$new" >"$scratch/output" 2>"$scratch/errors"; then
+		checks_and_warnings <"$scratch/output" >>"$log"
+	else
 		failed[$part]=1
+		cat "$scratch/output" >>"$log"
 		tail -n 3 "$scratch/errors" | tee -a "$log" >&2
 	fi
 	[ -e "$new" ] || return 0
 	[ -e "$runs" ] || head -n 1 "$new" >"$runs"
 	sed "1d; s/^[^,]*/$1/" "$new" >>"$runs"
+}
+
+# checks_and_warnings keeps of bench's output only what the CSV files lack.
+checks_and_warnings() {
+	awk '/^(Checked in|Warning:) / { keep = 1 } /^$/ { keep = 0 } keep || / left out/'
+}
+
+# retire moves the earlier runs of the present part from its CSV file to its transcript, so that none is hidden.
+retire() {
+	local runs=$recording/$part.csv
+	[ -e "$runs" ] || return 0
+	printf '\n%s\n' "$(<"$runs")" 'The runs below replace those above.' >>"$recording/$part.txt"
+	rm "$runs"
 }
 
 refuse() {
@@ -162,8 +178,7 @@ esac
 
 declare -A failed=()
 for part in "${parts[@]}"; do
-	rm -f "$recording/$part.csv"
-	[ ! -e "$recording/$part.txt" ] || printf '\nThe runs below replace those above.\n' >>"$recording/$part.txt"
+	retire
 	$part
 done
 echo "Done after $SECONDS s. Now run: make figures"
