@@ -25,7 +25,7 @@ import (
 // claim is corrected when the processor that it is about sends its next Join.
 //
 // Invariant: a processor that has not answered takes no memory. Its token is
-// computed, not stored.
+// checked by computing it again.
 //
 // A firewall can lose what is sent to one processor, and let pass what is sent to all. Then no
 // Challenge is answered. So if none was for some time, one goes to all and names who is asked. The
@@ -42,6 +42,7 @@ type challenges struct {
 	recent      challenged
 	recentPaths challenged // addresses recently challenged as further paths of a peer; each needs its own Challenge
 	unanswered  unanswered
+	issued      issuedTokens
 	nextBack    int64 // earliest time (ns) at which an unconfirmed sender of a Challenge gets one in return
 }
 
@@ -62,6 +63,13 @@ func (c *challenges) token(address netip.AddrPort, challenge uint32, at int64) u
 	sum := sha256.Sum256(b)
 	const top = 1 << 63 // highest bit, which is set in every Challenge token so that no token is 0
 	return binary.LittleEndian.Uint64(sum[:])&^(tokenTime-1) | uint64(at)%tokenTime | top
+}
+
+// issue returns the token for a Challenge that is sent now.
+func (c *challenges) issue(now int64, to netip.AddrPort, challenge uint32) uint64 {
+	token := c.token(to, challenge, now/ms)
+	c.issued.add(token, to)
+	return token
 }
 
 // tokenAge returns how long ago, in ns, a token was made.
@@ -123,7 +131,7 @@ func (c *challenged) has(a netip.AddrPort, since int64) bool {
 
 // askAlways is ask without the budget.
 func (c *challenges) askAlways(now int64, p *peer, to netip.AddrPort, key uint32) {
-	c.outbox.queue(reply{kind: wire.KindChallenge, to: to, token: c.token(to, p.nextChallenge(), now/ms), key: key})
+	c.outbox.queue(reply{kind: wire.KindChallenge, to: to, token: c.issue(now, to, p.nextChallenge()), key: key})
 }
 
 // askedAll is added to the number of a Challenge that goes to all processors.
@@ -151,7 +159,7 @@ func (c *challenges) askByAll(now int64, p *peer, id wire.ProcessorID, from neti
 
 // askAll asks the processor with an id, at an address, with a Challenge to all processors.
 func (c *challenges) askAll(now int64, p *peer, id wire.ProcessorID, from netip.AddrPort, key uint32) {
-	c.outbox.queue(reply{kind: wire.KindChallenge, asked: id, token: c.token(from, p.nextChallenge()|askedAll, now/ms), key: key})
+	c.outbox.queue(reply{kind: wire.KindChallenge, asked: id, token: c.issue(now, from, p.nextChallenge()|askedAll), key: key})
 }
 
 // budget limits how many datagrams others can make this processor send before they are confirmed.
@@ -184,7 +192,7 @@ func (c *challenges) askAt(now int64, p *peer, at links.Place) {
 	}
 	if c.sent.take(now, c.joinInterval) {
 		c.recentPaths.add(at.Address, now)
-		token := c.token(at.Address, furtherPath+uint32(at.Link), now/ms)
+		token := c.issue(now, at.Address, furtherPath+uint32(at.Link))
 		c.outbox.queue(reply{kind: wire.KindChallenge, to: at.Address, way: links.On(at.Link), token: token, key: p.keys.IDs[0]})
 	}
 }

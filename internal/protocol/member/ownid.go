@@ -24,6 +24,9 @@ import (
 //
 // The other processors keep the one that they know as long as they hear it. They tell the second
 // one its address, because the two may not hear each other.
+//
+// Behind NAT, a processor can hear itself from an address that is not its own. It does not take
+// itself for a duplicate, because it answers none of its own Challenges: see issuedTokens.
 
 // duplicateTime is how long, in ns, a processor waits for another one with its id
 // to end.
@@ -95,12 +98,12 @@ func (o *ownID) handleOwnID(now int64, h *wire.Header, body []byte, from netip.A
 			o.Counters.Unexpected++
 		} else if o.challenges.confirms(now, nil, j, from) {
 			o.noteDuplicate(now, j, from)
-		} else {
+		} else if j.Incarnation != o.cfg.Self.Incarnation || !o.challenges.issued.leadsBack(from) {
 			o.challenges.ask(now, nil, from, j.Keys.IDs[0])
 		}
 	case wire.KindChallenge:
 		var c wire.Challenge
-		if c.Parse(body) != wire.OK || o.challenges.isToken(now, c.Token, from, 0) {
+		if c.Parse(body) != wire.OK || o.challenges.issued.noteReceived(c.Token) || o.challenges.isToken(now, c.Token, from, 0) {
 			return // the network returns a Challenge of this processor
 		}
 		if o.challenges.answered.take(now, o.joinInterval) {

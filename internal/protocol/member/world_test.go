@@ -29,18 +29,19 @@ const ms = 1_000_000
 // in a configuration with whom, so nobody sends messages. Package sim tests the
 // rest.
 type world struct {
-	t     *testing.T
-	rng   *rand.Rand
-	now   int64
-	nodes []*node // by index; nil = not running
-	wire  agenda.Queue[flying]
-	loss  float64
-	mute  bool                                     // the network does not tell how datagrams were sent
-	delay int64                                    // ns that each datagram takes, at least
-	cut   map[[2]int]bool                          // links, from and to, on which all is lost
-	lost  func(from, to int, multicast bool) bool  // datagrams that are lost, too, unless nil
-	tape  func(from int, kind wire.Kind, b []byte) // is called with everything sent, unless nil
-	ids   map[wire.ConfigID][]wire.Member          // the members of all configurations
+	t       *testing.T
+	rng     *rand.Rand
+	now     int64
+	nodes   []*node // by index; nil = not running
+	wire    agenda.Queue[flying]
+	loss    float64
+	mute    bool                                     // the network does not tell how datagrams were sent
+	delay   int64                                    // ns that each datagram takes, at least
+	cut     map[[2]int]bool                          // links, from and to, on which all is lost
+	lost    func(from, to int, multicast bool) bool  // datagrams that are lost, too, unless nil
+	tape    func(from int, kind wire.Kind, b []byte) // is called with everything sent, unless nil
+	gateway int                                      // unless 0, the index of the address from which NAT returns what a processor sends to its own
+	ids     map[wire.ConfigID][]wire.Member          // the members of all configurations
 
 	// Of processors that start:
 	sealed          bool // they seal their datagrams
@@ -157,6 +158,13 @@ func (w *world) route(from int, to netip.AddrPort, b []byte) {
 		cast = batch.UnknownCast
 	} else if !to.IsValid() && !w.unicast {
 		cast = batch.Multicast
+	}
+	switch {
+	case w.gateway == 0:
+	case to == address(from):
+		w.wire.Add(w.now+w.delay+1, flying{w.gateway, from, b, cast})
+	case to == address(w.gateway):
+		w.wire.Add(w.now+w.delay+1, flying{from, from, b, cast})
 	}
 	for i, n := range w.nodes {
 		if n == nil || i == from || to.IsValid() && to != address(i) || w.cut[[2]int{from, i}] || w.rng.Float64() < w.loss {
