@@ -1,7 +1,9 @@
 package evs
 
 import (
+	"net"
 	"net/netip"
+	"reflect"
 	"testing"
 	"time"
 )
@@ -55,5 +57,46 @@ func TestDefaultBind(t *testing.T) {
 				t.Errorf("%+v: %v, want %s", c, got, want)
 			}
 		}
+	}
+}
+
+func TestAddressesMayComeFromPackageNet(t *testing.T) {
+	resolve := func(text string) netip.AddrPort {
+		a, err := net.ResolveUDPAddr("udp", text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return a.AddrPort()
+	}
+	config := func(at func(string) netip.AddrPort) Config {
+		return Config{
+			Bind: at("0.0.0.0:5501"), Multicast: at("239.1.1.1:5500"), Peers: []netip.AddrPort{at("10.0.0.2:1")},
+			Links:     []Link{{Bind: at("10.1.0.1:5501"), Multicast: at("239.1.1.2:5500")}},
+			PeerLinks: map[netip.Addr]int{at("10.0.0.2:1").Addr(): 2},
+		}
+	}
+	given := config(resolve)
+	if got, want := given.withDefaults(), config(netip.MustParseAddrPort).withDefaults(); !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v\nwant %+v", got, want)
+	}
+	if !reflect.DeepEqual(given, config(resolve)) {
+		t.Error("the caller's addresses have changed")
+	}
+	for want, c := range map[string]Config{
+		"127.0.0.1:5501": {},
+		"0.0.0.0:5501":   {KeyFile: "key"},
+		"[::]:5501":      {Insecure: true, Peers: []netip.AddrPort{resolve("[fd77::1]:1")}},
+	} {
+		c.Bind = resolve(":5501")
+		if got := c.withDefaults().Bind; got.String() != want {
+			t.Errorf(":5501 becomes %v, want %s", got, want)
+		}
+	}
+	linked := Config{Bind: resolve("[fd77::1]:5501"), Links: []Link{{Bind: resolve(":5502"), Interface: "eth1"}}}
+	if sc, err := linked.socketLinks(t.Context()); err != nil || sc.Links[0].Bind.String() != "[::]:5502" {
+		t.Errorf("the links are %v, %v", sc.Links, err)
+	}
+	if _, err := (Config{ID: 1, Multicast: resolve(":5500")}).Resolve(); err == nil {
+		t.Error("a multicast port without an address is accepted")
 	}
 }

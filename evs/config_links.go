@@ -2,9 +2,11 @@ package evs
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 
 	"stampede/sock"
 )
@@ -27,8 +29,8 @@ func (c Config) onLink(k Link) *Config {
 }
 
 // socketLinks returns the fields of a sock.Config that describe the links of c, with the addresses of their names.
-func (c Config) socketLinks() (all sock.Config, err error) {
-	if err := c.findBind(); err != nil {
+func (c Config) socketLinks(ctx context.Context) (all sock.Config, err error) {
+	if err := c.findBind(ctx); err != nil {
 		return all, err
 	}
 	all = sock.Config{Bind: c.Bind, Group: c.Multicast, Interface: c.Interface}
@@ -37,14 +39,14 @@ func (c Config) socketLinks() (all sock.Config, err error) {
 	}
 	for i, k := range c.Links {
 		one := c.onLink(k)
-		if err := one.findBind(); err != nil {
+		if err := one.findBind(ctx); err != nil {
 			if e, ok := errors.AsType[*ConfigError](err); ok {
 				e.Field = fmt.Sprintf("Config.Links[%d].BindName", i)
 			}
 			return all, err
 		}
 		if !one.Bind.IsValid() && c.Bind.Addr().Unmap().Is6() {
-			one.Bind = netip.AddrPortFrom(netip.IPv6Unspecified(), 0)
+			one.Bind = netip.AddrPortFrom(netip.IPv6Unspecified(), k.Bind.Port())
 		}
 		all.Links = append(all.Links, sock.Link{Bind: one.Bind, Group: one.Multicast, Interface: k.Interface})
 	}
@@ -55,3 +57,27 @@ func (c Config) socketLinks() (all sock.Config, err error) {
 func (c *Config) allLinks() []Link {
 	return append([]Link{{c.Bind, c.BindName, c.Interface, c.Multicast}}, c.Links...)
 }
+
+// unmapAddresses replaces IPv4 addresses that are mapped into IPv6, as package net returns them, by plain ones.
+// It copies the slices and the map, which belong to the caller.
+func (c *Config) unmapAddresses() {
+	c.Bind = unmap(c.Bind)
+	c.Multicast = unmap(c.Multicast)
+	c.Peers = slices.Clone(c.Peers)
+	for i, a := range c.Peers {
+		c.Peers[i] = unmap(a)
+	}
+	c.Links = slices.Clone(c.Links)
+	for i, k := range c.Links {
+		c.Links[i].Bind = unmap(k.Bind)
+		c.Links[i].Multicast = unmap(k.Multicast)
+	}
+	if given := c.PeerLinks; given != nil {
+		c.PeerLinks = make(map[netip.Addr]int, len(given))
+		for a, link := range given {
+			c.PeerLinks[a.Unmap()] = link
+		}
+	}
+}
+
+func unmap(a netip.AddrPort) netip.AddrPort { return netip.AddrPortFrom(a.Addr().Unmap(), a.Port()) }

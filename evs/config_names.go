@@ -10,11 +10,25 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 )
 
-// lookUp returns the addresses of a host. Tests replace it.
-var lookUp = func(ctx context.Context, host string) ([]netip.Addr, error) {
-	found, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+// The resolver has its own timeouts, and waits 5 s for each silent name server before it asks the next one. So lookups in
+// the background have no limit. These limits are for those that somebody waits for.
+const (
+	shortLookupLimit = 5 * time.Second        // if the caller can go on without the answer
+	longLookupLimit  = time.Minute            // if the answer decides on the address of the socket
+	extraLookupLimit = 500 * time.Millisecond // for further answers, after the one that was needed
+)
+
+// lookUp returns the addresses of a host that have one IP version. It does not ask for both, because some name servers
+// drop the questions for IPv6. Tests replace it.
+var lookUp = func(ctx context.Context, host string, v6 bool) ([]netip.Addr, error) {
+	network := "ip4"
+	if v6 {
+		network = "ip6"
+	}
+	found, err := net.DefaultResolver.LookupNetIP(ctx, network, host)
 	for i := range found {
 		found[i] = found[i].Unmap()
 	}
@@ -22,14 +36,45 @@ var lookUp = func(ctx context.Context, host string) ([]netip.Addr, error) {
 }
 
 // LookUpPeers returns Peers and the present addresses of PeerNames that have the IP version of Bind.
-// It waits for the name servers for up to 5 seconds. If some names have no such address, it returns
-// an error that lists them, together with the addresses of the other names.
+// It waits for the name servers until the deadline of ctx, or for up to 5 seconds if there is none. If some names
+// have no such address, it returns an error that lists them, together with the addresses of the other names.
 func (c Config) LookUpPeers(ctx context.Context) ([]netip.AddrPort, error) {
-	v6 := c.withDefaults().Bind.Addr().Unmap().Is6()
+	if _, ok := ctx.Deadline(); !ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, shortLookupLimit)
+		defer cancel()
+	}
+	c = c.withDefaults()
+	return c.lookUpAll(ctx, func([]netip.AddrPort) {})
+}
+
+// lookUpForRoute is LookUpPeers for the choice of an interface. The address of one other host is enough for that, so
+// a slow name does not delay the start.
+func (c *Config) lookUpForRoute(ctx context.Context) ([]netip.AddrPort, error) {
+	limit := shortLookupLimit
+	if countAddresses(c.Bind.Addr().Is6()) > 1 {
+		limit = longLookupLimit
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	own, _ := net.InterfaceAddrs()
+	isRemote := func(a netip.AddrPort) bool { return !isLoopback(a) && !hasIP(own, a.Addr().AsSlice()) }
+	return c.lookUpAll(ctx, func(found []netip.AddrPort) {
+		if slices.ContainsFunc(found, isRemote) {
+			time.AfterFunc(extraLookupLimit, cancel)
+		}
+	})
+}
+
+// lookUpAll looks up all of PeerNames concurrently, and calls answered for each. Its results are those of LookUpPeers.
+func (c *Config) lookUpAll(ctx context.Context, answered func([]netip.AddrPort)) ([]netip.AddrPort, error) {
 	found, errs := make([][]netip.AddrPort, len(c.PeerNames)), make([]error, len(c.PeerNames))
 	var all sync.WaitGroup
 	for i, name := range c.PeerNames {
-		all.Go(func() { found[i], errs[i] = lookUpPeer(ctx, name, v6) })
+		all.Go(func() {
+			found[i], errs[i] = lookUpPeer(ctx, name, c.Bind.Addr().Is6())
+			answered(found[i])
+		})
 	}
 	all.Wait()
 	return slices.Concat(append([][]netip.AddrPort{c.Peers}, found...)...), errors.Join(errs...)
@@ -41,21 +86,25 @@ func lookUpPeer(ctx context.Context, name string, v6 bool) (found []netip.AddrPo
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookupLimit)
-	defer cancel()
-	addresses, err := lookUp(ctx, host)
-	if err != nil || len(addresses) == 0 {
+	addresses, err := lookUp(ctx, host, v6)
+	if err != nil {
+		ctx, cancel := context.WithTimeout(ctx, extraLookupLimit)
+		defer cancel()
+		if others, _ := lookUp(ctx, host, !v6); len(others) > 0 && !isTemporary(err) {
+			return nil, &ipVersionError{host, others[0]}
+		}
 		return nil, err
 	}
 	for _, a := range addresses {
-		if a.Is6() == v6 {
-			found = append(found, netip.AddrPortFrom(a, port))
-		}
-	}
-	if found == nil {
-		return nil, &ipVersionError{host, addresses[0]}
+		found = append(found, netip.AddrPortFrom(a, port))
 	}
 	return found, nil
+}
+
+// isTemporary reports whether a lookup has failed without learning whether the name has an address.
+func isTemporary(err error) bool {
+	e, ok := errors.AsType[*net.DNSError](err)
+	return ok && e.Temporary()
 }
 
 // ipVersionError reports a name whose addresses all have another IP version than the processor.
@@ -86,33 +135,40 @@ func splitName(name string) (host string, port uint16, err error) {
 // findBind replaces the address in Bind by one that BindName has and that belongs to this host. It
 // takes the IP version of Multicast or the first of Peers. Without these it prefers IPv4, so that all
 // processors of a cluster choose the same version.
-func (c *Config) findBind() error {
+func (c *Config) findBind(ctx context.Context) error {
 	if c.BindName == "" {
 		return nil
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), lookupLimit)
-	defer cancel()
-	addresses, err := lookUp(ctx, c.BindName)
-	if err != nil {
-		return invalid("Config.BindName", "%w: use an address of this host", err)
 	}
 	own, err := net.InterfaceAddrs()
 	if err != nil {
 		return err
 	}
+	isOwn := func(a netip.Addr) bool { return hasIP(own, a.AsSlice()) && !a.IsLoopback() }
 	far := c.Multicast
 	if !far.IsValid() && len(c.Peers) > 0 {
 		far = c.Peers[0]
 	}
-	var best netip.Addr
-	for _, a := range addresses {
-		if hasIP(own, a.AsSlice()) && !a.IsLoopback() && (!far.IsValid() || far.Addr().Unmap().Is6() == a.Is6()) && (!best.IsValid() || a.Is4()) {
-			best = a
+	ctx, cancel := context.WithTimeout(ctx, longLookupLimit)
+	defer cancel()
+	v6 := far.Addr().Is6()
+	addresses, err := lookUp(ctx, c.BindName, v6)
+	if !slices.ContainsFunc(addresses, isOwn) && !isTemporary(err) {
+		others, _ := lookUp(ctx, c.BindName, !v6)
+		if !far.IsValid() {
+			addresses = slices.Concat(addresses, others)
+		} else if len(addresses) == 0 && len(others) > 0 {
+			return invalid("Config.BindName", "%s stands for %v, and the others are at %v: use only IPv4 or only IPv6 for bind, multicast and peers",
+				c.BindName, others, far)
 		}
 	}
-	if is6 := far.Addr().Unmap().Is6(); far.IsValid() && !slices.ContainsFunc(addresses, func(a netip.Addr) bool { return a.Is6() == is6 }) {
-		return invalid("Config.BindName", "%s stands for %v, and the others are at %v: use only IPv4 or only IPv6 for bind, multicast and peers",
-			c.BindName, addresses, far)
+	if len(addresses) == 0 {
+		return invalid("Config.BindName", "%w: use an address of this host", err)
+	}
+	var best netip.Addr
+	for _, a := range addresses {
+		if isOwn(a) && (!best.IsValid() || a.Is4()) {
+			best = a
+		}
 	}
 	if !best.IsValid() {
 		return invalid("Config.BindName", "%s stands for %v, and at none of these addresses can others reach this host: "+
@@ -142,7 +198,7 @@ func (c *Config) namesChooseInterface() bool {
 }
 
 // routePeers returns the peers whose route decides on the interface; nil stands for the default route. found is from
-// LookUpPeers, and complete is false if that has failed for some name.
+// lookUpForRoute, and complete is false if that has failed for some name.
 func (c *Config) routePeers(found []netip.AddrPort, complete bool) []netip.AddrPort {
 	if others := slices.DeleteFunc(slices.Clone(found), isLoopback); len(others) > 0 {
 		return others
@@ -150,7 +206,7 @@ func (c *Config) routePeers(found []netip.AddrPort, complete bool) []netip.AddrP
 	several := slices.ContainsFunc(found, func(a netip.AddrPort) bool { return a != found[0] }) &&
 		!slices.ContainsFunc(found, func(a netip.AddrPort) bool { return a.Addr() == debianHost })
 	localhost := !slices.ContainsFunc(c.PeerNames, func(name string) bool { return !isLocalhost(name) })
-	if localhost || complete && several || !hasNetwork(c.Bind.Addr().Unmap().Is6()) {
+	if localhost || complete && several || countAddresses(c.Bind.Addr().Is6()) == 0 {
 		return found
 	}
 	return nil
@@ -166,13 +222,15 @@ func isLocalhost(name string) bool {
 	return slices.Contains(labels, "localhost") || labels[0] == "ip6-localhost"
 }
 
-// hasNetwork reports whether this host has an address of that IP version at which others may reach it.
-func hasNetwork(v6 bool) bool {
+// countAddresses returns how many addresses of an IP version this host has at which others may reach it.
+func countAddresses(v6 bool) (count int) {
 	own, _ := net.InterfaceAddrs()
-	return slices.ContainsFunc(own, func(a net.Addr) bool {
-		n, ok := a.(*net.IPNet)
-		return ok && n.IP.IsGlobalUnicast() && (n.IP.To4() == nil) == v6
-	})
+	for _, a := range own {
+		if n, ok := a.(*net.IPNet); ok && n.IP.IsGlobalUnicast() && (n.IP.To4() == nil) == v6 {
+			count++
+		}
+	}
+	return count
 }
 
 // hasIP reports whether ip is among the addresses of an interface or a host.

@@ -177,7 +177,7 @@ func Listen(c Config) (*sock.Socket, error) {
 	if err := c.validate(); err != nil {
 		return nil, err
 	}
-	sc, err := c.socketLinks()
+	sc, err := c.socketLinks(context.Background())
 	if err != nil {
 		return nil, err
 	}
@@ -186,7 +186,7 @@ func Listen(c Config) (*sock.Socket, error) {
 	}
 	var lookupErr error
 	if c.namesChooseInterface() {
-		sc.Peers, lookupErr = c.LookUpPeers(context.Background())
+		sc.Peers, lookupErr = c.lookUpForRoute(context.Background())
 		sc.Peers = c.routePeers(sc.Peers, lookupErr == nil)
 	}
 	// Arrivals stay in the memory that they were received into. An idle link keeps its spare chunks, too.

@@ -127,9 +127,9 @@ func (w *watcher) checkLayout(states []LinkState) {
 func (w *watcher) setLinks(ctx context.Context, c Config) error {
 	s := w.links
 	next := *s.opened
-	next.Bind, next.BindName, next.Interface, next.Multicast, next.Links = c.Bind, c.BindName, c.Interface, c.Multicast, slices.Clone(c.Links)
-	next.Peers, next.PeerNames, next.PeerLinks = slices.Clone(c.Peers), slices.Clone(c.PeerNames), maps.Clone(c.PeerLinks)
-	next, err := next.Resolve()
+	next.Bind, next.BindName, next.Interface, next.Multicast, next.Links = c.Bind, c.BindName, c.Interface, c.Multicast, c.Links
+	next.Peers, next.PeerNames, next.PeerLinks = c.Peers, slices.Clone(c.PeerNames), c.PeerLinks
+	next, err := next.Resolve() // copies the addresses
 	if err != nil {
 		return err
 	}
@@ -169,7 +169,10 @@ func (w *watcher) changeLinks(ctx context.Context, c *Config) error {
 	if w.net.changing == nil {
 		return invalid("Config.Network", "its links cannot change")
 	}
-	sc, err := c.socketLinks()
+	lookup, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(w.running, cancel)() // Close does not wait for a name server
+	sc, err := c.socketLinks(lookup)
 	if err != nil {
 		return err
 	}

@@ -19,7 +19,6 @@ import (
 // goroutine for that, because the answer of a name server can take seconds.
 
 const (
-	lookupLimit    = 5 * time.Second
 	minLookupPause = time.Second      // interval between DNS lookups while this processor is alone, or after a new configuration
 	maxLookupPause = 30 * time.Second // limit of the backoff between DNS lookups while the configuration is stable
 	maxSeeds       = 1024             // greatest number of addresses that are used of one peer's host name
@@ -112,7 +111,7 @@ func (w *watcher) failIfAlone(ctx context.Context, err error) {
 
 // hasWrongInterface reports whether there are routes to the peers, and the socket's interface is on none of them.
 func (w *watcher) hasWrongInterface(ctx context.Context, c *Config) (wrong bool) {
-	found, err := c.LookUpPeers(ctx)
+	found, err := c.lookUpForRoute(ctx)
 	peers := c.routePeers(found, err == nil)
 	if len(peers) == 0 || isLoopback(peers[0]) {
 		return len(peers) == 0 && err == nil && isLoopback(w.net.facts.Local)

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"stampede/evs"
@@ -158,4 +159,32 @@ func TestRouteWithOnlyIPv6(t *testing.T) {
 	s, err := evs.Listen(c)
 	testenv.Must(t, err)
 	s.Close()
+}
+
+func TestListenWaitsOnlyForTheNamesThatItNeeds(t *testing.T) {
+	setName("slow.test", "10.77.0.1")
+	setName("silent6.test", "10.77.0.1")
+	setName("quick.test", "10.77.0.2")
+	for _, c := range []struct {
+		bind  string
+		peers []string
+		limit time.Duration // in simulated time
+	}{
+		{bind: "slow.test", limit: time.Minute},
+		{bind: "silent6.test"},
+		{peers: []string{"slow.test:1"}, limit: time.Minute},
+		{peers: []string{"silent6.test:1"}},
+		{peers: []string{"silent.test:1", "quick.test:1"}, limit: time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			twoNetworks(t)
+			began := time.Now()
+			s, err := evs.Listen(evs.Config{ID: 1, Insecure: true, BindName: c.bind, PeerNames: c.peers})
+			must(t, err)
+			defer s.Close()
+			if took := time.Since(began); s.Local().Addr().String() != "10.77.0.1" || took > c.limit {
+				t.Errorf("%+v: bound to %v after %v", c, s.Local(), took)
+			}
+		})
+	}
 }

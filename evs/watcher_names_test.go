@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/netip"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -27,17 +28,24 @@ var nameServer struct {
 
 func init() {
 	system := *evs.LookUpFunc
-	*evs.LookUpFunc = func(ctx context.Context, host string) ([]netip.Addr, error) {
+	*evs.LookUpFunc = func(ctx context.Context, host string, v6 bool) ([]netip.Addr, error) {
 		switch {
-		case host == "silent.test":
+		case host == "silent.test", v6 && host == "silent6.test":
 			<-ctx.Done()
 			return nil, ctx.Err()
+		case host == "slow.test": // as if the first name server were silent for each of several search domains
+			select {
+			case <-time.After(40 * time.Second):
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
 		case !strings.HasSuffix(host, ".test"):
-			return system(ctx, host)
+			return system(ctx, host, v6)
 		}
 		nameServer.mu.Lock()
 		defer nameServer.mu.Unlock()
-		if a := nameServer.names[host]; a != nil {
+		otherVersion := func(a netip.Addr) bool { return a.Is6() != v6 }
+		if a := slices.DeleteFunc(slices.Clone(nameServer.names[host]), otherVersion); len(a) > 0 {
 			return a, nil
 		}
 		return nil, &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
@@ -153,4 +161,24 @@ func TestAdviceNamesUnknownPeer(t *testing.T) {
 	setName("new.test", "127.0.0.1")
 	rig.Until(t, "the advice is gone", func() bool { return !strings.Contains(p.Stats().Advice, "new.test") })
 	awaitAdvice(t, p, "127.0.0.1:1")
+}
+
+func TestSlowNameResolvesAndSilentNameDoesNotDelayClose(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		setName("slow.test", "127.0.0.9")
+		c := configs(t, 1, unicast)[0]
+		c.PeerNames = []string{"slow.test:1", "silent.test:1"}
+		c.Expect = evs.Expected{Count: 2}
+		c.StartTogether = false
+		p := open(t, []evs.Config{c})[0]
+		time.Sleep(45 * time.Second)
+		if advice := p.Stats().Advice; !strings.Contains(advice, "127.0.0.9:1") {
+			t.Errorf("the address of the slow name is not tried: %s", advice)
+		}
+		began := time.Now()
+		must(t, p.Close())
+		if took := time.Since(began); took > time.Second {
+			t.Errorf("Close takes %v of simulated time", took)
+		}
+	})
 }

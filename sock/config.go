@@ -17,7 +17,8 @@ type Config struct {
 	// Bind is the unicast address of the socket: datagrams are sent from it,
 	// and unicast datagrams are received at it. If the port is 0, the system
 	// chooses one. If the address is missing or unspecified, an address of the
-	// interface is used.
+	// interface is used. Here and in the other fields, an IPv4 address that is
+	// mapped into IPv6, as net.UDPAddr.AddrPort returns it, counts as IPv4.
 	Bind netip.AddrPort
 
 	// Group is a multicast address and port. If it is set, datagrams to

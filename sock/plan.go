@@ -86,6 +86,8 @@ func (p *plan) checkAddresses() error {
 	for i, a := range p.Peers {
 		a = unmap(a)
 		switch field := fmt.Sprintf("Peers[%d]", i); {
+		case onlyPort(a):
+			return invalid(field, "it has only the port %d: add the address of the peer", a.Port())
 		case !a.IsValid() || a.Addr().IsUnspecified() || a.Port() == 0:
 			return invalid(field, "%v is not an address and port", a)
 		case a.Addr().IsMulticast():
@@ -98,6 +100,9 @@ func (p *plan) checkAddresses() error {
 	}
 	if p.Peers = peers; len(peers) > 0 {
 		p.peer = choosePeer(peers)
+	}
+	if onlyPort(p.Group) {
+		return invalid("Group", "it has only the port %d: add a multicast address", p.Group.Port())
 	}
 	if p.multicast() {
 		switch {
@@ -121,6 +126,9 @@ func (p *plan) checkAddresses() error {
 	}
 	return nil
 }
+
+// onlyPort reports whether a has a port and no address, as net.ResolveUDPAddr returns it for ":5501".
+func onlyPort(a netip.AddrPort) bool { return !a.IsValid() && a.Port() != 0 }
 
 // unmap returns a with an IPv4 address if it is mapped into IPv6.
 func unmap(a netip.AddrPort) netip.AddrPort {
@@ -193,7 +201,7 @@ func (p *plan) chooseInterface() (err error) {
 		if p.ifi, err = interfaceByAddress(own); err != nil {
 			return invalid("Bind", "%w", err)
 		}
-	case p.destination().IsValid() || own.IsValid():
+	case p.destination().IsValid() || own.IsValid() || onlyPort(p.Bind):
 		a, err := localAddressTo(p.anywhere())
 		if err == nil {
 			p.ifi, err = interfaceByAddress(a)

@@ -300,7 +300,9 @@ func shiftPort(a netip.AddrPort, by uint16) netip.AddrPort {
 
 // tryReach looks for the other hosts with the sockets of the processor. If a daemon uses their ports, it asks the daemon.
 func (f *checkFlags) tryReach(ctx context.Context, r *checked, c evs.Config, daemonSocket string) error {
-	peers, err := c.LookUpPeers(ctx)
+	lookup, endLookup := context.WithTimeout(ctx, time.Minute) // each silent name server takes 5 s
+	defer endLookup()
+	peers, err := c.LookUpPeers(lookup)
 	if err != nil {
 		return fmt.Errorf("peers: %w", err)
 	}
