@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -32,6 +33,9 @@ func replicaBackupVerb() *cobra.Command {
 does not pause. FILE is replaced only when the backup is complete. It is not
 encrypted.
 
+FILE can also be a pipe or /dev/stdout. With /dev/stdout, the summary goes to
+standard error.
+
 From the port that a replica serves, the backup has every command that was
 answered before. This needs a majority, and Access.Backup in the program. Each of
 the flags turns on TLS.
@@ -39,7 +43,8 @@ the flags turns on TLS.
 From a directory, the backup has what this replica had on disk when the command
 began. So choose one that stampede replica status shows as ready.`,
 		Example: `  stampede replica backup /var/lib/kv kv.backup
-  stampede replica backup node1:7000 book.backup --tls-ca ca.pem`,
+  stampede replica backup node1:7000 book.backup --tls-ca ca.pem
+  stampede replica backup /var/lib/kv /dev/stdout | gzip >kv.backup.gz`,
 		Args: arguments(2, 2),
 		RunE: func(c *cobra.Command, arg []string) error {
 			write := func(w io.Writer) error { return journal.BackUpDirectory(w, arg[0]) }
@@ -55,11 +60,15 @@ began. So choose one that stampede replica status shows as ready.`,
 				_, err := os.ReadDir(arg[0])
 				return fmt.Errorf("replica backup: %w: name the directory of a replica, or its HOST:PORT", err)
 			}
-			info, err := backUp(write, arg[1])
+			summary := c.OutOrStdout()
+			if isStream(arg[1], os.Stdout) {
+				summary = c.ErrOrStderr()
+			}
+			info, err := backUp(c.Context(), write, arg[1])
 			if err != nil {
 				return fmt.Errorf("replica backup: %w", err)
 			}
-			return writeBackupInfo(c.OutOrStdout(), info)
+			return writeBackupInfo(summary, info)
 		},
 	}
 	c.Flags().StringVar(&ca, "tls-ca", "", "trust the authorities in this PEM `file` (default those of the system)")
@@ -133,10 +142,18 @@ func (w timerStopper) Write(b []byte) (int, error) {
 	return w.Writer.Write(b)
 }
 
-// backUp writes a backup under a temporary name, and renames it when it is durable and checked.
-func backUp(write func(io.Writer) error, path string) (info replica.BackupInfo, err error) {
+// backUp writes a backup to standard output, a pipe or a file, and checks it.
+func backUp(ctx context.Context, write func(io.Writer) error, path string) (replica.BackupInfo, error) {
+	if isStream(path, os.Stdout) || isPipe(path) {
+		return backUpToStream(ctx, write, path)
+	}
+	return backUpToFile(ctx, write, path)
+}
+
+// backUpToFile writes a backup under a temporary name, and renames it when it is durable and checked.
+func backUpToFile(ctx context.Context, write func(io.Writer) error, path string) (info replica.BackupInfo, err error) {
 	if old, err := os.Lstat(path); err == nil && !old.Mode().IsRegular() {
-		return info, fmt.Errorf("%s is not a regular file: name a file for the backup", path)
+		return info, fmt.Errorf("%s is not a regular file: name a file, a pipe or /dev/stdout for the backup", path)
 	}
 	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*.new")
 	if err != nil {
@@ -147,7 +164,7 @@ func backUp(write func(io.Writer) error, path string) (info replica.BackupInfo, 
 	if err = cmp.Or(err, f.Sync(), f.Close()); err != nil {
 		return info, err
 	}
-	if info, err = checkBackup(f.Name()); err != nil {
+	if info, err = checkBackup(ctx, f.Name()); err != nil {
 		return info, err
 	}
 	if err := os.Rename(f.Name(), path); err != nil {
@@ -156,16 +173,13 @@ func backUp(write func(io.Writer) error, path string) (info replica.BackupInfo, 
 	return info, journal.SyncDirectory(filepath.Dir(path))
 }
 
-func checkBackup(path string) (replica.BackupInfo, error) {
-	if isDirectory(path) {
-		return replica.BackupInfo{}, fmt.Errorf("%s is a directory: name a file that stampede replica backup has written", path)
-	}
-	f, err := os.Open(path)
+func checkBackup(ctx context.Context, path string) (replica.BackupInfo, error) {
+	backup, err := openBackup(ctx, path)
 	if err != nil {
 		return replica.BackupInfo{}, err
 	}
-	defer f.Close()
-	info, err := replica.CheckBackup(f)
+	defer backup.Close()
+	info, err := replica.CheckBackup(backup)
 	if err != nil {
 		err = fmt.Errorf("%s: %w", path, errors.Unwrap(err)) // without the name of the package
 	}
@@ -182,11 +196,12 @@ func replicaCheckVerb() *cobra.Command {
 		Use:   "check FILE",
 		Short: "Check that a backup is complete and unchanged",
 		Long: `Read a backup, compare its checksums, and print what it has. Only a trial with
-stampede replica restore shows that the program can read the state.`,
+stampede replica restore shows that the program can read the state. FILE can be
+a pipe or /dev/stdin.`,
 		Example: `  stampede replica check kv.backup`,
 		Args:    arguments(1, 1),
 		RunE: func(c *cobra.Command, arg []string) error {
-			info, err := checkBackup(arg[0])
+			info, err := checkBackup(c.Context(), arg[0])
 			if err != nil {
 				return fmt.Errorf("replica check: %w", err)
 			}
@@ -201,9 +216,12 @@ func replicaRestoreVerb() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "restore FILE DIRECTORY",
 		Short: "Begin a new history of a service from a backup",
-		Long: `Fill a new or empty directory from a backup. The replica that is started with it
-is the only voter of a new history, and answers commands at once. Start the
-others with empty directories, and add them with stampede replica voters.
+		Long: `Fill a new or empty directory from a backup, at this host only: each restore
+begins a history of its own. Then start this replica, which is the only voter.
+Start the others with empty directories, and add them with stampede replica
+voters. Give none of them a list of voters.
+
+FILE can be a pipe or /dev/stdin. A backup that is cut short restores nothing.
 
 Commands that came after the backup are lost, and replicas with the old history
 end when they meet the new one. So this verb needs --yes. For a trial beside the
@@ -213,7 +231,7 @@ cluster.`,
   stampede replica restore kv.backup ./trial --id 1 --name trial`,
 		Args: arguments(2, 2),
 		RunE: func(c *cobra.Command, arg []string) error {
-			if err := restore(c.OutOrStdout(), arg[0], arg[1], id, name, yes); err != nil {
+			if err := restore(c.Context(), c.OutOrStdout(), arg[0], arg[1], id, name, yes); err != nil {
 				return fmt.Errorf("replica restore: %w", err)
 			}
 			return nil
@@ -225,27 +243,35 @@ cluster.`,
 	return c
 }
 
-func restore(out io.Writer, path, dir, id, name string, yes bool) error {
+func restore(ctx context.Context, out io.Writer, path, dir, id, name string, yes bool) error {
 	processor, err := parseProcessor(id)
 	if err != nil {
 		return badUsage(fmt.Errorf("--id must name the processor on which the replica will run: %w", err))
 	}
-	info, err := checkBackup(path)
+	source, err := openBackup(ctx, path)
 	if err != nil {
 		return err
 	}
-	if name = cmp.Or(name, info.Service); name == info.Service && !yes {
+	defer source.Close()
+	backup := bufio.NewReaderSize(source, backupHeadBytes)
+	service, err := peekService(backup)
+	if err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	name = cmp.Or(name, service)
+	if name == service && !yes {
 		return badUsage(fmt.Errorf("the restored replica would end the running replicas of %q: add --yes, or --name with another name for a trial", name))
 	}
-	f, err := os.Open(path)
+	info, err := checkWhileWriting(func(check io.Writer) error {
+		return replica.RestoreBackup(io.TeeReader(backup, check), dir, name, processor)
+	})
 	if err != nil {
-		return err
+		return fmt.Errorf("nothing is restored from %s: %w", path, cmp.Or(errors.Unwrap(err), err)) // without the name of the package
 	}
-	defer f.Close()
-	if err := replica.RestoreBackup(f, dir, name, processor); err != nil {
-		return errors.Unwrap(err) // without the name of the package
-	}
-	_, err = fmt.Fprintf(out, "A new history of %s begins after entry %d. Start the replica on processor %d, and the others with empty directories.\n",
-		printable.Line(name), info.Last, processor)
+	_, err = fmt.Fprintf(out, `A new history of %s begins after entry %d. Restore at this host only. Next:
+1. Start the replica on processor %d, without a list of voters.
+2. Start the others with empty directories, also without a list.
+3. Add them with stampede replica voters.
+`, printable.Line(name), info.Last, processor)
 	return err
 }

@@ -123,9 +123,11 @@ func CheckBackup(backup io.Reader) (BackupInfo, error) {
 	return BackupInfo{b.Service, historyOf(b.Lineage), b.Last}, nil
 }
 
-// RestoreBackup fills a new or empty directory from a backup, for the replica of the service name on processor id. That replica is the
-// only voter of a new history, and answers at once. Start the others with empty directories, and add them with ChangeVoters. After an
+// RestoreBackup fills a new or empty directory from a backup, for the replica of the service name on processor id. After an
 // error, the directory is as it was.
+//
+// Restore at this host only, because each call begins a history of its own. Then open this replica, which is the only voter.
+// Open the others with empty directories, and add them with ChangeVoters. Leave Options.Voters empty at all of them.
 //
 // Replicas that have this name and the old history end when they meet the new one. So for a trial, give another name, or use another cluster.
 func RestoreBackup(backup io.Reader, dir, name string, id evs.ProcessorID) error {

@@ -1,0 +1,129 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"stampede/evs/replica"
+	"stampede/internal/replication/journal"
+	"stampede/internal/text/printable"
+)
+
+// A pipe can be read only once, so a backup is checked while it passes. Opening, reading or writing a pipe can block
+// for ever, so other goroutines do that, and a signal still ends the verb.
+
+// isStream reports whether path is a name such as /dev/stdout for a standard stream. The stream is then used as it is,
+// because a socket, or the pipe of another user, cannot be opened again.
+func isStream(path string, stream *os.File) bool {
+	if link, err := os.Lstat(path); err == nil && link.Mode().IsRegular() {
+		return false
+	}
+	named, _ := os.Stat(path)
+	open, _ := stream.Stat()
+	return path == stream.Name() || os.SameFile(named, open)
+}
+
+func isPipe(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode()&os.ModeNamedPipe != 0
+}
+
+// backUpToStream writes a backup to standard output or a pipe.
+func backUpToStream(ctx context.Context, write func(io.Writer) error, path string) (replica.BackupInfo, error) {
+	var info replica.BackupInfo
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		info, err = writeStream(write, path)
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return info, err
+	case <-ctx.Done():
+		return replica.BackupInfo{}, context.Cause(ctx)
+	}
+}
+
+func writeStream(write func(io.Writer) error, path string) (info replica.BackupInfo, err error) {
+	f := os.Stdout
+	if !isStream(path, f) {
+		if f, err = os.OpenFile(path, os.O_WRONLY, 0); err != nil {
+			return info, err
+		}
+		defer f.Close()
+	}
+	if printable.IsTerminal(f) {
+		return info, fmt.Errorf("%s is a terminal: redirect it, and run kubectl exec or docker exec without -t", path)
+	}
+	info, err = checkWhileWriting(func(check io.Writer) error { return write(io.MultiWriter(check, f)) })
+	if target, _ := f.Stat(); err == nil && target != nil && target.Mode().IsRegular() {
+		err = f.Sync()
+	}
+	return info, err
+}
+
+// checkWhileWriting checks the backup that write writes.
+func checkWhileWriting(write func(io.Writer) error) (replica.BackupInfo, error) {
+	r, w := io.Pipe()
+	written := make(chan error, 1)
+	go func() {
+		written <- write(w)
+		w.Close()
+	}()
+	info, err := replica.CheckBackup(r)
+	err = errors.Unwrap(err) // without the name of the package
+	r.CloseWithError(err)
+	return info, cmp.Or(<-written, err)
+}
+
+// openBackup returns the contents of a file, a pipe or standard input. Reading fails when ctx ends.
+func openBackup(ctx context.Context, path string) (io.ReadCloser, error) {
+	if isDirectory(path) {
+		return nil, fmt.Errorf("%s is a directory: name a file that stampede replica backup has written", path)
+	}
+	r, w := io.Pipe()
+	go func() {
+		stop := context.AfterFunc(ctx, func() { w.CloseWithError(context.Cause(ctx)) })
+		defer stop()
+		w.CloseWithError(readStream(w, path))
+	}()
+	return r, nil
+}
+
+func readStream(w io.Writer, path string) (err error) {
+	f := os.Stdin
+	if !isStream(path, f) {
+		if f, err = os.Open(path); err != nil {
+			return errors.Unwrap(err) // the caller adds the path
+		}
+		defer f.Close()
+	}
+	if printable.IsTerminal(f) {
+		return errors.New("it is a terminal: redirect it, and run kubectl exec or docker exec with -i and without -t")
+	}
+	_, err = io.Copy(w, f)
+	return err
+}
+
+// backupHeadBytes is more than the longest header of a backup.
+const backupHeadBytes = 64 << 10
+
+// peekService returns the name of the service in the header of a backup, and consumes nothing.
+func peekService(backup *bufio.Reader) (string, error) {
+	head, err := backup.Peek(backupHeadBytes)
+	if err != nil && err != io.EOF {
+		return "", err
+	}
+	b, err := journal.CheckBackup(bytes.NewReader(head))
+	if b.Service != "" { // the header is there, and the rest is checked later
+		return b.Service, nil
+	}
+	return "", err
+}
