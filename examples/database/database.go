@@ -12,9 +12,11 @@ import (
 	"math"
 	"os"
 	"sync"
+	"syscall"
 	"time"
 
 	bolt "go.etcd.io/bbolt"
+	bolterrors "go.etcd.io/bbolt/errors"
 
 	"stampede/evs/replica"
 )
@@ -70,7 +72,7 @@ func (d *database) Recover() ([]byte, error) {
 	d.close()
 	if file, err := os.Stat(d.path); err == nil && file.Size() > 0 {
 		if err := checkFile(d.path, innerPages); err != nil {
-			return nil, err
+			return nil, markHostError(err)
 		}
 	}
 	checkpoint, err := d.open()
@@ -79,7 +81,23 @@ func (d *database) Recover() ([]byte, error) {
 			return nil, errors.New(d.path + " has rows, but no checkpoint")
 		}
 	}
-	return checkpoint, err
+	return checkpoint, markHostError(err)
+}
+
+// hostError is a failure that says nothing about the data, so the replica must not replace the database.
+type hostError struct{ error }
+
+func (e hostError) Unwrap() []error { return []error{e.error, errors.ErrUnsupported} }
+
+// markHostError wraps err in a hostError if it comes from a lock or a system call, as with a full disk.
+func markHostError(err error) error {
+	if errors.Is(err, bolterrors.ErrTimeout) {
+		return hostError{fmt.Errorf("another process has locked the database: %w", err)}
+	}
+	if errno, ok := errors.AsType[syscall.Errno](err); ok && errno != syscall.EINVAL { // a damaged offset causes EINVAL
+		return hostError{err}
+	}
+	return err
 }
 
 // readOnly opens a file without loading its free list, and keeps writers out.
@@ -128,7 +146,7 @@ func (d *database) Commit(checkpoint []byte) error {
 	if err := cmp.Or(err, b.Put(metadataKey, meta), b.Put(checkpointKey, checkpoint)); err != nil {
 		return err
 	}
-	return cmp.Or(d.tx.Commit(), d.begin())
+	return markHostError(cmp.Or(d.tx.Commit(), d.begin()))
 }
 
 // Freeze can use a read transaction, because the replica has committed all steps.

@@ -179,3 +179,17 @@ func FuzzPages(f *testing.F) {
 		}
 	})
 }
+
+func TestOnlyDamageAsksForARestore(t *testing.T) {
+	testenv.NotShort(t)
+	holder := openTable(t)
+	damaged := holder.path + ".damaged"
+	testenv.Must(t, os.WriteFile(damaged, make([]byte, 1<<16), 0o600))
+	for path, restore := range map[string]bool{holder.path: false, holder.path + "/below-a-file": false, damaged: true} {
+		d := database{path: path}
+		if _, err := d.Recover(); err == nil || errors.Is(err, errors.ErrUnsupported) == restore {
+			t.Errorf("%s: Recover returns %#v", path, err)
+		}
+		d.close()
+	}
+}

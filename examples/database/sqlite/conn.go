@@ -34,7 +34,8 @@ type conn struct{ db *C.sqlite3 }
 // errRefused marks the errors that a statement causes at every replica, unlike those of a disk or of memory.
 var errRefused = errors.New("refused")
 
-// unsupported is the error for a statement that cannot be prepared, although nothing is damaged.
+// unsupported is a failure of this program or host, such as a statement that cannot be prepared, a full disk or a lock.
+// Nothing is known to be damaged, so the replica must not replace the database.
 type unsupported string
 
 func (u unsupported) Error() string { return string(u) }
@@ -62,7 +63,16 @@ func (c *conn) errorOf(code C.int) error {
 	case C.SQLITE_ERROR, C.SQLITE_CONSTRAINT, C.SQLITE_MISMATCH, C.SQLITE_TOOBIG:
 		return fmt.Errorf("%w: %s", errRefused, C.GoString(C.sqlite3_errmsg(c.db)))
 	}
-	return errors.New(C.GoString(C.sqlite3_errmsg(c.db)))
+	return c.failure(code)
+}
+
+// failure returns the error for a code that is not the fault of a command. Only two codes mean damage.
+func (c *conn) failure(code C.int) error {
+	reason := C.GoString(C.sqlite3_errmsg(c.db))
+	if code == C.SQLITE_CORRUPT || code == C.SQLITE_NOTADB {
+		return errors.New(reason)
+	}
+	return unsupported(reason)
 }
 
 // exec runs statements without arguments.
@@ -84,11 +94,7 @@ func (c *conn) prepare(statement string) (*C.sqlite3_stmt, error) {
 	var s *C.sqlite3_stmt
 	var tail *C.char
 	if code := C.sqlite3_prepare_v2(c.db, text, -1, &s, &tail); code != C.SQLITE_OK {
-		reason := C.GoString(C.sqlite3_errmsg(c.db))
-		if code == C.SQLITE_ERROR {
-			return nil, unsupported(reason)
-		}
-		return nil, errors.New(reason)
+		return nil, c.failure(code)
 	}
 	rest := statement[uintptr(unsafe.Pointer(tail))-uintptr(unsafe.Pointer(text)):]
 	if skipFiller(rest) != "" {

@@ -107,17 +107,20 @@ func (k *keeper) commit() error {
 	return k.exec("COMMIT; PRAGMA wal_checkpoint(TRUNCATE); BEGIN")
 }
 
-// Recover fails for a database that has tables, but not the one for the checkpoint. If this host cannot prepare a
-// statement, the error wraps errors.ErrUnsupported, because restoring a snapshot would not help.
+// Recover fails for a database that has tables, but not the one for the checkpoint. Unless the database is damaged or
+// foreign, an error wraps errors.ErrUnsupported, because restoring a snapshot would not help.
 func (k *keeper) Recover() ([]byte, error) {
 	k.close()
 	if err := checkLength(k.path); err != nil {
+		if _, ofSystem := errors.AsType[*fs.PathError](err); ofSystem {
+			return nil, unsupported(err.Error())
+		}
 		return nil, err
 	}
 	if err := k.open(k.path); err != nil {
 		return nil, err
 	}
-	if err := k.exec(settings + "BEGIN"); err != nil {
+	if err := k.exec(settings + "BEGIN IMMEDIATE"); err != nil { // fails if another writer has the lock
 		return nil, err
 	}
 	tables, err := k.query("SELECT count(*) FROM sqlite_master")
@@ -130,14 +133,25 @@ func (k *keeper) Recover() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	checkpoint, err := k.query("SELECT checkpoint FROM replica")
+	checkpoint, err := k.checkpoint()
 	if err != nil {
-		return nil, errors.New(err.Error()) // drops ErrUnsupported, because the fault is in the database, which Restore can replace
+		return nil, err
 	}
 	if err := k.checkStatements(); err != nil {
 		return nil, err
 	}
 	return []byte(checkpoint), k.commit()
+}
+
+func (k *keeper) checkpoint() (string, error) {
+	columns, err := k.query("SELECT count(*) FROM pragma_table_info('replica') WHERE name = 'checkpoint'")
+	if err != nil {
+		return "", err
+	}
+	if columns == "0" {
+		return "", errors.New(k.path + " has tables, but none for the checkpoint")
+	}
+	return k.query("SELECT checkpoint FROM replica")
 }
 
 // rowStatement matches statements that leave the schema alone. After others, statements might no longer compile.

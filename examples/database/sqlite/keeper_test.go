@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -229,4 +230,40 @@ func TestFileThatIsCutShortIsRefusedBesideAWAL(t *testing.T) {
 		}
 		crashed.close()
 	}
+}
+
+func TestOnlyDamageAsksForARestore(t *testing.T) {
+	k := newShop(t.TempDir())
+	defer k.close()
+	want := func(what string, damaged bool) {
+		t.Helper()
+		if _, err := k.Recover(); err == nil || errors.Is(err, errors.ErrUnsupported) == damaged {
+			t.Errorf("%s: Recover returns %#v", what, err)
+		}
+		k.close()
+	}
+	_, err := k.Recover()
+	testenv.Must(t, err)
+	testenv.Must(t, k.exec("PRAGMA max_page_count=1")) // causes the error of a full disk
+	if err := k.Commit(make([]byte, 1<<20)); !errors.Is(err, errors.ErrUnsupported) {
+		t.Errorf("a full disk: Commit returns %#v", err)
+	}
+	k.close()
+	for _, lock := range []string{"BEGIN IMMEDIATE", "PRAGMA locking_mode=EXCLUSIVE; BEGIN EXCLUSIVE"} {
+		var other conn
+		testenv.Must(t, other.open(k.path))
+		testenv.Must(t, other.exec(lock))
+		want(lock, false)
+		other.close()
+	}
+	sound, err := os.ReadFile(k.path)
+	testenv.Must(t, err)
+	for what, offset := range map[string]int{"a wrong magic": 0, "a wrong format": 47, "a wrong type of page": 100} {
+		damaged := slices.Clone(sound)
+		damaged[offset] ^= 0xf0
+		testenv.Must(t, os.WriteFile(k.path, damaged, 0o600))
+		want(what, true)
+	}
+	k.path += "/below-a-file"
+	want("a path that cannot be opened", false)
 }

@@ -55,6 +55,8 @@ func checkLength(path string) error {
 	if wal, err := os.Open(path + "-wal"); err == nil {
 		defer wal.Close()
 		inWAL = committedPages(bufio.NewReader(wal), pageBytes)
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return err
 	}
 	for page := file.Size()/pageBytes + 1; page <= int64(header.Pages); page++ {
 		if !inWAL[page] && (page-1)*pageBytes != lockOffset {
