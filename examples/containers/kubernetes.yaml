@@ -5,12 +5,17 @@
 #	docker tag stampede registry.example.com/stampede
 #	docker push registry.example.com/stampede
 #
-# Then make a key, and store it:
+# For a new installation, make a key, and name the cluster after its namespace, here "shop":
 #
 #	stampede keygen
-#	kubectl create secret generic stampede --from-file=key=stampede.key
-#	kubectl apply -f kubernetes.yaml
-#	kubectl exec stampede-1 -- stampede status
+#	namespace=shop
+#	kubectl -n $namespace create secret generic stampede --from-file=key=stampede.key
+#	kubectl -n $namespace create configmap stampede-cluster --from-literal=name=$namespace
+#	kubectl -n $namespace apply -f kubernetes.yaml
+#	kubectl -n $namespace exec stampede-1 -- stampede status
+#
+# The name keeps clusters apart that share a key, when a pod of one gets an address that the other has used. To update a
+# running cluster, only apply the file. One that has no such ConfigMap keeps the name "stampede".
 #
 # The pods are stampede-1, stampede-2 and stampede-3. The number in the name is the id of the processor.
 # From another namespace, their name is stampede.NAMESPACE.svc.
@@ -23,7 +28,7 @@ kind: Service
 metadata:
   name: stampede
 spec:
-  clusterIP: None                    # the name stands for the addresses of all pods
+  clusterIP: None                    # must be headless, so that the name stands for the addresses of all pods
   publishNotReadyAddresses: true     # pods must find each other before they are ready
   selector: {app: stampede}
   ports:
@@ -75,6 +80,9 @@ spec:
         - name: STAMPEDE_ID
           valueFrom:
             fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}
+        - name: STAMPEDE_CLUSTER
+          valueFrom:
+            configMapKeyRef: {name: stampede-cluster, key: name, optional: true}
         - {name: STAMPEDE_EXPECT, value: "1,2,3"}
         - {name: STAMPEDE_BIND, value: "0.0.0.0:5501"}
         - {name: STAMPEDE_PEERS, value: "stampede:5501"}
@@ -97,6 +105,17 @@ spec:
         volumeMounts:
         - {name: key, mountPath: /run/secrets/stampede, readOnly: true}
         - {name: run, mountPath: /run/stampede}
+      # A replica needs a probe of its own, because the daemon is ready even while the replica is behind. This is examples/kv
+      # in memory, which keeps -voters. With -data on a persistent volume, drop -voters once the service is founded.
+      # Give its clients another Service, without publishNotReadyAddresses.
+      #- name: kv
+      #  image: kv
+      #  command: [kv, -daemon, /run/stampede/stampede.sock, -voters, "1,2,3", -listen, ":7000", -http, ":9751"]
+      #  readinessProbe:             # no livenessProbe on this path: a restart does not help a replica to catch up
+      #    httpGet: {path: /readyz, port: 9751}
+      #    periodSeconds: 2
+      #  volumeMounts:
+      #  - {name: run, mountPath: /run/stampede}
       volumes:
       - name: key
         secret: {secretName: stampede, defaultMode: 0440}

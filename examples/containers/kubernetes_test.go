@@ -10,8 +10,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -24,11 +26,14 @@ import (
 	"stampede/internal/testkit/testenv"
 )
 
-// manifest is kubernetes.yaml.
+// manifest is kubernetes.yaml in one namespace.
 type manifest struct {
 	service core.Service
 	budget  policy.PodDisruptionBudget
 	set     apps.StatefulSet
+	text    []byte
+
+	configMaps map[string]string // what the operator has created, by "name/key"
 }
 
 // read decodes the manifest. Names that Kubernetes does not know are errors.
@@ -36,8 +41,10 @@ func read(t *testing.T) *manifest {
 	t.Helper()
 	text, err := os.ReadFile("kubernetes.yaml")
 	testenv.Must(t, err)
+	text = bytes.ReplaceAll(text, []byte("      #- "), []byte("      - ")) // the example of a replica
+	text = bytes.ReplaceAll(text, []byte("      #  "), []byte("        "))
 	documents := bytes.Split(text, []byte("\n---\n"))
-	m := &manifest{}
+	m := &manifest{text: text}
 	objects := []any{&m.service, &m.budget, &m.set}
 	if len(documents) != len(objects) {
 		t.Fatalf("%d documents, not %d", len(documents), len(objects))
@@ -67,6 +74,10 @@ func TestManifest(t *testing.T) {
 	if m.set.Spec.ServiceName != m.service.Name || m.service.Spec.ClusterIP != core.ClusterIPNone || !m.service.Spec.PublishNotReadyAddresses {
 		t.Errorf("pods that start do not find each other: %+v", m.service.Spec)
 	}
+	kv := m.set.Spec.Template.Spec.Containers[1]
+	if get := kv.ReadinessProbe.HTTPGet; get.Path != "/readyz" || kv.Command[slices.Index(kv.Command, "-http")+1] != ":"+get.Port.String() {
+		t.Errorf("the probe %+v does not ask the replica %q", get, kv.Command)
+	}
 }
 
 // pod is a running pod with one container.
@@ -84,7 +95,15 @@ func (m *manifest) startPod(t *testing.T, c *container, ordinal int, secret map[
 	c.user = syscall.Credential{Uid: uint32(*spec.SecurityContext.RunAsUser), Gid: uint32(*spec.SecurityContext.RunAsGroup), Groups: []uint32{uint32(group)}}
 	for _, e := range p.spec.Env {
 		value := e.Value
-		if e.ValueFrom != nil {
+		if e.ValueFrom != nil && e.ValueFrom.ConfigMapKeyRef != nil {
+			ref := e.ValueFrom.ConfigMapKeyRef
+			value = m.configMaps[ref.Name+"/"+ref.Key]
+			if value == "" && (ref.Optional == nil || !*ref.Optional) {
+				t.Fatalf("the pod does not start without the ConfigMap %s", ref.Name)
+			} else if value == "" {
+				continue
+			}
+		} else if e.ValueFrom != nil {
 			if path := e.ValueFrom.FieldRef.FieldPath; path != "metadata.labels['"+apps.PodIndexLabel+"']" {
 				t.Fatalf("%s: the test does not know %s", e.Name, path)
 			}
@@ -146,10 +165,7 @@ func TestPodsFormACluster(t *testing.T) {
 	m := read(t)
 	l := rig.Lab(t, int(*m.set.Spec.Replicas), 1)
 	program := rig.Program(t)
-	key := filepath.Join(t.TempDir(), "key")
-	testenv.Output(t, exec.Command(program, "keygen", key))
-	text, err := os.ReadFile(key)
-	testenv.Must(t, err)
+	secret := newSecret(t, program)
 	names := ""
 	for _, h := range l.Hosts {
 		names += fmt.Sprintf("%v %s\n", h.IPv4, m.service.Name)
@@ -158,11 +174,42 @@ func TestPodsFormACluster(t *testing.T) {
 	pods := map[*container]*pod{}
 	for i := range l.Hosts {
 		c := create(t, &l.Hosts[i], program)
-		all, pods[c] = append(all, c), m.startPod(t, c, int(m.set.Spec.Ordinals.Start)+i, map[string][]byte{"key": text})
+		all, pods[c] = append(all, c), m.startPod(t, c, int(m.set.Spec.Ordinals.Start)+i, secret)
 	}
 	checkReadiness(t, all, names, func(c *container) error {
 		p := pods[c]
 		rig.Await(t, "the pod is not restarted", func() error { return p.probe(p.spec.LivenessProbe) })
 		return p.probe(p.spec.ReadinessProbe)
 	})
+}
+
+func newSecret(t *testing.T, program string) map[string][]byte {
+	key := filepath.Join(t.TempDir(), "key")
+	testenv.Output(t, exec.Command(program, "keygen", key))
+	text, err := os.ReadFile(key)
+	testenv.Must(t, err)
+	return map[string][]byte{"key": text}
+}
+
+func TestOnlyANewClusterIsNamedAfterItsNamespace(t *testing.T) {
+	t.Parallel()
+	m := read(t)
+	step := regexp.MustCompile(`create configmap (\S+) --from-literal=(\w+)=\$namespace`).FindStringSubmatch(string(m.text))
+	if step == nil {
+		t.Fatal("no step names the cluster")
+	}
+	l, program := rig.Lab(t, 2, 1), rig.Program(t)
+	wantName := func(host int, name string) {
+		p := m.startPod(t, create(t, &l.Hosts[host], program), 1, newSecret(t, program))
+		rig.Await(t, "the cluster is named "+name, func() error {
+			out, _ := p.output(t, "stampede", "status", "--json") // it fails while members are missing
+			if !strings.Contains(strings.ReplaceAll(out, " ", ""), `"cluster":"`+name+`"`) {
+				return errors.New(out)
+			}
+			return nil
+		})
+	}
+	wantName(0, "stampede")
+	m.configMaps = map[string]string{step[1] + "/" + step[2]: "shop"}
+	wantName(1, "shop")
 }

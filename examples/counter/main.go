@@ -47,6 +47,7 @@ func main() {
 	check(err)
 	h, err := p.Handle(evs.HandleOptions{})
 	check(err)
+	// Voters founds the service. With a Dir, drop the list after the founding; a service in memory keeps it.
 	r, err := replica.Open(ctx, h, counters{}, replica.Options{Name: "counters", Voters: []evs.ProcessorID{1, 2, 3}, Dir: "counters-" + os.Args[1]})
 	check(err)
 	check(p.Start(ctx))

@@ -44,28 +44,23 @@ func New(name string) *Service {
 		p.ID, err = parseID(v)
 		return err
 	})
-	flag.Func("voters", "the `numbers` of the first voters: the same list at each of them", func(v string) error {
+	flag.Func("voters", "the `numbers` of the first voters: the same list at each of them; "+
+		"with -data, leave it out once the service is founded, and without -data keep it", func(v string) error {
 		return list(&o.Voters, v, parseID)
 	})
 	flag.StringVar(&o.Dir, "data", "", "the `directory` for the log and the snapshots; without it, data is only in memory, and is lost when a majority of the replicas stops")
 	flag.TextVar(&p.Multicast, "multicast", netip.AddrPort{}, "the multicast `address` and port that all replicas share, such as 239.192.7.3:5500")
-	flag.Func("bind", "the `address` and port of this replica, needed without -multicast; several, in different networks, make a link of each", func(v string) error {
-		var all []netip.AddrPort
-		err := list(&all, v, func(s string) (a netip.AddrPort, err error) {
-			err = a.UnmarshalText([]byte(s))
-			return a, err
-		})
-		if err == nil {
-			p.Bind, p.Links = all[0], nil
-			for _, a := range all[1:] {
-				p.Links = append(p.Links, evs.Link{Bind: a})
-			}
+	flag.Func("bind", "the `address` or host name of this replica, with a port, needed without -multicast; several, in different networks, make a link of each", func(v string) error {
+		var all []evs.Link
+		if err := list(&all, v, parseLink); err != nil {
+			return err
 		}
-		return err
+		p.Bind = all[0].Bind
+		p.BindName = all[0].BindName
+		p.Links = all[1:]
+		return nil
 	})
-	flag.Func("peers", "the `addresses` and ports of all replicas, in place of -multicast", func(v string) error {
-		return list(&p.Peers, v, netip.ParseAddrPort)
-	})
+	flag.Func("peers", "the `addresses` or host names of all replicas, with ports, in place of -multicast", s.addPeers)
 	flag.StringVar(&p.KeyFile, "key", "", "the `file` with the key of the cluster, needed on several machines: see stampede keygen")
 	flag.DurationVar(&p.FailureTimeout, "detect", 300*time.Millisecond, "how long a replica may be silent before the others go on without it; more on machines that are overloaded")
 	flag.BoolFunc("crash-notice", "tell the other replicas at once when this process dies, by a child process", func(v string) error {
@@ -101,6 +96,32 @@ func (s *Service) LogBytes(n int64) { s.options.LogBytes = n }
 
 // KeepBytes sets replica.Options.KeepBytes.
 func (s *Service) KeepBytes(n int64) { s.options.KeepBytes = n }
+
+// addPeers takes a value of -peers. What is not an address counts as a name, which evs.Config.Resolve checks.
+func (s *Service) addPeers(peers string) error {
+	p := &s.processor
+	for peer := range strings.SplitSeq(peers, ",") {
+		if address, err := netip.ParseAddrPort(peer); err == nil {
+			p.Peers = append(p.Peers, address)
+		} else {
+			p.PeerNames = append(p.PeerNames, peer)
+		}
+	}
+	return nil
+}
+
+// parseLink parses an element of -bind: an address, a name of this host or nothing, and a port.
+func parseLink(s string) (link evs.Link, err error) {
+	if link.Bind.UnmarshalText([]byte(s)) == nil {
+		return link, nil
+	}
+	host, digits, err := net.SplitHostPort(s)
+	if err != nil {
+		return link, err
+	}
+	port, err := strconv.ParseUint(digits, 10, 16)
+	return evs.Link{Bind: netip.AddrPortFrom(netip.Addr{}, uint16(port)), BindName: host}, err
+}
 
 func parseID(s string) (evs.ProcessorID, error) {
 	id, err := strconv.ParseUint(s, 10, 32)
