@@ -1,33 +1,48 @@
 package main
 
-import "regexp"
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
 
 // lastRelease is the commit with which the search compares by default. At each release, update it and empty
 // the list accepted.
-const lastRelease = "bf003f62"
+const lastRelease = "b65d4b3e"
 
-// An exception accepts that some situations are worse than in the last release.
+// An exception accepts that some columns of some situations are worse than in the last release, up to a bound.
 type exception struct {
-	names  string // a regular expression, because the search seldom draws the same name twice
-	reason string
+	names   string  // a regular expression, because the search seldom draws the same name twice
+	columns string  // names of columns, separated by spaces
+	factor  float64 // how many times as bad each may be
+	reason  string
+
+	// These narrow the exception further, unless they are 0.
+	worst       float64 // the worst value that the columns may now have
+	utilization float64 // the fraction of its links that a flood must now fill
 }
 
 // accepted lists the findings that do not fail the search. The changelog names those that users would notice.
-var accepted = []exception{
-	{`^flood/jitter[0-9.]+/sequencer/.*unicast`, "the role no longer follows a flood by unicast, so it stays with a host whose jitter is too small to cost it the role"},
-	{`^flood/(slowport|policer)[0-9.]+/sequencer/.*unicast`, "the same for a host whose slow port delays the others by too little, or only now and then"},
-	{`^flood/join/sequencer/.*unicast/.*safe`, "the role no longer follows a flood by unicast, and after this join the flood's SAFE messages keep a longer queue"},
-	{`^steady[0-9]+/slowport`, "a member behind a slow port requests more repairs at first, until it can be told from one that shares a fast port with TCP"},
-	{`^flood/(crash|cut|down|outage|pauses?)[0-9.]*/sequencer/.*unicast`, "the role no longer follows a flood by unicast, so the host that fails is still the sequencer, where in 0.7.0 it had become a follower"},
-	{`^large[0-9]+/lossin[0-9.]+/sequencer/.*zones`, "a lossy host between zones now gives up the role, which speeds up short messages, but a long one waits longer for a lossy follower than for a lossy sequencer"},
+var accepted = []exception{}
+
+// covers reports whether the exception accepts one of the losses of a finding.
+func (e exception) covers(f *finding, c change) bool {
+	applies := regexp.MustCompile(e.names).MatchString(f.Name) && slices.Contains(strings.Fields(e.columns), c.column.Name)
+	tooBad := c.factor() > e.factor || e.worst > 0 && c.column.Sign*(c.to-e.worst) > 0
+	return applies && !tooBad && f.utilization >= e.utilization
 }
 
-// reasonFor returns the reason why a list accepts a finding, or "". A broken promise is never accepted.
+// reasonFor returns the reasons why a list accepts all severe losses of a finding, or "". A broken promise is never accepted.
 func reasonFor(f *finding, list []exception) string {
-	for _, e := range list {
-		if f.verdict == worse && regexp.MustCompile(e.names).MatchString(f.Name) {
-			return e.reason
+	var reasons []string
+	for _, c := range f.severeLosses() {
+		i := slices.IndexFunc(list, func(e exception) bool { return e.covers(f, c) })
+		if i < 0 || f.Starves(c.column, c.to) {
+			return ""
+		}
+		if !slices.Contains(reasons, list[i].reason) {
+			reasons = append(reasons, list[i].reason)
 		}
 	}
-	return ""
+	return strings.Join(reasons, "; ")
 }

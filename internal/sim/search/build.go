@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"context"
-	_ "embed"
 	"fmt"
 	"os"
 	"os/exec"
@@ -15,11 +14,6 @@ const (
 	meterFile    = "internal/sim/meter.go"
 	simulateFile = "internal/sim/search/simulate/main.go"
 )
-
-// measurePatch adds the commands measure and call to the simulator of 0.6.0.
-//
-//go:embed measure.patch
-var measurePatch []byte
 
 // A builder builds the command simulate. All files that it makes are in its scratch directory.
 type builder struct {
@@ -47,9 +41,7 @@ func (b builder) buildRevision(ctx context.Context, revision string) (string, er
 		return "", err
 	}
 	if _, err := os.Stat(filepath.Join(source, meterFile)); err != nil {
-		if _, err := b.run(ctx, source, measurePatch, "git", "apply", "--unidiff-zero"); err != nil {
-			return "", fmt.Errorf("%s cannot run situations, because its simulator measures no speed: name 0.6.0 (1917d873), 0.7.0 or a later revision", revision)
-		}
+		return "", fmt.Errorf("%s cannot run situations, because its simulator measures no speed: name 0.7.0 (bf003f62) or a later revision", revision)
 	}
 	for _, name := range []string{meterFile, simulateFile} {
 		if err := copyFile(filepath.Join(source, name), filepath.Join(b.root, name)); err != nil {
@@ -75,8 +67,7 @@ func (b builder) run(ctx context.Context, dir string, input []byte, name string,
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGINT) } // so that go ends its compilers
 	cmd.Dir = dir
-	// GIT_CEILING_DIRECTORIES keeps git apply from finding a repository that contains the scratch directory.
-	cmd.Env = append(os.Environ(), "GOTMPDIR="+b.scratch, "GIT_CEILING_DIRECTORIES="+b.scratch)
+	cmd.Env = append(os.Environ(), "GOTMPDIR="+b.scratch)
 	cmd.Stdin = bytes.NewReader(input)
 	var messages bytes.Buffer
 	cmd.Stderr = &messages

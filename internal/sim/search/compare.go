@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 
 	"stampede/internal/sim"
 	"stampede/internal/sim/situation"
@@ -15,7 +16,7 @@ const (
 	better               // with betterSeeds seeds
 	worse                // confirmed with more seeds
 	broken               // the working tree has broken a promise
-	brokenBefore         // the revision has also broken a promise, with some seed
+	brokenBefore         // the revision has failed in the same way, with some seed
 	unavailable          // the revision cannot run the situation, or has broken a promise in it
 	unfinished           // the search has ended before the verdict was clear
 	numVerdicts
@@ -25,9 +26,12 @@ const (
 type finding struct {
 	*situation.Situation
 	verdict verdict
-	changes []change // the columns that are worse, or for the verdict better those that are better
+	losses  []change // the columns that are worse
+	gains   []change // the columns that are better
 	seeds   int      // how many have run
 	reason  string   // why the working tree or the revision has measured nothing
+
+	utilization float64 // the median fraction of its links that a flood fills in the working tree
 }
 
 // A change is a clear difference between two medians of a column.
@@ -48,21 +52,35 @@ func (c change) factor() float64 {
 	return c.to / max(c.from, c.column.Floor)
 }
 
-// severity returns the largest factor in a decisive column, or 1.
+// severity returns the largest factor in a column that has a limit, or 1.
 func (f *finding) severity() float64 {
 	severity := 1.0
-	for _, c := range f.changes {
-		if c.column.Decisive {
+	for _, c := range f.losses {
+		if f.Limit(c.column) > 0 {
 			severity = max(severity, c.factor())
 		}
 	}
 	return severity
 }
 
-// isSevere reports whether the finding fails the search, unless it is accepted.
-func (f *finding) isSevere() bool {
-	return f.verdict == broken || f.verdict == worse && f.IsOrdinary() && f.severity() >= 2
+// severeLosses returns the losses that fail the search, unless they are accepted. Slow links may become slower, but a
+// replica must catch up on them, too.
+func (f *finding) severeLosses() (severe []change) {
+	if !f.IsOrdinary() {
+		return nil
+	}
+	for _, c := range f.losses {
+		limit := f.Limit(c.column)
+		tooSlow := limit > 0 && c.factor() >= limit && !f.HasSlowLinks()
+		if tooSlow || f.Starves(c.column, c.to) {
+			severe = append(severe, c)
+		}
+	}
+	return severe
 }
+
+// isSevere reports whether the finding fails the search, unless it is accepted.
+func (f *finding) isSevere() bool { return f.verdict == broken || f.severeLosses() != nil }
 
 // stages lists the growing numbers of seeds with which a situation runs for as long as it looks worse. A stage confirms
 // that a column is worse if every run of the working tree is worse than every run of the revision, apart from the stage's
@@ -97,23 +115,35 @@ func (p pair) compare(s *situation.Situation) (finding, error) {
 			before = append(before, past.Speed)
 			after = append(after, present.Speed)
 		}
-		suspected, confirmed := worsened(before, after, stage.outliers)
-		gains, clearGains := worsened(after, before, 0)
+		suspected, confirmed := worsened(s, before, after, stage.outliers)
+		gains, clearGains := worsened(s, after, before, stage.outliers)
 		inDoubt := len(suspected) > len(confirmed) && i < len(stages)-1
 		if inDoubt || suspected != nil && !stage.confirms || gains != nil && f.seeds < betterSeeds {
 			continue
 		}
+		f.losses = confirmed
+		for _, c := range clearGains {
+			f.gains = append(f.gains, change{column: c.column, from: c.to, to: c.from})
+		}
+		f.utilization = s.Utilization(medianGoodput(after))
 		switch {
 		case confirmed != nil:
 			f.verdict = worse
-			f.changes = confirmed
 		case clearGains != nil:
 			f.verdict = better
-			f.changes = clearGains
 		}
 		break
 	}
 	return f, nil
+}
+
+func medianGoodput(runs []sim.Speed) float64 {
+	var values []float64
+	for _, r := range runs {
+		values = append(values, r.Goodput)
+	}
+	slices.Sort(values)
+	return values[len(values)/2]
 }
 
 // run runs one seed on both sides. If a side measures nothing, run gives the finding its verdict and the reason.
@@ -124,7 +154,7 @@ func (p pair) run(f *finding, seed uint64) (past, present outcome, err error) {
 	}
 	if present.Problem != "" {
 		f.reason = fmt.Sprintf("seed %d: %s", seed+p.treeOffset, present.Problem)
-		f.verdict, err = p.judgeFailure(f.Situation)
+		f.verdict, err = p.judgeFailure(f.Situation, present)
 		return past, present, err
 	}
 	past, err = p.revision(f.Script(seed))
@@ -135,11 +165,12 @@ func (p pair) run(f *finding, seed uint64) (past, present outcome, err error) {
 	return past, present, err
 }
 
-// judgeFailure returns the verdict for a situation in which the working tree has broken a promise.
-func (p pair) judgeFailure(s *situation.Situation) (verdict, error) {
+// judgeFailure returns the verdict for a situation in which the working tree has broken a promise. Only a failure of the
+// same class in the revision excuses it.
+func (p pair) judgeFailure(s *situation.Situation, present outcome) (verdict, error) {
 	for seed := range uint64(stages[len(stages)-1].seeds) {
 		past, err := p.revision(s.Script(seed + 1))
-		if err != nil || past.Problem != "" && !past.Refused {
+		if err != nil || past.class() == present.class() && !past.Refused {
 			return brokenBefore, err
 		}
 	}
@@ -148,11 +179,13 @@ func (p pair) judgeFailure(s *situation.Situation) (verdict, error) {
 
 // worsened returns the columns whose median is clearly worse after a change. confirmed has those of them in which the two
 // sides do not overlap, apart from the given number of outliers on each side.
-func worsened(before, after []sim.Speed, outliers int) (suspected, confirmed []change) {
+func worsened(s *situation.Situation, before, after []sim.Speed, outliers int) (suspected, confirmed []change) {
 	for _, column := range situation.Columns {
-		past, present := column.Sorted(before), column.Sorted(after)
+		past, present := column.Sorted(s, before), column.Sorted(s, after)
 		c := change{column, past[len(past)/2], present[len(present)/2]}
-		if c.factor() <= column.Factor || column.Sign*(c.to-c.from) <= column.Margin {
+		differs := c.factor() > column.Factor && column.Sign*(c.to-c.from) > column.Margin
+		starves := s.Starves(column, c.to) && !s.Starves(column, c.from) // The end of the run hides the true factor.
+		if !differs && !starves {
 			continue
 		}
 		suspected = append(suspected, c)

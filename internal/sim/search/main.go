@@ -2,17 +2,24 @@
 // release. It runs random situations on both, in simulated time and with the default settings. At the top of the clone:
 //
 //	go run ./internal/sim/search                      search for ten minutes
-//	go run ./internal/sim/search -time 20m 1917d873   compare with another revision
+//	go run ./internal/sim/search -time 20m bf003f62   compare with another revision
 //	go run ./internal/sim/search -only NAME           repeat a finding
 //	go run ./internal/sim/search -script NAME         print a world, for stampede sim --verbose
 //
 // A situation that looks worse runs again with more seeds (compare.go). The confirmed ones are printed, the worst first.
 // Their names are those of package situation, so a finding can become a row of internal/sim/speed.
+// The report ends with the ten healthy floods that are farthest below the goodput that their links allow.
 //
-// The exit status is 1 if the working tree breaks a promise where the revision breaks none. It is also 1 if a situation with at
-// most one fault is twice as bad in latency, gap, packets or goodput, and accepted.go does not list it. A difference counts
-// only beyond the margin of its column (situation.Columns). The status is 2 after an error or an interruption, if nothing
-// could be compared, or if the time has run out before all situations that -count or -only asks for were compared.
+// The exit status is 1 if the working tree breaks a promise, unless the revision fails there in the same way. It is also 1
+// if, in a situation with at most one fault,
+//
+//   - a returning replica no longer catches up while the load lasts,
+//   - latency, gap, packets, goodput or the time to catch up is twice as bad, or
+//   - a healthy flood loses a fifth of its goodput.
+//
+// The last two count only on links of at least 100 Mbit/s, beyond the margin of the column (situation.Columns), and beyond
+// what accepted.go allows. The status is 2 after an error or an interruption, if nothing could be compared, or if the time
+// has run out before all situations that -count or -only asks for were compared.
 package main
 
 import (

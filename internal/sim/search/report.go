@@ -50,7 +50,7 @@ func (r *report) severe() (n int) {
 	return n
 }
 
-// print lists the broken promises, and then the worse situations, the worst first.
+// print lists the broken promises, the worse situations with the worst first, and the floods that use their links least.
 func (r *report) print(out io.Writer) {
 	for _, f := range r.findings[broken] {
 		fmt.Fprintf(out, "BROKEN %s\n\t%s\n\t%s\n", f.Name, f.reason, r.command(f))
@@ -70,13 +70,14 @@ func (r *report) print(out io.Writer) {
 			label = "WORSE"
 		case !f.IsOrdinary():
 			remark = "; it has two faults"
+		case f.HasSlowLinks():
+			remark = "; its links are slow"
 		}
-		var changes []string
-		for _, c := range f.changes {
-			changes = append(changes, c.String())
+		fmt.Fprintf(out, "%s ×%s %s\n\t%s (medians of %d%s)\n", label, situation.Format(f.severity(), 2), f.Name, describe(f.losses), f.seeds, remark)
+		if f.gains != nil {
+			fmt.Fprintf(out, "\tbetter: %s\n", describe(f.gains))
 		}
-		fmt.Fprintf(out, "%s ×%s %s\n\t%s (medians of %d%s)\n\t%s\n",
-			label, situation.Format(f.severity(), 2), f.Name, strings.Join(changes, ", "), f.seeds, remark, r.command(f))
+		fmt.Fprintf(out, "\t%s\n", r.command(f))
 	}
 	for _, f := range r.findings[unavailable] {
 		firstLine, _, _ := strings.Cut(f.reason, "\n")
@@ -85,5 +86,33 @@ func (r *report) print(out io.Writer) {
 	for _, f := range r.findings[unfinished] {
 		fmt.Fprintf(out, "unfinished at seed %d: %s\n", f.seeds, f.Name)
 	}
+	r.printYardstick(out)
 	fmt.Fprintf(out, "against %s, %s\n", r.revision, r.summary())
+}
+
+// yardstickLines is the number of floods that printYardstick lists.
+const yardstickLines = 10
+
+// printYardstick lists the healthy floods with the lowest utilization. It shows what is slow in both revisions.
+func (r *report) printYardstick(out io.Writer) {
+	floods := slices.Concat(r.findings[similar], r.findings[better], r.findings[worse])
+	floods = slices.DeleteFunc(floods, func(f finding) bool { return !f.IsHealthyFlood() })
+	if len(floods) == 0 {
+		return
+	}
+	slices.SortFunc(floods, func(a, b finding) int {
+		return cmp.Or(cmp.Compare(a.utilization, b.utilization), strings.Compare(a.Name, b.Name))
+	})
+	fmt.Fprintln(out, "healthy floods that get the smallest fraction of what their links allow:")
+	for _, f := range floods[:min(len(floods), yardstickLines)] {
+		fmt.Fprintf(out, "\t%.2f %s\n", f.utilization, f.Name)
+	}
+}
+
+func describe(changes []change) string {
+	var texts []string
+	for _, c := range changes {
+		texts = append(texts, c.String())
+	}
+	return strings.Join(texts, ", ")
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"strings"
 
 	"stampede/internal/sim"
 )
@@ -15,6 +16,12 @@ type outcome struct {
 	Speed   sim.Speed
 	Refused bool   // whether the simulator cannot read the script
 	Problem string // why the simulator refuses the script, or the promise that the world has broken
+}
+
+// class returns the kind of failure, which is the sim.Failure.Class with which the problem begins.
+func (o outcome) class() string {
+	class, _, _ := strings.Cut(o.Problem, ", at ")
+	return class
 }
 
 // A simulator is a process of the command simulate. It runs one world at a time.

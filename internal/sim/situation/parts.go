@@ -18,7 +18,8 @@ import (
 //	GUARANTEE          the guarantee of the load
 //	SIZE               the length of the commands of callers and streams
 //	LINK               the rate and the queue of the cluster's ports
-//	BUFFER             the bytes of such a queue, but at most those of a slow switch
+//	QUEUE              the bytes of such a queue
+//	BUFFER             the same, but at most those of a slow switch
 type part struct {
 	setup     string // commands before the hosts start
 	load      string // commands once they are together
@@ -28,21 +29,33 @@ type part struct {
 	lasting bool // whether the condition lasts, so that a sequencer gets time to give up its role
 	planned bool // whether the condition is an operator's action, and no fault
 	absent  bool // whether the hosts at its place are down until the condition begins
+	returns bool // whether the condition is a replica that must catch up
+
+	unicast  bool
+	hiccups  bool   // whether the setup makes hosts pause now and then
+	flooders string // the hosts that flood
 
 	hosts     int
 	mbit      float64       // rate of each port
+	lastMbit  float64       // rate of the port of LAST, if that differs
 	queue     time.Duration // time in which a port sends its full queue
+	portBytes int           // size of a port's queue; it takes precedence over queue
 	guarantee string
 	size      int           // length of a command
 	busiest   string        // an id, or the first or last of the healthy hosts
 	healthy   string        // ids, or all; by default, the places of the conditions decide
+	warm      time.Duration // time for which the load runs before the conditions begin; the seed adds up to a third
 	adapt     time.Duration // time between a lasting condition at the sequencer and the measurement
 	length    time.Duration // time that is measured
 }
 
-var defaults = part{hosts: 3, mbit: 1000, queue: 8 * ms, guarantee: "agreed", size: 64, busiest: "1", adapt: 2 * time.Second, length: 3 * time.Second}
+var defaults = part{hosts: 3, mbit: 1000, queue: 8 * ms, guarantee: "agreed", size: 64, busiest: "1", warm: 300 * ms, adapt: 2 * time.Second, length: 3 * time.Second}
 
 const ms = time.Millisecond
+
+// stockDatagrams is the number of full datagrams that a socket holds with Linux's stock net.core.rmem_max of 208 KiB.
+// The kernel doubles that value, and charges about 900 bytes more than a datagram has.
+const stockDatagrams = 2 * 208 << 10 / (1472 + 900)
 
 // graded has the words that end with a degree.
 var graded = map[string]func(degree float64) part{
@@ -65,21 +78,44 @@ var graded = map[string]func(degree float64) part{
 		p.setup = fmt.Sprintf("set message %.0f", 1000*kB)
 		return p
 	},
+	"bulk": func(kB float64) part {
+		p := loaded("every 30ms times 100000 do send BUSIEST GUARANTEE size %.0f", 1000*kB)
+		p.setup = fmt.Sprintf("set message %.0f", 1000*kB)
+		return p
+	},
+	"neighbors": func(rate float64) part { return loaded("load REST agreed size 64 rate %.0f", rate) },
 	"commands": func(rate float64) part {
 		return part{setup: "service all", load: fmt.Sprintf("call HEALTHY rate %.0f", rate)}
 	},
 
 	// Services. The degree is the number of callers, the window of a stream, or commands in a second.
-	"callers":  func(n float64) part { return served("callers BUSIEST count %.0f size SIZE", n) },
-	"stream":   func(n float64) part { return served("stream BUSIEST window %.0f size SIZE", n) },
-	"streams":  func(n float64) part { return served("stream HEALTHY window %.0f size SIZE", n) },
-	"calls":    func(rate float64) part { return served("call BUSIEST rate %.0f size SIZE", rate) },
-	"size":     func(bytes float64) part { return part{size: int(bytes)} },
-	"sync":     func(n float64) part { return part{setup: fmt.Sprint("disk all sync ", millis(n))} },
-	"slowdisk": func(mbit float64) part { return lasting("disk SLOW sync 5ms rate %.0f", 1000*mbit) },
+	"callers":      func(n float64) part { return served("callers BUSIEST count %.0f size SIZE", n) },
+	"stream":       func(n float64) part { return served("stream BUSIEST window %.0f size SIZE", n) },
+	"streams":      func(n float64) part { return served("stream HEALTHY window %.0f size SIZE", n) },
+	"calls":        func(rate float64) part { return served("call BUSIEST rate %.0f size SIZE", rate) },
+	"shortcallers": func(n float64) part { return served("callers BUSIEST count %.0f size 64", n) },
+	"shortcalls":   func(rate float64) part { return served("call HEALTHY rate %.0f size 64", rate) },
+	"size":         func(bytes float64) part { return part{size: int(bytes)} },
+	"sync":         func(n float64) part { return part{setup: fmt.Sprint("disk all sync ", millis(n))} },
+	"slowdisk":     func(mbit float64) part { return lasting("disk SLOW sync 5ms rate %.0f", 1000*mbit) },
 	// A replica has been away for so many ms. The column lag has the time until it answers a read.
 	"returns": func(n float64) part {
-		return part{condition: fmt.Sprintf("crash SLOW; wait %v; start SLOW; read SLOW", millis(n))}
+		return part{condition: fmt.Sprintf("crash SLOW; wait %v; start SLOW; read SLOW", millis(n)), returns: true}
+	},
+
+	// The host with this id is the busiest, even if a condition affects it.
+	"sender": func(id float64) part { return part{busiest: fmt.Sprint(id)} },
+
+	// A host crashes when only host 1 has its last so many datagrams. The column gap has the time of the recovery.
+	// Until the crash the links are fast, and a first burst opens the window, so that all these datagrams can be in flight.
+	"oneholder": func(datagrams float64) part {
+		return part{
+			setup: "set notice on; set sequencer fixed",
+			condition: "port all rate 100000000; send SLOW agreed size 1350 times 1500; wait 200ms;" +
+				"drop stream piece of SLOW to OTHERS as data; drop nack as requests;" +
+				fmt.Sprintf("send SLOW agreed size 1350 times %.0f; wait 30ms;", datagrams) +
+				"port all LINK; crash SLOW; until 1 sent propose; remove data; remove requests",
+		}
 	},
 
 	// Conditions that end after so many ms.
@@ -107,12 +143,21 @@ var graded = map[string]func(degree float64) part{
 	"uploads":   func(streams float64) part { return lasting("port SLOW LINK uploads %g", streams) },
 
 	// Clusters. A distance is a round trip in ms.
+	"rack": func(trip float64) part {
+		return part{setup: fmt.Sprintf("network delay %v jitter %v", millis(trip/2), millis(trip/10))}
+	},
 	"zones": func(trip float64) part { return apart("ZONES", trip) },
 	"away":  func(trip float64) part { return apart("AWAY", trip) },
 	"link":  func(mbit float64) part { return part{mbit: mbit} },
 	"queue": func(n float64) part { return part{queue: millis(n)} },
+	"port":  func(kB float64) part { return part{portBytes: int(1000 * kB)} },
+	// The last host has a link of another rate. Unlike slowport, this is no fault, and the host is measured.
+	"lastlink": func(mbit float64) part {
+		return part{setup: fmt.Sprintf("port LAST rate %.0f queue QUEUE", 1000*mbit), lastMbit: mbit}
+	},
 
 	// Times
+	"warm":  func(n float64) part { return part{warm: millis(n)} },
 	"adapt": func(seconds float64) part { return part{adapt: millis(1000 * seconds)} },
 }
 
@@ -128,11 +173,11 @@ var parts = map[string]part{
 	"large":     graded["large"](200),
 	"steady":    graded["steady"](600),
 	"mixed":     {mbit: 21, queue: 50 * ms, load: "load all any size 1..500 rate 420"},
-	"flood":     flooded("load BUSIEST GUARANTEE size 1350; load PEER agreed size 64 rate 200"),
-	"soleflood": flooded("load BUSIEST GUARANTEE size 1350"),
-	"floods":    flooded("load OTHERS GUARANTEE size 1350; load 1 agreed size 64 rate 200"),
-	"allflood":  flooded("load all GUARANTEE size 1350"),
-	"pair":      {mbit: 75, queue: 100 * ms, load: "load 1 LAST GUARANTEE size 1350"},
+	"flood":     flooded("BUSIEST", "load PEER agreed size 64 rate 200"),
+	"soleflood": flooded("BUSIEST", ""),
+	"floods":    flooded("OTHERS", "load 1 agreed size 64 rate 200"),
+	"allflood":  flooded("1 OTHERS", ""),
+	"pair":      {mbit: 75, queue: 100 * ms, flooders: "1 LAST", load: "load 1 LAST GUARANTEE size 1350"},
 	"commands":  graded["commands"](100),
 
 	// Senders
@@ -170,14 +215,15 @@ var parts = map[string]part{
 	"upload":     lasting("port SLOW rate 40000 queue 256000 uploads 1"),
 
 	// Clusters
-	"unicast":  {setup: "set transport unicast"},
+	"unicast":  {setup: "set transport unicast", unicast: true},
+	"stock":    {setup: fmt.Sprintf("set window %d; set buffer %[1]d", stockDatagrams)},
 	"fixed":    {setup: "set sequencer fixed"},
 	"notice":   {setup: "set notice on"},
 	"somemiss": {setup: "set notice on; drop leave to 3"},
 	"allmiss":  {setup: "set notice on; drop leave"},
 	"remote":   {setup: "path 3-1 3-2 delay 20ms", healthy: "1 2"},
-	"hiccups2": {setup: "starve 1 every 1s runs 970ms; starve 2 every 930ms runs 900ms"},
-	"hiccups":  {setup: "starve 1 every 1s runs 970ms; starve 2 every 930ms runs 900ms; starve 3 every 870ms runs 840ms"},
+	"hiccups2": {hiccups: true, setup: "starve 1 every 1s runs 970ms; starve 2 every 930ms runs 900ms"},
+	"hiccups":  {hiccups: true, setup: "starve 1 every 1s runs 970ms; starve 2 every 930ms runs 900ms; starve 3 every 870ms runs 840ms"},
 	"tight":    {mbit: 6, queue: 85 * ms},
 
 	// Times
@@ -194,8 +240,10 @@ func served(format string, degree float64) part {
 	return part{setup: "set message 1048576; service all", load: fmt.Sprintf(format, degree)}
 }
 
-// flooded returns a load on slow links, which keep a flood cheap to simulate.
-func flooded(load string) part { return part{mbit: 40, queue: 50 * ms, load: load} }
+// flooded returns floods from some hosts beside another load. Unless the name has a link, it is slow and cheap to simulate.
+func flooded(hosts, beside string) part {
+	return part{mbit: 40, queue: 50 * ms, flooders: hosts, load: join("load "+hosts+" GUARANTEE size 1350", beside)}
+}
 
 // eachSecond returns a light load, beside which the busiest host sends much at once in each second.
 func eachSecond(format string, degree float64) part {

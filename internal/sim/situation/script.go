@@ -1,6 +1,7 @@
 package situation
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -11,6 +12,7 @@ import (
 func (s *Situation) Script(seed uint64) string {
 	rng := rand.New(rand.NewPCG(seed, 0)) // so that events fall into any phase of the timers
 	started := s.hostsWithout(func(c condition) bool { return c.absent })
+	warm := int(s.sum.warm.Microseconds())
 	commands := []string{
 		"processors 1 OTHERS",
 		fmt.Sprint("seed ", seed),
@@ -19,7 +21,7 @@ func (s *Situation) Script(seed uint64) string {
 		"start " + strings.Join(started, " "),
 		fmt.Sprintf("wait %dus", 1_000_000+rng.IntN(500_000)),
 		s.sum.load,
-		fmt.Sprintf("wait %dus", 300_000+rng.IntN(100_000)),
+		fmt.Sprintf("wait %dus", warm+rng.IntN(max(warm/3, 1))),
 	}
 	var sudden []string
 	adapts := false
@@ -49,7 +51,7 @@ func (s *Situation) Script(seed uint64) string {
 
 // placed returns the commands of a condition, with the hosts of its place; see part.
 func (s *Situation) placed(c condition) string {
-	slow := places[c.place](s.hosts())
+	slow := placeOf(c.place)(s.hosts())
 	isSlow := func(i int) bool { return slices.Contains(slow, fmt.Sprint(i)) }
 	return strings.NewReplacer(
 		"SLOW", strings.Join(slow, " "),
@@ -71,7 +73,7 @@ func (s *Situation) expand(commands string) string {
 	}
 	rest := without(hosts, busiest)
 	peers := append(rest[:1:1], without(healthy, busiest)...)
-	queue := int(s.sum.mbit * 1e6 / 8 * s.sum.queue.Seconds())
+	queue := cmp.Or(s.sum.portBytes, int(s.sum.mbit*1e6/8*s.sum.queue.Seconds()))
 	return strings.NewReplacer(
 		"HEALTHY", strings.Join(healthy, " "),
 		"OTHERS", strings.Join(hosts[1:], " "),
@@ -84,6 +86,7 @@ func (s *Situation) expand(commands string) string {
 		"GUARANTEE", s.sum.guarantee,
 		"SIZE", fmt.Sprint(s.sum.size),
 		"LINK", fmt.Sprintf("rate %.0f queue %d", 1000*s.sum.mbit, queue),
+		"QUEUE", fmt.Sprint(queue),
 		"BUFFER", fmt.Sprint(min(queue, 128_000)),
 	).Replace(commands)
 }

@@ -4,11 +4,11 @@
 // A name is a list of words, and each word adds a part to the script:
 //
 //	word         examples                         default
-//	a load       even, flood, commands100         there must be one
-//	a condition  crash, loss30, pauses50          its place follows: sequencer, follower, second, two or all
+//	a load       even, flood, commands100         there must be one, and several add up
+//	a condition  crash, loss30, pauses50          its place follows: sequencer, follower, second, host3, two or all
 //	the cluster  5, unicast, zones2, link100      three hosts in one rack, with multicast at 1 Gbit/s
-//	the senders  safe, last                       AGREED, and a load names its busiest host
-//	a time       8s, adapt6                       measure for 3 s
+//	the senders  safe, last, sender2              AGREED, and a load names its busiest host
+//	a time       8s, warm30, adapt6               measure for 3 s, after 300 ms of load
 //
 // A number at the end of a word is its degree; parts.go has the words and their units. The hosts at the place of a
 // condition are not measured, unless the place is "all". The place "sequencer" is host 1, which is the first sequencer.
@@ -49,6 +49,15 @@ var places = map[string]func(all []string) []string{
 	"all":       func(all []string) []string { return all },
 }
 
+// placeOf is like places, but also knows words such as host3. It returns nil if the word is not a place.
+func placeOf(word string) func(all []string) []string {
+	digits, isHost := strings.CutPrefix(word, "host")
+	if id, err := strconv.Atoi(digits); isHost && err == nil {
+		return func([]string) []string { return []string{strconv.Itoa(id)} }
+	}
+	return places[word]
+}
+
 const (
 	maxNameBytes = 200
 	maxHosts     = 64
@@ -79,7 +88,7 @@ func (s *Situation) parse(words []string) error {
 		if p.condition == "" && word != "none" {
 			continue
 		}
-		if len(words) == 0 || places[words[0]] == nil {
+		if len(words) == 0 || placeOf(words[0]) == nil {
 			return fmt.Errorf("a place must follow the condition %q", word)
 		}
 		s.conditions = append(s.conditions, condition{p, words[0]})
@@ -119,13 +128,20 @@ func (p *part) add(next part) {
 	p.setup = join(p.setup, next.setup)
 	p.load = join(p.load, next.load)
 	p.events = join(p.events, next.events)
+	p.returns = p.returns || next.returns
+	p.unicast = p.unicast || next.unicast
+	p.hiccups = p.hiccups || next.hiccups
+	p.flooders = cmp.Or(next.flooders, p.flooders)
 	p.hosts = cmp.Or(next.hosts, p.hosts)
 	p.mbit = cmp.Or(next.mbit, p.mbit)
+	p.lastMbit = cmp.Or(next.lastMbit, p.lastMbit)
 	p.queue = cmp.Or(next.queue, p.queue)
+	p.portBytes = cmp.Or(next.portBytes, p.portBytes)
 	p.guarantee = cmp.Or(next.guarantee, p.guarantee)
 	p.size = cmp.Or(next.size, p.size)
 	p.busiest = cmp.Or(next.busiest, p.busiest)
 	p.healthy = cmp.Or(next.healthy, p.healthy)
+	p.warm = cmp.Or(next.warm, p.warm)
 	p.adapt = cmp.Or(next.adapt, p.adapt)
 	p.length = cmp.Or(next.length, p.length)
 }
@@ -143,6 +159,14 @@ func (s *Situation) IsOrdinary() bool {
 	return faults <= 1
 }
 
+// HasSlowLinks reports whether the cluster's links have less than 100 Mbit/s. One slow port among fast ones does not count.
+func (s *Situation) HasSlowLinks() bool { return s.sum.mbit < slowMbit }
+
+// Starves reports whether a value of a column means that a returning replica has not caught up while the load lasted.
+func (s *Situation) Starves(c Column, value float64) bool {
+	return s.sum.returns && c.Name == lagColumn && value >= inMillis(s.sum.length)
+}
+
 // hosts returns the ids of all hosts.
 func (s *Situation) hosts() []string {
 	ids := make([]string, s.sum.hosts)
@@ -157,7 +181,7 @@ func (s *Situation) hostsWithout(matches func(condition) bool) []string {
 	ids := s.hosts()
 	for _, c := range s.conditions {
 		if matches(c) {
-			ids = without(ids, places[c.place](s.hosts())...)
+			ids = without(ids, placeOf(c.place)(s.hosts())...)
 		}
 	}
 	return ids

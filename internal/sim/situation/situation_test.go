@@ -1,6 +1,7 @@
 package situation
 
 import (
+	"math"
 	"math/rand/v2"
 	"regexp"
 	"slices"
@@ -49,6 +50,8 @@ func TestBadNameIsRefusedWithItsCause(t *testing.T) {
 		"crash/follower":                    "no load",
 		"even/crash/two/2":                  "no host is left",
 		"even/loss200/all":                  "not a percentage",
+		"even/crash/host4":                  "no processor 4",
+		"flood/sender4":                     "no processor 4",
 		"even/twocrashes/two":               "no processor 4",
 		strings.Repeat("even/", 50) + "all": "at most 200 bytes",
 	} {
@@ -91,17 +94,59 @@ func TestDrawsAreValidAndCoverEachDimension(t *testing.T) {
 	if ordinary < draws*3/4 || ordinary > draws*19/20 {
 		t.Errorf("%d of %d are ordinary", ordinary, draws)
 	}
-	wanted := strings.Fields("2 32 unicast safe fifo unordered first last leave join crash second queue5 queue200 zones0.5 zones5")
+	wanted := strings.Fields("2 32 unicast safe fifo unordered first last leave join crash host2 stock link25000 port130 rack0.02 zones0.5 zones5")
 	for stem := range graded {
 		wanted = append(wanted, stem)
 	}
-	if missing := slices.DeleteFunc(wanted, func(word string) bool { return seen[word] || word == "adapt" }); len(missing) > 0 {
+	if missing := slices.DeleteFunc(wanted, func(word string) bool { return seen[word] || word == "adapt" || word == "oneholder" }); len(missing) > 0 {
 		t.Errorf("no situation has %v", missing)
+	}
+}
+
+func TestMostDrawnFloodsAndBurstsHaveFastLinks(t *testing.T) {
+	for _, kind := range []string{`^\w*flood`, `^\w*flood.*/(crash|pause|down)`, `^soleflood.*/sequencer/.*/sender1/`, `^(\w*bursts|large|bulk)`} {
+		rng := rand.New(rand.NewPCG(1, 0))
+		isKind, isFast := regexp.MustCompile(kind), regexp.MustCompile(`/link\d{4}`)
+		all, fast := 0, 0
+		for range 10_000 {
+			if name := Draw(rng); isKind.MatchString(name) {
+				all++
+				if isFast.MatchString(name) {
+					fast++
+				}
+			}
+		}
+		if fast <= all/2 {
+			t.Errorf("%s: %d of %d have at least 1 Gbit/s", kind, fast, all)
+		}
+	}
+}
+
+func TestBusiestLinkLimitsAFlood(t *testing.T) {
+	for name, mbit := range map[string]float64{
+		"flood/5":                          1000,
+		"flood/5/unicast":                  250, // The sender's link carries four copies.
+		"flood/lastlink400":                400,
+		"flood/5/unicast/lastlink400":      250,
+		"flood/5/unicast/lastlink400/last": 100,
+		"pair/5/unicast":                   500,
+		"floods/5":                         1000,
+		"allflood/5":                       1250, // A host does not receive its own fifth.
+		"allflood/5/unicast":               1250,
+	} {
+		s, err := Parse(name + "/link1000")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := s.Utilization(mbit * payloadFraction); math.Abs(got-1) > 1e-9 {
+			t.Errorf("%s: %g Mbit/s are %g of what the links allow", name, mbit, got)
+		}
 	}
 }
 
 func FuzzParse(f *testing.F) {
 	f.Add("flood/loss2.5/sequencer/down20/second/5/unicast/zones2/last/link30/queue5/1s")
+	f.Add("soleflood/neighbors200/loss1/host2/stock/rack0.02/sender2/link25000/lastlink10000/port128/warm20/30ms")
 	f.Add("large/none/all/remote/2")
 	f.Fuzz(func(t *testing.T, name string) {
 		s, err := Parse(name)

@@ -36,9 +36,9 @@ func (c cell) worstTolerance(column situation.Column) float64 {
 }
 
 // compare describes the cells of a row that have clearly changed.
-func compare(runs []sim.Speed, recorded []cell) (changes []string, worse bool) {
+func compare(row *situation.Situation, runs []sim.Speed, recorded []cell) (changes []string, worse bool) {
 	for i, c := range situation.Columns {
-		values, was := c.Sorted(runs), recorded[i]
+		values, was := c.Sorted(row, runs), recorded[i]
 		n := len(values)
 		change := fmt.Sprintf("%-9s %v, was %v", c.Name, summarize(values), was)
 		switch {

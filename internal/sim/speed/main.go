@@ -7,7 +7,7 @@
 //	go run ./internal/sim/speed -script -rows …   print a world, for stampede sim --verbose
 //
 // The exit status is 1 if a row is worse, or a world breaks a promise. rows.go has the rows, package situation explains
-// their names, and sim.Speed the columns. Simulated time makes the figures exact, but any change of the protocol acts like
+// their names and the columns. Simulated time makes the figures exact, but any change of the protocol acts like
 // other seeds. So a cell's tolerance comes from its spread over the seeds; see cell.go.
 package main
 
@@ -129,13 +129,13 @@ func (c *checker) check(row *situation.Situation) error {
 			return err
 		}
 		if recorded != nil {
-			changes, worse = compare(runs, recorded)
+			changes, worse = compare(row, runs, recorded)
 		}
 		if changes == nil || !worse && seeds == c.seeds {
 			break
 		}
 	}
-	c.record.set(row.Name, runs)
+	c.record.set(row, runs)
 	if changes != nil {
 		fmt.Fprintf(c.out, "%s\n\t%s\n", row.Name, strings.Join(changes, "\n\t"))
 	}

@@ -40,10 +40,10 @@ func parseRecord(text string) (record, error) {
 	return r, nil
 }
 
-func (r record) set(row string, runs []sim.Speed) {
-	r[row] = nil
+func (r record) set(row *situation.Situation, runs []sim.Speed) {
+	r[row.Name] = nil
 	for _, c := range situation.Columns {
-		r[row] = append(r[row], summarize(c.Sorted(runs)))
+		r[row.Name] = append(r[row.Name], summarize(c.Sorted(row, runs)))
 	}
 }
 

@@ -26,26 +26,26 @@ const rows = `
 	bursts/jitter/all  bursts/loss10/follower  bursts/slowport/follower  bursts/download/follower
 	large/none/all  large/crash/follower  large/pauses/follower  large/slowport/follower/5  large/none/all/remote
 
-	steady/slowport/follower/5/8s  steady/slowport/follower/unicast/8s  steady/slowport/sequencer/8s  steady/slowport/all
-	steady/policer/follower/8s  steady/crash/follower/tight  steady/pauses/follower/tight  steady/loss10/follower/tight
-	steady/far/follower/tight  mixed/policers/all/7  mixed/policers/all/9/long
+	steady/slowport/follower/unicast/8s  steady/slowport/sequencer/8s  steady/slowport/all
+	steady/policer/follower/8s/long  steady/crash/follower/tight  steady/pauses/follower/tight  steady/loss10/follower/tight
+	steady/far/follower/tight  mixed/policers/all/9/long
 	steady3000/loss30/follower/1s  steady/loss10/follower/remote	steady3000/slowport100/follower/5/long
 
 	flood/none/all  flood/none/all/5/unicast  flood/none/all/hiccups  flood/crash/follower  flood/restart/follower
-	flood/pauses/sequencer  flood/stutter/follower  flood/far/sequencer  flood/far/follower  flood/jitter/follower
-	flood/loss2/all  flood/loss10/sequencer  flood/loss30/follower  flood/slowport/sequencer  flood/slowport/follower
+	flood/pauses/sequencer  flood/far/sequencer  flood/far/follower  flood/jitter/follower
+	flood/loss2/all  flood/loss30/follower  flood/slowport/sequencer  flood/slowport/follower
 	flood/policer/follower  flood/multicast/follower  flood/download/follower  flood/upload/follower
 
-	floods/none/all/5  floods/none/all/9/link11/queue870  floods/none/all/5/queue6.4  floods/crash/sequencer/5/1s  pair/far2.3/follower/unicast
-	floods/jitter/sequencer  floods/loss10/all  floods/slowport/sequencer/7  floods/download/all  floods/far/all
+	floods/none/all/9/link11/queue870/long  floods/none/all/5/queue6.4  floods/crash/sequencer/5/1s  pair/far2.3/follower/unicast
+	floods/loss10/all  floods/download/all  floods/far/all
 	flood/jitter/all/link500/queue16/1s/long  flood/far2.3/follower/link500/queue16/1s/long  floods/none/all/9/unicast/long
 
 	even/pauses50/sequencer/unicast/zones2/adapt6  even/loss30/sequencer/unicast/zones5/adapt6  busy20/none/all/unicast/away2/last/1s
 	steady2500/downloads1/follower/link100/queue120/6s/long  floods/cut900/all/4/safe/link45/queue19/2s
 	flood/none/all/16/unicast/zones0.5/last/link300/1s  flood/none/all/5/unicast/last/1s  flood/loss10/sequencer/5/unicast/last/1s
-	allflood/none/all/unicast/link100/queue20/500ms  allflood/none/all/5/unicast/link30/1s  twobursts190/slowport5/follower/unicast/link30/queue17
+	allflood/none/all/unicast/link100/queue20/500ms  twobursts190/slowport5/follower/unicast/link30/queue17
 	allflood/none/all/7/link20/queue30/1s  steady280/slowport2.6/follower/5/unicast/zones1.9/link20/queue74
-	flood/leave/sequencer/5/away2.1/last/link36/queue34  flood/pauses22/sequencer/5/away2.7/last/link37/queue8.5
+	flood/leave/sequencer/5/away2.1/last/link36/queue34/long  flood/pauses22/sequencer/5/away2.7/last/link37/queue8.5/long
 
 	commands/none/all  commands/none/all/remote/hiccups2/late  commands/restarts/all/remote/8s  commands/crash/follower
 	commands/crash/sequencer/5  commands/halftime/sequencer/hiccups/late  commands/far/sequencer/hiccups/late
@@ -64,4 +64,21 @@ const rows = `
 	calls2000/none/all/sync0.2/zones5/500ms  callers64/slowdisk1/follower/sync3/500ms
 	streams64/returns2000/follower/size20000/link40/queue50/10s/long  callers64/returns2000/follower/size16000/last/link40/queue50/6s/long
 	calls130/returns3000/follower/size16000/link40/queue50/4s/long  streams64/returns2000/follower/size20000/link40/queue50/5/10s/long
+
+	soleflood/neighbors1000/none/all/3/rack0.1/link10000/port4000/warm20/20ms
+	soleflood/neighbors1000/none/all/16/rack0.1/link10000/port4000/warm20/20ms
+	soleflood/neighbors300/none/all/64/rack0.1/link10000/port4000/warm20/20ms/long
+	soleflood/neighbors1000/none/all/3/rack0.1/link25000/port4000/warm20/20ms/long
+	soleflood/neighbors1000/none/all/16/rack0.1/link25000/port4000/warm20/20ms/long
+	soleflood/neighbors300/none/all/64/rack0.1/link25000/port4000/warm20/20ms/long
+	soleflood/neighbors1000/none/all/3/stock/rack0.02/link10000/port4000/warm20/20ms
+	soleflood/neighbors1000/none/all/5/stock/rack0.02/link10000/port4000/warm20/20ms
+	soleflood/neighbors1000/none/all/16/stock/rack0.02/link10000/port4000/warm20/20ms
+	bulk1000/neighbors50/none/all/16/rack0.1/link25000/port4000/warm50/100ms
+	soleflood/neighbors2000/none/all/rack0.03/link25000/lastlink10000/port128/warm60/40ms
+	flood/none/all/unicast/zones2/last/link10000/port1250/warm100/100ms
+	flood/lossout11/sequencer/unicast/zones5/last/link1000/port500/500ms
+	sparse/oneholder400/second/4/unicast/link100/port155/2s
+	floods/none/all/5/rack0.05/link10000/port500/warm20/20ms  flood/crash/follower/link1000/port1000/warm50/500ms
+	busy/loss1/all/rack0.05/link10000/port1000/1s
 `

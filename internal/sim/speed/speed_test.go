@@ -13,6 +13,8 @@ import (
 	"stampede/internal/sim/situation"
 )
 
+var anyRow = &situation.Situation{Name: "row"}
+
 func readTable(t testing.TB) record {
 	text, err := os.ReadFile("table.txt")
 	if err != nil {
@@ -49,7 +51,7 @@ func TestOnlyClearChangesCount(t *testing.T) {
 		return runs
 	}
 	r := record{}
-	r.set("row", gaps(90, 95, 100, 100, 110, 130))
+	r.set(anyRow, gaps(90, 95, 100, 100, 110, 130))
 	for _, c := range []struct {
 		name, want string
 		runs       []sim.Speed
@@ -61,7 +63,7 @@ func TestOnlyClearChangesCount(t *testing.T) {
 		{"all faster", "better gap-ms    50/60, was 100/130", gaps(40, 50, 60)},
 		{"less goodput", "WORSE  Mbit/s    8/8, was 10/10", []sim.Speed{{Gap: 100 * time.Millisecond, Goodput: 8}}},
 	} {
-		changes, worse := compare(c.runs, r["row"])
+		changes, worse := compare(anyRow, c.runs, r[anyRow.Name])
 		if strings.Join(changes, "\n") != c.want || worse != strings.HasPrefix(c.want, "WORSE") {
 			t.Errorf("%s: got %q and %v, want %q", c.name, changes, worse, c.want)
 		}
@@ -77,11 +79,11 @@ func TestDoubledMedianFailsWhateverTheWorstSeedWas(t *testing.T) {
 	}
 	for _, worst := range []time.Duration{110, 97_000} {
 		r := record{}
-		r.set("row", runs(70, 80, 90, 100, worst))
-		if changes, worse := compare(runs(150, 190, 200, 210, 220), r["row"]); !worse {
+		r.set(anyRow, runs(70, 80, 90, 100, worst))
+		if changes, worse := compare(anyRow, runs(150, 190, 200, 210, 220), r[anyRow.Name]); !worse {
 			t.Errorf("the worst seed took %d µs: a doubled median passes: %q", worst, changes)
 		}
-		if changes, _ := compare(runs(75, 85, 95, 105, worst+10), r["row"]); changes != nil {
+		if changes, _ := compare(anyRow, runs(75, 85, 95, 105, worst+10), r[anyRow.Name]); changes != nil {
 			t.Errorf("the worst seed took %d µs: other seeds give %q", worst, changes)
 		}
 	}
@@ -90,7 +92,7 @@ func TestDoubledMedianFailsWhateverTheWorstSeedWas(t *testing.T) {
 func TestWorseRowFailsUntilItIsAccepted(t *testing.T) {
 	const row = "sparse/crash/sequencer"
 	r := record{}
-	r.set(row, []sim.Speed{{}})
+	r.set(&situation.Situation{Name: row}, []sim.Speed{{}})
 	o := options{rows: *regexp.MustCompile(row), file: filepath.Join(t.TempDir(), "table"), seeds: 2}
 	if err := os.WriteFile(o.file, []byte(r.String()), 0o644); err != nil {
 		t.Fatal(err)
