@@ -9,7 +9,8 @@ package batching
 const (
 	// maxCredit limits the allowance that a flood can save.
 	maxCredit = 1 << 20
-	// maxCarry limits what a load owes to the allowance for batches that its steady rate has permitted, and vice versa.
+	// maxCarry limits the debt of load.reserve, and that of the credit while the load need not yield. Each batch is
+	// charged to both, although one of them suffices for it.
 	maxCarry = largeBatchBytes
 )
 
