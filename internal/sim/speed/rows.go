@@ -71,9 +71,9 @@ const rows = `
 	soleflood/neighbors1000/none/all/3/rack0.1/link25000/port4000/warm20/20ms/long
 	soleflood/neighbors1000/none/all/16/rack0.1/link25000/port4000/warm20/20ms/long
 	soleflood/neighbors300/none/all/64/rack0.1/link25000/port4000/warm20/20ms/long
-	soleflood/neighbors1000/none/all/3/stock/rack0.02/link10000/port4000/warm20/20ms
-	soleflood/neighbors1000/none/all/5/stock/rack0.02/link10000/port4000/warm20/20ms
-	soleflood/neighbors1000/none/all/16/stock/rack0.02/link10000/port4000/warm20/20ms
+	soleflood/neighbors1000/none/all/3/stock/rack0.04/link10000/port4000/warm20/20ms
+	soleflood/neighbors1000/none/all/5/stock/rack0.04/link10000/port4000/warm20/20ms
+	soleflood/neighbors1000/none/all/16/stock/rack0.04/link10000/port4000/warm20/20ms
 	bulk1000/neighbors50/none/all/16/rack0.1/link25000/port4000/warm50/100ms
 	soleflood/neighbors2000/none/all/rack0.03/link25000/lastlink10000/port128/warm60/40ms
 	flood/none/all/unicast/zones2/last/link10000/port1250/warm100/100ms
