@@ -234,8 +234,11 @@ func TestOnlyFounderForgets(t *testing.T) {
 		c.Crash(1)
 		founder.Close()
 		countA(t, others[0], "2")
+		c.Partition(1) // within reach of the others, it would just join them
 		founder = open(1, 1)
 		defer founder.Close()
+		countA(t, founder, "1")
+		c.Heal()
 		ended(t, founder, "without a list of voters")
 		countA(t, others[1], "3")
 		founder = open(1)

@@ -89,12 +89,16 @@ func (c *comparison) resultsToTell() Digest {
 	return c.results.last
 }
 
+// keepAndRejoin is the advice for a replica that a majority has outvoted.
+const keepAndRejoin = "Move the directory away and keep it, because the majority can be wrong; " +
+	"then start this replica with an empty directory, and without a list of voters"
+
 // onResults takes a digest of the results of any replica, including this one.
 func (c *comparison) onResults(from uint32, d Digest) {
 	c.reported = max(c.reported, d.Index)
 	if index := c.results.add(from, d, c.ledger.voters()); index != 0 {
-		c.out.fail(fmt.Errorf("%w, at entry %d or before: find out why Apply gives different results, "+
-			"then start this replica with an empty directory", ErrDiverged, index))
+		c.out.fail(fmt.Errorf("%w, at entry %d or before: find out why Apply gives different results. "+
+			keepAndRejoin, ErrDiverged, index))
 	}
 }
 
@@ -102,8 +106,8 @@ func (c *comparison) onResults(from uint32, d Digest) {
 func (c *comparison) onState(from uint32, d Digest) {
 	if index := c.states.add(from, d, c.ledger.voters()); index != 0 {
 		c.out.fail(fmt.Errorf("%w, at entry %d or before: the program is not the same version everywhere, "+
-			"Apply uses something other than the state and the command, or a disk has given back other data; "+
-			"start this replica with an empty directory", ErrOtherState, index))
+			"Apply uses something other than the state and the command, or a disk has given back other data. "+
+			keepAndRejoin, ErrOtherState, index))
 	}
 }
 

@@ -21,6 +21,7 @@ type Core struct {
 	stall      stallTimer
 	ledger     ledger
 	exchange   exchange
+	strangers  strangers
 	epoch      epoch
 	supplier   supplier
 	comparison comparison
@@ -69,7 +70,8 @@ func New(now int64, c Config) *Core {
 	v, out, stall, l, x, e := &r.env, &r.out, &r.stall, &r.ledger, &r.exchange, &r.epoch
 	r.stall = stallTimer{v, now, c.StallTimeout}
 	r.ledger = ledger{env: v, stall: stall}
-	r.exchange = exchange{env: v, out: out, ledger: l}
+	r.exchange = exchange{env: v, out: out, ledger: l, listening: listening{firstVoters: c.Founders, stateDue: never}}
+	r.strangers = strangers{env: v, out: out, ledger: l, exchange: x, pollAt: never}
 	r.epoch = epoch{env: v, out: out, stall: stall, ledger: l, exchange: x, durables: map[uint32]durableReport{}}
 	r.supplier = supplier{env: v, out: out, ledger: l, exchange: x, epoch: e, peers: map[uint32]*demand{}}
 	r.comparison = comparison{
@@ -89,6 +91,10 @@ func New(now int64, c Config) *Core {
 	x.call()
 	return r
 }
+
+// SetBystanders names members of the present configuration that run no replica of the service, so that a founder need
+// not wait for them. It may be called before any other input, once the messages of the service are being received.
+func (c *Core) SetBystanders(ids []uint32) { c.exchange.bystanders = slices.Clone(ids) }
 
 // ConfigID names a regular configuration, like evs.ConfigID.
 type ConfigID struct {
@@ -111,7 +117,6 @@ func (c *Core) Regular(now int64, id ConfigID, members []uint32) {
 	c.offers.forgetAbsent()
 	c.clocks.forgetAbsent()
 	c.allowance.forgetAbsent()
-	c.exchange.forgetStrangers()
 	if c.exchange.phase != awaitingCall || began {
 		c.begin(exchangeName{number: id.Epoch, life: id.RepIncarnation, replica: id.Rep}, 0)
 	}
@@ -119,10 +124,14 @@ func (c *Core) Regular(now int64, id ConfigID, members []uint32) {
 
 // Transitional says that a configuration ends. The ordered messages up to the next Regular are
 // uncertain: other replicas may get them in another order, or not at all.
-func (c *Core) Transitional() { c.uncertain = true }
+func (c *Core) Transitional() {
+	c.uncertain = true
+	c.exchange.forgetBystanders()
+}
 
 // begin ends the present epoch and starts a new exchange. It is called for each new configuration and each Call.
 func (c *Core) begin(name exchangeName, floor uint64) {
+	c.strangers.endEpoch()
 	c.epoch.end()
 	c.comparison.endEpoch()
 	c.requests.endEpoch()
@@ -152,12 +161,19 @@ func (c *Core) Deliver(now int64, from uint32, ordered bool, message []byte, res
 	lineage, own := r.fixed(), c.out.lineage
 	switch {
 	case c.out.failed != nil:
+		return
 	case r.bad || !known || (kind.guarantee() == Agreed) != ordered:
 		c.dropped++
+		return
 	case ordered && (c.uncertain || c.exchange.phase == awaitingCall && kind != callMessage):
+		return
+	case lineage != 0 && lineage != c.ledger.Lineage:
+		c.strangers.onMessage(from, kind, lineage, r)
+	}
+	switch {
 	case lineage != 0 && own != 0 && lineage != own:
-		if c.exchange.stranger(from, kind, lineage, &r) && c.epoch.reported > 0 {
-			c.out.send(durableMessage, 0, &durable{c.ledger.disk.tail, c.comparison.resultsToTell()})
+		if kind == callMessage && c.ledger.Lineage != 0 {
+			c.answerStranger()
 		}
 	case c.exchange.misled(from, lineage):
 	case ordered:
@@ -167,10 +183,20 @@ func (c *Core) Deliver(now int64, from uint32, ordered bool, message []byte, res
 	}
 }
 
+// answerStranger answers the Call or poll of another lineage, whose sender must learn of this history.
+func (c *Core) answerStranger() {
+	c.exchange.tellState()
+	if c.epoch.reported > 0 {
+		c.out.send(durableMessage, 0, &durable{c.ledger.disk.tail, c.comparison.resultsToTell()})
+	}
+}
+
 func (c *Core) deliverOrdered(from uint32, kind messageKind, lineage uint64, r *reader, rest [][]byte) {
 	switch kind {
 	case callMessage:
-		if m := r.call(); c.valid(r) {
+		if r.isPoll() {
+			c.strangers.onPoll(from)
+		} else if m := r.call(); c.valid(r) {
 			c.exchange.onCall(from, m)
 			c.begin(m.exchange, m.promised)
 		}
@@ -211,6 +237,9 @@ func (c *Core) deliverUnordered(from uint32, kind messageKind, lineage uint64, r
 	switch kind {
 	case durableMessage:
 		if m := r.durable(); c.valid(r) {
+			if c.exchange.onRunning(lineage) {
+				c.stall.reset()
+			}
 			c.epoch.onDurable(from, lineage, m.position)
 			c.comparison.onResults(from, m.digest)
 		}
@@ -277,6 +306,7 @@ func (c *Core) Take(o *Output) {
 	*o = Output{
 		Messages: o.Messages[:0], Writes: o.Writes[:0], Parts: o.Parts[:0], Reads: o.Reads[:0], Dropped: o.Dropped[:0],
 	}
+	c.strangers.advance()
 	if o.Failed = c.out.failed; o.Failed != nil {
 		return
 	}
@@ -289,17 +319,21 @@ func (c *Core) Take(o *Output) {
 			c.comparison.trust()
 		}
 		c.requests.submitAll() // the snapshot may include commands of this replica, whose answers it never saw
+		c.strangers.advance()  // a new replica may have joined a history that pauses
 	}
 	if c.exchange.phase == open && !c.ledger.busy() {
 		c.epoch.adopt() // this replica's disk or machine had fallen behind, and has caught up
 	}
 	c.ledger.forgetWrites()
+	c.exchange.releaseState()
 	c.exchange.tellPromise()
 	c.epoch.tellDurable(c.comparison.resultsToTell())
 	c.comparison.tellDigest()
 	c.epoch.commit()
 	c.epoch.restoreCopy() // its entry may just have been committed
-	c.changes.advance()
+	if !c.Paused() {
+		c.changes.advance()
+	}
 	c.comparison.compareFirst(c.epoch.opening)
 	o.NeedDigest = c.comparison.needDigest()
 	c.advanceVersions()
@@ -347,7 +381,9 @@ func (c *Core) versionsDeadline() int64 {
 }
 
 // upToDateVoter reports whether this replica is a voter that has the log and may answer. Only those submit Switches and batches for the alarm.
-func (c *Core) upToDateVoter() bool { return c.comparison.mayAnswer() && c.epoch.follows && c.Votes() }
+func (c *Core) upToDateVoter() bool {
+	return c.comparison.mayAnswer() && c.epoch.follows && c.Votes() && !c.Paused()
+}
 
 // untilAlarm returns how long it is until this replica must submit a batch for the alarm. It submits none while any entry is
 // under way or not applied, because that entry may run the alarm step.
@@ -361,6 +397,11 @@ func (c *Core) untilAlarm() (wait int64, ok bool) {
 
 // Deadline is when Tick must be called next. math.MaxInt64 means never.
 func (c *Core) Deadline() int64 {
+	return min(c.callDeadline(), c.strangers.pollAt, c.exchange.stateDue)
+}
+
+// callDeadline is Deadline without the times that are no reason for a Call.
+func (c *Core) callDeadline() int64 {
 	d := min(c.epoch.deadline(), c.comparison.deadline(), c.changes.deadline(), c.versionsDeadline())
 	if !c.stuck() {
 		return d
@@ -377,7 +418,7 @@ func (c *Core) Deadline() int64 {
 func (c *Core) Tick(now int64) {
 	c.now = now
 	c.epoch.tick()
-	if now < c.Deadline() || !c.stuck() || c.out.failed != nil {
+	if now < c.callDeadline() || !c.stuck() || c.out.failed != nil {
 		return
 	}
 	if c.exchange.phase == collecting && c.exchange.foundersErr != nil {
@@ -398,7 +439,7 @@ func (c *Core) stuck() bool {
 	case awaitingCall:
 		return true
 	case collecting:
-		if c.exchange.foundersErr != nil {
+		if x := &c.exchange; x.foundersErr != nil || x.running != 0 || x.wanted != 0 {
 			return true
 		}
 	case open:

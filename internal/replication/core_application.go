@@ -67,7 +67,7 @@ func (c *Core) SetVoters(now int64, ids []uint32) error {
 	if err != nil {
 		return err
 	}
-	if c.exchange.phase != open || !c.epoch.adopted {
+	if c.exchange.phase != open || !c.epoch.adopted || c.Paused() {
 		return fmt.Errorf("%w: %s", ErrNotReady, c.problem())
 	}
 	return c.changes.set(ids)

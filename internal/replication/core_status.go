@@ -18,6 +18,8 @@ type Status struct {
 	Replicas  []ReplicaStatus
 	// Problem says why nothing can be committed now, or is empty.
 	Problem string
+	// OtherHistories are the histories that other replicas with the name of this service have.
+	OtherHistories []History
 	// DiffersFrom are the voters with other results or another state, while Core.Disputed holds.
 	DiffersFrom []uint32
 	// CatchingUp is set while this replica lacks entries of the epoch, or they wait in the spool. Of a snapshot that
@@ -47,8 +49,15 @@ func (c *Core) Head() Head { return c.ledger.Head }
 
 // Ready reports whether an epoch is open, so that what is submitted now is sent now, and whether this replica may answer.
 func (c *Core) Ready() bool {
-	return c.exchange.phase == open && c.comparison.mayAnswer() && !c.offers.holds()
+	return c.exchange.phase == open && c.comparison.mayAnswer() && !c.offers.holds() && !c.Paused()
 }
+
+// Paused reports whether this replica takes no commands or reads because a rival history runs.
+func (c *Core) Paused() bool { return c.strangers.paused() }
+
+// HighestApplied returns the highest index that any replica is known to have applied. Replicas report that with their
+// digests, so under load it is up to DigestEntries too low.
+func (c *Core) HighestApplied() uint64 { return c.comparison.reported }
 
 // HasBacklog reports whether entries wait for this replica's disk or machine.
 func (c *Core) HasBacklog() bool { return c.ledger.backlogBytes() > 0 }
@@ -65,7 +74,7 @@ func (c *Core) Follows() bool { return c.exchange.phase == open && c.epoch.follo
 
 // Comparing reports whether an epoch is open and this replica only has to compare its state before it answers.
 func (c *Core) Comparing() bool {
-	return c.exchange.phase == open && !c.comparison.trusted && !c.Disputed() && !c.ledger.repair.needsCopy
+	return c.exchange.phase == open && !c.comparison.trusted && !c.Disputed() && !c.ledger.repair.needsCopy && !c.Paused()
 }
 
 // Disputed reports whether a voter has other results or another state, and no majority has decided who is right.
@@ -107,6 +116,7 @@ func (c *Core) Status() Status {
 		Voters: slices.Clone(l.voters()), Problem: c.problem(), Dropped: c.dropped, State: c.comparison.states.last,
 		ReceivedBytes: c.epoch.fetch.arrived, SnapshotBytes: c.epoch.fetch.coming.Bytes, DiffersFrom: c.comparison.differing(),
 		Progress: l.progress, HeldBackBy: c.offers.holdingBack(), ClockStatus: c.clocks.status(),
+		OtherHistories: c.strangers.histories(),
 	}
 	if c.exchange.phase == open {
 		s.Epoch, s.Ordered = c.exchange.number, c.epoch.next-1
@@ -145,9 +155,11 @@ func (c *Core) hindrance() string {
 // problem says in words why nothing can be committed, or returns "".
 func (c *Core) problem() string {
 	text := c.lack()
-	if c.exchange.other != 0 && c.out.failed == nil {
-		text += fmt.Sprintf("; another history of the service, or another service with its name, "+
-			"runs on processor %d", c.exchange.other)
+	if text == "" || c.out.failed != nil {
+		return text
+	}
+	for _, h := range c.strangers.histories() {
+		text += "; another history of the service, or another service with its name, runs on processor " + list(h.Hosts)
 	}
 	return text
 }
@@ -164,6 +176,11 @@ func (c *Core) lack() string {
 		return "the processor is in no configuration yet"
 	case c.exchange.phase == awaitingCall:
 		return "the replica has just started, and waits for the others"
+	case x.stateDue != never:
+		return "the replica has no data, and listens for other replicas before it founds the service"
+	case c.Paused() && x.phase == open:
+		return "the replicas pause, because they cannot tell which history is meant: " +
+			"stop the replicas of all histories but one, and keep their directories"
 	case c.exchange.phase == promising:
 		return noMajority(x.sets, "have not written to disk yet that they begin a new epoch", func(id uint32) bool { return slices.Contains(x.promised, id) })
 	case c.exchange.phase == open:
@@ -192,6 +209,9 @@ func (c *Core) lack() string {
 	// Override discards data, so it is suggested only if the voters that have not answered could not help either.
 	mayCount := func(id uint32) bool { return x.state(id) == nil || x.state(id).Counts }
 	why := "have lost what they had on disk or in memory; if their directories are gone for good, see 'stampede replica override'"
+	if c.Memory {
+		why += "; a service in memory begins again, empty, when no replica with the old state runs"
+	}
 	if s := noMajority(sets, why, mayCount); s != "" {
 		return s
 	}

@@ -13,12 +13,12 @@ type exchange struct {
 	ledger *ledger
 
 	phase    phase
-	round             // the present exchange; a new one replaces it
-	calls    uint64   // number of Calls that this replica has sent
-	called   bool     // whether its first Call has been delivered
-	intruder uint64   // Config.Life of a second replica that was started later on this processor and will end; 0 = none
-	other    uint32   // a processor that runs another history, while no epoch is open here; 0 = none known
-	twins    []uint32 // members of the configuration that run another history with the same founders
+	round           // the present exchange; a new one replaces it
+	calls    uint64 // number of Calls that this replica has sent
+	called   bool   // whether its first Call has been delivered
+	intruder uint64 // Config.Life of a second replica that was started later on this processor and will end; 0 = none
+	running  uint64 // lineage that a new replica has heard running while it waited for a rival; 0 = none
+	listening
 }
 
 type phase uint8
@@ -45,6 +45,7 @@ type round struct {
 	founding     bool           // whether the exchange creates the service: all first voters have reported, and no report has a log entry
 	promised     []uint32       // processor IDs of the replicas whose promise to join the new epoch has been delivered
 	owesPromise  bool           // whether this replica must still send its promise to join the new epoch, once the epoch's number is on disk
+	wanted       uint64         // exchange.running when the exchange began; if it is not 0, the States of other lineages are ignored
 	foundersErr  error          // error that names replicas that were started with different lists of first voters; nil if all agree
 }
 
@@ -64,12 +65,16 @@ func (x *exchange) isOpen(epoch uint64) bool { return x.phase == open && x.numbe
 
 // call begins a new exchange at all replicas, when it is delivered.
 func (x *exchange) call() {
+	if x.wanted != 0 { // joining that history has failed, so it may run no longer
+		x.running = 0
+	}
 	x.calls++
 	name := exchangeName{called: true, number: x.calls, life: x.env.Life, replica: x.env.Self}
 	x.out.send(callMessage, 0, &call{name, x.ledger.Promised})
 }
 
 func (x *exchange) onCall(from uint32, m call) {
+	x.bystanders = slices.DeleteFunc(x.bystanders, func(id uint32) bool { return id == from })
 	switch name := m.exchange; {
 	case from != x.env.Self:
 	case name.life == x.env.Life:
@@ -82,12 +87,15 @@ func (x *exchange) onCall(from uint32, m call) {
 // begin starts a new exchange. The State describes the log in memory, even if it is not on disk yet. A replica that
 // loses entries in a crash sends a new State when it restarts.
 func (x *exchange) begin(name exchangeName, floor uint64) {
-	x.round = round{name: name, floor: floor, states: x.states[:0], revisions: map[uint32]int{}}
+	if x.ledger.Lineage != 0 {
+		x.running = 0
+	}
+	x.round = round{name: name, floor: floor, wanted: x.running, states: x.states[:0], revisions: map[uint32]int{}}
 	x.enter(collecting)
 	if v := x.env.Versions; v.Max > 0 && v.Revision > 0 {
 		x.out.send(revisionMessage, 0, &revisionOffer{name, v.Revision})
 	}
-	x.tellState()
+	x.listen()
 }
 
 func (x *exchange) onRevision(from uint32, m revisionOffer) {
@@ -120,6 +128,9 @@ func (x *exchange) onState(m state) {
 	if x.phase != collecting || slices.ContainsFunc(x.states, func(s state) bool { return s.from == m.from }) {
 		return
 	}
+	if x.wanted != 0 && m.lineage != 0 && m.lineage != x.wanted {
+		return
+	}
 	if x.lineage == 0 {
 		x.lineage = m.lineage
 	} else if m.lineage != 0 && m.lineage != x.lineage {
@@ -148,7 +159,10 @@ func (x *exchange) decide() bool {
 		if x.sets = x.founders(); x.foundersErr != nil {
 			return false
 		}
-		// Nobody can have anything if all founders are there and have nothing.
+		if x.wanted != 0 { // this replica may have ignored a State with data
+			return false
+		}
+		// The founders have nothing, and neither has any replica that they have heard: see listening.
 		x.founding = !slices.ContainsFunc(x.sets[0].ids, func(id uint32) bool { return x.state(id) == nil }) && len(x.sets[0].ids) > 0
 	}
 	return x.founding || majority(x.sets, func(id uint32) bool {
@@ -205,6 +219,12 @@ func (x *exchange) promise() {
 	}
 	x.enter(promising)
 	founder := x.founding && slices.Contains(x.sets[0].ids, x.env.Self)
+	if founder && !x.foundersListened() { // only replicas that are no founders were given the list
+		x.firstVoters = x.sets[0].ids
+		x.enter(awaitingCall)
+		x.call()
+		return
+	}
 	if (l.Counts || founder) && l.Promised < x.number {
 		x.owesPromise = true
 		l.promise(x.number, x.lineage)
@@ -235,7 +255,6 @@ func (x *exchange) onPromise(from uint32, m promise) bool {
 	case last.index < l.Committed || last.index == l.Committed && l.log.contradicts(last):
 		x.out.fail(l.forked(last.index))
 	default:
-		x.other = 0
 		x.enter(open)
 	}
 	return x.phase == open

@@ -5,52 +5,62 @@ import (
 	"slices"
 )
 
-// stranger handles a message from a replica with another lineage. If the founders were others, that is another service with the same name,
-// and the two ignore each other. Otherwise, this replica fails with ErrLineage if an operator has restarted the service there (see Override).
-//
-// The same founders can also found a service twice: if it began with one voter, and that one has lost its disk, it begins again, though
-// others have the log. Then it ends as soon as it hears that it votes there, too. If it has more voters by then, the smaller side ends.
-func (x *exchange) stranger(from uint32, kind messageKind, lineage uint64, r *reader) (answered bool) {
-	if x.ledger.Lineage == 0 {
-		return false // this replica is new, and has chosen the other history
+// A replica without data gets its lineage in an exchange: it joins a history, or founds one.
+
+// listening lets a founder without data send its State after those of the other members. A founding needs the States of
+// all founders, so a State with data comes first, and prevents it.
+type listening struct {
+	firstVoters []uint32 // Config.Founders, or the list of another replica that has named this one
+	bystanders  []uint32 // members that are known to run no replica
+	stateDue    int64    // when this replica sends its State at the latest; never if it has done so
+}
+
+// listen begins the wait for the States of a new exchange. The Calls of further new replicas do not prolong a wait.
+func (x *exchange) listen() {
+	calledByNewReplica := x.name.called && x.floor == 0
+	if x.stateDue == never || !calledByNewReplica {
+		x.stateDue = x.env.now + x.env.StallTimeout/2
 	}
-	theirs, own := generation(lineage), generation(x.ledger.Lineage)
-	related, isDurable := lineage&0xffff == x.ledger.Lineage&0xffff, kind == durableMessage
-	if related && isDurable && theirs == own && !slices.Contains(x.twins, from) {
-		x.twins = append(x.twins, from)
-	}
-	again := related && theirs == own && kind == stateMessage && x.votesAlso(r)
-	switch {
-	case again || related && (theirs > own || len(x.twins) > max(1, x.ownVoters())):
-		x.out.fail(fmt.Errorf("%w: the replica on processor %d has %016x, this one has %016x; to join the others, "+
-			"move the directory away, and start with an empty one and without a list of voters", ErrLineage, from,
-			lineage, x.ledger.Lineage))
-	case isDurable && x.phase != open:
-		x.other = from
-	case kind == callMessage: // the sender asks who is there, and must learn of this history
+	x.releaseState()
+}
+
+// releaseState sends the State of this exchange, unless that is done or must wait.
+func (x *exchange) releaseState() {
+	if x.stateDue != never && !x.holdsState() {
+		x.stateDue = never
 		x.tellState()
-		return true
 	}
-	return false
 }
 
-func (x *exchange) forgetStrangers() { x.twins, x.other = nil, 0 }
-
-// votesAlso reports whether this replica is the only voter of its history, and one of several in the history that a State tells of.
-func (x *exchange) votesAlso(r *reader) bool {
-	m := r.state()
-	return !r.bad && slices.Equal(x.ledger.log.voters(), []uint32{x.env.Self}) &&
-		slices.ContainsFunc(m.sets, func(s voterSet) bool { return len(s.ids) > 1 && slices.Contains(s.ids, x.env.Self) })
+// holdsState reports whether this replica could found the service, and still waits for the State of another member.
+func (x *exchange) holdsState() bool {
+	knowsOfData := x.ledger.Lineage != 0 || x.lineage != 0
+	if knowsOfData || x.foundersErr != nil || !slices.Contains(x.firstVoters, x.env.Self) {
+		return false
+	}
+	return x.env.now < x.stateDue && slices.ContainsFunc(x.env.members, func(id uint32) bool {
+		return !slices.Contains(x.firstVoters, id) && !slices.Contains(x.bystanders, id) && x.state(id) == nil
+	})
 }
 
-// ownVoters returns how many voters of this lineage are in the configuration, as far as is known.
-func (x *exchange) ownVoters() (n int) {
-	for _, id := range x.ledger.log.voters() {
-		if slices.Contains(x.env.members, id) && !slices.Contains(x.twins, id) {
-			n++
-		}
+// foundersListened reports whether a founder knew in this exchange that it is one, and so has held back its State.
+func (x *exchange) foundersListened() bool {
+	namesSender := func(s state) bool { return slices.Contains(s.sets[0].ids, s.from) }
+	return slices.Contains(x.firstVoters, x.env.Self) || slices.ContainsFunc(x.states, namesSender)
+}
+
+// forgetBystanders is called when a configuration ends, because replicas can start unheard from then on.
+func (x *exchange) forgetBystanders() { x.bystanders = nil }
+
+// onRunning takes the lineage of a Durable. A new replica that waits for a history without a majority turns to a
+// rival that runs, from the next exchange on. onRunning reports whether it has just decided so.
+func (x *exchange) onRunning(lineage uint64) bool {
+	waits := x.ledger.Lineage == 0 && x.phase == collecting && x.lineage != 0
+	if !waits || x.running != 0 || !AreRivals(lineage, x.lineage) {
+		return false
 	}
-	return n
+	x.running = lineage
+	return true
 }
 
 // misled reports whether a message comes from another service with the same name, which this replica, if it is new, was not meant for.
@@ -64,20 +74,4 @@ func (x *exchange) misled(from uint32, lineage uint64) bool {
 		"give two services different names; to join that one, start without a list of voters", ErrFounders,
 		x.env.Founders, from)
 	return true
-}
-
-// newLineage returns a lineage. It has how many times an operator has restarted the service with Override (16 bits), a random
-// number (32), and a checksum of the founders (16).
-func newLineage(generation, random, founders uint64) uint64 {
-	return generation<<48 | max(1, random&0xffffffff)<<16 | founders&0xffff
-}
-
-func generation(lineage uint64) uint64 { return lineage >> 48 }
-
-// sumOf returns the checksum of a list of founders.
-func sumOf(ids []uint32) (sum uint64) {
-	for _, id := range ids {
-		sum = (sum + uint64(id)) * 0x9e3779b97f4a7c15
-	}
-	return sum >> 48
 }

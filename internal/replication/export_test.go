@@ -22,3 +22,6 @@ func CarriesSwitch(message []byte) bool {
 	kind, _, m := messageKind(r.byte()), r.fixed(), r.command()
 	return kind == commandMessage && (&Entry{Kind: m.kind, Body: r.b}).IsSwitch()
 }
+
+// TimesOut reports whether the Core has a deadline other than that of its next poll.
+func (c *Core) TimesOut() bool { return min(c.callDeadline(), c.exchange.stateDue) != never }

@@ -34,6 +34,23 @@ func (s sites) ids() (ids []uint32) {
 	return ids
 }
 
+// each iterates over the sites in s.
+func (s sites) each(yield func(int) bool) {
+	for i := range maxSites {
+		if s.has(i) && !yield(i) {
+			return
+		}
+	}
+}
+
+// first returns the first site in s, or -1.
+func (s sites) first() int {
+	if s == 0 {
+		return -1
+	}
+	return bits.TrailingZeros8(uint8(s))
+}
+
 func id(site int) uint32 { return uint32(site) + 1 }
 
 func (s sites) String() (names string) {

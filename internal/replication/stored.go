@@ -22,7 +22,7 @@ func (s *Stored) End() (epoch, index uint64, voters []uint32) {
 
 // Override returns a Write that restarts the service from the directory of one replica, with new voters. All
 // entries in its log become committed. Use it only if a majority of the voters is lost for good: entries that
-// only they had are lost. Replicas with the old lineage fail with ErrLineage when they meet the new one.
+// only they had are lost. Replicas with the old lineage fail with ErrLineage when they hear the new one run.
 // random is any random number.
 func Override(s *Stored, voters []uint32, random uint64) (Write, error) {
 	voters, err := CheckVoters(voters)

@@ -489,6 +489,16 @@ func (w *world) tick() bool {
 	return true
 }
 
+// timesOut reports whether a replica waits for a time other than that of its next poll.
+func (w *world) timesOut() bool {
+	for i := range w.up().each {
+		if w.hosts[i].Core.TimesOut() {
+			return true
+		}
+	}
+	return false
+}
+
 func (w *world) up() (s sites) {
 	for i := range w.n {
 		if w.procs[i].up {
@@ -631,7 +641,7 @@ func (w *world) quiet(what string) {
 			return
 		}
 		if !w.move() {
-			if w.tight != 0 && w.tick() {
+			if w.tight != 0 && w.timesOut() && w.tick() {
 				continue // all may have had no room for an entry: then they need a new epoch
 			}
 			for i := range w.n {

@@ -12,7 +12,7 @@ import (
 // NewBackup writes a backup without a log, whose snapshot of entry 1 has the given state of the machine. It reads the
 // state twice, because the checksum comes first. random is any random number.
 func NewBackup(w io.Writer, service string, state io.ReaderAt, size int64, random uint64) error {
-	head, sessions := replication.Founding(random)
+	sessions := replication.ImportedSessions()
 	var prefix bytes.Buffer
 	sessions.Save(&prefix) // a Buffer returns no errors
 	sum := crc32.New(castagnoli)
@@ -24,6 +24,7 @@ func NewBackup(w io.Writer, service string, state io.ReaderAt, size int64, rando
 	}
 	info := sessions.Info()
 	info.Bytes, info.Sum = int64(prefix.Len())+size, uint64(sum.Sum32())
+	head := replication.ImportedHead(info.Sum, random)
 	snapshot := &Snapshot{info, prefixed{prefix: prefix.Bytes(), rest: state}}
 	return WriteBackup(w, service, &replication.Stored{Head: head, Snapshot: info}, snapshot, nil)
 }

@@ -167,7 +167,7 @@ func (d *directory) checkExists(name string) error {
 
 func removed(name string) error {
 	return fmt.Errorf("the directory, or its file %s, was removed or replaced while the replica ran: if it was only moved, move it back; "+
-		"otherwise start with an empty directory, and without a list of voters", name)
+		"otherwise keep what is left of it, and start with an empty directory, and without a list of voters", name)
 }
 
 // WithCure adds to an error of the file system what an operator can do about it. Other errors of this package say that themselves.

@@ -187,7 +187,9 @@ func numbered(name, prefix string) (uint64, bool) {
 	return n, ok && err == nil
 }
 
-const advice = ": move the directory away and start with an empty one; the replica then gets its state from the others, if they have a majority"
+const advice = ": move the directory away and keep it, because it may be the only copy. If the other replicas have a majority, " +
+	"start with an empty one and without a list of voters, and the replica gets its state from them; " +
+	"otherwise see 'stampede replica override' and 'stampede replica restore'"
 
 // WithoutAdvice returns the text of an error for a caller that repairs the damage itself.
 func WithoutAdvice(err error) string { return strings.ReplaceAll(err.Error(), advice, "") }

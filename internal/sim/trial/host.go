@@ -37,6 +37,8 @@ type Host struct {
 	// MayEnd reports whether an error may end the replica; if it is nil, none may. After such an error, Ended has it, and the
 	// replica does nothing more.
 	MayEnd func(error) bool
+	// MayPause says that an operator may have begun a rival history. Otherwise a pause is a failure.
+	MayPause bool
 
 	life
 }
@@ -221,6 +223,9 @@ func (h *Host) Take() {
 	if o.Failed != nil {
 		h.Judge.Fail("replica %d ends: %v", h.ID, o.Failed)
 		return
+	}
+	if c.Paused() && !h.MayPause {
+		h.Judge.Fail("replica %d pauses: %s", h.ID, c.Status().Problem)
 	}
 	for i := range o.Messages {
 		h.send(&o.Messages[i])

@@ -1,0 +1,97 @@
+package replication_test
+
+import (
+	"errors"
+	"testing"
+
+	"stampede/internal/replication"
+)
+
+// Site e is a member that never answers, and d starts again and again.
+func TestFoundersListenForHalfASecond(t *testing.T) {
+	w := newWorld(1, 5, a|b|c, false, false)
+	w.still = e
+	w.form(everyone)
+	for ; w.now < 500e6; w.now += 100e6 {
+		w.restart(3)
+		w.run(nil)
+		if w.hosts[0].Core.Ready() {
+			t.Fatalf("the service is founded after %d ns", w.now)
+		}
+	}
+	w.tick()
+	w.run(nil)
+	if core := w.hosts[0].Core; !core.Ready() || w.now != 500e6 {
+		t.Errorf("after %d ns: %q", w.now, core.Status().Problem)
+	}
+}
+
+// Only d has the list of founders, and is none itself.
+func TestFoundersWithoutListListenToo(t *testing.T) {
+	for seed := range uint64(20) {
+		o := newOperator(3*seed, new(outcomes))
+		o.wipe(everyone, 0)
+		o.wipe(d, a|b|c)
+		o.still = e
+		o.pass(1)
+		o.still = 0
+		o.check()
+		if o.confirming != everyone {
+			t.Fatalf("seed %d: only %q have begun the service", seed, o.confirming)
+		}
+		o.wipe(a|b|c, 0)
+		o.wipe(d, a|b|c)
+		o.behind = e // its State comes last
+		o.pass(0)
+		o.behind = 0
+		o.check()
+		if o.wrong != "" || o.confirming != 0 {
+			t.Fatalf("seed %d: %q confirm commands beside the data of e: %s", seed, o.confirming, o.wrong)
+		}
+	}
+}
+
+// pausedRivals returns a world in which the same data were imported at a and b.
+func pausedRivals(t *testing.T) *operator {
+	o := newOperator(1, new(outcomes))
+	o.importData(a | b)
+	o.pass(1)
+	if !o.hosts[0].Core.Paused() {
+		t.Fatal("the rivals do not pause")
+	}
+	return o
+}
+
+func TestStalledNetworkEndsNoPause(t *testing.T) {
+	o := pausedRivals(t)
+	o.behind = everyone
+	o.pass(10)
+	if !o.hosts[0].Core.Paused() {
+		t.Error("the replica has forgotten a rival that could not answer")
+	}
+}
+
+// Further voters would give a history precedence, and end the other one.
+func TestPausedHistoryKeepsItsVoters(t *testing.T) {
+	o := pausedRivals(t)
+	i := o.having(o.lineage(2)).first()
+	core := o.hosts[i].Core
+	if err := core.SetVoters(o.now, []uint32{id(i), 3}); !errors.Is(err, replication.ErrNotReady) {
+		t.Errorf("SetVoters: %v, want %v", err, replication.ErrNotReady)
+	}
+	change := core.ChangeVoters(o.now, []uint32{3}, nil)
+	o.touched(i)
+	o.pass(10)
+	if change.Done {
+		t.Fatalf("the change has ended during the pause, with the error %v", change.Err)
+	}
+}
+
+// In this sequence two new replicas turn to the running history together, and each Call interrupts the other's exchange.
+func TestNewReplicasJoinRunningRivalTogether(t *testing.T) {
+	o := newOperator(7005268, new(outcomes))
+	o.play()
+	if o.wrong != "" {
+		t.Error(o.wrong)
+	}
+}
