@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"time"
 
 	"stampede/evs"
 	"stampede/evs/replica"
@@ -33,7 +34,7 @@ func network(id evs.ProcessorID, bind netip.AddrPort, peers []string, keyFile st
 	}
 }
 
-// open starts a node. founders lists all initial voters of the service, and is nil at a host that joins later.
+// open starts a node. founders lists all initial voters of a new service. It is nil once the service exists.
 func open(ctx context.Context, config evs.Config, dir string, founders []evs.ProcessorID) (*node, error) {
 	p, err := evs.New(config)
 	if err != nil {
@@ -52,6 +53,17 @@ func open(ctx context.Context, config evs.Config, dir string, founders []evs.Pro
 		return nil, errors.Join(err, r.Close(), p.Close())
 	}
 	return &node{processor: p, replica: r, store: s}, nil
+}
+
+// run waits until ctx or the replica ends, and closes the node. It returns the reason if the replica has ended by itself.
+func (n *node) run(ctx context.Context) error {
+	err := n.replica.Wait(ctx)
+	if !errors.Is(err, replica.ErrClosed) {
+		err = nil // The program was told to end.
+	}
+	leaving, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	return errors.Join(err, n.close(leaving))
 }
 
 // close ends the node. It leaves the cluster, so that the others need not wait for the failure timeout.
@@ -108,7 +120,7 @@ func (n *node) runOnce(ctx context.Context, name string, job func()) error {
 }
 
 // importState fills an empty directory with a state that store.Restore can read. The node that opens the directory is
-// the only voter.
+// the only voter. Call it at one host only.
 func importState(state []byte, dir string, id evs.ProcessorID) error {
 	var backup bytes.Buffer
 	if err := replica.NewBackup(&backup, serviceName, bytes.NewReader(state), int64(len(state))); err != nil {

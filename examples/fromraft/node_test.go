@@ -3,6 +3,8 @@ package fromraft
 import (
 	"context"
 	"errors"
+	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -106,13 +108,17 @@ func TestCommandHasLessThanOneMiB(t *testing.T) {
 	})
 }
 
-// This is the trap of which the guide warns. It needs no partition: the node answers before it has met the others.
+// This is the trap of which the guide warns. The node answers if it starts out of reach of the others.
 func TestWipedSoleFounderAnswersFromEmptyState(t *testing.T) {
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 		one, two, _ := foundAlone(t, c)
 		one = wipeFirst(t, c, one, onlyFirst)
+		wantValue(t, one, "apple", "red")
+		c.Partition(1)
+		one = wipeFirst(t, c, one, onlyFirst)
 		wantValue(t, one, "apple", "")
 		testenv.Must(t, one.create(t.Context(), "apple", "green"))
+		c.Heal()
 		if err := one.replica.Wait(t.Context()); !errors.Is(err, replica.ErrConflict) {
 			t.Errorf("node 1 has ended with %v, want %v", err, replica.ErrConflict)
 		}
@@ -139,6 +145,35 @@ func TestWipedSoleFounderWithoutFoundersWaitsForTheState(t *testing.T) {
 		wantNoAnswer(t, one)
 		c.Heal()
 		wantValue(t, one, "apple", "red")
+	})
+}
+
+func TestRunReportsStateThatDiffers(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		one, _, three := foundTogether(t, c)
+		testenv.Must(t, three.replica.Read(t.Context(), func() { three.store["apple"] = "green" }))
+		for i := range 100 { // All results are equal.
+			testenv.Must(t, one.create(t.Context(), fmt.Sprint(i), ""))
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		if err := three.run(ctx); !errors.Is(err, replica.ErrConflict) {
+			t.Errorf("node 3 has ended with %v, want %v", err, replica.ErrConflict)
+		}
+		cancel()
+		testenv.Must(t, one.run(ctx))
+		if err := one.create(t.Context(), "plum", "blue"); !errors.Is(err, replica.ErrClosed) {
+			t.Errorf("a command after the shutdown: %v, want %v", err, replica.ErrClosed)
+		}
+	})
+}
+
+func TestDirectoryOfRaftGivesEmptyStore(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		dir := t.TempDir()
+		testenv.Must(t, os.WriteFile(filepath.Join(dir, "log"), []byte(`{"apple":"red"}`), 0o600))
+		testenv.Must(t, os.Mkdir(filepath.Join(dir, "snapshots"), 0o700))
+		wantValue(t, start(t, c.Config(1), dir, onlyFirst), "apple", "")
 	})
 }
 
@@ -205,11 +240,16 @@ func TestNodesRestartWithoutTheFirstPeer(t *testing.T) {
 		peers = append(peers, a.String())
 		dirs = append(dirs, t.TempDir())
 	}
+	founders := allFounders
 	startAt := func(id evs.ProcessorID) *node {
-		return start(t, network(id, addresses[id-1], peers, keyFile), dirs[id-1], allFounders)
+		return start(t, network(id, addresses[id-1], peers, keyFile), dirs[id-1], founders)
 	}
 	nodes := []*node{startAt(1), startAt(2), startAt(3)}
 	testenv.Must(t, nodes[0].create(t.Context(), "apple", "red"))
+	for _, n := range nodes {
+		wantValue(t, n, "apple", "red")
+	}
+	founders = nil
 	for _, n := range nodes {
 		n.close(t.Context()) // On a busy machine, the others may not confirm the departure in time.
 	}

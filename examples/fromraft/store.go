@@ -4,6 +4,8 @@ package fromraft
 
 import (
 	"encoding/json"
+	"fmt"
+	"hash/fnv"
 	"io"
 )
 
@@ -39,4 +41,14 @@ func (s store) Snapshot(w io.Writer) error {
 func (s store) Restore(r io.Reader) error {
 	clear(s)
 	return json.NewDecoder(r).Decode(&s)
+}
+
+// Digest lets the replicas notice a difference between their states that no result shows.
+func (s store) Digest() (sum uint64) {
+	for key, value := range s {
+		h := fnv.New64a()
+		fmt.Fprintf(h, "%q%q", key, value)
+		sum += h.Sum64() // A sum does not depend on the order of the map.
+	}
+	return sum
 }
