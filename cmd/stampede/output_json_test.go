@@ -77,6 +77,7 @@ var jsonObjects = []jsonObject{
 	{"Member keys", evs.MemberKeys{}},
 	{"Replica", replica.Status{}},
 	{"Other replica", replica.Other{}},
+	{"Other history", replica.OtherHistory{}},
 	{"Setting", conf.Value{}},
 	{"Finding", doctor.Finding{}},
 }

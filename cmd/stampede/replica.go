@@ -51,7 +51,8 @@ something else: all its replicas begin with the same state.
 
 A replica that is missing in the answer may still be writing its snapshot. When
 it has ended, run stampede replica status DIRECTORY. Only if its snapshot has
-fewer entries than the answer names, start it with an empty directory.`,
+fewer entries than the answer names, move the directory away, and start the
+replica with an empty one.`,
 		Example: `  stampede replica stop kv`,
 		Args:    arguments(1, 1),
 	}, waitTimeout, func(ctx context.Context, arg []string) error {

@@ -73,13 +73,15 @@ are destroyed. What only these had is lost, even if it was answered.
  1. Stop all replicas that are left. On each of their hosts, run
     stampede replica status DIRECTORY.
  2. Choose the one with the greatest epoch, and among equal epochs the one with
-    the greatest last entry. On its host, run this verb with --yes, and start
-    it. It is the only voter now, and answers commands at once.
- 3. On all other hosts, move the directory away, and start the replica with an
-    empty one. It gets the state from the first.
+    the greatest last entry. Run this verb with --yes at this host only, and
+    start its replica. It is the only voter now, and answers commands at once.
+ 3. On all other hosts, move the directory away and keep it. Start the replica
+    with an empty one, and without a list of voters. It gets the state from the
+    first.
  4. Make them voters again: stampede replica voters NAME ID...
 
 Replicas with the old history end with an error when they meet the new one.
+An override at two hosts begins two histories, which pause when they meet.
 Without --yes, print what the directory has, and change nothing.`,
 		Example: `  stampede replica override /var/lib/kv
   stampede replica override /var/lib/kv --yes`,
@@ -104,13 +106,18 @@ func override(out io.Writer, path string, yes bool) error {
 		return err
 	}
 	if !yes {
-		_, err := fmt.Fprintln(out, "\nNothing was changed. With --yes, this replica begins a new history with this log, as the only voter.")
+		_, err := fmt.Fprintln(out, "\nNothing was changed. With --yes, this replica begins a new history with this log, as the only voter.\n"+
+			"Do that at this host only.")
 		return err
 	}
 	if err := beginHistory(path, name, uint32(self)); err != nil {
 		return fmt.Errorf("replica override: %w", err)
 	}
-	_, err = fmt.Fprintf(out, "\nA new history begins after entry %d. Start this replica, and the others with empty directories.\n", s.Last)
+	_, err = fmt.Fprintf(out, "\nA new history begins after entry %d. Do this at this host only. Next:\n"+
+		" 1. Start this replica.\n"+
+		" 2. Move the other replicas' directories away, and keep them.\n"+
+		" 3. Start those replicas with empty directories, and without a list of voters.\n"+
+		" 4. Make them voters with stampede replica voters.\n", s.Last)
 	return err
 }
 

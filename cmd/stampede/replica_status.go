@@ -233,12 +233,13 @@ func newServiceStatus(name string, ids []evs.ProcessorID, all []replica.Status) 
 	return s
 }
 
-// mostAdvanced returns the status of the replica that knows most. If there are several histories, it is in that of most replicas.
+// mostAdvanced returns the status of the replica that knows most. If there are several histories, it is in that of most replicas,
+// not counting those that wait beside a rival that answers.
 // Applied entries count before committed ones, because a restarted replica reports an old version until it has applied its log again.
 func mostAdvanced(all []replica.Status) replica.Status {
 	replicas := map[string]int{}
 	for i := range all {
-		if all[i].History != "" {
+		if all[i].History != "" && !waitsBesideRival(&all[i], all) {
 			replicas[all[i].History]++
 		}
 	}
@@ -331,6 +332,9 @@ func (r *remote) writeService(s *serviceStatus) error {
 	}
 	if !s.Ready {
 		state = "answers no commands: " + s.Problem
+	}
+	if histories := describeHistories(s.Replicas); histories != "" {
+		state += "; " + histories
 	}
 	if _, err := fmt.Fprintf(r.out, "service  %s\nstate    %s\nepoch    %d\n%s\n", printable.Line(s.Name), printable.Line(state), s.Epoch, s.versionLines()); err != nil {
 		return err

@@ -31,7 +31,8 @@
 //	err = r.Read(ctx, func() { fmt.Println(state["apples"]) }) // the same count, at any of them
 //
 // A new service begins when the replicas of all its voters run. Until then Do waits, and the log says who is missing.
-// Once the first Do has returned, a majority is always enough.
+// Once the first Do has returned, a majority is always enough. From then on, start a replica with a directory without
+// Voters, so that it cannot found the service again. A service in memory keeps the list.
 //
 // Open can also come after Start. Any goroutine may call Do and Read. The state itself may only be touched in the functions
 // of Read and Peek, because commands change it at any time.
@@ -63,15 +64,17 @@
 //   - The network breaks into parts: the part with a majority of the voters goes on. Commands in other parts wait until
 //     the network is whole again, or return ErrNoQuorum if Options.NoWait is set. Peek still works there.
 //   - The power fails everywhere: start all again, in any order. They go on when a majority is there.
-//   - A disk is lost or damaged: start the replica with an empty directory. It gets the state from the others, and does not
-//     count as a voter until it has it. If Options.Voters names this replica only, leave that empty now: otherwise the replica
-//     begins a new service. Never put back a copy of a directory: such a replica has forgotten what it has promised to
+//   - A disk is lost or damaged: keep what is left, and start the replica with an empty directory and without
+//     Options.Voters. It gets the state from the others, and does not count as a voter until it has it.
+//     Never put back a copy of a directory: such a replica has forgotten what it has promised to
 //     others, and an answered command could be lost.
 //   - A disk is full or cannot write, or the directory is removed: the replica ends with an error, see [Replica.Wait]. The others go on.
 //   - A daemon ends: so do the replicas at it. When it runs again, close them, dial it, and open them with the same Machine.
 //   - A majority is lost for good: the service answers no commands, and Status says which voters are missing. If at least one
 //     directory is left, an operator can restart the service from it: see stampede replica override. Otherwise it needs a
 //     backup: see [Replica.Backup] and [RestoreBackup].
+//   - A backup is restored at several hosts: the replicas pause until all histories but one are stopped. See
+//     Status.OtherHistories.
 //
 // docs/operating-services.md says the same for those who run a service, with the commands.
 //

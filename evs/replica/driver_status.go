@@ -36,6 +36,11 @@ func (d *driver) status() Status {
 	if d.core.Head().Lineage != 0 {
 		s.History = historyOf(d.core.Head().Lineage)
 	}
+	for _, h := range c.OtherHistories {
+		s.OtherHistories = append(s.OtherHistories, OtherHistory{
+			History: historyOf(h.Lineage), Processors: processors(h.Hosts), Voters: processors(h.Voters), Last: h.Last,
+		})
+	}
 	if c.State.Index != 0 {
 		s.State, s.StateEntry = fmt.Sprintf("%016x", c.State.Sum), c.State.Index
 	}

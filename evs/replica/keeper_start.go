@@ -35,7 +35,7 @@ func (m *machine) resume(stored *replication.Stored) (resumed bool, err error) {
 			m.log.Warn("the replica cannot continue from its database, and restores a snapshot", "why", why)
 		case last > 1: // only the Keeper can tell whether its database is empty
 			m.log.Warn("there is neither a checkpoint nor a snapshot, so the whole log is applied to the database; " +
-				"unless that was empty, commands count twice: then remove both the database and the directory, " +
+				"unless that was empty, commands count twice: then move both the database and the directory away, keep them, " +
 				"and get the state from other replicas or a backup")
 		}
 	}
@@ -48,7 +48,7 @@ func (m *machine) resume(stored *replication.Stored) (resumed bool, err error) {
 var (
 	errNoCheckpoint = errors.New("the database has no checkpoint")
 	errForeign      = conflict{errors.New("the log must be applied from its beginning, but the database is not new: " +
-		"remove the database, or begin a service with its data by replica.NewBackup")}
+		"move the database away and keep it, or begin a service with its data by replica.NewBackup")}
 )
 
 // loadCheckpoint continues from the Keeper's checkpoint, or returns why that is not safe.

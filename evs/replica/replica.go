@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -71,13 +72,17 @@ type Digester interface {
 	Digest() uint64
 }
 
-// Options describe a replica. Name is required, and Voters is required at the first voters.
+// Options describe a replica. Name is required, and Voters is required to found a service.
 type Options struct {
 	// Name is the name of the service in its cluster, at most 21 bytes, without / and #.
 	Name string
 	// Voters are the first voters of the service: give the same list to each of them. Once the service exists, only
 	// ChangeVoters and SetVoters change the voters. A replica that joins later needs no list. If it has one, this must still be the list
 	// of the first voters: otherwise the replica ends, because it could be of another service with this name.
+	//
+	// With Dir, drop the list once the service has answered a command: founders that have lost their directories, and do
+	// not reach the other replicas, would found it again. A service in memory keeps the list, to begin again after all
+	// its replicas have ended.
 	Voters []evs.ProcessorID
 	// Dir is the directory for the log and the snapshots. It is made if it does not exist. Its disk needs room for
 	// 500 MB and five times the state, and for the log that arrives during Restore: see LogBytes.
@@ -117,7 +122,7 @@ type Options struct {
 
 // Errors that a program can tell apart with errors.Is.
 var (
-	// ErrNoQuorum: fewer than a majority of the voters are present, and Options.NoWait is set. The
+	// ErrNoQuorum: fewer than a majority of the voters are present, or the replicas pause, and Options.NoWait is set. The
 	// command had no effect, and will have none.
 	ErrNoQuorum = errors.New("replica: no majority of the voters is present")
 	// ErrUnknown: the command was given to the service, but there is no answer. It may have taken effect,
@@ -295,6 +300,9 @@ func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
 		older.Close()
 		r.store.Close()
 		return err
+	}
+	if stored.Lineage == 0 && slices.Contains(voters, r.self) {
+		core.SetBystanders(evshook.Bystanders(ctx, r.handle, replication.GroupOfAll(r.name)))
 	}
 	r.driver.start(core, applied)
 	if resumed { // the start has read neither the snapshot nor the older log

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -103,6 +104,8 @@ var metrics = []struct {
 		func(s *Stats) float64 { return float64(len(s.UpToDate)) }},
 	{"stampede_replica_differing_voters", "Voters with other results or another state, while no majority agrees.",
 		func(s *Stats) float64 { return float64(len(s.DiffersFrom)) }},
+	{"stampede_replica_other_histories", "Other histories with the name of this service that this replica hears.",
+		func(s *Stats) float64 { return float64(len(s.OtherHistories)) }},
 	{"stampede_replica_committed_entries_total", "Entries of the log that are on the disks of a majority. An entry has the commands of many callers.",
 		func(s *Stats) float64 { return float64(s.Committed) }},
 	{"stampede_replica_applied_entries_total", "Those of them that this replica has applied.",
@@ -176,6 +179,12 @@ func WriteMetrics(w io.Writer, replicas ...*Replica) error {
 			p.Sample("", m.value(&all[i]), replicas[i].labels()...)
 		}
 	}
+	p.Family("stampede_replica_other_history_entries", "Entries in the log of each other history with the name of this service.")
+	for i, r := range replicas {
+		for _, h := range all[i].OtherHistories {
+			p.Sample("", float64(h.Last), r.labels("history", h.History, "hosts", labelOf(h.Processors), "voters", labelOf(h.Voters))...)
+		}
+	}
 	p.Family("stampede_replica_command_wait_seconds_total", "Time for which commands have waited to leave this replica, by what held them back.")
 	for _, r := range replicas {
 		for reason := batching.None + 1; reason < batching.NumReasons; reason++ {
@@ -202,3 +211,6 @@ func WriteMetrics(w io.Writer, replicas ...*Replica) error {
 func (r *Replica) labels(more ...string) []string {
 	return append([]string{"service", r.name, "processor", fmt.Sprint(r.self)}, more...)
 }
+
+// labelOf returns IDs as the value of a label, with spaces between them.
+func labelOf(ids []evs.ProcessorID) string { return strings.Trim(fmt.Sprint(ids), "[]") }

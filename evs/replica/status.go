@@ -15,6 +15,9 @@ type Status struct {
 	// History names the history that the log belongs to. Replicas that differ in it belong to different services with one name, or one of
 	// them has an old directory. It is empty at a new replica.
 	History string `json:"history,omitempty"`
+	// OtherHistories are the histories that other replicas with the name of this service have. They need an operator,
+	// even if Problem is empty.
+	OtherHistories []OtherHistory `json:"other_histories,omitempty"`
 	// Epoch grows each time the replicas agree on how to go on, after a crash for instance. It is 0 while they do that, or
 	// cannot: see Problem.
 	Epoch uint64 `json:"epoch"`
@@ -97,6 +100,14 @@ type Other struct {
 	Present   bool            `json:"present"` // whether the other replica's processor is a member of the present configuration
 	// Durable is how many entries the replica has on disk. It is 0 if this is not known, or if it lacks earlier ones.
 	Durable uint64 `json:"durable"`
+}
+
+// OtherHistory is what a replica knows of another history with the name of its service.
+type OtherHistory struct {
+	History    string            `json:"history"`    // name of the history, as in the status of its own replicas
+	Processors []evs.ProcessorID `json:"processors"` // the processors whose replicas have this history
+	Voters     []evs.ProcessorID `json:"voters"`     // the voters of this history
+	Last       uint64            `json:"last"`       // number of entries in its log
 }
 
 // historyOf returns Status.History for a lineage.

@@ -15,7 +15,8 @@ import (
 // program in which a command does something else: otherwise each replica would apply the end of its log by the new rules, and the states
 // would differ. StopAll returns when the order to stop is in the log. Then each replica ends with ErrStopped: see Wait.
 //
-// A replica that is away, or runs a version of this package without StopAll, does not take part. Start it with an empty directory.
+// A replica that is away, or runs a version of this package without StopAll, does not take part. Move its directory away,
+// and start it with an empty one.
 func (r *Replica) StopAll(ctx context.Context) error {
 	if r.store.inMemory() {
 		return errors.New("replica: the service keeps its data in memory only, and would lose it")

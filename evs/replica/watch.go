@@ -11,13 +11,14 @@ import (
 const warnAfterSeconds = 3
 
 // watch looks at the replica once a second. It logs why the service answers no commands, when it answers again, that the disk hangs or clocks are wrong,
-// why the replica does not catch up, and why it has ended.
+// why the replica does not catch up, which other histories there are, and why it has ended.
 func (r *Replica) watch() {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	log, hangs, clocks, plan := r.log, false, clockLog{}, switchSnapshot{}
 	spoolWarned := false
 	var catchUp catchUpLog
+	var histories historyLog
 	for last, logged, seconds := "", "", 0; ; {
 		select {
 		case <-tick.C:
@@ -45,6 +46,7 @@ func (r *Replica) watch() {
 				"another snapshot; raise Options.LogBytes, or lower the load", "limit_bytes", sample.SpoolLimit)
 		}
 		spoolWarned = sample.SpoolLimit > 0 || spoolWarned && s.CatchingUp
+		histories.note(log, &s, sample.OtherHistories)
 		clocks.note(log, &s)
 		catchUp.note(log, &sample, s.Applied)
 		if seconds++; s.Problem != last {

@@ -82,6 +82,15 @@ groups:
         annotations:
           summary: The replicas of {{ $labels.service }} have different results or states, and no majority agrees.
 
+      - alert: StampedeOtherHistory
+        expr: max by (service, history, hosts, voters) (stampede_replica_other_history_entries) > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            The service {{ $labels.service }} has several histories. {{ $labels.history }} is on processors
+            {{ $labels.hosts }}, with voters {{ $labels.voters }} and {{ $value }} entries.
+
       - alert: StampedeReplicaCutOff
         expr: stampede_replica_ready == 0 and on (service) max by (service) (stampede_replica_ready) == 1
         for: 1m

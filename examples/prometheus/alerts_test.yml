@@ -84,6 +84,7 @@ tests:
       - {series: 'stampede_replica_ready{service="lock", instance="a"}', values: "0x80"}
       - {series: 'stampede_replica_differing_voters{service="kv", instance="a"}', values: "0x80"}
       - {series: 'stampede_replica_differing_voters{service="lock", instance="a"}', values: "1x80"}
+      - {series: 'stampede_replica_other_history_entries{service="kv", instance="a", history="0b", hosts="4 5", voters="4"}', values: "9x80"}
       - {series: 'stampede_replica_voters{service="kv", instance="a"}', values: "3x80"}
       - {series: 'stampede_replica_up_to_date_voters{service="kv", instance="a"}', values: "3x80"}
       - {series: 'stampede_replica_up_to_date_voters{service="kv", instance="c"}', values: "0x80"}
@@ -119,6 +120,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, service: lock}
             exp_annotations: {summary: "The replicas of lock have different results or states, and no majority agrees."}
+      - alertname: StampedeOtherHistory
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: critical, service: kv, history: "0b", hosts: "4 5", voters: "4"}
+            exp_annotations: {summary: "The service kv has several histories. 0b is on processors 4 5, with voters 4 and 9 entries."}
       - alertname: StampedeReplicaCutOff
         eval_time: 15m
         exp_alerts:

@@ -1,5 +1,14 @@
-// Package evshook gives package evs/replica what it needs of package evs beyond the public API.
+// Package evshook gives package evs/replica and the daemon what they need of package evs beyond the public API.
 package evshook
+
+import "context"
 
 // ReceiveInParts turns on HandleOptions.InParts for an *evs.Handle that is open already. Package evs sets it.
 var ReceiveInParts func(handle any)
+
+// Bystanders returns the members of the configuration of an *evs.Handle at which no program has joined the group with a
+// name, or nil if that is not known. Package evs sets it.
+var Bystanders func(ctx context.Context, handle any, group string) []uint32
+
+// BystandersAt is like Bystanders, for an *evs.Processor.
+var BystandersAt func(processor any, group string) []uint32

@@ -1,0 +1,50 @@
+package main
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"stampede/evs"
+	"stampede/evs/replica"
+	"stampede/internal/replication"
+)
+
+// describeHistories names each history with its processors, voters and entries, or returns "" if there is only one.
+// It does not need Status.OtherHistories, which replicas of Stampede 0.8.0 and older lack.
+func describeHistories(all []replica.Status) string {
+	byHistory := map[string][]replica.Status{}
+	for _, s := range all {
+		if s.History != "" {
+			byHistory[s.History] = append(byHistory[s.History], s)
+		}
+	}
+	if len(byHistory) < 2 {
+		return ""
+	}
+	var texts []string
+	for _, history := range slices.Sorted(maps.Keys(byHistory)) {
+		var hosts []evs.ProcessorID
+		for _, s := range byHistory[history] {
+			hosts = append(hosts, s.Processor)
+		}
+		newest := mostAdvanced(byHistory[history])
+		texts = append(texts, fmt.Sprintf("history %s (processors %s; voters %s; %d entries)",
+			history, words(hosts), words(newest.Voters), newest.Last))
+	}
+	return fmt.Sprintf("%d histories have this name: %s", len(texts), strings.Join(texts, ", "))
+}
+
+// waitsBesideRival reports whether a replica answers no commands, while another history of the same service does.
+func waitsBesideRival(s *replica.Status, all []replica.Status) bool {
+	own, err := strconv.ParseUint(s.History, 16, 64)
+	if err != nil || s.Problem == "" {
+		return false
+	}
+	return slices.ContainsFunc(all, func(other replica.Status) bool {
+		theirs, err := strconv.ParseUint(other.History, 16, 64)
+		return err == nil && other.Problem == "" && replication.AreRivals(own, theirs)
+	})
+}

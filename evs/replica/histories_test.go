@@ -1,0 +1,145 @@
+package replica_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"stampede/evs"
+	"stampede/evs/evstest"
+	"stampede/evs/replica"
+	"stampede/internal/testkit/testenv"
+)
+
+// importAt begins a history with a state at one processor.
+func importAt(t *testing.T, c *evstest.Cluster, id evs.ProcessorID, state string, o replica.Options) *replica.Replica {
+	t.Helper()
+	var backup bytes.Buffer
+	o.Dir = t.TempDir()
+	testenv.Must(t, replica.NewBackup(&backup, "counters", strings.NewReader(state), int64(len(state))))
+	testenv.Must(t, replica.RestoreBackup(&backup, o.Dir, "counters", id))
+	return openAt(t, c, id, o)
+}
+
+// wantWaiting checks that a replica takes no command and no read.
+func wantWaiting(t *testing.T, r *replica.Replica, reason string) {
+	t.Helper()
+	for name, call := range map[string]func(context.Context) error{
+		"Read": func(ctx context.Context) error { return r.Read(ctx, func() {}) },
+		"Do": func(ctx context.Context) error {
+			_, err := r.Do(ctx, []byte("a"))
+			return err
+		},
+	} {
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		err := call(ctx)
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, replica.ErrUnknown) || !strings.Contains(err.Error(), reason) {
+			t.Fatalf("%s: %v, want it to wait because of %q", name, err, reason)
+		}
+	}
+}
+
+func TestImportsOfTheSameDataPauseUntilOneIsLeft(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		one := importAt(t, c, 1, `{"a":5}`, replica.Options{})
+		defer one.Close()
+		two := importAt(t, c, 2, `{"a":5}`, replica.Options{NoWait: true})
+		defer two.Close()
+		time.Sleep(2 * time.Second)
+		wantWaiting(t, one, "keep their directories")
+		if _, err := two.Do(t.Context(), []byte("a")); !errors.Is(err, replica.ErrNoQuorum) {
+			t.Errorf("Do with NoWait: %v, want %v", err, replica.ErrNoQuorum)
+		}
+		newcomer := openAt(t, c, 3, replica.Options{Dir: t.TempDir()})
+		defer newcomer.Close()
+		wantWaiting(t, newcomer, "keep their directories")
+		newcomer.Close()
+		two.Close() // its processor stays in the configuration
+		countA(t, one, "6")
+	})
+}
+
+func TestImportsOfDifferentDataRunAndNameEachOther(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		var log, metrics strings.Builder
+		one := importAt(t, c, 1, `{"a":5}`, replica.Options{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		defer one.Close()
+		two := importAt(t, c, 2, `{"a":7}`, replica.Options{})
+		defer two.Close()
+		time.Sleep(5 * time.Second)
+		countA(t, one, "6")
+		countA(t, two, "8")
+		time.Sleep(2 * time.Second)
+		other := two.Status()
+		if got, want := fmt.Sprint(one.Status().OtherHistories), fmt.Sprintf("[{%s [2] [2] %d}]", other.History, other.Last); got != want {
+			t.Errorf("the status has %s, want %s", got, want)
+		}
+		testenv.Must(t, replica.WriteMetrics(&metrics, one))
+		want := fmt.Sprintf(`other_history_entries{service="counters",processor="1",history=%q,hosts="2",voters="2"} %d`, other.History, other.Last)
+		if !strings.Contains(metrics.String(), want) {
+			t.Errorf("the metrics lack %s", want)
+		}
+		two.Close()
+		time.Sleep(5 * time.Second)
+		one.Close()
+		for _, want := range []string{other.History + " (processors 2; voters 2; ", "no other history"} {
+			if strings.Count(log.String(), want) != 1 {
+				t.Errorf("the log does not have %q once:\n%s", want, &log)
+			}
+		}
+	})
+}
+
+func TestServiceInMemoryBeginsAgainWhenAllReplicasHaveRestarted(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		var rs [5]*replica.Replica
+		open := func(ids ...evs.ProcessorID) {
+			for _, id := range ids {
+				rs[id] = openAt(t, c, id, replica.Options{Voters: []evs.ProcessorID{1, 2, 3}})
+			}
+		}
+		stop := func(ids ...evs.ProcessorID) {
+			for _, id := range ids {
+				rs[id].Close()
+			}
+		}
+		open(1, 2, 3, 4)
+		defer stop(1, 2, 3, 4)
+		countA(t, rs[4], "1")
+		stop(1, 2, 3)
+		open(1, 2, 3)
+		wantWaiting(t, rs[1], "when no replica with the old state runs")
+		stop(4)
+		open(4)
+		countA(t, rs[1], "1")
+		countA(t, rs[4], "2")
+	})
+}
+
+// The time is simulated.
+func TestFoundersDoNotWaitForProcessorsWithoutReplicas(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		c.Handle(1).Close()
+		c.Handle(2).Close()
+		time.Sleep(2 * time.Second)
+		began := time.Now()
+		for i := range 20 {
+			r, err := replica.Open(t.Context(), c.Handle(1), counters{}, replica.Options{Name: fmt.Sprint("s", i), Voters: []evs.ProcessorID{1}})
+			testenv.Must(t, err)
+			defer r.Close()
+			countA(t, r, "1")
+			if len(r.Status().Others) != 1 {
+				t.Fatal("the processors have not met")
+			}
+		}
+		if took := time.Since(began); took >= time.Second/2 {
+			t.Errorf("20 foundings, one after the other, have taken %v", took)
+		}
+	})
+}
