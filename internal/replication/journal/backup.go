@@ -96,27 +96,41 @@ func copySnapshot(w io.Writer, r io.Reader, s replication.SnapshotInfo) (good bo
 // BackUpDirectory writes a backup of a directory, which a replica may be using. It includes the entries that are not known to be committed,
 // because the disk learns that only with a later write.
 func BackUpDirectory(w io.Writer, path string) error {
-	for tries := 1; ; tries++ {
-		name, stored, err := Read(path)
-		if err != nil {
+	var (
+		name     string
+		stored   replication.Stored // has only the entries that may still be replaced
+		older    *Entries
+		snapshot *Snapshot
+	)
+	err := readLive(path, func(c *contents, d disk) (err error) {
+		if c.last == 0 || !c.Counts {
+			return errors.New("this replica does not have the whole log yet: take the backup at one that is ready")
+		}
+		name = c.service
+		if stored, err = c.stored(context.Background(), d, c.Committed); err != nil {
 			return err
 		}
-		if _, last, _ := stored.End(); last == 0 || !stored.Counts {
-			return fmt.Errorf("%s: this replica does not have the whole log yet: take the backup at one that is ready", path)
-		}
-		service, _, _ := strings.Cut(name, "#")
-		if stored.Snapshot.Index == 0 {
-			return WriteBackup(w, service, &stored, nil, nil)
-		}
-		f, err := (&directory{path: path}).Open(snapshotName(stored.Snapshot.Index))
-		if errors.Is(err, fs.ErrNotExist) && tries < 5 { // a later snapshot has replaced it
-			continue
-		}
-		if err != nil {
+		older, err = openEntries(d, c.index.between(0, c.Committed))
+		if err != nil || c.snapshot.Index == 0 {
 			return err
 		}
-		return cmp.Or(WriteBackup(w, service, &stored, &Snapshot{stored.Snapshot, f}, nil), f.Close())
+		f, err := d.Open(snapshotName(c.snapshot.Index))
+		if err != nil {
+			older.Close()
+			return err
+		}
+		snapshot = &Snapshot{c.snapshot, f}
+		return nil
+	})
+	if err != nil {
+		return err
 	}
+	defer older.Close()
+	if snapshot != nil {
+		defer snapshot.Close()
+	}
+	service, _, _ := strings.Cut(name, "#")
+	return WriteBackup(w, service, &stored, snapshot, older)
 }
 
 var errBackup = errors.New("the backup is incomplete or damaged: use another one")
@@ -168,7 +182,7 @@ func (r backupReader) header() (header, error) {
 }
 
 // entries passes the entries of each block to f.
-func (r backupReader) entries(f func([]replication.Entry)) error {
+func (r backupReader) entries(f func([]replication.Entry) error) error {
 	for {
 		b, err := r.block(mostBlockBytes)
 		if err != nil || len(b) == 0 {
@@ -179,7 +193,9 @@ func (r backupReader) entries(f func([]replication.Entry)) error {
 		if d.err != nil || len(d.rest) > 0 {
 			return errBackup
 		}
-		f(w.Entries)
+		if err := f(w.Entries); err != nil {
+			return err
+		}
 	}
 }
 
@@ -215,7 +231,10 @@ func readBackup(r io.Reader, create func(replication.SnapshotInfo) (io.Writer, e
 			return b, cmp.Or(err, errBackup)
 		}
 	}
-	err = backupReader{io.TeeReader(in, log)}.entries(func(list []replication.Entry) { b.Last += uint64(len(list)) })
+	err = backupReader{io.TeeReader(in, log)}.entries(func(list []replication.Entry) error {
+		b.Last += uint64(len(list))
+		return nil
+	})
 	if err != nil {
 		return b, err
 	}
@@ -256,17 +275,23 @@ func Restore(backup io.Reader, path, service string, processor uint32, random ui
 	return err
 }
 
-// fill writes a backup to an empty journal. One record has the log and the new history, so a crash cannot leave a directory
-// with the old history, in which the replica would vote.
+// restoringName is the name of a file that exists while Restore runs. No replica opens such a directory, so an interrupted
+// Restore can pass neither for a new directory nor for a part of the old history.
+const restoringName = "restoring"
+
+var errRestoring = errors.New("a restore into this directory has not finished: restore the backup again, into a new directory")
+
+// fill writes a backup to an empty journal.
 func (j *Journal) fill(backup io.Reader, processor uint32, random uint64) error {
-	// The entries wait in a file until the checksum is known, so that a damaged backup cannot fill the memory.
-	const name = "entries" + incomplete
-	blocks, err := j.disk.Create(name)
+	// The entries wait in a file until the checksum is known, so that the journal gets no damaged ones.
+	blocks, err := j.disk.Create(restoringName)
 	if err != nil {
 		return err
 	}
-	defer j.disk.Remove(name)
 	defer blocks.Close()
+	if err := j.disk.Sync(); err != nil {
+		return err
+	}
 	var snapshot *SnapshotWriter
 	b, err := readBackup(backup, func(s replication.SnapshotInfo) (_ io.Writer, err error) {
 		snapshot, err = j.CreateSnapshot(s.Index)
@@ -280,14 +305,33 @@ func (j *Journal) fill(backup io.Reader, processor uint32, random uint64) error 
 	if err != nil {
 		return err
 	}
-	s := replication.Stored{Head: b.Head, Snapshot: b.Snapshot}
-	in := backupReader{io.NewSectionReader(blocks, 0, math.MaxInt64)}
-	if err := in.entries(func(list []replication.Entry) { s.Log = append(s.Log, list...) }); err != nil {
+	if err := j.writeRestored(&b, backupReader{io.NewSectionReader(blocks, 0, math.MaxInt64)}, processor, random); err != nil {
 		return err
 	}
-	override, err := replication.Override(&s, []uint32{processor}, random)
+	blocks.Close() // Windows removes no open file
+	return cmp.Or(j.disk.Remove(restoringName), j.disk.Sync())
+}
+
+// writeRestored writes the log of a backup block by block, and then begins the new history.
+func (j *Journal) writeRestored(b *Backup, blocks backupReader, processor uint32, random uint64) error {
+	if err := j.Write([]replication.Write{{Snapshot: b.Snapshot}}); err != nil {
+		return err
+	}
+	end := b.Snapshot // stands for the whole log, of which Override needs only the end
+	err := blocks.entries(func(list []replication.Entry) error {
+		w := replication.Write{First: end.Index + 1, Entries: list}
+		for _, e := range list {
+			end.Index++
+			end.Epoch = e.Epoch
+		}
+		return j.Write([]replication.Write{w})
+	})
 	if err != nil {
 		return err
 	}
-	return j.Write([]replication.Write{{Head: s.Head, Snapshot: s.Snapshot, First: s.Snapshot.Index + 1, Entries: s.Log}, override})
+	override, err := replication.Override(&replication.Stored{Head: b.Head, Snapshot: end}, []uint32{processor}, random)
+	if err != nil {
+		return err
+	}
+	return j.Write([]replication.Write{override})
 }

@@ -158,3 +158,39 @@ func FuzzReadBackup(f *testing.F) {
 		}
 	})
 }
+
+func (r watchedReader) Write(b []byte) (int, error) {
+	r.Read(nil)
+	return len(b), nil
+}
+
+func TestLongLogIsRestoredAndBackedUpInParts(t *testing.T) {
+	const blocks = 40
+	s := replication.Stored{Head: replication.Head{Lineage: 77, Promised: 1, Counts: true}}
+	body := make([]byte, blockBytes)
+	for range blocks {
+		s.Log = append(s.Log, replication.Entry{Epoch: 1, Kind: replication.Commands, Body: body})
+	}
+	dir := t.TempDir()
+	r, w := io.Pipe()
+	go func() {
+		err := WriteBackup(w, "kv", &s, nil, nil)
+		if _, _, early := Read(dir); !errors.Is(early, errRestoring) {
+			t.Errorf("before the end of the stream, the directory gives %v", early)
+		}
+		w.CloseWithError(err)
+	}()
+	testenv.Must(t, Restore(r, dir, "kv", 1, 1))
+
+	// A backup holds one record at a time, so this also shows that Restore has written short ones.
+	var before, most uint64
+	watchedReader{&before}.Read(nil)
+	testenv.Must(t, BackUpDirectory(watchedReader{&most}, dir))
+	if most > before+blocks*blockBytes/2 {
+		t.Errorf("the backup takes %d bytes of memory", most-before)
+	}
+	_, got, err := Read(dir)
+	if err != nil || len(got.Log) != blocks+1 || !reflect.DeepEqual(got.Log[:blocks], s.Log) {
+		t.Errorf("%d entries are restored, %v", len(got.Log), err)
+	}
+}

@@ -81,6 +81,19 @@ func Open(ctx context.Context, path, service string) (*Journal, replication.Stor
 // Read returns what a directory has, and the service that it belongs to. It changes nothing, and
 // works while a replica uses the directory.
 func Read(path string) (service string, stored replication.Stored, err error) {
+	err = readLive(path, func(c *contents, d disk) (err error) {
+		service = c.service
+		stored, err = c.stored(context.Background(), d, 0)
+		return err
+	})
+	if err != nil {
+		return "", replication.Stored{}, err
+	}
+	return service, stored, nil
+}
+
+// readLive passes the contents of a directory to read, and tries again if that fails.
+func readLive(path string, read func(*contents, disk) error) (err error) {
 	// Files may change or go while they are read. Under a flood, snapshots remove some every second.
 	for try := 0; try < 3 || try < 10 && errors.Is(err, fs.ErrNotExist); try++ {
 		var c *contents
@@ -89,13 +102,13 @@ func Read(path string) (service string, stored replication.Stored, err error) {
 			err = errNoReplica
 		}
 		if err == nil {
-			stored, err = c.stored(ctx, d, 0)
+			err = read(c, d)
 		}
 		if err == nil {
-			return c.service, stored, nil
+			return nil
 		}
 	}
-	return "", replication.Stored{}, fmt.Errorf("%s: %w", path, err)
+	return fmt.Errorf("%s: %w", path, err)
 }
 
 var errNoReplica = errors.New("there is no replica in this directory")

@@ -160,6 +160,9 @@ func (c *contents) skip(d disk, l logFile, size int64) (skipped bool, err error)
 // were being removed when the program ended.
 func logFiles(d disk) (files []logFile, err error) {
 	names, err := d.List()
+	if slices.Contains(names, restoringName) {
+		return nil, errRestoring
+	}
 	snapshots := false
 	for _, name := range names {
 		if n, ok := numbered(name, "log-"); ok {
