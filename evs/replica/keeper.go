@@ -19,6 +19,9 @@ import (
 //   - the last run ended during Restore, by a panic, by an error of the database or with ErrConflict, or while replicas differed;
 //   - a program without checkpoints has used the directory since.
 //
+// An error of Recover or Commit, or a panic's value, that wraps errors.ErrUnsupported does not count here. It ends the
+// replica, but says that the committed data are sound, as when the disk is full or the file is locked.
+//
 // A directory that is new, or from release 0.1 or 0.2, may have no snapshot. Then the whole log is applied, so the
 // database must be new: if Recover returns a checkpoint or an error, the replica ends.
 //
@@ -126,7 +129,11 @@ func (m *machine) commit() (err error) {
 	defer m.state.Unlock()
 	t.lost = ErrClosed
 	if err := t.keeper.Commit(checkpoint); err != nil {
-		return errors.Join(fmt.Errorf("the machine cannot commit its state: %w", err), m.revoke())
+		err = fmt.Errorf("the machine cannot commit its state: %w", err)
+		if errors.Is(err, errors.ErrUnsupported) {
+			return err
+		}
+		return errors.Join(err, m.revoke())
 	}
 	t.logged, t.work, t.restored, t.lost = 0, 0, false, nil
 	if t.token != 0 {
@@ -187,7 +194,11 @@ func (m *machine) endTransaction(cause error) error {
 		return nil
 	case m.integrity.err() != nil: // repairIfDamaged decides, now or after the next start
 		return nil
-	case !orderly || errors.Is(m.driver.err(), ErrConflict):
+	case errors.Is(m.driver.err(), ErrConflict):
+		return m.revoke()
+	case errors.Is(cause, errors.ErrUnsupported): // the last transaction is sound, as after a crash
+		return m.revokeIfDisputed()
+	case !orderly:
 		return m.revoke()
 	}
 	err := m.revokeIfDisputed()

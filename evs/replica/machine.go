@@ -292,6 +292,10 @@ func guardMachine() guard { return guard{debug.SetPanicOnFault(true)} }
 func (g guard) end(err *error) {
 	debug.SetPanicOnFault(g.panicOnFault)
 	if p := recover(); p != nil {
-		*err = fmt.Errorf("the machine has panicked: %v\n%s", p, debug.Stack())
+		cause, _ := p.(error)
+		if !errors.Is(cause, errors.ErrUnsupported) { // see Keeper; no other value may pass for an error of the replica
+			cause = fmt.Errorf("%v", p)
+		}
+		*err = fmt.Errorf("the machine has panicked: %w\n%s", cause, debug.Stack())
 	}
 }
