@@ -48,7 +48,7 @@ load() {
 	measure load "${common[@]}" --engine corosync-knet --rate 1000,3000,10000,30000
 	sed "s|$scratch/||g" "$scratch/report.html" >docs/report.html &&
 		timeout 60 chromium --headless --no-sandbox --disable-gpu --disable-background-networking --hide-scrollbars \
-			--user-data-dir="$scratch/chromium" --window-size=1000,1050 --screenshot="$PWD/docs/report.png" \
+			--user-data-dir="$scratch/chromium" --window-size=1000,1150 --screenshot="$PWD/docs/report.png" \
 			"file://$PWD/docs/report.html" 2>/dev/null || failed[$part]=1
 }
 

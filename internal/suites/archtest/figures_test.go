@@ -39,6 +39,7 @@ func TestFiguresAreThoseOfTheRecording(t *testing.T) {
 		"seconds":     r.seconds,
 		"latency":     r.latency,
 		"loadChart":   r.loadChart,
+		"simulated":   simulated,
 		"runs":        r.count,
 		"environment": r.environment,
 		"directory":   func() string { return filepath.Base(r.dir) },
@@ -182,7 +183,7 @@ const unknown = "(unknown)"
 
 func (r rounds) dividedBy(other rounds) (ratios rounds) {
 	for i := range min(len(r), len(other)) {
-		if other[i] > 0 {
+		if other[i] > 0 && !math.IsInf(other[i], 1) {
 			ratios = append(ratios, r[i]/other[i])
 		}
 	}
