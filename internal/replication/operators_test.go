@@ -324,6 +324,9 @@ func (o *operator) checkEmpty(i int) {
 	if j < 0 || o.failed.has(i) {
 		return
 	}
+	if list := o.lists[i]; list != 0 && list.String() != o.origins[o.lineage(j)].name {
+		return
+	}
 	for k := range (o.side(i) &^ o.having(0) &^ o.having(o.lineage(j))).each {
 		if !o.areRivals(j, k) {
 			return

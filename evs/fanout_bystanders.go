@@ -2,11 +2,9 @@ package evs
 
 import (
 	"context"
-	"encoding/json"
 	"slices"
 
 	"stampede/internal/evshook"
-	"stampede/internal/ipc"
 	"stampede/wire"
 )
 
@@ -38,15 +36,6 @@ func (f *fanout) bystanders(name string) (ids []uint32) {
 		if !slices.ContainsFunc(joined, func(j GroupMember) bool { return j.Processor.ID == m.ID }) {
 			ids = append(ids, uint32(m.ID))
 		}
-	}
-	return ids
-}
-
-// bystanders asks the daemon. Those of Stampede 0.8.0 and older refuse the query.
-func (c *dialed) bystanders(ctx context.Context, name string) (ids []uint32) {
-	body, err := c.daemon.Request(ctx, &ipc.Request{Op: ipc.OpQuery, Body: []byte("bystanders " + name)})
-	if err != nil || json.Unmarshal(body, &ids) != nil {
-		return nil
 	}
 	return ids
 }
