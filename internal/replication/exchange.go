@@ -70,7 +70,11 @@ func (x *exchange) call() {
 	}
 	x.calls++
 	name := exchangeName{called: true, number: x.calls, life: x.env.Life, replica: x.env.Self}
+	// A new replica calls all histories, because the one that it has begun to join may be gone.
+	joining := x.out.lineage
+	x.out.setLineage(x.ledger.Lineage)
 	x.out.send(callMessage, 0, &call{name, x.ledger.Promised})
+	x.out.setLineage(joining)
 }
 
 func (x *exchange) onCall(from uint32, m call) {
@@ -221,7 +225,6 @@ func (x *exchange) promise() {
 	founder := x.founding && slices.Contains(x.sets[0].ids, x.env.Self)
 	if founder && !x.foundersListened() { // only replicas that are no founders were given the list
 		x.firstVoters = x.sets[0].ids
-		x.enter(awaitingCall)
 		x.call()
 		return
 	}

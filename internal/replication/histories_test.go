@@ -87,11 +87,16 @@ func TestPausedHistoryKeepsItsVoters(t *testing.T) {
 	}
 }
 
-// In this sequence two new replicas turn to the running history together, and each Call interrupts the other's exchange.
-func TestNewReplicasJoinRunningRivalTogether(t *testing.T) {
-	o := newOperator(7005268, new(outcomes))
-	o.play()
-	if o.wrong != "" {
-		t.Error(o.wrong)
+// These sequences of TestOperators are rare.
+func TestNewReplicasJoinRunningRival(t *testing.T) {
+	for seed, story := range map[uint64]string{
+		7005268: "two new replicas interrupt each other's exchanges",
+		8004112: "the history that a new replica has chosen ends",
+	} {
+		o := newOperator(seed, new(outcomes))
+		o.play()
+		if o.wrong != "" {
+			t.Errorf("%s: %s", story, o.wrong)
+		}
 	}
 }
