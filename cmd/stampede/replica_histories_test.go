@@ -1,11 +1,16 @@
 package main
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
 	"stampede/evs"
 	"stampede/evs/replica"
+	"stampede/internal/daemon"
+	"stampede/internal/evshook"
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
 )
 
 // More replicas have the abandoned history than the restored one, but only the latter answers.
@@ -31,4 +36,16 @@ func TestStateLineNamesAllHistories(t *testing.T) {
 	if newServiceStatus("kv", five[:3], all).Ready {
 		t.Error("a stray service with other founders makes the service ready")
 	}
+}
+
+// A founder waits for all other members, unless its daemon says that they run no replica.
+func TestDaemonNamesMembersWithoutReplica(t *testing.T) {
+	ds := startDaemons(t, 2, daemon.ServerOptions{})
+	count(t, ds[1].openReplica(t, "", 2), "1")
+	h, err := evs.Dial(t.Context(), ds[0].socket, evs.HandleOptions{})
+	testenv.Must(t, err)
+	defer h.Close()
+	rig.Until(t, "only 1 is a bystander", func() bool {
+		return slices.Equal(evshook.Bystanders(t.Context(), h, "kv#all"), []uint32{1})
+	})
 }

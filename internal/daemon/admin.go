@@ -15,6 +15,7 @@ import (
 	"unicode/utf8"
 
 	"stampede/evs"
+	"stampede/internal/evshook"
 	"stampede/internal/ipc"
 )
 
@@ -123,6 +124,9 @@ type Stats struct {
 
 // query answers a query with JSON.
 func (s *Server) query(what string) ([]byte, error) {
+	if group, ok := strings.CutPrefix(what, "bystanders "); ok {
+		return json.Marshal(evshook.BystandersAt(s.p, group))
+	}
 	var v any
 	if what != "status" && what != "members" && what != "quorum" {
 		s.querying.Lock()
