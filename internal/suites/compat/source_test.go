@@ -114,6 +114,8 @@ var corrected = map[string]string{
 
 	"TestRestoredBackupKeepsRevisionAndTimeAndRunsItsTimers": "it takes revision 1 for the latest, which a new service gets",
 
+	"TestOnlyFounderForgets": "it wants a founder to begin the service again beside the replicas with its data, which it now joins",
+
 	"TestBackupSucceedsAgainAfterDamage": "it wants the first backup to fail, which now replaces the damaged files",
 
 	"TestConcurrentRequestsTakeAboutOneRoundTrip": "its p99 under loss depends on which datagrams one seed drops; the present one has five times the sample",
