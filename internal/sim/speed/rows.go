@@ -74,7 +74,7 @@ const rows = `
 	soleflood/neighbors1000/none/all/3/stock/rack0.04/link10000/port4000/warm20/20ms
 	soleflood/neighbors1000/none/all/5/stock/rack0.04/link10000/port4000/warm20/20ms
 	soleflood/neighbors1000/none/all/16/stock/rack0.04/link10000/port4000/warm20/20ms
-	bulk1000/neighbors50/none/all/16/rack0.1/link25000/port4000/warm50/100ms
+	bulk1000/neighbors50/none/all/16/rack0.1/link25000/port4000/warm50/90ms
 	soleflood/neighbors2000/none/all/rack0.03/link25000/lastlink10000/port128/warm60/40ms
 	flood/none/all/unicast/zones2/last/link10000/port1250/warm100/100ms
 	flood/lossout11/sequencer/unicast/zones5/last/link1000/port500/500ms
