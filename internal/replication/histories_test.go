@@ -87,6 +87,46 @@ func TestPausedHistoryKeepsItsVoters(t *testing.T) {
 	}
 }
 
+func TestHistoryWithSeveralVotersAnswersWhileSoleVoterPausesAndEnds(t *testing.T) {
+	o := newOperator(1, new(outcomes))
+	o.importData(a | e)
+	o.apart = e
+	o.connect()
+	o.check()
+	o.setVoters(a | b | c)
+	o.check()
+	o.reunite()
+	o.pass(1)
+	o.write()
+	if o.confirming != a|b|c|d || o.failed != 0 {
+		t.Errorf("after a second, %q confirm commands, and %q have ended", o.confirming, o.failed)
+	}
+	o.pass(5)
+	if o.failed != e {
+		t.Errorf("%q have ended, want e", o.failed)
+	}
+}
+
+// Site d has an abandoned history, whose voter e is gone.
+func TestNewReplicaTurnsFromAbandonedHistory(t *testing.T) {
+	o := newOperator(1, new(outcomes))
+	o.importData(e)
+	o.check()
+	o.off = d | e
+	o.stop(o.off)
+	o.importData(a)
+	o.check()
+	o.launch(d)
+	o.wipe(b, 0)
+	o.still = a | c // so b hears d first
+	o.pass(0)
+	o.still = 0
+	o.check()
+	if o.confirming != a|b|c {
+		t.Errorf("%q confirm commands: %s", o.confirming, o.wrong)
+	}
+}
+
 // These sequences of TestOperators are rare.
 func TestNewReplicasJoinRunningRival(t *testing.T) {
 	for seed, story := range map[uint64]string{
