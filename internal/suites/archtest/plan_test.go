@@ -139,7 +139,7 @@ var plan = []struct {
 	{"evs/libevs", rules{}},
 	{"evs/corosync", rules{imports: []string{"evs/libevs"}}},
 	{"evs/python", rules{}},
-	{"internal/daemon", rules{imports: []string{"internal/kernel/netif", "internal/corosync", "internal/corosync/abi", "internal/diagnose/reach", "internal/text/openmetrics", "internal/replication", "internal/protocol/groups", "internal/logqueue", "internal/keyfile", "internal/ipc/ipcio", "evs", "internal/ipc", "perf", "wire"}, modules: []string{xnet, xsys}}},
+	{"internal/daemon", rules{imports: []string{"internal/evshook", "internal/kernel/netif", "internal/corosync", "internal/corosync/abi", "internal/diagnose/reach", "internal/text/openmetrics", "internal/replication", "internal/protocol/groups", "internal/logqueue", "internal/keyfile", "internal/ipc/ipcio", "evs", "internal/ipc", "perf", "wire"}, modules: []string{xnet, xsys}}},
 	{"internal/daemon/console", rules{imports: []string{"internal/text/table", "internal/text/printable", "internal/daemon", "evs"}, modules: []string{histogram, xterm}}},
 	{"internal/lab/chaos", rules{imports: []string{"internal/check/diagnosis", "evs", "internal/daemon", "evs/replica/client", "internal/text/table", "internal/check/linear", "internal/lab/ledger", "internal/lab/node", "internal/keyfile", "internal/lab/hosts", "internal/lab", "internal/check/trace", "internal/check/verify"}}},
 	{"bench/cclient", rules{imports: []string{"evs/corosync", "evs/libevs"}}},
