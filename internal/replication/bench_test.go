@@ -27,7 +27,7 @@ func BenchmarkCommands(b *testing.B) {
 			c.Take(&outputs[i])
 			if n := len(outputs[i].Committed); n > 0 {
 				last := outputs[i].First + uint64(n) - 1
-				c.Applied(1, last, Digest{})
+				c.Applied(1, last, Digest{Index: max(1, last-last%DigestEntries)})
 				if applied = last; last%1000 == 0 {
 					c.Compact(SnapshotInfo{Index: last, Epoch: c.exchange.number, Voters: ids}, last)
 				}
