@@ -176,7 +176,7 @@ func (c *Core) lack() string {
 		return "the processor is in no configuration yet"
 	case c.exchange.phase == awaitingCall:
 		return "the replica has just started, and waits for the others"
-	case x.stateDue != never:
+	case x.stateDue != never && x.foundersErr == nil:
 		return "the replica has no data, and listens for other replicas before it founds the service"
 	case c.Paused() && x.phase == open:
 		return "the replicas pause, because they cannot tell which history is meant: " +

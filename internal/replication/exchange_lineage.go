@@ -35,7 +35,7 @@ func (x *exchange) releaseState() {
 // holdsState reports whether this replica could found the service, and still waits for the State of another member.
 func (x *exchange) holdsState() bool {
 	knowsOfData := x.ledger.Lineage != 0 || x.lineage != 0
-	if knowsOfData || x.foundersErr != nil || !slices.Contains(x.firstVoters, x.env.Self) {
+	if knowsOfData || !slices.Contains(x.firstVoters, x.env.Self) {
 		return false
 	}
 	return x.env.now < x.stateDue && slices.ContainsFunc(x.env.members, func(id uint32) bool {

@@ -128,10 +128,11 @@ func TestNewReplicaTurnsFromAbandonedHistory(t *testing.T) {
 }
 
 // These sequences of TestOperators are rare.
-func TestNewReplicasJoinRunningRival(t *testing.T) {
+func TestRulesHoldInRareSequences(t *testing.T) {
 	for seed, story := range map[uint64]string{
 		7005268: "two new replicas interrupt each other's exchanges",
 		8004112: "the history that a new replica has chosen ends",
+		9009552: "the only founder with a list hears a poll of imported data before their State",
 	} {
 		o := newOperator(seed, new(outcomes))
 		o.play()
