@@ -39,7 +39,8 @@ func (c *comparison) setLineage(peer uint32, lineage uint64) {
 	c.lineages[peer] = lineage
 }
 
-// forgetAbsent drops the digests of the peers that have left. A replica that lags still needs those of the others.
+// forgetAbsent drops the digests of the peers that have left, or have another history. A replica that lags still
+// needs those of the others.
 func (c *comparison) forgetAbsent() {
 	for peer, lineage := range c.lineages {
 		if !slices.Contains(c.env.members, peer) || lineage != c.out.lineage {

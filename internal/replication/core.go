@@ -211,6 +211,7 @@ func (c *Core) deliverOrdered(from uint32, kind messageKind, lineage uint64, r *
 		}
 	case promiseMessage:
 		if m := r.promise(); c.valid(r) && c.exchange.onPromise(from, m) {
+			c.comparison.forgetAbsent() // a new replica has heard the digests of all histories
 			c.epoch.open()
 			c.requests.submitAll()
 		}

@@ -130,9 +130,10 @@ func TestNewReplicaTurnsFromAbandonedHistory(t *testing.T) {
 // These sequences of TestOperators are rare.
 func TestRulesHoldInRareSequences(t *testing.T) {
 	for seed, story := range map[uint64]string{
-		7005268: "two new replicas interrupt each other's exchanges",
-		8004112: "the history that a new replica has chosen ends",
-		9009552: "the only founder with a list hears a poll of imported data before their State",
+		7005268:  "two new replicas interrupt each other's exchanges",
+		8004112:  "the history that a new replica has chosen ends",
+		9009552:  "the only founder with a list hears a poll of imported data before their State",
+		10007042: "a new replica hears the digests of one history, and joins another",
 	} {
 		o := newOperator(seed, new(outcomes))
 		o.play()
