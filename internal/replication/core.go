@@ -165,12 +165,11 @@ func (c *Core) Deliver(now int64, from uint32, ordered bool, message []byte, res
 	case r.bad || !known || (kind.guarantee() == Agreed) != ordered:
 		c.dropped++
 		return
-	case ordered && (c.uncertain || c.exchange.phase == awaitingCall && kind != callMessage):
-		return
 	case lineage != 0 && lineage != c.ledger.Lineage:
 		c.strangers.onMessage(from, kind, lineage, r)
 	}
 	switch {
+	case ordered && (c.uncertain || c.exchange.phase == awaitingCall && kind != callMessage):
 	case lineage != 0 && own != 0 && lineage != own:
 		if kind == callMessage && c.ledger.Lineage != 0 {
 			c.answerStranger()

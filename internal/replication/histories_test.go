@@ -134,6 +134,7 @@ func TestRulesHoldInRareSequences(t *testing.T) {
 		8004112:  "the history that a new replica has chosen ends",
 		9009552:  "the only founder with a list hears a poll of imported data before their State",
 		10007042: "a new replica hears the digests of one history, and joins another",
+		11017435: "a replica that waits for a Call meets another history",
 	} {
 		o := newOperator(seed, new(outcomes))
 		o.play()
