@@ -64,25 +64,18 @@ func TestLossFromCongestionDoesNotCount(t *testing.T) {
 	})
 }
 
-func TestFaultsAreNotScaledDuringAFlood(t *testing.T) {
+func TestFaultsAreScaledByTheDistanceDuringAFlood(t *testing.T) {
 	situation{leastTrip: 5 * rackTrip, received: 100, lost: 10}.wantScores(t, map[Traffic]float64{
-		{}:                   5*rackTrip + 5*repairDelay,
-		{SendersFlood: true}: 5*rackTrip + repairDelay,
-	})
-}
-
-func TestFloodDoesNotCountAsSendingMost(t *testing.T) {
-	situation{leastTrip: 5 * ms, sent: 100, received: 1}.wantScores(t, map[Traffic]float64{
-		{}:                   5*ms - maxExcused,
-		{SendersFlood: true}: 5 * ms,
+		{SendersFlood: true, Congested: true, OneLinkFloods: true}: 5*rackTrip + 5*repairDelay,
 	})
 }
 
 func TestBusiestSenderMayBeFartherOnlyIfTheRoleSavesItTime(t *testing.T) {
 	situation{leastTrip: 5 * ms, sent: 100, received: 1}.wantScores(t, map[Traffic]float64{
-		{}:                5*ms - maxExcused,
-		{Congested: true}: 5 * ms,
-		{Preferred: true}: 5 * ms,
+		{}:                   5*ms - maxExcused,
+		{SendersFlood: true}: 5 * ms,
+		{Congested: true}:    5 * ms,
+		{Preferred: true}:    5 * ms,
 	})
 }
 

@@ -13,7 +13,7 @@ type score struct {
 // A sample is what a member has measured of the network in a sampleInterval.
 type sample struct {
 	trip     int64 // the usual round trip to a majority
-	distance int64 // the shortest round trip to a majority, which neither queues nor busy hosts lengthen; 0 during a flood
+	distance int64 // the shortest round trip to a majority, which neither queues nor busy hosts lengthen
 	lossy    bool  // whether its loss is high
 }
 
