@@ -39,6 +39,7 @@ type watcher struct {
 	hostProblem hostProblem
 	missing     absence
 	slow        map[ProcessorID]bool // members that the log has called slow
+	window      windowWatch
 }
 
 // start starts the goroutines, which run until stop is called.
@@ -101,6 +102,7 @@ func (w *watcher) check(now time.Time) {
 	if w.log.queue.Enabled(w.running, slog.LevelWarn) {
 		w.checkMissing(now)
 		w.checkSlowMembers()
+		w.checkWindow()
 	}
 }
 
