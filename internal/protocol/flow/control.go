@@ -75,6 +75,7 @@ func New(cfg Config, now, rtt int64) *Control {
 	c.prober = prober{
 		cluster: &c.cluster, window: &c.window, traffic: &c.Traffic, answers: make([]answer, n), controller: newController(n, cfg.Window),
 	}
+	c.window.capacity = capacity{cluster: &c.cluster, senders: c.window.senders, paths: c.prober.controller.paths, began: now, ends: now}
 	c.overload = overload{cluster: &c.cluster, reports: make([][2]uint32, n)}
 	c.start = newSlowStart(&c.cluster)
 	c.window.divide(now)
@@ -164,6 +165,9 @@ func (c *Control) NoteAccept() { c.window.scale = fullScale }
 // Probe begins a step. It returns the probe or answer that is due, and the member that gets it, or -1 for all.
 // This processor holds all datagrams up to the position aru, and all members do up to stable.
 func (c *Control) Probe(now int64, f *Flight, aru, stable uint64) (probe wire.Congestion, to int, due bool) {
+	if f.Sequencer {
+		c.window.capacity.note(now, stable, c.Traffic.Carried)
+	}
 	if !c.controlsCongestion() {
 		return probe, 0, false
 	}

@@ -206,3 +206,40 @@ func TestHeavyLossIsToleratedOnlyWhileRepairsArrive(t *testing.T) {
 		}
 	}
 }
+
+func TestWaitForRepairsDoesNotMakeAnOverflowRandomLoss(t *testing.T) {
+	c := newController(3, testWindow)
+	for i, datagrams := range []int{800, 800, 200, 800, 200} {
+		c.noteLoss(2, datagrams/5, sampleGaps)
+		c.endRound(int64(i)*ms, round{nanos: ms, datagrams: datagrams, waiting: 1})
+		if !c.loss.congested {
+			t.Fatalf("round %d: a loss of %.2f is tolerated at a window of %.0f", i, c.loss.tolerated, c.window)
+		}
+	}
+}
+
+func TestStrayLossBesideAShallowPortKeepsTheWindow(t *testing.T) {
+	const port = 150
+	c := newController(3, testWindow)
+	for i := range int64(1000) {
+		lost := 1 + min(max(int(c.window)-port, 0), 200)
+		c.noteLoss(2, lost, lost)
+		c.endRound(i*ms, round{nanos: ms, datagrams: 800, waiting: 1})
+		if i > 100 && (c.window < port*3/4 || c.window > port*5/4) {
+			t.Fatalf("round %d: window %.0f for a port that holds %d", i, c.window, port)
+		}
+	}
+}
+
+func TestDrainKeepsAFastLinkBusy(t *testing.T) {
+	l, least := newLink(1200, ms/10), testWindow
+	for range 100 {
+		l.run(1)
+		if l.limit.Window > 0 {
+			least = min(least, l.limit.Window)
+		}
+	}
+	if flight := int64(least) * l.service; flight < l.trip || flight > minTarget/2 {
+		t.Errorf("the smallest window lasts %d ns, with a round trip of %d", flight, l.trip)
+	}
+}

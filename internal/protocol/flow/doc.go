@@ -17,8 +17,8 @@
 // A flood waits for the Acks of all members, and a steady load for those of a majority (load.go). So a lagging member
 // holds up a steady load only through History and Slots.
 //
-// The sequencer measures the network (probe.go), divides the window into shares, and announces them in its Acks. Each
-// sender applies the other limits by itself.
+// The sequencer measures the network (probe.go, capacity.go), divides the window into shares, and announces them in its
+// Acks. Each sender applies the other limits by itself.
 //
 // Credit is for data only. Stamps, Acks and repairs are what returns credit, so waiting for it would be a deadlock.
 // feedback.go says how many of them are worth sending, and when.

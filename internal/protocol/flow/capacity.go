@@ -1,0 +1,71 @@
+package flow
+
+import "slices"
+
+// capacity estimates how many datagrams in flight fill the network without making a long queue. As in BBR, that is the
+// delivery rate, multiplied by more time than an Ack takes. So the estimate grows for as long as more data in flight
+// raises the rate.
+type capacity struct {
+	*cluster
+	senders []sender
+	paths   []path
+	rate    float64 // datagrams that can become stable in a ns
+
+	stable uint64 // stable position at the last call of note
+
+	// The sample that is being taken:
+	firstStable, firstCarried uint64
+	began, ends               int64
+}
+
+const (
+	// minFlight is the time, in ns, for which data may be in flight in a rack. Other messages wait about as long behind it.
+	minFlight = 600_000
+	// flightPerMember lengthens that time in a very large group, where each member adds 8 µs between two Acks.
+	flightPerMember = 16_000
+	// fullSample is the number of datagrams that suffices to raise the rate, so that a short burst on a fast link is measured.
+	fullSample = 128
+)
+
+// flight returns the time for which data may be in flight.
+func (c *capacity) flight() int64 {
+	trips := 2.5 // the data, its stamp and the Ack take one and a half round trips
+	if c.cfg.Large {
+		trips++ // Acks are rarer, and pass through the sequencer
+	}
+	flight := max(minFlight, flightPerMember*int64(len(c.paths)))
+	for i := range c.paths {
+		flight = max(flight, int64(trips*float64(c.paths[i].base)))
+	}
+	return flight
+}
+
+// note takes the position up to which all members hold all datagrams, and the sequencer's Traffic.Carried. A sample begins
+// and ends when that position moves, because it moves in large steps.
+func (c *capacity) note(now int64, stable, carried uint64) {
+	moved := stable > c.stable
+	c.stable = stable
+	if !moved || now <= c.began {
+		return
+	}
+	datagrams := min(stable-c.firstStable, carried-c.firstCarried) // positions also count stamps
+	rate := float64(datagrams) / float64(now-c.began)
+	rises := rate > c.rate
+	complete := now > c.ends || rises && datagrams >= fullSample
+	if !complete {
+		return
+	}
+	// A lower rate says nothing about the network unless a sender had more to send.
+	if rises || slices.ContainsFunc(c.senders, func(m sender) bool { return m.blocked }) {
+		c.rate += (rate - c.rate) / 2
+	}
+	c.firstStable = stable
+	c.firstCarried = carried
+	c.began = now
+	c.ends = now + c.flight()
+}
+
+// datagrams returns the estimate.
+func (c *capacity) datagrams() int {
+	return int(min(c.rate*float64(c.flight()), float64(c.cfg.Window)))
+}

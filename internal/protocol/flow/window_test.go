@@ -1,0 +1,77 @@
+package flow
+
+import "testing"
+
+// sharesAfter returns the shares of four members after they have sent a datagram in each of their intervals for a while,
+// and have then reported their backlogs. The window is 1,024 datagrams, and the round trip 10 ms. carries is the
+// number of datagrams that the network delivers in minFlight.
+func sharesAfter(intervals [4]int64, backlogs [4]int, carries float64) (shares [4]int) {
+	const end = 200 * ms
+	c := newControl()
+	for i, interval := range intervals {
+		for now := interval; interval > 0 && now <= end; now += interval {
+			c.NoteData(now, i)
+		}
+		c.NoteBacklog(end, i, backlogs[i])
+	}
+	c.window.capacity.rate = (carries + 0.5) / minFlight
+	c.window.divide(end)
+	for i := range shares {
+		shares[i] = c.window.senders[i].share
+	}
+	return shares
+}
+
+func TestBacklogsGetWhatOtherSendersDoNotNeed(t *testing.T) {
+	for name, c := range map[string]struct {
+		intervals      [4]int64
+		backlogs, want [4]int
+	}{
+		"idle":                 {want: [4]int{256, 256, 256, 256}},
+		"no backlog":           {intervals: [4]int64{ms, ms}, want: [4]int{384, 384, 128, 128}},
+		"light neighbors":      {intervals: [4]int64{ms, ms, ms, ms}, backlogs: [4]int{300}, want: [4]int{640, 128, 128, 128}},
+		"two backlogs":         {intervals: [4]int64{ms, ms, ms, ms}, backlogs: [4]int{300, 2}, want: [4]int{384, 384, 128, 128}},
+		"a busy neighbor":      {intervals: [4]int64{ms, 160_000}, backlogs: [4]int{300}, want: [4]int{581, 187, 128, 128}},
+		"a very busy neighbor": {intervals: [4]int64{ms, ms / 100}, backlogs: [4]int{300}, want: [4]int{384, 384, 128, 128}},
+	} {
+		if got := sharesAfter(c.intervals, c.backlogs, 1024); got != c.want {
+			t.Errorf("%s: shares %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestBacklogGetsNoMoreThanTheNetworkCarries(t *testing.T) {
+	for carries, want := range map[float64]int{0: 256, 200: 256, 500: 500, 5000: 640} {
+		if got := sharesAfter([4]int64{ms, ms, ms, ms}, [4]int{300}, carries)[0]; got != want {
+			t.Errorf("the network carries %v datagrams: share %d, want %d", carries, got, want)
+		}
+	}
+}
+
+func TestCapacityFollowsTheRateOfDataAndFallsOnlyUnderABacklog(t *testing.T) {
+	c := newControl()
+	var now int64
+	var carried uint64
+	for _, step := range []struct{ delivered, backlog, want int }{{400, 300, 400}, {10, 0, 400}, {100, 300, 100}} {
+		c.NoteBacklog(now, 2, step.backlog)
+		for range 20 {
+			now += 2 * minFlight
+			carried += 2 * uint64(step.delivered)
+			c.window.capacity.note(now, 2*carried, carried) // Each datagram has a stamp of its own.
+		}
+		if got := c.window.capacity.datagrams(); got < step.want-1 || got > step.want {
+			t.Errorf("%+v: %d datagrams", step, got)
+		}
+	}
+}
+
+func TestLongBurstGetsItsShareAtOnce(t *testing.T) {
+	for backlog, want := range map[int]bool{5: false, 300: true} {
+		c := newControl()
+		c.Review(ms, true, 0)
+		c.NoteBacklog(ms+1, 2, backlog)
+		if _, announce := c.Review(ms+1, true, 0); announce != want {
+			t.Errorf("backlog %d: new shares are announced: %v", backlog, announce)
+		}
+	}
+}
