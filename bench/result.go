@@ -123,7 +123,7 @@ type Result struct {
 
 	probedMbps float64 // speed of a link as the preflight has measured it; 0 = not known
 
-	announced []string // what followed from the preflight; set only in the first result that Run returns
+	announced []string // what the preflight has found; set only in the first result that Run returns
 	missing   []string // lines that say which planned runs have no result, and why; set only in the first result that Run returns
 
 	comparison *comparison // verdicts of Options.Gate; set only in the first result that Run returns

@@ -161,7 +161,7 @@ type bench struct {
 	missing  []string                   // lines that say which planned runs have no result, and why
 
 	preflights map[int]*fabric.Preflight // tests of the network between the machines, by version of IP
-	announced  []string                  // sentences that say what followed from these tests
+	announced  []string                  // what these tests have found, for the page
 
 	// start starts a worker: a test replaces it.
 	start   func(name string, at hosts.Launcher, s *Scenario, command []string) (*hosts.Process, error)
@@ -281,6 +281,7 @@ func (b *bench) try(ctx context.Context, where *site, s *Scenario, r *Result) er
 	}
 	c := newCluster(s, b.progress)
 	defer c.stop()
+	c.networkFault = b.networkFault(*s)
 	if err := b.startAll(ctx, c, assignments, where); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +26,7 @@ type cluster struct {
 	readers      sync.WaitGroup // the goroutines that read the workers' reports, one for each worker process
 	lastDelivery time.Time      // time at which any worker last reported new deliveries; before the first report, the scheduled end of sending
 	strangers    uint64         // number of forged datagrams that were received by a host outside the cluster
+	networkFault string         // what the preflight has found wrong between the hosts, or ""
 }
 
 // process is the process of a worker.
@@ -165,8 +167,8 @@ func (c *cluster) await(ctx context.Context, s stage, timeout time.Duration, ove
 	return nil
 }
 
-// timeoutError says which workers have not reached a stage in time. If none has, it names none, because all wait for
-// the one that is at fault.
+// timeoutError says which workers have not reached a stage in time. If all are late, it names none, because they may
+// all be waiting for one.
 func (c *cluster) timeoutError(late []*process, s stage, timeout time.Duration) error {
 	who := late[0].Name() + " was not"
 	switch {
@@ -177,7 +179,7 @@ func (c *cluster) timeoutError(late []*process, s stage, timeout time.Duration) 
 	}
 	hint := ""
 	if s == ready && c.scenario.Machines > 0 {
-		hint = "; look at the firewalls, and test the network with stampede network"
+		hint = "; " + cmp.Or(c.networkFault, "look at the firewalls, and test the network with stampede network")
 	}
 	return fmt.Errorf("%s %v within %v%s", who, s, timeout, hint)
 }
@@ -255,7 +257,11 @@ func (c *cluster) delivers(host int) bool {
 // seconds, and later with many hosts or on a busy machine.
 func (c *cluster) ready(ctx context.Context) error {
 	store := time.Duration(c.scenario.Join+c.scenario.State) * 100 * time.Millisecond // the state
-	timeout := time.Minute + store + time.Duration(c.scenario.Hosts)*c.scenario.engine().startPerHost
+	timeout := time.Minute
+	if c.networkFault != "" {
+		timeout = faultyNetworkTimeout
+	}
+	timeout += store + time.Duration(c.scenario.Hosts)*c.scenario.engine().startPerHost
 	return c.await(ctx, ready, timeout, nil)
 }
 
@@ -272,9 +278,17 @@ func (c *cluster) complete(ctx context.Context, t *worker.Schedule, stalled time
 	if s := c.scenario; s.LinkRate > 0 { // a single long message may need that much
 		stalled += time.Duration(float64(s.Size*s.Senders) * 8e3 / s.capacity(!s.multicast()))
 	}
+	// Plain sockets are ready without hearing each other, so a fault of the network stops them only now.
+	mayBeCutOff := c.networkFault != "" && c.scenario.engine().baseline
+	if mayBeCutOff {
+		stalled = faultyNetworkTimeout
+	}
 	err := c.await(ctx, complete, time.Until(end)+c.scenario.recoveryTime()+worker.MaxDrain, func() bool {
 		return time.Since(c.lastDelivery) > stalled && time.Since(end) > stalled
 	})
+	if err == nil && mayBeCutOff && slices.ContainsFunc(c.workers, func(w *process) bool { return w.stage < complete }) {
+		return errors.New(c.networkFault)
+	}
 	if err == nil && c.scenario.killed() > 0 && c.workers[c.scenario.killed()-1].stage != gone {
 		return errors.New("the host that was killed still runs")
 	}

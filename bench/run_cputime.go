@@ -71,8 +71,8 @@ func parseStat(text string, earliest, latest int64) cpuReading {
 // sample the other counters at each tick. Some kernels sample short idle times, too. That is why worker.Schedule keeps the
 // senders out of phase with the tick.
 //
-// An error in the time of a reading enters the total once for each CPU: with 128 of them, one tick is more than a busy
-// second. So within that error, the sampled counters decide.
+// An error in the time of a reading enters the total once for each CPU: with 128 CPUs, an error of one tick becomes 1.28 s.
+// So the result is the sampled busy time, clamped to the range that this error leaves for the computed one.
 func timeBetween(from, to []cpuReading) (sum machineTime) {
 	for i, a := range from {
 		b := to[i]

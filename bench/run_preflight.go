@@ -2,7 +2,6 @@ package bench
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -17,9 +16,14 @@ import (
 
 // This file tests the network between machines before the first run. Otherwise a firewall or a lack of multicast would
 // show only as a cluster that does not form within a minute.
+//
+// A run is tried in spite of a fault, because Stampede can work around one closed port, and raw sockets bypass a firewall.
 
-// preflight tests the network for each version of IP that the runs use, and changes runs to unicast where necessary.
-// The engines of other programs cause no test, because they use other ports.
+// faultyNetworkTimeout is how long a run waits for its hosts to reach each other if the preflight has found a fault.
+const faultyNetworkTimeout = 10 * time.Second
+
+// preflight tests the network for each version of IP that the runs use, changes runs to unicast where necessary, and
+// warns of the faults that remain. The engines of other programs cause no test, because they use other ports.
 func (b *bench) preflight(ctx context.Context, runs []Scenario) error {
 	b.preflights = map[int]*fabric.Preflight{}
 	for _, ip := range []int{4, 6} {
@@ -42,6 +46,11 @@ func (b *bench) preflight(ctx context.Context, runs []Scenario) error {
 		b.preflights[ip] = p
 		if _, faults := p.Faults(len(b.machines)); len(faults) > 0 {
 			b.fallBackToUnicast(runs, ip, faults[0].Found)
+		}
+	}
+	for _, fault := range distinct(runs, b.networkFault) {
+		if fault != "" {
+			b.announce("Warning: " + fault + ".")
 		}
 	}
 	return nil
@@ -98,20 +107,20 @@ func (b *bench) announce(text string) {
 	writeWrapped(b.Table, "", text)
 }
 
-// networkFault returns an error if the preflight has shown that the hosts of a run cannot form a cluster.
-func (b *bench) networkFault(r *Result) error {
-	p := b.preflights[r.IP]
-	if p == nil {
-		return nil
+// networkFault describes what the preflight has found wrong between the hosts of a run, or returns "".
+func (b *bench) networkFault(s Scenario) string {
+	p := b.preflights[s.IP]
+	if p == nil || s.engine().external() {
+		return ""
 	}
-	unicast, multicast := p.Faults(r.Hosts)
+	unicast, multicast := p.Faults(s.Hosts)
 	switch {
-	case len(unicast) > 0 && !r.engine().external():
-		return errors.New(joinFindings(unicast))
-	case len(multicast) > 0 && r.Transport == "multicast":
-		return fmt.Errorf("%s; UDP port %d must be open; without multicast, use --transport unicast", joinFindings(multicast), multicastPort)
+	case len(unicast) > 0:
+		return joinFindings(unicast)
+	case len(multicast) > 0 && s.multicast():
+		return fmt.Sprintf("%s; UDP port %d must be open; without multicast, use --transport unicast", joinFindings(multicast), multicastPort)
 	}
-	return nil
+	return ""
 }
 
 func joinFindings(all []fabric.Finding) string {

@@ -14,12 +14,8 @@ var errAddressTaken = errors.New("a host could not start")
 
 // run runs a scenario, again if there is a reason to. The result lists the tries that it replaces.
 func (b *bench) run(ctx context.Context, where *site, s *Scenario) (r Result) {
-	r = newResult(s, b.env)
-	if err := b.networkFault(&r); err != nil {
-		r.Error = err.Error()
-		return r
-	}
 	if s.Load > 0 && s.Rate == 0 {
+		r = newResult(s, b.env)
 		r.Error = "no saturation was measured that this could be a share of"
 		return r
 	}

@@ -161,22 +161,26 @@ func TestBenchTestsTheNetworkFirst(t *testing.T) {
 	testenv.NeedCommand(t, "nft")
 	t.Parallel()
 	for name, c := range map[string]struct {
-		closed    string // UDP ports at which the firewall of the third host drops everything
-		transport string
-		status    int
-		used      string
-		want      []string
+		closed string // UDP ports at which the firewall of the third host drops everything
+		flags  string
+		status int
+		used   string
+		want   []string
 	}{
-		"open":        {"7402", "auto", 0, "multicast", nil},
-		"firewall":    {"7400-7401", "auto", failed, "multicast", []string{"failed", "THIRD receives nothing", "firewall", "7400"}},
-		"fallback":    {"7401", "auto", 0, "unicast", []string{"by unicast, because THIRD hears nobody's multicast"}},
-		"no fallback": {"7401", "multicast", failed, "multicast", []string{"failed", "THIRD hears nobody's multicast", "7401"}},
+		"open":           {"7402", "", 0, "multicast", nil},
+		"firewall":       {"7400-7401", "", failed, "multicast", []string{"failed", "within 10s; THIRD receives nothing", "firewall", "7400"}},
+		"only multicast": {"7400", "", 0, "multicast", []string{"Warning: THIRD receives nothing"}},
+		"fallback":       {"7401", "", 0, "unicast", []string{"by unicast, because THIRD hears nobody's multicast"}},
+		"no fallback":    {"7401", "--transport multicast", 0, "multicast", []string{"Warning: THIRD hears nobody's multicast", "7401"}},
+		"plain sockets":  {"7401", "--transport multicast --engine raw", failed, "multicast", []string{"failed", "7401"}},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			l, names, arg := networkLab(t)
 			testenv.Output(t, l.Hosts[2].Command(t.Context(), "nft",
 				"add table inet f; add chain inet f in { type filter hook input priority 0; }; add rule inet f in udp dport "+c.closed+" drop"))
-			arg = append(arg, strings.Join(names[:3], ","), "--program", program(t).Path, "--rate", "100", "--transport", c.transport)
+			arg = append(arg, strings.Join(names[:3], ","), "--program", program(t).Path, "--rate", "100")
+			arg = append(arg, strings.Fields(c.flags)...)
 			o := run(t, brief(arg...)...)
 			said := strings.ReplaceAll(strings.Join(strings.Fields(o.stderr), " "), names[2], "THIRD")
 			if o.status != c.status || strings.Contains(said, "WRONG") || !strings.Contains(o.stdout, `"transport": "`+c.used) {

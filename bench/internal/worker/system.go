@@ -136,7 +136,7 @@ func (p *processor) state() *State {
 	})
 	buffered := info.ReceiveBufferBytes / max(info.Charge.Datagram, info.DatagramBytes)
 	s.SmallBuffer = buffered < core.DefaultWindow(p.a.Plan.Hosts)/info.DatagramBytes
-	s.WindowWait = time.Duration(n["flow_waited_window"])
+	s.WindowWait = time.Duration(n["flow_waited_window"] + n["flow_waited_overload"])
 	s.SentData = n["order_sent_data"]
 	s.Retransmits, s.Refused = n["order_retransmits"], refused
 	if p.lossy != nil {
