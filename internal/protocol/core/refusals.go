@@ -22,7 +22,8 @@ import (
 //	it is repaired, and host 9 has one      reported at once: it is another source
 //
 // A damaged header can seem to have another version, key or cluster name. So these verdicts count
-// only if no valid datagrams come from the same address, and two different refused ones in a row agree.
+// only if the address is not that of a member, no valid datagrams come from it, and two different refused
+// ones in a row agree.
 //
 // Invariant: a source where a processor is or was known is never left out. Of the others, the
 // strangers, whose addresses somebody may have invented, only a few are remembered. Then a new one
@@ -104,7 +105,7 @@ func (s *source) confirms(latest suspicion, port uint16, sum uint32) bool {
 // It may be of another configuration, and then does not make its sender heard.
 func (c *Core) clearSuspicions(from netip.AddrPort) {
 	if c.Table().IsMember(from) {
-		return // members are known to be configured correctly, and a search for each of their datagrams is too slow
+		return // members raise no suspicion, and a search for each of their datagrams is too slow
 	}
 	for i := range c.refusals.sources {
 		if s := &c.refusals.sources[i]; s.port == from.Port() && s.address == from.Addr() {
@@ -141,7 +142,7 @@ func (c *Core) noteRefused(now int64, v wire.Verdict, b []byte, from netip.AddrP
 	wire.ReadHeader(b, &h)
 	fresh := source{address: from.Addr(), verdict: v, known: known, heard: now, next: now}
 	if v == wire.BadVersion || v == wire.NoKey || v == wire.NotSealed || v == wire.BadCluster { // damage can cause these
-		if c.HearsAddress(now, from) {
+		if c.Table().IsMember(from) || c.HearsAddress(now, from) {
 			return
 		}
 		if s == nil {
