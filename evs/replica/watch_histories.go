@@ -27,7 +27,7 @@ func (l *historyLog) note(log *slog.Logger, own *Status, others []replication.Hi
 	}
 	for _, h := range others {
 		log.Warn("there is another history with the name of this service; "+
-			"stop the replicas of the one that is not meant, and keep their directories",
+			"stop the replicas of the one that is not meant, and keep their directories; if these are two services, give them different names",
 			"other", h.String(), "own_history", own.History, "own_voters", own.Voters, "own_entries", own.Last)
 	}
 }
