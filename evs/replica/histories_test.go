@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -122,24 +123,49 @@ func TestServiceInMemoryBeginsAgainWhenAllReplicasHaveRestarted(t *testing.T) {
 	})
 }
 
-// The time is simulated.
-func TestFoundersDoNotWaitForProcessorsWithoutReplicas(t *testing.T) {
-	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
-		c.Handle(1).Close()
-		c.Handle(2).Close()
-		time.Sleep(2 * time.Second)
-		began := time.Now()
-		for i := range 20 {
-			r, err := replica.Open(t.Context(), c.Handle(1), counters{}, replica.Options{Name: fmt.Sprint("s", i), Voters: []evs.ProcessorID{1}})
-			testenv.Must(t, err)
-			defer r.Close()
-			countA(t, r, "1")
-			if len(r.Status().Others) != 1 {
-				t.Fatal("the processors have not met")
-			}
-		}
-		if took := time.Since(began); took >= time.Second/2 {
-			t.Errorf("20 foundings, one after the other, have taken %v", took)
-		}
-	})
+var servicesFlag = flag.Int("services", 20, "how many services TestFoundingsDoNotMultiplyTheWait founds")
+
+// Processors 1 and 2 found services one after the other, while 3 runs no replica. The time is simulated.
+func TestFoundingsDoNotMultiplyTheWait(t *testing.T) {
+	for name, opensAlone := range map[string]bool{"all have met": false, "a founder opens before they meet": true} {
+		t.Run(name, func(t *testing.T) {
+			evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+				open := func(id evs.ProcessorID, service int) *replica.Replica {
+					o := replica.Options{Name: fmt.Sprint("s", service), Voters: []evs.ProcessorID{1, 2}, Logger: slog.New(slog.DiscardHandler)}
+					r, err := replica.Open(t.Context(), c.Handle(id), counters{}, o)
+					testenv.Must(t, err)
+					return r
+				}
+				meet := func() {
+					for id := range evs.ProcessorID(3) {
+						c.Handle(id + 1).Close()
+					}
+					time.Sleep(2 * time.Second)
+				}
+				if !opensAlone {
+					meet()
+				}
+				for i := range *servicesFlag {
+					defer open(1, i).Close()
+				}
+				if opensAlone {
+					meet()
+				}
+				began := time.Now()
+				for i := range *servicesFlag {
+					r := open(2, i)
+					defer r.Close()
+					countA(t, r, "1")
+					if len(r.Status().Others) != 2 {
+						t.Fatal("the processors have not met")
+					}
+				}
+				each := time.Since(began) / time.Duration(*servicesFlag)
+				t.Logf("a founding takes %v", each)
+				if each > 20*time.Millisecond {
+					t.Error("the founders wait for the processor without replicas")
+				}
+			})
+		})
+	}
 }

@@ -117,6 +117,9 @@ func (c *Core) Regular(now int64, id ConfigID, members []uint32) {
 	c.offers.forgetAbsent()
 	c.clocks.forgetAbsent()
 	c.allowance.forgetAbsent()
+	if began {
+		c.exchange.forgetBystanders()
+	}
 	if c.exchange.phase != awaitingCall || began {
 		c.begin(exchangeName{number: id.Epoch, life: id.RepIncarnation, replica: id.Rep}, 0)
 	}
@@ -124,10 +127,7 @@ func (c *Core) Regular(now int64, id ConfigID, members []uint32) {
 
 // Transitional says that a configuration ends. The ordered messages up to the next Regular are
 // uncertain: other replicas may get them in another order, or not at all.
-func (c *Core) Transitional() {
-	c.uncertain = true
-	c.exchange.forgetBystanders()
-}
+func (c *Core) Transitional() { c.uncertain = true }
 
 // begin ends the present epoch and starts a new exchange. It is called for each new configuration and each Call.
 func (c *Core) begin(name exchangeName, floor uint64) {
@@ -167,6 +167,9 @@ func (c *Core) Deliver(now int64, from uint32, ordered bool, message []byte, res
 		return
 	case lineage != 0 && lineage != c.ledger.Lineage:
 		c.strangers.onMessage(from, kind, lineage, r)
+	}
+	if kind == callMessage || kind == stateMessage {
+		c.exchange.noteReplica(from)
 	}
 	switch {
 	case ordered && (c.uncertain || c.exchange.phase == awaitingCall && kind != callMessage):

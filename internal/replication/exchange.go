@@ -78,7 +78,6 @@ func (x *exchange) call() {
 }
 
 func (x *exchange) onCall(from uint32, m call) {
-	x.bystanders = slices.DeleteFunc(x.bystanders, func(id uint32) bool { return id == from })
 	switch name := m.exchange; {
 	case from != x.env.Self:
 	case name.life == x.env.Life:

@@ -11,7 +11,7 @@ import (
 // all founders, so a State with data comes first, and prevents it.
 type listening struct {
 	firstVoters []uint32 // Config.Founders, or the list of another replica that has named this one
-	bystanders  []uint32 // members that are known to run no replica
+	bystanders  []uint32 // members that run no replica, or have been silent since before a wait that has run out
 	stateDue    int64    // when this replica sends its State at the latest; never if it has done so
 }
 
@@ -27,19 +27,23 @@ func (x *exchange) listen() {
 // releaseState sends the State of this exchange, unless that is done or must wait.
 func (x *exchange) releaseState() {
 	if x.stateDue != never && !x.holdsState() {
+		// A founder that starts later must not cause a second wait for the same members.
+		x.bystanders = append(x.bystanders, x.awaited()...)
 		x.stateDue = never
 		x.tellState()
 	}
 }
 
-// holdsState reports whether this replica could found the service, and still waits for the State of another member.
-func (x *exchange) holdsState() bool {
+func (x *exchange) holdsState() bool { return x.env.now < x.stateDue && len(x.awaited()) > 0 }
+
+// awaited returns the members whose States should come before that of this replica, because it could found the service.
+func (x *exchange) awaited() []uint32 {
 	knowsOfData := x.ledger.Lineage != 0 || x.lineage != 0
 	if knowsOfData || !slices.Contains(x.firstVoters, x.env.Self) {
-		return false
+		return nil
 	}
-	return x.env.now < x.stateDue && slices.ContainsFunc(x.env.members, func(id uint32) bool {
-		return !slices.Contains(x.firstVoters, id) && !slices.Contains(x.bystanders, id) && x.state(id) == nil
+	return slices.DeleteFunc(slices.Clone(x.env.members), func(id uint32) bool {
+		return slices.Contains(x.firstVoters, id) || slices.Contains(x.bystanders, id) || x.state(id) != nil
 	})
 }
 
@@ -49,8 +53,13 @@ func (x *exchange) foundersListened() bool {
 	return slices.Contains(x.firstVoters, x.env.Self) || slices.ContainsFunc(x.states, namesSender)
 }
 
-// forgetBystanders is called when a configuration ends, because replicas can start unheard from then on.
-func (x *exchange) forgetBystanders() { x.bystanders = nil }
+// noteReplica notes that a member runs a replica, of any lineage.
+func (l *listening) noteReplica(member uint32) {
+	l.bystanders = slices.DeleteFunc(l.bystanders, func(id uint32) bool { return id == member })
+}
+
+// forgetBystanders is called after a change of the configuration, during which replicas may have started unheard.
+func (l *listening) forgetBystanders() { l.bystanders = nil }
 
 // onRunning takes the lineage of a Durable. A new replica that waits for a history without a majority turns to a
 // rival that runs, from the next exchange on. onRunning reports whether it has just decided so.

@@ -2,6 +2,7 @@ package replication_test
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"stampede/internal/replication"
@@ -47,6 +48,41 @@ func TestFoundersWithoutListListenToo(t *testing.T) {
 		o.check()
 		if o.wrong != "" || o.confirming != 0 {
 			t.Fatalf("seed %d: %q confirm commands beside the data of e: %s", seed, o.confirming, o.wrong)
+		}
+	}
+}
+
+// Site e has the only data. It misses a whole wait of the founders a and b, and answers before c starts.
+func TestFoundersWaitAgainForMemberThatAnswersLate(t *testing.T) {
+	o := newOperator(0, new(outcomes))
+	o.wipe(everyone, a|b|c)
+	o.check()
+	o.wipe(a|b|c|d, a|b|c)
+	o.still = c | e
+	o.pass(1)
+	o.still = c
+	o.pass(0)
+	o.still = c | e
+	o.restart(3)
+	o.pass(0)
+	if problem := o.hosts[0].Core.Status().Problem; !strings.Contains(problem, "listens") {
+		t.Errorf("the founder does not wait for e: %s", problem)
+	}
+}
+
+// Two replicas join at once, so each hears the answers to the other one's Call.
+func TestNewReplicaDoesNotReportTheOnlyHistory(t *testing.T) {
+	for seed := range uint64(10) {
+		o := newOperator(3*seed, new(outcomes))
+		o.wipe(everyone, a|b|c)
+		o.check()
+		o.wipe(d|e, 0)
+		for !o.proceed(1) {
+			for i := range (d | e).each {
+				if others := o.hosts[i].Core.Status().OtherHistories; len(others) > 0 {
+					t.Fatalf("seed %d: %s reports %v", seed, name(i), &others[0])
+				}
+			}
 		}
 	}
 }

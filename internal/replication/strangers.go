@@ -132,8 +132,11 @@ func (s *strangers) judge() {
 // histories returns the other histories, in the order of their lineages. A lineage without any entry is left out: it
 // stems from a founding that is under way, or was interrupted.
 func (s *strangers) histories() (all []History) {
-	var lineages []uint64
 	own := cmp.Or(s.ledger.Lineage, s.exchange.lineage)
+	if own == 0 {
+		return nil // a new replica may be about to join any history that it has heard
+	}
+	var lineages []uint64
 	for _, o := range s.list {
 		if o.last.index > 0 && o.lineage != own {
 			lineages = append(lineages, o.lineage)
