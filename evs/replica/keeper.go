@@ -19,7 +19,7 @@ import (
 //   - the last run ended during Restore, by a panic, by an error of the database or with ErrConflict, or while replicas differed;
 //   - a program without checkpoints has used the directory since.
 //
-// An error of Recover or Commit, or a panic's value, that wraps errors.ErrUnsupported does not count here. It ends the
+// Except in Restore, an error or a panic's value that wraps errors.ErrUnsupported does not count here. It ends the
 // replica, but says that the committed data are sound, as when the disk is full or the file is locked.
 //
 // A directory that is new, or from release 0.1 or 0.2, may have no snapshot. Then the whole log is applied, so the

@@ -176,8 +176,8 @@ func (s stream) Write(b []byte) (int, error) {
 func (m *machine) write(d *draft) (err error) {
 	defer m.origin.views.done()
 	defer func() {
-		// Unless the writer has failed, the database may be damaged, and a start from it would fail here again.
-		if err != nil && m.tx.keeper != nil && d.out != nil {
+		// Unless the writer or the host has failed, the database may be damaged, and a start from it would fail here again.
+		if err != nil && !errors.Is(err, errors.ErrUnsupported) && m.tx.keeper != nil && d.out != nil {
 			if _, failed := d.out.Write(nil); failed == nil {
 				err = errors.Join(err, m.store.RevokeToken())
 			}

@@ -34,7 +34,8 @@ type Verifier interface {
 	Digester
 	// Verify is called when all changes are committed. It opens a view of the database, as Freezer.Freeze does, and
 	// returns a function that computes from all data in that view what Digest returns now. The function is called once,
-	// may run at the same time as steps, and should return soon after ctx ends. An error or a panic counts as damage.
+	// may run at the same time as steps, and should return soon after ctx ends. An error or a panic counts as damage,
+	// unless it wraps errors.ErrUnsupported: then the replica ends, and leaves the database alone.
 	Verify() (recompute func(ctx context.Context) (digest uint64, err error))
 }
 
@@ -84,6 +85,11 @@ func (m *machine) beginCheck() (check func() error, err error) {
 		err := compareDigest(m.stopped, recompute, want)
 		if err == nil || m.stopped.Err() != nil {
 			return m.stopped.Err()
+		}
+		if errors.Is(err, errors.ErrUnsupported) {
+			err = fmt.Errorf("the machine cannot check its state: %w", err)
+			m.driver.end(err)
+			return err
 		}
 		err = fmt.Errorf("%w at entry %d: %v", errDamaged, index, err)
 		m.integrity.damage.Store(&err)

@@ -100,6 +100,15 @@ func markHostError(err error) error {
 	return err
 }
 
+// markReadError is markHostError for reading the open database. If its file has vanished or has unreadable sectors,
+// data are lost, and a restore is the cure.
+func markReadError(err error) error {
+	if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.EIO) {
+		return err
+	}
+	return markHostError(err)
+}
+
 // readOnly opens a file without loading its free list, and keeps writers out.
 var readOnly = &bolt.Options{ReadOnly: true, Timeout: time.Second}
 
@@ -146,7 +155,10 @@ func (d *database) Commit(checkpoint []byte) error {
 	if err := cmp.Or(err, b.Put(metadataKey, meta), b.Put(checkpointKey, checkpoint)); err != nil {
 		return err
 	}
-	return markHostError(cmp.Or(d.tx.Commit(), d.begin()))
+	if err := d.tx.Commit(); err != nil {
+		return hostError{err} // bbolt hides the cause if the file cannot grow, and panics if it meets damage
+	}
+	return d.begin()
 }
 
 // Freeze can use a read transaction, because the replica has committed all steps.
@@ -158,7 +170,7 @@ func (d *database) Freeze() func(io.Writer) error {
 		}
 		defer view.Rollback()
 		_, err := view.WriteTo(w)
-		return err
+		return markReadError(err)
 	}
 }
 

@@ -193,3 +193,17 @@ func TestOnlyDamageAsksForARestore(t *testing.T) {
 		d.close()
 	}
 }
+
+func TestVerifyTellsALostFileFromOneThatCannotBeOpened(t *testing.T) {
+	table := openTable(t)
+	want := func(damaged bool) {
+		t.Helper()
+		if _, err := table.Verify()(t.Context()); err == nil || errors.Is(err, errors.ErrUnsupported) == damaged {
+			t.Errorf("Verify returns %#v", err)
+		}
+	}
+	testenv.Must(t, os.Remove(table.path))
+	want(true)
+	testenv.Must(t, os.Symlink(table.path, table.path)) // makes opening fail, as a lack of file descriptors does
+	want(false)
+}

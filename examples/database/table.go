@@ -52,7 +52,7 @@ func (t *table) Verify() func(context.Context) (uint64, error) {
 		}
 		defer view.Rollback()
 		if err := checkPages(ctx, view, allPages); err != nil {
-			return 0, err
+			return 0, markReadError(err)
 		}
 		rows, state := view.Bucket(rowsBucket), view.Bucket(replicaBucket)
 		if rows == nil || state == nil {

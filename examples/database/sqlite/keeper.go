@@ -179,7 +179,7 @@ func (k *keeper) Snapshot(w io.Writer) error {
 	}
 	f, err := os.Open(path)
 	if err != nil {
-		return err
+		return unsupported(err.Error())
 	}
 	defer f.Close()
 	_, err = io.Copy(w, f)
