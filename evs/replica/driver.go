@@ -38,6 +38,7 @@ type driver struct {
 	progress  progress
 	lag       lag         // decides whether outside clients are served
 	readiness lagDetector // decides on Status.Problem, and tolerates more
+	diskHangs bool        // whether a write has taken long enough to be the cause of a problem
 	failed    error
 }
 

@@ -65,6 +65,23 @@ func (d *driver) needsEarlierVersion(s *replication.Status) bool {
 
 // problem returns Status.Problem. The caller holds d.mu.
 func (d *driver) problem(s *replication.Status) string {
+	problem := cmp.Or(d.outage(s), d.readiness.problem(s, d.applied))
+	if problem != "" && d.diskHangs && d.failed == nil {
+		return problem + "; the disk of this replica does not finish a write: check it"
+	}
+	return problem
+}
+
+// currentOutage is outage for those who do not hold d.mu.
+func (d *driver) currentOutage() string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.outage(new(d.core.Status()))
+}
+
+// outage says why no command can be answered, or returns "". A replica that is only behind has no outage, because it
+// answers callers that wait long enough. The caller holds d.mu.
+func (d *driver) outage(s *replication.Status) string {
 	if d.failed != nil {
 		return d.failed.Error()
 	}
@@ -73,7 +90,7 @@ func (d *driver) problem(s *replication.Status) string {
 	if service != "" && machine != "" {
 		return service + "; " + machine
 	}
-	return cmp.Or(service, machine, d.readiness.problem(s, d.applied))
+	return service + machine
 }
 
 // withProblem adds to an error why the service does not answer, if that is known. The caller holds d.mu.
@@ -97,7 +114,8 @@ func (d *driver) sample(diskSeconds int) (_ replication.Status, ready bool) {
 	defer d.mu.Unlock()
 	s := d.core.Status()
 	d.progress.add(&s)
-	d.readiness.add(&s, d.core.HighestApplied(), diskSeconds)
+	d.readiness.add(&s, d.core.HighestApplied())
+	d.diskHangs = diskSeconds >= maxLagSeconds
 	d.toMachine.activity.sample()
 	d.behind() // keeps the measurement current while no client asks
 	return s, d.core.Ready()

@@ -16,8 +16,7 @@ const maxLagSeconds = 3
 // A replica that catches up is compared with the end of the log. Any other is compared with the fastest replica, so a
 // flood that keeps all state machines busy makes none of them unready.
 type lagDetector struct {
-	samples   [maxLagSeconds + 1]lagSample // one for each of the last seconds, oldest first
-	diskHangs bool
+	samples [maxLagSeconds + 1]lagSample // one for each of the last seconds, oldest first
 }
 
 // lagSample is how far the service was at one time.
@@ -27,10 +26,9 @@ type lagSample struct {
 }
 
 // add is called once a second.
-func (l *lagDetector) add(s *replication.Status, highestApplied uint64, diskSeconds int) {
+func (l *lagDetector) add(s *replication.Status, highestApplied uint64) {
 	copy(l.samples[:], l.samples[1:])
 	l.samples[maxLagSeconds] = lagSample{ordered: s.Ordered, applied: min(highestApplied, s.Ordered)}
-	l.diskHangs = diskSeconds >= maxLagSeconds
 }
 
 // due returns the index up to which a ready replica has applied the log.
@@ -50,10 +48,8 @@ func (l *lagDetector) problem(s *replication.Status, applied uint64) string {
 	switch {
 	case applied >= min(l.due(s), s.Ordered):
 		return ""
-	case l.diskHangs:
-		return "this replica is behind the others, and its disk does not finish a write; check the disk, and use another replica"
 	case s.CatchingUp:
-		return "this replica is behind, and catches up; use another replica meanwhile"
+		return "this replica is behind: use another one until it catches up"
 	}
 	return fmt.Sprintf("the state machine of this replica is more than %d seconds behind another one; "+
 		"check the host, or lower the load", maxLagSeconds)

@@ -7,13 +7,13 @@ import (
 	"stampede/internal/replication/port"
 )
 
-// servingBackup is like Replica.serving, for a service at any version.
+// servingBackup is like Replica.serving, for a service at any version. A replica that is behind accepts the
+// request, because Replica.Backup waits until it has caught up.
 func (c *connection) servingBackup() (history string, err error) {
-	s := c.r.Status()
-	if s.Problem != "" {
-		return "", errors.New(s.Problem)
+	if outage := c.r.driver.currentOutage(); outage != "" {
+		return "", errors.New(outage)
 	}
-	return s.History, nil
+	return c.r.Status().History, nil
 }
 
 func (c *connection) backup() error {

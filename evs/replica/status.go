@@ -45,7 +45,8 @@ type Status struct {
 	// Others are the other voters, and the other processors that are present.
 	Others []Other `json:"others"`
 	// Problem says why this replica cannot answer commands at the moment. That includes being more than three seconds
-	// behind the others. It is empty if there is no problem, which is what a readiness probe should test.
+	// behind the others, in which case calls wait until the replica has caught up. It is empty if there is no problem,
+	// which is what a readiness probe should test.
 	Problem string `json:"problem,omitempty"`
 	// DiffersFrom are the voters whose results or state differ from this replica's, while no majority agrees with either
 	// side. The replica takes no commands or reads meanwhile.

@@ -19,7 +19,8 @@ func (r *Replica) watch() {
 	spoolWarned := false
 	var catchUp catchUpLog
 	var histories historyLog
-	for last, logged, seconds := "", "", 0; ; {
+	var problems problemLog
+	for {
 		select {
 		case <-tick.C:
 		case <-r.stopped.Done():
@@ -49,17 +50,39 @@ func (r *Replica) watch() {
 		histories.note(log, &s, sample.OtherHistories)
 		clocks.note(log, &s)
 		catchUp.note(log, &sample, s.Applied)
-		if seconds++; s.Problem != last {
-			last, seconds = s.Problem, 0
-		}
-		switch {
-		case s.Problem == "" && logged != "":
-			log.Info("the service answers again")
-			logged = ""
-		case s.Problem != "" && s.Problem != logged && seconds >= warnAfterSeconds:
-			log.Warn("the service answers no commands", "why", s.Problem)
-			logged = s.Problem
-		}
+		problems.note(log, s.Problem, r.driver.currentOutage() != "")
+	}
+}
+
+// problemLog logs each Status.Problem once, when it has lasted for some seconds, and logs its end.
+type problemLog struct {
+	last, logged string
+	seconds      int  // for how long the problem has been last
+	outage       bool // whether the log says that the service answers no commands
+}
+
+// note is called once a second. outage is false if the replica is only behind.
+func (l *problemLog) note(log *slog.Logger, problem string, outage bool) {
+	l.seconds++
+	if problem != l.last {
+		l.last = problem
+		l.seconds = 0
+	}
+	if problem == l.logged || problem != "" && l.seconds < warnAfterSeconds {
+		return
+	}
+	l.logged = problem
+	switch {
+	case problem == "" && l.outage:
+		log.Info("the service answers again")
+		l.outage = false
+	case problem == "":
+		log.Info("the replica is ready again")
+	case outage:
+		log.Warn("the service answers no commands", "why", problem)
+		l.outage = true
+	default:
+		log.Warn("the replica is not ready", "why", problem)
 	}
 }
 
