@@ -279,7 +279,7 @@ func Restore(backup io.Reader, path, service string, processor uint32, random ui
 // Restore can pass neither for a new directory nor for a part of the old history.
 const restoringName = "restoring"
 
-var errRestoring = errors.New("a restore into this directory has not finished: restore the backup again, into a new directory")
+var errRestoring = errors.New("a restore into this directory has not finished: restore the backup again, into a new or empty directory")
 
 // fill writes a backup to an empty journal.
 func (j *Journal) fill(backup io.Reader, processor uint32, random uint64) error {
