@@ -96,7 +96,7 @@ func TestAddressesMayComeFromPackageNet(t *testing.T) {
 	if sc, err := linked.socketLinks(t.Context()); err != nil || sc.Links[0].Bind.String() != "[::]:5502" {
 		t.Errorf("the links are %v, %v", sc.Links, err)
 	}
-	if _, err := (Config{ID: 1, Multicast: resolve(":5500")}).Resolve(); err == nil {
-		t.Error("a multicast port without an address is accepted")
+	if _, err := (Config{ID: 1, Multicast: resolve(":5500")}).Resolve(); err != nil {
+		t.Errorf("a multicast port without an address must mean no multicast: %v", err)
 	}
 }

@@ -1,6 +1,7 @@
 package evs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/netip"
@@ -172,21 +173,28 @@ func (n *network) seeds(peers []netip.AddrPort) []netip.AddrPort {
 // Listen opens the socket for c, for programs that put a Network of their own around
 // it. New does this by itself if c.Network is nil. The caller must close the socket,
 // unless New has taken it over.
-func Listen(c Config) (*sock.Socket, error) {
+func Listen(c Config) (*sock.Socket, error) { return ListenContext(context.Background(), c) }
+
+// ListenContext is like Listen, but stops waiting for name servers when ctx ends, and returns its error. That wait can
+// take a minute. Once the socket is open, ctx has no effect on it.
+func ListenContext(ctx context.Context, c Config) (*sock.Socket, error) {
 	c = c.withDefaults()
 	if err := c.validate(); err != nil {
 		return nil, err
 	}
-	sc, err := c.socketLinks(context.Background())
+	sc, err := c.socketLinks(ctx)
 	if err != nil {
-		return nil, err
+		return nil, cmp.Or(ctx.Err(), err)
 	}
 	if c.Bind = sc.Bind; c.MTU != 0 {
 		sc.DatagramBytes = c.MTU - c.headers()
 	}
 	var lookupErr error
 	if c.namesChooseInterface() {
-		sc.Peers, lookupErr = c.lookUpForRoute(context.Background())
+		sc.Peers, lookupErr = c.lookUpForRoute(ctx)
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
 		sc.Peers = c.routePeers(sc.Peers, lookupErr == nil)
 	}
 	// Arrivals stay in the memory that they were received into. An idle link keeps its spare chunks, too.

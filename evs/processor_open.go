@@ -122,6 +122,9 @@ func (p *Processor) logOpened(links []sock.LinkInfo, lacking []string) {
 			p.log.warn("waiting for the address of a link", "link", i+1, "error", k.Err)
 		}
 	}
+	if !c.Multicast.IsValid() && c.Multicast.Port() != 0 {
+		p.log.warn("Config.Multicast has only a port, so multicast is off: add an address", "port", c.Multicast.Port())
+	}
 	if f.Wait == sock.Spin {
 		spin.CheckQuota(p.log.warn)
 	}

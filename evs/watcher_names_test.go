@@ -182,3 +182,20 @@ func TestSlowNameResolvesAndSilentNameDoesNotDelayClose(t *testing.T) {
 		}
 	})
 }
+
+func TestContextEndsTheWaitForNameServers(t *testing.T) {
+	for _, c := range []evs.Config{
+		{ID: 1, Insecure: true, BindName: "silent.test"},
+		{ID: 1, Insecure: true, PeerNames: []string{"silent.test:1"}},
+	} {
+		inBubble(t, func(t *testing.T) {
+			ctx, cancel := context.WithCancel(t.Context())
+			time.AfterFunc(time.Second, cancel)
+			began := time.Now()
+			_, err := evs.ListenContext(ctx, c)
+			if took := time.Since(began); err != context.Canceled || took > time.Second {
+				t.Errorf("ListenContext returns %v after %v of simulated time", err, took)
+			}
+		})
+	}
+}

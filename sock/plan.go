@@ -101,9 +101,6 @@ func (p *plan) checkAddresses() error {
 	if p.Peers = peers; len(peers) > 0 {
 		p.peer = choosePeer(peers)
 	}
-	if onlyPort(p.Group) {
-		return invalid("Group", "it has only the port %d: add a multicast address", p.Group.Port())
-	}
 	if p.multicast() {
 		switch {
 		case !p.Group.Addr().IsMulticast() || p.Group.Port() == 0:

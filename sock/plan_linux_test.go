@@ -24,7 +24,7 @@ func TestAddressesMayComeFromPackageNet(t *testing.T) {
 		"10.77.0.1:5502":                 {Bind: at(":5502"), Peers: peers},
 		"10.77.0.1:5503":                 {Bind: at("0.0.0.0:5503"), Peers: peers},
 		"10.88.0.1:5504":                 {Bind: at("10.77.0.1:5504"), Group: at("239.1.1.1:5500"), Links: []Link{{Bind: at(":5504"), Interface: "far"}}},
-		"Group: it has only the port":    {Bind: at("10.77.0.1:0"), Group: at(":5500")},
+		"10.77.0.1:5505":                 {Bind: at("10.77.0.1:5505"), Group: at(":5500")},
 		"Peers[0]: it has only the port": {Peers: []netip.AddrPort{at(":5501")}},
 	} {
 		s, err := Open(c)

@@ -98,7 +98,7 @@ func (f *checkFlags) run(c *cobra.Command, _ []string) error {
 	if err != nil {
 		return badUsage(fmt.Errorf("check: %w", err))
 	}
-	r, err := checkMachine(settings, config)
+	r, err := checkMachine(c.Context(), settings, config)
 	if err != nil {
 		return err
 	}
@@ -175,12 +175,15 @@ func (f *checkFlags) config(flags *pflag.FlagSet) (*conf.Settings, evs.Config, e
 }
 
 // checkMachine judges the socket of a processor, and the machine.
-func checkMachine(settings *conf.Settings, c evs.Config) (*checked, error) {
+func checkMachine(ctx context.Context, settings *conf.Settings, c evs.Config) (*checked, error) {
 	need := doctor.Need{
 		WindowBytes: c.Limits.WindowBytes, Detect: cmp.Or(c.FailureTimeout, evs.DefaultFailureTimeout),
 		Wait: sock.WaitMode(c.Socket.Wait), Multicast: c.Multicast.IsValid(),
 	}
-	links := openLinks(settings, c)
+	links := openLinks(ctx, settings, c)
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
 	r := &checked{}
 	var m *doctor.Machine
 	for i := range links {
@@ -197,10 +200,10 @@ func checkMachine(settings *conf.Settings, c evs.Config) (*checked, error) {
 
 // openLinks opens the socket of a processor for a moment, on other ports, and returns what came of each link. If it
 // cannot be opened at all, there is one link with the error.
-func openLinks(settings *conf.Settings, c evs.Config) (all []doctor.Link) {
+func openLinks(ctx context.Context, settings *conf.Settings, c evs.Config) (all []doctor.Link) {
 	c = withPorts(c, func(a netip.AddrPort) netip.AddrPort { return netip.AddrPortFrom(a.Addr(), 0) },
 		func(a netip.AddrPort) netip.AddrPort { return shiftPort(a, 20_000) })
-	s, err := evs.Listen(c)
+	s, err := evs.ListenContext(ctx, c)
 	if err != nil {
 		return []doctor.Link{{Socket: doctor.Socket{Err: settings.Locate(err)}}}
 	}
@@ -209,7 +212,7 @@ func openLinks(settings *conf.Settings, c evs.Config) (all []doctor.Link) {
 		return []doctor.Link{{Socket: doctor.Socket{Info: s.Info(), Degradations: s.Degradations(), Host: s.CheckHost()}}}
 	}
 	s.CheckLinks()
-	layout := layoutOf(s, c)
+	layout := layoutOf(ctx, s, c)
 	together, sharesARP := netif.FailTogether(layout), netif.SharesARP(layout)
 	for i, k := range s.Links() {
 		opened := doctor.Socket{Info: k.Info, Degradations: s.Degradations(), Host: k.Err}
@@ -222,14 +225,14 @@ func openLinks(settings *conf.Settings, c evs.Config) (all []doctor.Link) {
 }
 
 // layoutOf returns the links of a socket, each with the peers of c that it may talk to.
-func layoutOf(s *sock.Socket, c evs.Config) (layout []netif.Link) {
+func layoutOf(ctx context.Context, s *sock.Socket, c evs.Config) (layout []netif.Link) {
 	for _, k := range s.Links() {
 		layout = append(layout, netif.Link{Local: k.Local.Addr(), Device: k.Interface})
 	}
 	if c.Multicast.IsValid() {
 		return layout
 	}
-	peers, _ := c.LookUpPeers(context.Background()) // the names that are known will do
+	peers, _ := c.LookUpPeers(ctx) // the names that are known will do
 	var remote, unsure []netip.Addr
 	listed := make([]bool, len(layout)) // whether the peers include the link's own address
 	for _, to := range peers {
@@ -264,13 +267,13 @@ func layoutOf(s *sock.Socket, c evs.Config) (layout []netif.Link) {
 }
 
 // layoutWarnings returns the links of valid settings that would fail together on this host.
-func layoutWarnings(settings *conf.Settings) (all []string) {
+func layoutWarnings(ctx context.Context, settings *conf.Settings) (all []string) {
 	c, _ := settings.Config()
 	if len(c.Links) == 0 {
 		return nil
 	}
 	c.KeyFile, c.Secret, c.Insecure, c.Socket = "", nil, true, evs.Socket{}
-	for _, k := range openLinks(settings, c) {
+	for _, k := range openLinks(ctx, settings, c) {
 		if text := k.Together + ": " + netif.SeparateLinks; k.Together != "" && !slices.Contains(all, text) {
 			all = append(all, text)
 		}
@@ -315,7 +318,7 @@ func (f *checkFlags) tryReach(ctx context.Context, r *checked, c evs.Config, dae
 	if !c.Multicast.IsValid() && c.Bind.Port() == 0 {
 		return badUsage(errors.New("check: --reach: bind has no port, and there is no multicast address: the other hosts could not find this one"))
 	}
-	s, err := evs.Listen(c)
+	s, err := evs.ListenContext(ctx, c)
 	if errors.Is(err, unix.EADDRINUSE) {
 		if found := askWhoIsHeard(ctx, daemonSocket); found != nil {
 			r.Findings = append(r.Findings, found...)

@@ -91,7 +91,7 @@ The exit status is 1 when something is wrong.`,
 			var restart, warnings, notes []string
 			if err == nil {
 				user, restart = keyfile.Owner(e.Processor.KeyFile), askForRestart(c.Context(), e)
-				warnings, notes = slices.Concat(e.Warnings(), layoutWarnings(e)), e.Notes()
+				warnings, notes = slices.Concat(e.Warnings(), layoutWarnings(c.Context(), e)), e.Notes()
 			}
 			if asJSON {
 				if err := writeObject(c.OutOrStdout(), checkedSettings{file, len(wrong) == 0, wrong, user, restart, warnings, notes}); err != nil {

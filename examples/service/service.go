@@ -145,7 +145,9 @@ func (s *Service) Run(m replica.Machine, serve func(*replica.Replica) error) err
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	open, leave, err := s.connect(ctx)
-	if err != nil {
+	if errors.Is(err, context.Canceled) { // a signal has stopped the program
+		return nil
+	} else if err != nil {
 		return err
 	}
 	defer leave()
@@ -215,7 +217,12 @@ func (s *Service) connect(ctx context.Context) (open func() (*evs.Handle, error)
 	if _, err := s.processor.Resolve(); err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", errFlags, err)
 	}
-	p, err := evs.New(s.processor)
+	config := s.processor
+	config.Network, err = evs.ListenContext(ctx, config) // so that a signal ends the wait for a name server
+	if err != nil {
+		return nil, nil, err
+	}
+	p, err := evs.New(config)
 	if err != nil {
 		return nil, nil, err
 	}

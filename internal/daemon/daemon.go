@@ -109,7 +109,11 @@ func runOnce(ctx context.Context, o Options) error {
 	}
 	l := ipcio.WrapListener(ctx, socket)
 	defer l.Close()
-	p, err := open(o.Config)
+	p, err := open(ctx, o.Config)
+	if errors.Is(err, context.Canceled) {
+		o.Logger.Info("stopped while waiting for a name server")
+		return nil
+	}
 	if err != nil {
 		return stepError("join", err, adviceFor(err))
 	}
@@ -233,15 +237,15 @@ func (s *Server) watchLoop(ctx context.Context, alive func()) {
 }
 
 // open returns a processor that takes part in tests of the network.
-func open(c evs.Config) (*evs.Processor, error) {
+func open(ctx context.Context, c evs.Config) (*evs.Processor, error) {
 	if c.Network == nil {
-		s, err := evs.Listen(c)
+		s, err := evs.ListenContext(ctx, c)
 		if err != nil {
 			return nil, err
 		}
 		name, _ := os.Hostname()
 		c.Network = reach.NewGuest(s, c.Cluster, cmp.Or(name, "host"))
-		c.Socket.BusyPoll = 0 // evs.Listen has applied this setting to the socket
+		c.Socket.BusyPoll = 0 // evs.ListenContext has applied this setting to the socket
 	}
 	return evs.New(c)
 }
