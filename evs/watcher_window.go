@@ -3,8 +3,6 @@ package evs
 import (
 	"fmt"
 	"time"
-
-	"stampede/internal/protocol/flow"
 )
 
 // The window is at most what the smallest receive buffer of all members holds. Without CAP_NET_ADMIN, the kernel silently
@@ -24,7 +22,7 @@ type windowWatch struct {
 func (w *windowWatch) note(c *counters, setting int) {
 	var waited time.Duration
 	for _, m := range c.waited {
-		if m.Name == flow.Window.String() || m.Name == flow.Overload.String() {
+		if m.Name == "window" || m.Name == "overload" {
 			waited += time.Duration(m.Value)
 		}
 	}

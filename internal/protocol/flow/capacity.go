@@ -3,8 +3,8 @@ package flow
 import "slices"
 
 // capacity estimates how many datagrams in flight fill the network without making a long queue. As in BBR, that is the
-// delivery rate, multiplied by more time than an Ack takes. So the estimate grows for as long as more data in flight
-// raises the rate.
+// delivery rate times a flight time. The flight time is longer than an Ack takes, so the estimate grows until the rate
+// stops rising.
 type capacity struct {
 	*cluster
 	senders []sender
@@ -21,7 +21,7 @@ type capacity struct {
 const (
 	// minFlight is the time, in ns, for which data may be in flight in a rack. Other messages wait about as long behind it.
 	minFlight = 600_000
-	// flightPerMember lengthens that time in a very large group, where each member adds 8 µs between two Acks.
+	// flightPerMember makes that time cover two intervals between Acks, which last 8 µs for each member of a large group.
 	flightPerMember = 16_000
 	// fullSample is the number of datagrams that suffices to raise the rate, so that a short burst on a fast link is measured.
 	fullSample = 128
@@ -29,9 +29,9 @@ const (
 
 // flight returns the time for which data may be in flight.
 func (c *capacity) flight() int64 {
-	trips := 2.5 // the data, its stamp and the Ack take one and a half round trips
+	trips := 2.0 // the data, its stamp and the Ack take 1.5 round trips, and the rest is headroom
 	if c.cfg.Large {
-		trips++ // Acks are rarer, and pass through the sequencer
+		trips = 3.5 // Acks are rarer, and pass through the sequencer
 	}
 	flight := max(minFlight, flightPerMember*int64(len(c.paths)))
 	for i := range c.paths {

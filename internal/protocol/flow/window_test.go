@@ -31,7 +31,7 @@ func TestBacklogsGetWhatOtherSendersDoNotNeed(t *testing.T) {
 		"no backlog":           {intervals: [4]int64{ms, ms}, want: [4]int{384, 384, 128, 128}},
 		"light neighbors":      {intervals: [4]int64{ms, ms, ms, ms}, backlogs: [4]int{300}, want: [4]int{640, 128, 128, 128}},
 		"two backlogs":         {intervals: [4]int64{ms, ms, ms, ms}, backlogs: [4]int{300, 2}, want: [4]int{384, 384, 128, 128}},
-		"a busy neighbor":      {intervals: [4]int64{ms, 160_000}, backlogs: [4]int{300}, want: [4]int{581, 187, 128, 128}},
+		"a busy neighbor":      {intervals: [4]int64{ms, 160_000}, backlogs: [4]int{300}, want: [4]int{580, 187, 128, 128}},
 		"a very busy neighbor": {intervals: [4]int64{ms, ms / 100}, backlogs: [4]int{300}, want: [4]int{384, 384, 128, 128}},
 	} {
 		if got := sharesAfter(c.intervals, c.backlogs, 1024); got != c.want {
@@ -40,10 +40,12 @@ func TestBacklogsGetWhatOtherSendersDoNotNeed(t *testing.T) {
 	}
 }
 
-func TestBacklogGetsNoMoreThanTheNetworkCarries(t *testing.T) {
+func TestBacklogBorrowsNoMoreThanTheNetworkCarries(t *testing.T) {
 	for carries, want := range map[float64]int{0: 256, 200: 256, 500: 500, 5000: 640} {
-		if got := sharesAfter([4]int64{ms, ms, ms, ms}, [4]int{300}, carries)[0]; got != want {
-			t.Errorf("the network carries %v datagrams: share %d, want %d", carries, got, want)
+		// The others keep the rest, because members take a low sum of the shares for an overload.
+		rest := (1024 - want) / 3
+		if got := sharesAfter([4]int64{ms, ms, ms, ms}, [4]int{300}, carries); got != [4]int{want, rest, rest, rest} {
+			t.Errorf("the network carries %v datagrams: shares %v, want %d and %d", carries, got, want, rest)
 		}
 	}
 }
