@@ -63,6 +63,7 @@ func TestFoundersWaitAgainForMemberThatAnswersLate(t *testing.T) {
 	o.still = c
 	o.pass(0)
 	o.still = c | e
+	o.strays = 0 // otherwise d would restart as the sole founder of another service
 	o.restart(3)
 	o.pass(0)
 	if problem := o.hosts[0].Core.Status().Problem; !strings.Contains(problem, "listens") {
