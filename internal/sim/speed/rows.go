@@ -76,6 +76,8 @@ const rows = `
 	soleflood/neighbors1000/none/all/16/stock/rack0.04/link10000/port4000/warm20/20ms
 	bulk1000/neighbors50/none/all/16/rack0.1/link25000/port4000/warm50/90ms
 	soleflood/neighbors2000/none/all/rack0.03/link25000/lastlink10000/port128/warm60/40ms
+	soleflood/neighbors2000/loss0.05/all/rack0.03/link25000/lastlink10000/port128/warm60/40ms/long
+	flood/neighbors300/none/all/32/unicast/rack0.05/first/link10000/port3600/warm30/30ms/long
 	flood/none/all/unicast/zones2/last/link10000/port1250/warm100/100ms
 	flood/lossout11/sequencer/unicast/zones5/last/link1000/port500/500ms
 	sparse/oneholder400/second/4/unicast/link100/port155/2s
