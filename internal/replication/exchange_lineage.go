@@ -12,7 +12,7 @@ import (
 type listening struct {
 	firstVoters []uint32 // Config.Founders, or the list of another replica that has named this one
 	bystanders  []uint32 // members that run no replica, or have been silent since before a wait that has run out
-	stateDue    int64    // when this replica sends its State at the latest; never if it has done so
+	stateDue    int64    // time by which this replica sends its State; never if it has done so
 }
 
 // listen begins the wait for the States of a new exchange. The Calls of further new replicas do not prolong a wait.

@@ -58,7 +58,7 @@ type operator struct {
 
 // origin is how a lineage has come about. The test does not read that from the lineage, as the replicas do.
 type origin struct {
-	name     string // of the founders, or of the imported data
+	name     string // names the founders or the imported data
 	restores int    // including overrides
 }
 

@@ -32,7 +32,7 @@ type world struct {
 	t       *testing.T
 	rng     *rand.Rand
 	now     int64
-	nodes   []*node // by index; nil = not running
+	nodes   []*node // one for each host; nil = not running
 	wire    agenda.Queue[flying]
 	loss    float64
 	mute    bool                                     // the network does not tell how datagrams were sent

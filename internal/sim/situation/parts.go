@@ -151,7 +151,7 @@ var graded = map[string]func(degree float64) part{
 	"link":  func(mbit float64) part { return part{mbit: mbit} },
 	"queue": func(n float64) part { return part{queue: millis(n)} },
 	"port":  func(kB float64) part { return part{portBytes: int(1000 * kB)} },
-	// The last host has a link of another rate. Unlike slowport, this is no fault, and the host is measured.
+	// The last host has a link of another rate. Unlike slowport, this is not a fault, and the host is measured.
 	"lastlink": func(mbit float64) part {
 		return part{setup: fmt.Sprintf("port LAST rate %.0f queue QUEUE", 1000*mbit), lastMbit: mbit}
 	},

@@ -28,7 +28,7 @@ func (s *Situation) Utilization(goodput float64) float64 {
 		if i == s.sum.hosts-1 && s.sum.lastMbit > 0 {
 			mbit = s.sum.lastMbit
 		}
-		carried := floods // in the busier direction of the host's link
+		carried := floods // copies of a flood in the busier direction of the host's link
 		if slices.Contains(flooders, host) {
 			carried = max(floods-1, copies)
 		}
