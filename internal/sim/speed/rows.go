@@ -28,7 +28,7 @@ const rows = `
 
 	steady/slowport/follower/unicast/8s  steady/slowport/sequencer/8s  steady/slowport/all
 	steady/policer/follower/8s/long  steady/crash/follower/tight  steady/pauses/follower/tight  steady/loss10/follower/tight
-	steady/far/follower/tight  mixed/policers/all/9/long
+	steady2000/far/follower/link20/queue85  mixed/policers/all/9/long
 	steady3000/loss30/follower/1s  steady/loss10/follower/remote	steady3000/slowport100/follower/5/long
 
 	flood/none/all  flood/none/all/5/unicast  flood/none/all/hiccups  flood/crash/follower  flood/restart/follower
