@@ -21,8 +21,8 @@ type capacity struct {
 const (
 	// minFlight is the time, in ns, for which data may be in flight in a rack. Other messages wait about as long behind it.
 	minFlight = 600_000
-	// flightPerMember makes that time cover two intervals between Acks, which last 8 µs for each member of a large group.
-	flightPerMember = 16_000
+	// flightPerMember makes that time clearly longer than the interval between Acks, which is 8 µs for each member of a large group.
+	flightPerMember = 13_000
 	// fullSample is the number of datagrams that suffices to raise the rate, so that a short burst on a fast link is measured.
 	fullSample = 128
 )
