@@ -6,7 +6,7 @@
 //	reason     protects                      a sender waits for                            file
 //	History    the memory of all members     all applications to release its data          credit.go
 //	Slots      their tables of datagrams     the same, for data and stamps together        credit.go
-//	Window     the receive buffers           Acks: its share of the window is in flight    window.go
+//	Window     the receive buffers           Acks: its share of the window is in flight    shares.go
 //	Overload   a host that drops arrivals    the same, and that host has cut the window    overload.go
 //	Network    the queues of the network     the same, and delay or loss has cut it        controller.go
 //	SlowStart  a network not yet measured    Acks, each of which raises the limit          slowstart.go
