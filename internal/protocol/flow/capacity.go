@@ -9,6 +9,7 @@ type capacity struct {
 	*cluster
 	senders []sender
 	paths   []path
+	sorted  []int64 // scratch space for majorityTrip
 	rate    float64 // datagrams that can become stable in a ns
 
 	stable uint64 // stable position at the last call of note
@@ -27,17 +28,41 @@ const (
 	fullSample = 128
 )
 
+func newCapacity(c *cluster, senders []sender, paths []path, now int64) capacity {
+	return capacity{cluster: c, senders: senders, paths: paths, sorted: make([]int64, len(paths)), began: now, ends: now}
+}
+
 // flight returns the time for which data may be in flight.
-func (c *capacity) flight() int64 {
-	trips := 2.0 // the data, its stamp and the Ack take 1.5 round trips, and the rest is headroom
-	if c.cfg.Large {
-		trips = 3.5 // Acks are rarer, and pass through the sequencer
+func (c *capacity) flight(now int64) int64 {
+	byDistance := int64(c.trips(now) * float64(c.majorityTrip()))
+	return max(minFlight, flightPerMember*int64(len(c.paths)), byDistance)
+}
+
+// trips returns the number of round trips after which credit returns to the members with a backlog, plus about a third.
+func (c *capacity) trips(now int64) float64 {
+	followerWaits := false
+	for i := range c.senders {
+		if i != c.cfg.Self && now < c.senders[i].waitsUntil {
+			followerWaits = true
+		}
 	}
-	flight := max(minFlight, flightPerMember*int64(len(c.paths)))
+	switch {
+	case !followerWaits:
+		return 1.35 // The sequencer's own data needs no stamp.
+	case c.cfg.Large:
+		return 3.5 // Acks are rarer, and pass through the sequencer.
+	}
+	return 2 // The data, its stamp and the Ack take half a round trip each.
+}
+
+// majorityTrip returns the round trip within which a majority answers if we cause no queue. A distant minority does
+// not count, because the queue that keeps its path full would multiply the latency among the others.
+func (c *capacity) majorityTrip() int64 {
 	for i := range c.paths {
-		flight = max(flight, int64(trips*float64(c.paths[i].base)))
+		c.sorted[i] = c.paths[i].base
 	}
-	return flight
+	slices.Sort(c.sorted)
+	return c.sorted[len(c.sorted)/2]
 }
 
 // note takes the position up to which all members hold all datagrams, and the sequencer's Traffic.Carried. A sample begins
@@ -62,10 +87,10 @@ func (c *capacity) note(now int64, stable, carried uint64) {
 	c.firstStable = stable
 	c.firstCarried = carried
 	c.began = now
-	c.ends = now + c.flight()
+	c.ends = now + c.flight(now)
 }
 
 // datagrams returns the estimate.
-func (c *capacity) datagrams() int {
-	return int(min(c.rate*float64(c.flight()), float64(c.cfg.Window)))
+func (c *capacity) datagrams(now int64) int {
+	return int(min(c.rate*float64(c.flight(now)), float64(c.cfg.Window)))
 }

@@ -75,7 +75,7 @@ func New(cfg Config, now, rtt int64) *Control {
 	c.prober = prober{
 		cluster: &c.cluster, window: &c.window, traffic: &c.Traffic, answers: make([]answer, n), controller: newController(n, cfg.Window),
 	}
-	c.window.capacity = capacity{cluster: &c.cluster, senders: c.window.senders, paths: c.prober.controller.paths, began: now, ends: now}
+	c.window.capacity = newCapacity(&c.cluster, c.window.senders, c.prober.controller.paths, now)
 	c.overload = overload{cluster: &c.cluster, reports: make([][2]uint32, n)}
 	c.start = newSlowStart(&c.cluster)
 	c.window.divide(now)

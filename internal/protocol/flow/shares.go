@@ -53,7 +53,7 @@ func (w *window) divide(now int64) (changed bool) {
 		spare += w.spare(now, &w.senders[i], base, equal)
 	}
 	if waiting > 0 {
-		useful := float64(w.capacity.datagrams()) - float64(waiting)*equal // more would only lengthen the queues
+		useful := float64(w.capacity.datagrams(now)) - float64(waiting)*equal // more would only lengthen the queues
 		lent = min(spare, max(useful, 0))
 	}
 	for i := range w.senders {

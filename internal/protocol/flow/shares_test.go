@@ -61,8 +61,31 @@ func TestCapacityFollowsTheRateOfDataAndFallsOnlyUnderABacklog(t *testing.T) {
 			carried += 2 * uint64(step.delivered)
 			c.window.capacity.note(now, 2*carried, carried) // Each datagram has a stamp of its own.
 		}
-		if got := c.window.capacity.datagrams(); got < step.want-1 || got > step.want {
+		if got := c.window.capacity.datagrams(now); got < step.want-1 || got > step.want {
 			t.Errorf("%+v: %d datagrams", step, got)
+		}
+	}
+}
+
+func TestFlightFollowsTheMajorityAndThePlaceOfTheBacklog(t *testing.T) {
+	const near, far = ms / 10, 4 * ms
+	for name, c := range map[string]struct {
+		trips  [4]int64 // from the sequencer, which is member 1
+		waiter int
+		want   int64
+	}{
+		"a rack":               {[4]int64{near, 0, near, near}, 2, minFlight},
+		"one distant member":   {[4]int64{far, 0, near, near}, 2, minFlight},
+		"zones, a follower":    {[4]int64{far, 0, far, near}, 2, 2 * far},
+		"zones, the sequencer": {[4]int64{far, 0, far, near}, 1, 1.35 * far},
+	} {
+		control := newControl()
+		for i, trip := range c.trips {
+			control.NoteRoundTrip(i, trip, trip, far)
+		}
+		control.NoteBacklog(ms, c.waiter, 300)
+		if got := control.window.capacity.flight(ms); got != c.want {
+			t.Errorf("%s: %d ns, want %d", name, got, c.want)
 		}
 	}
 }

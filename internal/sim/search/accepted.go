@@ -24,8 +24,8 @@ type exception struct {
 
 // accepted lists the findings that do not fail the search. The changelog names those that users would notice.
 var accepted = []exception{
-	{names: "flood", columns: "p50-ms own-ms", factor: 7, worst: 0.7, utilization: 0.9, reason: fullLink},
-	{names: "flood", columns: "p99-ms gap-ms", factor: 7, worst: 1.4, utilization: 0.9, reason: fullLink},
+	{names: "flood.*/rack", columns: "p50-ms own-ms", factor: 7, worst: 0.7, utilization: 0.9, reason: fullLink},
+	{names: "flood.*/rack", columns: "p99-ms gap-ms", factor: 7, worst: 1.4, utilization: 0.9, reason: fullLink},
 }
 
 const fullLink = "a flood now fills its link, and other messages wait in its queue"

@@ -80,6 +80,8 @@ const rows = `
 	flood/neighbors300/none/all/32/unicast/rack0.05/first/link10000/port3600/warm30/30ms/long
 	flood/none/all/unicast/zones2/last/link10000/port1250/warm100/100ms
 	flood/lossout11/sequencer/unicast/zones5/last/link1000/port500/500ms
+	soleflood/neighbors130/none/all/4/unicast/zones4.6/first/link2800/port590/warm190/76ms
+	flood/neighbors300/none/all/12/away3/first/link1200/port3000/warm140/60ms
 	sparse/oneholder400/second/4/unicast/link100/port155/2s
 	floods/none/all/5/rack0.05/link10000/port500/warm20/20ms  flood/crash/follower/link1000/port1000/warm50/500ms
 	busy/loss1/all/rack0.05/link10000/port1000/1s
